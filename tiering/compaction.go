@@ -76,7 +76,7 @@ func (s *Store) UploadCompacted(ctx context.Context, m *Manifest, c Compacted) (
 	}
 	return s.UploadSegment(ctx, Sealed{
 		Identity: segment.Identity{Shard: m.Shard, Level: m.Level, Lineage: m.Lineage, Epoch: c.Epoch, FirstLSN: first.FirstLSN, NextLSN: last.NextLSN},
-		Vector:   x.Vector, State: state, Entries: c.Entries, Parallel: true,
+		Vector:   x.Vector, State: state, Entries: c.Entries, background: true,
 		compaction: &segment.Compaction{
 			FirstOffset: first.FirstOffset, NextOffset: last.NextOffset, FirstTime: first.FirstTime, LastTime: last.LastTime,
 			FirstEpoch: first.FirstEpoch, LastEpoch: last.LastEpoch, Mark: m.Mark, Horizon: c.Horizon,

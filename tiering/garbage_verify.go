@@ -34,15 +34,13 @@ func (v *Verifier) ReadAhead(ctx context.Context, m *Manifest, keys []string, un
 		}
 	}
 	verify := func(ctx context.Context, ref *meta.SegmentRef) (string, error) {
-		own := Verifier{fresh: v.fresh, sound: map[string]bool{}}
-		return ref.Key, own.segment(ctx, ref)
+		return ref.Key, v.segment(ctx, ref)
 	}
 	size := func(ref *meta.SegmentRef) int64 { return min(ref.Size, 4<<20) } // A large segment is read in ranges.
-	for key, err := range Scan(ctx, v.fresh.from, refs, size, verify) {
+	for _, err := range Scan(ctx, v.fresh.from, refs, size, verify) {
 		if err != nil {
 			return err
 		}
-		v.sound[key] = true
 	}
 	return asDamage(failed, m.Key(), OffsetRange{})
 }

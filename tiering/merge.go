@@ -80,7 +80,7 @@ func (s *Store) Merge(ctx context.Context, m *Manifest, epoch meta.Epoch, inputs
 	}
 	return s.UploadSegment(ctx, Sealed{
 		Identity: segment.Identity{Shard: m.Shard, Level: m.Level, Lineage: m.Lineage, Epoch: epoch, FirstLSN: inputs[0].FirstLSN, NextLSN: last.NextLSN},
-		Vector:   x.Vector, State: state, Parallel: true,
+		Vector:   x.Vector, State: state, background: true,
 		Entries: func(ctx context.Context) iter.Seq2[entry.Entry, error] {
 			return blockEntries(ctx, scanBlocks(ctx, s, opened))
 		},

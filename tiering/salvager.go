@@ -37,6 +37,7 @@ func newSalvager(from *Store, cacheBytes int64) *Salvager {
 	o := from.opt
 	o.CacheBytes, o.DiskBytes, o.DiskDir, o.Events = cacheBytes, 0, "", Events{}
 	s := newStore(o)
+	s.permits, s.slow = from.permits, from.slow
 	s.claim.sought = from.Generation()
 	s.marked.Store(from.marked.Load())
 	for _, key := range from.GivenUp() { // They may be deleted at any moment.

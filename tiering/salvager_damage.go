@@ -198,7 +198,7 @@ func (v *Salvager) rescue(ctx context.Context, m *Manifest, a *Audit, entries []
 	}
 	candidates := slices.Concat(own...)
 	for _, r := range clipPacked(a.Packed, d.First, d.Next) {
-		candidates = append(candidates, sliceBlocks(entries, r)...)
+		candidates = append(candidates, v.sliceBlocks(entries, r)...)
 	}
 	var err error
 	if d.blocks, d.Unreadable, err = v.cover(ctx, candidates, d.OffsetRange, v.s); err != nil || len(d.Unreadable) == 0 {
@@ -211,7 +211,7 @@ func (v *Salvager) rescue(ctx context.Context, m *Manifest, a *Audit, entries []
 	}
 	candidates = append(candidates, leftover...)
 	for _, r := range clipPacked(a.Packed, d.First, d.Next) {
-		candidates = append(candidates, sliceBlocks(all, r)...)
+		candidates = append(candidates, v.sliceBlocks(all, r)...)
 	}
 	others, err := a.unnamed(ctx)
 	if err != nil {
@@ -247,7 +247,9 @@ func (v *Salvager) cover(ctx context.Context, candidates []rescuedBlock, r Offse
 			gaps = append(gaps, OffsetRange{r.First, b.First})
 		}
 		b.First, b.Next = max(b.First, r.First), min(b.Next, r.Next)
-		chosen, r.First = append(chosen, b), b.Next
+		if chosen, r.First = append(chosen, b), b.Next; r.First == r.Next {
+			break
+		}
 	}
 	if r.First < r.Next {
 		gaps = append(gaps, r)
@@ -304,7 +306,7 @@ func (v *Salvager) segmentBlocks(ctx context.Context, ref *meta.SegmentRef) (blo
 }
 
 // sliceBlocks returns the blocks of all slices that hold offsets of a range, including duplicates.
-func sliceBlocks(entries []pack.Entry, r PackedRange) (blocks []rescuedBlock) {
+func (v *Salvager) sliceBlocks(entries []pack.Entry, r PackedRange) (blocks []rescuedBlock) {
 	for rest := slices.Clone(entries); ; {
 		extents := pack.Resolve(rest, r.Lineage, r.First, r.Next)
 		if len(extents) == 0 {
@@ -316,6 +318,10 @@ func sliceBlocks(entries []pack.Entry, r PackedRange) (blocks []rescuedBlock) {
 			for i, k := range e.Blocks {
 				b := sliceBlock{&e, i}
 				load := func(ctx context.Context, s *Store) ([]byte, error) {
+					if s == v.s { // See segmentBlocks.
+						p, err := s.loadSliceBlock(ctx, b)
+						return p.bytes, err
+					}
 					p, _, err := s.cache.get(ctx, b.key(), func(ctx context.Context) (piece, error) { return s.loadSliceBlock(ctx, b) })
 					return p.bytes, err
 				}

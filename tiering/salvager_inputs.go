@@ -142,7 +142,7 @@ func (s *inputSearch) blocks(ctx context.Context, earlier *Manifest, r OffsetRan
 	}
 	var all []rescuedBlock
 	for _, packed := range clipPacked(earlier.Packed, r.First, r.Next) {
-		all = append(all, sliceBlocks(s.entries, packed)...)
+		all = append(all, s.v.sliceBlocks(s.entries, packed)...)
 	}
 	var refs []meta.SegmentRef
 	for ref, err := range s.v.s.Segments(ctx, earlier, r.First) {
@@ -185,7 +185,7 @@ func (s *inputSearch) appended(ctx context.Context, r OffsetRange) ([]rescuedBlo
 	if err != nil {
 		return nil, err
 	}
-	all := sliceBlocks(s.entries, PackedRange{s.m.Lineage, r.First, r.Next})
+	all := s.v.sliceBlocks(s.entries, PackedRange{s.m.Lineage, r.First, r.Next})
 	refs := slices.Concat(others, s.a.Segments)
 	s.v.prefetchIndexes(ctx, s.a, refs, r)
 	for _, ref := range refs {
@@ -232,7 +232,7 @@ func (v *Salvager) leftoverBlocks(ctx context.Context, m *Manifest, a *Audit, en
 	if first >= r.Next {
 		return nil, nil
 	}
-	return sliceBlocks(entries, PackedRange{m.Lineage, first, r.Next}), nil
+	return v.sliceBlocks(entries, PackedRange{m.Lineage, first, r.Next}), nil
 }
 
 // indexWithin returns the index of a segment, or nil if that is lost or the segment lies outside a range.

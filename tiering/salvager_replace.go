@@ -37,7 +37,7 @@ func (v *Salvager) Replace(ctx context.Context, m *Manifest, a *Audit, d *Damage
 		c.FirstTime, c.LastTime = min(cmp.Or(c.FirstTime, e.Time), e.Time), max(c.LastTime, e.Time)
 	}
 	c.LastEpoch = id.Epoch
-	ref, err := v.from.UploadSegment(ctx, Sealed{Identity: id, Vector: m.Vector, Entries: batches, Parallel: true, compaction: c})
+	ref, err := v.from.UploadSegment(ctx, Sealed{Identity: id, Vector: m.Vector, Entries: batches, background: true, compaction: c})
 	if err != nil {
 		return err
 	}

@@ -92,6 +92,9 @@ func (c *cache) reserve(by *scan, bytes int64, into *share) (ok bool) {
 	if c.limit < 0 {
 		budget = uncachedAhead
 	}
+	if c.reserved+bytes > budget*3/4 { // Nested scans of background jobs must leave some for clients.
+		return false
+	}
 	if *into, ok = c.takeOf(budget, by, bytes); ok {
 		c.reserved += bytes
 		c.evict()

@@ -143,6 +143,8 @@ type Store struct {
 	reports   chan *DamagedError
 	marked    atomic.Uint32 // the newest generation whose level marker was seen
 
+	backgroundParts atomic.Bool // A background job is uploading in parts.
+
 	mu      sync.Mutex // guards what follows; never held over a request
 	claim   claimState
 	rival   Claim // the newest claim of another cluster that a check has seen

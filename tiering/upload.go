@@ -28,6 +28,8 @@ type Sealed struct {
 	Entries func(ctx context.Context) iter.Seq2[entry.Entry, error]
 	// Parallel is passed on as [bucket.PutOptions.Parallel].
 	Parallel bool
+	// background is Parallel for one upload at a time, which leaves part buffers for archiving.
+	background bool
 
 	compaction  *segment.Compaction // nil unless the segment is a compacted one
 	createTimes bool                // see [segment.Options.CreateTimes]
@@ -126,7 +128,11 @@ func (s *Store) attempt(ctx context.Context, key string, sealed *Sealed, ref *me
 	watched := *sealed
 	watched.Entries = reportingProgress(sealed.Entries)
 	w := &writing{ref: ref, write: func(to io.Writer) (meta.SegmentRef, error) { return s.writeAndKeep(ctx, to, &watched) }}
-	info, err := s.bucket.Put(ctx, key, bucket.Made(w), bucket.PutOptions{Parallel: sealed.Parallel})
+	turn := sealed.background && s.backgroundParts.CompareAndSwap(false, true)
+	if turn {
+		defer s.backgroundParts.Store(false)
+	}
+	info, err := s.bucket.Put(ctx, key, bucket.Made(w), bucket.PutOptions{Parallel: sealed.Parallel || turn})
 	var src *sourceError
 	if read := w.close(); errors.As(read, &src) {
 		err = errors.Join(read, err)

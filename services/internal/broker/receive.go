@@ -220,7 +220,7 @@ func (s *shard) tellRow(ctx context.Context, row catalog.ShardRow) error {
 	if s.gone != nil {
 		return s.gone
 	}
-	if s.row.Lineage <= row.Lineage && s.row.Epoch <= row.Epoch {
+	if s.row.Lineage <= row.Lineage && s.row.Epoch <= row.Epoch && !s.core().Outdated(a) {
 		s.row = placed(row)
 	}
 	s.company()

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"sync"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -57,10 +58,11 @@ func repairStream(cmd *cobra.Command, r *remote, c *sdk.Client, name string, o s
 	for first := uint32(0); first < shards; first += parallelRepairs {
 		count := min(parallelRepairs, shards-first)
 		done, errs := make([]*sdk.Repaired, count), make([]error, count)
+		shared := remote{wait: r.wait * time.Duration(count)} // The repairs share the link to the bucket.
 		var repairs sync.WaitGroup
 		for i := range count {
 			repairs.Go(func() {
-				ctx, cancel := r.bounded(cmd.Context())
+				ctx, cancel := shared.bounded(cmd.Context())
 				defer cancel()
 				done[i], errs[i] = c.RepairShardWith(ctx, sdk.Shard{Stream: name, Incarnation: stream.GetIncarnation(), Number: first + i}, o)
 			})

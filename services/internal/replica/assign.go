@@ -13,7 +13,7 @@ func (r *Replica) assign(a *Assignment) {
 	if r.role == Poisoned || r.role == Stopped {
 		return
 	}
-	if a.Shard != r.shard || r.known && r.older(a) {
+	if a.Shard != r.shard || r.Outdated(a) {
 		return
 	}
 	r.now = max(r.now, a.Now)
@@ -32,6 +32,9 @@ func (r *Replica) assign(a *Assignment) {
 	r.readmit()
 	r.stand()
 }
+
+// Outdated reports whether the replica has been given a newer row than that of an assignment.
+func (r *Replica) Outdated(a *Assignment) bool { return r.known && r.older(a) }
 
 func (r *Replica) older(a *Assignment) bool {
 	switch {

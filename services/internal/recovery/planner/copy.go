@@ -44,7 +44,8 @@ type copier struct {
 	*Copied
 	p        *Plan
 	memory   *semaphore.Weighted
-	withheld int64 // the part of the memory that is not in use yet; guarded by mu
+	withheld int64       // the part of the memory that is not in use yet; guarded by mu
+	wide     atomic.Bool // A large transfer was quick, so the link has the capacity for several connections.
 	progress func(n int64)
 
 	objects *spool.Sorter[object]

@@ -40,7 +40,7 @@ func (c *copier) copyObject(ctx context.Context, o *object) error {
 // transfer copies an object, provided that it has the checksum, which may be nil.
 func (c *copier) transfer(ctx context.Context, info bucket.Info, sum *uint32) error {
 	began := time.Now()
-	source := &pieces{ctx: ctx, from: c.p.source.Bucket(), Info: info}
+	source := &pieces{ctx: ctx, from: c.p.source.Bucket(), Info: info, wide: c.wide.Load()}
 	body := bucket.At(source, info.Size)
 	if info.Size <= largestLoad {
 		data, err := source.get(0, info.Size)
@@ -52,10 +52,13 @@ func (c *copier) transfer(ctx context.Context, info bucket.Info, sum *uint32) er
 		}
 		body = bucket.Bytes(data)
 	}
-	_, err := c.to.Bucket().Put(ctx, info.Key, body, bucket.PutOptions{CRC32C: sum, Parallel: true})
+	_, err := c.to.Bucket().Put(ctx, info.Key, body, bucket.PutOptions{CRC32C: sum, Parallel: source.wide})
 	if err == nil && time.Since(began) < quickTransfer {
 		c.mu.Lock()
 		defer c.mu.Unlock()
+		if info.Size >= rangeSize {
+			c.wide.Store(true)
+		}
 		more := min(info.Size, c.withheld)
 		c.withheld -= more
 		c.memory.Release(more)
@@ -66,6 +69,7 @@ func (c *copier) transfer(ctx context.Context, info bucket.Info, sum *uint32) er
 // pieces reads an object, a piece at a time.
 type pieces struct {
 	bucket.Info
+	wide bool
 	ctx  context.Context
 	from bucket.Bucket
 
@@ -78,8 +82,11 @@ type piece struct {
 	data []byte
 }
 
-// get reads a range over several connections.
+// get reads a range over several connections if the link is wide.
 func (p *pieces) get(at, n int64) ([]byte, error) {
+	if !p.wide {
+		return p.from.Get(p.ctx, p.Key, at, n)
+	}
 	data := make([]byte, n)
 	reads, ctx := errgroup.WithContext(p.ctx)
 	for start := int64(0); start < n; start += rangeSize {

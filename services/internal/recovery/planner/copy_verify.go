@@ -24,7 +24,7 @@ func (c *Copied) VerifyReplacements(ctx context.Context) error {
 				})
 			}
 		}
-		return forEach(ctx, copyRequests, all, func(ctx context.Context, h *holding) error {
+		return scanEach(ctx, c.to, all, func(h *holding) int64 { return min(h.planned.ListedBytes, segmentRead(h)) }, func(ctx context.Context, h *holding) error {
 			_, dropped := c.split(h)
 			return h.planned.verifyReplacements(ctx, c.to, h.unneeded, dropped)
 		})

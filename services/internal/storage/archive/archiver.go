@@ -133,7 +133,7 @@ func (a *Archiver) claimed() bool {
 	return last != 0 && age >= 0 && age < int64(claimAge)
 }
 
-// probeStalls tells the upload pool on request whether the bucket answers a write promptly. A refusal
+// probeStalls tells the upload pool on request how long the bucket takes to answer a write. A refusal
 // is an answer too.
 func (a *Archiver) probeStalls(ctx context.Context) error {
 	for {
@@ -148,9 +148,7 @@ func (a *Archiver) probeStalls(ctx context.Context) error {
 			_ = a.opts.Store.ProbeWrites(probing)
 		}
 		cancel()
-		if time.Since(began) < 2*stallAfter { // The probe makes two requests.
-			a.pool.bucketPrompt()
-		}
+		a.pool.probed(time.Since(began))
 		sleep(ctx, promptFor/2)
 	}
 }

@@ -218,7 +218,7 @@ func (t *Tracker) queueCompaction() bool {
 
 // runCompactions starts the jobs of the queued shards in order, as far as there is memory for their keys.
 func (a *Archiver) runCompactions(ctx context.Context) error {
-	memory := semaphore.NewWeighted(keyMemory)
+	memory, decoding := semaphore.NewWeighted(keyMemory), make(chan struct{}, 2)
 	for {
 		select {
 		case <-a.compactions.ready:
@@ -240,7 +240,7 @@ func (a *Archiver) runCompactions(ctx context.Context) error {
 			defer job.Begin(ctx, job.Compaction)()
 			id := t.shard.ID()
 			a.uploaders.add(id, 1) // This comes first, so a purge sees every job that may begin.
-			err := t.runCompaction(ctx, keyBytes)
+			err := t.runCompaction(ctx, keyBytes, decoding)
 			a.uploaders.add(id, -1)
 			if s := t.snapshot(); s.has(flagEnded) {
 				a.opts.Host.PurgeSoon() // The purge waits until the shard's uploads have ended.
@@ -252,7 +252,7 @@ func (a *Archiver) runCompactions(ctx context.Context) error {
 }
 
 // runCompaction plans again, because the shard may have waited for long, and runs the job.
-func (t *Tracker) runCompaction(ctx context.Context, keyBytes int) error {
+func (t *Tracker) runCompaction(ctx context.Context, keyBytes int, decoding chan struct{}) error {
 	// An upload is tried only once, so that a shard that fails does not keep its compactor.
 	ctx, cancel := context.WithCancel(tiering.Supervised(ctx, new(atomic.Uint64)))
 	defer cancel()
@@ -274,7 +274,7 @@ func (t *Tracker) runCompaction(ctx context.Context, keyBytes int) error {
 	if job.KeyBytes > 2*keyBytes {
 		return nil // The shard has grown, so the next round queues it for more memory.
 	}
-	job.KeyBytes = keyBytes
+	job.KeyBytes, job.Decoding = keyBytes, decoding
 	job.Commit = func(ctx context.Context, changes []compaction.Change) (*tiering.Manifest, error) {
 		return t.commitChanges(ctx, job.Epoch, changes)
 	}

@@ -41,7 +41,7 @@ const (
 	stallAfter = 500 * time.Millisecond
 	// hungAfter is that time for an upload while the bucket is not known to answer others promptly.
 	hungAfter = 45 * time.Second
-	// promptFor is how long a prompt answer to a probe is valid.
+	// promptFor is how long the result of a probe is valid.
 	promptFor = 2 * time.Second
 	// overdueEvery is how long a stall lasts before it counts as a failure, and again.
 	overdueEvery = 10 * time.Second
@@ -91,11 +91,12 @@ type uploadPool struct {
 	started chan struct{}
 	probeUp chan struct{} // asks for a probe
 
-	mu       sync.Mutex
-	lanes    [laneCount]lane
-	running  map[*uploadTask]struct{}
-	stalled  []*uploadTask // oldest first
-	promptAt time.Time     // when the bucket last answered a probe promptly
+	mu        sync.Mutex
+	lanes     [laneCount]lane
+	running   map[*uploadTask]struct{}
+	stalled   []*uploadTask // oldest first
+	probedAt  time.Time
+	probeTook time.Duration // the duration of the last probe, which makes two requests
 }
 
 type lane struct {
@@ -134,17 +135,18 @@ func (p *uploadPool) promote(t *uploadTask, rank moment) {
 	}
 }
 
-// bucketPrompt records a prompt answer to a probe.
-func (p *uploadPool) bucketPrompt() {
+// probed records the duration of a probe.
+func (p *uploadPool) probed(took time.Duration) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.promptAt = time.Now()
+	p.probedAt, p.probeTook = time.Now(), took
 	p.dispatch()
 }
 
 // merelySlow reports whether a stalled upload may be waiting for a bucket that is slow for all. p.mu is held.
 func (p *uploadPool) merelySlow(t *uploadTask) bool {
-	return time.Since(p.promptAt) >= promptFor && time.Since(t.advanced) < hungAfter
+	idle := time.Since(t.advanced)
+	return idle < hungAfter && (time.Since(p.probedAt) >= promptFor || idle < 3*p.probeTook)
 }
 
 // hasSlot reports whether a lane has a free slot. If only stalled uploads are in the way, it asks for a probe.

@@ -49,6 +49,9 @@ type Job struct {
 	// LargeBatches allows the part of a split batch to exceed [batch.MaxBatch].
 	LargeBatches bool
 
+	// Decoding, unless it is nil, holds a token for each batch that is being read. Jobs share it.
+	Decoding chan struct{}
+
 	// Aborted, unless it is nil, returns the aborted ranges between two offsets below the plan's end.
 	// It is called concurrently.
 	Aborted func(ctx context.Context, first, next meta.Offset) (participant.Ranges, error)
@@ -57,6 +60,15 @@ type Job struct {
 	// Commit applies changes in order, and returns the manifest after the last. It gives up the
 	// outputs that it does not apply.
 	Commit func(context.Context, []Change) (*tiering.Manifest, error)
+}
+
+// views visits the records of a batch, which may be far larger than the stored batch.
+func (j *Job) views(payload []byte, visit func(*batch.View) bool) error {
+	if j.Decoding != nil {
+		j.Decoding <- struct{}{}
+		defer func() { <-j.Decoding }()
+	}
+	return j.Codec.Views(payload, visit)
 }
 
 // KeyBytesFor estimates the [Job.KeyBytes] with which one pass is enough for a manifest's segments. It is
@@ -166,7 +178,7 @@ func (p *pass) collect(ctx context.Context, segments []meta.SegmentRef) error {
 			}
 			inWindow := p.Policy.Lag < meta.RequestLifetime && e.Time+meta.Micros(meta.RequestLifetime.Microseconds()) >= now
 			var needed, full bool
-			err = p.Codec.Views(e.Payload, func(r *batch.View) bool {
+			err = p.views(e.Payload, func(r *batch.View) bool {
 				if meta.Offset(r.Offset) >= clean {
 					needed = inWindow && r.Header(meta.RequestHeader) != nil
 					full = !needed && !p.filter.note(r)
@@ -221,7 +233,7 @@ func (p *pass) survey(ctx context.Context, s *meta.SegmentRef, entries iter.Seq2
 		}
 		var raw, kept, parts int64
 		inPart, keeps := false, p.rule(aborted, &e)
-		if err := p.Codec.Views(e.Payload, func(r *batch.View) bool {
+		if err := p.views(e.Payload, func(r *batch.View) bool {
 			size, keep := int64(len(r.Encoded())), keeps(r)
 			if keep && !inPart {
 				parts++

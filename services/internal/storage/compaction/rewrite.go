@@ -95,7 +95,7 @@ func (p *pass) verify(ctx context.Context, ref *meta.SegmentRef, want digest) er
 			_, err = p.Codec.Validate(e.Payload, batch.MaxRaw)
 		}
 		if err == nil {
-			err = p.Codec.Views(e.Payload, func(r *batch.View) bool {
+			err = p.views(e.Payload, func(r *batch.View) bool {
 				got.add(p.seed, &e, r)
 				return true
 			})

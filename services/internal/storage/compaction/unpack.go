@@ -39,7 +39,7 @@ func (j *Job) verifyCopy(ctx context.Context, m *tiering.Manifest, out *meta.Seg
 	var want digest
 	for e, err := range j.Store.Batches(ctx, m, tiering.OffsetRange{First: out.FirstOffset, Next: out.NextOffset}) {
 		if err == nil {
-			err = j.Codec.Views(e.Payload, func(r *batch.View) bool {
+			err = j.views(e.Payload, func(r *batch.View) bool {
 				want.add(p.seed, &e, r)
 				return true
 			})

@@ -112,7 +112,7 @@ func TestAFailedReadOfAReplacementIsNotDamage(t *testing.T) {
 }
 
 func TestSlowReplacementsAreReadOnceInSeveralPasses(t *testing.T) {
-	withLeader(t, tiering.Options{}, func(t *testing.T, l *leader) {
+	withLeader(t, tiering.Options{Downloads: 3}, func(t *testing.T, l *leader) {
 		var merged []string
 		for range 5 {
 			l.archive(3, 2)

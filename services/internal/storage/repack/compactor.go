@@ -9,7 +9,6 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 	"golang.org/x/sync/errgroup"
-	"golang.org/x/sync/semaphore"
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
@@ -50,8 +49,6 @@ const (
 	pollsPerRound = 10
 	// parallel is how many small requests run at once.
 	parallel = 64
-	// downloadBytes bounds the packs, or ranges of packs, that are being read.
-	downloadBytes = 128 << 20
 	// tombstoneTimeout bounds the few requests for a tombstone, each of which may take seconds.
 	tombstoneTimeout = time.Minute
 )
@@ -285,13 +282,14 @@ func forEach(ctx context.Context, limit, n int, f func(i int)) error {
 	return context.Cause(ctx)
 }
 
-// forEachDownload is forEach for calls that each hold size(i) bytes.
-func forEachDownload(ctx context.Context, n int, size func(i int) int64, f func(i int)) error {
-	memory := semaphore.NewWeighted(downloadBytes)
-	return forEach(ctx, parallel, n, func(i int) {
-		if bytes := min(max(size(i), 0), pack.MaxBytes); memory.Acquire(ctx, bytes) == nil {
-			defer memory.Release(bytes)
-			f(i)
+// forEachDownload is forEach for calls that each hold size(i) bytes, within the store's memory for read-ahead.
+func forEachDownload(ctx context.Context, store *tiering.Store, n int, size func(i int) int64, f func(i int)) error {
+	numbers := func(yield func(int) bool) {
+		for i := 0; i < n && ctx.Err() == nil && yield(i); i++ {
 		}
-	})
+	}
+	bytes := func(i int) int64 { return max(size(i), 0) }
+	for range tiering.Scan(ctx, store, numbers, bytes, func(_ context.Context, i int) (int, error) { f(i); return i, nil }) {
+	}
+	return context.Cause(ctx)
 }

@@ -66,7 +66,7 @@ func (r *round) checkPacks(ctx context.Context, lists ...[]pack.Entry) error {
 	var mu sync.Mutex // It guards the round's findings.
 	keys := slices.Collect(maps.Keys(doubted))
 	refOf := func(i int) pack.Ref { return cmp.Or(r.listed[keys[i]], r.packs[keys[i]]) }
-	return forEachDownload(ctx, len(keys), func(i int) int64 { return refOf(i).Size }, func(i int) {
+	return forEachDownload(ctx, r.opts.Store, len(keys), func(i int) int64 { return refOf(i).Size }, func(i int) {
 		key, entries := keys[i], doubted[keys[i]]
 		data, err := r.opts.Store.LoadPack(ctx, refOf(i))
 		mu.Lock()

@@ -66,7 +66,7 @@ func (c *Compactor) holdMoved(ctx context.Context, root *pack.Root) (held, err e
 		}
 		return min(bytes, 8<<20) // Large segments are read in ranges.
 	}
-	if err := forEachDownload(ctx, len(shards), size, func(i int) { failures[i] = c.verifyMoved(ctx, shards[i], byShard[shards[i]]) }); err != nil {
+	if err := forEachDownload(ctx, c.opts.Store, len(shards), size, func(i int) { failures[i] = c.verifyMoved(ctx, shards[i], byShard[shards[i]]) }); err != nil {
 		return nil, err
 	}
 	for i, id := range shards {

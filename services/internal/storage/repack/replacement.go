@@ -31,7 +31,7 @@ func (c *Compactor) verifyReplacements(ctx context.Context, root pack.RootID, pu
 			first.Do(func() { stop(c.verifyFailed(ctx, key, err)) })
 		}
 	}
-	if err := forEachDownload(reading, len(packs), func(i int) int64 { return packs[i].Size }, func(i int) {
+	if err := forEachDownload(reading, c.opts.Store, len(packs), func(i int) int64 { return packs[i].Size }, func(i int) {
 		v := tiering.NewVerifier(c.opts.Store)
 		defer v.Close()
 		check(packs[i].Key, v.Pack(reading, packs[i]))

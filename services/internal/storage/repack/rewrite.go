@@ -93,7 +93,7 @@ func (r *round) loadSlices(ctx context.Context, batch []plan.Output) (map[*pack.
 		first, end := r.rangeOf(keys[i], wanted[keys[i]])
 		return end - first
 	}
-	if err := forEachDownload(ctx, len(keys), size, func(i int) {
+	if err := forEachDownload(ctx, r.opts.Store, len(keys), size, func(i int) {
 		r.loadFromPack(ctx, keys[i], wanted[keys[i]], func(e *pack.Entry, s *pack.Slice, err error) {
 			mu.Lock()
 			defer mu.Unlock()
