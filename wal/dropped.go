@@ -92,7 +92,7 @@ func (x *index) pruneDropped() {
 func (l *Log) ReadDropped(n ShardNumber, from meta.Offset, most int, room func(n int) []byte) (batches []entry.Entry) {
 	bytes := 0
 	for _, e := range l.droppedFrom(n, from, most) {
-		if len(batches) > 0 && e.Next == e.First+1 && bytes+int(e.Bytes) > most {
+		if len(batches) > 0 && e.Offset > from && bytes+e.entryBytes() > most {
 			break
 		}
 		full := false

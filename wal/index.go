@@ -141,6 +141,26 @@ func (s *shard) find(lsn meta.LSN) int {
 	return sort.Search(len(s.extents), func(i int) bool { return s.extents[i].Next > lsn })
 }
 
+// beginningAt returns the last extent that has an offset as its first, or the zero value. A dropped
+// one has precedence, because the live part of an extent keeps the offset of its dropped part.
+func (x *index) beginningAt(n ShardNumber, o meta.Offset) Extent {
+	dropped := x.dropped[n]
+	i := sort.Search(len(dropped), func(i int) bool { return dropped[i].Offset > o }) - 1
+	if i >= 0 && dropped[i].Offset == o && o < dropped[i].end {
+		return dropped[i].Extent
+	}
+	if s := x.byNumber[n]; s != nil {
+		i = sort.Search(len(s.extents), func(i int) bool { return s.extents[i].Offset > o }) - 1
+		if i >= 0 && s.extents[i].Offset == o {
+			return s.extents[i]
+		}
+	}
+	return Extent{}
+}
+
+// entryBytes is the size of the extent's live entries, or more if it has dead or relocated frames.
+func (e Extent) entryBytes() int { return int(e.Bytes) - int(e.Next-e.First)*frame.HeaderSize }
+
 // relocate moves one entry's place, if the index still maps it to the place that
 // it was copied from.
 func (x *index) relocate(s *shard, p placed) bool {

@@ -176,8 +176,8 @@ func (l *Log) readOnce(n ShardNumber, from meta.LSN, most int, c *Cursor) ([]ent
 	var entries []entry.Entry
 	bytes := 0
 	for _, sp := range spans {
-		if e := sp.extent; len(entries) > 0 && e.Next == e.First+1 && bytes+int(e.Bytes)-frame.HeaderSize > most {
-			break // it would be read only to be found too large
+		if len(entries) > 0 && bytes+sp.extent.entryBytes() > most {
+			break // The next call would read this extent again.
 		}
 		err := sp.walkIn(c.room(int(sp.extent.Bytes)), func(at Position, _ entry.Header, encoded []byte) bool {
 			e, size, err := entry.View(encoded)
@@ -215,6 +215,16 @@ func (l *Log) damaged(n ShardNumber, err error) error {
 		f(n, err)
 	}
 	return err
+}
+
+// Peek describes the extent that begins at an offset, live or dropped, from the index alone: its first
+// entry and the size of its payloads. Both are 0 if no extent begins there. They are hints, because an
+// extent may include commands and dead frames.
+func (l *Log) Peek(n ShardNumber, o meta.Offset) (first meta.LSN, payloadBytes int) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	e := l.index.beginningAt(n, o)
+	return e.First, e.entryBytes() - int(e.Next-e.First)*entry.HeaderSize
 }
 
 // FindOffset returns the batch entry that holds an offset; false when no local one

@@ -222,5 +222,6 @@ func (c *cursor) next(ctx context.Context) (page *Page, done bool, err error) {
 	if n := len(stored.Entries); err == nil && (n == 0 || sel.from == reader.NextOffset(stored.Entries[n-1])) {
 		sel.from, page.Next = stored.Next, stored.Next // A gap may follow the last batch.
 	}
+	c.reader.Unread(&stored, sel.from)
 	return page, done || page.Final() && !c.ignoreClose, err
 }

@@ -14,6 +14,9 @@ import (
 const (
 	// maxFetchBytes bounds the batches of one fetch.
 	maxFetchBytes = 16 << 20
+	// maxJoinedBytes is the size up to which the log's index joins batches. The first of them may
+	// fit although all together do not.
+	maxJoinedBytes = 128 << 10
 	// A fetch that could be answered still waits for the jobs that it has asked for itself: up to
 	// briefGrace if it has something to report, and otherwise up to longGrace.
 	briefGrace, longGrace = 100 * time.Millisecond, 500 * time.Millisecond
@@ -336,6 +339,9 @@ func (c *fetch) serve(i int) {
 			c.deliverPage(i, head)
 			continue
 		}
+		if c.endsAtLimit(i) {
+			return
+		}
 		page := s.reader.ReadLocal(slot.next, c.space(i))
 		switch {
 		case len(page.Entries) > 0:
@@ -351,6 +357,20 @@ func (c *fetch) serve(i int) {
 			return
 		}
 	}
+}
+
+// endsAtLimit ends a shard's part in the fetch if the log's index shows that its next read would not fit.
+func (c *fetch) endsAtLimit(i int) bool {
+	if c.size == 0 {
+		return false
+	}
+	slot := &c.slots[i]
+	next := slot.shard.reader.PeekLocal(slot.next)
+	if next <= c.space(i) || slot.size == 0 && next <= maxJoinedBytes {
+		return false
+	}
+	slot.done, c.urgent, c.full = true, true, c.size+next > c.maxBytes
+	return true
 }
 
 // end returns the offset below which the fetch may read a shard.

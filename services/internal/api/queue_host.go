@@ -114,6 +114,7 @@ func (h *queueHost) Read(ctx context.Context, id meta.ShardID, from meta.Offset,
 		if out.Next, err = h.decode(id, e, from, &space, &out.List); err != nil && out.Next <= from {
 			return out, corruptBatch(e, err)
 		} else if err != nil || space <= 0 { // The records before an error can still be delivered.
+			cursor.Unread(&page, out.Next)
 			return out, nil
 		}
 	}

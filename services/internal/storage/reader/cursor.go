@@ -158,7 +158,7 @@ func (c *Cursor) read(ctx context.Context, from meta.Offset, maxBytes int, run b
 // archive. It leaves the page as it is if none has.
 func (c *Cursor) fetch(ctx context.Context, st *State, page *Page, maxBytes int, run bool) error {
 	from := page.Next
-	entries, err := c.log.read(st, from, maxBytes)
+	entries, err := c.readLog(st, from, maxBytes)
 	if err != nil {
 		if entries, err = c.avoidDamage(st, from, err); err != nil {
 			return err

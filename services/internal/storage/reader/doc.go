@@ -24,6 +24,9 @@
 // calls that may wait for the network from those that do not, and reports changes on a channel, so
 // that one goroutine can follow many shards.
 //
+// A page from the log ends where an extent of the log's index does, so that the next one reads no byte
+// again. A caller that uses only a part of a page leaves the rest to the next read with [Cursor.Unread].
+//
 // # Invariants
 //
 //   - A page holds only committed batches, in order. Its only gaps are aborted records, and those that

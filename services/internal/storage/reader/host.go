@@ -99,6 +99,7 @@ type State struct {
 type Log interface {
 	ReadOn(n wal.ShardNumber, from meta.LSN, maxBytes int, c *wal.Cursor) ([]entry.Entry, error)
 	ReadDropped(n wal.ShardNumber, from meta.Offset, maxBytes int, room func(int) []byte) []entry.Entry
+	Peek(n wal.ShardNumber, o meta.Offset) (first meta.LSN, payloadBytes int)
 	FindOffset(n wal.ShardNumber, o meta.Offset) (lsn meta.LSN, found bool, err error)
 	FindTime(n wal.ShardNumber, t meta.Micros) (lsn meta.LSN, found bool, err error)
 }

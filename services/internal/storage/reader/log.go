@@ -80,6 +80,11 @@ func (r *logReader) readLive(st *State, from meta.Offset, maxBytes int) (entries
 		entries, err = r.batches(st, lsn, from, maxBytes)
 	}
 	if len(entries) == 0 && err == nil { // The position is unknown, or only commands follow it.
+		if lsn, _ = r.log.Peek(st.Number, from); lsn > 0 {
+			entries, _ = r.batches(st, lsn, from, maxBytes) // The search below decides whether an error concerns the offset.
+		}
+	}
+	if len(entries) == 0 && err == nil {
 		if lsn, found, err = r.log.FindOffset(st.Number, from); err != nil || !found {
 			return nil, err
 		}

@@ -229,6 +229,15 @@ func (p *Passive) ReadLocal(from meta.Offset, maxBytes int) Page {
 	return page
 }
 
+// PeekLocal estimates the least that [Passive.ReadLocal] would read from the disk at an offset. It
+// does no I/O, and returns 0 if it does not know.
+func (p *Passive) PeekLocal(from meta.Offset) (bytes int) {
+	if c := p.leader; c != nil {
+		_, bytes = c.log.log.Peek(c.shard.State().Number, from)
+	}
+	return bytes
+}
+
 // Read is [Cursor.Read] on a located shard, for an offset below the tail. The page always ends
 // above the offset.
 func (p *Passive) Read(ctx context.Context, from meta.Offset, maxBytes int) (page Page, err error) {

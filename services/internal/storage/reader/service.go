@@ -38,6 +38,7 @@ type Service struct {
 	timeMaps       *ttlcache.Cache[shardLineage, timeMap]
 	chunks         *ttlcache.Cache[chunkKey, participant.Ranges]
 	watchers       watchers
+	remainders     remainders
 	bytes, records *prometheus.CounterVec
 }
 
@@ -116,6 +117,7 @@ func (s *Service) Prune() {
 	s.starts.Prune()
 	s.chunks.Prune()
 	s.timeMaps.Prune()
+	s.remainders.prune()
 }
 
 // count adds a page to the metrics.
