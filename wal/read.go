@@ -107,6 +107,9 @@ func (sp span) walkIn(b []byte, visit func(at Position, h entry.Header, encoded 
 type Cursor struct {
 	// Room, unless nil, gives the n bytes of memory that entries are read into.
 	Room func(n int) []byte
+	// WholeExtents ends a read before an extent that fits only in part, unless that is its first.
+	// The result may be up to 128 KiB shorter, but a sequential reader reads no byte twice.
+	WholeExtents bool
 
 	lsn meta.LSN // the last entry that was returned
 	at  Position // and the place of its frame then
@@ -176,7 +179,7 @@ func (l *Log) readOnce(n ShardNumber, from meta.LSN, most int, c *Cursor) ([]ent
 	var entries []entry.Entry
 	bytes := 0
 	for _, sp := range spans {
-		if len(entries) > 0 && bytes+sp.extent.entryBytes() > most {
+		if e := sp.extent; len(entries) > 0 && (c.WholeExtents || e.Next == e.First+1) && bytes+e.entryBytes() > most {
 			break // The next call would read this extent again.
 		}
 		err := sp.walkIn(c.room(int(sp.extent.Bytes)), func(at Position, _ entry.Header, encoded []byte) bool {

@@ -3,6 +3,7 @@ package storage_test
 import (
 	"bufio"
 	"bytes"
+	"crypto/rand"
 	"encoding/binary"
 	"fmt"
 	"net/http"
@@ -15,7 +16,6 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/sdk/batch"
 	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
 	"github.com/varve-io/varve/services/internal/node"
@@ -28,14 +28,13 @@ const backlogStream, backlogShards, backlogRecords, backlogValue = "default/back
 // backlog is a stream whose shards are interleaved in the log. Each value begins with its index in its batch.
 type backlog struct {
 	*nodetest.Cluster
-	ids      []meta.ShardID
 	perBatch int
 	stored   int
 	got      [backlogShards]int // The records that the current reader has received.
 }
 
 func newBacklog(c *nodetest.Cluster, perBatch int) *backlog {
-	b := &backlog{Cluster: c, ids: c.Create(backlogStream, backlogShards), perBatch: perBatch}
+	b, ids := &backlog{Cluster: c, perBatch: perBatch}, c.Create(backlogStream, backlogShards)
 	records := make([]batch.Record, perBatch)
 	for i := range records {
 		records[i].Value = fmt.Appendf(nil, "%-*d", backlogValue, i)
@@ -47,7 +46,7 @@ func newBacklog(c *nodetest.Cluster, perBatch int) *backlog {
 		var appends sync.WaitGroup
 		for range min(left, 1+200/perBatch) {
 			left--
-			for _, id := range b.ids {
+			for _, id := range ids {
 				appends.Go(func() { c.AppendBatch(id, data) })
 			}
 		}
@@ -196,6 +195,19 @@ func (b *backlog) readQueue() {
 	}
 }
 
+// countLogReads counts the bytes that brokers read from their log files.
+func countLogReads(read *atomic.Int64) func(*nodetest.Node, *node.Options) {
+	return func(_ *nodetest.Node, o *node.Options) {
+		disk := vfs.NewFault(o.FS)
+		disk.Hook(nil, func(op vfs.Op, _ error) {
+			if op.Kind == vfs.OpRead && strings.HasSuffix(op.Path, ".log") {
+				read.Add(int64(op.Len))
+			}
+		})
+		o.FS = disk
+	}
+}
+
 func TestEveryProtocolReadsEachByteOfTheLogOnce(t *testing.T) {
 	const records, batches = varvev1.Format_FORMAT_RECORDS, varvev1.Format_FORMAT_BATCHES
 	for _, test := range []struct {
@@ -203,16 +215,7 @@ func TestEveryProtocolReadsEachByteOfTheLogOnce(t *testing.T) {
 		archived bool // The log has dropped the entries, but its files still have them.
 	}{{15, false}, {15, true}, {1000, false}, {1000, true}} {
 		var read atomic.Int64
-		count := func(_ *nodetest.Node, o *node.Options) {
-			disk := vfs.NewFault(o.FS)
-			disk.Hook(nil, func(op vfs.Op, _ error) {
-				if op.Kind == vfs.OpRead && strings.HasSuffix(op.Path, ".log") {
-					read.Add(int64(op.Len))
-				}
-			})
-			o.FS = disk
-		}
-		nodetest.Run(t, nodetest.Options{Tune: count}, func(t *testing.T, c *nodetest.Cluster) {
+		nodetest.Run(t, nodetest.Options{Tune: countLogReads(&read)}, func(t *testing.T, c *nodetest.Cluster) {
 			b := newBacklog(c, test.perBatch)
 			if test.archived {
 				c.Snapshot()
@@ -234,10 +237,30 @@ func TestEveryProtocolReadsEachByteOfTheLogOnce(t *testing.T) {
 				read.Store(0)
 				readAll()
 				ratio := float64(read.Load()) / float64(b.stored)
-				if t.Logf("%+v, %s: %.3f", test, name, ratio); ratio < 1 || ratio > 1.1 {
+				if ratio < 1 || ratio > 1.1 {
 					t.Errorf("%+v, %s: %.2f bytes were read from the log for each byte of a batch, want 1 to 1.1", test, name, ratio)
 				}
 			}
 		})
 	}
+}
+
+// A queue decodes at most four times the size of a page, so it leaves a part of each page of these batches.
+func TestAQueueReadsCompressedBatchesOnce(t *testing.T) {
+	var read atomic.Int64
+	nodetest.Run(t, nodetest.Options{Tune: countLogReads(&read)}, func(t *testing.T, c *nodetest.Cluster) {
+		records := make([]batch.Record, 1000)
+		for i := range records {
+			records[i].Value = fmt.Appendf(nil, "%-*s", backlogValue, rand.Text())
+		}
+		id, data, batches := c.Create(backlogStream, 1)[0], nodetest.Encode(t, batch.Zstd, records...), backlogShards*backlogRecords/len(records)
+		for range batches {
+			c.AppendBatch(id, data)
+		}
+		read.Store(0)
+		(&backlog{Cluster: c}).readQueue()
+		if ratio := float64(read.Load()) / float64(batches*len(data)); ratio > 1.1 {
+			t.Errorf("%.2f bytes were read from the log for each byte of a batch, want at most 1.1", ratio)
+		}
+	})
 }
