@@ -107,6 +107,9 @@ func (sp span) walkIn(b []byte, visit func(at Position, h entry.Header, encoded 
 type Cursor struct {
 	// Room, unless nil, gives the n bytes of memory that entries are read into.
 	Room func(n int) []byte
+	// WholeExtents ends a read before an extent that fits only in part, unless that is its first.
+	// The result may be up to 128 KiB shorter, but a sequential reader reads no byte twice.
+	WholeExtents bool
 
 	lsn meta.LSN // the last entry that was returned
 	at  Position // and the place of its frame then
@@ -176,8 +179,8 @@ func (l *Log) readOnce(n ShardNumber, from meta.LSN, most int, c *Cursor) ([]ent
 	var entries []entry.Entry
 	bytes := 0
 	for _, sp := range spans {
-		if e := sp.extent; len(entries) > 0 && e.Next == e.First+1 && bytes+int(e.Bytes)-frame.HeaderSize > most {
-			break // it would be read only to be found too large
+		if e := sp.extent; len(entries) > 0 && (c.WholeExtents || e.Next == e.First+1) && bytes+e.entryBytes() > most {
+			break // The next call would read this extent again.
 		}
 		err := sp.walkIn(c.room(int(sp.extent.Bytes)), func(at Position, _ entry.Header, encoded []byte) bool {
 			e, size, err := entry.View(encoded)
@@ -215,6 +218,16 @@ func (l *Log) damaged(n ShardNumber, err error) error {
 		f(n, err)
 	}
 	return err
+}
+
+// Peek describes the extent that begins at an offset, live or dropped, from the index alone: its first
+// entry and the size of its payloads. Both are 0 if no extent begins there. They are hints, because an
+// extent may include commands and dead frames.
+func (l *Log) Peek(n ShardNumber, o meta.Offset) (first meta.LSN, payloadBytes int) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	e := l.index.beginningAt(n, o)
+	return e.First, e.entryBytes() - int(e.Next-e.First)*entry.HeaderSize
 }
 
 // FindOffset returns the batch entry that holds an offset; false when no local one
