@@ -124,8 +124,12 @@ func (t *Tracker) cacheManifest(m *tiering.Manifest) {
 // nothing is archived. The cached one is outdated once another leader has archived more.
 func (t *Tracker) Manifest(ctx context.Context) (*tiering.Manifest, error) {
 	st := t.shard.Status()
+	covers := func(m *tiering.Manifest) bool {
+		// A woken shard's log begins after its base, whose entries beyond the archived end hold no records.
+		return m.ArchivedEnd >= st.Visible.Droppable || m.ID() == ManifestID(st.Row.Base) && st.Row.Base.Through+1 >= st.Visible.Droppable
+	}
 	// A compaction does not move the archived end, but an older manifest may show a deleted key.
-	if m := t.cachedManifest(); m != nil && m.ArchivedEnd >= st.Visible.Droppable && (!st.Config.EverCompacted() || m.Mark >= st.ConfirmedMark) {
+	if m := t.cachedManifest(); m != nil && covers(m) && (!st.Config.EverCompacted() || m.Mark >= st.ConfirmedMark) {
 		return m, nil
 	}
 	if m, err := t.derive(ctx, st.ConfirmedMark, t.cachedManifest()); err == nil && m != nil && m.ArchivedEnd >= st.Visible.Droppable {

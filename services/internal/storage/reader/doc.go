@@ -40,6 +40,6 @@
 // # Locks
 //
 // The package sees the broker through [Host] and a replica through [Shard], and never takes a
-// shard's lock. Its own locks, those of the caches and of the watchers, are leaves. It starts no
-// goroutine.
+// shard's lock. Its own locks, those of the caches and of the watchers, are leaves. No goroutine
+// that it starts outlives the call.
 package reader
