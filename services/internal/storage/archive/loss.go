@@ -83,10 +83,17 @@ func (l *Losses) get(id meta.ShardID) (loss, bool) {
 	return known, ok
 }
 
+// forget ends a shard's loss, and has a round plan the compaction that rounds have skipped meanwhile.
 func (l *Losses) forget(id meta.ShardID) {
 	l.mu.Lock()
-	defer l.mu.Unlock()
+	_, lost := l.byShard[id]
 	delete(l.byShard, id)
+	l.mu.Unlock()
+	if t := l.a.opts.Host.Tracker(id); lost && t != nil {
+		t.mu.Lock()
+		defer t.mu.Unlock()
+		t.expireLocked()
+	}
 }
 
 // note records a loss and reports whether the shard had none before.
