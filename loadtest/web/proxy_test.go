@@ -120,7 +120,7 @@ type lossyProxy struct{ every, answers, requests atomic.Int64 }
 
 func (s *scene) useLossyProxy() *lossyProxy {
 	p, c := new(lossyProxy), s.cluster
-	front := httptest.NewUnstartedServer(&httputil.ReverseProxy{
+	s.servers = s.serveTLS(&httputil.ReverseProxy{
 		Transport: &http.Transport{TLSClientConfig: c.tls.Clone()},
 		Rewrite: func(r *httputil.ProxyRequest) {
 			r.Out.Header.Del("Upgrade")
@@ -138,12 +138,17 @@ func (s *scene) useLossyProxy() *lossyProxy {
 		},
 		ErrorHandler: func(http.ResponseWriter, *http.Request, error) { panic(http.ErrAbortHandler) },
 	})
+	return p
+}
+
+// serveTLS starts a server with a certificate that the drivers trust, and returns its URL.
+func (s *scene) serveTLS(h http.Handler) string {
+	front, c := httptest.NewUnstartedServer(h), s.cluster
 	own := filepath.Join(filepath.Dir(c.caFile), c.brokers[0].Name)
 	pair, err := tls.LoadX509KeyPair(filepath.Join(own, "tls.crt"), filepath.Join(own, "tls.key"))
 	check(s, err)
 	front.TLS = &tls.Config{Certificates: []tls.Certificate{pair}}
 	front.StartTLS()
 	s.Cleanup(front.Close)
-	s.servers = front.URL
-	return p
+	return front.URL
 }

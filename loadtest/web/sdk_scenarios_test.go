@@ -29,6 +29,7 @@ func TestSDKs(t *testing.T) {
 				"keys and cursors": keysAndCursors, "conditions": conditions, "administration": administration, "tokens": tokens,
 				"group": group, "crashed member": crashedMember, "queue": queue, "job timeout": jobTimeout, "table": table,
 				"lost answers": lostAnswers, "deadline": deadline, "transactions": transactions, "overlapping transactions": overlappingTransactions,
+				"direct read": func(s *scene) { directReads(s, 1) }, "split read": func(s *scene) { directReads(s, 3) },
 			})
 		})
 		s.play(t, c, c.urls(), c.caFile, false, map[string]func(*scene){"killed leader and growth": killedLeaderAndGrowth})

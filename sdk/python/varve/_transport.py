@@ -19,8 +19,10 @@ import aiohttp
 from google.protobuf.message import DecodeError, Message
 
 from varve import errors
+from varve._leader import Leader, broker_url
 from varve.records import to_seconds
 from varve.v1.error_pb2 import ErrorDetail
+from varve.v1.whole_stream_pb2 import RelayedShards
 
 M = TypeVar("M", bound=Message)
 Token = str | Callable[[], str | Awaitable[str]] | None
@@ -31,6 +33,7 @@ log = logging.getLogger("varve")
 POLL = 20.0  # The longest wait at a broker, which is below the timeouts that proxies have by default.
 _FIRST_PATIENCE = 10.0  # How long a broker may be silent before a call that is safe to repeat tries the next.
 _MAX_BINDINGS = 10_000
+_MAX_LEADERS = 256
 
 
 def full_name(name: str) -> str:
@@ -63,6 +66,7 @@ class Connection:
         self._session: aiohttp.ClientSession | None = None
         self._refreshing = asyncio.Lock()
         self._bindings: OrderedDict[str, Binding] = OrderedDict()
+        self._leaders: dict[tuple[str, str, str], Leader] = {}
         self._closed = False
 
     def binding(self, stream: str) -> Binding:
@@ -74,6 +78,14 @@ class Connection:
     def forget(self, stream: str) -> None:
         self._bindings.pop(stream, None)
 
+    def leader(self, relayed: RelayedShards) -> Leader | None:
+        if not (url := broker_url(relayed.address, self.urls)):
+            return None
+        if len(self._leaders) > _MAX_LEADERS:
+            self._leaders.clear()
+        key = url, relayed.cluster, relayed.broker
+        return self._leaders.setdefault(key, Leader(self._open_session, *key))
+
     async def _current_token(self) -> str | None:
         async with self._refreshing:
             if self.token is None and self.token_source:
@@ -84,18 +96,24 @@ class Connection:
                     raise errors.Unavailable(f"the token function failed: {e!r}") from e
             return self.token
 
-    async def post(self, method: str, body: bytes) -> bytes:
+    def _open_session(self) -> aiohttp.ClientSession:
         if self._closed:
             raise errors.Error("the client is closed")
         if not self._session:
             connector = aiohttp.TCPConnector(limit=0, ssl=self._ssl or True)
             self._session = aiohttp.ClientSession(connector=connector, timeout=aiohttp.ClientTimeout(sock_connect=5))
+        return self._session
+
+    async def post(self, method: str, body: bytes, leader: Leader | None = None) -> bytes:
+        session = self._open_session()
         headers = {"Content-Type": "application/proto", "Accept-Encoding": "identity"}
         if token := await self._current_token():
             headers["Authorization"] = f"Bearer {token.strip()}"
         url = self.urls[self.turn % len(self.urls)]
+        if leader:
+            url, headers["Varve-Cluster"] = leader.url, leader.cluster
         try:
-            async with self._session.post(f"{url}/varve.v1.{method}", data=body, headers=headers, allow_redirects=False) as r:
+            async with session.post(f"{url}/varve.v1.{method}", data=body, headers=headers, allow_redirects=False) as r:
                 answer = await r.read()
         except (aiohttp.ClientConnectorCertificateError, aiohttp.InvalidURL) as e:
             raise errors.Error(f"{url}: {e}; check the address, and give the cluster's ca.crt as ca") from e
@@ -110,6 +128,7 @@ class Connection:
 
     async def close(self) -> None:
         self._closed = True
+        await cancel(*(leader.probe for leader in self._leaders.values()))
         if self._session:
             await self._session.close()
 
@@ -157,7 +176,7 @@ class Transport:
         while True:
             turn, limit = self.connection.turn, min(deadline - time.monotonic(), patience + wait)
             try:
-                answer = response.FromString(await _within(limit, self.connection.post(method, body)))
+                answer = response.FromString(await with_timeout(limit, self.connection.post(method, body)))
                 if check:
                     check(answer)
                 return answer
@@ -182,7 +201,7 @@ class Transport:
             pause = min(2 * pause, 2)
 
 
-async def _within(limit: float, work: Awaitable[bytes]) -> bytes:
+async def with_timeout(limit: float, work: Awaitable[bytes]) -> bytes:
     """Like asyncio.wait_for, which can swallow a cancellation before Python 3.12."""
     task = asyncio.ensure_future(work)
     task.add_done_callback(ignore_result)

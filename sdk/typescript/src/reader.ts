@@ -1,8 +1,9 @@
 import { timestampFromDate } from "@bufbuild/protobuf/wkt";
 import { VarveError } from "./errors.js";
-import { type FetchRequest, WholeStreamService } from "./gen/varve/v1/whole_stream_pb.js";
-import { decodeFetched, decodeRecord, type Fetched, type Page } from "./pages.js";
-import { type StoredRecord, toDuration } from "./records.js";
+import { Fetcher } from "./fetcher.js";
+import type { FetchRequest } from "./gen/varve/v1/whole_stream_pb.js";
+import { decodeRecord, type Fetched, type Page } from "./pages.js";
+import type { StoredRecord } from "./records.js";
 import { sleep } from "./signals.js";
 import { type CallOptions, pollMs, type Transport } from "./transport.js";
 
@@ -35,6 +36,7 @@ function startOf({ cursor, last, start = "earliest" }: ReadOptions): FetchReques
 export class Reader implements AsyncIterableIterator<StoredRecord> {
   /** By shard. */
   places: (Place | undefined)[] = [];
+  readonly #fetcher: Fetcher;
   #start: FetchRequest["start"];
   #incarnation = 0n;
   #pages: Page[] = [];
@@ -47,7 +49,8 @@ export class Reader implements AsyncIterableIterator<StoredRecord> {
   #filling?: Promise<void>;
 
   /** A member of a group names its shards, and skips trimmed records. */
-  constructor(private readonly transport: Transport, private readonly stream: string, private readonly options: ReadOptions, private readonly shards?: number[]) {
+  constructor(transport: Transport, private readonly stream: string, private readonly options: ReadOptions, private readonly shards?: number[]) {
+    this.#fetcher = new Fetcher(transport, options);
     this.#start = startOf(options);
   }
 
@@ -87,9 +90,8 @@ export class Reader implements AsyncIterableIterator<StoredRecord> {
   }
 
   #fetch(waitMs: number): Promise<Fetched> {
-    const request = { stream: this.stream, start: this.#start, wait: toDuration(waitMs), shards: this.shards ?? this.#unfinished, clamp: Boolean(this.shards) };
-    const details = { ...this.options, waitMs, decode: decodeFetched, ...(waitMs && { timeoutMs: Infinity }) };
-    return this.transport.call(WholeStreamService.method.fetch, request, "reads", details) as Promise<Fetched>;
+    const request = { stream: this.stream, start: this.#start, shards: this.shards ?? this.#unfinished, clamp: Boolean(this.shards) };
+    return this.#fetcher.fetch(request, waitMs);
   }
 
   #fillOnce(): Promise<void> {

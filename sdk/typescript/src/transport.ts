@@ -1,9 +1,12 @@
 // Unary Connect calls to any broker, with retries.
 
-import { create, type DescMessage, type DescMethodUnary, fromBinary, type MessageInitShape, type MessageShape, toBinary } from "@bufbuild/protobuf";
+import { create, type DescMessage, type DescMethod, type DescMethodUnary, fromBinary, type MessageInitShape, type MessageShape, toBinary } from "@bufbuild/protobuf";
 import { base64Decode } from "@bufbuild/protobuf/wire";
 import { fromDetail, VarveError } from "./errors.js";
 import { ErrorDetailSchema } from "./gen/varve/v1/error_pb.js";
+import type { RelayedShards } from "./gen/varve/v1/whole_stream_pb.js";
+import { hasNodeModules, type Send, sender } from "./http.js";
+import { brokerUrl, Leader } from "./leader.js";
 import { toMs, toText } from "./records.js";
 import { scope, sleep } from "./signals.js";
 
@@ -46,6 +49,7 @@ export interface Binding {
 export const pollMs = 20_000;
 const firstPatienceMs = 10_000;
 const maxBindings = 10_000;
+const maxLeaders = 256;
 
 export function randomId(): string {
   return Array.from(crypto.getRandomValues(new Uint32Array(4)), (n) => n.toString(16).padStart(8, "0")).join("");
@@ -57,8 +61,10 @@ export class Transport {
   readonly timeoutMs: number;
   readonly warn: (message: string, error: unknown) => void;
   readonly #bindings = new Map<string, Binding>();
+  readonly #leaders = new Map<string, Leader>();
   readonly #urls: string[];
   readonly #options: ClientOptions;
+  readonly #send: Send;
   #turn: number;
   #token?: Promise<string | undefined>;
 
@@ -69,6 +75,7 @@ export class Transport {
     this.#urls = addresses.map((a) => new URL(a.includes("://") ? a : scheme + a).href.replace(/\/$/, ""));
     this.#turn = Math.floor(Math.random() * addresses.length);
     this.#options = options;
+    this.#send = sender(options.fetch);
     this.timeoutMs = options.timeoutMs ?? 30_000;
     this.warn = options.onWarning ?? ((message, error) => console.warn("varve:", message, error));
   }
@@ -84,6 +91,20 @@ export class Transport {
     this.#bindings.delete(stream);
   }
 
+  /**
+   * Returns nothing if the client may not try the address. It tries only its own servers in a browser, which reports
+   * failed requests or asks its user about them, and with the application's fetch, which may add credentials.
+   */
+  leader({ address, cluster, broker }: RelayedShards): Leader | undefined {
+    const url = brokerUrl(address, this.#urls);
+    const anywhere = hasNodeModules && !this.#options.fetch;
+    if (!url || !(anywhere || this.#urls.includes(url))) return undefined;
+    if (this.#leaders.size > maxLeaders) this.#leaders.clear();
+    const key = `${url} ${cluster} ${broker}`;
+    if (!this.#leaders.has(key)) this.#leaders.set(key, new Leader(this.#send, url, cluster, broker));
+    return this.#leaders.get(key);
+  }
+
   /** Calls until it succeeds, or may not be repeated. */
   async call<I extends DescMessage, O extends DescMessage>(
     method: DescMethodUnary<I, O>, request: MessageInitShape<I>, effect: "reads" | "idempotent" | "once",
@@ -97,7 +118,7 @@ export class Transport {
       const attempt = scope(Math.min(deadline - performance.now(), patience + waitMs), signal);
       let error: VarveError;
       try {
-        const response = decode(await this.#post(`${method.parent.typeName}/${method.name}`, body, attempt.signal));
+        const response = decode(await this.post(method, body, attempt.signal));
         check?.(response);
         return response;
       } catch (thrown) {
@@ -123,8 +144,9 @@ export class Transport {
     throw new VarveError("aborted", `${method.name} was aborted`, { mayHaveApplied, cause: signal?.reason });
   }
 
-  async #post(path: string, body: Uint8Array<ArrayBuffer>, signal: AbortSignal): Promise<Uint8Array> {
-    const { token: source, fetch: send = fetch } = this.#options;
+  /** Sends a request once. */
+  async post(method: DescMethod, body: Uint8Array<ArrayBuffer>, signal: AbortSignal, leader?: Leader): Promise<Uint8Array> {
+    const source = this.#options.token;
     const pending = (this.#token ??= (async () => (typeof source === "function" ? await source() : source))());
     const expire = () => void (this.#token === pending && (this.#token = undefined));
     const late = sleep(Infinity, signal).then(() => void signal.throwIfAborted());
@@ -132,11 +154,11 @@ export class Transport {
       expire();
       throw new VarveError("unavailable", `the token function failed: ${String(cause)}`, { cause });
     });
-    const url = this.#urls[this.#turn % this.#urls.length];
-    const headers = { "Content-Type": "application/proto", ...(token && { Authorization: `Bearer ${token.trim()}` }) };
-    const response = await send(`${url}/${path}`, { method: "POST", headers, body, signal, redirect: "manual" });
-    const answer = new Uint8Array(await response.arrayBuffer());
-    if (response.status === 200 && response.headers.get("Content-Type") === "application/proto") return answer;
+    const url = leader?.url ?? this.#urls[this.#turn % this.#urls.length];
+    const headers = { "Content-Type": "application/proto", ...(token && { Authorization: `Bearer ${token.trim()}` }), ...(leader && { "Varve-Cluster": leader.cluster }) };
+    const response = await this.#send(`${url}/${method.parent.typeName}/${method.name}`, { method: "POST", headers, body, signal });
+    const answer = await response.bytes();
+    if (response.status === 200 && response.header("content-type") === "application/proto") return answer;
     if (response.status === 401) expire();
     throw errorOf(url, response.status, toText(answer));
   }
@@ -150,9 +172,9 @@ function join(first: Uint8Array<ArrayBuffer>, second?: Uint8Array): Uint8Array<A
   return both;
 }
 
-/** Only Node.js says why a fetch has failed. */
+/** Only Node.js says why a request has failed. */
 function networkError(cause: unknown): VarveError {
-  const { code = "", message = String(cause) } = (cause as { cause?: { code?: string; message?: string } } | undefined)?.cause ?? {};
+  const { code = "", message = String(cause) } = ((cause as Error | undefined)?.cause ?? cause ?? {}) as { code?: string; message?: string };
   if (/CERT|UNABLE_TO_VERIFY/.test(code)) {
     return new VarveError("invalid_argument", `${message}: check the address, and name the cluster's ca.crt in NODE_EXTRA_CA_CERTS`, { cause });
   }

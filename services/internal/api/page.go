@@ -27,6 +27,8 @@ type Page struct {
 
 	Batches []StoredBatch // Set if the request asked for batches. The first may begin below Offset.
 	Records []Record      // Set otherwise.
+
+	leader *meta.NotLeader // Set if the read was forwarded.
 }
 
 // CaughtUp reports whether no record follows the page, except open and aborted ones.
@@ -70,10 +72,11 @@ type selection struct {
 	until   meta.Micros // Zero if there is no time limit.
 	batches bool
 	large   bool // See [ReadRequest.LargeBatches].
+	space   int  // For the decoded records of one page.
 }
 
 func newSelection(r *ReadRequest) selection {
-	sel := selection{records: unlimited, bytes: unlimited, batches: r.Batches, large: r.LargeBatches}
+	sel := selection{records: unlimited, bytes: unlimited, batches: r.Batches, large: r.LargeBatches, space: max(decodedBytes, r.pageSize*5/4)}
 	if r.MaxRecords != nil {
 		sel.records = int64(min(*r.MaxRecords, uint64(meta.MaxOffset)))
 	}
@@ -92,7 +95,7 @@ func (sel *selection) full() bool { return sel.records == 0 || sel.bytes == 0 }
 // take adds the selected part of entries to a page and advances the selection. done reports that
 // a limit was reached.
 func (sel *selection) take(codec *batchCodec, entries []entry.Entry, page *Page) (done bool, err error) {
-	space := decodedBytes
+	space := sel.space
 	for i := range entries {
 		e := &entries[i]
 		if sel.until != 0 && e.Time >= sel.until || sel.full() {

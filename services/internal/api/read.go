@@ -3,6 +3,7 @@ package api
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"time"
 
@@ -66,6 +67,8 @@ type ReadRequest struct {
 	StopInGap bool
 	// Zone is the client's zone, in which a follower may serve it.
 	Zone string
+
+	pageSize int // The stored size of a single read's page, if that is above pageBytes. It is not forwarded.
 }
 
 // Read returns one page. At the tail it waits up to r.Wait for the first record.
@@ -80,7 +83,12 @@ func (s Records) Read(ctx context.Context, p access.Principal, r ReadRequest) (p
 			page.Offset, page.Gaps = at, true // The page includes the gap that the read has crossed.
 		}
 	}
-	return orForward(ctx, s.core, p, page, err, func(leader Forwarder) (*Page, error) { return leader.Read(ctx, r) })
+	other, _ := errors.AsType[*meta.NotLeader](err)
+	page, err = orForward(ctx, s.core, p, page, err, func(leader Forwarder) (*Page, error) { return leader.Read(ctx, r) })
+	if err == nil {
+		page.leader = other
+	}
+	return page, err
 }
 
 // read reads on this broker. If it fails after waiting, it updates r for the leader.
@@ -90,6 +98,7 @@ func (s Records) read(ctx context.Context, p access.Principal, r *ReadRequest) (
 		return nil, err
 	}
 	defer c.reader.Close()
+	c.pageSize = int64(r.pageSize)
 	page, done, err := c.nextRecords(ctx)
 	for err == nil && !done && page.heldBack() && r.Wait == 0 && !r.StopAtTransaction {
 		if err = c.awaitTransaction(ctx); err == nil {

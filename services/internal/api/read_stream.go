@@ -38,6 +38,14 @@ type StreamPage struct {
 	Cursor   string
 	CaughtUp bool
 	Closed   bool
+	Relayed  []RelayedShards
+}
+
+// RelayedShards are shards that were read from another broker.
+type RelayedShards struct {
+	Leader  meta.BrokerID
+	Address string
+	Shards  []uint32
 }
 
 // streamCursor is a position in each shard. Clients may compute one, so whole_stream.proto defines its text.
@@ -88,6 +96,7 @@ type streamRead struct {
 	principal access.Principal
 	request   StreamReadRequest
 	target    target
+	pageSize  int // Of each shard.
 
 	mu     sync.Mutex
 	cursor streamCursor
@@ -106,6 +115,9 @@ func (s Records) ReadStream(ctx context.Context, p access.Principal, r StreamRea
 	if err != nil {
 		return out, err
 	}
+	if r.Cursor != "" { // The first response stays small, because the client may want only a few records.
+		read.pageSize = streamPageBytes / len(shards)
+	}
 	waits := r.Wait > 0 && r.Cursor != ""
 	if !waits || len(shards) > 1 {
 		err = read.available(ctx, shards)
@@ -119,7 +131,7 @@ func (s Records) ReadStream(ctx context.Context, p access.Principal, r StreamRea
 	if len(read.pages) == 0 {
 		err = cmp.Or(err, read.outage)
 	}
-	out = StreamPage{Pages: read.pages, Cursor: read.cursor.String(), CaughtUp: true, Closed: true}
+	out = StreamPage{Pages: read.pages, Cursor: read.cursor.String(), CaughtUp: true, Closed: true, Relayed: read.relayed()}
 	for _, n := range shards {
 		page := read.last[n]
 		whole := page != nil && (len(r.Shards) > 0 || page.Shards <= read.target.Shards)
@@ -127,6 +139,23 @@ func (s Records) ReadStream(ctx context.Context, p access.Principal, r StreamRea
 		out.Closed = out.Closed && whole && page.Final()
 	}
 	return out, err
+}
+
+// relayed groups the shards whose reads were forwarded by their leaders.
+func (r *streamRead) relayed() (all []RelayedShards) {
+	for n := range r.target.Shards {
+		page := r.last[n]
+		if page == nil || page.leader == nil {
+			continue
+		}
+		id := page.leader.Leader
+		if i := slices.IndexFunc(all, func(s RelayedShards) bool { return s.Leader == id }); i >= 0 {
+			all[i].Shards = append(all[i].Shards, n)
+		} else {
+			all = append(all, RelayedShards{id, cmp.Or(r.broker.Registry().Address(id), page.leader.Address), []uint32{n}})
+		}
+	}
+	return all
 }
 
 func (r *streamRead) heldBack(n uint32) bool { return r.last[n] != nil && r.last[n].heldBack() }
@@ -193,6 +222,7 @@ func (r *streamRead) available(ctx context.Context, shards []uint32) error {
 // only finds the shard's position.
 func (r *streamRead) shard(ctx context.Context, n uint32, wait time.Duration) error {
 	request := ReadRequest{ShardRef: ShardRef{r.target.ref(), n}, Start: r.request.Start, AllowGaps: true, Clamp: r.request.Clamp, Wait: wait}
+	request.pageSize = r.pageSize
 	request.StopAtTransaction, request.StopInGap = true, true // One shard must not hold back the others.
 	r.mu.Lock()
 	at, full := r.cursor.shards[n], r.size >= streamPageBytes

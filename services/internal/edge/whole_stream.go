@@ -58,5 +58,8 @@ func (s *wholeStreamService) Fetch(ctx context.Context, r *varvev1.FetchRequest)
 	if err != nil {
 		return nil, err
 	}
-	return &varvev1.FetchResponse{Pages: each(out.Pages, pageOut), Cursor: out.Cursor, CaughtUp: out.CaughtUp, Closed: out.Closed}, nil
+	relayed := each(out.Relayed, func(r api.RelayedShards) *varvev1.RelayedShards {
+		return &varvev1.RelayedShards{Cluster: s.api.ClusterName(), Broker: string(r.Leader), Address: r.Address, Shards: r.Shards}
+	})
+	return &varvev1.FetchResponse{Pages: each(out.Pages, pageOut), Cursor: out.Cursor, CaughtUp: out.CaughtUp, Closed: out.Closed, Relayed: relayed}, nil
 }

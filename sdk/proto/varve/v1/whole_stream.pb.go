@@ -374,7 +374,9 @@ type FetchResponse struct {
 	// Every shard was read to its end.
 	CaughtUp bool `protobuf:"varint,3,opt,name=caught_up,json=caughtUp,proto3" json:"caught_up,omitempty"`
 	// Every shard is also closed, so no record will follow.
-	Closed        bool `protobuf:"varint,4,opt,name=closed,proto3" json:"closed,omitempty"`
+	Closed bool `protobuf:"varint,4,opt,name=closed,proto3" json:"closed,omitempty"`
+	// The other brokers that this call has read from. A client saves that hop if it asks them itself.
+	Relayed       []*RelayedShards `protobuf:"bytes,5,rep,name=relayed,proto3" json:"relayed,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -437,6 +439,87 @@ func (x *FetchResponse) GetClosed() bool {
 	return false
 }
 
+func (x *FetchResponse) GetRelayed() []*RelayedShards {
+	if x != nil {
+		return x.Relayed
+	}
+	return nil
+}
+
+// Shards that were read from their leader. Before a client sends a token to the address, it must check that
+// "GET /brokers" answers there with status 204 and these values in the headers Varve-Cluster and Varve-Broker.
+type RelayedShards struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The cluster's name.
+	Cluster string `protobuf:"bytes,1,opt,name=cluster,proto3" json:"cluster,omitempty"`
+	// The leader's id.
+	Broker string `protobuf:"bytes,2,opt,name=broker,proto3" json:"broker,omitempty"`
+	// The address that the leader advertises.
+	Address string `protobuf:"bytes,3,opt,name=address,proto3" json:"address,omitempty"`
+	// The shards, in ascending order.
+	Shards        []uint32 `protobuf:"varint,4,rep,packed,name=shards,proto3" json:"shards,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RelayedShards) Reset() {
+	*x = RelayedShards{}
+	mi := &file_varve_v1_whole_stream_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RelayedShards) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RelayedShards) ProtoMessage() {}
+
+func (x *RelayedShards) ProtoReflect() protoreflect.Message {
+	mi := &file_varve_v1_whole_stream_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RelayedShards.ProtoReflect.Descriptor instead.
+func (*RelayedShards) Descriptor() ([]byte, []int) {
+	return file_varve_v1_whole_stream_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *RelayedShards) GetCluster() string {
+	if x != nil {
+		return x.Cluster
+	}
+	return ""
+}
+
+func (x *RelayedShards) GetBroker() string {
+	if x != nil {
+		return x.Broker
+	}
+	return ""
+}
+
+func (x *RelayedShards) GetAddress() string {
+	if x != nil {
+		return x.Address
+	}
+	return ""
+}
+
+func (x *RelayedShards) GetShards() []uint32 {
+	if x != nil {
+		return x.Shards
+	}
+	return nil
+}
+
 var File_varve_v1_whole_stream_proto protoreflect.FileDescriptor
 
 const file_varve_v1_whole_stream_proto_rawDesc = "" +
@@ -474,12 +557,18 @@ const file_varve_v1_whole_stream_proto_rawDesc = "" +
 	"\x04wait\x18\x05 \x01(\v2\x19.google.protobuf.DurationR\x04wait\x12\x16\n" +
 	"\x06shards\x18\x06 \x03(\rR\x06shards\x12\x14\n" +
 	"\x05clamp\x18\a \x01(\bR\x05clampB\a\n" +
-	"\x05start\"\x8a\x01\n" +
+	"\x05start\"\xbd\x01\n" +
 	"\rFetchResponse\x12,\n" +
 	"\x05pages\x18\x01 \x03(\v2\x16.varve.v1.ReadResponseR\x05pages\x12\x16\n" +
 	"\x06cursor\x18\x02 \x01(\tR\x06cursor\x12\x1b\n" +
 	"\tcaught_up\x18\x03 \x01(\bR\bcaughtUp\x12\x16\n" +
-	"\x06closed\x18\x04 \x01(\bR\x06closed2\x8e\x01\n" +
+	"\x06closed\x18\x04 \x01(\bR\x06closed\x121\n" +
+	"\arelayed\x18\x05 \x03(\v2\x17.varve.v1.RelayedShardsR\arelayed\"s\n" +
+	"\rRelayedShards\x12\x18\n" +
+	"\acluster\x18\x01 \x01(\tR\acluster\x12\x16\n" +
+	"\x06broker\x18\x02 \x01(\tR\x06broker\x12\x18\n" +
+	"\aaddress\x18\x03 \x01(\tR\aaddress\x12\x16\n" +
+	"\x06shards\x18\x04 \x03(\rR\x06shards2\x8e\x01\n" +
 	"\x12WholeStreamService\x12>\n" +
 	"\aProduce\x12\x18.varve.v1.ProduceRequest\x1a\x19.varve.v1.ProduceResponse\x128\n" +
 	"\x05Fetch\x12\x16.varve.v1.FetchRequest\x1a\x17.varve.v1.FetchResponseB6Z4github.com/varve-io/varve/sdk/proto/varve/v1;varvev1b\x06proto3"
@@ -496,35 +585,37 @@ func file_varve_v1_whole_stream_proto_rawDescGZIP() []byte {
 	return file_varve_v1_whole_stream_proto_rawDescData
 }
 
-var file_varve_v1_whole_stream_proto_msgTypes = make([]protoimpl.MessageInfo, 4)
+var file_varve_v1_whole_stream_proto_msgTypes = make([]protoimpl.MessageInfo, 5)
 var file_varve_v1_whole_stream_proto_goTypes = []any{
 	(*ProduceRequest)(nil),        // 0: varve.v1.ProduceRequest
 	(*ProduceResponse)(nil),       // 1: varve.v1.ProduceResponse
 	(*FetchRequest)(nil),          // 2: varve.v1.FetchRequest
 	(*FetchResponse)(nil),         // 3: varve.v1.FetchResponse
-	(*Record)(nil),                // 4: varve.v1.Record
-	(Ack)(0),                      // 5: varve.v1.Ack
-	(*AppendResponse)(nil),        // 6: varve.v1.AppendResponse
-	(*timestamppb.Timestamp)(nil), // 7: google.protobuf.Timestamp
-	(*durationpb.Duration)(nil),   // 8: google.protobuf.Duration
-	(*ReadResponse)(nil),          // 9: varve.v1.ReadResponse
+	(*RelayedShards)(nil),         // 4: varve.v1.RelayedShards
+	(*Record)(nil),                // 5: varve.v1.Record
+	(Ack)(0),                      // 6: varve.v1.Ack
+	(*AppendResponse)(nil),        // 7: varve.v1.AppendResponse
+	(*timestamppb.Timestamp)(nil), // 8: google.protobuf.Timestamp
+	(*durationpb.Duration)(nil),   // 9: google.protobuf.Duration
+	(*ReadResponse)(nil),          // 10: varve.v1.ReadResponse
 }
 var file_varve_v1_whole_stream_proto_depIdxs = []int32{
-	4, // 0: varve.v1.ProduceRequest.records:type_name -> varve.v1.Record
-	5, // 1: varve.v1.ProduceRequest.ack:type_name -> varve.v1.Ack
-	6, // 2: varve.v1.ProduceResponse.results:type_name -> varve.v1.AppendResponse
-	7, // 3: varve.v1.FetchRequest.time:type_name -> google.protobuf.Timestamp
-	8, // 4: varve.v1.FetchRequest.wait:type_name -> google.protobuf.Duration
-	9, // 5: varve.v1.FetchResponse.pages:type_name -> varve.v1.ReadResponse
-	0, // 6: varve.v1.WholeStreamService.Produce:input_type -> varve.v1.ProduceRequest
-	2, // 7: varve.v1.WholeStreamService.Fetch:input_type -> varve.v1.FetchRequest
-	1, // 8: varve.v1.WholeStreamService.Produce:output_type -> varve.v1.ProduceResponse
-	3, // 9: varve.v1.WholeStreamService.Fetch:output_type -> varve.v1.FetchResponse
-	8, // [8:10] is the sub-list for method output_type
-	6, // [6:8] is the sub-list for method input_type
-	6, // [6:6] is the sub-list for extension type_name
-	6, // [6:6] is the sub-list for extension extendee
-	0, // [0:6] is the sub-list for field type_name
+	5,  // 0: varve.v1.ProduceRequest.records:type_name -> varve.v1.Record
+	6,  // 1: varve.v1.ProduceRequest.ack:type_name -> varve.v1.Ack
+	7,  // 2: varve.v1.ProduceResponse.results:type_name -> varve.v1.AppendResponse
+	8,  // 3: varve.v1.FetchRequest.time:type_name -> google.protobuf.Timestamp
+	9,  // 4: varve.v1.FetchRequest.wait:type_name -> google.protobuf.Duration
+	10, // 5: varve.v1.FetchResponse.pages:type_name -> varve.v1.ReadResponse
+	4,  // 6: varve.v1.FetchResponse.relayed:type_name -> varve.v1.RelayedShards
+	0,  // 7: varve.v1.WholeStreamService.Produce:input_type -> varve.v1.ProduceRequest
+	2,  // 8: varve.v1.WholeStreamService.Fetch:input_type -> varve.v1.FetchRequest
+	1,  // 9: varve.v1.WholeStreamService.Produce:output_type -> varve.v1.ProduceResponse
+	3,  // 10: varve.v1.WholeStreamService.Fetch:output_type -> varve.v1.FetchResponse
+	9,  // [9:11] is the sub-list for method output_type
+	7,  // [7:9] is the sub-list for method input_type
+	7,  // [7:7] is the sub-list for extension type_name
+	7,  // [7:7] is the sub-list for extension extendee
+	0,  // [0:7] is the sub-list for field type_name
 }
 
 func init() { file_varve_v1_whole_stream_proto_init() }
@@ -546,7 +637,7 @@ func file_varve_v1_whole_stream_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_varve_v1_whole_stream_proto_rawDesc), len(file_varve_v1_whole_stream_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   4,
+			NumMessages:   5,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

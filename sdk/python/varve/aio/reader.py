@@ -4,6 +4,7 @@ import asyncio
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 
+from varve._fetcher import Fetcher
 from varve._transport import POLL, Transport, ignore_result
 from varve.errors import DeadlineExceeded
 from varve.records import Record
@@ -27,7 +28,7 @@ class Reader:
     """Iterates over records. Those of a shard are in order, and it continues by itself after a failover."""
 
     def __init__(self, transport: Transport, request: FetchRequest, follow: bool) -> None:
-        self._transport, self._request, self._follow = transport, request, follow
+        self._fetcher, self._request, self._follow = Fetcher(transport), request, follow
         self._records: Iterator[Record] = iter(())
         self._incarnation = 0
         self._places: dict[int, Place] = {}
@@ -59,8 +60,7 @@ class Reader:
 
     async def _fetch(self, wait: float) -> FetchResponse:
         self._request.wait.seconds = int(wait)
-        transport = self._transport.within() if wait else self._transport
-        return await transport.call("WholeStreamService/Fetch", self._request, FetchResponse, "reads", wait=wait)
+        return await self._fetcher.fetch(self._request)
 
     async def _fill(self) -> bool:
         """Gets the next response, unless the read has ended. If it is cancelled, the position stays."""

@@ -64,13 +64,27 @@ class FetchRequest(_message.Message):
     def __init__(self, stream: _Optional[str] = ..., cursor: _Optional[str] = ..., time: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., before_tail: _Optional[int] = ..., wait: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., shards: _Optional[_Iterable[int]] = ..., clamp: bool = ...) -> None: ...
 
 class FetchResponse(_message.Message):
-    __slots__ = ("pages", "cursor", "caught_up", "closed")
+    __slots__ = ("pages", "cursor", "caught_up", "closed", "relayed")
     PAGES_FIELD_NUMBER: _ClassVar[int]
     CURSOR_FIELD_NUMBER: _ClassVar[int]
     CAUGHT_UP_FIELD_NUMBER: _ClassVar[int]
     CLOSED_FIELD_NUMBER: _ClassVar[int]
+    RELAYED_FIELD_NUMBER: _ClassVar[int]
     pages: _containers.RepeatedCompositeFieldContainer[_stream_pb2.ReadResponse]
     cursor: str
     caught_up: bool
     closed: bool
-    def __init__(self, pages: _Optional[_Iterable[_Union[_stream_pb2.ReadResponse, _Mapping]]] = ..., cursor: _Optional[str] = ..., caught_up: bool = ..., closed: bool = ...) -> None: ...
+    relayed: _containers.RepeatedCompositeFieldContainer[RelayedShards]
+    def __init__(self, pages: _Optional[_Iterable[_Union[_stream_pb2.ReadResponse, _Mapping]]] = ..., cursor: _Optional[str] = ..., caught_up: bool = ..., closed: bool = ..., relayed: _Optional[_Iterable[_Union[RelayedShards, _Mapping]]] = ...) -> None: ...
+
+class RelayedShards(_message.Message):
+    __slots__ = ("cluster", "broker", "address", "shards")
+    CLUSTER_FIELD_NUMBER: _ClassVar[int]
+    BROKER_FIELD_NUMBER: _ClassVar[int]
+    ADDRESS_FIELD_NUMBER: _ClassVar[int]
+    SHARDS_FIELD_NUMBER: _ClassVar[int]
+    cluster: str
+    broker: str
+    address: str
+    shards: _containers.RepeatedScalarFieldContainer[int]
+    def __init__(self, cluster: _Optional[str] = ..., broker: _Optional[str] = ..., address: _Optional[str] = ..., shards: _Optional[_Iterable[int]] = ...) -> None: ...

@@ -16,7 +16,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file varve/v1/whole_stream.proto.
  */
 export const file_varve_v1_whole_stream: GenFile = /*@__PURE__*/
-  fileDesc("Cht2YXJ2ZS92MS93aG9sZV9zdHJlYW0ucHJvdG8SCHZhcnZlLnYxIpUCCg5Qcm9kdWNlUmVxdWVzdBIOCgZzdHJlYW0YASABKAkSGAoLaW5jYXJuYXRpb24YAiABKARIAIgBARIQCghwcm9kdWNlchgDIAEoCRIhCgdyZWNvcmRzGAQgAygLMhAudmFydmUudjEuUmVjb3JkEhIKBXNoYXJkGAUgASgNSAGIAQESHAoPZXhwZWN0ZWRfb2Zmc2V0GAYgASgESAKIAQESGAoLZmVuY2VfdG9rZW4YByABKAlIA4gBARIaCgNhY2sYCCABKA4yDS52YXJ2ZS52MS5BY2tCDgoMX2luY2FybmF0aW9uQggKBl9zaGFyZEISChBfZXhwZWN0ZWRfb2Zmc2V0Qg4KDF9mZW5jZV90b2tlbiKeAQoPUHJvZHVjZVJlc3BvbnNlEhAKCHByb2R1Y2VyGAEgASgJEikKB3Jlc3VsdHMYAiADKAsyGC52YXJ2ZS52MS5BcHBlbmRSZXNwb25zZRIVCg1yZWNvcmRfc2hhcmRzGAMgAygNEhMKC2luY2FybmF0aW9uGAQgASgEEg4KBnNoYXJkcxgFIAEoDRISCgpnZW5lcmF0aW9uGAYgASgNIsQBCgxGZXRjaFJlcXVlc3QSDgoGc3RyZWFtGAEgASgJEhAKBmN1cnNvchgCIAEoCUgAEioKBHRpbWUYAyABKAsyGi5nb29nbGUucHJvdG9idWYuVGltZXN0YW1wSAASFQoLYmVmb3JlX3RhaWwYBCABKARIABInCgR3YWl0GAUgASgLMhkuZ29vZ2xlLnByb3RvYnVmLkR1cmF0aW9uEg4KBnNoYXJkcxgGIAMoDRINCgVjbGFtcBgHIAEoCEIHCgVzdGFydCJpCg1GZXRjaFJlc3BvbnNlEiUKBXBhZ2VzGAEgAygLMhYudmFydmUudjEuUmVhZFJlc3BvbnNlEg4KBmN1cnNvchgCIAEoCRIRCgljYXVnaHRfdXAYAyABKAgSDgoGY2xvc2VkGAQgASgIMo4BChJXaG9sZVN0cmVhbVNlcnZpY2USPgoHUHJvZHVjZRIYLnZhcnZlLnYxLlByb2R1Y2VSZXF1ZXN0GhkudmFydmUudjEuUHJvZHVjZVJlc3BvbnNlEjgKBUZldGNoEhYudmFydmUudjEuRmV0Y2hSZXF1ZXN0GhcudmFydmUudjEuRmV0Y2hSZXNwb25zZUI2WjRnaXRodWIuY29tL3ZhcnZlLWlvL3ZhcnZlL3Nkay9wcm90by92YXJ2ZS92MTt2YXJ2ZXYxYgZwcm90bzM", [file_google_protobuf_duration, file_google_protobuf_timestamp, file_varve_v1_record, file_varve_v1_stream]);
+  fileDesc("Cht2YXJ2ZS92MS93aG9sZV9zdHJlYW0ucHJvdG8SCHZhcnZlLnYxIpUCCg5Qcm9kdWNlUmVxdWVzdBIOCgZzdHJlYW0YASABKAkSGAoLaW5jYXJuYXRpb24YAiABKARIAIgBARIQCghwcm9kdWNlchgDIAEoCRIhCgdyZWNvcmRzGAQgAygLMhAudmFydmUudjEuUmVjb3JkEhIKBXNoYXJkGAUgASgNSAGIAQESHAoPZXhwZWN0ZWRfb2Zmc2V0GAYgASgESAKIAQESGAoLZmVuY2VfdG9rZW4YByABKAlIA4gBARIaCgNhY2sYCCABKA4yDS52YXJ2ZS52MS5BY2tCDgoMX2luY2FybmF0aW9uQggKBl9zaGFyZEISChBfZXhwZWN0ZWRfb2Zmc2V0Qg4KDF9mZW5jZV90b2tlbiKeAQoPUHJvZHVjZVJlc3BvbnNlEhAKCHByb2R1Y2VyGAEgASgJEikKB3Jlc3VsdHMYAiADKAsyGC52YXJ2ZS52MS5BcHBlbmRSZXNwb25zZRIVCg1yZWNvcmRfc2hhcmRzGAMgAygNEhMKC2luY2FybmF0aW9uGAQgASgEEg4KBnNoYXJkcxgFIAEoDRISCgpnZW5lcmF0aW9uGAYgASgNIsQBCgxGZXRjaFJlcXVlc3QSDgoGc3RyZWFtGAEgASgJEhAKBmN1cnNvchgCIAEoCUgAEioKBHRpbWUYAyABKAsyGi5nb29nbGUucHJvdG9idWYuVGltZXN0YW1wSAASFQoLYmVmb3JlX3RhaWwYBCABKARIABInCgR3YWl0GAUgASgLMhkuZ29vZ2xlLnByb3RvYnVmLkR1cmF0aW9uEg4KBnNoYXJkcxgGIAMoDRINCgVjbGFtcBgHIAEoCEIHCgVzdGFydCKTAQoNRmV0Y2hSZXNwb25zZRIlCgVwYWdlcxgBIAMoCzIWLnZhcnZlLnYxLlJlYWRSZXNwb25zZRIOCgZjdXJzb3IYAiABKAkSEQoJY2F1Z2h0X3VwGAMgASgIEg4KBmNsb3NlZBgEIAEoCBIoCgdyZWxheWVkGAUgAygLMhcudmFydmUudjEuUmVsYXllZFNoYXJkcyJRCg1SZWxheWVkU2hhcmRzEg8KB2NsdXN0ZXIYASABKAkSDgoGYnJva2VyGAIgASgJEg8KB2FkZHJlc3MYAyABKAkSDgoGc2hhcmRzGAQgAygNMo4BChJXaG9sZVN0cmVhbVNlcnZpY2USPgoHUHJvZHVjZRIYLnZhcnZlLnYxLlByb2R1Y2VSZXF1ZXN0GhkudmFydmUudjEuUHJvZHVjZVJlc3BvbnNlEjgKBUZldGNoEhYudmFydmUudjEuRmV0Y2hSZXF1ZXN0GhcudmFydmUudjEuRmV0Y2hSZXNwb25zZUI2WjRnaXRodWIuY29tL3ZhcnZlLWlvL3ZhcnZlL3Nkay9wcm90by92YXJ2ZS92MTt2YXJ2ZXYxYgZwcm90bzM", [file_google_protobuf_duration, file_google_protobuf_timestamp, file_varve_v1_record, file_varve_v1_stream]);
 
 /**
  * Records to append.
@@ -251,6 +251,13 @@ export type FetchResponse = Message<"varve.v1.FetchResponse"> & {
    * @generated from field: bool closed = 4;
    */
   closed: boolean;
+
+  /**
+   * The other brokers that this call has read from. A client saves that hop if it asks them itself.
+   *
+   * @generated from field: repeated varve.v1.RelayedShards relayed = 5;
+   */
+  relayed: RelayedShards[];
 };
 
 /**
@@ -259,6 +266,49 @@ export type FetchResponse = Message<"varve.v1.FetchResponse"> & {
  */
 export const FetchResponseSchema: GenMessage<FetchResponse> = /*@__PURE__*/
   messageDesc(file_varve_v1_whole_stream, 3);
+
+/**
+ * Shards that were read from their leader. Before a client sends a token to the address, it must check that
+ * "GET /brokers" answers there with status 204 and these values in the headers Varve-Cluster and Varve-Broker.
+ *
+ * @generated from message varve.v1.RelayedShards
+ */
+export type RelayedShards = Message<"varve.v1.RelayedShards"> & {
+  /**
+   * The cluster's name.
+   *
+   * @generated from field: string cluster = 1;
+   */
+  cluster: string;
+
+  /**
+   * The leader's id.
+   *
+   * @generated from field: string broker = 2;
+   */
+  broker: string;
+
+  /**
+   * The address that the leader advertises.
+   *
+   * @generated from field: string address = 3;
+   */
+  address: string;
+
+  /**
+   * The shards, in ascending order.
+   *
+   * @generated from field: repeated uint32 shards = 4;
+   */
+  shards: number[];
+};
+
+/**
+ * Describes the message varve.v1.RelayedShards.
+ * Use `create(RelayedShardsSchema)` to create a new message.
+ */
+export const RelayedShardsSchema: GenMessage<RelayedShards> = /*@__PURE__*/
+  messageDesc(file_varve_v1_whole_stream, 4);
 
 /**
  * WholeStreamService appends to and reads all shards of a stream, for clients that know nothing of

@@ -1,0 +1,77 @@
+// Sends HTTP requests with fetch, or with the http module of Node.js, which takes about half the processor time.
+
+interface Outgoing {
+  method: string;
+  headers?: Record<string, string>;
+  body?: Uint8Array<ArrayBuffer>;
+  signal: AbortSignal;
+}
+
+interface Incoming {
+  status: number;
+  header(lowerCaseName: string): string | null | undefined;
+  bytes(): Promise<Uint8Array>;
+}
+
+export type Send = (url: string, request: Outgoing) => Promise<Incoming>;
+
+/** The result follows no redirects. */
+export function sender(custom?: typeof fetch): Send {
+  return async (url, request) => {
+    if (!custom && hasNodeModules && fetchHasDefaults()) return sendWithNode(url, request);
+    const response = await (custom ?? fetch)(url, { ...request, redirect: "manual" });
+    return { status: response.status, header: (name) => response.headers.get(name), bytes: async () => new Uint8Array(await response.arrayBuffer()) };
+  };
+}
+
+// These are the parts of Node.js that are used. An import would break bundles for browsers.
+interface NodeStream {
+  on(event: "data", listener: (chunk: Uint8Array) => void): this;
+  on(event: "end" | "error", listener: (error: Error) => void): this;
+  end(body?: Uint8Array): void;
+}
+
+interface NodeResponse extends NodeStream {
+  statusCode: number;
+  headers: Record<string, string | undefined>;
+}
+
+interface NodeHttp {
+  Agent: new (options: { keepAlive: boolean; timeout: number }) => object;
+  request(url: string, options: Outgoing & { agent: object }, listener: (response: NodeResponse) => void): NodeStream;
+}
+
+const node = globalThis as unknown as {
+  process?: { getBuiltinModule?: (name: string) => NodeHttp };
+  Buffer: { concat(chunks: Uint8Array[]): Uint8Array };
+};
+const agents: Record<string, object> = {};
+/** How long an unused connection is kept, as in fetch. */
+const idleMs = 4000;
+
+/** Is true from Node.js 20.16 on. */
+export const hasNodeModules = Boolean(node.process?.getBuiltinModule);
+
+/** Reports whether fetch is that of Node.js and has no dispatcher yet, which might have a proxy or certificates. */
+function fetchHasDefaults(): boolean {
+  return /lazyUndici|internal\/deps\/undici/.test(String(fetch)) &&
+    !Object.getOwnPropertySymbols(globalThis).some((symbol) => symbol.description?.startsWith("undici.globalDispatcher"));
+}
+
+function sendWithNode(url: string, { body, headers, ...options }: Outgoing): Promise<Incoming> {
+  const name = url.startsWith("https:") ? "node:https" : "node:http";
+  const http = node.process!.getBuiltinModule!(name);
+  const agent = (agents[name] ??= new http.Agent({ keepAlive: true, timeout: idleMs }));
+  return new Promise((resolve, reject) => {
+    http.request(url, { ...options, agent, headers: { ...headers, "User-Agent": "node" } }, (response) => {
+      resolve({ status: response.statusCode, header: (name) => response.headers[name], bytes: () => readAll(response) });
+    }).on("error", reject).end(body);
+  });
+}
+
+async function readAll(response: NodeResponse): Promise<Uint8Array> {
+  const chunks: Uint8Array[] = [];
+  await new Promise((resolve, reject) => response.on("data", (chunk) => chunks.push(chunk)).on("end", resolve).on("error", reject));
+  const { buffer, byteOffset, length } = node.Buffer.concat(chunks);
+  return new Uint8Array(buffer, byteOffset, length);
+}
