@@ -132,6 +132,22 @@ func TestWholeStreamFetchIsBoundedAndFindsNewShards(t *testing.T) {
 	})
 }
 
+func TestWholeStreamFetchTakesLargePagesFromOneShard(t *testing.T) {
+	nodetest.Run(t, nodetest.Options{Brokers: 1}, func(t *testing.T, c *nodetest.Cluster) {
+		c.Create("n/s", 1)
+		for range 30 {
+			mustProduce(c, keyedRequest(c, 1, 100<<10))
+		}
+		first, err := c.Any().Client.Whole.Fetch(t.Context(), fetchFrom(""))
+		c.Must(err)
+		second, err := c.Any().Client.Whole.Fetch(t.Context(), fetchFrom(first.GetCursor()))
+		c.Must(err)
+		if n := len(second.GetPages()[0].GetRecords()); n < 10 || n > 11 || len(second.GetRelayed()) > 0 {
+			t.Errorf("the response has %d records of 100 KiB and names %v, want about 1 MiB and no other broker", n, second.GetRelayed())
+		}
+	})
+}
+
 func TestWholeStreamRefusesForeignStates(t *testing.T) {
 	nodetest.Run(t, nodetest.Options{}, func(t *testing.T, c *nodetest.Cluster) {
 		c.Archive(c.Create("n/s", 1)[0], "kept")
