@@ -56,7 +56,7 @@ func (l *idlePositions) put(s *Store, shard meta.ShardID, p position) (displaced
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	all := l.byShard[shard]
-	if len(l.byShard) >= idleShards && p.scan.window < 2 || len(l.byShard) >= 2*idleShards {
+	if s.ctx.Err() != nil || len(l.byShard) >= idleShards && p.scan.window < 2 || len(l.byShard) >= 2*idleShards {
 		return &p
 	}
 	if len(all) >= idlePerShard {
@@ -92,6 +92,18 @@ func (l *idlePositions) take(shard meta.ShardID, matches func(*idlePosition) boo
 		delete(l.byShard, shard)
 	}
 	return idle
+}
+
+// close stops the timers, which would keep a closed store in memory.
+func (l *idlePositions) close() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for _, all := range l.byShard {
+		for _, idle := range all {
+			idle.expiry.Stop()
+		}
+	}
+	l.byShard = nil
 }
 
 // leave gives up the reader's position.

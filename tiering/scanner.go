@@ -92,7 +92,7 @@ func (c *cache) reserve(by *scan, bytes int64, into *share) (ok bool) {
 	if c.limit < 0 {
 		budget = uncachedAhead
 	}
-	if c.reserved+bytes > budget*3/4 { // Nested scans of background jobs must leave some for clients.
+	if bytes > 512<<10 && c.reserved+bytes > budget*3/4 { // Scans of blocks and objects leave some for replays and lookups.
 		return false
 	}
 	if *into, ok = c.takeOf(budget, by, bytes); ok {

@@ -201,6 +201,7 @@ func (s *Store) MakeRoom(bytes uint64) { s.cache.disk.MakeRoom(bytes) }
 // Close ends running downloads and waits for them. Readers fail afterwards.
 func (s *Store) Close() error {
 	s.cancel()
+	s.idle.close()
 	s.cache.close()
 	return nil
 }

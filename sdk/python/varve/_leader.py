@@ -11,6 +11,7 @@ from varve import errors
 
 _PROBE_WAIT = 0.5  # How long a read waits for a probe.
 _PROBE_TIME = 2.0
+_LOOPBACK = re.compile(r"http://(localhost|127(\.\d+){3}|\[::1\])([:/]|$)", re.IGNORECASE)
 _SUCCESS_VALID, _FAILURE_VALID = 1.0, 30.0
 
 
@@ -18,7 +19,11 @@ def broker_url(address: str, servers: Sequence[str]) -> str | None:
     """Returns the URL of an advertised address. A client that has a server with TLS uses TLS for every broker."""
     match = re.fullmatch(r"(?:https?://)?([\w.:\[\]-]+)/?", address)
     secure = any(url.lower().startswith("https:") for url in [address, *servers])
-    return ("https://" if secure else "http://") + match[1] if match else None
+    if not match:
+        return None
+    url = ("https://" if secure else "http://") + match[1]
+    # A server on loopback may be a tunnel, which the token must not leave as plain text.
+    return url if secure or _LOOPBACK.match(url) or not all(map(_LOOPBACK.match, servers)) else None
 
 
 class Leader:

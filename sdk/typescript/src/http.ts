@@ -18,7 +18,7 @@ export type Send = (url: string, request: Outgoing) => Promise<Incoming>;
 /** The result follows no redirects. */
 export function sender(custom?: typeof fetch): Send {
   return async (url, request) => {
-    if (!custom && hasNodeModules && fetchHasDefaults()) return sendWithNode(url, request);
+    if (!custom && fetchHasDefaults()) return sendWithNode(url, request);
     const response = await (custom ?? fetch)(url, { ...request, redirect: "manual" });
     return { status: response.status, header: (name) => response.headers.get(name), bytes: async () => new Uint8Array(await response.arrayBuffer()) };
   };
@@ -49,13 +49,14 @@ const agents: Record<string, object> = {};
 /** How long an unused connection is kept, as in fetch. */
 const idleMs = 4000;
 
-/** Is true from Node.js 20.16 on. */
-export const hasNodeModules = Boolean(node.process?.getBuiltinModule);
+/** Reports whether this is Node.js 20.16 or later, and the application has not replaced fetch. */
+export function hasNodeFetch(): boolean {
+  return Boolean(node.process?.getBuiltinModule) && /lazyUndici|internal\/deps\/undici/.test(String(fetch));
+}
 
 /** Reports whether fetch is that of Node.js and has no dispatcher yet, which might have a proxy or certificates. */
 function fetchHasDefaults(): boolean {
-  return /lazyUndici|internal\/deps\/undici/.test(String(fetch)) &&
-    !Object.getOwnPropertySymbols(globalThis).some((symbol) => symbol.description?.startsWith("undici.globalDispatcher"));
+  return hasNodeFetch() && !Object.getOwnPropertySymbols(globalThis).some((symbol) => symbol.description?.startsWith("undici.globalDispatcher"));
 }
 
 function sendWithNode(url: string, { body, headers, ...options }: Outgoing): Promise<Incoming> {

@@ -8,10 +8,15 @@ const probeWaitMs = 500;
 const probeMs = 2000;
 const [successValidMs, failureValidMs] = [1000, 30_000];
 
+const onLoopback = (url: string): boolean => /^http:\/\/(localhost|127(\.\d+){3}|\[::1\])([:/]|$)/i.test(url);
+
 /** Returns the URL of an advertised address. A client that has a server with TLS uses TLS for every broker. */
 export function brokerUrl(address: string, servers: string[]): string | undefined {
   const host = /^(?:https?:\/\/)?([\w.:[\]-]+)\/?$/.exec(address)?.[1];
-  return host && ([address, ...servers].some((url) => url.startsWith("https:")) ? "https://" : "http://") + host;
+  if (!host) return undefined;
+  if ([address, ...servers].some((url) => url.startsWith("https:"))) return `https://${host}`;
+  // A server on loopback may be a tunnel, which the token must not leave as plain text.
+  return onLoopback(`http://${host}`) || !servers.every(onLoopback) ? `http://${host}` : undefined;
 }
 
 /** A broker that another one has relayed a read to. */

@@ -5,7 +5,7 @@ import { base64Decode } from "@bufbuild/protobuf/wire";
 import { fromDetail, VarveError } from "./errors.js";
 import { ErrorDetailSchema } from "./gen/varve/v1/error_pb.js";
 import type { RelayedShards } from "./gen/varve/v1/whole_stream_pb.js";
-import { hasNodeModules, type Send, sender } from "./http.js";
+import { hasNodeFetch, type Send, sender } from "./http.js";
 import { brokerUrl, Leader } from "./leader.js";
 import { toMs, toText } from "./records.js";
 import { scope, sleep } from "./signals.js";
@@ -97,7 +97,7 @@ export class Transport {
    */
   leader({ address, cluster, broker }: RelayedShards): Leader | undefined {
     const url = brokerUrl(address, this.#urls);
-    const anywhere = hasNodeModules && !this.#options.fetch;
+    const anywhere = hasNodeFetch() && !this.#options.fetch;
     if (!url || !(anywhere || this.#urls.includes(url))) return undefined;
     if (this.#leaders.size > maxLeaders) this.#leaders.clear();
     const key = `${url} ${cluster} ${broker}`;

@@ -24,6 +24,7 @@ const (
 	// A copy begins with firstMemory of that, and each transfer that takes less than quickTransfer adds its size. On
 	// a narrow link, more requests at once would only time out.
 	firstMemory, quickTransfer = 160 << 20, 5 * time.Second
+	wideRate                   = 8 << 20 // Bytes a second.
 	// A larger object is passed on in pieces of pieceSize. One request reads at most rangeSize.
 	largestLoad, pieceSize, rangeSize = 128 << 20, 32 << 20, 8 << 20
 )
@@ -45,7 +46,7 @@ type copier struct {
 	p        *Plan
 	memory   *semaphore.Weighted
 	withheld int64       // the part of the memory that is not in use yet; guarded by mu
-	wide     atomic.Bool // A large transfer was quick, so the link has the capacity for several connections.
+	wide     atomic.Bool // The last large transfer reached wideRate, so the link has the capacity for several connections.
 	progress func(n int64)
 
 	objects *spool.Sorter[object]

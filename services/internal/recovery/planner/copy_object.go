@@ -53,12 +53,12 @@ func (c *copier) transfer(ctx context.Context, info bucket.Info, sum *uint32) er
 		body = bucket.Bytes(data)
 	}
 	_, err := c.to.Bucket().Put(ctx, info.Key, body, bucket.PutOptions{CRC32C: sum, Parallel: source.wide})
+	if info.Size >= rangeSize {
+		c.wide.Store(err == nil && float64(info.Size) >= wideRate*time.Since(began).Seconds())
+	}
 	if err == nil && time.Since(began) < quickTransfer {
 		c.mu.Lock()
 		defer c.mu.Unlock()
-		if info.Size >= rangeSize {
-			c.wide.Store(true)
-		}
 		more := min(info.Size, c.withheld)
 		c.withheld -= more
 		c.memory.Release(more)

@@ -18,7 +18,7 @@ func TestACopyJoinsTheRangesOfALargeObject(t *testing.T) {
 		t.Fatal(err)
 	}
 	got := make([]byte, len(want)+1)
-	n, err := (&pieces{ctx: t.Context(), from: from, Info: info}).ReadAt(got, 0)
+	n, err := (&pieces{ctx: t.Context(), from: from, Info: info, wide: true}).ReadAt(got, 0)
 	if err != io.EOF || !bytes.Equal(got[:n], want) {
 		t.Errorf("read %d bytes and %v, want the object's %d bytes and its end", n, err, len(want))
 	}

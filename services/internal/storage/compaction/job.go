@@ -62,12 +62,17 @@ type Job struct {
 	Commit func(context.Context, []Change) (*tiering.Manifest, error)
 }
 
-// views visits the records of a batch, which may be far larger than the stored batch.
-func (j *Job) views(payload []byte, visit func(*batch.View) bool) error {
-	if j.Decoding != nil {
-		j.Decoding <- struct{}{}
-		defer func() { <-j.Decoding }()
+// decode waits for a turn to decompress a batch, which may be far larger than what is stored.
+func (j *Job) decode() (done func()) {
+	if j.Decoding == nil {
+		return func() {}
 	}
+	j.Decoding <- struct{}{}
+	return func() { <-j.Decoding }
+}
+
+func (j *Job) views(payload []byte, visit func(*batch.View) bool) error {
+	defer j.decode()()
 	return j.Codec.Views(payload, visit)
 }
 

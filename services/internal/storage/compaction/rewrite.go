@@ -92,7 +92,9 @@ func (p *pass) verify(ctx context.Context, ref *meta.SegmentRef, want digest) er
 	var got digest
 	for e, err := range p.Store.Entries(ctx, ref) {
 		if err == nil {
+			done := p.decode()
 			_, err = p.Codec.Validate(e.Payload, batch.MaxRaw)
+			done()
 		}
 		if err == nil {
 			err = p.views(e.Payload, func(r *batch.View) bool {
