@@ -3,6 +3,7 @@ package tiering
 import (
 	"context"
 	"sync/atomic"
+	"time"
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/tiering/bucket"
@@ -27,7 +28,7 @@ func (u usualTimes) perRequest(parts []part) int {
 }
 
 // scan is one reader's way through block after block. It has a window of blocks fetched
-// ahead, which begins with one, doubles each time that the reader has to wait for a
+// ahead, which begins with one, grows each time that the reader has to wait for a
 // block, and ends when the reader goes elsewhere. After one was evicted before the reader
 // came to it, the scan does without for some blocks and begins anew.
 type scan struct {
@@ -36,6 +37,7 @@ type scan struct {
 	indexed meta.Offset // the indexes of the segments below it have been requested
 	near    meta.Offset // a reader that skips to an offset below it skips no block
 	listAt  meta.Offset // the end of the segment in which the scan last lacked a list of segments
+	grown   time.Time
 	lost    atomic.Bool // a block was evicted unread
 
 	// Of the cache, under its mutex:
@@ -60,17 +62,24 @@ func (s *scan) enter(block cacheKey) (window int) {
 }
 
 // grow is for a reader that had to wait.
-func (s *scan) grow(most int) {
+func (s *scan) grow(usual usualTimes, most int) {
+	factor := 2
+	if !usual.distant() {
+		most = min(most, 4*requestBlocks)
+	} else if time.Since(s.grown) < 3*usual.median { // The reader has done little else than wait.
+		factor = 8
+	}
+	s.grown = time.Now()
 	if s.window < 0 {
 		s.window++
 	} else {
-		s.window = min(max(1, 2*s.window), most)
+		s.window = min(max(1, factor*s.window), most)
 	}
 }
 
 // share is the memory of a piece that a scan has not asked for yet.
 //
-// All scans together may have half of the cache, and each no more than what is still free
+// All scans together may have three quarters of the cache, and each no more than what is still free
 // of that. So a few have long windows and many have short ones, and who comes later finds
 // room whatever the others took.
 type share struct {
@@ -78,8 +87,11 @@ type share struct {
 	bytes int64
 }
 
+// budget is the memory for all shares.
+func (c *cache) budget() int64 { return c.limit / 4 * 3 }
+
 // take gives a scan a share, if there is enough. mu is held.
-func (c *cache) take(by *scan, bytes int64) (share, bool) { return c.takeOf(c.limit/2, by, bytes) }
+func (c *cache) take(by *scan, bytes int64) (share, bool) { return c.takeOf(c.budget(), by, bytes) }
 
 func (c *cache) takeOf(budget int64, by *scan, bytes int64) (share, bool) {
 	if by.over || by.ahead+bytes > budget-c.ahead {
@@ -96,7 +108,7 @@ func (c *cache) fits(by *scan, parts []part) bool {
 	for _, p := range parts {
 		bytes += p.size
 	}
-	return by.ahead+2*bytes <= c.limit/2-c.ahead
+	return by.ahead+2*bytes <= c.budget()-c.ahead
 }
 
 // settle gives a share back, if there is one. mu is held.
@@ -223,7 +235,7 @@ func (c *cache) has(key cacheKey) bool {
 func (c *cache) spare() int64 {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.limit/2 - c.ahead
+	return c.budget() - c.ahead
 }
 
 // peek returns what a cached index decodes to, or nil. That does not count as a use.

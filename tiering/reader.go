@@ -289,7 +289,7 @@ func (r *Reader) borrow(key cacheKey, get func() (p piece, waited bool, err erro
 		var waited bool
 		var err error
 		if p, waited, err = get(); waited {
-			r.scan.grow(r.s.opt.ReadAhead)
+			r.scan.grow(r.s.times.get(), r.s.opt.ReadAhead)
 		}
 		if err != nil {
 			return nil, err

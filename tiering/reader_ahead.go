@@ -21,7 +21,7 @@ func (r *Reader) ahead(ctx context.Context, ref *meta.SegmentRef, x *segment.Ind
 	fits := s.ahead(by, ref, x.Blocks[i:min(i+1+window, len(x.Blocks))], true)
 	left := window - (len(x.Blocks) - 1 - i)
 	// An index is requested a little before its blocks fit. Any earlier, it might be evicted unused.
-	bytes, reach := ref.Size-x.Blocks[i].At, s.opt.CacheBytes*3/8
+	bytes, reach := ref.Size-x.Blocks[i].At, s.opt.CacheBytes/2
 	if left < 0 || bytes > reach || by.listAt == ref.NextOffset {
 		return
 	}

@@ -21,6 +21,7 @@ type readRequest struct {
 
 	s          *Store
 	began      time.Time // Zero once the response time is recorded.
+	alone      bool      // At most one other request ran when this one began.
 	late, hung *time.Timer
 }
 
@@ -35,6 +36,7 @@ func (r *readRequest) do(ctx context.Context, s *Store) (repeated bool, _ error)
 	defer stop()
 	ctx, cancel := context.WithCancelCause(ctx)
 	r.s, r.began, r.late, r.hung = s, time.Now(), time.NewTimer(time.Hour), time.NewTimer(time.Hour)
+	r.alone = len(s.permits) <= 2
 	r.waiting()
 	var watchers sync.WaitGroup
 	watchers.Go(func() {
@@ -86,7 +88,7 @@ func (r *readRequest) received() {
 	r.late.Stop()
 	r.hung.Stop()
 	if !r.began.IsZero() && r.step <= distantRequest {
-		r.s.times.add(time.Since(r.began))
+		r.s.times.add(time.Since(r.began), r.alone)
 	}
 	r.began = time.Time{}
 }

@@ -103,12 +103,12 @@ func TestRepeatsThatDoNotHelpAreRare(t *testing.T) {
 	var times responseTimes
 	repeats := 0
 	for range 1000 {
-		if times.add(40 * time.Millisecond); times.mayRepeat() {
+		if times.add(40*time.Millisecond, true); times.mayRepeat() {
 			repeats++
 		}
 	}
-	if repeats != 50 {
-		t.Errorf("%d of 1000 reads were repeated, want 50", repeats)
+	if repeats != 100 {
+		t.Errorf("%d of 1000 reads were repeated, want 100", repeats)
 	}
 }
 

@@ -12,11 +12,11 @@ const (
 	// localBelow is the response time of a directory, where a second request would wait for the same disk.
 	localBelow = time.Millisecond
 	// earliestRepeat keeps a pause of this process from being taken for a slow request.
-	earliestRepeat = 75 * time.Millisecond
+	earliestRepeat = 100 * time.Millisecond
 
 	// A repeat that does not help costs as much credit as this many timely responses earn.
-	repeatCost = 20
-	mostCredit = 4 * repeatCost
+	repeatCost = 10
+	mostCredit = 8 * repeatCost
 
 	// overloadedWindow is the most that a scan requests ahead from an overloaded bucket.
 	overloadedWindow = 8
@@ -26,17 +26,20 @@ const (
 type responseTimes struct {
 	mu     sync.Mutex
 	recent []time.Duration // The last 64, oldest first.
+	quiet  []time.Duration
 	usual  usualTimes
 	credit int
 }
 
 // usualTimes summarizes the recent response times. It is zero before the first.
 type usualTimes struct {
-	least       time.Duration // Of the last 8, so that it follows a change soon.
-	median, p90 time.Duration
+	quiet              time.Duration // The least of the last three that did not compete with other requests.
+	least, median, p90 time.Duration
 }
 
-func (u usualTimes) distant() bool    { return u.least >= distantFrom }
+// distant does not hold for a nearby bucket that is only busy with a scan.
+func (u usualTimes) distant() bool { return u.quiet >= distantFrom || u.least >= 2*distantFrom }
+
 func (u usualTimes) overloaded() bool { return u.median >= stallAfter }
 
 // limit returns how many of n blocks or items a scan may request ahead.
@@ -59,7 +62,7 @@ func (r *responseTimes) get() usualTimes {
 	return r.usual
 }
 
-func (r *responseTimes) add(took time.Duration) {
+func (r *responseTimes) add(took time.Duration, alone bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if took < r.usual.late() {
@@ -69,7 +72,10 @@ func (r *responseTimes) add(took time.Duration) {
 	r.recent = append(r.recent[max(0, len(r.recent)+1-len(buffer)):], took)
 	sorted, n := append(buffer[:0], r.recent...), len(r.recent)
 	slices.Sort(sorted)
-	r.usual = usualTimes{slices.Min(r.recent[max(0, n-8):]), sorted[n/2], sorted[n*9/10]}
+	if alone || r.quiet == nil {
+		r.quiet = append(r.quiet[max(0, len(r.quiet)-2):], took)
+	}
+	r.usual = usualTimes{slices.Min(r.quiet), sorted[0], sorted[n/2], sorted[n*9/10]}
 }
 
 // mayRepeat takes the credit for a repeat, if one is likely to help.

@@ -88,7 +88,7 @@ const (
 func (c *cache) reserve(by *scan, bytes int64, into *share) (ok bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	budget := c.limit / 2
+	budget := c.budget()
 	if c.limit < 0 {
 		budget = uncachedAhead
 	}

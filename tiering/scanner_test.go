@@ -17,7 +17,7 @@ func TestScanIsOrderedAndBounded(t *testing.T) {
 	}
 	for name, c := range map[string]struct{ cache, size, ahead int64 }{
 		"small results":          {256 << 20, 0, 64},
-		"large results":          {256 << 20, 15 << 20, 4},
+		"large results":          {256 << 20, 15 << 20, 6},
 		"larger than the budget": {1 << 20, 2 << 20, 1},
 		"no cache":               {-1, 15 << 20, 4},
 	} {
