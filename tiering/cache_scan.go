@@ -1,7 +1,7 @@
 package tiering
 
 // passedBytes is how much of the cache holds blocks that one scan alone has read. Readers that are
-// no further apart share their downloads.
+// no further apart share their downloads. A small cache keeps less, or these would evict what was read ahead.
 const passedBytes = 16 << 20
 
 // passedBlocks lists those blocks, oldest first. Dropping them early lets scans reuse a few buffers,
@@ -29,7 +29,7 @@ func (c *cache) passed(key cacheKey) {
 		return
 	}
 	p.order, p.bytes = append(p.order, passedBlock{key, it.size}), p.bytes+it.size
-	for ; p.bytes > passedBytes; p.order = p.order[1:] {
+	for ; p.bytes > min(passedBytes, c.limit/8); p.order = p.order[1:] {
 		p.bytes -= p.order[0].size
 		if e, ok := c.items[p.order[0].key]; ok && e.Value.(*item).gets <= 1 {
 			c.drop(e)

@@ -29,6 +29,33 @@ var rows = []row{
 	{name: "cold-scan", pkg: "services/bench", benchmark: "ColdScan", reach: 0.35},
 	{name: "cold-plain", pkg: "services/bench", benchmark: "ColdPlain", reach: 0.6},
 	{name: "cold-presigned", pkg: "services/bench", benchmark: "ColdPresigned", reach: 0.85},
+	{name: "replay-go", pkg: "loadtest/web", tags: "web,system", benchmark: "Replay/Go", reach: 0.7},
+	{name: "slow-gets-go", pkg: "loadtest/web", tags: "web,system", benchmark: "Replay/Go", metric: "slow-gets", reach: 0.8},
+	{name: "replay-kafka", pkg: "loadtest/web", tags: "web,system", benchmark: "Replay/Kafka", reach: 0.7},
+	{name: "slow-gets-kafka", pkg: "loadtest/web", tags: "web,system", benchmark: "Replay/Kafka", metric: "slow-gets", reach: 0.8},
+	{name: "replay-http", pkg: "loadtest/web", tags: "web,system", benchmark: "Replay/HTTP", reach: 0.7},
+	{name: "slow-gets-http", pkg: "loadtest/web", tags: "web,system", benchmark: "Replay/HTTP", metric: "slow-gets", reach: 0.8},
+	{name: "replay-python", pkg: "loadtest/web", tags: "web,system", benchmark: "Replay/Python", reach: 0.7},
+	{name: "slow-gets-python", pkg: "loadtest/web", tags: "web,system", benchmark: "Replay/Python", metric: "slow-gets", reach: 0.8},
+	{name: "replay-typescript", pkg: "loadtest/web", tags: "web,system", benchmark: "Replay/TypeScript", reach: 0.7},
+	{name: "slow-gets-typescript", pkg: "loadtest/web", tags: "web,system", benchmark: "Replay/TypeScript", metric: "slow-gets", reach: 0.8},
+	{name: "replay-queue", pkg: "loadtest/web", tags: "web,system", benchmark: "Replay/Queue", reach: 0.7},
+	{name: "slow-gets-queue", pkg: "loadtest/web", tags: "web,system", benchmark: "Replay/Queue", metric: "slow-gets", reach: 0.8},
+	{name: "verify-throttled", pkg: "services/bench", benchmark: "BulkCommands", metric: "verify", reach: 0.6},
+	{name: "copy-throttled", pkg: "services/bench", benchmark: "BulkCommands", metric: "copy", reach: 0.6},
+	{name: "restore-throttled", pkg: "services/bench", benchmark: "BulkCommands", metric: "restore", reach: 0.6},
+	{name: "export-throttled", pkg: "services/bench", benchmark: "BulkCommands", metric: "export", reach: 0.6},
+	{name: "job-compaction", pkg: "services/bench", benchmark: "JobCompaction", reach: 0.6},
+	{name: "job-merge", pkg: "services/bench", benchmark: "JobMerge", reach: 0.6},
+	{name: "job-repack", pkg: "services/bench", benchmark: "JobRepack", reach: 0.6},
+	{name: "job-purge", pkg: "services/bench", benchmark: "JobPurge", reach: 0.6},
+	{name: "bulk-table-load", pkg: "services/bench", benchmark: "BulkTableLoad", reach: 0.6},
+	{name: "bulk-table-list", pkg: "services/bench", benchmark: "BulkTableList", reach: 0.6},
+	{name: "bulk-stream-list", pkg: "services/bench", benchmark: "BulkStreamList", reach: 0.6},
+	{name: "catch-up-cpu", pkg: "loadtest/peers/race", benchmark: "CatchUp", reach: 1.4, most: true},
+	{name: "catch-up-reads", pkg: "loadtest/peers/race", benchmark: "CatchUp", metric: "read", reach: 1.1, most: true},
+	{name: "catch-up-16k-cpu", pkg: "loadtest/peers/race", benchmark: "CatchUpSmall", reach: 1.4, most: true},
+	{name: "catch-up-16k-reads", pkg: "loadtest/peers/race", benchmark: "CatchUpSmall", metric: "read", reach: 1.1, most: true},
 	{name: "group-read", pkg: "services/bench", benchmark: "GroupRead", reach: 0.9},
 	{name: "group-pause", pkg: "services/bench", benchmark: "GroupPause", reach: 2, most: true},
 	{name: "recovery", pkg: "services/bench", benchmark: "Recovery", reach: 0.5},
@@ -113,7 +140,7 @@ func (r row) line(figure float64) string {
 	if r.most {
 		bound = "<"
 	}
-	return fmt.Sprintf("%-18s  %8.4g  %6s  %s", r.name, figure, bound+strconv.FormatFloat(r.reach, 'g', -1, 64), verdict)
+	return fmt.Sprintf("%-20s  %8.4g  %6s  %s", r.name, figure, bound+strconv.FormatFloat(r.reach, 'g', -1, 64), verdict)
 }
 
 // figure finds the metric in what go test prints of a benchmark:

@@ -51,7 +51,7 @@ func TestBenchmarksExist(t *testing.T) {
 				if err != nil {
 					t.Fatal(err)
 				}
-				found = found || regexp.MustCompile(`func Benchmark`+r.benchmark+`\(`).Match(text)
+				found = found || regexp.MustCompile(`func Benchmark`+strings.Split(r.benchmark, "/")[0]+`\(`).Match(text)
 			}
 		}
 		if !found {

@@ -151,3 +151,17 @@ func directReads(s *scene, shards int) {
 		}
 	}
 }
+
+// leaderURLs checks which advertised addresses a client accepts. It sends nothing.
+func (s installedSDKs) leaderURLs(t *testing.T) {
+	const cases = `[
+		["b:1", "http://a:1", "http://b:1"], ["http://b:1", "https://a:1", "https://b:1"],
+		["b:1", "http://localhost:1", ""], ["127.0.0.1.invalid:1", "http://[::1]:1", ""],
+		["127.0.0.2:1", "http://127.0.0.1:1", "http://127.0.0.2:1"], ["https://b:1", "http://localhost:1", "https://b:1"]]`
+	run(t, s.python(t, "-c", `from varve._leader import broker_url
+for address, server, want in `+cases+`:
+	assert (broker_url(address, [server]) or "") == want, (address, server, want)`))
+	run(t, s.javascript(t, "--input-type=module", "-e", `import assert from "node:assert";
+		const { brokerUrl } = await import(new URL("leader.js", import.meta.resolve("varve")));
+		for (const [address, server, want] of `+cases+`) assert.equal(brokerUrl(address, [server]) ?? "", want);`))
+}

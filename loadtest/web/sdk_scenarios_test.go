@@ -22,6 +22,7 @@ func TestSDKs(t *testing.T) {
 	t.Parallel()
 	s := installSDKs(t)
 	t.Run("manual", s.manual)
+	t.Run("leader URLs", s.leaderURLs)
 	t.Run("secured", func(t *testing.T) {
 		c := startCluster(t, clusterOptions{size: 3, secure: true, flags: []string{"--auto-create"}})
 		t.Run("healthy", func(t *testing.T) {

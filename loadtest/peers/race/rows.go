@@ -33,7 +33,7 @@ func kafkaRows() []row {
 		{topicCatchUp, readRate, 3, kafkaDefault, 1},
 		{topicCatchUp, processor, 3, kafkaDefault, 1.5},
 		{topicJava, appendRate, 3, kafkaAlways, 0},
-		{topicJava, appendRate, 3, kafkaDefault, 0},
+		{topicJava, appendRate, 3, kafkaDefault, 1.2},
 		{manyPartitions, appendRate, 3, kafkaDefault, 2},
 		{topicCreation, appendRate, 3, kafkaDefault, 0},
 		{topicStart, downtime, 3, kafkaDefault, 0.25},
