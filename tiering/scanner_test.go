@@ -24,7 +24,7 @@ func TestScanIsOrderedAndBounded(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				s := newStore(Options{CacheBytes: c.cache}.withDefaults())
-				defer s.Close()
+				defer func() { _ = s.Close() }()
 				var started, running atomic.Int64
 				load := func(_ context.Context, i int) (int, error) {
 					started.Add(1)
