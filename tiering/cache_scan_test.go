@@ -1,8 +1,15 @@
 package tiering
 
-import "testing"
+import (
+	"testing"
+	"testing/synctest"
+)
 
 func TestALongScanKeepsFewBlocksAndSparesThoseOfOtherScans(t *testing.T) {
+	synctest.Test(t, longScans) // In real time, a read that is held up may be repeated.
+}
+
+func longScans(t *testing.T) {
 	w := newWorld(t, func(o *Options) { o.CacheBytes, o.BlockSize = 256<<20, 256<<10 })
 	for stored := 0; stored < 2*passedBytes; {
 		w.append(10_000)

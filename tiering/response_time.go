@@ -9,8 +9,9 @@ import (
 const (
 	// distantFrom is the response time from which a scan needs many requests at once.
 	distantFrom = 10 * time.Millisecond
-	// localBelow is the response time of a directory, where a second request would wait for the same disk.
-	localBelow = time.Millisecond
+	// localBelow is the least response time of a store on this machine, where a second request would wait
+	// for the same disk or processor.
+	localBelow = 2 * time.Millisecond
 	// earliestRepeat keeps a pause of this process from being taken for a slow request.
 	earliestRepeat = 100 * time.Millisecond
 
@@ -82,7 +83,7 @@ func (r *responseTimes) add(took time.Duration, alone bool) {
 func (r *responseTimes) mayRepeat() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.credit < repeatCost || r.usual.median < localBelow || r.usual.overloaded() {
+	if r.credit < repeatCost || r.usual.least < localBelow && !r.usual.distant() || r.usual.overloaded() {
 		return false
 	}
 	r.credit -= repeatCost
