@@ -121,9 +121,15 @@ func (s *shard) receive(m *replica.Message, memory *batch.Shared) {
 			defer cancel()
 			if release, err := reserve(ctx, need); err == nil {
 				defer release()
+				s.b.credit.Announce(false) // As below.
 				s.take(m, memory)
 			} else if errors.Is(err, meta.ErrInvalid) {
 				s.b.events.peerDrops.add(m.From.Broker, dropTooLarge, fmt.Errorf("shard %s: raise --wal-budget and --wal-file-size: %w", s.id, err))
+			} else if m.Kind == replica.MsgAppend && len(m.Entries) > 0 {
+				<-ctx.Done() // A full disk fails at once, and the leader sends again after each answer.
+				if errors.Is(ctx.Err(), context.DeadlineExceeded) {
+					s.receive(beforeBatches(m), nil)
+				}
 			}
 			return nil // else it comes again; until there is room, this copy is behind
 		})
@@ -134,6 +140,14 @@ func (s *shard) receive(m *replica.Message, memory *batch.Shared) {
 	}
 	s.take(m, memory)
 	release()
+}
+
+// beforeBatches shortens an append that does not fit into the log: to the commands before its first batch, or
+// to no entries if it has no batch. Those commands and the commit mark may be what lets the log drop entries.
+func beforeBatches(m *replica.Message) *replica.Message {
+	short := *m
+	short.Entries = m.Entries[:max(0, slices.IndexFunc(m.Entries, func(e entry.Entry) bool { return e.Kind == entry.Batch }))]
+	return &short
 }
 
 func (s *shard) take(m *replica.Message, memory *batch.Shared) {

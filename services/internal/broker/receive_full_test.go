@@ -1,0 +1,77 @@
+package broker_test
+
+import (
+	"context"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/varve-io/varve/sdk/batch"
+	"github.com/varve-io/varve/services/internal/test/brokertest"
+	"github.com/varve-io/varve/services/servicetest"
+)
+
+// A follower that is behind gets the commit mark only with entries. It must take the mark even if
+// they do not fit, because freeing its log may depend on that mark.
+//
+// Rows: W4
+func TestW4_FullFollowerTakesTheCommitMark(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := trio(t, servicetest.Options{Budget: 2 << 20, FileSize: 256 << 10})
+		id := c.Nodes[0].Create("logs/app")
+		c.Append(id, "first")
+		brokertest.AwaitReplicas(c, time.Second, id)
+		leader, full, other := roles(t, c, id)
+		cut(c, other, true)
+
+		// While the answer to the second batch is held, the leader does not send the third.
+		answer := c.Peers.Hold(full.ID, leader.ID)
+		var results []<-chan error
+		for _, value := range []string{"second", "third"} {
+			results = append(results, begin(leader, id, servicetest.Batch(batch.NoProducer(), value)))
+			synctest.Wait()
+		}
+		before, led := brokertest.ViewOf(t, full, id), brokertest.ViewOf(t, leader, id)
+		if before.Commit != before.Last-1 || led.Last != before.Last+1 {
+			t.Fatalf("want one uncommitted batch on the follower and two on the leader: %+v, %+v", before, led)
+		}
+
+		free := reserveWholeLog(t, full)
+		defer free()
+		answer()
+		brokertest.Await(t, 20*time.Second, "the full follower to commit the second batch", func() bool {
+			return brokertest.ViewOf(t, full, id).Commit == before.Last
+		})
+		if got, led := brokertest.ViewOf(t, full, id), brokertest.ViewOf(t, leader, id); got.Last != before.Last || led.Commit != before.Last {
+			t.Fatalf("the third batch was stored or committed without space: follower %+v, leader %+v", got, led)
+		}
+
+		free()
+		for _, result := range results {
+			if err := <-result; err != nil {
+				t.Fatal(err)
+			}
+		}
+		want(t, c.Read(id, 0), "first", "second", "third")
+	})
+}
+
+// reserveWholeLog takes all the space that a node's log has for batches, until free is called.
+func reserveWholeLog(t *testing.T, n *servicetest.Node) (free func()) {
+	t.Helper()
+	ctx, cancel := context.WithTimeout(t.Context(), time.Millisecond)
+	defer cancel()
+	var releases []func()
+	for {
+		release, err := n.Broker.Log().Reserve(ctx, 1)
+		if err != nil {
+			break
+		}
+		releases = append(releases, release)
+	}
+	return func() {
+		for _, release := range releases {
+			release()
+		}
+	}
+}
