@@ -168,6 +168,22 @@ func (l *Log) TryReserve(bytes int64) (release func()) {
 	return release
 }
 
+// TryBorrow is [Log.TryReserve] for entries that must be stored before the log can be freed. They
+// go ahead of waiting producers, and may use half of the space that is kept for commands.
+func (l *Log) TryBorrow(bytes int64) (release func()) {
+	if bytes < 0 || bytes > l.MaxReserve() {
+		return nil
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	s, size := &l.space, bytes+frameAllowance
+	slack := max(s.admitted, slackFor(size))
+	if l.usable() != nil || s.physical(slack)-s.queued-s.reserved-s.keptForCopy(slack)-s.keptForCommands(slack)/2 < alone(size) {
+		return nil
+	}
+	return l.promise(size)
+}
+
 func (l *Log) reserve(ctx context.Context, bytes int64, command bool) (func(), error) {
 	if bytes < 0 || bytes > l.MaxReserve() {
 		return nil, meta.Invalidf("an append of %d bytes is too large for a log of %d bytes in files of %d: at most %d", bytes, l.opts.Budget, l.folder.size, l.MaxReserve())

@@ -89,11 +89,14 @@ func (in *inbox) holder(m *replica.Message) (s *shard, known bool) {
 // roomTimeout is how long a message waits for room in the log.
 const roomTimeout = 5 * time.Second
 
+// A message and each of its entries take at most this much of the log, beyond the entries themselves.
+const messageSpace, entrySpace = 2048, 64
+
 // receive gives the core a message, if the log has room for what may come of it. A log
 // of small files takes only the first entries of a long one: the rest is sent again.
 func (s *shard) receive(m *replica.Message, memory *batch.Shared) {
-	need, most := int64(2048), s.b.log.MaxReserve()/4
-	received := 0
+	need, most := int64(messageSpace), s.b.log.MaxReserve()/4
+	received, sent := 0, m.Entries
 	for i := range m.Entries {
 		size := m.Entries[i].Size()
 		if i > 0 && need+int64(size) > most {
@@ -101,7 +104,7 @@ func (s *shard) receive(m *replica.Message, memory *batch.Shared) {
 			break
 		}
 		s.b.events.copied.Add(float64(size))
-		need += int64(size) + 64
+		need += int64(size) + entrySpace
 		received += size
 	}
 	s.b.countReplicated(m.From.Broker, received)
@@ -113,7 +116,7 @@ func (s *shard) receive(m *replica.Message, memory *batch.Shared) {
 	release := s.b.log.TryReserve(need)
 	if release == nil {
 		reserve := s.b.log.Reserve
-		if len(m.Entries) == 0 {
+		if !slices.ContainsFunc(m.Entries, func(e entry.Entry) bool { return !freesLog(e) }) {
 			reserve = s.b.log.ReserveCommand
 		}
 		s.b.opts.Group.Go("message", func(ctx context.Context) error {
@@ -127,7 +130,7 @@ func (s *shard) receive(m *replica.Message, memory *batch.Shared) {
 				s.b.events.peerDrops.add(m.From.Broker, dropTooLarge, fmt.Errorf("shard %s: raise --wal-budget and --wal-file-size: %w", s.id, err))
 			} else if m.Kind == replica.MsgAppend && len(m.Entries) > 0 {
 				<-ctx.Done() // A full disk fails at once, and the leader sends again after each answer.
-				if errors.Is(ctx.Err(), context.DeadlineExceeded) {
+				if errors.Is(ctx.Err(), context.DeadlineExceeded) && !s.takeOnBorrowedSpace(*m, sent) {
 					s.receive(beforeBatches(m), nil)
 				}
 			}
@@ -140,6 +143,30 @@ func (s *shard) receive(m *replica.Message, memory *batch.Shared) {
 	}
 	s.take(m, memory)
 	release()
+}
+
+// freesLog reports whether a follower needs an entry before it can drop archived records.
+func freesLog(e entry.Entry) bool { return e.Kind == entry.Mark || e.Kind == entry.Confirm }
+
+// takeOnBorrowedSpace stores an append up to the first of the sent entries that frees the log. A batch
+// that does not fit would otherwise keep that entry out for ever.
+func (s *shard) takeOnBorrowedSpace(m replica.Message, sent []entry.Entry) (taken bool) {
+	m.Entries = m.Entries[:min(slices.IndexFunc(sent, freesLog)+1, len(m.Entries))]
+	if len(m.Entries) == 0 {
+		return false
+	}
+	need := int64(messageSpace)
+	for i := range m.Entries {
+		need += int64(m.Entries[i].Size()) + entrySpace
+	}
+	release := s.b.log.TryBorrow(need)
+	if release == nil {
+		return false
+	}
+	defer release()
+	s.b.credit.Announce(false)
+	s.take(&m, nil)
+	return true
 }
 
 // beforeBatches shortens an append that does not fit into the log: to the commands before its first batch, or

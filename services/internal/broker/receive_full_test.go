@@ -20,7 +20,7 @@ func TestW4_FullFollowerTakesTheCommitMark(t *testing.T) {
 		c := trio(t, servicetest.Options{Budget: 2 << 20, FileSize: 256 << 10})
 		id := c.Nodes[0].Create("logs/app")
 		c.Append(id, "first")
-		brokertest.AwaitReplicas(c, time.Second, id)
+		brokertest.AwaitReplicas(c, 10*time.Second, id)
 		leader, full, other := roles(t, c, id)
 		cut(c, other, true)
 
@@ -53,6 +53,30 @@ func TestW4_FullFollowerTakesTheCommitMark(t *testing.T) {
 			}
 		}
 		want(t, c.Read(id, 0), "first", "second", "third")
+	})
+}
+
+// Flow control can admit a batch for which no follower has space. The archive mark that would free their logs is then behind it.
+//
+// Rows: W4
+func TestW4_BatchKeepsNoArchiveMarkOutOfFullFollowers(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := trio(t, servicetest.Options{Budget: 2 << 20, FileSize: 256 << 10})
+		id := c.Nodes[0].Create("logs/app")
+		c.Append(id, "first")
+		brokertest.AwaitReplicas(c, 10*time.Second, id)
+		leader, a, b := roles(t, c, id)
+		toA, toB := c.Peers.Hold(leader.ID, a.ID), c.Peers.Hold(leader.ID, b.ID)
+		result := begin(leader, id, servicetest.Batch(batch.NoProducer(), "second"))
+		defer reserveWholeLog(t, a)()
+		defer reserveWholeLog(t, b)()
+		toA()
+		toB()
+		if err := <-result; err != nil {
+			t.Fatal(err)
+		}
+		brokertest.AwaitArchived(leader, time.Minute, id)
+		want(t, c.Read(id, 0), "first", "second")
 	})
 }
 

@@ -3,7 +3,6 @@ package credit
 import (
 	"cmp"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/varve-io/varve/meta"
@@ -37,9 +36,10 @@ type Ledger struct {
 	budget int64
 	now    func() time.Time
 
-	// The other brokers were last told these values.
-	toldFull  atomic.Bool
-	toldLimit atomic.Int64
+	// announcing keeps notices in the order of the states that they report.
+	announcing sync.Mutex
+	toldFull   bool
+	toldLimit  int64
 
 	mu       sync.Mutex
 	full     map[meta.BrokerID]bool

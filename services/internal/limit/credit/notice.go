@@ -17,9 +17,12 @@ func (l *Ledger) Full() (full bool, limit int64) {
 }
 
 // Announce sends a notice to every broker if the state of the log has changed, or if force is set.
+// When it returns, the notice is ahead of the caller's next message, whichever call has sent it.
 func (l *Ledger) Announce(force bool) {
-	full, limit := l.Full()
-	if resized := l.toldLimit.Swap(limit) != limit; l.toldFull.Swap(full) != full || resized || force {
+	l.announcing.Lock()
+	defer l.announcing.Unlock()
+	if full, limit := l.Full(); full != l.toldFull || limit != l.toldLimit || force {
+		l.toldFull, l.toldLimit = full, limit
 		for _, row := range l.host.Brokers() {
 			l.send(row.ID, full, limit)
 		}
@@ -30,6 +33,8 @@ func (l *Ledger) Announce(force bool) {
 // free space until it says otherwise.
 func (l *Ledger) Connected(id meta.BrokerID) {
 	l.setFull(id, false)
+	l.announcing.Lock()
+	defer l.announcing.Unlock()
 	full, limit := l.Full()
 	l.send(id, full, limit)
 }
