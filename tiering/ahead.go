@@ -19,12 +19,15 @@ const requestBlocks = 8
 const distantRequest = 2 << 20
 
 // perRequest returns how many of some parts to download with one request.
-func (u usualTimes) perRequest(parts []part) int {
+func (u usualTimes) perRequest(by *scan, parts []part) int {
 	if !u.distant() || len(parts) == 0 {
 		return requestBlocks
 	}
-	size := parts[0].size
-	return int(min(max(1, (distantRequest+size/2)/size), requestBlocks))
+	size, request := parts[0].size, int64(distantRequest)
+	if by.ranged {
+		request *= 2
+	}
+	return int(min(max(1, (request+size/2)/size), requestBlocks))
 }
 
 // scan is one reader's way through block after block. It has a window of blocks fetched
@@ -37,6 +40,7 @@ type scan struct {
 	indexed meta.Offset // the indexes of the segments below it have been requested
 	near    meta.Offset // a reader that skips to an offset below it skips no block
 	listAt  meta.Offset // the end of the segment in which the scan last lacked a list of segments
+	ranged  bool        // the client fetches several ranges at once, so fewer and larger requests are faster
 	grown   time.Time
 	lost    atomic.Bool // a block was evicted unread
 
@@ -263,7 +267,7 @@ func (s *Store) ahead(by *scan, ref *meta.SegmentRef, blocks []segment.Block, as
 		parts[i] = part{s.cacheKey(ref.Key, blocks[i].At), blockCost(int(blocks[i].Len))}
 	}
 	r := *ref
-	return s.cache.prefetch(by, parts, s.times.get().perRequest(parts), asked, func(ctx context.Context, from, to int, give func(int, piece)) {
+	return s.cache.prefetch(by, parts, s.times.get().perRequest(by, parts), asked, func(ctx context.Context, from, to int, give func(int, piece)) {
 		s.blocks(ctx, r.Key, blocks[from:to], func(i int, b []byte) { give(from+i, newBlock(b)) })
 	}, func(ctx context.Context, i int) (piece, error) { return s.loadBlock(ctx, &r, &blocks[i]) })
 }

@@ -140,7 +140,7 @@ func swept(err error) error {
 // until the next are asked for. A block's last bytes come only if all of it verifies. It ends after the first error.
 func (s *Store) Blocks(ctx context.Context, span Span) iter.Seq2[[]byte, error] {
 	return func(yield func([]byte, error) bool) {
-		by := new(scan)
+		by := &scan{ranged: true}
 		defer s.cache.end(by)
 		sent, more := s.through(ctx, span, yield)
 		for i := sent.blocks; more && i < len(span.Blocks); i++ {

@@ -217,7 +217,7 @@ func (s *Store) packedAhead(by *scan, blocks []sliceBlock) {
 		skipped := parts[i].key.at - parts[i-1].key.at - int64(blocks[i-1].bounds().Len)
 		return blocks[i].e.Pack == blocks[i-1].e.Pack && skipped >= 0 && skipped <= maxSkipped && !s.cache.disk.Knows(parts[i].key.file())
 	}
-	s.cache.prefetch(by, parts, s.times.get().perRequest(parts), true, func(ctx context.Context, from, to int, give func(int, piece)) {
+	s.cache.prefetch(by, parts, s.times.get().perRequest(by, parts), true, func(ctx context.Context, from, to int, give func(int, piece)) {
 		for from < to && ctx.Err() == nil {
 			end := from + 1
 			for end < to && near(end) {

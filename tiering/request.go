@@ -23,6 +23,7 @@ type readRequest struct {
 	began      time.Time // Zero once the response time is recorded.
 	alone      bool      // At most one other request ran when this one began.
 	late, hung *time.Timer
+	steps      atomic.Int64 // How many parts have arrived.
 }
 
 // do reports whether the result is that of repeat.
@@ -40,7 +41,7 @@ func (r *readRequest) do(ctx context.Context, s *Store) (repeated bool, _ error)
 	r.waiting()
 	var watchers sync.WaitGroup
 	watchers.Go(func() {
-		if repeated = expired(ctx, r.late) && r.sendAgain(ctx); repeated {
+		if repeated = r.awaitRepeat(ctx) && r.sendAgain(ctx); repeated {
 			cancel(nil)
 		}
 	})
@@ -85,6 +86,7 @@ func (r *readRequest) waiting() {
 
 // received ends that wait.
 func (r *readRequest) received() {
+	r.steps.Add(1)
 	r.late.Stop()
 	r.hung.Stop()
 	if !r.began.IsZero() && r.step <= distantRequest {
@@ -93,11 +95,27 @@ func (r *readRequest) received() {
 	r.began = time.Time{}
 }
 
+// awaitRepeat waits until the request is late and there is credit for a repeat. A new process earns its first
+// credit with the requests that run beside this one.
+func (r *readRequest) awaitRepeat(ctx context.Context) bool {
+	for expired(ctx, r.late) {
+		steps := r.steps.Load()
+		select {
+		case <-r.s.times.hasCredit():
+			if r.steps.Load() == steps {
+				return true
+			}
+		case <-ctx.Done():
+		}
+	}
+	return false
+}
+
 // sendAgain repeats the request if there are memory and credit for that, and reports whether it succeeded.
 func (r *readRequest) sendAgain(ctx context.Context) bool {
 	var memory share
 	defer r.s.cache.unreserve(&memory)
-	if r.bytes > 2*distantRequest && !r.s.cache.reserve(new(scan), r.bytes, &memory) || !r.s.times.mayRepeat() {
+	if r.bytes > 3*distantRequest && !r.s.cache.reserve(new(scan), r.bytes, &memory) || !r.s.times.mayRepeat() {
 		return false
 	}
 	r.s.count.gets.Add(1)

@@ -67,6 +67,28 @@ func TestSlowReadIsRepeated(t *testing.T) {
 	}
 }
 
+func TestSlowReadOfANewProcessIsRepeatedOnceOthersHaveSucceeded(t *testing.T) {
+	b := &distant{}
+	onDistantBucket(t, b, func(t *testing.T, w *world) {
+		read := func() {
+			ctx, cancel := context.WithTimeout(t.Context(), w.s.opt.GetTimeout/2)
+			defer cancel()
+			if _, err := w.s.download(ctx, w.manifest.Segments[0].Key, 0, 1, func([]byte) error { return nil }); err != nil {
+				t.Error(err)
+			}
+		}
+		w.s.times, b.nth = responseTimes{}, 1000
+		b.requests.Store(999)
+		var slow sync.WaitGroup
+		slow.Go(read)
+		synctest.Wait()
+		for range repeatCost {
+			read()
+		}
+		slow.Wait()
+	})
+}
+
 func TestBucketThatIsSlowForEveryoneGetsNoMoreWork(t *testing.T) {
 	const slots, reads = 4, 40
 	downloading(t, func(o *Options) { o.Downloads = slots }, func(t *testing.T, w *world) {

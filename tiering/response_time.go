@@ -30,6 +30,7 @@ type responseTimes struct {
 	quiet  []time.Duration
 	usual  usualTimes
 	credit int
+	earned chan struct{} // It is closed when there is credit for a repeat, and is nil while no request waits for that.
 }
 
 // usualTimes summarizes the recent response times. It is zero before the first.
@@ -67,7 +68,7 @@ func (r *responseTimes) add(took time.Duration, alone bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if took < r.usual.late() {
-		r.credit = min(r.credit+1, mostCredit)
+		r.earn(1)
 	}
 	var buffer [64]time.Duration
 	r.recent = append(r.recent[max(0, len(r.recent)+1-len(buffer)):], took)
@@ -77,6 +78,27 @@ func (r *responseTimes) add(took time.Duration, alone bool) {
 		r.quiet = append(r.quiet[max(0, len(r.quiet)-2):], took)
 	}
 	r.usual = usualTimes{slices.Min(r.quiet), sorted[0], sorted[n/2], sorted[n*9/10]}
+}
+
+// earn adds credit. The caller holds r.mu.
+func (r *responseTimes) earn(credit int) {
+	r.credit = min(r.credit+credit, mostCredit)
+	if r.earned != nil && r.credit >= repeatCost {
+		close(r.earned)
+		r.earned = nil
+	}
+}
+
+// hasCredit returns a channel that is closed once there is credit for a repeat.
+func (r *responseTimes) hasCredit() <-chan struct{} {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.earned == nil {
+		r.earned = make(chan struct{})
+	}
+	earned := r.earned
+	r.earn(0)
+	return earned
 }
 
 // mayRepeat takes the credit for a repeat, if one is likely to help.
@@ -94,5 +116,5 @@ func (r *responseTimes) mayRepeat() bool {
 func (r *responseTimes) repeatHelped() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.credit = min(r.credit+repeatCost, mostCredit)
+	r.earn(repeatCost)
 }
