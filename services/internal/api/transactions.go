@@ -32,6 +32,7 @@ var (
 	ErrTransactionState   = transaction.ErrState
 	ErrTransactionTimeout = transaction.ErrTimeout
 	ErrUnknownProducer    = transaction.ErrUnknownProducer
+	ErrForgottenID        = transaction.ErrForgotten
 	// ErrNotJoined is part of the error of an append or a commit that the coordinator has not admitted.
 	ErrNotJoined = errors.New("joining the transaction")
 )

@@ -52,6 +52,7 @@ const (
 	CodeDuplicateSequenceNumber            int16 = 46
 	CodeInvalidProducerEpoch               int16 = 47
 	CodeInvalidTxnState                    int16 = 48
+	CodeInvalidProducerIDMapping           int16 = 49
 	CodeInvalidTransactionTimeout          int16 = 50
 	CodeTransactionalIDAuthorizationFailed int16 = 53
 	CodeSecurityDisabled                   int16 = 54

@@ -32,6 +32,8 @@ func (c *call) transactionCode(err error, knowsFenced bool) int16 {
 	code := c.code(err, groupCodes)
 	_, disabled := errors.AsType[*catalog.NotFinalized](err)
 	switch {
+	case errors.Is(err, api.ErrForgottenID):
+		return CodeInvalidProducerIDMapping
 	case code == CodeInvalidProducerEpoch && knowsFenced:
 		return CodeProducerFenced
 	case code == CodeGroupAuthorizationFailed, disabled: // Clients give up at once after this code.
@@ -117,6 +119,10 @@ func (s *Server) endTxn(ctx context.Context, c *call, r *kmsg.EndTxnRequest) kms
 	})
 	if err != nil {
 		next.ID, next.Epoch = -1, -1
+	}
+	if r.Commit && errors.Is(err, api.ErrForgottenID) {
+		// An earlier attempt may have committed. Unless they are fenced, clients run the transaction again.
+		err = api.ErrUnknownProducer
 	}
 	return &kmsg.EndTxnResponse{ErrorCode: c.transactionCode(err, r.Version >= 2), ProducerID: next.ID, ProducerEpoch: next.Epoch}
 }

@@ -322,3 +322,27 @@ func TestARestoreFencesProducersAndFreesConsumers(t *testing.T) {
 		}
 	})
 }
+
+// Rows: X8
+func TestAProducerTakesItsForgottenIDAgain(t *testing.T) {
+	bubble(t, settings{}, func(_ *testing.T, w *world) {
+		w.createTopic("t", 1)
+		p := w.transactor("id", true)
+		p.write("1")
+		p.end(true, 0)
+		_, err := w.Any().API.Transactions.Abort(w.t.Context(), w.root, api.AbortRequest{ID: "default/id", Delete: true})
+		w.Must(err)
+		p.end(true, kafka.CodeProducerFenced)
+		p.end(false, kafka.CodeInvalidProducerIDMapping)
+		earlier := *p
+		renewal := &kmsg.InitProducerIDRequest{Version: 5, TransactionalID: &p.id, TransactionTimeoutMillis: 600_000, ProducerID: p.ID, ProducerEpoch: p.Epoch}
+		code := func(r *kmsg.InitProducerIDResponse) int16 { return r.ErrorCode }
+		r := anywhere(w, renewal, 0, code)
+		anywhere(w, renewal, 0, code) // A retry does not fence the first answer.
+		p.Producer = batch.Producer{ID: r.ProducerID, Epoch: r.ProducerEpoch}
+		p.write("2")
+		earlier.end(false, kafka.CodeProducerFenced)
+		p.end(true, 0)
+		w.wantVisible(1, "12")
+	})
+}

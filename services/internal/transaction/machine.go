@@ -50,9 +50,13 @@ func (m *machine) advance() entry.Stamp {
 // find returns a copy of the caller's state. It reports whether the caller has the previous producer.
 func (m *machine) find(c Caller) (s State, previous bool, err error) {
 	held := m.states[c.Name]
-	if held == nil || held.Lineage != m.lineage && m.mutation != trustEarlierLineage {
-		return s, false, meta.Errorf(ErrUnknownProducer,
+	if held == nil {
+		return s, false, meta.Errorf(ErrForgotten,
 			"the producer of transactional id %s is not known: it has expired, or the cluster was restored; start a new producer", c.Name)
+	}
+	if held.Lineage != m.lineage && m.mutation != trustEarlierLineage {
+		return s, false, meta.Errorf(ErrUnknownProducer,
+			"the producer of transactional id %s is not known since a restore or an abandon: start a new producer", c.Name)
 	}
 	if err := c.Guard(held); err != nil {
 		return s, false, err
@@ -95,9 +99,11 @@ func (m *machine) initialize(r Init) (err error) {
 	m.forgetIdle()
 	s, repeated := State{Name: r.Name, Last: Transaction{Phase: Empty}}, false
 	switch held := m.states[r.Name]; {
+	case held == nil:
+		m.forgetOldest(r.Caller)
 	case r.Renew:
 		s, repeated, err = m.find(r.Caller)
-	case held != nil:
+	default:
 		s, err = *held, r.Guard(held)
 	}
 	if err != nil || repeated && s.Cause == byInit {

@@ -47,7 +47,10 @@ func TestARetryIsRecognizedAfterTheEpochRunsOut(t *testing.T) {
 // Rows: X8
 func TestIDsAreBoundedAndExpire(t *testing.T) {
 	m, open := withOpen(t, 10<<10)
-	take := func(id int) error { return m.initialize(Init{Caller: Caller{Name: Name{"n", fmt.Sprint(id)}}}) }
+	refuse := func(*State) error { return errors.New("the id belongs to another token") }
+	take := func(id int) error {
+		return m.initialize(Init{Caller: Caller{Name: Name{"n", fmt.Sprint(id)}, Guard: refuse}})
+	}
 	var err error
 	for id := 0; id < 100 && err == nil; id++ {
 		err = take(id)
@@ -55,9 +58,46 @@ func TestIDsAreBoundedAndExpire(t *testing.T) {
 	if !errors.Is(err, meta.ErrExhausted) {
 		t.Fatalf("100 ids in 10 KiB: %v, want a refusal", err)
 	}
+	m.time += meta.Micros(guardedFor.Microseconds()) + 1
+	if err := take(99); err != nil || m.states[Name{"n", "0"}] != nil {
+		t.Errorf("after an hour: %v, want a new id in the place of the oldest", err)
+	}
 	m.time += meta.Micros(idleExpiry.Microseconds()) + 1
 	if err := take(100); err != nil || len(m.states) != 2 || m.states[open.Name] == nil {
 		t.Errorf("after 7 days: %v and %d ids, want the new one and the one with an open transaction", err, len(m.states))
+	}
+}
+
+// Rows: X8
+func TestFinishedIDsMakeRoomOldestFirst(t *testing.T) {
+	const memory, ids = 1 << 20, 2000
+	m, open := withOpen(t, memory)
+	var commits []End
+	for id := range ids {
+		m.time++
+		c := Caller{Name: Name{"n", fmt.Sprint(id)}, Guard: anyone}
+		if err := m.initialize(Init{Caller: c}); err != nil {
+			t.Fatalf("id %d: %v", id, err)
+		}
+		c.Producer = m.states[c.Name].Producer
+		commits = append(commits, End{Caller: c, Commit: true})
+		begin, err := m.join(Join{Caller: c, Participants: []Participant{{Stream: "s"}}})
+		if err = errors.Join(err, m.end(commits[id])); err != nil {
+			t.Fatalf("id %d: %v", id, err)
+		}
+		m.finish(begin.Number)
+	}
+	if m.bytes > memory/7 || m.bytes < memory/9 || m.states[open.Name] == nil {
+		t.Fatalf("the ids take %d bytes, want about %d with the open one among them", m.bytes, memory/8)
+	}
+	for id, commit := range commits {
+		var want error
+		if id <= ids-len(m.states) {
+			want = ErrForgotten
+		}
+		if err := m.end(commit); !errors.Is(err, want) {
+			t.Fatalf("repeating the commit of id %d = %v, want %v", id, err, want)
+		}
 	}
 }
 

@@ -35,6 +35,8 @@ var (
 	ErrTimeout = meta.Invalidf("the timeout is not valid")
 	// ErrUnknownProducer fences a producer that no other has replaced.
 	ErrUnknownProducer = meta.Errorf(meta.ErrProducerFence, "the producer is not known")
+	// ErrForgotten says that the id does not exist, so its producer may take it again.
+	ErrForgotten = meta.Errorf(ErrUnknownProducer, "the id is not known")
 	// ErrFinishing says that some shard does not have the outcome of the id's last transaction yet.
 	ErrFinishing = meta.Errorf(meta.ErrConflict, "the transaction is decided, but has not reached all of its shards: try again")
 )

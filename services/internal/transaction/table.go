@@ -7,7 +7,6 @@ import (
 	"maps"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/entry"
@@ -73,64 +72,6 @@ func (t *table) store(s *State) {
 // unfinished returns the states with an unfinished transaction, oldest first.
 func (t *table) unfinished() []*State {
 	return slices.SortedFunc(maps.Values(t.active), func(a, b *State) int { return a.Last.Number.Compare(b.Last.Number) })
-}
-
-func errTooLarge(s *State) error {
-	return meta.Invalidf("the transaction of %s has too many shards (%d): abort it, and use smaller ones", s.Name, len(s.Last.Participants))
-}
-
-// admit returns an error if there is no space for a state. Ids that exist go on up to twice their namespace's part.
-func (t *table) admit(s *State) error {
-	held := t.states[s.Name]
-	// Ids leave most of the memory to the groups.
-	above := func(divisor int64) bool {
-		return t.memory.Limit > 0 && int64(t.sizes[s.Namespace]) > t.memory.Limit/divisor
-	}
-	switch growth := s.size() - held.size(); {
-	case s.size() > maxStateBytes:
-		return errTooLarge(s)
-	case held == nil && t.counts[s.Namespace] >= maxIDs:
-		return meta.Invalidf("namespace %s has reached its limit of %d transactional ids, which expire after 7 idle days: reuse an id", s.Namespace, maxIDs)
-	case held == nil && (above(8) || !t.memory.Admits(s.Namespace, int64(growth))), growth > 0 && (above(4) || t.memory.Overflows(s.Namespace)):
-		return meta.Errorf(meta.ErrExhausted, "the groups and transactional ids of namespace %s have used their part of the coordinator's memory: "+
-			"reuse ids, delete groups, or raise --memory-limit", s.Namespace)
-	}
-	return nil
-}
-
-// forgetIdle removes the ids that have expired. It looks at most once a minute.
-func (t *table) forgetIdle() {
-	since := func(then meta.Micros) time.Duration { return t.time.Time().Sub(then.Time()) }
-	if since(t.lastIdle).Abs() < time.Minute {
-		return
-	}
-	t.lastIdle = t.time
-	for name, s := range t.states {
-		if idle := since(s.Used); !s.Last.Phase.Unfinished() && (idle > idleExpiry || s.Temporary && idle > temporaryExpiry) {
-			t.forget(name)
-		}
-	}
-}
-
-// forget removes an id, or else returns false and leaves it with an unfinished transaction.
-func (t *table) forget(name Name) bool {
-	if held := t.states[name]; held != nil {
-		s := *held
-		if t.finishAgain(&s); s.Last.Phase.Unfinished() {
-			t.store(&s)
-			return false
-		}
-		t.set(name, nil)
-		t.changed[name] = true
-	}
-	return true
-}
-
-// finishAgain keeps a commit from being forgotten while a restore may have lost some of its end markers.
-func (t *table) finishAgain(s *State) {
-	if s.Last.Phase == Committed && s.Last.Finished != t.lineage {
-		s.Last.Phase = Committing
-	}
 }
 
 // record is the value of a record of the log. It may have only the clock.
