@@ -88,9 +88,9 @@ func (s Classic) subscribed(ctx context.Context, p access.Principal, name GroupN
 	names = append(names, sub.Names...)
 	slices.Sort(names)
 	names = slices.Compact(names)
-	if len(names) > group.MaxStreams {
-		return nil, meta.Errorf(ErrGroupFull, "the subscription has %d topics, and the maximum is %d: use group.protocol=classic",
-			len(names), group.MaxStreams)
+	if len(names) > group.MaxClassicStreams {
+		return nil, meta.Errorf(ErrGroupFull, "the subscription has %d topics, and the maximum is %d: use several groups",
+			len(names), group.MaxClassicStreams)
 	}
 	streams, err := inParallel(len(names), func(i int) (group.StreamState, error) {
 		t, err := s.findPositions(ctx, p, name.Stream(names[i]), nil, changed)

@@ -120,9 +120,9 @@ func (b *Beat) normalize() error {
 		return meta.Invalidf("a member that joins needs a rebalance timeout and a subscription")
 	case b.Assignor != "" && b.Assignor != Uniform && b.Assignor != Range:
 		return ErrAssignor
-	case len(b.Names) > MaxStreams || b.Pattern != nil && len(*b.Pattern) > maxPattern:
-		return meta.Errorf(ErrFull, "a subscription has at most %d names and a pattern of %d bytes: use group.protocol=classic",
-			MaxStreams, maxPattern)
+	case len(b.Names) > MaxClassicStreams || b.Pattern != nil && len(*b.Pattern) > maxPattern:
+		return meta.Errorf(ErrFull, "a subscription has at most %d names and a pattern of %d bytes: use several groups",
+			MaxClassicStreams, maxPattern)
 	case b.Epoch == EpochJoin:
 		b.Owned = func(string, meta.Incarnation) []uint32 { return nil }
 	}

@@ -16,7 +16,7 @@ const (
 	DefaultReleaseTimeout = 5 * time.Minute
 )
 
-// The limits of one group. They keep its record below 3 MiB.
+// The limits of one group. They keep its record within one batch.
 const (
 	MaxStreams       = 256
 	maxMembers       = 1000
@@ -24,6 +24,10 @@ const (
 	maxSubscriptions = 4096 // Pairs of a member and a stream.
 	maxMemberID      = 64
 	maxClient        = 128
+	// maxNameBytes replaces MaxStreams and maxSubscriptions in an incremental group. It is what those allow with the longest names.
+	maxNameBytes = MaxStreams*(streamBytes+249) + maxSubscriptions*(subscriptionBytes+249)
+	// What a record takes for a stream and for a subscription, beyond the stream's name.
+	streamBytes, subscriptionBytes = 64, 3
 
 	minTimeout        = time.Second
 	maxSessionTimeout = 30 * time.Minute
@@ -107,10 +111,28 @@ func (g *Group) checkLimits() error {
 		}
 		return nil
 	}
-	return cmp.Or(
-		check("members", members, maxMembers, "stop some members"),
+	err := cmp.Or(check("members", members, maxMembers, "stop some members"), check("shards", g.shards(), maxShards, fewerStreams))
+	if g.Protocol == Incremental {
+		return cmp.Or(err, check("bytes of topic names", g.nameBytes(), maxNameBytes, "use fewer members or topics"))
+	}
+	return cmp.Or(err,
 		check("streams", len(g.Streams), MaxStreams, fewerStreams),
-		check("shards", g.shards(), maxShards, fewerStreams),
 		check("subscriptions of a member to a stream", subscriptions, maxSubscriptions, "use fewer members or streams"),
 	)
+}
+
+// nameBytes returns what the streams and the members' lists of them take in a group's record.
+func (g *Group) nameBytes() (n int) {
+	for _, s := range g.Streams {
+		n += streamBytes + len(s.Name)
+	}
+	for _, m := range g.Members {
+		if m.ID == formerMembers {
+			continue
+		}
+		for _, name := range m.Streams {
+			n += subscriptionBytes + len(name)
+		}
+	}
+	return n
 }

@@ -2,6 +2,7 @@ package kafka_test
 
 import (
 	"fmt"
+	"strings"
 	"testing"
 	"time"
 
@@ -123,5 +124,18 @@ func TestAPatternFollowsTheTopicsThatTheTokenMayRead(t *testing.T) {
 		other.wantState("Dead", 0)
 		successor.wantAssigned(join, "[0 1 2][0 1]")
 		m.beat(beatRequest{}, kafka.CodeFencedInstanceID)
+	})
+}
+
+func TestAPatternMatchesMoreTopicsThanANativeGroupHas(t *testing.T) {
+	bubble(t, settings{}, func(_ *testing.T, w *world) {
+		for i := range 256 {
+			w.createTopic(fmt.Sprint("t", i), 1)
+		}
+		m := w.newMember("m", "")
+		m.wantAssigned(beatRequest{SubscribedTopicRegex: new("t.*")}, strings.Repeat("[0]", 256))
+		w.createTopic("t256", 1)
+		w.Advance(15 * time.Second)
+		m.wantAssigned(beatRequest{}, strings.Repeat("[0]", 257))
 	})
 }
