@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 
@@ -121,8 +122,8 @@ func (s Tables) Execute(ctx context.Context, p access.Principal, r KeysRequest) 
 	})
 }
 
-// admitKeys waits until the namespace's quota allows the operations. Deletes are accepted at the
-// limit of stored bytes, because compaction then frees space.
+// admitKeys waits until the namespace's quota allows the operations. Deletes of keys that exist are
+// accepted at the limit of stored bytes, because compaction then frees space.
 func (s Tables) admitKeys(ctx context.Context, namespace string, r *KeysRequest) error {
 	tenant := s.quotas.Tenant(namespace)
 	if tenant == nil || r.only(table.Get) {
@@ -133,7 +134,19 @@ func (s Tables) admitKeys(ctx context.Context, namespace string, r *KeysRequest)
 		size += len(r.Ops[i].Key) + len(r.Ops[i].Value)
 	}
 	if r.only(table.Delete) {
-		return withCall(ctx, func(call *Call) error { return call.Wait(ctx, tenant, quota.BytesIn, int64(size)) })
+		return withCall(ctx, func(call *Call) error {
+			if err := call.Wait(ctx, tenant, quota.BytesIn, int64(size)); err != nil {
+				return err
+			}
+			// Deletes of existing keys must not wait for a slow measurement. The others are then told to retry.
+			brief, cancel := context.WithTimeout(ctx, 100*time.Millisecond)
+			defer cancel()
+			full := call.Store(brief, tenant, int64(size))
+			for i := range r.Ops {
+				r.Ops[i].OverQuota = full
+			}
+			return nil
+		})
 	}
 	return s.chargeIn(ctx, namespace, size)
 }

@@ -53,6 +53,8 @@ type Op struct {
 
 	IfAbsent  bool
 	IfVersion *string
+	// OverQuota, unless it is nil, refuses a delete of an absent key, which would take space and free none.
+	OverQuota error
 
 	// A write with a RequestID is applied once, however often it is sent within
 	// [meta.RetryWindow]. Of the writes with one id, only the highest Sequence is remembered.

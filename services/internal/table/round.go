@@ -2,6 +2,7 @@ package table
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"strconv"
 	"time"
@@ -72,7 +73,7 @@ func (r *round) decide(ctx context.Context, op *Op, result *Result) error {
 			return nil
 		}
 	}
-	if o.answer.refusal = r.checkHidden(op); o.answer.refusal != nil { // It is not remembered, because a retry may succeed.
+	if o.answer.refusal = cmp.Or(r.checkHidden(op), r.checkQuota(op)); o.answer.refusal != nil { // It is not remembered, because a retry may succeed.
 		r.outcomes = append(r.outcomes, o)
 		return nil
 	}
@@ -101,6 +102,21 @@ func (r *round) checkHidden(op *Op) error {
 		return nil
 	}
 	return meta.Errorf(meta.ErrUnavailable, "key %s may have expired, but the broker's clock is in doubt: wait for its TTL, or run `varve clock confirm`", quote(op.Key))
+}
+
+// checkQuota applies [Op.OverQuota]. A delete with a version fails by itself if the key is absent.
+func (r *round) checkQuota(op *Op) error {
+	if op.OverQuota == nil || op.IfVersion != nil {
+		return nil
+	}
+	_, present := r.l.index.get(op.Key)
+	if p, written := r.keys[string(op.Key)]; written {
+		present = p.value != nil
+	}
+	if present {
+		return nil
+	}
+	return op.OverQuota
 }
 
 // recall returns the answer to a request that is not to be performed.

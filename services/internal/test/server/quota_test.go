@@ -311,6 +311,25 @@ func TestStoredBytesAreLimitedAcrossBrokers(t *testing.T) {
 	})
 }
 
+func TestOnlyDeletesOfExistingKeysPassTheQuotaOfStoredBytes(t *testing.T) {
+	nodetest.Run(t, nodetest.Options{Brokers: 3}, func(t *testing.T, c *nodetest.Cluster) {
+		table, err := limitNew(c, &sdk.Quota{StoredBytes: new(uint64(100 << 10))}).CreateTable(t.Context(), "a/t")
+		c.Must(err)
+		key := func(i int) string { return fmt.Sprintf("%4000d", i) }
+		_, err = table.Put(t.Context(), key(0), []byte("value"))
+		c.Must(err)
+		deletes := 0
+		for err == nil && deletes < 30 {
+			deletes++
+			err = table.Delete(t.Context(), key(deletes))
+		}
+		if deletes < 20 || !errors.Is(err, sdk.ErrExhausted) || sdk.AppliedOf(err) != sdk.AppliedNo {
+			t.Fatalf("delete %d of an absent key = %v, want the quota at about the 25th, not applied", deletes, err)
+		}
+		c.Must(table.Delete(t.Context(), key(0)))
+	})
+}
+
 func TestLookupsGoAheadOfOtherRequests(t *testing.T) {
 	nodetest.Run(t, nodetest.Options{}, func(t *testing.T, c *nodetest.Cluster) {
 		limitNew(c, &sdk.Quota{RequestsPerSecond: new(uint64(5))})
