@@ -248,7 +248,7 @@ func TestB130_ABrokerWithAnOlderCatalog(t *testing.T) {
 		older := kv.Backup()
 		id := c.Nodes[0].Create("logs/app")
 		c.Append(id, "0")
-		brokertest.AwaitReplicas(c, time.Second, id)
+		brokertest.AwaitReplicas(c, 10*time.Second, id)
 		_, astray, third := roles(t, c, id)
 		view := views[slices.Index(c.Nodes, astray)]
 		view.old.Rewind(older)

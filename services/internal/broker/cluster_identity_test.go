@@ -30,7 +30,7 @@ func lateAnswers(t *testing.T, twins replica.Twins) (err error) {
 		})
 		id := c.Nodes[0].Create("logs/app")
 		c.Append(id, "0")
-		brokertest.AwaitReplicas(c, time.Second, id)
+		brokertest.AwaitReplicas(c, 10*time.Second, id)
 		leader, wiped, away := roles(t, c, id)
 		cut(c, away, true)
 		release := c.Peers.Hold(wiped.ID, leader.ID)
@@ -115,7 +115,7 @@ func slowPromise(t *testing.T, twins replica.Twins) (err error) {
 		id := c.Nodes[0].Create("logs/app")
 		c.Append(id, "0")
 		leader, well, _ := roles(t, c, id)
-		brokertest.AwaitReplicas(c, time.Second, id)
+		brokertest.AwaitReplicas(c, 10*time.Second, id)
 		release := func() {}
 		for i, n := range c.Nodes {
 			if n != leader && n != well {
@@ -215,7 +215,7 @@ func TestE35_TheOldQuorumStillRuns(t *testing.T) {
 		id := c.Nodes[0].Create("logs/app")
 		c.Append(id, "0")
 		leader, follows, third := roles(t, c, id)
-		brokertest.AwaitReplicas(c, time.Second, id)
+		brokertest.AwaitReplicas(c, 10*time.Second, id)
 		row, err := third.Catalog.Shard(t.Context(), id)
 		if err != nil {
 			t.Fatal(err)

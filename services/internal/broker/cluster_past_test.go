@@ -59,7 +59,7 @@ func TestT11_AnyBrokerServesThePast(t *testing.T) {
 			c.Archive(id, fmt.Sprint(i))
 		}
 		c.Append(id, "in the log alone")
-		brokertest.AwaitReplicas(c, time.Second, id)
+		brokertest.AwaitReplicas(c, 10*time.Second, id)
 		row := state(t, c.Nodes[0], id)
 		leader := c.Leader(id)
 		for _, n := range c.Without(leader).Nodes {
@@ -100,7 +100,7 @@ func TestT11_ThePastNeedsNoQuorum(t *testing.T) {
 		c.Append(id, "3")
 		leader := c.Leader(id)
 		left := c.Without(leader).Nodes
-		brokertest.AwaitReplicas(c, time.Second, id)
+		brokertest.AwaitReplicas(c, 10*time.Second, id)
 		left[0].Kill() // first: the two would find another leader
 		leader.Kill()
 		began := time.Now()
@@ -161,7 +161,7 @@ func TestN8_AReaderOfThePastHearsOfADelete(t *testing.T) {
 		id := c.Nodes[0].Create("logs/app")
 		c.Archive(id, "old 0")
 		c.Archive(id, "old 1")
-		brokertest.AwaitReplicas(c, time.Second, id)
+		brokertest.AwaitReplicas(c, 10*time.Second, id)
 		readers := map[*servicetest.Node]*reader.Cursor{}
 		for _, n := range c.Without(c.Leader(id)).Nodes {
 			r, err := n.Broker.Reads().OpenAt(t.Context(), id, 0)

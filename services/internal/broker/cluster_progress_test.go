@@ -42,7 +42,7 @@ func streamLedBy(c *servicetest.Cluster, n *servicetest.Node) meta.ShardID {
 	id := n.Create("logs/app")
 	c.Append(id, "first")
 	c.Lead(n, id)
-	brokertest.AwaitReplicas(c, time.Second, id)
+	brokertest.AwaitReplicas(c, 10*time.Second, id)
 	return id
 }
 

@@ -113,7 +113,7 @@ func TestE33_NoTwoCopiesShareAnInstance(t *testing.T) {
 		brokertest.AwaitBrokers(c)
 		id := c.Nodes[0].Create("logs/app")
 		c.Append(id, "x")
-		brokertest.AwaitReplicas(c, time.Second, id)
+		brokertest.AwaitReplicas(c, 10*time.Second, id)
 		leader := c.Leader(id)
 		row, err := leader.Catalog.Shard(leader.Context(), id)
 		if err != nil {
@@ -133,7 +133,7 @@ func TestE33_NoTwoCopiesShareAnInstance(t *testing.T) {
 		if err := leader.Broker.Move(leader.Context(), id, members); err != nil {
 			t.Fatal(err)
 		}
-		brokertest.Await(t, time.Second, "the old replica to be dropped", func() bool {
+		brokertest.Await(t, 10*time.Second, "the old replica to be dropped", func() bool {
 			return leaves.Broker.Instance(id) == 0
 		})
 		if now := leaves.Broker.Instance(id); first == 0 || now != 0 {

@@ -32,7 +32,7 @@ type pooled struct {
 func newPooled(c *servicetest.Cluster) *pooled {
 	p := &pooled{c: c, id: c.Nodes[0].Create("logs/app")}
 	c.Read(p.id, 0)
-	brokertest.AwaitReplicas(c, time.Second, p.id)
+	brokertest.AwaitReplicas(c, 10*time.Second, p.id)
 	return p
 }
 

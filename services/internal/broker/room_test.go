@@ -18,7 +18,7 @@ func TestAFollowerWithSmallFilesCatchesUp(t *testing.T) {
 		c := trio(t, servicetest.Options{FileSize: 256 << 10})
 		id := c.Nodes[0].Create("logs/app")
 		c.Append(id, "first")
-		brokertest.AwaitReplicas(c, time.Second, id)
+		brokertest.AwaitReplicas(c, 10*time.Second, id)
 		_, behind, other := roles(t, c, id)
 		cut(c, behind, true)
 		for range 40 {

@@ -26,7 +26,11 @@ func TestLostBrokersShardsGetOtherLeaders(t *testing.T) {
 		commits := w.calls.commits.Load()
 
 		nodes[0].stop()
-		time.Sleep(lease + time.Second)
+		// The end of the lease depends on its last renewal.
+		for end := time.Now().Add(lease); time.Now().Before(end) && w.calls.commits.Load() == commits; {
+			time.Sleep(10 * time.Millisecond)
+		}
+		time.Sleep(time.Second)
 		if moved := len(lost) - len(led(w.rows(), nodes[0])); moved < min(len(lost), 512) || moved > 720 {
 			t.Errorf("%d of %d shards have another leader after a second, want 512 and about 100 more", moved, len(lost))
 		}
@@ -70,8 +74,8 @@ func TestARestartCostsNothing(t *testing.T) {
 		if n := calls.commits.Load() - commits; n != 0 {
 			t.Errorf("%d transactions after a restart", n)
 		}
-		// The registrations are read after each change, and once an hour.
-		if n := calls.reads.Load() - reads; n > 30 {
+		// The registrations are read once an hour and after each change, of which a restart can make two.
+		if n := calls.reads.Load() - reads; n > 45 {
 			t.Errorf("%d reads in two hours", n)
 		}
 	})

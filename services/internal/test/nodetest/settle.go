@@ -22,6 +22,7 @@ const quietTime = 1100 * time.Millisecond
 // It fails the test if the cluster stays busy, as it does while an upload waits for the bucket.
 func (c *Cluster) Settle() {
 	c.T.Helper()
+	c.sleep(0) // Otherwise the order of goroutines would decide whether the caller's last action costs a round.
 	for deadline := time.Now().Add(Patience); ; {
 		before := c.progress()
 		c.sleep(quietTime)

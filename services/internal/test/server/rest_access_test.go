@@ -5,6 +5,7 @@ import (
 	"net/http/httptest"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/services/internal/api"
@@ -97,10 +98,8 @@ func TestRevocationEndsOnlyTheReadersOfThatToken(t *testing.T) {
 
 		_, _, err := a.node.API.Tokens.Revoke(t.Context(), w.root, id)
 		check(t, err)
-		w.Settle()
-		if got := a.metric("varve_http_live_readers", ""); got != 1 {
-			t.Errorf("%v readers are connected after the revocation, want 1", got)
-		}
+		// The broker checks credentials twice a second, and a stalled client gets one more second.
+		w.Within(2*time.Second, "one reader is left", func() bool { return a.metric("varve_http_live_readers", "") == 1 })
 		a.want(204, "POST s", "secret", asText, root)
 		other.wantData("secret")
 		revoked.wantEnd()

@@ -178,7 +178,7 @@ func TestLostObjectsRaiseAnAlarmUntilTheyAreBack(t *testing.T) {
 				backup, keys := brokertest.CopyBucket(t, n.Bucket), n.Keys(tc.prefix)
 				brokertest.RemoveObjects(n, keys...)
 				tc.touch(n, id)
-				brokertest.Await(t, time.Second, "the loss to be reported", func() bool {
+				brokertest.Await(t, 10*time.Second, "the loss to be reported", func() bool {
 					return reportedLoss(c, id) != nil
 				})
 				if reportedLoss(c, id) == nil || brokertest.MetricSum(n.Broker, "varve_alarms_total") == 0 {

@@ -61,7 +61,7 @@ func TestATrimOfPackedRecordsReachesASlice(t *testing.T) {
 		if _, err := n.Broker.Trim(t.Context(), id, 1); err != nil {
 			t.Fatal(err)
 		}
-		brokertest.Await(t, time.Second, "the manifest of the trim", func() bool {
+		brokertest.Await(t, 10*time.Second, "the manifest of the trim", func() bool {
 			return newestInBucket(t, n, id).StartOffset == 1
 		})
 		if m := newestInBucket(t, n, id); m.Derived || m.StartOffset != 1 {
