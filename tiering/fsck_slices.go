@@ -5,6 +5,7 @@ import (
 	"context"
 	"io"
 	"slices"
+	"sync"
 
 	"golang.org/x/sync/errgroup"
 
@@ -133,23 +134,29 @@ func (f *fsck) recheck(ctx context.Context) error {
 
 // laterTombstones adds the streams that were deleted during the check, whose slices may be gone.
 func (f *fsck) laterTombstones(ctx context.Context) error {
+	var keys []string
 	for info, err := range f.src.List(ctx, tombstoneFolder) {
 		if err != nil {
 			return err
 		}
-		t, err := parseTombstoneKey(info.Key)
-		if err != nil || t.Through <= f.dead[t.Stream] {
-			continue
+		if t, err := parseTombstoneKey(info.Key); err == nil && t.Through > f.dead[t.Stream] {
+			keys = append(keys, info.Key)
 		}
-		data, err := f.load(ctx, info.Key)
+	}
+	var mu sync.Mutex
+	return f.inParallel(ctx, len(keys), func(ctx context.Context, i int) error {
+		data, err := f.load(ctx, keys[i])
 		if err != nil {
 			return err
 		}
+		t, _ := parseTombstoneKey(keys[i])
 		if got, err := decodeTombstone(data); err == nil && got == t {
-			f.dead[t.Stream] = t.Through
+			mu.Lock()
+			defer mu.Unlock()
+			f.dead[t.Stream] = max(f.dead[t.Stream], t.Through)
 		}
-	}
-	return nil
+		return nil
+	})
 }
 
 func (f *fsck) inParallel(ctx context.Context, n int, do func(ctx context.Context, i int) error) error {

@@ -3,6 +3,7 @@ package api
 import (
 	"context"
 	"fmt"
+	"time"
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
@@ -70,8 +71,8 @@ func (s Groups) commitPositions(ctx context.Context, p access.Principal, r Commi
 		return nil, err
 	}
 	r.noteReset(ctx, t.Name)
-	if r.Rewind && len(r.Commits) > 1 {
-		defer s.wakeForReset(ctx, t.StreamRow, r)()
+	if len(r.Commits) > 1 {
+		defer s.wakeForCommits(ctx, t.StreamRow, r)()
 	}
 	var reset []meta.ShardID
 	for i, c := range r.Commits {
@@ -98,16 +99,32 @@ func (s Groups) commitPositions(ctx context.Context, p access.Principal, r Commi
 	return out, nil
 }
 
-// wakeForReset wakes the shards in which a reset moves a group, concurrently and until stop is called.
+// slowCommits is after how long a request is taken to wait for the bucket. Commits to awake shards end sooner.
+const slowCommits = 30 * time.Millisecond
+
+// moves reports whether a commit changes a group's stored position, of which there is at most one.
+func (r *CommitRequest) moves(c Commit, stored broker.Positions) bool {
+	if exists := len(stored.Groups) > 0; c.Forget || !exists {
+		return c.Forget == exists
+	}
+	return *c.Offset > stored.Groups[0].Offset || r.Rewind && *c.Offset < stored.Groups[0].Offset
+}
+
+// wakeForCommits wakes the shards in which a request moves a group, concurrently and until stop is called.
 // The commits, which are applied in order, then do not wait for the bucket once for each shard.
-func (s Groups) wakeForReset(ctx context.Context, stream catalog.StreamRow, r CommitRequest) (stop func()) {
+func (s Groups) wakeForCommits(ctx context.Context, stream catalog.StreamRow, r CommitRequest) (stop func()) {
 	ctx, cancel := context.WithCancel(ctx)
 	var waking workers
 	waking.Go(func() error {
+		select {
+		case <-time.After(slowCommits):
+		case <-ctx.Done():
+			return nil
+		}
 		_, err := inParallel(len(r.Commits), func(i int) (meta.Lineage, error) {
-			id, to := stream.Shard(r.Commits[i].Shard), r.Commits[i].Offset
+			id := stream.Shard(r.Commits[i].Shard)
 			stored, err := s.broker.Positions(ctx, id, r.Group)
-			if err != nil || to == nil || len(stored.Groups) > 0 && stored.Groups[0].Offset == *to {
+			if err != nil || !r.moves(r.Commits[i], stored) {
 				return 0, err
 			}
 			return s.broker.Lead(ctx, id)

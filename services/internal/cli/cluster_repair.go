@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"io"
+	"sync"
 
 	"github.com/spf13/cobra"
 	"google.golang.org/protobuf/encoding/protojson"
@@ -37,7 +38,7 @@ do. --timeout applies to each item, and --json prints one line for each.`,
 	return cmd
 }
 
-// repairCluster repairs each item in turn. One that fails does not stop the others.
+// repairCluster repairs each item. One that fails does not stop the others.
 func repairCluster(cmd *cobra.Command, r *remote, c *sdk.Client, yes bool) error {
 	ctx, cancel := r.bounded(cmd.Context())
 	defer cancel()
@@ -52,10 +53,16 @@ func repairCluster(cmd *cobra.Command, r *remote, c *sdk.Client, yes bool) error
 	if len(found.GetDamage()) == 0 {
 		printLine(cmd.ErrOrStderr(), "no damage is known; \"varve backup verify --deep\" reads the whole bucket")
 	}
-	for _, d := range found.GetDamage() {
-		if err = errors.Join(err, repairItem(cmd, r, c, d, yes)); cmd.Context().Err() != nil {
-			return context.Cause(cmd.Context())
+	err = repairItems(found.GetDamage(), func(d *sdk.Damage) (*sdk.Repaired, error) {
+		ctx, cancel := r.bounded(cmd.Context())
+		defer cancel()
+		if ctx.Err() != nil {
+			return nil, ctx.Err()
 		}
+		return c.RepairDamage(ctx, d, !yes)
+	}, func(d *sdk.Damage, done *sdk.Repaired) error { return printRepairedItem(cmd, r, d, done, yes) })
+	if cmd.Context().Err() != nil {
+		return context.Cause(cmd.Context())
 	}
 	if found.GetMore() {
 		return errors.Join(err, errors.New("there is more damage: run the command again after these repairs"))
@@ -73,13 +80,35 @@ func repairCluster(cmd *cobra.Command, r *remote, c *sdk.Client, yes bool) error
 	return err
 }
 
-func repairItem(cmd *cobra.Command, r *remote, c *sdk.Client, d *sdk.Damage, yes bool) error {
-	ctx, cancel := r.bounded(cmd.Context())
-	defer cancel()
-	done, err := c.RepairDamage(ctx, d, !yes)
+// repairsAtOnce is small, because a broker gives each repair a cache of its own.
+const repairsAtOnce = 4
+
+// repairItems repairs several shards at once, and reports them in order. An object is given up only after the
+// items before it have ended, because their repairs may read it.
+func repairItems(items []*sdk.Damage, repair func(*sdk.Damage) (*sdk.Repaired, error), report func(*sdk.Damage, *sdk.Repaired) error) (err error) {
+	for len(items) > 0 {
+		n := 1
+		for n < min(len(items), repairsAtOnce) && items[0].GetShard() != nil && items[n].GetShard() != nil {
+			n++
+		}
+		done, failed := make([]*sdk.Repaired, n), make([]error, n)
+		var repairs sync.WaitGroup
+		for i, d := range items[:n] {
+			repairs.Go(func() { done[i], failed[i] = repair(d) })
+		}
+		repairs.Wait()
+		for i, d := range items[:n] {
+			if failed[i] == nil {
+				failed[i] = report(d, done[i])
+			}
+		}
+		items, err = items[n:], errors.Join(err, errors.Join(failed...))
+	}
+	return err
+}
+
+func printRepairedItem(cmd *cobra.Command, r *remote, d *sdk.Damage, done *sdk.Repaired, yes bool) (err error) {
 	switch {
-	case err != nil:
-		return err
 	case r.json:
 		damage, damageErr := protojson.Marshal(d)
 		repair, repairErr := protojson.Marshal(done)

@@ -59,7 +59,8 @@ func lookupOperations() []bucketOperation {
 		op("bucket usage", segments, (*lookup).coldShards, (*lookup).bucketUsage),
 		op("group lag", packs, (*lookup).coldShards, (*lookup).groupLag),
 		op("group positions", packs, (*lookup).coldShards, (*lookup).groupPositions),
-		op("group reset", three, (*lookup).coldShards, (*lookup).resetGroup),
+		op("group reset", three, (*lookup).coldShards, func(l *lookup) { l.commitAll(true) }),
+		op("commit of positions", three, (*lookup).coldShards, func(l *lookup) { l.commitAll(false) }),
 		op("seek by append time", segments, (*lookup).coldTable, (*lookup).seekTime),
 		op("seek by create time", segments, (*lookup).coldTable, (*lookup).seekCreated),
 		op("last records, waking shards", packs, (*lookup).coldShards, (*lookup).lastOfShards),
@@ -264,8 +265,8 @@ func (l *lookup) groupPositions() {
 	}
 }
 
-func (l *lookup) resetGroup() {
-	request := &varvev1.CommitPositionsRequest{Stream: lookupStream, Group: "g", Rewind: true}
+func (l *lookup) commitAll(rewind bool) {
+	request := &varvev1.CommitPositionsRequest{Stream: lookupStream, Group: "g", Rewind: rewind}
 	for i := range uint32(l.size) {
 		request.Commits = append(request.Commits, &varvev1.PositionCommit{Shard: i, Position: &varvev1.PositionCommit_Offset{Offset: 2}})
 	}

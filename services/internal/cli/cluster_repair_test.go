@@ -1,0 +1,44 @@
+package cli
+
+import (
+	"errors"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"testing"
+
+	"github.com/varve-io/varve/sdk"
+	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
+)
+
+func TestShardsAreRepairedTogetherAndBeforeObjects(t *testing.T) {
+	const shards = repairsAtOnce - 1
+	var items, reported []*sdk.Damage
+	for range shards {
+		items = append(items, &sdk.Damage{Shard: new(varvev1.ShardName)})
+	}
+	items = append(items, &sdk.Damage{Object: "pack"})
+	var begun sync.WaitGroup
+	begun.Add(shards)
+	var ended atomic.Int32
+	failure := errors.New("the first repair failed")
+	err := repairItems(items, func(d *sdk.Damage) (*sdk.Repaired, error) {
+		defer ended.Add(1)
+		if d.GetShard() != nil {
+			begun.Done()
+			begun.Wait()
+		} else if n := ended.Load(); n != shards {
+			t.Errorf("the object was given up after %d shards, want %d", n, shards)
+		}
+		if d == items[0] {
+			return nil, failure
+		}
+		return new(sdk.Repaired), nil
+	}, func(d *sdk.Damage, _ *sdk.Repaired) error {
+		reported = append(reported, d)
+		return nil
+	})
+	if !errors.Is(err, failure) || !slices.Equal(reported, items[1:]) {
+		t.Errorf("error %v after %d reports, want the failure and the other %d items in order", err, len(reported), shards)
+	}
+}
