@@ -15,9 +15,9 @@ func TestShardsAreRepairedTogetherAndBeforeObjects(t *testing.T) {
 	const shards = repairsAtOnce - 1
 	var items, reported []*sdk.Damage
 	for range shards {
-		items = append(items, &sdk.Damage{Shard: new(varvev1.ShardName)})
+		items = append(items, &sdk.Damage{Subject: &varvev1.Damage_Shard{Shard: new(varvev1.ShardName)}})
 	}
-	items = append(items, &sdk.Damage{Object: "pack"})
+	items = append(items, &sdk.Damage{Subject: &varvev1.Damage_Object{Object: "pack"}})
 	var begun sync.WaitGroup
 	begun.Add(shards)
 	var ended atomic.Int32
