@@ -72,6 +72,7 @@ func TestW4_BatchKeepsNoArchiveMarkOutOfFullFollowers(t *testing.T) {
 		defer reserveWholeLog(t, b)()
 		toA()
 		toB()
+		brokertest.Await(t, 30*time.Second, "the batch to be archived", func() bool { return len(result) > 0 })
 		if err := <-result; err != nil {
 			t.Fatal(err)
 		}
