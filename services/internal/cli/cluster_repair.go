@@ -98,6 +98,9 @@ func repairItems(items []*sdk.Damage, repair func(*sdk.Damage) (*sdk.Repaired, e
 		}
 		repairs.Wait()
 		for i, d := range items[:n] {
+			if failed[i] != nil && n > 1 { // Another repair may have caused its packs to be rewritten.
+				done[i], failed[i] = repair(d)
+			}
 			if failed[i] == nil {
 				failed[i] = report(d, done[i])
 			}

@@ -24,13 +24,14 @@ func TestShardsAreRepairedTogetherAndBeforeObjects(t *testing.T) {
 	failure := errors.New("the first repair failed")
 	err := repairItems(items, func(d *sdk.Damage) (*sdk.Repaired, error) {
 		defer ended.Add(1)
-		if d.GetShard() != nil {
+		n := ended.Load()
+		if d.GetShard() == nil && n != shards+2 {
+			t.Errorf("the object was given up after %d repairs, want %d and two repeats", n, shards)
+		} else if n == 0 {
 			begun.Done()
 			begun.Wait()
-		} else if n := ended.Load(); n != shards {
-			t.Errorf("the object was given up after %d shards, want %d", n, shards)
 		}
-		if d == items[0] {
+		if d == items[0] || d == items[1] && n == 0 {
 			return nil, failure
 		}
 		return new(sdk.Repaired), nil

@@ -11,4 +11,5 @@
 // be waiting for that log to take the entries of the shards that they lead.
 //
 // The lock of a [Ledger] may be taken under a shard's lock. Only [Host.Reaches] is called under it.
+// A second lock orders the notices. The other methods of [Host] are called under that one.
 package credit
