@@ -6,6 +6,12 @@ const (
 	// FeatureCompaction allows compacted streams and tables. Format level 1 cannot read their
 	// settings, or an archive whose offsets have gaps.
 	FeatureCompaction = "compaction"
+	// FeatureDeletedNames stores tombstones in the journal instead of an object each, and moves old ones from the catalog
+	// to files in the bucket. Format level 3 would not find them, and would restore deleted streams.
+	FeatureDeletedNames = "deleted-names"
+	// FeatureSteadyLoad allows a default TTL for a namespace, and the other records that keep a steady load from
+	// filling a limit. Format level 3 cannot read them.
+	FeatureSteadyLoad = "steady-load"
 	// FeatureHistory records tokens in the journal, and the timeline of each shard there and in snapshots. It gives a
 	// restored cluster lineages that no other has. Format level 3 cannot read such a journal or snapshot.
 	FeatureHistory = "history"
@@ -71,5 +77,7 @@ func KnownFeatures() map[string]uint16 {
 		FeatureTransactions:    recoveryLevel,
 		FeatureStreamOptions:   recoveryLevel,
 		FeatureHistory:         historyLevel,
+		FeatureDeletedNames:    historyLevel,
+		FeatureSteadyLoad:      historyLevel,
 	}
 }
