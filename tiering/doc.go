@@ -16,6 +16,7 @@
 //	snapshots/<generation>-<number>-<token>/<n>.part, and snapshot.json behind them
 //	streams/<namespace>/<name>/<incarnation>/<shard>/<lineage>-<epoch>-<base LSN>-<uuid>.seg
 //	tombstones/<namespace>/<name>/<incarnation>.json
+//	tombstones/~files/<number>-<generation>-<version>-<incarnation>-<checksum>.a and .b
 //
 // Numbers are 16 lower-case hex digits, a '/' in a name is '~'. A wide name
 // ([meta.StreamName.Wide]) takes two elements, ~<folded name>/<mask>, which

@@ -86,6 +86,8 @@ type FsckOptions struct {
 	Purged func(meta.ShardID) bool
 	// Discarded, unless nil, reports the marks from which no restore would continue unless a snapshot names them.
 	Discarded func(meta.ShardID, ManifestID) bool
+	// Folded is for [TombstoneScan.Newest].
+	Folded string
 }
 
 // Fsck holds every object of a prefix against what manifests, roots and tombstones say. It
@@ -99,7 +101,7 @@ func Fsck(ctx context.Context, src Source, o FsckOptions) (*FsckReport, error) {
 	f.packChecks = map[pack.Key]*packCheck{}
 	f.parallel = o.Shards * smallPerLarge
 	f.downloads = semaphore.NewWeighted(int64(f.parallel))
-	for _, check := range []func(context.Context) error{f.claims, f.tombstones, f.snapshots, f.surveyPacks, f.shards, f.recheck, f.confirmGarbage} {
+	for _, check := range []func(context.Context) error{f.claims, f.tombstones, f.snapshots, f.surveyPacks, f.tombstoneFiles, f.shards, f.recheck, f.confirmGarbage} {
 		if err := check(ctx); err != nil {
 			return nil, err
 		}
@@ -155,6 +157,7 @@ type fsck struct {
 	listed map[meta.SnapshotID]bool      // snapshots of which any object was listed
 	unsure bool                          // whether those are all
 
+	filesRead  map[TombstoneFile]bool
 	markers    []uint32                // the generations that have a level marker
 	shared     *packSurvey             // the latest
 	packChecks map[pack.Key]*packCheck // by any survey
@@ -238,6 +241,9 @@ func (f *fsck) tombstones(ctx context.Context) error {
 		if err != nil {
 			return cmp.Or(reads.Wait(), err)
 		}
+		if _, file := ParseTombstoneFile(info.Key); file {
+			continue
+		}
 		t, err := parseTombstoneKey(info.Key)
 		if err != nil {
 			f.find(Finding{Fault: FaultUnknown, Key: info.Key, Detail: "the key is not a valid tombstone key", Bytes: info.Size})
@@ -245,7 +251,9 @@ func (f *fsck) tombstones(ctx context.Context) error {
 		}
 		reads.Go(func() error {
 			b, err := f.load(ctx, info.Key)
-			if err != nil {
+			if missing(err) { // It has been folded.
+				return nil
+			} else if err != nil {
 				return err
 			}
 			if got, err := decodeTombstone(b); err != nil || got != t {

@@ -115,6 +115,9 @@ func (f *fsck) recheck(ctx context.Context) error {
 		if err == nil {
 			err = f.laterTombstones(ctx)
 		}
+		if err == nil {
+			err = f.tombstoneFiles(ctx)
+		}
 		if err != nil {
 			return err
 		}
@@ -146,7 +149,7 @@ func (f *fsck) laterTombstones(ctx context.Context) error {
 	var mu sync.Mutex
 	return f.inParallel(ctx, len(keys), func(ctx context.Context, i int) error {
 		data, err := f.load(ctx, keys[i])
-		if err != nil {
+		if err != nil && !missing(err) {
 			return err
 		}
 		t, _ := parseTombstoneKey(keys[i])

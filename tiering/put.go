@@ -254,9 +254,9 @@ func (s *Store) EnsureTombstone(ctx context.Context, t meta.Tombstone) error {
 }
 
 // Tombstones lists the tombstone objects of the prefix, several for a name that
-// was deleted several times, lowest first. A pair with an error is the last.
+// was deleted several times, lowest first. The tombstones in files follow. A pair with an error is the last.
 func (s *Store) Tombstones(ctx context.Context) iter.Seq2[meta.Tombstone, error] {
-	return s.tombstones(ctx, tombstoneFolder)
+	return func(yield func(meta.Tombstone, error) bool) { allTombstones(ctx, s, yield) }
 }
 
 func (s *Store) tombstones(ctx context.Context, prefix string) iter.Seq2[meta.Tombstone, error] {

@@ -20,6 +20,8 @@ type IncarnationRequest struct {
 	Pins  func(context.Context) ([]Pin, error)
 	Limit int    // most objects to look at; default 10,000
 	After string // where an earlier sweep ended
+	// Batched says that the caller has stored the tombstone in a [TombstoneFile].
+	Batched bool
 }
 
 // SweepIncarnation deletes every object of one deleted incarnation, except those that
@@ -38,8 +40,10 @@ func (s *Store) SweepIncarnation(ctx context.Context, req IncarnationRequest) (S
 	if req.Limit <= 0 {
 		req.Limit = defaultLimit
 	}
-	if err := s.requireTombstone(ctx, req.Stream, req.Incarnation); err != nil {
-		return SweepResult{}, err
+	if !req.Batched {
+		if err := s.requireTombstone(ctx, req.Stream, req.Incarnation); err != nil {
+			return SweepResult{}, err
+		}
 	}
 	s.endUploads(req.Stream, req.Incarnation)
 	home := streamPath(req.Stream) + "/" + meta.Hex(req.Incarnation) + "/"

@@ -40,7 +40,7 @@ func (c *Catalog) delete(ctx context.Context, n meta.StreamName, incarnation met
 			}
 		}
 		if err != nil {
-			return Deleted{}, err
+			return Deleted{}, c.ExplainAbsent(ctx, n, incarnation, err)
 		}
 		if incarnation != 0 && row.Incarnation != incarnation {
 			gone := meta.Errorf(meta.ErrDeleted, "stream %s: incarnation %d is gone; the name now belongs to incarnation %d", n, incarnation, row.Incarnation)

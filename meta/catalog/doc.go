@@ -17,7 +17,8 @@
 //	grown                            the row of the stream that gained shards last
 //	lifetimes/NS/NAME/INCARNATION    when a stream with a TTL or a time of expiry is deleted, see Deadline
 //	deadlines/TIME/NS/NAME/INC       the same, in the order of time
-//	tombstones/NS/NAME               deleted through incarnation N; never removed, only goes up
+//	tombstones/NS/NAME               deleted through incarnation N; only goes up, until it is folded
+//	last-fold                        when old tombstones were last moved to the bucket, see Folded
 //	purges/NS/NAME/INCARNATION       a deleted incarnation that the bucket may still hold something of
 //	purge-checks/NS/NAME/INCARNATION a finished purge whose objects are to be listed again
 //	garbage/NS/NAME/INC/SHARD        a shard that may have garbage which no new leader would look for
@@ -42,7 +43,7 @@
 //	restoring                        the catalog is being filled from a bucket
 //	inherited                        the lineage below which nobody writes any more, on an operator's word
 //	journal/head, journal/pending/KEY  how far the journal in the bucket has got, and the rows that it lacks
-//	recovery/...                     purged names, streams that a restore left out, its hold on expiry
+//	recovery/...                     purged names, streams that a restore left out, its hold on expiry, the folded floor
 //	damage/shards/, damage/objects/  damage that brokers have met in the bucket, see Damage
 //	backup/...                       the schedule, checks and failures of snapshots, and whether the restore has written objects
 //
@@ -67,8 +68,8 @@
 //   - Every transaction goes through one function, which adds the comparison of
 //     the format level it was written for. An outdated writer's transaction fails
 //     with [meta.ErrFormatLevel] and stores nothing.
-//   - incarnation = max(clock in microseconds, tombstone + 1, cluster floor), in
-//     one transaction that also compares the tombstone it read.
+//   - incarnation = max(clock in microseconds, tombstone + 1, cluster floor, folded floor), in
+//     one transaction that also compares the tombstone and the floors that it read.
 //   - A delete removes the stream, its shards and their by-broker copies, and
 //     raises the tombstone, in one transaction.
 //   - A stream has a row for each of its shards at every revision. It gains shards

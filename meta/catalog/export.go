@@ -26,6 +26,8 @@ type Export struct {
 	Shards     []ShardRow
 	Progress   []Progress
 	Timelines  []ShardTimeline
+	// FoldedFloor is [Folded.Floor].
+	FoldedFloor meta.Incarnation
 }
 
 // exportDirs are what an export holds, in the order an import writes it.
@@ -56,6 +58,9 @@ func (c *Catalog) settingsOnce(ctx context.Context) (Export, error) {
 		return Export{}, err
 	}
 	e.Cluster.Level = c.Level()
+	if e.FoldedFloor, _, err = c.foldedFloor(ctx); err != nil { // It only grows, so a later one will do.
+		return Export{}, err
+	}
 	for _, dir := range exportDirs {
 		if dir == dirStreams {
 			break
@@ -130,6 +135,9 @@ func (e Export) Encode() []byte {
 	line("revision", encodeNumber(uint64(e.Revision)))
 	line(keyCluster, encodeCluster(e.Cluster))
 	line(keyLevel, encodeNumber(uint64(e.Cluster.Level)))
+	if e.FoldedFloor != 0 {
+		line(keyFoldedFloor, putRow(keyFoldedFloor, e.FoldedFloor).Value)
+	}
 	for _, f := range slices.Sorted(slices.Values(e.Features)) {
 		line(featureKey(f), encodeNumber(uint64(e.Cluster.Level)))
 	}
@@ -230,6 +238,10 @@ func (e *Export) line(kv KeyValue) error {
 	case keyLevel:
 		n, err := decodeNumber(kv)
 		e.Cluster.Level = uint16(n)
+		return err
+	case keyFoldedFloor:
+		floor, err := decodeRow[meta.Incarnation](kv)
+		e.FoldedFloor = floor
 		return err
 	case keyCluster:
 		cl, err := decodeCluster(kv)

@@ -6,8 +6,8 @@ const (
 	// FeatureCompaction allows compacted streams and tables. Format level 1 cannot read their
 	// settings, or an archive whose offsets have gaps.
 	FeatureCompaction = "compaction"
-	// FeatureDeletedNames stores tombstones in the journal instead of an object each, and moves old ones from the catalog
-	// to files in the bucket. Format level 3 would not find them, and would restore deleted streams.
+	// FeatureDeletedNames stores many tombstones in one file, and moves old ones from the catalog
+	// to the bucket. Format level 3 would not find them, and would restore deleted streams.
 	FeatureDeletedNames = "deleted-names"
 	// FeatureSteadyLoad allows a default TTL for a namespace, and the other records that keep a steady load from
 	// filling a limit. Format level 3 cannot read them.

@@ -8,7 +8,7 @@ import (
 )
 
 // Shard reads a shard's row; meta.ErrNotFound, or meta.ErrDeleted (a NotFound
-// too) when a tombstone covers its incarnation.
+// too) when a tombstone covers its incarnation. See also [Catalog.ExplainAbsent].
 func (c *Catalog) Shard(ctx context.Context, id meta.ShardID) (ShardRow, error) {
 	kv, found, _, err := c.kv.Get(ctx, shardKey(id))
 	if err != nil {
@@ -25,7 +25,7 @@ func (c *Catalog) Shard(ctx context.Context, id meta.ShardID) (ShardRow, error) 
 		gone := meta.Errorf(meta.ErrDeleted, "stream %s, incarnation %s, was deleted", id.Stream, meta.Hex(id.Incarnation))
 		return ShardRow{}, meta.Errorf(meta.ErrNotFound, "%w", gone)
 	}
-	return ShardRow{}, meta.Errorf(meta.ErrNotFound, "shard %s does not exist", id)
+	return ShardRow{}, c.explainAbsentShard(ctx, id)
 }
 
 // Shards reads the rows of all shards of one creation of a stream.

@@ -52,7 +52,7 @@ func (c *Catalog) Grow(ctx context.Context, want GrowStream) (StreamRow, error) 
 		row, err := c.Stream(ctx, want.Name)
 		switch {
 		case err != nil:
-			return row, err
+			return row, c.ExplainAbsent(ctx, want.Name, want.Incarnation, err)
 		case want.Incarnation != 0 && row.Incarnation != want.Incarnation:
 			gone := meta.Errorf(meta.ErrDeleted, "stream %s: incarnation %d was deleted, and the name now belongs to incarnation %d", row.Name, want.Incarnation, row.Incarnation)
 			return StreamRow{}, meta.Errorf(meta.ErrNotFound, "%w", gone)

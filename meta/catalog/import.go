@@ -54,6 +54,11 @@ func (c *Catalog) Import(ctx context.Context, e Export) error {
 	if err := c.importAll(ctx, rows); err != nil {
 		return err
 	}
+	if e.FoldedFloor != 0 {
+		if err := c.RaiseFolded(ctx, Folded{Floor: e.FoldedFloor}); err != nil {
+			return err
+		}
+	}
 	type creation struct {
 		name        meta.StreamName
 		incarnation meta.Incarnation

@@ -171,8 +171,15 @@ func (c *Catalog) checkpointRows(ctx context.Context, at Revision, count *uint64
 			return
 		}
 		for _, dir := range dirs {
-			if rows, _, err := readOnce(ctx, c.kv, dir, at); !emit(rows, err) {
-				return
+			for r := (RangeRequest{Prefix: dir, Revision: at}); ; {
+				page, err := c.kv.Range(ctx, r)
+				if !emit(page.Items, err) {
+					return
+				}
+				if !page.More {
+					break
+				}
+				r.After = page.Items[len(page.Items)-1].Key
 			}
 		}
 		for s, err := range c.EachStream(ctx, at) {

@@ -92,9 +92,7 @@ func (c *Catalog) ForgetPurged(ctx context.Context) error {
 			continue
 		}
 		t := Transaction{If: unchanged(kv.Key, kv.Mod, kv.Value), Then: []Op{{Key: kv.Key, Delete: true}}}
-		for _, dir := range []string{dirPurges, dirPurgeChecks, dirPackPurges} {
-			t.If = append(t.If, Compare{Kind: CompareEmpty, Key: dir + kv.Key[len(dirPurged):] + "/"})
-		}
+		t.If = append(t.If, withoutPurges(kv.Key[len(dirPurged):])...)
 		if _, err := c.commit(ctx, t); err != nil {
 			return err
 		}

@@ -32,7 +32,7 @@ type Quota struct {
 	// The following apply in the cluster, and need [FeatureStreamOptions].
 	Shards uint64 `json:"shards,omitempty"`
 	Queues uint64 `json:"queues,omitempty"`
-	Names  uint64 `json:"names,omitempty"` // Of streams and queues, including deleted ones, whose tombstones stay.
+	Names  uint64 `json:"names,omitempty"` // Of streams and queues, including deleted ones until their tombstones are folded.
 }
 
 func (q Quota) level() uint16 {

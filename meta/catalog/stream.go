@@ -143,6 +143,10 @@ func (c *Catalog) createOnce(ctx context.Context, want CreateStream, request str
 	if err != nil {
 		return StreamRow{}, err
 	}
+	folded, sameFolded, err := c.foldedFloor(ctx)
+	if err != nil {
+		return StreamRow{}, err
+	}
 	cluster.Level = c.Level()
 	reserved, err := c.claimName(ctx, cluster, want.Name, replaced)
 	if err != nil {
@@ -156,7 +160,7 @@ func (c *Catalog) createOnce(ctx context.Context, want CreateStream, request str
 	}
 	clock := meta.MicrosOf(c.opt.Now())
 	row := StreamRow{
-		Name: want.Name, Incarnation: c.incarnation(clock, now, max(stone.Through, replaced.Incarnation), cluster.Floor),
+		Name: want.Name, Incarnation: c.incarnation(clock, now, max(stone.Through, replaced.Incarnation), max(cluster.Floor, folded)),
 		Shards: shards, Config: want.Config, Created: clock, Request: request,
 	}
 	if want.Filling && row.Config.ExpiresAt <= clock {
@@ -184,7 +188,7 @@ func (c *Catalog) createOnce(ctx context.Context, want CreateStream, request str
 			unchanged(tombstoneKey(row.Name), stoneAt, encodeTombstone(stone)),
 			unchanged(namespaceKey(ns.Name), ns.Revision, encodeNamespace(ns)),
 			unchanged(keyCluster, ckv.Mod, ckv.Value),
-			reserved.If, counted.If,
+			sameFolded, reserved.If, counted.If,
 		),
 		Then: slices.Concat(ops, reserved.Then, counted.Then),
 	})
@@ -227,7 +231,7 @@ func (c *Catalog) tombstone(ctx context.Context, n meta.StreamName) (t meta.Tomb
 	return t, kv.Mod, now, err
 }
 
-// Tombstone reads a name's tombstone; Through is 0 when nothing was ever deleted.
+// Tombstone reads a name's tombstone; Through is 0 when nothing was ever deleted, or when it has been folded.
 func (c *Catalog) Tombstone(ctx context.Context, n meta.StreamName) (meta.Tombstone, error) {
 	if err := n.Validate(); err != nil {
 		return meta.Tombstone{}, err

@@ -58,7 +58,7 @@ func countedLimits() []countedLimit {
 		{"streams", "delete a stream", "stream-counts/", []string{dirStreams}, func(u Usage) uint64 { return u.Streams }},
 		{"shards", "delete a stream", "shard-counts/", []string{dirShards}, func(u Usage) uint64 { return u.Shards }},
 		{"queues", "delete a queue", "queue-counts/", []string{dirStreams}, func(u Usage) uint64 { return u.Queues }},
-		{"names", "create only streams whose names were used before", "name-counts/", []string{dirStreams, dirTombstones}, func(u Usage) uint64 { return u.Names }},
+		{"names", "reuse a name, or wait until old deleted names are folded", "name-counts/", []string{dirStreams, dirTombstones}, func(u Usage) uint64 { return u.Names }},
 	}
 }
 

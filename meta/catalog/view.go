@@ -299,7 +299,7 @@ func (v *View) applyStones(ch Changes) (Update, error) {
 	u := Update{Revision: ch.Revision}
 	for _, e := range ch.Events {
 		if e.Deleted {
-			continue // tombstones are never removed; a rewind shows elsewhere
+			continue // It was folded; a rewind shows elsewhere
 		}
 		t, err := decodeTombstone(e.KV)
 		if err != nil {

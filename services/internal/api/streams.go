@@ -149,6 +149,9 @@ func (s Streams) Delete(ctx context.Context, p access.Principal, r DeleteStreamR
 	gone, safe, err := s.broker.Delete(ctx, n, want)
 	deletedBefore := r.Purge && errors.Is(err, meta.ErrDeleted)
 	if err != nil && !deletedBefore {
+		if r.Purge && errors.Is(err, meta.ErrNotFound) { // A snapshot may keep the dead letters of a folded name.
+			err = cmp.Or(s.broker.PurgeWhole(ctx, n), err)
+		}
 		return Deleted{}, nameDeleted(n, want, err)
 	}
 	out := Deleted{Incarnation: gone.Stream.Incarnation, Safe: safe}

@@ -69,7 +69,7 @@ func Open(ctx context.Context, opts Options) (*Broker, error) {
 		opts: opts, began: time.Now(), broken: make(chan error, 1), grants: make(chan struct{}, maxGrants),
 		shards: shardTable{ignoreIncarnation: opts.Twins.StateByName, names: map[meta.StreamName]*heldName{}, pins: map[meta.StreamName]int{}},
 	}
-	b.watch = catalogWatch{b, make(chan struct{}, maxWakingFollowers)}
+	b.watch = catalogWatch{b, make(chan struct{}, maxWakingFollowers), newFoldedReplicas()}
 	b.inbox = inbox{b: b, entered: make(chan struct{}), learning: map[meta.ShardID]*replica.Message{}}
 	b.outbox = outbox{b: b, reads: make(chan job, 256)}
 	b.placer = placer{b: b, wake: make(chan struct{}, 1)}
@@ -146,6 +146,8 @@ func (b *Broker) start(ctx context.Context, found *replay) error {
 	b.opts.Group.Go("garbage collection", b.gc.Run)
 	b.opts.Group.Go("compactor", b.compactor.Run)
 	b.opts.Group.Go("journal", b.journal.Run)
+	b.opts.Group.Go("tombstones", newFolder(b).Run)
+	b.opts.Group.Go("tombstones", func(ctx context.Context) error { return b.watch.folded.run(ctx, b) })
 	if !b.opts.Twins.NoScrub {
 		b.opts.Group.Go("scrub", b.scrubber.Run)
 	}

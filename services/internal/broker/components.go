@@ -15,6 +15,7 @@ import (
 	"github.com/varve-io/varve/services/internal/storage/reader"
 	"github.com/varve-io/varve/services/internal/storage/repack"
 	"github.com/varve-io/varve/services/internal/storage/repair"
+	"github.com/varve-io/varve/services/internal/storage/tombstone"
 	"github.com/varve-io/varve/services/internal/storage/upkeep"
 )
 
@@ -27,6 +28,7 @@ type components struct {
 	wallClock   *clock.Guard
 	expiryClock heldClock
 	journal     *journal.Writer
+	tombstones  *tombstone.Writer
 	scrubber    *scrub.Scrubber
 	cursors     *reader.Service
 	expiry      *expiry.Service
@@ -89,6 +91,7 @@ func (c *components) build(b *Broker) {
 		Host: snapshotHost{b}, Group: o.Group, Catalog: o.Catalog, Store: o.Store, Logger: o.Logger,
 		Broker: b.self.Broker, Boot: b.boot, CaptureOn: captureOn(cluster.Capture),
 	})
+	c.tombstones = tombstone.NewWriter(o.Catalog, o.Store)
 	c.expiry = newExpiry(b)
 	c.hibernated = newHibernatedStates()
 	c.compactor = newCompactor(b)

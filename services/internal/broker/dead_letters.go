@@ -36,19 +36,21 @@ func (b *Broker) purgeDeadLetters(ctx context.Context, source meta.StreamName) e
 	if !b.opts.Catalog.Enabled(catalog.FeatureInternalStreams) {
 		return nil
 	}
-	rows, _, err := b.opts.Catalog.OpenPurges(ctx)
-	for _, row := range rows {
-		if err == nil && row.Stream == source { // The delete may have failed to remove them.
-			err = b.deleteDeadLetters(ctx, source, row.Incarnation)
+	each := func(prefix string, visit func(catalog.PurgeRow) error) error {
+		for page, err := range b.opts.Catalog.PurgePages(ctx, prefix) {
+			for i := 0; i < len(page) && err == nil; i++ {
+				err = visit(page[i])
+			}
+			if err != nil {
+				return err
+			}
 		}
+		return nil
 	}
-	if err == nil {
-		rows, _, err = b.opts.Catalog.OpenPurges(ctx)
+	// The delete may have failed to remove them.
+	if err := each(source.Escaped()+"/", func(row catalog.PurgeRow) error { return b.deleteDeadLetters(ctx, source, row.Incarnation) }); err != nil {
+		return err
 	}
-	for _, row := range rows {
-		if err == nil && row.Stream.BelongsTo(source) {
-			err = b.opts.Catalog.PurgeWhole(ctx, row.Stream)
-		}
-	}
-	return err
+	internal := meta.InternalStream(meta.InternalPrefixOf(source))
+	return each(internal.Escaped(), func(row catalog.PurgeRow) error { return b.opts.Catalog.PurgeWhole(ctx, row.Stream) })
 }

@@ -10,7 +10,13 @@ import (
 func newExpiry(b *Broker) *expiry.Service {
 	return expiry.New(expiry.Options{
 		Catalog: b.opts.Catalog, Clock: &b.expiryClock, Logger: b.opts.Logger,
-		Deleted: func(ctx context.Context, gone catalog.Deleted) { b.completeDelete(ctx, gone) },
+		Deleted: func(ctx context.Context, gone catalog.Deleted, awaited bool) {
+			if awaited || !b.opts.Catalog.Enabled(catalog.FeatureDeletedNames) {
+				b.completeDelete(ctx, gone)
+			} else {
+				b.watch.bury(gone.Tombstone) // Its purge does the rest, together with others.
+			}
+		},
 		Purging: func() int { return b.gc.OpenPurges() },
 		Rank: func() (rank int) {
 			for _, other := range b.registry.All() {

@@ -39,6 +39,7 @@ type shard struct {
 	seen     replica.Committed // what readers may see
 	start    meta.LSN          // of what the log holds, as of the last drop
 	moved    chan struct{}     // closed when seen changes or the shard ends; nil while no caller waits
+	keepData bool              // It has ended, but checkpoints keep it; see foldedReplicas.
 	gone     error             // why the shard is no more; nil while it is
 	row      placing           // of the newest row that was read
 	settings streamFacts       // as last read; zero before the first leadership
@@ -370,7 +371,7 @@ func (s *shard) finish(why error) {
 func (s *shard) encode(yield func(wal.ShardNumber, []byte) bool) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.gone != nil || s.number == 0 {
+	if s.gone != nil && !s.keepData || s.number == 0 {
 		return true
 	}
 	return yield(s.number, s.durable.Encode())

@@ -37,7 +37,7 @@ func (b *Broker) completeDelete(ctx context.Context, gone catalog.Deleted) (safe
 	b.watch.bury(gone.Tombstone)
 	putCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), tombstoneTimeout)
 	defer cancel()
-	if err := b.opts.Store.SecureTombstone(putCtx, meta.Tombstone{Stream: n, Through: gone.Stream.Incarnation}, true); err != nil {
+	if err := b.tombstones.Write(putCtx, meta.Tombstone{Stream: n, Through: gone.Stream.Incarnation}); err != nil {
 		b.opts.Logger.Warn("stream is deleted, but not yet safe against a restore: its tombstone could not be written to the bucket; trying again",
 			"stream", n.String(), "incarnation", gone.Stream.Incarnation, "error", err)
 	} else {

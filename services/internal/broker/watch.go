@@ -16,6 +16,7 @@ import (
 type catalogWatch struct {
 	b      *Broker
 	waking chan struct{} // Holds a token for each follower that reads its base from the bucket.
+	folded *foldedReplicas
 }
 
 const maxWakingFollowers = 64
@@ -181,7 +182,9 @@ func (w *catalogWatch) reportUnexplained(ctx context.Context, id meta.ShardID, u
 		s.leave(ctx, row)
 		return
 	}
-	if errors.Is(err, meta.ErrNotFound) && !errors.Is(err, meta.ErrDeleted) {
+	if errors.Is(err, meta.ErrDeleted) {
+		w.endDeleted(ctx, s, err)
+	} else if errors.Is(err, meta.ErrNotFound) {
 		why := meta.Errorf(meta.ErrNotFound, "the catalog does not know this shard, and no tombstone covers it (an older catalog: %t); its data is kept", u.Rewound)
 		s.raiseAlarm(why)
 	}
@@ -208,6 +211,7 @@ func (s *shard) bury(why error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.finish(why)
+	s.keepData = false
 	if !s.forget() {
 		s.b.busy.add(&s.b.busy.buried, s)
 	}
@@ -233,8 +237,17 @@ func (s *shard) forget() bool {
 // buryIfDeleted takes the catalog's word that a shard's incarnation is deleted,
 // for one that the watch can't tell of since it came here after the delete.
 func (w *catalogWatch) buryIfDeleted(ctx context.Context, s *shard) {
+	if _, err := w.b.opts.Catalog.Shard(ctx, s.id); errors.Is(err, meta.ErrDeleted) {
+		w.endDeleted(ctx, s, err)
+	}
+}
+
+// endDeleted ends a replica that the catalog calls deleted. Only a tombstone drops its data.
+func (w *catalogWatch) endDeleted(ctx context.Context, s *shard, why error) {
 	if t, err := w.b.opts.Catalog.Tombstone(ctx, s.id.Stream); err == nil && t.Covers(s.id.Incarnation) {
 		w.bury(t)
+	} else if err == nil {
+		w.folded.add(s, why)
 	}
 }
 

@@ -73,7 +73,7 @@ func (c *Cache) Get(ctx context.Context, name meta.StreamName, incarnation meta.
 	if err == nil && incarnation != 0 && s.Incarnation != incarnation {
 		return Stream{}, meta.Errorf(meta.ErrDeleted, "stream %s: incarnation %d was deleted, and the name now belongs to incarnation %d", name, incarnation, s.Incarnation)
 	}
-	return s, err
+	return s, c.opts.Catalog.ExplainAbsent(ctx, name, incarnation, err)
 }
 
 func (c *Cache) cached(name meta.StreamName, incarnation meta.Incarnation) *Stream {

@@ -17,7 +17,7 @@ import (
 	"github.com/varve-io/varve/tiering/pack"
 )
 
-const snapshotFolder = "snapshots/"
+const snapshotFolder, tombstoneFolder = "snapshots/", "tombstones/"
 
 // commit makes the plan's snapshot the target's, and deletes what that does not need. It returns how many objects.
 func (r *copyRun) commit(ctx context.Context, p *planner.Plan, copied *planner.Copied) (int, error) {
@@ -26,7 +26,7 @@ func (r *copyRun) commit(ctx context.Context, p *planner.Plan, copied *planner.C
 	}
 	// The lists are made before the fence is checked, so they have nothing of a later run.
 	var listed []string
-	for _, folder := range []string{snapshotFolder, pack.RootFolder, pack.Folder} {
+	for _, folder := range []string{snapshotFolder, pack.RootFolder, pack.Folder, tombstoneFolder} {
 		for info, err := range r.to.Bucket().List(ctx, folder, "") {
 			if err != nil {
 				return 0, err
@@ -53,7 +53,8 @@ func (r *copyRun) commit(ctx context.Context, p *planner.Plan, copied *planner.C
 	if err := r.publishSnapshot(ctx, p.Snapshot); err != nil {
 		return 0, err
 	}
-	if err := tiering.NewMender(r.to).Tombstones(ctx, p.Deleted, r.Deep); err != nil {
+	needed, err := p.CopyTombstones(ctx, r.to, r.Deep)
+	if err != nil {
 		return 0, err
 	}
 	// A descriptor goes before its parts, and a root before its packs.
@@ -81,11 +82,15 @@ func (r *copyRun) commit(ctx context.Context, p *planner.Plan, copied *planner.C
 		}
 	}
 	deleted := len(roots) + len(rest)
-	err := copied.EachUnneeded(func(keys []string) error {
+	err = copied.EachUnneeded(func(keys []string) error {
 		deleted += len(keys)
 		return r.remove(ctx, keys)
 	})
-	return deleted, err
+	if err != nil {
+		return deleted, err
+	}
+	replaced := slices.DeleteFunc(under(tombstoneFolder), needed)
+	return deleted + len(replaced), r.remove(ctx, replaced)
 }
 
 // publishRoot replaces a root by its successor, which has all packs or only the needed ones.

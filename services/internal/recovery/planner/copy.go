@@ -87,14 +87,7 @@ func (c *copier) marks() bool { return c.p.opts.Goal == ToBackUp }
 func (c *copier) run(ctx context.Context) error {
 	defer c.objects.Close()
 	defer c.wanted.Close()
-	tombstones := c.p.Deleted
-	if c.marks() { // The target's current snapshot must not lose a stream before it gains the one that has replaced it.
-		tombstones = c.p.dropped
-	}
-	if err := tiering.NewMender(c.to).Tombstones(ctx, tombstones, false); err != nil {
-		return err
-	}
-	for _, step := range []func(context.Context) error{c.addPlanned, c.read, c.dropPacks, c.findLacking, c.copyLacking} {
+	for _, step := range []func(context.Context) error{c.copyTombstones, c.addPlanned, c.read, c.dropPacks, c.findLacking, c.copyLacking} {
 		if err := step(ctx); err != nil {
 			return err
 		}

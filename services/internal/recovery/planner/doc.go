@@ -20,7 +20,7 @@
 //   - Damage to one shard's objects is a loss of that shard, and never an error of the plan.
 //   - What an earlier restore discarded does not return by itself. It is reported, and can be exported.
 //   - An object counts as lost only if a request for its key fails, and a later inventory still needs it.
-//   - Memory grows with the damage, the packs and the deleted names, but not with the streams.
+//   - Memory grows with the damage, the packs and the recent deletes, but not with the streams or the folded tombstones.
 //
 // The package prints nothing. Its goroutines end with the call that starts them.
 package planner

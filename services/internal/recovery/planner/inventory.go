@@ -30,13 +30,14 @@ type inventory struct {
 	owners map[string]meta.StreamName
 	only   map[meta.StreamName]bool // If it is not empty, other streams are skipped.
 	void   []bool                   // by [fact.Reading]
+	names  nameFilter               // of the streams that have facts
 }
 
 func newInventory(p *Plan) *inventory {
 	byFamily := func(a, b *fact) int { return a.Family.Compare(b.Family) }
 	return &inventory{
 		Plan: p, facts: spool.New(p.opts.Scratch, byFamily), owned: spool.New(p.opts.Scratch, byFamily),
-		owners: map[string]meta.StreamName{}, only: map[meta.StreamName]bool{}, void: []bool{false},
+		owners: map[string]meta.StreamName{}, only: map[meta.StreamName]bool{}, void: []bool{false}, names: newNameFilter(),
 	}
 }
 
@@ -48,7 +49,7 @@ func (in *inventory) close() {
 func (in *inventory) take(ctx context.Context) error {
 	// A running cluster stores all that a row names before the row, and all that a manifest names before the manifest.
 	for _, step := range []func(context.Context) error{
-		in.readJournal, in.listObjects, in.scanPacks, in.readRows, in.readTombstones, in.findArchived, in.addGiven, in.findOwners,
+		in.readJournal, in.listObjects, in.scanPacks, in.readRows, in.addGiven, in.readTombstones, in.findArchived, in.findOwners,
 	} {
 		if err := step(ctx); err != nil {
 			return err
@@ -71,6 +72,7 @@ func (in *inventory) beginReading() int {
 
 func (in *inventory) found(f fact) {
 	f.Family = f.Of.Stream
+	in.names.add(f.Of.Stream)
 	in.transactions = in.transactions || f.Family == meta.InternalStream(transaction.LogName)
 	size := 0
 	if f.Progress != nil {
@@ -187,56 +189,4 @@ func (in *inventory) addGiven(context.Context) error {
 		}
 		return nil
 	})
-}
-
-// readTombstones lists the tombstones twice if packs may hold the slices of deleted streams.
-func (in *inventory) readTombstones(ctx context.Context) error {
-	all, listings := slices.Concat(in.settings.Tombstones, in.Journal.Tombstones), 1
-	if in.Packs != nil {
-		listings = 2
-	}
-	if in.opts.Known != nil {
-		all = append(all, in.opts.Known.Deleted...)
-	}
-	for range listings {
-		for t, err := range in.source.Tombstones(ctx) {
-			if err != nil {
-				return err
-			}
-			all = append(all, t)
-		}
-	}
-	in.Deleted, in.Purged = sortTombstones(all), slices.Clone(in.Journal.Purged)
-	in.settings.Tombstones, in.dead, in.purged = lastOfEach(in.Deleted), throughOf(in.Deleted), throughOf(in.Purged)
-	for _, t := range in.settings.Tombstones {
-		if in.settings.Cluster.Floor = max(in.settings.Cluster.Floor, t.Through+1); !t.Stream.Internal() {
-			in.DeletedStreams++
-		}
-	}
-	return nil
-}
-
-func sortTombstones(all []meta.Tombstone) []meta.Tombstone {
-	slices.SortFunc(all, func(a, b meta.Tombstone) int {
-		return cmp.Or(a.Stream.Compare(b.Stream), cmp.Compare(a.Through, b.Through))
-	})
-	return slices.Compact(all)
-}
-
-// lastOfEach returns the last of each name's sorted tombstones.
-func lastOfEach(sorted []meta.Tombstone) (last []meta.Tombstone) {
-	for i, t := range sorted {
-		if i+1 == len(sorted) || sorted[i+1].Stream != t.Stream {
-			last = append(last, t)
-		}
-	}
-	return last
-}
-
-func throughOf(tombstones []meta.Tombstone) map[meta.StreamName]meta.Incarnation {
-	through := make(map[meta.StreamName]meta.Incarnation, len(tombstones))
-	for _, t := range tombstones {
-		through[t.Stream] = max(through[t.Stream], t.Through)
-	}
-	return through
 }

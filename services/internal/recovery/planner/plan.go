@@ -71,13 +71,16 @@ type Plan struct {
 	Report
 	// Packs has no entries. It is nil if the bucket has no shared objects.
 	Packs *tiering.Packs
-	// Deleted has a tombstone for each deleted incarnation, and Purged those that snapshots do not keep.
+	// Deleted has a tombstone for each deleted incarnation that is recent or has left something, and Purged those that
+	// snapshots do not keep.
 	Deleted, Purged []meta.Tombstone
 
 	source   *tiering.Store // It shares no cache and no alarms with a broker.
 	bulk     *tiering.Store // The caller's store bounds the memory and the requests of bulk reads.
 	streams  *spool.Sorter[Stream]
 	settings catalog.Export // without streams
+	folded   foldedFiles
+	batched  bool // The bucket may have files of tombstones.
 	// defaults are those of the restored namespaces, and newestDefaults those in the journal.
 	defaults, newestDefaults map[string]catalog.StreamConfig
 	// gap says that the journal lacks a change, as in a plain copy of a live bucket. It may then lack others too.

@@ -117,6 +117,7 @@ func (in *inventory) readSnapshot(ctx context.Context, snap *tiering.Snapshot) e
 	reading := in.beginReading()
 	if err := eachPart(ctx, in.source, snap, func(e catalog.Export) {
 		all.Cluster, all.Tokens, all.Tombstones = e.Cluster, append(all.Tokens, e.Tokens...), append(all.Tombstones, e.Tombstones...)
+		all.FoldedFloor = max(all.FoldedFloor, e.FoldedFloor)
 		all.Namespaces, all.Quotas = append(all.Namespaces, e.Namespaces...), append(all.Quotas, e.Quotas...)
 		for _, row := range e.Streams {
 			in.found(fact{Of: row.Shard(0), Reading: reading, Captured: &catalog.StreamShards{Stream: row, Shards: slices.Clone(e.Shards[:row.Shards])}})
@@ -141,14 +142,25 @@ func (in *inventory) readSnapshot(ctx context.Context, snap *tiering.Snapshot) e
 
 // findArchived reads all snapshots for [findPurged], if the journal may lack a purge.
 func (in *inventory) findArchived(ctx context.Context) error {
-	if in.Journal.Doubt == "" || len(in.dead) == 0 || in.Packs == nil {
+	if len(in.dead) == 0 {
+		return nil
+	}
+	return in.eachArchived(ctx, func(id meta.ShardID) {
+		if id.Incarnation <= in.dead[id.Stream] {
+			in.found(fact{Of: id, Archived: true})
+		}
+	})
+}
+
+func (in *inventory) eachArchived(ctx context.Context, visit func(meta.ShardID)) error {
+	if in.Journal.Doubt == "" || in.Packs == nil {
 		return nil
 	}
 	for _, snap := range in.Snapshots {
 		if err := eachPart(ctx, in.source, snap, func(e catalog.Export) {
 			for _, row := range e.Shards {
-				if !row.Base.IsZero() && row.ID.Incarnation <= in.dead[row.ID.Stream] {
-					in.found(fact{Of: row.ID, Archived: true})
+				if !row.Base.IsZero() {
+					visit(row.ID)
 				}
 			}
 		}); err != nil && !damaged(err) {

@@ -76,7 +76,7 @@ func (p *Plan) add(s *Stream) {
 		}
 	}
 	switch {
-	case s.Fate == deleted: // A purge deletes one incarnation, and a later one's tombstone may be the only one that covers it.
+	case s.Fate == deleted, s.Fate == revived, s.purged: // A purge deletes one incarnation, and a later one's tombstone may be the only one that covers it.
 		p.Deleted = append(p.Deleted, own)
 	case s.Fate == reserved, s.Fate == discarded:
 		p.leaveOut(s)
@@ -149,6 +149,12 @@ func (p *Plan) reportDamage(sh *Shard) {
 
 func (p *Plan) endReport() {
 	p.Deleted, p.Purged = sortTombstones(p.Deleted), lastOfEach(sortTombstones(p.Purged))
+	p.settings.Tombstones = lastOfEach(p.Deleted)
+	for _, t := range p.settings.Tombstones {
+		if !t.Stream.Internal() {
+			p.DeletedStreams++
+		}
+	}
 	p.Expires = p.Expires || p.gap != "" && p.limited
 	if p.beyond > noticesShown {
 		p.note("%d more ranges of offsets were left behind in the same way", p.beyond-noticesShown)

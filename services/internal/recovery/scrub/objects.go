@@ -9,12 +9,9 @@ import (
 	"github.com/varve-io/varve/services/internal/recovery/journal"
 	"github.com/varve-io/varve/services/internal/recovery/planner"
 	"github.com/varve-io/varve/services/internal/storage/repack"
+	"github.com/varve-io/varve/services/internal/storage/tombstone"
 	"github.com/varve-io/varve/tiering"
 )
-
-// readTombstones is up to how many deleted names the content of all tombstones is checked. Their keys
-// say all that a restore needs.
-const readTombstones = 1000
 
 // mendObjects checks the objects that belong to the whole cluster, writes the damaged ones again, and
 // answers the given notes.
@@ -27,16 +24,8 @@ func (s *Scrubber) mendObjects(ctx context.Context, kept []catalog.SnapshotRow, 
 	if err := mender.Claims(ctx); err != nil {
 		return err
 	}
-	settings, err := cat.Settings(ctx)
-	if err != nil {
-		return err
-	}
 	_, survey := open[repack.SurveyKey]
-	err = errors.Join(
-		mender.Tombstones(ctx, settings.Tombstones, survey || len(settings.Tombstones) <= readTombstones),
-		s.mendJournal(ctx),
-		s.mendSnapshots(ctx, kept, open),
-	)
+	err := errors.Join(s.mendTombstones(ctx, open, survey), s.mendJournal(ctx), s.mendSnapshots(ctx, kept, open))
 	if err == nil && survey {
 		var o planner.Options
 		if o.Expected, err = s.opts.Snapshots.Marks(ctx); err == nil {
@@ -46,6 +35,24 @@ func (s *Scrubber) mendObjects(ctx context.Context, kept []catalog.SnapshotRow, 
 	for _, d := range open {
 		if err == nil {
 			err = cat.ClearDamage(ctx, d)
+		}
+	}
+	return err
+}
+
+// mendTombstones keeps a note for each lost file of tombstones, and removes those notes from open.
+func (s *Scrubber) mendTombstones(ctx context.Context, open map[string]catalog.Damage, thorough bool) error {
+	lost, err := tombstone.Mend(ctx, s.opts.Catalog, s.opts.Store, thorough, func(f tiering.TombstoneFile) bool { return open[f.String()].Object != "" })
+	for i := 0; i < len(lost) && err == nil; i++ {
+		key := lost[i].String()
+		switch note := open[key]; note.State {
+		case catalog.DamageGivenUp:
+			err = tombstone.GiveUp(ctx, s.opts.Store, lost[i])
+		case catalog.DamageLost:
+			delete(open, key)
+		default:
+			note.Object, note.State, note.Why = key, catalog.DamageLost, lost[i].Loss()
+			err = s.opts.Catalog.NoteDamage(ctx, note)
 		}
 	}
 	return err

@@ -89,8 +89,10 @@ func nextToVerify(kept []catalog.CheckedSnapshot, last catalog.Verified, retry b
 	return -1
 }
 
+// keeps reports whether the cluster still needs the object of a note.
 func keeps(kept []catalog.SnapshotRow, d catalog.Damage) bool {
-	return slices.ContainsFunc(kept, func(row catalog.SnapshotRow) bool { return snapshot.Folder(row.ID) == d.Object })
+	_, tombstones := tiering.ParseTombstoneFile(d.Object)
+	return tombstones || slices.ContainsFunc(kept, func(row catalog.SnapshotRow) bool { return snapshot.Folder(row.ID) == d.Object })
 }
 
 // verify plans a restore of a snapshot, and records the result.

@@ -58,7 +58,7 @@ func (s *Service) recordMissed(ctx context.Context) {
 		sleep(ctx, catalogPause)
 		for _, row := range s.missed.all() {
 			limited, cancel := context.WithTimeout(ctx, catalogTimeout)
-			_ = s.settle(limited, row, true) // A failure leaves the stream in the set, and asks for another round.
+			_ = s.settle(limited, row, true, false) // A failure leaves the stream in the set, and asks for another round.
 			cancel()
 			if ctx.Err() != nil || s.missed.has(keyOf(row)) {
 				break

@@ -16,8 +16,7 @@ const (
 	// pageSize is the number of deadlines that are read, and of streams that are deleted, at a time.
 	// After the first page of a round, it is backlogPage.
 	pageSize, backlogPage = 16, 128
-	// maxPurging is the number of open purges at which a round ends after a page of deletes. Every broker
-	// keeps their list in memory.
+	// maxPurging is the number of open purges at which rounds delete nothing more.
 	maxPurging = 5000
 	// stagger is how much later each broker acts than the one before, so that one broker usually
 	// does all the work.
@@ -110,11 +109,14 @@ func (s *Service) round(ctx context.Context) (wait time.Duration, first catalog.
 		if after == (catalog.Deadline{}) && s.front.stillFor(page[len(page)-1]) < delay && due == pageSize && page[0].At != 0 {
 			return minPause, first, failed // Another broker may be working through a backlog.
 		}
+		if page[0].At != 0 && s.opts.Purging() >= maxPurging {
+			return minPause, first, failed
+		}
 		overtaken, err := s.settleAll(ctx, page[:due])
 		if err != nil {
 			failed = err
 		}
-		if due == len(page) && (overtaken && delay > 0 || err == nil && page[0].At != 0 && s.opts.Purging() >= maxPurging) {
+		if due == len(page) && overtaken && delay > 0 {
 			return minPause, first, failed
 		}
 		if due < len(page) {
@@ -149,7 +151,7 @@ func (s *Service) settleAll(ctx context.Context, due []catalog.Deadline) (overta
 		wg.Go(func() {
 			row, err := s.opts.Catalog.Stream(ctx, d.Name)
 			if err == nil && row.Incarnation == d.Incarnation {
-				err = s.settle(ctx, &row, false)
+				err = s.settle(ctx, &row, false, false)
 			} else if errors.Is(err, meta.ErrNotFound) {
 				gone.Store(true)
 			}

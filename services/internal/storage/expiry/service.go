@@ -41,8 +41,8 @@ type Options struct {
 	Catalog *catalog.Catalog
 	Clock   Clock
 	Logger  *slog.Logger
-	// Deleted completes the delete of an expired stream after the catalog has recorded it.
-	Deleted func(context.Context, catalog.Deleted)
+	// Deleted completes the delete of an expired stream after the catalog has recorded it. Awaited says that a client waits.
+	Deleted func(ctx context.Context, gone catalog.Deleted, awaited bool)
 	// Rank returns this broker's position among the running brokers, from 0.
 	Rank func() int
 	// Purging returns how many deleted streams wait for their objects to be removed.
@@ -155,7 +155,7 @@ func (s *Service) admit(ctx context.Context, row *catalog.StreamRow, use bool) e
 	// A client that hangs up must not make the catalog look unavailable to others.
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), catalogTimeout)
 	defer cancel()
-	if err := s.settle(ctx, row, use); errors.Is(err, meta.ErrDeleted) {
+	if err := s.settle(ctx, row, use, true); errors.Is(err, meta.ErrDeleted) {
 		return err
 	} else if err != nil {
 		s.opts.Logger.Debug("reading or renewing the deadline of a stream failed", "stream", row.Name.String(), "error", err)
@@ -164,7 +164,7 @@ func (s *Service) admit(ctx context.Context, row *catalog.StreamRow, use bool) e
 }
 
 // settle deletes a stream that has expired, and otherwise brings its deadline up to date.
-func (s *Service) settle(ctx context.Context, row *catalog.StreamRow, use bool) error {
+func (s *Service) settle(ctx context.Context, row *catalog.StreamRow, use, awaited bool) error {
 	var gone *catalog.Deleted
 	var err error
 	if row.Config.TTL != 0 {
@@ -178,7 +178,7 @@ func (s *Service) settle(ctx context.Context, row *catalog.StreamRow, use bool) 
 	if gone == nil {
 		return err
 	}
-	s.opts.Deleted(ctx, *gone)
+	s.opts.Deleted(ctx, *gone, awaited)
 	return errExpired(row)
 }
 

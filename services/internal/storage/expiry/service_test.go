@@ -92,7 +92,7 @@ func inWorld(t *testing.T, test func(*testing.T, *world)) {
 func (w *world) broker(rank int) *Service {
 	return New(Options{
 		Catalog: w.catalog, Clock: w, Logger: slog.New(slog.DiscardHandler),
-		Deleted: func(context.Context, catalog.Deleted) { w.deleted.Add(1) }, Rank: func() int { return rank },
+		Deleted: func(context.Context, catalog.Deleted, bool) { w.deleted.Add(1) }, Rank: func() int { return rank },
 		Purging: func() int { return int(w.purging.Load()) },
 	})
 }
@@ -338,10 +338,10 @@ func TestABacklogIsTakenOverWhenItStandsStillAndWaitsForPurges(t *testing.T) {
 			w.create(fmt.Sprint("s", i), in(time.Second))
 		}
 		time.Sleep(time.Minute)
-		w.purging.Store(maxPurging)
 		w.running(1)
 		w.wantDeleted(stagger-time.Second, 0)
-		w.wantDeleted(stagger, pageSize)
+		w.purging.Store(maxPurging)
+		w.wantDeleted(time.Minute, 0)
 		w.purging.Store(0)
 		w.wantDeleted(3*stagger, 500)
 	})

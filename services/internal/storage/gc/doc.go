@@ -27,8 +27,9 @@
 //
 // Purges are listed in the catalog and divided among the registered brokers. Writing tombstones,
 // purging and collecting live shards have separate workers, so none of them waits for another.
-// A finished purge is checked again by further listings until the grace is over. Each purge
-// leaves a note for the compactor before it deletes anything.
+// Purges that begin together share one file of tombstones and one listing, and only those with objects of their
+// own continue alone. A finished purge is checked again by further listings until the grace is over.
+// Each purge leaves a note for the compactor before it deletes anything.
 //
 // # Invariants
 //

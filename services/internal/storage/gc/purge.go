@@ -7,9 +7,12 @@ import (
 	"sync"
 	"time"
 
+	"golang.org/x/time/rate"
+
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/services/internal/base/job"
+	"github.com/varve-io/varve/services/internal/storage/tombstone"
 	"github.com/varve-io/varve/tiering"
 )
 
@@ -21,6 +24,8 @@ const (
 	pollEvery = 5 * time.Second
 	// takeoverRounds is after how many intervals the other brokers help with an open purge.
 	takeoverRounds = 3
+	// maxActive is about how many purges a broker reads at a time, not counting those that snapshots keep.
+	maxActive = 10_000
 )
 
 // purger writes the tombstones and deletes the objects of deleted streams.
@@ -29,10 +34,14 @@ type purger struct {
 	report *reporter
 	plan   purgePlan
 	wake   chan struct{}
+	pace   *rate.Limiter // Of batches that are not full.
 }
 
 func newPurger(opts Options, report *reporter) *purger {
-	return &purger{opts: opts, report: report, plan: purgePlan{takeover: takeoverRounds * opts.Interval}, wake: make(chan struct{}, 1)}
+	return &purger{
+		opts: opts, report: report, plan: purgePlan{takeover: takeoverRounds * opts.Interval}, wake: make(chan struct{}, 1),
+		pace: rate.NewLimiter(rate.Every(min(opts.Interval, gatherFor)), batchBurst),
+	}
 }
 
 func (p *purger) busy() bool { return p.plan.deleting() }
@@ -41,7 +50,13 @@ func (p *purger) busy() bool { return p.plan.deleting() }
 func (p *purger) run(ctx context.Context) {
 	var workers sync.WaitGroup
 	defer workers.Wait()
-	results := make(chan stepResult, tombstoneWorkers+purgeWorkers)
+	results := make(chan []stepResult)
+	deliver := func(some ...stepResult) {
+		select {
+		case results <- some:
+		case <-ctx.Done():
+		}
+	}
 	watchFrom := make(chan catalog.Revision, 1)
 	workers.Go(func() { p.watch(ctx, watchFrom) })
 	timer := time.NewTimer(0)
@@ -63,17 +78,26 @@ func (p *purger) run(ctx context.Context) {
 			timer.Reset(pause)
 		case <-p.wake:
 			refreshIn(0)
-		case r := <-results:
-			if pause := p.plan.done(r, time.Now()); pause > 0 {
-				refreshIn(pause)
+		case some := <-results:
+			for _, r := range some {
+				if pause := p.plan.done(r, time.Now()); pause > 0 {
+					refreshIn(pause)
+				}
 			}
 		case <-ctx.Done():
 			return
 		}
-		for state, limit := range [...]int{needsTombstone: tombstoneWorkers, needsDeletes: purgeWorkers} {
-			for s, ok := p.plan.next(purgeState(state), limit); ok; s, ok = p.plan.next(purgeState(state), limit) {
-				workers.Go(func() { results <- p.take(ctx, s) })
+		for steps := p.nextBatch(); len(steps) > 0; steps = p.nextBatch() {
+			if len(steps) >= tombstone.MinBatch {
+				workers.Go(func() { deliver(p.takeBatch(ctx, steps)...) })
+				continue
 			}
+			for _, s := range steps {
+				workers.Go(func() { deliver(p.take(ctx, s)) })
+			}
+		}
+		for s, ok := p.plan.next(needsDeletes, purgeWorkers); ok; s, ok = p.plan.next(needsDeletes, purgeWorkers) {
+			workers.Go(func() { deliver(p.take(ctx, s)) })
 		}
 	}
 }
@@ -82,7 +106,7 @@ func (p *purger) run(ctx context.Context) {
 func (p *purger) refresh(ctx context.Context, watchFrom chan catalog.Revision) time.Duration {
 	reading, cancel := context.WithTimeout(ctx, stepTimeout)
 	defer cancel()
-	rows, at, err := p.opts.Catalog.OpenPurges(reading)
+	rows, at, err := p.readOpen(reading)
 	var brokers roster
 	var keeping []catalog.SnapshotRow
 	if err == nil && len(rows) > 0 {
@@ -105,6 +129,24 @@ func (p *purger) refresh(ctx context.Context, watchFrom chan catalog.Revision) t
 		return min(p.opts.Interval, pollEvery)
 	}
 	return p.opts.Interval
+}
+
+// readOpen returns the first open purges, and a revision from before it read them.
+func (p *purger) readOpen(ctx context.Context) (rows []catalog.PurgeRow, at catalog.Revision, err error) {
+	if at, err = p.opts.Catalog.Revision(ctx); err != nil {
+		return nil, 0, err
+	}
+	active := 0
+	for page, err := range p.opts.Catalog.PurgePages(ctx, "") {
+		if err != nil {
+			return nil, 0, err
+		}
+		rows, active = append(rows, page...), active+p.plan.active(page)
+		if active >= maxActive {
+			return append(rows, p.plan.after(page[len(page)-1])...), at, nil
+		}
+	}
+	return rows, at, nil
 }
 
 // watch wakes the purger when any broker opens a purge. A watch that breaks is resumed from the
@@ -135,7 +177,7 @@ func (p *purger) take(ctx context.Context, s step) stepResult {
 		defer cancel()
 		op, r.err = opTombstone, p.opts.Store.SecureTombstone(writing, idOf(s.row).tombstone(), false)
 	} else {
-		r.keptBy, r.err = p.purge(ctx, s.row)
+		r.keptBy, r.err = p.purge(ctx, s.row, s.batched)
 	}
 	if r.err != nil {
 		p.report.failed(ctx, op, fmt.Errorf("stream %s, incarnation %d: %w", s.row.Stream, s.row.Incarnation, r.err))
@@ -145,25 +187,14 @@ func (p *purger) take(ctx context.Context, s step) stepResult {
 
 // purge deletes an incarnation's objects and closes the purge. If snapshots keep some objects,
 // the purge stays open, and it returns the snapshots that exist.
-func (p *purger) purge(ctx context.Context, row catalog.PurgeRow) (keptBy []catalog.SnapshotRow, err error) {
+func (p *purger) purge(ctx context.Context, row catalog.PurgeRow, batched bool) (keptBy []catalog.SnapshotRow, err error) {
 	if p.opts.Host.MayUpload(row.Stream, row.Incarnation) {
 		return nil, ErrWait
 	}
-	if deleteDependents := p.opts.DeleteDependents; deleteDependents != nil {
-		ctx, cancel := context.WithTimeout(ctx, stepTimeout)
-		defer cancel()
-		if err := deleteDependents(ctx, row.Stream, row.Incarnation); err != nil {
-			return nil, err
-		}
+	if err := p.prepare(ctx, row, true); err != nil {
+		return nil, err
 	}
-	if purgePacks := p.opts.PurgePacks; purgePacks != nil {
-		ctx, cancel := context.WithTimeout(ctx, stepTimeout)
-		defer cancel()
-		if err := purgePacks(ctx, row.Purge); err != nil {
-			return nil, err
-		}
-	}
-	total, keptBy, err := p.sweep(ctx, row)
+	total, keptBy, err := p.sweep(ctx, row, batched)
 	if err != nil || total.Kept > 0 {
 		return keptBy, err
 	}
@@ -176,11 +207,24 @@ func (p *purger) purge(ctx context.Context, row catalog.PurgeRow) (keptBy []cata
 	return nil, nil
 }
 
+// prepare deletes the dependents of an incarnation, and with note hands it to the compactor.
+func (p *purger) prepare(ctx context.Context, row catalog.PurgeRow, note bool) (err error) {
+	ctx, cancel := context.WithTimeout(ctx, 2*stepTimeout)
+	defer cancel()
+	if p.opts.DeleteDependents != nil {
+		err = p.opts.DeleteDependents(ctx, row.Stream, row.Incarnation)
+	}
+	if err == nil && note && p.opts.PurgePacks != nil {
+		err = p.opts.PurgePacks(ctx, row.Purge)
+	}
+	return err
+}
+
 // sweep lists and deletes all objects of an incarnation. It has no deadline, because a large
 // stream takes long, but each of its requests has one.
-func (p *purger) sweep(ctx context.Context, row catalog.PurgeRow) (total tiering.SweepResult, consulted []catalog.SnapshotRow, err error) {
+func (p *purger) sweep(ctx context.Context, row catalog.PurgeRow, batched bool) (total tiering.SweepResult, consulted []catalog.SnapshotRow, err error) {
 	defer p.report.batchSize()
-	req := tiering.IncarnationRequest{Stream: row.Stream, Incarnation: row.Incarnation}
+	req := tiering.IncarnationRequest{Stream: row.Stream, Incarnation: row.Incarnation, Batched: batched}
 	if !row.Whole {
 		req.Pins = func(ctx context.Context) ([]tiering.Pin, error) {
 			ctx, cancel := context.WithTimeout(ctx, bucketTimeout)
@@ -198,10 +242,13 @@ func (p *purger) sweep(ctx context.Context, row catalog.PurgeRow) (total tiering
 	}
 	for {
 		r, err := p.opts.Store.SweepIncarnation(ctx, req)
-		if errors.Is(err, meta.ErrConflict) { // The tombstone has been removed from the bucket.
+		if errors.Is(err, meta.ErrConflict) { // The tombstone has been folded, or removed from the bucket.
 			writing, cancel := context.WithTimeout(ctx, bucketTimeout)
-			err = errors.Join(err, p.opts.Store.PutTombstone(writing, idOf(row).tombstone()))
+			err = p.opts.Store.PutTombstone(writing, idOf(row).tombstone())
 			cancel()
+			if err == nil {
+				r, err = p.opts.Store.SweepIncarnation(ctx, req)
+			}
 		}
 		if err != nil {
 			return total, nil, err

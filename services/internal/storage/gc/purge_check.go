@@ -1,28 +1,26 @@
 package gc
 
 import (
+	"cmp"
 	"context"
-	"fmt"
+	"slices"
 	"time"
 
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/services/internal/base/job"
+	"github.com/varve-io/varve/tiering"
 )
 
-// checkers is how many finished purges are checked at once.
-const checkers = 32
+// checkTimeout bounds the checks of one page of the catalog.
+const checkTimeout = 5 * time.Minute
 
-// listChecksTimeout bounds the read of all finished purges. Their list gets shorter only after it was
-// read, so this must be enough after millions of deletes.
-const listChecksTimeout = 10 * time.Minute
-
-// checkSchedule says when the objects of a finished purge are listed again: after 1, 4, 16 and
+// checkSchedule says when the objects of the purges that finished in one round are listed again: after 1, 4, 16 and
 // so on rounds, and for the last time when the grace is over. These listings find objects that
 // an earlier listing omitted, and uploads that another broker finished late.
 type checkSchedule struct {
-	revision catalog.Revision
-	age      int // in rounds
-	next     int // the age of the next check
+	revision catalog.Revision // The purges finished at this revision or earlier.
+	age      int              // in rounds
+	next     int              // the age of the next check
 }
 
 // advance counts a round. It reports whether a check is due and whether that is the last one.
@@ -39,67 +37,77 @@ func (s *checkSchedule) passed() { s.next = 4 * s.age }
 func (p *purger) runChecks(ctx context.Context) {
 	tick := time.NewTicker(p.opts.Interval)
 	defer tick.Stop()
-	schedules := map[purgeID]*checkSchedule{}
+	var schedules []checkSchedule // Oldest first.
 	for {
 		select {
 		case <-tick.C:
 		case <-ctx.Done():
 			return
 		}
-		rows, err := p.ownChecks(ctx)
+		reading, cancel := context.WithTimeout(ctx, stepTimeout)
+		at, err := p.opts.Catalog.Revision(reading)
+		cancel()
+		if err == nil {
+			schedules = slices.DeleteFunc(schedules, func(s checkSchedule) bool { return s.revision > at }) // The catalog was rewound.
+			schedules, err = p.checkRound(ctx, schedules)
+			schedules = append(schedules, checkSchedule{revision: at})
+		}
+		p.report.failed(ctx, opPurge, err)
+	}
+}
+
+// checkRound makes the checks that are due, and returns the schedules that are still needed.
+func (p *purger) checkRound(ctx context.Context, schedules []checkSchedule) (left []checkSchedule, failure error) {
+	due, used, ending := make([]bool, len(schedules)+1), make([]bool, len(schedules)+1), catalog.Revision(0)
+	for i := range schedules {
+		var last bool
+		if due[i], last = schedules[i].advance(p.opts.Interval, p.opts.Store.Grace()); last {
+			ending = schedules[i].revision
+		}
+	}
+	for page, err := range p.opts.Catalog.CheckPages(ctx) {
 		if err != nil {
-			p.report.failed(ctx, opPurge, err)
-			continue
+			return slices.DeleteFunc(schedules, func(s checkSchedule) bool { return s.revision < ending }), err
 		}
-		var checks []func()
-		known := schedules
-		schedules = make(map[purgeID]*checkSchedule, len(rows))
-		for _, row := range rows {
-			s := known[idOf(row)]
-			if s == nil || s.revision != row.Revision {
-				s = &checkSchedule{revision: row.Revision}
-			} else if due, last := s.advance(p.opts.Interval, p.opts.Store.Grace()); due {
-				checks = append(checks, func() {
-					if err := p.check(ctx, row, last); err != nil {
-						p.report.failed(ctx, opPurge, fmt.Errorf("stream %s, incarnation %d: %w", row.Stream, row.Incarnation, err))
-						return
-					}
-					s.passed()
-				})
-			}
-			schedules[idOf(row)] = s
+		page = slices.DeleteFunc(page, func(row catalog.PurgeRow) bool {
+			i, _ := slices.BinarySearchFunc(schedules, row.Revision, func(s checkSchedule, at catalog.Revision) int { return cmp.Compare(s.revision, at) })
+			used[i] = true
+			return !due[i]
+		})
+		if len(page) > 0 {
+			failure = cmp.Or(failure, p.check(ctx, page, ending))
 		}
-		forEach(ctx, checkers, checks, func(check func()) { check() })
 	}
+	for i, s := range schedules {
+		if due[i] && failure == nil {
+			s.passed()
+		}
+		if used[i] {
+			left = append(left, s)
+		}
+	}
+	return left, failure
 }
 
-func (p *purger) ownChecks(ctx context.Context) (own []catalog.PurgeRow, err error) {
-	ctx, cancel := context.WithTimeout(ctx, listChecksTimeout)
-	defer cancel()
-	rows, err := p.opts.Catalog.PurgeChecks(ctx)
-	if err != nil || len(rows) == 0 {
-		return nil, err
-	}
-	brokers, err := readRoster(ctx, p.opts)
-	for _, row := range rows {
-		if brokers.owns(idOf(row).key()) {
-			own = append(own, row)
-		}
-	}
-	return own, err
-}
-
-// check lists a purged incarnation again. If it finds any object, the purge is opened again.
-func (p *purger) check(ctx context.Context, row catalog.PurgeRow, last bool) error {
+// check lists this broker's share of some purged incarnations again, and opens the purge of each that has an object.
+// It ends the other checks that were written up to a revision.
+func (p *purger) check(ctx context.Context, rows []catalog.PurgeRow, ending catalog.Revision) error {
 	defer job.Begin(ctx, job.Collector)()
-	total, _, err := p.sweep(ctx, row)
-	ctx, cancel := context.WithTimeout(ctx, stepTimeout)
+	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
 	defer cancel()
-	switch {
-	case total.Deleted+total.Kept+total.Failed > 0:
-		return p.opts.Catalog.ReopenPurge(ctx, row)
-	case err == nil && last:
-		return p.opts.Catalog.EndPurgeCheck(ctx, row)
+	brokers, err := readRoster(ctx, p.opts)
+	if err != nil {
+		return err
 	}
-	return err
+	rows = slices.DeleteFunc(rows, func(row catalog.PurgeRow) bool { return !brokers.owns(idOf(row).key()) })
+	used, err := tiering.HaveObjects(ctx, p.opts.Store, tombstonesOf(rows))
+	var ended []catalog.PurgeRow
+	for i := 0; i < len(rows) && err == nil; i++ {
+		if used[idOf(rows[i]).tombstone()] {
+			err = p.opts.Catalog.ReopenPurge(ctx, rows[i])
+		} else if rows[i].Revision <= ending {
+			ended = append(ended, rows[i])
+		}
+	}
+	return cmp.Or(err, p.opts.Catalog.EndPurgeChecks(ctx, ended))
 }

@@ -48,22 +48,25 @@ type purge struct {
 	own      bool      // it is in this broker's share
 	taken    bool      // this broker works on it: it is its own, or overdue
 	running  bool
-	failures int // in a row
+	batched  bool // Its tombstone is in a batch.
+	failures int  // in a row
 	retryAt  time.Time
 	keptBy   []catalog.SnapshotRow // the snapshots that existed when it reached keptBySnapshot
 }
 
 // step is one attempt to take a purge out of a state.
 type step struct {
-	row   catalog.PurgeRow
-	state purgeState
+	row     catalog.PurgeRow
+	state   purgeState
+	batched bool
 }
 
 // stepResult is how a step ended.
 type stepResult struct {
 	step
-	keptBy []catalog.SnapshotRow // not empty if snapshots keep objects
-	err    error
+	keptBy   []catalog.SnapshotRow // not empty if snapshots keep objects
+	finished bool                  // Its batch has finished it.
+	err      error
 }
 
 // purgePlan decides which steps of the open purges this broker takes, and in which order. It does
@@ -143,7 +146,38 @@ func (p *purgePlan) next(state purgeState, limit int) (step, bool) {
 	p.ready[state] = p.ready[state][1:]
 	p.running[state]++
 	u.running = true
-	return step{u.row, state}, true
+	return step{u.row, state, u.batched}, true
+}
+
+// tombstones returns how many purges are ready for their tombstone to be written, and of how many it is being written.
+func (p *purgePlan) tombstones() (ready, running int) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return len(p.ready[needsTombstone]), p.running[needsTombstone]
+}
+
+// active counts the rows that no snapshot is known to keep.
+func (p *purgePlan) active(rows []catalog.PurgeRow) (n int) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for _, row := range rows {
+		if u := p.open[idOf(row)]; u == nil || u.state != keptBySnapshot {
+			n++
+		}
+	}
+	return n
+}
+
+// after returns the running and the kept purges that follow a row in the catalog.
+func (p *purgePlan) after(last catalog.PurgeRow) (rows []catalog.PurgeRow) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for id, u := range p.open {
+		if (u.running || u.state == keptBySnapshot) && id.key() > idOf(last).key() {
+			rows = append(rows, u.row)
+		}
+	}
+	return rows
 }
 
 // done records the result of a step. After a failure it returns the pause before the next attempt.
@@ -155,7 +189,7 @@ func (p *purgePlan) done(r stepResult, now time.Time) (pause time.Duration) {
 	if u == nil || !u.running {
 		return 0 // Another broker finished it.
 	}
-	u.running = false
+	u.running, u.batched = false, r.batched
 	switch {
 	case errors.Is(r.err, ErrWait):
 		return firstPause
@@ -163,7 +197,7 @@ func (p *purgePlan) done(r stepResult, now time.Time) (pause time.Duration) {
 		pause = min(firstPause<<min(u.failures, 10), lastPause)
 		u.failures, u.retryAt = u.failures+1, now.Add(pause)
 		return pause
-	case r.state == needsTombstone || r.row.Revision != u.row.Revision:
+	case r.state == needsTombstone && !r.finished || r.row.Revision != u.row.Revision:
 		u.state, u.failures = needsDeletes, 0
 		p.offer(u, now)
 	case len(r.keptBy) > 0:

@@ -30,6 +30,8 @@ var objectKinds = map[string]*regexp.Regexp{
 	"root":                regexp.MustCompile(`^roots/\w{16}-\w{16}$`),
 	"snapshot descriptor": regexp.MustCompile(`^snapshots/[^/]+/snapshot\.json$`),
 	"snapshot part":       regexp.MustCompile(`^snapshots/[^/]+/\w{16}\.part$`),
+	"tombstone batch":     regexp.MustCompile(`^tombstones/~files/0{8}-[\w-]+\.[ab]$`),
+	"folded tombstones":   regexp.MustCompile(`^tombstones/~files/0*[^0-]\w*-[\w-]+\.[ab]$`),
 	"tombstone":           regexp.MustCompile(`^tombstones/.*/\w{16}\.json$`),
 }
 

@@ -1,0 +1,195 @@
+package catalog
+
+import (
+	"context"
+	"errors"
+	"slices"
+
+	"github.com/varve-io/varve/meta"
+)
+
+// Old tombstones are folded into files in the bucket, and their rows are then removed. An absent row therefore does
+// not prove that a name was never used. The folded floor is above every removed row, and takes their place in a creation.
+const (
+	keyFoldedFloor = dirRecovery + "folded-floor"
+	keyFoldedFile  = dirRecovery + "folded-file"
+	keyLastFold    = "last-fold"
+)
+
+// TombstoneRow is a tombstone as it is stored.
+type TombstoneRow struct {
+	meta.Tombstone
+	Revision Revision // Of the last write.
+}
+
+// AllTombstones lists up to limit tombstones of all namespaces, after a name, which may be zero.
+func (c *Catalog) AllTombstones(ctx context.Context, after meta.StreamName, limit int) (rows []TombstoneRow, more bool, err error) {
+	from := ""
+	if after != (meta.StreamName{}) {
+		from = after.Escaped()
+	}
+	items, more, err := c.list(ctx, dirTombstones, "", from, limit)
+	for i := 0; i < len(items) && err == nil; i++ {
+		rows = append(rows, TombstoneRow{Revision: items[i].Mod})
+		rows[i].Tombstone, err = decodeTombstone(items[i])
+	}
+	return rows, more, err
+}
+
+// FoldStart says when a fold began.
+type FoldStart struct {
+	Time     meta.Micros `json:"time"`
+	Revision Revision    `json:"revision"`
+}
+
+// LastFold returns the last argument of [Catalog.BeginFold].
+func (c *Catalog) LastFold(ctx context.Context) (FoldStart, error) {
+	last, _, err := getRow[FoldStart](ctx, c, keyLastFold)
+	return last, err
+}
+
+// BeginFold records the start of a fold.
+func (c *Catalog) BeginFold(ctx context.Context, now FoldStart) error {
+	return c.write(ctx, putRow(keyLastFold, now))
+}
+
+// Folded describes the folded tombstones. It is zero if there are none.
+type Folded struct {
+	File  string           // The newest file. Its name sorts after those of all others.
+	Floor meta.Incarnation // No incarnation is handed out below it.
+}
+
+// Folded returns the highest values that [Catalog.RaiseFolded] was given.
+func (c *Catalog) Folded(ctx context.Context) (Folded, error) {
+	f, _, err := c.folded(ctx)
+	return f, err
+}
+
+func (c *Catalog) folded(ctx context.Context) (Folded, []Compare, error) {
+	file, sameFile, err := getRow[string](ctx, c, keyFoldedFile)
+	if err != nil {
+		return Folded{}, nil, err
+	}
+	floor, sameFloor, err := c.foldedFloor(ctx)
+	return Folded{file, floor}, append(sameFile, sameFloor...), err
+}
+
+func (c *Catalog) foldedFloor(ctx context.Context) (meta.Incarnation, []Compare, error) {
+	return getRow[meta.Incarnation](ctx, c, keyFoldedFloor)
+}
+
+// RaiseFolded raises the result of [Catalog.Folded].
+func (c *Catalog) RaiseFolded(ctx context.Context, f Folded) error {
+	return c.apply(ctx, "record folded tombstones", func() (Transaction, error) {
+		was, same, err := c.folded(ctx)
+		t := Transaction{If: same}
+		if f.File > was.File {
+			t.Then = append(t.Then, putRow(keyFoldedFile, f.File))
+		}
+		if f.Floor > was.Floor {
+			t.Then = append(t.Then, putRow(keyFoldedFloor, f.Floor))
+		}
+		return t, err
+	})
+}
+
+// ExplainAbsent turns the error for an absent stream into a meta.ErrDeleted if the caller has named an incarnation
+// whose tombstone may have been folded. That is an answer for clients, and no proof on which data may be destroyed.
+func (c *Catalog) ExplainAbsent(ctx context.Context, n meta.StreamName, named meta.Incarnation, absent error) error {
+	if named == 0 || !isNotFound(absent) || errors.Is(absent, meta.ErrDeleted) {
+		return absent
+	}
+	switch floor, _, err := c.foldedFloor(ctx); {
+	case err != nil:
+		return err
+	case named < floor:
+		return errIncarnationGone(n, named)
+	}
+	return absent
+}
+
+func (c *Catalog) explainAbsentShard(ctx context.Context, id meta.ShardID) error {
+	absent := meta.Errorf(meta.ErrNotFound, "shard %s does not exist", id)
+	explained := c.ExplainAbsent(ctx, id.Stream, id.Incarnation, absent)
+	if !errors.Is(explained, meta.ErrDeleted) {
+		return explained
+	}
+	switch row, err := c.stream(ctx, id.Stream); {
+	case err == nil && row.Incarnation == id.Incarnation: // The stream has fewer shards.
+		return absent
+	case err != nil && !isNotFound(err):
+		return err
+	}
+	return explained
+}
+
+// Unfold gives incarnations that a folded tombstone covers a row again. It can be repeated.
+func (c *Catalog) Unfold(ctx context.Context, deleted []meta.Tombstone) error {
+	for _, t := range deleted {
+		if err := c.RaiseTombstone(ctx, t); err != nil && !errors.Is(err, meta.ErrExists) {
+			return err
+		}
+	}
+	return nil
+}
+
+// Foldable returns the rows of a page whose names have no purge in any stage and no left-out stream.
+func (c *Catalog) Foldable(ctx context.Context, page []TombstoneRow) ([]TombstoneRow, error) {
+	if len(page) == 0 {
+		return nil, nil
+	}
+	first, end, free := page[0].Stream.Escaped(), "", map[meta.StreamName]bool{}
+	for _, row := range page {
+		free[row.Stream], end = true, max(end, row.Stream.Escaped()+"0") // '0' follows '/'.
+	}
+	for _, dir := range []string{dirPurges, dirPurgeChecks, dirPackPurges, dirPurged, dirReserved, dirDiscarded} {
+		for after, more := first[:len(first)-1], true; more && after < end; {
+			var items []KeyValue
+			var err error
+			if items, more, err = c.list(ctx, dir, "", after, 0); err != nil {
+				return nil, err
+			}
+			for _, kv := range items {
+				delete(free, scopeOf(kv.Key, dir))
+				after = kv.Key[len(dir):]
+			}
+		}
+	}
+	return slices.DeleteFunc(slices.Clone(page), func(row TombstoneRow) bool { return !free[row.Stream] }), nil
+}
+
+// DropTombstones removes [Catalog.Foldable] rows that a file holds, and returns how many. It leaves a row that has changed
+// or has got a purge meanwhile, and may then leave others too. Only a restore adds left-out streams.
+func (c *Catalog) DropTombstones(ctx context.Context, file string, rows []TombstoneRow) (dropped int, _ error) {
+	f := Folded{File: file}
+	for _, row := range rows {
+		f.Floor = max(f.Floor, row.Through+1)
+	}
+	if err := c.RaiseFolded(ctx, f); err != nil {
+		return 0, err
+	}
+	for some := range slices.Chunk(rows, MaxOps/8) {
+		var t Transaction
+		for _, row := range some {
+			key, name := tombstoneKey(row.Stream), row.Stream.Escaped()
+			t.If = append(append(t.If, unchanged(key, row.Revision, encodeTombstone(row.Tombstone))...), unchanged(dirPurged+name, 0, nil)...)
+			t.If = append(t.If, withoutPurges(name)...)
+			t.Then = append(t.Then, Op{Key: key, Delete: true})
+		}
+		// The journal keeps the tombstone until its next checkpoint, as it does the deleted stream's row.
+		if r, err := c.commit(ctx, t); err != nil {
+			return dropped, err
+		} else if r.Applied {
+			dropped += len(some)
+		}
+	}
+	return dropped, nil
+}
+
+// withoutPurges returns the condition that an escaped name has no purge, check or note.
+func withoutPurges(name string) (none []Compare) {
+	for _, dir := range []string{dirPurges, dirPurgeChecks, dirPackPurges} {
+		none = append(none, Compare{Kind: CompareEmpty, Key: dir + name + "/"})
+	}
+	return none
+}

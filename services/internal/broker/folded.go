@@ -1,0 +1,106 @@
+package broker
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/services/internal/run"
+	"github.com/varve-io/varve/services/internal/storage/tombstone"
+)
+
+func newFolder(b *Broker) *tombstone.Folder {
+	o := &b.opts
+	return tombstone.NewFolder(tombstone.Options{
+		Catalog: o.Catalog, Store: o.Store, Elected: compactorHost{b}.elected, Now: b.wallClock.VerifiedTime,
+		Interval: o.Purge, Period: o.FoldEvery, Logger: o.Logger, Metrics: b.events.metrics,
+	})
+}
+
+// A lookup collects replicas for lookupGather, and is repeated after a pause that doubles up to lookupPause.
+const lookupGather, lookupPause = 100 * time.Millisecond, time.Hour
+
+// foldedReplicas are replicas that have neither a row nor a tombstone in the catalog, and whose tombstone may have
+// been folded. They serve nothing, and keep their data until the tombstone has been read from the bucket.
+type foldedReplicas struct {
+	added chan struct{}
+
+	mu      sync.Mutex
+	waiting map[*shard]bool // The value says that its alarm was raised.
+}
+
+func newFoldedReplicas() *foldedReplicas {
+	return &foldedReplicas{added: make(chan struct{}, 1), waiting: map[*shard]bool{}}
+}
+
+func (f *foldedReplicas) add(s *shard, why error) {
+	s.mu.Lock()
+	ended := s.gone != nil
+	s.keepData = s.keepData || !ended
+	s.finish(why)
+	s.mu.Unlock()
+	if ended {
+		return
+	}
+	s.b.streams.Forget(s.id.Stream)
+	s.b.cursors.Deleted(s.id.Stream)
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.waiting[s] = false
+	select {
+	case f.added <- struct{}{}:
+	default:
+	}
+}
+
+// run looks the replicas up until ctx ends.
+func (f *foldedReplicas) run(ctx context.Context, b *Broker) error {
+	var again <-chan time.Time
+	for pause := time.Second; ; {
+		select {
+		case <-f.added:
+			pause = time.Second
+			run.Sleep(ctx, lookupGather)
+		case <-again:
+			pause = min(2*pause, lookupPause)
+		case <-ctx.Done():
+			return nil
+		}
+		left, err := f.lookUp(ctx, b)
+		if err != nil && ctx.Err() == nil {
+			pause = min(pause, time.Minute)
+			b.opts.Logger.Warn("reading folded tombstones failed, so the local data of deleted streams stays; trying again", "shards", left, "error", err)
+		}
+		if left > 0 {
+			again = time.After(pause)
+		}
+	}
+}
+
+func (f *foldedReplicas) lookUp(ctx context.Context, b *Broker) (left int, _ error) {
+	f.mu.Lock()
+	shards := slices.Collect(maps.Keys(f.waiting))
+	f.mu.Unlock()
+	incarnations := make([]meta.Tombstone, len(shards))
+	for i, s := range shards {
+		incarnations[i] = meta.Tombstone{Stream: s.id.Stream, Through: s.id.Incarnation}
+	}
+	deleted, err := tombstone.Find(ctx, b.opts.Catalog, b.opts.Store, incarnations)
+	for _, t := range deleted {
+		b.watch.bury(t)
+	}
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	for _, s := range shards {
+		if b.shards.find(s.id) != s {
+			delete(f.waiting, s)
+		} else if err == nil && !f.waiting[s] {
+			f.waiting[s] = true
+			s.raiseAlarm(meta.Errorf(meta.ErrNotFound, "the catalog does not know this shard, and no tombstone in the bucket covers it; its data is kept"))
+		}
+	}
+	return len(f.waiting), err
+}
