@@ -10,6 +10,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/tiering/bucket"
 )
 
 const (
@@ -64,6 +65,9 @@ func listFolders(ctx context.Context, s *Store, folders []string) (used []string
 	}
 	left := listedAtLeast + listedPerName*len(folders)
 	for info, err := range s.bucket.List(ctx, prefix, "") {
+		if err == nil && bucket.CheckKey(info.Key) != nil { // No purge deletes it.
+			continue
+		}
 		if err != nil || len(folders) == 1 {
 			return folders, nil, err
 		}

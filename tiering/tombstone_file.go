@@ -143,6 +143,7 @@ func (f TombstoneFile) Load(ctx context.Context, s *Store, both bool) (*Tombston
 
 func (f TombstoneFile) load(ctx context.Context, src Source, both bool) (*TombstoneSet, error) {
 	set, kind := &TombstoneSet{TombstoneFile: f}, bucket.ErrNotExist
+	var failure error
 	for _, key := range f.Keys() {
 		var data bytes.Buffer
 		err := src.Read(ctx, key, &capped{&data, maxTombstoneFile})
@@ -163,8 +164,11 @@ func (f TombstoneFile) load(ctx context.Context, src Source, both bool) (*Tombst
 		case errors.Is(err, meta.ErrCorrupt), errors.Is(err, bucket.ErrTooLarge):
 			set.Damaged, kind = append(set.Damaged, Finding{Fault: FaultCorrupt, Key: key, Detail: err.Error()}), meta.ErrCorrupt
 		default:
-			return nil, err
+			failure = err
 		}
+	}
+	if failure != nil {
+		return nil, failure
 	}
 	if set.data == nil {
 		return nil, meta.Errorf(kind, "both copies of %s are missing or damaged", f)

@@ -26,8 +26,7 @@ type Export struct {
 	Shards     []ShardRow
 	Progress   []Progress
 	Timelines  []ShardTimeline
-	// FoldedFloor is [Folded.Floor].
-	FoldedFloor meta.Incarnation
+	Folded     Folded
 }
 
 // exportDirs are what an export holds, in the order an import writes it.
@@ -58,7 +57,7 @@ func (c *Catalog) settingsOnce(ctx context.Context) (Export, error) {
 		return Export{}, err
 	}
 	e.Cluster.Level = c.Level()
-	if e.FoldedFloor, _, err = c.foldedFloor(ctx); err != nil { // It only grows, so a later one will do.
+	if e.Folded, err = c.Folded(ctx); err != nil { // It only grows, so a later one will do.
 		return Export{}, err
 	}
 	for _, dir := range exportDirs {
@@ -135,8 +134,8 @@ func (e Export) Encode() []byte {
 	line("revision", encodeNumber(uint64(e.Revision)))
 	line(keyCluster, encodeCluster(e.Cluster))
 	line(keyLevel, encodeNumber(uint64(e.Cluster.Level)))
-	if e.FoldedFloor != 0 {
-		line(keyFoldedFloor, putRow(keyFoldedFloor, e.FoldedFloor).Value)
+	for _, op := range e.Folded.above(Folded{}) {
+		line(op.Key, op.Value)
 	}
 	for _, f := range slices.Sorted(slices.Values(e.Features)) {
 		line(featureKey(f), encodeNumber(uint64(e.Cluster.Level)))
@@ -241,7 +240,11 @@ func (e *Export) line(kv KeyValue) error {
 		return err
 	case keyFoldedFloor:
 		floor, err := decodeRow[meta.Incarnation](kv)
-		e.FoldedFloor = floor
+		e.Folded.Floor = floor
+		return err
+	case keyFoldedFile:
+		file, err := decodeRow[string](kv)
+		e.Folded.File = file
 		return err
 	case keyCluster:
 		cl, err := decodeCluster(kv)

@@ -82,15 +82,19 @@ func (c *Catalog) foldedFloor(ctx context.Context) (meta.Incarnation, []Compare,
 func (c *Catalog) RaiseFolded(ctx context.Context, f Folded) error {
 	return c.apply(ctx, "record folded tombstones", func() (Transaction, error) {
 		was, same, err := c.folded(ctx)
-		t := Transaction{If: same}
-		if f.File > was.File {
-			t.Then = append(t.Then, putRow(keyFoldedFile, f.File))
-		}
-		if f.Floor > was.Floor {
-			t.Then = append(t.Then, putRow(keyFoldedFloor, f.Floor))
-		}
-		return t, err
+		return Transaction{If: same, Then: f.above(was)}, err
 	})
+}
+
+// above returns the writes of the fields that are higher than they were.
+func (f Folded) above(was Folded) (ops []Op) {
+	if f.File > was.File {
+		ops = append(ops, putRow(keyFoldedFile, f.File))
+	}
+	if f.Floor > was.Floor {
+		ops = append(ops, putRow(keyFoldedFloor, f.Floor))
+	}
+	return ops
 }
 
 // ExplainAbsent turns the error for an absent stream into a meta.ErrDeleted if the caller has named an incarnation

@@ -54,8 +54,8 @@ func (c *Catalog) Import(ctx context.Context, e Export) error {
 	if err := c.importAll(ctx, rows); err != nil {
 		return err
 	}
-	if e.FoldedFloor != 0 {
-		if err := c.RaiseFolded(ctx, Folded{Floor: e.FoldedFloor}); err != nil {
+	if e.Folded != (Folded{}) {
+		if err := c.RaiseFolded(ctx, e.Folded); err != nil {
 			return err
 		}
 	}

@@ -60,9 +60,6 @@ func (e Export) featuresOfNames() (missing []string) {
 		need(FeatureRecovery, len(t.SCRAM) > 0)
 		need(FeatureStreamOptions, len(t.SCRAM) > 0)
 	}
-	for _, feature := range []string{FeatureRecovery, FeatureHistory, FeatureDeletedNames} {
-		need(feature, e.FoldedFloor != 0)
-	}
 	for _, t := range e.Tombstones {
 		need(FeatureInternalStreams, t.Stream.Internal())
 	}

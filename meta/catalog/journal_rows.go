@@ -67,8 +67,6 @@ type Journal struct {
 	Replicas uint64
 	// RewoundBy is the argument of [Catalog.NoteRewoundBy], or 0.
 	RewoundBy uint32
-	// FoldedFile is [Folded.File].
-	FoldedFile string
 }
 
 // HasTokens reports whether Tokens are all that the cluster had. Before [FeatureHistory], only snapshots have them.
@@ -86,8 +84,6 @@ func (j *Journal) Apply(kv KeyValue) (err error) {
 	case len(kv.Value) == 0:
 	case kv.Key == keyUnconfirmed:
 		j.Unconfirmed, err = decodeRow[string](kv)
-	case kv.Key == keyFoldedFile:
-		j.FoldedFile, err = decodeRow[string](kv)
 	case kv.Key == keyReplicas:
 		j.Replicas, err = decodeRow[uint64](kv)
 	case kv.Key == keyRewoundBy:

@@ -48,7 +48,7 @@ func (s Streams) Reconfigure(ctx context.Context, p access.Principal, r Reconfig
 	row, err := repeatOnConflict(r.Revision, func() (catalog.StreamRow, error) {
 		row, err := s.currentRow(ctx, n)
 		if err != nil {
-			return row, nameDeleted(n, want, err)
+			return row, nameDeleted(n, want, s.catalog.ExplainAbsent(ctx, n, want, err))
 		}
 		want = cmp.Or(want, row.Incarnation) // A repetition must not change a new stream of the name.
 		if want != row.Incarnation {

@@ -151,6 +151,7 @@ func (s Streams) Delete(ctx context.Context, p access.Principal, r DeleteStreamR
 	if err != nil && !deletedBefore {
 		if r.Purge && errors.Is(err, meta.ErrNotFound) { // A snapshot may keep the dead letters of a folded name.
 			err = cmp.Or(s.broker.PurgeWhole(ctx, n), err)
+			s.broker.Journal().Save(ctx)
 		}
 		return Deleted{}, nameDeleted(n, want, err)
 	}

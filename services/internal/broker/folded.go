@@ -99,7 +99,8 @@ func (f *foldedReplicas) lookUp(ctx context.Context, b *Broker) (left int, _ err
 			delete(f.waiting, s)
 		} else if err == nil && !f.waiting[s] {
 			f.waiting[s] = true
-			s.raiseAlarm(meta.Errorf(meta.ErrNotFound, "the catalog does not know this shard, and no tombstone in the bucket covers it; its data is kept"))
+			s.raiseAlarm(meta.Errorf(meta.ErrNotFound, "the catalog does not know this shard, and no tombstone in the bucket covers it; "+
+				"its data is kept, and this broker must be restarted if the shard's row is put back"))
 		}
 	}
 	return len(f.waiting), err

@@ -50,11 +50,17 @@ func (r *copyRun) commit(ctx context.Context, p *planner.Plan, copied *planner.C
 			return 0, err
 		}
 	}
+	tombstones, err := p.CopyTombstones(ctx, r.to, r.Deep)
+	if err == nil {
+		err = tombstones.PutFolded(ctx) // The snapshot names them, and has only the recent tombstones.
+	}
+	if err != nil {
+		return 0, err
+	}
 	if err := r.publishSnapshot(ctx, p.Snapshot); err != nil {
 		return 0, err
 	}
-	needed, err := p.CopyTombstones(ctx, r.to, r.Deep)
-	if err != nil {
+	if err := tombstones.PutRecent(ctx); err != nil {
 		return 0, err
 	}
 	// A descriptor goes before its parts, and a root before its packs.
@@ -89,7 +95,7 @@ func (r *copyRun) commit(ctx context.Context, p *planner.Plan, copied *planner.C
 	if err != nil {
 		return deleted, err
 	}
-	replaced := slices.DeleteFunc(under(tombstoneFolder), needed)
+	replaced := slices.DeleteFunc(under(tombstoneFolder), func(key string) bool { return tombstones.Needs(ctx, key) })
 	return deleted + len(replaced), r.remove(ctx, replaced)
 }
 

@@ -9,8 +9,8 @@
 //  1. Store copies/<number>. An earlier run that sees it publishes and deletes nothing more.
 //  2. Copy the segments, manifests and slices that the target lacks. Read back those that replace others.
 //  3. Publish a root of the old and the new packs.
-//  4. Copy the snapshot's parts, and then its descriptor. This commits the run.
-//  5. Copy the tombstones, delete the earlier snapshots, publish a root of the needed packs, and delete all other objects.
+//  4. Copy the folded tombstones, the snapshot's parts, and then its descriptor. This commits the run.
+//  5. Copy the recent tombstones, delete the earlier snapshots, publish a root of the needed packs, and delete all other objects.
 //
 // Roots, index parts and the snapshot are read back as they are written.
 // So the newest snapshot has all of its objects after every request, and the next run continues from there.

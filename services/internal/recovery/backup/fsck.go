@@ -47,7 +47,7 @@ func fsckOnce(ctx context.Context, src tiering.Source, o tiering.FsckOptions) (*
 	if err != nil {
 		return nil, nil, err
 	}
-	o.Pins, o.Folded = snapshot.PartPins, j.FoldedFile
+	o.Pins, o.Folded = snapshot.PartPins, j.Folded.File
 	o.Purged, o.Discarded = purgedIn(j), discardedIn(j)
 	for _, err := range src.List(ctx, planner.CopyFolder) {
 		if err != nil {

@@ -15,7 +15,7 @@ import (
 func (p *Plan) Import(ctx context.Context, cat *catalog.Catalog) error {
 	rows := p.settings
 	rows.Features, rows.Tokens = p.Features, slices.Clone(rows.Tokens)
-	rows.FoldedFloor = p.folded.Floor
+	rows.Folded = p.folded.Folded
 	for i := range rows.Tokens {
 		rows.Tokens[i].Disabled = true
 	}
@@ -31,7 +31,7 @@ func (p *Plan) Import(ctx context.Context, cat *catalog.Catalog) error {
 	} else if rewound == 0 || p.Journal.Generation < p.served { // Nothing says how the last cluster began.
 		rewound = p.served
 	}
-	return errors.Join(cat.ImportPurges(ctx, p.Deleted, p.Purged), cat.RaiseFolded(ctx, p.folded.Folded), cat.NoteRewoundBy(ctx, rewound))
+	return errors.Join(cat.ImportPurges(ctx, p.Deleted, p.Purged), cat.NoteRewoundBy(ctx, rewound))
 }
 
 func (p *Plan) importStreams(ctx context.Context, cat *catalog.Catalog, streams []*Stream) error {

@@ -80,7 +80,6 @@ type Plan struct {
 	streams  *spool.Sorter[Stream]
 	settings catalog.Export // without streams
 	folded   foldedFiles
-	batched  bool // The bucket may have files of tombstones.
 	// defaults are those of the restored namespaces, and newestDefaults those in the journal.
 	defaults, newestDefaults map[string]catalog.StreamConfig
 	// gap says that the journal lacks a change, as in a plain copy of a live bucket. It may then lack others too.

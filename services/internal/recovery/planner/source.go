@@ -60,6 +60,15 @@ func sourceWith(ctx context.Context, store *tiering.Store, j *journal.Contents) 
 	if n := len(s.Snapshots); n > 0 {
 		s.Features = slices.Compact(slices.Sorted(slices.Values(slices.Concat(s.Features, s.Snapshots[n-1].Features))))
 	}
+	if err != nil || slices.Contains(s.Features, catalog.FeatureDeletedNames) {
+		return s, err
+	}
+	files, err := tiering.ListTombstoneFiles(ctx, store)
+	if len(files) > 0 { // Nothing else is left that names their feature.
+		implied := []string{catalog.FeatureRecovery, catalog.FeatureHistory, catalog.FeatureDeletedNames}
+		s.Features = slices.Compact(slices.Sorted(slices.Values(slices.Concat(s.Features, implied))))
+		s.Level = max(s.Level, catalog.KnownFeatures()[catalog.FeatureDeletedNames])
+	}
 	return s, err
 }
 

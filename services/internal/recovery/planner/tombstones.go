@@ -48,10 +48,13 @@ func (in *inventory) readTombstones(ctx context.Context) error {
 			all = append(all, t)
 		}
 	}
-	in.batched = slices.Contains(in.Features, catalog.FeatureDeletedNames)
 	in.dead = map[meta.StreamName]meta.Incarnation{}
-	in.folded.open, in.folded.Floor = map[tiering.TombstoneFile]*tiering.TombstoneSet{}, max(in.settings.FoldedFloor, in.Journal.FoldedFloor)
-	lost, err := tiering.TombstoneScan{Newest: in.Journal.FoldedFile, Twice: listings > 1, Visit: func(set *tiering.TombstoneSet) error {
+	in.folded.open, in.folded.Floor = map[tiering.TombstoneFile]*tiering.TombstoneSet{}, max(in.settings.Folded.Floor, in.Journal.Folded.Floor)
+	newest := in.Journal.Folded.File
+	if in.snapshotIsNewer() {
+		newest = in.settings.Folded.File
+	}
+	lost, err := tiering.TombstoneScan{Newest: newest, Twice: listings > 1, Visit: func(set *tiering.TombstoneSet) error {
 		if set.Number > 0 {
 			return in.addFolded(ctx, set)
 		}

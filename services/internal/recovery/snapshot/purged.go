@@ -34,9 +34,14 @@ func (s *Service) refusePurged(ctx context.Context, source catalog.StreamShards)
 // and a manifest that the snapshot names is gone. A plain delete keeps that manifest.
 func (s *Service) purgeFinished(ctx context.Context, source catalog.StreamShards) (bool, error) {
 	i := slices.IndexFunc(source.Shards, func(row catalog.ShardRow) bool { return !row.Base.IsZero() })
-	tombstone, err := s.opts.Catalog.Tombstone(ctx, source.Stream.Name)
-	if err != nil || i < 0 || tombstone.Through < source.Stream.Incarnation {
+	if i < 0 {
+		return false, nil
+	}
+	_, err := s.opts.Catalog.Shard(ctx, source.Shards[i].ID)
+	if !errors.Is(err, meta.ErrNotFound) {
 		return false, err
+	} else if !errors.Is(err, meta.ErrDeleted) {
+		return false, nil
 	}
 	_, err = s.opts.Store.LoadManifest(ctx, source.Shards[i].ID, manifestID(source.Shards[i].Base))
 	if errors.Is(err, meta.ErrNotFound) {

@@ -24,8 +24,8 @@ const (
 	pollEvery = 5 * time.Second
 	// takeoverRounds is after how many intervals the other brokers help with an open purge.
 	takeoverRounds = 3
-	// maxActive is about how many purges a broker reads at a time, not counting those that snapshots keep.
-	maxActive = 10_000
+	// maxUnbegun is at how many purges that it has yet to begin a broker stops reading their list.
+	maxUnbegun = 10_000
 )
 
 // purger writes the tombstones and deletes the objects of deleted streams.
@@ -106,13 +106,10 @@ func (p *purger) run(ctx context.Context) {
 func (p *purger) refresh(ctx context.Context, watchFrom chan catalog.Revision) time.Duration {
 	reading, cancel := context.WithTimeout(ctx, stepTimeout)
 	defer cancel()
-	rows, at, err := p.readOpen(reading)
-	var brokers roster
+	rows, brokers, at, err := p.readOpen(reading)
 	var keeping []catalog.SnapshotRow
 	if err == nil && len(rows) > 0 {
-		if brokers, err = readRoster(reading, p.opts); err == nil {
-			keeping, err = snapshots(reading, p.opts.Catalog)
-		}
+		keeping, err = snapshots(reading, p.opts.Catalog)
 	}
 	taking := errors.Is(err, ErrWait)
 	if err != nil && !taking {
@@ -132,21 +129,24 @@ func (p *purger) refresh(ctx context.Context, watchFrom chan catalog.Revision) t
 }
 
 // readOpen returns the first open purges, and a revision from before it read them.
-func (p *purger) readOpen(ctx context.Context) (rows []catalog.PurgeRow, at catalog.Revision, err error) {
+func (p *purger) readOpen(ctx context.Context) (rows []catalog.PurgeRow, brokers roster, at catalog.Revision, err error) {
 	if at, err = p.opts.Catalog.Revision(ctx); err != nil {
-		return nil, 0, err
+		return nil, brokers, 0, err
 	}
-	active := 0
+	unbegun := 0
 	for page, err := range p.opts.Catalog.PurgePages(ctx, "") {
-		if err != nil {
-			return nil, 0, err
+		if err == nil && len(rows) == 0 {
+			brokers, err = readRoster(ctx, p.opts)
 		}
-		rows, active = append(rows, page...), active+p.plan.active(page)
-		if active >= maxActive {
-			return append(rows, p.plan.after(page[len(page)-1])...), at, nil
+		if err != nil {
+			return nil, brokers, 0, err
+		}
+		rows, unbegun = append(rows, page...), unbegun+p.plan.unbegun(page, brokers)
+		if unbegun >= maxUnbegun {
+			return append(rows, p.plan.after(page[len(page)-1])...), brokers, at, nil
 		}
 	}
-	return rows, at, nil
+	return rows, brokers, at, nil
 }
 
 // watch wakes the purger when any broker opens a purge. A watch that breaks is resumed from the

@@ -156,24 +156,24 @@ func (p *purgePlan) tombstones() (ready, running int) {
 	return len(p.ready[needsTombstone]), p.running[needsTombstone]
 }
 
-// active counts the rows that no snapshot is known to keep.
-func (p *purgePlan) active(rows []catalog.PurgeRow) (n int) {
+// unbegun counts the rows in this broker's share that it has not begun.
+func (p *purgePlan) unbegun(rows []catalog.PurgeRow, brokers roster) (n int) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for _, row := range rows {
-		if u := p.open[idOf(row)]; u == nil || u.state != keptBySnapshot {
+		if u := p.open[idOf(row)]; (u == nil || u.state == needsTombstone) && brokers.owns(idOf(row).key()) {
 			n++
 		}
 	}
 	return n
 }
 
-// after returns the running and the kept purges that follow a row in the catalog.
+// after returns the begun purges that follow a row in the catalog.
 func (p *purgePlan) after(last catalog.PurgeRow) (rows []catalog.PurgeRow) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for id, u := range p.open {
-		if (u.running || u.state == keptBySnapshot) && id.key() > idOf(last).key() {
+		if (u.running || u.state != needsTombstone) && id.key() > idOf(last).key() {
 			rows = append(rows, u.row)
 		}
 	}

@@ -32,13 +32,11 @@ type fold struct {
 }
 
 func (f *fold) run(ctx context.Context, oldRows catalog.Revision, now meta.Micros) error {
-	if err := f.addObjects(ctx); err != nil {
-		return err
-	}
+	unmerged := f.addObjects(ctx) // That must not keep the catalog from shrinking.
 	if err := f.addRows(ctx, oldRows, now); err != nil {
 		return err
 	}
-	return f.flush(ctx, 1)
+	return errors.Join(unmerged, f.flush(ctx, 1))
 }
 
 func (f *fold) isMerged(key string) bool { return !f.merged[key].IsZero() }
@@ -53,17 +51,40 @@ func (f *fold) addObjects(ctx context.Context) error {
 			break
 		}
 		if key := tiering.TombstoneKey(t); !f.isMerged(key) {
-			f.tombstones, f.objects = append(f.tombstones, t), append(f.objects, key)
+			if err := f.addObject(ctx, []meta.Tombstone{t}, key); err != nil {
+				return err
+			}
 		}
 	}
 	_, err := tiering.TombstoneScan{
 		Skip: func(file tiering.TombstoneFile) bool { return file.Number > 0 || f.isMerged(file.Keys()[0]) },
 		Visit: func(batch *tiering.TombstoneSet) error {
-			f.tombstones, f.objects = append(f.tombstones, batch.Tombstones...), append(f.objects, batch.Keys()...)
+			if err := f.addObject(ctx, batch.Tombstones, batch.Keys()...); err != nil {
+				return err
+			}
 			return f.flush(ctx, fullFile)
 		},
 	}.Run(ctx, f.opts.Store)
 	return err
+}
+
+// addObject leaves out a tombstone that covers a live stream. The cluster that a restore has replaced may have written
+// one, which would make every later restore drop the stream.
+func (f *fold) addObject(ctx context.Context, tombstones []meta.Tombstone, keys ...string) error {
+	for _, t := range tombstones {
+		if f.opts.Store.Generation() > 1 {
+			switch live, err := f.opts.Catalog.Stream(ctx, t.Stream); {
+			case err == nil && t.Covers(live.Incarnation):
+				f.opts.Logger.Warn("an earlier cluster deleted a stream after this one had restored it; the stream stays", "stream", t.Stream.String())
+				continue
+			case err != nil && !errors.Is(err, meta.ErrNotFound):
+				return err
+			}
+		}
+		f.tombstones = append(f.tombstones, t)
+	}
+	f.objects = append(f.objects, keys...)
+	return nil
 }
 
 func (f *fold) addRows(ctx context.Context, old catalog.Revision, now meta.Micros) error {
@@ -105,9 +126,10 @@ func eachPage(ctx context.Context, cat *catalog.Catalog, visit func([]catalog.To
 
 // flush writes the next file if it would have at least so many new tombstones, and then releases their sources.
 func (f *fold) flush(ctx context.Context, least int) error {
-	if len(f.tombstones) < least {
+	if max(len(f.tombstones), len(f.objects)) < least {
 		return nil
 	}
+	defer func() { f.tombstones, f.objects, f.rows = nil, nil, nil }()
 	next, err := f.addNewestFile(ctx)
 	if err != nil {
 		return err
@@ -124,7 +146,6 @@ func (f *fold) flush(ctx context.Context, least int) error {
 	for _, key := range f.objects {
 		f.merged[key] = time.Now()
 	}
-	f.tombstones, f.objects, f.rows = nil, nil, nil
 	return nil
 }
 
@@ -154,9 +175,8 @@ func (f *fold) addNewestFile(ctx context.Context) (tiering.TombstoneFile, error)
 			f.objects = slices.DeleteFunc(f.objects, isFolded)
 			return fresh, nil
 		case err == nil:
-			f.tombstones = append(f.tombstones, set.Tombstones...)
+			f.tombstones, f.objects = append(f.tombstones, set.Tombstones...), append(f.objects, file.Keys()...)
 		}
-		f.objects = append(f.objects, file.Keys()...)
 	}
 	return next, nil
 }

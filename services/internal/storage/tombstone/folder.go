@@ -74,9 +74,8 @@ func (f *Folder) Run(ctx context.Context) error {
 			return nil
 		}
 		if err := f.step(ctx); err != nil && ctx.Err() == nil {
-			f.unfinished = true
 			f.failures.Inc()
-			f.opts.Logger.Warn("folding old tombstones failed and is tried again; the catalog keeps them meanwhile", "error", err)
+			f.opts.Logger.Warn("folding old tombstones failed and is tried again", "error", err)
 		}
 	}
 }
@@ -85,15 +84,14 @@ func (f *Folder) step(ctx context.Context) error {
 	defer job.Begin(ctx, job.Collector)()
 	ctx, cancel := context.WithTimeout(ctx, foldTimeout)
 	defer cancel()
-	if err := f.removeMerged(ctx); err != nil {
-		return err
+	err := f.removeMerged(ctx)
+	if last, now, due := f.begin(ctx); due {
+		f.unfinished = false
+		if failure := (&fold{Folder: f}).run(ctx, last.Revision, now); failure != nil {
+			f.unfinished, err = true, failure
+		}
 	}
-	last, now, due := f.begin(ctx)
-	if !due {
-		return nil
-	}
-	f.unfinished = false
-	return (&fold{Folder: f}).run(ctx, last.Revision, now)
+	return err
 }
 
 // begin records the start of a fold if one is due. The broker reports an unreachable catalog and a doubtful clock elsewhere.
@@ -136,11 +134,16 @@ func (f *Folder) removeMerged(ctx context.Context) error {
 	var keys []string
 	for key, since := range f.merged {
 		if time.Since(since) >= f.opts.Store.Grace() {
-			keys = append(keys, key)
-			delete(f.merged, key)
+			keys, f.merged[key] = append(keys, key), time.Now() // A failure waits for another grace.
 		}
 	}
-	return remove(ctx, f.opts.Store, keys)
+	if err := remove(ctx, f.opts.Store, keys); err != nil {
+		return err
+	}
+	for _, key := range keys {
+		delete(f.merged, key)
+	}
+	return nil
 }
 
 func remove(ctx context.Context, store *tiering.Store, keys []string) error {

@@ -13,6 +13,7 @@ type conditions struct {
 	flags       []string
 	latency     *nodetest.Latency // Of the bucket. Nil means that of S3.
 	chunkRanges int               // So many aborted ranges are spilled at a time. Zero means the default.
+	foldEvery   time.Duration     // Of tombstones. Zero means the default.
 	tokens      bool              // Clients may present tokens.
 
 	quickJobs  bool          // Uploads, hibernation and garbage collection take seconds.
@@ -43,6 +44,7 @@ func conditionsFor(seed uint64, realTime bool) conditions {
 		c.latency = &nodetest.Latency{Read: read, Write: 2 * read, Jitter: 0.9}
 	}
 	c.chunkRanges, c.tokens = oneOf(r, 0, 1, 3), r.oneIn(3)
+	c.foldEvery = oneOf(r, 2*time.Second, 10*time.Second)
 	if c.tokens {
 		c.flags = append(c.flags, "--auth=optional")
 	}
@@ -50,5 +52,5 @@ func conditionsFor(seed uint64, realTime bool) conditions {
 }
 
 func (c conditions) describeConditions() string {
-	return fmt.Sprintf("flags %v, bucket latency %+v, %d aborted ranges in a chunk", c.flags, c.latency, c.chunkRanges)
+	return fmt.Sprintf("flags %v, bucket latency %+v, %d aborted ranges in a chunk, folds every %v", c.flags, c.latency, c.chunkRanges, c.foldEvery)
 }

@@ -77,6 +77,7 @@ func checkCoverage(t *testing.T, generated func(request string) bool) {
 const (
 	hibernatedEarly      = "a shard hibernated early"
 	spilledRanges        = "aborted ranges were spilled"
+	foldedNames          = "a broker returned after a name was folded"
 	compactedRecords     = "compaction removed a record"
 	restoredBusySnapshot = "an atomic snapshot that overlapped a commit was restored"
 	unknownOutcome       = "an append had an unknown outcome"
@@ -106,6 +107,7 @@ var earlyHibernations = regexp.MustCompile(`\nvarve_early_hibernations_total [1-
 
 func checkSituations(t *testing.T, reached map[string]bool) {
 	for _, situation := range []string{
+		foldedNames,
 		hibernatedEarly, spilledRanges, compactedRecords, restoredBusySnapshot, unknownOutcome, refusedCursor, abandonedRecords, restoredUnreached,
 	} {
 		if !reached[situation] {

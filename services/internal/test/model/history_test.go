@@ -40,7 +40,7 @@ func features() [][]operation {
 			{4, (*run).idle}, {4, (*run).hibernate}, {2, (*run).applyRetention}, {2, (*run).expireStream}, {1, (*run).retainBytes},
 			{1, (*run).evictProducers},
 		},
-		{{4, (*run).hurtBroker}, {2, (*run).outage}, {1, (*run).restartAll}, {1, (*run).produceThroughFault}},
+		{{4, (*run).hurtBroker}, {2, (*run).outage}, {1, (*run).restartAll}, {1, (*run).produceThroughFault}, {2, (*run).sleepThroughFold}},
 		{{2, (*run).moveShard}, {1, (*run).drainBroker}, {1, (*run).repairSoundShard}, {1, (*run).confirm}},
 		{{3, (*run).takeSnapshot}, {1, (*run).deleteSnapshot}, {4, (*run).undelete}},
 		{

@@ -36,7 +36,7 @@ func (r *run) copyBackup() {
 // restore must do without it.
 func (r *run) damageDerivable() {
 	r.snapshot()
-	kind := oneOf(r, "level marker", "journal checkpoint", "journal entry", "index part", "root", "snapshot descriptor", "tombstone", "claim")
+	kind := oneOf(r, "level marker", "journal checkpoint", "journal entry", "index part", "root", "snapshot descriptor", "tombstone", "folded tombstones", "claim")
 	harm := oneOf(r, nodetest.Missing, nodetest.Truncated, nodetest.Flipped)
 	own, _ := r.target.buckets()
 	key := ""

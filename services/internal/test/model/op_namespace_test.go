@@ -73,8 +73,11 @@ func (r *run) exhaustTenant() {
 	r.heal()
 	name := s.namespace()
 	r.say("limit %s to the shards or the names that it has", name)
-	used := call[v1.GetQuotaResponse](r, &v1.GetQuotaRequest{Namespace: name})
-	limit := oneOf(r, &v1.Quota{Shards: new(r.shardsIn(name))}, &v1.Quota{Names: new(used.GetNames())})
+	names := call[v1.GetQuotaResponse](r, &v1.GetQuotaRequest{Namespace: name}).GetNames()
+	if r.foldEvery != 0 { // Deleted names may leave at any moment.
+		names = uint64(len(r.list(name + "/")))
+	}
+	limit := oneOf(r, &v1.Quota{Shards: new(r.shardsIn(name))}, &v1.Quota{Names: &names})
 	call[v1.SetQuotaResponse](r, &v1.SetQuotaRequest{Namespace: name, Quota: limit})
 	expect[v1.CreateStreamResponse](r, &v1.CreateStreamRequest{Stream: r.unique(name + "/beyond-")}, v1.Reason_REASON_RESOURCE_EXHAUSTED)
 	if limit.Shards != nil && len(s.queues) == 0 {

@@ -194,7 +194,7 @@ func (r *run) delete(s *stream, via protocol) {
 		once[v1.DeleteStreamResponse](r, &v1.DeleteStreamRequest{Stream: s.name, Incarnation: &s.incarnation},
 			v1.Reason_REASON_NOT_FOUND, v1.Reason_REASON_STREAM_DELETED)
 	}
-	expect[v1.GetStreamResponse](r, &v1.GetStreamRequest{Stream: s.name}, v1.Reason_REASON_STREAM_DELETED)
+	r.folded(s.name)
 	r.remove(s)
 }
 
@@ -214,7 +214,11 @@ func (r *run) purgeName() {
 
 func (r *run) purge(name string) {
 	r.say("purge %s", name)
-	call[v1.DeleteStreamResponse](r, &v1.DeleteStreamRequest{Stream: name, Whole: true})
+	_, reason := try[v1.DeleteStreamResponse](r, &v1.DeleteStreamRequest{Stream: name, Whole: true}, v1.Reason_REASON_NOT_FOUND)
+	if reason != accepted && r.folded(name) && r.streams[name] == nil {
+		r.checkNothingToPurge(name)
+		return
+	}
 	if s := r.streams[name]; s != nil {
 		r.remove(s)
 	}

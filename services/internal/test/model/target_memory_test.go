@@ -13,6 +13,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/services/internal/api"
+	server "github.com/varve-io/varve/services/internal/broker"
 	"github.com/varve-io/varve/services/internal/node"
 	"github.com/varve-io/varve/services/internal/recovery/restore"
 	"github.com/varve-io/varve/services/internal/test/brokertest"
@@ -30,6 +31,7 @@ func playInMemory(t *testing.T, h history) (result *outcome) {
 			Brokers: 3, Zones: true, Flags: c.flags, Latency: c.latency, Tokens: c.tokens,
 			Tune: func(_ *nodetest.Node, o *node.Options) {
 				o.TuneAPI = func(o *api.Options) { o.ChunkRanges = c.chunkRanges }
+				o.TuneBroker = func(o *server.Options) { o.FoldEvery = c.foldEvery }
 			},
 		}
 		result = play(h, c, func() target { return memory{nodetest.Start(throwing{t}, o), o, mem.New("second")} })

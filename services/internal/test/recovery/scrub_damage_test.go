@@ -46,6 +46,8 @@ var rows = map[string]row{
 	"snapshot descriptor": {},
 	"snapshot part":       {snapshot: true},
 	"tombstone":           {},
+	"tombstone batch":     {},
+	"folded tombstones":   {},
 }
 
 func TestDamageToEveryKindOfObject(t *testing.T) {
@@ -136,6 +138,10 @@ func newFixture(t *testing.T, c *nodetest.Cluster) *fixture {
 	write(busy, 3, 1500)
 	c.Archive(gone, "deleted")
 	c.Delete(gone)
+	for number := range uint32(2) { // A batch and a folded file.
+		set := tiering.NewTombstoneSet(tiering.TombstoneFile{Number: number}, []meta.Tombstone{{Stream: gone.Stream, Through: 1}})
+		c.Must(set.Put(t.Context(), c.Any().Store))
+	}
 	_, err := c.Any().SDK().UpdateStream(t.Context(), "t/busy", &sdk.StreamSettings{MaxRecordBytes: new(uint64(9999))}, 0, 0)
 	f.c.Must(err)
 	write(busy, 1, 1500)
