@@ -26,7 +26,7 @@ const (
 
 // The types of the incremental protocol, in which the coordinator assigns the shards to Kafka clients.
 type (
-	Beat       = group.Beat // The operation sets its Guard and Resolve.
+	Beat       = group.Beat // The operation sets its Guard, Match and Resolve.
 	BeatResult = group.BeatResult
 	Holding    = group.Holding
 )
@@ -59,8 +59,19 @@ func (s Classic) Beat(ctx context.Context, p access.Principal, r Beat) (BeatResu
 		return BeatResult{}, err
 	}
 	r.Guard = s.memberGuard(ctx, p, r.Group)
-	r.Resolve = func(sub group.Subscription, changed bool) ([]group.StreamState, error) {
-		return s.subscribed(ctx, p, r.Group, sub, changed)
+	refresh, stop := context.WithTimeout(ctx, refreshTimeout)
+	defer stop()
+	lookup := func(changed bool) context.Context {
+		if changed {
+			return ctx
+		}
+		return refresh
+	}
+	r.Match = func(pattern string, changed bool) ([]string, error) {
+		return s.matching(lookup(changed), p, r.Group.Namespace, pattern, changed)
+	}
+	r.Resolve = func(names []string, changed bool) ([]group.StreamState, error) {
+		return s.subscribed(lookup(changed), p, r.Group, names, changed)
 	}
 	return withGroupSpace(ctx, s, r.Group, func() (BeatResult, error) { return s.coordinator.Beat(ctx, r) })
 }
@@ -75,23 +86,7 @@ func (s Classic) requireConsumer(ctx context.Context, p access.Principal, namesp
 }
 
 // subscribed returns the existing streams of a subscription, and renews their TTL.
-func (s Classic) subscribed(ctx context.Context, p access.Principal, name GroupName, sub group.Subscription, changed bool) ([]group.StreamState, error) {
-	if !changed {
-		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, refreshTimeout)
-		defer cancel()
-	}
-	names, err := s.matching(ctx, p, name.Namespace, sub.Pattern, changed)
-	if err != nil {
-		return nil, err
-	}
-	names = append(names, sub.Names...)
-	slices.Sort(names)
-	names = slices.Compact(names)
-	if len(names) > group.MaxClassicStreams {
-		return nil, meta.Errorf(ErrGroupFull, "the subscription has %d topics, and the maximum is %d: use several groups",
-			len(names), group.MaxClassicStreams)
-	}
+func (s Classic) subscribed(ctx context.Context, p access.Principal, name GroupName, names []string, changed bool) ([]group.StreamState, error) {
 	streams, err := inParallel(len(names), func(i int) (group.StreamState, error) {
 		t, err := s.findPositions(ctx, p, name.Stream(names[i]), nil, changed)
 		if err == nil {
@@ -107,9 +102,6 @@ func (s Classic) subscribed(ctx context.Context, p access.Principal, name GroupN
 
 // matching returns the streams without a "/" whose whole names match, and that the caller may read and consume.
 func (s Classic) matching(ctx context.Context, p access.Principal, namespace, pattern string, fresh bool) (names []string, _ error) {
-	if pattern == "" {
-		return nil, nil
-	}
 	whole, err := compileWhole(pattern)
 	if err != nil {
 		return nil, meta.Errorf(ErrPattern, "the pattern is not valid in the syntax of RE2: %v", err)

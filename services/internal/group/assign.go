@@ -11,6 +11,7 @@ type plan struct {
 	g       *Group
 	load    []int // The number of shards for each member.
 	streams []streamPlan
+	cursor  int // The stream at which improve continues.
 }
 
 type streamPlan struct {
@@ -113,7 +114,13 @@ func (p *plan) extremes(s *streamPlan) (least, most int) {
 // improve moves one shard across the largest difference in load, and reports whether there was one.
 func (p *plan) improve() bool {
 	best, from, to, bestGap, bestSkew := -1, 0, 0, 0, 0
-	for i := range p.streams {
+	for seen := range p.streams {
+		// With the largest possible difference found, the other streams could only break a tie.
+		if best >= 0 && seen%MaxStreams == 0 && bestGap == slices.Max(p.load)-slices.Min(p.load) {
+			break
+		}
+		i := p.cursor
+		p.cursor = (i + 1) % len(p.streams)
 		s := &p.streams[i]
 		least, most := p.extremes(s)
 		if most < 0 {

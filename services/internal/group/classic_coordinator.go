@@ -42,7 +42,7 @@ func (p *partition) wait(ctx context.Context, name Name, transition func(*machin
 // it deletes one that holds nothing and tries once more.
 func (p *partition) stepWithSpace(ctx context.Context, name Name, transition func(*machine) (*Group, error)) error {
 	_, err := p.step(ctx, name, true, transition)
-	if !errors.Is(err, ErrTooManyGroups) && !errors.Is(err, errNoMemory) {
+	if !errors.Is(err, ErrTooManyGroups) && !errors.Is(err, ErrNoMemory) {
 		return err
 	}
 	// Listing removes the streams that are deleted.

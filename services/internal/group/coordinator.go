@@ -123,7 +123,7 @@ func (c *Coordinator) Join(ctx context.Context, j Join) (Assignment, error) {
 	}
 	p := c.partition(j.Group)
 	g, err := p.step(ctx, j.Group, true, join)
-	if errors.Is(refused, meta.ErrInvalid) || errors.Is(refused, meta.ErrDeleted) || errors.Is(refused, errNoMemory) {
+	if errors.Is(refused, meta.ErrInvalid) || errors.Is(refused, meta.ErrDeleted) || errors.Is(refused, ErrNoMemory) {
 		// A group without members keeps its deleted streams until it is read, and they may be the
 		// cause. Listing removes them: from this group or, if it is new, from those of its namespace.
 		affected := func(n Name) bool { return n == j.Group || g == nil && n.Namespace == j.Group.Namespace }
@@ -193,7 +193,10 @@ func (c *Coordinator) followStreams(ctx context.Context, g *Group, member string
 	case next == nil:
 		return nil, unknownMember(g.Name, member)
 	}
-	return next, next.checkGrowth(next.member(member), changes)
+	if surplus := next.surplusGrowth(next.member(member), changes); surplus != nil {
+		c.reportSurplus(g.Name, "streams", len(surplus), "first", surplus[0])
+	}
+	return next, nil
 }
 
 // streamChanges returns the streams of a group that are deleted or have gained shards. After an

@@ -73,6 +73,11 @@
 //   - A list releases only the shards whose revocation was told in an earlier answer, or whose grant
 //     was in an answer that got lost.
 //
+// # Limits
+//
+// Streams that grow or begin to match a pattern never end a native or incremental member. What the group
+// has no space for stays unassigned, and is logged and counted.
+//
 // # Locks
 //
 // Each partition has one lock, which is held while a change is appended. No other lock of this

@@ -320,12 +320,17 @@ func (g *Group) removeMember(id string) {
 	}
 }
 
-// removeStream removes a stream, the subscriptions to it, and the native members that read nothing else.
-func (g *Group) removeStream(name string) {
-	g.Streams = slices.DeleteFunc(g.Streams, func(s Stream) bool { return s.Name == name })
+// removeStreams removes streams, the subscriptions to them, and the native members that read nothing else.
+func (g *Group) removeStreams(names ...string) {
+	names = slices.Sorted(slices.Values(names))
+	removed := func(name string) bool {
+		_, found := slices.BinarySearch(names, name)
+		return found
+	}
+	g.Streams = slices.DeleteFunc(g.Streams, func(s Stream) bool { return removed(s.Name) })
 	for i := range g.Members {
-		if m := &g.Members[i]; m.reads(name) {
-			m.Streams = slices.DeleteFunc(slices.Clone(m.Streams), func(s string) bool { return s == name })
+		if m := &g.Members[i]; slices.ContainsFunc(names, m.reads) {
+			m.Streams = slices.DeleteFunc(slices.Clone(m.Streams), removed)
 			m.Generation = g.Generation
 		}
 	}

@@ -88,11 +88,16 @@ type Beat struct {
 	Owned func(stream string, incarnation meta.Incarnation) []uint32
 
 	Guard Guard // It is given the member that the request would change.
-	// Resolve returns the streams of a subscription, sorted. Changed says that the subscription is new.
-	Resolve func(s Subscription, changed bool) ([]StreamState, error)
+	// Match returns the names that a pattern matches.
+	Match func(pattern string, changed bool) ([]string, error)
+	// Resolve returns the streams that have some sorted names. Changed says that the subscription is new.
+	Resolve func(names []string, changed bool) ([]StreamState, error)
 
 	resolved *Subscription // The subscription of the following streams, or nil if they are not known.
-	streams  []StreamState
+	found    []StreamState
+	streams  []StreamState // What the group can hold of found.
+	// The streams that the group cannot hold in full, and the matches that were too many to look up.
+	surplus, skipped []string
 }
 
 // BeatResult answers a [Beat].
@@ -143,6 +148,11 @@ func (b *Beat) subscription(m *Member) (s Subscription) {
 	return s
 }
 
+// resubscribes reports whether the request joins, or changes the subscription of its member.
+func (b *Beat) resubscribes(m *Member) bool {
+	return b.Epoch == EpochJoin || !b.subscription(m).equal(m.Incremental.Subscription)
+}
+
 // Beat adds a member to a group, keeps it there or removes it.
 func (c *Coordinator) Beat(ctx context.Context, b Beat) (out BeatResult, _ error) {
 	if err := b.normalize(); err != nil {
@@ -169,6 +179,9 @@ func (c *Coordinator) Beat(ctx context.Context, b Beat) (out BeatResult, _ error
 	if err != nil {
 		return BeatResult{}, err
 	}
+	if surplus := slices.Concat(b.surplus, b.skipped); len(surplus) > 0 && !c.dropDeleted(ctx, b.Group) {
+		c.reportSurplus(b.Group, "streams", len(surplus), "first", surplus[0])
+	}
 	c.metrics.joined.Add(float64(max(gained, 0)))
 	c.metrics.left.Add(float64(max(-gained, 0)))
 	return out, nil
@@ -187,12 +200,24 @@ func (c *Coordinator) resolve(ctx context.Context, b *Beat) error {
 	if err != nil {
 		return err
 	}
-	s := b.subscription(member)
-	changed := b.Epoch == EpochJoin || !s.equal(member.Incremental.Subscription)
-	b.streams, err = b.Resolve(s, changed)
+	s, changed := b.subscription(member), b.resubscribes(member)
+	var names []string
+	if s.Pattern != "" {
+		names, err = b.Match(s.Pattern, changed)
+	}
+	if errors.Is(err, ErrFull) && !changed {
+		c.reportSurplus(b.Group, "error", err)
+		names, err = member.Streams, nil
+	}
+	if err == nil {
+		names, b.skipped = g.limitMatches(names)
+		names = append(names, s.Names...)
+		slices.Sort(names)
+		b.found, err = b.Resolve(slices.Compact(names), changed)
+	}
 	if err == nil {
 		b.resolved = &s
-	} else if changed || errors.Is(err, ErrFull) {
+	} else if changed {
 		return err
 	}
 	return nil // A catalog that is away must not end the session.

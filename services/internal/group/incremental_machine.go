@@ -97,6 +97,7 @@ func (m *machine) beat(now time.Time, b *Beat) (next *Group, out BeatResult, _ e
 		return nil, out, err
 	}
 	t := cmp.Or(m.timers[b.Group][b.Member], new(timers))
+	m.fit(b, member)
 	if b.Epoch == EpochJoin || b.changes(g, member) {
 		if next, err = m.subscribe(b, member); err != nil {
 			return nil, out, err
@@ -187,7 +188,7 @@ func (m *machine) subscribe(b *Beat, former *Member) (*Group, error) {
 	if err := cmp.Or(g.checkLimits(), g.checkIncrementalBytes()); err != nil {
 		return nil, meta.Errorf(ErrFull, "%v", err)
 	}
-	if former != nil && !m.memory.Overflows(b.Group.Namespace) {
+	if former != nil && (!b.resubscribes(former) || !m.memory.Overflows(b.Group.Namespace)) {
 		return g, nil
 	}
 	return g, m.admitVersion(g)

@@ -56,8 +56,8 @@ func (s *incrementalSim) live(ctx context.Context, rng *rand.Rand, i int, assign
 	b := Beat{
 		Group: s.name, Member: fmt.Sprint("m", rng.Uint64()), Instance: []string{"", "", "i2", "i3"}[i], Assignor: assignor, Guard: anyone,
 		Owned: func(stream string, _ meta.Incarnation) []uint32 { return owned[stream] },
-		Resolve: func(sub Subscription, _ bool) (streams []StreamState, _ error) {
-			for _, name := range sub.Names {
+		Resolve: func(names []string, _ bool) (streams []StreamState, _ error) {
+			for _, name := range names {
 				streams = append(streams, StreamState{name, 1, 4})
 			}
 			return streams, nil

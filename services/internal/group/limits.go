@@ -82,21 +82,6 @@ func (g *Group) fits() bool {
 	return g.shards() <= maxShards
 }
 
-// checkGrowth refuses a member, which may be nil, of a stream whose new shards the group could not
-// take. Their records would otherwise stay unread without an error.
-func (g *Group) checkGrowth(m *Member, observed []StreamState) error {
-	for _, state := range observed {
-		if m == nil || !m.reads(state.Name) {
-			continue
-		}
-		if s := g.stream(state.Name); s.Incarnation == state.Incarnation && int(state.Shards) > len(s.Shards) {
-			return meta.Invalidf("stream %s has grown to %d shards, so group %s would have %d shards, and the maximum is %d: %s",
-				g.Name.Stream(s.Name), state.Shards, g.Name, g.shards()+int(state.Shards)-len(s.Shards), maxShards, fewerStreams)
-		}
-	}
-	return nil
-}
-
 // checkLimits refuses a version that a joining member has made too large.
 func (g *Group) checkLimits() error {
 	members, subscriptions := 0, 0

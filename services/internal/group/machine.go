@@ -233,7 +233,7 @@ func (m *machine) join(now time.Time, j Join) (*Group, error) {
 		return nil, err
 	}
 	for _, s := range j.Streams {
-		if err := m.addStream(g, s); err != nil {
+		if err := m.addStream(g, g.withoutSurplusGrowth(s, maxShards-g.shards())); err != nil {
 			return nil, err
 		}
 	}
@@ -291,7 +291,7 @@ func (m *machine) addStream(g *Group, s StreamState) error {
 	case known.Incarnation > s.Incarnation:
 		return meta.Errorf(meta.ErrDeleted, "stream %s: incarnation %d was deleted", g.Name.Stream(s.Name), s.Incarnation)
 	default:
-		g.removeStream(s.Name)
+		g.removeStreams(s.Name)
 	}
 	at, _ := g.findStream(s.Name)
 	g.Streams = slices.Insert(g.Streams, at, Stream{Name: s.Name, Incarnation: s.Incarnation, Shards: make([]Slot, s.Shards)})
@@ -432,14 +432,17 @@ func (m *machine) expire(now time.Time, name Name) (_ *Group, expired []string) 
 // observe removes the streams that are deleted, and adds the shards that others have gained
 // if they fit into the group's record. Deletions come first, because they make space.
 func (m *machine) observe(name Name, states []StreamState) *Group {
-	g, changed := m.edit(name), false
+	g := m.edit(name)
+	var deleted []string
+	for _, state := range states {
+		if s := g.stream(state.Name); s != nil && s.Incarnation == state.Incarnation && state.Shards == 0 && m.mutation != keepDeletedStreams {
+			deleted = append(deleted, state.Name)
+		}
+	}
+	changed := len(deleted) > 0
+	g.removeStreams(deleted...)
 	for _, state := range slices.SortedFunc(slices.Values(states), func(a, b StreamState) int { return cmp.Compare(a.Shards, b.Shards) }) {
-		switch s := g.stream(state.Name); {
-		case s == nil || s.Incarnation != state.Incarnation:
-		case state.Shards == 0 && m.mutation != keepDeletedStreams:
-			g.removeStream(state.Name)
-			changed = true
-		case int(state.Shards) > len(s.Shards):
+		if s := g.stream(state.Name); s != nil && s.Incarnation == state.Incarnation && int(state.Shards) > len(s.Shards) {
 			before := *s
 			m.grow(s, state.Shards)
 			if g.fits() {
@@ -463,8 +466,8 @@ func (m *machine) forget(name Name, streams []string) (*Group, error) {
 		if err := g.RequireIdle(stream); err != nil {
 			return nil, err
 		}
-		g.removeStream(stream)
 	}
+	g.removeStreams(streams...)
 	if len(g.Streams) == 0 && g.Classic != nil && m.classic[name] == nil {
 		g.Classic = nil
 	} else if len(g.Streams) == before {

@@ -10,7 +10,8 @@ import (
 // The memory of a shard and of an invited member, which the size of a record does not show.
 const slotBytes, invitedBytes = 40, 256
 
-var errNoMemory = meta.Errorf(meta.ErrExhausted, "no memory for the group")
+// ErrNoMemory refuses the growth of a group whose namespace has used its part.
+var ErrNoMemory = meta.Errorf(meta.ErrExhausted, "no memory for the group")
 
 // Memory returns what the groups of a namespace hold on this broker.
 func (c *Coordinator) Memory(namespace string) share.Usage { return c.memory.Usage(namespace) }
@@ -46,7 +47,7 @@ func (m *machine) admitBytes(name Name, growth int) error {
 	if growth <= 0 || m.memory.Admits(name.Namespace, int64(growth)) {
 		return nil
 	}
-	return meta.Errorf(errNoMemory, "group %s cannot grow, because the groups of its namespace have used their part of the coordinator's memory: "+
+	return meta.Errorf(ErrNoMemory, "group %s cannot grow, because the groups of its namespace have used their part of the coordinator's memory: "+
 		"delete groups, use smaller subscriptions, or raise --memory-limit", name)
 }
 

@@ -5,6 +5,7 @@ import "github.com/prometheus/client_golang/prometheus"
 type metrics struct {
 	joined, left, expired prometheus.Counter
 	refused, failures     prometheus.Counter
+	limited               prometheus.Counter
 	all                   []prometheus.Collector
 }
 
@@ -16,6 +17,9 @@ func newMetrics(c *Coordinator) metrics {
 		joined: changes.WithLabelValues("joined"), left: changes.WithLabelValues("left"), expired: changes.WithLabelValues("expired"),
 		refused: prometheus.NewCounter(prometheus.CounterOpts{
 			Name: "varve_group_commits_refused_total", Help: "Commits that were refused because the member no longer owned the shard.",
+		}),
+		limited: prometheus.NewCounter(prometheus.CounterOpts{
+			Name: "varve_group_limited_heartbeats_total", Help: "Times that a heartbeat found streams or shards that stay unread, because the member's group has reached a limit.",
 		}),
 		failures: prometheus.NewCounter(prometheus.CounterOpts{
 			Name: "varve_group_log_failures_total", Help: "Failures to read or write the internal stream that holds the consumer groups.",
@@ -29,7 +33,7 @@ func newMetrics(c *Coordinator) metrics {
 		}
 		return n
 	})
-	m.all = []prometheus.Collector{changes, m.refused, m.failures, members}
+	m.all = []prometheus.Collector{changes, m.refused, m.limited, m.failures, members}
 	return m
 }
 

@@ -44,6 +44,8 @@ const (
 
 // partition drives the machine of one shard of the log.
 type partition struct {
+	warned atomic.Pointer[time.Time] // When a surplus was last logged.
+
 	c     *Coordinator
 	shard uint32
 
