@@ -75,7 +75,7 @@ type Failure struct {
 	// Details holds the figures of the failure, if it has any. It is a *meta.NotLeader with the
 	// leader and its address, or a *meta.OffsetOutOfRange, *meta.ConditionFailed,
 	// *meta.SequenceGap, *meta.ProducerFenced, *meta.NoQuorum, *meta.StreamClosed,
-	// *meta.WriterRefused, [*StreamDeleted] or [*Rewound].
+	// *meta.WriterRefused, [*StreamDeleted], [*Rewound] or [ErrForgottenID].
 	Details error
 }
 
@@ -174,6 +174,9 @@ func classifyTyped(err error) (Failure, bool) {
 	}
 	if e, ok := errors.AsType[*meta.ProducerFenced](err); ok {
 		return Failure{Class: ClassProducerFenced, Details: e}, true
+	}
+	if errors.Is(err, ErrForgottenID) {
+		return Failure{Class: ClassProducerFenced, Details: ErrForgottenID}, true
 	}
 	if e, ok := errors.AsType[*meta.StreamClosed](err); ok {
 		return Failure{Class: ClassClosed, Details: e}, true

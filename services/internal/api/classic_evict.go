@@ -13,16 +13,26 @@ import (
 	"github.com/varve-io/varve/services/internal/security/access"
 )
 
-// This file makes space for a new group by deleting one that Kafka clients no longer use.
+// This file makes space for a new group by deleting one that Kafka clients no longer use, or old transactional ids.
 
 // withGroupSpace runs an operation that may create a group. If the namespace has too many, it evicts
 // one and tries once more.
 func withGroupSpace[T any](ctx context.Context, s Classic, name GroupName, operation func() (T, error)) (T, error) {
-	out, err := operation()
+	out, err := withGroupMemory(ctx, s.core, name, operation)
 	if errors.Is(err, group.ErrTooManyGroups) && s.evict(ctx, name, nil) {
 		return operation()
 	}
 	return out, err
+}
+
+// withGroupMemory repeats an operation that lacks memory for as long as old transactional ids make room for it.
+func withGroupMemory[T any](ctx context.Context, c *core, name GroupName, operation func() (T, error)) (T, error) {
+	for {
+		out, err := operation()
+		if !errors.Is(err, group.ErrNoMemory) || !c.transactions.MakeRoom(ctx, name.Namespace) {
+			return out, err
+		}
+	}
 }
 
 // evictFor evicts a group for each position that a full shard has refused, and stores the position again.

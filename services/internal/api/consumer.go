@@ -204,7 +204,7 @@ func (s Consumers) Join(ctx context.Context, p access.Principal, r JoinRequest) 
 			return out, err
 		}
 	}
-	a, err := s.coordinator.Join(ctx, join)
+	a, err := withGroupMemory(ctx, s.core, caller.Group, func() (group.Assignment, error) { return s.coordinator.Join(ctx, join) })
 	return orForward(ctx, s.core, p, memberOf(caller.Group, a, anyStream), err, func(to Forwarder) (Member, error) { return to.JoinGroup(ctx, r) })
 }
 

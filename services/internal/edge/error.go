@@ -126,6 +126,9 @@ func failureOut(f api.Failure) *varvev1.ErrorDetail {
 	if f.Class == api.ClassThrottled {
 		d.Figures = &varvev1.ErrorDetail_Throttled{Throttled: &varvev1.Throttled{RetryAfter: durationpb.New(f.RetryAfter)}}
 	}
+	if errors.Is(f.Details, api.ErrForgottenID) {
+		d.Figures = &varvev1.ErrorDetail_ForgottenId{ForgottenId: &varvev1.ForgottenId{}}
+	}
 	switch e := f.Details.(type) {
 	case *meta.NotLeader:
 		d.Figures = &varvev1.ErrorDetail_NotLeader{NotLeader: &varvev1.NotLeader{Leader: string(e.Leader), Address: e.Address}}
@@ -178,6 +181,8 @@ func failureIn(d *varvev1.ErrorDetail, code connect.Code) *api.Failure {
 		f.Details = &meta.SequenceGap{Producer: e.GetProducerId(), ProducerEpoch: int16(e.GetEpoch()), Got: e.GetGot(), Want: e.GetWant()}
 	} else if e := d.GetProducerFenced(); e != nil {
 		f.Details = &meta.ProducerFenced{Producer: e.GetProducerId(), Epoch: int16(e.GetEpoch()), Current: int16(e.GetCurrent())}
+	} else if d.GetForgottenId() != nil {
+		f.Details = api.ErrForgottenID
 	} else if e := d.GetNoQuorum(); e != nil {
 		f.Details = &meta.NoQuorum{Waiting: e.GetWaiting()}
 	} else if e := d.GetStreamClosed(); e != nil {

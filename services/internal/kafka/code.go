@@ -148,6 +148,9 @@ func (c *call) code(err error, special codes) int16 {
 	}
 	f := api.Classify(err)
 	code := codeOf(err, f.Class, special)
+	if errors.Is(f.Details, api.ErrForgottenID) {
+		code = CodeInvalidProducerIDMapping
+	}
 	c.note(err, f, code)
 	return code
 }

@@ -32,8 +32,6 @@ func (c *call) transactionCode(err error, knowsFenced bool) int16 {
 	code := c.code(err, groupCodes)
 	_, disabled := errors.AsType[*catalog.NotFinalized](err)
 	switch {
-	case errors.Is(err, api.ErrForgottenID):
-		return CodeInvalidProducerIDMapping
 	case code == CodeInvalidProducerEpoch && knowsFenced:
 		return CodeProducerFenced
 	case code == CodeGroupAuthorizationFailed, disabled: // Clients give up at once after this code.

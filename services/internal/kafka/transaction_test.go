@@ -2,6 +2,7 @@ package kafka_test
 
 import (
 	"context"
+	"fmt"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -344,5 +345,46 @@ func TestAProducerTakesItsForgottenIDAgain(t *testing.T) {
 		earlier.end(false, kafka.CodeProducerFenced)
 		p.end(true, 0)
 		w.wantVisible(1, "12")
+	})
+}
+
+func TestAForgottenIDIsNotFencedOnAnyBroker(t *testing.T) {
+	withHeldCommits(t, func(t *testing.T, m *groupClient, _ func(func(func() error) error)) {
+		w := m.w
+		p := w.transactor("id", false)
+		_, err := w.Any().API.Transactions.Abort(t.Context(), w.root, api.AbortRequest{ID: "default/id", Delete: true})
+		w.Must(err)
+		for _, n := range w.Nodes {
+			w.Lead(n, w.Shard("default/t", 0))
+			p.produce("x", kafka.CodeInvalidProducerIDMapping)
+			anywhere(w, p.positionRequest(m, 10), kafka.CodeInvalidProducerIDMapping, positionCode)
+		}
+	})
+}
+
+func TestOldIDsMakeRoomForGroups(t *testing.T) {
+	bubble(t, settings{api: func(o *api.Options) { o.GroupMemory = 64 << 10 }}, func(t *testing.T, w *world) {
+		w.createTopic("t", 16)
+		for id := range 18 {
+			w.transactor(fmt.Sprint(id), false)
+		}
+		groups := 0
+		commit := func() int16 {
+			groups++
+			return do[*kmsg.OffsetCommitResponse](w.dial(w.Any()), &kmsg.OffsetCommitRequest{
+				Version: 7, Group: fmt.Sprint(groups), Generation: -1,
+				Topics: []kmsg.OffsetCommitRequestTopic{{Topic: "t", Partitions: []kmsg.OffsetCommitRequestTopicPartition{{}}}},
+			}).Topics[0].Partitions[0].ErrorCode
+		}
+		for commit() == 0 {
+			if groups > 200 {
+				t.Fatal("200 groups fit into 64 KiB, want a refusal")
+			}
+		}
+		w.Advance(61 * time.Minute)
+		w.transactor("17", false) // The coordinator loads the ids again.
+		if code := commit(); code != 0 {
+			t.Errorf("a new group gets code %d, want it to replace the ids that were idle for an hour", code)
+		}
 	})
 }

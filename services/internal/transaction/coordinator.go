@@ -172,6 +172,19 @@ func (c *Coordinator) Delete(ctx context.Context, name Name) error {
 	return err
 }
 
+// MakeRoom forgets some old ids of a namespace whose groups lack memory on this broker, and reports whether it has.
+func (c *Coordinator) MakeRoom(ctx context.Context, namespace string) bool {
+	partition, freed := PartitionOf(namespace), false
+	if !c.partitions[partition].loaded.Load() {
+		return false
+	}
+	_, _, err := c.step(ctx, partition, request{run: func(m *machine) error {
+		freed = m.makeRoomForGroups(namespace)
+		return nil
+	}})
+	return err == nil && freed
+}
+
 // Get returns the state of an id. It wakes no shard.
 func (c *Coordinator) Get(ctx context.Context, name Name, guard Guard) (*State, error) {
 	s, _, err := c.step(ctx, PartitionOf(name.Namespace), request{name: name, run: func(*machine) error { return nil }})

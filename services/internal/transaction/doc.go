@@ -20,6 +20,7 @@
 //   - A new producer for an id, a timeout and, if the client asks for it, every end raise the epoch. A producer
 //     from an earlier lineage of the log is fenced, and its id is never given out again.
 //   - Only an id without an unfinished transaction is forgotten. Its producer may take it again, under a new producer id.
+//     The oldest ids make room for new ones, and for the groups of their namespace.
 //   - A shard asks about a transaction that stays open. One that the coordinator does not know is aborted.
 //   - With [Transaction.Archive], the participants, the decision and the end markers are archived in that order.
 //   - A snapshot's cut is a value of the clock. Later commits reach no shard before all earlier ones have reached

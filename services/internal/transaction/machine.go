@@ -100,7 +100,7 @@ func (m *machine) initialize(r Init) (err error) {
 	s, repeated := State{Name: r.Name, Last: Transaction{Phase: Empty}}, false
 	switch held := m.states[r.Name]; {
 	case held == nil:
-		m.forgetOldest(r.Caller)
+		m.makeRoomForID(&s, r.Guard)
 	case r.Renew:
 		s, repeated, err = m.find(r.Caller)
 	default:

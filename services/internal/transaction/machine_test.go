@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"runtime"
 	"testing"
 
 	"github.com/varve-io/varve/meta"
@@ -87,8 +88,8 @@ func TestFinishedIDsMakeRoomOldestFirst(t *testing.T) {
 		}
 		m.finish(begin.Number)
 	}
-	if m.bytes > memory/7 || m.bytes < memory/9 || m.states[open.Name] == nil {
-		t.Fatalf("the ids take %d bytes, want about %d with the open one among them", m.bytes, memory/8)
+	if used := m.sizes["n"]; used > memory/7 || used < memory/9 || m.states[open.Name] == nil {
+		t.Fatalf("the ids take %d bytes, want about %d with the open one among them", used, memory/8)
 	}
 	for id, commit := range commits {
 		var want error
@@ -98,6 +99,47 @@ func TestFinishedIDsMakeRoomOldestFirst(t *testing.T) {
 		if err := m.end(commit); !errors.Is(err, want) {
 			t.Fatalf("repeating the commit of id %d = %v, want %v", id, err, want)
 		}
+	}
+}
+
+func TestAFinishedIDIsChargedWhatItTakes(t *testing.T) {
+	const ids = 3000
+	heap := func() int {
+		var stats runtime.MemStats
+		runtime.GC()
+		runtime.ReadMemStats(&stats)
+		return int(stats.HeapAlloc)
+	}
+	s := State{Last: Transaction{Phase: Committed}}
+	for shard := range uint32(12) {
+		s.Last.Participants = append(s.Last.Participants, Participant{Stream: "events", Shard: shard})
+	}
+	loaded, before := newTable(1, new(share.Pool)), heap()
+	for id := range uint64(ids) {
+		s.Name, s.Last.Number.Generation = Name{"n", fmt.Sprint("checkpoint-", id)}, id
+		if err := loaded.apply(record{State: &s}.encode()); err != nil {
+			t.Fatal(err)
+		}
+	}
+	taken := (heap() - before) / ids
+	charged := loaded.sizes["n"] / ids
+	t.Logf("an id takes %d bytes and is charged %d, or %d while it is unfinished", taken, charged, s.size())
+	if charged < taken*4/5 || charged > taken*5/4 {
+		t.Errorf("an id is charged %d bytes, want about %d", charged, taken)
+	}
+}
+
+func TestIDsGoOnWhenGroupsFillTheMemory(t *testing.T) {
+	const memory = 1 << 20
+	m, _ := withOpen(t, memory)
+	m.memory.Add("n", memory)
+	for id := range 500 {
+		if err := m.initialize(Init{Caller: Caller{Name: Name{"n", fmt.Sprint(id)}, Guard: anyone}}); err != nil {
+			t.Fatalf("id %d: %v", id, err)
+		}
+	}
+	if used, want := m.sizes["n"], memory/keptShare; used < want*7/8 || used > want*9/8 {
+		t.Errorf("the ids take %d bytes, want about %d", used, want)
 	}
 }
 

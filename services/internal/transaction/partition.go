@@ -50,6 +50,7 @@ type partition struct {
 	finished chan *finisher
 	tasks    sync.WaitGroup
 	summary  atomic.Pointer[[]watched]
+	loaded   atomic.Bool // Whether machine is set, for other goroutines.
 
 	machine  *machine // Nil until the log is loaded.
 	next     meta.Offset
@@ -164,6 +165,7 @@ func (p *partition) load(ctx context.Context, use bool) error {
 		return err
 	}
 	p.machine, p.next, p.logBytes = newMachine(newTable(ends.Lineage, p.c.opts.Memory), rand.Int64), ends.Tail, 0
+	p.loaded.Store(true)
 	return log.Read(ctx, p.shard, ends, func(value []byte) error {
 		p.logBytes += len(value)
 		if err := p.machine.apply(value); err != nil {
@@ -181,6 +183,7 @@ func (p *partition) unload() {
 		}
 	}
 	p.machine = nil
+	p.loaded.Store(false)
 	for _, f := range p.finishers {
 		p.release(f)
 	}

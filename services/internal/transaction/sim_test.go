@@ -287,6 +287,8 @@ func (s *sim) disturb() {
 			s.network, s.log = nil, s.log[:s.archivedLog]
 			s.load(s.machine.lineage + 1)
 		}
+	case 7:
+		s.machine.forget(s.clients[i].name)
 	}
 }
 

@@ -15,6 +15,8 @@ const (
 	guardedFor = time.Hour
 	// forgetAtOnce also bounds the commits that one request finishes again after a restore.
 	forgetAtOnce = 256
+	// keptShare is the part of the memory, as a divisor, that the ids of a namespace keep however much the groups need.
+	keptShare = 64
 )
 
 func errTooLarge(s *State) error {
@@ -29,12 +31,12 @@ func (t *table) above(namespace string, divisor int64) bool {
 // admit returns an error if there is no space for a state. Ids that exist go on for longer than new ones.
 func (t *table) admit(s *State) error {
 	held := t.states[s.Name]
-	switch growth := s.size() - held.size(); {
+	switch growth := s.cost() - held.cost(); {
 	case s.size() > maxStateBytes:
 		return errTooLarge(s)
 	case held == nil && t.counts[s.Namespace] >= maxIDs:
 		return meta.Invalidf("namespace %s has reached its limit of %d transactional ids in use: reuse an id", s.Namespace, maxIDs)
-	case held == nil && (t.above(s.Namespace, 6) || !t.memory.Admits(s.Namespace, int64(growth))),
+	case held == nil && (t.above(s.Namespace, 6) || t.above(s.Namespace, keptShare/2) && !t.memory.Admits(s.Namespace, int64(growth))),
 		growth > 0 && (t.above(s.Namespace, 4) || t.memory.Overflows(s.Namespace)):
 		return meta.Errorf(meta.ErrExhausted, "the groups and transactional ids of namespace %s have used their part of the coordinator's memory: "+
 			"reuse ids, delete groups, or raise --memory-limit", s.Namespace)
@@ -42,13 +44,26 @@ func (t *table) admit(s *State) error {
 	return nil
 }
 
-// forgetOldest makes space for a caller's new id before the namespace reaches its limit. It removes several of the least
-// recently used ids, so that not every new one costs a search. The newer half stays, as do unfinished transactions.
-func (t *table) forgetOldest(c Caller) {
-	namespace := c.Name.Namespace
-	if t.counts[namespace] < maxIDs-maxIDs/16 && !t.above(namespace, 8) {
-		return
+// makeRoomForID forgets ids before a new one would reach a limit.
+func (t *table) makeRoomForID(s *State, guard Guard) {
+	if t.counts[s.Namespace] >= maxIDs-maxIDs/16 || t.above(s.Namespace, 8) ||
+		t.above(s.Namespace, keptShare) && !t.memory.Admits(s.Namespace, int64(s.cost())) {
+		t.forgetOldest(s.Namespace, guard)
 	}
+}
+
+// makeRoomForGroups forgets ids that are no longer guarded, and reports whether that has freed memory.
+func (t *table) makeRoomForGroups(namespace string) bool {
+	before := t.sizes[namespace]
+	if t.above(namespace, keptShare) {
+		t.forgetOldest(namespace, func(*State) error { return meta.ErrDenied })
+	}
+	return t.sizes[namespace] < before
+}
+
+// forgetOldest removes several of the least recently used ids, so that not every request costs a search.
+// The newer half stays, as do unfinished transactions.
+func (t *table) forgetOldest(namespace string, guard Guard) {
 	var finished []*State
 	for _, s := range t.states {
 		if s.Namespace == namespace && !s.Last.Phase.Unfinished() {
@@ -60,7 +75,7 @@ func (t *table) forgetOldest(c Caller) {
 	})
 	left := min(1+len(finished)/16, forgetAtOnce)
 	for _, s := range finished[:len(finished)/2] {
-		if left > 0 && (t.time.Time().Sub(s.Used.Time()) > guardedFor || c.Guard(s) == nil) {
+		if left > 0 && (t.time.Time().Sub(s.Used.Time()) > guardedFor || guard(s) == nil) {
 			t.forget(s.Name)
 			left--
 		}

@@ -182,7 +182,33 @@ func (s *State) Guarded() []Participant {
 	return slices.Concat(s.Earlier, s.Last.Participants)
 }
 
-// size estimates the state's memory, and bounds its record.
+// cost estimates the state's memory. An unfinished transaction also needs copies, records and a finisher.
+func (s *State) cost() int {
+	if s == nil || s.Last.Phase.Unfinished() {
+		return s.size()
+	}
+	n, stream := 400+len(s.Namespace)+len(s.ID), ""
+	for _, p := range s.Guarded() {
+		n += 48
+		if p.Stream != stream {
+			n, stream = n+len(p.Stream), p.Stream
+		}
+	}
+	return n
+}
+
+// compacted returns a copy of sorted participants without spare capacity, in which the shards of a stream share its name.
+func compacted(all []Participant) []Participant {
+	all = slices.Clone(all)
+	for i := 1; i < len(all); i++ {
+		if all[i].Stream == all[i-1].Stream {
+			all[i].Stream = all[i-1].Stream
+		}
+	}
+	return all
+}
+
+// size bounds the state's record.
 func (s *State) size() int {
 	if s == nil {
 		return 0

@@ -40,8 +40,8 @@ func newTable(lineage meta.Lineage, memory *share.Pool) table {
 // set replaces the state of an id, or removes it if s is nil.
 func (t *table) set(name Name, s *State) {
 	old := t.states[name]
-	growth := s.size() - old.size()
-	t.bytes += growth
+	growth := s.cost() - old.cost()
+	t.bytes += s.size() - old.size()
 	t.sizes[name.Namespace] += growth
 	t.memory.Add(name.Namespace, int64(growth))
 	if old != nil {
@@ -51,6 +51,10 @@ func (t *table) set(name Name, s *State) {
 		delete(t.byNumber, old.Last.Number)
 	}
 	if s == nil {
+		if t.counts[name.Namespace] == 0 {
+			delete(t.counts, name.Namespace)
+			delete(t.sizes, name.Namespace)
+		}
 		return
 	}
 	t.counts[name.Namespace]++
@@ -60,6 +64,8 @@ func (t *table) set(name Name, s *State) {
 	}
 	if s.Last.Phase.Unfinished() {
 		t.active[name] = s
+	} else {
+		s.Last.Participants = compacted(s.Last.Participants)
 	}
 }
 

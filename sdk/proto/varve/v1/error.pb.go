@@ -339,6 +339,7 @@ type ErrorDetail struct {
 	//	*ErrorDetail_Rewound
 	//	*ErrorDetail_StreamClosed
 	//	*ErrorDetail_WriterRefused
+	//	*ErrorDetail_ForgottenId
 	Figures       isErrorDetail_Figures `protobuf_oneof:"figures"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -508,6 +509,15 @@ func (x *ErrorDetail) GetWriterRefused() *WriterRefused {
 	return nil
 }
 
+func (x *ErrorDetail) GetForgottenId() *ForgottenId {
+	if x != nil {
+		if x, ok := x.Figures.(*ErrorDetail_ForgottenId); ok {
+			return x.ForgottenId
+		}
+	}
+	return nil
+}
+
 type isErrorDetail_Figures interface {
 	isErrorDetail_Figures()
 }
@@ -567,6 +577,11 @@ type ErrorDetail_WriterRefused struct {
 	WriterRefused *WriterRefused `protobuf:"bytes,20,opt,name=writer_refused,json=writerRefused,proto3,oneof"`
 }
 
+type ErrorDetail_ForgottenId struct {
+	// For REASON_PRODUCER_FENCED, in place of producer_fenced.
+	ForgottenId *ForgottenId `protobuf:"bytes,21,opt,name=forgotten_id,json=forgottenId,proto3,oneof"`
+}
+
 func (*ErrorDetail_NotLeader) isErrorDetail_Figures() {}
 
 func (*ErrorDetail_OffsetOutOfRange) isErrorDetail_Figures() {}
@@ -589,6 +604,45 @@ func (*ErrorDetail_StreamClosed) isErrorDetail_Figures() {}
 
 func (*ErrorDetail_WriterRefused) isErrorDetail_Figures() {}
 
+func (*ErrorDetail_ForgottenId) isErrorDetail_Figures() {}
+
+// The coordinator has forgotten the transactional id. No other producer has taken it.
+type ForgottenId struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ForgottenId) Reset() {
+	*x = ForgottenId{}
+	mi := &file_varve_v1_error_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ForgottenId) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ForgottenId) ProtoMessage() {}
+
+func (x *ForgottenId) ProtoReflect() protoreflect.Message {
+	mi := &file_varve_v1_error_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ForgottenId.ProtoReflect.Descriptor instead.
+func (*ForgottenId) Descriptor() ([]byte, []int) {
+	return file_varve_v1_error_proto_rawDescGZIP(), []int{1}
+}
+
 // Who leads instead.
 type NotLeader struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -602,7 +656,7 @@ type NotLeader struct {
 
 func (x *NotLeader) Reset() {
 	*x = NotLeader{}
-	mi := &file_varve_v1_error_proto_msgTypes[1]
+	mi := &file_varve_v1_error_proto_msgTypes[2]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -614,7 +668,7 @@ func (x *NotLeader) String() string {
 func (*NotLeader) ProtoMessage() {}
 
 func (x *NotLeader) ProtoReflect() protoreflect.Message {
-	mi := &file_varve_v1_error_proto_msgTypes[1]
+	mi := &file_varve_v1_error_proto_msgTypes[2]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -627,7 +681,7 @@ func (x *NotLeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NotLeader.ProtoReflect.Descriptor instead.
 func (*NotLeader) Descriptor() ([]byte, []int) {
-	return file_varve_v1_error_proto_rawDescGZIP(), []int{1}
+	return file_varve_v1_error_proto_rawDescGZIP(), []int{2}
 }
 
 func (x *NotLeader) GetLeader() string {
@@ -659,7 +713,7 @@ type OffsetOutOfRange struct {
 
 func (x *OffsetOutOfRange) Reset() {
 	*x = OffsetOutOfRange{}
-	mi := &file_varve_v1_error_proto_msgTypes[2]
+	mi := &file_varve_v1_error_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -671,7 +725,7 @@ func (x *OffsetOutOfRange) String() string {
 func (*OffsetOutOfRange) ProtoMessage() {}
 
 func (x *OffsetOutOfRange) ProtoReflect() protoreflect.Message {
-	mi := &file_varve_v1_error_proto_msgTypes[2]
+	mi := &file_varve_v1_error_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -684,7 +738,7 @@ func (x *OffsetOutOfRange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OffsetOutOfRange.ProtoReflect.Descriptor instead.
 func (*OffsetOutOfRange) Descriptor() ([]byte, []int) {
-	return file_varve_v1_error_proto_rawDescGZIP(), []int{2}
+	return file_varve_v1_error_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *OffsetOutOfRange) GetStart() uint64 {
@@ -721,7 +775,7 @@ type ConditionFailed struct {
 
 func (x *ConditionFailed) Reset() {
 	*x = ConditionFailed{}
-	mi := &file_varve_v1_error_proto_msgTypes[3]
+	mi := &file_varve_v1_error_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -733,7 +787,7 @@ func (x *ConditionFailed) String() string {
 func (*ConditionFailed) ProtoMessage() {}
 
 func (x *ConditionFailed) ProtoReflect() protoreflect.Message {
-	mi := &file_varve_v1_error_proto_msgTypes[3]
+	mi := &file_varve_v1_error_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -746,7 +800,7 @@ func (x *ConditionFailed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConditionFailed.ProtoReflect.Descriptor instead.
 func (*ConditionFailed) Descriptor() ([]byte, []int) {
-	return file_varve_v1_error_proto_rawDescGZIP(), []int{3}
+	return file_varve_v1_error_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *ConditionFailed) GetExpected() uint64 {
@@ -778,7 +832,7 @@ type ProducerFenced struct {
 
 func (x *ProducerFenced) Reset() {
 	*x = ProducerFenced{}
-	mi := &file_varve_v1_error_proto_msgTypes[4]
+	mi := &file_varve_v1_error_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -790,7 +844,7 @@ func (x *ProducerFenced) String() string {
 func (*ProducerFenced) ProtoMessage() {}
 
 func (x *ProducerFenced) ProtoReflect() protoreflect.Message {
-	mi := &file_varve_v1_error_proto_msgTypes[4]
+	mi := &file_varve_v1_error_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -803,7 +857,7 @@ func (x *ProducerFenced) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProducerFenced.ProtoReflect.Descriptor instead.
 func (*ProducerFenced) Descriptor() ([]byte, []int) {
-	return file_varve_v1_error_proto_rawDescGZIP(), []int{4}
+	return file_varve_v1_error_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *ProducerFenced) GetProducerId() int64 {
@@ -844,7 +898,7 @@ type SequenceGap struct {
 
 func (x *SequenceGap) Reset() {
 	*x = SequenceGap{}
-	mi := &file_varve_v1_error_proto_msgTypes[5]
+	mi := &file_varve_v1_error_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -856,7 +910,7 @@ func (x *SequenceGap) String() string {
 func (*SequenceGap) ProtoMessage() {}
 
 func (x *SequenceGap) ProtoReflect() protoreflect.Message {
-	mi := &file_varve_v1_error_proto_msgTypes[5]
+	mi := &file_varve_v1_error_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -869,7 +923,7 @@ func (x *SequenceGap) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SequenceGap.ProtoReflect.Descriptor instead.
 func (*SequenceGap) Descriptor() ([]byte, []int) {
-	return file_varve_v1_error_proto_rawDescGZIP(), []int{5}
+	return file_varve_v1_error_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *SequenceGap) GetProducerId() int64 {
@@ -915,7 +969,7 @@ type StreamDeleted struct {
 
 func (x *StreamDeleted) Reset() {
 	*x = StreamDeleted{}
-	mi := &file_varve_v1_error_proto_msgTypes[6]
+	mi := &file_varve_v1_error_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -927,7 +981,7 @@ func (x *StreamDeleted) String() string {
 func (*StreamDeleted) ProtoMessage() {}
 
 func (x *StreamDeleted) ProtoReflect() protoreflect.Message {
-	mi := &file_varve_v1_error_proto_msgTypes[6]
+	mi := &file_varve_v1_error_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -940,7 +994,7 @@ func (x *StreamDeleted) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StreamDeleted.ProtoReflect.Descriptor instead.
 func (*StreamDeleted) Descriptor() ([]byte, []int) {
-	return file_varve_v1_error_proto_rawDescGZIP(), []int{6}
+	return file_varve_v1_error_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *StreamDeleted) GetStream() string {
@@ -975,7 +1029,7 @@ type NoQuorum struct {
 
 func (x *NoQuorum) Reset() {
 	*x = NoQuorum{}
-	mi := &file_varve_v1_error_proto_msgTypes[7]
+	mi := &file_varve_v1_error_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -987,7 +1041,7 @@ func (x *NoQuorum) String() string {
 func (*NoQuorum) ProtoMessage() {}
 
 func (x *NoQuorum) ProtoReflect() protoreflect.Message {
-	mi := &file_varve_v1_error_proto_msgTypes[7]
+	mi := &file_varve_v1_error_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1000,7 +1054,7 @@ func (x *NoQuorum) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NoQuorum.ProtoReflect.Descriptor instead.
 func (*NoQuorum) Descriptor() ([]byte, []int) {
-	return file_varve_v1_error_proto_rawDescGZIP(), []int{7}
+	return file_varve_v1_error_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *NoQuorum) GetWaiting() []string {
@@ -1021,7 +1075,7 @@ type Throttled struct {
 
 func (x *Throttled) Reset() {
 	*x = Throttled{}
-	mi := &file_varve_v1_error_proto_msgTypes[8]
+	mi := &file_varve_v1_error_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1033,7 +1087,7 @@ func (x *Throttled) String() string {
 func (*Throttled) ProtoMessage() {}
 
 func (x *Throttled) ProtoReflect() protoreflect.Message {
-	mi := &file_varve_v1_error_proto_msgTypes[8]
+	mi := &file_varve_v1_error_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1046,7 +1100,7 @@ func (x *Throttled) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Throttled.ProtoReflect.Descriptor instead.
 func (*Throttled) Descriptor() ([]byte, []int) {
-	return file_varve_v1_error_proto_rawDescGZIP(), []int{8}
+	return file_varve_v1_error_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *Throttled) GetRetryAfter() *durationpb.Duration {
@@ -1072,7 +1126,7 @@ type Rewound struct {
 
 func (x *Rewound) Reset() {
 	*x = Rewound{}
-	mi := &file_varve_v1_error_proto_msgTypes[9]
+	mi := &file_varve_v1_error_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1084,7 +1138,7 @@ func (x *Rewound) String() string {
 func (*Rewound) ProtoMessage() {}
 
 func (x *Rewound) ProtoReflect() protoreflect.Message {
-	mi := &file_varve_v1_error_proto_msgTypes[9]
+	mi := &file_varve_v1_error_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1097,7 +1151,7 @@ func (x *Rewound) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Rewound.ProtoReflect.Descriptor instead.
 func (*Rewound) Descriptor() ([]byte, []int) {
-	return file_varve_v1_error_proto_rawDescGZIP(), []int{9}
+	return file_varve_v1_error_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *Rewound) GetAsked() uint64 {
@@ -1134,7 +1188,7 @@ type StreamClosed struct {
 
 func (x *StreamClosed) Reset() {
 	*x = StreamClosed{}
-	mi := &file_varve_v1_error_proto_msgTypes[10]
+	mi := &file_varve_v1_error_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1146,7 +1200,7 @@ func (x *StreamClosed) String() string {
 func (*StreamClosed) ProtoMessage() {}
 
 func (x *StreamClosed) ProtoReflect() protoreflect.Message {
-	mi := &file_varve_v1_error_proto_msgTypes[10]
+	mi := &file_varve_v1_error_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1159,7 +1213,7 @@ func (x *StreamClosed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StreamClosed.ProtoReflect.Descriptor instead.
 func (*StreamClosed) Descriptor() ([]byte, []int) {
-	return file_varve_v1_error_proto_rawDescGZIP(), []int{10}
+	return file_varve_v1_error_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *StreamClosed) GetTail() uint64 {
@@ -1191,7 +1245,7 @@ type WriterRefused struct {
 
 func (x *WriterRefused) Reset() {
 	*x = WriterRefused{}
-	mi := &file_varve_v1_error_proto_msgTypes[11]
+	mi := &file_varve_v1_error_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1203,7 +1257,7 @@ func (x *WriterRefused) String() string {
 func (*WriterRefused) ProtoMessage() {}
 
 func (x *WriterRefused) ProtoReflect() protoreflect.Message {
-	mi := &file_varve_v1_error_proto_msgTypes[11]
+	mi := &file_varve_v1_error_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1216,7 +1270,7 @@ func (x *WriterRefused) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WriterRefused.ProtoReflect.Descriptor instead.
 func (*WriterRefused) Descriptor() ([]byte, []int) {
-	return file_varve_v1_error_proto_rawDescGZIP(), []int{11}
+	return file_varve_v1_error_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *WriterRefused) GetRule() WriterRule {
@@ -1244,7 +1298,7 @@ var File_varve_v1_error_proto protoreflect.FileDescriptor
 
 const file_varve_v1_error_proto_rawDesc = "" +
 	"\n" +
-	"\x14varve/v1/error.proto\x12\bvarve.v1\x1a\x1egoogle/protobuf/duration.proto\"\xcd\x06\n" +
+	"\x14varve/v1/error.proto\x12\bvarve.v1\x1a\x1egoogle/protobuf/duration.proto\"\x89\a\n" +
 	"\vErrorDetail\x12(\n" +
 	"\x06reason\x18\x01 \x01(\x0e2\x10.varve.v1.ReasonR\x06reason\x12\x1c\n" +
 	"\tretryable\x18\x02 \x01(\bR\tretryable\x12+\n" +
@@ -1262,8 +1316,10 @@ const file_varve_v1_error_proto_rawDesc = "" +
 	"\tthrottled\x18\x11 \x01(\v2\x13.varve.v1.ThrottledH\x00R\tthrottled\x12-\n" +
 	"\arewound\x18\x12 \x01(\v2\x11.varve.v1.RewoundH\x00R\arewound\x12=\n" +
 	"\rstream_closed\x18\x13 \x01(\v2\x16.varve.v1.StreamClosedH\x00R\fstreamClosed\x12@\n" +
-	"\x0ewriter_refused\x18\x14 \x01(\v2\x17.varve.v1.WriterRefusedH\x00R\rwriterRefusedB\t\n" +
-	"\afigures\"=\n" +
+	"\x0ewriter_refused\x18\x14 \x01(\v2\x17.varve.v1.WriterRefusedH\x00R\rwriterRefused\x12:\n" +
+	"\fforgotten_id\x18\x15 \x01(\v2\x15.varve.v1.ForgottenIdH\x00R\vforgottenIdB\t\n" +
+	"\afigures\"\r\n" +
+	"\vForgottenId\"=\n" +
 	"\tNotLeader\x12\x16\n" +
 	"\x06leader\x18\x01 \x01(\tR\x06leader\x12\x18\n" +
 	"\aaddress\x18\x02 \x01(\tR\aaddress\"P\n" +
@@ -1367,46 +1423,48 @@ func file_varve_v1_error_proto_rawDescGZIP() []byte {
 }
 
 var file_varve_v1_error_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_varve_v1_error_proto_msgTypes = make([]protoimpl.MessageInfo, 12)
+var file_varve_v1_error_proto_msgTypes = make([]protoimpl.MessageInfo, 13)
 var file_varve_v1_error_proto_goTypes = []any{
 	(Applied)(0),                // 0: varve.v1.Applied
 	(Reason)(0),                 // 1: varve.v1.Reason
 	(WriterRule)(0),             // 2: varve.v1.WriterRule
 	(*ErrorDetail)(nil),         // 3: varve.v1.ErrorDetail
-	(*NotLeader)(nil),           // 4: varve.v1.NotLeader
-	(*OffsetOutOfRange)(nil),    // 5: varve.v1.OffsetOutOfRange
-	(*ConditionFailed)(nil),     // 6: varve.v1.ConditionFailed
-	(*ProducerFenced)(nil),      // 7: varve.v1.ProducerFenced
-	(*SequenceGap)(nil),         // 8: varve.v1.SequenceGap
-	(*StreamDeleted)(nil),       // 9: varve.v1.StreamDeleted
-	(*NoQuorum)(nil),            // 10: varve.v1.NoQuorum
-	(*Throttled)(nil),           // 11: varve.v1.Throttled
-	(*Rewound)(nil),             // 12: varve.v1.Rewound
-	(*StreamClosed)(nil),        // 13: varve.v1.StreamClosed
-	(*WriterRefused)(nil),       // 14: varve.v1.WriterRefused
-	(*durationpb.Duration)(nil), // 15: google.protobuf.Duration
+	(*ForgottenId)(nil),         // 4: varve.v1.ForgottenId
+	(*NotLeader)(nil),           // 5: varve.v1.NotLeader
+	(*OffsetOutOfRange)(nil),    // 6: varve.v1.OffsetOutOfRange
+	(*ConditionFailed)(nil),     // 7: varve.v1.ConditionFailed
+	(*ProducerFenced)(nil),      // 8: varve.v1.ProducerFenced
+	(*SequenceGap)(nil),         // 9: varve.v1.SequenceGap
+	(*StreamDeleted)(nil),       // 10: varve.v1.StreamDeleted
+	(*NoQuorum)(nil),            // 11: varve.v1.NoQuorum
+	(*Throttled)(nil),           // 12: varve.v1.Throttled
+	(*Rewound)(nil),             // 13: varve.v1.Rewound
+	(*StreamClosed)(nil),        // 14: varve.v1.StreamClosed
+	(*WriterRefused)(nil),       // 15: varve.v1.WriterRefused
+	(*durationpb.Duration)(nil), // 16: google.protobuf.Duration
 }
 var file_varve_v1_error_proto_depIdxs = []int32{
 	1,  // 0: varve.v1.ErrorDetail.reason:type_name -> varve.v1.Reason
 	0,  // 1: varve.v1.ErrorDetail.applied:type_name -> varve.v1.Applied
-	4,  // 2: varve.v1.ErrorDetail.not_leader:type_name -> varve.v1.NotLeader
-	5,  // 3: varve.v1.ErrorDetail.offset_out_of_range:type_name -> varve.v1.OffsetOutOfRange
-	6,  // 4: varve.v1.ErrorDetail.condition_failed:type_name -> varve.v1.ConditionFailed
-	7,  // 5: varve.v1.ErrorDetail.producer_fenced:type_name -> varve.v1.ProducerFenced
-	8,  // 6: varve.v1.ErrorDetail.sequence_gap:type_name -> varve.v1.SequenceGap
-	9,  // 7: varve.v1.ErrorDetail.stream_deleted:type_name -> varve.v1.StreamDeleted
-	10, // 8: varve.v1.ErrorDetail.no_quorum:type_name -> varve.v1.NoQuorum
-	11, // 9: varve.v1.ErrorDetail.throttled:type_name -> varve.v1.Throttled
-	12, // 10: varve.v1.ErrorDetail.rewound:type_name -> varve.v1.Rewound
-	13, // 11: varve.v1.ErrorDetail.stream_closed:type_name -> varve.v1.StreamClosed
-	14, // 12: varve.v1.ErrorDetail.writer_refused:type_name -> varve.v1.WriterRefused
-	15, // 13: varve.v1.Throttled.retry_after:type_name -> google.protobuf.Duration
-	2,  // 14: varve.v1.WriterRefused.rule:type_name -> varve.v1.WriterRule
-	15, // [15:15] is the sub-list for method output_type
-	15, // [15:15] is the sub-list for method input_type
-	15, // [15:15] is the sub-list for extension type_name
-	15, // [15:15] is the sub-list for extension extendee
-	0,  // [0:15] is the sub-list for field type_name
+	5,  // 2: varve.v1.ErrorDetail.not_leader:type_name -> varve.v1.NotLeader
+	6,  // 3: varve.v1.ErrorDetail.offset_out_of_range:type_name -> varve.v1.OffsetOutOfRange
+	7,  // 4: varve.v1.ErrorDetail.condition_failed:type_name -> varve.v1.ConditionFailed
+	8,  // 5: varve.v1.ErrorDetail.producer_fenced:type_name -> varve.v1.ProducerFenced
+	9,  // 6: varve.v1.ErrorDetail.sequence_gap:type_name -> varve.v1.SequenceGap
+	10, // 7: varve.v1.ErrorDetail.stream_deleted:type_name -> varve.v1.StreamDeleted
+	11, // 8: varve.v1.ErrorDetail.no_quorum:type_name -> varve.v1.NoQuorum
+	12, // 9: varve.v1.ErrorDetail.throttled:type_name -> varve.v1.Throttled
+	13, // 10: varve.v1.ErrorDetail.rewound:type_name -> varve.v1.Rewound
+	14, // 11: varve.v1.ErrorDetail.stream_closed:type_name -> varve.v1.StreamClosed
+	15, // 12: varve.v1.ErrorDetail.writer_refused:type_name -> varve.v1.WriterRefused
+	4,  // 13: varve.v1.ErrorDetail.forgotten_id:type_name -> varve.v1.ForgottenId
+	16, // 14: varve.v1.Throttled.retry_after:type_name -> google.protobuf.Duration
+	2,  // 15: varve.v1.WriterRefused.rule:type_name -> varve.v1.WriterRule
+	16, // [16:16] is the sub-list for method output_type
+	16, // [16:16] is the sub-list for method input_type
+	16, // [16:16] is the sub-list for extension type_name
+	16, // [16:16] is the sub-list for extension extendee
+	0,  // [0:16] is the sub-list for field type_name
 }
 
 func init() { file_varve_v1_error_proto_init() }
@@ -1426,15 +1484,16 @@ func file_varve_v1_error_proto_init() {
 		(*ErrorDetail_Rewound)(nil),
 		(*ErrorDetail_StreamClosed)(nil),
 		(*ErrorDetail_WriterRefused)(nil),
+		(*ErrorDetail_ForgottenId)(nil),
 	}
-	file_varve_v1_error_proto_msgTypes[9].OneofWrappers = []any{}
+	file_varve_v1_error_proto_msgTypes[10].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_varve_v1_error_proto_rawDesc), len(file_varve_v1_error_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   12,
+			NumMessages:   13,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

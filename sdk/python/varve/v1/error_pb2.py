@@ -25,7 +25,7 @@ _sym_db = _symbol_database.Default()
 from google.protobuf import duration_pb2 as google_dot_protobuf_dot_duration__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x14varve/v1/error.proto\x12\x08varve.v1\x1a\x1egoogle/protobuf/duration.proto\"\x93\x05\n\x0b\x45rrorDetail\x12 \n\x06reason\x18\x01 \x01(\x0e\x32\x10.varve.v1.Reason\x12\x11\n\tretryable\x18\x02 \x01(\x08\x12\"\n\x07\x61pplied\x18\x03 \x01(\x0e\x32\x11.varve.v1.Applied\x12\x0f\n\x07message\x18\x04 \x01(\t\x12)\n\nnot_leader\x18\n \x01(\x0b\x32\x13.varve.v1.NotLeaderH\x00\x12\x39\n\x13offset_out_of_range\x18\x0b \x01(\x0b\x32\x1a.varve.v1.OffsetOutOfRangeH\x00\x12\x35\n\x10\x63ondition_failed\x18\x0c \x01(\x0b\x32\x19.varve.v1.ConditionFailedH\x00\x12\x33\n\x0fproducer_fenced\x18\r \x01(\x0b\x32\x18.varve.v1.ProducerFencedH\x00\x12-\n\x0csequence_gap\x18\x0e \x01(\x0b\x32\x15.varve.v1.SequenceGapH\x00\x12\x31\n\x0estream_deleted\x18\x0f \x01(\x0b\x32\x17.varve.v1.StreamDeletedH\x00\x12\'\n\tno_quorum\x18\x10 \x01(\x0b\x32\x12.varve.v1.NoQuorumH\x00\x12(\n\tthrottled\x18\x11 \x01(\x0b\x32\x13.varve.v1.ThrottledH\x00\x12$\n\x07rewound\x18\x12 \x01(\x0b\x32\x11.varve.v1.RewoundH\x00\x12/\n\rstream_closed\x18\x13 \x01(\x0b\x32\x16.varve.v1.StreamClosedH\x00\x12\x31\n\x0ewriter_refused\x18\x14 \x01(\x0b\x32\x17.varve.v1.WriterRefusedH\x00\x42\t\n\x07\x66igures\",\n\tNotLeader\x12\x0e\n\x06leader\x18\x01 \x01(\t\x12\x0f\n\x07\x61\x64\x64ress\x18\x02 \x01(\t\"=\n\x10OffsetOutOfRange\x12\r\n\x05start\x18\x01 \x01(\x04\x12\x0b\n\x03\x65nd\x18\x02 \x01(\x04\x12\r\n\x05\x61sked\x18\x03 \x01(\x04\"3\n\x0f\x43onditionFailed\x12\x10\n\x08\x65xpected\x18\x01 \x01(\x04\x12\x0e\n\x06\x61\x63tual\x18\x02 \x01(\x04\"E\n\x0eProducerFenced\x12\x13\n\x0bproducer_id\x18\x01 \x01(\x03\x12\r\n\x05\x65poch\x18\x02 \x01(\x05\x12\x0f\n\x07\x63urrent\x18\x03 \x01(\x05\"L\n\x0bSequenceGap\x12\x13\n\x0bproducer_id\x18\x01 \x01(\x03\x12\r\n\x05\x65poch\x18\x02 \x01(\x05\x12\x0b\n\x03got\x18\x03 \x01(\x05\x12\x0c\n\x04want\x18\x04 \x01(\x05\"E\n\rStreamDeleted\x12\x0e\n\x06stream\x18\x01 \x01(\t\x12\x13\n\x0bincarnation\x18\x02 \x01(\x04\x12\x0f\n\x07\x63urrent\x18\x03 \x01(\x04\"\x1b\n\x08NoQuorum\x12\x0f\n\x07waiting\x18\x01 \x03(\t\";\n\tThrottled\x12.\n\x0bretry_after\x18\x01 \x01(\x0b\x32\x19.google.protobuf.Duration\"I\n\x07Rewound\x12\r\n\x05\x61sked\x18\x01 \x01(\x04\x12\x0f\n\x07lineage\x18\x02 \x01(\x04\x12\x13\n\x06offset\x18\x03 \x01(\x04H\x00\x88\x01\x01\x42\t\n\x07_offset\"-\n\x0cStreamClosed\x12\x0c\n\x04tail\x18\x01 \x01(\x04\x12\x0f\n\x07lineage\x18\x02 \x01(\x04\"T\n\rWriterRefused\x12\"\n\x04rule\x18\x01 \x01(\x0e\x32\x14.varve.v1.WriterRule\x12\r\n\x05\x65poch\x18\x02 \x01(\x04\x12\x10\n\x08\x65xpected\x18\x03 \x01(\x04*G\n\x07\x41pplied\x12\x17\n\x13\x41PPLIED_UNSPECIFIED\x10\x00\x12\x0e\n\nAPPLIED_NO\x10\x01\x12\x13\n\x0f\x41PPLIED_UNKNOWN\x10\x02*\xd7\x06\n\x06Reason\x12\x16\n\x12REASON_UNSPECIFIED\x10\x00\x12\x1b\n\x17REASON_INVALID_ARGUMENT\x10\x01\x12\x14\n\x10REASON_NOT_FOUND\x10\x02\x12\x19\n\x15REASON_ALREADY_EXISTS\x10\x03\x12\x19\n\x15REASON_STREAM_DELETED\x10\x04\x12\x15\n\x11REASON_NOT_LEADER\x10\x05\x12\x14\n\x10REASON_NO_QUORUM\x10\x06\x12\x1e\n\x1aREASON_OFFSET_OUT_OF_RANGE\x10\x07\x12\x1b\n\x17REASON_CONDITION_FAILED\x10\x08\x12\x16\n\x12REASON_FENCE_TOKEN\x10\t\x12\x1a\n\x16REASON_PRODUCER_FENCED\x10\n\x12\x17\n\x13REASON_SEQUENCE_GAP\x10\x0b\x12\x1b\n\x17REASON_UNKNOWN_PRODUCER\x10\x0c\x12\x12\n\x0eREASON_REWOUND\x10\r\x12\x14\n\x10REASON_THROTTLED\x10\x0e\x12\x1d\n\x19REASON_RESOURCE_EXHAUSTED\x10\x0f\x12\x16\n\x12REASON_UNAVAILABLE\x10\x10\x12\x12\n\x0eREASON_CORRUPT\x10\x11\x12\x13\n\x0fREASON_CONFLICT\x10\x12\x12\x1c\n\x18REASON_PERMISSION_DENIED\x10\x13\x12\x1a\n\x16REASON_UNAUTHENTICATED\x10\x14\x12\x13\n\x0fREASON_INTERNAL\x10\x15\x12\x18\n\x14REASON_KEY_NOT_FOUND\x10(\x12\x15\n\x11REASON_KEY_EXISTS\x10)\x12\x1b\n\x17REASON_VERSION_MISMATCH\x10*\x12\x18\n\x14REASON_NOT_A_COUNTER\x10+\x12\x1b\n\x17REASON_COUNTER_OVERFLOW\x10,\x12\x19\n\x15REASON_UNKNOWN_MEMBER\x10\x1e\x12\x17\n\x13REASON_NOT_ASSIGNED\x10\x1f\x12\x17\n\x13REASON_GROUP_IN_USE\x10 \x12\x18\n\x14REASON_STALE_RECEIPT\x10\x32\x12\x18\n\x14REASON_STREAM_CLOSED\x10<\x12\x19\n\x15REASON_WRITER_REFUSED\x10=*\x94\x01\n\nWriterRule\x12\x1b\n\x17WRITER_RULE_UNSPECIFIED\x10\x00\x12\x1b\n\x17WRITER_RULE_STALE_EPOCH\x10\x01\x12\x13\n\x0fWRITER_RULE_GAP\x10\x02\x12\x1b\n\x17WRITER_RULE_EPOCH_START\x10\x03\x12\x1a\n\x16WRITER_RULE_STREAM_SEQ\x10\x04\x42\x36Z4github.com/varve-io/varve/sdk/proto/varve/v1;varvev1b\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x14varve/v1/error.proto\x12\x08varve.v1\x1a\x1egoogle/protobuf/duration.proto\"\xc2\x05\n\x0b\x45rrorDetail\x12 \n\x06reason\x18\x01 \x01(\x0e\x32\x10.varve.v1.Reason\x12\x11\n\tretryable\x18\x02 \x01(\x08\x12\"\n\x07\x61pplied\x18\x03 \x01(\x0e\x32\x11.varve.v1.Applied\x12\x0f\n\x07message\x18\x04 \x01(\t\x12)\n\nnot_leader\x18\n \x01(\x0b\x32\x13.varve.v1.NotLeaderH\x00\x12\x39\n\x13offset_out_of_range\x18\x0b \x01(\x0b\x32\x1a.varve.v1.OffsetOutOfRangeH\x00\x12\x35\n\x10\x63ondition_failed\x18\x0c \x01(\x0b\x32\x19.varve.v1.ConditionFailedH\x00\x12\x33\n\x0fproducer_fenced\x18\r \x01(\x0b\x32\x18.varve.v1.ProducerFencedH\x00\x12-\n\x0csequence_gap\x18\x0e \x01(\x0b\x32\x15.varve.v1.SequenceGapH\x00\x12\x31\n\x0estream_deleted\x18\x0f \x01(\x0b\x32\x17.varve.v1.StreamDeletedH\x00\x12\'\n\tno_quorum\x18\x10 \x01(\x0b\x32\x12.varve.v1.NoQuorumH\x00\x12(\n\tthrottled\x18\x11 \x01(\x0b\x32\x13.varve.v1.ThrottledH\x00\x12$\n\x07rewound\x18\x12 \x01(\x0b\x32\x11.varve.v1.RewoundH\x00\x12/\n\rstream_closed\x18\x13 \x01(\x0b\x32\x16.varve.v1.StreamClosedH\x00\x12\x31\n\x0ewriter_refused\x18\x14 \x01(\x0b\x32\x17.varve.v1.WriterRefusedH\x00\x12-\n\x0c\x66orgotten_id\x18\x15 \x01(\x0b\x32\x15.varve.v1.ForgottenIdH\x00\x42\t\n\x07\x66igures\"\r\n\x0b\x46orgottenId\",\n\tNotLeader\x12\x0e\n\x06leader\x18\x01 \x01(\t\x12\x0f\n\x07\x61\x64\x64ress\x18\x02 \x01(\t\"=\n\x10OffsetOutOfRange\x12\r\n\x05start\x18\x01 \x01(\x04\x12\x0b\n\x03\x65nd\x18\x02 \x01(\x04\x12\r\n\x05\x61sked\x18\x03 \x01(\x04\"3\n\x0f\x43onditionFailed\x12\x10\n\x08\x65xpected\x18\x01 \x01(\x04\x12\x0e\n\x06\x61\x63tual\x18\x02 \x01(\x04\"E\n\x0eProducerFenced\x12\x13\n\x0bproducer_id\x18\x01 \x01(\x03\x12\r\n\x05\x65poch\x18\x02 \x01(\x05\x12\x0f\n\x07\x63urrent\x18\x03 \x01(\x05\"L\n\x0bSequenceGap\x12\x13\n\x0bproducer_id\x18\x01 \x01(\x03\x12\r\n\x05\x65poch\x18\x02 \x01(\x05\x12\x0b\n\x03got\x18\x03 \x01(\x05\x12\x0c\n\x04want\x18\x04 \x01(\x05\"E\n\rStreamDeleted\x12\x0e\n\x06stream\x18\x01 \x01(\t\x12\x13\n\x0bincarnation\x18\x02 \x01(\x04\x12\x0f\n\x07\x63urrent\x18\x03 \x01(\x04\"\x1b\n\x08NoQuorum\x12\x0f\n\x07waiting\x18\x01 \x03(\t\";\n\tThrottled\x12.\n\x0bretry_after\x18\x01 \x01(\x0b\x32\x19.google.protobuf.Duration\"I\n\x07Rewound\x12\r\n\x05\x61sked\x18\x01 \x01(\x04\x12\x0f\n\x07lineage\x18\x02 \x01(\x04\x12\x13\n\x06offset\x18\x03 \x01(\x04H\x00\x88\x01\x01\x42\t\n\x07_offset\"-\n\x0cStreamClosed\x12\x0c\n\x04tail\x18\x01 \x01(\x04\x12\x0f\n\x07lineage\x18\x02 \x01(\x04\"T\n\rWriterRefused\x12\"\n\x04rule\x18\x01 \x01(\x0e\x32\x14.varve.v1.WriterRule\x12\r\n\x05\x65poch\x18\x02 \x01(\x04\x12\x10\n\x08\x65xpected\x18\x03 \x01(\x04*G\n\x07\x41pplied\x12\x17\n\x13\x41PPLIED_UNSPECIFIED\x10\x00\x12\x0e\n\nAPPLIED_NO\x10\x01\x12\x13\n\x0f\x41PPLIED_UNKNOWN\x10\x02*\xd7\x06\n\x06Reason\x12\x16\n\x12REASON_UNSPECIFIED\x10\x00\x12\x1b\n\x17REASON_INVALID_ARGUMENT\x10\x01\x12\x14\n\x10REASON_NOT_FOUND\x10\x02\x12\x19\n\x15REASON_ALREADY_EXISTS\x10\x03\x12\x19\n\x15REASON_STREAM_DELETED\x10\x04\x12\x15\n\x11REASON_NOT_LEADER\x10\x05\x12\x14\n\x10REASON_NO_QUORUM\x10\x06\x12\x1e\n\x1aREASON_OFFSET_OUT_OF_RANGE\x10\x07\x12\x1b\n\x17REASON_CONDITION_FAILED\x10\x08\x12\x16\n\x12REASON_FENCE_TOKEN\x10\t\x12\x1a\n\x16REASON_PRODUCER_FENCED\x10\n\x12\x17\n\x13REASON_SEQUENCE_GAP\x10\x0b\x12\x1b\n\x17REASON_UNKNOWN_PRODUCER\x10\x0c\x12\x12\n\x0eREASON_REWOUND\x10\r\x12\x14\n\x10REASON_THROTTLED\x10\x0e\x12\x1d\n\x19REASON_RESOURCE_EXHAUSTED\x10\x0f\x12\x16\n\x12REASON_UNAVAILABLE\x10\x10\x12\x12\n\x0eREASON_CORRUPT\x10\x11\x12\x13\n\x0fREASON_CONFLICT\x10\x12\x12\x1c\n\x18REASON_PERMISSION_DENIED\x10\x13\x12\x1a\n\x16REASON_UNAUTHENTICATED\x10\x14\x12\x13\n\x0fREASON_INTERNAL\x10\x15\x12\x18\n\x14REASON_KEY_NOT_FOUND\x10(\x12\x15\n\x11REASON_KEY_EXISTS\x10)\x12\x1b\n\x17REASON_VERSION_MISMATCH\x10*\x12\x18\n\x14REASON_NOT_A_COUNTER\x10+\x12\x1b\n\x17REASON_COUNTER_OVERFLOW\x10,\x12\x19\n\x15REASON_UNKNOWN_MEMBER\x10\x1e\x12\x17\n\x13REASON_NOT_ASSIGNED\x10\x1f\x12\x17\n\x13REASON_GROUP_IN_USE\x10 \x12\x18\n\x14REASON_STALE_RECEIPT\x10\x32\x12\x18\n\x14REASON_STREAM_CLOSED\x10<\x12\x19\n\x15REASON_WRITER_REFUSED\x10=*\x94\x01\n\nWriterRule\x12\x1b\n\x17WRITER_RULE_UNSPECIFIED\x10\x00\x12\x1b\n\x17WRITER_RULE_STALE_EPOCH\x10\x01\x12\x13\n\x0fWRITER_RULE_GAP\x10\x02\x12\x1b\n\x17WRITER_RULE_EPOCH_START\x10\x03\x12\x1a\n\x16WRITER_RULE_STREAM_SEQ\x10\x04\x42\x36Z4github.com/varve-io/varve/sdk/proto/varve/v1;varvev1b\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -33,34 +33,36 @@ _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'varve.v1.error_pb2', _globa
 if not _descriptor._USE_C_DESCRIPTORS:
   _globals['DESCRIPTOR']._loaded_options = None
   _globals['DESCRIPTOR']._serialized_options = b'Z4github.com/varve-io/varve/sdk/proto/varve/v1;varvev1'
-  _globals['_APPLIED']._serialized_start=1408
-  _globals['_APPLIED']._serialized_end=1479
-  _globals['_REASON']._serialized_start=1482
-  _globals['_REASON']._serialized_end=2337
-  _globals['_WRITERRULE']._serialized_start=2340
-  _globals['_WRITERRULE']._serialized_end=2488
+  _globals['_APPLIED']._serialized_start=1470
+  _globals['_APPLIED']._serialized_end=1541
+  _globals['_REASON']._serialized_start=1544
+  _globals['_REASON']._serialized_end=2399
+  _globals['_WRITERRULE']._serialized_start=2402
+  _globals['_WRITERRULE']._serialized_end=2550
   _globals['_ERRORDETAIL']._serialized_start=67
-  _globals['_ERRORDETAIL']._serialized_end=726
-  _globals['_NOTLEADER']._serialized_start=728
-  _globals['_NOTLEADER']._serialized_end=772
-  _globals['_OFFSETOUTOFRANGE']._serialized_start=774
-  _globals['_OFFSETOUTOFRANGE']._serialized_end=835
-  _globals['_CONDITIONFAILED']._serialized_start=837
-  _globals['_CONDITIONFAILED']._serialized_end=888
-  _globals['_PRODUCERFENCED']._serialized_start=890
-  _globals['_PRODUCERFENCED']._serialized_end=959
-  _globals['_SEQUENCEGAP']._serialized_start=961
-  _globals['_SEQUENCEGAP']._serialized_end=1037
-  _globals['_STREAMDELETED']._serialized_start=1039
-  _globals['_STREAMDELETED']._serialized_end=1108
-  _globals['_NOQUORUM']._serialized_start=1110
-  _globals['_NOQUORUM']._serialized_end=1137
-  _globals['_THROTTLED']._serialized_start=1139
-  _globals['_THROTTLED']._serialized_end=1198
-  _globals['_REWOUND']._serialized_start=1200
-  _globals['_REWOUND']._serialized_end=1273
-  _globals['_STREAMCLOSED']._serialized_start=1275
-  _globals['_STREAMCLOSED']._serialized_end=1320
-  _globals['_WRITERREFUSED']._serialized_start=1322
-  _globals['_WRITERREFUSED']._serialized_end=1406
+  _globals['_ERRORDETAIL']._serialized_end=773
+  _globals['_FORGOTTENID']._serialized_start=775
+  _globals['_FORGOTTENID']._serialized_end=788
+  _globals['_NOTLEADER']._serialized_start=790
+  _globals['_NOTLEADER']._serialized_end=834
+  _globals['_OFFSETOUTOFRANGE']._serialized_start=836
+  _globals['_OFFSETOUTOFRANGE']._serialized_end=897
+  _globals['_CONDITIONFAILED']._serialized_start=899
+  _globals['_CONDITIONFAILED']._serialized_end=950
+  _globals['_PRODUCERFENCED']._serialized_start=952
+  _globals['_PRODUCERFENCED']._serialized_end=1021
+  _globals['_SEQUENCEGAP']._serialized_start=1023
+  _globals['_SEQUENCEGAP']._serialized_end=1099
+  _globals['_STREAMDELETED']._serialized_start=1101
+  _globals['_STREAMDELETED']._serialized_end=1170
+  _globals['_NOQUORUM']._serialized_start=1172
+  _globals['_NOQUORUM']._serialized_end=1199
+  _globals['_THROTTLED']._serialized_start=1201
+  _globals['_THROTTLED']._serialized_end=1260
+  _globals['_REWOUND']._serialized_start=1262
+  _globals['_REWOUND']._serialized_end=1335
+  _globals['_STREAMCLOSED']._serialized_start=1337
+  _globals['_STREAMCLOSED']._serialized_end=1382
+  _globals['_WRITERREFUSED']._serialized_start=1384
+  _globals['_WRITERREFUSED']._serialized_end=1468
 # @@protoc_insertion_point(module_scope)

@@ -99,7 +99,7 @@ WRITER_RULE_EPOCH_START: WriterRule
 WRITER_RULE_STREAM_SEQ: WriterRule
 
 class ErrorDetail(_message.Message):
-    __slots__ = ("reason", "retryable", "applied", "message", "not_leader", "offset_out_of_range", "condition_failed", "producer_fenced", "sequence_gap", "stream_deleted", "no_quorum", "throttled", "rewound", "stream_closed", "writer_refused")
+    __slots__ = ("reason", "retryable", "applied", "message", "not_leader", "offset_out_of_range", "condition_failed", "producer_fenced", "sequence_gap", "stream_deleted", "no_quorum", "throttled", "rewound", "stream_closed", "writer_refused", "forgotten_id")
     REASON_FIELD_NUMBER: _ClassVar[int]
     RETRYABLE_FIELD_NUMBER: _ClassVar[int]
     APPLIED_FIELD_NUMBER: _ClassVar[int]
@@ -115,6 +115,7 @@ class ErrorDetail(_message.Message):
     REWOUND_FIELD_NUMBER: _ClassVar[int]
     STREAM_CLOSED_FIELD_NUMBER: _ClassVar[int]
     WRITER_REFUSED_FIELD_NUMBER: _ClassVar[int]
+    FORGOTTEN_ID_FIELD_NUMBER: _ClassVar[int]
     reason: Reason
     retryable: bool
     applied: Applied
@@ -130,7 +131,12 @@ class ErrorDetail(_message.Message):
     rewound: Rewound
     stream_closed: StreamClosed
     writer_refused: WriterRefused
-    def __init__(self, reason: _Optional[_Union[Reason, str]] = ..., retryable: bool = ..., applied: _Optional[_Union[Applied, str]] = ..., message: _Optional[str] = ..., not_leader: _Optional[_Union[NotLeader, _Mapping]] = ..., offset_out_of_range: _Optional[_Union[OffsetOutOfRange, _Mapping]] = ..., condition_failed: _Optional[_Union[ConditionFailed, _Mapping]] = ..., producer_fenced: _Optional[_Union[ProducerFenced, _Mapping]] = ..., sequence_gap: _Optional[_Union[SequenceGap, _Mapping]] = ..., stream_deleted: _Optional[_Union[StreamDeleted, _Mapping]] = ..., no_quorum: _Optional[_Union[NoQuorum, _Mapping]] = ..., throttled: _Optional[_Union[Throttled, _Mapping]] = ..., rewound: _Optional[_Union[Rewound, _Mapping]] = ..., stream_closed: _Optional[_Union[StreamClosed, _Mapping]] = ..., writer_refused: _Optional[_Union[WriterRefused, _Mapping]] = ...) -> None: ...
+    forgotten_id: ForgottenId
+    def __init__(self, reason: _Optional[_Union[Reason, str]] = ..., retryable: bool = ..., applied: _Optional[_Union[Applied, str]] = ..., message: _Optional[str] = ..., not_leader: _Optional[_Union[NotLeader, _Mapping]] = ..., offset_out_of_range: _Optional[_Union[OffsetOutOfRange, _Mapping]] = ..., condition_failed: _Optional[_Union[ConditionFailed, _Mapping]] = ..., producer_fenced: _Optional[_Union[ProducerFenced, _Mapping]] = ..., sequence_gap: _Optional[_Union[SequenceGap, _Mapping]] = ..., stream_deleted: _Optional[_Union[StreamDeleted, _Mapping]] = ..., no_quorum: _Optional[_Union[NoQuorum, _Mapping]] = ..., throttled: _Optional[_Union[Throttled, _Mapping]] = ..., rewound: _Optional[_Union[Rewound, _Mapping]] = ..., stream_closed: _Optional[_Union[StreamClosed, _Mapping]] = ..., writer_refused: _Optional[_Union[WriterRefused, _Mapping]] = ..., forgotten_id: _Optional[_Union[ForgottenId, _Mapping]] = ...) -> None: ...
+
+class ForgottenId(_message.Message):
+    __slots__ = ()
+    def __init__(self) -> None: ...
 
 class NotLeader(_message.Message):
     __slots__ = ("leader", "address")

@@ -12,7 +12,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file varve/v1/error.proto.
  */
 export const file_varve_v1_error: GenFile = /*@__PURE__*/
-  fileDesc("ChR2YXJ2ZS92MS9lcnJvci5wcm90bxIIdmFydmUudjEikwUKC0Vycm9yRGV0YWlsEiAKBnJlYXNvbhgBIAEoDjIQLnZhcnZlLnYxLlJlYXNvbhIRCglyZXRyeWFibGUYAiABKAgSIgoHYXBwbGllZBgDIAEoDjIRLnZhcnZlLnYxLkFwcGxpZWQSDwoHbWVzc2FnZRgEIAEoCRIpCgpub3RfbGVhZGVyGAogASgLMhMudmFydmUudjEuTm90TGVhZGVySAASOQoTb2Zmc2V0X291dF9vZl9yYW5nZRgLIAEoCzIaLnZhcnZlLnYxLk9mZnNldE91dE9mUmFuZ2VIABI1ChBjb25kaXRpb25fZmFpbGVkGAwgASgLMhkudmFydmUudjEuQ29uZGl0aW9uRmFpbGVkSAASMwoPcHJvZHVjZXJfZmVuY2VkGA0gASgLMhgudmFydmUudjEuUHJvZHVjZXJGZW5jZWRIABItCgxzZXF1ZW5jZV9nYXAYDiABKAsyFS52YXJ2ZS52MS5TZXF1ZW5jZUdhcEgAEjEKDnN0cmVhbV9kZWxldGVkGA8gASgLMhcudmFydmUudjEuU3RyZWFtRGVsZXRlZEgAEicKCW5vX3F1b3J1bRgQIAEoCzISLnZhcnZlLnYxLk5vUXVvcnVtSAASKAoJdGhyb3R0bGVkGBEgASgLMhMudmFydmUudjEuVGhyb3R0bGVkSAASJAoHcmV3b3VuZBgSIAEoCzIRLnZhcnZlLnYxLlJld291bmRIABIvCg1zdHJlYW1fY2xvc2VkGBMgASgLMhYudmFydmUudjEuU3RyZWFtQ2xvc2VkSAASMQoOd3JpdGVyX3JlZnVzZWQYFCABKAsyFy52YXJ2ZS52MS5Xcml0ZXJSZWZ1c2VkSABCCQoHZmlndXJlcyIsCglOb3RMZWFkZXISDgoGbGVhZGVyGAEgASgJEg8KB2FkZHJlc3MYAiABKAkiPQoQT2Zmc2V0T3V0T2ZSYW5nZRINCgVzdGFydBgBIAEoBBILCgNlbmQYAiABKAQSDQoFYXNrZWQYAyABKAQiMwoPQ29uZGl0aW9uRmFpbGVkEhAKCGV4cGVjdGVkGAEgASgEEg4KBmFjdHVhbBgCIAEoBCJFCg5Qcm9kdWNlckZlbmNlZBITCgtwcm9kdWNlcl9pZBgBIAEoAxINCgVlcG9jaBgCIAEoBRIPCgdjdXJyZW50GAMgASgFIkwKC1NlcXVlbmNlR2FwEhMKC3Byb2R1Y2VyX2lkGAEgASgDEg0KBWVwb2NoGAIgASgFEgsKA2dvdBgDIAEoBRIMCgR3YW50GAQgASgFIkUKDVN0cmVhbURlbGV0ZWQSDgoGc3RyZWFtGAEgASgJEhMKC2luY2FybmF0aW9uGAIgASgEEg8KB2N1cnJlbnQYAyABKAQiGwoITm9RdW9ydW0SDwoHd2FpdGluZxgBIAMoCSI7CglUaHJvdHRsZWQSLgoLcmV0cnlfYWZ0ZXIYASABKAsyGS5nb29nbGUucHJvdG9idWYuRHVyYXRpb24iSQoHUmV3b3VuZBINCgVhc2tlZBgBIAEoBBIPCgdsaW5lYWdlGAIgASgEEhMKBm9mZnNldBgDIAEoBEgAiAEBQgkKB19vZmZzZXQiLQoMU3RyZWFtQ2xvc2VkEgwKBHRhaWwYASABKAQSDwoHbGluZWFnZRgCIAEoBCJUCg1Xcml0ZXJSZWZ1c2VkEiIKBHJ1bGUYASABKA4yFC52YXJ2ZS52MS5Xcml0ZXJSdWxlEg0KBWVwb2NoGAIgASgEEhAKCGV4cGVjdGVkGAMgASgEKkcKB0FwcGxpZWQSFwoTQVBQTElFRF9VTlNQRUNJRklFRBAAEg4KCkFQUExJRURfTk8QARITCg9BUFBMSUVEX1VOS05PV04QAirXBgoGUmVhc29uEhYKElJFQVNPTl9VTlNQRUNJRklFRBAAEhsKF1JFQVNPTl9JTlZBTElEX0FSR1VNRU5UEAESFAoQUkVBU09OX05PVF9GT1VORBACEhkKFVJFQVNPTl9BTFJFQURZX0VYSVNUUxADEhkKFVJFQVNPTl9TVFJFQU1fREVMRVRFRBAEEhUKEVJFQVNPTl9OT1RfTEVBREVSEAUSFAoQUkVBU09OX05PX1FVT1JVTRAGEh4KGlJFQVNPTl9PRkZTRVRfT1VUX09GX1JBTkdFEAcSGwoXUkVBU09OX0NPTkRJVElPTl9GQUlMRUQQCBIWChJSRUFTT05fRkVOQ0VfVE9LRU4QCRIaChZSRUFTT05fUFJPRFVDRVJfRkVOQ0VEEAoSFwoTUkVBU09OX1NFUVVFTkNFX0dBUBALEhsKF1JFQVNPTl9VTktOT1dOX1BST0RVQ0VSEAwSEgoOUkVBU09OX1JFV09VTkQQDRIUChBSRUFTT05fVEhST1RUTEVEEA4SHQoZUkVBU09OX1JFU09VUkNFX0VYSEFVU1RFRBAPEhYKElJFQVNPTl9VTkFWQUlMQUJMRRAQEhIKDlJFQVNPTl9DT1JSVVBUEBESEwoPUkVBU09OX0NPTkZMSUNUEBISHAoYUkVBU09OX1BFUk1JU1NJT05fREVOSUVEEBMSGgoWUkVBU09OX1VOQVVUSEVOVElDQVRFRBAUEhMKD1JFQVNPTl9JTlRFUk5BTBAVEhgKFFJFQVNPTl9LRVlfTk9UX0ZPVU5EECgSFQoRUkVBU09OX0tFWV9FWElTVFMQKRIbChdSRUFTT05fVkVSU0lPTl9NSVNNQVRDSBAqEhgKFFJFQVNPTl9OT1RfQV9DT1VOVEVSECsSGwoXUkVBU09OX0NPVU5URVJfT1ZFUkZMT1cQLBIZChVSRUFTT05fVU5LTk9XTl9NRU1CRVIQHhIXChNSRUFTT05fTk9UX0FTU0lHTkVEEB8SFwoTUkVBU09OX0dST1VQX0lOX1VTRRAgEhgKFFJFQVNPTl9TVEFMRV9SRUNFSVBUEDISGAoUUkVBU09OX1NUUkVBTV9DTE9TRUQQPBIZChVSRUFTT05fV1JJVEVSX1JFRlVTRUQQPSqUAQoKV3JpdGVyUnVsZRIbChdXUklURVJfUlVMRV9VTlNQRUNJRklFRBAAEhsKF1dSSVRFUl9SVUxFX1NUQUxFX0VQT0NIEAESEwoPV1JJVEVSX1JVTEVfR0FQEAISGwoXV1JJVEVSX1JVTEVfRVBPQ0hfU1RBUlQQAxIaChZXUklURVJfUlVMRV9TVFJFQU1fU0VREARCNlo0Z2l0aHViLmNvbS92YXJ2ZS1pby92YXJ2ZS9zZGsvcHJvdG8vdmFydmUvdjE7dmFydmV2MWIGcHJvdG8z", [file_google_protobuf_duration]);
+  fileDesc("ChR2YXJ2ZS92MS9lcnJvci5wcm90bxIIdmFydmUudjEiwgUKC0Vycm9yRGV0YWlsEiAKBnJlYXNvbhgBIAEoDjIQLnZhcnZlLnYxLlJlYXNvbhIRCglyZXRyeWFibGUYAiABKAgSIgoHYXBwbGllZBgDIAEoDjIRLnZhcnZlLnYxLkFwcGxpZWQSDwoHbWVzc2FnZRgEIAEoCRIpCgpub3RfbGVhZGVyGAogASgLMhMudmFydmUudjEuTm90TGVhZGVySAASOQoTb2Zmc2V0X291dF9vZl9yYW5nZRgLIAEoCzIaLnZhcnZlLnYxLk9mZnNldE91dE9mUmFuZ2VIABI1ChBjb25kaXRpb25fZmFpbGVkGAwgASgLMhkudmFydmUudjEuQ29uZGl0aW9uRmFpbGVkSAASMwoPcHJvZHVjZXJfZmVuY2VkGA0gASgLMhgudmFydmUudjEuUHJvZHVjZXJGZW5jZWRIABItCgxzZXF1ZW5jZV9nYXAYDiABKAsyFS52YXJ2ZS52MS5TZXF1ZW5jZUdhcEgAEjEKDnN0cmVhbV9kZWxldGVkGA8gASgLMhcudmFydmUudjEuU3RyZWFtRGVsZXRlZEgAEicKCW5vX3F1b3J1bRgQIAEoCzISLnZhcnZlLnYxLk5vUXVvcnVtSAASKAoJdGhyb3R0bGVkGBEgASgLMhMudmFydmUudjEuVGhyb3R0bGVkSAASJAoHcmV3b3VuZBgSIAEoCzIRLnZhcnZlLnYxLlJld291bmRIABIvCg1zdHJlYW1fY2xvc2VkGBMgASgLMhYudmFydmUudjEuU3RyZWFtQ2xvc2VkSAASMQoOd3JpdGVyX3JlZnVzZWQYFCABKAsyFy52YXJ2ZS52MS5Xcml0ZXJSZWZ1c2VkSAASLQoMZm9yZ290dGVuX2lkGBUgASgLMhUudmFydmUudjEuRm9yZ290dGVuSWRIAEIJCgdmaWd1cmVzIg0KC0ZvcmdvdHRlbklkIiwKCU5vdExlYWRlchIOCgZsZWFkZXIYASABKAkSDwoHYWRkcmVzcxgCIAEoCSI9ChBPZmZzZXRPdXRPZlJhbmdlEg0KBXN0YXJ0GAEgASgEEgsKA2VuZBgCIAEoBBINCgVhc2tlZBgDIAEoBCIzCg9Db25kaXRpb25GYWlsZWQSEAoIZXhwZWN0ZWQYASABKAQSDgoGYWN0dWFsGAIgASgEIkUKDlByb2R1Y2VyRmVuY2VkEhMKC3Byb2R1Y2VyX2lkGAEgASgDEg0KBWVwb2NoGAIgASgFEg8KB2N1cnJlbnQYAyABKAUiTAoLU2VxdWVuY2VHYXASEwoLcHJvZHVjZXJfaWQYASABKAMSDQoFZXBvY2gYAiABKAUSCwoDZ290GAMgASgFEgwKBHdhbnQYBCABKAUiRQoNU3RyZWFtRGVsZXRlZBIOCgZzdHJlYW0YASABKAkSEwoLaW5jYXJuYXRpb24YAiABKAQSDwoHY3VycmVudBgDIAEoBCIbCghOb1F1b3J1bRIPCgd3YWl0aW5nGAEgAygJIjsKCVRocm90dGxlZBIuCgtyZXRyeV9hZnRlchgBIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbiJJCgdSZXdvdW5kEg0KBWFza2VkGAEgASgEEg8KB2xpbmVhZ2UYAiABKAQSEwoGb2Zmc2V0GAMgASgESACIAQFCCQoHX29mZnNldCItCgxTdHJlYW1DbG9zZWQSDAoEdGFpbBgBIAEoBBIPCgdsaW5lYWdlGAIgASgEIlQKDVdyaXRlclJlZnVzZWQSIgoEcnVsZRgBIAEoDjIULnZhcnZlLnYxLldyaXRlclJ1bGUSDQoFZXBvY2gYAiABKAQSEAoIZXhwZWN0ZWQYAyABKAQqRwoHQXBwbGllZBIXChNBUFBMSUVEX1VOU1BFQ0lGSUVEEAASDgoKQVBQTElFRF9OTxABEhMKD0FQUExJRURfVU5LTk9XThACKtcGCgZSZWFzb24SFgoSUkVBU09OX1VOU1BFQ0lGSUVEEAASGwoXUkVBU09OX0lOVkFMSURfQVJHVU1FTlQQARIUChBSRUFTT05fTk9UX0ZPVU5EEAISGQoVUkVBU09OX0FMUkVBRFlfRVhJU1RTEAMSGQoVUkVBU09OX1NUUkVBTV9ERUxFVEVEEAQSFQoRUkVBU09OX05PVF9MRUFERVIQBRIUChBSRUFTT05fTk9fUVVPUlVNEAYSHgoaUkVBU09OX09GRlNFVF9PVVRfT0ZfUkFOR0UQBxIbChdSRUFTT05fQ09ORElUSU9OX0ZBSUxFRBAIEhYKElJFQVNPTl9GRU5DRV9UT0tFThAJEhoKFlJFQVNPTl9QUk9EVUNFUl9GRU5DRUQQChIXChNSRUFTT05fU0VRVUVOQ0VfR0FQEAsSGwoXUkVBU09OX1VOS05PV05fUFJPRFVDRVIQDBISCg5SRUFTT05fUkVXT1VORBANEhQKEFJFQVNPTl9USFJPVFRMRUQQDhIdChlSRUFTT05fUkVTT1VSQ0VfRVhIQVVTVEVEEA8SFgoSUkVBU09OX1VOQVZBSUxBQkxFEBASEgoOUkVBU09OX0NPUlJVUFQQERITCg9SRUFTT05fQ09ORkxJQ1QQEhIcChhSRUFTT05fUEVSTUlTU0lPTl9ERU5JRUQQExIaChZSRUFTT05fVU5BVVRIRU5USUNBVEVEEBQSEwoPUkVBU09OX0lOVEVSTkFMEBUSGAoUUkVBU09OX0tFWV9OT1RfRk9VTkQQKBIVChFSRUFTT05fS0VZX0VYSVNUUxApEhsKF1JFQVNPTl9WRVJTSU9OX01JU01BVENIECoSGAoUUkVBU09OX05PVF9BX0NPVU5URVIQKxIbChdSRUFTT05fQ09VTlRFUl9PVkVSRkxPVxAsEhkKFVJFQVNPTl9VTktOT1dOX01FTUJFUhAeEhcKE1JFQVNPTl9OT1RfQVNTSUdORUQQHxIXChNSRUFTT05fR1JPVVBfSU5fVVNFECASGAoUUkVBU09OX1NUQUxFX1JFQ0VJUFQQMhIYChRSRUFTT05fU1RSRUFNX0NMT1NFRBA8EhkKFVJFQVNPTl9XUklURVJfUkVGVVNFRBA9KpQBCgpXcml0ZXJSdWxlEhsKF1dSSVRFUl9SVUxFX1VOU1BFQ0lGSUVEEAASGwoXV1JJVEVSX1JVTEVfU1RBTEVfRVBPQ0gQARITCg9XUklURVJfUlVMRV9HQVAQAhIbChdXUklURVJfUlVMRV9FUE9DSF9TVEFSVBADEhoKFldSSVRFUl9SVUxFX1NUUkVBTV9TRVEQBEI2WjRnaXRodWIuY29tL3ZhcnZlLWlvL3ZhcnZlL3Nkay9wcm90by92YXJ2ZS92MTt2YXJ2ZXYxYgZwcm90bzM", [file_google_protobuf_duration]);
 
 /**
  * What went wrong, for programs. It is a detail of each Connect error, and it is
@@ -143,6 +143,14 @@ export type ErrorDetail = Message<"varve.v1.ErrorDetail"> & {
      */
     value: WriterRefused;
     case: "writerRefused";
+  } | {
+    /**
+     * For REASON_PRODUCER_FENCED, in place of producer_fenced.
+     *
+     * @generated from field: varve.v1.ForgottenId forgotten_id = 21;
+     */
+    value: ForgottenId;
+    case: "forgottenId";
   } | { case: undefined; value?: undefined };
 };
 
@@ -152,6 +160,21 @@ export type ErrorDetail = Message<"varve.v1.ErrorDetail"> & {
  */
 export const ErrorDetailSchema: GenMessage<ErrorDetail> = /*@__PURE__*/
   messageDesc(file_varve_v1_error, 0);
+
+/**
+ * The coordinator has forgotten the transactional id. No other producer has taken it.
+ *
+ * @generated from message varve.v1.ForgottenId
+ */
+export type ForgottenId = Message<"varve.v1.ForgottenId"> & {
+};
+
+/**
+ * Describes the message varve.v1.ForgottenId.
+ * Use `create(ForgottenIdSchema)` to create a new message.
+ */
+export const ForgottenIdSchema: GenMessage<ForgottenId> = /*@__PURE__*/
+  messageDesc(file_varve_v1_error, 1);
 
 /**
  * Who leads instead.
@@ -179,7 +202,7 @@ export type NotLeader = Message<"varve.v1.NotLeader"> & {
  * Use `create(NotLeaderSchema)` to create a new message.
  */
 export const NotLeaderSchema: GenMessage<NotLeader> = /*@__PURE__*/
-  messageDesc(file_varve_v1_error, 1);
+  messageDesc(file_varve_v1_error, 2);
 
 /**
  * What the shard holds.
@@ -214,7 +237,7 @@ export type OffsetOutOfRange = Message<"varve.v1.OffsetOutOfRange"> & {
  * Use `create(OffsetOutOfRangeSchema)` to create a new message.
  */
 export const OffsetOutOfRangeSchema: GenMessage<OffsetOutOfRange> = /*@__PURE__*/
-  messageDesc(file_varve_v1_error, 2);
+  messageDesc(file_varve_v1_error, 3);
 
 /**
  * Where the log really ends.
@@ -242,7 +265,7 @@ export type ConditionFailed = Message<"varve.v1.ConditionFailed"> & {
  * Use `create(ConditionFailedSchema)` to create a new message.
  */
 export const ConditionFailedSchema: GenMessage<ConditionFailed> = /*@__PURE__*/
-  messageDesc(file_varve_v1_error, 3);
+  messageDesc(file_varve_v1_error, 4);
 
 /**
  * Which epoch fences the producer.
@@ -277,7 +300,7 @@ export type ProducerFenced = Message<"varve.v1.ProducerFenced"> & {
  * Use `create(ProducerFencedSchema)` to create a new message.
  */
 export const ProducerFencedSchema: GenMessage<ProducerFenced> = /*@__PURE__*/
-  messageDesc(file_varve_v1_error, 4);
+  messageDesc(file_varve_v1_error, 5);
 
 /**
  * How the sequence fails to follow.
@@ -319,7 +342,7 @@ export type SequenceGap = Message<"varve.v1.SequenceGap"> & {
  * Use `create(SequenceGapSchema)` to create a new message.
  */
 export const SequenceGapSchema: GenMessage<SequenceGap> = /*@__PURE__*/
-  messageDesc(file_varve_v1_error, 5);
+  messageDesc(file_varve_v1_error, 6);
 
 /**
  * Which stream is gone.
@@ -354,7 +377,7 @@ export type StreamDeleted = Message<"varve.v1.StreamDeleted"> & {
  * Use `create(StreamDeletedSchema)` to create a new message.
  */
 export const StreamDeletedSchema: GenMessage<StreamDeleted> = /*@__PURE__*/
-  messageDesc(file_varve_v1_error, 6);
+  messageDesc(file_varve_v1_error, 7);
 
 /**
  * What the shard waits for.
@@ -375,7 +398,7 @@ export type NoQuorum = Message<"varve.v1.NoQuorum"> & {
  * Use `create(NoQuorumSchema)` to create a new message.
  */
 export const NoQuorumSchema: GenMessage<NoQuorum> = /*@__PURE__*/
-  messageDesc(file_varve_v1_error, 7);
+  messageDesc(file_varve_v1_error, 8);
 
 /**
  * When to try again.
@@ -396,7 +419,7 @@ export type Throttled = Message<"varve.v1.Throttled"> & {
  * Use `create(ThrottledSchema)` to create a new message.
  */
 export const ThrottledSchema: GenMessage<Throttled> = /*@__PURE__*/
-  messageDesc(file_varve_v1_error, 8);
+  messageDesc(file_varve_v1_error, 9);
 
 /**
  * Which history is believed now.
@@ -432,7 +455,7 @@ export type Rewound = Message<"varve.v1.Rewound"> & {
  * Use `create(RewoundSchema)` to create a new message.
  */
 export const RewoundSchema: GenMessage<Rewound> = /*@__PURE__*/
-  messageDesc(file_varve_v1_error, 9);
+  messageDesc(file_varve_v1_error, 10);
 
 /**
  * Where a closed shard ends.
@@ -460,7 +483,7 @@ export type StreamClosed = Message<"varve.v1.StreamClosed"> & {
  * Use `create(StreamClosedSchema)` to create a new message.
  */
 export const StreamClosedSchema: GenMessage<StreamClosed> = /*@__PURE__*/
-  messageDesc(file_varve_v1_error, 10);
+  messageDesc(file_varve_v1_error, 11);
 
 /**
  * What the shard expects of a writer.
@@ -495,7 +518,7 @@ export type WriterRefused = Message<"varve.v1.WriterRefused"> & {
  * Use `create(WriterRefusedSchema)` to create a new message.
  */
 export const WriterRefusedSchema: GenMessage<WriterRefused> = /*@__PURE__*/
-  messageDesc(file_varve_v1_error, 11);
+  messageDesc(file_varve_v1_error, 12);
 
 /**
  * Whether a refused or failed request was carried out.
