@@ -30,7 +30,8 @@ func TestSDKs(t *testing.T) {
 				"keys and cursors": keysAndCursors, "conditions": conditions, "administration": administration, "tokens": tokens,
 				"group": group, "crashed member": crashedMember, "queue": queue, "job timeout": jobTimeout, "table": table,
 				"lost answers": lostAnswers, "deadline": deadline, "transactions": transactions, "overlapping transactions": overlappingTransactions,
-				"direct read": func(s *scene) { directReads(s, 1) }, "split read": func(s *scene) { directReads(s, 3) },
+				"evicted producer": evictedProducer,
+				"direct read":      func(s *scene) { directReads(s, 1) }, "split read": func(s *scene) { directReads(s, 3) },
 			})
 		})
 		s.play(t, c, c.urls(), c.caFile, false, map[string]func(*scene){"killed leader and growth": killedLeaderAndGrowth})
@@ -146,6 +147,19 @@ func keysAndCursors(s *scene) {
 	first := d.do(step{Op: "read", Number: 1234})
 	rest := d.do(step{Op: "read", Cursor: first[1234]})
 	s.checkProduced(append(withoutCursor(first), withoutCursor(rest)...), 6000, 5)
+}
+
+// A client goes on after the shard has forgotten its idle producer.
+func evictedProducer(s *scene) {
+	if strings.HasSuffix(s.Name(), "/Go") {
+		s.Skip("the producers of the Go SDK evict no others")
+	}
+	s.ok(s.admin.CreateStream(s.Context(), s.stream, sdk.CreateOptions{Settings: &sdk.StreamSettings{ProducersMax: new(uint64(1))}}))
+	drivers := []*driver{s.driver(), s.driver(), s.driver()}
+	for i := range 4 {
+		drivers[i%3].do(step{Op: "append", Value: "v"}, fmt.Sprint("0 ", i))
+		time.Sleep(time.Second) // The brokers know each other's clocks only up to the delay of a message.
+	}
 }
 
 func transactions(s *scene) {

@@ -45,7 +45,7 @@ class Binding:
     """What a client remembers of a stream between calls."""
 
     incarnation: int | None = None
-    producers: list[str] = field(default_factory=list)  # Those that no call is using.
+    producers: list[tuple[str, float]] = field(default_factory=list)  # Those that no call is using, and when each was received.
     shards: int = 0  # The number that they divide records by.
 
 

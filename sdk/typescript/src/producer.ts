@@ -2,7 +2,7 @@ import { Batch, prepare } from "./batch.js";
 import { hasCode, VarveError } from "./errors.js";
 import { Ack } from "./gen/varve/v1/record_pb.js";
 import { type ProduceResponse, WholeStreamService } from "./gen/varve/v1/whole_stream_pb.js";
-import type { RecordOptions } from "./records.js";
+import { type RecordOptions, toDuration } from "./records.js";
 import type { Binding, CallOptions, Transport } from "./transport.js";
 
 export interface AppendOptions extends CallOptions {
@@ -19,17 +19,19 @@ const batchRecords = 16_000;
 export async function produce(transport: Transport, stream: string, batch: Batch, options: AppendOptions, binding: Binding): Promise<ProduceResponse> {
   const method = WholeStreamService.method.produce;
   const { producers: idle, shards } = binding;
-  const producer = idle.pop() ?? (await transport.call(method, { stream }, "reads", options)).producer;
+  const [producer, received] = idle.pop() ?? [(await transport.call(method, { stream }, "reads", options)).producer, Date.now()];
+  // A monotonic clock would miss the time for which the machine was suspended. Rounding may have added a millisecond.
+  const idleMs = Math.max(0, Date.now() - received - 1);
   const { shard, expectedOffset, fenceToken } = options;
-  const request = { stream, producer, shard, expectedOffset, fenceToken, ack: options.ack === "archive" ? Ack.ARCHIVE : Ack.QUORUM };
+  const request = { stream, producer, idle: toDuration(idleMs), shard, expectedOffset, fenceToken, ack: options.ack === "archive" ? Ack.ARCHIVE : Ack.QUORUM };
   try {
     const response = await transport.call(method, request, "idempotent", { ...options, encoded: batch.bytes });
     if (response.shards > binding.shards) [idle.length, binding.shards] = [0, response.shards]; // The others would send keys back to their old shards.
-    if (response.shards === binding.shards) idle.push(response.producer);
+    if (response.shards === binding.shards) idle.push([response.producer, Date.now()]);
     return response;
   } catch (error) {
     if (hasCode(error, "not_found", "stream_deleted", "rewound", "sequence_gap")) idle.length = binding.shards = 0;
-    else if (error instanceof VarveError && error.detail && !error.mayHaveApplied && shards === binding.shards) idle.push(producer);
+    else if (error instanceof VarveError && error.detail && !error.mayHaveApplied && shards === binding.shards) idle.push([producer, received]);
     throw error;
   }
 }

@@ -39,8 +39,8 @@ interface Details<T> extends CallOptions {
 /** What a client remembers of a stream between calls. */
 export interface Binding {
   incarnation?: bigint;
-  /** Those that no call is using. */
-  producers: string[];
+  /** Those that no call is using, and when each was received. */
+  producers: [producer: string, received: number][];
   /** The number that they divide records by. */
   shards: number;
 }

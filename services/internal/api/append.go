@@ -64,6 +64,7 @@ type AppendRequest struct {
 	ExpectedOffset *meta.Offset // If set, the append fails unless this is the next offset.
 	FenceToken     *string      // If set, the append fails unless this is the shard's token.
 	Relaxed        bool         // See [broker.Append].
+	NotBefore      meta.Micros  // Likewise.
 	Transaction    string       // If set, Batch belongs to the transaction of this id.
 
 	// The following fields need catalog.FeatureHTTP and a quorum. They take effect if and only if
@@ -205,7 +206,9 @@ func (s Records) appendTo(ctx context.Context, p access.Principal, t *target, r 
 		return AppendResult{}, err
 	}
 
-	a := broker.Append{Batch: data, Note: note, Level: level, FenceToken: r.FenceToken, ExpectedOffset: r.ExpectedOffset, Relaxed: r.Relaxed}
+	a := broker.Append{
+		Batch: data, Note: note, Level: level, FenceToken: r.FenceToken, ExpectedOffset: r.ExpectedOffset, Relaxed: r.Relaxed, NotBefore: r.NotBefore,
+	}
 	if r.Transaction != "" {
 		if note != nil || r.Batch == nil {
 			return AppendResult{}, meta.Invalidf("an append in a transaction needs a batch, and can have no writer, stream sequence or close")

@@ -18,6 +18,9 @@ import (
 	"github.com/varve-io/varve/services/internal/security/access"
 )
 
+// clockDrift is the part of a duration, as a divisor, by which a client's clock may run fast.
+const clockDrift = 10_000
+
 // ProduceRequest appends records to the shards of their keys. The operation may modify Records.
 type ProduceRequest struct {
 	Stream         StreamRef
@@ -27,6 +30,7 @@ type ProduceRequest struct {
 	Ack            Ack
 	ExpectedOffset *meta.Offset
 	FenceToken     *string
+	Idle           time.Duration // From the result that had Producer to the first attempt of this request.
 }
 
 // Produced says where records were stored.
@@ -46,6 +50,8 @@ type producerState struct {
 	sequences []uint32 // The next one of each shard.
 	// branch tells restored clusters of the same generation apart. It is 0 in other clusters, and before format level 4.
 	branch meta.Lineage
+	// notBefore is a time before which no request with this state was sent. It is 0 without [catalog.FeatureSteadyLoad].
+	notBefore meta.Micros
 }
 
 type producerHead struct {
@@ -62,14 +68,23 @@ func (p producerState) String() string {
 	if p.branch != 0 {
 		text += "." + meta.Hex(p.branch)
 	}
+	if p.notBefore != 0 {
+		text += "~" + meta.Hex(uint64(p.notBefore))
+	}
 	return text
 }
 
 func parseProducer(text string) (p producerState, _ error) {
+	text, notBefore, timed := strings.Cut(text, "~")
 	text, branch, branched := strings.Cut(text, ".")
 	b, textErr := base64.RawURLEncoding.DecodeString(text)
 	if branched && textErr == nil {
 		p.branch, textErr = meta.ParseHex[meta.Lineage](branch)
+	}
+	if timed && textErr == nil {
+		var micros uint64
+		micros, textErr = meta.ParseHex[uint64](notBefore)
+		p.notBefore = meta.Micros(micros)
 	}
 	n, err := binary.Decode(b, binary.BigEndian, &p.producerHead)
 	if b = b[n:]; textErr != nil || err != nil || len(b) == 0 || len(b)%4 != 0 || len(b) > 4*meta.ShardLimit || p.ID < 0 {
@@ -106,7 +121,8 @@ func (p *producerState) divide(r *ProduceRequest) (shards []uint32, parts [][]ba
 	return shards, parts, nil
 }
 
-// Produce stores records exactly once, however often the request is repeated.
+// Produce stores records exactly once, however often the request is repeated. If a shard can no longer tell
+// whether it has them, the request fails with [ClassUnknownProducer].
 func (s Records) Produce(ctx context.Context, p access.Principal, r ProduceRequest) (out Produced, err error) {
 	defer s.complete(ctx, &err)
 	t, producer, err := s.findProducer(ctx, p, &r)
@@ -117,12 +133,16 @@ func (s Records) Produce(ctx context.Context, p access.Principal, r ProduceReque
 	if err != nil {
 		return out, err
 	}
+	if producer.notBefore != 0 && r.Idle > 0 {
+		producer.notBefore += meta.Micros((r.Idle - r.Idle/clockDrift).Microseconds())
+	}
 	var appends []AppendRequest
 	for shard, records := range parts {
 		if len(records) == 0 {
 			continue
 		}
 		a := AppendRequest{Stream: t.ref(), Shard: new(uint32(shard)), Ack: r.Ack, ExpectedOffset: r.ExpectedOffset, FenceToken: r.FenceToken, Relaxed: true}
+		a.NotBefore = producer.notBefore
 		a.Batch, err = s.encode(&t, records, batch.Producer{ID: producer.ID, Sequence: int32(producer.sequences[shard])})
 		if err == nil && len(records) < len(r.Records) { // A bad record must keep those of the other shards out too.
 			err = s.validateBatch(ctx, &t.Stream, *a.Shard, a.Batch)
@@ -135,7 +155,12 @@ func (s Records) Produce(ctx context.Context, p access.Principal, r ProduceReque
 	}
 	results, err := s.appendParts(ctx, p, t, appends)
 	if err != nil {
-		return out, err
+		return out, explainForgotten(t.Name, err)
+	}
+	// After a duplicate, the caller may go on to repeat the requests that followed the first answer.
+	if s.catalog.Enabled(catalog.FeatureSteadyLoad) && !slices.ContainsFunc(results, func(r AppendResult) bool { return r.Duplicate }) {
+		clock := s.broker.Clock()
+		producer.notBefore = clock.AppendTime(nil) - meta.Micros(clock.Lead().Microseconds()) // By the slowest broker's clock.
 	}
 	if producer.Generation > 1 && s.catalog.Enabled(catalog.FeatureHistory) {
 		producer.branch = s.broker.Branch()
@@ -146,6 +171,17 @@ func (s Records) Produce(ctx context.Context, p access.Principal, r ProduceReque
 		results[i].Shards = uint32(len(producer.sequences))
 	}
 	return Produced{producer.String(), results, shards, t.Incarnation, uint32(len(producer.sequences)), producer.Generation}, nil
+}
+
+// explainForgotten replaces the advice for a forgotten producer, which is meant for sessions.
+func explainForgotten(stream meta.StreamName, err error) error {
+	f := Classify(err)
+	if f.Class != ClassUnknownProducer {
+		return err
+	}
+	f.Message = fmt.Sprintf("stream %s has forgotten this producer, and cannot tell whether an earlier attempt stored the records: "+
+		"check that, and continue with a new producer; if this happens often, upgrade the SDK or raise --producers-max", stream)
+	return &f
 }
 
 // findProducer authorizes a request, and returns its stream and its producer or a new one.

@@ -111,6 +111,9 @@ func (f *forwarder) Append(ctx context.Context, r api.AppendRequest) (api.Append
 	m := &varvev1.AppendRequest{Shard: r.Shard, Batch: r.Batch, Ack: varvev1.Ack(r.Ack), ExpectedOffset: (*uint64)(r.ExpectedOffset), FenceToken: r.FenceToken}
 	m.Stream, m.Incarnation = streamRefOut(r.Stream)
 	m.Close, m.StreamSeq, m.Relaxed, m.TransactionId = r.Close, []byte(r.StreamSeq), r.Relaxed, r.Transaction
+	if r.NotBefore != 0 {
+		m.NotBefore = timeOut(r.NotBefore)
+	}
 	if w := r.Writer; w != nil {
 		m.Writer = &varvev1.Writer{Id: []byte(w.ID), Epoch: w.Epoch, Sequence: w.Seq}
 	}

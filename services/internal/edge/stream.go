@@ -19,7 +19,7 @@ func (s *streamService) Append(ctx context.Context, r *varvev1.AppendRequest) (*
 	request := api.AppendRequest{
 		Stream: streamRefIn(r, r.Incarnation), Shard: r.Shard, Batch: r.Batch, Ack: api.Ack(r.GetAck()),
 		ExpectedOffset: (*meta.Offset)(r.ExpectedOffset), FenceToken: r.FenceToken, StreamSeq: string(r.GetStreamSeq()), Close: r.GetClose(),
-		Relaxed: r.GetRelaxed(), Transaction: r.GetTransactionId(),
+		Relaxed: r.GetRelaxed(), NotBefore: timeIn(r.GetNotBefore()), Transaction: r.GetTransactionId(),
 	}
 	if w := r.GetWriter(); w != nil {
 		request.Writer = &api.Writer{ID: string(w.GetId()), Epoch: w.GetEpoch(), Seq: w.GetSequence()}

@@ -20,7 +20,7 @@ func (s *wholeStreamService) Produce(ctx context.Context, r *varvev1.ProduceRequ
 	}
 	out, err := s.api.Records.Produce(ctx, principalOf(ctx), api.ProduceRequest{
 		Stream: streamRefIn(r, r.Incarnation), Producer: r.GetProducer(), Records: records, Shard: r.Shard,
-		Ack: api.Ack(r.GetAck()), ExpectedOffset: (*meta.Offset)(r.ExpectedOffset), FenceToken: r.FenceToken,
+		Ack: api.Ack(r.GetAck()), ExpectedOffset: (*meta.Offset)(r.ExpectedOffset), FenceToken: r.FenceToken, Idle: r.GetIdle().AsDuration(),
 	})
 	if err != nil {
 		return nil, err

@@ -41,6 +41,8 @@ func (d *Durable) judge(b *batchHeader, p *Propose) verdict {
 			v.grows = len(c.batches) < window
 			return v
 		}
+	case p.NotBefore != 0 && d.state.mayHaveForgotten(p.NotBefore):
+		return b.unknownProducer()
 	case p.Relaxed && p.Follows:
 		gap := &meta.SequenceGap{Producer: b.producer, ProducerEpoch: b.epoch, Got: b.seq}
 		return verdict{err: fmt.Errorf("an earlier batch was not stored: %w", gap)}

@@ -51,6 +51,9 @@ type table struct {
 
 	groupBytes int // the part of bytes that the positions take
 
+	// evicted is the append time of the newest batch whose producer was evicted with [entry.EvictPayload.NoteTime], or 0.
+	evicted meta.Micros
+
 	writerList *[]writer // nil without writers, which bytes does not count
 }
 

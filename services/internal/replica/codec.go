@@ -20,8 +20,11 @@ const (
 	// withTransactions is the version of a state of a shard that has taken part in a transaction. The version
 	// that it would otherwise have follows at once.
 	withTransactions = 5
-	maxOverlay       = 1 << 24
-	smallestItem     = 1 + 8 + 8
+	// withEvictions is the version of a state that has the time of its newest evicted batch. That time and the
+	// version that it would otherwise have follow at once. Only withTransactions precedes it.
+	withEvictions = 6
+	maxOverlay    = 1 << 24
+	smallestItem  = 1 + 8 + 8
 )
 
 // Encode is the state's bytes, as they stand in archive marks and manifests. See
@@ -36,6 +39,9 @@ func (s *State) append(b []byte) []byte {
 	b = append(b, stateMagic...)
 	if s.transactions != nil {
 		b = le.AppendUint16(b, withTransactions)
+	}
+	if s.table.evicted != 0 {
+		b = le.AppendUint64(le.AppendUint16(b, withEvictions), uint64(s.table.evicted))
 	}
 	version := s.table.positionsVersion()
 	if s.hasNotes() {
@@ -109,8 +115,14 @@ func decodeState(d *entry.Decoder) *State {
 	if transactional {
 		version = d.U16()
 	}
+	if version == withEvictions {
+		s.table.evicted, version = meta.Micros(d.U64()), d.U16()
+		if d.Err() == nil && s.table.evicted <= 0 {
+			d.Fail("the time of the newest evicted batch is %d: want a positive one", s.table.evicted)
+		}
+	}
 	if d.Err() == nil && (version < formatVersion || version > withNotes) {
-		d.Fail("has version %d: this build reads up to %d", version, withTransactions)
+		d.Fail("has version %d: this build reads up to %d", version, withEvictions)
 	}
 	s.lsn, s.epoch = meta.LSN(d.U64()), meta.Epoch(d.U64())
 	s.next, s.start = meta.Offset(d.U64()), meta.Offset(d.U64())

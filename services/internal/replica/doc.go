@@ -125,6 +125,9 @@
 //     replica folds alike: the producers whose last batch has the lowest offset leave. Relaxed
 //     batches keep a sixteenth of the table free for producers that cannot evict.
 //
+// The state records the time of the newest batch that an eviction has forgotten. If that is after
+// [Propose.NotBefore], the batch of an unknown producer may be a retry, and is refused with an unknown outcome.
+//
 // The rules decide only what the leader appends. The fold does not know which rules a batch met.
 //
 // # Notes
@@ -192,7 +195,8 @@
 //	notes: u8 waiting | if so, entry.NotePayload | u16 length, stream sequence | u64 LSN of the final close
 //	  entry.Writer that closed | u32 count | count x (entry.Writer | u64 LSN), by id
 //
-// With transactions, u16 5 precedes the version, and participant.State follows at the end.
+// After an eviction of format level 4, u16 6 | u64 time of the newest evicted batch precede the version.
+// With transactions, u16 5 precedes all that, and participant.State follows at the end.
 //
 // Durable, a shard's section in a checkpoint:
 //

@@ -70,12 +70,18 @@ func (t *table) evict(keep entry.EvictPayload, transactions *participant.State) 
 		return
 	}
 	free := func(c *client) bool { return transactions.Of(c.id) == nil }
+	release := func(c *client) {
+		count, t.bytes = count-1, t.bytes-c.size()
+		if keep.NoteTime {
+			t.evicted = max(t.evicted, c.batches[len(c.batches)-1].time)
+		}
+	}
 	// One is nearly always enough, and is found without sorting.
 	oldest := slices.MinFunc(t.clients, bySilence)
 	if free(oldest) {
 		i, _ := t.search(oldest.id)
 		t.clients = slices.Delete(t.clients, i, i+1)
-		if count, t.bytes = count-1, t.bytes-oldest.size(); fits() {
+		if release(oldest); fits() {
 			return
 		}
 	}
@@ -83,11 +89,17 @@ func (t *table) evict(keep entry.EvictPayload, transactions *participant.State) 
 		if !free(oldest) {
 			continue
 		}
-		if count, t.bytes = count-1, t.bytes-oldest.size(); fits() {
+		if release(oldest); fits() {
 			break
 		}
 	}
 	t.clients = slices.DeleteFunc(t.clients, func(c *client) bool { return bySilence(c, oldest) <= 0 && free(c) })
+}
+
+// mayHaveForgotten reports whether a producer that has appended after a time may have been evicted or have expired.
+func (s *State) mayHaveForgotten(since meta.Micros) bool {
+	// The log age grows no faster than the append time.
+	return since < s.table.evicted || s.age > s.expiry && s.time-since > meta.Micros(s.expiry)
 }
 
 // bySilence orders producers by the offset of their last batch, which depends on no clock.

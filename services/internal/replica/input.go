@@ -154,6 +154,11 @@ type Propose struct {
 	// Follows says that an earlier batch of a Relaxed producer may not have been stored. If the
 	// producer is unknown, this batch is refused instead of becoming its first.
 	Follows bool
+	// NoteEviction sets [entry.EvictPayload.NoteTime] if a Relaxed batch evicts. It needs format level 4.
+	NoteEviction bool
+	// NotBefore, unless it is 0, is a time before which the Batch was never sent. An unknown producer is
+	// refused if the shard may have stored the batch since then and forgotten it.
+	NotBefore meta.Micros
 	// Inherited is the offset below which the records come from earlier lineages. A producer whose last batch
 	// is among them may skip sequences, unless Follows is set.
 	Inherited meta.Offset

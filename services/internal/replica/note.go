@@ -45,7 +45,7 @@ func (d *Durable) Closed() bool { return d.state.final() }
 
 // EncodesClosed is [State.Closed] for an encoded state. It is false for one that cannot be decoded.
 func EncodesClosed(state []byte) bool {
-	if !hasVersion(state, withNotes) && !hasVersion(state, withTransactions) {
+	if !hasVersion(state, withNotes) && !hasVersion(state, withTransactions) && !hasVersion(state, withEvictions) {
 		return false
 	}
 	s, err := DecodeState(state)

@@ -167,6 +167,13 @@ func TestAFullTableForgetsTheWriterThatWasSilentLongest(t *testing.T) {
 			t.Errorf("writer %s is known: %v, want %v", name, known, want)
 		}
 	}
+	for name, want := range map[string]Applied{"1": AppliedUnknown, "2": AppliedNo} {
+		id := n.noted(entry.NotePayload{Writer: by(name, 0, 5)}, "x")
+		w.run()
+		if got := n.answer(id).Applied; got != want {
+			t.Errorf("a gap of writer %s has the outcome %v, want %v", name, got, want)
+		}
+	}
 }
 
 // Writers retry through crashes, checkpoints and elections that cut the log anywhere, until one

@@ -129,6 +129,7 @@ func (r *Replica) proposeBatch(p *Propose) {
 	}
 	if p.Relaxed {
 		if keep, full := r.eviction(&v, p.Producers, crowded); full {
+			keep.NoteTime = p.NoteEviction
 			if !r.appendFor(p, entry.Evict, keep.AppendTo(nil)) {
 				return
 			}

@@ -1,6 +1,8 @@
 package replica
 
 import (
+	"errors"
+
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/entry"
 )
@@ -56,11 +58,20 @@ func (r *Replica) admitNote(p *Propose) bool {
 	case err != nil && r.closed(): // The shard may have woken elsewhere.
 		r.negative(p.ID, meta.Errorf(meta.ErrUnavailable, "shard %s: %w", r.shard, errClosed), false)
 	case err != nil:
-		r.negative(p.ID, err, false)
+		r.negative(p.ID, err, r.d.mayHaveForgottenWriter(p.Note, err))
 	default:
 		return true
 	}
 	return false
+}
+
+// mayHaveForgottenWriter reports whether a refused request may be the retry of one whose writer was evicted.
+func (d *Durable) mayHaveForgottenWriter(n *entry.NotePayload, refusal error) bool {
+	if _, refused := errors.AsType[*meta.WriterRefused](refusal); !refused || !n.HasWriter() {
+		return false
+	}
+	_, known := d.lastRequest(n.Writer.ID)
+	return !known && len(d.state.table.writers()) == maxWriters
 }
 
 // judgeNote applies the rules of the Durable Streams protocol at the end of the log. For a

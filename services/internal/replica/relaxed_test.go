@@ -298,3 +298,40 @@ func TestPendingEvictionMatchesItsGoldenFile(t *testing.T) {
 		t.Errorf("the commit leaves %d producers, want producers 2 and 3", len(d.state.table.clients))
 	}
 }
+
+func TestAnEvictedProducerIsRefusedIfItsBatchMayBeARetry(t *testing.T) {
+	w, nodes := three(t, Twins{})
+	n := nodes[0]
+	send := func(id int64, seq int32, notBefore meta.Micros) Answer {
+		sent := n.propose(Propose{Kind: ProposeBatch, Bytes: idem(id, 0, seq, "a"), Relaxed: true, Producers: 1, NoteEviction: true, NotBefore: notBefore})
+		w.run()
+		return n.answer(sent)
+	}
+	stored := send(1, 0, 1).Time
+	send(2, 0, 1)
+	got := []string{outcomeOf(send(1, 0, stored-1)), outcomeOf(send(2, 0, 1)), outcomeOf(send(1, 1, stored))}
+	if want := []string{"unknown", "duplicate 1", "stored 2"}; !slices.Equal(got, want) {
+		t.Errorf("the retries of an evicted and a known producer, and a new batch of the first = %v, want %v", got, want)
+	}
+	w.same()
+	n.propose(Propose{Kind: ProposeNote, Note: &entry.NotePayload{Close: true}})
+	w.run()
+	encoded := golden.File(t, 4, "state-evicted.hex", n.r.d.state.Encode())
+	if s, err := DecodeState(encoded); err != nil || !s.mayHaveForgotten(stored-1) || !EncodesClosed(encoded) {
+		t.Errorf("decoding the state: %v, want it to keep the eviction and the close", err)
+	}
+}
+
+func TestOnlyAnOldLogMayHaveExpiredAProducer(t *testing.T) {
+	for _, row := range []struct {
+		age   uint64
+		since meta.Micros
+		want  bool
+	}{{101, 899, true}, {101, 900, false}, {100, 1, false}} {
+		s := newState(100)
+		s.age, s.time = row.age, 1000
+		if got := s.mayHaveForgotten(row.since); got != row.want {
+			t.Errorf("%+v: got %v", row, got)
+		}
+	}
+}

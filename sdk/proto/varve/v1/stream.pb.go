@@ -60,6 +60,9 @@ type AppendRequest struct {
 	Relaxed bool `protobuf:"varint,12,opt,name=relaxed,proto3" json:"relaxed,omitempty"`
 	// Add the batch to the transaction of this id, "namespace/id". The batch has the producer from TransactionService.
 	TransactionId string `protobuf:"bytes,13,opt,name=transaction_id,json=transactionId,proto3" json:"transaction_id,omitempty"`
+	// The batch was never sent before this time, by the brokers' clocks. If the shard does not know its producer, and has
+	// forgotten one that appended since then, the append fails with REASON_UNKNOWN_PRODUCER. It needs the feature "steady-load".
+	NotBefore     *timestamppb.Timestamp `protobuf:"bytes,14,opt,name=not_before,json=notBefore,proto3" json:"not_before,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -183,6 +186,13 @@ func (x *AppendRequest) GetTransactionId() string {
 		return x.TransactionId
 	}
 	return ""
+}
+
+func (x *AppendRequest) GetNotBefore() *timestamppb.Timestamp {
+	if x != nil {
+		return x.NotBefore
+	}
+	return nil
 }
 
 // Where the records are.
@@ -2163,7 +2173,7 @@ var File_varve_v1_stream_proto protoreflect.FileDescriptor
 
 const file_varve_v1_stream_proto_rawDesc = "" +
 	"\n" +
-	"\x15varve/v1/stream.proto\x12\bvarve.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x14varve/v1/error.proto\x1a\x15varve/v1/record.proto\"\x8d\x04\n" +
+	"\x15varve/v1/stream.proto\x12\bvarve.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x14varve/v1/error.proto\x1a\x15varve/v1/record.proto\"\xc8\x04\n" +
 	"\rAppendRequest\x12\x16\n" +
 	"\x06stream\x18\x01 \x01(\tR\x06stream\x12%\n" +
 	"\vincarnation\x18\x02 \x01(\x04H\x00R\vincarnation\x88\x01\x01\x12\x19\n" +
@@ -2180,7 +2190,9 @@ const file_varve_v1_stream_proto_rawDesc = "" +
 	"\n" +
 	"stream_seq\x18\v \x01(\fR\tstreamSeq\x12\x18\n" +
 	"\arelaxed\x18\f \x01(\bR\arelaxed\x12%\n" +
-	"\x0etransaction_id\x18\r \x01(\tR\rtransactionIdB\x0e\n" +
+	"\x0etransaction_id\x18\r \x01(\tR\rtransactionId\x129\n" +
+	"\n" +
+	"not_before\x18\x0e \x01(\v2\x1a.google.protobuf.TimestampR\tnotBeforeB\x0e\n" +
 	"\f_incarnationB\b\n" +
 	"\x06_shardB\b\n" +
 	"\x06_batchB\x12\n" +
@@ -2422,48 +2434,49 @@ var file_varve_v1_stream_proto_depIdxs = []int32{
 	21, // 0: varve.v1.AppendRequest.records:type_name -> varve.v1.Record
 	22, // 1: varve.v1.AppendRequest.ack:type_name -> varve.v1.Ack
 	20, // 2: varve.v1.AppendRequest.writer:type_name -> varve.v1.Writer
-	23, // 3: varve.v1.AppendResponse.append_time:type_name -> google.protobuf.Timestamp
-	3,  // 4: varve.v1.AppendSessionRequest.open:type_name -> varve.v1.AppendSessionOpen
-	22, // 5: varve.v1.AppendSessionOpen.ack:type_name -> varve.v1.Ack
-	24, // 6: varve.v1.AppendSessionOpen.max_wait:type_name -> google.protobuf.Duration
-	5,  // 7: varve.v1.AppendSessionResponse.opened:type_name -> varve.v1.AppendSessionOpened
-	1,  // 8: varve.v1.AppendSessionResponse.result:type_name -> varve.v1.AppendResponse
-	25, // 9: varve.v1.AppendSessionResponse.error:type_name -> varve.v1.ErrorDetail
-	23, // 10: varve.v1.ReadRequest.time:type_name -> google.protobuf.Timestamp
-	23, // 11: varve.v1.ReadRequest.until:type_name -> google.protobuf.Timestamp
-	24, // 12: varve.v1.ReadRequest.wait:type_name -> google.protobuf.Duration
-	26, // 13: varve.v1.ReadRequest.format:type_name -> varve.v1.Format
-	27, // 14: varve.v1.ReadResponse.batches:type_name -> varve.v1.StoredBatch
-	21, // 15: varve.v1.ReadResponse.records:type_name -> varve.v1.Record
-	6,  // 16: varve.v1.ReadSessionRequest.read:type_name -> varve.v1.ReadRequest
-	24, // 17: varve.v1.ReadSessionRequest.heartbeat:type_name -> google.protobuf.Duration
-	7,  // 18: varve.v1.ReadSessionResponse.page:type_name -> varve.v1.ReadResponse
-	12, // 19: varve.v1.LocateSegmentsResponse.spans:type_name -> varve.v1.SegmentSpan
-	24, // 20: varve.v1.LocateSegmentsResponse.valid_for:type_name -> google.protobuf.Duration
-	13, // 21: varve.v1.SegmentSpan.blocks:type_name -> varve.v1.SegmentBlock
-	23, // 22: varve.v1.CheckTailResponse.last_append_time:type_name -> google.protobuf.Timestamp
-	23, // 23: varve.v1.TrimResponse.last_append_time:type_name -> google.protobuf.Timestamp
-	0,  // 24: varve.v1.StreamService.Append:input_type -> varve.v1.AppendRequest
-	2,  // 25: varve.v1.StreamService.AppendSession:input_type -> varve.v1.AppendSessionRequest
-	6,  // 26: varve.v1.StreamService.Read:input_type -> varve.v1.ReadRequest
-	8,  // 27: varve.v1.StreamService.ReadSession:input_type -> varve.v1.ReadSessionRequest
-	10, // 28: varve.v1.StreamService.LocateSegments:input_type -> varve.v1.LocateSegmentsRequest
-	14, // 29: varve.v1.StreamService.CheckTail:input_type -> varve.v1.CheckTailRequest
-	16, // 30: varve.v1.StreamService.Trim:input_type -> varve.v1.TrimRequest
-	18, // 31: varve.v1.StreamService.Fence:input_type -> varve.v1.FenceRequest
-	1,  // 32: varve.v1.StreamService.Append:output_type -> varve.v1.AppendResponse
-	4,  // 33: varve.v1.StreamService.AppendSession:output_type -> varve.v1.AppendSessionResponse
-	7,  // 34: varve.v1.StreamService.Read:output_type -> varve.v1.ReadResponse
-	9,  // 35: varve.v1.StreamService.ReadSession:output_type -> varve.v1.ReadSessionResponse
-	11, // 36: varve.v1.StreamService.LocateSegments:output_type -> varve.v1.LocateSegmentsResponse
-	15, // 37: varve.v1.StreamService.CheckTail:output_type -> varve.v1.CheckTailResponse
-	17, // 38: varve.v1.StreamService.Trim:output_type -> varve.v1.TrimResponse
-	19, // 39: varve.v1.StreamService.Fence:output_type -> varve.v1.FenceResponse
-	32, // [32:40] is the sub-list for method output_type
-	24, // [24:32] is the sub-list for method input_type
-	24, // [24:24] is the sub-list for extension type_name
-	24, // [24:24] is the sub-list for extension extendee
-	0,  // [0:24] is the sub-list for field type_name
+	23, // 3: varve.v1.AppendRequest.not_before:type_name -> google.protobuf.Timestamp
+	23, // 4: varve.v1.AppendResponse.append_time:type_name -> google.protobuf.Timestamp
+	3,  // 5: varve.v1.AppendSessionRequest.open:type_name -> varve.v1.AppendSessionOpen
+	22, // 6: varve.v1.AppendSessionOpen.ack:type_name -> varve.v1.Ack
+	24, // 7: varve.v1.AppendSessionOpen.max_wait:type_name -> google.protobuf.Duration
+	5,  // 8: varve.v1.AppendSessionResponse.opened:type_name -> varve.v1.AppendSessionOpened
+	1,  // 9: varve.v1.AppendSessionResponse.result:type_name -> varve.v1.AppendResponse
+	25, // 10: varve.v1.AppendSessionResponse.error:type_name -> varve.v1.ErrorDetail
+	23, // 11: varve.v1.ReadRequest.time:type_name -> google.protobuf.Timestamp
+	23, // 12: varve.v1.ReadRequest.until:type_name -> google.protobuf.Timestamp
+	24, // 13: varve.v1.ReadRequest.wait:type_name -> google.protobuf.Duration
+	26, // 14: varve.v1.ReadRequest.format:type_name -> varve.v1.Format
+	27, // 15: varve.v1.ReadResponse.batches:type_name -> varve.v1.StoredBatch
+	21, // 16: varve.v1.ReadResponse.records:type_name -> varve.v1.Record
+	6,  // 17: varve.v1.ReadSessionRequest.read:type_name -> varve.v1.ReadRequest
+	24, // 18: varve.v1.ReadSessionRequest.heartbeat:type_name -> google.protobuf.Duration
+	7,  // 19: varve.v1.ReadSessionResponse.page:type_name -> varve.v1.ReadResponse
+	12, // 20: varve.v1.LocateSegmentsResponse.spans:type_name -> varve.v1.SegmentSpan
+	24, // 21: varve.v1.LocateSegmentsResponse.valid_for:type_name -> google.protobuf.Duration
+	13, // 22: varve.v1.SegmentSpan.blocks:type_name -> varve.v1.SegmentBlock
+	23, // 23: varve.v1.CheckTailResponse.last_append_time:type_name -> google.protobuf.Timestamp
+	23, // 24: varve.v1.TrimResponse.last_append_time:type_name -> google.protobuf.Timestamp
+	0,  // 25: varve.v1.StreamService.Append:input_type -> varve.v1.AppendRequest
+	2,  // 26: varve.v1.StreamService.AppendSession:input_type -> varve.v1.AppendSessionRequest
+	6,  // 27: varve.v1.StreamService.Read:input_type -> varve.v1.ReadRequest
+	8,  // 28: varve.v1.StreamService.ReadSession:input_type -> varve.v1.ReadSessionRequest
+	10, // 29: varve.v1.StreamService.LocateSegments:input_type -> varve.v1.LocateSegmentsRequest
+	14, // 30: varve.v1.StreamService.CheckTail:input_type -> varve.v1.CheckTailRequest
+	16, // 31: varve.v1.StreamService.Trim:input_type -> varve.v1.TrimRequest
+	18, // 32: varve.v1.StreamService.Fence:input_type -> varve.v1.FenceRequest
+	1,  // 33: varve.v1.StreamService.Append:output_type -> varve.v1.AppendResponse
+	4,  // 34: varve.v1.StreamService.AppendSession:output_type -> varve.v1.AppendSessionResponse
+	7,  // 35: varve.v1.StreamService.Read:output_type -> varve.v1.ReadResponse
+	9,  // 36: varve.v1.StreamService.ReadSession:output_type -> varve.v1.ReadSessionResponse
+	11, // 37: varve.v1.StreamService.LocateSegments:output_type -> varve.v1.LocateSegmentsResponse
+	15, // 38: varve.v1.StreamService.CheckTail:output_type -> varve.v1.CheckTailResponse
+	17, // 39: varve.v1.StreamService.Trim:output_type -> varve.v1.TrimResponse
+	19, // 40: varve.v1.StreamService.Fence:output_type -> varve.v1.FenceResponse
+	33, // [33:41] is the sub-list for method output_type
+	25, // [25:33] is the sub-list for method input_type
+	25, // [25:25] is the sub-list for extension type_name
+	25, // [25:25] is the sub-list for extension extendee
+	0,  // [0:25] is the sub-list for field type_name
 }
 
 func init() { file_varve_v1_stream_proto_init() }

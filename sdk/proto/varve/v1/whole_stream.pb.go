@@ -41,7 +41,10 @@ type ProduceRequest struct {
 	// Append only if this is the fence token of each shard.
 	FenceToken *string `protobuf:"bytes,7,opt,name=fence_token,json=fenceToken,proto3,oneof" json:"fence_token,omitempty"`
 	// ACK_QUORUM or ACK_ARCHIVE.
-	Ack           Ack `protobuf:"varint,8,opt,name=ack,proto3,enum=varve.v1.Ack" json:"ack,omitempty"`
+	Ack Ack `protobuf:"varint,8,opt,name=ack,proto3,enum=varve.v1.Ack" json:"ack,omitempty"`
+	// The time from the response that had this producer to the first attempt of this call. A retry must not raise it.
+	// It lets a producer continue that a shard has forgotten while it was idle.
+	Idle          *durationpb.Duration `protobuf:"bytes,9,opt,name=idle,proto3" json:"idle,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -130,6 +133,13 @@ func (x *ProduceRequest) GetAck() Ack {
 		return x.Ack
 	}
 	return Ack_ACK_UNSPECIFIED
+}
+
+func (x *ProduceRequest) GetIdle() *durationpb.Duration {
+	if x != nil {
+		return x.Idle
+	}
+	return nil
 }
 
 // Where the records are.
@@ -524,7 +534,7 @@ var File_varve_v1_whole_stream_proto protoreflect.FileDescriptor
 
 const file_varve_v1_whole_stream_proto_rawDesc = "" +
 	"\n" +
-	"\x1bvarve/v1/whole_stream.proto\x12\bvarve.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x15varve/v1/record.proto\x1a\x15varve/v1/stream.proto\"\xe5\x02\n" +
+	"\x1bvarve/v1/whole_stream.proto\x12\bvarve.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x15varve/v1/record.proto\x1a\x15varve/v1/stream.proto\"\x94\x03\n" +
 	"\x0eProduceRequest\x12\x16\n" +
 	"\x06stream\x18\x01 \x01(\tR\x06stream\x12%\n" +
 	"\vincarnation\x18\x02 \x01(\x04H\x00R\vincarnation\x88\x01\x01\x12\x1a\n" +
@@ -534,7 +544,8 @@ const file_varve_v1_whole_stream_proto_rawDesc = "" +
 	"\x0fexpected_offset\x18\x06 \x01(\x04H\x02R\x0eexpectedOffset\x88\x01\x01\x12$\n" +
 	"\vfence_token\x18\a \x01(\tH\x03R\n" +
 	"fenceToken\x88\x01\x01\x12\x1f\n" +
-	"\x03ack\x18\b \x01(\x0e2\r.varve.v1.AckR\x03ackB\x0e\n" +
+	"\x03ack\x18\b \x01(\x0e2\r.varve.v1.AckR\x03ack\x12-\n" +
+	"\x04idle\x18\t \x01(\v2\x19.google.protobuf.DurationR\x04idleB\x0e\n" +
 	"\f_incarnationB\b\n" +
 	"\x06_shardB\x12\n" +
 	"\x10_expected_offsetB\x0e\n" +
@@ -594,28 +605,29 @@ var file_varve_v1_whole_stream_proto_goTypes = []any{
 	(*RelayedShards)(nil),         // 4: varve.v1.RelayedShards
 	(*Record)(nil),                // 5: varve.v1.Record
 	(Ack)(0),                      // 6: varve.v1.Ack
-	(*AppendResponse)(nil),        // 7: varve.v1.AppendResponse
-	(*timestamppb.Timestamp)(nil), // 8: google.protobuf.Timestamp
-	(*durationpb.Duration)(nil),   // 9: google.protobuf.Duration
+	(*durationpb.Duration)(nil),   // 7: google.protobuf.Duration
+	(*AppendResponse)(nil),        // 8: varve.v1.AppendResponse
+	(*timestamppb.Timestamp)(nil), // 9: google.protobuf.Timestamp
 	(*ReadResponse)(nil),          // 10: varve.v1.ReadResponse
 }
 var file_varve_v1_whole_stream_proto_depIdxs = []int32{
 	5,  // 0: varve.v1.ProduceRequest.records:type_name -> varve.v1.Record
 	6,  // 1: varve.v1.ProduceRequest.ack:type_name -> varve.v1.Ack
-	7,  // 2: varve.v1.ProduceResponse.results:type_name -> varve.v1.AppendResponse
-	8,  // 3: varve.v1.FetchRequest.time:type_name -> google.protobuf.Timestamp
-	9,  // 4: varve.v1.FetchRequest.wait:type_name -> google.protobuf.Duration
-	10, // 5: varve.v1.FetchResponse.pages:type_name -> varve.v1.ReadResponse
-	4,  // 6: varve.v1.FetchResponse.relayed:type_name -> varve.v1.RelayedShards
-	0,  // 7: varve.v1.WholeStreamService.Produce:input_type -> varve.v1.ProduceRequest
-	2,  // 8: varve.v1.WholeStreamService.Fetch:input_type -> varve.v1.FetchRequest
-	1,  // 9: varve.v1.WholeStreamService.Produce:output_type -> varve.v1.ProduceResponse
-	3,  // 10: varve.v1.WholeStreamService.Fetch:output_type -> varve.v1.FetchResponse
-	9,  // [9:11] is the sub-list for method output_type
-	7,  // [7:9] is the sub-list for method input_type
-	7,  // [7:7] is the sub-list for extension type_name
-	7,  // [7:7] is the sub-list for extension extendee
-	0,  // [0:7] is the sub-list for field type_name
+	7,  // 2: varve.v1.ProduceRequest.idle:type_name -> google.protobuf.Duration
+	8,  // 3: varve.v1.ProduceResponse.results:type_name -> varve.v1.AppendResponse
+	9,  // 4: varve.v1.FetchRequest.time:type_name -> google.protobuf.Timestamp
+	7,  // 5: varve.v1.FetchRequest.wait:type_name -> google.protobuf.Duration
+	10, // 6: varve.v1.FetchResponse.pages:type_name -> varve.v1.ReadResponse
+	4,  // 7: varve.v1.FetchResponse.relayed:type_name -> varve.v1.RelayedShards
+	0,  // 8: varve.v1.WholeStreamService.Produce:input_type -> varve.v1.ProduceRequest
+	2,  // 9: varve.v1.WholeStreamService.Fetch:input_type -> varve.v1.FetchRequest
+	1,  // 10: varve.v1.WholeStreamService.Produce:output_type -> varve.v1.ProduceResponse
+	3,  // 11: varve.v1.WholeStreamService.Fetch:output_type -> varve.v1.FetchResponse
+	10, // [10:12] is the sub-list for method output_type
+	8,  // [8:10] is the sub-list for method input_type
+	8,  // [8:8] is the sub-list for extension type_name
+	8,  // [8:8] is the sub-list for extension extendee
+	0,  // [0:8] is the sub-list for field type_name
 }
 
 func init() { file_varve_v1_whole_stream_proto_init() }

@@ -2,6 +2,7 @@
 
 import asyncio
 import threading
+import time
 from collections import deque
 from datetime import datetime
 from functools import lru_cache
@@ -45,10 +46,12 @@ async def produce(transport: Transport, request: ProduceRequest, binding: Bindin
     """Sends records under one of the idle producers. After an unknown outcome, that producer is not used again."""
     method, idle, shards = "WholeStreamService/Produce", binding.producers, binding.shards
     if idle:
-        request.producer = idle.pop()
+        request.producer, received = idle.pop()
     else:
         opened = await transport.call(method, ProduceRequest(stream=request.stream), ProduceResponse, "reads")
-        request.producer = opened.producer
+        request.producer, received = opened.producer, time.time()
+    # A monotonic clock would miss the time for which the machine was suspended.
+    request.idle.FromMicroseconds(max(0, int((time.time() - received) * 1e6)))
     try:
         response = await transport.call(method, request, ProduceResponse, "idempotent", encoded=encoded)
     except errors.Error as error:
@@ -56,13 +59,13 @@ async def produce(transport: Transport, request: ProduceRequest, binding: Bindin
             idle.clear()
             binding.shards = 0
         elif error.detail.reason and not error.may_have_applied and shards == binding.shards:
-            idle.append(request.producer)
+            idle.append((request.producer, received))
         raise
     if response.shards > binding.shards:  # The others would send keys back to their old shards.
         idle.clear()
         binding.shards = response.shards
     if response.shards == binding.shards:
-        idle.append(response.producer)
+        idle.append((response.producer, time.time()))
     return response
 
 

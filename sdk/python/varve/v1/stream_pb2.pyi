@@ -10,7 +10,7 @@ from typing import ClassVar as _ClassVar, Iterable as _Iterable, Mapping as _Map
 DESCRIPTOR: _descriptor.FileDescriptor
 
 class AppendRequest(_message.Message):
-    __slots__ = ("stream", "incarnation", "shard", "batch", "records", "expected_offset", "fence_token", "ack", "close", "writer", "stream_seq", "relaxed", "transaction_id")
+    __slots__ = ("stream", "incarnation", "shard", "batch", "records", "expected_offset", "fence_token", "ack", "close", "writer", "stream_seq", "relaxed", "transaction_id", "not_before")
     STREAM_FIELD_NUMBER: _ClassVar[int]
     INCARNATION_FIELD_NUMBER: _ClassVar[int]
     SHARD_FIELD_NUMBER: _ClassVar[int]
@@ -24,6 +24,7 @@ class AppendRequest(_message.Message):
     STREAM_SEQ_FIELD_NUMBER: _ClassVar[int]
     RELAXED_FIELD_NUMBER: _ClassVar[int]
     TRANSACTION_ID_FIELD_NUMBER: _ClassVar[int]
+    NOT_BEFORE_FIELD_NUMBER: _ClassVar[int]
     stream: str
     incarnation: int
     shard: int
@@ -37,7 +38,8 @@ class AppendRequest(_message.Message):
     stream_seq: bytes
     relaxed: bool
     transaction_id: str
-    def __init__(self, stream: _Optional[str] = ..., incarnation: _Optional[int] = ..., shard: _Optional[int] = ..., batch: _Optional[bytes] = ..., records: _Optional[_Iterable[_Union[_record_pb2.Record, _Mapping]]] = ..., expected_offset: _Optional[int] = ..., fence_token: _Optional[str] = ..., ack: _Optional[_Union[_record_pb2.Ack, str]] = ..., close: bool = ..., writer: _Optional[_Union[Writer, _Mapping]] = ..., stream_seq: _Optional[bytes] = ..., relaxed: bool = ..., transaction_id: _Optional[str] = ...) -> None: ...
+    not_before: _timestamp_pb2.Timestamp
+    def __init__(self, stream: _Optional[str] = ..., incarnation: _Optional[int] = ..., shard: _Optional[int] = ..., batch: _Optional[bytes] = ..., records: _Optional[_Iterable[_Union[_record_pb2.Record, _Mapping]]] = ..., expected_offset: _Optional[int] = ..., fence_token: _Optional[str] = ..., ack: _Optional[_Union[_record_pb2.Ack, str]] = ..., close: bool = ..., writer: _Optional[_Union[Writer, _Mapping]] = ..., stream_seq: _Optional[bytes] = ..., relaxed: bool = ..., transaction_id: _Optional[str] = ..., not_before: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ...) -> None: ...
 
 class AppendResponse(_message.Message):
     __slots__ = ("first_offset", "next_offset", "append_time", "tail", "incarnation", "lineage", "shard", "duplicate", "offset_unknown", "closed", "writer_sequence", "shards")

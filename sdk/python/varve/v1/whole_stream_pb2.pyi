@@ -10,7 +10,7 @@ from typing import ClassVar as _ClassVar, Iterable as _Iterable, Mapping as _Map
 DESCRIPTOR: _descriptor.FileDescriptor
 
 class ProduceRequest(_message.Message):
-    __slots__ = ("stream", "incarnation", "producer", "records", "shard", "expected_offset", "fence_token", "ack")
+    __slots__ = ("stream", "incarnation", "producer", "records", "shard", "expected_offset", "fence_token", "ack", "idle")
     STREAM_FIELD_NUMBER: _ClassVar[int]
     INCARNATION_FIELD_NUMBER: _ClassVar[int]
     PRODUCER_FIELD_NUMBER: _ClassVar[int]
@@ -19,6 +19,7 @@ class ProduceRequest(_message.Message):
     EXPECTED_OFFSET_FIELD_NUMBER: _ClassVar[int]
     FENCE_TOKEN_FIELD_NUMBER: _ClassVar[int]
     ACK_FIELD_NUMBER: _ClassVar[int]
+    IDLE_FIELD_NUMBER: _ClassVar[int]
     stream: str
     incarnation: int
     producer: str
@@ -27,7 +28,8 @@ class ProduceRequest(_message.Message):
     expected_offset: int
     fence_token: str
     ack: _record_pb2.Ack
-    def __init__(self, stream: _Optional[str] = ..., incarnation: _Optional[int] = ..., producer: _Optional[str] = ..., records: _Optional[_Iterable[_Union[_record_pb2.Record, _Mapping]]] = ..., shard: _Optional[int] = ..., expected_offset: _Optional[int] = ..., fence_token: _Optional[str] = ..., ack: _Optional[_Union[_record_pb2.Ack, str]] = ...) -> None: ...
+    idle: _duration_pb2.Duration
+    def __init__(self, stream: _Optional[str] = ..., incarnation: _Optional[int] = ..., producer: _Optional[str] = ..., records: _Optional[_Iterable[_Union[_record_pb2.Record, _Mapping]]] = ..., shard: _Optional[int] = ..., expected_offset: _Optional[int] = ..., fence_token: _Optional[str] = ..., ack: _Optional[_Union[_record_pb2.Ack, str]] = ..., idle: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ...) -> None: ...
 
 class ProduceResponse(_message.Message):
     __slots__ = ("producer", "results", "record_shards", "incarnation", "shards", "generation")

@@ -48,8 +48,10 @@ type WholeStreamServiceClient interface {
 	//
 	// Repeat a failed call with the same producer and the same records, or else discard the producer:
 	// other records under it could be taken for duplicates. The records of each shard are stored together,
-	// but a call that fails with APPLIED_UNKNOWN may have stored those of some shards. A retry is stored
-	// again only if the shard has forgotten the producer: after 7 days, or after thousands of newer ones.
+	// but a call that fails with APPLIED_UNKNOWN may have stored those of some shards.
+	//
+	// A shard forgets a producer after 7 days, or after thousands of newer ones. A call that may be a retry then
+	// fails with REASON_UNKNOWN_PRODUCER and APPLIED_UNKNOWN. Without the feature "steady-load", it is stored again.
 	Produce(context.Context, *v1.ProduceRequest) (*v1.ProduceResponse, error)
 	// Fetch returns the next records of all shards, including shards that are added later. A call with a
 	// time or before_tail returns only the cursor.
@@ -113,8 +115,10 @@ type WholeStreamServiceHandler interface {
 	//
 	// Repeat a failed call with the same producer and the same records, or else discard the producer:
 	// other records under it could be taken for duplicates. The records of each shard are stored together,
-	// but a call that fails with APPLIED_UNKNOWN may have stored those of some shards. A retry is stored
-	// again only if the shard has forgotten the producer: after 7 days, or after thousands of newer ones.
+	// but a call that fails with APPLIED_UNKNOWN may have stored those of some shards.
+	//
+	// A shard forgets a producer after 7 days, or after thousands of newer ones. A call that may be a retry then
+	// fails with REASON_UNKNOWN_PRODUCER and APPLIED_UNKNOWN. Without the feature "steady-load", it is stored again.
 	Produce(context.Context, *v1.ProduceRequest) (*v1.ProduceResponse, error)
 	// Fetch returns the next records of all shards, including shards that are added later. A call with a
 	// time or before_tail returns only the cursor.

@@ -16,7 +16,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file varve/v1/whole_stream.proto.
  */
 export const file_varve_v1_whole_stream: GenFile = /*@__PURE__*/
-  fileDesc("Cht2YXJ2ZS92MS93aG9sZV9zdHJlYW0ucHJvdG8SCHZhcnZlLnYxIpUCCg5Qcm9kdWNlUmVxdWVzdBIOCgZzdHJlYW0YASABKAkSGAoLaW5jYXJuYXRpb24YAiABKARIAIgBARIQCghwcm9kdWNlchgDIAEoCRIhCgdyZWNvcmRzGAQgAygLMhAudmFydmUudjEuUmVjb3JkEhIKBXNoYXJkGAUgASgNSAGIAQESHAoPZXhwZWN0ZWRfb2Zmc2V0GAYgASgESAKIAQESGAoLZmVuY2VfdG9rZW4YByABKAlIA4gBARIaCgNhY2sYCCABKA4yDS52YXJ2ZS52MS5BY2tCDgoMX2luY2FybmF0aW9uQggKBl9zaGFyZEISChBfZXhwZWN0ZWRfb2Zmc2V0Qg4KDF9mZW5jZV90b2tlbiKeAQoPUHJvZHVjZVJlc3BvbnNlEhAKCHByb2R1Y2VyGAEgASgJEikKB3Jlc3VsdHMYAiADKAsyGC52YXJ2ZS52MS5BcHBlbmRSZXNwb25zZRIVCg1yZWNvcmRfc2hhcmRzGAMgAygNEhMKC2luY2FybmF0aW9uGAQgASgEEg4KBnNoYXJkcxgFIAEoDRISCgpnZW5lcmF0aW9uGAYgASgNIsQBCgxGZXRjaFJlcXVlc3QSDgoGc3RyZWFtGAEgASgJEhAKBmN1cnNvchgCIAEoCUgAEioKBHRpbWUYAyABKAsyGi5nb29nbGUucHJvdG9idWYuVGltZXN0YW1wSAASFQoLYmVmb3JlX3RhaWwYBCABKARIABInCgR3YWl0GAUgASgLMhkuZ29vZ2xlLnByb3RvYnVmLkR1cmF0aW9uEg4KBnNoYXJkcxgGIAMoDRINCgVjbGFtcBgHIAEoCEIHCgVzdGFydCKTAQoNRmV0Y2hSZXNwb25zZRIlCgVwYWdlcxgBIAMoCzIWLnZhcnZlLnYxLlJlYWRSZXNwb25zZRIOCgZjdXJzb3IYAiABKAkSEQoJY2F1Z2h0X3VwGAMgASgIEg4KBmNsb3NlZBgEIAEoCBIoCgdyZWxheWVkGAUgAygLMhcudmFydmUudjEuUmVsYXllZFNoYXJkcyJRCg1SZWxheWVkU2hhcmRzEg8KB2NsdXN0ZXIYASABKAkSDgoGYnJva2VyGAIgASgJEg8KB2FkZHJlc3MYAyABKAkSDgoGc2hhcmRzGAQgAygNMo4BChJXaG9sZVN0cmVhbVNlcnZpY2USPgoHUHJvZHVjZRIYLnZhcnZlLnYxLlByb2R1Y2VSZXF1ZXN0GhkudmFydmUudjEuUHJvZHVjZVJlc3BvbnNlEjgKBUZldGNoEhYudmFydmUudjEuRmV0Y2hSZXF1ZXN0GhcudmFydmUudjEuRmV0Y2hSZXNwb25zZUI2WjRnaXRodWIuY29tL3ZhcnZlLWlvL3ZhcnZlL3Nkay9wcm90by92YXJ2ZS92MTt2YXJ2ZXYxYgZwcm90bzM", [file_google_protobuf_duration, file_google_protobuf_timestamp, file_varve_v1_record, file_varve_v1_stream]);
+  fileDesc("Cht2YXJ2ZS92MS93aG9sZV9zdHJlYW0ucHJvdG8SCHZhcnZlLnYxIr4CCg5Qcm9kdWNlUmVxdWVzdBIOCgZzdHJlYW0YASABKAkSGAoLaW5jYXJuYXRpb24YAiABKARIAIgBARIQCghwcm9kdWNlchgDIAEoCRIhCgdyZWNvcmRzGAQgAygLMhAudmFydmUudjEuUmVjb3JkEhIKBXNoYXJkGAUgASgNSAGIAQESHAoPZXhwZWN0ZWRfb2Zmc2V0GAYgASgESAKIAQESGAoLZmVuY2VfdG9rZW4YByABKAlIA4gBARIaCgNhY2sYCCABKA4yDS52YXJ2ZS52MS5BY2sSJwoEaWRsZRgJIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbkIOCgxfaW5jYXJuYXRpb25CCAoGX3NoYXJkQhIKEF9leHBlY3RlZF9vZmZzZXRCDgoMX2ZlbmNlX3Rva2VuIp4BCg9Qcm9kdWNlUmVzcG9uc2USEAoIcHJvZHVjZXIYASABKAkSKQoHcmVzdWx0cxgCIAMoCzIYLnZhcnZlLnYxLkFwcGVuZFJlc3BvbnNlEhUKDXJlY29yZF9zaGFyZHMYAyADKA0SEwoLaW5jYXJuYXRpb24YBCABKAQSDgoGc2hhcmRzGAUgASgNEhIKCmdlbmVyYXRpb24YBiABKA0ixAEKDEZldGNoUmVxdWVzdBIOCgZzdHJlYW0YASABKAkSEAoGY3Vyc29yGAIgASgJSAASKgoEdGltZRgDIAEoCzIaLmdvb2dsZS5wcm90b2J1Zi5UaW1lc3RhbXBIABIVCgtiZWZvcmVfdGFpbBgEIAEoBEgAEicKBHdhaXQYBSABKAsyGS5nb29nbGUucHJvdG9idWYuRHVyYXRpb24SDgoGc2hhcmRzGAYgAygNEg0KBWNsYW1wGAcgASgIQgcKBXN0YXJ0IpMBCg1GZXRjaFJlc3BvbnNlEiUKBXBhZ2VzGAEgAygLMhYudmFydmUudjEuUmVhZFJlc3BvbnNlEg4KBmN1cnNvchgCIAEoCRIRCgljYXVnaHRfdXAYAyABKAgSDgoGY2xvc2VkGAQgASgIEigKB3JlbGF5ZWQYBSADKAsyFy52YXJ2ZS52MS5SZWxheWVkU2hhcmRzIlEKDVJlbGF5ZWRTaGFyZHMSDwoHY2x1c3RlchgBIAEoCRIOCgZicm9rZXIYAiABKAkSDwoHYWRkcmVzcxgDIAEoCRIOCgZzaGFyZHMYBCADKA0yjgEKEldob2xlU3RyZWFtU2VydmljZRI+CgdQcm9kdWNlEhgudmFydmUudjEuUHJvZHVjZVJlcXVlc3QaGS52YXJ2ZS52MS5Qcm9kdWNlUmVzcG9uc2USOAoFRmV0Y2gSFi52YXJ2ZS52MS5GZXRjaFJlcXVlc3QaFy52YXJ2ZS52MS5GZXRjaFJlc3BvbnNlQjZaNGdpdGh1Yi5jb20vdmFydmUtaW8vdmFydmUvc2RrL3Byb3RvL3ZhcnZlL3YxO3ZhcnZldjFiBnByb3RvMw", [file_google_protobuf_duration, file_google_protobuf_timestamp, file_varve_v1_record, file_varve_v1_stream]);
 
 /**
  * Records to append.
@@ -79,6 +79,14 @@ export type ProduceRequest = Message<"varve.v1.ProduceRequest"> & {
    * @generated from field: varve.v1.Ack ack = 8;
    */
   ack: Ack;
+
+  /**
+   * The time from the response that had this producer to the first attempt of this call. A retry must not raise it.
+   * It lets a producer continue that a shard has forgotten while it was idle.
+   *
+   * @generated from field: google.protobuf.Duration idle = 9;
+   */
+  idle?: Duration;
 };
 
 /**
@@ -323,8 +331,10 @@ export const WholeStreamService: GenService<{
    *
    * Repeat a failed call with the same producer and the same records, or else discard the producer:
    * other records under it could be taken for duplicates. The records of each shard are stored together,
-   * but a call that fails with APPLIED_UNKNOWN may have stored those of some shards. A retry is stored
-   * again only if the shard has forgotten the producer: after 7 days, or after thousands of newer ones.
+   * but a call that fails with APPLIED_UNKNOWN may have stored those of some shards.
+   *
+   * A shard forgets a producer after 7 days, or after thousands of newer ones. A call that may be a retry then
+   * fails with REASON_UNKNOWN_PRODUCER and APPLIED_UNKNOWN. Without the feature "steady-load", it is stored again.
    *
    * @generated from rpc varve.v1.WholeStreamService.Produce
    */
