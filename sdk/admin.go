@@ -44,6 +44,8 @@ type CreateOptions struct {
 	TTL time.Duration
 	// ExpiresAt, unless zero, deletes the stream at that time. Set at most one of TTL and ExpiresAt.
 	ExpiresAt time.Time
+	// NoDefaultTTL keeps a stream without TTL and ExpiresAt from getting the default TTL of its namespace.
+	NoDefaultTTL bool
 }
 
 func (o CreateOptions) id() string {
@@ -61,7 +63,7 @@ func (c *Client) CreateStream(ctx context.Context, stream string, options ...Cre
 		o = options[0]
 	}
 	request := &varvev1.CreateStreamRequest{Stream: fullName(stream), RequestId: o.id(), Shards: o.Shards, Settings: o.Settings, ContentType: o.ContentType}
-	if o.TTL != 0 {
+	if o.TTL != 0 || o.NoDefaultTTL {
 		request.Ttl = durationpb.New(o.TTL)
 	}
 	if !o.ExpiresAt.IsZero() {
@@ -162,7 +164,19 @@ func (c *Client) CreateNamespace(ctx context.Context, name string, settings *Nam
 		func(e *endpoint, ctx context.Context, r *varvev1.CreateNamespaceRequest) (*varvev1.CreateNamespaceResponse, error) {
 			return e.catalog.CreateNamespace(ctx, r)
 		})
+	if err == nil {
+		err = checkDefaultTTL("create namespace "+name, settings, r.GetNamespace())
+	}
 	return r.GetNamespace(), err
+}
+
+// checkDefaultTTL fails if a broker of an earlier release has ignored the setting.
+func checkDefaultTTL(op string, asked *NamespaceSettings, got *Namespace) error {
+	if asked.GetDefaultTtl().AsDuration() == 0 || got.GetSettings().GetDefaultTtl() != nil {
+		return nil
+	}
+	return &Error{Op: op, Err: fmt.Errorf("%w: the namespace has the other settings now, but no default TTL: "+
+		"upgrade every broker, run `varve feature finalize --all` and update the namespace", ErrInvalid)}
 }
 
 // GetNamespace returns a namespace.
@@ -195,6 +209,9 @@ func (c *Client) UpdateNamespace(ctx context.Context, name string, settings *Nam
 		func(e *endpoint, ctx context.Context, r *varvev1.UpdateNamespaceRequest) (*varvev1.UpdateNamespaceResponse, error) {
 			return e.catalog.UpdateNamespace(ctx, r)
 		})
+	if err == nil {
+		err = checkDefaultTTL("update namespace "+name, settings, r.GetNamespace())
+	}
 	return r.GetNamespace(), err
 }
 

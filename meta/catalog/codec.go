@@ -157,13 +157,16 @@ func decodeCluster(kv KeyValue) (Cluster, error) {
 }
 
 func encodeNamespace(n NamespaceRow) []byte {
-	return encode(namespaceWire{Level: Level, Name: n.Name, Config: n.Config, Created: n.Created, Request: n.Request})
+	return encode(namespaceWire{Level: n.Config.level(), Name: n.Name, Config: n.Config, Created: n.Created, Request: n.Request})
 }
 
 func decodeNamespace(kv KeyValue) (NamespaceRow, error) {
-	w, err := decode(kv, Level, func(w *namespaceWire) uint16 { return w.Level })
+	w, err := decode(kv, historyLevel, func(w *namespaceWire) uint16 { return w.Level })
 	if err != nil {
 		return NamespaceRow{}, err
+	}
+	if want := w.Config.level(); w.Level != want {
+		return NamespaceRow{}, meta.Errorf(meta.ErrFormatLevel, "catalog key %q uses format level %d, but its settings have level %d", kv.Key, w.Level, want)
 	}
 	if namespaceKey(w.Name) != kv.Key {
 		return NamespaceRow{}, misplaced(kv, "namespace "+w.Name)

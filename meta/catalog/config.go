@@ -60,6 +60,8 @@ type NamespaceConfig struct {
 	CreateOnRead   bool         `json:"create_on_read,omitempty"`   // so does a read
 	Shards         uint32       `json:"shards,omitempty"`           // of streams created without a number; 0 means 1
 	Defaults       StreamConfig `json:"defaults"`
+	// DefaultTTL is copied to a stream when it is created, so a change affects no existing one. It needs [FeatureSteadyLoad].
+	DefaultTTL time.Duration `json:"default_ttl,omitempty"`
 }
 
 // Over fills c's zero fields from the layer below. A compacted stream inherits no retention.
@@ -132,5 +134,5 @@ func (c NamespaceConfig) Validate() error {
 	if c.Defaults.hasHTTPSettings() {
 		return meta.Invalidf("a content type or an expiry cannot be a namespace's default: set it on each stream")
 	}
-	return c.Defaults.Validate()
+	return cmp.Or(checkTTL("default_ttl", c.DefaultTTL), c.Defaults.Validate())
 }

@@ -35,7 +35,20 @@ func (c StreamConfig) validateHTTP() error {
 	case c.ExpiresAt < 0 || c.ExpiresAt > maxDeadline:
 		return meta.Invalidf("the time of expiry is out of range: use the years 1970 to 9999")
 	}
-	return quantity{formatAge, "short", "long"}.check("ttl", int64(c.TTL), int64(time.Millisecond), int64(100*365*day))
+	return checkTTL("ttl", c.TTL)
+}
+
+func checkTTL(field string, ttl time.Duration) error {
+	return quantity{formatAge, "short", "long"}.check(field, int64(ttl), int64(time.Millisecond), int64(100*365*day))
+}
+
+// ttlIn returns the TTL of a new stream in a namespace. A stream that inherits no retention by age inherits no TTL
+// either, and a copy keeps the settings of its original.
+func (w CreateStream) ttlIn(ns NamespaceConfig) time.Duration {
+	if w.NoTTL || w.Filling || w.Config.Expires() || w.Config.Compact || w.Config.UnlimitedAge {
+		return w.Config.TTL
+	}
+	return ns.DefaultTTL
 }
 
 // requireHTTPSettings returns a [*NotFinalized] if the cluster cannot store these settings yet.

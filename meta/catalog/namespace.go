@@ -1,6 +1,7 @@
 package catalog
 
 import (
+	"cmp"
 	"context"
 	"strings"
 
@@ -13,7 +14,7 @@ func (c *Catalog) CreateNamespace(ctx context.Context, name string, cfg Namespac
 	if err := meta.ValidateNamespace(name); err != nil {
 		return NamespaceRow{}, err
 	}
-	if err := cfg.Validate(); err != nil {
+	if err := c.checkNamespace(ctx, cfg); err != nil {
 		return NamespaceRow{}, err
 	}
 	if request == "" {
@@ -45,6 +46,23 @@ func (c *Catalog) CreateNamespace(ctx context.Context, name string, cfg Namespac
 	})
 }
 
+// checkNamespace checks settings against the limits and the finalized features.
+func (c *Catalog) checkNamespace(ctx context.Context, cfg NamespaceConfig) error {
+	if err := cfg.Validate(); err != nil || cfg.DefaultTTL == 0 {
+		return err
+	}
+	const what = "a namespace with a default TTL"
+	return cmp.Or(c.Require(ctx, FeatureSteadyLoad, what), c.Require(ctx, FeatureHTTP, what))
+}
+
+// level returns the format level of a namespace's row.
+func (c NamespaceConfig) level() uint16 {
+	if c.DefaultTTL != 0 {
+		return historyLevel
+	}
+	return Level
+}
+
 // Namespace reads one namespace; meta.ErrNotFound when there is none.
 func (c *Catalog) Namespace(ctx context.Context, name string) (NamespaceRow, error) {
 	if name == meta.InternalNamespace {
@@ -66,7 +84,7 @@ func (c *Catalog) Namespace(ctx context.Context, name string) (NamespaceRow, err
 // UpdateNamespace replaces a namespace's settings. at is the revision the caller
 // read; 0 means whatever is there. Errors: meta.ErrNotFound, meta.ErrConflict.
 func (c *Catalog) UpdateNamespace(ctx context.Context, name string, cfg NamespaceConfig, at Revision) (NamespaceRow, error) {
-	if err := cfg.Validate(); err != nil {
+	if err := c.checkNamespace(ctx, cfg); err != nil {
 		return NamespaceRow{}, err
 	}
 	return update(ctx, c, "update namespace "+name, func() (NamespaceRow, error) {

@@ -43,8 +43,9 @@ export class Client {
     } while (request.pageToken);
   }
 
-  async createNamespace(namespace: string, options: CallOptions & { createOnAppend?: boolean } = {}): Promise<void> {
-    const request = { namespace, requestId: randomId(), settings: { createOnAppend: options.createOnAppend } };
+  /** `defaultTtlMs` is the `ttlMs` of the streams that are created without one. */
+  async createNamespace(namespace: string, options: CallOptions & { createOnAppend?: boolean; defaultTtlMs?: number } = {}): Promise<void> {
+    const request = { namespace, requestId: randomId(), settings: { createOnAppend: options.createOnAppend, defaultTtl: toDuration(options.defaultTtlMs) } };
     await this.transport.call(CatalogService.method.createNamespace, request, "idempotent", options);
   }
 

@@ -25,7 +25,7 @@ export interface Settings {
 
 export interface CreateOptions extends CallOptions {
   shards?: number;
-  /** The stream is deleted once it has not been used for this long. */
+  /** The stream is deleted once it has not been used for this long. The default is that of the namespace, and 0 means never. */
   ttlMs?: number;
   existOk?: boolean;
 }

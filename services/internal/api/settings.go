@@ -27,6 +27,7 @@ type StreamSettings struct {
 type NamespaceSettings struct {
 	CreateOnAppend, CreateOnRead *bool
 	DefaultShards                *uint32
+	DefaultTTL                   *time.Duration
 	Streams                      *StreamSettings // The defaults for the namespace's streams.
 }
 
@@ -89,6 +90,7 @@ func (s *NamespaceSettings) apply(c catalog.NamespaceConfig) (_ catalog.Namespac
 	setIfGiven(&c.CreateOnAppend, s.CreateOnAppend)
 	setIfGiven(&c.CreateOnRead, s.CreateOnRead)
 	setIfGiven(&c.Shards, s.DefaultShards)
+	setIfGiven(&c.DefaultTTL, s.DefaultTTL)
 	if c.Defaults, err = s.Streams.apply(c.Defaults); err != nil {
 		return c, err
 	}

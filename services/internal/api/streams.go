@@ -25,6 +25,7 @@ type CreateStreamRequest struct {
 	Settings  *StreamSettings
 	RequestID string // A repeated request with the same id succeeds again.
 	Written   bool   // An append follows, so the caller also needs the right to append.
+	NoTTL     bool   // The stream does not get the default TTL of its namespace.
 
 	// See [catalog.StreamConfig] for the following fields.
 	ContentType string
@@ -52,7 +53,8 @@ func (s Streams) Create(ctx context.Context, p access.Principal, r CreateStreamR
 		return Stream{}, err
 	}
 	config.ContentType, config.TTL, config.ExpiresAt = r.ContentType, r.TTL, r.ExpiresAt
-	row, err := s.createStream(ctx, catalog.CreateStream{Name: n, Shards: r.Shards, Config: config, Request: r.RequestID, Journaled: !r.Written}, r.Written)
+	want := catalog.CreateStream{Name: n, Shards: r.Shards, Config: config, Request: r.RequestID, Journaled: !r.Written, NoTTL: r.NoTTL}
+	row, err := s.createStream(ctx, want, r.Written)
 	if err != nil {
 		return Stream{}, err
 	}

@@ -30,7 +30,7 @@ var commandLineOnly = map[string][]string{
 }
 
 var namespaceSettingFlags = []string{
-	"create-on-append", "create-on-read", "default-shards", "max-record-bytes", "segment-bytes", "segment-age", "producers-max",
+	"create-on-append", "create-on-read", "default-shards", "default-ttl", "max-record-bytes", "segment-bytes", "segment-age", "producers-max",
 	"retention-age", "retention-bytes", "retention-records",
 }
 

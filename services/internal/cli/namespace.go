@@ -7,8 +7,10 @@ import (
 
 	"github.com/spf13/cobra"
 	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/varve-io/varve/sdk"
+	"github.com/varve-io/varve/services/internal/base/unit"
 )
 
 func namespaceCommand() *cobra.Command {
@@ -24,6 +26,7 @@ func namespaceWrite(r *remote, verb string) *cobra.Command {
 	var s settings
 	var onAppend, onRead bool
 	var shards uint32
+	var ttl time.Duration
 	cmd := &cobra.Command{
 		Use: verb + " NAMESPACE", Short: map[string]string{"create": "Create a namespace", "update": "Change a namespace's settings"}[verb], Args: cobra.ExactArgs(1),
 		Example: "  varve namespace " + verb + " logs --create-on-append --retention-age 7d",
@@ -38,6 +41,9 @@ func namespaceWrite(r *remote, verb string) *cobra.Command {
 			}
 			if changed("default-shards") {
 				set.DefaultShards = proto.Uint32(shards)
+			}
+			if changed("default-ttl") {
+				set.DefaultTtl = durationpb.New(ttl)
 			}
 			return r.call(cmd, func(c *sdk.Client) error {
 				var ns *sdk.Namespace
@@ -59,6 +65,7 @@ func namespaceWrite(r *remote, verb string) *cobra.Command {
 	f.BoolVar(&onAppend, "create-on-append", false, "create a stream when it is first appended to")
 	f.BoolVar(&onRead, "create-on-read", false, "create a stream when it is first read")
 	f.Uint32Var(&shards, "default-shards", 0, "number of shards of a stream that is created without --shards, 1 to 64; 0 means 1")
+	f.DurationVar(&ttl, "default-ttl", 0, "TTL of new streams that have no expiry, compaction or unlimited retention of their own, such as 1d; 0 means none")
 	s.bind(cmd, "server")
 	return cmd
 }
@@ -69,6 +76,9 @@ func describeNamespace(w io.Writer, ns *sdk.Namespace) {
 	fmt.Fprintf(w, "created\t%s\n", ns.GetCreateTime().AsTime().Format(time.RFC3339))
 	fmt.Fprintf(w, "creates streams\ton append: %t, on read: %t\n", s.GetCreateOnAppend(), s.GetCreateOnRead())
 	fmt.Fprintf(w, "default shards\t%d\n", max(s.GetDefaultShards(), 1))
+	if ttl := s.GetDefaultTtl(); ttl != nil {
+		field(w, "default TTL", "%s", unit.Duration(ttl.AsDuration()))
+	}
 	describeSettings(w, s.GetStreams())
 }
 

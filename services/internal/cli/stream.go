@@ -47,7 +47,7 @@ With --ttl or --expires-at, the stream deletes itself with all its records.`,
 		Example: "  varve stream create orders\n  varve stream create logs/web --shards 4 --retention-age 7d\n  varve stream create users --compact\n  varve stream create chat/room-1 --ttl 1d",
 		PreRunE: loadFirst,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			options := sdk.CreateOptions{Shards: shards, Settings: s.message(cmd), RequestID: request}
+			options := sdk.CreateOptions{Shards: shards, Settings: s.message(cmd), RequestID: request, NoDefaultTTL: cmd.Flags().Changed("ttl")}
 			if err := life.apply(&options, time.Now()); err != nil {
 				return err
 			}

@@ -21,7 +21,7 @@ type lifetime struct {
 func (l *lifetime) bind(cmd *cobra.Command) {
 	f := cmd.Flags()
 	f.StringVar(&l.contentType, "content-type", "", "media type that HTTP clients see, such as application/json")
-	f.DurationVar(&l.ttl, "ttl", 0, "delete the stream when it has not been read or appended to for this long, such as 1d")
+	f.DurationVar(&l.ttl, "ttl", 0, "delete the stream when it has not been read or appended to for this long, such as 1d; --ttl 0 declines the namespace's default")
 	f.StringVar(&l.expiresAt, "expires-at", "", "delete the stream at this time, such as 2030-01-31T12:00:00Z")
 }
 

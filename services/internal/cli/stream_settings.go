@@ -126,7 +126,7 @@ func (e settingError) Error() string {
 
 // withFlagNames makes an error about a setting name the flag instead of the API's field.
 func withFlagNames(err error) error {
-	for _, field := range strings.Fields("max_record_bytes max_batch_bytes segment_bytes segment_age producers_max retention_age retention_bytes retention_records compaction_lag delete_retention index_bytes default_shards content_type ttl") {
+	for _, field := range strings.Fields("max_record_bytes max_batch_bytes segment_bytes segment_age producers_max retention_age retention_bytes retention_records compaction_lag delete_retention index_bytes default_shards default_ttl content_type ttl") {
 		if strings.Contains(err.Error(), ": "+field+" ") {
 			return settingError{err, field, strings.ReplaceAll(field, "_", "-")}
 		}

@@ -57,6 +57,7 @@ func (s *catalogService) CreateStream(ctx context.Context, r *varvev1.CreateStre
 	if request.TTL, request.ExpiresAt, err = expiryIn(r); err != nil {
 		return nil, err
 	}
+	request.NoTTL = r.GetTtl() != nil && request.TTL == 0
 	st, err := s.api.Streams.Create(ctx, principalOf(ctx), request)
 	return &varvev1.CreateStreamResponse{Stream: streamOut(st)}, err
 }
@@ -93,8 +94,14 @@ func namespaceSettingsIn(m *varvev1.NamespaceSettings) (*api.NamespaceSettings, 
 	if m == nil {
 		return nil, nil
 	}
+	ttl, err := durationIn("default_ttl", m.GetDefaultTtl())
+	if err != nil {
+		return nil, err
+	}
 	streams, err := streamSettingsIn(m.GetStreams())
-	return &api.NamespaceSettings{CreateOnAppend: m.CreateOnAppend, CreateOnRead: m.CreateOnRead, DefaultShards: m.DefaultShards, Streams: streams}, err
+	return &api.NamespaceSettings{
+		CreateOnAppend: m.CreateOnAppend, CreateOnRead: m.CreateOnRead, DefaultShards: m.DefaultShards, DefaultTTL: ttl, Streams: streams,
+	}, err
 }
 
 func streamSettingsIn(m *varvev1.StreamSettings) (out *api.StreamSettings, err error) {
@@ -125,7 +132,7 @@ func namespaceOut(r api.Namespace) *varvev1.Namespace {
 		Name: r.Name, CreateTime: timeOut(r.Created), Revision: uint64(r.Revision),
 		Settings: &varvev1.NamespaceSettings{
 			CreateOnAppend: proto.Bool(r.Config.CreateOnAppend), CreateOnRead: proto.Bool(r.Config.CreateOnRead),
-			DefaultShards: proto.Uint32(r.Config.Shards), Streams: settingsOut(r.Config.Defaults),
+			DefaultShards: proto.Uint32(r.Config.Shards), DefaultTtl: ttlOut(r.Config.DefaultTTL), Streams: settingsOut(r.Config.Defaults),
 		},
 	}
 }

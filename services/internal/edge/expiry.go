@@ -26,11 +26,8 @@ func expiryIn(r *varvev1.CreateStreamRequest) (ttl time.Duration, at meta.Micros
 }
 
 func expiryOut(s api.Stream) (ttl *durationpb.Duration, at *timestamppb.Timestamp) {
-	if s.Config.TTL != 0 {
-		ttl = durationpb.New(s.Config.TTL)
-	}
 	if s.Config.ExpiresAt != 0 {
 		at = timeOut(s.Config.ExpiresAt)
 	}
-	return ttl, at
+	return ttlOut(s.Config.TTL), at
 }

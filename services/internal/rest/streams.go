@@ -19,6 +19,8 @@ const (
 	createAttempts = 3
 	// creatorID is the producer of a stream's initial content.
 	creatorID = "varve-http-create"
+	// defaultExpiryMark ends the request id of a stream whose PUT has left the expiry to the namespace.
+	defaultExpiryMark = "-d"
 )
 
 // creation is a PUT request.
@@ -32,6 +34,15 @@ type creation struct {
 }
 
 func (c *creation) hasContent() bool { return len(c.records) > 0 || c.closed }
+
+func (c *creation) namesExpiry() bool { return c.ttl != 0 || c.expiresAt != 0 }
+
+// matchesExpiry reports whether a stream expires as the request asks. The namespace's default may have changed
+// since an earlier attempt.
+func (c *creation) matchesExpiry(st *api.Stream) bool {
+	inherited := st.Config.TTL == st.Namespace.DefaultTTL || strings.HasPrefix(st.Request, "http-") && strings.HasSuffix(st.Request, defaultExpiryMark)
+	return st.Config.ExpiresAt == c.expiresAt && (st.Config.TTL == c.ttl || inherited && !c.namesExpiry())
+}
 
 // create answers PUT.
 func (x *exchange) create() error {
@@ -65,6 +76,9 @@ func (x *exchange) createNew(c *creation) error {
 	r := api.CreateStreamRequest{
 		Name: x.name, Shards: 1, RequestID: c.digest + rand.Text(), ContentType: c.contentType, TTL: c.ttl, ExpiresAt: c.expiresAt,
 		Written: c.hasContent(),
+	}
+	if !c.namesExpiry() {
+		r.RequestID += defaultExpiryMark
 	}
 	var st api.Stream
 	err := x.server.retry(x.ctx, requestPatience, api.Idempotent, func() (err error) {
@@ -113,7 +127,7 @@ func (x *exchange) confirmExisting(c *creation) error {
 	if have := contentTypeOf(&st); mediaType(have) != mediaType(c.contentType) {
 		return refuse(http.StatusConflict, "stream %s exists with Content-Type %.100q: send that type, or delete the stream first", st.Name, have)
 	}
-	if st.Config.TTL != c.ttl || st.Config.ExpiresAt != c.expiresAt {
+	if !c.matchesExpiry(&st) {
 		return refuse(http.StatusConflict, "stream %s exists with another TTL or expiry time: HEAD shows them", st.Name)
 	}
 	ends, err := x.endsForWriter(&st)

@@ -117,7 +117,10 @@ type NamespaceSettings struct {
 	// 0: one.
 	DefaultShards *uint32 `protobuf:"varint,3,opt,name=default_shards,json=defaultShards,proto3,oneof" json:"default_shards,omitempty"`
 	// What streams have that say nothing else.
-	Streams       *StreamSettings `protobuf:"bytes,4,opt,name=streams,proto3" json:"streams,omitempty"`
+	Streams *StreamSettings `protobuf:"bytes,4,opt,name=streams,proto3" json:"streams,omitempty"`
+	// The ttl of streams that are created without ttl, expire_time, compact and unlimited_age: 1 ms to 100 years.
+	// 0: none. A change affects no existing stream. It needs the feature "steady-load".
+	DefaultTtl    *durationpb.Duration `protobuf:"bytes,5,opt,name=default_ttl,json=defaultTtl,proto3" json:"default_ttl,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -176,6 +179,13 @@ func (x *NamespaceSettings) GetDefaultShards() uint32 {
 func (x *NamespaceSettings) GetStreams() *StreamSettings {
 	if x != nil {
 		return x.Streams
+	}
+	return nil
+}
+
+func (x *NamespaceSettings) GetDefaultTtl() *durationpb.Duration {
+	if x != nil {
+		return x.DefaultTtl
 	}
 	return nil
 }
@@ -1048,6 +1058,7 @@ type CreateStreamRequest struct {
 	// need the feature "http-streams", and cannot be changed later.
 	ContentType string `protobuf:"bytes,5,opt,name=content_type,json=contentType,proto3" json:"content_type,omitempty"`
 	// Deletes the stream when it has not been read or appended to for this long: 1 ms to 100 years.
+	// Absent: the namespace's default_ttl. 0: none.
 	Ttl *durationpb.Duration `protobuf:"bytes,6,opt,name=ttl,proto3" json:"ttl,omitempty"`
 	// Deletes the stream at this time. Set at most one of ttl and expire_time.
 	ExpireTime    *timestamppb.Timestamp `protobuf:"bytes,7,opt,name=expire_time,json=expireTime,proto3" json:"expire_time,omitempty"`
@@ -1663,12 +1674,14 @@ const file_varve_v1_catalog_proto_rawDesc = "" +
 	"\vcreate_time\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\n" +
 	"createTime\x12\x1a\n" +
 	"\brevision\x18\x04 \x01(\x04R\brevision\x12\x18\n" +
-	"\aunsaved\x18\x05 \x01(\bR\aunsaved\"\x88\x02\n" +
+	"\aunsaved\x18\x05 \x01(\bR\aunsaved\"\xc4\x02\n" +
 	"\x11NamespaceSettings\x12-\n" +
 	"\x10create_on_append\x18\x01 \x01(\bH\x00R\x0ecreateOnAppend\x88\x01\x01\x12)\n" +
 	"\x0ecreate_on_read\x18\x02 \x01(\bH\x01R\fcreateOnRead\x88\x01\x01\x12*\n" +
 	"\x0edefault_shards\x18\x03 \x01(\rH\x02R\rdefaultShards\x88\x01\x01\x122\n" +
-	"\astreams\x18\x04 \x01(\v2\x18.varve.v1.StreamSettingsR\astreamsB\x13\n" +
+	"\astreams\x18\x04 \x01(\v2\x18.varve.v1.StreamSettingsR\astreams\x12:\n" +
+	"\vdefault_ttl\x18\x05 \x01(\v2\x19.google.protobuf.DurationR\n" +
+	"defaultTtlB\x13\n" +
 	"\x11_create_on_appendB\x11\n" +
 	"\x0f_create_on_readB\x11\n" +
 	"\x0f_default_shards\"\xdc\x03\n" +
@@ -1854,54 +1867,55 @@ var file_varve_v1_catalog_proto_depIdxs = []int32{
 	1,  // 0: varve.v1.Namespace.settings:type_name -> varve.v1.NamespaceSettings
 	24, // 1: varve.v1.Namespace.create_time:type_name -> google.protobuf.Timestamp
 	3,  // 2: varve.v1.NamespaceSettings.streams:type_name -> varve.v1.StreamSettings
-	3,  // 3: varve.v1.Stream.settings:type_name -> varve.v1.StreamSettings
-	3,  // 4: varve.v1.Stream.effective:type_name -> varve.v1.StreamSettings
-	24, // 5: varve.v1.Stream.create_time:type_name -> google.protobuf.Timestamp
-	25, // 6: varve.v1.Stream.ttl:type_name -> google.protobuf.Duration
-	24, // 7: varve.v1.Stream.expire_time:type_name -> google.protobuf.Timestamp
-	25, // 8: varve.v1.StreamSettings.segment_age:type_name -> google.protobuf.Duration
-	25, // 9: varve.v1.StreamSettings.retention_age:type_name -> google.protobuf.Duration
-	25, // 10: varve.v1.StreamSettings.compaction_lag:type_name -> google.protobuf.Duration
-	25, // 11: varve.v1.StreamSettings.delete_retention:type_name -> google.protobuf.Duration
-	1,  // 12: varve.v1.CreateNamespaceRequest.settings:type_name -> varve.v1.NamespaceSettings
-	0,  // 13: varve.v1.CreateNamespaceResponse.namespace:type_name -> varve.v1.Namespace
-	0,  // 14: varve.v1.GetNamespaceResponse.namespace:type_name -> varve.v1.Namespace
-	0,  // 15: varve.v1.ListNamespacesResponse.namespaces:type_name -> varve.v1.Namespace
-	1,  // 16: varve.v1.UpdateNamespaceRequest.settings:type_name -> varve.v1.NamespaceSettings
-	0,  // 17: varve.v1.UpdateNamespaceResponse.namespace:type_name -> varve.v1.Namespace
-	3,  // 18: varve.v1.CreateStreamRequest.settings:type_name -> varve.v1.StreamSettings
-	25, // 19: varve.v1.CreateStreamRequest.ttl:type_name -> google.protobuf.Duration
-	24, // 20: varve.v1.CreateStreamRequest.expire_time:type_name -> google.protobuf.Timestamp
-	2,  // 21: varve.v1.CreateStreamResponse.stream:type_name -> varve.v1.Stream
-	2,  // 22: varve.v1.GetStreamResponse.stream:type_name -> varve.v1.Stream
-	2,  // 23: varve.v1.ListStreamsResponse.streams:type_name -> varve.v1.Stream
-	3,  // 24: varve.v1.UpdateStreamRequest.settings:type_name -> varve.v1.StreamSettings
-	2,  // 25: varve.v1.UpdateStreamResponse.stream:type_name -> varve.v1.Stream
-	4,  // 26: varve.v1.CatalogService.CreateNamespace:input_type -> varve.v1.CreateNamespaceRequest
-	6,  // 27: varve.v1.CatalogService.GetNamespace:input_type -> varve.v1.GetNamespaceRequest
-	8,  // 28: varve.v1.CatalogService.ListNamespaces:input_type -> varve.v1.ListNamespacesRequest
-	10, // 29: varve.v1.CatalogService.UpdateNamespace:input_type -> varve.v1.UpdateNamespaceRequest
-	12, // 30: varve.v1.CatalogService.DeleteNamespace:input_type -> varve.v1.DeleteNamespaceRequest
-	14, // 31: varve.v1.CatalogService.CreateStream:input_type -> varve.v1.CreateStreamRequest
-	16, // 32: varve.v1.CatalogService.GetStream:input_type -> varve.v1.GetStreamRequest
-	18, // 33: varve.v1.CatalogService.ListStreams:input_type -> varve.v1.ListStreamsRequest
-	20, // 34: varve.v1.CatalogService.UpdateStream:input_type -> varve.v1.UpdateStreamRequest
-	22, // 35: varve.v1.CatalogService.DeleteStream:input_type -> varve.v1.DeleteStreamRequest
-	5,  // 36: varve.v1.CatalogService.CreateNamespace:output_type -> varve.v1.CreateNamespaceResponse
-	7,  // 37: varve.v1.CatalogService.GetNamespace:output_type -> varve.v1.GetNamespaceResponse
-	9,  // 38: varve.v1.CatalogService.ListNamespaces:output_type -> varve.v1.ListNamespacesResponse
-	11, // 39: varve.v1.CatalogService.UpdateNamespace:output_type -> varve.v1.UpdateNamespaceResponse
-	13, // 40: varve.v1.CatalogService.DeleteNamespace:output_type -> varve.v1.DeleteNamespaceResponse
-	15, // 41: varve.v1.CatalogService.CreateStream:output_type -> varve.v1.CreateStreamResponse
-	17, // 42: varve.v1.CatalogService.GetStream:output_type -> varve.v1.GetStreamResponse
-	19, // 43: varve.v1.CatalogService.ListStreams:output_type -> varve.v1.ListStreamsResponse
-	21, // 44: varve.v1.CatalogService.UpdateStream:output_type -> varve.v1.UpdateStreamResponse
-	23, // 45: varve.v1.CatalogService.DeleteStream:output_type -> varve.v1.DeleteStreamResponse
-	36, // [36:46] is the sub-list for method output_type
-	26, // [26:36] is the sub-list for method input_type
-	26, // [26:26] is the sub-list for extension type_name
-	26, // [26:26] is the sub-list for extension extendee
-	0,  // [0:26] is the sub-list for field type_name
+	25, // 3: varve.v1.NamespaceSettings.default_ttl:type_name -> google.protobuf.Duration
+	3,  // 4: varve.v1.Stream.settings:type_name -> varve.v1.StreamSettings
+	3,  // 5: varve.v1.Stream.effective:type_name -> varve.v1.StreamSettings
+	24, // 6: varve.v1.Stream.create_time:type_name -> google.protobuf.Timestamp
+	25, // 7: varve.v1.Stream.ttl:type_name -> google.protobuf.Duration
+	24, // 8: varve.v1.Stream.expire_time:type_name -> google.protobuf.Timestamp
+	25, // 9: varve.v1.StreamSettings.segment_age:type_name -> google.protobuf.Duration
+	25, // 10: varve.v1.StreamSettings.retention_age:type_name -> google.protobuf.Duration
+	25, // 11: varve.v1.StreamSettings.compaction_lag:type_name -> google.protobuf.Duration
+	25, // 12: varve.v1.StreamSettings.delete_retention:type_name -> google.protobuf.Duration
+	1,  // 13: varve.v1.CreateNamespaceRequest.settings:type_name -> varve.v1.NamespaceSettings
+	0,  // 14: varve.v1.CreateNamespaceResponse.namespace:type_name -> varve.v1.Namespace
+	0,  // 15: varve.v1.GetNamespaceResponse.namespace:type_name -> varve.v1.Namespace
+	0,  // 16: varve.v1.ListNamespacesResponse.namespaces:type_name -> varve.v1.Namespace
+	1,  // 17: varve.v1.UpdateNamespaceRequest.settings:type_name -> varve.v1.NamespaceSettings
+	0,  // 18: varve.v1.UpdateNamespaceResponse.namespace:type_name -> varve.v1.Namespace
+	3,  // 19: varve.v1.CreateStreamRequest.settings:type_name -> varve.v1.StreamSettings
+	25, // 20: varve.v1.CreateStreamRequest.ttl:type_name -> google.protobuf.Duration
+	24, // 21: varve.v1.CreateStreamRequest.expire_time:type_name -> google.protobuf.Timestamp
+	2,  // 22: varve.v1.CreateStreamResponse.stream:type_name -> varve.v1.Stream
+	2,  // 23: varve.v1.GetStreamResponse.stream:type_name -> varve.v1.Stream
+	2,  // 24: varve.v1.ListStreamsResponse.streams:type_name -> varve.v1.Stream
+	3,  // 25: varve.v1.UpdateStreamRequest.settings:type_name -> varve.v1.StreamSettings
+	2,  // 26: varve.v1.UpdateStreamResponse.stream:type_name -> varve.v1.Stream
+	4,  // 27: varve.v1.CatalogService.CreateNamespace:input_type -> varve.v1.CreateNamespaceRequest
+	6,  // 28: varve.v1.CatalogService.GetNamespace:input_type -> varve.v1.GetNamespaceRequest
+	8,  // 29: varve.v1.CatalogService.ListNamespaces:input_type -> varve.v1.ListNamespacesRequest
+	10, // 30: varve.v1.CatalogService.UpdateNamespace:input_type -> varve.v1.UpdateNamespaceRequest
+	12, // 31: varve.v1.CatalogService.DeleteNamespace:input_type -> varve.v1.DeleteNamespaceRequest
+	14, // 32: varve.v1.CatalogService.CreateStream:input_type -> varve.v1.CreateStreamRequest
+	16, // 33: varve.v1.CatalogService.GetStream:input_type -> varve.v1.GetStreamRequest
+	18, // 34: varve.v1.CatalogService.ListStreams:input_type -> varve.v1.ListStreamsRequest
+	20, // 35: varve.v1.CatalogService.UpdateStream:input_type -> varve.v1.UpdateStreamRequest
+	22, // 36: varve.v1.CatalogService.DeleteStream:input_type -> varve.v1.DeleteStreamRequest
+	5,  // 37: varve.v1.CatalogService.CreateNamespace:output_type -> varve.v1.CreateNamespaceResponse
+	7,  // 38: varve.v1.CatalogService.GetNamespace:output_type -> varve.v1.GetNamespaceResponse
+	9,  // 39: varve.v1.CatalogService.ListNamespaces:output_type -> varve.v1.ListNamespacesResponse
+	11, // 40: varve.v1.CatalogService.UpdateNamespace:output_type -> varve.v1.UpdateNamespaceResponse
+	13, // 41: varve.v1.CatalogService.DeleteNamespace:output_type -> varve.v1.DeleteNamespaceResponse
+	15, // 42: varve.v1.CatalogService.CreateStream:output_type -> varve.v1.CreateStreamResponse
+	17, // 43: varve.v1.CatalogService.GetStream:output_type -> varve.v1.GetStreamResponse
+	19, // 44: varve.v1.CatalogService.ListStreams:output_type -> varve.v1.ListStreamsResponse
+	21, // 45: varve.v1.CatalogService.UpdateStream:output_type -> varve.v1.UpdateStreamResponse
+	23, // 46: varve.v1.CatalogService.DeleteStream:output_type -> varve.v1.DeleteStreamResponse
+	37, // [37:47] is the sub-list for method output_type
+	27, // [27:37] is the sub-list for method input_type
+	27, // [27:27] is the sub-list for extension type_name
+	27, // [27:27] is the sub-list for extension extendee
+	0,  // [0:27] is the sub-list for field type_name
 }
 
 func init() { file_varve_v1_catalog_proto_init() }

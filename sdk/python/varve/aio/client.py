@@ -68,8 +68,9 @@ class Client:
                 return
             request.page_token = page.next_page_token
 
-    async def create_namespace(self, name: str, *, create_on_append: bool = False) -> None:
-        settings = pb.NamespaceSettings(create_on_append=create_on_append)
+    async def create_namespace(self, name: str, *, create_on_append: bool = False, default_ttl: Seconds | None = None) -> None:
+        """Creates a namespace. `default_ttl` is the `ttl` of the streams that are created without one."""
+        settings = pb.NamespaceSettings(create_on_append=create_on_append, default_ttl=to_duration(default_ttl))
         request = pb.CreateNamespaceRequest(namespace=name, request_id=uuid4().hex, settings=settings)
         await self._transport.call("CatalogService/CreateNamespace", request, pb.CreateNamespaceResponse, "idempotent")
 

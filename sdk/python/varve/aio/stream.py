@@ -130,7 +130,10 @@ class Stream:
     async def create(
         self, *, shards: int | None = None, ttl: Seconds | None = None, exist_ok: bool = False, **settings: Unpack[Settings]
     ) -> StreamInfo:
-        """Creates the stream. With a `ttl`, it is deleted once it has not been used for that long."""
+        """Creates the stream. With a `ttl`, it is deleted once it has not been used for that long.
+
+        The default is that of the namespace, and 0 means never.
+        """
         request = pb.CreateStreamRequest(
             stream=self.name, request_id=uuid4().hex, shards=shards, ttl=to_duration(ttl), settings=_encode_settings(settings)
         )

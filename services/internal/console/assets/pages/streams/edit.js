@@ -3,7 +3,7 @@
 
 import { call, requestId } from "../../lib/api.js";
 import { confirmDialog, formDialog } from "../../lib/form.js";
-import { plural } from "../../lib/format.js";
+import { parseDuration, plural } from "../../lib/format.js";
 import { go } from "../../lib/router.js";
 import { toast } from "../../lib/ui.js";
 import { changedSettings, parseShards, settingFields } from "./fields.js";
@@ -23,12 +23,13 @@ export function createStream(prefix) {
       { ...bytes, placeholder: "such as 10GiB" },
       { name: "compact", label: "Compact", type: "checkbox", hint: "Keep only the newest record of each key, as a table does. This cannot be changed later." },
     ],
-    advanced,
+    advanced: [...advanced, { name: "ttl", label: "TTL", half: true, placeholder: "inherited", hint: 'Deleted when unused for this long, or "never".',
+      parse: (text) => (text.trim() === "never" ? "0s" : parseDuration(text)) }],
     action: "Create",
     async submit(values) {
       const settings = { ...changedSettings(values), compact: values.compact || undefined };
       const name = values.name.includes("/") ? values.name : `default/${values.name}`;
-      const { stream } = await call("CatalogService/CreateStream", { stream: name, shards: values.shards, settings, requestId: id });
+      const { stream } = await call("CatalogService/CreateStream", { stream: name, shards: values.shards, ttl: values.ttl, settings, requestId: id });
       toast(`Created ${stream.name}.`);
       go("streams", { stream: stream.name });
     },

@@ -3,6 +3,7 @@
 import { call, requestId } from "../../lib/api.js";
 import { fill, h } from "../../lib/dom.js";
 import { confirmDialog, formDialog, search } from "../../lib/form.js";
+import { exactDuration, parseDuration } from "../../lib/format.js";
 import { href, remember } from "../../lib/router.js";
 import { pagedTable } from "../../lib/table.js";
 import { button, empty, header, toast, when } from "../../lib/ui.js";
@@ -22,6 +23,7 @@ export function namespaces({ root, params, signal, reload }) {
     { title: "Creates streams", optional: true, cell: ({ settings: s }) => [s?.createOnAppend && "on append", s?.createOnRead && "on read"].filter(Boolean).join(", ") || "no" },
     { title: "Default shards", numeric: true, optional: true, cell: (n) => n.settings?.defaultShards || 1 },
     { title: "Default retention", optional: true, cell: (n) => retention(n.settings?.streams) },
+    { title: "Default TTL", optional: true, cell: (n) => exactDuration(n.settings?.defaultTtl) || "none" },
     { title: "Created", optional: true, cell: (n) => when(n.createTime) },
     { title: "Actions", actions: true, cell: (n) => [
       button("Edit", thenReload(() => edit(n)), { kind: "small", name: `Edit ${n.name}` }),
@@ -59,14 +61,16 @@ function edit(namespace) {
     fields: [
       ...(namespace ? [] : [{ name: "name", label: "Name", required: true, hint: "Lower-case letters, digits, and . _ -" }]),
       { name: "defaultShards", label: "Default shards", placeholder: "1", value: String(own.defaultShards || ""), parse: parseShards },
+      { name: "defaultTtl", label: "Default TTL", placeholder: "none", value: exactDuration(own.defaultTtl), parse: parseDuration,
+        hint: "A new stream is deleted when it is unused for this long. Existing and compacted streams are not affected." },
       { name: "createOnAppend", label: "Create a missing stream on its first append", type: "checkbox", value: own.createOnAppend },
       { name: "createOnRead", label: "Create a missing stream on its first read", type: "checkbox", value: own.createOnRead },
     ],
     advanced: settingFields(own.streams),
     action: namespace ? "Save" : "Create",
     async submit(values) {
-      const { name, createOnAppend, createOnRead, defaultShards = 0 } = values;
-      const settings = { createOnAppend, createOnRead, defaultShards, streams: changedSettings(values, own.streams) };
+      const { name, createOnAppend, createOnRead, defaultShards = 0, defaultTtl = "0s" } = values;
+      const settings = { createOnAppend, createOnRead, defaultShards, defaultTtl, streams: changedSettings(values, own.streams) };
       if (namespace) await call("CatalogService/UpdateNamespace", { namespace: namespace.name, revision: namespace.revision, settings });
       else await call("CatalogService/CreateNamespace", { namespace: name.trim(), requestId: id, settings });
       toast(namespace ? "Saved the settings." : `Created ${name}.`);
