@@ -24,6 +24,8 @@ type CreateStream struct {
 	Owner   string // For the internal stream of a queue, the namespace whose quota it counts toward.
 	// Deadline, unless it is 0, starts a TTL. See [Catalog.Postpone].
 	Deadline meta.Micros
+	// NoTTL declines [NamespaceConfig.DefaultTTL].
+	NoTTL bool
 	// Journaled has the journal record the stream even if it has one shard and no settings.
 	Journaled bool
 }
@@ -153,7 +155,7 @@ func (c *Catalog) createOnce(ctx context.Context, want CreateStream, request str
 		return StreamRow{}, err
 	}
 	shards := cmp.Or(want.Shards, ns.Config.Shards, 1)
-	want.Shards = shards
+	want.Shards, want.Config.TTL = shards, want.ttlIn(ns.Config)
 	counted, err := c.reserveStream(ctx, want, replaced, stone.Through == 0)
 	if err != nil {
 		return StreamRow{}, err

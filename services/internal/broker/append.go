@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/meta/entry"
 	"github.com/varve-io/varve/sdk/batch"
 	"github.com/varve-io/varve/services/internal/replica"
@@ -36,6 +37,8 @@ type Append struct {
 	Via *Shortcut
 	// Relaxed and Follows are those of [replica.Propose]. Relaxed needs catalog.FeatureKafka.
 	Relaxed, Follows bool
+	// NotBefore is that of [replica.Propose].
+	NotBefore meta.Micros
 	// Resume lets a producer continue although a restore or an abandon has lost its last batches.
 	Resume bool
 	// Transactional and Begin are those of [replica.Propose]. They need catalog.FeatureTransactions.
@@ -148,6 +151,7 @@ func (b *Broker) Append(ctx context.Context, id meta.ShardID, a Append, done fun
 	s.proposeBatch(&a, &replica.Propose{
 		Kind: a.kind(), Bytes: a.Batch, Note: a.Note, Relaxed: a.Relaxed, Follows: a.Follows, Transactional: a.Transactional, Begin: a.Begin,
 		ExpectedOffset: a.ExpectedOffset, FenceToken: a.FenceToken, Level: a.Level,
+		NotBefore: a.NotBefore, NoteEviction: a.Relaxed && b.opts.Catalog.Enabled(catalog.FeatureSteadyLoad),
 	}, func(r replica.Answer) {
 		b.credit.Release(credit)
 		if r.Err != nil {
