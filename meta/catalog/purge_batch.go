@@ -4,9 +4,13 @@ import (
 	"context"
 	"iter"
 	"slices"
+	"time"
 
 	"github.com/varve-io/varve/meta"
 )
+
+// purgePageTimeout bounds the read of one page. The caller needs no deadline for a list of any length.
+const purgePageTimeout = time.Minute
 
 // PurgePages yields the open purges of the names with an escaped prefix, in key order. Each page is read at the
 // newest revision. A pair with an error is the last.
@@ -22,7 +26,7 @@ func (c *Catalog) CheckPages(ctx context.Context) iter.Seq2[[]PurgeRow, error] {
 func (c *Catalog) purgePages(ctx context.Context, dir, prefix string) iter.Seq2[[]PurgeRow, error] {
 	return func(yield func([]PurgeRow, error) bool) {
 		for after := ""; ; {
-			reading, cancel := context.WithTimeout(ctx, c.opt.Retry)
+			reading, cancel := context.WithTimeout(ctx, purgePageTimeout)
 			items, more, err := c.list(reading, dir, prefix, after, MaxPage/2)
 			cancel()
 			rows := make([]PurgeRow, len(items))

@@ -21,6 +21,10 @@ import (
 // clockDrift is the part of a duration, as a divisor, by which a client's clock may run fast.
 const clockDrift = 10_000
 
+// assumedRetries is for how long a caller that states no idle time may repeat a request. Without a bound, the SDKs up
+// to 0.3.0 would fail after every long pause.
+const assumedRetries = time.Hour
+
 // ProduceRequest appends records to the shards of their keys. The operation may modify Records.
 type ProduceRequest struct {
 	Stream         StreamRef
@@ -30,7 +34,7 @@ type ProduceRequest struct {
 	Ack            Ack
 	ExpectedOffset *meta.Offset
 	FenceToken     *string
-	Idle           time.Duration // From the result that had Producer to the first attempt of this request.
+	Idle           *time.Duration // From the result that had Producer to the first attempt of this request.
 }
 
 // Produced says where records were stored.
@@ -133,9 +137,7 @@ func (s Records) Produce(ctx context.Context, p access.Principal, r ProduceReque
 	if err != nil {
 		return out, err
 	}
-	if producer.notBefore != 0 && r.Idle > 0 {
-		producer.notBefore += meta.Micros((r.Idle - r.Idle/clockDrift).Microseconds())
-	}
+	producer.notBefore = s.firstAttempt(producer.notBefore, r.Idle)
 	var appends []AppendRequest
 	for shard, records := range parts {
 		if len(records) == 0 {
@@ -171,6 +173,17 @@ func (s Records) Produce(ctx context.Context, p access.Principal, r ProduceReque
 		results[i].Shards = uint32(len(producer.sequences))
 	}
 	return Produced{producer.String(), results, shards, t.Incarnation, uint32(len(producer.sequences)), producer.Generation}, nil
+}
+
+// firstAttempt returns a time before which a request was not sent, given when its producer was returned, or 0.
+func (s Records) firstAttempt(returned meta.Micros, idle *time.Duration) meta.Micros {
+	switch {
+	case returned == 0:
+		return 0
+	case idle == nil:
+		return max(returned, s.broker.Clock().AppendTime(nil)-meta.Micros(assumedRetries.Microseconds()))
+	}
+	return returned + meta.Micros(max(*idle-*idle/clockDrift, 0).Microseconds())
 }
 
 // explainForgotten replaces the advice for a forgotten producer, which is meant for sessions.

@@ -18,9 +18,13 @@ func (s *wholeStreamService) Produce(ctx context.Context, r *varvev1.ProduceRequ
 	if err != nil {
 		return nil, err
 	}
+	idle, err := durationIn("idle", r.GetIdle())
+	if err != nil {
+		return nil, err
+	}
 	out, err := s.api.Records.Produce(ctx, principalOf(ctx), api.ProduceRequest{
 		Stream: streamRefIn(r, r.Incarnation), Producer: r.GetProducer(), Records: records, Shard: r.Shard,
-		Ack: api.Ack(r.GetAck()), ExpectedOffset: (*meta.Offset)(r.ExpectedOffset), FenceToken: r.FenceToken, Idle: r.GetIdle().AsDuration(),
+		Ack: api.Ack(r.GetAck()), ExpectedOffset: (*meta.Offset)(r.ExpectedOffset), FenceToken: r.FenceToken, Idle: idle,
 	})
 	if err != nil {
 		return nil, err

@@ -51,3 +51,20 @@ func TestProduceRefusesARetryOfAnEvictedProducer(t *testing.T) {
 		}
 	})
 }
+
+func TestAProducerThatStatesNoIdleTimeContinuesAfterALongPause(t *testing.T) {
+	nodetest.Run(t, nodetest.Options{}, func(t *testing.T, c *nodetest.Cluster) {
+		c.CreateWith(&varvev1.CreateStreamRequest{Stream: "n/s", Settings: &varvev1.StreamSettings{ProducersMax: new(uint64(2))}})
+		paused := keyedRequest(c, 1, 1)
+		for range 4 {
+			time.Sleep(time.Second)
+			mustProduce(c, keyedRequest(c, 1, 1))
+		}
+		c.Advance(61 * time.Minute)
+		paused.Idle = durationpb.New(0)
+		_, err := c.Any().Client.Whole.Produce(t.Context(), paused)
+		wantFailure(t, err, varvev1.Reason_REASON_UNKNOWN_PRODUCER, varvev1.Applied_APPLIED_UNKNOWN)
+		paused.Idle = nil
+		mustProduce(c, paused)
+	})
+}
