@@ -187,6 +187,6 @@ func (r *run) createIn(namespace string, table bool) *stream {
 	s.table = table
 	r.say("create %v", s)
 	call[v1.CreateStreamResponse](r, r.creation(s))
-	r.add(s)
+	r.addNew(s)
 	return s
 }

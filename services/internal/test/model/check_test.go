@@ -21,7 +21,7 @@ func (r *run) checkAll() {
 func (r *run) compare() {
 	got := map[string]namespace{}
 	for _, n := range call[v1.ListNamespacesResponse](r, &v1.ListNamespacesRequest{}).GetNamespaces() {
-		got[n.GetName()] = namespace{n.GetSettings().GetCreateOnAppend(), settingsOf(n.GetSettings().GetStreams())}
+		got[n.GetName()] = namespace{n.GetSettings().GetCreateOnAppend(), settingsOf(n.GetSettings().GetStreams()), n.GetSettings().GetDefaultTtl().AsDuration()}
 	}
 	if !maps.Equal(got, r.namespaces) {
 		fail("the namespaces are %+v, want %+v", got, r.namespaces)

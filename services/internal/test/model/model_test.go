@@ -17,6 +17,7 @@ type model struct {
 type namespace struct {
 	createOnAppend bool
 	defaults       settings
+	ttl            time.Duration
 }
 
 // settings are those that histories change. A zero field is not set.

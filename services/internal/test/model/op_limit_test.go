@@ -62,6 +62,14 @@ func (r *run) evictProducers() {
 		open := r.newWrite(0, viaConnect, 1)
 		open.transaction = t.producer
 		r.apply(s, open)
+		evicted := &v1.ProduceRequest{Stream: s.name, Idle: durationpb.New(0)}
+		evicted.Producer = call[v1.ProduceResponse](r, evicted).GetProducer()
+		time.Sleep(time.Second)
+		value := r.unique(marker)
+		evicted.Records = []*v1.Record{{Value: []byte(value)}}
+		call[v1.ProduceResponse](r, evicted)
+		s.append(0, value)
+		r.writes[value] = &write{via: viaConnect, values: []string{value}}
 		active := r.serial.Add(1)
 		for sequence := range int32(4) {
 			w := r.newWrite(0, viaConnect, 1)
@@ -77,6 +85,7 @@ func (r *run) evictProducers() {
 		}
 		oneOf(r, r.restartAll, r.drainBroker)()
 		r.repeat(s, open)
+		expect[v1.ProduceResponse](r, evicted, v1.Reason_REASON_UNKNOWN_PRODUCER)
 		r.decide(t, true)
 		r.checkRecords(s, 0)
 	})

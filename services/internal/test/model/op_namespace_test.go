@@ -3,6 +3,8 @@ package model
 import (
 	"time"
 
+	"google.golang.org/protobuf/types/known/durationpb"
+
 	v1 "github.com/varve-io/varve/sdk/proto/varve/v1"
 )
 
@@ -19,13 +21,13 @@ func (r *run) ensureNamespace(name string) {
 func (r *run) configureNamespace() {
 	name := r.pickNamespace()
 	r.ensureNamespace(name)
-	r.setNamespace(name, namespace{createOnAppend: !r.oneIn(3), defaults: r.harmlessSettings()})
+	r.setNamespace(name, namespace{createOnAppend: !r.oneIn(3), defaults: r.harmlessSettings(), ttl: oneOf(r, 0, 2*forever)})
 }
 
 func (r *run) setNamespace(name string, n namespace) {
-	r.say("set namespace %s to %v, create on append: %t", name, n.defaults, n.createOnAppend)
+	r.say("set namespace %s to %v, create on append: %t, TTL %v", name, n.defaults, n.createOnAppend, n.ttl)
 	call[v1.UpdateNamespaceResponse](r, &v1.UpdateNamespaceRequest{
-		Namespace: name, Settings: &v1.NamespaceSettings{CreateOnAppend: &n.createOnAppend, Streams: n.defaults.proto()},
+		Namespace: name, Settings: &v1.NamespaceSettings{CreateOnAppend: &n.createOnAppend, Streams: n.defaults.proto(), DefaultTtl: durationpb.New(n.ttl)},
 	})
 	r.namespaces[name] = n
 }
@@ -90,7 +92,7 @@ func (r *run) exhaustTenant() {
 			created := newStream(other, 2)
 			r.say("create %v", created)
 			call[v1.CreateStreamResponse](r, r.creation(created))
-			r.add(created)
+			r.addNew(created)
 			break
 		}
 	}

@@ -56,7 +56,7 @@ func (r *run) createStream() {
 		r.say("create %v", s)
 		call[v1.CreateStreamResponse](r, r.creation(s))
 	}
-	r.add(s)
+	r.addNew(s)
 }
 
 func (s *stream) String() string {
@@ -96,6 +96,14 @@ func (r *run) createTopic(s *stream) {
 	}
 	ask(r, &kmsg.CreateTopicsRequest{Version: 5, Topics: []kmsg.CreateTopicsRequestTopic{topic}},
 		func(a *kmsg.CreateTopicsResponse) int16 { return a.Topics[0].ErrorCode }, kafka.CodeTopicAlreadyExists)
+}
+
+// addNew is add for a stream that is no copy, and so inherits the TTL of its namespace.
+func (r *run) addNew(s *stream) {
+	if s.ttl == 0 && !s.table {
+		s.ttl = r.namespaces[s.namespace()].ttl
+	}
+	r.add(s)
 }
 
 // add puts a stream that the cluster has just created into the model.
