@@ -1,0 +1,100 @@
+package catalog
+
+import (
+	"context"
+	"iter"
+	"slices"
+
+	"github.com/varve-io/varve/meta"
+)
+
+// lookupPage is how many rows one request of a lookup reads.
+const lookupPage = 1000
+
+// lookUp decodes those rows of a directory that have the keys of the given ids. Neighbouring keys share a
+// request, and the rows between distant ones are skipped. The requests may see different revisions.
+func lookUp[ID, Row any](ctx context.Context, kv KV, dir string, ids []ID, key func(ID) string, decode func(KeyValue) (Row, error)) (rows []Row, _ error) {
+	keys := make([]string, len(ids))
+	for i, id := range ids {
+		keys[i] = key(id)
+	}
+	slices.Sort(keys)
+	for after := ""; len(keys) > 0; {
+		// A range begins after a key, and a key's prefix precedes it.
+		after = max(after, keys[0][:len(keys[0])-1])
+		page, err := kv.Range(ctx, RangeRequest{Prefix: dir, After: after, Limit: lookupPage})
+		if err != nil {
+			return nil, err
+		}
+		for _, item := range page.Items {
+			wanted := false
+			for after = item.Key; len(keys) > 0 && keys[0] <= after; keys = keys[1:] {
+				wanted = keys[0] == after
+			}
+			if wanted {
+				if err := push(&rows, item, decode); err != nil {
+					return nil, err
+				}
+			}
+		}
+		if !page.More {
+			break
+		}
+	}
+	return rows, nil
+}
+
+// FindTombstones returns the tombstones that the catalog has of the given names.
+func (c *Catalog) FindTombstones(ctx context.Context, names []meta.StreamName) ([]meta.Tombstone, error) {
+	return lookUp(ctx, c.kv, dirTombstones, names, tombstoneKey, decodeTombstone)
+}
+
+// FindShards returns the rows that the catalog has of the given shards.
+func (c *Catalog) FindShards(ctx context.Context, ids []meta.ShardID) ([]ShardRow, error) {
+	return lookUp(ctx, c.kv, dirShards, ids, shardKey, decodeShard)
+}
+
+// FindPackPurges returns the notes that the catalog has of the given incarnations.
+func (c *Catalog) FindPackPurges(ctx context.Context, purges []Purge) ([]PackPurge, error) {
+	return lookUp(ctx, c.kv, dirPackPurges, purges, packPurgeKey, decodePackPurge)
+}
+
+// PackPurgePages lists all notes, a page at a time. The pages may show different revisions. A pair with an
+// error is the last.
+func (c *Catalog) PackPurgePages(ctx context.Context) iter.Seq2[[]PackPurge, error] {
+	return func(yield func([]PackPurge, error) bool) {
+		for after := ""; ; {
+			var notes []PackPurge
+			page, err := c.kv.Range(ctx, RangeRequest{Prefix: dirPackPurges, After: after})
+			for i := 0; i < len(page.Items) && err == nil; i++ {
+				after, err = page.Items[i].Key, push(&notes, page.Items[i], decodePackPurge)
+			}
+			if !yield(notes, err) || err != nil || !page.More {
+				return
+			}
+		}
+	}
+}
+
+// AddPackPurges is [Catalog.NotePackPurge] for distinct incarnations that probably have no notes.
+func (c *Catalog) AddPackPurges(ctx context.Context, purges []Purge) error {
+	for some := range slices.Chunk(purges, MaxOps/8) {
+		var t Transaction
+		for _, p := range some {
+			key := packPurgeKey(p)
+			t.If = append(t.If, unchanged(key, 0, nil)...)
+			t.Then = append(t.Then, Op{Key: key, Value: encodePackPurge(PackPurge{Purge: p, Since: meta.MicrosOf(c.opt.Now())})})
+		}
+		if slices.ContainsFunc(some, func(p Purge) bool { return p.Whole }) {
+			t.Then = append(t.Then, requestPackRound())
+		}
+		r, err := c.commit(ctx, t)
+		for i := 0; i < len(some) && err == nil && !r.Applied; i++ {
+			err = c.NotePackPurge(ctx, some[i])
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
