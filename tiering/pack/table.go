@@ -47,11 +47,12 @@ func (t Table) Find(shard meta.ShardID) *Page {
 
 // Decode verifies and decodes the bytes of a page. Errors are [meta.ErrCorrupt] or
 // [meta.ErrFormatLevel]. The entries do not alias data.
-func (p *Page) Decode(data []byte) ([]Entry, error) {
+func (p *Page) Decode(data []byte) ([]Entry, error) { return p.appendTo(nil, data) }
+
+func (p *Page) appendTo(entries []Entry, data []byte) ([]Entry, error) {
 	if got := crc.Sum(data); got != p.CRC || len(data) != int(p.Len) {
 		return nil, meta.Errorf(meta.ErrCorrupt, "page at offset %d: checksum mismatch: got %08x over %d bytes, want %08x over %d", p.At, got, len(data), p.CRC, p.Len)
 	}
-	var entries []Entry
 	var previous *Entry
 	d := entry.NewDecoder(data)
 	for d.Rest() > 0 {
@@ -177,14 +178,14 @@ func (f footer) decodeAll(tail []byte, size int64) ([]Entry, error) {
 	}
 	all := make([]Entry, 0, min(int(f.entries), len(b)/fixedEntrySize))
 	for _, p := range t {
-		entries, err := p.Decode(b[:p.Len])
+		entries, err := p.appendTo(all, b[:p.Len])
 		if err != nil {
 			return nil, err
 		}
 		if len(all) > 0 && all[len(all)-1].Shard.Compare(p.First) >= 0 {
 			return nil, meta.Errorf(meta.ErrCorrupt, "the page at offset %d overlaps its predecessor", p.At)
 		}
-		all, b = append(all, entries...), b[p.Len:]
+		all, b = entries, b[p.Len:]
 	}
 	if len(all) != int(f.entries) {
 		return nil, meta.Errorf(meta.ErrCorrupt, "the pages hold %d entries, want %d", len(all), f.entries)

@@ -21,6 +21,9 @@
 //	  -> Round.Rewrites: the caller writes any of the proposed packs, or none
 //	  -> Round.Finish(their directories): the next index, and the packs to delete
 //
+// The compactor takes the same steps with one range of shards in memory at a time. A [Window] decides what
+// is needed of a range, and [Totals] adds up the windows for each pack. A [Round] is Totals with one window.
+//
 // The index holds every slice of every pack that is kept, needed or not, so a purge finds all
 // bytes of a stream. An entry leaves the index only with its pack, and a pack only when none of
 // its slices is needed. Finish decides that from the directories of the packs that were written,

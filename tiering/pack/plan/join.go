@@ -28,16 +28,16 @@ type Run struct {
 }
 
 // join makes runs of slices, which are in the order of the index.
-func (r *Round) join(moved []int) []Run {
+func (t *Totals) join(moved []*slot) []Run {
 	var runs []Run
 	var last *slot
 	var keep Retention
-	for _, i := range moved {
-		s := &r.slots[i]
-		if r.in.Retention != nil && (last == nil || last.Shard != s.Shard) {
-			keep = r.in.Retention(s.Entry)
+	for i, s := range moved {
+		// Finding the retention is expensive, and a shard with one slice has nothing to join.
+		if t.in.Retention != nil && (last == nil || last.Shard != s.Shard) && i+1 < len(moved) && moved[i+1].Shard == s.Shard {
+			keep = t.in.Retention(s.Entry)
 		}
-		if last == nil || !adjacent(last, s) || !r.fits(&runs[len(runs)-1], s, keep) {
+		if last == nil || !adjacent(last, s) || !t.fits(&runs[len(runs)-1], s, keep) {
 			runs = append(runs, Run{From: s.from})
 		}
 		run := &runs[len(runs)-1]
@@ -62,8 +62,8 @@ func adjacent(a, b *slot) bool {
 }
 
 // fits reports whether a run may grow by a slice.
-func (r *Round) fits(run *Run, s *slot, keep Retention) bool {
-	if full := r.in.Limits.SliceBytes; run.records >= full || s.RecordBytes() >= full {
+func (t *Totals) fits(run *Run, s *slot, keep Retention) bool {
+	if full := t.in.Limits.SliceBytes; run.records >= full || s.RecordBytes() >= full {
 		return false
 	}
 	if run.records == 0 || len(s.Blocks) == 0 {
@@ -79,23 +79,34 @@ func (r *Round) fits(run *Run, s *slot, keep Retention) bool {
 		within(uint64(s.LastTime-first.FirstTime), uint64(keep.Age.Microseconds()))
 }
 
-// fill divides runs among packs, keeping their order. A run of full size gets a pack of its own.
-func (r *Round) fill(runs []Run) []Output {
-	var outputs []Output
-	var open Output
-	var size int64
-	for _, run := range runs {
-		if run.records >= r.in.Limits.SliceBytes {
-			outputs = append(outputs, Output{run})
-			continue
-		}
-		if len(open) > 0 && size+run.size > r.in.Limits.PackBytes {
-			outputs, open, size = append(outputs, open), nil, 0
-		}
-		open, size = append(open, run), size+run.size
+// filler divides runs among packs, keeping their order. A run of full size gets a pack of its own.
+type filler struct {
+	packs int
+	open  int   // the pack that takes the next small run
+	size  int64 // of that pack; 0 if there is none
+}
+
+// place returns the number of the pack for the next run.
+func (f *filler) place(run Run, l *Limits) int {
+	if run.records >= l.SliceBytes {
+		f.packs++
+		return f.packs - 1
 	}
-	if len(open) > 0 {
-		outputs = append(outputs, open)
+	if f.size == 0 || f.size+run.size > l.PackBytes {
+		f.open, f.size, f.packs = f.packs, 0, f.packs+1
+	}
+	f.size += run.size
+	return f.open
+}
+
+func (t *Totals) fill(runs []Run) (outputs []Output) {
+	var f filler
+	for _, run := range runs {
+		i := f.place(run, &t.in.Limits)
+		if i == len(outputs) {
+			outputs = append(outputs, nil)
+		}
+		outputs[i] = append(outputs[i], run)
 	}
 	return outputs
 }

@@ -42,6 +42,7 @@ const (
 // slot is a slice, and what is needed of it.
 type slot struct {
 	*pack.Entry
+	use  *packUse // of its pack, in its window
 	rank rank
 	fate Fate
 
@@ -203,6 +204,9 @@ func (h history) keepRecords(l *lineage, r Range) {
 		}
 	}
 }
+
+// movable reports whether the slice is needed and can be copied.
+func (s *slot) movable() bool { return s.needed && s.rank != rankDamaged }
 
 // neededBytes returns about how many bytes a rewrite would keep of the slice.
 func (s *slot) neededBytes() int64 {

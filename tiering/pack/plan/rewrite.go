@@ -22,6 +22,8 @@ type Limits struct {
 	// A pack with bytes of a deleted stream is rewritten once it is DeletedAge old, and one with
 	// trimmed records once it is TrimmedAge old. The defaults are 12 hours and a week.
 	DeletedAge, TrimmedAge time.Duration
+
+	BatchSlices int // how many slices [Totals.Rewrite] collects before it has some written; 16,384
 }
 
 func (l Limits) withDefaults() Limits {
@@ -29,6 +31,7 @@ func (l Limits) withDefaults() Limits {
 		RoundBytes: cmp.Or(l.RoundBytes, 4<<30), RoundPacks: cmp.Or(l.RoundPacks, 8192), GroupBytes: cmp.Or(l.GroupBytes, 512<<20),
 		PackBytes: cmp.Or(l.PackBytes, int64(pack.MaxSize)), SliceBytes: cmp.Or(l.SliceBytes, 8<<20), Fanout: cmp.Or(l.Fanout, 8),
 		DeletedAge: cmp.Or(l.DeletedAge, 12*time.Hour), TrimmedAge: cmp.Or(l.TrimmedAge, 7*24*time.Hour),
+		BatchSlices: cmp.Or(l.BatchSlices, 16<<10),
 	}
 }
 
@@ -41,50 +44,57 @@ type Rewrite struct {
 // Output is the slices of one new pack.
 type Output []Run
 
-// Rewrites returns the packs that are worth writing, the most urgent first.
-func (r *Round) Rewrites() []Rewrite {
-	if r.frozen() {
-		return nil
-	}
-	c := chooser{Round: r, bytes: r.in.Limits.RoundBytes, count: r.in.Limits.RoundPacks, free: map[pack.Key]*packUse{}}
-	for key, p := range r.packs {
-		if !r.foreign(key) && slices.ContainsFunc(p.slots, r.movable) {
+// propose returns the groups that may be worth rewriting, the most urgent first. Optional ones may overlap.
+func (t *Totals) propose() []*group {
+	c := chooser{Totals: t, bytes: t.in.Limits.RoundBytes, count: t.in.Limits.RoundPacks, free: map[pack.Key]*packUse{}}
+	for key, p := range t.packs {
+		if !t.foreign(key) && p.movable {
 			c.free[key] = p
 		}
 	}
-	c.all(func(p *packUse) bool { return p.fate == Purged && !r.stuck(p) })
-	c.all(r.overdue)
+	c.all((*packUse).urgent)
+	c.all(t.overdue)
 	c.similarSizes()
 	c.successors()
-	return c.rewrites
+	return c.groups
 }
 
-// movable reports whether a slice is needed and can be copied.
-func (r *Round) movable(i int) bool { return r.slots[i].needed && r.slots[i].rank != rankDamaged }
-
-// stuck reports whether a pack must stay even if it is rewritten.
-func (r *Round) stuck(p *packUse) bool {
-	return p.damaged && slices.ContainsFunc(p.slots, func(i int) bool { return r.slots[i].needed && !r.movable(i) })
+// choose returns those of the measured groups that the round rewrites.
+func (t *Totals) choose(groups []*group) (chosen []*group) {
+	l := &t.in.Limits
+	bytes, taken := int64(0), map[*packUse]bool{}
+	for _, g := range groups {
+		outputs := max(g.outputs.packs, (g.slices-1)/l.BatchSlices+1)
+		useless := g.optional && 2*outputs > len(g.packs) && 2*g.runs > g.slices
+		if useless || bytes >= l.RoundBytes || len(taken)+len(g.packs) > l.RoundPacks || slices.ContainsFunc(g.packs, func(p *packUse) bool { return taken[p] }) {
+			continue
+		}
+		for _, p := range g.packs {
+			bytes, taken[p] = bytes+p.size, true
+		}
+		chosen = append(chosen, g)
+	}
+	return chosen
 }
 
 // overdue reports whether a pack is to be rewritten even if that joins nothing. The ages keep
 // frequent deletes and trims from rewriting a large pack in every round.
-func (r *Round) overdue(p *packUse) bool {
+func (t *Totals) overdue(p *packUse) bool {
 	older := func(age time.Duration) bool {
-		return r.in.Written == nil || int64(r.in.Now-r.in.Written(p.key)) >= age.Microseconds()
+		return t.in.Written == nil || int64(t.in.Now-t.in.Written(p.key)) >= age.Microseconds()
 	}
-	l := &r.in.Limits
+	l := &t.in.Limits
 	return p.damaged || 2*p.needed <= p.size || p.trimmed && older(l.TrimmedAge) ||
 		p.fate != Live && (p.needed < l.SliceBytes || older(l.DeletedAge))
 }
 
-// chooser collects the rewrites of a round.
+// chooser collects the groups of a round.
 type chooser struct {
-	*Round
-	free     map[pack.Key]*packUse // the packs that may still be chosen
-	bytes    int64                 // what is left of the round's limits
-	count    int
-	rewrites []Rewrite
+	*Totals
+	free   map[pack.Key]*packUse // the packs that may still be chosen
+	bytes  int64                 // what is left of the round's limits
+	count  int
+	groups []*group
 }
 
 // list returns the free packs that pass a test, in the order of their keys.
@@ -105,37 +115,17 @@ func (c *chooser) inGroups(list []*packUse, optional bool) {
 			size += list[n].size
 			n++
 		}
-		c.take(list[:n], optional)
-		list = list[n:]
+		c.groups = append(c.groups, &group{packs: list[:n], optional: optional})
+		for _, p := range list[:n] {
+			delete(c.free, p.key)
+		}
+		c.bytes, c.count, list = c.bytes-size, c.count-n, list[n:]
 	}
-}
-
-// take rewrites a group of packs. An optional rewrite must halve their number or that of their slices.
-func (c *chooser) take(group []*packUse, optional bool) {
-	var moved []int
-	for _, p := range group {
-		moved = append(moved, p.slots...)
-	}
-	moved = slices.DeleteFunc(moved, func(i int) bool { return !c.movable(i) })
-	slices.Sort(moved)
-	runs := c.join(moved)
-	w := Rewrite{Outputs: c.fill(runs)}
-	if optional && 2*len(w.Outputs) > len(group) && 2*len(runs) > len(moved) {
-		return
-	}
-	for _, p := range group {
-		w.Inputs = append(w.Inputs, p.key)
-		c.bytes, c.count = c.bytes-p.size, c.count-1
-		delete(c.free, p.key)
-	}
-	c.rewrites = append(c.rewrites, w)
 }
 
 // small reports whether a pack has room for several more of its size, and is not that of one large slice.
-func (c *chooser) small(p *packUse) bool { return p.needed < c.in.Limits.PackBytes/4 && !c.single(p) }
-
-func (c *chooser) single(p *packUse) bool {
-	return len(p.slots) == 1 && c.slots[p.slots[0]].RecordBytes() >= c.in.Limits.SliceBytes
+func (c *chooser) small(p *packUse) bool {
+	return p.needed < c.in.Limits.PackBytes/4 && p.slices <= c.in.Limits.BatchSlices/4 && !p.single()
 }
 
 // similarSizes merges the small packs of each size class that has enough of them. A class spans a
@@ -157,19 +147,16 @@ func (c *chooser) similarSizes() {
 // successors merges large packs. Each holds a range of shards for a period, so the packs that
 // continue its middle shard are likely to continue the others too.
 func (c *chooser) successors() {
-	large := func(p *packUse) bool { return p != nil && !c.small(p) && !c.single(p) }
+	large := func(p *packUse) bool { return p != nil && !c.small(p) && !p.single() }
 	for _, seed := range c.list(large) {
-		if c.free[seed.key] == nil || c.bytes <= 0 || c.count < c.in.Limits.Fanout {
-			continue
-		}
-		group, middle := []*packUse{seed}, seed.slots[len(seed.slots)/2]
-		for i := middle; i < len(c.slots) && c.slots[i].Shard == c.slots[middle].Shard && len(group) < c.in.Limits.Fanout; i++ {
-			if p := c.free[c.slots[i].Pack]; c.slots[i].needed && large(p) && !slices.Contains(group, p) {
-				group = append(group, p)
+		packs := []*packUse{seed}
+		for _, key := range seed.followers {
+			if p := c.free[key]; large(p) && p != seed && len(packs) < c.in.Limits.Fanout {
+				packs = append(packs, p)
 			}
 		}
-		if len(group) == c.in.Limits.Fanout {
-			c.take(group, true)
+		if len(packs) == c.in.Limits.Fanout {
+			c.groups = append(c.groups, &group{packs: packs, optional: true})
 		}
 	}
 }

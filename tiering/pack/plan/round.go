@@ -1,8 +1,7 @@
 package plan
 
 import (
-	"maps"
-	"slices"
+	"math"
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/tiering/pack"
@@ -60,119 +59,33 @@ type Purging struct {
 	Damaged bool // some are in a pack that is kept for a damaged slice
 }
 
-// Round is one round of the compactor.
+// Round is one round of the compactor, with all shards in one [Window].
 type Round struct {
-	in         Input
-	slots      []slot // in the order of the index
-	packs      map[pack.Key]*packUse
-	incomplete []pack.Key
-}
-
-// packUse says how much of a pack is needed.
-type packUse struct {
-	key           pack.Key
-	slots         []int // indexes into Round.slots, ascending
-	size, needed  int64
-	fate          Fate // the highest among its unneeded slices
-	trimmed       bool // it has records that are not needed
-	damaged, kept bool
+	totals *Totals
+	window *Window
 }
 
 // NewRound decides what is needed.
 func NewRound(in Input) *Round {
-	in.Limits = in.Limits.withDefaults()
-	r := &Round{in: in}
-	missing := map[pack.Key]int{}
-	for _, p := range in.Packs {
-		missing[p.Key] = p.Slices
-	}
-	for i := range in.Index {
-		missing[in.Index[i].Pack]--
-	}
-	maps.DeleteFunc(missing, func(_ pack.Key, n int) bool { return n == 0 })
-	r.incomplete = slices.SortedFunc(maps.Keys(missing), pack.Key.Compare)
+	r := &Round{totals: NewTotals(in, 1)}
 	r.evaluate(nil)
 	return r
 }
 
-func (r *Round) frozen() bool {
-	return r.in.Frozen && r.in.off != ignoreFrozen || len(r.incomplete) > 0 && r.in.off != trustIndex
-}
-
-func (r *Round) foreign(key pack.Key) bool {
-	return r.in.Foreign != nil && r.in.Foreign(key) && r.in.off != touchForeign
-}
-
-// evaluate decides what is needed of the input's slices and of those that the round has written.
 func (r *Round) evaluate(written []pack.Entry) {
-	r.collect(written)
-	for rest := r.slots; len(rest) > 0; {
-		shard, n := rest[0].Shard, 1
-		for n < len(rest) && rest[n].Shard == shard {
-			n++
-		}
-		fate := Live
-		if r.in.Fate != nil {
-			fate = r.in.Fate(shard)
-		}
-		markNeeded(rest[:n], fate, r.in.Pins[shard], r.in.off)
-		rest = rest[n:]
-	}
-	for _, p := range r.packs {
-		for _, i := range p.slots {
-			s := &r.slots[i]
-			p.size += s.Size()
-			p.needed += s.neededBytes()
-			p.trimmed = p.trimmed || s.trimmedBytes() > 0
-			if !s.needed {
-				p.fate = max(p.fate, s.fate)
-			}
-		}
-		p.kept = p.needed > 0 || r.frozen() || r.foreign(p.key)
-	}
+	r.window = NewWindow(r.totals.in, written)
+	r.totals.Set(0, r.window)
 }
 
-// collect sorts and ranks all slices, and groups them by pack.
-func (r *Round) collect(written []pack.Entry) {
-	r.slots = make([]slot, 0, len(r.in.Index)+len(r.in.Found)+len(written))
-	add := func(entries []pack.Entry, rank rank) {
-		for i := range entries {
-			r.slots = append(r.slots, slot{Entry: &entries[i], rank: rank})
-		}
-	}
-	add(r.in.Index, rankIndexed)
-	add(written, rankWritten)
-	if r.in.off == preferFound {
-		add(r.in.Found, rankWritten)
-	} else {
-		add(r.in.Found, rankFound)
-	}
-	slices.SortFunc(r.slots, func(a, b slot) int {
-		if c := a.Compare(&b.Header); c != 0 {
-			return c
-		}
-		return a.Pack.Compare(b.Pack)
+// Rewrites returns the packs that are worth writing, the most urgent first.
+func (r *Round) Rewrites() (rewrites []Rewrite) {
+	t := *r.totals
+	t.in.Limits.BatchSlices = math.MaxInt
+	_ = t.Rewrite(func(int) (*Window, error) { return r.window, nil }, func(w Rewrite) error { // Neither function fails.
+		rewrites = append(rewrites, w)
+		return nil
 	})
-	r.packs = map[pack.Key]*packUse{}
-	for i := range r.slots {
-		s := &r.slots[i]
-		p := r.packs[s.Pack]
-		if p == nil {
-			p = &packUse{key: s.Pack, damaged: r.in.Retire != nil && r.in.Retire(s.Pack)}
-			r.packs[s.Pack] = p
-		}
-		p.slots = append(p.slots, i)
-		if r.in.Damaged != nil && r.in.Damaged(s.Entry) && r.in.off != ignoreDamage {
-			s.rank, p.damaged = rankDamaged, true
-		}
-	}
-	for _, p := range r.packs {
-		if p.damaged {
-			for _, i := range p.slots {
-				r.slots[i].rank = max(r.slots[i].rank, rankBesideDamage)
-			}
-		}
-	}
+	return rewrites
 }
 
 // Finish ends the round. Written is the whole directories of the packs that the caller has stored
@@ -189,39 +102,12 @@ func (r *Round) Finish(written []pack.Entry) Result {
 // FinishShared is [Round.Finish] without a copy of the entries. It leaves Result.Index nil, and returns
 // the index as pointers into the input and into written.
 func (r *Round) FinishShared(written []pack.Entry) (res Result, index []*pack.Entry) {
-	if len(written) > 0 || r.in.Damaged != nil {
+	in := &r.totals.in
+	if len(written) > 0 || in.Damaged != nil {
 		r.evaluate(written)
 	}
-	res.Incomplete, index = r.incomplete, make([]*pack.Entry, 0, len(r.slots))
-	for _, key := range slices.SortedFunc(maps.Keys(r.packs), pack.Key.Compare) {
-		if r.packs[key].kept {
-			res.Keep = append(res.Keep, key)
-		} else {
-			res.Delete = append(res.Delete, key)
-		}
-	}
-	for _, key := range r.incomplete {
-		if r.packs[key] == nil {
-			res.Keep = append(res.Keep, key)
-		}
-	}
-	slices.SortFunc(res.Keep, pack.Key.Compare)
-	for i := range r.slots {
-		s := &r.slots[i]
-		p := r.packs[s.Pack]
-		if !p.kept || !s.needed && r.in.off == forgetUnneeded && !r.frozen() {
-			continue
-		}
-		index = append(index, s.Entry)
-		if s.needed || s.fate == Live {
-			continue
-		}
-		if n := len(res.Purging); n == 0 || res.Purging[n-1].Shard != s.Shard {
-			res.Purging = append(res.Purging, Purging{Shard: s.Shard})
-		}
-		last := &res.Purging[len(res.Purging)-1]
-		last.Foreign, last.Damaged = last.Foreign || r.foreign(p.key), last.Damaged || p.damaged
-	}
-	res.Changed = len(r.in.Found)+len(written)+len(res.Delete) > 0
+	res = r.totals.Finish()
+	index, res.Purging = r.totals.Index(r.window)
+	res.Changed = len(in.Found)+len(written)+len(res.Delete) > 0
 	return res, index
 }
