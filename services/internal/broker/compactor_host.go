@@ -36,8 +36,8 @@ func (h compactorHost) elected(ctx context.Context) (bool, error) {
 	return controller == h.b.self.Broker, err
 }
 
-func (h compactorHost) pins(ctx context.Context, snapshots []catalog.SnapshotRow) (map[meta.ShardID][]plan.Pin, error) {
-	pins, err := h.b.snapshots.AllPins(ctx, snapshots)
+func (h compactorHost) pins(ctx context.Context, snapshots []catalog.SnapshotRow, streams []meta.StreamName) (map[meta.ShardID][]plan.Pin, error) {
+	pins, err := h.b.snapshots.StreamPins(ctx, snapshots, streams)
 	if errors.Is(err, snapshot.ErrDeleting) {
 		return nil, repack.ErrWait
 	}

@@ -3,7 +3,7 @@
 // A snapshot is an export of the catalog at one revision, in which every shard hibernates on a
 // manifest that its leader has captured. It copies no records. The snapshot pins those manifests,
 // and with them every object that they name. A manifest may be derived from a slice; the compactor
-// then keeps that slice's state and the records before it ([Service.AllPins]). Its row in the catalog goes through these states:
+// then keeps that slice's state and the records before it ([Service.StreamPins]). Its row in the catalog goes through these states:
 //
 //	taking   Nothing is deleted from the bucket. The settings are written, then the streams in
 //	         batches, and the descriptor last. A snapshot exists once it has a descriptor. The parts

@@ -53,14 +53,22 @@ func PartPins(part []byte) (list []tiering.Pin, err error) {
 	return list, err
 }
 
-// AllPins lists the marks that the given snapshots keep of all shards, each once. It reads every
-// part of those snapshots, and fails as [Service.Pins] does.
-func (s *Service) AllPins(ctx context.Context, snapshots []catalog.SnapshotRow) (map[meta.ShardID][]plan.Pin, error) {
+// StreamPins lists the marks that the given snapshots keep of some streams, each once. It reads the parts that
+// can hold those streams, and fails as [Service.Pins] does. Without streams, it checks that it can read those of all.
+func (s *Service) StreamPins(ctx context.Context, snapshots []catalog.SnapshotRow, streams []meta.StreamName) (map[meta.ShardID][]plan.Pin, error) {
 	pins := map[meta.ShardID][]plan.Pin{}
+	if len(snapshots) == 0 {
+		return pins, nil
+	}
+	wanted, places := make(map[meta.StreamName]bool, len(streams)), make([]string, len(streams))
+	for i, name := range streams {
+		wanted[name], places[i] = true, catalog.Place(name)
+	}
+	slices.Sort(places)
 	for _, row := range snapshots {
-		err := s.eachShard(ctx, row.ID, func(shard *catalog.ShardRow) {
+		err := s.eachShard(ctx, row.ID, places, func(shard *catalog.ShardRow) {
 			pin := plan.Pin{ID: pack.MarkID(manifestID(shard.Base)), Next: shard.Base.Next}
-			if !shard.Base.IsZero() && !slices.Contains(pins[shard.ID], pin) {
+			if wanted[shard.ID.Stream] && !shard.Base.IsZero() && !slices.Contains(pins[shard.ID], pin) {
 				pins[shard.ID] = append(pins[shard.ID], pin)
 			}
 		})
@@ -74,10 +82,22 @@ func (s *Service) AllPins(ctx context.Context, snapshots []catalog.SnapshotRow) 
 	return pins, nil
 }
 
-// eachShard calls visit with the row of every shard in a snapshot.
-func (s *Service) eachShard(ctx context.Context, id meta.SnapshotID, visit func(*catalog.ShardRow)) error {
-	hasStreams := func(first string) bool { return first != "" && first != catalog.ProgressPlace }
-	return s.eachPart(ctx, id, hasStreams, func(part []byte) error {
+// mayHold reports whether a part can have a stream with one of the sorted places, or any stream if there are none.
+func mayHold(parts []tiering.SnapshotPart, i int, places []string) bool {
+	hasStreams := func(i int) bool {
+		return i < len(parts) && parts[i].First != "" && parts[i].First != catalog.ProgressPlace
+	}
+	if !hasStreams(i) || len(places) == 0 {
+		return hasStreams(i)
+	}
+	at, _ := slices.BinarySearch(places, parts[i].First)
+	return at < len(places) && (!hasStreams(i+1) || places[at] < parts[i+1].First)
+}
+
+// eachShard calls visit with the row of every shard in the parts of a snapshot that may hold the given places.
+func (s *Service) eachShard(ctx context.Context, id meta.SnapshotID, places []string, visit func(*catalog.ShardRow)) error {
+	wanted := func(parts []tiering.SnapshotPart, i int) bool { return mayHold(parts, i, places) }
+	return s.eachPart(ctx, id, wanted, func(part []byte) error {
 		shards, err := catalog.ShardsInExport(part)
 		for i := range shards {
 			visit(&shards[i])
@@ -86,14 +106,14 @@ func (s *Service) eachShard(ctx context.Context, id meta.SnapshotID, visit func(
 	})
 }
 
-// eachPart reads the parts of a snapshot whose first places are wanted.
-func (s *Service) eachPart(ctx context.Context, id meta.SnapshotID, wanted func(first string) bool, visit func([]byte) error) error {
+// eachPart reads the wanted parts of a snapshot.
+func (s *Service) eachPart(ctx context.Context, id meta.SnapshotID, wanted func([]tiering.SnapshotPart, int) bool, visit func([]byte) error) error {
 	snap, err := s.descriptor(ctx, id)
 	if err != nil {
 		return err
 	}
 	for i := range snap.Parts {
-		if !wanted(snap.Parts[i].First) {
+		if !wanted(snap.Parts, i) {
 			continue
 		}
 		part, err := s.opts.Store.Part(ctx, snap, i)

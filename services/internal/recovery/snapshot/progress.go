@@ -1,7 +1,6 @@
 package snapshot
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -21,35 +20,6 @@ import (
 // progressReads is how many shards' states are read at once.
 const progressReads = 64
 
-// Marks archives the committed entries of all shards, and returns the marks that have them. A shard whose
-// leader does not answer has its newest mark in the bucket. Nothing keeps the marks, unless a snapshot is being taken.
-func (s *Service) Marks(ctx context.Context) (map[meta.ShardID]catalog.Base, error) {
-	return s.marks(ctx, map[meta.ShardID]bool{})
-}
-
-// marks is [Service.Marks], and adds the shards whose marks may lack committed entries to stale.
-func (s *Service) marks(ctx context.Context, stale map[meta.ShardID]bool) (map[meta.ShardID]catalog.Base, error) {
-	at, err := s.opts.Catalog.Revision(ctx)
-	if err != nil {
-		return nil, err
-	}
-	marks := map[meta.ShardID]catalog.Base{}
-	return marks, s.eachBatch(ctx, at, func(batch []catalog.StreamShards) error {
-		deleted, missing, err := s.captureStreams(ctx, batch)
-		for _, m := range missing {
-			stale[m.Shard] = true
-		}
-		for _, stream := range batch {
-			for _, row := range stream.Shards {
-				if !row.Base.IsZero() && !deleted[row.ID.Stream] {
-					marks[row.ID] = row.Base
-				}
-			}
-		}
-		return cmp.Or(err, ctx.Err())
-	})
-}
-
 // progress is the positions and queues of a shard at its earlier mark.
 type progress struct {
 	catalog.Progress
@@ -65,11 +35,15 @@ func (s *Service) findProgress(ctx context.Context, w *partWriter, rows []catalo
 	for _, m := range missing {
 		unreached[m.Shard] = true
 	}
+	earlier, err := w.earlier.of(rows)
+	if err != nil {
+		return err
+	}
 	var mu sync.Mutex
 	reads, ctx := errgroup.WithContext(ctx)
 	reads.SetLimit(progressReads)
 	for _, row := range rows {
-		if manifestID(row.Base) == manifestID(w.earlier[row.ID]) && !unreached[row.ID] && (!mayBeOpen[row.ID] || row.Base.IsZero()) {
+		if manifestID(row.Base) == manifestID(earlier[row.ID]) && !unreached[row.ID] && (!mayBeOpen[row.ID] || row.Base.IsZero()) {
 			continue
 		}
 		reads.Go(func() error {
@@ -84,7 +58,7 @@ func (s *Service) findProgress(ctx context.Context, w *partWriter, rows []catalo
 			} else if now != nil {
 				transactions = now.Transactions()
 			}
-			p, err := s.progressOf(ctx, row.ID, now, w.earlier[row.ID])
+			p, err := s.progressOf(ctx, row.ID, now, earlier[row.ID])
 			if p != nil && w.stale[row.ID] && !unreached[row.ID] { // Nothing would tell a restore that positions are missing.
 				return meta.Errorf(meta.ErrUnavailable, "shard %s did not answer when the positions were captured: take another snapshot", row.ID)
 			}
@@ -166,7 +140,8 @@ func (w *partWriter) addProgress(ctx context.Context) error {
 // readProgress returns the states in a snapshot's progress.
 func (s *Service) readProgress(ctx context.Context, id meta.SnapshotID) (map[meta.ShardID][]byte, error) {
 	states := map[meta.ShardID][]byte{}
-	return states, s.eachPart(ctx, id, func(first string) bool { return first == catalog.ProgressPlace }, func(part []byte) error {
+	wanted := func(parts []tiering.SnapshotPart, i int) bool { return parts[i].First == catalog.ProgressPlace }
+	return states, s.eachPart(ctx, id, wanted, func(part []byte) error {
 		e, err := catalog.DecodeExport(part)
 		for _, p := range e.Progress {
 			states[p.Shard] = p.State

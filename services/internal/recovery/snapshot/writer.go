@@ -16,11 +16,12 @@ const streamsPerBatch = 2000
 
 // write stores a snapshot in the bucket, reads it back, and returns the row that marks it as kept.
 func (s *Service) write(ctx context.Context, row catalog.SnapshotRow) (_ catalog.SnapshotRow, err error) {
-	var earlier map[meta.ShardID]catalog.Base
+	var earlier *packedMarks
 	var atomic atomicity
 	stale := map[meta.ShardID]bool{}
 	if s.opts.Catalog.Enabled(catalog.FeatureRecovery) {
-		if earlier, err = s.marks(ctx, stale); err != nil {
+		earlier = new(packedMarks)
+		if err := s.eachMarks(ctx, stale, earlier.add); err != nil {
 			return row, err
 		}
 		atomic = s.fixCuts(ctx, row.ID)
@@ -141,8 +142,8 @@ type partWriter struct {
 	snap   *tiering.Snapshot
 	header catalog.Export // the fields that every part repeats
 
-	earlier  map[meta.ShardID]catalog.Base // the marks of the first pass; nil if there was none
-	stale    map[meta.ShardID]bool         // The first pass did not reach these shards.
+	earlier  *packedMarks          // the marks of the first pass; nil if there was none
+	stale    map[meta.ShardID]bool // The first pass did not reach these shards.
 	progress []progress
 	atomic   atomicity
 

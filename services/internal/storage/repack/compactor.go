@@ -3,6 +3,7 @@ package repack
 import (
 	"context"
 	"errors"
+	"hash/maphash"
 	"log/slog"
 	"sync"
 	"time"
@@ -24,8 +25,9 @@ type Options struct {
 	Store   *tiering.Store
 	// Elected reports whether this broker is to run the rounds.
 	Elected func(context.Context) (bool, error)
-	// Pins returns the marks that the given snapshots name. An error that is [ErrWait] is no fault.
-	Pins     func(context.Context, []catalog.SnapshotRow) (map[meta.ShardID][]plan.Pin, error)
+	// Pins returns the marks that the given snapshots name of some streams. Without streams, it checks that
+	// the snapshots can be read. An error that is [ErrWait] is no fault.
+	Pins     func(context.Context, []catalog.SnapshotRow, []meta.StreamName) (map[meta.ShardID][]plan.Pin, error)
 	Interval time.Duration    // between two rounds
 	Now      func() time.Time // the wall clock, for the ages of packs and purges
 	Logger   *slog.Logger
@@ -56,6 +58,8 @@ const (
 // Compactor is one broker's part in the compaction of packs. It is safe for concurrent use.
 type Compactor struct {
 	opts     Options
+	sizes    sizes
+	seed     maphash.Seed // for the tables of purges
 	report   *reporter
 	backlog  *backlog
 	hadPacks bool // the generation had its level marker when the broker started
@@ -72,16 +76,18 @@ type memory struct {
 	named catalog.PackRoot // the catalog's root, as last seen
 	root  *pack.Root       // that root, known to be published
 
-	settled settled
-	audited time.Time // when a round last looked at everything again
-	damaged damage
-	purges  purges
-	deletes deletes
+	settled  settled
+	audited  time.Time // when a round last looked at everything again
+	contents partContents
+	damaged  damage
+	purges   purges
+	deletes  deletes
 }
 
 // New returns a compactor. It does nothing until [Compactor.Run] is called.
 func New(opts Options) *Compactor {
 	c := &Compactor{opts: opts, wanted: make(chan struct{}, 1), look: make(chan struct{}, 1), turn: make(chan struct{}, 1)}
+	c.sizes, c.seed = defaultSizes(), maphash.MakeSeed()
 	c.hadPacks = opts.Store.HasPacks()
 	c.report = newReporter(opts)
 	c.backlog = newBacklog(opts, c.report)
@@ -142,11 +148,14 @@ func (c *Compactor) step(ctx context.Context, s *schedule) time.Time {
 		return time.Time{}
 	}
 	if !time.Now().Before(s.due()) {
-		again, err := c.runRound(ctx, false)
+		again, behind, err := c.runRound(ctx, false)
 		if err != nil || again {
 			s.retry(time.Now())
 		} else {
 			s.succeeded(time.Now())
+		}
+		if behind {
+			s.request()
 		}
 	}
 	next := s.due()
@@ -198,32 +207,38 @@ func (c *Compactor) resign(ctx context.Context) {
 
 // Round runs one round now, whether or not this broker is elected. It reads the whole index, even
 // if nothing seems to have changed. The objects that it replaces are deleted after the grace.
+// Further rounds follow if one cannot index all waiting packs.
 func (c *Compactor) Round(ctx context.Context) error {
 	defer poke(c.look)
 	if _, err := c.catalogRoot(ctx); err != nil {
 		return err
 	}
-	_, err := c.runRound(ctx, true)
-	return err
+	for {
+		if _, behind, err := c.runRound(ctx, true); !behind {
+			return err
+		}
+	}
 }
 
-// runRound runs a round and reports its outcome. Again says that it has left urgent work.
-func (c *Compactor) runRound(ctx context.Context, whole bool) (again bool, err error) {
+// runRound runs a round and reports its outcome. Again says that it has left urgent work, and behind
+// that it has succeeded without indexing all packs.
+func (c *Compactor) runRound(ctx context.Context, whole bool) (again, behind bool, err error) {
 	if err := c.takeTurn(ctx); err != nil {
-		return false, err
+		return false, false, err
 	}
 	defer c.endTurn()
 	running, cancel := context.WithTimeout(ctx, roundTimeout)
 	defer cancel()
 	began := time.Now()
 	r := &round{Compactor: c, whole: whole, retired: map[pack.Key]bool{}, awaited: map[pack.Key]bool{}}
+	r.reduced, r.repaired = map[place]pack.Entry{}, map[place]bool{}
 	if err = r.run(running); err != nil {
 		c.settled = settled{}
 	}
 	if !errors.Is(ctx.Err(), context.Canceled) {
 		c.report.roundEnded(began, err)
 	}
-	return r.again, err
+	return r.again, r.behind && err == nil, err
 }
 
 func (c *Compactor) takeTurn(ctx context.Context) error {

@@ -65,6 +65,7 @@ func TestRequestsDoNotFollowStreams(t *testing.T) {
 			}
 			w.archive(1, w.shards...)
 			p := w.start()
+			p.sizes = defaultSizes()
 			p.run()
 			for range 9 {
 				time.Sleep(interval)
@@ -196,20 +197,8 @@ func TestUnchangedPartsAreNotWrittenAgain(t *testing.T) {
 		w.archive(1, a, b, c)
 		p := w.start()
 		p.converge()
-		// A real part has 8 MiB, so the next root is made by hand with one part for each shard.
-		root := w.root()
-		entries, err := w.leader.LoadPart(w.Context(), root.Parts[0])
-		w.must(err)
-		next := &pack.Root{Generation: 1, Number: root.Number + 1, Packs: root.Packs}
-		for i := range entries {
-			parts, err := w.leader.PutParts(w.Context(), next.Number, entries[i:i+1])
-			w.must(err)
-			next.Parts = append(next.Parts, parts...)
-		}
-		state, err := w.catalog.PackState(w.Context())
-		w.must(err)
-		w.must(p.commitRoot(w.Context(), state, next))
-
+		next := w.root()
+		p.sizes = defaultSizes()
 		w.archive(1, w.create("bb"))
 		p.converge()
 		if got := w.root().Parts; len(got) != 3 || got[0] != next.Parts[0] || got[1] == next.Parts[1] || got[2] != next.Parts[2] {

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"slices"
 	"strings"
 	"sync"
@@ -39,32 +38,35 @@ func (r *round) lacksObjects() bool {
 }
 
 // checkPacks reads the packs that are suspected or not listed as they should be, and notes their damaged slices.
-func (r *round) checkPacks(ctx context.Context, lists ...[]pack.Entry) error {
-	doubted := map[pack.Key][]*pack.Entry{}
+func (r *round) checkPacks(ctx context.Context) error {
+	var keys []pack.Key
 	for key, ref := range r.packs {
 		if r.listed[key].Size != ref.Size && r.root.Knows(key) {
-			doubted[key] = nil
+			keys = append(keys, key)
 		}
 	}
 	for _, note := range r.suspects {
 		key, _ := pack.ParseKey(note.Object)
 		if ref, known := r.packs[key]; known {
-			doubted[key] = nil
+			keys = append(keys, key)
 			if note.State == catalog.DamageGivenUp {
 				ref.Partial = false
 				r.packs[key], r.retired[key] = ref, true
 			}
 		}
 	}
-	for _, entries := range lists {
-		for i := 0; i < len(entries) && len(doubted) > 0; i++ {
-			if list, ok := doubted[entries[i].Pack]; ok {
-				doubted[entries[i].Pack] = append(list, &entries[i])
-			}
+	slices.SortFunc(keys, pack.Key.Compare)
+	keys = slices.Compact(keys)
+	doubted, err := r.indexedIn(ctx, keys)
+	if err != nil {
+		return err
+	}
+	for _, directory := range slices.Concat(r.index.rebuilt, r.found) {
+		if len(directory) > 0 {
+			doubted[directory[0].Pack] = directory
 		}
 	}
 	var mu sync.Mutex // It guards the round's findings.
-	keys := slices.Collect(maps.Keys(doubted))
 	refOf := func(i int) pack.Ref { return cmp.Or(r.listed[keys[i]], r.packs[keys[i]]) }
 	return forEachDownload(ctx, r.opts.Store, len(keys), func(i int) int64 { return refOf(i).Size }, func(i int) {
 		key, entries := keys[i], doubted[keys[i]]
@@ -79,7 +81,8 @@ func (r *round) checkPacks(ctx context.Context, lists ...[]pack.Entry) error {
 		if err != nil || len(pack.Inspect(key, data).Faults) > 0 {
 			r.retired[key] = true
 		}
-		for _, e := range entries {
+		for j := range entries {
+			e := &entries[j]
 			if _, damage := e.In(data); damage != nil && e.BodyLen() > 0 {
 				r.skip(e, cmp.Or(err, damage))
 			}
@@ -121,6 +124,7 @@ func (r *round) dropRepaired(ctx context.Context, in *plan.Input) error {
 				return err
 			}
 		case needs[i] == notNeeded && r.opts.Catalog.Enabled(catalog.FeatureRecovery):
+			r.repaired[place{e.Pack, e.At}] = true
 			*e, r.retired[e.Pack] = e.HeaderOnly(), true
 			r.deletes.noteMoved(e.Shard)
 		}

@@ -19,8 +19,16 @@
 //
 // A round can end after any request. The next one finds its packs and treats them as duplicates.
 // A round without work writes nothing, and until something changes it only lists the packs and
-// asks for the root. The index is in memory only during a round. The packs and shards of one step
-// are read and written concurrently, and the next step begins when all are done.
+// asks for the root. The packs and shards of one step are read and written concurrently, and the
+// next step begins when all are done.
+//
+// # Memory
+//
+// A round has one window of the index in memory: a range of shards within one part. It passes over
+// all windows once, and keeps sums for each pack and a few bytes for each pinned or deleted shard.
+// It loads a window again only to rewrite its slices, to judge the copies, and to write its part or
+// follow its purges. The new slices of a round and the slices of a batch of rewrites are limited.
+// The repair of a part, a root or a rewritten pack holds all directories that it reads.
 //
 // # Damage
 //

@@ -1,8 +1,10 @@
 package repack
 
 import (
+	"cmp"
 	"context"
 	"errors"
+	"math"
 	"slices"
 
 	"golang.org/x/sync/errgroup"
@@ -14,6 +16,9 @@ import (
 
 // cutsPerPack keeps a pack of cuts with the longest names below its limit.
 const cutsPerPack = 20_000
+
+// smallestSlice is about the least that a slice adds to a pack.
+const smallestSlice = 512
 
 // errGone is the error for a pack that does not exist.
 var errGone = bucket.ErrNotExist
@@ -50,61 +55,94 @@ func (r *round) readDirectories(ctx context.Context, refs []pack.Ref, scan func(
 	})
 }
 
-// findPacks returns the slices of the packs that the root does not know, and of those in which it
-// has stored the catalog's cuts. A pack that cannot be read is left for the next round.
-func (r *round) findPacks(ctx context.Context, x *index) (found []pack.Entry, err error) {
-	refs := slices.DeleteFunc(r.unknown(), func(ref pack.Ref) bool { return !ref.Key.Kind.IsPack() })
-	directories, err := r.readDirectories(ctx, refs, func(pack.Ref) bool { return true })
-	if err != nil {
-		return nil, err
+// foundLimit is after how many new slices a round leaves the other packs to the next. It grows with a very large
+// index, because each round may write all of that again.
+func (r *round) foundLimit() int {
+	if r.rootless {
+		return math.MaxInt // No later round would add a pack of an earlier generation to the root.
 	}
-	for _, d := range directories {
-		key := d.ref.Key
-		switch {
-		case d.err == nil:
-			if d.ref.Time = r.now; key.Kind == pack.Uploaded {
-				d.ref.Time = min(r.now, meta.Micros(key.Number))
-			}
-			r.packs[key], found = d.ref, append(found, d.entries...)
-		case !errors.Is(d.err, errGone): // A stale listing shows packs that have been deleted.
-			r.unreadable[key] = d.err
-		}
-	}
-	cuts, err := r.storeCuts(ctx, x.entries)
-	return append(found, cuts...), err
+	return max(r.sizes.found, indexedSlices(r.root)/32)
 }
 
-// storeCuts writes the catalog's cuts that the index lacks into packs, and returns their entries.
-func (r *round) storeCuts(ctx context.Context, index []pack.Entry) ([]pack.Entry, error) {
-	if len(r.state.Cuts) == 0 {
-		return nil, nil
+func indexedSlices(root *pack.Root) (n int) {
+	for _, part := range root.Parts {
+		n += part.Entries
 	}
-	type lineage struct {
-		shard meta.ShardID
-		id    meta.Lineage
-	}
-	held := map[lineage]bool{}
-	for i := range index {
-		if e := &index[i]; e.IsCut() {
-			held[lineage{e.Shard, e.Lineage}] = true
+	return n
+}
+
+// findPacks reads the directories of the packs that the root does not know, the oldest uploads first. A pack that
+// cannot be read or exceeds the limit is left for the next round, like one that the listing omits.
+func (r *round) findPacks(ctx context.Context) error {
+	refs := slices.DeleteFunc(r.unknown(), func(ref pack.Ref) bool { return !ref.Key.Kind.IsPack() })
+	left, largest := r.foundLimit(), 0
+	for len(refs) > 0 && left > 0 {
+		// The directories that are read together should not exceed the limit by much.
+		n := 0
+		for expected := 0; n < min(len(refs), parallel) && expected < left; n++ {
+			expected += min(int(refs[n].Size/smallestSlice), cmp.Or(largest, r.sizes.window))
+		}
+		directories, err := r.readDirectories(ctx, refs[:n], func(pack.Ref) bool { return true })
+		if err != nil {
+			return err
+		}
+		for i := 0; i < n && left > 0; i++ {
+			r.addFound(directories[i])
+			count := len(directories[i].entries)
+			refs, left, largest = refs[1:], left-count, max(largest, count)
 		}
 	}
+	r.behind = len(refs) > 0
+	return nil
+}
+
+func (r *round) addFound(d directory) {
+	switch key := d.ref.Key; {
+	case d.err == nil:
+		if d.ref.Time = r.now; key.Kind == pack.Uploaded {
+			d.ref.Time = min(r.now, meta.Micros(key.Number))
+		}
+		r.packs[key], r.found = d.ref, append(r.found, d.entries)
+	case !errors.Is(d.err, errGone): // A stale listing shows packs that have been deleted.
+		r.unreadable[key] = d.err
+	}
+}
+
+// holdsCut reports whether the index has the cut of a lineage.
+func (r *round) holdsCut(ctx context.Context, shard meta.ShardID, lineage meta.Lineage) (bool, error) {
+	holds := func(entries []pack.Entry) bool {
+		return slices.ContainsFunc(pack.Of(entries, shard), func(e pack.Entry) bool { return e.IsCut() && e.Lineage == lineage })
+	}
+	part := r.root.PartOf(shard)
+	if held := slices.ContainsFunc(r.index.rebuilt, holds); held || part == nil {
+		return held, nil
+	}
+	entries, err := r.loadPart(ctx, slices.Index(r.root.Parts, *part))
+	return holds(slices.DeleteFunc(slices.Clone(pack.Of(entries, shard)), func(e pack.Entry) bool { return r.index.replaced[e.Pack] })), err
+}
+
+// storeCuts writes the catalog's cuts that the index lacks into packs, which count as found.
+func (r *round) storeCuts(ctx context.Context) error {
 	var content []*pack.Slice
 	for _, cut := range r.state.Cuts {
-		if held[lineage{cut.Shard, cut.Lineage}] {
+		if held, err := r.holdsCut(ctx, cut.Shard, cut.Lineage); err != nil {
+			return err
+		} else if held {
 			continue
 		}
 		s, err := pack.NewSlice(pack.Cut(cut.Shard, cut.Lineage, pack.MarkID{Lineage: cut.Continues.Lineage, Mark: cut.Continues.Mark}, cut.Continues.Next), nil, nil)
 		if err != nil {
-			return nil, haltError{err}
+			return haltError{err}
 		}
 		content = append(content, s)
 	}
-	return r.putPacks(ctx, slices.Collect(slices.Chunk(content, cutsPerPack)))
+	directories, err := r.putPacks(ctx, slices.Collect(slices.Chunk(content, cutsPerPack)))
+	r.found = append(r.found, directories...)
+	return err
 }
 
 // putPacks stores packs for the next root concurrently, and returns their directories in order.
-func (r *round) putPacks(ctx context.Context, contents [][]*pack.Slice) ([]pack.Entry, error) {
+func (r *round) putPacks(ctx context.Context, contents [][]*pack.Slice) ([][]pack.Entry, error) {
 	refs, directories := make([]pack.Ref, len(contents)), make([][]pack.Entry, len(contents))
 	for i := range refs {
 		var err error
@@ -127,5 +165,5 @@ func (r *round) putPacks(ctx context.Context, contents [][]*pack.Slice) ([]pack.
 	for _, ref := range refs {
 		r.packs[ref.Key] = ref
 	}
-	return slices.Concat(directories...), nil
+	return directories, nil
 }

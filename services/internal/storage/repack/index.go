@@ -6,86 +6,124 @@ import (
 	"errors"
 	"maps"
 	"slices"
-	"sort"
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/tiering/pack"
-)
-
-const (
-	// partsAtOnce is how many index parts are downloaded at once.
-	partsAtOnce = 4
-	// entriesAtOnce is about how many entries are copied for writing. They fill more than one part.
-	entriesAtOnce = 64 << 10
+	"github.com/varve-io/varve/tiering/pack/plan"
 )
 
 // index is the index of the root with which a round begins.
 type index struct {
-	entries []pack.Entry   // every slice of the root's packs
-	parts   [][]pack.Entry // what each of the root's parts holds; nil if it could not be read
+	loaded  pack.Key // the part that was read last
+	entries []pack.Entry
+
+	replaced map[pack.Key]bool // the packs whose entries in the parts are ignored
+	rebuilt  [][]pack.Entry    // their directories
 }
 
-// loadIndex reads the root's parts. Where they do not have all slices of a pack, it takes those from
-// the pack's directory. If that is damaged too, the pack is marked as partial, and all shards are
-// checked for the slices that are lost.
-func (r *round) loadIndex(ctx context.Context) (*index, error) {
-	x, failures, err := r.loadParts(ctx)
-	if err != nil {
-		return nil, err
+// partContents says for each readable part how many slices it has of each pack.
+type partContents map[pack.Key]map[pack.Key]int
+
+// checkIndex counts the entries of the root's parts, except those that an earlier round has counted. Where they
+// do not have all slices of a pack, it takes those from the pack's directory. If that is damaged too, the pack is
+// marked as partial, and all shards are checked for the slices that are lost.
+func (r *round) checkIndex(ctx context.Context) error {
+	known, failures := r.contents, make([]error, len(r.root.Parts))
+	r.contents = partContents{}
+	for i, ref := range slices.Backward(r.root.Parts) { // The first part stays in memory for the first window.
+		counts := known[ref.Key]
+		if counts == nil || i == 0 {
+			if failures[i] = r.readPart(ctx, ref); failures[i] != nil {
+				continue
+			}
+			counts = map[pack.Key]int{}
+			for j := range r.index.entries {
+				counts[r.index.entries[j].Pack]++
+			}
+		}
+		r.contents[ref.Key] = counts
+	}
+	if ctx.Err() != nil {
+		return context.Cause(ctx)
 	}
 	if err := errors.Join(failures...); err != nil {
 		if moved := r.stillNamed(r.named)(ctx); moved != nil {
-			return nil, moved
+			return moved
 		}
 		if errors.Is(err, meta.ErrFormatLevel) {
-			return nil, haltError{err}
+			return haltError{err}
 		}
 	}
 	transient := errors.Join(slices.DeleteFunc(slices.Clone(failures), lost)...)
-	if err := r.completeIndex(ctx, x, transient); err != nil {
-		return nil, err
+	if err := r.completeIndex(ctx, transient); err != nil {
+		return err
 	}
 	for i, err := range failures {
 		if err != nil {
 			r.report.repaired(r.root.Parts[i].Key.String(), err)
 		}
 	}
-	return x, nil
+	return nil
 }
 
-// loadParts reads a few parts at a time into one list, so that the index is in memory only once. It also
-// returns the error of each part.
-func (r *round) loadParts(ctx context.Context) (_ *index, failures []error, _ error) {
-	refs, total := r.root.Parts, 0
-	for _, ref := range refs {
-		total += min(ref.Entries, entriesAtOnce) // The count is not verified before the part is read.
+func (r *round) readPart(ctx context.Context, ref pack.PartRef) error {
+	x := &r.index
+	if x.loaded == ref.Key {
+		return nil
 	}
-	x := &index{entries: make([]pack.Entry, 0, total), parts: make([][]pack.Entry, len(refs))}
-	failures = make([]error, len(refs))
-	for first := 0; first < len(refs); first += partsAtOnce {
-		loaded := make([][]pack.Entry, min(partsAtOnce, len(refs)-first))
-		if err := forEach(ctx, partsAtOnce, len(loaded), func(i int) {
-			loaded[i], failures[first+i] = r.opts.Store.LoadPart(ctx, refs[first+i])
-		}); err != nil {
-			return nil, nil, err
+	x.loaded, x.entries = pack.Key{}, nil
+	entries, err := r.opts.Store.LoadPart(ctx, ref)
+	if err == nil {
+		x.loaded, x.entries = ref.Key, entries
+	}
+	return err
+}
+
+// loadPart returns the read-only entries of a part, or none if checkIndex could not read it. A part that has become
+// unreadable since it was counted fails the round, and the next one rebuilds it.
+func (r *round) loadPart(ctx context.Context, i int) ([]pack.Entry, error) {
+	if len(r.root.Parts) == 0 || r.contents[r.root.Parts[i].Key] == nil {
+		return nil, nil
+	}
+	if err := r.readPart(ctx, r.root.Parts[i]); err != nil {
+		r.contents = nil
+		return nil, cmp.Or(r.stillNamed(r.named)(ctx), err)
+	}
+	return r.index.entries, nil
+}
+
+// indexedIn returns the entries that the parts have of some packs.
+func (r *round) indexedIn(ctx context.Context, keys []pack.Key) (map[pack.Key][]pack.Entry, error) {
+	byPack := map[pack.Key][]pack.Entry{}
+	for _, key := range keys {
+		byPack[key] = nil
+	}
+	for i, part := range r.root.Parts {
+		if !slices.ContainsFunc(keys, func(key pack.Key) bool { return r.contents[part.Key][key] > 0 }) {
+			continue
 		}
-		for i, entries := range loaded {
-			if failures[first+i] == nil {
-				x.entries = append(x.entries, entries...)
-				x.parts[first+i] = slices.Clip(x.entries[len(x.entries)-len(entries):])
+		entries, err := r.loadPart(ctx, i)
+		if err != nil {
+			return nil, err
+		}
+		for j := range entries {
+			if list, wanted := byPack[entries[j].Pack]; wanted {
+				byPack[entries[j].Pack] = append(list, entries[j])
 			}
 		}
 	}
-	return x, failures, nil
+	return byPack, nil
 }
 
 // completeIndex reads the directories of the packs that the index lacks slices of. It also tries
 // those that were damaged again, because an operator may have put the pack back or removed it.
 // Transient is the error of the parts that may be readable later; with one, no slice is given up.
-func (r *round) completeIndex(ctx context.Context, x *index, transient error) error {
+func (r *round) completeIndex(ctx context.Context, transient error) error {
 	indexed := map[pack.Key]int{}
-	for i := range x.entries {
-		indexed[x.entries[i].Pack]++
+	for _, counts := range r.contents {
+		for key, n := range counts {
+			indexed[key] += n
+		}
 	}
 	r.packs, r.unreadable = make(map[pack.Key]pack.Ref, len(r.root.Packs)), map[pack.Key]error{}
 	var doubted []pack.Ref
@@ -111,7 +149,11 @@ func (r *round) completeIndex(ctx context.Context, x *index, transient error) er
 		case transient != nil:
 			return transient
 		case d.err == nil || lost(d.err): // What the index and the slices' own headers still say is all that is left.
-			replaced[was.Key] = mergeEntries(x.entries, was.Key, d.entries)
+			left, err := r.indexedIn(ctx, []pack.Key{was.Key})
+			if err != nil {
+				return err
+			}
+			replaced[was.Key] = mergeEntries(left[was.Key], d.entries)
 			was.Slices, was.Partial = len(replaced[was.Key]), true
 			r.packs[was.Key], r.survey = was, true
 			if errors.Is(d.err, errGone) {
@@ -121,81 +163,109 @@ func (r *round) completeIndex(ctx context.Context, x *index, transient error) er
 			return d.err
 		}
 	}
-	if len(replaced) > 0 {
-		x.entries = slices.DeleteFunc(slices.Clone(x.entries), func(e pack.Entry) bool { return replaced[e.Pack] != nil })
-		for _, key := range slices.SortedFunc(maps.Keys(replaced), pack.Key.Compare) {
-			x.entries = append(x.entries, replaced[key]...)
+	r.index.replaced = map[pack.Key]bool{}
+	for key, entries := range replaced {
+		if len(entries) > 0 {
+			r.index.replaced[key], r.index.rebuilt = true, append(r.index.rebuilt, entries)
 		}
 	}
 	return nil
 }
 
 // mergeEntries returns a pack's entries in the index, and the scanned ones that it lacks.
-func mergeEntries(index []pack.Entry, key pack.Key, scanned []pack.Entry) []pack.Entry {
-	all := slices.Clone(scanned)
-	for i := range index {
-		if index[i].Pack == key {
-			all = append(all, index[i])
-		}
-	}
+func mergeEntries(indexed, scanned []pack.Entry) []pack.Entry {
+	all := slices.Concat(scanned, indexed)
 	slices.SortFunc(all, func(a, b pack.Entry) int { return cmp.Compare(a.At, b.At) })
 	return slices.CompactFunc(all, sameSlice)
 }
 
-// storeIndex returns the parts of a sorted index. It keeps those of the root that are unchanged,
+// storeIndex returns the parts of the next index. It keeps those of the root that are unchanged,
 // and adds the others to garbage. Neighbouring parts that changed are merged and split again.
-func (r *round) storeIndex(ctx context.Context, x *index, entries []*pack.Entry, garbage map[pack.Key]bool) (parts []pack.PartRef, _ error) {
-	from := 0 // the entries before this one are in parts
-	flush := func(to int) error {
-		written, err := r.putParts(ctx, entries[from:to])
-		parts = append(parts, written...)
-		return err
-	}
-	// A part also takes the new shards between itself and the next, so that they make no tiny part.
-	begin := func(i int) int {
-		if i == 0 || i == len(r.root.Parts) {
-			return min(i, 1) * len(entries)
-		}
-		return sort.Search(len(entries), func(j int) bool { return entries[j].Shard.Compare(r.root.Parts[i].First) >= 0 })
-	}
-	for i, part := range r.root.Parts {
-		first, end := begin(i), begin(i+1)
-		if x.parts[i] == nil || !slices.EqualFunc(x.parts[i], entries[first:end], func(a pack.Entry, b *pack.Entry) bool { return sameSlice(a, *b) }) {
-			if !r.foreign(part.Key) {
+func (r *round) storeIndex(ctx context.Context, result plan.Result, garbage map[pack.Key]bool) ([]pack.PartRef, error) {
+	out, changed := partWriter{round: r}, true
+	for i, w := range r.windows {
+		if len(r.root.Parts) > 0 && (i == 0 || w.part != r.windows[i-1].part) {
+			part := r.root.Parts[w.part]
+			changed = r.partChanged(i, result)
+			if !changed {
+				if err := out.flush(ctx, 0); err != nil {
+					return nil, err
+				}
+				out.parts = append(out.parts, part)
+			} else if !r.foreign(part.Key) {
 				garbage[part.Key] = true
 			}
+		}
+		if !changed && !w.deleted || len(r.keptSlices(i, i+1, result)) == 0 {
 			continue
 		}
-		if err := flush(first); err != nil {
-			return nil, err
-		}
-		parts, from = append(parts, part), end
-	}
-	if err := flush(len(entries)); err != nil {
-		return nil, err
-	}
-	return parts, nil
-}
-
-// putParts stores sorted entries as index parts, without copying all of them at once.
-func (r *round) putParts(ctx context.Context, entries []*pack.Entry) (parts []pack.PartRef, _ error) {
-	next := make([]pack.Entry, 0, min(len(entries), entriesAtOnce))
-	for len(entries) > 0 {
-		next = next[:0]
-		for i, e := range entries {
-			if i >= entriesAtOnce && e.Shard != entries[i-1].Shard {
-				break
-			}
-			next = append(next, *e)
-		}
-		part := pack.Split(next, pack.PartSize)[0]
-		written, err := r.opts.Store.PutParts(ctx, r.root.Number+1, part)
+		loaded, err := r.loadWindow(ctx, i, r.written)
 		if err != nil {
 			return nil, err
 		}
-		parts, entries = append(parts, written...), entries[len(part):]
+		entries, purging := r.totals.Index(loaded)
+		if w.deleted {
+			r.noteHeld(entries, purging)
+		}
+		if changed {
+			r.keepUnrewritten(entries)
+			if err := out.add(ctx, entries); err != nil {
+				return nil, err
+			}
+		}
 	}
-	return parts, nil
+	err := out.flush(ctx, 0)
+	return out.parts, err
+}
+
+// partChanged reports whether the part that begins with a window gains or loses entries. Packs are
+// immutable, so it is enough to count the entries of each.
+func (r *round) partChanged(first int, result plan.Result) bool {
+	part, end := r.windows[first].part, first
+	for end < len(r.windows) && r.windows[end].part == part {
+		end++
+	}
+	was, now := r.contents[r.root.Parts[part].Key], r.keptSlices(first, end, result)
+	return was == nil || !maps.Equal(was, now)
+}
+
+// keptSlices returns how many slices each kept pack has in a range of windows.
+func (r *round) keptSlices(first, end int, result plan.Result) map[pack.Key]int {
+	counts := r.totals.Slices(first, end)
+	for _, key := range result.Delete {
+		delete(counts, key)
+	}
+	return counts
+}
+
+// partWriter stores sorted entries as index parts.
+type partWriter struct {
+	*round
+	waiting []pack.Entry
+	parts   []pack.PartRef
+}
+
+// add takes all entries of the next shards, and stores the parts that are full.
+func (w *partWriter) add(ctx context.Context, entries []*pack.Entry) error {
+	w.waiting = slices.Grow(w.waiting, len(entries))
+	for _, e := range entries {
+		w.waiting = append(w.waiting, *e)
+	}
+	return w.flush(ctx, 1)
+}
+
+// flush stores the waiting entries, except for the given number of parts at their end.
+func (w *partWriter) flush(ctx context.Context, except int) error {
+	runs, stored := pack.Split(w.waiting, w.sizes.part), 0
+	for i := range len(runs) - except {
+		parts, err := w.opts.Store.PutParts(ctx, w.root.Number+1, runs[i])
+		if err != nil {
+			return err
+		}
+		w.parts, stored = append(w.parts, parts...), stored+len(runs[i])
+	}
+	w.waiting = slices.Delete(w.waiting, 0, stored)
+	return nil
 }
 
 func sameSlice(a, b pack.Entry) bool { return a.Pack == b.Pack && a.At == b.At }

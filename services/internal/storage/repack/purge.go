@@ -1,9 +1,9 @@
 package repack
 
 import (
-	"cmp"
 	"context"
 	"fmt"
+	"hash/maphash"
 	"maps"
 	"slices"
 	"time"
@@ -20,203 +20,185 @@ const (
 	purgeLimit      = 24 * time.Hour
 )
 
-// incarnation names one creation of a stream.
-type incarnation struct {
-	stream meta.StreamName
-	number meta.Incarnation
-}
-
-func incarnationOf(id meta.ShardID) incarnation { return incarnation{id.Stream, id.Incarnation} }
-
-func noted(p catalog.PackPurge) incarnation { return incarnation{p.Stream, p.Incarnation} }
-
-// purges is what the compactor knows about deleted streams.
+// purges is what the compactor knows about deleted streams. Its tables have only hashes, so they never say
+// whether a stream is deleted or overrides snapshots: each round reads that again.
 type purges struct {
-	deleted    map[incarnation]bool // those with slices whose tombstone object has been read
-	unverified bool                 // the last round could not read some other tombstone
-
-	open     map[incarnation]catalog.PackPurge // their slices are still in the index
-	finished map[incarnation]finished          // their slices are only in packs that are to be deleted
-	keptAt   map[incarnation]meta.Micros       // when a snapshot was last seen to keep them
+	deleted table[deletion]    // by incarnation, from the last round
+	keptAt  table[meta.Micros] // by incarnation: when a snapshot was last seen to keep it
+	open    int                // the notes whose slices are still in the index
+	// finished has the notes whose slices are only in packs that are to be deleted. Each ends when the deletes
+	// of the root with that number are done.
+	finished table[uint64]
 }
 
-// finished is a note that ends when the deletes of a root are done.
-type finished struct {
-	note catalog.PackPurge
-	root uint64
+// noteSummary changes whenever the catalog's notes do.
+type noteSummary struct {
+	count  int
+	newest catalog.Revision
 }
 
-// deletedThrough returns the last deleted incarnation of each name.
-func deletedThrough(tombstones []meta.Tombstone) map[meta.StreamName]meta.Incarnation {
-	through := make(map[meta.StreamName]meta.Incarnation, len(tombstones))
-	for _, t := range tombstones {
-		through[t.Stream] = t.Through
-	}
-	return through
-}
-
-// fates decides which of the round's shards are deleted.
-func (r *round) fates(ctx context.Context, tombstones []meta.Tombstone, in plan.Input) (func(meta.ShardID) plan.Fate, error) {
-	through, covered := deletedThrough(tombstones), map[incarnation]bool{}
-	for _, entries := range [][]pack.Entry{in.Index, in.Found} {
-		for i := range entries {
-			if id := entries[i].Shard; id.Incarnation <= through[id.Stream] {
-				covered[incarnationOf(id)] = true
-			}
-		}
-	}
-	if err := r.verifyTombstones(ctx, covered); err != nil {
-		return nil, err
-	}
-	whole := make(map[incarnation]bool, len(r.notes))
-	for _, p := range r.notes {
-		whole[noted(p)] = p.Whole
-	}
-	return func(id meta.ShardID) plan.Fate {
-		isWhole, hasNote := whole[incarnationOf(id)]
-		switch {
-		case !r.purges.deleted[incarnationOf(id)]:
-			return plan.Live
-		case isWhole:
-			return plan.Purged
-		case !hasNote && len(in.Pins[id]) == 0 && !in.Frozen:
-			// The slice may have arrived after a purge that was urgent. No snapshot is overridden.
-			return plan.Purged
-		}
-		return plan.Deleted
-	}, nil
-}
-
-// verifyTombstones makes sure that the bucket has the tombstones of the given incarnations. Without
-// one, a restore would bring the stream back with whatever slices are left.
-func (r *round) verifyTombstones(ctx context.Context, covered map[incarnation]bool) error {
-	var unknown []incarnation
-	for id := range covered {
-		if !r.purges.deleted[id] {
-			unknown = append(unknown, id)
-		}
-	}
-	failures := make([]error, len(unknown))
-	if err := forEach(ctx, parallel, len(unknown), func(i int) {
-		ctx, cancel := context.WithTimeout(ctx, tombstoneTimeout)
-		defer cancel()
-		failures[i] = r.opts.Store.SecureTombstone(ctx, meta.Tombstone{Stream: unknown[i].stream, Through: unknown[i].number}, false)
-	}); err != nil {
-		return err
-	}
-	r.purges.deleted, r.purges.unverified = covered, false
-	for i, err := range failures {
+func (r *round) summarizeNotes(ctx context.Context) error {
+	for notes, err := range r.opts.Catalog.PackPurgePages(ctx) {
 		if err != nil {
-			covered[unknown[i]], r.purges.unverified = false, true
-			r.report.failed(opTombstone, fmt.Errorf("stream %s: %w", unknown[i].stream, err))
+			return err
+		}
+		for _, note := range notes {
+			r.notes = noteSummary{r.notes.count + 1, max(r.notes.newest, note.Revision)}
 		}
 	}
 	return nil
 }
 
+// noteHeld records the deleted incarnations in a window of the next index.
+func (r *round) noteHeld(index []*pack.Entry, purging []plan.Purging) {
+	for _, e := range index {
+		id := incarnationOf(e.Shard)
+		d := r.deleted.find(r.hash(id))
+		if d.proven && !d.noted && !d.held {
+			if len(r.unnoted) < r.sizes.found {
+				r.unnoted = append(r.unnoted, id.purge())
+			} else {
+				r.again = true
+			}
+		}
+		d.held = true
+	}
+	for _, p := range purging {
+		d := r.deleted.find(r.hash(incarnationOf(p.Shard)))
+		d.waiting, d.foreign, d.damaged = true, d.foreign || p.Foreign, d.damaged || p.Damaged
+		r.purging = true
+	}
+}
+
+// tracker sorts the catalog's notes into kept, open and finished ones.
+type tracker struct {
+	*round
+	next      purges
+	unread    []pack.Key
+	unindexed bool
+
+	oldest time.Duration     // the age of the oldest open note
+	late   int               // the open notes that are overdue, or urgent and unable to proceed
+	first  catalog.PackPurge // the earliest of those
+	why    deletion          // and its state
+}
+
 // trackPurges compares the catalog's notes with the index of the published root.
-func (r *round) trackPurges(ctx context.Context, in plan.Input, result outcome) error {
-	held, pinned, waits := map[incarnation]bool{}, map[incarnation]bool{}, map[incarnation]plan.Purging{}
-	for _, e := range result.entries {
-		if _, covered := r.purges.deleted[incarnationOf(e.Shard)]; covered {
-			held[incarnationOf(e.Shard)] = true
+func (r *round) trackPurges(ctx context.Context) error {
+	t := tracker{round: r, next: purges{deleted: r.deleted}, unread: r.unreadPacks(), unindexed: r.hasUnindexedForeignPacks()}
+	for notes, err := range r.opts.Catalog.PackPurgePages(ctx) {
+		if err != nil {
+			return err
 		}
+		// The listing of the packs may lack the last slices of a stream with a later note.
+		t.trackPage(ctx, slices.DeleteFunc(notes, func(note catalog.PackPurge) bool { return note.Revision > r.notes.newest }))
 	}
-	for _, note := range r.notes {
-		pinned[noted(note)] = false
-	}
-	for id := range in.Pins {
-		if _, hasNote := pinned[incarnationOf(id)]; hasNote {
-			pinned[incarnationOf(id)] = true
-		}
-	}
-	for _, p := range result.Purging {
-		w := waits[incarnationOf(p.Shard)]
-		waits[incarnationOf(p.Shard)] = plan.Purging{Shard: p.Shard, Foreign: w.Foreign || p.Foreign, Damaged: w.Damaged || p.Damaged}
-	}
-	was, p := r.purges, &r.purges
-	p.open, p.finished, p.keptAt = map[incarnation]catalog.PackPurge{}, map[incarnation]finished{}, map[incarnation]meta.Micros{}
-	unread, unindexed := r.unreadPacks(), r.hasUnindexedForeignPacks()
-	for _, note := range r.notes {
-		id := noted(note)
-		if note.Whole && unindexed && note.Incarnation < r.floor {
-			waits[id] = plan.Purging{Foreign: true}
-		}
-		w, waiting := waits[id]
-		p.keptAt[id] = was.keptAt[id]
-		switch {
-		case !note.Whole && (in.Frozen && held[id] || pinned[id] && !waiting):
-			p.keptAt[id] = r.now
-		case held[id] || note.Whole && (len(unread) > 0 || w.Foreign):
-			p.open[id] = note
-			r.again = r.again || note.Whole && held[id] && !w.Foreign && !w.Damaged
-		case !pinned[id] && !in.Frozen: // The note of a pinned one stays for the slices that come late.
-			p.finished[id] = finished{note, r.root.Number}
-			if f, ok := was.finished[id]; ok && f.note == note && !r.purges.deleted[id] {
-				p.finished[id] = f
-			}
-		}
-		delete(held, id)
-	}
-	r.reportPurges(waits, unread)
-	for id := range held {
-		if p.deleted[id] {
-			if err := r.opts.Catalog.NotePackPurge(ctx, catalog.Purge{Stream: id.stream, Incarnation: id.number}); err != nil {
-				return err
-			}
-		}
+	t.next.keptAt.sort()
+	t.next.finished.sort()
+	r.purges = t.next
+	t.reportPurges()
+	if err := r.opts.Catalog.AddPackPurges(ctx, r.unnoted); err != nil {
+		return err
 	}
 	return r.endPurges(ctx)
 }
 
-// endPurges removes the notes of the purges whose packs have been deleted.
-func (c *Compactor) endPurges(ctx context.Context) error {
-	var notes []catalog.PackPurge
-	for _, f := range c.purges.finished {
-		if f.root <= c.deletes.done {
-			notes = append(notes, f.note)
+func (t *tracker) trackPage(ctx context.Context, notes []catalog.PackPurge) {
+	var unseen []meta.StreamName // No window has asked for their pins.
+	for _, note := range notes {
+		if !t.deleted.find(t.hash(noted(note))).noted {
+			unseen = append(unseen, note.Stream)
 		}
 	}
-	err := c.opts.Catalog.EndPackPurges(ctx, notes)
-	if err == nil {
-		for _, note := range notes {
-			delete(c.purges.finished, noted(note))
-		}
+	var pins map[meta.ShardID][]plan.Pin
+	if len(unseen) > 0 && !t.in.Frozen {
+		pins, t.in.Frozen = t.pins(ctx, unseen)
 	}
-	c.report.purges.Set(float64(len(c.purges.open) + len(c.purges.finished)))
-	return err
+	pinned := pinnedIn(pins)
+	for _, note := range notes {
+		t.track(note, pinned[noted(note)])
+	}
 }
 
-// reportPurges raises the alarm for the purges that are overdue, or urgent and unable to proceed.
-func (r *round) reportPurges(waits map[incarnation]plan.Purging, unread []pack.Key) {
-	var late []catalog.PackPurge
-	oldest := time.Duration(0)
-	for id, note := range r.purges.open {
-		limit, since := purgeLimit, max(note.Since, r.purges.keptAt[id])
-		if note.Whole {
-			limit, since = wholePurgeLimit, note.Since
+func (t *tracker) track(note catalog.PackPurge, pinned bool) {
+	id, version := t.hash(noted(note)), maphash.Comparable(t.seed, note)
+	d, keptAt, root := *t.deleted.find(id), *t.purges.keptAt.find(id), *t.purges.finished.find(version)
+	pinned = pinned || d.pinned
+	d.foreign = d.foreign || note.Whole && t.unindexed && note.Incarnation < t.floor
+	switch {
+	case !note.Whole && (t.in.Frozen && d.held || pinned && !d.waiting):
+		t.next.keptAt.add(id, t.now)
+	case d.held || t.behind && root == 0 && !pinned || note.Whole && (len(t.unread) > 0 || d.foreign):
+		if keptAt != 0 {
+			t.next.keptAt.add(id, keptAt)
 		}
-		age := time.Duration(r.now-since) * time.Microsecond
-		if oldest = max(oldest, age); age > limit || note.Whole && (waits[id].Foreign || waits[id].Damaged) {
-			late = append(late, note)
+		t.addOpen(note, d, keptAt)
+	case !pinned && !t.in.Frozen: // The note of a pinned one stays for the slices that come late.
+		if root == 0 || d.proven {
+			root = t.root.Number
 		}
+		t.next.finished.add(version, root)
 	}
-	r.report.oldestPurge.Set(oldest.Seconds())
-	if len(late) == 0 {
-		r.report.set(topicPurges, "")
+}
+
+func (t *tracker) addOpen(note catalog.PackPurge, d deletion, keptAt meta.Micros) {
+	blocked := d.foreign || d.damaged
+	t.next.open++
+	t.again = t.again || note.Whole && d.held && !blocked
+	limit, since := purgeLimit, max(note.Since, keptAt)
+	if note.Whole {
+		limit, since = wholePurgeLimit, note.Since
+	}
+	age := time.Duration(t.now-since) * time.Microsecond
+	t.oldest = max(t.oldest, age)
+	if age > limit || note.Whole && blocked {
+		if t.late == 0 || note.Revision < t.first.Revision {
+			t.first, t.why = note, d
+		}
+		t.late++
+	}
+}
+
+// reportPurges raises the alarm for the late purges.
+func (t *tracker) reportPurges() {
+	t.report.oldestPurge.Set(t.oldest.Seconds())
+	if t.late == 0 {
+		t.report.set(topicPurges, "")
 		return
 	}
-	first := slices.MinFunc(late, func(a, b catalog.PackPurge) int { return cmp.Compare(a.Revision, b.Revision) })
 	why := "the compactor has not rewritten them yet"
-	switch w := waits[noted(first)]; {
-	case w.Foreign:
+	switch {
+	case t.why.foreign:
 		why = "they belong to the cluster from which this one was restored: run `varve cluster inherit` once that cluster is gone for good"
-	case w.Damaged:
+	case t.why.damaged:
 		why = "one of them has a damaged slice of another stream: put the pack back, or delete that stream"
-	case len(unread) > 0 && w.Shard.Incarnation == 0:
-		why = fmt.Sprintf("%s cannot be read and may hold some: put it back, or delete it", unread[0])
+	case len(t.unread) > 0 && !t.why.waiting:
+		why = fmt.Sprintf("%s cannot be read and may hold some: put it back, or delete it", t.unread[0])
 	}
-	r.report.set(topicPurges, fmt.Sprintf("packs still hold records of deleted streams (%d, such as %s); %s", len(late), first.Stream, why))
+	t.report.set(topicPurges, fmt.Sprintf("packs still hold records of deleted streams (%d, such as %s); %s", t.late, t.first.Stream, why))
+}
+
+// endPurges removes the notes of the purges whose packs have been deleted.
+func (c *Compactor) endPurges(ctx context.Context) error {
+	p := &c.purges
+	defer func() { c.report.purges.Set(float64(p.open + len(p.finished))) }()
+	done := func(row tableRow[uint64]) bool { return row.value <= c.deletes.done }
+	if !slices.ContainsFunc(p.finished, done) {
+		return nil
+	}
+	for notes, err := range c.opts.Catalog.PackPurgePages(ctx) {
+		if err == nil {
+			err = c.opts.Catalog.EndPackPurges(ctx, slices.DeleteFunc(notes, func(note catalog.PackPurge) bool {
+				root := *p.finished.find(maphash.Comparable(c.seed, note))
+				return root == 0 || root > c.deletes.done
+			}))
+		}
+		if err != nil {
+			return err
+		}
+	}
+	p.finished = slices.DeleteFunc(p.finished, done)
+	return nil
 }
 
 // hasUnindexedForeignPacks reports whether the cluster before a restore has left packs that the

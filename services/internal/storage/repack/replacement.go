@@ -12,6 +12,9 @@ import (
 	"github.com/varve-io/varve/tiering/pack"
 )
 
+// partsAtOnce is how many index parts are verified at once.
+const partsAtOnce = 2
+
 // verifyReplacements reads the packs and index parts that replace what the given root deletes. If one is
 // missing or damaged, it fails until a round has written that again.
 func (c *Compactor) verifyReplacements(ctx context.Context, root pack.RootID, published []pack.RootID) error {
@@ -68,9 +71,9 @@ func (c *Compactor) verifyFailed(ctx context.Context, key pack.Key, err error) e
 	return fmt.Errorf("verify %s before deleting the objects that it replaces: %w", key, err)
 }
 
-// rescue returns the slices of the packs that await deletion, if a rewritten pack has new damage.
+// rescue adds the packs that await deletion to the found ones, if a rewritten pack has new damage.
 // Those packs are retired, so the plan copies what only they provide and lists them for deletion again.
-func (r *round) rescue(ctx context.Context) (found []pack.Entry, _ error) {
+func (r *round) rescue(ctx context.Context) error {
 	var damaged []pack.Key
 	r.rescued = map[pack.Key]bool{}
 	for key, ref := range r.packs {
@@ -83,7 +86,7 @@ func (r *round) rescue(ctx context.Context) (found []pack.Entry, _ error) {
 		}
 	}
 	if len(damaged) == 0 {
-		return nil, nil
+		return nil
 	}
 	postpone := func() {
 		for _, key := range damaged {
@@ -91,9 +94,9 @@ func (r *round) rescue(ctx context.Context) (found []pack.Entry, _ error) {
 			delete(r.unreadable, key) // It must stay in the root, where it holds back the deletions.
 		}
 	}
-	if _, frozen := r.pins(ctx); frozen {
+	if _, frozen := r.pins(ctx, nil); frozen {
 		postpone()
-		return nil, nil
+		return nil
 	}
 	directories, err := r.readReplaced(ctx)
 	for _, d := range directories {
@@ -101,14 +104,14 @@ func (r *round) rescue(ctx context.Context) (found []pack.Entry, _ error) {
 		case d.err == nil:
 			d.ref.Time, d.ref.Partial = r.now, false
 			r.packs[key], r.retired[key] = d.ref, true
-			found = append(found, d.entries...)
+			r.found = append(r.found, d.entries)
 			r.deletes.queue, r.purges.finished = nil, nil // The copies get a grace of their own.
 		case !lost(d.err):
 			r.unreadable[key] = d.err
 			postpone()
 		}
 	}
-	return found, err
+	return err
 }
 
 // readReplaced reads the directories of the packs that await deletion.

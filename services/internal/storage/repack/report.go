@@ -86,7 +86,7 @@ func newReporter(o Options) *reporter {
 	r.duration = gauge("varve_compactor_round_seconds", "How long the compactor's last round took.")
 	r.packs = gauge("varve_compactor_packs", "Packs in the index.")
 	r.bytes = gauge("varve_compactor_pack_bytes", "Bytes of the packs in the index.")
-	r.slices = gauge("varve_compactor_slices", "Slices in the index. A round holds all their entries in memory.")
+	r.slices = gauge("varve_compactor_slices", "Slices in the index.")
 	r.damaged = gauge("varve_compactor_unreadable_packs", "Packs that are kept because the compactor cannot read all of their slices.")
 	r.unowned = gauge("varve_compactor_unowned_shards", "Shards that have slices but neither a row nor a tombstone in the catalog. They are kept.")
 	r.purges = gauge("varve_compactor_open_purges", "Deleted streams whose records are still in packs, not counting those that snapshots keep.")
@@ -182,7 +182,7 @@ func (r *reporter) repaired(key string, damage error) {
 }
 
 // reportPacks reports the index of the published root, and the packs that cannot be read.
-func (r *round) reportPacks(result outcome) {
+func (r *round) reportPacks() {
 	bad, size := map[pack.Key]error{}, int64(0)
 	for key, err := range r.unreadable {
 		if !errors.Is(err, errGone) {
@@ -204,7 +204,7 @@ func (r *round) reportPacks(result outcome) {
 	r.damaged = damaged
 	r.report.packs.Set(float64(len(r.root.Packs)))
 	r.report.bytes.Set(float64(size))
-	r.report.slices.Set(float64(len(result.entries)))
+	r.report.slices.Set(float64(indexedSlices(r.root)))
 	r.report.damaged.Set(float64(len(bad)))
 	problem := ""
 	if len(bad) > 0 {

@@ -30,34 +30,60 @@ func (r *round) isDamaged(e *pack.Entry) bool {
 	return e.BodyLen() > 0 && r.damaged[e.Pack][e.At] != nil
 }
 
-// rewrite writes the packs that the plan proposes, without the slices that cannot be read, and
-// returns their directories. The plan keeps every input that has a slice which was left out.
-func (r *round) rewrite(ctx context.Context, rewrites []plan.Rewrite) (written []pack.Entry, _ error) {
+// writtenPack is a pack that the round has rewritten.
+type writtenPack struct {
+	key         pack.Key
+	first, last int          // the windows of its first and last slice
+	directory   []pack.Entry // nil if it is read from the bucket when it is needed
+}
+
+var errRewriteTime = errors.New("the time for rewrites is over")
+
+// rewrite writes the packs that the plan proposes, without the slices that cannot be read. The plan
+// keeps every input that has a slice which was left out.
+func (r *round) rewrite(ctx context.Context) (proposed bool, _ error) {
 	began := time.Now()
-	for _, w := range rewrites {
-		for rest := w.Outputs; len(rest) > 0; {
-			if time.Since(began) >= rewriteFor {
-				r.again = true
-				return written, nil
+	load := func(i int) (*plan.Window, error) { return r.loadWindow(ctx, i, nil) }
+	err := r.totals.Rewrite(load, func(w plan.Rewrite) error {
+		for rest := w.Outputs; len(rest) > 0; proposed = true {
+			if proposed && time.Since(began) >= rewriteFor {
+				return errRewriteTime
 			}
 			var batch []plan.Output
 			batch, rest = splitBatch(rest)
-			loaded, err := r.loadSlices(ctx, batch)
-			if err != nil {
-				return nil, err
+			if err := r.writeBatch(ctx, batch); err != nil {
+				return err
 			}
-			var contents [][]*pack.Slice
-			for _, output := range batch {
-				contents = append(contents, r.joinOutput(output, loaded)...)
-			}
-			directories, err := r.putPacks(ctx, contents)
-			if err != nil {
-				return nil, err
-			}
-			written = append(written, directories...)
 		}
+		return nil
+	})
+	if errors.Is(err, errRewriteTime) {
+		r.again, err = true, nil
 	}
-	return written, nil
+	return proposed, err
+}
+
+func (r *round) writeBatch(ctx context.Context, batch []plan.Output) error {
+	loaded, err := r.loadSlices(ctx, batch)
+	if err != nil {
+		return err
+	}
+	var contents [][]*pack.Slice
+	for _, output := range batch {
+		for _, run := range output {
+			r.windows[r.windowOf(run.Slices[0].Shard)].stale = true
+		}
+		contents = append(contents, r.joinOutput(output, loaded)...)
+	}
+	directories, err := r.putPacks(ctx, contents)
+	for _, d := range directories {
+		p := writtenPack{key: d[0].Pack, first: r.windowOf(d[0].Shard), last: r.windowOf(d[len(d)-1].Shard)}
+		if r.writtenEntries+len(d) <= r.sizes.window {
+			p.directory, r.writtenEntries = d, r.writtenEntries+len(d)
+		}
+		r.written = append(r.written, p)
+	}
+	return err
 }
 
 // splitBatch returns the first outputs that fit into memory together, and at least one.

@@ -3,7 +3,6 @@ package repack
 import (
 	"context"
 	"errors"
-	"fmt"
 	"maps"
 	"slices"
 	"time"
@@ -24,12 +23,13 @@ const (
 // round is one round of a compactor, which holds the turn.
 type round struct {
 	*Compactor
-	whole bool // read the index even if nothing seems to have changed
-	again bool // urgent work is left
+	whole  bool // read the index even if nothing seems to have changed
+	again  bool // urgent work is left
+	behind bool // packs are left that exceed the limit of one round
 
 	now       meta.Micros
 	state     catalog.PackState
-	notes     []catalog.PackPurge
+	notes     noteSummary
 	inherited uint32           // the objects of generations below this one belong to this cluster too
 	floor     meta.Incarnation // streams from this incarnation on were created after the restore
 	listed    map[pack.Key]pack.Ref
@@ -37,9 +37,25 @@ type round struct {
 	packs      map[pack.Key]pack.Ref // every pack whose entries the round has
 	unreadable map[pack.Key]error    // the packs that are left out
 
+	index   index
+	found   [][]pack.Entry // the read-only directories of the packs that the index lacks
+	in      plan.Input     // without slices, pins and fates
+	windows []window
+	totals  *plan.Totals
+
+	written        []writtenPack
+	writtenEntries int // how many of their entries are in memory
+
+	deleted  table[deletion] // by incarnation
+	unproven bool            // some tombstone could not be read
+	purging  bool            // the next index has unneeded slices of deleted streams
+	unnoted  []catalog.Purge // it has slices of these, which have no notes
+	unowned  unowned
+
 	suspects []catalog.Damage
 	retired  map[pack.Key]bool    // the packs that are replaced, because some part of them is damaged or has moved into a segment
 	reduced  map[place]pack.Entry // see dropUnpacked
+	repaired map[place]bool       // see dropRepaired
 	rescued  map[pack.Key]bool    // see deletes.rescued
 	// awaited has the packs whose damaged slices were judged, and is true if a shard still needs any of them.
 	awaited  map[pack.Key]bool
@@ -52,14 +68,8 @@ type round struct {
 type settled struct {
 	until     time.Time
 	snapshots []catalog.SnapshotRow
-	notes     []catalog.PackPurge
+	notes     noteSummary
 	inherited uint32
-}
-
-// outcome is what the plan has decided. The entries of the new index stand in for Result.Index.
-type outcome struct {
-	plan.Result
-	entries []*pack.Entry
 }
 
 func (r *round) run(ctx context.Context) error {
@@ -86,12 +96,53 @@ func (r *round) run(ctx context.Context) error {
 	if audit || r.whole {
 		r.damaged = nil // An operator may have put objects back.
 	}
-	x, err := r.loadIndex(ctx)
+	if audit || r.whole || len(r.suspects) > 0 || r.lacksObjects() {
+		r.contents = nil
+	}
+	if err := r.prepare(ctx); err != nil {
+		return err
+	}
+	if err := r.examine(ctx, audit); err != nil {
+		return err
+	}
+	proposed, err := r.rewrite(ctx)
 	if err != nil {
 		return err
 	}
-	found, err := r.findPacks(ctx, x)
-	if err != nil {
+	if err := r.advance(ctx); err != nil {
+		return err
+	}
+	r.reportPacks()
+	if err := r.updateSuspects(ctx); err != nil {
+		return err
+	}
+	if err := r.opts.Catalog.ClearPackCuts(ctx, r.state.Cuts); err != nil {
+		return err
+	}
+	if err := r.trackPurges(ctx); err != nil {
+		return err
+	}
+	r.scheduleDeletes(audit)
+	if audit {
+		r.reportUnowned()
+		r.audited = time.Now()
+	}
+	r.settled = settled{}
+	if !r.in.Frozen && !proposed && len(r.unreadable)+len(r.damaged) == 0 && !r.unproven {
+		r.settle()
+	}
+	return nil
+}
+
+// prepare decides which packs the round has, and finds their damage.
+func (r *round) prepare(ctx context.Context) error {
+	if err := r.checkIndex(ctx); err != nil {
+		return err
+	}
+	if err := r.findPacks(ctx); err != nil {
+		return err
+	}
+	if err := r.storeCuts(ctx); err != nil {
 		return err
 	}
 	for _, err := range r.unreadable {
@@ -99,57 +150,13 @@ func (r *round) run(ctx context.Context) error {
 			return err // No later round would add a pack of an earlier generation to the root.
 		}
 	}
-	if err := r.checkPacks(ctx, x.entries, found); err != nil {
+	if err := r.checkPacks(ctx); err != nil {
 		return err
 	}
-	replaced, err := r.rescue(ctx)
-	if err != nil {
+	if err := r.rescue(ctx); err != nil {
 		return err
 	}
-	in, err := r.input(ctx, x.entries, append(found, replaced...))
-	if err == nil {
-		err = r.dropRepaired(ctx, &in)
-	}
-	if err == nil {
-		err = r.dropUnpacked(ctx, &in)
-	}
-	if err != nil {
-		return err
-	}
-	decisions := plan.NewRound(in)
-	rewrites := decisions.Rewrites()
-	written, err := r.rewrite(ctx, rewrites)
-	if err != nil {
-		return err
-	}
-	var result outcome
-	result.Result, result.entries = decisions.FinishShared(written)
-	r.keepUnrewritten(result.entries)
-	if err := r.advance(ctx, x, result); err != nil {
-		return err
-	}
-	r.reportPacks(result)
-	if err := r.updateSuspects(ctx); err != nil {
-		return err
-	}
-	if err := r.opts.Catalog.ClearPackCuts(ctx, r.state.Cuts); err != nil {
-		return err
-	}
-	if err := r.trackPurges(ctx, in, result); err != nil {
-		return err
-	}
-	r.scheduleDeletes(audit)
-	if audit {
-		if err := r.countUnowned(ctx, result.entries); err != nil {
-			return err
-		}
-		r.audited = time.Now()
-	}
-	r.settled = settled{}
-	if !in.Frozen && len(rewrites)+len(r.unreadable)+len(r.damaged) == 0 && !r.purges.unverified {
-		r.settle(len(result.Purging) > 0)
-	}
-	return nil
+	return r.readInput(ctx)
 }
 
 // read reads the catalog and then lists the packs. A pack that the listing shows is judged by
@@ -159,7 +166,7 @@ func (r *round) read(ctx context.Context) (err error) {
 	if r.state, err = r.opts.Catalog.PackState(ctx); err != nil || r.state.Root.IsZero() {
 		return err
 	}
-	if r.notes, err = r.opts.Catalog.PackPurges(ctx); err != nil {
+	if err := r.summarizeNotes(ctx); err != nil {
 		return err
 	}
 	if err := r.readSuspects(ctx); err != nil {
@@ -182,13 +189,13 @@ func (r *round) read(ctx context.Context) (err error) {
 func (r *round) idle() bool {
 	s := &r.settled
 	return !r.whole && time.Now().Before(s.until) && r.named == r.state.Root && r.inherited == s.inherited &&
-		slices.Equal(r.state.Snapshots, s.snapshots) && slices.Equal(r.notes, s.notes) &&
+		slices.Equal(r.state.Snapshots, s.snapshots) && r.notes == s.notes &&
 		len(r.state.Cuts)+len(r.unknown())+len(r.suspects) == 0 && !r.lacksObjects() && !r.deletes.reappeared(r.listed)
 }
 
-func (r *round) settle(purging bool) {
+func (r *round) settle() {
 	r.settled = settled{r.audited.Add(auditRounds * r.opts.Interval), r.state.Snapshots, r.notes, r.inherited}
-	if purging || len(r.purges.open) > 0 {
+	if r.purging || r.purges.open > 0 {
 		r.settled.until = time.Now().Add(purgingRounds * r.opts.Interval)
 	}
 }
@@ -218,42 +225,31 @@ func (r *round) unknown() (refs []pack.Ref) {
 	return refs
 }
 
-// input collects what the plan needs to know.
-func (r *round) input(ctx context.Context, index, found []pack.Entry) (plan.Input, error) {
-	in := plan.Input{
-		Index: index, Found: found, Foreign: r.foreign, Damaged: r.isDamaged, Now: r.now, Limits: r.opts.Limits,
-		Retire:  func(key pack.Key) bool { return r.retired[key] },
+// readInput collects what the plan needs to know for all windows.
+func (r *round) readInput(ctx context.Context) error {
+	r.in = plan.Input{
+		Foreign: r.foreign, Damaged: r.isDamaged, Now: r.now, Limits: r.opts.Limits,
+		Frozen: r.rootless, // The listing may have omitted a pack with cuts.
+		// A pack's damaged slice may be in another window.
+		Retire:  func(key pack.Key) bool { return r.retired[key] || r.damaged[key] != nil },
 		Written: func(key pack.Key) meta.Micros { return r.packs[key].Time },
 	}
 	for _, p := range r.root.Packs {
 		if ref, ok := r.packs[p.Key]; ok {
-			in.Packs = append(in.Packs, ref)
+			r.in.Packs = append(r.in.Packs, ref)
 		}
 	}
-	in.Pins, in.Frozen = r.pins(ctx)
-	in.Frozen = in.Frozen || r.rootless // The listing may have omitted a pack with cuts.
-	settings, err := r.opts.Catalog.Settings(ctx)
-	if err != nil {
-		return in, err
+	var namespaces []catalog.NamespaceRow
+	for after, more := "", true; more; more = after != "" {
+		rows, next, err := r.opts.Catalog.Namespaces(ctx, "", after, 0)
+		if err != nil {
+			return err
+		}
+		namespaces, after = append(namespaces, rows...), next
 	}
-	r.floor, in.Retention = settings.Cluster.Floor, r.retention(settings.Namespaces)
-	in.Fate, err = r.fates(ctx, settings.Tombstones, in)
-	return in, err
-}
-
-// pins returns the marks that snapshots keep. Frozen says that they are not known.
-func (r *round) pins(ctx context.Context) (_ map[meta.ShardID][]plan.Pin, frozen bool) {
-	rows := slices.DeleteFunc(slices.Clone(r.state.Snapshots), func(s catalog.SnapshotRow) bool { return s.State == catalog.SnapshotGone })
-	if slices.ContainsFunc(rows, func(s catalog.SnapshotRow) bool { return s.State == catalog.SnapshotTaking }) {
-		return nil, true
-	}
-	pins, err := r.opts.Pins(ctx, rows)
-	problem := ""
-	if err != nil && !errors.Is(err, ErrWait) && ctx.Err() == nil {
-		problem = fmt.Sprintf("no pack is rewritten or deleted, because a snapshot cannot be read: put its objects back, or delete the snapshot: %v", err)
-	}
-	r.report.set(topicSnapshot, problem)
-	return pins, err != nil
+	cluster, err := r.opts.Catalog.Cluster(ctx)
+	r.floor, r.in.Retention = cluster.Floor, r.retention(namespaces)
+	return err
 }
 
 // retention returns the function that finds the limits of a slice's stream.
@@ -270,9 +266,10 @@ func (r *round) retention(namespaces []catalog.NamespaceRow) func(*pack.Entry) p
 }
 
 // advance commits and publishes the next root, unless it would say the same as this one.
-func (r *round) advance(ctx context.Context, x *index, result outcome) error {
-	if len(result.Incomplete) > 0 {
-		return halt("the index does not match the directory of pack %s", result.Incomplete[0])
+func (r *round) advance(ctx context.Context) error {
+	result, err := r.finish(ctx)
+	if err != nil {
+		return err
 	}
 	id, err := r.opts.Store.NewPackKey(pack.Draft, r.root.Number+1)
 	if err != nil {
@@ -286,7 +283,7 @@ func (r *round) advance(ctx context.Context, x *index, result outcome) error {
 			garbage[ref.Key] = true
 		}
 	}
-	if next.Parts, err = r.storeIndex(ctx, x, result.entries, garbage); err != nil {
+	if next.Parts, err = r.storeIndex(ctx, result, garbage); err != nil {
 		return err
 	}
 	if !r.rootless && len(garbage) == 0 && slices.Equal(next.Packs, r.root.Packs) && slices.Equal(next.Parts, r.root.Parts) {
@@ -306,7 +303,7 @@ func (r *round) advance(ctx context.Context, x *index, result outcome) error {
 }
 
 // keptPacks returns the packs of the next root, and adds those that it drops to garbage.
-func (r *round) keptPacks(result outcome, garbage map[pack.Key]bool) (kept []pack.Ref) {
+func (r *round) keptPacks(result plan.Result, garbage map[pack.Key]bool) (kept []pack.Ref) {
 	for _, key := range slices.SortedFunc(maps.Keys(r.packs), pack.Key.Compare) {
 		ref := r.packs[key]
 		if ref.Slices == 0 && !ref.Partial && r.foreign(key) { // It has been given up.

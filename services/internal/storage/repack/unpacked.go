@@ -36,7 +36,6 @@ func (r *round) dropUnpacked(ctx context.Context, in *plan.Input) error {
 			changed[e.Shard] = append(list, e)
 		}
 	})
-	r.reduced = map[place]pack.Entry{}
 	shards := slices.SortedFunc(maps.Keys(changed), meta.ShardID.Compare)
 	unpacked, failures := make([][]*pack.Entry, len(shards)), make([]error, len(shards))
 	if err := forEach(ctx, parallel, len(shards), func(i int) { unpacked[i], failures[i] = r.unpacked(ctx, changed[shards[i]], in) }); err != nil {
@@ -50,15 +49,21 @@ func (r *round) dropUnpacked(ctx context.Context, in *plan.Input) error {
 			r.reduced[place{e.Pack, e.At}] = *e
 		}
 	}
-	if len(r.reduced) > 0 {
-		in.Index = slices.Clone(in.Index) // The round compares its result with the stored index.
-		eachEntry(in, func(e *pack.Entry) {
-			if _, ok := r.reduced[place{e.Pack, e.At}]; ok {
-				*e, r.retired[e.Pack] = e.HeaderOnly(), true
-			}
-		})
-	}
+	r.reduce(in)
 	return nil
+}
+
+// reduce applies the decisions of dropUnpacked and dropRepaired to a window.
+func (r *round) reduce(in *plan.Input) {
+	if len(r.reduced)+len(r.repaired) == 0 {
+		return
+	}
+	in.Index = slices.Clone(in.Index)
+	eachEntry(in, func(e *pack.Entry) {
+		if _, ok := r.reduced[place{e.Pack, e.At}]; ok || r.repaired[place{e.Pack, e.At}] {
+			*e, r.retired[e.Pack] = e.HeaderOnly(), true
+		}
+	})
 }
 
 // place identifies a slice.

@@ -39,7 +39,7 @@ var (
 // world is a bucket and a catalog, with a leader that uploads slices. It remembers what must be
 // readable. Its methods run in a synctest bubble.
 type world struct {
-	*testing.T
+	testing.TB
 	bucket  bucket.Bucket
 	kv      *memkv.Store
 	catalog *catalog.Catalog
@@ -71,18 +71,20 @@ func stateAt(id pack.MarkID) []byte { return fmt.Appendf(nil, "state %v", id) }
 
 func inWorld(t *testing.T, test func(*world)) {
 	t.Helper()
-	synctest.Test(t, func(t *testing.T) {
-		w := &world{T: t, bucket: mem.New("test"), kv: memkv.New(memkv.Options{}), pins: map[meta.ShardID][]plan.Pin{}}
-		t.Cleanup(func() { _ = w.kv.Close() })
-		_, err := catalog.Initialize(t.Context(), w.kv, catalog.Cluster{ID: cluster, Level: catalog.Level, Generation: 1})
-		w.must(err)
-		w.catalog, err = catalog.Open(t.Context(), w.kv, catalog.Options{})
-		w.must(err)
-		_, err = w.catalog.CreateNamespace(t.Context(), "logs", catalog.NamespaceConfig{}, "")
-		w.must(err)
-		w.leader = w.store(w.bucket)
-		test(w)
-	})
+	synctest.Test(t, func(t *testing.T) { test(newWorld(t, mem.New("test"))) })
+}
+
+func newWorld(t testing.TB, b bucket.Bucket) *world {
+	w := &world{TB: t, bucket: b, kv: memkv.New(memkv.Options{}), pins: map[meta.ShardID][]plan.Pin{}}
+	t.Cleanup(func() { _ = w.kv.Close() })
+	_, err := catalog.Initialize(t.Context(), w.kv, catalog.Cluster{ID: cluster, Level: catalog.Level, Generation: 1})
+	w.must(err)
+	w.catalog, err = catalog.Open(t.Context(), w.kv, catalog.Options{})
+	w.must(err)
+	_, err = w.catalog.CreateNamespace(t.Context(), "logs", catalog.NamespaceConfig{}, "")
+	w.must(err)
+	w.leader = w.store(w.bucket)
+	return w
 }
 
 func (w *world) must(err error) {
@@ -379,16 +381,19 @@ func (w *world) start() *process {
 	p.Compactor = New(Options{
 		Catalog: cat, Store: w.store(p.faults), Interval: interval, Now: time.Now, Logger: slog.New(slog.DiscardHandler),
 		Elected: func(context.Context) (bool, error) { return true, nil },
-		Pins: func(context.Context, []catalog.SnapshotRow) (map[meta.ShardID][]plan.Pin, error) {
+		Pins: func(_ context.Context, _ []catalog.SnapshotRow, streams []meta.StreamName) (map[meta.ShardID][]plan.Pin, error) {
 			w.mu.Lock()
 			defer w.mu.Unlock()
 			pins := map[meta.ShardID][]plan.Pin{}
 			for id, list := range w.pins {
-				pins[id] = slices.Clone(list)
+				if slices.Contains(streams, id.Stream) {
+					pins[id] = slices.Clone(list)
+				}
 			}
 			return pins, w.pinsErr
 		},
 	})
+	p.sizes.part, p.sizes.window = 1, 1 // Each shard has its own part, so every shared pack spans windows.
 	p.faults.ResetCounts()
 	p.faults.Watch(func(fault.Call) { p.request() })
 	p.requests.Store(0)
