@@ -127,16 +127,6 @@ func (c *Catalog) explainAbsentShard(ctx context.Context, id meta.ShardID) error
 	return explained
 }
 
-// Unfold gives incarnations that a folded tombstone covers a row again. It can be repeated.
-func (c *Catalog) Unfold(ctx context.Context, deleted []meta.Tombstone) error {
-	for _, t := range deleted {
-		if err := c.RaiseTombstone(ctx, t); err != nil && !errors.Is(err, meta.ErrExists) {
-			return err
-		}
-	}
-	return nil
-}
-
 // Foldable returns the rows of a page whose names have no purge in any stage and no left-out stream.
 func (c *Catalog) Foldable(ctx context.Context, page []TombstoneRow) ([]TombstoneRow, error) {
 	if len(page) == 0 {

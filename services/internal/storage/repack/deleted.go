@@ -4,9 +4,11 @@ import (
 	"context"
 	"fmt"
 	"hash/maphash"
+	"slices"
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/services/internal/storage/tombstone"
 	"github.com/varve-io/varve/tiering/pack/plan"
 )
 
@@ -22,6 +24,10 @@ func noted(p catalog.PackPurge) incarnation { return incarnation{p.Stream, p.Inc
 
 func (id incarnation) purge() catalog.Purge {
 	return catalog.Purge{Stream: id.stream, Incarnation: id.number}
+}
+
+func (id incarnation) tombstone() meta.Tombstone {
+	return meta.Tombstone{Stream: id.stream, Through: id.number}
 }
 
 func (c *Compactor) hash(id incarnation) uint64 { return maphash.Comparable(c.seed, id) }
@@ -70,11 +76,6 @@ func (r *round) findDeleted(ctx context.Context, shards []meta.ShardID, pins map
 	if len(covered) == 0 {
 		return nil, nil
 	}
-	unproven, err := r.proveTombstones(ctx, unknown)
-	if err != nil {
-		return nil, err
-	}
-	r.unproven = r.unproven || len(unproven) > 0
 	notes, err := r.opts.Catalog.FindPackPurges(ctx, covered)
 	if err != nil {
 		return nil, err
@@ -83,6 +84,14 @@ func (r *round) findDeleted(ctx context.Context, shards []meta.ShardID, pins map
 	for _, note := range notes {
 		deleted[noted(note)] = deletion{noted: true, whole: note.Whole}
 	}
+	if tombstone.Batched(r.opts.Catalog, len(unknown)) { // A note is written only after its tombstone.
+		unknown = slices.DeleteFunc(unknown, func(id incarnation) bool { return deleted[id].noted })
+	}
+	unproven, err := r.proveTombstones(ctx, unknown)
+	if err != nil {
+		return nil, err
+	}
+	r.unproven = r.unproven || len(unproven) > 0
 	for _, p := range covered {
 		id := incarnation{p.Stream, p.Incarnation}
 		d := deleted[id]
@@ -114,19 +123,30 @@ func (r *round) deletedThrough(ctx context.Context, shards []meta.ShardID) (map[
 // proveTombstones makes sure that the bucket has the tombstones of the given incarnations, and returns those for
 // which that failed. Without one, a restore would bring the stream back with whatever slices are left.
 func (r *round) proveTombstones(ctx context.Context, ids []incarnation) (unproven map[incarnation]bool, _ error) {
-	failures := make([]error, len(ids))
-	if err := forEach(ctx, parallel, len(ids), func(i int) {
+	size := 1
+	if tombstone.Batched(r.opts.Catalog, len(ids)) {
+		size = len(ids)
+	}
+	batches := slices.Collect(slices.Chunk(ids, size))
+	failures := make([]error, len(batches))
+	if err := forEach(ctx, parallel, len(batches), func(i int) {
 		ctx, cancel := context.WithTimeout(ctx, tombstoneTimeout)
 		defer cancel()
-		failures[i] = r.opts.Store.SecureTombstone(ctx, meta.Tombstone{Stream: ids[i].stream, Through: ids[i].number}, false)
+		var tombstones []meta.Tombstone
+		for _, id := range batches[i] {
+			tombstones = append(tombstones, id.tombstone())
+		}
+		failures[i] = tombstone.Secure(ctx, r.opts.Catalog, r.opts.Store, tombstones, false)
 	}); err != nil {
 		return nil, err
 	}
 	unproven = map[incarnation]bool{}
 	for i, err := range failures {
 		if err != nil {
-			unproven[ids[i]] = true
-			r.report.failed(opTombstone, fmt.Errorf("stream %s: %w", ids[i].stream, err))
+			for _, id := range batches[i] {
+				unproven[id] = true
+			}
+			r.report.failed(opTombstone, fmt.Errorf("stream %s: %w", batches[i][0].stream, err))
 		}
 	}
 	return unproven, nil

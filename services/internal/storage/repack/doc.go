@@ -45,9 +45,10 @@
 //
 // # Purges
 //
-// A shard counts as deleted once the catalog has its tombstone and the tombstone's object has been
-// read. The catalog's notes only say which purges override snapshots and since when they wait. A
-// deleted shard that has slices but no note gets a new note.
+// A shard counts as deleted once the catalog has its tombstone and the bucket is known to have that
+// too. The catalog's notes only say which purges override snapshots and since when they wait. A
+// deleted shard that has slices but no note gets a new note. One whose tombstone has been folded
+// is found by the daily audit.
 //
 // # Locks
 //

@@ -124,7 +124,7 @@ func (r *round) run(ctx context.Context) error {
 	}
 	r.scheduleDeletes(audit)
 	if audit {
-		r.reportUnowned()
+		r.reportUnowned(ctx)
 		r.audited = time.Now()
 	}
 	r.settled = settled{}

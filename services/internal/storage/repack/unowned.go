@@ -1,11 +1,13 @@
 package repack
 
 import (
+	"cmp"
 	"context"
 	"maps"
 	"slices"
 
 	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/services/internal/storage/tombstone"
 	"github.com/varve-io/varve/tiering/pack"
 	"github.com/varve-io/varve/tiering/pack/plan"
 )
@@ -13,7 +15,9 @@ import (
 // unowned counts the shards that have neither a row nor a tombstone. Their slices are kept.
 type unowned struct {
 	shards int
-	first  meta.ShardID
+	first  meta.StreamName
+	// waiting has one element for each shard whose tombstone may have been folded.
+	waiting []meta.Tombstone
 }
 
 // countUnowned adds the unowned shards of a window.
@@ -35,15 +39,46 @@ func (r *round) countUnowned(ctx context.Context, in *plan.Input) error {
 	// with its tombstone, so the tombstones are read after the rows.
 	missing := slices.SortedFunc(maps.Keys(live), meta.ShardID.Compare)
 	through, err := r.deletedThrough(ctx, missing)
-	missing = slices.DeleteFunc(missing, func(id meta.ShardID) bool { return id.Incarnation <= through[id.Stream] })
-	if r.unowned.shards == 0 && len(missing) > 0 {
-		r.unowned.first = missing[0]
+	if err != nil {
+		return err
 	}
-	r.unowned.shards += len(missing)
-	return err
+	for _, id := range missing {
+		if id.Incarnation > through[id.Stream] {
+			r.unowned.waiting = append(r.unowned.waiting, incarnationOf(id).tombstone())
+		}
+	}
+	if len(r.unowned.waiting) >= r.sizes.found {
+		r.unfold(ctx)
+	}
+	return nil
 }
 
-func (r *round) reportUnowned() {
+// unfold counts the waiting shards, except those that a folded tombstone covers. They get their row back, so that
+// the next round removes their slices.
+func (r *round) unfold(ctx context.Context) {
+	u := &r.unowned
+	if len(u.waiting) == 0 {
+		return
+	}
+	found, err := tombstone.Find(ctx, r.opts.Catalog, r.opts.Store, u.waiting)
+	deleted := map[meta.Tombstone]bool{}
+	for _, t := range found {
+		deleted[t], r.again, r.unproven = true, true, true
+		err = cmp.Or(err, r.opts.Catalog.RaiseTombstone(ctx, t))
+	}
+	if err != nil {
+		r.report.failed(opTombstone, err)
+	}
+	for _, t := range u.waiting {
+		if !deleted[t] {
+			u.shards, u.first = u.shards+1, cmp.Or(u.first, t.Stream)
+		}
+	}
+	u.waiting = nil
+}
+
+func (r *round) reportUnowned(ctx context.Context) {
+	r.unfold(ctx)
 	r.report.unowned.Set(float64(r.unowned.shards))
 	if r.unowned.shards > 0 {
 		r.opts.Logger.Warn("packs hold records of shards that the catalog does not know, such as streams that a restore left out; they are kept",

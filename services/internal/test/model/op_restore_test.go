@@ -70,7 +70,7 @@ func (r *run) restoreLatest() {
 		s := newStream(name, 2)
 		r.say("create %v", s)
 		call[v1.CreateStreamResponse](r, r.creation(s))
-		r.add(s)
+		r.addNew(s)
 		r.write(s, 1, viaConnect, true)
 	}
 	s := r.pick(isOpen)
