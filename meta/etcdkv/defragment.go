@@ -22,6 +22,10 @@ const (
 
 // defragment rewrites the member's file. Its broker cannot use the catalog meanwhile.
 func (s *Store) defragment() error {
+	need := s.server.Backend().SizeInUse() + workingSpace
+	if free, err := freeSpace(s.opt.Dir); err == nil && free < need {
+		return meta.Errorf(meta.ErrExhausted, "catalog: defragmenting needs %d MiB on the disk of %s: free some space there", need>>20, s.opt.Dir)
+	}
 	if err := s.server.Defragment(); err != nil {
 		return meta.Errorf(meta.ErrUnavailable, "catalog: defragment: %w", err)
 	}

@@ -56,6 +56,13 @@
 // raises an alarm; [Store.Maintain], which also runs on its own, drops history,
 // defragments and clears it.
 //
+// # A full disk
+//
+// etcd cannot continue after a failed write. With [Options.ReserveBytes], the blocks of its data file and
+// of its next log files are allocated ahead, and the file member/reserve holds more. While a member draws
+// on that file, all stores of the catalog refuse new keys. When it is used up, the member waits before its
+// next snapshot or log file until there is space. Defragmentation starts only if the copy fits.
+//
 // # Batches
 //
 // Small transactions that arrive during another commit, and that touch different keys, are committed
@@ -65,7 +72,8 @@
 // # Concurrency
 //
 // A [Store] is safe for concurrent use. Its goroutines (etcd's, one for
-// maintenance, one a watch) end before Close returns.
+// maintenance, one for the disk, one a watch) end before Close returns. After a failure they,
+// and calls under way, may wait for etcd's locks until the process exits.
 //
 // Applications do not need this package; they use package sdk.
 package etcdkv

@@ -19,3 +19,6 @@ func (o *Options) OnSyncDir(f func(path string) error) { o.syncDir = f }
 
 // InTurn runs a function in place of a rewrite of the file.
 var InTurn = (*Store).inTurn
+
+// Defragment rewrites the data file.
+var Defragment = (*Store).defragment

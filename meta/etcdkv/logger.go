@@ -4,6 +4,7 @@ import (
 	"context"
 	"log/slog"
 	"runtime"
+	"slices"
 	"sync"
 
 	"go.uber.org/zap"
@@ -66,7 +67,7 @@ func cause(fields []zapcore.Field) error {
 
 // logger hands etcd's messages to slog, warnings and up, and its fatal ones to f.
 func logger(opt Options, f *failure) *zap.Logger {
-	return zap.New(&core{log: opt.Log, dir: opt.Dir, failed: f, repeats: new(repeats)}, zap.WithFatalHook(f), zap.WithPanicHook(f))
+	return zap.New(&core{log: opt.Log, dir: opt.Dir, failed: f, repeats: new(repeats), awaitSpace: opt.awaitSpace}, zap.WithFatalHook(f), zap.WithPanicHook(f))
 }
 
 // core is the zap core behind that logger.
@@ -76,17 +77,23 @@ type core struct {
 	failed *failure
 	fields []zapcore.Field
 
-	repeats *repeats
+	repeats    *repeats
+	awaitSpace func(snapshot bool) // may be nil
 }
 
-func (c *core) Enabled(l zapcore.Level) bool { return l >= zapcore.WarnLevel }
+func (c *core) Enabled(l zapcore.Level) bool { return l >= zapcore.InfoLevel }
 
 func (c *core) With(fs []zapcore.Field) zapcore.Core {
-	return &core{log: c.log, dir: c.dir, failed: c.failed, repeats: c.repeats, fields: append(c.fields[:len(c.fields):len(c.fields)], fs...)}
+	with := *c
+	with.fields = slices.Concat(c.fields, fs)
+	return &with
 }
 
 func (c *core) Check(e zapcore.Entry, ce *zapcore.CheckedEntry) *zapcore.CheckedEntry {
-	if c.Enabled(e.Level) {
+	if c.awaitSpace != nil && (e.Message == beforeSnapshot || e.Message == afterLogFile) {
+		c.awaitSpace(e.Message == beforeSnapshot)
+	}
+	if e.Level >= zapcore.WarnLevel {
 		return ce.AddCore(e, c)
 	}
 	return ce

@@ -52,6 +52,10 @@ type Store struct {
 	remote remoteSpace
 	unseen atomic.Int64 // bytes written since the size in use was last looked at
 
+	reserve  *reserve // nil without one
+	dataSize atomic.Pointer[func() int64]
+	disks    otherDisks
+
 	batches  batcher
 	current  atomic.Pointer[time.Time] // the member has applied all that was committed before this time
 	watched  atomic.Int64              // the highest revision that a watch has delivered
@@ -97,7 +101,17 @@ func Open(ctx context.Context, opt Options) (*Store, error) {
 	if opt.SegmentBytes != 0 && wal.SegmentSizeBytes != opt.SegmentBytes {
 		wal.SegmentSizeBytes = opt.SegmentBytes
 	}
+	space := &reserve{dir: filepath.Join(opt.Dir, "member"), least: opt.ReserveBytes, segment: wal.SegmentSizeBytes}
 	segmentSize.Unlock()
+	var started atomic.Pointer[Store]
+	if opt.ReserveBytes > 0 {
+		space.makeFree(workingSpace)
+		opt.awaitSpace = func(snapshot bool) {
+			if s := started.Load(); s != nil {
+				s.awaitSpace(snapshot)
+			}
+		}
+	}
 	ctx, cancel := context.WithTimeout(ctx, opt.StartTimeout+loadTime(opt.Dir))
 	defer cancel()
 	f := &failure{done: make(chan struct{})}
@@ -118,6 +132,12 @@ func Open(ctx context.Context, opt Options) (*Store, error) {
 		if err != nil {
 			return nil, errors.Join(err, s.Close())
 		}
+	}
+	if opt.ReserveBytes > 0 {
+		s.reserve = space
+		s.renewReserve()
+		started.Store(s)
+		s.wg.Go(s.watchDisk)
 	}
 	s.wg.Go(s.maintainLoop)
 	return s, nil
@@ -227,17 +247,18 @@ func (s *Store) Close() error {
 	s.closed = true
 	s.mu.Unlock()
 	s.cancel(catalog.ErrClosed)
-	s.wg.Wait()
-	s.client.Close()
-	if errors.Is(s.Err(), ErrRemoved) {
-		s.stop()
-		return nil
-	}
+	removed := errors.Is(s.Err(), ErrRemoved)
 	stopped := make(chan struct{})
 	go func() {
 		defer close(stopped)
+		s.wg.Wait() // After a failure, these may wait for etcd's locks for ever.
+		s.client.Close()
 		s.stop()
 	}()
+	if removed {
+		<-stopped
+		return nil
+	}
 	select {
 	case <-stopped:
 		return nil

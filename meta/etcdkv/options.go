@@ -24,6 +24,9 @@ type Options struct {
 	// Quota is how much the catalog may hold, history included, in bytes; beyond it
 	// nothing new is taken. The file may grow a quarter and 8 MiB larger. 0 means 4 GiB.
 	Quota int64
+	// ReserveBytes, plus an eighth of the data file, is the disk space that the member holds for a
+	// full disk. 0 means no reserve. It needs Linux.
+	ReserveBytes int64
 	// KeepRevisions is how many revisions of history compaction leaves; 0 means 100,000.
 	// While the catalog grows fast, revisions go after a few minutes, unless NeedsHistory is set and reports true.
 	KeepRevisions int64
@@ -44,8 +47,9 @@ type Options struct {
 	// Log takes etcd's own messages from warnings upward; nil drops them.
 	Log *slog.Logger
 
-	syncDir func(path string) error // tests watch it
-	alone   bool                    // see GoAlone
+	syncDir    func(path string) error // tests watch it
+	alone      bool                    // see GoAlone
+	awaitSpace func(snapshot bool)     // see [Store.awaitSpace]; nil without a reserve
 }
 
 func (o Options) withDefaults() Options {

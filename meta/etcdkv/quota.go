@@ -12,8 +12,13 @@ import (
 	"github.com/varve-io/varve/meta/catalog"
 )
 
-// checkQuota refuses a transaction that creates keys once the quota, and its part of the reserve, are in use.
+// checkQuota refuses a transaction that creates keys once the quota, and its part of the reserve, are in use, or a disk is full.
 func (s *Store) checkQuota(ctx context.Context, t catalog.Transaction) error {
+	if createsKeys(t) {
+		if err := s.checkDisks(ctx); err != nil {
+			return err
+		}
+	}
 	var used, quota int64
 	if s.server != nil {
 		used, quota = s.usedAfter(t), s.opt.Quota
