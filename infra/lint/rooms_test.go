@@ -20,6 +20,7 @@ var rooms = []room{
 	{path: "meta"},
 	{path: "meta/crc"},
 	{path: "services/internal/base/unit"},
+	{path: "services/internal/limit/fill"},
 	{path: "services/internal/base/job"},
 	{path: "services/internal/test/memnet"},
 	{path: "services/internal/cli/profile"},
@@ -155,7 +156,7 @@ var rooms = []room{
 const sums = "meta/crc"
 
 // serviceTools are the packages without dependencies that all of services may import.
-var serviceTools = []string{"services/internal/base/unit", "services/internal/base/job", "services/internal/base/spool"}
+var serviceTools = []string{"services/internal/limit/fill", "services/internal/base/unit", "services/internal/base/job", "services/internal/base/spool"}
 
 // tools are what the tests of every room may use.
 var tools = []string{"infra/loopback", "infra/leak", "infra/golden", "loadtest/cluster"}

@@ -31,12 +31,19 @@ groups:
           summary: Broker {{ $labels.instance }} finds no leader of the catalog.
           runbook_url: https://github.com/varve-io/varve/blob/main/infra/docs/runbook.md#varvecatalognoleader
       - alert: VarveCatalogAlmostFull
-        expr: varve_catalog_used_bytes / varve_catalog_quota_bytes > 0.8
+        expr: varve_catalog_used_bytes / varve_catalog_quota_bytes >= 0.75
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: The catalog on {{ $labels.instance }} uses more than 80% of its quota.
+          summary: The catalog on {{ $labels.instance }} uses three quarters of its quota.
           runbook_url: https://github.com/varve-io/varve/blob/main/infra/docs/runbook.md#varvecatalogalmostfull
+      - alert: VarveNearLimit
+        expr: varve_limit_used_ratio{limit!="catalog"} >= 0.75
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: Three quarters of the limit "{{ $labels.limit }}" are used on {{ $labels.instance }}.
+          runbook_url: https://github.com/varve-io/varve/blob/main/infra/docs/runbook.md#varvenearlimit
       - alert: VarveMemoryLow
         expr: go_memstats_heap_alloc_bytes / go_gc_gomemlimit_bytes > 0.75 and varve_ready
         for: 10m

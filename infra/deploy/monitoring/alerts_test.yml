@@ -84,10 +84,27 @@ tests:
       - alertname: VarveCatalogNoLeader
         eval_time: 2m
         exp_alerts: []
+  - name: VarveNearLimit fires after five minutes at three quarters
+    interval: 1m
+    input_series:
+      - {series: 'varve_limit_used_ratio{job="varve",instance="b1",limit="disk"}', values: 0.75x120}
+      - {series: 'varve_limit_used_ratio{job="varve",instance="b1",limit="groups"}', values: 0.74x120}
+      - {series: 'varve_limit_used_ratio{job="varve",instance="b1",limit="catalog"}', values: 0.9x120}
+    alert_rule_test:
+      - alertname: VarveNearLimit
+        eval_time: 4m
+        exp_alerts: []
+      - alertname: VarveNearLimit
+        eval_time: 6m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: varve, instance: b1, limit: disk}
+            exp_annotations:
+              summary: Three quarters of the limit "disk" are used on b1.
+              runbook_url: https://github.com/varve-io/varve/blob/main/infra/docs/runbook.md#varvenearlimit
   - name: VarveCatalogAlmostFull fires
     interval: 1m
     input_series:
-      - {series: 'varve_catalog_used_bytes{job="varve",instance="b1"}', values: 81x120}
+      - {series: 'varve_catalog_used_bytes{job="varve",instance="b1"}', values: 75x120}
       - {series: 'varve_catalog_quota_bytes{job="varve",instance="b1"}', values: 100x120}
     alert_rule_test:
       - alertname: VarveCatalogAlmostFull
@@ -95,12 +112,12 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: varve, instance: b1}
             exp_annotations:
-              summary: The catalog on b1 uses more than 80% of its quota.
+              summary: The catalog on b1 uses three quarters of its quota.
               runbook_url: https://github.com/varve-io/varve/blob/main/infra/docs/runbook.md#varvecatalogalmostfull
   - name: VarveCatalogAlmostFull does not fire
     interval: 1m
     input_series:
-      - {series: 'varve_catalog_used_bytes{job="varve",instance="b1"}', values: 79x120}
+      - {series: 'varve_catalog_used_bytes{job="varve",instance="b1"}', values: 74x120}
       - {series: 'varve_catalog_quota_bytes{job="varve",instance="b1"}', values: 100x120}
     alert_rule_test:
       - alertname: VarveCatalogAlmostFull

@@ -12,6 +12,7 @@ import (
 	"github.com/varve-io/varve/services/internal/broker"
 	"github.com/varve-io/varve/services/internal/cluster/health"
 	"github.com/varve-io/varve/services/internal/group"
+	"github.com/varve-io/varve/services/internal/limit/fill"
 	"github.com/varve-io/varve/services/internal/queue"
 	"github.com/varve-io/varve/services/internal/security/access"
 	"github.com/varve-io/varve/services/internal/table"
@@ -54,6 +55,9 @@ type Options struct {
 	ListBucket     BucketLister
 	// DiskFree returns the free bytes of the log's volume. [Stats.Rates] requires it.
 	DiskFree func() (uint64, error)
+	// SurveyDisks and CatalogDiskFull describe the disks for the broker's health. Each may be nil.
+	SurveyDisks     func(*fill.Survey)
+	CatalogDiskFull func() bool
 
 	CatalogMember func() (health.CatalogMember, bool) // See health.Options.CatalogMember.
 	BucketError   func() error                        // See health.Options.Bucket.
@@ -140,8 +144,8 @@ func New(o Options) *Service {
 	c.coordinator = newCoordinator(c)
 	c.transactions = newTransactions(c)
 	c.monitor = health.New(health.Options{
-		Transactions: c.transactions.Problem,
-		Broker:       o.Broker, Catalog: o.Catalog, CatalogMember: o.CatalogMember, Bucket: o.BucketError, Rebalancing: o.Rebalancing,
+		Transactions: c.transactions.Problem, Limits: c.surveyLimits, CatalogDiskFull: o.CatalogDiskFull,
+		Broker: o.Broker, Catalog: o.Catalog, CatalogMember: o.CatalogMember, Bucket: o.BucketError, Rebalancing: o.Rebalancing,
 		Ask: func(ctx context.Context, of Registration) (BrokerHealth, error) { return o.Peers.BrokerHealth(ctx, of) },
 	})
 	c.flatNames = ttlcache.New[string, []string](flatNamesAge, 64)

@@ -44,6 +44,8 @@ type Options struct {
 	Shared bool
 	// ShortLog is passed to the embedded catalog; see [etcdkv.Options].
 	ShortLog bool
+	// Opened, if set, is called with the catalog's store before its first use, unless KV is set.
+	Opened func(*etcdkv.Store)
 
 	// TuneCatalog and TuneStore may change options for which Config has no setting.
 	TuneCatalog func(*catalog.Options)
@@ -115,6 +117,9 @@ func (b *Backend) OpenKV(ctx context.Context) (err error) {
 	}
 	if err == nil {
 		b.KV = b.Etcd
+		if b.opts.Opened != nil {
+			b.opts.Opened(b.Etcd)
+		}
 	}
 	return err
 }
@@ -123,6 +128,7 @@ func (b *Backend) memberOptions() etcdkv.Options {
 	cfg := b.opts.Config
 	o := etcdkv.Options{Dir: filepath.Join(cfg.Data, "catalog"), SegmentBytes: 2 << 20, Log: b.opts.Logger.With("part", "etcd"), ShortLog: b.opts.ShortLog}
 	o.Quota, o.NeedsHistory = int64(cfg.Catalog.Quota), b.takingSnapshot
+	o.ReserveBytes = 32 << 20
 	// A lone member has no name of its own, so that it can later become one of several.
 	if c := &cfg.Catalog; len(c.Members) > 0 {
 		o.Name, o.StartTimeout = cfg.Broker, c.Wait

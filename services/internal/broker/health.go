@@ -53,19 +53,3 @@ func (s *shard) followers() []replica.Follower {
 	}
 	return s.awake.Followers()
 }
-
-// WithManyGroups returns the open shards that are close to their limit of positions.
-func (b *Broker) WithManyGroups() (ids []meta.ShardID) {
-	for _, s := range b.shards.unsorted() {
-		if s.hasManyGroups() {
-			ids = append(ids, s.id)
-		}
-	}
-	return ids
-}
-
-func (s *shard) hasManyGroups() bool {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.gone == nil && s.durable.ManyGroups()
-}

@@ -56,6 +56,7 @@ type shard struct {
 	evicted bool     // it is to hibernate early
 	closed  bool     // the shard takes no more records, so seen.Offset is final
 	surplus bool     // the log holds entries beyond the state's end; see beforeRecord
+	rules   ruleSet  // for producers
 	held    moment   // since when
 	lastUse moment   // by a client; 0 if there was none
 
@@ -315,6 +316,7 @@ func (s *shard) proposeLocked(p *replica.Propose, pool *batch.Pool, shared *batc
 	s.next++
 	p.ID, p.Now = s.next, s.stamp(p.Kind)
 	s.wait.add(p.ID, done)
+	s.rules.note(p)
 	p.Producers, p.Crowded = int(s.config().ProducersMax), s.b.archiver.StatesCrowded(s.id.Stream)
 	before := s.durable.Last()
 	var memory *batch.Shared

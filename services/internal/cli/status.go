@@ -39,7 +39,10 @@ under-replicated shard works, but has fewer working replicas than it should. An 
 shard cannot be uploaded to the bucket, or has lost objects there. Hibernating shards have
 no replicas, and are counted only if they have lost objects.
 
-After a restore, the lines "to do" list the remaining steps. They do not make --check fail.`,
+After a restore, the lines "to do" list the remaining steps. They do not make --check fail.
+
+A problem that is marked "near a limit" makes only --check fail, and not --wait or
+--min-brokers alone, so that brokers can be restarted with a higher limit.`,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return r.calls(cmd, func(c *sdk.Client) error {
 				s, err := check.await(cmd.Context(), r, c)

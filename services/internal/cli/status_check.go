@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -11,6 +12,7 @@ import (
 
 	"github.com/varve-io/varve/sdk"
 	"github.com/varve-io/varve/services/internal/base/unit"
+	"github.com/varve-io/varve/services/internal/limit/fill"
 )
 
 // healthCheck holds the flags with which "cluster status" judges the cluster. Each of them turns the check on.
@@ -43,7 +45,7 @@ func (h *healthCheck) await(ctx context.Context, r *remote, c *sdk.Client) (stat
 }
 
 func (h *healthCheck) judge(s *state) error {
-	if err := s.check(); err != nil {
+	if err := s.check(h.on); err != nil {
 		return err
 	}
 	if running := len(s.cluster.GetBrokers()); uint(running) < h.brokers {
@@ -52,13 +54,16 @@ func (h *healthCheck) judge(s *state) error {
 	return nil
 }
 
-// check returns an error that sums up what is wrong, or nil.
-func (s *state) check() error {
+// check returns an error that sums up what is wrong, or nil. Being near a limit counts only if limits is set.
+func (s *state) check(limits bool) error {
 	h := s.health
 	if h == nil {
 		return errors.New("--check needs a newer broker: name an upgraded one with --server")
 	}
 	wrong := append(unhealthyMembers(s.catalog), h.GetProblems()...)
+	if !limits {
+		wrong = slices.DeleteFunc(wrong, fill.IsProblem)
+	}
 	if voters(s.catalog.GetMembers()) == 2 && len(s.brokers) > 2 {
 		wrong = append(wrong, tooFewMembers(2))
 	}

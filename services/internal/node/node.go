@@ -10,6 +10,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/meta/etcdkv"
 	"github.com/varve-io/varve/services/internal/backend"
 	"github.com/varve-io/varve/services/internal/broker"
 	"github.com/varve-io/varve/services/internal/cluster/membership"
@@ -55,7 +56,8 @@ type Options struct {
 
 	Hooks
 
-	providers *oidc.Verifier // Serve sets it.
+	providers *oidc.Verifier      // Serve sets it.
+	opened    func(*etcdkv.Store) // Serve sets it.
 }
 
 // Transport is everything that a node asks of other brokers. See [broker.Cluster] and
@@ -108,7 +110,7 @@ func (n *Node) Open(ctx context.Context, address string) error {
 	n.Backend = backend.New(backend.Options{
 		Config: cfg, Logger: o.Logger, Registry: n.Registry, Group: n.Group, Now: o.Now, Step: n.step, Certs: n.certs,
 		KV: o.KV, Bucket: o.Bucket, FS: o.FS, Shared: o.KV != nil && o.Transport != nil,
-		TuneCatalog: o.TuneCatalog, TuneStore: o.TuneStore,
+		TuneCatalog: o.TuneCatalog, TuneStore: o.TuneStore, Opened: o.opened,
 	})
 	if err := n.Backend.Open(ctx); err != nil {
 		return err

@@ -11,7 +11,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/etcdkv"
 	"github.com/varve-io/varve/services/internal/api"
 	"github.com/varve-io/varve/services/internal/backend"
@@ -51,8 +50,15 @@ type server struct {
 
 // Serve runs a server until ctx ends, which stops it gracefully, or until a part fails. It calls
 // ready with the listening address once requests are answered. When it returns, no listener, lock
-// or goroutine of the server is left. If o.KV is set, it must be a [CatalogStore].
-func Serve(ctx context.Context, o Options, ready func(address string)) (err error) {
+// or goroutine of the server is left, unless the catalog's storage has failed. If o.KV is set, it must be a [CatalogStore].
+func Serve(ctx context.Context, o Options, ready func(address string)) error {
+	return unlessStuck(o.Config.Data, func(opened func(CatalogStore)) error {
+		o.opened = func(s *etcdkv.Store) { opened(s) }
+		return serve(ctx, o, ready)
+	})
+}
+
+func serve(ctx context.Context, o Options, ready func(address string)) (err error) {
 	s := &server{cfg: o.Config, log: o.Logger}
 	if err := checkAccess(s.cfg); err != nil {
 		return &run.UsageError{Err: err}
@@ -159,6 +165,7 @@ func (s *server) openEdge() *api.Service {
 		Broker: n.Broker, Catalog: b.Catalog, CatalogMembers: s.catalog, Authority: n.Authority, Peers: peers, Logger: s.log, Now: n.opts.Now,
 		Versioned: b.Bucket.Versioned, BucketError: b.Bucket.Err, Rebalancing: n.rebalancing,
 		BucketRequests: func() api.BucketRequests { return api.BucketRequests(b.Bucket.Requests()) }, ListBucket: b.Bucket.List,
+		SurveyDisks: n.surveyDisks, CatalogDiskFull: n.catalogDiskFull,
 		DiskFree: func() (uint64, error) { return n.opts.FS.Free(filepath.Join(s.cfg.Data, "wal")) },
 		CatalogMember: func() (health.CatalogMember, bool) {
 			stats, ok := s.catalog.Stats()
@@ -237,7 +244,7 @@ func (s *server) wait(ctx context.Context) error {
 		if errors.Is(etcd.Err(), etcdkv.ErrRemoved) {
 			return etcd.Err()
 		}
-		return meta.Errorf(meta.ErrPoisoned, "the catalog's storage in %s failed: %w", filepath.Join(s.cfg.Data, "catalog"), etcd.Err())
+		return catalogFailure(s.cfg.Data, etcd.Err())
 	}
 }
 

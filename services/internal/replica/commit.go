@@ -215,9 +215,6 @@ func (r *Replica) admitBytes(growth int) error {
 	return nil
 }
 
-// ManyGroups reports whether the shard has three quarters of the positions that it can have.
-func (d *Durable) ManyGroups() bool { return len(d.state.table.positions) >= maxGroups/4*3 }
-
 // GroupsCrowded reports whether the groups have used three quarters of the space that the default
 // limits give them.
 func (d *Durable) GroupsCrowded() bool {

@@ -5,6 +5,8 @@
 // followers of the shards that it leads, and failures to archive. [Monitor.Cluster]
 // combines the reports of all brokers with the shards' rows in the catalog.
 //
+// A report also names the fullest object of each limit that is three quarters used; see package fill.
+//
 // Silence is never taken for health: a broker that does not answer counts as down. The
 // package only reads, and nothing in the service acts on its results.
 //

@@ -113,6 +113,7 @@ func (m *Metrics) Collect(out chan<- prometheus.Metric) {
 	reasons, _ := m.monitor.Readiness()
 	gauge("ready", "1 if /readyz reports that the broker is ready.", number(len(reasons) == 0))
 
+	m.monitor.collectLimits(out)
 	gauge("shards_led", "Shards that this broker serves as their leader.", float64(b.Leading()))
 
 	var lag time.Duration

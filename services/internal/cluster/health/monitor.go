@@ -7,11 +7,13 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/services/internal/broker"
+	"github.com/varve-io/varve/services/internal/limit/fill"
 	"github.com/varve-io/varve/services/internal/recovery/planner"
 )
 
@@ -26,6 +28,10 @@ type Options struct {
 	Ask func(ctx context.Context, of catalog.BrokerRow) (Report, error)
 	// CatalogMember describes the catalog member in this process, if there is one.
 	CatalogMember func() (CatalogMember, bool)
+	// CatalogDiskFull reports whether that member lives on its reserve of disk space.
+	CatalogDiskFull func() bool
+	// Limits adds the limits that neither the broker nor the catalog member knows.
+	Limits func(*fill.Survey)
 	// Bucket returns an error while the broker must not write to the bucket.
 	Bucket func() error
 	// Transactions returns an error while a transaction that this broker coordinates is overdue.
@@ -45,6 +51,8 @@ type CatalogMember struct {
 type Monitor struct {
 	opts     Options
 	replicas syncSurvey
+
+	lastLimits atomic.Pointer[limitSurvey]
 }
 
 // New returns a monitor.

@@ -2,10 +2,10 @@ package health
 
 import (
 	"fmt"
-	"slices"
 	"time"
 
 	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/services/internal/limit/fill"
 	"github.com/varve-io/varve/services/internal/replica"
 )
 
@@ -47,11 +47,7 @@ func (m *Monitor) Report() Report {
 	b := m.opts.Broker
 	r := Report{Shards: map[meta.ShardID]ShardReport{}, Problems: m.problems(), Rebalancing: m.opts.Rebalancing()}
 	r.Member, _ = b.Identity()
-	if ids := b.WithManyGroups(); len(ids) > 0 {
-		first := slices.MinFunc(ids, meta.ShardID.Compare)
-		r.Problems = append(r.Problems, fmt.Sprintf("shards close to their limit of group positions: %d, such as %s: "+
-			"see `varve group list %s`, and delete the groups that are not used", len(ids), first, first.Stream))
-	}
+	r.Problems = append(r.Problems, m.limits().Problems()...)
 	for id, why := range b.Ailing() {
 		r.Shards[id] = ShardReport{Faulty: []Fault{{r.Member, why.Error()}}}
 	}
@@ -94,8 +90,8 @@ func (m *Monitor) problems() []string {
 	if err := m.opts.Bucket(); err != nil {
 		list = append(list, err.Error())
 	}
-	if c, ok := m.opts.CatalogMember(); ok && c.UsedBytes >= c.Quota/10*9 {
-		list = append(list, fmt.Sprintf("the catalog uses %d%% of its quota, and refuses new streams at 100%%: raise --catalog-quota on every member, or delete streams that are not needed", c.UsedBytes*100/c.Quota))
+	if m.opts.CatalogDiskFull != nil && m.opts.CatalogDiskFull() {
+		list = append(list, "the catalog's disk is full, so new streams are refused: free some space, or enlarge the volume")
 	}
 	if problem := m.opts.Broker.Journal().Problem(); problem != "" {
 		list = append(list, problem)
@@ -119,7 +115,9 @@ func (m *Monitor) Readiness() (reasons, warnings []string) {
 	if err := m.opts.Broker.Err(); err != nil {
 		reasons = append(reasons, "the write-ahead log failed: "+err.Error())
 	}
-	warnings = m.problems()
+	var limits fill.Survey
+	m.surveyCatalog(&limits) // The other limits cost too much for a probe.
+	warnings = append(m.problems(), limits.Problems()...)
 	failing := 0
 	for _, a := range m.opts.Broker.Archiver().States() {
 		if a.Err != nil {

@@ -1,12 +1,19 @@
 package health
 
-// Summary names the most severe kind of problem, or returns "" if the cluster is healthy.
+import (
+	"slices"
+
+	"github.com/varve-io/varve/services/internal/limit/fill"
+)
+
+// Summary names the most severe kind of problem, or returns "" if the cluster is healthy or only near a limit.
 func (c Cluster) Summary() string {
+	problems := slices.DeleteFunc(slices.Clone(c.Problems), fill.IsProblem)
 	switch {
 	case c.Offline > 0:
 		return "a shard is offline"
-	case len(c.Problems) > 0:
-		return c.Problems[0]
+	case len(problems) > 0:
+		return problems[0]
 	case c.UnderReplicated > 0:
 		return "a shard is under-replicated"
 	case c.Unarchivable > 0:

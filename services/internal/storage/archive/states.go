@@ -36,12 +36,16 @@ func (a *Archiver) StatesCrowded(stream meta.StreamName) bool {
 
 // StateUsage returns what the states of a namespace hold of the log. It looks at every shard.
 func (a *Archiver) StateUsage(namespace string) share.Usage {
+	p, _ := a.stateSizes().pool(a.gate.capacity.Load())
+	return p.Usage(meta.StreamName{Namespace: namespace}.Account())
+}
+
+func (a *Archiver) stateSizes() stateSizes {
 	sizes := stateSizes{}
 	for _, tail := range a.opts.Log.Tails() {
 		if t := a.opts.Host.Tracker(tail.ID); t != nil {
 			sizes.add(tail.ID.Stream, t.shard.Status().StateBytes)
 		}
 	}
-	p, _ := sizes.pool(a.gate.capacity.Load())
-	return p.Usage(meta.StreamName{Namespace: namespace}.Account())
+	return sizes
 }

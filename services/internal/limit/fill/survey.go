@@ -1,0 +1,57 @@
+package fill
+
+import (
+	"fmt"
+	"strings"
+)
+
+const (
+	// threshold is the ratio from which an object is near its limit.
+	threshold = 0.75
+	// marker begins each problem. Problems travel between brokers, and to clients, only as text.
+	marker = "near a limit: "
+)
+
+// Use is the fullest use of one limit.
+type Use struct {
+	Ratio  float64
+	Object string // It is set only if Near is not zero.
+	Near   int    // The number of objects that are near the limit.
+}
+
+// Survey has the fullest use of each limit. The zero value is empty.
+type Survey [Limits]Use
+
+// Add notes what an object uses of a limit. If most is zero, there is no limit.
+func Add[T any, N int | int64](s *Survey, l Limit, object T, used, most N) {
+	if most <= 0 {
+		return
+	}
+	u, ratio := &s[l], float64(used)/float64(most)
+	if ratio >= threshold {
+		u.Near++
+		if ratio > u.Ratio {
+			u.Object = fmt.Sprint(object)
+		}
+	}
+	u.Ratio = max(u.Ratio, ratio)
+}
+
+// Problems returns a sentence for each limit that an object is near.
+func (s *Survey) Problems() (list []string) {
+	for l, u := range s {
+		if u.Near == 0 {
+			continue
+		}
+		d, others := descriptions[l], ""
+		if u.Near > 1 {
+			others = fmt.Sprintf(" (the fullest of %d)", u.Near)
+		}
+		list = append(list, fmt.Sprintf("%s%s %s is at %d%% of %s%s: %s", marker, d.kind, u.Object, int(100*u.Ratio), d.what, others, d.advice))
+	}
+	return list
+}
+
+// IsProblem reports whether a problem of the cluster comes from [Survey.Problems]. Such a problem must hold up
+// neither rebalancing nor a rolling restart, because its advice may need them.
+func IsProblem(problem string) bool { return strings.Contains(problem, marker) }
