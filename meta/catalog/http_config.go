@@ -98,3 +98,16 @@ func (c *Catalog) setClosed(ctx context.Context, seen StreamRow, closed bool) (S
 func errIncarnationGone(n meta.StreamName, incarnation meta.Incarnation) error {
 	return meta.Errorf(meta.ErrNotFound, "%w", meta.Errorf(meta.ErrDeleted, "stream %s: incarnation %d was deleted", n, incarnation))
 }
+
+// refuseToKeep fails if new settings promise to keep the records of a stream that its namespace's default TTL deletes.
+func (c *Catalog) refuseToKeep(ctx context.Context, row StreamRow, next StreamConfig) error {
+	was := row.Config
+	if keeps := next.Compact && !was.Compact || next.UnlimitedAge && !was.UnlimitedAge; !keeps || was.TTL == 0 {
+		return nil
+	}
+	ns, err := c.Namespace(ctx, row.Name.Namespace)
+	if err != nil || ns.Config.DefaultTTL != was.TTL {
+		return err
+	}
+	return meta.Invalidf("stream %s has the default TTL of its namespace, which would delete it despite these settings: create a stream with them instead", row.Name)
+}

@@ -315,6 +315,9 @@ func (c *Catalog) UpdateStream(ctx context.Context, n meta.StreamName, cfg Strea
 		if row.Config.Compact != cfg.Compact && !mayChange {
 			return row, meta.Invalidf("compaction cannot be turned on or off for stream %s: create another stream and copy the records", n)
 		}
+		if err := c.refuseToKeep(ctx, row, cfg); err != nil {
+			return row, err
+		}
 		if at != 0 && row.Revision != at {
 			return row, meta.Errorf(meta.ErrConflict, "stream %s was changed by another request: read it again", n)
 		}

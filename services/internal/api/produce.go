@@ -23,7 +23,7 @@ const clockDrift = 10_000
 
 // assumedRetries is for how long a caller that states no idle time may repeat a request. Without a bound, the SDKs up
 // to 0.3.0 would fail after every long pause.
-const assumedRetries = time.Hour
+const assumedRetries = 10 * time.Minute
 
 // ProduceRequest appends records to the shards of their keys. The operation may modify Records.
 type ProduceRequest struct {
@@ -126,7 +126,7 @@ func (p *producerState) divide(r *ProduceRequest) (shards []uint32, parts [][]ba
 }
 
 // Produce stores records exactly once, however often the request is repeated. If a shard can no longer tell
-// whether it has them, the request fails with [ClassUnknownProducer].
+// whether it has them, the request fails with [ClassUnknownProducer]; but see assumedRetries.
 func (s Records) Produce(ctx context.Context, p access.Principal, r ProduceRequest) (out Produced, err error) {
 	defer s.complete(ctx, &err)
 	t, producer, err := s.findProducer(ctx, p, &r)

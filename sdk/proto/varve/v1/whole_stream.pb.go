@@ -43,7 +43,7 @@ type ProduceRequest struct {
 	// ACK_QUORUM or ACK_ARCHIVE.
 	Ack Ack `protobuf:"varint,8,opt,name=ack,proto3,enum=varve.v1.Ack" json:"ack,omitempty"`
 	// The time from the response that had this producer to the first attempt of this call. A retry must not raise it.
-	// It lets a producer continue that a shard has forgotten while it was idle.
+	// It lets a producer continue that a shard has forgotten while it was idle. Without it, repeat a call for at most 10 minutes.
 	Idle          *durationpb.Duration `protobuf:"bytes,9,opt,name=idle,proto3" json:"idle,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

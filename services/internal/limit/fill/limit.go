@@ -52,5 +52,5 @@ var descriptions = [Limits]struct{ label, kind, what, advice string }{
 	QueueMemory:      {"queue_memory", "namespace", "its memory for queues", "delete queues, " + moreMemory},
 	TableMemory:      {"table_memory", "namespace", "its memory for the keys of tables", "delete keys, " + moreMemory},
 	RequestIDMemory:  {"request_id_memory", "namespace", "its memory for request ids", "write to tables more slowly, " + moreMemory},
-	Quota:            {"quota", "namespace", "its quota", "see `varve quota describe`, and raise it with `varve quota set`"},
+	Quota:            {label: "quota"},
 }

@@ -40,7 +40,7 @@ func Add[T any, N int | int64](s *Survey, l Limit, object T, used, most N) {
 // Problems returns a sentence for each limit that an object is near.
 func (s *Survey) Problems() (list []string) {
 	for l, u := range s {
-		if u.Near == 0 {
+		if u.Near == 0 || Limit(l) == Quota { // A tenant that uses its quota does not make the cluster unhealthy.
 			continue
 		}
 		d, others := descriptions[l], ""

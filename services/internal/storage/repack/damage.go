@@ -166,7 +166,8 @@ func (r *round) needsOf(ctx context.Context, id meta.ShardID, in *plan.Input) (f
 		}
 		// The log knows nothing of a manifest that a repair has stored for the mark of a slice.
 		isNewest := func(x pack.Entry) bool { return x.Shard == e.Shard && x.ID() == pack.MarkID(m.ID()) }
-		if m != nil && !m.Derived && m.Lineage == row.Lineage && (slices.ContainsFunc(pack.Of(in.Index, e.Shard), isNewest) || slices.ContainsFunc(in.Found, isNewest)) {
+		if m != nil && !m.Derived && m.Lineage == row.Lineage &&
+			(r.behind || slices.ContainsFunc(pack.Of(in.Index, e.Shard), isNewest) || slices.ContainsFunc(in.Found, isNewest)) {
 			return neededByShard
 		}
 		if in.Frozen {

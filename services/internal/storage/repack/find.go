@@ -72,9 +72,19 @@ func indexedSlices(root *pack.Root) (n int) {
 }
 
 // findPacks reads the directories of the packs that the root does not know, the oldest uploads first. A pack that
-// cannot be read or exceeds the limit is left for the next round, like one that the listing omits.
+// cannot be read, or an upload beyond the limit, is left for the next round, like one that the listing omits.
 func (r *round) findPacks(ctx context.Context) error {
 	refs := slices.DeleteFunc(r.unknown(), func(ref pack.Ref) bool { return !ref.Key.Kind.IsPack() })
+	// A rewritten pack may hold cuts, and is verified by its number, so it never waits.
+	uploaded := func(ref pack.Ref) bool { return ref.Key.Kind == pack.Uploaded }
+	rewritten, err := r.readDirectories(ctx, slices.DeleteFunc(slices.Clone(refs), uploaded), func(pack.Ref) bool { return true })
+	if err != nil {
+		return err
+	}
+	for _, d := range rewritten {
+		r.addFound(d)
+	}
+	refs = slices.DeleteFunc(refs, func(ref pack.Ref) bool { return !uploaded(ref) })
 	left, largest := r.foundLimit(), 0
 	for len(refs) > 0 && left > 0 {
 		// The directories that are read together should not exceed the limit by much.
@@ -92,7 +102,9 @@ func (r *round) findPacks(ctx context.Context) error {
 			refs, left, largest = refs[1:], left-count, max(largest, count)
 		}
 	}
-	r.behind = len(refs) > 0
+	if len(refs) > 0 {
+		r.behind, r.waitingSince = true, meta.Micros(refs[0].Key.Number)
+	}
 	return nil
 }
 

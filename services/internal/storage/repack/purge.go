@@ -124,11 +124,12 @@ func (t *tracker) track(note catalog.PackPurge, pinned bool) {
 	id, version := t.hash(noted(note)), maphash.Comparable(t.seed, note)
 	d, keptAt, root := *t.deleted.find(id), *t.purges.keptAt.find(id), *t.purges.finished.find(version)
 	pinned = pinned || d.pinned
+	mayWait := t.behind && t.waitingSince <= note.Since+meta.Micros(t.opts.Store.Grace().Microseconds()) // An unindexed pack may have its slices.
 	d.foreign = d.foreign || note.Whole && t.unindexed && note.Incarnation < t.floor
 	switch {
 	case !note.Whole && (t.in.Frozen && d.held || pinned && !d.waiting):
 		t.next.keptAt.add(id, t.now)
-	case d.held || t.behind && root == 0 && !pinned || note.Whole && (len(t.unread) > 0 || d.foreign):
+	case d.held || mayWait && !pinned || note.Whole && (len(t.unread) > 0 || d.foreign):
 		if keptAt != 0 {
 			t.next.keptAt.add(id, keptAt)
 		}

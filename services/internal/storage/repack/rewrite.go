@@ -42,11 +42,14 @@ var errRewriteTime = errors.New("the time for rewrites is over")
 // rewrite writes the packs that the plan proposes, without the slices that cannot be read. The plan
 // keeps every input that has a slice which was left out.
 func (r *round) rewrite(ctx context.Context) (proposed bool, _ error) {
-	began := time.Now()
+	began, limit := time.Now(), rewriteFor
+	if r.behind {
+		limit /= 20 // The waiting packs come first.
+	}
 	load := func(i int) (*plan.Window, error) { return r.loadWindow(ctx, i, nil) }
 	err := r.totals.Rewrite(load, func(w plan.Rewrite) error {
 		for rest := w.Outputs; len(rest) > 0; proposed = true {
-			if proposed && time.Since(began) >= rewriteFor {
+			if proposed && time.Since(began) >= limit {
 				return errRewriteTime
 			}
 			var batch []plan.Output

@@ -26,6 +26,8 @@ type round struct {
 	whole  bool // read the index even if nothing seems to have changed
 	again  bool // urgent work is left
 	behind bool // packs are left that exceed the limit of one round
+	// waitingSince is when the oldest of those was uploaded.
+	waitingSince meta.Micros
 
 	now       meta.Micros
 	state     catalog.PackState

@@ -164,7 +164,11 @@ func (r *round) loadWindow(ctx context.Context, i int, written []writtenPack) (*
 // finish decides from the directories of the written packs which packs are kept.
 func (r *round) finish(ctx context.Context) (plan.Result, error) {
 	for i := range r.windows {
-		if r.windows[i].stale {
+		stale := r.windows[i].stale
+		for key := range r.totals.Slices(i, i+1) { // Damage in a later window changes which copy of a slice is needed.
+			stale = stale || r.in.Retire(key)
+		}
+		if stale {
 			w, err := r.loadWindow(ctx, i, r.written)
 			if err != nil {
 				return plan.Result{}, err

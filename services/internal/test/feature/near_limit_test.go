@@ -102,7 +102,8 @@ func TestNearLimitOfAQuota(t *testing.T) {
 		c.Create("n/s", 3)
 		allow := func(n uint64) error { return errorOf(c.Any().SDK().SetQuota(t.Context(), "n", &sdk.Quota{Shards: &n})) }
 		c.Must(allow(4))
-		followAdvice(c, "quota", "namespace n (shards)", "varve quota set", func() error { return allow(5) })
+		c.Eventually("the metric shows the quota", func() bool { return c.Any().Scrape()[`varve_limit_used_ratio{limit="quota"}`] == 0.75 })
+		c.AwaitHealthy()
 	})
 }
 

@@ -63,6 +63,9 @@ func TestNewStreamsGetTheDefaultTTL(t *testing.T) {
 		})
 		c.Must(err)
 
+		if _, err := client.UpdateStream(ctx, "topic", &sdk.StreamSettings{UnlimitedAge: new(true)}, 0, 0); err == nil {
+			t.Error("a stream with the default TTL gets an unlimited retention, want a refusal")
+		}
 		update(&sdk.NamespaceSettings{DefaultTtl: durationpb.New(2 * time.Minute)})
 		request("PUT", "put", http.StatusOK)
 		wantTTL(time.Minute, "plain", "session", "put", "post", "topic")

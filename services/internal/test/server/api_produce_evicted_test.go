@@ -60,7 +60,7 @@ func TestAProducerThatStatesNoIdleTimeContinuesAfterALongPause(t *testing.T) {
 			time.Sleep(time.Second)
 			mustProduce(c, keyedRequest(c, 1, 1))
 		}
-		c.Advance(61 * time.Minute)
+		c.Advance(11 * time.Minute)
 		paused.Idle = durationpb.New(0)
 		_, err := c.Any().Client.Whole.Produce(t.Context(), paused)
 		wantFailure(t, err, varvev1.Reason_REASON_UNKNOWN_PRODUCER, varvev1.Applied_APPLIED_UNKNOWN)
