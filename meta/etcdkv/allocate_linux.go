@@ -27,6 +27,12 @@ func allocate(f *os.File, bytes int64, extend bool) error {
 	}
 }
 
+// sparse reports whether a file lacks most of its blocks.
+func sparse(path string) bool {
+	var stat unix.Stat_t
+	return unix.Stat(path, &stat) == nil && stat.Blocks*512 < stat.Size/2
+}
+
 // freeSpace returns the bytes that are available on the file system of a directory.
 func freeSpace(dir string) (int64, error) {
 	var stat unix.Statfs_t

@@ -9,4 +9,6 @@ import (
 
 func allocate(*os.File, int64, bool) error { return errors.ErrUnsupported }
 
+func sparse(string) bool { return false }
+
 func freeSpace(string) (int64, error) { return 0, errors.ErrUnsupported }

@@ -1,6 +1,10 @@
 package etcdkv
 
-import "go.uber.org/zap"
+import (
+	"context"
+
+	"go.uber.org/zap"
+)
 
 // Refusal is what a start says when etcd stops with a message and an error.
 func Refusal(dir, message string, why error) error {
@@ -19,6 +23,11 @@ func (o *Options) OnSyncDir(f func(path string) error) { o.syncDir = f }
 
 // InTurn runs a function in place of a rewrite of the file.
 var InTurn = (*Store).inTurn
+
+// TakeLeadership makes the member the leader.
+func TakeLeadership(ctx context.Context, s *Store) error {
+	return s.server.MoveLeader(ctx, s.server.Lead(), uint64(s.server.MemberID()))
+}
 
 // Defragment rewrites the data file.
 var Defragment = (*Store).defragment

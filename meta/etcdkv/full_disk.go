@@ -19,6 +19,8 @@ const (
 	fullDiskLease, fullDiskSeconds = 2, 3
 	// diskCheckEvery is how often a member looks at its disk, and how long an answer about the lease is used.
 	diskCheckEvery = 500 * time.Millisecond
+	// resignEvery is how often a member without a reserve gives up the leadership.
+	resignEvery = 5 * time.Second
 	// fullDiskHistory is how much history stays while a disk is full.
 	fullDiskHistory = 10 * time.Second
 
@@ -61,7 +63,7 @@ func (s *Store) watchDisk() {
 	tick := time.NewTicker(diskCheckEvery)
 	defer tick.Stop()
 	var revision int64 // The newest one at the time noted.
-	var noted time.Time
+	var noted, resigned time.Time
 	for {
 		select {
 		case <-tick.C:
@@ -69,7 +71,12 @@ func (s *Store) watchDisk() {
 			return
 		}
 		// A member that has nothing left to protect does not hold the others back.
-		if !s.renewReserve() || !s.DiskFull() {
+		prepared := s.renewReserve()
+		if s.DiskFull() && s.reserve.held() == 0 && s.opt.Network != nil && time.Since(resigned) >= resignEvery {
+			resigned = time.Now()
+			_ = s.server.TryTransferLeadershipOnShutdown() // A waiting leader still sends heartbeats, but serves no lease.
+		}
+		if !prepared || !s.DiskFull() {
 			continue
 		}
 		// A call that fails is made again in a later round.
@@ -77,7 +84,7 @@ func (s *Store) watchDisk() {
 		if _, err := s.server.LeaseRenew(ctx, fullDiskLease); errors.Is(err, lease.ErrLeaseNotFound) {
 			_, _ = s.server.LeaseGrant(ctx, &pb.LeaseGrantRequest{ID: fullDiskLease, TTL: fullDiskSeconds})
 		}
-		if time.Since(noted) >= fullDiskHistory {
+		if time.Since(noted) >= max(fullDiskHistory, time.Duration(s.server.Backend().SizeInUse()/slowListing)*time.Second) {
 			if revision > 0 && (s.opt.NeedsHistory == nil || !s.opt.NeedsHistory(ctx)) {
 				_, _ = s.client.Compact(ctx, revision)
 			}
@@ -99,9 +106,8 @@ func (s *Store) checkDisks(ctx context.Context) error {
 	if !alone && (asked == nil || time.Since(*asked) >= diskCheckEvery) && s.disks.asked.CompareAndSwap(asked, new(time.Now())) {
 		ctx, cancel := context.WithTimeout(ctx, time.Second)
 		defer cancel()
-		if r, err := s.client.TimeToLive(ctx, fullDiskLease); err == nil {
-			s.disks.full.Store(r.GrantedTTL > 0)
-		}
+		r, err := s.client.TimeToLive(ctx, fullDiskLease)
+		s.disks.full.Store(err == nil && r.GrantedTTL > 0)
 	}
 	if s.DiskFull() || s.disks.full.Load() {
 		return meta.Errorf(meta.ErrExhausted, "the catalog accepts nothing new, because the disk of one of its members is full: "+

@@ -145,3 +145,37 @@ func TestFullDiskOfOneMemberRefusesNewKeysEverywhere(t *testing.T) {
 		}
 	})
 }
+
+func TestALeaderWhoseReserveIsUsedUpLetsTheOthersGoOn(t *testing.T) {
+	t.Parallel()
+	onSmallDisk(t, func(d smallDisk, small etcdkv.Options) {
+		urls := free(t, 6)
+		small.ReserveBytes = 1 << 20
+		var stores [3]*etcdkv.Store
+		var errs [3]error
+		var starts sync.WaitGroup
+		for i, opt := range []etcdkv.Options{small, options(t.TempDir()), options(t.TempDir())} {
+			opt.Name, opt.Tick = fmt.Sprint("m", i), 50*time.Millisecond
+			opt.Network = &etcdkv.Network{ListenClients: urls[i], ListenPeers: urls[3+i], Members: map[string]string{"m0": urls[3], "m1": urls[4], "m2": urls[5]}}
+			starts.Go(func() { stores[i], errs[i] = etcdkv.Open(t.Context(), opt) })
+		}
+		starts.Wait()
+		if err := errors.Join(errs[:]...); err != nil {
+			t.Fatal(err)
+		}
+		for _, s := range stores {
+			t.Cleanup(func() { s.Close() })
+		}
+		defer d.empty(t)
+		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
+		defer cancel()
+		_ = etcdkv.TakeLeadership(ctx, stores[0]) // The others must go on whoever leads.
+		for err := error(nil); err == nil; {
+			d.fill()
+			ctx, cancel := context.WithTimeout(t.Context(), 3*time.Second)
+			err = rewrite(ctx, stores[0], 50<<10)
+			cancel()
+		}
+		awaitCreation(t, stores[1], nil)
+	})
+}

@@ -109,6 +109,8 @@ func Open(ctx context.Context, opt Options) (*Store, error) {
 		opt.awaitSpace = func(snapshot bool) {
 			if s := started.Load(); s != nil {
 				s.awaitSpace(snapshot)
+			} else { // It replays its log or catches up.
+				space.makeFree(workingSpace + space.segment)
 			}
 		}
 	}

@@ -49,6 +49,10 @@ func (r *reserve) held() int64 {
 func (r *reserve) prepare(dataBytes, free int64) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+	if sparse(r.path()) { // The file system only pretends to allocate, as ZFS does.
+		r.inUse.Store(false)
+		return true
+	}
 	dataBytes = (dataBytes>>20 + 1) << 20
 	// etcd makes its next log files under these two names, and keeps a file that exists.
 	// The last write to a log file goes beyond the size of a segment.

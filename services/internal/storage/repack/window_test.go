@@ -119,3 +119,24 @@ func TestRewritesAreWrittenInBatches(t *testing.T) {
 		w.checkAll()
 	})
 }
+
+// Rows: S9
+func TestDamageInOneWindowKeepsTheSoundCopyInAnother(t *testing.T) {
+	inWorld(t, func(w *world) {
+		a, b, gone := w.create("a"), w.create("b"), w.create("a2")
+		twice := w.slice(b)
+		damaged := w.upload(w.slice(a), w.slice(gone), twice).Key.String()
+		p := w.start()
+		p.opts.Limits.BatchSlices = 1
+		p.converge()
+		w.flip(damaged, inText(a.record(0)))
+		w.flip(damaged, inText(b.record(0)))
+		w.upload(twice)
+		w.delete(gone, true)
+		p.run()
+		time.Sleep(10 * interval)
+		if len(w.holding(b.record(0))) == 0 {
+			w.Error("the only sound copy of a record was deleted")
+		}
+	})
+}
