@@ -30,6 +30,22 @@ func ShiftedClocks(offset *atomic.Int64) func(*Node, *node.Options) {
 	}
 }
 
+// SkippedTime is [ShiftedClocks] that also shifts the bucket's clock, so that the brokers accept the
+// new time within seconds. Retentions and schedules follow it, but timers and leases do not.
+func SkippedTime(offset *atomic.Int64) func(*Node, *node.Options) {
+	return func(n *Node, o *node.Options) {
+		ShiftedClocks(offset)(n, o)
+		o.Bucket = datedBucket{o.Bucket, o.Now}
+	}
+}
+
+type datedBucket struct {
+	bucket.Bucket
+	now func() time.Time
+}
+
+func (b datedBucket) Time(context.Context) (time.Time, error) { return b.now(), nil }
+
 // SignedBy returns an [Options.Tune] that turns on --direct-reads, with a bucket whose URLs signer makes.
 func SignedBy(signer bucket.Presigner) func(*Node, *node.Options) {
 	return func(_ *Node, o *node.Options) {
