@@ -29,6 +29,7 @@ func (s Tokens) Create(ctx context.Context, p access.Principal, r access.CreateR
 		return access.Token{}, "", err
 	}
 	defer s.save(ctx, &err, nil)
+	r.VerifiedTime, _ = s.broker.Clock().VerifiedTime() // It is 0 after an error.
 	return s.opts.Authority.Create(ctx, p, r)
 }
 

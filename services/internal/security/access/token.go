@@ -27,6 +27,10 @@ const (
 	maxPuts = 500
 
 	minLifetime = time.Second
+
+	// keepExpired is how long an expired token stays listed, and tells its holder when it expired.
+	// After that, each new token deletes up to maxOutdated of them.
+	keepExpired, maxOutdated = 7 * 24 * time.Hour, 100
 )
 
 // Token describes a token without its secret.
@@ -75,6 +79,9 @@ type CreateRequest struct {
 	Name     string // Empty selects a random name.
 	Scopes   []string
 	Lifetime *time.Duration // Nil makes the token expire with the caller's.
+
+	// VerifiedTime decides which tokens have expired long ago and are deleted. It is 0 if the clock is in doubt.
+	VerifiedTime meta.Micros
 }
 
 // Create issues a token and returns it with its secret.
@@ -97,7 +104,7 @@ func (a *Authority) Create(ctx context.Context, p Principal, r CreateRequest) (_
 		if refused := s.check(issuer, now); refused != nil {
 			return nil, a.refuse(refused)
 		}
-		return s.planCreate(row, now)
+		return s.planCreate(row, now, r.VerifiedTime)
 	})
 	if err != nil {
 		return Token{}, "", err
@@ -135,9 +142,9 @@ func (a *Authority) newRow(issuer *identity, r CreateRequest, secret string) (ro
 	return row, err
 }
 
-// planCreate returns the next change that creates a row. Expired tokens are deleted only here,
-// when their name or their place is needed, so a wrong clock alone deletes none.
-func (s *state) planCreate(row catalog.TokenRow, now time.Time) (*catalog.TokenChange, error) {
+// planCreate returns the next change that creates a row. Expired tokens are deleted only here: when
+// their name or their place is needed, or by the verified time. So a wrong clock alone deletes none.
+func (s *state) planCreate(row catalog.TokenRow, now time.Time, verified meta.Micros) (*catalog.TokenChange, error) {
 	if old := s.tokens[row.ID]; old != nil && !old.expired(now) {
 		return nil, meta.Errorf(meta.ErrExists, "token %s exists already: choose another name, or revoke it first", row.ID)
 	}
@@ -159,12 +166,23 @@ func (s *state) planCreate(row catalog.TokenRow, now time.Time) (*catalog.TokenC
 		full = meta.Invalidf("the cluster has reached the limit of %d tokens: revoke some, or use JWTs", limit)
 	}
 	if full == nil {
-		return &catalog.TokenChange{Put: []catalog.TokenRow{row}}, nil
+		return &catalog.TokenChange{Put: []catalog.TokenRow{row}, Delete: s.outdated(verified, row.ID)}, nil
 	}
 	if expired := slices.DeleteFunc(candidates, func(id string) bool { return !s.tokens[id].expired(now) }); len(expired) > 0 {
 		return deletion(expired), nil
 	}
 	return nil, full
+}
+
+// outdated returns some tokens that have been expired for keepExpired, except one that is being replaced.
+func (s *state) outdated(verified meta.Micros, replaced string) (ids []string) {
+	before := verified.Time().Add(-keepExpired)
+	for id, who := range s.tokens {
+		if verified != 0 && len(ids) < maxOutdated && id != replaced && who.expired(before) {
+			ids = append(ids, id)
+		}
+	}
+	return ids
 }
 
 // deletion deletes as many of the tokens, from the first on, as one transaction can.
