@@ -102,6 +102,7 @@ var inFull = [][]string{
 	{"-run=^TestIdleStreams", "./services/internal/cli", "-streams=1000000"},
 	{"-run=^TestPollingWakesNoTopic", "./services/internal/kafka", "-polled-topics=10000"},
 	{"-run=^TestB165_SessionsLeave", "./services/internal/edge", "-sessions=10000"},
+	{"-run=^TestWeeksOfSteadyLoad", "./services/internal/test/server", "-brokers=3", "-days=36", "-daytime=75m"},
 	{"-run=^TestSim", "./services/internal/replica/sim", "-seeds=100000"},
 	{"-run=^TestModel", "./services/internal/test/model", "-seed=0", "-seeds=2000", "-process-seeds=60"},
 }
