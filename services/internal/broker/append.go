@@ -51,13 +51,17 @@ type Append struct {
 	// after the answers of all earlier leaderships, and must not block.
 	Guard func() error
 
-	term *Term // The term that makes this append; its hold does not apply to it.
+	term     *Term       // The term that makes this append; its hold does not apply to it.
+	verified meta.Micros // See [replica.Propose.VerifiedTime]. Only the first batch of a producer has it.
 }
 
 // logBytes returns the most bytes that the append adds to the log, without the header of its entry.
 func (a *Append) logBytes() int64 {
 	n := int64(len(a.Batch))
 	if a.Relaxed {
+		n += entry.HeaderSize + entry.EvictSize
+	}
+	if a.verified != 0 {
 		n += entry.HeaderSize + entry.EvictSize
 	}
 	if a.Begin != nil {
@@ -139,6 +143,9 @@ func (b *Broker) Append(ctx context.Context, id meta.ShardID, a Append, done fun
 	if err := b.terms.await(ctx, id, &a); err != nil {
 		return err
 	}
+	if info, err := batch.Parse(a.Batch); err == nil && info.Producer.Sequence == 0 && b.opts.Catalog.Enabled(catalog.FeatureSteadyLoad) {
+		a.verified, _ = b.wallClock.VerifiedTime() // It is 0 after an error.
+	}
 	s, room := b.admitNow(id, a.Via, a.logBytes())
 	if s == nil {
 		var err error
@@ -150,7 +157,7 @@ func (b *Broker) Append(ctx context.Context, id meta.ShardID, a Append, done fun
 	credit, pool, data := room.credit, a.Pool, a.Batch
 	s.proposeBatch(&a, &replica.Propose{
 		Kind: a.kind(), Bytes: a.Batch, Note: a.Note, Relaxed: a.Relaxed, Follows: a.Follows, Transactional: a.Transactional, Begin: a.Begin,
-		ExpectedOffset: a.ExpectedOffset, FenceToken: a.FenceToken, Level: a.Level,
+		ExpectedOffset: a.ExpectedOffset, FenceToken: a.FenceToken, Level: a.Level, VerifiedTime: a.verified,
 		NotBefore: a.NotBefore, NoteEviction: a.Relaxed && b.opts.Catalog.Enabled(catalog.FeatureSteadyLoad),
 	}, func(r replica.Answer) {
 		b.credit.Release(credit)

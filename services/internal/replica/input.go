@@ -159,6 +159,8 @@ type Propose struct {
 	// NotBefore, unless it is 0, is a time before which the Batch was never sent. An unknown producer is
 	// refused if the shard may have stored the batch since then and forgotten it.
 	NotBefore meta.Micros
+	// VerifiedTime, unless it is 0, lets a Batch evict the producers that have expired by that time. It needs format level 4.
+	VerifiedTime meta.Micros
 	// Inherited is the offset below which the records come from earlier lineages. A producer whose last batch
 	// is among them may skip sequences, unless Follows is set.
 	Inherited meta.Offset

@@ -80,7 +80,7 @@ func (r *Replica) proposeBatch(p *Propose) {
 		r.refuse(p.ID, err)
 		return
 	}
-	if !r.admitBatchOf(&h, p) {
+	if !r.evictSilent(p) || !r.admitBatchOf(&h, p) {
 		return
 	}
 	var v verdict
