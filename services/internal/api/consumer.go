@@ -44,9 +44,10 @@ type ConsumerForwarder interface {
 
 // RunGroups runs the coordinators of groups and of transactions until ctx ends.
 func (s *Service) RunGroups(ctx context.Context) error {
-	var transactions sync.WaitGroup
-	defer transactions.Wait()
-	transactions.Go(func() { s.core.transactions.Run(ctx) })
+	var tasks sync.WaitGroup
+	defer tasks.Wait()
+	tasks.Go(func() { s.core.transactions.Run(ctx) })
+	tasks.Go(func() { s.core.sweepGroups(ctx) })
 	s.core.coordinator.Run(ctx)
 	return nil
 }

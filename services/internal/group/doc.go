@@ -15,6 +15,7 @@
 // A record holds one whole group as JSON, or its deletion, or nothing. The generation of a group
 // is the offset of the record that last changed it, plus one. A partition whose log has grown to
 // several times the size of its groups appends all of them again and trims the records before.
+// [Coordinator.Sweep] does that for small logs too, and deletes the groups that hold nothing.
 //
 // Every append names the offset that it expects. A broker that loads groups with members first
 // appends an empty record, which makes the appends of all earlier coordinators fail, and which
