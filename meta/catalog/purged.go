@@ -87,8 +87,14 @@ func (c *Catalog) ForgetPurged(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	cluster, err := c.Cluster(ctx)
+	if err != nil {
+		return err
+	}
+	// A restore imports the snapshots of earlier generations after the purges, although they may be older.
+	own := snapshotKey(meta.SnapshotID{Generation: cluster.Generation})
 	for _, kv := range records {
-		if slices.ContainsFunc(snapshots, func(s KeyValue) bool { return s.Created < kv.Mod }) {
+		if slices.ContainsFunc(snapshots, func(s KeyValue) bool { return s.Created < kv.Mod || s.Key < own }) {
 			continue
 		}
 		t := Transaction{If: unchanged(kv.Key, kv.Mod, kv.Value), Then: []Op{{Key: kv.Key, Delete: true}}}

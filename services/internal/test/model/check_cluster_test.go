@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"net/http"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -84,6 +85,8 @@ func (r *run) objectWith(text string) string {
 
 func (r *run) checkNoRecords() {
 	if key := r.objectWith(marker); key != "" {
-		notYet("object %s still holds a record", key)
+		own, _ := r.target.buckets()
+		content, _, _ := own.Load(context.Background(), key, 1<<30)
+		notYet("object %s still holds the records %s", key, regexp.MustCompile(marker+`\d*`).FindAll(content, 5))
 	}
 }
