@@ -48,7 +48,7 @@
 // A shard counts as deleted once the catalog has its tombstone and the bucket is known to have that
 // too. The catalog's notes only say which purges override snapshots and since when they wait. A
 // deleted shard that has slices but no note gets a new note. One whose tombstone has been folded
-// is found by the daily audit.
+// gets that back when its pack is found, or at the latest in the daily audit.
 //
 // # Locks
 //

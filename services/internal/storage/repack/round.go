@@ -125,8 +125,9 @@ func (r *round) run(ctx context.Context) error {
 		return err
 	}
 	r.scheduleDeletes(audit)
+	r.unfold(ctx)
 	if audit {
-		r.reportUnowned(ctx)
+		r.reportUnowned()
 		r.audited = time.Now()
 	}
 	r.settled = settled{}

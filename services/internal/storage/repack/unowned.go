@@ -20,11 +20,15 @@ type unowned struct {
 	waiting []meta.Tombstone
 }
 
-// countUnowned adds the unowned shards of a window.
-func (r *round) countUnowned(ctx context.Context, in *plan.Input) error {
-	live := map[meta.ShardID]bool{}
-	eachEntry(in, func(e *pack.Entry) {
-		if !e.IsCut() && in.Fate(e.Shard) == plan.Live {
+// countUnowned adds the unowned shards of a window: all in an audit, and otherwise those in packs that turn up late.
+func (r *round) countUnowned(ctx context.Context, in plan.Input, audit bool) error {
+	if !audit {
+		in.Index = nil
+	}
+	live, late := map[meta.ShardID]bool{}, r.now-meta.Micros(r.opts.Store.Grace().Microseconds())
+	eachEntry(&in, func(e *pack.Entry) {
+		usual := !audit && e.Pack.Kind == pack.Uploaded && meta.Micros(e.Pack.Number) > late
+		if !usual && !e.IsCut() && in.Fate(e.Shard) == plan.Live {
 			live[e.Shard] = true
 		}
 	})
@@ -77,8 +81,7 @@ func (r *round) unfold(ctx context.Context) {
 	u.waiting = nil
 }
 
-func (r *round) reportUnowned(ctx context.Context) {
-	r.unfold(ctx)
+func (r *round) reportUnowned() {
 	r.report.unowned.Set(float64(r.unowned.shards))
 	if r.unowned.shards > 0 {
 		r.opts.Logger.Warn("packs hold records of shards that the catalog does not know, such as streams that a restore left out; they are kept",

@@ -120,8 +120,8 @@ func (r *round) examine(ctx context.Context, audit bool) error {
 		if err == nil {
 			err = r.dropUnpacked(ctx, &in)
 		}
-		if err == nil && audit {
-			err = r.countUnowned(ctx, &in)
+		if err == nil {
+			err = r.countUnowned(ctx, in, audit)
 		}
 		if err != nil {
 			return err

@@ -149,7 +149,7 @@ func TestANameThatASnapshotKeepsIsNotFolded(t *testing.T) {
 
 func awaitErased(c *nodetest.Cluster, text string) {
 	c.T.Helper()
-	c.Within(time.Hour, "the records leave the bucket", func() bool {
+	c.Within(5*time.Minute, "the records leave the bucket", func() bool {
 		keys, err := nodetest.FlipText(c.Context(), nodetest.CloneBucket(c.T, c.Bucket), text)
 		return err == nil && len(keys) == 0
 	})
