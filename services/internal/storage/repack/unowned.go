@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/services/internal/storage/tombstone"
 	"github.com/varve-io/varve/tiering/pack"
 	"github.com/varve-io/varve/tiering/pack/plan"
@@ -68,7 +69,8 @@ func (r *round) unfold(ctx context.Context) {
 	deleted := map[meta.Tombstone]bool{}
 	for _, t := range found {
 		deleted[t], r.again, r.unproven = true, true, true
-		err = cmp.Or(err, r.opts.Catalog.RaiseTombstone(ctx, t))
+		note := catalog.Purge{Stream: t.Stream, Incarnation: t.Through} // It keeps the row from being folded again.
+		err = cmp.Or(err, r.opts.Catalog.NotePackPurge(ctx, note), r.opts.Catalog.RaiseTombstone(ctx, t))
 	}
 	if err != nil {
 		r.report.failed(opTombstone, err)
