@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"iter"
 	"math"
 	"slices"
 	"sync"
@@ -206,21 +207,48 @@ func (b *balancer) checkHealth(ctx context.Context) (string, error) {
 	}
 	why, err := b.Unhealthy(ctx)
 	if why == "" && err == nil {
-		// A check reads every shard's row, so a large cluster is checked less often.
+		// A check has every broker visit its shards, so a large cluster is checked less often.
 		b.healthy = time.Now().Add(4 * time.Since(began))
 	}
 	return why, err
 }
 
-// plan reads the rows of all shards that have replicas, and replaces the list of moves.
+// plan replaces the list of moves. It reads the rows of the shards only if their counts call for a move.
 func (b *balancer) plan(ctx context.Context, here []catalog.BrokerRow) error {
+	if b.Census != nil && !b.started && len(b.failed) == 0 {
+		if err := b.planFrom(b.countedRows(ctx), here); err != nil || len(b.moves) == 0 {
+			return err
+		}
+		b.moves, b.planned = nil, false // These moves name no shards.
+	}
+	return b.planFrom(b.cat.EachServed(ctx), here)
+}
+
+// countedRows yields a row without an id for each shard in the census.
+func (b *balancer) countedRows(ctx context.Context) iter.Seq2[catalog.ShardRow, error] {
+	return func(yield func(catalog.ShardRow, error) bool) {
+		placements, err := b.Census.Placements(ctx)
+		if err != nil {
+			yield(catalog.ShardRow{}, err)
+		}
+		for _, p := range placements {
+			for range p.Shards {
+				if !yield(p.Row, nil) {
+					return
+				}
+			}
+		}
+	}
+}
+
+func (b *balancer) planFrom(rows iter.Seq2[catalog.ShardRow, error], here []catalog.BrokerRow) error {
 	l := layout{pinned: b.failed, keepReplicas: b.Mover == nil || b.RebalanceRate <= 0}
 	for _, r := range here {
 		if !r.Draining && !b.Prober.Unresponsive(r.ID) {
 			l.brokers = append(l.brokers, r)
 		}
 	}
-	for row, err := range b.cat.EachServed(ctx) {
+	for row, err := range rows {
 		if err != nil {
 			return err
 		}

@@ -49,6 +49,8 @@ type Options struct {
 	// Unhealthy says what is wrong with the cluster, or returns "". Rebalancing pauses while
 	// something is. If it is nil, only the registrations are considered.
 	Unhealthy func(context.Context) (string, error)
+	// Census saves reading the rows of shards that need nothing. It may be nil.
+	Census *catalog.Census
 	// Progress receives the state of rebalancing. It may be nil.
 	Progress *Progress
 	// Patience is how long half of the brokers may be gone, all at once, before

@@ -14,7 +14,8 @@
 //	      deposed, or no catalog
 //
 // Whose registration changed decides whose shards are gone through, found in the
-// catalog's index by broker, a page at a time. While nothing changes nothing is read.
+// catalog's index by broker, a page at a time. While nothing changes nothing is read, and
+// neither are the rows if the catalog's census shows that none of them needs a change.
 //
 //	a broker is                       what it leads            what it holds
 //	back under the same storage id    stays: it asks itself    stays

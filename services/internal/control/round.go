@@ -3,6 +3,7 @@ package control
 import (
 	"context"
 	"errors"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -187,6 +188,9 @@ func (p *plan) by(t time.Time) {
 
 // pages hands on all that a broker is a member of, and keeps the roll fresh meanwhile.
 func (r *round) pages(ctx context.Context, id meta.BrokerID, see func(context.Context, catalog.ShardRow) error) error {
+	if r.inOrder(ctx, id) {
+		return nil
+	}
 	var last *meta.ShardID
 	for {
 		rows, more, err := r.cat.Held(ctx, id, last, pageShards)
@@ -201,6 +205,23 @@ func (r *round) pages(ctx context.Context, id meta.BrokerID, see func(context.Co
 			return err
 		}
 	}
+}
+
+// inOrder reports whether the census shows that every shard of a broker has enough members, all of them in service.
+func (r *round) inOrder(ctx context.Context, id meta.BrokerID) bool {
+	away := func(m meta.Member) bool {
+		s := r.roll.known[m.Broker]
+		return s.missing || s.row.Draining || s.unresponsive || s.row.Storage != m.Storage
+	}
+	// The shards of a lost broker must not wait for a count.
+	if r.Census == nil || away(meta.Member{Broker: id, Storage: r.roll.known[id].row.Storage}) {
+		return false
+	}
+	placements, err := r.Census.Placements(ctx)
+	return err == nil && !slices.ContainsFunc(placements, func(p catalog.Placement) bool {
+		_, holds := p.Row.Member(id)
+		return holds && (len(p.Row.Members) < r.Copies || slices.ContainsFunc(p.Row.Members, away))
+	})
 }
 
 // each does something for every row, several at once.
