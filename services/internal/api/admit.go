@@ -15,6 +15,12 @@ func (s *Service) Admit(ctx context.Context, p access.Principal, from access.Ori
 	return s.core.opts.Authority.Admit(ctx, p, from)
 }
 
+// AdmitSession returns a retryable error while the broker has no memory for another long-lived request.
+func (s *Service) AdmitSession(ctx context.Context) error {
+	_, err := s.core.broker.AdmitSession(ctx)
+	return err
+}
+
 // Authority returns the service's [Options.Authority], which is nil if it does not use tokens.
 func (s *Service) Authority() *access.Authority { return s.core.opts.Authority }
 

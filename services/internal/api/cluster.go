@@ -90,7 +90,7 @@ type ShardCounts struct {
 // ListBrokersRequest selects brokers.
 type ListBrokersRequest struct {
 	Only        []meta.BrokerID // Empty selects all.
-	CountShards bool            // Counting reads the row of every shard that a broker holds.
+	CountShards bool            // The first count reads the row of every shard that has replicas.
 }
 
 // ListBrokers returns the brokers that are registered or hold replicas, ordered by id.
@@ -123,25 +123,23 @@ func (s Cluster) countShards(ctx context.Context, brokers []Broker, registered [
 	for i := range brokers {
 		brokers[i].Counts = new(ShardCounts)
 	}
-	rows := s.catalog.EachServed(ctx)
-	if len(brokers) == 1 {
-		rows = s.catalog.EachHeld(ctx, brokers[0].ID)
+	placements, err := s.broker.Census().Placements(ctx)
+	if err != nil {
+		return err
 	}
-	for row, err := range rows {
-		if err != nil {
-			return err
-		}
+	for _, p := range placements {
+		row, shards := p.Row, uint64(p.Shards)
 		for i := range brokers {
 			b := &brokers[i]
 			if _, holds := row.Member(b.ID); !holds {
 				continue
 			}
-			b.Counts.Holds++
+			b.Counts.Holds += shards
 			if row.Leader.Broker == b.ID {
-				b.Counts.Leads++
+				b.Counts.Leads += shards
 			}
 			if control.Stuck(row, registered, b.ID) {
-				b.Counts.Stuck++
+				b.Counts.Stuck += shards
 			}
 		}
 	}

@@ -45,7 +45,10 @@ func (s Records) ReadSession(ctx context.Context, p access.Principal, r ReadSess
 			return meta.Invalidf("heartbeat %v is out of range: use %v to %v", session.interval, minHeartbeat, maxHeartbeat)
 		}
 	}
-	c, err := s.openCursor(ctx, p, &r.ReadRequest)
+	var c *cursor
+	if ctx, err = s.broker.AdmitSession(ctx); err == nil {
+		c, err = s.openCursor(ctx, p, &r.ReadRequest)
+	}
 	if settle(ctx, err); err != nil {
 		return err
 	}

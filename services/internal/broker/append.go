@@ -246,7 +246,7 @@ func (b *Broker) admit(ctx context.Context, id meta.ShardID, a Append) (s *shard
 	if a.NoWait {
 		return nil, room{}, ErrWouldWait
 	}
-	if s, err = b.shard(ctx, id); err != nil {
+	if s, err = b.shardForClient(ctx, id); err != nil {
 		return nil, room{}, err
 	}
 	if a.Patience != nil {

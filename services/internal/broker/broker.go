@@ -41,6 +41,7 @@ type Broker struct {
 	placer      placer
 	connections connections
 	evictor     evictor
+	memory      memoryGuard
 	traffic     traffic
 	observer    atomic.Pointer[Observer]
 	lateMarkers atomic.Int64 // See admitMarker.
@@ -127,6 +128,7 @@ func (b *Broker) start(ctx context.Context, found *replay) error {
 	found.shards = nil // the log keeps its options, and they name the replay
 	b.watch.reportUnknown(ctx, catalog.Update{Assigned: assigned})
 	b.events.collect(b)
+	b.memory.start(b)
 	if err := b.wallClock.Start(ctx, b.opts.Group); err != nil {
 		return err
 	}
@@ -136,6 +138,7 @@ func (b *Broker) start(ctx context.Context, found *replay) error {
 			return err
 		}
 	}
+	b.opts.Group.Go("census", b.census.Run)
 	b.opts.Group.Go("features", b.followFeatures)
 	b.opts.Group.Go("growth", b.followGrowth)
 	b.followSettings(started)
@@ -155,7 +158,7 @@ func (b *Broker) start(ctx context.Context, found *replay) error {
 	b.opts.Group.Go("storage", b.guard)
 	b.eraser.Start()
 	b.repairs.Enable()
-	for _, s := range b.shards.all() {
+	for _, s := range b.shards.unsorted() {
 		repairShard{s}.resumeRepair()
 	}
 	return nil

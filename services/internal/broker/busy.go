@@ -64,7 +64,7 @@ func (s *shard) rest() {
 	s.mention.used = false
 	s.awake.Rest()
 	if a, ok := s.awake.Sleep(); ok {
-		s.awake, s.asleep, s.stream = nil, &a, nil
+		s.awake, s.asleep, s.streamAt = nil, &a, 0
 	}
 	s.wait.rest()
 	if o := s.others; o != nil {

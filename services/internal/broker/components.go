@@ -23,6 +23,7 @@ import (
 // once, while the broker opens.
 type components struct {
 	streams     *streamcache.Cache
+	census      *catalog.Census
 	registry    *membership.Registry
 	wallClock   *clock.Guard
 	expiryClock heldClock
@@ -49,6 +50,9 @@ func (c *components) Streams() *streamcache.Cache { return c.streams }
 // Registry lists the brokers of the cluster.
 func (c *components) Registry() *membership.Registry { return c.registry }
 
+// Census counts the shards of the cluster.
+func (c *components) Census() *catalog.Census { return c.census }
+
 // Clock judges the broker's wall clock.
 func (c *components) Clock() *clock.Guard { return c.wallClock }
 
@@ -67,7 +71,7 @@ func (c *components) build(b *Broker) {
 	}
 	c.streams = streamcache.New(streamcache.Options{
 		Catalog: o.Catalog, Defaults: o.Defaults, AutoCreate: o.AutoCreate, Loaded: b.applySettings, Held: b.heldStream,
-		Place: b.placer.firstEpoch, Admit: b.evictor.admit,
+		Place: b.placer.firstEpoch, Admit: b.admitStream,
 	})
 	c.registry = membership.New(membership.Options{
 		Host: membershipHost{b}, Catalog: o.Catalog, Logger: o.Logger, Cluster: o.Log.Cluster, Dir: o.Log.Dir, Prober: cluster.Prober, Duty: cluster.Duty,
@@ -89,6 +93,7 @@ func (c *components) build(b *Broker) {
 		Host: snapshotHost{b}, Group: o.Group, Catalog: o.Catalog, Store: o.Store, Logger: o.Logger,
 		Broker: b.self.Broker, Boot: b.boot, CaptureOn: captureOn(cluster.Capture),
 	})
+	c.census = catalog.NewCensus(o.Catalog)
 	c.expiry = newExpiry(b)
 	c.hibernated = newHibernatedStates()
 	c.compactor = newCompactor(b)

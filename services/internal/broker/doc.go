@@ -21,6 +21,7 @@
 //     followers that lag, and retransmits.
 //   - placer chooses leaders and members, and hands leadership over.
 //   - connections tells replicas of restarted brokers, and evictor hibernates shards early.
+//   - memoryGuard delays and then refuses new streams, wake-ups and sessions when the heap is nearly full.
 //   - busy lists the shards that have periodic work, so that idle shards cost no time.
 //
 // All other work is in the packages archive, reader, snapshot, gc, repair, upkeep, credit, clock,

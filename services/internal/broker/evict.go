@@ -11,8 +11,10 @@ import (
 )
 
 const (
-	// maxEvicting bounds the shards that are being hibernated early at one time.
+	// maxEvicting bounds the shards that are selected in one second. Twice as many may be under way.
 	maxEvicting = 1024
+	// evictingSteadily is how many shards it takes to select that many in every second, since active ones stay.
+	evictingSteadily = 16 * maxEvicting
 	// maxAdmitWait is how long the creation of a stream waits for others to hibernate.
 	maxAdmitWait = 2 * time.Second
 	// evictPatience is how long a selected shard may take before another is selected in its place.
@@ -20,8 +22,8 @@ const (
 )
 
 // evictor hibernates the least recently used shards while the broker holds more than
-// [Options.OpenShards]. Only a leader can do that, so each broker evicts the same fraction of those
-// that it leads. An active shard stays, and no request is refused.
+// [Options.OpenShards], or fewer if memory is short. Only a leader can do that, so each broker evicts the same
+// fraction of those that it leads. An active shard stays, and no request is refused.
 type evictor struct {
 	b        *Broker
 	behind   atomic.Bool           // Shards are opened faster than they hibernate.
@@ -49,7 +51,7 @@ func (e *evictor) run(ctx context.Context) error {
 		if tick%60 == 0 {
 			e.tried = map[meta.ShardID]bool{}
 		}
-		held, limit := e.b.shards.len(), e.b.opts.OpenShards()
+		held, limit := e.b.shards.len(), int(float64(e.b.opts.OpenShards())*(1-e.b.memory.shortage()))
 		maps.DeleteFunc(e.pending, func(s *shard, since time.Time) bool {
 			if e.b.shards.find(s.id) != s {
 				e.advanced = time.Now()
@@ -62,7 +64,7 @@ func (e *evictor) run(ctx context.Context) error {
 		})
 		evicting := held > limit && e.evict(held-limit+limit/20, held) > 0
 		// Waiting would not help while nothing hibernates, as in an outage of the bucket.
-		e.behind.Store(evicting && held > limit+limit/10 && time.Since(e.advanced) < evictPatience)
+		e.behind.Store(evicting && held > max(limit+limit/10, min(2*limit, evictingSteadily)) && time.Since(e.advanced) < evictPatience)
 	}
 	return nil
 }
@@ -70,7 +72,7 @@ func (e *evictor) run(ctx context.Context) error {
 // evict does this broker's part of hibernating excess shards, and returns how many are about to.
 func (e *evictor) evict(excess, held int) int {
 	led := e.b.byUse((*shard).evictable)
-	want := min((len(led)*excess+held-1)/held, maxEvicting)
+	want := min((len(led)*excess+held-1)/held, len(e.pending)+maxEvicting, 2*maxEvicting)
 	for i := len(led) - 1; i >= 0 && len(e.pending) < want && led[i].idle > activeFor; i-- {
 		if s := led[i].shard; !e.tried[s.id] && s.retire() {
 			e.pending[s], e.tried[s.id] = time.Now(), true

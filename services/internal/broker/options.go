@@ -36,6 +36,7 @@ type Options struct {
 
 	UploadConcurrency int        // large segments that are uploaded at once; default 8
 	OpenShards        func() int // above this number, the least recently used shards hibernate early; nil means no limit
+	Heap              Heap       // nil means no memory limit
 	Scratch           string     // directory for temporary files; default: the system's
 	// SharedBelow is the size below which a shard's tail is uploaded in a shared object; 0 means never.
 	SharedBelow int64

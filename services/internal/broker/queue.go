@@ -13,7 +13,7 @@ import (
 // LeadQueue makes this broker lead a shard, and keeps the shard from hibernating until the result
 // is closed.
 func (b *Broker) LeadQueue(ctx context.Context, id meta.ShardID) (queue.Shard, error) {
-	s, err := b.shard(ctx, id)
+	s, err := b.shardForClient(ctx, id)
 	if err == nil {
 		err = s.lead(ctx)
 	}

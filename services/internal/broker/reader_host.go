@@ -26,7 +26,7 @@ func (s *shard) ends() Ends {
 type readerHost struct{ b *Broker }
 
 func (h readerHost) Lead(ctx context.Context, id meta.ShardID) (reader.Shard, error) {
-	s, err := h.b.shard(ctx, id)
+	s, err := h.b.shardForClient(ctx, id)
 	if err == nil {
 		err = s.lead(ctx)
 	}

@@ -42,7 +42,7 @@ type shard struct {
 	gone     error             // why the shard is no more; nil while it is
 	row      placing           // of the newest row that was read
 	settings streamFacts       // as last read; zero before the first leadership
-	stream   *Stream           // all that was read; nil at rest
+	streamAt catalog.Revision  // of the row that they come from; 0 at rest
 	alarm    error             // the last alarm
 
 	corruption *corruption // nil unless entries in the log are unreadable
@@ -72,7 +72,7 @@ func (m moment) age(now moment) time.Duration { return time.Duration(now - m) }
 
 // heed takes what was read of the shard's stream. s.mu is held.
 func (s *shard) heed(st *Stream) {
-	if s.stream != nil && st.Revision < s.stream.Revision {
+	if st.Revision < s.streamAt {
 		return
 	}
 	s.archive.Configured(s.config(), st.Effective)
@@ -82,7 +82,7 @@ func (s *shard) heed(st *Stream) {
 		s.announce()
 	}
 	if s.awake != nil {
-		s.stream = st
+		s.streamAt = st.Revision
 	}
 }
 

@@ -59,6 +59,7 @@ type Config struct {
 	SharedBelow       Bytes // Smaller tails are uploaded in shared objects. Zero means none are.
 
 	HibernateAfter time.Duration // a shard that nobody used for so long lies in the bucket alone; 0: never
+	heap           Heap          // see [Config.Heap]
 	OpenShards     uint          // see [Config.ShardLimit]
 	SnapshotEvery  time.Duration // between two snapshots that are taken by themselves; 0: none are
 	SnapshotKeep   int           // how many of those are kept

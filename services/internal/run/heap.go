@@ -22,9 +22,27 @@ const (
 	// grows by perScannedMiB.
 	cheapScan, perScannedMiB = 16 << 20, 150 * time.Millisecond
 	// A headroom of mostHeadroom/4 or more is returned to the system after a quietPeriod with at most
-	// quietBytes of allocations. Go itself would take minutes.
-	quietPeriod, quietBytes = 2 * time.Second, 2 << 20
+	// quietBytes of allocations, or 1/quietShare of the live heap. Go itself would take minutes.
+	quietPeriod, quietBytes, quietShare = 2 * time.Second, 2 << 20, 32
 )
+
+// Heap measures the memory that the garbage collector cannot free.
+type Heap struct{ limit int64 }
+
+// Usage returns the bytes of stacks and of the objects that survived the last collection, and their limit or 0.
+func (h Heap) Usage() (used, limit int64) {
+	sizes := []metrics.Sample{{Name: "/gc/heap/live:bytes"}, {Name: "/memory/classes/heap/stacks:bytes"}}
+	metrics.Read(sizes)
+	return int64(sizes[0].Value.Uint64() + sizes[1].Value.Uint64()), h.limit
+}
+
+// Remeasure collects garbage unless that has happened within the given time.
+func (Heap) Remeasure(within time.Duration) {
+	var stats debug.GCStats
+	if debug.ReadGCStats(&stats); time.Since(stats.LastGC).Abs() >= within {
+		runtime.GC()
+	}
+}
 
 // PaceCollector gives the heap more room while the collector runs often, and takes it back
 // when it does not. It never gets less than a collection has to look through. GOGC in the environment wins.
@@ -81,14 +99,14 @@ func (w *quietWatch) start() {
 }
 
 func (w *quietWatch) check(before uint64) {
-	total := []metrics.Sample{{Name: "/gc/heap/allocs:bytes"}}
+	total := []metrics.Sample{{Name: "/gc/heap/allocs:bytes"}, {Name: "/gc/heap/live:bytes"}}
 	metrics.Read(total)
-	now := total[0].Value.Uint64()
-	if now-before > quietBytes {
+	now, live := total[0].Value.Uint64(), total[1].Value.Uint64()
+	if now-before > max(quietBytes, live/quietShare) {
 		time.AfterFunc(quietPeriod, func() { w.check(now) })
 		return
 	}
-	if now-w.releasedAt >= mostHeadroom {
+	if now-w.releasedAt >= max(mostHeadroom, live) {
 		w.releasedAt = now
 		w.released.Store(true)
 		debug.FreeOSMemory()

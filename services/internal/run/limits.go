@@ -28,9 +28,9 @@ func (c *Config) ApplyLimits(flags *pflag.FlagSet, logger *slog.Logger) {
 		return
 	}
 	if os.Getenv("GOMEMLIMIT") == "" {
-		// The rest is for the program's code, the catalog's mapped file, socket buffers and dirty pages.
-		debug.SetMemoryLimit(int64(c.MemoryLimit / 4 * 3))
+		debug.SetMemoryLimit(int64(heapLimit(c.MemoryLimit)))
 	}
+	c.heap.limit = min(debug.SetMemoryLimit(-1), int64(c.MemoryLimit))
 	logger.Info("resource limits", "memory", c.MemoryLimit.String(), "heap", Bytes(debug.SetMemoryLimit(-1)).String(),
 		"cache", c.CacheMemory.String(), "cpus", runtime.GOMAXPROCS(0))
 	if c.MemoryLimit < minMemoryLimit {
@@ -41,6 +41,13 @@ func (c *Config) ApplyLimits(flags *pflag.FlagSet, logger *slog.Logger) {
 			"cache", c.CacheMemory.String(), "memory", c.MemoryLimit.String())
 	}
 }
+
+// heapLimit is the Go runtime's part of a memory limit. The rest is for the program's code, the catalog's
+// mapped file, socket buffers and dirty pages.
+func heapLimit(memory Bytes) Bytes { return memory - max(min(memory/4, 256<<20), memory/8) }
+
+// Heap returns the heap of this process. It has no limit before [Config.ApplyLimits].
+func (c *Config) Heap() Heap { return c.heap }
 
 // fit combines a detected limit with the configured one, and sizes the cache unless it was set.
 func (c *Config) fit(detected Bytes, cacheSet bool) {

@@ -1,6 +1,7 @@
 package run
 
 import (
+	"runtime"
 	"testing"
 	"testing/fstest"
 
@@ -101,5 +102,25 @@ func TestALargeHeapLowersTheDefaultShardLimit(t *testing.T) {
 		if got := c.shardLimitAt(tt.heap); got != tt.want {
 			t.Errorf("%+v: the limit is %d", tt, got)
 		}
+	}
+}
+
+func TestTheHeapGetsMoreOfALargeLimit(t *testing.T) {
+	for memory, want := range map[Bytes]Bytes{128 << 20: 96 << 20, 1 << 30: 768 << 20, 2 << 30: 1792 << 20, 8 << 30: 7 << 30} {
+		if got := heapLimit(memory); got != want {
+			t.Errorf("the heap's part of %v is %v, want %v", memory, got, want)
+		}
+	}
+}
+
+func TestRemeasureFindsFreedMemory(t *testing.T) {
+	var h Heap
+	buffer := make([]byte, 64<<20)
+	h.Remeasure(0)
+	before, _ := h.Usage()
+	runtime.KeepAlive(buffer)
+	h.Remeasure(0)
+	if after, _ := h.Usage(); before-after < 32<<20 {
+		t.Errorf("the usage went from %d to %d bytes, want about 64 MiB less", before, after)
 	}
 }

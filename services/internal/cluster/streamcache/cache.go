@@ -44,8 +44,8 @@ type Options struct {
 	Held func(meta.StreamName) (Stream, bool)
 	// Place is for [catalog.Catalog.CreatePlaced].
 	Place func(catalog.ShardRow) (catalog.ShardRow, error)
-	// Admit, unless nil, may delay the creation of a stream that is about to be written.
-	Admit func(context.Context)
+	// Admit, unless nil, may delay or refuse the creation of a stream. Written says that an append follows.
+	Admit func(_ context.Context, _ meta.StreamName, written bool) error
 }
 
 // Cache resolves stream names. It is safe for concurrent use.
@@ -169,8 +169,11 @@ func (c *Cache) create(ctx context.Context, req catalog.CreateStream, written bo
 	place := c.opts.Place
 	if !written {
 		place = nil
-	} else if c.opts.Admit != nil {
-		c.opts.Admit(ctx)
+	}
+	if c.opts.Admit != nil {
+		if err := c.opts.Admit(ctx, req.Name, written); err != nil {
+			return catalog.StreamRow{}, err
+		}
 	}
 	row, _, err := c.opts.Catalog.CreatePlaced(ctx, req, place)
 	return row, err
