@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"hash/fnv"
 	"io"
+	"slices"
 )
 
 // The data file is a bbolt file. This walker reads it without mapping it and
@@ -26,6 +27,7 @@ const (
 	pageHeader  = 16
 	element     = 16
 	bucketHead  = 16
+	maxDepth    = 32
 
 	branchPage = 0x01
 	leafPage   = 0x02
@@ -41,11 +43,12 @@ type boltFile struct {
 	root     uint64
 	pages    uint64 // high water mark
 	used     []bool
+	buffers  [maxDepth + 1][]byte // one for each depth
 	visit    func(bucket string, key, value []byte) error
 }
 
 // walkBolt checks the file's structure and visits every key of every top-level
-// bucket, in order.
+// bucket, in order. Keys and values are valid only during the visit.
 func walkBolt(r io.ReaderAt, size int64, visit func(bucket string, key, value []byte) error) error {
 	f := &boltFile{r: r, size: size, visit: visit}
 	free, err := f.readMeta()
@@ -58,7 +61,7 @@ func walkBolt(r io.ReaderAt, size int64, visit func(bucket string, key, value []
 	f.used = make([]bool, f.pages)
 	f.used[0], f.used[1] = true, true
 	if free != noFreelist {
-		if _, err := f.page(free, freePage); err != nil {
+		if _, err := f.page(free, freePage, 0); err != nil {
 			return fmt.Errorf("free list: %w", err)
 		}
 	}
@@ -96,12 +99,12 @@ func (f *boltFile) readMeta() (free uint64, err error) {
 	return free, nil
 }
 
-// page reads a page with its overflow, once.
-func (f *boltFile) page(id uint64, want uint16) ([]byte, error) {
+// page reads a page with its overflow, once. The next page of that depth reuses the memory.
+func (f *boltFile) page(id uint64, want uint16, depth int) ([]byte, error) {
 	if id >= f.pages {
 		return nil, fmt.Errorf("page %d is beyond the last page, %d", id, f.pages)
 	}
-	head := make([]byte, pageHeader)
+	head := slices.Grow(f.buffers[depth][:0], int(f.pageSize))[:f.pageSize]
 	if _, err := f.r.ReadAt(head, int64(id)*f.pageSize); err != nil {
 		return nil, fmt.Errorf("page %d: %w", id, err)
 	}
@@ -122,8 +125,12 @@ func (f *boltFile) page(id uint64, want uint16) ([]byte, error) {
 		}
 		f.used[n] = true
 	}
-	b := make([]byte, int64(over+1)*f.pageSize)
-	if _, err := f.r.ReadAt(b, int64(id)*f.pageSize); err != nil {
+	b := slices.Grow(head, int(over)*len(head))[:int(over+1)*len(head)]
+	f.buffers[depth] = b
+	if over == 0 {
+		return b, nil
+	}
+	if _, err := f.r.ReadAt(b[len(head):], int64(id+1)*f.pageSize); err != nil {
 		return nil, fmt.Errorf("page %d: %w", id, err)
 	}
 	return b, nil
@@ -131,10 +138,10 @@ func (f *boltFile) page(id uint64, want uint16) ([]byte, error) {
 
 // tree walks a bucket's pages; keys must lie in [low, high).
 func (f *boltFile) tree(id uint64, bucket string, low, high []byte, depth int) error {
-	if depth > 32 {
+	if depth > maxDepth {
 		return fmt.Errorf("page %d is nested too deeply", id)
 	}
-	b, err := f.page(id, 0)
+	b, err := f.page(id, 0, depth)
 	if err != nil {
 		return err
 	}
@@ -158,7 +165,7 @@ func (f *boltFile) elements(b []byte, bucket string, low, high []byte, depth int
 		flags      uint32
 		child      uint64
 	}
-	items := make([]item, count)
+	items := slices.Grow(make([]item, 0, 32), count)[:count] // Most fit on the stack.
 	var last []byte
 	for i := range items {
 		at := pageHeader + i*element
