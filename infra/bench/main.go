@@ -10,6 +10,7 @@ import (
 	"os/exec"
 	"os/signal"
 	"slices"
+	"strings"
 )
 
 func main() {
@@ -30,7 +31,7 @@ func main() {
 	short := false
 	outputs := map[string]string{} // of benchmarks with several rows
 	for _, r := range rows {
-		if flag.NArg() > 0 && !slices.Contains(flag.Args(), r.name) {
+		if (flag.NArg() > 0 || r.onRequest) && !slices.Contains(flag.Args(), r.name) {
 			continue
 		}
 		var err error
@@ -62,6 +63,7 @@ func main() {
 // run runs a row's benchmark in a process of its own, and returns what it printed.
 func run(ctx context.Context, r row, said io.Writer) (string, error) {
 	command := exec.CommandContext(ctx, "go", "test", "-tags="+r.tags, "-run=^$", "-bench=^Benchmark"+r.benchmark+"$", "-benchtime=1x", "-timeout=1h", "-v", ".")
+	command.Args = append(command.Args, strings.Fields(r.flags)...)
 	command.Dir = r.pkg // The package may belong to another module.
 	var out bytes.Buffer
 	command.Stdout, command.Stderr = io.MultiWriter(&out, said), io.MultiWriter(&out, said)

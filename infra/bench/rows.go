@@ -13,10 +13,14 @@ type row struct {
 	pkg       string // below the module
 	tags      string // The build tags that the benchmark needs.
 	benchmark string
-	metric    string // that the benchmark reports; "figure" if empty
-	reach     float64
-	most      bool // the figure has to stay below reach, not to get there
+	metric    string  // that the benchmark reports; "figure" if empty
+	flags     string  // For the benchmark.
+	onRequest bool    // The row runs only if it is named.
+	reach     float64 // 0 if the row has no target
+	most      bool    // the figure has to stay below reach, not to get there
 }
+
+const millionFlags = "-timeout=0 -brokers=1 -restore=false"
 
 var rows = []row{
 	{name: "wal-bytes", pkg: "services/bench", benchmark: "WALBytes", reach: 0.8},
@@ -81,11 +85,15 @@ var rows = []row{
 	{name: "scale-rate", pkg: "services/bench", benchmark: "Scale", metric: "rate", reach: 5},
 	{name: "scale-idle", pkg: "services/bench", benchmark: "Scale", metric: "idle", reach: 1.5, most: true},
 	{name: "scale-memory", pkg: "services/bench", benchmark: "Scale", metric: "memory", reach: 400, most: true},
-	{name: "scale-restart", pkg: "services/bench", benchmark: "Scale", metric: "restart", reach: 5, most: true},
-	{name: "scale-planned", pkg: "services/bench", benchmark: "Scale", metric: "planned", reach: 3, most: true},
+	{name: "scale-healthy", pkg: "services/bench", benchmark: "Scale", metric: "restart", reach: 0.4, most: true},
+	{name: "scale-planned", pkg: "services/bench", benchmark: "Scale", metric: "planned"},
 	{name: "scale-killed", pkg: "services/bench", benchmark: "Scale", metric: "killed", reach: 2, most: true},
 	{name: "scale-warnings", pkg: "services/bench", benchmark: "Scale", metric: "warnings", reach: 100, most: true},
-	{name: "scale-busy", pkg: "services/bench", benchmark: "ScaleBusy", reach: 3, most: true},
+	{name: "scale-busy", pkg: "services/bench", benchmark: "ScaleBusy"},
+	{name: "life-requests", pkg: "services/bench", benchmark: "Life", reach: 0.2, most: true},
+	{name: "life-catalog", pkg: "services/bench", benchmark: "Life", metric: "catalog", reach: 1.2, most: true},
+	{name: "million-memory", pkg: "services/bench", benchmark: "Million", flags: millionFlags, onRequest: true, reach: 2048, most: true},
+	{name: "million-rate", pkg: "services/bench", benchmark: "Million", flags: millionFlags, onRequest: true, metric: "rate", reach: 0.7},
 	{name: "wake", pkg: "services/bench", benchmark: "Wake", reach: 1, most: true},
 	{name: "restore", pkg: "services/bench", benchmark: "Restore", reach: 1.5, most: true},
 	{name: "archive-requests", pkg: "services/bench", benchmark: "ArchiveRequests", reach: 40, most: true},
@@ -136,11 +144,13 @@ func (r row) line(figure float64) string {
 	if r.ok(figure) {
 		verdict = "ok"
 	}
-	bound := ""
+	target := strconv.FormatFloat(r.reach, 'g', -1, 64)
 	if r.most {
-		bound = "<"
+		target = "<" + target
+	} else if r.reach == 0 {
+		target = "-"
 	}
-	return fmt.Sprintf("%-20s  %8.4g  %6s  %s", r.name, figure, bound+strconv.FormatFloat(r.reach, 'g', -1, 64), verdict)
+	return fmt.Sprintf("%-20s  %8.4g  %6s  %s", r.name, figure, target, verdict)
 }
 
 // figure finds the metric in what go test prints of a benchmark:

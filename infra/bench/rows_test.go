@@ -25,6 +25,7 @@ func TestLine(t *testing.T) {
 	for _, c := range []struct{ got, want string }{
 		{least.line(0.5), "speed 0.5 0.5 ok"},
 		{least.line(0.499), "speed 0.499 0.5 short"},
+		{row{name: "pause"}.line(16), "pause 16 - ok"},
 		{most.line(2048), "size 2048 <2048 short"},
 		{most.line(1600.4), "size 1600 <2048 ok"},
 	} {

@@ -2,6 +2,7 @@ package bench
 
 import (
 	"cmp"
+	"context"
 	"encoding/json"
 	"errors"
 	"flag"
@@ -11,6 +12,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -25,7 +27,7 @@ import (
 var (
 	millionStreams = flag.Int("streams", 1_000_000, "number of streams in BenchmarkMillion")
 	millionBrokers = flag.Int("brokers", 3, "number of brokers, 1 or 3, on which BenchmarkMillion creates and expires the streams")
-	millionFlags   = flag.String("server-flags", "", "further flags for the brokers of BenchmarkMillion")
+	millionFlags   = flag.String("server-flags", "", "further flags for the brokers of BenchmarkMillion and BenchmarkLife")
 	millionRestore = flag.Bool("restore", true, "whether BenchmarkMillion restores a copy of its bucket")
 	millionDir     = flag.String("dir", "", "absolute path where BenchmarkMillion keeps its cluster, so that a later run continues with the first unfinished phase")
 )
@@ -37,20 +39,22 @@ type millionRun struct {
 	*scaleRun
 	dir      string
 	progress struct {
-		Addresses []string   // Of the brokers.
-		Args      [][]string // They name the catalog's ports, which a later run must use again.
-		Done      []string   // The phases that have ended.
+		Addresses []string           // Of the brokers.
+		Args      [][]string         // They name the catalog's ports, which a later run must use again.
+		Done      []string           // The phases that have ended.
+		Seconds   map[string]float64 // Of those phases.
+		Anonymous uint64             // The peak of any broker, in bytes.
 	}
 }
 
 // BenchmarkMillion takes written streams from their creation to their expiry, and logs what each
-// phase costs. It takes hours, so it is no row of `make bench`.
+// phase costs. It takes long, so the rows million-* run only if they are named.
 func BenchmarkMillion(b *testing.B) {
 	for b.Loop() {
 		r := newMillion(b, cmp.Or(*millionDir, b.TempDir()), *millionBrokers)
+		tenth := func(step int) string { return fmt.Sprint("create up to ", r.streams*(step+1)/10) }
 		for step := range 10 {
-			first, end := r.streams*step/10, r.streams*(step+1)/10
-			r.phase(fmt.Sprint("create up to ", end), func() { r.create(first, end) })
+			r.phase(tenth(step), func() { r.create(r.streams*step/10, r.streams*(step+1)/10) })
 		}
 		r.phase("hibernate", func() { r.awaitZero("varve_shards") })
 		r.use()
@@ -65,16 +69,22 @@ func BenchmarkMillion(b *testing.B) {
 		r.phase("expire", r.expire)
 		r.phase("purge", func() { r.awaitZero("varve_gc_open_purges") }) // The snapshot keeps the packs.
 		r.Kill()
+		figure(b, float64(r.progress.Anonymous>>20))
+		b.ReportMetric(r.progress.Seconds[tenth(0)]/r.progress.Seconds[tenth(9)], "rate")
 	}
 }
 
 // newMillion returns the stopped cluster in a directory, which an earlier run may have left.
 func newMillion(b *testing.B, dir string, brokers int) *millionRun {
-	setting := launcher.Plain(launcher.Binary(b), dir, brokers,
-		"--auto-create", "--memory-limit=2GiB", "--hibernate-after=2m", "--snapshot-every=0", "--catalog-wait=10m")
+	return newMillionWith(b, dir, brokers, "--auto-create", "--memory-limit=2GiB", "--hibernate-after=2m", "--snapshot-every=0", "--catalog-wait=10m")
+}
+
+func newMillionWith(b *testing.B, dir string, brokers int, flags ...string) *millionRun {
+	setting := launcher.Plain(launcher.Binary(b), dir, brokers, flags...)
 	setting.RealClocks = false
 	r := &millionRun{scaleRun: newScale(b, setting, *millionStreams), dir: dir}
 	r.ttl, r.patience = 30*24*time.Hour, 6*time.Hour
+	r.progress.Seconds = map[string]float64{}
 	for _, broker := range r.Brokers {
 		r.progress.Addresses, r.progress.Args = append(r.progress.Addresses, broker.Options.Address), append(r.progress.Args, broker.Options.Args)
 	}
@@ -191,10 +201,11 @@ func (r *millionRun) logCost(name string, work func()) {
 		}
 	}
 	began := time.Now()
-	work()
+	anonymous := r.peakAnonymous(work)
 	took, requests := time.Since(began), map[string]int{}
+	r.progress.Seconds[name], r.progress.Anonymous = took.Seconds(), max(r.progress.Anonymous, anonymous)
 	var cpu, catalog float64
-	var peak, anonymous uint64
+	var peak uint64
 	for _, broker := range r.Brokers {
 		was, now := before[broker.PID()], r.scrape(broker)
 		cpu += now["process_cpu_seconds_total"] - was["process_cpu_seconds_total"]
@@ -208,13 +219,36 @@ func (r *millionRun) logCost(name string, work func()) {
 		r.must(err)
 		status, err := p.NewStatus()
 		r.must(err)
-		peak, anonymous = max(peak, status.VmHWM), max(anonymous, status.RssAnon)
+		peak = max(peak, status.VmHWM)
 	}
-	r.b.Logf("%s: %.1f s, %.1f s of processor time, peak resident %d MiB, anonymous at the end %d MiB, catalog %.0f MiB, requests %v",
+	r.b.Logf("%s: %.1f s, %.1f s of processor time, peak resident %d MiB, peak anonymous %d MiB, catalog %.0f MiB, requests %v",
 		name, took.Seconds(), cpu, peak>>20, anonymous>>20, catalog/(1<<20), requests)
 	if r.b.Failed() {
 		r.b.FailNow()
 	}
+}
+
+// peakAnonymous runs work, and returns the most anonymous memory that a broker had in ten samples a second.
+func (r *millionRun) peakAnonymous(work func()) (peak uint64) {
+	ctx, stop := context.WithCancel(r.b.Context())
+	var sampler sync.WaitGroup
+	sampler.Go(func() {
+		for more := true; more; {
+			more = launcher.Sleep(ctx, time.Second/10) == nil
+			for _, broker := range r.Brokers {
+				if p, err := procfs.NewProc(broker.PID()); err == nil {
+					status, _ := p.NewStatus() // It is empty if the broker has just been killed.
+					peak = max(peak, status.RssAnon)
+				}
+			}
+		}
+	})
+	func() {
+		defer sampler.Wait()
+		defer stop()
+		work()
+	}()
+	return peak
 }
 
 func (r *millionRun) awaitZero(gauge string) {

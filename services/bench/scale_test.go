@@ -41,13 +41,18 @@ type scaleFigures struct {
 	warnings                  int
 }
 
-// scale-*: 100,000 written streams, against 1,000, and against 20,000 on release b829839a.
+// scale-*: 100,000 written streams, against 1,000, against 20,000 on release b829839a, and against as many on 034ccfe5.
 func BenchmarkScale(b *testing.B) {
 	release, err := server.BuildCommit(b.Context(), "../..", gotest.Releases()[1].Commit, b.TempDir())
 	if err != nil {
 		b.Fatal(err)
 	}
+	previous, err := server.BuildCommit(b.Context(), "../..", gotest.Releases()[2].Commit, b.TempDir())
+	if err != nil {
+		b.Fatal(err)
+	}
 	for b.Loop() {
+		before := startScale(b, previous, 100_000).measure(40)
 		released := startScale(b, release, 20_000)
 		released.Kill()
 		few := startScale(b, launcher.Binary(b), 1000).measure(40)
@@ -56,7 +61,7 @@ func BenchmarkScale(b *testing.B) {
 		figure(b, run.createCPU/released.createCPU)
 		for name, value := range map[string]float64{
 			"rate": run.createRate / released.createRate, "idle": many.idleCPU / few.idleCPU, "memory": many.idleMiB,
-			"restart": many.restart / few.restart, "planned": many.planned / many.calm, "killed": many.killed / few.killed,
+			"restart": many.restart / before.restart, "planned": many.planned / many.calm, "killed": many.killed / few.killed,
 			"warnings": float64(many.warnings),
 		} {
 			b.ReportMetric(value, name)

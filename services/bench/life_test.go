@@ -1,0 +1,75 @@
+package bench
+
+import (
+	"flag"
+	"fmt"
+	"testing"
+	"time"
+)
+
+var (
+	lifeStreams = flag.Int("life-streams", 200_000, "number of streams that come and go in BenchmarkLife")
+	lifeQuiet   = flag.Duration("life-quiet", 3*time.Minute, "how long the catalog must keep its size before BenchmarkLife measures it")
+)
+
+// life-*: streams are created with a record, hibernate and expire, in waves of 20,000, 80,000 and 100,000. The figures
+// are the bucket requests for a stream of the last wave, and the catalog's size after it against that after the first.
+func BenchmarkLife(b *testing.B) {
+	for b.Loop() {
+		// Hibernation does not follow the wall clock. With its default, no record would reach the bucket.
+		r := &lifeRun{millionRun: newMillionWith(b, b.TempDir(), 1, "--auto-create", "--hibernate-after=20s")}
+		n := *lifeStreams
+		few := r.wave(0, n/10)
+		half := r.wave(n/10, n/2)
+		all := r.wave(n/2, n)
+		r.Kill()
+		const requests, used = "varve_bucket_requests_total", "varve_catalog_used_bytes"
+		b.Logf("the catalog uses %.0f, %.0f and %.0f bytes after the waves", few[used], half[used], all[used])
+		figure(b, (all[requests]-half[requests])/float64(n-n/2))
+		b.ReportMetric(all[used]/few[used], "catalog")
+	}
+}
+
+type lifeRun struct {
+	*millionRun
+	ahead time.Duration // Of the broker's clock.
+}
+
+// wave takes a range of the streams through their life, and returns the broker's metrics afterwards.
+func (r *lifeRun) wave(first, end int) map[string]float64 {
+	phase := func(name string, work func()) { r.phase(fmt.Sprint(name, " up to ", end), work) }
+	phase("create", func() { r.create(first, end) })
+	phase("hibernate", func() { r.awaitZero("varve_shards") })
+	phase("expire", func() {
+		r.jump(2 * r.ttl)
+		r.expire()
+		r.awaitZero("varve_gc_open_purges")
+	})
+	phase("forget", func() {
+		r.jump(48 * time.Hour) // A tombstone stays in the catalog for up to a day.
+		r.command("clock", "confirm")
+		r.awaitSteadyCatalog()
+	})
+	return r.scrape(r.Brokers[0])
+}
+
+// jump sets the broker's clock forward, and gives the broker time to notice.
+func (r *lifeRun) jump(by time.Duration) {
+	r.ahead += by
+	r.must(r.Brokers[0].Jump(r.ahead))
+	time.Sleep(2 * time.Second)
+}
+
+// awaitSteadyCatalog waits until the catalog has kept its size for some time, apart from the few writes of an idle broker.
+func (r *lifeRun) awaitSteadyCatalog() {
+	size, since := 0.0, time.Now()
+	r.until(time.Second, func() error {
+		if now := r.scrape(r.Brokers[0])["varve_catalog_used_bytes"]; now < size*0.95 || now > size*1.1+(64<<10) {
+			size, since = now, time.Now()
+		}
+		if time.Since(since) < *lifeQuiet {
+			return fmt.Errorf("the size of the catalog still changes: %.0f bytes", size)
+		}
+		return nil
+	})
+}
