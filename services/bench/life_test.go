@@ -19,45 +19,47 @@ func BenchmarkLife(b *testing.B) {
 		// Hibernation does not follow the wall clock. With its default, no record would reach the bucket.
 		r := &lifeRun{millionRun: newMillionWith(b, b.TempDir(), 1, "--auto-create", "--hibernate-after=20s")}
 		n := *lifeStreams
-		few := r.wave(0, n/10)
-		half := r.wave(n/10, n/2)
-		all := r.wave(n/2, n)
+		few, _ := r.wave(0, n/10)
+		half, before := r.wave(n/10, n/2)
+		all, after := r.wave(n/2, n)
 		r.Kill()
-		const requests, used = "varve_bucket_requests_total", "varve_catalog_used_bytes"
-		b.Logf("the catalog uses %.0f, %.0f and %.0f bytes after the waves", few[used], half[used], all[used])
-		figure(b, (all[requests]-half[requests])/float64(n-n/2))
-		b.ReportMetric(all[used]/few[used], "catalog")
+		b.Logf("the catalog uses %.0f, %.0f and %.0f bytes after the waves", few, half, all)
+		figure(b, (after-before)/float64(n-n/2))
+		b.ReportMetric(all/few, "catalog")
 	}
 }
 
 type lifeRun struct {
 	*millionRun
-	ahead time.Duration // Of the broker's clock.
+	ahead    time.Duration // Of the broker's clock.
+	requests float64       // Of the broker's earlier processes.
 }
 
-// wave takes a range of the streams through their life, and returns the broker's metrics afterwards.
-func (r *lifeRun) wave(first, end int) map[string]float64 {
+// wave takes a range of the streams through their life, and returns the catalog's size and all requests so far.
+func (r *lifeRun) wave(first, end int) (size, requests float64) {
 	phase := func(name string, work func()) { r.phase(fmt.Sprint(name, " up to ", end), work) }
 	phase("create", func() { r.create(first, end) })
 	phase("hibernate", func() { r.awaitZero("varve_shards") })
+	r.jump(2 * r.ttl)
 	phase("expire", func() {
-		r.jump(2 * r.ttl)
 		r.expire()
 		r.awaitZero("varve_gc_open_purges")
 	})
+	r.jump(48 * time.Hour) // A tombstone stays in the catalog for up to a day.
 	phase("forget", func() {
-		r.jump(48 * time.Hour) // A tombstone stays in the catalog for up to a day.
 		r.command("clock", "confirm")
 		r.awaitSteadyCatalog()
 	})
-	return r.scrape(r.Brokers[0])
+	metrics := r.scrape(r.Brokers[0])
+	return metrics["varve_catalog_used_bytes"], r.requests + metrics["varve_bucket_requests_total"]
 }
 
-// jump sets the broker's clock forward, and gives the broker time to notice.
+// jump stops the broker and sets its clock forward. A running broker would suspend TTLs for five minutes.
 func (r *lifeRun) jump(by time.Duration) {
+	r.requests += r.scrape(r.Brokers[0])["varve_bucket_requests_total"]
+	r.Kill()
 	r.ahead += by
 	r.must(r.Brokers[0].Jump(r.ahead))
-	time.Sleep(2 * time.Second)
 }
 
 // awaitSteadyCatalog waits until the catalog has kept its size for some time, apart from the few writes of an idle broker.
