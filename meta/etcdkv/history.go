@@ -9,43 +9,59 @@ import (
 
 const (
 	// minHistoryGrowth is the least growth of the catalog after which history is dropped early.
-	minHistoryGrowth = 32 << 20
+	minHistoryGrowth = 32 << 10
 	// minHistoryAge is how long a listing can read one revision despite that.
 	minHistoryAge = 3 * time.Minute
 	// slowListing is the bytes a second at which a listing of a large catalog must still succeed.
 	slowListing = 4 << 20
+	// listingPause is the longest time between two pages of a listing that counts as running.
+	listingPause = 25 * time.Second
 )
 
 // history decides when to drop revisions before [Options.KeepRevisions] would. One revision may be a batch
 // of a hundred transactions, and every key that it wrote or deleted stays in memory until it is dropped.
 type history struct {
-	least    int64 // The least size in use since the last selection.
+	size     int64 // The size in use at the last observation.
+	before   int64 // That at the last selection.
+	grown    int64 // The sum of its increases since then.
 	selected catalog.Revision
 	since    time.Time
 }
 
-// observe returns the revision below which history should go, or 0. A compaction visits every key, so
-// it waits until the catalog has grown by an eighth.
-func (h *history) observe(at catalog.Revision, size int64, now time.Time) catalog.Revision {
-	if h.least == 0 || size < h.least {
-		h.least = size
+// observe selects the revision below which history should go. A compaction visits every key, so it waits
+// until the catalog has grown by an eighth. If the catalog has halved, that may have hidden such growth.
+func (h *history) observe(at catalog.Revision, size int64, now time.Time) {
+	h.grown += max(size-h.size, 0)
+	h.size = size
+	if h.selected == 0 && (h.grown >= max(minHistoryGrowth, size/8) || size < h.before/2) {
+		*h = history{size: size, before: size, selected: at, since: now}
 	}
-	if h.selected == 0 && size-h.least >= max(minHistoryGrowth, h.least/8) {
-		*h = history{least: size, selected: at, since: now}
+}
+
+// due reports whether the history below the selected revision can go. That is sooner if no listing reads it.
+func (h *history) due(now time.Time, unread bool) bool {
+	age := max(minHistoryAge, time.Duration(h.size/slowListing)*time.Second)
+	return h.selected != 0 && (now.Sub(h.since) >= age || unread && now.Sub(h.since) >= listingPause)
+}
+
+// noteListing records that a listing has read a page of a revision.
+func (s *Store) noteListing(revision int64) {
+	for {
+		old := s.listed.Load()
+		if old != 0 && old <= revision || s.listed.CompareAndSwap(old, revision) {
+			return
+		}
 	}
-	if now.Sub(h.since) < max(minHistoryAge, time.Duration(size/slowListing)*time.Second) {
-		return 0
-	}
-	return h.selected
 }
 
 // shortenHistory does what h decides, on the leader.
 func (s *Store) shortenHistory(ctx context.Context, h *history) error {
-	observe := func() catalog.Revision {
-		return h.observe(catalog.Revision(s.server.KV().Rev()), s.server.Backend().SizeInUse(), time.Now())
-	}
-	at := observe()
-	if at == 0 || s.server.Leader() != s.server.MemberID() {
+	observe := func() { h.observe(catalog.Revision(s.server.KV().Rev()), s.server.Backend().SizeInUse(), time.Now()) }
+	observe()
+	at, listed := h.selected, catalog.Revision(s.listed.Swap(0))
+	// Only a member without a network sees every listing.
+	unread := s.opt.Network == nil && s.opt.MaintainEvery >= listingPause && (listed == 0 || listed >= at)
+	if !h.due(time.Now(), unread) || s.server.Leader() != s.server.MemberID() {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, s.opt.MaintainEvery)
@@ -54,7 +70,7 @@ func (s *Store) shortenHistory(ctx context.Context, h *history) error {
 		return nil
 	}
 	h.selected = 0
-	observe() // The compaction would hide the growth since the selection.
+	observe()
 	if _, err := s.client.Compact(ctx, int64(at)); !isCompacted(err) {
 		return err
 	}

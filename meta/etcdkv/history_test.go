@@ -10,14 +10,48 @@ import (
 )
 
 func TestHistoryGoesAfterGrowthAndAWait(t *testing.T) {
-	var h history
-	began := time.Now()
+	h, began := history{size: 900 << 20}, time.Now()
 	for i, step := range []struct {
 		mib, minute int64
+		unread      bool
 		want        catalog.Revision
-	}{{900, 0, 0}, {800, 1, 0}, {899, 2, 0}, {899, 10, 0}, {900, 11, 0}, {2400, 20, 0}, {2400, 21, 5}} {
-		if got := h.observe(catalog.Revision(i+1), step.mib<<20, began.Add(time.Duration(step.minute)*time.Minute)); got != step.want {
-			t.Errorf("step %d selects revision %d, want %d", i+1, got, step.want)
+	}{
+		{800, 1, false, 0}, {899, 2, false, 0}, {899, 10, true, 0}, {920, 11, true, 0}, {2400, 20, false, 0}, {2400, 21, false, 4},
+		{2400, 22, true, 0}, {2400, 23, true, 7}, // The growth during the wait counts.
+		{1, 24, true, 0}, {1, 25, true, 9}, // What is left may be history too.
+		{1, 26, true, 0}, {1, 60, true, 0},
+	} {
+		now, got := began.Add(time.Duration(step.minute)*time.Minute), catalog.Revision(0)
+		if h.observe(catalog.Revision(i+1), step.mib<<20, now); h.due(now, step.unread) {
+			got, h.selected = h.selected, 0
+		}
+		if got != step.want {
+			t.Errorf("step %d drops the history below revision %d, want %d", i+1, got, step.want)
+		}
+	}
+}
+
+func TestALoneMemberKeepsHistoryOnlyWhileAListingReadsIt(t *testing.T) {
+	s, err := Open(t.Context(), Options{Dir: t.TempDir(), NoSync: true, SegmentBytes: 256 << 10, MaintainEvery: time.Hour})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer func() { _ = s.Close() }()
+	var r catalog.Result
+	for range 3 {
+		if r, err = s.Commit(t.Context(), catalog.Transaction{Then: []catalog.Op{{Key: "k", Value: []byte("v")}}}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	h := &history{selected: r.Revision, since: time.Now().Add(-listingPause)}
+	for _, rounds := range []int{0, 1, 1, 2} {
+		for range rounds {
+			if err := s.shortenHistory(t.Context(), h); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if _, err := s.Range(t.Context(), catalog.RangeRequest{Prefix: "k", Revision: r.Revision - 1}); errors.Is(err, catalog.ErrCompacted) != (rounds == 2) {
+			t.Errorf("a page after %d rounds of maintenance returned %v, want a compaction only after a whole round without a page", rounds, err)
 		}
 	}
 }

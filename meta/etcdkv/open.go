@@ -59,6 +59,7 @@ type Store struct {
 	batches  batcher
 	current  atomic.Pointer[time.Time] // the member has applied all that was committed before this time
 	watched  atomic.Int64              // the highest revision that a watch has delivered
+	listed   atomic.Int64              // the oldest revision that listings have read since the last maintenance, or 0
 	readable atomic.Int64              // a revision that the member has reached
 
 	mu     sync.Mutex
@@ -178,6 +179,11 @@ const progress = 2 * time.Second
 func shorten(c *embed.Config, opt Options) {
 	// An entry is a batch of transactions, so etcd's defaults would keep too many bytes in memory.
 	c.SnapshotCount, c.SnapshotCatchUpEntries = 250, 1000
+	if opt.Network == nil {
+		// No other member needs old entries. A compaction holds a set of all revisions in memory
+		// until it ends, and pauses after each batch.
+		c.SnapshotCatchUpEntries, c.CompactionBatchLimit = 100, 5000
+	}
 	if opt.ShortLog {
 		c.SnapshotCount, c.SnapshotCatchUpEntries = 100, 100
 	}
@@ -199,6 +205,7 @@ func serverConfig(opt Options, log *zap.Logger) config.ServerConfig {
 		ForceNewCluster:             opt.alone,
 		SnapshotCount:               d.SnapshotCount,
 		SnapshotCatchUpEntries:      d.SnapshotCatchUpEntries,
+		CompactionBatchLimit:        d.CompactionBatchLimit,
 		MaxSnapFiles:                d.MaxSnapFiles,
 		MaxWALFiles:                 d.MaxWalFiles,
 		TickMs:                      uint(opt.Tick / time.Millisecond),

@@ -36,6 +36,9 @@ func (s *Store) firstKeys(ctx context.Context, from, end string, limit, revision
 		scope.SetCurrent(true)
 		s.current.Store(&began)
 	}
+	if revision != 0 {
+		s.noteListing(revision)
+	}
 	var until []byte
 	if end != "" {
 		until = []byte(end)

@@ -117,6 +117,9 @@ func (s Records) openAppendSession(ctx context.Context, p access.Principal, r Ap
 	if err == nil {
 		err = checkClientLimit(&t.Stream, r.MaxShards)
 	}
+	if err == nil {
+		_, err = s.broker.AdmitSession(ctx)
+	}
 	if err != nil {
 		return nil, err
 	}

@@ -51,6 +51,9 @@ func (s *eventStream) begin() error {
 	if offset == "" {
 		return missingOffset()
 	}
+	if err := x.server.api.AdmitSession(x.r.Context()); err != nil {
+		return err
+	}
 	c, err := s.open(offset, true, true)
 	if s.contentType != "" && s.source.format == formatBinary {
 		h.Set(headerSSEEncoding, "base64")

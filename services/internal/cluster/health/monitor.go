@@ -135,7 +135,7 @@ func (m *Monitor) survey(ctx context.Context) (c Cluster, _ *evidence, _ error) 
 	return c, e, err
 }
 
-// judgeShards reads the row of every shard that has replicas, and adds the verdicts to c.
+// judgeShards adds to c the verdicts on all shards that have replicas.
 func (m *Monitor) judgeShards(ctx context.Context, c Cluster, e *evidence, limit int) (Cluster, error) {
 	var bySeverity [3][]Shard
 	asleep := maps.Clone(e.damaged)
@@ -145,7 +145,12 @@ func (m *Monitor) judgeShards(ctx context.Context, c Cluster, e *evidence, limit
 			bySeverity[severity] = append(bySeverity[severity], s)
 		}
 	}
-	for row, err := range m.opts.Catalog.EachServed(ctx) {
+	rows, others, err := m.rowsToJudge(ctx, e)
+	if err != nil {
+		return Cluster{}, err
+	}
+	c.Healthy += others
+	for row, err := range rows {
 		if err != nil {
 			return Cluster{}, err
 		}

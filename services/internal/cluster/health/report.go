@@ -84,6 +84,9 @@ func (m *Monitor) problems() []string {
 	if err := m.opts.Broker.Clock().ExpirySuspended(); err != nil && m.opts.Broker.Clock().ExpiresByAge() {
 		list = append(list, err.Error())
 	}
+	if problem := m.opts.Broker.MemoryProblem(); problem != "" {
+		list = append(list, problem)
+	}
 	if err := m.opts.Transactions(); err != nil {
 		list = append(list, err.Error())
 	}
