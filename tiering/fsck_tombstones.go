@@ -16,7 +16,7 @@ func (f *fsck) tombstoneFiles(ctx context.Context) error {
 	}
 	lost, err := TombstoneScan{
 		Newest: f.o.Folded, Both: true,
-		Skip: func(file TombstoneFile) bool { return f.filesRead[file] },
+		Omit: func(file TombstoneFile) bool { return f.filesRead[file] },
 		Visit: func(set *TombstoneSet) (err error) {
 			f.filesRead[set.TombstoneFile] = true
 			for _, d := range set.Damaged {

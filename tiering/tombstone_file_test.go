@@ -57,7 +57,7 @@ func TestAScanFollowsTombstonesThatAreFoldedMeanwhile(t *testing.T) {
 	err := batch.Put(t.Context(), s)
 	var got []meta.Tombstone
 	lost, scanErr := TombstoneScan{
-		Skip: func(f TombstoneFile) bool {
+		Omit: func(f TombstoneFile) bool {
 			if f == batch.TombstoneFile {
 				err = errors.Join(err, NewTombstoneSet(TombstoneFile{Number: 1}, want).Put(t.Context(), s), s.bucket.Delete(t.Context(), f.Keys()))
 			}

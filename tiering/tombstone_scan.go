@@ -30,8 +30,8 @@ type TombstoneScan struct {
 	Newest string
 	// Twice repeats the listing, in case that omits a file. Both checks both copies of each file.
 	Twice, Both bool
-	// Skip, unless it is nil, selects the files that are not read.
-	Skip  func(TombstoneFile) bool
+	// Omit, unless it is nil, selects the files that are not read.
+	Omit  func(TombstoneFile) bool
 	Visit func(*TombstoneSet) error
 }
 
@@ -77,7 +77,7 @@ func (t TombstoneScan) read(ctx context.Context, src Source, files []TombstoneFi
 	sets, errs := make([]*TombstoneSet, len(files)), make([]error, len(files))
 	var loads sync.WaitGroup
 	for i, f := range files {
-		if t.Skip == nil || !t.Skip(f) {
+		if t.Omit == nil || !t.Omit(f) {
 			loads.Go(func() { sets[i], errs[i] = f.load(ctx, src, t.Both) })
 		}
 	}
@@ -153,7 +153,7 @@ func allTombstones(ctx context.Context, s *Store, yield func(meta.Tombstone, err
 	}
 	stopped := false
 	lost, err := TombstoneScan{
-		Skip: func(TombstoneFile) bool { return stopped },
+		Omit: func(TombstoneFile) bool { return stopped },
 		Visit: func(set *TombstoneSet) error {
 			stopped = stopped || slices.ContainsFunc(set.Tombstones, func(t meta.Tombstone) bool { return !yield(t, nil) })
 			return nil

@@ -7,17 +7,14 @@ import (
 	"time"
 )
 
-var (
-	lifeStreams = flag.Int("life-streams", 200_000, "number of streams that come and go in BenchmarkLife")
-	lifeQuiet   = flag.Duration("life-quiet", 3*time.Minute, "how long the catalog must keep its size before BenchmarkLife measures it")
-)
+var lifeStreams = flag.Int("life-streams", 200_000, "number of streams that come and go in BenchmarkLife")
 
 // life-*: streams are created with a record, hibernate and expire, in waves of 20,000, 80,000 and 100,000. The figures
 // are the bucket requests for a stream of the last wave, and the catalog's size after it against that after the first.
 func BenchmarkLife(b *testing.B) {
 	for b.Loop() {
-		// Hibernation does not follow the wall clock. With its default, no record would reach the bucket.
-		r := &lifeRun{millionRun: newMillionWith(b, b.TempDir(), 1, "--auto-create", "--hibernate-after=20s")}
+		// These timers do not follow the wall clock. Shorter ones only add requests.
+		r := &lifeRun{millionRun: newMillionWith(b, b.TempDir(), 1, "--auto-create", "--hibernate-after=20s", "--sweep-interval=5s", "--sweep-grace=20s")}
 		n := *lifeStreams
 		few, _ := r.wave(0, n/10)
 		half, before := r.wave(n/10, n/2)
@@ -45,9 +42,18 @@ func (r *lifeRun) wave(first, end int) (size, requests float64) {
 		r.expire()
 		r.awaitZero("varve_gc_open_purges")
 	})
-	r.jump(48 * time.Hour) // A tombstone stays in the catalog for up to a day.
 	phase("forget", func() {
-		r.command("clock", "confirm")
+		// Days pass until the scheduled snapshots have let the streams go, and all tombstones are folded.
+		r.until(15*time.Second, func() error {
+			if folded := r.scrape(r.Brokers[0])["varve_tombstones_folded_total"]; folded < float64(end-first) {
+				r.ahead += 25 * time.Hour
+				r.must(r.Brokers[0].Jump(r.ahead))
+				time.Sleep(2 * time.Second) // The broker notices the step.
+				r.command("clock", "confirm")
+				return fmt.Errorf("%.0f tombstones are folded", folded)
+			}
+			return nil
+		})
 		r.awaitSteadyCatalog()
 	})
 	metrics := r.scrape(r.Brokers[0])
@@ -62,14 +68,14 @@ func (r *lifeRun) jump(by time.Duration) {
 	r.must(r.Brokers[0].Jump(r.ahead))
 }
 
-// awaitSteadyCatalog waits until the catalog has kept its size for some time, apart from the few writes of an idle broker.
+// awaitSteadyCatalog waits until the catalog has kept its size for two rounds of its maintenance, apart from the few writes of an idle broker.
 func (r *lifeRun) awaitSteadyCatalog() {
 	size, since := 0.0, time.Now()
 	r.until(time.Second, func() error {
 		if now := r.scrape(r.Brokers[0])["varve_catalog_used_bytes"]; now < size*0.95 || now > size*1.1+(64<<10) {
 			size, since = now, time.Now()
 		}
-		if time.Since(since) < *lifeQuiet {
+		if time.Since(since) < 70*time.Second {
 			return fmt.Errorf("the size of the catalog still changes: %.0f bytes", size)
 		}
 		return nil

@@ -45,7 +45,7 @@ groups:
           summary: Three quarters of the limit "{{ $labels.limit }}" are used on {{ $labels.instance }}.
           runbook_url: https://github.com/varve-io/varve/blob/main/infra/docs/runbook.md#varvenearlimit
       - alert: VarveMemoryLow
-        expr: go_memstats_heap_alloc_bytes / go_gc_gomemlimit_bytes > 0.75 and varve_ready
+        expr: varve_memory_used_ratio >= 0.75 or (go_memstats_heap_alloc_bytes / go_gc_gomemlimit_bytes > 0.75 and varve_ready unless varve_memory_used_ratio > 0)
         for: 10m
         labels: {severity: warning}
         annotations:

@@ -127,7 +127,7 @@ tests:
     interval: 1m
     input_series:
       - {series: 'varve_ready{job="varve",instance="b1"}', values: 1x120}
-      - {series: 'go_memstats_heap_alloc_bytes{job="varve",instance="b1"}', values: 80x120}
+      - {series: 'varve_memory_used_ratio{job="varve",instance="b1"}', values: 0.8x120}
       - {series: 'go_gc_gomemlimit_bytes{job="varve",instance="b1"}', values: 100x120}
     alert_rule_test:
       - alertname: VarveMemoryLow

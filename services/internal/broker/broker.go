@@ -125,8 +125,10 @@ func (b *Broker) start(ctx context.Context, found *replay) error {
 		view.Close()
 		return err
 	}
-	found.shards = nil // the log keeps its options, and they name the replay
-	b.watch.reportUnknown(ctx, catalog.Update{Assigned: assigned})
+	found.shards = nil           // the log keeps its options, and they name the replay
+	if !b.opts.Twins.OpenFirst { // This would apply the tombstones too.
+		b.watch.reportUnknown(ctx, catalog.Update{Assigned: assigned})
+	}
 	b.events.collect(b)
 	b.memory.start(b)
 	if err := b.wallClock.Start(ctx, b.opts.Group); err != nil {

@@ -18,17 +18,22 @@ func (r *ruleSet) note(p *replica.Propose) {
 // SurveyLimits adds the limits of every open shard, and that of their states in the log.
 func (b *Broker) SurveyLimits(to *fill.Survey) {
 	for _, s := range b.shards.unsorted() {
-		s.mu.Lock()
-		if s.gone == nil {
-			producers := 0 // Only the leader knows the current setting.
-			if s.serving.Load() {
-				producers = int(s.config().ProducersMax)
-			}
-			s.durable.Survey(to, s.id, producers, s.rules.strict && !s.rules.relaxed)
-		}
-		s.mu.Unlock()
+		s.survey(to)
 	}
 	b.archiver.Survey(to)
+}
+
+func (s *shard) survey(to *fill.Survey) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.gone != nil {
+		return
+	}
+	producers := 0 // Only the leader knows the current setting.
+	if s.serving.Load() {
+		producers = int(s.config().ProducersMax)
+	}
+	s.durable.Survey(to, s.id, producers, s.rules.strict && !s.rules.relaxed)
 }
 
 // IndexBytes returns the limit of a shard's table index, or 0 if the shard is not open here.
@@ -37,6 +42,10 @@ func (b *Broker) IndexBytes(id meta.ShardID) int64 {
 	if s == nil {
 		return 0
 	}
+	return s.indexBytes()
+}
+
+func (s *shard) indexBytes() int64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.config().IndexBytes

@@ -36,13 +36,20 @@ func newFoldedReplicas() *foldedReplicas {
 	return &foldedReplicas{added: make(chan struct{}, 1), waiting: map[*shard]bool{}}
 }
 
-func (f *foldedReplicas) add(s *shard, why error) {
+// suspend ends a replica without dropping its data. It reports false if the replica has ended before.
+func (s *shard) suspend(why error) bool {
 	s.mu.Lock()
-	ended := s.gone != nil
-	s.keepData = s.keepData || !ended
+	defer s.mu.Unlock()
+	if s.gone != nil {
+		return false
+	}
+	s.keepData = true
 	s.finish(why)
-	s.mu.Unlock()
-	if ended {
+	return true
+}
+
+func (f *foldedReplicas) add(s *shard, why error) {
+	if !s.suspend(why) {
 		return
 	}
 	s.b.streams.Forget(s.id.Stream)

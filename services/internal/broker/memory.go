@@ -10,6 +10,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/services/internal/limit/fill"
 )
 
 // These are percentages of the heap's limit. New streams are refused first, because their rows stay in
@@ -86,7 +87,7 @@ func (b *Broker) MemoryProblem() string {
 	if percent < slowAt {
 		return ""
 	}
-	return fmt.Sprintf("near a limit: the heap uses %d%% of its part of the memory limit, and the broker refuses new streams from %d%% and new sessions from %d%%: "+
+	return fill.Marker + fmt.Sprintf("the heap uses %d%% of its part of the memory limit, and the broker refuses new streams from %d%% and new sessions from %d%%: "+
 		"raise --memory-limit and the limit of its container, or delete streams that are not needed", percent, refuseStreamsAt, refuseAllAt)
 }
 

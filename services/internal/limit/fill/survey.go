@@ -8,8 +8,8 @@ import (
 const (
 	// threshold is the ratio from which an object is near its limit.
 	threshold = 0.75
-	// marker begins each problem. Problems travel between brokers, and to clients, only as text.
-	marker = "near a limit: "
+	// Marker begins each problem. Problems travel between brokers, and to clients, only as text.
+	Marker = "near a limit: "
 )
 
 // Use is the fullest use of one limit.
@@ -47,11 +47,11 @@ func (s *Survey) Problems() (list []string) {
 		if u.Near > 1 {
 			others = fmt.Sprintf(" (the fullest of %d)", u.Near)
 		}
-		list = append(list, fmt.Sprintf("%s%s %s is at %d%% of %s%s: %s", marker, d.kind, u.Object, int(100*u.Ratio), d.what, others, d.advice))
+		list = append(list, fmt.Sprintf("%s%s %s is at %d%% of %s%s: %s", Marker, d.kind, u.Object, int(100*u.Ratio), d.what, others, d.advice))
 	}
 	return list
 }
 
 // IsProblem reports whether a problem of the cluster comes from [Survey.Problems]. Such a problem must hold up
 // neither rebalancing nor a rolling restart, because its advice may need them.
-func IsProblem(problem string) bool { return strings.Contains(problem, marker) }
+func IsProblem(problem string) bool { return strings.Contains(problem, Marker) }

@@ -120,11 +120,11 @@ func (r *round) examine(ctx context.Context, audit bool) error {
 		if err == nil {
 			err = r.dropUnpacked(ctx, &in)
 		}
-		if err == nil {
-			err = r.countUnowned(ctx, in, audit)
-		}
 		if err != nil {
 			return err
+		}
+		if err := r.countUnowned(ctx, in, audit); err != nil && ctx.Err() == nil { // One corrupt row must not stop the round.
+			r.report.failed(opTombstone, err)
 		}
 		r.totals.Set(i, plan.NewWindow(in, nil))
 	}

@@ -57,7 +57,7 @@ func (s *search) inFiles(ctx context.Context, store *tiering.Store, newest strin
 	}
 	_, err := tiering.TombstoneScan{
 		Newest: newest,
-		Skip:   func(f tiering.TombstoneFile) bool { return len(s.open) == 0 || f.Through < s.oldest },
+		Omit:   func(f tiering.TombstoneFile) bool { return len(s.open) == 0 || f.Through < s.oldest },
 		Visit: func(set *tiering.TombstoneSet) error {
 			for _, t := range set.Tombstones {
 				s.found(t)

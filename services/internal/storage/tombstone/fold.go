@@ -57,7 +57,7 @@ func (f *fold) addObjects(ctx context.Context) error {
 		}
 	}
 	_, err := tiering.TombstoneScan{
-		Skip: func(file tiering.TombstoneFile) bool { return file.Number > 0 || f.isMerged(file.Keys()[0]) },
+		Omit: func(file tiering.TombstoneFile) bool { return file.Number > 0 || f.isMerged(file.Keys()[0]) },
 		Visit: func(batch *tiering.TombstoneSet) error {
 			if err := f.addObject(ctx, batch.Tombstones, batch.Keys()...); err != nil {
 				return err

@@ -58,7 +58,7 @@ func mendCopies(ctx context.Context, cat *catalog.Catalog, store *tiering.Store,
 	}
 	lost, err := tiering.TombstoneScan{
 		Newest: folded.File, Both: true, Twice: true,
-		Skip: func(f tiering.TombstoneFile) bool {
+		Omit: func(f tiering.TombstoneFile) bool {
 			return !read(f) && copies[f] == 2 && rand.IntN(len(copies)) >= mendFiles
 		},
 		Visit: func(set *tiering.TombstoneSet) error {

@@ -1,3 +1,5 @@
+//go:build !race
+
 package server_test
 
 import (
@@ -48,9 +50,6 @@ var boundedElements = map[string]bool{
 //
 // The test measures the heap of the process, so it must not be parallel.
 func TestWeeksOfSteadyLoad(t *testing.T) {
-	if testing.Short() {
-		t.Skip("the retentions cannot be shortened")
-	}
 	if *loadBrokers < 2 || *loadDays < 2*warmUpDays {
 		t.Fatalf("-brokers is %d and -days is %d, want at least 2 and %d", *loadBrokers, *loadDays, 2*warmUpDays)
 	}
