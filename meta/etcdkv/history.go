@@ -21,26 +21,34 @@ const (
 // history decides when to drop revisions before [Options.KeepRevisions] would. One revision may be a batch
 // of a hundred transactions, and every key that it wrote or deleted stays in memory until it is dropped.
 type history struct {
-	size     int64 // The size in use at the last observation.
-	before   int64 // That at the last selection.
-	grown    int64 // The sum of its increases since then.
+	size     int64            // The size in use at the last observation.
+	grown    int64            // The sum of its increases since the last selection.
+	last     catalog.Revision // That selection.
+	relaxed  bool             // It was made without such growth.
 	selected catalog.Revision
 	since    time.Time
 }
 
 // observe selects the revision below which history should go. A compaction visits every key, so it waits
-// until the catalog has grown by an eighth. If the catalog has halved, that may have hidden such growth.
+// until the catalog has grown by an eighth. Deletes add little, and a compaction hides the growth beside it, so
+// other history goes too, but less often.
 func (h *history) observe(at catalog.Revision, size int64, now time.Time) {
 	h.grown += max(size-h.size, 0)
 	h.size = size
-	if h.selected == 0 && (h.grown >= max(minHistoryGrowth, size/8) || size < h.before/2) {
-		*h = history{size: size, before: size, selected: at, since: now}
+	grown := h.grown >= max(minHistoryGrowth, size/8)
+	aged := at > h.last && now.Sub(h.since) >= 4*time.Duration(size/slowListing)*time.Second
+	if h.selected == 0 && (grown || aged) {
+		*h = history{size: size, last: at, selected: at, since: now, relaxed: !grown}
 	}
+	h.relaxed = h.relaxed && !grown
 }
 
 // due reports whether the history below the selected revision can go. That is sooner if no listing reads it.
 func (h *history) due(now time.Time, unread bool) bool {
 	age := max(minHistoryAge, time.Duration(h.size/slowListing)*time.Second)
+	if h.relaxed {
+		age *= 5
+	}
 	return h.selected != 0 && (now.Sub(h.since) >= age || unread && now.Sub(h.since) >= listingPause)
 }
 

@@ -10,7 +10,7 @@ import (
 )
 
 func TestHistoryGoesAfterGrowthAndAWait(t *testing.T) {
-	h, began := history{size: 900 << 20}, time.Now()
+	h, began := history{size: 900 << 20, since: time.Now()}, time.Now()
 	for i, step := range []struct {
 		mib, minute int64
 		unread      bool
@@ -18,8 +18,7 @@ func TestHistoryGoesAfterGrowthAndAWait(t *testing.T) {
 	}{
 		{800, 1, false, 0}, {899, 2, false, 0}, {899, 10, true, 0}, {920, 11, true, 0}, {2400, 20, false, 0}, {2400, 21, false, 4},
 		{2400, 22, true, 0}, {2400, 23, true, 7}, // The growth during the wait counts.
-		{1, 24, true, 0}, {1, 25, true, 9}, // What is left may be history too.
-		{1, 26, true, 0}, {1, 60, true, 0},
+		{2400, 60, true, 0}, {2400, 62, true, 0}, {2400, 100, false, 0}, {2400, 112, false, 10}, // Without growth, it goes later.
 	} {
 		now, got := began.Add(time.Duration(step.minute)*time.Minute), catalog.Revision(0)
 		if h.observe(catalog.Revision(i+1), step.mib<<20, now); h.due(now, step.unread) {

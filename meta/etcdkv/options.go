@@ -28,7 +28,7 @@ type Options struct {
 	// full disk. 0 means no reserve. It needs Linux.
 	ReserveBytes int64
 	// KeepRevisions is how many revisions of history compaction leaves; 0 means 100,000.
-	// Once the catalog has grown by an eighth, revisions go within a few minutes, unless NeedsHistory is set and reports true.
+	// Revisions also go by age, within a few minutes if the catalog grows fast, unless NeedsHistory is set and reports true.
 	KeepRevisions int64
 	NeedsHistory  func(context.Context) bool
 	// MaintainEvery is how often space is looked after; 0 means 30 s.

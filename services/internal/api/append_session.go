@@ -127,7 +127,7 @@ func (s Records) openAppendSession(ctx context.Context, p access.Principal, r Ap
 	if err != nil {
 		return nil, t.explain(err)
 	}
-	template := broker.Append{Level: level, FenceToken: r.FenceToken, Patience: s.throttle, Pool: r.Pool}
+	template := broker.Append{Admitted: true, Level: level, FenceToken: r.FenceToken, Patience: s.throttle, Pool: r.Pool}
 	patience := quota.Patience
 	if wait := r.MaxWait; wait > 0 && wait < s.opts.Throttle {
 		patience = min(patience, wait)

@@ -39,6 +39,8 @@ type Append struct {
 	Relaxed, Follows bool
 	// NotBefore is that of [replica.Propose].
 	NotBefore meta.Micros
+	// Admitted says that [Broker.AdmitSession] has admitted its session.
+	Admitted bool
 	// Resume lets a producer continue although a restore or an abandon has lost its last batches.
 	Resume bool
 	// Transactional and Begin are those of [replica.Propose]. They need catalog.FeatureTransactions.
@@ -257,7 +259,11 @@ func (b *Broker) admit(ctx context.Context, id meta.ShardID, a Append) (s *shard
 	if a.NoWait {
 		return nil, room{}, ErrWouldWait
 	}
-	if s, err = b.shardForClient(ctx, id); err != nil {
+	find := b.shardForClient
+	if a.Admitted {
+		find = b.shard
+	}
+	if s, err = find(ctx, id); err != nil {
 		return nil, room{}, err
 	}
 	if a.Patience != nil {
