@@ -2,12 +2,12 @@
 
 import asyncio
 import functools
-import os
 import threading
 from collections.abc import AsyncIterator, Callable, Coroutine, Iterator
 from concurrent.futures import CancelledError
 from typing import Any, Concatenate, Generic, ParamSpec, TypeVar
 
+from varve._process import check_fork, new_loop, track
 from varve._transport import cancel
 from varve.errors import Error
 
@@ -21,23 +21,36 @@ class Loop:
     """An event loop on a thread of its own, so that heartbeats and leases go on while the application works."""
 
     def __init__(self) -> None:
-        self.loop = asyncio.new_event_loop()
-        self._process, self._closed, self._lock = os.getpid(), False, threading.RLock()
-        self._thread = threading.Thread(target=self.loop.run_forever, name="varve", daemon=True)
-        self._thread.start()
+        self._closed = False
+        track(self)
+        self.get()  # Python 3.12 starts no thread during its exit, when the first call may come.
 
-    def check(self) -> None:
-        if self._closed or os.getpid() != self._process:
-            raise Error("the client is closed" if self._closed else "the process has forked: connect again in the child")
+    def _reset(self) -> None:
+        self._lock = threading.RLock()
+        self.loop: asyncio.AbstractEventLoop | None = None
+
+    def get(self) -> asyncio.AbstractEventLoop:
+        """Returns the loop of this process, and starts it if necessary."""
+        check_fork()
+        with self._lock:
+            if self._closed:
+                raise Error("the client is closed")
+            if not self.loop:
+                loop = new_loop()
+                self._thread = threading.Thread(target=loop.run_forever, name="varve", daemon=True)
+                self._thread.start()
+                self.loop = loop
+            return self.loop
 
     def run(self, work: Coroutine[Any, Any, R]) -> R:
+        check_fork()
         with self._lock:
             try:
-                self.check()
+                loop = self.get()
             except Error:
                 work.close()
                 raise
-            future = asyncio.run_coroutine_threadsafe(work, self.loop)
+            future = asyncio.run_coroutine_threadsafe(work, loop)
         try:
             return future.result()
         except CancelledError:
@@ -48,13 +61,14 @@ class Loop:
     def close(self, last: Callable[[], Coroutine[Any, Any, None]]) -> None:
         async def end() -> None:
             await cancel(*asyncio.all_tasks() - {asyncio.current_task()})
-            await self.loop.shutdown_asyncgens()
             await last()
+            await asyncio.get_running_loop().shutdown_asyncgens()
 
+        check_fork()
         with self._lock:
-            if self._closed or os.getpid() != self._process:
-                return
-            self._closed = True
+            was_closed, self._closed = self._closed, True
+        if was_closed or not self.loop:
+            return
         asyncio.run_coroutine_threadsafe(end(), self.loop).result()
         self.loop.call_soon_threadsafe(self.loop.stop)
         self._thread.join()

@@ -11,7 +11,8 @@ import random
 import ssl
 import time
 from collections import OrderedDict
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import AsyncGenerator, Awaitable, Callable, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import Any, Literal, TypeVar
 
@@ -20,7 +21,8 @@ from google.protobuf.message import DecodeError, Message
 
 from varve import errors
 from varve._leader import Leader, broker_url
-from varve.records import to_seconds
+from varve._process import track
+from varve.records import Serializer, to_seconds
 from varve.v1.error_pb2 import ErrorDetail
 from varve.v1.whole_stream_pb2 import RelayedShards
 
@@ -31,6 +33,7 @@ Authorities = str | os.PathLike[str] | ssl.SSLContext | None
 log = logging.getLogger("varve")
 
 POLL = 20.0  # The longest wait at a broker, which is below the timeouts that proxies have by default.
+STREAM_POLL = 1.0  # How often a worker or a group looks for a stream that does not exist yet.
 _FIRST_PATIENCE = 10.0  # How long a broker may be silent before a call that is safe to repeat tries the next.
 _MAX_BINDINGS = 10_000
 _MAX_LEADERS = 256
@@ -49,10 +52,32 @@ class Binding:
     shards: int = 0  # The number that they divide records by.
 
 
+@dataclass
+class _Local:
+    """The part of a connection that belongs to one event loop."""
+
+    closer: AsyncGenerator[None, None]
+    session: aiohttp.ClientSession | None = None
+    refreshing: asyncio.Lock = field(default_factory=asyncio.Lock)
+    leaders: dict[tuple[str, str, str], Leader] = field(default_factory=dict)
+
+    async def close(self) -> None:
+        await cancel(*(leader.probe for leader in self.leaders.values()))
+        if self.session:
+            await self.session.close()
+
+
 class Connection:
     """The sockets and the state that the views of one client share."""
 
-    def __init__(self, servers: str | Sequence[str], token: Token, ca: Authorities) -> None:
+    def __init__(
+        self,
+        servers: str | Sequence[str],
+        token: Token,
+        ca: Authorities,
+        serializer: Serializer | None,
+        at_loop_end: Callable[["Connection"], Awaitable[None]],
+    ) -> None:
         addresses = [a.strip().rstrip("/") for a in (servers.split(",") if isinstance(servers, str) else servers)]
         if not addresses or not all(addresses):
             raise ValueError("give the address of at least one broker, such as localhost:4400")
@@ -61,13 +86,37 @@ class Connection:
         self.turn = random.randrange(len(self.urls))
         self.token_source = token if callable(token) else None
         self.token = None if callable(token) else token
-        self.request_ids: list[tuple[str, int]] = []  # For tables: those not in use, each with its last sequence.
+        self.serializer, self._at_loop_end = serializer, at_loop_end
         self._ssl = ca if ca is None or isinstance(ca, ssl.SSLContext) else ssl.create_default_context(cafile=ca)
-        self._session: aiohttp.ClientSession | None = None
-        self._refreshing = asyncio.Lock()
-        self._bindings: OrderedDict[str, Binding] = OrderedDict()
-        self._leaders: dict[tuple[str, str, str], Leader] = {}
         self._closed = False
+        track(self)
+
+    def _reset(self) -> None:
+        # If two processes shared a producer or a request id, the writes of one would be discarded as duplicates.
+        self.request_ids: list[tuple[str, int]] = []  # For tables: those not in use, each with its last sequence.
+        self._bindings: OrderedDict[str, Binding] = OrderedDict()
+        self._locals: dict[asyncio.AbstractEventLoop, _Local] = {}
+
+    def local(self) -> _Local:
+        """Returns the state of the running loop, which is closed when that loop ends."""
+        loop = asyncio.get_running_loop()
+        if loop not in self._locals:
+            for other in list(self._locals):
+                if other.is_closed():
+                    self._locals.pop(other, None)
+            self._locals[loop] = _Local(self._close_with(loop))
+            with suppress(StopIteration):
+                self._locals[loop].closer.asend(None).send(None)
+        return self._locals[loop]
+
+    async def _close_with(self, loop: asyncio.AbstractEventLoop) -> AsyncGenerator[None, None]:
+        """A loop has no hook for its end, but asyncio.run closes the started generators after it has cancelled all tasks."""
+        try:
+            yield
+        finally:
+            await self._at_loop_end(self)
+            if local := self._locals.pop(loop, None):
+                await local.close()
 
     def binding(self, stream: str) -> Binding:
         binding = self._bindings[stream] = self._bindings.pop(stream, Binding())
@@ -81,13 +130,14 @@ class Connection:
     def leader(self, relayed: RelayedShards) -> Leader | None:
         if not (url := broker_url(relayed.address, self.urls)):
             return None
-        if len(self._leaders) > _MAX_LEADERS:
-            self._leaders.clear()
+        leaders = self.local().leaders
+        if len(leaders) > _MAX_LEADERS:
+            leaders.clear()
         key = url, relayed.cluster, relayed.broker
-        return self._leaders.setdefault(key, Leader(self._open_session, *key))
+        return leaders.setdefault(key, Leader(self._open_session, *key))
 
     async def _current_token(self) -> str | None:
-        async with self._refreshing:
+        async with self.local().refreshing:
             if self.token is None and self.token_source:
                 try:
                     token = await asyncio.to_thread(self.token_source)
@@ -99,10 +149,11 @@ class Connection:
     def _open_session(self) -> aiohttp.ClientSession:
         if self._closed:
             raise errors.Error("the client is closed")
-        if not self._session:
+        local = self.local()
+        if not local.session:
             connector = aiohttp.TCPConnector(limit=0, ssl=self._ssl or True)
-            self._session = aiohttp.ClientSession(connector=connector, timeout=aiohttp.ClientTimeout(sock_connect=5))
-        return self._session
+            local.session = aiohttp.ClientSession(connector=connector, timeout=aiohttp.ClientTimeout(sock_connect=5))
+        return local.session
 
     async def post(self, method: str, body: bytes, leader: Leader | None = None) -> bytes:
         session = self._open_session()
@@ -128,9 +179,9 @@ class Connection:
 
     async def close(self) -> None:
         self._closed = True
-        await cancel(*(leader.probe for leader in self._leaders.values()))
-        if self._session:
-            await self._session.close()
+        if local := self._locals.pop(asyncio.get_running_loop(), None):
+            await local.close()
+            await local.closer.aclose()
 
 
 def _error_of(url: str, status: int, body: bytes) -> errors.Error:

@@ -4,16 +4,19 @@ import asyncio
 import inspect
 import signal
 import threading
-from collections.abc import Callable, Iterator, Sequence
-from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from contextlib import closing, contextmanager
 from datetime import datetime
+
+from typing_extensions import Unpack
 
 from varve import aio
 from varve._loop import Loop, Wrapper, blocking, iterating, wrapping
-from varve._transport import Authorities, Token, cancel
+from varve._threads import JobThreads
+from varve._transport import Authorities, Token, cancel, ignore_result
+from varve.aio.producer import AppendOptions
 from varve.aio.queue import Job
-from varve.records import Headers, Key, Record, Seconds, encode
+from varve.records import Headers, Key, NewRecord, Position, Record, Seconds, Serializer
 
 
 def _records(source: aio.Reader | aio.Group, loop: Loop) -> Iterator[Record]:
@@ -47,7 +50,8 @@ class Group(Wrapper[aio.Group]):
     def stop(self) -> None:
         """Ends the loop after its current record. Any thread or signal handler may call it."""
         self._inner._stopped = True
-        self._loop.loop.call_soon_threadsafe(self._inner.stop)
+        if self._loop.loop:
+            self._loop.loop.call_soon_threadsafe(self._inner.stop)
 
     def __iter__(self) -> Iterator[Record]:
         return _records(self._inner, self._loop)
@@ -63,12 +67,16 @@ class Producer(Wrapper[aio.Producer]):
     flush = blocking(aio.Producer.flush)
     close = blocking(aio.Producer.close)
 
+    @property
+    def failed(self) -> list[NewRecord]:
+        """After a failure, the accepted records that were not acknowledged, in order. The first of them may be stored."""
+        return self._inner.failed
+
     def send(
         self, value: object, *, key: Key | None = None, headers: Headers | None = None, delay: Seconds | datetime | None = None
     ) -> None:
         """Queues a record, and then waits while the buffer is full."""
-        self._loop.check()
-        if (needed := self._inner._add(encode(value, key, headers, delay), self._loop.loop)) > self._inner._stored:
+        if (needed := self._inner._add(value, key, headers, delay, self._loop.get())) > self._inner._stored:
             self._loop.run(self._inner._await_stored(needed))
 
     def __enter__(self) -> "Producer":
@@ -80,9 +88,9 @@ class Producer(Wrapper[aio.Producer]):
 
 class Stream(Wrapper[aio.Stream]):
     append = blocking(aio.Stream.append)
-    append_many = blocking(aio.Stream.append_many)
     producer = wrapping(aio.Stream.producer, Producer)
     read = wrapping(aio.Stream.read, Reader)
+    read_backwards = blocking(aio.Stream.read_backwards)
     tail = blocking(aio.Stream.tail)
     fence = blocking(aio.Stream.fence)
     trim = blocking(aio.Stream.trim)
@@ -92,6 +100,13 @@ class Stream(Wrapper[aio.Stream]):
     grow = blocking(aio.Stream.grow)
     close_stream = blocking(aio.Stream.close_stream)
     delete = blocking(aio.Stream.delete)
+
+    def append_many(
+        self, records: Iterable[NewRecord | Record], *, expected_offset: int | None = None, **options: Unpack[AppendOptions]
+    ) -> list[Position]:
+        """Stores up to 4 MiB of records. Those of one shard are stored together or not at all."""
+        # The records may come from a reader, which would deadlock on the loop's thread.
+        return self._loop.run(self._inner.append_many(list(records), expected_offset=expected_offset, **options))
 
 
 class Table(Wrapper[aio.Table]):
@@ -146,10 +161,11 @@ class Queue(Wrapper[aio.Queue]):
                 raise RuntimeError(f"the handler raised {error!r}") from error
 
         async def handle(job: Job) -> None:
-            thread = self._loop.loop.run_in_executor(threads, run, job)
+            thread = asyncio.wrap_future(threads.submit(job))
+            thread.add_done_callback(ignore_result)
             try:
                 await asyncio.shield(thread)
-            finally:  # A thread cannot be cancelled, so it keeps its place among the running jobs.
+            finally:  # A thread cannot be cancelled, so this task lasts as long as the handler.
                 await asyncio.wait([thread])
 
         async def work() -> None:
@@ -163,7 +179,7 @@ class Queue(Wrapper[aio.Queue]):
             finally:
                 await cancel(task)
 
-        with ThreadPoolExecutor(concurrency, "varve-job") as threads, _stop_signal(stop) as stopped:
+        with closing(JobThreads(run)) as threads, _stop_signal(stop) as stopped:
             self._loop.run(work())
 
 
@@ -181,7 +197,7 @@ class Client(Wrapper[aio.Client]):
         return Client(self._inner.with_timeout(timeout), self._loop)
 
     def close(self) -> None:
-        """Cancels the calls of all threads, and closes the connections. Close producers and groups first."""
+        """Cancels the calls of all threads, flushes the producers, and closes the connections. Close groups first."""
         self._loop.close(self._inner.close)
 
     def __enter__(self) -> "Client":
@@ -191,6 +207,13 @@ class Client(Wrapper[aio.Client]):
         self.close()
 
 
-def connect(servers: str | Sequence[str], *, token: Token = None, ca: Authorities = None, timeout: float = 30) -> Client:
+def connect(
+    servers: str | Sequence[str],
+    *,
+    token: Token = None,
+    ca: Authorities = None,
+    timeout: float = 30,
+    serializer: Serializer | None = None,
+) -> Client:
     """Returns a client, which connects at its first call. `varve.aio.connect` describes the arguments."""
-    return Client(aio.connect(servers, token=token, ca=ca, timeout=timeout), Loop())
+    return Client(aio.connect(servers, token=token, ca=ca, timeout=timeout, serializer=serializer), Loop())

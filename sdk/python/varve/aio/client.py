@@ -6,23 +6,32 @@ from uuid import uuid4
 
 from varve._transport import Authorities, Connection, Token, Transport, full_name
 from varve.aio.group import Group
+from varve.aio.producer import finish_producers, leave_loop
 from varve.aio.queue import Queue
 from varve.aio.stream import Stream, StreamInfo
 from varve.aio.table import Table
-from varve.records import Seconds, to_duration
+from varve.records import Seconds, Serializer, to_duration
 from varve.v1 import catalog_pb2 as pb
 from varve.v1.token_pb2 import CreateJwtRequest, CreateJwtResponse
 
 
-def connect(servers: str | Sequence[str], *, token: Token = None, ca: Authorities = None, timeout: float = 30) -> "Client":
-    """Returns a client, which connects at its first call.
+def connect(
+    servers: str | Sequence[str],
+    *,
+    token: Token = None,
+    ca: Authorities = None,
+    timeout: float = 30,
+    serializer: Serializer | None = None,
+) -> "Client":
+    """Returns a client, which connects at its first call. It works in any event loop, and after a fork.
 
     servers: the addresses of one or more brokers, or of a proxy.
     token: a secret, or a function that returns one. It is called again when its token is refused.
     ca: a file with the cluster's CA. With it, or with an https:// address, the client uses TLS.
     timeout: the seconds for one call with its retries. Followers, groups, workers and watches retry for ever once they run.
+    serializer: encodes the values of records and tables instead of JSON. Bytes, and None in a record, are stored as they are.
     """
-    return Client(Transport(Connection(servers, token, ca), timeout))
+    return Client(Transport(Connection(servers, token, ca, serializer, leave_loop), timeout))
 
 
 class Client:
@@ -46,17 +55,23 @@ class Client:
 
     def group(
         self,
-        stream: str,
+        stream: str | Sequence[str],
         name: str,
         *,
         start: Literal["earliest", "latest"] = "earliest",
         auto_commit: bool = True,
         session_timeout: Seconds | None = None,
     ) -> Group:
-        """Returns a member of a group. `start` applies to shards in which the group has no position."""
+        """Returns a member of a group that reads one stream, or several of one namespace. It waits until they exist.
+
+        `start` applies to shards in which the group has no position.
+        """
         if start not in ("earliest", "latest"):
             raise ValueError(f'start is {start!r}: use "earliest" or "latest"')
-        return Group(self._transport, full_name(stream), name, start == "latest", auto_commit, session_timeout)
+        streams = sorted({full_name(s) for s in ([stream] if isinstance(stream, str) else stream)})
+        if len({s.split("/")[0] for s in streams}) != 1:
+            raise ValueError(f"the streams are {streams}: give at least one, and all in the same namespace")
+        return Group(self._transport, streams, name, start == "latest", auto_commit, session_timeout)
 
     async def streams(self, namespace: str = "default", prefix: str = "") -> AsyncIterator[StreamInfo]:
         request = pb.ListStreamsRequest(namespace=namespace, prefix=prefix, page_size=1000)
@@ -80,8 +95,11 @@ class Client:
         return (await self._transport.call("TokenService/CreateJwt", request, CreateJwtResponse, "reads")).jwt
 
     async def close(self) -> None:
-        """Closes the connections. Close producers and groups first."""
-        await self._transport.connection.close()
+        """Flushes the producers, and closes the connections. Close groups first."""
+        try:
+            await finish_producers(self._transport.connection)
+        finally:
+            await self._transport.connection.close()
 
     async def __aenter__(self) -> "Client":
         return self

@@ -10,7 +10,8 @@ from dataclasses import dataclass
 from uuid import uuid4
 
 from varve import errors
-from varve._transport import POLL, Transport, cancel, log
+from varve._process import track
+from varve._transport import POLL, STREAM_POLL, Transport, cancel, ignore_result, log
 from varve.aio.reader import Place, Reader, format_cursor
 from varve.records import Record, Seconds, to_duration, to_seconds
 from varve.v1 import consumer_pb2 as pb
@@ -31,22 +32,33 @@ class Group:
     """
 
     def __init__(
-        self, transport: Transport, stream: str, name: str, latest: bool, auto_commit: bool, session_timeout: Seconds | None
+        self,
+        transport: Transport,
+        streams: list[str],
+        name: str,
+        latest: bool,
+        auto_commit: bool,
+        session_timeout: Seconds | None,
     ) -> None:
-        self._transport, self._stream, self._latest, self._auto_commit = transport, stream, latest, auto_commit
-        self._name = f"{stream.split('/')[0]}/{name}"
+        self._transport, self._streams, self._latest, self._auto_commit = transport, streams, latest, auto_commit
+        self._name = f"{streams[0].split('/')[0]}/{name}"
         self._session_timeout = session_timeout
+        self._stopped = self._warned = False
+        track(self)
+
+    def _reset(self) -> None:
+        """A forked child is another member."""
         self._id = ""  # It is set before the join, so that an interrupted one leaves no member behind.
         self._member = pb.GroupMember()
-        self._incarnation = 0
+        self._incarnations: dict[str, int] = {}
         self._valid_until = 0.0  # By time.monotonic. Afterwards, another member may own the shards.
         self._changed = asyncio.Event()
         self._failure: Exception | None = None
         self._tasks: list[asyncio.Task[None]] = []
-        self._owned: dict[int, _Owned] = {}
-        self._reader: Reader | None = None
+        self._owned: dict[tuple[str, int], _Owned] = {}
+        self._reader: Reader | None = None  # That of the stream whose turn it is.
+        self._reads: dict[Reader, asyncio.Task[None]] = {}  # Those that wait for records or for their turn, oldest first.
         self._current: Record | None = None
-        self._stopped = False
 
     def stop(self) -> None:
         """Ends the loop after its current record."""
@@ -87,7 +99,8 @@ class Group:
 
     def _finish_current(self) -> None:
         if self._current and self._reader:
-            self._owned[self._current.shard].done = copy.copy(self._reader._places[self._current.shard])
+            stream, shard = self._current.stream, self._current.shard
+            self._owned[stream, shard].done = copy.copy(self._reader._places[shard])
         self._current = None
 
     def _take(self) -> Record | None:
@@ -125,46 +138,75 @@ class Group:
         elif time.monotonic() >= self._valid_until:
             await asyncio.sleep(0.1)
         elif not self._reader:
+            await cancel(*self._reads.values())
             await self._follow_assignment()
-            cursor = format_cursor(self._incarnation, {shard: owned.done for shard, owned in self._owned.items()})
-            request = FetchRequest(stream=self._stream, cursor=cursor, shards=list(self._owned), clamp=True)
-            self._reader = Reader(self._transport, request, follow=True)
-        elif not self._owned or not await self._reader._fill():
-            await self._changed.wait()
+            self._reads = {}
+            for stream, incarnation in self._incarnations.items():
+                places = {shard: owned.done for (name, shard), owned in self._owned.items() if name == stream}
+                request = FetchRequest(stream=stream, cursor=format_cursor(incarnation, places), shards=list(places), clamp=True)
+                self._reader = Reader(self._transport, request, follow=True)
+                self._read(self._reader)
+            await self._next_turn()
+        else:
+            self._read(self._reader)
+            await self._next_turn()
+
+    def _read(self, reader: Reader) -> None:
+        async def read() -> None:
+            if not reader._shards or not await reader._fill():
+                await self._changed.wait()
+
+        if reader not in self._reads:
+            self._reads[reader] = asyncio.create_task(read())
+            self._reads[reader].add_done_callback(ignore_result)
+
+    async def _next_turn(self) -> None:
+        await asyncio.wait(self._reads.values(), return_when=asyncio.FIRST_COMPLETED)
+        self._reader = next(reader for reader, task in self._reads.items() if task.done())
+        self._reads.pop(self._reader).result()
 
     async def _join(self) -> None:
         self._id = self._id or uuid4().hex
         request = pb.JoinGroupRequest(
             group=self._name,
-            streams=[self._stream],
+            streams=self._streams,
             member=self._id,
             client=f"Python on {socket.gethostname():.64}",
             session_timeout=to_duration(self._session_timeout),
-            incarnations=[self._incarnation] if self._incarnation else [],
+            incarnations=[self._incarnations[stream] for stream in self._streams if self._incarnations],
         )
-        transport, sent = self._transport.within() if self._incarnation else self._transport, time.monotonic()
-        response = await transport.call("ConsumerService/JoinGroup", request, pb.JoinGroupResponse, "idempotent")
+        transport, sent = self._transport.within() if self._incarnations or self._warned else self._transport, time.monotonic()
+        try:
+            response = await transport.call("ConsumerService/JoinGroup", request, pb.JoinGroupResponse, "idempotent")
+        except errors.NotFound as error:
+            if self._incarnations:
+                raise
+            if not self._warned:
+                log.warning("the member of %s waits until its streams are created: %s", self._name, error)
+            self._warned = True
+            await asyncio.sleep(STREAM_POLL)
+            return
         self._accept(response.member, sent)
         self._tasks = [asyncio.create_task(self._keep_alive()), asyncio.create_task(self._keep_committing())]
 
     async def _leave(self) -> None:
-        await cancel(*self._tasks)
-        request = pb.LeaveGroupRequest(group=self._name, streams=[self._stream], member=self._id)
+        await cancel(*self._tasks, *self._reads.values())
+        request = pb.LeaveGroupRequest(group=self._name, streams=self._streams, member=self._id)
         self._id, self._member, self._owned, self._reader, self._failure = "", pb.GroupMember(), {}, None, None
         with suppress(errors.Error):  # The member then expires.
             if request.member:
                 await self._transport.within(5).call("ConsumerService/LeaveGroup", request, pb.LeaveGroupResponse, "idempotent")
 
     def _accept(self, member: pb.GroupMember, sent: float) -> None:
-        if not member.incarnations:
-            raise errors.StreamDeleted(f"stream {self._stream} was deleted")
+        if deleted := set(self._streams).difference(member.streams):
+            raise errors.StreamDeleted(f"stream {min(deleted)} was deleted")
         self._valid_until = max(self._valid_until, sent + to_seconds(member.session_timeout))
         if member.generation >= self._member.generation and member != self._member:
-            self._member, self._incarnation = member, member.incarnations[0]
+            self._member, self._incarnations = member, dict(zip(member.streams, member.incarnations, strict=True))
             self._changed.set()
 
     async def _heartbeat(self, wait: float, released: Iterable[pb.ShardGrant] = ()) -> None:
-        request = pb.HeartbeatRequest(group=self._name, streams=[self._stream], member=self._member.id, released=released)
+        request = pb.HeartbeatRequest(group=self._name, streams=self._streams, member=self._member.id, released=released)
         request.generation = self._member.generation
         request.wait.FromMilliseconds(int(wait * 1000))
         transport, sent = self._transport.within(to_seconds(self._member.session_timeout) / 4), time.monotonic()
@@ -194,32 +236,45 @@ class Group:
         member, patient = self._member, self._transport.within()
         if self._auto_commit:
             await self._commit(patient, [o for o in self._owned.values() if o.grant in member.revoked])
-        self._owned = {shard: o for shard, o in self._owned.items() if o.grant in member.assigned}
+        self._owned = {key: o for key, o in self._owned.items() if o.grant in member.assigned}
         while member.revoked and self._member is member:
             await self._heartbeat(0, member.revoked)
-        grants = [g for g in member.assigned if g.shard not in self._owned]
-        found = await self._send(patient, [pb.ShardCommit(shard=g.shard, generation=g.generation) for g in grants])
-        for grant, at in zip(grants, found, strict=True):
-            added = any(grant.shard >= n > 0 for n in member.initial_shards)
-            first = at.tail - at.unstable_at_tail if self._latest and not added else at.start_offset
-            committed = at.offset if at.HasField("offset") else None
-            self._owned[grant.shard] = _Owned(grant, Place(at.lineage, first if committed is None else committed), committed)
+        initial_shards = dict(zip(member.streams, member.initial_shards, strict=False))
+        for stream in self._streams:
+            grants = [g for g in member.assigned if g.stream == stream and (stream, g.shard) not in self._owned]
+            found = await self._send(patient, stream, [pb.ShardCommit(shard=g.shard, generation=g.generation) for g in grants])
+            for grant, at in zip(grants, found, strict=True):
+                added = grant.shard >= initial_shards.get(stream, 0) > 0
+                first = at.tail - at.unstable_at_tail if self._latest and not added else at.start_offset
+                committed = at.offset if at.HasField("offset") else None
+                place = Place(at.lineage, first if committed is None else committed)
+                self._owned[stream, grant.shard] = _Owned(grant, place, committed)
         await self._commit(patient, [o for o in self._owned.values() if o.committed is None])
 
     async def _commit(self, transport: Transport, shards: Iterable[_Owned]) -> None:
+        """A stream that fails does not hold up the commits of the others."""
+        streams: dict[str, list[_Owned]] = {}
+        for owned in shards:
+            streams.setdefault(owned.grant.stream, []).append(owned)
+        commits = (self._commit_stream(transport, *item) for item in streams.items())
+        for failure in await asyncio.gather(*commits, return_exceptions=True):
+            if failure:
+                raise failure
+
+    async def _commit_stream(self, transport: Transport, stream: str, shards: list[_Owned]) -> None:
         due = [(o, o.done) for o in shards if o.done.offset != o.committed]
         commits = [
             pb.ShardCommit(shard=o.grant.shard, generation=o.grant.generation, offset=at.offset, lineage=at.lineage)
             for o, at in due
         ]
-        await self._send(transport, commits)
+        await self._send(transport, stream, commits)
         for owned, at in due:
             owned.committed = at.offset
 
-    async def _send(self, transport: Transport, commits: list[pb.ShardCommit]) -> list[pb.ShardProgress]:
+    async def _send(self, transport: Transport, stream: str, commits: list[pb.ShardCommit]) -> list[pb.ShardProgress]:
         if not commits:
             return []
         request = pb.CommitShardsRequest(
-            group=self._name, member=self._member.id, stream=self._stream, incarnation=self._incarnation, commits=commits
+            group=self._name, member=self._member.id, stream=stream, incarnation=self._incarnations[stream], commits=commits
         )
         return list((await transport.call("ConsumerService/CommitShards", request, pb.CommitShardsResponse, "idempotent")).shards)

@@ -1,21 +1,27 @@
 """Idempotent appends."""
 
 import asyncio
+import multiprocessing.util
+import os
 import threading
 import time
 from collections import deque
+from contextlib import suppress
 from datetime import datetime
-from functools import lru_cache
+from functools import cache, lru_cache
 from typing import Literal, TypedDict
 
 from varve import errors
-from varve._transport import Binding, Transport, cancel, log
-from varve.records import Headers, Key, Seconds, encode
-from varve.v1 import record_pb2
+from varve._process import new_loop, track, tracked
+from varve._transport import Binding, Connection, Transport, cancel, log
+from varve.records import Headers, Key, NewRecord, Record, Seconds, encode
 from varve.v1.whole_stream_pb2 import ProduceRequest, ProduceResponse
 
 _BATCH_BYTES = 1_000_000  # nginx takes bodies of up to 1 MiB by default.
 _RECORD_OVERHEAD = 64
+_PAUSE = 0.25
+
+_busy: set["Producer"] = set()  # Keeps the producers that have records from being garbage collected.
 
 
 class AppendOptions(TypedDict, total=False):
@@ -43,15 +49,20 @@ def _field_prefix(size: int) -> bytes:
 
 
 async def produce(transport: Transport, request: ProduceRequest, binding: Binding, encoded: bytes = b"") -> ProduceResponse:
-    """Sends records under one of the idle producers. After an unknown outcome, that producer is not used again."""
+    """Sends records under one of the idle producers. After an unknown outcome, that producer is not used again.
+
+    A request that was passed before keeps its producer, and is therefore a retry.
+    """
     method, idle, shards = "WholeStreamService/Produce", binding.producers, binding.shards
-    if idle:
+    if request.producer:
+        received = time.time()
+    elif idle:
         request.producer, received = idle.pop()
     else:
         opened = await transport.call(method, ProduceRequest(stream=request.stream), ProduceResponse, "reads")
         request.producer, received = opened.producer, time.time()
-    # A monotonic clock would miss the time for which the machine was suspended.
-    request.idle.FromMicroseconds(max(0, int((time.time() - received) * 1e6)))
+    if not request.HasField("idle"):  # A monotonic clock would miss the time for which the machine was suspended.
+        request.idle.FromMicroseconds(max(0, int((time.time() - received) * 1e6)))
     try:
         response = await transport.call(method, request, ProduceResponse, "idempotent", encoded=encoded)
     except errors.Error as error:
@@ -70,29 +81,48 @@ async def produce(transport: Transport, request: ProduceRequest, binding: Bindin
 
 
 class Producer:
-    """Appends records in the background, once and in order.
+    """Appends records in the background, once and in order, and retries for as long as an outage lasts.
 
-    After a failure it stores nothing more, so that no shard has a gap, and all its methods raise that error.
+    A call that waits raises `DeadlineExceeded` if nothing is stored during the client's timeout. Only `close` then gives up
+    the records. After a permanent failure it stores nothing more, so that no shard has a gap, and its methods raise that error.
     """
 
     def __init__(self, transport: Transport, template: ProduceRequest, max_buffered: int) -> None:
         self._transport, self._template, self._max_buffered = transport, template, max_buffered
+        self._closed = False
+        track(self)
+
+    def _reset(self) -> None:
+        """A forked child begins without records, because its parent stores them."""
         self._binding = Binding()
         self._task: asyncio.Task[None] | None = None
-        self._progress = asyncio.Event()
+        self._task_lock = threading.Lock()  # Loops on several threads may share the producer. Only one of them sends.
+        self._last_loop: asyncio.AbstractEventLoop | None = None  # The loop of the latest record.
+        self._waiters: set[asyncio.Future[None]] = set()
         # The blocking client adds records from its own threads. The loop never takes their lock, because a signal
         # handler may wait for the loop while its thread holds it.
         self._senders = threading.RLock()
         self._queue: deque[tuple[bytes, int]] = deque()  # Each with the bytes accepted up to its end.
+        # The batch in flight outlives its task, so that the next task repeats the same request.
+        self._batch: list[tuple[bytes, int]] = []
+        self._request = ProduceRequest()
         self._accepted = self._stored = 0
-        self._sending = self._closed = False
+        self._sending = self._stalled = self._may_have_applied = False
+        self._outage: BaseException | None = None
         self._error: errors.Error | None = None
+
+    @property
+    def failed(self) -> list[NewRecord]:
+        """After a failure, the accepted records that were not acknowledged, in order. The first of them may be stored."""
+        fields = [*self._batch, *self._queue] if self._error else []
+        records = (Record(ProduceRequest.FromString(field).records[0], 0) for field, _ in fields)
+        return [NewRecord(r.value, r.key, r.headers) for r in records]
 
     async def send(
         self, value: object, *, key: Key | None = None, headers: Headers | None = None, delay: Seconds | datetime | None = None
     ) -> None:
         """Queues a record, and then waits while the buffer is full."""
-        if (needed := self._add(encode(value, key, headers, delay), asyncio.get_running_loop())) > self._stored:
+        if (needed := self._add(value, key, headers, delay, asyncio.get_running_loop())) > self._stored:
             await self._await_stored(needed)
 
     async def flush(self) -> None:
@@ -100,12 +130,9 @@ class Producer:
         await self._await_stored(self._accepted)
 
     async def close(self) -> None:
-        """Refuses further records, and flushes."""
+        """Refuses further records, and flushes. If it raises, `failed` has the remaining records."""
         self._closed = True
-        try:
-            await self.flush()
-        finally:
-            await cancel(self._task)
+        await self._finish()
 
     async def __aenter__(self) -> "Producer":
         return self
@@ -113,11 +140,21 @@ class Producer:
     async def __aexit__(self, *_: object) -> None:
         await self.close()
 
-    def _add(self, record: record_pb2.Record, loop: asyncio.AbstractEventLoop) -> int:
+    def _add(
+        self,
+        value: object,
+        key: Key | None,
+        headers: Headers | None,
+        delay: Seconds | datetime | None,
+        loop: asyncio.AbstractEventLoop,
+    ) -> int:
         """Returns how many bytes must be stored before the caller may go on."""
         if self._error or self._closed:
             raise self._error or errors.Error("the producer is closed")
-        data = record.SerializeToString()
+        if self._stalled and self._accepted - self._stored > self._max_buffered:
+            loop.call_soon_threadsafe(self._start)
+            raise errors.DeadlineExceeded(f"the buffer for {self._template.stream} is still full: the record was not accepted")
+        data = encode(value, key, headers, delay, self._transport.connection.serializer).SerializeToString()
         field = _field_prefix(len(data)) + data
         with self._senders:
             end = self._accepted + len(data) + _RECORD_OVERHEAD
@@ -125,47 +162,142 @@ class Producer:
             self._accepted = end
         if self._closed:
             raise errors.Error("the producer was closed during the call", may_have_applied=True)
-        if not self._sending:
-            self._sending = True
+        if not self._sending or loop is not self._last_loop:
+            self._sending, self._last_loop = True, loop
+            _finish_at_exit(os.getpid())
             loop.call_soon_threadsafe(self._start)
-        return end - self._max_buffered
+        return end if multiprocessing.util.is_exiting() else end - self._max_buffered  # The last flush may be over.
 
-    async def _await_stored(self, end: int) -> None:
+    async def _await_stored(self, end: int, give_up: bool = False) -> None:
+        stored, since = self._stored, time.monotonic()
         while self._stored < end:
             if self._error:
                 raise self._error
-            self._start()
-            self._progress.clear()
-            await self._progress.wait()
+            if self._stored > stored:
+                stored, since = self._stored, time.monotonic()
+            if (left := since + self._transport.timeout - time.monotonic()) <= 0:
+                self._stalled = True
+                message = f"nothing was stored in {self._template.stream} for {self._transport.timeout} s"
+                message += f" ({self._outage or 'no answer came'})" + ("" if give_up else "; the records stay queued")
+                unknown = not give_up or stored > 0 or bool(self._request.producer)
+                raise errors.DeadlineExceeded(message, may_have_applied=unknown) from self._outage
+            waiter = asyncio.get_running_loop().create_future()
+            self._waiters.add(waiter)
+            try:
+                self._start()
+                await asyncio.wait([waiter], timeout=min(left, _PAUSE))  # The loop that sends may end meanwhile.
+            finally:
+                self._waiters.discard(waiter)
+
+    def _wake(self) -> None:
+        for waiter in self._waiters.copy():
+            with suppress(RuntimeError):  # Its loop is closed.
+                waiter.get_loop().call_soon_threadsafe(waiter.cancel)
+
+    async def _finish(self) -> None:
+        """Flushes, or else gives up the records."""
+        try:
+            await self._await_stored(self._accepted, give_up=True)
+        except BaseException as error:
+            self._fail(error)
+            if (task := self._task) and task.get_loop() is asyncio.get_running_loop():
+                await cancel(task)
+            raise
+
+    def _fail(self, error: BaseException) -> None:
+        if self._error:
+            return
+        if not isinstance(error, errors.Error):
+            error = errors.Error(f"the producer was interrupted: {error!r}", may_have_applied=True)
+        error.may_have_applied |= self._may_have_applied
+        self._error, count = error, len(self._batch) + len(self._queue)
+        log.error("the producer of %s has dropped its last %d records: %s", self._template.stream, count, error)
+        _busy.discard(self)
+        self._wake()
 
     def _start(self) -> None:
-        if not self._error and (not self._task or self._task.done()):
+        """Sends from the running loop, unless a task is sending already."""
+        with self._task_lock:
+            if self._error or self._task and not self._task.done() and self._task.get_loop().is_running():
+                return
+            if self._task and not self._task.get_loop().is_closed():
+                self._task.cancel()  # Its loop may run again.
+            _busy.add(self)
+            self._transport.connection.local()  # The loop flushes at its end even if the task never runs.
             self._task = asyncio.create_task(self._run())
+            self._task.add_done_callback(self._ended)
 
-    def _has_more(self) -> bool:
-        self._sending = False  # A record that is added after the next line starts the sender again.
-        return bool(self._queue)
+    def _ended(self, task: asyncio.Task[None]) -> None:
+        if task.cancelled():
+            self._sending, self._may_have_applied = False, True
+            if self._last_loop and self._last_loop is not task.get_loop():
+                with suppress(RuntimeError):  # That loop is closed too.
+                    self._last_loop.call_soon_threadsafe(self._start)
+
+    def _next_batch(self) -> bool:
+        with self._task_lock:
+            self._sending = False  # A record that is added after the next line starts the sender again.
+            if not self._queue:
+                self._task = None
+                _busy.discard(self)
+                return False
+        self._request.CopyFrom(self._template)
+        while self._queue and (not self._batch or self._queue[0][1] - self._stored <= _BATCH_BYTES):
+            self._batch.append(self._queue.popleft())
+        return True
 
     async def _run(self) -> None:
-        try:
-            while self._has_more():
-                record, end = self._queue.popleft()
-                records = [record]
-                while self._queue and self._queue[0][1] - self._stored <= _BATCH_BYTES:
-                    record, end = self._queue.popleft()
-                    records.append(record)
-                await produce(self._transport, self._template, self._binding, b"".join(records))
-                self._stored = end
+        while not self._error and (self._batch or self._next_batch()):
+            try:
+                await produce(self._transport, self._request, self._binding, b"".join([field for field, _ in self._batch]))
+            except errors.DeadlineExceeded as error:
+                self._outage = error.__cause__
+                self._may_have_applied |= error.may_have_applied
+                await asyncio.sleep(_PAUSE)
+            except Exception as error:
+                self._fail(error)
+            else:
+                self._stored, self._batch = self._batch[-1][1], []
+                self._outage, self._stalled, self._may_have_applied = None, False, True
                 # The next request leaves first, so that the broker works while the application fills the buffer.
-                asyncio.get_running_loop().call_later(0.002, self._progress.set)
-        except errors.Error as error:
-            error.may_have_applied |= self._stored > 0  # The caller cannot tell which of its records were in this batch.
-            self._error = error
-        except BaseException as error:
-            self._error = errors.Error(f"the producer was interrupted: {error!r}", may_have_applied=True)
-            raise
-        finally:
-            self._progress.set()
-            if self._error:
-                self._queue.clear()
-                log.warning("the producer of %s has dropped its records: %s", self._template.stream, self._error)
+                asyncio.get_running_loop().call_later(0.002, self._wake)
+        self._wake()
+
+
+def _unfinished(connection: Connection | None = None) -> list[Producer]:
+    producers = (p for p in tracked() if isinstance(p, Producer) and connection in (None, p._transport.connection))
+    return [p for p in producers if p._stored < p._accepted and not p._error]
+
+
+async def finish_producers(connection: Connection | None = None) -> None:
+    """Stores the records of one client or of all clients, or logs that they are dropped."""
+    await asyncio.gather(*(p._finish() for p in _unfinished(connection)), return_exceptions=True)
+
+
+async def leave_loop(connection: Connection) -> None:
+    """Flushes the producers that use a loop which is ending. What remains is left to the next loop, or to the exit."""
+    loop = asyncio.get_running_loop()
+
+    def own_task(producer: Producer) -> asyncio.Task[None] | None:
+        return task if (task := producer._task) and task.get_loop() is loop else None
+
+    producers = [p for p in _unfinished(connection) if own_task(p) or p._last_loop is loop]
+    for failure in await asyncio.gather(*(p.flush() for p in producers), return_exceptions=True):
+        if failure:
+            log.warning("an event loop has ended before its records were stored: %s", failure)
+    await cancel(*map(own_task, producers))
+
+
+@cache
+def _finish_at_exit(process: int) -> None:
+    """Registers the last flush, once in each process."""
+
+    def finish() -> None:
+        if _unfinished():
+            loop = new_loop()
+            loop.run_until_complete(finish_producers())
+            loop.run_until_complete(loop.shutdown_asyncgens())
+            loop.close()
+
+    # It runs from atexit, and also in the children of multiprocessing, which skip atexit.
+    multiprocessing.util.Finalize(None, finish, exitpriority=0)

@@ -11,8 +11,8 @@ from typing_extensions import Unpack
 from varve import errors
 from varve._transport import Transport
 from varve.aio.producer import AppendOptions, Producer, new_request, produce
-from varve.aio.reader import Reader
-from varve.records import Headers, Key, NewRecord, Position, Seconds, encode, to_duration
+from varve.aio.reader import Reader, read_backwards
+from varve.records import Headers, Key, NewRecord, Position, Record, Seconds, encode, to_duration
 from varve.v1 import catalog_pb2 as pb
 from varve.v1 import closing_pb2, growth_pb2, stream_pb2
 from varve.v1.whole_stream_pb2 import FetchRequest
@@ -35,6 +35,12 @@ def _encode_settings(settings: Settings) -> pb.StreamSettings:
     fields: dict[str, Any] = dict(settings)
     fields |= {name: to_duration(value) for name, value in fields.items() if name.endswith("_age")}
     return pb.StreamSettings(**fields)
+
+
+def _check_counts(**counts: int | None) -> None:
+    for name, count in counts.items():
+        if count is not None and (count < 0 or count % 1):
+            raise ValueError(f"{name} is {count}: use a whole number of at least 0")
 
 
 @dataclass(frozen=True)
@@ -74,14 +80,15 @@ class Stream:
         return (await self.append_many([NewRecord(value, key, headers, delay)], expected_offset=expected_offset, **options))[0]
 
     async def append_many(
-        self, records: Iterable[NewRecord], *, expected_offset: int | None = None, **options: Unpack[AppendOptions]
+        self, records: Iterable[NewRecord | Record], *, expected_offset: int | None = None, **options: Unpack[AppendOptions]
     ) -> list[Position]:
         """Stores up to 4 MiB of records. Those of one shard are stored together or not at all.
 
         If the stream was deleted or restored since this client last appended to it, one call fails to say so.
         """
         request = new_request(self.name, expected_offset, **options)
-        request.records.extend(encode(*record) for record in records)
+        serializer = self._transport.connection.serializer
+        request.records.extend(encode(r) if isinstance(r, Record) else encode(*r, serializer) for r in records)
         response = await produce(self._transport, request, self._transport.connection.binding(self.name))
         offsets = {r.shard: iter(range(r.first_offset, r.next_offset)) for r in response.results}
         return [Position(shard, next(offsets[shard])) for shard in response.record_shards]
@@ -97,12 +104,17 @@ class Stream:
         last: int | None = None,
         cursor: str | None = None,
         follow: bool = False,
+        shard: int | None = None,
+        offset: int | None = None,
+        limit: int | None = None,
     ) -> Reader:
-        """Reads all shards from a cursor, or else the `last` records of each, or else from `start`.
+        """Reads from a cursor, or else from `offset`, or else the `last` records of each shard, or else from `start`.
 
-        The read ends at the end of the stream. With `follow`, it waits there until the stream is closed.
+        It reads all shards unless `shard` is given, which an offset needs if there are several.
+        It ends after `limit` records, or at the end of the stream. With `follow`, it waits there until the stream is closed.
         """
-        request = FetchRequest(stream=self.name)
+        _check_counts(offset=offset, limit=limit)
+        request = FetchRequest(stream=self.name, shards=None if shard is None else [shard])
         if cursor:
             request.cursor = cursor
         elif last is not None or start == "latest":
@@ -111,7 +123,15 @@ class Stream:
             request.time.FromDatetime(start.astimezone())
         elif start != "earliest":
             raise ValueError(f'start is {start!r}: use "earliest", "latest" or a datetime')
-        return Reader(self._transport, request, follow)
+        return Reader(self._transport, request, follow, offset, limit)
+
+    async def read_backwards(self, *, before: int | None = None, limit: int = 100, shard: int | None = None) -> list[Record]:
+        """Returns the last `limit` records of a shard whose offsets are below `before`, newest first.
+
+        For the next page, pass the offset of the last record. A shorter page has reached the start of the shard.
+        """
+        _check_counts(before=before, limit=limit)
+        return await read_backwards(self._transport, self.name, shard, before, limit)
 
     async def tail(self, shard: int = 0) -> int:
         """Returns the offset that the shard's next record will get."""

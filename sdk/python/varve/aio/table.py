@@ -9,7 +9,7 @@ from uuid import uuid4
 from varve import errors
 from varve._transport import POLL, Transport
 from varve.aio.stream import Stream
-from varve.records import Key, Seconds, to_bytes, to_duration
+from varve.records import Key, Seconds, encode_value, to_bytes, to_duration
 from varve.v1 import table_pb2 as pb
 from varve.v1.error_pb2 import REASON_KEY_NOT_FOUND
 
@@ -68,7 +68,8 @@ class Table:
         self, key: Key, value: object, *, ttl: Seconds | None = None, if_absent: bool = False, if_version: str | None = None
     ) -> str:
         """Sets a key, and returns its new version."""
-        operation = pb.KeyOperation(value=to_bytes(value), ttl=to_duration(ttl), if_absent=if_absent, if_version=if_version)
+        data = encode_value(value, self._transport.connection.serializer)
+        operation = pb.KeyOperation(value=data, ttl=to_duration(ttl), if_absent=if_absent, if_version=if_version)
         return (await self._write(pb.KEY_OPERATION_KIND_PUT, key, operation)).version
 
     async def add(self, key: Key, amount: int = 1, *, ttl: Seconds | None = None) -> int:
