@@ -1,4 +1,7 @@
-import { type RecordOptions, toBytes } from "./records.js";
+import { fromBinary } from "@bufbuild/protobuf";
+import type { Record as Message } from "./gen/varve/v1/record_pb.js";
+import { ProduceRequestSchema } from "./gen/varve/v1/whole_stream_pb.js";
+import { type Header, type RecordInput, type Serializer, toBytes } from "./records.js";
 
 // The tags of the fields ProduceRequest.records, and of those in Record and Header.
 const [recordTag, keyTag, valueTag, headerTag] = [0x22, 0x0a, 0x12, 0x1a];
@@ -22,15 +25,22 @@ function pairSize({ key, value }: Pair): number {
   return fieldSize(key?.length) + fieldSize(value?.length);
 }
 
-function pair(key: unknown, value: unknown): Pair {
-  return { key: key == null ? undefined : toBytes(key), value: value === null ? undefined : toBytes(value) };
+function pair(key: unknown, value: unknown, serializer?: Serializer): Pair {
+  return { key: key == null ? undefined : toBytes(key), value: value === null ? undefined : toBytes(value, serializer) };
 }
 
-export function prepare(value: unknown, { key, headers: named, delay }: RecordOptions): Prepared {
-  const headers = named ? Object.entries(named).map(([name, text]) => pair(name, text)) : [];
-  if (delay instanceof Date) headers.push(pair("varve-deliver-at", delay.toISOString()));
+/** A new delay replaces that of a record which is appended again. */
+function headerPairs(given: NonNullable<RecordInput["headers"]>, delayed: boolean): Pair[] {
+  const headers: Header[] = Symbol.iterator in given ? [...given] : Object.entries(given);
+  if (!headers.every((header) => Array.isArray(header) && header.length === 2)) throw new TypeError("headers must be an object, or pairs of a name and a value");
+  return headers.filter(([name]) => !delayed || (name !== "varve-delay" && name !== "varve-deliver-at")).map(([name, value]) => pair(name, value));
+}
+
+export function prepare(value: unknown, { key, headers: given, delay }: RecordInput, serializer?: Serializer): Prepared {
+  const headers = given ? headerPairs(given, delay !== undefined) : [];
+  if (delay && typeof delay === "object") headers.push(pair("varve-deliver-at", delay.toISOString()));
   else if (delay !== undefined) headers.push(pair("varve-delay", `${Math.ceil(delay)}ms`));
-  const own = pair(key, value);
+  const own = pair(key, value, serializer);
   return { key: own.key, value: own.value, headers, size: headers.reduce((sum, h) => sum + fieldSize(pairSize(h)), pairSize(own)) };
 }
 
@@ -42,6 +52,10 @@ export class Batch {
 
   get bytes(): Uint8Array {
     return this.#buffer.subarray(0, this.size);
+  }
+
+  records(): Message[] {
+    return fromBinary(ProduceRequestSchema, this.bytes).records;
   }
 
   add(record: Prepared): void {

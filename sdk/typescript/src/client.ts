@@ -1,6 +1,8 @@
 import { CatalogService } from "./gen/varve/v1/catalog_pb.js";
 import { TokenService } from "./gen/varve/v1/token_pb.js";
 import { Group, type GroupOptions } from "./group.js";
+import { withJson } from "./json.js";
+import { known } from "./options.js";
 import { Queue } from "./queue.js";
 import { toDuration } from "./records.js";
 import { Stream, type StreamInfo } from "./stream.js";
@@ -30,27 +32,34 @@ export class Client {
     return new Queue(this.transport, { stream: fullName(stream), group: name });
   }
 
-  group(stream: string, name: string, options: GroupOptions = {}): Group {
-    return new Group(this.transport, fullName(stream), name, options);
+  /** The streams of a group are in one namespace. */
+  group(streams: string | readonly string[], name: string, options: GroupOptions = {}): Group {
+    this.transport.checkOptions("group", options, known.group);
+    const names = [...new Set([streams].flat().map(fullName))];
+    if (names.length === 0) throw new TypeError("a group needs at least one stream");
+    return new Group(this.transport, names, name, options);
   }
 
   async *streams(namespace = "default", options: CallOptions & { prefix?: string } = {}): AsyncGenerator<StreamInfo> {
+    this.transport.checkOptions("streams", options, known.streams);
     const request = { namespace, prefix: options.prefix, pageSize: 1000, pageToken: "" };
     do {
       const page = await this.transport.call(CatalogService.method.listStreams, request, "reads", options);
-      yield* page.streams;
+      yield* withJson(page.streams);
       request.pageToken = page.nextPageToken;
     } while (request.pageToken);
   }
 
   /** `defaultTtlMs` is the `ttlMs` of the streams that are created without one. */
   async createNamespace(namespace: string, options: CallOptions & { createOnAppend?: boolean; defaultTtlMs?: number } = {}): Promise<void> {
+    this.transport.checkOptions("createNamespace", options, known.namespace);
     const request = { namespace, requestId: randomId(), settings: { createOnAppend: options.createOnAppend, defaultTtl: toDuration(options.defaultTtlMs) } };
     await this.transport.call(CatalogService.method.createNamespace, request, "idempotent", options);
   }
 
   /** Returns a short-lived token, such as one with the scope "read:jobs/42" for a browser. */
   async issueJwt(scopes: [string, ...string[]], options: CallOptions & { ttlMs?: number } = {}): Promise<string> {
+    this.transport.checkOptions("issueJwt", options, known.jwt);
     return (await this.transport.call(TokenService.method.createJwt, { scopes, ttl: toDuration(options.ttlMs) }, "reads", options)).jwt;
   }
 }

@@ -71,11 +71,12 @@ export class Fetcher {
   }
 
   async #fetchAll(request: Request, waitMs: number): Promise<Fetched> {
+    if (waitMs && this.transport.hasFewConnections) this.#leader = undefined;
     let response = this.#leader && (await this.#attempt(this.#leader, request, waitMs));
     if (!response) {
       this.#leader = undefined;
       const details = { ...this.options, waitMs, decode: decodeFetched, ...(waitMs && { timeoutMs: Infinity }) };
-      response = (await this.transport.call(method, { ...request, wait: toDuration(waitMs) }, "reads", details)) as Fetched;
+      response = (await this.transport.poll(method, request, details, (r) => r.pages.length === 0)) as Fetched;
     }
     const [rest, parts] = [new Set(behind(response)), [] as Part[]];
     for (const relayed of response.relayed) {

@@ -1,5 +1,7 @@
 import { hasCode, ignoring, VarveError } from "./errors.js";
 import { ConsumerService, type GroupMember, type ShardGrant } from "./gen/varve/v1/consumer_pb.js";
+import { merge } from "./merge.js";
+import { known } from "./options.js";
 import { formatCursor, type Place, Reader } from "./reader.js";
 import { type StoredRecord, toDuration, toMs } from "./records.js";
 import { scope, sleep } from "./signals.js";
@@ -15,6 +17,11 @@ export interface GroupOptions {
   signal?: AbortSignal;
 }
 
+export interface GroupRecord extends StoredRecord {
+  /** "namespace/name". */
+  stream: string;
+}
+
 interface Owned {
   grant: ShardGrant;
   /** After the last record whose loop body has finished. */
@@ -23,27 +30,29 @@ interface Owned {
 }
 
 const lost = ["unknown_member", "not_assigned"] as const;
-const among = (grants: ShardGrant[], { grant }: Owned) => grants.some((g) => g.shard === grant.shard && g.generation === grant.generation);
+const keyOf = ({ stream, shard }: { stream: string; shard: number }) => `${shard} ${stream}`;
+const among = (grants: ShardGrant[], { grant }: Owned) => grants.some((g) => keyOf(g) === keyOf(grant) && g.generation === grant.generation);
 
 /**
  * Iterates over the records of the shards that this member owns, at least once. It commits and leaves when the loop ends.
  * A record counts as processed when the loop asks for the next, so the one at which you break or throw is delivered again.
  */
-export class Group implements AsyncIterable<StoredRecord> {
+export class Group implements AsyncIterable<GroupRecord> {
   #member?: Member;
   #running = false;
 
-  constructor(private readonly transport: Transport, private readonly stream: string, private readonly name: string, private readonly options: GroupOptions) {}
+  constructor(private readonly transport: Transport, private readonly streams: string[], private readonly name: string, private readonly options: GroupOptions) {}
 
   /** Stores the position after the last record that was returned. Call it inside the loop. */
   async commit(options: CallOptions = {}): Promise<void> {
+    this.transport.checkOptions("commit", options, known.call);
     if (!this.#member) throw new VarveError("unknown_member", "commit was called outside of the group's loop");
     await this.#member.commitCurrent(options);
   }
 
-  async *[Symbol.asyncIterator](): AsyncGenerator<StoredRecord> {
+  async *[Symbol.asyncIterator](): AsyncGenerator<GroupRecord> {
     const { signal, sessionTimeoutMs } = this.options;
-    const names = { group: `${this.stream.split("/")[0]}/${this.name}`, streams: [this.stream] };
+    const names = { group: `${this.streams[0].split("/")[0]}/${this.name}`, streams: this.streams };
     let incarnations: bigint[] | undefined;
     if (this.#running) throw new TypeError("this member is in another loop: call client.group again for a second one");
     while (!signal?.aborted) {
@@ -51,10 +60,15 @@ export class Group implements AsyncIterable<StoredRecord> {
       this.#running = true;
       try {
         const request = { ...own, client: "TypeScript", sessionTimeout: toDuration(sessionTimeoutMs), incarnations };
-        const sent = performance.now();
-        const { member } = await this.transport.call(ConsumerService.method.joinGroup, request, "idempotent", { signal, timeoutMs: incarnations && Infinity });
-        incarnations = member!.incarnations;
-        this.#member = new Member(this.transport, own, this.options, member!, sent);
+        let sent = 0;
+        const join = () => {
+          sent = performance.now();
+          return this.transport.call(ConsumerService.method.joinGroup, request, "idempotent", { signal, timeoutMs: incarnations && Infinity });
+        };
+        const member = (await (incarnations ? join() : this.transport.awaitStream(`the member of ${names.group}`, join, signal)))?.member;
+        if (!member) return;
+        incarnations = this.streams.map((stream) => member.incarnations[member.streams.indexOf(stream)]);
+        this.#member = new Member(this.transport, own, this.options, member, sent);
         yield* this.#member.records();
       } catch (error) {
         if (hasCode(error, "aborted")) return;
@@ -72,7 +86,7 @@ export class Group implements AsyncIterable<StoredRecord> {
 
 /** One membership, from its join to its end. */
 class Member {
-  readonly #owned = new Map<number, Owned>();
+  readonly #owned = new Map<string, Owned>();
   /** It aborts when the assignment changes. */
   #round = new AbortController();
   /** Afterwards, another member may own the shards. */
@@ -87,7 +101,7 @@ class Member {
     this.#accept(state, sent);
   }
 
-  async *records(): AsyncGenerator<StoredRecord> {
+  async *records(): AsyncGenerator<GroupRecord> {
     const ended = new AbortController();
     const background = [this.#keepAlive(ended.signal), this.#keepCommitting(ended.signal)];
     try {
@@ -115,17 +129,21 @@ class Member {
     await this.#commit([...this.#owned.values()], options);
   }
 
-  async *#readAssignment(signal: AbortSignal): AsyncGenerator<StoredRecord> {
+  async *#readAssignment(signal: AbortSignal): AsyncGenerator<GroupRecord> {
     const options = { signal, timeoutMs: Infinity };
     if (performance.now() >= this.#validUntil) return sleep(100, signal);
     await this.#followAssignment(options);
-    const places: Place[] = [];
-    for (const [shard, { done }] of this.#owned) places[shard] = done;
-    const cursor = formatCursor(this.state.incarnations[0], places);
-    const reader = new Reader(this.transport, this.names.streams[0], { ...options, cursor, follow: true }, [...this.#owned.keys()]);
-    for await (const record of this.#owned.size > 0 ? reader : []) {
-      if (performance.now() >= this.#validUntil) return;
-      const [owned, after] = [this.#owned.get(record.shard)!, { ...reader.places[record.shard]! }];
+    const readers = this.names.streams.flatMap((stream) => {
+      const owned = [...this.#owned.values()].filter((o) => o.grant.stream === stream);
+      const places: Place[] = [];
+      for (const { grant, done } of owned) places[grant.shard] = done;
+      const cursor = formatCursor(this.#incarnation(stream), places);
+      return owned.length > 0 ? [new Reader(this.transport, stream, { ...options, cursor, follow: true }, owned.map((o) => o.grant.shard))] : [];
+    });
+    for await (const [stored, reader] of merge(readers)) {
+      if (signal.aborted || performance.now() >= this.#validUntil) return;
+      const record = Object.assign(stored, { stream: reader.stream });
+      const [owned, after] = [this.#owned.get(keyOf(record))!, { ...reader.places[record.shard]! }];
       this.#finishCurrent = () => (owned.done = after);
       yield record;
       this.#finishCurrent();
@@ -137,20 +155,23 @@ class Member {
   async #followAssignment(options: CallOptions): Promise<void> {
     const state = this.state;
     await this.#autoCommit([...this.#owned.values()].filter((o) => among(state.revoked, o)), options);
-    for (const [shard, owned] of this.#owned) if (!among(state.assigned, owned)) this.#owned.delete(shard);
+    for (const [key, owned] of this.#owned) if (!among(state.assigned, owned)) this.#owned.delete(key);
     while (state.revoked.length > 0 && this.state === state) await this.#heartbeat(0, state.revoked, options.signal);
-    const grants = state.assigned.filter((g) => !this.#owned.has(g.shard));
-    const found = await this.#send(grants.map(({ shard, generation }) => ({ shard, generation })), options);
-    for (const [i, { shard, lineage, offset, startOffset, tail, unstableAtTail }] of found.entries()) {
-      const added = state.initialShards.some((n) => n > 0 && shard >= n);
-      const first = this.options.start === "latest" && !added ? tail - unstableAtTail : startOffset;
-      this.#owned.set(shard, { grant: grants[i], done: { lineage, offset: offset ?? first }, committed: offset });
+    for (const [index, stream] of state.streams.entries()) {
+      const grants = state.assigned.filter((g) => g.stream === stream && !this.#owned.has(keyOf(g)));
+      const found = await this.#send(stream, grants.map(({ shard, generation }) => ({ shard, generation })), options);
+      for (const [i, { shard, lineage, offset, startOffset, tail, unstableAtTail }] of found.entries()) {
+        const added = shard >= (state.initialShards[index] || Infinity);
+        const first = this.options.start === "latest" && !added ? tail - unstableAtTail : startOffset;
+        this.#owned.set(keyOf(grants[i]), { grant: grants[i], done: { lineage, offset: offset ?? first }, committed: offset });
+      }
     }
     await this.#commit([...this.#owned.values()].filter((o) => o.committed === undefined), options);
   }
 
   #accept(state: GroupMember, sent: number): void {
-    if (state.incarnations.length === 0) throw new VarveError("stream_deleted", `stream ${this.names.streams[0]} was deleted`);
+    const deleted = this.names.streams.find((stream) => !state.streams.includes(stream));
+    if (deleted) throw new VarveError("stream_deleted", `stream ${deleted} was deleted`);
     this.#validUntil = Math.max(this.#validUntil, sent + toMs(state.sessionTimeout));
     const { generation, revoked } = this.state;
     if (state.generation > generation || (state.generation === generation && state.revoked.length < revoked.length)) {
@@ -161,9 +182,9 @@ class Member {
 
   /** A heartbeat gives up early, so that the next one reaches another broker in time. */
   async #heartbeat(waitMs: number, released: ShardGrant[], signal?: AbortSignal): Promise<void> {
-    const request = { ...this.names, released, generation: this.state.generation, wait: toDuration(waitMs) };
+    const request = { ...this.names, released, generation: this.state.generation };
     const [sent, timeoutMs] = [performance.now(), toMs(this.state.sessionTimeout) / 4];
-    await this.transport.call(ConsumerService.method.heartbeat, request, "idempotent", { signal, waitMs, timeoutMs })
+    await this.transport.poll(ConsumerService.method.heartbeat, request, { signal, waitMs, timeoutMs }, (r) => r.member!.generation === request.generation)
       .then(({ member }) => this.#accept(member!, sent), ignoring("deadline_exceeded"));
   }
 
@@ -189,15 +210,23 @@ class Member {
   }
 
   async #commit(shards: Owned[], options: CallOptions): Promise<void> {
-    const due = shards.filter((o) => o.done.offset !== o.committed);
-    const commits = due.map(({ grant: { shard, generation }, done }) => ({ shard, generation, ...done }));
-    await this.#send(commits, options);
-    due.forEach((owned, i) => (owned.committed = commits[i].offset));
+    // A stream that fails must not interrupt the commits of the others.
+    const results = await Promise.allSettled(this.names.streams.map(async (stream) => {
+      const due = shards.filter((o) => o.grant.stream === stream && o.done.offset !== o.committed);
+      const commits = due.map(({ grant: { shard, generation }, done }) => ({ shard, generation, ...done }));
+      await this.#send(stream, commits, options);
+      due.forEach((owned, i) => (owned.committed = commits[i].offset));
+    }));
+    for (const result of results) if (result.status === "rejected") throw result.reason;
   }
 
-  async #send(commits: ({ shard: number; generation: bigint } & Partial<Place>)[], options: CallOptions) {
-    const { group, member, streams: [stream] } = this.names;
-    const request = { group, member, stream, incarnation: this.state.incarnations[0], commits };
+  #incarnation(stream: string): bigint {
+    return this.state.incarnations[this.state.streams.indexOf(stream)];
+  }
+
+  async #send(stream: string, commits: ({ shard: number; generation: bigint } & Partial<Place>)[], options: CallOptions) {
+    const { group, member } = this.names;
+    const request = { group, member, stream, incarnation: this.#incarnation(stream), commits };
     return commits.length > 0 ? (await this.transport.call(ConsumerService.method.commitShards, request, "idempotent", options)).shards : [];
   }
 }

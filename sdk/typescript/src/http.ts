@@ -1,13 +1,15 @@
 // Sends HTTP requests with fetch, or with the http module of Node.js, which takes about half the processor time.
 
-interface Outgoing {
+import { Multiplexer } from "./http2.js";
+
+export interface Outgoing {
   method: string;
   headers?: Record<string, string>;
   body?: Uint8Array<ArrayBuffer>;
   signal: AbortSignal;
 }
 
-interface Incoming {
+export interface Incoming {
   status: number;
   header(lowerCaseName: string): string | null | undefined;
   bytes(): Promise<Uint8Array>;
@@ -15,12 +17,28 @@ interface Incoming {
 
 export type Send = (url: string, request: Outgoing) => Promise<Incoming>;
 
+/** A client's further concurrent requests to a server use HTTP/2. */
+const maxHttp1Requests = 8;
+
 /** The result follows no redirects. */
 export function sender(custom?: typeof fetch): Send {
+  const origins = new Map<string, { requests: number; multiplexer: Multiplexer }>();
   return async (url, request) => {
-    if (!custom && fetchHasDefaults()) return sendWithNode(url, request);
-    const response = await (custom ?? fetch)(url, { ...request, redirect: "manual" });
-    return { status: response.status, header: (name) => response.headers.get(name), bytes: async () => new Uint8Array(await response.arrayBuffer()) };
+    const name = url.split("/", 3).join("/");
+    if (!origins.has(name)) origins.set(name, { requests: 0, multiplexer: new Multiplexer(name) });
+    const origin = origins.get(name)!;
+    if (origin.requests >= maxHttp1Requests && request.body && mayBypassFetch(custom)) {
+      const response = await origin.multiplexer.send(url, request);
+      if (response) return response;
+    }
+    origin.requests++;
+    try {
+      if (!custom && fetchHasDefaults()) return await sendWithNode(url, request);
+      const response = await (custom ?? fetch)(url, { ...request, redirect: "manual" });
+      return { status: response.status, header: (name) => response.headers.get(name), bytes: async () => new Uint8Array(await response.arrayBuffer()) };
+    } finally {
+      origin.requests--;
+    }
   };
 }
 
@@ -57,6 +75,19 @@ export function hasNodeFetch(): boolean {
 /** Reports whether fetch is that of Node.js and has no dispatcher yet, which might have a proxy or certificates. */
 function fetchHasDefaults(): boolean {
   return hasNodeFetch() && !Object.getOwnPropertySymbols(globalThis).some((symbol) => symbol.description?.startsWith("undici.globalDispatcher"));
+}
+
+function symbolValues(object: object, prefix: string): object[] {
+  return Object.getOwnPropertySymbols(object).filter((symbol) => symbol.description?.startsWith(prefix)).map((symbol) => Reflect.get(object, symbol) as object);
+}
+
+/** Reports whether fetch is that of Node.js, and has at most the dispatcher without options that its first call creates. */
+export function mayBypassFetch(custom?: typeof fetch): boolean {
+  return !custom && hasNodeFetch() && symbolValues(globalThis, "undici.globalDispatcher").every((dispatcher) => {
+    const [options] = symbolValues(dispatcher, "options");
+    const intercepted = Reflect.get(dispatcher, "dispatch") !== Reflect.get(Reflect.getPrototypeOf(dispatcher)!, "dispatch");
+    return dispatcher.constructor.name === "Agent" && !intercepted && options && Object.values(options).every((v) => v === undefined || v === Infinity);
+  });
 }
 
 function sendWithNode(url: string, { body, headers, ...options }: Outgoing): Promise<Incoming> {

@@ -28,7 +28,7 @@ function split(message: Uint8Array, field: number): [values: Uint8Array[], rest:
   return [values, Uint8Array.from(rest)];
 }
 
-function decodePage(message: Uint8Array): Page {
+export function decodePage(message: Uint8Array): Page {
   const [encoded, rest] = split(message, ReadResponseSchema.field.records.number);
   return { ...fromBinary(ReadResponseSchema, rest), encoded };
 }

@@ -1,8 +1,12 @@
 import { Batch, prepare } from "./batch.js";
-import { hasCode, VarveError } from "./errors.js";
+import { type FailedRecord, hasCode, VarveError } from "./errors.js";
+import { reportAtExit } from "./exit.js";
 import { Ack } from "./gen/varve/v1/record_pb.js";
 import { type ProduceResponse, WholeStreamService } from "./gen/varve/v1/whole_stream_pb.js";
-import { type RecordOptions, toDuration } from "./records.js";
+import { withJson } from "./json.js";
+import { known } from "./options.js";
+import { type RecordInput, toDuration } from "./records.js";
+import { scope, sleep } from "./signals.js";
 import type { Binding, CallOptions, Transport } from "./transport.js";
 
 export interface AppendOptions extends CallOptions {
@@ -37,13 +41,16 @@ export async function produce(transport: Transport, stream: string, batch: Batch
 }
 
 /**
- * Appends records in the background, once and in order.
+ * Appends records in the background, once and in order. It retries through an outage of any length, unless it has its own `timeoutMs`.
  * After a failure it stores nothing more, so that no shard has a gap, and all its methods throw that error.
  */
 export class Producer {
   readonly #binding: Binding = { producers: [], shards: 0 };
   /** One for each batch that is not stored yet. Each follows the one before, and none rejects. */
   readonly #deliveries: Promise<void>[] = [];
+  /** The batches that are not acknowledged, oldest first. They stay after a failure. */
+  readonly #pending: Batch[] = [];
+  #firstMayHaveApplied = false;
   #open?: Batch;
   #buffered = 0;
   #hasStored = false;
@@ -52,11 +59,14 @@ export class Producer {
   constructor(private readonly transport: Transport, private readonly stream: string, private readonly options: AppendOptions, private readonly maxBuffered: number) {}
 
   /** Queues a record. Await it, which waits only while the buffer is full. */
-  async send(value: unknown, options: RecordOptions = {}): Promise<void> {
+  async send(value: unknown, options: RecordInput = {}): Promise<void> {
+    this.transport.checkOptions("send", options, known.record);
     this.#check();
-    const record = prepare(value, options);
+    const record = prepare(value, options, this.transport.serializer);
     if (!this.#open || this.#open.size + record.size > batchBytes || this.#open.count >= batchRecords) {
       this.#open = new Batch();
+      this.#pending.push(this.#open);
+      reportAtExit(this.#report, true);
       this.#deliveries.push(this.#deliver(this.#open, this.#deliveries.at(-1)));
     }
     const before = this.#open.size;
@@ -66,29 +76,64 @@ export class Producer {
     this.#check();
   }
 
-  /** Waits until the records that were sent so far are stored. Call it before you drop the producer. */
-  async flush(): Promise<void> {
-    await this.#deliveries.at(-1);
+  /**
+   * Waits until the records that were sent so far are stored. Call it before you drop the producer.
+   * It throws if no batch is stored within the `timeoutMs` of the call, or one that was given to `connect`. The records then stay queued.
+   */
+  async flush(options: CallOptions = {}): Promise<void> {
+    this.transport.checkOptions("flush", options, known.call);
+    const { signal, timeoutMs = this.options.timeoutMs === undefined ? this.transport.flushTimeoutMs : Infinity } = options;
+    for (const delivery of [...this.#deliveries]) {
+      const wait = scope(timeoutMs, signal);
+      const late = await Promise.race([delivery, sleep(Infinity, wait.signal).then(() => true)]);
+      wait.abort();
+      if (late && !this.#error) throw new VarveError(signal?.aborted ? "aborted" : "deadline_exceeded", `${this.#summary()}, and stay queued`, { mayHaveApplied: true });
+    }
     this.#check();
   }
 
+  /** After a failure, the records that were accepted and not acknowledged, in their order. */
+  get failed(): FailedRecord[] {
+    return (this.#error ? this.#pending : []).flatMap((batch, i) => batch.records().map(({ key = null, value = null, headers }) =>
+      withJson<FailedRecord>({ key, value, headers: headers.map((h) => [h.key, h.value ?? null]), mayHaveApplied: i === 0 && this.#firstMayHaveApplied })));
+  }
+
+  #summary(): string {
+    return `the last ${this.#pending.reduce((sum, batch) => sum + batch.count, 0)} records of a producer of ${this.stream} were not acknowledged`;
+  }
+
+  /** It bypasses onWarning, because a logger may write nothing during an exit. */
+  readonly #report = (): void => console.error(`varve: ${this.#summary()}: ${this.#error?.message ?? "await producer.flush() before the process exits"}`);
+
   #check(): void {
-    if (this.#error) throw this.#error;
+    if (!this.#error) return;
+    reportAtExit(this.#report, false);
+    throw this.#error;
   }
 
   async #deliver(batch: Batch, previous?: Promise<void>): Promise<void> {
     await previous;
     if (this.#open === batch) this.#open = undefined;
-    try {
-      this.#check();
-      await produce(this.transport, this.stream, batch, this.options, this.#binding);
-      this.#hasStored = true;
-    } catch (error) {
-      // The caller cannot tell which of its records were in this batch.
-      if (error instanceof VarveError) error.mayHaveApplied ||= this.#hasStored;
-      this.#error = error as Error;
-    }
+    if (!this.#error) await this.#store(batch);
     this.#buffered -= batch.size;
     void this.#deliveries.shift();
+  }
+
+  async #store(batch: Batch): Promise<void> {
+    const { timeoutMs = Infinity } = this.options;
+    try {
+      await produce(this.transport, this.stream, batch, { ...this.options, timeoutMs }, this.#binding);
+      this.#hasStored = true;
+      this.#pending.shift();
+      reportAtExit(this.#report, this.#pending.length > 0);
+    } catch (error) {
+      if (error instanceof VarveError) {
+        this.#firstMayHaveApplied = error.mayHaveApplied;
+        error.mayHaveApplied ||= this.#hasStored; // This covers all records of the producer.
+      }
+      this.#error = error as Error;
+      reportAtExit(this.#report, !hasCode(error, "aborted"));
+      this.transport.warn(`${this.#summary()}: producer.failed has them`, error);
+    }
   }
 }

@@ -4,17 +4,26 @@ import { Fetcher } from "./fetcher.js";
 import type { FetchRequest } from "./gen/varve/v1/whole_stream_pb.js";
 import { decodeRecord, type Fetched, type Page } from "./pages.js";
 import type { StoredRecord } from "./records.js";
+import { readShard } from "./shard.js";
 import { sleep } from "./signals.js";
 import { type CallOptions, pollMs, type Transport } from "./transport.js";
 
-/** A read begins at `cursor`, or else with the `last` records of each shard, or else at `start`. */
+/** A read begins at `cursor`, or else at `offset`, or else with the `last` records of each shard, or else at `start`. */
 export interface ReadOptions extends CallOptions {
   cursor?: string | null;
+  /** It needs `shard` if the stream has several. */
+  offset?: bigint | number | string;
+  /** Read only this shard. Set it again when you continue at the cursor. */
+  shard?: number;
+  /** End after this many records. */
+  limit?: number;
   last?: number;
   start?: "earliest" | "latest" | Date;
   /** Wait at the end until the stream is closed. */
   follow?: boolean;
 }
+
+type Response = Pick<Fetched, "cursor" | "pages" | "caughtUp" | "closed">;
 
 /** The next record of a shard. */
 export interface Place {
@@ -45,13 +54,17 @@ export class Reader implements AsyncIterableIterator<StoredRecord> {
   #ends: (bigint | undefined)[] = [];
   #unfinished?: number[];
   #ended = false;
-  #ahead?: Promise<Fetched>;
+  #left: number;
+  #ahead?: Promise<Response>;
   #filling?: Promise<void>;
 
   /** A member of a group names its shards, and skips trimmed records. */
-  constructor(transport: Transport, private readonly stream: string, private readonly options: ReadOptions, private readonly shards?: number[]) {
+  constructor(private readonly transport: Transport, readonly stream: string, private readonly options: ReadOptions, private readonly shards?: number[]) {
     this.#fetcher = new Fetcher(transport, options);
     this.#start = startOf(options);
+    this.#left = options.limit ?? Infinity;
+    if (!(this.#left >= 0)) throw new RangeError("limit must not be negative");
+    if (options.shard !== undefined) this.#unfinished = [options.shard];
   }
 
   /** The position after the last record that was returned. Store it to continue later. */
@@ -71,6 +84,7 @@ export class Reader implements AsyncIterableIterator<StoredRecord> {
   async next(): Promise<IteratorResult<StoredRecord, undefined>> {
     for (;;) {
       if (this.options.signal?.aborted) throw new VarveError("aborted", "the read was aborted", { cause: this.options.signal.reason });
+      if (this.#left < 1) return { done: true, value: undefined };
       const page = this.#pages.at(-1);
       if (page) return { value: this.#take(page) };
       if (this.#ended) return { done: true, value: undefined };
@@ -80,6 +94,7 @@ export class Reader implements AsyncIterableIterator<StoredRecord> {
 
   #take(page: Page): StoredRecord {
     const record = decodeRecord(page.encoded[this.#index++], page.shard);
+    this.#left--;
     const last = this.#index === page.encoded.length;
     this.places[page.shard]!.offset = last ? page.nextOffset : record.offset + 1n;
     if (last) {
@@ -89,7 +104,17 @@ export class Reader implements AsyncIterableIterator<StoredRecord> {
     return record;
   }
 
-  #fetch(waitMs: number): Promise<Fetched> {
+  /** Fetch takes neither an offset nor a limit, so the first request is a Read. */
+  async #readAt(offset: bigint): Promise<Response> {
+    const maxRecords = Number.isSafeInteger(this.#left) ? BigInt(this.#left) : undefined;
+    const page = await readShard(this.transport, { stream: this.stream, start: { case: "offset", value: offset }, maxRecords }, this.options);
+    const places: Place[] = [];
+    places[page.shard] = { lineage: page.lineage, offset: page.nextOffset };
+    return { cursor: formatCursor(page.incarnation, places), pages: page.encoded.length > 0 ? [page] : [], caughtUp: false, closed: false };
+  }
+
+  #fetch(waitMs: number): Promise<Response> {
+    if (this.#start.case !== "cursor" && this.options.offset != null) return this.#readAt(BigInt(this.options.offset));
     const request = { stream: this.stream, start: this.#start, shards: this.shards ?? this.#unfinished, clamp: Boolean(this.shards) };
     return this.#fetcher.fetch(request, waitMs);
   }
@@ -111,7 +136,7 @@ export class Reader implements AsyncIterableIterator<StoredRecord> {
       return entry ? { lineage, offset } : undefined;
     });
     const ended = follow ? closed : caughtUp || this.#finishShards(pages, places);
-    if (!caughtUp && !ended) {
+    if (!caughtUp && !ended && pages.reduce((sum, page) => sum + page.encoded.length, 0) < this.#left) {
       (this.#ahead = this.#fetch(0)).catch(() => {}); // The caller may stop reading.
       await sleep(0); // Node.js sends the request only when its event loop runs.
     }
@@ -129,7 +154,8 @@ export class Reader implements AsyncIterableIterator<StoredRecord> {
   #finishShards(pages: Page[], places: (Place | undefined)[]): boolean {
     for (const { shard, tail, hiddenAtTail } of pages) if (tail !== undefined) this.#ends[shard] ??= tail - hiddenAtTail;
     const count = Math.max(places.length, ...pages.map((page) => page.shards));
-    const left = [...Array(count).keys()].filter((shard) => (places[shard]?.offset ?? 0) < (this.#ends[shard] ?? Infinity));
+    const wanted = this.options.shard === undefined ? [...Array(count).keys()] : [this.options.shard];
+    const left = wanted.filter((shard) => (places[shard]?.offset ?? 0) < (this.#ends[shard] ?? Infinity));
     if (left.length < count) this.#unfinished = left; // Until a page has told the number of shards, the broker must look for new ones.
     return left.length === 0;
   }

@@ -1,8 +1,14 @@
 import { fromBinary } from "@bufbuild/protobuf";
 import { type Duration, timestampDate } from "@bufbuild/protobuf/wkt";
 import { type Record as Message, RecordSchema } from "./gen/varve/v1/record_pb.js";
+import { jsonFields } from "./json.js";
 
 export type Key = string | Uint8Array;
+
+/** Replaces JSON for the values of records and tables. Bytes and a record's null are stored as they are. */
+export type Serializer = (value: unknown) => Uint8Array | string;
+
+export type Header = readonly [name: string, value: string | Uint8Array | null];
 
 export interface RecordOptions {
   key?: Key;
@@ -16,6 +22,12 @@ export interface NewRecord extends RecordOptions {
   value: unknown;
 }
 
+/** The options of a record, also in the form in which they were read. */
+export interface RecordInput extends Pick<RecordOptions, "delay"> {
+  key?: Key | null;
+  headers?: RecordOptions["headers"] | Iterable<Header>;
+}
+
 /** Where a record is stored. */
 export interface Position {
   shard: number;
@@ -25,14 +37,20 @@ export interface Position {
 const encoder = new TextEncoder();
 const decoder = new TextDecoder("utf-8", { ignoreBOM: true });
 
+/** Unlike instanceof, it recognizes objects of another realm, such as those that Node.js returns under Jest. */
+export function tagOf(value: unknown): string {
+  return Object.prototype.toString.call(value);
+}
+
 /** Encodes text as UTF-8, and anything else but bytes as JSON. It does not copy bytes. */
-export function toBytes(value: unknown): Uint8Array {
+export function toBytes(value: unknown, serializer?: Serializer): Uint8Array {
   if (value instanceof Uint8Array) return value;
   if (ArrayBuffer.isView(value)) return new Uint8Array(value.buffer, value.byteOffset, value.byteLength);
-  if (value instanceof ArrayBuffer) return new Uint8Array(value);
+  if (typeof value === "object" && tagOf(value) === "[object ArrayBuffer]") return new Uint8Array(value as ArrayBuffer);
+  if (serializer) return toBytes(serializer(value));
   const text = typeof value === "string" || typeof value === "bigint" ? String(value) : JSON.stringify(value);
   // JSON would turn a Blob, a Map or a Promise into {}.
-  const type = text === "{}" || text === undefined ? Object.prototype.toString.call(value) : undefined;
+  const type = text === "{}" || text === undefined ? tagOf(value) : undefined;
   if (type && type !== "[object Object]") throw new TypeError(`${type} cannot be stored: give bytes, text or plain data`);
   return encoder.encode(text);
 }
@@ -75,6 +93,10 @@ export class StoredRecord {
 
   json(): unknown {
     return this.value && JSON.parse(this.text());
+  }
+
+  toJSON(): Record<string, unknown> {
+    return jsonFields({ ...this, signal: undefined, headers: this.headers, createTime: this.createTime, appendTime: this.appendTime });
   }
 
   /** The headers in their order. Names may repeat. */

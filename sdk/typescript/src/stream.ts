@@ -4,9 +4,12 @@ import { CatalogService, type Stream as StreamInfo } from "./gen/varve/v1/catalo
 import { ClosingService } from "./gen/varve/v1/closing_pb.js";
 import { GrowthService } from "./gen/varve/v1/growth_pb.js";
 import { StreamService } from "./gen/varve/v1/stream_pb.js";
+import { withJson } from "./json.js";
+import { known } from "./options.js";
 import { type AppendOptions, produce, Producer } from "./producer.js";
 import { Reader, type ReadOptions } from "./reader.js";
-import { type NewRecord, type Position, type RecordOptions, toDuration } from "./records.js";
+import { type Position, type RecordInput, StoredRecord, toDuration } from "./records.js";
+import { type PageOptions, readBackwards } from "./shard.js";
 import { type CallOptions, randomId, type Transport } from "./transport.js";
 
 export type { StreamInfo };
@@ -36,84 +39,118 @@ function encodeSettings(s: Settings) {
   return { ...s, retentionAge: toDuration(s.retentionAgeMs), segmentAge: toDuration(s.segmentAgeMs) };
 }
 
+export async function describe(transport: Transport, stream: string, options?: CallOptions): Promise<StreamInfo> {
+  return withJson((await transport.call(CatalogService.method.getStream, { stream }, "reads", options)).stream!);
+}
+
 /** A stream's name. It holds no resources. */
 export class Stream {
   constructor(private readonly transport: Transport, readonly name: string) {}
 
   /** Stores one record exactly once. Its value is bytes, text, null, or anything else that JSON can express. */
-  async append(value: unknown, options: RecordOptions & AppendOptions = {}): Promise<Position> {
-    return (await this.appendMany([{ ...options, value }], options))[0];
+  async append(value: unknown, options: RecordInput & AppendOptions = {}): Promise<Position> {
+    this.transport.checkOptions("append", options, known.append);
+    const batch = new Batch();
+    batch.add(prepare(value, options, this.transport.serializer));
+    return (await this.#store(batch, options))[0];
   }
 
   /**
    * Stores up to 4 MiB of records. Those of one shard are stored together or not at all.
    * If the stream was deleted or restored since this client last appended to it, one call fails to say so.
    */
-  async appendMany(records: Iterable<NewRecord>, options: AppendOptions = {}): Promise<Position[]> {
+  async appendMany(records: Iterable<RecordInput & { value: unknown }>, options: AppendOptions = {}): Promise<Position[]> {
+    this.transport.checkOptions("appendMany", options, known.appendMany);
     const batch = new Batch();
-    for (const record of records) batch.add(prepare(record.value, record));
+    for (const record of records) {
+      const isResult = record instanceof StoredRecord || Object.hasOwn(record, "mayHaveApplied");
+      if (!isResult) this.transport.checkOptions("a record of appendMany", record, known.newRecord);
+      batch.add(prepare(record.value, record, this.transport.serializer));
+    }
+    return this.#store(batch, options);
+  }
+
+  async #store(batch: Batch, options: AppendOptions): Promise<Position[]> {
     const { results, recordShards } = await produce(this.transport, this.name, batch, options, this.transport.binding(this.name));
     const byShard = new Map(results.map((r) => [r.shard, r]));
-    return recordShards.map((shard) => ({ shard, offset: byShard.get(shard)!.firstOffset++ }));
+    return recordShards.map((shard) => withJson({ shard, offset: byShard.get(shard)!.firstOffset++ }));
   }
 
   /** Returns a producer that appends in batches, and holds about `maxBuffered` bytes at most, 16 MiB by default. */
   producer(options: Omit<AppendOptions, "expectedOffset"> & { maxBuffered?: number } = {}): Producer {
+    this.transport.checkOptions("producer", options, known.producer);
     return new Producer(this.transport, this.name, options, options.maxBuffered ?? 16 << 20);
   }
 
-  /** Reads all shards. */
+  /** Reads all shards, unless the options name one. */
   read(options: ReadOptions = {}): Reader {
+    this.transport.checkOptions("read", options, known.read);
     return new Reader(this.transport, this.name, options);
+  }
+
+  /** Returns the last records of a shard before an offset, newest first. Only the page at the start of the shard has fewer than `limit`. */
+  readBackwards(options: PageOptions = {}): Promise<StoredRecord[]> {
+    this.transport.checkOptions("readBackwards", options, known.page);
+    return readBackwards(this.transport, this.name, options);
   }
 
   /** Returns the offset that the shard's next record will get. */
   async tail(options: ShardOptions = {}): Promise<bigint> {
+    this.transport.checkOptions("tail", options, known.shard);
     return (await this.transport.call(StreamService.method.checkTail, { stream: this.name, shard: options.shard }, "reads", options)).tail;
   }
 
   /** Refuses appends with another token, or with `strict` also without one. Returns the shard's tail. */
   async fence(token: string, options: ShardOptions & { strict?: boolean } = {}): Promise<bigint> {
+    this.transport.checkOptions("fence", options, known.fence);
     const request = { stream: this.name, token, shard: options.shard, strict: options.strict };
     return (await this.transport.call(StreamService.method.fence, request, "once", options)).tail;
   }
 
   async trim(before: bigint, options: ShardOptions = {}): Promise<void> {
+    this.transport.checkOptions("trim", options, known.shard);
     await this.transport.call(StreamService.method.trim, { ...await this.#exact(options), shard: options.shard, before }, "idempotent", options);
   }
 
   async create(options: CreateOptions & Settings = {}): Promise<StreamInfo> {
+    this.transport.checkOptions("create", options, known.create);
     const request = { stream: this.name, requestId: randomId(), shards: options.shards, ttl: toDuration(options.ttlMs), settings: encodeSettings(options) };
     try {
       const { stream } = await this.transport.call(CatalogService.method.createStream, request, "idempotent", options);
       this.transport.forget(this.name);
-      return stream!;
+      return withJson(stream!);
     } catch (error) {
       if (!options.existOk || !hasCode(error, "already_exists")) throw error;
-      return this.info(options);
+      return describe(this.transport, this.name, options);
     }
   }
 
   async info(options?: CallOptions): Promise<StreamInfo> {
-    return (await this.transport.call(CatalogService.method.getStream, { stream: this.name }, "reads", options)).stream!;
+    this.transport.checkOptions("info", options, known.call);
+    return describe(this.transport, this.name, options);
   }
 
   async update(settings: Settings, options?: CallOptions): Promise<void> {
+    this.transport.checkOptions("update", settings, known.settings);
+    this.transport.checkOptions("update", options, known.call);
     await this.transport.call(CatalogService.method.updateStream, { stream: this.name, settings: encodeSettings(settings) }, "once", options);
   }
 
   /** Raises the number of shards. Most keys belong to another shard afterwards. */
   async grow(shards: number, options?: CallOptions): Promise<void> {
+    this.transport.checkOptions("grow", options, known.call);
     await this.transport.call(GrowthService.method.growStream, { ...await this.#exact(options), shards }, "idempotent", options);
     this.transport.forget(this.name);
   }
 
   /** Refuses all further records, for good. Followers end after the last one. */
   async closeStream(options: CallOptions & { fenceToken?: string } = {}): Promise<void> {
+    this.transport.checkOptions("closeStream", options, known.close);
     await this.transport.call(ClosingService.method.closeStream, { ...await this.#exact(options), fenceToken: options.fenceToken }, "idempotent", options);
   }
 
   async delete(options?: CallOptions): Promise<void> {
+    this.transport.checkOptions("delete", options, known.call);
     await this.transport.call(CatalogService.method.deleteStream, await this.#exact(options), "idempotent", options).catch((error: VarveError) => {
       if (!error.mayHaveApplied || !hasCode(error, "not_found", "stream_deleted")) throw error;
     });
@@ -122,6 +159,6 @@ export class Stream {
 
   /** Keeps the retry of a change from reaching a later stream of the same name. */
   async #exact(options?: CallOptions) {
-    return { stream: this.name, incarnation: (await this.info(options)).incarnation };
+    return { stream: this.name, incarnation: (await describe(this.transport, this.name, options)).incarnation };
   }
 }

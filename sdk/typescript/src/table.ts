@@ -1,8 +1,9 @@
 import type { MessageInitShape } from "@bufbuild/protobuf";
 import { fromDetail, hasCode, ignoring } from "./errors.js";
 import { type BatchKeysResponse, KeyOperationKind, type KeyOperationSchema, type KeyResult, TableEventKind, TableService } from "./gen/varve/v1/table_pb.js";
+import { known } from "./options.js";
 import { type Key, toBytes, toDuration, toText } from "./records.js";
-import { type CreateOptions, Stream } from "./stream.js";
+import { type CreateOptions, describe, Stream } from "./stream.js";
 import { type CallOptions, pollMs, randomId, type Transport } from "./transport.js";
 
 /** A key and its value. */
@@ -44,28 +45,33 @@ export class Table {
   }
 
   async get(key: Key, options: CallOptions = {}): Promise<Entry | undefined> {
+    this.transport.checkOptions("get", options, known.call);
     const result = await this.#run({ kind: KeyOperationKind.GET, key: toBytes(key) }, options).catch(ignoring("key_not_found"));
     return result && new Entry(toBytes(key), result.value, result.version);
   }
 
   /** Sets a key, and returns its new version. */
   async put(key: Key, value: unknown, options: WriteOptions = {}): Promise<string> {
-    return (await this.#write(KeyOperationKind.PUT, key, { value: toBytes(value) }, options)).version;
+    this.transport.checkOptions("put", options, known.write);
+    return (await this.#write(KeyOperationKind.PUT, key, { value: toBytes(value, this.transport.serializer) }, options)).version;
   }
 
   /** Adds to a counter, and returns the sum. */
   async add(key: Key, amount: number | bigint = 1, options: WriteOptions = {}): Promise<bigint> {
+    this.transport.checkOptions("add", options, known.write);
     if (typeof amount === "number" && !Number.isSafeInteger(amount)) throw new RangeError(`${amount} is not an exact integer: use a bigint`);
     return (await this.#write(KeyOperationKind.ADD, key, { delta: BigInt(amount) }, options)).sum;
   }
 
   async delete(key: Key, options: CallOptions & { ifVersion?: string } = {}): Promise<void> {
+    this.transport.checkOptions("delete", options, known.deleteKey);
     await this.#write(KeyOperationKind.DELETE, key, {}, options);
   }
 
   /** Lists the keys in byte order. */
   async *entries(prefix: Key = "", options?: CallOptions): AsyncGenerator<Entry> {
-    const { incarnation } = await this.#stream.info(options);
+    this.transport.checkOptions("entries", options, known.call);
+    const { incarnation } = await describe(this.transport, this.name, options);
     const request = { table: this.name, incarnation, prefix: toBytes(prefix), pageSize: 1000, pageToken: "" };
     do {
       const page = await this.transport.call(TableService.method.listKeys, request, "reads", options);
@@ -76,10 +82,11 @@ export class Table {
 
   /** Yields the current values unless `current` is false, and then each change once. */
   async *watch(prefix: Key = "", options: CallOptions & { current?: boolean } = {}): AsyncGenerator<Change> {
-    const request = { table: this.name, prefix: toBytes(prefix), current: options.current ?? true, wait: toDuration(pollMs), cursor: "" };
+    this.transport.checkOptions("watch", options, known.watch);
+    const request = { table: this.name, prefix: toBytes(prefix), current: options.current ?? true, cursor: "" };
     for (;;) {
       const limits = request.cursor ? { ...options, waitMs: pollMs, timeoutMs: Infinity } : options;
-      const { events, cursor } = await this.transport.call(TableService.method.watchKeys, request, "reads", limits);
+      const { events, cursor } = await this.transport.poll(TableService.method.watchKeys, request, limits, (r) => r.events.length === 0);
       yield* events.map(({ kind, entry: e }) => ({ kind: TableEventKind[kind].toLowerCase(), entry: e && new Entry(e.key, e.value, e.version) }) as Change);
       request.cursor = cursor;
     }
@@ -95,7 +102,7 @@ export class Table {
 
   async #run(operation: MessageInitShape<typeof KeyOperationSchema>, options: CallOptions): Promise<KeyResult> {
     const binding = this.transport.binding(this.name);
-    binding.incarnation ??= (await this.#stream.info(options)).incarnation;
+    binding.incarnation ??= (await describe(this.transport, this.name, options)).incarnation;
     const request = { table: this.name, incarnation: binding.incarnation, operations: [operation] };
     const timeoutMs = Math.min(options.timeoutMs ?? this.transport.timeoutMs, 300_000); // A request id counts for ten minutes.
     const check = ({ results: [{ error }] }: BatchKeysResponse) => {

@@ -2,23 +2,26 @@
 
 import { create, type DescMessage, type DescMethod, type DescMethodUnary, fromBinary, type MessageInitShape, type MessageShape, toBinary } from "@bufbuild/protobuf";
 import { base64Decode } from "@bufbuild/protobuf/wire";
-import { fromDetail, VarveError } from "./errors.js";
+import { fromDetail, hasCode, VarveError } from "./errors.js";
 import { ErrorDetailSchema } from "./gen/varve/v1/error_pb.js";
 import type { RelayedShards } from "./gen/varve/v1/whole_stream_pb.js";
-import { hasNodeFetch, type Send, sender } from "./http.js";
+import { hasNodeFetch, mayBypassFetch, type Send, sender } from "./http.js";
 import { brokerUrl, Leader } from "./leader.js";
-import { toMs, toText } from "./records.js";
+import { known, type OptionCheck, optionCheck } from "./options.js";
+import { hasFewConnections, sharePolls } from "./polling.js";
+import { type Serializer, toDuration, toMs, toText } from "./records.js";
 import { scope, sleep } from "./signals.js";
 
 export interface ClientOptions {
   /** A secret, or a function that returns one. It is called again when its token is refused. */
   token?: string | (() => string | Promise<string>);
-  /** The time for one call with its retries, 30 s by default. Followers, groups, workers and watches retry for ever once they run. */
+  /** The time for one call with its retries, 30 s by default. Followers, groups, workers and watches retry for ever once they run, and so do producers. */
   timeoutMs?: number;
   /** Replaces the runtime's fetch. For a private CA in Node.js, NODE_EXTRA_CA_CERTS is enough. */
   fetch?: typeof fetch;
-  /** Is told of lasting outages, failed jobs and failed automatic commits. The default is console.warn. */
+  /** Is told of lasting outages, unknown options, and failed jobs, producers and automatic commits. The default is console.warn. */
   onWarning?: (message: string, error: unknown) => void;
+  serializer?: Serializer;
 }
 
 export interface CallOptions {
@@ -28,6 +31,8 @@ export interface CallOptions {
 
 interface Details<T> extends CallOptions {
   waitMs?: number;
+  /** Moves the deadline by the time for which a blocked event loop has delayed the end of an attempt. */
+  excuseBlocking?: boolean;
   /** Further fields of the request, already encoded. */
   encoded?: Uint8Array;
   /** Replaces the generated decoder. */
@@ -50,6 +55,7 @@ export const pollMs = 20_000;
 const firstPatienceMs = 10_000;
 const maxBindings = 10_000;
 const maxLeaders = 256;
+const missing = ["not_found", "stream_deleted"] as const;
 
 export function randomId(): string {
   return Array.from(crypto.getRandomValues(new Uint32Array(4)), (n) => n.toString(16).padStart(8, "0")).join("");
@@ -60,6 +66,13 @@ export class Transport {
   readonly requestIds: { requestId: string; sequence: bigint }[] = [];
   readonly timeoutMs: number;
   readonly warn: (message: string, error: unknown) => void;
+  readonly checkOptions: OptionCheck;
+  readonly serializer?: Serializer;
+  /** A flush has no time limit unless the application has set one. */
+  readonly flushTimeoutMs: number;
+  readonly hasFewConnections: boolean;
+  /** The server and the headers of the last call that succeeded. */
+  lastRoute?: { url: string; headers: Record<string, string> };
   readonly #bindings = new Map<string, Binding>();
   readonly #leaders = new Map<string, Leader>();
   readonly #urls: string[];
@@ -78,6 +91,15 @@ export class Transport {
     this.#send = sender(options.fetch);
     this.timeoutMs = options.timeoutMs ?? 30_000;
     this.warn = options.onWarning ?? ((message, error) => console.warn("varve:", message, error));
+    this.serializer = options.serializer;
+    this.flushTimeoutMs = options.timeoutMs ?? Infinity;
+    this.hasFewConnections = hasFewConnections(this.#urls);
+    this.checkOptions = optionCheck(this.warn);
+    this.checkOptions("connect", options, known.connect);
+  }
+
+  get mayBypassFetch(): boolean {
+    return mayBypassFetch(this.#options.fetch);
   }
 
   binding(stream: string): Binding {
@@ -105,17 +127,39 @@ export class Transport {
     return this.#leaders.get(key);
   }
 
+  /** Makes a call that waits up to `waitMs` for a result. It may return an empty response earlier. */
+  poll<I extends DescMessage, O extends DescMessage>(
+    method: DescMethodUnary<I, O>, request: MessageInitShape<I>, details: Details<MessageShape<O>>, isEmpty: (response: MessageShape<O>) => boolean,
+  ): Promise<MessageShape<O>> {
+    const call = (waitMs?: number) => this.call(method, { ...request, wait: toDuration(waitMs) }, "reads", { ...details, waitMs });
+    return this.hasFewConnections && details.waitMs ? sharePolls(call, isEmpty, details.waitMs, details.signal) : call(details.waitMs);
+  }
+
+  /** Repeats a call while its stream does not exist, and warns of that once. It returns nothing if the signal ends the wait. */
+  async awaitStream<T>(who: string, call: () => Promise<T>, signal?: AbortSignal): Promise<T | undefined> {
+    for (let attempt = 0; !signal?.aborted; attempt++) {
+      try {
+        return await call();
+      } catch (error) {
+        if (attempt === 0 ? !hasCode(error, ...missing) : !hasCode(error, ...missing, "deadline_exceeded")) throw error;
+        if (attempt === 0) this.warn(`${who} waits until its stream is created`, error);
+      }
+      await sleep(Math.min(100 * 2 ** attempt, 1000), signal);
+    }
+  }
+
   /** Calls until it succeeds, or may not be repeated. */
   async call<I extends DescMessage, O extends DescMessage>(
     method: DescMethodUnary<I, O>, request: MessageInitShape<I>, effect: "reads" | "idempotent" | "once",
-    { signal, timeoutMs = this.timeoutMs, waitMs = 0, encoded, check, decode = (b) => fromBinary(method.output, b) }: Details<MessageShape<O>> = {},
+    { signal, timeoutMs = this.timeoutMs, waitMs = 0, excuseBlocking, encoded, check, decode = (b) => fromBinary(method.output, b) }: Details<MessageShape<O>> = {},
   ): Promise<MessageShape<O>> {
     const body = join(toBinary(method.input, create(method.input, request)), encoded);
-    const deadline = performance.now() + timeoutMs + waitMs;
+    let deadline = performance.now() + timeoutMs + waitMs;
     let [patience, mayHaveApplied, refreshed] = [effect === "once" ? Infinity : Math.min(firstPatienceMs, timeoutMs / 3), false, false];
     for (let pause = 50; !signal?.aborted; pause = Math.min(2 * pause, 2000)) {
       const turn = this.#turn;
-      const attempt = scope(Math.min(deadline - performance.now(), patience + waitMs), signal);
+      const attemptEnd = Math.min(deadline, performance.now() + patience + waitMs);
+      const attempt = scope(attemptEnd - performance.now(), signal);
       let error: VarveError;
       try {
         const response = decode(await this.post(method, body, attempt.signal));
@@ -124,6 +168,7 @@ export class Transport {
       } catch (thrown) {
         error = thrown instanceof VarveError ? thrown : networkError(thrown);
         if (attempt.signal.aborted) patience = Math.min(2 * patience, 60_000);
+        if (excuseBlocking) deadline += Math.max(0, performance.now() - attemptEnd);
       } finally {
         attempt.abort();
       }
@@ -158,7 +203,10 @@ export class Transport {
     const headers = { "Content-Type": "application/proto", ...(token && { Authorization: `Bearer ${token.trim()}` }), ...(leader && { "Varve-Cluster": leader.cluster }) };
     const response = await this.#send(`${url}/${method.parent.typeName}/${method.name}`, { method: "POST", headers, body, signal });
     const answer = await response.bytes();
-    if (response.status === 200 && response.header("content-type") === "application/proto") return answer;
+    if (response.status === 200 && response.header("content-type") === "application/proto") {
+      if (!leader) this.lastRoute = { url, headers };
+      return answer;
+    }
     if (response.status === 401) expire();
     throw errorOf(url, response.status, toText(answer));
   }
