@@ -83,9 +83,8 @@ func pythonTools(t *testing.T) string {
 	return dir
 }
 
-// The checks run in a repository of their own, which also shows that pip can install from git.
-func TestSDKSources(t *testing.T) {
-	t.Parallel()
+// runInSources runs a script in a git repository that holds a copy of the SDKs, with their tools.
+func runInSources(t *testing.T, script string) {
 	dir, tools := t.TempDir(), pythonTools(t)
 	for _, name := range sourceFiles(t, "sdk/python", "sdk/typescript", "sdk/proto", "sdk/example/jobs") {
 		text, err := os.ReadFile(filepath.Join("../..", name))
@@ -95,14 +94,29 @@ func TestSDKSources(t *testing.T) {
 	}
 	command := commandIn(t, dir, "sh", "-exc", `
 		git init -q; git add .; git -c user.name=test -c user.email=test@localhost -c commit.gpgsign=false commit -qm sources
-		ln -s "$0/node_modules" sdk/typescript
+		ln -s "$0/node_modules" sdk/typescript`+script, install(t, "../../sdk/typescript"))
+	command.Env = append(os.Environ(), "PYTHONPATH="+tools, "VARVE_BINARY="+varve)
+	run(t, command)
+}
+
+// The last check shows that pip can install from git.
+func TestSDKSources(t *testing.T) {
+	t.Parallel()
+	runInSources(t, `
 		sh sdk/proto/generate-clients.sh; git diff --stat --exit-code
 		npm --prefix sdk/typescript run lint
 		(cd sdk/python; "$PYTHONPATH/bin/ruff" check; python3 -m mypy --strict --python-version 3.10 varve ../example/jobs/*.py)
 		python3 -m pip install --quiet --no-deps --target installed "git+file://$PWD#subdirectory=sdk/python"
-		cd installed; python3 -c 'import varve; varve.connect("localhost:1").close()'`, install(t, "../../sdk/typescript"))
-	command.Env = append(os.Environ(), "PYTHONPATH="+tools)
-	run(t, command)
+		cd installed; python3 -c 'import varve; varve.connect("localhost:1").close()'`)
+}
+
+// Each SDK has its own tests for what is particular to its language.
+func TestSDKSuites(t *testing.T) {
+	t.Parallel()
+	runInSources(t, `
+		(cd sdk/typescript; npm run build; npm test)
+		python3 -m pip install --quiet --no-deps --target installed ./sdk/python
+		PYTHONPATH="$PWD/installed:$PYTHONPATH" python3 -m pytest -q sdk/python/tests`)
 }
 
 // manual runs the blocks of each language in the manual as one program.
