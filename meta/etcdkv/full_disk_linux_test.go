@@ -34,7 +34,7 @@ func onSmallDisk(t *testing.T, test func(smallDisk, etcdkv.Options)) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer filler.Close()
+	defer func() { _ = filler.Close() }()
 	opt := options(filepath.Join(dir, "catalog"))
 	opt.ReserveBytes = 12 << 20
 	test(smallDisk{filler}, opt)
@@ -136,7 +136,7 @@ func TestFullDiskOfOneMemberRefusesNewKeysEverywhere(t *testing.T) {
 		}
 		d.fill()
 		for _, s := range stores {
-			t.Cleanup(func() { s.Close() })
+			t.Cleanup(func() { _ = s.Close() })
 			awaitCreation(t, s, meta.ErrExhausted)
 		}
 		d.empty(t)
@@ -164,7 +164,7 @@ func TestALeaderWhoseReserveIsUsedUpLetsTheOthersGoOn(t *testing.T) {
 			t.Fatal(err)
 		}
 		for _, s := range stores {
-			t.Cleanup(func() { s.Close() })
+			t.Cleanup(func() { _ = s.Close() })
 		}
 		defer d.empty(t)
 		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)

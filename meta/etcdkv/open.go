@@ -261,7 +261,7 @@ func (s *Store) Close() error {
 	go func() {
 		defer close(stopped)
 		s.wg.Wait() // After a failure, these may wait for etcd's locks for ever.
-		s.client.Close()
+		_ = s.client.Close()
 		s.stop()
 	}()
 	if removed {

@@ -112,7 +112,8 @@ func (b *Broker) start(ctx context.Context, found *replay) error {
 	if err != nil {
 		return err
 	}
-	if b.opts.Twins.OpenFirst {
+	openFirst := b.opts.Twins.OpenFirst
+	if openFirst {
 		b.adopt(found)
 		clear(found.shards)
 	}
@@ -125,8 +126,8 @@ func (b *Broker) start(ctx context.Context, found *replay) error {
 		view.Close()
 		return err
 	}
-	found.shards = nil           // the log keeps its options, and they name the replay
-	if !b.opts.Twins.OpenFirst { // This would apply the tombstones too.
+	found.shards = nil // the log keeps its options, and they name the replay
+	if !openFirst {    // This would apply the tombstones too.
 		b.watch.reportUnknown(ctx, catalog.Update{Assigned: assigned})
 	}
 	b.events.collect(b)

@@ -59,7 +59,7 @@ func TestServerReportsAndSurvivesAFullCatalogDisk(t *testing.T) {
 	address := <-addresses
 	client, err := sdk.Dial(address, sdk.Options{})
 	must(err)
-	defer client.Close()
+	defer func() { _ = client.Close() }()
 	await := func(problem string, want bool) {
 		t.Helper()
 		for end := time.Now().Add(time.Minute); ; time.Sleep(50 * time.Millisecond) {
