@@ -45,14 +45,14 @@ func (s Records) ReadSession(ctx context.Context, p access.Principal, r ReadSess
 			return meta.Invalidf("heartbeat %v is out of range: use %v to %v", session.interval, minHeartbeat, maxHeartbeat)
 		}
 	}
-	var c *cursor
-	if ctx, err = s.broker.AdmitSession(ctx); err == nil {
-		c, err = s.openCursor(ctx, p, &r.ReadRequest)
+	c, err := s.openCursor(ctx, p, &r.ReadRequest)
+	if err == nil {
+		defer c.reader.Close()
+		ctx, err = s.broker.AdmitSession(ctx)
 	}
 	if settle(ctx, err); err != nil {
 		return err
 	}
-	defer c.reader.Close()
 	if r.ExactLineage && c.lineage != 0 && c.lineage != *r.Lineage {
 		return s.withCut(ctx, c.id, &Rewound{Asked: *r.Lineage, Current: c.lineage})
 	}
