@@ -67,6 +67,8 @@ func (s installedSDKs) bundle(t testing.TB, source string) string {
 
 // pythonTools returns a directory with the tools that check the Python SDK. It is cached like those of npm.
 func pythonTools(t *testing.T) string {
+	installing.Lock()
+	defer installing.Unlock()
 	const requirements = "../../sdk/python/requirements-dev.txt"
 	text, err := os.ReadFile(requirements)
 	check(t, err)
