@@ -81,7 +81,8 @@ func isTopic(s *stream) bool { return isLog(s) && s.namespace() == "default" }
 
 // compactForAWhile moves a topic's records from packs into segments. The lag keeps all of them.
 func (r *run) compactForAWhile() {
-	s := r.pick(isTopic)
+	// A stream with the default TTL of its namespace refuses compaction.
+	s := r.pick(func(s *stream) bool { return isTopic(s) && (s.ttl == 0 || s.ttl != r.namespaces[s.namespace()].ttl) })
 	if s == nil {
 		return
 	}
