@@ -249,12 +249,18 @@ func (r *run) checkQueue(s *stream, name string) {
 	if settings := got.GetSettings(); settings.GetOrdered() != q.ordered || settings.GetPaused() != q.paused {
 		fail("queue %s of %s has the settings {%v}, want ordered: %t, paused: %t", name, s.name, settings, q.ordered, q.paused)
 	}
-	var lag uint64
-	for _, sh := range call[v1.GetProgressResponse](r, &v1.GetProgressRequest{Group: s.namespace() + "/" + name, Stream: s.name}).GetShards() {
-		lag += sh.GetLag()
-	}
-	if !fits(lag) {
-		fail("queue %s of %s has a lag of %d and a backlog of %d", name, s.name, lag, backlog)
+	// A broker reports its last count of redriven jobs while their stream is slow to answer.
+	for began := time.Now(); ; time.Sleep(time.Second) {
+		var lag uint64
+		for _, sh := range call[v1.GetProgressResponse](r, &v1.GetProgressRequest{Group: s.namespace() + "/" + name, Stream: s.name}).GetShards() {
+			lag += sh.GetLag()
+		}
+		if fits(lag) {
+			break
+		}
+		if lag+got.GetRedriven().GetBacklog() != backlog || time.Since(began) > 10*time.Second {
+			fail("queue %s of %s has a lag of %d and a backlog of %d", name, s.name, lag, backlog)
+		}
 	}
 	r.checkDeadLetters(s, name)
 }
