@@ -86,11 +86,16 @@ func (r *run) findCoordinator(group string) {
 
 func (r *run) forgetPosition() {
 	s, group := r.pickGroup()
-	if s == nil || !s.hasGroup(group) {
+	if s == nil {
 		return
 	}
-	number, sh := r.pickShard(s)
-	via := r.via(s.name, viaKafka)
+	number, sh, via := uint32(0), s.shards[0], viaKafka // That way commits first, so it needs no group.
+	if s.hasGroup(group) {
+		number, sh = r.pickShard(s)
+		via = r.via(s.name, viaKafka)
+	} else if !isTopic(s) || s.queues[group] != nil {
+		return
+	}
 	r.say("forget the position of group %s in shard %d of %s (%s)", group, number, s.name, via)
 	if via == viaKafka {
 		r.commitOffset(s, &kmsg.OffsetCommitRequest{Group: group, Generation: -1}, number, 0) // Kafka must know the group.
