@@ -169,7 +169,7 @@ func TestALeaderWhoseReserveIsUsedUpLetsTheOthersGoOn(t *testing.T) {
 		defer d.empty(t)
 		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
 		defer cancel()
-		_ = etcdkv.TakeLeadership(ctx, stores[0]) // The others must go on whoever leads.
+		_ = etcdkv.TakeLeadership(ctx, stores[0]) // The other members must continue under any leader.
 		for err := error(nil); err == nil; {
 			d.fill()
 			ctx, cancel := context.WithTimeout(t.Context(), 3*time.Second)
