@@ -30,6 +30,9 @@ const (
 	// FeatureManyShards allows streams to gain shards, and to have more than [meta.MaxShards].
 	// Format level 1 cannot read such a stream, and would restore a grown one without its new shards.
 	FeatureManyShards = "many-shards"
+	// FeatureQueueJobs stores the leases of queues, and allows postponed and cancelled jobs, back-off, rate limits and
+	// probing. Format level 3 cannot read the log or the manifests of a shard that has them.
+	FeatureQueueJobs = "queue-jobs"
 	// FeatureQueueOptions allows delayed records, and queues that are ordered, paused or have a job
 	// timeout. Format level 2 cannot read the log or the manifests of a shard that has them.
 	FeatureQueueOptions = "queue-options"
@@ -78,6 +81,7 @@ func KnownFeatures() map[string]uint16 {
 		FeatureStreamOptions:   recoveryLevel,
 		FeatureHistory:         historyLevel,
 		FeatureDeletedNames:    historyLevel,
+		FeatureQueueJobs:       historyLevel,
 		FeatureSteadyLoad:      historyLevel,
 	}
 }

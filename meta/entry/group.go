@@ -26,7 +26,7 @@ func (s Stamp) Compare(o Stamp) int {
 
 // QueueSettings are the settings of a group in queue mode. They are either zero or valid.
 //
-//	with options: u32 timeout | u16 0xffff | u32 flags
+//	with options: u32 timeout | u16 0xffff | u32 flags | with flag 4: policy
 //	u32 lease | u16 attempts | u32 unfinished
 type QueueSettings struct {
 	LeaseMillis   uint32
@@ -37,8 +37,9 @@ type QueueSettings struct {
 
 // QueueOptions are the settings that need the feature "queue-options".
 type QueueOptions struct {
-	TimeoutMillis   uint32 // The longest time for one attempt, or 0.
-	Ordered, Paused bool   // They are the flags 1 and 2.
+	TimeoutMillis   uint32      // The longest time for one attempt, or 0.
+	Ordered, Paused bool        // They are the flags 1 and 2.
+	Policy          QueuePolicy // It needs the feature "queue-jobs".
 }
 
 func (o QueueOptions) flags() (flags uint32) {
@@ -47,6 +48,9 @@ func (o QueueOptions) flags() (flags uint32) {
 	}
 	if o.Paused {
 		flags |= 2
+	}
+	if o.Policy != (QueuePolicy{}) {
+		flags |= 4
 	}
 	return flags
 }
@@ -61,6 +65,7 @@ func (s QueueSettings) AppendTo(b []byte) []byte {
 	le := binary.LittleEndian
 	if o := s.Options; o != (QueueOptions{}) {
 		b = le.AppendUint32(le.AppendUint16(le.AppendUint32(b, o.TimeoutMillis), Done), o.flags())
+		b = o.Policy.append(b)
 	}
 	return le.AppendUint32(le.AppendUint16(le.AppendUint32(b, s.LeaseMillis), s.MaxAttempts), s.MaxUnfinished)
 }
@@ -69,6 +74,9 @@ func (s QueueSettings) AppendTo(b []byte) []byte {
 func (d *Decoder) QueueSettings() QueueSettings {
 	s := QueueSettings{LeaseMillis: d.U32(), MaxAttempts: d.U16(), MaxUnfinished: d.U32()}
 	o := QueueOptions{TimeoutMillis: s.LeaseMillis, Ordered: s.MaxUnfinished&1 != 0, Paused: s.MaxUnfinished&2 != 0}
+	if s.MaxAttempts == Done && s.MaxUnfinished&4 != 0 {
+		o.Policy = d.queuePolicy()
+	}
 	if s.MaxAttempts == Done && o.flags() == s.MaxUnfinished && o != (QueueOptions{}) {
 		s = QueueSettings{LeaseMillis: d.U32(), MaxAttempts: d.U16(), MaxUnfinished: d.U32(), Options: o}
 	}
@@ -185,22 +193,23 @@ type Range struct {
 // QueuePayload adds acknowledgements and failed attempts to the state of a queue. A record keeps
 // its state if that has as many failures or more, so applying a payload twice changes nothing.
 //
-//	u16 length, group | queue settings | optional change of the schedule | ranges
+//	u16 length, group | queue settings | optional change of the schedule | optional change of the jobs | ranges
 type QueuePayload struct {
 	Group    string
 	Settings QueueSettings   // Replace the queue's settings, unless they are zero.
 	Ranges   []Range         // Sorted, and not overlapping.
 	Schedule *ScheduleChange // Unless it is nil, it is applied before Ranges.
+	Jobs     *JobsChange     // Unless it is nil, it is applied after Ranges, which end the holds of their records.
 }
 
 // AppendTo encodes the payload at the end of b.
 func (p *QueuePayload) AppendTo(b []byte) []byte {
-	return AppendRanges(p.Schedule.append(p.Settings.AppendTo(AppendString16(b, p.Group))), p.Ranges)
+	return AppendRanges(p.Jobs.append(p.Schedule.append(p.Settings.AppendTo(AppendString16(b, p.Group)))), p.Ranges)
 }
 
 // QueuePayload reads what [QueuePayload.AppendTo] wrote.
 func (d *Decoder) QueuePayload() QueuePayload {
-	return QueuePayload{Group: d.groupName(), Settings: d.QueueSettings(), Schedule: d.scheduleChange(), Ranges: d.Ranges()}
+	return QueuePayload{Group: d.groupName(), Settings: d.QueueSettings(), Schedule: d.scheduleChange(), Jobs: d.jobsChange(), Ranges: d.Ranges()}
 }
 
 // AppendRanges encodes sorted ranges at the end of b. The numbers in a range are unsigned varints.

@@ -69,12 +69,16 @@ func appendUvarints(b []byte, numbers ...uint64) []byte {
 	return b
 }
 
+// takeMark reads a mark if it comes next.
+func (d *Decoder) takeMark(mark uint32) bool {
+	return d.Err() == nil && len(d.buf) >= 4 && binary.LittleEndian.Uint32(d.buf) == mark && d.U32() == mark
+}
+
 // Schedule reads what [Schedule.AppendTo] wrote.
 func (d *Decoder) Schedule() (s Schedule) {
-	if d.Err() != nil || len(d.buf) < 4 || binary.LittleEndian.Uint32(d.buf) != scheduleMark {
+	if !d.takeMark(scheduleMark) {
 		return s
 	}
-	d.U32()
 	s.Sequence = d.uvarint(math.MaxUint64)
 	s.Released = Due{meta.Micros(d.uvarint(math.MaxInt64)), meta.Offset(d.uvarint(uint64(meta.MaxOffset)))}
 	valid := s.Sequence > 0

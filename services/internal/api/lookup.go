@@ -63,15 +63,21 @@ func (s Records) CheckLineage(ctx context.Context, p access.Principal, r ShardRe
 	if err != nil {
 		return 0, err
 	}
-	row, err := s.catalog.Shard(ctx, id)
+	current, err := s.requireLineage(ctx, id, lineage, at)
+	return current, t.explain(err)
+}
+
+// requireLineage is [Records.CheckLineage] for a shard that has been found.
+func (c *core) requireLineage(ctx context.Context, id meta.ShardID, lineage meta.Lineage, at meta.Offset) (meta.Lineage, error) {
+	row, err := c.catalog.Shard(ctx, id)
 	if err != nil {
-		return 0, t.explain(err)
+		return 0, err
 	}
-	valid, err := s.broker.Continues(ctx, id, lineage, row.Lineage, at)
+	valid, err := c.broker.Continues(ctx, id, lineage, row.Lineage, at)
 	if err == nil && !valid {
 		err = &Rewound{Asked: lineage, Current: row.Lineage}
 	}
-	return row.Lineage, t.explain(err)
+	return row.Lineage, err
 }
 
 // Watch reports the changes of a shard that this broker leads.

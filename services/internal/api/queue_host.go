@@ -67,6 +67,7 @@ func (h *queueHost) Lead(ctx context.Context, id meta.ShardID) (queue.Shard, err
 func (h *queueHost) Peek(ctx context.Context, id meta.ShardID, group string) (queue.State, error) {
 	stored, err := h.broker.Positions(ctx, id, group)
 	st := queue.State{Start: stored.Start, Tail: stored.Tail, Hidden: stored.With(stored.Transactions).Hidden}
+	st.Incarnation, st.Lineage, st.Now = id.Incarnation, stored.Lineage, h.broker.DueClock()
 	if len(stored.Groups) > 0 {
 		st.Position = stored.Groups[0]
 	}

@@ -33,24 +33,26 @@ type (
 	QueueOp          = queue.Op          // An operation between brokers.
 	QueueCall        = queue.Call        // A request between brokers.
 	QueueReply       = queue.Reply       // A reply between brokers.
+	QueueStreak      = queue.Streak      // The newest results of a queue.
 	Delivery         = queue.Delivery    // A leased record.
 	DeadLetter       = queue.Letter      // A record that was rejected or has no attempts left.
 )
 
 // The actions on a leased record.
 const (
-	QueueAck     = queue.Ack
-	QueueNack    = queue.Nack
-	QueueExtend  = queue.Extend
-	QueueReject  = queue.Reject
-	QueueRelease = queue.Release
+	QueueAck      = queue.Ack
+	QueueNack     = queue.Nack
+	QueueExtend   = queue.Extend
+	QueueReject   = queue.Reject
+	QueueRelease  = queue.Release
+	QueuePostpone = queue.Postpone
 )
 
 // The special values of [QueueSettings].
 const (
-	QueueOn      = queue.On
-	QueueOff     = queue.Off
-	NoJobTimeout = queue.NoTimeout
+	QueueOn   = queue.On
+	QueueOff  = queue.Off
+	QueueNone = queue.None
 )
 
 // ParseReceipt reads the receipt of a [Delivery] from a queue.
@@ -156,29 +158,30 @@ func validateCount(of string, n int) error {
 // SettleRequest applies an action to leased records.
 type SettleRequest struct {
 	QueueRef
-	Action   QueueAction
-	Receipts []string
-	Duration time.Duration // The delay of QueueNack, or the lease of QueueExtend.
-	Reason   string
+	Action     QueueAction
+	Receipts   []string
+	Duration   time.Duration // The delay of QueueNack or QueuePostpone, or the lease of QueueExtend.
+	Reason     string
+	UseBackoff QueueSwitch // See [queue.Settlement].
 }
 
 func validateSettlement(action QueueAction, d time.Duration, reason string) error {
 	switch {
-	case action < QueueAck || action > QueueRelease:
+	case action < QueueAck || action > QueuePostpone:
 		return meta.Invalidf("action %d is not valid for a receipt", action)
 	case len(reason) > queue.MaxReason || !utf8.ValidString(reason):
 		return meta.Invalidf("the reason has %d bytes: use at most %d bytes of UTF-8", len(reason), queue.MaxReason)
 	case action == QueueExtend:
 		return QueueSettings{Lease: d}.Validate()
-	case action != QueueNack && d != 0:
-		return meta.Invalidf("only a failed attempt can have a delay")
+	case action != QueueNack && action != QueuePostpone && d != 0:
+		return meta.Invalidf("only a failed attempt or a postponed job can have a delay")
 	case d < 0 || d > queue.MaxDelay:
 		return meta.Invalidf("a delay of %s is out of range: use 0 to %s", d, queue.MaxDelay)
 	}
 	return nil
 }
 
-// Settle acknowledges, fails, extends, rejects or releases leased records. It returns the outcome
+// Settle acknowledges, fails, extends, rejects, releases or postpones leased records. It returns the outcome
 // of each receipt. If all of them failed, it returns an error instead. A malformed receipt fails
 // the whole request before anything is changed.
 func (s Queues) Settle(ctx context.Context, p access.Principal, r SettleRequest) (outcomes []error, err error) {
@@ -190,7 +193,12 @@ func (s Queues) Settle(ctx context.Context, p access.Principal, r SettleRequest)
 		return cmp.Or(validateCount("receipts", len(r.Receipts)), validateSettlement(r.Action, r.Duration, r.Reason))
 	}
 	err = s.onQueue(ctx, p, r.QueueRef, validate, func(q queue.Ref) (err error) {
-		how := queue.Settlement{Action: r.Action, Duration: r.Duration, Reason: r.Reason, Receipts: make([]queue.Receipt, len(r.Receipts))}
+		if r.Action == QueuePostpone {
+			if err := s.catalog.Require(ctx, catalog.FeatureQueueJobs, "postponing a job"); err != nil {
+				return err
+			}
+		}
+		how := queue.Settlement{Action: r.Action, Duration: r.Duration, Reason: r.Reason, UseBackoff: r.UseBackoff, Receipts: make([]queue.Receipt, len(r.Receipts))}
 		for i, text := range r.Receipts {
 			if how.Receipts[i], err = queue.ParseReceipt(text, q.Stream, q.Group); err != nil {
 				return err
@@ -221,13 +229,18 @@ type ConfigureQueueRequest struct {
 // Configure changes the settings that are not zero, and returns all settings.
 func (s Queues) Configure(ctx context.Context, p access.Principal, r ConfigureQueueRequest) (out QueueSettings, err error) {
 	err = s.onQueue(ctx, p, r.QueueRef, r.Settings.Validate, func(q queue.Ref) (err error) {
+		if r.Settings.HasPolicy() {
+			if err := s.catalog.Require(ctx, catalog.FeatureQueueJobs, "a queue's back-off, rate limit or outage grace period"); err != nil {
+				return err
+			}
+		}
 		if r.Settings.HasOptions() {
 			if err := s.catalog.Require(ctx, catalog.FeatureQueueOptions, "an ordered or paused queue, or a job timeout,"); err != nil {
 				return err
 			}
 		}
 		var before QueueSettings
-		before, out, err = s.service.Configure(ctx, q, r.Settings)
+		before, out, err = s.service.Configure(ctx, q, r.Settings, s.catalog.Enabled(catalog.FeatureQueueJobs))
 		if before != out { // Every worker repeats its settings when it starts.
 			noteQueue(ctx, q)
 			access.NoteSettings(ctx, before, out)
@@ -243,6 +256,9 @@ func (s Queues) Describe(ctx context.Context, p access.Principal, r QueueRef) (o
 	ctx = lookup(ctx)
 	err = s.onQueue(ctx, p, r, nothingToValidate, func(q queue.Ref) (err error) {
 		out, err = s.service.Inspect(ctx, q)
+		if s.catalog.Enabled(catalog.FeatureQueueJobs) {
+			out.OutageGrace = out.Settings.Grace()
+		}
 		return err
 	})
 	return out, err
@@ -330,7 +346,7 @@ func (s Queues) CallShard(ctx context.Context, p access.Principal, c QueueCall) 
 	if how := &c.Settlement; c.Op == queue.OpSettle {
 		err = cmp.Or(err, validateSettlement(how.Action, how.Duration, how.Reason))
 	}
-	if c.Op >= queue.OpAppend && c.Op != queue.OpArchive && !c.Shard.Stream.Internal() {
+	if c.Op.Internal() && !c.Shard.Stream.Internal() {
 		err = meta.Invalidf("queue operation %d is not valid for a shard of stream %s", c.Op, c.Shard.Stream)
 	}
 	if err != nil {

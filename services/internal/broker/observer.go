@@ -43,11 +43,7 @@ func (s *shard) announce() {
 		return
 	}
 	s.watchTransactions()
-	for _, p := range s.durable.Positions("") {
-		if queue.NeedsLane(p.Queue, s.seen.Start) {
-			(*o).ResumeQueue(queue.Ref{Stream: s.id.Stream, Incarnation: s.id.Incarnation, Group: p.Group}, s.id)
-		}
-	}
+	s.resumeQueues()
 	if !s.config().Table {
 		return
 	}
@@ -56,6 +52,20 @@ func (s *shard) announce() {
 			st, _ := s.knownStream()
 			(*o).MaintainTable(t, st, s.id.Shard)
 		})
+	}
+}
+
+// resumeQueues starts the queues that have work to do after an election or a trim. s.mu is held.
+func (s *shard) resumeQueues() {
+	o := s.b.observer.Load()
+	if o == nil || s.id.Stream.Internal() {
+		return
+	}
+	st := queue.State{Term: queue.Term{Incarnation: s.id.Incarnation, Lineage: s.durable.Lineage()}, Start: s.seen.Start}
+	for _, st.Position = range s.durable.Positions("") {
+		if queue.NeedsLane(&st) {
+			(*o).ResumeQueue(queue.Ref{Stream: s.id.Stream, Incarnation: s.id.Incarnation, Group: st.Position.Group}, s.id)
+		}
 	}
 }
 

@@ -39,6 +39,9 @@ func (b *Broker) Archive(ctx context.Context, id meta.ShardID) error {
 	return err
 }
 
+// DueClock returns the time by which this broker releases delayed records.
+func (b *Broker) DueClock() meta.Micros { return b.wallClock.AppendTime(nil) }
+
 // GoQueue runs a task of a queue among the broker's goroutines.
 func (b *Broker) GoQueue(name string, task func(context.Context)) {
 	b.opts.Group.Go(name, func(ctx context.Context) error {
@@ -68,9 +71,10 @@ func (s *queueShard) State(group string) (queue.State, <-chan struct{}, error) {
 		return queue.State{}, nil, replica.ErrQueueChanged
 	}
 	v := s.durable.View()
-	st := queue.State{Term: queue.Term{Lineage: s.durable.Lineage(), Epoch: v.LastEpoch}, Start: v.StartOffset, Tail: max(s.durable.Transactions().Stable(v.Committed), v.StartOffset)}
+	st := queue.State{Term: queue.Term{Incarnation: s.id.Incarnation, Lineage: s.durable.Lineage(), Epoch: v.LastEpoch}, Start: v.StartOffset, Tail: max(s.durable.Transactions().Stable(v.Committed), v.StartOffset)}
 	st.Crowded = s.durable.GroupsCrowded() || s.b.archiver.StatesCrowded(s.id.Stream)
 	st.Schedules, st.Now = s.b.opts.Catalog.Enabled(catalog.FeatureQueueOptions), s.stamp(replica.ProposeBatch)
+	st.Jobs = s.b.opts.Catalog.Enabled(catalog.FeatureQueueJobs)
 	for _, st.Position = range s.durable.Positions(group) {
 		if q := st.Position.Queue; q != nil {
 			st.Generation = q.Generation

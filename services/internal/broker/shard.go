@@ -261,11 +261,14 @@ func (s *shard) written(seq uint64, err error) {
 
 // committed moves what readers may see. s.mu is held.
 func (s *shard) committed(c replica.Committed) {
-	before := s.seen.LSN
+	before, trimmed := s.seen.LSN, c.Start > s.seen.Start
 	s.seen, s.closed = c, s.durable.Closed()
 	s.wake()
 	s.archive.Committed(before, c.LSN)
 	s.watchTransactions()
+	if trimmed && s.serving.Load() {
+		s.resumeQueues()
+	}
 	if below := s.b.droppable(s, c); below > 1 && below != s.start && s.number != 0 {
 		s.start = s.b.log.Drop(s.number, below)
 		s.b.upkeep.Dropped()

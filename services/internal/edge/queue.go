@@ -3,6 +3,7 @@ package edge
 import (
 	"cmp"
 	"context"
+	"math"
 	"time"
 
 	"google.golang.org/protobuf/types/known/durationpb"
@@ -14,7 +15,7 @@ import (
 	"github.com/varve-io/varve/services/internal/api"
 )
 
-// queueService serves QueueService and QueuePeerService.
+// queueService serves QueueService, JobService and QueuePeerService.
 type queueService struct{ *Server }
 
 // queueRequest is a message that names a queue.
@@ -58,8 +59,10 @@ func (s *queueService) Ack(ctx context.Context, r *varvev1.AckRequest) (*varvev1
 }
 
 func (s *queueService) Nack(ctx context.Context, r *varvev1.NackRequest) (*varvev1.NackResponse, error) {
-	request := api.SettleRequest{Action: api.QueueNack, Duration: r.GetDelay().AsDuration(), Reason: r.GetReason()}
-	if r.GetRelease() {
+	request := api.SettleRequest{Action: api.QueueNack, Duration: r.GetDelay().AsDuration(), Reason: r.GetReason(), UseBackoff: switchIn(r.UseBackoff)}
+	if r.GetPostpone() {
+		request.Action = api.QueuePostpone
+	} else if r.GetRelease() {
 		request.Action = api.QueueRelease
 	}
 	refused, err := s.settle(ctx, r, request)
@@ -87,7 +90,7 @@ func (s *queueService) DescribeQueue(ctx context.Context, r *varvev1.DescribeQue
 	d, err := s.api.Queues.Describe(ctx, principalOf(ctx), queueRefIn(r, r.Incarnation))
 	return &varvev1.DescribeQueueResponse{
 		Settings: queueSettingsOut(d.Settings), Shards: each(d.Shards, queueShardOut), Redriven: queueShardOut(d.Redriven),
-		DeadLetters: d.DeadLetters, Incarnation: uint64(d.Incarnation),
+		DeadLetters: d.DeadLetters, Incarnation: uint64(d.Incarnation), OutageGrace: durationIfSet(d.OutageGrace),
 	}, err
 }
 
@@ -126,12 +129,23 @@ func queueSettingsIn(m *varvev1.QueueSettings) (s api.QueueSettings) {
 	}
 	s = api.QueueSettings{
 		Lease: m.GetLease().AsDuration(), MaxAttempts: m.GetMaxAttempts(), MaxUnfinished: m.GetMaxUnfinished(),
-		Ordered: switchIn(m.Ordered), Paused: switchIn(m.Paused),
+		Ordered: switchIn(m.Ordered), Paused: switchIn(m.Paused), JobTimeout: settingIn(m.GetJobTimeout()),
+		RetryDelay: settingIn(m.GetRetryDelay()), MaxRetryDelay: settingIn(m.GetMaxRetryDelay()), OutageGrace: settingIn(m.GetOutageGrace()),
 	}
-	if m.JobTimeout != nil {
-		s.JobTimeout = cmp.Or(m.GetJobTimeout().AsDuration(), api.NoJobTimeout)
+	if m.GetRateLimit() < 0 {
+		s.RateLimit = math.Inf(-1) // It must not be taken for QueueNone.
+	} else if m.RateLimit != nil {
+		s.RateLimit = cmp.Or(m.GetRateLimit(), api.QueueNone)
 	}
 	return s
+}
+
+// settingIn converts a duration for which 0 turns the setting off.
+func settingIn(d *durationpb.Duration) time.Duration {
+	if d == nil {
+		return 0
+	}
+	return cmp.Or(d.AsDuration(), api.QueueNone)
 }
 
 func switchIn(on *bool) api.QueueSwitch {
@@ -147,7 +161,14 @@ func switchIn(on *bool) api.QueueSwitch {
 // queueSettingsOut converts complete settings, and omits those that are off.
 func queueSettingsOut(s api.QueueSettings) *varvev1.QueueSettings {
 	m := &varvev1.QueueSettings{
-		Lease: durationpb.New(s.Lease), MaxAttempts: s.MaxAttempts, MaxUnfinished: s.MaxUnfinished, JobTimeout: jobTimeoutOut(s.JobTimeout),
+		Lease: durationpb.New(s.Lease), MaxAttempts: s.MaxAttempts, MaxUnfinished: s.MaxUnfinished, JobTimeout: durationIfSet(s.JobTimeout),
+		RetryDelay: durationIfSet(s.RetryDelay), MaxRetryDelay: durationIfSet(s.MaxRetryDelay),
+	}
+	if s.OutageGrace != 0 {
+		m.OutageGrace = durationpb.New(max(s.OutageGrace, 0))
+	}
+	if s.RateLimit > 0 {
+		m.RateLimit = &s.RateLimit
 	}
 	if s.Ordered == api.QueueOn {
 		m.Ordered = new(true)
@@ -158,7 +179,7 @@ func queueSettingsOut(s api.QueueSettings) *varvev1.QueueSettings {
 	return m
 }
 
-func jobTimeoutOut(d time.Duration) *durationpb.Duration {
+func durationIfSet(d time.Duration) *durationpb.Duration {
 	if d <= 0 {
 		return nil
 	}
@@ -169,6 +190,7 @@ func queueShardOut(s api.QueueShard) *varvev1.QueueShard {
 	m := &varvev1.QueueShard{
 		Shard: s.Shard, Position: uint64(s.Position), StartOffset: uint64(s.Start), Tail: uint64(s.Tail),
 		Backlog: s.Unfinished, Leased: s.Leased, Delayed: s.Delayed, Dying: s.Dying, Removed: s.Removed, AtLimit: s.AtLimit, LowOnSpace: s.LowOnSpace,
+		Ready: s.Ready(), OldestReadyTime: timeIfSet(s.OldestReady), Retrying: s.Retrying, Estimated: s.Estimated, ProbingUntil: timeIfSet(s.ProbingUntil),
 	}
 	if s.Scheduled > 0 {
 		m.Scheduled, m.NextDueTime = s.Scheduled, timeOut(s.NextDue)
@@ -188,7 +210,7 @@ func deliveriesOut(deliveries []api.Delivery, stream meta.StreamName, group stri
 		return &varvev1.Delivery{
 			Record: queueRecordOut(&d.Record), Shard: d.Shard, Receipt: d.Receipt.Encode(stream, group),
 			Attempt: uint32(d.Receipt.Attempt), Lease: durationpb.New(d.Lease), Redriven: d.Receipt.Redriven, Alone: d.Alone,
-			JobTimeout: jobTimeoutOut(d.JobTimeout),
+			JobTimeout: durationIfSet(d.JobTimeout),
 		}
 	})
 }

@@ -24,13 +24,16 @@ func (s *queueService) CallQueueShard(ctx context.Context, r *varvev1.CallQueueS
 		Op: api.QueueOp(r.GetOp()), Shard: meta.ShardID{Stream: name, Incarnation: meta.Incarnation(r.GetIncarnation()), Shard: r.GetShard()},
 		Settings: queueSettingsIn(r.GetSettings()), Wait: r.GetWait().AsDuration(), Limit: int(r.GetLimit()),
 		Batch: r.GetBatch(), From: meta.Offset(r.GetFrom()), Until: meta.Offset(r.GetUntil()), IDs: letterIDsIn(r.GetIds()),
+		Source: r.GetSourceShard(), Streak: streakIn(r.GetStreak()),
 	}
+	c.Locks.Origin, c.Locks.Version, c.Locks.Keys = r.GetLocks().GetOrigin(), r.GetLocks().GetVersion(), r.GetLocks().GetKeys()
 	q, how := &c.Queue, &c.Settlement
 	q.Stream, q.Incarnation, q.Group = name, c.Shard.Incarnation, r.GetGroup()
 	if internal := r.GetInternalIncarnation(); internal != 0 {
 		c.Shard.Stream, c.Shard.Incarnation = meta.DeadLetterStream(name, q.Incarnation, q.Group), meta.Incarnation(internal)
 	}
 	how.Action, how.Duration, how.Reason = api.QueueAction(r.GetAction()), r.GetDuration().AsDuration(), r.GetReason()
+	how.UseBackoff = switchIn(r.UseBackoff)
 	for _, text := range r.GetReceipts() {
 		receipt, _ := api.ParseReceipt(text, name, q.Group) // A malformed receipt is zero, and so it is stale.
 		how.Receipts = append(how.Receipts, receipt)
@@ -40,6 +43,7 @@ func (s *queueService) CallQueueShard(ctx context.Context, r *varvev1.CallQueueS
 		Missing: reply.Missing, ConsumerGroup: reply.ConsumerGroup, Ready: reply.Ready, Deliveries: deliveriesOut(reply.Deliveries, name, q.Group),
 		Stale: each(reply.Stale, func(i int) uint32 { return uint32(i) }), Letters: each(reply.Letters, deadLetterOut),
 		Count: reply.Count, Next: uint64(reply.Next), Status: queueShardOut(reply.Status), Settings: queueSettingsOut(reply.Status.Settings),
+		Streak: streakOut(reply.Streak), Keys: reply.Keys, Wait: durationIfSet(reply.Wait), Job: jobOut(reply.Job),
 	}, err
 }
 
@@ -51,6 +55,10 @@ func (f *forwarder) CallQueueShard(ctx context.Context, c api.QueueCall) (api.Qu
 		Settings: queueSettingsOut(c.Settings), Wait: durationpb.New(c.Wait), Limit: uint32(c.Limit),
 		Action: uint32(how.Action), Duration: durationpb.New(how.Duration), Reason: how.Reason,
 		Batch: c.Batch, From: uint64(c.From), Until: uint64(c.Until), Ids: each(c.IDs, func(id meta.Offset) uint64 { return uint64(id) }),
+		SourceShard: c.Source, Streak: streakOut(c.Streak), Locks: &varvev1.QueueKeyLocks{Origin: c.Locks.Origin, Version: c.Locks.Version, Keys: c.Locks.Keys},
+	}
+	if how.UseBackoff != 0 {
+		m.UseBackoff = new(how.UseBackoff == api.QueueOn)
 	}
 	if c.Shard.Stream.Internal() {
 		m.InternalIncarnation = uint64(c.Shard.Incarnation)
@@ -66,6 +74,7 @@ func (f *forwarder) CallQueueShard(ctx context.Context, c api.QueueCall) (api.Qu
 		Missing: out.GetMissing(), ConsumerGroup: out.GetConsumerGroup(), Ready: out.GetReady(),
 		Stale: each(out.GetStale(), func(i uint32) int { return int(i) }), Letters: each(out.GetLetters(), deadLetterIn),
 		Count: out.GetCount(), Next: meta.Offset(out.GetNext()), Status: queueShardIn(out.GetStatus(), out.GetSettings()),
+		Streak: streakIn(out.GetStreak()), Keys: out.GetKeys(), Wait: out.GetWait().AsDuration(), Job: jobIn(out.GetJob()),
 	}
 	for _, d := range out.GetDeliveries() {
 		receipt, err := api.ParseReceipt(d.GetReceipt(), q.Stream, q.Group)
@@ -78,6 +87,16 @@ func (f *forwarder) CallQueueShard(ctx context.Context, c api.QueueCall) (api.Qu
 		})
 	}
 	return reply, nil
+}
+
+func streakOut(s api.QueueStreak) *varvev1.QueueStreak {
+	return &varvev1.QueueStreak{Succeeded: s.Succeeded, Failed: s.Failed[:]}
+}
+
+func streakIn(m *varvev1.QueueStreak) api.QueueStreak {
+	s := api.QueueStreak{Succeeded: m.GetSucceeded()}
+	copy(s.Failed[:], m.GetFailed())
+	return s
 }
 
 func queueRecordIn(r *varvev1.Record, shard uint32) api.QueueRecord {
@@ -98,5 +117,6 @@ func queueShardIn(m *varvev1.QueueShard, settings *varvev1.QueueSettings) api.Qu
 		Shard: m.GetShard(), Settings: queueSettingsIn(settings), Position: meta.Offset(m.GetPosition()), Start: meta.Offset(m.GetStartOffset()), Tail: meta.Offset(m.GetTail()),
 		Unfinished: m.GetBacklog(), Leased: m.GetLeased(), Delayed: m.GetDelayed(), Dying: m.GetDying(), Removed: m.GetRemoved(), AtLimit: m.GetAtLimit(),
 		LowOnSpace: m.GetLowOnSpace(), Scheduled: m.GetScheduled(), NextDue: timeIn(m.GetNextDueTime()),
+		OldestReady: timeIn(m.GetOldestReadyTime()), Retrying: m.GetRetrying(), Estimated: m.GetEstimated(), ProbingUntil: timeIn(m.GetProbingUntil()),
 	}
 }

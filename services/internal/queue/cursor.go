@@ -2,6 +2,7 @@ package queue
 
 import (
 	"iter"
+	"slices"
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/entry"
@@ -9,43 +10,63 @@ import (
 
 // This file has the part of a machine that decides which record is delivered next.
 
-const (
-	// crowdedLimit is the limit on unfinished records in a shard that has little space left for the state
-	// of its groups. A shard without space refuses whole entries, and so also acknowledgements.
-	crowdedLimit = 100
-	// maxBlocked is the most records of an ordered queue that wait for an earlier one of their key.
-	maxBlocked = 100_000
-)
+// crowdedLimit is the limit on unfinished records in a shard that has little space left for the state
+// of its groups. A shard without space refuses whole entries, and so also acknowledgements.
+const crowdedLimit = 100
 
 // peek returns the offset that is to be delivered next. The caller reads its record and calls admit, or
 // skip if there is none.
 func (m *machine) peek(now meta.Micros, tail meta.Offset) (meta.Offset, bool) {
-	if m.settings.Options.Paused {
-		return 0, false
-	}
-	for len(m.ready) == 0 {
-		if m.releaseDue(now) {
-			continue
+	for {
+		by := never // The delayed records that are due by this time go before the record at the cursor.
+		if m.ordered && m.cursor < tail && !m.mutations.joinEarly {
+			by = m.horizon
 		}
-		if m.cursor >= tail || m.full() || m.ordered && m.awaitsScan(now) {
+		switch {
+		case m.lacksKeys():
+			return m.unkeyed[0], true
+		case m.settings.Options.Paused || now < m.notBefore(now):
+			return 0, false
+		case len(m.outage.parked) > 0 && !m.probing(now):
+			m.unpark(now)
+		case len(m.ready) > 0:
+			return m.ready[0], true
+		case m.join(now, by) || m.releaseDue(now, by):
+		case m.cursor < tail && !m.full() && (!m.ordered || !m.awaitsScan(now)):
+			if !m.passStored(now) {
+				return m.cursor, true
+			}
+		case len(m.outage.parked) > 0:
+			m.unpark(now)
+		default:
 			return 0, false
 		}
-		switch r := m.storedAtCursor(); {
-		case r.Failures == entry.Done:
-			m.cursor = r.Next
-		case r.Failures == 0 || m.ordered:
-			return m.cursor, true
-		default:
-			m.place(now, m.open())
-		}
 	}
-	return m.ready[0], true
+}
+
+// atCursor reports whether peek has returned the cursor.
+func (m *machine) atCursor() bool { return len(m.unkeyed)+len(m.ready) == 0 }
+
+// passStored moves the cursor if the record there need not be read yet.
+func (m *machine) passStored(now meta.Micros) bool {
+	for len(m.ahead) > 0 && m.ahead[0].Next <= m.cursor {
+		m.ahead = m.ahead[1:]
+	}
+	switch r := m.storedAt(m.cursor); {
+	case r.Failures == entry.Done:
+		m.cursor = r.Next
+	case r.Failures == 0 && r.RetryAt == 0 || m.ordered:
+		return false
+	default:
+		m.place(now, m.open())
+	}
+	return true
 }
 
 // upcoming yields the records that are ready, and then the retries of earlier terms that are due.
 func (m *machine) upcoming(now meta.Micros) iter.Seq[meta.Offset] {
 	return func(yield func(meta.Offset) bool) {
-		for _, offset := range m.ready {
+		for _, offset := range slices.Concat(m.unkeyed, m.ready) {
 			if !yield(offset) {
 				return
 			}
@@ -64,50 +85,57 @@ func (m *machine) awaitsScan(now meta.Micros) bool {
 	return !known && d.Time <= now+m.skew
 }
 
-// storedAtCursor returns what earlier terms have stored of the record at the cursor, or the zero value.
-func (m *machine) storedAtCursor() entry.Range {
-	for len(m.ahead) > 0 && m.ahead[0].Next <= m.cursor {
-		m.ahead = m.ahead[1:]
-	}
-	if len(m.ahead) == 0 || m.ahead[0].First > m.cursor {
+// storedAt returns what earlier terms have stored of a record from the cursor on.
+func (m *machine) storedAt(offset meta.Offset) entry.Range {
+	r := rangeAt(m.ahead, offset)
+	if done := r.Failures == entry.Done; done && m.mutations.forgetDone || !done && m.mutations.forgetFailures {
 		return entry.Range{}
 	}
-	if done := m.ahead[0].Failures == entry.Done; done && m.mutations.forgetDone || !done && m.mutations.forgetFailures {
-		return entry.Range{}
-	}
-	return m.ahead[0]
+	r.RetryAt = max(r.RetryAt, m.postponed[offset])
+	return r
 }
 
-// releaseDue gives slots to scheduled records that are due, and reports whether there were any. It takes
-// many at once, so that they are read in the order of their offsets.
-func (m *machine) releaseDue(now meta.Micros) bool {
+// releaseDue gives slots to scheduled records that are due now and by a time, and reports whether there were
+// any. It takes many at once, so that they are read in the order of their offsets.
+func (m *machine) releaseDue(now, by meta.Micros) bool {
 	n := 0
 	for ; n < MaxRecords; n++ {
 		d, known := m.schedule.earliest()
-		if !known || d.Time > now+m.skew && !m.mutations.releaseEarly || d.Offset >= m.cursor || m.full() {
+		if !known || d.Time > min(now+m.skew, by) && !m.mutations.releaseEarly || d.Offset >= m.cursor || m.full() {
 			break
 		}
 		m.schedule.release()
-		if m.slots[d.Offset] == nil {
-			m.slots[d.Offset] = &slot{offset: d.Offset}
-			m.place(now, m.slots[d.Offset])
+		if m.slots[d.Offset] != nil || d.Offset < m.start {
+			continue
+		}
+		s := &slot{offset: d.Offset}
+		m.slots[s.offset] = s
+		if m.ordered {
+			m.unkeyed = insert(m.unkeyed, s.offset)
+			m.arrive(s, d.Time)
+		} else {
+			m.place(now, s)
 		}
 	}
 	return n > 0
 }
 
-// admit takes the hash of the key and the due time of the record that peek has returned; each is 0 for
-// none. If it returns true, the caller may lease the record. Otherwise it calls peek again.
-func (m *machine) admit(now meta.Micros, key uint64, due meta.Micros) bool {
-	if len(m.ready) > 0 {
-		if s := m.slots[m.ready[0]]; s.key != 0 || m.claim(s, key) {
-			return true
-		}
-		m.take()
+// admit takes the hash of the key, the due time and the append time of the record that peek has returned. The
+// first two are 0 for none. If it returns true, the caller may lease the record. Otherwise it calls peek again.
+func (m *machine) admit(now meta.Micros, key uint64, due, appended meta.Micros) bool {
+	switch {
+	case len(m.unkeyed) > 0:
+		m.setKey(key)
+		return false
+	case len(m.ready) > 0:
+		return m.admitReady(key)
+	case m.ordered && appended > m.horizon:
+		m.horizon = appended
 		return false
 	}
-	fresh := m.storedAtCursor().Failures == 0
-	if due > now+m.skew && len(m.schedule.spans)+len(m.slots)+len(m.ahead) == 0 {
+	stored := m.storedAt(m.cursor)
+	fresh := stored.Failures == 0 && stored.RetryAt == 0
+	if due > now+m.skew && len(m.schedule.spans)+len(m.slots)+len(m.ahead)+len(m.postponed) == 0 {
 		m.schedule.released = entry.Due{} // Nothing depends on it, and a wrong clock may have left it in the future.
 	}
 	switch {
@@ -121,43 +149,25 @@ func (m *machine) admit(now meta.Micros, key uint64, due meta.Micros) bool {
 	if fresh && due != 0 { // It has been released, but perhaps by a leader whose clock was ahead.
 		s.until = due - m.skew
 	}
-	if m.claim(s, key) {
+	if key != 0 && due != 0 {
+		s.key = key
+		m.arrive(s, due)
+	} else if m.claim(s, key) {
 		m.place(now, s)
 	}
 	return false
 }
 
-// claim gives a slot its key. It returns false, and blocks the slot, if another one has that key.
-func (m *machine) claim(s *slot, key uint64) bool {
-	if key == 0 || m.mutations.ignoreOrder {
-		return true
-	}
-	s.key = key
-	waiting, taken := m.keys[key]
-	if taken {
-		s.state, waiting = blocked, insert(waiting, s.offset)
-		m.blocked++
-	}
-	m.keys[key] = waiting
-	return !taken
-}
-
-// passKey gives the key of a finished slot to the next record that has it.
-func (m *machine) passKey(now meta.Micros, s *slot) {
-	key := s.key
-	if key == 0 {
-		return
-	}
-	s.key = 0
-	for i, offset := range m.keys[key] {
-		if next := m.slots[offset]; next != nil { // Otherwise it was trimmed.
-			m.keys[key] = m.keys[key][i+1:]
-			m.blocked--
-			m.place(now, next)
-			return
+func (m *machine) admitReady(key uint64) bool {
+	s := m.slots[m.ready[0]]
+	if s.key != 0 || m.claim(s, key) {
+		if !m.withholds(s) {
+			return true
 		}
+		s.state, m.locks.withheld = withheld, append(m.locks.withheld, s.offset)
 	}
-	delete(m.keys, key)
+	m.take()
+	return false
 }
 
 // alone reports whether a record must run without others, because it may be crashing its workers. The
@@ -173,12 +183,17 @@ func (m *machine) full() bool {
 	if last := len(m.ahead) - 1; (m.crowded || m.tight) && (last < 0 || m.ahead[last].Next <= m.cursor) && len(m.slots) >= crowdedLimit {
 		return true
 	}
-	return len(m.slots)-m.blocked >= int(m.settings.MaxUnfinished) && !m.mutations.noBound || m.blocked >= maxBlocked
+	return m.atLimit() || m.blocked >= maxBlocked
+}
+
+func (m *machine) atLimit() bool {
+	return len(m.slots)-m.blocked >= int(m.settings.MaxUnfinished) && !m.mutations.noBound
 }
 
 // open gives the record at the cursor a slot.
 func (m *machine) open() *slot {
-	r := m.storedAtCursor()
+	r := m.storedAt(m.cursor)
+	delete(m.postponed, m.cursor)
 	s := &slot{offset: m.cursor, failures: r.Failures, until: r.RetryAt, reported: r.RetryAt != 0}
 	m.slots[s.offset] = s
 	m.cursor++
@@ -197,6 +212,10 @@ func (m *machine) take() *slot {
 
 // skip says that the shard has no record from the offset that peek has returned up to next.
 func (m *machine) skip(next meta.Offset) {
+	if len(m.unkeyed) > 0 {
+		m.setKey(0)
+		return
+	}
 	if len(m.ready) > 0 {
 		m.store(m.take(), entry.Done, 0)
 		m.countRemoved(1)

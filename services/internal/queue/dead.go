@@ -211,10 +211,8 @@ func (l *lane) trimFinished(ctx context.Context) {
 // nextUnfinished returns the first offset from an offset on that is not done.
 func (st *State) nextUnfinished(from meta.Offset) meta.Offset {
 	from = max(from, st.Start, st.Position.Offset)
-	ranges := st.Position.Queue.Ranges
-	i, _ := slices.BinarySearchFunc(ranges, from+1, func(r entry.Range, o meta.Offset) int { return cmp.Compare(r.Next, o) })
-	if i < len(ranges) && ranges[i].First <= from && ranges[i].Failures == entry.Done {
-		return ranges[i].Next
+	if r := rangeAt(st.Position.Queue.Ranges, from); r.Failures == entry.Done {
+		return r.Next
 	}
 	return from
 }

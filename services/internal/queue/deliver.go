@@ -1,8 +1,8 @@
 package queue
 
 import (
+	"cmp"
 	"context"
-	"hash/maphash"
 	"slices"
 	"sync"
 	"time"
@@ -35,47 +35,69 @@ func (l *lane) takeTurn(ctx context.Context) error {
 
 func (l *lane) endTurn() { <-l.turn }
 
+// gathering is the state of one take.
+type gathering struct {
+	deliveries   []Delivery
+	limit, space int
+	ticket       ticket // Of the entry with the last lease, or 0 if that is not stored.
+}
+
 // take implements [OpTake].
 func (l *lane) take(ctx context.Context, limit int) ([]Delivery, error) {
+	b := gathering{limit: limit, space: pageBytes}
+	err := l.gather(ctx, &b)
+	if len(b.deliveries) == 0 { // Otherwise a failed read does not hold up the records that were leased before it.
+		return nil, err
+	}
+	if b.ticket == 0 {
+		_, err = l.confirm(ctx)
+	} else if err = l.awaitTicket(ctx, b.ticket); err != nil {
+		err = meta.Errorf(meta.ErrUnavailable, "no records were leased; try again: %v", err)
+	}
+	if err = cmp.Or(err, context.Cause(ctx)); err != nil {
+		l.release(ctx, b.deliveries)
+		return nil, err
+	}
+	l.service.metrics.delivered.Add(float64(len(b.deliveries)))
+	return b.deliveries, nil
+}
+
+// gather leases the records of a take, and reads those that are in no page.
+func (l *lane) gather(ctx context.Context, b *gathering) error {
 	if err := l.takeTurn(ctx); err != nil {
-		return nil, err
+		return err
 	}
-	var out []Delivery
-	var err error
-	for space, began := pageBytes, time.Now(); err == nil; {
-		var need pageRequest
-		if need, err = l.leaseFromPages(&out, limit, &space); need.bytes == 0 || len(out) > 0 && time.Since(began) > gatherTime {
-			break
+	defer l.endTurn()
+	defer l.shrinkPages()
+	for began := time.Now(); ; {
+		need, err := l.leaseFromPages(b)
+		switch {
+		case need.permits > 0 && len(b.deliveries) == 0:
+			err = l.askPermits(ctx, need.permits)
+		case need.bytes == 0 || len(b.deliveries) > 0 && time.Since(began) > gatherTime:
+			return err
+		default:
+			err = l.readPage(ctx, need)
 		}
-		var p page
-		asked := time.Now()
-		if p, err = l.service.read(ctx, l.queue, l.id, need.from, need.bytes); err == nil {
-			l.pages.add(p, need.bytes == pageBytes)
-			if need.bytes < pageBytes && time.Since(asked) >= slowRead {
-				l.fetchReady(ctx, &p)
-			}
-		} else if isTrimmed(err) {
-			err = l.noteTrim(need.from, err)
-		}
-		if err == nil {
-			err = context.Cause(ctx) // There may be millions of records that must wait.
+		if err = cmp.Or(err, context.Cause(ctx)); err != nil { // There may be millions of records that must wait.
+			return err
 		}
 	}
-	l.shrinkPages()
-	l.endTurn()
-	if len(out) == 0 {
-		return nil, err
+}
+
+func (l *lane) readPage(ctx context.Context, need pageRequest) error {
+	asked := time.Now()
+	p, err := l.service.read(ctx, l.queue, l.id, need.from, need.bytes)
+	if isTrimmed(err) {
+		return l.noteTrim(need.from, err)
+	} else if err != nil {
+		return err
 	}
-	// A failed read does not hold up the records that were leased before it.
-	if _, err = l.confirm(ctx); err == nil {
-		err = context.Cause(ctx)
+	l.pages.add(p, need.bytes == pageBytes)
+	if need.bytes < pageBytes && time.Since(asked) >= slowRead {
+		l.fetchReady(ctx, &p)
 	}
-	if err != nil {
-		l.release(out)
-		return nil, err
-	}
-	l.service.metrics.delivered.Add(float64(len(out)))
-	return out, nil
+	return nil
 }
 
 // fetchReady reads the next retried and delayed records concurrently, so that their blocks are cached
@@ -134,10 +156,10 @@ func (l *lane) dropPages() {
 	}
 }
 
-// pageRequest asks for the read of a page, unless bytes is 0.
+// pageRequest asks for the read of a page, unless bytes is 0, or for permits.
 type pageRequest struct {
-	from  meta.Offset
-	bytes int
+	from           meta.Offset
+	bytes, permits int
 }
 
 // readSize returns how much to read from the offset that peek has returned. l.mu is held.
@@ -152,17 +174,18 @@ func (l *lane) readSize(offset meta.Offset) int {
 }
 
 // leaseFromPages leases records until a limit is reached, none is available, or one is in no page.
-func (l *lane) leaseFromPages(out *[]Delivery, limit int, space *int) (pageRequest, error) {
+func (l *lane) leaseFromPages(b *gathering) (pageRequest, error) {
 	l.mu.Lock()
 	defer l.unlock()
 	st, _, err := l.refresh()
 	m, now, settings := l.machine, l.now(), settingsOf(l.machine.settings)
+	out, limit := &b.deliveries, b.limit
 	if m.blocked > 0 { // The next records wait for these, so one worker must not get all keys.
 		limit = min(limit, max(len(m.keys)/2, 32))
 	}
-	for passed := false; err == nil && len(*out) < limit && *space > 0; {
+	for passed := false; err == nil && len(*out) < limit && b.space > 0; {
 		offset, ok := m.peek(now, st.Tail)
-		alone := offset < m.cursor && m.alone(offset)
+		alone := ok && len(m.unkeyed) == 0 && len(m.ready) > 0 && m.alone(offset)
 		if !ok || len(*out) > 0 && (alone || (*out)[0].Alone) {
 			break
 		}
@@ -170,10 +193,10 @@ func (l *lane) leaseFromPages(out *[]Delivery, limit int, space *int) (pageReque
 		if p == nil && passed && len(*out) > 0 { // The next page may have nothing to deliver either.
 			break
 		} else if p == nil {
-			return pageRequest{offset, l.readSize(offset)}, nil
+			return pageRequest{from: offset, bytes: l.readSize(offset)}, nil
 		}
 		letter, next := p.find(offset)
-		if letter == nil && len(m.ready) == 0 && p.skipAborted(offset) > offset {
+		if letter == nil && m.atCursor() && p.skipAborted(offset) > offset {
 			m.passOver(min(p.skipAborted(offset), next))
 			continue
 		}
@@ -185,8 +208,11 @@ func (l *lane) leaseFromPages(out *[]Delivery, limit int, space *int) (pageReque
 			continue
 		}
 		if !l.admit(now, &letter.Record) {
-			passed = len(m.ready) == 0
+			passed = m.atCursor()
 			continue
+		}
+		if !m.permitted(now) {
+			return pageRequest{permits: min(limit, len(m.ready)+int(min(st.Tail-min(m.cursor, st.Tail), MaxRecords)))}, nil
 		}
 		r := m.lease(now)
 		if letter.HeadersDropped {
@@ -195,7 +221,11 @@ func (l *lane) leaseFromPages(out *[]Delivery, limit int, space *int) (pageReque
 		}
 		r.Incarnation, r.Shard, r.Redriven = l.queue.Incarnation, l.id.Shard, l.id.Stream.Internal()
 		*out = append(*out, Delivery{Record: letter.Record, Receipt: r, Lease: m.firstLease(), JobTimeout: settings.JobTimeout, Alone: alone})
-		*space -= letter.Size()
+		b.space -= letter.Size()
+		b.ticket = 0
+		if m.storesLeases() {
+			b.ticket = m.ticket()
+		}
 	}
 	return pageRequest{}, err
 }
@@ -204,23 +234,27 @@ func (l *lane) leaseFromPages(out *[]Delivery, limit int, space *int) (pageReque
 func (l *lane) admit(now meta.Micros, r *Record) bool {
 	var key uint64
 	var due meta.Micros
-	if l.machine.ordered && len(r.Key) > 0 {
-		key = maphash.Bytes(l.service.seed, r.Key) | 1 // Keys that collide only wait for each other.
+	if l.machine.ordered {
+		key = r.keyHash()
 	}
 	if len(r.Headers) > 0 && !l.id.Stream.Internal() { // A redriven record has waited already.
 		due = r.due()
 	}
-	return l.machine.admit(now, key, due)
+	return l.machine.admit(now, key, due, r.AppendTime)
 }
 
-// release takes back leases that no worker has received.
-func (l *lane) release(deliveries []Delivery) {
+// release takes back leases that no worker has received. If the lane has stopped, the next leader may have them.
+func (l *lane) release(ctx context.Context, deliveries []Delivery) {
 	l.mu.Lock()
-	defer l.unlock()
 	for i := range deliveries {
 		l.machine.settle(l.now(), deliveries[i].Receipt, &Settlement{Action: Release})
 	}
+	inherited := l.err != nil && l.machine.jobs
 	l.notify()
+	l.unlock()
+	if inherited {
+		l.service.release(ctx, l.queue, deliveries)
+	}
 }
 
 // wait implements [OpWait].
@@ -236,7 +270,9 @@ func (l *lane) wait(ctx context.Context, limit time.Duration) (ready bool, _ err
 		var due <-chan time.Time
 		if m, now := l.machine, l.now(); err == nil {
 			_, ready = m.peek(now, st.Tail)
-			if d, known := m.schedule.earliest(); known && d.Time > now+m.skew {
+			if at := m.notBefore(now); at > now {
+				due = time.After(time.Duration(min(at-now, micros(MaxWait))) * time.Microsecond)
+			} else if d, known := m.schedule.earliest(); known && d.Time > now+m.skew {
 				due = time.After(time.Duration(min(d.Time-now-m.skew, micros(MaxWait))) * time.Microsecond)
 			}
 		}
@@ -259,25 +295,28 @@ func (l *lane) wait(ctx context.Context, limit time.Duration) (ready bool, _ err
 	}
 }
 
-// settle implements [OpSettle]. It returns the indexes of the stale receipts.
-func (l *lane) settle(ctx context.Context, how *Settlement) (stale []int, err error) {
+// settle implements [OpSettle].
+func (l *lane) settle(ctx context.Context, how *Settlement, streak Streak) (_ Reply, err error) {
+	var stale []int
 	var last ticket
 	var doomed []meta.Offset
 	l.mu.Lock()
 	m, now := l.machine, l.now()
 	if err := l.err; err != nil {
 		l.mu.Unlock()
-		return nil, err
+		return Reply{}, err
 	}
+	m.learn(now, streak)
 	for i, r := range how.Receipts {
 		t, ok := m.settle(now, r, how)
 		last = max(last, t)
 		if !ok {
 			stale = append(stale, i)
-		} else if how.Action == Reject || how.Action == Nack && r.Attempt >= m.settings.MaxAttempts {
+		} else if how.Action == Reject || how.Action == Nack && m.slots[r.Offset] != nil && m.slots[r.Offset].failures >= m.settings.MaxAttempts {
 			doomed = append(doomed, r.Offset)
 		}
 	}
+	streak = m.streak
 	if how.Action == Release {
 		l.notify()
 	}
@@ -288,13 +327,13 @@ func (l *lane) settle(ctx context.Context, how *Settlement) (stale []int, err er
 		err = l.awaitTicket(ctx, last)
 	}
 	if err != nil {
-		return nil, err
+		return Reply{}, err
 	}
 	l.service.metrics.settled(how.Action, len(how.Receipts)-len(stale), len(stale))
 	if len(doomed) > 0 {
 		l.awaitLetters(ctx, doomed)
 	}
-	return stale, nil
+	return Reply{Stale: stale, Streak: streak}, nil
 }
 
 // awaitLetters waits until records have become dead letters, or until [letterWait] is used up.

@@ -33,9 +33,10 @@ type lane struct {
 	shard   Shard
 	began   time.Time
 
-	work  chan struct{} // Wakes the goroutine.
-	scans chan struct{} // Wakes scanSpans.
-	ended chan struct{} // Closed when the lane has left the service and writes nothing more.
+	work         chan struct{}    // Wakes the goroutine.
+	scans        chan struct{}    // Wakes scanSpans.
+	ended        chan struct{}    // Closed when the lane has left the service and writes nothing more.
+	lockRequests chan lockRequest // To the locker.
 
 	turn  chan struct{} // A lock that a context can interrupt. It guards the pages.
 	pages pageCache
@@ -46,9 +47,11 @@ type lane struct {
 	err     error         // Why the lane has stopped.
 	users   int
 	used    time.Time
-	wakeAt  meta.Micros // When the goroutine runs next at the latest.
-	removed uint64      // The last count of removed records that was reported.
-	warned  time.Time   // When removed records were last logged.
+	wakeAt  meta.Micros  // When the goroutine runs next at the latest.
+	removed uint64       // The last count of removed records that was reported.
+	warned  time.Time    // When removed records were last logged.
+	storing bool         // An entry is on its way. It may still be committed although the lane has stopped.
+	index   []letterPage // See findCopies.
 
 	pageBytes int   // The size of the pages after the last take.
 	counted   int64 // What the lane has added to the service's memory.
@@ -80,6 +83,7 @@ func (l *lane) refresh() (State, <-chan struct{}, error) {
 	l.machine.trim(st.Start)
 	l.machine.crowded, l.machine.skew = st.Crowded, st.Now-l.now()
 	l.machine.schedules = st.Schedules || st.Position.Queue.Schedule.Sequence > 0
+	l.machine.jobs = l.machine.jobs || st.Jobs
 	if removed := st.Position.Queue.Removed; removed > l.removed {
 		l.service.metrics.removed.Add(float64(removed - l.removed))
 		if time.Since(l.warned) >= warnEvery {
@@ -137,11 +141,12 @@ func poke(c chan struct{}) {
 func (l *lane) await(ctx context.Context, done func() bool) error {
 	for {
 		l.mu.Lock()
-		ok, err, changed := done(), l.err, l.changes()
+		ok := done()
+		err, storing, changed := l.err, l.storing, l.changes()
 		l.mu.Unlock()
 		if ok {
 			return nil
-		} else if err != nil {
+		} else if err != nil && !storing {
 			return err
 		}
 		select {
@@ -171,6 +176,17 @@ func (l *lane) confirm(ctx context.Context) (State, error) {
 	return st, err
 }
 
+// unlockAndConfirm releases l.mu, and waits until what the machine has said so far is known to be true.
+func (l *lane) unlockAndConfirm(ctx context.Context) error {
+	t, unwritten := l.machine.ticket(), l.machine.next.needed
+	l.unlock()
+	err := l.awaitTicket(ctx, t)
+	if err == nil && !unwritten { // Otherwise the commit has confirmed the term.
+		_, err = l.confirm(ctx)
+	}
+	return err
+}
+
 // run is the lane's goroutine.
 func (l *lane) run(ctx context.Context) {
 	var helpers sync.WaitGroup
@@ -179,6 +195,11 @@ func (l *lane) run(ctx context.Context) {
 	helpers.Go(func() { l.storeLetters(ctx, dying) })
 	helpers.Go(func() { l.service.host.KeepInUse(ctx, l.queue, l.hasLeases) })
 	helpers.Go(func() { l.scanSpans(ctx) })
+	if m := l.machine; m.ordered && !m.internal {
+		helpers.Go(func() { l.checkLocks(ctx) })
+	} else if m.ordered && l.id.Shard == redrivenShard {
+		helpers.Go(func() { (&locker{lane: l, shards: map[uint32]*shardLocks{}}).run(ctx) })
+	}
 	timer := time.NewTimer(0)
 	for {
 		select {
@@ -247,12 +268,14 @@ func (l *lane) step(ctx context.Context, dying chan struct{}) (time.Duration, er
 	}
 	l.account()
 	if progress := m.flush(); progress != nil {
-		progress.Group = l.queue.Group
+		progress.Group, l.storing = l.queue.Group, true
 		l.mu.Unlock()
 		bounded, cancel := context.WithTimeout(ctx, storeTimeout)
 		err := l.shard.Store(bounded, m.term, progress)
 		cancel()
 		l.mu.Lock()
+		l.storing = false
+		l.notify()
 		if err != nil {
 			l.service.metrics.failedStores.Inc()
 			l.stop(err)
@@ -262,7 +285,6 @@ func (l *lane) step(ctx context.Context, dying chan struct{}) (time.Duration, er
 		if m.ordered != m.settings.Options.Ordered {
 			l.stop(replica.ErrQueueChanged)
 		}
-		l.notify()
 		poke(l.work) // More may have arrived, and the entry may have counted trimmed records.
 		return checkEvery, nil
 	}
@@ -270,7 +292,7 @@ func (l *lane) step(ctx context.Context, dying chan struct{}) (time.Duration, er
 	if len(m.dying) > 0 {
 		keep = lingerDying
 	}
-	if l.users > 0 || m.leases > 0 {
+	if l.users > 0 || m.leases > 0 || m.granted > l.now() {
 		l.used = time.Now()
 	} else if time.Since(l.used) >= keep {
 		l.stop(replica.ErrQueueChanged)

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"math"
 	"slices"
-	"time"
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/entry"
@@ -16,14 +15,6 @@ const rejected = 1 << 15
 // never is the deadline of a machine that has no lease and no delay.
 const never = meta.Micros(math.MaxInt64)
 
-// remembered is the least number of settled leases whose requests a machine recognizes when they
-// are repeated.
-const remembered = 1 << 14
-
-// timeoutGrace is how long after the job timeout a lease may last, so that the worker can stop the job and
-// report it. A record that must run alone gets aloneGrace more, because it waits for the worker's other jobs.
-const timeoutGrace, aloneGrace = 2 * time.Second, time.Minute
-
 type slotState uint8
 
 // The states of an unfinished record. See the package's documentation.
@@ -34,6 +25,8 @@ const (
 	storing
 	dying
 	blocked
+	withheld
+	parked
 )
 
 // slot is an unfinished record below the machine's cursor.
@@ -48,6 +41,13 @@ type slot struct {
 	key      uint64      // In an ordered queue, the hash of the key that the slot has or waits for.
 	serial   uint64      // Of the newest lease.
 	reason   string      // Of the newest failure. It is not stored before the record is a dead letter.
+
+	recorded  ticket // Of the last entry with the slot's hold.
+	millis    uint32 // The stored length of the lease, or 0 if the lease is not stored.
+	unclaimed bool   // An earlier machine has granted the lease, and its worker has not used it since.
+	postponed bool   // The delay is stored as a hold.
+	probe     bool   // The lease was granted while the queue was probing.
+	counted   bool   // The record has been part of a [Streak].
 }
 
 // ticket numbers the entries that a machine writes, from 1. An answer that has a ticket may be
@@ -56,18 +56,22 @@ type ticket uint64
 
 // mutations switch single safety rules off, for the test that shows that the simulator needs each.
 type mutations struct {
-	answerEarly    bool // Q1: a worker is answered before the entry is committed.
-	forgetDone     bool // Q1: a new leader ignores the done records above the position.
-	forgetFailures bool // Q1: a new leader ignores the failed attempts.
-	ignoreDelay    bool // Q1: a record is available before its delay has passed.
-	anyReceipt     bool // Q2: any receipt settles a leased record.
-	expireEarly    bool // Q2: an extension does not move the end of the lease.
-	noBound        bool // Q3: the number of unfinished records is not limited.
-	markFirst      bool // Q4: a record is marked done without waiting for its dead letter.
-	hideRemoved    bool // Q6: trimmed records are marked done, so they are not counted.
-	releaseEarly   bool // Q7: a scheduled record is released before its time.
-	keepDeferred   bool // Q7: a released record stays marked done.
-	ignoreOrder    bool // Q8: a record does not wait for earlier ones of its key.
+	answerEarly     bool // Q1: a worker is answered before the entry is committed.
+	forgetDone      bool // Q1: a new leader ignores the done records above the position.
+	forgetFailures  bool // Q1: a new leader ignores the failed attempts.
+	ignoreDelay     bool // Q1: a record is available before its delay has passed.
+	anyReceipt      bool // Q2: any receipt settles a leased record.
+	expireEarly     bool // Q2: an extension does not move the end of the lease.
+	noBound         bool // Q3: the number of unfinished records is not limited.
+	markFirst       bool // Q4: a record is marked done without waiting for its dead letter.
+	hideRemoved     bool // Q6: trimmed records are marked done, so they are not counted.
+	releaseEarly    bool // Q7: a scheduled record is released before its time.
+	keepDeferred    bool // Q7: a released record stays marked done.
+	ignoreOrder     bool // Q8: a record does not wait for earlier ones of its key.
+	joinEarly       bool // Q8: a due record does not wait for those that were appended before its time.
+	forgetKeys      bool // Q8: a new leader ignores the keys of the stored leases.
+	forgetLeases    bool // Q2: a new leader ignores the stored leases.
+	forgetCancelled bool // Q1: a cancellation is not recorded, so a scan finds the record again.
 }
 
 // machine is the state of one queue on the leader of one shard, during one term. It does no I/O
@@ -78,19 +82,31 @@ type machine struct {
 	start    meta.Offset // The shard's start offset.
 	crowded  bool        // See [State.Crowded].
 	tight    bool        // The queues of the namespace have used their part of the broker's memory.
+	jobs     bool        // See [State.Jobs].
+	internal bool        // The shard belongs to the queue's internal stream.
 
-	cursor meta.Offset   // Each record below the cursor is finished, is scheduled or has a slot.
-	ahead  []entry.Range // What earlier terms have stored of the records from the cursor on.
-	slots  map[meta.Offset]*slot
-	ready  []meta.Offset // The available slots, sorted.
-	dying  []meta.Offset // The dying slots, sorted.
-	leases int
-	due    meta.Micros // No lease or delay ends before this time.
-	serial uint64
+	cursor       meta.Offset   // Each record below the cursor is finished, is scheduled or has a slot.
+	ahead        []entry.Range // What earlier terms have stored of the records from the cursor on.
+	slots        map[meta.Offset]*slot
+	ready        []meta.Offset // The available slots, sorted.
+	dying        []meta.Offset // The dying slots, sorted.
+	leases       int
+	due          meta.Micros // No lease or delay ends before this time.
+	serial, salt uint64
+	postponed    map[meta.Offset]meta.Micros // The records from the cursor on that earlier terms have postponed.
 
-	ordered bool                     // It is fixed, because the slots of an unordered queue do not know their keys.
-	keys    map[uint64][]meta.Offset // For each key that a slot has, the blocked slots, sorted.
-	blocked int
+	streak  Streak
+	outage  outage
+	permits permits
+	granted meta.Micros // In the first shard, the permits up to this time have been handed out.
+
+	ordered  bool                     // It is fixed, because the slots of an unordered queue do not know their keys.
+	keys     map[uint64][]meta.Offset // For each key that a slot has, the blocked slots in their order.
+	blocked  int
+	unkeyed  []meta.Offset // The slots whose key must be read next, sorted.
+	arriving []entry.Due   // The blocked slots of delayed records that have not joined their keys, sorted.
+	horizon  meta.Micros   // No record from the cursor on was appended earlier.
+	locks    keyLocks
 
 	schedule  schedule
 	deferring ticket      // Of the last entry that has added records to the schedule.
@@ -108,33 +124,33 @@ type machine struct {
 
 // change is the content of one entry.
 type change struct {
-	needed   bool
-	settings entry.QueueSettings
-	ranges   []entry.Range
-	slots    []*slot
+	needed    bool
+	settings  entry.QueueSettings
+	ranges    []entry.Range
+	slots     []*slot // They are in the state storing.
+	held      []*slot // Their holds have changed.
+	cancelled []entry.Due
 }
 
-type settledLease struct {
-	offset meta.Offset
-	action Action
-}
-
-// newMachine starts from the committed state of a queue. Its leases get serials above serial.
-func newMachine(st State, serial uint64) *machine {
+// newMachine starts from the committed state of a queue. The salt is random and below [maxSalt].
+func newMachine(now meta.Micros, st State, salt uint64, mutations mutations) *machine {
 	q := st.Position.Queue
 	m := &machine{
-		term: st.Term, settings: q.Settings, cursor: st.Position.Offset, ahead: slices.Clone(q.Ranges), slots: map[meta.Offset]*slot{},
-		due: never, serial: serial, settled: map[uint64]settledLease{},
+		term: st.Term, settings: q.Settings, cursor: st.Position.Offset, ahead: q.Ranges, slots: map[meta.Offset]*slot{},
+		due: never, salt: salt, settled: map[uint64]settledLease{}, postponed: map[meta.Offset]meta.Micros{}, mutations: mutations,
+		jobs: st.Jobs || q.Jobs.Incarnation != 0, locks: keyLocks{KeyLocks: q.Jobs.Locks, stored: q.Jobs.Locks.Keys},
 		ordered: q.Settings.Options.Ordered, keys: map[uint64][]meta.Offset{}, schedule: newSchedule(q.Schedule),
 	}
-	m.start = m.cursor
+	m.start, m.outage.since = m.cursor, min(q.Jobs.Outage, now)
+	m.outage.serial = serialAt(m.outage.since)
+	m.inherit(now, &st)
 	for i, r := range m.ahead { // Dead letters must not wait until a worker moves the cursor.
 		if !isDying(r, q.Settings) {
 			continue
 		}
 		for offset := r.First; offset < r.Next; offset++ {
 			m.slots[offset] = &slot{offset: offset, failures: r.Failures}
-			m.place(0, m.slots[offset])
+			m.place(now, m.slots[offset])
 		}
 		m.ahead[i].Failures = entry.Done
 	}
@@ -145,80 +161,8 @@ func isDying(r entry.Range, s entry.QueueSettings) bool {
 	return r.Failures != entry.Done && r.Failures >= s.MaxAttempts
 }
 
-// lease leases the record that peek has returned. The receipt does not name the shard.
-func (m *machine) lease(now meta.Micros) Receipt {
-	s := m.take()
-	m.serial++
-	m.leases++
-	s.state, s.serial, s.limit = leased, m.serial, never
-	if ms := m.settings.Options.TimeoutMillis; ms != 0 {
-		s.limit = now + meta.Micros(ms)*1000 + micros(timeoutGrace)
-		if m.alone(s.offset) {
-			s.limit += micros(aloneGrace)
-		}
-	}
-	m.setDeadline(s, now+micros(m.firstLease()))
-	return Receipt{Lineage: m.term.Lineage, Epoch: m.term.Epoch, Offset: s.offset, Attempt: s.failures + 1, Serial: s.serial}
-}
-
-// firstLease returns how long a lease lasts unless it is extended.
-func (m *machine) firstLease() time.Duration {
-	s := settingsOf(m.settings)
-	if s.JobTimeout == 0 {
-		return s.Lease
-	}
-	return min(s.Lease, s.JobTimeout+timeoutGrace)
-}
-
 func (m *machine) setDeadline(s *slot, until meta.Micros) {
 	s.until, m.due = until, min(m.due, until)
-}
-
-// settle applies a worker's action to one lease. It returns false if the receipt is stale. A
-// request that is repeated with the same action succeeds again.
-func (m *machine) settle(now meta.Micros, r Receipt, how *Settlement) (ticket, bool) {
-	current := r.Lineage == m.term.Lineage && r.Epoch == m.term.Epoch
-	lease := settledLease{r.Offset, how.Action}
-	if current && (m.settled[r.Serial] == lease || m.older[r.Serial] == lease) {
-		return m.ticket(), true
-	}
-	s := m.slots[r.Offset]
-	if s == nil || s.state != leased {
-		return 0, false
-	}
-	if valid := current && r.Serial == s.serial && r.Attempt == s.failures+1 && now < s.until; !valid && !m.mutations.anyReceipt {
-		return 0, false
-	}
-	if how.Action == Extend {
-		if !m.mutations.expireEarly {
-			m.setDeadline(s, min(now+micros(cmp.Or(how.Duration, settingsOf(m.settings).Lease)), s.limit))
-		}
-		return 0, true
-	}
-	m.leases--
-	if len(m.settled) >= remembered {
-		m.settled, m.older = map[uint64]settledLease{}, m.settled
-	}
-	m.settled[r.Serial] = lease
-	switch how.Action {
-	case Ack:
-		m.store(s, entry.Done, 0)
-	case Nack:
-		var retryAt meta.Micros
-		if how.Duration > 0 {
-			retryAt = now + micros(how.Duration)
-		}
-		s.reason, s.reported, s.expiries = how.Reason, true, 0
-		m.store(s, s.failures+1, retryAt)
-	case Reject:
-		s.reason = how.Reason
-		m.store(s, (s.failures+1)|rejected, 0)
-	default:
-		s.until = 0
-		m.place(now, s)
-		return 0, true
-	}
-	return m.ticket(), true
 }
 
 // ticket returns the ticket of the entry that completes all changes made so far.
@@ -253,6 +197,8 @@ func (m *machine) place(now meta.Micros, s *slot) {
 	case s.until > now && !m.mutations.ignoreDelay:
 		s.state = delayed
 		m.setDeadline(s, s.until)
+	case (s.failures > 0 || s.postponed) && m.probing(now):
+		s.state, m.outage.parked = parked, append(m.outage.parked, s.offset)
 	default:
 		s.state, m.ready = available, insert(m.ready, s.offset)
 	}
@@ -286,13 +232,7 @@ func (m *machine) tick(now meta.Micros) (expired int) {
 			continue
 		}
 		expired++
-		m.leases--
-		s.reason, s.reported = "the lease expired", false
-		if s.until == s.limit {
-			s.reason = "the job timed out"
-		}
-		s.expiries++
-		m.store(s, s.failures+1, 0)
+		m.expire(now, s)
 	}
 	return expired
 }
@@ -351,6 +291,12 @@ func (m *machine) flush() *entry.QueuePayload {
 	m.writing, m.next = m.next, change{}
 	m.issued++
 	p := &entry.QueuePayload{Settings: m.writing.settings, Schedule: m.schedule.flush(), Ranges: joinRanges(m.writing.ranges)}
+	if m.jobs {
+		p.Jobs = &entry.JobsChange{Jobs: entry.Jobs{
+			Incarnation: m.term.Incarnation, Lineage: m.term.Lineage, Outage: m.outage.since, Holds: holdsOf(m.writing.held), Cancelled: m.writing.cancelled,
+		}}
+		m.locks.flush(p.Jobs, m.crowded)
+	}
 	if p.Schedule != nil && len(p.Schedule.Deferred) > 0 {
 		m.deferring = m.issued
 	}
@@ -367,6 +313,9 @@ func (m *machine) dirty() bool { return m.next.needed || m.schedule.change != ni
 func (m *machine) committed(now meta.Micros) {
 	m.stored = m.issued
 	if m.writing.settings.Valid() {
+		if m.settings.Options.Policy.Rate != m.writing.settings.Options.Policy.Rate {
+			m.permits, m.granted = permits{}, 0
+		}
 		m.settings = m.writing.settings
 		ready := m.ready
 		m.ready = nil

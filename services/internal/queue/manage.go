@@ -54,8 +54,9 @@ func (q Ref) sourceShards() []meta.ShardID {
 
 // survey returns the status of every shard of the source, and the queue's settings. The settings
 // are zero if the queue does not exist. If it exists, the errors of single shards are in the results.
-func (s *Service) survey(ctx context.Context, q Ref) ([]result, Settings, error) {
-	results := s.callAll(ctx, Call{Op: OpStatus, Queue: q}, q.sourceShards())
+// The shards read their backlogs for up to the given time.
+func (s *Service) survey(ctx context.Context, q Ref, read time.Duration) ([]result, Settings, error) {
+	results := s.callAll(ctx, Call{Op: OpStatus, Queue: q, Wait: read}, q.sourceShards())
 	var settings Settings
 	for i := range results {
 		if r := &results[i]; r.ConsumerGroup {
@@ -74,7 +75,7 @@ func (s *Service) survey(ctx context.Context, q Ref) ([]result, Settings, error)
 
 // existing is survey for a queue that must exist.
 func (s *Service) existing(ctx context.Context, q Ref) ([]result, Settings, error) {
-	results, settings, err := s.survey(ctx, q)
+	results, settings, err := s.survey(ctx, q, 0)
 	if err == nil && settings == (Settings{}) {
 		err = q.notFound()
 	}
@@ -83,7 +84,7 @@ func (s *Service) existing(ctx context.Context, q Ref) ([]result, Settings, erro
 
 // create creates the queue in the shards that lack it, and returns the shards that workers receive from.
 func (s *Service) create(ctx context.Context, q Ref) ([]meta.ShardID, error) {
-	results, settings, err := s.survey(ctx, q)
+	results, settings, err := s.survey(ctx, q, 0)
 	if err != nil {
 		return nil, err
 	}
@@ -151,13 +152,19 @@ func (s *Service) Extend(ctx context.Context, id meta.ShardID, group string) err
 }
 
 // Configure creates a queue, or changes the settings that are not zero. It returns all settings before and after
-// the change, also if that may have reached only some shards.
-func (s *Service) Configure(ctx context.Context, q Ref, change Settings) (before, after Settings, _ error) {
-	results, current, err := s.survey(ctx, q)
+// the change, also if that may have reached only some shards. Jobs says that the cluster has the feature "queue-jobs".
+func (s *Service) Configure(ctx context.Context, q Ref, change Settings, jobs bool) (before, after Settings, _ error) {
+	results, current, err := s.survey(ctx, q, 0)
 	if err = cmp.Or(err, firstError(results)); err != nil {
 		return before, after, err
 	}
+	if jobs && change.MaxAttempts == defaultAttempts && current.OutageGrace == 0 { // Any other number shows by itself that it was set.
+		change.OutageGrace = cmp.Or(change.OutageGrace, None)
+	}
 	settings := settingsOf(change.over(current).stored())
+	if err := settings.Validate(); err != nil {
+		return before, after, err
+	}
 	redriven, err := s.createMissing(ctx, q, results, settings)
 	if err != nil {
 		return before, after, err
@@ -183,19 +190,25 @@ type Description struct {
 	Shards      []ShardStatus
 	Redriven    ShardStatus // The records that were redriven and are not finished yet.
 	DeadLetters uint64
+	OutageGrace time.Duration // The one that is in effect. The caller of [Service.Inspect] sets it.
 }
+
+// readBacklogFor is how long a description reads the backlog of a shard.
+const readBacklogFor = 2 * time.Second
 
 // Inspect describes a queue without waking its shards. It fails if any shard cannot be read.
 func (s *Service) Inspect(ctx context.Context, q Ref) (Description, error) {
-	results, settings, err := s.existing(ctx, q)
+	results, settings, err := s.survey(ctx, q, readBacklogFor)
 	if err = cmp.Or(err, firstError(results)); err != nil {
 		return Description{}, err
+	} else if settings == (Settings{}) {
+		return Description{}, q.notFound()
 	}
 	d := Description{Incarnation: q.Incarnation, Settings: settings}
 	for i := range results {
 		d.Shards = append(d.Shards, results[i].Status)
 	}
-	_, internal, err := s.internalStatus(ctx, q)
+	_, internal, err := s.internalStatus(ctx, q, readBacklogFor)
 	d.DeadLetters, d.Redriven = internal[lettersShard].Unfinished, internal[redrivenShard]
 	return d, err
 }
@@ -208,20 +221,20 @@ func (s *Service) Ends(ctx context.Context, id meta.ShardID) (start, tail meta.O
 
 // Internal returns the number of a queue's dead letters, and of its unfinished redriven records.
 func (s *Service) Internal(ctx context.Context, q Ref) (dead, redriven uint64, err error) {
-	_, status, err := s.internalStatus(ctx, q)
+	_, status, err := s.internalStatus(ctx, q, 0)
 	return status[lettersShard].Unfinished, status[redrivenShard].Unfinished, err
 }
 
 // internalStatus returns the letters' shard and the status of both internal shards. They are zero
 // if the queue has no internal stream.
-func (s *Service) internalStatus(ctx context.Context, q Ref) (letters meta.ShardID, status [InternalShards]ShardStatus, err error) {
+func (s *Service) internalStatus(ctx context.Context, q Ref, read time.Duration) (letters meta.ShardID, status [InternalShards]ShardStatus, err error) {
 	for range 2 { // The first attempt may use a cached stream that has been deleted.
 		if letters, err = s.host.DeadLetters(ctx, q, false); err != nil {
 			break
 		}
 		redriven := letters
 		redriven.Shard = redrivenShard
-		results := s.callAll(ctx, Call{Op: OpStatus, Queue: q}, []meta.ShardID{letters, redriven})
+		results := s.callAll(ctx, Call{Op: OpStatus, Queue: q, Wait: read}, []meta.ShardID{letters, redriven})
 		if err = firstError(results); !isGone(err) {
 			return letters, [...]ShardStatus{results[0].Status, results[1].Status}, err
 		}
@@ -239,6 +252,7 @@ func (s *Service) Delete(ctx context.Context, q Ref) error {
 		return err
 	}
 	s.pollers.Delete(q)
+	s.streaks.Delete(q)
 	// The letters go first: after a failure the queue must still exist, so that it can be deleted again.
 	if err := s.host.DeleteDeadLetters(ctx, q); err != nil {
 		return err

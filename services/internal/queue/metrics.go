@@ -20,8 +20,8 @@ func newMetrics() *metrics {
 	m := &metrics{
 		delivered: prometheus.NewCounter(prometheus.CounterOpts{Name: "varve_queue_deliveries_total", Help: "Records leased to workers, including repeated deliveries."}),
 		removed:   prometheus.NewCounter(prometheus.CounterOpts{Name: "varve_queue_removed_records_total", Help: "Records that were trimmed or compacted before a queue finished them."}),
-		outcomes: vec("varve_queue_leases_total", "Requests on leases and expiries of leases, by outcome: ack, nack, extend, reject, release, expired or stale.",
-			"outcome", "ack", "nack", "extend", "reject", "release", "stale"),
+		outcomes: vec("varve_queue_leases_total", "Requests on leases and expiries of leases, by outcome: ack, nack, extend, reject, release, postpone, expired or stale.",
+			"outcome", "ack", "nack", "extend", "reject", "release", "postpone", "stale"),
 		letters:  vec("varve_queue_dead_letters_total", "Dead letters, by event: stored, redriven or discarded.", "event", "stored", "redriven", "discarded"),
 		failures: vec("varve_queue_failures_total", "Failed steps of queues, by step: store, dead_letter, scan or poll.", "step", "poll", "scan"),
 		leased:   prometheus.NewDesc("varve_queue_leased_records", "Records that workers hold in the shards that this broker leads.", nil, nil),
@@ -33,7 +33,7 @@ func newMetrics() *metrics {
 }
 
 func (m *metrics) settled(a Action, applied, stale int) {
-	names := [...]string{Ack: "ack", Nack: "nack", Extend: "extend", Reject: "reject", Release: "release"}
+	names := [...]string{Ack: "ack", Nack: "nack", Extend: "extend", Reject: "reject", Release: "release", Postpone: "postpone"}
 	m.outcomes.WithLabelValues(names[a]).Add(float64(applied))
 	m.outcomes.WithLabelValues("stale").Add(float64(stale))
 }

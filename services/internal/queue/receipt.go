@@ -23,7 +23,7 @@ type Receipt struct {
 }
 
 // ErrStaleReceipt refuses a receipt whose lease has ended.
-var ErrStaleReceipt = errors.New("the receipt is stale: its lease has expired, was settled, or ended with a change of the shard's leader; the record is delivered again unless it is done")
+var ErrStaleReceipt = errors.New("the receipt is stale: its lease has expired, was settled, or ended with a reset or a restore; the record is delivered again unless it is done")
 
 const (
 	receiptVersion = 1

@@ -62,11 +62,7 @@ func (s *Service) Receive(ctx context.Context, q Ref, limit int, wait time.Durat
 		s.pollers.Delete(q)
 	}
 	if len(out) > 0 && ctx.Err() != nil { // The caller is gone, so its leases must not be left to expire.
-		how := Settlement{Action: Release}
-		for i := range out {
-			how.Receipts = append(how.Receipts, out[i].Receipt)
-		}
-		s.Settle(context.WithoutCancel(ctx), q, how)
+		s.release(ctx, q, out)
 		return nil, context.Cause(ctx)
 	}
 	return out, err

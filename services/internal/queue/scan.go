@@ -46,11 +46,12 @@ func (l *lane) scanSpans(ctx context.Context) {
 func (l *lane) scanNext(ctx context.Context) error {
 	l.mu.Lock()
 	defer l.unlock()
+	st, _, stopped := l.refresh()
 	urgent := l.toScan()
-	if urgent == nil {
+	if stopped != nil || urgent == nil {
 		return nil
 	}
-	s := l.machine.schedule.beginScan(urgent, l.machine.start)
+	s := l.machine.schedule.beginScan(urgent, l.machine.start, l.machine.cancellations(&st))
 	l.mu.Unlock()
 	err := l.readSpan(ctx, s)
 	l.mu.Lock()

@@ -154,6 +154,22 @@ func (c *schedule) release() {
 	c.shrunk(s)
 }
 
+// spanOf returns the span in which a record waits, unless it was cancelled. Otherwise it returns nil.
+func (c *schedule) spanOf(d entry.Due) *span {
+	i := slices.IndexFunc(c.spans, func(s *span) bool { return s.first <= d.Offset && d.Offset < s.next })
+	if i < 0 || d.Time == 0 || d.Compare(c.released) <= 0 {
+		return nil
+	}
+	return c.spans[i]
+}
+
+// remove takes a record out of a span that is not being scanned. The record stays marked done.
+func (c *schedule) remove(s *span, d entry.Due) {
+	s.known, s.count = slices.DeleteFunc(s.known, func(o entry.Due) bool { return o == d }), s.count-1
+	c.edit()
+	c.shrunk(s)
+}
+
 func (c *schedule) shrunk(s *span) {
 	c.first = nil
 	if s.count == 0 {
@@ -180,18 +196,19 @@ type scan struct {
 	of, found   *span
 	released    entry.Due
 	limit       int
+	cancelled   map[meta.Offset]bool
 }
 
 // beginScan forgets the records of a span, so none is released before [schedule.endScan].
-func (c *schedule) beginScan(s *span, start meta.Offset) *scan {
+func (c *schedule) beginScan(s *span, start meta.Offset, cancelled []entry.Due) *scan {
 	s.keep(0)
 	s.scanning = true
-	return &scan{from: max(s.first, start), until: s.next, of: s, found: newSpan(), released: c.released, limit: c.limits.known}
+	return &scan{from: max(s.first, start), until: s.next, of: s, found: newSpan(), released: c.released, limit: c.limits.known, cancelled: offsetSet(cancelled)}
 }
 
 // see takes the next record of the shard. Its time is 0 if it is not delayed.
 func (s *scan) see(d entry.Due) {
-	if d.Time != 0 && d.Offset < s.until && d.Compare(s.released) > 0 {
+	if d.Time != 0 && d.Offset < s.until && d.Compare(s.released) > 0 && !s.cancelled[d.Offset] {
 		s.found.add(d, s.limit)
 	}
 }

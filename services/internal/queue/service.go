@@ -2,7 +2,6 @@ package queue
 
 import (
 	"context"
-	"hash/maphash"
 	"log/slog"
 	"maps"
 	"math/rand/v2"
@@ -25,12 +24,13 @@ type Service struct {
 	draining context.Context
 	metrics  *metrics
 	codec    batch.Codec
-	seed     maphash.Seed
+	backlogs backlogs
 	memory   share.Pool // Of all lanes.
 
 	mu      sync.Mutex
 	lanes   map[laneKey]*lane
 	pollers *ttlcache.Cache[Ref, *poller]
+	streaks *ttlcache.Cache[Ref, Streak]
 }
 
 type laneKey struct {
@@ -42,8 +42,9 @@ type laneKey struct {
 // when draining does. Namespaces share the given memory, unless it is 0.
 func New(draining context.Context, host Host, memory int64, log *slog.Logger) *Service {
 	return &Service{
-		host: host, log: log, draining: draining, metrics: newMetrics(), seed: maphash.MakeSeed(), memory: share.Pool{Limit: memory},
+		host: host, log: log, draining: draining, metrics: newMetrics(), memory: share.Pool{Limit: memory},
 		lanes: map[laneKey]*lane{}, pollers: ttlcache.New[Ref, *poller](time.Minute, 10_000),
+		streaks: ttlcache.New[Ref, Streak](time.Minute, 10_000), backlogs: backlogs{all: map[backlogKey]*backlog{}},
 	}
 }
 
@@ -124,8 +125,10 @@ func (s *Service) open(ctx context.Context, q Ref, id meta.ShardID) (l *lane, er
 	l = &lane{
 		service: s, queue: q, id: id, shard: shard, began: time.Now(), used: time.Now(), removed: st.Position.Queue.Removed,
 		work: make(chan struct{}, 1), scans: make(chan struct{}, 1), ended: make(chan struct{}), turn: make(chan struct{}, 1),
-		machine: newMachine(st, rand.Uint64N(1<<55)),
+		lockRequests: make(chan lockRequest, 64),
 	}
+	l.machine = newMachine(l.now(), st, rand.Uint64N(maxSalt), mutations{})
+	l.machine.internal = id.Stream.Internal()
 	s.lanes[key] = l
 	s.host.Go("queue", l.run)
 	return l, nil

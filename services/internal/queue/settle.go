@@ -2,7 +2,9 @@ package queue
 
 import (
 	"context"
+	"errors"
 	"sync"
+	"time"
 
 	"github.com/varve-io/varve/meta"
 )
@@ -41,6 +43,33 @@ func (s *Service) Settle(ctx context.Context, q Ref, how Settlement) []error {
 	return outcomes
 }
 
+// release gives back the leases of one shard that no worker has received. It outlasts a change of leader. After a
+// failure the leases expire.
+func (s *Service) release(ctx context.Context, q Ref, deliveries []Delivery) {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), shardTimeout/2)
+	defer cancel()
+	how := Settlement{Action: Release}
+	for i := range deliveries {
+		how.Receipts = append(how.Receipts, deliveries[i].Receipt)
+	}
+	for ; ctx.Err() == nil; sleep(ctx, retryWatch/4) {
+		if _, err := s.settleShard(ctx, q, how.Receipts[0], how); err == nil || isGone(err) || errors.Is(err, ErrStaleReceipt) {
+			return
+		}
+	}
+	s.metrics.failedStores.Inc()
+}
+
+// shareStreak adds a shard's results to those that this broker has seen of a queue, and returns all.
+func (s *Service) shareStreak(q Ref, news Streak) Streak {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	all, _ := s.streaks.Get(q)
+	all.merge(news, streakLimit(meta.MicrosOf(time.Now())))
+	s.streaks.Put(q, all)
+	return all
+}
+
 func (s *Service) settleShard(ctx context.Context, q Ref, key Receipt, how Settlement) (stale []int, err error) {
 	ctx, cancel := context.WithTimeout(ctx, letterWait+shardTimeout)
 	defer cancel()
@@ -51,7 +80,8 @@ func (s *Service) settleShard(ctx context.Context, q Ref, key Receipt, how Settl
 		id.Shard = redrivenShard
 	}
 	if err == nil {
-		reply, err = s.host.Route(ctx, Call{Op: OpSettle, Queue: q, Shard: id, Settlement: how})
+		reply, err = s.host.Route(ctx, Call{Op: OpSettle, Queue: q, Shard: id, Settlement: how, Streak: s.shareStreak(q, Streak{})})
+		s.shareStreak(q, reply.Streak)
 	}
 	switch {
 	case reply.Missing:
@@ -64,19 +94,20 @@ func (s *Service) settleShard(ctx context.Context, q Ref, key Receipt, how Settl
 	return reply.Stale, err
 }
 
-// letters returns the shard and the status of the dead letters of a queue that must exist.
-func (s *Service) letters(ctx context.Context, q Ref) (meta.ShardID, ShardStatus, error) {
-	if _, _, err := s.existing(ctx, q); err != nil {
-		return meta.ShardID{}, ShardStatus{}, err
+// letters returns the shard and the status of the dead letters of a queue that must exist, and its settings.
+func (s *Service) letters(ctx context.Context, q Ref) (meta.ShardID, ShardStatus, Settings, error) {
+	_, settings, err := s.existing(ctx, q)
+	if err != nil {
+		return meta.ShardID{}, ShardStatus{}, settings, err
 	}
-	id, status, err := s.internalStatus(ctx, q)
-	return id, status[lettersShard], err
+	id, status, err := s.internalStatus(ctx, q, 0)
+	return id, status[lettersShard], settings, err
 }
 
 // Letters returns up to limit dead letters from an id on, oldest first. If more may follow, it
 // also returns the id at which to continue.
 func (s *Service) Letters(ctx context.Context, q Ref, from meta.Offset, limit int) (letters []Letter, next *meta.Offset, err error) {
-	id, status, err := s.letters(ctx, q)
+	id, status, _, err := s.letters(ctx, q)
 	if err != nil || status.Unfinished == 0 || from >= status.Tail {
 		return nil, nil, err
 	}
@@ -91,7 +122,7 @@ func (s *Service) Letters(ctx context.Context, q Ref, from meta.Offset, limit in
 // the letters that exist when it begins. If an id does not exist, it changes nothing. It returns
 // the number of letters.
 func (s *Service) Resolve(ctx context.Context, q Ref, op Op, ids []meta.Offset) (count uint64, err error) {
-	id, status, err := s.letters(ctx, q)
+	id, status, settings, err := s.letters(ctx, q)
 	if err != nil {
 		return 0, err
 	}
@@ -109,6 +140,9 @@ func (s *Service) Resolve(ctx context.Context, q Ref, op Op, ids []meta.Offset) 
 			return 0, err
 		} else if err != nil {
 			return 0, meta.Errorf(meta.ErrUnavailable, "%s: nothing was redriven, because the queue cannot be archived: check the object store and try again: %v", q, err)
+		}
+		if settings.Ordered == On { // The jobs that are waiting must not overtake the redriven ones.
+			defer s.renewLocks(ctx, q, 0)
 		}
 	}
 	for from := status.Position; status.Unfinished > 0 && from < status.Tail; {

@@ -28,29 +28,36 @@ type simulation struct {
 	entry   *entry.QueuePayload // Proposed and not committed.
 	scan    *scan               // In progress.
 	delays  bool                // Some records have a due time.
+	skewed  bool                // The clocks of leaders differ, so due times have no exact order.
 	answers []simAnswer         // Waiting for their tickets.
 
 	records []simRecord
 	leases  []*simLease // All that workers still remember, also those that have ended.
+	granted []*simLease
 	trace   []string
 }
 
 type simRecord struct {
-	gap, letter bool
-	acked       bool        // An ack was answered.
-	ackSent     bool        // An ack was accepted, and may or may not be stored.
-	failures    uint16      // The highest attempt whose failure was answered.
-	notBefore   meta.Micros // From the last answered nack.
-	holder      *simLease
-	key         uint64
-	due         meta.Micros
-	done, dying bool // As the log says.
+	gap, letter   bool
+	acked         bool        // An ack was answered.
+	ackSent       bool        // An ack was accepted, and may or may not be stored.
+	failures      uint16      // The highest attempt whose failure was answered.
+	notBefore     meta.Micros // From the last answered nack.
+	holder        *simLease
+	key           uint64
+	due, appended meta.Micros
+	done, dying   bool // As the log says.
 }
 
 type simLease struct {
 	Receipt
-	until   meta.Micros
-	settled Action
+	until     meta.Micros
+	settled   Action
+	settledIn meta.Epoch
+	length    meta.Micros // As of the last answered request.
+	// unsure says that a request was not answered before an election, or that the lease had expired by then.
+	unsure  bool
+	waiting int // The requests that are not answered yet, including the receive.
 }
 
 type simAnswer struct {
@@ -71,6 +78,10 @@ func simulate(seed uint64, m mutations) (trace []string, broken violation) {
 	s := &simulation{random: rand.New(rand.NewPCG(seed, 0)), mutations: m, now: 1e9}
 	s.settings = entry.QueueSettings{LeaseMillis: 1000, MaxAttempts: uint16(1 + s.random.IntN(4)), MaxUnfinished: uint32(2 + s.random.IntN(12))}
 	s.settings.Options.Ordered, s.delays = seed%2 == 1, seed%3 > 0
+	s.state.Incarnation, s.state.Jobs, s.skewed = 1, seed%5 > 0, seed%4 > 1
+	if seed%7 > 3 {
+		s.settings.Options.Policy.OutageMillis = 4000
+	}
 	s.state.Position = replica.Position{Group: "g", Queue: &replica.Queue{Settings: s.settings}}
 	defer func() {
 		if r := recover(); r != nil {
@@ -85,9 +96,9 @@ func simulate(seed uint64, m mutations) (trace []string, broken violation) {
 	steps := []struct {
 		weight int
 		run    func()
-	}{{8, s.scanSpan}, {8, s.append}, {25, s.receive}, {30, s.settle}, {12, s.propose}, {12, s.commit}, {6, s.storeLetter}, {6, s.passTime}, {2, s.elect}, {1, s.trim}}
+	}{{8, s.scanSpan}, {8, s.append}, {25, s.receive}, {30, s.settle}, {12, s.propose}, {12, s.commit}, {6, s.storeLetter}, {6, s.passTime}, {2, s.elect}, {1, s.trim}, {4, s.cancel}}
 	for range 600 {
-		for i, n := 0, s.random.IntN(110); n >= 0; i++ {
+		for i, n := 0, s.random.IntN(114); n >= 0; i++ {
 			if n -= steps[i].weight; n < 0 {
 				steps[i].run()
 			}
@@ -100,7 +111,7 @@ func simulate(seed uint64, m mutations) (trace []string, broken violation) {
 
 func (s *simulation) append() {
 	for gap, n := s.random.IntN(8) == 0, 1+s.random.IntN(3); n > 0; n-- {
-		r := simRecord{gap: gap}
+		r := simRecord{gap: gap, appended: s.now}
 		if s.settings.Options.Ordered && !gap {
 			r.key = s.random.Uint64N(4)
 		}
@@ -126,7 +137,7 @@ func (s *simulation) scanSpan() {
 	c := &s.machine.schedule
 	if s.scan == nil {
 		if urgent := c.toScan(s.now+1e6, s.state.Start); urgent != nil {
-			s.scan = c.beginScan(urgent, s.state.Start)
+			s.scan = c.beginScan(urgent, s.state.Start, s.machine.cancellations(&s.state))
 		}
 		return
 	}
@@ -151,15 +162,25 @@ func (s *simulation) elect() {
 	}
 	s.state.Epoch++
 	s.entry, s.answers, s.scan = nil, nil, nil
-	s.machine = newMachine(s.state, 0) // The serials repeat, so only the epoch tells the terms apart.
-	s.machine.mutations = s.mutations
+	s.machine = newMachine(s.now, s.state, uint64(s.state.Epoch)<<12, s.mutations)
+	for _, l := range s.granted {
+		if !s.state.Jobs {
+			l.until = 0
+		} else if l.waiting > 0 || l.settled == 0 && s.now >= l.until || l.Offset < s.state.Start {
+			l.unsure = true
+		} else {
+			l.until = s.now + l.length
+		}
+	}
 	s.machine.schedules, s.machine.schedule.limits = true, scheduleLimits{spans: 4, known: 3}
-	s.machine.skew = meta.Micros(s.random.IntN(3)-1) * 1e6 // The clocks of leaders differ.
+	if s.skewed {
+		s.machine.skew = meta.Micros(s.random.IntN(3)-1) * 1e6
+	}
 	s.machine.trim(s.state.Start)
 }
 
 func (s *simulation) live(l *simLease) bool {
-	return l != nil && l.Epoch == s.state.Epoch && l.settled == 0 && s.now < l.until
+	return l != nil && !l.unsure && l.settled == 0 && s.now < l.until
 }
 
 func (s *simulation) receive() {
@@ -176,21 +197,22 @@ func (s *simulation) receive() {
 		s.machine.skip(next)
 		return
 	}
-	if !s.machine.admit(s.now, r.key, r.due) {
+	if !s.machine.admit(s.now, r.key, r.due, r.appended) {
 		s.receive()
 		return
 	}
 	s.checkOrder(offset)
-	l := &simLease{Receipt: s.machine.lease(s.now), until: s.now + 1e6}
+	l := &simLease{Receipt: s.machine.lease(s.now), until: s.now + 1e6, length: 1e6}
 	s.trace = append(s.trace, fmt.Sprint(l.Receipt))
 	s.check(offset >= s.state.Start, "Q6: offset %d is delivered although it was trimmed", offset)
 	s.check(!r.acked, "Q1: offset %d is delivered after its ack", offset)
 	s.check(l.Attempt > r.failures, "Q1: offset %d is delivered as attempt %d after %d failures", offset, l.Attempt, r.failures)
 	s.check(s.now >= r.notBefore, "Q1: offset %d is delivered during its delay", offset)
-	s.check(s.now+s.machine.skew >= r.due || l.Attempt > 1, "Q7: offset %d is delivered before it is due", offset)
+	s.check(s.now+s.machine.skew >= r.due || r.holder != nil, "Q7: offset %d is delivered before it is due", offset)
 	s.check(!s.live(r.holder), "Q2: offset %d has two leases", offset)
 	s.check(l.Attempt <= s.settings.MaxAttempts, "Q4: offset %d is delivered as attempt %d", offset, l.Attempt)
-	r.holder, s.leases = l, append(s.leases, l)
+	r.holder, s.granted = l, append(s.granted, l)
+	s.answer(l, s.machine.slots[offset].recorded, func() { s.leases = append(s.leases, l) })
 	unfinished := 0
 	for o := max(s.state.Start, s.state.Position.Offset); o < s.state.Tail; o++ {
 		if h := s.records[o].holder; h != nil && h.Epoch == s.state.Epoch && !s.records[o].done {
@@ -206,45 +228,89 @@ func (s *simulation) checkOrder(offset meta.Offset) {
 	for o := s.state.Start; o < s.state.Tail && r.key != 0; o++ {
 		if other := s.records[o]; o != offset && other.key == r.key {
 			s.check(!s.live(other.holder), "Q8: offsets %d and %d of one key are leased together", o, offset)
-			s.check(o > offset || other.due > r.due || other.done || other.dying, "Q8: offset %d overtakes offset %d", offset, o)
+			later := entry.Due{Time: max(other.due, other.appended), Offset: o}.Compare(entry.Due{Time: max(r.due, r.appended), Offset: offset}) > 0
+			if s.skewed {
+				later = o > offset || other.due > r.due
+			}
+			s.check(later || other.ackSent || other.done || other.dying, "Q8: offset %d overtakes offset %d", offset, o)
 		}
 	}
 }
 
 func (s *simulation) settle() {
 	if s.leases = s.leases[max(len(s.leases)-10, 0):]; len(s.leases) > 0 {
-		action := []Action{Ack, Ack, Ack, Nack, Nack, Extend, Extend, Reject, Release}[s.random.IntN(9)]
+		action := []Action{Ack, Ack, Ack, Nack, Nack, Extend, Extend, Reject, Release, Postpone}[s.random.IntN(10)]
+		if action == Postpone && !s.state.Jobs || action == Ack && s.settings.Options.Policy.OutageMillis != 0 && s.now/2e6%2 == 0 {
+			action = Nack
+		}
 		s.settleLease(s.leases[s.random.IntN(len(s.leases))], Settlement{Action: action, Duration: time.Duration(s.random.IntN(3)) * time.Second})
 	}
 }
 
 // settleLease settles one lease.
 func (s *simulation) settleLease(l *simLease, how Settlement) {
-	live, repeated := s.live(l), l.settled == how.Action && l.Epoch == s.state.Epoch
+	live, repeated := s.live(l), l.settled == how.Action && l.settledIn == s.state.Epoch
 	t, ok := s.machine.settle(s.now, l.Receipt, &how)
-	s.check(ok == (live || repeated), "Q2: action %d on %+v is accepted: %t, want %t", how.Action, l, ok, !ok)
+	s.check(l.unsure || ok == (live || repeated), "Q2: action %d on %+v is accepted: %t, want %t", how.Action, l, ok, !ok)
 	if !ok {
 		return
 	}
 	if how.Action == Extend {
-		l.until = s.now + meta.Micros(max(how.Duration, time.Second)/time.Microsecond)
+		l.length = micros(max(how.Duration, time.Second))
+		l.until = s.now + l.length
+		s.answer(l, t, func() {})
 		return
 	}
-	l.settled = how.Action
+	l.settled, l.settledIn = how.Action, s.state.Epoch
+	counts := live && !s.machine.probing(s.now)
 	offset, retryAt := l.Offset, s.now+meta.Micros(how.Duration/time.Microsecond)
 	s.records[offset].ackSent = s.records[offset].ackSent || how.Action == Ack
-	s.answers = append(s.answers, simAnswer{t, func() {
+	s.answer(l, t, func() {
 		switch r := &s.records[offset]; how.Action {
 		case Ack:
 			r.acked = true
 		case Reject:
 			r.failures = MaxAttempts
-		case Nack:
-			if r.failures = max(r.failures, l.Attempt); live {
+		case Nack, Postpone:
+			if how.Action == Nack && counts {
+				r.failures = max(r.failures, l.Attempt)
+			}
+			if live {
 				r.notBefore = retryAt
 			}
 		}
+	})
+}
+
+// answer completes a request on a lease once its entry is committed.
+func (s *simulation) answer(l *simLease, t ticket, give func()) {
+	l.waiting++
+	s.answers = append(s.answers, simAnswer{t, func() {
+		l.waiting--
+		give()
 	}})
+}
+
+// cancel looks up a record, and cancels it if that is possible.
+func (s *simulation) cancel() {
+	if !s.state.Jobs || s.state.Start == s.state.Tail {
+		return
+	}
+	offset := s.state.Start + meta.Offset(s.random.Uint64N(uint64(s.state.Tail-s.state.Start)))
+	r := &s.records[offset]
+	if r.gap {
+		return
+	}
+	d := entry.Due{Time: r.due, Offset: offset}
+	state := s.machine.describe(s.now, &s.state, d).State
+	s.check(state == JobRunning || !s.live(r.holder), "Q2: offset %d is leased, and has the state %d", offset, state)
+	s.check(state != JobDone && state != JobCancelled || r.ackSent || r.letter, "Q1: offset %d is unfinished, and has the state %d", offset, state)
+	s.check(!state.cancellable() || !r.acked, "Q1: offset %d is finished, and has the state %d", offset, state)
+	if state.cancellable() && !s.machine.changing(d) {
+		s.machine.cancel(d)
+		r.ackSent = true
+		s.answers = append(s.answers, simAnswer{s.machine.ticket(), func() { s.records[offset].acked = true }})
+	}
 }
 
 func (s *simulation) giveAnswers() {
@@ -285,6 +351,11 @@ func (s *simulation) apply() {
 			s.check(record.gap || record.ackSent || record.letter, "Q4: offset %d is marked done without an ack or a dead letter", o)
 		}
 	}
+	if c := s.entry.Jobs; c != nil {
+		for _, d := range c.Cancelled {
+			s.records[d.Offset].done = true
+		}
+	}
 	s.state.Position = s.state.Position.WithProgress(s.entry, s.state.Start, s.state.Tail, s.now)
 	s.entry = nil
 	if got, want := s.state.Position.Queue.Schedule, s.machine.schedule.stored; !reflect.DeepEqual(got, want) {
@@ -307,11 +378,11 @@ func (s *simulation) storeLetter() {
 func (s *simulation) finish() {
 	for round := 0; s.state.Position.Offset < s.state.Tail || len(s.state.Position.Queue.Schedule.Spans) > 0; round++ {
 		s.check(round < 20*len(s.records)+100, "the queue is stuck at offset %d of %d", s.state.Position.Offset, s.state.Tail)
-		s.leases = nil
 		s.receive()
 		for _, l := range s.leases {
 			s.settleLease(l, Settlement{Action: Ack})
 		}
+		s.leases = nil
 		s.storeLetter()
 		s.scanSpan()
 		s.passTime()
@@ -360,6 +431,7 @@ func TestSimulationCatchesEveryMutation(t *testing.T) {
 		{answerEarly: true}: "Q1", {forgetDone: true}: "Q1", {forgetFailures: true}: "Q1", {ignoreDelay: true}: "Q1",
 		{anyReceipt: true}: "Q2", {expireEarly: true}: "Q2", {noBound: true}: "Q3", {markFirst: true}: "Q4", {hideRemoved: true}: "Q6",
 		{releaseEarly: true}: "Q7", {keepDeferred: true}: "Q7", {ignoreOrder: true}: "Q8",
+		{joinEarly: true}: "Q8", {forgetKeys: true}: "Q8", {forgetLeases: true}: "Q2", {forgetCancelled: true}: "Q1",
 	}
 	if n := reflect.TypeFor[mutations]().NumField(); len(cases) != n {
 		t.Fatalf("%d cases for %d mutations", len(cases), n)

@@ -1,7 +1,6 @@
 package queue
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -54,81 +53,6 @@ const (
 	InternalShards = 2
 )
 
-// Settings are the settings of a queue. In a request, a zero field keeps its current value.
-type Settings struct {
-	Lease         time.Duration
-	MaxAttempts   uint32
-	MaxUnfinished uint32 // For each shard.
-
-	JobTimeout      time.Duration // In a request, [NoTimeout] removes it.
-	Ordered, Paused Switch
-}
-
-// NoTimeout is the value of [Settings.JobTimeout] that removes the limit.
-const NoTimeout time.Duration = -1
-
-// Switch is a setting that is on or not. Only a request has the value Off.
-type Switch int8
-
-// The values of a switch besides 0.
-const (
-	On  Switch = 1
-	Off Switch = -1
-)
-
-// String implements [fmt.Stringer].
-func (s Switch) String() string { return map[Switch]string{On: "on", Off: "off"}[s] }
-
-func switchOf(on bool) Switch {
-	if on {
-		return On
-	}
-	return 0
-}
-
-// HasOptions reports whether the settings need the feature "queue-options".
-func (s Settings) HasOptions() bool { return s.stored().Options != entry.QueueOptions{} }
-
-// Validate checks the fields that are not zero.
-func (s Settings) Validate() error {
-	switch {
-	case s.Lease != 0 && (s.Lease < MinLease || s.Lease > MaxLease):
-		return meta.Invalidf("a lease of %s is out of range: use %s to %s", s.Lease, MinLease, MaxLease)
-	case s.JobTimeout != 0 && s.JobTimeout != NoTimeout && (s.JobTimeout < MinLease || s.JobTimeout > MaxDelay):
-		return meta.Invalidf("a job timeout of %s is out of range: use 100ms to 7d, or 0 for none", s.JobTimeout)
-	case s.MaxAttempts > MaxAttempts:
-		return meta.Invalidf("%d attempts are too many: use 1 to %d", s.MaxAttempts, MaxAttempts)
-	case s.MaxUnfinished > MaxUnfinished:
-		return meta.Invalidf("a limit of %d unfinished records is too high: use 1 to %d", s.MaxUnfinished, MaxUnfinished)
-	}
-	return nil
-}
-
-// over fills the zero fields from base, and those that are still zero with the defaults.
-func (s Settings) over(base Settings) Settings {
-	return Settings{
-		Lease:       cmp.Or(s.Lease, base.Lease, 30*time.Second),
-		MaxAttempts: cmp.Or(s.MaxAttempts, base.MaxAttempts, 5), MaxUnfinished: cmp.Or(s.MaxUnfinished, base.MaxUnfinished, 10_000),
-		JobTimeout: cmp.Or(s.JobTimeout, base.JobTimeout), Ordered: cmp.Or(s.Ordered, base.Ordered), Paused: cmp.Or(s.Paused, base.Paused),
-	}
-}
-
-func (s Settings) stored() entry.QueueSettings {
-	s = s.over(Settings{})
-	return entry.QueueSettings{
-		LeaseMillis: uint32(s.Lease.Milliseconds()), MaxAttempts: uint16(s.MaxAttempts), MaxUnfinished: s.MaxUnfinished,
-		Options: entry.QueueOptions{TimeoutMillis: uint32(s.JobTimeout.Milliseconds()), Ordered: s.Ordered == On, Paused: s.Paused == On},
-	}
-}
-
-func settingsOf(s entry.QueueSettings) Settings {
-	return Settings{
-		Lease: time.Duration(s.LeaseMillis) * time.Millisecond, MaxAttempts: uint32(s.MaxAttempts), MaxUnfinished: s.MaxUnfinished,
-		JobTimeout: time.Duration(s.Options.TimeoutMillis) * time.Millisecond,
-		Ordered:    switchOf(s.Options.Ordered), Paused: switchOf(s.Options.Paused),
-	}
-}
-
 // Record is a record with its place in the source stream.
 type Record struct {
 	batch.Record
@@ -164,26 +88,29 @@ type Action uint8
 
 // The actions. The numbers are sent between brokers.
 const (
-	Ack     Action = iota + 1 // The record is done.
-	Nack                      // The attempt failed. The record is delivered again after the duration.
-	Extend                    // The lease ends after the duration, or after the queue's lease if that is 0.
-	Reject                    // The record becomes a dead letter at once.
-	Release                   // The worker did not start on the record, so the attempt does not count.
+	Ack      Action = iota + 1 // The record is done.
+	Nack                       // The attempt failed. The record is delivered again after the duration.
+	Extend                     // The lease ends after the duration, or after the queue's lease if that is 0.
+	Reject                     // The record becomes a dead letter at once.
+	Release                    // The worker did not start on the record, so the attempt does not count.
+	Postpone                   // The record is delivered again after the duration, and the attempt does not count.
 )
 
 // Settlement applies one action to some leases.
 type Settlement struct {
-	Action   Action
-	Duration time.Duration
-	Reason   string // For Nack and Reject.
-	Receipts []Receipt
+	Action     Action
+	Duration   time.Duration
+	Reason     string // For Nack and Reject.
+	Receipts   []Receipt
+	UseBackoff Switch // For Nack, whether the queue's back-off replaces the duration. If it is 0, the longer one applies.
 }
 
 // Term is the period for which a lane's memory is valid.
 type Term struct {
-	Lineage    meta.Lineage
-	Epoch      meta.Epoch
-	Generation meta.LSN // See [replica.Queue.Generation]. It is 0 if the group is not a queue.
+	Incarnation meta.Incarnation
+	Lineage     meta.Lineage
+	Epoch       meta.Epoch
+	Generation  meta.LSN // See [replica.Queue.Generation]. It is 0 if the group is not a queue.
 }
 
 // State is the committed state of a group in one shard.
@@ -194,14 +121,22 @@ type State struct {
 	Hidden      meta.Offset // So many offsets before Tail hold only open or aborted records. Only [Host.Peek] sets it.
 	Crowded     bool        // The shard has little space left for the state of its groups.
 	Schedules   bool        // The cluster can store a schedule. Until then, delayed records count as unfinished.
+	Jobs        bool        // The cluster has the feature "queue-jobs".
 	Now         meta.Micros // The append time that a record would get.
 }
 
-// NeedsLane reports whether a queue has work that does not depend on its workers: dead letters to
-// store, or scheduled records to count again after a trim. The queue may be nil.
-func NeedsLane(q *replica.Queue, start meta.Offset) bool {
-	return q != nil && (len(q.Schedule.Spans) > 0 && q.Schedule.Spans[0].First < start ||
-		slices.ContainsFunc(q.Ranges, func(r entry.Range) bool { return r.Next > start && isDying(r, q.Settings) }))
+// ownsLeases reports whether the stored leases of the queue were granted in this history of the shard.
+func (st *State) ownsLeases() bool {
+	jobs := &st.Position.Queue.Jobs
+	return jobs.Incarnation == st.Incarnation && jobs.Lineage == st.Lineage
+}
+
+// NeedsLane reports whether a group is a queue with work that does not depend on its workers: leases to end, dead
+// letters to store, or scheduled records to count again after a trim.
+func NeedsLane(st *State) bool {
+	q := st.Position.Queue
+	return q != nil && (len(q.Schedule.Spans) > 0 && q.Schedule.Spans[0].First < st.Start || len(st.leases()) > 0 ||
+		slices.ContainsFunc(q.Ranges, func(r entry.Range) bool { return r.Next > st.Start && isDying(r, q.Settings) }))
 }
 
 // Shard is a shard that this broker leads. It does not hibernate until it is closed.
@@ -220,7 +155,7 @@ type Shard interface {
 // [meta.NotLeader] if another broker leads it.
 type Host interface {
 	Lead(ctx context.Context, id meta.ShardID) (Shard, error)
-	// Peek returns a group's state without its term. It does not wake a hibernating shard.
+	// Peek returns a group's state without its epoch and generation. It does not wake a hibernating shard.
 	Peek(ctx context.Context, id meta.ShardID, group string) (State, error)
 	// Create makes a new group a queue, and does nothing if the group is a queue already. The error
 	// is a [replica.WrongMode] if it is a consumer group.

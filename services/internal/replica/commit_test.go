@@ -188,7 +188,7 @@ func TestMergeRangesAgreesWithAnArray(t *testing.T) {
 				r.Next = meta.Offset(at)
 				delta = append(delta, r)
 			}
-			merged = mergeRanges(merged, delta, 0, size)
+			merged = MergeRanges(merged, delta, 0, size)
 		}
 		var got [size]uint16
 		for i, r := range merged {

@@ -18,6 +18,7 @@ type Queue struct {
 	// record at the position is not done, unless a span of the schedule holds the position back.
 	Ranges   []entry.Range
 	Schedule entry.Schedule
+	Jobs     entry.Jobs
 
 	size int // The length of the encoding, with the options of the settings.
 }
@@ -33,16 +34,16 @@ func (q Queue) measured() *Queue {
 func (q *Queue) append(b []byte) []byte {
 	le := binary.LittleEndian
 	b = le.AppendUint64(le.AppendUint64(b, uint64(q.Generation)), q.Removed)
-	return entry.AppendRanges(q.Schedule.AppendTo(b), q.Ranges)
+	return entry.AppendRanges(q.Jobs.AppendTo(q.Schedule.AppendTo(b)), q.Ranges)
 }
 
 func decodeQueue(d *entry.Decoder, settings entry.QueueSettings) *Queue {
-	return Queue{Settings: settings, Generation: meta.LSN(d.U64()), Removed: d.U64(), Schedule: d.Schedule(), Ranges: d.Ranges()}.measured()
+	return Queue{Settings: settings, Generation: meta.LSN(d.U64()), Removed: d.U64(), Schedule: d.Schedule(), Jobs: d.Jobs(), Ranges: d.Ranges()}.measured()
 }
 
 // within reports whether all ranges lie between two offsets. The queue may be nil.
 func (q *Queue) within(first, next meta.Offset) bool {
-	if q != nil && !spansWithin(q.Schedule.Spans, next) {
+	if q != nil && (!spansWithin(q.Schedule.Spans, next) || len(q.Jobs.Holds) > 0 && q.Jobs.Holds[len(q.Jobs.Holds)-1].Next > next) {
 		return false
 	}
 	return q == nil || len(q.Ranges) == 0 || first <= q.Ranges[0].First && q.Ranges[len(q.Ranges)-1].Next <= next
@@ -54,15 +55,15 @@ func (p Position) WithProgress(c *entry.QueuePayload, start, next meta.Offset, a
 	if p.Queue == nil {
 		return p
 	}
-	q := *p.Queue
+	q, wasOrdered := *p.Queue, p.Queue.Settings.Options.Ordered
 	if c.Schedule != nil && q.precedes(c.Schedule) {
 		q.reschedule(c.Schedule, p.Offset, next)
 	}
-	q.Settings, q.Ranges = cmp.Or(c.Settings, q.Settings), mergeRanges(q.Ranges, c.Ranges, p.Offset, next)
+	q.Settings, q.Ranges = cmp.Or(c.Settings, q.Settings), MergeRanges(q.Ranges, c.Ranges, p.Offset, next)
 	p.Queue = &q
 	if p.Offset < start {
 		q.Removed += p.notDone(0, start)
-		p.Offset, q.Ranges = start, mergeRanges(q.Ranges, nil, start, next)
+		p.Offset, q.Ranges = start, MergeRanges(q.Ranges, nil, start, next)
 	}
 	if len(q.Ranges) > 0 && q.Ranges[0].First == p.Offset && q.Ranges[0].Failures == entry.Done {
 		if spans := q.Schedule.Spans; len(spans) > 0 && spans[0].First < q.Ranges[0].Next {
@@ -72,6 +73,7 @@ func (p Position) WithProgress(c *entry.QueuePayload, start, next meta.Offset, a
 			p.Offset, q.Ranges = q.Ranges[0].Next, q.Ranges[1:]
 		}
 	}
+	q.updateJobs(c, wasOrdered, p.Offset, next)
 	p.Queue, p.Time = q.measured(), at
 	return p
 }
@@ -96,9 +98,9 @@ func (p *Position) notDone(first, next meta.Offset) uint64 {
 	return uint64(n)
 }
 
-// mergeRanges returns the union of two sorted lists between the offsets at and end. Where both
+// MergeRanges returns the union of two sorted lists between the offsets at and end. Where both
 // lists have a record, the one with more failures counts. Equal neighbors are joined.
-func mergeRanges(a, b []entry.Range, at, end meta.Offset) (merged []entry.Range) {
+func MergeRanges(a, b []entry.Range, at, end meta.Offset) (merged []entry.Range) {
 	for at < end {
 		piece := entry.Range{First: at, Next: end}
 		for _, list := range [...]*[]entry.Range{&a, &b} {

@@ -101,8 +101,9 @@ func SalvageState(from *State, lsn, mark meta.LSN, next meta.Offset, lastTime me
 		p.Offset, p.Time = min(p.Offset, next), min(p.Time, s.time)
 		if p.Queue != nil {
 			q := *p.Queue
-			q.Ranges = mergeRanges(q.Ranges, nil, p.Offset, next)
+			q.Ranges = MergeRanges(q.Ranges, nil, p.Offset, next)
 			q.Schedule.Spans = clipSpans(q.Schedule.Spans, next)
+			q.clipJobs(next)
 			p.Queue = q.measured()
 		}
 	}

@@ -33,7 +33,7 @@ func (q *Queue) reschedule(c *entry.ScheduleChange, position, next meta.Offset) 
 	spans = slices.CompactFunc(spans, func(a, b entry.Span) bool { return a.First == b.First })
 	q.Schedule = c.Schedule
 	q.Schedule.Spans = clipSpans(spans, next)
-	q.Ranges = reopen(mergeRanges(q.Ranges, c.Deferred, position, next), c.Reopened)
+	q.Ranges = reopen(MergeRanges(q.Ranges, c.Deferred, position, next), c.Reopened)
 	// A trim may have moved the position past these records. Each counts either in a span or here.
 	q.Removed += c.Removed + countBelow(c.Reopened, position)
 	q.Removed -= min(q.Removed, countBelow(c.Deferred, position))
@@ -100,5 +100,5 @@ func progressGrowth(p *entry.QueuePayload) int {
 	if c := p.Schedule; c != nil {
 		parts += 1 + len(c.Spans) + len(c.Deferred) + len(c.Reopened)
 	}
-	return 2 * maxRangeSize * parts // A range can split another, and no other part is larger than two.
+	return 2*maxRangeSize*parts + jobsGrowth(p) // A range can split another, and no other part is larger than two.
 }

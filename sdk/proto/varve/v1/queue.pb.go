@@ -36,7 +36,9 @@ type ReceiveRequest struct {
 	// are available.
 	MaxRecords uint32 `protobuf:"varint,4,opt,name=max_records,json=maxRecords,proto3" json:"max_records,omitempty"`
 	// How long to wait for the first record, up to 60 s. The default is not to wait.
-	Wait          *durationpb.Duration `protobuf:"bytes,5,opt,name=wait,proto3" json:"wait,omitempty"`
+	Wait *durationpb.Duration `protobuf:"bytes,5,opt,name=wait,proto3" json:"wait,omitempty"`
+	// Names the worker in DescribeQueue, in up to 128 bytes. The default is the caller's network address.
+	Worker        string `protobuf:"bytes,6,opt,name=worker,proto3" json:"worker,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -104,6 +106,13 @@ func (x *ReceiveRequest) GetWait() *durationpb.Duration {
 		return x.Wait
 	}
 	return nil
+}
+
+func (x *ReceiveRequest) GetWorker() string {
+	if x != nil {
+		return x.Worker
+	}
+	return ""
 }
 
 // The leased records.
@@ -451,7 +460,13 @@ type NackRequest struct {
 	// Why the attempt failed, in up to 1024 bytes. A dead letter keeps the last reason.
 	Reason string `protobuf:"bytes,5,opt,name=reason,proto3" json:"reason,omitempty"`
 	// The worker did not process the records, so the attempt does not count. It cannot be combined with a delay.
-	Release       bool `protobuf:"varint,6,opt,name=release,proto3" json:"release,omitempty"`
+	Release bool `protobuf:"varint,6,opt,name=release,proto3" json:"release,omitempty"`
+	// The records are delivered again after the delay, and the attempt does not count. It needs the feature
+	// "queue-jobs". Set release too, so that an older server refuses the request instead of counting an attempt.
+	Postpone bool `protobuf:"varint,7,opt,name=postpone,proto3" json:"postpone,omitempty"`
+	// Decides the delay if the queue has a retry_delay: true for the queue's back-off, false for this
+	// request's delay. If it is absent, the longer one applies.
+	UseBackoff    *bool `protobuf:"varint,8,opt,name=use_backoff,json=useBackoff,proto3,oneof" json:"use_backoff,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -528,6 +543,20 @@ func (x *NackRequest) GetRelease() bool {
 	return false
 }
 
+func (x *NackRequest) GetPostpone() bool {
+	if x != nil {
+		return x.Postpone
+	}
+	return false
+}
+
+func (x *NackRequest) GetUseBackoff() bool {
+	if x != nil && x.UseBackoff != nil {
+		return *x.UseBackoff
+	}
+	return false
+}
+
 // The result of Nack.
 type NackResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -584,7 +613,9 @@ type ExtendRequest struct {
 	// 1 to 1000 receipts. They stay valid.
 	Receipts []string `protobuf:"bytes,3,rep,name=receipts,proto3" json:"receipts,omitempty"`
 	// The leases end this long from now, 100 ms to 12 h. The default is the queue's lease.
-	Lease         *durationpb.Duration `protobuf:"bytes,4,opt,name=lease,proto3" json:"lease,omitempty"`
+	Lease *durationpb.Duration `protobuf:"bytes,4,opt,name=lease,proto3" json:"lease,omitempty"`
+	// As in ReceiveRequest.
+	Worker        string `protobuf:"bytes,5,opt,name=worker,proto3" json:"worker,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -645,6 +676,13 @@ func (x *ExtendRequest) GetLease() *durationpb.Duration {
 		return x.Lease
 	}
 	return nil
+}
+
+func (x *ExtendRequest) GetWorker() string {
+	if x != nil {
+		return x.Worker
+	}
+	return ""
 }
 
 // The result of Extend.
@@ -813,7 +851,7 @@ func (x *RejectResponse) GetRefused() []*RefusedReceipt {
 }
 
 // The settings of a queue. In a request, a field that is absent keeps its value, and so does 0 in the
-// first three. The others need the feature "queue-options".
+// first three. The next three need the feature "queue-options", and the others "queue-jobs".
 type QueueSettings struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// How long a worker may hold a record without extending the lease, 100 ms to 12 h. The default is 30 s.
@@ -829,7 +867,18 @@ type QueueSettings struct {
 	Paused *bool `protobuf:"varint,5,opt,name=paused,proto3,oneof" json:"paused,omitempty"`
 	// The longest time for one attempt, 100 ms to 7 days. A lease ends two seconds after that, however it
 	// is extended. 0 removes the limit.
-	JobTimeout    *durationpb.Duration `protobuf:"bytes,6,opt,name=job_timeout,json=jobTimeout,proto3" json:"job_timeout,omitempty"`
+	JobTimeout *durationpb.Duration `protobuf:"bytes,6,opt,name=job_timeout,json=jobTimeout,proto3" json:"job_timeout,omitempty"`
+	// The back-off after a first failed attempt, 1 ms to 7 days. It doubles with each further one, and up to
+	// half of it is added at random. 0 removes it, so that each worker chooses its delays.
+	RetryDelay *durationpb.Duration `protobuf:"bytes,7,opt,name=retry_delay,json=retryDelay,proto3" json:"retry_delay,omitempty"`
+	// The longest back-off, 1 ms to 7 days. 0 restores the default, which is 256 times retry_delay.
+	MaxRetryDelay *durationpb.Duration `protobuf:"bytes,8,opt,name=max_retry_delay,json=maxRetryDelay,proto3" json:"max_retry_delay,omitempty"`
+	// The most deliveries a second of all shards together, from one a day to 1,000,000. 0 removes the limit.
+	RateLimit *float64 `protobuf:"fixed64,9,opt,name=rate_limit,json=rateLimit,proto3,oneof" json:"rate_limit,omitempty"`
+	// For how long the queue only probes, and counts no attempts, when five different jobs have failed and no
+	// later one has succeeded: 1 s to 7 days, or 0 for not at all. The default is 15 minutes, unless max_attempts
+	// was set. A response has the field only if it was set; see DescribeQueueResponse.outage_grace.
+	OutageGrace   *durationpb.Duration `protobuf:"bytes,10,opt,name=outage_grace,json=outageGrace,proto3" json:"outage_grace,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -902,6 +951,34 @@ func (x *QueueSettings) GetPaused() bool {
 func (x *QueueSettings) GetJobTimeout() *durationpb.Duration {
 	if x != nil {
 		return x.JobTimeout
+	}
+	return nil
+}
+
+func (x *QueueSettings) GetRetryDelay() *durationpb.Duration {
+	if x != nil {
+		return x.RetryDelay
+	}
+	return nil
+}
+
+func (x *QueueSettings) GetMaxRetryDelay() *durationpb.Duration {
+	if x != nil {
+		return x.MaxRetryDelay
+	}
+	return nil
+}
+
+func (x *QueueSettings) GetRateLimit() float64 {
+	if x != nil && x.RateLimit != nil {
+		return *x.RateLimit
+	}
+	return 0
+}
+
+func (x *QueueSettings) GetOutageGrace() *durationpb.Duration {
+	if x != nil {
+		return x.OutageGrace
 	}
 	return nil
 }
@@ -1101,7 +1178,11 @@ type DescribeQueueResponse struct {
 	// The number of dead letters.
 	DeadLetters uint64 `protobuf:"varint,4,opt,name=dead_letters,json=deadLetters,proto3" json:"dead_letters,omitempty"`
 	// The stream's incarnation.
-	Incarnation   uint64 `protobuf:"varint,5,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
+	Incarnation uint64 `protobuf:"varint,5,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
+	// The outage_grace that is in effect. It is absent if the queue does not probe.
+	OutageGrace *durationpb.Duration `protobuf:"bytes,6,opt,name=outage_grace,json=outageGrace,proto3" json:"outage_grace,omitempty"`
+	// What the workers have done recently.
+	Activity      *QueueActivity `protobuf:"bytes,7,opt,name=activity,proto3" json:"activity,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1171,6 +1252,111 @@ func (x *DescribeQueueResponse) GetIncarnation() uint64 {
 	return 0
 }
 
+func (x *DescribeQueueResponse) GetOutageGrace() *durationpb.Duration {
+	if x != nil {
+		return x.OutageGrace
+	}
+	return nil
+}
+
+func (x *DescribeQueueResponse) GetActivity() *QueueActivity {
+	if x != nil {
+		return x.Activity
+	}
+	return nil
+}
+
+// The workers of a queue, and their rates in about the last minute. Brokers keep this only in memory.
+type QueueActivity struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The number of workers that wait for jobs or hold some.
+	Workers uint32 `protobuf:"varint,1,opt,name=workers,proto3" json:"workers,omitempty"`
+	// The names of up to 100 of them, in order.
+	WorkerNames []string `protobuf:"bytes,2,rep,name=worker_names,json=workerNames,proto3" json:"worker_names,omitempty"`
+	// Deliveries a second.
+	DeliveredRate float64 `protobuf:"fixed64,3,opt,name=delivered_rate,json=deliveredRate,proto3" json:"delivered_rate,omitempty"`
+	// Acknowledgements a second.
+	DoneRate float64 `protobuf:"fixed64,4,opt,name=done_rate,json=doneRate,proto3" json:"done_rate,omitempty"`
+	// Reported failures and rejections a second.
+	FailedRate float64 `protobuf:"fixed64,5,opt,name=failed_rate,json=failedRate,proto3" json:"failed_rate,omitempty"`
+	// Some brokers did not answer, so the figures may be too low.
+	Partial       bool `protobuf:"varint,6,opt,name=partial,proto3" json:"partial,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *QueueActivity) Reset() {
+	*x = QueueActivity{}
+	mi := &file_varve_v1_queue_proto_msgTypes[17]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *QueueActivity) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*QueueActivity) ProtoMessage() {}
+
+func (x *QueueActivity) ProtoReflect() protoreflect.Message {
+	mi := &file_varve_v1_queue_proto_msgTypes[17]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use QueueActivity.ProtoReflect.Descriptor instead.
+func (*QueueActivity) Descriptor() ([]byte, []int) {
+	return file_varve_v1_queue_proto_rawDescGZIP(), []int{17}
+}
+
+func (x *QueueActivity) GetWorkers() uint32 {
+	if x != nil {
+		return x.Workers
+	}
+	return 0
+}
+
+func (x *QueueActivity) GetWorkerNames() []string {
+	if x != nil {
+		return x.WorkerNames
+	}
+	return nil
+}
+
+func (x *QueueActivity) GetDeliveredRate() float64 {
+	if x != nil {
+		return x.DeliveredRate
+	}
+	return 0
+}
+
+func (x *QueueActivity) GetDoneRate() float64 {
+	if x != nil {
+		return x.DoneRate
+	}
+	return 0
+}
+
+func (x *QueueActivity) GetFailedRate() float64 {
+	if x != nil {
+		return x.FailedRate
+	}
+	return 0
+}
+
+func (x *QueueActivity) GetPartial() bool {
+	if x != nil {
+		return x.Partial
+	}
+	return false
+}
+
 // A queue's progress in one shard.
 type QueueShard struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1197,18 +1383,28 @@ type QueueShard struct {
 	// Whether they would wait even with a higher max_unfinished, because the shard has little space
 	// left for the state of its groups and queues.
 	LowOnSpace bool `protobuf:"varint,11,opt,name=low_on_space,json=lowOnSpace,proto3" json:"low_on_space,omitempty"`
-	// The part of delayed that waits for the time in its own header. The queue learns of such a record
-	// when a worker's request reaches it.
+	// The part of delayed that waits for the time in its own header.
 	Scheduled uint64 `protobuf:"varint,12,opt,name=scheduled,proto3" json:"scheduled,omitempty"`
 	// None of the scheduled records is due before this time. It is absent if there are none.
-	NextDueTime   *timestamppb.Timestamp `protobuf:"bytes,13,opt,name=next_due_time,json=nextDueTime,proto3" json:"next_due_time,omitempty"`
+	NextDueTime *timestamppb.Timestamp `protobuf:"bytes,13,opt,name=next_due_time,json=nextDueTime,proto3" json:"next_due_time,omitempty"`
+	// The part of the backlog that is not leased, delayed or dying. It includes the records that wait for an
+	// earlier one of their key, for the rate limit, or for the end of a pause.
+	Ready uint64 `protobuf:"varint,14,opt,name=ready,proto3" json:"ready,omitempty"`
+	// Since when the oldest ready record has been ready. It is absent if there is none.
+	OldestReadyTime *timestamppb.Timestamp `protobuf:"bytes,15,opt,name=oldest_ready_time,json=oldestReadyTime,proto3" json:"oldest_ready_time,omitempty"`
+	// The part of delayed that waits after a failed attempt.
+	Retrying uint64 `protobuf:"varint,16,opt,name=retrying,proto3" json:"retrying,omitempty"`
+	// Not all of the backlog has been read, because it is long or the bucket is slow. The rest counts as ready.
+	Estimated bool `protobuf:"varint,17,opt,name=estimated,proto3" json:"estimated,omitempty"`
+	// The shard only probes until this time, or until a job succeeds. It is absent unless the shard is probing.
+	ProbingUntil  *timestamppb.Timestamp `protobuf:"bytes,18,opt,name=probing_until,json=probingUntil,proto3" json:"probing_until,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *QueueShard) Reset() {
 	*x = QueueShard{}
-	mi := &file_varve_v1_queue_proto_msgTypes[17]
+	mi := &file_varve_v1_queue_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1220,7 +1416,7 @@ func (x *QueueShard) String() string {
 func (*QueueShard) ProtoMessage() {}
 
 func (x *QueueShard) ProtoReflect() protoreflect.Message {
-	mi := &file_varve_v1_queue_proto_msgTypes[17]
+	mi := &file_varve_v1_queue_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1233,7 +1429,7 @@ func (x *QueueShard) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueueShard.ProtoReflect.Descriptor instead.
 func (*QueueShard) Descriptor() ([]byte, []int) {
-	return file_varve_v1_queue_proto_rawDescGZIP(), []int{17}
+	return file_varve_v1_queue_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *QueueShard) GetShard() uint32 {
@@ -1327,6 +1523,41 @@ func (x *QueueShard) GetNextDueTime() *timestamppb.Timestamp {
 	return nil
 }
 
+func (x *QueueShard) GetReady() uint64 {
+	if x != nil {
+		return x.Ready
+	}
+	return 0
+}
+
+func (x *QueueShard) GetOldestReadyTime() *timestamppb.Timestamp {
+	if x != nil {
+		return x.OldestReadyTime
+	}
+	return nil
+}
+
+func (x *QueueShard) GetRetrying() uint64 {
+	if x != nil {
+		return x.Retrying
+	}
+	return 0
+}
+
+func (x *QueueShard) GetEstimated() bool {
+	if x != nil {
+		return x.Estimated
+	}
+	return false
+}
+
+func (x *QueueShard) GetProbingUntil() *timestamppb.Timestamp {
+	if x != nil {
+		return x.ProbingUntil
+	}
+	return nil
+}
+
 // A request to delete a queue.
 type DeleteQueueRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1342,7 +1573,7 @@ type DeleteQueueRequest struct {
 
 func (x *DeleteQueueRequest) Reset() {
 	*x = DeleteQueueRequest{}
-	mi := &file_varve_v1_queue_proto_msgTypes[18]
+	mi := &file_varve_v1_queue_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1354,7 +1585,7 @@ func (x *DeleteQueueRequest) String() string {
 func (*DeleteQueueRequest) ProtoMessage() {}
 
 func (x *DeleteQueueRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_varve_v1_queue_proto_msgTypes[18]
+	mi := &file_varve_v1_queue_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1367,7 +1598,7 @@ func (x *DeleteQueueRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteQueueRequest.ProtoReflect.Descriptor instead.
 func (*DeleteQueueRequest) Descriptor() ([]byte, []int) {
-	return file_varve_v1_queue_proto_rawDescGZIP(), []int{18}
+	return file_varve_v1_queue_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *DeleteQueueRequest) GetStream() string {
@@ -1400,7 +1631,7 @@ type DeleteQueueResponse struct {
 
 func (x *DeleteQueueResponse) Reset() {
 	*x = DeleteQueueResponse{}
-	mi := &file_varve_v1_queue_proto_msgTypes[19]
+	mi := &file_varve_v1_queue_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1412,7 +1643,7 @@ func (x *DeleteQueueResponse) String() string {
 func (*DeleteQueueResponse) ProtoMessage() {}
 
 func (x *DeleteQueueResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_varve_v1_queue_proto_msgTypes[19]
+	mi := &file_varve_v1_queue_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1425,7 +1656,7 @@ func (x *DeleteQueueResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteQueueResponse.ProtoReflect.Descriptor instead.
 func (*DeleteQueueResponse) Descriptor() ([]byte, []int) {
-	return file_varve_v1_queue_proto_rawDescGZIP(), []int{19}
+	return file_varve_v1_queue_proto_rawDescGZIP(), []int{20}
 }
 
 // A record that was rejected or has no attempts left.
@@ -1451,7 +1682,7 @@ type DeadLetter struct {
 
 func (x *DeadLetter) Reset() {
 	*x = DeadLetter{}
-	mi := &file_varve_v1_queue_proto_msgTypes[20]
+	mi := &file_varve_v1_queue_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1463,7 +1694,7 @@ func (x *DeadLetter) String() string {
 func (*DeadLetter) ProtoMessage() {}
 
 func (x *DeadLetter) ProtoReflect() protoreflect.Message {
-	mi := &file_varve_v1_queue_proto_msgTypes[20]
+	mi := &file_varve_v1_queue_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1476,7 +1707,7 @@ func (x *DeadLetter) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeadLetter.ProtoReflect.Descriptor instead.
 func (*DeadLetter) Descriptor() ([]byte, []int) {
-	return file_varve_v1_queue_proto_rawDescGZIP(), []int{20}
+	return file_varve_v1_queue_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *DeadLetter) GetId() uint64 {
@@ -1547,7 +1778,7 @@ type ListDeadLettersRequest struct {
 
 func (x *ListDeadLettersRequest) Reset() {
 	*x = ListDeadLettersRequest{}
-	mi := &file_varve_v1_queue_proto_msgTypes[21]
+	mi := &file_varve_v1_queue_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1559,7 +1790,7 @@ func (x *ListDeadLettersRequest) String() string {
 func (*ListDeadLettersRequest) ProtoMessage() {}
 
 func (x *ListDeadLettersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_varve_v1_queue_proto_msgTypes[21]
+	mi := &file_varve_v1_queue_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1572,7 +1803,7 @@ func (x *ListDeadLettersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListDeadLettersRequest.ProtoReflect.Descriptor instead.
 func (*ListDeadLettersRequest) Descriptor() ([]byte, []int) {
-	return file_varve_v1_queue_proto_rawDescGZIP(), []int{21}
+	return file_varve_v1_queue_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *ListDeadLettersRequest) GetStream() string {
@@ -1625,7 +1856,7 @@ type ListDeadLettersResponse struct {
 
 func (x *ListDeadLettersResponse) Reset() {
 	*x = ListDeadLettersResponse{}
-	mi := &file_varve_v1_queue_proto_msgTypes[22]
+	mi := &file_varve_v1_queue_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1637,7 +1868,7 @@ func (x *ListDeadLettersResponse) String() string {
 func (*ListDeadLettersResponse) ProtoMessage() {}
 
 func (x *ListDeadLettersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_varve_v1_queue_proto_msgTypes[22]
+	mi := &file_varve_v1_queue_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1650,7 +1881,7 @@ func (x *ListDeadLettersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListDeadLettersResponse.ProtoReflect.Descriptor instead.
 func (*ListDeadLettersResponse) Descriptor() ([]byte, []int) {
-	return file_varve_v1_queue_proto_rawDescGZIP(), []int{22}
+	return file_varve_v1_queue_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *ListDeadLettersResponse) GetLetters() []*DeadLetter {
@@ -1693,7 +1924,7 @@ type RedriveDeadLettersRequest struct {
 
 func (x *RedriveDeadLettersRequest) Reset() {
 	*x = RedriveDeadLettersRequest{}
-	mi := &file_varve_v1_queue_proto_msgTypes[23]
+	mi := &file_varve_v1_queue_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1705,7 +1936,7 @@ func (x *RedriveDeadLettersRequest) String() string {
 func (*RedriveDeadLettersRequest) ProtoMessage() {}
 
 func (x *RedriveDeadLettersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_varve_v1_queue_proto_msgTypes[23]
+	mi := &file_varve_v1_queue_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1718,7 +1949,7 @@ func (x *RedriveDeadLettersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RedriveDeadLettersRequest.ProtoReflect.Descriptor instead.
 func (*RedriveDeadLettersRequest) Descriptor() ([]byte, []int) {
-	return file_varve_v1_queue_proto_rawDescGZIP(), []int{23}
+	return file_varve_v1_queue_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *RedriveDeadLettersRequest) GetStream() string {
@@ -1767,7 +1998,7 @@ type RedriveDeadLettersResponse struct {
 
 func (x *RedriveDeadLettersResponse) Reset() {
 	*x = RedriveDeadLettersResponse{}
-	mi := &file_varve_v1_queue_proto_msgTypes[24]
+	mi := &file_varve_v1_queue_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1779,7 +2010,7 @@ func (x *RedriveDeadLettersResponse) String() string {
 func (*RedriveDeadLettersResponse) ProtoMessage() {}
 
 func (x *RedriveDeadLettersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_varve_v1_queue_proto_msgTypes[24]
+	mi := &file_varve_v1_queue_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1792,7 +2023,7 @@ func (x *RedriveDeadLettersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RedriveDeadLettersResponse.ProtoReflect.Descriptor instead.
 func (*RedriveDeadLettersResponse) Descriptor() ([]byte, []int) {
-	return file_varve_v1_queue_proto_rawDescGZIP(), []int{24}
+	return file_varve_v1_queue_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *RedriveDeadLettersResponse) GetCount() uint64 {
@@ -1821,7 +2052,7 @@ type DiscardDeadLettersRequest struct {
 
 func (x *DiscardDeadLettersRequest) Reset() {
 	*x = DiscardDeadLettersRequest{}
-	mi := &file_varve_v1_queue_proto_msgTypes[25]
+	mi := &file_varve_v1_queue_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1833,7 +2064,7 @@ func (x *DiscardDeadLettersRequest) String() string {
 func (*DiscardDeadLettersRequest) ProtoMessage() {}
 
 func (x *DiscardDeadLettersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_varve_v1_queue_proto_msgTypes[25]
+	mi := &file_varve_v1_queue_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1846,7 +2077,7 @@ func (x *DiscardDeadLettersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiscardDeadLettersRequest.ProtoReflect.Descriptor instead.
 func (*DiscardDeadLettersRequest) Descriptor() ([]byte, []int) {
-	return file_varve_v1_queue_proto_rawDescGZIP(), []int{25}
+	return file_varve_v1_queue_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *DiscardDeadLettersRequest) GetStream() string {
@@ -1895,7 +2126,7 @@ type DiscardDeadLettersResponse struct {
 
 func (x *DiscardDeadLettersResponse) Reset() {
 	*x = DiscardDeadLettersResponse{}
-	mi := &file_varve_v1_queue_proto_msgTypes[26]
+	mi := &file_varve_v1_queue_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1907,7 +2138,7 @@ func (x *DiscardDeadLettersResponse) String() string {
 func (*DiscardDeadLettersResponse) ProtoMessage() {}
 
 func (x *DiscardDeadLettersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_varve_v1_queue_proto_msgTypes[26]
+	mi := &file_varve_v1_queue_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1920,7 +2151,7 @@ func (x *DiscardDeadLettersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiscardDeadLettersResponse.ProtoReflect.Descriptor instead.
 func (*DiscardDeadLettersResponse) Descriptor() ([]byte, []int) {
-	return file_varve_v1_queue_proto_rawDescGZIP(), []int{26}
+	return file_varve_v1_queue_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *DiscardDeadLettersResponse) GetCount() uint64 {
@@ -1934,14 +2165,15 @@ var File_varve_v1_queue_proto protoreflect.FileDescriptor
 
 const file_varve_v1_queue_proto_rawDesc = "" +
 	"\n" +
-	"\x14varve/v1/queue.proto\x12\bvarve.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x14varve/v1/error.proto\x1a\x15varve/v1/record.proto\"\xc5\x01\n" +
+	"\x14varve/v1/queue.proto\x12\bvarve.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x14varve/v1/error.proto\x1a\x15varve/v1/record.proto\"\xdd\x01\n" +
 	"\x0eReceiveRequest\x12\x16\n" +
 	"\x06stream\x18\x01 \x01(\tR\x06stream\x12%\n" +
 	"\vincarnation\x18\x02 \x01(\x04H\x00R\vincarnation\x88\x01\x01\x12\x14\n" +
 	"\x05group\x18\x03 \x01(\tR\x05group\x12\x1f\n" +
 	"\vmax_records\x18\x04 \x01(\rR\n" +
 	"maxRecords\x12-\n" +
-	"\x04wait\x18\x05 \x01(\v2\x19.google.protobuf.DurationR\x04waitB\x0e\n" +
+	"\x04wait\x18\x05 \x01(\v2\x19.google.protobuf.DurationR\x04wait\x12\x16\n" +
+	"\x06worker\x18\x06 \x01(\tR\x06workerB\x0e\n" +
 	"\f_incarnation\"g\n" +
 	"\x0fReceiveResponse\x122\n" +
 	"\n" +
@@ -1967,21 +2199,26 @@ const file_varve_v1_queue_proto_rawDesc = "" +
 	"\x05group\x18\x02 \x01(\tR\x05group\x12\x1a\n" +
 	"\breceipts\x18\x03 \x03(\tR\breceipts\"A\n" +
 	"\vAckResponse\x122\n" +
-	"\arefused\x18\x01 \x03(\v2\x18.varve.v1.RefusedReceiptR\arefused\"\xba\x01\n" +
+	"\arefused\x18\x01 \x03(\v2\x18.varve.v1.RefusedReceiptR\arefused\"\x8c\x02\n" +
 	"\vNackRequest\x12\x16\n" +
 	"\x06stream\x18\x01 \x01(\tR\x06stream\x12\x14\n" +
 	"\x05group\x18\x02 \x01(\tR\x05group\x12\x1a\n" +
 	"\breceipts\x18\x03 \x03(\tR\breceipts\x12/\n" +
 	"\x05delay\x18\x04 \x01(\v2\x19.google.protobuf.DurationR\x05delay\x12\x16\n" +
 	"\x06reason\x18\x05 \x01(\tR\x06reason\x12\x18\n" +
-	"\arelease\x18\x06 \x01(\bR\arelease\"B\n" +
+	"\arelease\x18\x06 \x01(\bR\arelease\x12\x1a\n" +
+	"\bpostpone\x18\a \x01(\bR\bpostpone\x12$\n" +
+	"\vuse_backoff\x18\b \x01(\bH\x00R\n" +
+	"useBackoff\x88\x01\x01B\x0e\n" +
+	"\f_use_backoff\"B\n" +
 	"\fNackResponse\x122\n" +
-	"\arefused\x18\x01 \x03(\v2\x18.varve.v1.RefusedReceiptR\arefused\"\x8a\x01\n" +
+	"\arefused\x18\x01 \x03(\v2\x18.varve.v1.RefusedReceiptR\arefused\"\xa2\x01\n" +
 	"\rExtendRequest\x12\x16\n" +
 	"\x06stream\x18\x01 \x01(\tR\x06stream\x12\x14\n" +
 	"\x05group\x18\x02 \x01(\tR\x05group\x12\x1a\n" +
 	"\breceipts\x18\x03 \x03(\tR\breceipts\x12/\n" +
-	"\x05lease\x18\x04 \x01(\v2\x19.google.protobuf.DurationR\x05lease\"D\n" +
+	"\x05lease\x18\x04 \x01(\v2\x19.google.protobuf.DurationR\x05lease\x12\x16\n" +
+	"\x06worker\x18\x05 \x01(\tR\x06worker\"D\n" +
 	"\x0eExtendResponse\x122\n" +
 	"\arefused\x18\x01 \x03(\v2\x18.varve.v1.RefusedReceiptR\arefused\"q\n" +
 	"\rRejectRequest\x12\x16\n" +
@@ -1990,7 +2227,7 @@ const file_varve_v1_queue_proto_rawDesc = "" +
 	"\breceipts\x18\x03 \x03(\tR\breceipts\x12\x16\n" +
 	"\x06reason\x18\x04 \x01(\tR\x06reason\"D\n" +
 	"\x0eRejectResponse\x122\n" +
-	"\arefused\x18\x01 \x03(\v2\x18.varve.v1.RefusedReceiptR\arefused\"\x99\x02\n" +
+	"\arefused\x18\x01 \x03(\v2\x18.varve.v1.RefusedReceiptR\arefused\"\x89\x04\n" +
 	"\rQueueSettings\x12/\n" +
 	"\x05lease\x18\x01 \x01(\v2\x19.google.protobuf.DurationR\x05lease\x12!\n" +
 	"\fmax_attempts\x18\x02 \x01(\rR\vmaxAttempts\x12%\n" +
@@ -1998,10 +2235,18 @@ const file_varve_v1_queue_proto_rawDesc = "" +
 	"\aordered\x18\x04 \x01(\bH\x00R\aordered\x88\x01\x01\x12\x1b\n" +
 	"\x06paused\x18\x05 \x01(\bH\x01R\x06paused\x88\x01\x01\x12:\n" +
 	"\vjob_timeout\x18\x06 \x01(\v2\x19.google.protobuf.DurationR\n" +
-	"jobTimeoutB\n" +
+	"jobTimeout\x12:\n" +
+	"\vretry_delay\x18\a \x01(\v2\x19.google.protobuf.DurationR\n" +
+	"retryDelay\x12A\n" +
+	"\x0fmax_retry_delay\x18\b \x01(\v2\x19.google.protobuf.DurationR\rmaxRetryDelay\x12\"\n" +
+	"\n" +
+	"rate_limit\x18\t \x01(\x01H\x02R\trateLimit\x88\x01\x01\x12<\n" +
+	"\foutage_grace\x18\n" +
+	" \x01(\v2\x19.google.protobuf.DurationR\voutageGraceB\n" +
 	"\n" +
 	"\b_orderedB\t\n" +
-	"\a_paused\"\xb1\x01\n" +
+	"\a_pausedB\r\n" +
+	"\v_rate_limit\"\xb1\x01\n" +
 	"\x15ConfigureQueueRequest\x12\x16\n" +
 	"\x06stream\x18\x01 \x01(\tR\x06stream\x12%\n" +
 	"\vincarnation\x18\x02 \x01(\x04H\x00R\vincarnation\x88\x01\x01\x12\x14\n" +
@@ -2014,13 +2259,23 @@ const file_varve_v1_queue_proto_rawDesc = "" +
 	"\x06stream\x18\x01 \x01(\tR\x06stream\x12%\n" +
 	"\vincarnation\x18\x02 \x01(\x04H\x00R\vincarnation\x88\x01\x01\x12\x14\n" +
 	"\x05group\x18\x03 \x01(\tR\x05groupB\x0e\n" +
-	"\f_incarnation\"\xf1\x01\n" +
+	"\f_incarnation\"\xe4\x02\n" +
 	"\x15DescribeQueueResponse\x123\n" +
 	"\bsettings\x18\x01 \x01(\v2\x17.varve.v1.QueueSettingsR\bsettings\x12,\n" +
 	"\x06shards\x18\x02 \x03(\v2\x14.varve.v1.QueueShardR\x06shards\x120\n" +
 	"\bredriven\x18\x03 \x01(\v2\x14.varve.v1.QueueShardR\bredriven\x12!\n" +
 	"\fdead_letters\x18\x04 \x01(\x04R\vdeadLetters\x12 \n" +
-	"\vincarnation\x18\x05 \x01(\x04R\vincarnation\"\x8c\x03\n" +
+	"\vincarnation\x18\x05 \x01(\x04R\vincarnation\x12<\n" +
+	"\foutage_grace\x18\x06 \x01(\v2\x19.google.protobuf.DurationR\voutageGrace\x123\n" +
+	"\bactivity\x18\a \x01(\v2\x17.varve.v1.QueueActivityR\bactivity\"\xcb\x01\n" +
+	"\rQueueActivity\x12\x18\n" +
+	"\aworkers\x18\x01 \x01(\rR\aworkers\x12!\n" +
+	"\fworker_names\x18\x02 \x03(\tR\vworkerNames\x12%\n" +
+	"\x0edelivered_rate\x18\x03 \x01(\x01R\rdeliveredRate\x12\x1b\n" +
+	"\tdone_rate\x18\x04 \x01(\x01R\bdoneRate\x12\x1f\n" +
+	"\vfailed_rate\x18\x05 \x01(\x01R\n" +
+	"failedRate\x12\x18\n" +
+	"\apartial\x18\x06 \x01(\bR\apartial\"\xe5\x04\n" +
 	"\n" +
 	"QueueShard\x12\x14\n" +
 	"\x05shard\x18\x01 \x01(\rR\x05shard\x12\x1a\n" +
@@ -2037,7 +2292,12 @@ const file_varve_v1_queue_proto_rawDesc = "" +
 	"\flow_on_space\x18\v \x01(\bR\n" +
 	"lowOnSpace\x12\x1c\n" +
 	"\tscheduled\x18\f \x01(\x04R\tscheduled\x12>\n" +
-	"\rnext_due_time\x18\r \x01(\v2\x1a.google.protobuf.TimestampR\vnextDueTime\"y\n" +
+	"\rnext_due_time\x18\r \x01(\v2\x1a.google.protobuf.TimestampR\vnextDueTime\x12\x14\n" +
+	"\x05ready\x18\x0e \x01(\x04R\x05ready\x12F\n" +
+	"\x11oldest_ready_time\x18\x0f \x01(\v2\x1a.google.protobuf.TimestampR\x0foldestReadyTime\x12\x1a\n" +
+	"\bretrying\x18\x10 \x01(\x04R\bretrying\x12\x1c\n" +
+	"\testimated\x18\x11 \x01(\bR\testimated\x12?\n" +
+	"\rprobing_until\x18\x12 \x01(\v2\x1a.google.protobuf.TimestampR\fprobingUntil\"y\n" +
 	"\x12DeleteQueueRequest\x12\x16\n" +
 	"\x06stream\x18\x01 \x01(\tR\x06stream\x12%\n" +
 	"\vincarnation\x18\x02 \x01(\x04H\x00R\vincarnation\x88\x01\x01\x12\x14\n" +
@@ -2110,7 +2370,7 @@ func file_varve_v1_queue_proto_rawDescGZIP() []byte {
 	return file_varve_v1_queue_proto_rawDescData
 }
 
-var file_varve_v1_queue_proto_msgTypes = make([]protoimpl.MessageInfo, 27)
+var file_varve_v1_queue_proto_msgTypes = make([]protoimpl.MessageInfo, 28)
 var file_varve_v1_queue_proto_goTypes = []any{
 	(*ReceiveRequest)(nil),             // 0: varve.v1.ReceiveRequest
 	(*ReceiveResponse)(nil),            // 1: varve.v1.ReceiveResponse
@@ -2129,72 +2389,80 @@ var file_varve_v1_queue_proto_goTypes = []any{
 	(*ConfigureQueueResponse)(nil),     // 14: varve.v1.ConfigureQueueResponse
 	(*DescribeQueueRequest)(nil),       // 15: varve.v1.DescribeQueueRequest
 	(*DescribeQueueResponse)(nil),      // 16: varve.v1.DescribeQueueResponse
-	(*QueueShard)(nil),                 // 17: varve.v1.QueueShard
-	(*DeleteQueueRequest)(nil),         // 18: varve.v1.DeleteQueueRequest
-	(*DeleteQueueResponse)(nil),        // 19: varve.v1.DeleteQueueResponse
-	(*DeadLetter)(nil),                 // 20: varve.v1.DeadLetter
-	(*ListDeadLettersRequest)(nil),     // 21: varve.v1.ListDeadLettersRequest
-	(*ListDeadLettersResponse)(nil),    // 22: varve.v1.ListDeadLettersResponse
-	(*RedriveDeadLettersRequest)(nil),  // 23: varve.v1.RedriveDeadLettersRequest
-	(*RedriveDeadLettersResponse)(nil), // 24: varve.v1.RedriveDeadLettersResponse
-	(*DiscardDeadLettersRequest)(nil),  // 25: varve.v1.DiscardDeadLettersRequest
-	(*DiscardDeadLettersResponse)(nil), // 26: varve.v1.DiscardDeadLettersResponse
-	(*durationpb.Duration)(nil),        // 27: google.protobuf.Duration
-	(*Record)(nil),                     // 28: varve.v1.Record
-	(*ErrorDetail)(nil),                // 29: varve.v1.ErrorDetail
-	(*timestamppb.Timestamp)(nil),      // 30: google.protobuf.Timestamp
+	(*QueueActivity)(nil),              // 17: varve.v1.QueueActivity
+	(*QueueShard)(nil),                 // 18: varve.v1.QueueShard
+	(*DeleteQueueRequest)(nil),         // 19: varve.v1.DeleteQueueRequest
+	(*DeleteQueueResponse)(nil),        // 20: varve.v1.DeleteQueueResponse
+	(*DeadLetter)(nil),                 // 21: varve.v1.DeadLetter
+	(*ListDeadLettersRequest)(nil),     // 22: varve.v1.ListDeadLettersRequest
+	(*ListDeadLettersResponse)(nil),    // 23: varve.v1.ListDeadLettersResponse
+	(*RedriveDeadLettersRequest)(nil),  // 24: varve.v1.RedriveDeadLettersRequest
+	(*RedriveDeadLettersResponse)(nil), // 25: varve.v1.RedriveDeadLettersResponse
+	(*DiscardDeadLettersRequest)(nil),  // 26: varve.v1.DiscardDeadLettersRequest
+	(*DiscardDeadLettersResponse)(nil), // 27: varve.v1.DiscardDeadLettersResponse
+	(*durationpb.Duration)(nil),        // 28: google.protobuf.Duration
+	(*Record)(nil),                     // 29: varve.v1.Record
+	(*ErrorDetail)(nil),                // 30: varve.v1.ErrorDetail
+	(*timestamppb.Timestamp)(nil),      // 31: google.protobuf.Timestamp
 }
 var file_varve_v1_queue_proto_depIdxs = []int32{
-	27, // 0: varve.v1.ReceiveRequest.wait:type_name -> google.protobuf.Duration
+	28, // 0: varve.v1.ReceiveRequest.wait:type_name -> google.protobuf.Duration
 	2,  // 1: varve.v1.ReceiveResponse.deliveries:type_name -> varve.v1.Delivery
-	28, // 2: varve.v1.Delivery.record:type_name -> varve.v1.Record
-	27, // 3: varve.v1.Delivery.lease:type_name -> google.protobuf.Duration
-	27, // 4: varve.v1.Delivery.job_timeout:type_name -> google.protobuf.Duration
-	29, // 5: varve.v1.RefusedReceipt.error:type_name -> varve.v1.ErrorDetail
+	29, // 2: varve.v1.Delivery.record:type_name -> varve.v1.Record
+	28, // 3: varve.v1.Delivery.lease:type_name -> google.protobuf.Duration
+	28, // 4: varve.v1.Delivery.job_timeout:type_name -> google.protobuf.Duration
+	30, // 5: varve.v1.RefusedReceipt.error:type_name -> varve.v1.ErrorDetail
 	3,  // 6: varve.v1.AckResponse.refused:type_name -> varve.v1.RefusedReceipt
-	27, // 7: varve.v1.NackRequest.delay:type_name -> google.protobuf.Duration
+	28, // 7: varve.v1.NackRequest.delay:type_name -> google.protobuf.Duration
 	3,  // 8: varve.v1.NackResponse.refused:type_name -> varve.v1.RefusedReceipt
-	27, // 9: varve.v1.ExtendRequest.lease:type_name -> google.protobuf.Duration
+	28, // 9: varve.v1.ExtendRequest.lease:type_name -> google.protobuf.Duration
 	3,  // 10: varve.v1.ExtendResponse.refused:type_name -> varve.v1.RefusedReceipt
 	3,  // 11: varve.v1.RejectResponse.refused:type_name -> varve.v1.RefusedReceipt
-	27, // 12: varve.v1.QueueSettings.lease:type_name -> google.protobuf.Duration
-	27, // 13: varve.v1.QueueSettings.job_timeout:type_name -> google.protobuf.Duration
-	12, // 14: varve.v1.ConfigureQueueRequest.settings:type_name -> varve.v1.QueueSettings
-	12, // 15: varve.v1.ConfigureQueueResponse.settings:type_name -> varve.v1.QueueSettings
-	12, // 16: varve.v1.DescribeQueueResponse.settings:type_name -> varve.v1.QueueSettings
-	17, // 17: varve.v1.DescribeQueueResponse.shards:type_name -> varve.v1.QueueShard
-	17, // 18: varve.v1.DescribeQueueResponse.redriven:type_name -> varve.v1.QueueShard
-	30, // 19: varve.v1.QueueShard.next_due_time:type_name -> google.protobuf.Timestamp
-	28, // 20: varve.v1.DeadLetter.record:type_name -> varve.v1.Record
-	30, // 21: varve.v1.DeadLetter.dead_time:type_name -> google.protobuf.Timestamp
-	20, // 22: varve.v1.ListDeadLettersResponse.letters:type_name -> varve.v1.DeadLetter
-	0,  // 23: varve.v1.QueueService.Receive:input_type -> varve.v1.ReceiveRequest
-	4,  // 24: varve.v1.QueueService.Ack:input_type -> varve.v1.AckRequest
-	6,  // 25: varve.v1.QueueService.Nack:input_type -> varve.v1.NackRequest
-	8,  // 26: varve.v1.QueueService.Extend:input_type -> varve.v1.ExtendRequest
-	10, // 27: varve.v1.QueueService.Reject:input_type -> varve.v1.RejectRequest
-	13, // 28: varve.v1.QueueService.ConfigureQueue:input_type -> varve.v1.ConfigureQueueRequest
-	15, // 29: varve.v1.QueueService.DescribeQueue:input_type -> varve.v1.DescribeQueueRequest
-	18, // 30: varve.v1.QueueService.DeleteQueue:input_type -> varve.v1.DeleteQueueRequest
-	21, // 31: varve.v1.QueueService.ListDeadLetters:input_type -> varve.v1.ListDeadLettersRequest
-	23, // 32: varve.v1.QueueService.RedriveDeadLetters:input_type -> varve.v1.RedriveDeadLettersRequest
-	25, // 33: varve.v1.QueueService.DiscardDeadLetters:input_type -> varve.v1.DiscardDeadLettersRequest
-	1,  // 34: varve.v1.QueueService.Receive:output_type -> varve.v1.ReceiveResponse
-	5,  // 35: varve.v1.QueueService.Ack:output_type -> varve.v1.AckResponse
-	7,  // 36: varve.v1.QueueService.Nack:output_type -> varve.v1.NackResponse
-	9,  // 37: varve.v1.QueueService.Extend:output_type -> varve.v1.ExtendResponse
-	11, // 38: varve.v1.QueueService.Reject:output_type -> varve.v1.RejectResponse
-	14, // 39: varve.v1.QueueService.ConfigureQueue:output_type -> varve.v1.ConfigureQueueResponse
-	16, // 40: varve.v1.QueueService.DescribeQueue:output_type -> varve.v1.DescribeQueueResponse
-	19, // 41: varve.v1.QueueService.DeleteQueue:output_type -> varve.v1.DeleteQueueResponse
-	22, // 42: varve.v1.QueueService.ListDeadLetters:output_type -> varve.v1.ListDeadLettersResponse
-	24, // 43: varve.v1.QueueService.RedriveDeadLetters:output_type -> varve.v1.RedriveDeadLettersResponse
-	26, // 44: varve.v1.QueueService.DiscardDeadLetters:output_type -> varve.v1.DiscardDeadLettersResponse
-	34, // [34:45] is the sub-list for method output_type
-	23, // [23:34] is the sub-list for method input_type
-	23, // [23:23] is the sub-list for extension type_name
-	23, // [23:23] is the sub-list for extension extendee
-	0,  // [0:23] is the sub-list for field type_name
+	28, // 12: varve.v1.QueueSettings.lease:type_name -> google.protobuf.Duration
+	28, // 13: varve.v1.QueueSettings.job_timeout:type_name -> google.protobuf.Duration
+	28, // 14: varve.v1.QueueSettings.retry_delay:type_name -> google.protobuf.Duration
+	28, // 15: varve.v1.QueueSettings.max_retry_delay:type_name -> google.protobuf.Duration
+	28, // 16: varve.v1.QueueSettings.outage_grace:type_name -> google.protobuf.Duration
+	12, // 17: varve.v1.ConfigureQueueRequest.settings:type_name -> varve.v1.QueueSettings
+	12, // 18: varve.v1.ConfigureQueueResponse.settings:type_name -> varve.v1.QueueSettings
+	12, // 19: varve.v1.DescribeQueueResponse.settings:type_name -> varve.v1.QueueSettings
+	18, // 20: varve.v1.DescribeQueueResponse.shards:type_name -> varve.v1.QueueShard
+	18, // 21: varve.v1.DescribeQueueResponse.redriven:type_name -> varve.v1.QueueShard
+	28, // 22: varve.v1.DescribeQueueResponse.outage_grace:type_name -> google.protobuf.Duration
+	17, // 23: varve.v1.DescribeQueueResponse.activity:type_name -> varve.v1.QueueActivity
+	31, // 24: varve.v1.QueueShard.next_due_time:type_name -> google.protobuf.Timestamp
+	31, // 25: varve.v1.QueueShard.oldest_ready_time:type_name -> google.protobuf.Timestamp
+	31, // 26: varve.v1.QueueShard.probing_until:type_name -> google.protobuf.Timestamp
+	29, // 27: varve.v1.DeadLetter.record:type_name -> varve.v1.Record
+	31, // 28: varve.v1.DeadLetter.dead_time:type_name -> google.protobuf.Timestamp
+	21, // 29: varve.v1.ListDeadLettersResponse.letters:type_name -> varve.v1.DeadLetter
+	0,  // 30: varve.v1.QueueService.Receive:input_type -> varve.v1.ReceiveRequest
+	4,  // 31: varve.v1.QueueService.Ack:input_type -> varve.v1.AckRequest
+	6,  // 32: varve.v1.QueueService.Nack:input_type -> varve.v1.NackRequest
+	8,  // 33: varve.v1.QueueService.Extend:input_type -> varve.v1.ExtendRequest
+	10, // 34: varve.v1.QueueService.Reject:input_type -> varve.v1.RejectRequest
+	13, // 35: varve.v1.QueueService.ConfigureQueue:input_type -> varve.v1.ConfigureQueueRequest
+	15, // 36: varve.v1.QueueService.DescribeQueue:input_type -> varve.v1.DescribeQueueRequest
+	19, // 37: varve.v1.QueueService.DeleteQueue:input_type -> varve.v1.DeleteQueueRequest
+	22, // 38: varve.v1.QueueService.ListDeadLetters:input_type -> varve.v1.ListDeadLettersRequest
+	24, // 39: varve.v1.QueueService.RedriveDeadLetters:input_type -> varve.v1.RedriveDeadLettersRequest
+	26, // 40: varve.v1.QueueService.DiscardDeadLetters:input_type -> varve.v1.DiscardDeadLettersRequest
+	1,  // 41: varve.v1.QueueService.Receive:output_type -> varve.v1.ReceiveResponse
+	5,  // 42: varve.v1.QueueService.Ack:output_type -> varve.v1.AckResponse
+	7,  // 43: varve.v1.QueueService.Nack:output_type -> varve.v1.NackResponse
+	9,  // 44: varve.v1.QueueService.Extend:output_type -> varve.v1.ExtendResponse
+	11, // 45: varve.v1.QueueService.Reject:output_type -> varve.v1.RejectResponse
+	14, // 46: varve.v1.QueueService.ConfigureQueue:output_type -> varve.v1.ConfigureQueueResponse
+	16, // 47: varve.v1.QueueService.DescribeQueue:output_type -> varve.v1.DescribeQueueResponse
+	20, // 48: varve.v1.QueueService.DeleteQueue:output_type -> varve.v1.DeleteQueueResponse
+	23, // 49: varve.v1.QueueService.ListDeadLetters:output_type -> varve.v1.ListDeadLettersResponse
+	25, // 50: varve.v1.QueueService.RedriveDeadLetters:output_type -> varve.v1.RedriveDeadLettersResponse
+	27, // 51: varve.v1.QueueService.DiscardDeadLetters:output_type -> varve.v1.DiscardDeadLettersResponse
+	41, // [41:52] is the sub-list for method output_type
+	30, // [30:41] is the sub-list for method input_type
+	30, // [30:30] is the sub-list for extension type_name
+	30, // [30:30] is the sub-list for extension extendee
+	0,  // [0:30] is the sub-list for field type_name
 }
 
 func init() { file_varve_v1_queue_proto_init() }
@@ -2205,21 +2473,22 @@ func file_varve_v1_queue_proto_init() {
 	file_varve_v1_error_proto_init()
 	file_varve_v1_record_proto_init()
 	file_varve_v1_queue_proto_msgTypes[0].OneofWrappers = []any{}
+	file_varve_v1_queue_proto_msgTypes[6].OneofWrappers = []any{}
 	file_varve_v1_queue_proto_msgTypes[12].OneofWrappers = []any{}
 	file_varve_v1_queue_proto_msgTypes[13].OneofWrappers = []any{}
 	file_varve_v1_queue_proto_msgTypes[15].OneofWrappers = []any{}
-	file_varve_v1_queue_proto_msgTypes[18].OneofWrappers = []any{}
-	file_varve_v1_queue_proto_msgTypes[21].OneofWrappers = []any{}
+	file_varve_v1_queue_proto_msgTypes[19].OneofWrappers = []any{}
 	file_varve_v1_queue_proto_msgTypes[22].OneofWrappers = []any{}
 	file_varve_v1_queue_proto_msgTypes[23].OneofWrappers = []any{}
-	file_varve_v1_queue_proto_msgTypes[25].OneofWrappers = []any{}
+	file_varve_v1_queue_proto_msgTypes[24].OneofWrappers = []any{}
+	file_varve_v1_queue_proto_msgTypes[26].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_varve_v1_queue_proto_rawDesc), len(file_varve_v1_queue_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   27,
+			NumMessages:   28,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

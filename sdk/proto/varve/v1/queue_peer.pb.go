@@ -58,7 +58,15 @@ type CallQueueShardRequest struct {
 	// The offset after the last.
 	Until uint64 `protobuf:"varint,16,opt,name=until,proto3" json:"until,omitempty"`
 	// The ids of dead letters.
-	Ids           []uint64 `protobuf:"varint,17,rep,packed,name=ids,proto3" json:"ids,omitempty"`
+	Ids []uint64 `protobuf:"varint,17,rep,packed,name=ids,proto3" json:"ids,omitempty"`
+	// As in NackRequest.
+	UseBackoff *bool `protobuf:"varint,18,opt,name=use_backoff,json=useBackoff,proto3,oneof" json:"use_backoff,omitempty"`
+	// What the other shards have reported.
+	Streak *QueueStreak `protobuf:"bytes,19,opt,name=streak,proto3" json:"streak,omitempty"`
+	// The keys to lock.
+	Locks *QueueKeyLocks `protobuf:"bytes,20,opt,name=locks,proto3" json:"locks,omitempty"`
+	// For an operation on an internal shard, the shard of the queue's stream that it concerns.
+	SourceShard   uint32 `protobuf:"varint,21,opt,name=source_shard,json=sourceShard,proto3" json:"source_shard,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -212,6 +220,153 @@ func (x *CallQueueShardRequest) GetIds() []uint64 {
 	return nil
 }
 
+func (x *CallQueueShardRequest) GetUseBackoff() bool {
+	if x != nil && x.UseBackoff != nil {
+		return *x.UseBackoff
+	}
+	return false
+}
+
+func (x *CallQueueShardRequest) GetStreak() *QueueStreak {
+	if x != nil {
+		return x.Streak
+	}
+	return nil
+}
+
+func (x *CallQueueShardRequest) GetLocks() *QueueKeyLocks {
+	if x != nil {
+		return x.Locks
+	}
+	return nil
+}
+
+func (x *CallQueueShardRequest) GetSourceShard() uint32 {
+	if x != nil {
+		return x.SourceShard
+	}
+	return 0
+}
+
+// The newest results of a queue's jobs, by the serial numbers of their leases.
+type QueueStreak struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The newest lease that was acknowledged.
+	Succeeded uint64 `protobuf:"varint,1,opt,name=succeeded,proto3" json:"succeeded,omitempty"`
+	// Later leases of different jobs that have failed.
+	Failed        []uint64 `protobuf:"varint,2,rep,packed,name=failed,proto3" json:"failed,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *QueueStreak) Reset() {
+	*x = QueueStreak{}
+	mi := &file_varve_v1_queue_peer_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *QueueStreak) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*QueueStreak) ProtoMessage() {}
+
+func (x *QueueStreak) ProtoReflect() protoreflect.Message {
+	mi := &file_varve_v1_queue_peer_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use QueueStreak.ProtoReflect.Descriptor instead.
+func (*QueueStreak) Descriptor() ([]byte, []int) {
+	return file_varve_v1_queue_peer_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *QueueStreak) GetSucceeded() uint64 {
+	if x != nil {
+		return x.Succeeded
+	}
+	return 0
+}
+
+func (x *QueueStreak) GetFailed() []uint64 {
+	if x != nil {
+		return x.Failed
+	}
+	return nil
+}
+
+// The keys that the redriven jobs of an ordered queue need in one shard.
+type QueueKeyLocks struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Identifies the history of the shard of redriven jobs.
+	Origin uint64 `protobuf:"varint,1,opt,name=origin,proto3" json:"origin,omitempty"`
+	// Orders the requests of one origin.
+	Version uint64 `protobuf:"varint,2,opt,name=version,proto3" json:"version,omitempty"`
+	// The hashes of the keys, in order.
+	Keys          []uint64 `protobuf:"fixed64,3,rep,packed,name=keys,proto3" json:"keys,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *QueueKeyLocks) Reset() {
+	*x = QueueKeyLocks{}
+	mi := &file_varve_v1_queue_peer_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *QueueKeyLocks) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*QueueKeyLocks) ProtoMessage() {}
+
+func (x *QueueKeyLocks) ProtoReflect() protoreflect.Message {
+	mi := &file_varve_v1_queue_peer_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use QueueKeyLocks.ProtoReflect.Descriptor instead.
+func (*QueueKeyLocks) Descriptor() ([]byte, []int) {
+	return file_varve_v1_queue_peer_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *QueueKeyLocks) GetOrigin() uint64 {
+	if x != nil {
+		return x.Origin
+	}
+	return 0
+}
+
+func (x *QueueKeyLocks) GetVersion() uint64 {
+	if x != nil {
+		return x.Version
+	}
+	return 0
+}
+
+func (x *QueueKeyLocks) GetKeys() []uint64 {
+	if x != nil {
+		return x.Keys
+	}
+	return nil
+}
+
 // The result of an operation on one shard.
 type CallQueueShardResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -234,14 +389,22 @@ type CallQueueShardResponse struct {
 	// The queue's progress in the shard.
 	Status *QueueShard `protobuf:"bytes,9,opt,name=status,proto3" json:"status,omitempty"`
 	// The queue's settings in the shard.
-	Settings      *QueueSettings `protobuf:"bytes,10,opt,name=settings,proto3" json:"settings,omitempty"`
+	Settings *QueueSettings `protobuf:"bytes,10,opt,name=settings,proto3" json:"settings,omitempty"`
+	// What the shard knows of the newest results.
+	Streak *QueueStreak `protobuf:"bytes,11,opt,name=streak,proto3" json:"streak,omitempty"`
+	// The hashes of the locked keys that no running job has.
+	Keys []uint64 `protobuf:"fixed64,12,rep,packed,name=keys,proto3" json:"keys,omitempty"`
+	// How long to wait before using the permits.
+	Wait *durationpb.Duration `protobuf:"bytes,13,opt,name=wait,proto3" json:"wait,omitempty"`
+	// The state of a job.
+	Job           *JobStatus `protobuf:"bytes,14,opt,name=job,proto3" json:"job,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *CallQueueShardResponse) Reset() {
 	*x = CallQueueShardResponse{}
-	mi := &file_varve_v1_queue_peer_proto_msgTypes[1]
+	mi := &file_varve_v1_queue_peer_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -253,7 +416,7 @@ func (x *CallQueueShardResponse) String() string {
 func (*CallQueueShardResponse) ProtoMessage() {}
 
 func (x *CallQueueShardResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_varve_v1_queue_peer_proto_msgTypes[1]
+	mi := &file_varve_v1_queue_peer_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -266,7 +429,7 @@ func (x *CallQueueShardResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CallQueueShardResponse.ProtoReflect.Descriptor instead.
 func (*CallQueueShardResponse) Descriptor() ([]byte, []int) {
-	return file_varve_v1_queue_peer_proto_rawDescGZIP(), []int{1}
+	return file_varve_v1_queue_peer_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *CallQueueShardResponse) GetMissing() bool {
@@ -339,11 +502,39 @@ func (x *CallQueueShardResponse) GetSettings() *QueueSettings {
 	return nil
 }
 
+func (x *CallQueueShardResponse) GetStreak() *QueueStreak {
+	if x != nil {
+		return x.Streak
+	}
+	return nil
+}
+
+func (x *CallQueueShardResponse) GetKeys() []uint64 {
+	if x != nil {
+		return x.Keys
+	}
+	return nil
+}
+
+func (x *CallQueueShardResponse) GetWait() *durationpb.Duration {
+	if x != nil {
+		return x.Wait
+	}
+	return nil
+}
+
+func (x *CallQueueShardResponse) GetJob() *JobStatus {
+	if x != nil {
+		return x.Job
+	}
+	return nil
+}
+
 var File_varve_v1_queue_peer_proto protoreflect.FileDescriptor
 
 const file_varve_v1_queue_peer_proto_rawDesc = "" +
 	"\n" +
-	"\x19varve/v1/queue_peer.proto\x12\bvarve.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x14varve/v1/queue.proto\"\x8f\x04\n" +
+	"\x19varve/v1/queue_peer.proto\x12\bvarve.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x12varve/v1/job.proto\x1a\x14varve/v1/queue.proto\"\xc6\x05\n" +
 	"\x15CallQueueShardRequest\x12\x0e\n" +
 	"\x02op\x18\x01 \x01(\rR\x02op\x12\x16\n" +
 	"\x06stream\x18\x02 \x01(\tR\x06stream\x12 \n" +
@@ -362,7 +553,20 @@ const file_varve_v1_queue_peer_proto_rawDesc = "" +
 	"\x05batch\x18\x0e \x01(\fR\x05batch\x12\x12\n" +
 	"\x04from\x18\x0f \x01(\x04R\x04from\x12\x14\n" +
 	"\x05until\x18\x10 \x01(\x04R\x05until\x12\x10\n" +
-	"\x03ids\x18\x11 \x03(\x04R\x03ids\"\xf6\x02\n" +
+	"\x03ids\x18\x11 \x03(\x04R\x03ids\x12$\n" +
+	"\vuse_backoff\x18\x12 \x01(\bH\x00R\n" +
+	"useBackoff\x88\x01\x01\x12-\n" +
+	"\x06streak\x18\x13 \x01(\v2\x15.varve.v1.QueueStreakR\x06streak\x12-\n" +
+	"\x05locks\x18\x14 \x01(\v2\x17.varve.v1.QueueKeyLocksR\x05locks\x12!\n" +
+	"\fsource_shard\x18\x15 \x01(\rR\vsourceShardB\x0e\n" +
+	"\f_use_backoff\"C\n" +
+	"\vQueueStreak\x12\x1c\n" +
+	"\tsucceeded\x18\x01 \x01(\x04R\tsucceeded\x12\x16\n" +
+	"\x06failed\x18\x02 \x03(\x04R\x06failed\"U\n" +
+	"\rQueueKeyLocks\x12\x16\n" +
+	"\x06origin\x18\x01 \x01(\x04R\x06origin\x12\x18\n" +
+	"\aversion\x18\x02 \x01(\x04R\aversion\x12\x12\n" +
+	"\x04keys\x18\x03 \x03(\x06R\x04keys\"\x8f\x04\n" +
 	"\x16CallQueueShardResponse\x12\x18\n" +
 	"\amissing\x18\x01 \x01(\bR\amissing\x12%\n" +
 	"\x0econsumer_group\x18\x02 \x01(\bR\rconsumerGroup\x12\x14\n" +
@@ -376,7 +580,11 @@ const file_varve_v1_queue_peer_proto_rawDesc = "" +
 	"\x04next\x18\b \x01(\x04R\x04next\x12,\n" +
 	"\x06status\x18\t \x01(\v2\x14.varve.v1.QueueShardR\x06status\x123\n" +
 	"\bsettings\x18\n" +
-	" \x01(\v2\x17.varve.v1.QueueSettingsR\bsettings2g\n" +
+	" \x01(\v2\x17.varve.v1.QueueSettingsR\bsettings\x12-\n" +
+	"\x06streak\x18\v \x01(\v2\x15.varve.v1.QueueStreakR\x06streak\x12\x12\n" +
+	"\x04keys\x18\f \x03(\x06R\x04keys\x12-\n" +
+	"\x04wait\x18\r \x01(\v2\x19.google.protobuf.DurationR\x04wait\x12%\n" +
+	"\x03job\x18\x0e \x01(\v2\x13.varve.v1.JobStatusR\x03job2g\n" +
 	"\x10QueuePeerService\x12S\n" +
 	"\x0eCallQueueShard\x12\x1f.varve.v1.CallQueueShardRequest\x1a .varve.v1.CallQueueShardResponseB6Z4github.com/varve-io/varve/sdk/proto/varve/v1;varvev1b\x06proto3"
 
@@ -392,31 +600,39 @@ func file_varve_v1_queue_peer_proto_rawDescGZIP() []byte {
 	return file_varve_v1_queue_peer_proto_rawDescData
 }
 
-var file_varve_v1_queue_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 2)
+var file_varve_v1_queue_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 4)
 var file_varve_v1_queue_peer_proto_goTypes = []any{
 	(*CallQueueShardRequest)(nil),  // 0: varve.v1.CallQueueShardRequest
-	(*CallQueueShardResponse)(nil), // 1: varve.v1.CallQueueShardResponse
-	(*QueueSettings)(nil),          // 2: varve.v1.QueueSettings
-	(*durationpb.Duration)(nil),    // 3: google.protobuf.Duration
-	(*Delivery)(nil),               // 4: varve.v1.Delivery
-	(*DeadLetter)(nil),             // 5: varve.v1.DeadLetter
-	(*QueueShard)(nil),             // 6: varve.v1.QueueShard
+	(*QueueStreak)(nil),            // 1: varve.v1.QueueStreak
+	(*QueueKeyLocks)(nil),          // 2: varve.v1.QueueKeyLocks
+	(*CallQueueShardResponse)(nil), // 3: varve.v1.CallQueueShardResponse
+	(*QueueSettings)(nil),          // 4: varve.v1.QueueSettings
+	(*durationpb.Duration)(nil),    // 5: google.protobuf.Duration
+	(*Delivery)(nil),               // 6: varve.v1.Delivery
+	(*DeadLetter)(nil),             // 7: varve.v1.DeadLetter
+	(*QueueShard)(nil),             // 8: varve.v1.QueueShard
+	(*JobStatus)(nil),              // 9: varve.v1.JobStatus
 }
 var file_varve_v1_queue_peer_proto_depIdxs = []int32{
-	2, // 0: varve.v1.CallQueueShardRequest.settings:type_name -> varve.v1.QueueSettings
-	3, // 1: varve.v1.CallQueueShardRequest.wait:type_name -> google.protobuf.Duration
-	3, // 2: varve.v1.CallQueueShardRequest.duration:type_name -> google.protobuf.Duration
-	4, // 3: varve.v1.CallQueueShardResponse.deliveries:type_name -> varve.v1.Delivery
-	5, // 4: varve.v1.CallQueueShardResponse.letters:type_name -> varve.v1.DeadLetter
-	6, // 5: varve.v1.CallQueueShardResponse.status:type_name -> varve.v1.QueueShard
-	2, // 6: varve.v1.CallQueueShardResponse.settings:type_name -> varve.v1.QueueSettings
-	0, // 7: varve.v1.QueuePeerService.CallQueueShard:input_type -> varve.v1.CallQueueShardRequest
-	1, // 8: varve.v1.QueuePeerService.CallQueueShard:output_type -> varve.v1.CallQueueShardResponse
-	8, // [8:9] is the sub-list for method output_type
-	7, // [7:8] is the sub-list for method input_type
-	7, // [7:7] is the sub-list for extension type_name
-	7, // [7:7] is the sub-list for extension extendee
-	0, // [0:7] is the sub-list for field type_name
+	4,  // 0: varve.v1.CallQueueShardRequest.settings:type_name -> varve.v1.QueueSettings
+	5,  // 1: varve.v1.CallQueueShardRequest.wait:type_name -> google.protobuf.Duration
+	5,  // 2: varve.v1.CallQueueShardRequest.duration:type_name -> google.protobuf.Duration
+	1,  // 3: varve.v1.CallQueueShardRequest.streak:type_name -> varve.v1.QueueStreak
+	2,  // 4: varve.v1.CallQueueShardRequest.locks:type_name -> varve.v1.QueueKeyLocks
+	6,  // 5: varve.v1.CallQueueShardResponse.deliveries:type_name -> varve.v1.Delivery
+	7,  // 6: varve.v1.CallQueueShardResponse.letters:type_name -> varve.v1.DeadLetter
+	8,  // 7: varve.v1.CallQueueShardResponse.status:type_name -> varve.v1.QueueShard
+	4,  // 8: varve.v1.CallQueueShardResponse.settings:type_name -> varve.v1.QueueSettings
+	1,  // 9: varve.v1.CallQueueShardResponse.streak:type_name -> varve.v1.QueueStreak
+	5,  // 10: varve.v1.CallQueueShardResponse.wait:type_name -> google.protobuf.Duration
+	9,  // 11: varve.v1.CallQueueShardResponse.job:type_name -> varve.v1.JobStatus
+	0,  // 12: varve.v1.QueuePeerService.CallQueueShard:input_type -> varve.v1.CallQueueShardRequest
+	3,  // 13: varve.v1.QueuePeerService.CallQueueShard:output_type -> varve.v1.CallQueueShardResponse
+	13, // [13:14] is the sub-list for method output_type
+	12, // [12:13] is the sub-list for method input_type
+	12, // [12:12] is the sub-list for extension type_name
+	12, // [12:12] is the sub-list for extension extendee
+	0,  // [0:12] is the sub-list for field type_name
 }
 
 func init() { file_varve_v1_queue_peer_proto_init() }
@@ -424,14 +640,16 @@ func file_varve_v1_queue_peer_proto_init() {
 	if File_varve_v1_queue_peer_proto != nil {
 		return
 	}
+	file_varve_v1_job_proto_init()
 	file_varve_v1_queue_proto_init()
+	file_varve_v1_queue_peer_proto_msgTypes[0].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_varve_v1_queue_peer_proto_rawDesc), len(file_varve_v1_queue_peer_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   2,
+			NumMessages:   4,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -10,18 +10,20 @@ from typing import ClassVar as _ClassVar, Iterable as _Iterable, Mapping as _Map
 DESCRIPTOR: _descriptor.FileDescriptor
 
 class ReceiveRequest(_message.Message):
-    __slots__ = ("stream", "incarnation", "group", "max_records", "wait")
+    __slots__ = ("stream", "incarnation", "group", "max_records", "wait", "worker")
     STREAM_FIELD_NUMBER: _ClassVar[int]
     INCARNATION_FIELD_NUMBER: _ClassVar[int]
     GROUP_FIELD_NUMBER: _ClassVar[int]
     MAX_RECORDS_FIELD_NUMBER: _ClassVar[int]
     WAIT_FIELD_NUMBER: _ClassVar[int]
+    WORKER_FIELD_NUMBER: _ClassVar[int]
     stream: str
     incarnation: int
     group: str
     max_records: int
     wait: _duration_pb2.Duration
-    def __init__(self, stream: _Optional[str] = ..., incarnation: _Optional[int] = ..., group: _Optional[str] = ..., max_records: _Optional[int] = ..., wait: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ...) -> None: ...
+    worker: str
+    def __init__(self, stream: _Optional[str] = ..., incarnation: _Optional[int] = ..., group: _Optional[str] = ..., max_records: _Optional[int] = ..., wait: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., worker: _Optional[str] = ...) -> None: ...
 
 class ReceiveResponse(_message.Message):
     __slots__ = ("deliveries", "incarnation")
@@ -76,20 +78,24 @@ class AckResponse(_message.Message):
     def __init__(self, refused: _Optional[_Iterable[_Union[RefusedReceipt, _Mapping]]] = ...) -> None: ...
 
 class NackRequest(_message.Message):
-    __slots__ = ("stream", "group", "receipts", "delay", "reason", "release")
+    __slots__ = ("stream", "group", "receipts", "delay", "reason", "release", "postpone", "use_backoff")
     STREAM_FIELD_NUMBER: _ClassVar[int]
     GROUP_FIELD_NUMBER: _ClassVar[int]
     RECEIPTS_FIELD_NUMBER: _ClassVar[int]
     DELAY_FIELD_NUMBER: _ClassVar[int]
     REASON_FIELD_NUMBER: _ClassVar[int]
     RELEASE_FIELD_NUMBER: _ClassVar[int]
+    POSTPONE_FIELD_NUMBER: _ClassVar[int]
+    USE_BACKOFF_FIELD_NUMBER: _ClassVar[int]
     stream: str
     group: str
     receipts: _containers.RepeatedScalarFieldContainer[str]
     delay: _duration_pb2.Duration
     reason: str
     release: bool
-    def __init__(self, stream: _Optional[str] = ..., group: _Optional[str] = ..., receipts: _Optional[_Iterable[str]] = ..., delay: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., reason: _Optional[str] = ..., release: bool = ...) -> None: ...
+    postpone: bool
+    use_backoff: bool
+    def __init__(self, stream: _Optional[str] = ..., group: _Optional[str] = ..., receipts: _Optional[_Iterable[str]] = ..., delay: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., reason: _Optional[str] = ..., release: bool = ..., postpone: bool = ..., use_backoff: bool = ...) -> None: ...
 
 class NackResponse(_message.Message):
     __slots__ = ("refused",)
@@ -98,16 +104,18 @@ class NackResponse(_message.Message):
     def __init__(self, refused: _Optional[_Iterable[_Union[RefusedReceipt, _Mapping]]] = ...) -> None: ...
 
 class ExtendRequest(_message.Message):
-    __slots__ = ("stream", "group", "receipts", "lease")
+    __slots__ = ("stream", "group", "receipts", "lease", "worker")
     STREAM_FIELD_NUMBER: _ClassVar[int]
     GROUP_FIELD_NUMBER: _ClassVar[int]
     RECEIPTS_FIELD_NUMBER: _ClassVar[int]
     LEASE_FIELD_NUMBER: _ClassVar[int]
+    WORKER_FIELD_NUMBER: _ClassVar[int]
     stream: str
     group: str
     receipts: _containers.RepeatedScalarFieldContainer[str]
     lease: _duration_pb2.Duration
-    def __init__(self, stream: _Optional[str] = ..., group: _Optional[str] = ..., receipts: _Optional[_Iterable[str]] = ..., lease: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ...) -> None: ...
+    worker: str
+    def __init__(self, stream: _Optional[str] = ..., group: _Optional[str] = ..., receipts: _Optional[_Iterable[str]] = ..., lease: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., worker: _Optional[str] = ...) -> None: ...
 
 class ExtendResponse(_message.Message):
     __slots__ = ("refused",)
@@ -134,20 +142,28 @@ class RejectResponse(_message.Message):
     def __init__(self, refused: _Optional[_Iterable[_Union[RefusedReceipt, _Mapping]]] = ...) -> None: ...
 
 class QueueSettings(_message.Message):
-    __slots__ = ("lease", "max_attempts", "max_unfinished", "ordered", "paused", "job_timeout")
+    __slots__ = ("lease", "max_attempts", "max_unfinished", "ordered", "paused", "job_timeout", "retry_delay", "max_retry_delay", "rate_limit", "outage_grace")
     LEASE_FIELD_NUMBER: _ClassVar[int]
     MAX_ATTEMPTS_FIELD_NUMBER: _ClassVar[int]
     MAX_UNFINISHED_FIELD_NUMBER: _ClassVar[int]
     ORDERED_FIELD_NUMBER: _ClassVar[int]
     PAUSED_FIELD_NUMBER: _ClassVar[int]
     JOB_TIMEOUT_FIELD_NUMBER: _ClassVar[int]
+    RETRY_DELAY_FIELD_NUMBER: _ClassVar[int]
+    MAX_RETRY_DELAY_FIELD_NUMBER: _ClassVar[int]
+    RATE_LIMIT_FIELD_NUMBER: _ClassVar[int]
+    OUTAGE_GRACE_FIELD_NUMBER: _ClassVar[int]
     lease: _duration_pb2.Duration
     max_attempts: int
     max_unfinished: int
     ordered: bool
     paused: bool
     job_timeout: _duration_pb2.Duration
-    def __init__(self, lease: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., max_attempts: _Optional[int] = ..., max_unfinished: _Optional[int] = ..., ordered: bool = ..., paused: bool = ..., job_timeout: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ...) -> None: ...
+    retry_delay: _duration_pb2.Duration
+    max_retry_delay: _duration_pb2.Duration
+    rate_limit: float
+    outage_grace: _duration_pb2.Duration
+    def __init__(self, lease: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., max_attempts: _Optional[int] = ..., max_unfinished: _Optional[int] = ..., ordered: bool = ..., paused: bool = ..., job_timeout: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., retry_delay: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., max_retry_delay: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., rate_limit: _Optional[float] = ..., outage_grace: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ...) -> None: ...
 
 class ConfigureQueueRequest(_message.Message):
     __slots__ = ("stream", "incarnation", "group", "settings")
@@ -178,21 +194,41 @@ class DescribeQueueRequest(_message.Message):
     def __init__(self, stream: _Optional[str] = ..., incarnation: _Optional[int] = ..., group: _Optional[str] = ...) -> None: ...
 
 class DescribeQueueResponse(_message.Message):
-    __slots__ = ("settings", "shards", "redriven", "dead_letters", "incarnation")
+    __slots__ = ("settings", "shards", "redriven", "dead_letters", "incarnation", "outage_grace", "activity")
     SETTINGS_FIELD_NUMBER: _ClassVar[int]
     SHARDS_FIELD_NUMBER: _ClassVar[int]
     REDRIVEN_FIELD_NUMBER: _ClassVar[int]
     DEAD_LETTERS_FIELD_NUMBER: _ClassVar[int]
     INCARNATION_FIELD_NUMBER: _ClassVar[int]
+    OUTAGE_GRACE_FIELD_NUMBER: _ClassVar[int]
+    ACTIVITY_FIELD_NUMBER: _ClassVar[int]
     settings: QueueSettings
     shards: _containers.RepeatedCompositeFieldContainer[QueueShard]
     redriven: QueueShard
     dead_letters: int
     incarnation: int
-    def __init__(self, settings: _Optional[_Union[QueueSettings, _Mapping]] = ..., shards: _Optional[_Iterable[_Union[QueueShard, _Mapping]]] = ..., redriven: _Optional[_Union[QueueShard, _Mapping]] = ..., dead_letters: _Optional[int] = ..., incarnation: _Optional[int] = ...) -> None: ...
+    outage_grace: _duration_pb2.Duration
+    activity: QueueActivity
+    def __init__(self, settings: _Optional[_Union[QueueSettings, _Mapping]] = ..., shards: _Optional[_Iterable[_Union[QueueShard, _Mapping]]] = ..., redriven: _Optional[_Union[QueueShard, _Mapping]] = ..., dead_letters: _Optional[int] = ..., incarnation: _Optional[int] = ..., outage_grace: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., activity: _Optional[_Union[QueueActivity, _Mapping]] = ...) -> None: ...
+
+class QueueActivity(_message.Message):
+    __slots__ = ("workers", "worker_names", "delivered_rate", "done_rate", "failed_rate", "partial")
+    WORKERS_FIELD_NUMBER: _ClassVar[int]
+    WORKER_NAMES_FIELD_NUMBER: _ClassVar[int]
+    DELIVERED_RATE_FIELD_NUMBER: _ClassVar[int]
+    DONE_RATE_FIELD_NUMBER: _ClassVar[int]
+    FAILED_RATE_FIELD_NUMBER: _ClassVar[int]
+    PARTIAL_FIELD_NUMBER: _ClassVar[int]
+    workers: int
+    worker_names: _containers.RepeatedScalarFieldContainer[str]
+    delivered_rate: float
+    done_rate: float
+    failed_rate: float
+    partial: bool
+    def __init__(self, workers: _Optional[int] = ..., worker_names: _Optional[_Iterable[str]] = ..., delivered_rate: _Optional[float] = ..., done_rate: _Optional[float] = ..., failed_rate: _Optional[float] = ..., partial: bool = ...) -> None: ...
 
 class QueueShard(_message.Message):
-    __slots__ = ("shard", "position", "start_offset", "tail", "backlog", "leased", "delayed", "dying", "removed", "at_limit", "low_on_space", "scheduled", "next_due_time")
+    __slots__ = ("shard", "position", "start_offset", "tail", "backlog", "leased", "delayed", "dying", "removed", "at_limit", "low_on_space", "scheduled", "next_due_time", "ready", "oldest_ready_time", "retrying", "estimated", "probing_until")
     SHARD_FIELD_NUMBER: _ClassVar[int]
     POSITION_FIELD_NUMBER: _ClassVar[int]
     START_OFFSET_FIELD_NUMBER: _ClassVar[int]
@@ -206,6 +242,11 @@ class QueueShard(_message.Message):
     LOW_ON_SPACE_FIELD_NUMBER: _ClassVar[int]
     SCHEDULED_FIELD_NUMBER: _ClassVar[int]
     NEXT_DUE_TIME_FIELD_NUMBER: _ClassVar[int]
+    READY_FIELD_NUMBER: _ClassVar[int]
+    OLDEST_READY_TIME_FIELD_NUMBER: _ClassVar[int]
+    RETRYING_FIELD_NUMBER: _ClassVar[int]
+    ESTIMATED_FIELD_NUMBER: _ClassVar[int]
+    PROBING_UNTIL_FIELD_NUMBER: _ClassVar[int]
     shard: int
     position: int
     start_offset: int
@@ -219,7 +260,12 @@ class QueueShard(_message.Message):
     low_on_space: bool
     scheduled: int
     next_due_time: _timestamp_pb2.Timestamp
-    def __init__(self, shard: _Optional[int] = ..., position: _Optional[int] = ..., start_offset: _Optional[int] = ..., tail: _Optional[int] = ..., backlog: _Optional[int] = ..., leased: _Optional[int] = ..., delayed: _Optional[int] = ..., dying: _Optional[int] = ..., removed: _Optional[int] = ..., at_limit: bool = ..., low_on_space: bool = ..., scheduled: _Optional[int] = ..., next_due_time: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ...) -> None: ...
+    ready: int
+    oldest_ready_time: _timestamp_pb2.Timestamp
+    retrying: int
+    estimated: bool
+    probing_until: _timestamp_pb2.Timestamp
+    def __init__(self, shard: _Optional[int] = ..., position: _Optional[int] = ..., start_offset: _Optional[int] = ..., tail: _Optional[int] = ..., backlog: _Optional[int] = ..., leased: _Optional[int] = ..., delayed: _Optional[int] = ..., dying: _Optional[int] = ..., removed: _Optional[int] = ..., at_limit: bool = ..., low_on_space: bool = ..., scheduled: _Optional[int] = ..., next_due_time: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., ready: _Optional[int] = ..., oldest_ready_time: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., retrying: _Optional[int] = ..., estimated: bool = ..., probing_until: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ...) -> None: ...
 
 class DeleteQueueRequest(_message.Message):
     __slots__ = ("stream", "incarnation", "group")

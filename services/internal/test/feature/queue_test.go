@@ -34,8 +34,9 @@ func TestQueueLeasesEndAndFailuresCount(t *testing.T) {
 		}
 		before := last()
 		jobs := w.expect("a#1 b#1 c#1 d#1 e#1")
-		if last() != before {
-			t.Error("receiving wrote an entry")
+		w.ok(jobs[4].Extend(w.ctx, 0))
+		if n := last() - before; n != 1 {
+			t.Errorf("receiving five jobs and extending a lease wrote %d entries, want 1", n)
 		}
 		w.ok(errors.Join(jobs[0].Ack(w.ctx), jobs[0].Ack(w.ctx), jobs[1].Nack(w.ctx, time.Minute, ""), jobs[2].Extend(w.ctx, time.Hour), jobs[3].Release(w.ctx)))
 		w.is(jobs[0].Nack(w.ctx, 0, ""), sdk.ErrStaleReceipt)
@@ -67,8 +68,7 @@ func TestQueueSurvivesFailoverAndHibernation(t *testing.T) {
 		due := time.Now().Add(delay)
 		old := w.Leader(w.shard(0))
 		old.Kill()
-		w.is(jobs[0].Ack(w.ctx), sdk.ErrStaleReceipt)
-		jobs = w.expect("a#1 c#2")
+		jobs[1] = w.expect("c#2")[0]
 		old.Start()
 
 		w.ok(errors.Join(jobs[0].Extend(w.ctx, 20*time.Minute), jobs[1].Reject(w.ctx, "bad")))

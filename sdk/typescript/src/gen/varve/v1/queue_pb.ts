@@ -16,7 +16,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file varve/v1/queue.proto.
  */
 export const file_varve_v1_queue: GenFile = /*@__PURE__*/
-  fileDesc("ChR2YXJ2ZS92MS9xdWV1ZS5wcm90bxIIdmFydmUudjEilwEKDlJlY2VpdmVSZXF1ZXN0Eg4KBnN0cmVhbRgBIAEoCRIYCgtpbmNhcm5hdGlvbhgCIAEoBEgAiAEBEg0KBWdyb3VwGAMgASgJEhMKC21heF9yZWNvcmRzGAQgASgNEicKBHdhaXQYBSABKAsyGS5nb29nbGUucHJvdG9idWYuRHVyYXRpb25CDgoMX2luY2FybmF0aW9uIk4KD1JlY2VpdmVSZXNwb25zZRImCgpkZWxpdmVyaWVzGAEgAygLMhIudmFydmUudjEuRGVsaXZlcnkSEwoLaW5jYXJuYXRpb24YAiABKAQi2AEKCERlbGl2ZXJ5EiAKBnJlY29yZBgBIAEoCzIQLnZhcnZlLnYxLlJlY29yZBINCgVzaGFyZBgCIAEoDRIPCgdyZWNlaXB0GAMgASgJEg8KB2F0dGVtcHQYBCABKA0SKAoFbGVhc2UYBSABKAsyGS5nb29nbGUucHJvdG9idWYuRHVyYXRpb24SEAoIcmVkcml2ZW4YBiABKAgSDQoFYWxvbmUYByABKAgSLgoLam9iX3RpbWVvdXQYCCABKAsyGS5nb29nbGUucHJvdG9idWYuRHVyYXRpb24iRQoOUmVmdXNlZFJlY2VpcHQSDQoFaW5kZXgYASABKA0SJAoFZXJyb3IYAiABKAsyFS52YXJ2ZS52MS5FcnJvckRldGFpbCI9CgpBY2tSZXF1ZXN0Eg4KBnN0cmVhbRgBIAEoCRINCgVncm91cBgCIAEoCRIQCghyZWNlaXB0cxgDIAMoCSI4CgtBY2tSZXNwb25zZRIpCgdyZWZ1c2VkGAEgAygLMhgudmFydmUudjEuUmVmdXNlZFJlY2VpcHQiiQEKC05hY2tSZXF1ZXN0Eg4KBnN0cmVhbRgBIAEoCRINCgVncm91cBgCIAEoCRIQCghyZWNlaXB0cxgDIAMoCRIoCgVkZWxheRgEIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbhIOCgZyZWFzb24YBSABKAkSDwoHcmVsZWFzZRgGIAEoCCI5CgxOYWNrUmVzcG9uc2USKQoHcmVmdXNlZBgBIAMoCzIYLnZhcnZlLnYxLlJlZnVzZWRSZWNlaXB0ImoKDUV4dGVuZFJlcXVlc3QSDgoGc3RyZWFtGAEgASgJEg0KBWdyb3VwGAIgASgJEhAKCHJlY2VpcHRzGAMgAygJEigKBWxlYXNlGAQgASgLMhkuZ29vZ2xlLnByb3RvYnVmLkR1cmF0aW9uIjsKDkV4dGVuZFJlc3BvbnNlEikKB3JlZnVzZWQYASADKAsyGC52YXJ2ZS52MS5SZWZ1c2VkUmVjZWlwdCJQCg1SZWplY3RSZXF1ZXN0Eg4KBnN0cmVhbRgBIAEoCRINCgVncm91cBgCIAEoCRIQCghyZWNlaXB0cxgDIAMoCRIOCgZyZWFzb24YBCABKAkiOwoOUmVqZWN0UmVzcG9uc2USKQoHcmVmdXNlZBgBIAMoCzIYLnZhcnZlLnYxLlJlZnVzZWRSZWNlaXB0ItkBCg1RdWV1ZVNldHRpbmdzEigKBWxlYXNlGAEgASgLMhkuZ29vZ2xlLnByb3RvYnVmLkR1cmF0aW9uEhQKDG1heF9hdHRlbXB0cxgCIAEoDRIWCg5tYXhfdW5maW5pc2hlZBgDIAEoDRIUCgdvcmRlcmVkGAQgASgISACIAQESEwoGcGF1c2VkGAUgASgISAGIAQESLgoLam9iX3RpbWVvdXQYBiABKAsyGS5nb29nbGUucHJvdG9idWYuRHVyYXRpb25CCgoIX29yZGVyZWRCCQoHX3BhdXNlZCKLAQoVQ29uZmlndXJlUXVldWVSZXF1ZXN0Eg4KBnN0cmVhbRgBIAEoCRIYCgtpbmNhcm5hdGlvbhgCIAEoBEgAiAEBEg0KBWdyb3VwGAMgASgJEikKCHNldHRpbmdzGAQgASgLMhcudmFydmUudjEuUXVldWVTZXR0aW5nc0IOCgxfaW5jYXJuYXRpb24iQwoWQ29uZmlndXJlUXVldWVSZXNwb25zZRIpCghzZXR0aW5ncxgBIAEoCzIXLnZhcnZlLnYxLlF1ZXVlU2V0dGluZ3MiXwoURGVzY3JpYmVRdWV1ZVJlcXVlc3QSDgoGc3RyZWFtGAEgASgJEhgKC2luY2FybmF0aW9uGAIgASgESACIAQESDQoFZ3JvdXAYAyABKAlCDgoMX2luY2FybmF0aW9uIrsBChVEZXNjcmliZVF1ZXVlUmVzcG9uc2USKQoIc2V0dGluZ3MYASABKAsyFy52YXJ2ZS52MS5RdWV1ZVNldHRpbmdzEiQKBnNoYXJkcxgCIAMoCzIULnZhcnZlLnYxLlF1ZXVlU2hhcmQSJgoIcmVkcml2ZW4YAyABKAsyFC52YXJ2ZS52MS5RdWV1ZVNoYXJkEhQKDGRlYWRfbGV0dGVycxgEIAEoBBITCgtpbmNhcm5hdGlvbhgFIAEoBCKRAgoKUXVldWVTaGFyZBINCgVzaGFyZBgBIAEoDRIQCghwb3NpdGlvbhgCIAEoBBIUCgxzdGFydF9vZmZzZXQYAyABKAQSDAoEdGFpbBgEIAEoBBIPCgdiYWNrbG9nGAUgASgEEg4KBmxlYXNlZBgGIAEoBBIPCgdkZWxheWVkGAcgASgEEg0KBWR5aW5nGAggASgEEg8KB3JlbW92ZWQYCSABKAQSEAoIYXRfbGltaXQYCiABKAgSFAoMbG93X29uX3NwYWNlGAsgASgIEhEKCXNjaGVkdWxlZBgMIAEoBBIxCg1uZXh0X2R1ZV90aW1lGA0gASgLMhouZ29vZ2xlLnByb3RvYnVmLlRpbWVzdGFtcCJdChJEZWxldGVRdWV1ZVJlcXVlc3QSDgoGc3RyZWFtGAEgASgJEhgKC2luY2FybmF0aW9uGAIgASgESACIAQESDQoFZ3JvdXAYAyABKAlCDgoMX2luY2FybmF0aW9uIhUKE0RlbGV0ZVF1ZXVlUmVzcG9uc2UiqwEKCkRlYWRMZXR0ZXISCgoCaWQYASABKAQSIAoGcmVjb3JkGAIgASgLMhAudmFydmUudjEuUmVjb3JkEg0KBXNoYXJkGAMgASgNEhAKCGF0dGVtcHRzGAQgASgNEg4KBnJlYXNvbhgFIAEoCRItCglkZWFkX3RpbWUYBiABKAsyGi5nb29nbGUucHJvdG9idWYuVGltZXN0YW1wEg8KB29taXR0ZWQYByABKAgihwEKFkxpc3REZWFkTGV0dGVyc1JlcXVlc3QSDgoGc3RyZWFtGAEgASgJEhgKC2luY2FybmF0aW9uGAIgASgESACIAQESDQoFZ3JvdXAYAyABKAkSDwoHZnJvbV9pZBgEIAEoBBITCgttYXhfbGV0dGVycxgFIAEoDUIOCgxfaW5jYXJuYXRpb24idwoXTGlzdERlYWRMZXR0ZXJzUmVzcG9uc2USJQoHbGV0dGVycxgBIAMoCzIULnZhcnZlLnYxLkRlYWRMZXR0ZXISFAoHbmV4dF9pZBgCIAEoBEgAiAEBEhMKC2luY2FybmF0aW9uGAMgASgEQgoKCF9uZXh0X2lkIn4KGVJlZHJpdmVEZWFkTGV0dGVyc1JlcXVlc3QSDgoGc3RyZWFtGAEgASgJEhgKC2luY2FybmF0aW9uGAIgASgESACIAQESDQoFZ3JvdXAYAyABKAkSCwoDaWRzGAQgAygEEgsKA2FsbBgFIAEoCEIOCgxfaW5jYXJuYXRpb24iKwoaUmVkcml2ZURlYWRMZXR0ZXJzUmVzcG9uc2USDQoFY291bnQYASABKAQifgoZRGlzY2FyZERlYWRMZXR0ZXJzUmVxdWVzdBIOCgZzdHJlYW0YASABKAkSGAoLaW5jYXJuYXRpb24YAiABKARIAIgBARINCgVncm91cBgDIAEoCRILCgNpZHMYBCADKAQSCwoDYWxsGAUgASgIQg4KDF9pbmNhcm5hdGlvbiIrChpEaXNjYXJkRGVhZExldHRlcnNSZXNwb25zZRINCgVjb3VudBgBIAEoBDLABgoMUXVldWVTZXJ2aWNlEj4KB1JlY2VpdmUSGC52YXJ2ZS52MS5SZWNlaXZlUmVxdWVzdBoZLnZhcnZlLnYxLlJlY2VpdmVSZXNwb25zZRIyCgNBY2sSFC52YXJ2ZS52MS5BY2tSZXF1ZXN0GhUudmFydmUudjEuQWNrUmVzcG9uc2USNQoETmFjaxIVLnZhcnZlLnYxLk5hY2tSZXF1ZXN0GhYudmFydmUudjEuTmFja1Jlc3BvbnNlEjsKBkV4dGVuZBIXLnZhcnZlLnYxLkV4dGVuZFJlcXVlc3QaGC52YXJ2ZS52MS5FeHRlbmRSZXNwb25zZRI7CgZSZWplY3QSFy52YXJ2ZS52MS5SZWplY3RSZXF1ZXN0GhgudmFydmUudjEuUmVqZWN0UmVzcG9uc2USUwoOQ29uZmlndXJlUXVldWUSHy52YXJ2ZS52MS5Db25maWd1cmVRdWV1ZVJlcXVlc3QaIC52YXJ2ZS52MS5Db25maWd1cmVRdWV1ZVJlc3BvbnNlElAKDURlc2NyaWJlUXVldWUSHi52YXJ2ZS52MS5EZXNjcmliZVF1ZXVlUmVxdWVzdBofLnZhcnZlLnYxLkRlc2NyaWJlUXVldWVSZXNwb25zZRJKCgtEZWxldGVRdWV1ZRIcLnZhcnZlLnYxLkRlbGV0ZVF1ZXVlUmVxdWVzdBodLnZhcnZlLnYxLkRlbGV0ZVF1ZXVlUmVzcG9uc2USVgoPTGlzdERlYWRMZXR0ZXJzEiAudmFydmUudjEuTGlzdERlYWRMZXR0ZXJzUmVxdWVzdBohLnZhcnZlLnYxLkxpc3REZWFkTGV0dGVyc1Jlc3BvbnNlEl8KElJlZHJpdmVEZWFkTGV0dGVycxIjLnZhcnZlLnYxLlJlZHJpdmVEZWFkTGV0dGVyc1JlcXVlc3QaJC52YXJ2ZS52MS5SZWRyaXZlRGVhZExldHRlcnNSZXNwb25zZRJfChJEaXNjYXJkRGVhZExldHRlcnMSIy52YXJ2ZS52MS5EaXNjYXJkRGVhZExldHRlcnNSZXF1ZXN0GiQudmFydmUudjEuRGlzY2FyZERlYWRMZXR0ZXJzUmVzcG9uc2VCNlo0Z2l0aHViLmNvbS92YXJ2ZS1pby92YXJ2ZS9zZGsvcHJvdG8vdmFydmUvdjE7dmFydmV2MWIGcHJvdG8z", [file_google_protobuf_duration, file_google_protobuf_timestamp, file_varve_v1_error, file_varve_v1_record]);
+  fileDesc("ChR2YXJ2ZS92MS9xdWV1ZS5wcm90bxIIdmFydmUudjEipwEKDlJlY2VpdmVSZXF1ZXN0Eg4KBnN0cmVhbRgBIAEoCRIYCgtpbmNhcm5hdGlvbhgCIAEoBEgAiAEBEg0KBWdyb3VwGAMgASgJEhMKC21heF9yZWNvcmRzGAQgASgNEicKBHdhaXQYBSABKAsyGS5nb29nbGUucHJvdG9idWYuRHVyYXRpb24SDgoGd29ya2VyGAYgASgJQg4KDF9pbmNhcm5hdGlvbiJOCg9SZWNlaXZlUmVzcG9uc2USJgoKZGVsaXZlcmllcxgBIAMoCzISLnZhcnZlLnYxLkRlbGl2ZXJ5EhMKC2luY2FybmF0aW9uGAIgASgEItgBCghEZWxpdmVyeRIgCgZyZWNvcmQYASABKAsyEC52YXJ2ZS52MS5SZWNvcmQSDQoFc2hhcmQYAiABKA0SDwoHcmVjZWlwdBgDIAEoCRIPCgdhdHRlbXB0GAQgASgNEigKBWxlYXNlGAUgASgLMhkuZ29vZ2xlLnByb3RvYnVmLkR1cmF0aW9uEhAKCHJlZHJpdmVuGAYgASgIEg0KBWFsb25lGAcgASgIEi4KC2pvYl90aW1lb3V0GAggASgLMhkuZ29vZ2xlLnByb3RvYnVmLkR1cmF0aW9uIkUKDlJlZnVzZWRSZWNlaXB0Eg0KBWluZGV4GAEgASgNEiQKBWVycm9yGAIgASgLMhUudmFydmUudjEuRXJyb3JEZXRhaWwiPQoKQWNrUmVxdWVzdBIOCgZzdHJlYW0YASABKAkSDQoFZ3JvdXAYAiABKAkSEAoIcmVjZWlwdHMYAyADKAkiOAoLQWNrUmVzcG9uc2USKQoHcmVmdXNlZBgBIAMoCzIYLnZhcnZlLnYxLlJlZnVzZWRSZWNlaXB0IsUBCgtOYWNrUmVxdWVzdBIOCgZzdHJlYW0YASABKAkSDQoFZ3JvdXAYAiABKAkSEAoIcmVjZWlwdHMYAyADKAkSKAoFZGVsYXkYBCABKAsyGS5nb29nbGUucHJvdG9idWYuRHVyYXRpb24SDgoGcmVhc29uGAUgASgJEg8KB3JlbGVhc2UYBiABKAgSEAoIcG9zdHBvbmUYByABKAgSGAoLdXNlX2JhY2tvZmYYCCABKAhIAIgBAUIOCgxfdXNlX2JhY2tvZmYiOQoMTmFja1Jlc3BvbnNlEikKB3JlZnVzZWQYASADKAsyGC52YXJ2ZS52MS5SZWZ1c2VkUmVjZWlwdCJ6Cg1FeHRlbmRSZXF1ZXN0Eg4KBnN0cmVhbRgBIAEoCRINCgVncm91cBgCIAEoCRIQCghyZWNlaXB0cxgDIAMoCRIoCgVsZWFzZRgEIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbhIOCgZ3b3JrZXIYBSABKAkiOwoORXh0ZW5kUmVzcG9uc2USKQoHcmVmdXNlZBgBIAMoCzIYLnZhcnZlLnYxLlJlZnVzZWRSZWNlaXB0IlAKDVJlamVjdFJlcXVlc3QSDgoGc3RyZWFtGAEgASgJEg0KBWdyb3VwGAIgASgJEhAKCHJlY2VpcHRzGAMgAygJEg4KBnJlYXNvbhgEIAEoCSI7Cg5SZWplY3RSZXNwb25zZRIpCgdyZWZ1c2VkGAEgAygLMhgudmFydmUudjEuUmVmdXNlZFJlY2VpcHQilgMKDVF1ZXVlU2V0dGluZ3MSKAoFbGVhc2UYASABKAsyGS5nb29nbGUucHJvdG9idWYuRHVyYXRpb24SFAoMbWF4X2F0dGVtcHRzGAIgASgNEhYKDm1heF91bmZpbmlzaGVkGAMgASgNEhQKB29yZGVyZWQYBCABKAhIAIgBARITCgZwYXVzZWQYBSABKAhIAYgBARIuCgtqb2JfdGltZW91dBgGIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbhIuCgtyZXRyeV9kZWxheRgHIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbhIyCg9tYXhfcmV0cnlfZGVsYXkYCCABKAsyGS5nb29nbGUucHJvdG9idWYuRHVyYXRpb24SFwoKcmF0ZV9saW1pdBgJIAEoAUgCiAEBEi8KDG91dGFnZV9ncmFjZRgKIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbkIKCghfb3JkZXJlZEIJCgdfcGF1c2VkQg0KC19yYXRlX2xpbWl0IosBChVDb25maWd1cmVRdWV1ZVJlcXVlc3QSDgoGc3RyZWFtGAEgASgJEhgKC2luY2FybmF0aW9uGAIgASgESACIAQESDQoFZ3JvdXAYAyABKAkSKQoIc2V0dGluZ3MYBCABKAsyFy52YXJ2ZS52MS5RdWV1ZVNldHRpbmdzQg4KDF9pbmNhcm5hdGlvbiJDChZDb25maWd1cmVRdWV1ZVJlc3BvbnNlEikKCHNldHRpbmdzGAEgASgLMhcudmFydmUudjEuUXVldWVTZXR0aW5ncyJfChREZXNjcmliZVF1ZXVlUmVxdWVzdBIOCgZzdHJlYW0YASABKAkSGAoLaW5jYXJuYXRpb24YAiABKARIAIgBARINCgVncm91cBgDIAEoCUIOCgxfaW5jYXJuYXRpb24ilwIKFURlc2NyaWJlUXVldWVSZXNwb25zZRIpCghzZXR0aW5ncxgBIAEoCzIXLnZhcnZlLnYxLlF1ZXVlU2V0dGluZ3MSJAoGc2hhcmRzGAIgAygLMhQudmFydmUudjEuUXVldWVTaGFyZBImCghyZWRyaXZlbhgDIAEoCzIULnZhcnZlLnYxLlF1ZXVlU2hhcmQSFAoMZGVhZF9sZXR0ZXJzGAQgASgEEhMKC2luY2FybmF0aW9uGAUgASgEEi8KDG91dGFnZV9ncmFjZRgGIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbhIpCghhY3Rpdml0eRgHIAEoCzIXLnZhcnZlLnYxLlF1ZXVlQWN0aXZpdHkihwEKDVF1ZXVlQWN0aXZpdHkSDwoHd29ya2VycxgBIAEoDRIUCgx3b3JrZXJfbmFtZXMYAiADKAkSFgoOZGVsaXZlcmVkX3JhdGUYAyABKAESEQoJZG9uZV9yYXRlGAQgASgBEhMKC2ZhaWxlZF9yYXRlGAUgASgBEg8KB3BhcnRpYWwYBiABKAgirwMKClF1ZXVlU2hhcmQSDQoFc2hhcmQYASABKA0SEAoIcG9zaXRpb24YAiABKAQSFAoMc3RhcnRfb2Zmc2V0GAMgASgEEgwKBHRhaWwYBCABKAQSDwoHYmFja2xvZxgFIAEoBBIOCgZsZWFzZWQYBiABKAQSDwoHZGVsYXllZBgHIAEoBBINCgVkeWluZxgIIAEoBBIPCgdyZW1vdmVkGAkgASgEEhAKCGF0X2xpbWl0GAogASgIEhQKDGxvd19vbl9zcGFjZRgLIAEoCBIRCglzY2hlZHVsZWQYDCABKAQSMQoNbmV4dF9kdWVfdGltZRgNIAEoCzIaLmdvb2dsZS5wcm90b2J1Zi5UaW1lc3RhbXASDQoFcmVhZHkYDiABKAQSNQoRb2xkZXN0X3JlYWR5X3RpbWUYDyABKAsyGi5nb29nbGUucHJvdG9idWYuVGltZXN0YW1wEhAKCHJldHJ5aW5nGBAgASgEEhEKCWVzdGltYXRlZBgRIAEoCBIxCg1wcm9iaW5nX3VudGlsGBIgASgLMhouZ29vZ2xlLnByb3RvYnVmLlRpbWVzdGFtcCJdChJEZWxldGVRdWV1ZVJlcXVlc3QSDgoGc3RyZWFtGAEgASgJEhgKC2luY2FybmF0aW9uGAIgASgESACIAQESDQoFZ3JvdXAYAyABKAlCDgoMX2luY2FybmF0aW9uIhUKE0RlbGV0ZVF1ZXVlUmVzcG9uc2UiqwEKCkRlYWRMZXR0ZXISCgoCaWQYASABKAQSIAoGcmVjb3JkGAIgASgLMhAudmFydmUudjEuUmVjb3JkEg0KBXNoYXJkGAMgASgNEhAKCGF0dGVtcHRzGAQgASgNEg4KBnJlYXNvbhgFIAEoCRItCglkZWFkX3RpbWUYBiABKAsyGi5nb29nbGUucHJvdG9idWYuVGltZXN0YW1wEg8KB29taXR0ZWQYByABKAgihwEKFkxpc3REZWFkTGV0dGVyc1JlcXVlc3QSDgoGc3RyZWFtGAEgASgJEhgKC2luY2FybmF0aW9uGAIgASgESACIAQESDQoFZ3JvdXAYAyABKAkSDwoHZnJvbV9pZBgEIAEoBBITCgttYXhfbGV0dGVycxgFIAEoDUIOCgxfaW5jYXJuYXRpb24idwoXTGlzdERlYWRMZXR0ZXJzUmVzcG9uc2USJQoHbGV0dGVycxgBIAMoCzIULnZhcnZlLnYxLkRlYWRMZXR0ZXISFAoHbmV4dF9pZBgCIAEoBEgAiAEBEhMKC2luY2FybmF0aW9uGAMgASgEQgoKCF9uZXh0X2lkIn4KGVJlZHJpdmVEZWFkTGV0dGVyc1JlcXVlc3QSDgoGc3RyZWFtGAEgASgJEhgKC2luY2FybmF0aW9uGAIgASgESACIAQESDQoFZ3JvdXAYAyABKAkSCwoDaWRzGAQgAygEEgsKA2FsbBgFIAEoCEIOCgxfaW5jYXJuYXRpb24iKwoaUmVkcml2ZURlYWRMZXR0ZXJzUmVzcG9uc2USDQoFY291bnQYASABKAQifgoZRGlzY2FyZERlYWRMZXR0ZXJzUmVxdWVzdBIOCgZzdHJlYW0YASABKAkSGAoLaW5jYXJuYXRpb24YAiABKARIAIgBARINCgVncm91cBgDIAEoCRILCgNpZHMYBCADKAQSCwoDYWxsGAUgASgIQg4KDF9pbmNhcm5hdGlvbiIrChpEaXNjYXJkRGVhZExldHRlcnNSZXNwb25zZRINCgVjb3VudBgBIAEoBDLABgoMUXVldWVTZXJ2aWNlEj4KB1JlY2VpdmUSGC52YXJ2ZS52MS5SZWNlaXZlUmVxdWVzdBoZLnZhcnZlLnYxLlJlY2VpdmVSZXNwb25zZRIyCgNBY2sSFC52YXJ2ZS52MS5BY2tSZXF1ZXN0GhUudmFydmUudjEuQWNrUmVzcG9uc2USNQoETmFjaxIVLnZhcnZlLnYxLk5hY2tSZXF1ZXN0GhYudmFydmUudjEuTmFja1Jlc3BvbnNlEjsKBkV4dGVuZBIXLnZhcnZlLnYxLkV4dGVuZFJlcXVlc3QaGC52YXJ2ZS52MS5FeHRlbmRSZXNwb25zZRI7CgZSZWplY3QSFy52YXJ2ZS52MS5SZWplY3RSZXF1ZXN0GhgudmFydmUudjEuUmVqZWN0UmVzcG9uc2USUwoOQ29uZmlndXJlUXVldWUSHy52YXJ2ZS52MS5Db25maWd1cmVRdWV1ZVJlcXVlc3QaIC52YXJ2ZS52MS5Db25maWd1cmVRdWV1ZVJlc3BvbnNlElAKDURlc2NyaWJlUXVldWUSHi52YXJ2ZS52MS5EZXNjcmliZVF1ZXVlUmVxdWVzdBofLnZhcnZlLnYxLkRlc2NyaWJlUXVldWVSZXNwb25zZRJKCgtEZWxldGVRdWV1ZRIcLnZhcnZlLnYxLkRlbGV0ZVF1ZXVlUmVxdWVzdBodLnZhcnZlLnYxLkRlbGV0ZVF1ZXVlUmVzcG9uc2USVgoPTGlzdERlYWRMZXR0ZXJzEiAudmFydmUudjEuTGlzdERlYWRMZXR0ZXJzUmVxdWVzdBohLnZhcnZlLnYxLkxpc3REZWFkTGV0dGVyc1Jlc3BvbnNlEl8KElJlZHJpdmVEZWFkTGV0dGVycxIjLnZhcnZlLnYxLlJlZHJpdmVEZWFkTGV0dGVyc1JlcXVlc3QaJC52YXJ2ZS52MS5SZWRyaXZlRGVhZExldHRlcnNSZXNwb25zZRJfChJEaXNjYXJkRGVhZExldHRlcnMSIy52YXJ2ZS52MS5EaXNjYXJkRGVhZExldHRlcnNSZXF1ZXN0GiQudmFydmUudjEuRGlzY2FyZERlYWRMZXR0ZXJzUmVzcG9uc2VCNlo0Z2l0aHViLmNvbS92YXJ2ZS1pby92YXJ2ZS9zZGsvcHJvdG8vdmFydmUvdjE7dmFydmV2MWIGcHJvdG8z", [file_google_protobuf_duration, file_google_protobuf_timestamp, file_varve_v1_error, file_varve_v1_record]);
 
 /**
  * A request for records.
@@ -59,6 +59,13 @@ export type ReceiveRequest = Message<"varve.v1.ReceiveRequest"> & {
    * @generated from field: google.protobuf.Duration wait = 5;
    */
   wait?: Duration;
+
+  /**
+   * Names the worker in DescribeQueue, in up to 128 bytes. The default is the caller's network address.
+   *
+   * @generated from field: string worker = 6;
+   */
+  worker: string;
 };
 
 /**
@@ -299,6 +306,22 @@ export type NackRequest = Message<"varve.v1.NackRequest"> & {
    * @generated from field: bool release = 6;
    */
   release: boolean;
+
+  /**
+   * The records are delivered again after the delay, and the attempt does not count. It needs the feature
+   * "queue-jobs". Set release too, so that an older server refuses the request instead of counting an attempt.
+   *
+   * @generated from field: bool postpone = 7;
+   */
+  postpone: boolean;
+
+  /**
+   * Decides the delay if the queue has a retry_delay: true for the queue's back-off, false for this
+   * request's delay. If it is absent, the longer one applies.
+   *
+   * @generated from field: optional bool use_backoff = 8;
+   */
+  useBackoff?: boolean;
 };
 
 /**
@@ -362,6 +385,13 @@ export type ExtendRequest = Message<"varve.v1.ExtendRequest"> & {
    * @generated from field: google.protobuf.Duration lease = 4;
    */
   lease?: Duration;
+
+  /**
+   * As in ReceiveRequest.
+   *
+   * @generated from field: string worker = 5;
+   */
+  worker: string;
 };
 
 /**
@@ -457,7 +487,7 @@ export const RejectResponseSchema: GenMessage<RejectResponse> = /*@__PURE__*/
 
 /**
  * The settings of a queue. In a request, a field that is absent keeps its value, and so does 0 in the
- * first three. The others need the feature "queue-options".
+ * first three. The next three need the feature "queue-options", and the others "queue-jobs".
  *
  * @generated from message varve.v1.QueueSettings
  */
@@ -505,6 +535,37 @@ export type QueueSettings = Message<"varve.v1.QueueSettings"> & {
    * @generated from field: google.protobuf.Duration job_timeout = 6;
    */
   jobTimeout?: Duration;
+
+  /**
+   * The back-off after a first failed attempt, 1 ms to 7 days. It doubles with each further one, and up to
+   * half of it is added at random. 0 removes it, so that each worker chooses its delays.
+   *
+   * @generated from field: google.protobuf.Duration retry_delay = 7;
+   */
+  retryDelay?: Duration;
+
+  /**
+   * The longest back-off, 1 ms to 7 days. 0 restores the default, which is 256 times retry_delay.
+   *
+   * @generated from field: google.protobuf.Duration max_retry_delay = 8;
+   */
+  maxRetryDelay?: Duration;
+
+  /**
+   * The most deliveries a second of all shards together, from one a day to 1,000,000. 0 removes the limit.
+   *
+   * @generated from field: optional double rate_limit = 9;
+   */
+  rateLimit?: number;
+
+  /**
+   * For how long the queue only probes, and counts no attempts, when five different jobs have failed and no
+   * later one has succeeded: 1 s to 7 days, or 0 for not at all. The default is 15 minutes, unless max_attempts
+   * was set. A response has the field only if it was set; see DescribeQueueResponse.outage_grace.
+   *
+   * @generated from field: google.protobuf.Duration outage_grace = 10;
+   */
+  outageGrace?: Duration;
 };
 
 /**
@@ -652,6 +713,20 @@ export type DescribeQueueResponse = Message<"varve.v1.DescribeQueueResponse"> & 
    * @generated from field: uint64 incarnation = 5;
    */
   incarnation: bigint;
+
+  /**
+   * The outage_grace that is in effect. It is absent if the queue does not probe.
+   *
+   * @generated from field: google.protobuf.Duration outage_grace = 6;
+   */
+  outageGrace?: Duration;
+
+  /**
+   * What the workers have done recently.
+   *
+   * @generated from field: varve.v1.QueueActivity activity = 7;
+   */
+  activity?: QueueActivity;
 };
 
 /**
@@ -660,6 +735,62 @@ export type DescribeQueueResponse = Message<"varve.v1.DescribeQueueResponse"> & 
  */
 export const DescribeQueueResponseSchema: GenMessage<DescribeQueueResponse> = /*@__PURE__*/
   messageDesc(file_varve_v1_queue, 16);
+
+/**
+ * The workers of a queue, and their rates in about the last minute. Brokers keep this only in memory.
+ *
+ * @generated from message varve.v1.QueueActivity
+ */
+export type QueueActivity = Message<"varve.v1.QueueActivity"> & {
+  /**
+   * The number of workers that wait for jobs or hold some.
+   *
+   * @generated from field: uint32 workers = 1;
+   */
+  workers: number;
+
+  /**
+   * The names of up to 100 of them, in order.
+   *
+   * @generated from field: repeated string worker_names = 2;
+   */
+  workerNames: string[];
+
+  /**
+   * Deliveries a second.
+   *
+   * @generated from field: double delivered_rate = 3;
+   */
+  deliveredRate: number;
+
+  /**
+   * Acknowledgements a second.
+   *
+   * @generated from field: double done_rate = 4;
+   */
+  doneRate: number;
+
+  /**
+   * Reported failures and rejections a second.
+   *
+   * @generated from field: double failed_rate = 5;
+   */
+  failedRate: number;
+
+  /**
+   * Some brokers did not answer, so the figures may be too low.
+   *
+   * @generated from field: bool partial = 6;
+   */
+  partial: boolean;
+};
+
+/**
+ * Describes the message varve.v1.QueueActivity.
+ * Use `create(QueueActivitySchema)` to create a new message.
+ */
+export const QueueActivitySchema: GenMessage<QueueActivity> = /*@__PURE__*/
+  messageDesc(file_varve_v1_queue, 17);
 
 /**
  * A queue's progress in one shard.
@@ -746,8 +877,7 @@ export type QueueShard = Message<"varve.v1.QueueShard"> & {
   lowOnSpace: boolean;
 
   /**
-   * The part of delayed that waits for the time in its own header. The queue learns of such a record
-   * when a worker's request reaches it.
+   * The part of delayed that waits for the time in its own header.
    *
    * @generated from field: uint64 scheduled = 12;
    */
@@ -759,6 +889,42 @@ export type QueueShard = Message<"varve.v1.QueueShard"> & {
    * @generated from field: google.protobuf.Timestamp next_due_time = 13;
    */
   nextDueTime?: Timestamp;
+
+  /**
+   * The part of the backlog that is not leased, delayed or dying. It includes the records that wait for an
+   * earlier one of their key, for the rate limit, or for the end of a pause.
+   *
+   * @generated from field: uint64 ready = 14;
+   */
+  ready: bigint;
+
+  /**
+   * Since when the oldest ready record has been ready. It is absent if there is none.
+   *
+   * @generated from field: google.protobuf.Timestamp oldest_ready_time = 15;
+   */
+  oldestReadyTime?: Timestamp;
+
+  /**
+   * The part of delayed that waits after a failed attempt.
+   *
+   * @generated from field: uint64 retrying = 16;
+   */
+  retrying: bigint;
+
+  /**
+   * Not all of the backlog has been read, because it is long or the bucket is slow. The rest counts as ready.
+   *
+   * @generated from field: bool estimated = 17;
+   */
+  estimated: boolean;
+
+  /**
+   * The shard only probes until this time, or until a job succeeds. It is absent unless the shard is probing.
+   *
+   * @generated from field: google.protobuf.Timestamp probing_until = 18;
+   */
+  probingUntil?: Timestamp;
 };
 
 /**
@@ -766,7 +932,7 @@ export type QueueShard = Message<"varve.v1.QueueShard"> & {
  * Use `create(QueueShardSchema)` to create a new message.
  */
 export const QueueShardSchema: GenMessage<QueueShard> = /*@__PURE__*/
-  messageDesc(file_varve_v1_queue, 17);
+  messageDesc(file_varve_v1_queue, 18);
 
 /**
  * A request to delete a queue.
@@ -801,7 +967,7 @@ export type DeleteQueueRequest = Message<"varve.v1.DeleteQueueRequest"> & {
  * Use `create(DeleteQueueRequestSchema)` to create a new message.
  */
 export const DeleteQueueRequestSchema: GenMessage<DeleteQueueRequest> = /*@__PURE__*/
-  messageDesc(file_varve_v1_queue, 18);
+  messageDesc(file_varve_v1_queue, 19);
 
 /**
  * The result of DeleteQueue.
@@ -816,7 +982,7 @@ export type DeleteQueueResponse = Message<"varve.v1.DeleteQueueResponse"> & {
  * Use `create(DeleteQueueResponseSchema)` to create a new message.
  */
 export const DeleteQueueResponseSchema: GenMessage<DeleteQueueResponse> = /*@__PURE__*/
-  messageDesc(file_varve_v1_queue, 19);
+  messageDesc(file_varve_v1_queue, 20);
 
 /**
  * A record that was rejected or has no attempts left.
@@ -879,7 +1045,7 @@ export type DeadLetter = Message<"varve.v1.DeadLetter"> & {
  * Use `create(DeadLetterSchema)` to create a new message.
  */
 export const DeadLetterSchema: GenMessage<DeadLetter> = /*@__PURE__*/
-  messageDesc(file_varve_v1_queue, 20);
+  messageDesc(file_varve_v1_queue, 21);
 
 /**
  * A request for dead letters.
@@ -928,7 +1094,7 @@ export type ListDeadLettersRequest = Message<"varve.v1.ListDeadLettersRequest"> 
  * Use `create(ListDeadLettersRequestSchema)` to create a new message.
  */
 export const ListDeadLettersRequestSchema: GenMessage<ListDeadLettersRequest> = /*@__PURE__*/
-  messageDesc(file_varve_v1_queue, 21);
+  messageDesc(file_varve_v1_queue, 22);
 
 /**
  * A page of dead letters.
@@ -963,7 +1129,7 @@ export type ListDeadLettersResponse = Message<"varve.v1.ListDeadLettersResponse"
  * Use `create(ListDeadLettersResponseSchema)` to create a new message.
  */
 export const ListDeadLettersResponseSchema: GenMessage<ListDeadLettersResponse> = /*@__PURE__*/
-  messageDesc(file_varve_v1_queue, 22);
+  messageDesc(file_varve_v1_queue, 23);
 
 /**
  * A request to redrive dead letters. Set either ids or all.
@@ -1012,7 +1178,7 @@ export type RedriveDeadLettersRequest = Message<"varve.v1.RedriveDeadLettersRequ
  * Use `create(RedriveDeadLettersRequestSchema)` to create a new message.
  */
 export const RedriveDeadLettersRequestSchema: GenMessage<RedriveDeadLettersRequest> = /*@__PURE__*/
-  messageDesc(file_varve_v1_queue, 23);
+  messageDesc(file_varve_v1_queue, 24);
 
 /**
  * The result of RedriveDeadLetters.
@@ -1033,7 +1199,7 @@ export type RedriveDeadLettersResponse = Message<"varve.v1.RedriveDeadLettersRes
  * Use `create(RedriveDeadLettersResponseSchema)` to create a new message.
  */
 export const RedriveDeadLettersResponseSchema: GenMessage<RedriveDeadLettersResponse> = /*@__PURE__*/
-  messageDesc(file_varve_v1_queue, 24);
+  messageDesc(file_varve_v1_queue, 25);
 
 /**
  * A request to discard dead letters. Set either ids or all.
@@ -1082,7 +1248,7 @@ export type DiscardDeadLettersRequest = Message<"varve.v1.DiscardDeadLettersRequ
  * Use `create(DiscardDeadLettersRequestSchema)` to create a new message.
  */
 export const DiscardDeadLettersRequestSchema: GenMessage<DiscardDeadLettersRequest> = /*@__PURE__*/
-  messageDesc(file_varve_v1_queue, 25);
+  messageDesc(file_varve_v1_queue, 26);
 
 /**
  * The result of DiscardDeadLetters.
@@ -1103,7 +1269,7 @@ export type DiscardDeadLettersResponse = Message<"varve.v1.DiscardDeadLettersRes
  * Use `create(DiscardDeadLettersResponseSchema)` to create a new message.
  */
 export const DiscardDeadLettersResponseSchema: GenMessage<DiscardDeadLettersResponse> = /*@__PURE__*/
-  messageDesc(file_varve_v1_queue, 26);
+  messageDesc(file_varve_v1_queue, 27);
 
 /**
  * Work queues. A queue is a group that hands single records of a stream to any number of workers.

@@ -1,0 +1,107 @@
+package queue
+
+import (
+	"slices"
+
+	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/entry"
+	"github.com/varve-io/varve/services/internal/replica"
+)
+
+// This file has the part of a machine that describes and cancels single jobs.
+
+// JobState says where a job is on its way through a queue.
+type JobState uint8
+
+// The states. The numbers are those of the API.
+const (
+	JobWaiting JobState = iota + 1
+	JobDelayed
+	JobRunning
+	JobRetrying
+	JobDone
+	JobDead
+	JobCancelled
+	JobRemoved
+)
+
+func (s JobState) cancellable() bool { return s == JobWaiting || s == JobDelayed || s == JobRetrying }
+
+// JobStatus describes one job.
+type JobStatus struct {
+	State        JobState
+	Failures     uint16
+	Due, Started meta.Micros
+	Reason       string
+	Letter       *meta.Offset
+	Redriven     bool
+}
+
+// cancellations returns those of a committed state, and those that are not committed yet.
+func (m *machine) cancellations(st *State) []entry.Due {
+	return append(slices.Clip(st.Position.Queue.Jobs.Cancelled), slices.Concat(m.writing.cancelled, m.next.cancelled)...)
+}
+
+// describe returns the status of the record with an offset and a due time, which is true once all changes so far are committed.
+func (m *machine) describe(now meta.Micros, st *State, d entry.Due) JobStatus {
+	s, job := m.slots[d.Offset], JobStatus{State: JobWaiting}
+	var r entry.Range
+	switch {
+	case slices.ContainsFunc(m.cancellations(st), func(c entry.Due) bool { return c.Offset == d.Offset }):
+		return JobStatus{State: JobCancelled}
+	case s != nil:
+		r.Failures, r.RetryAt, job.Reason = s.failures, s.until, s.reason
+	case d.Offset < m.start:
+		return JobStatus{State: JobRemoved}
+	case m.schedule.spanOf(d) != nil:
+	case d.Offset < m.cursor:
+		r.Failures = entry.Done
+	default:
+		r = m.storedAt(d.Offset)
+	}
+	job.Failures = r.Failures &^ rejected
+	switch {
+	case r.Failures == entry.Done:
+		return JobStatus{State: JobDone}
+	case s != nil && s.state == leased:
+		job.State, job.Started = JobRunning, grantTime(s.serial)
+	case r.Failures >= m.settings.MaxAttempts:
+		job.State = JobDead
+	case r.RetryAt > now && r.Failures > 0:
+		job.State, job.Due = JobRetrying, r.RetryAt
+	case r.RetryAt > now:
+		job.State, job.Due = JobDelayed, r.RetryAt
+	case d.Time > now+m.skew:
+		job.State, job.Due = JobDelayed, d.Time
+	}
+	return job
+}
+
+// changing reports whether a cancellation must wait for an entry or a scan.
+func (m *machine) changing(d entry.Due) bool {
+	s, span := m.slots[d.Offset], m.schedule.spanOf(d)
+	return s != nil && s.state == storing || span != nil && span.scanning
+}
+
+// cancel finishes a record that is cancellable and not changing.
+func (m *machine) cancel(d entry.Due) {
+	m.jobs, m.next.needed = true, true
+	if !m.mutations.forgetCancelled {
+		m.next.cancelled = append(m.next.cancelled, d)
+	}
+	switch s, span := m.slots[d.Offset], m.schedule.spanOf(d); {
+	case s != nil:
+		if s.state == blocked {
+			s.key = 0
+			m.blocked--
+		} else if i, found := slices.BinarySearch(m.ready, d.Offset); found {
+			m.ready = slices.Delete(m.ready, i, i+1)
+		}
+		m.store(s, entry.Done, 0)
+	case span != nil:
+		m.schedule.remove(span, d)
+	default:
+		m.next.ranges = append(m.next.ranges, doneRange(d.Offset))
+		m.ahead = replica.MergeRanges(m.ahead, []entry.Range{doneRange(d.Offset)}, m.cursor, meta.MaxOffset)
+	}
+}

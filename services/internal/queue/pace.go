@@ -1,0 +1,89 @@
+package queue
+
+import (
+	"cmp"
+	"context"
+	"math/rand/v2"
+	"time"
+
+	"github.com/varve-io/varve/meta"
+)
+
+// This file has a queue's back-off and its rate limit. The leader of the first shard hands out the permits of all.
+
+// permitBatch is the longest time whose permits a shard gets at once.
+const permitBatch = 100 * time.Millisecond
+
+// retryDelay returns how long a record waits after its current attempt has failed.
+func (m *machine) retryDelay(s *slot, how *Settlement) time.Duration {
+	p := m.settings.Options.Policy
+	if p.RetryMillis == 0 || how.UseBackoff == Off {
+		return how.Duration
+	}
+	first := uint64(p.RetryMillis)
+	most := cmp.Or(uint64(p.MaxRetryMillis), min(first<<8, uint64(MaxDelay.Milliseconds())))
+	least := min(max(first, min(first<<min(s.failures, 32), most*2/3)), most) // The longest delays have jitter too.
+	delay := millis(uint32(least + rand.NewPCG(s.serial, m.salt).Uint64()%(min(least/2, most-least)+1)))
+	if how.UseBackoff == On {
+		return delay
+	}
+	return max(delay, how.Duration)
+}
+
+// permits allow some deliveries between two times.
+type permits struct {
+	count       int
+	from, until meta.Micros
+}
+
+// notBefore returns the time before which the machine leases nothing.
+func (m *machine) notBefore(now meta.Micros) meta.Micros {
+	if m.probing(now) {
+		return max(m.permits.from, m.outage.nextProbe)
+	}
+	return m.permits.from
+}
+
+// permitted reports whether the rate limit allows another lease.
+func (m *machine) permitted(now meta.Micros) bool {
+	return m.settings.Options.Policy.Rate == 0 || m.permits.count > 0 && now < m.permits.until
+}
+
+// interval returns the time that n deliveries take at the rate limit.
+func (m *machine) interval(n int) meta.Micros {
+	if rate := m.settings.Options.Policy.Rate; rate > 0 {
+		return meta.Micros(float64(n)*1e6/rate + 0.5)
+	}
+	return 0
+}
+
+// grant reserves up to n deliveries, and returns how long the caller must wait before it makes them.
+func (m *machine) grant(now meta.Micros, n int) (int, time.Duration) {
+	n = max(min(n, int(m.settings.Options.Policy.Rate*permitBatch.Seconds())), 1)
+	from := max(m.granted, now-max(micros(permitBatch)-m.interval(n), 0)) // A caller that is a little late loses nothing.
+	m.granted = from + m.interval(n)
+	return n, time.Duration(max(from-now, 0)) * time.Microsecond
+}
+
+// grant implements [OpPermit].
+func (l *lane) grant(n int) Reply {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	n, wait := l.machine.grant(l.now(), n)
+	return Reply{Count: uint64(n), Wait: wait}
+}
+
+// askPermits gets up to n permits. They expire, or shards could save them up for a burst.
+func (l *lane) askPermits(ctx context.Context, n int) error {
+	reply, err := l.service.poll(ctx, Call{Op: OpPermit, Queue: l.queue, Shard: l.queue.shard(0), Limit: n})
+	if err != nil {
+		return err
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	// The first shard may still have had a lower limit. The wait is then shortened to what the new one can cause.
+	m := l.machine
+	from := l.now() + min(micros(reply.Wait), 1024*m.interval(int(reply.Count)))
+	m.permits = permits{count: int(reply.Count), from: from, until: from + max(m.interval(1), micros(time.Second))}
+	return nil
+}
