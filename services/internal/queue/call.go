@@ -16,24 +16,25 @@ type Op uint8
 // The operations, with the fields of [Call] and [Reply] that they use. The numbers are sent
 // between brokers.
 const (
-	OpStatus     Op = iota + 1 // Returns Status, for which it reads the backlog for up to Wait. It wakes no shard.
-	OpCreate                   // Creates the queue with Settings, unless it exists.
-	OpConfigure                // Creates the queue, or changes its Settings.
-	OpForget                   // Deletes the queue.
-	OpWait                     // Waits up to Wait until a record is available, and returns Ready.
-	OpTake                     // Leases up to Limit records, and returns Deliveries.
-	OpSettle                   // Applies Settlement, returns Stale, and exchanges Streak.
-	OpFetch                    // Returns the record at From in Letters, if the shard has it.
-	OpAppend                   // Appends Batch to an internal shard.
-	OpList                     // Returns up to Limit Letters between From and Until, and Next.
-	OpRedrive                  // Redrives IDs, or else some letters between From and Until. Returns Count and Next.
-	OpDiscard                  // As OpRedrive, but discards the letters.
-	OpArchive                  // Waits until the entries of a shard are in the bucket.
-	OpLookup                   // Returns the Job whose record is at offset From of shard Source.
-	OpCancel                   // As OpLookup, but cancels the job if possible.
-	OpPermit                   // Returns a Count of up to Limit permits of the rate limit, which are valid after Wait.
-	OpLock                     // Replaces the Locks of a source shard, and returns the granted Keys.
-	OpRenewLocks               // Makes the redriven shard send its locks, also to shard Source.
+	OpStatus        Op = iota + 1 // Returns Status, for which it reads the backlog for up to Wait. It wakes no shard.
+	OpCreate                      // Creates the queue with Settings, unless it exists.
+	OpConfigure                   // Creates the queue, or changes its Settings.
+	OpForget                      // Deletes the queue.
+	OpWait                        // Waits up to Wait until a record is available, and returns Ready.
+	OpTake                        // Leases up to Limit records, and returns Deliveries.
+	OpSettle                      // Applies Settlement, returns Stale, and exchanges Streak.
+	OpFetch                       // Returns the record at From in Letters, if the shard has it.
+	OpAppend                      // Appends Batch to an internal shard.
+	OpList                        // Returns up to Limit Letters between From and Until, and Next.
+	OpRedrive                     // Redrives IDs, or else some letters between From and Until. Returns Count and Next.
+	OpDiscard                     // As OpRedrive, but discards the letters.
+	OpArchive                     // Waits until the entries of a shard are in the bucket.
+	OpLookup                      // Returns the Job whose record is at offset From of shard Source.
+	OpCancel                      // As OpLookup, but cancels the job if possible.
+	OpPermit                      // Returns a Count of up to Limit permits of the rate limit, which are valid after Wait.
+	OpLock                        // Replaces the Locks of a source shard, and returns the granted Keys.
+	OpRenewLocks                  // Makes the redriven shard send its locks, also to shard Source.
+	OpNoteCancelled               // Records that the redriven copy of the record at From was cancelled.
 )
 
 // Internal reports whether the operation is only for the shards of a queue's internal stream.
@@ -138,6 +139,8 @@ func (s *Service) Serve(ctx context.Context, c Call) (Reply, error) {
 		reply, err = l.settle(ctx, &c.Settlement, c.Streak)
 	case OpLookup, OpCancel:
 		reply.Job, err = l.serveJob(ctx, &c)
+	case OpNoteCancelled:
+		err = l.noteCancelled(ctx, c.From)
 	case OpPermit:
 		reply = l.grant(c.Limit)
 	case OpLock:

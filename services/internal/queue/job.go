@@ -51,7 +51,7 @@ func (m *machine) describe(now meta.Micros, st *State, d entry.Due) JobStatus {
 		return JobStatus{State: JobCancelled}
 	case s != nil:
 		r.Failures, r.RetryAt, job.Reason = s.failures, s.until, s.reason
-	case d.Offset < m.start:
+	case d.Offset < st.Start:
 		return JobStatus{State: JobRemoved}
 	case m.schedule.spanOf(d) != nil:
 	case d.Offset < m.cursor:
@@ -83,12 +83,16 @@ func (m *machine) changing(d entry.Due) bool {
 	return s != nil && s.state == storing || span != nil && span.scanning
 }
 
-// cancel finishes a record that is cancellable and not changing.
-func (m *machine) cancel(d entry.Due) {
+func (m *machine) noteCancelled(d entry.Due) {
 	m.jobs, m.next.needed = true, true
 	if !m.mutations.forgetCancelled {
 		m.next.cancelled = append(m.next.cancelled, d)
 	}
+}
+
+// cancel finishes a record that is cancellable and not changing.
+func (m *machine) cancel(d entry.Due) {
+	m.noteCancelled(d)
 	switch s, span := m.slots[d.Offset], m.schedule.spanOf(d); {
 	case s != nil:
 		if s.state == blocked {

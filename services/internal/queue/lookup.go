@@ -45,7 +45,11 @@ func (s *Service) Job(ctx context.Context, q Ref, op Op, shard uint32, offset me
 	}
 	// A job is in its next place before it leaves the last, so this order finds one that moves meanwhile.
 	for _, c.Shard.Shard = range []uint32{lettersShard, redrivenShard, lettersShard} {
-		if reply, err = s.host.Route(ctx, c); err != nil || reply.Job.State != 0 && reply.Job.State != JobDone && reply.Job.State != JobRemoved {
+		reply, err = s.host.Route(ctx, c)
+		if reply.Job.State == JobCancelled { // The copy is trimmed soon, so the source shard must remember this.
+			_, err = s.host.Route(ctx, Call{Op: OpNoteCancelled, Queue: q, Shard: q.shard(shard), From: offset})
+		}
+		if err != nil || reply.Job.State != 0 && reply.Job.State != JobDone && reply.Job.State != JobRemoved {
 			return reply.Job, err
 		}
 	}
@@ -108,6 +112,18 @@ func (l *lane) job(ctx context.Context, d entry.Due, cancel bool) (job JobStatus
 	}
 	l.mu.Lock()
 	return job, l.unlockAndConfirm(ctx)
+}
+
+// noteCancelled implements [OpNoteCancelled].
+func (l *lane) noteCancelled(ctx context.Context, offset meta.Offset) error {
+	l.mu.Lock()
+	if st, _, err := l.refresh(); err == nil && !l.machine.crowded {
+		d := entry.Due{Offset: offset}
+		if state := l.machine.describe(l.now(), &st, d).State; state == JobDone || state == JobRemoved {
+			l.machine.noteCancelled(d)
+		}
+	}
+	return l.unlockAndConfirm(ctx)
 }
 
 // letterPage says that the unfinished letters from the previous page up to an id have their originals between two offsets.

@@ -10,10 +10,13 @@ import (
 	"testing"
 	"time"
 
+	"google.golang.org/protobuf/types/known/durationpb"
+
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/sdk"
 	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
+	"github.com/varve-io/varve/sdk/proto/varve/v1/varvev1connect"
 	"github.com/varve-io/varve/services/internal/test/nodetest"
 )
 
@@ -124,4 +127,104 @@ func (w *queueWorld) internalStreams() []catalog.StreamRow {
 func (w *queueWorld) awaitEmpty() {
 	w.T.Helper()
 	w.Eventually("the queue has no backlog", func() bool { return w.describe().GetShards()[0].GetBacklog() == 0 })
+}
+
+// jobRecord returns a job with a key and a delay, unless they are zero.
+func jobRecord(key, value string, delay time.Duration) sdk.Record {
+	r := sdk.Record{Key: []byte(key), Value: []byte(value)}
+	if delay > 0 {
+		r.Headers = []sdk.Header{sdk.Delay(delay)}
+	}
+	return r
+}
+
+func (w *queueWorld) put(shard uint32, records ...sdk.Record) {
+	w.T.Helper()
+	_, err := w.client.Append(w.ctx, jobsStream, records, sdk.AppendOptions{Shard: &shard})
+	w.ok(err)
+}
+
+// await is expect for one job that may not be available at once.
+func (w *queueWorld) await(want string) *sdk.Job {
+	w.T.Helper()
+	jobs, err := w.Receive(w.ctx, 100, time.Minute)
+	if w.ok(err); len(jobs) != 1 || fmt.Sprintf("%s#%d", jobs[0].Value, jobs[0].Attempt) != want {
+		w.T.Fatalf("received %+v, want %q", jobs, want)
+	}
+	return jobs[0]
+}
+
+func (w *queueWorld) queues() varvev1connect.QueueServiceClient {
+	return varvev1connect.NewQueueServiceClient(w.Any().Client.HTTP2, w.Any().Client.URL)
+}
+
+func (w *queueWorld) jobs() varvev1connect.JobServiceClient {
+	return varvev1connect.NewJobServiceClient(w.Any().Client.HTTP2, w.Any().Client.URL)
+}
+
+func (w *queueWorld) set(s *varvev1.QueueSettings) {
+	w.T.Helper()
+	w.configure(sdk.QueueSettings{})
+	_, err := w.queues().ConfigureQueue(w.ctx, &varvev1.ConfigureQueueRequest{Stream: jobsStream, Group: "workers", Settings: s})
+	w.ok(err)
+}
+
+func (w *queueWorld) postpone(j *sdk.Job, d time.Duration) {
+	w.T.Helper()
+	_, err := w.queues().Nack(w.ctx, &varvev1.NackRequest{Stream: jobsStream, Group: "workers", Receipts: []string{j.Receipt}, Postpone: true, Delay: durationpb.New(d)})
+	w.ok(err)
+}
+
+// job looks up a job of the first shard.
+func (w *queueWorld) job(offset uint64) (job *varvev1.JobStatus) {
+	w.T.Helper()
+	w.Eventually("the job is found", func() bool {
+		r, err := w.jobs().GetJob(w.ctx, &varvev1.GetJobRequest{Stream: jobsStream, Group: "workers", Offset: offset})
+		job = r.GetJob()
+		return err == nil
+	})
+	return job
+}
+
+func (w *queueWorld) wantStates(want string) {
+	w.T.Helper()
+	for offset, state := range strings.Fields(want) {
+		if job := w.job(uint64(offset)); job.GetState().String() != "JOB_STATE_"+state {
+			w.T.Errorf("job %d is {%v}, want %s", offset, job, state)
+		}
+	}
+}
+
+func (w *queueWorld) wantCancel(offset uint64, want string) {
+	w.T.Helper()
+	r, err := w.jobs().CancelJob(w.ctx, &varvev1.CancelJobRequest{Stream: jobsStream, Group: "workers", Offset: offset})
+	if w.ok(err); r.GetJob().GetState().String() != "JOB_STATE_"+want {
+		w.T.Errorf("job %d is {%v} after its cancellation, want %s", offset, r.GetJob(), want)
+	}
+}
+
+// figures returns the counts of jobs that are not zero, such as "ready 2, running 1".
+func (w *queueWorld) figures() string {
+	w.T.Helper()
+	var counts [4]uint64
+	d := w.describe()
+	for _, s := range append(d.GetShards(), d.GetRedriven()) {
+		for i, n := range []uint64{s.GetReady(), s.GetLeased(), s.GetRetrying(), s.GetDelayed() - s.GetRetrying()} {
+			counts[i] += n
+		}
+	}
+	var parts []string
+	for i, name := range []string{"ready", "running", "retrying", "delayed"} {
+		if counts[i] > 0 {
+			parts = append(parts, fmt.Sprint(name, " ", counts[i]))
+		}
+	}
+	return strings.Join(parts, ", ")
+}
+
+func (w *queueWorld) wantFigures(want string) {
+	w.T.Helper()
+	if got := w.figures(); got != want {
+		w.T.Errorf("the queue has the jobs %q, want %q", got, want)
+	}
 }

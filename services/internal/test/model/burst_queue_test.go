@@ -62,7 +62,7 @@ func (c *client) runJobs() {
 	for _, d := range c.receive(oneOf[uint32](c.run, 1, 3)) {
 		c.pauseUpTo(100 * time.Millisecond)
 		delay := oneOf(c.run, 0, 0, time.Second)
-		d.how, d.due = oneOf(c.run, "ack", "ack", "ack", "nack", "nack", "nack", "reject", "release", "abandon"), time.Now().Add(delay)
+		d.how, d.due = oneOf(c.run, "ack", "ack", "ack", "nack", "nack", "nack", "reject", "release", "postpone", "abandon"), time.Now().Add(delay)
 		var reason v1.Reason
 		d.settled = c.b.timed(func() { reason = c.endLease(c.b.logs[0], c.b.queue, d.how, d.GetReceipt(), delay) })
 		if reason == accepted && d.how != "release" && d.how != "abandon" {
@@ -168,7 +168,7 @@ func (o *observations) checkDeliveries(r *run, b *burst, s *stream) {
 		start := o.trimmed(place{b.logs[0], d.GetShard()}, d.received)
 		for _, other := range o.deliveries {
 			same := other.value() == d.value()
-			if same && other.how == "nack" && other.mustPrecede(d.received) && other.due.Sub(d.at) >= time.Microsecond {
+			if same && (other.how == "nack" || other.how == "postpone") && other.mustPrecede(d.received) && other.due.Sub(d.at) >= time.Microsecond {
 				fail("%v is delivered %v before the end of the delay of %v", d, other.due.Sub(d.at), other)
 			}
 			overlaps := other.holds(d.received.returned) && (d.outcome == check.Acked || other.holds(d.received.called))

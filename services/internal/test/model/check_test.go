@@ -238,7 +238,8 @@ func (r *run) checkQueue(s *stream, name string) {
 		backlog += sh.GetBacklog()
 	}
 	attempts := got.GetSettings().GetMaxAttempts()
-	// Aborted records count until the queue has passed them.
+	r.checkScheduled(q, got)
+	// Aborted records count toward the lag until the queue has passed them.
 	fits := func(count uint64) bool {
 		return count >= uint64(len(q.certain())) && count <= uint64(len(q.jobs))+s.aborted()
 	}
@@ -249,7 +250,7 @@ func (r *run) checkQueue(s *stream, name string) {
 	if settings := got.GetSettings(); settings.GetOrdered() != q.ordered || settings.GetPaused() != q.paused {
 		fail("queue %s of %s has the settings {%v}, want ordered: %t, paused: %t", name, s.name, settings, q.ordered, q.paused)
 	}
-	// A broker reports its last count of redriven jobs while their stream is slow to answer.
+	// The lag does not read the backlog, so it follows a trim among delayed jobs only once the queue has counted them.
 	for began := time.Now(); ; time.Sleep(time.Second) {
 		var lag uint64
 		for _, sh := range call[v1.GetProgressResponse](r, &v1.GetProgressRequest{Group: s.namespace() + "/" + name, Stream: s.name}).GetShards() {
@@ -258,7 +259,7 @@ func (r *run) checkQueue(s *stream, name string) {
 		if fits(lag) {
 			break
 		}
-		if lag+got.GetRedriven().GetBacklog() != backlog || time.Since(began) > 10*time.Second {
+		if time.Since(began) > 10*time.Second {
 			fail("queue %s of %s has a lag of %d and a backlog of %d", name, s.name, lag, backlog)
 		}
 	}

@@ -33,6 +33,7 @@ func features() [][]operation {
 		{
 			{4, (*run).configureQueue}, {14, (*run).work}, {4, (*run).handleDeadLetters},
 			{3, (*run).resetQueue}, {1, (*run).deleteQueue}, {9, (*run).appendJobs}, {3, (*run).switchQueue}, {2, (*run).expireLeases},
+			{8, (*run).cancelJob}, {2, (*run).paceQueue}, {1, (*run).failAllJobs},
 		},
 		{{12, (*run).transact}, {1, (*run).timeOutTransaction}},
 		{{12, (*run).writeKey}, {6, (*run).appendToTable}, {2, (*run).compactByKey}},

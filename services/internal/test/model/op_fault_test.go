@@ -92,6 +92,15 @@ func (r *run) outage() {
 	r.fault = &fault{broker: everyBroker, end: func() { <-ended }}
 }
 
+// restartEach is a rolling restart.
+func (r *run) restartEach() {
+	how := oneOf(r, "stop", "stop", "kill")
+	for i := range r.target.brokers() {
+		r.hurt(i, how)()
+		r.checkHealth()
+	}
+}
+
 func (r *run) restartAll() {
 	r.heal()
 	how := oneOf(r, "kill", "cut the power of")

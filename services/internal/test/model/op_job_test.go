@@ -4,10 +4,12 @@ import (
 	"slices"
 	"time"
 
+	"google.golang.org/protobuf/types/known/durationpb"
+
 	v1 "github.com/varve-io/varve/sdk/proto/varve/v1"
 )
 
-// This file has the operations and the checks for delayed jobs, and for ordered and paused queues.
+// This file has the operations and the checks for delayed and cancelled jobs, and for the settings of queues.
 
 // longDelay outlasts every history, and is within every retention.
 const longDelay = forever / 10
@@ -38,6 +40,92 @@ func (r *run) switchQueue() {
 	})
 }
 
+// paceQueue sets or removes a back-off and a rate limit, which only make jobs a little later.
+func (r *run) paceQueue() {
+	s, name, _ := r.pickQueue()
+	if s == nil {
+		return
+	}
+	settings := &v1.QueueSettings{RetryDelay: durationpb.New(oneOf(r, 0, 50*time.Millisecond)), RateLimit: new(oneOf[float64](r, 0, 20, 500))}
+	r.say("set queue %s of %s to {%v}", name, s.name, settings)
+	call[v1.ConfigureQueueResponse](r, &v1.ConfigureQueueRequest{Stream: s.name, Group: name, Settings: settings})
+	r.work()
+}
+
+// cancelJob looks up the job of some record, and tries to cancel it.
+func (r *run) cancelJob() {
+	if r.pick(hasQueue) == nil {
+		r.configureQueue()
+	}
+	s, name, q := r.pickQueue()
+	if s == nil {
+		return
+	}
+	number, sh := r.pickShard(s)
+	offset := r.between(sh.start, sh.tail())
+	request := &v1.CancelJobRequest{Stream: s.name, Group: name, Shard: number, Offset: offset}
+	r.say("cancel offset %d of shard %d in queue %s of %s", offset, number, name, s.name)
+	if offset == sh.tail() {
+		expect[v1.CancelJobResponse](r, request, v1.Reason_REASON_NOT_FOUND)
+		return
+	}
+	value := sh.records[offset]
+	copies := slices.DeleteFunc(slices.Clone(q.jobs), func(j job) bool { return j.value != value })
+	dead := slices.Contains(q.dead, value)
+	want := []v1.JobState{v1.JobState_JOB_STATE_DONE, v1.JobState_JOB_STATE_CANCELLED}
+	switch {
+	case len(copies) > 1 || len(copies) == 1 && (dead || copies[0].doubtful || copies[0].lapsed):
+		return // Its state is not certain.
+	case dead:
+		want = []v1.JobState{v1.JobState_JOB_STATE_DEAD}
+	case value == "":
+		want = []v1.JobState{v1.JobState_JOB_STATE_DONE, v1.JobState_JOB_STATE_REMOVED}
+	case len(copies) == 1 && r.writeOf(value).delay == longDelay:
+		want = []v1.JobState{v1.JobState_JOB_STATE_DELAYED}
+	case len(copies) == 1:
+		want = []v1.JobState{v1.JobState_JOB_STATE_WAITING, v1.JobState_JOB_STATE_DELAYED, v1.JobState_JOB_STATE_RETRYING}
+	}
+	before := call[v1.GetJobResponse](r, &v1.GetJobRequest{Stream: s.name, Group: name, Shard: number, Offset: offset}).GetJob()
+	if !slices.Contains(want, before.GetState()) || len(copies) == 1 && before.GetFailures() != copies[0].failures {
+		fail("job %s is {%v}, want one of %v as in %+v", value, before, want, copies)
+	}
+	after := call[v1.CancelJobResponse](r, request).GetJob().GetState()
+	if len(copies) == 0 && !slices.Contains(want, after) || len(copies) == 1 && after != v1.JobState_JOB_STATE_CANCELLED && !r.uncertain {
+		fail("job %s was {%v}, and is %v after its cancellation", value, before, after)
+	}
+	q.jobs = slices.DeleteFunc(q.jobs, func(j job) bool { return j.value == value })
+}
+
+// failAllJobs lets every job of a queue with the default settings fail more often than it has attempts.
+func (r *run) failAllJobs() {
+	const name, count = "outage", 6
+	if r.realTime {
+		return
+	}
+	r.onScratch("let all jobs fail for a while", nil, func(s *stream) {
+		r.apply(s, r.newWrite(0, viaConnect, count))
+		settle := func(how string, n int) {
+			for n > 0 {
+				request := &v1.ReceiveRequest{Stream: s.name, Group: name, MaxRecords: count, Wait: durationpb.New(time.Second)}
+				var got []*v1.Delivery
+				within(patience, func() {
+					if got = call[v1.ReceiveResponse](r, request).GetDeliveries(); len(got) == 0 {
+						notYet("the queue delivers nothing, and has the dead letters %v", r.deadLetters(s, name))
+					}
+				})
+				for _, d := range got {
+					r.endLease(s, name, how, d.GetReceipt(), 0)
+				}
+				n -= len(got)
+			}
+		}
+		settle("nack", 2*count)
+		oneOf(r, r.restartEach, r.restartAll, func() {})()
+		settle("nack", 3*count)
+		settle("ack", count)
+	})
+}
+
 // endLeases takes all jobs from their workers, at the cost of no attempt.
 func (r *run) endLeases(s *stream, name string, ordered bool) {
 	for _, to := range []bool{!ordered, ordered} {
@@ -64,17 +152,40 @@ func (r *run) checkDelivery(s *stream, q *queue, j job, held []job) {
 	if early := time.Until(w.sent.Add(w.delay)); early >= time.Microsecond || q.paused {
 		fail("the queue delivers %s, which is due in %v; paused: %t", j.value, early, q.paused)
 	}
-	if !q.ordered || w.key == nil || j.redriven {
+	if !q.ordered || w.key == nil {
 		return
 	}
 	sameKey := func(o job) bool {
-		return !o.redriven && r.writeOf(o.value).shard == w.shard && slices.Equal(r.writeOf(o.value).key, w.key)
+		return r.writeOf(o.value).shard == w.shard && slices.Equal(r.writeOf(o.value).key, w.key)
 	}
 	records := s.shards[w.shard].records
 	overtaken := func(o job) bool {
-		return sameKey(o) && r.writeOf(o.value).delay == 0 && slices.Index(records, o.value) < slices.Index(records, j.value)
+		other := r.writeOf(o.value)
+		earlier := other.delay <= w.delay && slices.Index(records, o.value) < slices.Index(records, j.value)
+		return sameKey(o) && !o.redriven && !j.redriven && earlier
 	}
 	if slices.ContainsFunc(held, sameKey) || slices.ContainsFunc(q.certain(), overtaken) {
 		fail("the ordered queue delivers %s while it has %+v, and the worker holds %+v", j.value, q.jobs, held)
+	}
+}
+
+// checkScheduled checks that a description tells the delayed jobs from the ready ones, whether or not a worker has met them.
+func (r *run) checkScheduled(q *queue, d *v1.DescribeQueueResponse) {
+	var got, least, most uint64
+	for _, sh := range d.GetShards() {
+		if sh.GetEstimated() {
+			return
+		}
+		got += sh.GetScheduled()
+	}
+	for _, j := range q.jobs {
+		if w := r.writeOf(j.value); w.delay == longDelay {
+			least, most = least+1, most+1
+		} else if w.delay > 0 && time.Since(w.sent) < w.delay+patience {
+			most++
+		}
+	}
+	if got < least || got > most {
+		fail("the queue has %d scheduled jobs, want %d to %d of %+v: {%v}", got, least, most, q.jobs, d)
 	}
 }

@@ -199,7 +199,7 @@ func (r *run) expireLeases() {
 	})
 }
 
-// underOneLeader runs a check that does not count if the controller moves the leader of the first shard, which ends all leases.
+// underOneLeader runs a check that does not count if the controller moves the leader of the first shard, which prolongs its leases.
 func (r *run) underOneLeader(s *stream, check func()) {
 	before := r.describeShard(s, 0)
 	if f := catch(check); f != nil && r.describeShard(s, 0).GetEpoch() == before.GetEpoch() {

@@ -71,24 +71,34 @@ func (r *run) workOn(s *stream, name string, q *queue) {
 	r.say("work on queue %s of %s", name, s.name)
 	request := &v1.ReceiveRequest{Stream: s.name, Group: name, MaxRecords: oneOf[uint32](r, 1, 3, 10)}
 	var deliveries []*v1.Delivery
+	var leased []job
 	lost, began := false, time.Now()
-	within(patience, func() {
-		deliveries = call[v1.ReceiveResponse](r, request).GetDeliveries()
-		// A broker that stalls may lease jobs for a call that another broker has stopped waiting for.
-		lost = r.uncertain || r.realTime && time.Since(began) > 10*time.Second &&
+	receive := func() {
+		got := call[v1.ReceiveResponse](r, request).GetDeliveries()
+		deliveries = append(deliveries, got...)
+		// A broker that stalls or fails may lease jobs for a call that another broker has stopped waiting for.
+		lost = lost || r.uncertain || (r.fault != nil || r.realTime && time.Since(began) > 5*time.Second) &&
 			r.countJobs(s, name, (*v1.QueueShard).GetLeased) > len(deliveries)
-		if len(deliveries) == 0 && r.delivers(q) && !lost {
+		for _, d := range got {
+			j := q.lease(d)
+			r.checkDelivery(s, q, j, leased)
+			leased = append(leased, j)
+			if d.GetAlone() && len(got) > 1 {
+				fail("%s may be crashing its workers, but comes with %d other jobs", j.value, len(got)-1)
+			}
+		}
+	}
+	within(patience, func() {
+		if receive(); len(deliveries) == 0 && r.delivers(q) && !lost {
 			notYet("the queue delivers nothing, want one of %+v", q.jobs)
 		}
 	})
-	var leased []job
-	for _, d := range deliveries {
-		j := q.lease(d)
-		r.checkDelivery(s, q, j, leased)
-		leased = append(leased, j)
-		if d.GetAlone() && len(deliveries) > 1 {
-			fail("%s may be crashing its workers, but comes with %d other jobs", j.value, len(deliveries)-1)
-		}
+	if len(leased) > 0 && r.fault == nil && !r.realTime && r.oneIn(4) { // The leases and their keys must outlast this.
+		oneOf(r, r.restartEach, r.restartEach, r.restartAll, r.drainBroker)()
+		r.say("go on with the jobs of queue %s", name)
+	}
+	if r.oneIn(2) {
+		receive()
 	}
 	crash := r.oneIn(6)
 	for i, d := range deliveries {
@@ -147,6 +157,9 @@ func (r *run) endLease(s *stream, name, how, receipt string, delay time.Duration
 		_, reason = try[v1.RejectResponse](r, &v1.RejectRequest{Stream: s.name, Group: name, Receipts: receipts}, stale)
 	case "release":
 		_, reason = try[v1.NackResponse](r, &v1.NackRequest{Stream: s.name, Group: name, Receipts: receipts, Release: true}, stale)
+	case "postpone":
+		request := &v1.NackRequest{Stream: s.name, Group: name, Receipts: receipts, Postpone: true, Delay: durationpb.New(delay)}
+		_, reason = try[v1.NackResponse](r, request, stale)
 	case "abandon":
 		lease := durationpb.New(100 * time.Millisecond)
 		_, reason = try[v1.ExtendResponse](r, &v1.ExtendRequest{Stream: s.name, Group: name, Receipts: receipts, Lease: lease}, stale)
@@ -157,7 +170,7 @@ func (r *run) endLease(s *stream, name, how, receipt string, delay time.Duration
 // settle ends a lease. A worker that crashes lets all of its leases expire.
 func (r *run) settle(s *stream, name string, j job, receipt string, crash bool) {
 	q, after := s.queues[name], j
-	how := oneOf(r, "ack", "ack", "nack", "nack", "reject", "release", "abandon")
+	how := oneOf(r, "ack", "ack", "nack", "nack", "reject", "release", "postpone", "abandon")
 	if crash {
 		how = "abandon"
 	}
@@ -169,6 +182,8 @@ func (r *run) settle(s *stream, name string, j job, receipt string, crash bool) 
 	switch how {
 	case "nack":
 		after.failures, after.due = j.failures+1, time.Now().Add(delay)
+	case "postpone":
+		after.due = time.Now().Add(delay)
 	case "reject":
 		after.failures = q.maxAttempts
 	case "abandon":
@@ -176,8 +191,8 @@ func (r *run) settle(s *stream, name string, j job, receipt string, crash bool) 
 	}
 	reason := r.endLease(s, name, how, receipt, delay)
 	switch {
-	case reason == stale && !r.uncertain: // The leader has changed.
-		q.jobs = append(q.jobs, j)
+	case reason == stale && !r.uncertain:
+		fail("a live worker has lost the lease of %s", j.value)
 	case after.failures == q.maxAttempts:
 		r.bury(s, name, j, reason == stale)
 	case reason == stale: // The former leader may have stored the result.
