@@ -1,0 +1,90 @@
+package queue
+
+import (
+	"testing"
+	"time"
+
+	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/entry"
+	"github.com/varve-io/varve/services/internal/replica"
+)
+
+// stepper is a machine with its log, for tests that go step by step.
+type stepper struct {
+	*machine
+	state State
+	now   meta.Micros
+}
+
+func newStepper(settings Settings) *stepper {
+	s := &stepper{now: 1e15, state: State{Term: Term{Incarnation: 1}, Jobs: true}}
+	s.state.Position = replica.Position{Group: "g", Queue: &replica.Queue{Settings: settings.stored()}}
+	s.elect()
+	return s
+}
+
+func (s *stepper) elect() {
+	s.machine = newMachine(s.now, s.state, 0, mutations{})
+	s.schedules = true
+}
+
+func (s *stepper) commit() {
+	if p := s.flush(); p != nil {
+		s.state.Position = s.state.Position.WithProgress(p, s.state.Start, s.state.Tail, s.now)
+		s.committed(s.now)
+	}
+}
+
+// add appends a record, and lets the machine read it.
+func (s *stepper) add(due meta.Micros) entry.Due {
+	s.state.Tail++
+	s.peek(s.now, s.state.Tail)
+	s.admit(s.now, 0, due, s.now)
+	return entry.Due{Time: due, Offset: s.state.Tail - 1}
+}
+
+func TestDyingJobStaysDeadWhenAttemptsAreRaised(t *testing.T) {
+	s := newStepper(Settings{MaxAttempts: 1})
+	d := s.add(0)
+	s.settle(s.now, s.lease(s.now), &Settlement{Action: Nack})
+	s.commit()
+	s.configure(Settings{MaxAttempts: 3}.stored())
+	s.commit()
+	if state := s.describe(s.now, &s.state, d).State; state != JobDead {
+		t.Errorf("state while the dead letter is being stored = %d, want %d", state, JobDead)
+	}
+}
+
+func TestCancellationsAreDroppedAfterTheirDueTime(t *testing.T) {
+	s := newStepper(Settings{})
+	s.add(s.now + micros(300*24*time.Hour))
+	for range 50 {
+		for range 100 {
+			s.cancel(s.add(s.now + micros(time.Minute)))
+		}
+		s.commit()
+		s.now += micros(time.Hour)
+		s.peek(s.now, s.state.Tail)
+	}
+	if n := len(s.state.Position.Queue.Jobs.Cancelled); n > 1100 {
+		t.Errorf("the state has %d cancellations, want only the last 1000 and those that were not due", n)
+	}
+}
+
+func TestCrowdedShardReachesPostponedJobsOfAnEarlierLeader(t *testing.T) {
+	s := newStepper(Settings{})
+	postpone := func(d time.Duration) {
+		s.add(0)
+		s.settle(s.now, s.lease(s.now), &Settlement{Action: Postpone, Duration: d})
+	}
+	for range crowdedLimit {
+		postpone(MaxDelay)
+	}
+	postpone(time.Second)
+	s.commit()
+	s.elect()
+	s.crowded = true
+	if offset, ok := s.peek(s.now+micros(time.Minute), s.state.Tail); !ok || offset != crowdedLimit {
+		t.Errorf("peek = %d, %t, want the job at offset %d, which is due", offset, ok, crowdedLimit)
+	}
+}
