@@ -202,6 +202,12 @@ func (h *queueHost) callLeader(ctx context.Context, c queue.Call) (queue.Reply, 
 	leader, cached := h.leaders.Get(c.Shard)
 	if !cached {
 		reply, err := h.service.Serve(ctx, c)
+		if err != nil && c.Op == queue.OpSettle && h.draining.Err() != nil && !IsOutcomeUnknown(err) {
+			// A broker that stops names no leaders, but must still give back the leases that it could not deliver.
+			if row, failed := h.catalog.Shard(ctx, c.Shard); failed == nil && row.Leader.Broker != h.self().Broker {
+				err = &meta.NotLeader{Leader: row.Leader.Broker}
+			}
+		}
 		leader, _ = errors.AsType[*meta.NotLeader](err)
 		if !refusedByFollower(err) || leader == nil || leader.Leader == "" {
 			return reply, err

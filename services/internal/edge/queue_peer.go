@@ -90,12 +90,23 @@ func (f *forwarder) CallQueueShard(ctx context.Context, c api.QueueCall) (api.Qu
 }
 
 func streakOut(s api.QueueStreak) *varvev1.QueueStreak {
-	return &varvev1.QueueStreak{Succeeded: s.Succeeded, Failed: s.Failed[:]}
+	m := &varvev1.QueueStreak{Serials: []uint64{s.Succeeded.Serial}, Times: []int64{int64(s.Succeeded.Time)}}
+	for _, r := range s.Failed {
+		if r.Serial != 0 {
+			m.Serials, m.Times = append(m.Serials, r.Serial), append(m.Times, int64(r.Time))
+		}
+	}
+	return m
 }
 
-func streakIn(m *varvev1.QueueStreak) api.QueueStreak {
-	s := api.QueueStreak{Succeeded: m.GetSucceeded()}
-	copy(s.Failed[:], m.GetFailed())
+func streakIn(m *varvev1.QueueStreak) (s api.QueueStreak) {
+	for i := range min(len(m.GetSerials()), len(m.GetTimes()), 1+len(s.Failed)) {
+		r := &s.Succeeded
+		if i > 0 {
+			r = &s.Failed[i-1]
+		}
+		r.Serial, r.Time = m.GetSerials()[i], meta.Micros(m.GetTimes()[i])
+	}
 	return s
 }
 

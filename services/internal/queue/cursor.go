@@ -27,8 +27,7 @@ func (m *machine) peek(now meta.Micros, tail meta.Offset) (meta.Offset, bool) {
 			return m.unkeyed[0], true
 		case m.settings.Options.Paused || now < m.notBefore(now):
 			return 0, false
-		case len(m.outage.parked) > 0 && !m.probing(now):
-			m.unpark(now)
+		case m.unpark(now, false):
 		case len(m.ready) > 0:
 			return m.ready[0], true
 		case m.join(now, by) || m.releaseDue(now, by):
@@ -36,8 +35,7 @@ func (m *machine) peek(now meta.Micros, tail meta.Offset) (meta.Offset, bool) {
 			if !m.passStored(now) {
 				return m.cursor, true
 			}
-		case len(m.outage.parked) > 0:
-			m.unpark(now)
+		case m.unpark(now, true):
 		default:
 			return 0, false
 		}
@@ -135,7 +133,7 @@ func (m *machine) admit(now meta.Micros, key uint64, due, appended meta.Micros) 
 	}
 	stored := m.storedAt(m.cursor)
 	fresh := stored.Failures == 0 && stored.RetryAt == 0
-	if due > now+m.skew && len(m.schedule.spans)+len(m.slots)+len(m.ahead)+len(m.postponed) == 0 {
+	if due > now+m.skew && len(m.schedule.spans)+len(m.slots)+len(m.ahead) == 0 && m.cursor >= m.storedEnd {
 		m.schedule.released = entry.Due{} // Nothing depends on it, and a wrong clock may have left it in the future.
 	}
 	switch {
@@ -180,7 +178,7 @@ func (m *machine) alone(offset meta.Offset) bool {
 // full reports whether a limit on unfinished records stops the delivery of new ones.
 func (m *machine) full() bool {
 	// The records that earlier terms have stored take space already, and finishing them frees it.
-	if last := len(m.ahead) - 1; (m.crowded || m.tight) && (last < 0 || m.ahead[last].Next <= m.cursor) && len(m.slots) >= crowdedLimit {
+	if (m.crowded || m.tight) && m.cursor >= m.storedEnd && len(m.slots) >= crowdedLimit {
 		return true
 	}
 	return m.atLimit() || m.blocked >= maxBlocked

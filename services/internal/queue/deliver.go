@@ -243,16 +243,16 @@ func (l *lane) admit(now meta.Micros, r *Record) bool {
 	return l.machine.admit(now, key, due, r.AppendTime)
 }
 
-// release takes back leases that no worker has received. If the lane has stopped, the next leader may have them.
+// release takes back leases that no worker has received. If the lane stops, the next leader may have them.
 func (l *lane) release(ctx context.Context, deliveries []Delivery) {
 	l.mu.Lock()
 	for i := range deliveries {
 		l.machine.settle(l.now(), deliveries[i].Receipt, &Settlement{Action: Release})
 	}
-	inherited := l.err != nil && l.machine.jobs
+	stored := l.machine.jobs
 	l.notify()
 	l.unlock()
-	if inherited {
+	if stored {
 		l.service.release(ctx, l.queue, deliveries)
 	}
 }

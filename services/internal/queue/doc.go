@@ -15,15 +15,24 @@
 // stays in the state storing until its entry is committed, and the worker is answered only then.
 // Everything that arrives while one entry is being committed goes into the next one.
 //
-// Leases are only in memory. A lane belongs to one [Term] and ends with it, so an election, a
-// restore and a reset end all leases. A lane confirms its term after it has leased records and
-// before it returns them: a deposed leader must not deliver a record that its successor has finished.
+// A lane belongs to one [Term] and ends with it. The leases of a receive go into the next entry too, as
+// ranges, and the worker gets them when that is committed. The next lane thus knows exactly which records are
+// held, and by which receipts. Extensions are not stored, so it starts each lease again. A restore and a reset
+// end all leases.
+//
+// Without the feature "queue-jobs", and in a crowded shard, leases are only in memory. The lane then confirms
+// its term before it returns them: a deposed leader must not deliver a record that its successor has finished.
+//
+// A record that is due for a retry may be parked; see [outage].
 //
 // # Order by key
 //
 // In an ordered queue, a record is blocked while another unfinished one has its key. The key passes on
-// when the entry that finishes that record is committed. Nothing of this is stored: a new machine reads
-// the unfinished records in order, and so finds the same.
+// when the entry that finishes that record is committed. Records join their keys in the order of their append
+// times, or of their due times if those are later. Nothing of this is stored: a new machine reads the leased
+// records and then the other unfinished ones, and so finds the same.
+//
+// Redriven records are in another shard. A record is withheld while that other shard has its key; see [locker].
 //
 // # Delayed records
 //
@@ -34,6 +43,7 @@
 //
 // The due times are only in the records. A machine keeps the earliest of each span in memory, and the
 // lane scans a span again shortly before one that it lacks is due. No later record is released meanwhile.
+// A scan leaves out the cancelled records, which the state lists until their time has passed.
 //
 // # Dead letters
 //
@@ -50,5 +60,5 @@
 // # Locks
 //
 // The order is lane.turn, Service.mu, lane.mu, and then the shard's lock inside [Shard.State].
-// Only lane.turn is held during I/O. The lock of a poller is never held together with another.
+// Only lane.turn is held during I/O. The locks of pollers and backlogs are never held together with another.
 package queue

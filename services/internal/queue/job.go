@@ -42,6 +42,16 @@ func (m *machine) cancellations(st *State) []entry.Due {
 	return append(slices.Clip(st.Position.Queue.Jobs.Cancelled), slices.Concat(m.writing.cancelled, m.next.cancelled)...)
 }
 
+// cancelledAhead counts the cancelled records that are not due yet.
+func (m *machine) cancelledAhead(st *State) (n int) {
+	for _, d := range m.cancellations(st) {
+		if d.Time > st.Now {
+			n++
+		}
+	}
+	return n
+}
+
 // describe returns the status of the record with an offset and a due time, which is true once all changes so far are committed.
 func (m *machine) describe(now meta.Micros, st *State, d entry.Due) JobStatus {
 	s, job := m.slots[d.Offset], JobStatus{State: JobWaiting}
@@ -65,7 +75,7 @@ func (m *machine) describe(now meta.Micros, st *State, d entry.Due) JobStatus {
 		return JobStatus{State: JobDone}
 	case s != nil && s.state == leased:
 		job.State, job.Started = JobRunning, grantTime(s.serial)
-	case r.Failures >= m.settings.MaxAttempts:
+	case r.Failures >= m.settings.MaxAttempts || s != nil && s.state == dying:
 		job.State = JobDead
 	case r.RetryAt > now && r.Failures > 0:
 		job.State, job.Due = JobRetrying, r.RetryAt
@@ -91,7 +101,7 @@ func (m *machine) noteCancelled(d entry.Due) {
 }
 
 // cancel finishes a record that is cancellable and not changing.
-func (m *machine) cancel(d entry.Due) {
+func (m *machine) cancel(now meta.Micros, d entry.Due) {
 	m.noteCancelled(d)
 	switch s, span := m.slots[d.Offset], m.schedule.spanOf(d); {
 	case s != nil:
@@ -107,5 +117,8 @@ func (m *machine) cancel(d entry.Due) {
 	default:
 		m.next.ranges = append(m.next.ranges, doneRange(d.Offset))
 		m.ahead = replica.MergeRanges(m.ahead, []entry.Range{doneRange(d.Offset)}, m.cursor, meta.MaxOffset)
+	}
+	if d.Time != 0 {
+		m.schedule.advance(now + m.skew) // The shard can then forget the cancellations that are due.
 	}
 }

@@ -60,7 +60,7 @@ func TestCancellationsAreDroppedAfterTheirDueTime(t *testing.T) {
 	s.add(s.now + micros(300*24*time.Hour))
 	for range 50 {
 		for range 100 {
-			s.cancel(s.add(s.now + micros(time.Minute)))
+			s.cancel(s.now, s.add(s.now+micros(time.Minute)))
 		}
 		s.commit()
 		s.now += micros(time.Hour)

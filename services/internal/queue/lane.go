@@ -292,7 +292,7 @@ func (l *lane) step(ctx context.Context, dying chan struct{}) (time.Duration, er
 	if len(m.dying) > 0 {
 		keep = lingerDying
 	}
-	if l.users > 0 || m.leases > 0 || m.granted > l.now() {
+	if l.users > 0 || m.leases > 0 || m.granted > l.now() || m.permits.count > 0 && m.permits.until > l.now() {
 		l.used = time.Now()
 	} else if time.Since(l.used) >= keep {
 		l.stop(replica.ErrQueueChanged)

@@ -45,7 +45,7 @@ func (m *machine) inherit(now meta.Micros, st *State) {
 			if r.Failures == entry.Done {
 				continue
 			} else if h.Serial == 0 {
-				m.postponed[offset] = h.Until
+				m.postponed[offset], m.storedEnd = h.Until, h.Next
 				continue
 			}
 			s := &slot{offset: offset, state: leased, failures: r.Failures, serial: h.Serial + uint64(offset-h.First), millis: h.Millis, unclaimed: true}
@@ -68,7 +68,7 @@ func (m *machine) lease(now meta.Micros) Receipt {
 	m.serial = max(m.serial+1, serialAt(now)+m.salt)
 	m.leases++
 	s.state, s.serial, s.limit, s.millis = leased, m.serial, m.timeLimit(now, s), 0
-	s.unclaimed, s.postponed, s.probe = false, false, m.startProbe(now)
+	s.unclaimed, s.postponed, s.probe = false, false, m.startProbe(now, s)
 	m.permits.count--
 	m.setDeadline(s, now+micros(length))
 	m.recordLease(s, length)
@@ -166,7 +166,7 @@ func (m *machine) settle(now meta.Micros, r Receipt, how *Settlement) (ticket, b
 	m.settled[r.Serial] = lease
 	switch how.Action {
 	case Ack:
-		m.noteSuccess(s.serial)
+		m.learn(now, Streak{Succeeded: Result{s.serial, now}})
 		m.store(s, entry.Done, 0)
 	case Nack:
 		s.reason, s.reported, s.expiries = how.Reason, true, 0

@@ -78,7 +78,7 @@ func (k *keyLocks) flush(c *entry.JobsChange, crowded bool) {
 		keys = nil
 	}
 	c.Locks.Keys, c.Unlocked = replica.KeysWithout(keys, k.stored), replica.KeysWithout(k.stored, keys)
-	k.stored, k.changed = keys, false
+	k.stored, k.changed = keys, crowded
 }
 
 // lock implements [OpLock].

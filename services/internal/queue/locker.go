@@ -96,7 +96,7 @@ func (k *locker) run(ctx context.Context) {
 			asked = append(asked, r)
 		case <-committed:
 		case <-time.After(pause):
-			for _, s := range k.shards { // A reset of the queue drops the locks of a source shard.
+			for _, s := range k.shards { // A source shard loses its locks in a repair, or in an election while it is crowded.
 				s.known = s.known && pause == lockRetry
 			}
 		case <-ctx.Done():

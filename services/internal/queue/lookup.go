@@ -65,7 +65,10 @@ func (l *lane) serveJob(ctx context.Context, c *Call) (JobStatus, error) {
 	if l.id.Stream.Internal() {
 		return l.serveCopy(ctx, &st, c)
 	} else if c.From >= st.Tail {
-		return JobStatus{}, nil
+		if st, err = l.service.host.Peek(ctx, l.id, l.queue.Group); err == nil && c.From < st.Tail {
+			err = meta.Errorf(meta.ErrUnavailable, "%s: offset %d waits for the end of a transaction: try again", l.queue, c.From)
+		}
+		return JobStatus{}, err
 	}
 	d, exists := entry.Due{Offset: c.From}, true
 	if c.From >= max(st.Start, st.Position.Offset) { // Only the record has its due time.
@@ -96,11 +99,11 @@ func (l *lane) job(ctx context.Context, d entry.Due, cancel bool) (job JobStatus
 		case !cancel || !job.State.cancellable():
 		case m.changing(d):
 			return false
-		case m.crowded || d.Time > st.Now && len(m.cancellations(&st)) >= MaxCancelled:
+		case m.crowded || d.Time > st.Now && m.cancelledAhead(&st) >= MaxCancelled:
 			failure = meta.Errorf(meta.ErrExhausted, "%s: shard %d has no space to record another cancellation before earlier jobs are due and finished: "+
 				"let the handler skip this job, or spread the jobs over more shards", l.queue, l.id.Shard)
 		default:
-			m.cancel(d)
+			m.cancel(l.now(), d)
 			job = JobStatus{State: JobCancelled}
 		}
 		return true

@@ -94,6 +94,7 @@ type machine struct {
 	due          meta.Micros // No lease or delay ends before this time.
 	serial, salt uint64
 	postponed    map[meta.Offset]meta.Micros // The records from the cursor on that earlier terms have postponed.
+	storedEnd    meta.Offset                 // Earlier terms have stored nothing from this offset on.
 
 	streak  Streak
 	outage  outage
@@ -142,9 +143,10 @@ func newMachine(now meta.Micros, st State, salt uint64, mutations mutations) *ma
 		ordered: q.Settings.Options.Ordered, keys: map[uint64][]meta.Offset{}, schedule: newSchedule(q.Schedule),
 	}
 	m.start, m.outage.since = m.cursor, min(q.Jobs.Outage, now)
-	m.outage.serial = serialAt(m.outage.since)
+	m.outage.first.Serial = serialAt(m.outage.since)
 	m.inherit(now, &st)
 	for i, r := range m.ahead { // Dead letters must not wait until a worker moves the cursor.
+		m.storedEnd = max(m.storedEnd, r.Next)
 		if !isDying(r, q.Settings) {
 			continue
 		}
@@ -197,7 +199,7 @@ func (m *machine) place(now meta.Micros, s *slot) {
 	case s.until > now && !m.mutations.ignoreDelay:
 		s.state = delayed
 		m.setDeadline(s, s.until)
-	case (s.failures > 0 || s.postponed) && m.probing(now):
+	case m.parks(now, s):
 		s.state, m.outage.parked = parked, append(m.outage.parked, s.offset)
 	default:
 		s.state, m.ready = available, insert(m.ready, s.offset)

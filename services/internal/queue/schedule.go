@@ -154,6 +154,15 @@ func (c *schedule) release() {
 	c.shrunk(s)
 }
 
+// advance moves the place of the last released record toward a time, as far as no record waits there.
+func (c *schedule) advance(to meta.Micros) {
+	first, _ := c.earliest()
+	if d := (entry.Due{Time: min(to, first.Time) - 1}); d.Compare(c.released) > 0 {
+		c.released = d
+		c.edit()
+	}
+}
+
 // spanOf returns the span in which a record waits, unless it was cancelled. Otherwise it returns nil.
 func (c *schedule) spanOf(d entry.Due) *span {
 	i := slices.IndexFunc(c.spans, func(s *span) bool { return s.first <= d.Offset && d.Offset < s.next })

@@ -65,7 +65,7 @@ func (s *Service) shareStreak(q Ref, news Streak) Streak {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	all, _ := s.streaks.Get(q)
-	all.merge(news, streakLimit(meta.MicrosOf(time.Now())))
+	all.merge(meta.MicrosOf(time.Now()), news)
 	s.streaks.Put(q, all)
 	return all
 }

@@ -307,7 +307,7 @@ func (s *simulation) cancel() {
 	s.check(state != JobDone && state != JobCancelled || r.ackSent || r.letter, "Q1: offset %d is unfinished, and has the state %d", offset, state)
 	s.check(!state.cancellable() || !r.acked, "Q1: offset %d is finished, and has the state %d", offset, state)
 	if state.cancellable() && !s.machine.changing(d) {
-		s.machine.cancel(d)
+		s.machine.cancel(s.now, d)
 		r.ackSent = true
 		s.answers = append(s.answers, simAnswer{s.machine.ticket(), func() { s.records[offset].acked = true }})
 	}

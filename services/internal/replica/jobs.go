@@ -56,6 +56,16 @@ func (q *Queue) updateJobs(p *entry.QueuePayload, wasOrdered bool, position, nex
 	}
 }
 
+// withLocksOf returns a queue after its reset, which does not end the leases of redriven records. Both may be nil.
+func (q *Queue) withLocksOf(before *Queue) *Queue {
+	if q == nil || before == nil || len(before.Jobs.Locks.Keys) == 0 {
+		return q
+	}
+	reset := *q
+	reset.Jobs = entry.Jobs{Incarnation: before.Jobs.Incarnation, Locks: before.Jobs.Locks}
+	return reset.measured()
+}
+
 // clipJobs drops what a copy of a queue knows of the records from an offset on.
 func (q *Queue) clipJobs(next meta.Offset) {
 	q.Jobs.Holds = replaceHolds(q.Jobs.Holds, nil, 0, next)

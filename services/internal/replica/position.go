@@ -93,7 +93,9 @@ func (p Position) after(it *item, start meta.Offset) Position {
 	case entry.Queue:
 		return p.WithProgress(it.cmd.progress, start, it.offset, it.time)
 	case entry.Group:
+		before := p.Queue
 		p = positionOf(it.cmd.state, it.lsn)
+		p.Queue = p.Queue.withLocksOf(before)
 	default:
 		p = Position{Group: it.cmd.group, Offset: it.cmd.start, unset: it.cmd.forget}
 	}
@@ -182,7 +184,7 @@ func (d *Durable) positionAt(group string, lsn meta.LSN) Position {
 		return d.state.table.position(group)
 	}
 	var before Position
-	if it.kind == entry.Queue { // The other kinds replace the whole position.
+	if it.kind == entry.Queue || it.kind == entry.Group && it.cmd.state.Queue.Valid() { // The others replace the whole position.
 		before = d.positionAt(group, it.prev)
 	}
 	return before.after(it, d.tail.start)

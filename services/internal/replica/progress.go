@@ -27,7 +27,7 @@ type Queue struct {
 const maxRangeSize = 9 + 9 + 3 + 9
 
 func (q Queue) measured() *Queue {
-	q.size = len(q.append(q.Settings.AppendTo(nil))) - plainSettingsSize
+	q.size = len(q.append(q.Settings.AppendTo(make([]byte, 0, q.size+128)))) - plainSettingsSize
 	return &q
 }
 

@@ -248,13 +248,13 @@ func (x *CallQueueShardRequest) GetSourceShard() uint32 {
 	return 0
 }
 
-// The newest results of a queue's jobs, by the serial numbers of their leases.
+// The newest results of a queue's jobs. Each list has the last success, and then the failures since.
 type QueueStreak struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The newest lease that was acknowledged.
-	Succeeded uint64 `protobuf:"varint,1,opt,name=succeeded,proto3" json:"succeeded,omitempty"`
-	// Later leases of different jobs that have failed.
-	Failed        []uint64 `protobuf:"varint,2,rep,packed,name=failed,proto3" json:"failed,omitempty"`
+	// The serial numbers of the leases.
+	Serials []uint64 `protobuf:"varint,1,rep,packed,name=serials,proto3" json:"serials,omitempty"`
+	// When they were settled, in microseconds since 1970.
+	Times         []int64 `protobuf:"varint,2,rep,packed,name=times,proto3" json:"times,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -289,16 +289,16 @@ func (*QueueStreak) Descriptor() ([]byte, []int) {
 	return file_varve_v1_queue_peer_proto_rawDescGZIP(), []int{1}
 }
 
-func (x *QueueStreak) GetSucceeded() uint64 {
+func (x *QueueStreak) GetSerials() []uint64 {
 	if x != nil {
-		return x.Succeeded
+		return x.Serials
 	}
-	return 0
+	return nil
 }
 
-func (x *QueueStreak) GetFailed() []uint64 {
+func (x *QueueStreak) GetTimes() []int64 {
 	if x != nil {
-		return x.Failed
+		return x.Times
 	}
 	return nil
 }
@@ -559,10 +559,10 @@ const file_varve_v1_queue_peer_proto_rawDesc = "" +
 	"\x06streak\x18\x13 \x01(\v2\x15.varve.v1.QueueStreakR\x06streak\x12-\n" +
 	"\x05locks\x18\x14 \x01(\v2\x17.varve.v1.QueueKeyLocksR\x05locks\x12!\n" +
 	"\fsource_shard\x18\x15 \x01(\rR\vsourceShardB\x0e\n" +
-	"\f_use_backoff\"C\n" +
-	"\vQueueStreak\x12\x1c\n" +
-	"\tsucceeded\x18\x01 \x01(\x04R\tsucceeded\x12\x16\n" +
-	"\x06failed\x18\x02 \x03(\x04R\x06failed\"U\n" +
+	"\f_use_backoff\"=\n" +
+	"\vQueueStreak\x12\x18\n" +
+	"\aserials\x18\x01 \x03(\x04R\aserials\x12\x14\n" +
+	"\x05times\x18\x02 \x03(\x03R\x05times\"U\n" +
 	"\rQueueKeyLocks\x12\x16\n" +
 	"\x06origin\x18\x01 \x01(\x04R\x06origin\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\x04R\aversion\x12\x12\n" +

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -15,7 +14,7 @@ import (
 	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
 )
 
-// This file has corner cases of probing, of the rate limit and of the states of jobs.
+// This file has corner cases of probing, of the rate limit and of handovers.
 
 var errHandlerFailed = errors.New("the handler failed")
 
@@ -25,45 +24,6 @@ func (w *queueWorld) workDuring(d time.Duration, concurrency int, handle func(*s
 	ctx, cancel := context.WithTimeout(w.ctx, d)
 	defer cancel()
 	w.ok(w.Work(ctx, func(_ context.Context, j *sdk.Job) error { return handle(j) }, sdk.WorkOptions{Concurrency: concurrency}))
-}
-
-// firstJobIs calls a method of JobService for the first record, and checks the state in the answer.
-func (w *queueWorld) firstJobIs(method, want string) {
-	w.T.Helper()
-	_, answer := w.Any().CallJSON("JobService/"+method, `{"stream": "n/jobs", "group": "workers"}`)
-	if !strings.Contains(answer, "JOB_STATE_"+want) {
-		w.T.Errorf("%s answered %s, want the state %s", method, answer, want)
-	}
-}
-
-func (w *queueWorld) limitRateTo(perSecond float64) {
-	w.T.Helper()
-	_, err := w.Any().Client.Queues.ConfigureQueue(w.ctx, &varvev1.ConfigureQueueRequest{
-		Stream: jobsStream, Group: "workers", Settings: &varvev1.QueueSettings{RateLimit: &perSecond},
-	})
-	w.ok(err)
-}
-
-func TestDoneJobStaysDoneWithANewLeader(t *testing.T) {
-	withQueue(t, 1, func(_ *testing.T, w *queueWorld) {
-		w.add(0, "a")
-		w.finish("a#1")
-		w.firstJobIs("GetJob", "DONE")
-		w.moveLeader()
-		w.firstJobIs("GetJob", "DONE")
-	})
-}
-
-func TestCancelledRedrivenJobStaysCancelled(t *testing.T) {
-	withQueue(t, 1, func(_ *testing.T, w *queueWorld) {
-		w.add(0, "a")
-		w.ok(w.expect("a#1")[0].Reject(w.ctx, "bad"))
-		_, err := w.RedriveAll(w.ctx)
-		w.ok(err)
-		w.firstJobIs("CancelJob", "CANCELLED")
-		w.firstJobIs("CancelJob", "CANCELLED")
-		w.firstJobIs("GetJob", "CANCELLED")
-	})
 }
 
 func TestOutageThatBeginsWhileJobsRunBuriesNone(t *testing.T) {
@@ -123,7 +83,7 @@ func TestQuicklyFailingJobsDoNotThrottleSlowGoodOnes(t *testing.T) {
 
 func TestRateLimitServesAWorkerThatPollsRarely(t *testing.T) {
 	withQueue(t, 2, func(t *testing.T, w *queueWorld) {
-		w.limitRateTo(1.0 / 60)
+		w.set(&varvev1.QueueSettings{RateLimit: new(1.0 / 60)})
 		w.add(1, slices.Repeat([]string{"job"}, 20)...)
 		delivered := 0
 		for range 20 {
@@ -136,16 +96,6 @@ func TestRateLimitServesAWorkerThatPollsRarely(t *testing.T) {
 		if delivered < 6 || delivered > 11 {
 			t.Errorf("%d jobs were delivered in ten minutes at one a minute, want 6 to 11", delivered)
 		}
-	})
-}
-
-func TestRateLimitHoldsThroughAHandover(t *testing.T) {
-	withQueue(t, 1, func(_ *testing.T, w *queueWorld) {
-		w.limitRateTo(1.0 / 3600)
-		w.add(0, "a", "b")
-		w.finish("a#1")
-		w.moveLeader()
-		w.expect("")
 	})
 }
 

@@ -154,10 +154,6 @@ func (w *queueWorld) await(want string) *sdk.Job {
 	return jobs[0]
 }
 
-func (w *queueWorld) queues() varvev1connect.QueueServiceClient {
-	return varvev1connect.NewQueueServiceClient(w.Any().Client.HTTP2, w.Any().Client.URL)
-}
-
 func (w *queueWorld) jobs() varvev1connect.JobServiceClient {
 	return varvev1connect.NewJobServiceClient(w.Any().Client.HTTP2, w.Any().Client.URL)
 }
@@ -165,13 +161,13 @@ func (w *queueWorld) jobs() varvev1connect.JobServiceClient {
 func (w *queueWorld) set(s *varvev1.QueueSettings) {
 	w.T.Helper()
 	w.configure(sdk.QueueSettings{})
-	_, err := w.queues().ConfigureQueue(w.ctx, &varvev1.ConfigureQueueRequest{Stream: jobsStream, Group: "workers", Settings: s})
+	_, err := w.Any().Client.Queues.ConfigureQueue(w.ctx, &varvev1.ConfigureQueueRequest{Stream: jobsStream, Group: "workers", Settings: s})
 	w.ok(err)
 }
 
 func (w *queueWorld) postpone(j *sdk.Job, d time.Duration) {
 	w.T.Helper()
-	_, err := w.queues().Nack(w.ctx, &varvev1.NackRequest{Stream: jobsStream, Group: "workers", Receipts: []string{j.Receipt}, Postpone: true, Delay: durationpb.New(d)})
+	_, err := w.Any().Client.Queues.Nack(w.ctx, &varvev1.NackRequest{Stream: jobsStream, Group: "workers", Receipts: []string{j.Receipt}, Postpone: true, Delay: durationpb.New(d)})
 	w.ok(err)
 }
 

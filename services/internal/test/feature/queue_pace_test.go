@@ -1,8 +1,6 @@
 package feature_test
 
 import (
-	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"sync/atomic"
@@ -17,15 +15,13 @@ import (
 
 // workFor runs a worker for some simulated time, and returns the number of its handler's calls.
 func (w *queueWorld) workFor(d time.Duration, fails func(*sdk.Job) bool) int {
-	ctx, cancel := context.WithTimeout(w.ctx, d)
-	defer cancel()
 	var calls atomic.Int64
-	w.ok(w.Work(ctx, func(_ context.Context, j *sdk.Job) error {
+	w.workDuring(d, 8, func(j *sdk.Job) error {
 		if calls.Add(1); fails(j) {
-			return errors.New("the database is down")
+			return errHandlerFailed
 		}
 		return nil
-	}, sdk.WorkOptions{Concurrency: 8}))
+	})
 	return int(calls.Load())
 }
 
@@ -36,6 +32,7 @@ func TestAnOutageOfTheApplicationBuriesNoJobs(t *testing.T) {
 	}{
 		"one shard":           {shards: 1, jobs: 30},
 		"two jobs in a shard": {shards: 8, jobs: 16},
+		"three keys":          {shards: 1, jobs: 30, settings: &varvev1.QueueSettings{Ordered: new(true)}},
 		"a single job":        {shards: 1, jobs: 1, dead: 1},
 		"attempts were set":   {shards: 1, jobs: 30, dead: 30, settings: &varvev1.QueueSettings{MaxAttempts: 5}},
 		"both were set":       {shards: 1, jobs: 30, settings: &varvev1.QueueSettings{MaxAttempts: 2, OutageGrace: durationpb.New(time.Hour)}},
@@ -45,7 +42,7 @@ func TestAnOutageOfTheApplicationBuriesNoJobs(t *testing.T) {
 			withQueue(t, uint32(c.shards), func(t *testing.T, w *queueWorld) {
 				w.set(c.settings)
 				for i := range c.jobs {
-					w.add(uint32(i%c.shards), "job")
+					w.put(uint32(i%c.shards), jobRecord(fmt.Sprint(i%3), "job", 0))
 				}
 				always := func(*sdk.Job) bool { return true }
 				w.workFor(20*time.Second, always)
@@ -101,7 +98,7 @@ func TestABackOffGrowsAndHasJitter(t *testing.T) {
 			var delays []time.Duration
 			for _, j := range jobs {
 				failed := time.Now()
-				_, err := w.queues().Nack(w.ctx, &varvev1.NackRequest{Stream: jobsStream, Group: "workers", Receipts: []string{j.Receipt}})
+				_, err := w.Any().Client.Queues.Nack(w.ctx, &varvev1.NackRequest{Stream: jobsStream, Group: "workers", Receipts: []string{j.Receipt}})
 				w.ok(err)
 				delays = append(delays, w.job(j.Offset).GetDueTime().AsTime().Sub(failed).Round(100*time.Millisecond))
 			}
