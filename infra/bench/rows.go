@@ -78,6 +78,7 @@ var rows = []row{
 	{name: "table-gets", pkg: "loadtest/peers/race", benchmark: "Table", metric: "gets", reach: 1},
 	{name: "table-failover", pkg: "services/bench", benchmark: "TableFailover", reach: 2, most: true},
 	{name: "queue-acks", pkg: "loadtest/peers/race", benchmark: "Queue", reach: 3},
+	{name: "queue-leases", pkg: "loadtest/peers/race", benchmark: "ReleasedQueue", reach: 0.95},
 	{name: "queue-ordered", pkg: "loadtest/peers/race", benchmark: "OrderedQueue", reach: 0.7},
 	{name: "queue-delayed", pkg: "loadtest/peers/race", benchmark: "DelayedQueue", reach: 0.7},
 	{name: "idle-cpu", pkg: "services/bench", benchmark: "IdleCPU", reach: 3, most: true},

@@ -15,6 +15,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 	"golang.org/x/sync/errgroup"
 
+	"github.com/varve-io/varve/infra/gotest"
 	"github.com/varve-io/varve/infra/server"
 	"github.com/varve-io/varve/loadtest/cluster"
 	"github.com/varve-io/varve/loadtest/peers"
@@ -50,6 +51,14 @@ type workQueue struct {
 // is the median of the ratios.
 func BenchmarkQueue(b *testing.B) {
 	compareQueues(b, varveQueue(b, startQueueCluster(b), "bench/jobs", false), startNATSQueue(b))
+}
+
+// BenchmarkReleasedQueue gives the row queue-leases: the workload of BenchmarkQueue, against brokers of release
+// 0.3.0, which stores no leases.
+func BenchmarkReleasedQueue(b *testing.B) {
+	released, err := server.BuildCommit(b.Context(), "../../..", gotest.Releases()[2].Commit, b.TempDir())
+	mustSucceed(b, err)
+	compareQueues(b, varveQueue(b, startQueueCluster(b), "bench/jobs", false), varveQueue(b, startQueueClusterOf(b, released), "bench/jobs", false))
 }
 
 // BenchmarkOrderedQueue gives the row queue-ordered: the workload of BenchmarkQueue with order by key
@@ -131,9 +140,13 @@ func mustSucceed(b *testing.B, err error) {
 }
 
 func startQueueCluster(b *testing.B) *sdk.Client {
-	ctx := b.Context()
 	binary, err := server.TestBinary()
 	mustSucceed(b, err)
+	return startQueueClusterOf(b, binary)
+}
+
+func startQueueClusterOf(b *testing.B, binary string) *sdk.Client {
+	ctx := b.Context()
 	c, err := cluster.New(ctx, cluster.Setting{
 		Programs: cluster.Programs{Varve: binary}, Dir: b.TempDir(), Objects: "dir://" + b.TempDir(), Brokers: 3,
 		Defaults: true, RealDisks: true, RealNetwork: true, RealClocks: true,
