@@ -16,6 +16,7 @@ import (
 
 type readFlags struct {
 	remote
+	backwards                bool
 	from, until              string
 	format, template         string
 	delimiter, keySeparator  string
@@ -70,6 +71,7 @@ records. Use --limit 3 to consume three records, or --no-commit to only look at 
 	f.flags(cmd, "start", "n", 30*time.Second)
 	flags := cmd.Flags()
 	flags.StringVar(&f.group, "group", "", "start at this group's position (at --from if it has none), and commit every record that is written to standard output")
+	flags.BoolVar(&f.backwards, "backwards", false, "print the last --limit records of one shard, newest first; for the next page, pass the last printed offset as --until")
 	flags.BoolVar(&f.noCommit, "no-commit", false, "start at the position of --group, but do not change it")
 	flags.BoolVarP(&f.follow, "follow", "f", false, "keep printing new records until interrupted, or until the stream is closed")
 	flags.DurationVar(&f.waitForRecords, "wait", 0, "at the end of a stream, wait for new records, and stop reading it when none arrives for this long")
@@ -126,6 +128,9 @@ func (f *readFlags) run(cmd *cobra.Command, name string) error {
 	r, err := f.plan(cmd, name)
 	if err != nil {
 		return err
+	}
+	if f.backwards && (f.limit < 0 || f.follow || f.group != "" || r.isPrefix || flags.Changed("from") || flags.Changed("wait")) {
+		return usage("--backwards needs --limit and one stream, and cannot be used with --from, --follow, --wait or --group")
 	}
 	stdout := cmd.OutOrStdout()
 	encoder, err := f.encoder(cmd, r.isPrefix)
@@ -275,6 +280,9 @@ func (r *recordReader) readStream(ctx context.Context) error {
 			return err
 		}
 		r.until = &unit.Position{Kind: unit.AtOffset, N: end}
+	}
+	if r.flags.backwards {
+		return r.readBackwards(ctx)
 	}
 	if r.flags.group != "" {
 		return r.consume(ctx)
