@@ -3,9 +3,7 @@ package sdk
 import (
 	"context"
 	"errors"
-	"fmt"
 	"iter"
-	"os"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -46,6 +44,8 @@ type GroupOptions struct {
 	ReleaseTimeout time.Duration
 	// Client describes the member in [Client.DescribeGroup]. The default is host name and process id.
 	Client string
+	// WaitForStream makes the member wait until all its streams exist, instead of failing. OnError is told of that.
+	WaitForStream bool
 
 	// OnAssigned is called before the first record of shards that the member has been given.
 	OnAssigned func(ctx context.Context, shards []Shard)
@@ -97,8 +97,7 @@ func (c *Client) Group(stream, name string, options ...GroupOptions) *Group {
 		o.CommitInterval = time.Second
 	}
 	if o.Client == "" {
-		host, _ := os.Hostname() // The process id alone is still of use.
-		o.Client = strings.ToValidUTF8(fmt.Sprintf("%.100s:%d", host, os.Getpid()), "")
+		o.Client = processName()
 	}
 	if o.OnLost == nil {
 		o.OnLost = o.OnRevoked
@@ -152,7 +151,7 @@ func (g *Group) op() string { return "read as group " + g.name }
 func (g *Group) consume(ctx context.Context, yield func(GroupRecord, error) bool) error {
 	subscription := &subscription{streams: slices.Clone(g.streams)}
 	for {
-		m, err := g.join(ctx, subscription)
+		m, err := g.joinOrWait(ctx, subscription)
 		if err == nil {
 			err = m.run(ctx, yield)
 		}
@@ -169,6 +168,18 @@ func (g *Group) consume(ctx context.Context, yield func(GroupRecord, error) bool
 			return err
 		}
 	}
+}
+
+// joinOrWait implements [GroupOptions.WaitForStream], which applies only to the first member.
+func (g *Group) joinOrWait(ctx context.Context, s *subscription) (m *member, err error) {
+	if !g.options.WaitForStream || len(s.incarnations) > 0 {
+		return g.join(ctx, s)
+	}
+	err = awaitStream(ctx, g.options.OnError, func() (err error) {
+		m, err = g.join(ctx, s)
+		return err
+	})
+	return m, err
 }
 
 // subscription is the streams that a member reads. Once it has joined, it stays with their

@@ -42,6 +42,7 @@ type endpoint struct {
 	cluster varvev1connect.ClusterServiceClient
 	groups  varvev1connect.GroupServiceClient
 	queues  varvev1connect.QueueServiceClient
+	jobs    varvev1connect.JobServiceClient
 	health  varvev1connect.HealthServiceClient
 	stats   varvev1connect.StatsServiceClient
 	growth  varvev1connect.GrowthServiceClient
@@ -90,6 +91,7 @@ func (c *Client) at(to target) *endpoint {
 	e.quotas = varvev1connect.NewQuotaServiceClient(calls, to.base, o...)
 	e.consumers = varvev1connect.NewConsumerServiceClient(calls, to.base, o...)
 	e.queues = varvev1connect.NewQueueServiceClient(calls, to.base, o...)
+	e.jobs = varvev1connect.NewJobServiceClient(calls, to.base, o...)
 	e.stats = varvev1connect.NewStatsServiceClient(calls, to.base, o...)
 	e.growth = varvev1connect.NewGrowthServiceClient(calls, to.base, o...)
 	e.closing = varvev1connect.NewClosingServiceClient(calls, to.base, o...)

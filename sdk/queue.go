@@ -15,7 +15,8 @@ import (
 )
 
 // ErrStaleReceipt says that a job's lease has ended: it expired, the job was settled before, or the
-// shard has a new leader. The record is delivered again unless it is done.
+// queue was reset. A change of leader ends no lease once the feature "queue-jobs" is finalized.
+// The record is delivered again unless it is done.
 var ErrStaleReceipt = errors.New("the lease has ended")
 
 // ErrJobTimeout is the cause with which a handler's context ends after [QueueSettings.JobTimeout].
@@ -34,22 +35,27 @@ func DeliverAt(t time.Time) Header {
 
 // The limits of one request to a queue.
 const (
-	maxJobs      = 1000
-	maxReason    = 1024
-	maxQueueWait = 30 * time.Second
+	maxJobs       = 1000
+	maxReason     = 1024
+	maxQueueWait  = 30 * time.Second
+	maxJobDelay   = 7 * 24 * time.Hour
+	maxWorkerName = 128
 )
+
+const upgradeAdvice = "upgrade every broker and run `varve feature finalize --all`"
 
 // Queue is a group that hands single records of a stream to any number of workers. Delivery is at
 // least once, and by default unordered. Most programs need only [Queue.Work]. A Queue is safe for concurrent use.
 type Queue struct {
 	client        *Client
 	stream, group string
+	worker        string // Names the caller in the queue's description.
 }
 
 // Queue returns the queue with the given group name on a stream. It makes no request. The queue is
 // created, starting at the stream's first record, when it is first configured or received from.
 func (c *Client) Queue(stream, group string) *Queue {
-	return &Queue{client: c, stream: fullName(stream), group: group}
+	return &Queue{client: c, stream: fullName(stream), group: group, worker: processName()}
 }
 
 func (q *Queue) op(verb string) string {
@@ -58,6 +64,8 @@ func (q *Queue) op(verb string) string {
 
 // Job is a leased record. Finish it with one of [Job.Ack], [Job.Nack] and [Job.Reject] before the
 // lease ends. The record's Lineage is 0.
+//
+// A test can pass a Job literal to a handler. If it has no Receipt, its methods do nothing and succeed.
 type Job struct {
 	Record
 	Attempt  int           // 1 plus the number of failed attempts.
@@ -85,7 +93,7 @@ func (q *Queue) Receive(ctx context.Context, limit int, wait time.Duration) ([]*
 func (q *Queue) receive(ctx context.Context, limit int, wait time.Duration, incarnation *uint64) ([]*Job, error) {
 	for deadline := time.Now().Add(wait); ; {
 		r, err := call(ctx, q.client, q.op("receive from"), always,
-			&varvev1.ReceiveRequest{Stream: q.stream, Incarnation: optional(*incarnation), Group: q.group, MaxRecords: uint32(limit)},
+			&varvev1.ReceiveRequest{Stream: q.stream, Incarnation: optional(*incarnation), Group: q.group, MaxRecords: uint32(limit), Worker: q.worker},
 			func(e *endpoint, ctx context.Context, r *varvev1.ReceiveRequest) (*varvev1.ReceiveResponse, error) {
 				r.Wait = durationpb.New(min(max(time.Until(deadline), 0), maxQueueWait))
 				return e.queues.Receive(ctx, r)
@@ -122,9 +130,24 @@ func queuedRecord(m *varvev1.Record, shard uint32, incarnation uint64) Record {
 func (j *Job) Ack(ctx context.Context) error { return j.queue.Ack(ctx, j) }
 
 // Nack reports a failed attempt. The record is delivered again after the delay, or becomes a dead
-// letter with the given reason if it has no attempts left.
+// letter with the given reason if it has no attempts left. The queue's back-off does not apply.
 func (j *Job) Nack(ctx context.Context, delay time.Duration, reason string) error {
-	return j.queue.nack(ctx, []*Job{j}, &varvev1.NackRequest{Delay: durationpb.New(delay), Reason: clipReason(reason)})[0]
+	return j.fail(ctx, delay, reason, false)
+}
+
+// fail is Nack. With useBackoff, the delay applies only if the queue has no back-off.
+func (j *Job) fail(ctx context.Context, delay time.Duration, reason string, useBackoff bool) error {
+	return j.queue.nack(ctx, []*Job{j}, &varvev1.NackRequest{Delay: durationpb.New(delay), Reason: clipReason(reason), UseBackoff: &useBackoff})[0]
+}
+
+// Postpone returns a job, which is delivered again after a delay of up to 7 days. The attempt does not count.
+func (j *Job) Postpone(ctx context.Context, delay time.Duration) error {
+	// Release makes an older server refuse the delay, instead of counting an attempt.
+	err := j.queue.nack(ctx, []*Job{j}, &varvev1.NackRequest{Postpone: true, Release: true, Delay: durationpb.New(max(delay, 0))})[0]
+	if errors.Is(err, ErrInvalid) && delay <= maxJobDelay && j.queue != nil && !j.queue.tracksJobs(ctx) {
+		return invalidf(j.queue.op("postpone a job of"), "the server cannot postpone jobs: %s", upgradeAdvice)
+	}
+	return err
 }
 
 // Release returns a job that was not processed. The attempt does not count.
@@ -170,7 +193,7 @@ func (q *Queue) nack(ctx context.Context, jobs []*Job, r *varvev1.NackRequest) [
 
 func (q *Queue) extend(ctx context.Context, jobs []*Job, lease time.Duration) []error {
 	return q.settle(ctx, "extend a lease of", jobs, func(e *endpoint, ctx context.Context, receipts []string) (settled, error) {
-		return e.queues.Extend(ctx, &varvev1.ExtendRequest{Stream: q.stream, Group: q.group, Receipts: receipts, Lease: durationpb.New(lease)})
+		return e.queues.Extend(ctx, &varvev1.ExtendRequest{Stream: q.stream, Group: q.group, Receipts: receipts, Lease: durationpb.New(lease), Worker: q.worker})
 	})
 }
 
@@ -182,6 +205,12 @@ type settled interface {
 // settle sends the receipts of jobs and returns the outcome of each. It sends those again that
 // failed for a reason that may pass, which is safe because the server recognizes a repeated request.
 func (q *Queue) settle(ctx context.Context, verb string, jobs []*Job, send func(*endpoint, context.Context, []string) (settled, error)) []error {
+	if q == nil { // The caller is a method of a Job literal.
+		if jobs[0].Receipt != "" {
+			return []error{invalidf(verb+" a queue", "the job has a receipt, but was not received from a Queue")}
+		}
+		return []error{nil}
+	}
 	op, outcomes := q.op(verb), make([]error, len(jobs))
 	open := make([]int, len(jobs))
 	for i := range open {

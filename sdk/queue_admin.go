@@ -4,6 +4,7 @@ import (
 	"context"
 	"iter"
 	"math"
+	"strings"
 	"time"
 
 	"google.golang.org/protobuf/types/known/durationpb"
@@ -16,7 +17,7 @@ type QueueSettings struct {
 	// Lease is how long a worker may hold a job without extending it: 100 ms to 12 h, by default 30 s.
 	Lease time.Duration
 	// MaxAttempts is the number of failed attempts after which a record becomes a dead letter: 1 to
-	// 1000, by default 5.
+	// 1000, by default 5. Setting it turns probing off, unless OutageGrace is set too.
 	MaxAttempts int
 	// MaxUnfinished limits the records of a shard that were delivered and are not finished: 1 to
 	// 100,000, by default 10,000. At the limit, new records wait.
@@ -27,6 +28,18 @@ type QueueSettings struct {
 	// Ordered makes the queue run the jobs of each key one at a time and in order, also through retries.
 	// Unordered turns that off again. Either change ends all leases.
 	Ordered, Unordered bool
+	// RetryDelay is the back-off after a first failed attempt: 1 ms to 7 days, by default none. It doubles with
+	// each further one, and up to half of it is added at random. [RetryAfter], [Job.Nack] and
+	// [WorkOptions.RetryDelay] take precedence. A negative value removes it.
+	RetryDelay time.Duration
+	// MaxRetryDelay is the longest back-off. A negative value restores the default, 256 times RetryDelay.
+	MaxRetryDelay time.Duration
+	// RateLimit is the most deliveries a second to all workers together. A negative value removes the limit.
+	RateLimit float64
+	// OutageGrace is for how long the queue only probes, and counts no attempts, when five different jobs have
+	// failed and no later one has succeeded: 1 s to 7 days, by default 15 minutes. A negative value turns
+	// probing off. [Queue.Describe] returns the value that is in effect.
+	OutageGrace time.Duration
 }
 
 // Configure creates the queue or changes its settings. A zero field keeps its value. It returns
@@ -38,20 +51,31 @@ func (q *Queue) Configure(ctx context.Context, s QueueSettings) (QueueSettings, 
 	}
 	settings := &varvev1.QueueSettings{
 		Lease: durationpb.New(s.Lease), MaxAttempts: uint32(min(s.MaxAttempts, math.MaxInt32)), MaxUnfinished: uint32(min(s.MaxUnfinished, math.MaxInt32)),
+		JobTimeout: removable(s.JobTimeout), RetryDelay: removable(s.RetryDelay), MaxRetryDelay: removable(s.MaxRetryDelay), OutageGrace: removable(s.OutageGrace),
 	}
 	if s.Ordered && s.Unordered {
 		return QueueSettings{}, invalidf(op, "both Ordered and Unordered are set")
 	} else if s.Ordered || s.Unordered {
 		settings.Ordered = &s.Ordered
 	}
-	if s.JobTimeout != 0 {
-		settings.JobTimeout = durationpb.New(max(s.JobTimeout, 0))
+	if s.RateLimit != 0 {
+		settings.RateLimit = new(max(s.RateLimit, 0))
 	}
 	settings, err := q.configure(ctx, op, settings)
 	return QueueSettings{
 		Lease: settings.GetLease().AsDuration(), MaxAttempts: int(settings.GetMaxAttempts()), MaxUnfinished: int(settings.GetMaxUnfinished()),
 		JobTimeout: settings.GetJobTimeout().AsDuration(), Ordered: settings.GetOrdered(),
+		RetryDelay: settings.GetRetryDelay().AsDuration(), MaxRetryDelay: settings.GetMaxRetryDelay().AsDuration(),
+		RateLimit: settings.GetRateLimit(), OutageGrace: settings.GetOutageGrace().AsDuration(),
 	}, err
+}
+
+// removable encodes a setting that 0 keeps and a negative value removes.
+func removable(d time.Duration) *durationpb.Duration {
+	if d == 0 {
+		return nil
+	}
+	return durationpb.New(max(d, 0))
 }
 
 func (q *Queue) configure(ctx context.Context, op string, want *varvev1.QueueSettings) (*varvev1.QueueSettings, error) {
@@ -60,10 +84,14 @@ func (q *Queue) configure(ctx context.Context, op string, want *varvev1.QueueSet
 			return e.queues.ConfigureQueue(ctx, r)
 		})
 	got := r.GetSettings()
-	ignored := want.GetOrdered() && !got.GetOrdered() || want.GetPaused() && !got.GetPaused() ||
-		want.GetJobTimeout().AsDuration() > 0 && got.GetJobTimeout() == nil
-	if err == nil && ignored {
-		err = invalidf(op, "the server knows no order, pause or job timeout: upgrade every broker and run `varve feature finalize --all`")
+	ignored := func(want, got *durationpb.Duration) bool { return want.AsDuration() > 0 && got == nil }
+	switch {
+	case err != nil:
+	case want.GetOrdered() && !got.GetOrdered(), want.GetPaused() && !got.GetPaused(), ignored(want.GetJobTimeout(), got.GetJobTimeout()):
+		err = invalidf(op, "the server knows no order, pause or job timeout: %s", upgradeAdvice)
+	case ignored(want.GetRetryDelay(), got.GetRetryDelay()), ignored(want.GetMaxRetryDelay(), got.GetMaxRetryDelay()),
+		ignored(want.GetOutageGrace(), got.GetOutageGrace()), want.GetRateLimit() > 0 && got.GetRateLimit() == 0:
+		err = invalidf(op, "the server knows no back-off, rate limit or outage grace period: %s", upgradeAdvice)
 	}
 	return got, err
 }
@@ -123,6 +151,8 @@ type DeadLetter struct {
 	// Omitted says that key, value and headers are missing: the record was too large to copy, and
 	// the stream no longer has it.
 	Omitted bool
+	// Stack has the innermost calls of a Go handler that panicked. It shares 1024 bytes with Reason.
+	Stack string
 }
 
 // DeadLetters yields the queue's dead letters, oldest first. An error ends the sequence.
@@ -146,8 +176,9 @@ func (q *Queue) DeadLettersFrom(ctx context.Context, id uint64) iter.Seq2[DeadLe
 			for _, l := range r.GetLetters() {
 				letter := DeadLetter{
 					ID: l.GetId(), Record: queuedRecord(l.GetRecord(), l.GetShard(), r.GetIncarnation()),
-					Attempts: int(l.GetAttempts()), Reason: l.GetReason(), DeadTime: l.GetDeadTime().AsTime(), Omitted: l.GetOmitted(),
+					Attempts: int(l.GetAttempts()), DeadTime: l.GetDeadTime().AsTime(), Omitted: l.GetOmitted(),
 				}
+				letter.Reason, letter.Stack, _ = strings.Cut(l.GetReason(), stackHeading)
 				if !yield(letter, nil) {
 					return
 				}

@@ -2,7 +2,6 @@ package sdk
 
 import (
 	"context"
-	"errors"
 	"math"
 	"time"
 )
@@ -17,8 +16,8 @@ const (
 	receiveGrace = 200 * time.Millisecond
 	// aloneWait is how long a job that must run alone waits for the others. One of them may depend on it.
 	aloneWait = time.Minute
-	// drainPoll is how often an idle worker asks whether jobs are still pending.
-	drainPoll = time.Second
+	// aloneFor is how long such a job keeps the worker from leasing others. It may hang.
+	aloneFor = 5 * time.Minute
 )
 
 // demand returns how many jobs to lease now. w.mu is held.
@@ -89,14 +88,15 @@ func (w *worker) fetch(ctx context.Context) error {
 		if w.Idle > 0 {
 			wait = min(wait, max(w.Idle-w.idle(), leastWait))
 		}
-		jobs, err := w.queue.receive(receiving, limit, wait, &incarnation)
+		jobs, err := w.receive(receiving, limit, wait, &incarnation)
 		if err != nil {
 			return err
 		}
 		leastWait = 0
 		if len(jobs) > 0 {
 			w.dispatch(ctx, jobs)
-		} else if w.Idle > 0 && w.idle() >= w.Idle {
+		}
+		if w.Idle > 0 && (len(jobs) == 0 && w.idle() >= w.Idle || w.onlyPostpones()) {
 			if pending, err := w.pending(ctx); !pending {
 				return err
 			}
@@ -105,29 +105,20 @@ func (w *worker) fetch(ctx context.Context) error {
 	}
 }
 
-// pending implements [WorkOptions.Drain].
-func (w *worker) pending(ctx context.Context) (bool, error) {
-	if !w.Drain {
-		return false, nil
+// receive implements [WorkOptions.WaitForStream].
+func (w *worker) receive(ctx context.Context, limit int, wait time.Duration, incarnation *uint64) (jobs []*Job, err error) {
+	if !w.WaitForStream || *incarnation != 0 {
+		return w.queue.receive(ctx, limit, wait, incarnation)
 	}
-	w.await(ctx, func() bool { return len(w.held) == 0 })
-	idle := w.idle()
-	d, err := w.queue.Describe(ctx)
-	if errors.Is(err, ErrNotFound) || d.GetSettings().GetPaused() {
-		return false, nil
-	}
-	// A lease that outlasts this has been extended, so its worker is running.
-	mayExpire := idle <= d.GetSettings().GetLease().AsDuration()+drainPoll
-	for _, s := range append(d.GetShards(), d.GetRedriven()) {
-		var later uint64
-		if s.GetNextDueTime().AsTime().After(time.Now()) {
-			later = s.GetScheduled()
-		}
-		if s.GetBacklog() > s.GetLeased()+s.GetDying()+later || s.GetLeased() > 0 && mayExpire {
-			return true, nil
-		}
-	}
-	return false, err
+	// The request does not wait, or a stream that is deleted meanwhile would look like one that never existed.
+	err = awaitStream(ctx, w.OnError, func() (err error) {
+		jobs, err = w.queue.receive(ctx, limit, 0, incarnation)
+		return err
+	})
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.lastJob = time.Now()
+	return jobs, err
 }
 
 // dispatch passes the jobs of one response to the handlers. A job that must run alone starts when all
@@ -138,7 +129,9 @@ func (w *worker) dispatch(ctx context.Context, jobs []*Job) {
 		bounded, cancel := context.WithTimeout(ctx, aloneWait)
 		w.await(bounded, func() bool { return len(w.held) == len(jobs) })
 		cancel()
-		defer w.await(ctx, func() bool { return w.held[jobs[0]] == nil })
+		bounded, cancel = context.WithTimeout(ctx, aloneFor)
+		defer cancel()
+		defer w.await(bounded, func() bool { return w.held[jobs[0]] == nil })
 	}
 	for _, j := range jobs {
 		w.jobs <- j

@@ -21,6 +21,7 @@ type heldJob struct {
 	startBy  time.Time
 	lost     bool
 	cancel   context.CancelCauseFunc // Nil before the handler starts.
+	overdue  *time.Timer             // Abandons the handler. It may be nil.
 }
 
 func (w *worker) hold(jobs []*Job) {
@@ -110,13 +111,19 @@ func (w *worker) extend(ctx context.Context, jobs []*Job) {
 	defer w.mu.Unlock()
 	for i, err := range outcomes {
 		switch h := w.held[jobs[i]]; {
-		case h == nil:
+		case h == nil, h.lost:
 		case err == nil:
 			h.renewed = time.Now()
-		case errors.Is(err, ErrStaleReceipt), time.Since(h.renewed) >= jobs[i].Lease:
+		case !errors.Is(err, ErrStaleReceipt) && time.Since(h.renewed) < jobs[i].Lease:
+		case h.cancel == nil:
 			h.lost = true
-			if h.cancel != nil {
-				h.cancel(ErrStaleReceipt)
+		default:
+			// Another worker may have the job by now. But a new leader starts the lease again, so the extensions
+			// continue until the server refuses one.
+			h.cancel(ErrStaleReceipt)
+			h.lost = errors.Is(err, ErrStaleReceipt)
+			if h.lost && h.overdue != nil && jobs[i].Timeout == 0 {
+				h.overdue.Reset(lostGrace)
 			}
 		}
 	}
