@@ -44,15 +44,23 @@ func (l *lifetime) apply(o *sdk.CreateOptions, now time.Time) (err error) {
 	return nil
 }
 
+// expiryText is empty for a stream that does not expire.
+func expiryText(st *sdk.Stream) string {
+	if ttl := st.GetTtl(); ttl != nil {
+		return "after " + unit.Duration(ttl.AsDuration()) + " without a read or an append"
+	}
+	if at := st.GetExpireTime(); at != nil {
+		return at.AsTime().Format(time.RFC3339)
+	}
+	return ""
+}
+
 func describeLifetime(w io.Writer, st *sdk.Stream) {
 	if t := st.GetContentType(); t != "" {
 		field(w, "content type", "%s", escape(t))
 	}
-	if ttl := st.GetTtl(); ttl != nil {
-		field(w, "expires", "after %s without a read or an append", unit.Duration(ttl.AsDuration()))
-	}
-	if at := st.GetExpireTime(); at != nil {
-		field(w, "expires", "%s", at.AsTime().Format(time.RFC3339))
+	if expiry := expiryText(st); expiry != "" {
+		field(w, "expires", "%s", expiry)
 	}
 	if st.GetClosed() {
 		field(w, "closed", "yes")

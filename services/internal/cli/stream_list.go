@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -40,9 +41,9 @@ func lsCommand() *cobra.Command {
 func streamList(r *remote) *cobra.Command {
 	var prefix string
 	cmd := &cobra.Command{
-		Use: "list [NAMESPACE]", Short: "List streams with their records, size, last append and retention", Args: cobra.MaximumNArgs(1),
+		Use: "list [NAMESPACE]", Short: "List streams with their records, size, last append, retention and expiry", Args: cobra.MaximumNArgs(1),
 		Long: `List the streams of a namespace, or of all namespaces, with their records, size, last
-append and retention. No stream is woken. A figure that cannot be determined is shown as
+append, retention and expiry. No stream is woken. A figure that cannot be determined is shown as
 "unknown"; in JSON it is absent, and unknownReason says why.`,
 		Example: "  varve stream list\n  varve stream list logs --prefix web/ --json",
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -130,10 +131,13 @@ func (t *streamTable) add(s *sdk.StreamStats) (err error) {
 		err = printStreamJSON(t.w, s)
 	case t.terminal:
 		if t.rows%listFlushRows == 0 {
-			field(t.w, "STREAM", "SHARDS\tRECORDS\tBYTES\tLAST APPEND\tRETENTION")
+			field(t.w, "STREAM", "SHARDS\tRECORDS\tBYTES\tLAST APPEND\tRETENTION\tEXPIRES")
 		}
-		_, err = fmt.Fprintf(t.w, "%s\t%d\t%s\t%s\t%s\t%s\n", name, st.GetShards(), recordsText(c), bytesText(c), lastAppendText(c), retention)
+		_, err = fmt.Fprintf(t.w, "%s\t%d\t%s\t%s\t%s\t%s\t%s\n", name, st.GetShards(), recordsText(c), bytesText(c), lastAppendText(c), retention, cmp.Or(expiryText(st), "never"))
 	default:
+		if expiry := expiryText(st); expiry != "" {
+			retention += "\texpires " + expiry
+		}
 		_, err = fmt.Fprintf(t.w, "%s\tshards %d\tincarnation %d\tcreated %s\trecords %s\tbytes %s\tlast append %s\tretention %s\n", name, st.GetShards(),
 			st.GetIncarnation(), st.GetCreateTime().AsTime().Format(time.RFC3339), recordsText(c), bytesText(c), lastAppendText(c), retention)
 	}
