@@ -20,6 +20,7 @@ type appendFlags struct {
 	compression, ack, token     string
 	headers                     []string
 	shard                       int
+	positions                   bool
 	keepShards, asExported      bool
 	skipInvalid, quiet          bool
 	expected                    int64
@@ -48,7 +49,7 @@ func appendCommand() *cobra.Command {
 Records with the same key go to the same shard and stay in order. The command retries
 while the server restarts, and exits 0 when every record is acknowledged. After an
 invalid line or a failed append it exits 1, and after SIGINT or SIGTERM it exits 130
-or 143. It then says how many records were stored.
+or 143. It then says how many records were stored, and which lines failed.
 
 With --as-exported, give no stream. Each record then goes to the stream and the shard
 that its line names, as in the files that a restore exports. If the stream now has fewer
@@ -87,6 +88,7 @@ does not exist or has another incarnation. Lines of internal streams are skipped
 	flags.StringVar(&f.token, "fence-token", "", `append only while the shard has this fence token; see "varve fence"`)
 	flags.Int64Var(&f.expected, "expected-offset", -1, "append the whole input as one batch, and only if this is the shard's next offset")
 	flags.DurationVar(&f.timeout, "timeout", 0, "fail if a record is not acknowledged within this time; 0 waits without limit")
+	flags.BoolVar(&f.positions, "positions", false, `at the end, print the position of each stored record in the order of the input, for "varve queue job" and "varve queue cancel"`)
 	flags.BoolVarP(&f.quiet, "quiet", "q", false, "show no progress and no summary on a terminal")
 	return cmd
 }
@@ -94,7 +96,7 @@ does not exist or has another incarnation. Lines of internal streams are skipped
 func (f *appendFlags) run(cmd *cobra.Command, stream string) error {
 	if err := loadExclusive(cmd, [2]string{"key-separator", "key-field"}, [2]string{"keep-shards", "shard"}, [2]string{"keep-shards", "expected-offset"},
 		[2]string{"delay", "deliver-at"}, [2]string{"as-exported", "shard"}, [2]string{"as-exported", "keep-shards"},
-		[2]string{"as-exported", "expected-offset"}); err != nil {
+		[2]string{"as-exported", "expected-offset"}, [2]string{"as-exported", "positions"}); err != nil {
 		return err
 	}
 	if f.asExported && stream != "" {
@@ -109,7 +111,7 @@ func (f *appendFlags) run(cmd *cobra.Command, stream string) error {
 		return err
 	}
 	ctx, m := cmd.Context(), newMeter(cmd.ErrOrStderr(), "appended", f.quiet)
-	a := &appender{stream: stream, options: producing, input: newAppendInput(ctx, cmd.InOrStdin(), decoding, m, f.skipInvalid)}
+	a := &appender{stream: stream, options: producing, keepPositions: f.positions, input: newAppendInput(ctx, cmd.InOrStdin(), decoding, m, f.skipInvalid)}
 	if !isTerminal(cmd.InOrStdin()) {
 		m.show(a.progress)
 	} else if m.enabled {
@@ -125,6 +127,9 @@ func (f *appendFlags) run(cmd *cobra.Command, stream string) error {
 		return a.appendAll(cmd.Context(), c)
 	})
 	m.stop()
+	if f.positions && !f.json {
+		err = cmp.Or(err, a.printPositions(cmd.OutOrStdout()))
+	}
 	if err := a.outcome(ctx, err); err != nil {
 		return err
 	}

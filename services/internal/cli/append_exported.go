@@ -16,7 +16,7 @@ import (
 type exportRouter struct {
 	*appender
 	client   *sdk.Client
-	done     func(sdk.Position, error)
+	abort    context.CancelCauseFunc
 	internal map[meta.StreamName]bool // the streams that were skipped
 
 	name     meta.StreamName // of the latest line
@@ -29,11 +29,7 @@ type exportRouter struct {
 func (a *appender) appendExported(ctx context.Context, c *sdk.Client) error {
 	work, abort := withGrace(ctx, acknowledgeGrace)
 	defer abort(nil)
-	x := exportRouter{appender: a, client: c, internal: map[meta.StreamName]bool{}, done: func(_ sdk.Position, err error) {
-		if a.count(sdk.Position{Unknown: true}, 1, err); err != nil { // The report has no place for the offsets of several streams.
-			abort(err)
-		}
-	}}
+	x := exportRouter{appender: a, client: c, internal: map[meta.StreamName]bool{}, abort: abort}
 	err := a.input.feed(ctx, work, new(valueLimit), func(r *sdk.Record) error { return x.send(work, r) })
 	return cmp.Or(err, x.flush(work))
 }
@@ -64,7 +60,7 @@ func (x *exportRouter) send(ctx context.Context, r *sdk.Record) error {
 		r.Shard = batch.ShardOf(r.Key, int(shards))
 	}
 	r.Shard %= shards
-	err = x.producer.AppendAsync(ctx, *r, x.done)
+	err = x.producer.AppendAsync(ctx, *r, x.callback(x.abort))
 	if e, ok := errors.AsType[*sdk.Error](err); ok && e.Is(sdk.ErrInvalid) {
 		return in.invalid(errors.New(e.Detail.GetMessage()))
 	}

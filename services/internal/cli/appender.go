@@ -23,12 +23,16 @@ type appender struct {
 	options sdk.ProducerOptions
 	input   *appendInput
 
+	keepPositions bool
+
 	mu        sync.Mutex
 	stored    uint64
 	uncertain uint64         // records that failed, but may have been stored
 	failure   error          // the first one; later failures are its consequences
 	shards    []shardOffsets // by shard number
 	tail      *uint64        // of the shard after a conditional append
+	failed    []int          // the lines whose records were not acknowledged
+	positions []linePosition // only with keepPositions
 }
 
 // shardOffsets says where the records of one shard were stored. Records of other producers may
@@ -46,11 +50,6 @@ func (a *appender) appendAll(ctx context.Context, c *sdk.Client) error {
 	work, abort := withGrace(ctx, acknowledgeGrace)
 	defer abort(nil)
 	p := c.Producer(a.stream, a.options)
-	done := func(at sdk.Position, err error) {
-		if a.count(at, 1, err); err != nil {
-			abort(err)
-		}
-	}
 	// Connecting first separates errors about the stream from errors about one record.
 	var connected bool
 	var refused error
@@ -65,7 +64,7 @@ func (a *appender) appendAll(ctx context.Context, c *sdk.Client) error {
 		if err := connect(work); err != nil {
 			return err
 		}
-		err := p.AppendAsync(work, *r, done)
+		err := p.AppendAsync(work, *r, a.callback(abort))
 		if err == nil {
 			return nil
 		}
@@ -113,7 +112,7 @@ func (a *appender) appendBatch(ctx context.Context, c *sdk.Client, expected uint
 	at, err := c.Append(work, a.stream, records, sdk.AppendOptions{
 		Shard: o.Shard, ExpectedOffset: &expected, FenceToken: o.FenceToken, Ack: o.Ack, Compression: o.Compression, Idempotent: true,
 	})
-	a.count(at.Position, uint64(len(records)), err)
+	a.count(0, at.Position, uint64(len(records)), err)
 	a.tail = &at.Tail
 	return err
 }
@@ -145,20 +144,27 @@ func withGrace(ctx context.Context, grace time.Duration) (context.Context, conte
 	}
 }
 
-// count notes the result of n consecutive records.
-func (a *appender) count(at sdk.Position, n uint64, err error) {
+// count notes the result of n consecutive records. Line is 0 if they are the whole input.
+func (a *appender) count(line int, at sdk.Position, n uint64, err error) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if err != nil {
 		if sdk.AppliedOf(err) == sdk.AppliedUnknown {
 			a.uncertain += n
 		}
+		if line > 0 {
+			a.failed = append(a.failed, line)
+		}
 		if a.failure == nil && !errors.Is(err, sdk.ErrClosed) {
 			a.failure = err
 		}
 		return
 	}
-	if a.stored += n; at.Unknown {
+	for next := at; a.keepPositions && next.Offset < at.Offset+n; next.Offset++ {
+		a.positions = append(a.positions, linePosition{line, formatJobPosition(next)})
+	}
+	// The report has no place for the offsets of several streams.
+	if a.stored += n; at.Unknown || a.stream == "" {
 		return
 	}
 	for len(a.shards) <= int(at.Shard) {
@@ -199,6 +205,9 @@ func (a *appender) outcome(ctx context.Context, err error) error {
 	case missing == 0 && a.stored > 0 && a.input.line > 0:
 		state += fmt.Sprintf(", up to and including line %d of the input", a.input.line)
 	}
+	if len(a.failed) > 0 {
+		state += fmt.Sprintf("; unacknowledged lines: %s; nothing after line %d was sent", lineRanges(a.failed), a.input.line)
+	}
 	switch {
 	case signal != nil && a.failure != nil && !errors.Is(a.failure, signal):
 		return interruptedBy(signal, fmt.Sprintf("%s; %v", state, a.failure))
@@ -219,6 +228,9 @@ func (a *appender) report() map[string]any {
 	out := map[string]any{"records": a.stored, "skipped": a.input.skipped, "shards": shards}
 	if len(shards) == 1 {
 		out["shard"], out["first"], out["next"] = shards[0].Shard, shards[0].First, shards[0].Next
+	}
+	if a.keepPositions {
+		out["positions"] = a.orderedPositions()
 	}
 	if a.tail != nil {
 		out["tail"] = *a.tail

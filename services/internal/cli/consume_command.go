@@ -57,6 +57,7 @@ record is not committed and varve exits 1, so the shard's next owner gets the sa
 	flags.DurationVar(&f.waitForRecords, "wait", 0, "stop when no record arrives for this long (a member that never gets a shard waits one session timeout longer); 0 waits without limit")
 	flags.DurationVar(&f.session, "session-timeout", 15*time.Second, "how long the group waits for this member after a crash, before it gives the member's shards to others")
 	flags.DurationVar(&f.release, "release-timeout", 5*time.Minute, "how long the group waits for this member's current record when a shard has to move; set it above the longest run of --exec")
+	flags.BoolVar(&f.waitForStream, "wait-for-stream", false, "if a stream does not exist, wait until it is created")
 	bindFormat(cmd, &f.format, "format of the output: lines, ndjson, json (keys and values in base64) or raw")
 	flags.StringVar(&f.template, "template", "", "print each record with this Go template, such as '{{.Shard}} {{.Offset}} {{.Value}}'")
 	flags.StringVar(&f.keySeparator, "key-separator", "", "print the key and this text before each value; "+escapesHelp)
@@ -111,7 +112,7 @@ func (f *consumeFlags) run(cmd *cobra.Command, streams []string) error {
 	return f.calls(cmd, func(c *sdk.Client) error {
 		group := c.Group(streams[0], f.group, sdk.GroupOptions{
 			MoreStreams: streams[1:], Start: start, ManualCommit: f.exec != "", SessionTimeout: f.session, ReleaseTimeout: f.release, OnError: warn,
-			OnAssigned: func(context.Context, []sdk.Shard) { f.awaitRecord() },
+			WaitForStream: f.waitForStream, OnAssigned: func(context.Context, []sdk.Shard) { f.awaitRecord() },
 		})
 		if f.exec != "" {
 			script, err := shell.New(f.exec, cmd.OutOrStdout(), cmd.ErrOrStderr())
@@ -154,6 +155,8 @@ func (f *consumeFlags) each(ctx context.Context, group *sdk.Group, process func(
 		}
 		if _, signaled := errors.AsType[*run.SignalError](err); signaled || errors.Is(err, errConsumed) && !errors.Is(err, sdk.ErrUnavailable) {
 			return nil
+		} else if errors.Is(err, sdk.ErrNotFound) && count == 0 && !f.waitForStream {
+			return fmt.Errorf("%w; --wait-for-stream waits until it exists", err)
 		} else if err != nil {
 			return err
 		}

@@ -76,6 +76,9 @@ record, as "varve read --format ndjson" prints it.`,
 }
 
 func (f *queueFlags) printLetter(w io.Writer, l *sdk.DeadLetter) error {
+	if l.Stack != "" { // The stacks of other languages are a part of the reason too.
+		l.Reason += "\n" + l.Stack
+	}
 	if !f.json {
 		value := strconv.Quote(string(l.Value[:min(len(l.Value), shownOfValue)]))
 		if len(l.Value) > shownOfValue {

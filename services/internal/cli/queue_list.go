@@ -12,27 +12,23 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/varve-io/varve/sdk"
-	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
 )
-
-// queueSummary is one line of "varve queue list".
-type queueSummary struct {
-	Stream      string `json:"stream"`
-	Group       string `json:"group"`
-	Backlog     uint64 `json:"backlog"`
-	Leased      uint64 `json:"leased"`
-	Delayed     uint64 `json:"delayed"`
-	DeadLetters uint64 `json:"deadLetters"`
-	Ordered     bool   `json:"ordered"`
-	Paused      bool   `json:"paused"`
-}
 
 func queueList() *cobra.Command {
 	r, namespace := &remote{}, ""
 	cmd := &cobra.Command{
-		Use:     "list [[NAMESPACE/]STREAM]",
-		Short:   "List queues with their backlogs and dead letters",
-		Long:    "List the queues of a stream. Without one, the command asks every stream that you may consume.",
+		Use:   "list [[NAMESPACE/]STREAM]",
+		Short: "List queues with their backlogs and dead letters",
+		Long: `List the queues of a stream. Without one, the command asks every stream that you may consume.
+
+LEASED counts the running jobs, and RETRYING is a part of DELAYED. OLDEST is the age of the oldest
+ready job. The rates cover about a minute. A ~ marks an estimate. The states are:
+
+  paused      "varve queue pause" has stopped the deliveries.
+  no workers  Jobs are ready, and the queue has no worker.
+  probing     All recent jobs have failed, so the queue delivers few and counts no attempts.
+  waiting     Jobs are ready and none is running, but not every broker has reported its workers.
+  active      None of these applies.`,
 		Example: "  varve queue list\n  varve queue list jobs",
 		Args:    cobra.MaximumNArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -133,16 +129,6 @@ func (r *remote) queuesOf(ctx context.Context, c *sdk.Client, stream string) (al
 	return all, err
 }
 
-func summarizeQueue(stream, group string, d *varvev1.DescribeQueueResponse) queueSummary {
-	q := queueSummary{
-		Stream: stream, Group: group, DeadLetters: d.GetDeadLetters(), Ordered: d.GetSettings().GetOrdered(), Paused: d.GetSettings().GetPaused(),
-	}
-	for _, s := range append(d.GetShards(), d.GetRedriven()) {
-		q.Backlog, q.Leased, q.Delayed = q.Backlog+s.GetBacklog(), q.Leased+s.GetLeased(), q.Delayed+s.GetDelayed()
-	}
-	return q
-}
-
 func (r *remote) printQueues(cmd *cobra.Command, all []queueSummary) (err error) {
 	if r.json {
 		for i := 0; i < len(all) && err == nil; i++ {
@@ -154,17 +140,19 @@ func (r *remote) printQueues(cmd *cobra.Command, all []queueSummary) (err error)
 		printLine(cmd.ErrOrStderr(), "varve: there are no queues")
 		return nil
 	}
+	estimate := map[bool]string{true: "~"}
 	return printText(cmd.OutOrStdout(), func(w io.Writer) {
-		printLine(w, "STREAM\tQUEUE\tBACKLOG\tLEASED\tDELAYED\tDEAD\tSTATE")
+		printLine(w, "STREAM\tQUEUE\tBACKLOG\tLEASED\tDELAYED\tDEAD\tSTATE\tREADY\tRETRYING\tOLDEST\tWORKERS\tDONE/S\tFAILED/S")
 		for _, q := range all {
-			state := "active"
-			if q.Paused {
-				state = "paused"
+			state, activity := q.State, "-\t-\t-"
+			if a := q.Activity; a != nil {
+				activity = fmt.Sprintf("%s%d\t%.2f\t%.2f", estimate[a.Partial], a.Workers, a.DoneRate, a.FailedRate)
 			}
 			if q.Ordered {
 				state += ", ordered"
 			}
-			printLine(w, "%s\t%s\t%d\t%d\t%d\t%d\t%s", q.Stream, q.Group, q.Backlog, q.Leased, q.Delayed, q.DeadLetters, state)
+			printLine(w, "%s\t%s\t%d\t%d\t%d\t%d\t%s\t%s%d\t%d\t%s\t%s", q.Stream, q.Group, q.Backlog, q.Leased, q.Delayed, q.DeadLetters, state,
+				estimate[q.Estimated], q.Ready, q.Retrying, q.oldestAge(), styled(activity))
 		}
 	})
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/varve-io/varve/sdk"
 	"github.com/varve-io/varve/services/internal/base/unit"
 	"github.com/varve-io/varve/services/internal/cli/shell"
+	"github.com/varve-io/varve/services/internal/run"
 )
 
 // maxConcurrency bounds the number of commands that one worker runs at once.
@@ -27,6 +28,9 @@ type workFlags struct {
 	exec       string
 	rejectCode int
 	retryDelay time.Duration
+
+	postponeCode  int
+	postponeDelay time.Duration
 
 	warning sync.Mutex
 }
@@ -44,6 +48,9 @@ delivered again after a delay, and becomes a dead letter when it has no attempts
 extended while the command runs. If it is lost, the command gets SIGTERM, and SIGKILL after 10s.
 The worker runs until SIGINT or SIGTERM. It then waits for its commands and exits 0.
 
+When all jobs fail, the queue only probes for the time of --outage-grace, and the worker says so.
+--wait outlasts that and all retries. It does not wait for delayed or postponed records.
+
 ` + execHelp + `
   VARVE_RECORD_ATTEMPT     1 plus the number of failed attempts`,
 		Example: `  varve queue work jobs --group workers --exec ./handle-job
@@ -60,8 +67,12 @@ The worker runs until SIGINT or SIGTERM. It then waits for its commands and exit
 	flags.IntVarP(&f.options.Limit, "limit", "n", 0, "stop after this many attempts; 0 means no limit")
 	flags.DurationVar(&f.options.Idle, "wait", 0, "stop when no record arrives for this long and no retry is pending; 0 waits without limit")
 	flags.IntVar(&f.options.Prefetch, "prefetch", 1000, "most records to lease before a command is free for them; the worker leases about 20ms of work ahead")
-	flags.DurationVar(&f.retryDelay, "retry-delay", 250*time.Millisecond, "delay after a record's first failed attempt; it doubles with each further attempt, up to 256 times this value and at most 24h")
+	flags.DurationVar(&f.retryDelay, "retry-delay", 250*time.Millisecond, "delay after a record's first failed attempt, which replaces the queue's --backoff if it is given; it doubles with each further attempt, up to 256 times this value and at most 24h")
 	flags.IntVar(&f.rejectCode, "reject-code", 0, "exit code with which the command makes its record a dead letter at once; 0 means none")
+	flags.IntVar(&f.postponeCode, "postpone-code", 0, "exit code with which the command postpones its record, which costs no attempt; 0 means none")
+	flags.DurationVar(&f.postponeDelay, "postpone-delay", time.Minute, "time after which a postponed record is delivered again, up to 7d")
+	flags.StringVar(&f.options.Name, "worker-name", "", `name of this worker in "varve queue describe" (default: host, process id and a number)`)
+	flags.BoolVar(&f.options.WaitForStream, "wait-for-stream", false, "if the stream does not exist, wait until it is created (default: true without --wait and --limit)")
 	return cmd
 }
 
@@ -81,13 +92,29 @@ func (f *workFlags) run(cmd *cobra.Command, args []string) error {
 		return usage("--retry-delay is out of range: use 0 to 24h")
 	case f.rejectCode < 0 || f.rejectCode > 255:
 		return usage("--reject-code is %d: use an exit code from 1 to 255", f.rejectCode)
+	case f.postponeCode < 0 || f.postponeCode > 255 || f.postponeCode != 0 && f.postponeCode == f.rejectCode:
+		return usage("--postpone-code is %d: use an exit code from 1 to 255 that differs from --reject-code", f.postponeCode)
+	case f.postponeDelay < 0 || f.postponeDelay > 7*24*time.Hour:
+		return usage("--postpone-delay is out of range: use 0 to 7d")
+	case f.postponeCode == 0 && cmd.Flags().Changed("postpone-delay"):
+		return usage("--postpone-delay needs --postpone-code")
 	}
 	if err := checkQueueSettings(cmd, &f.settings); err != nil {
 		return err
 	}
 	stream := qualifyStream(args[0])
 	f.options.Prefetch = cmp.Or(f.options.Prefetch, -1)
-	f.options.RetryDelay = func(attempt int) time.Duration { return min(f.retryDelay<<min(attempt-1, 8), longestDelay) }
+	if cmd.Flags().Changed("retry-delay") {
+		f.options.RetryDelay = func(attempt int) time.Duration { return min(f.retryDelay<<min(attempt-1, 8), longestDelay) }
+	}
+	if !cmd.Flags().Changed("wait-for-stream") {
+		f.options.WaitForStream = f.options.Idle == 0 && f.options.Limit == 0
+	}
+	f.options.OnError = func(err error) {
+		f.warning.Lock()
+		defer f.warning.Unlock()
+		printLine(cmd.ErrOrStderr(), "varve: %s", err)
+	}
 	f.options.Settled = func(j *sdk.Job, err error) {
 		if err != nil {
 			f.warn(cmd, j, "may be delivered again: "+err.Error())
@@ -95,10 +122,8 @@ func (f *workFlags) run(cmd *cobra.Command, args []string) error {
 	}
 	return f.calls(cmd, func(c *sdk.Client) error {
 		q := c.Queue(stream, f.group)
-		if f.settings != (sdk.QueueSettings{}) {
-			if _, err := q.Configure(cmd.Context(), f.settings); err != nil {
-				return err
-			}
+		if err := f.configure(cmd.Context(), q); err != nil {
+			return err
 		}
 		script, err := shell.New(f.exec, cmd.OutOrStdout(), cmd.ErrOrStderr())
 		if err != nil {
@@ -113,6 +138,25 @@ func (f *workFlags) run(cmd *cobra.Command, args []string) error {
 	})
 }
 
+// configure applies the settings, if there are any. A signal during the wait for the stream is no error.
+func (f *workFlags) configure(ctx context.Context, q *sdk.Queue) error {
+	if f.settings == (sdk.QueueSettings{}) {
+		return nil
+	}
+	_, err := q.Configure(ctx, f.settings)
+	if !f.options.WaitForStream || !isStreamMissing(err) {
+		return err
+	}
+	f.options.OnError(fmt.Errorf("%w; waiting for the stream", err))
+	for isStreamMissing(err) {
+		run.Sleep(ctx, streamPollInterval)
+		if _, err = q.Configure(ctx, f.settings); ctx.Err() != nil {
+			return nil
+		}
+	}
+	return err
+}
+
 // noteRemaining tells the user of the jobs that --wait does not wait for.
 func noteRemaining(cmd *cobra.Command, q *sdk.Queue) {
 	ctx, cancel := context.WithTimeout(cmd.Context(), 5*time.Second)
@@ -120,6 +164,8 @@ func noteRemaining(cmd *cobra.Command, q *sdk.Queue) {
 	d, _ := q.Describe(ctx) // The work is done either way.
 	if s := summarizeQueue("", "", d); s.Paused {
 		printLine(cmd.ErrOrStderr(), "varve: the queue is paused, with a backlog of %d", s.Backlog)
+	} else if s.Ready > 0 {
+		printLine(cmd.ErrOrStderr(), "varve: the queue still has %s and %s", unit.Count(s.Delayed, "delayed record"), unit.Count(s.Ready, "ready record"))
 	} else if s.Delayed > 0 {
 		printLine(cmd.ErrOrStderr(), "varve: the queue still has %s", unit.Count(s.Delayed, "delayed record"))
 	}
@@ -145,6 +191,10 @@ func (f *workFlags) execute(ctx context.Context, cmd *cobra.Command, script *she
 	if ran && f.rejectCode != 0 && exit.ExitCode() == f.rejectCode {
 		f.warn(cmd, j, "was rejected: "+err.Error())
 		return sdk.Reject(reason)
+	}
+	if ran && f.postponeCode != 0 && exit.ExitCode() == f.postponeCode {
+		f.warn(cmd, j, "is postponed for "+unit.Duration(f.postponeDelay))
+		return sdk.Postpone(f.postponeDelay)
 	}
 	if ran && (exit.ExitCode() < 0 || exit.ExitCode() > 128) {
 		select { // A service manager may signal the command too, which may exit before varve has seen the signal.
