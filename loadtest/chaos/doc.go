@@ -35,7 +35,9 @@
 // package check judges the history. While brokers are stopped, paused or cut off, three members
 // of a consumer group also keep joining and leaving: no shard may have two owners, and no record
 // may be skipped or delivered after its commit. Workers share a queue in the same scenarios: every
-// job must end done or as a dead letter, and none may be delivered after its ack.
+// job must end done or as a dead letter, and none may be delivered after its ack. During the
+// rolling restart, live workers also run the long jobs of an ordered queue: none may be interrupted,
+// run twice, run out of order, or run beside another of its key.
 //
 // Under kills, pauses, partitions, power cuts, clock jumps and restarts, five more clients use a
 // table. The history of each key must be linearizable, and a counter must equal its acknowledged adds.

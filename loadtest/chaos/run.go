@@ -76,6 +76,7 @@ func (c *Cluster) Run(ctx context.Context, s Scenario, seed uint64, beat time.Du
 	stage.load = load
 	finishGroup := startGroupLoad(ctx, load, s.name)
 	finishQueue := startQueueLoad(ctx, load, s.name)
+	finishJobs := startLongJobs(ctx, load, s.name)
 	finishBank := startBank(ctx, load, s.name)
 	finishTable := startTableLoad(ctx, load, s.name)
 	// A shard that is created while a broker is cut off has two replicas, and would not survive
@@ -87,15 +88,16 @@ func (c *Cluster) Run(ctx context.Context, s Scenario, seed uint64, beat time.Du
 	// All writers stop together, so that no reader has to catch up on a saturated machine.
 	load.stop()
 	var finishing sync.WaitGroup
-	var group, queue, table, bank error
+	var group, queue, jobs, table, bank error
 	finishing.Go(stopSmall)
 	finishing.Go(func() { group = finishGroup(ctx) })
 	finishing.Go(func() { queue = finishQueue(ctx) })
+	finishing.Go(func() { jobs = finishJobs(ctx) })
 	finishing.Go(func() { table = finishTable(ctx) })
 	finishing.Go(func() { bank = finishBank(ctx) })
 	finishing.Go(func() { r.Kafka, r.Err = kafka.finish(ctx) })
 	finishing.Wait()
-	err = errors.Join(err, group, queue, table, bank)
+	err = errors.Join(err, group, queue, jobs, table, bank)
 	h, unfinished := load.Finish(ctx)
 	r.Report, r.Pause, r.Err = check.Check(&h), longestPause(&h), errors.Join(err, unfinished, r.Err)
 	r.Err = errors.Join(r.Err, stage.audit(ctx, &r.Report))
