@@ -294,10 +294,10 @@ func (s Records) batchOf(t *target, r *AppendRequest) ([]byte, error) {
 	case r.Batch != nil:
 		return r.Batch, nil
 	}
-	return s.encode(t, r.Records, batch.NoProducer())
+	return s.encode(t, r.Records, batch.None, batch.NoProducer())
 }
 
-func (s Records) encode(t *target, records []batch.Record, producer batch.Producer) ([]byte, error) {
+func (s Records) encode(t *target, records []batch.Record, compression batch.Compression, producer batch.Producer) ([]byte, error) {
 	if len(records) == 0 {
 		return nil, meta.Invalidf("an append needs at least one record, or a batch")
 	}
@@ -311,7 +311,7 @@ func (s Records) encode(t *target, records []batch.Record, producer batch.Produc
 			r.Time = now
 		}
 	}
-	return s.codec.Encode(records, batch.None, producer)
+	return s.codec.Encode(records, compression, producer)
 }
 
 // chooseShard returns the shard that a request names, or else the one that its keys hash to.

@@ -35,6 +35,7 @@ type ProduceRequest struct {
 	ExpectedOffset *meta.Offset
 	FenceToken     *string
 	Idle           *time.Duration // From the result that had Producer to the first attempt of this request.
+	Compress       bool
 }
 
 // Produced says where records were stored.
@@ -138,6 +139,10 @@ func (s Records) Produce(ctx context.Context, p access.Principal, r ProduceReque
 		return out, err
 	}
 	producer.notBefore = s.firstAttempt(producer.notBefore, r.Idle)
+	compression := batch.None
+	if r.Compress {
+		compression = batch.Zstd
+	}
 	var appends []AppendRequest
 	for shard, records := range parts {
 		if len(records) == 0 {
@@ -145,7 +150,7 @@ func (s Records) Produce(ctx context.Context, p access.Principal, r ProduceReque
 		}
 		a := AppendRequest{Stream: t.ref(), Shard: new(uint32(shard)), Ack: r.Ack, ExpectedOffset: r.ExpectedOffset, FenceToken: r.FenceToken, Relaxed: true}
 		a.NotBefore = producer.notBefore
-		a.Batch, err = s.encode(&t, records, batch.Producer{ID: producer.ID, Sequence: int32(producer.sequences[shard])})
+		a.Batch, err = s.encode(&t, records, compression, batch.Producer{ID: producer.ID, Sequence: int32(producer.sequences[shard])})
 		if err == nil && len(records) < len(r.Records) { // A bad record must keep those of the other shards out too.
 			err = s.validateBatch(ctx, &t.Stream, *a.Shard, a.Batch)
 		}

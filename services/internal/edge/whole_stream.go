@@ -23,7 +23,7 @@ func (s *wholeStreamService) Produce(ctx context.Context, r *varvev1.ProduceRequ
 		return nil, err
 	}
 	out, err := s.api.Records.Produce(ctx, principalOf(ctx), api.ProduceRequest{
-		Stream: streamRefIn(r, r.Incarnation), Producer: r.GetProducer(), Records: records, Shard: r.Shard,
+		Stream: streamRefIn(r, r.Incarnation), Producer: r.GetProducer(), Records: records, Shard: r.Shard, Compress: r.GetCompress(),
 		Ack: api.Ack(r.GetAck()), ExpectedOffset: (*meta.Offset)(r.ExpectedOffset), FenceToken: r.FenceToken, Idle: idle,
 	})
 	if err != nil {
@@ -36,6 +36,7 @@ func (s *wholeStreamService) Produce(ctx context.Context, r *varvev1.ProduceRequ
 			appendResultOut(m, new(timestamppb.Timestamp), r)
 			return m
 		}),
+		Compress: r.GetCompress(),
 	}, nil
 }
 

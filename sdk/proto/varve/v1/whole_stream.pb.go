@@ -44,7 +44,9 @@ type ProduceRequest struct {
 	Ack Ack `protobuf:"varint,8,opt,name=ack,proto3,enum=varve.v1.Ack" json:"ack,omitempty"`
 	// The time from the response that had this producer to the first attempt of this call. A retry must not raise it.
 	// It lets a producer continue that a shard has forgotten while it was idle. Without it, repeat a call for at most 10 minutes.
-	Idle          *durationpb.Duration `protobuf:"bytes,9,opt,name=idle,proto3" json:"idle,omitempty"`
+	Idle *durationpb.Duration `protobuf:"bytes,9,opt,name=idle,proto3" json:"idle,omitempty"`
+	// The broker compresses each shard's records with zstd before it replicates and stores them, unless that saves nothing.
+	Compress      bool `protobuf:"varint,10,opt,name=compress,proto3" json:"compress,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -142,6 +144,13 @@ func (x *ProduceRequest) GetIdle() *durationpb.Duration {
 	return nil
 }
 
+func (x *ProduceRequest) GetCompress() bool {
+	if x != nil {
+		return x.Compress
+	}
+	return false
+}
+
 // Where the records are.
 type ProduceResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -156,7 +165,9 @@ type ProduceResponse struct {
 	// The stream's number of shards.
 	Shards uint32 `protobuf:"varint,5,opt,name=shards,proto3" json:"shards,omitempty"`
 	// The cluster's generation. After a restore has raised it, the producer gets REASON_REWOUND.
-	Generation    uint32 `protobuf:"varint,6,opt,name=generation,proto3" json:"generation,omitempty"`
+	Generation uint32 `protobuf:"varint,6,opt,name=generation,proto3" json:"generation,omitempty"`
+	// Repeats the request's compress. Brokers up to 0.3.0 ignore that field, and leave this one false.
+	Compress      bool `protobuf:"varint,7,opt,name=compress,proto3" json:"compress,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -231,6 +242,13 @@ func (x *ProduceResponse) GetGeneration() uint32 {
 		return x.Generation
 	}
 	return 0
+}
+
+func (x *ProduceResponse) GetCompress() bool {
+	if x != nil {
+		return x.Compress
+	}
+	return false
 }
 
 // Asks for the next records.
@@ -534,7 +552,7 @@ var File_varve_v1_whole_stream_proto protoreflect.FileDescriptor
 
 const file_varve_v1_whole_stream_proto_rawDesc = "" +
 	"\n" +
-	"\x1bvarve/v1/whole_stream.proto\x12\bvarve.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x15varve/v1/record.proto\x1a\x15varve/v1/stream.proto\"\x94\x03\n" +
+	"\x1bvarve/v1/whole_stream.proto\x12\bvarve.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x15varve/v1/record.proto\x1a\x15varve/v1/stream.proto\"\xb0\x03\n" +
 	"\x0eProduceRequest\x12\x16\n" +
 	"\x06stream\x18\x01 \x01(\tR\x06stream\x12%\n" +
 	"\vincarnation\x18\x02 \x01(\x04H\x00R\vincarnation\x88\x01\x01\x12\x1a\n" +
@@ -545,11 +563,13 @@ const file_varve_v1_whole_stream_proto_rawDesc = "" +
 	"\vfence_token\x18\a \x01(\tH\x03R\n" +
 	"fenceToken\x88\x01\x01\x12\x1f\n" +
 	"\x03ack\x18\b \x01(\x0e2\r.varve.v1.AckR\x03ack\x12-\n" +
-	"\x04idle\x18\t \x01(\v2\x19.google.protobuf.DurationR\x04idleB\x0e\n" +
+	"\x04idle\x18\t \x01(\v2\x19.google.protobuf.DurationR\x04idle\x12\x1a\n" +
+	"\bcompress\x18\n" +
+	" \x01(\bR\bcompressB\x0e\n" +
 	"\f_incarnationB\b\n" +
 	"\x06_shardB\x12\n" +
 	"\x10_expected_offsetB\x0e\n" +
-	"\f_fence_token\"\xe0\x01\n" +
+	"\f_fence_token\"\xfc\x01\n" +
 	"\x0fProduceResponse\x12\x1a\n" +
 	"\bproducer\x18\x01 \x01(\tR\bproducer\x122\n" +
 	"\aresults\x18\x02 \x03(\v2\x18.varve.v1.AppendResponseR\aresults\x12#\n" +
@@ -558,7 +578,8 @@ const file_varve_v1_whole_stream_proto_rawDesc = "" +
 	"\x06shards\x18\x05 \x01(\rR\x06shards\x12\x1e\n" +
 	"\n" +
 	"generation\x18\x06 \x01(\rR\n" +
-	"generation\"\xfb\x01\n" +
+	"generation\x12\x1a\n" +
+	"\bcompress\x18\a \x01(\bR\bcompress\"\xfb\x01\n" +
 	"\fFetchRequest\x12\x16\n" +
 	"\x06stream\x18\x01 \x01(\tR\x06stream\x12\x18\n" +
 	"\x06cursor\x18\x02 \x01(\tH\x00R\x06cursor\x120\n" +

@@ -28,7 +28,7 @@ from varve.v1 import record_pb2 as varve_dot_v1_dot_record__pb2
 from varve.v1 import stream_pb2 as varve_dot_v1_dot_stream__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1bvarve/v1/whole_stream.proto\x12\x08varve.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x15varve/v1/record.proto\x1a\x15varve/v1/stream.proto\"\xbe\x02\n\x0eProduceRequest\x12\x0e\n\x06stream\x18\x01 \x01(\t\x12\x18\n\x0bincarnation\x18\x02 \x01(\x04H\x00\x88\x01\x01\x12\x10\n\x08producer\x18\x03 \x01(\t\x12!\n\x07records\x18\x04 \x03(\x0b\x32\x10.varve.v1.Record\x12\x12\n\x05shard\x18\x05 \x01(\rH\x01\x88\x01\x01\x12\x1c\n\x0f\x65xpected_offset\x18\x06 \x01(\x04H\x02\x88\x01\x01\x12\x18\n\x0b\x66\x65nce_token\x18\x07 \x01(\tH\x03\x88\x01\x01\x12\x1a\n\x03\x61\x63k\x18\x08 \x01(\x0e\x32\r.varve.v1.Ack\x12\'\n\x04idle\x18\t \x01(\x0b\x32\x19.google.protobuf.DurationB\x0e\n\x0c_incarnationB\x08\n\x06_shardB\x12\n\x10_expected_offsetB\x0e\n\x0c_fence_token\"\x9e\x01\n\x0fProduceResponse\x12\x10\n\x08producer\x18\x01 \x01(\t\x12)\n\x07results\x18\x02 \x03(\x0b\x32\x18.varve.v1.AppendResponse\x12\x15\n\rrecord_shards\x18\x03 \x03(\r\x12\x13\n\x0bincarnation\x18\x04 \x01(\x04\x12\x0e\n\x06shards\x18\x05 \x01(\r\x12\x12\n\ngeneration\x18\x06 \x01(\r\"\xc4\x01\n\x0c\x46\x65tchRequest\x12\x0e\n\x06stream\x18\x01 \x01(\t\x12\x10\n\x06\x63ursor\x18\x02 \x01(\tH\x00\x12*\n\x04time\x18\x03 \x01(\x0b\x32\x1a.google.protobuf.TimestampH\x00\x12\x15\n\x0b\x62\x65\x66ore_tail\x18\x04 \x01(\x04H\x00\x12\'\n\x04wait\x18\x05 \x01(\x0b\x32\x19.google.protobuf.Duration\x12\x0e\n\x06shards\x18\x06 \x03(\r\x12\r\n\x05\x63lamp\x18\x07 \x01(\x08\x42\x07\n\x05start\"\x93\x01\n\rFetchResponse\x12%\n\x05pages\x18\x01 \x03(\x0b\x32\x16.varve.v1.ReadResponse\x12\x0e\n\x06\x63ursor\x18\x02 \x01(\t\x12\x11\n\tcaught_up\x18\x03 \x01(\x08\x12\x0e\n\x06\x63losed\x18\x04 \x01(\x08\x12(\n\x07relayed\x18\x05 \x03(\x0b\x32\x17.varve.v1.RelayedShards\"Q\n\rRelayedShards\x12\x0f\n\x07\x63luster\x18\x01 \x01(\t\x12\x0e\n\x06\x62roker\x18\x02 \x01(\t\x12\x0f\n\x07\x61\x64\x64ress\x18\x03 \x01(\t\x12\x0e\n\x06shards\x18\x04 \x03(\r2\x8e\x01\n\x12WholeStreamService\x12>\n\x07Produce\x12\x18.varve.v1.ProduceRequest\x1a\x19.varve.v1.ProduceResponse\x12\x38\n\x05\x46\x65tch\x12\x16.varve.v1.FetchRequest\x1a\x17.varve.v1.FetchResponseB6Z4github.com/varve-io/varve/sdk/proto/varve/v1;varvev1b\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1bvarve/v1/whole_stream.proto\x12\x08varve.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x15varve/v1/record.proto\x1a\x15varve/v1/stream.proto\"\xd0\x02\n\x0eProduceRequest\x12\x0e\n\x06stream\x18\x01 \x01(\t\x12\x18\n\x0bincarnation\x18\x02 \x01(\x04H\x00\x88\x01\x01\x12\x10\n\x08producer\x18\x03 \x01(\t\x12!\n\x07records\x18\x04 \x03(\x0b\x32\x10.varve.v1.Record\x12\x12\n\x05shard\x18\x05 \x01(\rH\x01\x88\x01\x01\x12\x1c\n\x0f\x65xpected_offset\x18\x06 \x01(\x04H\x02\x88\x01\x01\x12\x18\n\x0b\x66\x65nce_token\x18\x07 \x01(\tH\x03\x88\x01\x01\x12\x1a\n\x03\x61\x63k\x18\x08 \x01(\x0e\x32\r.varve.v1.Ack\x12\'\n\x04idle\x18\t \x01(\x0b\x32\x19.google.protobuf.Duration\x12\x10\n\x08\x63ompress\x18\n \x01(\x08\x42\x0e\n\x0c_incarnationB\x08\n\x06_shardB\x12\n\x10_expected_offsetB\x0e\n\x0c_fence_token\"\xb0\x01\n\x0fProduceResponse\x12\x10\n\x08producer\x18\x01 \x01(\t\x12)\n\x07results\x18\x02 \x03(\x0b\x32\x18.varve.v1.AppendResponse\x12\x15\n\rrecord_shards\x18\x03 \x03(\r\x12\x13\n\x0bincarnation\x18\x04 \x01(\x04\x12\x0e\n\x06shards\x18\x05 \x01(\r\x12\x12\n\ngeneration\x18\x06 \x01(\r\x12\x10\n\x08\x63ompress\x18\x07 \x01(\x08\"\xc4\x01\n\x0c\x46\x65tchRequest\x12\x0e\n\x06stream\x18\x01 \x01(\t\x12\x10\n\x06\x63ursor\x18\x02 \x01(\tH\x00\x12*\n\x04time\x18\x03 \x01(\x0b\x32\x1a.google.protobuf.TimestampH\x00\x12\x15\n\x0b\x62\x65\x66ore_tail\x18\x04 \x01(\x04H\x00\x12\'\n\x04wait\x18\x05 \x01(\x0b\x32\x19.google.protobuf.Duration\x12\x0e\n\x06shards\x18\x06 \x03(\r\x12\r\n\x05\x63lamp\x18\x07 \x01(\x08\x42\x07\n\x05start\"\x93\x01\n\rFetchResponse\x12%\n\x05pages\x18\x01 \x03(\x0b\x32\x16.varve.v1.ReadResponse\x12\x0e\n\x06\x63ursor\x18\x02 \x01(\t\x12\x11\n\tcaught_up\x18\x03 \x01(\x08\x12\x0e\n\x06\x63losed\x18\x04 \x01(\x08\x12(\n\x07relayed\x18\x05 \x03(\x0b\x32\x17.varve.v1.RelayedShards\"Q\n\rRelayedShards\x12\x0f\n\x07\x63luster\x18\x01 \x01(\t\x12\x0e\n\x06\x62roker\x18\x02 \x01(\t\x12\x0f\n\x07\x61\x64\x64ress\x18\x03 \x01(\t\x12\x0e\n\x06shards\x18\x04 \x03(\r2\x8e\x01\n\x12WholeStreamService\x12>\n\x07Produce\x12\x18.varve.v1.ProduceRequest\x1a\x19.varve.v1.ProduceResponse\x12\x38\n\x05\x46\x65tch\x12\x16.varve.v1.FetchRequest\x1a\x17.varve.v1.FetchResponseB6Z4github.com/varve-io/varve/sdk/proto/varve/v1;varvev1b\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -37,15 +37,15 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['DESCRIPTOR']._loaded_options = None
   _globals['DESCRIPTOR']._serialized_options = b'Z4github.com/varve-io/varve/sdk/proto/varve/v1;varvev1'
   _globals['_PRODUCEREQUEST']._serialized_start=153
-  _globals['_PRODUCEREQUEST']._serialized_end=471
-  _globals['_PRODUCERESPONSE']._serialized_start=474
-  _globals['_PRODUCERESPONSE']._serialized_end=632
-  _globals['_FETCHREQUEST']._serialized_start=635
-  _globals['_FETCHREQUEST']._serialized_end=831
-  _globals['_FETCHRESPONSE']._serialized_start=834
-  _globals['_FETCHRESPONSE']._serialized_end=981
-  _globals['_RELAYEDSHARDS']._serialized_start=983
-  _globals['_RELAYEDSHARDS']._serialized_end=1064
-  _globals['_WHOLESTREAMSERVICE']._serialized_start=1067
-  _globals['_WHOLESTREAMSERVICE']._serialized_end=1209
+  _globals['_PRODUCEREQUEST']._serialized_end=489
+  _globals['_PRODUCERESPONSE']._serialized_start=492
+  _globals['_PRODUCERESPONSE']._serialized_end=668
+  _globals['_FETCHREQUEST']._serialized_start=671
+  _globals['_FETCHREQUEST']._serialized_end=867
+  _globals['_FETCHRESPONSE']._serialized_start=870
+  _globals['_FETCHRESPONSE']._serialized_end=1017
+  _globals['_RELAYEDSHARDS']._serialized_start=1019
+  _globals['_RELAYEDSHARDS']._serialized_end=1100
+  _globals['_WHOLESTREAMSERVICE']._serialized_start=1103
+  _globals['_WHOLESTREAMSERVICE']._serialized_end=1245
 # @@protoc_insertion_point(module_scope)

@@ -10,7 +10,7 @@ from typing import ClassVar as _ClassVar, Iterable as _Iterable, Mapping as _Map
 DESCRIPTOR: _descriptor.FileDescriptor
 
 class ProduceRequest(_message.Message):
-    __slots__ = ("stream", "incarnation", "producer", "records", "shard", "expected_offset", "fence_token", "ack", "idle")
+    __slots__ = ("stream", "incarnation", "producer", "records", "shard", "expected_offset", "fence_token", "ack", "idle", "compress")
     STREAM_FIELD_NUMBER: _ClassVar[int]
     INCARNATION_FIELD_NUMBER: _ClassVar[int]
     PRODUCER_FIELD_NUMBER: _ClassVar[int]
@@ -20,6 +20,7 @@ class ProduceRequest(_message.Message):
     FENCE_TOKEN_FIELD_NUMBER: _ClassVar[int]
     ACK_FIELD_NUMBER: _ClassVar[int]
     IDLE_FIELD_NUMBER: _ClassVar[int]
+    COMPRESS_FIELD_NUMBER: _ClassVar[int]
     stream: str
     incarnation: int
     producer: str
@@ -29,23 +30,26 @@ class ProduceRequest(_message.Message):
     fence_token: str
     ack: _record_pb2.Ack
     idle: _duration_pb2.Duration
-    def __init__(self, stream: _Optional[str] = ..., incarnation: _Optional[int] = ..., producer: _Optional[str] = ..., records: _Optional[_Iterable[_Union[_record_pb2.Record, _Mapping]]] = ..., shard: _Optional[int] = ..., expected_offset: _Optional[int] = ..., fence_token: _Optional[str] = ..., ack: _Optional[_Union[_record_pb2.Ack, str]] = ..., idle: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ...) -> None: ...
+    compress: bool
+    def __init__(self, stream: _Optional[str] = ..., incarnation: _Optional[int] = ..., producer: _Optional[str] = ..., records: _Optional[_Iterable[_Union[_record_pb2.Record, _Mapping]]] = ..., shard: _Optional[int] = ..., expected_offset: _Optional[int] = ..., fence_token: _Optional[str] = ..., ack: _Optional[_Union[_record_pb2.Ack, str]] = ..., idle: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., compress: bool = ...) -> None: ...
 
 class ProduceResponse(_message.Message):
-    __slots__ = ("producer", "results", "record_shards", "incarnation", "shards", "generation")
+    __slots__ = ("producer", "results", "record_shards", "incarnation", "shards", "generation", "compress")
     PRODUCER_FIELD_NUMBER: _ClassVar[int]
     RESULTS_FIELD_NUMBER: _ClassVar[int]
     RECORD_SHARDS_FIELD_NUMBER: _ClassVar[int]
     INCARNATION_FIELD_NUMBER: _ClassVar[int]
     SHARDS_FIELD_NUMBER: _ClassVar[int]
     GENERATION_FIELD_NUMBER: _ClassVar[int]
+    COMPRESS_FIELD_NUMBER: _ClassVar[int]
     producer: str
     results: _containers.RepeatedCompositeFieldContainer[_stream_pb2.AppendResponse]
     record_shards: _containers.RepeatedScalarFieldContainer[int]
     incarnation: int
     shards: int
     generation: int
-    def __init__(self, producer: _Optional[str] = ..., results: _Optional[_Iterable[_Union[_stream_pb2.AppendResponse, _Mapping]]] = ..., record_shards: _Optional[_Iterable[int]] = ..., incarnation: _Optional[int] = ..., shards: _Optional[int] = ..., generation: _Optional[int] = ...) -> None: ...
+    compress: bool
+    def __init__(self, producer: _Optional[str] = ..., results: _Optional[_Iterable[_Union[_stream_pb2.AppendResponse, _Mapping]]] = ..., record_shards: _Optional[_Iterable[int]] = ..., incarnation: _Optional[int] = ..., shards: _Optional[int] = ..., generation: _Optional[int] = ..., compress: bool = ...) -> None: ...
 
 class FetchRequest(_message.Message):
     __slots__ = ("stream", "cursor", "time", "before_tail", "wait", "shards", "clamp")
