@@ -21,10 +21,8 @@ const (
 	formatRecords               // A JSON array of objects with all fields of each record.
 )
 
-func formatOf(st *api.Stream, records bool) format {
+func formatOf(st *api.Stream) format {
 	switch kind := mediaType(st.Config.ContentType); {
-	case records:
-		return formatRecords
 	case kind == typeJSON:
 		return formatJSON
 	case strings.HasPrefix(kind, "text/"):

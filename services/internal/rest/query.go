@@ -8,12 +8,12 @@ import (
 
 // query is the parameters of a URL. Unknown parameters are ignored, as the protocol requires.
 type query struct {
-	read    operation // What a GET request does.
-	offset  string    // Empty if it is missing.
-	cursor  uint64
-	shard   *uint32
-	records bool // Show each record with its key, headers, offset and times.
-	token   string
+	read   operation // What a GET request does.
+	offset string    // Empty if it is missing.
+	cursor uint64
+	shard  *uint32
+	format format // It replaces the format of the stream's type, unless it is 0.
+	token  string
 }
 
 // parseQuery never quotes the whole query in an error, because it may hold a token.
@@ -63,8 +63,13 @@ func (q *query) set(name, value string) error {
 		}
 		q.shard = new(uint32(n))
 	case "format":
-		if q.records = value == "records"; !q.records {
-			return invalid("format=%.20q is not valid: use records, or omit the parameter", value)
+		switch value {
+		case "records":
+			q.format = formatRecords
+		case "json":
+			q.format = formatJSON
+		default:
+			return invalid("format=%.20q is not valid: use records or json, or omit the parameter", value)
 		}
 	case "token":
 		q.token = value

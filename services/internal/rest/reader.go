@@ -38,10 +38,10 @@ func (r *reader) open(offset string, live, sse bool) (c *chunk, err error) {
 		if err != nil {
 			return err
 		}
-		r.source = source{st.Shard(shard), formatOf(&st, x.query.records), sse, x.server.api.RenewalInterval(&st)}
+		r.source = source{st.Shard(shard), formatOf(&st), sse, x.server.api.RenewalInterval(&st)}
 		r.contentType = contentTypeOf(&st)
-		if x.query.records {
-			r.contentType = typeJSON
+		if x.query.format != 0 {
+			r.source.format, r.contentType = x.query.format, typeJSON
 		}
 		request := r.source.request(api.Start{Origin: api.FromStart})
 		switch offset {
