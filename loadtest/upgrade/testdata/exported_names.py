@@ -18,7 +18,7 @@ def add_function(path, function):
     required = [p.name for p in parameters if p.default is p.empty and p.kind not in (p.VAR_POSITIONAL, p.VAR_KEYWORD)]
     names[f"{path}()"] = f"a call that requires {required}"
     for i, p in enumerate(parameters):
-        names[f"{path}({p.name})"] = "a keyword" if p.kind is p.KEYWORD_ONLY else f"parameter {i}"
+        names[f"{path}({p.name})"] = "a keyword" if p.kind in (p.KEYWORD_ONLY, p.VAR_KEYWORD) else f"parameter {i}"
 
 
 def add_class(path, value):
