@@ -91,3 +91,18 @@ def test_reader_continues_in_another_loop(address: str, name: str, stream: varve
     reader = varve.aio.connect(address).stream(name).read(last=1)
     asyncio.run(reader.open())
     assert asyncio.run(reader.__anext__()).json() == 1
+
+
+def test_burst_needs_few_connections(address: str, name: str, stream: varve.Stream) -> None:
+    program = """
+        varve._transport._SLOT_TIME = 60  # No call counts as slow on a loaded machine.
+
+        async def main():
+            stream = varve.aio.connect(address).stream(name)
+            await asyncio.gather(*map(stream.append, range(300)))
+            assert len(os.listdir("/dev/fd")) < 60
+
+        asyncio.run(main())
+    """
+    run(program, address, name)
+    assert stream.tail() == 300

@@ -1,6 +1,7 @@
 """The client of Varve. Begin with `connect`, or with `varve.aio.connect` for asyncio."""
 
-from varve.aio.queue import DeadLetter, Job, QueueInfo, Reject, RetryAfter
+from varve.aio.queue import DeadLetter, Job, Postpone, Reject, RetryAfter
+from varve.aio.status import JobStatus, QueueActivity, QueueInfo
 from varve.aio.stream import StreamInfo
 from varve.aio.table import Change, Entry
 from varve.blocking import Client, Group, Producer, Queue, Reader, Stream, Table, connect
@@ -26,7 +27,8 @@ from varve.records import NewRecord, Position, Record
 
 __all__ = [
     "AlreadyExists", "Change", "Client", "ConditionFailed", "DeadLetter", "DeadlineExceeded", "Entry", "Error", "Fenced",
-    "Group", "InvalidArgument", "Job", "NewRecord", "NotFound", "OutOfRange", "OwnershipLost", "PermissionDenied", "Position",
-    "Producer", "Queue", "QueueInfo", "Reader", "Record", "Reject", "RetryAfter", "Rewound", "Stream", "StreamClosed",
-    "StreamDeleted", "StreamInfo", "Table", "Throttled", "Unauthenticated", "Unavailable", "connect",
+    "Group", "InvalidArgument", "Job", "JobStatus", "NewRecord", "NotFound", "OutOfRange", "OwnershipLost", "PermissionDenied",
+    "Position", "Postpone", "Producer", "Queue", "QueueActivity", "QueueInfo", "Reader", "Record", "Reject", "RetryAfter",
+    "Rewound", "Stream", "StreamClosed", "StreamDeleted", "StreamInfo", "Table", "Throttled", "Unauthenticated", "Unavailable",
+    "connect",
 ]  # fmt: skip

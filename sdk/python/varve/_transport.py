@@ -10,9 +10,9 @@ import os
 import random
 import ssl
 import time
-from collections import OrderedDict
-from collections.abc import AsyncGenerator, Awaitable, Callable, Sequence
-from contextlib import suppress
+from collections import OrderedDict, defaultdict
+from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Sequence
+from contextlib import asynccontextmanager, nullcontext, suppress
 from dataclasses import dataclass, field
 from typing import Any, Literal, TypeVar
 
@@ -37,6 +37,8 @@ STREAM_POLL = 1.0  # How often a worker or a group looks for a stream that does 
 _FIRST_PATIENCE = 10.0  # How long a broker may be silent before a call that is safe to repeat tries the next.
 _MAX_BINDINGS = 10_000
 _MAX_LEADERS = 256
+_SLOTS = 32  # So many calls of one method run at once, each with a connection.
+_SLOT_TIME = 0.05  # A call that takes longer no longer counts, so it cannot hold up the others.
 
 
 def full_name(name: str) -> str:
@@ -50,6 +52,7 @@ class Binding:
     incarnation: int | None = None
     producers: list[tuple[str, float]] = field(default_factory=list)  # Those that no call is using, and when each was received.
     shards: int = 0  # The number that they divide records by.
+    warned: bool = False  # The log says that the server does not compress.
 
 
 @dataclass
@@ -60,6 +63,7 @@ class _Local:
     session: aiohttp.ClientSession | None = None
     refreshing: asyncio.Lock = field(default_factory=asyncio.Lock)
     leaders: dict[tuple[str, str, str], Leader] = field(default_factory=dict)
+    slots: dict[str, asyncio.Semaphore] = field(default_factory=lambda: defaultdict(lambda: asyncio.Semaphore(_SLOTS)))
 
     async def close(self) -> None:
         await cancel(*(leader.probe for leader in self.leaders.values()))
@@ -155,6 +159,24 @@ class Connection:
             local.session = aiohttp.ClientSession(connector=connector, timeout=aiohttp.ClientTimeout(sock_connect=5))
         return local.session
 
+    @asynccontextmanager
+    async def slot(self, method: str) -> AsyncIterator[None]:
+        """Makes a burst of calls share a few connections."""
+        self._open_session()
+        slots = self.local().slots[method]
+        await slots.acquire()
+
+        def release() -> None:
+            if not timer.cancelled():
+                timer.cancel()
+                slots.release()
+
+        timer = asyncio.get_running_loop().call_later(_SLOT_TIME, release)
+        try:
+            yield
+        finally:
+            release()
+
     async def post(self, method: str, body: bytes, leader: Leader | None = None) -> bytes:
         session = self._open_session()
         headers = {"Content-Type": "application/proto", "Accept-Encoding": "identity"}
@@ -189,6 +211,8 @@ def _error_of(url: str, status: int, body: bytes) -> errors.Error:
         return errors.from_detail(ErrorDetail.FromString(base64.b64decode(json.loads(body)["details"][0]["value"] + "==")))
     except (ValueError, LookupError, TypeError, DecodeError):
         message = f"{url} answered {status}: {body[:200].decode(errors='replace').strip()}"
+    if status == 404:
+        return errors.Error(f"{message}; the server does not have this call: check the address, or upgrade the server")
     if status == 413:
         return errors.InvalidArgument(f"a proxy at {url} refused the request's size: raise client_max_body_size in nginx")
     if status >= 500 or status in (408, 429, 499) or status < 300:
@@ -214,20 +238,25 @@ class Transport:
         effect: Literal["reads", "idempotent", "once"],
         *,
         wait: float = 0,
+        lease: float = 0,
         encoded: bytes = b"",
         check: Callable[[M], None] | None = None,
     ) -> M:
         """Calls until it succeeds, or may not be repeated.
 
         `encoded` has further fields of the request. `check` raises an error that a response carries.
+        For the time of a `lease`, attempts and pauses are short enough to try several brokers before it ends.
         """
         body, deadline = request.SerializeToString() + encoded, time.monotonic() + self.timeout + wait
         patience = math.inf if effect == "once" else min(_FIRST_PATIENCE, self.timeout / 3)
         pause, unknown, refreshed = 0.05, False, False
+        lease_end = time.monotonic() + lease
         while True:
-            turn, limit = self.connection.turn, min(deadline - time.monotonic(), patience + wait)
+            turn, longest = self.connection.turn, max(lease / 6, 1) if time.monotonic() < lease_end else math.inf
             try:
-                answer = response.FromString(await with_timeout(limit, self.connection.post(method, body)))
+                async with nullcontext() if wait else self.connection.slot(method):
+                    turn, limit = self.connection.turn, min(deadline - time.monotonic(), patience + wait, longest)
+                    answer = response.FromString(await with_timeout(limit, self.connection.post(method, body)))
                 if check:
                     check(answer)
                 return answer
@@ -249,7 +278,7 @@ class Transport:
                 raise errors.DeadlineExceeded(f"{method} timed out: {error}", may_have_applied=unknown) from error
             log.log(logging.WARNING if pause >= 2 else logging.DEBUG, "%s failed, and is retried: %s", method, error)
             await asyncio.sleep(delay)
-            pause = min(2 * pause, 2)
+            pause = min(2 * pause, 2, longest / 4)
 
 
 async def with_timeout(limit: float, work: Awaitable[bytes]) -> bytes:

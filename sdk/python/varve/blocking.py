@@ -142,11 +142,15 @@ def _stop_signal(given: threading.Event | None) -> Iterator[threading.Event]:
 class Queue(Wrapper[aio.Queue]):
     configure = blocking(aio.Queue.configure)
     info = blocking(aio.Queue.info)
+    status = blocking(aio.Queue.status)
+    cancel = blocking(aio.Queue.cancel)
     dead_letters = iterating(aio.Queue.dead_letters)
     redrive = blocking(aio.Queue.redrive)
     discard = blocking(aio.Queue.discard)
 
-    def work(self, handler: Callable[[Job], object], *, concurrency: int = 1, stop: threading.Event | None = None) -> None:
+    def work(
+        self, handler: Callable[[Job], object], *, concurrency: int = 1, stop: threading.Event | None = None, name: str = ""
+    ) -> None:
         """Runs a handler on a thread for each job, and extends its lease meanwhile.
 
         A job is done when its handler returns, and is retried with a growing delay if it raises. After `stop` is set,
@@ -170,7 +174,7 @@ class Queue(Wrapper[aio.Queue]):
 
         async def work() -> None:
             stopping = asyncio.Event()
-            task = asyncio.create_task(self._inner.work(handle, concurrency=concurrency, stop=stopping))
+            task = asyncio.create_task(self._inner.work(handle, concurrency=concurrency, stop=stopping, name=name))
             try:
                 while not task.done() and not stopped.is_set():
                     await asyncio.wait([task], timeout=0.1)

@@ -2,7 +2,7 @@
 
 import json
 from collections.abc import Callable, Iterable, Mapping
-from dataclasses import dataclass, fields, is_dataclass
+from dataclasses import dataclass, field, fields, is_dataclass
 from datetime import date, datetime, time, timedelta, timezone
 from decimal import Decimal
 from enum import Enum
@@ -10,6 +10,7 @@ from typing import Any, NamedTuple
 from uuid import UUID
 
 from google.protobuf.duration_pb2 import Duration
+from google.protobuf.timestamp_pb2 import Timestamp
 
 from varve.v1 import record_pb2 as pb
 
@@ -30,7 +31,7 @@ def _simplify(value: Any) -> object:
     if hasattr(type(value), "model_dump"):  # A pydantic model, which is validated by its aliases.
         return value.model_dump(mode="json", by_alias=True)
     if is_dataclass(type(value)):
-        return {field.name: getattr(value, field.name) for field in fields(value)}
+        return {f.name: getattr(value, f.name) for f in fields(value)}
     raise TypeError(f"a value of type {type(value).__name__} is not JSON serializable: convert it, or give connect a serializer")
 
 
@@ -65,6 +66,11 @@ def to_duration(time: Seconds | None) -> Duration | None:
 
 def to_seconds(duration: Duration) -> float:
     return duration.seconds + duration.nanos / 1e9
+
+
+def to_datetime(time: Timestamp) -> datetime | None:
+    """Returns None for a field that is absent."""
+    return time.ToDatetime(timezone.utc) if time.seconds else None
 
 
 class NewRecord(NamedTuple):
@@ -110,10 +116,12 @@ def encode(
 
 @dataclass(frozen=True)
 class Position:
-    """Where a record is stored."""
+    """Where a record is stored. The last two fields tell it from another record of a recreated or restored stream."""
 
     shard: int
     offset: int
+    incarnation: int | None = field(default=None, compare=False, repr=False)
+    lineage: int | None = field(default=None, compare=False, repr=False)
 
 
 class Record:

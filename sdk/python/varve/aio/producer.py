@@ -28,13 +28,22 @@ class AppendOptions(TypedDict, total=False):
     shard: int | None
     fence_token: str | None
     ack: Literal["quorum", "archive"]
+    compression: Literal["zstd"] | None
 
 
 def new_request(
-    stream: str, expected_offset: int | None, shard: int | None = None, fence_token: str | None = None, ack: str = "quorum"
+    stream: str,
+    expected_offset: int | None,
+    shard: int | None = None,
+    fence_token: str | None = None,
+    ack: str = "quorum",
+    compression: str | None = None,
 ) -> ProduceRequest:
+    if compression not in ("zstd", None):
+        raise ValueError(f'compression is {compression!r}: use "zstd" or None')
+    ack, compress = f"ACK_{ack.upper()}", bool(compression)
     return ProduceRequest(
-        stream=stream, expected_offset=expected_offset, shard=shard, fence_token=fence_token, ack=f"ACK_{ack.upper()}"
+        stream=stream, expected_offset=expected_offset, shard=shard, fence_token=fence_token, ack=ack, compress=compress
     )
 
 
@@ -72,6 +81,9 @@ async def produce(transport: Transport, request: ProduceRequest, binding: Bindin
         elif error.detail.reason and not error.may_have_applied and shards == binding.shards:
             idle.append((request.producer, received))
         raise
+    if request.compress and not response.compress and not binding.warned:
+        binding.warned = True
+        log.warning("the records of %s are stored without compression: upgrade the server", request.stream)
     if response.shards > binding.shards:  # The others would send keys back to their old shards.
         idle.clear()
         binding.shards = response.shards

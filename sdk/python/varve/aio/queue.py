@@ -2,25 +2,38 @@
 
 import asyncio
 import inspect
+import itertools
+import math
+import os
+import socket
 import threading
 import time
 import traceback
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable
 from contextlib import suppress
-from dataclasses import dataclass
+from datetime import timedelta
 from typing import Any, Literal
+
+from google.protobuf.empty_pb2 import Empty
+from google.protobuf.message import Message
 
 from varve import errors
 from varve._transport import STREAM_POLL, Transport, cancel, full_name, ignore_result, log
+from varve.aio.status import JobPosition, JobStatus, job_status, position_fields, queue_info
+from varve.aio.status import QueueInfo as QueueInfo
 from varve.records import Headers, Key, Record, Seconds, Serializer, encode, to_duration, to_seconds
+from varve.v1 import job_pb2
 from varve.v1 import queue_pb2 as pb
 
 _RECEIVE_WAIT = 2  # A shutdown waits for the last Receive, because cancelling it could cost its jobs an attempt.
 _ALONE_WAIT = 60
 _GRACE = 2  # How long a handler keeps its slot after the job timeout.
 _MAX_ABANDONED = 64  # A worker ends when so many more handlers hang than it has slots.
+_MAX_SETTLE = 300  # A result is sent again for one lease, up to this long, even if the client's timeout is shorter.
 _MAX_REASON = 1000  # In bytes.
 _TRACEBACK = "\nTraceback (innermost call last):\n"
+
+_worker_numbers = itertools.count(1)
 
 
 class Reject(Exception):
@@ -32,6 +45,16 @@ class RetryAfter(Exception):
 
     def __init__(self, delay: Seconds, reason: str = "") -> None:
         super().__init__(reason)
+        self.delay = delay
+
+
+class Postpone(Exception):
+    """A handler raises it to get its job again after up to 7 days, without losing an attempt."""
+
+    def __init__(self, delay: Seconds) -> None:
+        if not 0 <= (delay.total_seconds() if isinstance(delay, timedelta) else delay) <= 7 * 86400:
+            raise ValueError(f"the delay is {delay}: a job can be postponed by 0 seconds to 7 days")
+        super().__init__(delay)
         self.delay = delay
 
 
@@ -98,16 +121,6 @@ def _describe(failure: BaseException) -> str:
     return text
 
 
-@dataclass(frozen=True)
-class QueueInfo:
-    """The numbers of a queue's jobs. The backlog includes the leased and the delayed ones."""
-
-    backlog: int
-    leased: int
-    delayed: int
-    dead_letters: int
-
-
 Handler = Callable[[Job], Awaitable[object]]
 
 
@@ -118,7 +131,7 @@ class Queue:
         self._transport = transport
         self._names: dict[str, Any] = {"stream": stream, "group": name}
 
-    async def work(self, handler: Handler, *, concurrency: int = 1, stop: asyncio.Event | None = None) -> None:
+    async def work(self, handler: Handler, *, concurrency: int = 1, stop: asyncio.Event | None = None, name: str = "") -> None:
         """Runs a handler for each job, and extends its lease meanwhile.
 
         A job is done when its handler returns, and is retried with a growing delay if it raises. After `stop` is set,
@@ -126,12 +139,17 @@ class Queue:
 
         The worker waits for a stream that does not exist yet. A handler that still runs 2 s after the queue's job timeout is
         abandoned, and its slot is used again. If `concurrency` + 64 such handlers hang, the worker raises `Error`.
+
+        `name` identifies the worker in `info` and the console. The default has the host, the process id and a counter.
         """
         if concurrency < 1:
             raise ValueError("concurrency must be at least 1")
+        if len(name.encode()) > 128:
+            raise ValueError("the worker's name must have at most 128 bytes")
+        name = name or f"{socket.gethostname()[:64]}-{os.getpid()}-{next(_worker_numbers)}"
         stop = stop or asyncio.Event()
         running: set[asyncio.Task[None]] = set()
-        receiving = asyncio.create_task(self._receive(handler, concurrency, stop, running))
+        receiving = asyncio.create_task(self._receive(handler, concurrency, stop, running, name))
         try:
             await asyncio.wait([receiving])
             if running:
@@ -140,8 +158,10 @@ class Queue:
         finally:
             await cancel(receiving, *running)
 
-    async def _receive(self, handler: Handler, concurrency: int, stop: asyncio.Event, running: set[asyncio.Task[None]]) -> None:
-        request = pb.ReceiveRequest(**self._names, wait=to_duration(_RECEIVE_WAIT))
+    async def _receive(
+        self, handler: Handler, concurrency: int, stop: asyncio.Event, running: set[asyncio.Task[None]], name: str
+    ) -> None:
+        request = pb.ReceiveRequest(**self._names, wait=to_duration(_RECEIVE_WAIT), worker=name)
         abandoned: set[asyncio.Task[None]] = set()
         warned = False
         while not stop.is_set():
@@ -166,8 +186,8 @@ class Queue:
                 await asyncio.sleep(STREAM_POLL)
                 continue
             request.incarnation = r.incarnation
-            for delivery in r.deliveries:
-                lease = _Lease(self._transport, self._names, delivery)
+            for i, delivery in enumerate(r.deliveries):
+                lease = _Lease(self._transport, self._names, delivery, name, first=i == 0)
                 task = asyncio.create_task(lease.release() if stop.is_set() else lease.run(handler, set(running), abandoned))
                 running.add(task)
                 task.add_done_callback(running.discard)
@@ -183,25 +203,52 @@ class Queue:
         job_timeout: Seconds | None = None,
         ordered: bool | None = None,
         paused: bool | None = None,
+        retry_delay: Seconds | None = None,
+        max_retry_delay: Seconds | None = None,
+        rate_limit: float | None = None,
+        outage_grace: Seconds | None = None,
     ) -> None:
-        """Creates the queue, or changes the given settings for all its workers."""
+        """Creates the queue, or changes the given settings for all its workers. 0 removes one of these:
+
+        retry_delay: the back-off after a first failure. It doubles up to `max_retry_delay`, and has jitter.
+        rate_limit: the most jobs a second, for all workers together.
+        outage_grace: for how long the queue only probes, and counts no attempts, while all jobs fail.
+            The default is 15 minutes, unless `max_attempts` was set.
+        """
         switches: dict[str, Any] = {"ordered": ordered, "paused": paused}
         settings = pb.QueueSettings(
             lease=to_duration(lease),
             max_attempts=max_attempts,
             max_unfinished=max_unfinished,
             job_timeout=to_duration(job_timeout),
+            retry_delay=to_duration(retry_delay),
+            max_retry_delay=to_duration(max_retry_delay),
+            rate_limit=rate_limit,
+            outage_grace=to_duration(outage_grace),
             **switches,
         )
         request = pb.ConfigureQueueRequest(**self._names, settings=settings)
-        await self._transport.call("QueueService/ConfigureQueue", request, pb.ConfigureQueueResponse, "idempotent")
+        r = await self._transport.call("QueueService/ConfigureQueue", request, pb.ConfigureQueueResponse, "idempotent")
+        wanted: dict[str, object] = {"retry_delay": retry_delay, "max_retry_delay": max_retry_delay, "rate_limit": rate_limit}
+        wanted["outage_grace"] = outage_grace is not None  # Only this one is in the response if it is 0.
+        if ignored := [name for name, value in wanted.items() if value and not r.settings.HasField(name)]:
+            raise errors.Error(f"the server has ignored {', '.join(ignored)}: upgrade it", may_have_applied=True)
 
     async def info(self) -> QueueInfo:
         request = pb.DescribeQueueRequest(**self._names)
         r = await self._transport.call("QueueService/DescribeQueue", request, pb.DescribeQueueResponse, "reads")
-        parts = [*r.shards, r.redriven]
-        backlog, leased, delayed = sum(s.backlog for s in parts), sum(s.leased for s in parts), sum(s.delayed for s in parts)
-        return QueueInfo(backlog, leased, delayed, r.dead_letters)
+        return queue_info(r)
+
+    async def status(self, position: JobPosition) -> JobStatus:
+        """Returns the state of a job. `position` is what its append returned, or a dict of those fields."""
+        request = job_pb2.GetJobRequest(**self._names, **position_fields(position))
+        return job_status((await self._transport.call("JobService/GetJob", request, job_pb2.GetJobResponse, "reads")).job)
+
+    async def cancel(self, position: JobPosition) -> bool:
+        """Cancels a job that is waiting, delayed or retrying. Returns False if it is too late for that."""
+        request = job_pb2.CancelJobRequest(**self._names, **position_fields(position))
+        r = await self._transport.call("JobService/CancelJob", request, job_pb2.CancelJobResponse, "idempotent")
+        return r.job.state == job_pb2.JOB_STATE_CANCELLED
 
     async def dead_letters(self) -> AsyncIterator[DeadLetter]:
         request = pb.ListDeadLettersRequest(**self._names)
@@ -226,15 +273,25 @@ class Queue:
         return r.count
 
 
+class _Unstarted(Exception):
+    """The job goes back to the queue, at the cost of no attempt."""
+
+
 class _Lease:
     """One attempt at a job."""
 
-    def __init__(self, transport: Transport, names: dict[str, Any], delivery: pb.Delivery) -> None:
+    def __init__(self, transport: Transport, names: dict[str, Any], delivery: pb.Delivery, worker: str, first: bool) -> None:
         self._transport, self._delivery, self._job = transport, delivery, Job(delivery, names["stream"])
         self._names: dict[str, Any] = {**names, "receipts": [delivery.receipt]}
+        self._worker, self._length, self._received = worker, to_seconds(delivery.lease), time.monotonic()
+        self._settle_time = max(transport.timeout, min(self._length, _MAX_SETTLE))
+        # If the earlier jobs of a response block the event loop, the later ones go back before their leases expire.
+        self._start_by = math.inf if first else self._received + min(self._length / 10, 1)
 
     async def run(self, handler: Handler, others: set[asyncio.Task[None]], abandoned: set[asyncio.Task[None]]) -> None:
         async def handle() -> None:
+            if time.monotonic() > self._start_by:
+                raise _Unstarted
             if inspect.isawaitable(result := handler(self._job)):
                 await result
 
@@ -243,7 +300,7 @@ class _Lease:
             if self._delivery.alone and others:  # The job may crash the process, which would cost the others an attempt.
                 await asyncio.wait(others, timeout=_ALONE_WAIT)
             if held.done():
-                return
+                return await self.release(self._settle_time)
             handled = asyncio.create_task(handle())
             handled.add_done_callback(ignore_result)
             timeout = to_seconds(self._delivery.job_timeout) or None
@@ -254,13 +311,15 @@ class _Lease:
                 await self._settle(asyncio.CancelledError() if handled.cancelled() else handled.exception())
                 return
             self._interrupt(handled)
-            if held.done():
+            if lost := held.done():
                 log.warning("the lease of offset %d in shard %d is lost", self._job.offset, self._job.shard)
             else:
                 await self._settle(TimeoutError(f"the job took more than {timeout} s"))
             await asyncio.wait([handled], timeout=self._job._time_left())
+            if lost and handled.done():  # After an outage, a new leader may still hold the job for this worker.
+                await self.release(self._settle_time)
         except asyncio.CancelledError:
-            self._transport = self._transport.within(5)
+            self._settle_time = 5
             if handled and handled.done() and not handled.cancelled() and not self._job.cancelled.is_set():
                 await self._settle(handled.exception())
                 raise
@@ -282,35 +341,54 @@ class _Lease:
         self._job.cancelled.set()
         handled.cancel()
 
-    async def release(self) -> None:
+    async def _call(self, method: str, request: Message, timeout: float) -> None:
+        """A response has no content, because a call fails if its only receipt is refused."""
+        await self._transport.within(timeout).call(f"QueueService/{method}", request, Empty, "idempotent", lease=self._length)
+
+    async def release(self, timeout: float = 5) -> None:
         with suppress(errors.Error):  # The lease then expires.
-            request = pb.NackRequest(**self._names, release=True)
-            await self._transport.within(5).call("QueueService/Nack", request, pb.NackResponse, "idempotent")
+            await self._call("Nack", pb.NackRequest(**self._names, release=True), timeout)
 
     async def _hold(self) -> None:
         """Extends the lease, and returns when it is lost."""
-        lease, request = to_seconds(self._delivery.lease), pb.ExtendRequest(**self._names, lease=self._delivery.lease)
-        began = time.monotonic()
+        request = pb.ExtendRequest(**self._names, lease=self._delivery.lease, worker=self._worker)
+        began = self._received
         with suppress(errors.Error):
             while True:
-                await asyncio.sleep(began + lease / 3 - time.monotonic())
-                left, began = began + lease - time.monotonic(), time.monotonic()
-                await self._transport.within(left).call("QueueService/Extend", request, pb.ExtendResponse, "idempotent")
+                await asyncio.sleep(began + self._length / 3 - time.monotonic())
+                left, began = began + self._length - time.monotonic(), time.monotonic()
+                await self._call("Extend", request, left)
 
     async def _settle(self, failure: BaseException | None) -> None:
-        call, job = self._transport.call, self._job
-        chosen = isinstance(failure, (Reject, RetryAfter))
-        reason = "" if failure is None else _describe(failure)
-        if failure and not chosen:
-            log.warning("attempt %d at offset %d in shard %d failed", job.attempt, job.offset, job.shard, exc_info=failure)
         try:
             if failure is None:
-                await call("QueueService/Ack", pb.AckRequest(**self._names), pb.AckResponse, "idempotent")
+                await self._call("Ack", pb.AckRequest(**self._names), self._settle_time)
+            elif isinstance(failure, _Unstarted):
+                await self.release(self._settle_time)
             elif isinstance(failure, Reject):
-                await call("QueueService/Reject", pb.RejectRequest(**self._names, reason=reason), pb.RejectResponse, "idempotent")
+                await self._call("Reject", pb.RejectRequest(**self._names, reason=_describe(failure)), self._settle_time)
+            elif isinstance(failure, Postpone):
+                await self._postpone(failure.delay)
             else:
-                delay = failure.delay if isinstance(failure, RetryAfter) else min(60, 0.125 * 2 ** min(job.attempt, 10))
-                request = pb.NackRequest(**self._names, reason=reason, delay=to_duration(delay))
-                await call("QueueService/Nack", request, pb.NackResponse, "idempotent")
+                await self._fail(failure)
         except errors.Error as error:
-            log.warning("offset %d in shard %d may be delivered again: %s", job.offset, job.shard, error)
+            log.warning("offset %d in shard %d may be delivered again: %s", self._job.offset, self._job.shard, error)
+
+    async def _fail(self, failure: BaseException) -> None:
+        job = self._job
+        if isinstance(failure, RetryAfter):
+            delay, use_backoff = failure.delay, False
+        else:
+            log.warning("attempt %d at offset %d in shard %d failed", job.attempt, job.offset, job.shard, exc_info=failure)
+            delay, use_backoff = min(60, 0.125 * 2 ** min(job.attempt, 10)), True
+        request = pb.NackRequest(**self._names, reason=_describe(failure), delay=to_duration(delay), use_backoff=use_backoff)
+        await self._call("Nack", request, self._settle_time)
+
+    async def _postpone(self, delay: Seconds) -> None:
+        request = pb.NackRequest(**self._names, delay=to_duration(delay), postpone=True, release=True)
+        try:
+            await self._call("Nack", request, self._settle_time)
+        except errors.InvalidArgument as error:
+            reason = "the cluster cannot postpone jobs until it is upgraded"  # An expiry would cost the attempt too.
+            log.warning("offset %d in shard %d loses an attempt: %s: %s", self._job.offset, self._job.shard, reason, error)
+            await self._fail(RetryAfter(delay, reason))

@@ -12,7 +12,7 @@ from varve import errors
 from varve._transport import Transport
 from varve.aio.producer import AppendOptions, Producer, new_request, produce
 from varve.aio.reader import Reader, read_backwards
-from varve.records import Headers, Key, NewRecord, Position, Record, Seconds, encode, to_duration
+from varve.records import Headers, Key, NewRecord, Position, Record, Seconds, encode, to_datetime, to_duration
 from varve.v1 import catalog_pb2 as pb
 from varve.v1 import closing_pb2, growth_pb2, stream_pb2
 from varve.v1.whole_stream_pb2 import FetchRequest
@@ -53,10 +53,13 @@ class StreamInfo:
     closed: bool
     ttl: timedelta | None
     settings: pb.StreamSettings
+    expire_time: datetime | None = None
+    content_type: str = ""
 
     @staticmethod
     def of(s: pb.Stream) -> "StreamInfo":
-        return StreamInfo(s.name, s.incarnation, s.shards, s.closed, s.ttl.ToTimedelta() or None, s.effective)
+        ttl, expiry = s.ttl.ToTimedelta() or None, to_datetime(s.expire_time)
+        return StreamInfo(s.name, s.incarnation, s.shards, s.closed, ttl, s.effective, expiry, s.content_type)
 
 
 class Stream:
@@ -91,7 +94,8 @@ class Stream:
         request.records.extend(encode(r) if isinstance(r, Record) else encode(*r, serializer) for r in records)
         response = await produce(self._transport, request, self._transport.connection.binding(self.name))
         offsets = {r.shard: iter(range(r.first_offset, r.next_offset)) for r in response.results}
-        return [Position(shard, next(offsets[shard])) for shard in response.record_shards]
+        lineages = {r.shard: r.lineage for r in response.results}
+        return [Position(shard, next(offsets[shard]), response.incarnation, lineages[shard]) for shard in response.record_shards]
 
     def producer(self, *, max_buffered: int = 16 << 20, **options: Unpack[AppendOptions]) -> Producer:
         """Returns a producer that appends in batches, and holds at most about `max_buffered` bytes."""
@@ -148,15 +152,22 @@ class Stream:
         await self._transport.call("StreamService/Trim", request, stream_pb2.TrimResponse, "idempotent")
 
     async def create(
-        self, *, shards: int | None = None, ttl: Seconds | None = None, exist_ok: bool = False, **settings: Unpack[Settings]
+        self,
+        *,
+        shards: int | None = None,
+        ttl: Seconds | None = None,
+        content_type: str = "",
+        exist_ok: bool = False,
+        **settings: Unpack[Settings],
     ) -> StreamInfo:
         """Creates the stream. With a `ttl`, it is deleted once it has not been used for that long.
 
-        The default is that of the namespace, and 0 means never.
+        The default is that of the namespace, and 0 means never. `content_type` is the type that HTTP clients see.
         """
         request = pb.CreateStreamRequest(
             stream=self.name, request_id=uuid4().hex, shards=shards, ttl=to_duration(ttl), settings=_encode_settings(settings)
         )
+        request.content_type = content_type
         try:
             response = await self._transport.call("CatalogService/CreateStream", request, pb.CreateStreamResponse, "idempotent")
         except errors.AlreadyExists:

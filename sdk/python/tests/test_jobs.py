@@ -1,0 +1,126 @@
+"""Single jobs, and their leases through faults."""
+
+import asyncio
+import dataclasses
+import json
+import os
+import socket
+import threading
+import time
+from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
+
+import pytest
+from support import until
+
+import varve
+from varve._transport import Connection
+from varve.v1 import queue_pb2 as pb
+from varve.v1.whole_stream_pb2 import ProduceRequest
+
+Faults = dict[str, Callable[[bytes], bytes | None]]
+
+
+@pytest.fixture
+def faults(monkeypatch: pytest.MonkeyPatch) -> Faults:
+    """Functions that replace the requests of a method. After None, the request hangs."""
+    post, faults = Connection.post, Faults()
+
+    async def faulty(self: Connection, method: str, body: bytes) -> bytes:
+        changed = faults.get(method.split("/")[1], bytes)(body)
+        return await (asyncio.Future() if changed is None else post(self, method, changed))
+
+    monkeypatch.setattr(Connection, "post", faulty)
+    return faults
+
+
+@contextmanager
+def working(queue: varve.Queue, handler: Callable[[varve.Job], object]) -> Iterator[None]:
+    stop = threading.Event()
+    with ThreadPoolExecutor() as pool:
+        worker = pool.submit(queue.work, handler, stop=stop)
+        try:
+            yield
+        finally:
+            stop.set()
+        worker.result()
+
+
+def test_positions(client: varve.Client, name: str, stream: varve.Stream) -> None:
+    position, queue = stream.append(1, delay=3600), client.queue(name, "w")
+    queue.configure()
+    assert {position} == {varve.Position(0, 0)} and queue.info() == varve.QueueInfo(1, 0, 1, 0)
+    saved = json.loads(json.dumps(dataclasses.asdict(position)))
+    for form in position, saved, varve.Position(**saved), {k: str(v) for k, v in saved.items()}, next(stream.read()):
+        assert queue.status(form).due_time.timestamp() > time.time()
+    for bad in None, 0, {}, json.dumps(saved), {"shard": 0}, {"shard": 0, "offset": -1}, {"shard": 1 << 32, "offset": 0}:
+        with pytest.raises(ValueError, match="what append returned"):
+            queue.cancel(bad)
+    with pytest.raises(varve.Rewound):
+        queue.cancel({**saved, "lineage": saved["lineage"] + 1})
+
+
+def test_bad_arguments(stream: varve.Stream) -> None:
+    with pytest.raises(ValueError, match="7 days"):
+        varve.Postpone(-1)
+    with pytest.raises(ValueError, match="zstd"):
+        stream.producer(compression="gzip")
+
+
+def test_ack_passes_a_hung_broker(client: varve.Client, name: str, stream: varve.Stream, faults: Faults) -> None:
+    position, queue, attempts = stream.append(1), client.queue(name, "w"), []
+    queue.configure(lease=9)
+    faults["Ack"] = lambda _: faults.pop("Ack") and None
+    faults["Extend"] = lambda _: None
+    with working(queue, lambda job: attempts.append(job.attempt)):
+        until(lambda: queue.status(position).state == "done")
+    assert attempts == [1]
+
+
+def test_job_given_up_loses_no_attempt(client: varve.Client, name: str, stream: varve.Stream, faults: Faults) -> None:
+    position, queue, attempts, workers = stream.append(1), client.queue(name, "w"), [], []
+    queue.configure(lease=600)
+
+    def handle(job: varve.Job) -> None:
+        attempts.append(job.attempt)
+        if len(attempts) == 1:
+            raise ConnectionError(job.cancelled.wait(60))
+
+    faults["Extend"] = lambda body: workers.append(pb.ExtendRequest.FromString(body).worker)
+    with pytest.MonkeyPatch.context() as patch:  # The lease lasts longer than the worker knows, as under a new leader.
+        patch.setattr("varve.aio.queue.to_seconds", lambda duration: duration.seconds / 300)
+        with working(queue, handle):
+            until(lambda: queue.status(position).state == "done")
+    assert attempts == [1, 1]
+    assert workers[0].startswith(f"{socket.gethostname()}-{os.getpid()}-")
+
+
+def test_jobs_that_block_the_loop_run_once(address: str, name: str, stream: varve.Stream) -> None:
+    stream.append_many(map(varve.NewRecord, range(10)))
+    queue, stop, runs = varve.aio.connect(address).queue(name, "w"), asyncio.Event(), []
+
+    async def block(job: varve.Job) -> None:
+        runs.append(job.json())
+        time.sleep(0.5)
+        if len(runs) == 10:
+            stop.set()
+
+    asyncio.run(queue.configure(lease=4))
+    asyncio.run(queue.work(block, concurrency=10, stop=stop))
+    assert sorted(runs) == list(range(10)) and asyncio.run(queue.info()).backlog == 0
+
+
+def test_older_server(client: varve.Client, name: str, faults: Faults, caplog: pytest.LogCaptureFixture) -> None:
+    def postpone(job: varve.Job) -> None:
+        raise varve.Postpone(3600)
+
+    faults["ConfigureQueue"] = lambda _: pb.ConfigureQueueRequest(stream=name, group="w").SerializeToString()
+    faults["Nack"] = lambda body: body + bytes([pb.NackRequest.POSTPONE_FIELD_NUMBER << 3, False])
+    faults["Produce"] = lambda body: body + bytes([ProduceRequest.COMPRESS_FIELD_NUMBER << 3, False])
+    position, queue = client.stream(name).append(1, compression="zstd"), client.queue(name, "w")
+    with pytest.raises(varve.Error, match="ignored rate_limit, outage_grace"):
+        queue.configure(rate_limit=1, outage_grace=0, retry_delay=0)
+    with working(queue, postpone):
+        until(lambda: queue.status(position).state == "retrying")
+    assert "without compression" in caplog.text and "cannot postpone" in caplog.text
