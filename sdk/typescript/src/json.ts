@@ -26,7 +26,7 @@ function toJSON(this: object): unknown {
 
 /** Adds toJSON to an object and those inside it. It is not enumerable, so they still equal plain objects. */
 export function withJson<T>(result: T): T {
-  if (typeof result !== "object" || result === null || ArrayBuffer.isView(result)) return result;
+  if (typeof result !== "object" || result === null || ArrayBuffer.isView(result) || result instanceof Date) return result;
   Object.values(result).forEach(withJson);
   return Array.isArray(result) ? result : Object.defineProperty(result, "toJSON", { value: toJSON, writable: true, configurable: true });
 }

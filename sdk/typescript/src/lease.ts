@@ -1,5 +1,5 @@
 import { create, toBinary } from "@bufbuild/protobuf";
-import { ignoring, shareClass } from "./errors.js";
+import { hasCode, ignoring, shareClass } from "./errors.js";
 import { type Delivery, QueueService } from "./gen/varve/v1/queue_pb.js";
 import { StoredRecord, tagOf, toDuration, toMs, toText } from "./records.js";
 import { scope, sleep } from "./signals.js";
@@ -18,6 +18,15 @@ export class RetryAfter extends Error {
 }
 shareClass(RetryAfter, "RetryAfter");
 
+/** A handler throws it to get its job again after up to 7 days, without losing an attempt. */
+export class Postpone extends Error {
+  constructor(readonly delayMs: number) {
+    super(`postponed by ${delayMs} ms`);
+    if (!(delayMs >= 0 && delayMs <= 7 * 86_400_000)) throw new RangeError(`the delay is ${delayMs} ms: a job can be postponed by 0 ms to 7 days`);
+  }
+}
+shareClass(Postpone, "Postpone");
+
 /** A record that a worker has leased. */
 export interface Job extends StoredRecord {
   attempt: number;
@@ -32,6 +41,8 @@ const methods = QueueService.method;
 const aloneWaitMs = 60_000;
 /** How long a handler keeps its slot after the job's timeout. */
 const graceMs = 1000;
+/** A result is sent again for one lease, up to this long, even if the client's timeout is shorter. */
+const maxSettleMs = 300_000;
 const frame = /\n {4}at .*/g;
 
 function cut(text: string, maxBytes: number): string {
@@ -51,12 +62,22 @@ export function splitReason(text: string): { reason: string; stack?: string } {
   return at < 0 ? { reason: text } : { reason: text.slice(0, at), stack: text.slice(at + 1) };
 }
 
+function settleOptions(transport: Transport, { lease }: Delivery) {
+  return { timeoutMs: Math.max(transport.timeoutMs, Math.min(toMs(lease), maxSettleMs)), leaseMs: toMs(lease), excuseBlocking: true };
+}
+
+/** Returns jobs to their queue at the cost of no attempt. If this fails, the leases expire. */
+export async function release(transport: Transport, names: Names, deliveries: Delivery[]): Promise<void> {
+  const request = { ...names, receipts: deliveries.map((d) => d.receipt), release: true };
+  await transport.call(methods.nack, request, "idempotent", settleOptions(transport, deliveries[0])).catch(() => {});
+}
+
 /** One attempt at a job. */
 export class Lease {
   private readonly names: Names & { receipts: string[] };
   readonly #id: string;
 
-  constructor(private readonly transport: Transport, names: Names, private readonly delivery: Delivery) {
+  constructor(private readonly transport: Transport, names: Names, private readonly delivery: Delivery, private readonly worker: string) {
     this.names = { ...names, receipts: [delivery.receipt] };
     this.#id = JSON.stringify(this.names);
   }
@@ -67,7 +88,10 @@ export class Lease {
     const held = new AbortController();
     const holding = this.#hold(held.signal).catch(ignoring("aborted")).catch((error) => this.#warn("has lost its lease", error)).finally(() => held.abort());
     if (others.length > 0) await Promise.race([Promise.all(others), sleep(aloneWaitMs, held.signal)]);
-    if (held.signal.aborted) return standBy(this.#id);
+    if (held.signal.aborted) {
+      standBy(this.#id);
+      return release(this.transport, this.names, [this.delivery]);
+    }
 
     const deadline = performance.now() + (toMs(jobTimeout) || Infinity);
     const { signal } = scope(toMs(jobTimeout) || Infinity, held.signal);
@@ -85,12 +109,14 @@ export class Lease {
     void handled.then(() => ended.abort());
     await sleep(deadline + graceMs - performance.now(), ended.signal);
     if (!ended.signal.aborted) this.#warn("still runs after its timeout, and no longer counts toward the concurrency", failure?.error);
+    else if (lost) await release(this.transport, this.names, [this.delivery]); // After an outage, a new leader may still hold the job for this worker.
   }
 
   #standBy(): void {
     if (!this.transport.mayBypassFetch) return;
     const [{ url, headers }, { input, parent, name }, { lease }] = [this.transport.lastRoute!, methods.extend, this.delivery];
-    standBy(this.#id, { url: `${url}/${parent.typeName}/${name}`, headers, body: toBinary(input, create(input, { ...this.names, lease })), leaseMs: toMs(lease) });
+    const body = toBinary(input, create(input, { ...this.names, lease, worker: this.worker }));
+    standBy(this.#id, { url: `${url}/${parent.typeName}/${name}`, headers, body, leaseMs: toMs(lease) });
   }
 
   /** Extends the lease until that fails. */
@@ -102,18 +128,34 @@ export class Lease {
       // If the event loop was blocked, the standby thread may have extended the lease.
       const timeoutMs = Math.max(began + toMs(lease) - performance.now(), toMs(lease) / 3);
       began = performance.now();
-      await this.transport.call(methods.extend, { ...this.names, lease }, "idempotent", { signal, timeoutMs, excuseBlocking: true });
+      const options = { signal, timeoutMs, leaseMs: toMs(lease), excuseBlocking: true };
+      await this.transport.call(methods.extend, { ...this.names, lease, worker: this.worker }, "idempotent", options);
     }
   }
 
   async #settle(failure?: { error: unknown }): Promise<unknown> {
-    if (!failure) return this.transport.call(methods.ack, this.names, "idempotent", { excuseBlocking: true });
+    const options = settleOptions(this.transport, this.delivery);
+    if (!failure) return this.transport.call(methods.ack, this.names, "idempotent", options);
     const { error } = failure;
+    if (error instanceof Postpone) return this.#postpone(error.delayMs);
     const reason = reasonOf(error);
-    if (error instanceof Reject) return this.transport.call(methods.reject, { ...this.names, reason }, "idempotent", { excuseBlocking: true });
-    if (!(error instanceof RetryAfter)) this.#warn("has failed", error);
-    const delayMs = error instanceof RetryAfter ? error.delayMs : Math.min(60_000, 125 * 2 ** this.delivery.attempt);
-    return this.transport.call(methods.nack, { ...this.names, reason, delay: toDuration(delayMs) }, "idempotent", { excuseBlocking: true });
+    if (error instanceof Reject) return this.transport.call(methods.reject, { ...this.names, reason }, "idempotent", options);
+    const chosen = error instanceof RetryAfter;
+    if (!chosen) this.#warn("has failed", error);
+    const delayMs = chosen ? error.delayMs : Math.min(60_000, 125 * 2 ** this.delivery.attempt);
+    return this.transport.call(methods.nack, { ...this.names, reason, delay: toDuration(delayMs), useBackoff: !chosen }, "idempotent", options);
+  }
+
+  async #postpone(delayMs: number): Promise<void> {
+    const request = { ...this.names, delay: toDuration(delayMs), postpone: true, release: true };
+    try {
+      await this.transport.call(methods.nack, request, "idempotent", settleOptions(this.transport, this.delivery));
+    } catch (error) {
+      if (!hasCode(error, "invalid_argument")) throw error;
+      const reason = "the cluster cannot postpone jobs until it is upgraded"; // An expiry would cost the attempt too.
+      this.#warn(`loses an attempt: ${reason}`, error);
+      await this.#settle({ error: new RetryAfter(delayMs, reason) });
+    }
   }
 
   #warn(what: string, error: unknown): void {

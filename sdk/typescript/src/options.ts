@@ -2,7 +2,7 @@
 
 const call = ["signal", "timeoutMs"] as const;
 const record = ["key", "headers", "delay"] as const;
-const produce = [...call, "shard", "fenceToken", "ack"] as const;
+const produce = [...call, "shard", "fenceToken", "ack", "compression"] as const;
 const settings = ["retentionAgeMs", "retentionBytes", "retentionRecords", "maxRecordBytes", "segmentAgeMs", "ackArchive", "compact", "table"] as const;
 
 export const known = {
@@ -11,7 +11,7 @@ export const known = {
   streams: [...call, "prefix"],
   namespace: [...call, "createOnAppend", "defaultTtlMs"],
   jwt: [...call, "ttlMs"],
-  create: [...call, ...settings, "shards", "ttlMs", "existOk"],
+  create: [...call, ...settings, "shards", "ttlMs", "contentType", "existOk"],
   append: [...produce, "expectedOffset", ...record],
   appendMany: [...produce, "expectedOffset"],
   newRecord: [...record, "value"],
@@ -22,8 +22,8 @@ export const known = {
   fence: [...call, "shard", "strict"],
   close: [...call, "fenceToken"],
   group: ["start", "autoCommit", "sessionTimeoutMs", "signal"],
-  work: ["concurrency", "signal"],
-  queue: ["leaseMs", "maxAttempts", "maxUnfinished", "jobTimeoutMs", "ordered", "paused"],
+  work: ["concurrency", "signal", "name"],
+  queue: ["leaseMs", "maxAttempts", "maxUnfinished", "jobTimeoutMs", "ordered", "paused", "retryDelayMs", "maxRetryDelayMs", "rateLimit", "outageGraceMs"],
   write: [...call, "ttlMs", "ifAbsent", "ifVersion"],
   deleteKey: [...call, "ifVersion"],
   watch: [...call, "current"],

@@ -14,6 +14,12 @@ export interface AppendOptions extends CallOptions {
   expectedOffset?: bigint;
   fenceToken?: string;
   ack?: "quorum" | "archive";
+  /** The broker compresses the records before it replicates and stores them. */
+  compression?: "zstd";
+}
+
+export function checkCompression({ compression }: AppendOptions): void {
+  if (compression && compression !== "zstd") throw new TypeError(`compression is ${JSON.stringify(compression)}: use "zstd", or omit it`);
 }
 
 const batchBytes = 1_000_000; // nginx takes bodies of up to 1 MiB by default.
@@ -27,9 +33,14 @@ export async function produce(transport: Transport, stream: string, batch: Batch
   // A monotonic clock would miss the time for which the machine was suspended. Rounding may have added a millisecond.
   const idleMs = Math.max(0, Date.now() - received - 1);
   const { shard, expectedOffset, fenceToken } = options;
-  const request = { stream, producer, idle: toDuration(idleMs), shard, expectedOffset, fenceToken, ack: options.ack === "archive" ? Ack.ARCHIVE : Ack.QUORUM };
+  const [ack, compress] = [options.ack === "archive" ? Ack.ARCHIVE : Ack.QUORUM, Boolean(options.compression)];
+  const request = { stream, producer, idle: toDuration(idleMs), shard, expectedOffset, fenceToken, ack, compress };
   try {
     const response = await transport.call(method, request, "idempotent", { ...options, encoded: batch.bytes });
+    if (compress && !response.compress && !binding.warned) {
+      binding.warned = true;
+      transport.warn(`the records of ${stream} are stored without compression`, new VarveError("unspecified", "upgrade the server"));
+    }
     if (response.shards > binding.shards) [idle.length, binding.shards] = [0, response.shards]; // The others would send keys back to their old shards.
     if (response.shards === binding.shards) idle.push([response.producer, Date.now()]);
     return response;

@@ -32,6 +32,9 @@ export interface RecordInput extends Pick<RecordOptions, "delay"> {
 export interface Position {
   shard: number;
   offset: bigint;
+  /** These two tell the record from another one of a recreated or restored stream. JSON has them, but a copy with `...` does not. */
+  incarnation?: bigint;
+  lineage?: bigint;
 }
 
 const encoder = new TextEncoder();

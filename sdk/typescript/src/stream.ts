@@ -6,7 +6,8 @@ import { GrowthService } from "./gen/varve/v1/growth_pb.js";
 import { StreamService } from "./gen/varve/v1/stream_pb.js";
 import { withJson } from "./json.js";
 import { known } from "./options.js";
-import { type AppendOptions, produce, Producer } from "./producer.js";
+import { newPosition } from "./position.js";
+import { type AppendOptions, checkCompression, produce, Producer } from "./producer.js";
 import { Reader, type ReadOptions } from "./reader.js";
 import { type Position, type RecordInput, StoredRecord, toDuration } from "./records.js";
 import { type PageOptions, readBackwards } from "./shard.js";
@@ -30,6 +31,8 @@ export interface CreateOptions extends CallOptions {
   shards?: number;
   /** The stream is deleted once it has not been used for this long. The default is that of the namespace, and 0 means never. */
   ttlMs?: number;
+  /** The type that HTTP clients see, such as "application/json". */
+  contentType?: string;
   existOk?: boolean;
 }
 
@@ -71,14 +74,16 @@ export class Stream {
   }
 
   async #store(batch: Batch, options: AppendOptions): Promise<Position[]> {
-    const { results, recordShards } = await produce(this.transport, this.name, batch, options, this.transport.binding(this.name));
+    checkCompression(options);
+    const { results, recordShards, incarnation } = await produce(this.transport, this.name, batch, options, this.transport.binding(this.name));
     const byShard = new Map(results.map((r) => [r.shard, r]));
-    return recordShards.map((shard) => withJson({ shard, offset: byShard.get(shard)!.firstOffset++ }));
+    return recordShards.map((shard) => newPosition(shard, byShard.get(shard)!.firstOffset++, incarnation, byShard.get(shard)!.lineage));
   }
 
   /** Returns a producer that appends in batches, and holds about `maxBuffered` bytes at most, 16 MiB by default. */
   producer(options: Omit<AppendOptions, "expectedOffset"> & { maxBuffered?: number } = {}): Producer {
     this.transport.checkOptions("producer", options, known.producer);
+    checkCompression(options);
     return new Producer(this.transport, this.name, options, options.maxBuffered ?? 16 << 20);
   }
 
@@ -114,7 +119,8 @@ export class Stream {
 
   async create(options: CreateOptions & Settings = {}): Promise<StreamInfo> {
     this.transport.checkOptions("create", options, known.create);
-    const request = { stream: this.name, requestId: randomId(), shards: options.shards, ttl: toDuration(options.ttlMs), settings: encodeSettings(options) };
+    const { shards, contentType, ttlMs } = options;
+    const request = { stream: this.name, requestId: randomId(), shards, contentType, ttl: toDuration(ttlMs), settings: encodeSettings(options) };
     try {
       const { stream } = await this.transport.call(CatalogService.method.createStream, request, "idempotent", options);
       this.transport.forget(this.name);

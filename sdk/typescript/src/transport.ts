@@ -31,6 +31,8 @@ export interface CallOptions {
 
 interface Details<T> extends CallOptions {
   waitMs?: number;
+  /** For this time, attempts and pauses are short enough to try several brokers before a lease ends. */
+  leaseMs?: number;
   /** Moves the deadline by the time for which a blocked event loop has delayed the end of an attempt. */
   excuseBlocking?: boolean;
   /** Further fields of the request, already encoded. */
@@ -48,6 +50,8 @@ export interface Binding {
   producers: [producer: string, received: number][];
   /** The number that they divide records by. */
   shards: number;
+  /** A warning has said that the server does not compress. */
+  warned?: boolean;
 }
 
 /** The longest wait at a broker, which is below the timeouts that proxies have by default. */
@@ -151,14 +155,16 @@ export class Transport {
   /** Calls until it succeeds, or may not be repeated. */
   async call<I extends DescMessage, O extends DescMessage>(
     method: DescMethodUnary<I, O>, request: MessageInitShape<I>, effect: "reads" | "idempotent" | "once",
-    { signal, timeoutMs = this.timeoutMs, waitMs = 0, excuseBlocking, encoded, check, decode = (b) => fromBinary(method.output, b) }: Details<MessageShape<O>> = {},
+    { signal, timeoutMs = this.timeoutMs, waitMs = 0, leaseMs = 0, excuseBlocking, encoded, check, decode = (b) => fromBinary(method.output, b) }: Details<MessageShape<O>> = {},
   ): Promise<MessageShape<O>> {
     const body = join(toBinary(method.input, create(method.input, request)), encoded);
     let deadline = performance.now() + timeoutMs + waitMs;
     let [patience, mayHaveApplied, refreshed] = [effect === "once" ? Infinity : Math.min(firstPatienceMs, timeoutMs / 3), false, false];
-    for (let pause = 50; !signal?.aborted; pause = Math.min(2 * pause, 2000)) {
+    const leaseEnd = performance.now() + leaseMs;
+    const longest = () => (performance.now() < leaseEnd ? Math.max(leaseMs / 6, 1000) : Infinity);
+    for (let pause = 50; !signal?.aborted; pause = Math.min(2 * pause, 2000, longest() / 4)) {
       const turn = this.#turn;
-      const attemptEnd = Math.min(deadline, performance.now() + patience + waitMs);
+      const attemptEnd = Math.min(deadline, performance.now() + Math.min(patience + waitMs, longest()));
       const attempt = scope(attemptEnd - performance.now(), signal);
       let error: VarveError;
       try {
@@ -235,6 +241,7 @@ function errorOf(url: string, status: number, body: string): VarveError {
     return fromDetail(fromBinary(ErrorDetailSchema, base64Decode(details[0].value)));
   } catch {
     const message = `${url} answered ${status}: ${body.slice(0, 200).trim()}`;
+    if (status === 404) return new VarveError("unspecified", `${message}; the server does not have this call: check the address, or upgrade the server`);
     if (status === 413) return new VarveError("invalid_argument", `a proxy at ${url} refused the request's size: raise client_max_body_size in nginx`);
     if (status >= 500 || [200, 408, 429, 499].includes(status)) return new VarveError("unavailable", message, { mayHaveApplied: true });
     return new VarveError(status === 401 ? "unauthenticated" : status === 403 ? "permission_denied" : "unspecified", message);

@@ -60,7 +60,7 @@ test("results can be appended again and written as JSON", async () => {
   const { client, stream, warnings } = fixture();
   const created = await stream.create({ retentionBytes: 1n << 30n });
   const position = await stream.append("v", { headers: [["a", "1"], ["a", Uint8Array.of(255)], ["b", null]] });
-  assert.deepEqual([position, roundTrip(position)], [{ shard: 0, offset: 0n }, { shard: 0, offset: "0" }]);
+  assert.deepEqual([position, roundTrip(position)], [{ shard: 0, offset: 0n }, { shard: 0, offset: "0", incarnation: `${created.incarnation}`, lineage: `${position.lineage}` }]);
   const [record] = await all(stream.read());
   await stream.append(record.value, { key: record.key, headers: record.headers });
   await stream.appendMany([record]);

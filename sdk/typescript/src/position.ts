@@ -1,0 +1,24 @@
+import { jsonFields } from "./json.js";
+import type { Position } from "./records.js";
+
+/** What an append returned, also after a round trip through JSON. */
+export type JobPosition = { [Name in keyof Position]: bigint | number | string };
+
+function toJSON(this: Position): unknown {
+  return jsonFields({ ...this, incarnation: this.incarnation, lineage: this.lineage });
+}
+
+/** Only the shard and the offset are enumerable, so the result equals `{ shard, offset }`, and is valid as the options of a read. */
+export function newPosition(shard: number, offset: bigint, incarnation: bigint, lineage: bigint): Position {
+  return Object.defineProperties({ shard, offset }, { incarnation: { value: incarnation }, lineage: { value: lineage }, toJSON: { value: toJSON } });
+}
+
+export function parsePosition(position: JobPosition): Position {
+  const field = (name: keyof Position, bits = 64n) => {
+    const value = position?.[name];
+    if (/^\d+$/.test(String(value)) && BigInt(value!) < 1n << bits && (typeof value !== "number" || Number.isSafeInteger(value))) return BigInt(value!);
+    throw new TypeError(`the position's ${name} is ${value}: pass what append returned, or its parsed JSON`);
+  };
+  const optional = (name: keyof Position) => (position[name] == null ? undefined : field(name));
+  return { shard: Number(field("shard", 32n)), offset: field("offset"), incarnation: optional("incarnation"), lineage: optional("lineage") };
+}

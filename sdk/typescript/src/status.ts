@@ -1,0 +1,77 @@
+// The state of a queue, and of one job.
+
+import { timestampDate, timestampMs } from "@bufbuild/protobuf/wkt";
+import { JobState, type JobStatus as JobMessage } from "./gen/varve/v1/job_pb.js";
+import type { DescribeQueueResponse, QueueShard } from "./gen/varve/v1/queue_pb.js";
+import { withJson } from "./json.js";
+import { splitReason } from "./lease.js";
+
+/** The state of a job in one queue. */
+export interface JobStatus {
+  /** "removed" means that the stream no longer has the record. */
+  state: "waiting" | "delayed" | "running" | "retrying" | "done" | "dead" | "cancelled" | "removed";
+  /** The number of failed attempts. It is not kept for a job that is done or cancelled. */
+  failures: number;
+  /** Why the last attempt failed. Only a dead letter keeps it through a change of leader. */
+  reason: string;
+  stack?: string;
+  dueTime?: Date;
+  startTime?: Date;
+  deadLetterId?: bigint;
+  redriven: boolean;
+}
+
+export function jobStatus({ state, failures, reason, dueTime, startTime, deadLetterId, redriven }: JobMessage): JobStatus {
+  return withJson({
+    state: JobState[state].toLowerCase() as JobStatus["state"], failures, ...splitReason(reason),
+    dueTime: dueTime && timestampDate(dueTime), startTime: startTime && timestampDate(startTime), deadLetterId, redriven,
+  });
+}
+
+/** The workers of a queue, and its jobs a second in about the last minute. */
+export interface QueueActivity {
+  workers: number;
+  /** The names of up to 100 workers. */
+  workerNames: string[];
+  deliveredRate: number;
+  doneRate: number;
+  failedRate: number;
+  /** Some brokers did not answer, so the figures may be too low. */
+  partial: boolean;
+}
+
+/** The numbers of a queue's jobs. The backlog includes the ready, running and delayed ones. */
+export interface QueueInfo {
+  backlog: bigint;
+  ready: bigint;
+  running: bigint;
+  /** The same as `running`. */
+  leased: bigint;
+  delayed: bigint;
+  /** The delayed jobs that wait after a failed attempt. */
+  retrying: bigint;
+  deadLetters: bigint;
+  /** How long the oldest ready job has waited, by this machine's clock. */
+  oldestReadyAgeMs?: number;
+  /** The server has not read the whole backlog, and the rest counts as ready. */
+  estimated: boolean;
+  /** All recent jobs have failed, so the queue delivers slowly and counts no attempts. */
+  probing: boolean;
+  /** It is absent with a server up to 0.3.0. */
+  activity?: QueueActivity;
+}
+
+export function queueInfo({ shards, redriven, deadLetters, activity }: DescribeQueueResponse): QueueInfo {
+  const parts = shards.concat(redriven ?? []);
+  const sum = (count: (s: QueueShard) => bigint) => parts.map(count).reduce((total, n) => (n > 0n ? total + n : total), 0n);
+  const ready = sum((s) => s.backlog - s.leased - s.delayed - s.dying); // A server up to 0.3.0 does not send it.
+  const running = sum((s) => s.leased);
+  const ages = parts.flatMap((s) => (s.oldestReadyTime ? Date.now() - timestampMs(s.oldestReadyTime) : []));
+  return withJson({
+    backlog: sum((s) => s.backlog), ready, running, leased: running, delayed: sum((s) => s.delayed), retrying: sum((s) => s.retrying), deadLetters,
+    oldestReadyAgeMs: ages.length > 0 ? Math.max(0, ...ages) : undefined,
+    estimated: parts.some((s) => s.estimated) || ready !== sum((s) => s.ready),
+    probing: parts.some((s) => s.probingUntil),
+    activity,
+  });
+}
