@@ -25,9 +25,18 @@ type step struct {
 	Number   int     `json:"number,omitempty"` // A count of shards or records, or seconds.
 	Expected *uint64 `json:"expected,omitempty"`
 	Fence    *string `json:"fence,omitempty"`
-	Cursor   string  `json:"cursor,omitempty"` // Or the version of a key.
+	Cursor   string  `json:"cursor,omitempty"` // Or the version of a key, or the position of a job.
 	Follow   bool    `json:"follow,omitempty"`
 	Timeout  int     `json:"timeout,omitempty"`
+
+	Compression string        `json:"compression,omitempty"`
+	Settings    queueSettings `json:"settings,omitzero"`
+}
+
+type queueSettings struct {
+	Ordered    bool    `json:"ordered,omitempty"`
+	RetryDelay float64 `json:"retry_delay,omitempty"` // In seconds.
+	RateLimit  float64 `json:"rate_limit,omitempty"`
 }
 
 // A driver is a process with one client of an SDK.

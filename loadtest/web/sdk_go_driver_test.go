@@ -98,7 +98,9 @@ func runGo(ctx context.Context, c *sdk.Client, s step) (err error) {
 	case "list":
 		namespace, prefix, _ := strings.Cut(s.Name, "/")
 		return printEach(c.Streams(ctx, namespace, prefix), 0, func(s *sdk.Stream) string { return fmt.Sprint(s.GetName(), ":", s.GetShards()) })
-	case "append":
+	case "configure", "info", "status", "cancel":
+		return jobsGo(ctx, c.Queue(s.Name, "workers"), s)
+	case "append", "enqueue":
 		return appendGo(ctx, c, s)
 	case "produce":
 		return produceGo(ctx, c, s)
@@ -137,6 +139,10 @@ func printResult[T any](result T, err error) error {
 	return err
 }
 
+func (s step) codec() sdk.Compression {
+	return map[string]sdk.Compression{"zstd": sdk.Zstd}[s.Compression]
+}
+
 func appendGo(ctx context.Context, c *sdk.Client, s step) error {
 	r := sdk.Record{Value: []byte(s.Value)}
 	if s.Key != "" {
@@ -145,13 +151,16 @@ func appendGo(ctx context.Context, c *sdk.Client, s step) error {
 	if s.Number > 0 {
 		r.Headers = []sdk.Header{sdk.Delay(time.Duration(s.Number) * time.Second)}
 	}
-	at, err := c.Append(ctx, s.Name, []sdk.Record{r}, sdk.AppendOptions{ExpectedOffset: s.Expected, FenceToken: s.Fence, Idempotent: true})
+	at, err := c.Append(ctx, s.Name, []sdk.Record{r}, sdk.AppendOptions{ExpectedOffset: s.Expected, FenceToken: s.Fence, Idempotent: true, Compression: s.codec()})
+	if s.Op == "enqueue" && err == nil {
+		return json.NewEncoder(os.Stdout).Encode(at.Position)
+	}
 	return printResult(fmt.Sprint(at.Shard, at.Offset), err)
 }
 
 // produceGo appends a number of records, or else until the file in the step's value exists.
 func produceGo(ctx context.Context, c *sdk.Client, s step) error {
-	producer, i := c.Producer(s.Name, sdk.ProducerOptions{BatchBytes: 32 << 10}), 0
+	producer, i := c.Producer(s.Name, sdk.ProducerOptions{BatchBytes: 32 << 10, Compression: s.codec()}), 0
 	for ; i < s.Number || s.Number == 0 && !exists(s.Value); i++ {
 		if err := producer.AppendAsync(ctx, sdk.Record{Key: fmt.Append(nil, "ключ-", i%17), Value: fmt.Appendf(nil, "%-500d", i)}, nil); err != nil {
 			return err
@@ -184,10 +193,14 @@ func readGo(ctx context.Context, c *sdk.Client, s step) error {
 func workGo(worker, ctx context.Context, job *sdk.Job) error {
 	text := string(job.Value)
 	fmt.Println("started", text, job.Attempt)
-	switch {
+	switch verb, file, _ := strings.Cut(text, " "); {
+	case verb == "postpone" && !exists(file):
+		return sdk.Postpone(100 * time.Millisecond)
+	case text == "retry" && job.Attempt == 1:
+		return sdk.RetryAfter(errors.New("busy"), time.Millisecond)
 	case text == "reject":
 		return sdk.Reject(errors.New("rejected"))
-	case text == "fail" && job.Attempt == 1:
+	case text == "fail" && job.Attempt == 1, verb == "need" && !exists(file):
 		return errors.New("failed")
 	}
 	for ; strings.HasPrefix(text, "/") && !exists(text); time.Sleep(50 * time.Millisecond) {

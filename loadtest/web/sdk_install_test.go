@@ -138,6 +138,12 @@ func (s installedSDKs) manual(t *testing.T) {
 	}
 }
 
+func (s installedSDKs) eventSource(t *testing.T) {
+	page, err := filepath.Abs("../../services/docs/http.md")
+	check(t, err)
+	run(t, s.node(t, startCluster(t, clusterOptions{size: 1, flags: []string{"--auto-create"}}), "eventsource.js", page))
+}
+
 func (s installedSDKs) example(t *testing.T) {
 	c, address := startCluster(t, clusterOptions{size: 3, secure: true}), freeAddress(t)
 	check(t, os.CopyFS(filepath.Join(s.dir, "jobs"), os.DirFS("../../sdk/example/jobs")))

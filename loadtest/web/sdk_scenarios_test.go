@@ -30,12 +30,14 @@ func TestSDKs(t *testing.T) {
 				"keys and cursors": keysAndCursors, "conditions": conditions, "administration": administration, "tokens": tokens,
 				"group": group, "crashed member": crashedMember, "queue": queue, "job timeout": jobTimeout, "table": table,
 				"lost answers": lostAnswers, "deadline": deadline, "transactions": transactions, "overlapping transactions": overlappingTransactions,
-				"evicted producer": evictedProducer,
-				"direct read":      func(s *scene) { directReads(s, 1) }, "split read": func(s *scene) { directReads(s, 3) },
+				"evicted producer": evictedProducer, "compression": compression,
+				"direct read": func(s *scene) { directReads(s, 1) }, "split read": func(s *scene) { directReads(s, 3) },
 			})
 		})
 		s.play(t, c, c.urls(), c.caFile, false, map[string]func(*scene){"killed leader and growth": killedLeaderAndGrowth})
 	})
+	t.Run("jobs", s.jobs)
+	t.Run("EventSource", s.eventSource)
 	t.Run("proxies", s.proxies)
 	t.Run("example", s.example)
 }
@@ -64,15 +66,19 @@ func (c *cluster) client(t testing.TB) *sdk.Client {
 	return client
 }
 
+func (s installedSDKs) drivers() map[string]func(testing.TB) *exec.Cmd {
+	return map[string]func(testing.TB) *exec.Cmd{
+		"Go":         func(t testing.TB) *exec.Cmd { return exec.CommandContext(t.Context(), os.Args[0]) },
+		"Python":     func(t testing.TB) *exec.Cmd { return s.python(t, "sdk_driver.py") },
+		"TypeScript": func(t testing.TB) *exec.Cmd { return s.javascript(t, "driver.js") },
+	}
+}
+
 // play runs each scenario with each SDK.
 func (s installedSDKs) play(t *testing.T, c *cluster, servers, ca string, parallel bool, scenarios map[string]func(*scene)) {
 	admin := c.client(t)
 	for name, scenario := range scenarios {
-		for language, command := range map[string]func(testing.TB) *exec.Cmd{
-			"Go":         func(t testing.TB) *exec.Cmd { return exec.CommandContext(t.Context(), os.Args[0]) },
-			"Python":     func(t testing.TB) *exec.Cmd { return s.python(t, "sdk_driver.py") },
-			"TypeScript": func(t testing.TB) *exec.Cmd { return s.javascript(t, "driver.js") },
-		} {
+		for language, command := range s.drivers() {
 			t.Run(name+"/"+language, func(t *testing.T) {
 				if parallel {
 					t.Parallel()
@@ -147,6 +153,19 @@ func keysAndCursors(s *scene) {
 	first := d.do(step{Op: "read", Number: 1234})
 	rest := d.do(step{Op: "read", Cursor: first[1234]})
 	s.checkProduced(append(withoutCursor(first), withoutCursor(rest)...), 6000, 5)
+}
+
+func compression(s *scene) {
+	const count, size = 600, 500
+	d := s.created(2)
+	d.do(step{Op: "produce", Number: count, Compression: "zstd"})
+	s.checkProduced(withoutCursor(d.do(step{Op: "read"})), count, 2)
+	d.do(step{Op: "append", Value: strings.Repeat("x", count*size), Compression: "zstd"})
+	stats, err := s.admin.StreamStats(s.Context(), s.stream)
+	check(s, err)
+	if got := stats.GetContents().GetBytes(); got == 0 || got >= count*size {
+		s.Errorf("the stream stores %d bytes, want less than half of the %d that were appended", got, 2*count*size)
+	}
 }
 
 // A client goes on after the shard has forgotten its idle producer.

@@ -3,7 +3,7 @@
 import { existsSync, readFileSync } from "node:fs";
 import { createInterface } from "node:readline";
 import { setTimeout as sleep } from "node:timers/promises";
-import { connect, Reject, VarveError } from "varve";
+import { connect, Postpone, Reject, RetryAfter, VarveError } from "varve";
 
 const client = connect(process.env.VARVE_SERVER, { token: () => readFileSync(process.env.VARVE_TOKEN_FILE, "utf8"), timeoutMs: 120_000 });
 const say = (...parts) => void process.stdout.write(`${parts.join(" ")}\n`);
@@ -13,7 +13,10 @@ process.on("SIGTERM", () => stop.abort());
 async function work(job) {
   say("started", job.text(), job.attempt);
   if (job.text() === "reject") throw new Reject("rejected");
-  if (job.text() === "fail" && job.attempt === 1) throw new Error("failed");
+  const [verb, file] = job.text().split(/ (.*)/);
+  if (verb === "postpone" && !existsSync(file)) throw new Postpone(100);
+  if (verb === "retry" && job.attempt === 1) throw new RetryAfter(1);
+  if ((verb === "fail" && job.attempt === 1) || (verb === "need" && !existsSync(file))) throw new Error("failed");
   for (; job.text().startsWith("/") && !existsSync(job.text()); await sleep(50)) if (job.signal.aborted) return say("cancelled");
 }
 
@@ -23,7 +26,7 @@ async function sayAll(items, format) {
   say(...all);
 }
 
-function steps({ name, value = "", key, number = 0, expected, fence, cursor, follow, timeout }) {
+function steps({ name, value = "", key, number = 0, expected, fence, cursor, follow, timeout, compression, settings = {} }) {
   const [stream, table, queue] = [client.stream(name), client.table(name), client.queue(name, "workers")];
   return {
     create: () => stream.create({ shards: number }),
@@ -34,11 +37,11 @@ function steps({ name, value = "", key, number = 0, expected, fence, cursor, fol
     fence: () => stream.fence(fence),
     async append() {
       const expectedOffset = expected === undefined ? undefined : BigInt(expected);
-      const at = await stream.append(value, { key, expectedOffset, fenceToken: fence, delay: 1000 * number || undefined, timeoutMs: timeout && 1000 * timeout });
+      const at = await stream.append(value, { key, compression, expectedOffset, fenceToken: fence, delay: 1000 * number || undefined, timeoutMs: timeout && 1000 * timeout });
       say(at.shard, at.offset);
     },
     async produce() {
-      const producer = stream.producer({ maxBuffered: 64 << 10 });
+      const producer = stream.producer({ maxBuffered: 64 << 10, compression });
       let i = 0;
       for (; number ? i < number : !existsSync(value); i++) {
         await producer.send(String(i).padEnd(500), { key: `ключ-${i % 17}` });
@@ -60,6 +63,15 @@ function steps({ name, value = "", key, number = 0, expected, fence, cursor, fol
       for await (const r of client.group(name, key, { signal: stop.signal, sessionTimeoutMs: 1000 * number })) say(r.text().trim());
     },
     work: () => queue.work(work, { concurrency: 4, signal: stop.signal }),
+    configure: () => queue.configure({ ordered: settings.ordered, retryDelayMs: 1000 * settings.retry_delay || undefined, rateLimit: settings.rate_limit }),
+    enqueue: async () => say(JSON.stringify(await stream.append(value, { key, delay: 1000 * number || undefined }))),
+    status: () => queue.status(JSON.parse(cursor)).then((job) => say(job.state, job.failures)),
+    cancel: async () => say(await queue.cancel(JSON.parse(cursor))),
+    async info() {
+      const { ready, running, delayed, retrying, deadLetters: dead, oldestReadyAgeMs, probing } = await queue.info();
+      const figures = { ready, running, delayed, retrying, dead, aged: oldestReadyAgeMs >= 0, probing };
+      for (const [figure, count] of Object.entries(figures)) if (count) say(figure, Number(count));
+    },
     dead: () => sayAll(queue.deadLetters(), (letter) => `${letter.text()}:${letter.reason}`),
     table: () => table.create({ shards: number }),
     add: async () => say(await table.add(key, BigInt(value))),

@@ -1,5 +1,6 @@
 """Runs the steps of sdk_scenarios_test.go with the Python SDK. sdk_driver_test.go describes the protocol."""
 
+import dataclasses
 import itertools
 import json
 import os
@@ -20,15 +21,21 @@ def work(job):
     say("started", job.text, job.attempt)
     if job.text == "reject":
         raise varve.Reject("rejected")
-    if job.text == "fail" and job.attempt == 1:
+    verb, _, file = job.text.partition(" ")
+    if verb == "postpone" and not os.path.exists(file):
+        raise varve.Postpone(0.1)
+    if verb == "retry" and job.attempt == 1:
+        raise varve.RetryAfter(0.001)
+    if verb == "fail" and job.attempt == 1 or verb == "need" and not os.path.exists(file):
         raise ValueError("failed")
     while job.text.startswith("/") and not os.path.exists(job.text):
         if job.cancelled.wait(0.05):
             return say("cancelled")
 
 
-def run(client, op, name, value="", key=None, number=0, expected=None, fence=None, cursor=None, follow=False, **_):
-    stream, table = client.stream(name), client.table(name)
+def run(client, op, name, value="", key=None, number=0, expected=None, fence=None, cursor=None, follow=False, **more):
+    stream, table, queue = client.stream(name), client.table(name), client.queue(name, "workers")
+    compression = more.get("compression")
     match op:
         case "create":
             stream.create(shards=number)
@@ -43,10 +50,10 @@ def run(client, op, name, value="", key=None, number=0, expected=None, fence=Non
         case "fence":
             stream.fence(fence)
         case "append":
-            at = stream.append(value, key=key, expected_offset=expected, fence_token=fence, delay=number or None)
+            at = stream.append(value, key=key, expected_offset=expected, fence_token=fence, delay=number or None, compression=compression)
             say(at.shard, at.offset)
         case "produce":
-            with stream.producer(max_buffered=64 << 10) as producer:
+            with stream.producer(max_buffered=64 << 10, compression=compression) as producer:
                 until_stopped = itertools.takewhile(lambda _: not os.path.exists(value), itertools.count())
                 for i in range(number) if number else until_stopped:
                     producer.send(f"{i:<500}", key=f"ключ-{i % 17}")
@@ -63,9 +70,24 @@ def run(client, op, name, value="", key=None, number=0, expected=None, fence=Non
                 for r in group:
                     say(r.text.strip())
         case "work":
-            client.queue(name, "workers").work(work, concurrency=4)
+            queue.work(work, concurrency=4)
+        case "configure":
+            queue.configure(**more.get("settings", {}))
+        case "enqueue":
+            say(json.dumps(dataclasses.asdict(stream.append(value, key=key, delay=number or None))))
+        case "status":
+            job = queue.status(json.loads(cursor))
+            say(job.state, job.failures)
+        case "cancel":
+            say(json.dumps(queue.cancel(json.loads(cursor))))
+        case "info":
+            i = queue.info()
+            counts = dict(ready=i.ready, running=i.running, delayed=i.delayed, retrying=i.retrying, dead=i.dead_letters)
+            for figure, count in dict(counts, aged=i.oldest_ready_age is not None, probing=i.probing).items():
+                if count:
+                    say(figure, int(count))
         case "dead":
-            say(*(f"{letter.text}:{letter.reason}" for letter in client.queue(name, "workers").dead_letters()))
+            say(*(f"{letter.text}:{letter.reason}" for letter in queue.dead_letters()))
         case "table":
             table.create(shards=number)
         case "add":
