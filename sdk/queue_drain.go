@@ -33,21 +33,9 @@ func (w *worker) noteResult(j *Job, result error) bool {
 		delete(w.postponed, place)
 		return true
 	}
-	retrying, repeated := w.postponed[place]
-	if j.Attempt > 1 {
-		retrying = time.Now().Add(v.delay)
-	}
-	w.postponed[place] = retrying
+	repeated := w.postponed[place]
+	w.postponed[place] = true
 	return !repeated
-}
-
-func (w *worker) noteFailure(j *Job, delay time.Duration) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	if due := time.Now().Add(delay); j.Attempt == 1 && due.After(w.firstRetry) {
-		w.firstRetry = due
-	}
-	wakeWorker(w.failed)
 }
 
 // onlyPostpones reports whether the worker has had nothing but postponed jobs for the time of Idle.
@@ -55,7 +43,7 @@ func (w *worker) onlyPostpones() bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for j := range w.held {
-		if _, ok := w.postponed[jobPlace{j.Shard, j.Offset}]; !ok {
+		if !w.postponed[jobPlace{j.Shard, j.Offset}] {
 			return false
 		}
 	}
@@ -105,13 +93,7 @@ func (w *worker) allPostponed(shards []*varvev1.QueueShard, settings *varvev1.Qu
 		ready, retrying = ready+s.GetReady(), retrying+s.GetRetrying()
 		postponed = postponed || s.GetDelayed() > s.GetScheduled()
 	}
-	for _, until := range w.postponed {
-		if until.After(now) && retrying > 0 {
-			retrying--
-		}
-	}
-	// A first attempt that failed as a probe is not counted, so its retry looks like a postponed job.
-	if retrying > 0 || slices.ContainsFunc(shards, isProbing) || now.Before(w.firstRetry.Add(settings.GetRetryDelay().AsDuration()*3/2)) {
+	if retrying > 0 || slices.ContainsFunc(shards, isProbing) {
 		w.lastRetry = now
 		return false
 	}

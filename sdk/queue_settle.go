@@ -54,7 +54,7 @@ func (w *worker) finish(ctx context.Context, j *Job, result error, lapsed bool) 
 }
 
 func (w *worker) fail(ctx context.Context, j *Job, delay time.Duration, reason error, useBackoff bool) error {
-	defer w.noteFailure(j, delay)
+	defer wakeWorker(w.failed)
 	return j.fail(ctx, delay, reason.Error(), useBackoff)
 }
 

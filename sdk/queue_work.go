@@ -100,7 +100,7 @@ func (q *Queue) Work(ctx context.Context, handle func(context.Context, *Job) err
 	w := &worker{
 		queue: new(*q), handle: handle, held: map[*Job]*heldJob{}, lastJob: time.Now(),
 		freed: make(chan struct{}, 1), leased: make(chan struct{}, 1), finished: make(chan *Job, maxUnacked),
-		failed: make(chan struct{}, 1), abandoned: make(chan struct{}, maxAbandoned), postponed: map[jobPlace]time.Time{},
+		failed: make(chan struct{}, 1), abandoned: make(chan struct{}, maxAbandoned), postponed: map[jobPlace]bool{},
 	}
 	if len(options) > 0 {
 		w.WorkOptions = options[0]
@@ -171,13 +171,9 @@ type worker struct {
 	unstarted []*Job
 
 	// Only Drain needs the rest.
-
-	// postponed has the jobs that this worker has postponed. For those that had failed before, it has the time until
-	// which the server counts them as retrying.
-	postponed  map[jobPlace]time.Time
-	firstRetry time.Time // When the failed first attempts are due again, apart from the queue's back-off.
-	lastRetry  time.Time // When a retry was last seen to be pending.
-	probing    bool      // The last description said that the queue probes.
+	postponed map[jobPlace]bool // The jobs that this worker has postponed.
+	lastRetry time.Time         // When a retry was last seen to be pending.
+	probing   bool              // The last description said that the queue probes.
 }
 
 func wakeWorker(c chan struct{}) {

@@ -47,6 +47,7 @@ type Hold struct {
 	Serial      uint64 // Of the lease of First. Each further record has the next number.
 	Millis      uint32 // The length of the leases, from their last extension.
 	Until       meta.Micros
+	Failed      bool // The records were postponed because of a failure that costs no attempt.
 }
 
 // KeyLocks are the keys of an ordered queue that belong to its redriven records for now.
@@ -58,7 +59,7 @@ type KeyLocks struct {
 // Jobs is the state of a queue beyond its acknowledgements, failures and schedule.
 //
 //	u32 0xfffffffe | incarnation | lineage | outage |
-//	count x (distance from the previous hold | length | serial | milliseconds | until) |
+//	count x (distance from the previous hold | length | serial | milliseconds | until | failed) |
 //	count x (due time | offset) | origin | version | count x u64 key
 //
 // Each list begins with its count, and the numbers without a type are unsigned varints.
@@ -82,6 +83,10 @@ func (j *Jobs) AppendTo(b []byte) []byte {
 	var end meta.Offset
 	for _, h := range j.Holds {
 		b = appendUvarints(b, uint64(h.First-end), uint64(h.Next-h.First), h.Serial, uint64(h.Millis), uint64(h.Until))
+		b = append(b, 0)
+		if h.Failed {
+			b[len(b)-1] = 1
+		}
 		end = h.Next
 	}
 	b = appendUvarints(b, uint64(len(j.Cancelled)))
@@ -108,10 +113,11 @@ func (d *Decoder) Jobs() (j Jobs) {
 	j.Outage = meta.Micros(d.uvarint(math.MaxInt64))
 	valid := j.Incarnation != 0
 	var end meta.Offset
-	for range d.uvarint(uint64(d.Rest() / 5)) {
+	for range d.uvarint(uint64(d.Rest() / 6)) {
 		h := Hold{First: end + meta.Offset(d.uvarint(uint64(meta.MaxOffset-end)))}
 		h.Next = h.First + meta.Offset(d.uvarint(uint64(meta.MaxOffset-h.First)))
 		h.Serial, h.Millis, h.Until = d.uvarint(math.MaxUint64), uint32(d.uvarint(math.MaxUint32)), meta.Micros(d.uvarint(math.MaxInt64))
+		h.Failed = d.Bool()
 		j.Holds, end, valid = append(j.Holds, h), h.Next, valid && h.First < h.Next
 	}
 	for range d.uvarint(uint64(d.Rest() / 2)) {

@@ -89,7 +89,7 @@ func (m *machine) storedAt(offset meta.Offset) entry.Range {
 	if done := r.Failures == entry.Done; done && m.mutations.forgetDone || !done && m.mutations.forgetFailures {
 		return entry.Range{}
 	}
-	r.RetryAt = max(r.RetryAt, m.postponed[offset])
+	r.RetryAt = max(r.RetryAt, m.postponed[offset].Until)
 	return r
 }
 
@@ -191,8 +191,9 @@ func (m *machine) atLimit() bool {
 // open gives the record at the cursor a slot.
 func (m *machine) open() *slot {
 	r := m.storedAt(m.cursor)
+	hold, postponed := m.postponed[m.cursor]
 	delete(m.postponed, m.cursor)
-	s := &slot{offset: m.cursor, failures: r.Failures, until: r.RetryAt, reported: r.RetryAt != 0}
+	s := &slot{offset: m.cursor, failures: r.Failures, until: r.RetryAt, reported: r.RetryAt != 0, postponed: postponed, forgiven: hold.Failed}
 	m.slots[s.offset] = s
 	m.cursor++
 	return s

@@ -56,11 +56,13 @@ func (m *machine) cancelledAhead(st *State) (n int) {
 func (m *machine) describe(now meta.Micros, st *State, d entry.Due) JobStatus {
 	s, job := m.slots[d.Offset], JobStatus{State: JobWaiting}
 	var r entry.Range
+	hold, postponed := m.postponed[d.Offset]
 	switch {
 	case slices.ContainsFunc(m.cancellations(st), func(c entry.Due) bool { return c.Offset == d.Offset }):
 		return JobStatus{State: JobCancelled}
 	case s != nil:
 		r.Failures, r.RetryAt, job.Reason = s.failures, s.until, s.reason
+		postponed, hold.Failed = s.postponed, s.forgiven
 	case d.Offset < st.Start:
 		return JobStatus{State: JobRemoved}
 	case m.schedule.spanOf(d) != nil:
@@ -77,7 +79,7 @@ func (m *machine) describe(now meta.Micros, st *State, d entry.Due) JobStatus {
 		job.State, job.Started = JobRunning, grantTime(s.serial)
 	case r.Failures >= m.settings.MaxAttempts || s != nil && s.state == dying:
 		job.State = JobDead
-	case r.RetryAt > now && r.Failures > 0:
+	case r.RetryAt > now && retries(r, postponed, hold.Failed):
 		job.State, job.Due = JobRetrying, r.RetryAt
 	case r.RetryAt > now:
 		job.State, job.Due = JobDelayed, r.RetryAt
@@ -85,6 +87,14 @@ func (m *machine) describe(now meta.Micros, st *State, d entry.Due) JobStatus {
 		job.State, job.Due = JobDelayed, d.Time
 	}
 	return job
+}
+
+// retries reports whether a record that is not due waits because of a failure.
+func retries(r entry.Range, postponed, forgiven bool) bool {
+	if postponed {
+		return forgiven
+	}
+	return r.Failures > 0
 }
 
 // changing reports whether a cancellation must wait for an entry or a scan.

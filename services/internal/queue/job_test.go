@@ -1,6 +1,7 @@
 package queue
 
 import (
+	"slices"
 	"testing"
 	"time"
 
@@ -86,5 +87,35 @@ func TestCrowdedShardReachesPostponedJobsOfAnEarlierLeader(t *testing.T) {
 	s.crowded = true
 	if offset, ok := s.peek(s.now+micros(time.Minute), s.state.Tail); !ok || offset != crowdedLimit {
 		t.Errorf("peek = %d, %t, want the job at offset %d, which is due", offset, ok, crowdedLimit)
+	}
+}
+
+func TestPostponedJobsTakeTurnsWithNewOnes(t *testing.T) {
+	s := newStepper(Settings{})
+	s.state.Tail = 10
+	var order []meta.Offset
+	for range 6 {
+		offset, _ := s.peek(s.now, s.state.Tail)
+		s.settle(s.now, s.lease(s.now), &Settlement{Action: Postpone})
+		s.commit()
+		order = append(order, offset)
+	}
+	if want := []meta.Offset{0, 0, 1, 0, 2, 1}; !slices.Equal(order, want) {
+		t.Errorf("the deliveries are %v, want %v", order, want)
+	}
+}
+
+func TestANewLeaderRepeatsTheAnswerToAnAck(t *testing.T) {
+	s := newStepper(Settings{})
+	s.add(0)
+	r := s.lease(s.now)
+	s.settle(s.now, r, &Settlement{Action: Ack})
+	s.commit()
+	s.state.Epoch++
+	s.elect()
+	for _, action := range []Action{Ack, Nack, Extend} {
+		if _, ok := s.settle(s.now, r, &Settlement{Action: action}); ok != (action == Ack) {
+			t.Errorf("action %d is accepted: %t, want only the ack accepted", action, ok)
+		}
 	}
 }

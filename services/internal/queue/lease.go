@@ -45,7 +45,7 @@ func (m *machine) inherit(now meta.Micros, st *State) {
 			if r.Failures == entry.Done {
 				continue
 			} else if h.Serial == 0 {
-				m.postponed[offset], m.storedEnd = h.Until, h.Next
+				m.postponed[offset], m.storedEnd = h, h.Next
 				continue
 			}
 			s := &slot{offset: offset, state: leased, failures: r.Failures, serial: h.Serial + uint64(offset-h.First), millis: h.Millis, unclaimed: true}
@@ -68,7 +68,8 @@ func (m *machine) lease(now meta.Micros) Receipt {
 	m.serial = max(m.serial+1, serialAt(now)+m.salt)
 	m.leases++
 	s.state, s.serial, s.limit, s.millis = leased, m.serial, m.timeLimit(now, s), 0
-	s.unclaimed, s.postponed, s.probe = false, false, m.startProbe(now, s)
+	m.outage.postponedTurn, s.probe = !s.yields(), m.startProbe(now, s)
+	s.unclaimed, s.postponed = false, false
 	m.permits.count--
 	m.setDeadline(s, now+micros(length))
 	m.recordLease(s, length)
@@ -99,8 +100,8 @@ func holdsOf(slots []*slot) (holds []entry.Hold) {
 		h := entry.Hold{First: s.offset, Next: s.offset + 1}
 		if s.state == leased && s.millis != 0 {
 			h.Serial, h.Millis = s.serial, s.millis
-		} else if s.postponed {
-			h.Until = s.until
+		} else if s.postponed && s.failures != entry.Done {
+			h.Until, h.Failed = s.until, s.forgiven
 		}
 		if n := len(holds) - 1; n >= 0 && continues(holds[n], h) {
 			holds[n].Next++
@@ -112,7 +113,8 @@ func holdsOf(slots []*slot) (holds []entry.Hold) {
 }
 
 func continues(a, b entry.Hold) bool {
-	return a.Next == b.First && a.Millis == b.Millis && a.Until == b.Until && (b.Serial == 0 || b.Serial == a.Serial+uint64(a.Next-a.First))
+	return a.Next == b.First && a.Millis == b.Millis && a.Until == b.Until && a.Failed == b.Failed &&
+		(b.Serial == 0 || b.Serial == a.Serial+uint64(a.Next-a.First))
 }
 
 // timeLimit returns how far a lease that began at some time can be extended.
@@ -145,7 +147,7 @@ func (m *machine) settle(now meta.Micros, r Receipt, how *Settlement) (ticket, b
 	}
 	s := m.slots[r.Offset]
 	if s == nil || s.state != leased {
-		return 0, false
+		return 0, current && how.Action == Ack && m.ackedBefore(r)
 	}
 	if valid := current && r.Serial == s.serial && r.Attempt == s.failures+1 && now < s.until; !valid && !m.mutations.anyReceipt {
 		return 0, false
@@ -177,12 +179,17 @@ func (m *machine) settle(now meta.Micros, r Receipt, how *Settlement) (ticket, b
 		m.store(s, (s.failures+1)|rejected, 0)
 	case Postpone:
 		m.jobs = true // The caller has seen the feature, which this broker may not have yet.
-		m.postpone(s, now+micros(how.Duration))
+		m.postpone(s, now+micros(how.Duration), false)
 	default:
 		m.giveBack(now, s)
 		return s.recorded, true
 	}
 	return m.ticket(), true
+}
+
+// ackedBefore reports whether an earlier leader has finished the record of one of its leases. Its answer may be lost.
+func (m *machine) ackedBefore(r Receipt) bool {
+	return m.jobs && r.Epoch < m.term.Epoch && r.Offset >= m.initial.Start && m.initial.nextUnfinished(r.Offset) != r.Offset
 }
 
 // expire ends a lease whose time is over.
@@ -205,7 +212,7 @@ func (m *machine) expire(now meta.Micros, s *slot) {
 func (m *machine) fail(now meta.Micros, s *slot, delay time.Duration) {
 	switch retryAt := now + micros(delay); {
 	case m.forgives(now, s):
-		m.postpone(s, retryAt)
+		m.postpone(s, retryAt, true)
 	case delay > 0:
 		m.store(s, s.failures+1, retryAt)
 	default:
@@ -214,8 +221,8 @@ func (m *machine) fail(now meta.Micros, s *slot, delay time.Duration) {
 }
 
 // postpone ends a lease at the cost of no attempt, and delays the record.
-func (m *machine) postpone(s *slot, until meta.Micros) {
-	s.state, s.until, s.postponed = storing, until, true
+func (m *machine) postpone(s *slot, until meta.Micros, failed bool) {
+	s.state, s.until, s.postponed, s.forgiven = storing, until, true, failed
 	m.next.slots = append(m.next.slots, s)
 	m.recordHold(s)
 }

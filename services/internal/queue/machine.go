@@ -46,6 +46,7 @@ type slot struct {
 	millis    uint32 // The stored length of the lease, or 0 if the lease is not stored.
 	unclaimed bool   // An earlier machine has granted the lease, and its worker has not used it since.
 	postponed bool   // The delay is stored as a hold.
+	forgiven  bool   // It follows a failure, and was not asked for by the handler.
 	probe     bool   // The lease was granted while the queue was probing.
 	counted   bool   // The record has been part of a [Streak].
 }
@@ -93,8 +94,8 @@ type machine struct {
 	leases       int
 	due          meta.Micros // No lease or delay ends before this time.
 	serial, salt uint64
-	postponed    map[meta.Offset]meta.Micros // The records from the cursor on that earlier terms have postponed.
-	storedEnd    meta.Offset                 // Earlier terms have stored nothing from this offset on.
+	postponed    map[meta.Offset]entry.Hold // The records from the cursor on that earlier terms have postponed.
+	storedEnd    meta.Offset                // Earlier terms have stored nothing from this offset on.
 
 	streak  Streak
 	outage  outage
@@ -119,6 +120,7 @@ type machine struct {
 
 	// The settled leases by serial, in two generations.
 	settled, older map[uint64]settledLease
+	initial        State // What earlier terms have stored.
 
 	mutations mutations
 }
@@ -137,8 +139,8 @@ type change struct {
 func newMachine(now meta.Micros, st State, salt uint64, mutations mutations) *machine {
 	q := st.Position.Queue
 	m := &machine{
-		term: st.Term, settings: q.Settings, cursor: st.Position.Offset, ahead: q.Ranges, slots: map[meta.Offset]*slot{},
-		due: never, salt: salt, settled: map[uint64]settledLease{}, postponed: map[meta.Offset]meta.Micros{}, mutations: mutations,
+		initial: st, term: st.Term, settings: q.Settings, cursor: st.Position.Offset, ahead: q.Ranges, slots: map[meta.Offset]*slot{},
+		due: never, salt: salt, settled: map[uint64]settledLease{}, postponed: map[meta.Offset]entry.Hold{}, mutations: mutations,
 		jobs: st.Jobs || q.Jobs.Incarnation != 0, locks: keyLocks{KeyLocks: q.Jobs.Locks, stored: q.Jobs.Locks.Keys},
 		ordered: q.Settings.Options.Ordered, keys: map[uint64][]meta.Offset{}, schedule: newSchedule(q.Schedule),
 	}

@@ -67,6 +67,9 @@ type outage struct {
 	// parked are failed records whose retry is due, and that let new records go first. Only those can show
 	// whether there is an outage.
 	parked []meta.Offset
+	// Records that their handlers have postponed are parked too, and take turns with the others. They can
+	// return any number of times, and so could keep all workers busy.
+	postponedTurn bool
 }
 
 // learn adds results of this shard or of others.
@@ -107,6 +110,8 @@ func (m *machine) slowed(now meta.Micros) bool {
 
 func (s *slot) tried() bool { return s.failures > 0 || s.reported || s.postponed }
 
+func (s *slot) yields() bool { return s.postponed && !s.forgiven }
+
 // startProbe reports whether the new lease of a slot is a probe, and sets the time of the next.
 func (m *machine) startProbe(now meta.Micros, s *slot) bool {
 	if !m.slowed(now) {
@@ -126,13 +131,13 @@ func (m *machine) forgives(now meta.Micros, s *slot) bool {
 	return m.probing(now) && (s.probe || s.failures > 0 || m.settings.MaxAttempts == 1)
 }
 
-// parks reports whether the retry of a slot lets new records go first. Outside an outage, only a last attempt does
-// so, and only until a later job succeeds. A single worker would otherwise use up one job after another.
+// parks reports whether the retry of a slot lets new records go first. Outside an outage, a last attempt does
+// so until a later job succeeds. A single worker would otherwise use up one job after another.
 func (m *machine) parks(now meta.Micros, s *slot) bool {
 	if m.probing(now) {
 		return s.tried()
 	}
-	return s.reported && s.failures+1 == m.settings.MaxAttempts && s.serial > m.streak.Succeeded.Serial && m.awaitsOutage()
+	return s.yields() || s.reported && s.failures+1 == m.settings.MaxAttempts && s.serial > m.streak.Succeeded.Serial && m.awaitsOutage()
 }
 
 // unpark makes the parked records available that need not wait any more, and with force at least one. It reports
@@ -144,7 +149,7 @@ func (m *machine) unpark(now meta.Micros, force bool) bool {
 		case s == nil || s.state != parked:
 		case !m.parks(now, s) || s.failures >= m.settings.MaxAttempts:
 			m.place(now, s)
-		case force && len(m.ready) == 0:
+		case (force || o.postponedTurn && s.yields() && !m.probing(now)) && len(m.ready) == 0:
 			s.state, m.ready = available, append(m.ready, s.offset)
 		default:
 			return len(o.parked) < before

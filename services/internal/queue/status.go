@@ -22,7 +22,7 @@ type ShardStatus struct {
 	Unfinished   uint64 // The records in the shard that are not done, including those never delivered.
 	Leased       uint64
 	Delayed      uint64
-	Retrying     uint64      // The part of Delayed that has failed before.
+	Retrying     uint64      // The part of Delayed that waits because of a failure.
 	Scheduled    uint64      // The part of Delayed that waits for the time in a header.
 	NextDue      meta.Micros // None of those is due earlier.
 	OldestReady  meta.Micros // Since when the oldest of the ready records is ready, or 0.
@@ -134,8 +134,12 @@ type tally struct {
 func (t *tally) countStored(q *replica.Queue, leases []entry.Range) (rest []entry.Range) {
 	var postponed []entry.Range
 	for _, h := range q.Jobs.Holds {
+		r := entry.Range{First: h.First, Next: h.Next, RetryAt: h.Until}
+		if h.Failed {
+			r.Failures = 1
+		}
 		if h.Serial == 0 {
-			postponed = append(postponed, entry.Range{First: h.First, Next: h.Next, RetryAt: h.Until})
+			postponed = append(postponed, r)
 		}
 	}
 	for at, next := t.out.Position, meta.Offset(0); at < t.st.Tail-t.st.Hidden; at = next {
@@ -147,7 +151,7 @@ func (t *tally) countStored(q *replica.Queue, leases []entry.Range) (rest []entr
 			t.out.Leased += n
 		case r.Failures > 0 && isDying(r, q.Settings):
 			t.out.Dying += n
-		case until > t.now && r.Failures > 0:
+		case until > t.now && retries(r, wait.RetryAt != 0, wait.Failures != 0):
 			t.out.Delayed, t.out.Retrying = t.out.Delayed+n, t.out.Retrying+n
 		case until > t.now:
 			t.out.Delayed += n

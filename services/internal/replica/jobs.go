@@ -13,7 +13,7 @@ import (
 const recentCancellations = 1000
 
 // maxHoldSize is the longest encoding of a hold.
-const maxHoldSize = 9 + 9 + 10 + 5 + 9
+const maxHoldSize = 9 + 9 + 10 + 5 + 9 + 1
 
 // updateJobs changes a copy of a queue that has the rest of an entry already. It leaves the slices that the
 // copy shares as they are.

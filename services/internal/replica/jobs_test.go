@@ -20,7 +20,7 @@ func TestJobsMatchTheirGoldenFiles(t *testing.T) {
 	want := entry.QueuePayload{Group: "q", Settings: asQueue().Queue, Ranges: []entry.Range{done(9, 10)}, Jobs: &entry.JobsChange{
 		Jobs: entry.Jobs{
 			Incarnation: 7, Lineage: 8, Outage: 1e15, Cancelled: []entry.Due{{Time: 2e15, Offset: 9}},
-			Holds: []entry.Hold{{First: 0, Next: 6, Serial: 1 << 61, Millis: 30_000}, {First: 7, Next: 8, Until: 3e15}},
+			Holds: []entry.Hold{{First: 0, Next: 6, Serial: 1 << 61, Millis: 30_000}, {First: 7, Next: 8, Until: 3e15, Failed: true}},
 			Locks: entry.KeyLocks{Origin: 5, Version: 6, Keys: []uint64{1, 1 << 63}},
 		},
 		Unlocked: []uint64{3},
