@@ -201,26 +201,28 @@ func (r *round) pages(ctx context.Context, id meta.BrokerID, see func(context.Co
 			return err
 		}
 		last = &rows[len(rows)-1].ID
+		arrivals := r.arrivals
 		if err := r.call(ctx); err != nil {
 			return err
+		}
+		if r.arrivals != arrivals && r.inOrder(ctx, id) {
+			return nil
 		}
 	}
 }
 
-// inOrder reports whether the census shows that every shard of a broker has enough members, all of them in service.
+// inOrder reports whether a broker is in service, and the census shows that each of its shards has enough members,
+// none of which is due to leave. Another member that is away has a plan of its own.
 func (r *round) inOrder(ctx context.Context, id meta.BrokerID) bool {
-	away := func(m meta.Member) bool {
-		s := r.roll.known[m.Broker]
-		return s.missing || s.row.Draining || s.unresponsive || s.row.Storage != m.Storage
-	}
 	// The shards of a lost broker must not wait for a count.
-	if r.Census == nil || away(meta.Member{Broker: id, Storage: r.roll.known[id].row.Storage}) {
+	if s := r.roll.known[id]; r.Census == nil || s.missing || s.row.Draining || s.unresponsive {
 		return false
 	}
 	placements, err := r.Census.Placements(ctx)
 	return err == nil && !slices.ContainsFunc(placements, func(p catalog.Placement) bool {
 		_, holds := p.Row.Member(id)
-		return holds && (len(p.Row.Members) < r.Copies || slices.ContainsFunc(p.Row.Members, away))
+		_, leaves := r.leaving(r.roll, p.Row)
+		return holds && (len(p.Row.Members) < r.Copies || leaves)
 	})
 }
 
