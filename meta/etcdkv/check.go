@@ -1,6 +1,7 @@
 package etcdkv
 
 import (
+	"bytes"
 	"encoding/binary"
 	"encoding/json"
 	"errors"
@@ -185,10 +186,10 @@ func (d *dataState) visitKey(k, v []byte) error {
 	if kv.ModRevision != rev || kv.CreateRevision < 1 || kv.CreateRevision > rev || kv.Version < 1 {
 		return fmt.Errorf("revision %d of key %q contradicts itself", rev, kv.Key)
 	}
-	if !strings.HasPrefix(string(kv.Key), d.prefix) {
+	if !bytes.HasPrefix(kv.Key, []byte(d.prefix)) {
 		return fmt.Errorf("revision %d belongs to key %q, which does not begin with %q", rev, kv.Key, d.prefix)
 	}
-	if _, err := unseal(string(kv.Key), kv.Value); err != nil {
+	if _, err := unseal(kv.Key, kv.Value); err != nil {
 		return err
 	}
 	d.live[h] = struct{}{}

@@ -19,28 +19,29 @@ import (
 )
 
 // sum is the checksum that stands before a value.
-func sum(key string, value []byte) uint32 {
+func sum(key, value []byte) uint32 {
 	t := crc32.MakeTable(crc32.Castagnoli)
-	return crc32.Update(crc32.Checksum([]byte(key), t), t, value)
+	return crc32.Update(crc32.Checksum(key, t), t, value)
 }
 
 func (s *Store) seal(key string, value []byte) []byte {
 	b := make([]byte, 4, 4+len(value))
-	binary.LittleEndian.PutUint32(b, sum(s.opt.Prefix+key, value))
+	binary.LittleEndian.PutUint32(b, sum([]byte(s.opt.Prefix+key), value))
 	return append(b, value...)
 }
 
-func unseal(key string, b []byte) ([]byte, error) {
+// unseal verifies a stored value, and returns the part of b that follows the checksum.
+func unseal(key, b []byte) ([]byte, error) {
 	if len(b) < 4 || binary.LittleEndian.Uint32(b) != sum(key, b[4:]) {
 		return nil, meta.Errorf(meta.ErrCorrupt, "catalog key %q: its stored value does not match its checksum", key)
 	}
-	return bytes.Clone(b[4:]), nil
+	return b[4:], nil
 }
 
 func (s *Store) keyValue(kv *mvccpb.KeyValue) (catalog.KeyValue, error) {
-	v, err := unseal(string(kv.Key), kv.Value)
+	v, err := unseal(kv.Key, kv.Value)
 	return catalog.KeyValue{
-		Key: strings.TrimPrefix(string(kv.Key), s.opt.Prefix), Value: v,
+		Key: strings.TrimPrefix(string(kv.Key), s.opt.Prefix), Value: bytes.Clone(v),
 		Created: catalog.Revision(kv.CreateRevision), Mod: catalog.Revision(kv.ModRevision), Lease: catalog.LeaseID(kv.Lease),
 	}, err
 }
