@@ -53,6 +53,13 @@ func (s Shards) ListWaiting(ctx context.Context, p access.Principal, r WaitingRe
 	for _, shard := range append(own, s.otherFaultyReplicas(ctx, roster.registered)...) {
 		f.faulty[shard.ID] = append(f.faulty[shard.ID], shard.Missing...)
 	}
+	if len(f.faulty) == 0 { // The placement alone decides then, so the census can show that no shard waits.
+		placements, err := s.broker.Census().Placements(ctx)
+		waits := func(p catalog.Placement) bool { _, waits := f.judge(p.Row); return waits }
+		if err == nil && !slices.ContainsFunc(placements, waits) {
+			return nil, false, nil
+		}
+	}
 	rows := s.catalog.EachServed(ctx)
 	if len(r.Brokers) > 0 {
 		rows = s.coordinatorsFirst(ctx, rows)
