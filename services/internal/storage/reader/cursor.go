@@ -60,7 +60,8 @@ type Cursor struct {
 	view    atomic.Pointer[view] // the shard as a detached cursor saw it last
 	start   meta.Offset          // see [Cursor.RaiseStart]
 
-	uncommitted bool // see [Passive.ShowUncommitted]
+	uncommitted  bool // see [Passive.ShowUncommitted]
+	mayHibernate bool // see [Cursor.AllowHibernation]
 }
 
 // Detached reports whether the cursor reads the archive without the leader.
@@ -68,6 +69,16 @@ func (c *Cursor) Detached() bool { return !c.attached.Load() }
 
 // RaiseStart tells a new detached cursor of a trim that its manifest may lack.
 func (c *Cursor) RaiseStart(start meta.Offset) { c.start = start }
+
+// AllowHibernation makes the reads of a new cursor not count as a use of the shard.
+func (c *Cursor) AllowHibernation() { c.mayHibernate = true }
+
+func (c *Cursor) stateForRead() State {
+	if c.mayHibernate {
+		return c.shard.State()
+	}
+	return c.shard.Use()
+}
 
 // attach connects the cursor to the leader's replica, unless it is attached already.
 func (c *Cursor) attach(ctx context.Context) error {
@@ -129,7 +140,7 @@ func (c *Cursor) read(ctx context.Context, from meta.Offset, maxBytes int, run b
 	}
 	c.log.buffers.Forgive() // The caller keeps a page that it has not released.
 	for range readAttempts {
-		st := c.shard.Use()
+		st := c.stateForRead()
 		p := Page{Next: from, Ends: st.Ends}
 		switch {
 		case st.Err != nil:
