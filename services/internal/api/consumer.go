@@ -48,13 +48,14 @@ func (s *Service) RunGroups(ctx context.Context) error {
 	defer tasks.Wait()
 	tasks.Go(func() { s.core.transactions.Run(ctx) })
 	tasks.Go(func() { s.core.sweepGroups(ctx) })
+	tasks.Go(func() { s.core.pruneWorkers(ctx) })
 	s.core.coordinator.Run(ctx)
 	return nil
 }
 
 // GroupMetrics returns the metrics of consumer groups and transactions, for the caller to register.
 func (s *Service) GroupMetrics() []prometheus.Collector {
-	return append(slices.Concat(s.core.coordinator.Metrics(), s.core.transactions.Metrics()), newLagMetric(s.core), &s.core.held)
+	return append(slices.Concat(s.core.coordinator.Metrics(), s.core.transactions.Metrics()), newBacklogMetrics(s.core), &s.core.held)
 }
 
 // Stamp orders the commits of a shard's successive owners.

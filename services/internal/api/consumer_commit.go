@@ -296,11 +296,14 @@ func (s Consumers) progress(ctx context.Context, p access.Principal, name group.
 	stored, err := s.broker.Positions(ctx, id, name.Group)
 	progress := progressOf(id, stored)
 	if t.Config.EverCompacted() && progress.Lag > 0 && len(stored.Groups) > 0 {
-		gap := s.broker.Reads().TrailingGap(ctx, id) // No record lets a consumer commit these offsets.
-		progress.Lag -= stored.Groups[0].Unfinished(max(stored.Start, gap.First), min(stored.With(stored.Transactions).Visible(), gap.Next))
+		progress.Lag -= s.compactedLag(ctx, id, &stored.Groups[0], stored.Start, stored.With(stored.Transactions).Visible())
 	}
 	if progress.Queue {
-		progress.Lag += s.internalCounts(ctx, id, name.Group).redriven
+		redriven, err := s.redrivenLag(ctx, id, name.Group)
+		if err != nil {
+			return Progress{}, err
+		}
+		progress.Lag += redriven
 	}
 	return orForward(ctx, s.core, p, progress, t.explain(err), func(leader Forwarder) (Progress, error) {
 		return onlyResult(leader.GetProgress(ctx, ProgressRequest{Group: name.String(), Stream: t.ref(), Shards: []uint32{shard}}))

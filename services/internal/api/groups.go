@@ -235,14 +235,18 @@ func (s Groups) listPositions(ctx context.Context, p access.Principal, r Positio
 		return nil, fmt.Errorf("group %s: %w", group, participant.ErrPending)
 	}
 	positions := positionsOf(id, stored)
-	bounded, cancel := context.WithTimeout(ctx, internalWait)
-	defer cancel()
+	var counts workers
+	counts.SetLimit(progressWorkers)
 	for _, p := range positions {
 		if p.Backlog != nil {
-			*p.Backlog += s.internalCounts(bounded, id, p.Group).redriven
+			counts.Go(func() error {
+				redriven, err := s.redrivenLag(ctx, id, p.Group)
+				*p.Backlog += redriven
+				return err
+			})
 		}
 	}
-	return positions, nil
+	return positions, counts.Wait()
 }
 
 func positionsOf(id meta.ShardID, stored broker.Positions) []Position {

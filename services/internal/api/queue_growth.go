@@ -93,7 +93,7 @@ func (c *core) refuseOrderedQueues(ctx context.Context, name meta.StreamName, sh
 			continue
 		}
 		q := queue.Ref{Stream: name, Incarnation: row.Incarnation, Shards: 1, Group: positions[i].Group}
-		var d QueueDescription
+		var d queue.Description
 		if d, err = c.queues.Inspect(ctx, q); d.Settings.Ordered == queue.On {
 			return meta.Invalidf("%s is ordered, and new shards would move its keys: let it finish its jobs, "+
 				"and turn the order off meanwhile with `varve queue configure --ordered=false`", q)

@@ -34,7 +34,7 @@ func newQueues(c *core) Queues {
 	h := &queueHost{core: c, codec: newBatchCodec(), leaders: ttlcache.New[meta.ShardID, *meta.NotLeader](time.Second, 10_000)}
 	h.service = queue.New(c.draining, h, c.opts.QueueMemory, c.opts.Logger)
 	c.queues, c.positioned = h.service, ttlcache.New[shardGroup, struct{}](time.Minute, 10_000)
-	c.counts = ttlcache.New[shardGroup, queueCounts](10*time.Minute, 10_000)
+	c.queueHost = h
 	return Queues{c, h.service}
 }
 
@@ -98,11 +98,12 @@ func (h *queueHost) Trim(ctx context.Context, id meta.ShardID, before meta.Offse
 }
 
 func (h *queueHost) Read(ctx context.Context, id meta.ShardID, from meta.Offset, maxBytes int) (out queue.Records, _ error) {
-	cursor, err := h.broker.Reads().Open(ctx, id)
+	cursor, err := h.broker.Reads().OpenAt(ctx, id, from) // A status must not wake the shard.
 	if err != nil {
 		return out, err
 	}
 	defer cursor.Close()
+	cursor.AllowHibernation() // A lane keeps its shard awake by itself.
 	page, err := cursor.Read(ctx, from, maxBytes)
 	if err != nil {
 		return out, err

@@ -24,18 +24,17 @@ type Queues struct {
 
 // The types of package queue that protocols need.
 type (
-	QueueSettings    = queue.Settings    // The settings of a queue.
-	QueueDescription = queue.Description // The state of a queue.
-	QueueShard       = queue.ShardStatus // The state of a queue in one shard.
-	QueueRecord      = queue.Record      // A record with its place in the stream.
-	QueueAction      = queue.Action      // What a worker does with a leased record.
-	QueueSwitch      = queue.Switch      // A setting that is on or off.
-	QueueOp          = queue.Op          // An operation between brokers.
-	QueueCall        = queue.Call        // A request between brokers.
-	QueueReply       = queue.Reply       // A reply between brokers.
-	QueueStreak      = queue.Streak      // The newest results of a queue.
-	Delivery         = queue.Delivery    // A leased record.
-	DeadLetter       = queue.Letter      // A record that was rejected or has no attempts left.
+	QueueSettings = queue.Settings    // The settings of a queue.
+	QueueShard    = queue.ShardStatus // The state of a queue in one shard.
+	QueueRecord   = queue.Record      // A record with its place in the stream.
+	QueueAction   = queue.Action      // What a worker does with a leased record.
+	QueueSwitch   = queue.Switch      // A setting that is on or off.
+	QueueOp       = queue.Op          // An operation between brokers.
+	QueueCall     = queue.Call        // A request between brokers.
+	QueueReply    = queue.Reply       // A reply between brokers.
+	QueueStreak   = queue.Streak      // The newest results of a queue.
+	Delivery      = queue.Delivery    // A leased record.
+	DeadLetter    = queue.Letter      // A record that was rejected or has no attempts left.
 )
 
 // The actions on a leased record.
@@ -112,6 +111,7 @@ type ReceiveRequest struct {
 	QueueRef
 	MaxRecords uint32 // The default is 1.
 	Wait       time.Duration
+	Worker     string // The default is the caller's network address.
 }
 
 // Received is the result of [Queues.Receive].
@@ -127,7 +127,7 @@ func (s Queues) Receive(ctx context.Context, p access.Principal, r ReceiveReques
 		if r.Wait < 0 || r.Wait > queue.MaxWait {
 			return meta.Invalidf("a wait of %s is out of range: use 0 to %s", r.Wait, queue.MaxWait)
 		}
-		return validateCount("records", int(r.MaxRecords))
+		return cmp.Or(validateCount("records", int(r.MaxRecords)), validateWorker(r.Worker))
 	}
 	if d, ok := ctx.Deadline(); ok && r.Wait <= queue.MaxWait { // The caller gets an empty response, not a timeout.
 		r.Wait = min(r.Wait, max(time.Until(d)*9/10, 0))
@@ -137,7 +137,9 @@ func (s Queues) Receive(ctx context.Context, p access.Principal, r ReceiveReques
 			return err
 		}
 		out = Received{Stream: q.Stream, Incarnation: q.Incarnation}
-		out.Deliveries, err = s.receive(ctx, q, int(max(r.MaxRecords, 1)), r.Wait)
+		out.Deliveries, err = s.tracker.receive(q, workerName(ctx, r.Worker), func() ([]Delivery, error) {
+			return s.receive(ctx, q, int(max(r.MaxRecords, 1)), r.Wait)
+		})
 		bytes := 0
 		for i := range out.Deliveries {
 			bytes += out.Deliveries[i].Bytes()
@@ -163,6 +165,7 @@ type SettleRequest struct {
 	Duration   time.Duration // The delay of QueueNack or QueuePostpone, or the lease of QueueExtend.
 	Reason     string
 	UseBackoff QueueSwitch // See [queue.Settlement].
+	Worker     string      // For QueueExtend, as in [ReceiveRequest].
 }
 
 func validateSettlement(action QueueAction, d time.Duration, reason string) error {
@@ -190,7 +193,7 @@ func (s Queues) Settle(ctx context.Context, p access.Principal, r SettleRequest)
 		if len(r.Receipts) == 0 {
 			return meta.Invalidf("the request has no receipts: pass the receipt of each delivery")
 		}
-		return cmp.Or(validateCount("receipts", len(r.Receipts)), validateSettlement(r.Action, r.Duration, r.Reason))
+		return cmp.Or(validateCount("receipts", len(r.Receipts)), validateSettlement(r.Action, r.Duration, r.Reason), validateWorker(r.Worker))
 	}
 	err = s.onQueue(ctx, p, r.QueueRef, validate, func(q queue.Ref) (err error) {
 		if r.Action == QueuePostpone {
@@ -208,6 +211,7 @@ func (s Queues) Settle(ctx context.Context, p access.Principal, r SettleRequest)
 			}
 		}
 		if outcomes = s.service.Settle(ctx, q, how); slices.Contains(outcomes, nil) {
+			s.tracker.settled(q, workerName(ctx, r.Worker), &how, outcomes)
 			return nil
 		}
 		// An error after which a retry may help matters more than a stale receipt.
@@ -251,11 +255,13 @@ func (s Queues) Configure(ctx context.Context, p access.Principal, r ConfigureQu
 	return out, err
 }
 
-// Describe returns a queue's settings and progress. It wakes no shard and renews no TTL.
+// Describe returns a queue's settings, progress and activity. It wakes no shard and renews no TTL.
 func (s Queues) Describe(ctx context.Context, p access.Principal, r QueueRef) (out QueueDescription, err error) {
 	ctx = lookup(ctx)
 	err = s.onQueue(ctx, p, r, nothingToValidate, func(q queue.Ref) (err error) {
-		out, err = s.service.Inspect(ctx, q)
+		if out.Description, err = s.service.Inspect(ctx, q); err == nil {
+			out.Activity = s.activity(ctx, q, &out.Description)
+		}
 		if s.catalog.Enabled(catalog.FeatureQueueJobs) {
 			out.OutageGrace = out.Settings.Grace()
 		}

@@ -109,8 +109,9 @@ type core struct {
 	catalog    *catalog.Catalog
 	monitor    *health.Monitor
 	queues     *queue.Service
-	positioned *ttlcache.Cache[shardGroup, struct{}]    // The groups for which extendQueue has nothing to do.
-	counts     *ttlcache.Cache[shardGroup, queueCounts] // The last results of internalCounts.
+	positioned *ttlcache.Cache[shardGroup, struct{}] // The groups for which extendQueue has nothing to do.
+	queueHost  *queueHost
+	tracker    workerTracker
 	tables     *table.Service
 	leaderless *ttlcache.Cache[meta.ShardID, struct{}] // The shards for which confirmedStart has timed out lately.
 	draining   context.Context

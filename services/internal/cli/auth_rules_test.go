@@ -48,7 +48,7 @@ func callRules() [][2]string {
 		{"cluster:*", "CreateSnapshot DeleteSnapshot UndeleteStream ConfirmClock SetQuota"},
 		{"cluster:*", "RepairDamage ConfirmSettings AdoptLeftOut PurgeLeftOut"},
 		{anyToken, "ListNamespaces CreateJwt"},
-		{noClient, "Exchange CaptureShards GetBrokerHealth GetReplicaStats CallQueueShard CallGroupShard CallTransactionPeer ResetRootToken"},
+		{noClient, "Exchange CaptureShards GetBrokerHealth GetReplicaStats CallQueueShard GetQueueActivity CallGroupShard CallTransactionPeer ResetRootToken"},
 	}
 }
 

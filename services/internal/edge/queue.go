@@ -15,7 +15,7 @@ import (
 	"github.com/varve-io/varve/services/internal/api"
 )
 
-// queueService serves QueueService, JobService and QueuePeerService.
+// queueService serves QueueService, JobService, QueuePeerService and ActivityPeerService.
 type queueService struct{ *Server }
 
 // queueRequest is a message that names a queue.
@@ -32,7 +32,7 @@ func queueRefIn(r queueRequest, incarnation *uint64) api.QueueRef {
 
 func (s *queueService) Receive(ctx context.Context, r *varvev1.ReceiveRequest) (*varvev1.ReceiveResponse, error) {
 	got, err := s.api.Queues.Receive(ctx, principalOf(ctx), api.ReceiveRequest{
-		QueueRef: queueRefIn(r, r.Incarnation), MaxRecords: r.GetMaxRecords(), Wait: r.GetWait().AsDuration(),
+		QueueRef: queueRefIn(r, r.Incarnation), MaxRecords: r.GetMaxRecords(), Wait: r.GetWait().AsDuration(), Worker: r.GetWorker(),
 	})
 	return &varvev1.ReceiveResponse{Deliveries: deliveriesOut(got.Deliveries, got.Stream, r.GetGroup()), Incarnation: uint64(got.Incarnation)}, err
 }
@@ -70,7 +70,7 @@ func (s *queueService) Nack(ctx context.Context, r *varvev1.NackRequest) (*varve
 }
 
 func (s *queueService) Extend(ctx context.Context, r *varvev1.ExtendRequest) (*varvev1.ExtendResponse, error) {
-	refused, err := s.settle(ctx, r, api.SettleRequest{Action: api.QueueExtend, Duration: r.GetLease().AsDuration()})
+	refused, err := s.settle(ctx, r, api.SettleRequest{Action: api.QueueExtend, Duration: r.GetLease().AsDuration(), Worker: r.GetWorker()})
 	return &varvev1.ExtendResponse{Refused: refused}, err
 }
 
@@ -90,7 +90,7 @@ func (s *queueService) DescribeQueue(ctx context.Context, r *varvev1.DescribeQue
 	d, err := s.api.Queues.Describe(ctx, principalOf(ctx), queueRefIn(r, r.Incarnation))
 	return &varvev1.DescribeQueueResponse{
 		Settings: queueSettingsOut(d.Settings), Shards: each(d.Shards, queueShardOut), Redriven: queueShardOut(d.Redriven),
-		DeadLetters: d.DeadLetters, Incarnation: uint64(d.Incarnation), OutageGrace: durationIfSet(d.OutageGrace),
+		DeadLetters: d.DeadLetters, Incarnation: uint64(d.Incarnation), OutageGrace: durationIfSet(d.OutageGrace), Activity: activityOut(d.Activity),
 	}, err
 }
 

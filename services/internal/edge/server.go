@@ -115,6 +115,7 @@ func (s *Server) Handler() http.Handler {
 	mount(varvev1connect.NewQueueServiceHandler(&queueService{s}, options...))
 	mount(varvev1connect.NewJobServiceHandler(&queueService{s}, options...))
 	mount(varvev1connect.NewQueuePeerServiceHandler(&queueService{s}, options...))
+	mount(varvev1connect.NewActivityPeerServiceHandler(&queueService{s}, options...))
 	mount(varvev1connect.NewCatalogServiceHandler(&catalogService{s}, options...))
 	mount(varvev1connect.NewClusterServiceHandler(&clusterService{s}, options...))
 	mount(varvev1connect.NewGrowthServiceHandler(&growthService{s}, options...))

@@ -1,0 +1,118 @@
+package api
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/services/internal/queue"
+	"github.com/varve-io/varve/services/internal/security/access"
+)
+
+// This file adds up what all brokers have seen of a queue's workers.
+
+const (
+	maxWorkerName, maxWorkerNames = 128, 100
+	// activityWait is how long a description waits for the other brokers.
+	activityWait = time.Second
+)
+
+// QueueID names a queue between brokers.
+type QueueID = queue.Ref
+
+// ActivityForwarder is a [Forwarder] that can call [Queues.BrokerActivity] on another broker.
+type ActivityForwarder interface {
+	QueueActivity(context.Context, QueueID) (BrokerActivity, error)
+}
+
+// QueueActivity is what the workers of a queue have done recently.
+type QueueActivity struct {
+	QueueRates
+	Workers int
+	Names   []string // Of the first workers.
+	Partial bool     // The figures may be too low.
+}
+
+// QueueDescription is the state of a queue and of its workers.
+type QueueDescription struct {
+	queue.Description
+	Activity QueueActivity
+}
+
+func validateWorker(name string) error {
+	if len(name) > maxWorkerName {
+		return meta.Invalidf("the worker's name has %d bytes: the maximum is %d", len(name), maxWorkerName)
+	}
+	return nil
+}
+
+// workerName returns the name in a request, or else the caller's network address.
+func workerName(ctx context.Context, given string) string {
+	if call, ok := ctx.Value(callKey{}).(*Call); ok && given == "" {
+		return call.Connection
+	}
+	return given
+}
+
+// BrokerActivity returns this broker's part of a queue's activity to another broker.
+func (s Queues) BrokerActivity(ctx context.Context, p access.Principal, q QueueID) (BrokerActivity, error) {
+	if err := s.requireBroker(ctx, p); err != nil {
+		return BrokerActivity{}, err
+	}
+	return s.tracker.activity(q), nil
+}
+
+func (s Queues) activity(ctx context.Context, q queue.Ref, d *queue.Description) QueueActivity {
+	ctx, cancel := context.WithTimeout(ctx, activityWait)
+	defer cancel()
+	brokers := s.broker.Registry().All()
+	parts, err := inParallel(len(brokers), func(i int) (BrokerActivity, error) {
+		if brokers[i].ID == s.self().Broker {
+			return BrokerActivity{}, nil
+		}
+		hop := Stats{s.core}.statsHop(s.brokerPrincipal(), brokers[i].ID)
+		if peer, ok := s.opts.Peers.Forwarder(hop).(ActivityForwarder); ok && hop.Address != "" {
+			return peer.QueueActivity(ctx, q)
+		}
+		return BrokerActivity{}, ErrNotDelivered
+	})
+	running := d.Redriven.Leased
+	for i := range d.Shards {
+		running += d.Shards[i].Leased
+	}
+	a := mergeActivity(append(parts, s.tracker.activity(q)), running)
+	a.Partial = a.Partial || err != nil
+	return a
+}
+
+// mergeActivity counts each worker once. A broker misses the settlements through other brokers, so no more
+// workers count for their jobs alone than there are running jobs.
+func mergeActivity(parts []BrokerActivity, running uint64) (a QueueActivity) {
+	names := map[string]bool{}
+	for _, part := range parts {
+		a.add(part.QueueRates, 1)
+		a.Partial = a.Partial || part.Partial
+		for _, name := range part.Workers {
+			names[name] = true
+		}
+	}
+	for _, part := range parts {
+		for _, name := range part.Holders {
+			if !names[name] && running > 0 {
+				names[name] = true
+				running--
+			}
+		}
+	}
+	a.Workers, a.Names = len(names), slices.Sorted(maps.Keys(names))[:min(len(names), maxWorkerNames)]
+	return a
+}
+
+// pruneWorkers frees the memory of workers that have gone, until ctx ends.
+func (c *core) pruneWorkers(ctx context.Context) {
+	for c.pause(ctx, time.Minute) == nil {
+		c.tracker.prune()
+	}
+}

@@ -1,0 +1,37 @@
+package edge
+
+import (
+	"context"
+
+	"github.com/varve-io/varve/meta"
+	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
+	"github.com/varve-io/varve/sdk/proto/varve/v1/varvev1connect"
+	"github.com/varve-io/varve/services/internal/api"
+	"github.com/varve-io/varve/services/internal/peer"
+)
+
+// This file has both ends of ActivityPeerService.
+
+func (s *queueService) GetQueueActivity(ctx context.Context, r *varvev1.GetQueueActivityRequest) (*varvev1.GetQueueActivityResponse, error) {
+	name, _ := meta.ParseStreamName(r.GetStream()) // A malformed name has no activity.
+	a, err := s.api.Queues.BrokerActivity(ctx, principalOf(ctx), api.QueueID{Stream: name, Incarnation: meta.Incarnation(r.GetIncarnation()), Group: r.GetGroup()})
+	return &varvev1.GetQueueActivityResponse{
+		Workers: a.Workers, Holders: a.Holders, DeliveredRate: a.Delivered, DoneRate: a.Done, FailedRate: a.Failed, Partial: a.Partial,
+	}, err
+}
+
+// QueueActivity implements api.ActivityForwarder.
+func (f *forwarder) QueueActivity(ctx context.Context, q api.QueueID) (api.BrokerActivity, error) {
+	request := &varvev1.GetQueueActivityRequest{Stream: q.Stream.String(), Incarnation: uint64(q.Incarnation), Group: q.Group}
+	m, err := varvev1connect.NewActivityPeerServiceClient(f, peer.BaseURL, noGzip()).GetQueueActivity(ctx, request)
+	return api.BrokerActivity{
+		Workers: m.GetWorkers(), Holders: m.GetHolders(), Partial: m.GetPartial(),
+		QueueRates: api.QueueRates{Delivered: m.GetDeliveredRate(), Done: m.GetDoneRate(), Failed: m.GetFailedRate()},
+	}, err
+}
+
+func activityOut(a api.QueueActivity) *varvev1.QueueActivity {
+	return &varvev1.QueueActivity{
+		Workers: uint32(a.Workers), WorkerNames: a.Names, DeliveredRate: a.Delivered, DoneRate: a.Done, FailedRate: a.Failed, Partial: a.Partial,
+	}
+}
