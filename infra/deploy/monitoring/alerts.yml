@@ -268,3 +268,36 @@ groups:
         annotations:
           summary: A transaction that {{ $labels.instance }} coordinates has held back readers for 5 minutes.
           runbook_url: https://github.com/varve-io/varve/blob/main/infra/docs/runbook.md#varvetransactionopen
+      - alert: VarveQueueJobsWaiting
+        expr: |-
+          max by (job, namespace, stream, group) (varve_queue_oldest_ready_seconds) > 600
+            unless max by (job, namespace, stream, group) (varve_queue_paused) == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: A job in queue {{ $labels.group }} of {{ $labels.namespace }}/{{ $labels.stream }} has been ready for over 10 minutes.
+          runbook_url: https://github.com/varve-io/varve/blob/main/infra/docs/runbook.md#varvequeuejobswaiting
+      - alert: VarveQueueProbing
+        expr: max by (job, namespace, stream, group) (varve_queue_probing) == 1
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: All recent jobs of queue {{ $labels.group }} of {{ $labels.namespace }}/{{ $labels.stream }} have failed.
+          runbook_url: https://github.com/varve-io/varve/blob/main/infra/docs/runbook.md#varvequeueprobing
+      - alert: VarveQueueDeadLetters
+        expr: sum by (job, namespace, group) (varve_queue_dead_letter_records) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: Queue {{ $labels.namespace }}/{{ $labels.group }} has dead letters.
+          runbook_url: https://github.com/varve-io/varve/blob/main/infra/docs/runbook.md#varvequeuedeadletters
+      - alert: VarveGroupLagging
+        expr: |-
+          sum by (job, namespace, group) (varve_group_lag_records) > 10000
+            unless sum by (job, namespace, group) (varve_group_lag_records) < sum by (job, namespace, group) (varve_group_lag_records offset 15m)
+            unless on (job, namespace, group) varve_queue_ready_jobs
+        for: 20m
+        labels: {severity: warning}
+        annotations:
+          summary: Group {{ $labels.namespace }}/{{ $labels.group }} is over 10,000 records behind and is not catching up.
+          runbook_url: https://github.com/varve-io/varve/blob/main/infra/docs/runbook.md#varvegrouplagging

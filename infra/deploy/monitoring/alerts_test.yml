@@ -815,3 +815,104 @@ tests:
       - alertname: VarveAuditLogFailing
         eval_time: 20m
         exp_alerts: []
+  - name: VarveQueueJobsWaiting fires
+    interval: 1m
+    input_series:
+      - {series: 'varve_queue_oldest_ready_seconds{job="varve",instance="b1",namespace="shop",stream="jobs",group="mail"}', values: 0+60x60}
+      - {series: 'varve_queue_paused{job="varve",instance="b1",namespace="shop",stream="jobs",group="mail"}', values: 0x60}
+    alert_rule_test:
+      - alertname: VarveQueueJobsWaiting
+        eval_time: 40m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: varve, namespace: shop, stream: jobs, group: mail}
+            exp_annotations:
+              summary: A job in queue mail of shop/jobs has been ready for over 10 minutes.
+              runbook_url: https://github.com/varve-io/varve/blob/main/infra/docs/runbook.md#varvequeuejobswaiting
+  - name: VarveQueueJobsWaiting does not fire for a paused queue
+    interval: 1m
+    input_series:
+      - {series: 'varve_queue_oldest_ready_seconds{job="varve",instance="b1",namespace="shop",stream="jobs",group="mail"}', values: 0+60x60}
+      - {series: 'varve_queue_paused{job="varve",instance="b2",namespace="shop",stream="jobs",group="mail"}', values: 1x60}
+    alert_rule_test:
+      - alertname: VarveQueueJobsWaiting
+        eval_time: 40m
+        exp_alerts: []
+  - name: VarveQueueJobsWaiting does not fire for young jobs
+    interval: 1m
+    input_series:
+      - {series: 'varve_queue_oldest_ready_seconds{job="varve",instance="b1",namespace="shop",stream="jobs",group="mail"}', values: 400x60}
+      - {series: 'varve_queue_oldest_ready_seconds{job="varve",instance="b2",namespace="shop",stream="jobs",group="mail"}', values: 400x60}
+    alert_rule_test:
+      - alertname: VarveQueueJobsWaiting
+        eval_time: 40m
+        exp_alerts: []
+  - name: VarveQueueProbing fires
+    interval: 1m
+    input_series:
+      - {series: 'varve_queue_probing{job="varve",instance="b1",namespace="shop",stream="jobs",group="mail"}', values: 0x36 1x20}
+    alert_rule_test:
+      - alertname: VarveQueueProbing
+        eval_time: 40m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: varve, namespace: shop, stream: jobs, group: mail}
+            exp_annotations:
+              summary: All recent jobs of queue mail of shop/jobs have failed.
+              runbook_url: https://github.com/varve-io/varve/blob/main/infra/docs/runbook.md#varvequeueprobing
+  - name: VarveQueueProbing does not fire for a short outage
+    interval: 1m
+    input_series:
+      - {series: 'varve_queue_probing{job="varve",instance="b1",namespace="shop",stream="jobs",group="mail"}', values: 0x39 1 0x20}
+    alert_rule_test:
+      - alertname: VarveQueueProbing
+        eval_time: 40m
+        exp_alerts: []
+  - name: VarveQueueDeadLetters fires
+    interval: 1m
+    input_series:
+      - {series: 'varve_queue_dead_letter_records{job="varve",instance="b1",namespace="shop",group="mail"}', values: 2x60}
+    alert_rule_test:
+      - alertname: VarveQueueDeadLetters
+        eval_time: 40m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: varve, namespace: shop, group: mail}
+            exp_annotations:
+              summary: Queue shop/mail has dead letters.
+              runbook_url: https://github.com/varve-io/varve/blob/main/infra/docs/runbook.md#varvequeuedeadletters
+  - name: VarveQueueDeadLetters does not fire after a redrive
+    interval: 1m
+    input_series:
+      - {series: 'varve_queue_dead_letter_records{job="varve",instance="b1",namespace="shop",group="mail"}', values: 2x30 0x30}
+    alert_rule_test:
+      - alertname: VarveQueueDeadLetters
+        eval_time: 40m
+        exp_alerts: []
+  - name: VarveGroupLagging fires
+    interval: 1m
+    input_series:
+      - {series: 'varve_group_lag_records{job="varve",instance="b1",namespace="shop",group="mail"}', values: 6000x60}
+      - {series: 'varve_group_lag_records{job="varve",instance="b2",namespace="shop",group="mail"}', values: 6000x60}
+    alert_rule_test:
+      - alertname: VarveGroupLagging
+        eval_time: 40m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: varve, namespace: shop, group: mail}
+            exp_annotations:
+              summary: Group shop/mail is over 10,000 records behind and is not catching up.
+              runbook_url: https://github.com/varve-io/varve/blob/main/infra/docs/runbook.md#varvegrouplagging
+  - name: VarveGroupLagging does not fire while the group catches up
+    interval: 1m
+    input_series:
+      - {series: 'varve_group_lag_records{job="varve",instance="b1",namespace="shop",group="mail"}', values: 90000-1000x60}
+    alert_rule_test:
+      - alertname: VarveGroupLagging
+        eval_time: 40m
+        exp_alerts: []
+  - name: VarveGroupLagging does not fire for the delayed jobs of a queue
+    interval: 1m
+    input_series:
+      - {series: 'varve_group_lag_records{job="varve",instance="b1",namespace="shop",group="mail"}', values: 90000x60}
+      - {series: 'varve_queue_ready_jobs{job="varve",instance="b1",namespace="shop",stream="jobs",group="mail"}', values: 0x60}
+    alert_rule_test:
+      - alertname: VarveGroupLagging
+        eval_time: 40m
+        exp_alerts: []

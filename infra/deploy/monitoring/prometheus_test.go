@@ -121,7 +121,7 @@ func captures(pattern, text string) (all []string) {
 }
 
 // checkQueries checks that every metric and label of the rules exists, and that every query of the
-// dashboard draws something.
+// dashboard and of the recipe for scaling returns something.
 func checkQueries(t *testing.T, p prometheus, target string) error {
 	var errs []error
 	selector := regexp.MustCompile(`\b(up|(?:varve|process|go)_\w+)\b(\{[^}]*\})?`)
@@ -133,6 +133,8 @@ func checkQueries(t *testing.T, p prometheus, target string) error {
 		_, err := p.query(t.Context(), r.Expr)
 		errs = append(errs, err)
 	}
+	scaling := captures("(?s)query: >-(.*?)```", string(must(os.ReadFile("../../docs/operations.md"))(t)))[0]
+	errs = append(errs, p.expect(t.Context(), scaling, nil))
 	var dashboard struct {
 		Templating struct {
 			List []struct{ Type, Query string }
@@ -220,7 +222,7 @@ func TestQueriesAgainstARealScrape(t *testing.T) {
 		t.Fatal(err)
 	}
 	t.Cleanup(broker.Kill)
-	if err := errors.Join(varve("stream create logs"), varve("quota set default --streams 10")); err != nil {
+	if err := errors.Join(varve("stream create logs"), varve("append shop/jobs"), varve("queue configure shop/jobs --group mail"), varve("quota set default --streams 10")); err != nil {
 		t.Fatal(err)
 	}
 	p := startPrometheus(t, admin)
