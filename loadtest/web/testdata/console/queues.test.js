@@ -43,6 +43,64 @@ suite("queues", async (scenario) => {
     assert.deepEqual((await receive(queue, 2)).map((d) => d.record.value).sort(), [base64("fourth"), base64("third")].sort());
   });
 
+  await scenario("workers and jobs are shown, and a job is cancelled", async (ui) => {
+    const queue = { stream: "queues/orders", group: "workers" };
+    const traceback = `Traceback (most recent call last):\n  File "shop.py", line 7, in charge\n    ${hostile.markup}\nValueError: no card`;
+    await createStream(queue.stream, { records: ["dies", "fails", "runs", "waits", ["key", "later", { "varve-delay": "1h" }]] });
+    await api("QueueService/ConfigureQueue", { ...queue, settings: { lease: "3600s" } });
+    await ui.open("queues", { stream: queue.stream });
+    await ui.rows("Queues", ["Ready", "Workers", "State"], [["4", "0", "no workers"]]);
+
+    const [dies, fails] = await receive({ ...queue, worker: hostile.markup }, 3);
+    await api("QueueService/Reject", { ...queue, receipts: [dies.receipt], reason: traceback });
+    await api("QueueService/Nack", { ...queue, receipts: [fails.receipt], delay: "3600s", reason: traceback });
+    await ui.open("queues", queue);
+    for (const label of ["Ready", "Running", "Retrying", "Delayed", "Dead letters", "Workers"]) await ui.fact(label, "1");
+    await ui.text(/^active$/);
+    await ui.text(/oldest for \d/);
+    await ui.text(hostile.markup);
+    await ui.rows("Dead letters", ["Reason"], [["ValueError: no card"]]);
+    await ui.click("View letter 0");
+    assert.equal(await ui.page.locator("dialog pre").first().innerText(), traceback);
+    await ui.finish("Close");
+
+    ui.expectFailure(404, "GetJob");
+    await ui.click("Find job");
+    await ui.submit("Find", { Offset: "99" });
+    await ui.role("alert").waitFor();
+    await ui.finish("Find", { Offset: "1" });
+    await ui.fact("Job state", "retrying");
+    await ui.checkMarkup();
+    await ui.click("Cancel job");
+    await ui.finish("Cancel the job");
+    await ui.fact("Job state", "cancelled");
+    await ui.fact("Retrying", "0");
+
+    await ui.click("Find job");
+    await ui.finish("Find", { Offset: "3" });
+    await receive(queue, 1);
+    await ui.click("Cancel job");
+    await ui.finish("Cancel the job");
+    await ui.text("The job was not cancelled, because it is running.");
+  });
+
+  await scenario("a queue probes, and gets a back-off and a rate limit", async (ui) => {
+    const queue = { stream: "queues/outage", group: "workers" };
+    await createStream(queue.stream, { records: Array(5).fill("job") });
+    await api("QueueService/Nack", { ...queue, receipts: (await receive(queue, 5)).map((d) => d.receipt) });
+    await ui.open("queues", queue);
+    await ui.text("the queue only probes");
+    await ui.fact("Outage grace period", "15m");
+    await ui.click("Edit settings");
+    await ui.submit("Save", { "Rate limit": "fast" });
+    await ui.text("Enter a number");
+    await ui.finish("Save", { "Retry delay": "2s", "Longest retry delay": "1m", "Rate limit": "0.5", "Outage grace period": "1h" });
+    for (const fact of [["Retry delay", "2s"], ["Longest retry delay", "1m"], ["Rate limit", "0.5/s"], ["Outage grace period", "1h"]]) await ui.fact(...fact);
+    await ui.click("Edit settings");
+    await ui.finish("Save", { "Rate limit": "0" });
+    await ui.fact("Rate limit", "none");
+  });
+
   await scenario("dead letters have pages, and are discarded together", async (ui) => {
     const queue = { stream: "queues/many", group: "workers" };
     await createStream(queue.stream, { records: Array(27).fill("job") });

@@ -4,6 +4,14 @@ import { api, append, base64, createStream, hostile, oddName, refused } from "./
 import { suite } from "./driver.js";
 
 suite("streams", async (scenario) => {
+  await scenario("the list shows when streams expire", async (ui) => {
+    await createStream("streams/expiry-at", { expireTime: new Date(Date.now() + 60 * 3600_000).toISOString() });
+    await createStream("streams/expiry-none");
+    await createStream("streams/expiry-ttl", { ttl: "7200s" });
+    await ui.open("streams", { q: "^streams/expiry-" });
+    await ui.rows("Streams", ["Expires"], [["in 2d"], ["never"], ["2h after last use"]]);
+  });
+
   await scenario("a stream is created, changed, grown and deleted", async (ui) => {
     const stream = `streams/${oddName}`;
     await ui.open("streams");

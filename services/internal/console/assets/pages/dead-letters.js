@@ -41,7 +41,7 @@ export function deadLetters(queue, signal, changed) {
     columns: [
       { title: "Id", cell: (/** @type {any} */ l) => l.id },
       { title: "Value", cell: (l) => h("div", { class: "elastic" }, l.omitted ? h("span", { class: "muted" }, "not kept") : preview(l.record.value)) },
-      { title: "Reason", optional: true, cell: (l) => h("div", { class: "elastic" }, h("span", { class: "preview" }, visible(l.reason ?? absent))) },
+      { title: "Reason", optional: true, cell: (l) => h("div", { class: "elastic" }, h("span", { class: "preview" }, visible(headline(l.reason ?? absent)))) },
       { title: "Attempts", numeric: true, optional: true, cell: (l) => l.attempts },
       { title: "Failed", optional: true, cell: (l) => when(l.deadTime) },
       { title: "Actions", actions: true, cell: (l) => [
@@ -56,6 +56,12 @@ export function deadLetters(queue, signal, changed) {
     button("Redrive all", redriveAll, { kind: "small" }),
     button("Discard all", () => discard("This deletes all dead letters of the queue. Their records are not delivered again.", { all: true }), { kind: "small danger" }),
   ]);
+}
+
+/** Returns the line of a reason that names the error. In Python's tracebacks it is the last. @param {string} reason */
+function headline(reason) {
+  const lines = reason.trim().split("\n");
+  return lines[lines[0].startsWith("Traceback (") ? lines.length - 1 : 0];
 }
 
 /** @param {string} stream @param {any} letter */

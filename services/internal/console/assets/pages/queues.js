@@ -4,13 +4,15 @@
 import { call, hasCode } from "../lib/api.js";
 import { fill, h } from "../lib/dom.js";
 import { confirmDialog, formDialog } from "../lib/form.js";
-import { count, duration, exactDuration, parseCount, parseDuration, plural } from "../lib/format.js";
+import { count, exactDuration, parseCount, parseDuration } from "../lib/format.js";
 import { readersOf, total } from "../lib/progress.js";
 import { go, href } from "../lib/router.js";
 import { scannedTable } from "../lib/scan.js";
 import { table } from "../lib/table.js";
-import { badge, button, card, command, describe, empty, facts, figures, header, load, notice, toast } from "../lib/ui.js";
+import { badge, button, command, describe, empty, header, load, toast } from "../lib/ui.js";
 import { deadLetters } from "./dead-letters.js";
+import { jobCard } from "./job.js";
+import { condition, oldestReady, progress, workerCount } from "./queue-status.js";
 
 /** @typedef {import("../lib/router.js").Page} Page */
 /** @typedef {{stream: string, group: string, incarnation?: string}} Queue The fields that name a queue in a request. */
@@ -23,8 +25,11 @@ const columns = [
     : h("a", { href: href("queues", { stream: q.stream, group: q.group }), "data-stream": q.stream }, q.group)) },
   { title: "Stream", optional: true, cell: (q) => h("a", { class: "wrap", href: href("streams", { stream: q.stream }) }, q.stream) },
   { title: "Backlog", numeric: true, cell: (q) => !q.error && count(total(q.parts, "backlog")) },
-  { title: "Leased", numeric: true, optional: true, cell: (q) => !q.error && count(total(q.parts, "leased")) },
-  { title: "State", optional: true, cell: (q) => !q.error && (q.settings.paused ? badge("paused", "warn") : "active") },
+  { title: "Ready", numeric: true, optional: true, cell: (q) => !q.error && count(total(q.parts, "ready")) },
+  { title: "Oldest ready", numeric: true, optional: true, cell: (q) => !q.error && oldestReady(q) },
+  { title: "Running", numeric: true, optional: true, cell: (q) => !q.error && count(total(q.parts, "leased")) },
+  { title: "Workers", numeric: true, optional: true, cell: (q) => !q.error && workerCount(q) },
+  { title: "State", optional: true, cell: (q) => !q.error && condition(q) },
   { title: "Dead letters", numeric: true, cell: (q) => !q.error && (q.deadLetters ? badge(count(q.deadLetters), "bad") : 0) },
 ];
 
@@ -96,36 +101,14 @@ async function showQueue({ root, signal }, name) {
       ],
     }),
     summary,
+    jobCard(queue, summary.refresh),
     deadLetters(queue, signal, summary.refresh));
 }
 
-/** @param {any} state */
-function progress({ parts, shards, redriven, settings, deadLetters }) {
-  const [removed, dying] = [total(parts, "removed"), total(parts, "dying")];
-  const has = (/** @type {string} */ flag) => parts.some((/** @type {any} */ p) => p[flag]);
-  /** @param {string} title @param {string} field @param {boolean} [optional] */
-  const counter = (title, field, optional) => ({ title, numeric: true, optional, cell: (/** @type {any} */ s) => count(s[field] ?? 0) });
-  return [
-    settings.paused && notice("warn", "The queue is paused, so workers get no records."),
-    has("atLimit") && notice("warn", "New records wait, because too many are unfinished. ",
-      has("lowOnSpace") ? "A shard has little space left for its groups and queues: delete those that are unused." : "Add workers, or raise the limit in the settings."),
-    removed > 0n && notice("warn", `Retention, compaction or a trim removed ${plural(removed, "unfinished record")}.`),
-    figures([
-      ["Backlog", count(total(parts, "backlog")), redriven?.backlog && `${count(redriven.backlog)} redriven`],
-      ["Leased", count(total(parts, "leased"))],
-      ["Delayed", count(total(parts, "delayed"))],
-      ["Dead letters", count(deadLetters ?? 0), dying > 0n && `${count(dying)} more being stored`],
-    ]),
-    h("div", { class: "columns" },
-      card("Shards", table("Shards", [
-        { title: "Shard", cell: (/** @type {any} */ s) => [h("span", {}, s.shard ?? 0), s.atLimit && badge("at limit", "warn")] },
-        counter("Finished below", "position"), counter("Next offset", "tail", true), counter("Backlog", "backlog"), counter("Leased", "leased"),
-      ], shards)),
-      card("Settings", facts([
-        ["Lease", duration(settings.lease)], ["Attempts", count(settings.maxAttempts)], ["Unfinished records per shard", count(settings.maxUnfinished)],
-        ["Job timeout", settings.jobTimeout ? duration(settings.jobTimeout) : "none"], ["Order", settings.ordered ? "by key" : "none"],
-      ]))),
-  ];
+/** @param {string} text */
+function parseRate(text) {
+  if (!/^\d{1,9}(\.\d+)?$/.test(text.trim())) throw new Error("Enter a number such as 100 or 0.5.");
+  return Number(text);
 }
 
 /** @param {any} [settings] @returns {import("../lib/form.js").Field[]} */
@@ -133,8 +116,12 @@ function settingsFields(settings = {}) {
   return [
     { name: "lease", label: "Lease", half: true, placeholder: "30s", value: exactDuration(settings.lease), parse: parseDuration, hint: "How long to wait for a silent worker." },
     { name: "maxAttempts", label: "Attempts", half: true, placeholder: "5", value: String(settings.maxAttempts ?? ""), parse: parseCount, hint: "Then a record becomes a dead letter." },
-    { name: "maxUnfinished", label: "Unfinished records per shard", placeholder: "10000", value: String(settings.maxUnfinished ?? ""), parse: parseCount, hint: "At this limit new records wait." },
-    { name: "jobTimeout", label: "Job timeout", placeholder: "none", value: exactDuration(settings.jobTimeout), parse: parseDuration, hint: "The longest time for one attempt. 0s removes the limit." },
+    { name: "maxUnfinished", label: "Unfinished records per shard", half: true, placeholder: "10000", value: String(settings.maxUnfinished ?? ""), parse: parseCount, hint: "At this limit new records wait." },
+    { name: "jobTimeout", label: "Job timeout", half: true, placeholder: "none", value: exactDuration(settings.jobTimeout), parse: parseDuration, hint: "The longest time for one attempt. 0s removes the limit." },
+    { name: "retryDelay", label: "Retry delay", half: true, placeholder: "set by workers", value: exactDuration(settings.retryDelay), parse: parseDuration, hint: "It doubles with each failure. 0s removes it." },
+    { name: "maxRetryDelay", label: "Longest retry delay", half: true, value: exactDuration(settings.maxRetryDelay), parse: parseDuration, hint: "0s means 256 times the retry delay." },
+    { name: "rateLimit", label: "Rate limit", half: true, placeholder: "none", value: String(settings.rateLimit ?? ""), parse: parseRate, hint: "Deliveries a second. 0 removes the limit." },
+    { name: "outageGrace", label: "Outage grace period", half: true, value: exactDuration(settings.outageGrace), parse: parseDuration, hint: "How long to probe when all jobs fail. 0s turns that off." },
     { name: "ordered", label: "Order by key", type: "checkbox", value: Boolean(settings.ordered), hint: "The jobs of one key run one at a time and in order." },
   ];
 }

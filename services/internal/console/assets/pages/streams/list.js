@@ -4,7 +4,7 @@
 import { call } from "../../lib/api.js";
 import { fill, h } from "../../lib/dom.js";
 import { search } from "../../lib/form.js";
-import { count, size } from "../../lib/format.js";
+import { count, duration, size } from "../../lib/format.js";
 import { href, remember } from "../../lib/router.js";
 import { pagedTable } from "../../lib/table.js";
 import { badge, button, command, empty, header, tabs, when } from "../../lib/ui.js";
@@ -26,6 +26,7 @@ const columns = [
   { title: "Size", numeric: true, cell: (s) => size(s.contents.bytes) },
   { title: "Last append", optional: true, cell: (s) => when(s.contents.lastAppendTime) },
   { title: "Retention", optional: true, cell: (s) => retention(s.stream.effective) },
+  { title: "Expires", optional: true, cell: ({ stream }) => (stream.ttl ? `${duration(stream.ttl)} after last use` : stream.expireTime ? when(stream.expireTime) : "never") },
 ];
 
 /** @param {"Streams" | "Namespaces"} active */

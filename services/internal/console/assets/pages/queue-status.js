@@ -1,0 +1,83 @@
+// @ts-check
+// The figures, workers and settings of a queue. Each function takes the queue's description.
+
+import { visible } from "../lib/bytes.js";
+import { h } from "../lib/dom.js";
+import { absent, compact, count, duration, plural, time } from "../lib/format.js";
+import { total } from "../lib/progress.js";
+import { table } from "../lib/table.js";
+import { badge, card, facts, figures, notice } from "../lib/ui.js";
+
+/** Returns a timestamp of the parts that have it, in milliseconds. @param {any[]} parts @param {string} field */
+function times(parts, field) {
+  return parts.filter((p) => p[field]).map((p) => Date.parse(p[field]));
+}
+
+/** @param {any} state */
+export function condition({ parts, settings, activity }) {
+  if (settings.paused) return badge("paused", "warn");
+  if (activity && !activity.workers && !activity.partial && total(parts, "leased") === 0n) return badge("no workers", total(parts, "ready") > 0n ? "bad" : "plain");
+  if (times(parts, "probingUntil").length > 0) return badge("probing", "bad");
+  return activity?.workers || total(parts, "leased") > 0n ? badge("active", "good") : badge("unknown");
+}
+
+/** @param {any} state */
+export function oldestReady({ parts }) {
+  const since = times(parts, "oldestReadyTime");
+  return since.length > 0 ? duration(Math.max(0, Math.round((Date.now() - Math.min(...since)) / 1000))) : absent;
+}
+
+/** @param {any} state */
+export function workerCount({ activity }) {
+  return activity ? count(activity.workers ?? 0) + (activity.partial ? " or more" : "") : absent;
+}
+
+/** @param {any} state */
+function activityCard(state) {
+  const { workers = 0, workerNames = [], deliveredRate = 0, doneRate = 0, failedRate = 0, partial } = state.activity;
+  const rate = (/** @type {number} */ n) => `${compact(n)}/s`;
+  return card("Activity", h("div", { class: "stack" },
+    facts([["Workers", workerCount(state)], ["Deliveries", rate(deliveredRate)], ["Completions", rate(doneRate)], ["Failures", rate(failedRate)]]),
+    workers > 0 && h("pre", { class: "value", tabindex: 0 },
+      workerNames.map(visible).join(", "), workers > workerNames.length && ` and ${count(workers - workerNames.length)} more`),
+    h("p", { class: "muted" }, "The rates cover the last minute.", partial && " Some brokers did not report, so the figures may be too low.")), condition(state));
+}
+
+/** @param {any} state */
+export function progress(state) {
+  const { parts, shards, redriven, settings, deadLetters, outageGrace } = state;
+  const probing = times(parts, "probingUntil");
+  const [removed, dying] = [total(parts, "removed"), total(parts, "dying")];
+  const has = (/** @type {string} */ flag) => parts.some((/** @type {any} */ p) => p[flag]);
+  /** @param {string} title @param {string} field @param {boolean} [optional] */
+  const counter = (title, field, optional) => ({ title, numeric: true, optional, cell: (/** @type {any} */ s) => count(s[field] ?? 0) });
+  return [
+    settings.paused && notice("warn", "The queue is paused, so workers get no records."),
+    probing.length > 0 && notice("bad", "All recent jobs have failed, so the queue only probes. ",
+      `It counts no attempts until a job succeeds, or until ${time(Math.max(...probing))}.`),
+    has("atLimit") && notice("warn", "New records wait, because too many are unfinished. ",
+      has("lowOnSpace") ? "A shard has little space left for its groups and queues: delete those that are unused." : "Add workers, or raise the limit in the settings."),
+    removed > 0n && notice("warn", `Retention, compaction or a trim removed ${plural(removed, "unfinished record")}.`),
+    figures([
+      ["Backlog", count(total(parts, "backlog")), redriven?.backlog && `${count(redriven.backlog)} redriven`],
+      ["Ready", count(total(parts, "ready")), [total(parts, "ready") > 0n && `oldest for ${oldestReady(state)}`, has("estimated") && " (some may be delayed)"]],
+      ["Running", count(total(parts, "leased"))],
+      ["Retrying", count(total(parts, "retrying"))],
+      ["Delayed", count(total(parts, "delayed") - total(parts, "retrying"))],
+      ["Dead letters", count(deadLetters ?? 0), dying > 0n && `${count(dying)} more being stored`],
+    ]),
+    state.activity && activityCard(state),
+    h("div", { class: "columns" },
+      card("Shards", table("Shards", [
+        { title: "Shard", cell: (/** @type {any} */ s) => [h("span", {}, s.shard ?? 0), s.atLimit && badge("at limit", "warn")] },
+        counter("Finished below", "position"), counter("Next offset", "tail", true), counter("Backlog", "backlog"), counter("Running", "leased"),
+      ], shards)),
+      card("Settings", facts([
+        ["Lease", duration(settings.lease)], ["Attempts", count(settings.maxAttempts)], ["Unfinished records per shard", count(settings.maxUnfinished)],
+        ["Job timeout", settings.jobTimeout ? duration(settings.jobTimeout) : "none"], ["Order", settings.ordered ? "by key" : "none"],
+        ["Retry delay", settings.retryDelay ? duration(settings.retryDelay) : "set by workers"],
+        settings.maxRetryDelay && ["Longest retry delay", duration(settings.maxRetryDelay)],
+        ["Rate limit", settings.rateLimit ? `${compact(settings.rateLimit)}/s` : "none"], ["Outage grace period", outageGrace ? duration(outageGrace) : "none"],
+      ]))),
+  ];
+}
