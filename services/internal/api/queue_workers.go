@@ -19,6 +19,8 @@ const (
 	rateSlots, rateSlot = 12, 5 * time.Second
 	// A broker tracks this many queues. Workers and jobs count as entries.
 	maxTrackedQueues, maxTrackedEntries, maxEntriesPerQueue = 10_000, 100_000, 10_000
+	// trackedPerReceive is how many jobs of one response show that their worker is busy. An extension adds any other.
+	trackedPerReceive = 16
 )
 
 // BrokerActivity is what one broker has seen of a queue's workers.
@@ -149,7 +151,7 @@ func (t *workerTracker) receive(ref queue.Ref, name string, receive func() ([]De
 			w.receives, w.seen = w.receives-1, now
 		}
 		q.counts(now).Delivered += float64(len(got))
-		for i := range got {
+		for i := max(len(got)-trackedPerReceive, 0); i < len(got); i++ {
 			d := &got[i]
 			t.hold(q, jobKeyOf(&d.Receipt), heldJob{name, d.Lease, now.Add(d.Lease)})
 		}

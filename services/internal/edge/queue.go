@@ -198,26 +198,43 @@ func queueShardOut(s api.QueueShard) *varvev1.QueueShard {
 	return m
 }
 
-func queueRecordOut(r *api.QueueRecord) *varvev1.Record {
-	return &varvev1.Record{
-		Key: r.Key, Value: r.Value, Headers: each(r.Headers, headerOut), Offset: new(uint64(r.Offset)),
-		AppendTime: timeOut(r.AppendTime), CreateTime: timestamppb.New(batch.PortableTime(r.Time)),
-	}
+// queueRecordMessages are the messages of one record, which are allocated together.
+type queueRecordMessages struct {
+	record            varvev1.Record
+	offset            uint64
+	appended, created timestamppb.Timestamp
+}
+
+func (m *queueRecordMessages) fill(r *api.QueueRecord) *varvev1.Record {
+	appended, created := r.AppendTime.Time(), batch.PortableTime(r.Time)
+	m.appended.Seconds, m.appended.Nanos = appended.Unix(), int32(appended.Nanosecond())
+	m.created.Seconds, m.created.Nanos = created.Unix(), int32(created.Nanosecond())
+	m.offset = uint64(r.Offset)
+	m.record = varvev1.Record{Key: r.Key, Value: r.Value, Headers: each(r.Headers, headerOut), Offset: &m.offset, AppendTime: &m.appended, CreateTime: &m.created}
+	return &m.record
 }
 
 func deliveriesOut(deliveries []api.Delivery, stream meta.StreamName, group string) []*varvev1.Delivery {
-	return each(deliveries, func(d api.Delivery) *varvev1.Delivery {
-		return &varvev1.Delivery{
-			Record: queueRecordOut(&d.Record), Shard: d.Shard, Receipt: d.Receipt.Encode(stream, group),
-			Attempt: uint32(d.Receipt.Attempt), Lease: durationpb.New(d.Lease), Redriven: d.Receipt.Redriven, Alone: d.Alone,
-			JobTimeout: durationIfSet(d.JobTimeout),
+	n := len(deliveries)
+	out, messages, records := make([]*varvev1.Delivery, n), make([]varvev1.Delivery, n), make([]queueRecordMessages, n)
+	var lease *durationpb.Duration
+	for i := range deliveries {
+		d := &deliveries[i]
+		if i == 0 || d.Lease != deliveries[i-1].Lease {
+			lease = durationpb.New(d.Lease)
 		}
-	})
+		messages[i] = varvev1.Delivery{
+			Record: records[i].fill(&d.Record), Shard: d.Shard, Receipt: d.Receipt.Encode(stream, group),
+			Attempt: uint32(d.Receipt.Attempt), Lease: lease, Redriven: d.Receipt.Redriven, Alone: d.Alone, JobTimeout: durationIfSet(d.JobTimeout),
+		}
+		out[i] = &messages[i]
+	}
+	return out
 }
 
 func deadLetterOut(l api.DeadLetter) *varvev1.DeadLetter {
 	return &varvev1.DeadLetter{
-		Id: uint64(l.ID), Record: queueRecordOut(&l.Record), Shard: l.Shard, Attempts: uint32(l.Attempts), Reason: l.Reason,
+		Id: uint64(l.ID), Record: new(queueRecordMessages).fill(&l.Record), Shard: l.Shard, Attempts: uint32(l.Attempts), Reason: l.Reason,
 		DeadTime: timeOut(l.Time), Omitted: l.Omitted,
 	}
 }

@@ -2,6 +2,7 @@ package edge
 
 import (
 	"context"
+	"slices"
 
 	"google.golang.org/protobuf/types/known/durationpb"
 
@@ -34,6 +35,7 @@ func (s *queueService) CallQueueShard(ctx context.Context, r *varvev1.CallQueueS
 	}
 	how.Action, how.Duration, how.Reason = api.QueueAction(r.GetAction()), r.GetDuration().AsDuration(), r.GetReason()
 	how.UseBackoff = switchIn(r.UseBackoff)
+	how.Receipts = slices.Grow(how.Receipts, len(r.GetReceipts()))
 	for _, text := range r.GetReceipts() {
 		receipt, _ := api.ParseReceipt(text, name, q.Group) // A malformed receipt is zero, and so it is stale.
 		how.Receipts = append(how.Receipts, receipt)
@@ -76,6 +78,7 @@ func (f *forwarder) CallQueueShard(ctx context.Context, c api.QueueCall) (api.Qu
 		Count: out.GetCount(), Next: meta.Offset(out.GetNext()), Status: queueShardIn(out.GetStatus(), out.GetSettings()),
 		Streak: streakIn(out.GetStreak()), Keys: out.GetKeys(), Wait: out.GetWait().AsDuration(), Job: jobIn(out.GetJob()),
 	}
+	reply.Deliveries = slices.Grow(reply.Deliveries, len(out.GetDeliveries()))
 	for _, d := range out.GetDeliveries() {
 		receipt, err := api.ParseReceipt(d.GetReceipt(), q.Stream, q.Group)
 		if err != nil {

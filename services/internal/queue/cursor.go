@@ -42,6 +42,11 @@ func (m *machine) peek(now meta.Micros, tail meta.Offset) (meta.Offset, bool) {
 	}
 }
 
+// candidates estimates how many records a take could lease.
+func (m *machine) candidates(tail meta.Offset) int {
+	return len(m.ready) + int(min(tail-min(m.cursor, tail), MaxRecords))
+}
+
 // atCursor reports whether peek has returned the cursor.
 func (m *machine) atCursor() bool { return len(m.unkeyed)+len(m.ready) == 0 }
 

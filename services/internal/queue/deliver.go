@@ -212,7 +212,7 @@ func (l *lane) leaseFromPages(b *gathering) (pageRequest, error) {
 			continue
 		}
 		if !m.permitted(now) {
-			return pageRequest{permits: min(limit, len(m.ready)+int(min(st.Tail-min(m.cursor, st.Tail), MaxRecords)))}, nil
+			return pageRequest{permits: min(limit, m.candidates(st.Tail))}, nil
 		}
 		r := m.lease(now)
 		if letter.HeadersDropped {
@@ -220,6 +220,9 @@ func (l *lane) leaseFromPages(b *gathering) (pageRequest, error) {
 			continue
 		}
 		r.Incarnation, r.Shard, r.Redriven = l.queue.Incarnation, l.id.Shard, l.id.Stream.Internal()
+		if *out == nil {
+			*out = make([]Delivery, 0, min(limit, 1+m.candidates(st.Tail)))
+		}
 		*out = append(*out, Delivery{Record: letter.Record, Receipt: r, Lease: m.firstLease(), JobTimeout: settings.JobTimeout, Alone: alone})
 		b.space -= letter.Size()
 		b.ticket = 0

@@ -163,7 +163,7 @@ func (m *machine) settle(now meta.Micros, r Receipt, how *Settlement) (ticket, b
 	}
 	m.leases--
 	if len(m.settled) >= remembered {
-		m.settled, m.older = map[uint64]settledLease{}, m.settled
+		m.settled, m.older = make(map[uint64]settledLease, remembered), m.settled
 	}
 	m.settled[r.Serial] = lease
 	switch how.Action {
