@@ -50,7 +50,7 @@ type Hold struct {
 	Failed      bool // The records were postponed because of a failure that costs no attempt.
 }
 
-// KeyLocks are the keys of an ordered queue that belong to its redriven records for now.
+// KeyLocks are the keys of an ordered queue that its redriven records have locked.
 type KeyLocks struct {
 	Origin, Version uint64   // Among the locks of one origin, those with the higher version are newer.
 	Keys            []uint64 // Sorted hashes.

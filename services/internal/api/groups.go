@@ -246,7 +246,10 @@ func (s Groups) listPositions(ctx context.Context, p access.Principal, r Positio
 			})
 		}
 	}
-	return positions, counts.Wait()
+	if err := counts.Wait(); err != nil && group != "" { // One queue must not hide the positions of all groups.
+		return nil, err
+	}
+	return positions, nil
 }
 
 func positionsOf(id meta.ShardID, stored broker.Positions) []Position {

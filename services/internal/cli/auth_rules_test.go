@@ -31,7 +31,7 @@ func callRules() [][2]string {
 		{"read:a/b", "Read ReadSession LocateSegments CheckTail Fetch"},
 		{"consume:a/b", "CommitPositions ListPositions"},
 		{"consume:a/b", "JoinGroup Heartbeat LeaveGroup CommitShards StampCommits GetProgress DescribeGroup DeleteGroup"},
-		{"consume:a/b", "Receive Ack Nack Extend Reject ConfigureQueue DescribeQueue DeleteQueue"},
+		{"consume:a/b", "GetJob CancelJob Receive Ack Nack Extend Reject ConfigureQueue DescribeQueue DeleteQueue"},
 		{"consume:a/b", "ListDeadLetters RedriveDeadLetters DiscardDeadLetters"},
 		{"read:a/b", "GetKey BatchKeys ListKeys WatchKeys"},
 		{"append:a/b", "PutKey DeleteKey"},

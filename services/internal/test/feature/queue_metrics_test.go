@@ -255,6 +255,8 @@ func TestALagThatCannotBeCountedIsAnError(t *testing.T) {
 		_, err = n.Client.Consumers.GetProgress(w.ctx, request)
 		nodetest.Refused(t, err, varvev1.Reason_REASON_UNAVAILABLE)
 		_, err = n.Client.Groups.ListPositions(w.ctx, &varvev1.ListPositionsRequest{Stream: jobsStream})
+		w.ok(err)
+		_, err = n.Client.Groups.ListPositions(w.ctx, &varvev1.ListPositionsRequest{Stream: jobsStream, Group: new("workers")})
 		nodetest.Refused(t, err, varvev1.Reason_REASON_UNAVAILABLE)
 		end()
 		w.Advance(time.Minute)
