@@ -119,3 +119,63 @@ func TestANewLeaderRepeatsTheAnswerToAnAck(t *testing.T) {
 		}
 	}
 }
+
+func TestANewLeaderRefusesTheLateAckOfACancelledJob(t *testing.T) {
+	s := newStepper(Settings{})
+	d := s.add(0)
+	r := s.lease(s.now)
+	s.now += micros(time.Hour)
+	s.tick(s.now)
+	s.commit()
+	s.cancel(s.now, d)
+	s.commit()
+	s.state.Epoch++
+	s.elect()
+	if _, ok := s.settle(s.now, r, &Settlement{Action: Ack}); ok {
+		t.Error("the ack of an expired lease is accepted, although its job was cancelled")
+	}
+}
+
+func TestPostponedJobsTakeTurnsWithDueOnes(t *testing.T) {
+	const postponed = 5
+	s := newStepper(Settings{})
+	for range postponed {
+		s.add(0)
+		s.settle(s.now, s.lease(s.now), &Settlement{Action: Postpone, Duration: time.Second})
+	}
+	for range 4000 {
+		s.add(s.now + micros(time.Minute))
+	}
+	s.commit()
+	s.now += micros(time.Hour)
+	s.tick(s.now)
+	var turns []int
+	for n := 0; len(turns) < postponed; n++ {
+		if offset, ok := s.peek(s.now, s.state.Tail); !ok {
+			t.Fatal("no job is available")
+		} else if offset < postponed {
+			turns = append(turns, n)
+		}
+		s.settle(s.now, s.lease(s.now), &Settlement{Action: Ack})
+		s.commit()
+	}
+	if slices.Max(turns) > 2*postponed {
+		t.Errorf("the postponed jobs are the deliveries %v, want every second one", turns)
+	}
+}
+
+func TestPostponedJobNoLongerRunsAlone(t *testing.T) {
+	s := newStepper(Settings{})
+	s.add(0)
+	for range 2 {
+		s.lease(s.now)
+		s.now += micros(time.Hour)
+		s.tick(s.now)
+		s.commit()
+	}
+	s.settle(s.now, s.lease(s.now), &Settlement{Action: Postpone})
+	s.commit()
+	if s.alone(0) {
+		t.Error("the job must still run alone, although its last worker has survived it")
+	}
+}
