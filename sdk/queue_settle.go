@@ -26,7 +26,7 @@ const (
 // finish settles a job according to its handler's result. Lapsed says that the worker has stopped the handler,
 // because it could not extend the lease.
 func (w *worker) finish(ctx context.Context, j *Job, result error, lapsed bool) {
-	if result == nil {
+	if result == nil && !lapsed { // A handler that was stopped may return nil without having finished.
 		w.finished <- j
 		return
 	}

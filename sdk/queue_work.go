@@ -88,8 +88,8 @@ func (v *verdict) Unwrap() error { return v.err }
 // attempt, and returns nil. It retries while the cluster is unavailable. It returns an error if
 // the stream is deleted, the client is closed, or the queue cannot be used.
 //
-// A lease that cannot be extended in time counts as lost. If the cluster was unavailable, the lease may still be
-// valid afterwards. A success is then acknowledged, and a failure costs no attempt.
+// A lease that cannot be extended in time counts as lost. The job is then delivered again, even if its handler
+// returns nil. If the cluster was unavailable, that costs no attempt.
 //
 // A handler that still runs 1.5 seconds after the job timeout is abandoned: its attempt has failed, it no longer
 // counts toward Concurrency, and Work waits for it for at most 30 seconds more. Without a job timeout and with a

@@ -132,7 +132,7 @@ var rooms = []room{
 	{path: "loadtest/peers/internal/franz", may: []string{"loadtest/driver", "loadtest/peers"}},
 	{path: "loadtest/peers/kafka", tests: []string{"sdk", "infra/apt", "infra/server", "loadtest/peers/internal/..."}},
 	{path: "loadtest/peers/kafkaload", may: []string{"loadtest/peers/internal/...", "loadtest/check", "loadtest/internal/kafkacheck"}},
-	{path: "loadtest/peers/race", may: []string{"infra/server", "loadtest/...", "wal/vfs"}, tests: []string{"sdk/..."}},
+	{path: "loadtest/peers/race", may: []string{"infra/server", "loadtest/...", "wal/vfs"}, tests: []string{"sdk/...", "infra/gotest"}},
 	{path: "infra", may: []string{"infra/apt", "infra/conda", "infra/minio", "infra/versity", "infra/store", "infra/gotest", "infra/seaweedfs", "infra/server"}},
 	{path: "infra/store", may: []string{"infra/loopback"}, tests: []string{"infra/minio", "infra/versity"}},
 	{path: "infra/stack", may: []string{"infra/minio", "infra/server", "loadtest/cluster"}},

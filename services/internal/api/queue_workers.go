@@ -48,11 +48,11 @@ type workerTracker struct {
 }
 
 type trackedQueue struct {
-	workers map[string]*trackedWorker
-	jobs    map[jobKey]heldJob
-	slots   [rateSlots]rateCounts
-	used    time.Time
-	refused time.Time // When there was last no space for a worker.
+	workers     map[string]*trackedWorker
+	jobs        map[jobKey]heldJob
+	slots       [rateSlots]rateCounts
+	began, used time.Time
+	refused     time.Time // When there was last no space for a worker.
 }
 
 type trackedWorker struct {
@@ -105,7 +105,7 @@ func (t *workerTracker) update(ref queue.Ref, f func(q *trackedQueue, now time.T
 		} else if t.queues == nil {
 			t.queues = map[queue.Ref]*trackedQueue{}
 		}
-		q = &trackedQueue{workers: map[string]*trackedWorker{}, jobs: map[jobKey]heldJob{}}
+		q = &trackedQueue{began: now, workers: map[string]*trackedWorker{}, jobs: map[jobKey]heldJob{}}
 		t.queues[ref] = q
 	}
 	q.used = now
@@ -219,7 +219,7 @@ func (t *workerTracker) activity(ref queue.Ref) (a BrokerActivity) {
 	}
 	a.Holders, a.Partial = slices.Collect(maps.Keys(holders)), now.Sub(q.refused) < queue.MaxWait
 	first := q.counts(now).number - (rateSlots - 1)
-	period := now.Sub(time.Unix(0, first*int64(rateSlot)))
+	period := min(now.Sub(time.Unix(0, first*int64(rateSlot))), max(now.Sub(q.began), rateSlot))
 	for _, s := range q.slots {
 		if s.number >= first {
 			a.add(s.QueueRates, 1/period.Seconds())

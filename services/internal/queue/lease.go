@@ -172,12 +172,19 @@ func (m *machine) settle(now meta.Micros, r Receipt, how *Settlement) (ticket, b
 		m.store(s, entry.Done, 0)
 	case Nack:
 		s.reason, s.reported, s.expiries = how.Reason, true, 0
+		// A worker of an earlier release, which sets no UseBackoff, also reports a failure when an outage of the
+		// cluster has made it stop the job.
+		if how.UseBackoff == 0 && r.Epoch < m.term.Epoch && now-grantTime(s.serial) >= micros(millis(s.millis)) {
+			m.postpone(s, now+micros(m.retryDelay(s, how)), true)
+			break
+		}
 		m.noteFailure(now, s)
 		m.fail(now, s, m.retryDelay(s, how))
 	case Reject:
 		s.reason = how.Reason
 		m.store(s, (s.failures+1)|rejected, 0)
 	case Postpone:
+		s.reported, s.expiries = true, 0
 		m.jobs = true // The caller has seen the feature, which this broker may not have yet.
 		m.postpone(s, now+micros(how.Duration), false)
 	default:
@@ -189,7 +196,8 @@ func (m *machine) settle(now meta.Micros, r Receipt, how *Settlement) (ticket, b
 
 // ackedBefore reports whether an earlier leader has finished the record of one of its leases. Its answer may be lost.
 func (m *machine) ackedBefore(r Receipt) bool {
-	return m.jobs && r.Epoch < m.term.Epoch && r.Offset >= m.initial.Start && m.initial.nextUnfinished(r.Offset) != r.Offset
+	return m.jobs && r.Epoch < m.term.Epoch && r.Offset >= m.initial.Start && m.initial.nextUnfinished(r.Offset) != r.Offset &&
+		!slices.ContainsFunc(m.initial.Position.Queue.Jobs.Cancelled, func(d entry.Due) bool { return d.Offset == r.Offset })
 }
 
 // expire ends a lease whose time is over.

@@ -15,7 +15,7 @@ const MaxCancelled = 50_000
 
 // Job returns the status of the job at an offset of a shard. With [OpCancel] instead of [OpLookup], it first
 // cancels the job if that is still possible.
-func (s *Service) Job(ctx context.Context, q Ref, op Op, shard uint32, offset meta.Offset) (JobStatus, error) {
+func (s *Service) Job(ctx context.Context, q Ref, op Op, shard uint32, offset meta.Offset) (_ JobStatus, err error) {
 	c := Call{Op: op, Queue: q, Shard: q.shard(shard), Source: shard, From: offset}
 	reply, err := s.host.Route(ctx, c)
 	if reply.Missing { // The shard may be newer than the queue.
@@ -26,7 +26,13 @@ func (s *Service) Job(ctx context.Context, q Ref, op Op, shard uint32, offset me
 			reply, err = s.host.Route(ctx, c)
 		}
 	}
-	job := reply.Job
+	// A job is in its next place before it leaves the last, so this order finds one that moves meanwhile.
+	job, places := reply.Job, []uint32{lettersShard, redrivenShard, lettersShard}
+	defer func() {
+		if err != nil && job.State == JobCancelled && op == OpCancel {
+			err = meta.Errorf(meta.ErrUnknown, "%s: the job is cancelled, but a redriven copy of it may not be; try again: %v", q, err)
+		}
+	}()
 	switch {
 	case err != nil:
 		return job, err
@@ -35,6 +41,8 @@ func (s *Service) Job(ctx context.Context, q Ref, op Op, shard uint32, offset me
 	case job.State == 0:
 		return job, meta.Errorf(meta.ErrNotFound, "shard %d of stream %s has no committed record at offset %d: pass the position that the append returned",
 			shard, q.Stream, offset)
+	case job.State == JobCancelled && op == OpCancel: // After a reset or a restore, it may have a redriven copy too.
+		places = []uint32{redrivenShard}
 	case job.State != JobDone && job.State != JobRemoved:
 		return job, nil
 	}
@@ -43,8 +51,7 @@ func (s *Service) Job(ctx context.Context, q Ref, op Op, shard uint32, offset me
 	} else if err != nil {
 		return JobStatus{}, err
 	}
-	// A job is in its next place before it leaves the last, so this order finds one that moves meanwhile.
-	for _, c.Shard.Shard = range []uint32{lettersShard, redrivenShard, lettersShard} {
+	for _, c.Shard.Shard = range places {
 		reply, err = s.host.Route(ctx, c)
 		if reply.Job.State == JobCancelled { // The copy is trimmed soon, so the source shard must remember this.
 			_, err = s.host.Route(ctx, Call{Op: OpNoteCancelled, Queue: q, Shard: q.shard(shard), From: offset})

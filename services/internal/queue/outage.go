@@ -149,8 +149,8 @@ func (m *machine) unpark(now meta.Micros, force bool) bool {
 		case s == nil || s.state != parked:
 		case !m.parks(now, s) || s.failures >= m.settings.MaxAttempts:
 			m.place(now, s)
-		case (force || o.postponedTurn && s.yields() && !m.probing(now)) && len(m.ready) == 0:
-			s.state, m.ready = available, append(m.ready, s.offset)
+		case force && len(m.ready) == 0, o.postponedTurn && s.yields() && !m.probing(now):
+			s.state, m.ready, o.postponedTurn = available, insert(m.ready, s.offset), false
 		default:
 			return len(o.parked) < before
 		}

@@ -243,7 +243,7 @@ func (s *simulation) settle() {
 		if action == Postpone && !s.state.Jobs || action == Ack && s.settings.Options.Policy.OutageMillis != 0 && s.now/2e6%2 == 0 {
 			action = Nack
 		}
-		s.settleLease(s.leases[s.random.IntN(len(s.leases))], Settlement{Action: action, Duration: time.Duration(s.random.IntN(3)) * time.Second})
+		s.settleLease(s.leases[s.random.IntN(len(s.leases))], Settlement{Action: action, UseBackoff: Off, Duration: time.Duration(s.random.IntN(3)) * time.Second})
 	}
 }
 

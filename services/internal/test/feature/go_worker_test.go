@@ -73,7 +73,7 @@ func TestGoWorkerOutlastsABroker(t *testing.T) {
 func TestGoWorkerAndProducerOutlastAnOutage(t *testing.T) {
 	withQueue(t, 1, func(t *testing.T, w *queueWorld) {
 		w.configure(sdk.QueueSettings{Lease: 15 * time.Second, MaxAttempts: 1})
-		w.add(0, "ends in the outage", "obeys its context", "ignores its context")
+		w.add(0, "ends in the outage", "obeys its context", "returns nil when it is stopped")
 		var starts [4]atomic.Int32
 		defer w.startGoWorker(func(ctx context.Context, j *sdk.Job) error {
 			switch n := starts[j.Offset].Add(1); {
@@ -81,8 +81,8 @@ func TestGoWorkerAndProducerOutlastAnOutage(t *testing.T) {
 				time.Sleep(2 * time.Second)
 			case j.Offset == 1 && n == 1:
 				return takeTime(ctx, time.Hour)
-			case j.Offset == 2:
-				time.Sleep(80 * time.Second)
+			case j.Offset == 2 && n == 1:
+				<-ctx.Done()
 			}
 			return nil
 		}, sdk.WorkOptions{Concurrency: 8})()
@@ -96,7 +96,7 @@ func TestGoWorkerAndProducerOutlastAnOutage(t *testing.T) {
 		w.Start()
 		w.ok(p.Close(w.ctx))
 		time.Sleep(45 * time.Second)
-		for offset, want := range []int32{1, 2, 1, 1} {
+		for offset, want := range []int32{1, 2, 2, 1} {
 			if s, err := w.Status(w.ctx, sdk.Position{Offset: uint64(offset)}); s.State != sdk.JobDone || starts[offset].Load() != want {
 				t.Errorf("job %d is %s (error %v) after %d starts, want done after %d", offset, s.State, err, starts[offset].Load(), want)
 			}

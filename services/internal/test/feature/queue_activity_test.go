@@ -53,8 +53,8 @@ func TestActivityAddsUpTheWorkersOfAllBrokers(t *testing.T) {
 		}
 		time.Sleep(30 * time.Second)
 		a := w.hasWorkers("idle long")
-		if got := [...]int{int(a.GetDeliveredRate() * 61), int(a.GetDoneRate() * 61), int(a.GetFailedRate() * 61)}; got != [...]int{6, 3, 1} {
-			t.Errorf("delivered, done and failed jobs in a minute = %v, want [6 3 1]", got)
+		if got := [...]int{int(a.GetDeliveredRate() * 33), int(a.GetDoneRate() * 33), int(a.GetFailedRate() * 33)}; got != [...]int{6, 3, 1} {
+			t.Errorf("delivered, done and failed jobs in half a minute = %v, want [6 3 1]", got)
 		}
 		w.Advance(3 * time.Minute)
 		ok(second.Extend(w.ctx, &varvev1.ExtendRequest{Stream: jobsStream, Group: "workers", Receipts: long, Worker: "long", Lease: durationpb.New(5 * time.Minute)}))

@@ -10,8 +10,6 @@ import (
 	"testing"
 	"time"
 
-	"google.golang.org/protobuf/types/known/durationpb"
-
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/sdk"
@@ -162,12 +160,6 @@ func (w *queueWorld) set(s *varvev1.QueueSettings) {
 	w.T.Helper()
 	w.configure(sdk.QueueSettings{})
 	_, err := w.Any().Client.Queues.ConfigureQueue(w.ctx, &varvev1.ConfigureQueueRequest{Stream: jobsStream, Group: "workers", Settings: s})
-	w.ok(err)
-}
-
-func (w *queueWorld) postpone(j *sdk.Job, d time.Duration) {
-	w.T.Helper()
-	_, err := w.Any().Client.Queues.Nack(w.ctx, &varvev1.NackRequest{Stream: jobsStream, Group: "workers", Receipts: []string{j.Receipt}, Postpone: true, Delay: durationpb.New(d)})
 	w.ok(err)
 }
 

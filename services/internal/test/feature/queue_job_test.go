@@ -18,7 +18,7 @@ func TestJobsAreFoundAndCancelledByTheirPosition(t *testing.T) {
 		w.put(0, jobRecord("", "6", time.Minute), jobRecord("", "7", time.Minute))
 		jobs := w.expect("0#1 1#1 2#1 3#1 4#1 5#1")
 		w.ok(errors.Join(jobs[0].Ack(w.ctx), jobs[2].Nack(w.ctx, time.Minute, ""), jobs[3].Reject(w.ctx, ""), jobs[4].Reject(w.ctx, "")))
-		w.postpone(jobs[5], time.Minute)
+		w.ok(jobs[5].Postpone(w.ctx, time.Minute))
 		_, err = w.Redrive(w.ctx, 1)
 		w.ok(err)
 		w.put(0, jobRecord("", "8", 0), jobRecord("", "9", time.Minute), jobRecord("", "10", time.Minute))
@@ -103,4 +103,18 @@ func TestFiguresAreTrueWithoutWorkers(t *testing.T) {
 			t.Errorf("the shard is {%v}, want a job that is ready since %v, and one removed", s, due)
 		}
 	}, "--hibernate-after=10s")
+}
+
+func TestACancellationAfterAResetCoversTheRedrivenCopy(t *testing.T) {
+	withQueue(t, 1, func(_ *testing.T, w *queueWorld) {
+		w.add(0, "a")
+		w.ok(w.expect("a#1")[0].Reject(w.ctx, ""))
+		_, err := w.RedriveAll(w.ctx)
+		w.ok(err)
+		_, err = w.client.CommitPosition(w.ctx, jobsStream, "workers", sdk.Position{}, sdk.CommitOptions{Rewind: true})
+		w.ok(err)
+		w.wantFigures("ready 2")
+		w.wantCancel(0, "CANCELLED")
+		w.expect("")
+	})
 }

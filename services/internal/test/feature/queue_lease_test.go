@@ -90,7 +90,7 @@ func TestARestoreEndsLeasesAndKeepsCancellations(t *testing.T) {
 	withQueue(t, 1, func(t *testing.T, w *queueWorld) {
 		w.configure(sdk.QueueSettings{Lease: time.Hour})
 		w.put(0, jobRecord("", "leased", 0), jobRecord("", "postponed", 0), jobRecord("", "cancelled", 5*time.Minute), jobRecord("", "delayed", 5*time.Minute))
-		w.postpone(w.expect("leased#1 postponed#1")[1], 5*time.Minute)
+		w.ok(w.expect("leased#1 postponed#1")[1].Postpone(w.ctx, 5*time.Minute))
 		w.wantCancel(2, "CANCELLED")
 		w.Snapshot()
 		w.Kill()
