@@ -50,7 +50,10 @@ def run(client, op, name, value="", key=None, number=0, expected=None, fence=Non
         case "fence":
             stream.fence(fence)
         case "append":
-            at = stream.append(value, key=key, expected_offset=expected, fence_token=fence, delay=number or None, compression=compression)
+            delay = number or None
+            at = stream.append(
+                value, key=key, expected_offset=expected, fence_token=fence, delay=delay, compression=compression
+            )
             say(at.shard, at.offset)
         case "produce":
             with stream.producer(max_buffered=64 << 10, compression=compression) as producer:
@@ -82,7 +85,8 @@ def run(client, op, name, value="", key=None, number=0, expected=None, fence=Non
             say(json.dumps(queue.cancel(json.loads(cursor))))
         case "info":
             i = queue.info()
-            counts = dict(ready=i.ready, running=i.running, delayed=i.delayed, retrying=i.retrying, dead=i.dead_letters)
+            counts = {"ready": i.ready, "running": i.running, "delayed": i.delayed, "retrying": i.retrying}
+            counts["dead"] = i.dead_letters
             for figure, count in dict(counts, aged=i.oldest_ready_age is not None, probing=i.probing).items():
                 if count:
                     say(figure, int(count))
