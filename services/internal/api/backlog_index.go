@@ -69,7 +69,7 @@ func (x *backlogIndex) noteChange(c catalog.RowChange) {
 	} else if prefix, ok := sourcePrefix(c.Name); ok {
 		if x.noted++; x.noted <= maxIndexed || x.streams[prefix] != nil {
 			x.add(prefix).changed = true
-		} else { // The index must not grow while nobody scrapes.
+		} else { // The index must not grow without scrapes.
 			x.listed, x.missed = false, x.missed+1
 		}
 	} else if s := x.streams[meta.InternalPrefixOf(c.Name)]; s != nil {

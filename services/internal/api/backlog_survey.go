@@ -11,7 +11,7 @@ import (
 	"github.com/varve-io/varve/services/internal/replica"
 )
 
-// This file decides which streams a scrape measures. A broker that nobody scrapes measures none.
+// This file decides which streams a scrape measures. A broker that is never scraped measures none.
 
 const (
 	// scrapeWait is how long a scrape waits for new figures before it uses the last ones.
