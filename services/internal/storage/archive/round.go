@@ -148,6 +148,11 @@ func (r *round) archive(ctx context.Context) error {
 		if !known {
 			return err
 		}
+		// A leader that is also cut off from its followers may have missed the stream's purge, and no one would
+		// remove its segment.
+		if _, err := r.shard.Propose(ctx, &replica.Propose{Kind: replica.CheckTail, Passive: true}, 0); err != nil {
+			return err
+		}
 		stream, config = last, st.Config
 	}
 	p := &pipeline{round: r, row: st.Row, stream: stream, segmentBytes: r.a.gate.segmentBytes(config.SegmentBytes)}
