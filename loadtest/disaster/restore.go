@@ -117,8 +117,8 @@ func (p *Play) restore(ctx context.Context, c *Side, more ...string) (*Restored,
 }
 
 // quiet checks that nothing is copied: until the first record was read, nothing is written
-// to the object store but the claim, the journal and the first root with its cuts, and before it was
-// asked for no segment is read.
+// to the object store but the claim, the journal, the first root with its cuts, and the tombstones of purges
+// that the cluster resumes. Before it was asked for no segment is read.
 func (p *Play) quiet(f *front.Front, begin, asked, read time.Time) {
 	count, wrong := map[string]int{}, []error(nil)
 	for _, r := range f.Between(begin, read) {
@@ -133,7 +133,7 @@ func (p *Play) quiet(f *front.Front, begin, asked, read time.Time) {
 			wrong = append(wrong, fmt.Errorf("GET %s", r.Key))
 		}
 	}
-	p.check(errors.Join(wrong...), "until then the object store saw %d LIST, %d GET and HEAD, and %d PUT, the claim, the journal and the first root",
+	p.check(errors.Join(wrong...), "until then the object store saw %d LIST, %d GET and HEAD, and %d PUT, the claim, the journal, tombstones and the first root",
 		count["LIST"], count["GET"]+count["HEAD"], count["PUT"])
 }
 
