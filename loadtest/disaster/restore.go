@@ -56,7 +56,7 @@ func ends(out string) (map[check.Log]uint64, error) {
 // restoreWrites matches claims and their notes, the journal, roots, and the packs and index parts of a first root.
 // A shard also gets a new manifest if the restore aborts a transaction in it, or sets a group back. That includes
 // the queue's dead letters, whose position is stored again when the redriven letter is trimmed.
-var restoreWrites = regexp.MustCompile(`^(claims/|owners/|journal/|roots/|packs/[0-9a-f]+/(rewritten|index)/0*1-|` +
+var restoreWrites = regexp.MustCompile(`^(claims/|owners/|journal/|tombstones/~files/|roots/|packs/[0-9a-f]+/(rewritten|index)/0*1-|` +
 	`manifests/(` + bankNamespace + `|varve~internal/of~[^/]*~dead~[^/]*)/)`)
 
 var waited = regexp.MustCompile(` wait=(\S+)`)
