@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"maps"
+	"regexp"
 	"slices"
 	"strings"
 )
@@ -76,12 +77,18 @@ func jsonFields(text string) (surface, error) {
 	})
 }
 
+// unreleased matches the figures of a queue that are computed for each description, and that no release shows.
+var unreleased = regexp.MustCompile(`^\[0]\.(activity\.|shards\[\d+]\.(ready|oldestReadyTime|estimated)$)`)
+
 // sameValues returns an error unless a later output has the same documents, with the same values,
 // as an earlier one. It may have more fields, and the ignored ones may differ.
 func sameValues(earlier, later string, ignored []string) error {
 	values := func(text string) (surface, error) {
 		s := surface{}
 		return s, walkJSON(text, func(i int) string { return fmt.Sprintf("[%d]", i) }, func(path string, v any) {
+			if unreleased.MatchString(path) {
+				return
+			}
 			switch v := v.(type) {
 			case map[string]any:
 			case []any:
