@@ -287,12 +287,13 @@ func TestStoredBytesAreLimitedAcrossBrokers(t *testing.T) {
 	nodetest.Run(t, nodetest.Options{Brokers: 3}, func(t *testing.T, c *nodetest.Cluster) {
 		c.LedBy(c.Nodes[0], "a/one")
 		c.LedBy(c.Nodes[1], "a/two")
-		client := limit(c, &sdk.Quota{StoredBytes: new(uint64(100 << 10))})
 		record := sdk.Record{Value: make([]byte, 60<<10)}
-		first, err := client.Append(t.Context(), "a/one", []sdk.Record{record})
+		first, err := c.Any().SDK().Append(t.Context(), "a/one", []sdk.Record{record})
 		if err != nil {
 			t.Fatal(err)
 		}
+		// A broker that had measured before that append would admit one more record.
+		client := limit(c, &sdk.Quota{StoredBytes: new(uint64(100 << 10))})
 		p := client.Producer("a/two", sdk.ProducerOptions{})
 		_, sessionErr := p.Append(t.Context(), record)
 		_, callErr := client.Append(t.Context(), "a/one", []sdk.Record{record})
