@@ -147,7 +147,7 @@ func TestFullDiskOfOneMemberRefusesNewKeysEverywhere(t *testing.T) {
 }
 
 func TestALeaderWhoseReserveIsUsedUpLetsTheOthersGoOn(t *testing.T) {
-	t.Parallel()
+	// It does not run beside the tests that start processes, which hold the sockets of this one for a moment.
 	onSmallDisk(t, func(d smallDisk, small etcdkv.Options) {
 		urls := free(t, 6)
 		small.ReserveBytes = 1 << 20
