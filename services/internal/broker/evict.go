@@ -105,7 +105,8 @@ func (s *shard) retiring() bool {
 	if (archiveShard{s}).following() {
 		s.archive.CancelRetire()
 	}
-	s.evicted = s.archive.Retiring()
+	f := s.feedsOf()
+	s.evicted = s.archive.Retiring() || f != nil && f.Delays(s.id)
 	return s.evicted
 }
 

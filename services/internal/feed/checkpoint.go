@@ -16,36 +16,43 @@ const (
 	checkpointEvery = 30 * time.Second
 	// activeRounds is how many rounds pass between the checkpoints of a source that keeps getting records.
 	activeRounds = 2
-	// hurriedSpacing is the least time between two checkpoints that do not wait for a round.
+	// retireEvery is the time between two checkpoints for sources that are about to hibernate. These also have common moments.
+	retireEvery = 3 * time.Second
+	// hurriedSpacing is the least time between two checkpoints that a client waits for.
 	hurriedSpacing = 500 * time.Millisecond
 )
 
-// runCheckpoints runs until the route has no sources.
+// runCheckpoints runs until a round finds the route without sources.
 func (r *route) runCheckpoints() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	for wake, next := r.checkpoints, nextRound(); len(r.sources) > 0 && r.ctx.Err() == nil; {
+	for wake, next, round := r.checkpoints, nextMultiple(checkpointEvery), false; (!round || len(r.sources) > 0) && r.ctx.Err() == nil; {
 		r.mu.Unlock()
+		awaited := false
 		select {
 		case <-wake:
-		case <-time.After(time.Until(next)):
+			awaited = true
+		case <-time.After(min(time.Until(next), time.Until(nextMultiple(retireEvery)))):
 		case <-r.ctx.Done():
 		}
-		round := !time.Now().Before(next)
-		if round {
-			next = nextRound()
+		if round = !time.Now().Before(next); round {
+			next = nextMultiple(checkpointEvery)
 		}
-		r.checkpoint(round)
-		run.Sleep(r.ctx, hurriedSpacing)
+		if r.retiring.Swap(false) || round || awaited {
+			r.checkpoint(round)
+		}
+		if awaited {
+			run.Sleep(r.ctx, hurriedSpacing)
+		}
 		r.mu.Lock()
 	}
 	// An old tail is a valid floor, but would make the feed's leader read all that has followed it.
 	r.sources, r.checkpoints, r.end, r.err, r.failures = nil, nil, End{}, nil, 0
 }
 
-func nextRound() time.Time {
+func nextMultiple(d time.Duration) time.Time {
 	now := time.Now()
-	return now.Add(checkpointEvery - time.Duration(now.UnixNano())%checkpointEvery)
+	return now.Add(d - time.Duration(now.UnixNano())%d)
 }
 
 // checkpoint has the feed archived, and then lets the sources that are due store their positions.
@@ -92,7 +99,7 @@ func (r *route) dueMarks(round bool) (marks map[*source]mark, unarchived bool) {
 func (r *route) hurry(src *source) {
 	if src.retired != nil && src.state == waiting {
 		src.due, src.idle = true, true
-		poke(r.checkpoints)
+		r.retiring.Store(true)
 	}
 }
 

@@ -30,11 +30,26 @@ func (s *Service) Finishing(id meta.ShardID, resume func()) (soon bool) {
 			}
 			src.retired.resume = resume
 			r.hurry(src)
-			soon = soon || s.Twins.HoldSource || r.err == nil && time.Since(src.retired.since) < retireWait
+			soon = soon || s.Twins.HoldSource || r.delays(src)
 		}
 		r.mu.Unlock()
 	}
 	return soon
+}
+
+// Delays reports whether the hibernation of a source still waits after [Service.Finishing]. It does not call the shard.
+func (s *Service) Delays(id meta.ShardID) (waits bool) {
+	for r := range s.routesOf(id.Stream) {
+		r.mu.Lock()
+		waits = waits || r.delays(r.sources[id])
+		r.mu.Unlock()
+	}
+	return waits
+}
+
+// delays is [Service.Delays] for one feed. r.mu is held.
+func (r *route) delays(src *source) bool {
+	return src != nil && src.retired != nil && r.err == nil && time.Since(src.retired.since) < retireWait
 }
 
 // Backlog returns the notes with which a source must hibernate. The rows are those of its namespace's feeds. They

@@ -3,6 +3,7 @@ package feed
 import (
 	"context"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/varve-io/varve/meta"
@@ -44,6 +45,7 @@ type route struct {
 	senders int
 
 	checkpoints chan struct{} // Wakes runCheckpoints. It is nil unless that runs.
+	retiring    atomic.Bool   // A hibernation waits for a checkpoint.
 }
 
 // outgoing is a part that waits for its reply.
