@@ -109,7 +109,7 @@ func (p *peer) append(n *numbers, choosing bool) {
 	n.b = append(n.b, p.now[:]...)
 	n.add(
 		uint64(p.known), uint64(p.boot), p.instance, p.stamp, uint64(min(p.missed, patience)), uint64(p.age), uint64(p.commit), uint64(p.match),
-		p.confirmed, p.sentRound,
+		p.confirmed, p.sentRound, uint64(p.ticks),
 	)
 	if choosing || !p.reconciled || !p.adopted {
 		n.add(uint64(p.first), uint64(p.last))

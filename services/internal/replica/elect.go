@@ -59,6 +59,7 @@ type peer struct {
 
 	asked MessageKind // what is under way, 0: nothing
 	age   int         // ticks since
+	ticks int         // since the last resend; unlike age, no message resets it
 }
 
 func (p *peer) counts(t *Twins) bool { return p.fenced && !p.lost && (!p.stranger || t.CountStrangers) }

@@ -230,6 +230,17 @@ func (r *Replica) probe(p *peer) {
 	}
 }
 
+// resendToActive repeats the requests whose answers an append's answer does not replace. A follower
+// of a busy shard is never silent for long enough to get them again otherwise.
+func (r *Replica) resendToActive(p *peer) {
+	p.ticks, p.sentRound = 0, p.confirmed
+	if p.fenced && r.leaving(p) {
+		asked, age := p.asked, p.age // A lost append must still time out.
+		r.fence(p)
+		p.asked, p.age = asked, age
+	}
+}
+
 // tick counts the time of unanswered messages and sends them again.
 func (r *Replica) tick() {
 	if !r.standing {
@@ -249,10 +260,14 @@ func (r *Replica) tick() {
 		if p.self || r.role == Promising {
 			continue
 		}
+		p.ticks++
 		if p.age++; p.age < r.cfg.Limits.Resend {
+			if p.ticks >= r.cfg.Limits.Resend {
+				r.resendToActive(p)
+			}
 			continue
 		}
-		p.age = 0
+		p.age, p.ticks = 0, 0
 		chosen := p.member == r.named || r.role == Copying && i == r.best
 		if chosen && p.missed >= patience {
 			r.forget(p) // the others may be a majority without it
