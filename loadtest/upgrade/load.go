@@ -70,16 +70,14 @@ func startLoad(ctx context.Context, servers string) (*load, error) {
 
 // advances waits until every shard has taken more records.
 func (l *load) advances(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, cluster.Patience)
-	defer cancel()
 	for number := range uint32(loadShards) {
 		shard := sdk.Shard{Stream: loadStream, Number: number}
-		before, err := l.client.CheckTail(ctx, shard)
+		before, err := l.tail(ctx, shard)
 		if err != nil {
 			return err
 		}
 		err = eventually(ctx, func() error {
-			now, err := l.client.CheckTail(ctx, shard)
+			now, err := l.tail(ctx, shard)
 			if err == nil && now.Next < before.Next+50 {
 				err = fmt.Errorf("%s takes no records: its tail went from %d to %d", shard, before.Next, now.Next)
 			}
@@ -90,6 +88,13 @@ func (l *load) advances(ctx context.Context) error {
 		}
 	}
 	return nil
+}
+
+// tail has its own deadline, so that a call that hangs and a slow load give different errors.
+func (l *load) tail(ctx context.Context, shard sdk.Shard) (sdk.Tail, error) {
+	ctx, cancel := context.WithTimeout(ctx, cluster.Patience)
+	defer cancel()
+	return l.client.CheckTail(ctx, shard)
 }
 
 // close ends the clients.
