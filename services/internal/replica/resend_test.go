@@ -50,10 +50,10 @@ func TestAJoiningReplicaIsAskedAgainWhileAppendsContinue(t *testing.T) {
 	if len(w.open) != 0 {
 		t.Fatal("the change began before the joining replica had the epoch's row")
 	}
-	// The repeated fences must not keep a lost append from being resent.
+	// The repeated fences must not delay the resend of a lost append.
 	w.busy(leader, 1)
 	w.busy(leader, 1, 0, 1, 2)
-	w.busy(leader, 2*resend)
+	w.busy(leader, resend-1)
 	if got, want := len(ns[3].log), len(leader.log); got != want {
 		t.Fatalf("the joining replica has %d entries, want %d", got, want)
 	}
