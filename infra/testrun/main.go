@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"flag"
@@ -31,6 +32,15 @@ type options struct {
 
 func (o options) hasTag(tag string) bool { return slices.Contains(strings.Split(o.tags, ","), tag) }
 
+// defaultTimeout returns the time limit for one package. The race detector makes the tests
+// that run whole clusters in one process up to ten times slower.
+func (o options) defaultTimeout() time.Duration {
+	if o.race && !o.core {
+		return 2 * time.Hour
+	}
+	return 20 * time.Minute
+}
+
 func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt)
 	defer stop()
@@ -48,8 +58,9 @@ func main() {
 	// The extra jobs use the processor while other tests wait for timers and child processes.
 	flag.IntVar(&o.jobs, "jobs", runtime.GOMAXPROCS(0)+3, "how many packages to test at the same time")
 	flag.IntVar(&o.parallel, "parallel", 8, "how many parallel tests of a package to run at the same time")
-	flag.DurationVar(&o.timeout, "timeout", 20*time.Minute, "the time limit for one package")
+	flag.DurationVar(&o.timeout, "timeout", 0, "the time limit for one package (default 20m, or 2h for -race without -core)")
 	flag.Parse()
+	o.timeout = cmp.Or(o.timeout, o.defaultTimeout())
 	o.patterns = flag.Args()
 	if *system {
 		o.tags = strings.TrimPrefix(o.tags+","+gotest.SystemTag, ",")
