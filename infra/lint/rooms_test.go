@@ -91,7 +91,7 @@ var rooms = []room{
 	{path: "services/internal/test/brokertest", may: slices.Concat(inBroker, recovering, []string{"services/internal/storage/archive", "services/internal/control"})},
 
 	{path: "services/internal/cluster/problem"},
-	{path: "services/internal/cluster/health", may: []string{"services/internal/feed", "services/internal/cluster/problem", "services/internal/recovery/planner", "meta", "meta/catalog", "services/internal/storage/archive", "services/internal/broker", "services/internal/replica"}, tests: belowBroker},
+	{path: "services/internal/cluster/health", may: []string{"services/internal/feed", "services/internal/recovery/planner", "meta", "meta/catalog", "services/internal/storage/archive", "services/internal/broker", "services/internal/replica"}, tests: belowBroker},
 
 	{path: "services/internal/group", may: []string{"services/internal/limit/share", "meta", "meta/entry"}, tests: belowBroker},
 	{path: "services/internal/table", may: []string{"services/internal/transaction/participant", "services/internal/limit/share", "meta", "meta/catalog", "sdk/batch", "services/internal/storage/reader"}, tests: belowBroker},
@@ -161,7 +161,7 @@ var rooms = []room{
 const sums = "meta/crc"
 
 // serviceTools are the packages without dependencies that all of services may import.
-var serviceTools = []string{"services/internal/base/cause", "services/internal/limit/fill", "services/internal/base/unit", "services/internal/base/job", "services/internal/base/spool"}
+var serviceTools = []string{"services/internal/cluster/problem", "services/internal/base/cause", "services/internal/limit/fill", "services/internal/base/unit", "services/internal/base/job", "services/internal/base/spool"}
 
 // tools are what the tests of every room may use.
 var tools = []string{"infra/loopback", "infra/leak", "infra/golden", "loadtest/cluster"}

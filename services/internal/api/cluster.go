@@ -79,6 +79,14 @@ type Broker struct {
 	Registered bool
 	Controller bool
 	Counts     *ShardCounts // Nil unless the request asked for counts.
+	Demotion   *Demotion    // Nil unless the broker is demoted.
+}
+
+// Demotion says why a broker leads nothing that another broker can lead.
+type Demotion struct {
+	Part   string // "disk", "bucket", "network" or "catalog"
+	State  string // "failing", "slow" or "recovering"
+	Detail string
 }
 
 // ShardCounts counts the shards of one broker.

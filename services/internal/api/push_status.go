@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/services/internal/cluster/problem"
 	"github.com/varve-io/varve/services/internal/queue"
 )
 
@@ -31,7 +32,7 @@ func (x *backlogSurvey) restoredPushes() []queue.Ref {
 }
 
 // problems leaves out the targets' answers, which the verb "monitor" does not allow to read.
-func (h *pushHost) problems() (list []string) {
+func (h *pushHost) problems() (list []problem.Problem) {
 	survey := h.backlogs.survey
 	if h.Enabled() && time.Since(time.Unix(h.surveyed.Load(), 0)).Abs() >= pushSurveyEvery || len(survey.restoredPushes()) > 0 {
 		h.surveyed.Store(time.Now().Unix())
@@ -43,11 +44,11 @@ func (h *pushHost) problems() (list []string) {
 		<-wait.Done()
 	}
 	if paused := survey.restoredPushes(); len(paused) > 0 {
-		list = append(list, "a restore or an undelete has paused the push of "+nameSome(paused)+
-			": run `varve queue resume` to call its URL from here, or `varve queue pause` to leave it paused")
+		list = append(list, problem.New(problem.PushPaused, "a restore or an undelete has paused the push of %s: "+
+			"run `varve queue resume` to call its URL from here, or `varve queue pause` to leave it paused", nameSome(paused)))
 	}
 	if failing := h.Failing(); len(failing) > 0 {
-		list = append(list, "all calls fail for the push of "+nameSome(failing)+": `varve queue describe` shows the last error")
+		list = append(list, problem.New(problem.Delivery, "all calls fail for the push of %s: `varve queue describe` shows the last error", nameSome(failing)))
 	}
 	return list
 }

@@ -10,7 +10,6 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
-	"github.com/varve-io/varve/services/internal/limit/fill"
 )
 
 // These are percentages of the heap's limit. New streams are refused first, because their rows stay in
@@ -81,13 +80,13 @@ func (g *memoryGuard) refuseFrom(percent int64, what string) error {
 	return &meta.Throttled{RetryAfter: time.Second, Why: "the broker is close to its memory limit and " + what}
 }
 
-// MemoryProblem describes a shortage of memory, or returns "". Its prefix keeps it from holding up rebalancing and rolling restarts.
+// MemoryProblem describes a shortage of memory, or returns "".
 func (b *Broker) MemoryProblem() string {
 	percent := b.memory.percent.Load()
 	if percent < slowAt {
 		return ""
 	}
-	return fill.Marker + fmt.Sprintf("the heap uses %d%% of its part of the memory limit, and the broker refuses new streams from %d%% and new sessions from %d%%: "+
+	return fmt.Sprintf("the heap uses %d%% of its part of the memory limit, and the broker refuses new streams from %d%% and new sessions from %d%%: "+
 		"raise --memory-limit and the limit of its container, or delete streams that are not needed", percent, refuseStreamsAt, refuseAllAt)
 }
 

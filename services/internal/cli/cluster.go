@@ -107,6 +107,13 @@ func describeBroker(p palette, b *sdk.Broker) styled {
 	if b.GetDraining() {
 		text += ", " + p.yellow("draining")
 	}
+	if d := b.GetDemotion(); d != nil {
+		why := fmt.Sprintf("demoted: %s %s", d.GetPart(), d.GetState())
+		if d.GetDetail() != "" {
+			why += " (" + d.GetDetail() + ")"
+		}
+		text += ", " + p.yellow(escape(why))
+	}
 	return styled(text)
 }
 

@@ -34,7 +34,7 @@ func clusterStatus(r *remote) *cobra.Command {
 		Example: "  varve cluster status\n  varve cluster status --check --json\n  varve cluster status --wait 10m",
 		Long: `Show the brokers, the catalog and the health of the shards.
 
-An offline shard has no quorum or no working leader, and takes no appends. An
+An offline shard takes no appends: it has no quorum, no working leader or no space in the log. An
 under-replicated shard works, but has fewer working replicas than it should. An unarchivable
 shard cannot be uploaded to the bucket, or has lost objects there. Hibernating shards have
 no replicas, and are counted only if they have lost objects.
@@ -44,7 +44,11 @@ and neither does a notice, such as that a feed has missed records.
 
 A problem that is marked "near a limit" makes only --check fail, and not --wait or
 --min-brokers alone, so that brokers can be restarted with a higher limit. The same holds for a
-"delivery problem", which concerns one feed or push, and for a "sign-in problem".`,
+"delivery problem", which concerns one feed or push, and for a "sign-in problem".
+
+--wait waits only for what can end by itself. If all that is left needs an operator, such as a
+lost object or a failed snapshot, it fails at once. With --json, "problemDetails" gives the kind
+of each problem and says how it is treated.`,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return r.calls(cmd, func(c *sdk.Client) error {
 				s, err := check.await(cmd.Context(), r, c)

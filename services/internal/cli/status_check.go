@@ -24,11 +24,11 @@ type healthCheck struct {
 
 func (h *healthCheck) bind(flags *pflag.FlagSet) {
 	flags.BoolVar(&h.on, "check", false, "exit with code 1 if a shard, a broker or a member of the catalog has a problem")
-	flags.DurationVar(&h.wait, "wait", 0, "like --check, but first wait up to this long for the cluster to become healthy")
+	flags.DurationVar(&h.wait, "wait", 0, "like --check, but first wait up to this long for the problems that can end by themselves")
 	flags.UintVar(&h.brokers, "min-brokers", 0, "like --check, and also require this many running brokers")
 }
 
-// await returns the first healthy state, or the first one after the wait.
+// await returns the first state that waiting cannot improve, or the first one after the wait.
 func (h *healthCheck) await(ctx context.Context, r *remote, c *sdk.Client) (state, error) {
 	if h.wait < 0 {
 		return state{}, usage("--wait is %s: it must not be negative", unit.Duration(h.wait))
@@ -38,15 +38,35 @@ func (h *healthCheck) await(ctx context.Context, r *remote, c *sdk.Client) (stat
 		s, err := getState(attempt, c)
 		cancel()
 		refused := errors.Is(err, sdk.ErrUnauthenticated) || errors.Is(err, sdk.ErrDenied)
-		if refused || ctx.Err() != nil || !time.Now().Before(deadline) || err == nil && h.judge(&s) == nil {
+		if refused || ctx.Err() != nil || !time.Now().Before(deadline) || err == nil && !h.worthWaiting(&s) {
 			return s, err
 		}
 	}
 }
 
+// worthWaiting reports whether something is wrong that can end by itself. A problem that needs an operator does
+// not cut the wait for the others short, because a script may restart the next broker whatever the exit code is.
+func (h *healthCheck) worthWaiting(s *state) bool {
+	if s.health == nil { // The broker may be about to be upgraded.
+		return true
+	}
+	if uint(len(s.cluster.GetBrokers())) < h.brokers {
+		return true
+	}
+	return slices.ContainsFunc(h.failures(s), func(p problem.Problem) bool { return p.CanEndByItself })
+}
+
+// judge returns an error that sums up what is wrong, or nil.
 func (h *healthCheck) judge(s *state) error {
-	if err := s.check(h.on); err != nil {
-		return err
+	if s.health == nil {
+		return errors.New("--check needs a newer broker: name an upgraded one with --server")
+	}
+	if failures := h.failures(s); len(failures) > 0 {
+		summary := strings.Join(problem.Texts(failures), "; ")
+		if h.wait > 0 && !h.worthWaiting(s) {
+			return fmt.Errorf("the cluster is unhealthy, and waiting will not help: %s", summary)
+		}
+		return fmt.Errorf("the cluster is unhealthy: %s", summary)
 	}
 	if running := len(s.cluster.GetBrokers()); uint(running) < h.brokers {
 		return fmt.Errorf("the cluster has %s, and --min-brokers is %d", unit.Count(running, "running broker"), h.brokers)
@@ -54,24 +74,23 @@ func (h *healthCheck) judge(s *state) error {
 	return nil
 }
 
-// check returns an error that sums up what is wrong, or nil. The problems of [problem.SparesShards] count only if limits is set.
-func (s *state) check(limits bool) error {
-	h := s.health
-	if h == nil {
-		return errors.New("--check needs a newer broker: name an upgraded one with --server")
+// failures lists what fails the check. Without --check, that is only what holds up a rolling restart.
+func (h *healthCheck) failures(s *state) (list []problem.Problem) {
+	health := s.health
+	if unhealthy := health.GetOfflineShards() + health.GetUnderReplicatedShards() + health.GetUnarchivableShards(); unhealthy > 0 {
+		list = append(list, problem.Problem{Text: "shards: " + countShards(palette{}, health), CanEndByItself: unhealthy > health.GetDamagedShards()})
 	}
-	wrong := append(unhealthyMembers(s.catalog), h.GetProblems()...)
-	if !limits {
-		wrong = slices.DeleteFunc(wrong, problem.SparesShards)
+	for _, text := range unhealthyMembers(s.catalog) {
+		list = append(list, problem.Problem{Text: text, CanEndByItself: true})
 	}
-	if voters(s.catalog.GetMembers()) == 2 && len(s.brokers) > 2 {
-		wrong = append(wrong, tooFewMembers(2))
+	for _, p := range problem.Decode(health.GetProblemDetails(), health.GetProblems()) {
+		if h.on || p.BlocksRestart {
+			list = append(list, p)
+		}
 	}
-	if h.GetOfflineShards()+h.GetUnderReplicatedShards()+h.GetUnarchivableShards() > 0 {
-		wrong = append([]string{"shards: " + countShards(palette{}, h)}, wrong...)
+	if members := s.catalog.GetMembers(); voters(members) == 2 && len(s.brokers) > 2 {
+		joining := len(members) > 2
+		list = append(list, problem.Problem{Text: tooFewMembers(2), CanEndByItself: joining})
 	}
-	if len(wrong) > 0 {
-		return fmt.Errorf("the cluster is unhealthy: %s", strings.Join(wrong, "; "))
-	}
-	return nil
+	return list
 }

@@ -1,19 +1,50 @@
 package cli
 
 import (
+	"strings"
 	"testing"
 
 	"github.com/varve-io/varve/sdk"
-	"github.com/varve-io/varve/services/internal/limit/fill"
+	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
 )
 
-func TestNearALimitFailsOnlyCheck(t *testing.T) {
-	var limits fill.Survey
-	fill.Add(&limits, fill.Catalog, "catalog", 3, 4)
-	s := &state{health: &sdk.ClusterHealth{Problems: append(limits.Problems(), "broker a: delivery problem: feed n/all is behind")}}
-	for h, fails := range map[healthCheck]bool{{on: true}: true, {wait: 1}: false, {on: true, wait: 1}: true} {
-		if err := h.judge(s); (err != nil) != fails {
-			t.Errorf("%+v: error = %v, want a failure: %t", h, err, fails)
+func TestWhatStatusWaitsFor(t *testing.T) {
+	texts := func(list ...string) *sdk.ClusterHealth { return &sdk.ClusterHealth{Problems: list} }
+	typed := func(p *varvev1.Problem) *sdk.ClusterHealth {
+		return &sdk.ClusterHealth{Problems: []string{p.GetText()}, ProblemDetails: []*varvev1.Problem{p}}
+	}
+	for _, test := range []struct {
+		name         string
+		health       *sdk.ClusterHealth
+		fails, waits bool // With --wait alone.
+	}{
+		{"a kind of a later release", typed(&varvev1.Problem{Kind: "new", CanEndByItself: true}), false, false},
+		{"a misleading text", typed(&varvev1.Problem{Text: "near a limit: x", BlocksRestart: true, CanEndByItself: true}), true, true},
+		{"a problem for an operator", typed(&varvev1.Problem{BlocksRestart: true}), true, false},
+		{"failed uploads", &sdk.ClusterHealth{UnarchivableShards: 1}, true, true},
+		{"lost objects", &sdk.ClusterHealth{UnarchivableShards: 1, DamagedShards: 1}, true, false},
+		{"lost objects during a restart", &sdk.ClusterHealth{UnarchivableShards: 1, DamagedShards: 1, UnderReplicatedShards: 1}, true, true},
+		{"an old broker's markers", texts("broker a: near a limit: x", "broker a: delivery problem: x", "broker a: sign-in problem: x"), false, false},
+		{"an old broker quotes a name", texts(`broker a: the transaction of "near a limit: " is still open`), true, true},
+		{"an old broker quotes an answer", texts("broker a is registered but does not answer: delivery problem: x"), true, true},
+		{"an old broker's failed snapshot", texts("scheduled snapshot 1 failed: broker a: near a limit: x"), true, false},
+	} {
+		s, wait, check := &state{health: test.health}, healthCheck{wait: 1}, healthCheck{on: true}
+		if err := wait.judge(s); (err != nil) != test.fails {
+			t.Errorf("%s: error of --wait = %v, want a failure: %t", test.name, err, test.fails)
 		}
+		if got := wait.worthWaiting(s); got != test.waits {
+			t.Errorf("%s: --wait goes on waiting: %t, want %t", test.name, got, test.waits)
+		}
+		if check.judge(s) == nil {
+			t.Errorf("%s: --check succeeds, want a failure", test.name)
+		}
+	}
+}
+
+func TestTheLineOfABrokerShowsItsDemotion(t *testing.T) {
+	b := &sdk.Broker{Id: "b1", Registered: true, Demotion: &varvev1.Demotion{Part: "disk", State: "slow", Detail: "a sync takes 1s"}}
+	if got, want := string(describeBroker(palette{}, b)), ", demoted: disk slow (a sync takes 1s)"; !strings.HasSuffix(got, want) {
+		t.Errorf("line = %q, want it to end with %q", got, want)
 	}
 }

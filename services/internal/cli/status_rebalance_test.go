@@ -24,7 +24,7 @@ func TestStatusShowsRebalancing(t *testing.T) {
 		if got, _, _ := strings.Cut(rest, "\n"); strings.TrimSpace(got) != want {
 			t.Errorf("balance line = %q, want %q", got, want)
 		}
-		if err := s.check(true); err != nil {
+		if err := (&healthCheck{on: true}).judge(&s); err != nil {
 			t.Errorf("--check fails because of pending moves: %v", err)
 		}
 	}

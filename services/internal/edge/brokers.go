@@ -34,6 +34,9 @@ func brokerOut(b api.Broker) *varvev1.Broker {
 			Storage: b.Storage.String(), Start: b.Start, Version: b.Version, FormatLevel: uint32(b.Level), Features: b.Features, CapacityBytes: b.Capacity,
 		}
 	}
+	if d := b.Demotion; d != nil {
+		out.Demotion = &varvev1.Demotion{Part: d.Part, State: d.State, Detail: d.Detail}
+	}
 	if c := b.Counts; c != nil {
 		out.Leads, out.Holds, out.Stuck = &c.Leads, &c.Holds, &c.Stuck
 	}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
+	"github.com/varve-io/varve/services/internal/cluster/problem"
 )
 
 // healthService answers HealthService.
@@ -23,7 +24,8 @@ func (s *healthService) GetClusterHealth(ctx context.Context, r *varvev1.GetClus
 	}
 	out := &varvev1.GetClusterHealthResponse{
 		HealthyShards: uint64(c.Healthy), OfflineShards: uint64(c.Offline), UnderReplicatedShards: uint64(c.UnderReplicated),
-		UnarchivableShards: uint64(c.Unarchivable), More: c.More, Problems: c.Problems, ArchiveLag: durationpb.New(c.ArchiveLag),
+		UnarchivableShards: uint64(c.Unarchivable), More: c.More, ArchiveLag: durationpb.New(c.ArchiveLag),
+		Problems: problem.Texts(c.Problems), ProblemDetails: each(c.Problems, problemOut), DamagedShards: uint64(c.Damaged),
 	}
 	out.Rebalancing, out.Notices = rebalancingOut(c.Rebalancing), c.Notices
 	out.Steps, out.Backup = c.Steps, &varvev1.BackupHealth{Failure: c.Verified.Failure}
@@ -43,7 +45,10 @@ func (s *healthService) GetBrokerHealth(ctx context.Context, _ *varvev1.GetBroke
 	if err != nil {
 		return nil, err
 	}
-	out := &varvev1.GetBrokerHealthResponse{Member: memberOut(r.Member), Problems: r.Problems, ArchiveLag: durationpb.New(r.ArchiveLag)}
+	out := &varvev1.GetBrokerHealthResponse{
+		Member: memberOut(r.Member), ArchiveLag: durationpb.New(r.ArchiveLag),
+		Problems: problem.Texts(r.Problems), ProblemDetails: each(r.Problems, problemOut),
+	}
 	out.Rebalancing, out.Notices = rebalancingOut(r.Rebalancing), r.Notices
 	for _, id := range slices.SortedFunc(maps.Keys(r.Shards), meta.ShardID.Compare) {
 		shard := r.Shards[id]
@@ -52,6 +57,10 @@ func (s *healthService) GetBrokerHealth(ctx context.Context, _ *varvev1.GetBroke
 		})
 	}
 	return out, nil
+}
+
+func problemOut(p problem.Problem) *varvev1.Problem {
+	return &varvev1.Problem{Kind: string(p.Kind), Broker: p.Broker, Text: p.Text, BlocksRestart: p.BlocksRestart, CanEndByItself: p.CanEndByItself}
 }
 
 func shardNameOut(id meta.ShardID) *varvev1.ShardName {

@@ -10,6 +10,7 @@ import (
 	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
 	"github.com/varve-io/varve/sdk/proto/varve/v1/varvev1connect"
 	"github.com/varve-io/varve/services/internal/api"
+	"github.com/varve-io/varve/services/internal/cluster/problem"
 	"github.com/varve-io/varve/services/internal/peer"
 )
 
@@ -67,7 +68,8 @@ func (p *Peers) BrokerHealth(ctx context.Context, of api.Registration) (api.Brok
 	if err != nil {
 		return api.BrokerHealth{}, fmt.Errorf("calling %s: %w", to.Address(), err)
 	}
-	report.Member, report.Problems, report.ArchiveLag = memberIn(r.GetMember()), r.GetProblems(), r.GetArchiveLag().AsDuration()
+	report.Problems = problem.Decode(r.GetProblemDetails(), r.GetProblems())
+	report.Member, report.ArchiveLag = memberIn(r.GetMember()), r.GetArchiveLag().AsDuration()
 	report.Rebalancing, report.Notices = rebalancingIn(r.GetRebalancing()), r.GetNotices()
 	for _, shard := range r.GetShards() {
 		id, err := shardIDIn(shard.GetShard())

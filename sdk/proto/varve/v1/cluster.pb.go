@@ -2068,7 +2068,9 @@ type Broker struct {
 	Holds *uint64 `protobuf:"varint,14,opt,name=holds,proto3,oneof" json:"holds,omitempty"`
 	// Of these, those that no other broker could take from it now; absent when not
 	// counted.
-	Stuck         *uint64 `protobuf:"varint,15,opt,name=stuck,proto3,oneof" json:"stuck,omitempty"`
+	Stuck *uint64 `protobuf:"varint,15,opt,name=stuck,proto3,oneof" json:"stuck,omitempty"`
+	// Why leadership is kept away from it; absent if it is not demoted.
+	Demotion      *Demotion `protobuf:"bytes,16,opt,name=demotion,proto3" json:"demotion,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2208,6 +2210,77 @@ func (x *Broker) GetStuck() uint64 {
 	return 0
 }
 
+func (x *Broker) GetDemotion() *Demotion {
+	if x != nil {
+		return x.Demotion
+	}
+	return nil
+}
+
+// Why a broker leads nothing that another broker can lead.
+type Demotion struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The part at fault: "disk", "bucket", "network" or "catalog".
+	Part string `protobuf:"bytes,1,opt,name=part,proto3" json:"part,omitempty"`
+	// The state of that part: "failing", "slow" or "recovering".
+	State string `protobuf:"bytes,2,opt,name=state,proto3" json:"state,omitempty"`
+	// What was measured, for people.
+	Detail        string `protobuf:"bytes,3,opt,name=detail,proto3" json:"detail,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Demotion) Reset() {
+	*x = Demotion{}
+	mi := &file_varve_v1_cluster_proto_msgTypes[30]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Demotion) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Demotion) ProtoMessage() {}
+
+func (x *Demotion) ProtoReflect() protoreflect.Message {
+	mi := &file_varve_v1_cluster_proto_msgTypes[30]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Demotion.ProtoReflect.Descriptor instead.
+func (*Demotion) Descriptor() ([]byte, []int) {
+	return file_varve_v1_cluster_proto_rawDescGZIP(), []int{30}
+}
+
+func (x *Demotion) GetPart() string {
+	if x != nil {
+		return x.Part
+	}
+	return ""
+}
+
+func (x *Demotion) GetState() string {
+	if x != nil {
+		return x.State
+	}
+	return ""
+}
+
+func (x *Demotion) GetDetail() string {
+	if x != nil {
+		return x.Detail
+	}
+	return ""
+}
+
 // Names a broker that is to drain, or no longer.
 type DrainBrokerRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -2221,7 +2294,7 @@ type DrainBrokerRequest struct {
 
 func (x *DrainBrokerRequest) Reset() {
 	*x = DrainBrokerRequest{}
-	mi := &file_varve_v1_cluster_proto_msgTypes[30]
+	mi := &file_varve_v1_cluster_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2233,7 +2306,7 @@ func (x *DrainBrokerRequest) String() string {
 func (*DrainBrokerRequest) ProtoMessage() {}
 
 func (x *DrainBrokerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_varve_v1_cluster_proto_msgTypes[30]
+	mi := &file_varve_v1_cluster_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2246,7 +2319,7 @@ func (x *DrainBrokerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrainBrokerRequest.ProtoReflect.Descriptor instead.
 func (*DrainBrokerRequest) Descriptor() ([]byte, []int) {
-	return file_varve_v1_cluster_proto_rawDescGZIP(), []int{30}
+	return file_varve_v1_cluster_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *DrainBrokerRequest) GetBroker() string {
@@ -2274,7 +2347,7 @@ type DrainBrokerResponse struct {
 
 func (x *DrainBrokerResponse) Reset() {
 	*x = DrainBrokerResponse{}
-	mi := &file_varve_v1_cluster_proto_msgTypes[31]
+	mi := &file_varve_v1_cluster_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2286,7 +2359,7 @@ func (x *DrainBrokerResponse) String() string {
 func (*DrainBrokerResponse) ProtoMessage() {}
 
 func (x *DrainBrokerResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_varve_v1_cluster_proto_msgTypes[31]
+	mi := &file_varve_v1_cluster_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2299,7 +2372,7 @@ func (x *DrainBrokerResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrainBrokerResponse.ProtoReflect.Descriptor instead.
 func (*DrainBrokerResponse) Descriptor() ([]byte, []int) {
-	return file_varve_v1_cluster_proto_rawDescGZIP(), []int{31}
+	return file_varve_v1_cluster_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *DrainBrokerResponse) GetBroker() *Broker {
@@ -2318,7 +2391,7 @@ type ListFeaturesRequest struct {
 
 func (x *ListFeaturesRequest) Reset() {
 	*x = ListFeaturesRequest{}
-	mi := &file_varve_v1_cluster_proto_msgTypes[32]
+	mi := &file_varve_v1_cluster_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2330,7 +2403,7 @@ func (x *ListFeaturesRequest) String() string {
 func (*ListFeaturesRequest) ProtoMessage() {}
 
 func (x *ListFeaturesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_varve_v1_cluster_proto_msgTypes[32]
+	mi := &file_varve_v1_cluster_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2343,7 +2416,7 @@ func (x *ListFeaturesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListFeaturesRequest.ProtoReflect.Descriptor instead.
 func (*ListFeaturesRequest) Descriptor() ([]byte, []int) {
-	return file_varve_v1_cluster_proto_rawDescGZIP(), []int{32}
+	return file_varve_v1_cluster_proto_rawDescGZIP(), []int{33}
 }
 
 // The features, by name.
@@ -2357,7 +2430,7 @@ type ListFeaturesResponse struct {
 
 func (x *ListFeaturesResponse) Reset() {
 	*x = ListFeaturesResponse{}
-	mi := &file_varve_v1_cluster_proto_msgTypes[33]
+	mi := &file_varve_v1_cluster_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2369,7 +2442,7 @@ func (x *ListFeaturesResponse) String() string {
 func (*ListFeaturesResponse) ProtoMessage() {}
 
 func (x *ListFeaturesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_varve_v1_cluster_proto_msgTypes[33]
+	mi := &file_varve_v1_cluster_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2382,7 +2455,7 @@ func (x *ListFeaturesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListFeaturesResponse.ProtoReflect.Descriptor instead.
 func (*ListFeaturesResponse) Descriptor() ([]byte, []int) {
-	return file_varve_v1_cluster_proto_rawDescGZIP(), []int{33}
+	return file_varve_v1_cluster_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *ListFeaturesResponse) GetFeatures() []*Feature {
@@ -2410,7 +2483,7 @@ type Feature struct {
 
 func (x *Feature) Reset() {
 	*x = Feature{}
-	mi := &file_varve_v1_cluster_proto_msgTypes[34]
+	mi := &file_varve_v1_cluster_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2422,7 +2495,7 @@ func (x *Feature) String() string {
 func (*Feature) ProtoMessage() {}
 
 func (x *Feature) ProtoReflect() protoreflect.Message {
-	mi := &file_varve_v1_cluster_proto_msgTypes[34]
+	mi := &file_varve_v1_cluster_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2435,7 +2508,7 @@ func (x *Feature) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Feature.ProtoReflect.Descriptor instead.
 func (*Feature) Descriptor() ([]byte, []int) {
-	return file_varve_v1_cluster_proto_rawDescGZIP(), []int{34}
+	return file_varve_v1_cluster_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *Feature) GetName() string {
@@ -2479,7 +2552,7 @@ type FinalizeFeatureRequest struct {
 
 func (x *FinalizeFeatureRequest) Reset() {
 	*x = FinalizeFeatureRequest{}
-	mi := &file_varve_v1_cluster_proto_msgTypes[35]
+	mi := &file_varve_v1_cluster_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2491,7 +2564,7 @@ func (x *FinalizeFeatureRequest) String() string {
 func (*FinalizeFeatureRequest) ProtoMessage() {}
 
 func (x *FinalizeFeatureRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_varve_v1_cluster_proto_msgTypes[35]
+	mi := &file_varve_v1_cluster_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2504,7 +2577,7 @@ func (x *FinalizeFeatureRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FinalizeFeatureRequest.ProtoReflect.Descriptor instead.
 func (*FinalizeFeatureRequest) Descriptor() ([]byte, []int) {
-	return file_varve_v1_cluster_proto_rawDescGZIP(), []int{35}
+	return file_varve_v1_cluster_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *FinalizeFeatureRequest) GetFeature() string {
@@ -2533,7 +2606,7 @@ type FinalizeFeatureResponse struct {
 
 func (x *FinalizeFeatureResponse) Reset() {
 	*x = FinalizeFeatureResponse{}
-	mi := &file_varve_v1_cluster_proto_msgTypes[36]
+	mi := &file_varve_v1_cluster_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2545,7 +2618,7 @@ func (x *FinalizeFeatureResponse) String() string {
 func (*FinalizeFeatureResponse) ProtoMessage() {}
 
 func (x *FinalizeFeatureResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_varve_v1_cluster_proto_msgTypes[36]
+	mi := &file_varve_v1_cluster_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2558,7 +2631,7 @@ func (x *FinalizeFeatureResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FinalizeFeatureResponse.ProtoReflect.Descriptor instead.
 func (*FinalizeFeatureResponse) Descriptor() ([]byte, []int) {
-	return file_varve_v1_cluster_proto_rawDescGZIP(), []int{36}
+	return file_varve_v1_cluster_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *FinalizeFeatureResponse) GetSnapshot() *Snapshot {
@@ -2583,7 +2656,7 @@ type ListWaitingShardsRequest struct {
 
 func (x *ListWaitingShardsRequest) Reset() {
 	*x = ListWaitingShardsRequest{}
-	mi := &file_varve_v1_cluster_proto_msgTypes[37]
+	mi := &file_varve_v1_cluster_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2595,7 +2668,7 @@ func (x *ListWaitingShardsRequest) String() string {
 func (*ListWaitingShardsRequest) ProtoMessage() {}
 
 func (x *ListWaitingShardsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_varve_v1_cluster_proto_msgTypes[37]
+	mi := &file_varve_v1_cluster_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2608,7 +2681,7 @@ func (x *ListWaitingShardsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListWaitingShardsRequest.ProtoReflect.Descriptor instead.
 func (*ListWaitingShardsRequest) Descriptor() ([]byte, []int) {
-	return file_varve_v1_cluster_proto_rawDescGZIP(), []int{37}
+	return file_varve_v1_cluster_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *ListWaitingShardsRequest) GetBrokers() []string {
@@ -2645,7 +2718,7 @@ type ListWaitingShardsResponse struct {
 
 func (x *ListWaitingShardsResponse) Reset() {
 	*x = ListWaitingShardsResponse{}
-	mi := &file_varve_v1_cluster_proto_msgTypes[38]
+	mi := &file_varve_v1_cluster_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2657,7 +2730,7 @@ func (x *ListWaitingShardsResponse) String() string {
 func (*ListWaitingShardsResponse) ProtoMessage() {}
 
 func (x *ListWaitingShardsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_varve_v1_cluster_proto_msgTypes[38]
+	mi := &file_varve_v1_cluster_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2670,7 +2743,7 @@ func (x *ListWaitingShardsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListWaitingShardsResponse.ProtoReflect.Descriptor instead.
 func (*ListWaitingShardsResponse) Descriptor() ([]byte, []int) {
-	return file_varve_v1_cluster_proto_rawDescGZIP(), []int{38}
+	return file_varve_v1_cluster_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *ListWaitingShardsResponse) GetShards() []*WaitingShard {
@@ -2707,7 +2780,7 @@ type WaitingShard struct {
 
 func (x *WaitingShard) Reset() {
 	*x = WaitingShard{}
-	mi := &file_varve_v1_cluster_proto_msgTypes[39]
+	mi := &file_varve_v1_cluster_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2719,7 +2792,7 @@ func (x *WaitingShard) String() string {
 func (*WaitingShard) ProtoMessage() {}
 
 func (x *WaitingShard) ProtoReflect() protoreflect.Message {
-	mi := &file_varve_v1_cluster_proto_msgTypes[39]
+	mi := &file_varve_v1_cluster_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2732,7 +2805,7 @@ func (x *WaitingShard) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WaitingShard.ProtoReflect.Descriptor instead.
 func (*WaitingShard) Descriptor() ([]byte, []int) {
-	return file_varve_v1_cluster_proto_rawDescGZIP(), []int{39}
+	return file_varve_v1_cluster_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *WaitingShard) GetStream() string {
@@ -2783,7 +2856,7 @@ type MissingCopy struct {
 
 func (x *MissingCopy) Reset() {
 	*x = MissingCopy{}
-	mi := &file_varve_v1_cluster_proto_msgTypes[40]
+	mi := &file_varve_v1_cluster_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2795,7 +2868,7 @@ func (x *MissingCopy) String() string {
 func (*MissingCopy) ProtoMessage() {}
 
 func (x *MissingCopy) ProtoReflect() protoreflect.Message {
-	mi := &file_varve_v1_cluster_proto_msgTypes[40]
+	mi := &file_varve_v1_cluster_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2808,7 +2881,7 @@ func (x *MissingCopy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MissingCopy.ProtoReflect.Descriptor instead.
 func (*MissingCopy) Descriptor() ([]byte, []int) {
-	return file_varve_v1_cluster_proto_rawDescGZIP(), []int{40}
+	return file_varve_v1_cluster_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *MissingCopy) GetMember() *ShardMember {
@@ -2834,7 +2907,7 @@ type ListCatalogMembersRequest struct {
 
 func (x *ListCatalogMembersRequest) Reset() {
 	*x = ListCatalogMembersRequest{}
-	mi := &file_varve_v1_cluster_proto_msgTypes[41]
+	mi := &file_varve_v1_cluster_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2846,7 +2919,7 @@ func (x *ListCatalogMembersRequest) String() string {
 func (*ListCatalogMembersRequest) ProtoMessage() {}
 
 func (x *ListCatalogMembersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_varve_v1_cluster_proto_msgTypes[41]
+	mi := &file_varve_v1_cluster_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2859,7 +2932,7 @@ func (x *ListCatalogMembersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListCatalogMembersRequest.ProtoReflect.Descriptor instead.
 func (*ListCatalogMembersRequest) Descriptor() ([]byte, []int) {
-	return file_varve_v1_cluster_proto_rawDescGZIP(), []int{41}
+	return file_varve_v1_cluster_proto_rawDescGZIP(), []int{42}
 }
 
 // The members, by name.
@@ -2877,7 +2950,7 @@ type ListCatalogMembersResponse struct {
 
 func (x *ListCatalogMembersResponse) Reset() {
 	*x = ListCatalogMembersResponse{}
-	mi := &file_varve_v1_cluster_proto_msgTypes[42]
+	mi := &file_varve_v1_cluster_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2889,7 +2962,7 @@ func (x *ListCatalogMembersResponse) String() string {
 func (*ListCatalogMembersResponse) ProtoMessage() {}
 
 func (x *ListCatalogMembersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_varve_v1_cluster_proto_msgTypes[42]
+	mi := &file_varve_v1_cluster_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2902,7 +2975,7 @@ func (x *ListCatalogMembersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListCatalogMembersResponse.ProtoReflect.Descriptor instead.
 func (*ListCatalogMembersResponse) Descriptor() ([]byte, []int) {
-	return file_varve_v1_cluster_proto_rawDescGZIP(), []int{42}
+	return file_varve_v1_cluster_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *ListCatalogMembersResponse) GetMembers() []*CatalogMember {
@@ -2949,7 +3022,7 @@ type CatalogMember struct {
 
 func (x *CatalogMember) Reset() {
 	*x = CatalogMember{}
-	mi := &file_varve_v1_cluster_proto_msgTypes[43]
+	mi := &file_varve_v1_cluster_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2961,7 +3034,7 @@ func (x *CatalogMember) String() string {
 func (*CatalogMember) ProtoMessage() {}
 
 func (x *CatalogMember) ProtoReflect() protoreflect.Message {
-	mi := &file_varve_v1_cluster_proto_msgTypes[43]
+	mi := &file_varve_v1_cluster_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2974,7 +3047,7 @@ func (x *CatalogMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CatalogMember.ProtoReflect.Descriptor instead.
 func (*CatalogMember) Descriptor() ([]byte, []int) {
-	return file_varve_v1_cluster_proto_rawDescGZIP(), []int{43}
+	return file_varve_v1_cluster_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *CatalogMember) GetName() string {
@@ -3037,7 +3110,7 @@ type AddCatalogMemberRequest struct {
 
 func (x *AddCatalogMemberRequest) Reset() {
 	*x = AddCatalogMemberRequest{}
-	mi := &file_varve_v1_cluster_proto_msgTypes[44]
+	mi := &file_varve_v1_cluster_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3049,7 +3122,7 @@ func (x *AddCatalogMemberRequest) String() string {
 func (*AddCatalogMemberRequest) ProtoMessage() {}
 
 func (x *AddCatalogMemberRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_varve_v1_cluster_proto_msgTypes[44]
+	mi := &file_varve_v1_cluster_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3062,7 +3135,7 @@ func (x *AddCatalogMemberRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddCatalogMemberRequest.ProtoReflect.Descriptor instead.
 func (*AddCatalogMemberRequest) Descriptor() ([]byte, []int) {
-	return file_varve_v1_cluster_proto_rawDescGZIP(), []int{44}
+	return file_varve_v1_cluster_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *AddCatalogMemberRequest) GetPeer() string {
@@ -3083,7 +3156,7 @@ type AddCatalogMemberResponse struct {
 
 func (x *AddCatalogMemberResponse) Reset() {
 	*x = AddCatalogMemberResponse{}
-	mi := &file_varve_v1_cluster_proto_msgTypes[45]
+	mi := &file_varve_v1_cluster_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3095,7 +3168,7 @@ func (x *AddCatalogMemberResponse) String() string {
 func (*AddCatalogMemberResponse) ProtoMessage() {}
 
 func (x *AddCatalogMemberResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_varve_v1_cluster_proto_msgTypes[45]
+	mi := &file_varve_v1_cluster_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3108,7 +3181,7 @@ func (x *AddCatalogMemberResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddCatalogMemberResponse.ProtoReflect.Descriptor instead.
 func (*AddCatalogMemberResponse) Descriptor() ([]byte, []int) {
-	return file_varve_v1_cluster_proto_rawDescGZIP(), []int{45}
+	return file_varve_v1_cluster_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *AddCatalogMemberResponse) GetMembers() []*CatalogMember {
@@ -3131,7 +3204,7 @@ type RemoveCatalogMemberRequest struct {
 
 func (x *RemoveCatalogMemberRequest) Reset() {
 	*x = RemoveCatalogMemberRequest{}
-	mi := &file_varve_v1_cluster_proto_msgTypes[46]
+	mi := &file_varve_v1_cluster_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3143,7 +3216,7 @@ func (x *RemoveCatalogMemberRequest) String() string {
 func (*RemoveCatalogMemberRequest) ProtoMessage() {}
 
 func (x *RemoveCatalogMemberRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_varve_v1_cluster_proto_msgTypes[46]
+	mi := &file_varve_v1_cluster_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3156,7 +3229,7 @@ func (x *RemoveCatalogMemberRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveCatalogMemberRequest.ProtoReflect.Descriptor instead.
 func (*RemoveCatalogMemberRequest) Descriptor() ([]byte, []int) {
-	return file_varve_v1_cluster_proto_rawDescGZIP(), []int{46}
+	return file_varve_v1_cluster_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *RemoveCatalogMemberRequest) GetMember() string {
@@ -3184,7 +3257,7 @@ type RemoveCatalogMemberResponse struct {
 
 func (x *RemoveCatalogMemberResponse) Reset() {
 	*x = RemoveCatalogMemberResponse{}
-	mi := &file_varve_v1_cluster_proto_msgTypes[47]
+	mi := &file_varve_v1_cluster_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3196,7 +3269,7 @@ func (x *RemoveCatalogMemberResponse) String() string {
 func (*RemoveCatalogMemberResponse) ProtoMessage() {}
 
 func (x *RemoveCatalogMemberResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_varve_v1_cluster_proto_msgTypes[47]
+	mi := &file_varve_v1_cluster_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3209,7 +3282,7 @@ func (x *RemoveCatalogMemberResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveCatalogMemberResponse.ProtoReflect.Descriptor instead.
 func (*RemoveCatalogMemberResponse) Descriptor() ([]byte, []int) {
-	return file_varve_v1_cluster_proto_rawDescGZIP(), []int{47}
+	return file_varve_v1_cluster_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *RemoveCatalogMemberResponse) GetMembers() []*CatalogMember {
@@ -3375,7 +3448,7 @@ const file_varve_v1_cluster_proto_rawDesc = "" +
 	"\abrokers\x18\x01 \x03(\tR\abrokers\x12!\n" +
 	"\fcount_shards\x18\x02 \x01(\bR\vcountShards\"A\n" +
 	"\x13ListBrokersResponse\x12*\n" +
-	"\abrokers\x18\x01 \x03(\v2\x10.varve.v1.BrokerR\abrokers\"\xc5\x03\n" +
+	"\abrokers\x18\x01 \x03(\v2\x10.varve.v1.BrokerR\abrokers\"\xf5\x03\n" +
 	"\x06Broker\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x1e\n" +
 	"\n" +
@@ -3396,10 +3469,15 @@ const file_varve_v1_cluster_proto_rawDesc = "" +
 	"\x0ecapacity_bytes\x18\f \x01(\x03R\rcapacityBytes\x12\x19\n" +
 	"\x05leads\x18\r \x01(\x04H\x00R\x05leads\x88\x01\x01\x12\x19\n" +
 	"\x05holds\x18\x0e \x01(\x04H\x01R\x05holds\x88\x01\x01\x12\x19\n" +
-	"\x05stuck\x18\x0f \x01(\x04H\x02R\x05stuck\x88\x01\x01B\b\n" +
+	"\x05stuck\x18\x0f \x01(\x04H\x02R\x05stuck\x88\x01\x01\x12.\n" +
+	"\bdemotion\x18\x10 \x01(\v2\x12.varve.v1.DemotionR\bdemotionB\b\n" +
 	"\x06_leadsB\b\n" +
 	"\x06_holdsB\b\n" +
-	"\x06_stuck\"@\n" +
+	"\x06_stuck\"L\n" +
+	"\bDemotion\x12\x12\n" +
+	"\x04part\x18\x01 \x01(\tR\x04part\x12\x14\n" +
+	"\x05state\x18\x02 \x01(\tR\x05state\x12\x16\n" +
+	"\x06detail\x18\x03 \x01(\tR\x06detail\"@\n" +
 	"\x12DrainBrokerRequest\x12\x16\n" +
 	"\x06broker\x18\x01 \x01(\tR\x06broker\x12\x12\n" +
 	"\x04undo\x18\x02 \x01(\bR\x04undo\"?\n" +
@@ -3488,7 +3566,7 @@ func file_varve_v1_cluster_proto_rawDescGZIP() []byte {
 	return file_varve_v1_cluster_proto_rawDescData
 }
 
-var file_varve_v1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 48)
+var file_varve_v1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 49)
 var file_varve_v1_cluster_proto_goTypes = []any{
 	(*InheritRequest)(nil),              // 0: varve.v1.InheritRequest
 	(*InheritResponse)(nil),             // 1: varve.v1.InheritResponse
@@ -3520,29 +3598,30 @@ var file_varve_v1_cluster_proto_goTypes = []any{
 	(*ListBrokersRequest)(nil),          // 27: varve.v1.ListBrokersRequest
 	(*ListBrokersResponse)(nil),         // 28: varve.v1.ListBrokersResponse
 	(*Broker)(nil),                      // 29: varve.v1.Broker
-	(*DrainBrokerRequest)(nil),          // 30: varve.v1.DrainBrokerRequest
-	(*DrainBrokerResponse)(nil),         // 31: varve.v1.DrainBrokerResponse
-	(*ListFeaturesRequest)(nil),         // 32: varve.v1.ListFeaturesRequest
-	(*ListFeaturesResponse)(nil),        // 33: varve.v1.ListFeaturesResponse
-	(*Feature)(nil),                     // 34: varve.v1.Feature
-	(*FinalizeFeatureRequest)(nil),      // 35: varve.v1.FinalizeFeatureRequest
-	(*FinalizeFeatureResponse)(nil),     // 36: varve.v1.FinalizeFeatureResponse
-	(*ListWaitingShardsRequest)(nil),    // 37: varve.v1.ListWaitingShardsRequest
-	(*ListWaitingShardsResponse)(nil),   // 38: varve.v1.ListWaitingShardsResponse
-	(*WaitingShard)(nil),                // 39: varve.v1.WaitingShard
-	(*MissingCopy)(nil),                 // 40: varve.v1.MissingCopy
-	(*ListCatalogMembersRequest)(nil),   // 41: varve.v1.ListCatalogMembersRequest
-	(*ListCatalogMembersResponse)(nil),  // 42: varve.v1.ListCatalogMembersResponse
-	(*CatalogMember)(nil),               // 43: varve.v1.CatalogMember
-	(*AddCatalogMemberRequest)(nil),     // 44: varve.v1.AddCatalogMemberRequest
-	(*AddCatalogMemberResponse)(nil),    // 45: varve.v1.AddCatalogMemberResponse
-	(*RemoveCatalogMemberRequest)(nil),  // 46: varve.v1.RemoveCatalogMemberRequest
-	(*RemoveCatalogMemberResponse)(nil), // 47: varve.v1.RemoveCatalogMemberResponse
-	(*timestamppb.Timestamp)(nil),       // 48: google.protobuf.Timestamp
+	(*Demotion)(nil),                    // 30: varve.v1.Demotion
+	(*DrainBrokerRequest)(nil),          // 31: varve.v1.DrainBrokerRequest
+	(*DrainBrokerResponse)(nil),         // 32: varve.v1.DrainBrokerResponse
+	(*ListFeaturesRequest)(nil),         // 33: varve.v1.ListFeaturesRequest
+	(*ListFeaturesResponse)(nil),        // 34: varve.v1.ListFeaturesResponse
+	(*Feature)(nil),                     // 35: varve.v1.Feature
+	(*FinalizeFeatureRequest)(nil),      // 36: varve.v1.FinalizeFeatureRequest
+	(*FinalizeFeatureResponse)(nil),     // 37: varve.v1.FinalizeFeatureResponse
+	(*ListWaitingShardsRequest)(nil),    // 38: varve.v1.ListWaitingShardsRequest
+	(*ListWaitingShardsResponse)(nil),   // 39: varve.v1.ListWaitingShardsResponse
+	(*WaitingShard)(nil),                // 40: varve.v1.WaitingShard
+	(*MissingCopy)(nil),                 // 41: varve.v1.MissingCopy
+	(*ListCatalogMembersRequest)(nil),   // 42: varve.v1.ListCatalogMembersRequest
+	(*ListCatalogMembersResponse)(nil),  // 43: varve.v1.ListCatalogMembersResponse
+	(*CatalogMember)(nil),               // 44: varve.v1.CatalogMember
+	(*AddCatalogMemberRequest)(nil),     // 45: varve.v1.AddCatalogMemberRequest
+	(*AddCatalogMemberResponse)(nil),    // 46: varve.v1.AddCatalogMemberResponse
+	(*RemoveCatalogMemberRequest)(nil),  // 47: varve.v1.RemoveCatalogMemberRequest
+	(*RemoveCatalogMemberResponse)(nil), // 48: varve.v1.RemoveCatalogMemberResponse
+	(*timestamppb.Timestamp)(nil),       // 49: google.protobuf.Timestamp
 }
 var file_varve_v1_cluster_proto_depIdxs = []int32{
 	4,  // 0: varve.v1.CreateSnapshotResponse.snapshot:type_name -> varve.v1.Snapshot
-	48, // 1: varve.v1.Snapshot.create_time:type_name -> google.protobuf.Timestamp
+	49, // 1: varve.v1.Snapshot.create_time:type_name -> google.protobuf.Timestamp
 	5,  // 2: varve.v1.Snapshot.missing_shards:type_name -> varve.v1.MissingShard
 	4,  // 3: varve.v1.ListSnapshotsResponse.snapshots:type_name -> varve.v1.Snapshot
 	13, // 4: varve.v1.CaptureShardsRequest.shards:type_name -> varve.v1.ShardName
@@ -3551,61 +3630,62 @@ var file_varve_v1_cluster_proto_depIdxs = []int32{
 	16, // 7: varve.v1.DescribeShardResponse.members:type_name -> varve.v1.ShardMember
 	19, // 8: varve.v1.DescribeShardResponse.copy:type_name -> varve.v1.ShardCopy
 	20, // 9: varve.v1.DescribeShardResponse.archive:type_name -> varve.v1.ShardArchive
-	40, // 10: varve.v1.DescribeShardResponse.missing:type_name -> varve.v1.MissingCopy
+	41, // 10: varve.v1.DescribeShardResponse.missing:type_name -> varve.v1.MissingCopy
 	16, // 11: varve.v1.ShardCopy.member:type_name -> varve.v1.ShardMember
 	16, // 12: varve.v1.MoveShardResponse.members:type_name -> varve.v1.ShardMember
 	16, // 13: varve.v1.AbandonShardResponse.given_up:type_name -> varve.v1.ShardMember
 	29, // 14: varve.v1.ListBrokersResponse.brokers:type_name -> varve.v1.Broker
-	29, // 15: varve.v1.DrainBrokerResponse.broker:type_name -> varve.v1.Broker
-	34, // 16: varve.v1.ListFeaturesResponse.features:type_name -> varve.v1.Feature
-	4,  // 17: varve.v1.FinalizeFeatureResponse.snapshot:type_name -> varve.v1.Snapshot
-	39, // 18: varve.v1.ListWaitingShardsResponse.shards:type_name -> varve.v1.WaitingShard
-	40, // 19: varve.v1.WaitingShard.missing:type_name -> varve.v1.MissingCopy
-	16, // 20: varve.v1.MissingCopy.member:type_name -> varve.v1.ShardMember
-	43, // 21: varve.v1.ListCatalogMembersResponse.members:type_name -> varve.v1.CatalogMember
-	43, // 22: varve.v1.AddCatalogMemberResponse.members:type_name -> varve.v1.CatalogMember
-	43, // 23: varve.v1.RemoveCatalogMemberResponse.members:type_name -> varve.v1.CatalogMember
-	17, // 24: varve.v1.ClusterService.DescribeShard:input_type -> varve.v1.DescribeShardRequest
-	23, // 25: varve.v1.ClusterService.AbandonShard:input_type -> varve.v1.AbandonShardRequest
-	21, // 26: varve.v1.ClusterService.MoveShard:input_type -> varve.v1.MoveShardRequest
-	25, // 27: varve.v1.ClusterService.ClusterStatus:input_type -> varve.v1.ClusterStatusRequest
-	27, // 28: varve.v1.ClusterService.ListBrokers:input_type -> varve.v1.ListBrokersRequest
-	30, // 29: varve.v1.ClusterService.DrainBroker:input_type -> varve.v1.DrainBrokerRequest
-	32, // 30: varve.v1.ClusterService.ListFeatures:input_type -> varve.v1.ListFeaturesRequest
-	35, // 31: varve.v1.ClusterService.FinalizeFeature:input_type -> varve.v1.FinalizeFeatureRequest
-	37, // 32: varve.v1.ClusterService.ListWaitingShards:input_type -> varve.v1.ListWaitingShardsRequest
-	41, // 33: varve.v1.ClusterService.ListCatalogMembers:input_type -> varve.v1.ListCatalogMembersRequest
-	44, // 34: varve.v1.ClusterService.AddCatalogMember:input_type -> varve.v1.AddCatalogMemberRequest
-	46, // 35: varve.v1.ClusterService.RemoveCatalogMember:input_type -> varve.v1.RemoveCatalogMemberRequest
-	0,  // 36: varve.v1.ClusterService.Inherit:input_type -> varve.v1.InheritRequest
-	2,  // 37: varve.v1.ClusterService.CreateSnapshot:input_type -> varve.v1.CreateSnapshotRequest
-	6,  // 38: varve.v1.ClusterService.ListSnapshots:input_type -> varve.v1.ListSnapshotsRequest
-	8,  // 39: varve.v1.ClusterService.DeleteSnapshot:input_type -> varve.v1.DeleteSnapshotRequest
-	10, // 40: varve.v1.ClusterService.UndeleteStream:input_type -> varve.v1.UndeleteStreamRequest
-	12, // 41: varve.v1.ClusterService.CaptureShards:input_type -> varve.v1.CaptureShardsRequest
-	18, // 42: varve.v1.ClusterService.DescribeShard:output_type -> varve.v1.DescribeShardResponse
-	24, // 43: varve.v1.ClusterService.AbandonShard:output_type -> varve.v1.AbandonShardResponse
-	22, // 44: varve.v1.ClusterService.MoveShard:output_type -> varve.v1.MoveShardResponse
-	26, // 45: varve.v1.ClusterService.ClusterStatus:output_type -> varve.v1.ClusterStatusResponse
-	28, // 46: varve.v1.ClusterService.ListBrokers:output_type -> varve.v1.ListBrokersResponse
-	31, // 47: varve.v1.ClusterService.DrainBroker:output_type -> varve.v1.DrainBrokerResponse
-	33, // 48: varve.v1.ClusterService.ListFeatures:output_type -> varve.v1.ListFeaturesResponse
-	36, // 49: varve.v1.ClusterService.FinalizeFeature:output_type -> varve.v1.FinalizeFeatureResponse
-	38, // 50: varve.v1.ClusterService.ListWaitingShards:output_type -> varve.v1.ListWaitingShardsResponse
-	42, // 51: varve.v1.ClusterService.ListCatalogMembers:output_type -> varve.v1.ListCatalogMembersResponse
-	45, // 52: varve.v1.ClusterService.AddCatalogMember:output_type -> varve.v1.AddCatalogMemberResponse
-	47, // 53: varve.v1.ClusterService.RemoveCatalogMember:output_type -> varve.v1.RemoveCatalogMemberResponse
-	1,  // 54: varve.v1.ClusterService.Inherit:output_type -> varve.v1.InheritResponse
-	3,  // 55: varve.v1.ClusterService.CreateSnapshot:output_type -> varve.v1.CreateSnapshotResponse
-	7,  // 56: varve.v1.ClusterService.ListSnapshots:output_type -> varve.v1.ListSnapshotsResponse
-	9,  // 57: varve.v1.ClusterService.DeleteSnapshot:output_type -> varve.v1.DeleteSnapshotResponse
-	11, // 58: varve.v1.ClusterService.UndeleteStream:output_type -> varve.v1.UndeleteStreamResponse
-	14, // 59: varve.v1.ClusterService.CaptureShards:output_type -> varve.v1.CaptureShardsResponse
-	42, // [42:60] is the sub-list for method output_type
-	24, // [24:42] is the sub-list for method input_type
-	24, // [24:24] is the sub-list for extension type_name
-	24, // [24:24] is the sub-list for extension extendee
-	0,  // [0:24] is the sub-list for field type_name
+	30, // 15: varve.v1.Broker.demotion:type_name -> varve.v1.Demotion
+	29, // 16: varve.v1.DrainBrokerResponse.broker:type_name -> varve.v1.Broker
+	35, // 17: varve.v1.ListFeaturesResponse.features:type_name -> varve.v1.Feature
+	4,  // 18: varve.v1.FinalizeFeatureResponse.snapshot:type_name -> varve.v1.Snapshot
+	40, // 19: varve.v1.ListWaitingShardsResponse.shards:type_name -> varve.v1.WaitingShard
+	41, // 20: varve.v1.WaitingShard.missing:type_name -> varve.v1.MissingCopy
+	16, // 21: varve.v1.MissingCopy.member:type_name -> varve.v1.ShardMember
+	44, // 22: varve.v1.ListCatalogMembersResponse.members:type_name -> varve.v1.CatalogMember
+	44, // 23: varve.v1.AddCatalogMemberResponse.members:type_name -> varve.v1.CatalogMember
+	44, // 24: varve.v1.RemoveCatalogMemberResponse.members:type_name -> varve.v1.CatalogMember
+	17, // 25: varve.v1.ClusterService.DescribeShard:input_type -> varve.v1.DescribeShardRequest
+	23, // 26: varve.v1.ClusterService.AbandonShard:input_type -> varve.v1.AbandonShardRequest
+	21, // 27: varve.v1.ClusterService.MoveShard:input_type -> varve.v1.MoveShardRequest
+	25, // 28: varve.v1.ClusterService.ClusterStatus:input_type -> varve.v1.ClusterStatusRequest
+	27, // 29: varve.v1.ClusterService.ListBrokers:input_type -> varve.v1.ListBrokersRequest
+	31, // 30: varve.v1.ClusterService.DrainBroker:input_type -> varve.v1.DrainBrokerRequest
+	33, // 31: varve.v1.ClusterService.ListFeatures:input_type -> varve.v1.ListFeaturesRequest
+	36, // 32: varve.v1.ClusterService.FinalizeFeature:input_type -> varve.v1.FinalizeFeatureRequest
+	38, // 33: varve.v1.ClusterService.ListWaitingShards:input_type -> varve.v1.ListWaitingShardsRequest
+	42, // 34: varve.v1.ClusterService.ListCatalogMembers:input_type -> varve.v1.ListCatalogMembersRequest
+	45, // 35: varve.v1.ClusterService.AddCatalogMember:input_type -> varve.v1.AddCatalogMemberRequest
+	47, // 36: varve.v1.ClusterService.RemoveCatalogMember:input_type -> varve.v1.RemoveCatalogMemberRequest
+	0,  // 37: varve.v1.ClusterService.Inherit:input_type -> varve.v1.InheritRequest
+	2,  // 38: varve.v1.ClusterService.CreateSnapshot:input_type -> varve.v1.CreateSnapshotRequest
+	6,  // 39: varve.v1.ClusterService.ListSnapshots:input_type -> varve.v1.ListSnapshotsRequest
+	8,  // 40: varve.v1.ClusterService.DeleteSnapshot:input_type -> varve.v1.DeleteSnapshotRequest
+	10, // 41: varve.v1.ClusterService.UndeleteStream:input_type -> varve.v1.UndeleteStreamRequest
+	12, // 42: varve.v1.ClusterService.CaptureShards:input_type -> varve.v1.CaptureShardsRequest
+	18, // 43: varve.v1.ClusterService.DescribeShard:output_type -> varve.v1.DescribeShardResponse
+	24, // 44: varve.v1.ClusterService.AbandonShard:output_type -> varve.v1.AbandonShardResponse
+	22, // 45: varve.v1.ClusterService.MoveShard:output_type -> varve.v1.MoveShardResponse
+	26, // 46: varve.v1.ClusterService.ClusterStatus:output_type -> varve.v1.ClusterStatusResponse
+	28, // 47: varve.v1.ClusterService.ListBrokers:output_type -> varve.v1.ListBrokersResponse
+	32, // 48: varve.v1.ClusterService.DrainBroker:output_type -> varve.v1.DrainBrokerResponse
+	34, // 49: varve.v1.ClusterService.ListFeatures:output_type -> varve.v1.ListFeaturesResponse
+	37, // 50: varve.v1.ClusterService.FinalizeFeature:output_type -> varve.v1.FinalizeFeatureResponse
+	39, // 51: varve.v1.ClusterService.ListWaitingShards:output_type -> varve.v1.ListWaitingShardsResponse
+	43, // 52: varve.v1.ClusterService.ListCatalogMembers:output_type -> varve.v1.ListCatalogMembersResponse
+	46, // 53: varve.v1.ClusterService.AddCatalogMember:output_type -> varve.v1.AddCatalogMemberResponse
+	48, // 54: varve.v1.ClusterService.RemoveCatalogMember:output_type -> varve.v1.RemoveCatalogMemberResponse
+	1,  // 55: varve.v1.ClusterService.Inherit:output_type -> varve.v1.InheritResponse
+	3,  // 56: varve.v1.ClusterService.CreateSnapshot:output_type -> varve.v1.CreateSnapshotResponse
+	7,  // 57: varve.v1.ClusterService.ListSnapshots:output_type -> varve.v1.ListSnapshotsResponse
+	9,  // 58: varve.v1.ClusterService.DeleteSnapshot:output_type -> varve.v1.DeleteSnapshotResponse
+	11, // 59: varve.v1.ClusterService.UndeleteStream:output_type -> varve.v1.UndeleteStreamResponse
+	14, // 60: varve.v1.ClusterService.CaptureShards:output_type -> varve.v1.CaptureShardsResponse
+	43, // [43:61] is the sub-list for method output_type
+	25, // [25:43] is the sub-list for method input_type
+	25, // [25:25] is the sub-list for extension type_name
+	25, // [25:25] is the sub-list for extension extendee
+	0,  // [0:25] is the sub-list for field type_name
 }
 
 func init() { file_varve_v1_cluster_proto_init() }
@@ -3623,7 +3703,7 @@ func file_varve_v1_cluster_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_varve_v1_cluster_proto_rawDesc), len(file_varve_v1_cluster_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   48,
+			NumMessages:   49,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

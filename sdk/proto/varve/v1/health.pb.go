@@ -75,7 +75,7 @@ type GetClusterHealthResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Shards without a problem.
 	HealthyShards uint64 `protobuf:"varint,1,opt,name=healthy_shards,json=healthyShards,proto3" json:"healthy_shards,omitempty"`
-	// Shards that cannot take appends because they have no quorum or no working leader.
+	// Shards that cannot take appends because they have no quorum, no working leader or no space in the log.
 	OfflineShards uint64 `protobuf:"varint,2,opt,name=offline_shards,json=offlineShards,proto3" json:"offline_shards,omitempty"`
 	// Shards that have a quorum, but fewer working replicas than they should.
 	UnderReplicatedShards uint64 `protobuf:"varint,3,opt,name=under_replicated_shards,json=underReplicatedShards,proto3" json:"under_replicated_shards,omitempty"`
@@ -97,7 +97,13 @@ type GetClusterHealthResponse struct {
 	// These are not problems.
 	Steps []string `protobuf:"bytes,11,rep,name=steps,proto3" json:"steps,omitempty"`
 	// Recent events that are not problems, such as records that a feed has missed, one sentence each.
-	Notices       []string `protobuf:"bytes,12,rep,name=notices,proto3" json:"notices,omitempty"`
+	Notices []string `protobuf:"bytes,12,rep,name=notices,proto3" json:"notices,omitempty"`
+	// The same problems as in `problems`, in the same order. Brokers up to release 0.4.0 omit it.
+	ProblemDetails []*Problem `protobuf:"bytes,13,rep,name=problem_details,json=problemDetails,proto3" json:"problem_details,omitempty"`
+	// Of the unarchivable shards, those that have lost objects. They stay so until an operator acts.
+	DamagedShards uint64 `protobuf:"varint,14,opt,name=damaged_shards,json=damagedShards,proto3" json:"damaged_shards,omitempty"`
+	// The forecast of the broker whose log would be full first; absent if nothing is being appended.
+	LogForecast   *LogForecast `protobuf:"bytes,15,opt,name=log_forecast,json=logForecast,proto3" json:"log_forecast,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -216,6 +222,173 @@ func (x *GetClusterHealthResponse) GetNotices() []string {
 	return nil
 }
 
+func (x *GetClusterHealthResponse) GetProblemDetails() []*Problem {
+	if x != nil {
+		return x.ProblemDetails
+	}
+	return nil
+}
+
+func (x *GetClusterHealthResponse) GetDamagedShards() uint64 {
+	if x != nil {
+		return x.DamagedShards
+	}
+	return 0
+}
+
+func (x *GetClusterHealthResponse) GetLogForecast() *LogForecast {
+	if x != nil {
+		return x.LogForecast
+	}
+	return nil
+}
+
+// One thing that is wrong with a broker or with the cluster.
+type Problem struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// What is wrong, such as "broker_down", "broker_demoted" or "link_cut". Later releases may add kinds.
+	Kind string `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`
+	// The broker that has the problem; empty if it concerns the whole cluster.
+	Broker string `protobuf:"bytes,2,opt,name=broker,proto3" json:"broker,omitempty"`
+	// One sentence for people. Its wording may change.
+	Text string `protobuf:"bytes,3,opt,name=text,proto3" json:"text,omitempty"`
+	// Whether it holds up a rolling restart and rebalancing.
+	BlocksRestart bool `protobuf:"varint,4,opt,name=blocks_restart,json=blocksRestart,proto3" json:"blocks_restart,omitempty"`
+	// Whether waiting may end it. If not, it needs an operator.
+	CanEndByItself bool `protobuf:"varint,5,opt,name=can_end_by_itself,json=canEndByItself,proto3" json:"can_end_by_itself,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
+}
+
+func (x *Problem) Reset() {
+	*x = Problem{}
+	mi := &file_varve_v1_health_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Problem) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Problem) ProtoMessage() {}
+
+func (x *Problem) ProtoReflect() protoreflect.Message {
+	mi := &file_varve_v1_health_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Problem.ProtoReflect.Descriptor instead.
+func (*Problem) Descriptor() ([]byte, []int) {
+	return file_varve_v1_health_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *Problem) GetKind() string {
+	if x != nil {
+		return x.Kind
+	}
+	return ""
+}
+
+func (x *Problem) GetBroker() string {
+	if x != nil {
+		return x.Broker
+	}
+	return ""
+}
+
+func (x *Problem) GetText() string {
+	if x != nil {
+		return x.Text
+	}
+	return ""
+}
+
+func (x *Problem) GetBlocksRestart() bool {
+	if x != nil {
+		return x.BlocksRestart
+	}
+	return false
+}
+
+func (x *Problem) GetCanEndByItself() bool {
+	if x != nil {
+		return x.CanEndByItself
+	}
+	return false
+}
+
+// How long a broker's write-ahead log would take appends if the bucket failed now.
+type LogForecast struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The broker.
+	Broker string `protobuf:"bytes,1,opt,name=broker,proto3" json:"broker,omitempty"`
+	// The time until appends would stop, at the present rate.
+	TimeToFull *durationpb.Duration `protobuf:"bytes,2,opt,name=time_to_full,json=timeToFull,proto3" json:"time_to_full,omitempty"`
+	// The present rate at which the log is written.
+	BytesPerSecond int64 `protobuf:"varint,3,opt,name=bytes_per_second,json=bytesPerSecond,proto3" json:"bytes_per_second,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
+}
+
+func (x *LogForecast) Reset() {
+	*x = LogForecast{}
+	mi := &file_varve_v1_health_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *LogForecast) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*LogForecast) ProtoMessage() {}
+
+func (x *LogForecast) ProtoReflect() protoreflect.Message {
+	mi := &file_varve_v1_health_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use LogForecast.ProtoReflect.Descriptor instead.
+func (*LogForecast) Descriptor() ([]byte, []int) {
+	return file_varve_v1_health_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *LogForecast) GetBroker() string {
+	if x != nil {
+		return x.Broker
+	}
+	return ""
+}
+
+func (x *LogForecast) GetTimeToFull() *durationpb.Duration {
+	if x != nil {
+		return x.TimeToFull
+	}
+	return nil
+}
+
+func (x *LogForecast) GetBytesPerSecond() int64 {
+	if x != nil {
+		return x.BytesPerSecond
+	}
+	return 0
+}
+
 // The result of the checks that the cluster runs on each new snapshot.
 type BackupHealth struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -231,7 +404,7 @@ type BackupHealth struct {
 
 func (x *BackupHealth) Reset() {
 	*x = BackupHealth{}
-	mi := &file_varve_v1_health_proto_msgTypes[2]
+	mi := &file_varve_v1_health_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -243,7 +416,7 @@ func (x *BackupHealth) String() string {
 func (*BackupHealth) ProtoMessage() {}
 
 func (x *BackupHealth) ProtoReflect() protoreflect.Message {
-	mi := &file_varve_v1_health_proto_msgTypes[2]
+	mi := &file_varve_v1_health_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -256,7 +429,7 @@ func (x *BackupHealth) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupHealth.ProtoReflect.Descriptor instead.
 func (*BackupHealth) Descriptor() ([]byte, []int) {
-	return file_varve_v1_health_proto_rawDescGZIP(), []int{2}
+	return file_varve_v1_health_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *BackupHealth) GetVerifiedSnapshot() string {
@@ -295,7 +468,7 @@ type Rebalancing struct {
 
 func (x *Rebalancing) Reset() {
 	*x = Rebalancing{}
-	mi := &file_varve_v1_health_proto_msgTypes[3]
+	mi := &file_varve_v1_health_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -307,7 +480,7 @@ func (x *Rebalancing) String() string {
 func (*Rebalancing) ProtoMessage() {}
 
 func (x *Rebalancing) ProtoReflect() protoreflect.Message {
-	mi := &file_varve_v1_health_proto_msgTypes[3]
+	mi := &file_varve_v1_health_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -320,7 +493,7 @@ func (x *Rebalancing) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Rebalancing.ProtoReflect.Descriptor instead.
 func (*Rebalancing) Descriptor() ([]byte, []int) {
-	return file_varve_v1_health_proto_rawDescGZIP(), []int{3}
+	return file_varve_v1_health_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *Rebalancing) GetReplicas() uint64 {
@@ -363,7 +536,7 @@ type UnhealthyShard struct {
 
 func (x *UnhealthyShard) Reset() {
 	*x = UnhealthyShard{}
-	mi := &file_varve_v1_health_proto_msgTypes[4]
+	mi := &file_varve_v1_health_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -375,7 +548,7 @@ func (x *UnhealthyShard) String() string {
 func (*UnhealthyShard) ProtoMessage() {}
 
 func (x *UnhealthyShard) ProtoReflect() protoreflect.Message {
-	mi := &file_varve_v1_health_proto_msgTypes[4]
+	mi := &file_varve_v1_health_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -388,7 +561,7 @@ func (x *UnhealthyShard) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnhealthyShard.ProtoReflect.Descriptor instead.
 func (*UnhealthyShard) Descriptor() ([]byte, []int) {
-	return file_varve_v1_health_proto_rawDescGZIP(), []int{4}
+	return file_varve_v1_health_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *UnhealthyShard) GetShard() *ShardName {
@@ -435,7 +608,7 @@ type GetBrokerHealthRequest struct {
 
 func (x *GetBrokerHealthRequest) Reset() {
 	*x = GetBrokerHealthRequest{}
-	mi := &file_varve_v1_health_proto_msgTypes[5]
+	mi := &file_varve_v1_health_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -447,7 +620,7 @@ func (x *GetBrokerHealthRequest) String() string {
 func (*GetBrokerHealthRequest) ProtoMessage() {}
 
 func (x *GetBrokerHealthRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_varve_v1_health_proto_msgTypes[5]
+	mi := &file_varve_v1_health_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -460,7 +633,7 @@ func (x *GetBrokerHealthRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetBrokerHealthRequest.ProtoReflect.Descriptor instead.
 func (*GetBrokerHealthRequest) Descriptor() ([]byte, []int) {
-	return file_varve_v1_health_proto_rawDescGZIP(), []int{5}
+	return file_varve_v1_health_proto_rawDescGZIP(), []int{7}
 }
 
 // What one broker knows about its own health.
@@ -477,14 +650,20 @@ type GetBrokerHealthResponse struct {
 	// The moves that the broker has planned as the controller; absent if there are none.
 	Rebalancing *Rebalancing `protobuf:"bytes,5,opt,name=rebalancing,proto3" json:"rebalancing,omitempty"`
 	// As in GetClusterHealthResponse.
-	Notices       []string `protobuf:"bytes,6,rep,name=notices,proto3" json:"notices,omitempty"`
+	Notices []string `protobuf:"bytes,6,rep,name=notices,proto3" json:"notices,omitempty"`
+	// As in GetClusterHealthResponse.
+	ProblemDetails []*Problem `protobuf:"bytes,7,rep,name=problem_details,json=problemDetails,proto3" json:"problem_details,omitempty"`
+	// The forecast for the broker's own log; absent if nothing is being appended.
+	LogForecast *LogForecast `protobuf:"bytes,8,opt,name=log_forecast,json=logForecast,proto3" json:"log_forecast,omitempty"`
+	// Why the broker's log takes no appends; empty if it does.
+	LogFault      string `protobuf:"bytes,9,opt,name=log_fault,json=logFault,proto3" json:"log_fault,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *GetBrokerHealthResponse) Reset() {
 	*x = GetBrokerHealthResponse{}
-	mi := &file_varve_v1_health_proto_msgTypes[6]
+	mi := &file_varve_v1_health_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -496,7 +675,7 @@ func (x *GetBrokerHealthResponse) String() string {
 func (*GetBrokerHealthResponse) ProtoMessage() {}
 
 func (x *GetBrokerHealthResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_varve_v1_health_proto_msgTypes[6]
+	mi := &file_varve_v1_health_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -509,7 +688,7 @@ func (x *GetBrokerHealthResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetBrokerHealthResponse.ProtoReflect.Descriptor instead.
 func (*GetBrokerHealthResponse) Descriptor() ([]byte, []int) {
-	return file_varve_v1_health_proto_rawDescGZIP(), []int{6}
+	return file_varve_v1_health_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *GetBrokerHealthResponse) GetMember() *ShardMember {
@@ -554,6 +733,27 @@ func (x *GetBrokerHealthResponse) GetNotices() []string {
 	return nil
 }
 
+func (x *GetBrokerHealthResponse) GetProblemDetails() []*Problem {
+	if x != nil {
+		return x.ProblemDetails
+	}
+	return nil
+}
+
+func (x *GetBrokerHealthResponse) GetLogForecast() *LogForecast {
+	if x != nil {
+		return x.LogForecast
+	}
+	return nil
+}
+
+func (x *GetBrokerHealthResponse) GetLogFault() string {
+	if x != nil {
+		return x.LogFault
+	}
+	return ""
+}
+
 // What one broker knows about a problem of one shard.
 type ShardReport struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -564,14 +764,16 @@ type ShardReport struct {
 	// Replicas that work but are far behind the leader.
 	Lagging []*MissingCopy `protobuf:"bytes,3,rep,name=lagging,proto3" json:"lagging,omitempty"`
 	// Why the shard cannot be archived; empty if it can.
-	ArchiveError  string `protobuf:"bytes,4,opt,name=archive_error,json=archiveError,proto3" json:"archive_error,omitempty"`
+	ArchiveError string `protobuf:"bytes,4,opt,name=archive_error,json=archiveError,proto3" json:"archive_error,omitempty"`
+	// Why the shard takes no appends although the broker is its leader; empty if it takes them.
+	Stalled       string `protobuf:"bytes,5,opt,name=stalled,proto3" json:"stalled,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ShardReport) Reset() {
 	*x = ShardReport{}
-	mi := &file_varve_v1_health_proto_msgTypes[7]
+	mi := &file_varve_v1_health_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -583,7 +785,7 @@ func (x *ShardReport) String() string {
 func (*ShardReport) ProtoMessage() {}
 
 func (x *ShardReport) ProtoReflect() protoreflect.Message {
-	mi := &file_varve_v1_health_proto_msgTypes[7]
+	mi := &file_varve_v1_health_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -596,7 +798,7 @@ func (x *ShardReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShardReport.ProtoReflect.Descriptor instead.
 func (*ShardReport) Descriptor() ([]byte, []int) {
-	return file_varve_v1_health_proto_rawDescGZIP(), []int{7}
+	return file_varve_v1_health_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *ShardReport) GetShard() *ShardName {
@@ -627,13 +829,20 @@ func (x *ShardReport) GetArchiveError() string {
 	return ""
 }
 
+func (x *ShardReport) GetStalled() string {
+	if x != nil {
+		return x.Stalled
+	}
+	return ""
+}
+
 var File_varve_v1_health_proto protoreflect.FileDescriptor
 
 const file_varve_v1_health_proto_rawDesc = "" +
 	"\n" +
 	"\x15varve/v1/health.proto\x12\bvarve.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x16varve/v1/cluster.proto\"/\n" +
 	"\x17GetClusterHealthRequest\x12\x14\n" +
-	"\x05limit\x18\x01 \x01(\rR\x05limit\"\x88\x04\n" +
+	"\x05limit\x18\x01 \x01(\rR\x05limit\"\xa5\x05\n" +
 	"\x18GetClusterHealthResponse\x12%\n" +
 	"\x0ehealthy_shards\x18\x01 \x01(\x04R\rhealthyShards\x12%\n" +
 	"\x0eoffline_shards\x18\x02 \x01(\x04R\rofflineShards\x126\n" +
@@ -648,7 +857,21 @@ const file_varve_v1_health_proto_rawDesc = "" +
 	"\x06backup\x18\n" +
 	" \x01(\v2\x16.varve.v1.BackupHealthR\x06backup\x12\x14\n" +
 	"\x05steps\x18\v \x03(\tR\x05steps\x12\x18\n" +
-	"\anotices\x18\f \x03(\tR\anotices\"\x96\x01\n" +
+	"\anotices\x18\f \x03(\tR\anotices\x12:\n" +
+	"\x0fproblem_details\x18\r \x03(\v2\x11.varve.v1.ProblemR\x0eproblemDetails\x12%\n" +
+	"\x0edamaged_shards\x18\x0e \x01(\x04R\rdamagedShards\x128\n" +
+	"\flog_forecast\x18\x0f \x01(\v2\x15.varve.v1.LogForecastR\vlogForecast\"\x9b\x01\n" +
+	"\aProblem\x12\x12\n" +
+	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x16\n" +
+	"\x06broker\x18\x02 \x01(\tR\x06broker\x12\x12\n" +
+	"\x04text\x18\x03 \x01(\tR\x04text\x12%\n" +
+	"\x0eblocks_restart\x18\x04 \x01(\bR\rblocksRestart\x12)\n" +
+	"\x11can_end_by_itself\x18\x05 \x01(\bR\x0ecanEndByItself\"\x8c\x01\n" +
+	"\vLogForecast\x12\x16\n" +
+	"\x06broker\x18\x01 \x01(\tR\x06broker\x12;\n" +
+	"\ftime_to_full\x18\x02 \x01(\v2\x19.google.protobuf.DurationR\n" +
+	"timeToFull\x12(\n" +
+	"\x10bytes_per_second\x18\x03 \x01(\x03R\x0ebytesPerSecond\"\x96\x01\n" +
 	"\fBackupHealth\x12+\n" +
 	"\x11verified_snapshot\x18\x01 \x01(\tR\x10verifiedSnapshot\x12?\n" +
 	"\rverified_time\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\fverifiedTime\x12\x18\n" +
@@ -663,7 +886,7 @@ const file_varve_v1_health_proto_rawDesc = "" +
 	"\x10under_replicated\x18\x03 \x01(\bR\x0funderReplicated\x12\"\n" +
 	"\funarchivable\x18\x04 \x01(\bR\funarchivable\x12\x18\n" +
 	"\areasons\x18\x05 \x03(\tR\areasons\"\x18\n" +
-	"\x16GetBrokerHealthRequest\"\xa2\x02\n" +
+	"\x16GetBrokerHealthRequest\"\xb5\x03\n" +
 	"\x17GetBrokerHealthResponse\x12-\n" +
 	"\x06member\x18\x01 \x01(\v2\x15.varve.v1.ShardMemberR\x06member\x12-\n" +
 	"\x06shards\x18\x02 \x03(\v2\x15.varve.v1.ShardReportR\x06shards\x12\x1a\n" +
@@ -671,12 +894,16 @@ const file_varve_v1_health_proto_rawDesc = "" +
 	"\varchive_lag\x18\x04 \x01(\v2\x19.google.protobuf.DurationR\n" +
 	"archiveLag\x127\n" +
 	"\vrebalancing\x18\x05 \x01(\v2\x15.varve.v1.RebalancingR\vrebalancing\x12\x18\n" +
-	"\anotices\x18\x06 \x03(\tR\anotices\"\xbd\x01\n" +
+	"\anotices\x18\x06 \x03(\tR\anotices\x12:\n" +
+	"\x0fproblem_details\x18\a \x03(\v2\x11.varve.v1.ProblemR\x0eproblemDetails\x128\n" +
+	"\flog_forecast\x18\b \x01(\v2\x15.varve.v1.LogForecastR\vlogForecast\x12\x1b\n" +
+	"\tlog_fault\x18\t \x01(\tR\blogFault\"\xd7\x01\n" +
 	"\vShardReport\x12)\n" +
 	"\x05shard\x18\x01 \x01(\v2\x13.varve.v1.ShardNameR\x05shard\x12-\n" +
 	"\x06faulty\x18\x02 \x03(\v2\x15.varve.v1.MissingCopyR\x06faulty\x12/\n" +
 	"\alagging\x18\x03 \x03(\v2\x15.varve.v1.MissingCopyR\alagging\x12#\n" +
-	"\rarchive_error\x18\x04 \x01(\tR\farchiveError2\xc2\x01\n" +
+	"\rarchive_error\x18\x04 \x01(\tR\farchiveError\x12\x18\n" +
+	"\astalled\x18\x05 \x01(\tR\astalled2\xc2\x01\n" +
 	"\rHealthService\x12Y\n" +
 	"\x10GetClusterHealth\x12!.varve.v1.GetClusterHealthRequest\x1a\".varve.v1.GetClusterHealthResponse\x12V\n" +
 	"\x0fGetBrokerHealth\x12 .varve.v1.GetBrokerHealthRequest\x1a!.varve.v1.GetBrokerHealthResponseB6Z4github.com/varve-io/varve/sdk/proto/varve/v1;varvev1b\x06proto3"
@@ -693,45 +920,52 @@ func file_varve_v1_health_proto_rawDescGZIP() []byte {
 	return file_varve_v1_health_proto_rawDescData
 }
 
-var file_varve_v1_health_proto_msgTypes = make([]protoimpl.MessageInfo, 8)
+var file_varve_v1_health_proto_msgTypes = make([]protoimpl.MessageInfo, 10)
 var file_varve_v1_health_proto_goTypes = []any{
 	(*GetClusterHealthRequest)(nil),  // 0: varve.v1.GetClusterHealthRequest
 	(*GetClusterHealthResponse)(nil), // 1: varve.v1.GetClusterHealthResponse
-	(*BackupHealth)(nil),             // 2: varve.v1.BackupHealth
-	(*Rebalancing)(nil),              // 3: varve.v1.Rebalancing
-	(*UnhealthyShard)(nil),           // 4: varve.v1.UnhealthyShard
-	(*GetBrokerHealthRequest)(nil),   // 5: varve.v1.GetBrokerHealthRequest
-	(*GetBrokerHealthResponse)(nil),  // 6: varve.v1.GetBrokerHealthResponse
-	(*ShardReport)(nil),              // 7: varve.v1.ShardReport
-	(*durationpb.Duration)(nil),      // 8: google.protobuf.Duration
-	(*timestamppb.Timestamp)(nil),    // 9: google.protobuf.Timestamp
-	(*ShardName)(nil),                // 10: varve.v1.ShardName
-	(*ShardMember)(nil),              // 11: varve.v1.ShardMember
-	(*MissingCopy)(nil),              // 12: varve.v1.MissingCopy
+	(*Problem)(nil),                  // 2: varve.v1.Problem
+	(*LogForecast)(nil),              // 3: varve.v1.LogForecast
+	(*BackupHealth)(nil),             // 4: varve.v1.BackupHealth
+	(*Rebalancing)(nil),              // 5: varve.v1.Rebalancing
+	(*UnhealthyShard)(nil),           // 6: varve.v1.UnhealthyShard
+	(*GetBrokerHealthRequest)(nil),   // 7: varve.v1.GetBrokerHealthRequest
+	(*GetBrokerHealthResponse)(nil),  // 8: varve.v1.GetBrokerHealthResponse
+	(*ShardReport)(nil),              // 9: varve.v1.ShardReport
+	(*durationpb.Duration)(nil),      // 10: google.protobuf.Duration
+	(*timestamppb.Timestamp)(nil),    // 11: google.protobuf.Timestamp
+	(*ShardName)(nil),                // 12: varve.v1.ShardName
+	(*ShardMember)(nil),              // 13: varve.v1.ShardMember
+	(*MissingCopy)(nil),              // 14: varve.v1.MissingCopy
 }
 var file_varve_v1_health_proto_depIdxs = []int32{
-	4,  // 0: varve.v1.GetClusterHealthResponse.shards:type_name -> varve.v1.UnhealthyShard
-	8,  // 1: varve.v1.GetClusterHealthResponse.archive_lag:type_name -> google.protobuf.Duration
-	3,  // 2: varve.v1.GetClusterHealthResponse.rebalancing:type_name -> varve.v1.Rebalancing
-	2,  // 3: varve.v1.GetClusterHealthResponse.backup:type_name -> varve.v1.BackupHealth
-	9,  // 4: varve.v1.BackupHealth.verified_time:type_name -> google.protobuf.Timestamp
-	10, // 5: varve.v1.UnhealthyShard.shard:type_name -> varve.v1.ShardName
-	11, // 6: varve.v1.GetBrokerHealthResponse.member:type_name -> varve.v1.ShardMember
-	7,  // 7: varve.v1.GetBrokerHealthResponse.shards:type_name -> varve.v1.ShardReport
-	8,  // 8: varve.v1.GetBrokerHealthResponse.archive_lag:type_name -> google.protobuf.Duration
-	3,  // 9: varve.v1.GetBrokerHealthResponse.rebalancing:type_name -> varve.v1.Rebalancing
-	10, // 10: varve.v1.ShardReport.shard:type_name -> varve.v1.ShardName
-	12, // 11: varve.v1.ShardReport.faulty:type_name -> varve.v1.MissingCopy
-	12, // 12: varve.v1.ShardReport.lagging:type_name -> varve.v1.MissingCopy
-	0,  // 13: varve.v1.HealthService.GetClusterHealth:input_type -> varve.v1.GetClusterHealthRequest
-	5,  // 14: varve.v1.HealthService.GetBrokerHealth:input_type -> varve.v1.GetBrokerHealthRequest
-	1,  // 15: varve.v1.HealthService.GetClusterHealth:output_type -> varve.v1.GetClusterHealthResponse
-	6,  // 16: varve.v1.HealthService.GetBrokerHealth:output_type -> varve.v1.GetBrokerHealthResponse
-	15, // [15:17] is the sub-list for method output_type
-	13, // [13:15] is the sub-list for method input_type
-	13, // [13:13] is the sub-list for extension type_name
-	13, // [13:13] is the sub-list for extension extendee
-	0,  // [0:13] is the sub-list for field type_name
+	6,  // 0: varve.v1.GetClusterHealthResponse.shards:type_name -> varve.v1.UnhealthyShard
+	10, // 1: varve.v1.GetClusterHealthResponse.archive_lag:type_name -> google.protobuf.Duration
+	5,  // 2: varve.v1.GetClusterHealthResponse.rebalancing:type_name -> varve.v1.Rebalancing
+	4,  // 3: varve.v1.GetClusterHealthResponse.backup:type_name -> varve.v1.BackupHealth
+	2,  // 4: varve.v1.GetClusterHealthResponse.problem_details:type_name -> varve.v1.Problem
+	3,  // 5: varve.v1.GetClusterHealthResponse.log_forecast:type_name -> varve.v1.LogForecast
+	10, // 6: varve.v1.LogForecast.time_to_full:type_name -> google.protobuf.Duration
+	11, // 7: varve.v1.BackupHealth.verified_time:type_name -> google.protobuf.Timestamp
+	12, // 8: varve.v1.UnhealthyShard.shard:type_name -> varve.v1.ShardName
+	13, // 9: varve.v1.GetBrokerHealthResponse.member:type_name -> varve.v1.ShardMember
+	9,  // 10: varve.v1.GetBrokerHealthResponse.shards:type_name -> varve.v1.ShardReport
+	10, // 11: varve.v1.GetBrokerHealthResponse.archive_lag:type_name -> google.protobuf.Duration
+	5,  // 12: varve.v1.GetBrokerHealthResponse.rebalancing:type_name -> varve.v1.Rebalancing
+	2,  // 13: varve.v1.GetBrokerHealthResponse.problem_details:type_name -> varve.v1.Problem
+	3,  // 14: varve.v1.GetBrokerHealthResponse.log_forecast:type_name -> varve.v1.LogForecast
+	12, // 15: varve.v1.ShardReport.shard:type_name -> varve.v1.ShardName
+	14, // 16: varve.v1.ShardReport.faulty:type_name -> varve.v1.MissingCopy
+	14, // 17: varve.v1.ShardReport.lagging:type_name -> varve.v1.MissingCopy
+	0,  // 18: varve.v1.HealthService.GetClusterHealth:input_type -> varve.v1.GetClusterHealthRequest
+	7,  // 19: varve.v1.HealthService.GetBrokerHealth:input_type -> varve.v1.GetBrokerHealthRequest
+	1,  // 20: varve.v1.HealthService.GetClusterHealth:output_type -> varve.v1.GetClusterHealthResponse
+	8,  // 21: varve.v1.HealthService.GetBrokerHealth:output_type -> varve.v1.GetBrokerHealthResponse
+	20, // [20:22] is the sub-list for method output_type
+	18, // [18:20] is the sub-list for method input_type
+	18, // [18:18] is the sub-list for extension type_name
+	18, // [18:18] is the sub-list for extension extendee
+	0,  // [0:18] is the sub-list for field type_name
 }
 
 func init() { file_varve_v1_health_proto_init() }
@@ -746,7 +980,7 @@ func file_varve_v1_health_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_varve_v1_health_proto_rawDesc), len(file_varve_v1_health_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   8,
+			NumMessages:   10,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

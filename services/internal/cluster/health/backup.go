@@ -2,11 +2,11 @@ package health
 
 import (
 	"context"
-	"fmt"
 	"slices"
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/services/internal/cluster/problem"
 	"github.com/varve-io/varve/services/internal/storage/archive"
 )
 
@@ -32,7 +32,7 @@ func (m *Monitor) surveyBucket(ctx context.Context, c *Cluster, e *evidence) err
 		if d.Object == "" {
 			e.damaged[d.Shard] = d.Why + ": " + archive.DamageAdvice(d.Shard)
 		} else {
-			c.Problems = append(c.Problems, d.Why+"; put the object back, or give it up with `varve cluster repair`")
+			c.Problems = append(c.Problems, problem.New(problem.ObjectDamaged, "%s; put the object back, or give it up with `varve cluster repair`", d.Why))
 		}
 	}
 	failed, err := cat.FailedSnapshots(ctx)
@@ -41,11 +41,13 @@ func (m *Monitor) surveyBucket(ctx context.Context, c *Cluster, e *evidence) err
 	}
 	for _, f := range failed {
 		if f.Scheduled {
-			c.Problems = append(c.Problems, fmt.Sprintf("scheduled snapshot %s failed: %s; remove the cause, and run `varve snapshot create`", f.ID, f.Why))
+			c.Problems = append(c.Problems, problem.New(problem.SnapshotFailed,
+				"scheduled snapshot %s failed: %s; remove the cause, and run `varve snapshot create`", f.ID, f.Why))
 		}
 	}
 	if _, c.Verified, err = cat.CheckedSnapshots(ctx); c.Verified.Failure != "" {
-		c.Problems = append(c.Problems, fmt.Sprintf("a restore of snapshot %s would lose data: %s; run `varve cluster repair`, or `varve snapshot create` if that is done",
+		c.Problems = append(c.Problems, problem.New(problem.SnapshotFailed,
+			"a restore of snapshot %s would lose data: %s; run `varve cluster repair`, or `varve snapshot create` if that is done",
 			c.Verified.Checked, c.Verified.Failure))
 	}
 	return err

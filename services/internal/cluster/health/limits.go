@@ -5,6 +5,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/varve-io/varve/services/internal/cluster/problem"
 	"github.com/varve-io/varve/services/internal/limit/fill"
 )
 
@@ -43,4 +44,11 @@ func (m *Monitor) collectLimits(out chan<- prometheus.Metric) {
 	for l, u := range m.limits() {
 		out <- prometheus.MustNewConstMetric(desc, prometheus.GaugeValue, u.Ratio, fill.Limit(l).String())
 	}
+}
+
+func nearLimits(s *fill.Survey) (list []problem.Problem) {
+	for _, text := range s.Problems() {
+		list = append(list, problem.New(problem.NearLimit, "%s", text))
+	}
+	return list
 }

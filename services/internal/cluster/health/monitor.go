@@ -13,6 +13,7 @@ import (
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/services/internal/broker"
+	"github.com/varve-io/varve/services/internal/cluster/problem"
 	"github.com/varve-io/varve/services/internal/feed"
 	"github.com/varve-io/varve/services/internal/limit/fill"
 	"github.com/varve-io/varve/services/internal/recovery/planner"
@@ -38,11 +39,11 @@ type Options struct {
 	// Transactions returns an error while a transaction that this broker coordinates is overdue.
 	Transactions func() error
 	// SignIn lists the problems of identity providers and their rules.
-	SignIn func() []string
+	SignIn func() []problem.Problem
 	// Rebalancing returns the work that this broker has left as the controller.
 	Rebalancing func() Rebalancing
 	// Pushes describes the pushes that fail or that a restore has paused. It may be nil.
-	Pushes func() []string
+	Pushes func() []problem.Problem
 	// Feeds returns this broker's part of the state of each feed. It may be nil.
 	Feeds func() []feed.Report
 }
@@ -83,10 +84,12 @@ func New(o Options) *Monitor {
 // Cluster is the health of the whole cluster. Hibernating shards are counted only if they are damaged.
 type Cluster struct {
 	Healthy, Offline, UnderReplicated, Unarchivable int
+	// Damaged counts the unarchivable shards that have lost objects.
+	Damaged int
 
 	Shards     []Shard // with a problem, the most severe first
 	More       bool    // more shards have a problem than Shards names
-	Problems   []string
+	Problems   []problem.Problem
 	ArchiveLag time.Duration
 
 	Rebalancing Rebalancing // It is no problem, and does not make the cluster unhealthy.
@@ -122,10 +125,10 @@ func (m *Monitor) survey(ctx context.Context) (c Cluster, _ *evidence, _ error) 
 	for _, b := range registered {
 		w := e.brokers[b.ID]
 		if w.err != nil {
-			c.Problems = append(c.Problems, fmt.Sprintf("broker %s is registered but does not answer: %v", b.ID, w.err))
+			c.Problems = append(c.Problems, problem.New(problem.BrokerUnresponsive, "broker %s is registered but does not answer: %v", b.ID, w.err).Of(string(b.ID)))
 		}
 		for _, p := range w.report.Problems {
-			c.Problems = append(c.Problems, fmt.Sprintf("broker %s: %s", b.ID, p))
+			c.Problems = append(c.Problems, p.ReportedBy(string(b.ID)))
 		}
 		for _, notice := range w.report.Notices {
 			c.Notices = append(c.Notices, fmt.Sprintf("broker %s: %s", b.ID, notice))
@@ -139,7 +142,7 @@ func (m *Monitor) survey(ctx context.Context) (c Cluster, _ *evidence, _ error) 
 	for _, id := range holders {
 		if _, ok := e.brokers[id]; !ok {
 			usable++
-			c.Problems = append(c.Problems, fmt.Sprintf("broker %s is down and still holds replicas", id))
+			c.Problems = append(c.Problems, problem.New(problem.BrokerDown, "broker %s is down and still holds replicas", id).Of(string(id)))
 		}
 	}
 	e.replicas = min(m.opts.Broker.Condition().Replicas, usable)
@@ -162,6 +165,7 @@ func (m *Monitor) judgeShards(ctx context.Context, c Cluster, e *evidence, limit
 		return Cluster{}, err
 	}
 	c.Healthy += others
+	c.Damaged = len(e.damaged)
 	for row, err := range rows {
 		if err != nil {
 			return Cluster{}, err

@@ -1,6 +1,7 @@
 package health
 
 import (
+	"errors"
 	"fmt"
 	"time"
 
@@ -18,7 +19,7 @@ const maxLag = 4096
 type Report struct {
 	Member     meta.Member
 	Shards     map[meta.ShardID]ShardReport // only shards with a problem
-	Problems   []string                     // of the broker as a whole
+	Problems   []problem.Problem            // of the broker as a whole
 	Notices    []string
 	ArchiveLag time.Duration
 	// Rebalancing is zero unless the broker is the controller.
@@ -49,21 +50,19 @@ func (m *Monitor) Report() Report {
 	b := m.opts.Broker
 	r := Report{Shards: map[meta.ShardID]ShardReport{}, Problems: m.problems(), Rebalancing: m.opts.Rebalancing()}
 	r.Member, _ = b.Identity()
-	r.Problems = append(r.Problems, m.limits().Problems()...)
+	r.Problems = append(r.Problems, nearLimits(m.limits())...)
 	if m.opts.SignIn != nil { // These may name internal addresses, so /readyz does not show them.
-		for _, text := range m.opts.SignIn() {
-			r.Problems = append(r.Problems, problem.SignIn+text)
+		r.Problems = append(r.Problems, m.opts.SignIn()...)
+	}
+	if m.opts.Feeds != nil {
+		var behind []string
+		behind, r.Notices = judgeFeeds(m.opts.Feeds())
+		for _, text := range behind {
+			r.Problems = append(r.Problems, problem.New(problem.Delivery, "%s", text))
 		}
 	}
-	var delivery []string
-	if m.opts.Feeds != nil {
-		delivery, r.Notices = judgeFeeds(m.opts.Feeds())
-	}
 	if m.opts.Pushes != nil {
-		delivery = append(delivery, m.opts.Pushes()...)
-	}
-	for _, text := range delivery {
-		r.Problems = append(r.Problems, problem.Delivery+text)
+		r.Problems = append(r.Problems, m.opts.Pushes()...)
 	}
 	for id, why := range b.Ailing() {
 		r.Shards[id] = ShardReport{Faulty: []Fault{{r.Member, why.Error()}}}
@@ -93,28 +92,31 @@ func (m *Monitor) Report() Report {
 }
 
 // problems lists what is wrong with the broker as a whole while it still serves.
-func (m *Monitor) problems() []string {
-	var list []string
+func (m *Monitor) problems() []problem.Problem {
+	var list []problem.Problem
+	add := func(kind problem.Kind, text string) { list = append(list, problem.New(kind, "%s", text)) }
 	if m.opts.Broker.Condition().LogFull {
-		list = append(list, "the write-ahead log is almost full, so producers are slowed down: check the bucket and the disk, or raise --wal-budget")
+		add(problem.LogFull, "the write-ahead log is almost full, so producers are slowed down: check the bucket and the disk, or raise --wal-budget")
 	}
 	if err := m.opts.Broker.Clock().ExpirySuspended(); err != nil && m.opts.Broker.Clock().ExpiresByAge() {
-		list = append(list, err.Error())
+		add(problem.Clock, err.Error())
 	}
-	if problem := m.opts.Broker.MemoryProblem(); problem != "" {
-		list = append(list, problem)
+	if text := m.opts.Broker.MemoryProblem(); text != "" {
+		add(problem.LowMemory, text)
 	}
 	if err := m.opts.Transactions(); err != nil {
-		list = append(list, err.Error())
+		add(problem.TransactionOverdue, err.Error())
 	}
-	if err := m.opts.Bucket(); err != nil {
-		list = append(list, err.Error())
+	if err := m.opts.Bucket(); errors.Is(err, meta.ErrForeign) {
+		add(problem.BucketNotOwned, err.Error())
+	} else if err != nil {
+		add(problem.BucketUnverified, err.Error())
 	}
 	if m.opts.CatalogDiskFull != nil && m.opts.CatalogDiskFull() {
-		list = append(list, "the catalog's disk is full, so new streams are refused: free some space, or enlarge the volume")
+		add(problem.CatalogDiskFull, "the catalog's disk is full, so new streams are refused: free some space, or enlarge the volume")
 	}
-	if problem := m.opts.Broker.Journal().Problem(); problem != "" {
-		list = append(list, problem)
+	if text := m.opts.Broker.Journal().Problem(); text != "" {
+		add(problem.JournalBehind, text)
 	}
 	return append(list, m.opts.Broker.Compactor().Problems()...)
 }
@@ -140,7 +142,7 @@ func (m *Monitor) Readiness() (reasons, warnings []string) {
 	}
 	var limits fill.Survey
 	m.surveyCatalog(&limits) // The other limits cost too much for a probe.
-	warnings = append(m.problems(), limits.Problems()...)
+	warnings = problem.Texts(append(m.problems(), nearLimits(&limits)...))
 	failing := 0
 	for _, a := range m.opts.Broker.Archiver().States() {
 		if a.Err != nil {

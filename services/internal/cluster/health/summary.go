@@ -6,15 +6,14 @@ import (
 	"github.com/varve-io/varve/services/internal/cluster/problem"
 )
 
-// Summary names the most severe kind of problem, or returns "" if the cluster is healthy or only near a limit.
-// It ignores problems of signing in and of delivery.
+// Summary names the most severe reason to hold up rebalancing, or returns "" if there is none.
 func (c Cluster) Summary() string {
-	problems := slices.DeleteFunc(slices.Clone(c.Problems), problem.SparesShards)
+	problems := slices.DeleteFunc(slices.Clone(c.Problems), func(p problem.Problem) bool { return !p.BlocksRestart })
 	switch {
 	case c.Offline > 0:
 		return "a shard is offline"
 	case len(problems) > 0:
-		return problems[0]
+		return problems[0].Text
 	case c.UnderReplicated > 0:
 		return "a shard is under-replicated"
 	case c.Unarchivable > 0:

@@ -1,19 +1,102 @@
 package problem
 
-import (
-	"strings"
+import "fmt"
 
-	"github.com/varve-io/varve/services/internal/limit/fill"
-)
+// Kind says what is wrong. Its values are part of the API.
+type Kind string
 
-// These markers begin the text of a problem.
+// The kinds of problems.
 const (
-	SignIn   = "sign-in problem: "
-	Delivery = "delivery problem: " // Of one feed or push.
+	BrokerDown         Kind = "broker_down"
+	BrokerUnresponsive Kind = "broker_unresponsive"
+	BrokerDemoted      Kind = "broker_demoted"
+	LinkCut            Kind = "link_cut" // Between two brokers.
+	LogFull            Kind = "log_full"
+	LogStalled         Kind = "log_stalled"
+	Clock              Kind = "clock"
+	TransactionOverdue Kind = "transaction_overdue"
+	BucketUnverified   Kind = "bucket_unverified"
+	BucketNotOwned     Kind = "bucket_not_owned"
+	JournalBehind      Kind = "journal_behind"
+	CompactorBehind    Kind = "compactor_behind"
+	CompactorStopped   Kind = "compactor_stopped"
+	CatalogDiskFull    Kind = "catalog_disk_full"
+	ObjectDamaged      Kind = "object_damaged"
+	SnapshotFailed     Kind = "snapshot_failed"
+	NearLimit          Kind = "near_limit"
+	LowMemory          Kind = "low_memory"
+	SignIn             Kind = "sign_in"
+	SignInRules        Kind = "sign_in_rules"
+	Delivery           Kind = "delivery" // Of one feed or push.
+	PushPaused         Kind = "push_paused"
+	Unknown            Kind = "unknown" // Reported by a broker that sends only texts.
 )
 
-// SparesShards reports whether a problem is a near limit, or concerns only signing in or one feed or push. An
-// application or a provider can cause such a problem, so it must not hold up rebalancing or a rolling restart.
-func SparesShards(text string) bool {
-	return fill.IsProblem(text) || strings.Contains(text, Delivery) || strings.Contains(text, SignIn)
+// Brokers and commands up to release 0.4.0 classify a problem by these markers, so the texts still begin with them.
+const (
+	limitMarker    = "near a limit: "
+	signInMarker   = "sign-in problem: "
+	deliveryMarker = "delivery problem: "
+)
+
+// exceptions has the kinds that do not hold up a restart, or that need an operator.
+//
+// An application or an identity provider must not be able to hold up a restart. Neither must a limit, because
+// raising it may need one.
+var exceptions = map[Kind]struct {
+	allowsRestart, needsOperator bool
+	marker                       string
+}{
+	BucketNotOwned:   {needsOperator: true},
+	CompactorStopped: {needsOperator: true},
+	CatalogDiskFull:  {needsOperator: true},
+	ObjectDamaged:    {needsOperator: true},
+	SnapshotFailed:   {needsOperator: true},
+	NearLimit:        {allowsRestart: true, needsOperator: true, marker: limitMarker},
+	LowMemory:        {allowsRestart: true, marker: limitMarker},
+	SignIn:           {allowsRestart: true, marker: signInMarker},
+	SignInRules:      {allowsRestart: true, needsOperator: true, marker: signInMarker},
+	Delivery:         {allowsRestart: true, marker: deliveryMarker},
+	PushPaused:       {allowsRestart: true, needsOperator: true, marker: deliveryMarker},
+}
+
+// Problem is one thing that is wrong with a broker or with the cluster. It carries its treatment with it, so that a
+// receiver need not know the kind.
+type Problem struct {
+	Kind   Kind
+	Broker string // Empty if the problem concerns the whole cluster.
+	Text   string
+
+	BlocksRestart  bool // It holds up a rolling restart and rebalancing.
+	CanEndByItself bool // Waiting may end it.
+}
+
+// New returns a problem whose text is formatted as by [fmt.Sprintf].
+func New(kind Kind, format string, args ...any) Problem {
+	return withText(kind, exceptions[kind].marker+fmt.Sprintf(format, args...))
+}
+
+func withText(kind Kind, text string) Problem {
+	e := exceptions[kind]
+	return Problem{Kind: kind, Text: text, BlocksRestart: !e.allowsRestart, CanEndByItself: !e.needsOperator}
+}
+
+// Of returns the problem as one of a broker. The text stays as it is.
+func (p Problem) Of(broker string) Problem {
+	p.Broker = broker
+	return p
+}
+
+// ReportedBy returns a problem from a broker's own report, as the cluster's status lists it.
+func (p Problem) ReportedBy(broker string) Problem {
+	p.Text = fmt.Sprintf("broker %s: %s", broker, p.Text)
+	return p.Of(broker)
+}
+
+// Texts returns the text of each problem.
+func Texts(list []Problem) (texts []string) {
+	for _, p := range list {
+		texts = append(texts, p.Text)
+	}
+	return texts
 }

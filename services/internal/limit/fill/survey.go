@@ -1,16 +1,9 @@
 package fill
 
-import (
-	"fmt"
-	"strings"
-)
+import "fmt"
 
-const (
-	// threshold is the ratio from which an object is near its limit.
-	threshold = 0.75
-	// Marker begins each problem. Problems travel between brokers, and to clients, only as text.
-	Marker = "near a limit: "
-)
+// threshold is the ratio from which an object is near its limit.
+const threshold = 0.75
 
 // Use is the fullest use of one limit.
 type Use struct {
@@ -47,11 +40,7 @@ func (s *Survey) Problems() (list []string) {
 		if u.Near > 1 {
 			others = fmt.Sprintf(" (the fullest of %d)", u.Near)
 		}
-		list = append(list, fmt.Sprintf("%s%s %s is at %d%% of %s%s: %s", Marker, d.kind, u.Object, int(100*u.Ratio), d.what, others, d.advice))
+		list = append(list, fmt.Sprintf("%s %s is at %d%% of %s%s: %s", d.kind, u.Object, int(100*u.Ratio), d.what, others, d.advice))
 	}
 	return list
 }
-
-// IsProblem reports whether a problem of the cluster comes from [Survey.Problems]. Such a problem must hold up
-// neither rebalancing nor a rolling restart, because its advice may need them.
-func IsProblem(problem string) bool { return strings.Contains(problem, Marker) }

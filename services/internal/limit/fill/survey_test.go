@@ -14,7 +14,7 @@ func TestProblemNamesTheFullestObject(t *testing.T) {
 	}
 	Add(&s, Positions, "below", 74, 100)
 	Add(&s, Quota, "unlimited", 1, 0)
-	want := []string{"near a limit: namespace b is at 90% of its limit of groups (the fullest of 2): " + deleteGroups}
+	want := []string{"namespace b is at 90% of its limit of groups (the fullest of 2): " + deleteGroups}
 	if got := s.Problems(); !slices.Equal(got, want) {
 		t.Errorf("problems = %q, want %q", got, want)
 	}

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/services/internal/cluster/problem"
 	"github.com/varve-io/varve/services/internal/test/brokertest"
 	"github.com/varve-io/varve/services/servicetest"
 	"github.com/varve-io/varve/tiering/bucket"
@@ -83,7 +84,7 @@ func TestAnEmptiedBucketIsAdoptedRepairedAndRestored(t *testing.T) {
 				if waiting, err := n.Store.WaitingPacks(t.Context()); err != nil || waiting > 0 {
 					t.Errorf("packs that are not indexed = %d, %v, want none", waiting, err)
 				}
-				if problems := n.Broker.Compactor().Problems(); len(problems) > 0 {
+				if problems := problem.Texts(n.Broker.Compactor().Problems()); len(problems) > 0 {
 					t.Errorf("problems of the compactor = %q, want none", problems)
 				}
 				if keys := brokertest.ObjectsHolding(t, n.Bucket, "new in deleted"); len(keys) > 0 {

@@ -13,6 +13,7 @@ import (
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/sdk/batch"
 	"github.com/varve-io/varve/services/internal/broker"
+	"github.com/varve-io/varve/services/internal/cluster/problem"
 	"github.com/varve-io/varve/services/internal/replica"
 	"github.com/varve-io/varve/services/internal/test/brokertest"
 	"github.com/varve-io/varve/services/servicetest"
@@ -357,7 +358,7 @@ func TestPacksOfTheOldClusterStayUntilInherit(t *testing.T) {
 		if got := objects(); !slices.Equal(got, before) {
 			t.Errorf("objects of the old cluster = %q, want still %q", got, before)
 		}
-		if problems := n.Broker.Compactor().Problems(); !strings.Contains(strings.Join(problems, "\n"), "cluster inherit") {
+		if problems := problem.Texts(n.Broker.Compactor().Problems()); !strings.Contains(strings.Join(problems, "\n"), "cluster inherit") {
 			t.Errorf("problems = %q, want the advice to run cluster inherit", problems)
 		}
 		if err := n.Catalog.Inherit(t.Context()); err != nil {

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/services/internal/cluster/problem"
 	"github.com/varve-io/varve/services/internal/security/oidc"
 )
 
@@ -63,7 +64,7 @@ func (a *Authority) identifyAtProvider(ctx context.Context, token string) (*iden
 }
 
 // SignInProblems lists what is wrong with the identity providers and their rules. The Authority may be nil.
-func (a *Authority) SignInProblems() []string {
+func (a *Authority) SignInProblems() []problem.Problem {
 	if a == nil || a.opts.Providers == nil {
 		return nil
 	}

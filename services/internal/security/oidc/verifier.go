@@ -18,6 +18,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/services/internal/cluster/problem"
 )
 
 // maxTokenBytes leaves space for some hundred groups, and fits into Kafka's login request.
@@ -86,16 +87,16 @@ func (v *Verifier) Run(ctx context.Context) {
 }
 
 // Problems lists the providers that cannot be reached, and a file of rules that cannot be used.
-func (v *Verifier) Problems() (list []string) {
-	add := func(problem *string) {
-		if problem != nil {
-			list = append(list, strings.ToValidUTF8(*problem, "?"))
+func (v *Verifier) Problems() (list []problem.Problem) {
+	add := func(kind problem.Kind, text *string) {
+		if text != nil {
+			list = append(list, problem.New(kind, "%s", strings.ToValidUTF8(*text, "?")))
 		}
 	}
 	for _, is := range v.issuers {
-		add(is.problem.Load())
+		add(problem.SignIn, is.problem.Load())
 	}
-	add(v.opts.Rules.problem.Load())
+	add(problem.SignInRules, v.opts.Rules.problem.Load())
 	return list
 }
 

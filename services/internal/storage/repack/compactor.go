@@ -14,6 +14,7 @@ import (
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/services/internal/base/job"
+	"github.com/varve-io/varve/services/internal/cluster/problem"
 	"github.com/varve-io/varve/tiering"
 	"github.com/varve-io/varve/tiering/pack"
 	"github.com/varve-io/varve/tiering/pack/plan"
@@ -264,7 +265,7 @@ func (c *Compactor) Uploaded() {
 func (c *Compactor) Backlogged() bool { return c.backlog.waiting.Load() >= backlogLimit }
 
 // Problems lists what needs an operator.
-func (c *Compactor) Problems() []string { return c.report.problems() }
+func (c *Compactor) Problems() []problem.Problem { return c.report.problems() }
 
 // Purge hands the purge of a deleted incarnation to the compactor, if the cluster has packs.
 func (c *Compactor) Purge(ctx context.Context, p catalog.Purge) error {

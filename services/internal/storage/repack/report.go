@@ -12,6 +12,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/services/internal/cluster/problem"
 	"github.com/varve-io/varve/tiering/pack"
 )
 
@@ -55,7 +56,7 @@ type reporter struct {
 	waiting                                 prometheus.Gauge
 
 	mu           sync.Mutex
-	current      [topics]string
+	current      [topics]problem.Problem
 	logged       map[string]time.Time // by operation
 	failedRounds int                  // in a row
 }
@@ -102,20 +103,28 @@ func newReporter(o Options) *reporter {
 }
 
 // set replaces the problem of a topic, or clears it with "". A new problem raises an alarm.
-func (r *reporter) set(t topic, problem string) {
+func (r *reporter) set(t topic, text string) {
+	kind := problem.CompactorBehind
+	if t == topicDamage {
+		kind = problem.ObjectDamaged
+	}
+	r.setKind(t, kind, text)
+}
+
+func (r *reporter) setKind(t topic, kind problem.Kind, text string) {
 	r.mu.Lock()
 	was := r.current[t]
-	r.current[t] = problem
+	r.current[t] = problem.New(kind, "%s", text)
 	r.mu.Unlock()
-	if was == "" && problem != "" {
-		r.logger.Error("alarm: the compactor of packs needs an operator", "problem", problem)
+	if was.Text == "" && text != "" {
+		r.logger.Error("alarm: the compactor of packs needs an operator", "problem", text)
 	}
 }
 
-func (r *reporter) problems() []string {
+func (r *reporter) problems() []problem.Problem {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return slices.DeleteFunc(slices.Clone(r.current[:]), func(p string) bool { return p == "" })
+	return slices.DeleteFunc(slices.Clone(r.current[:]), func(p problem.Problem) bool { return p.Text == "" })
 }
 
 // resign clears what only the elected compactor reports.
@@ -159,7 +168,7 @@ func (r *reporter) roundEnded(began time.Time, err error) {
 		r.set(topicRounds, "")
 		return
 	case halted:
-		r.set(topicRounds, fmt.Sprintf("the compactor of packs has stopped: %v", err))
+		r.setKind(topicRounds, problem.CompactorStopped, fmt.Sprintf("the compactor of packs has stopped: %v", err))
 	case inARow >= alarmAfter:
 		r.set(topicRounds, fmt.Sprintf("the last %d rounds of the compactor of packs failed: %v", inARow, err))
 	}

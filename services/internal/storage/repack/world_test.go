@@ -21,6 +21,7 @@ import (
 	"github.com/varve-io/varve/meta/entry"
 	"github.com/varve-io/varve/meta/memkv"
 	"github.com/varve-io/varve/sdk/batch"
+	"github.com/varve-io/varve/services/internal/cluster/problem"
 	"github.com/varve-io/varve/tiering"
 	"github.com/varve-io/varve/tiering/bucket"
 	"github.com/varve-io/varve/tiering/bucket/fault"
@@ -444,7 +445,7 @@ func (p *process) converge() {
 
 func (p *process) wantProblem(text string) {
 	p.w.Helper()
-	problems := p.Problems()
+	problems := problem.Texts(p.Problems())
 	if text == "" && len(problems) > 0 || !strings.Contains(strings.Join(problems, "\n"), text) {
 		p.w.Errorf("problems = %q, want %q", problems, text)
 	}

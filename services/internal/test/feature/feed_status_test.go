@@ -7,11 +7,12 @@ import (
 	"time"
 
 	"github.com/varve-io/varve/services/internal/cluster/health"
+	"github.com/varve-io/varve/services/internal/cluster/problem"
 )
 
 func TestStatusShowsTheLagAndTheMissedRecordsOfAFeed(t *testing.T) {
 	withFeed(t, func(t *testing.T, w *feedWorld) {
-		expect := func(problem, notice string) {
+		expect := func(text, notice string) {
 			t.Helper()
 			has := func(lines []string, want string) bool {
 				return want == "" && len(lines) == 0 || want != "" && slices.ContainsFunc(lines, func(l string) bool { return strings.Contains(l, want) })
@@ -19,10 +20,10 @@ func TestStatusShowsTheLagAndTheMissedRecordsOfAFeed(t *testing.T) {
 			for _, n := range w.Running() {
 				h, err := n.SDK().ClusterHealth(w.Context())
 				w.Must(err)
-				if !has(h.GetProblems(), problem) || !has(h.GetNotices(), notice) {
-					t.Fatalf("the status has the problems %q and the notices %q, want %q and %q", h.GetProblems(), h.GetNotices(), problem, notice)
+				if !has(h.GetProblems(), text) || !has(h.GetNotices(), notice) {
+					t.Fatalf("the status has the problems %q and the notices %q, want %q and %q", h.GetProblems(), h.GetNotices(), text, notice)
 				}
-				if why := (health.Cluster{Problems: h.GetProblems()}).Summary(); why != "" {
+				if why := (health.Cluster{Problems: problem.Decode(h.GetProblemDetails(), nil)}).Summary(); why != "" {
 					t.Fatalf("rebalancing waits for %q, want it to ignore feeds", why)
 				}
 			}

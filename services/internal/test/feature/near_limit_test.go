@@ -10,6 +10,7 @@ import (
 	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
 	"github.com/varve-io/varve/services/internal/api"
 	"github.com/varve-io/varve/services/internal/broker"
+	"github.com/varve-io/varve/services/internal/cluster/problem"
 	"github.com/varve-io/varve/services/internal/group"
 	"github.com/varve-io/varve/services/internal/node"
 	"github.com/varve-io/varve/services/internal/test/nodetest"
@@ -23,7 +24,7 @@ func followAdvice(c *nodetest.Cluster, limit, object, advice string, follow func
 	if got := fmt.Sprint(c.Health().GetProblems()); !strings.Contains(got, object) || !strings.Contains(got, advice) {
 		c.T.Fatalf("problems = %s, want %q and %q", got, object, advice)
 	}
-	if why := (api.ClusterHealth{Problems: c.Health().GetProblems()}).Summary(); why != "" {
+	if why := (api.ClusterHealth{Problems: problem.Decode(c.Health().GetProblemDetails(), nil)}).Summary(); why != "" {
 		c.T.Errorf("rebalancing is paused by %q, want it to go on", why)
 	}
 	c.Must(follow())

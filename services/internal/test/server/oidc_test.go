@@ -16,6 +16,7 @@ import (
 
 	"github.com/varve-io/varve/sdk"
 	"github.com/varve-io/varve/services/internal/api"
+	"github.com/varve-io/varve/services/internal/cluster/problem"
 	"github.com/varve-io/varve/services/internal/security/oidc/oidctest"
 	"github.com/varve-io/varve/services/internal/test/nodetest"
 )
@@ -123,9 +124,9 @@ func TestKeysAreRotatedAndOutliveAnOutage(t *testing.T) {
 		t.Errorf("the provider got %d requests in %v, want at most one a second", n, time.Since(began))
 	}
 	wantRead(c, unused, http.StatusOK, "")
-	problems := c.Health().GetProblems()
+	problems := problem.Decode(c.Health().GetProblemDetails(), nil)
 	if why := (api.ClusterHealth{Problems: problems}).Summary(); why != "" || !strings.Contains(fmt.Sprint(problems), p.Issuer) {
-		t.Errorf("the problems are %q, and rebalancing waits for %q, want the provider among them and no wait", problems, why)
+		t.Errorf("the problems are %v, and rebalancing waits for %q, want the provider among them and no wait", problems, why)
 	}
 
 	p.Down.Store(false)

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/services/internal/cluster/problem"
 	"github.com/varve-io/varve/services/internal/test/brokertest"
 	"github.com/varve-io/varve/services/internal/test/nodetest"
 	"github.com/varve-io/varve/services/servicetest"
@@ -79,7 +80,7 @@ func TestNoObjectOrLogFileHasAPurgedStream(t *testing.T) {
 			if found := brokertest.FilesHolding(t, n.Disk, "secret."); len(found) > 0 {
 				t.Errorf("broker %s still holds the records in %v", n.ID, found)
 			}
-			if problems := n.Broker.Compactor().Problems(); len(problems) > 0 {
+			if problems := problem.Texts(n.Broker.Compactor().Problems()); len(problems) > 0 {
 				t.Errorf("problems of broker %s = %q, want none", n.ID, problems)
 			}
 		}

@@ -33,7 +33,6 @@ export default async function ({ root, params, signal }) {
 /** @param {any[]} brokers @param {() => Promise<void>} changed */
 function brokerList(brokers, changed) {
   const running = brokers.filter((b) => b.registered);
-  const state = (/** @type {any} */ b) => (!b.registered ? badge("Down", "bad") : b.draining ? badge("Draining", "warn") : badge("Up", "good"));
   return [
     figures([
       ["Brokers up", `${running.length} of ${brokers.length}`], ["Zones", new Set(running.flatMap((b) => b.zone ?? [])).size || absent],
@@ -41,7 +40,7 @@ function brokerList(brokers, changed) {
     ]),
     table("Brokers", [
       { title: "Broker", cell: (/** @type {any} */ b) => h("div", { class: "badges" }, h("strong", {}, b.id), b.controller && badge("Controller", "info")) },
-      { title: "State", cell: state },
+      { title: "State", cell: brokerState },
       { title: "Zone", optional: true, cell: (b) => h("span", { class: "wrap" }, b.zone ?? absent) },
       { title: "Address", optional: true, cell: (b) => h("code", { class: "wrap" }, b.addresses?.[0] ?? absent) },
       { title: "Version", optional: true, cell: (b) => h("span", { class: "preview short" }, b.version ?? absent) },
@@ -50,6 +49,14 @@ function brokerList(brokers, changed) {
       { title: "Actions", actions: true, cell: (b) => b.registered && drainButton(b, changed) },
     ], brokers),
   ];
+}
+
+/** @param {any} broker */
+function brokerState({ registered, draining, demotion }) {
+  if (!registered) return badge("Down", "bad");
+  if (!demotion) return draining ? badge("Draining", "warn") : badge("Up", "good");
+  const why = `${demotion.part} ${demotion.state}${demotion.detail ? `: ${demotion.detail}` : ""}`;
+  return h("span", { class: "wrap" }, draining && badge("Draining", "warn"), " ", badge("Demoted", "warn"), " ", sentence(why));
 }
 
 /** @param {any} broker @param {() => Promise<void>} changed */

@@ -118,8 +118,13 @@ function brokerProblems(cluster, state) {
     problems.push({ tone: "warn", title: missing.length === 1 ? `Broker ${missing[0]} is down` : `Brokers ${missing.join(", ")} are down`, details: [],
       advice: "Read the end of the broker's log, and start it again. If it stays down and enough brokers are left, they take over its replicas." });
   }
-  /** @type {string[]} */
-  const others = (state.problems ?? []).filter((/** @type {string} */ p) => !missing?.some((/** @type {string} */ id) => p.startsWith(`broker ${id} is down`)));
+  /** @type {{kind?: string, broker?: string, text: string}[]} */
+  const reported = state.problemDetails ?? (state.problems ?? []).map((/** @type {string} */ text) => ({ text }));
+  for (const p of reported.filter(({ kind }) => kind === "broker_demoted")) {
+    problems.push({ tone: "warn", title: `Broker ${p.broker} is demoted`, details: [withCommands(sentence(p.text))],
+      advice: "Repair the part that is named, and do not restart another broker now. The broker leads shards again by itself once the fault has ended." });
+  }
+  const others = reported.filter((p) => p.kind !== "broker_demoted" && !(p.kind === "broker_down" && missing?.includes(p.broker))).map((p) => p.text);
   if (others.length > 0) {
     problems.push({ tone: "warn", title: `The brokers report ${plural(others.length, "problem")}`, details: others.map(sentence).map(withCommands),
       advice: ["Read the log of each broker that is named, and run ", command("varve doctor"), " on its machine."] });
