@@ -26,6 +26,7 @@ func (s *Store) defragment() error {
 	if free, err := freeSpace(s.opt.Dir); err == nil && free < need {
 		return meta.Errorf(meta.ErrExhausted, "catalog: defragmenting needs %d MiB on the disk of %s: free some space there", need>>20, s.opt.Dir)
 	}
+	s.yieldTo(s.connectedVoters()) // A leader would still send heartbeats, but serve no lease.
 	if err := s.server.Defragment(); err != nil {
 		return meta.Errorf(meta.ErrUnavailable, "catalog: defragment: %w", err)
 	}

@@ -2,6 +2,8 @@ package etcdkv
 
 import (
 	"context"
+	"reflect"
+	"sync"
 
 	"go.uber.org/zap"
 )
@@ -31,3 +33,23 @@ func TakeLeadership(ctx context.Context, s *Store) error {
 
 // Defragment rewrites the data file.
 var Defragment = (*Store).defragment
+
+// Name returns the member's name.
+func Name(s *Store) string { return s.opt.Name }
+
+// StallDataFile holds all writes to the member's data file.
+func StallDataFile(s *Store) (release func()) {
+	tx := s.server.Backend().BatchTx()
+	tx.LockOutsideApply()
+	return sync.OnceFunc(tx.Unlock)
+}
+
+// Rewrites reports whether etcd holds the lock of a defragmentation.
+func Rewrites(s *Store) bool {
+	lock := (*sync.RWMutex)(reflect.ValueOf(s.server).Elem().FieldByName("bemu").Addr().UnsafePointer())
+	if !lock.TryRLock() {
+		return true
+	}
+	lock.RUnlock()
+	return false
+}

@@ -39,7 +39,7 @@ func (s *Store) awaitSpace(snapshot bool) {
 		s.server.KV().Commit()
 		free = reserveStep
 	}
-	for first := true; !s.reserve.prepare((*s.dataSize.Load())(), free); first = false {
+	for first := true; !s.reserve.prepare(s.view.Load().size(), free); first = false {
 		if first {
 			s.opt.Log.Error("the catalog's disk is full and its reserve is used up, so this member waits: free some space", "directory", s.opt.Dir)
 		}
@@ -51,11 +51,9 @@ func (s *Store) awaitSpace(snapshot bool) {
 	}
 }
 
-// renewReserve also notes the backend for [Store.awaitSpace], because asking etcd for it waits for a defragmentation.
+// renewReserve reports whether etcd's next writes have space. It waits for a defragmentation.
 func (s *Store) renewReserve() bool {
-	size := s.server.Backend().Size
-	s.dataSize.Store(&size)
-	return s.reserve.prepare(size(), 0)
+	return s.reserve.prepare(s.server.Backend().Size(), 0)
 }
 
 // watchDisk keeps the reserve. While that is in use, it tells the other brokers, and drops history so that the data file's pages are reused.

@@ -46,7 +46,7 @@ func (s *Store) Members(ctx context.Context) ([]catalog.Keeper, error) {
 	}
 	all := make([]catalog.Keeper, len(list))
 	if s.server != nil && s.opt.Network == nil {
-		all[0] = catalog.Keeper{Name: s.opt.Name, Leader: true, Bytes: s.server.Backend().Size()}
+		all[0] = catalog.Keeper{Name: s.opt.Name, Leader: true, Bytes: s.view.Load().size()}
 		return all, nil
 	}
 	var looking sync.WaitGroup

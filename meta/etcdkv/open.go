@@ -52,9 +52,11 @@ type Store struct {
 	remote remoteSpace
 	unseen atomic.Int64 // bytes written since the size in use was last looked at
 
-	reserve  *reserve // nil without one
-	dataSize atomic.Pointer[func() int64]
-	disks    otherDisks
+	view atomic.Pointer[memberView]
+	raft consensus
+
+	reserve *reserve // nil without one
+	disks   otherDisks
 
 	batches  batcher
 	current  atomic.Pointer[time.Time] // the member has applied all that was committed before this time
@@ -135,6 +137,14 @@ func Open(ctx context.Context, opt Options) (*Store, error) {
 		if err != nil {
 			return nil, errors.Join(err, s.Close())
 		}
+	}
+	if err := s.raft.attach(s.server); err != nil {
+		return nil, errors.Join(err, s.Close())
+	}
+	s.noteView()
+	if opt.Network != nil { // Neither changes for a lone member.
+		s.every(viewEvery, s.noteView)
+		s.every(viewEvery, s.noteLeadership)
 	}
 	if opt.ReserveBytes > 0 {
 		s.reserve = space

@@ -1,5 +1,12 @@
 package etcdkv
 
+import (
+	"slices"
+	"time"
+
+	"go.etcd.io/etcd/server/v3/etcdserver/api/membership"
+)
+
 // Stats describes the catalog member that runs in this process.
 type Stats struct {
 	HasLeader bool  // the member knows a leader
@@ -10,21 +17,46 @@ type Stats struct {
 	Voters    int   // the members that vote, whether they run or not
 }
 
-// Stats describes the embedded member without asking other members. It returns false if
+// Stats describes the embedded member without asking other members or waiting for its disk. It returns false if
 // the store is only a client of members in other processes.
 func (s *Store) Stats() (Stats, bool) {
 	if s.server == nil {
 		return Stats{}, false
 	}
-	leader, backend := s.server.Leader(), s.server.Backend()
-	voters := 0
-	for _, m := range s.server.Cluster().Members() {
-		if !m.IsLearner {
-			voters++
-		}
-	}
+	view := s.view.Load()
 	return Stats{
-		HasLeader: leader != 0, IsLeader: leader == s.server.MemberID(),
-		Bytes: backend.Size(), UsedBytes: backend.SizeInUse(), Quota: s.opt.Quota, Voters: voters,
+		HasLeader: s.server.Leader() != 0, IsLeader: s.Leads(),
+		Bytes: view.size(), UsedBytes: view.sizeInUse(), Quota: s.opt.Quota, Voters: len(view.voters),
 	}, true
+}
+
+// viewEvery is how often the member's view and its leadership are noted.
+const viewEvery = 200 * time.Millisecond
+
+// memberView is a recent copy of what etcd guards with locks that it holds during writes to the disk.
+type memberView struct {
+	size, sizeInUse func() int64 // Of the data file. They take no lock.
+	voters          []*membership.Member
+}
+
+func (s *Store) noteView() {
+	backend := s.server.Backend()
+	voters := slices.DeleteFunc(s.server.Cluster().Members(), func(m *membership.Member) bool { return m.IsLearner })
+	s.view.Store(&memberView{size: backend.Size, sizeInUse: backend.SizeInUse, voters: voters})
+}
+
+// every starts a goroutine that calls f at an interval until the store closes.
+func (s *Store) every(interval time.Duration, f func()) {
+	s.wg.Go(func() {
+		tick := time.NewTicker(interval)
+		defer tick.Stop()
+		for {
+			select {
+			case <-tick.C:
+				f()
+			case <-s.ctx.Done():
+				return
+			}
+		}
+	})
 }
