@@ -60,7 +60,7 @@ func checkScriptIsComplete(b builds) error {
 	for command, help := range texts {
 		calls := strings.Contains(help, "--server string") && !strings.Contains(help, " Commands:\n")
 		// Play runs the first three, login needs an identity provider, and the others call no server.
-		offline := slices.Contains([]string{"fsck", "token root", "backup copy", "login", "cluster member alone", "context add"}, command)
+		offline := slices.Contains([]string{"fsck", "token root", "backup copy", "login", "cluster member alone", "context add", "cluster take-back"}, command)
 		if calls && !offline && !slices.ContainsFunc(script(b.Level), func(line string) bool { return strings.Contains(line, command) }) {
 			missing = append(missing, command)
 		}

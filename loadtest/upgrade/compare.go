@@ -77,8 +77,8 @@ func jsonFields(text string) (surface, error) {
 	})
 }
 
-// unreleased matches the figures of a queue that are computed for each description, and that no release shows.
-var unreleased = regexp.MustCompile(`^\[0]\.(activity\.|shards\[\d+]\.(ready|oldestReadyTime|estimated)$)`)
+// computed matches the figures of a queue that are computed for each description, and not stored.
+var computed = regexp.MustCompile(`^\[0]\.(activity\.|shards\[\d+]\.(ready|oldestReadyTime|estimated)$)`)
 
 // sameValues returns an error unless a later output has the same documents, with the same values,
 // as an earlier one. It may have more fields, and the ignored ones may differ.
@@ -86,7 +86,7 @@ func sameValues(earlier, later string, ignored []string) error {
 	values := func(text string) (surface, error) {
 		s := surface{}
 		return s, walkJSON(text, func(i int) string { return fmt.Sprintf("[%d]", i) }, func(path string, v any) {
-			if unreleased.MatchString(path) {
+			if computed.MatchString(path) {
 				return
 			}
 			switch v := v.(type) {

@@ -41,6 +41,8 @@ type dataset struct {
 	httpOffset     string
 	monitor, jwt   string   // secrets
 	transaction    *running // The client that has a transaction open.
+	receipt        string
+	receiver       receiver
 }
 
 // newDataset returns a dataset that is not written yet. kafka is a single broker's address, or empty in a cluster.
@@ -117,7 +119,7 @@ func (d *dataset) resume(ctx context.Context, c cli) error {
 	return together(d.samples, func(s sample) error { return d.run(ctx, c, s.resume) })
 }
 
-// checkSamplesAreComplete fails if the release has a feature without a sample.
+// checkSamplesAreComplete fails if the release has a feature with neither a sample nor a check of its own.
 func checkSamplesAreComplete(ctx context.Context, b builds) error {
 	if b.Level == 1 {
 		return nil // It has no features.
@@ -126,8 +128,8 @@ func checkSamplesAreComplete(ctx context.Context, b builds) error {
 	errs := []error{err, equal("the release's format level", v.FormatLevel, b.Level)}
 	for _, name := range v.Features {
 		covered := slices.ContainsFunc(samples(b.Level), func(s sample) bool { return slices.Contains(s.features, name) })
-		// The check "rolling" covers versioned-peers, and "journal" and "backup" cover recovery.
-		if !covered && name != "versioned-peers" && name != "recovery" {
+		hasCheck := slices.ContainsFunc(allSteps(), func(s step) bool { return s.feature == name })
+		if !covered && !hasCheck {
 			errs = append(errs, fmt.Errorf("feature %s has no sample in samples.go", name))
 		}
 	}

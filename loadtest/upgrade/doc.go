@@ -10,6 +10,12 @@
 //	journal   this tree opens and restores the release's newest settings, purges, repaired gaps and
 //	          left-out streams
 //	backup    this tree verifies, continues and restores the release's backup copy
+//	timelines this tree opens and restores a shard that the release has rewound, and accepts only the
+//	          positions up to the cut
+//	tombstones
+//	          a stream whose tombstone the release has folded stays deleted, and this tree continues the file
+//	mixed-group
+//	          a Kafka group keeps its members of both protocols
 //	golden    no golden file is gone or changed, although it may have moved
 //	rolling   three brokers are upgraded, rolled back and upgraded again under verified load; after
 //	          the finalization backup copies work, and a release of a lower format level is refused

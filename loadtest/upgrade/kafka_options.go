@@ -45,11 +45,16 @@ func (t *topic) writeOptions(ctx context.Context) error {
 	_, growErr := callKafka(ctx, t.address, &kmsg.CreatePartitionsRequest{
 		TimeoutMillis: 60_000, Topics: []kmsg.CreatePartitionsRequestTopic{{Topic: t.name, Count: 2}},
 	}, func(r *kmsg.CreatePartitionsResponse) int16 { return r.Topics[0].ErrorCode })
-	_, joinErr := callKafka(ctx, t.address, &kmsg.ConsumerGroupHeartbeatRequest{
-		Group: t.name, MemberID: "member", RebalanceTimeoutMillis: 60_000,
+	return errors.Join(alterErr, growErr, t.joinIncremental(ctx, "member"))
+}
+
+// joinIncremental adds a member that uses KIP-848 to the topic's group.
+func (t *topic) joinIncremental(ctx context.Context, member string) error {
+	_, err := callKafka(ctx, t.address, &kmsg.ConsumerGroupHeartbeatRequest{
+		Group: t.name, MemberID: member, RebalanceTimeoutMillis: 60_000,
 		SubscribedTopicNames: []string{t.name}, Topics: []kmsg.ConsumerGroupHeartbeatRequestTopic{},
 	}, func(r *kmsg.ConsumerGroupHeartbeatResponse) int16 { return r.ErrorCode })
-	return errors.Join(alterErr, growErr, joinErr)
+	return err
 }
 
 // verifyIncremental checks that the group exists and uses KIP-848. Its member may have expired.

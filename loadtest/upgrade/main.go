@@ -22,8 +22,9 @@ import (
 type step struct {
 	name     string
 	run      func(ctx context.Context, b builds, dir string) error
-	stored   bool // It checks stored data, so -quick runs it for every release.
-	from, to int  // The format levels of the releases that it applies to. 0 is no limit.
+	stored   bool   // It checks stored data, so -quick runs it for every release.
+	from, to int    // The format levels of the releases that it applies to. 0 is no limit.
+	feature  string // A feature that it covers in place of a sample.
 }
 
 func allSteps() []step {
@@ -31,10 +32,13 @@ func allSteps() []step {
 		{name: "open", run: checkOpen, stored: true},
 		{name: "restore", run: checkRestore, stored: true},
 		{name: "settings", run: checkSettings, stored: true, to: journalLevel - 1},
-		{name: "journal", run: checkJournal, stored: true, from: journalLevel},
+		{name: "journal", run: checkJournal, stored: true, from: journalLevel, feature: "recovery"},
 		{name: "backup", run: checkBackup, stored: true, from: journalLevel},
+		{name: "timelines", run: checkTimelines, stored: true, from: 4, feature: "history"},
+		{name: "tombstones", run: checkTombstones, stored: true, from: 4, feature: "deleted-names"},
+		{name: "mixed-group", run: checkMixedGroup, stored: true, from: 4, feature: "mixed-groups"},
 		{name: "golden", run: checkGolden, stored: true},
-		{name: "rolling", run: checkRolling},
+		{name: "rolling", run: checkRolling, feature: "versioned-peers"},
 		{name: "commands", run: checkCommands},
 		{name: "transactions", run: checkTransactions},
 		{name: "shards", run: checkShards, to: 1},

@@ -160,10 +160,12 @@ type single struct {
 	address, data, bucket, log string
 	kafka                      string // empty for a release without Kafka and tokens
 	largeBatches               bool   // Batches above 4 MiB need a larger log.
+	pushes                     bool   // The release has --push-allow.
 }
 
 func newSingle(b builds, dir string) (s single, err error) {
 	s = single{data: filepath.Join(dir, "data"), bucket: filepath.Join(dir, "bucket"), log: filepath.Join(dir, "server.log")}
+	s.pushes = b.Level >= 4
 	if s.address, err = loopback.Hold(); err == nil && b.Level >= 2 {
 		s.kafka, err = loopback.Hold()
 	}
@@ -190,6 +192,9 @@ func (s single) serve(ctx context.Context, binary string, end ending, use func(c
 	if s.largeBatches {
 		p.AddFlags("--wal-budget", "512MiB")
 	}
+	if s.pushes {
+		p.AddFlags(allowPushes)
+	}
 	p.AddFlags(noSchedule)
 	p.AddFlags(flags...)
 	if err := p.Up(ctx); err != nil {
@@ -200,6 +205,32 @@ func (s single) serve(ctx context.Context, binary string, end ending, use func(c
 		return err
 	}
 	return p.Stop()
+}
+
+// upgradeAndRollBack runs verify with this tree, and then with the release.
+func (s single) upgradeAndRollBack(ctx context.Context, b builds, verify func(cli) error) error {
+	if err := s.serve(ctx, b.head, killed, verify); err != nil {
+		return fmt.Errorf("after the upgrade: %w", err)
+	}
+	if b.noRollback {
+		return nil
+	}
+	if err := s.serve(ctx, b.old, killed, verify); err != nil {
+		return fmt.Errorf("after the rollback: %w", err)
+	}
+	return nil
+}
+
+// restoreCopy restores a copy of the bucket. The new cluster has the same addresses, and directories with a suffix.
+func (s single) restoreCopy(ctx context.Context, binary, suffix string, flags ...string) (single, error) {
+	restored := s
+	restored.bucket += "-" + suffix
+	restored.data += "-" + suffix
+	if err := os.CopyFS(restored.bucket, os.DirFS(s.bucket)); err != nil {
+		return restored, err
+	}
+	args := append([]string{"--from", restored.objects(), "--data", restored.data}, flags...)
+	return restored, cli{binary: binary}.run(ctx, "restore", args...).failure()
 }
 
 // ending is how a server ends.

@@ -24,9 +24,13 @@ type rolling struct {
 
 func checkRolling(ctx context.Context, b builds, dir string) (err error) {
 	objects := "dir://" + filepath.Join(dir, "bucket")
+	flags := []string{noSchedule}
+	if b.Level >= 4 {
+		flags = append(flags, allowPushes)
+	}
 	c, err := cluster.New(ctx, cluster.Setting{
 		Programs: cluster.Programs{Varve: b.old}, Dir: dir, Brokers: 3, Fsync: "commit", Objects: objects, RealDisks: true, RealNetwork: true,
-		NoRestart: true, Flags: []string{noSchedule},
+		NoRestart: true, Flags: flags,
 	})
 	if err != nil {
 		return err

@@ -20,6 +20,9 @@ func samples(level int) []sample {
 	if level >= 3 {
 		all = append(all, transactionSample(), scheduleSample(), optionSample(), topicOptionSample(), credentialSample())
 	}
+	if level >= 4 {
+		all = append(all, feedSample(), pushSample(), leaseSample(), jobSample(), defaultTTLSample())
+	}
 	return all
 }
 
@@ -241,5 +244,43 @@ func credentialSample() sample {
 			}
 			return errors.Join(d.run(ctx, c, lines(checks...)), loginWithSCRAM(d.topic.address, d.expand("@-monitor"), d.monitor))
 		}},
+	}
+}
+
+// feedSample has a feed with values and one without. They have their own namespace, because the view
+// of lifetimeSample counts records, and a restored feed may repeat some.
+func feedSample() sample {
+	// holds waits until the feed has the first two records, and then those of a pattern.
+	holds := func(later string) func(context.Context, cli, *dataset) error {
+		return func(ctx context.Context, c cli, d *dataset) error {
+			first := `^f0\nf1\n`
+			if d.restored {
+				first += `(f[01]\n)*`
+			}
+			return d.run(ctx, c, lines("eventually read @-fed/all -> "+first+later+"$", `stream describe @-fed/all -> missed +none`))
+		}
+	}
+	const keys = "eventually read @-fed/keys --key-separator = -> "
+	return sample{
+		features: []string{"feeds"},
+		write: action{[]string{
+			"namespace create @-fed", "stream create @-fed/all --feed chat/*", "stream create @-fed/keys --feed chat/* --feed-values=false",
+			"stream create @-fed/chat/old", "f0 f1 | append @-fed/chat/old --key k", keys + "(?s)chat/old.*chat/old",
+		}, holds("")},
+		views:  []string{"read @-fed/all --limit 2", "read @-fed/keys --limit 2"},
+		verify: action{[]string{"!x | append @-fed/all -> feed"}, holds("")},
+		resume: action{[]string{
+			"stream create @-fed/unmatched", "x | append @-fed/unmatched", "f2 | append @-fed/chat/old", "eventually read @-fed/all -> f2",
+			"stream create @-fed/chat/new", "f3 | append @-fed/chat/new", keys + `chat/new=?\n`,
+		}, holds(`f2\nf3\n`)},
+	}
+}
+
+func defaultTTLSample() sample {
+	return sample{
+		features: []string{"steady-load"},
+		write:    lines("namespace create @-expiring --default-ttl 1000h"),
+		views:    []string{"namespace describe @-expiring"},
+		resume:   lines("stream create @-expiring/new", `stream describe @-expiring/new --json -> "ttl":"3600000s"`),
 	}
 }

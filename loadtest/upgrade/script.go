@@ -5,7 +5,7 @@ import "slices"
 // script has every command of a release that calls a server, for a cluster of one broker. A line that
 // begins with "!" must fail. One with " -> " is not run with --json, but by [cli.expect].
 func script(level int) []string {
-	return slices.Concat([][]string{scriptOfLevel1(), scriptOfLevel2(), scriptOfLevel3()}[:level]...)
+	return slices.Concat([][]string{scriptOfLevel1(), scriptOfLevel2(), scriptOfLevel3(), scriptOfLevel4()}[:level]...)
 }
 
 func scriptOfLevel1() []string {
@@ -142,5 +142,25 @@ func scriptOfLevel3() []string {
 		"cluster confirm-settings --yes",
 		"cluster repair",
 		"!cluster member replace other",
+	}
+}
+
+func scriptOfLevel4() []string {
+	return []string{
+		"namespace create chats --default-ttl 1h",
+		"stream create chats/all --feed room/* --shards 2",
+		"stream describe chats/all",
+		"!a | append chats/all",
+		"stream create chats/latest --compact --max-compaction-lag 1h",
+		"a b | append app/reminders --delay 1h --positions",
+		"read app/reminders --backwards --limit 1",
+		"queue configure app/reminders --group q --backoff 1s --max-backoff 1m --rate-limit 10/s --outage-grace 1m",
+		"queue job app/reminders 0:0 --group q",
+		"queue cancel app/reminders 0:0 --group q",
+		"!queue job app/reminders 0:9 --group q",
+		"queue push chats/all --group hook --url http://127.0.0.1:1/unused", // The feed stays empty, so nothing is sent.
+		"queue push chats/all --group hook --rotate-secret --overlap 1h",
+		"queue describe chats/all --group hook",
+		"queue push chats/all --group hook --remove",
 	}
 }

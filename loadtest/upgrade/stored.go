@@ -70,8 +70,14 @@ func writeFixture(ctx context.Context, b builds, dir string, unarchived ...strin
 			if b.Level >= 3 {
 				names = append(names, "decided", "scheduled", "durable")
 			}
+			for i, name := range names {
+				names[i] = "hibernated/" + name
+			}
+			if b.Level >= 4 {
+				names = append(names, "hibernated/paced", "hibernated/pushed", "hibernated-fed/chat/old")
+			}
 			for _, name := range names {
-				if err := c.expect(ctx, "eventually shard describe hibernated/"+name+` --json -> "state":"hibernating"`); err != nil {
+				if err := c.expect(ctx, "eventually shard describe "+name+` --json -> "state":"hibernating"`); err != nil {
 					return err
 				}
 			}

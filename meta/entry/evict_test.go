@@ -30,3 +30,14 @@ func FuzzDecodeEvict(f *testing.F) {
 		}
 	})
 }
+
+func TestGoldenEvictionThatNotesItsTime(t *testing.T) {
+	want := EvictPayload{Producers: 3, Bytes: 4096, NoteTime: true}
+	got, err := DecodeEvict(golden.File(t, 4, "evict-note-time.hex", want.AppendTo(nil)))
+	if err != nil {
+		t.Fatal(err)
+	}
+	if got != want {
+		t.Errorf("payload = %+v, want %+v", got, want)
+	}
+}
