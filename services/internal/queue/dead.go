@@ -30,6 +30,12 @@ func (l *lane) storeLetters(ctx context.Context, wake chan struct{}) {
 		defer ticker.Stop()
 		trim = ticker.C
 	}
+	search := &letterSearch{lane: l}
+	l.mu.Lock()
+	if len(l.machine.dying) > 0 { // An earlier lane has left them.
+		search.suspect()
+	}
+	l.mu.Unlock()
 	var appended appendedLetters // They are kept after a failure, so that a retry does not repeat them.
 	for failing := false; ; {
 		select {
@@ -42,7 +48,7 @@ func (l *lane) storeLetters(ctx context.Context, wake chan struct{}) {
 		}
 		var err error
 		if len(appended.offsets) == 0 {
-			appended, err = l.appendSomeLetters(ctx)
+			appended, err = l.appendSomeLetters(ctx, search)
 		}
 		if len(appended.offsets) > 0 {
 			err = l.markDead(ctx, &appended)
@@ -73,7 +79,7 @@ type appendedLetters struct {
 }
 
 // appendSomeLetters appends about a page of dying records to the dead-letter stream.
-func (l *lane) appendSomeLetters(ctx context.Context) (out appendedLetters, err error) {
+func (l *lane) appendSomeLetters(ctx context.Context, search *letterSearch) (out appendedLetters, err error) {
 	ctx, cancel := context.WithTimeout(ctx, storeTimeout)
 	defer cancel()
 	l.mu.Lock()
@@ -108,11 +114,24 @@ func (l *lane) appendSomeLetters(ctx context.Context) (out appendedLetters, err 
 	if len(dying) == 0 {
 		return out, err
 	}
+	stored, err := search.stored(ctx, letters)
+	if err != nil {
+		return out, err
+	}
+	if len(stored.offsets) > 0 {
+		return stored, nil
+	}
 	refund, err := l.charge(ctx, letters)
 	if err != nil {
 		return out, err
 	}
+	// The steps above can wait, and work without the leadership. A successor stores the same letters.
+	if _, err := l.confirm(ctx); err != nil {
+		refund()
+		return out, err
+	}
 	if out.shard, err = l.service.appendLetters(ctx, l.queue, lettersShard, letters); err != nil {
+		search.suspect()
 		refund()
 		return out, err
 	}

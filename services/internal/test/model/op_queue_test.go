@@ -205,11 +205,14 @@ func (r *run) settle(s *stream, name string, j job, receipt string, crash bool) 
 
 // bury waits for the dead letter of a job. If its last failure may not be stored, the job may still be in the queue.
 func (r *run) bury(s *stream, name string, j job, unknown bool) {
-	q, mayRepeat := s.queues[name], r.uncertain || r.fault != nil || r.realTime // A new leader stores the letter again.
+	q, mayRepeat := s.queues[name], r.uncertain || r.fault != nil || r.realTime // A new leader may store the letter again.
 	r.endOutage()
 	added := len(r.awaitLetters(s, name)) - len(q.dead)
+	reused := added == 0 && mayRepeat && slices.Contains(q.dead, j.value) // A new leader may find a letter from before a reset.
 	switch {
+	case reused && !unknown:
 	case added == 0 && unknown:
+		j.doubtful = j.doubtful || reused
 		q.jobs = append(q.jobs, j)
 	case added > 1 && mayRepeat:
 		q.dead = append(q.dead, slices.Repeat([]string{j.value}, added)...)
