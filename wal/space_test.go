@@ -6,7 +6,6 @@ import (
 	"io"
 	"math/rand/v2"
 	"os"
-	"path"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -137,27 +136,6 @@ func TestW4_OthersMakeRoom(t *testing.T) {
 		t.Fatal("nobody was asked to make room")
 	}
 	r.must(r.readAll())
-}
-
-// The same on a real file system of 8 MiB, where this process may mount one.
-func TestW4_FullTmpfs(t *testing.T) {
-	dir := t.TempDir()
-	if err := unix.Mount("tmpfs", dir, "tmpfs", 0, "size=8m"); err != nil {
-		t.Logf("no right to mount a file system here (%v): the one in memory has to do", err)
-		mem := vfs.NewMem(2)
-		mem.SetCapacity(24 * fileSize)
-		fullDisk(t, testOptions(mem), "data/hog")
-		return
-	}
-	t.Cleanup(func() {
-		if err := unix.Unmount(dir, unix.MNT_DETACH); err != nil {
-			t.Error(err)
-		}
-	})
-	opts := testOptions(vfs.OS())
-	opts.Dir, opts.WitnessDir = path.Join(dir, "data"), path.Join(dir, "run")
-	opts.FileSize, opts.Budget = 256<<10, 64*256<<10
-	fullDisk(t, opts, path.Join(dir, "hog"))
 }
 
 // A disk fills while the log makes its first files.

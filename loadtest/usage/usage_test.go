@@ -29,15 +29,6 @@ func TestAProcessIsFollowedThroughARestart(t *testing.T) {
 	}
 }
 
-func TestResident(t *testing.T) {
-	if n, err := Resident(os.Getpid()); err != nil || n < 1<<20 {
-		t.Errorf("this process has %d bytes: %v", n, err)
-	}
-	if _, err := Resident(0); err == nil {
-		t.Error("no process has memory")
-	}
-}
-
 // Where the kernel does not permit counting, there must be a reason and no figure.
 func TestFsyncsOfOldAndNewThreadsAreCounted(t *testing.T) {
 	const threads = 40

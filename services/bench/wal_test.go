@@ -2,13 +2,10 @@ package bench
 
 import (
 	"context"
-	"os"
 	"path/filepath"
 	"sync"
 	"testing"
 	"time"
-
-	"golang.org/x/sys/unix"
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/crc"
@@ -135,14 +132,14 @@ func (a *appenders) run(batches int) time.Duration {
 // raw is a file that was written before.
 type raw struct {
 	b    *testing.B
-	f    *os.File
+	f    vfs.File
 	size int64
 	at   int64
 	buf  []byte
 }
 
 func newRaw(b *testing.B, size int64) *raw {
-	f, err := os.Create(filepath.Join(b.TempDir(), "raw"))
+	f, err := vfs.OS().Create(filepath.Join(b.TempDir(), "raw"))
 	if err != nil {
 		b.Fatal(err)
 	}
@@ -176,7 +173,7 @@ func (r *raw) sync(bytes int) {
 		left -= n
 	}
 	r.at = (r.at + 4095) &^ 4095
-	if err := unix.Fdatasync(int(r.f.Fd())); err != nil {
+	if err := r.f.Sync(); err != nil {
 		r.b.Fatal(err)
 	}
 }

@@ -13,8 +13,6 @@ import (
 	"testing"
 	"time"
 
-	"golang.org/x/sys/unix"
-
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/sdk/batch"
@@ -140,13 +138,13 @@ func appendMany(b *testing.B, n *servicetest.Node, id meta.ShardID, one []byte, 
 
 // rawAppend is what one write and fdatasync takes, into a file written before.
 func rawAppend(b *testing.B, one []byte, times int) time.Duration {
-	f, err := os.Create(filepath.Join(b.TempDir(), "raw"))
+	f, err := vfs.OS().Create(filepath.Join(b.TempDir(), "raw"))
 	if err != nil {
 		b.Fatal(err)
 	}
 	defer f.Close()
 	room := int64(min(times*len(one), 64<<20))
-	if _, err := io.CopyN(f, blank{}, room); err != nil {
+	if _, err := io.CopyN(io.NewOffsetWriter(f, 0), blank{}, room); err != nil {
 		b.Fatal(err)
 	}
 	if err := f.Sync(); err != nil {
@@ -158,7 +156,7 @@ func rawAppend(b *testing.B, one []byte, times int) time.Duration {
 		if _, err := f.WriteAt(one, at); err != nil {
 			b.Fatal(err)
 		}
-		if err := unix.Fdatasync(int(f.Fd())); err != nil {
+		if err := f.Sync(); err != nil {
 			b.Fatal(err)
 		}
 	}

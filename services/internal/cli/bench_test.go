@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"os"
 	"path/filepath"
+	"runtime"
 	"strings"
 	"syscall"
 	"testing"
@@ -22,7 +23,8 @@ func TestBench(t *testing.T) {
 	if err := json.Unmarshal([]byte(good(t, s.address, "", "bench", file, "--duration", "500ms", "--json", "--out", dir, "--export-history", dir)), &r); err != nil {
 		t.Fatal(err)
 	}
-	if r.Loads[0].Ack.Count != 100 || !r.Verdict.OK() || len(r.Processes) != 1 || r.Processes[0].PeakMemory == 0 {
+	hasMemory := runtime.GOOS == "linux" // On macOS, a server without cgo does not report its memory.
+	if r.Loads[0].Ack.Count != 100 || !r.Verdict.OK() || len(r.Processes) != 1 || hasMemory && r.Processes[0].PeakMemory == 0 {
 		t.Errorf("%+v", r)
 	}
 	for pattern, want := range map[string]string{"report.txt": "\nverified: ", "report.json": `"ok":true`, "report.html": "<svg", "*-steady-1.0.jsonl": "AppendSuccess"} {

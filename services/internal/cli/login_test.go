@@ -8,6 +8,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"runtime"
 	"strings"
 	"testing"
 	"time"
@@ -43,17 +44,25 @@ func login(t *testing.T, paste bool, args ...string) string {
 	return fmt.Sprint(all.String(), cmd.Wait())
 }
 
+// contextsFile returns where a user with a home directory has the saved contexts.
+func contextsFile(home string) string {
+	if runtime.GOOS == "darwin" {
+		return filepath.Join(home, "Library", "Application Support", "varve", "contexts.yaml")
+	}
+	return filepath.Join(home, ".config", "varve", "contexts.yaml")
+}
+
 func TestLoginIsSavedAndRenewed(t *testing.T) {
 	t.Parallel()
 	p, dir := oidctest.Start(t, time.Hour), t.TempDir()
-	setenv(t, "XDG_CONFIG_HOME="+dir)
+	setenv(t, "HOME="+dir, "XDG_CONFIG_HOME=")
 	s := startWithTokens(t, p.Flags(`[{claims: {groups: engineering}, scopes: ["all:shop"]}]`)...)
 	run := func(command string) string {
 		r := varve(t, "", "", append(strings.Fields(command), "--context=prod")...)
 		return r.out + r.err
 	}
 	age := func(expired bool) {
-		noErrors(t, profile.Update(filepath.Join(dir, "varve", "contexts.yaml"), func(f *profile.File) error {
+		noErrors(t, profile.Update(contextsFile(dir), func(f *profile.File) error {
 			saved := f.Contexts["prod"].Login
 			saved.Renew = time.Time{}
 			if expired {

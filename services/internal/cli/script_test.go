@@ -21,11 +21,12 @@ import (
 //
 // All scripts share one "varve dev" at $VARVE_SERVER and run in parallel. Each keeps its streams
 // in its own namespace, $NS. A script that needs the whole server for itself starts one with
-// "server". $HOME is an empty directory, and $TZ is UTC.
+// "server". $HOME is an empty directory, $CONTEXTS is the file of saved contexts in it, and $TZ is UTC.
 //
 //	exits CODE PROGRAM ARG...        like exec, and the exit code must be CODE
 //	eventually REGEXP PROGRAM ARG... repeat a program until its standard output matches
 //	write FILE TEXT                  write TEXT, with Go escapes such as \r\n and \xff, to FILE
+//	replace FILE OLD NEW             replace the first OLD in FILE, which may be binary
 //	freeaddr VARIABLE                set VARIABLE to a loopback address on which nothing listens
 //	server FLAG...                   start "varve dev" as the process "server" and set $VARVE_SERVER
 //	tty [-stdin FILE] [-code CODE] PROGRAM ARG...
@@ -48,6 +49,7 @@ func TestScript(t *testing.T) {
 			name := strings.TrimPrefix(filepath.Base(env.WorkDir), "script-")
 			env.Setenv("PATH", filepath.Dir(binary)+string(os.PathListSeparator)+env.Getenv("PATH"))
 			env.Setenv("HOME", home)
+			env.Setenv("CONTEXTS", contextsFile(home))
 			env.Setenv("TZ", "UTC")
 			env.Setenv("TERM", "xterm")
 			env.Setenv("AWS_EC2_METADATA_DISABLED", "true")
@@ -60,6 +62,7 @@ func TestScript(t *testing.T) {
 			"exits":      scriptCommand(2, scriptExits),
 			"eventually": scriptCommand(2, scriptEventually),
 			"write":      scriptCommand(2, scriptWrite),
+			"replace":    scriptCommand(3, scriptReplace),
 			"freeaddr":   scriptCommand(1, scriptFreeAddress),
 			"server":     scriptCommand(0, scriptServer),
 			"tty":        scriptCommand(1, scriptTTY),
@@ -111,6 +114,14 @@ func scriptEventually(ts *testscript.TestScript, args []string) {
 
 func scriptWrite(ts *testscript.TestScript, args []string) {
 	ts.Check(os.WriteFile(ts.MkAbs(args[0]), []byte(scriptUnescape(ts, args[1])), 0o600))
+}
+
+func scriptReplace(ts *testscript.TestScript, args []string) {
+	before, after, found := strings.Cut(ts.ReadFile(args[0]), args[1])
+	if !found {
+		ts.Fatalf("%s does not contain %q", args[0], args[1])
+	}
+	ts.Check(os.WriteFile(ts.MkAbs(args[0]), []byte(before+args[2]+after), 0o600))
 }
 
 func scriptFreeAddress(ts *testscript.TestScript, args []string) {
