@@ -101,8 +101,9 @@ groups:
           summary: Broker {{ $labels.instance }} has records that have waited more than 30 minutes to be archived.
           runbook_url: https://github.com/varve-io/varve/blob/main/infra/docs/runbook.md#varvearchivelagging
       - alert: VarveLogAlmostFull
-        expr: varve_wal_live_bytes / varve_wal_budget_bytes > 0.75
-        for: 5m
+        # Brokers up to 0.4.0 lack the ratio.
+        expr: (varve_wal_used_ratio or varve_wal_live_bytes / varve_wal_budget_bytes) > 0.75
+        for: 30s
         labels: {severity: warning}
         annotations:
           summary: The write-ahead log of {{ $labels.instance }} is more than 75% full.

@@ -18,6 +18,8 @@ type (
 	ShardHealth = health.ShardReport
 	// Rebalancing is the work that the controller has left to even out the brokers.
 	Rebalancing = health.Rebalancing
+	// LogForecast says how long a broker's log would take appends if the bucket failed now.
+	LogForecast = health.LogForecast
 	// Fault says what is wrong with one replica.
 	Fault = health.Fault
 )

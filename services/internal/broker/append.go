@@ -322,6 +322,9 @@ func (s *shard) awaitRoom(ctx context.Context, bytes int64) (room, error) {
 
 // awaitLog reserves space for a batch in this broker's log.
 func (b *Broker) awaitLog(ctx context.Context, bytes int64) (release func(), err error) {
+	if bytes <= b.log.MaxReserve() {
+		b.logWatch.lastWanted.Store(bytes)
+	}
 	release, err = b.log.Reserve(ctx, bytes+entry.HeaderSize)
 	if full, ok := errors.AsType[*meta.Throttled](err); ok {
 		return nil, b.archiver.Gate().Throttled(ctx, "log", full)

@@ -45,6 +45,7 @@ type Broker struct {
 	evictor     evictor
 	pushes      pushWatch
 	memory      memoryGuard
+	logWatch    logWatch
 	traffic     traffic
 	observer    atomic.Pointer[Observer]
 	feeds       atomic.Pointer[feed.Service]
@@ -136,6 +137,7 @@ func (b *Broker) start(ctx context.Context, found *replay) error {
 	}
 	b.events.collect(b)
 	b.memory.start(b)
+	b.opts.Group.Go("log watch", b.watchLog)
 	if err := b.wallClock.Start(ctx, b.opts.Group); err != nil {
 		return err
 	}

@@ -30,6 +30,9 @@ type others struct {
 
 	brokers []meta.BrokerID // that hold the other members
 
+	elected     moment // when this replica last began to serve
+	uncommitted moment // since when it has led with waiting entries and without a commit; 0 if none wait
+
 	paused chan struct{} // set while a handover delays appends, and closed afterwards
 
 	dismissed bool // a leader does not count on this copy, and sent nothing since

@@ -24,12 +24,12 @@ func (b *Broker) Condition() Condition {
 	return c
 }
 
-// Followers calls visit for each replicated shard that this broker leads or is being
-// elected for. No lock is held during the call.
-func (b *Broker) Followers(visit func(meta.ShardID, []replica.Follower)) {
+// Progress calls visit for each shard that this broker leads or is being elected for, if it is replicated or
+// stalled. No lock is held during the call.
+func (b *Broker) Progress(visit func(meta.ShardID, Progress)) {
 	for _, s := range b.shards.unsorted() {
-		if followers := s.followers(); len(followers) > 0 {
-			visit(s.id, followers)
+		if p := s.progress(); len(p.Followers) > 0 || p.Stalled != "" {
+			visit(s.id, p)
 		}
 	}
 }

@@ -77,6 +77,7 @@ func (s *shard) aspire() *attempt {
 	if s.attempt != nil {
 		return s.attempt
 	}
+	s.noteAttempt()
 	a := newAttempt()
 	s.attempt = a
 	s.b.opts.Group.Go("leadership", func(ctx context.Context) error {
@@ -94,6 +95,7 @@ func (s *shard) aspire() *attempt {
 			o := s.company()
 			o.led, o.until = err, s.b.moment()+moment(ledFor)
 		}
+		s.noteAttemptEnded(err)
 		a.err, s.attempt = err, nil
 		s.mu.Unlock()
 		close(a.done)

@@ -49,6 +49,8 @@ type shard struct {
 	corruption *corruption // nil unless entries in the log are unreadable
 	inherited  meta.Offset // see [replica.Propose.Inherited]; set before this replica leads
 
+	candidacy *candidacy // nil unless this replica has tried to lead since it last served
+
 	attempt *attempt // an acquisition of leadership under way
 	others  *others  // what is kept for copies elsewhere; nil: there are none
 	synced  uint64   // the core's newest write that is durable
@@ -164,6 +166,7 @@ func (s *shard) stepOnly(in replica.Input) {
 	if ready.Changed {
 		st := s.awake.Status()
 		s.archive.RoleChanged(&st)
+		s.noteElection(&st)
 		s.noteServing(&st)
 		s.b.cursors.Changed(s.id)
 		s.b.events.role(s.id, st)
@@ -176,6 +179,7 @@ func (s *shard) stepOnly(in replica.Input) {
 		s.step(replica.Failed{Err: failed})
 	}
 	if s.others != nil {
+		s.noteCommits(ready.Committed != nil)
 		s.watchTime()
 	}
 }
@@ -197,6 +201,9 @@ func (s *shard) write(w *replica.Write) error {
 	q.shard, q.seq, q.Shard, q.Sync = s, w.Seq, s.number, w.Sync
 	for _, r := range w.Records {
 		s.b.upkeep.Wrote(int64(len(r.Entry.Payload)))
+		if r.Kind == replica.KindEntry {
+			s.b.logWatch.entryBytes.Add(int64(r.Entry.Size()))
+		}
 		q.Records = append(q.Records, s.beforeRecord(&r)...)
 		q.Records = append(q.Records, wal.Record{Kind: walKinds[r.Kind], Entry: r.Entry, LSN: r.LSN, Data: r.Data})
 	}

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"strings"
+	"sync"
 	"time"
 
 	"connectrpc.com/connect"
@@ -71,13 +72,29 @@ of each problem and says how it is treated.`,
 	return cmd
 }
 
-func getState(ctx context.Context, c *sdk.Client) (s state, err error) {
-	if s.catalog, err = c.CatalogMembers(ctx); err != nil {
-		return s, err
+// getState asks about the catalog's members and the brokers at the same time, because each answer waits for a
+// broker that hangs. So does the list of waiting shards, which only the JSON form needs.
+func getState(ctx context.Context, c *sdk.Client, withWaiting bool) (state, error) {
+	var s state
+	var brokersErr error
+	var asking sync.WaitGroup
+	defer asking.Wait()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	asking.Go(func() { s, brokersErr = getBrokersAndShards(ctx, c, withWaiting) })
+	members, err := c.CatalogMembers(ctx)
+	if err != nil {
+		return state{}, err
 	}
-	if s.catalog.GetStopped() { // the other calls need the catalog
-		return s, fmt.Errorf("the catalog has no quorum: %s; restart the failed members", strings.Join(unhealthyMembers(s.catalog), ", "))
+	if members.GetStopped() { // the other calls need the catalog
+		return state{}, fmt.Errorf("the catalog has no quorum: %s; restart the failed members", strings.Join(unhealthyMembers(members), ", "))
 	}
+	asking.Wait()
+	s.catalog = members
+	return s, brokersErr
+}
+
+func getBrokersAndShards(ctx context.Context, c *sdk.Client, withWaiting bool) (s state, err error) {
 	if s.cluster, err = c.ClusterStatus(ctx); err != nil {
 		return s, err
 	}
@@ -86,6 +103,9 @@ func getState(ctx context.Context, c *sdk.Client) (s state, err error) {
 	}
 	if s.health, err = c.ClusterHealth(ctx); err != nil && connect.CodeOf(err) != connect.CodeUnimplemented {
 		return s, err
+	}
+	if s.health != nil && !withWaiting {
+		return s, nil
 	}
 	if h := s.health; h != nil && h.GetOfflineShards()+h.GetUnderReplicatedShards() == 0 {
 		s.waiting = new(sdk.WaitingShards) // No shard lacks a replica, and the list would read every shard's row again.
@@ -166,6 +186,10 @@ func (s *state) print(w io.Writer, p palette) {
 		line("backup", "the last verified snapshot, %s, is %s old", b.GetVerifiedSnapshot(), unit.RoundDuration(age))
 	} else if b != nil {
 		line("backup", "no snapshot has been verified yet")
+	}
+	if f := h.GetLogForecast(); f.GetTimeToFull().AsDuration() > 0 {
+		line("log", "would last %s if the bucket failed now (%s writes %s/s)",
+			unit.RoundDuration(f.GetTimeToFull().AsDuration()), f.GetBroker(), unit.RoundSize(f.GetBytesPerSecond()))
 	}
 	printRebalancing(w, h.GetRebalancing())
 	line("shards", "%s", styled(countShards(p, h)))

@@ -35,7 +35,7 @@ func (h *healthCheck) await(ctx context.Context, r *remote, c *sdk.Client) (stat
 	}
 	for deadline := time.Now().Add(h.wait); ; sleep(ctx, 500*time.Millisecond) {
 		attempt, cancel := r.bounded(ctx)
-		s, err := getState(attempt, c)
+		s, err := getState(attempt, c, r.json)
 		cancel()
 		refused := errors.Is(err, sdk.ErrUnauthenticated) || errors.Is(err, sdk.ErrDenied)
 		if refused || ctx.Err() != nil || !time.Now().Before(deadline) || err == nil && !h.worthWaiting(&s) {

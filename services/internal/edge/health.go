@@ -11,6 +11,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
+	"github.com/varve-io/varve/services/internal/api"
 	"github.com/varve-io/varve/services/internal/cluster/problem"
 )
 
@@ -26,6 +27,7 @@ func (s *healthService) GetClusterHealth(ctx context.Context, r *varvev1.GetClus
 		HealthyShards: uint64(c.Healthy), OfflineShards: uint64(c.Offline), UnderReplicatedShards: uint64(c.UnderReplicated),
 		UnarchivableShards: uint64(c.Unarchivable), More: c.More, ArchiveLag: durationpb.New(c.ArchiveLag),
 		Problems: problem.Texts(c.Problems), ProblemDetails: each(c.Problems, problemOut), DamagedShards: uint64(c.Damaged),
+		LogForecast: logForecastOut(c.Log),
 	}
 	out.Rebalancing, out.Notices = rebalancingOut(c.Rebalancing), c.Notices
 	out.Steps, out.Backup = c.Steps, &varvev1.BackupHealth{Failure: c.Verified.Failure}
@@ -46,7 +48,7 @@ func (s *healthService) GetBrokerHealth(ctx context.Context, _ *varvev1.GetBroke
 		return nil, err
 	}
 	out := &varvev1.GetBrokerHealthResponse{
-		Member: memberOut(r.Member), ArchiveLag: durationpb.New(r.ArchiveLag),
+		Member: memberOut(r.Member), ArchiveLag: durationpb.New(r.ArchiveLag), LogForecast: logForecastOut(r.Log), LogFault: r.LogFault,
 		Problems: problem.Texts(r.Problems), ProblemDetails: each(r.Problems, problemOut),
 	}
 	out.Rebalancing, out.Notices = rebalancingOut(r.Rebalancing), r.Notices
@@ -54,6 +56,7 @@ func (s *healthService) GetBrokerHealth(ctx context.Context, _ *varvev1.GetBroke
 		shard := r.Shards[id]
 		out.Shards = append(out.Shards, &varvev1.ShardReport{
 			Shard: shardNameOut(id), Faulty: each(shard.Faulty, faultOut), Lagging: each(shard.Lagging, faultOut), ArchiveError: shard.ArchiveError,
+			Stalled: shard.Stalled,
 		})
 	}
 	return out, nil
@@ -61,6 +64,17 @@ func (s *healthService) GetBrokerHealth(ctx context.Context, _ *varvev1.GetBroke
 
 func problemOut(p problem.Problem) *varvev1.Problem {
 	return &varvev1.Problem{Kind: string(p.Kind), Broker: p.Broker, Text: p.Text, BlocksRestart: p.BlocksRestart, CanEndByItself: p.CanEndByItself}
+}
+
+func logForecastOut(f api.LogForecast) *varvev1.LogForecast {
+	if f.Broker == "" {
+		return nil
+	}
+	return &varvev1.LogForecast{Broker: string(f.Broker), TimeToFull: durationpb.New(f.TimeToFull), BytesPerSecond: f.BytesPerSecond}
+}
+
+func logForecastIn(f *varvev1.LogForecast) api.LogForecast {
+	return api.LogForecast{Broker: meta.BrokerID(f.GetBroker()), TimeToFull: f.GetTimeToFull().AsDuration(), BytesPerSecond: f.GetBytesPerSecond()}
 }
 
 func shardNameOut(id meta.ShardID) *varvev1.ShardName {

@@ -70,13 +70,17 @@ func (p *Peers) BrokerHealth(ctx context.Context, of api.Registration) (api.Brok
 	}
 	report.Problems = problem.Decode(r.GetProblemDetails(), r.GetProblems())
 	report.Member, report.ArchiveLag = memberIn(r.GetMember()), r.GetArchiveLag().AsDuration()
+	report.Log, report.LogFault = logForecastIn(r.GetLogForecast()), r.GetLogFault()
 	report.Rebalancing, report.Notices = rebalancingIn(r.GetRebalancing()), r.GetNotices()
 	for _, shard := range r.GetShards() {
 		id, err := shardIDIn(shard.GetShard())
 		if err != nil {
 			return api.BrokerHealth{}, fmt.Errorf("report from %s: %w", to.Address(), err)
 		}
-		report.Shards[id] = api.ShardHealth{Faulty: each(shard.GetFaulty(), faultIn), Lagging: each(shard.GetLagging(), faultIn), ArchiveError: shard.GetArchiveError()}
+		report.Shards[id] = api.ShardHealth{
+			Faulty: each(shard.GetFaulty(), faultIn), Lagging: each(shard.GetLagging(), faultIn),
+			ArchiveError: shard.GetArchiveError(), Stalled: shard.GetStalled(),
+		}
 	}
 	return report, nil
 }

@@ -7,6 +7,9 @@
 //
 // A report also names the fullest object of each limit that is three quarters used; see package fill.
 //
+// An election, a commit or a write counts as stuck only after five seconds. The broker that does the work measures
+// that time, so a verdict does not depend on how often status is asked.
+//
 // Silence is never taken for health: a broker that does not answer counts as down. The
 // package only reads, and nothing in the service acts on its results.
 //

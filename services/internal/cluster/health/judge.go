@@ -8,12 +8,13 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/services/internal/cluster/problem"
 )
 
 // Shard is the verdict on one shard.
 type Shard struct {
 	ID              meta.ShardID
-	Offline         bool // it has no quorum, or its leader does not answer
+	Offline         bool // it takes no appends
 	UnderReplicated bool // it is not offline, but has fewer working replicas than it should
 	Unarchivable    bool
 	Reasons         []string
@@ -33,7 +34,8 @@ func (e *evidence) unchangedSince(before *evidence) bool {
 	down := func(id meta.BrokerID) bool { _, ok := e.brokers[id]; return !ok }
 	return e.replicas == before.replicas && len(e.damaged) == 0 && !slices.ContainsFunc(e.holders, down) &&
 		maps.EqualFunc(e.brokers, before.brokers, func(now, then witness) bool {
-			return now.err == nil && now.registered == then.registered && len(now.report.Shards) == 0
+			logWorks := now.report.LogFault == "" && !now.report.has(problem.LogFull)
+			return now.err == nil && logWorks && now.registered == then.registered && len(now.report.Shards) == 0
 		})
 }
 
@@ -48,10 +50,11 @@ type witness struct {
 // judge returns the verdict on the shard of a catalog row.
 func (e *evidence) judge(row catalog.ShardRow) Shard {
 	s := Shard{ID: row.ID}
-	led := e.brokers[row.Leader.Broker].report.Shards[row.ID]
+	leader := e.brokers[row.Leader.Broker]
+	led := leader.report.Shards[row.ID]
 	working := 0
 	for _, m := range row.Members {
-		why := e.fault(row.ID, m, led)
+		why := e.fault(row, m, led)
 		if why == "" {
 			working++
 			why = reason(led.Lagging, m)
@@ -63,9 +66,13 @@ func (e *evidence) judge(row catalog.ShardRow) Shard {
 	if len(row.Members) < e.replicas {
 		s.Reasons = append(s.Reasons, fmt.Sprintf("it has %d of %d replicas", len(row.Members), e.replicas))
 	}
+	if led.Stalled != "" {
+		s.Reasons = append(s.Reasons, fmt.Sprintf("leader %s: %s", row.Leader.Broker, led.Stalled))
+	}
 	// A leader that is no longer registered is replaced by the first request, so it leaves
 	// the shard available. A registered leader that does not answer still gets the requests.
-	s.Offline = working <= len(row.Members)/2 || e.brokers[row.Leader.Broker].err != nil
+	leaderFails := leader.err != nil || leader.report.LogFault != "" || led.Stalled != ""
+	s.Offline = working <= len(row.Members)/2 || leaderFails
 	s.UnderReplicated = !s.Offline && len(s.Reasons) > 0
 	if why := cmp.Or(led.ArchiveError, e.damaged[row.ID]); why != "" {
 		s.Unarchivable = true
@@ -75,7 +82,7 @@ func (e *evidence) judge(row catalog.ShardRow) Shard {
 }
 
 // fault says why a member does not count toward a quorum, or returns "" if it does.
-func (e *evidence) fault(id meta.ShardID, m meta.Member, led ShardReport) string {
+func (e *evidence) fault(row catalog.ShardRow, m meta.Member, led ShardReport) string {
 	w, registered := e.brokers[m.Broker]
 	switch {
 	case !registered:
@@ -84,8 +91,12 @@ func (e *evidence) fault(id meta.ShardID, m meta.Member, led ShardReport) string
 		return fmt.Sprintf("the broker now has another data directory (storage %s)", w.storage)
 	case w.err != nil:
 		return "the broker does not answer"
+	case w.report.LogFault != "":
+		return w.report.LogFault
+	case m != row.Leader && w.report.has(problem.LogFull): // A leader may use the space that followers keep free.
+		return logIsFull
 	}
-	if why := reason(w.report.Shards[id].Faulty, m); why != "" {
+	if why := reason(w.report.Shards[row.ID].Faulty, m); why != "" {
 		return why
 	}
 	if why := reason(led.Faulty, m); why != "" {

@@ -7,6 +7,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/services/internal/cluster/problem"
 )
 
 func TestJudge(t *testing.T) {
@@ -14,6 +15,10 @@ func TestJudge(t *testing.T) {
 	id := meta.ShardID{Stream: meta.StreamName{Namespace: "n", Name: "s"}, Incarnation: 1}
 	reports := func(m meta.Member, r ShardReport) witness {
 		return witness{storage: m.Storage, report: Report{Shards: map[meta.ShardID]ShardReport{id: r}}}
+	}
+	stalled := func(m meta.Member) witness { return witness{storage: m.Storage, report: Report{LogFault: "stalled"}} }
+	full := func(m meta.Member) witness {
+		return witness{storage: m.Storage, report: Report{Problems: []problem.Problem{{Kind: problem.LogFull}}}}
 	}
 	silent := func(m meta.Member) witness { return witness{storage: m.Storage, err: errors.New("timeout")} }
 	for _, test := range []struct {
@@ -57,6 +62,13 @@ func TestJudge(t *testing.T) {
 			name: "lagging followers still make a quorum", brokers: map[meta.BrokerID]witness{"a": reports(a, ShardReport{Lagging: []Fault{{b, "behind"}, {c, "behind"}}})},
 			want: Shard{UnderReplicated: true}, reason: "behind",
 		},
+		{name: "the leader's disk is stalled", brokers: map[meta.BrokerID]witness{"a": stalled(a)}, want: Shard{Offline: true}, reason: "stalled"},
+		{name: "a follower's disk is stalled", brokers: map[meta.BrokerID]witness{"b": stalled(b)}, want: Shard{UnderReplicated: true}, reason: "stalled"},
+		{name: "the leader uses the last quarter of its log", brokers: map[meta.BrokerID]witness{"a": full(a)}},
+		{name: "a follower's log is full", brokers: map[meta.BrokerID]witness{"b": full(b)}, want: Shard{UnderReplicated: true}, reason: "full"},
+		{name: "both followers' logs are full", brokers: map[meta.BrokerID]witness{"b": full(b), "c": full(c)}, want: Shard{Offline: true}, reason: "full"},
+		{name: "nothing commits", brokers: map[meta.BrokerID]witness{"a": reports(a, ShardReport{Stalled: "no commit"})}, want: Shard{Offline: true}, reason: "no commit"},
+		{name: "a deposed leader commits nothing", brokers: map[meta.BrokerID]witness{"b": reports(b, ShardReport{Stalled: "no commit"})}},
 		{name: "too few members", members: []meta.Member{a, b}, want: Shard{UnderReplicated: true}, reason: "2 of 3 replicas"},
 		{name: "uploads fail", brokers: map[meta.BrokerID]witness{"a": reports(a, ShardReport{ArchiveError: "refused"})}, want: Shard{Unarchivable: true}, reason: "refused"},
 	} {
@@ -94,6 +106,7 @@ func TestAHealthyCountIsReusedOnlyWhileNothingChanges(t *testing.T) {
 		"a broker is down":             func(e *evidence) { delete(e.brokers, "b") },
 		"a broker was away":            func(e *evidence) { e.brokers["b"] = witness{registered: 9} },
 		"a broker does not answer":     func(e *evidence) { e.brokers["b"] = witness{registered: 2, err: errors.New("timeout")} },
+		"a log is stalled":             func(e *evidence) { e.brokers["b"] = witness{registered: 2, report: Report{LogFault: "stalled"}} },
 		"a broker has joined":          func(e *evidence) { e.brokers["c"] = witness{registered: 9} },
 		"more replicas are wanted":     func(e *evidence) { e.replicas++ },
 		"a row names an absent broker": func(e *evidence) { e.holders = append(e.holders, "c") },

@@ -2,6 +2,7 @@ package health
 
 import (
 	"context"
+	"math"
 	"sync"
 	"time"
 
@@ -116,6 +117,14 @@ func (m *Metrics) Collect(out chan<- prometheus.Metric) {
 	m.monitor.collectLimits(out)
 	gauge("shards_led", "Shards that this broker serves as their leader.", float64(b.Leading()))
 
+	self, _ := b.Identity()
+	log, timeToFull := b.LogCondition(), math.Inf(1)
+	if f := forecast(self.Broker, log); f.Broker != "" {
+		timeToFull = f.TimeToFull.Seconds()
+	}
+	gauge("wal_used_ratio", "Use of the part of the log that appends can fill. At 1, appends that need this log stop.", log.UsedRatio())
+	gauge("wal_time_to_full_seconds", "How long the log would take appends at the present rate if the bucket failed now.", timeToFull)
+
 	var lag time.Duration
 	unarchivable := 0
 	for _, a := range b.Archiver().States() {
@@ -133,7 +142,7 @@ func (m *Metrics) Collect(out chan<- prometheus.Metric) {
 		c = m.cluster()
 	}
 	if c != nil {
-		gauge("shards_offline", "Shards of the cluster that have no quorum or no working leader.", float64(c.Offline))
+		gauge("shards_offline", "Shards of the cluster that have no quorum, no working leader or no space in the log.", float64(c.Offline))
 		gauge("shards_under_replicated", "Shards of the cluster that have fewer working replicas than they should.", float64(c.UnderReplicated))
 		gauge("shards_unarchivable", "Shards of the cluster that cannot be archived or have lost objects.", float64(c.Unarchivable))
 	}

@@ -60,6 +60,7 @@ type Monitor struct {
 	opts     Options
 	stopping atomic.Bool
 	replicas syncSurvey
+	outage   outageSurvey
 
 	lastLimits atomic.Pointer[limitSurvey]
 }
@@ -91,6 +92,7 @@ type Cluster struct {
 	More       bool    // more shards have a problem than Shards names
 	Problems   []problem.Problem
 	ArchiveLag time.Duration
+	Log        LogForecast // of the log that would be full first
 
 	Rebalancing Rebalancing // It is no problem, and does not make the cluster unhealthy.
 	Steps       []string    // These are left after a restore, and are no problems either.
@@ -134,6 +136,7 @@ func (m *Monitor) survey(ctx context.Context) (c Cluster, _ *evidence, _ error) 
 			c.Notices = append(c.Notices, fmt.Sprintf("broker %s: %s", b.ID, notice))
 		}
 		c.ArchiveLag = max(c.ArchiveLag, w.report.ArchiveLag)
+		c.Log = sooner(c.Log, w.report.Log)
 		c.Rebalancing = cmp.Or(c.Rebalancing, w.report.Rebalancing)
 		if !b.Draining {
 			usable++

@@ -3,12 +3,13 @@ package health
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/services/internal/broker"
 	"github.com/varve-io/varve/services/internal/cluster/problem"
 	"github.com/varve-io/varve/services/internal/limit/fill"
-	"github.com/varve-io/varve/services/internal/replica"
 )
 
 // maxLag is how many committed entries a follower may lack before its shard counts as
@@ -22,8 +23,14 @@ type Report struct {
 	Problems   []problem.Problem            // of the broker as a whole
 	Notices    []string
 	ArchiveLag time.Duration
+	Log        LogForecast
+	LogFault   string // why the log takes no appends; empty if it does
 	// Rebalancing is zero unless the broker is the controller.
 	Rebalancing Rebalancing
+}
+
+func (r Report) has(kind problem.Kind) bool {
+	return slices.ContainsFunc(r.Problems, func(p problem.Problem) bool { return p.Kind == kind })
 }
 
 // Rebalancing is the work that the controller has left to even out the brokers.
@@ -37,6 +44,7 @@ type ShardReport struct {
 	Faulty       []Fault // replicas that do not count toward a quorum
 	Lagging      []Fault // replicas that work but are far behind
 	ArchiveError string
+	Stalled      string // why the shard takes no appends, if the broker is its leader
 }
 
 // Fault says what is wrong with one replica.
@@ -50,6 +58,12 @@ func (m *Monitor) Report() Report {
 	b := m.opts.Broker
 	r := Report{Shards: map[meta.ShardID]ShardReport{}, Problems: m.problems(), Rebalancing: m.opts.Rebalancing()}
 	r.Member, _ = b.Identity()
+	log := b.LogCondition()
+	r.Log = forecast(r.Member.Broker, log)
+	r.LogFault = logFault(log)
+	if why := m.catalogFault(); why != "" {
+		r.Problems = append(r.Problems, problem.New(problem.CatalogUnreachable, "%s", why))
+	}
 	r.Problems = append(r.Problems, nearLimits(m.limits())...)
 	if m.opts.SignIn != nil { // These may name internal addresses, so /readyz does not show them.
 		r.Problems = append(r.Problems, m.opts.SignIn()...)
@@ -67,16 +81,17 @@ func (m *Monitor) Report() Report {
 	for id, why := range b.Ailing() {
 		r.Shards[id] = ShardReport{Faulty: []Fault{{r.Member, why.Error()}}}
 	}
-	b.Followers(func(id meta.ShardID, followers []replica.Follower) {
+	b.Progress(func(id meta.ShardID, p broker.Progress) {
 		s := r.Shards[id]
-		for _, f := range followers {
+		s.Stalled = p.Stalled
+		for _, f := range p.Followers {
 			if f.Fault != "" {
 				s.Faulty = append(s.Faulty, Fault{f.Member, f.Fault})
 			} else if f.Behind > maxLag {
 				s.Lagging = append(s.Lagging, Fault{f.Member, fmt.Sprintf("it is %d entries behind the leader", f.Behind)})
 			}
 		}
-		if len(s.Faulty)+len(s.Lagging) > 0 {
+		if len(s.Faulty)+len(s.Lagging) > 0 || s.Stalled != "" {
 			r.Shards[id] = s
 		}
 	})
@@ -95,8 +110,8 @@ func (m *Monitor) Report() Report {
 func (m *Monitor) problems() []problem.Problem {
 	var list []problem.Problem
 	add := func(kind problem.Kind, text string) { list = append(list, problem.New(kind, "%s", text)) }
-	if m.opts.Broker.Condition().LogFull {
-		add(problem.LogFull, "the write-ahead log is almost full, so producers are slowed down: check the bucket and the disk, or raise --wal-budget")
+	if p, ok := m.logProblem(); ok {
+		list = append(list, p)
 	}
 	if err := m.opts.Broker.Clock().ExpirySuspended(); err != nil && m.opts.Broker.Clock().ExpiresByAge() {
 		add(problem.Clock, err.Error())
@@ -132,17 +147,19 @@ func (m *Monitor) Readiness() (reasons, warnings []string) {
 	if c.Stopping || m.stopping.Load() {
 		reasons = append(reasons, "the broker is stopping")
 	}
-	if member, ok := m.opts.CatalogMember(); ok && !member.HasLeader {
-		reasons = append(reasons, "the catalog has no leader: more than half of its members must run and reach each other")
-	} else if c.CutOff {
-		reasons = append(reasons, "the broker cannot reach the catalog to renew its registration")
+	switch why := m.catalogFault(); {
+	case why == "":
+	case m.othersLackCatalog():
+		warnings = append(warnings, why)
+	default:
+		reasons = append(reasons, why)
 	}
 	if err := m.opts.Broker.Err(); err != nil {
 		reasons = append(reasons, "the write-ahead log failed: "+err.Error())
 	}
 	var limits fill.Survey
 	m.surveyCatalog(&limits) // The other limits cost too much for a probe.
-	warnings = problem.Texts(append(m.problems(), nearLimits(&limits)...))
+	warnings = slices.Concat(warnings, problem.Texts(m.problems()), problem.Texts(nearLimits(&limits)))
 	failing := 0
 	for _, a := range m.opts.Broker.Archiver().States() {
 		if a.Err != nil {

@@ -11,6 +11,8 @@ const (
 	BrokerUnresponsive Kind = "broker_unresponsive"
 	BrokerDemoted      Kind = "broker_demoted"
 	LinkCut            Kind = "link_cut" // Between two brokers.
+	LogFilling         Kind = "log_filling"
+	LogAlmostFull      Kind = "log_almost_full"
 	LogFull            Kind = "log_full"
 	LogStalled         Kind = "log_stalled"
 	Clock              Kind = "clock"
@@ -20,6 +22,7 @@ const (
 	JournalBehind      Kind = "journal_behind"
 	CompactorBehind    Kind = "compactor_behind"
 	CompactorStopped   Kind = "compactor_stopped"
+	CatalogUnreachable Kind = "catalog_unreachable"
 	CatalogDiskFull    Kind = "catalog_disk_full"
 	ObjectDamaged      Kind = "object_damaged"
 	SnapshotFailed     Kind = "snapshot_failed"
@@ -53,6 +56,7 @@ var exceptions = map[Kind]struct {
 	ObjectDamaged:    {needsOperator: true},
 	SnapshotFailed:   {needsOperator: true},
 	NearLimit:        {allowsRestart: true, needsOperator: true, marker: limitMarker},
+	LogFilling:       {allowsRestart: true, marker: limitMarker},
 	LowMemory:        {allowsRestart: true, marker: limitMarker},
 	SignIn:           {allowsRestart: true, marker: signInMarker},
 	SignInRules:      {allowsRestart: true, needsOperator: true, marker: signInMarker},

@@ -40,6 +40,7 @@ var releasedTexts = []struct {
 	kind   Kind
 }{
 	{limitMarker + "the heap uses ", LowMemory},
+	{limitMarker + "the write-ahead log is ", LogFilling},
 	{limitMarker, NearLimit},
 	{signInMarker + "--oidc-rules ", SignInRules},
 	{signInMarker, SignIn},

@@ -13,8 +13,11 @@ import (
 // Full reports whether the host's own log is full, and returns the log's limit.
 func (l *Ledger) Full() (full bool, limit int64) {
 	free, total, limit := l.host.Space()
-	return free < total/fullShare, limit
+	return free < KeptFree(total), limit
 }
+
+// KeptFree returns how many bytes of a log must be free for it to take batches from other brokers.
+func KeptFree(total int64) int64 { return total / fullShare }
 
 // Announce sends a notice to every broker if the state of the log has changed, or if force is set.
 // When it returns, the notice is ahead of the caller's next message, whichever call has sent it.

@@ -40,7 +40,8 @@ async function examine(signal) {
     figures([
       ["Brokers running", h("a", { href: href("brokers") }, `${running} of ${all}`), cluster.draining ? `${cluster.draining.length} draining` : cluster.controller && `Controller: ${cluster.controller}`],
       ["Healthy shards", count(state.healthyShards ?? 0), "Not counting hibernating ones"],
-      ["Archive lag", duration(Math.round(seconds(state.archiveLag))), "Oldest record not in the bucket"],
+      ["Archive lag", duration(Math.round(seconds(state.archiveLag))),
+        state.logForecast ? `Without the bucket, the log would last ${duration(Math.round(seconds(state.logForecast.timeToFull)))}` : "Oldest record not in the bucket"],
       backupFigure(state.backup),
       moves ? ["Rebalancing", plural(Number(moves.replicas ?? 0) + Number(moves.leaders ?? 0), "move"), moves.paused ? `Paused: ${moves.paused}` : "In progress"]
         : ["Catalog", plural(catalog.members?.length, "member"), catalog.spare ? `Survives the loss of ${catalog.spare}` : "Survives no loss of a member"],
@@ -88,7 +89,8 @@ function backupFigure(backup) {
 function shardProblems(state) {
   /** @type {[flag: string, word: string, tone: "bad" | "warn", advice: Child][]} */
   const kinds = [
-    ["offline", "offline", "bad", ["Start the missing brokers with their data directories. Only if their data is lost for good, run ",
+    ["offline", "offline", "bad", ["If a log is full or a disk is stalled, repair the bucket or that disk. ",
+      "Start the missing brokers with their data directories. Only if their data is lost for good, run ",
       command("varve shard abandon"), ", which can give up acknowledged records."]],
     ["unarchivable", "unarchivable", "bad",
       ["If uploads fail, correct the bucket's credentials, policy or network. Until then records stay in the log, and producers are throttled when it fills. ",
