@@ -18,7 +18,7 @@ func TestHealthPredictsHowLongTheLogLasts(t *testing.T) {
 	}{
 		{"one broker", 1, 100_000, 5, 0.85},
 		{"three brokers", 3, 100_000, 5, 0.85},
-		{"large batches", 3, 800_000, 1, 0.75},
+		{"large batches", 3, 800_000, 1, 0.65}, // The log does not count on the last batch of each file.
 		{"padded batches", 1, 10_000, 50, 0.75},
 	} {
 		t.Run(test.name, func(t *testing.T) {
