@@ -3,6 +3,9 @@ package catalog
 import (
 	"context"
 	"hash/maphash"
+	"iter"
+	"maps"
+	"slices"
 	"strings"
 	"time"
 
@@ -28,7 +31,7 @@ type Census struct {
 	// Only Run uses the rest.
 	seed   maphash.Seed
 	counts map[placementKey]*Placement
-	shards map[uint64]*Placement // By the hash of the row's key.
+	shards map[uint64]*Placement // By [Census.slot].
 	watch  Watch                 // It covers all keys, so that it reports every revision. It may be nil.
 	at     Revision              // The counts include all changes up to here.
 	unused int                   // The events since the last request.
@@ -67,10 +70,41 @@ func (s *Census) Run(ctx context.Context) error {
 }
 
 // Placements returns the counts in any order. They include every change that preceded the call.
-func (s *Census) Placements(ctx context.Context) (list []Placement, _ error) {
+func (s *Census) Placements(ctx context.Context) (list []Placement, err error) {
+	err = s.read(ctx, func() {
+		for _, p := range s.counts {
+			if p.Shards > 0 {
+				list = append(list, *p)
+			}
+		}
+	})
+	return list, err
+}
+
+// Rows yields the row of its [Placement] for each shard. The census keeps no names, so an id has only
+// the shard's number, and an arbitrary incarnation that tells the streams apart.
+func (s *Census) Rows(ctx context.Context) iter.Seq2[ShardRow, error] {
+	return func(yield func(ShardRow, error) bool) {
+		var shards map[uint64]*Placement
+		if err := s.read(ctx, func() { shards = maps.Clone(s.shards) }); err != nil {
+			yield(ShardRow{}, err)
+			return
+		}
+		for _, slot := range slices.Sorted(maps.Keys(shards)) {
+			row := shards[slot].Row // Run changes only the count beside it.
+			row.ID = meta.ShardID{Incarnation: meta.Incarnation(slot / meta.MaxShards), Shard: uint32(slot % meta.MaxShards)}
+			if !yield(row, nil) {
+				return
+			}
+		}
+	}
+}
+
+// read has Run call visit, once the counts include every change that preceded the call.
+func (s *Census) read(ctx context.Context, visit func()) error {
 	now, err := s.c.Revision(ctx)
 	if err != nil {
-		return nil, err
+		return err
 	}
 	done := make(chan error, 1)
 	request := func(running context.Context) {
@@ -78,10 +112,8 @@ func (s *Census) Placements(ctx context.Context) (list []Placement, _ error) {
 		if !s.catchUp(now) {
 			err = s.count(ctx, running)
 		}
-		for _, p := range s.counts {
-			if p.Shards > 0 && err == nil {
-				list = append(list, *p)
-			}
+		if err == nil {
+			visit()
 		}
 		if s.unused = 0; err != nil || s.watch == nil {
 			s.reset()
@@ -90,14 +122,13 @@ func (s *Census) Placements(ctx context.Context) (list []Placement, _ error) {
 	}
 	select {
 	case s.requests <- request:
-		err = <-done
-		return list, err
+		return <-done
 	case <-s.stopped:
 		err = ErrClosed
 	case <-ctx.Done():
 		err = ctx.Err()
 	}
-	return nil, meta.Errorf(meta.ErrUnavailable, "counting shards: %w", err)
+	return meta.Errorf(meta.ErrUnavailable, "counting shards: %w", err)
 }
 
 // catchUp applies the changes up to a revision, and reports whether that was possible.
@@ -156,8 +187,18 @@ func (s *Census) apply(ch Changes) bool {
 	return true
 }
 
+// slot turns a row's key into the hash of its stream, followed by the number of its shard.
+func (s *Census) slot(key string) uint64 {
+	cut := strings.LastIndexByte(key, '/')
+	shard, err := meta.ParseHex[uint64](key[cut+1:])
+	if err != nil {
+		return maphash.String(s.seed, key)
+	}
+	return maphash.String(s.seed, key[:cut])*meta.MaxShards + shard
+}
+
 func (s *Census) set(key string, row ShardRow) {
-	hash := maphash.String(s.seed, key)
+	hash := s.slot(key)
 	if old := s.shards[hash]; old != nil {
 		old.Shards--
 		delete(s.shards, hash)

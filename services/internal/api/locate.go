@@ -53,7 +53,7 @@ func (s Streams) Locate(ctx context.Context, p access.Principal, r LocateStreamR
 	}
 	out := newLocation(row)
 	for _, shard := range shards {
-		s.locateShard(&out, shard)
+		s.locateShard(&out, shard, shards)
 	}
 	return out, nil
 }
@@ -116,14 +116,25 @@ func (s Streams) LocateFlat(ctx context.Context, p access.Principal, namespace s
 	for i, row := range rows {
 		out[i], byName[row.Name] = newLocation(row), &out[i]
 	}
+	var shards []catalog.ShardRow // Those of one stream, which are listed together.
+	locate := func() {
+		for _, shard := range shards {
+			if stream := byName[shard.ID.Stream]; stream != nil {
+				s.locateShard(stream, shard, shards)
+			}
+		}
+		shards = shards[:0]
+	}
 	for shard, err := range s.catalog.FlatShards(ctx, namespace) {
 		if err != nil {
 			return nil, err
 		}
-		if stream := byName[shard.ID.Stream]; stream != nil {
-			s.locateShard(stream, shard)
+		if shard.ID.Shard == 0 {
+			locate()
 		}
+		shards = append(shards, shard)
 	}
+	locate()
 	return out, nil
 }
 
@@ -135,11 +146,11 @@ func newLocation(row catalog.StreamRow) StreamLocation {
 
 // locateShard enters a shard into the location of its stream. It ignores a shard that was added, or
 // whose stream was created again, after the stream's row was read.
-func (c *core) locateShard(stream *StreamLocation, row catalog.ShardRow) {
+func (c *core) locateShard(stream *StreamLocation, row catalog.ShardRow, all []catalog.ShardRow) {
 	if row.ID.Incarnation != stream.Incarnation || int(row.ID.Shard) >= len(stream.Shards) {
 		return
 	}
-	leader, members := c.broker.Locate(row)
+	leader, members := c.broker.Locate(row, all)
 	at := ShardLocation{ID: row.ID, Leader: leader, Lineage: row.Lineage, Epoch: row.Epoch, Replicas: make([]meta.BrokerID, 0, len(members))}
 	if leader != "" {
 		at.Replicas = append(at.Replicas, leader)

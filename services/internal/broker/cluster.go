@@ -21,6 +21,8 @@ type Cluster struct {
 	Connect func(self peer.Identity, h peer.Handler) Network
 	// Place chooses the members of a shard that is formed; the first should lead.
 	Place func(id meta.ShardID, brokers []catalog.BrokerRow, copies int) []meta.Member
+	// PlaceAmong is Place that also gets the rows of all the stream's shards. It may be nil.
+	PlaceAmong func(id meta.ShardID, stream []catalog.ShardRow, brokers []catalog.BrokerRow, copies int) []meta.Member
 	// Successor chooses whom a shard's next epoch is granted.
 	Successor func(row catalog.ShardRow, brokers []catalog.BrokerRow, not meta.BrokerID) (catalog.BrokerRow, bool)
 	// Survey asks another broker for its copy of a shard; nil where it holds none.

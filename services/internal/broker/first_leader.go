@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"context"
 	"slices"
 
 	"github.com/varve-io/varve/meta"
@@ -27,4 +28,27 @@ func (p *placer) firstEpoch(row catalog.ShardRow) (catalog.ShardRow, error) {
 		leader = own
 	}
 	return catalog.Granted(row, meta.Member{Broker: leader.ID, Storage: leader.Storage}, leader.Boot, members)
+}
+
+// streamRows reads the rows of all shards of a shard's stream, unless they cannot affect its placement.
+func (p *placer) streamRows(ctx context.Context, id meta.ShardID) ([]catalog.ShardRow, error) {
+	if p.b.opts.Cluster.PlaceAmong == nil || len(p.b.registry.All()) < 2 {
+		return nil, nil
+	}
+	if id.Stream.Internal() { // FindLeader predicts their leaders from one row.
+		return nil, nil
+	}
+	if id.Shard == 0 && p.b.streams.KnownShards(id) < 2 { // The request has just looked the stream up.
+		return nil, nil
+	}
+	return p.b.opts.Catalog.Shards(ctx, catalog.StreamRow{Name: id.Stream, Incarnation: id.Incarnation})
+}
+
+// firstMembers chooses the members of a shard that has none. The first one should lead.
+func (p *placer) firstMembers(id meta.ShardID, stream []catalog.ShardRow, brokers []catalog.BrokerRow) []meta.Member {
+	c := p.b.opts.Cluster
+	if len(stream) < 2 || c.PlaceAmong == nil {
+		return c.Place(id, brokers, c.Copies)
+	}
+	return c.PlaceAmong(id, stream, brokers, c.Copies)
 }

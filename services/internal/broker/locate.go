@@ -7,12 +7,12 @@ import (
 
 // Locate returns the broker that leads the shard of a row, or that would lead it after a request,
 // and the members that it has or would get. The leader is empty if no member runs. Locate does no
-// I/O and opens no shard.
-func (b *Broker) Locate(row catalog.ShardRow) (leader meta.BrokerID, members []meta.Member) {
+// I/O and opens no shard. The argument stream has the rows of all the stream's shards.
+func (b *Broker) Locate(row catalog.ShardRow, stream []catalog.ShardRow) (leader meta.BrokerID, members []meta.Member) {
 	if b.opts.Cluster == nil {
 		return b.self.Broker, []meta.Member{b.self}
 	}
-	switch t, to, formed := b.placer.place(row); t {
+	switch t, to, formed := b.placer.place(row, stream...); t {
 	case form:
 		return to.ID, formed
 	case follow:

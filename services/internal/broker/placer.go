@@ -50,8 +50,8 @@ func judge(row catalog.ShardRow, self meta.Member, descends func(meta.StorageID)
 }
 
 // place is judge for a broker in a cluster. It also chooses the leader, and the members of a
-// shard that has none.
-func (p *placer) place(row catalog.ShardRow) (t transition, leader catalog.BrokerRow, members []meta.Member) {
+// shard that has none. For those it considers the rows of the stream's shards, if they are given.
+func (p *placer) place(row catalog.ShardRow, stream ...catalog.ShardRow) (t transition, leader catalog.BrokerRow, members []meta.Member) {
 	b := p.b
 	own := b.registry.Self()
 	brokers := b.registry.All()
@@ -65,7 +65,7 @@ func (p *placer) place(row catalog.ShardRow) (t transition, leader catalog.Broke
 	t = judge(row, b.self, b.descends, b.boot)
 	switch t {
 	case form:
-		if members = b.opts.Cluster.Place(row.ID, brokers, b.opts.Cluster.Copies); len(members) == 0 {
+		if members = p.firstMembers(row.ID, stream, brokers); len(members) == 0 {
 			members = []meta.Member{b.self}
 		}
 		return form, find(members[0].Broker), members

@@ -40,6 +40,7 @@ type shard struct {
 	start    meta.LSN          // of what the log holds, as of the last drop
 	moved    chan struct{}     // closed when seen changes or the shard ends; nil while no caller waits
 	keepData bool              // It has ended, but checkpoints keep it; see foldedReplicas.
+	newBytes int32             // Written, and not yet added to the load; see countWritten.
 	gone     error             // why the shard is no more; nil while it is
 	row      placing           // of the newest row that was read
 	settings streamFacts       // as last read; zero before the first leadership
@@ -200,6 +201,7 @@ func (s *shard) write(w *replica.Write) error {
 	q := s.b.writes.Get().(*queued)
 	q.shard, q.seq, q.Shard, q.Sync = s, w.Seq, s.number, w.Sync
 	for _, r := range w.Records {
+		s.countWritten(len(r.Entry.Payload))
 		s.b.upkeep.Wrote(int64(len(r.Entry.Payload)))
 		if r.Kind == replica.KindEntry {
 			s.b.logWatch.entryBytes.Add(int64(r.Entry.Size()))

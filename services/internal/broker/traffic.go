@@ -4,6 +4,7 @@ import (
 	"sync/atomic"
 
 	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/services/internal/cluster/load"
 )
 
 // Traffic is the bytes of records that a broker has exchanged since it started, as far as they may have crossed zones.
@@ -15,7 +16,11 @@ type Traffic struct {
 	SentUnknown uint64 // Sent to readers that name no zone.
 }
 
-type traffic struct{ replicated, appended, sent, sentFar, sentUnknown atomic.Uint64 }
+type traffic struct {
+	replicated, appended, sent, sentFar, sentUnknown atomic.Uint64
+
+	shards load.Meter
+}
 
 // Traffic returns the broker's counts.
 func (b *Broker) Traffic() Traffic {

@@ -50,7 +50,7 @@ func callRules() [][2]string {
 		{"cluster:*", "CreateSnapshot DeleteSnapshot UndeleteStream ConfirmClock SetQuota"},
 		{"cluster:*", "RepairDamage ConfirmSettings AdoptLeftOut PurgeLeftOut"},
 		{anyToken, "ListNamespaces CreateJwt"},
-		{noClient, "Exchange CaptureShards GetBrokerHealth GetReplicaStats CallQueueShard GetQueueActivity StoreCopies GetFeedMissed GetFeedLag CallGroupShard CallTransactionPeer ResetRootToken"},
+		{noClient, "Exchange CaptureShards GetBrokerHealth GetReplicaStats GetShardLoad CallQueueShard GetQueueActivity StoreCopies GetFeedMissed GetFeedLag CallGroupShard CallTransactionPeer ResetRootToken"},
 	}
 }
 

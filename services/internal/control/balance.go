@@ -12,6 +12,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/services/internal/cluster/load"
 )
 
 const (
@@ -28,7 +29,8 @@ const (
 	longestPause = 15 * time.Second
 )
 
-// balancer evens out replicas and leaders after the set of brokers has changed.
+// balancer evens out replicas and leaders after the set of brokers has changed, and when the
+// traffic has been uneven for some time.
 //
 //	idle -> brokers change -> settle -> plan -> batch, batch, ... -> idle
 //	                                      ^       | unhealthy, or a move failed
@@ -50,6 +52,9 @@ type balancer struct {
 	absent  bool                  // A broker that holds replicas is not in service.
 	backoff time.Duration
 	healthy time.Time // Until then, the last health check counts.
+
+	skew       skewDetector
+	forTraffic bool // Uneven traffic has woken the balancer, so it plans only for the busy streams.
 }
 
 // brokerState is the part of a registration whose change makes a plan obsolete.
@@ -82,10 +87,21 @@ func (b *balancer) step(ctx context.Context) (time.Duration, error) {
 			b.awaitChange(ctx, verdict, at)
 		}
 	}
-	if b.due.IsZero() {
-		return long, err
+	if err != nil {
+		return 0, err
 	}
-	return time.Until(b.due), err
+	if !b.due.IsZero() {
+		return time.Until(b.due), nil
+	}
+	if brokers := b.inService(here); b.Load != nil && len(brokers) > 1 {
+		return 0, b.awaitSkew(ctx, verdict, at, brokers)
+	}
+	return long, nil
+}
+
+// inService returns the brokers that may be given shards.
+func (b *balancer) inService(here []catalog.BrokerRow) []catalog.BrokerRow {
+	return slices.DeleteFunc(slices.Clone(here), func(r catalog.BrokerRow) bool { return r.Draining || b.Prober.Unresponsive(r.ID) })
 }
 
 // awaitChange waits until a shard's row, a registration or the prober's verdict changes. Nothing
@@ -117,9 +133,11 @@ func (b *balancer) observe(ctx context.Context, here []catalog.BrokerRow) error 
 	}
 	b.brokers, b.changed, b.planned, b.backoff, b.healthy = states, time.Now(), false, 0, time.Time{}
 	b.due = b.changed.Add(min(settleTime, b.BalanceAfter))
+	b.forTraffic = false
+	b.skew.restart()
 	clear(b.failed)
 	b.Progress.set(b.moves, "a broker has just started, stopped or changed")
-	if len(here) < 2 || len(holders) == 0 { // Shards that are placed from now on are spread by their hash.
+	if len(here) < 2 || len(holders) == 0 { // Shards that are placed from now on are spread by Place.
 		b.finish()
 	}
 	return nil
@@ -172,7 +190,13 @@ func (b *balancer) finish() {
 	if b.started {
 		b.Logger.Info("rebalancing has finished", "skipped_shards", len(b.failed))
 	}
+	movedTraffic := b.forTraffic && b.started
 	b.due, b.moves, b.planned, b.started, b.backoff = time.Time{}, nil, false, false, 0
+	b.forTraffic = false
+	if movedTraffic {
+		b.skew.noteMoves(time.Now())
+		b.due = time.Now() // Idle shards may have to make up for the busy ones.
+	}
 	if len(b.failed) > 0 {
 		b.due = time.Now().Add(longestRetry)
 		clear(b.failed)
@@ -215,39 +239,24 @@ func (b *balancer) checkHealth(ctx context.Context) (string, error) {
 
 // plan replaces the list of moves. It reads the rows of the shards only if their counts call for a move.
 func (b *balancer) plan(ctx context.Context, here []catalog.BrokerRow) error {
+	l := layout{brokers: b.inService(here), pinned: b.failed, keepReplicas: b.Mover == nil || b.RebalanceRate <= 0}
+	reports, complete := b.askLoad(ctx, l.brokers)
+	l.rates = load.Rates(reports)
+	l.byTraffic = complete && len(l.rates) > 0
+	if b.forTraffic {
+		l.keepTotals = true
+		return b.planFrom(l, b.busyRows(ctx, l.rates), here)
+	}
 	if b.Census != nil && !b.started && len(b.failed) == 0 {
-		if err := b.planFrom(b.countedRows(ctx), here); err != nil || len(b.moves) == 0 {
+		if err := b.planFrom(l, b.Census.Rows(ctx), here); err != nil || len(b.moves) == 0 {
 			return err
 		}
 		b.moves, b.planned = nil, false // These moves name no shards.
 	}
-	return b.planFrom(b.cat.EachServed(ctx), here)
+	return b.planFrom(l, b.cat.EachServed(ctx), here)
 }
 
-// countedRows yields a row without an id for each shard in the census.
-func (b *balancer) countedRows(ctx context.Context) iter.Seq2[catalog.ShardRow, error] {
-	return func(yield func(catalog.ShardRow, error) bool) {
-		placements, err := b.Census.Placements(ctx)
-		if err != nil {
-			yield(catalog.ShardRow{}, err)
-		}
-		for _, p := range placements {
-			for range p.Shards {
-				if !yield(p.Row, nil) {
-					return
-				}
-			}
-		}
-	}
-}
-
-func (b *balancer) planFrom(rows iter.Seq2[catalog.ShardRow, error], here []catalog.BrokerRow) error {
-	l := layout{pinned: b.failed, keepReplicas: b.Mover == nil || b.RebalanceRate <= 0}
-	for _, r := range here {
-		if !r.Draining && !b.Prober.Unresponsive(r.ID) {
-			l.brokers = append(l.brokers, r)
-		}
-	}
+func (b *balancer) planFrom(l layout, rows iter.Seq2[catalog.ShardRow, error], here []catalog.BrokerRow) error {
 	for row, err := range rows {
 		if err != nil {
 			return err
@@ -257,15 +266,13 @@ func (b *balancer) planFrom(rows iter.Seq2[catalog.ShardRow, error], here []cata
 		}
 	}
 	slices.SortStableFunc(l.shards, func(x, y catalog.ShardRow) int { return x.Leader.Compare(y.Leader) })
-	p := planMoves(l)
-	b.moves, b.planned, b.partial, b.leaders = p.moves, true, p.partial, !b.started && !p.unevenReplicas
-	if b.leaders { // The replicas are within the tolerance, so they stay.
-		l.keepReplicas = true
-		if p = planMoves(l); !p.unevenLeaders {
-			p.moves = nil
-		}
-		b.moves = p.moves
+	var p movePlan
+	if b.started || b.forTraffic {
+		p, b.leaders = planMoves(l), false
+	} else {
+		p, b.leaders = planIfUneven(l)
 	}
+	b.moves, b.planned, b.partial = p.moves, true, p.partial
 	return nil
 }
 

@@ -7,7 +7,9 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/services/internal/cluster/load"
 	"github.com/varve-io/varve/services/internal/control"
 )
 
@@ -15,9 +17,11 @@ import (
 type listedRows struct {
 	catalog.KV
 	atomic.Int64
+	listings atomic.Int64 // Of any length.
 }
 
 func (l *listedRows) Range(ctx context.Context, r catalog.RangeRequest) (catalog.Page, error) {
+	l.listings.Add(1)
 	p, err := l.KV.Range(ctx, r)
 	if len(p.Items) > 10 {
 		l.Add(int64(len(p.Items)))
@@ -75,4 +79,37 @@ func TestTheControllerStopsReadingWhenALostBrokerReturns(t *testing.T) {
 			t.Errorf("the controller read %d rows after the return, want none", n)
 		}
 	})
+}
+
+// The brokers lead equally many shards, so only the census's view of each stream shows the imbalance.
+func TestANewControllerReadsRowsOnlyIfAStreamIsUneven(t *testing.T) {
+	for _, uneven := range []bool{false, true} {
+		synctest.Test(t, func(t *testing.T) {
+			w, _ := withMover(t, control.Options{RebalanceRate: 4, Load: func(context.Context, catalog.BrokerRow) (load.Report, error) {
+				return load.Report{}, nil
+			}})
+			nodes := w.startAll(brokers("x", "y", "z"))
+			w.serve(3*meta.MaxShards, 3)
+			for i, row := range w.rows() {
+				if to := nodes[i/meta.MaxShards].row; uneven {
+					if _, err := w.cat.Grant(t.Context(), row, meta.Member{Broker: to.ID, Storage: to.Storage}, to.Boot, nil); err != nil {
+						t.Fatal(err)
+					}
+				}
+			}
+			rows := nodes[0].controlWithCensus()
+			time.Sleep(5 * time.Minute)
+			if n := rows.Load(); n > 0 && !uneven {
+				t.Errorf("the controller read %d rows of even streams, want none", n)
+			}
+			if n := len(led(w.rows()[:meta.MaxShards], nodes[0])); n != 21 && n != 22 {
+				t.Errorf("a broker leads %d of a stream's 64 shards, want a third", n)
+			}
+			before := rows.listings.Load()
+			time.Sleep(30 * time.Minute)
+			if n := rows.listings.Load() - before; n > 0 {
+				t.Errorf("the controller of an idle cluster made %d listings, want none", n)
+			}
+		})
+	}
 }

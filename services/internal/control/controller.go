@@ -10,6 +10,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/services/internal/cluster/load"
 	"github.com/varve-io/varve/services/internal/run"
 )
 
@@ -49,6 +50,8 @@ type Options struct {
 	// Unhealthy says what is wrong with the cluster, or returns "". Rebalancing pauses while
 	// something is. If it is nil, only the registrations are considered.
 	Unhealthy func(context.Context) (string, error)
+	// Load asks a broker for its traffic. If it is nil, all shards count as idle.
+	Load func(context.Context, catalog.BrokerRow) (load.Report, error)
 	// Census saves reading the rows of shards that need nothing. It may be nil.
 	Census *catalog.Census
 	// Progress receives the state of rebalancing. It may be nil.

@@ -3,7 +3,7 @@
 // [Place] and [Successor] are pure: a shard's row and the registered brokers go in,
 // a choice comes out. They need no counts of who has how much: a hash over the
 // shard's identity and the broker's name spreads shards evenly, and gives the same
-// answer to whoever asks.
+// answer to whoever asks. Within a stream the brokers take turns; see [PlaceAmong].
 //
 // A [Controller] runs on every broker; the one that is elected acts.
 //
@@ -25,7 +25,8 @@
 //	unresponsive, see [Prober]        goes to other members    stays
 //
 // After the brokers have changed, the balancer evens out replicas and leaders at a bounded
-// rate. The pure function planMoves decides which ones move.
+// rate. The pure function planMoves decides which ones move. It also spreads the busy shards
+// when the brokers' traffic stays uneven.
 //
 // # Rules that hold
 //

@@ -10,21 +10,17 @@ import (
 )
 
 // Place chooses the members of a shard that is being formed, at most copies of
-// them; the first one should lead. They lie in as many zones as there are, then on
-// brokers by hash. A draining broker is taken only where there are too few others.
+// them; the first one should lead. They lie in as many zones as there are, and a
+// stream's shards are spread evenly. A draining broker is taken only where there are too few others.
 // Fewer brokers give fewer members. Pure.
 func Place(id meta.ShardID, brokers []catalog.BrokerRow, copies int) []meta.Member {
-	var chosen []catalog.BrokerRow
-	for len(chosen) < min(copies, catalog.MaxMembers) {
-		b, ok := newcomer(id, brokers, chosen)
-		if !ok {
-			break
-		}
-		chosen = append(chosen, b)
+	if len(brokers) == 0 || copies <= 0 {
+		return nil
 	}
-	members := make([]meta.Member, len(chosen))
-	for i, b := range chosen {
-		members[i] = member(b)
+	r := newRing(id, brokers, copies)
+	var members []meta.Member
+	for shard := range int(id.Shard%meta.MaxShards) + 1 {
+		members = r.place(r.turn(shard))
 	}
 	return members
 }

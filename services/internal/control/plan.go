@@ -1,6 +1,7 @@
 package control
 
 import (
+	"cmp"
 	"slices"
 
 	"github.com/varve-io/varve/meta"
@@ -20,6 +21,10 @@ type layout struct {
 	shards       []catalog.ShardRow
 	pinned       map[meta.ShardID]bool // These shards count toward the load but do not move.
 	keepReplicas bool                  // Only leadership may move.
+
+	rates      map[meta.ShardID]int64 // The bytes per second of the shards that are not idle.
+	byTraffic  bool                   // Shards move to even out the rates. Otherwise the rates only decide which ones move.
+	keepTotals bool                   // Some streams are left out, so the brokers' numbers of shards mean nothing.
 }
 
 // A movePlan is a list of moves in the order in which they must be made.
@@ -33,179 +38,206 @@ type movePlan struct {
 
 // planMoves returns the moves that even out a layout. It is pure.
 //
-// A replica moves if that spreads its shard over the zones better, or if the spread stays the same
-// and the receiver holds at least two replicas fewer. Leadership moves to a member that leads at
-// least two shards fewer. Every move thus lowers one of three sums without raising an earlier one:
-// the pairs of replicas that share a zone, the squares of the replica counts, and the squares of
-// the leader counts. That is why planning ends, and why no later plan undoes an earlier one. The
-// only exception is the handover that frees a leader's replica to move.
+// It first decides where the replicas should be, and then which of them should lead; see [spreader].
+// The moves are the difference from the layout, so they repeat no detour of that search.
 func planMoves(l layout) movePlan {
 	p := newPlanner(l)
-	held, led := slices.Clone(p.held), slices.Clone(p.led)
-	if !l.keepReplicas {
-		descend(held, func(gap int) {
-			// A follower's replica moves without a pause for clients, so those go first.
-			p.repeat(func(s *placement) bool { return p.moveReplica(s, gap, false) })
-			p.repeat(func(s *placement) bool { return p.moveReplica(s, gap, true) })
-		})
+	if len(l.brokers) == 0 {
+		return p.movePlan
 	}
-	descend(p.led, func(gap int) { p.repeat(func(s *placement) bool { return p.moveLeader(s, gap) }) })
-	for b := range l.brokers {
-		p.unevenReplicas = p.unevenReplicas || distance(held[b], p.held[b]) > p.held[b]/10
-		p.unevenLeaders = p.unevenLeaders || distance(led[b], p.led[b]) > max(2, p.led[b]/4)
+	if !l.keepReplicas {
+		p.unevenReplicas = p.spread(holding)
+	}
+	for _, s := range p.placements {
+		if !s.pinned && !slices.Contains(s.members, s.leader) {
+			s.leader = s.members[max(0, slices.IndexFunc(s.members, s.heldAtFirst))]
+		}
+	}
+	p.unevenLeaders = p.spread(leading)
+
+	// Streams with traffic go first, since moving all idle shards can take hours.
+	for _, busy := range []bool{true, false} {
+		var handovers []move
+		for _, s := range p.placements {
+			if s.stream.busy != busy {
+				continue
+			}
+			if leader := p.moveReplicas(s); leader != s.leader {
+				handovers = append(handovers, p.move(s, leading, leader, s.leader))
+			}
+		}
+		p.moves = append(p.moves, handovers...)
 	}
 	return p.movePlan
 }
 
-func distance(a, b int) int { return max(a-b, b-a) }
-
-// descend calls pass with ever smaller differences in load, down to two. Closing the large gaps
-// first avoids moves between two brokers that both have to give.
-func descend(load []int, pass func(gap int)) {
-	if len(load) == 0 {
-		return
+// planIfUneven is [planMoves], but leaves the replicas, or the leaders too, if their numbers are within
+// the tolerance. The rates are no reason to start, since a new controller may see them during a burst.
+func planIfUneven(l layout) (p movePlan, leadersOnly bool) {
+	byTraffic := l.byTraffic
+	l.byTraffic = false
+	p = planMoves(l)
+	if !p.unevenReplicas {
+		l.keepReplicas = true
+		p = planMoves(l)
+		if !p.unevenLeaders {
+			return movePlan{partial: p.partial}, true
+		}
 	}
-	for gap := (slices.Max(load) - slices.Min(load)) / 2; gap > 2; gap /= 2 {
-		pass(gap)
+	if byTraffic {
+		l.byTraffic = true
+		p = planMoves(l)
 	}
-	pass(2)
+	return p, l.keepReplicas
 }
 
-// planner holds a layout as it will be after the moves that are planned so far. It goes through
-// all shards many times, so it refers to a broker by its index in brokers.
+// planner holds a layout as it will be after the moves. It goes through all shards many times, so
+// it refers to a broker by its index in brokers.
 type planner struct {
+	layout
 	movePlan
-	brokers   []catalog.BrokerRow
-	zone      []int // The index of the first broker in the same zone.
-	held, led []int
-	movable   []placement
+	zone       []int // The index of the first broker in the same zone.
+	streams    []*stream
+	placements []*placement
+	busy       []*placement // Those with a weight, heaviest first.
 }
 
-// A placement says which brokers hold and lead a shard.
+// A stream has the placements of one stream's shards.
+type stream struct {
+	shards []*placement
+	counts []int // Its shards on each broker, in the role that is being spread. It is nil for one shard.
+	busy   bool
+}
+
+// A placement says which brokers hold and lead a shard. It leaves out those that are not in service.
 type placement struct {
-	shard   *meta.ShardID
-	members []int
-	leader  int
+	id     *meta.ShardID
+	stream *stream
+	weight int64
+	pinned bool
+
+	members, firstMembers []int // After and before the moves.
+	leader, firstLeader   int
+}
+
+func (s *placement) heldAtFirst(broker int) bool { return slices.Contains(s.firstMembers, broker) }
+
+// streamOf identifies a shard's stream by its first shard.
+func streamOf(id meta.ShardID) meta.ShardID {
+	id.Shard = 0
+	return id
 }
 
 func newPlanner(l layout) *planner {
-	p := &planner{brokers: l.brokers, held: make([]int, len(l.brokers)), led: make([]int, len(l.brokers))}
+	p := &planner{layout: l}
 	index := map[meta.Member]int{}
 	for i, b := range l.brokers {
 		index[member(b)] = i
 		p.zone = append(p.zone, slices.IndexFunc(l.brokers, func(o catalog.BrokerRow) bool { return o.Zone == b.Zone }))
 	}
+	streams := map[meta.ShardID]*stream{}
 	for i, row := range l.shards {
 		if row.State != catalog.ShardServed {
 			continue // It has no replicas, and is placed when it is next used.
 		}
-		s := placement{shard: &l.shards[i].ID, members: make([]int, 0, len(row.Members))}
-		for _, m := range row.Members {
-			b, ok := index[m]
-			if !ok {
-				continue
-			}
-			s.members = append(s.members, b)
-			p.held[b]++
-			if m == row.Leader {
-				s.leader = b
-				p.led[b]++
-			}
+		st := streams[streamOf(row.ID)]
+		if st == nil {
+			st = &stream{}
+			streams[streamOf(row.ID)] = st
+			p.streams = append(p.streams, st)
+		} else if st.counts == nil {
+			st.counts = make([]int, len(l.brokers))
 		}
-		if len(s.members) < len(row.Members) {
-			p.partial = true
-		} else if !l.pinned[row.ID] {
-			p.movable = append(p.movable, s)
-		}
+		p.add(&l.shards[i], st, index)
 	}
+	slices.SortStableFunc(p.busy, func(a, b *placement) int { return cmp.Compare(b.weight, a.weight) })
 	return p
 }
 
-// repeat applies improve to the movable shards until it changes none.
-func (p *planner) repeat(improve func(*placement) bool) {
-	for again := true; again; {
-		again = false
-		for i := range p.movable {
-			again = improve(&p.movable[i]) || again
-		}
-	}
-}
-
-// moveReplica plans the best move of one of a shard's replicas, if there is any that improves the
-// spread over zones or closes a difference of at least gap.
-func (p *planner) moveReplica(s *placement, gap int, leaderToo bool) bool {
-	from, to, bestSpread, bestGap := -1, -1, 0, gap-1
-	for _, giver := range s.members {
-		if giver == s.leader && !leaderToo {
+func (p *planner) add(row *catalog.ShardRow, st *stream, index map[meta.Member]int) {
+	s := &placement{id: &row.ID, stream: st, pinned: p.pinned[row.ID], leader: -1, members: make([]int, 0, len(row.Members))}
+	for _, m := range row.Members {
+		b, ok := index[m]
+		if !ok {
+			p.partial = true
+			s.pinned = true
 			continue
 		}
-		shared := p.inZoneOf(giver, s, giver)
-		for receiver, held := range p.held {
-			d := p.held[giver] - held
-			if shared == 0 && d <= bestGap || slices.Contains(s.members, receiver) {
-				continue
-			}
-			if spread := shared - p.inZoneOf(receiver, s, giver); spread > bestSpread || spread == bestSpread && d > bestGap {
-				from, to, bestSpread, bestGap = giver, receiver, spread, d
-			}
+		s.members = append(s.members, b)
+		if m == row.Leader {
+			s.leader = b
 		}
 	}
-	if from < 0 {
-		return false
+	s.firstMembers = slices.Clone(s.members)
+	s.firstLeader = s.leader
+	st.shards = append(st.shards, s)
+	p.placements = append(p.placements, s)
+	if rate := p.rates[row.ID]; rate >= weightUnit {
+		s.weight = rate / weightUnit
+		st.busy = true
+		p.busy = append(p.busy, s)
 	}
-	if from == s.leader && len(s.members) > 1 {
-		p.handOver(s, p.leastLeading(s))
-	} else if from == s.leader {
-		p.setLeader(s, to) // The leadership goes with a shard's only replica.
-	}
-	s.members[slices.Index(s.members, from)] = to
-	p.held[from]--
-	p.held[to]++
-	p.moves = append(p.moves, move{shard: *s.shard, from: member(p.brokers[from]), to: member(p.brokers[to])})
-	p.unevenReplicas = p.unevenReplicas || bestSpread > 0
-	return true
 }
 
-// inZoneOf counts a shard's replicas in a broker's zone, except the one on the given member.
-func (p *planner) inZoneOf(broker int, s *placement, except int) (n int) {
-	for _, m := range s.members {
-		if m != except && p.zone[m] == p.zone[broker] {
-			n++
+// pairsParted returns how many fewer pairs of members share a zone after one is replaced.
+func (p *planner) pairsParted(members []int, from, to int) (n int) {
+	for _, m := range members {
+		if m != from {
+			n += oneIf(p.zone[m] == p.zone[from]) - oneIf(p.zone[m] == p.zone[to])
 		}
 	}
 	return n
 }
 
-// moveLeader plans a handover if a follower leads at least gap shards fewer than the leader.
-func (p *planner) moveLeader(s *placement, gap int) bool {
-	to := p.leastLeading(s)
-	if to < 0 || p.led[s.leader]-p.led[to] < gap {
-		return false
+// moveReplicas adds the moves that give a shard its planned members, and returns its leader after them.
+func (p *planner) moveReplicas(s *placement) (leader int) {
+	members, leader := slices.Clone(s.firstMembers), s.firstLeader
+	for {
+		from, to, ok := p.nextReplacement(members, s.members)
+		if !ok {
+			return leader
+		}
+		if len(members) == 1 {
+			leader = to // The leadership goes with a shard's only replica.
+		} else if from == leader {
+			leader = s.standIn(members, from)
+			p.moves = append(p.moves, p.move(s, leading, from, leader))
+		}
+		members[slices.Index(members, from)] = to
+		p.moves = append(p.moves, p.move(s, holding, from, to))
 	}
-	p.handOver(s, to)
-	return true
 }
 
-// leastLeading returns the follower that leads the fewest shards, or -1 if there is no follower.
-func (p *planner) leastLeading(s *placement) int {
-	best := -1
-	for _, m := range s.members {
-		if m != s.leader && (best < 0 || p.led[m] < p.led[best]) {
-			best = m
+// nextReplacement returns the step toward the planned members that is best for the spread over zones.
+func (p *planner) nextReplacement(members, planned []int) (from, to int, ok bool) {
+	for _, out := range members {
+		for _, in := range planned {
+			if slices.Contains(planned, out) || slices.Contains(members, in) {
+				continue
+			}
+			if !ok || p.pairsParted(members, out, in) > p.pairsParted(members, from, to) {
+				from, to, ok = out, in, true
+			}
 		}
 	}
-	return best
+	return from, to, ok
 }
 
-func (p *planner) handOver(s *placement, to int) {
-	p.moves = append(p.moves, move{shard: *s.shard, from: member(p.brokers[s.leader]), to: member(p.brokers[to]), leadership: true})
-	p.setLeader(s, to)
+// standIn returns the member that takes over from a leader whose replica is about to move.
+func (s *placement) standIn(members []int, leader int) int {
+	if slices.Contains(members, s.leader) {
+		return s.leader
+	}
+	for _, m := range members {
+		if slices.Contains(s.members, m) {
+			return m
+		}
+	}
+	return members[slices.IndexFunc(members, func(m int) bool { return m != leader })]
 }
 
-func (p *planner) setLeader(s *placement, to int) {
-	p.led[s.leader]--
-	p.led[to]++
-	s.leader = to
+func (p *planner) move(s *placement, r role, from, to int) move {
+	return move{shard: *s.id, from: member(p.brokers[from]), to: member(p.brokers[to]), leadership: r == leading}
 }
 
 // An action is what a move needs next, given its shard's row.

@@ -148,7 +148,7 @@ func TestPlansConverge(t *testing.T) {
 		if p := planMoves(l); len(p.moves) > 0 || p.unevenReplicas || p.unevenLeaders {
 			t.Fatalf("the plan after a finished plan is %+v, want none", p)
 		}
-		if p := newPlanner(l); len(p.movable) == len(l.shards) && !l.keepReplicas && slices.Max(p.zone) == 0 {
+		if p := newPlanner(l); len(p.placements) == len(l.shards) && len(l.pinned) == 0 && !p.partial && !l.keepReplicas && slices.Max(p.zone) == 0 {
 			if held, _ := loads(l); slices.Max(held)-slices.Min(held) > 1 {
 				t.Fatalf("the brokers of one zone hold %v, want even counts", held)
 			}

@@ -120,6 +120,7 @@ func (s *Server) Handler() http.Handler {
 	mount(varvev1connect.NewCatalogServiceHandler(&catalogService{s}, options...))
 	mount(varvev1connect.NewClusterServiceHandler(&clusterService{s}, options...))
 	mount(varvev1connect.NewFeedServiceHandler(&feedService{s}, options...))
+	mount(varvev1connect.NewLoadPeerServiceHandler(&statsService{s}, options...))
 	mount(varvev1connect.NewFeedPeerServiceHandler(&feedService{s}, options...))
 	mount(varvev1connect.NewGrowthServiceHandler(&growthService{s}, options...))
 	mount(varvev1connect.NewClosingServiceHandler(&closingService{s}, options...))

@@ -18,7 +18,7 @@ import (
 	"github.com/varve-io/varve/services/internal/peer"
 )
 
-// statsService answers StatsService.
+// statsService answers StatsService and LoadPeerService.
 type statsService struct{ *Server }
 
 func (s *statsService) GetStreamStats(ctx context.Context, r *varvev1.GetStreamStatsRequest) (*varvev1.GetStreamStatsResponse, error) {

@@ -73,6 +73,7 @@ func spanNames() map[string]string {
 		return true
 	})
 	delete(names, varvev1connect.HealthServiceGetBrokerHealthProcedure) // Every scrape calls it on every broker.
+	delete(names, varvev1connect.LoadPeerServiceGetShardLoadProcedure)  // The controller calls it periodically.
 	return names
 }
 

@@ -18,7 +18,8 @@ func (n *Node) clusterOptions(opened <-chan struct{}) *broker.Cluster {
 	return &broker.Cluster{
 		Zone: cfg.Zone, Copies: cfg.Copies, Lease: cfg.Catalog.Lease,
 		Place: prober.Place, Successor: prober.Successor, Prober: prober, Survey: t.Survey, Capture: t.Capture,
-		Connect: func(self peer.Identity, h peer.Handler) broker.Network { return t.Connect(self, h, n.Group) },
+		Connect:    func(self peer.Identity, h peer.Handler) broker.Network { return t.Connect(self, h, n.Group) },
+		PlaceAmong: prober.PlaceAmong,
 		Duty: func(ctx context.Context, s *catalog.Session) error {
 			select {
 			case <-opened:
@@ -37,6 +38,9 @@ func (n *Node) runController(ctx context.Context, s *catalog.Session, prober *co
 		Catalog: n.Backend.Catalog, Session: s, Logger: n.opts.Logger, Copies: cfg.Copies,
 		Mover: n.opts.Transport.Mover, Prober: prober, DrainAfter: cfg.Test.DrainAfter, Now: n.opts.Now,
 		RebalanceRate: cfg.RebalanceRate, Unhealthy: n.opts.Transport.Unhealthy, Progress: n.progress, Census: n.Broker.Census(),
+	}
+	if n.opts.Transport.Load != nil {
+		o.Load = n.loadOf
 	}
 	if cfg.SnapshotEvery > 0 {
 		o.Schedule = &control.Schedule{Every: cfg.SnapshotEvery, Keep: cfg.SnapshotKeep, Take: n.takeSnapshot, Drop: n.Broker.Snapshots().Drop}

@@ -14,6 +14,7 @@ import (
 	"github.com/varve-io/varve/meta/etcdkv"
 	"github.com/varve-io/varve/services/internal/backend"
 	"github.com/varve-io/varve/services/internal/broker"
+	"github.com/varve-io/varve/services/internal/cluster/load"
 	"github.com/varve-io/varve/services/internal/cluster/membership"
 	"github.com/varve-io/varve/services/internal/control"
 	"github.com/varve-io/varve/services/internal/peer"
@@ -73,6 +74,7 @@ type Transport struct {
 	Mover   control.Mover
 
 	Unhealthy func(context.Context) (string, error)
+	Load      func(context.Context, catalog.BrokerRow) (load.Report, error)
 }
 
 // Node is a broker with its catalog, bucket and log. It runs once. One goroutine calls its methods.

@@ -3,7 +3,9 @@ package node
 import (
 	"context"
 
+	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/services/internal/cluster/health"
+	"github.com/varve-io/varve/services/internal/cluster/load"
 )
 
 // rebalancing returns the work that this broker has left as the controller.
@@ -17,4 +19,12 @@ func (s *server) unhealthy(ctx context.Context) (string, error) {
 	}
 	c, err := monitor.Cluster(ctx, 0)
 	return c.Summary(), err
+}
+
+// loadOf returns a broker's load. It does not call this broker, which may not reach its own address.
+func (n *Node) loadOf(ctx context.Context, of catalog.BrokerRow) (load.Report, error) {
+	if self, _ := n.Broker.Identity(); of.ID == self.Broker {
+		return n.Broker.Load(), nil
+	}
+	return n.opts.Transport.Load(ctx, of)
 }

@@ -164,6 +164,7 @@ func (s *server) transport() *Transport {
 			s.peers = peer.New(peer.Options{Self: self, Handler: h, Group: group, Logger: s.log, Dialer: s.remote.dialer})
 			return s.peers
 		},
+		Load: edge.NewPeers(s.remote.dialer).Load,
 	}
 }
 

@@ -91,6 +91,14 @@ func (c *Cache) KnownConfig(id meta.ShardID) (catalog.StreamConfig, bool) {
 	return catalog.StreamConfig{}, false
 }
 
+// KnownShards returns the number of shards of a shard's stream, or 0 if that is not in the cache.
+func (c *Cache) KnownShards(id meta.ShardID) uint32 {
+	if s := c.cached(id.Stream, id.Incarnation); s != nil {
+		return s.Shards
+	}
+	return 0
+}
+
 // KnownUncompacted reports whether a shard's stream is in the cache and has never been compacted.
 func (c *Cache) KnownUncompacted(id meta.ShardID) bool {
 	s := c.cached(id.Stream, id.Incarnation)
