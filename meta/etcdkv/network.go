@@ -140,11 +140,7 @@ func startEtcd(opt Options, log *zap.Logger, how beginning, clients, peers url.U
 	if peers.Scheme == "http" {
 		return startPlain(c, log)
 	}
-	e, err := embed.StartEtcd(c)
-	if err != nil {
-		return running{}, err
-	}
-	return running{e.Server, e.Close}, nil
+	return startEmbedded(c)
 }
 
 // told is the URL that clients are told: one that listens on all addresses is reached where

@@ -24,15 +24,15 @@ func startPlain(c *embed.Config, log *zap.Logger) (m running, err error) {
 	}()
 	c.ListenPeerUrls = []url.URL{}
 	hideFromPages(c)
-	e, err := embed.StartEtcd(c)
+	e, err := startEmbedded(c)
 	if err != nil {
 		return m, err
 	}
 	var serving sync.WaitGroup
-	server := newPeerServer(e.Server, nil, log)
+	server := newPeerServer(e.server, nil, log)
 	serving.Go(func() { _ = server.Serve(peers) }) // It returns when the server is closed.
-	return running{e.Server, func() {
-		e.Close()
+	return running{e.server, func() {
+		e.stop()
 		_ = server.Close() // etcd has ended the requests.
 		serving.Wait()
 	}}, nil

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"time"
 
+	"go.etcd.io/etcd/server/v3/embed"
 	"go.etcd.io/etcd/server/v3/etcdserver"
 	"go.etcd.io/etcd/server/v3/etcdserver/api/rafthttp"
 )
@@ -43,8 +44,7 @@ func redirectPeers(server *etcdserver.EtcdServer, security Security) (closeIdle 
 		if err != nil {
 			return nil, err
 		}
-		t.RegisterProtocol("http", r.to)
-		t.RegisterProtocol("https", r.to)
+		redirect(server, t, r.to)
 	}
 	// End the streams that etcd has opened by itself in the meantime.
 	raft.RemoveAllPeers()
@@ -54,6 +54,45 @@ func redirectPeers(server *etcdserver.EtcdServer, security Security) (closeIdle 
 		}
 	}
 	return calls.CloseIdleConnections, nil
+}
+
+// startEmbedded starts etcd with its own TLS or none, and makes it reach the other members without the environment's proxy.
+func startEmbedded(c *embed.Config) (running, error) {
+	e, err := embed.StartEtcd(c)
+	if err != nil {
+		return running{}, err
+	}
+	var transports []*http.Transport
+	m := running{e.Server, func() {
+		e.Close()
+		for _, t := range transports {
+			t.CloseIdleConnections()
+		}
+	}}
+	raft, err := fieldOf[rafthttp.Transport](e.Server, "r", "transport")
+	if err != nil {
+		m.abort()
+		return running{}, err
+	}
+	for field, owner := range map[string]any{"peerRt": e.Server, "pipelineRt": raft, "streamRt": raft} {
+		t, err := fieldOf[http.Transport](owner, field)
+		if err != nil {
+			m.abort()
+			return running{}, err
+		}
+		direct := t.Clone()
+		direct.Proxy = nil
+		transports = append(transports, direct)
+		redirect(e.Server, t, direct)
+	}
+	return m, nil
+}
+
+// redirect makes one of etcd's transports pass its requests to another.
+func redirect(server *etcdserver.EtcdServer, from *http.Transport, to http.RoundTripper) {
+	filtered := removalFilter{next: to, cluster: server.Cluster().ID()}
+	from.RegisterProtocol("http", filtered)
+	from.RegisterProtocol("https", filtered)
 }
 
 // fieldOf follows a path of fields from a pointer to a struct. The last field must be an
@@ -66,7 +105,7 @@ func fieldOf[T any](owner any, path ...string) (*T, error) {
 		}
 	}
 	if v.Kind() != reflect.Interface || v.IsNil() || v.Elem().Type() != reflect.TypeFor[*T]() {
-		return nil, fmt.Errorf("this build cannot secure the catalog's connections: %T has no %v at %v", owner, reflect.TypeFor[*T](), path)
+		return nil, fmt.Errorf("this build cannot redirect the catalog's connections: %T has no %v at %v", owner, reflect.TypeFor[*T](), path)
 	}
 	return (*T)(v.Elem().UnsafePointer()), nil
 }

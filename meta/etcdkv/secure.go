@@ -77,9 +77,10 @@ func brokerOf(m *membership.Member) string {
 	return m.Name
 }
 
-// secureClient makes a client's connections pass through security. name returns the member that
+// secureClient makes a client's connections pass through security, and through no proxy. name returns the member that
 // is expected at an address.
 func secureClient(c clientv3.Config, security Security, name func(address string) string) clientv3.Config {
+	c.DialOptions = append(c.DialOptions, grpc.WithNoProxy())
 	if security == nil {
 		return c
 	}

@@ -75,7 +75,12 @@ func (n *Network) transport() (idleCloser, error) {
 	if n.Security != nil {
 		return newPeerTransport(n.Security, anyMember, lookTimeout, 0), nil
 	}
-	return transport.NewTransport(n.tlsInfo(), lookTimeout)
+	t, err := transport.NewTransport(n.tlsInfo(), lookTimeout)
+	if err != nil {
+		return nil, err
+	}
+	t.Proxy = nil
+	return t, nil
 }
 
 // errWantsTLS is the answer of a port with TLS to a plaintext request.

@@ -72,6 +72,9 @@ with the steps that are left.`,
 			if err := cfg.Validate(); err != nil {
 				return err
 			}
+			if err := cfg.BypassProxy(); err != nil {
+				return err
+			}
 			logger, err := run.Logger(cmd.ErrOrStderr(), cfg.LogLevel, cfg.LogFormat)
 			if err != nil {
 				return err

@@ -115,6 +115,9 @@ func start(cmd *cobra.Command, cfg *run.Config, ready, kafkaReady func(string)) 
 	if err := cfg.Validate(); err != nil {
 		return err
 	}
+	if err := cfg.BypassProxy(); err != nil {
+		return err
+	}
 	logger, err := run.Logger(cmd.ErrOrStderr(), cfg.LogLevel, cfg.LogFormat)
 	if err != nil {
 		return err
