@@ -86,7 +86,7 @@ func (s *Store) checkUploadsReadable(ctx context.Context) error {
 			u.failure.Store(nil)
 			return meta.Errorf(meta.ErrUnavailable, "pack %s has just become readable: try again", u.Key)
 		case !missing(err):
-			return fmt.Errorf("pack %s may hold records that no other pack has; make it readable, or remove it: %w", u.Key, err)
+			return fmt.Errorf("pack %s may hold records that no other pack has; make it readable; only if it is damaged and has no sound copy, remove it: %w", u.Key, err)
 		}
 	}
 	return nil

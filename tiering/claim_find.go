@@ -40,7 +40,7 @@ func (s *Store) FindClaim(ctx context.Context, generation uint32) (Claimed, erro
 			s.bucket.Location(), c.Cluster, c.Generation, s.opt.Cluster)
 	}
 	if top[0].Generation != generation || top[0].Released {
-		return Claimed{}, meta.Errorf(meta.ErrForeign, "the claim on %s has generation %d and the catalog has %d: this catalog and this bucket do not belong together; put back a matching pair",
+		return Claimed{}, meta.Errorf(meta.ErrForeign, "the claim on %s has generation %d and the catalog has %d: this catalog and this bucket do not belong together; check --objects, --data and the mounted volumes",
 			s.bucket.Location(), top[0].Generation, generation)
 	}
 	return s.hold(top[0], claims, false), nil

@@ -157,7 +157,7 @@ func (s *Store) uploadedEntries(ctx context.Context, v *packView, shard meta.Sha
 				return err
 			}
 			if want == allSlices {
-				return fmt.Errorf("pack %s may hold archived records of %s; make it readable, or remove it to give up its records: %w", u.Key, shard, failure.err)
+				return fmt.Errorf("pack %s may hold archived records of %s; make it readable; only if it is damaged and has no sound copy, remove it to give up its records: %w", u.Key, shard, failure.err)
 			}
 			if errors.Is(failure.err, bucket.ErrRefused) {
 				refusal.Store(&failure.err)

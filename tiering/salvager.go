@@ -126,7 +126,7 @@ func (v *Salvager) allSlices(ctx context.Context, shard meta.ShardID) (*Packs, e
 		loads.Go(func() error {
 			entries, _, err := v.from.recoverDirectory(ctx, ref)
 			if err != nil {
-				return fmt.Errorf("pack %s may hold archived records of %s; make it readable, or remove it to give up its records: %w", ref.Key, shard, err)
+				return fmt.Errorf("pack %s may hold archived records of %s; make it readable; only if it is damaged and has no sound copy, remove it to give up its records: %w", ref.Key, shard, err)
 			}
 			mu.Lock()
 			defer mu.Unlock()

@@ -90,7 +90,7 @@ func readBack(opt etcdkv.Options) (int, error) {
 	s, err := etcdkv.Open(ctx, opt)
 	switch {
 	case errors.Is(err, meta.ErrCorrupt):
-		if !strings.Contains(err.Error(), opt.Dir) || !strings.Contains(err.Error(), "backup") {
+		if !strings.Contains(err.Error(), opt.Dir) || !strings.Contains(err.Error(), "varve restore") {
 			return exitOther, fmt.Errorf("the error does not say where and what to do: %w", err)
 		}
 		return exitCorrupt, err

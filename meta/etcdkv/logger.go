@@ -5,6 +5,7 @@ import (
 	"log/slog"
 	"runtime"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 
@@ -68,13 +69,14 @@ func cause(fields []zapcore.Field) error {
 
 // logger hands etcd's messages to slog, warnings and up, and its fatal ones to f.
 func logger(opt Options, f *failure) *zap.Logger {
-	return zap.New(&core{log: opt.Log, dir: opt.Dir, failed: f, repeats: new(repeats), versionFailed: new(atomic.Bool), awaitSpace: opt.awaitSpace}, zap.WithFatalHook(f), zap.WithPanicHook(f))
+	return zap.New(&core{log: opt.Log, dir: opt.Dir, name: opt.Name, failed: f, repeats: new(repeats), versionFailed: new(atomic.Bool), awaitSpace: opt.awaitSpace}, zap.WithFatalHook(f), zap.WithPanicHook(f))
 }
 
 // core is the zap core behind that logger.
 type core struct {
 	log    *slog.Logger
 	dir    string
+	name   string
 	failed *failure
 	fields []zapcore.Field
 
@@ -116,12 +118,19 @@ var idle = map[string]bool{
 // removed is how a member hears that it is none any more; it stops by itself then.
 const removed = "server error"
 
+// commitBeyondLog begins the message with which Raft stops when the leader commits an entry that this member has lost.
+const commitBeyondLog = "tocommit("
+
 // versionFailure can occur once at the first start. etcd tries again within seconds, so only a repeat is logged.
 const versionFailure = "failed to update storage version"
 
 func (c *core) Write(e zapcore.Entry, fs []zapcore.Field) error {
 	if e.Message == removed {
 		c.failed.set(noMember(c.dir))
+		return nil
+	}
+	if strings.HasPrefix(e.Message, commitBeyondLog) {
+		c.failed.set(outdatedMember(c.dir, c.name))
 		return nil
 	}
 	if idle[e.Message] || e.Message == versionFailure && !c.versionFailed.Swap(true) {

@@ -2,6 +2,7 @@ package etcdkv
 
 import (
 	"errors"
+	"fmt"
 	"io/fs"
 	"net"
 	"strings"
@@ -16,7 +17,7 @@ import (
 func refusal(dir string, why error, fresh bool) error {
 	var network *net.OpError
 	switch {
-	case errors.Is(why, ErrRemoved), errors.Is(why, meta.ErrInvalid):
+	case errors.Is(why, ErrRemoved), errors.Is(why, meta.ErrInvalid), errors.Is(why, meta.ErrStranger):
 		return why
 	case errors.Is(why, meta.ErrForeign):
 		return meta.Errorf(meta.ErrForeign, "catalog in %s: %w", dir, why)
@@ -36,7 +37,21 @@ func damaged(dir string, why error) error {
 		return err
 	}
 	return meta.Errorf(meta.ErrCorrupt, "the catalog's files in %s are damaged: %w; "+
-		"nothing was changed. Restore a backup of that directory", dir, why)
+		"nothing was changed. Do not put a backup of that directory in its place, because it lacks later changes. "+
+		"If most members of the catalog are sound, %s. "+
+		"If no member is, run `varve restore` with an empty data directory, and give each old one as --logs", dir, why, rejoinAdvice(dir, "BROKER"))
+}
+
+// rejoinAdvice says how a member with unusable files gets a new copy of the catalog. The command comes
+// first, because it fails unless the other members can do without this one.
+func rejoinAdvice(dir, broker string) string {
+	return fmt.Sprintf("run `varve cluster member replace %s`; when that has succeeded, move %s aside and start this broker again", broker, dir)
+}
+
+// outdatedMember is the error of a member whose log lacks entries that it has acknowledged to the leader.
+func outdatedMember(dir, broker string) error {
+	return meta.Errorf(meta.ErrStranger, "the catalog's files in %s are older than the other members remember, as after a backup was put in their place. "+
+		"The other members have the current catalog: %s", dir, rejoinAdvice(dir, broker))
 }
 
 // environment returns an error with advice if the operating system refused an operation on the

@@ -167,7 +167,7 @@ func watchOthers(ctx context.Context, opt Options, own types.ID) error {
 		for _, a := range runningOnly(answers) {
 			if foreign[a.cluster]++; a.cluster != own && foreign[a.cluster] > len(n.Members)/2 {
 				return meta.Errorf(meta.ErrForeign, "most members in --catalog-peers belong to another catalog (etcd cluster %s, this member has %s): %s. "+
-					"If the cluster was restored or created again, move this broker's data directory aside and start the broker with an empty one; "+
+					"Check --catalog-peers. If the cluster was restored or created again, move this broker's data directory aside and start the broker with an empty one; "+
 					"if the other brokers are the outdated ones, stop them", a.cluster, own, describe(n, own, answers))
 			}
 		}

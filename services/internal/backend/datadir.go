@@ -110,6 +110,6 @@ func missing(disk vfs.FS, path string) bool {
 }
 
 func errNoCatalog(data string) error {
-	return meta.Errorf(meta.ErrForeign, "data directory %s holds the log of an existing cluster, but the catalog is empty: mount or put back %s, or give the broker the --catalog-peers or --catalog-endpoints of its cluster. "+
+	return meta.Errorf(meta.ErrForeign, "data directory %s holds the log of an existing cluster, but the catalog is empty: mount the volume of %s, or give the broker the --catalog-peers or --catalog-endpoints of its cluster. "+
 		"If the catalog is lost, run `varve restore` with an empty data directory, and give this one as --logs to keep its unarchived records", data, filepath.Join(data, "catalog"))
 }

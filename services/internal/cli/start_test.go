@@ -81,7 +81,7 @@ func TestStartAdvice(t *testing.T) {
 	startFails(t, 1, "start the broker under that name", append(args, "--broker", "other")...)
 	works()
 
-	for folder, advice := range map[string]string{"bucket": "mount the bucket's volume", "data/catalog": "mount or put back"} {
+	for folder, advice := range map[string]string{"bucket": "mount the bucket's volume", "data/catalog": "mount the volume of"} {
 		noErrors(t, os.Rename(at(folder), at("volume")), os.Mkdir(at(folder), 0o700))
 		startFails(t, 1, advice, args...)
 		noErrors(t, os.Remove(at(folder)), os.Rename(at("volume"), at(folder))) // the mount point is still empty

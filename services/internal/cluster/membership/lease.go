@@ -39,7 +39,7 @@ func (r *Registry) register(ctx context.Context) (*catalog.Session, error) {
 		return nil, err
 	}
 	if cluster.ID != r.opts.Cluster {
-		return nil, meta.Errorf(meta.ErrForeign, "the catalog now belongs to cluster %s, and this broker to cluster %s: if the cluster was restored, move %s aside and start the broker with an empty data directory",
+		return nil, meta.Errorf(meta.ErrForeign, "the catalog now belongs to cluster %s, and this broker to cluster %s: check --catalog-endpoints; only if the cluster was restored, move %s aside and start the broker with an empty data directory",
 			cluster.ID, r.opts.Cluster, r.opts.Dir)
 	}
 	return r.opts.Catalog.RegisterExclusive(ctx, r.Self(), r.opts.Lease)

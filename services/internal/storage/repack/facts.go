@@ -83,7 +83,7 @@ func (r *round) pins(ctx context.Context, streams []meta.StreamName) (_ map[meta
 	pins, err := r.opts.Pins(ctx, rows, streams)
 	problem := ""
 	if err != nil && !errors.Is(err, ErrWait) && ctx.Err() == nil {
-		problem = fmt.Sprintf("no pack is rewritten or deleted, because a snapshot cannot be read: put its objects back, or delete the snapshot: %v", err)
+		problem = fmt.Sprintf("no pack is rewritten or deleted, because a snapshot cannot be read: make its objects readable; if they are lost for good, delete the snapshot: %v", err)
 	}
 	r.report.set(topicSnapshot, problem)
 	return pins, err != nil

@@ -172,9 +172,9 @@ func (t *tracker) reportPurges() {
 	case t.why.foreign:
 		why = "they belong to the cluster from which this one was restored: run `varve cluster inherit` once that cluster is gone for good"
 	case t.why.damaged:
-		why = "one of them has a damaged slice of another stream: put the pack back, or delete that stream"
+		why = "one of them has a damaged slice of another stream: put the pack back, or see what `varve cluster repair` would give up"
 	case len(t.unread) > 0 && !t.why.waiting:
-		why = fmt.Sprintf("%s cannot be read and may hold some: put it back, or delete it", t.unread[0])
+		why = fmt.Sprintf("%s cannot be read and may hold some: check the permissions, put it back, or see what `varve cluster repair` would give up", t.unread[0])
 	}
 	t.report.set(topicPurges, fmt.Sprintf("packs still hold records of deleted streams (%d, such as %s); %s", t.late, t.first.Stream, why))
 }
