@@ -15,6 +15,7 @@ var mayMatchErrors = map[string]string{
 	"services/internal/base/cause/cause.go": "earlier releases send no cause",
 	"services/internal/record/template.go":  "the errors are those of text/template",
 	"services/internal/record/json.go":      "the errors are those of the JSON decoder",
+	"meta/etcdkv/logger.go":                 "Raft reports lost entries only in a log message",
 	"meta/etcdkv/refusal.go":                "etcd flattens the errors of the system",
 	"tiering/bucket/s3/verdict.go":          "the errors are those of the AWS SDK",
 	"tiering/bucket/buckettest/objects.go":  "it tests the wording",
