@@ -8,6 +8,7 @@ import (
 	"iter"
 	"maps"
 	"slices"
+	"strings"
 	"sync"
 
 	"golang.org/x/sync/errgroup"
@@ -340,7 +341,7 @@ func (f *fsck) folders(ctx context.Context, top string) iter.Seq2[folder, error]
 				yield(folder{}, err)
 				return
 			}
-			if info.Key == ProbeKey {
+			if strings.HasPrefix(info.Key, ProbeKey) {
 				continue
 			}
 			id, _, err := parseShardFolder(info.Key, top)

@@ -23,7 +23,8 @@ func progressOf(ctx context.Context) *atomic.Uint64 {
 	return progress
 }
 
-// ProbeKey is the key that [Store.ProbeWrites] writes and deletes. It belongs to no stream.
+// ProbeKey is the key that [Store.ProbeWrites] writes and deletes. It belongs to no stream, and
+// neither do the keys that begin with it.
 const ProbeKey = streamFolder + "~probe"
 
 // ProbeWrites checks that the bucket accepts a new object beside the folders of the

@@ -64,6 +64,7 @@ var rooms = []room{
 	{path: "services/internal/limit/budget", may: []string{"meta"}},
 	{path: "services/internal/base/parse", may: []string{"sdk/batch"}, tests: []string{"sdk/proto/..."}},
 	{path: "services/internal/cluster/streamcache", may: []string{"meta", "meta/catalog", "services/internal/base/ttlcache"}, tests: fakes},
+	{path: "services/internal/cluster/fitness", may: []string{"meta", "meta/catalog", "wal/vfs", "services/internal/run"}},
 	{path: "services/internal/cluster/membership", may: []string{"meta", "meta/catalog", "services/internal/run"}, tests: belowBroker},
 	{path: "services/internal/storage/expiry", may: []string{"meta", "meta/catalog", "services/internal/base/ttlcache"}, tests: belowBroker},
 	{path: "services/internal/cluster/load", may: []string{"meta"}},
@@ -92,7 +93,7 @@ var rooms = []room{
 	{path: "services/internal/test/brokertest", may: slices.Concat(inBroker, recovering, []string{"services/internal/storage/archive", "services/internal/control"})},
 
 	{path: "services/internal/cluster/problem"},
-	{path: "services/internal/cluster/health", may: []string{"services/internal/feed", "services/internal/recovery/planner", "meta", "meta/catalog", "services/internal/storage/archive", "services/internal/broker", "services/internal/replica"}, tests: belowBroker},
+	{path: "services/internal/cluster/health", may: []string{"services/internal/cluster/fitness", "services/internal/feed", "services/internal/recovery/planner", "meta", "meta/catalog", "services/internal/storage/archive", "services/internal/broker", "services/internal/replica"}, tests: belowBroker},
 
 	{path: "services/internal/group", may: []string{"services/internal/limit/share", "meta", "meta/entry"}, tests: belowBroker},
 	{path: "services/internal/table", may: []string{"services/internal/transaction/participant", "services/internal/limit/share", "meta", "meta/catalog", "sdk/batch", "services/internal/storage/reader"}, tests: belowBroker},
@@ -100,14 +101,14 @@ var rooms = []room{
 	{path: "services/internal/security/oidc", may: []string{"meta"}, tests: []string{"services/internal/security/oidc/oidctest"}},
 	{path: "services/internal/security/oidc/oidctest"},
 	{path: "services/internal/security/access", may: []string{"services/internal/security/oidc", "meta", "meta/catalog"}, tests: fakes},
-	{path: "services/internal/api", may: []string{"services/internal/cluster/load", "services/internal/push", "services/internal/feed", "services/internal/cluster/clock", "services/internal/transaction/participant", "services/internal/transaction", "services/internal/limit/share", "services/internal/recovery/journal", "services/internal/recovery/planner", "services/internal/limit/budget", "services/internal/base/ttlcache", "services/internal/queue", "services/internal/limit/quota", "meta", "meta/entry", "meta/catalog", "sdk/batch", "tiering", "tiering/bucket", "services/internal/security/access", "services/internal/storage/archive", "services/internal/broker", "services/internal/control", "services/internal/group", "services/internal/cluster/health", "services/internal/storage/reader", "services/internal/replica", "services/internal/recovery/snapshot", "services/internal/table"}, tests: belowBroker},
+	{path: "services/internal/api", may: []string{"services/internal/cluster/fitness", "services/internal/cluster/load", "services/internal/push", "services/internal/feed", "services/internal/cluster/clock", "services/internal/transaction/participant", "services/internal/transaction", "services/internal/limit/share", "services/internal/recovery/journal", "services/internal/recovery/planner", "services/internal/limit/budget", "services/internal/base/ttlcache", "services/internal/queue", "services/internal/limit/quota", "meta", "meta/entry", "meta/catalog", "sdk/batch", "tiering", "tiering/bucket", "services/internal/security/access", "services/internal/storage/archive", "services/internal/broker", "services/internal/control", "services/internal/group", "services/internal/cluster/health", "services/internal/storage/reader", "services/internal/replica", "services/internal/recovery/snapshot", "services/internal/table"}, tests: belowBroker},
 	{path: "services/internal/edge", may: []string{"services/internal/cluster/load", "services/internal/limit/budget", "services/internal/base/parse", "services/internal/limit/quota", "meta", "sdk/batch", "sdk/link", "sdk/proto/...", "services/internal/security/access", "services/internal/api", "services/internal/peer"}, tests: slices.Concat(lower, fakes, []string{"sdk", "services/internal/broker"})},
 	{path: "services/internal/kafka", may: []string{"services/internal/base/ttlcache", "meta", "meta/catalog", "sdk/batch", "services/internal/security/access", "services/internal/api", "services/internal/limit/budget"}, tests: slices.Concat(lower, fakes, []string{"sdk", "sdk/proto/varve/v1", "services/internal/broker", "services/internal/security/certs", "services/internal/group", "services/internal/recovery/restore", "services/internal/limit/quota"})},
 	{path: "services/internal/rest", may: []string{"meta", "sdk/batch", "services/internal/security/access", "services/internal/api", "services/internal/limit/budget"}, tests: belowBroker},
 	{path: "services/internal/console", may: []string{"meta", "sdk/proto/...", "services/internal/run"}},
 	{path: "services/internal/record", may: []string{"sdk", "sdk/batch", "sdk/proto/..."}},
 
-	{path: "services/internal/backend", may: []string{"services/internal/recovery/owner", "services/internal/peer", "services/internal/security/certs", "meta", "meta/catalog", "meta/etcdkv", "tiering", "tiering/bucket/...", "tiering/pack", "wal", "wal/vfs", "services/internal/run"}, tests: fakes},
+	{path: "services/internal/backend", may: []string{"services/internal/cluster/fitness", "services/internal/recovery/owner", "services/internal/peer", "services/internal/security/certs", "meta", "meta/catalog", "meta/etcdkv", "tiering", "tiering/bucket/...", "tiering/pack", "wal", "wal/vfs", "services/internal/run"}, tests: fakes},
 	{path: "services/internal/recovery/restore", may: slices.Concat(lower, recovering, []string{"sdk", "services/internal/recovery/owner", "services/internal/backend", "services/internal/broker", "services/internal/record"}), tests: slices.Concat(fakes, []string{"services/internal/storage/archive"})},
 	{path: "services/internal/node", may: slices.Concat(lower, []string{"services/internal/push", "services/internal/security/oidc", "services/internal/security/browser", "services/internal/security/certs", "services/internal/console", "meta/etcdkv", "sdk/proto/...", "services/internal/security/access", "services/internal/api", "services/internal/backend", "services/internal/broker", "services/internal/control", "services/internal/edge", "services/internal/cluster/health", "services/internal/kafka", "services/internal/rest", "services/internal/cluster/membership"}), tests: slices.Concat(fakes, []string{"sdk"})},
 	{path: "services/internal/cli", may: []string{"..."}},
@@ -182,7 +183,7 @@ var lower = []string{
 	"services/internal/cluster/load",
 	"meta", "meta/entry", "meta/catalog", "wal", "wal/vfs", "sdk/batch", "tiering", "tiering/bucket", "tiering/pack/...", "tiering/segment",
 	"services/internal/transaction/participant", "services/internal/replica", "services/internal/peer", "services/internal/run",
-	"services/internal/cluster/streamcache", "services/internal/cluster/membership", "services/internal/cluster/clock", "services/internal/recovery/snapshot", "services/internal/storage/reader",
+	"services/internal/cluster/fitness", "services/internal/cluster/streamcache", "services/internal/cluster/membership", "services/internal/cluster/clock", "services/internal/recovery/snapshot", "services/internal/storage/reader",
 }
 
 // inBroker is what tests import that run a component inside a whole broker.

@@ -25,12 +25,13 @@ const (
 	AreaVerified                     // the result of their verification
 	AreaFeeds                        // the list of feeds
 	AreaFeedBacklog                  // their hibernating sources that are behind
+	AreaFitness                      // the verdict on which brokers are demoted
 )
 
 func (a Area) prefix() string {
 	return [...]string{
 		"", dirBrokers, dirShards, dirStreams, dirNamespaces, keyController, dirFeatures, keyPackWanted, dirDeadlines,
-		dirPending, keyUnconfirmed, dirDamage, dirSnapshots, keyVerified, dirFeeds, dirFeedBacklog,
+		dirPending, keyUnconfirmed, dirDamage, dirSnapshots, keyVerified, dirFeeds, dirFeedBacklog, keyFitness,
 	}[a]
 }
 

@@ -41,6 +41,7 @@
 //	tokens/ID                        a client's token: its hash, scopes, expiry
 //	access/...                       the version of the tokens, and the brokers' public keys
 //	controller (lease)               the election
+//	fitness                          which brokers are demoted
 //	clock                            the time that a broker with a verified clock reported last
 //	restoring                        the catalog is being filled from a bucket
 //	inherited                        the lineage below which nobody writes any more, on an operator's word

@@ -17,6 +17,7 @@ import (
 	"github.com/varve-io/varve/meta/memkv"
 	"github.com/varve-io/varve/sdk/batch"
 	"github.com/varve-io/varve/services/internal/broker"
+	"github.com/varve-io/varve/services/internal/cluster/fitness"
 	"github.com/varve-io/varve/services/internal/node"
 	"github.com/varve-io/varve/services/internal/peer"
 	"github.com/varve-io/varve/services/internal/replica"
@@ -92,7 +93,7 @@ func (s *simulation) start() {
 		KV: s.kv, Bucket: s.counted, FS: s.disk,
 		// With a transport the broker runs the controller, as a server does.
 		Transport: &node.Transport{
-			Probe: func(context.Context, catalog.BrokerRow) error { return nil },
+			Probe: func(context.Context, catalog.BrokerRow) (fitness.Answer, error) { return fitness.Answer{}, nil },
 			Connect: func(self peer.Identity, h peer.Handler, group *run.Group) broker.Network {
 				return noAddresses{new(peer.Memory).Join(self, h, group)}
 			},

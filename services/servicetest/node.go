@@ -14,6 +14,7 @@ import (
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/meta/memkv"
 	"github.com/varve-io/varve/services/internal/broker"
+	"github.com/varve-io/varve/services/internal/cluster/fitness"
 	"github.com/varve-io/varve/services/internal/control"
 	"github.com/varve-io/varve/services/internal/node"
 	"github.com/varve-io/varve/services/internal/peer"
@@ -212,7 +213,10 @@ func (n *Node) nodeOptions() node.Options {
 	}
 	if n.Peers != nil {
 		o.Transport = &node.Transport{
-			Probe: n.Probe, Survey: n.Survey, Capture: n.Capture, Mover: n.Mover,
+			Probe: func(ctx context.Context, b catalog.BrokerRow) (fitness.Answer, error) {
+				return fitness.Answer{}, n.Probe(ctx, b)
+			},
+			Survey: n.Survey, Capture: n.Capture, Mover: n.Mover,
 			Connect: func(self peer.Identity, h peer.Handler, group *run.Group) broker.Network {
 				return network{n.Peers.Join(self, h, group)}
 			},

@@ -23,6 +23,13 @@ groups:
         annotations:
           summary: Broker {{ $labels.instance }} runs but is not ready.
           runbook_url: https://github.com/varve-io/varve/blob/main/infra/docs/runbook.md#varvebrokernotready
+      - alert: VarveBrokerDemoted
+        expr: varve_broker_demoted == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: Broker {{ $labels.instance }} is demoted for a fault of its {{ $labels.part }}.
+          runbook_url: https://github.com/varve-io/varve/blob/main/infra/docs/runbook.md#varvebrokerdemoted
       - alert: VarveCatalogNoLeader
         expr: varve_catalog_has_leader == 0
         for: 1m

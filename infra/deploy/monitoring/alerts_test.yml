@@ -64,6 +64,26 @@ tests:
       - alertname: VarveBrokerNotReady
         eval_time: 6m
         exp_alerts: []
+  - name: VarveBrokerDemoted fires
+    interval: 1m
+    input_series:
+      - {series: 'varve_broker_demoted{job="varve",instance="b1",part="disk"}', values: 1x120}
+    alert_rule_test:
+      - alertname: VarveBrokerDemoted
+        eval_time: 6m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: varve, instance: b1, part: disk}
+            exp_annotations:
+              summary: Broker b1 is demoted for a fault of its disk.
+              runbook_url: https://github.com/varve-io/varve/blob/main/infra/docs/runbook.md#varvebrokerdemoted
+  - name: VarveBrokerDemoted does not fire
+    interval: 1m
+    input_series:
+      - {series: 'varve_broker_demoted{job="varve",instance="b1",part="disk"}', values: 0x3 1x2 0x120}
+    alert_rule_test:
+      - alertname: VarveBrokerDemoted
+        eval_time: 6m
+        exp_alerts: []
   - name: VarveCatalogNoLeader fires
     interval: 1m
     input_series:

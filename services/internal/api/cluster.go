@@ -8,6 +8,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/services/internal/cluster/fitness"
 	"github.com/varve-io/varve/services/internal/control"
 	"github.com/varve-io/varve/services/internal/recovery/planner"
 	"github.com/varve-io/varve/services/internal/security/access"
@@ -85,8 +86,15 @@ type Broker struct {
 // Demotion says why a broker leads nothing that another broker can lead.
 type Demotion struct {
 	Part   string // "disk", "bucket", "network" or "catalog"
-	State  string // "failing", "slow" or "recovering"
+	State  string // "failing", "slow", "partitioned" or "recovering"
 	Detail string
+}
+
+func demotion(s fitness.Standing) *Demotion {
+	if !s.Demoted() {
+		return nil
+	}
+	return &Demotion{Part: string(s.Part), State: string(s.State), Detail: s.Detail}
 }
 
 // ShardCounts counts the shards of one broker.
@@ -111,11 +119,16 @@ func (s Cluster) ListBrokers(ctx context.Context, p access.Principal, r ListBrok
 		return nil, err
 	}
 	var out []Broker
+	verdict := s.broker.Fitness().Verdict()
 	for _, b := range roster.registered {
-		out = append(out, Broker{Registration: b, Registered: true, Controller: b.ID == roster.controller})
+		out = append(out, Broker{Registration: b, Registered: true, Controller: b.ID == roster.controller, Demotion: demotion(verdict.Of(b.ID, b.Boot))})
 	}
 	for _, id := range roster.missing {
-		out = append(out, Broker{Registration: Registration{ID: id}})
+		b := Broker{Registration: Registration{ID: id}}
+		if verdict[id].Impaired() { // It still runs.
+			b.Demotion = demotion(verdict[id])
+		}
+		out = append(out, b)
 	}
 	if len(r.Only) > 0 {
 		out = slices.DeleteFunc(out, func(b Broker) bool { return !slices.Contains(r.Only, b.ID) })

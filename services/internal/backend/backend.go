@@ -17,6 +17,7 @@ import (
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/meta/etcdkv"
+	"github.com/varve-io/varve/services/internal/cluster/fitness"
 	"github.com/varve-io/varve/services/internal/run"
 	"github.com/varve-io/varve/services/internal/security/certs"
 	"github.com/varve-io/varve/tiering"
@@ -44,6 +45,8 @@ type Options struct {
 	Shared bool
 	// ShortLog is passed to the embedded catalog; see [etcdkv.Options].
 	ShortLog bool
+	// BucketMeter, if set, is told of requests to the bucket that fail or take long.
+	BucketMeter *fitness.Meter
 	// Opened, if set, is called with the catalog's store before its first use, unless KV is set.
 	Opened func(*etcdkv.Store)
 
@@ -154,6 +157,9 @@ func (b *Backend) OpenBucket(ctx context.Context) (err error) {
 		return err
 	}
 	b.Bucket = newBucket(raw, b.opts.Logger, b.opts.Registry)
+	if b.opts.BucketMeter != nil {
+		b.Bucket.gate.Bucket = watched{b.Bucket.meter, b.opts.BucketMeter}
+	}
 	return nil
 }
 

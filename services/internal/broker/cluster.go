@@ -8,7 +8,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
-	"github.com/varve-io/varve/services/internal/cluster/membership"
+	"github.com/varve-io/varve/services/internal/cluster/fitness"
 	"github.com/varve-io/varve/services/internal/peer"
 )
 
@@ -29,8 +29,8 @@ type Cluster struct {
 	Survey func(ctx context.Context, of catalog.BrokerRow, id meta.ShardID) (*Copy, error)
 	// Capture asks another broker for shards that it leads, see [snapshot.Service.Capture].
 	Capture func(ctx context.Context, of catalog.BrokerRow, ids []meta.ShardID) ([]Captured, error)
-	// Prober finds brokers whose port hangs; nil: none does.
-	Prober membership.Prober
+	// Fitness knows which brokers are demoted. If it is nil, none is.
+	Fitness *fitness.Monitor
 	// Lease is [membership.Options.Lease], and may be zero.
 	Lease time.Duration
 	// Duty runs while the broker is registered, on its lease.

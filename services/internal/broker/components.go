@@ -76,7 +76,7 @@ func (c *components) build(b *Broker) {
 		Place: b.placer.firstEpoch, Admit: b.admitStream,
 	})
 	c.registry = membership.New(membership.Options{
-		Host: membershipHost{b}, Catalog: o.Catalog, Logger: o.Logger, Cluster: o.Log.Cluster, Dir: o.Log.Dir, Prober: cluster.Prober, Duty: cluster.Duty,
+		Host: membershipHost{b}, Catalog: o.Catalog, Logger: o.Logger, Cluster: o.Log.Cluster, Dir: o.Log.Dir, Measured: cluster.Fitness.RecordCatalog, Duty: cluster.Duty,
 		Lease: cluster.Lease,
 		Self: catalog.BrokerRow{
 			ID: b.self.Broker, Addresses: o.Addresses, Storage: id.Storage, Start: id.StartCount, Boot: id.Boot,

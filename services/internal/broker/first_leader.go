@@ -24,7 +24,8 @@ func (p *placer) firstEpoch(row catalog.ShardRow) (catalog.ShardRow, error) {
 	}
 	// Leading it here saves forwarding the record. That ends a tenth above this broker's share.
 	own, held := b.registry.Self(), b.shards.len()
-	if held >= manyShards && int(b.leading.Load())*len(members) <= held+held/10 && slices.Contains(members, b.self) && !own.Draining {
+	mayLead := slices.Contains(members, b.self) && !own.Draining && !b.Fitness().Own().Demoted()
+	if held >= manyShards && int(b.leading.Load())*len(members) <= held+held/10 && mayLead {
 		leader = own
 	}
 	return catalog.Granted(row, meta.Member{Broker: leader.ID, Storage: leader.Storage}, leader.Boot, members)

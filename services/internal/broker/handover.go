@@ -31,6 +31,13 @@ func (b *Broker) HandOver(ctx context.Context) {
 	if b.opts.Cluster == nil {
 		return
 	}
+	if err := b.handOver(ctx, b.placer.pass); err != nil {
+		b.opts.Logger.Warn("handing over a shard's leadership failed", "error", err)
+	}
+}
+
+// handOver is [Broker.HandOver] with the function that moves one shard.
+func (b *Broker) handOver(ctx context.Context, pass func(context.Context, meta.ShardID) (meta.BrokerID, error)) error {
 	var passing errgroup.Group
 	passing.SetLimit(maxGrants / 4)
 	for i, s := range b.byUse(func(s *shard) bool { return s.serving.Load() && s.shared() }) {
@@ -38,15 +45,13 @@ func (b *Broker) HandOver(ctx context.Context) {
 			break
 		}
 		passing.Go(func() error {
-			if to, err := b.placer.pass(ctx, s.id); err != nil {
+			if to, err := pass(ctx, s.id); err != nil {
 				return fmt.Errorf("shard %s to broker %q: %w", s.id, to, err)
 			}
 			return nil
 		})
 	}
-	if err := passing.Wait(); err != nil {
-		b.opts.Logger.Warn("handing over a shard's leadership failed", "error", err)
-	}
+	return passing.Wait()
 }
 
 // pass grants the next epoch of a shard that this broker leads to another member. It returns
@@ -133,6 +138,9 @@ var errCutOff = meta.Errorf(meta.ErrUnavailable, "this broker cannot reach the c
 // It stops at the first failure, since the next check tries again.
 func (p *placer) handOverIsolated(ctx context.Context, lost map[meta.BrokerID]bool) {
 	b := p.b
+	if b.Fitness().HearsNone() {
+		return
+	}
 	ctx, cancel := context.WithTimeout(ctx, leadTimeout)
 	defer cancel()
 	moved := 0
@@ -175,6 +183,9 @@ func (s *shard) hasMajorityAmong(brokers map[meta.BrokerID]bool) bool {
 func (p *placer) yieldIsolated(ctx context.Context, row catalog.ShardRow) error {
 	b := p.b
 	if b.opts.Cluster == nil || row.Leader != b.self || row.Boot != b.boot {
+		return nil
+	}
+	if b.Fitness().HearsNone() {
 		return nil
 	}
 	beyond := slices.DeleteFunc(slices.Clone(b.registry.All()), func(r catalog.BrokerRow) bool {

@@ -72,10 +72,8 @@ func (p *placer) place(row catalog.ShardRow, stream ...catalog.ShardRow) (t tran
 	case keep:
 		return keep, own, nil
 	}
-	// A registered leader that cannot be reached, or whose port hangs, is passed over. A broker
-	// that is itself cut off from the members must not do that: it would depose a working leader.
 	runs := row.Leader.Broker != own.ID && b.registry.Runs(row.Leader, row.Boot)
-	if runs && (b.network.Reaches(row.Leader.Broker) && !b.registry.Unresponsive(row.Leader.Broker) || !b.registry.ReachesMajority(row.Members)) {
+	if runs && !p.suspects(row) {
 		return follow, catalog.BrokerRow{}, nil
 	}
 	brokers = slices.DeleteFunc(slices.Clone(brokers), func(r catalog.BrokerRow) bool { return r.ID != own.ID && !b.network.Reaches(r.ID) })

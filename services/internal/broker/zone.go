@@ -23,7 +23,7 @@ func (b *Broker) Nearer(id meta.ShardID, zone string, archived bool) (_ meta.Bro
 		return "", false
 	}
 	usable := func(r catalog.BrokerRow) bool {
-		return r.Zone == zone && r.Level >= followerReadLevel && !r.Draining && b.network.Reaches(r.ID)
+		return r.Zone == zone && r.Level >= followerReadLevel && !r.Draining && b.network.Reaches(r.ID) && !b.Fitness().Of(r).Impaired()
 	}
 	if archived {
 		var near []catalog.BrokerRow

@@ -59,9 +59,9 @@ type balancer struct {
 
 // brokerState is the part of a registration whose change makes a plan obsolete.
 type brokerState struct {
-	member                 meta.Member
-	boot                   meta.BootNonce
-	draining, unresponsive bool
+	member            meta.Member
+	boot              meta.BootNonce
+	draining, demoted bool
 }
 
 func (t *term) balance() *balancer { return &balancer{term: t, failed: map[meta.ShardID]bool{}} }
@@ -73,7 +73,7 @@ func (b *balancer) run(ctx context.Context) error {
 
 // step does what is due, and returns the time until the next step.
 func (b *balancer) step(ctx context.Context) (time.Duration, error) {
-	verdict := b.Prober.current()
+	verdict := b.Fitness.Unchanged()
 	at, err := b.cat.Revision(ctx)
 	if err != nil {
 		return 0, err
@@ -101,10 +101,10 @@ func (b *balancer) step(ctx context.Context) (time.Duration, error) {
 
 // inService returns the brokers that may be given shards.
 func (b *balancer) inService(here []catalog.BrokerRow) []catalog.BrokerRow {
-	return slices.DeleteFunc(slices.Clone(here), func(r catalog.BrokerRow) bool { return r.Draining || b.Prober.Unresponsive(r.ID) })
+	return slices.DeleteFunc(slices.Clone(here), func(r catalog.BrokerRow) bool { return r.Draining || b.Fitness.Of(r).Demoted() })
 }
 
-// awaitChange waits until a shard's row, a registration or the prober's verdict changes. Nothing
+// awaitChange waits until a shard's row, a registration or a broker's fitness changes. Nothing
 // else can end the wait for an absent broker, so there is no need to poll.
 func (b *balancer) awaitChange(ctx, verdict context.Context, after catalog.Revision) {
 	ctx, cancel := context.WithCancel(ctx)
@@ -122,7 +122,7 @@ func (b *balancer) awaitChange(ctx, verdict context.Context, after catalog.Revis
 func (b *balancer) observe(ctx context.Context, here []catalog.BrokerRow) error {
 	states := make([]brokerState, len(here))
 	for i, r := range here {
-		states[i] = brokerState{member(r), r.Boot, r.Draining, b.Prober.Unresponsive(r.ID)}
+		states[i] = brokerState{member(r), r.Boot, r.Draining, b.Fitness.Of(r).Demoted()}
 	}
 	if slices.Equal(states, b.brokers) {
 		return nil
@@ -216,8 +216,8 @@ func (b *balancer) absentHolder(ctx context.Context, here []catalog.BrokerRow) (
 			return fmt.Sprintf("broker %s is down", id), nil
 		case here[i].Draining:
 			return fmt.Sprintf("broker %s is draining", id), nil
-		case b.Prober.Unresponsive(id):
-			return fmt.Sprintf("broker %s does not answer", id), nil
+		case b.Fitness.Of(here[i]).Demoted():
+			return fmt.Sprintf("broker %s is demoted", id), nil
 		}
 	}
 	return "", nil

@@ -30,8 +30,8 @@ type Options struct {
 	Logger  *slog.Logger // nil: no log
 	// Mover changes members; nil: they stay as they are.
 	Mover Mover
-	// Prober finds brokers whose port hangs; nil: none does. The broker runs it.
-	Prober *Prober
+	// Fitness says which brokers are demoted.
+	Fitness Ranking
 
 	// Copies is how many members a shard should have; 0 means 3.
 	Copies int
@@ -134,6 +134,9 @@ func (c *Controller) Run(ctx context.Context) error {
 func (c *Controller) campaign(ctx context.Context) error {
 	cat := c.opt.Catalog
 	for {
+		if err := c.standBack(ctx); err != nil {
+			return err
+		}
 		at, err := cat.Revision(ctx)
 		if err != nil {
 			return err
@@ -151,12 +154,33 @@ func (c *Controller) campaign(ctx context.Context) error {
 	}
 }
 
+// awaitOutranked waits until some other broker is fitter than this one, or until none is.
+func (c *Controller) awaitOutranked(ctx context.Context, want bool) error {
+	for {
+		unchanged := c.opt.Fitness.Unchanged()
+		if c.opt.Fitness.Outranked() == want {
+			return nil
+		}
+		select {
+		case <-unchanged.Done():
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	}
+}
+
 // reign controls while an election holds.
 func (c *Controller) reign(ctx context.Context, e catalog.Election) error {
 	c.opt.Logger.Info("this broker is now the controller")
 	t := &term{Options: c.opt, cat: c.opt.Catalog.Fenced(e)}
 	g := run.NewGroup(ctx)
 	g.Go("election", func(ctx context.Context) error { return c.watch(ctx, e) })
+	g.Go("fitness", func(ctx context.Context) error {
+		if c.awaitOutranked(ctx, true) != nil {
+			return nil
+		}
+		return catalog.ErrDeposed // The next campaign resigns.
+	})
 	g.Go("leaders", t.leaders().run)
 	g.Go("balance", t.balance().run)
 	if t.Mover != nil {
@@ -172,6 +196,24 @@ func (c *Controller) reign(ctx context.Context, e catalog.Election) error {
 		_ = c.opt.Catalog.Resign(ctx, e) // best effort: it ends with the lease
 	}
 	return err
+}
+
+// standBack waits while a fitter broker is registered. It first gives up the election if this broker
+// holds it, because a demoted broker keeps its lease.
+func (c *Controller) standBack(ctx context.Context) error {
+	if !c.opt.Fitness.Outranked() {
+		return nil
+	}
+	e, _, won, err := c.opt.Catalog.Campaign(ctx, &c.session)
+	if err != nil {
+		return err
+	}
+	if won {
+		if err := c.opt.Catalog.Resign(ctx, e); err != nil {
+			return err
+		}
+	}
+	return c.awaitOutranked(ctx, false)
 }
 
 // watch returns ErrDeposed once the election is over. While the catalog is out of

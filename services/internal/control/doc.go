@@ -22,7 +22,7 @@
 //	gone                              goes to other members    moves after ReplaceAfter
 //	back under another storage id     goes to other members    it joins anew, at once
 //	draining                          goes to other members    moves after DrainAfter
-//	unresponsive, see [Prober]        goes to other members    stays
+//	demoted, see [Ranking]            goes to fitter members   stays
 //
 // After the brokers have changed, the balancer evens out replicas and leaders at a bounded
 // rate. The pure function planMoves decides which ones move. It also spreads the busy shards

@@ -17,14 +17,14 @@ const lostAtOnce, lostPerSecond = 512, 100
 
 const leaderWorkers = 32
 
-// leaders gives another leader to the shards of a broker that is lost, drains, does not
-// answer, or came back as another copy.
+// leaders gives another leader to the shards of a broker that is lost, drains, is
+// demoted, or came back as another copy.
 func (t *term) leaders() *round {
 	prompt := rate.NewLimiter(lostPerSecond/10, lostAtOnce)
 	return &round{
-		term: t, name: "shards get other leaders", workers: leaderWorkers,
+		term: t, name: "shards get other leaders", workers: leaderWorkers, recheckDemoted: 5 * time.Second,
 		due: func(is standing) (at time.Time, ok bool) {
-			return is.since, is.missing || is.row.Draining || is.unresponsive
+			return is.since, is.missing || is.row.Draining || is.fitness.Demoted()
 		},
 		see: func(ctx context.Context, r *roll, broker meta.BrokerID, row catalog.ShardRow) (outcome, error) {
 			if row.Leader.Broker != broker {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/services/internal/cluster/fitness"
 )
 
 // moveTimeout bounds one change of members: the newcomer copies the shard's tail.
@@ -97,11 +98,11 @@ func (t *term) joining(r *roll, id meta.ShardID, members []meta.Member, out meta
 		case b.Draining:
 		case b.ID == out.Broker && b.Storage != out.Storage:
 			return member(b), true
-		case !r.known[b.ID].unresponsive:
+		case r.known[b.ID].fitness.State != fitness.Failing:
 			free = append(free, b)
 		}
 	}
-	b, ok := newcomer(id, free, holders)
+	b, ok := newcomer(id, r.ranking.demotedAsDraining(free), holders)
 	return member(b), ok
 }
 
@@ -129,7 +130,7 @@ func (t *term) move(ctx context.Context, r *roll, row catalog.ShardRow) (outcome
 			return blocked, nil
 		case slices.Equal(members, row.Members):
 			return done, nil
-		case leader.unresponsive:
+		case leader.fitness.Unreachable():
 			return again, nil // the call would hold up a worker until it times out
 		}
 		next, err := t.ask(ctx, leader.row, row, members)

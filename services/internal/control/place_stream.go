@@ -167,12 +167,3 @@ func (r *ring) assignLeaders(unplaced, led []int) map[int]int {
 	}
 	return leaders
 }
-
-// PlaceAmong is [PlaceAmong], but treats brokers as [Prober.Place] does.
-func (p *Prober) PlaceAmong(id meta.ShardID, stream []catalog.ShardRow, brokers []catalog.BrokerRow, copies int) []meta.Member {
-	brokers = slices.Clone(brokers)
-	for i := range brokers {
-		brokers[i].Draining = brokers[i].Draining || p.Unresponsive(brokers[i].ID)
-	}
-	return PlaceAmong(id, stream, brokers, copies)
-}

@@ -6,13 +6,14 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/services/internal/cluster/fitness"
 )
 
 // roll is the roll call: which brokers are registered, and since when the others are
 // not. It knows only what it was told; the time comes with every call.
 type roll struct {
 	patience time.Duration // see Options
-	prober   *Prober
+	ranking  Ranking
 
 	now   time.Time           // of the last call
 	here  []catalog.BrokerRow // registered then
@@ -26,7 +27,7 @@ type standing struct {
 	missing bool
 	since   time.Time // when it went missing, came, or began or ceased to drain
 
-	unresponsive bool // it is registered, and its port does not answer
+	fitness fitness.Standing // As of its last registration.
 }
 
 // newRoll expects the brokers that hold something.
@@ -46,11 +47,11 @@ func (r *roll) call(now time.Time, here []catalog.BrokerRow) (changed []meta.Bro
 	for _, b := range here {
 		present[b.ID] = true
 		was := r.known[b.ID]
-		is := standing{row: b, since: was.since, unresponsive: r.prober.Unresponsive(b.ID)}
+		is := standing{row: b, since: was.since, fitness: r.ranking.Of(b)}
 		if was.missing || was.row.Storage != b.Storage || was.row.Draining != b.Draining {
 			is.since = now
 			changed = append(changed, b.ID)
-		} else if was.unresponsive != is.unresponsive {
+		} else if was.fitness.State != is.fitness.State {
 			changed = append(changed, b.ID)
 		}
 		r.known[b.ID] = is
@@ -94,15 +95,26 @@ func (r *roll) successor(row catalog.ShardRow) (to catalog.BrokerRow, needed, ok
 		return to, false, false
 	case r.held(leader):
 		return to, true, false
-	case holds && !s.row.Draining && !s.unresponsive:
+	case holds && !s.row.Draining && !s.fitness.Demoted():
 		return to, false, false
 	}
-	to, ok = r.prober.Successor(row, r.here, leader)
+	to, ok = r.ranking.Successor(row, r.here, leader)
+	if ok && holds {
+		return to, true, s.givesWayTo(r.known[to.ID]) && !r.ranking.Verdict().SplitsOff(row.Members)
+	}
 	if !ok && !s.row.Draining && !holds {
-		to, ok = Successor(row, undrained(r.here), leader) // better than nobody
+		to, ok = r.ranking.Successor(row, undrained(r.here), leader) // better than nobody
 		to = r.known[to.ID].row
 	}
 	return to, true, ok
+}
+
+// givesWayTo reports whether a leader that runs should be replaced by another member.
+func (s standing) givesWayTo(other standing) bool {
+	if s.row.Draining && !other.fitness.Impaired() {
+		return true
+	}
+	return other.fitness.State.Rank() < s.fitness.State.Rank()
 }
 
 func undrained(brokers []catalog.BrokerRow) []catalog.BrokerRow {

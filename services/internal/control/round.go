@@ -26,6 +26,9 @@ type round struct {
 	*term
 	name    string
 	workers int
+	// recheckDemoted, unless it is zero, is how often the shards of a demoted broker are checked again.
+	// A broker that does not know the verdict may have granted it an epoch.
+	recheckDemoted time.Duration
 	// due says when a broker's shards must be gone through after its standing changed.
 	due func(is standing) (at time.Time, ok bool)
 	// see does what a shard needs now. broker is the one whose shards these are.
@@ -69,7 +72,7 @@ func (r *round) step(ctx context.Context) (time.Duration, error) {
 			return 0, err
 		}
 		r.roll, r.plans = newRoll(r.Patience, holders), make(map[meta.BrokerID]*plan)
-		r.roll.prober = r.Prober
+		r.roll.ranking = r.Fitness
 	}
 	if err := r.call(ctx); err != nil {
 		return 0, err
@@ -173,6 +176,9 @@ func (r *round) sweep(ctx context.Context, id meta.BrokerID) error {
 	default:
 		p.checked, p.retry = storage, 0
 	}
+	if is := r.roll.known[id]; r.recheckDemoted > 0 && !is.missing && is.fitness.Demoted() {
+		p.by(now.Add(r.recheckDemoted))
+	}
 	if at, ok := r.due(r.roll.known[id]); ok && at.After(began) {
 		p.by(at) // this was for another reason, and too early for that one
 	}
@@ -215,11 +221,15 @@ func (r *round) pages(ctx context.Context, id meta.BrokerID, see func(context.Co
 // none of which is due to leave. Another member that is away has a plan of its own.
 func (r *round) inOrder(ctx context.Context, id meta.BrokerID) bool {
 	// The shards of a lost broker must not wait for a count.
-	if s := r.roll.known[id]; r.Census == nil || s.missing || s.row.Draining || s.unresponsive {
+	if s := r.roll.known[id]; r.Census == nil || s.missing || s.row.Draining {
 		return false
 	}
 	placements, err := r.Census.Placements(ctx)
 	return err == nil && !slices.ContainsFunc(placements, func(p catalog.Placement) bool {
+		if is := r.roll.known[id]; r.recheckDemoted > 0 && is.fitness.Demoted() {
+			_, _, replaceable := r.roll.successor(p.Row)
+			return p.Row.Leader.Broker == id && replaceable
+		}
 		_, holds := p.Row.Member(id)
 		_, leaves := r.leaving(r.roll, p.Row)
 		return holds && (len(p.Row.Members) < r.Copies || leaves)

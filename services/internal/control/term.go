@@ -18,12 +18,12 @@ type term struct {
 // long is a wait that ends when registrations change.
 const long = time.Hour
 
-// follow calls step, then again when registrations or the prober's verdict have changed or
+// follow calls step, then again when registrations or the brokers' fitness have changed or
 // the time that it returned is over, until ctx ends (nil) or the election does.
 func (t *term) follow(ctx context.Context, name string, step func(context.Context) (time.Duration, error)) error {
 	at, err := t.cat.Revision(ctx)
 	for failed := false; ; {
-		wait, verdict := time.Duration(0), t.Prober.current()
+		wait, verdict := time.Duration(0), t.Fitness.Unchanged()
 		if err == nil {
 			wait, err = step(ctx)
 		}

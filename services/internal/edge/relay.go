@@ -50,7 +50,7 @@ func (rt *router) served(w http.ResponseWriter, r *http.Request) bool {
 	case r.URL.Path == link.BrokersPath && r.Method == http.MethodGet:
 		rt.directory.await(w, r, rt.s.drain.Done())
 	default:
-		return false
+		return rt.detoured(w, r)
 	}
 	return true
 }
@@ -62,6 +62,16 @@ func undelivered(w http.ResponseWriter, status int, format string, args ...any) 
 
 // relay passes a request on to a broker of this cluster, and its response back.
 func (rt *router) relay(w http.ResponseWriter, r *http.Request, to meta.BrokerID) {
+	path := r.URL.Path
+	if _, rpc := rt.calls[path]; !rpc && path != link.AppendPath && path != link.BrokersPath && !strings.HasPrefix(path, segments) {
+		undelivered(w, http.StatusNotFound, "%.100q is not relayed: only requests of the client API are", path)
+		return
+	}
+	rt.s.passOn(w, r, to)
+}
+
+// passOn is relay for any path.
+func (s *Server) passOn(w http.ResponseWriter, r *http.Request, to meta.BrokerID) {
 	path, use := r.URL.Path, peer.RelayShared
 	switch {
 	case r.ProtoMajor < 2:
@@ -69,14 +79,10 @@ func (rt *router) relay(w http.ResponseWriter, r *http.Request, to meta.BrokerID
 	case path == varvev1connect.StreamServiceAppendSessionProcedure:
 		use = peer.RelayAppend
 	}
-	transport := rt.s.opts.Peers.dialer.Client(use, to, rt.s.api.Address(to))
+	transport := s.opts.Peers.dialer.Client(use, to, s.api.Address(to))
 	address := transport.Address()
-	_, rpc := rt.calls[path]
 	switch {
-	case !rpc && path != link.AppendPath && path != link.BrokersPath && !strings.HasPrefix(path, segments):
-		undelivered(w, http.StatusNotFound, "%.100q is not relayed: only requests of the client API are", path)
-		return
-	case rt.s.drain.Err() != nil:
+	case s.drain.Err() != nil:
 		undelivered(w, http.StatusServiceUnavailable, "%v", api.ErrStopping)
 		return
 	case address == "":
@@ -89,19 +95,19 @@ func (rt *router) relay(w http.ResponseWriter, r *http.Request, to meta.BrokerID
 	ctx, cancel := context.WithCancel(r.Context())
 	defer cancel()
 	if path == link.AppendPath || path == varvev1connect.StreamServiceAppendSessionProcedure || path == varvev1connect.StreamServiceReadSessionProcedure {
-		defer context.AfterFunc(rt.s.drain, cancel)() // a session does not end by itself
+		defer context.AfterFunc(s.drain, cancel)() // a session does not end by itself
 	}
 	var failure error
-	defer func(start time.Time) { (&watcher{rt.s}).done(relayed, start, wire(failure)) }(time.Now())
+	defer func(start time.Time) { (&watcher{s}).done(relayed, start, wire(failure)) }(time.Now())
 	proxy := httputil.ReverseProxy{
 		Transport: transport, FlushInterval: -1,
-		ErrorLog: slog.NewLogLogger(rt.s.opts.Logger.Handler(), slog.LevelDebug),
+		ErrorLog: slog.NewLogLogger(s.opts.Logger.Handler(), slog.LevelDebug),
 		Rewrite: func(p *httputil.ProxyRequest) {
 			p.Out.Header.Del(link.RelayHeader) // never a second hop
 			p.Out.Header.Del(link.VersionHeader)
 			p.Out.Header["X-Forwarded-For"] = p.In.Header["X-Forwarded-For"]
 			p.SetXForwarded() // This adds the client's address for the audit log.
-			p.Out.Header.Set(link.ClusterHeader, rt.directory.cluster)
+			p.Out.Header.Set(link.ClusterHeader, s.api.ClusterName())
 			if p.In.ProtoMajor >= 2 && p.Out.Body != nil {
 				// The transport ends a stream by closing this body, which the proxy's wrapper
 				// ignores. The end of a session would wait for the client's next message.
@@ -111,6 +117,14 @@ func (rt *router) relay(w http.ResponseWriter, r *http.Request, to meta.BrokerID
 		ModifyResponse: func(answer *http.Response) error {
 			answer.Header.Del(link.ClusterHeader) // this broker has set its own
 			answer.Header.Del(link.BrokerHeader)
+			for name := range answer.Header {
+				if name != "Vary" { // This broker's value is that of its rules for browsers.
+					w.Header().Del(name)
+				}
+			}
+			if created, err := answer.Location(); err == nil { // It names the other broker.
+				answer.Header.Set("Location", created.RequestURI())
+			}
 			return nil
 		},
 		ErrorHandler: func(w http.ResponseWriter, _ *http.Request, err error) {
@@ -122,7 +136,7 @@ func (rt *router) relay(w http.ResponseWriter, r *http.Request, to meta.BrokerID
 			http.Error(w, failure.Error(), http.StatusBadGateway) // the outcome is unknown
 		},
 	}
-	c := &call{s: rt.s, control: http.NewResponseController(w)}
+	c := &call{s: s, control: http.NewResponseController(w)}
 	defer c.end()
 	proxy.ServeHTTP(timedWriter{w, c, ctx}, r.WithContext(ctx))
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/services/internal/broker"
+	"github.com/varve-io/varve/services/internal/cluster/fitness"
 	"github.com/varve-io/varve/services/internal/run"
 	"github.com/varve-io/varve/wal"
 )
@@ -23,7 +24,7 @@ func (n *Node) brokerOptions(cluster meta.ClusterID, address string) broker.Opti
 	return broker.Options{
 		Group: n.Group, Catalog: n.Backend.Catalog, Store: store,
 		Log: wal.Options{
-			FS: n.opts.FS, Dir: cfg.Data, Cluster: cluster, Broker: meta.BrokerID(cfg.Broker),
+			FS: fitness.WatchDisk(n.opts.FS, n.fitness.Meter(fitness.Disk)), Dir: cfg.Data, Cluster: cluster, Broker: meta.BrokerID(cfg.Broker),
 			Mode: mode, Interval: cfg.FsyncInterval, Budget: int64(cfg.WALBudget), FileSize: int64(cfg.WALFileSize),
 			BootID: cmp.Or(cfg.Test.BootID, wal.BootID()), WitnessDir: runtimeDir(cfg), MakeRoom: store.MakeRoom,
 		},

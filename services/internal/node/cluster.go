@@ -3,7 +3,6 @@ package node
 import (
 	"context"
 
-	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/services/internal/broker"
 	"github.com/varve-io/varve/services/internal/control"
@@ -14,16 +13,16 @@ import (
 // is closed, because it uses n.Broker.
 func (n *Node) clusterOptions(opened <-chan struct{}) *broker.Cluster {
 	cfg, t := n.opts.Config, n.opts.Transport
-	prober := control.NewProber(meta.BrokerID(cfg.Broker), t.Probe, n.opts.Logger)
+	ranking := control.Ranking{Monitor: n.fitness}
 	return &broker.Cluster{
 		Zone: cfg.Zone, Copies: cfg.Copies, Lease: cfg.Catalog.Lease,
-		Place: prober.Place, Successor: prober.Successor, Prober: prober, Survey: t.Survey, Capture: t.Capture,
+		Place: ranking.Place, Successor: ranking.Successor, Fitness: n.fitness, Survey: t.Survey, Capture: t.Capture,
 		Connect:    func(self peer.Identity, h peer.Handler) broker.Network { return t.Connect(self, h, n.Group) },
-		PlaceAmong: prober.PlaceAmong,
+		PlaceAmong: ranking.PlaceAmong,
 		Duty: func(ctx context.Context, s *catalog.Session) error {
 			select {
 			case <-opened:
-				return n.runController(ctx, s, prober)
+				return n.runController(ctx, s, ranking)
 			case <-ctx.Done():
 				return nil
 			}
@@ -32,11 +31,11 @@ func (n *Node) clusterOptions(opened <-chan struct{}) *broker.Cluster {
 }
 
 // runController takes part in the election of the cluster's controller until ctx ends.
-func (n *Node) runController(ctx context.Context, s *catalog.Session, prober *control.Prober) error {
+func (n *Node) runController(ctx context.Context, s *catalog.Session, ranking control.Ranking) error {
 	cfg := n.opts.Config
 	o := control.Options{
 		Catalog: n.Backend.Catalog, Session: s, Logger: n.opts.Logger, Copies: cfg.Copies,
-		Mover: n.opts.Transport.Mover, Prober: prober, DrainAfter: cfg.Test.DrainAfter, Now: n.opts.Now,
+		Mover: n.opts.Transport.Mover, Fitness: ranking, DrainAfter: cfg.Test.DrainAfter, Now: n.opts.Now,
 		RebalanceRate: cfg.RebalanceRate, Unhealthy: n.opts.Transport.Unhealthy, Progress: n.progress, Census: n.Broker.Census(),
 	}
 	if n.opts.Transport.Load != nil {

@@ -24,6 +24,8 @@ import (
 // ports are a server's listeners: the public one, and those of --admin-listen and --kafka-listen
 // if they are set.
 type ports struct {
+	clients *edge.ConnLimit // Those of the public listener.
+
 	cfg       *run.Config
 	certs     *certs.Source // nil without TLS
 	logger    *slog.Logger
@@ -107,6 +109,7 @@ func (p *ports) accept(group *run.Group, registry *prometheus.Registry, authorit
 	startup := edge.NewStartup(edge.Require(authority, access.Monitor, metrics))
 	p.limit = clientLimit(p.cfg, p.logger)
 	limit := edge.NewConnLimit(p.limit, registry)
+	p.clients = limit
 	startup.Refuse, limit.Refuse = rest.Refuse, rest.Refuse
 	p.serve(group, p.listeners[0], startup, limit)
 	if len(p.listeners) > 1 {

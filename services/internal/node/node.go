@@ -14,6 +14,7 @@ import (
 	"github.com/varve-io/varve/meta/etcdkv"
 	"github.com/varve-io/varve/services/internal/backend"
 	"github.com/varve-io/varve/services/internal/broker"
+	"github.com/varve-io/varve/services/internal/cluster/fitness"
 	"github.com/varve-io/varve/services/internal/cluster/load"
 	"github.com/varve-io/varve/services/internal/cluster/membership"
 	"github.com/varve-io/varve/services/internal/control"
@@ -68,10 +69,13 @@ type Options struct {
 // [control.Options] for the meaning of each function.
 type Transport struct {
 	Connect func(self peer.Identity, h peer.Handler, group *run.Group) broker.Network
-	Probe   control.Probe
+	Probe   fitness.Probe
 	Survey  func(context.Context, catalog.BrokerRow, meta.ShardID) (*broker.Copy, error)
 	Capture func(context.Context, catalog.BrokerRow, []meta.ShardID) ([]broker.Captured, error)
 	Mover   control.Mover
+
+	// Reports says that the answers to Probe carry reports. Without them, the disk and the bucket are not probed.
+	Reports bool
 
 	Unhealthy func(context.Context) (string, error)
 	Load      func(context.Context, catalog.BrokerRow) (load.Report, error)
@@ -92,12 +96,14 @@ type Node struct {
 	stopped bool          // Stop has closed the broker
 
 	progress *control.Progress
+	fitness  *fitness.Monitor
 }
 
 // New returns a node that has opened nothing yet. The caller must call [Node.Close].
 func New(o Options) *Node {
 	n := &Node{Group: run.NewGroup(o.jobContext()), Registry: run.Registry(), opts: o, step: func(string) {}}
 	n.progress = control.NewProgress(n.Registry)
+	n.fitness = fitness.New(o.Logger, n.Registry)
 	if o.FS == nil {
 		n.opts.FS = vfs.OS()
 	}
@@ -115,7 +121,7 @@ func (n *Node) Open(ctx context.Context, address string) error {
 	n.Backend = backend.New(backend.Options{
 		Config: cfg, Logger: o.Logger, Registry: n.Registry, Group: n.Group, Now: o.Now, Step: n.step, Certs: n.certs,
 		KV: o.KV, Bucket: o.Bucket, FS: o.FS, Shared: o.KV != nil && o.Transport != nil,
-		TuneCatalog: o.TuneCatalog, TuneStore: o.TuneStore, Opened: o.opened,
+		TuneCatalog: o.TuneCatalog, TuneStore: o.TuneStore, Opened: o.opened, BucketMeter: n.fitness.Meter(fitness.Bucket),
 	})
 	return n.Backend.Starting(ctx, func(ctx context.Context) error { return n.open(ctx, address) })
 }
@@ -150,6 +156,9 @@ func (n *Node) open(ctx context.Context, address string) error {
 		return backend.ExplainLog(cfg.Data, cfg.Broker, err)
 	}
 	close(opened)
+	if o.Transport != nil {
+		n.Group.Go("fitness", n.runFitness)
+	}
 	return nil
 }
 

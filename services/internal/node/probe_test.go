@@ -27,7 +27,7 @@ func TestProbe(t *testing.T) {
 			w.WriteHeader(status)
 		}))
 		probe := newRemote(peer.NewDialer(peer.DialOptions{Reach: map[string]string{"b": server.Listener.Addr().String()}})).probe
-		if err := probe(ctx, catalog.BrokerRow{ID: "b", Addresses: []string{"127.0.0.1:1"}}); (err == nil) != answers {
+		if _, err := probe(ctx, catalog.BrokerRow{ID: "b", Addresses: []string{"127.0.0.1:1"}}); (err == nil) != answers {
 			t.Errorf("status %d: probe = %v, want an answer: %t", status, err, answers)
 		}
 		cancel()

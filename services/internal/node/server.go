@@ -159,7 +159,7 @@ func (s *server) openProtocols(advertised string) (_ http.Handler, err error) {
 // transport reaches the other brokers over the network.
 func (s *server) transport() *Transport {
 	return &Transport{
-		Probe: s.remote.probe, Survey: s.remote.survey, Capture: s.remote.capture, Mover: s.remote, Unhealthy: s.unhealthy,
+		Probe: s.remote.probe, Reports: true, Survey: s.remote.survey, Capture: s.remote.capture, Mover: s.remote, Unhealthy: s.unhealthy,
 		Connect: func(self peer.Identity, h peer.Handler, group *run.Group) broker.Network {
 			s.peers = peer.New(peer.Options{Self: self, Handler: h, Group: group, Logger: s.log, Dialer: s.remote.dialer})
 			return s.peers
@@ -203,9 +203,11 @@ func (s *server) openEdge() *api.Service {
 	}))
 	s.rest = rest.New(tuned(n.opts.TuneREST, rest.Options{
 		Service: service, Logger: s.log, Registry: n.Registry, Memory: s.edge.Memory(), MemoryLimit: s.cfg.RequestMemory(),
+		Detour: s.edge.Detour,
 	}))
 	s.monitor.Store(service.Monitor())
 	n.runQuotas(service)
+	n.Group.Go("demotion", s.releaseClients)
 	metrics := health.NewMetrics(service.Monitor())
 	n.Group.Go("health", metrics.Run)
 	n.Registry.MustRegister(metrics)
@@ -218,6 +220,7 @@ func (s *server) handler() http.Handler {
 	// A server with TLS and no broker certificate has no other brokers.
 	if s.node.certs.Mutual() || !s.cfg.TLS.Enabled() {
 		mux.Handle(s.brokersOnly(s.peers.Service()))
+		mux.Handle(s.brokersOnly("GET "+probePath, http.HandlerFunc(s.answerProbe)))
 	}
 	console.Register(mux)
 	s.node.opts.providers.Register(mux, s.node.Authority.SignIns())

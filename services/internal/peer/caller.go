@@ -38,3 +38,6 @@ func Admit(ctx context.Context, broker string) error {
 	}
 	return c.source.Admit(c.Caller, broker)
 }
+
+// ClaimsOwnCall reports whether a request says that a broker makes it for itself. That proves nothing.
+func ClaimsOwnCall(r *http.Request) bool { return r.Header.Get(ownCallHeader) != "" }

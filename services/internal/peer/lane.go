@@ -42,6 +42,12 @@ func (l *lane) served() bool {
 	return l.end != nil || time.Since(l.idle) < lostAfter
 }
 
+func (l *lane) connected() bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.end != nil
+}
+
 // lostAfter is how long a connection may be away before its broker counts as lost.
 const lostAfter = time.Second
 

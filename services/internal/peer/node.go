@@ -153,6 +153,14 @@ func (n *Node) Reaches(id meta.BrokerID) bool {
 	return l != nil && l.lanes[control].served()
 }
 
+// Connected reports whether there is a connection to a broker now.
+func (n *Node) Connected(id meta.BrokerID) bool {
+	n.mu.Lock()
+	l := n.routes[id]
+	n.mu.Unlock()
+	return l != nil && l.lanes[control].connected()
+}
+
 // dial keeps a lane open, until ctx ends.
 func (n *Node) dial(ctx context.Context, id meta.BrokerID, l *route, lane int) {
 	waits := backoff.NewExponentialBackOff()

@@ -28,6 +28,9 @@ type Options struct {
 	Memory *budget.Pool
 	// MemoryLimit is the size of that pool. The default is 256 MiB.
 	MemoryLimit int64
+
+	// Detour, if set, may have another broker answer an admitted request, or refuse it.
+	Detour func(http.ResponseWriter, *http.Request) (answered bool, refusal error)
 }
 
 // Server answers the requests for which [Serves] is true. It expects the checks and the response
@@ -68,6 +71,12 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if err == nil {
 		err = x.admit()
 	}
+	if err == nil && s.opts.Detour != nil {
+		var answered bool
+		if answered, err = s.opts.Detour(w, r); answered {
+			return
+		}
+	}
 	if err == nil {
 		err = api.Conclude(x.ctx, op.auditName(), x.run(op))
 	}
@@ -85,7 +94,9 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 // logPanic reports a defect, which net/http would log only at the debug level, and aborts the response.
 func (s *Server) logPanic() {
 	if p := recover(); p != nil {
-		s.opts.Logger.Error("an HTTP handler panicked", "panic", p, "stack", string(debug.Stack()))
+		if p != http.ErrAbortHandler { // A detour ends a response that has broken off in this way.
+			s.opts.Logger.Error("an HTTP handler panicked", "panic", p, "stack", string(debug.Stack()))
+		}
 		panic(http.ErrAbortHandler)
 	}
 }

@@ -123,6 +123,7 @@ func (m *Monitor) survey(ctx context.Context) (c Cluster, _ *evidence, _ error) 
 		return c, nil, err
 	}
 	e := &evidence{brokers: m.gather(ctx, registered), holders: holders}
+	c.addDemotions(m.opts.Broker.Fitness().Verdict(), registered)
 	usable := 0 // brokers that shards should have replicas on
 	for _, b := range registered {
 		w := e.brokers[b.ID]

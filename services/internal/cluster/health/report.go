@@ -157,6 +157,7 @@ func (m *Monitor) Readiness() (reasons, warnings []string) {
 	if err := m.opts.Broker.Err(); err != nil {
 		reasons = append(reasons, "the write-ahead log failed: "+err.Error())
 	}
+	reasons = append(reasons, demotionReasons(m.opts.Broker.Fitness())...)
 	var limits fill.Survey
 	m.surveyCatalog(&limits) // The other limits cost too much for a probe.
 	warnings = slices.Concat(warnings, problem.Texts(m.problems()), problem.Texts(nearLimits(&limits)))

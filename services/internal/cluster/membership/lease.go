@@ -51,7 +51,9 @@ func (r *Registry) stayRegistered(ctx context.Context, session *catalog.Session)
 	for ctx.Err() == nil {
 		var err error
 		if session == nil {
+			began := time.Now()
 			session, err = r.register(ctx)
+			r.opts.Measured(time.Since(began), err)
 		}
 		if errors.Is(err, meta.ErrStranger) || errors.Is(err, meta.ErrFormatLevel) || errors.Is(err, meta.ErrForeign) || errors.Is(err, catalog.ErrNameInUse) {
 			return err
@@ -91,12 +93,13 @@ func (r *Registry) holdLease(ctx context.Context, session *catalog.Session) erro
 		renewing, done := context.WithTimeout(ctx, r.opts.Lease)
 		defer done()
 		select {
-		case results <- session.Renew(renewing):
+		case results <- r.renew(renewing, session):
 		case <-ctx.Done():
 		}
 	}
 	due := time.NewTicker(RenewInterval)
 	defer due.Stop()
+	inFlight := 0 // A member on a stalled disk ignores deadlines, so renewals could pile up.
 	var err error
 	var waited time.Duration // It counts ticks since the last success, so a pause of the process adds only one.
 	for {
@@ -104,6 +107,7 @@ func (r *Registry) holdLease(ctx context.Context, session *catalog.Session) erro
 		case <-ctx.Done():
 			return ctx.Err()
 		case err = <-results:
+			inFlight--
 			if errors.Is(err, catalog.ErrLease) {
 				r.opts.Host.LeaseLost()
 				return err
@@ -113,8 +117,14 @@ func (r *Registry) holdLease(ctx context.Context, session *catalog.Session) erro
 				r.cutOff.Store(false)
 			}
 		case <-due.C:
-			tasks.Go(renew)
+			if inFlight < 2*int(r.opts.Lease/RenewInterval) {
+				inFlight++
+				tasks.Go(renew)
+			}
 			waited += RenewInterval
+			if waited >= r.opts.Lease {
+				r.opts.Measured(waited, cmp.Or(err, context.DeadlineExceeded))
+			}
 			if waited < r.opts.Lease || r.cutOff.Swap(true) {
 				continue
 			}
@@ -123,6 +133,23 @@ func (r *Registry) holdLease(ctx context.Context, session *catalog.Session) erro
 			r.opts.Host.LeaseLost()
 		}
 	}
+}
+
+// renew renews the lease once. etcd accepts a renewal through a member that can no longer be read. A
+// broker that is cut off leads nothing, and must not keep its shards from the others by staying
+// registered, so it renews only after a successful read.
+func (r *Registry) renew(ctx context.Context, session *catalog.Session) error {
+	began := time.Now()
+	if r.CutOff() {
+		if _, err := r.opts.Catalog.Revision(ctx); err != nil {
+			return err
+		}
+	}
+	if err := session.Renew(ctx); err != nil {
+		return err
+	}
+	r.opts.Measured(time.Since(began), nil)
+	return nil
 }
 
 func (r *Registry) runDuty(ctx context.Context, session *catalog.Session) {

@@ -5,28 +5,13 @@ import (
 	"time"
 
 	"github.com/varve-io/varve/meta"
-	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/services/internal/run"
 )
-
-// Prober finds registered brokers whose port does not answer.
-type Prober interface {
-	// Run probes the registered brokers until ctx ends.
-	Run(ctx context.Context, registered func() []catalog.BrokerRow)
-	// Unresponsive reports whether a broker's port has stopped answering.
-	Unresponsive(id meta.BrokerID) bool
-}
 
 // isolatedAfter is for how many checks, one a second, a registered broker must be without a
 // connection before it is reported as unreachable. It is longer than a lease, so that a broker
 // that has died is not mistaken for one that this broker is cut off from.
 func (r *Registry) isolatedAfter() int { return int(r.opts.Lease/time.Second) + 2 }
-
-// Unresponsive reports whether a registered broker's port has stopped answering, as seen from
-// this broker.
-func (r *Registry) Unresponsive(id meta.BrokerID) bool {
-	return r.opts.Prober != nil && r.opts.Prober.Unresponsive(id)
-}
 
 // ReachesMajority reports whether this broker has a connection to a majority of the members.
 // It counts itself if it is one of them.

@@ -32,7 +32,7 @@ type Host interface {
 	Isolated(ctx context.Context, unreachable map[meta.BrokerID]bool)
 }
 
-// Options configure a [Registry]. Prober and Duty are optional.
+// Options configure a [Registry]. Measured and Duty are optional.
 type Options struct {
 	Host    Host
 	Catalog *catalog.Catalog
@@ -46,7 +46,8 @@ type Options struct {
 	// Lease is how long the registration lasts without a renewal. Zero means [run.DefaultLease].
 	Lease time.Duration
 
-	Prober Prober
+	// Measured is told the duration and the result of each renewal, which includes a read of the catalog.
+	Measured func(time.Duration, error)
 	// Duty runs while the broker is registered. It is started again if it returns.
 	Duty func(context.Context, *catalog.Session) error
 }
@@ -71,6 +72,9 @@ type Registry struct {
 func New(opts Options) *Registry {
 	opts.Self.Features, opts.Self.Level = opts.Catalog.Implements()
 	opts.Lease = cmp.Or(opts.Lease, run.DefaultLease)
+	if opts.Measured == nil {
+		opts.Measured = func(time.Duration, error) {}
+	}
 	return &Registry{opts: opts}
 }
 
@@ -92,12 +96,6 @@ func (r *Registry) Join(ctx context.Context, group *run.Group) error {
 	group.Go("registration", func(ctx context.Context) error { return r.stayRegistered(ctx, session) })
 	group.Go("broker list", r.followBrokers)
 	group.Go("reachability", r.watchReachability)
-	if p := r.opts.Prober; p != nil {
-		group.Go("prober", func(ctx context.Context) error {
-			p.Run(ctx, r.All)
-			return nil
-		})
-	}
 	return nil
 }
 

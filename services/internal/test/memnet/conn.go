@@ -16,6 +16,7 @@ type conn struct {
 	network *Network
 	address netip.AddrPort
 	peer    *conn
+	dialed  bool // This end has opened the connection.
 
 	received         bytes.Buffer
 	inTransit        int // The bytes at the end of received that have not arrived yet.
@@ -46,6 +47,11 @@ func (c *conn) wait(w *waiters) {
 	}
 	w.Wait()
 }
+
+func (c *conn) outgoing() link { return link{c.address.Addr(), c.peer.address.Addr()} }
+
+// delay returns how long the bytes that this end writes take to arrive.
+func (c *conn) delay() time.Duration { return c.network.delay + c.network.slow[c.outgoing()] }
 
 // cutOff reports whether the link from the peer to this end is cut.
 func (c *conn) cutOff() bool {
@@ -95,7 +101,7 @@ func (c *conn) Write(p []byte) (sent int, err error) {
 		part := p[sent:]
 		// A cut or slow link takes any number of bytes. HTTP/2 writes under a mutex, and a goroutine that
 		// waits for a mutex stops the clock of a synctest bubble.
-		if !c.peer.cutOff() && c.network.delay == 0 && c.peer.inTransit == 0 {
+		if !c.peer.cutOff() && c.delay() == 0 && c.peer.inTransit == 0 {
 			part = part[:min(len(part), max(0, c.network.buffer-c.peer.received.Len()))]
 		}
 		c.peer.received.Write(part)
@@ -110,12 +116,12 @@ func (c *conn) Write(p []byte) (sent int, err error) {
 
 // deliver lets readers have n more bytes after the network's delay.
 func (c *conn) deliver(n int) {
-	if c.network.delay == 0 {
+	if c.peer.delay() == 0 {
 		c.readers.Broadcast()
 		return
 	}
 	c.inTransit += n
-	time.AfterFunc(c.network.delay, func() {
+	time.AfterFunc(c.peer.delay(), func() {
 		c.network.mu.Lock()
 		defer c.network.mu.Unlock()
 		c.inTransit -= n

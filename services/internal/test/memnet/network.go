@@ -17,7 +17,9 @@ type Network struct {
 	changed   sync.Cond // Signalled when a link heals, and when a listener closes or gets a connection.
 	listeners map[netip.AddrPort]*listener
 	conns     map[*conn]struct{}
-	cuts      map[link]int // How many cuts hold each link down.
+	cuts      map[link]int           // How many cuts hold each link down.
+	blocks    map[link]int           // The same for new connections only.
+	slow      map[link]time.Duration // It is added to delay.
 	delay     time.Duration
 	lastPort  uint16
 }
@@ -32,6 +34,8 @@ func New(buffer int) *Network {
 		listeners: map[netip.AddrPort]*listener{},
 		conns:     map[*conn]struct{}{},
 		cuts:      map[link]int{},
+		blocks:    map[link]int{},
+		slow:      map[link]time.Duration{},
 	}
 	n.changed.L = &n.mu
 	return n
@@ -61,7 +65,7 @@ func (n *Network) Dial(ctx context.Context, from netip.Addr, address string) (ne
 	defer context.AfterFunc(ctx, func() { n.wake(&n.changed) })()
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	for ctx.Err() == nil && n.cuts[link{from, to.Addr()}]+n.cuts[link{to.Addr(), from}] > 0 {
+	for ctx.Err() == nil && n.cuts[link{from, to.Addr()}]+n.cuts[link{to.Addr(), from}]+n.blocks[link{from, to.Addr()}] > 0 {
 		n.changed.Wait()
 	}
 	if ctx.Err() != nil {
@@ -74,6 +78,7 @@ func (n *Network) Dial(ctx context.Context, from netip.Addr, address string) (ne
 	n.lastPort = max(n.lastPort+1, 1<<15)
 	local := netip.AddrPortFrom(from, n.lastPort)
 	client, server := n.newConn(local), n.newConn(to)
+	client.dialed = true
 	client.peer, server.peer = server, client
 	l.backlog = append(l.backlog, server)
 	n.changed.Broadcast()
@@ -93,6 +98,36 @@ func (n *Network) Cut(from, to netip.Addr) (heal func()) {
 	}
 	change(1)
 	return sync.OnceFunc(func() { change(-1) })
+}
+
+// Block acts as a firewall until heal is called: it closes the connections that one host has opened
+// to another, and leaves its dials unanswered. The other host can still connect.
+func (n *Network) Block(from, to netip.Addr) (heal func()) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.blocks[link{from, to}]++
+	for c := range n.conns {
+		if c.dialed && c.outgoing() == (link{from, to}) {
+			c.close()
+		}
+	}
+	return sync.OnceFunc(func() {
+		n.mu.Lock()
+		defer n.mu.Unlock()
+		n.blocks[link{from, to}]--
+		n.changed.Broadcast()
+	})
+}
+
+// Slow delays what one host sends to another until heal is called.
+func (n *Network) Slow(from, to netip.Addr, by time.Duration) (heal func()) {
+	change := func(by time.Duration) {
+		n.mu.Lock()
+		defer n.mu.Unlock()
+		n.slow[link{from, to}] += by
+	}
+	change(by)
+	return sync.OnceFunc(func() { change(-by) })
 }
 
 // SetDelay sets how long the bytes that are written from now on take to arrive. They keep their order.

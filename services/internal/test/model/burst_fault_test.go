@@ -10,6 +10,9 @@ func (r *run) causeFaults(count int, rolling bool) {
 	if count == 1 { // With a second fault, these may rightly fail or leave a shard offline.
 		kinds = append(kinds, "stop", "replace the disk of", "blackout", "blackout")
 	}
+	if count == 1 && !r.realTime {
+		kinds = append(kinds, "partial", "partial", "partial", "partial", "partial", "partial")
+	}
 	for i := range count {
 		r.pauseUpTo(2 * time.Second)
 		switch kind := oneOf(r, kinds...); kind {
@@ -28,6 +31,9 @@ func (r *run) causeFaults(count int, rolling bool) {
 			for _, other := range []int{(first + 1) % 3, (first + 2) % 3} {
 				ends = append(ends, r.target.cut(first, other), r.target.cut(other, first))
 			}
+		case "partial":
+			ends = append(ends, r.impair(first))
+			r.pauseUpTo(promisedPause / 2)
 		case "blackout":
 			r.say("cut the power of all brokers")
 			r.target.blackout(r.random.Uint64())

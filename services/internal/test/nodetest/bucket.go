@@ -2,6 +2,8 @@ package nodetest
 
 import (
 	"context"
+	"slices"
+	"strings"
 	"time"
 
 	"github.com/varve-io/varve/tiering"
@@ -16,11 +18,11 @@ type bucketLink struct {
 }
 
 func (l *bucketLink) Put(ctx context.Context, key string, body bucket.Body, o bucket.PutOptions) (bucket.Info, error) {
-	if KindOf(key) == "" && key != tiering.ProbeKey {
+	if KindOf(key) == "" && !isProbe(key) {
 		l.node.cluster.T.Errorf("object %s is of a new kind: add it to objectKinds, and to the table of damage in scrub_damage_test.go", key)
 	}
 	var info bucket.Info
-	err := l.write(ctx, func() (err error) {
+	err := l.write(ctx, isProbe(key), func() (err error) {
 		info, err = l.Bucket.Put(ctx, key, body, o)
 		return err
 	})
@@ -28,15 +30,17 @@ func (l *bucketLink) Put(ctx context.Context, key string, body bucket.Body, o bu
 }
 
 func (l *bucketLink) Delete(ctx context.Context, keys []string) error {
-	return l.write(ctx, func() error { return l.Bucket.Delete(ctx, keys) })
+	return l.write(ctx, slices.ContainsFunc(keys, isProbe), func() error { return l.Bucket.Delete(ctx, keys) })
 }
 
-func (l *bucketLink) write(ctx context.Context, send func() error) error {
+func isProbe(key string) bool { return strings.HasPrefix(key, tiering.ProbeKey) }
+
+func (l *bucketLink) write(ctx context.Context, probe bool, send func() error) error {
 	if !l.node.paused.pass(ctx, l.process) {
 		return bucket.ErrUnavailable
 	}
 	err := send()
-	if err == nil {
+	if err == nil && !probe {
 		l.process.bucketWrites.Add(1)
 	}
 	return err

@@ -58,6 +58,14 @@ type catalogLink struct {
 
 // reach waits until the catalog can be reached, or returns an error of the given kind.
 func (l *catalogLink) reach(ctx context.Context, kind error) error {
+	if !l.applied(ctx) {
+		return meta.Errorf(kind, "the catalog's member does not answer")
+	}
+	return l.reachLeader(ctx, kind)
+}
+
+// reachLeader is reach for a call that the broker's own member only passes on.
+func (l *catalogLink) reachLeader(ctx context.Context, kind error) error {
 	if l.node.noCatalog.isClosed() {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, catalogTimeout)
@@ -102,7 +110,7 @@ func (l *catalogLink) Lease(ctx context.Context, ttl time.Duration) (catalog.Lea
 }
 
 func (l *catalogLink) KeepAlive(ctx context.Context, id catalog.LeaseID) error {
-	if err := l.reach(ctx, meta.ErrUnavailable); err != nil {
+	if err := l.reachLeader(ctx, meta.ErrUnavailable); err != nil {
 		return err
 	}
 	return l.node.cluster.KV.KeepAlive(ctx, id)
@@ -122,7 +130,7 @@ func (l *catalogLink) Watch(ctx context.Context, prefix string, from catalog.Rev
 	w.pump.Go(func() {
 		defer close(w.changes)
 		for changes := range w.Watch.C() {
-			if l.pass(ctx) {
+			if l.pass(ctx) && l.node.stalledMember.pass(ctx, l.process) {
 				select {
 				case w.changes <- changes:
 				case <-ctx.Done():

@@ -64,6 +64,8 @@ type Cluster struct {
 	requests  atomic.Int64 // Those to the bucket that are in flight.
 	syncDelay atomic.Int64 // In nanoseconds.
 	synthetic bool         // The cluster runs in a synctest bubble.
+
+	catalogLeader atomic.Pointer[Node]
 }
 
 // Run calls test with a running cluster in a synctest bubble.

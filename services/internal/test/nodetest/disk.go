@@ -1,39 +1,54 @@
 package nodetest
 
 import (
+	"context"
 	"sync/atomic"
+	"syscall"
 	"time"
 
 	"github.com/varve-io/varve/wal/vfs"
 )
 
-// countingFS counts the writes of log entries to its files, and delays their syncs.
-type countingFS struct {
-	vfs.FS
-	writes, syncDelay *atomic.Int64
+// diskFaults are the faults of one machine's disk.
+type diskFaults struct {
+	stalled   barrier
+	broken    atomic.Bool
+	syncDelay atomic.Int64 // In nanoseconds.
 }
 
-func (fs countingFS) Create(name string) (vfs.File, error) { return fs.wrap(fs.FS.Create(name)) }
-func (fs countingFS) Open(name string) (vfs.File, error)   { return fs.wrap(fs.FS.Open(name)) }
+// diskLink is one process's view of its disk. It counts the writes of log entries, and applies the faults.
+type diskLink struct {
+	vfs.FS
+	node    *Node
+	process *process
+}
 
-func (fs countingFS) wrap(f vfs.File, err error) (vfs.File, error) {
+func (l diskLink) Create(name string) (vfs.File, error) { return l.wrap(l.FS.Create(name)) }
+func (l diskLink) Open(name string) (vfs.File, error)   { return l.wrap(l.FS.Open(name)) }
+
+func (l diskLink) wrap(f vfs.File, err error) (vfs.File, error) {
 	if err != nil {
 		return nil, err
 	}
-	return countingFile{f, fs.writes, fs.syncDelay}, nil
+	return linkedFile{f, l.node, l.process}, nil
 }
 
-type countingFile struct {
+type linkedFile struct {
 	vfs.File
-	writes, syncDelay *atomic.Int64
+	node    *Node
+	process *process
 }
 
-func (f countingFile) Sync() error {
-	time.Sleep(time.Duration(f.syncDelay.Load()))
+func (f linkedFile) Sync() error {
+	time.Sleep(time.Duration(f.node.cluster.syncDelay.Load() + f.node.disk.syncDelay.Load()))
+	f.node.disk.stalled.pass(context.Background(), f.process)
 	return f.File.Sync()
 }
 
-func (f countingFile) WriteAll(buffers [][]byte, offset int64) error {
-	f.writes.Add(1)
+func (f linkedFile) WriteAll(buffers [][]byte, offset int64) error {
+	if f.node.disk.broken.Load() {
+		return syscall.EIO
+	}
+	f.process.diskWrites.Add(1)
 	return f.File.WriteAll(buffers, offset)
 }

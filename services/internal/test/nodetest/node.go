@@ -50,6 +50,10 @@ type Node struct {
 	noCatalog barrier
 	jobs      job.Gate
 	process   *process
+
+	disk          diskFaults
+	stalledMember barrier
+	memberDelay   atomic.Int64 // In nanoseconds.
 }
 
 // process is one run of a broker.
@@ -153,7 +157,7 @@ func (n *Node) options(cfg *run.Config, p *process) node.Options {
 	if c.opts.Tune != nil {
 		c.opts.Tune(n, &o)
 	}
-	o.FS = countingFS{o.FS, &p.diskWrites, &c.syncDelay}
+	o.FS = diskLink{o.FS, n, p}
 	built := o.Built
 	o.Built = func(parts node.Parts) {
 		n.Parts, n.Broker, n.Registry = parts, parts.Node.Broker, parts.Node.Registry

@@ -142,5 +142,5 @@ func (c *Cluster) busy() string {
 }
 
 func (n *Node) reachesCatalog() bool {
-	return n.Running() && !n.Exited() && !n.paused.isClosed() && !n.noCatalog.isClosed()
+	return n.Running() && !n.Exited() && !n.paused.isClosed() && !n.noCatalog.isClosed() && !n.stalledMember.isClosed()
 }

@@ -1,0 +1,33 @@
+package catalog
+
+import (
+	"context"
+
+	"github.com/varve-io/varve/meta"
+)
+
+// keyFitness says which brokers are demoted. Like [keyClock] it is only a hint: it is not exported,
+// releases that do not know the key never read it, and the brokers write it again if it is lost.
+const keyFitness = "fitness"
+
+// Fitness returns the value last passed to [Catalog.SetFitness] and its revision, or nil and 0.
+func (c *Catalog) Fitness(ctx context.Context) ([]byte, Revision, error) {
+	kv, _, _, err := c.kv.Get(ctx, keyFitness)
+	return kv.Value, kv.Mod, err
+}
+
+// SetFitness stores the verdict on the fitness of the brokers, which the catalog does not interpret.
+// The error is a [meta.ErrConflict] unless the stored verdict still has the given revision.
+func (c *Catalog) SetFitness(ctx context.Context, verdict []byte, replaces Revision) error {
+	r, err := c.commit(ctx, Transaction{
+		If:   []Compare{{Kind: CompareMod, Key: keyFitness, Revision: replaces}},
+		Then: []Op{{Key: keyFitness, Value: verdict}},
+	})
+	if err != nil {
+		return err
+	}
+	if !r.Applied {
+		return meta.Errorf(meta.ErrConflict, "another broker has changed the list of demoted brokers")
+	}
+	return nil
+}
