@@ -23,6 +23,15 @@ func Refusal(dir, message string, why error) error {
 // OnSyncDir calls f in place of syncing a folder.
 func (o *Options) OnSyncDir(f func(path string) error) { o.syncDir = f }
 
+// ErrLeaderChanged ends a write that was sent to a former leader.
+var ErrLeaderChanged = errLeaderChanged
+
+// IsRaftLeader reports whether the member leads.
+func IsRaftLeader(s *Store) bool { return s.server.Leader() == s.server.MemberID() }
+
+// Kill stops the member without handing its leadership over.
+func Kill(s *Store) { s.server.HardStop() }
+
 // InTurn runs a function in place of a rewrite of the file.
 var InTurn = (*Store).inTurn
 

@@ -58,6 +58,9 @@ type Store struct {
 	reserve *reserve // nil without one
 	disks   otherDisks
 
+	remoteTerm atomic.Uint64 // see knownTerm
+	askingTerm atomic.Bool
+
 	batches  batcher
 	current  atomic.Pointer[time.Time] // the member has applied all that was committed before this time
 	watched  atomic.Int64              // the highest revision that a watch has delivered
@@ -117,7 +120,7 @@ func Open(ctx context.Context, opt Options) (*Store, error) {
 			}
 		}
 	}
-	ctx, cancel := context.WithTimeout(ctx, opt.StartTimeout+loadTime(opt.Dir))
+	ctx, cancel := limitStart(ctx, opt)
 	defer cancel()
 	f := &failure{done: make(chan struct{})}
 	m, err := start(ctx, opt, f, !hasLog(opt.Dir))
@@ -154,15 +157,6 @@ func Open(ctx context.Context, opt Options) (*Store, error) {
 	}
 	s.wg.Go(s.maintainLoop)
 	return s, nil
-}
-
-// loadTime is how long a slow machine may take to index the data file.
-func loadTime(dir string) time.Duration {
-	info, err := os.Stat(filepath.Join(dir, "member", "snap", "db"))
-	if err != nil {
-		return 0
-	}
-	return time.Duration(info.Size()/(4<<20)) * time.Second
 }
 
 func newStore(opt Options, client *clientv3.Client, f *failure) *Store {

@@ -41,7 +41,7 @@ type Options struct {
 	NoSync bool
 	// Network makes it one member of several; nil is a lone one without any port.
 	Network *Network
-	// StartTimeout bounds the start, apart from the time to load a large catalog; 0 means 60 s.
+	// StartTimeout is how long the start may make no progress; 0 means 60 s.
 	StartTimeout time.Duration
 	// ShortLog keeps little of the log of transactions, where many large ones follow: a
 	// start reads all of it, and it lies in memory.

@@ -21,6 +21,9 @@ import (
 func (s *Store) firstKeys(ctx context.Context, from, end string, limit, revision int64) (*etcdserverpb.RangeResponse, error) {
 	if s.server == nil {
 		r, err := s.client.Get(ctx, from, clientv3.WithRange(end), clientv3.WithLimit(limit), clientv3.WithRev(revision))
+		if err == nil {
+			s.remoteTerm.Store(r.Header.RaftTerm)
+		}
 		return (*etcdserverpb.RangeResponse)(r), err
 	}
 	switch scope := readscope.Of(ctx); {

@@ -99,7 +99,7 @@ func create(ctx context.Context, opt Options, f *failure) (running, error) {
 		select {
 		case r = <-made:
 		case <-time.After(abandonAfter):
-			r.err = meta.Errorf(meta.ErrUnavailable, "not started in time: %w", ctx.Err())
+			r.err = meta.Errorf(meta.ErrUnavailable, "not started in time: %w", context.Cause(ctx))
 		}
 	}
 	return r.running, r.err
@@ -156,7 +156,7 @@ func watchOthers(ctx context.Context, opt Options, own types.ID) error {
 	n := opt.Network
 	if n == nil {
 		<-ctx.Done()
-		return meta.Errorf(meta.ErrUnavailable, "not ready in time: %w", ctx.Err())
+		return meta.Errorf(meta.ErrUnavailable, "not ready in time: %w", context.Cause(ctx))
 	}
 	for wait := newWaiting(opt); ; {
 		answers, err := survey(ctx, n, n.others(opt.Name))
@@ -201,6 +201,6 @@ func (w *waiting) pause(ctx context.Context, d time.Duration, reason string) err
 	case <-time.After(d):
 		return nil
 	case <-ctx.Done():
-		return meta.Errorf(meta.ErrUnavailable, "not ready in time (%w): %s. More than half of the members in --catalog-peers must run and reach each other: start them, and start this broker again", ctx.Err(), w.reason)
+		return meta.Errorf(meta.ErrUnavailable, "not ready in time (%w): %s. More than half of the members in --catalog-peers must run and reach each other: start them, and start this broker again", context.Cause(ctx), w.reason)
 	}
 }

@@ -131,11 +131,14 @@ func (s *Store) Commit(ctx context.Context, t catalog.Transaction) (catalog.Resu
 
 // commit sends one transaction. If it is refused, explain has the compared keys read.
 func (s *Store) commit(ctx context.Context, t catalog.Transaction, explain bool) (catalog.Result, error) {
-	txn, began := s.client.Txn(ctx).If(s.compares(t.If)...).Then(s.ops(t.Then)...), time.Now()
-	if explain {
-		txn = txn.Else(s.reads(t.If)...)
-	}
-	r, err := txn.Commit()
+	began := time.Now()
+	r, err := propose(ctx, s, func(ctx context.Context) (*clientv3.TxnResponse, error) {
+		txn := s.client.Txn(ctx).If(s.compares(t.If)...).Then(s.ops(t.Then)...)
+		if explain {
+			txn = txn.Else(s.reads(t.If)...)
+		}
+		return txn.Commit()
+	})
 	if err != nil {
 		err = translate(err, meta.ErrUnknown)
 		if errors.Is(err, meta.ErrExhausted) {
@@ -218,7 +221,9 @@ func (s *Store) Lease(ctx context.Context, ttl time.Duration) (catalog.LeaseID, 
 		return 0, err
 	}
 	defer done()
-	r, err := s.client.Grant(ctx, int64((ttl+time.Second-1)/time.Second))
+	r, err := propose(ctx, s, func(ctx context.Context) (*clientv3.LeaseGrantResponse, error) {
+		return s.client.Grant(ctx, int64((ttl+time.Second-1)/time.Second))
+	})
 	if err != nil {
 		// A lease that was made all the same ends by itself.
 		return 0, translate(err, meta.ErrUnavailable)
@@ -247,7 +252,9 @@ func (s *Store) Revoke(ctx context.Context, id catalog.LeaseID) error {
 		return err
 	}
 	defer done()
-	_, err = s.client.Revoke(ctx, clientv3.LeaseID(id))
+	_, err = propose(ctx, s, func(ctx context.Context) (*clientv3.LeaseRevokeResponse, error) {
+		return s.client.Revoke(ctx, clientv3.LeaseID(id))
+	})
 	return translate(err, meta.ErrUnknown)
 }
 
