@@ -10,6 +10,7 @@ import (
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/crc"
 	"github.com/varve-io/varve/tiering/bucket"
+	"github.com/varve-io/varve/tiering/internal/stall"
 	"github.com/varve-io/varve/tiering/segment"
 )
 
@@ -86,7 +87,7 @@ func (s *Store) fetch(ctx context.Context, key string, at, n int64, check func([
 
 // download is fetch without the disk's cache.
 func (s *Store) download(ctx context.Context, key string, at, n int64, check func([]byte) error) ([]byte, error) {
-	ctx, cancel := context.WithTimeout(ctx, s.opt.FetchFor)
+	ctx, cancel := stall.WithTimeout(ctx, s.opt.FetchFor)
 	defer cancel()
 	op := func() ([]byte, error) {
 		return s.get(ctx, key, n, func(ctx context.Context) ([]byte, error) { return s.bucket.Get(ctx, key, at, n) })

@@ -8,6 +8,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/tiering/internal/stall"
 )
 
 const (
@@ -109,7 +110,7 @@ func (f *finder) run(ctx context.Context) error {
 
 // listKeys returns up to limit keys, and the key to resume after if there may be more.
 func (s *Store) listKeys(ctx context.Context, prefix, after string, limit int) (keys []string, resume string, err error) {
-	ctx, cancel := context.WithTimeout(ctx, s.opt.FetchFor)
+	ctx, cancel := stall.WithTimeout(ctx, s.opt.FetchFor)
 	defer cancel()
 	for info, err := range s.bucket.List(ctx, prefix, after) {
 		if err != nil {

@@ -8,6 +8,7 @@ import (
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/crc"
 	"github.com/varve-io/varve/tiering/bucket"
+	"github.com/varve-io/varve/tiering/internal/stall"
 	"github.com/varve-io/varve/tiering/pack"
 )
 
@@ -112,7 +113,7 @@ func (s *Store) putShared(ctx context.Context, data []byte, newKey func() (pack.
 		if key, err = newKey(); err != nil {
 			return key, err
 		}
-		ctx, cancel := context.WithTimeout(ctx, s.opt.UploadTimeout)
+		ctx, cancel := stall.WithTimeout(ctx, s.opt.UploadTimeout)
 		defer cancel()
 		parallel := key.Kind == pack.Rewritten && len(data) > largePack
 		info, err := s.bucket.Put(ctx, key.String(), bucket.Bytes(data), bucket.PutOptions{CRC32C: &sum, Parallel: parallel})

@@ -9,6 +9,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/tiering/bucket"
+	"github.com/varve-io/varve/tiering/internal/stall"
 	"github.com/varve-io/varve/tiering/pack"
 )
 
@@ -70,7 +71,7 @@ func viewAfter(ctx context.Context, s *Store, begun uint64) (*packView, error) {
 	if old != nil {
 		v.id, v.root, v.sound = old.id, old.root, old.sound
 	}
-	ctx, cancel := context.WithTimeout(ctx, s.opt.FetchFor)
+	ctx, cancel := stall.WithTimeout(ctx, s.opt.FetchFor)
 	defer cancel()
 	listed, err := s.readView(ctx, v)
 	if err != nil {

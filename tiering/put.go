@@ -12,6 +12,7 @@ import (
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/crc"
 	"github.com/varve-io/varve/tiering/bucket"
+	"github.com/varve-io/varve/tiering/internal/stall"
 )
 
 // passing reports whether trying again may help.
@@ -41,6 +42,7 @@ func retry[T any](ctx context.Context, s *Store, limit time.Duration, op func() 
 	}, backoff.WithBackOff(b), backoff.WithMaxElapsedTime(limit), backoff.WithNotify(notify))
 	switch {
 	case err == nil:
+		stall.Progress(ctx)
 		return v, nil
 	case last == nil:
 		return v, meta.Errorf(meta.ErrUnavailable, "bucket %s: %w", s.bucket.Location(), err)
@@ -56,7 +58,7 @@ func retry[T any](ctx context.Context, s *Store, limit time.Duration, op func() 
 func (s *Store) putSmall(ctx context.Context, key string, data []byte) error {
 	sum := crc.Sum(data)
 	op := func() (struct{}, error) {
-		rctx, cancel := context.WithTimeout(ctx, s.opt.GetTimeout)
+		rctx, cancel := stall.WithTimeout(ctx, s.opt.GetTimeout)
 		defer cancel()
 		_, err := s.bucket.Put(rctx, key, bucket.Bytes(data), bucket.PutOptions{IfAbsent: true, CRC32C: &sum})
 		if errors.Is(err, bucket.ErrExists) {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/tiering/bucket"
+	"github.com/varve-io/varve/tiering/internal/stall"
 )
 
 // readRequest is one read of an object. It runs in a download slot, and is sent a second time if it
@@ -33,9 +34,9 @@ func (r *readRequest) do(ctx context.Context, s *Store) (repeated bool, _ error)
 		return false, err
 	}
 	held := slot{s, r.key, pool}
-	ctx, stop := context.WithTimeout(ctx, s.opt.GetTimeout)
-	defer stop()
 	ctx, cancel := context.WithCancelCause(ctx)
+	ctx, stop := stall.WithTimeout(ctx, s.opt.GetTimeout)
+	defer stop()
 	r.s, r.began, r.late, r.hung = s, time.Now(), time.NewTimer(time.Hour), time.NewTimer(time.Hour)
 	r.alone = len(s.permits) <= 2
 	r.waiting()
@@ -154,6 +155,7 @@ func (s *Store) parts(ctx context.Context, key string, offset int64, lengths []i
 		return s.bucket.Parts(ctx, key, offset, lengths, buffer, func(i int, b []byte) {
 			r.received()
 			defer r.waiting()
+			stall.Progress(ctx)
 			arrived.Add(1)
 			s.count.getBytes.Add(uint64(len(b)))
 			each(i, b)

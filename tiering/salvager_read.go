@@ -10,6 +10,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/crc"
+	"github.com/varve-io/varve/tiering/internal/stall"
 	"github.com/varve-io/varve/tiering/pack"
 	"github.com/varve-io/varve/tiering/segment"
 )
@@ -23,7 +24,7 @@ func (v *Salvager) ChargeTo(s *Store) { v.bulk = s }
 
 // readRange downloads a range without checking it.
 func (v *Salvager) readRange(ctx context.Context, key string, at, n int64) ([]byte, error) {
-	ctx, cancel := context.WithTimeout(ctx, v.s.opt.FetchFor)
+	ctx, cancel := stall.WithTimeout(ctx, v.s.opt.FetchFor)
 	defer cancel()
 	return v.bulk.download(ctx, key, at, n, func([]byte) error { return nil })
 }

@@ -34,6 +34,7 @@ type Options struct {
 	// level 1 cannot read. If it is nil, they do not.
 	IndexCreateTimes func() bool
 
+	// The next three limits do not end a transfer that is making progress.
 	GetTimeout    time.Duration // of one request that reads, or puts a small object; default 30 s
 	FetchFor      time.Duration // how long a download is tried in all; default 2 min
 	UploadTimeout time.Duration // of one attempt to upload a segment; default 10 min

@@ -3,8 +3,10 @@ package tiering
 import (
 	"context"
 	"sync/atomic"
+	"time"
 
 	"github.com/varve-io/varve/tiering/bucket"
+	"github.com/varve-io/varve/tiering/internal/stall"
 )
 
 type progressKey struct{}
@@ -15,6 +17,12 @@ type progressKey struct{}
 // slow upload from one that hangs.
 func Supervised(ctx context.Context, progress *atomic.Uint64) context.Context {
 	return context.WithValue(ctx, progressKey{}, progress)
+}
+
+// WithStallTimeout is [context.WithTimeout] for work with a store whose amount is not known. The time begins again
+// whenever a request to the bucket succeeds, and does not end a transfer that is making progress.
+func WithStallTimeout(ctx context.Context, timeout time.Duration) (context.Context, context.CancelFunc) {
+	return stall.WithTimeout(ctx, timeout)
 }
 
 // progressOf returns the counter that was given to [Supervised], or nil.

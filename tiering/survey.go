@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/tiering/internal/stall"
 	"github.com/varve-io/varve/tiering/segment"
 )
 
@@ -127,7 +128,7 @@ func (r *objectReader) ReadAt(b []byte, at int64) (int, error) {
 		return 0, io.EOF
 	}
 	op := func() ([]byte, error) {
-		rctx, cancel := context.WithTimeout(r.ctx, r.s.opt.GetTimeout)
+		rctx, cancel := stall.WithTimeout(r.ctx, r.s.opt.GetTimeout)
 		defer cancel()
 		return r.s.bucket.Get(rctx, r.key, at, n)
 	}

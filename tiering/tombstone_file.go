@@ -18,6 +18,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/tiering/bucket"
+	"github.com/varve-io/varve/tiering/internal/stall"
 )
 
 // A tombstone file is gzip of this text, and is stored twice:
@@ -122,7 +123,7 @@ func decodeTombstoneFile(data []byte) (tombstones []meta.Tombstone, _ error) {
 
 // Put stores both copies. It can be repeated, and replaces a damaged copy.
 func (t *TombstoneSet) Put(ctx context.Context, s *Store) error {
-	ctx, cancel := context.WithTimeout(ctx, tombstoneFileTimeout)
+	ctx, cancel := stall.WithTimeout(ctx, tombstoneFileTimeout)
 	defer cancel()
 	var puts errgroup.Group
 	for _, key := range t.Keys() {

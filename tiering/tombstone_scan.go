@@ -12,6 +12,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/tiering/bucket"
+	"github.com/varve-io/varve/tiering/internal/stall"
 )
 
 const (
@@ -184,7 +185,7 @@ func (s storeSource) List(ctx context.Context, prefix string) iter.Seq2[bucket.I
 }
 
 func (s storeSource) Read(ctx context.Context, key string, to io.Writer) error {
-	ctx, cancel := context.WithTimeout(ctx, tombstoneFileTimeout)
+	ctx, cancel := stall.WithTimeout(ctx, tombstoneFileTimeout)
 	defer cancel()
 	data, _, err := s.s.bucket.Load(ctx, key, maxTombstoneFile)
 	if err == nil {

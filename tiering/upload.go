@@ -13,6 +13,7 @@ import (
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/entry"
 	"github.com/varve-io/varve/tiering/bucket"
+	"github.com/varve-io/varve/tiering/internal/stall"
 	"github.com/varve-io/varve/tiering/segment"
 )
 
@@ -123,7 +124,7 @@ func (s *Store) newID() (uuid.UUID, error) {
 // The first whole pass over the range tells size and checksum. They are in ref for the next
 // attempts, which cost nothing while the store is away.
 func (s *Store) attempt(ctx context.Context, key string, sealed *Sealed, ref *meta.SegmentRef) (err error) {
-	ctx, cancel := context.WithTimeout(ctx, s.opt.UploadTimeout)
+	ctx, cancel := stall.WithTimeout(ctx, s.opt.UploadTimeout)
 	defer cancel()
 	watched := *sealed
 	watched.Entries = reportingProgress(sealed.Entries)

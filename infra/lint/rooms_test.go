@@ -19,6 +19,7 @@ type room struct {
 var rooms = []room{
 	{path: "meta"},
 	{path: "meta/crc"},
+	{path: "tiering/internal/stall"},
 	{path: "services/internal/base/unit"},
 	{path: "services/internal/base/cause", may: []string{"sdk/proto/..."}},
 	{path: "services/internal/limit/fill"},
@@ -29,7 +30,7 @@ var rooms = []room{
 	{path: "meta/entry", may: []string{"meta"}},
 	{path: "wal/vfs", may: []string{"meta"}},
 	{path: "wal/frame", may: []string{"meta", "meta/entry"}},
-	{path: "tiering/bucket", may: []string{"meta"}, tests: []string{"infra/minio", "infra/store", "infra/versity"}},
+	{path: "tiering/bucket", may: []string{"tiering/internal/stall", "meta"}, tests: []string{"infra/minio", "infra/store", "infra/versity"}},
 	{path: "sdk/proto"},
 	{path: "sdk/batch"},
 	{path: "sdk/link"},
@@ -44,7 +45,7 @@ var rooms = []room{
 
 	{path: "meta/etcdkv", may: []string{"meta", "meta/catalog/...", "meta/internal/readscope"}, tests: []string{"infra/disk"}},
 	{path: "meta/memkv", may: []string{"meta", "meta/catalog/..."}},
-	{path: "tiering", may: []string{"meta", "meta/entry", "sdk/batch", "tiering/bucket", "tiering/pack/...", "tiering/segment"}, tests: []string{"tiering/bucket/...", "infra/minio"}},
+	{path: "tiering", may: []string{"tiering/internal/stall", "meta", "meta/entry", "sdk/batch", "tiering/bucket", "tiering/pack/...", "tiering/segment"}, tests: []string{"tiering/bucket/...", "infra/minio"}},
 	{path: "tiering/witness", may: []string{"tiering/bucket", "tiering/bucket/s3"}, tests: []string{"tiering/bucket/...", "infra/minio"}},
 	{path: "services/internal/security/certs", may: []string{"meta", "sdk/link"}},
 	{path: "services/internal/peer", may: []string{"services/internal/base/parse", "services/internal/security/certs", "meta", "meta/entry", "sdk/batch", "sdk/link", "sdk/proto/...", "services/internal/run"}},
@@ -156,6 +157,7 @@ var rooms = []room{
 	{path: "infra/server"},
 	{path: "infra/loopback"},
 	{path: "infra/leak"},
+	{path: "infra/middlebox"},
 	{path: "infra/golden"},
 }
 
@@ -166,7 +168,7 @@ const sums = "meta/crc"
 var serviceTools = []string{"services/internal/cluster/problem", "services/internal/base/cause", "services/internal/limit/fill", "services/internal/base/unit", "services/internal/base/job", "services/internal/base/spool"}
 
 // tools are what the tests of every room may use.
-var tools = []string{"infra/loopback", "infra/leak", "infra/golden", "loadtest/cluster"}
+var tools = []string{"infra/middlebox", "infra/loopback", "infra/leak", "infra/golden", "loadtest/cluster"}
 
 // fakes are the stand-ins and real servers that tests of the upper rooms use.
 var fakes = []string{"wal/vfs/...", "meta/memkv", "meta/etcdkv", "tiering/bucket/...", "infra/minio", "services/servicetest", "services/internal/node", "services/internal/test/nodetest", "services/internal/test/brokertest"}

@@ -28,19 +28,21 @@ type class struct {
 	renew   func() // credentials were refused
 	limiter *rate.Limiter
 
+	patience func(size int64) []time.Duration
+
 	mu     sync.Mutex
 	last   error         // why the class fails; nil when well
 	healed chan struct{} // closed when the class is well again; nil when well
 }
 
 func newClass(name string, budget Budget, opts Options, renew func()) *class {
-	return &class{name: name, budget: budget, backoff: opts.MaxBackoff, events: opts.Events, renew: renew,
+	return &class{name: name, budget: budget, backoff: opts.MaxBackoff, events: opts.Events, renew: renew, patience: opts.patience,
 		limiter: rate.NewLimiter(rate.Limit(budget.PerSecond), max(1, int(budget.PerSecond)))}
 }
 
 // do runs attempt until it succeeds, its verdict is final, the budget is used up or
-// ctx ends. Each attempt has timeout. The error is the last attempt's verdict.
-func (c *class) do(ctx context.Context, request string, timeout time.Duration, attempt func(context.Context) error) error {
+// ctx ends. Size is how many bytes an attempt stores. The error is the last attempt's verdict.
+func (c *class) do(ctx context.Context, request string, size int64, attempt func(context.Context) error) error {
 	var last *verdict
 	_, err := backoff.Retry(ctx, func() (struct{}, error) {
 		if err := c.admit(ctx, last == nil); err != nil {
@@ -49,13 +51,7 @@ func (c *class) do(ctx context.Context, request string, timeout time.Duration, a
 			}
 			return struct{}{}, backoff.Permanent(err)
 		}
-		begun := time.Now()
-		attemptCtx, cancel := context.WithTimeout(ctx, timeout)
-		err := attempt(attemptCtx)
-		cancel()
-		if c.events.Request != nil {
-			c.events.Request(request, time.Since(begun), err)
-		}
+		err := c.try(ctx, request, size, attempt)
 		if err == nil {
 			c.note(nil)
 			return struct{}{}, nil

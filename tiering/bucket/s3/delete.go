@@ -49,7 +49,7 @@ func (b *Bucket) deleteBatch(ctx context.Context, keys []string) []bucket.KeyErr
 	for _, key := range keys {
 		d.pending[b.prefix+key] = nil
 	}
-	err := b.deletes.do(ctx, "DeleteObjects", b.timeout(0), d.attempt)
+	err := b.deletes.do(ctx, "DeleteObjects", 0, d.attempt)
 	var failed []bucket.KeyError
 	for _, key := range keys {
 		v, left := d.pending[b.prefix+key]

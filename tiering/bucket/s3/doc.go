@@ -5,7 +5,7 @@
 //
 //	call -> class (read | write | list | delete): own rate of retries, own backoff
 //	         |
-//	         +-> attempt: one request with a deadline of its own
+//	         +-> attempt: one request with its own limit on time without progress
 //	                |
 //	                +-> verdict: what happened, may it have been applied, is another try of use
 //

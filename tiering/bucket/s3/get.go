@@ -50,7 +50,7 @@ func (b *Bucket) Parts(ctx context.Context, key string, offset int64, lengths []
 	if left == 0 {
 		return read(nil)
 	}
-	err := b.reads.do(ctx, "GetObject", b.timeout(left), func(ctx context.Context) error {
+	err := b.reads.do(ctx, "GetObject", 0, func(ctx context.Context) error {
 		if left == 0 {
 			return nil // only parts of no length are missing, if any
 		}
@@ -119,7 +119,7 @@ func (b *Bucket) Load(ctx context.Context, key string, limit int64) ([]byte, buc
 	var p []byte
 	var info bucket.Info
 	mismatches := 0
-	err := b.reads.do(ctx, "GetObject", b.timeout(max(0, limit)), func(ctx context.Context) error {
+	err := b.reads.do(ctx, "GetObject", 0, func(ctx context.Context) error {
 		var out *s3.GetObjectOutput
 		err := b.dialect.negotiate(checksumMode, func(use features) (err error) {
 			out, err = b.client.GetObject(ctx, &s3.GetObjectInput{Bucket: b.name(), Key: b.key(key), ChecksumMode: use.mode()})
@@ -163,7 +163,7 @@ func (b *Bucket) Head(ctx context.Context, key string) (bucket.Info, error) {
 		return bucket.Info{}, err
 	}
 	var info bucket.Info
-	err := b.reads.do(ctx, "HeadObject", b.timeout(0), func(ctx context.Context) error {
+	err := b.reads.do(ctx, "HeadObject", 0, func(ctx context.Context) error {
 		var out *s3.HeadObjectOutput
 		err := b.dialect.negotiate(checksumMode, func(use features) (err error) {
 			out, err = b.client.HeadObject(ctx, &s3.HeadObjectInput{Bucket: b.name(), Key: b.key(key), ChecksumMode: use.mode()})

@@ -69,7 +69,7 @@ func (l *listing) page(ctx context.Context) ([]bucket.Info, error) {
 		in.StartAfter = aws.String(l.after)
 	}
 	var out *s3.ListObjectsV2Output
-	err := b.lists.do(ctx, "ListObjectsV2", b.timeout(0), func(ctx context.Context) (err error) {
+	err := b.lists.do(ctx, "ListObjectsV2", 0, func(ctx context.Context) (err error) {
 		out, err = b.client.ListObjectsV2(ctx, in)
 		if err != nil {
 			if classify(err).kind == bucket.ErrNotExist { // A listing names no object.
@@ -145,7 +145,7 @@ func (b *Bucket) Tidy(ctx context.Context, age time.Duration) (int, error) {
 	var key, id *string
 	for {
 		var out *s3.ListMultipartUploadsOutput
-		err := b.lists.do(ctx, "ListMultipartUploads", b.timeout(0), func(ctx context.Context) (err error) {
+		err := b.lists.do(ctx, "ListMultipartUploads", 0, func(ctx context.Context) (err error) {
 			out, err = b.client.ListMultipartUploads(ctx, &s3.ListMultipartUploadsInput{Bucket: b.name(), KeyMarker: key, UploadIdMarker: id})
 			return err
 		})
@@ -173,7 +173,7 @@ func (b *Bucket) Tidy(ctx context.Context, age time.Duration) (int, error) {
 
 // abandon aborts an upload; one that is gone is fine.
 func (b *Bucket) abandon(ctx context.Context, key, id *string) error {
-	return b.deletes.do(ctx, "AbortMultipartUpload", b.timeout(0), func(ctx context.Context) error {
+	return b.deletes.do(ctx, "AbortMultipartUpload", 0, func(ctx context.Context) error {
 		_, err := b.client.AbortMultipartUpload(ctx, &s3.AbortMultipartUploadInput{Bucket: b.name(), Key: key, UploadId: id})
 		if err != nil && classify(err).kind == errNoUpload {
 			return nil

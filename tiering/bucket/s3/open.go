@@ -17,6 +17,7 @@ import (
 	"github.com/aws/smithy-go/middleware"
 
 	"github.com/varve-io/varve/tiering/bucket"
+	"github.com/varve-io/varve/tiering/internal/stall"
 )
 
 // Bucket is a [bucket.Bucket] on S3. Make it with [Open].
@@ -83,10 +84,11 @@ func Open(ctx context.Context, rawURL string, opts Options) (*Bucket, error) {
 func (b *Bucket) connect(ctx context.Context) error {
 	// A plain http.Client would make LoadDefaultConfig fail where AWS_CA_BUNDLE is set.
 	buildable := awshttp.NewBuildableClient().
-		WithDialerOptions(func(d *net.Dialer) { d.Timeout = 5 * time.Second }).
+		WithDialerOptions(func(d *net.Dialer) { d.Timeout, d.Control = 5*time.Second, stall.LimitUnsent }).
 		WithTransportOptions(func(t *http.Transport) {
 			t.MaxIdleConns, t.MaxIdleConnsPerHost = 256, 256
 			t.DisableCompression = true
+			t.HTTP2 = &http.HTTP2Config{SendPingTimeout: pingAfter, PingTimeout: pingTimeout}
 		})
 	load := func(ctx context.Context) (aws.Config, error) {
 		return config.LoadDefaultConfig(ctx, config.WithHTTPClient(buildable), config.WithSharedConfigProfile(b.opts.Profile))
@@ -128,7 +130,7 @@ func (b *Bucket) ownConnections(client s3.HTTPClient) s3.HTTPClient {
 	if buildable, ok := client.(*awshttp.BuildableClient); ok {
 		if frozen, ok := buildable.Freeze().(*http.Client); ok {
 			b.pool = buildable.GetTransport()
-			frozen.Transport = b.pool
+			frozen.Transport = watchedPool{b.pool}
 			return frozen
 		}
 	}
@@ -174,11 +176,6 @@ func (b *Bucket) Close() error {
 func (b *Bucket) key(key string) *string { return aws.String(b.prefix + key) }
 
 func (b *Bucket) name() *string { return aws.String(b.loc.Bucket) }
-
-// timeout is the deadline of a request that moves n bytes.
-func (b *Bucket) timeout(n int64) time.Duration {
-	return b.opts.RequestTimeout + time.Duration(float64(n)/float64(b.opts.MinRate)*float64(time.Second))
-}
 
 // check refuses a bad key.
 func (b *Bucket) check(op, key string) error {

@@ -19,8 +19,9 @@ type Options struct {
 	PartSize int64 // bytes of a part of larger ones, at least 5 MiB; default 8 MiB
 	Buffers  int   // part buffers for streams, shared by all puts; default 16
 
-	// RequestTimeout bounds one request of no size; each byte adds to it at
-	// MinRate. Defaults 15 s and 256 KiB/s.
+	// RequestTimeout is how long a request may go without sending or receiving a byte. A large
+	// upload that stalls is repeated with longer limits, the last of which includes the time
+	// for its size at MinRate. Defaults 15 s and 256 KiB/s.
 	RequestTimeout time.Duration
 	MinRate        int64 // bytes per second
 

@@ -97,7 +97,7 @@ type upload struct {
 }
 
 func (u *upload) create(ctx context.Context) error {
-	return u.b.writes.do(ctx, "CreateMultipartUpload", u.b.timeout(0), func(ctx context.Context) error {
+	return u.b.writes.do(ctx, "CreateMultipartUpload", 0, func(ctx context.Context) error {
 		var out *s3.CreateMultipartUploadOutput
 		err := u.b.dialect.negotiate(multipartCRC, func(use features) (err error) {
 			in := &s3.CreateMultipartUploadInput{Bucket: u.b.name(), Key: u.b.key(u.key), Metadata: u.metadata(u.opts.CRC32C)}
@@ -159,7 +159,7 @@ func (u *upload) send(ctx context.Context, src parter) error {
 func (u *upload) part(ctx context.Context, part *types.CompletedPart, p piece) error {
 	size := p.body.Size()
 	var digests refusals
-	return u.b.writes.do(ctx, "UploadPart", u.b.timeout(size), func(ctx context.Context) error {
+	return u.b.writes.do(ctx, "UploadPart", size, func(ctx context.Context) error {
 		err := u.uploadPart(ctx, part, p)
 		if err == nil {
 			return nil
@@ -210,7 +210,7 @@ func (u *upload) complete(ctx context.Context) error {
 	if u.checked {
 		in.ChecksumCRC32C, in.ChecksumType = encodeCRC(u.crc), types.ChecksumTypeFullObject
 	}
-	return u.b.writes.do(ctx, "CompleteMultipartUpload", u.b.timeout(u.size), func(ctx context.Context) error {
+	return u.b.writes.do(ctx, "CompleteMultipartUpload", u.size, func(ctx context.Context) error {
 		var out *s3.CompleteMultipartUploadOutput
 		err := u.b.dialect.negotiate(u.wants(0), func(use features) (err error) {
 			if in.IfNoneMatch, err = u.condition(ctx, use); err == nil {

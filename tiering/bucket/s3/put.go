@@ -144,7 +144,7 @@ func (p *put) one(ctx context.Context, body bucket.Body, crc uint32) (bucket.Inf
 	b, size := p.b, body.Size()
 	var digests refusals
 	sums := &checksums{body: body, crc: crc}
-	err := b.writes.do(ctx, "PutObject", b.timeout(size), func(ctx context.Context) error {
+	err := b.writes.do(ctx, "PutObject", size, func(ctx context.Context) error {
 		err := b.dialect.negotiate(p.wants(requestCRC), func(use features) error { return p.putObject(ctx, sums, use) })
 		if err == nil {
 			return nil

@@ -37,7 +37,7 @@ func (t transport) RoundTrip(r *http.Request) (resp *http.Response, err error) {
 		op, class, request, key = "list", b.lists, "ListObjectsV2", r.URL.Query().Get("prefix")
 	}
 	key, _ = b.relative(key)
-	err = class.do(r.Context(), request, b.timeout(0), func(attempt context.Context) error {
+	err = class.do(r.Context(), request, 0, func(attempt context.Context) error {
 		// The attempt's deadline covers the response's header. Its body is read later.
 		ctx, cancel := context.WithCancelCause(r.Context())
 		defer context.AfterFunc(attempt, func() { cancel(context.Cause(attempt)) })()
@@ -45,7 +45,7 @@ func (t transport) RoundTrip(r *http.Request) (resp *http.Response, err error) {
 			cancel(err)
 			return err
 		}
-		resp.Body = &watchedBody{resp.Body, b.timeout(0), cancel}
+		resp.Body = &watchedBody{resp.Body, b.opts.RequestTimeout, cancel}
 		return nil
 	})
 	if err != nil {

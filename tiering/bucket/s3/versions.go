@@ -14,7 +14,7 @@ var _ bucket.Versioned = (*Bucket)(nil)
 // s3:GetBucketVersioning. It makes one attempt and uses no retry budget, so a refusal
 // does not slow other requests. A store that does not implement the request keeps no versions.
 func (b *Bucket) KeepsOldVersions(ctx context.Context) (bool, error) {
-	ctx, cancel := context.WithTimeout(ctx, b.timeout(0))
+	ctx, cancel := context.WithTimeout(ctx, b.opts.RequestTimeout)
 	defer cancel()
 	out, err := b.client.GetBucketVersioning(ctx, &s3.GetBucketVersioningInput{Bucket: b.name()})
 	switch {
