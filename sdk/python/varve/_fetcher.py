@@ -8,7 +8,8 @@ from google.protobuf.message import DecodeError
 
 from varve import errors
 from varve._leader import Leader
-from varve._transport import Transport, ignore_result, log, with_timeout
+from varve._progress import Limit
+from varve._transport import Transport, ignore_result, log
 from varve.v1.whole_stream_pb2 import FetchRequest, FetchResponse
 
 _METHOD = "WholeStreamService/Fetch"
@@ -89,14 +90,16 @@ class Fetcher:
         """Sends a request once, and returns None after any failure."""
         if leader and not await leader.reachable():
             return None
-        limit = min(_ATTEMPT_TIME, self._transport.timeout / 3) + request.wait.seconds
+        patience = min(_ATTEMPT_TIME, self._transport.timeout / 3)
+        limit = Limit(patience + request.wait.seconds, patience)
         try:
-            body = await with_timeout(limit, self._transport.connection.post(_METHOD, request.SerializeToString(), leader))
+            body = await self._transport.connection.post(_METHOD, request.SerializeToString(), limit, leader)
             response = FetchResponse.FromString(body)
         except (errors.Error, asyncio.TimeoutError, DecodeError) as e:
             log.debug("a direct read failed: %r", e)
             if leader and not (isinstance(e, errors.Error) and e.detail.reason):
                 leader.note(False)
+                self._transport.connection.avoid(leader.url)
             return None
         if leader:
             leader.note(True)

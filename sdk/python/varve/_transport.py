@@ -22,6 +22,7 @@ from google.protobuf.message import DecodeError, Message
 from varve import errors
 from varve._leader import Leader, broker_url
 from varve._process import track
+from varve._progress import Limit
 from varve.records import Serializer, to_seconds
 from varve.v1.error_pb2 import ErrorDetail
 from varve.v1.whole_stream_pb2 import RelayedShards
@@ -32,9 +33,10 @@ Authorities = str | os.PathLike[str] | ssl.SSLContext | None
 
 log = logging.getLogger("varve")
 
-POLL = 20.0  # The longest wait at a broker, which is below the timeouts that proxies have by default.
+POLL = 10.0  # The longest wait at a broker. Only its answer shows that the connection still works.
 STREAM_POLL = 1.0  # How often a worker or a group looks for a stream that does not exist yet.
 _FIRST_PATIENCE = 10.0  # How long a broker may be silent before a call that is safe to repeat tries the next.
+_IDLE_TIME = 4.0  # How long an unused connection is kept. Those that went silent with an attempt are gone before its retry.
 _MAX_BINDINGS = 10_000
 _MAX_LEADERS = 256
 _SLOTS = 32  # So many calls of one method run at once, each with a connection.
@@ -155,7 +157,7 @@ class Connection:
             raise errors.Error("the client is closed")
         local = self.local()
         if not local.session:
-            connector = aiohttp.TCPConnector(limit=0, ssl=self._ssl or True)
+            connector = aiohttp.TCPConnector(limit=0, ssl=self._ssl or True, keepalive_timeout=_IDLE_TIME)
             local.session = aiohttp.ClientSession(connector=connector, timeout=aiohttp.ClientTimeout(sock_connect=5))
         return local.session
 
@@ -177,17 +179,30 @@ class Connection:
         finally:
             release()
 
-    async def post(self, method: str, body: bytes, leader: Leader | None = None) -> bytes:
+    def avoid(self, url: str) -> None:
+        """Turns to the next server if calls go to one that has just failed."""
+        if self.urls[self.turn % len(self.urls)] == url:
+            self.turn += 1
+
+    async def post(self, method: str, body: bytes, limit: Limit, leader: Leader | None = None) -> bytes:
+        """Sends a request once."""
+        return await limit.wait(self._post(method, body, limit, leader))
+
+    async def _post(self, method: str, body: bytes, limit: Limit, leader: Leader | None) -> bytes:
         session = self._open_session()
-        headers = {"Content-Type": "application/proto", "Accept-Encoding": "identity"}
+        headers = {"Content-Type": "application/proto", "Accept-Encoding": "identity", "Content-Length": str(len(body))}
         if token := await self._current_token():
             headers["Authorization"] = f"Bearer {token.strip()}"
         url = self.urls[self.turn % len(self.urls)]
         if leader:
             url, headers["Varve-Cluster"] = leader.url, leader.cluster
         try:
-            async with session.post(f"{url}/varve.v1.{method}", data=body, headers=headers, allow_redirects=False) as r:
-                answer = await r.read()
+            async with session.post(f"{url}/varve.v1.{method}", data=limit.watched(body), headers=headers, allow_redirects=False) as r:
+                chunks = []
+                async for chunk in r.content.iter_any():
+                    chunks.append(chunk)
+                    limit.moved()
+                answer = b"".join(chunks)
         except (aiohttp.ClientConnectorCertificateError, aiohttp.InvalidURL) as e:
             raise errors.Error(f"{url}: {e}; check the address, and give the cluster's ca.crt as ca") from e
         except (aiohttp.ClientError, OSError) as e:
@@ -256,7 +271,7 @@ class Transport:
             try:
                 async with nullcontext() if wait else self.connection.slot(method):
                     turn, limit = self.connection.turn, min(deadline - time.monotonic(), patience + wait, longest)
-                    answer = response.FromString(await with_timeout(limit, self.connection.post(method, body)))
+                    answer = response.FromString(await self.connection.post(method, body, Limit(limit, patience)))
                 if check:
                     check(answer)
                 return answer
@@ -279,19 +294,6 @@ class Transport:
             log.log(logging.WARNING if pause >= 2 else logging.DEBUG, "%s failed, and is retried: %s", method, error)
             await asyncio.sleep(delay)
             pause = min(2 * pause, 2, longest / 4)
-
-
-async def with_timeout(limit: float, work: Awaitable[bytes]) -> bytes:
-    """Like asyncio.wait_for, which can swallow a cancellation before Python 3.12."""
-    task = asyncio.ensure_future(work)
-    task.add_done_callback(ignore_result)
-    try:
-        await asyncio.wait([task], timeout=None if limit == math.inf else limit)
-        if not task.done():
-            raise asyncio.TimeoutError
-        return task.result()
-    finally:
-        task.cancel()
 
 
 def ignore_result(task: asyncio.Future[Any]) -> None:

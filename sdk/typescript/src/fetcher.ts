@@ -6,7 +6,7 @@ import { type FetchRequest, WholeStreamService } from "./gen/varve/v1/whole_stre
 import type { Leader } from "./leader.js";
 import { decodeFetched, type Fetched } from "./pages.js";
 import { toDuration } from "./records.js";
-import { scope } from "./signals.js";
+import { Attempt } from "./progress.js";
 import type { CallOptions, Transport } from "./transport.js";
 
 const method = WholeStreamService.method.fetch;
@@ -98,14 +98,18 @@ export class Fetcher {
   async #attempt(leader: Leader | undefined, request: Request, waitMs: number): Promise<Fetched | undefined> {
     if (leader && !(await leader.reachable())) return undefined;
     const { signal, timeoutMs = this.transport.timeoutMs } = this.options;
-    const attempt = scope(Math.min(attemptMs, timeoutMs / 3) + waitMs, signal);
+    const patience = Math.min(attemptMs, timeoutMs / 3);
+    const attempt = new Attempt(patience + waitMs, patience, signal);
     try {
       const body = toBinary(method.input, create(method.input, { ...request, wait: toDuration(waitMs) }));
-      const response = decodeFetched(await this.transport.post(method, body, attempt.signal, leader));
+      const response = decodeFetched(await this.transport.post(method, body, attempt, leader));
       leader?.note(true);
       return response;
     } catch (error) {
-      if (!signal?.aborted && !(error instanceof VarveError && error.detail)) leader?.note(false);
+      if (leader && !signal?.aborted && !(error instanceof VarveError && error.detail)) {
+        leader.note(false);
+        this.transport.avoid(leader.url);
+      }
       return undefined;
     } finally {
       attempt.abort();

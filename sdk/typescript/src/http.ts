@@ -1,12 +1,15 @@
 // Sends HTTP requests with fetch, or with the http module of Node.js, which takes about half the processor time.
 
 import { Multiplexer } from "./http2.js";
+import { readInSteps, type Sink, writeInSteps } from "./progress.js";
 
 export interface Outgoing {
   method: string;
   headers?: Record<string, string>;
   body?: Uint8Array<ArrayBuffer>;
   signal: AbortSignal;
+  /** Is called when a part of a body has been sent or received. */
+  moved?: () => void;
 }
 
 export interface Incoming {
@@ -34,8 +37,9 @@ export function sender(custom?: typeof fetch): Send {
     origin.requests++;
     try {
       if (!custom && fetchHasDefaults()) return await sendWithNode(url, request);
-      const response = await (custom ?? fetch)(url, { ...request, redirect: "manual" });
-      return { status: response.status, header: (name) => response.headers.get(name), bytes: async () => new Uint8Array(await response.arrayBuffer()) };
+      const { moved, ...init } = request;
+      const response = await (custom ?? fetch)(url, { ...init, redirect: "manual" });
+      return { status: response.status, header: (name) => response.headers.get(name), bytes: () => readInSteps(response, moved) };
     } finally {
       origin.requests--;
     }
@@ -46,7 +50,6 @@ export function sender(custom?: typeof fetch): Send {
 interface NodeStream {
   on(event: "data", listener: (chunk: Uint8Array) => void): this;
   on(event: "end" | "error", listener: (error: Error) => void): this;
-  end(body?: Uint8Array): void;
 }
 
 interface NodeResponse extends NodeStream {
@@ -56,7 +59,7 @@ interface NodeResponse extends NodeStream {
 
 interface NodeHttp {
   Agent: new (options: { keepAlive: boolean; timeout: number }) => object;
-  request(url: string, options: Outgoing & { agent: object }, listener: (response: NodeResponse) => void): NodeStream;
+  request(url: string, options: Outgoing & { agent: object }, listener: (response: NodeResponse) => void): NodeStream & Sink;
 }
 
 const node = globalThis as unknown as {
@@ -90,19 +93,22 @@ export function mayBypassFetch(custom?: typeof fetch): boolean {
   });
 }
 
-function sendWithNode(url: string, { body, headers, ...options }: Outgoing): Promise<Incoming> {
+function sendWithNode(url: string, { body, headers, moved, ...options }: Outgoing): Promise<Incoming> {
   const name = url.startsWith("https:") ? "node:https" : "node:http";
   const http = node.process!.getBuiltinModule!(name);
   const agent = (agents[name] ??= new http.Agent({ keepAlive: true, timeout: idleMs }));
   return new Promise((resolve, reject) => {
-    http.request(url, { ...options, agent, headers: { ...headers, "User-Agent": "node" } }, (response) => {
-      resolve({ status: response.statusCode, header: (name) => response.headers[name], bytes: () => readAll(response) });
-    }).on("error", reject).end(body);
+    const length = body && { "Content-Length": String(body.length) };
+    const request = http.request(url, { ...options, agent, headers: { ...headers, ...length, "User-Agent": "node" } }, (response) => {
+      resolve({ status: response.statusCode, header: (name) => response.headers[name], bytes: () => readAll(response, moved) });
+    });
+    writeInSteps(request.on("error", reject), body, moved);
   });
 }
 
-async function readAll(response: NodeResponse): Promise<Uint8Array> {
+async function readAll(response: NodeResponse, moved?: () => void): Promise<Uint8Array> {
   const chunks: Uint8Array[] = [];
+  if (moved) response.on("data", moved);
   await new Promise((resolve, reject) => response.on("data", (chunk) => chunks.push(chunk)).on("end", resolve).on("error", reject));
   const { buffer, byteOffset, length } = node.Buffer.concat(chunks);
   return new Uint8Array(buffer, byteOffset, length);

@@ -2,8 +2,11 @@
 
 import type { ClientHttp2Session } from "node:http2";
 import type { Incoming, Outgoing } from "./http.js";
+import { writeInSteps } from "./progress.js";
 
-const [handshakeMs, pingMs, idleMs, refusedMs] = [2000, 10_000, 4000, 30_000];
+const [handshakeMs, idleMs, refusedMs] = [2000, 4000, 30_000];
+/** After so many seconds without a byte, a connection gets a ping or is ended. Both come before the retry of a call. */
+const [pingAfter, endAfter] = [3, 8];
 
 /** The HTTP/2 connections to one origin. */
 export class Multiplexer {
@@ -42,15 +45,19 @@ export class Multiplexer {
 class Connection {
   #requests = 0;
   #idle?: NodeJS.Timeout;
-  #ping?: NodeJS.Timeout;
+  #received = 0;
+  #silentSeconds = 0;
 
-  constructor(private readonly session: ClientHttp2Session) {}
+  constructor(private readonly session: ClientHttp2Session) {
+    const watch = setInterval(() => this.#watch(), 1000).unref();
+    session.on("close", () => clearInterval(watch));
+  }
 
   get hasSpace(): boolean {
     return !this.session.closed && !this.session.destroyed && this.#requests < (this.session.remoteSettings.maxConcurrentStreams ?? 0);
   }
 
-  async send(url: string, { method, headers, body, signal }: Outgoing): Promise<Incoming> {
+  async send(url: string, { method, headers, body, signal, moved }: Outgoing): Promise<Incoming> {
     clearTimeout(this.#idle);
     this.#requests++;
     this.session.ref();
@@ -60,13 +67,11 @@ class Connection {
       const chunks: Uint8Array[] = [];
       let head: Record<string, unknown> = {};
       stream.on("response", (received) => (head = received)).on("data", (chunk: Uint8Array) => chunks.push(chunk));
-      await new Promise((resolve, reject) => stream.on("close", resolve).on("error", reject).end(body));
+      if (moved) stream.on("data", moved);
+      await new Promise((resolve, reject) => writeInSteps(stream.on("close", resolve).on("error", reject), body, moved));
       if (stream.rstCode || !head[":status"]) throw new Error("the connection was closed before the end of the response");
       const bytes = new Uint8Array(Buffer.concat(chunks));
       return { status: Number(head[":status"]), header: (name) => head[name] as string | undefined, bytes: () => Promise.resolve(bytes) };
-    } catch (error) {
-      this.#verify();
-      throw error;
     } finally {
       if (--this.#requests === 0) {
         this.session.unref();
@@ -75,13 +80,14 @@ class Connection {
     }
   }
 
-  /** Ends the connection if the server is silent. Otherwise every retry would use it again. */
-  #verify(): void {
-    if (this.#ping || this.session.destroyed) return;
-    this.#ping = setTimeout(() => this.session.destroy(new Error("the server did not answer a ping")), pingMs).unref();
-    this.session.ping(() => {
-      clearTimeout(this.#ping);
-      this.#ping = undefined;
-    });
+  /** Ends the connection if the server is silent. It counts its own calls, so a blocked event loop adds only one second. */
+  #watch(): void {
+    if (this.session.destroyed || this.session.connecting) return;
+    const received = this.session.socket.bytesRead;
+    this.#silentSeconds = received === this.#received ? this.#silentSeconds + 1 : 0;
+    this.#received = received;
+    if (this.#silentSeconds === pingAfter) this.session.ping(() => {});
+    // After a GOAWAY, no ping can be sent, and no retry uses the connection.
+    if (this.#silentSeconds >= endAfter && !this.session.closed) this.session.destroy(new Error("the server did not answer a ping"));
   }
 }

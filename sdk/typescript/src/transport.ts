@@ -9,8 +9,9 @@ import { hasNodeFetch, mayBypassFetch, type Send, sender } from "./http.js";
 import { brokerUrl, Leader } from "./leader.js";
 import { known, type OptionCheck, optionCheck } from "./options.js";
 import { hasFewConnections, sharePolls } from "./polling.js";
+import { Attempt } from "./progress.js";
 import { type Serializer, toDuration, toMs, toText } from "./records.js";
-import { scope, sleep } from "./signals.js";
+import { sleep } from "./signals.js";
 
 export interface ClientOptions {
   /** A secret, or a function that returns one. It is called again when its token is refused. */
@@ -54,8 +55,8 @@ export interface Binding {
   warned?: boolean;
 }
 
-/** The longest wait at a broker, which is below the timeouts that proxies have by default. */
-export const pollMs = 20_000;
+/** The longest wait at a broker. Only its answer shows that an HTTP/1.1 connection still works. */
+export const pollMs = 10_000;
 const firstPatienceMs = 10_000;
 const maxBindings = 10_000;
 const maxLeaders = 256;
@@ -165,10 +166,10 @@ export class Transport {
     for (let pause = 50; !signal?.aborted; pause = Math.min(2 * pause, 2000, longest() / 4)) {
       const turn = this.#turn;
       const attemptEnd = Math.min(deadline, performance.now() + Math.min(patience + waitMs, longest()));
-      const attempt = scope(attemptEnd - performance.now(), signal);
+      const attempt = new Attempt(attemptEnd - performance.now(), patience, signal);
       let error: VarveError;
       try {
-        const response = decode(await this.post(method, body, attempt.signal));
+        const response = decode(await this.post(method, body, attempt));
         check?.(response);
         return response;
       } catch (thrown) {
@@ -195,8 +196,13 @@ export class Transport {
     throw new VarveError("aborted", `${method.name} was aborted`, { mayHaveApplied, cause: signal?.reason });
   }
 
+  /** Turns to the next server if calls go to one that has just failed. */
+  avoid(url: string): void {
+    if (this.#urls[this.#turn % this.#urls.length] === url) this.#turn++;
+  }
+
   /** Sends a request once. */
-  async post(method: DescMethod, body: Uint8Array<ArrayBuffer>, signal: AbortSignal, leader?: Leader): Promise<Uint8Array> {
+  async post(method: DescMethod, body: Uint8Array<ArrayBuffer>, { signal, moved }: Attempt, leader?: Leader): Promise<Uint8Array> {
     const source = this.#options.token;
     const pending = (this.#token ??= (async () => (typeof source === "function" ? await source() : source))());
     const expire = () => void (this.#token === pending && (this.#token = undefined));
@@ -207,7 +213,7 @@ export class Transport {
     });
     const url = leader?.url ?? this.#urls[this.#turn % this.#urls.length];
     const headers = { "Content-Type": "application/proto", ...(token && { Authorization: `Bearer ${token.trim()}` }), ...(leader && { "Varve-Cluster": leader.cluster }) };
-    const response = await this.#send(`${url}/${method.parent.typeName}/${method.name}`, { method: "POST", headers, body, signal });
+    const response = await this.#send(`${url}/${method.parent.typeName}/${method.name}`, { method: "POST", headers, body, signal, moved });
     const answer = await response.bytes();
     if (response.status === 200 && response.header("content-type") === "application/proto") {
       if (!leader) this.lastRoute = { url, headers };

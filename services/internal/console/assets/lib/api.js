@@ -30,6 +30,8 @@ export function hasCode(error, ...codes) {
 /** The methods that change nothing, and the milliseconds for which they are repeated. */
 const readOnly = /\/(Get|List|Describe|Read|ClusterStatus)/;
 const retryFor = 5000;
+/** The milliseconds without a byte after which such a call fails, and any other. */
+const [readSilence, writeSilence] = [20_000, 60_000];
 
 /**
  * Makes a unary call. One that changes nothing is repeated while the server is unavailable, as it
@@ -59,8 +61,8 @@ async function callOnce(method, request, signal) {
   if (token) headers.Authorization = `Bearer ${token}`;
   let response, body;
   try {
-    response = await fetch(`varve.v1.${method}`, { method: "POST", headers, body: JSON.stringify(request), signal, redirect: "error" });
-    body = await response.text();
+    const silence = readOnly.test(method) ? readSilence : writeSilence;
+    ({ response, body } = await fetchText(`varve.v1.${method}`, { method: "POST", headers, body: JSON.stringify(request), signal, redirect: "error" }, silence));
   } catch {
     signal?.throwIfAborted();
     throw new ApiError("unreachable", "The broker does not answer. Check that it is running and that you can reach it.");
@@ -69,6 +71,34 @@ async function callOnce(method, request, signal) {
   const error = decodeError(response.status, body);
   if (error.code === "unauthenticated" && token === session.token()) session.dispatchEvent(new Event("refused"));
   throw error;
+}
+
+/**
+ * Fetches a whole response, and fails when nothing of it arrives for some time.
+ * @param {string} url
+ * @param {RequestInit} init
+ * @param {number} silence In milliseconds.
+ */
+async function fetchText(url, init, silence) {
+  init.signal?.throwIfAborted();
+  const controller = new AbortController();
+  const abort = () => controller.abort();
+  init.signal?.addEventListener("abort", abort);
+  let timer = setTimeout(abort, silence);
+  try {
+    const response = await fetch(url, { ...init, signal: controller.signal });
+    const reader = response.body?.pipeThrough(new TextDecoderStream()).getReader();
+    for (let body = ""; ; ) {
+      const next = await reader?.read();
+      if (!next || next.done) return { response, body };
+      body += next.value;
+      clearTimeout(timer);
+      timer = setTimeout(abort, silence);
+    }
+  } finally {
+    clearTimeout(timer);
+    init.signal?.removeEventListener("abort", abort);
+  }
 }
 
 /** Returns an id that makes it safe to repeat a request. */

@@ -57,7 +57,7 @@ function keep({ token, renewal }) {
 /** Returns the host name of the provider at which people can sign in, or "". */
 export async function provider() {
   try {
-    return new URL((await (await fetch("oidc/provider")).json()).issuer).hostname;
+    return new URL((await (await fetch("oidc/provider", { signal: AbortSignal.timeout(requestLimit) })).json()).issuer).hostname;
   } catch {
     return "";
   }
