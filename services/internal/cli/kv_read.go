@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"time"
 	"unicode/utf8"
 
 	"github.com/spf13/cobra"
@@ -126,17 +125,10 @@ func kvList(r *remote) *cobra.Command {
 				if keysOnly {
 					list = t.Keys
 				}
-				ctx, cancel := context.WithCancelCause(cmd.Context())
-				defer cancel(nil)
-				patience := r.wait
-				if patience == 0 {
-					patience = 1<<63 - 1
-				}
-				late := time.AfterFunc(patience, func() { cancel(context.DeadlineExceeded) })
-				defer late.Stop()
+				ctx, timeout, cancel := r.listing(cmd.Context())
+				defer cancel()
 				out := bufio.NewWriter(cmd.OutOrStdout())
-				for e, err := range list(ctx, prefix) {
-					late.Stop() // The reader of the output may take any time.
+				for e, err := range paged(timeout, list(ctx, prefix)) {
 					if err == nil {
 						err = r.printEntry(out, "", e, !keysOnly)
 					} else if cmd.Context().Err() != nil {
@@ -146,7 +138,6 @@ func kvList(r *remote) *cobra.Command {
 						_ = out.Flush() // The first error says more.
 						return err
 					}
-					late.Reset(patience)
 				}
 				return out.Flush()
 			})

@@ -34,9 +34,11 @@ func leftOutList(r *remote) *cobra.Command {
 	return &cobra.Command{
 		Use: "list", Short: "List the left-out streams", Example: "  varve left-out list --json", Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return r.call(cmd, func(c *sdk.Client) error {
+			return r.calls(cmd, func(c *sdk.Client) error {
+				ctx, timeout, cancel := r.listing(cmd.Context())
+				defer cancel()
 				all := new(varvev1.ListLeftOutResponse)
-				for s, err := range c.LeftOut(cmd.Context()) {
+				for s, err := range paged(timeout, c.LeftOut(ctx)) {
 					if err != nil {
 						return err
 					}

@@ -88,11 +88,13 @@ func namespaceList(r *remote) *cobra.Command {
 		Use: "list", Short: "List namespaces", Args: cobra.NoArgs,
 		Example: "  varve namespace list",
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return r.call(cmd, func(c *sdk.Client) error {
+			return r.calls(cmd, func(c *sdk.Client) error {
+				ctx, timeout, cancel := r.listing(cmd.Context())
+				defer cancel()
 				if !r.json {
 					printHeading(cmd, cmd.OutOrStdout(), "NAMESPACE")
 				}
-				for ns, err := range c.Namespaces(cmd.Context(), prefix) {
+				for ns, err := range paged(timeout, c.Namespaces(ctx, prefix)) {
 					if err != nil {
 						return err
 					}

@@ -32,6 +32,7 @@ type queueFlags struct {
 	remote
 	group    string
 	takesIDs bool   // Arguments after the queue are numbers.
+	lists    bool   // The action applies the timeout to each page.
 	takesJob bool   // The last argument is the position of a job.
 	question string // What to confirm, with the queue and its stream as arguments, unless there are ids.
 }
@@ -56,7 +57,11 @@ func (f *queueFlags) onQueue(cmd *cobra.Command, action func(ctx context.Context
 		if err != nil {
 			return err
 		}
-		return f.call(cmd, func(c *sdk.Client) error { return action(cmd.Context(), c.Queue(args[0], f.group), args) })
+		run := f.call
+		if f.lists {
+			run = f.calls
+		}
+		return run(cmd, func(c *sdk.Client) error { return action(cmd.Context(), c.Queue(args[0], f.group), args) })
 	}
 	return reportInterruption(cmd)
 }

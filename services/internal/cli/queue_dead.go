@@ -40,7 +40,7 @@ kept until it is redriven or discarded, or until its queue or its stream is dele
 }
 
 func deadList() *cobra.Command {
-	f := &queueFlags{}
+	f := &queueFlags{lists: true}
 	var from uint64
 	var limit uint
 	cmd := &cobra.Command{
@@ -56,8 +56,10 @@ record, as "varve read --format ndjson" prints it.`,
 	cmd.Flags().Uint64Var(&from, "from", 0, "lowest id to list")
 	cmd.Flags().UintVarP(&limit, "limit", "n", 0, "list at most this many; 0 lists all")
 	return f.onQueue(cmd, func(ctx context.Context, q *sdk.Queue, _ []string) error {
+		ctx, timeout, cancel := f.listing(ctx)
+		defer cancel()
 		out, count := bufio.NewWriter(cmd.OutOrStdout()), uint(0)
-		for letter, err := range q.DeadLettersFrom(ctx, from) {
+		for letter, err := range paged(timeout, q.DeadLettersFrom(ctx, from)) {
 			if err == nil && count == 0 && !f.json {
 				printHeading(cmd, out, "ID SHARD    OFFSET    ATTEMPTS    TIME                  REASON AND VALUE")
 			}

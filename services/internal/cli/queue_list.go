@@ -56,12 +56,12 @@ ready job. The rates cover about a minute. A ~ marks an estimate. The states are
 
 // streamsIn returns the names of the streams of one namespace, or of all if it is empty.
 func (r *remote) streamsIn(ctx context.Context, c *sdk.Client, namespace string) ([]string, error) {
-	ctx, cancel := r.bounded(ctx)
+	ctx, timeout, cancel := r.listing(ctx)
 	defer cancel()
 	namespaces := []string{namespace}
 	if namespace == "" {
 		namespaces = nil
-		for n, err := range c.Namespaces(ctx, "") {
+		for n, err := range paged(timeout, c.Namespaces(ctx, "")) {
 			if err != nil {
 				return nil, err
 			}
@@ -70,7 +70,7 @@ func (r *remote) streamsIn(ctx context.Context, c *sdk.Client, namespace string)
 	}
 	var streams []string
 	for _, name := range namespaces {
-		for s, err := range c.Streams(ctx, name, "") {
+		for s, err := range paged(timeout, c.Streams(ctx, name, "")) {
 			if err != nil {
 				return nil, err
 			}

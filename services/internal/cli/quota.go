@@ -169,11 +169,13 @@ func quotaList(r *remote) *cobra.Command {
 		Use: "list", Short: "List the namespaces that have a quota", Args: cobra.NoArgs,
 		Example: "  varve quota list",
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return r.call(cmd, func(c *sdk.Client) error {
+			return r.calls(cmd, func(c *sdk.Client) error {
+				ctx, timeout, cancel := r.listing(cmd.Context())
+				defer cancel()
 				if !r.json {
 					printHeading(cmd, cmd.OutOrStdout(), "NAMESPACE: LIMITS")
 				}
-				for q, err := range c.Quotas(cmd.Context()) {
+				for q, err := range paged(timeout, c.Quotas(ctx)) {
 					if err == nil {
 						err = printQuota(cmd, r, q)
 					}

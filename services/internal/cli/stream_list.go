@@ -49,18 +49,10 @@ append, retention and expiry. No stream is woken. A figure that cannot be determ
 		RunE: func(cmd *cobra.Command, args []string) error {
 			namespace := strings.TrimSuffix(strings.Join(args, ""), "/")
 			return r.calls(cmd, func(c *sdk.Client) error {
-				// The timeout applies to each page, so that a long list is not cut short.
-				ctx, cancel := context.WithCancelCause(cmd.Context())
-				defer cancel(nil)
-				timeout := time.AfterFunc(r.wait, func() {
-					if r.wait > 0 {
-						cancel(context.DeadlineExceeded)
-					}
-				})
-				defer timeout.Stop()
+				ctx, timeout, cancel := r.listing(cmd.Context())
+				defer cancel()
 				out := newStreamTable(cmd.OutOrStdout(), r.json)
-				for st, err := range listStreams(ctx, c, namespace, prefix) {
-					timeout.Stop()
+				for st, err := range paged(timeout, listStreams(ctx, c, namespace, prefix)) {
 					if namespace != "" && errors.Is(err, sdk.ErrNotFound) {
 						err = fmt.Errorf("%w: create it first with `varve namespace create %s`, or run `varve namespace list`", err, namespace)
 					}
@@ -70,7 +62,6 @@ append, retention and expiry. No stream is woken. A figure that cannot be determ
 					if err != nil {
 						return errors.Join(err, out.w.Flush())
 					}
-					timeout.Reset(r.wait)
 				}
 				return out.w.Flush()
 			})

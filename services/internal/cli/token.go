@@ -119,9 +119,11 @@ func tokenList(r *remote) *cobra.Command {
 	return &cobra.Command{
 		Use: "list", Short: "List your token and those issued under it", Example: "  varve token list", Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return r.call(cmd, func(c *sdk.Client) error {
+			return r.calls(cmd, func(c *sdk.Client) error {
+				ctx, timeout, cancel := r.listing(cmd.Context())
+				defer cancel()
 				var all []*sdk.Token
-				for t, err := range c.Tokens(cmd.Context()) {
+				for t, err := range paged(timeout, c.Tokens(ctx)) {
 					if err != nil {
 						return err
 					}
