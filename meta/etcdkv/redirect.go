@@ -117,7 +117,7 @@ type peerTransport struct{ *http.Transport }
 // zero, a connection is used once and fails when nothing arrives for that long.
 func newPeerTransport(security Security, name func(address string) string, dialTimeout, silence time.Duration) peerTransport {
 	return peerTransport{&http.Transport{
-		DisableKeepAlives: silence > 0, MaxIdleConnsPerHost: 16, IdleConnTimeout: time.Minute,
+		DisableKeepAlives: silence > 0, MaxIdleConnsPerHost: 16, IdleConnTimeout: time.Minute, ResponseHeaderTimeout: answerTimeout,
 		DialContext: func(ctx context.Context, _, address string) (net.Conn, error) {
 			ctx, cancel := context.WithTimeout(ctx, dialTimeout)
 			defer cancel()

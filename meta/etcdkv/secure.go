@@ -216,6 +216,10 @@ func newPeerServer(server *etcdserver.EtcdServer, security Security, log *zap.Lo
 				http.Error(w, err.Error(), http.StatusUnauthorized)
 				return
 			}
+			if r.URL.Path == rafthttp.RaftSnapshotPrefix {
+				r = r.WithContext(r.Context()) // The server keeps the original body.
+				r.Body = arrivingCopy{r.Body, http.NewResponseController(w)}
+			}
 			next.ServeHTTP(w, r)
 		}),
 	}
