@@ -66,6 +66,11 @@ func try[Req, Res any](ctx context.Context, r *route, op string, s safety, reque
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	defer server.watch(patience, cancel)()
+	if s == always {
+		var stop func()
+		ctx, stop = server.watchConnection(ctx, request, r.silences, cancel)
+		defer stop()
+	}
 	ctx, sent := r.client.watched(ctx)
 	res, err := do(server, ctx, request)
 	if err == nil {

@@ -118,6 +118,7 @@ func (r *reader) fetch(ctx context.Context, e *endpoint) (done bool, err error) 
 		}
 		if err != nil {
 			if h.store && ctx.Err() == nil {
+				r.client.http.store.CloseIdleConnections() // They may all be silent.
 				r.client.storeAway.Store(time.Now().Add(storeRest).UnixNano())
 			}
 			r.rest()

@@ -145,6 +145,9 @@ func (t routed) anonymous(r *http.Request) (*http.Response, error) {
 	if err != nil {
 		return nil, err
 	}
+	if timer, ok := r.Context().Value(silenceKey{}).(*silenceTimer); ok {
+		answer.Body = timer.observe(answer)
+	}
 	e.heard.Store(time.Now().UnixNano())
 	e.relays.Store(answer.Header.Get(link.ClusterHeader) != "")
 	d.learn(e.base, answer.Header)

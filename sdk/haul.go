@@ -31,14 +31,14 @@ type haul struct {
 	first   uint64
 	parts   []part
 	buffers *batch.Pool
-	silent  time.Duration // is given up after so long without a block
+	silent  time.Duration // is given up after so long without a byte
 
 	handed chan struct{} // passes body to the reader
 	blocks chan []byte   // read ahead; has room for all; closed at the end
 	err    error         // valid once blocks is closed
 
 	body  io.Reader
-	watch *time.Timer
+	watch *silenceTimer
 	stop  context.CancelFunc
 	taken bool // body is the reader's
 }
@@ -118,9 +118,10 @@ func (h *haul) run(ctx context.Context) {
 	defer close(h.blocks)
 	ctx, h.stop = context.WithCancel(ctx)
 	defer h.stop()
-	h.watch = time.AfterFunc(h.silent, h.stop)
+	h.watch = newSilenceTimer(h.stop)
+	h.watch.start(h.silent)
 	body, err := h.get(ctx)
-	h.watch.Stop()
+	h.watch.stop()
 	if h.body, h.err = body, err; err != nil {
 		return
 	}
@@ -170,7 +171,7 @@ func (h *haul) get(ctx context.Context) (io.ReadCloser, error) {
 	if answer.StatusCode != http.StatusPartialContent {
 		return nil, errors.Join(errors.New(answer.Status), answer.Body.Close())
 	}
-	return answer.Body, nil
+	return h.watch.observe(answer), nil
 }
 
 // read takes the next part, which is the i-th, off the connection, and appends it to what there is
@@ -182,8 +183,8 @@ func (h *haul) read(i int, block []byte) ([]byte, error) {
 	} else if block == nil {
 		block = h.buffers.Get(int(size))
 	}
-	h.watch.Reset(h.silent)
-	defer h.watch.Stop()
+	h.watch.start(h.silent)
+	defer h.watch.stop()
 	block = block[:from+int(p.bytes)]
 	_, err := io.ReadFull(h.body, block[from:])
 	return block, err

@@ -48,12 +48,17 @@ func (s *session) appendOne(ctx context.Context, e *endpoint, request *varvev1.A
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	defer e.watch(e.client.options.Ping, cancel)()
+	ctx, stop := e.watchConnection(ctx, request, 0, cancel)
+	defer stop()
 	result, err := e.streams.Append(ctx, request)
 	if err == nil {
 		return s.deliver(&varvev1.AppendSessionResponse{Shards: result.GetShards(), Answer: &varvev1.AppendSessionResponse_Result{Result: result}})
 	}
 	if detail := errorOf("", err).Detail; detail != nil {
 		return s.deliver(&varvev1.AppendSessionResponse{Answer: &varvev1.AppendSessionResponse_Error{Error: detail}})
+	}
+	if errors.Is(context.Cause(ctx), errSilent) {
+		return &Error{Retryable: true, Err: errSilent}
 	}
 	return err
 }

@@ -85,6 +85,5 @@ func (e *endpoint) behindProxy(ctx context.Context) bool {
 			return answer.ProtoMajor < 2
 		}
 	}
-	proxied := e.proxied.Load()
-	return proxied != nil && *proxied
+	return e.lacksPings()
 }

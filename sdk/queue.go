@@ -95,7 +95,7 @@ func (q *Queue) receive(ctx context.Context, limit int, wait time.Duration, inca
 		r, err := call(ctx, q.client, q.op("receive from"), always,
 			&varvev1.ReceiveRequest{Stream: q.stream, Incarnation: optional(*incarnation), Group: q.group, MaxRecords: uint32(limit), Worker: q.worker},
 			func(e *endpoint, ctx context.Context, r *varvev1.ReceiveRequest) (*varvev1.ReceiveResponse, error) {
-				r.Wait = durationpb.New(min(max(time.Until(deadline), 0), maxQueueWait))
+				r.Wait = e.pollWait(min(max(time.Until(deadline), 0), maxQueueWait))
 				return e.queues.Receive(ctx, r)
 			})
 		if err != nil {

@@ -160,8 +160,9 @@ func (r *reader) session(ctx context.Context, route *route) (done bool, err erro
 	defer cancel(nil)
 	// The watch runs only while we wait for the server, not while the caller is slow.
 	silence := r.silence(true)
-	watch := time.AfterFunc(silence, func() { cancel(errSilent) })
-	defer watch.Stop()
+	watch := newSilenceTimer(func() { cancel(errSilent) })
+	watch.start(silence)
+	defer watch.stop()
 	opening, stop := context.WithTimeout(ctx, silence)
 	server := route.server(opening)
 	opened := server.watch(route.patience(opening), cancel)
@@ -177,7 +178,7 @@ func (r *reader) session(ctx context.Context, route *route) (done bool, err erro
 	}
 	request, began := r.request(), time.Now()
 	r.refused = r.resolved
-	stream, err := r.openPages(ctx, server, request)
+	stream, err := r.openPages(watch.attach(ctx), server, request)
 	if err != nil {
 		return false, r.why(ctx, err)
 	}
@@ -187,7 +188,7 @@ func (r *reader) session(ctx context.Context, route *route) (done bool, err erro
 	}()
 	for first := true; ; first = false {
 		ok := stream.Receive()
-		watch.Stop()
+		watch.stop()
 		opened()
 		if !ok {
 			break
@@ -206,7 +207,7 @@ func (r *reader) session(ctx context.Context, route *route) (done bool, err erro
 		if r.far(stream.Msg().GetPage()) && r.locate(ctx, server) {
 			return false, nil
 		}
-		watch.Reset(r.silence(false))
+		watch.start(r.silence(false))
 	}
 	switch err = stream.Err(); {
 	case err != nil:

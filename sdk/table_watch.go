@@ -64,6 +64,9 @@ func (t *Table) Watch(ctx context.Context, options ...WatchOptions) iter.Seq2[Wa
 	next := func() (*varvev1.WatchKeysResponse, error) {
 		return call(ctx, t.client, "watch table "+t.name, always, request,
 			func(e *endpoint, ctx context.Context, r *varvev1.WatchKeysRequest) (*varvev1.WatchKeysResponse, error) {
+				if r.Wait != nil {
+					r.Wait = e.pollWait(watchWait)
+				}
 				return e.tables.WatchKeys(ctx, r)
 			})
 	}

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"io"
 	"os"
+	"sync/atomic"
 	"time"
 
 	"github.com/varve-io/varve/meta"
@@ -36,6 +37,8 @@ type body struct {
 	claimed  budget.Share // bytes that memory was taken for before they came
 	messages int
 	late     *time.Timer // cuts a body that does not arrive
+	inStep   int         // bytes since late was last restarted
+	wasCut   atomic.Bool
 }
 
 // Read is io.Reader's.
@@ -58,6 +61,7 @@ func (b *body) read(p []byte) (int, error) {
 	}
 	n, err := b.src.Read(p)
 	if n > 0 {
+		b.advance(n)
 		if why := b.take(p[:n]); why != nil {
 			return 0, b.fail(why)
 		}
@@ -89,7 +93,10 @@ func (b *body) read(p []byte) (int, error) {
 func (b *body) betweenMessages() bool { return b.enveloped && !b.single && b.have == 0 }
 
 // cut makes a read that waits for the client fail.
-func (b *body) cut() { b.late.Reset(0) }
+func (b *body) cut() {
+	b.wasCut.Store(true)
+	b.late.Reset(0)
+}
 
 func unexpected(err error) error {
 	if errors.Is(err, io.EOF) {

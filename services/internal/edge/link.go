@@ -151,6 +151,8 @@ func (t *trunk) batch(size int) ([]byte, error) {
 		if !b.claim(int64(size)) {
 			return io.ReadAll(b)
 		}
+		data := t.s.batches.Borrow(size)
+		return data, t.readInSteps(data)
 	}
 	data := t.s.batches.Borrow(size)
 	_, err := io.ReadFull(t.conn, data)

@@ -31,8 +31,8 @@ type Options struct {
 	Peers    *Peers // The service's own. Relayed requests are dialed in the same way.
 	Logger   *slog.Logger
 	Registry *prometheus.Registry // The source of /metrics, which also gets the server's metrics; may be nil.
-	Write    time.Duration        // The longest time that a client may take to accept a response or a page. The default is 60 s.
-	Upload   time.Duration        // The longest time that a request may take to arrive. The default is 60 s.
+	Write    time.Duration        // The longest time that a client may take to accept one step of a response. The default is 60 s.
+	Upload   time.Duration        // The longest time that one step of a request may take to arrive. The default is 60 s.
 	Arriving int64                // The memory for all arriving requests, and again for all batches that wait in links. The default is 256 MiB.
 }
 

@@ -25,7 +25,7 @@ const (
 	// loginTimeout is how long a new connection may take to send its first request or, where tokens
 	// are required, to log in.
 	loginTimeout = 30 * time.Second
-	// transferTimeout is how long a request may take to arrive, and a response to be accepted.
+	// transferTimeout is how long each [transferStep] of a request or a response may take.
 	transferTimeout = time.Minute
 	// lingerTimeout is how long the client may take to close its side after the last response.
 	lingerTimeout = 500 * time.Millisecond

@@ -70,9 +70,11 @@ func (c *conn) readFrame(x *exchange) ([]byte, error) {
 	}
 	x.weight = weight
 	share := &x.call.memory
+	var late *time.Timer
 	if size > int64(c.in.Buffered()) {
 		cut := func() { c.abort(errSlowRequest) }
-		defer time.AfterFunc(transferTimeout, cut).Stop()
+		late = time.AfterFunc(transferTimeout, cut)
+		defer late.Stop()
 		s.memory.Arriving(share, cut)
 	}
 	var frame []byte
@@ -102,6 +104,9 @@ func (c *conn) readFrame(x *exchange) ([]byte, error) {
 				return nil, err
 			}
 			rest = rest[n:]
+			if late != nil {
+				late.Reset(transferTimeout)
+			}
 		}
 	}
 	if s.memory.Arrived(share) != nil {
@@ -179,7 +184,8 @@ func (c *conn) write(x *exchange, response kmsg.Response, throttle time.Duration
 	}
 	binary.BigEndian.PutUint32(parts[0], uint32(size-4))
 	cut := func() { c.abort(errSlowResponse) }
-	defer time.AfterFunc(transferTimeout, cut).Stop()
+	late := time.AfterFunc(transferTimeout, cut)
+	defer late.Stop()
 	for i := range x.call.fetched.Shards { // Small runs of batches are also in the frame, and large ones have spare capacity.
 		shard := &x.call.fetched.Shards[i]
 		size -= shard.Lent.Len()
@@ -190,7 +196,11 @@ func (c *conn) write(x *exchange, response kmsg.Response, throttle time.Duration
 		}
 	}
 	x.call.sending(int64(size+x.call.fetched.Held+x.call.frameSize), cut)
-	if err := send(c.socket, parts, x.call.memory.Advance); err != nil {
+	advance := func() {
+		x.call.memory.Advance()
+		late.Reset(transferTimeout)
+	}
+	if err := send(c.socket, parts, advance); err != nil {
 		c.abort(err)
 	}
 }

@@ -65,6 +65,7 @@ func (s *Service) call(ctx context.Context, p *queue.Push, j *job) queue.Settlem
 	case errors.Is(err, errNotAllowed):
 		return queue.Settlement{Action: queue.Postpone, Duration: refusedWait, Reason: err.Error()}
 	case !time.Now().Before(deadline):
+		s.transport.CloseIdleConnections() // If they are silent too, each would cost a job one of its attempts.
 		how.Reason = fmt.Sprintf("no answer within %s", timeout)
 	default:
 		how.Reason = "the call failed: " + excerpt(err.Error(), p, u)

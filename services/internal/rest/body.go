@@ -5,6 +5,7 @@ import (
 	"io"
 	"net/http"
 	"os"
+	"sync/atomic"
 	"time"
 )
 
@@ -29,6 +30,7 @@ func (x *exchange) readBody() ([]byte, error) {
 		limit = int(r.ContentLength) + 1
 	}
 	var body []byte
+	deadline := bodyDeadline{w: x.w}
 	for len(body) <= maxBody {
 		if len(body) == cap(body) {
 			size := min(max(2*len(body), firstRead), limit)
@@ -44,7 +46,8 @@ func (x *exchange) readBody() ([]byte, error) {
 			}
 			return body, bodyError(err)
 		}
-		pool.Arriving(&x.memory, x.cutBody)
+		deadline.advance(n)
+		pool.Arriving(&x.memory, deadline.cut)
 	}
 	pool.Release(&x.memory)
 	return nil, x.refuseLargeBody(true)
@@ -55,8 +58,30 @@ func (x *exchange) reserve(bytes int) error {
 	return x.server.opts.Memory.Grow(&x.memory, int64(bytes), x.server.opts.MemoryLimit)
 }
 
-// cutBody makes a read that waits for the client fail.
-func (x *exchange) cutBody() { _ = http.NewResponseController(x.w).SetReadDeadline(time.Unix(1, 0)) }
+// bodyDeadline moves the read deadline of a request while its body keeps arriving.
+type bodyDeadline struct {
+	w      http.ResponseWriter
+	inStep int // The bytes since the deadline was last moved.
+	wasCut atomic.Bool
+}
+
+func (d *bodyDeadline) advance(bytes int) {
+	d.inStep += bytes
+	if d.inStep < writeStep {
+		return
+	}
+	d.inStep = 0
+	_ = http.NewResponseController(d.w).SetReadDeadline(time.Now().Add(uploadLimit))
+	if d.wasCut.Load() { // The new deadline must not undo that.
+		d.cut()
+	}
+}
+
+// cut makes a read that waits for the client fail.
+func (d *bodyDeadline) cut() {
+	d.wasCut.Store(true)
+	_ = http.NewResponseController(d.w).SetReadDeadline(time.Unix(1, 0))
+}
 
 func bodyError(err error) error {
 	switch {

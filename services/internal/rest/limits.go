@@ -17,8 +17,8 @@ const (
 	maxNumber = 1<<53 - 1
 	maxTTL    = 100 * 365 * 24 * time.Hour
 
-	uploadLimit = time.Minute // For a request's body to arrive.
-	writeLimit  = time.Minute // For a client to accept one chunk.
+	uploadLimit = time.Minute // For each writeStep of a request's body to arrive.
+	writeLimit  = time.Minute // For a client to accept each writeStep of a response.
 	// revokedGrace is how long a stalled client keeps its connection after its credential has ended.
 	revokedGrace = time.Second
 

@@ -44,13 +44,16 @@ func (o *output) write(flush bool, parts ...[]byte) error {
 	pool, share := o.x.server.opts.Memory, &o.x.memory
 	charged := share.Held() > 0
 	if charged {
-		pool.Arriving(share, func() { o.stalled.Reset(0) }) // Unlike o.cut, this never blocks.
+		pool.Arriving(share, func() { time.AfterFunc(0, o.cut) }) // Unlike o.cut, this never blocks.
 		defer pool.Release(share)
 	}
 	for _, part := range parts {
 		for step := range slices.Chunk(part, writeStep) {
 			if _, err := o.x.w.Write(step); err != nil {
 				return err
+			}
+			if len(step) == writeStep {
+				o.stalled.Reset(writeLimit)
 			}
 			if charged {
 				share.Advance()

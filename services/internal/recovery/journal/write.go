@@ -40,7 +40,7 @@ func write(ctx context.Context, cat *catalog.Catalog, store *tiering.Store, chec
 }
 
 func putPart(ctx context.Context, b bucket.Bucket, name string, p part) error {
-	ctx, cancel := context.WithTimeout(ctx, putTimeout)
+	ctx, cancel := tiering.WithStallTimeout(ctx, putTimeout)
 	defer cancel()
 	data := p.encode(name)
 	var puts errgroup.Group

@@ -43,7 +43,7 @@ type Options struct {
 const (
 	// settle is the least time between two passes, and firstRetry the first pause after a failure.
 	settle, firstRetry = 200 * time.Millisecond, 2 * time.Second
-	// stepTimeout bounds a few requests, and passTimeout all work on one shard or snapshot.
+	// stepTimeout bounds a few requests, and passTimeout the time without progress on one shard or snapshot.
 	stepTimeout, passTimeout = 15 * time.Second, time.Hour
 	// reportAgain is for how long further reports of the same object are dropped.
 	reportAgain = 10 * time.Second
@@ -203,7 +203,7 @@ func (s *Scrubber) mendShards(ctx context.Context) error {
 }
 
 func (s *Scrubber) mendShard(ctx context.Context, note catalog.Damage, elected bool) error {
-	ctx, cancel := context.WithTimeout(ctx, passTimeout)
+	ctx, cancel := tiering.WithStallTimeout(ctx, passTimeout)
 	defer cancel()
 	row, err := s.opts.Catalog.Shard(ctx, note.Shard)
 	if errors.Is(err, meta.ErrNotFound) {

@@ -37,7 +37,7 @@ func (s *Scrubber) updateMetrics(ctx context.Context) error {
 
 // checkCluster is the controller's pass. It verifies one snapshot, whose result causes the next pass.
 func (s *Scrubber) checkCluster(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, passTimeout)
+	ctx, cancel := tiering.WithStallTimeout(ctx, passTimeout)
 	defer cancel()
 	if elected, err := s.opts.Elected(ctx); err != nil || !elected {
 		return err

@@ -110,7 +110,7 @@ func (r *round) queueMerge() {
 
 // uploadMerge uploads the merged segment and leaves its mark to a round.
 func (a *Archiver) uploadMerge(ctx context.Context, t *Tracker) {
-	ctx, cancel := context.WithTimeout(ctx, mergeTimeout)
+	ctx, cancel := tiering.WithStallTimeout(ctx, mergeTimeout)
 	defer cancel()
 	id := t.shard.ID()
 	var err error

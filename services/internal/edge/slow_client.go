@@ -1,0 +1,56 @@
+package edge
+
+import "io"
+
+// The time limits for a request and for a response begin again after so many bytes. A slow client can therefore finish
+// a large message, and one that trickles single bytes cannot hold its memory for ever.
+const requestStep, responseStep = 32 << 10, 256 << 10
+
+// advance notes bytes that have arrived.
+func (b *body) advance(bytes int) {
+	b.inStep += bytes
+	if b.inStep < requestStep {
+		return
+	}
+	b.inStep = 0
+	if b.late.Stop() {
+		b.late.Reset(b.s.opts.Upload)
+	}
+	if b.wasCut.Load() { // The reset above must not undo that.
+		b.late.Reset(0)
+	}
+}
+
+// readInSteps fills data from a link, for a batch that has not arrived yet.
+func (t *trunk) readInSteps(data []byte) error {
+	for len(data) > 0 {
+		n, err := io.ReadAtLeast(t.conn, data, min(len(data), requestStep))
+		if err != nil {
+			return err
+		}
+		data = data[n:]
+		t.late.Reset(t.s.opts.Upload)
+	}
+	return nil
+}
+
+// Write is http.ResponseWriter's.
+func (r *replies) Write(p []byte) (written int, err error) {
+	for len(p)-written >= 2*responseStep {
+		n, err := r.ResponseWriter.Write(p[written : written+responseStep])
+		written += n
+		if err != nil {
+			return written, err
+		}
+		r.c.extend()
+	}
+	n, err := r.ResponseWriter.Write(p[written:])
+	return written + n, err
+}
+
+// extend restarts the time for the response, if that is running.
+func (c *call) extend() {
+	if c.cut != nil && c.cut.Stop() {
+		c.cut.Reset(c.s.opts.Write)
+	}
+}
