@@ -44,10 +44,10 @@ async def gateway_to(server: str) -> AsyncIterator[Gateway]:
         listener.close()
 
 
-def test_a_call_and_a_follower_outlast_a_pool_of_silent_connections(address: str, stream: varve.Stream) -> None:
+def test_a_call_and_a_follower_outlast_a_pool_of_silent_connections(address: str, name: str, stream: varve.Stream) -> None:
     async def main() -> None:
         async with gateway_to(address) as gateway, varve.aio.connect(gateway.address) as client:
-            behind = client.stream(stream.name)
+            behind = client.stream(name)
             reader = behind.read(follow=True)
             await reader.open()
             following = asyncio.ensure_future(anext(reader))
@@ -59,27 +59,27 @@ def test_a_call_and_a_follower_outlast_a_pool_of_silent_connections(address: str
     asyncio.run(main())
 
 
-def test_a_call_goes_on_to_another_server(address: str, stream: varve.Stream) -> None:
+def test_a_call_goes_on_to_another_server(address: str, name: str, stream: varve.Stream) -> None:
     async def main() -> None:
         async with (
             gateway_to(address) as first,
             gateway_to(address) as second,
             varve.aio.connect([first.address, second.address], timeout=9) as client,
         ):
-            await client.stream(stream.name).append("before")
+            await client.stream(name).append("before")
             (first if first.connections else second).first_working = 1000
-            assert (await client.stream(stream.name).append("after")).offset == 1
+            assert (await client.stream(name).append("after")).offset == 1
 
     asyncio.run(main())
 
 
-def test_a_slow_response_outlasts_the_timeout(address: str, stream: varve.Stream) -> None:
+def test_a_slow_response_outlasts_the_timeout(address: str, name: str, stream: varve.Stream) -> None:
     value = os.urandom(640 << 10)
     stream.append(value)
 
     async def main() -> None:
         async with gateway_to(address) as gateway, varve.aio.connect(gateway.address, timeout=6) as client:
             gateway.pause = 0.1
-            assert [record.value async for record in client.stream(stream.name).read()] == [value]
+            assert [record.value async for record in client.stream(name).read()] == [value]
 
     asyncio.run(main())

@@ -128,7 +128,7 @@ stream, list every group that has a position in it.`,
 		Args: cobra.MaximumNArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if len(args) == 0 {
-				return r.call(cmd, func(c *sdk.Client) error { return r.listAllGroups(cmd, c, namespace) })
+				return r.calls(cmd, func(c *sdk.Client) error { return r.listAllGroups(cmd, c, namespace) })
 			}
 			if cmd.Flags().Changed("namespace") {
 				return usage("--namespace cannot be used with a stream: write NAMESPACE/STREAM")

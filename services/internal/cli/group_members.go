@@ -57,7 +57,9 @@ func (s groupSummary) lag() string {
 // listAllGroups prints the groups of a namespace, or of all.
 func (r *remote) listAllGroups(cmd *cobra.Command, c *sdk.Client, namespace string) error {
 	var names []string
-	for g, err := range c.Groups(cmd.Context(), namespace) {
+	listing, timeout, cancel := r.listing(cmd.Context())
+	defer cancel()
+	for g, err := range paged(timeout, c.Groups(listing, namespace)) {
 		if err != nil {
 			return err
 		}
@@ -68,6 +70,8 @@ func (r *remote) listAllGroups(cmd *cobra.Command, c *sdk.Client, namespace stri
 	calls.SetLimit(describeWorkers)
 	for i, name := range names {
 		calls.Go(func() error {
+			ctx, cancel := r.bounded(ctx)
+			defer cancel()
 			g, err := c.DescribeGroup(ctx, name)
 			if groups[i] = summarizeGroup(g); errors.Is(err, sdk.ErrNotFound) {
 				return nil // It was deleted in the meantime.

@@ -293,10 +293,15 @@ func (r *recordReader) readStream(ctx context.Context) error {
 
 // bounded returns the context of a single call.
 func (r *recordReader) bounded(ctx context.Context) (context.Context, context.CancelFunc) {
+	return r.timeouts().bounded(ctx)
+}
+
+// timeouts returns the time limit of the reader's calls. A follower has none.
+func (r *recordReader) timeouts() *remote {
 	if r.flags.follow {
-		return context.WithCancel(ctx)
+		return &remote{}
 	}
-	return (&remote{wait: r.flags.patience}).bounded(ctx)
+	return &remote{wait: r.flags.patience}
 }
 
 // options returns the options of a read, except for its start.

@@ -50,11 +50,11 @@ func (r *recordReader) awaitStream(ctx context.Context) error {
 // matches returns the streams that have the prefix, by name. If there are none, it fails unless
 // mayBeEmpty is set.
 func (r *recordReader) matches(ctx context.Context, mayBeEmpty bool) ([]*sdk.Stream, error) {
-	ctx, cancel := r.bounded(ctx)
+	ctx, timeout, cancel := r.timeouts().listing(ctx)
 	defer cancel()
 	var streams []*sdk.Stream
 	namespace, prefix, _ := strings.Cut(r.name, "/")
-	for s, err := range r.client.Streams(ctx, namespace, prefix) {
+	for s, err := range paged(timeout, r.client.Streams(ctx, namespace, prefix)) {
 		if errors.Is(err, sdk.ErrNotFound) {
 			break
 		} else if err != nil {
