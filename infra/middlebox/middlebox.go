@@ -1,5 +1,3 @@
-// Package middlebox stands for a gateway in tests. It can slow connections down, or forget them: they then accept
-// all bytes and pass none. Its connections are in memory, so it works in simulated time.
 package middlebox
 
 import (

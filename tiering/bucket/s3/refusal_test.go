@@ -96,7 +96,7 @@ func TestFirstAttemptDoesNotWaitForOtherCalls(t *testing.T) {
 	for range 1000 {
 		c.limiter.Reserve()
 	}
-	if err := c.do(t.Context(), "PutObject", time.Minute, func(context.Context) error { return nil }); err != nil {
+	if err := c.do(t.Context(), "PutObject", 0, func(context.Context) error { return nil }); err != nil {
 		t.Fatalf("a call behind 1000 others = %v, want nil", err)
 	}
 }

@@ -46,7 +46,7 @@ func TestTheSDKKeepsIdleConnectionsAndReplacesSilentOnes(t *testing.T) {
 				if proxied {
 					dial = throughHTTP1(c)
 				}
-				var retries, read, worked, watched, produced atomic.Int32
+				var retries, read, consumed, worked, watched, produced atomic.Int32
 				client := c.SDK(sdk.Options{DialContext: box.Before(dial), Events: sdk.Events{Retry: func(error, time.Duration) { retries.Add(1) }}})
 				var users sync.WaitGroup
 				defer users.Wait()
@@ -76,6 +76,13 @@ func TestTheSDKKeepsIdleConnectionsAndReplacesSilentOnes(t *testing.T) {
 						return nil
 					})
 				})
+				users.Go(func() {
+					for record, err := range client.Group("app/log", "readers").Records(ctx) {
+						if err == nil {
+							consumed.Store(int32(record.Offset) + 1) // A member that joins again may repeat records.
+						}
+					}
+				})
 				producer := client.Producer("app/log")
 				write := func(round int32) {
 					users.Go(func() { _, _ = table.Put(ctx, "k", []byte("v")) })
@@ -85,7 +92,7 @@ func TestTheSDKKeepsIdleConnectionsAndReplacesSilentOnes(t *testing.T) {
 						}
 					})
 					c.Advance(30 * time.Second)
-					for name, got := range map[string]*atomic.Int32{"producer": &produced, "reader": &read, "watch": &watched} {
+					for name, got := range map[string]*atomic.Int32{"producer": &produced, "reader": &read, "group": &consumed, "watch": &watched} {
 						if got.Load() != round {
 							t.Fatalf("the %s has %d records, want %d", name, got.Load(), round)
 						}
