@@ -82,6 +82,7 @@ func startEmbedded(c *embed.Config) (running, error) {
 		}
 		direct := t.Clone()
 		direct.Proxy = nil
+		direct.ResponseHeaderTimeout = answerTimeout
 		transports = append(transports, direct)
 		redirect(e.Server, t, direct)
 	}
