@@ -20,13 +20,14 @@ const (
 	slowRewrite = 8 << 20
 )
 
-// defragment rewrites the member's file. Its broker cannot use the catalog meanwhile.
+// defragment rewrites the member's file. Its broker uses the other members meanwhile, if there are any.
 func (s *Store) defragment() error {
 	need := s.server.Backend().SizeInUse() + workingSpace
 	if free, err := freeSpace(s.opt.Dir); err == nil && free < need {
 		return meta.Errorf(meta.ErrExhausted, "catalog: defragmenting needs %d MiB on the disk of %s: free some space there", need>>20, s.opt.Dir)
 	}
-	s.yieldTo(s.connectedVoters()) // A leader would still send heartbeats, but serve no lease.
+	resume := s.stepAside()
+	defer resume()
 	if err := s.server.Defragment(); err != nil {
 		return meta.Errorf(meta.ErrUnavailable, "catalog: defragment: %w", err)
 	}
@@ -59,7 +60,7 @@ func (s *Store) inTurn(ctx context.Context, rewrite func() error) error {
 func (s *Store) endTurn() {
 	ctx, cancel := context.WithTimeout(s.ctx, time.Minute)
 	defer cancel()
-	if _, _, _, err := s.Get(ctx, "level"); err == nil {
+	if err := s.server.LinearizableReadNotify(ctx); err == nil {
 		_, _ = s.server.LeaseRevoke(ctx, &pb.LeaseRevokeRequest{ID: defragmentLease})
 	}
 }

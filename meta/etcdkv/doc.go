@@ -59,9 +59,16 @@
 // # A full disk
 //
 // etcd cannot continue after a failed write. With [Options.ReserveBytes], the blocks of its data file and
-// of its next log files are allocated ahead, and the file member/reserve holds more. While a member draws
-// on that file, all stores of the catalog refuse new keys. When it is used up, the member waits before its
-// next snapshot or log file until there is space. Defragmentation starts only if the copy fits.
+// of its next log files are allocated ahead, and the file member/reserve holds more. A member that draws
+// on that file is full. All stores refuse new keys while the members that are neither full nor down are no
+// majority. When the file is used up, the member waits until there is space, and then catches up.
+// Defragmentation starts only if the copy fits.
+//
+// # Routes
+//
+// A store without a member spreads its calls over the members that answer its probes (remote.go). When one
+// falls behind, reads, renewals and watches move to another, and writes end with an unknown outcome (route.go).
+// A store whose own member is full or defragments uses the others in the same way (detour.go).
 //
 // # Batches
 //
@@ -71,8 +78,8 @@
 //
 // # Concurrency
 //
-// A [Store] is safe for concurrent use. Its goroutines (etcd's, one for
-// maintenance, one for the disk, one a watch) end before Close returns. After a failure they,
+// A [Store] is safe for concurrent use. Its goroutines (etcd's, those for
+// maintenance, the disk and probes, one a watch) end before Close returns. After a failure they,
 // and calls under way, may wait for etcd's locks until the process exits.
 //
 // Applications do not need this package; they use package sdk.

@@ -1,7 +1,6 @@
 package etcdkv
 
 import (
-	"context"
 	"reflect"
 	"sync"
 
@@ -35,11 +34,6 @@ func Kill(s *Store) { s.server.HardStop() }
 // InTurn runs a function in place of a rewrite of the file.
 var InTurn = (*Store).inTurn
 
-// TakeLeadership makes the member the leader.
-func TakeLeadership(ctx context.Context, s *Store) error {
-	return s.server.MoveLeader(ctx, s.server.Lead(), uint64(s.server.MemberID()))
-}
-
 // Defragment rewrites the data file.
 var Defragment = (*Store).defragment
 
@@ -61,4 +55,22 @@ func Rewrites(s *Store) bool {
 	}
 	lock.RUnlock()
 	return false
+}
+
+// CutOff drops all Raft messages to and from the member.
+func CutOff(s *Store) (heal func()) {
+	s.server.PauseSending()
+	return s.server.ResumeSending
+}
+
+// RemotesInUse counts the members in other processes that are not set aside.
+func RemotesInUse(s *Store) (n int) {
+	s.remotes.mu.Lock()
+	defer s.remotes.mu.Unlock()
+	for _, m := range s.remotes.members {
+		if m.route != nil {
+			n++
+		}
+	}
+	return n
 }

@@ -25,7 +25,7 @@ type smallDisk struct {
 // onSmallDisk runs a test if this process may mount a file system.
 func onSmallDisk(t *testing.T, test func(smallDisk, etcdkv.Options)) {
 	dir := t.TempDir()
-	if err := unix.Mount("tmpfs", dir, "tmpfs", 0, "size=32m"); err != nil {
+	if err := unix.Mount("tmpfs", dir, "tmpfs", 0, "size=48m"); err != nil {
 		t.Logf("this test needs the right to mount a file system: %v", err)
 		return
 	}
@@ -117,7 +117,7 @@ func TestMemberWaitsWhenItsReserveIsUsedUp(t *testing.T) {
 	})
 }
 
-func TestFullDiskOfOneMemberRefusesNewKeysEverywhere(t *testing.T) {
+func TestFullDiskOfOneOfTwoMembersRefusesNewKeysEverywhere(t *testing.T) {
 	t.Parallel()
 	onSmallDisk(t, func(d smallDisk, small etcdkv.Options) {
 		urls := free(t, 4)
@@ -149,33 +149,59 @@ func TestFullDiskOfOneMemberRefusesNewKeysEverywhere(t *testing.T) {
 func TestALeaderWhoseReserveIsUsedUpLetsTheOthersGoOn(t *testing.T) {
 	// It does not run beside the tests that start processes, which hold the sockets of this one for a moment.
 	onSmallDisk(t, func(d smallDisk, small etcdkv.Options) {
-		urls := free(t, 6)
 		small.ReserveBytes = 1 << 20
-		var stores [3]*etcdkv.Store
-		var errs [3]error
-		var starts sync.WaitGroup
-		for i, opt := range []etcdkv.Options{small, options(t.TempDir()), options(t.TempDir())} {
-			opt.Name, opt.Tick = fmt.Sprint("m", i), 50*time.Millisecond
-			opt.Network = &etcdkv.Network{ListenClients: urls[i], ListenPeers: urls[3+i], Members: map[string]string{"m0": urls[3], "m1": urls[4], "m2": urls[5]}}
-			starts.Go(func() { stores[i], errs[i] = etcdkv.Open(t.Context(), opt) })
-		}
-		starts.Wait()
-		if err := errors.Join(errs[:]...); err != nil {
-			t.Fatal(err)
-		}
-		for _, s := range stores {
-			t.Cleanup(func() { _ = s.Close() })
-		}
+		members, client := openThree(t, small)
 		defer d.empty(t)
-		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
-		defer cancel()
-		_ = etcdkv.TakeLeadership(ctx, stores[0]) // The other members must continue under any leader.
-		for err := error(nil); err == nil; {
-			d.fill()
-			ctx, cancel := context.WithTimeout(t.Context(), 3*time.Second)
-			err = rewrite(ctx, stores[0], 50<<10)
-			cancel()
+		create := func(s *etcdkv.Store, bytes int) {
+			t.Helper()
+			if err := acrossElections(func() error {
+				_, err := s.Commit(t.Context(), catalog.Transaction{Grows: true, Then: []catalog.Op{{Key: "new", Value: make([]byte, bytes)}}})
+				return err
+			}); err != nil {
+				t.Fatalf("creating a key while one disk of three is full: %v", err)
+			}
 		}
-		awaitCreation(t, stores[1], nil)
+		keepsServing(t, members[0], func() {
+			d.fill()
+			waitUntil(t, "the full member has stepped aside", func() bool { return !members[0].Leads() && etcdkv.RemotesInUse(members[0]) == 2 })
+			waitUntil(t, "the reserve is used up", func() bool {
+				d.fill()
+				create(members[0], 20<<10)
+				return etcdkv.RemotesInUse(client) == 2
+			})
+		})
+		for range 400 { // After these, the member needs a copy of the data file.
+			for _, s := range append(members, client) {
+				create(s, 0)
+			}
+		}
+		d.empty(t)
+		waitUntil(t, "the member has caught up", func() bool { return etcdkv.RemotesInUse(members[0]) == 0 && etcdkv.RemotesInUse(client) == 3 })
+		create(members[0], 0)
+	})
+}
+
+func TestNewKeysNeedAMajorityThatIsNeitherFullNorDown(t *testing.T) {
+	onSmallDisk(t, func(first smallDisk, firstOptions etcdkv.Options) {
+		onSmallDisk(t, func(second smallDisk, secondOptions etcdkv.Options) {
+			members, client := openThree(t, firstOptions, secondOptions)
+			everywhere := func(want error) {
+				t.Helper()
+				for _, s := range []*etcdkv.Store{members[0], members[2], client} {
+					awaitCreation(t, s, want)
+				}
+			}
+			first.fill()
+			second.fill()
+			everywhere(meta.ErrExhausted)
+			second.empty(t)
+			everywhere(nil)
+			if err := members[1].Close(); err != nil {
+				t.Fatal(err)
+			}
+			everywhere(meta.ErrExhausted)
+			first.empty(t)
+			everywhere(nil)
+		})
 	})
 }

@@ -112,3 +112,21 @@ func (s *Store) yieldTo(members []*membership.Member) {
 		s.opt.Log.Warn("this member still leads the catalog", "error", err)
 	}
 }
+
+// yieldWhenStuck gives up the leadership whenever the member has applied none of its committed entries for an election
+// timeout. Such a leader still sends heartbeats, but renews no lease for the other members.
+func (s *Store) yieldWhenStuck() {
+	var applied uint64
+	for progressed := time.Now(); s.ctx.Err() == nil; pause(s.ctx, viewEvery) {
+		before := applied
+		applied = s.server.AppliedIndex()
+		if !s.Leads() || applied > before || applied >= s.server.CommittedIndex() {
+			progressed = time.Now()
+			continue
+		}
+		if time.Since(progressed) >= max(s.opt.ElectionTimeout, time.Second) {
+			s.yieldTo(s.connectedVoters())
+			pause(s.ctx, resignEvery)
+		}
+	}
+}

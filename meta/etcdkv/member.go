@@ -61,7 +61,9 @@ func (s *Store) Members(ctx context.Context) ([]catalog.Keeper, error) {
 func (s *Store) list(ctx context.Context) ([]*etcdserverpb.Member, error) {
 	quick, cancel := context.WithTimeout(ctx, lookTimeout)
 	defer cancel()
-	r, err := s.client.MemberList(quick)
+	r, err := ask(quick, s, func(ctx context.Context, c *clientv3.Client) (*clientv3.MemberListResponse, error) {
+		return c.MemberList(ctx)
+	})
 	if err != nil && ctx.Err() == nil {
 		r, err = s.client.MemberList(ctx, clientv3.WithSerializable())
 	}
@@ -136,7 +138,9 @@ func (s *Store) AddMember(ctx context.Context, peer string) error {
 		return meta.Invalidf("the catalog has %d members, and more would only make it slower: start the broker with --catalog-endpoints, it needs no member of its own", len(all))
 	}
 	return reconfigure(ctx, func() error {
-		_, err := s.client.MemberAddAsLearner(ctx, []string{peer})
+		_, err := sendOnce(ctx, s, func(ctx context.Context, c *clientv3.Client) (*clientv3.MemberAddResponse, error) {
+			return c.MemberAddAsLearner(ctx, []string{peer})
+		})
 		return err
 	})
 }
@@ -178,7 +182,9 @@ func (s *Store) RemoveMember(ctx context.Context, name string, running bool) err
 	for _, m := range list {
 		if m.Name == name || slices.Contains(m.PeerURLs, name) {
 			return reconfigure(ctx, func() error {
-				_, err := s.client.MemberRemove(ctx, m.ID)
+				_, err := sendOnce(ctx, s, func(ctx context.Context, c *clientv3.Client) (*clientv3.MemberRemoveResponse, error) {
+					return c.MemberRemove(ctx, m.ID)
+				})
 				return err
 			})
 		}

@@ -11,14 +11,12 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
-	"sync"
 	"time"
 
 	"go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.etcd.io/etcd/server/v3/embed"
 	"go.uber.org/zap"
-	"google.golang.org/grpc"
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
@@ -166,23 +164,15 @@ type ConnectOptions struct {
 // operations and catalog.MaxRequestBytes. meta.ErrUnavailable when none answers.
 func Connect(ctx context.Context, opt ConnectOptions) (*Store, error) {
 	set(&opt.Timeout, 10*time.Second)
-	names := new(sync.Map)
-	expected := func(address string) string {
-		name, _ := names.Load(address)
-		text, _ := name.(string) // Until the members have been listed, any broker is accepted.
-		return text
-	}
-	client, err := clientv3.New(secureClient(clientv3.Config{
-		Endpoints: opt.Endpoints, TLS: opt.TLS, Logger: zap.NewNop(), DialTimeout: opt.Timeout,
-		DialKeepAliveTime: 10 * time.Second, DialKeepAliveTimeout: 5 * time.Second,
-		MaxCallSendMsgSize: maxRequest,
-		DialOptions:        []grpc.DialOption{grpc.WithDisableServiceConfig()},
-	}, opt.Security, expected))
+	s := newStore(Options{Prefix: opt.Prefix}.withDefaults(), nil, &failure{done: make(chan struct{})})
+	s.tls, s.told, s.security = opt.TLS, opt.Endpoints, opt.Security
+	client, err := clientv3.New(s.clientConfig(opt.Endpoints...))
 	if err != nil {
 		return nil, meta.Errorf(meta.ErrUnavailable, "catalog at %q: %w", opt.Endpoints, err)
 	}
-	s := newStore(Options{Prefix: opt.Prefix}.withDefaults(), client, &failure{done: make(chan struct{})})
-	s.tls, s.told, s.security, s.names = opt.TLS, opt.Endpoints, opt.Security, names
+	s.client = client
+	s.remotes.use(clientEndpoints(s.security, opt.Endpoints))
+	s.wg.Go(s.probeRemotes)
 	first, cancel := context.WithTimeout(ctx, opt.Timeout)
 	defer cancel()
 	_, _, _, err = s.Get(first, "cluster")
@@ -225,13 +215,11 @@ func dialOnce(ctx context.Context, address string, security Security) (net.Conn,
 // follow looks now and then who the members are, as those that were named may all be
 // replaced while this process runs.
 func (s *Store) follow() {
-	for {
-		select {
-		case <-time.After(s.opt.MaintainEvery):
-			_, _ = s.list(s.ctx) // the next time, if not now
-		case <-s.ctx.Done():
-			return
-		}
+	for s.ctx.Err() == nil {
+		ctx, cancel := context.WithTimeout(s.ctx, s.opt.MaintainEvery)
+		_, _ = s.list(ctx) // the next time, if not now
+		<-ctx.Done()
+		cancel()
 	}
 }
 
@@ -253,5 +241,7 @@ func (s *Store) heed(all []*etcdserverpb.Member) {
 	}
 	urls = clientEndpoints(s.security, urls)
 	slices.Sort(urls)
-	s.client.SetEndpoints(slices.Compact(urls)...)
+	urls = slices.Compact(urls)
+	s.client.SetEndpoints(urls...)
+	s.remotes.use(urls)
 }

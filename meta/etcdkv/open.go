@@ -42,8 +42,8 @@ type Store struct {
 	told   []string    // endpoints that a client was given
 	failed *failure
 
-	security Security  // nil if etcd makes its own connections
-	names    *sync.Map // for a client: the members' names by the HOST:PORT of their client ports
+	security Security // nil if etcd makes its own connections
+	names    sync.Map // the members' names by the HOST:PORT of their client ports
 
 	ctx    context.Context // ends with Close, or when etcd fails
 	cancel context.CancelCauseFunc
@@ -52,18 +52,20 @@ type Store struct {
 	remote remoteSpace
 	unseen atomic.Int64 // bytes written since the size in use was last looked at
 
-	view atomic.Pointer[memberView]
-	raft consensus
+	view    atomic.Pointer[memberView]
+	raft    consensus
+	remotes remotes
+	detour  detour
 
 	reserve *reserve // nil without one
-	disks   otherDisks
+	disks   diskState
 
 	remoteTerm atomic.Uint64 // see knownTerm
 	askingTerm atomic.Bool
 
 	batches  batcher
 	current  atomic.Pointer[time.Time] // the member has applied all that was committed before this time
-	watched  atomic.Int64              // the highest revision that a watch has delivered
+	watched  atomic.Int64              // the highest revision that a watch, a commit or another member has returned
 	listed   atomic.Int64              // the oldest revision that listings have read since the last maintenance, or 0
 	readable atomic.Int64              // a revision that the member has reached
 
@@ -153,7 +155,13 @@ func Open(ctx context.Context, opt Options) (*Store, error) {
 		s.reserve = space
 		s.renewReserve()
 		started.Store(s)
-		s.wg.Go(s.watchDisk)
+		s.every(diskCheckEvery, (&diskWatch{Store: s}).check)
+	}
+	if opt.Network != nil {
+		s.every(viewEvery, s.steer)
+		s.every(diskCheckEvery, s.announceFullDisk)
+		s.wg.Go(s.probeRemotes)
+		s.wg.Go(s.yieldWhenStuck)
 	}
 	s.wg.Go(s.maintainLoop)
 	return s, nil
@@ -162,6 +170,7 @@ func Open(ctx context.Context, opt Options) (*Store, error) {
 func newStore(opt Options, client *clientv3.Client, f *failure) *Store {
 	s := &Store{opt: opt, client: client, failed: f, stop: func() {}, full: make(chan struct{}, 1)}
 	s.ctx, s.cancel = context.WithCancelCause(context.Background())
+	s.remotes.members = map[string]*remote{}
 	s.batches.commit, s.batches.start = s.commit, s.spawn
 	return s
 }

@@ -17,7 +17,7 @@ var errLeaderChanged = errors.New("the leader changed before the write was confi
 //
 // A member forwards a write to its leader once. If that leader is dead, etcd waits for its request timeout of
 // 7 seconds, although another one serves after one or two.
-func propose[T any](ctx context.Context, s *Store, write func(context.Context) (T, error)) (T, error) {
+func propose[T any](ctx context.Context, s *Store, write request[T]) (T, error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	term := s.knownTerm()
@@ -28,7 +28,7 @@ func propose[T any](ctx context.Context, s *Store, write func(context.Context) (
 		})
 	})
 	defer watch.Stop()
-	response, err := write(ctx)
+	response, err := sendOnce(ctx, s, write)
 	if err == nil {
 		return response, nil
 	}
@@ -54,7 +54,7 @@ func (s *Store) awaitTermAfter(ctx context.Context, term uint64) {
 
 // knownTerm returns the Raft term of the last applied entry. A store without a member knows it from its reads.
 func (s *Store) knownTerm() uint64 {
-	if s.server != nil {
+	if s.usesOwnMember() {
 		return s.server.Term()
 	}
 	return s.remoteTerm.Load()
@@ -62,13 +62,13 @@ func (s *Store) knownTerm() uint64 {
 
 // refreshTerm asks a member in another process for the term, unless another write is asking.
 func (s *Store) refreshTerm(ctx context.Context) {
-	if s.server != nil || s.askingTerm.Swap(true) {
+	if s.usesOwnMember() || s.askingTerm.Swap(true) {
 		return
 	}
 	defer s.askingTerm.Store(false)
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
-	if r, err := s.client.Get(ctx, s.opt.Prefix, clientv3.WithSerializable()); err == nil {
+	if r, err := s.get(ctx, s.opt.Prefix, clientv3.WithSerializable()); err == nil {
 		s.remoteTerm.Store(r.Header.RaftTerm)
 	}
 }

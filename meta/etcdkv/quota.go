@@ -7,12 +7,13 @@ import (
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
 )
 
-// checkQuota refuses a transaction that creates keys once the quota, and its part of the reserve, are in use, or a disk is full.
+// checkQuota refuses a transaction that creates keys once the quota, and its part of the reserve, are in use, or too many disks are full.
 func (s *Store) checkQuota(ctx context.Context, t catalog.Transaction) error {
 	if createsKeys(t) {
 		if err := s.checkDisks(ctx); err != nil {
@@ -20,7 +21,7 @@ func (s *Store) checkQuota(ctx context.Context, t catalog.Transaction) error {
 		}
 	}
 	var used, quota int64
-	if s.server != nil {
+	if s.usesOwnMember() {
 		used, quota = s.usedAfter(t), s.opt.Quota
 	} else if createsKeys(t) {
 		used, quota = s.remote.get(ctx, s)
@@ -80,7 +81,12 @@ func (r *remoteSpace) get(ctx context.Context, s *Store) (used, quota int64) {
 		r.mu.Unlock()
 		ctx, cancel := context.WithTimeout(ctx, time.Second)
 		defer cancel()
-		status, err := pb.NewMaintenanceClient(s.client.ActiveConnection()).Status(ctx, &pb.StatusRequest{})
+		status, err := ask(ctx, s, func(ctx context.Context, c *clientv3.Client) (*pb.StatusResponse, error) {
+			if c == s.client { // A detour has just ended.
+				return nil, errOtherMember
+			}
+			return pb.NewMaintenanceClient(c.ActiveConnection()).Status(ctx, &pb.StatusRequest{})
+		})
 		r.mu.Lock()
 		if err == nil { // The member reports [Options.ceiling].
 			r.used, r.quota = status.GetDbSizeInUse(), (status.GetDbSizeQuota()-8<<20)/5*4

@@ -19,10 +19,13 @@ import (
 // during which writes wait, and makes a listing quadratic. A member in this process is therefore
 // read directly. Count is not meaningful in the result.
 func (s *Store) firstKeys(ctx context.Context, from, end string, limit, revision int64) (*etcdserverpb.RangeResponse, error) {
-	if s.server == nil {
-		r, err := s.client.Get(ctx, from, clientv3.WithRange(end), clientv3.WithLimit(limit), clientv3.WithRev(revision))
+	if !s.usesOwnMember() {
+		r, err := s.get(ctx, from, clientv3.WithRange(end), clientv3.WithLimit(limit), clientv3.WithRev(revision))
 		if err == nil {
 			s.remoteTerm.Store(r.Header.RaftTerm)
+			// After a detour, no read of the member in this process may return something older.
+			s.noteWatched(r.Header.Revision)
+			readscope.Of(ctx).SetCurrent(false)
 		}
 		return (*etcdserverpb.RangeResponse)(r), err
 	}

@@ -9,7 +9,7 @@ import (
 
 // Stats describes the catalog member that runs in this process.
 type Stats struct {
-	HasLeader bool  // the member knows a leader
+	HasLeader bool  // the member knows a leader, or the members that serve in its place do
 	IsLeader  bool  // the member is the leader
 	Bytes     int64 // the size of its data file
 	UsedBytes int64 // the part of the file that is in use, which the quota limits
@@ -24,8 +24,9 @@ func (s *Store) Stats() (Stats, bool) {
 		return Stats{}, false
 	}
 	view := s.view.Load()
+	servedByOthers := !s.usesOwnMember() && s.remotes.lastFailure() == nil
 	return Stats{
-		HasLeader: s.server.Leader() != 0, IsLeader: s.Leads(),
+		HasLeader: s.server.Leader() != 0 || servedByOthers, IsLeader: s.Leads(),
 		Bytes: view.size(), UsedBytes: view.sizeInUse(), Quota: s.opt.Quota, Voters: len(view.voters),
 	}, true
 }

@@ -132,8 +132,8 @@ func (s *Store) Commit(ctx context.Context, t catalog.Transaction) (catalog.Resu
 // commit sends one transaction. If it is refused, explain has the compared keys read.
 func (s *Store) commit(ctx context.Context, t catalog.Transaction, explain bool) (catalog.Result, error) {
 	began := time.Now()
-	r, err := propose(ctx, s, func(ctx context.Context) (*clientv3.TxnResponse, error) {
-		txn := s.client.Txn(ctx).If(s.compares(t.If)...).Then(s.ops(t.Then)...)
+	r, err := propose(ctx, s, func(ctx context.Context, c *clientv3.Client) (*clientv3.TxnResponse, error) {
+		txn := c.Txn(ctx).If(s.compares(t.If)...).Then(s.ops(t.Then)...)
 		if explain {
 			txn = txn.Else(s.reads(t.If)...)
 		}
@@ -146,6 +146,7 @@ func (s *Store) commit(ctx context.Context, t catalog.Transaction, explain bool)
 		}
 		return catalog.Result{}, err
 	}
+	s.noteWatched(r.Header.Revision) // On a detour, the member in this process may not have it yet.
 	s.current.Store(&began)
 	res := catalog.Result{Applied: r.Succeeded, Revision: catalog.Revision(r.Header.Revision)}
 	if r.Succeeded {
@@ -221,8 +222,8 @@ func (s *Store) Lease(ctx context.Context, ttl time.Duration) (catalog.LeaseID, 
 		return 0, err
 	}
 	defer done()
-	r, err := propose(ctx, s, func(ctx context.Context) (*clientv3.LeaseGrantResponse, error) {
-		return s.client.Grant(ctx, int64((ttl+time.Second-1)/time.Second))
+	r, err := propose(ctx, s, func(ctx context.Context, c *clientv3.Client) (*clientv3.LeaseGrantResponse, error) {
+		return c.Grant(ctx, int64((ttl+time.Second-1)/time.Second))
 	})
 	if err != nil {
 		// A lease that was made all the same ends by itself.
@@ -238,7 +239,9 @@ func (s *Store) KeepAlive(ctx context.Context, id catalog.LeaseID) error {
 		return err
 	}
 	defer done()
-	r, err := s.client.KeepAliveOnce(ctx, clientv3.LeaseID(id))
+	r, err := ask(ctx, s, func(ctx context.Context, c *clientv3.Client) (*clientv3.LeaseKeepAliveResponse, error) {
+		return c.KeepAliveOnce(ctx, clientv3.LeaseID(id))
+	})
 	if err == nil && r.TTL <= 0 {
 		return catalog.ErrLease
 	}
@@ -252,8 +255,8 @@ func (s *Store) Revoke(ctx context.Context, id catalog.LeaseID) error {
 		return err
 	}
 	defer done()
-	_, err = propose(ctx, s, func(ctx context.Context) (*clientv3.LeaseRevokeResponse, error) {
-		return s.client.Revoke(ctx, clientv3.LeaseID(id))
+	_, err = propose(ctx, s, func(ctx context.Context, c *clientv3.Client) (*clientv3.LeaseRevokeResponse, error) {
+		return c.Revoke(ctx, clientv3.LeaseID(id))
 	})
 	return translate(err, meta.ErrUnknown)
 }

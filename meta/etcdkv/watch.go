@@ -16,6 +16,7 @@ type watch struct {
 	c      chan catalog.Changes
 	cancel context.CancelFunc
 	ended  chan struct{}
+	next   catalog.Revision // where it goes on after a move to another member
 
 	mu  sync.Mutex
 	err error
@@ -64,21 +65,28 @@ func (s *Store) Watch(ctx context.Context, prefix string, from catalog.Revision)
 		defer close(w.c)
 		defer stop()
 		defer w.cancel()
-		w.fail(s.pump(ctx, w, prefix, from))
+		w.next = from
+		_, err := ask(ctx, s, func(ctx context.Context, c *clientv3.Client) (struct{}, error) {
+			return struct{}{}, s.pump(ctx, c, w, prefix)
+		})
+		w.fail(err)
 	})
 	return w
 }
 
 // pump delivers until the watch ends, and says why it did.
-func (s *Store) pump(ctx context.Context, w *watch, prefix string, from catalog.Revision) error {
+func (s *Store) pump(ctx context.Context, c *clientv3.Client, w *watch, prefix string) error {
 	// etcd waits silently for a revision that was never reached.
-	seen := from - 1
-	now, err := s.client.Get(ctx, s.opt.Prefix, clientv3.WithKeysOnly())
+	seen := w.next - 1
+	now, err := c.Get(ctx, s.opt.Prefix, clientv3.WithKeysOnly())
 	if err != nil {
 		return translate(err, meta.ErrUnavailable)
 	}
 	if catalog.Revision(now.Header.Revision) < seen {
 		return catalog.ErrFuture
+	}
+	if w.next == 0 {
+		w.next = catalog.Revision(now.Header.Revision) + 1
 	}
 	if s.server == nil {
 		ctx = clientv3.WithRequireLeader(ctx) // a member cut off from the others ends the watch
@@ -92,7 +100,7 @@ func (s *Store) pump(ctx context.Context, w *watch, prefix string, from catalog.
 		defer t.Stop()
 		look = t.C
 	}
-	events := s.client.Watch(ctx, s.opt.Prefix+prefix, clientv3.WithPrefix(), clientv3.WithRev(int64(from)), clientv3.WithProgressNotify())
+	events := c.Watch(ctx, s.opt.Prefix+prefix, clientv3.WithPrefix(), clientv3.WithRev(int64(w.next)), clientv3.WithProgressNotify())
 	for {
 		var r clientv3.WatchResponse
 		var ok bool
@@ -118,7 +126,10 @@ func (s *Store) pump(ctx context.Context, w *watch, prefix string, from catalog.
 		case catalog.Revision(r.Header.Revision) < seen:
 			return catalog.ErrFuture
 		}
-		if r.IsProgressNotify() || len(r.Events) == 0 {
+		if r.IsProgressNotify() {
+			w.next = max(w.next, catalog.Revision(r.Header.Revision)+1)
+		}
+		if len(r.Events) == 0 {
 			continue
 		}
 		ch := catalog.Changes{Revision: catalog.Revision(r.Header.Revision)}
@@ -137,6 +148,7 @@ func (s *Store) pump(ctx context.Context, w *watch, prefix string, from catalog.
 		s.noteWatched(int64(seen))
 		select {
 		case w.c <- ch:
+			w.next = seen + 1
 		case <-ctx.Done():
 			return ctx.Err()
 		}
@@ -152,6 +164,6 @@ const rewindEvery = 5 * time.Second
 func (s *Store) rewound(ctx context.Context, seen catalog.Revision) bool {
 	ctx, cancel := context.WithTimeout(ctx, rewindEvery)
 	defer cancel()
-	now, err := s.client.Get(ctx, s.opt.Prefix, clientv3.WithKeysOnly())
+	now, err := s.get(ctx, s.opt.Prefix, clientv3.WithKeysOnly())
 	return err == nil && catalog.Revision(now.Header.Revision) < seen
 }

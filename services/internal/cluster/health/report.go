@@ -128,7 +128,7 @@ func (m *Monitor) problems() []problem.Problem {
 		add(problem.BucketUnverified, err.Error())
 	}
 	if m.opts.CatalogDiskFull != nil && m.opts.CatalogDiskFull() {
-		add(problem.CatalogDiskFull, "the catalog's disk is full, so new streams are refused: free some space, or enlarge the volume")
+		add(problem.CatalogDiskFull, "the catalog's disk is full: free some space, or enlarge the volume")
 	}
 	if text := m.opts.Broker.Journal().Problem(); text != "" {
 		add(problem.JournalBehind, text)

@@ -1,0 +1,160 @@
+package etcdkv_test
+
+import (
+	"context"
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/meta/etcdkv"
+)
+
+// keepsServing checks that a store keeps a lease, reads, writes and watches after a fault has begun.
+func keepsServing(t *testing.T, s *etcdkv.Store, fault func()) {
+	t.Helper()
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	var lease catalog.LeaseID
+	var from catalog.Revision
+	must := func(what string, call func() error) {
+		t.Helper()
+		if err := acrossElections(call); err != nil {
+			t.Fatalf("%s: %v", what, err)
+		}
+	}
+	read := func() (err error) {
+		_, _, from, err = s.Get(ctx, "k")
+		return err
+	}
+	must("reading", read)
+	must("making a lease", func() (err error) {
+		lease, err = s.Lease(ctx, 4*time.Second)
+		return err
+	})
+	watches := make([]catalog.Watch, 20) // Every member gets some.
+	for i := range watches {
+		watches[i] = s.Watch(ctx, "served/", from+1)
+		defer watches[i].Close()
+	}
+	for round := range 20 {
+		if round == 1 {
+			fault()
+			began := time.Now()
+			defer func() { t.Logf("the rounds under the fault took %v", time.Since(began)) }()
+		}
+		key := fmt.Sprint("served/", round)
+		must("renewing the lease", func() error { return s.KeepAlive(ctx, lease) })
+		must("reading", read)
+		must("creating a key", func() error {
+			_, err := s.Commit(ctx, catalog.Transaction{If: []catalog.Compare{{Key: key, Kind: catalog.CompareMod}}, Then: []catalog.Op{{Key: key}}})
+			return err
+		})
+		for _, w := range watches {
+			if got := <-w.C(); len(got.Events) != 1 || got.Events[0].KV.Key != key {
+				t.Fatalf("a watch delivered %+v (error: %v), want only %s", got, w.Err(), key)
+			}
+		}
+	}
+}
+
+// openThree starts three members with the default timers. Options may be given for the first ones. Member 0 leads.
+func openThree(t *testing.T, opts ...etcdkv.Options) (members []*etcdkv.Store, client *etcdkv.Store) {
+	t.Helper()
+	urls := free(t, 6)
+	members = make([]*etcdkv.Store, 3)
+	started := make(chan error, len(members))
+	for len(opts) < len(members) {
+		opts = append(opts, options(t.TempDir()))
+	}
+	for i, opt := range opts {
+		named := founder(urls, i, opt.Dir)
+		opt.Name, opt.Network, opt.Tick = named.Name, named.Network, 0
+		go func() {
+			s, err := etcdkv.Open(t.Context(), opt)
+			if err == nil {
+				members[i] = s
+				t.Cleanup(func() { _ = s.Close() })
+			}
+			started <- err
+		}()
+	}
+	for range members {
+		if err := <-started; err != nil {
+			t.Fatal(err)
+		}
+	}
+	makeLeader(t, members, members[0])
+	client, err := etcdkv.Connect(t.Context(), etcdkv.ConnectOptions{Endpoints: urls[:1]})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = client.Close() })
+	waitUntil(t, "the client uses all members", func() bool { return etcdkv.RemotesInUse(client) == 3 })
+	return members, client
+}
+
+// slowDown lets a member write to its data file only every two seconds.
+func slowDown(s *etcdkv.Store) (heal func()) {
+	healed, ended := make(chan struct{}), make(chan struct{})
+	go func() {
+		defer close(ended)
+		for {
+			release := etcdkv.StallDataFile(s)
+			select {
+			case <-time.After(2 * time.Second):
+				release()
+			case <-healed:
+				release()
+				return
+			}
+		}
+	}()
+	return func() {
+		close(healed)
+		<-ended
+	}
+}
+
+func TestAClientAvoidsAMemberThatHalfWorks(t *testing.T) {
+	for _, c := range []struct {
+		name   string
+		victim int
+		fault  func(*etcdkv.Store) (heal func())
+	}{
+		// A member also applies nothing while it defragments or receives a copy.
+		{"stalled follower", 1, etcdkv.StallDataFile},
+		{"stalled leader", 0, etcdkv.StallDataFile},
+		{"slow follower", 1, slowDown},
+		{"cut off follower", 1, etcdkv.CutOff},
+		{"cut off leader", 0, etcdkv.CutOff},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			t.Parallel()
+			members, client := openThree(t)
+			func() {
+				heal := func() {}
+				defer func() { heal() }()
+				keepsServing(t, client, func() { heal = c.fault(members[c.victim]) })
+			}()
+			waitUntil(t, "the member is used again", func() bool { return etcdkv.RemotesInUse(client) == 3 })
+		})
+	}
+}
+
+func TestAStoreServesWhileItsMemberDefragments(t *testing.T) {
+	members, _ := openThree(t)
+	release := func() {}
+	defer func() { release() }()
+	done := make(chan error, 1)
+	keepsServing(t, members[0], func() {
+		release = etcdkv.StallDataFile(members[0])
+		go func() { done <- etcdkv.Defragment(members[0]) }()
+		waitUntil(t, "the rewrite has begun", func() bool { return etcdkv.Rewrites(members[0]) })
+	})
+	release()
+	if err := <-done; err != nil {
+		t.Fatal(err)
+	}
+	waitUntil(t, "the store uses its own member again", func() bool { return etcdkv.RemotesInUse(members[0]) == 0 })
+}
