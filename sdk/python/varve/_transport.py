@@ -196,8 +196,9 @@ class Connection:
         url = self.urls[self.turn % len(self.urls)]
         if leader:
             url, headers["Varve-Cluster"] = leader.url, leader.cluster
+        data = limit.watched(body)
         try:
-            async with session.post(f"{url}/varve.v1.{method}", data=limit.watched(body), headers=headers, allow_redirects=False) as r:
+            async with session.post(f"{url}/varve.v1.{method}", data=data, headers=headers, allow_redirects=False) as r:
                 chunks = []
                 async for chunk in r.content.iter_any():
                     chunks.append(chunk)
