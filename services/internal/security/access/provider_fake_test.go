@@ -24,6 +24,7 @@ import (
 	"github.com/golang-jwt/jwt/v5"
 
 	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/services/internal/cluster/problem"
 	"github.com/varve-io/varve/services/internal/security/oidc"
 )
 
@@ -193,7 +194,7 @@ func says(t *testing.T, err error, want string) {
 func (b signInBroker) problemAfter(d time.Duration) error {
 	time.Sleep(d)
 	if problems := b.SignInProblems(); problems != nil {
-		return errors.New(strings.Join(problems, "\n"))
+		return errors.New(strings.Join(problem.Texts(problems), "\n"))
 	}
 	return nil
 }
