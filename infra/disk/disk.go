@@ -12,6 +12,7 @@ import (
 	"strings"
 	"sync"
 	"syscall"
+	"time"
 )
 
 // Build compiles the program that serves disks into dir and returns its path. It must
@@ -93,7 +94,10 @@ func (d *Disk) Fail(c Call) error { return d.order("fail %s", c) }
 // Fill leaves no room: writes that need any fail with ENOSPC until [Disk.Heal].
 func (d *Disk) Fill() error { return d.order("fill") }
 
-// Heal ends Fail and Fill.
+// DelaySyncs makes every sync take some time until [Disk.Heal], which also ends those that wait.
+func (d *Disk) DelaySyncs(by time.Duration) error { return d.order("delay %s", by) }
+
+// Heal ends Fail, Fill and DelaySyncs.
 func (d *Disk) Heal() error { return d.order("heal") }
 
 // Close takes the disk away with all that is on it. A second call does nothing.

@@ -39,6 +39,8 @@ type Trouble struct {
 	// With 100 these are the 50th, the 150th and so on. Disturb does not reset the count.
 	SlowEvery int
 	SlowDelay time.Duration
+
+	Deny bool // All requests are answered with 403.
 }
 
 // Request is one that was asked. Its verb is the HTTP method, or what that stands for: COPY;
@@ -112,6 +114,10 @@ func (f *Front) passes(w http.ResponseWriter, r *http.Request, slow bool) bool {
 	select {
 	case <-time.After(t.Delay):
 	case <-r.Context().Done():
+	}
+	if t.Deny {
+		http.Error(w, "<Error><Code>AccessDenied</Code><Message>This refusal was asked for.</Message></Error>", http.StatusForbidden)
+		return false
 	}
 	if t.Refuse != "" && r.Method == http.MethodPut && strings.Contains(r.URL.Path, t.Refuse) && strings.HasSuffix(r.URL.Path, ".seg") {
 		http.Error(w, "<Error><Code>InvalidRequest</Code><Message>This refusal was asked for.</Message></Error>", http.StatusBadRequest)

@@ -73,6 +73,11 @@ func steps(tests []fuzzTest, long time.Duration, count int, short bool) (all [][
 	for _, workload := range []string{"mixed", "many-streams", "cold-scan", "faults"} {
 		all = append(all, []string{"run", "./loadtest", workload})
 	}
+	overload := []string{"run", "./loadtest/chaos", "-only=overload"}
+	if short {
+		overload = append(overload, "-overload=30s")
+	}
+	all = append(all, overload)
 	times := fmt.Sprintf("-count=%d", count)
 	return append(all,
 		[]string{"run", "./infra/testrun", "-shuffle", times, "-timeout=10h"},

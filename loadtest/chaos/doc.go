@@ -29,6 +29,19 @@
 //	D13  all lose power at once: the shard waits, says for what, and is abandoned; what is lost
 //	     is what that said, to the record
 //
+// Each on a new cluster, one broker half works. The flag -victim chooses the catalog's leader, the controller
+// or a plain broker. Clients must be served within 30 seconds, status must name the broker and the part, no
+// demoted broker may lead the catalog, and the broker must return without a restart:
+//
+//	denied-bucket  the bucket refuses all its requests
+//	stalled-disk   none of its syncs ends
+//	slow-disk      each of its syncs takes a second
+//	cut-link       its link to one other broker is cut
+//	full-disk      another file fills its disk (this needs root)
+//
+// The scenario overload runs only if -only names it. For the time of -overload, 512 appends and 512 creations
+// are always in flight, and no broker may be demoted.
+//
 // Ten clients write down what they asked and what came of it: four producers that don't
 // wait, three that append on condition of the tail that they saw, one that numbers its own
 // batches and sends each until it is answered, two that follow. In the end everything is read

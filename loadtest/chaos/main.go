@@ -20,15 +20,24 @@ func main() {
 	brokers := flag.Int("brokers", 3, "how many")
 	beat := flag.Duration("beat", 2*time.Second, "how long a disturbance lasts, and the calm behind it")
 	seed := flag.Uint64("seed", rand.Uint64(), "of everything that is random")
-	only := flag.String("only", "", "scenarios to run, with commas between (default: all)")
+	only := flag.String("only", "", "scenarios to run, with commas between (default: all but overload)")
 	dir := flag.String("dir", ".stack/chaos", "where logs are kept while it runs, and after a failure")
 	varve := flag.String("varve", "", "the binary to run (default: built from this tree)")
 	fsync := flag.String("fsync", "commit", "of the brokers: commit or periodic")
 	times := flag.Int("times", 1, "how often to run the scenarios, each time on a new cluster and with the next seed")
-	small := flag.Int("small", 2000, "number of small streams beside the busy ones")
+	var o options
+	flag.IntVar(&o.smallCount, "small", 2000, "number of small streams beside the busy ones")
+	flag.StringVar(&o.victim, "victim", roleCatalogLeader, "the broker that half works: catalog-leader, controller or plain")
+	flag.DurationVar(&o.overloadFor, "overload", 10*time.Minute, "how long the scenario overload lasts")
 	flag.Parse()
 	chosen, err := choose(*only, *brokers)
-	if err != nil || flag.NArg() > 0 || *brokers < 1 || *times < 1 || *small < 0 {
+	if !slices.Contains([]string{roleCatalogLeader, roleController, rolePlain}, o.victim) {
+		err = fmt.Errorf("-victim %q: want catalog-leader, controller or plain", o.victim)
+	}
+	if o.overloadFor <= 0 {
+		err = fmt.Errorf("-overload %v: want a positive duration", o.overloadFor)
+	}
+	if err != nil || flag.NArg() > 0 || *brokers < 1 || *times < 1 || o.smallCount < 0 {
 		fmt.Fprintln(os.Stderr, "chaos:", err)
 		flag.Usage()
 		os.Exit(2)
@@ -37,7 +46,7 @@ func main() {
 	defer stop()
 	for i := range *times {
 		fmt.Printf("run %d of %d: seed %d, %d brokers\n", i+1, *times, *seed+uint64(i), *brokers)
-		ok, err := run(ctx, cluster.Setting{Programs: cluster.Programs{Varve: *varve}, Dir: *dir, Brokers: *brokers, Fsync: *fsync}, chosen, *small, *seed+uint64(i), *beat)
+		ok, err := run(ctx, cluster.Setting{Programs: cluster.Programs{Varve: *varve}, Dir: *dir, Brokers: *brokers, Fsync: *fsync}, chosen, o, *seed+uint64(i), *beat)
 		if err != nil {
 			fmt.Fprintln(os.Stderr, "chaos:", err)
 		}
@@ -53,7 +62,12 @@ func choose(names string, brokers int) (chosen []Scenario, err error) {
 	for _, s := range scenarios {
 		named := slices.Contains(wanted, s.name)
 		wanted = slices.DeleteFunc(wanted, func(w string) bool { return w == s.name })
-		if (named || names == "") && s.brokers <= brokers {
+		byDefault := names == "" && !s.onRequest
+		if byDefault && s.layout == smallDisks && os.Geteuid() != 0 {
+			fmt.Printf("%s is left out, because it needs root\n", s.name)
+			continue
+		}
+		if (named || byDefault) && s.brokers <= brokers {
 			chosen = append(chosen, s)
 		}
 	}
@@ -65,7 +79,7 @@ func choose(names string, brokers int) (chosen []Scenario, err error) {
 
 // run runs one scenario after the other and prints the table. Those that need brokers that
 // acknowledge before they sync have a cluster of their own.
-func run(ctx context.Context, s cluster.Setting, chosen []Scenario, small int, seed uint64, beat time.Duration) (ok bool, err error) {
+func run(ctx context.Context, s cluster.Setting, chosen []Scenario, o options, seed uint64, beat time.Duration) (ok bool, err error) {
 	if s.Dir, err = cluster.Emptied(s.Dir); err != nil {
 		return false, err
 	}
@@ -75,16 +89,16 @@ func run(ctx context.Context, s cluster.Setting, chosen []Scenario, small int, s
 	}
 	var all []Result
 	ok = true
-	for _, periodic := range []bool{false, true} {
-		part := slices.DeleteFunc(slices.Clone(chosen), func(s Scenario) bool { return s.periodic != periodic })
-		if len(part) == 0 || ctx.Err() != nil {
-			continue
+	for _, part := range byCluster(chosen) {
+		if ctx.Err() != nil {
+			break
 		}
 		on := s
-		if on.Dir = filepath.Join(s.Dir, "commit"); periodic {
-			on.Dir, on.Fsync = filepath.Join(s.Dir, "periodic"), "periodic"
+		on.Dir = filepath.Join(s.Dir, clusterName(part[0]))
+		if part[0].periodic {
+			on.Fsync = "periodic"
 		}
-		results, err := play(ctx, on, part, small, seed, beat)
+		results, err := play(ctx, on, part, o, seed, beat)
 		if err != nil {
 			return false, err
 		}
@@ -102,10 +116,32 @@ func run(ctx context.Context, s cluster.Setting, chosen []Scenario, small int, s
 	return false, nil
 }
 
+// clusterName names the cluster on which a scenario runs.
+func clusterName(s Scenario) string {
+	switch {
+	case s.layout != sharedCluster:
+		return s.name
+	case s.periodic:
+		return "periodic"
+	}
+	return "commit"
+}
+
+// byCluster groups consecutive scenarios that run on the same cluster.
+func byCluster(chosen []Scenario) (parts [][]Scenario) {
+	for i, s := range chosen {
+		if i == 0 || clusterName(s) != clusterName(chosen[i-1]) {
+			parts = append(parts, nil)
+		}
+		parts[len(parts)-1] = append(parts[len(parts)-1], s)
+	}
+	return parts
+}
+
 // play runs scenarios on one cluster.
-func play(ctx context.Context, on cluster.Setting, part []Scenario, small int, seed uint64, beat time.Duration) (all []Result, err error) {
+func play(ctx context.Context, on cluster.Setting, part []Scenario, o options, seed uint64, beat time.Duration) (all []Result, err error) {
 	fmt.Printf("starting a cluster with --fsync %s\n", on.Fsync)
-	c, err := newCluster(ctx, on, small)
+	c, err := newCluster(ctx, on, part[0].layout, o)
 	if err != nil {
 		return nil, err
 	}

@@ -101,6 +101,9 @@ func (c *Cluster) Run(ctx context.Context, s Scenario, seed uint64, beat time.Du
 	err = errors.Join(err, group, queue, jobs, table, bank)
 	h, unfinished := load.Finish(ctx)
 	r.Report, r.Pause, r.Err = check.Check(&h), longestPause(&h, stopped), errors.Join(err, unfinished, r.Err)
+	if s.pauseLimit > 0 && r.Pause.long() > s.pauseLimit {
+		r.Err = errors.Join(r.Err, fmt.Errorf("the longest pause exceeds %v", s.pauseLimit))
+	}
 	r.Err = errors.Join(r.Err, stage.audit(ctx, &r.Report))
 	return r
 }

@@ -21,6 +21,8 @@ type Stage struct {
 	load   *Load
 	random *rand.Rand
 	beat   time.Duration // how long a disturbance lasts, and the calm behind it
+
+	cutEnds []string // the brokers at the ends of the link that cut-link has cut
 }
 
 // A Scenario disturbs a cluster under load and leaves it whole.
@@ -30,6 +32,11 @@ type Scenario struct {
 	run     func(*Stage, context.Context) error
 	// periodic: it is about brokers that acknowledge before they sync.
 	periodic bool
+	layout   layout
+	// pauseLimit, unless zero, is the longest that a shard may accept no append.
+	pauseLimit time.Duration
+	// onRequest leaves it out unless -only names it.
+	onRequest bool
 	// alone, in place of run: it brings its own load, and says what an abandon gave up of
 	// what was acknowledged.
 	alone func(*Stage, context.Context) (h check.History, givenUp int, err error)
@@ -59,6 +66,12 @@ var scenarios = []Scenario{
 	{name: "D6", brokers: 3, run: (*Stage).twoKilled, periodic: true},
 	{name: "D7", brokers: 3, run: (*Stage).leaderForgets, periodic: true},
 	{name: "D13", brokers: 1, alone: (*Stage).allStrangers, periodic: true},
+	partialFault{"bucket", (*Stage).denyBucket}.scenario("denied-bucket", ownCluster),
+	partialFault{"disk", (*Stage).stallDisk}.scenario("stalled-disk", ownCluster),
+	partialFault{"disk", (*Stage).slowDisk}.scenario("slow-disk", ownCluster),
+	partialFault{"network", (*Stage).cutLink}.scenario("cut-link", ownCluster),
+	partialFault{"disk", (*Stage).fillDisk}.scenario("full-disk", smallDisks),
+	{name: "overload", brokers: 3, run: (*Stage).overload, layout: plainCluster, onRequest: true},
 }
 
 // rest lets the load run.

@@ -24,6 +24,7 @@ type disk struct {
 	size   int64
 	memory *vfs.Mem
 	faults *vfs.Fault
+	delay  syncDelay
 	server *fuse.Server
 }
 
@@ -52,7 +53,7 @@ func (d *disk) mount() error {
 	// its pages whenever a file's time has changed, a read beside a write could bring back
 	// the page of before, and keep that.
 	long := time.Hour
-	server, err := fs.Mount(d.dir, &node{disk: d.faults}, &fs.Options{
+	server, err := fs.Mount(d.dir, &node{disk: d.faults, delay: &d.delay}, &fs.Options{
 		EntryTimeout: &long, AttrTimeout: &long,
 		MountOptions: fuse.MountOptions{FsName: "forget", Name: "varve", DirectMount: true, MaxWrite: 1 << 20, DisableXAttrs: true, ExplicitDataCacheControl: true},
 	})
@@ -65,6 +66,7 @@ func (d *disk) mount() error {
 
 // unmount takes the disk away, also from those who still use it.
 func (d *disk) unmount() error {
+	d.delay.set(0)
 	err := unix.Unmount(d.dir, unix.MNT_FORCE|unix.MNT_DETACH)
 	if errors.Is(err, unix.EPERM) {
 		err = d.server.Unmount() // through fusermount
@@ -91,9 +93,16 @@ func (d *disk) obey(words []string) error {
 			return fmt.Errorf("%s can't fail", words[1])
 		}
 		d.faults.Fail(vfs.Rule{Kind: kind, Count: -1})
+	case len(words) == 2 && words[0] == "delay":
+		duration, err := time.ParseDuration(words[1])
+		if err != nil {
+			return err
+		}
+		d.delay.set(duration)
 	case len(words) == 1 && words[0] == "fill":
 		d.memory.SetCapacity(1)
 	case len(words) == 1 && words[0] == "heal":
+		d.delay.set(0)
 		d.faults.Heal()
 		d.memory.SetCapacity(d.size)
 	default:

@@ -10,6 +10,7 @@
 //	cut nothing|torn|all SEED    power cut
 //	fail sync|write|read         until "heal"
 //	fill                         no room, until "heal"
+//	delay DURATION               of every sync, until "heal"
 //	heal
 //
 // When its input ends it unmounts and ends.

@@ -19,7 +19,8 @@ import (
 // tree, whose path go-fuse keeps.
 type node struct {
 	fs.Inode
-	disk vfs.FS
+	disk  vfs.FS
+	delay *syncDelay
 }
 
 func (n *node) at(name string) string { return path.Join(n.Path(nil), name) }
@@ -71,7 +72,7 @@ func (n *node) child(ctx context.Context, name string, out *fuse.EntryOut) (*fs.
 	if known := n.GetChild(name); known != nil {
 		return known, 0
 	}
-	return n.NewInode(ctx, &node{disk: n.disk}, fs.StableAttr{Mode: out.Attr.Mode & syscall.S_IFMT}), 0
+	return n.NewInode(ctx, &node{disk: n.disk, delay: n.delay}, fs.StableAttr{Mode: out.Attr.Mode & syscall.S_IFMT}), 0
 }
 
 func (n *node) Lookup(ctx context.Context, name string, out *fuse.EntryOut) (*fs.Inode, syscall.Errno) {
@@ -170,6 +171,7 @@ func (n *node) Readdir(context.Context) (fs.DirStream, syscall.Errno) {
 
 // Fsync makes the names in a directory durable; files have handles for it.
 func (n *node) Fsync(ctx context.Context, f fs.FileHandle, flags uint32) syscall.Errno {
+	n.delay.wait()
 	if h, ok := f.(*handle); ok {
 		return errno(h.Sync())
 	}
