@@ -26,12 +26,13 @@ const (
 	AreaFeeds                        // the list of feeds
 	AreaFeedBacklog                  // their hibernating sources that are behind
 	AreaFitness                      // the verdict on which brokers are demoted
+	AreaSetback                      // what is known about lost changes
 )
 
 func (a Area) prefix() string {
 	return [...]string{
 		"", dirBrokers, dirShards, dirStreams, dirNamespaces, keyController, dirFeatures, keyPackWanted, dirDeadlines,
-		dirPending, keyUnconfirmed, dirDamage, dirSnapshots, keyVerified, dirFeeds, dirFeedBacklog, keyFitness,
+		dirPending, keyUnconfirmed, dirDamage, dirSnapshots, keyVerified, dirFeeds, dirFeedBacklog, keyFitness, keySetback,
 	}[a]
 }
 

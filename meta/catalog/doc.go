@@ -42,6 +42,7 @@
 //	access/...                       the version of the tokens, and the brokers' public keys
 //	controller (lease)               the election
 //	fitness                          which brokers are demoted
+//	setback                          the catalog has lost changes, see Setback
 //	clock                            the time that a broker with a verified clock reported last
 //	restoring                        the catalog is being filled from a bucket
 //	inherited                        the lineage below which nobody writes any more, on an operator's word

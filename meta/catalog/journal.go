@@ -113,6 +113,16 @@ func (c *Catalog) JournalHead(ctx context.Context) (head JournalHead, behind boo
 // WriteJournal passes the next entry to store, unless there is nothing to write. After it has returned
 // nil, the journal has every change that preceded the call. Any number of brokers may call it at once.
 func (c *Catalog) WriteJournal(ctx context.Context, checkpoint bool, store func(JournalEntry) error) error {
+	return c.writeJournal(ctx, checkpoint, 0, store)
+}
+
+// ExtendJournal is [Catalog.WriteJournal] that also writes an entry without rows, unless the journal
+// already reaches a revision. Such an entry shows how far the catalog has got.
+func (c *Catalog) ExtendJournal(ctx context.Context, reach Revision, store func(JournalEntry) error) error {
+	return c.writeJournal(ctx, false, reach, store)
+}
+
+func (c *Catalog) writeJournal(ctx context.Context, checkpoint bool, reach Revision, store func(JournalEntry) error) error {
 	changes, at, err := readAll(ctx, c.kv, dirPending)
 	if err != nil {
 		return err
@@ -126,7 +136,7 @@ func (c *Catalog) WriteJournal(ctx context.Context, checkpoint bool, store func(
 	switch {
 	case checkpoint || head.Checkpoint == 0 || slices.ContainsFunc(unsaved, needsCheckpoint):
 		err = store(JournalEntry{Revision: at, Rows: c.checkpointRows(ctx, at, &rows)})
-	case len(unsaved) > 0:
+	case len(unsaved) > 0, head.Revision < min(reach, at):
 		err = store(JournalEntry{After: head.Revision, Revision: at, Rows: pendingRows(unsaved)})
 	default:
 		return c.clearPending(ctx, changes)

@@ -16,6 +16,9 @@ import (
 func (c *claim) adopt(ctx context.Context, cat *catalog.Catalog) error {
 	ctx, cancel := context.WithTimeout(ctx, startWait)
 	defer cancel()
+	if err := c.compare(ctx); err != nil {
+		return err
+	}
 	c.bucket.Admit()
 	err := c.adoptPacks(ctx, cat)
 	for errors.Is(err, meta.ErrConflict) && ctx.Err() == nil { // Other brokers may be adopting it too.

@@ -10,6 +10,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/services/internal/recovery/outdated"
 	"github.com/varve-io/varve/services/internal/recovery/owner"
 	"github.com/varve-io/varve/services/internal/run"
 	"github.com/varve-io/varve/tiering"
@@ -32,6 +33,7 @@ type claim struct {
 	bucket  *Bucket
 	store   *tiering.Store
 	cluster catalog.Cluster
+	catalog *catalog.Catalog
 }
 
 // establish finds or writes the claim of a cluster that has never used its bucket.
@@ -116,15 +118,23 @@ func (c *claim) attach(ctx context.Context, cat *catalog.Catalog, state catalog.
 	return nil
 }
 
-// verify opens the gate if the bucket holds the cluster's claim.
+// verify opens the gate if the bucket holds the cluster's claim and, the first time, nothing newer than the catalog.
 func (c *claim) verify(ctx context.Context) error {
 	_, err := c.store.FindClaim(ctx, c.cluster.Generation)
+	if err == nil && c.bucket.gate.unverified.Load() {
+		err = c.compare(ctx)
+	}
 	if err != nil {
 		c.bucket.claimErr.Store(&err)
 		return err
 	}
 	c.bucket.Admit()
 	return nil
+}
+
+// compare fails if the catalog is older than the bucket. It reads past the gate.
+func (c *claim) compare(ctx context.Context) error {
+	return outdated.CheckBucket(ctx, c.catalog, c.bucket.meter, c.cluster.Generation)
 }
 
 // watch looks for the claim whenever the gate is closed. It stops the server if a bucket

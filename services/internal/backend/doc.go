@@ -7,6 +7,6 @@
 // writes the claim, once, when the cluster is created.
 //
 // Nothing but a claim is written to or deleted from a bucket until the claim has been found in
-// it, or after the claim was lost. The exception is a bucket that an operator adopts: it gets a root
+// it and the catalog has been compared with it, or after the claim was lost. The exception is a bucket that an operator adopts: it gets a root
 // of the packs before the claim. The package has no locks.
 package backend

@@ -82,7 +82,7 @@ func (b *Backend) joinOnce(ctx context.Context) (waitingFor string, err error) {
 			return "", err
 		}
 	}
-	c := &claim{opts: &b.opts, bucket: b.Bucket, store: b.Store, cluster: cluster}
+	c := &claim{opts: &b.opts, bucket: b.Bucket, store: b.Store, cluster: cluster, catalog: cat}
 	if !state.Claimed {
 		if err := c.establish(ctx, cat, b.alone()); errors.Is(err, errClaimPending) {
 			return "waiting for another broker to claim the bucket", err

@@ -9,7 +9,9 @@ import (
 	"github.com/varve-io/varve/meta/entry"
 	"github.com/varve-io/varve/services/internal/replica"
 	"github.com/varve-io/varve/services/internal/storage/archive"
+	"github.com/varve-io/varve/services/internal/storage/gc"
 	"github.com/varve-io/varve/services/internal/storage/upkeep"
+	"github.com/varve-io/varve/tiering"
 	"github.com/varve-io/varve/wal"
 )
 
@@ -18,7 +20,7 @@ import (
 func newArchiver(b *Broker) *archive.Archiver {
 	o := &b.opts
 	return archive.New(archive.Options{
-		Host: archiveHost{b}, Log: archiveLog{b.log, b.upkeep}, Clock: &b.expiryClock, Collector: b.gc,
+		Host: archiveHost{b}, Log: archiveLog{b.log, b.upkeep}, Clock: &b.expiryClock, Collector: archiveCollector{b.gc, b},
 		Catalog: o.Catalog, Store: o.Store, Group: o.Group, Buffers: &b.buffers, Self: b.self, Boot: b.boot,
 		Concurrency: o.UploadConcurrency, Hibernate: o.Hibernate,
 		SharedBelow: func() int64 {
@@ -46,6 +48,17 @@ func (l archiveLog) Appended() int64                    { return l.upkeep.Logged
 func (l archiveLog) UnderPressure() bool                { return l.upkeep.UnderPressure() }
 func (l archiveLog) Reclaim()                           { l.upkeep.Wake() }
 func (l archiveLog) RefreshPressure(st wal.Status) bool { return l.upkeep.RefreshPressure(st) }
+
+// archiveCollector implements [archive.Collector], and tells the journal of each manifest.
+type archiveCollector struct {
+	*gc.Collector
+	b *Broker
+}
+
+func (c archiveCollector) ManifestWritten(ctx context.Context, t gc.Term, parent, m *tiering.Manifest) {
+	c.b.journal.NoteProgress()
+	c.Collector.ManifestWritten(ctx, t, parent, m)
+}
 
 // archiveHost implements [archive.Host].
 type archiveHost struct{ b *Broker }
@@ -95,7 +108,10 @@ func (s archiveShard) Lead(ctx context.Context) error { return s.lead(ctx) }
 
 func (s archiveShard) AwaitLogged(ctx context.Context, lsn meta.LSN) error { return s.onDisk(ctx, lsn) }
 
-func (s archiveShard) Release(ctx context.Context, row catalog.ShardRow) { s.part(ctx, row) }
+func (s archiveShard) Release(ctx context.Context, row catalog.ShardRow) {
+	s.b.journal.NoteProgress()
+	s.part(ctx, row)
+}
 
 func (s archiveShard) HasPushJobs() bool {
 	s.mu.Lock()

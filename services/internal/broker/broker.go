@@ -13,6 +13,7 @@ import (
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/sdk/batch"
 	"github.com/varve-io/varve/services/internal/feed"
+	"github.com/varve-io/varve/services/internal/recovery/outdated"
 	"github.com/varve-io/varve/services/internal/replica"
 	"github.com/varve-io/varve/services/internal/run"
 	"github.com/varve-io/varve/services/internal/storage/repair"
@@ -126,6 +127,10 @@ func (b *Broker) start(ctx context.Context, found *replay) error {
 	if err != nil {
 		return err
 	}
+	if err := b.compareWithCatalog(ctx, found, assigned); err != nil {
+		view.Close()
+		return err
+	}
 	b.adopt(found)
 	if err := b.adoptCorruption(ctx, found, assigned); err != nil {
 		view.Close()
@@ -158,6 +163,8 @@ func (b *Broker) start(ctx context.Context, found *replay) error {
 	b.opts.Group.Go("garbage collection", b.gc.Run)
 	b.opts.Group.Go("compactor", b.compactor.Run)
 	b.opts.Group.Go("journal", b.journal.Run)
+	b.opts.Group.Go("journal", b.journal.RunProgress)
+	b.opts.Group.Go("outdated catalog", func(ctx context.Context) error { return outdated.Watch(ctx, b.opts.Catalog) })
 	b.opts.Group.Go("tombstones", newFolder(b).Run)
 	b.opts.Group.Go("tombstones", func(ctx context.Context) error { return b.watch.folded.run(ctx, b) })
 	if !b.opts.Twins.NoScrub {
@@ -329,6 +336,7 @@ func (b *Broker) Close(ctx context.Context) error {
 			b.opts.Logger.Warn("recording the log's final position in the catalog failed", "error", err)
 		} else {
 			b.wallClock.Report(ctx) // The next start compares its clock with it.
+			b.journal.RecordStop(ctx)
 		}
 	}
 	for _, s := range b.shards.all() {

@@ -32,6 +32,7 @@ func (s *shard) noteServing(st *replica.Status) {
 	// An epoch that opens right after the row's base, or at LSN 1, has no predecessor that served.
 	first := st.Lineage == s.row.Lineage && s.durable.Vector().EpochAt(s.row.Base.Through+1) == st.Epoch
 	s.b.gc.EpochOpened(s.id, gc.Term{Lineage: st.Lineage, Epoch: st.Epoch}, first)
+	s.b.journal.NoteProgress()
 	s.announce()
 }
 

@@ -43,7 +43,7 @@
 //
 // # Invariants
 //
-//   - Tombstones are applied before any shard opens.
+//   - Tombstones are applied, and the log is compared with the catalog, before any shard opens.
 //   - A replica's data is removed only for a tombstone, at an operator's request, or when its row
 //     names other members and its leader no longer relies on it. A shard that is missing from
 //     the catalog and has no tombstone is kept and reported.

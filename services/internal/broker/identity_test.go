@@ -273,13 +273,13 @@ func TestD13_BrokenCopyIsAbandoned(t *testing.T) {
 	}
 }
 
-// An older catalog under a broker that promised later epochs: it is overtaken, and
-// nothing that was written since is lost.
+// An older catalog under a running broker that promised later epochs: it is overtaken, and
+// nothing that was written since is lost. A start would refuse that catalog.
 //
 // Rows: E17, N2
 func TestE17_OlderCatalogIsOvertaken(t *testing.T) {
 	kv := memkv.New(memkv.Options{})
-	n := servicetest.Start(t, servicetest.Options{World: servicetest.World{KV: kv}})
+	n := servicetest.Start(t, servicetest.Options{World: servicetest.World{KV: kv}, Twins: broker.Twins{TrustRewound: true}})
 	id := n.Create("logs/app")
 	n.Append(id, "0")
 	older := kv.Backup()
@@ -289,11 +289,8 @@ func TestE17_OlderCatalogIsOvertaken(t *testing.T) {
 		all = append(all, "more")
 		n.Append(id, "more")
 	}
-	if err := n.Stop(); err != nil {
-		t.Fatal(err)
-	}
+	n.Restart(stops["clean stop"](n))
 	kv.Rewind(older)
-	n.Restart(nil)
 	n.Append(id, "after")
 	want(t, n.Read(id, 0), append(all, "after")...)
 }

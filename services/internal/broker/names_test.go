@@ -100,7 +100,7 @@ func TestN1_TwinCacheByName(t *testing.T) {
 // Rows: N3, N9
 func TestN3_NeverALowerIncarnationNorADeletedOne(t *testing.T) {
 	kv := memkv.New(memkv.Options{})
-	n := servicetest.Start(t, servicetest.Options{World: servicetest.World{KV: kv}})
+	n := servicetest.Start(t, servicetest.Options{World: servicetest.World{KV: kv}, Twins: broker.Twins{TrustRewound: true}})
 	lower := n.Create("logs/app")
 	older := kv.Backup()
 	n.Delete(lower)
@@ -128,12 +128,23 @@ func TestN4_WhatTheCatalogOmitsStaysAndIsReported(t *testing.T) {
 	kv, j := memkv.New(memkv.Options{}), &journal{}
 	n := servicetest.Start(t, servicetest.Options{World: servicetest.World{KV: kv}, Logger: j.Logger()})
 	n.Create("logs/other")
-	empty := kv.Backup()
 	id := n.Create("logs/app")
 	n.Append(id, "kept")
-	full := kv.Backup()
+	all, err := kv.Range(n.Context(), catalog.RangeRequest{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	var omit, putBack catalog.Transaction
+	for _, row := range all.Items {
+		if strings.Contains(row.Key, "logs/app") && !strings.HasPrefix(row.Key, "journal/") {
+			omit.Then = append(omit.Then, catalog.Op{Key: row.Key, Delete: true})
+			putBack.Then = append(putBack.Then, catalog.Op{Key: row.Key, Value: row.Value})
+		}
+	}
 
-	kv.Rewind(empty)
+	if _, err := kv.Commit(n.Context(), omit); err != nil {
+		t.Fatal(err)
+	}
 	n.Eventually("a report while it runs", func() bool { return j.Has("does not know this shard") })
 	n.Kill()
 	j2 := &journal{}
@@ -149,7 +160,9 @@ func TestN4_WhatTheCatalogOmitsStaysAndIsReported(t *testing.T) {
 		t.Fatal(err)
 	}
 	n.Restart(nil) // the checkpoint at the stop has it still
-	kv.Rewind(full)
+	if _, err := kv.Commit(n.Context(), putBack); err != nil {
+		t.Fatal(err)
+	}
 	want(t, n.Read(id, 0), "kept")
 }
 

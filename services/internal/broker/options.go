@@ -55,6 +55,8 @@ type Twins struct {
 	MergeGone   bool // T13: a merge is marked though its inputs are not listed any more
 	NoScrub     bool // damage in the bucket stays until an operator repairs it
 
+	TrustRewound bool // a running broker goes on with a catalog that was set back
+
 	Cores     replica.Twins // of the shards' replicas
 	FeedRules feed.Twins
 }

@@ -61,7 +61,7 @@ func TestN1_TwinStateByName(t *testing.T) {
 func TestN2_TwinRevisionNotClock(t *testing.T) {
 	run := func(twins catalog.Twins) error {
 		kv := memkv.New(memkv.Options{})
-		n := servicetest.Start(t, servicetest.Options{World: servicetest.World{KV: kv}, Names: twins})
+		n := servicetest.Start(t, servicetest.Options{World: servicetest.World{KV: kv}, Names: twins, Twins: broker.Twins{TrustRewound: true}})
 		n.Create("logs/other")
 		older := kv.Backup()
 		old, p := n.Create("logs/app"), producer(5)

@@ -85,6 +85,9 @@ func (w *catalogWatch) run(ctx context.Context, view *catalog.View) error {
 			}
 			continue
 		}
+		if u.Rewound && !b.opts.Twins.TrustRewound {
+			b.compareBucketWithCatalog(ctx)
+		}
 		for _, t := range u.Deleted {
 			w.bury(t)
 		}

@@ -44,6 +44,53 @@ func followRestoreAdvice(t *testing.T, data, records string) {
 	s.stop()
 }
 
+// setBack gives a stopped server a catalog from before the record "two" of a/b and the delete of a/gone.
+func setBack(t *testing.T) (data string) {
+	data = stoppedServer(t)
+	s := dev(t, "--data", data)
+	good(t, s.address, "secret\n", "append", "a/gone")
+	s.stop()
+	dir, old := filepath.Join(data, "catalog"), filepath.Join(t.TempDir(), "old")
+	noErrors(t, os.CopyFS(old, os.DirFS(dir)))
+	s = dev(t, "--data", data)
+	good(t, s.address, "two\n", "append", "a/b")
+	good(t, s.address, "", "stream", "delete", "a/gone", "--yes")
+	s.stop()
+	noErrors(t, os.RemoveAll(dir), os.Rename(old, dir))
+	return data
+}
+
+func TestCatalogAdviceForAnOlderCatalog(t *testing.T) {
+	t.Parallel()
+	data := setBack(t)
+	has(t, varve(t, "", "", serverArgs(data)...).err, "the catalog is older than the cluster's data")
+	followRestoreAdvice(t, data, "one\ntwo\n")
+}
+
+func TestCatalogAdviceAfterMemberAlone(t *testing.T) {
+	t.Parallel()
+	data := setBack(t)
+	good(t, "", "", "cluster", "member", "alone", data, "--yes")
+	s := dev(t, "--data", data)
+	if list := good(t, s.address, "", "stream", "list"); strings.Contains(list, "a/gone") {
+		t.Errorf("the deleted stream has returned:\n%s", list)
+	}
+	has(t, good(t, s.address, "", "shard", "abandon", "--broker", "broker-1", "--yes"), "a/b")
+	good(t, s.address, "three\n", "append", "a/b")
+	good(t, s.address, "", "stream", "create", "a/later", "--shards", "2")
+	s.stop()
+	s = dev(t, "--data", data)
+	wantRecords(t, s, "a/b", "one\ntwo\nthree\n")
+	s.stop()
+
+	// The journal has entries of the lost changes, which must not count as its newest.
+	flags := []string{"--data", filepath.Join(t.TempDir(), "new"), "--objects", "dir://" + filepath.Join(data, "objects")}
+	good(t, "", "", append([]string{"restore", "--logs", data}, flags...)...)
+	s = dev(t, flags...)
+	has(t, good(t, s.address, "", "stream", "list"), "a/later")
+	wantRecords(t, s, "a/b", "one\ntwo\nthree\n")
+}
+
 func TestCatalogAdviceForOneMember(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 3)

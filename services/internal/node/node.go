@@ -2,6 +2,7 @@ package node
 
 import (
 	"context"
+	"errors"
 	"log/slog"
 	"net"
 	"net/netip"
@@ -19,6 +20,7 @@ import (
 	"github.com/varve-io/varve/services/internal/cluster/membership"
 	"github.com/varve-io/varve/services/internal/control"
 	"github.com/varve-io/varve/services/internal/peer"
+	"github.com/varve-io/varve/services/internal/recovery/outdated"
 	"github.com/varve-io/varve/services/internal/run"
 	"github.com/varve-io/varve/services/internal/security/access"
 	"github.com/varve-io/varve/services/internal/security/certs"
@@ -123,8 +125,16 @@ func (n *Node) Open(ctx context.Context, address string) error {
 		KV: o.KV, Bucket: o.Bucket, FS: o.FS, Shared: o.KV != nil && o.Transport != nil,
 		TuneCatalog: o.TuneCatalog, TuneStore: o.TuneStore, Opened: o.opened, BucketMeter: n.fitness.Meter(fitness.Bucket),
 	})
-	return n.Backend.Starting(ctx, func(ctx context.Context) error { return n.open(ctx, address) })
+	err := n.Backend.Starting(ctx, func(ctx context.Context) error { return n.open(ctx, address) })
+	if errors.Is(err, outdated.ErrCatalog) && len(cfg.Catalog.Members) > 1 {
+		run.Sleep(ctx, outdatedLinger)
+	}
+	return err
 }
+
+// outdatedLinger is how long the member of an outdated catalog keeps running, so that the other
+// brokers have a majority from which they learn why they cannot start.
+const outdatedLinger = 3 * time.Second
 
 func (n *Node) open(ctx context.Context, address string) error {
 	o, cfg := &n.opts, n.opts.Config

@@ -205,7 +205,7 @@ func (e *stored) load(ctx context.Context, source tiering.Source, visit func(cat
 				sound = &p
 			case errors.Is(err, bucket.ErrNotExist):
 				e.single = true
-			case errors.Is(err, meta.ErrCorrupt), errors.Is(err, bucket.ErrTooLarge):
+			case damaged(err):
 				e.damaged = append(e.damaged, tiering.Finding{Fault: tiering.FaultCorrupt, Key: e.partName(n) + suffix, Detail: err.Error()})
 			default:
 				return err
@@ -220,6 +220,10 @@ func (e *stored) load(ctx context.Context, source tiering.Source, visit func(cat
 		e.complete = sound.last
 	}
 	return nil
+}
+
+func damaged(err error) bool {
+	return errors.Is(err, meta.ErrCorrupt) || errors.Is(err, bucket.ErrTooLarge)
 }
 
 func loadPart(ctx context.Context, source tiering.Source, name, suffix string) (part, error) {

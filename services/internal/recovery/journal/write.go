@@ -20,7 +20,12 @@ func Checkpoint(ctx context.Context, cat *catalog.Catalog, store *tiering.Store)
 }
 
 func write(ctx context.Context, cat *catalog.Catalog, store *tiering.Store, checkpoint bool) error {
-	return cat.WriteJournal(ctx, checkpoint, func(e catalog.JournalEntry) error {
+	return cat.WriteJournal(ctx, checkpoint, putEntry(ctx, store))
+}
+
+// putEntry returns a function that uploads an entry.
+func putEntry(ctx context.Context, store *tiering.Store) func(catalog.JournalEntry) error {
+	return func(e catalog.JournalEntry) error {
 		id := entryID{store.Generation(), e.Revision, e.After}
 		var p part
 		n, size := 0, 0
@@ -36,7 +41,7 @@ func write(ctx context.Context, cat *catalog.Catalog, store *tiering.Store, chec
 		}
 		p.last = true
 		return putPart(ctx, store.Bucket(), id.partName(n), p)
-	})
+	}
 }
 
 func putPart(ctx context.Context, b bucket.Bucket, name string, p part) error {

@@ -49,6 +49,7 @@ type Writer struct {
 	saving   chan struct{} // holds a token during a save
 	failure  atomic.Pointer[failure]
 	failures prometheus.Counter
+	progress chan struct{} // holds a token until RunProgress has seen it
 
 	// Only Run uses the rest.
 	counted       bool      // the catalog has the number of replicas
@@ -71,6 +72,7 @@ func New(opts Options) *Writer {
 	w := &Writer{opts: opts, saving: make(chan struct{}, 1), failures: prometheus.NewCounter(prometheus.CounterOpts{
 		Name: "varve_journal_failures_total", Help: "Attempts to write changed settings to the bucket that failed and are repeated.",
 	})}
+	w.progress = make(chan struct{}, 1)
 	opts.Metrics.MustRegister(w.failures)
 	return w
 }

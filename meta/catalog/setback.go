@@ -1,0 +1,97 @@
+package catalog
+
+import (
+	"context"
+	"crypto/rand"
+
+	"github.com/varve-io/varve/meta"
+)
+
+// keySetback is not exported, and releases that do not know the key never read it.
+const keySetback = "setback"
+
+// Setback says whether the catalog has lost changes. It is zero if nothing suggests that.
+type Setback struct {
+	// Outdated is the proof that the catalog was replaced by an older copy. No broker may use it then.
+	Outdated string `json:"outdated,omitempty"`
+	// Recovered is the revision at which an operator last recovered the catalog from one member, and
+	// so accepted that it may lack changes.
+	Recovered Revision `json:"recovered,omitempty"`
+	// Unchecked says that no broker has compared the catalog with the bucket since that recovery.
+	Unchecked bool `json:"unchecked,omitempty"`
+}
+
+// Setback returns what is known about lost changes.
+func (c *Catalog) Setback(ctx context.Context) (Setback, error) {
+	s, _, err := getRow[Setback](ctx, c, keySetback)
+	return s, err
+}
+
+// NoteOutdated stores the proof that the catalog is older than the cluster's data, unless it has one.
+func (c *Catalog) NoteOutdated(ctx context.Context, proof string) error {
+	return c.apply(ctx, "mark the catalog as outdated", func() (Transaction, error) {
+		s, same, err := getRow[Setback](ctx, c, keySetback)
+		if err != nil || s.Outdated != "" {
+			return Transaction{}, err
+		}
+		s.Outdated = storedText(proof)
+		return Transaction{If: same, Then: []Op{putRow(keySetback, s)}}, nil
+	})
+}
+
+// NoteRecovered records that a store was recovered from one of its members. No broker may be using the store.
+func NoteRecovered(ctx context.Context, kv KV) error {
+	_, initialized, at, err := kv.Get(ctx, keyCluster)
+	if err != nil || !initialized {
+		return err
+	}
+	_, err = kv.Commit(ctx, Transaction{Essential: true, Then: []Op{putRow(keySetback, Setback{Recovered: at, Unchecked: true})}})
+	return err
+}
+
+// FinishRecovery records that a recovered catalog has been compared with the bucket. The journal continues
+// with a checkpoint, because its last entries may have changes that the catalog has lost.
+func (c *Catalog) FinishRecovery(ctx context.Context) error {
+	return c.apply(ctx, "finish the recovery of the catalog", func() (Transaction, error) {
+		s, same, err := getRow[Setback](ctx, c, keySetback)
+		if err != nil || !s.Unchecked {
+			return Transaction{}, err
+		}
+		s.Unchecked = false
+		t := Transaction{If: same, Then: []Op{putRow(keySetback, s)}}
+		if c.Level() < recoveryLevel {
+			return t, nil
+		}
+		now, err := c.Revision(ctx)
+		t.Then = append(t.Then, putRow(keyJournalHead, JournalHead{Revision: now}))
+		return t, err
+	})
+}
+
+// StopShard takes a shard offline until it is abandoned, because its row has lost changes. The row gets
+// at least the given lineage and epoch, and members without a quorum: all but self get storage ids that no
+// directory has, and so does self if it is the only one. Errors are as in [Catalog.Grant].
+func (c *Catalog) StopShard(ctx context.Context, row ShardRow, self meta.Member, lineage meta.Lineage, epoch meta.Epoch) error {
+	next := row
+	next.State = ShardServed
+	next.Lineage = max(row.Lineage, lineage)
+	next.Epoch = max(row.Epoch, epoch, 1)
+	next.Committed = max(row.Committed, row.End)
+	next.End = 0
+	next.NextExpiry = 0
+	next.Boot = 0
+
+	members := sorted(row.Members)
+	if _, member := row.Member(self.Broker); !member {
+		members = sorted(append(members[:min(len(members), MaxMembers-1)], meta.Member{Broker: self.Broker}))
+	}
+	for i, m := range members {
+		if m != self || len(members) == 1 {
+			_, _ = rand.Read(members[i].Storage[:]) // It never fails.
+		}
+	}
+	next.Members = members
+	next.Leader, _ = next.Member(self.Broker)
+	_, err := c.writeShard(ctx, row, next, false)
+	return err
+}

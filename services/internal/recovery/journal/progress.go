@@ -1,0 +1,151 @@
+package journal
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/services/internal/base/job"
+	"github.com/varve-io/varve/services/internal/run"
+	"github.com/varve-io/varve/tiering/bucket"
+)
+
+// This file records in the bucket how far the catalog has got, and compares a catalog with that.
+
+const (
+	// stopTimeout is how long the bucket can delay a broker's shutdown.
+	stopTimeout = time.Second
+	// maxCompared bounds the entries that [Ahead] reads.
+	maxCompared = 8
+)
+
+// NoteProgress says that a shard has changed in a way that an older copy of the catalog would undo.
+// It does not block, and may be called under any lock.
+func (w *Writer) NoteProgress() {
+	select {
+	case w.progress <- struct{}{}:
+	default:
+	}
+}
+
+// RunProgress follows each [Writer.NoteProgress] with two entries, until ctx ends. The second begins beyond
+// the head of every earlier copy of the catalog. While progress continues, the brokers together write
+// about one entry in each interval.
+func (w *Writer) RunProgress(ctx context.Context) error {
+	var last time.Time
+	for {
+		select {
+		case <-w.progress:
+		case <-ctx.Done():
+			return nil
+		}
+		noted, err := w.opts.Catalog.Revision(ctx)
+		run.Sleep(ctx, w.opts.Interval-time.Since(last))
+		if err == nil {
+			err = w.extend(ctx, noted)
+		}
+		if err == nil && len(w.progress) == 0 { // Otherwise the next round writes the second entry.
+			err = w.addEntry(ctx)
+		}
+		last = time.Now()
+		if err != nil && ctx.Err() == nil {
+			w.failures.Inc()
+			w.NoteProgress()
+		}
+	}
+}
+
+// RecordStop writes two entries for a broker that stops. A failure only makes an older catalog harder to recognize.
+func (w *Writer) RecordStop(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, stopTimeout)
+	defer cancel()
+	if w.addEntry(ctx) == nil {
+		_ = w.addEntry(ctx)
+	}
+}
+
+func (w *Writer) addEntry(ctx context.Context) error {
+	now, err := w.opts.Catalog.Revision(ctx)
+	if err != nil {
+		return err
+	}
+	return w.extend(ctx, now)
+}
+
+// extend writes an entry, unless another broker has written one that reaches a revision.
+func (w *Writer) extend(ctx context.Context, reach catalog.Revision) error {
+	defer job.Begin(ctx, job.Journal)()
+	if !w.opts.Catalog.Enabled(catalog.FeatureRecovery) {
+		return nil
+	}
+	return w.opts.Catalog.ExtendJournal(ctx, reach, putEntry(ctx, w.opts.Store))
+}
+
+// Ahead returns the name of an intact entry that this catalog cannot have written, or "" if there is none.
+//
+// An entry ends at a revision that its writer had read, and begins at a head that its writer had read.
+// Neither ever goes back, so an entry beyond either comes from a later state of the catalog. The head is
+// the stronger proof: it moves only with the journal, whereas the revision moves whenever brokers run.
+func Ahead(ctx context.Context, cat *catalog.Catalog, b bucket.Bucket, generation uint32) (string, error) {
+	head, _, err := cat.JournalHead(ctx)
+	if err != nil {
+		return "", err
+	}
+	later, err := entriesAfter(ctx, b, generation, head.Revision)
+	if err != nil || len(later) == 0 {
+		return "", err
+	}
+	// Other brokers may have written the listed entries just now, so the catalog is read after the listing.
+	if head, _, err = cat.JournalHead(ctx); err != nil {
+		return "", err
+	}
+	revision, err := cat.Revision(ctx)
+	if err != nil {
+		return "", err
+	}
+	for _, id := range slices.Backward(later[max(0, len(later)-maxCompared):]) {
+		if id.revision <= revision && id.after <= head.Revision {
+			continue
+		}
+		intact, err := beginsIntact(ctx, b, id)
+		if err != nil {
+			return "", err
+		}
+		if intact {
+			return id.partName(0), nil
+		}
+	}
+	return "", nil
+}
+
+// entriesAfter lists the entries of a generation that end after a revision, oldest first.
+func entriesAfter(ctx context.Context, b bucket.Bucket, generation uint32, revision catalog.Revision) (ids []entryID, _ error) {
+	prefix := fmt.Sprintf("%s%016x-", Folder, generation)
+	for info, err := range b.List(ctx, prefix, fmt.Sprintf("%s%016x", prefix, revision)) {
+		if err != nil {
+			return nil, fmt.Errorf("listing %s: %w", Folder, err)
+		}
+		if id, ok := parseKey(info.Key); ok && id.revision > revision {
+			ids = append(ids, id)
+		}
+	}
+	slices.SortFunc(ids, entryID.compare)
+	return slices.Compact(ids), nil
+}
+
+// beginsIntact reports whether a copy of an entry's first part has the right name and checksum.
+func beginsIntact(ctx context.Context, b bucket.Bucket, id entryID) (bool, error) {
+	for _, suffix := range copies() {
+		_, err := loadPart(ctx, In(b), id.partName(0), suffix)
+		if err == nil {
+			return true, nil
+		}
+		if !errors.Is(err, bucket.ErrNotExist) && !damaged(err) {
+			return false, err
+		}
+	}
+	return false, nil
+}

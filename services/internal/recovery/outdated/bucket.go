@@ -1,0 +1,91 @@
+package outdated
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/services/internal/recovery/journal"
+	"github.com/varve-io/varve/tiering"
+	"github.com/varve-io/varve/tiering/bucket"
+	"github.com/varve-io/varve/tiering/pack"
+)
+
+// CheckBucket returns an [ErrCatalog] if the bucket proves that the catalog is outdated. After
+// another error nothing is known, and the caller must try again before it uses the bucket.
+func CheckBucket(ctx context.Context, cat *catalog.Catalog, b bucket.Bucket, generation uint32) error {
+	setback, err := readSetback(ctx, cat)
+	if err != nil {
+		return err
+	}
+	if setback.Unchecked {
+		return nil // CheckLog compares the catalog with the whole bucket.
+	}
+	var entry, root string
+	var reads errgroup.Group
+	reads.Go(func() (err error) {
+		entry, err = journal.Ahead(ctx, cat, b, generation)
+		return unlessUnreadable(err)
+	})
+	if setback.Recovered == 0 {
+		reads.Go(func() (err error) {
+			root, err = rootAhead(ctx, cat, b, generation)
+			return unlessUnreadable(err)
+		})
+	}
+	err = reads.Wait()
+	if entry != "" {
+		return condemn(ctx, cat, fmt.Sprintf("the bucket has the later journal entry %s", entry))
+	}
+	if root != "" {
+		return condemn(ctx, cat, fmt.Sprintf("the bucket has the later index of packs %s", root))
+	}
+	return err
+}
+
+// unlessUnreadable drops an error that says that an object or a row is missing, damaged or refused. Another
+// attempt would not help, and a bucket's policy may exclude the folders that the cluster does not use yet.
+func unlessUnreadable(err error) error {
+	for _, kind := range []error{bucket.ErrNotExist, bucket.ErrTooLarge, bucket.ErrRefused, meta.ErrCorrupt} {
+		if errors.Is(err, kind) {
+			return nil
+		}
+	}
+	return err
+}
+
+// rootAhead returns the key of an intact root that the catalog has not committed, or "" if there is none.
+// Every root but the first is committed before it is published.
+func rootAhead(ctx context.Context, cat *catalog.Catalog, b bucket.Bucket, generation uint32) (string, error) {
+	var listed []pack.RootID
+	for info, err := range b.List(ctx, pack.RootFolder, "") {
+		if err != nil {
+			return "", err
+		}
+		if id, err := pack.ParseRootID(info.Key); err == nil && id.Generation == generation {
+			listed = append(listed, id)
+		}
+	}
+	committed, err := cat.PackRoot(ctx)
+	if err != nil {
+		return "", err
+	}
+	for _, id := range slices.Backward(listed) {
+		if id.Number <= max(committed.Number, tiering.FirstRoot) {
+			continue
+		}
+		data, _, err := b.Load(ctx, id.String(), pack.MaxRoot)
+		if unlessUnreadable(err) != nil {
+			return "", err
+		}
+		if root, err := pack.DecodeRoot(data); err == nil && root.Published() == id {
+			return id.String(), nil
+		}
+	}
+	return "", nil
+}

@@ -1,0 +1,136 @@
+package outdated
+
+import (
+	"cmp"
+	"context"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/tiering"
+	"github.com/varve-io/varve/tiering/pack"
+)
+
+// This file compares a catalog that was recovered from one member with the whole bucket.
+
+// mark is the newest archive mark of a shard. The epoch of a manifest is zero until that has been read.
+type mark struct {
+	Position
+	lsn meta.LSN
+}
+
+func (m mark) after(lineage meta.Lineage, lsn meta.LSN) bool {
+	return cmp.Or(cmp.Compare(m.Lineage, lineage), cmp.Compare(m.lsn, lsn)) > 0
+}
+
+// follows reports whether the mark continues the row's base. Other marks of earlier lineages have been given up.
+func (m mark) follows(row catalog.ShardRow) bool {
+	return m.Lineage >= row.Lineage && m.after(row.Base.Lineage, row.Base.Mark)
+}
+
+// compareBucket repeats the deletes that the catalog has lost, and stops the shards of which it has lost changes.
+// Several brokers may do so at once, and it can be repeated.
+func (c check) compareBucket(ctx context.Context) error {
+	marks, err := c.newestMarks(ctx)
+	if err != nil {
+		return err
+	}
+	at, err := c.Catalog.Revision(ctx)
+	if err != nil {
+		return err
+	}
+	streams := map[meta.StreamName]meta.Incarnation{}
+	var archived []meta.ShardID
+	for s, err := range c.Catalog.EachStream(ctx, at) {
+		if err != nil {
+			return err
+		}
+		streams[s.Stream.Name] = s.Stream.Incarnation
+		for _, row := range s.Shards {
+			if marks[row.ID].follows(row) {
+				archived = append(archived, row.ID)
+			}
+		}
+	}
+	if err := c.repeatDeletes(ctx, streams); err != nil {
+		return err
+	}
+	shards, each := errgroup.WithContext(ctx)
+	shards.SetLimit(parallelShards)
+	for _, id := range archived {
+		shards.Go(func() error { return c.compareMark(each, id, marks[id]) })
+	}
+	if err := shards.Wait(); err != nil {
+		return err
+	}
+	return c.Catalog.FinishRecovery(ctx)
+}
+
+// newestMarks returns the newest mark of each shard, from the manifests and the packs.
+func (c check) newestMarks(ctx context.Context) (map[meta.ShardID]mark, error) {
+	marks := map[meta.ShardID]mark{}
+	add := func(id meta.ShardID, m mark) {
+		if known := marks[id]; m.after(known.Lineage, known.lsn) {
+			marks[id] = m
+		}
+	}
+	for m, err := range c.Store.Manifests(ctx) {
+		if err != nil {
+			return nil, err
+		}
+		add(m.Shard, mark{Position{Lineage: m.ID.Lineage}, m.ID.Mark})
+	}
+	scan := tiering.PackScan{AcceptLoss: true, Begin: func() {}, Visit: func(entries []pack.Entry) {
+		for i := range entries {
+			if e := &entries[i]; !e.IsCut() {
+				add(e.Shard, mark{Position{e.Lineage, e.Epoch}, e.Mark})
+			}
+		}
+	}}
+	_, _, err := scan.Run(ctx, c.Store)
+	return marks, unlessUnreadable(err)
+}
+
+// repeatDeletes deletes the streams whose tombstones are in the bucket.
+func (c check) repeatDeletes(ctx context.Context, streams map[meta.StreamName]meta.Incarnation) error {
+	for t, err := range c.Store.Tombstones(ctx) {
+		if err != nil {
+			return unlessUnreadable(err)
+		}
+		incarnation, exists := streams[t.Stream]
+		if !exists || !t.Covers(incarnation) {
+			continue
+		}
+		if _, err := c.Catalog.Delete(ctx, t.Stream, incarnation); unlessUnknown(err) != nil {
+			return err
+		}
+		delete(streams, t.Stream)
+		c.Logger.Warn("repeated a delete that the recovered catalog had lost", "stream", t.Stream.String())
+	}
+	return nil
+}
+
+func (c check) compareMark(ctx context.Context, id meta.ShardID, m mark) error {
+	if m.Epoch == 0 {
+		manifest, err := c.Store.LoadStored(ctx, id, tiering.ManifestID{Lineage: m.Lineage, Mark: m.lsn})
+		if err != nil {
+			return unlessUnreadable(err)
+		}
+		m.Epoch = manifest.Epoch
+	}
+	return c.stopShard(ctx, id, m.Position, func(row catalog.ShardRow) bool {
+		if !m.follows(row) {
+			return false
+		}
+		return row.State != catalog.ShardServed || m.aheadOf(row) || c.lostHibernation(row)
+	})
+}
+
+// lostHibernation reports whether a row from before the recovery counts on a replica that this broker no longer has.
+// The replicas of a shard are removed when it hibernates, and empty ones would continue from the old base.
+func (c check) lostHibernation(row catalog.ShardRow) bool {
+	member, _ := row.Member(c.Self.Broker)
+	_, held := c.Replicas[row.ID]
+	return member == c.Self && !held && row.Revision <= c.setback.Recovered
+}

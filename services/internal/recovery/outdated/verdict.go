@@ -1,0 +1,62 @@
+package outdated
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/services/internal/run"
+)
+
+// ErrCatalog says that the catalog is older than the data. It is a [meta.ErrForeign].
+var ErrCatalog = meta.Errorf(meta.ErrForeign, "the catalog is older than the cluster's data")
+
+// watchRetry is the pause after a failure to read the catalog.
+const watchRetry = time.Second
+
+func refusal(proof string) error {
+	return fmt.Errorf("%w, as after a backup or a volume snapshot was put in its place: %s. "+
+		"Using it would lose records and bring deleted streams back, so stop all brokers. "+
+		"If the current catalog directories still exist, put them back. "+
+		"Otherwise run `varve restore` with an empty data directory, and give each old one as --logs", ErrCatalog, proof)
+}
+
+// condemn stores a proof, so that it also stops the brokers that have none, and returns the refusal.
+func condemn(ctx context.Context, cat *catalog.Catalog, proof string) error {
+	return errors.Join(refusal(proof), cat.NoteOutdated(ctx, proof))
+}
+
+// readSetback fails with the refusal if a broker has stored a proof.
+func readSetback(ctx context.Context, cat *catalog.Catalog) (catalog.Setback, error) {
+	setback, err := cat.Setback(ctx)
+	if err != nil {
+		return setback, err
+	}
+	if setback.Outdated != "" {
+		return setback, refusal(setback.Outdated)
+	}
+	return setback, nil
+}
+
+// Watch returns an [ErrCatalog] once any broker has found a proof, and nil when ctx ends.
+func Watch(ctx context.Context, cat *catalog.Catalog) error {
+	var seen catalog.Revision
+	for ctx.Err() == nil {
+		at, err := cat.Changed(ctx, catalog.AreaSetback, seen)
+		if err == nil {
+			_, err = readSetback(ctx, cat)
+		}
+		if errors.Is(err, ErrCatalog) {
+			return err
+		}
+		if err != nil { // The broker reports an unreachable catalog elsewhere.
+			run.Sleep(ctx, watchRetry)
+			continue
+		}
+		seen = at
+	}
+	return nil
+}
