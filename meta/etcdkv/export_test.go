@@ -74,3 +74,12 @@ func RemotesInUse(s *Store) (n int) {
 	}
 	return n
 }
+
+// UseRemotes routes a member's calls as on a detour on which it can reach only some members.
+func UseRemotes(s *Store, others ...*Store) {
+	var urls []string
+	for _, other := range others {
+		urls = append(urls, other.server.Cfg.ClientURLs.StringSlice()...)
+	}
+	s.remotes.use(urls)
+}

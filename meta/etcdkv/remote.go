@@ -40,6 +40,10 @@ type remote struct {
 	missed time.Time
 }
 
+func (m *remote) connected() bool {
+	return m.client.ActiveConnection().GetState() == connectivity.Ready
+}
+
 func (m *remote) setAside() {
 	if m.route != nil {
 		m.route.withdraw()
@@ -70,7 +74,7 @@ func (r *remotes) pick(otherwise *clientv3.Client) (*route, bool) {
 	var proven, onProbation []*route
 	for _, m := range r.members {
 		switch {
-		case m.route == nil || m.client.ActiveConnection().GetState() != connectivity.Ready:
+		case m.route == nil || !m.connected():
 		case time.Since(m.missed) < probation:
 			onProbation = append(onProbation, m.route)
 		default:
@@ -113,6 +117,17 @@ func (r *remotes) judge(members []*remote, errs []error) {
 	for i, m := range members {
 		if errs[i] != nil {
 			m.missed = time.Now()
+			m.setAside()
+		}
+	}
+}
+
+// setAsideDisconnected moves the calls that wait for a connection, even if no other member answers.
+func (r *remotes) setAsideDisconnected() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for _, m := range r.members {
+		if !m.connected() {
 			m.setAside()
 		}
 	}
@@ -203,6 +218,9 @@ func (s *Store) probeRound(members []*remote) {
 	}
 	probes.Wait()
 	s.remotes.judge(members, errs)
+	if s.server != nil { // New calls then go to the member in this process, and the watches must follow.
+		s.remotes.setAsideDisconnected()
+	}
 }
 
 func (s *Store) probe(ctx context.Context, m *remote) error {

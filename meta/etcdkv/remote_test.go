@@ -158,3 +158,25 @@ func TestAStoreServesWhileItsMemberDefragments(t *testing.T) {
 	}
 	waitUntil(t, "the store uses its own member again", func() bool { return etcdkv.RemotesInUse(members[0]) == 0 })
 }
+
+func TestADetourEndsWithItsLastMember(t *testing.T) {
+	members, _ := openThree(t)
+	etcdkv.UseRemotes(members[0], members[1])
+	waitUntil(t, "the store uses the other member", func() bool { return etcdkv.RemotesInUse(members[0]) == 1 })
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	watch := members[0].Watch(ctx, "k", 1)
+	defer watch.Close()
+	expect := func(value string) {
+		t.Helper()
+		store(t, members[2], value)
+		if changes := <-watch.C(); len(changes.Events) != 1 || string(changes.Events[0].KV.Value) != value {
+			t.Fatalf("the watch delivered %+v (%v), want the value %q", changes, watch.Err(), value)
+		}
+	}
+	expect("before")
+	if err := members[1].Close(); err != nil {
+		t.Fatal(err)
+	}
+	expect("after")
+}
