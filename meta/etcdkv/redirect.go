@@ -91,7 +91,7 @@ func startEmbedded(c *embed.Config) (running, error) {
 
 // redirect makes one of etcd's transports pass its requests to another.
 func redirect(server *etcdserver.EtcdServer, from *http.Transport, to http.RoundTripper) {
-	filtered := removalFilter{next: to, cluster: server.Cluster().ID()}
+	filtered := removalFilter{next: copySender{to}, cluster: server.Cluster().ID()}
 	from.RegisterProtocol("http", filtered)
 	from.RegisterProtocol("https", filtered)
 }
