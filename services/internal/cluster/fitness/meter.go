@@ -146,13 +146,24 @@ func (m *Meter) record(took time.Duration, err error) {
 }
 
 // condition returns what the meter knows now.
-func (m *Meter) condition() (c Condition) {
+func (m *Meter) condition() Condition {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if m.part == Disk && m.lateBy() >= overdueAfter {
+	c := m.probed()
+	// An overdue write adds to what the probes have found. If it replaced that, a disk whose every sync
+	// takes several seconds would have no lasting fault.
+	if late := m.lateBy(); m.part == Disk && late >= overdueAfter {
 		m.workingSince = time.Now()
-		return Condition{Failing: m.lateBy(), Troubled: true}
+		c.Working = 0
+		c.Failing = max(c.Failing, late)
+		c.Slowest = max(c.Slowest, late)
+		c.Troubled = true
 	}
+	return c
+}
+
+// probed returns the condition according to the probes. m.mu is held.
+func (m *Meter) probed() (c Condition) {
 	inFlight := !m.probing.IsZero()
 	if inFlight && time.Since(m.probing) >= overdueAfter {
 		c.Failing = time.Since(m.probing)

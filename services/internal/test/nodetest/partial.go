@@ -81,3 +81,6 @@ func raise(delay *atomic.Int64, by time.Duration) (end func()) {
 	delay.Add(int64(by))
 	return func() { delay.Add(-int64(by)) }
 }
+
+// SlowSyncs adds a delay to every sync of the broker's log until end is called.
+func (n *Node) SlowSyncs(by time.Duration) (end func()) { return raise(&n.disk.syncDelay, by) }
