@@ -127,6 +127,8 @@ func TestJudge(t *testing.T) {
 
 		{"cut link", sound("abc").links("b", "c", failed).links("c", "b", failed), "b network partitioned, c network partitioned"},
 		{"cut in one direction", sound("abc").links("b", "c", failed), "c network partitioned"},
+		{"one direction of a cut link works again", sound("abc").was("b", Cut, Network).was("c", Cut, Network).links("b", "c", failed), "b network recovering, c network partitioned"},
+		{"all links but one work again", sound("abc").was("b", Failing, Network).links("b", "c", failed), "b network recovering, c network partitioned"},
 		{"cannot dial out", sound("abc").links("a", "bc", failed), "a network failing"},
 		{"cannot be dialed", sound("abc").links("bc", "a", failed).unheard("a"), "a network failing"},
 		{"an isolated broker blames no other", sound("abc").links("a", "bc", failed).unheard("bc"), ""},

@@ -77,11 +77,15 @@ func (e Evidence) hasAlternative(from, to meta.BrokerID) bool {
 	return portHangs
 }
 
-// linksWorkingFor returns how long all links of a broker have worked, apart from those to isolated brokers.
+// linksWorkingFor returns how long all links of a broker have worked, apart from those for which the
+// broker at the other end is demoted.
 func (e Evidence) linksWorkingFor(id meta.BrokerID) time.Duration {
 	var working []time.Duration
 	for _, other := range e.others(id) {
 		if e.isolated(other) {
+			continue
+		}
+		if from, cut := e.cutFrom(other); cut && from == id {
 			continue
 		}
 		for _, l := range []Link{e.link(id, other), e.link(other, id)} {
