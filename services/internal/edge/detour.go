@@ -25,8 +25,9 @@ func (rt *router) detoured(w http.ResponseWriter, r *http.Request) bool {
 	if fromBroker(r) || !rt.anyBrokerServes(r.URL.Path) {
 		return false
 	}
-	if refusal != nil && kindOf(r) == probeRequest {
-		return false // An operator can still ask for the status.
+	// An operator can still list and manage the brokers. But from here, every shard would look offline.
+	if refusal != nil && kindOf(r) == probeRequest && r.URL.Path != varvev1connect.HealthServiceGetClusterHealthProcedure {
+		return false
 	}
 	if refusal != nil {
 		undelivered(w, http.StatusServiceUnavailable, "%v", refusal)

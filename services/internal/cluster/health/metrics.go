@@ -134,11 +134,14 @@ func (m *Metrics) Collect(out chan<- prometheus.Metric) {
 	}
 	gauge("archive_lag_seconds", "Age of the oldest unarchived record in the shards that this broker leads.", lag.Seconds())
 
-	// Without the catalog there is no view of the cluster, and the last count would hide the outage.
 	var c *Cluster
-	if b.Condition().CutOff {
+	switch cutOff, f := b.Condition().CutOff, b.Fitness(); {
+	case f.Sidelined() && (cutOff || f.Own().Unreachable()):
+		// This broker would count the shards that the others serve as offline. They report the true counts.
+	case cutOff:
+		// Without the catalog there is no view of the cluster, and the last count would hide the outage.
 		c = &Cluster{Offline: b.NotServing(), Unarchivable: unarchivable}
-	} else {
+	default:
 		c = m.cluster()
 	}
 	if c != nil {
