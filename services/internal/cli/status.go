@@ -48,7 +48,7 @@ A problem that is marked "near a limit" makes only --check fail, and not --wait 
 "delivery problem", which concerns one feed or push, and for a "sign-in problem".
 
 --wait waits only for what can end by itself. If all that is left needs an operator, such as a
-lost object or a failed snapshot, it fails at once. With --json, "problemDetails" gives the kind
+lost object or a damaged snapshot, it fails at once. With --json, "problemDetails" gives the kind
 of each problem and says how it is treated.`,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return r.calls(cmd, func(c *sdk.Client) error {

@@ -46,7 +46,7 @@ func (m *Monitor) surveyBucket(ctx context.Context, c *Cluster, e *evidence) err
 		}
 	}
 	if _, c.Verified, err = cat.CheckedSnapshots(ctx); c.Verified.Failure != "" {
-		c.Problems = append(c.Problems, problem.New(problem.SnapshotFailed,
+		c.Problems = append(c.Problems, problem.New(problem.SnapshotDamaged,
 			"a restore of snapshot %s would lose data: %s; run `varve cluster repair`, or `varve snapshot create` if that is done",
 			c.Verified.Checked, c.Verified.Failure))
 	}

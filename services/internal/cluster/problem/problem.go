@@ -25,7 +25,8 @@ const (
 	CatalogUnreachable Kind = "catalog_unreachable"
 	CatalogDiskFull    Kind = "catalog_disk_full"
 	ObjectDamaged      Kind = "object_damaged"
-	SnapshotFailed     Kind = "snapshot_failed"
+	SnapshotFailed     Kind = "snapshot_failed" // The controller tries again every minute.
+	SnapshotDamaged    Kind = "snapshot_damaged"
 	NearLimit          Kind = "near_limit"
 	LowMemory          Kind = "low_memory"
 	SignIn             Kind = "sign_in"
@@ -54,7 +55,7 @@ var exceptions = map[Kind]struct {
 	CompactorStopped: {needsOperator: true},
 	CatalogDiskFull:  {needsOperator: true},
 	ObjectDamaged:    {needsOperator: true},
-	SnapshotFailed:   {needsOperator: true},
+	SnapshotDamaged:  {needsOperator: true},
 	NearLimit:        {allowsRestart: true, needsOperator: true, marker: limitMarker},
 	LogFilling:       {allowsRestart: true, marker: limitMarker},
 	LowMemory:        {allowsRestart: true, marker: limitMarker},

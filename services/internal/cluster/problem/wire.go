@@ -49,7 +49,7 @@ var releasedTexts = []struct {
 	{"the catalog's disk is full", CatalogDiskFull},
 	{"the compactor of packs has stopped: ", CompactorStopped},
 	{"scheduled snapshot ", SnapshotFailed},
-	{"a restore of snapshot ", SnapshotFailed},
+	{"a restore of snapshot ", SnapshotDamaged},
 }
 
 // fromText looks only at the beginning of a text, because the rest may quote a user's words.
