@@ -141,11 +141,15 @@ func (t routed) anonymous(r *http.Request) (*http.Response, error) {
 	if strings.HasSuffix(r.URL.Path, varvev1connect.StreamServiceReadSessionProcedure) {
 		r.Header.Set(link.LineageHeader, "1")
 	}
+	timer, timed := r.Context().Value(silenceKey{}).(*silenceTimer)
+	if timed && r.ContentLength > 0 {
+		r.Body = observedBody{ReadCloser: r.Body, timer: timer}
+	}
 	answer, err := t.send(r)
 	if err != nil {
 		return nil, err
 	}
-	if timer, ok := r.Context().Value(silenceKey{}).(*silenceTimer); ok {
+	if timed {
 		answer.Body = timer.observe(answer)
 	}
 	e.heard.Store(time.Now().UnixNano())

@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/durationpb"
 )
 
@@ -21,7 +22,7 @@ const (
 	proxiedWait = 10 * time.Second
 )
 
-// silenceTimer calls a function when no byte of a response has arrived for some time.
+// silenceTimer calls a function when no byte of a request or of its response has moved for some time.
 type silenceTimer struct {
 	mu    sync.Mutex
 	timer *time.Timer
@@ -59,7 +60,7 @@ func (t *silenceTimer) heard() {
 
 type silenceKey struct{}
 
-// attach returns a context whose responses from brokers restart the timer.
+// attach returns a context whose requests to brokers, and their responses, restart the timer.
 func (t *silenceTimer) attach(ctx context.Context) context.Context {
 	return context.WithValue(ctx, silenceKey{}, t)
 }
@@ -114,12 +115,18 @@ func (e *endpoint) watchConnection(ctx context.Context, request any, silences in
 		case interface{ GetWait() *durationpb.Duration }:
 			timer.start(limit + r.GetWait().AsDuration())
 		case interface{ GetBatch() []byte }:
-			timer.start(2*limit + time.Duration(len(r.GetBatch())/slowestUpload)*time.Second)
+			timer.start(2*limit + uploadTime(request))
 		default:
 			if conn.Reused { // On a new connection, an operation may take as long as it needs.
-				timer.start(2 * limit)
+				timer.start(2*limit + uploadTime(request))
 			}
 		}
 	}}
 	return httptrace.WithClientTrace(timer.attach(ctx), trace), timer.stop
+}
+
+// uploadTime returns how long a request may take to leave the buffers in which its progress cannot be seen.
+func uploadTime(request any) time.Duration {
+	message, _ := request.(proto.Message) // The size of nil is 0.
+	return time.Duration(proto.Size(message)/slowestUpload) * time.Second
 }

@@ -114,6 +114,35 @@ func TestTheSDKKeepsIdleConnectionsAndReplacesSilentOnes(t *testing.T) {
 	}
 }
 
+func TestLargeRequestsPassASlowLinkToAProxy(t *testing.T) {
+	nodetest.Run(t, nodetest.Options{Brokers: 1, SocketBuffer: 16 << 10}, func(t *testing.T, c *nodetest.Cluster) {
+		var box middlebox.Box
+		box.Rate.Store(10 << 10)
+		defer c.Advance(time.Second)
+		ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
+		defer cancel()
+		value := make([]byte, 900<<10)
+		_, _ = rand.Read(value)
+		c.Create("default/log", 1)
+		_, err := c.SDK(sdk.Options{}).CreateTable(ctx, "default/table")
+		c.Must(err)
+
+		client := c.SDK(sdk.Options{DialContext: box.Before(throughHTTP1(c)), Events: sdk.Events{Retry: func(err error, _ time.Duration) {
+			t.Errorf("the SDK gave an attempt up: %v", err)
+			cancel()
+		}}})
+		defer func() { _ = client.Close() }()
+		if _, err := client.Producer("log").Append(ctx, sdk.Record{Value: value}); err != nil {
+			t.Errorf("append: %v", err)
+		}
+		table, err := client.Table(ctx, "table")
+		c.Must(err)
+		if _, err := table.Put(ctx, "k", value); err != nil {
+			t.Errorf("put: %v", err)
+		}
+	})
+}
+
 func TestLargeMessagesPassASlowLink(t *testing.T) {
 	nodetest.Run(t, nodetest.Options{Brokers: 1, SocketBuffer: 16 << 10}, func(t *testing.T, c *nodetest.Cluster) {
 		var box middlebox.Box
