@@ -104,6 +104,9 @@ func (r *run) restartEach() {
 func (r *run) restartAll() {
 	r.heal()
 	how := oneOf(r, "kill", "cut the power of")
+	if !r.realTime && r.oneIn(4) {
+		r.offerOlderCatalog()
+	}
 	r.say("%s all brokers, and start them", how)
 	for i := range r.target.brokers() {
 		if how == "kill" {
