@@ -14,6 +14,8 @@ const keySetback = "setback"
 type Setback struct {
 	// Outdated is the proof that the catalog was replaced by an older copy. No broker may use it then.
 	Outdated string `json:"outdated,omitempty"`
+	// Object is the key of the object on which that proof rests, if it rests on one.
+	Object string `json:"object,omitempty"`
 	// Recovered is the revision at which an operator last recovered the catalog from one member, and
 	// so accepted that it may lack changes.
 	Recovered Revision `json:"recovered,omitempty"`
@@ -28,13 +30,27 @@ func (c *Catalog) Setback(ctx context.Context) (Setback, error) {
 }
 
 // NoteOutdated stores the proof that the catalog is older than the cluster's data, unless it has one.
-func (c *Catalog) NoteOutdated(ctx context.Context, proof string) error {
+func (c *Catalog) NoteOutdated(ctx context.Context, proof, object string) error {
 	return c.apply(ctx, "mark the catalog as outdated", func() (Transaction, error) {
 		s, same, err := getRow[Setback](ctx, c, keySetback)
 		if err != nil || s.Outdated != "" {
 			return Transaction{}, err
 		}
 		s.Outdated = storedText(proof)
+		s.Object = object
+		return Transaction{If: same, Then: []Op{putRow(keySetback, s)}}, nil
+	})
+}
+
+// WithdrawOutdated removes the stored proof if it rests on the given object.
+func (c *Catalog) WithdrawOutdated(ctx context.Context, object string) error {
+	return c.apply(ctx, "withdraw the proof that the catalog is outdated", func() (Transaction, error) {
+		s, same, err := getRow[Setback](ctx, c, keySetback)
+		if err != nil || s.Object != object {
+			return Transaction{}, err
+		}
+		s.Outdated = ""
+		s.Object = ""
 		return Transaction{If: same, Then: []Op{putRow(keySetback, s)}}, nil
 	})
 }
@@ -50,7 +66,7 @@ func NoteRecovered(ctx context.Context, kv KV) error {
 }
 
 // FinishRecovery records that a recovered catalog has been compared with the bucket. The journal continues
-// with a checkpoint, because its last entries may have changes that the catalog has lost.
+// with a checkpoint, because its last entries may have been those of lost changes.
 func (c *Catalog) FinishRecovery(ctx context.Context) error {
 	return c.apply(ctx, "finish the recovery of the catalog", func() (Transaction, error) {
 		s, same, err := getRow[Setback](ctx, c, keySetback)

@@ -3,15 +3,10 @@ package etcdkv
 import (
 	"context"
 	"errors"
-	"fmt"
 	"path/filepath"
 	"slices"
 	"strings"
-	"time"
 
-	"go.etcd.io/bbolt"
-	"go.etcd.io/etcd/server/v3/storage/mvcc"
-	"go.etcd.io/etcd/server/v3/storage/schema"
 	"go.etcd.io/etcd/server/v3/storage/wal"
 	"go.etcd.io/etcd/server/v3/storage/wal/walpb"
 	"go.etcd.io/raft/v3/raftpb"
@@ -48,35 +43,7 @@ func goAlone(ctx context.Context, dir string, force bool) error {
 	if err != nil {
 		return err
 	}
-	if err := errors.Join(catalog.NoteRecovered(ctx, s), s.Close()); err != nil {
-		return err
-	}
-	return skipRevisions(dir)
-}
-
-// skippedRevisions is more than a member can have missed.
-const skippedRevisions = 1 << 32
-
-// skipRevisions makes a stopped member continue far beyond its last revision. The lost members may have
-// used the next ones, and the journal in the bucket is ordered by them. etcd continues after the
-// revision of the last compaction if that is the highest.
-func skipRevisions(dir string) error {
-	db, err := bbolt.Open(filepath.Join(dir, "member", "snap", "db"), 0o600, &bbolt.Options{Timeout: time.Second})
-	if err != nil {
-		return fmt.Errorf("opening the catalog's data file in %s: %w", dir, err)
-	}
-	err = db.Update(func(tx *bbolt.Tx) error {
-		settings := tx.Bucket(schema.Meta.Name())
-		newest, _ := tx.Bucket(schema.Key.Name()).Cursor().Last()
-		var last int64
-		for _, revision := range [][]byte{newest, settings.Get(schema.FinishedCompactKeyName), settings.Get(schema.ScheduledCompactKeyName)} {
-			if revision != nil {
-				last = max(last, mvcc.BytesToRev(revision).Main)
-			}
-		}
-		return settings.Put(schema.FinishedCompactKeyName, mvcc.RevToBytes(mvcc.Revision{Main: last + skippedRevisions}, mvcc.NewRevBytes()))
-	})
-	return errors.Join(err, db.Close())
+	return errors.Join(catalog.NoteRecovered(ctx, s), s.Close())
 }
 
 // mayGoAlone looks for the members at the URLs that a member's files name.

@@ -7,7 +7,6 @@ import (
 
 	"github.com/varve-io/varve/infra/loopback"
 	"github.com/varve-io/varve/meta"
-	"github.com/varve-io/varve/meta/catalog"
 )
 
 func TestARecoveryIsRefusedWhileAnotherMemberIsOnlySlow(t *testing.T) {
@@ -32,31 +31,5 @@ func TestARecoveryIsRefusedWhileAnotherMemberIsOnlySlow(t *testing.T) {
 	}
 	if err := errors.Join(paused.Close(), mayGoAlone(t.Context(), "catalog", peers, false)); err != nil {
 		t.Errorf("recovery after that member has stopped: %v, want it allowed", err)
-	}
-}
-
-func TestARecoveredMemberReusesNoRevision(t *testing.T) {
-	dir := t.TempDir()
-	write := func() catalog.Revision {
-		s, err := Open(t.Context(), Options{Dir: dir})
-		if err != nil {
-			t.Fatal(err)
-		}
-		result, err := s.Commit(t.Context(), catalog.Transaction{Then: []catalog.Op{{Key: "a", Value: []byte("1")}}})
-		if err := errors.Join(err, s.Close()); err != nil {
-			t.Fatal(err)
-		}
-		return result.Revision
-	}
-	before := write()
-	for range 2 {
-		if err := GoAlone(t.Context(), dir); err != nil {
-			t.Fatal(err)
-		}
-		after := write()
-		if after < before+1e9 {
-			t.Fatalf("revision after a recovery = %d, want far more than the %d before", after, before)
-		}
-		before = after
 	}
 }

@@ -10,7 +10,6 @@ import (
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/services/internal/cluster/clock"
 	"github.com/varve-io/varve/services/internal/recovery/journal"
-	"github.com/varve-io/varve/services/internal/recovery/outdated"
 	"github.com/varve-io/varve/services/internal/recovery/scrub"
 	"github.com/varve-io/varve/services/internal/run"
 	"github.com/varve-io/varve/tiering"
@@ -29,24 +28,6 @@ func newJournal(b *Broker) *journal.Writer {
 
 // Journal returns the part of the broker that writes settings to the bucket.
 func (c *components) Journal() *journal.Writer { return c.journal }
-
-// compareWithCatalog makes sure that the catalog is not older than the log, before any replica is used.
-func (b *Broker) compareWithCatalog(ctx context.Context, found *replay, assigned []catalog.ShardRow) error {
-	log := outdated.Log{Self: b.self, Replicas: make(map[meta.ShardID]outdated.Position, len(found.shards)), Assigned: assigned}
-	for _, r := range found.shards {
-		log.Replicas[r.id] = outdated.Position{Lineage: r.state.Lineage(), Epoch: r.state.Promise()}
-	}
-	return outdated.CheckLog(ctx, outdated.Options{Catalog: b.opts.Catalog, Store: b.opts.Store, Logger: b.opts.Logger}, log)
-}
-
-// compareBucketWithCatalog is called when the catalog's revision has gone back under a running broker, as after
-// a restore of an external etcd. A proof that is stored in the catalog stops all brokers.
-func (b *Broker) compareBucketWithCatalog(ctx context.Context) {
-	err := outdated.CheckBucket(ctx, b.opts.Catalog, b.opts.Store.Bucket(), b.opts.Store.Generation())
-	if err != nil && ctx.Err() == nil {
-		b.opts.Logger.Error("the catalog's revision has gone back", "error", err)
-	}
-}
 
 func newScrubber(b *Broker) *scrub.Scrubber {
 	o := &b.opts

@@ -127,7 +127,8 @@ func (b *Broker) start(ctx context.Context, found *replay) error {
 	if err != nil {
 		return err
 	}
-	if err := b.compareWithCatalog(ctx, found, assigned); err != nil {
+	recovered, err := b.compareWithCatalog(ctx, found, assigned)
+	if err != nil {
 		view.Close()
 		return err
 	}
@@ -164,7 +165,7 @@ func (b *Broker) start(ctx context.Context, found *replay) error {
 	b.opts.Group.Go("compactor", b.compactor.Run)
 	b.opts.Group.Go("journal", b.journal.Run)
 	b.opts.Group.Go("journal", b.journal.RunProgress)
-	b.opts.Group.Go("outdated catalog", func(ctx context.Context) error { return outdated.Watch(ctx, b.opts.Catalog) })
+	b.opts.Group.Go("outdated catalog", func(ctx context.Context) error { return outdated.Watch(ctx, b.opts.Catalog, recovered) })
 	b.opts.Group.Go("tombstones", newFolder(b).Run)
 	b.opts.Group.Go("tombstones", func(ctx context.Context) error { return b.watch.folded.run(ctx, b) })
 	if !b.opts.Twins.NoScrub {

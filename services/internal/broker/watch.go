@@ -71,6 +71,7 @@ func (w *catalogWatch) reportUnknown(ctx context.Context, u catalog.Update) {
 func (w *catalogWatch) run(ctx context.Context, view *catalog.View) error {
 	b := w.b
 	defer view.Close()
+	rewinds := rewindCheck{b: b}
 	for {
 		u, err := view.Next(ctx)
 		if ctx.Err() != nil {
@@ -85,8 +86,10 @@ func (w *catalogWatch) run(ctx context.Context, view *catalog.View) error {
 			}
 			continue
 		}
-		if u.Rewound && !b.opts.Twins.TrustRewound {
-			b.compareBucketWithCatalog(ctx)
+		if u.Full {
+			if err := rewinds.afterFullRead(ctx, u.Rewound); err != nil && ctx.Err() == nil {
+				return err
+			}
 		}
 		for _, t := range u.Deleted {
 			w.bury(t)

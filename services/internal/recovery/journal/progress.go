@@ -84,7 +84,7 @@ func (w *Writer) extend(ctx context.Context, reach catalog.Revision) error {
 	return w.opts.Catalog.ExtendJournal(ctx, reach, putEntry(ctx, w.opts.Store))
 }
 
-// Ahead returns the name of an intact entry that this catalog cannot have written, or "" if there is none.
+// Ahead returns the key of an intact part of an entry that this catalog cannot have written, or "" if there is none.
 //
 // An entry ends at a revision that its writer had read, and begins at a head that its writer had read.
 // Neither ever goes back, so an entry beyond either comes from a later state of the catalog. The head is
@@ -110,42 +110,52 @@ func Ahead(ctx context.Context, cat *catalog.Catalog, b bucket.Bucket, generatio
 		if id.revision <= revision && id.after <= head.Revision {
 			continue
 		}
-		intact, err := beginsIntact(ctx, b, id)
+		key, err := intactCopy(ctx, b, id)
 		if err != nil {
 			return "", err
 		}
-		if intact {
-			return id.partName(0), nil
+		if key != "" {
+			return key, nil
 		}
 	}
 	return "", nil
 }
 
-// entriesAfter lists the entries of a generation that end after a revision, oldest first.
-func entriesAfter(ctx context.Context, b bucket.Bucket, generation uint32, revision catalog.Revision) (ids []entryID, _ error) {
+// KeysAfter lists the objects of a generation's entries that end after a revision.
+func KeysAfter(ctx context.Context, b bucket.Bucket, generation uint32, revision catalog.Revision) (keys []string, _ error) {
 	prefix := fmt.Sprintf("%s%016x-", Folder, generation)
 	for info, err := range b.List(ctx, prefix, fmt.Sprintf("%s%016x", prefix, revision)) {
 		if err != nil {
 			return nil, fmt.Errorf("listing %s: %w", Folder, err)
 		}
 		if id, ok := parseKey(info.Key); ok && id.revision > revision {
-			ids = append(ids, id)
+			keys = append(keys, info.Key)
 		}
 	}
-	slices.SortFunc(ids, entryID.compare)
-	return slices.Compact(ids), nil
+	return keys, nil
 }
 
-// beginsIntact reports whether a copy of an entry's first part has the right name and checksum.
-func beginsIntact(ctx context.Context, b bucket.Bucket, id entryID) (bool, error) {
+// entriesAfter is [KeysAfter] that returns the entries, oldest first.
+func entriesAfter(ctx context.Context, b bucket.Bucket, generation uint32, revision catalog.Revision) (ids []entryID, _ error) {
+	keys, err := KeysAfter(ctx, b, generation, revision)
+	for _, key := range keys {
+		id, _ := parseKey(key)
+		ids = append(ids, id)
+	}
+	slices.SortFunc(ids, entryID.compare)
+	return slices.Compact(ids), err
+}
+
+// intactCopy returns the key of a copy of an entry's first part that has the right name and checksum, or "".
+func intactCopy(ctx context.Context, b bucket.Bucket, id entryID) (string, error) {
 	for _, suffix := range copies() {
 		_, err := loadPart(ctx, In(b), id.partName(0), suffix)
 		if err == nil {
-			return true, nil
+			return id.partName(0) + suffix, nil
 		}
 		if !errors.Is(err, bucket.ErrNotExist) && !damaged(err) {
-			return false, err
+			return "", err
 		}
 	}
-	return false, nil
+	return "", nil
 }

@@ -3,7 +3,6 @@ package outdated
 import (
 	"context"
 	"errors"
-	"fmt"
 	"slices"
 
 	"golang.org/x/sync/errgroup"
@@ -20,6 +19,12 @@ import (
 // another error nothing is known, and the caller must try again before it uses the bucket.
 func CheckBucket(ctx context.Context, cat *catalog.Catalog, b bucket.Bucket, generation uint32) error {
 	setback, err := readSetback(ctx, cat)
+	if setback.Object != "" && isGone(ctx, b, setback.Object) {
+		if err := cat.WithdrawOutdated(ctx, setback.Object); err != nil {
+			return err
+		}
+		setback, err = readSetback(ctx, cat)
+	}
 	if err != nil {
 		return err
 	}
@@ -40,12 +45,19 @@ func CheckBucket(ctx context.Context, cat *catalog.Catalog, b bucket.Bucket, gen
 	}
 	err = reads.Wait()
 	if entry != "" {
-		return condemn(ctx, cat, fmt.Sprintf("the bucket has the later journal entry %s", entry))
+		return condemn(ctx, cat, "the bucket has the later journal entry "+entry, entry)
 	}
 	if root != "" {
-		return condemn(ctx, cat, fmt.Sprintf("the bucket has the later index of packs %s", root))
+		return condemn(ctx, cat, "the bucket has the later index of packs "+root, root)
 	}
 	return err
+}
+
+// isGone reports whether an object is known not to exist. An operator may have put it into the bucket by
+// mistake, as with the roots of a backup copy, and have removed it again.
+func isGone(ctx context.Context, b bucket.Bucket, key string) bool {
+	_, err := b.Head(ctx, key)
+	return errors.Is(err, bucket.ErrNotExist)
 }
 
 // unlessUnreadable drops an error that says that an object or a row is missing, damaged or refused. Another

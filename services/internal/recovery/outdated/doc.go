@@ -8,6 +8,7 @@
 //	an epoch in the log that the catalog did not grant     [CheckLog], before any replica is used
 //
 // A broker that finds a proof stores it in the catalog and exits. All others then exit too; see [Watch].
+// A proof that rests on an object ends when that object is removed.
 //
 // An operator who recovers the catalog from one member accepts that it may lack changes. The first start
 // afterwards compares every shard with the bucket, and every start compares the log. Lost deletes are

@@ -51,19 +51,18 @@ type check struct {
 }
 
 // CheckLog returns an [ErrCatalog] if the log or another broker proves that the catalog is outdated.
-// If the catalog was recovered from one member, it stops the affected shards instead.
-func CheckLog(ctx context.Context, o Options, log Log) error {
+// If the catalog was recovered from one member, it stops the affected shards instead, and returns the
+// revision of that recovery.
+func CheckLog(ctx context.Context, o Options, log Log) (recovered catalog.Revision, _ error) {
 	setback, err := readSetback(ctx, o.Catalog)
 	if err != nil {
-		return err
+		return 0, err
 	}
 	c := check{Options: o, Log: log, setback: setback}
-	if setback.Unchecked {
-		if err := c.compareBucket(ctx); err != nil {
-			return fmt.Errorf("the first start after `varve cluster member alone` must compare the catalog with the bucket: %w; start again when the bucket is reachable", err)
-		}
+	if err := c.compareRecovered(ctx); err != nil {
+		return 0, fmt.Errorf("a start after `varve cluster member alone` must compare the catalog with the bucket: %w; start again when the bucket is reachable", err)
 	}
-	return c.compareReplicas(ctx)
+	return setback.Recovered, c.compareReplicas(ctx)
 }
 
 func (c check) compareReplicas(ctx context.Context) error {
@@ -93,7 +92,7 @@ func (c check) compareReplica(ctx context.Context, id meta.ShardID, replica Posi
 		return nil
 	}
 	proof := fmt.Sprintf("the log of broker %s has epoch %d of shard %s, and the catalog only epoch %d", c.Self.Broker, replica.Epoch, id, row.Epoch)
-	return condemn(ctx, c.Catalog, proof)
+	return condemn(ctx, c.Catalog, proof, "")
 }
 
 // stopShard takes a shard offline if its current row has lost changes.
@@ -113,7 +112,7 @@ func (c check) stopShard(ctx context.Context, id meta.ShardID, reached Position,
 		if err != nil {
 			return unlessUnknown(err)
 		}
-		c.Logger.Warn("the recovered catalog lacks changes of a shard, which is offline until you run `varve shard abandon`", "shard", id.String())
+		c.Logger.Warn("the recovered catalog lacks changes of a shard, which is offline until you run `varve shard abandon` with this broker's name among those in --broker", "shard", id.String())
 		return nil
 	}
 }

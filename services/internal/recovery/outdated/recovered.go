@@ -8,7 +8,9 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/services/internal/recovery/journal"
 	"github.com/varve-io/varve/tiering"
+	"github.com/varve-io/varve/tiering/bucket"
 	"github.com/varve-io/varve/tiering/pack"
 )
 
@@ -29,8 +31,24 @@ func (m mark) follows(row catalog.ShardRow) bool {
 	return m.Lineage >= row.Lineage && m.after(row.Base.Lineage, row.Base.Mark)
 }
 
+func (c check) compareRecovered(ctx context.Context) error {
+	if c.setback.Unchecked {
+		if err := c.compareBucket(ctx); err != nil {
+			return err
+		}
+	}
+	shards, ctx := errgroup.WithContext(ctx)
+	shards.SetLimit(parallelShards)
+	for _, row := range c.Assigned {
+		if c.lacksReplica(row) {
+			shards.Go(func() error { return c.compareRemoved(ctx, row) })
+		}
+	}
+	return shards.Wait()
+}
+
 // compareBucket repeats the deletes that the catalog has lost, and stops the shards of which it has lost changes.
-// Several brokers may do so at once, and it can be repeated.
+// Several brokers may do so at once, and it can be repeated. None serves before one has finished.
 func (c check) compareBucket(ctx context.Context) error {
 	marks, err := c.newestMarks(ctx)
 	if err != nil {
@@ -64,7 +82,31 @@ func (c check) compareBucket(ctx context.Context) error {
 	if err := shards.Wait(); err != nil {
 		return err
 	}
+	if err := c.dropLostEntries(ctx); err != nil {
+		return err
+	}
 	return c.Catalog.FinishRecovery(ctx)
+}
+
+// dropLostEntries deletes the journal's entries from after the recovered revision. The catalog uses those
+// revisions again, and a restore would take the lost entries for the newest. A checkpoint replaces them.
+func (c check) dropLostEntries(ctx context.Context) error {
+	lost, err := journal.KeysAfter(ctx, c.Store.Bucket(), c.Store.Generation(), c.setback.Recovered)
+	if err != nil || len(lost) == 0 {
+		return unlessUnreadable(err)
+	}
+	now, err := c.Catalog.Setback(ctx)
+	if err != nil || !now.Unchecked {
+		return err // Another broker has finished, and the listing may have its new entries.
+	}
+	failed, err := c.Store.Remove(ctx, lost)
+	if err != nil {
+		return err
+	}
+	if len(failed) > 0 {
+		return &bucket.DeleteError{Failed: failed}
+	}
+	return nil
 }
 
 // newestMarks returns the newest mark of each shard, from the manifests and the packs.
@@ -123,14 +165,24 @@ func (c check) compareMark(ctx context.Context, id meta.ShardID, m mark) error {
 		if !m.follows(row) {
 			return false
 		}
-		return row.State != catalog.ShardServed || m.aheadOf(row) || c.lostHibernation(row)
+		return row.State != catalog.ShardServed || m.aheadOf(row)
 	})
 }
 
-// lostHibernation reports whether a row from before the recovery counts on a replica that this broker no longer has.
-// The replicas of a shard are removed when it hibernates, and empty ones would continue from the old base.
-func (c check) lostHibernation(row catalog.ShardRow) bool {
+// lacksReplica reports whether a row from before the recovery counts on a replica that this broker does not have.
+func (c check) lacksReplica(row catalog.ShardRow) bool {
 	member, _ := row.Member(c.Self.Broker)
 	_, held := c.Replicas[row.ID]
 	return member == c.Self && !held && row.Revision <= c.setback.Recovered
+}
+
+// compareRemoved stops such a shard if it has archived records. The catalog may have lost its hibernation,
+// which removes the replicas, and empty ones would continue from the old base.
+func (c check) compareRemoved(ctx context.Context, row catalog.ShardRow) error {
+	newest, err := c.Store.Newest(ctx, row.ID, row.Lineage, tiering.ManifestID{})
+	if err != nil || newest == nil {
+		return unlessUnreadable(err)
+	}
+	m := mark{Position{newest.Lineage, newest.Epoch}, newest.Mark}
+	return c.stopShard(ctx, row.ID, m.Position, func(row catalog.ShardRow) bool { return c.lacksReplica(row) && m.follows(row) })
 }

@@ -14,6 +14,8 @@ import (
 // ErrCatalog says that the catalog is older than the data. It is a [meta.ErrForeign].
 var ErrCatalog = meta.Errorf(meta.ErrForeign, "the catalog is older than the cluster's data")
 
+var errRecovered = errors.New("the catalog was recovered from one member while this broker ran: start the broker again, so that it compares its log with that catalog")
+
 // watchRetry is the pause after a failure to read the catalog.
 const watchRetry = time.Second
 
@@ -25,8 +27,9 @@ func refusal(proof string) error {
 }
 
 // condemn stores a proof, so that it also stops the brokers that have none, and returns the refusal.
-func condemn(ctx context.Context, cat *catalog.Catalog, proof string) error {
-	return errors.Join(refusal(proof), cat.NoteOutdated(ctx, proof))
+// Object is the key of the object on which the proof rests, or empty.
+func condemn(ctx context.Context, cat *catalog.Catalog, proof, object string) error {
+	return errors.Join(refusal(proof), cat.NoteOutdated(ctx, proof, object))
 }
 
 // readSetback fails with the refusal if a broker has stored a proof.
@@ -41,22 +44,26 @@ func readSetback(ctx context.Context, cat *catalog.Catalog) (catalog.Setback, er
 	return setback, nil
 }
 
-// Watch returns an [ErrCatalog] once any broker has found a proof, and nil when ctx ends.
-func Watch(ctx context.Context, cat *catalog.Catalog) error {
+// Watch returns an [ErrCatalog] once any broker has found a proof, and nil when ctx ends. It also fails
+// after a later recovery than the one that [CheckLog] has returned.
+func Watch(ctx context.Context, cat *catalog.Catalog, recovered catalog.Revision) error {
 	var seen catalog.Revision
 	for ctx.Err() == nil {
+		var setback catalog.Setback
 		at, err := cat.Changed(ctx, catalog.AreaSetback, seen)
 		if err == nil {
-			_, err = readSetback(ctx, cat)
+			setback, err = cat.Setback(ctx)
 		}
-		if errors.Is(err, ErrCatalog) {
-			return err
-		}
-		if err != nil { // The broker reports an unreachable catalog elsewhere.
+		switch {
+		case err != nil: // The broker reports an unreachable catalog elsewhere.
 			run.Sleep(ctx, watchRetry)
-			continue
+		case setback.Outdated != "":
+			return refusal(setback.Outdated)
+		case setback.Unchecked, setback.Recovered > recovered:
+			return errRecovered
+		default:
+			seen = at
 		}
-		seen = at
 	}
 	return nil
 }

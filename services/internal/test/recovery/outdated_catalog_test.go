@@ -2,11 +2,14 @@ package recovery_test
 
 import (
 	"errors"
+	"fmt"
 	"maps"
 	"slices"
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/google/uuid"
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
@@ -15,6 +18,8 @@ import (
 	"github.com/varve-io/varve/services/internal/recovery/outdated"
 	"github.com/varve-io/varve/services/internal/recovery/restore"
 	"github.com/varve-io/varve/services/internal/test/nodetest"
+	"github.com/varve-io/varve/tiering/bucket"
+	"github.com/varve-io/varve/tiering/pack"
 	"github.com/varve-io/varve/wal/vfs"
 )
 
@@ -196,17 +201,60 @@ func TestAnOutdatedCatalogIsRefusedWhenTheBucketReturns(t *testing.T) {
 	})
 }
 
-// An external etcd can be restored while the brokers run.
+// An external etcd can be restored while the brokers run, also with a raised revision.
 func TestACatalogThatIsSetBackStopsRunningBrokers(t *testing.T) {
-	nodetest.Run(t, nodetest.Options{Brokers: 3}, func(t *testing.T, c *nodetest.Cluster) {
-		id := c.Create("app/orders", 1)[0]
+	for _, raise := range []int{0, 1000} {
+		t.Run(fmt.Sprint("revision raised by ", raise), func(t *testing.T) {
+			nodetest.Run(t, nodetest.Options{Brokers: 3}, func(t *testing.T, c *nodetest.Cluster) {
+				id := c.Create("app/orders", 1)[0]
+				restored := memkv.New(memkv.Options{})
+				restored.Rewind(c.KV.Backup())
+				for range raise {
+					_, err := restored.Commit(c.Context(), catalog.Transaction{Then: []catalog.Op{{Key: "raised", Value: []byte("x")}}})
+					c.Must(err)
+				}
+				c.Archive(id, "a")
+				c.Advance(6 * time.Minute)
+				c.KV.Rewind(restored.Backup())
+				for _, n := range c.Nodes {
+					wantOutdated(t, n.Wait(), "journal entry")
+				}
+			})
+		})
+	}
+}
+
+func TestACatalogThatIsSetBackDuringAnOutageOfTheBucket(t *testing.T) {
+	nodetest.Run(t, nodetest.Options{}, func(t *testing.T, c *nodetest.Cluster) {
+		id, n := c.Create("app/orders", 1)[0], c.Nodes[0]
 		old := copyVolumes(c)
 		c.Archive(id, "a")
 		c.Advance(3 * time.Minute)
+		end := c.BucketOutage()
 		old.putBack(c, false)
-		for _, n := range c.Nodes {
-			wantOutdated(t, n.Wait(), "journal entry")
+		if err := n.Wait(); err == nil || !strings.Contains(err.Error(), "start the broker again") {
+			t.Fatalf("the broker ended with %v, want the advice to start it again", err)
 		}
+		end()
+		wantOutdated(t, n.TryStart(), "journal entry")
+	})
+}
+
+func TestAProofEndsWithItsObject(t *testing.T) {
+	nodetest.Run(t, nodetest.Options{}, func(t *testing.T, c *nodetest.Cluster) {
+		id := c.Create("app/orders", 1)[0]
+		c.Archive(id, "a")
+		stopBrokers(c)
+		foreign := &pack.Root{Generation: 1, Number: 100, ID: uuid.New(), Time: meta.MicrosOf(time.Now())}
+		data, err := foreign.Encode()
+		c.Must(err)
+		key := foreign.Published().String()
+		_, err = c.Bucket.Put(c.Context(), key, bucket.Bytes(data), bucket.PutOptions{})
+		c.Must(err)
+		wantOutdated(t, c.Nodes[0].TryStart(), key)
+		c.Must(c.Bucket.Delete(c.Context(), []string{key}))
+		c.Start()
+		c.Holds(id, "a")
 	})
 }
 
@@ -271,15 +319,17 @@ func TestOnlyAffectedShardsStopAfterARecoveryFromOneMember(t *testing.T) {
 				add("hibernated", "before")
 				old := copyVolumes(c)
 
+				for i := range 20 { // The journal gets far ahead of the recovered catalog.
+					c.CreateNamespace(fmt.Sprint("lost", i))
+				}
 				c.Delete(ids["deleted"])
 				add("woken", "after")
 				add("unused", "after")
 				c.AwaitHibernation(ids["woken"], ids["unused"], ids["hibernated"])
 				add("awake", "after")
 				stopBrokers(c)
-				newest := c.KV.Backup()
 				old.putBack(c, false)
-				recoverFromOneMember(c, newest)
+				c.Must(catalog.NoteRecovered(c.Context(), c.KV))
 				c.Start()
 
 				c.Holds(ids["untouched"], "before")
@@ -290,12 +340,9 @@ func TestOnlyAffectedShardsStopAfterARecoveryFromOneMember(t *testing.T) {
 				stopBrokers(c)
 				c.Start()
 				for _, stream := range []string{"woken", "awake", "hibernated", "unused"} {
-					row, err := c.Any().Catalog.Shard(c.Context(), ids[stream])
-					c.Must(err)
-					_, err = c.Any().Broker.Abandon(c.Context(), row.ID, []meta.StorageID{row.Members[0].Storage}, false)
-					c.Must(err)
+					abandonStopped(c, c.Any(), ids[stream])
 					add(stream, "abandoned")
-					c.Holds(row.ID, want[stream]...)
+					c.Holds(ids[stream], want[stream]...)
 				}
 
 				// The journal follows the recovered catalog, and protects it in turn.
@@ -315,16 +362,40 @@ func TestOnlyAffectedShardsStopAfterARecoveryFromOneMember(t *testing.T) {
 	}
 }
 
-// recoverFromOneMember does to a catalog in memory what "varve cluster member alone" does to etcd.
-func recoverFromOneMember(c *nodetest.Cluster, lost memkv.Backup) {
-	c.Must(catalog.NoteRecovered(c.Context(), c.KV))
-	others := memkv.New(memkv.Options{})
-	others.Rewind(lost)
-	_, _, used, err := others.Get(c.Context(), "cluster")
+// The broker that compares the catalog with the bucket does not know what the other brokers hold.
+func TestEachBrokerLooksForLostHibernations(t *testing.T) {
+	nodetest.Run(t, nodetest.Options{Brokers: 3, Flags: []string{"--replicas=1", "--hibernate-after=1m"}}, func(t *testing.T, c *nodetest.Cluster) {
+		id := c.Create("app/orders", 1)[0]
+		c.Archive(id, "a")
+		holder, old := c.Leader(id), copyVolumes(c)
+		c.AwaitHibernation(id)
+		stopBrokers(c)
+		old.putBack(c, false)
+		c.Must(catalog.NoteRecovered(c.Context(), c.KV))
+		c.Nodes[slices.IndexFunc(c.Nodes, func(n *nodetest.Node) bool { return n != holder })].Start()
+		c.Start()
+		c.Eventually("the shard is offline", func() bool { return c.Health().GetOfflineShards() == 1 })
+		abandonStopped(c, holder, id)
+		c.Holds(id, "a")
+	})
+}
+
+func TestARecoveryStopsTheBrokersThatKeptRunning(t *testing.T) {
+	nodetest.Run(t, nodetest.Options{}, func(t *testing.T, c *nodetest.Cluster) {
+		id := c.Create("app/orders", 1)[0]
+		c.Append(id, "a")
+		c.Must(catalog.NoteRecovered(c.Context(), c.KV))
+		if err := c.Nodes[0].Wait(); err == nil || !strings.Contains(err.Error(), "start the broker again") {
+			t.Fatalf("the broker ended with %v, want the advice to start it again", err)
+		}
+		c.Start()
+		c.Holds(id, "a")
+	})
+}
+
+func abandonStopped(c *nodetest.Cluster, n *nodetest.Node, id meta.ShardID) {
+	row, err := n.Catalog.Shard(c.Context(), id)
 	c.Must(err)
-	for at := catalog.Revision(0); at <= used; {
-		result, err := c.KV.Commit(c.Context(), catalog.Transaction{Then: []catalog.Op{{Key: "skipped", Value: []byte("x")}}})
-		c.Must(err)
-		at = result.Revision
-	}
+	_, err = n.Broker.Abandon(c.Context(), id, []meta.StorageID{row.Members[0].Storage}, false)
+	c.Must(err)
 }
