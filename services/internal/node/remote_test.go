@@ -70,7 +70,7 @@ func callBroker(ctx context.Context, r *remote, name string, to catalog.BrokerRo
 	case "capture":
 		_, err = r.capture(ctx, to, []meta.ShardID{id})
 	case "probe":
-		err = r.probe(ctx, to)
+		_, err = r.probe(ctx, to)
 	case "health":
 		_, err = peers.BrokerHealth(ctx, to)
 	case "waiting":

@@ -61,7 +61,7 @@ type end struct {
 
 func start(t *testing.T, self Identity, own, other *loopback.Network) *end {
 	e := &end{group: run.NewGroup(t.Context()), own: own}
-	e.Node = New(Options{Self: self, Handler: e, Group: e.group, Dialer: NewDialer(DialOptions{DialContext: other.Dial})})
+	e.Node = New(Options{Self: self, Handler: &e.heard, Group: e.group, Dialer: NewDialer(DialOptions{DialContext: other.Dial})})
 	mux := http.NewServeMux()
 	mux.Handle(e.Service())
 	protocols := new(http.Protocols)
