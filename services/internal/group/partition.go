@@ -51,6 +51,7 @@ type partition struct {
 
 	members atomic.Int64  // Of all loaded groups.
 	doubted atomic.Bool   // The log has failed since the groups were loaded.
+	unswept atomic.Bool   // The groups were loaded after the last sweep.
 	joined  chan struct{} // Holds a token when the partition has gained its first member.
 
 	lock    chan struct{}          // Holds a token while the fields below are in use.
@@ -140,6 +141,7 @@ func (p *partition) step(ctx context.Context, name Name, use bool, transition fu
 
 // load replaces the machine with one that has read the whole log.
 func (p *partition) load(ctx context.Context) error {
+	p.unswept.Store(true)
 	p.unload()
 	log := p.c.opts.Log
 	ends, err := log.Ends(ctx, p.shard, false)

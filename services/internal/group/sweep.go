@@ -9,10 +9,24 @@ import (
 
 // Sweep frees what the loaded partitions keep in vain: deleted streams, the groups that read nothing else,
 // Kafka groups that hold nothing and were not used since a time, and replaced records of the log. It removes no position.
-func (c *Coordinator) Sweep(ctx context.Context, since meta.Micros) (failed error) {
+func (c *Coordinator) Sweep(ctx context.Context, since meta.Micros) error {
+	return c.sweep(ctx, since, func(*partition) bool { return true })
+}
+
+// SweepNew is [Coordinator.Sweep] for the partitions that were loaded since their last sweep. A partition whose
+// leader changes often would otherwise never be loaded at the time of a sweep.
+func (c *Coordinator) SweepNew(ctx context.Context, since meta.Micros) error {
+	return c.sweep(ctx, since, func(p *partition) bool { return p.unswept.Load() })
+}
+
+func (c *Coordinator) sweep(ctx context.Context, since meta.Micros, due func(*partition) bool) (failed error) {
 	for i := range c.partitions {
 		p := &c.partitions[i]
+		if !due(p) {
+			continue
+		}
 		err := p.sweep(ctx, since)
+		p.unswept.Store(false)
 		if _, moved := errors.AsType[*meta.NotLeader](err); !moved {
 			failed = errors.Join(failed, err)
 		} else if p.acquire(ctx) == nil {
