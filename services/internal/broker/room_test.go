@@ -50,7 +50,8 @@ func TestSmallTailsAreArchivedSideBySide(t *testing.T) {
 		n := servicetest.Start(t, servicetest.Options{Budget: 8 << 20, FileSize: 256 << 10})
 		hold := n.Faults.Hold(fault.Fault{Op: fault.Put, Key: ".seg"})
 		defer hold.Release()
-		synctest.Wait() // The first checkpoint of the journal is not counted.
+		n.Append(n.Create("logs/first"), "x")
+		synctest.Wait() // The first entries of the journal are not counted.
 		n.Faults.ResetCounts()
 		for i := 0; n.Faults.Count(fault.Put) == 0; i++ { // until the first round under pressure
 			n.Append(n.Create(fmt.Sprint("logs/", i)), strings.Repeat("x", 24<<10))

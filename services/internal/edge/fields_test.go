@@ -185,7 +185,7 @@ func checkFields(t *testing.T, server string) {
 	}
 
 	all.but("draining", "missing", "features")(clusters.ClusterStatus(ctx, &varvev1.ClusterStatusRequest{}))
-	all.but("brokers.draining", "brokers.controller", "brokers.version")(clusters.ListBrokers(ctx, &varvev1.ListBrokersRequest{CountShards: true}))
+	all.but("brokers.draining", "brokers.controller", "brokers.version", "brokers.demotion")(clusters.ListBrokers(ctx, &varvev1.ListBrokersRequest{CountShards: true}))
 	old := got.GetStream().GetIncarnation()
 	all.but("old_versions_kept")(catalogs.DeleteStream(ctx, &varvev1.DeleteStreamRequest{Stream: name}))
 	all.but("old_versions_kept")(catalogs.DeleteStream(ctx, &varvev1.DeleteStreamRequest{Stream: name, Whole: true}))

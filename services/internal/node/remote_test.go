@@ -38,6 +38,10 @@ func (f *fakeBrokers) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		_ = connect.NewErrorWriter().Write(w, r, f.failures[i])
 		return
 	}
+	if r.URL.Path == probePath {
+		_, _ = w.Write([]byte("{}"))
+		return
+	}
 	w.Header().Set("Content-Type", "application/proto")
 }
 

@@ -166,17 +166,16 @@ func TestAdoptionDoesNotReplaceTheRootOfAnIndexThatIsLeft(t *testing.T) {
 				shared := func() []string { return slices.Concat(n.Keys(pack.RootFolder), n.Keys(pack.Folder)) }
 				before := shared()
 				acceptAdoption(t, n)
-				restart(n)
 				if name == "the root is missing" { // The compactor rebuilds it from the packs.
+					restart(n)
 					compact(t, n)
 					time.Sleep(time.Hour)
 					wantRecords(t, n, id, 0, want...)
 					return
 				}
-				if err := n.Broker.Compactor().Round(t.Context()); err == nil || !strings.Contains(err.Error(), "missing or damaged") {
-					t.Errorf("round = %v, want the error for a missing root", err)
+				if err := n.Open(); err == nil || !strings.Contains(err.Error(), "the catalog is older") {
+					t.Errorf("start = %v, want a refusal of the catalog", err)
 				}
-				time.Sleep(time.Hour)
 				if after := shared(); !slices.Equal(after, before) {
 					t.Errorf("shared objects = %q, want %q", after, before)
 				}

@@ -251,14 +251,19 @@ func TestALagThatCannotBeCountedIsAnError(t *testing.T) {
 		w.Start()
 		w.add(0, "a")
 		n := w.Leader(w.shard(0))
-		end := n.Faults.Inject(fault.Fault{Op: fault.Get, Delay: time.Minute, Times: -1})
+		var ends []func()
+		for _, slowed := range w.Nodes { // A single broker with this fault would be demoted, and the others would answer.
+			ends = append(ends, slowed.Faults.Inject(fault.Fault{Op: fault.Get, Delay: time.Minute, Times: -1}))
+		}
 		_, err = n.Client.Consumers.GetProgress(w.ctx, request)
 		nodetest.Refused(t, err, varvev1.Reason_REASON_UNAVAILABLE)
 		_, err = n.Client.Groups.ListPositions(w.ctx, &varvev1.ListPositionsRequest{Stream: jobsStream})
 		w.ok(err)
 		_, err = n.Client.Groups.ListPositions(w.ctx, &varvev1.ListPositionsRequest{Stream: jobsStream, Group: new("workers")})
 		nodetest.Refused(t, err, varvev1.Reason_REASON_UNAVAILABLE)
-		end()
+		for _, end := range ends {
+			end()
+		}
 		w.Advance(time.Minute)
 		if got, err := n.Client.Consumers.GetProgress(w.ctx, request); err != nil || got.GetShards()[0].GetLag() != 2 {
 			t.Errorf("the progress is {%v} (error %v), want a lag of 2", got, err)

@@ -169,6 +169,16 @@ func checkDemoted(t *testing.T, c *nodetest.Cluster, part fitness.Part, victim, 
 	if !slices.ContainsFunc(health.GetProblems(), names) || health.GetOfflineShards() > 0 {
 		t.Errorf("status has %d offline shards and the problems %q, want none offline, and the %s of broker %s", health.GetOfflineShards(), health.GetProblems(), part, victim.ID)
 	}
+	listed, err := sound.Client.Cluster.ListBrokers(c.Context(), &varvev1.ListBrokersRequest{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	isVictim := func(b *varvev1.Broker) bool {
+		return b.GetId() == string(victim.ID) && b.GetDemotion().GetPart() == string(part)
+	}
+	if !slices.ContainsFunc(listed.GetBrokers(), isVictim) {
+		t.Errorf("the brokers are %v, want %s demoted for its %s", listed.GetBrokers(), victim.ID, part)
+	}
 	if got := victim.Scrape()[`varve_broker_demoted{part="`+string(part)+`"}`]; got != 1 {
 		t.Errorf("varve_broker_demoted for the %s = %v, want 1", part, got)
 	}

@@ -26,7 +26,7 @@ type uploadWatch struct {
 }
 
 func (w *uploadWatch) Put(ctx context.Context, key string, body bucket.Body, o bucket.PutOptions) (bucket.Info, error) {
-	if key == tiering.ProbeKey {
+	if key == tiering.ProbeKey || strings.HasPrefix(key, "journal/") {
 		return w.Bucket.Put(ctx, key, body, o)
 	}
 	w.mu.Lock()
@@ -91,7 +91,7 @@ func TestJobsDoNotRepeatWorkOnASlowBucket(t *testing.T) {
 					if len(w.failed) > 0 {
 						t.Errorf("%d uploads were cancelled, such as %s; want none", len(w.failed), w.failed[0])
 					}
-					if most := tc.slots + 1; w.most > most { // The journal of settings may write too.
+					if most := tc.slots + 1; w.most > most { // A manifest or a root may be written too.
 						t.Errorf("uploads at once = %d, want at most %d", w.most, most)
 					}
 				})
