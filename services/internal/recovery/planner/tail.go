@@ -24,6 +24,9 @@ type Tail struct {
 	State   *replica.State // at its end
 	// First is the offset from which the log has all records.
 	First meta.Offset
+	// ConfirmedMark is the newest mark that it knows to be in the bucket, and ConfirmedNext the offset after that.
+	ConfirmedMark meta.LSN
+	ConfirmedNext meta.Offset
 	// Changed is the LSN of its last entry that a client has asked for, or 0.
 	Changed meta.LSN
 	// Bytes returns the size of the entries from an LSN on.

@@ -83,6 +83,9 @@ func (r *restorer) export(ctx context.Context, res *Result) (err error) {
 	}); err != nil {
 		return err
 	}
+	if err := res.FindForks(ctx); err != nil {
+		return err
+	}
 	err = x.fromLogs(&r.old)
 	if res.Exported = x.counts[ExportFile]; x.counts[UndecidedFile] > 0 {
 		res.Notices = append(res.Notices, fmt.Sprintf("%s gets %d records of transactions that may have aborted", UndecidedFile, x.counts[UndecidedFile]))

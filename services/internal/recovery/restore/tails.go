@@ -23,6 +23,7 @@ func (o *oldLogs) tails(replicas int) (tails []planner.Tail) {
 	for id, list := range o.replicas {
 		best := list[0]
 		t := planner.Tail{Shard: id, Lineage: best.State.Lineage(), First: meta.MaxOffset}
+		t.ConfirmedMark, t.ConfirmedNext = best.State.ConfirmedManifest()
 		end := committed(list, max(replicas, len(list))/2+1)
 		for e, err := range entries(list) {
 			if err != nil || e.LSN > end {
