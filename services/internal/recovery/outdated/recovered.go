@@ -47,7 +47,7 @@ func (c check) compareRecovered(ctx context.Context) error {
 	return shards.Wait()
 }
 
-// compareBucket repeats the deletes that the catalog has lost, and stops the shards of which it has lost changes.
+// compareBucket repeats the deletes and creations that the catalog has lost, and stops the shards of which it has lost changes.
 // Several brokers may do so at once, and it can be repeated. None serves before one has finished.
 func (c check) compareBucket(ctx context.Context) error {
 	marks, err := c.newestMarks(ctx)
@@ -71,8 +71,15 @@ func (c check) compareBucket(ctx context.Context) error {
 			}
 		}
 	}
-	if err := c.repeatDeletes(ctx, streams); err != nil {
+	lost := c.findLostStreams(marks, streams)
+	if err := c.repeatDeletes(ctx, streams, lost); err != nil {
 		return err
+	}
+	for name, s := range lost {
+		if err := c.recreate(ctx, name, s, marks); err != nil {
+			return err
+		}
+		archived = append(archived, s.archived...)
 	}
 	shards, each := errgroup.WithContext(ctx)
 	shards.SetLimit(parallelShards)
@@ -134,11 +141,15 @@ func (c check) newestMarks(ctx context.Context) (map[meta.ShardID]mark, error) {
 	return marks, unlessUnreadable(err)
 }
 
-// repeatDeletes deletes the streams whose tombstones are in the bucket.
-func (c check) repeatDeletes(ctx context.Context, streams map[meta.StreamName]meta.Incarnation) error {
+// repeatDeletes deletes the streams whose tombstones are in the bucket, and removes the deleted ones from lost.
+func (c check) repeatDeletes(ctx context.Context, streams map[meta.StreamName]meta.Incarnation, lost map[meta.StreamName]lostStream) error {
 	for t, err := range c.Store.Tombstones(ctx) {
 		if err != nil {
+			clear(lost) // Any of them may be deleted.
 			return unlessUnreadable(err)
+		}
+		if t.Covers(lost[t.Stream].incarnation) {
+			delete(lost, t.Stream)
 		}
 		incarnation, exists := streams[t.Stream]
 		if !exists || !t.Covers(incarnation) {

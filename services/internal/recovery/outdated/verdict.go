@@ -22,8 +22,9 @@ const watchRetry = time.Second
 func refusal(proof string) error {
 	return fmt.Errorf("%w, as after a backup or a volume snapshot was put in its place: %s. "+
 		"Using it would lose records and bring deleted streams back, so stop all brokers. "+
-		"If the current catalog directories still exist, put them back. "+
-		"Otherwise run `varve restore` with an empty data directory, and give each old one as --logs", ErrCatalog, proof)
+		"If the current data directories still exist, put them back. "+
+		"Otherwise give every broker an empty data directory, start all but one with --await-restore, "+
+		"and on that one run `varve restore` with each old directory as --logs", ErrCatalog, proof)
 }
 
 // condemn stores a proof, so that it also stops the brokers that have none, and returns the refusal.

@@ -201,6 +201,40 @@ func TestAnOutdatedCatalogIsRefusedWhenTheBucketReturns(t *testing.T) {
 	})
 }
 
+func TestWhatAnOutdatedClusterHasAcceptedIsExported(t *testing.T) {
+	for name, flags := range map[string][]string{"packs": nil, "segments": {"--shared-below=0"}} {
+		t.Run(name, func(t *testing.T) {
+			nodetest.Run(t, nodetest.Options{Brokers: 3, Flags: flags}, func(t *testing.T, c *nodetest.Cluster) {
+				id := c.Create("app/orders", 1)[0]
+				c.Archive(id, "a")
+				c.Append(id, "b")
+				c.Settle()
+				old := copyVolumes(c)
+				for _, value := range []string{"c", "d", "e"} {
+					c.Archive(id, value)
+				}
+				stopBrokers(c)
+				old.putBack(c, true)
+				end := c.BucketOutage()
+				c.Start()
+				c.Append(id, "x")
+				c.Append(id, "y")
+				end()
+				var o restore.Options
+				for _, n := range c.Nodes {
+					wantOutdated(t, n.Wait(), "the bucket has the later")
+					o.Logs = append(o.Logs, n.LogDir())
+				}
+				restored, result := c.Restored(c.Bucket, o)
+				restored.Holds(id, "a", "b", "c", "d", "e")
+				if result.Exported != 2 {
+					t.Errorf("%d records were exported, want x and y; notices: %q", result.Exported, result.Notices)
+				}
+			})
+		})
+	}
+}
+
 // An external etcd can be restored while the brokers run, also with a raised revision.
 func TestACatalogThatIsSetBackStopsRunningBrokers(t *testing.T) {
 	for _, raise := range []int{0, 1000} {
@@ -323,9 +357,13 @@ func TestOnlyAffectedShardsStopAfterARecoveryFromOneMember(t *testing.T) {
 					c.CreateNamespace(fmt.Sprint("lost", i))
 				}
 				c.Delete(ids["deleted"])
+				ids["created"] = c.Create("other/created", 2)[1]
+				add("created", "after")
+				c.Archive(c.Create("app/created-and-deleted", 1)[0], "secret")
+				c.Delete(c.Shard("app/created-and-deleted", 0))
 				add("woken", "after")
 				add("unused", "after")
-				c.AwaitHibernation(ids["woken"], ids["unused"], ids["hibernated"])
+				c.AwaitHibernation(ids["woken"], ids["unused"], ids["hibernated"], ids["created"])
 				add("awake", "after")
 				stopBrokers(c)
 				old.putBack(c, false)
@@ -333,13 +371,15 @@ func TestOnlyAffectedShardsStopAfterARecoveryFromOneMember(t *testing.T) {
 				c.Start()
 
 				c.Holds(ids["untouched"], "before")
-				if _, err := c.Any().Catalog.Stream(c.Context(), ids["deleted"].Stream); !errors.Is(err, meta.ErrNotFound) {
-					t.Errorf("looking up the deleted stream: %v, want not found", err)
+				for _, name := range []string{"deleted", "created-and-deleted"} {
+					if _, err := c.Any().Catalog.Stream(c.Context(), meta.StreamName{Namespace: "app", Name: name}); !errors.Is(err, meta.ErrNotFound) {
+						t.Errorf("looking up stream %s: %v, want not found", name, err)
+					}
 				}
-				c.Eventually("four shards are offline", func() bool { return c.Health().GetOfflineShards() == 4 })
+				c.Eventually("five shards are offline", func() bool { return c.Health().GetOfflineShards() == 5 })
 				stopBrokers(c)
 				c.Start()
-				for _, stream := range []string{"woken", "awake", "hibernated", "unused"} {
+				for _, stream := range []string{"woken", "awake", "hibernated", "unused", "created"} {
 					abandonStopped(c, c.Any(), ids[stream])
 					add(stream, "abandoned")
 					c.Holds(ids[stream], want[stream]...)
@@ -354,7 +394,7 @@ func TestOnlyAffectedShardsStopAfterARecoveryFromOneMember(t *testing.T) {
 				wantOutdated(t, c.Nodes[0].TryStart(), "journal entry")
 				restored := followRefusal(c)
 				restored.Holds(later[1], "a")
-				for _, stream := range []string{"untouched", "woken", "awake", "hibernated", "unused"} {
+				for _, stream := range []string{"untouched", "woken", "awake", "hibernated", "unused", "created"} {
 					restored.Holds(ids[stream], want[stream]...)
 				}
 			})

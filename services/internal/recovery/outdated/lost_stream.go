@@ -1,0 +1,80 @@
+package outdated
+
+import (
+	"context"
+	"errors"
+
+	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/tiering"
+)
+
+// This file brings back the streams whose creation a recovered catalog has lost.
+
+// lostStream is the newest incarnation of a name that this cluster has archived, and that the catalog lacks.
+type lostStream struct {
+	incarnation meta.Incarnation
+	archived    []meta.ShardID
+}
+
+// findLostStreams takes the incarnations that the catalog has. The result still includes deleted streams.
+func (c check) findLostStreams(marks map[meta.ShardID]mark, known map[meta.StreamName]meta.Incarnation) map[meta.StreamName]lostStream {
+	lost := map[meta.StreamName]lostStream{}
+	for id, m := range marks {
+		s := lost[id.Stream]
+		if m.Lineage.Generation() != c.Store.Generation() || id.Incarnation <= known[id.Stream] || id.Incarnation < s.incarnation {
+			continue
+		}
+		if id.Incarnation > s.incarnation {
+			s = lostStream{incarnation: id.Incarnation}
+		}
+		s.archived = append(s.archived, id)
+		lost[id.Stream] = s
+	}
+	return lost
+}
+
+// recreate gives a lost stream the rows of a new one, with the settings in its archive. Its archived shards must be stopped afterwards.
+func (c check) recreate(ctx context.Context, name meta.StreamName, lost lostStream, marks map[meta.ShardID]mark) error {
+	tombstone, err := c.Catalog.Tombstone(ctx, name)
+	if unlessUnknown(err) != nil {
+		return err
+	}
+	if tombstone.Covers(lost.incarnation) {
+		return nil // The delete has not reached the bucket yet.
+	}
+	var s catalog.StreamShards
+	for _, id := range lost.archived {
+		m, err := c.Store.Newest(ctx, id, marks[id].Lineage, tiering.ManifestID{})
+		if err != nil || m == nil {
+			return unlessUnreadable(err)
+		}
+		if row, err := catalog.DecodeStream(m.Row); err == nil && row.Incarnation == lost.incarnation && row.Updated >= s.Stream.Updated {
+			s.Stream = row
+		}
+	}
+	if s.Stream.Incarnation == 0 {
+		return nil
+	}
+	cluster, err := c.Catalog.Cluster(ctx)
+	if err != nil {
+		return err
+	}
+	for n := range s.Stream.Shards {
+		s.Shards = append(s.Shards, catalog.ShardRow{ID: s.Stream.Shard(n), State: catalog.ShardCreated, Lineage: cluster.FirstLineage()})
+	}
+	leftOut := catalog.LeftOut{Name: name, Incarnation: lost.incarnation}
+	if err := c.Catalog.AddLeftOut(ctx, []catalog.LeftOut{leftOut}); err != nil {
+		return err
+	}
+	err = c.Catalog.Adopt(ctx, leftOut, s)
+	if errors.Is(err, meta.ErrExists) {
+		c.Logger.Warn("the recovered catalog lacks a stream, and an earlier one has its name; see `varve left-out list`", "stream", name.String())
+		return nil
+	}
+	if err != nil {
+		return unlessUnknown(err)
+	}
+	c.Logger.Warn("repeated a creation that the recovered catalog had lost", "stream", name.String())
+	return nil
+}
