@@ -208,7 +208,8 @@ func (r *run) bury(s *stream, name string, j job, unknown bool) {
 	q, mayRepeat := s.queues[name], r.uncertain || r.fault != nil || r.realTime // A new leader may store the letter again.
 	r.endOutage()
 	added := len(r.awaitLetters(s, name)) - len(q.dead)
-	reused := added == 0 && mayRepeat && slices.Contains(q.dead, j.value) // A new leader may find a letter from before a reset.
+	// A leader that has inherited dying records, also from a snapshot, may find an earlier letter of the same record.
+	reused := added == 0 && (mayRepeat || !j.redriven) && slices.Contains(q.dead, j.value)
 	switch {
 	case reused && !unknown:
 	case added == 0 && unknown:
