@@ -72,7 +72,7 @@ func (n *node) child(ctx context.Context, name string, out *fuse.EntryOut) (*fs.
 	if known := n.GetChild(name); known != nil {
 		return known, 0
 	}
-	return n.NewInode(ctx, &node{disk: n.disk, delay: n.delay}, fs.StableAttr{Mode: out.Attr.Mode & syscall.S_IFMT}), 0
+	return n.NewInode(ctx, &node{disk: n.disk, delay: n.delay}, fs.StableAttr{Mode: out.Mode & syscall.S_IFMT}), 0
 }
 
 func (n *node) Lookup(ctx context.Context, name string, out *fuse.EntryOut) (*fs.Inode, syscall.Errno) {
