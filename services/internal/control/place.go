@@ -17,10 +17,28 @@ func Place(id meta.ShardID, brokers []catalog.BrokerRow, copies int) []meta.Memb
 	if len(brokers) == 0 || copies <= 0 {
 		return nil
 	}
+	if id.Stream.Internal() {
+		return placeByHash(id, brokers, copies)
+	}
 	r := newRing(id, brokers, copies)
 	var members []meta.Member
 	for shard := range int(id.Shard%meta.MaxShards) + 1 {
 		members = r.place(r.turn(shard))
+	}
+	return members
+}
+
+// placeByHash is the placement of releases up to 0.4.0. Internal streams keep it, because brokers of all releases
+// must agree on the coordinator of a shard that has no replicas. Otherwise no snapshot would be atomic.
+func placeByHash(id meta.ShardID, brokers []catalog.BrokerRow, copies int) (members []meta.Member) {
+	var chosen []catalog.BrokerRow
+	for len(chosen) < min(copies, catalog.MaxMembers) {
+		b, ok := newcomer(id, brokers, chosen)
+		if !ok {
+			break
+		}
+		chosen = append(chosen, b)
+		members = append(members, member(b))
 	}
 	return members
 }

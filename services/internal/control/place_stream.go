@@ -81,7 +81,7 @@ func (r *ring) follower(chosen []int) int {
 // PlaceAmong is [Place] for a stream whose other shards may have moved, or were placed on other
 // brokers. The argument stream has the rows of all its shards, in order. It is pure.
 func PlaceAmong(id meta.ShardID, stream []catalog.ShardRow, brokers []catalog.BrokerRow, copies int) []meta.Member {
-	if len(brokers) == 0 || int(id.Shard) >= len(stream) || newRing(id, brokers, copies).matches(stream) {
+	if len(brokers) == 0 || id.Stream.Internal() || int(id.Shard) >= len(stream) || newRing(id, brokers, copies).matches(stream) {
 		return Place(id, brokers, copies)
 	}
 	r := newRing(id, brokers, copies)
