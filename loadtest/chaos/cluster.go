@@ -23,6 +23,11 @@ type Cluster struct {
 	dir     string // of the logs
 
 	options
+	*equipment // It is a pointer, so that a Cluster stays comparable.
+}
+
+// equipment is what a layout adds to the brokers.
+type equipment struct {
 	fronts []*front.Front // one for each broker, in the layout ownCluster
 	mounts []string       // one for each broker, in the layout smallDisks
 }
@@ -51,7 +56,7 @@ func newCluster(ctx context.Context, s cluster.Setting, l layout, o options) (*C
 	if err != nil {
 		return nil, err
 	}
-	c := &Cluster{store: store, objects: store.URL(bucket, prefix), dir: s.Dir, options: o}
+	c := &Cluster{store: store, objects: store.URL(bucket, prefix), dir: s.Dir, options: o, equipment: new(equipment)}
 	s.KafkaNamespace = namespace
 	s.Env = append(store.Env(), sharedBelow)
 	switch l {

@@ -45,7 +45,7 @@ func (s *Stage) slowDisk(victim int) (heal func() error, err error) {
 
 func (s *Stage) cutLink(victim int) (heal func() error, err error) {
 	other := (victim + 1 + s.random.IntN(len(s.Brokers)-1)) % len(s.Brokers)
-	s.cutEnds = []string{cluster.Name(victim), cluster.Name(other)}
+	s.cutEnds = [2]string{cluster.Name(victim), cluster.Name(other)}
 	s.Network.Cut(victim, other)
 	s.Network.Cut(other, victim)
 	return func() error {

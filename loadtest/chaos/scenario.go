@@ -22,7 +22,7 @@ type Stage struct {
 	random *rand.Rand
 	beat   time.Duration // how long a disturbance lasts, and the calm behind it
 
-	cutEnds []string // the brokers at the ends of the link that cut-link has cut
+	cutEnds [2]string // the brokers at the ends of the link that cut-link has cut; otherwise empty
 }
 
 // A Scenario disturbs a cluster under load and leaves it whole.
