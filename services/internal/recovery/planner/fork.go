@@ -3,11 +3,18 @@ package planner
 import (
 	"context"
 	"iter"
+	"slices"
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/tiering"
 	"github.com/varve-io/varve/tiering/pack"
 )
+
+// fork is the offset from which a shard's log and its archive differ, or [meta.MaxOffset].
+type fork struct {
+	shard meta.ShardID
+	at    meta.Offset
+}
 
 // FindForks lowers [Plan.Continues] for the surviving logs that have committed other records than the archive has at
 // the same offsets. Brokers write such logs if they were set back, and then ran while the bucket was unreachable.
@@ -25,14 +32,20 @@ func (p *Plan) FindForks(ctx context.Context) error {
 		}
 		v := salvager(p.source, p.Packs, entries)
 		defer v.Close()
-		for _, sh := range doubtful {
+		find := func(ctx context.Context, sh *Shard) (fork, error) {
 			at, err := p.findFork(ctx, v.Store(), sh)
-			if err != nil && !damaged(err) {
+			return fork{sh.Of, at}, err
+		}
+		for f, err := range tiering.Scan(ctx, p.bulk, slices.Values(doubtful), nil, find) {
+			if damaged(err) {
+				continue
+			}
+			if err != nil {
 				return err
 			}
-			if at < p.Continues[sh.Of] {
-				p.Continues[sh.Of] = at
-				p.note("shard %s: from offset %d on, its log has other records than its archive, so the log's records are exported", sh.Of, at)
+			if f.at < p.Continues[f.shard] {
+				p.Continues[f.shard] = f.at
+				p.note("shard %s: from offset %d on, its log has other records than its archive, so the log's records are exported", f.shard, f.at)
 			}
 		}
 		return nil
