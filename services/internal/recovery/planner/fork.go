@@ -56,7 +56,7 @@ func (p *Plan) FindForks(ctx context.Context) error {
 // although the archive goes on.
 func (p *Plan) mayHaveForked(sh *Shard) bool {
 	t := p.tails[sh.Of]
-	if t == nil || sh.Of.Stream.Internal() {
+	if t == nil || t.Lineage != sh.Chosen.Lineage || sh.Of.Stream.Internal() { // The timeline says where two lineages part.
 		return false
 	}
 	return sh.Chosen.Mark > t.ConfirmedMark && t.ConfirmedNext < min(t.State.NextOffset(), p.Continues[sh.Of])
