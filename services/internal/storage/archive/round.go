@@ -24,7 +24,7 @@ type round struct {
 
 	hurried    bool // a client or the log waits for the round
 	shared     bool // the packer has admitted the round, so a small tail goes into a pack
-	skipTail   bool // the tail is not due, and waits for the pack of the others
+	skipTail   bool // the tail is empty, or it is not due and waits for the pack of the others
 	closeFirst bool // the tail of a shard that hibernates goes into one slice with the closing entry
 	delayed    bool // records wait to be removed, because the settings could not be confirmed
 

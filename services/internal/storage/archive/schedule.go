@@ -161,6 +161,8 @@ func (s scheduler) book(t *Tracker, early bool, minEarly int64) (tail int64, due
 	}
 	r := newRound(t)
 	if r.hurried = c.urgent; !shared {
+		// A hibernation may wait for a feed and try again. A mark for each attempt would give the feed new work, without end.
+		r.skipTail = c.has(flagRetire) && c.replica.Serving && c.dirty == 0 && !unarchived(&st.View)
 		return tail, t.submitRound(r, c.now, tail), failing
 	}
 	// Retention acts on archived records, so it needs them before the close.
