@@ -64,12 +64,12 @@ func (c check) recreate(ctx context.Context, name meta.StreamName, lost lostStre
 		s.Shards = append(s.Shards, catalog.ShardRow{ID: s.Stream.Shard(n), State: catalog.ShardCreated, Lineage: cluster.FirstLineage()})
 	}
 	leftOut := catalog.LeftOut{Name: name, Incarnation: lost.incarnation}
-	if err := c.Catalog.AddLeftOut(ctx, []catalog.LeftOut{leftOut}); err != nil {
-		return err
+	err = c.Catalog.AddLeftOut(ctx, []catalog.LeftOut{leftOut})
+	if err == nil {
+		err = c.Catalog.Adopt(ctx, leftOut, s)
 	}
-	err = c.Catalog.Adopt(ctx, leftOut, s)
-	if errors.Is(err, meta.ErrExists) {
-		c.Logger.Warn("the recovered catalog lacks a stream, and an earlier one has its name; see `varve left-out list`", "stream", name.String())
+	if errors.Is(err, meta.ErrExists) { // A restore had left it out, or an earlier stream has its name.
+		c.Logger.Warn("the recovered catalog lacks an archived stream; see `varve left-out list`", "stream", name.String())
 		return nil
 	}
 	if err != nil {

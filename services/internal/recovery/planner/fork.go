@@ -2,11 +2,13 @@ package planner
 
 import (
 	"context"
+	"errors"
 	"iter"
 	"slices"
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/tiering"
+	"github.com/varve-io/varve/tiering/bucket"
 	"github.com/varve-io/varve/tiering/pack"
 )
 
@@ -37,7 +39,11 @@ func (p *Plan) FindForks(ctx context.Context) error {
 			return fork{sh.Of, at}, err
 		}
 		for f, err := range tiering.Scan(ctx, p.bulk, slices.Values(doubtful), nil, find) {
-			if damaged(err) {
+			if damaged(err) { // The plan reports that loss.
+				continue
+			}
+			if errors.Is(err, bucket.ErrRefused) {
+				p.note("shard %s: its log cannot be compared with its archive: %v", f.shard, err)
 				continue
 			}
 			if err != nil {
