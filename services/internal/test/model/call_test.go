@@ -27,13 +27,13 @@ const attemptLimit = 35 * time.Second
 const accepted = v1.Reason_REASON_UNSPECIFIED
 
 // retry offers an attempt to one broker after another until it returns nil. Like a load balancer,
-// it leaves out the broker that a fault has hit.
+// it leaves out the broker that a fault has hit, unless that may still lead: Kafka's requests must reach the leader.
 func (r *run) retry(what string, attempt func(context.Context, broker) error) {
 	r.uncertain, r.attempts = false, 0
 	brokers := r.target.brokers()
 	for began := time.Now(); ; r.entry++ {
 		i := r.entry % len(brokers)
-		if r.fault != nil && r.fault.broker == i {
+		if r.fault != nil && r.fault.broker == i && !r.fault.mayLead {
 			continue
 		}
 		r.attempts++

@@ -12,8 +12,9 @@ import (
 
 // fault is one in progress. Outside a burst there is one at a time, so the cluster must keep serving or recover.
 type fault struct {
-	broker int // The one that is hit, or everyBroker.
-	end    func()
+	broker  int // The one that is hit, or everyBroker.
+	end     func()
+	mayLead bool // The broker is not demoted for the fault.
 }
 
 const everyBroker = -1

@@ -17,8 +17,9 @@ func (r *run) impairBroker() {
 	}
 	r.heal()
 	i := r.random.IntN(3)
-	end := r.impair(i)
-	r.fault = &fault{broker: i, end: func() {
+	f := oneOf(r, nodetest.PartialFaults()...)
+	end := r.beginFault(i, f)
+	r.fault = &fault{broker: i, mayLead: f.Part == "", end: func() {
 		end()
 		r.target.start()
 	}}
@@ -26,9 +27,14 @@ func (r *run) impairBroker() {
 	time.Sleep(2 * promisedPause) // An idle broker uses the bucket only twice a minute.
 }
 
-// impair begins a partial fault. A broker that exits because of it is down after its end.
+// impair begins a random partial fault.
 func (r *run) impair(broker int) (end func()) {
-	n, f := r.target.(memory).c.Nodes[broker], oneOf(r, nodetest.PartialFaults()...)
+	return r.beginFault(broker, oneOf(r, nodetest.PartialFaults()...))
+}
+
+// beginFault begins a partial fault. A broker that exits because of it is down after its end.
+func (r *run) beginFault(broker int, f nodetest.PartialFault) (end func()) {
+	n := r.target.(memory).c.Nodes[broker]
 	r.say("broker %s gets this fault: %s", n.ID, f.Name)
 	heal := f.Begin(n)
 	return func() {
