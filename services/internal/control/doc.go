@@ -3,7 +3,7 @@
 // [Place] and [Successor] are pure: a shard's row and the registered brokers go in,
 // a choice comes out. They need no counts of who has how much: a hash over the
 // shard's identity and the broker's name spreads shards evenly, and gives the same
-// answer to whoever asks. Within a stream the brokers take turns; see [PlaceAmong].
+// answer on every broker. The shards of one stream are placed round-robin; see [PlaceAmong].
 //
 // A [Controller] runs on every broker; the one that is elected acts.
 //
