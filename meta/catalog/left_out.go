@@ -116,8 +116,10 @@ func (c *Catalog) Adopt(ctx context.Context, l LeftOut, s StreamShards) error {
 	return c.apply(ctx, "adopt stream "+l.Name.String(), func() (Transaction, error) {
 		t, live, stone, err := c.removeLeftOut(ctx, l)
 		switch {
-		case err != nil, live == s.Stream.Incarnation:
+		case err != nil:
 			return Transaction{}, err
+		case live == s.Stream.Incarnation:
+			return t, nil // Another caller has adopted it. A row that was added since then is removed.
 		case live != 0:
 			return t, meta.Errorf(meta.ErrExists, "stream %s cannot be adopted, because a new stream has its name", l.Name)
 		case len(t.Then) == 0, stone.Covers(s.Stream.Incarnation):

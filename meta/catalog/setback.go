@@ -84,21 +84,27 @@ func (c *Catalog) FinishRecovery(ctx context.Context) error {
 	})
 }
 
-// StopShard takes a shard offline until it is abandoned, because its row has lost changes. The row gets
-// at least the given lineage and epoch, and members without a quorum: all but self get storage ids that no
-// directory has, and so does self if it is the only one. Errors are as in [Catalog.Grant].
+// StopShard replaces a row that has lost changes with [ShardRow.Stopped]. Errors are as in [Catalog.Grant].
 func (c *Catalog) StopShard(ctx context.Context, row ShardRow, self meta.Member, lineage meta.Lineage, epoch meta.Epoch) error {
-	next := row
+	_, err := c.writeShard(ctx, row, row.Stopped(self, lineage, epoch), false)
+	return err
+}
+
+// Stopped returns the row of a shard that is offline until it is abandoned. It has at least the given lineage
+// and epoch, and members without a quorum: all but self get storage ids that no directory has, and so does
+// self if it is the only one.
+func (s ShardRow) Stopped(self meta.Member, lineage meta.Lineage, epoch meta.Epoch) ShardRow {
+	next := s
 	next.State = ShardServed
-	next.Lineage = max(row.Lineage, lineage)
-	next.Epoch = max(row.Epoch, epoch, 1)
-	next.Committed = max(row.Committed, row.End)
+	next.Lineage = max(s.Lineage, lineage)
+	next.Epoch = max(s.Epoch, epoch, 1)
+	next.Committed = max(s.Committed, s.End)
 	next.End = 0
 	next.NextExpiry = 0
 	next.Boot = 0
 
-	members := sorted(row.Members)
-	if _, member := row.Member(self.Broker); !member {
+	members := sorted(s.Members)
+	if _, member := s.Member(self.Broker); !member {
 		members = sorted(append(members[:min(len(members), MaxMembers-1)], meta.Member{Broker: self.Broker}))
 	}
 	for i, m := range members {
@@ -108,6 +114,5 @@ func (c *Catalog) StopShard(ctx context.Context, row ShardRow, self meta.Member,
 	}
 	next.Members = members
 	next.Leader, _ = next.Member(self.Broker)
-	_, err := c.writeShard(ctx, row, next, false)
-	return err
+	return next
 }

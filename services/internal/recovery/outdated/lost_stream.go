@@ -34,7 +34,8 @@ func (c check) findLostStreams(marks map[meta.ShardID]mark, known map[meta.Strea
 	return lost
 }
 
-// recreate gives a lost stream the rows of a new one, with the settings in its archive. Its archived shards must be stopped afterwards.
+// recreate gives a lost stream the rows of a new one, with the settings in its archive. Its archived shards
+// are stopped from the beginning, because another broker may already serve, and would find them empty.
 func (c check) recreate(ctx context.Context, name meta.StreamName, lost lostStream, marks map[meta.ShardID]mark) error {
 	tombstone, err := c.Catalog.Tombstone(ctx, name)
 	if unlessUnknown(err) != nil {
@@ -44,11 +45,13 @@ func (c check) recreate(ctx context.Context, name meta.StreamName, lost lostStre
 		return nil // The delete has not reached the bucket yet.
 	}
 	var s catalog.StreamShards
+	reached := map[meta.ShardID]Position{}
 	for _, id := range lost.archived {
 		m, err := c.Store.Newest(ctx, id, marks[id].Lineage, tiering.ManifestID{})
 		if err != nil || m == nil {
 			return unlessUnreadable(err)
 		}
+		reached[id] = Position{marks[id].Lineage, max(marks[id].Epoch, m.Epoch)}
 		if row, err := catalog.DecodeStream(m.Row); err == nil && row.Incarnation == lost.incarnation && row.Updated >= s.Stream.Updated {
 			s.Stream = row
 		}
@@ -61,7 +64,11 @@ func (c check) recreate(ctx context.Context, name meta.StreamName, lost lostStre
 		return err
 	}
 	for n := range s.Stream.Shards {
-		s.Shards = append(s.Shards, catalog.ShardRow{ID: s.Stream.Shard(n), State: catalog.ShardCreated, Lineage: cluster.FirstLineage()})
+		row := catalog.ShardRow{ID: s.Stream.Shard(n), State: catalog.ShardCreated, Lineage: cluster.FirstLineage()}
+		if p, archived := reached[row.ID]; archived {
+			row = row.Stopped(c.Self, p.Lineage, p.Epoch)
+		}
+		s.Shards = append(s.Shards, row)
 	}
 	leftOut := catalog.LeftOut{Name: name, Incarnation: lost.incarnation}
 	err = c.Catalog.AddLeftOut(ctx, []catalog.LeftOut{leftOut})

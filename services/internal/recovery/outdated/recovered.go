@@ -79,7 +79,6 @@ func (c check) compareBucket(ctx context.Context) error {
 		if err := c.recreate(ctx, name, s, marks); err != nil {
 			return err
 		}
-		archived = append(archived, s.archived...)
 	}
 	shards, each := errgroup.WithContext(ctx)
 	shards.SetLimit(parallelShards)

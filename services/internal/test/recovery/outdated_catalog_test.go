@@ -19,6 +19,7 @@ import (
 	"github.com/varve-io/varve/services/internal/recovery/restore"
 	"github.com/varve-io/varve/services/internal/test/nodetest"
 	"github.com/varve-io/varve/tiering/bucket"
+	"github.com/varve-io/varve/tiering/bucket/fault"
 	"github.com/varve-io/varve/tiering/pack"
 	"github.com/varve-io/varve/wal/vfs"
 )
@@ -233,6 +234,27 @@ func TestWhatAnOutdatedClusterHasAcceptedIsExported(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestARefusedSegmentDoesNotStopTheComparisonWithALog(t *testing.T) {
+	nodetest.Run(t, nodetest.Options{Flags: []string{"--shared-below=0"}}, func(t *testing.T, c *nodetest.Cluster) {
+		id := c.Create("app/orders", 1)[0]
+		c.Append(id, "a")
+		c.Settle()
+		old := copyVolumes(c)
+		c.Archive(id, "b")
+		stopBrokers(c)
+		old.putBack(c, true)
+
+		source := fault.New(c.Bucket)
+		source.Inject(fault.Fault{Op: fault.Get, Key: ".seg", Times: -1, Before: bucket.ErrRefused})
+		restored, result := c.Restored(source, restore.Options{Logs: []restore.LogDir{c.Nodes[0].LogDir()}})
+		if notices := strings.Join(result.Notices, "\n"); !strings.Contains(notices, "its log cannot be compared with its archive") {
+			t.Errorf("notices = %q, want one about the comparison that was left out", notices)
+		}
+		source.Clear()
+		restored.Holds(id, "a", "b")
+	})
 }
 
 // An external etcd can be restored while the brokers run, also with a raised revision.
