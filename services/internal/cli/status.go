@@ -188,7 +188,7 @@ func (s *state) print(w io.Writer, p palette) {
 		line("backup", "no snapshot has been verified yet")
 	}
 	if f := h.GetLogForecast(); f.GetTimeToFull().AsDuration() > 0 {
-		line("log", "would last %s if the bucket failed now (%s writes %s/s)",
+		line("log", "would last %s without the bucket (%s writes %s/s)",
 			unit.RoundDuration(f.GetTimeToFull().AsDuration()), f.GetBroker(), unit.RoundSize(f.GetBytesPerSecond()))
 	}
 	printRebalancing(w, h.GetRebalancing())

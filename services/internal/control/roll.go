@@ -103,7 +103,7 @@ func (r *roll) successor(row catalog.ShardRow) (to catalog.BrokerRow, needed, ok
 		return to, true, s.givesWayTo(r.known[to.ID]) && !r.ranking.Verdict().SplitsOff(row.Members)
 	}
 	if !ok && !s.row.Draining && !holds {
-		to, ok = r.ranking.Successor(row, undrained(r.here), leader) // Fall back to any live broker that is not draining.
+		to, ok = r.ranking.Successor(row, undrained(r.here), leader) // Fall back to any registered broker that is not draining.
 		to = r.known[to.ID].row
 	}
 	return to, true, ok

@@ -82,8 +82,8 @@ func (d *skewDetector) noteMoves(now time.Time) {
 	d.moved = now
 }
 
-// awaitSkew samples the traffic until it calls for a plan, or until a registration or the prober's
-// verdict changes. It reads no row of the catalog.
+// awaitSkew samples the traffic until it calls for a plan, or until a registration or a broker's
+// fitness changes. It reads no row of the catalog.
 func (b *balancer) awaitSkew(ctx, verdict context.Context, after catalog.Revision, brokers []catalog.BrokerRow) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
