@@ -44,6 +44,10 @@ func (p *Page) heldBack() bool { return p.TailKnown && !p.advanced() && !p.Caugh
 // Final reports whether the page reaches the end of a closed shard.
 func (p *Page) Final() bool { return p.Closed && p.Next >= p.Tail }
 
+// AlmostFinal reports whether only aborted records lie between the page and the end of a closed shard.
+// A reader that stopped here would not learn that the shard is closed.
+func (p *Page) AlmostFinal() bool { return p.Closed && p.Unstable == 0 && p.CaughtUp() && !p.Final() }
+
 // StoredBatch is a batch as it is stored.
 type StoredBatch struct {
 	Base       meta.Offset

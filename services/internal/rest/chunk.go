@@ -107,7 +107,7 @@ func (s *Server) readChunk(ctx context.Context, p access.Principal, src source, 
 func (c *chunk) add(page *api.Page) {
 	c.next, c.shards = position{page.Incarnation, page.Shard, page.Lineage, page.Next}, page.Shards
 	c.closed = page.Final()
-	c.upToDate = c.closed || page.CaughtUp()
+	c.upToDate = c.closed || page.CaughtUp() && !page.AlmostFinal()
 	c.records += len(page.Records)
 	c.size += page.ChargedBytes()
 }

@@ -226,3 +226,21 @@ func TestAbortedRecordsAtTheEndAreNoLag(t *testing.T) {
 		}
 	})
 }
+
+// The first page ends with the archive, and only aborted records follow it.
+func TestAReadThatIsUpToDateSaysThatTheStreamIsClosed(t *testing.T) {
+	run(t, nodetest.Options{}, func(t *testing.T, w world) {
+		id := w.Create("n/a", 1)[0]
+		w.Archive(id, "1")
+		w.Advance(time.Minute)
+		w.abort("x", "n/a")
+		_, _, err := w.Any().Client.Do(w.Context(), http.MethodPost, "/v1/stream/n/a", http.Header{"Stream-Closed": {"true"}}, nil)
+		w.Must(err)
+		w.Any().Restart(0)
+		r, body, err := w.Any().Client.Do(w.Context(), http.MethodGet, "/v1/stream/n/a?offset=-1", nil, nil)
+		w.Must(err)
+		if string(body) != "1" || r.Header.Get("Stream-Up-To-Date") != "true" || r.Header.Get("Stream-Closed") != "true" {
+			t.Errorf("the read returns %q with %v, want the record 1 and the end of a closed stream", body, r.Header)
+		}
+	})
+}
