@@ -1,9 +1,11 @@
 package model
 
 import (
+	"maps"
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
@@ -106,13 +108,23 @@ func (r *run) noteSituations() {
 
 var earlyHibernations = regexp.MustCompile(`\nvarve_early_hibernations_total [1-9]`)
 
-func checkSituations(t *testing.T, reached map[string]bool) {
+func checkSituations(t *testing.T, reached map[string][]uint64) {
 	for _, situation := range []string{
 		foldedNames,
 		hibernatedEarly, spilledRanges, compactedRecords, restoredBusySnapshot, unknownOutcome, refusedCursor, abandonedRecords, restoredUnreached,
 	} {
-		if !reached[situation] {
+		if len(reached[situation]) == 0 {
 			t.Errorf("no history reached this situation: %s", situation)
+		}
+	}
+}
+
+// logRare names what few histories have reached. A history also depends on scheduling, so another run may miss it.
+func logRare(t *testing.T, reached map[string][]uint64) {
+	const few = 4
+	for _, what := range slices.Sorted(maps.Keys(reached)) {
+		if seeds := reached[what]; len(seeds) <= few {
+			t.Logf("only seeds %v reached: %s", seeds, what)
 		}
 	}
 }

@@ -3,7 +3,6 @@ package model
 import (
 	"flag"
 	"fmt"
-	"maps"
 	"os"
 	"runtime"
 	"runtime/debug"
@@ -57,17 +56,18 @@ func TestModel(t *testing.T) {
 	t.Run("memory", func(t *testing.T) {
 		called := playAll(t, *seeds, *steps, playInMemory, "-process-seeds=0 -seeds=1 -steps")
 		if int(*seeds)**steps >= 3000 && !t.Failed() { // That many steps contain even the rarest request.
-			checkCoverage(t, func(request string) bool { return called[request] })
+			checkCoverage(t, func(request string) bool { return len(called[request]) > 0 })
 			checkSituations(t, called)
+			logRare(t, called)
 		}
 	})
 }
 
-// playAll runs several histories at a time, and returns the types of the requests that they made.
-func playAll(t *testing.T, count uint64, length int, play player, flags string) map[string]bool {
+// playAll runs several histories at a time, and returns the seeds that made each type of request or reached each situation.
+func playAll(t *testing.T, count uint64, length int, play player, flags string) map[string][]uint64 {
 	var (
 		mu      sync.Mutex
-		called  = map[string]bool{}
+		called  = map[string][]uint64{}
 		workers errgroup.Group
 	)
 	workers.SetLimit(runtime.GOMAXPROCS(0))
@@ -85,7 +85,9 @@ func playAll(t *testing.T, count uint64, length int, play player, flags string) 
 				}
 				mu.Lock()
 				defer mu.Unlock()
-				maps.Copy(called, result.called)
+				for what := range result.called {
+					called[what] = append(called[what], h.seed)
+				}
 			})
 			return nil
 		})
