@@ -116,37 +116,59 @@ func (c *Catalog) Adopt(ctx context.Context, l LeftOut, s StreamShards) error {
 	return c.apply(ctx, "adopt stream "+l.Name.String(), func() (Transaction, error) {
 		t, live, stone, err := c.removeLeftOut(ctx, l)
 		switch {
-		case err != nil:
+		case err != nil, live == s.Stream.Incarnation:
 			return Transaction{}, err
-		case live == s.Stream.Incarnation:
-			return t, nil // Another caller has adopted it. A row that was added since then is removed.
 		case live != 0:
 			return t, meta.Errorf(meta.ErrExists, "stream %s cannot be adopted, because a new stream has its name", l.Name)
 		case len(t.Then) == 0, stone.Covers(s.Stream.Incarnation):
 			return t, meta.Errorf(meta.ErrNotFound, "stream %s cannot be adopted, because it was deleted", l.Name)
 		}
-		ns, err := c.Namespace(ctx, l.Name.Namespace)
-		if isNotFound(err) {
-			ns, err = NamespaceRow{Name: l.Name.Namespace, Created: s.Stream.Created}, nil
-			t.Then = append(t.Then, Op{Key: namespaceKey(ns.Name), Value: encodeNamespace(ns)})
-		}
-		if err != nil {
-			return t, err
-		}
-		feeds, err := c.adoptForFeeds(ctx, s.Stream)
-		t.Then = append(t.Then, feeds...)
-		t.If = append(t.If, unchanged(namespaceKey(ns.Name), ns.Revision, encodeNamespace(ns))...)
-		t.Then = append(t.Then, Op{Key: streamKey(l.Name), Value: EncodeStream(s.Stream)})
-		t.Then = append(t.Then, forgetCounts(ns.Name)...)
-		t.Then = append(t.Then, firstDeadline(s.Stream, 0)...)
-		for _, row := range s.Shards {
-			t.Then = append(t.Then, rewrite(nil, &row, false)...)
-		}
-		for _, kv := range basesOf(s) {
-			t.Then = append(t.Then, pending(Op{Key: kv.Key, Value: kv.Value}))
-		}
-		return t, err
+		return c.addStream(ctx, t, s)
 	})
+}
+
+// Recreate writes the rows of a stream whose creation the catalog has lost. It can be repeated.
+// Errors: meta.ErrExists if its name is taken or it is left out, and meta.ErrNotFound if it was deleted.
+func (c *Catalog) Recreate(ctx context.Context, s StreamShards) error {
+	name := s.Stream.Name
+	return c.apply(ctx, "recreate stream "+name.String(), func() (Transaction, error) {
+		t, live, stone, err := c.removeLeftOut(ctx, LeftOut{Name: name, Incarnation: s.Stream.Incarnation})
+		leftOut := len(t.Then) > 0
+		switch {
+		case err != nil, live == s.Stream.Incarnation:
+			return Transaction{}, err
+		case stone.Covers(s.Stream.Incarnation):
+			return t, meta.Errorf(meta.ErrNotFound, "stream %s cannot be recreated, because it was deleted", name)
+		case live != 0, leftOut:
+			return t, meta.Errorf(meta.ErrExists, "stream %s cannot be recreated, because its name is taken", name)
+		}
+		return c.addStream(ctx, t, s)
+	})
+}
+
+// addStream extends a transaction by the rows of a stream, and by its namespace if that is missing.
+func (c *Catalog) addStream(ctx context.Context, t Transaction, s StreamShards) (Transaction, error) {
+	ns, err := c.Namespace(ctx, s.Stream.Name.Namespace)
+	if isNotFound(err) {
+		ns, err = NamespaceRow{Name: s.Stream.Name.Namespace, Created: s.Stream.Created}, nil
+		t.Then = append(t.Then, Op{Key: namespaceKey(ns.Name), Value: encodeNamespace(ns)})
+	}
+	if err != nil {
+		return t, err
+	}
+	feeds, err := c.adoptForFeeds(ctx, s.Stream)
+	t.Then = append(t.Then, feeds...)
+	t.If = append(t.If, unchanged(namespaceKey(ns.Name), ns.Revision, encodeNamespace(ns))...)
+	t.Then = append(t.Then, Op{Key: streamKey(s.Stream.Name), Value: EncodeStream(s.Stream)})
+	t.Then = append(t.Then, forgetCounts(ns.Name)...)
+	t.Then = append(t.Then, firstDeadline(s.Stream, 0)...)
+	for _, row := range s.Shards {
+		t.Then = append(t.Then, rewrite(nil, &row, false)...)
+	}
+	for _, kv := range basesOf(s) {
+		t.Then = append(t.Then, pending(Op{Key: kv.Key, Value: kv.Value}))
+	}
+	return t, err
 }
 
 // DeleteLeftOut deletes a left-out stream, and with whole also what snapshots keep of it. It can be

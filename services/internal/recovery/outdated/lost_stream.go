@@ -70,18 +70,23 @@ func (c check) recreate(ctx context.Context, name meta.StreamName, lost lostStre
 		}
 		s.Shards = append(s.Shards, row)
 	}
-	leftOut := catalog.LeftOut{Name: name, Incarnation: lost.incarnation}
-	err = c.Catalog.AddLeftOut(ctx, []catalog.LeftOut{leftOut})
-	if err == nil {
-		err = c.Catalog.Adopt(ctx, leftOut, s)
-	}
-	if errors.Is(err, meta.ErrExists) { // A restore had left it out, or an earlier stream has its name.
-		c.Logger.Warn("the recovered catalog lacks an archived stream; see `varve left-out list`", "stream", name.String())
-		return nil
+	err = c.Catalog.Recreate(ctx, s)
+	if errors.Is(err, meta.ErrExists) { // A restore had left it out, or another stream has its name.
+		return c.leaveOut(ctx, catalog.LeftOut{Name: name, Incarnation: lost.incarnation})
 	}
 	if err != nil {
 		return unlessUnknown(err)
 	}
 	c.Logger.Warn("repeated a creation that the recovered catalog had lost", "stream", name.String())
 	return nil
+}
+
+// leaveOut lets an operator decide about a lost stream that cannot be recreated.
+func (c check) leaveOut(ctx context.Context, l catalog.LeftOut) error {
+	c.Logger.Warn("the recovered catalog lacks an archived stream; see `varve left-out list`", "stream", l.Name.String())
+	err := c.Catalog.AddLeftOut(ctx, []catalog.LeftOut{l})
+	if errors.Is(err, meta.ErrExists) {
+		return nil // The row of the restore stays.
+	}
+	return err
 }

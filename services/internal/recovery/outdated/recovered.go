@@ -79,6 +79,7 @@ func (c check) compareBucket(ctx context.Context) error {
 		if err := c.recreate(ctx, name, s, marks); err != nil {
 			return err
 		}
+		archived = append(archived, s.archived...) // Another broker may have recreated it from fewer marks.
 	}
 	shards, each := errgroup.WithContext(ctx)
 	shards.SetLimit(parallelShards)

@@ -1,6 +1,7 @@
 package recovery_test
 
 import (
+	"errors"
 	"testing"
 
 	"github.com/varve-io/varve/meta"
@@ -44,10 +45,14 @@ func TestACreationThatTwoBrokersRepeatLeavesNothingOut(t *testing.T) {
 		id := loseCreation(c, func(meta.ShardID) {})
 		c.Start()
 
-		// These are the steps of a broker that found the stream missing before the other had repeated its creation.
-		cat, second := c.Any().Catalog, catalog.LeftOut{Name: id.Stream, Incarnation: id.Incarnation}
-		c.Must(cat.AddLeftOut(c.Context(), []catalog.LeftOut{second}))
-		c.Must(cat.Adopt(c.Context(), second, catalog.StreamShards{Stream: catalog.StreamRow{Name: id.Stream, Incarnation: id.Incarnation}}))
+		// This is the step of a broker that found the stream missing before the other had repeated its creation.
+		cat := c.Any().Catalog
+		late := catalog.StreamShards{Stream: catalog.StreamRow{Name: id.Stream, Incarnation: id.Incarnation}}
+		c.Must(cat.Recreate(c.Context(), late))
+		c.Delete(id)
+		if err := cat.Recreate(c.Context(), late); !errors.Is(err, meta.ErrNotFound) {
+			t.Errorf("recreating the deleted stream: %v, want not found", err)
+		}
 		if rows, err := cat.LeftOut(c.Context()); err != nil || len(rows) > 0 {
 			t.Errorf("left-out streams = %v, %v, want none", rows, err)
 		}
