@@ -77,6 +77,21 @@ func (e Evidence) hasAlternative(from, to meta.BrokerID) bool {
 	return portHangs
 }
 
+// strands reports whether some broker has lost the catalog and its link to the catalog's leader, but reaches
+// another broker that could lead. Its lease ends before the link counts as cut, so neither end is demoted for that.
+func (e Evidence) strands(leader, other meta.BrokerID) bool {
+	stranded := false
+	for id, report := range e.Reports {
+		if e.link(id, other).Failing > 0 {
+			return false // That broker would be stranded in turn.
+		}
+		if report.Parts[Catalog].fails() && e.link(id, leader).Condition.fails() && e.link(id, other).Condition.succeeds() {
+			stranded = true
+		}
+	}
+	return stranded
+}
+
 // linksWorkingFor returns how long all links of a broker have worked, apart from those for which the
 // broker at the other end is demoted.
 func (e Evidence) linksWorkingFor(id meta.BrokerID) time.Duration {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"maps"
 	"runtime"
 	"slices"
 	"sync"
@@ -242,6 +243,7 @@ func (r *running) ownReport() Report {
 			report.Parts[part] = c
 		}
 	}
+	report.Unregistered = r.unregisteredReports()
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	report.Verdict = r.stored.verdict
@@ -268,9 +270,22 @@ func (r *running) evidence() Evidence {
 			e.Reports[id] = *report
 		}
 	}
+	e.addRelayed()
 	e.Previous = r.stored.verdict
 	for id, since := range r.stored.since {
 		e.Age[id] = time.Since(since)
 	}
 	return e
+}
+
+// addRelayed adds the reports of the unregistered brokers that only others reach.
+func (e Evidence) addRelayed() {
+	for _, relay := range slices.Collect(maps.Values(e.Reports)) {
+		for _, report := range relay.Unregistered {
+			_, registered := e.Registered[report.Broker]
+			if _, known := e.Reports[report.Broker]; !known && !registered {
+				e.Reports[report.Broker] = report
+			}
+		}
+	}
 }

@@ -124,6 +124,20 @@ func (r *running) links() map[meta.BrokerID]Link {
 	return links
 }
 
+// unregisteredReports returns what the peers without a registration have measured themselves.
+func (r *running) unregisteredReports() (reports []Report) {
+	rows := r.Registered()
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for id, p := range r.peers {
+		registered := slices.ContainsFunc(rows, func(row catalog.BrokerRow) bool { return row.ID == id })
+		if report := p.freshReport(); report != nil && !registered {
+			reports = append(reports, Report{Broker: id, Boot: report.Boot, Parts: report.Parts, Links: report.Links, Scheduling: report.Scheduling})
+		}
+	}
+	return reports
+}
+
 // HasQuorum reports whether enough other members say that they are connected to a shard's leader for
 // it to commit. A broker that cannot reach such a leader must not depose it.
 func (m *Monitor) HasQuorum(leader meta.BrokerID, members []meta.Member) bool {

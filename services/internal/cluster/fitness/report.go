@@ -84,4 +84,6 @@ type Report struct {
 	Scheduling time.Duration `json:"scheduling,omitempty"`
 	// Verdict is the stored one, for a broker that cannot read the catalog.
 	Verdict Verdict `json:"verdict,omitempty"`
+	// Unregistered are the reports of brokers that have lost their registration. The controller may not reach them.
+	Unregistered []Report `json:"unregistered,omitempty"`
 }

@@ -158,21 +158,18 @@ func (r *running) standsIn(controller meta.BrokerID, previous, next Verdict) boo
 	return p != nil && p.answers() && p.report == nil // It is of an earlier release.
 }
 
-// yieldCatalog hands the catalog's leadership to a fitter broker. It does not wait for a verdict,
-// because a catalog with a faulty leader may be unable to store one.
+// yieldCatalog hands the catalog's leadership to a fitter broker, or to one that all can reach. It does not wait
+// for a verdict, because a catalog with a faulty leader may be unable to store one.
 func (r *running) yieldCatalog(ctx context.Context, e Evidence) {
 	rank := func(id meta.BrokerID) int {
 		return max(e.Previous.Of(id, e.Registered[id]).State.Rank(), e.diagnose(id).State.Rank())
 	}
 	own := max(rank(r.Self), r.Own().State.Rank())
-	if own == Fit.Rank() {
-		return
-	}
 	others := e.others(r.Self)
 	slices.SortStableFunc(others, func(a, b meta.BrokerID) int { return cmp.Compare(rank(a), rank(b)) })
 	var fitter []string
 	for _, id := range others {
-		if rank(id) < own {
+		if rank(id) < own || rank(id) == own && e.strands(r.Self, id) {
 			fitter = append(fitter, string(id))
 		}
 	}

@@ -306,6 +306,30 @@ func TestLeadersSettleOnBothSidesOfASplit(t *testing.T) {
 	})
 }
 
+// A member of etcd that cannot reach the leader loses its lease before the link counts as cut.
+func TestABrokerThatIsCutOffFromTheControllerAndTheCatalogIsNamed(t *testing.T) {
+	nodetest.Run(t, nodetest.Options{Brokers: 3}, func(_ *testing.T, c *nodetest.Cluster) {
+		c.Append(c.Create("n/s", 3)[0], "a")
+		c.Advance(10 * time.Second)
+		controller := controllerSeenBy(c, c.Any())
+		stranded, third := controller.Others()[0], controller.Others()[1]
+		controller.LeadCatalog()
+		defer c.Cut(controller, stranded)()
+		defer c.Cut(stranded, controller)()
+		reconnect := stranded.CutCatalog()
+		c.Within(30*time.Second, "the broker is demoted for its access to the catalog", func() bool {
+			s := third.Broker.Fitness().Verdict()[stranded.ID]
+			return s.State == fitness.Failing && s.Part == fitness.Catalog
+		})
+		c.Within(10*time.Second, "the third broker leads the catalog", third.LeadsCatalog)
+		reconnect()
+		c.Within(30*time.Second, "both ends of the link are demoted for it", func() bool {
+			v := third.Broker.Fitness().Verdict()
+			return v[stranded.ID].Part == fitness.Network && v[controller.ID].Part == fitness.Network
+		})
+	})
+}
+
 func TestProbesOfTheBucketEndWhenAllBrokersFindItSlow(t *testing.T) {
 	latency := &nodetest.Latency{Read: 400 * time.Millisecond, Write: 400 * time.Millisecond}
 	nodetest.Run(t, nodetest.Options{Brokers: 3, Latency: latency}, func(t *testing.T, c *nodetest.Cluster) {
