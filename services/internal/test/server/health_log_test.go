@@ -45,12 +45,16 @@ func TestHealthPredictsHowLongTheLogLasts(t *testing.T) {
 						t.Fatalf("problems with a working bucket = %q, want none", problems)
 					}
 				}
+				// The forecast is up to a second old, so it would miss an upload that ends just before the outage.
+				end := c.BucketOutage()
+				for range 2 {
+					c.Must(appendForASecond())
+				}
 				forecast := c.Health().GetLogForecast().GetTimeToFull().AsDuration().Seconds()
 				if gauge := n.Scrape()["varve_wal_time_to_full_seconds"]; math.Abs(gauge-forecast) > forecast/10 {
 					t.Errorf("the metric says %.0fs, want about the %.0fs of the status", gauge, forecast)
 				}
 
-				end := c.BucketOutage()
 				var lasted, warned float64
 				for appendForASecond() == nil {
 					lasted++
