@@ -73,9 +73,11 @@ func (r *run) rebalance() {
 	r.say("let a member of group %s in %s crash", g.name, s.name)
 	first := g.join(session)
 	grants, second := g.awaitAll(first), g.join(patience)
+	g.heartbeat(first, nil) // With a slow bucket, the join and the commit can each use a part of the session.
 	commit := g.commit(first, grants[0])
 	commit.Commits[0].Offset = new(s.shards[0].tail())
 	call[v1.CommitShardsResponse](r, commit)
+	g.heartbeat(first, nil)
 	s.shards[0].positions[g.name] = s.shards[0].tail()
 	time.Sleep(session / 2)
 	last := time.Now()
