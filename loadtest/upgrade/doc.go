@@ -34,9 +34,9 @@
 // The checks from open to golden cover stored data. With -quick, only the last release gets the others,
 // and only it opens the data again after this tree.
 //
-// The checks run at the same time, and each prints one line. If any fails, the exit code is 1 and
+// Several checks run at a time, and each prints one line. If any fails, the exit code is 1 and
 // the logs are kept. The source, binaries, SDKs and exported names of each release are kept in the user's
 // cache directory, under varve/release-COMMIT.
 //
-//	usage: go run ./loadtest/upgrade [-quick] [-only CHECK,...] [-release COMMIT] [-dir DIRECTORY]
+//	usage: go run ./loadtest/upgrade [-quick] [-only CHECK,...] [-release COMMIT] [-jobs N] [-dir DIRECTORY]
 package main

@@ -8,6 +8,7 @@ import (
 	"os"
 	"os/signal"
 	"path/filepath"
+	"runtime"
 	"slices"
 	"strings"
 	"sync"
@@ -60,19 +61,24 @@ type plan struct {
 // stepTimeout ends a check that hangs. It leaves time to build a tool on a slow machine.
 const stepTimeout = 15 * time.Minute
 
+// checksPerProcessor keeps the machine busy while some checks wait. With many more, brokers get too
+// little processor time to renew their leases.
+const checksPerProcessor = 3
+
 func main() {
 	only := flag.String("only", "", "checks to run, separated by commas (default: all)")
 	commit := flag.String("release", "", "the beginning of the commit of the release to check (default: all)")
 	dir := flag.String("dir", ".stack/upgrade", "where data and logs are kept while it runs, and after a failure")
 	quick := flag.Bool("quick", false, "run all checks for the last release, and only those of stored data for the others")
+	jobs := flag.Int("jobs", checksPerProcessor*runtime.GOMAXPROCS(0), "how many checks run at a time")
 	flag.Parse()
 	plans, err := choose(gotest.Releases(), *commit, *only, *quick)
-	if err != nil || flag.NArg() > 0 {
+	if err != nil || flag.NArg() > 0 || *jobs < 1 {
 		fmt.Fprintln(os.Stderr, "upgrade:", errors.Join(err, errors.New("see -help")))
 		os.Exit(2)
 	}
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
-	err = run(ctx, plans, *dir)
+	err = run(ctx, plans, *dir, *jobs)
 	stop()
 	if err != nil {
 		fmt.Fprintln(os.Stderr, "upgrade:", err)
@@ -106,7 +112,7 @@ func choose(releases []gotest.Released, commit, only string, quick bool) ([]plan
 	return plans, nil
 }
 
-func run(ctx context.Context, plans []plan, dir string) error {
+func run(ctx context.Context, plans []plan, dir string, jobs int) error {
 	dir, err := cluster.Emptied(dir)
 	if err != nil {
 		return err
@@ -119,6 +125,7 @@ func run(ctx context.Context, plans []plan, dir string) error {
 	// The checks of a release run while the next is built.
 	errs := make([]error, len(plans))
 	var checks sync.WaitGroup
+	running := make(chan struct{}, jobs)
 	for i, p := range plans {
 		b, err := buildRelease(ctx, p.release, t)
 		if err != nil {
@@ -126,7 +133,12 @@ func run(ctx context.Context, plans []plan, dir string) error {
 			continue
 		}
 		b.noRollback = p.storedOnly
-		checks.Go(func() { errs[i] = together(p.steps, func(s step) error { return s.report(ctx, b, dir) }) })
+		check := func(s step) error {
+			running <- struct{}{}
+			defer func() { <-running }()
+			return s.report(ctx, b, dir)
+		}
+		checks.Go(func() { errs[i] = together(p.steps, check) })
 	}
 	checks.Wait()
 	if err := errors.Join(errs...); err != nil {
