@@ -70,7 +70,7 @@ func (p *placer) suspects(row catalog.ShardRow) bool {
 	if b.network.Reaches(row.Leader.Broker) {
 		return false
 	}
-	if !b.registry.ReachesMajority(row.Members) {
+	if !b.registry.ReachesMajority(row.Members) || b.Fitness().HearsNone() {
 		return false // This broker is the one that is cut off.
 	}
 	return !b.Fitness().HasQuorum(row.Leader.Broker, row.Members)

@@ -13,6 +13,9 @@ import (
 	"github.com/varve-io/varve/meta/catalog"
 )
 
+// reconnectTime is how long the connections for replication may take to follow the first probe that succeeds again.
+const reconnectTime = 3 * time.Second
+
 // peer is one start of another broker. One that has lost its registration is probed for as long as it
 // answers, so that the status can name its fault. Monitor.mu guards the fields that change.
 type peer struct {
@@ -21,12 +24,18 @@ type peer struct {
 	probing atomic.Bool
 
 	answered     time.Time
+	returned     time.Time // The first answer after its last failure.
 	report       *Report   // Of the last answer, if that had one.
 	disconnected time.Time // Since when replication has had no connection, or zero.
 	warned       bool
 }
 
 func (p *peer) answers() bool { return time.Since(p.answered) <= freshFor }
+
+// inOutage reports whether the peer does not answer, or has only just begun to answer again.
+func (p *peer) inOutage() bool {
+	return p.meter.condition().Failing > 0 || time.Since(p.returned) < reconnectTime
+}
 
 func (p *peer) freshReport() *Report {
 	if !p.answers() {
@@ -96,6 +105,9 @@ func (r *running) probePeer(ctx context.Context, p *peer) {
 		}
 		return
 	}
+	if p.meter.condition().Failing > 0 {
+		p.returned = time.Now()
+	}
 	p.meter.record(answer.RoundTrip, nil)
 	p.answered = time.Now()
 	p.report = answer.Report
@@ -160,7 +172,8 @@ func (m *Monitor) HasQuorum(leader meta.BrokerID, members []meta.Member) bool {
 }
 
 // HearsNone reports whether all other brokers judge fitness, and none of them answers. They demote this
-// broker if they reach each other. Otherwise none of them could lead in its place.
+// broker if they reach each other. Otherwise none of them could lead in its place. It stays true
+// for a moment after the outage, while the connections come back in any order.
 func (m *Monitor) HearsNone() bool {
 	if m == nil {
 		return false
@@ -168,7 +181,7 @@ func (m *Monitor) HearsNone() bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	for _, p := range m.peers {
-		if p.report == nil || p.meter.condition().Failing == 0 {
+		if p.report == nil || !p.inOutage() {
 			return false
 		}
 	}

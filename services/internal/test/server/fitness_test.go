@@ -1,10 +1,12 @@
 package server_test
 
 import (
+	"context"
 	"maps"
 	"net/http"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -345,4 +347,46 @@ func TestProbesOfTheBucketEndWhenAllBrokersFindItSlow(t *testing.T) {
 			t.Errorf("an idle broker has made %v more uploads, want none", more)
 		}
 	})
+}
+
+// When the network returns, probes and the connections for replication come back in any order.
+func TestTheEndOfASharedOutageOfTheNetworkMovesNoLeader(t *testing.T) {
+	nodetest.Run(t, nodetest.Options{Brokers: 3}, func(t *testing.T, c *nodetest.Cluster) {
+		ids := c.Create("app/log", 3)
+		c.Fill(ids, 1)
+		c.Advance(10 * time.Second)
+		epochs := epochsSeenBy(c, c.Any(), ids)
+		for outage := range 20 {
+			var ends []func()
+			for _, n := range c.Nodes {
+				ends = append(ends, partialFault("cannot dial out").Begin(n))
+			}
+			time.Sleep(15*time.Second + time.Duration(outage)*130*time.Millisecond)
+			for _, end := range ends {
+				end()
+			}
+			askForLeaders(c, ids, 2*time.Second)
+			time.Sleep(8 * time.Second)
+			if elections := epochsSeenBy(c, c.Any(), ids) - epochs; elections > 0 {
+				t.Fatalf("%d elections after outage %d, want none", elections, outage)
+			}
+		}
+	})
+}
+
+// askForLeaders has every broker look for the shards' leaders again and again, as it does for waiting clients.
+func askForLeaders(c *nodetest.Cluster, ids []meta.ShardID, d time.Duration) {
+	ctx, cancel := context.WithTimeout(c.Context(), d)
+	defer cancel()
+	var askers sync.WaitGroup
+	for _, n := range c.Nodes {
+		for _, id := range ids {
+			askers.Go(func() {
+				for ; ctx.Err() == nil; time.Sleep(100 * time.Millisecond) {
+					_, _ = n.Broker.FindLeader(ctx, id)
+				}
+			})
+		}
+	}
+	askers.Wait()
 }
