@@ -211,6 +211,8 @@ type oldKV struct {
 	catalog.KV
 	old  *memkv.Store
 	show atomic.Bool
+	// catchingUp keeps writes out a moment longer, so that none is applied that was prepared from old rows.
+	catchingUp atomic.Bool
 }
 
 func (o *oldKV) Get(ctx context.Context, key string) (catalog.KeyValue, bool, catalog.Revision, error) {
@@ -228,7 +230,7 @@ func (o *oldKV) Range(ctx context.Context, r catalog.RangeRequest) (catalog.Page
 }
 
 func (o *oldKV) Commit(ctx context.Context, t catalog.Transaction) (catalog.Result, error) {
-	if o.show.Load() {
+	if o.show.Load() || o.catchingUp.Load() {
 		return catalog.Result{}, meta.Errorf(meta.ErrUnavailable, "no quorum")
 	}
 	return o.KV.Commit(ctx, t)
@@ -260,8 +262,11 @@ func TestB130_ABrokerWithAnOlderCatalog(t *testing.T) {
 		if held := heldIn(astray, id); held < had || had == 0 {
 			t.Errorf("it had %d bytes of the stream, and has %d", had, held)
 		}
+		view.catchingUp.Store(true)
 		view.show.Store(false)
 		kv.DropWatches()
+		time.Sleep(15 * time.Second)
+		view.catchingUp.Store(false)
 		time.Sleep(time.Minute)
 		third.Kill()
 		c.Append(id, "2")
