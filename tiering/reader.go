@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"sync/atomic"
+	"time"
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/entry"
@@ -100,7 +101,7 @@ type Page struct {
 
 // Read returns whole batches from an offset on: at least one, if any, and further
 // ones up to maxBytes. It returns early, without an error, with what it has when
-// the rest can't be had. An offset below the start is a [*meta.OffsetOutOfRange]
+// the rest can't be had, or takes more than a second or half of the time that ctx leaves. An offset below the start is a [*meta.OffsetOutOfRange]
 // (its End is the end of what is archived), one at or past the archived end an
 // empty page with End set.
 //
@@ -116,6 +117,19 @@ func (r *Reader) Read(ctx context.Context, from meta.Offset, maxBytes int) (Page
 // lies after that gap. The page has no entries if the offset lies in a gap.
 func (r *Reader) ReadRun(ctx context.Context, from meta.Offset, maxBytes int) (Page, error) {
 	return r.read(ctx, from, &pageLimit{maxBytes: maxBytes, dense: true})
+}
+
+// pageTime is how long a read goes on adding to a page.
+const pageTime = time.Second
+
+// pageDeadline returns when a page that has entries is returned. A page from many small objects would
+// otherwise use up the caller's time, and every retry would fail in the same way.
+func pageDeadline(ctx context.Context) time.Time {
+	limit := pageTime
+	if deadline, ok := ctx.Deadline(); ok {
+		limit = min(limit, time.Until(deadline)/2)
+	}
+	return time.Now().Add(limit)
 }
 
 // pageLimit says where a page ends.
@@ -135,7 +149,8 @@ func (r *Reader) read(ctx context.Context, from meta.Offset, limit *pageLimit) (
 	r.lent = nil
 	r.takeOver(from)
 	gone := "" // the object last found missing
-	for limit.size < limit.maxBytes || len(p.Entries) == 0 {
+	until := pageDeadline(ctx)
+	for len(p.Entries) == 0 || limit.size < limit.maxBytes && time.Now().Before(until) {
 		m := r.m.Load()
 		if p.Next < m.StartOffset {
 			return r.finish(p, &meta.OffsetOutOfRange{Asked: p.Next, Start: m.StartOffset, End: m.NextOffset})

@@ -11,6 +11,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/sdk"
+	v1 "github.com/varve-io/varve/sdk/proto/varve/v1"
 	"github.com/varve-io/varve/services/internal/recovery/restore"
 	"github.com/varve-io/varve/services/internal/test/nodetest"
 	"github.com/varve-io/varve/services/internal/transaction/participant"
@@ -237,5 +238,23 @@ func TestManyAbortsLeaveTheStateAndStayHidden(t *testing.T) {
 		if _, err := w.Any().Catalog.Stream(w.Context(), participant.ChunkStream(id)); err == nil {
 			t.Error("the chunks have outlived their stream")
 		}
+	})
+}
+
+// The page would take 20 seconds, and a poll has five, in which it must also load the aborted ranges.
+func TestAQueueDeliversFromManySmallObjects(t *testing.T) {
+	run(t, nodetest.Options{Flags: []string{"--cache-memory=4KiB", "--cache-disk=0", "--hibernate-after=1m"}}, func(t *testing.T, w world) {
+		id := w.Create("n/a", 1)[0]
+		w.spill(id, "first")
+		for range 40 {
+			w.Archive(id, "more")
+		}
+		w.AwaitHibernation(id)
+		w.Any().Faults.Inject(fault.Fault{Times: -1, Delay: 400 * time.Millisecond})
+		receive := &v1.ReceiveRequest{Stream: "n/a", Group: "q", MaxRecords: 1}
+		w.Eventually("the queue delivers", func() bool {
+			r, err := w.Any().Client.Queues.Receive(w.Context(), receive)
+			return err == nil && len(r.GetDeliveries()) == 1
+		})
 	})
 }
