@@ -111,14 +111,43 @@ func (c *Catalog) growOnce(ctx context.Context, row StreamRow, shards uint32) (S
 	if err != nil {
 		return StreamRow{}, err
 	}
+	var added []ShardRow
+	for n := row.Shards; n < shards; n++ {
+		added = append(added, ShardRow{ID: row.Shard(n), State: ShardCreated, Lineage: cluster.FirstLineage()})
+	}
+	return c.addShards(ctx, row, added, Transaction{If: counted.If, Then: counted.Then})
+}
+
+// Regrow repeats a growth that the catalog has lost. Shards has a row for each shard of the grown stream, and
+// those that are missing are added. Quotas do not apply, as in a restore. It can be repeated. The error is
+// meta.ErrNotFound if the stream was deleted.
+func (c *Catalog) Regrow(ctx context.Context, shards []ShardRow) error {
+	id := shards[0].ID
+	_, err := change(ctx, c, "add lost shards to stream "+id.Stream.String(), func() (StreamRow, error) {
+		row, err := c.Stream(ctx, id.Stream)
+		if err != nil {
+			return row, err
+		}
+		if row.Incarnation != id.Incarnation {
+			return row, meta.Errorf(meta.ErrNotFound, "stream %s: incarnation %d was deleted", id.Stream, id.Incarnation)
+		}
+		if int(row.Shards) >= len(shards) {
+			return row, nil
+		}
+		return c.addShards(ctx, row, shards[row.Shards:], Transaction{Then: forgetCounts(id.Stream.Namespace)})
+	})
+	return err
+}
+
+// addShards commits the rows of a stream's next shards, together with the change of its namespace's counts.
+func (c *Catalog) addShards(ctx context.Context, row StreamRow, added []ShardRow, counted Transaction) (StreamRow, error) {
 	next := row
-	next.Shards = shards
+	next.Shards += uint32(len(added))
 	if row.Config.Compact {
 		next.Config.KeysMoved, next.Updated = true, max(row.Updated+1, meta.MicrosOf(c.opt.Now()))
 	}
 	ops := []Op{{Key: streamKey(row.Name), Value: EncodeStream(next)}, {Key: keyGrown, Value: EncodeStream(next)}}
-	for n := row.Shards; n < shards; n++ {
-		s := ShardRow{ID: row.Shard(n), State: ShardCreated, Lineage: cluster.FirstLineage()}
+	for _, s := range added {
 		ops = append(ops, rewrite(nil, &s, false)...)
 	}
 	absent := unchanged(shardKey(row.Shard(row.Shards)), 0, nil) // It shows a full store that keys are created.

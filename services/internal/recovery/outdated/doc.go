@@ -11,8 +11,8 @@
 // A proof that rests on an object ends when that object is removed.
 //
 // An operator who recovers the catalog from one member accepts that it may lack changes. The first start
-// afterwards compares every shard with the bucket, and every start compares the log. Lost deletes and creations
-// are repeated, and a shard whose row has lost changes is offline until it is abandoned. Only the journal can
+// afterwards compares every shard with the bucket, and every start compares the log. Lost deletes, creations
+// and growths are repeated, and a shard whose row has lost changes is offline until it is abandoned. Only the journal can
 // then prove a further setback, because the logs and the roots may stay ahead of the catalog.
 //
 // # Invariants

@@ -58,13 +58,13 @@ func (c check) compareBucket(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	streams := map[meta.StreamName]meta.Incarnation{}
+	streams := map[meta.StreamName]knownStream{}
 	var archived []meta.ShardID
 	for s, err := range c.Catalog.EachStream(ctx, at) {
 		if err != nil {
 			return err
 		}
-		streams[s.Stream.Name] = s.Stream.Incarnation
+		streams[s.Stream.Name] = knownStream{s.Stream.Incarnation, s.Stream.Shards}
 		for _, row := range s.Shards {
 			if marks[row.ID].follows(row) {
 				archived = append(archived, row.ID)
@@ -76,7 +76,7 @@ func (c check) compareBucket(ctx context.Context) error {
 		return err
 	}
 	for name, s := range lost {
-		if err := c.recreate(ctx, name, s, marks); err != nil {
+		if err := c.bringBack(ctx, name, streams[name], s, marks); err != nil {
 			return err
 		}
 		archived = append(archived, s.archived...) // Another broker may have recreated it from fewer marks.
@@ -142,7 +142,7 @@ func (c check) newestMarks(ctx context.Context) (map[meta.ShardID]mark, error) {
 }
 
 // repeatDeletes deletes the streams whose tombstones are in the bucket, and removes the deleted ones from lost.
-func (c check) repeatDeletes(ctx context.Context, streams map[meta.StreamName]meta.Incarnation, lost map[meta.StreamName]lostStream) error {
+func (c check) repeatDeletes(ctx context.Context, streams map[meta.StreamName]knownStream, lost map[meta.StreamName]lostStream) error {
 	for t, err := range c.Store.Tombstones(ctx) {
 		if err != nil {
 			clear(lost) // Any of them may be deleted.
@@ -151,16 +151,23 @@ func (c check) repeatDeletes(ctx context.Context, streams map[meta.StreamName]me
 		if t.Covers(lost[t.Stream].incarnation) {
 			delete(lost, t.Stream)
 		}
-		incarnation, exists := streams[t.Stream]
-		if !exists || !t.Covers(incarnation) {
+		known, exists := streams[t.Stream]
+		if !exists || !t.Covers(known.incarnation) {
 			continue
 		}
-		if _, err := c.Catalog.Delete(ctx, t.Stream, incarnation); unlessUnknown(err) != nil {
+		if err := c.repeatDelete(ctx, t.Stream, known.incarnation); err != nil {
 			return err
 		}
 		delete(streams, t.Stream)
-		c.Logger.Warn("repeated a delete that the recovered catalog had lost", "stream", t.Stream.String())
 	}
+	return nil
+}
+
+func (c check) repeatDelete(ctx context.Context, name meta.StreamName, incarnation meta.Incarnation) error {
+	if _, err := c.Catalog.Delete(ctx, name, incarnation); err != nil {
+		return unlessUnknown(err)
+	}
+	c.Logger.Warn("repeated a delete that the recovered catalog had lost", "stream", name.String())
 	return nil
 }
 

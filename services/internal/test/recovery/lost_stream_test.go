@@ -2,74 +2,117 @@ package recovery_test
 
 import (
 	"errors"
+	"slices"
+	"strings"
+	"sync"
 	"testing"
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/services/internal/test/nodetest"
+	"github.com/varve-io/varve/tiering/bucket"
+	"github.com/varve-io/varve/tiering/bucket/fault"
 )
 
-// loseCreation archives a record in a new stream, and leaves a stopped cluster whose recovered catalog lacks that stream.
-func loseCreation(c *nodetest.Cluster, beforeRecovery func(meta.ShardID)) meta.ShardID {
-	old := copyVolumes(c)
-	id := c.Create("app/lost", 1)[0]
-	c.Archive(id, "a")
-	stopBrokers(c)
+// recoverFromOneMember does what `varve cluster member alone` does on a member that has only the old catalog.
+func recoverFromOneMember(c *nodetest.Cluster, old volumes) {
 	old.putBack(c, false)
-	beforeRecovery(id)
 	c.Must(catalog.NoteRecovered(c.Context(), c.KV))
-	return id
 }
 
-// Another broker may finish its comparison first, and serve while this one repeats the creation.
-func TestARepeatedCreationNeverHasAnEmptyShard(t *testing.T) {
-	nodetest.Run(t, nodetest.Options{}, func(t *testing.T, c *nodetest.Cluster) {
-		id := loseCreation(c, func(meta.ShardID) {})
-		recovered := c.KV.Revision()
-		c.Start()
-		for at := recovered; at <= c.KV.Revision(); at++ {
-			for s, err := range c.Any().Catalog.EachStream(c.Context(), at) {
-				c.Must(err)
-				if s.Stream.Name == id.Stream && s.Shards[0].State == catalog.ShardCreated {
-					t.Fatalf("at revision %d the archived shard has the row of a new one, want it stopped", at)
+func awaitOffline(c *nodetest.Cluster, shards int) {
+	c.Eventually("the affected shards are offline", func() bool { return int(c.Health().GetOfflineShards()) == shards })
+}
+
+func TestARecoveryRepeatsALostGrowth(t *testing.T) {
+	nodetest.Run(t, nodetest.Options{Brokers: 3, Flags: []string{"--hibernate-after=1m"}}, func(_ *testing.T, c *nodetest.Cluster) {
+		first := c.Create("app/s", 1)[0]
+		c.Archive(first, "first")
+		c.AwaitHibernation(first)
+		old := copyVolumes(c)
+		added := c.Grow("app/s", 3)[1]
+		c.Archive(added, "a", "b")
+		c.AwaitHibernation(added)
+		stopBrokers(c)
+		recoverFromOneMember(c, old)
+		var starts sync.WaitGroup // All brokers compare the catalog with the bucket at once.
+		for _, n := range c.Nodes {
+			starts.Go(func() {
+				if err := n.TryStart(); err != nil {
+					c.T.Errorf("starting broker %s: %v", n.ID, err)
 				}
-			}
+			})
 		}
-		abandonStopped(c, c.Any(), id)
-		c.Holds(id, "a")
+		starts.Wait()
+		awaitOffline(c, 2)
+		abandonStopped(c, c.Any(), added)
+		abandonStopped(c, c.Any(), c.Shard("app/s", 2))
+		c.Holds(first, "first")
+		c.Append(added, "c")
+		c.Holds(added, "a", "b", "c")
 	})
 }
 
-func TestACreationThatTwoBrokersRepeatLeavesNothingOut(t *testing.T) {
-	nodetest.Run(t, nodetest.Options{}, func(t *testing.T, c *nodetest.Cluster) {
-		id := loseCreation(c, func(meta.ShardID) {})
+func TestALostStreamKeepsTheRecordsOfABrokerThatStartsLater(t *testing.T) {
+	nodetest.Run(t, nodetest.Options{Brokers: 3, Flags: []string{"--replicas=1"}}, func(_ *testing.T, c *nodetest.Cluster) {
+		old := copyVolumes(c)
+		ids := c.Create("app/s", 2)
+		c.Archive(ids[0], "archived")
+		c.Append(ids[1], "only in the log")
+		holder := c.Leader(ids[1])
+		c.Kill()
+		recoverFromOneMember(c, old)
+		for _, n := range holder.Others() {
+			n.Start()
+		}
+		awaitOffline(c, 2)
 		c.Start()
-
-		// This is the step of a broker that found the stream missing before the other had repeated its creation.
-		cat := c.Any().Catalog
-		late := catalog.StreamShards{Stream: catalog.StreamRow{Name: id.Stream, Incarnation: id.Incarnation}}
-		c.Must(cat.Recreate(c.Context(), late))
-		c.Delete(id)
-		if err := cat.Recreate(c.Context(), late); !errors.Is(err, meta.ErrNotFound) {
-			t.Errorf("recreating the deleted stream: %v, want not found", err)
+		for _, id := range ids {
+			abandonStopped(c, holder.Others()[0], id)
 		}
-		if rows, err := cat.LeftOut(c.Context()); err != nil || len(rows) > 0 {
-			t.Errorf("left-out streams = %v, %v, want none", rows, err)
-		}
+		c.Holds(ids[1], "only in the log")
 	})
 }
 
-func TestARecoveryKeepsAStreamThatARestoreLeftOut(t *testing.T) {
-	nodetest.Run(t, nodetest.Options{}, func(t *testing.T, c *nodetest.Cluster) {
-		cat, err := catalog.Open(c.Context(), c.KV, catalog.Options{Features: catalog.KnownFeatures()})
-		c.Must(err)
-		id := loseCreation(c, func(id meta.ShardID) {
-			c.Must(cat.AddLeftOut(c.Context(), []catalog.LeftOut{{Name: id.Stream, Incarnation: id.Incarnation, Unproven: true}}))
+func TestADamagedManifestCostsALostStreamOnlyThatShard(t *testing.T) {
+	nodetest.Run(t, nodetest.Options{Flags: []string{"--shared-below=0", "--hibernate-after=1m"}}, func(t *testing.T, c *nodetest.Cluster) {
+		old := copyVolumes(c)
+		ids := c.Create("app/s", 2)
+		c.Archive(ids[0], "a")
+		c.Archive(ids[1], "b")
+		c.AwaitHibernation(ids...)
+		stopBrokers(c)
+		manifests := slices.DeleteFunc(c.Keys("manifests/"), func(key string) bool {
+			return !strings.Contains(key, "app") || nodetest.KindOf(key) != "manifest"
 		})
+		c.Must(nodetest.Flipped.Apply(c.Context(), c.Bucket, manifests[len(manifests)-1]))
+		recoverFromOneMember(c, old)
 		c.Start()
-		rows, err := cat.LeftOut(c.Context())
-		if err != nil || len(rows) != 1 || rows[0].Name != id.Stream || !rows[0].Unproven {
-			t.Errorf("left-out streams = %v, %v, want the row of %s unchanged", rows, err, id.Stream)
+		awaitOffline(c, 2)
+		abandonStopped(c, c.Any(), ids[0])
+		if got := c.Read(ids[0], 0); !slices.Equal(got, []string{"a"}) {
+			t.Errorf("the intact shard has %q, want its record", got)
 		}
+	})
+}
+
+func TestALaterIncarnationProvesALostDelete(t *testing.T) {
+	nodetest.Run(t, nodetest.Options{}, func(t *testing.T, c *nodetest.Cluster) {
+		deleted := c.Create("app/s", 1)[0]
+		c.Archive(deleted, "secret")
+		old := copyVolumes(c)
+		end := c.Nodes[0].Faults.Inject(fault.Fault{Op: fault.Put, Key: "tombstones/", Times: -1, Before: bucket.ErrUnavailable})
+		c.Delete(deleted)
+		successor := c.Create("app/s", 1)[0]
+		c.Archive(successor, "new")
+		c.Kill()
+		end()
+		recoverFromOneMember(c, old)
+		c.Start()
+		if _, err := c.Any().Catalog.Shard(c.Context(), deleted); !errors.Is(err, meta.ErrDeleted) {
+			t.Fatalf("looking up the first incarnation: %v, want it deleted", err)
+		}
+		abandonStopped(c, c.Any(), successor)
+		c.Holds(successor, "new")
 	})
 }

@@ -398,9 +398,10 @@ func TestOnlyAffectedShardsStopAfterARecoveryFromOneMember(t *testing.T) {
 						t.Errorf("looking up stream %s: %v, want not found", name, err)
 					}
 				}
-				c.Eventually("five shards are offline", func() bool { return c.Health().GetOfflineShards() == 5 })
+				c.Eventually("six shards are offline", func() bool { return c.Health().GetOfflineShards() == 6 })
 				stopBrokers(c)
 				c.Start()
+				abandonStopped(c, c.Any(), c.Shard("other/created", 0))
 				for _, stream := range []string{"woken", "awake", "hibernated", "unused", "created"} {
 					abandonStopped(c, c.Any(), ids[stream])
 					add(stream, "abandoned")
@@ -458,6 +459,10 @@ func TestARecoveryStopsTheBrokersThatKeptRunning(t *testing.T) {
 func abandonStopped(c *nodetest.Cluster, n *nodetest.Node, id meta.ShardID) {
 	row, err := n.Catalog.Shard(c.Context(), id)
 	c.Must(err)
-	_, err = n.Broker.Abandon(c.Context(), id, []meta.StorageID{row.Members[0].Storage}, false)
+	lost := []meta.StorageID{row.Members[0].Storage}
+	_, err = n.Broker.Abandon(c.Context(), id, lost, false)
+	if other, ok := errors.AsType[*meta.NotLeader](err); ok {
+		_, err = c.Node(other.Leader).Broker.Abandon(c.Context(), id, lost, false)
+	}
 	c.Must(err)
 }
