@@ -72,6 +72,9 @@ func (c check) bringBack(ctx context.Context, name meta.StreamName, known knownS
 		}
 	}
 	if s.Stream.Incarnation == 0 {
+		if name.Internal() {
+			return nil // No command could free its name again.
+		}
 		return c.leaveOut(ctx, catalog.LeftOut{Name: name, Incarnation: lost.incarnation})
 	}
 	err = c.Catalog.Recreate(ctx, s)
