@@ -78,7 +78,7 @@ var rooms = []room{
 	{path: "services/internal/storage/repack", may: []string{"services/internal/storage/tombstone", "meta", "meta/catalog", "services/internal/storage/gc", "tiering", "tiering/bucket", "tiering/pack/..."}, tests: belowBroker},
 	{path: "services/internal/recovery/owner", may: []string{"meta", "meta/catalog", "tiering", "tiering/bucket", "tiering/pack"}, tests: fakes},
 	{path: "services/internal/recovery/journal", may: []string{"meta", "meta/catalog", "tiering", "tiering/bucket", "services/internal/run"}, tests: belowBroker},
-	{path: "services/internal/recovery/outdated", may: []string{"meta", "meta/catalog", "tiering", "tiering/bucket", "tiering/pack", "services/internal/recovery/journal", "services/internal/run"}},
+	{path: "services/internal/recovery/outdated", may: []string{"meta", "meta/catalog", "tiering", "tiering/bucket", "tiering/pack", "services/internal/recovery/journal", "services/internal/recovery/planner", "services/internal/run"}},
 	{path: "services/internal/recovery/planner", may: slices.Concat(lower, []string{"services/internal/storage/tombstone", "services/internal/group", "services/internal/recovery/journal", "services/internal/storage/rebuild", "services/internal/transaction"}), tests: []string{"tiering/bucket/mem"}},
 	{path: "services/internal/recovery/scrub", may: slices.Concat(lower, recovering, []string{"services/internal/storage/tombstone", "services/internal/storage/repack"})},
 	{path: "services/internal/recovery/backup", may: slices.Concat(lower, recovering, []string{"sdk"}), tests: fakes},

@@ -146,6 +146,21 @@ func (c *Catalog) writeSnapshot(ctx context.Context, row SnapshotRow, next *Snap
 	return err
 }
 
+// RecoverSnapshot notes a snapshot of this generation that the catalog has lost, and continues after its number.
+// It does nothing if the catalog has used that number, so pass the oldest snapshot first.
+func (c *Catalog) RecoverSnapshot(ctx context.Context, row SnapshotRow) error {
+	return c.apply(ctx, "recover snapshot "+row.ID.String(), func() (Transaction, error) {
+		used, guard, _, err := c.counter(ctx, keySnapshots)
+		if err != nil || used >= row.ID.Number {
+			return Transaction{}, err
+		}
+		return Transaction{If: guard, Then: []Op{
+			{Key: keySnapshots, Value: encodeNumber(row.ID.Number)},
+			{Key: snapshotKey(row.ID), Value: encodeSnapshot(row)},
+		}}, nil
+	})
+}
+
 // ImportSnapshots notes the snapshots that a restored cluster found in its bucket. It can
 // be repeated.
 func (c *Catalog) ImportSnapshots(ctx context.Context, rows []SnapshotRow) error {

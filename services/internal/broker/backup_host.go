@@ -43,10 +43,17 @@ func newScrubber(b *Broker) *scrub.Scrubber {
 }
 
 // heldClock is the clock by which records and streams expire. It gives no time while the settings of a
-// restored cluster wait for an operator's confirmation.
+// restored or recovered cluster wait for an operator's confirmation.
 type heldClock struct {
 	*clock.Guard
-	held atomic.Bool
+	held      atomic.Bool
+	recovered atomic.Bool // The catalog was once recovered from one member.
+}
+
+// noteRecovered holds the clock until the catalog has been read.
+func (c *heldClock) noteRecovered() {
+	c.recovered.Store(true)
+	c.held.Store(true)
 }
 
 var errUnconfirmed = errors.New("expiry is suspended until `varve cluster confirm-settings` is run")
@@ -58,10 +65,13 @@ func (c *heldClock) VerifiedTime() (meta.Micros, error) {
 	return c.Guard.VerifiedTime()
 }
 
-// followHold keeps the clock's hold up to date. Only a restored cluster can have one.
+// followHold keeps the clock's hold up to date. Only a restored or recovered cluster can have one.
 func (b *Broker) followHold(ctx context.Context) error {
 	var seen catalog.Revision
-	for ctx.Err() == nil && b.opts.Store.Generation() > 1 {
+	if b.opts.Store.Generation() <= 1 && !b.expiryClock.recovered.Load() {
+		return nil
+	}
+	for ctx.Err() == nil {
 		why := ""
 		at, err := b.opts.Catalog.Changed(ctx, catalog.AreaUnconfirmed, seen)
 		if err == nil {

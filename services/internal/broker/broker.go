@@ -132,6 +132,9 @@ func (b *Broker) start(ctx context.Context, found *replay) error {
 		view.Close()
 		return err
 	}
+	if recovered != 0 {
+		b.expiryClock.noteRecovered()
+	}
 	b.adopt(found)
 	if err := b.adoptCorruption(ctx, found, assigned); err != nil {
 		view.Close()

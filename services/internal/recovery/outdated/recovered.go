@@ -9,6 +9,7 @@ import (
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/services/internal/recovery/journal"
+	"github.com/varve-io/varve/services/internal/recovery/planner"
 	"github.com/varve-io/varve/tiering"
 	"github.com/varve-io/varve/tiering/bucket"
 	"github.com/varve-io/varve/tiering/pack"
@@ -89,10 +90,38 @@ func (c check) compareBucket(ctx context.Context) error {
 	if err := shards.Wait(); err != nil {
 		return err
 	}
+	if err := c.findLostSnapshots(ctx); err != nil {
+		return err
+	}
 	if err := c.dropLostEntries(ctx); err != nil {
 		return err
 	}
 	return c.Catalog.FinishRecovery(ctx)
+}
+
+// findLostSnapshots gives rows to the snapshots that the catalog has missed. Otherwise their objects would be
+// collected, and their numbers used again.
+func (c check) findLostSnapshots(ctx context.Context) error {
+	ids, err := c.Store.SnapshotIDs(ctx)
+	if err != nil {
+		return unlessUnreadable(err)
+	}
+	for _, id := range ids {
+		if id.Generation != c.Store.Generation() {
+			continue
+		}
+		s, err := c.Store.LoadSnapshot(ctx, id)
+		if unlessUnreadable(err) != nil {
+			return err
+		}
+		if err != nil {
+			continue
+		}
+		if err := c.Catalog.RecoverSnapshot(ctx, planner.SnapshotRow(s)); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // dropLostEntries deletes the journal's entries from after the recovered revision. The catalog uses those
@@ -105,6 +134,10 @@ func (c check) dropLostEntries(ctx context.Context) error {
 	now, err := c.Catalog.Setback(ctx)
 	if err != nil || !now.Unchecked {
 		return err // Another broker has finished, and the listing may have its new entries.
+	}
+	// One of the lost changes may have raised a retention, and the old one would delete records at once.
+	if err := c.Catalog.SetUnconfirmed(ctx, "the catalog was recovered from a member that had missed changes"); err != nil {
+		return err
 	}
 	failed, err := c.Store.Remove(ctx, lost)
 	if err != nil {

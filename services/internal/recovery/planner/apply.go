@@ -159,6 +159,18 @@ func removedShards(streams []*Stream) (ids []meta.ShardID) {
 	return ids
 }
 
+// SnapshotRow returns the row of a snapshot whose descriptor is in the bucket.
+func SnapshotRow(s *tiering.Snapshot) catalog.SnapshotRow {
+	row := catalog.SnapshotRow{
+		ID: s.ID, State: catalog.SnapshotKept, Scheduled: s.Scheduled, Created: s.Created,
+		Streams: s.Streams, Shards: s.Shards, Missing: uint64(len(s.Missing)), NotAtomic: s.NotAtomic,
+	}
+	if slices.Contains(s.Features, catalog.FeatureRecovery) {
+		row.Parts = uint64(len(s.Parts))
+	}
+	return row
+}
+
 // SnapshotRows returns a row for each snapshot that any listing has shown. A snapshot is to be removed
 // only if a request for its descriptor finds none.
 func (p *Plan) SnapshotRows(ctx context.Context) (rows []catalog.SnapshotRow, _ error) {
@@ -166,14 +178,7 @@ func (p *Plan) SnapshotRows(ctx context.Context) (rows []catalog.SnapshotRow, _ 
 		return nil, err
 	}
 	for _, s := range p.Snapshots {
-		row := catalog.SnapshotRow{
-			ID: s.ID, State: catalog.SnapshotKept, Scheduled: s.Scheduled, Created: s.Created,
-			Streams: s.Streams, Shards: s.Shards, Missing: uint64(len(s.Missing)), NotAtomic: s.NotAtomic,
-		}
-		if slices.Contains(s.Features, catalog.FeatureRecovery) {
-			row.Parts = uint64(len(s.Parts))
-		}
-		rows = append(rows, row)
+		rows = append(rows, SnapshotRow(s))
 	}
 	for id, err := range p.Unreadable {
 		row := catalog.SnapshotRow{ID: id, State: catalog.SnapshotGone}

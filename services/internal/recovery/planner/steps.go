@@ -18,13 +18,17 @@ func (p *Plan) NoteSteps(ctx context.Context, cat *catalog.Catalog) error {
 	return forEach(ctx, parallel, p.Damage, cat.NoteDamage)
 }
 
-// Steps returns what an operator still has to do after the restore that created a cluster.
+// Steps returns what an operator still has to do after the restore that created a cluster, or after the
+// recovery of its catalog.
 func Steps(ctx context.Context, cat *catalog.Catalog) (steps []string, _ error) {
 	cluster, err := cat.Cluster(ctx)
-	if err != nil || cluster.Generation <= 1 {
+	if err != nil {
 		return nil, err
 	}
 	unconfirmed, settingsErr := cat.Unconfirmed(ctx)
+	if cluster.Generation <= 1 {
+		return confirmStep(unconfirmed), settingsErr
+	}
 	reserved, discarded, leftOutErr := cat.HasLeftOut(ctx)
 	inherited, inheritErr := cat.Inherited(ctx)
 	damage, damageErr := cat.DamagedShards(ctx)
@@ -37,10 +41,7 @@ func Steps(ctx context.Context, cat *catalog.Catalog) (steps []string, _ error) 
 		steps = append(steps, "run `varve feature finalize --all`, or start no broker of an earlier release: "+
 			"it would neither wait for the settings to be confirmed nor keep names reserved")
 	}
-	if unconfirmed != "" {
-		steps = append(steps, "check the retention of streams and namespaces, and run `varve cluster confirm-settings --yes`; "+
-			"nothing expires until then, because "+unconfirmed)
-	}
+	steps = append(steps, confirmStep(unconfirmed)...)
 	if len(damage) > 0 && cluster.Restoring { // The status of a running cluster names each shard.
 		steps = append(steps, "put the damaged objects back, or give up their records with `varve cluster repair --yes`")
 	}
@@ -59,4 +60,12 @@ func Steps(ctx context.Context, cat *catalog.Catalog) (steps []string, _ error) 
 		steps = append(steps, step)
 	}
 	return steps, nil
+}
+
+func confirmStep(unconfirmed string) []string {
+	if unconfirmed == "" {
+		return nil
+	}
+	return []string{"check the retention of streams and namespaces, and run `varve cluster confirm-settings --yes`; " +
+		"nothing expires until then, because " + unconfirmed}
 }

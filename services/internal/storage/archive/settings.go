@@ -119,9 +119,10 @@ func (r *round) confirmSettings(ctx context.Context) bool {
 	return false
 }
 
-// suspended reports whether a restore has suspended all retention until an operator confirms the settings.
+// suspended reports whether a restore or a recovery has suspended all retention until an operator confirms the settings.
 func (r *round) suspended(ctx context.Context) bool {
-	if r.a.opts.Store.Generation() <= 1 {
+	recovered := r.a.opts.Recovered != nil && r.a.opts.Recovered()
+	if r.a.opts.Store.Generation() <= 1 && !recovered {
 		return false
 	}
 	ctx, cancel := context.WithTimeout(ctx, settingsConfirmed)

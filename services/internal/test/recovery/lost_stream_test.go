@@ -6,9 +6,11 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
+	v1 "github.com/varve-io/varve/sdk/proto/varve/v1"
 	"github.com/varve-io/varve/services/internal/test/nodetest"
 	"github.com/varve-io/varve/tiering/bucket"
 	"github.com/varve-io/varve/tiering/bucket/fault"
@@ -114,5 +116,54 @@ func TestALaterIncarnationProvesALostDelete(t *testing.T) {
 		}
 		abandonStopped(c, c.Any(), successor)
 		c.Holds(successor, "new")
+	})
+}
+
+func TestALostRetentionDeletesNothingUntilItIsConfirmed(t *testing.T) {
+	nodetest.Run(t, nodetest.Options{}, func(t *testing.T, c *nodetest.Cluster) {
+		id := c.Create("app/s", 1)[0]
+		keep := func(records uint64) {
+			update := &v1.UpdateStreamRequest{Stream: "app/s", Settings: &v1.StreamSettings{RetentionRecords: &records}}
+			_, err := c.Any().Client.Catalog.UpdateStream(c.Context(), update)
+			c.Must(err)
+		}
+		keep(1)
+		c.Archive(id, "a")
+		old := copyVolumes(c)
+		keep(100)
+		c.Archive(id, "b")
+		c.Archive(id, "c")
+		stopBrokers(c)
+		recoverFromOneMember(c, old)
+		c.Start()
+		c.Archive(id, "d")
+		c.Advance(10 * time.Minute)
+		c.Holds(id, "a", "b", "c", "d")
+		if steps := c.Health().GetSteps(); len(steps) != 1 || !strings.Contains(steps[0], "confirm-settings") {
+			t.Errorf("the steps in the status are %q, want the advice to confirm the settings", steps)
+		}
+		c.Must(c.Any().Catalog.SetUnconfirmed(c.Context(), ""))
+		c.Advance(10 * time.Minute)
+		c.Holds(id, "d")
+	})
+}
+
+func TestARecoveryFindsLostSnapshots(t *testing.T) {
+	nodetest.Run(t, nodetest.Options{Flags: []string{"--snapshot-every=0"}}, func(t *testing.T, c *nodetest.Cluster) {
+		old := copyVolumes(c)
+		want := []string{c.Snapshot(), c.Snapshot()}
+		stopBrokers(c)
+		recoverFromOneMember(c, old)
+		c.Start()
+		want = append(want, c.Snapshot())
+		rows, err := c.Any().Catalog.Snapshots(c.Context())
+		c.Must(err)
+		var got []string
+		for _, row := range rows {
+			got = append(got, row.ID.String())
+		}
+		if !slices.Equal(got, want) || len(slices.Compact(got)) != 3 {
+			t.Errorf("the snapshots are %v, want %v with three different ids", got, want)
+		}
 	})
 }
