@@ -66,7 +66,8 @@ func NoteRecovered(ctx context.Context, kv KV) error {
 }
 
 // FinishRecovery records that a recovered catalog has been compared with the bucket. The journal continues
-// with a checkpoint, because its last entries may have been those of lost changes.
+// with a checkpoint, because its last entries may have been those of lost changes. One of those may have raised
+// a retention, so nothing expires until an operator confirms the settings.
 func (c *Catalog) FinishRecovery(ctx context.Context) error {
 	return c.apply(ctx, "finish the recovery of the catalog", func() (Transaction, error) {
 		s, same, err := getRow[Setback](ctx, c, keySetback)
@@ -74,7 +75,8 @@ func (c *Catalog) FinishRecovery(ctx context.Context) error {
 			return Transaction{}, err
 		}
 		s.Unchecked = false
-		t := Transaction{If: same, Then: []Op{putRow(keySetback, s)}}
+		hold := putRow(keyUnconfirmed, "the catalog was recovered from one member, which may have missed changes")
+		t := Transaction{If: same, Then: []Op{putRow(keySetback, s), hold}}
 		if c.Level() < recoveryLevel {
 			return t, nil
 		}

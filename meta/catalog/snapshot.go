@@ -147,17 +147,27 @@ func (c *Catalog) writeSnapshot(ctx context.Context, row SnapshotRow, next *Snap
 }
 
 // RecoverSnapshot notes a snapshot of this generation that the catalog has lost, and continues after its number.
-// It does nothing if the catalog has used that number, so pass the oldest snapshot first.
-func (c *Catalog) RecoverSnapshot(ctx context.Context, row SnapshotRow) error {
+// Pass the oldest snapshot first. If the catalog has used the number, it only replaces a row that was
+// being taken at the revision of the recovery.
+func (c *Catalog) RecoverSnapshot(ctx context.Context, row SnapshotRow, recovered Revision) error {
+	put := Op{Key: snapshotKey(row.ID), Value: encodeSnapshot(row)}
 	return c.apply(ctx, "recover snapshot "+row.ID.String(), func() (Transaction, error) {
 		used, guard, _, err := c.counter(ctx, keySnapshots)
-		if err != nil || used >= row.ID.Number {
+		if err != nil {
 			return Transaction{}, err
 		}
-		return Transaction{If: guard, Then: []Op{
-			{Key: keySnapshots, Value: encodeNumber(row.ID.Number)},
-			{Key: snapshotKey(row.ID), Value: encodeSnapshot(row)},
-		}}, nil
+		if used < row.ID.Number {
+			return Transaction{If: guard, Then: []Op{put, {Key: keySnapshots, Value: encodeNumber(row.ID.Number)}}}, nil
+		}
+		kv, found, _, err := c.kv.Get(ctx, put.Key)
+		if err != nil || !found || kv.Mod > recovered {
+			return Transaction{}, err
+		}
+		known, err := decodeSnapshot(kv)
+		if err != nil || known.State != SnapshotTaking {
+			return Transaction{}, err
+		}
+		return Transaction{If: unchanged(put.Key, kv.Mod, kv.Value), Then: []Op{put}}, nil
 	})
 }
 

@@ -135,8 +135,8 @@ func clusterConfirmSettings(r *remote) *cobra.Command {
 
 If a bucket cannot prove that it has the newest settings, a restore suspends retention, TTLs and
 compaction, because an old limit could delete records that you had decided to keep. So does
-"varve cluster member alone" on a member that has missed changes. Check the settings with
-"varve stream describe" and "varve namespace describe", correct them, and then run this command.`,
+"varve cluster member alone". Check the settings with "varve stream describe" and
+"varve namespace describe", correct them, and then run this command.`,
 		Example: "  varve cluster confirm-settings --yes",
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {

@@ -3,6 +3,7 @@ package outdated
 import (
 	"cmp"
 	"context"
+	"errors"
 
 	"golang.org/x/sync/errgroup"
 
@@ -114,10 +115,13 @@ func (c check) findLostSnapshots(ctx context.Context) error {
 		if unlessUnreadable(err) != nil {
 			return err
 		}
-		if err != nil {
-			continue
+		row := catalog.SnapshotRow{ID: id, State: catalog.SnapshotKept} // Status shows an unreadable one.
+		if err == nil {
+			row = planner.SnapshotRow(s)
+		} else if errors.Is(err, bucket.ErrNotExist) {
+			row.State = catalog.SnapshotGone
 		}
-		if err := c.Catalog.RecoverSnapshot(ctx, planner.SnapshotRow(s)); err != nil {
+		if err := c.Catalog.RecoverSnapshot(ctx, row, c.setback.Recovered); err != nil {
 			return err
 		}
 	}
@@ -134,10 +138,6 @@ func (c check) dropLostEntries(ctx context.Context) error {
 	now, err := c.Catalog.Setback(ctx)
 	if err != nil || !now.Unchecked {
 		return err // Another broker has finished, and the listing may have its new entries.
-	}
-	// One of the lost changes may have raised a retention, and the old one would delete records at once.
-	if err := c.Catalog.SetUnconfirmed(ctx, "the catalog was recovered from a member that had missed changes"); err != nil {
-		return err
 	}
 	failed, err := c.Store.Remove(ctx, lost)
 	if err != nil {

@@ -167,3 +167,23 @@ func TestARecoveryFindsLostSnapshots(t *testing.T) {
 		}
 	})
 }
+
+func TestARecoveryKeepsASnapshotWhoseEndWasLost(t *testing.T) {
+	nodetest.Run(t, nodetest.Options{Flags: []string{"--snapshot-every=0"}}, func(t *testing.T, c *nodetest.Cluster) {
+		id := c.Snapshot()
+		rows, err := c.Any().Catalog.Snapshots(c.Context())
+		c.Must(err)
+		stopBrokers(c)
+		cat, err := catalog.Open(c.Context(), c.KV, catalog.Options{Features: catalog.KnownFeatures()})
+		c.Must(err)
+		taking := rows[0]
+		taking.State = catalog.SnapshotTaking
+		c.Must(cat.WriteSnapshot(c.Context(), rows[0], &taking))
+		c.Must(catalog.NoteRecovered(c.Context(), c.KV))
+		c.Start()
+		c.Advance(10 * time.Minute)
+		if rows, err = cat.Snapshots(c.Context()); err != nil || len(rows) != 1 || rows[0].State != catalog.SnapshotKept {
+			t.Errorf("snapshots = %+v, %v; want %s to be kept", rows, err, id)
+		}
+	})
+}
