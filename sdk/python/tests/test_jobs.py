@@ -15,6 +15,7 @@ import pytest
 from support import until
 
 import varve
+from varve._progress import Limit
 from varve._transport import Connection
 from varve.v1 import queue_pb2 as pb
 from varve.v1.whole_stream_pb2 import ProduceRequest
@@ -27,9 +28,9 @@ def faults(monkeypatch: pytest.MonkeyPatch) -> Faults:
     """Functions that replace the requests of a method. After None, the request hangs."""
     post, faults = Connection.post, Faults()
 
-    async def faulty(self: Connection, method: str, body: bytes) -> bytes:
+    async def faulty(self: Connection, method: str, body: bytes, limit: Limit) -> bytes:
         changed = faults.get(method.split("/")[1], bytes)(body)
-        return await (asyncio.Future() if changed is None else post(self, method, changed))
+        return await (limit.wait(asyncio.Future()) if changed is None else post(self, method, changed, limit))
 
     monkeypatch.setattr(Connection, "post", faulty)
     return faults
