@@ -1,7 +1,11 @@
 package front
 
 import (
+	"bytes"
+	"cmp"
+	"encoding/xml"
 	"fmt"
+	"io"
 	"math/rand/v2"
 	"net"
 	"net/http"
@@ -136,7 +140,7 @@ func (f *Front) note(r *http.Request) (slow bool) {
 	q, verb, key := r.URL.Query(), r.Method, strings.TrimPrefix(r.URL.Path, "/"+f.bucket+"/")
 	switch {
 	case verb == http.MethodPost && q.Has("delete"):
-		verb = "DELETE"
+		verb, key = "DELETE", cmp.Or(onlyKey(r), key)
 	case verb == http.MethodDelete && q.Has("uploadId"):
 		verb = "ABORT"
 	case verb == http.MethodPut && r.Header.Get("X-Amz-Copy-Source") != "":
@@ -152,6 +156,19 @@ func (f *Front) note(r *http.Request) (slow bool) {
 	}
 	f.log = append(f.log, Request{time.Now(), verb, strings.TrimPrefix(key, f.prefix+"/"), slow})
 	return slow
+}
+
+// onlyKey returns the key of a request that deletes a list of one object, or "". The body can be read again.
+func onlyKey(r *http.Request) string {
+	body, err := io.ReadAll(r.Body)
+	r.Body = io.NopCloser(bytes.NewReader(body))
+	var list struct {
+		Keys []string `xml:"Object>Key"`
+	}
+	if err != nil || xml.Unmarshal(body, &list) != nil || len(list.Keys) != 1 {
+		return ""
+	}
+	return list.Keys[0]
 }
 
 // Between lists what was asked from one moment on until another.

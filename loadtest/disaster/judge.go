@@ -166,14 +166,23 @@ func (p *Play) empty(ctx context.Context, s *stream) error {
 	return nil
 }
 
+// probeKey begins the keys of the objects that brokers write and delete to test the bucket.
+const probeKey = "streams/~probe"
+
+// deletes returns the requests that delete something other than a probe.
+func deletes(all []front.Request) []front.Request {
+	return slices.DeleteFunc(front.Only(all, "DELETE", ""), func(r front.Request) bool { return strings.HasPrefix(r.Key, probeKey) })
+}
+
 // apart checks that a cluster whose bucket was taken over did nothing in it that counts.
 func (p *Play) apart(ctx context.Context, old, now *Side, r *Restored, begin time.Time) {
 	before, since := old.front.Between(begin, r.relies), old.front.Between(r.relies, time.Now())
-	err := some(len(front.Only(before, "DELETE", "")))
-	if n := len(front.Only(since, "DELETE", "")); n > 0 {
-		err = errors.Join(err, fmt.Errorf("%d requests", n))
+	err := some(len(deletes(before)))
+	if late := deletes(since); len(late) > 0 {
+		err = errors.Join(err, fmt.Errorf("%d requests, the first for %s after %v", len(late), late[0].Key, late[0].At.Sub(r.relies)))
 	}
-	p.check(err, "the old cluster deletes nothing any more; it had sent %d such requests before", len(front.Only(before, "DELETE", "")))
+	p.check(err, "the old cluster deletes nothing any more but %d probes of its own; it had sent %d such requests before",
+		len(front.Only(since, "DELETE", probeKey)), len(deletes(before)))
 	p.check(p.believed(ctx, now), "the old cluster wrote %d more manifests and packs; another restore would go on where the new one ends",
 		len(front.Only(since, "PUT", "manifests/"))+len(front.Only(since, "PUT", "packs/")))
 }

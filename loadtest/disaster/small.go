@@ -157,7 +157,7 @@ func awaitDelete(ctx context.Context, c *sdk.Client, f *front.Front) error {
 	if err == nil {
 		_, err = c.DeleteStream(ctx, name, made.GetIncarnation())
 	}
-	for err == nil && len(front.Only(f.Between(begin, time.Now()), "DELETE", "")) == 0 {
+	for err == nil && len(deletes(f.Between(begin, time.Now()))) == 0 {
 		err = cluster.Sleep(ctx, 100*time.Millisecond)
 	}
 	if err != nil {
