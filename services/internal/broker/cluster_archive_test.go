@@ -41,7 +41,11 @@ func heldUp(t *testing.T, step int) bool {
 	id := c.Nodes[0].Create("logs/app")
 	c.Append(id, "0", "1")
 	old := c.Leader(id)
-	hold := old.Faults.Hold(fault.Fault{Match: func(c fault.Call) bool { return c.Op == fault.Put || c.Op == fault.Delete }, Skip: step, Late: true})
+	archives := func(c fault.Call) bool {
+		// The journal is written in the background, maybe before the next record is replicated.
+		return (c.Op == fault.Put || c.Op == fault.Delete) && !strings.HasPrefix(c.Key, "journal/")
+	}
+	hold := old.Faults.Hold(fault.Fault{Match: archives, Skip: step, Late: true})
 	defer hold.Release()
 	answered := make(chan error, 1)
 	go func() {
