@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"slices"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
@@ -59,16 +61,21 @@ func TestN1_TwinStateByName(t *testing.T) {
 // Rows: N2. An older catalog is put back, of a time when a stream was not created
 // yet; its data are still here when the name is used again.
 func TestN2_TwinRevisionNotClock(t *testing.T) {
-	run := func(twins catalog.Twins) error {
-		kv := memkv.New(memkv.Options{})
-		n := servicetest.Start(t, servicetest.Options{World: servicetest.World{KV: kv}, Names: twins, Twins: broker.Twins{TrustRewound: true}})
-		n.Create("logs/other")
-		older := kv.Backup()
-		old, p := n.Create("logs/app"), producer(5)
-		first := p.next("old")
-		mustSend(t, n, old, slices.Clone(first))
-		kv.Rewind(older)
-		return begins(n, n.Create("logs/app"), first)
+	run := func(twins catalog.Twins) (err error) {
+		synctest.Test(t, func(t *testing.T) {
+			kv := memkv.New(memkv.Options{})
+			n := servicetest.Start(t, servicetest.Options{World: servicetest.World{KV: kv}, Names: twins, Twins: broker.Twins{TrustRewound: true}})
+			n.Create("logs/other")
+			synctest.Wait() // The journal's writes would otherwise precede only the first creation.
+			older := kv.Backup()
+			old, p := n.Create("logs/app"), producer(5)
+			first := p.next("old")
+			mustSend(t, n, old, slices.Clone(first))
+			time.Sleep(time.Millisecond)
+			kv.Rewind(older)
+			err = begins(n, n.Create("logs/app"), first)
+		})
+		return err
 	}
 	if err := run(catalog.Twins{}); err != nil {
 		t.Fatal(err)

@@ -336,6 +336,7 @@ func TestDrainAnswersWhatALinkHasTaken(t *testing.T) {
 		hold := w.Faults.Hold(fault.Fault{Op: fault.Put})
 		l.send(2, "under way")
 		<-hold.Arrived()
+		synctest.Wait() // The first request may be the journal's.
 		down := make(chan error, 1)
 		go func() { down <- w.Stop() }()
 		l.ended(1, varvev1.Reason_REASON_UNAVAILABLE)
