@@ -101,7 +101,8 @@ type Page struct {
 
 // Read returns whole batches from an offset on: at least one, if any, and further
 // ones up to maxBytes. It returns early, without an error, with what it has when
-// the rest can't be had, or takes more than a second or half of the time that ctx leaves. An offset below the start is a [*meta.OffsetOutOfRange]
+// the rest can't be had, and after a second or half of the time that ctx leaves,
+// whichever is sooner. An offset below the start is a [*meta.OffsetOutOfRange]
 // (its End is the end of what is archived), one at or past the archived end an
 // empty page with End set.
 //

@@ -71,7 +71,7 @@ func (p *placer) suspects(row catalog.ShardRow) bool {
 		return false
 	}
 	if !b.registry.ReachesMajority(row.Members) || b.Fitness().HearsNone() {
-		return false // This broker is the one that is cut off.
+		return false // This broker is cut off, or all brokers were until a moment ago.
 	}
 	return !b.Fitness().HasQuorum(row.Leader.Broker, row.Members)
 }

@@ -71,7 +71,7 @@ func TestN2_TwinRevisionNotClock(t *testing.T) {
 			old, p := n.Create("logs/app"), producer(5)
 			first := p.next("old")
 			mustSend(t, n, old, slices.Clone(first))
-			time.Sleep(time.Millisecond)
+			time.Sleep(time.Millisecond) // The second creation needs a later time.
 			kv.Rewind(older)
 			err = begins(n, n.Create("logs/app"), first)
 		})

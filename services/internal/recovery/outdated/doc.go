@@ -12,8 +12,9 @@
 //
 // An operator who recovers the catalog from one member accepts that it may lack changes. The first start
 // afterwards compares every shard with the bucket, and every start compares the log. Lost deletes, creations
-// and growths are repeated, and a shard whose row has lost changes is offline until it is abandoned. Only the journal can
-// then prove a further setback, because the logs and the roots may stay ahead of the catalog.
+// and growths are repeated, and a shard whose row has lost changes is offline until it is abandoned. Lost
+// snapshots get their rows back, and nothing expires until the operator confirms the settings. Only the journal
+// can then prove a further setback, because the logs and the roots may stay ahead of the catalog.
 //
 // # Invariants
 //
