@@ -14,6 +14,7 @@ import (
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/meta/etcdkv"
 	"github.com/varve-io/varve/services/internal/backend"
+	"github.com/varve-io/varve/services/internal/base/job"
 	"github.com/varve-io/varve/services/internal/broker"
 	"github.com/varve-io/varve/services/internal/cluster/fitness"
 	"github.com/varve-io/varve/services/internal/cluster/load"
@@ -87,6 +88,7 @@ type Transport struct {
 type Node struct {
 	Group    *run.Group // its context ends when a task fails
 	Registry *prometheus.Registry
+	Jobs     *job.Registry
 	Backend  *backend.Backend // set by Open
 	Broker   *broker.Broker   // set if Open succeeds
 
@@ -103,7 +105,9 @@ type Node struct {
 
 // New returns a node that has opened nothing yet. The caller must call [Node.Close].
 func New(o Options) *Node {
-	n := &Node{Group: run.NewGroup(o.jobContext()), Registry: run.Registry(), opts: o, step: func(string) {}}
+	jobs := job.NewRegistry(o.Logger)
+	n := &Node{Group: run.NewGroup(o.jobContext(jobs)), Registry: run.Registry(), Jobs: jobs, opts: o, step: func(string) {}}
+	n.Registry.MustRegister(jobs)
 	n.progress = control.NewProgress(n.Registry)
 	n.fitness = fitness.New(o.Logger, n.Registry)
 	if o.FS == nil {

@@ -49,7 +49,9 @@ type Hooks struct {
 }
 
 // jobContext returns the parent context of a node's tasks.
-func (h Hooks) jobContext() context.Context { return job.WithGate(context.Background(), h.Jobs) }
+func (h Hooks) jobContext(jobs *job.Registry) context.Context {
+	return job.WithRegistry(job.WithGate(context.Background(), h.Jobs), jobs)
+}
 
 // tuned returns options after a hook, if there is one, has changed them.
 func tuned[T any](hook func(*T), options T) T {

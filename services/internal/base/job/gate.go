@@ -7,22 +7,6 @@ import (
 	"sync"
 )
 
-// Name identifies a background job.
-type Name string
-
-// The background jobs of a broker.
-const (
-	Archive      Name = "archive"      // Uploads, merges, retention and hibernation.
-	Compaction   Name = "compaction"   // Compaction of streams by key.
-	Compactor    Name = "compactor"    // Indexing and rewriting of shared objects.
-	Collector    Name = "collector"    // Garbage collection and purges in the bucket.
-	Expiry       Name = "expiry"       // Deletion of streams whose time has passed.
-	Housekeeping Name = "housekeeping" // Removal of deleted snapshots, and retention of hibernating shards.
-	Journal      Name = "journal"      // Writing settings to the bucket, unless a client waits for them.
-	Scrub        Name = "scrub"        // Verifying snapshots, and repairs that lose nothing.
-	Snapshot     Name = "snapshot"     // Writing a snapshot.
-)
-
 // Gate counts the running work of each job and holds back that of paused jobs. The zero value is
 // ready, and it is safe for concurrent use.
 type Gate struct {

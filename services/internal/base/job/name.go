@@ -1,0 +1,50 @@
+package job
+
+// Name identifies a background job. It is a label of metrics, so it keeps its spelling. Several goroutines may
+// work under one name.
+type Name string
+
+// The background jobs of a broker. infra/docs/jobs.md describes each.
+const (
+	Archive      Name = "archive"
+	BrokerList   Name = "broker-list"
+	BucketProbe  Name = "bucket-probe"
+	Certificates Name = "certificates"
+	Checkpoint   Name = "checkpoint"
+	Claim        Name = "claim"
+	Clock        Name = "clock"
+	Collector    Name = "collector"
+	Compaction   Name = "compaction"
+	Compactor    Name = "compactor"
+	Controller   Name = "controller"
+	DeadLetters  Name = "dead-letters"
+	Erasure      Name = "erasure"
+	Eviction     Name = "eviction"
+	Expiry       Name = "expiry"
+	Feeds        Name = "feeds"
+	Fitness      Name = "fitness"
+	Groups       Name = "groups"
+	Housekeeping Name = "housekeeping"
+	Journal      Name = "journal"
+	Kafka        Name = "kafka"
+	LogWatch     Name = "log-watch"
+	LostObjects  Name = "lost-objects"
+	Memory       Name = "memory"
+	OIDC         Name = "oidc"
+	Purge        Name = "purge"
+	Pushes       Name = "pushes"
+	Queues       Name = "queues"
+	Quotas       Name = "quotas"
+	Recovery     Name = "recovery"
+	Repair       Name = "repair"
+	Replicas     Name = "replicas"
+	Retention    Name = "retention"
+	Scrub        Name = "scrub"
+	Settings     Name = "settings"
+	Snapshot     Name = "snapshot"
+	Tables       Name = "tables"
+	Tokens       Name = "tokens"
+	Tombstones   Name = "tombstones"
+	Transactions Name = "transactions"
+	Wake         Name = "wake"
+)
