@@ -10,9 +10,9 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/services/internal/base/job"
 	"github.com/varve-io/varve/services/internal/recovery/outdated"
 	"github.com/varve-io/varve/services/internal/recovery/owner"
-	"github.com/varve-io/varve/services/internal/run"
 	"github.com/varve-io/varve/tiering"
 	"github.com/varve-io/varve/tiering/bucket"
 )
@@ -145,7 +145,7 @@ func (c *claim) watch(ctx context.Context) error {
 		if c.bucket.gate.unverified.Load() {
 			wait /= 5 // Reads are refused too, so retry sooner.
 		}
-		if run.Sleep(ctx, wait); ctx.Err() != nil {
+		if job.Sleep(ctx, wait); ctx.Err() != nil {
 			return nil
 		}
 		if c.bucket.gate.open.Load() {

@@ -11,7 +11,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
-	"github.com/varve-io/varve/services/internal/run"
+	"github.com/varve-io/varve/services/internal/base/job"
 )
 
 const (
@@ -42,7 +42,7 @@ func (b *Backend) join(ctx context.Context) error {
 		if !errors.Is(err, errRestoring) && time.Since(since) >= max(startWait, b.opts.Config.Catalog.Wait) {
 			return err
 		}
-		if run.Sleep(ctx, startPoll); ctx.Err() != nil {
+		if job.Sleep(ctx, startPoll); ctx.Err() != nil {
 			return ctx.Err()
 		}
 	}
@@ -144,7 +144,7 @@ func (b *Backend) createCluster(ctx context.Context) error {
 	if len(b.opts.Config.Catalog.Members) > 1 {
 		// If a member of the first release is running, it creates the cluster meanwhile, without
 		// features. Otherwise it would be refused, and the catalog might lose its majority.
-		run.Sleep(ctx, time.Second)
+		job.Sleep(ctx, time.Second)
 	}
 	got, err := catalog.InitializeWithFeatures(ctx, startKV{b.KV}, want, catalog.KnownFeatures())
 	if err != nil || got.ID != want.ID {

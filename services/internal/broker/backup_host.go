@@ -8,10 +8,10 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/services/internal/base/job"
 	"github.com/varve-io/varve/services/internal/cluster/clock"
 	"github.com/varve-io/varve/services/internal/recovery/journal"
 	"github.com/varve-io/varve/services/internal/recovery/scrub"
-	"github.com/varve-io/varve/services/internal/run"
 	"github.com/varve-io/varve/tiering"
 )
 
@@ -78,7 +78,7 @@ func (b *Broker) followHold(ctx context.Context) error {
 			why, err = b.opts.Catalog.Unconfirmed(ctx)
 		}
 		if err != nil {
-			run.Sleep(ctx, time.Second)
+			job.Sleep(ctx, time.Second)
 			continue
 		}
 		if seen = at; b.expiryClock.held.Swap(why != "") && why == "" {

@@ -78,7 +78,7 @@ func Open(ctx context.Context, opts Options) (*Broker, error) {
 	}
 	b.watch = catalogWatch{b, make(chan struct{}, maxWakingFollowers), newFoldedReplicas(), &interruptedWakes{b: b}}
 	b.inbox = inbox{b: b, entered: make(chan struct{}), learning: map[meta.ShardID]*replica.Message{}}
-	b.outbox = outbox{b: b, reads: make(chan job, 256)}
+	b.outbox = outbox{b: b, reads: make(chan logRead, 256)}
 	b.placer = placer{b: b, wake: make(chan struct{}, 1)}
 	b.connections.wake = make(chan struct{}, 1)
 	b.evictor.b = b

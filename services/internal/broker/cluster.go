@@ -8,6 +8,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/services/internal/base/job"
 	"github.com/varve-io/varve/services/internal/cluster/fitness"
 	"github.com/varve-io/varve/services/internal/peer"
 )
@@ -69,7 +70,7 @@ func (h membershipHost) SetAddresses(addresses map[meta.BrokerID]string) { h.b.n
 
 func (h membershipHost) Reaches(id meta.BrokerID) bool { return h.b.network.Reaches(id) }
 
-func (h membershipHost) BrokersChanged() { poke(h.b.placer.wake) }
+func (h membershipHost) BrokersChanged() { job.Notify(h.b.placer.wake) }
 
 func (h membershipHost) LeaseLost() { h.b.placer.resignAll() }
 

@@ -132,7 +132,7 @@ func (s *shard) dispatch(l letter) {
 		return
 	}
 	select {
-	case s.b.outbox.reads <- job{s, s.number, l}:
+	case s.b.outbox.reads <- logRead{s, s.number, l}:
 	default: // the core will ask again
 	}
 }

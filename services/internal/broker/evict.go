@@ -8,6 +8,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/services/internal/base/job"
 )
 
 const (
@@ -47,7 +48,7 @@ func (e *evictor) start(assigned []catalog.ShardRow) {
 
 func (e *evictor) run(ctx context.Context) error {
 	e.pending = map[*shard]time.Time{}
-	for tick := 0; pause(ctx, time.Second); tick++ {
+	for tick := 0; job.Sleep(ctx, time.Second); tick++ {
 		if tick%60 == 0 {
 			e.tried = map[meta.ShardID]bool{}
 		}
@@ -112,7 +113,7 @@ func (s *shard) retiring() bool {
 
 // admit slows down the creation of written streams while the hibernation of others is behind.
 func (e *evictor) admit(ctx context.Context) {
-	for began := time.Now(); e.behind.Load() && time.Since(began) < maxAdmitWait && pause(ctx, shortGap); {
+	for began := time.Now(); e.behind.Load() && time.Since(began) < maxAdmitWait && job.Sleep(ctx, shortGap); {
 		continue
 	}
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/services/internal/base/job"
 	"github.com/varve-io/varve/services/internal/feed"
 	"github.com/varve-io/varve/services/internal/replica"
 	"github.com/varve-io/varve/services/internal/storage/reader"
@@ -127,7 +128,7 @@ func (h feedHost) Examine(ctx context.Context, namespaces map[string]bool) {
 	f := h.feeds.Load()
 	unled := slices.DeleteFunc(h.shards.unsorted(), func(s *shard) bool { return !namespaces[s.id.Stream.Namespace] || !s.examineForFeeds() })
 	// After a start, a shard gets its leader only when it is used.
-	for wait := time.Second; len(unled) > 0 && pause(ctx, wait); wait = min(2*wait, settleAfterStart) {
+	for wait := time.Second; len(unled) > 0 && job.Sleep(ctx, wait); wait = min(2*wait, settleAfterStart) {
 		unled = slices.DeleteFunc(unled, func(s *shard) bool {
 			if ctx.Err() != nil || !s.examineForFeeds() || !f.Owes(s.id, feedShard{shard: s}) {
 				return true

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/varve-io/varve/meta"
-	"github.com/varve-io/varve/services/internal/run"
+	"github.com/varve-io/varve/services/internal/base/job"
 	"github.com/varve-io/varve/services/internal/storage/tombstone"
 )
 
@@ -57,10 +57,7 @@ func (f *foldedReplicas) add(s *shard, why error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.waiting[s] = false
-	select {
-	case f.added <- struct{}{}:
-	default:
-	}
+	job.Notify(f.added)
 }
 
 // run looks the replicas up until ctx ends.
@@ -70,7 +67,7 @@ func (f *foldedReplicas) run(ctx context.Context, b *Broker) error {
 		select {
 		case <-f.added:
 			pause = time.Second
-			run.Sleep(ctx, lookupGather)
+			job.Sleep(ctx, lookupGather)
 		case <-again:
 			pause = min(2*pause, lookupPause)
 		case <-ctx.Done():

@@ -8,6 +8,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/services/internal/base/job"
 )
 
 // A wake counts as interrupted after wakePatience. An attempt to finish it is repeated after wakeRetry.
@@ -44,7 +45,7 @@ func (w *interruptedWakes) lacks(id meta.ShardID) bool {
 }
 
 func (w *interruptedWakes) run(ctx context.Context) error {
-	for pause(ctx, wakePatience) {
+	for job.Sleep(ctx, wakePatience) {
 		for id, at := range w.due.Range {
 			if w.b.moment() < at.(moment) {
 				continue

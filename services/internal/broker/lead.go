@@ -10,6 +10,7 @@ import (
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/meta/entry"
+	"github.com/varve-io/varve/services/internal/base/job"
 	"github.com/varve-io/varve/services/internal/replica"
 	"github.com/varve-io/varve/services/internal/storage/repair"
 )
@@ -25,7 +26,7 @@ func newAttempt() *attempt {
 	return &attempt{done: make(chan struct{}), notify: make(chan struct{}, 1)}
 }
 
-func (a *attempt) changed() { poke(a.notify) }
+func (a *attempt) changed() { job.Notify(a.notify) }
 
 // ledFor is how long another broker's leadership is believed without another look. Who is
 // sent there too late is sent back.
@@ -254,7 +255,7 @@ func (s *shard) opened(ctx context.Context, a *attempt, row catalog.ShardRow) (s
 			s.alarm = nil // it was about an epoch that is over
 			s.mu.Unlock()
 			if s.lacks() {
-				poke(s.b.placer.wake)
+				job.Notify(s.b.placer.wake)
 			}
 			s.archive.Expire()
 			return true, nil

@@ -6,8 +6,8 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/services/internal/base/job"
 	"github.com/varve-io/varve/services/internal/replica"
-	"github.com/varve-io/varve/services/internal/run"
 	"github.com/varve-io/varve/tiering"
 	"github.com/varve-io/varve/tiering/pack"
 )
@@ -78,7 +78,7 @@ func (b *Broker) publishedRoot(ctx context.Context) (catalog.PackRoot, error) {
 		if waited == 0 {
 			_ = b.opts.Catalog.RequestPackRound(ctx) // A scheduled round publishes it too.
 		}
-		run.Sleep(ctx, time.Second)
+		job.Sleep(ctx, time.Second)
 	}
 }
 

@@ -9,9 +9,9 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/services/internal/base/job"
 	"github.com/varve-io/varve/services/internal/cluster/membership"
 	"github.com/varve-io/varve/services/internal/replica"
-	"github.com/varve-io/varve/services/internal/run"
 )
 
 // Move changes the members of a shard that this broker leads: one more, one less, or one
@@ -124,7 +124,7 @@ func (p *placer) widen(ctx context.Context) error {
 			for s.lacks() && ctx.Err() == nil {
 				if err := s.addMember(ctx); err != nil {
 					p.b.opts.Logger.Info("a shard has too few replicas; trying again", "shard", s.id.String(), "error", err)
-					time.AfterFunc(10*time.Second, func() { poke(p.wake) })
+					time.AfterFunc(10*time.Second, func() { job.Notify(p.wake) })
 					break
 				}
 			}
@@ -192,7 +192,7 @@ func (s *shard) changeMembers(ctx context.Context, t replica.Transaction) (repli
 		if ctx.Err() != nil {
 			return replica.Outcome{ID: t.ID}, row // it stays unsettled
 		}
-		run.Sleep(ctx, membership.RenewInterval)
+		job.Sleep(ctx, membership.RenewInterval)
 	}
 	if err != nil {
 		return replica.Outcome{ID: t.ID, Result: replica.Lost, Err: err}, row

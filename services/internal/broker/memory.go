@@ -10,6 +10,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/services/internal/base/job"
 )
 
 // These are percentages of the heap's limit. New streams are refused first, because their rows stay in
@@ -60,7 +61,7 @@ func (g *memoryGuard) run(ctx context.Context) error {
 		if g.percent.Load() >= slowAt {
 			g.heap.Remeasure(remeasureEvery) // A broker that refuses work makes too little garbage to notice free memory.
 		}
-		if !pause(ctx, time.Second/4) {
+		if !job.Sleep(ctx, time.Second/4) {
 			return nil
 		}
 	}
@@ -96,7 +97,7 @@ func (b *Broker) admitStream(ctx context.Context, name meta.StreamName, written 
 		if _, err := b.opts.Catalog.Stream(ctx, name); err == nil {
 			return nil // Applications make sure at their start that their streams exist.
 		}
-		pause(ctx, time.Duration(short*short*float64(maxMemoryWait)))
+		job.Sleep(ctx, time.Duration(short*short*float64(maxMemoryWait)))
 		if err := b.memory.refuseFrom(refuseStreamsAt, "creates no streams"); err != nil {
 			return err
 		}

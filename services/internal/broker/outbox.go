@@ -16,12 +16,12 @@ import (
 // read from the log, and retransmissions.
 type outbox struct {
 	b     *Broker
-	reads chan job
+	reads chan logRead
 	hurry atomic.Bool // Retransmit on the next tick without waiting for the retry timer.
 }
 
-// job is a message whose entries must be read from the log.
-type job struct {
+// logRead is a message whose entries must be read from the log.
+type logRead struct {
 	s      *shard
 	number wal.ShardNumber
 	letter

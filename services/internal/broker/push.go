@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/services/internal/base/job"
 	"github.com/varve-io/varve/services/internal/queue"
 	"github.com/varve-io/varve/services/internal/replica"
 )
@@ -43,7 +44,7 @@ func (b *Broker) StartPushes(p Pusher) {
 		for _, s := range b.shards.unsorted() {
 			s.electForPushes()
 		}
-		for pause(ctx, time.Second) {
+		for job.Sleep(ctx, time.Second) {
 			for s := range b.pushes.shards.Range {
 				s.(*shard).electForPushes()
 			}
@@ -126,7 +127,7 @@ func (s *shard) announcePushes() {
 	s.readers++
 	t.Go(func() {
 		defer s.forReader().AddReaders(-1)
-		for (*pusher).Inherit(t.Context(), s.id, has) != nil && pause(t.Context(), time.Second) {
+		for (*pusher).Inherit(t.Context(), s.id, has) != nil && job.Sleep(t.Context(), time.Second) {
 			continue
 		}
 	})

@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/varve-io/varve/services/internal/base/job"
 	"github.com/varve-io/varve/services/internal/peer"
 	"github.com/varve-io/varve/services/internal/replica"
 )
@@ -64,7 +65,7 @@ func (in *inbox) Connected(from peer.Identity) {
 			told++
 		}
 	}
-	poke(b.connections.wake)
+	job.Notify(b.connections.wake)
 }
 
 // reconnectIdle tells the remaining leaders, because a follower that has restarted may need to be rebuilt.
@@ -80,7 +81,7 @@ func (b *Broker) reconnectIdle(ctx context.Context) error {
 			if !s.reconnect(true) {
 				continue
 			}
-			if told++; told%idlePerSecond == 0 && !pause(ctx, time.Second) {
+			if told++; told%idlePerSecond == 0 && !job.Sleep(ctx, time.Second) {
 				return nil
 			}
 		}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/services/internal/base/job"
 	"github.com/varve-io/varve/services/internal/storage/archive"
 )
 
@@ -44,21 +45,12 @@ func (b *Broker) followSettings(after catalog.Revision) {
 	b.opts.Group.Go("settings", w.run)
 	if b.shards.len() > 0 {
 		b.opts.Group.Go("retention after start", func(ctx context.Context) error {
-			for pause(ctx, settleAfterStart) && !w.reload(ctx, meta.StreamName{}) {
+			for job.Sleep(ctx, settleAfterStart) && !w.reload(ctx, meta.StreamName{}) {
 				continue
 			}
 			return nil
 		})
 	}
-}
-
-// pause waits, and reports whether ctx goes on.
-func pause(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-time.After(d):
-	case <-ctx.Done():
-	}
-	return ctx.Err() == nil
 }
 
 // failed only logs, because the registration reports a catalog that cannot be reached.
@@ -80,7 +72,7 @@ func (w *settingsWatch) add(scope meta.StreamName) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.pending[scope] = true
-	poke(w.wake)
+	job.Notify(w.wake)
 }
 
 func (w *settingsWatch) run(ctx context.Context) error {
@@ -95,7 +87,7 @@ func (w *settingsWatch) run(ctx context.Context) error {
 		w.pending = map[meta.StreamName]bool{}
 		w.mu.Unlock()
 		for scope := range scopes {
-			if !w.reload(ctx, scope) && pause(ctx, time.Second) {
+			if !w.reload(ctx, scope) && job.Sleep(ctx, time.Second) {
 				w.add(scope)
 			}
 		}
@@ -109,7 +101,7 @@ func (w *settingsWatch) reload(ctx context.Context, scope meta.StreamName) bool 
 			switch outdated, unopened := s.compareSettings(st); {
 			case unopened && archive.RemovesRecords(st.Effective):
 				_ = s.lead(ctx) // If this fails, the shard applies its retention before it hibernates.
-				pause(ctx, retentionPause)
+				job.Sleep(ctx, retentionPause)
 			case outdated: // A long listing may be older than what the shard has.
 				if _, err := w.b.streams.Load(ctx, st.Name); !errors.Is(err, meta.ErrNotFound) && err != nil {
 					return err

@@ -51,11 +51,3 @@ func (c *components) purgeSoon() {
 	c.housekeeper.Wake()
 	c.gc.Wake()
 }
-
-// poke signals a channel with a capacity of one, without blocking.
-func poke(c chan struct{}) {
-	select {
-	case c <- struct{}{}:
-	default:
-	}
-}

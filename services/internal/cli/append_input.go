@@ -13,9 +13,9 @@ import (
 
 	"github.com/varve-io/varve/sdk"
 	"github.com/varve-io/varve/sdk/batch"
+	"github.com/varve-io/varve/services/internal/base/job"
 	"github.com/varve-io/varve/services/internal/base/unit"
 	"github.com/varve-io/varve/services/internal/record"
-	"github.com/varve-io/varve/services/internal/run"
 )
 
 // maxSkipWarnings bounds the warnings about single lines that --skip-invalid prints.
@@ -63,7 +63,7 @@ func (s *inputSource) Read(p []byte) (int, error) {
 	}
 	if err == io.EOF {
 		if s.isPipe && s.last != '\n' && total >= pipeBlock {
-			run.Sleep(s.ctx, signalDelay)
+			job.Sleep(s.ctx, signalDelay)
 		}
 		err = cmp.Or(context.Cause(s.ctx), err)
 	}

@@ -21,6 +21,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"github.com/varve-io/varve/services/internal/base/job"
 	"github.com/varve-io/varve/services/internal/base/unit"
 	"github.com/varve-io/varve/services/internal/run"
 )
@@ -92,14 +93,14 @@ func (l *local) run(ctx context.Context, ready func()) error {
 				}
 				if ctx.Err() == nil {
 					printLine(l.cmd.ErrOrStderr(), "%s exited (%v); restarting it in %s", l.name(i), one.ProcessState, unit.Duration(restartDelay))
-					sleep(ctx, restartDelay)
+					job.Sleep(ctx, restartDelay)
 				}
 			}
 		})
 	}
 	for i := range l.size {
 		for !answers(ctx, l.cfg.WithScheme(l.address(i))) && ctx.Err() == nil {
-			sleep(ctx, 50*time.Millisecond)
+			job.Sleep(ctx, 50*time.Millisecond)
 		}
 	}
 	if ctx.Err() == nil {

@@ -13,7 +13,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/varve-io/varve/services/internal/run"
+	"github.com/varve-io/varve/services/internal/base/job"
 )
 
 const (
@@ -133,7 +133,7 @@ func awaitListener(ctx context.Context, address string) error {
 		if failure, ok := errors.AsType[*net.OpError](err); ok && !failure.Timeout() && ctx.Err() == nil {
 			cause = failure.Err
 		}
-		run.Sleep(ctx, serverPoll)
+		job.Sleep(ctx, serverPoll)
 	}
 	return cause
 }

@@ -12,8 +12,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/varve-io/varve/sdk"
+	"github.com/varve-io/varve/services/internal/base/job"
 	"github.com/varve-io/varve/services/internal/base/unit"
-	"github.com/varve-io/varve/services/internal/run"
 )
 
 // costCommand holds the flags of "varve cluster cost".
@@ -102,7 +102,7 @@ func (c *costCommand) measure(ctx context.Context, client *sdk.Client) (*costRep
 		return nil, err
 	}
 	if c.period > 0 {
-		run.Sleep(ctx, c.period)
+		job.Sleep(ctx, c.period)
 		later, err := count()
 		if err != nil {
 			return nil, err

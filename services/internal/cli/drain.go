@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/varve-io/varve/sdk"
+	"github.com/varve-io/varve/services/internal/base/job"
 	"github.com/varve-io/varve/services/internal/base/unit"
 )
 
@@ -83,7 +84,7 @@ func (r *remote) awaitDrained(cmd *cobra.Command, c *sdk.Client, id string) (*sd
 			return b, fmt.Errorf("broker %s leads no shards and can be stopped temporarily, but %s cannot move, because every other broker has a replica of the same shard: "+
 				"start another broker and run the command again", id, replicas)
 		}
-		sleep(cmd.Context(), time.Second)
+		job.Sleep(cmd.Context(), time.Second)
 		if err := context.Cause(cmd.Context()); err != nil {
 			return b, err
 		}

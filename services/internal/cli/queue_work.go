@@ -13,9 +13,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/varve-io/varve/sdk"
+	"github.com/varve-io/varve/services/internal/base/job"
 	"github.com/varve-io/varve/services/internal/base/unit"
 	"github.com/varve-io/varve/services/internal/cli/shell"
-	"github.com/varve-io/varve/services/internal/run"
 )
 
 // maxConcurrency bounds the number of commands that one worker runs at once.
@@ -149,7 +149,7 @@ func (f *workFlags) configure(ctx context.Context, q *sdk.Queue) error {
 	}
 	f.options.OnError(fmt.Errorf("%w; waiting for the stream", err))
 	for isStreamMissing(err) {
-		run.Sleep(ctx, streamPollInterval)
+		job.Sleep(ctx, streamPollInterval)
 		if _, err = q.Configure(ctx, f.settings); ctx.Err() != nil {
 			return nil
 		}

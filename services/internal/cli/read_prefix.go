@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"github.com/varve-io/varve/sdk"
+	"github.com/varve-io/varve/services/internal/base/job"
 	"github.com/varve-io/varve/services/internal/base/unit"
-	"github.com/varve-io/varve/services/internal/run"
 )
 
 // streamPollInterval is how often a read looks for new streams.
@@ -43,7 +43,7 @@ func (r *recordReader) awaitStream(ctx context.Context) error {
 			r.from = r.fromCreation()
 			r.meter.warnf("%s does not exist yet; waiting for it", r.name)
 		}
-		run.Sleep(ctx, streamPollInterval)
+		job.Sleep(ctx, streamPollInterval)
 	}
 }
 
@@ -90,7 +90,7 @@ func (r *recordReader) readPrefix(ctx context.Context) error {
 		r.meter.warnf("no stream matches %s* yet; waiting for one", r.name)
 	}
 	for len(streams) == 0 && f.waitForStream {
-		run.Sleep(ctx, streamPollInterval)
+		job.Sleep(ctx, streamPollInterval)
 		if streams, err = r.matches(ctx, true); err != nil {
 			return err
 		}
@@ -162,7 +162,7 @@ func (p *prefixRead) follow(ctx context.Context, streams []*sdk.Stream) (err err
 		if err := p.out.flush(); err != nil {
 			return err
 		}
-		run.Sleep(ctx, streamPollInterval)
+		job.Sleep(ctx, streamPollInterval)
 		if streams, err = p.matches(ctx, true); err != nil {
 			return err
 		}

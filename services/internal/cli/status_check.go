@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/varve-io/varve/sdk"
+	"github.com/varve-io/varve/services/internal/base/job"
 	"github.com/varve-io/varve/services/internal/base/unit"
 	"github.com/varve-io/varve/services/internal/cluster/problem"
 )
@@ -33,7 +34,7 @@ func (h *healthCheck) await(ctx context.Context, r *remote, c *sdk.Client) (stat
 	if h.wait < 0 {
 		return state{}, usage("--wait is %s: it must not be negative", unit.Duration(h.wait))
 	}
-	for deadline := time.Now().Add(h.wait); ; sleep(ctx, 500*time.Millisecond) {
+	for deadline := time.Now().Add(h.wait); ; job.Sleep(ctx, 500*time.Millisecond) {
 		attempt, cancel := r.bounded(ctx)
 		s, err := getState(attempt, c, r.json)
 		cancel()

@@ -12,6 +12,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/services/internal/base/job"
 	"github.com/varve-io/varve/services/internal/cluster/load"
 )
 
@@ -384,7 +385,7 @@ func (b *balancer) execute(ctx context.Context, here []catalog.BrokerRow, m move
 		if failures++; !added || failures == moveAttempts || final(err) {
 			return err
 		}
-		pause(ctx, time.Second)
+		job.Sleep(ctx, time.Second)
 	}
 	return meta.Errorf(meta.ErrConflict, "shard %s keeps changing during the move", m.shard)
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/services/internal/base/job"
 	"github.com/varve-io/varve/services/internal/cluster/load"
 	"github.com/varve-io/varve/services/internal/run"
 )
@@ -124,7 +125,7 @@ func (c *Controller) Run(ctx context.Context) error {
 			if !failed {
 				log.Warn("the controller cannot reach the catalog; retrying", "error", err)
 			}
-			pause(ctx, time.Second)
+			job.Sleep(ctx, time.Second)
 		}
 		failed = err != nil
 	}
@@ -232,7 +233,7 @@ func (c *Controller) watch(ctx context.Context, e catalog.Election) error {
 		case final(err):
 			return err
 		case err != nil:
-			pause(ctx, time.Second)
+			job.Sleep(ctx, time.Second)
 			continue
 		case !won || now != e:
 			return catalog.ErrDeposed

@@ -9,6 +9,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/services/internal/base/job"
 )
 
 // The shards of a lost broker get leaders at a bounded rate. A request elects one at once, and
@@ -32,7 +33,7 @@ func (t *term) leaders() *round {
 			}
 			_, o, err := t.handOver(ctx, r, row)
 			if o == changed && r.known[broker].missing && !prompt.Allow() {
-				pause(ctx, leaderWorkers*time.Second/lostPerSecond) // The workers pause together, and share a commit.
+				job.Sleep(ctx, leaderWorkers*time.Second/lostPerSecond) // The workers pause together, and share a commit.
 			}
 			return o, err
 		},

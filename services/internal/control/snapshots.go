@@ -8,6 +8,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/services/internal/base/job"
 )
 
 // Schedule says how often a snapshot is taken by itself, and how many such are kept.
@@ -48,7 +49,7 @@ func (t *term) schedule(ctx context.Context) error {
 		if err != nil && ctx.Err() == nil {
 			t.Logger.Warn("cannot take or delete a scheduled snapshot; retrying", "error", err)
 		}
-		pause(ctx, min(wait, scheduleLook))
+		job.Sleep(ctx, min(wait, scheduleLook))
 	}
 	return nil
 }

@@ -7,6 +7,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/services/internal/base/job"
 )
 
 // term is the time of one election.
@@ -36,7 +37,7 @@ func (t *term) follow(ctx context.Context, name string, step func(context.Contex
 			if !failed {
 				t.Logger.Warn("a task of the controller failed; retrying", "part", name, "error", err)
 			}
-			pause(ctx, time.Second)
+			job.Sleep(ctx, time.Second)
 			err, failed = nil, true
 			continue
 		}
@@ -95,14 +96,4 @@ func is(err error, kinds ...error) bool {
 		}
 	}
 	return false
-}
-
-// pause waits, unless the context ends first.
-func pause(ctx context.Context, d time.Duration) {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-t.C:
-	case <-ctx.Done():
-	}
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/services/internal/base/job"
 	"github.com/varve-io/varve/services/internal/cluster/load"
 )
 
@@ -93,7 +94,7 @@ func (b *balancer) awaitSkew(ctx, verdict context.Context, after catalog.Revisio
 		cancel()
 		watched <- err
 	}()
-	for pause(ctx, sampleEvery); ctx.Err() == nil; pause(ctx, sampleEvery) {
+	for job.Sleep(ctx, sampleEvery); ctx.Err() == nil; job.Sleep(ctx, sampleEvery) {
 		reports, complete := b.askLoad(ctx, brokers)
 		if complete && b.skew.sample(time.Now(), reports) {
 			b.skew.restart()

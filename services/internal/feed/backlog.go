@@ -12,7 +12,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
-	"github.com/varve-io/varve/services/internal/run"
+	"github.com/varve-io/varve/services/internal/base/job"
 )
 
 // This file wakes the hibernating sources that are behind. The first broker does that for all feeds.
@@ -53,7 +53,7 @@ func (s *Service) workOffBacklog(ctx context.Context) error {
 		} else if progress.Load() {
 			pause = backlogPause
 		}
-		run.Sleep(ctx, pause)
+		job.Sleep(ctx, pause)
 	}
 	return nil
 }

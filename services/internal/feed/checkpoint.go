@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/varve-io/varve/meta"
-	"github.com/varve-io/varve/services/internal/run"
+	"github.com/varve-io/varve/services/internal/base/job"
 )
 
 // This file has the part of a route that moves the positions of its sources once their copies are archived.
@@ -42,7 +42,7 @@ func (r *route) runCheckpoints() {
 			r.checkpoint(round)
 		}
 		if awaited {
-			run.Sleep(r.ctx, hurriedSpacing)
+			job.Sleep(r.ctx, hurriedSpacing)
 		}
 		r.mu.Lock()
 	}
@@ -129,9 +129,9 @@ func (s *Service) Checkpoint(ctx context.Context, id meta.ShardID) error {
 		if len(pending) == 0 || ctx.Err() != nil {
 			return context.Cause(ctx)
 		}
-		poke(r.checkpoints)
+		job.Notify(r.checkpoints)
 		r.mu.Unlock()
-		run.Sleep(ctx, hurriedSpacing/10)
+		job.Sleep(ctx, hurriedSpacing/10)
 		r.mu.Lock()
 	}
 }

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/varve-io/varve/meta"
-	"github.com/varve-io/varve/services/internal/run"
+	"github.com/varve-io/varve/services/internal/base/job"
 )
 
 // AwaitCopies waits until the feeds have a source's present records below an offset, so that those can be removed.
@@ -24,7 +24,7 @@ func (s *Service) AwaitCopies(ctx context.Context, id meta.ShardID, before meta.
 			return err
 		}
 		for pause := time.Millisecond; ctx.Err() == nil && r.copying(id, min(before, st.Tail)); pause = min(2*pause, minPause) {
-			run.Sleep(ctx, pause)
+			job.Sleep(ctx, pause)
 		}
 	}
 	return context.Cause(ctx)

@@ -8,7 +8,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/sdk/batch"
-	"github.com/varve-io/varve/services/internal/run"
+	"github.com/varve-io/varve/services/internal/base/job"
 )
 
 const (
@@ -157,7 +157,7 @@ func (r *route) probe() {
 	for reached := false; !reached && len(r.sources) > 0 && r.ctx.Err() == nil; {
 		pause := backoff(r.failures) - minPause
 		r.mu.Unlock()
-		run.Sleep(r.ctx, pause)
+		job.Sleep(r.ctx, pause)
 		reply, err := r.call(Message{Feed: r.id}, callTimeout)
 		r.mu.Lock()
 		r.err, reached = nil, err == nil

@@ -16,7 +16,7 @@ import (
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/meta/entry"
 	"github.com/varve-io/varve/sdk/batch"
-	"github.com/varve-io/varve/services/internal/run"
+	"github.com/varve-io/varve/services/internal/base/job"
 )
 
 const (
@@ -86,9 +86,9 @@ func (s *Service) follow(area catalog.Area, read func(context.Context) error) {
 		if err != nil {
 			seen = 0
 			s.log.Debug("reading the feeds from the catalog failed; trying again", "error", err)
-			run.Sleep(s.running, time.Second)
+			job.Sleep(s.running, time.Second)
 		}
-		run.Sleep(s.running, 5*minPause)
+		job.Sleep(s.running, 5*minPause)
 	}
 }
 
@@ -230,12 +230,5 @@ func (t turn) do(ctx context.Context, f func()) {
 	if t.take(ctx) == nil {
 		defer t.give()
 		f()
-	}
-}
-
-func poke(c chan struct{}) {
-	select {
-	case c <- struct{}{}:
-	default:
 	}
 }

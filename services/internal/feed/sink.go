@@ -10,7 +10,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/sdk/batch"
-	"github.com/varve-io/varve/services/internal/run"
+	"github.com/varve-io/varve/services/internal/base/job"
 )
 
 const (
@@ -101,7 +101,7 @@ func (k *sink) accept(ctx context.Context, shard Shard, m *Message) (Reply, erro
 	at, missed := t.tail, Missed{Last: k.broker.Now()}
 	next, accepted := t.judgeAll(m.Parts, st.Start, &missed)
 	if t.wanted < t.first {
-		poke(t.scan)
+		job.Notify(t.scan)
 	}
 	data, err := k.acceptedCopies(m, accepted)
 	if err == nil {
@@ -221,7 +221,7 @@ func (k *sink) maintain(t *sinkTerm) {
 			if err := k.extendIndex(t); err != nil && t.ctx.Err() == nil {
 				k.metrics.failures.Inc()
 				k.log.Warn("reading a feed failed, so some of its sources wait; trying again", "shard", k.id.String(), "error", err)
-				run.Sleep(t.ctx, maxPause)
+				job.Sleep(t.ctx, maxPause)
 			}
 		case <-prune.C:
 			k.turn.do(k.ctx, func() {
@@ -273,6 +273,6 @@ func (k *sink) extendIndex(t *sinkTerm) error {
 		cursor.Release()
 	}
 	k.turn.do(t.ctx, func() { t.extend(from, found) })
-	poke(t.scan)
+	job.Notify(t.scan)
 	return nil
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/services/internal/base/job"
 )
 
 // Ends are the first and the next offset of a shard of the log. They are zero while the log does
@@ -255,10 +256,7 @@ func (p *partition) rewrite(ctx context.Context) error {
 // count publishes the number of members, and starts the expiry with the first one.
 func (p *partition) count() {
 	if n := int64(p.machine.members()); p.members.Swap(n) == 0 && n > 0 {
-		select {
-		case p.joined <- struct{}{}:
-		default:
-		}
+		job.Notify(p.joined)
 	}
 }
 

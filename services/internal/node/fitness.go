@@ -6,8 +6,8 @@ import (
 	"path/filepath"
 	"time"
 
+	"github.com/varve-io/varve/services/internal/base/job"
 	"github.com/varve-io/varve/services/internal/cluster/fitness"
-	"github.com/varve-io/varve/services/internal/run"
 	"github.com/varve-io/varve/wal/vfs"
 )
 
@@ -46,7 +46,7 @@ func (s *server) releaseClients(ctx context.Context) error {
 			s.ports.clients.CloseClients()
 		}
 		if f.Sidelined() {
-			run.Sleep(ctx, time.Second) // The broker may still be handing its shards over.
+			job.Sleep(ctx, time.Second) // The broker may still be handing its shards over.
 			continue
 		}
 		select {

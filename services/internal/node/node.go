@@ -131,7 +131,7 @@ func (n *Node) Open(ctx context.Context, address string) error {
 	})
 	err := n.Backend.Starting(ctx, func(ctx context.Context) error { return n.open(ctx, address) })
 	if errors.Is(err, outdated.ErrCatalog) && len(cfg.Catalog.Members) > 1 {
-		run.Sleep(ctx, outdatedLinger)
+		job.Sleep(ctx, outdatedLinger)
 	}
 	return err
 }

@@ -14,10 +14,10 @@ import (
 	"github.com/varve-io/varve/meta/catalog"
 	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
 	"github.com/varve-io/varve/sdk/proto/varve/v1/varvev1connect"
+	"github.com/varve-io/varve/services/internal/base/job"
 	"github.com/varve-io/varve/services/internal/broker"
 	"github.com/varve-io/varve/services/internal/peer"
 	"github.com/varve-io/varve/services/internal/replica"
-	"github.com/varve-io/varve/services/internal/run"
 )
 
 const (
@@ -70,7 +70,7 @@ func call[T any](ctx context.Context, r *remote, to catalog.BrokerRow, policy re
 		if leader := detail.GetNotLeader(); policy.followLeader && leader.GetAddress() != "" {
 			client = r.dialer.Client(peer.Operation, meta.BrokerID(leader.GetLeader()), leader.GetAddress())
 		}
-		if run.Sleep(ctx, pauses.NextBackOff()); ctx.Err() != nil {
+		if job.Sleep(ctx, pauses.NextBackOff()); ctx.Err() != nil {
 			return nil, err
 		}
 	}

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/varve-io/varve/meta"
+	background "github.com/varve-io/varve/services/internal/base/job"
 	"github.com/varve-io/varve/services/internal/queue"
 )
 
@@ -124,7 +125,7 @@ func (w *worker) fetch(ctx context.Context, limit int) {
 	hasNone := len(w.held) == 0
 	w.start(func() func() {
 		jobs, pause := w.lease(ctx, limit, hasNone)
-		sleep(ctx, pause)
+		background.Sleep(ctx, pause)
 		return func() {
 			w.fetching, w.idle, w.waiting = false, len(jobs) == 0, append(w.waiting, jobs...)
 			for _, j := range jobs {
@@ -174,15 +175,6 @@ func (s *Service) pauseAfter(err error) time.Duration {
 	}
 	s.metrics.failures.Inc()
 	return retryPause
-}
-
-func sleep(ctx context.Context, d time.Duration) {
-	if d > 0 {
-		select {
-		case <-time.After(d):
-		case <-ctx.Done():
-		}
-	}
 }
 
 // call begins the call of a job. A failure is stored before the next call takes its turn.
@@ -299,7 +291,7 @@ func (w *worker) settle(ctx context.Context, how queue.Settlement, jobs ...*job)
 		if err == nil || isLost(err) || ctx.Err() != nil {
 			return outcomes
 		}
-		sleep(ctx, w.service.pauseAfter(err))
+		background.Sleep(ctx, w.service.pauseAfter(err))
 	}
 }
 

@@ -30,11 +30,3 @@ func (c *Config) Clock(group *Group) func() time.Time {
 	})
 	return func() time.Time { return time.Now().Add(time.Duration(off.Load())) }
 }
-
-// Sleep waits until d has passed or ctx has ended.
-func Sleep(ctx context.Context, d time.Duration) {
-	select {
-	case <-time.After(d):
-	case <-ctx.Done():
-	}
-}

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/services/internal/base/job"
 )
 
 // startPause is the time between two attempts of [RetryAtStart].
@@ -60,6 +61,6 @@ func RetryAtStart(ctx context.Context, call func() error, further ...error) erro
 		if first {
 			s.Logger.Warn("waiting for the catalog to answer", "error", err)
 		}
-		Sleep(ctx, startPause)
+		job.Sleep(ctx, startPause)
 	}
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/services/internal/base/job"
 	"github.com/varve-io/varve/services/internal/cluster/streamcache"
 	"github.com/varve-io/varve/services/internal/run"
 )
@@ -125,7 +126,7 @@ func (g *Guard) Start(ctx context.Context, group *run.Group) error {
 // run keeps the state current and reports a verified clock to the catalog.
 func (g *Guard) run(ctx context.Context) error {
 	reported, suspended := g.newReport(), false
-	for ; ctx.Err() == nil; run.Sleep(ctx, checkEvery) {
+	for ; ctx.Err() == nil; job.Sleep(ctx, checkEvery) {
 		g.check(ctx)
 		why := g.ExpirySuspended()
 		switch {

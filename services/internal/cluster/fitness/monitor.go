@@ -15,7 +15,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
-	"github.com/varve-io/varve/services/internal/run"
+	"github.com/varve-io/varve/services/internal/base/job"
 )
 
 // interval is the time between two rounds of probes.
@@ -133,7 +133,7 @@ func (m *Monitor) Run(ctx context.Context, h Host) {
 	m.report.Store(new(r.ownReport))
 	r.tasks.Go(func() { r.followVerdict(ctx) })
 	sensing := map[Part]*atomic.Bool{Disk: {}, Bucket: {}}
-	for run.Sleep(ctx, interval); ctx.Err() == nil; run.Sleep(ctx, interval) {
+	for job.Sleep(ctx, interval); ctx.Err() == nil; job.Sleep(ctx, interval) {
 		r.probePeers(ctx)
 		if r.alone() {
 			continue
@@ -148,7 +148,7 @@ func (m *Monitor) Run(ctx context.Context, h Host) {
 		if r.Outranked() {
 			r.start(&r.steppingAside, func() {
 				r.StepAside(ctx)
-				run.Sleep(ctx, yieldPause)
+				job.Sleep(ctx, yieldPause)
 			})
 		}
 		if r.Member != nil && r.Member.Leads() {
@@ -213,7 +213,7 @@ func (r *running) sense(ctx context.Context, part Part, s Sensor, e Evidence) {
 	}
 	meter.record(time.Since(began), err)
 	if err == nil {
-		run.Sleep(ctx, s.Pause-time.Since(began))
+		job.Sleep(ctx, s.Pause-time.Since(began))
 	}
 }
 

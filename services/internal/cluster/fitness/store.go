@@ -11,7 +11,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
-	"github.com/varve-io/varve/services/internal/run"
+	"github.com/varve-io/varve/services/internal/base/job"
 )
 
 // This file has the monitor's dealings with the catalog.
@@ -55,7 +55,7 @@ func (r *running) followVerdict(ctx context.Context) {
 			v, _, err = readVerdict(ctx, r.Catalog)
 		}
 		if err != nil {
-			run.Sleep(ctx, interval)
+			job.Sleep(ctx, interval)
 			continue
 		}
 		seen = at
@@ -181,5 +181,5 @@ func (r *running) yieldCatalog(ctx context.Context, e Evidence) {
 	if err := r.Member.YieldLeadership(bounded, fitter); err != nil && ctx.Err() == nil {
 		r.logger.Warn("cannot hand the catalog's leadership to another broker; trying again", "error", err)
 	}
-	run.Sleep(ctx, yieldPause)
+	job.Sleep(ctx, yieldPause)
 }

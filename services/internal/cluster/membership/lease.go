@@ -9,6 +9,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/services/internal/base/job"
 	"github.com/varve-io/varve/services/internal/run"
 )
 
@@ -62,7 +63,7 @@ func (r *Registry) stayRegistered(ctx context.Context, session *catalog.Session)
 			if ctx.Err() == nil {
 				r.opts.Logger.Warn("the broker cannot register in the catalog; trying again", "error", err)
 			}
-			run.Sleep(ctx, RenewInterval)
+			job.Sleep(ctx, RenewInterval)
 			continue
 		}
 		if err := r.holdLease(ctx, session); ctx.Err() == nil {
@@ -153,7 +154,7 @@ func (r *Registry) renew(ctx context.Context, session *catalog.Session) error {
 }
 
 func (r *Registry) runDuty(ctx context.Context, session *catalog.Session) {
-	for ; ctx.Err() == nil; run.Sleep(ctx, RenewInterval) {
+	for ; ctx.Err() == nil; job.Sleep(ctx, RenewInterval) {
 		if err := r.opts.Duty(ctx, session); err != nil && ctx.Err() == nil {
 			r.opts.Logger.Warn("the cluster controller failed on this broker; starting it again", "error", err)
 		}

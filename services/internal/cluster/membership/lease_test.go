@@ -11,6 +11,7 @@ import (
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/meta/memkv"
+	"github.com/varve-io/varve/services/internal/base/job"
 	"github.com/varve-io/varve/services/internal/cluster/membership"
 	"github.com/varve-io/varve/services/internal/run"
 )
@@ -25,7 +26,7 @@ func (k slowRenewals) KeepAlive(ctx context.Context, id catalog.LeaseID) error {
 	if err := k.KV.KeepAlive(ctx, id); err != nil {
 		return err
 	}
-	run.Sleep(ctx, k.delay)
+	job.Sleep(ctx, k.delay)
 	return ctx.Err()
 }
 
@@ -56,7 +57,7 @@ func TestSlowRenewalsCountWhileTheLeaseLasts(t *testing.T) {
 			if err := r.Join(t.Context(), group); err != nil {
 				t.Fatal(err)
 			}
-			run.Sleep(t.Context(), 20*time.Second)
+			job.Sleep(t.Context(), 20*time.Second)
 			if got := h.losses.Load(); got != want || r.CutOff() != (want > 0) {
 				t.Errorf("renewals of %v: %d lost leases and cut off = %v, want %d", delay, got, r.CutOff(), want)
 			}

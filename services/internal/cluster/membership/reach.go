@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/varve-io/varve/meta"
-	"github.com/varve-io/varve/services/internal/run"
+	"github.com/varve-io/varve/services/internal/base/job"
 )
 
 // isolatedAfter is for how many checks, one a second, a registered broker must be without a
@@ -29,7 +29,7 @@ func (r *Registry) ReachesMajority(members []meta.Member) bool {
 // reach the catalog. No lease expires in that case, so clients would otherwise wait forever.
 func (r *Registry) watchReachability(ctx context.Context) error {
 	var failures map[meta.BrokerID]int // consecutive checks without a connection
-	for run.Sleep(ctx, time.Second); ctx.Err() == nil; run.Sleep(ctx, time.Second) {
+	for job.Sleep(ctx, time.Second); ctx.Err() == nil; job.Sleep(ctx, time.Second) {
 		before, unreachable := failures, map[meta.BrokerID]bool{}
 		failures = map[meta.BrokerID]int{}
 		for _, row := range r.All() {

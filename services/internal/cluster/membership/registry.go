@@ -11,6 +11,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/services/internal/base/job"
 	"github.com/varve-io/varve/services/internal/run"
 )
 
@@ -187,7 +188,7 @@ func (r *Registry) followBrokers(ctx context.Context) error {
 			err = r.Refresh(ctx)
 		}
 		if err != nil {
-			run.Sleep(ctx, RenewInterval)
+			job.Sleep(ctx, RenewInterval)
 			continue
 		}
 		seen = at

@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/services/internal/base/job"
 	"github.com/varve-io/varve/services/internal/recovery/planner"
-	"github.com/varve-io/varve/services/internal/run"
 	"github.com/varve-io/varve/tiering"
 	"github.com/varve-io/varve/tiering/bucket"
 )
@@ -77,7 +77,7 @@ func (f *fence) begin(ctx context.Context, target bucket.Bucket) (err error) {
 	b, ok := target.(interface{ EmulatesIfAbsent() bool })
 	f.unconditional = err == nil || ok && b.EmulatesIfAbsent()
 	if running || f.unconditional {
-		run.Sleep(ctx, fenceWindow)
+		job.Sleep(ctx, fenceWindow)
 	}
 	return cmp.Or(context.Cause(ctx), f.checkNote(ctx))
 }

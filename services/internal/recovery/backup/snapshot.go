@@ -10,7 +10,7 @@ import (
 
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/sdk"
-	"github.com/varve-io/varve/services/internal/run"
+	"github.com/varve-io/varve/services/internal/base/job"
 )
 
 const (
@@ -31,7 +31,7 @@ func (e *failedSnapshot) Error() string {
 // AwaitSnapshot waits until a snapshot that has begun is kept, and returns it.
 func AwaitSnapshot(ctx context.Context, c *sdk.Client, s *sdk.Snapshot) (*sdk.Snapshot, error) {
 	for s.GetState() == string(catalog.SnapshotTaking) {
-		if run.Sleep(ctx, snapshotPoll); ctx.Err() != nil {
+		if job.Sleep(ctx, snapshotPoll); ctx.Err() != nil {
 			return nil, context.Cause(ctx)
 		}
 		now, err := c.Snapshots(ctx, s.GetId())
@@ -54,7 +54,7 @@ func AwaitSnapshot(ctx context.Context, c *sdk.Client, s *sdk.Snapshot) (*sdk.Sn
 
 // inTurn repeats a call while it conflicts with a snapshot that is being taken.
 func inTurn(ctx context.Context, call func() error) error {
-	for began := time.Now(); ; run.Sleep(ctx, time.Second) {
+	for began := time.Now(); ; job.Sleep(ctx, time.Second) {
 		if err := call(); !errors.Is(err, sdk.ErrConflict) || time.Since(began) > snapshotTurn {
 			return err
 		}
@@ -85,7 +85,7 @@ func (r *copyRun) takeSnapshot(ctx context.Context) error {
 		if r.Retrying != nil {
 			r.Retrying(why)
 		}
-		run.Sleep(ctx, pause)
+		job.Sleep(ctx, pause)
 	}
 }
 

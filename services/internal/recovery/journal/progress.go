@@ -9,7 +9,6 @@ import (
 
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/services/internal/base/job"
-	"github.com/varve-io/varve/services/internal/run"
 	"github.com/varve-io/varve/tiering/bucket"
 )
 
@@ -25,10 +24,7 @@ const (
 // NoteProgress says that a shard has changed in a way that an older copy of the catalog would undo.
 // It does not block, and may be called under any lock.
 func (w *Writer) NoteProgress() {
-	select {
-	case w.progress <- struct{}{}:
-	default:
-	}
+	job.Notify(w.progress)
 }
 
 // RunProgress follows each [Writer.NoteProgress] with two entries, until ctx ends. The second begins beyond
@@ -43,7 +39,7 @@ func (w *Writer) RunProgress(ctx context.Context) error {
 			return nil
 		}
 		noted, err := w.opts.Catalog.Revision(ctx)
-		run.Sleep(ctx, w.opts.Interval-time.Since(last))
+		job.Sleep(ctx, w.opts.Interval-time.Since(last))
 		if err == nil {
 			err = w.extend(ctx, noted)
 		}

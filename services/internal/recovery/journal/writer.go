@@ -14,7 +14,6 @@ import (
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/services/internal/base/job"
-	"github.com/varve-io/varve/services/internal/run"
 	"github.com/varve-io/varve/tiering"
 )
 
@@ -122,13 +121,13 @@ func (w *Writer) Run(ctx context.Context) error {
 			again, err = w.step(ctx)
 		}
 		if err != nil || again { // The broker reports an unreachable catalog elsewhere.
-			run.Sleep(ctx, retryAfter)
+			job.Sleep(ctx, retryAfter)
 			continue
 		}
 		w.awaitChange(ctx, at)
-		run.Sleep(ctx, gatherFor)
+		job.Sleep(ctx, gatherFor)
 		if _, behind, _ := w.opts.Catalog.JournalHead(ctx); behind {
-			run.Sleep(ctx, pace.Reserve().Delay())
+			job.Sleep(ctx, pace.Reserve().Delay())
 		}
 	}
 	return nil

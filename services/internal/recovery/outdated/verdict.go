@@ -8,7 +8,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
-	"github.com/varve-io/varve/services/internal/run"
+	"github.com/varve-io/varve/services/internal/base/job"
 )
 
 // ErrCatalog says that the catalog is older than the data. It is a [meta.ErrForeign].
@@ -57,7 +57,7 @@ func Watch(ctx context.Context, cat *catalog.Catalog, recovered catalog.Revision
 		}
 		switch {
 		case err != nil: // The broker reports an unreachable catalog elsewhere.
-			run.Sleep(ctx, watchRetry)
+			job.Sleep(ctx, watchRetry)
 		case setback.Outdated != "":
 			return refusal(setback.Outdated)
 		case setback.Unchecked, setback.Recovered > recovered:

@@ -8,10 +8,10 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/services/internal/base/job"
 	"github.com/varve-io/varve/services/internal/base/unit"
 	"github.com/varve-io/varve/services/internal/recovery/owner"
 	"github.com/varve-io/varve/services/internal/recovery/planner"
-	"github.com/varve-io/varve/services/internal/run"
 	"github.com/varve-io/varve/tiering"
 )
 
@@ -90,6 +90,6 @@ func (r *restorer) claim(ctx context.Context, cluster catalog.Cluster) error {
 	r.Logger.Info("the bucket is claimed; waiting for deletes that the previous cluster may have started", "wait", claimed.Wait)
 	began := time.Now()
 	r.planEarly(ctx)
-	run.Sleep(ctx, claimed.Wait-time.Since(began))
+	job.Sleep(ctx, claimed.Wait-time.Since(began))
 	return context.Cause(ctx)
 }

@@ -17,7 +17,6 @@ import (
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/services/internal/base/job"
 	"github.com/varve-io/varve/services/internal/recovery/snapshot"
-	"github.com/varve-io/varve/services/internal/run"
 	"github.com/varve-io/varve/services/internal/storage/repack"
 	"github.com/varve-io/varve/tiering"
 	"github.com/varve-io/varve/tiering/pack"
@@ -96,10 +95,10 @@ func (s *Scrubber) Run(ctx context.Context) error {
 // repeat runs a pass at every interval, and whenever any of the areas changes.
 func (s *Scrubber) repeat(ctx context.Context, pass func(context.Context) error, areas ...catalog.Area) {
 	var logged time.Time
-	for pause := firstRetry; ctx.Err() == nil; run.Sleep(ctx, settle) {
+	for pause := firstRetry; ctx.Err() == nil; job.Sleep(ctx, settle) {
 		at, err := s.opts.Catalog.Revision(ctx)
 		if err != nil { // The broker reports an unreachable catalog elsewhere.
-			run.Sleep(ctx, firstRetry)
+			job.Sleep(ctx, firstRetry)
 			continue
 		}
 		began, end := time.Now(), job.Begin(ctx, job.Scrub)
@@ -116,7 +115,7 @@ func (s *Scrubber) repeat(ctx context.Context, pass func(context.Context) error,
 				s.opts.Logger.Warn("checking the bucket failed and is tried again; varve_scrub_failures_total counts further failures", "error", err)
 			}
 			rest := min(wait, time.Since(began)) // After a long pass, a busy catalog ends the wait at once.
-			run.Sleep(ctx, rest)
+			job.Sleep(ctx, rest)
 			wait -= rest
 		}
 		s.await(ctx, wait, at, areas)

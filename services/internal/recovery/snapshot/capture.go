@@ -13,7 +13,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
-	"github.com/varve-io/varve/services/internal/run"
+	"github.com/varve-io/varve/services/internal/base/job"
 	"github.com/varve-io/varve/tiering"
 	"github.com/varve-io/varve/tiering/bucket"
 )
@@ -169,7 +169,7 @@ func (s *Service) captureStreams(ctx context.Context, streams []catalog.StreamSh
 			}
 		}
 		if pending = retry; len(pending) > 0 {
-			run.Sleep(ctx, time.Second)
+			job.Sleep(ctx, time.Second)
 		}
 	}
 	lookups, ctx := errgroup.WithContext(ctx) // Concurrent lookups share their listing of the packs.

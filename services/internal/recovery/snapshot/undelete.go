@@ -12,7 +12,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
-	"github.com/varve-io/varve/services/internal/run"
+	"github.com/varve-io/varve/services/internal/base/job"
 	"github.com/varve-io/varve/tiering"
 )
 
@@ -91,20 +91,20 @@ func filling(shards []catalog.ShardRow) bool {
 
 // startCopy starts an undelete, or returns the job that is doing it on this broker.
 func (s *Service) startCopy(u Undelete, source catalog.StreamShards) *copyJob {
-	job, added := s.undeletes.add(u)
+	started, added := s.undeletes.add(u)
 	if !added {
-		return job
+		return started
 	}
 	s.opts.Group.Go("undelete", func(ctx context.Context) error {
-		defer s.undeletes.remove(u, job)
-		job.err = s.undelete(ctx, job, u, source)
-		close(job.done)
-		if job.err != nil {
-			run.Sleep(ctx, undeleteWait) // The caller may be between two calls.
+		defer s.undeletes.remove(u, started)
+		started.err = s.undelete(ctx, started, u, source)
+		close(started.done)
+		if started.err != nil {
+			job.Sleep(ctx, undeleteWait) // The caller may be between two calls.
 		}
 		return nil
 	})
-	return job
+	return started
 }
 
 func (s *Service) undelete(ctx context.Context, job *copyJob, u Undelete, source catalog.StreamShards) error {

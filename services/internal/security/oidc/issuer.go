@@ -24,6 +24,7 @@ import (
 	"golang.org/x/oauth2"
 
 	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/services/internal/base/job"
 )
 
 const (
@@ -183,10 +184,7 @@ func (is *issuer) refresh(ctx context.Context) error {
 	is.mu.Lock()
 	next := is.next
 	is.mu.Unlock()
-	select {
-	case is.wanted <- struct{}{}:
-	default:
-	}
+	job.Notify(is.wanted)
 	select {
 	case <-next.done:
 		if next.err == nil {

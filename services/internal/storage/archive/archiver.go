@@ -10,6 +10,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/services/internal/base/job"
 	"github.com/varve-io/varve/tiering"
 )
 
@@ -77,7 +78,7 @@ func (a *Archiver) Gate() *Gate { return &a.gate }
 func (a *Archiver) Losses() *Losses { return &a.losses }
 
 // Wake has the scheduler make a pass without delay. It does not block.
-func (a *Archiver) Wake() { signal(a.wake) }
+func (a *Archiver) Wake() { job.Notify(a.wake) }
 
 // Tick makes the shards due whose hibernation or retention timer has run out. The broker
 // calls it about once a second.
@@ -149,7 +150,7 @@ func (a *Archiver) probeStalls(ctx context.Context) error {
 		}
 		cancel()
 		a.pool.probed(time.Since(began))
-		sleep(ctx, promptFor/2)
+		job.Sleep(ctx, promptFor/2)
 	}
 }
 

@@ -72,7 +72,7 @@ func (q *compactQueue) push(t *Tracker) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.waiting = append(q.waiting, t)
-	signal(q.ready)
+	job.Notify(q.ready)
 }
 
 func (q *compactQueue) pop() (t *Tracker) {
@@ -82,7 +82,7 @@ func (q *compactQueue) pop() (t *Tracker) {
 		t, q.waiting[0], q.waiting = q.waiting[0], nil, q.waiting[1:]
 	}
 	if len(q.waiting) > 0 {
-		signal(q.ready)
+		job.Notify(q.ready)
 	}
 	return t
 }

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/services/internal/base/job"
 	"github.com/varve-io/varve/tiering"
 )
 
@@ -125,7 +126,7 @@ func (g *Gate) check(t *Tracker) (_ *meta.Throttled, cause string) {
 	case tail < capacity/64 && g.recovering(s.round.failedAt):
 		// The outage explains the failure, so the append may pass.
 	case tail < capacity/64 && stalled && !failing && !g.acceptedSince(moment(s.round.task.yieldedAt.Load())):
-		signal(g.probeUp) // This may be the beginning of an outage.
+		job.Notify(g.probeUp) // This may be the beginning of an outage.
 	case failing && s.round.err != nil:
 		cause, why = "unarchivable", fmt.Sprintf("shard %d cannot be archived and has used its share of the log: %v", shard, s.round.err)
 	case failing, stalled && (level == logCritical || tail >= capacity/64):
@@ -136,7 +137,7 @@ func (g *Gate) check(t *Tracker) (_ *meta.Throttled, cause string) {
 	if why == "" {
 		return nil, ""
 	}
-	signal(g.probeUp)
+	job.Notify(g.probeUp)
 	if g.outage.Load() != nil {
 		return nil, ""
 	}
@@ -215,7 +216,7 @@ func (g *Gate) reconsider() {
 		return
 	}
 	if g.outage.Load() != nil || g.a.opts.Log.Status().Live >= g.capacity.Load()/8 {
-		signal(g.probeUp)
+		job.Notify(g.probeUp)
 	}
 }
 
@@ -258,7 +259,7 @@ func (g *Gate) probe(ctx context.Context) error {
 			return nil
 		}
 		if g.accepting() {
-			sleep(ctx, probeEvery/8)
+			job.Sleep(ctx, probeEvery/8)
 			continue
 		}
 		probing, cancel := context.WithTimeout(tiering.Supervised(ctx, new(atomic.Uint64)), probeTimeout)
@@ -272,7 +273,7 @@ func (g *Gate) probe(ctx context.Context) error {
 		} else if !g.accepting() {
 			g.outage.Store(&err)
 			g.wake()
-			sleep(ctx, probeEvery)
+			job.Sleep(ctx, probeEvery)
 		}
 	}
 }

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/services/internal/base/job"
 	"github.com/varve-io/varve/tiering"
 	"github.com/varve-io/varve/tiering/bucket"
 	"github.com/varve-io/varve/tiering/pack"
@@ -255,7 +256,7 @@ func (l *Losses) missingUnder(ctx context.Context, id meta.ShardID, mark tiering
 // recheck forgets a loss once its object is back, or a repair, a trim or a delete on any
 // broker has made it irrelevant.
 func (l *Losses) recheck(ctx context.Context) error {
-	for ; ctx.Err() == nil; sleep(ctx, minRecheck) {
+	for ; ctx.Err() == nil; job.Sleep(ctx, minRecheck) {
 		for _, known := range l.due(l.a.clock.now()) {
 			id := known.err.shard
 			if lost, err := l.missingObject(ctx, id, known.suspicion); err == nil && lost == nil {

@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/varve-io/varve/services/internal/base/job"
 	"github.com/varve-io/varve/tiering/pack"
 )
 
@@ -125,7 +126,7 @@ func (p *packer) chargeLocked(t *Tracker, c charge) {
 
 func (p *packer) expectLocked(n int) {
 	if p.expected += n; p.expected == 0 && len(p.open.members) > 0 {
-		signal(p.wake)
+		job.Notify(p.wake)
 	}
 }
 
@@ -164,7 +165,7 @@ func (p *packer) add(m *packMember) {
 	defer p.mu.Unlock()
 	o := &p.open
 	if len(o.members) == 0 || m.awaited && !o.awaited {
-		signal(p.wake)
+		job.Notify(p.wake)
 	}
 	if len(o.members) == 0 {
 		o.first = now

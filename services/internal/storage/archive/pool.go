@@ -162,7 +162,7 @@ func (p *uploadPool) hasSlot(id laneID) bool {
 		}
 	}
 	if free <= 0 {
-		signal(p.probeUp)
+		job.Notify(p.probeUp)
 	}
 	return free > 0
 }
@@ -183,7 +183,7 @@ func (p *uploadPool) dispatch() {
 			t.slots, t.advanced, t.cancel = 1, time.Now(), cancel
 			l.used++
 			p.running[t] = struct{}{}
-			signal(p.started)
+			job.Notify(p.started)
 			p.group.Go("archiver", func(context.Context) error {
 				defer p.finish(t)
 				defer job.Begin(p.group.Context(), job.Archive)()
@@ -250,7 +250,7 @@ func (p *uploadPool) watch(ctx context.Context) error {
 			return nil
 		}
 		for more := true; more && ctx.Err() == nil; {
-			sleep(ctx, stallAfter/4)
+			job.Sleep(ctx, stallAfter/4)
 			var callbacks []func()
 			callbacks, more = p.inspect(time.Now())
 			for _, f := range callbacks {

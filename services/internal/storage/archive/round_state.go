@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/services/internal/base/job"
 )
 
 // The delay after a failed round doubles from minRetryDelay to maxRetryDelay.
@@ -224,7 +225,7 @@ func (t *Tracker) pauseRounds(ctx context.Context) (resume func(), err error) {
 		t.markChangedLocked()
 	}
 	for t.Busy() || t.compactionRuns() {
-		if sleep(ctx, 10*time.Millisecond); ctx.Err() != nil {
+		if job.Sleep(ctx, 10*time.Millisecond); ctx.Err() != nil {
 			resume()
 			return nil, meta.Errorf(meta.ErrUnavailable, "shard %s: an upload has not ended in time: check the object store and try again", t.shard.ID())
 		}

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/varve-io/varve/services/internal/base/job"
 	"github.com/varve-io/varve/services/internal/replica"
 )
 
@@ -46,7 +47,7 @@ func (s scheduler) run(ctx context.Context) error {
 		began := time.Now()
 		s.pass()
 		if pause := passPause * time.Since(began); pause > time.Millisecond {
-			sleep(ctx, min(pause, maxPassPause))
+			job.Sleep(ctx, min(pause, maxPassPause))
 		}
 	}
 }

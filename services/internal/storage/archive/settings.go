@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/services/internal/base/job"
 )
 
 const (
@@ -34,7 +35,7 @@ func (q *staleSettings) push(t *Tracker) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.queue = append(q.queue, t)
-	signal(q.ready)
+	job.Notify(q.ready)
 }
 
 func (q *staleSettings) take() (all []*Tracker) {
@@ -86,7 +87,7 @@ func (a *Archiver) refreshSettings(ctx context.Context) error {
 		for _, t := range a.stale.take() {
 			if ctx.Err() == nil && t.dequeueStale(a.clock.now()) {
 				_, _, _ = a.readStream(ctx, t.shard.ID().Stream) // The previous settings stay in effect.
-				sleep(ctx, settingsPause)
+				job.Sleep(ctx, settingsPause)
 			}
 		}
 	}

@@ -2,7 +2,6 @@ package archive
 
 import (
 	"cmp"
-	"context"
 	"time"
 
 	"github.com/varve-io/varve/meta"
@@ -25,22 +24,4 @@ func (a *Archiver) momentOf(t meta.Micros) moment {
 	}
 	age := a.opts.Now().Sub(time.UnixMicro(int64(t)))
 	return cmp.Or(a.clock.now()-moment(max(age, 0)), 1)
-}
-
-// sleep waits for a duration or until ctx ends.
-func sleep(ctx context.Context, d time.Duration) {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-t.C:
-	case <-ctx.Done():
-	}
-}
-
-// signal puts a token into a channel unless it is full.
-func signal(c chan struct{}) {
-	select {
-	case c <- struct{}{}:
-	default:
-	}
 }

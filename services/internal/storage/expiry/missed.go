@@ -7,6 +7,7 @@ import (
 	"sync"
 
 	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/services/internal/base/job"
 )
 
 // missedUses is the streams that were used while the catalog failed to record it.
@@ -23,10 +24,7 @@ func (m *missedUses) add(row *catalog.StreamRow) {
 	if len(m.rows) < maxStreams {
 		m.rows[keyOf(row)] = new(*row)
 	}
-	select {
-	case m.added <- struct{}{}:
-	default:
-	}
+	job.Notify(m.added)
 }
 
 func (m *missedUses) has(key incarnation) bool {
@@ -55,7 +53,7 @@ func (s *Service) recordMissed(ctx context.Context) {
 			return
 		case <-s.missed.added:
 		}
-		sleep(ctx, catalogPause)
+		job.Sleep(ctx, catalogPause)
 		for _, row := range s.missed.all() {
 			limited, cancel := context.WithTimeout(ctx, catalogTimeout)
 			_ = s.settle(limited, row, true, false) // A failure leaves the stream in the set, and asks for another round.

@@ -42,20 +42,13 @@ func (s *Service) Run(ctx context.Context) error {
 		for err != nil && ctx.Err() == nil {
 			// The broker's registration reports a catalog that cannot be reached.
 			s.opts.Logger.Debug("looking for expired streams failed; trying again", "error", err)
-			sleep(ctx, recoveryPause)
+			job.Sleep(ctx, recoveryPause)
 			_, _, err = s.page(ctx, catalog.Deadline{})
 		}
-		sleep(ctx, minPause)
+		job.Sleep(ctx, minPause)
 		s.known.Prune()
 	}
 	return nil
-}
-
-func sleep(ctx context.Context, d time.Duration) {
-	select {
-	case <-time.After(d):
-	case <-ctx.Done():
-	}
 }
 
 func (s *Service) page(ctx context.Context, after catalog.Deadline) ([]catalog.Deadline, catalog.Revision, error) {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/services/internal/base/job"
 	"github.com/varve-io/varve/tiering"
 )
 
@@ -123,7 +124,7 @@ func (c *Collector) Run(ctx context.Context) error {
 			}
 			c.noticeGivenUp()
 			c.report.failed(ctx, opNotes, c.readNotes(ctx))
-			poke(c.scanUp)
+			job.Notify(c.scanUp)
 		case <-c.deleteUp:
 		case <-ctx.Done():
 			return nil
@@ -183,14 +184,7 @@ func (c *Collector) Hibernating(ctx context.Context, id meta.ShardID) error {
 func (c *Collector) OpenPurges() int { return c.purger.plan.summary(time.Now()).open }
 
 // Wake makes the collector look at the open purges now.
-func (c *Collector) Wake() { poke(c.purger.wake) }
-
-func poke(c chan struct{}) {
-	select {
-	case c <- struct{}{}:
-	default:
-	}
-}
+func (c *Collector) Wake() { job.Notify(c.purger.wake) }
 
 // forEach calls f for the elements of a list, up to limit at once, until ctx ends.
 func forEach[T any](ctx context.Context, limit int, list []T, f func(T)) {

@@ -155,13 +155,13 @@ func (p *purger) watch(ctx context.Context, from chan catalog.Revision) {
 	for {
 		select {
 		case at := <-from:
-			p.opts.Catalog.WatchPurges(ctx, at, func() { poke(p.wake) })
+			p.opts.Catalog.WatchPurges(ctx, at, func() { job.Notify(p.wake) })
 		case <-ctx.Done():
 			return
 		}
 		select {
 		case <-time.After(time.Second):
-			poke(p.wake)
+			job.Notify(p.wake)
 		case <-ctx.Done():
 			return
 		}

@@ -73,7 +73,7 @@ func (c *Collector) runScans(ctx context.Context) {
 					c.report.failed(ctx, opScan, fmt.Errorf("shard %s: %w", r.shard, err))
 				}
 			})
-			poke(c.deleteUp)
+			job.Notify(c.deleteUp)
 		}
 	}
 }

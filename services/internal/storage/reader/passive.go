@@ -9,6 +9,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/services/internal/base/job"
 	"github.com/varve-io/varve/services/internal/transaction/participant"
 	"github.com/varve-io/varve/tiering"
 )
@@ -86,10 +87,7 @@ func (s *Service) Passive(id meta.ShardID, changed chan<- struct{}) *Passive {
 	if changed != nil {
 		p.watcher = &watcher{id, func() {
 			p.changes.Add(1)
-			select {
-			case changed <- struct{}{}:
-			default:
-			}
+			job.Notify(changed)
 		}}
 		s.watchers.add(p.watcher)
 	}

@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"sync/atomic"
 	"time"
+
+	"github.com/varve-io/varve/services/internal/base/job"
 )
 
 // The thresholds count the uploaded packs that no root has indexed.
@@ -35,7 +37,7 @@ func newBacklog(opts Options, report *reporter) *backlog {
 func (b *backlog) uploaded() uint64 {
 	n := b.uploads.Add(1)
 	if n%countEvery == 0 {
-		poke(b.wake)
+		job.Notify(b.wake)
 	}
 	return n
 }

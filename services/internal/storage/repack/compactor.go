@@ -185,7 +185,7 @@ func (c *Compactor) watch(ctx context.Context) {
 	for ctx.Err() == nil {
 		at, requested, err := c.opts.Catalog.AwaitPackRequest(ctx, seen)
 		if requested {
-			poke(c.wanted)
+			job.Notify(c.wanted)
 		}
 		if seen = at; err != nil {
 			select {
@@ -210,7 +210,7 @@ func (c *Compactor) resign(ctx context.Context) {
 // if nothing seems to have changed. The objects that it replaces are deleted after the grace.
 // Further rounds follow if one cannot index all waiting packs.
 func (c *Compactor) Round(ctx context.Context) error {
-	defer poke(c.look)
+	defer job.Notify(c.look)
 	if _, err := c.catalogRoot(ctx); err != nil {
 		return err
 	}
@@ -256,7 +256,7 @@ func (c *Compactor) endTurn() { <-c.turn }
 // Uploaded says that this broker has uploaded a pack.
 func (c *Compactor) Uploaded() {
 	if c.backlog.uploaded() == 1 {
-		poke(c.look) // The catalog may not name the first root yet.
+		job.Notify(c.look) // The catalog may not name the first root yet.
 	}
 }
 
@@ -274,13 +274,6 @@ func (c *Compactor) Purge(ctx context.Context, p catalog.Purge) error {
 		return err
 	}
 	return c.opts.Catalog.NotePackPurge(ctx, p)
-}
-
-func poke(c chan struct{}) {
-	select {
-	case c <- struct{}{}:
-	default:
-	}
 }
 
 // forEach calls f for 0 to n-1, up to limit at once. The error says that ctx has ended, and then

@@ -8,6 +8,7 @@ import (
 	"sync"
 
 	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/services/internal/base/job"
 	"github.com/varve-io/varve/tiering"
 	"github.com/varve-io/varve/tiering/pack"
 )
@@ -66,7 +67,7 @@ func (c *Compactor) verifyFailed(ctx context.Context, key pack.Key, err error) e
 	if lost(err) {
 		note := catalog.Damage{Object: key.String(), State: catalog.DamageSuspected, Why: err.Error()}
 		err = cmp.Or(c.stillNamed(c.named)(ctx), c.opts.Catalog.NoteDamage(ctx, note), err)
-		poke(c.wanted)
+		job.Notify(c.wanted)
 	}
 	return fmt.Errorf("verify %s before deleting the objects that it replaces: %w", key, err)
 }

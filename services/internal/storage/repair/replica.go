@@ -7,7 +7,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
-	"github.com/varve-io/varve/services/internal/run"
+	"github.com/varve-io/varve/services/internal/base/job"
 )
 
 // A replica with unreadable entries is repaired in steps, the least destructive first:
@@ -57,7 +57,7 @@ func (r *logRepair) run(ctx context.Context) {
 			r.failures.Inc()
 			r.opts.Logger.Debug("a step of a repair failed; trying again", "shard", r.s.ID().String(), "error", err)
 		}
-		run.Sleep(ctx, wait)
+		job.Sleep(ctx, wait)
 		if _, damaged := r.s.Corruption(); !damaged { // a record that removes the entries may not be in the log yet
 			return
 		}

@@ -11,7 +11,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
-	"github.com/varve-io/varve/services/internal/run"
+	"github.com/varve-io/varve/services/internal/base/job"
 	"github.com/varve-io/varve/wal"
 )
 
@@ -70,7 +70,7 @@ var errIrreplaceable = errors.New("too few other brokers hold a replica")
 
 // awaitReplacements waits until every shard of this broker has a healthy majority on others.
 func (s Salvage) awaitReplacements(ctx context.Context) error {
-	for deadline := time.Now().Add(salvagePatience); ; run.Sleep(ctx, time.Second) {
+	for deadline := time.Now().Add(salvagePatience); ; job.Sleep(ctx, time.Second) {
 		err := s.checkReplacements(ctx)
 		if err == nil || errors.Is(err, errIrreplaceable) || ctx.Err() != nil || time.Now().After(deadline) {
 			return err

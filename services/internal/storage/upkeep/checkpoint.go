@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/varve-io/varve/meta"
-	"github.com/varve-io/varve/services/internal/run"
+	"github.com/varve-io/varve/services/internal/base/job"
 	"github.com/varve-io/varve/wal"
 )
 
@@ -107,7 +107,7 @@ func (c *Checkpointer) Run(ctx context.Context, log *wal.Log) error {
 				}
 				c.requested.CompareAndSwap(false, wanted)
 				c.logger.Warn("checkpoint failed; trying again", "error", err)
-				run.Sleep(ctx, tickEvery) // Otherwise every refused append would cause an attempt.
+				job.Sleep(ctx, tickEvery) // Otherwise every refused append would cause an attempt.
 			} else {
 				at, drops, last, took = log.Status().End, now, time.Now(), time.Since(began)
 			}
@@ -191,17 +191,10 @@ func (c *Checkpointer) Request() {
 }
 
 // Wake checks now whether a checkpoint is due.
-func (c *Checkpointer) Wake() { signal(c.wake) }
+func (c *Checkpointer) Wake() { job.Notify(c.wake) }
 
 // Kick wakes both the archiver and the checkpointer.
 func (c *Checkpointer) Kick() {
 	c.host.WakeArchiver()
 	c.Wake()
-}
-
-func signal(c chan struct{}) {
-	select {
-	case c <- struct{}{}:
-	default:
-	}
 }

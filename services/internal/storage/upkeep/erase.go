@@ -11,6 +11,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/services/internal/base/job"
 	"github.com/varve-io/varve/services/internal/run"
 	"github.com/varve-io/varve/tiering"
 	"github.com/varve-io/varve/wal"
@@ -73,7 +74,7 @@ func (e *Eraser) eraseLog(ctx context.Context) error {
 		e.wanted.Add(1)
 	}
 	var erased uint64
-	for run.Sleep(ctx, eraseEvery); ctx.Err() == nil; run.Sleep(ctx, eraseEvery) {
+	for job.Sleep(ctx, eraseEvery); ctx.Err() == nil; job.Sleep(ctx, eraseEvery) {
 		wanted := e.wanted.Load()
 		if wanted == erased {
 			continue
@@ -88,7 +89,7 @@ func (e *Eraser) eraseLog(ctx context.Context) error {
 			continue
 		}
 		erased = wanted
-		run.Sleep(ctx, eraseRest)
+		job.Sleep(ctx, eraseRest)
 	}
 	return nil
 }
@@ -119,7 +120,7 @@ func (e *Eraser) eraseCache(ctx context.Context) error {
 		}
 		return nil
 	}
-	for run.Sleep(ctx, 2*eraseEvery); ctx.Err() == nil; run.Sleep(ctx, 2*eraseEvery) {
+	for job.Sleep(ctx, 2*eraseEvery); ctx.Err() == nil; job.Sleep(ctx, 2*eraseEvery) {
 		if err := pruner.Prune(changed.Swap(false), list); err != nil {
 			changed.Store(true)
 			e.eraseFailed(ctx, "disk cache", err)
@@ -130,7 +131,7 @@ func (e *Eraser) eraseCache(ctx context.Context) error {
 
 // watchStreams sets a flag whenever the list of streams may have changed after a revision.
 func (e *Eraser) watchStreams(ctx context.Context, seen catalog.Revision, changed *atomic.Bool) error {
-	for ; ctx.Err() == nil; run.Sleep(ctx, time.Second) {
+	for ; ctx.Err() == nil; job.Sleep(ctx, time.Second) {
 		if at, err := e.opts.Catalog.Changed(ctx, catalog.AreaStreams, seen); err == nil {
 			// Changes during the pause are reported by the next call, all at once.
 			if seen, err = e.opts.Catalog.Revision(ctx); err != nil {

@@ -34,7 +34,7 @@ func NewHousekeeper(opts HousekeeperOptions) *Housekeeper {
 }
 
 // Wake starts a round now.
-func (h *Housekeeper) Wake() { signal(h.wake) }
+func (h *Housekeeper) Wake() { job.Notify(h.wake) }
 
 // Run does a round at once and then at every interval, until ctx ends.
 func (h *Housekeeper) Run(ctx context.Context) error {

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/varve-io/varve/meta"
-	"github.com/varve-io/varve/services/internal/run"
+	"github.com/varve-io/varve/services/internal/base/job"
 )
 
 // This file imitates how the members of etcd affect calls. A call passes through the broker's own member
@@ -37,7 +37,7 @@ func (l *catalogLink) applied(ctx context.Context) bool {
 		delay = max(delay, leader.memberDelay.Load())
 	}
 	if delay > 0 {
-		run.Sleep(ctx, time.Duration(delay))
+		job.Sleep(ctx, time.Duration(delay))
 	}
 	return l.node.stalledMember.pass(ctx, l.process)
 }

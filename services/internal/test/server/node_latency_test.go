@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/services/internal/base/job"
 	"github.com/varve-io/varve/services/internal/node"
-	"github.com/varve-io/varve/services/internal/run"
 	"github.com/varve-io/varve/services/internal/test/nodetest"
 )
 
@@ -16,9 +16,9 @@ func TestClusterWorksAtTheDocumentedLatency(t *testing.T) {
 	const roundTrip = 80 * time.Millisecond
 	// At worst a call goes to a member, from there to the leader, and from there to a majority.
 	distant := func(ctx context.Context, kind error, send func() error) error {
-		run.Sleep(ctx, 3*roundTrip/2)
+		job.Sleep(ctx, 3*roundTrip/2)
 		err := send()
-		if run.Sleep(ctx, 3*roundTrip/2); ctx.Err() != nil {
+		if job.Sleep(ctx, 3*roundTrip/2); ctx.Err() != nil {
 			return meta.Errorf(kind, "catalog: %w", ctx.Err())
 		}
 		return err
