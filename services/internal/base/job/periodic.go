@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"time"
+
+	"golang.org/x/sync/errgroup"
 )
 
 // Task is one pass of a [Periodic], or one attempt at an item of a [Queue]. It returns soon after ctx ends.
@@ -54,19 +56,30 @@ type Periodic struct {
 	Backlog func() int
 	// Patience is how long the job may work without a success before it counts as stalled. 0 means [DefaultPatience].
 	Patience time.Duration
+	// Quiet leaves the logging of failures to the pass.
+	Quiet bool
 }
 
-// Changes adapts a function that waits for a change after a revision to [Periodic.Await]. Its first call gets the
-// zero revision, for which it must return at once.
-func Changes[Revision any](changed func(ctx context.Context, after Revision) (Revision, error)) func(context.Context) error {
+// Changes adapts a function that waits for a change in an area after a revision to [Periodic.Await]. Its first call
+// gets the zero revision, for which it must return at once.
+func Changes[Area, Revision any](changed func(context.Context, Area, Revision) (Revision, error), area Area) func(context.Context) error {
 	var seen Revision
 	return func(ctx context.Context) error {
-		at, err := changed(ctx, seen)
+		at, err := changed(ctx, area, seen)
 		if err == nil {
 			seen = at
 		}
 		return err
 	}
+}
+
+// RunAll runs jobs until all have returned. The first error ends the others, and is the result.
+func RunAll(ctx context.Context, jobs ...func(context.Context) error) error {
+	group, ctx := errgroup.WithContext(ctx)
+	for _, run := range jobs {
+		group.Go(func() error { return run(ctx) })
+	}
+	return group.Wait()
 }
 
 // Run makes passes until ctx ends, and then returns nil. It returns earlier if a pass returns [End].
@@ -82,7 +95,7 @@ func (p Periodic) Run(ctx context.Context) error {
 		r.progress.Begin()
 		err := p.Pass(ctx)
 		if end, ok := errors.AsType[*endError](err); ok {
-			r.progress.End(ctx, end.result)
+			r.progress.End(ctx, nil) // The caller reports the result.
 			return end.result
 		}
 		r.progress.End(ctx, err)
@@ -125,16 +138,22 @@ func (r *periodicRun) plan(wasScheduled bool) {
 // backOff logs a failure, schedules the next attempt, and waits for the part of the delay that cannot be cut short.
 func (r *periodicRun) backOff(ctx context.Context, err error) {
 	if r.Retry.First == 0 {
-		r.progress.Log(ctx, err)
+		r.log(ctx, err)
 		Sleep(ctx, r.Spacing)
 		return
 	}
 	delay, lasting := r.streak.fail(r.Retry)
 	if lasting {
-		r.progress.Log(ctx, err)
+		r.log(ctx, err)
 	}
 	r.due = time.Now().Add(delay)
 	Sleep(ctx, max(r.Spacing, r.Retry.Delay(1)))
+}
+
+func (r *periodicRun) log(ctx context.Context, err error) {
+	if !r.Quiet {
+		r.progress.Log(ctx, err)
+	}
 }
 
 // wait returns true when a pass is due or the job was woken, and false when ctx has ended.
@@ -145,8 +164,7 @@ func (r *periodicRun) wait(ctx context.Context) bool {
 		r.takeSignal() // This pass does what it asks for.
 	case r.Await != nil:
 		if err := r.await(ctx); err != nil {
-			r.progress.Begin()
-			r.progress.End(ctx, err)
+			r.progress.Note(ctx, err)
 			r.backOff(ctx, err)
 			if r.Retry.First == 0 {
 				Sleep(ctx, awaitRetry)

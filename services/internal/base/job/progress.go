@@ -81,6 +81,12 @@ func (p *Progress) End(ctx context.Context, err error) {
 	}
 }
 
+// Note is [Progress.Begin] and [Progress.End] together, for a runner whose backlog includes the work in progress.
+func (p *Progress) Note(ctx context.Context, err error) {
+	p.Begin()
+	p.End(ctx, err)
+}
+
 // Log writes a failure to the log, unless one of the same job was written recently.
 func (p *Progress) Log(ctx context.Context, err error) {
 	if p != nil && isFailure(ctx, err) {

@@ -32,6 +32,9 @@ type Backoff struct {
 // Constant returns the back-off that always waits for d.
 func Constant(d time.Duration) Backoff { return Backoff{First: d, Max: d} }
 
+// After returns the delay that follows one of a length, which is 0 before the first failure.
+func (b Backoff) After(last time.Duration) time.Duration { return min(max(2*last, b.First), b.Max) }
+
 // Delay returns how long to wait after a number of failures in a row. It is 0 after none.
 func (b Backoff) Delay(failures int) time.Duration {
 	if failures <= 0 || b.First <= 0 {
