@@ -95,6 +95,21 @@ func (c *Catalog) AddFeedBacklog(ctx context.Context, b FeedBacklog) error {
 	return err
 }
 
+// FeedBacklogsAfter returns up to limit notes that follow one in its feed shard, oldest first.
+func (c *Catalog) FeedBacklogsAfter(ctx context.Context, last FeedBacklog, limit int) ([]FeedBacklog, error) {
+	page, err := c.kv.Range(ctx, RangeRequest{Prefix: last.dir(), After: last.put().Key, Limit: limit})
+	if err != nil {
+		return nil, err
+	}
+	notes := make([]FeedBacklog, len(page.Items))
+	for i, kv := range page.Items {
+		if notes[i], err = decodeFeedBacklog(kv); err != nil {
+			return nil, err
+		}
+	}
+	return notes, nil
+}
+
 // RemoveFeedBacklog removes a note, unless it was written again since it was read.
 func (c *Catalog) RemoveFeedBacklog(ctx context.Context, b FeedBacklog) error {
 	row := b.put()

@@ -183,25 +183,34 @@ func expiry(from, to *ShardRow) (ops []Op) {
 // Expired lists hibernating shards whose records retention lets go by now, those that wait
 // longest first, at most limit.
 func (c *Catalog) Expired(ctx context.Context, now meta.Micros, limit int) ([]meta.ShardID, error) {
-	p, err := c.kv.Range(ctx, RangeRequest{Prefix: dirExpiries, Limit: limit})
+	due, _, err := c.ExpiredAfter(ctx, now, "", limit)
+	return due, err
+}
+
+// ExpiredAfter is [Catalog.Expired] for a list of any length. After is "" for the first page, and then the next of the
+// previous call. That is "" once the list has ended.
+func (c *Catalog) ExpiredAfter(ctx context.Context, now meta.Micros, after string, limit int) (due []meta.ShardID, next string, _ error) {
+	p, err := c.kv.Range(ctx, RangeRequest{Prefix: dirExpiries, After: after, Limit: limit})
 	if err != nil {
-		return nil, err
+		return nil, "", err
 	}
-	var due []meta.ShardID
 	for _, kv := range p.Items {
 		at, shard, _ := strings.Cut(strings.TrimPrefix(kv.Key, dirExpiries), "/")
 		t, err := meta.ParseHex[uint64](at)
 		if err != nil {
-			return nil, corrupt(kv, err)
+			return nil, "", corrupt(kv, err)
 		}
 		if meta.Micros(t) > now {
-			break
+			return due, "", nil
 		}
 		id, err := parseShardKey(shard)
 		if err != nil {
-			return nil, corrupt(kv, err)
+			return nil, "", corrupt(kv, err)
 		}
 		due = append(due, id)
 	}
-	return due, nil
+	if limit > 0 && len(due) == limit {
+		next = p.Items[limit-1].Key
+	}
+	return due, next, nil
 }

@@ -29,10 +29,7 @@ type (
 const feedWait = 5 * time.Second
 
 // RunFeeds copies records to feeds until the broker stops.
-func (s *Service) RunFeeds(context.Context) error {
-	s.core.feeds.Run()
-	return nil
-}
+func (s *Service) RunFeeds(context.Context) error { return s.core.feeds.Run() }
 
 // FeedMetrics returns the metrics of the feeds on this broker.
 func (s *Service) FeedMetrics() prometheus.Collector { return s.core.feeds }

@@ -66,7 +66,7 @@ func (s Streams) Reconfigure(ctx context.Context, p access.Principal, r Reconfig
 		s.broker.Streams().Forget(n)
 		return Stream{}, OutcomeUnknown(nameDeleted(n, want, err))
 	}
-	s.broker.Archiver().ApplySettings(ctx, current.StreamRow, current.Effective)
+	s.broker.ApplyRetention(ctx, current)
 	return s.broker.Streams().Effective(row, current.Namespace), nil
 }
 

@@ -67,24 +67,25 @@ func (c *heldClock) VerifiedTime() (meta.Micros, error) {
 
 // followHold keeps the clock's hold up to date. Only a restored or recovered cluster can have one.
 func (b *Broker) followHold(ctx context.Context) error {
-	var seen catalog.Revision
 	if b.opts.Store.Generation() <= 1 && !b.expiryClock.recovered.Load() {
 		return nil
 	}
-	for ctx.Err() == nil {
-		why := ""
-		at, err := b.opts.Catalog.Changed(ctx, catalog.AreaUnconfirmed, seen)
-		if err == nil {
-			why, err = b.opts.Catalog.Unconfirmed(ctx)
-		}
-		if err != nil {
-			job.Sleep(ctx, time.Second)
-			continue
-		}
-		if seen = at; b.expiryClock.held.Swap(why != "") && why == "" {
-			b.archiver.ExpireAll()
-			b.housekeeper.Wake()
-		}
+	return job.Periodic{
+		Name: job.Recovery, Pass: b.readHold, Delay: job.UntilWoken, Retry: job.Constant(time.Second),
+		Await: job.Changes(b.opts.Catalog.Changed, catalog.AreaUnconfirmed),
+	}.Run(ctx)
+}
+
+func (b *Broker) readHold(ctx context.Context) error {
+	why, err := b.opts.Catalog.Unconfirmed(ctx)
+	if err != nil {
+		return err
+	}
+	wasHeld := b.expiryClock.held.Swap(why != "")
+	if wasHeld && why == "" {
+		b.archiver.ExpireAll()
+		b.housekeeper.Wake()
+		job.Notify(b.retentionDue)
 	}
 	return nil
 }

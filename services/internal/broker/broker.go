@@ -12,6 +12,7 @@ import (
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/sdk/batch"
+	"github.com/varve-io/varve/services/internal/base/job"
 	"github.com/varve-io/varve/services/internal/feed"
 	"github.com/varve-io/varve/services/internal/recovery/outdated"
 	"github.com/varve-io/varve/services/internal/replica"
@@ -44,6 +45,7 @@ type Broker struct {
 	placer      placer
 	connections connections
 	evictor     evictor
+	wakes       *job.Queue
 	pushes      pushWatch
 	memory      memoryGuard
 	logWatch    logWatch
@@ -82,12 +84,13 @@ func Open(ctx context.Context, opts Options) (*Broker, error) {
 	b.placer = placer{b: b, wake: make(chan struct{}, 1)}
 	b.connections.wake = make(chan struct{}, 1)
 	b.evictor.b = b
+	b.wakes = newWakeQueue()
 	b.scratch.New = func() any { return new(replica.Scratch) }
 	b.writes.New = newQueued
 	b.drained, b.drain = context.WithCancel(context.Background())
 	b.events = newEvents(opts.Logger, opts.Metrics)
 	// The log's callbacks use these two, possibly while it opens.
-	b.upkeep = upkeep.NewCheckpointer(upkeepHost{b}, opts.Logger)
+	b.upkeep = upkeep.NewCheckpointer(upkeepHost{b})
 	b.repairs = repair.NewRunner(repair.Options{Host: repairHost{b}, Catalog: opts.Catalog, Group: opts.Group, Logger: opts.Logger, Metrics: b.events.metrics})
 
 	log, found, err := b.openLog(ctx)
@@ -164,6 +167,7 @@ func (b *Broker) start(ctx context.Context, found *replay) error {
 	b.opts.Group.Go("upkeep", func(ctx context.Context) error { return b.upkeep.Run(ctx, b.log) })
 	b.archiver.Start()
 	b.opts.Group.Go("housekeeping", b.housekeeper.Run)
+	b.opts.Group.Go("retention", b.runRetention)
 	b.opts.Group.Go("garbage collection", b.gc.Run)
 	b.opts.Group.Go("compactor", b.compactor.Run)
 	b.opts.Group.Go("journal", b.journal.Run)
@@ -176,11 +180,11 @@ func (b *Broker) start(ctx context.Context, found *replay) error {
 	}
 	b.evictor.start(assigned)
 	b.watch.wakes.note(catalog.Update{Assigned: assigned})
-	b.opts.Group.Go("interrupted wakes", b.watch.wakes.run)
+	b.opts.Group.Go("wakes", b.wakes.Run)
 	b.opts.Group.Go("hold", b.followHold)
 	b.opts.Group.Go("watch", func(ctx context.Context) error { return b.watch.run(ctx, view) })
 	b.opts.Group.Go("storage", b.guard)
-	b.eraser.Start()
+	b.opts.Group.Go("erasure", b.eraser.Run)
 	b.repairs.Enable()
 	for _, s := range b.shards.unsorted() {
 		repairShard{s}.resumeRepair()

@@ -58,8 +58,8 @@ func (b *Broker) enter(ctx context.Context) error {
 	}
 	b.opts.Group.Go("replication", b.outbox.deliver)
 	b.opts.Group.Go("retransmission", b.outbox.retransmit)
-	b.opts.Group.Go("reconnection", b.reconnectIdle)
-	b.opts.Group.Go("members", b.placer.widen)
+	b.opts.Group.Go("reconnection", job.Periodic{Name: job.Replicas, Pass: b.reconnectIdle, Delay: job.UntilWoken, Wake: b.connections.wake, Patience: time.Hour}.Run)
+	b.opts.Group.Go("members", b.placer.run)
 	return nil
 }
 

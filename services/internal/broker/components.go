@@ -23,27 +23,28 @@ import (
 // and its lock, and sees the broker only through an interface that it declares. They are set
 // once, while the broker opens.
 type components struct {
-	streams     *streamcache.Cache
-	census      *catalog.Census
-	registry    *membership.Registry
-	wallClock   *clock.Guard
-	expiryClock heldClock
-	journal     *journal.Writer
-	tombstones  *tombstone.Writer
-	scrubber    *scrub.Scrubber
-	cursors     *reader.Service
-	expiry      *expiry.Service
-	snapshots   *snapshot.Service
-	archiver    *archive.Archiver
-	gc          *gc.Collector
-	compactor   *repack.Compactor
-	credit      *credit.Ledger
-	repairs     *repair.Runner
-	upkeep      *upkeep.Checkpointer
-	eraser      *upkeep.Eraser
-	housekeeper *upkeep.Housekeeper
-	terms       terms
-	hibernated  hibernatedStates
+	streams      *streamcache.Cache
+	census       *catalog.Census
+	registry     *membership.Registry
+	wallClock    *clock.Guard
+	expiryClock  heldClock
+	journal      *journal.Writer
+	tombstones   *tombstone.Writer
+	scrubber     *scrub.Scrubber
+	cursors      *reader.Service
+	expiry       *expiry.Service
+	snapshots    *snapshot.Service
+	archiver     *archive.Archiver
+	gc           *gc.Collector
+	compactor    *repack.Compactor
+	credit       *credit.Ledger
+	repairs      *repair.Runner
+	upkeep       *upkeep.Checkpointer
+	eraser       *upkeep.Eraser
+	housekeeper  *upkeep.Housekeeper
+	retentionDue chan struct{} // Hibernating shards may be due for their retention.
+	terms        terms
+	hibernated   hibernatedStates
 }
 
 // Streams resolves and creates streams by name.
@@ -107,9 +108,8 @@ func (c *components) build(b *Broker) {
 	c.scrubber = newScrubber(b)
 	c.credit = credit.New(creditHost{b}, o.Log.Budget, o.Now)
 	c.eraser = upkeep.NewEraser(upkeep.EraserOptions{
-		Host: upkeepHost{b}, Log: b.log, Catalog: o.Catalog, Store: o.Store, Group: o.Group, Logger: o.Logger, Metrics: b.events.metrics,
+		Host: upkeepHost{b}, Log: b.log, Catalog: o.Catalog, Store: o.Store, Metrics: b.events.metrics,
 	})
-	c.housekeeper = upkeep.NewHousekeeper(upkeep.HousekeeperOptions{
-		Interval: o.Purge, CleanSnapshots: c.snapshots.Clean, WakeExpired: b.wakeExpired, Store: o.Store, Logger: o.Logger,
-	})
+	c.retentionDue = make(chan struct{}, 1)
+	c.housekeeper = upkeep.NewHousekeeper(upkeep.HousekeeperOptions{Interval: o.Purge, CleanSnapshots: c.snapshots.Clean, Store: o.Store})
 }

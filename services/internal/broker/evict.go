@@ -28,9 +28,10 @@ const (
 type evictor struct {
 	b        *Broker
 	behind   atomic.Bool           // Shards are opened faster than they hibernate.
-	pending  map[*shard]time.Time  // Those that were selected, and when. Only run uses this and the rest.
+	pending  map[*shard]time.Time  // Those that were selected, and when. Only pass uses this and the rest.
 	tried    map[meta.ShardID]bool // Those of the last minute, so that some that cannot hibernate do not block the others.
-	advanced time.Time             // When one was last seen to have hibernated.
+	passes   int
+	advanced time.Time // When one was last seen to have hibernated.
 }
 
 func (e *evictor) start(assigned []catalog.ShardRow) {
@@ -43,30 +44,29 @@ func (e *evictor) start(assigned []catalog.ShardRow) {
 			s.ledBefore.Store(row.Leader == b.self)
 		}
 	}
-	b.opts.Group.Go("eviction", e.run)
+	e.pending = map[*shard]time.Time{}
+	b.opts.Group.Go("eviction", job.Periodic{Name: job.Eviction, Pass: e.pass, Delay: time.Second, Every: time.Second}.Run)
 }
 
-func (e *evictor) run(ctx context.Context) error {
-	e.pending = map[*shard]time.Time{}
-	for tick := 0; job.Sleep(ctx, time.Second); tick++ {
-		if tick%60 == 0 {
-			e.tried = map[meta.ShardID]bool{}
-		}
-		held, limit := e.b.shards.len(), int(float64(e.b.opts.OpenShards())*(1-e.b.memory.shortage()))
-		maps.DeleteFunc(e.pending, func(s *shard, since time.Time) bool {
-			if e.b.shards.find(s.id) != s {
-				e.advanced = time.Now()
-			}
-			if time.Since(since) > evictPatience {
-				s.archive.CancelRetire()
-				s.ledBefore.Store(true) // It can be selected again even if it has no leader.
-			}
-			return !s.retiring()
-		})
-		evicting := held > limit && e.evict(held-limit+limit/20, held) > 0
-		// Waiting would not help while nothing hibernates, as in an outage of the bucket.
-		e.behind.Store(evicting && held > max(limit+limit/10, min(2*limit, evictingSteadily)) && time.Since(e.advanced) < evictPatience)
+func (e *evictor) pass(context.Context) error {
+	if e.passes%60 == 0 {
+		e.tried = map[meta.ShardID]bool{}
 	}
+	e.passes++
+	held, limit := e.b.shards.len(), int(float64(e.b.opts.OpenShards())*(1-e.b.memory.shortage()))
+	maps.DeleteFunc(e.pending, func(s *shard, since time.Time) bool {
+		if e.b.shards.find(s.id) != s {
+			e.advanced = time.Now()
+		}
+		if time.Since(since) > evictPatience {
+			s.archive.CancelRetire()
+			s.ledBefore.Store(true) // It can be selected again even if it has no leader.
+		}
+		return !s.retiring()
+	})
+	evicting := held > limit && e.evict(held-limit+limit/20, held) > 0
+	// Waiting would not help while nothing hibernates, as in an outage of the bucket.
+	e.behind.Store(evicting && held > max(limit+limit/10, min(2*limit, evictingSteadily)) && time.Since(e.advanced) < evictPatience)
 	return nil
 }
 

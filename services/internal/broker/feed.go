@@ -124,19 +124,31 @@ func (h feedHost) Hibernating(ctx context.Context, id meta.ShardID, position str
 	return st, nil
 }
 
-func (h feedHost) Examine(ctx context.Context, namespaces map[string]bool) {
-	f := h.feeds.Load()
-	unled := slices.DeleteFunc(h.shards.unsorted(), func(s *shard) bool { return !namespaces[s.id.Stream.Namespace] || !s.examineForFeeds() })
-	// After a start, a shard gets its leader only when it is used.
-	for wait := time.Second; len(unled) > 0 && job.Sleep(ctx, wait); wait = min(2*wait, settleAfterStart) {
-		unled = slices.DeleteFunc(unled, func(s *shard) bool {
-			if ctx.Err() != nil || !s.examineForFeeds() || !f.Owes(s.id, feedShard{shard: s}) {
-				return true
-			}
-			err := s.lead(ctx)
-			return err == nil || elsewhere(err) && !errors.Is(err, meta.ErrUnavailable)
-		})
+func (h feedHost) Wake(ctx context.Context, key any, task job.Task) error {
+	return h.wakes.Offer(ctx, key, func(ctx context.Context) error {
+		h.awaitCapacity(ctx)
+		return task(ctx)
+	})
+}
+
+func (h feedHost) Examine(namespaces map[string]bool) {
+	for _, s := range h.shards.unsorted() {
+		if namespaces[s.id.Stream.Namespace] && s.examineForFeeds() {
+			h.wakes.AddAfter(wakeKey{s.id, forFeeds}, time.Second, s.leadForFeeds)
+		}
 	}
+}
+
+// leadForFeeds finds a leader for a source that is behind. After a start, a shard otherwise gets one only when it is used.
+func (s *shard) leadForFeeds(ctx context.Context) error {
+	if !s.examineForFeeds() || !s.b.feeds.Load().Owes(s.id, feedShard{shard: s}) {
+		return nil
+	}
+	err := s.lead(ctx)
+	if elsewhere(err) && !errors.Is(err, meta.ErrUnavailable) {
+		return nil
+	}
+	return err
 }
 
 // examineForFeeds tells the feeds of a source that leads, and reports whether it is one that does not.

@@ -2,6 +2,7 @@ package broker
 
 import (
 	"context"
+	"fmt"
 	"maps"
 	"slices"
 	"sync"
@@ -30,6 +31,7 @@ type foldedReplicas struct {
 
 	mu      sync.Mutex
 	waiting map[*shard]bool // The value says that its alarm was raised.
+	lookups int             // Since a replica was last added.
 }
 
 func newFoldedReplicas() *foldedReplicas {
@@ -57,34 +59,32 @@ func (f *foldedReplicas) add(s *shard, why error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.waiting[s] = false
+	f.lookups = 0
 	job.Notify(f.added)
 }
 
 // run looks the replicas up until ctx ends.
 func (f *foldedReplicas) run(ctx context.Context, b *Broker) error {
-	var again <-chan time.Time
-	for pause := time.Second; ; {
-		select {
-		case <-f.added:
-			pause = time.Second
+	var again time.Duration
+	return job.Periodic{
+		Name: job.Tombstones, Delay: job.UntilWoken, Wake: f.added, Next: func() time.Duration { return again },
+		Pass: func(ctx context.Context) error {
 			job.Sleep(ctx, lookupGather)
-		case <-again:
-			pause = min(2*pause, lookupPause)
-		case <-ctx.Done():
+			left, lookups, err := f.lookUp(ctx, b)
+			again = 0
+			if left > 0 {
+				again = job.Backoff{First: time.Second, Max: lookupPause}.Delay(lookups)
+			}
+			if err != nil {
+				again = min(again, time.Minute)
+				return fmt.Errorf("the local data of %d deleted shards stays, because reading folded tombstones failed: %w", left, err)
+			}
 			return nil
-		}
-		left, err := f.lookUp(ctx, b)
-		if err != nil && ctx.Err() == nil {
-			pause = min(pause, time.Minute)
-			b.opts.Logger.Warn("reading folded tombstones failed, so the local data of deleted streams stays; trying again", "shards", left, "error", err)
-		}
-		if left > 0 {
-			again = time.After(pause)
-		}
-	}
+		},
+	}.Run(ctx)
 }
 
-func (f *foldedReplicas) lookUp(ctx context.Context, b *Broker) (left int, _ error) {
+func (f *foldedReplicas) lookUp(ctx context.Context, b *Broker) (left, lookups int, _ error) {
 	f.mu.Lock()
 	shards := slices.Collect(maps.Keys(f.waiting))
 	f.mu.Unlock()
@@ -107,5 +107,6 @@ func (f *foldedReplicas) lookUp(ctx context.Context, b *Broker) (left int, _ err
 				"its data is kept, and this broker must be restarted if the shard's row is put back"))
 		}
 	}
-	return len(f.waiting), err
+	f.lookups++
+	return len(f.waiting), f.lookups, err
 }

@@ -5,6 +5,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/varve-io/varve/services/internal/base/job"
 	"github.com/varve-io/varve/services/internal/limit/credit"
 )
 
@@ -67,18 +68,12 @@ type logSample struct {
 }
 
 func (b *Broker) watchLog(ctx context.Context) error {
-	tick := time.NewTicker(sampleLogEvery)
-	defer tick.Stop()
 	var samples []logSample
-	for {
+	return job.Periodic{Name: job.LogWatch, Every: sampleLogEvery, Pass: func(context.Context) error {
 		samples = append(samples[max(0, len(samples)-rateSamples):], b.sampleLog())
 		b.logWatch.condition.Store(new(judgeLog(samples)))
-		select {
-		case <-tick.C:
-		case <-ctx.Done():
-			return nil
-		}
-	}
+		return nil
+	}}.Run(ctx)
 }
 
 func (b *Broker) sampleLog() logSample {

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"time"
 
@@ -106,30 +107,42 @@ func (s *shard) lacks() bool {
 	return int(s.row.Members) < min(s.b.opts.Cluster.Copies, len(s.b.registry.All()))
 }
 
-// widen gives shards that are led here the members that they lack, one after the other,
-// and asks for copies held here that no row names whether they may go.
-func (p *placer) widen(ctx context.Context) error {
-	tick := time.NewTicker(askEvery)
-	defer tick.Stop()
-	for {
-		select {
-		case <-tick.C:
-			p.askAgain(ctx)
-			continue
-		case <-p.wake:
-		case <-ctx.Done():
-			return nil
-		}
-		for _, s := range p.b.shards.unsorted() {
-			for s.lacks() && ctx.Err() == nil {
-				if err := s.addMember(ctx); err != nil {
-					p.b.opts.Logger.Info("a shard has too few replicas; trying again", "shard", s.id.String(), "error", err)
-					time.AfterFunc(10*time.Second, func() { job.Notify(p.wake) })
-					break
-				}
+// widenAgain is the time after which a shard that could not be given a member is tried again.
+const widenAgain = 10 * time.Second
+
+// run gives the shards that are led here the members that they lack, and checks whether the replicas that
+// no row names may be removed.
+func (p *placer) run(ctx context.Context) error {
+	var again time.Duration
+	widen := job.Periodic{
+		Name: job.Replicas, Delay: job.UntilWoken, Wake: p.wake, Next: func() time.Duration { return again }, Patience: time.Hour,
+		Pass: func(ctx context.Context) error {
+			again = 0
+			err := p.widen(ctx)
+			if err != nil {
+				again = widenAgain
+			}
+			return err
+		},
+	}
+	leave := job.Periodic{Name: job.Replicas, Delay: askEvery, Every: askEvery, Pass: func(ctx context.Context) error {
+		p.askAgain(ctx)
+		return nil
+	}}
+	return job.RunAll(ctx, widen.Run, leave.Run)
+}
+
+// widen adds members to one shard after the other, and returns the last failure.
+func (p *placer) widen(ctx context.Context) (failure error) {
+	for _, s := range p.b.shards.unsorted() {
+		for s.lacks() && ctx.Err() == nil {
+			if err := s.addMember(ctx); err != nil {
+				failure = fmt.Errorf("shard %s has too few replicas: %w", s.id, err)
+				break
 			}
 		}
 	}
+	return failure
 }
 
 func (s *shard) addMember(ctx context.Context) error {

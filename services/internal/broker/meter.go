@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/services/internal/base/job"
 )
 
 // Rate is a rate of appends, per second.
@@ -70,10 +71,7 @@ func (b *Broker) MeasureRates(ctx context.Context, period time.Duration) (map[me
 	if one == nil {
 		return nil, meta.Errorf(meta.ErrExhausted, "broker %s is already measuring rates for %d callers: try again later", b.self.Broker, maxMeters)
 	}
-	select {
-	case <-time.After(period):
-	case <-ctx.Done():
-	}
+	job.Sleep(ctx, period)
 	b.events.meters.stop(one)
 	seconds := time.Since(began).Seconds()
 	for stream, count := range one.counts {

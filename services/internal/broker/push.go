@@ -2,6 +2,7 @@ package broker
 
 import (
 	"context"
+	"fmt"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -40,15 +41,17 @@ type runningPush struct {
 // StartPushes sets the pusher. It is called once, before [Broker.Observe].
 func (b *Broker) StartPushes(p Pusher) {
 	b.pushes.pusher.Store(&p)
-	b.GoQueue("push elections", func(ctx context.Context) {
+	elections := job.Periodic{Name: job.Pushes, Delay: time.Second, Every: time.Second, Pass: func(context.Context) error {
+		for s := range b.pushes.shards.Range {
+			s.(*shard).electForPushes()
+		}
+		return nil
+	}}
+	b.opts.Group.Go("push elections", func(ctx context.Context) error {
 		for _, s := range b.shards.unsorted() {
 			s.electForPushes()
 		}
-		for job.Sleep(ctx, time.Second) {
-			for s := range b.pushes.shards.Range {
-				s.(*shard).electForPushes()
-			}
-		}
+		return elections.Run(ctx)
 	})
 }
 
@@ -127,8 +130,11 @@ func (s *shard) announcePushes() {
 	s.readers++
 	t.Go(func() {
 		defer s.forReader().AddReaders(-1)
-		for (*pusher).Inherit(t.Context(), s.id, has) != nil && job.Sleep(t.Context(), time.Second) {
-			continue
-		}
+		_ = job.Periodic{Name: job.Pushes, Retry: job.Constant(time.Second), Pass: func(ctx context.Context) error {
+			if err := (*pusher).Inherit(ctx, s.id, has); err != nil {
+				return fmt.Errorf("giving shard %s the pushes of its stream: %w", s.id, err)
+			}
+			return job.End(nil)
+		}}.Run(t.Context())
 	})
 }

@@ -70,22 +70,17 @@ func (in *inbox) Connected(from peer.Identity) {
 
 // reconnectIdle tells the remaining leaders, because a follower that has restarted may need to be rebuilt.
 func (b *Broker) reconnectIdle(ctx context.Context) error {
-	for {
-		select {
-		case <-b.connections.wake:
-		case <-ctx.Done():
-			return nil
+	told := 0
+	for _, s := range b.shards.unsorted() {
+		if !s.reconnect(true) {
+			continue
 		}
-		told := 0
-		for _, s := range b.shards.unsorted() {
-			if !s.reconnect(true) {
-				continue
-			}
-			if told++; told%idlePerSecond == 0 && !job.Sleep(ctx, time.Second) {
-				return nil
-			}
+		told++
+		if told%idlePerSecond == 0 && !job.Sleep(ctx, time.Second) {
+			break
 		}
 	}
+	return nil
 }
 
 // reconnect tells a leader or candidate of new connections, and reports whether there were any.

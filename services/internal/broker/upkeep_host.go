@@ -3,6 +3,7 @@ package broker
 import (
 	"context"
 
+	"github.com/varve-io/varve/services/internal/base/job"
 	"github.com/varve-io/varve/wal"
 )
 
@@ -49,5 +50,6 @@ func (h upkeepHost) ReportSynced(ctx context.Context) error {
 // purgeSoon starts the removal of deleted streams and snapshots now.
 func (c *components) purgeSoon() {
 	c.housekeeper.Wake()
+	job.Notify(c.retentionDue)
 	c.gc.Wake()
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/services/internal/base/job"
 	"github.com/varve-io/varve/wal"
 )
 
@@ -79,11 +80,7 @@ func (w *catalogWatch) run(ctx context.Context, view *catalog.View) error {
 		}
 		if err != nil {
 			b.opts.Logger.Warn("watching the catalog failed; trying again", "error", err)
-			select {
-			case <-time.After(time.Second):
-			case <-ctx.Done():
-				return nil
-			}
+			job.Sleep(ctx, time.Second)
 			continue
 		}
 		if u.Full {

@@ -3,9 +3,9 @@ package feed
 import (
 	"context"
 	"errors"
+	"fmt"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -20,42 +20,95 @@ import (
 const (
 	// backlogPage is the most sources of a feed's shard that are woken, or examined, in one pass.
 	backlogPage = 256
-	// wakers is how many of them are worked on at once.
-	wakers = 32
+	// examiners is how many of them are examined at once, and how many notes of a deleted feed are removed at once.
+	examiners = 32
 	// stalledAfter is the lag from which an awake source counts against backlogPage.
 	stalledAfter = 10 * time.Second
-	// The pauses after a pass that has made progress, and after any other.
+	// The pauses after a pass that has left more to do, and after any other while there are notes.
 	backlogPause, stuckPause = 100 * time.Millisecond, 5 * time.Second
 )
 
-// workOffBacklog returns when the catalog has no notes.
-func (s *Service) workOffBacklog(ctx context.Context) error {
-	for ctx.Err() == nil {
-		var shards sync.WaitGroup
-		var progress atomic.Bool
-		lags, pause := map[*feed]*Lag{}, stuckPause
-		pages, err := s.readBacklog(ctx, nil)
-		for i := 0; i < len(pages) && s.broker.First(); i++ {
-			f, err := s.findFresh(ctx, pages[i][0].Feed)
-			if err != nil && !errors.Is(err, meta.ErrDeleted) {
-				continue
-			} else if lags[f] == nil {
-				lags[f] = new(Lag)
+// backlogScan goes through the notes of the catalog, one page of each feed shard in a pass. It begins again at the end
+// of a shard's notes, so those whose sources cannot be woken hide no others.
+type backlogScan struct {
+	*Service
+	last  map[meta.ShardID]catalog.FeedBacklog // By feed shard: the note after which its next page begins.
+	notes bool                                 // The last pass found some.
+	more  bool                                 // It has left pages, or a part of a sweep.
+}
+
+func (s *Service) runBacklog(ctx context.Context) error {
+	scan := &backlogScan{Service: s}
+	changes := job.Changes(s.catalog.Changed, catalog.AreaFeedBacklog)
+	return job.Periodic{
+		Name: job.Feeds, Pass: scan.pass, Next: scan.next, Delay: job.UntilWoken, Spacing: backlogPause,
+		Retry: job.Backoff{First: time.Second, Max: stuckPause},
+		Await: func(ctx context.Context) error {
+			if scan.notes && !s.broker.First() { // It only has to notice when it becomes the first.
+				<-ctx.Done()
+				return nil
 			}
-			lags[f].addNotes(pages[i], s.broker.Now())
-			shards.Go(func() { s.workOff(ctx, f, pages[i], &progress) })
-		}
-		for f := range s.all() {
-			f.hibernating.Store(lags[f])
-		}
-		if shards.Wait(); len(pages) == 0 {
-			return err
-		} else if progress.Load() {
-			pause = backlogPause
-		}
-		job.Sleep(ctx, pause)
+			return changes(ctx)
+		},
+	}.Run(ctx)
+}
+
+func (b *backlogScan) next() time.Duration {
+	switch {
+	case b.more:
+		return backlogPause
+	case b.notes:
+		return stuckPause
 	}
-	return nil
+	return 0
+}
+
+// pageResult is what a pass has done for one feed shard.
+type pageResult struct {
+	last     *catalog.FeedBacklog // It is nil if the page was the shard's last.
+	advanced bool                 // A sweep has examined more sources.
+	err      error
+}
+
+func (b *backlogScan) pass(ctx context.Context) error {
+	pages, err := b.readBacklog(ctx, nil)
+	if err != nil {
+		return err
+	}
+	b.notes = len(pages) > 0
+	if !b.broker.First() {
+		pages = nil
+	}
+	var shards sync.WaitGroup
+	lags, results := map[*feed]*Lag{}, make([]pageResult, len(pages))
+	for i, page := range pages {
+		f, err := b.findFresh(ctx, page[0].Feed)
+		if err != nil && !errors.Is(err, meta.ErrDeleted) {
+			results[i].err = err
+			continue
+		}
+		if lags[f] == nil {
+			lags[f] = new(Lag)
+		}
+		lags[f].addNotes(page, b.broker.Now())
+		shards.Go(func() { results[i] = b.workOff(ctx, f, page) })
+	}
+	for f := range b.all() {
+		f.hibernating.Store(lags[f])
+	}
+	shards.Wait()
+	b.last, b.more = map[meta.ShardID]catalog.FeedBacklog{}, false
+	for _, r := range results {
+		if r.last != nil {
+			b.last[r.last.Feed] = *r.last
+		}
+		b.more = b.more || r.last != nil || r.advanced
+		if r.err != nil && ctx.Err() == nil {
+			b.metrics.failures.Inc()
+			err = r.err
+		}
+	}
+	return err
 }
 
 func (s *Service) readBacklog(ctx context.Context, feed *catalog.StreamRow) (pages [][]catalog.FeedBacklog, _ error) {
@@ -68,37 +121,89 @@ func (s *Service) readBacklog(ctx context.Context, feed *catalog.StreamRow) (pag
 	return pages, nil
 }
 
-// workOff handles notes of one shard of a feed, which is nil if it was deleted.
-func (s *Service) workOff(ctx context.Context, f *feed, notes []catalog.FeedBacklog, progress *atomic.Bool) {
+// workOff handles the next page of a feed shard's notes, given the first one. The feed is nil if it was deleted.
+func (b *backlogScan) workOff(ctx context.Context, f *feed, notes []catalog.FeedBacklog) (r pageResult) {
 	ctx, cancel := context.WithTimeout(ctx, readTimeout)
 	defer cancel()
-	var work errgroup.Group
-	work.SetLimit(wakers)
-	ready := sync.OnceValue(func() bool { return f.routes[notes[0].Feed.Shard].accepts() })
-	for _, note := range notes {
-		if f != nil && note.Source != (meta.ShardID{}) && !ready() {
-			continue
+	if f == nil {
+		return pageResult{err: b.removeNotes(ctx, notes)}
+	}
+	shard := notes[0].Feed
+	if last, resumes := b.last[shard]; resumes {
+		later, err := b.catalog.FeedBacklogsAfter(ctx, last, backlogPage)
+		if err != nil {
+			return pageResult{err: err}
 		}
-		work.Go(func() (err error) {
-			finished := true
-			switch {
-			case f == nil, s.Twins.NoSweep && note.Source == meta.ShardID{}:
-			case note.Source == meta.ShardID{}:
-				finished, err = f.sweepPage(ctx, note.Revision)
-			default:
-				err = f.wake(ctx, note)
-			}
-			if err == nil && finished {
-				err = s.catalog.RemoveFeedBacklog(ctx, note)
-			}
-			progress.CompareAndSwap(false, err == nil)
+		notes = later
+	}
+	ready := sync.OnceValue(f.routes[shard.Shard].accepts)
+	complete := len(notes) == backlogPage
+	for _, note := range notes {
+		switch {
+		case note.Source == meta.ShardID{}:
+			r.err = f.advanceSweep(ctx, note)
+			r.advanced = r.err == nil
+		case !ready():
+			complete = false
+		case b.broker.Wake(ctx, sourceKey{note.Feed, note.Source}, f.wakeTask(note)) != nil:
+			r.last = &note // The queue is slow, which must not keep the other feeds from their next pass.
+			return r
+		}
+	}
+	if complete {
+		r.last = &notes[len(notes)-1]
+	}
+	return r
+}
+
+func (s *Service) removeNotes(ctx context.Context, notes []catalog.FeedBacklog) error {
+	var work errgroup.Group
+	work.SetLimit(examiners)
+	for _, note := range notes {
+		work.Go(func() error { return s.catalog.RemoveFeedBacklog(ctx, note) })
+	}
+	return work.Wait()
+}
+
+// sourceKey identifies the waking of a source in the broker's queue.
+type sourceKey struct{ feed, source meta.ShardID }
+
+func (k sourceKey) String() string {
+	return fmt.Sprintf("waking shard %s for feed %s", k.source, k.feed.Stream)
+}
+
+// wakeTask returns the task that wakes the source of a note, and then removes the note.
+func (f *feed) wakeTask(note catalog.FeedBacklog) job.Task {
+	return func(ctx context.Context) error {
+		if f.ctx.Err() != nil {
+			return nil // The feed was deleted.
+		}
+		err := f.wake(ctx, note)
+		if err == nil {
+			err = f.catalog.RemoveFeedBacklog(ctx, note)
+		}
+		if errors.Is(err, errUnjudged) {
+			return job.ErrAgain
+		}
+		if err != nil && f.ctx.Err() == nil {
+			f.metrics.failures.Inc()
+		}
+		return err
+	}
+}
+
+// advanceSweep examines the next sources of a restored feed, and removes the note after the last.
+func (f *feed) advanceSweep(ctx context.Context, note catalog.FeedBacklog) error {
+	if !f.Twins.NoSweep {
+		finished, err := f.sweepPage(ctx, note.Revision)
+		if err != nil {
 			return err
-		})
+		}
+		if !finished {
+			return nil
+		}
 	}
-	if err := work.Wait(); err != nil && s.running.Err() == nil && !errors.Is(err, errUnjudged) {
-		s.metrics.failures.Inc()
-		s.log.Warn("waking a source of a feed failed; trying again", "feed", notes[0].Feed.Stream.String(), "error", err)
-	}
+	return f.catalog.RemoveFeedBacklog(ctx, note)
 }
 
 // accepts reports whether the route's shard takes copies, and keeps up with the sources that are awake.
@@ -168,7 +273,7 @@ func (f *feed) sweepPage(ctx context.Context, note catalog.Revision) (finished b
 	prefix, _, _ := strings.Cut(patterns[at.pattern], "*")
 	rows, next, err := f.catalog.Streams(ctx, f.row.Name.Namespace, prefix, at.after, backlogPage)
 	var work errgroup.Group
-	work.SetLimit(wakers)
+	work.SetLimit(examiners)
 	for _, row := range rows {
 		for n := uint32(0); n < row.Shards && !row.Config.IsFeed() && f.row.Config.Feed.Matches(row.Name.Name); n++ {
 			work.Go(func() error { return f.examine(row.Shard(n), own[f.routeOf(row.Name).id.Shard]) })

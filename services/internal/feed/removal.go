@@ -23,8 +23,8 @@ func (s *Service) AwaitCopies(ctx context.Context, id meta.ShardID, before meta.
 		if err != nil {
 			return err
 		}
-		for pause := time.Millisecond; ctx.Err() == nil && r.copying(id, min(before, st.Tail)); pause = min(2*pause, minPause) {
-			job.Sleep(ctx, pause)
+		for polls := 1; ctx.Err() == nil && r.copying(id, min(before, st.Tail)); polls++ {
+			job.Sleep(ctx, job.Backoff{First: time.Millisecond, Max: minPause}.Delay(polls))
 		}
 	}
 	return context.Cause(ctx)

@@ -20,7 +20,10 @@ const (
 	maxSenders = 2
 )
 
-func backoff(failures int) time.Duration { return min(minPause<<min(failures, 10), maxPause) }
+// retryDelay is minPause after no failure.
+func retryDelay(failures int) time.Duration {
+	return job.Backoff{First: minPause, Max: maxPause}.Delay(failures + 1)
+}
 
 // route brings the copies of the sources that this broker leads to one shard of a feed. It has goroutines only
 // while it has sources.
@@ -155,7 +158,7 @@ func (r *route) probe() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for reached := false; !reached && len(r.sources) > 0 && r.ctx.Err() == nil; {
-		pause := backoff(r.failures) - minPause
+		pause := retryDelay(r.failures) - minPause
 		r.mu.Unlock()
 		job.Sleep(r.ctx, pause)
 		reply, err := r.call(Message{Feed: r.id}, callTimeout)

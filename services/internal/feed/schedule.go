@@ -99,6 +99,7 @@ func (r *route) work(p *pool) {
 		p.queue[0], p.queue = nil, p.queue[1:]
 		src.changed, src.cold = false, false
 		took, err := (&task{route: r, src: src, cold: p == &r.slow}).run()
+		r.copies.Note(r.ctx, err)
 		if src.err = err; err == nil {
 			src.failures = 0
 		}
@@ -125,7 +126,7 @@ func (r *route) pause(src *source) {
 	r.metrics.failures.Inc()
 	src.state = paused
 	src.failures++
-	time.AfterFunc(backoff(src.failures), func() {
+	time.AfterFunc(retryDelay(src.failures), func() {
 		r.mu.Lock()
 		defer r.mu.Unlock()
 		r.enqueue(src)
@@ -138,4 +139,25 @@ func (r *route) remove(src *source) {
 	if src.retired != nil {
 		r.broker.Go(src.retired.resume)
 	}
+}
+
+// busySources counts the sources of all feeds that have records to copy.
+func (s *Service) busySources() (busy int) {
+	for f := range s.all() {
+		for i := range f.routes {
+			busy += f.routes[i].busySources()
+		}
+	}
+	return busy
+}
+
+func (r *route) busySources() (busy int) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for _, src := range r.sources {
+		if src.state != waiting {
+			busy++
+		}
+	}
+	return busy
 }

@@ -38,6 +38,7 @@ type Service struct {
 	log     *slog.Logger
 	metrics *metrics
 	codec   batch.Codec
+	copies  *job.Progress // Of the steps of all sources.
 
 	memory                    *semaphore.Weighted
 	logReaders, bucketReaders turn
@@ -67,29 +68,18 @@ func New(running context.Context, b Broker, c Cluster, cat *catalog.Catalog, log
 		memory: semaphore.NewWeighted(copyMemory), logReaders: make(turn, maxLogReaders), bucketReaders: make(turn, maxBucketReaders),
 	}
 	s.feeds.Store(&map[string][]*feed{})
+	s.copies = job.Track(running, job.Feeds, job.DefaultPatience, s.busySources)
 	return s
 }
 
-// Run follows the feeds in the catalog.
-func (s *Service) Run() {
-	s.broker.Go(func() { s.follow(catalog.AreaFeedBacklog, s.workOffBacklog) })
-	s.follow(catalog.AreaFeeds, s.Refresh)
-}
-
-// follow calls read at the start and after each change in an area of the catalog, until it succeeds.
-func (s *Service) follow(area catalog.Area, read func(context.Context) error) {
-	for seen := catalog.Revision(0); s.running.Err() == nil; {
-		var err error
-		if seen, err = s.catalog.Changed(s.running, area, seen); err == nil {
-			err = read(s.running)
-		}
-		if err != nil {
-			seen = 0
-			s.log.Debug("reading the feeds from the catalog failed; trying again", "error", err)
-			job.Sleep(s.running, time.Second)
-		}
-		job.Sleep(s.running, 5*minPause)
+// Run follows the feeds in the catalog, and wakes their hibernating sources.
+func (s *Service) Run() error {
+	defer s.copies.Close()
+	refresh := job.Periodic{
+		Name: job.Feeds, Pass: s.Refresh, Delay: job.UntilWoken, Await: job.Changes(s.catalog.Changed, catalog.AreaFeeds),
+		Spacing: 5 * minPause, Retry: job.Constant(time.Second),
 	}
+	return job.RunAll(s.running, refresh.Run, s.runBacklog)
 }
 
 // Refresh reads the feeds from the catalog.
@@ -118,7 +108,7 @@ func (s *Service) Refresh(ctx context.Context) error {
 		}
 	}
 	if len(added) > 0 {
-		s.broker.Go(func() { s.broker.Examine(s.running, added) })
+		s.broker.Go(func() { s.broker.Examine(added) })
 	}
 	return nil
 }

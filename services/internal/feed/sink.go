@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"sync/atomic"
 	"time"
@@ -213,28 +214,44 @@ func (k *sink) write(ctx context.Context, data []byte, at meta.Offset, missed Mi
 
 // maintain extends and prunes the index of a term. It ends the term when no source is active.
 func (k *sink) maintain(t *sinkTerm) {
-	prune := time.NewTicker(pruneEvery)
-	defer prune.Stop()
-	for t.ctx.Err() == nil {
-		select {
-		case <-t.scan:
-			if err := k.extendIndex(t); err != nil && t.ctx.Err() == nil {
-				k.metrics.failures.Inc()
-				k.log.Warn("reading a feed failed, so some of its sources wait; trying again", "shard", k.id.String(), "error", err)
-				job.Sleep(t.ctx, maxPause)
+	scan := false // A part needs more of the index. Any other pass prunes it.
+	_ = job.Periodic{
+		Name: job.Feeds, Delay: pruneEvery, Every: pruneEvery,
+		Await: func(ctx context.Context) error {
+			select {
+			case <-t.scan:
+				scan = true
+			case <-ctx.Done():
 			}
-		case <-prune.C:
-			k.turn.do(k.ctx, func() {
-				if t.prune(); len(t.sources) == 0 {
-					t.end(errChanged)
-				}
-			})
-		case <-t.ctx.Done():
-		}
-	}
+			return nil
+		},
+		Pass: func(ctx context.Context) error {
+			if !scan {
+				k.pruneIndex(t)
+				return nil
+			}
+			scan = false
+			err := k.extendIndex(t)
+			if err == nil || ctx.Err() != nil {
+				return nil
+			}
+			k.metrics.failures.Inc()
+			job.Sleep(ctx, maxPause)
+			return fmt.Errorf("some sources wait, because reading shard %s failed: %w", k.id, err)
+		},
+	}.Run(t.ctx) // No pass ends the job.
 	k.turn.do(k.ctx, func() {
 		if k.term == t {
 			k.term = nil
+		}
+	})
+}
+
+func (k *sink) pruneIndex(t *sinkTerm) {
+	k.turn.do(k.ctx, func() {
+		t.prune()
+		if len(t.sources) == 0 {
+			t.end(errChanged)
 		}
 	})
 }

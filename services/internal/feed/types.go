@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/services/internal/base/job"
 	"github.com/varve-io/varve/services/internal/replica"
 	"github.com/varve-io/varve/services/internal/storage/reader"
 )
@@ -86,7 +87,9 @@ type Broker interface {
 	Continues(ctx context.Context, id meta.ShardID, earlier, current meta.Lineage, at meta.Offset) (bool, error)
 	// Examine calls [Service.Notify] for the shards of some namespaces that this broker leads, and finds leaders
 	// for those others that may be behind.
-	Examine(ctx context.Context, namespaces map[string]bool)
+	Examine(namespaces map[string]bool)
+	// Wake offers a task that wakes a shard to the broker's queue for those, as [job.Queue.Offer] does.
+	Wake(ctx context.Context, key any, task job.Task) error
 	// First reports whether this broker has the lowest id of those that run.
 	First() bool
 	// Now returns the append time that a record would get.

@@ -38,6 +38,7 @@ type Archiver struct {
 	claiming  atomic.Pointer[chan struct{}] // closed when the running check of the claim ends; nil if none runs
 
 	compactions compactQueue
+	rounds      *job.Progress
 }
 
 // New returns an archiver. It accepts trackers at once, and uploads nothing until [Archiver.Start].
@@ -52,7 +53,8 @@ func New(opts Options) *Archiver {
 	a.stale.ready = make(chan struct{}, 1)
 	a.gate.a, a.gate.probeUp = a, make(chan struct{}, 1)
 	a.losses.a, a.losses.byShard = a, map[meta.ShardID]loss{}
-	a.compactions.ready = make(chan struct{}, 1)
+	a.compactions.init()
+	a.rounds = job.Track(opts.Group.Context(), job.Archive, job.DefaultPatience, a.unfinishedRounds)
 	a.uploaders.count = map[meta.ShardID]int{}
 	return a
 }
@@ -61,14 +63,17 @@ func New(opts Options) *Archiver {
 func (a *Archiver) Start() {
 	a.gate.measure()
 	group := a.opts.Group
+	woken := func(name job.Name, wake <-chan struct{}, pass job.Task) func(context.Context) error {
+		return job.Periodic{Name: name, Pass: pass, Delay: job.UntilWoken, Wake: wake, Quiet: true}.Run
+	}
 	group.Go("upload watchdog", a.pool.watch)
-	group.Go("upload probe", a.probeStalls)
-	group.Go("bucket probe", a.gate.probe)
+	group.Go("upload probe", woken(job.BucketProbe, a.pool.probeUp, a.probeStalls))
+	group.Go("bucket probe", woken(job.BucketProbe, a.gate.probeUp, a.gate.probe))
 	group.Go("archive", scheduler{a}.run)
-	group.Go("stream settings", a.refreshSettings)
+	group.Go("stream settings", woken(job.Settings, a.stale.ready, a.refreshSettings))
 	group.Go("packer", a.packer.run)
-	group.Go("lost objects", a.losses.recheck)
-	group.Go("compaction queue", a.runCompactions)
+	group.Go("lost objects", job.Periodic{Name: job.LostObjects, Pass: a.losses.recheck, Every: minRecheck}.Run)
+	group.Go("compactions", a.compactions.jobs.Run)
 }
 
 // Gate returns the gate that appends must pass.
@@ -137,21 +142,15 @@ func (a *Archiver) claimed() bool {
 // probeStalls tells the upload pool on request how long the bucket takes to answer a write. A refusal
 // is an answer too.
 func (a *Archiver) probeStalls(ctx context.Context) error {
-	for {
-		select {
-		case <-a.pool.probeUp:
-		case <-ctx.Done():
-			return nil
-		}
-		began := time.Now()
-		probing, cancel := context.WithTimeout(tiering.Supervised(ctx, new(atomic.Uint64)), hungAfter)
-		if a.checkClaim(probing) == nil {
-			_ = a.opts.Store.ProbeWrites(probing)
-		}
-		cancel()
-		a.pool.probed(time.Since(began))
-		job.Sleep(ctx, promptFor/2)
+	began := time.Now()
+	probing, cancel := context.WithTimeout(tiering.Supervised(ctx, new(atomic.Uint64)), hungAfter)
+	if a.checkClaim(probing) == nil {
+		_ = a.opts.Store.ProbeWrites(probing)
 	}
+	cancel()
+	a.pool.probed(time.Since(began))
+	job.Sleep(ctx, promptFor/2)
+	return nil
 }
 
 // settingsTimeout bounds one read of a stream's settings.

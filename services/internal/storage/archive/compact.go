@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"slices"
 	"strconv"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -37,7 +36,8 @@ import (
 
 const (
 	// keyMemory bounds the memory for the keys of all jobs. It admits two large shards, or 64 small ones.
-	keyMemory = 128 << 20
+	keyMemory      = 128 << 20
+	maxCompactions = 64
 	// The delay after a failed job doubles from minCompactDelay to maxExpiryWait.
 	minCompactDelay = time.Second
 )
@@ -61,31 +61,22 @@ type compactState struct {
 
 // compactQueue holds the shards that wait for a compactor.
 type compactQueue struct {
-	codec batch.Codec
-	ready chan struct{}
-
-	mu      sync.Mutex
-	waiting []*Tracker
+	codec    batch.Codec
+	jobs     *job.Queue // It repeats nothing, because a round plans the next job.
+	memory   *semaphore.Weighted
+	decoding chan struct{}
 }
 
-func (q *compactQueue) push(t *Tracker) {
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	q.waiting = append(q.waiting, t)
-	job.Notify(q.ready)
+func (q *compactQueue) init() {
+	q.jobs = job.NewQueue(job.QueueOptions{Name: job.Compaction, Workers: maxCompactions, Patience: 6 * time.Hour})
+	q.memory = semaphore.NewWeighted(keyMemory)
+	q.decoding = make(chan struct{}, 2)
 }
 
-func (q *compactQueue) pop() (t *Tracker) {
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	if len(q.waiting) > 0 {
-		t, q.waiting[0], q.waiting = q.waiting[0], nil, q.waiting[1:]
-	}
-	if len(q.waiting) > 0 {
-		job.Notify(q.ready)
-	}
-	return t
-}
+// compactionKey identifies a job in the queue. A shard that wakes again has a new tracker.
+type compactionKey struct{ t *Tracker }
+
+func (k compactionKey) String() string { return "shard " + k.t.shard.ID().String() }
 
 // planCompaction returns the shard's manifest and a job for it, whose plan may not be due yet.
 // The job is nil if nothing is archived, or if compaction has been turned off.
@@ -216,43 +207,31 @@ func (t *Tracker) queueCompaction() bool {
 		return false
 	}
 	t.compact.active = true
-	t.a.compactions.push(t)
+	t.a.compactions.jobs.Add(compactionKey{t}, t.compactWithMemory)
 	return true
 }
 
-// runCompactions starts the jobs of the queued shards in order, as far as there is memory for their keys.
-func (a *Archiver) runCompactions(ctx context.Context) error {
-	memory, decoding := semaphore.NewWeighted(keyMemory), make(chan struct{}, 2)
-	for {
-		select {
-		case <-a.compactions.ready:
-		case <-ctx.Done():
-			return nil
-		}
-		t := a.compactions.pop()
-		if t == nil {
-			continue
-		}
-		t.mu.Lock()
-		keyBytes := t.compact.keyBytes
-		t.mu.Unlock()
-		if memory.Acquire(ctx, int64(keyBytes)) != nil {
-			return nil
-		}
-		a.opts.Group.Go("compactor", func(ctx context.Context) error {
-			defer memory.Release(int64(keyBytes))
-			defer job.Begin(ctx, job.Compaction)()
-			id := t.shard.ID()
-			a.uploaders.add(id, 1) // This comes first, so a purge sees every job that may begin.
-			err := t.runCompaction(ctx, keyBytes, decoding)
-			a.uploaders.add(id, -1)
-			if s := t.snapshot(); s.has(flagEnded) {
-				a.opts.Host.PurgeSoon() // The purge waits until the shard's uploads have ended.
-			}
-			t.compactionEnded(err)
-			return nil
-		})
+// compactWithMemory runs the shard's job as soon as there is memory for its keys.
+func (t *Tracker) compactWithMemory(ctx context.Context) error {
+	a, id := t.a, t.shard.ID()
+	t.mu.Lock()
+	keyBytes := t.compact.keyBytes
+	t.mu.Unlock()
+	if err := a.compactions.memory.Acquire(ctx, int64(keyBytes)); err != nil {
+		return err
 	}
+	defer a.compactions.memory.Release(int64(keyBytes))
+	defer job.Begin(ctx, job.Compaction)()
+	a.uploaders.add(id, 1) // This comes first, so a purge sees every job that may begin.
+	err := t.runCompaction(ctx, keyBytes, a.compactions.decoding)
+	a.uploaders.add(id, -1)
+	if s := t.snapshot(); s.has(flagEnded) {
+		a.opts.Host.PurgeSoon() // The purge waits until the shard's uploads have ended.
+	}
+	if failed := t.compactionEnded(err); failed {
+		return err
+	}
+	return nil
 }
 
 // runCompaction plans again, because the shard may have waited for long, and runs the job.
@@ -289,8 +268,8 @@ func (t *Tracker) runCompaction(ctx context.Context, keyBytes int, decoding chan
 	return nil
 }
 
-// compactionEnded records the outcome of a job, and has a round plan the next one.
-func (t *Tracker) compactionEnded(err error) {
+// compactionEnded records the outcome of a job, and has a round plan the next one. It reports whether err counts as a failure.
+func (t *Tracker) compactionEnded(err error) (failed bool) {
 	a, id := t.a, t.shard.ID()
 	t.mu.Lock()
 	c := t.compactStateLocked()
@@ -302,7 +281,7 @@ func (t *Tracker) compactionEnded(err error) {
 	case errors.Is(err, compaction.ErrRetryWindow):
 		c.window, c.old, c.future = true, 0, futureStamps{} // The observation was made with the shorter lag.
 	default:
-		delay = min(minCompactDelay<<min(c.failures, 12), maxExpiryWait)
+		delay = job.Backoff{First: minCompactDelay, Max: maxExpiryWait}.Delay(c.failures + 1)
 		c.failures, c.retryAt = c.failures+1, a.clock.now()+moment(delay)
 	}
 	if t.markChangedLocked(); delay == 0 {
@@ -314,6 +293,7 @@ func (t *Tracker) compactionEnded(err error) {
 		a.opts.Logger.Warn("compaction failed; the older records stay until it succeeds", "shard", id.String(), "error", err, "again in", delay)
 		t.expireAfter(delay)
 	}
+	return delay > 0
 }
 
 // observing reports whether the shard waits for records with append times in the future to become

@@ -252,28 +252,25 @@ func (g *Gate) recovering(failedAt moment) bool {
 
 // probe finds out on request whether the bucket accepts writes, unless an upload has just shown it.
 func (g *Gate) probe(ctx context.Context) error {
-	for {
-		select {
-		case <-g.probeUp:
-		case <-ctx.Done():
-			return nil
-		}
-		if g.accepting() {
-			job.Sleep(ctx, probeEvery/8)
-			continue
-		}
-		probing, cancel := context.WithTimeout(tiering.Supervised(ctx, new(atomic.Uint64)), probeTimeout)
-		err := g.a.checkClaim(probing)
-		if err == nil {
-			err = g.a.opts.Store.ProbeWrites(probing)
-		}
-		cancel()
-		if err == nil {
-			g.bucketAccepted()
-		} else if !g.accepting() {
-			g.outage.Store(&err)
-			g.wake()
-			job.Sleep(ctx, probeEvery)
-		}
+	if g.accepting() {
+		job.Sleep(ctx, probeEvery/8)
+		return nil
 	}
+	probing, cancel := context.WithTimeout(tiering.Supervised(ctx, new(atomic.Uint64)), probeTimeout)
+	defer cancel()
+	err := g.a.checkClaim(probing)
+	if err == nil {
+		err = g.a.opts.Store.ProbeWrites(probing)
+	}
+	if err == nil {
+		g.bucketAccepted()
+		return nil
+	}
+	if g.accepting() {
+		return nil
+	}
+	g.outage.Store(&err)
+	g.wake()
+	job.Sleep(ctx, probeEvery)
+	return err
 }

@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/varve-io/varve/meta"
-	"github.com/varve-io/varve/services/internal/base/job"
 	"github.com/varve-io/varve/tiering"
 	"github.com/varve-io/varve/tiering/bucket"
 	"github.com/varve-io/varve/tiering/pack"
@@ -256,16 +255,18 @@ func (l *Losses) missingUnder(ctx context.Context, id meta.ShardID, mark tiering
 // recheck forgets a loss once its object is back, or a repair, a trim or a delete on any
 // broker has made it irrelevant.
 func (l *Losses) recheck(ctx context.Context) error {
-	for ; ctx.Err() == nil; job.Sleep(ctx, minRecheck) {
-		for _, known := range l.due(l.a.clock.now()) {
-			id := known.err.shard
-			if lost, err := l.missingObject(ctx, id, known.suspicion); err == nil && lost == nil {
-				l.forget(id)
-				l.reconsider(ctx, id)
-			}
+	var failure error
+	for _, known := range l.due(l.a.clock.now()) {
+		id := known.err.shard
+		lost, err := l.missingObject(ctx, id, known.suspicion)
+		if err != nil {
+			failure = fmt.Errorf("shard %s: %w", id, err)
+		} else if lost == nil {
+			l.forget(id)
+			l.reconsider(ctx, id)
 		}
 	}
-	return nil
+	return failure
 }
 
 // suspect names the manifest that the log relies on, and the record at an offset.

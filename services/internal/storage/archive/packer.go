@@ -194,19 +194,14 @@ func (o *openPack) dueAt(previous moment, more bool) moment {
 
 // run uploads the open pack whenever it is due.
 func (p *packer) run(ctx context.Context) error {
-	timer := time.NewTimer(0)
-	defer timer.Stop()
-	for {
-		select {
-		case <-p.wake:
-		case <-timer.C:
-		case <-ctx.Done():
+	var wait time.Duration
+	return job.Periodic{
+		Name: job.ArchiveSchedule, Wake: p.wake, Next: func() time.Duration { return wait },
+		Pass: func(context.Context) error {
+			wait = p.flushIfDue()
 			return nil
-		}
-		if wait := p.flushIfDue(); wait > 0 {
-			timer.Reset(wait)
-		}
-	}
+		},
+	}.Run(ctx)
 }
 
 // flushIfDue returns how long the open pack still has to wait, or 0 if there is none left.

@@ -243,21 +243,20 @@ func (p *uploadPool) resume(t *uploadTask) {
 
 // watch inspects the running tasks while there are any.
 func (p *uploadPool) watch(ctx context.Context) error {
-	for {
-		select {
-		case <-p.started:
-		case <-ctx.Done():
-			return nil
-		}
-		for more := true; more && ctx.Err() == nil; {
+	return job.Periodic{
+		Name: job.ArchiveSchedule, Delay: job.UntilWoken, Wake: p.started,
+		Pass: func(ctx context.Context) error {
 			job.Sleep(ctx, stallAfter/4)
-			var callbacks []func()
-			callbacks, more = p.inspect(time.Now())
+			callbacks, running := p.inspect(time.Now())
+			if running {
+				job.Notify(p.started)
+			}
 			for _, f := range callbacks {
 				f()
 			}
-		}
-	}
+			return nil
+		},
+	}.Run(ctx)
 }
 
 // inspect takes the slots from tasks that have stalled and reports whether any task runs.

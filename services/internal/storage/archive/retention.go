@@ -3,10 +3,7 @@ package archive
 import (
 	"cmp"
 	"context"
-	"errors"
 	"time"
-
-	"golang.org/x/sync/errgroup"
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
@@ -27,10 +24,6 @@ const (
 	// maxExpiryWait bounds a retention timer, and so the time for which the timers keep a shard
 	// in memory after it has ended.
 	maxExpiryWait = time.Hour
-	// maxWoken is how many hibernating shards one call of [Archiver.WakeExpired] wakes.
-	maxWoken = 100
-	// wakers is how many shards are woken at once.
-	wakers = 32
 	// trimBytes is the space that a trim needs in the log.
 	trimBytes = 64
 	// AtOnce is the time of expiry of a hibernating shard whose retention has changed.
@@ -53,67 +46,6 @@ func (a *Archiver) expireUntil(until moment) {
 	for e, ok := a.timers.takeExpiry(until); ok; e, ok = a.timers.takeExpiry(until) {
 		e.t.expiryFired(e.at)
 	}
-}
-
-// WakeExpired wakes hibernating shards whose oldest records have expired. Every broker does
-// this. The first one leads the shard, and the others find it led. It reports whether it should be
-// called again soon.
-func (a *Archiver) WakeExpired(ctx context.Context) (more bool, _ error) {
-	now, suspended := a.opts.Clock.VerifiedTime()
-	if suspended != nil {
-		return false, nil
-	}
-	due, err := a.opts.Catalog.Expired(ctx, now, maxWoken)
-	var waking errgroup.Group
-	waking.SetLimit(wakers)
-	for _, id := range due {
-		waking.Go(func() error {
-			err := a.lead(ctx, id)
-			if err == nil || ledElsewhere(err) || errors.Is(err, meta.ErrNotFound) || ctx.Err() != nil {
-				return nil
-			}
-			a.opts.Logger.Warn("waking a hibernating shard to apply its retention failed; trying again", "shard", id.String(), "error", err)
-			return err
-		})
-	}
-	return waking.Wait() == nil && len(due) == maxWoken, err
-}
-
-// ApplySettings wakes the hibernating shards of a stream that has a retention or is compacted.
-// A shard that cannot be woken now is left to the housekeeper.
-func (a *Archiver) ApplySettings(ctx context.Context, stream catalog.StreamRow, effective catalog.StreamConfig) {
-	if !RemovesRecords(effective) {
-		return
-	}
-	ctx, cancel := context.WithTimeout(ctx, settingsTimeout) // Waking a shard needs the bucket.
-	defer cancel()
-	if effective.RetentionAge > 0 {
-		a.opts.Clock.NoteAging(stream.Name)
-	}
-	rows, err := a.opts.Catalog.Shards(ctx, stream)
-	waking, unfailed := errgroup.WithContext(ctx)
-	waking.SetLimit(wakers)
-	for _, row := range rows {
-		if row.State == catalog.ShardHibernating && unfailed.Err() == nil {
-			waking.Go(func() error {
-				if err := a.lead(ctx, row.ID); !ledElsewhere(err) {
-					return err
-				}
-				return nil
-			})
-		}
-	}
-	if err = cmp.Or(err, waking.Wait()); err != nil {
-		a.opts.Logger.Warn("waking a hibernating stream failed; its new retention applies later", "stream", stream.Name.String(), "error", err)
-	}
-}
-
-func (a *Archiver) lead(ctx context.Context, id meta.ShardID) error {
-	s, err := a.opts.Host.Open(ctx, id)
-	if err != nil {
-		return err
-	}
-	return s.Tracker().shard.Lead(ctx)
 }
 
 // Expire makes a shard that is led here and has a retention due for a round. It does not call the shard.

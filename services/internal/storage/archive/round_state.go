@@ -17,7 +17,7 @@ import (
 const minRetryDelay, maxRetryDelay = 200 * time.Millisecond, 30 * time.Second
 
 func retryDelay(failures int) time.Duration {
-	return min(minRetryDelay<<min(failures-1, 10), maxRetryDelay)
+	return job.Backoff{First: minRetryDelay, Max: maxRetryDelay}.Delay(failures)
 }
 
 // roundState is kept for a shard while a round is booked, or the last one has failed or found
@@ -113,6 +113,9 @@ func (t *Tracker) endRound(err error, oldest moment) (ended bool) {
 	t.markChangedLocked()
 	_, inPack := errors.AsType[*packError](err)
 	a.packer.release(t, inPack && t.has(flagServing))
+	if !t.has(flagEnded) {
+		a.rounds.Note(a.opts.Group.Context(), err)
+	}
 	switch {
 	case t.has(flagEnded), err == nil && t.has(flagServing):
 		t.round = nil
@@ -143,6 +146,17 @@ func (t *Tracker) endRound(err error, oldest moment) (ended bool) {
 	return t.has(flagEnded)
 }
 
+// unfinishedRounds counts the shards that are in a round, or wait to repeat one that has failed.
+func (a *Archiver) unfinishedRounds() int {
+	unfinished := map[*Tracker]bool{}
+	for _, t := range a.work.all() {
+		if s := t.snapshot(); s.busy() || s.round.failures > 0 {
+			unfinished[t] = true
+		}
+	}
+	return len(unfinished)
+}
+
 // roundOverdue counts a round that hangs as a failure. The round goes on.
 func (t *Tracker) roundOverdue(task *uploadTask, idle time.Duration) {
 	id := t.shard.ID()
@@ -152,6 +166,7 @@ func (t *Tracker) roundOverdue(task *uploadTask, idle time.Duration) {
 	if r == nil || r.task != task {
 		return
 	}
+	t.a.rounds.Note(t.a.opts.Group.Context(), fmt.Errorf("shard %s: an upload has made no progress for %v", id, idle.Round(time.Second)))
 	if task.lane != lanePack { // The packer reports that once for all shards.
 		t.a.metrics.failures.Inc()
 		if r.err == nil {

@@ -35,21 +35,17 @@ const (
 type scheduler struct{ a *Archiver }
 
 func (s scheduler) run(ctx context.Context) error {
-	tick := time.NewTicker(scheduleEvery)
-	defer tick.Stop()
-	for {
-		select {
-		case <-tick.C:
-		case <-s.a.wake:
-		case <-ctx.Done():
+	return job.Periodic{
+		Name: job.ArchiveSchedule, Delay: scheduleEvery, Every: scheduleEvery, Wake: s.a.wake,
+		Pass: func(ctx context.Context) error {
+			began := time.Now()
+			s.pass()
+			if pause := passPause * time.Since(began); pause > time.Millisecond {
+				job.Sleep(ctx, min(pause, maxPassPause))
+			}
 			return nil
-		}
-		began := time.Now()
-		s.pass()
-		if pause := passPause * time.Since(began); pause > time.Millisecond {
-			job.Sleep(ctx, min(pause, maxPassPause))
-		}
-	}
+		},
+	}.Run(ctx)
 }
 
 // pass books a round for each candidate that is due.

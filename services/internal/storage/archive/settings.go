@@ -78,19 +78,13 @@ func (t *Tracker) dequeueStale(now moment) bool {
 
 // refreshSettings reads the settings of the queued shards, in order.
 func (a *Archiver) refreshSettings(ctx context.Context) error {
-	for {
-		select {
-		case <-a.stale.ready:
-		case <-ctx.Done():
-			return nil
-		}
-		for _, t := range a.stale.take() {
-			if ctx.Err() == nil && t.dequeueStale(a.clock.now()) {
-				_, _, _ = a.readStream(ctx, t.shard.ID().Stream) // The previous settings stay in effect.
-				job.Sleep(ctx, settingsPause)
-			}
+	for _, t := range a.stale.take() {
+		if ctx.Err() == nil && t.dequeueStale(a.clock.now()) {
+			_, _, _ = a.readStream(ctx, t.shard.ID().Stream) // The previous settings stay in effect.
+			job.Sleep(ctx, settingsPause)
 		}
 	}
+	return nil
 }
 
 // confirmSettings reports whether the shard's settings are current, so that records may be removed

@@ -3,7 +3,7 @@ package upkeep
 import (
 	"context"
 	"errors"
-	"log/slog"
+	"fmt"
 	"sync/atomic"
 	"time"
 
@@ -50,9 +50,8 @@ type Host interface {
 
 // Checkpointer decides when to write a checkpoint, and reports the synced position.
 type Checkpointer struct {
-	host   Host
-	logger *slog.Logger
-	wake   chan struct{}
+	host Host
+	wake chan struct{}
 
 	logged    atomic.Int64  // bytes of all entries
 	bulk      atomic.Int64  // bytes of large entries
@@ -63,62 +62,80 @@ type Checkpointer struct {
 }
 
 // NewCheckpointer returns a checkpointer that accepts requests before it runs.
-func NewCheckpointer(host Host, logger *slog.Logger) *Checkpointer {
-	return &Checkpointer{host: host, logger: logger, wake: make(chan struct{}, 1)}
+func NewCheckpointer(host Host) *Checkpointer {
+	return &Checkpointer{host: host, wake: make(chan struct{}, 1)}
 }
 
 // Run maintains the log until ctx ends. It fails if another process uses a copy of the directory.
 func (c *Checkpointer) Run(ctx context.Context, log *wal.Log) error {
-	tick := time.NewTicker(tickEvery)
-	defer tick.Stop()
-	var (
-		last     = time.Now()
-		at       = log.Status().End
-		drops    uint64
-		took     time.Duration // of the last checkpoint
-		reported = time.Now()
-	)
-	for {
-		select {
-		case <-tick.C:
-			c.host.Rest()
-			log.Gauge()
-		case <-c.wake:
-		case <-ctx.Done():
-			return nil
-		}
-		st, now := log.Status(), c.drops.Load()
-		written := int64(st.End - at)
-		frees := (now != drops || st.Dead > 0) && st.Used > st.Limit/8 || written > checkpointLeast && st.Pressed // by recycling, or by copying forward
-		wanted := c.requested.Swap(false)
-		// On a full disk, a log that is mostly empty refuses appends until a checkpoint leaves its current
-		// file. The last one may have begun before that file was spent, or before the next one was ready.
-		stuck := st.Pressed && st.Used <= st.Limit/2 && time.Since(last) >= max(tickEvery, 4*took) && c.refused.Swap(false)
-		due := wanted || stuck || written >= max(st.Limit/8, 1<<20) ||
-			frees && time.Since(last) >= max(4*took, c.rest(st)) ||
-			c.pressure.Load() && time.Since(last) >= checkpointQuiet || // even without writes, since it moves short tails out of old files
-			written > checkpointLeast && time.Since(last) >= c.quiet(written)
-		c.host.Tick()
-		if due {
-			began := time.Now()
-			if err := log.Checkpoint(ctx, c.host.Capture); err != nil {
-				if errors.Is(err, meta.ErrPoisoned) || ctx.Err() != nil {
-					return nil // The broker stops when its log has failed.
-				}
-				c.requested.CompareAndSwap(false, wanted)
-				c.logger.Warn("checkpoint failed; trying again", "error", err)
-				job.Sleep(ctx, tickEvery) // Otherwise every refused append would cause an attempt.
-			} else {
-				at, drops, last, took = log.Status().End, now, time.Now(), time.Since(began)
-			}
-		}
-		if time.Since(reported) >= reportEvery {
-			reported = time.Now()
-			if err := c.report(ctx); err != nil {
-				return err
-			}
-		}
+	w := &checkpointWriter{Checkpointer: c, log: log, last: time.Now(), rested: time.Now(), end: int64(log.Status().End)}
+	// Without the pause after a failure, every refused append would cause an attempt.
+	checkpoints := job.Periodic{Name: job.Checkpoint, Pass: w.pass, Delay: tickEvery, Every: tickEvery, Wake: c.wake, Retry: job.Constant(tickEvery)}
+	reports := job.Periodic{Name: job.Checkpoint, Pass: c.report, Delay: reportEvery, Every: reportEvery}
+	return job.RunAll(ctx, checkpoints.Run, reports.Run)
+}
+
+// checkpointWriter is what a running checkpointer knows of its last checkpoint.
+type checkpointWriter struct {
+	*Checkpointer
+	log *wal.Log
+
+	last      time.Time     // When it was finished.
+	took      time.Duration // How long it took.
+	end       int64         // The end of the log then.
+	dropsThen uint64
+	rested    time.Time // When idle shards last released their buffers.
+}
+
+// pass writes a checkpoint if one is due.
+func (w *checkpointWriter) pass(ctx context.Context) error {
+	if time.Since(w.rested) >= tickEvery {
+		w.rested = time.Now()
+		w.host.Rest()
+		w.log.Gauge()
 	}
+	st, drops := w.log.Status(), w.drops.Load()
+	requested := w.requested.Swap(false)
+	due := w.due(st, drops) || requested
+	w.host.Tick()
+	if !due {
+		return nil
+	}
+	began := time.Now()
+	err := w.log.Checkpoint(ctx, w.host.Capture)
+	if errors.Is(err, meta.ErrPoisoned) {
+		return job.End(nil) // The broker stops when its log has failed.
+	}
+	if err != nil {
+		w.requested.CompareAndSwap(false, requested)
+		return fmt.Errorf("writing a checkpoint: %w", err)
+	}
+	w.last = time.Now()
+	w.took = time.Since(began)
+	w.end = int64(w.log.Status().End)
+	w.dropsThen = drops
+	return nil
+}
+
+// due reports whether the state of the log calls for a checkpoint.
+func (w *checkpointWriter) due(st wal.Status, drops uint64) bool {
+	written, age := int64(st.End)-w.end, time.Since(w.last)
+	recycles := (drops != w.dropsThen || st.Dead > 0) && st.Used > st.Limit/8
+	copiesForward := written > checkpointLeast && st.Pressed
+	// On a full disk, a log that is mostly empty refuses appends until a checkpoint leaves its current
+	// file. The last one may have begun before that file was spent, or before the next one was ready.
+	mayBeStuck := st.Pressed && st.Used <= st.Limit/2 && age >= max(tickEvery, 4*w.took)
+	switch {
+	case mayBeStuck && w.refused.Swap(false):
+		return true
+	case written >= max(st.Limit/8, 1<<20):
+		return true
+	case (recycles || copiesForward) && age >= max(4*w.took, w.rest(st)):
+		return true
+	case w.pressure.Load() && age >= checkpointQuiet: // Even without writes, it moves short tails out of old files.
+		return true
+	}
+	return written > checkpointLeast && age >= w.quiet(written)
 }
 
 // quiet returns the time between checkpoints. A checkpoint lists every shard, so a few writes to
@@ -138,17 +155,16 @@ func (c *Checkpointer) rest(st wal.Status) time.Duration {
 	return min(time.Duration(c.host.Shards()/1000)*time.Second, checkpointQuiet)
 }
 
-// report returns an error only if another start of the same directory has registered, in which
-// case this process must stop.
+// report ends its job if another start of the same directory has registered, in which case this process must stop.
 func (c *Checkpointer) report(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, reportEvery)
 	defer cancel()
 	err := c.host.ReportSynced(ctx)
 	if errors.Is(err, meta.ErrStranger) {
-		return err
+		return job.End(err)
 	}
-	if err != nil && ctx.Err() == nil {
-		c.logger.Warn("recording the log's position in the catalog failed; trying again", "error", err)
+	if err != nil {
+		return fmt.Errorf("recording the log's position in the catalog: %w", err)
 	}
 	return nil
 }

@@ -2,7 +2,7 @@ package upkeep
 
 import (
 	"context"
-	"log/slog"
+	"fmt"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -12,7 +12,6 @@ import (
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/services/internal/base/job"
-	"github.com/varve-io/varve/services/internal/run"
 	"github.com/varve-io/varve/tiering"
 	"github.com/varve-io/varve/wal"
 )
@@ -37,8 +36,6 @@ type EraserOptions struct {
 	Log     *wal.Log
 	Catalog *catalog.Catalog
 	Store   *tiering.Store
-	Group   *run.Group
-	Logger  *slog.Logger
 	Metrics prometheus.Registerer
 }
 
@@ -51,11 +48,8 @@ func NewEraser(opts EraserOptions) *Eraser {
 	return e
 }
 
-// Start runs the eraser in its group.
-func (e *Eraser) Start() {
-	e.opts.Group.Go("erase log", e.eraseLog)
-	e.opts.Group.Go("erase cache", e.eraseCache)
-}
+// Run erases until ctx ends.
+func (e *Eraser) Run(ctx context.Context) error { return job.RunAll(ctx, e.eraseLog, e.eraseCache) }
 
 // Request notes that the log files hold the records of a forgotten shard.
 func (e *Eraser) Request() { e.wanted.Add(1) }
@@ -74,24 +68,28 @@ func (e *Eraser) eraseLog(ctx context.Context) error {
 		e.wanted.Add(1)
 	}
 	var erased uint64
-	for job.Sleep(ctx, eraseEvery); ctx.Err() == nil; job.Sleep(ctx, eraseEvery) {
-		wanted := e.wanted.Load()
-		if wanted == erased {
-			continue
-		}
-		erase, whole := e.opts.Log.EraseForgotten, e.whole.Swap(false)
-		if whole {
-			erase = e.opts.Log.Erase
-		}
-		if err := erase(ctx, e.opts.Host.Capture); err != nil {
-			e.whole.CompareAndSwap(false, whole)
-			e.eraseFailed(ctx, "log", err)
-			continue
-		}
-		erased = wanted
-		job.Sleep(ctx, eraseRest)
-	}
-	return nil
+	var next time.Duration
+	return job.Periodic{
+		Name: job.Erasure, Delay: eraseEvery, Next: func() time.Duration { return next },
+		Pass: func(ctx context.Context) error {
+			next = eraseEvery
+			wanted := e.wanted.Load()
+			if wanted == erased {
+				return nil
+			}
+			erase, whole := e.opts.Log.EraseForgotten, e.whole.Swap(false)
+			if whole {
+				erase = e.opts.Log.Erase
+			}
+			if err := erase(ctx, e.opts.Host.Capture); err != nil {
+				e.whole.CompareAndSwap(false, whole)
+				return e.failed(ctx, "log", err)
+			}
+			erased = wanted
+			next += eraseRest
+			return nil
+		},
+	}.Run(ctx)
 }
 
 // eraseCache removes deleted streams from the disk cache. Any broker may have read a
@@ -102,6 +100,8 @@ func (e *Eraser) eraseCache(ctx context.Context) error {
 		changed atomic.Bool // streams were created, changed or deleted since the last listing
 		watch   sync.Once   // only once there is something in the cache
 	)
+	var watching sync.WaitGroup
+	defer watching.Wait()
 	list := func(keep func(meta.StreamName, meta.Incarnation)) error {
 		listing, cancel := context.WithTimeout(ctx, time.Minute)
 		defer cancel()
@@ -110,7 +110,7 @@ func (e *Eraser) eraseCache(ctx context.Context) error {
 			return err
 		}
 		watch.Do(func() {
-			e.opts.Group.Go("streams", func(ctx context.Context) error { return e.watchStreams(ctx, at, &changed) })
+			watching.Go(func() { e.watchStreams(ctx, at, &changed) })
 		})
 		for s, err := range e.opts.Catalog.EachStream(listing, at) {
 			if err != nil {
@@ -120,17 +120,17 @@ func (e *Eraser) eraseCache(ctx context.Context) error {
 		}
 		return nil
 	}
-	for job.Sleep(ctx, 2*eraseEvery); ctx.Err() == nil; job.Sleep(ctx, 2*eraseEvery) {
+	return job.Periodic{Name: job.Erasure, Delay: 2 * eraseEvery, Every: 2 * eraseEvery, Pass: func(ctx context.Context) error {
 		if err := pruner.Prune(changed.Swap(false), list); err != nil {
 			changed.Store(true)
-			e.eraseFailed(ctx, "disk cache", err)
+			return e.failed(ctx, "disk cache", err)
 		}
-	}
-	return nil
+		return nil
+	}}.Run(ctx)
 }
 
 // watchStreams sets a flag whenever the list of streams may have changed after a revision.
-func (e *Eraser) watchStreams(ctx context.Context, seen catalog.Revision, changed *atomic.Bool) error {
+func (e *Eraser) watchStreams(ctx context.Context, seen catalog.Revision, changed *atomic.Bool) {
 	for ; ctx.Err() == nil; job.Sleep(ctx, time.Second) {
 		if at, err := e.opts.Catalog.Changed(ctx, catalog.AreaStreams, seen); err == nil {
 			// Changes during the pause are reported by the next call, all at once.
@@ -140,12 +140,12 @@ func (e *Eraser) watchStreams(ctx context.Context, seen catalog.Revision, change
 		}
 		changed.Store(true)
 	}
-	return nil
 }
 
-func (e *Eraser) eraseFailed(ctx context.Context, where string, err error) {
-	if ctx.Err() == nil && !e.opts.Host.Stopping() {
-		e.failures.Inc()
-		e.opts.Logger.Warn("erasing deleted records failed; trying again", "from", where, "error", err)
+func (e *Eraser) failed(ctx context.Context, where string, err error) error {
+	if ctx.Err() != nil || e.opts.Host.Stopping() {
+		return job.ErrAgain
 	}
+	e.failures.Inc()
+	return fmt.Errorf("erasing deleted records from the %s: %w", where, err)
 }

@@ -2,7 +2,8 @@ package upkeep
 
 import (
 	"context"
-	"log/slog"
+	"fmt"
+	"math"
 	"time"
 
 	"github.com/varve-io/varve/services/internal/base/job"
@@ -12,8 +13,8 @@ import (
 // tidyEvery is how often the bucket is searched for incomplete uploads of a killed process.
 const tidyEvery = 24 * time.Hour
 
-// Housekeeper removes deleted snapshots, wakes hibernating shards whose records have expired,
-// and aborts incomplete uploads. Work that fails is found again in the next round.
+// Housekeeper removes deleted snapshots and aborts incomplete uploads.
+// Work that fails is found again in the next round.
 type Housekeeper struct {
 	opts HousekeeperOptions
 	wake chan struct{}
@@ -23,9 +24,7 @@ type Housekeeper struct {
 type HousekeeperOptions struct {
 	Interval       time.Duration
 	CleanSnapshots func(context.Context) error
-	WakeExpired    func(context.Context) error
 	Store          *tiering.Store
-	Logger         *slog.Logger
 }
 
 // NewHousekeeper returns a housekeeper that is not running yet.
@@ -36,32 +35,26 @@ func NewHousekeeper(opts HousekeeperOptions) *Housekeeper {
 // Wake starts a round now.
 func (h *Housekeeper) Wake() { job.Notify(h.wake) }
 
-// Run does a round at once and then at every interval, until ctx ends.
+// Run works until ctx ends. It begins at once, because the last stop may have interrupted the removal of a snapshot.
 func (h *Housekeeper) Run(ctx context.Context) error {
-	tick := time.NewTicker(h.opts.Interval)
-	defer tick.Stop()
-	var tidied time.Time
-	h.Wake() // The last stop may have interrupted the removal of a snapshot.
-	for {
-		select {
-		case <-tick.C:
-		case <-h.wake:
-		case <-ctx.Done():
-			return nil
-		}
-		end := job.Begin(ctx, job.Housekeeping)
-		if err := h.opts.CleanSnapshots(ctx); err != nil && ctx.Err() == nil {
-			h.opts.Logger.Warn("removing deleted snapshots failed; trying again", "error", err)
-		}
-		if err := h.opts.WakeExpired(ctx); err != nil && ctx.Err() == nil {
-			h.opts.Logger.Warn("looking for hibernating shards with expired records failed; trying again", "error", err)
-		}
-		if time.Since(tidied) >= tidyEvery {
-			tidied = time.Now()
-			if _, err := h.opts.Store.Tidy(ctx); err != nil && ctx.Err() == nil {
-				h.opts.Logger.Warn("aborting incomplete uploads failed; trying again tomorrow", "error", err)
-			}
-		}
-		end()
+	snapshots := job.Periodic{Name: job.Housekeeping, Pass: h.cleanSnapshots, Every: h.opts.Interval, Wake: h.wake, Patience: time.Hour}
+	// A bucket may not allow this, and then only keeps some garbage. That is no reason for an alert.
+	uploads := job.Periodic{Name: job.Housekeeping, Pass: h.abortUploads, Every: tidyEvery, Patience: math.MaxInt64}
+	return job.RunAll(ctx, snapshots.Run, uploads.Run)
+}
+
+func (h *Housekeeper) cleanSnapshots(ctx context.Context) error {
+	defer job.Begin(ctx, job.Housekeeping)()
+	if err := h.opts.CleanSnapshots(ctx); err != nil {
+		return fmt.Errorf("removing deleted snapshots: %w", err)
 	}
+	return nil
+}
+
+func (h *Housekeeper) abortUploads(ctx context.Context) error {
+	defer job.Begin(ctx, job.Housekeeping)()
+	if _, err := h.opts.Store.Tidy(ctx); err != nil {
+		return fmt.Errorf("aborting incomplete uploads: %w", err)
+	}
+	return nil
 }

@@ -1,0 +1,133 @@
+package broker
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/services/internal/base/job"
+	"github.com/varve-io/varve/services/internal/storage/archive"
+)
+
+// This file wakes the hibernating shards whose records have expired, or whose retention has changed.
+
+const (
+	// expiredPage is how many such shards are read from the catalog at a time.
+	expiredPage = 100
+	// wakeAgain is the time between two passes while many shards are due.
+	wakeAgain = 5 * time.Second
+	// Of the shards that a new retention concerns, this many are due at once, and then one after each
+	// dueSpacing. That leaves turns for the shards of other namespaces.
+	dueAtOnce, dueSpacing = 100, 100 * time.Millisecond
+	// applyTimeout bounds the read of a stream's shards, for which a client waits.
+	applyTimeout = 5 * time.Second
+)
+
+// runRetention looks for such shards until ctx ends. Every broker does this. The first one leads a shard, and the
+// others find it led.
+func (b *Broker) runRetention(ctx context.Context) error {
+	due := 0
+	return job.Periodic{
+		Name: job.Retention, Wake: b.retentionDue, Patience: 2 * time.Hour,
+		Pass: func(ctx context.Context) error {
+			defer job.Begin(ctx, job.Housekeeping)()
+			changes := b.opts.Catalog.ApplyRetentions(ctx, b.expireHibernating)
+			var err error
+			due, err = b.wakeExpired(ctx)
+			return errors.Join(changes, err)
+		},
+		Next: func() time.Duration {
+			if due >= dueAtOnce/2 { // More are about to be due, if a retention has changed.
+				return min(wakeAgain, b.opts.Purge)
+			}
+			return b.opts.Purge
+		},
+	}.Run(ctx)
+}
+
+// wakeExpired queues the shards that are due, and returns their number.
+func (b *Broker) wakeExpired(ctx context.Context) (due int, _ error) {
+	for after := ""; ; {
+		now, suspended := b.expiryClock.VerifiedTime()
+		if suspended != nil {
+			return due, nil
+		}
+		shards, next, err := b.opts.Catalog.ExpiredAfter(ctx, now, after, expiredPage)
+		if err != nil {
+			return due, fmt.Errorf("looking for hibernating shards with expired records: %w", err)
+		}
+		for _, id := range shards {
+			if err := b.wakes.Offer(ctx, wakeKey{id, forRetention}, b.retentionWake(id)); err != nil {
+				return due, err
+			}
+		}
+		due += len(shards)
+		if next == "" {
+			return due, nil
+		}
+		after = next
+	}
+}
+
+func (b *Broker) retentionWake(id meta.ShardID) job.Task {
+	return func(ctx context.Context) error { return b.wake(ctx, id) }
+}
+
+// ApplyRetention wakes the hibernating shards of a stream that has a retention or is compacted. It does not wait for them.
+func (b *Broker) ApplyRetention(ctx context.Context, st Stream) {
+	if !archive.RemovesRecords(st.Effective) {
+		return
+	}
+	if st.Effective.RetentionAge > 0 {
+		b.wallClock.NoteAging(st.Name)
+	}
+	ctx, cancel := context.WithTimeout(ctx, applyTimeout)
+	defer cancel()
+	rows, err := b.opts.Catalog.Shards(ctx, st.StreamRow)
+	if err != nil {
+		b.opts.Logger.Warn("waking a hibernating stream failed; its new retention applies later", "stream", st.Name.String(), "error", err)
+		return
+	}
+	for _, row := range rows {
+		if row.State == catalog.ShardHibernating {
+			b.wakes.Add(wakeKey{row.ID, forRetention}, b.retentionWake(row.ID))
+		}
+	}
+}
+
+// RetentionChanged makes the hibernating shards of a namespace apply its new retention soon.
+func (b *Broker) RetentionChanged(namespace string) {
+	if b.opts.Catalog.Enabled(catalog.FeatureStreamOptions) {
+		job.Notify(b.retentionDue)
+		return
+	}
+	b.opts.Group.Go("retention", func(ctx context.Context) error { // The catalog has no note of the change.
+		if err := b.expireHibernating(ctx, meta.StreamName{Namespace: namespace}); err != nil && ctx.Err() == nil {
+			b.opts.Logger.Warn("hibernating shards apply the new retention only when they are next used", "namespace", namespace, "error", err)
+		}
+		job.Notify(b.retentionDue)
+		return nil
+	})
+}
+
+// expireHibernating makes the hibernating shards of a stream or a namespace due for their retention.
+func (b *Broker) expireHibernating(ctx context.Context, scope meta.StreamName) error {
+	shards, began := 0, b.opts.Now()
+	return b.streams.Each(ctx, scope, func(st *Stream) error {
+		if !archive.RemovesRecords(st.Effective) || scope.Name == "" && st.Config.Compact { // Such a stream inherits none.
+			return nil
+		}
+		rows, err := b.opts.Catalog.Shards(ctx, st.StreamRow)
+		for i := 0; i < len(rows) && err == nil; i++ {
+			at := archive.AtOnce
+			if shards++; shards > dueAtOnce {
+				at = meta.MicrosOf(began.Add(time.Duration(shards-dueAtOnce) * dueSpacing))
+			}
+			err = b.opts.Catalog.ExpireAt(ctx, rows[i], at)
+		}
+		return err
+	})
+}
