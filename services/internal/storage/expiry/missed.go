@@ -2,10 +2,13 @@ package expiry
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"maps"
 	"slices"
 	"sync"
 
+	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/services/internal/base/job"
 )
@@ -45,22 +48,29 @@ func (m *missedUses) all() []*catalog.StreamRow {
 	return slices.Collect(maps.Values(m.rows))
 }
 
-// recordMissed repeats the renewals that have failed, until ctx ends. The stream may not be used again.
-func (s *Service) recordMissed(ctx context.Context) {
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-s.missed.added:
+func (m *missedUses) len() int {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return len(m.rows)
+}
+
+// recordMissed repeats the renewals that have failed, because the streams may not be used again. A failure leaves the
+// stream in the set, and asks for another pass.
+func (s *Service) recordMissed(ctx context.Context) (failure error) {
+	job.Sleep(ctx, catalogPause)
+	for _, row := range s.missed.all() {
+		limited, cancel := context.WithTimeout(ctx, catalogTimeout)
+		err := s.settle(limited, row, true, false)
+		cancel()
+		if ctx.Err() == nil && !s.missed.has(keyOf(row)) {
+			continue
 		}
-		job.Sleep(ctx, catalogPause)
-		for _, row := range s.missed.all() {
-			limited, cancel := context.WithTimeout(ctx, catalogTimeout)
-			_ = s.settle(limited, row, true, false) // A failure leaves the stream in the set, and asks for another round.
-			cancel()
-			if ctx.Err() != nil || s.missed.has(keyOf(row)) {
-				break
-			}
+		if err != nil {
+			failure = fmt.Errorf("renewing the TTL of stream %s: %w", row.Name, err)
+		}
+		if !errors.Is(err, meta.ErrCorrupt) { // Any other failure would be that of all streams.
+			break
 		}
 	}
+	return failure
 }

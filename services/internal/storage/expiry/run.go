@@ -29,26 +29,22 @@ const (
 	deleteTimeout = 30 * time.Second
 )
 
-// Run deletes expired streams until ctx ends.
+// Run deletes expired streams, and records the uses that the catalog has missed, until ctx ends.
 func (s *Service) Run(ctx context.Context) error {
-	var wg sync.WaitGroup
-	defer wg.Wait()
-	wg.Go(func() { s.recordMissed(ctx) })
-	for ctx.Err() == nil {
-		wait, revision, err := s.round(ctx)
-		if err == nil {
-			err = s.await(ctx, revision, wait)
-		}
-		for err != nil && ctx.Err() == nil {
-			// The broker's registration reports a catalog that cannot be reached.
-			s.opts.Logger.Debug("looking for expired streams failed; trying again", "error", err)
-			job.Sleep(ctx, recoveryPause)
-			_, _, err = s.page(ctx, catalog.Deadline{})
-		}
-		job.Sleep(ctx, minPause)
-		s.known.Prune()
+	var wait time.Duration
+	var read catalog.Revision
+	rounds := job.Periodic{
+		Name: job.Expiry, Spacing: minPause, Retry: job.Constant(recoveryPause), Patience: time.Hour,
+		Pass: func(ctx context.Context) (err error) {
+			s.known.Prune()
+			wait, read, err = s.round(ctx)
+			return err
+		},
+		Next:  func() time.Duration { return wait },
+		Await: func(ctx context.Context) error { return s.opts.Catalog.AwaitDeadlines(ctx, read) },
 	}
-	return nil
+	renewals := job.Periodic{Name: job.Expiry, Pass: s.recordMissed, Delay: job.UntilWoken, Wake: s.missed.added, Backlog: s.missed.len}
+	return job.RunAll(ctx, rounds.Run, renewals.Run)
 }
 
 func (s *Service) page(ctx context.Context, after catalog.Deadline) ([]catalog.Deadline, catalog.Revision, error) {
@@ -61,19 +57,6 @@ func (s *Service) page(ctx context.Context, after catalog.Deadline) ([]catalog.D
 	page, revision, err := s.opts.Catalog.Deadlines(ctx, after, size)
 	s.hold.noteCatalog(err == nil || errors.Is(err, meta.ErrCorrupt))
 	return page, revision, err
-}
-
-// await waits for a change of any deadline, but no longer than limit unless that is 0.
-func (s *Service) await(ctx context.Context, after catalog.Revision, limit time.Duration) error {
-	if limit > 0 {
-		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, limit)
-		defer cancel()
-	}
-	if err := s.opts.Catalog.AwaitDeadlines(ctx, after); ctx.Err() == nil {
-		return err
-	}
-	return nil
 }
 
 // round settles every deadline that is due. It returns how long to wait for the next one, which

@@ -2,8 +2,8 @@ package gc
 
 import (
 	"context"
+	"errors"
 	"log/slog"
-	"sync"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -74,6 +74,8 @@ const (
 	bucketTimeout = time.Minute
 	// stepTimeout bounds a step that makes only a few requests.
 	stepTimeout = 15 * time.Second
+	// patience is how long a pass may take, or fail, before its job counts as stalled.
+	patience = 6 * time.Hour
 )
 
 // Collector is the garbage collection of one broker. It is safe for concurrent use.
@@ -104,34 +106,50 @@ func New(opts Options) *Collector {
 
 // Run collects garbage until ctx ends. Work that fails is tried again, so it returns nil.
 func (c *Collector) Run(ctx context.Context) error {
-	var loops sync.WaitGroup
-	defer loops.Wait()
-	loops.Go(func() { c.purger.run(ctx) })
-	loops.Go(func() { c.purger.runChecks(ctx) })
-	loops.Go(func() { c.runScans(ctx) })
+	// A slow scan does not delay deletes.
+	scans := job.Periodic{
+		Name: job.Collector, Pass: c.scanDue, Delay: job.UntilWoken, Wake: c.scanUp, Patience: patience, Quiet: true,
+		Backlog: func() int {
+			_, scans := c.queue.size()
+			return scans
+		},
+	}
+	return job.RunAll(ctx, c.runRounds, scans.Run, c.purger.run, c.purger.runChecks)
+}
+
+// runRounds begins a round at every interval. It deletes in each round, and whenever a scan has ended.
+func (c *Collector) runRounds(ctx context.Context) error {
 	// A new cluster finishes its first audit here, while it has no shard to list.
-	c.report.failed(ctx, opAudit, c.beginFirstAudit(ctx))
-	tick := time.NewTicker(c.opts.Interval)
-	defer tick.Stop()
-	for first := true; ; {
-		select {
-		case <-tick.C:
-			if first { // What the last process had queued for these shards is lost.
-				for _, id := range c.opts.Host.Dormant() {
-					c.Scan(id)
-				}
+	_ = c.report.failed(ctx, opAudit, c.beginFirstAudit(ctx))
+	next, first := time.Now().Add(c.opts.Interval), true
+	return job.Periodic{
+		Name: job.Collector, Delay: c.opts.Interval, Wake: c.deleteUp, Patience: patience, Quiet: true,
+		Next: func() time.Duration { return max(time.Until(next), 1) },
+		Pass: func(ctx context.Context) error {
+			var notes error
+			if !time.Now().Before(next) {
+				next = time.Now().Add(c.opts.Interval)
+				notes = c.beginRound(ctx, first)
 				first = false
 			}
-			c.noticeGivenUp()
-			c.report.failed(ctx, opNotes, c.readNotes(ctx))
-			job.Notify(c.scanUp)
-		case <-c.deleteUp:
-		case <-ctx.Done():
-			return nil
+			deletes := c.report.failed(ctx, opDelete, c.deleteDue(ctx))
+			c.clearNotes(ctx)
+			return errors.Join(notes, deletes)
+		},
+	}.Run(ctx)
+}
+
+// beginRound finds the shards that need a scan.
+func (c *Collector) beginRound(ctx context.Context, first bool) error {
+	if first { // What the last process had queued for these shards is lost.
+		for _, id := range c.opts.Host.Dormant() {
+			c.Scan(id)
 		}
-		c.report.failed(ctx, opDelete, c.deleteDue(ctx))
-		c.clearNotes(ctx)
 	}
+	c.noticeGivenUp()
+	err := c.report.failed(ctx, opNotes, c.readNotes(ctx))
+	job.Notify(c.scanUp)
+	return err
 }
 
 // Collect scans one shard now and deletes all garbage that is due.

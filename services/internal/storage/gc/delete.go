@@ -50,7 +50,7 @@ func (c *Collector) deleteDue(ctx context.Context) error {
 		if !more || deleted == 0 {
 			return err
 		}
-		c.report.failed(ctx, opDelete, err)
+		_ = c.report.failed(ctx, opDelete, err)
 	}
 }
 

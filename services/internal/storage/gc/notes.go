@@ -24,7 +24,7 @@ func (c *Collector) readNotes(ctx context.Context) error {
 		return err
 	}
 	if len(notes) < auditStep {
-		c.report.failed(ctx, opAudit, c.audit(ctx))
+		_ = c.report.failed(ctx, opAudit, c.audit(ctx))
 	}
 	if len(notes) == 0 {
 		return nil
@@ -47,7 +47,7 @@ func (c *Collector) clearNotes(ctx context.Context) {
 	forEach(ctx, parallel, c.queue.finish(), func(n catalog.GarbageNote) {
 		clearing, cancel := context.WithTimeout(ctx, stepTimeout)
 		defer cancel()
-		c.report.failed(ctx, opNotes, c.opts.Catalog.ClearGarbage(clearing, n.Shard, n.Revision))
+		_ = c.report.failed(ctx, opNotes, c.opts.Catalog.ClearGarbage(clearing, n.Shard, n.Revision))
 	})
 }
 

@@ -47,7 +47,9 @@ func newPurger(opts Options, report *reporter) *purger {
 func (p *purger) busy() bool { return p.plan.deleting() }
 
 // run starts the steps that the plan allows, and keeps the plan up to date, until ctx ends.
-func (p *purger) run(ctx context.Context) {
+func (p *purger) run(ctx context.Context) error {
+	progress := job.Track(ctx, job.Purge, patience, func() int { return p.plan.summary(time.Now()).open })
+	defer progress.Close()
 	var workers sync.WaitGroup
 	defer workers.Wait()
 	results := make(chan []stepResult)
@@ -80,12 +82,17 @@ func (p *purger) run(ctx context.Context) {
 			refreshIn(0)
 		case some := <-results:
 			for _, r := range some {
+				if errors.Is(r.err, ErrWait) {
+					progress.Note(ctx, job.ErrAgain)
+				} else {
+					progress.Note(ctx, r.err)
+				}
 				if pause := p.plan.done(r, time.Now()); pause > 0 {
 					refreshIn(pause)
 				}
 			}
 		case <-ctx.Done():
-			return
+			return nil
 		}
 		for steps := p.nextBatch(); len(steps) > 0; steps = p.nextBatch() {
 			if len(steps) >= tombstone.MinBatch {
@@ -113,7 +120,7 @@ func (p *purger) refresh(ctx context.Context, watchFrom chan catalog.Revision) t
 	}
 	taking := errors.Is(err, ErrWait)
 	if err != nil && !taking {
-		p.report.failed(ctx, opPurge, err)
+		_ = p.report.failed(ctx, opPurge, err)
 		return min(p.opts.Interval, pollEvery)
 	}
 	p.plan.update(rows, brokers, keeping, taking, time.Now())
@@ -159,12 +166,8 @@ func (p *purger) watch(ctx context.Context, from chan catalog.Revision) {
 		case <-ctx.Done():
 			return
 		}
-		select {
-		case <-time.After(time.Second):
-			job.Notify(p.wake)
-		case <-ctx.Done():
-			return
-		}
+		job.Sleep(ctx, time.Second)
+		job.Notify(p.wake)
 	}
 }
 
@@ -180,7 +183,7 @@ func (p *purger) take(ctx context.Context, s step) stepResult {
 		r.keptBy, r.err = p.purge(ctx, s.row, s.batched)
 	}
 	if r.err != nil {
-		p.report.failed(ctx, op, fmt.Errorf("stream %s, incarnation %d: %w", s.row.Stream, s.row.Incarnation, r.err))
+		_ = p.report.failed(ctx, op, fmt.Errorf("stream %s, incarnation %d: %w", s.row.Stream, s.row.Incarnation, r.err))
 	}
 	return r
 }

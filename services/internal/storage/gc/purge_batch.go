@@ -53,11 +53,11 @@ func (p *purger) takeBatch(ctx context.Context, steps []step) []stepResult {
 	var finished map[purgeID]bool
 	err := tombstone.Secure(writing, p.opts.Catalog, p.opts.Store, tombstonesOf(rows), true)
 	if err != nil {
-		p.report.failed(ctx, opTombstone, fmt.Errorf("stream %s and %d others: %w", rows[0].Stream, len(rows)-1, err))
+		_ = p.report.failed(ctx, opTombstone, fmt.Errorf("stream %s and %d others: %w", rows[0].Stream, len(rows)-1, err))
 	} else {
 		var failure error // Each purge then continues alone.
 		finished, failure = p.finishEmpty(ctx, rows)
-		p.report.failed(ctx, opPurge, failure)
+		_ = p.report.failed(ctx, opPurge, failure)
 	}
 	results := make([]stepResult, len(steps))
 	for i, s := range steps {

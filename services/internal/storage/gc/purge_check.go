@@ -34,16 +34,9 @@ func (s *checkSchedule) advance(interval, grace time.Duration) (due, last bool) 
 func (s *checkSchedule) passed() { s.next = 4 * s.age }
 
 // runChecks checks this broker's share of the finished purges in each round, until ctx ends.
-func (p *purger) runChecks(ctx context.Context) {
-	tick := time.NewTicker(p.opts.Interval)
-	defer tick.Stop()
+func (p *purger) runChecks(ctx context.Context) error {
 	var schedules []checkSchedule // Oldest first.
-	for {
-		select {
-		case <-tick.C:
-		case <-ctx.Done():
-			return
-		}
+	pass := func(ctx context.Context) error {
 		reading, cancel := context.WithTimeout(ctx, stepTimeout)
 		at, err := p.opts.Catalog.Revision(reading)
 		cancel()
@@ -52,8 +45,9 @@ func (p *purger) runChecks(ctx context.Context) {
 			schedules, err = p.checkRound(ctx, schedules)
 			schedules = append(schedules, checkSchedule{revision: at})
 		}
-		p.report.failed(ctx, opPurge, err)
+		return p.report.failed(ctx, opPurge, err)
 	}
+	return job.Periodic{Name: job.Collector, Pass: pass, Delay: p.opts.Interval, Every: p.opts.Interval, Patience: patience, Quiet: true}.Run(ctx)
 }
 
 // checkRound makes the checks that are due, and returns the schedules that are still needed.

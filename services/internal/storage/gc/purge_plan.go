@@ -9,6 +9,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/services/internal/base/job"
 )
 
 // A failed step of a purge is tried again after a pause that doubles from firstPause to lastPause.
@@ -194,7 +195,7 @@ func (p *purgePlan) done(r stepResult, now time.Time) (pause time.Duration) {
 	case errors.Is(r.err, ErrWait):
 		return firstPause
 	case r.err != nil:
-		pause = min(firstPause<<min(u.failures, 10), lastPause)
+		pause = job.Backoff{First: firstPause, Max: lastPause}.Delay(u.failures + 1)
 		u.failures, u.retryAt = u.failures+1, now.Add(pause)
 		return pause
 	case r.state == needsTombstone && !r.finished || r.row.Revision != u.row.Revision:

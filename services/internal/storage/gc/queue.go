@@ -8,6 +8,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/services/internal/base/job"
 	"github.com/varve-io/varve/tiering"
 )
 
@@ -318,8 +319,9 @@ func (q *queue) scanFailed(r scanRequest, now time.Time, interval time.Duration)
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if w := q.shards[r.shard]; w != nil && w.scan.seq == r.seq {
-		w.scan.due = now.Add(interval<<min(w.scan.failures, 3) - interval/2)
 		w.scan.failures++
+		delay := job.Backoff{First: interval, Max: 8 * interval}.Delay(int(w.scan.failures))
+		w.scan.due = now.Add(delay - interval/2)
 	}
 }
 

@@ -55,10 +55,10 @@ func newReporter(o Options) *reporter {
 	return r
 }
 
-// failed reports the result of a step. It ignores nil, [ErrWait] and errors caused by a shutdown.
-func (r *reporter) failed(ctx context.Context, op string, err error) {
+// failed reports the result of a step, and returns it. It returns nil for [ErrWait] and for errors caused by a shutdown.
+func (r *reporter) failed(ctx context.Context, op string, err error) error {
 	if err == nil || errors.Is(err, ErrWait) || errors.Is(ctx.Err(), context.Canceled) {
-		return
+		return nil
 	}
 	r.failures.WithLabelValues(op).Inc()
 	r.mu.Lock()
@@ -71,6 +71,7 @@ func (r *reporter) failed(ctx context.Context, op string, err error) {
 	if !quiet {
 		r.logger.Warn("garbage collection failed and is tried again; varve_gc_failures_total counts further failures", "operation", op, "error", err)
 	}
+	return err
 }
 
 // batchSize logs, once, that the store is too slow for full batches of deletes.

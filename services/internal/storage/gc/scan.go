@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/varve-io/varve/meta"
@@ -50,32 +51,35 @@ func roleFor(row catalog.ShardRow, self meta.BrokerID, held, serving bool) role 
 	return roleNone
 }
 
-// runScans does the scans that are due in each round. A slow scan does not delay deletes.
-func (c *Collector) runScans(ctx context.Context) {
-	for {
-		select {
-		case <-c.scanUp:
-		case <-ctx.Done():
-			return
+// scanDue does the scans that are due. It fails only if none of them succeeds.
+func (c *Collector) scanDue(ctx context.Context) error {
+	var succeeded atomic.Bool
+	var failure atomic.Pointer[error]
+	due := c.queue.dueScans(time.Now())
+	listed := c.listTogether(ctx, due)
+	for some := range slices.Chunk(due, scanGroup) {
+		keep, err := readHolds(ctx, c.opts.Catalog)
+		if err != nil {
+			return c.report.failed(ctx, opScan, err)
 		}
-		due := c.queue.dueScans(time.Now())
-		listed := c.listTogether(ctx, due)
-		for some := range slices.Chunk(due, scanGroup) {
-			keep, err := readHolds(ctx, c.opts.Catalog)
-			if err != nil {
-				c.report.failed(ctx, opScan, err)
-				break
+		keep.listed = listed
+		forEach(ctx, parallel, some, func(r scanRequest) {
+			err := c.scan(ctx, r, keep)
+			if err == nil {
+				succeeded.Store(true)
+				return
 			}
-			keep.listed = listed
-			forEach(ctx, parallel, some, func(r scanRequest) {
-				if err := c.scan(ctx, r, keep); err != nil {
-					c.queue.scanFailed(r, time.Now(), c.opts.Interval)
-					c.report.failed(ctx, opScan, fmt.Errorf("shard %s: %w", r.shard, err))
-				}
-			})
-			job.Notify(c.deleteUp)
-		}
+			c.queue.scanFailed(r, time.Now(), c.opts.Interval)
+			if err := c.report.failed(ctx, opScan, fmt.Errorf("shard %s: %w", r.shard, err)); err != nil {
+				failure.Store(&err)
+			}
+		})
+		job.Notify(c.deleteUp)
 	}
+	if err := failure.Load(); err != nil && !succeeded.Load() {
+		return *err
+	}
+	return nil
 }
 
 // listTogether finds out with one listing which of the shards have objects of their own, so that
@@ -91,7 +95,7 @@ func (c *Collector) listTogether(ctx context.Context, due []scanRequest) map[met
 	listing, cancel := context.WithTimeout(ctx, pageTimeout)
 	defer cancel()
 	listed, err := c.opts.Store.WithObjects(listing, shards, len(due)*keysPerScan)
-	c.report.failed(ctx, opScan, err)
+	_ = c.report.failed(ctx, opScan, err)
 	return listed
 }
 

@@ -44,22 +44,24 @@ func (b *backlog) uploaded() uint64 {
 
 // run counts when it is woken. While there is a backlog it also counts by the clock, because the
 // uploads may have stopped.
-func (b *backlog) run(ctx context.Context) {
-	for {
-		var again <-chan time.Time
-		if b.waiting.Load() >= backlogRound {
-			again = time.After(b.opts.Interval / pollsPerRound)
-		}
-		select {
-		case <-b.wake:
-		case <-again:
-		case <-ctx.Done():
-			return
-		}
-		if err := b.count(ctx); err != nil && ctx.Err() == nil {
-			b.report.failed(opBacklog, err)
-		}
-	}
+func (b *backlog) run(ctx context.Context) error {
+	return job.Periodic{
+		Name: job.Compactor, Delay: job.UntilWoken, Wake: b.wake, Quiet: true,
+		Backlog: func() int { return int(b.waiting.Load()) },
+		Next: func() time.Duration {
+			if b.waiting.Load() >= backlogRound {
+				return b.opts.Interval / pollsPerRound
+			}
+			return 0
+		},
+		Pass: func(ctx context.Context) error {
+			err := b.count(ctx)
+			if err != nil && ctx.Err() == nil {
+				b.report.failed(opBacklog, err)
+			}
+			return err
+		},
+	}.Run(ctx)
 }
 
 func (b *backlog) count(ctx context.Context) error {

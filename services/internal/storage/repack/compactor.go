@@ -5,7 +5,6 @@ import (
 	"errors"
 	"hash/maphash"
 	"log/slog"
-	"sync"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -97,35 +96,39 @@ func New(opts Options) *Compactor {
 
 // Run takes part in the compaction until ctx ends. Work that fails is tried again, so it returns nil.
 func (c *Compactor) Run(ctx context.Context) error {
-	var loops sync.WaitGroup
-	defer loops.Wait()
-	loops.Go(func() { c.backlog.run(ctx) })
-	loops.Go(func() { c.watch(ctx) })
 	s := schedule{interval: c.opts.Interval}
 	if !c.hadPacks { // Otherwise the last process may have left a purge, so a round is due at once.
 		s.succeeded(time.Now())
 	}
-	timer := time.NewTimer(0)
-	defer timer.Stop()
-	for {
-		select {
-		case <-timer.C:
-		case <-c.look:
-		case <-c.wanted:
-			s.request()
-		case <-ctx.Done():
+	var next time.Time
+	steps := job.Periodic{
+		Name: job.Compactor, Patience: 2 * roundTimeout, Quiet: true,
+		Pass: func(ctx context.Context) (err error) {
+			next, err = c.step(ctx, &s)
+			return err
+		},
+		Next: func() time.Duration {
+			poll := c.opts.Interval / pollsPerRound
+			if next.IsZero() {
+				return poll
+			}
+			return max(min(poll, time.Until(next)), 1)
+		},
+		Await: func(ctx context.Context) error {
+			select {
+			case <-c.look:
+			case <-c.wanted:
+				s.request()
+			case <-ctx.Done():
+			}
 			return nil
-		}
-		wait := c.opts.Interval / pollsPerRound
-		if next := c.step(ctx, &s); !next.IsZero() {
-			wait = min(wait, time.Until(next))
-		}
-		timer.Reset(wait)
+		},
 	}
+	return job.RunAll(ctx, steps.Run, c.backlog.run, c.watch)
 }
 
 // step does what is due, and returns when more will be. That is zero if it is not known.
-func (c *Compactor) step(ctx context.Context, s *schedule) time.Time {
+func (c *Compactor) step(ctx context.Context, s *schedule) (time.Time, error) {
 	defer job.Begin(ctx, job.Compactor)()
 	asking, cancel := context.WithTimeout(ctx, catalogTimeout)
 	root, err := c.catalogRoot(asking)
@@ -139,17 +142,23 @@ func (c *Compactor) step(ctx context.Context, s *schedule) time.Time {
 	cancel()
 	switch {
 	case err != nil:
-		return time.Now().Add(firstPause) // The broker reports an unreachable catalog elsewhere.
+		return time.Now().Add(firstPause), err // The broker reports an unreachable catalog elsewhere.
 	case root.IsZero():
 		s.succeeded(time.Now()) // The first packs can wait for an interval.
-		return time.Time{}
+		return time.Time{}, nil
 	case !elected:
 		*s = schedule{interval: s.interval} // A successor begins at once.
 		c.resign(ctx)
-		return time.Time{}
+		return time.Time{}, nil
+	}
+	var result error
+	if s.failed {
+		result = job.ErrAgain // A step between two failed rounds is no success.
 	}
 	if !time.Now().Before(s.due()) {
 		again, behind, err := c.runRound(ctx, false)
+		result = err
+		s.failed = err != nil
 		if err != nil || again {
 			s.retry(time.Now())
 		} else {
@@ -163,7 +172,7 @@ func (c *Compactor) step(ctx context.Context, s *schedule) time.Time {
 	if due := c.reclaim(ctx); !due.IsZero() && due.Before(next) {
 		next = due
 	}
-	return next
+	return next, result
 }
 
 // catalogRoot returns the catalog's root. A leader publishes the first root without the catalog, so
@@ -180,7 +189,7 @@ func (c *Compactor) catalogRoot(ctx context.Context) (catalog.PackRoot, error) {
 }
 
 // watch passes on the requests for a round that any broker writes to the catalog.
-func (c *Compactor) watch(ctx context.Context) {
+func (c *Compactor) watch(ctx context.Context) error {
 	var seen catalog.Revision
 	for ctx.Err() == nil {
 		at, requested, err := c.opts.Catalog.AwaitPackRequest(ctx, seen)
@@ -188,12 +197,10 @@ func (c *Compactor) watch(ctx context.Context) {
 			job.Notify(c.wanted)
 		}
 		if seen = at; err != nil {
-			select {
-			case <-time.After(time.Second):
-			case <-ctx.Done():
-			}
+			job.Sleep(ctx, time.Second)
 		}
 	}
+	return nil
 }
 
 // resign forgets the state and the problems of a compactor that another broker has replaced.

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/services/internal/base/job"
 	"github.com/varve-io/varve/tiering/bucket"
 	"github.com/varve-io/varve/tiering/pack"
 	"github.com/varve-io/varve/tiering/pack/plan"
@@ -98,7 +99,7 @@ func (c *Compactor) reclaim(ctx context.Context) time.Time {
 		case errors.Is(err, errOvertaken):
 			*d, c.settled = deletes{}, settled{}
 		default:
-			d.queue[0].due = time.Now().Add(min(firstPause<<min(d.failures, 16), c.opts.Interval))
+			d.queue[0].due = time.Now().Add(job.Backoff{First: firstPause, Max: c.opts.Interval}.Delay(d.failures + 1))
 			if d.failures++; ctx.Err() == nil {
 				c.report.deleteFailed(d.failures, err)
 			}

@@ -1,6 +1,10 @@
 package repack
 
-import "time"
+import (
+	"time"
+
+	"github.com/varve-io/varve/services/internal/base/job"
+)
 
 // schedule decides when the next round begins. It reads no clock. With only its interval set, a
 // round is due at once.
@@ -9,6 +13,7 @@ type schedule struct {
 	last     time.Time     // when the last round ended
 	pause    time.Duration // from then until the next one
 	retries  int           // rounds in a row that failed or left urgent work
+	failed   bool          // the last round failed
 }
 
 func (s *schedule) due() time.Time { return s.last.Add(s.pause) }
@@ -17,8 +22,9 @@ func (s *schedule) succeeded(now time.Time) { s.last, s.pause, s.retries = now, 
 
 // retry brings the next round forward, by less each time.
 func (s *schedule) retry(now time.Time) {
-	s.last, s.pause = now, min(firstPause<<min(s.retries, 16), s.interval)
 	s.retries++
+	s.last = now
+	s.pause = job.Backoff{First: firstPause, Max: s.interval}.Delay(s.retries)
 }
 
 // request brings the next round forward. Requests that arrive close together share a round.

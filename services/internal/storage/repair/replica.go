@@ -2,12 +2,14 @@ package repair
 
 import (
 	"context"
+	"fmt"
 	"slices"
 	"time"
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/services/internal/base/job"
+	"github.com/varve-io/varve/wal"
 )
 
 // A replica with unreadable entries is repaired in steps, the least destructive first:
@@ -24,44 +26,37 @@ const (
 	repairLongest = 2 * time.Second
 	repairTimeout = 5 * time.Second  // of one request to the catalog or another broker
 	discardAfter  = 10 * time.Second // how long a follower waits for the leader to archive
-	repairWorkers = 16               // steps that run at once
+	repairWorkers = 32               // steps that run at once; half of them are for first steps
 )
 
 // logRepair is the repair of one shard.
 type logRepair struct {
 	*Runner
-	s Shard
+	number wal.ShardNumber
+	s      Shard // nil before the first attempt
 
 	following time.Time // when another broker was first seen to lead; zero while this one leads
 	passed    meta.LSN  // the archived end, plus one, when a member not known to be healthy was made leader
 	newEpoch  bool      // the log was discarded and the leader may not have noticed
 }
 
-// run takes steps until the shard's log is readable or the shard is gone.
-func (r *logRepair) run(ctx context.Context) {
-	for wait := repairFirst; ; wait = min(2*wait, repairLongest) {
-		select {
-		case r.turns <- struct{}{}:
-		case <-ctx.Done():
-			return
+// attempt takes one step. It returns nil once the shard's log is readable or the shard is gone.
+func (r *logRepair) attempt(ctx context.Context) error {
+	if r.s == nil {
+		if r.s = r.opts.Host.Shard(r.number); r.s == nil {
+			return nil
 		}
-		corrupt, err := r.s.Verify(ctx)
-		if corrupt {
-			err = r.step(ctx)
-		}
-		<-r.turns
-		if !corrupt || ctx.Err() != nil {
-			return
-		}
-		if err != nil {
-			r.failures.Inc()
-			r.opts.Logger.Debug("a step of a repair failed; trying again", "shard", r.s.ID().String(), "error", err)
-		}
-		job.Sleep(ctx, wait)
-		if _, damaged := r.s.Corruption(); !damaged { // a record that removes the entries may not be in the log yet
-			return
-		}
+	} else if _, damaged := r.s.Corruption(); !damaged { // A record that removes the entries may not be in the log yet.
+		return nil
 	}
+	if corrupt, _ := r.s.Verify(ctx); !corrupt {
+		return nil
+	}
+	if err := r.step(ctx); err != nil && ctx.Err() == nil {
+		r.failures.Inc()
+		return fmt.Errorf("shard %s: %w", r.s.ID(), err)
+	}
+	return job.ErrAgain
 }
 
 func (r *logRepair) step(ctx context.Context) error {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/services/internal/base/job"
 	"github.com/varve-io/varve/services/internal/run"
 	"github.com/varve-io/varve/wal"
 )
@@ -70,7 +71,7 @@ type Options struct {
 // Runner runs one repair for each replica with a corrupt log.
 type Runner struct {
 	opts     Options
-	turns    chan struct{} // holds a token for each step that runs
+	repairs  *job.Queue
 	failures prometheus.Counter
 
 	mu      sync.Mutex
@@ -79,9 +80,10 @@ type Runner struct {
 
 // NewRunner returns a runner that ignores requests until it is enabled.
 func NewRunner(opts Options) *Runner {
-	r := &Runner{opts: opts, turns: make(chan struct{}, repairWorkers), failures: prometheus.NewCounter(prometheus.CounterOpts{
+	r := &Runner{opts: opts, failures: prometheus.NewCounter(prometheus.CounterOpts{
 		Name: "varve_wal_repair_failures_total", Help: "Steps in the repair of a corrupt replica that failed and are tried again.",
 	})}
+	r.repairs = job.NewQueue(job.QueueOptions{Name: job.Repair, Workers: repairWorkers, Retry: job.Backoff{First: repairFirst, Max: repairLongest}})
 	opts.Metrics.MustRegister(r.failures)
 	return r
 }
@@ -91,6 +93,7 @@ func (r *Runner) Enable() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.running = map[wal.ShardNumber]bool{}
+	r.opts.Group.Go("repair", r.repairs.Run)
 }
 
 // Request starts the repair of a shard whose log failed a read. It reports whether none was
@@ -105,9 +108,10 @@ func (r *Runner) Request(n wal.ShardNumber) bool {
 		return true // A broker verifies its log when it starts.
 	}
 	r.running[n] = true
-	r.opts.Group.Go("repair", func(ctx context.Context) error {
-		if s := r.opts.Host.Shard(n); s != nil {
-			(&logRepair{Runner: r, s: s}).run(ctx)
+	repair := &logRepair{Runner: r, number: n}
+	r.repairs.Add(repairKey(n), func(ctx context.Context) error {
+		if err := repair.attempt(ctx); err != nil {
+			return err
 		}
 		r.mu.Lock()
 		defer r.mu.Unlock()
@@ -116,3 +120,8 @@ func (r *Runner) Request(n wal.ShardNumber) bool {
 	})
 	return true
 }
+
+// repairKey identifies a repair in the queue.
+type repairKey wal.ShardNumber
+
+func (repairKey) String() string { return "repairing a corrupt replica" }

@@ -2,6 +2,7 @@ package tombstone
 
 import (
 	"context"
+	"fmt"
 	"log/slog"
 	"time"
 
@@ -65,19 +66,17 @@ func NewFolder(opts Options) *Folder {
 
 // Run works until ctx ends. Work that fails is tried again, so it returns nil.
 func (f *Folder) Run(ctx context.Context) error {
-	tick := time.NewTicker(f.opts.Interval)
-	defer tick.Stop()
-	for {
-		select {
-		case <-tick.C:
-		case <-ctx.Done():
-			return nil
-		}
-		if err := f.step(ctx); err != nil && ctx.Err() == nil {
+	return job.Periodic{
+		Name: job.Tombstones, Delay: f.opts.Interval, Every: f.opts.Interval, Patience: 2 * foldTimeout,
+		Pass: func(ctx context.Context) error {
+			err := f.step(ctx)
+			if err == nil || ctx.Err() != nil {
+				return nil
+			}
 			f.failures.Inc()
-			f.opts.Logger.Warn("folding old tombstones failed and is tried again", "error", err)
-		}
-	}
+			return fmt.Errorf("folding old tombstones: %w", err)
+		},
+	}.Run(ctx)
 }
 
 func (f *Folder) step(ctx context.Context) error {
