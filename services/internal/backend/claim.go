@@ -140,31 +140,38 @@ func (c *claim) compare(ctx context.Context) error {
 // watch looks for the claim whenever the gate is closed. It stops the server if a bucket
 // that was unreachable at the start turns out to be the wrong one.
 func (c *claim) watch(ctx context.Context) error {
-	for probed := time.Now(); ; {
-		wait := claimRetry
+	probed := time.Now()
+	next := func() time.Duration {
 		if c.bucket.gate.unverified.Load() {
-			wait /= 5 // Reads are refused too, so retry sooner.
+			return claimRetry / 5 // Reads are refused too, so retry sooner.
 		}
-		if job.Sleep(ctx, wait); ctx.Err() != nil {
-			return nil
-		}
-		if c.bucket.gate.open.Load() {
-			if time.Since(probed) >= claimProbe {
-				probed = time.Now()
-				c.probe(ctx)
-			}
-			continue
-		}
-		switch err := c.verify(ctx); {
-		case err == nil:
-			c.opts.Logger.Info("the bucket is reachable again, and holds this cluster's claim", "objects", c.bucket.Location())
-		case ctx.Err() != nil || !c.bucket.gate.unverified.Load():
-		case errors.Is(err, tiering.ErrNoClaim):
-			return fmt.Errorf("%w, and nothing was written to it: correct --objects and start again", err)
-		case permanent(err):
-			return err
-		}
+		return claimRetry
 	}
+	return job.Periodic{Name: job.Claim, Delay: next(), Next: next, Quiet: true, Pass: func(ctx context.Context) error {
+		if !c.bucket.gate.open.Load() {
+			return c.reopen(ctx)
+		}
+		if time.Since(probed) >= claimProbe {
+			probed = time.Now()
+			c.probe(ctx)
+		}
+		return nil
+	}}.Run(ctx)
+}
+
+// reopen tries to open the gate. It ends the job if the bucket can never be this cluster's.
+func (c *claim) reopen(ctx context.Context) error {
+	err := c.verify(ctx)
+	switch {
+	case err == nil:
+		c.opts.Logger.Info("the bucket is reachable again, and holds this cluster's claim", "objects", c.bucket.Location())
+	case ctx.Err() != nil || !c.bucket.gate.unverified.Load():
+	case errors.Is(err, tiering.ErrNoClaim):
+		return job.End(fmt.Errorf("%w, and nothing was written to it: correct --objects and start again", err))
+	case permanent(err):
+		return job.End(err)
+	}
+	return err
 }
 
 // probe closes the gate if the claim is gone or was replaced. An idle broker has no other way to notice.

@@ -72,32 +72,38 @@ func (b *balancer) run(ctx context.Context) error {
 	return b.follow(ctx, "balance", b.step)
 }
 
-// step does what is due, and returns the time until the next step.
-func (b *balancer) step(ctx context.Context) (time.Duration, error) {
+// step does what is due, and returns the wait for the next step.
+func (b *balancer) step(ctx context.Context) (await, error) {
 	verdict := b.Fitness.Unchanged()
 	at, err := b.cat.Revision(ctx)
 	if err != nil {
-		return 0, err
+		return nil, err
 	}
 	here, err := b.cat.Brokers(ctx)
-	if err == nil {
-		err = b.observe(ctx, here)
+	if err != nil {
+		return nil, err
 	}
-	if err == nil && !b.due.IsZero() && !time.Now().Before(b.due) {
-		if err = b.advance(ctx, here); err == nil && b.absent {
-			b.awaitChange(ctx, verdict, at)
+	if err := b.observe(ctx, here); err != nil {
+		return nil, err
+	}
+	if !b.due.IsZero() && !time.Now().Before(b.due) {
+		if err := b.advance(ctx, here); err != nil {
+			return nil, err
+		}
+		if b.absent {
+			return func(ctx context.Context) error {
+				b.awaitChange(ctx, verdict, at)
+				return nil
+			}, nil
 		}
 	}
-	if err != nil {
-		return 0, err
-	}
 	if !b.due.IsZero() {
-		return time.Until(b.due), nil
+		return b.untilRegistered(verdict, at, time.Until(b.due)), nil
 	}
 	if brokers := b.inService(here); b.Load != nil && len(brokers) > 1 {
-		return 0, b.awaitSkew(ctx, verdict, at, brokers)
+		return func(ctx context.Context) error { return b.awaitSkew(ctx, verdict, at, brokers) }, nil
 	}
-	return long, nil
+	return b.untilRegistered(verdict, at, long), nil
 }
 
 // inService returns the brokers that may be given shards.
@@ -114,7 +120,7 @@ func (b *balancer) awaitChange(ctx, verdict context.Context, after catalog.Revis
 		_, _ = b.cat.Changed(ctx, catalog.AreaShards, after) // The next step meets a lasting error again.
 		cancel()
 	})
-	_, _ = b.registered(ctx, verdict, after, long)
+	_ = b.registered(ctx, verdict, after, long)
 	cancel()
 	watching.Wait()
 }
@@ -182,7 +188,7 @@ func (b *balancer) advance(ctx context.Context, here []catalog.BrokerRow) error 
 }
 
 func (b *balancer) backOff(longest time.Duration) {
-	b.backoff = min(max(2*b.backoff, time.Second), longest)
+	b.backoff = job.Backoff{First: time.Second, Max: longest}.After(b.backoff)
 	b.due = time.Now().Add(b.backoff)
 }
 

@@ -9,6 +9,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/services/internal/base/job"
 	"github.com/varve-io/varve/services/internal/run"
 )
 
@@ -61,7 +62,20 @@ const (
 	outcomes
 )
 
-func (r *round) run(ctx context.Context) error { return r.follow(ctx, r.name, r.step) }
+func (r *round) run(ctx context.Context) error {
+	return r.follow(ctx, r.name, func(ctx context.Context) (await, error) {
+		verdict := r.Fitness.Unchanged()
+		at, err := r.cat.Revision(ctx)
+		if err != nil {
+			return nil, err
+		}
+		wait, err := r.step(ctx)
+		if err != nil {
+			return nil, err
+		}
+		return r.untilRegistered(verdict, at, wait), nil
+	})
+}
 
 // step takes in the registrations, and goes through the shards of the one broker that
 // is due first. It returns how long nothing else is to be done.
@@ -167,7 +181,7 @@ func (r *round) sweep(ctx context.Context, id meta.BrokerID) error {
 	now := time.Now()
 	switch {
 	case count[again].Load() > 0:
-		p.retry = min(max(2*p.retry, time.Second), longestRetry)
+		p.retry = job.Backoff{First: time.Second, Max: longestRetry}.After(p.retry)
 		p.by(now.Add(p.retry))
 	case count[blocked].Load() > 0 && r.arrivals != arrivals:
 		p.by(now) // somebody came meanwhile

@@ -3,6 +3,7 @@ package control
 import (
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"time"
 
@@ -26,32 +27,42 @@ const scheduleLook = time.Minute
 // schedule takes snapshots when they are due, and drops the oldest that were taken so.
 // Others count as well for when the next is due.
 func (t *term) schedule(ctx context.Context) error {
-	s := t.Schedule
-	for ctx.Err() == nil {
-		rows, _, err := t.cat.CheckedSnapshots(ctx)
-		cluster, e := t.cat.Cluster(ctx)
-		now := meta.MicrosOf(t.Now())
-		start, unread := t.cat.ScheduleStart(ctx, now)
-		if err = errors.Join(err, e, unread); final(err) {
+	var next time.Duration
+	return job.Periodic{
+		Name: job.Snapshot, Next: func() time.Duration { return next }, Patience: time.Hour,
+		Pass: func(ctx context.Context) (err error) {
+			next, err = t.keepSchedule(ctx)
 			return err
-		}
-		wait := scheduleLook
-		if err == nil {
-			if wait = s.due(rows, cluster.Generation, start, now); wait == 0 {
-				err, wait = s.Take(ctx), scheduleLook
-			}
-		}
-		for _, row := range s.spare(rows, cluster.Generation) {
-			if err == nil {
-				err = s.Drop(ctx, row)
-			}
-		}
-		if err != nil && ctx.Err() == nil {
-			t.Logger.Warn("cannot take or delete a scheduled snapshot; retrying", "error", err)
-		}
-		job.Sleep(ctx, min(wait, scheduleLook))
+		},
+	}.Run(ctx)
+}
+
+// keepSchedule does what is due, and returns when to look again.
+func (t *term) keepSchedule(ctx context.Context) (time.Duration, error) {
+	s, now := t.Schedule, meta.MicrosOf(t.Now())
+	rows, _, rowsErr := t.cat.CheckedSnapshots(ctx)
+	cluster, clusterErr := t.cat.Cluster(ctx)
+	start, startErr := t.cat.ScheduleStart(ctx, now)
+	err := errors.Join(rowsErr, clusterErr, startErr)
+	if final(err) {
+		return 0, job.End(err)
 	}
-	return nil
+	if err != nil {
+		return scheduleLook, fmt.Errorf("reading the schedule of snapshots: %w", err)
+	}
+	wait := s.due(rows, cluster.Generation, start, now)
+	if wait == 0 {
+		wait = scheduleLook
+		if err := s.Take(ctx); err != nil {
+			return scheduleLook, fmt.Errorf("taking a scheduled snapshot: %w", err)
+		}
+	}
+	for _, row := range s.spare(rows, cluster.Generation) {
+		if err := s.Drop(ctx, row); err != nil {
+			return min(wait, scheduleLook), fmt.Errorf("deleting scheduled snapshot %s: %w", row.ID, err)
+		}
+	}
+	return min(wait, scheduleLook), nil
 }
 
 // due is how long it is to the next snapshot. Without any, the first one is due once the

@@ -3,6 +3,7 @@ package control
 import (
 	"context"
 	"errors"
+	"fmt"
 	"time"
 
 	"github.com/varve-io/varve/meta"
@@ -19,50 +20,57 @@ type term struct {
 // long is a wait that ends when registrations change.
 const long = time.Hour
 
-// follow calls step, then again when registrations or the brokers' fitness have changed or
-// the time that it returned is over, until ctx ends (nil) or the election does.
-func (t *term) follow(ctx context.Context, name string, step func(context.Context) (time.Duration, error)) error {
-	at, err := t.cat.Revision(ctx)
-	for failed := false; ; {
-		wait, verdict := time.Duration(0), t.Fitness.Unchanged()
-		if err == nil {
-			wait, err = step(ctx)
-		}
-		switch {
-		case ctx.Err() != nil:
-			return nil
-		case final(err):
-			return err
-		case err != nil:
-			if !failed {
-				t.Logger.Warn("a task of the controller failed; retrying", "part", name, "error", err)
+// await blocks until the next step is due.
+type await func(context.Context) error
+
+// follow calls step, and again whenever the await that it has returned is over, until ctx ends (nil) or the election does.
+func (t *term) follow(ctx context.Context, name string, step func(context.Context) (await, error)) error {
+	var next await
+	var failure error // Of the last wait.
+	return job.Periodic{
+		Name: job.Controller, Retry: job.Constant(time.Second), Patience: time.Hour,
+		Pass: func(ctx context.Context) error {
+			err := failure
+			next, failure = nil, nil
+			if err == nil {
+				next, err = step(ctx)
 			}
-			job.Sleep(ctx, time.Second)
-			err, failed = nil, true
-			continue
-		}
-		failed = false
-		if wait > 0 {
-			at, err = t.registered(ctx, verdict, at, wait)
-		}
+			switch {
+			case err == nil, ctx.Err() != nil:
+				return nil
+			case final(err):
+				return job.End(err)
+			}
+			return fmt.Errorf("%s: %w", name, err)
+		},
+		Await: func(ctx context.Context) error {
+			if next != nil {
+				failure = next(ctx)
+			}
+			return nil
+		},
+	}.Run(ctx)
+}
+
+// untilRegistered returns an await that ends like [term.registered], or nil if there is no time to wait.
+func (t *term) untilRegistered(verdict context.Context, at catalog.Revision, most time.Duration) await {
+	if most <= 0 {
+		return nil
 	}
+	return func(ctx context.Context) error { return t.registered(ctx, verdict, at, most) }
 }
 
 // registered waits for registrations to change after a revision, at most so long, and
 // only until verdict ends.
-func (t *term) registered(ctx, verdict context.Context, at catalog.Revision, most time.Duration) (catalog.Revision, error) {
+func (t *term) registered(ctx, verdict context.Context, at catalog.Revision, most time.Duration) error {
 	wait, cancel := context.WithTimeout(ctx, most)
 	defer cancel()
 	defer context.AfterFunc(verdict, cancel)()
-	next, err := t.cat.Changed(wait, catalog.AreaBrokers, at)
+	_, err := t.cat.Changed(wait, catalog.AreaBrokers, at)
 	if wait.Err() != nil {
-		// The caller reads the registrations next. A watch from the old revision would read all writes since then again.
-		if now, err := t.cat.Revision(ctx); err == nil {
-			next = now
-		}
-		return next, ctx.Err()
+		return ctx.Err()
 	}
-	return next, err
+	return err
 }
 
 // grant gives a shard's next epoch to a member, and returns the row as it stands then:

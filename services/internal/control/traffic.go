@@ -90,7 +90,7 @@ func (b *balancer) awaitSkew(ctx, verdict context.Context, after catalog.Revisio
 	defer cancel()
 	watched := make(chan error, 1)
 	go func() {
-		_, err := b.registered(ctx, verdict, after, long)
+		err := b.registered(ctx, verdict, after, long)
 		cancel()
 		watched <- err
 	}()

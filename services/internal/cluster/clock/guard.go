@@ -126,7 +126,7 @@ func (g *Guard) Start(ctx context.Context, group *run.Group) error {
 // run keeps the state current and reports a verified clock to the catalog.
 func (g *Guard) run(ctx context.Context) error {
 	reported, suspended := g.newReport(), false
-	for ; ctx.Err() == nil; job.Sleep(ctx, checkEvery) {
+	pass := func(ctx context.Context) error {
 		g.check(ctx)
 		why := g.ExpirySuspended()
 		switch {
@@ -143,8 +143,9 @@ func (g *Guard) run(ctx context.Context) error {
 			reported = now
 		}
 		g.aging.check(ctx, g.instant())
+		return nil
 	}
-	return nil
+	return job.Periodic{Name: job.Clock, Pass: pass, Every: checkEvery}.Run(ctx)
 }
 
 // check gathers the evidence that the state needs, and judges the clock.

@@ -133,10 +133,10 @@ func (m *Monitor) Run(ctx context.Context, h Host) {
 	m.report.Store(new(r.ownReport))
 	r.tasks.Go(func() { r.followVerdict(ctx) })
 	sensing := map[Part]*atomic.Bool{Disk: {}, Bucket: {}}
-	for job.Sleep(ctx, interval); ctx.Err() == nil; job.Sleep(ctx, interval) {
+	measure := func(ctx context.Context) error {
 		r.probePeers(ctx)
 		if r.alone() {
-			continue
+			return nil
 		}
 		r.measureScheduling()
 		r.publish()
@@ -154,7 +154,9 @@ func (m *Monitor) Run(ctx context.Context, h Host) {
 		if r.Member != nil && r.Member.Leads() {
 			r.start(&r.yielding, func() { r.yieldCatalog(ctx, e) })
 		}
+		return nil
 	}
+	_ = job.Periodic{Name: job.Fitness, Pass: measure, Delay: interval, Every: interval}.Run(ctx) // No pass ends the job.
 }
 
 // start runs a task in the background unless its last run has not ended, so that a part that hangs

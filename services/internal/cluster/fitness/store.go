@@ -47,21 +47,18 @@ func readVerdict(ctx context.Context, c *catalog.Catalog) (Verdict, catalog.Revi
 
 // followVerdict reads the verdict whenever it changes.
 func (r *running) followVerdict(ctx context.Context) {
-	var seen catalog.Revision
-	for ctx.Err() == nil {
-		var v Verdict
-		at, err := r.Catalog.Changed(ctx, catalog.AreaFitness, seen)
-		if err == nil {
-			v, _, err = readVerdict(ctx, r.Catalog)
-		}
-		if err != nil {
-			job.Sleep(ctx, interval)
-			continue
-		}
-		seen = at
-		r.remember(v)
-		r.publish()
-	}
+	_ = job.Periodic{
+		Name: job.Fitness, Delay: job.UntilWoken, Await: job.Changes(r.Catalog.Changed, catalog.AreaFitness), Retry: job.Constant(interval),
+		Pass: func(ctx context.Context) error {
+			v, _, err := readVerdict(ctx, r.Catalog)
+			if err != nil {
+				return err
+			}
+			r.remember(v)
+			r.publish()
+			return nil
+		},
+	}.Run(ctx) // No pass ends the job.
 }
 
 func (m *Monitor) remember(v Verdict) {

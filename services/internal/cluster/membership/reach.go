@@ -29,7 +29,7 @@ func (r *Registry) ReachesMajority(members []meta.Member) bool {
 // reach the catalog. No lease expires in that case, so clients would otherwise wait forever.
 func (r *Registry) watchReachability(ctx context.Context) error {
 	var failures map[meta.BrokerID]int // consecutive checks without a connection
-	for job.Sleep(ctx, time.Second); ctx.Err() == nil; job.Sleep(ctx, time.Second) {
+	check := func(ctx context.Context) error {
 		before, unreachable := failures, map[meta.BrokerID]bool{}
 		failures = map[meta.BrokerID]int{}
 		for _, row := range r.All() {
@@ -46,6 +46,7 @@ func (r *Registry) watchReachability(ctx context.Context) error {
 		if len(unreachable) > 1 { // A majority that excludes this broker has at least two members.
 			r.opts.Host.Isolated(ctx, unreachable)
 		}
+		return nil
 	}
-	return nil
+	return job.Periodic{Name: job.BrokerList, Pass: check, Delay: time.Second, Every: time.Second}.Run(ctx)
 }

@@ -181,18 +181,15 @@ func (r *Registry) replace(rows []catalog.BrokerRow) {
 
 // followBrokers refreshes the list whenever the registrations in the catalog change.
 func (r *Registry) followBrokers(ctx context.Context) error {
-	var seen catalog.Revision
-	for ctx.Err() == nil {
-		at, err := r.opts.Catalog.Changed(ctx, catalog.AreaBrokers, seen)
-		if err == nil {
-			err = r.Refresh(ctx)
-		}
-		if err != nil {
-			job.Sleep(ctx, RenewInterval)
-			continue
-		}
-		seen = at
-		r.opts.Host.BrokersChanged() // Refresh does not call it, because the host then checks every shard.
-	}
-	return nil
+	return job.Periodic{
+		Name: job.BrokerList, Delay: job.UntilWoken, Await: job.Changes(r.opts.Catalog.Changed, catalog.AreaBrokers),
+		Retry: job.Constant(RenewInterval),
+		Pass: func(ctx context.Context) error {
+			if err := r.Refresh(ctx); err != nil {
+				return err
+			}
+			r.opts.Host.BrokersChanged() // Refresh does not call it, because the host then checks every shard.
+			return nil
+		},
+	}.Run(ctx)
 }

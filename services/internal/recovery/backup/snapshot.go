@@ -76,7 +76,7 @@ func (r *copyRun) deleteSnapshot(ctx context.Context) error {
 
 // takeSnapshot takes snapshots until one is complete and atomic. The last attempt may leave one that is not.
 func (r *copyRun) takeSnapshot(ctx context.Context) error {
-	for attempt, pause := 1, firstPause; ; attempt, pause = attempt+1, 2*pause {
+	for attempt := 1; ; attempt++ {
 		s, err := r.replaceSnapshot(ctx)
 		why := retryReason(s, err)
 		if why == "" || attempt == snapshotAttempts || ctx.Err() != nil {
@@ -85,7 +85,7 @@ func (r *copyRun) takeSnapshot(ctx context.Context) error {
 		if r.Retrying != nil {
 			r.Retrying(why)
 		}
-		job.Sleep(ctx, pause)
+		job.Sleep(ctx, job.Backoff{First: firstPause, Max: time.Minute}.Delay(attempt))
 	}
 }
 

@@ -32,26 +32,35 @@ func (w *Writer) NoteProgress() {
 // about one entry in each interval.
 func (w *Writer) RunProgress(ctx context.Context) error {
 	var last time.Time
-	for {
-		select {
-		case <-w.progress:
-		case <-ctx.Done():
+	var noted catalog.Revision
+	var unread error
+	return job.Periodic{
+		Name: job.Journal, Delay: job.UntilWoken, Quiet: true, Patience: job.DefaultPatience + w.opts.Interval,
+		Await: func(ctx context.Context) error {
+			select {
+			case <-w.progress:
+				noted, unread = w.opts.Catalog.Revision(ctx)
+				job.Sleep(ctx, w.opts.Interval-time.Since(last))
+			case <-ctx.Done():
+			}
 			return nil
-		}
-		noted, err := w.opts.Catalog.Revision(ctx)
-		job.Sleep(ctx, w.opts.Interval-time.Since(last))
-		if err == nil {
-			err = w.extend(ctx, noted)
-		}
-		if err == nil && len(w.progress) == 0 { // Otherwise the next round writes the second entry.
-			err = w.addEntry(ctx)
-		}
-		last = time.Now()
-		if err != nil && ctx.Err() == nil {
-			w.failures.Inc()
-			w.NoteProgress()
-		}
-	}
+		},
+		Pass: func(ctx context.Context) error {
+			err := unread
+			if err == nil {
+				err = w.extend(ctx, noted)
+			}
+			if err == nil && len(w.progress) == 0 { // Otherwise the next round writes the second entry.
+				err = w.addEntry(ctx)
+			}
+			last = time.Now()
+			if err != nil && ctx.Err() == nil {
+				w.failures.Inc()
+				w.NoteProgress()
+			}
+			return err
+		},
+	}.Run(ctx)
 }
 
 // RecordStop writes two entries for a broker that stops. A failure only makes an older catalog harder to recognize.

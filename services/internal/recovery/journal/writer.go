@@ -114,29 +114,45 @@ func (w *Writer) Problem() string {
 // Run writes pending changes and checkpoints, and deletes old entries, until ctx ends.
 func (w *Writer) Run(ctx context.Context) error {
 	pace := rate.NewLimiter(rate.Every(entryEvery), entryBurst)
-	for ctx.Err() == nil {
-		at, err := w.opts.Catalog.Revision(ctx)
-		again := false
-		if err == nil {
+	var read catalog.Revision
+	var awaited, again bool
+	return job.Periodic{
+		Name: job.Journal, Retry: job.Constant(retryAfter), Quiet: true,
+		Pass: func(ctx context.Context) (err error) {
+			if awaited {
+				awaited = false
+				w.gather(ctx, pace)
+			}
+			if read, err = w.opts.Catalog.Revision(ctx); err != nil {
+				return err
+			}
 			again, err = w.step(ctx)
-		}
-		if err != nil || again { // The broker reports an unreachable catalog elsewhere.
-			job.Sleep(ctx, retryAfter)
-			continue
-		}
-		w.awaitChange(ctx, at)
-		job.Sleep(ctx, gatherFor)
-		if _, behind, _ := w.opts.Catalog.JournalHead(ctx); behind {
-			job.Sleep(ctx, pace.Reserve().Delay())
-		}
-	}
-	return nil
+			return err
+		},
+		Next: func() time.Duration {
+			if again {
+				return retryAfter
+			}
+			return w.opts.Interval
+		},
+		Await: func(ctx context.Context) error {
+			if again {
+				<-ctx.Done()
+				return nil
+			}
+			awaited = true
+			_, err := w.opts.Catalog.Changed(ctx, catalog.AreaJournal, read)
+			return err
+		},
+	}.Run(ctx)
 }
 
-func (w *Writer) awaitChange(ctx context.Context, after catalog.Revision) {
-	ctx, cancel := context.WithTimeout(ctx, w.opts.Interval)
-	defer cancel()
-	_, _ = w.opts.Catalog.Changed(ctx, catalog.AreaJournal, after)
+// gather waits for further changes, so that they share an entry.
+func (w *Writer) gather(ctx context.Context, pace *rate.Limiter) {
+	job.Sleep(ctx, gatherFor)
+	if _, behind, _ := w.opts.Catalog.JournalHead(ctx); behind {
+		job.Sleep(ctx, pace.Reserve().Delay())
+	}
 }
 
 // step does what is due. Again says that work is left for whichever broker is elected.

@@ -48,23 +48,19 @@ func readSetback(ctx context.Context, cat *catalog.Catalog) (catalog.Setback, er
 // Watch returns an [ErrCatalog] once any broker has found a proof, and nil when ctx ends. It also fails
 // after a later recovery than the one that [CheckLog] has returned.
 func Watch(ctx context.Context, cat *catalog.Catalog, recovered catalog.Revision) error {
-	var seen catalog.Revision
-	for ctx.Err() == nil {
-		var setback catalog.Setback
-		at, err := cat.Changed(ctx, catalog.AreaSetback, seen)
-		if err == nil {
-			setback, err = cat.Setback(ctx)
-		}
-		switch {
-		case err != nil: // The broker reports an unreachable catalog elsewhere.
-			job.Sleep(ctx, watchRetry)
-		case setback.Outdated != "":
-			return refusal(setback.Outdated)
-		case setback.Unchecked, setback.Recovered > recovered:
-			return errRecovered
-		default:
-			seen = at
-		}
-	}
-	return nil
+	return job.Periodic{
+		Name: job.Recovery, Delay: job.UntilWoken, Await: job.Changes(cat.Changed, catalog.AreaSetback), Retry: job.Constant(watchRetry),
+		Pass: func(ctx context.Context) error {
+			setback, err := cat.Setback(ctx)
+			switch {
+			case err != nil:
+				return err
+			case setback.Outdated != "":
+				return job.End(refusal(setback.Outdated))
+			case setback.Unchecked, setback.Recovered > recovered:
+				return job.End(errRecovered)
+			}
+			return nil
+		},
+	}.Run(ctx)
 }

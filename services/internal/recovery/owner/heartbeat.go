@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/services/internal/base/job"
 	"github.com/varve-io/varve/tiering/bucket"
 )
 
@@ -20,23 +21,25 @@ const (
 	stopTimeout      = time.Second
 )
 
-// Heartbeat shows that a broker runs, whenever enabled reports true, until the context ends. It ignores
-// failures: the bucket's metrics count them, and they only cost a restore its warning.
+// Heartbeat shows that a broker runs, whenever enabled reports true, until the context ends. Failures
+// are not logged, because they only cost a restore its warning.
 func Heartbeat(ctx context.Context, b bucket.Bucket, broker string, enabled func() bool) {
 	key := fmt.Sprintf("%s%x%s", Folder, broker, alive)
-	for ctx.Err() == nil {
-		wait := 5 * time.Second
-		if enabled() {
-			wait = heartbeatEvery
-			putCtx, cancel := context.WithTimeout(ctx, heartbeatTimeout)
-			_, _ = b.Put(putCtx, key, bucket.Bytes(time.Now().UTC().AppendFormat(nil, time.RFC3339)), bucket.PutOptions{})
-			cancel()
-		}
-		select {
-		case <-ctx.Done():
-		case <-time.After(wait):
-		}
-	}
+	var next time.Duration
+	_ = job.Periodic{
+		Name: job.Claim, Next: func() time.Duration { return next }, Quiet: true,
+		Pass: func(ctx context.Context) error {
+			next = 5 * time.Second
+			if !enabled() {
+				return nil
+			}
+			next = heartbeatEvery
+			ctx, cancel := context.WithTimeout(ctx, heartbeatTimeout)
+			defer cancel()
+			_, err := b.Put(ctx, key, bucket.Bytes(time.Now().UTC().AppendFormat(nil, time.RFC3339)), bucket.PutOptions{})
+			return err
+		},
+	}.Run(ctx) // No pass ends the job.
 	if enabled() {
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), stopTimeout)
 		defer cancel()

@@ -48,8 +48,8 @@ const (
 	reportAgain = 10 * time.Second
 	// parallelShards is how many shards are examined at once, and lostPerPass how many known losses in a pass.
 	parallelShards, lostPerPass = 16, 64
-	// logEvery is how often failures are logged. All of them are counted.
-	logEvery = 10 * time.Minute
+	// patience is how long a pass may take, or fail, before the job counts as stalled.
+	patience = 24 * time.Hour
 )
 
 // Scrubber is one broker's part in the checks and repairs.
@@ -83,47 +83,44 @@ func New(opts Options) *Scrubber {
 
 // Run works until ctx ends. Work that fails is tried again, so it returns nil.
 func (s *Scrubber) Run(ctx context.Context) error {
-	var loops sync.WaitGroup
-	loops.Go(func() { s.noteReports(ctx) })
-	loops.Go(func() { s.repeat(ctx, s.mendShards, catalog.AreaDamage) })
-	loops.Go(func() { s.repeat(ctx, s.checkCluster, catalog.AreaDamage, catalog.AreaSnapshots, catalog.AreaVerified) })
-	loops.Go(func() { s.repeat(ctx, s.updateMetrics, catalog.AreaSnapshots, catalog.AreaVerified) })
-	loops.Wait()
-	return nil
+	return job.RunAll(ctx, s.noteReports,
+		s.repeat(s.mendShards, catalog.AreaDamage),
+		s.repeat(s.checkCluster, catalog.AreaDamage, catalog.AreaSnapshots, catalog.AreaVerified),
+		s.repeat(s.updateMetrics, catalog.AreaSnapshots, catalog.AreaVerified))
 }
 
-// repeat runs a pass at every interval, and whenever any of the areas changes.
-func (s *Scrubber) repeat(ctx context.Context, pass func(context.Context) error, areas ...catalog.Area) {
-	var logged time.Time
-	for pause := firstRetry; ctx.Err() == nil; job.Sleep(ctx, settle) {
-		at, err := s.opts.Catalog.Revision(ctx)
-		if err != nil { // The broker reports an unreachable catalog elsewhere.
-			job.Sleep(ctx, firstRetry)
-			continue
-		}
-		began, end := time.Now(), job.Begin(ctx, job.Scrub)
-		err = pass(ctx)
-		end()
-		wait := s.opts.Interval
-		if err == nil || ctx.Err() != nil {
-			pause = firstRetry
-		} else {
-			s.failures.Inc()
-			wait, pause = min(wait, pause), min(2*pause, wait)
-			if time.Since(logged) >= logEvery {
-				logged = time.Now()
-				s.opts.Logger.Warn("checking the bucket failed and is tried again; varve_scrub_failures_total counts further failures", "error", err)
+// repeat returns a job that runs a pass at every interval, and whenever any of the areas changes.
+func (s *Scrubber) repeat(pass job.Task, areas ...catalog.Area) func(context.Context) error {
+	var read catalog.Revision
+	var rest time.Duration // After a long pass that has failed, a busy catalog must not begin the next one at once.
+	return job.Periodic{
+		Name: job.Scrub, Spacing: settle, Retry: job.Backoff{First: firstRetry, Max: s.opts.Interval}, Patience: patience,
+		Next: func() time.Duration { return s.opts.Interval },
+		Pass: func(ctx context.Context) (err error) {
+			rest = 0
+			if read, err = s.opts.Catalog.Revision(ctx); err != nil {
+				return err
 			}
-			rest := min(wait, time.Since(began)) // After a long pass, a busy catalog ends the wait at once.
+			defer job.Begin(ctx, job.Scrub)()
+			began := time.Now()
+			err = pass(ctx)
+			if err == nil || ctx.Err() != nil {
+				return nil
+			}
+			s.failures.Inc()
+			rest = time.Since(began)
+			return fmt.Errorf("checking the bucket failed: %w", err)
+		},
+		Await: func(ctx context.Context) error {
 			job.Sleep(ctx, rest)
-			wait -= rest
-		}
-		s.await(ctx, wait, at, areas)
-	}
+			s.await(ctx, read, areas)
+			return nil
+		},
+	}.Run
 }
 
-func (s *Scrubber) await(ctx context.Context, limit time.Duration, after catalog.Revision, areas []catalog.Area) {
-	ctx, cancel := context.WithTimeout(ctx, limit)
+func (s *Scrubber) await(ctx context.Context, after catalog.Revision, areas []catalog.Area) {
+	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	var watches sync.WaitGroup
 	for _, area := range areas {
@@ -136,12 +133,12 @@ func (s *Scrubber) await(ctx context.Context, limit time.Duration, after catalog
 }
 
 // noteReports writes a note for the damage that this broker meets. After a failure, the next reader reports it again.
-func (s *Scrubber) noteReports(ctx context.Context) {
+func (s *Scrubber) noteReports(ctx context.Context) error {
 	seen, since := map[string]bool{}, time.Now()
 	for {
 		select {
 		case <-ctx.Done():
-			return
+			return nil
 		case report := <-tiering.NewMender(s.opts.Store).Reports():
 			if time.Since(since) > reportAgain {
 				seen, since = map[string]bool{}, time.Now()
