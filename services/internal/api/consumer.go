@@ -14,6 +14,7 @@ import (
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/meta/entry"
+	"github.com/varve-io/varve/services/internal/base/job"
 	"github.com/varve-io/varve/services/internal/group"
 	"github.com/varve-io/varve/services/internal/security/access"
 )
@@ -47,10 +48,8 @@ func (s *Service) RunGroups(ctx context.Context) error {
 	var tasks sync.WaitGroup
 	defer tasks.Wait()
 	tasks.Go(func() { s.core.transactions.Run(ctx) })
-	tasks.Go(func() { s.core.sweepGroups(ctx) })
-	tasks.Go(func() { s.core.pruneWorkers(ctx) })
-	s.core.coordinator.Run(ctx)
-	return nil
+	tasks.Go(func() { s.core.coordinator.Run(ctx) })
+	return job.RunAll(ctx, s.core.sweepGroups, s.core.pruneWorkers)
 }
 
 // GroupMetrics returns the metrics of consumer groups and transactions, for the caller to register.

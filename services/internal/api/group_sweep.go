@@ -2,17 +2,20 @@ package api
 
 import (
 	"context"
+	"fmt"
 	"time"
 
 	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/services/internal/base/job"
 )
 
 // sweepGroupsEvery is the time between two sweeps, on the wall clock, by which groups also age.
 const sweepGroupsEvery = time.Hour
 
 // sweepGroups removes the groups that hold nothing any more, until ctx ends. No client may ever name them again.
-func (c *core) sweepGroups(ctx context.Context) {
-	for last := c.opts.Now(); c.pause(ctx, time.Minute) == nil; {
+func (c *core) sweepGroups(ctx context.Context) error {
+	last := c.opts.Now()
+	return job.Periodic{Name: job.Groups, Delay: time.Minute, Every: time.Minute, Pass: func(ctx context.Context) error {
 		sweep := c.coordinator.SweepNew
 		if now := c.opts.Now(); now.Sub(last).Abs() >= sweepGroupsEvery {
 			sweep = c.coordinator.Sweep
@@ -22,8 +25,9 @@ func (c *core) sweepGroups(ctx context.Context) {
 		if now, doubt := c.broker.Clock().VerifiedTime(); doubt == nil && c.opts.GroupRetention > 0 {
 			since = now - meta.Micros(c.opts.GroupRetention.Microseconds())
 		}
-		if err := sweep(ctx, since); err != nil && ctx.Err() == nil {
-			c.opts.Logger.Warn("removing the groups of deleted streams failed; trying again within an hour", "error", err)
+		if err := sweep(ctx, since); err != nil {
+			return fmt.Errorf("removing the groups of deleted streams: %w", err)
 		}
-	}
+		return nil
+	}}.Run(ctx)
 }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/services/internal/base/job"
 	"github.com/varve-io/varve/services/internal/queue"
 	"github.com/varve-io/varve/services/internal/security/access"
 )
@@ -122,8 +123,9 @@ func mergeActivity(parts []BrokerActivity, running uint64) (a QueueActivity) {
 }
 
 // pruneWorkers frees the memory of workers that have gone, until ctx ends.
-func (c *core) pruneWorkers(ctx context.Context) {
-	for c.pause(ctx, time.Minute) == nil {
+func (c *core) pruneWorkers(ctx context.Context) error {
+	return job.Periodic{Name: job.Queues, Delay: time.Minute, Every: time.Minute, Pass: func(context.Context) error {
 		c.tracker.prune()
-	}
+		return nil
+	}}.Run(ctx)
 }

@@ -41,7 +41,7 @@ type quotas struct {
 
 func newQuotas(c *core) quotas {
 	return quotas{
-		Registry: quota.NewRegistry(c.catalog, c.measure, c.opts.Logger), reports: make(chan struct{}, 4), states: new(sync.Mutex),
+		Registry: quota.NewRegistry(c.catalog, c.measure), reports: make(chan struct{}, 4), states: new(sync.Mutex),
 		rows: ttlcache.New[string, catalog.Usage](time.Minute, 10_000),
 	}
 }

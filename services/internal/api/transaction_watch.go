@@ -10,6 +10,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/services/internal/base/job"
 	"github.com/varve-io/varve/services/internal/broker"
 	"github.com/varve-io/varve/services/internal/transaction"
 	"github.com/varve-io/varve/services/internal/transaction/participant"
@@ -28,16 +29,20 @@ func newTransactions(c *core) *transaction.Coordinator {
 
 // WatchTransactions implements [broker.Observer]. Its questions also elect a coordinator that has failed.
 func (o observer) WatchTransactions(t *broker.Term, id meta.ShardID) {
-	ctx := t.Context()
 	defer o.held.shards.Delete(t)
 	var before *participant.State
-	for held := t.WatchedTransactions(); held != nil; before, held = held, t.WatchedTransactions() {
+	pass := func(ctx context.Context) error {
+		held := t.WatchedTransactions()
+		if held == nil {
+			return job.End(nil)
+		}
 		var old []Marker
 		for _, open := range held.Open() {
 			if open.Lineage != t.Lineage() || before.Named(open.Marker) != nil {
 				old = append(old, open.Marker)
 			}
 		}
+		before = held
 		o.held.shards.Delete(t)
 		if len(old) > 0 {
 			o.held.shards.Store(t, id.Stream)
@@ -49,11 +54,9 @@ func (o observer) WatchTransactions(t *broker.Term, id meta.ShardID) {
 		if err != nil && ctx.Err() == nil {
 			o.transactions.Report(ctx, "a shard cannot end a transaction or store its aborted ranges yet", meta.Errorf(meta.ErrUnavailable, "shard %s: %v", id, err))
 		}
-		select {
-		case <-time.After(watchEvery):
-		case <-ctx.Done():
-		}
+		return err
 	}
+	_ = job.Periodic{Name: job.Transactions, Pass: pass, Every: watchEvery, Quiet: true}.Run(t.Context())
 }
 
 func (c *core) resolveOpen(ctx context.Context, t *broker.Term, id meta.ShardID, begin Marker) error {

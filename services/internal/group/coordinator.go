@@ -9,6 +9,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/entry"
+	"github.com/varve-io/varve/services/internal/base/job"
 	"github.com/varve-io/varve/services/internal/limit/share"
 )
 
@@ -74,29 +75,34 @@ func (c *Coordinator) Run(ctx context.Context) {
 	partitions.Wait()
 }
 
+// run expires members while the partition has any.
 func (p *partition) run(ctx context.Context) {
-	for {
-		select {
-		case <-p.joined:
-		case <-ctx.Done():
-			return
-		}
-		for last := p.c.now(); p.members.Load() > 0; {
-			select {
-			case <-time.After(expireEvery):
-			case <-ctx.Done():
-				return
+	var last time.Time // Of the previous pass. It is zero while there are no members.
+	_ = job.Periodic{
+		Name: job.Groups, Delay: job.UntilWoken, Wake: p.joined,
+		Next: func() time.Duration {
+			if p.members.Load() == 0 {
+				last = time.Time{}
+				return 0
 			}
-			now := p.c.now()
-			stalled := now.Sub(last) - expireEvery
-			if last = now; stalled < stallAfter {
+			return expireEvery
+		},
+		Pass: func(ctx context.Context) error {
+			previous := last
+			last = p.c.now()
+			if previous.IsZero() {
+				return nil
+			}
+			stalled := last.Sub(previous) - expireEvery
+			if stalled < stallAfter {
 				stalled = 0
 			}
-			bounded, cancel := context.WithTimeout(ctx, logTimeout)
-			p.expire(bounded, stalled)
-			cancel()
-		}
-	}
+			ctx, cancel := context.WithTimeout(ctx, logTimeout)
+			defer cancel()
+			p.expire(ctx, stalled)
+			return nil
+		},
+	}.Run(ctx) // No pass ends the job.
 }
 
 func (c *Coordinator) partition(name Name) *partition { return &c.partitions[name.Partition()] }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/services/internal/api"
+	"github.com/varve-io/varve/services/internal/base/job"
 )
 
 // checkInterval is the time between two checks of the broker's membership and of the addresses.
@@ -92,16 +93,21 @@ type membership struct {
 }
 
 func (m *membership) follow(ctx context.Context) {
-	for {
-		_, changed := m.server.api.Registered()
-		select {
-		case <-ctx.Done():
-			return
-		case <-changed:
-		case <-time.After(checkInterval):
-		}
-		m.check(ctx)
-	}
+	_ = job.Periodic{
+		Name: job.Kafka, Delay: checkInterval, Every: checkInterval,
+		Await: func(ctx context.Context) error {
+			_, changed := m.server.api.Registered()
+			select {
+			case <-changed:
+			case <-ctx.Done():
+			}
+			return nil
+		},
+		Pass: func(ctx context.Context) error {
+			m.check(ctx)
+			return nil
+		},
+	}.Run(ctx) // No pass ends the job.
 }
 
 func (m *membership) check(ctx context.Context) {

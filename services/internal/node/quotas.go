@@ -17,8 +17,5 @@ func (n *Node) runQuotas(service *api.Service) {
 	defer cancel()
 	_, _ = quotas.Reload(ctx) // Run tries again and counts the failures.
 	n.Registry.MustRegister(quotas)
-	n.Group.Go("quotas", func(ctx context.Context) error {
-		quotas.Run(ctx)
-		return nil
-	})
+	n.Group.Go("quotas", quotas.Run)
 }

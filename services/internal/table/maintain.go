@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/varve-io/varve/meta"
+	background "github.com/varve-io/varve/services/internal/base/job"
 )
 
 // This file makes keys expire in a table that no client uses.
@@ -20,24 +21,22 @@ func (s *Service) Maintain(shard Shard, c *Config) {
 	if l.maintained.Swap(true) {
 		return
 	}
-	for pause := maintainEvery; ; {
-		select {
-		case s.builds <- struct{}{}:
-		case <-ctx.Done():
-			return
-		}
-		err := l.inspect(ctx, func() { pause = maintainEvery })
-		<-s.builds
-		if err != nil && ctx.Err() == nil {
-			s.metrics.failures.Inc()
-			pause *= 2
-		}
-		select {
-		case <-time.After(pause):
-		case <-ctx.Done():
-			return
-		}
-	}
+	_ = background.Periodic{
+		Name: background.Tables, Every: maintainEvery, Retry: background.Backoff{First: 2 * maintainEvery, Max: time.Hour}, Patience: 2 * time.Hour,
+		Pass: func(ctx context.Context) error {
+			select {
+			case s.builds <- struct{}{}:
+				defer func() { <-s.builds }()
+			case <-ctx.Done():
+				return nil
+			}
+			err := l.inspect(ctx, func() {})
+			if err != nil && ctx.Err() == nil {
+				s.metrics.failures.Inc()
+			}
+			return err
+		},
+	}.Run(ctx) // No pass ends the job.
 }
 
 // NextExpiry returns when a shard next has a key to delete, or 0 for never.

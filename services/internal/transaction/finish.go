@@ -10,6 +10,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/entry"
+	"github.com/varve-io/varve/services/internal/base/job"
 )
 
 const (
@@ -113,15 +114,13 @@ func (p *partition) deliver(ctx context.Context, s *State, c *cut) bool {
 
 // persist repeats an attempt until it succeeds or ctx ends. A decision cannot be given up.
 func (p *partition) persist(ctx context.Context, s *State, attempt func() error) bool {
-	for pause := minPause; ; pause = min(2*pause, maxPause) {
+	for failures := 1; ; failures++ {
 		err := attempt()
 		if err == nil {
 			return true
 		}
 		p.c.Report(ctx, "a transaction is decided, but cannot be finished yet", fmt.Errorf("%s: %w", s.Name, err))
-		select {
-		case <-time.After(pause):
-		case <-ctx.Done():
+		if !job.Sleep(ctx, job.Backoff{First: minPause, Max: maxPause}.Delay(failures)) {
 			return false
 		}
 	}

@@ -137,17 +137,13 @@ func (t *Tenant) refresh() {
 	}
 }
 
-// startMeasurement queues a measurement, unless one is in progress or the queue is full. The
-// caller holds t.mu.
+// startMeasurement queues a measurement, unless one is in progress. The caller holds t.mu.
 func (t *Tenant) startMeasurement() {
 	if t.storage.running != nil {
 		return
 	}
-	select {
-	case t.measure <- t:
-		t.storage.running = make(chan struct{})
-	default:
-	}
+	t.storage.running = make(chan struct{})
+	t.measure(t)
 }
 
 // runMeasurement makes the measurement that startMeasurement queued.

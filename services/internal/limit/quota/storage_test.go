@@ -15,7 +15,7 @@ func TestStoreWaitsForTheMeasurementThatFollowsADeletion(t *testing.T) {
 
 func storeAfterDeletion(t *testing.T) {
 	queue := make(chan *Tenant, 1)
-	tenant := &Tenant{name: "logs", measure: queue}
+	tenant := &Tenant{name: "logs", measure: func(t *Tenant) { queue <- t }}
 	tenant.setQuota(catalog.Quota{StoredBytes: 200})
 	// measure tries to store 100 bytes before and during a measurement that finds a size.
 	measure := func(size uint64) {

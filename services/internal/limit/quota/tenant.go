@@ -105,7 +105,7 @@ func (m *meter) count(n int64) {
 // Tenant is the use of one broker by one namespace that has a quota. It is safe for concurrent use.
 type Tenant struct {
 	name    string
-	measure chan<- *Tenant // The registry's queue of measurements.
+	measure func(*Tenant) // It queues a measurement.
 
 	mu          sync.Mutex
 	meters      [NumResources]meter

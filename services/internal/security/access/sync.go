@@ -11,6 +11,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/services/internal/base/job"
 )
 
 const (
@@ -67,45 +68,38 @@ func (a *Authority) publishKey(ctx context.Context) error {
 
 // Run follows the catalog and ends the calls of revoked and expired credentials, until ctx ends.
 func (a *Authority) Run(ctx context.Context) error {
-	var tasks sync.WaitGroup
-	defer tasks.Wait()
-	// Expiry must not wait for a catalog that does not answer.
-	tasks.Go(func() { every(ctx, syncInterval, a.endInvalidCalls) })
+	var providers sync.WaitGroup
+	defer providers.Wait()
 	if a.opts.Providers != nil {
-		tasks.Go(func() { a.opts.Providers.Run(ctx) })
+		providers.Go(func() { a.opts.Providers.Run(ctx) })
 	}
+	// Expiry must not wait for a catalog that does not answer.
+	calls := job.Periodic{Name: job.Tokens, Delay: syncInterval, Every: syncInterval, Pass: func(context.Context) error {
+		a.endInvalidCalls()
+		return nil
+	}}
 	renewed := time.Now()
-	every(ctx, syncInterval, func() {
+	tokens := job.Periodic{Name: job.Tokens, Delay: syncInterval, Every: syncInterval, Retry: job.Constant(syncInterval), Pass: func(ctx context.Context) error {
 		due := time.Since(renewed) >= renewInterval
-		if a.sync(ctx, due) != nil {
-			return // It was counted, and the broker's health reports an unreachable catalog.
+		if err := a.sync(ctx, due); err != nil {
+			return err
 		}
 		if a.state.Load().keys[a.key.ID] == nil || a.renewKey == nil {
-			_ = a.publishKey(ctx) // It was counted, and the next round tries again.
-		} else if due {
-			ctx, cancel := context.WithTimeout(ctx, compareTimeout)
-			defer cancel()
-			if a.renewKey(ctx) != nil {
-				a.syncFailures.Inc()
-				return
-			}
-			renewed = time.Now()
+			return a.publishKey(ctx)
 		}
-	})
-	return nil
-}
-
-func every(ctx context.Context, interval time.Duration, f func()) {
-	tick := time.NewTicker(interval)
-	defer tick.Stop()
-	for {
-		select {
-		case <-tick.C:
-			f()
-		case <-ctx.Done():
-			return
+		if !due {
+			return nil
 		}
-	}
+		ctx, cancel := context.WithTimeout(ctx, compareTimeout)
+		defer cancel()
+		if err := a.renewKey(ctx); err != nil {
+			a.syncFailures.Inc()
+			return err
+		}
+		renewed = time.Now()
+		return nil
+	}}
+	return job.RunAll(ctx, calls.Run, tokens.Run)
 }
 
 func acquire(ctx context.Context, lock chan struct{}) error {

@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/varve-io/varve/services/internal/base/job"
 )
 
 const (
@@ -160,26 +162,21 @@ func (s *Source) Expiries() (all []Expiry) {
 // Run reloads the files when they change, until ctx ends. Once a day it logs the certificates
 // that expire soon.
 func (s *Source) Run(ctx context.Context) error {
-	reload, remind := time.NewTicker(reloadEvery), time.NewTimer(0)
-	defer reload.Stop()
-	defer remind.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return nil
-		case <-reload.C:
-			s.reload(s.broker)
-			s.reload(s.public)
-			s.closeUntrusted(time.Now())
-		case <-remind.C:
-			remind.Reset(24 * time.Hour)
-			for _, e := range s.Expiries() {
-				if time.Until(e.At) < WarnBefore {
-					s.opts.Logger.Warn("a certificate expires soon: renew it", "file", e.Path, "expires", e.At)
-				}
+	reload := job.Periodic{Name: job.Certificates, Delay: reloadEvery, Every: reloadEvery, Pass: func(context.Context) error {
+		s.reload(s.broker)
+		s.reload(s.public)
+		s.closeUntrusted(time.Now())
+		return nil
+	}}
+	remind := job.Periodic{Name: job.Certificates, Every: 24 * time.Hour, Pass: func(context.Context) error {
+		for _, e := range s.Expiries() {
+			if time.Until(e.At) < WarnBefore {
+				s.opts.Logger.Warn("a certificate expires soon: renew it", "file", e.Path, "expires", e.At)
 			}
 		}
-	}
+		return nil
+	}}
+	return job.RunAll(ctx, reload.Run, remind.Run)
 }
 
 func (s *Source) reload(slot *slot) {

@@ -152,31 +152,27 @@ func newIssuer(address string, o Options) *issuer {
 
 // run fetches the keys until ctx ends, and reports each outcome.
 func (is *issuer) run(ctx context.Context, report func(error)) {
-	for ctx.Err() == nil {
-		is.mu.Lock()
-		current := is.next
-		is.next = &fetch{done: make(chan struct{})}
-		is.mu.Unlock()
-		current.err = is.load(ctx)
-		if ctx.Err() == nil {
-			report(current.err)
-		}
-		close(current.done)
-		pause := refreshEvery
-		if current.err != nil {
-			pause = retryEvery
-		}
-		wait(ctx, refetchPause, nil)
-		wait(ctx, pause-refetchPause, is.wanted)
-	}
-}
-
-func wait(ctx context.Context, d time.Duration, early <-chan struct{}) {
-	select {
-	case <-ctx.Done():
-	case <-time.After(d):
-	case <-early:
-	}
+	_ = job.Periodic{
+		Name: job.OIDC, Wake: is.wanted, Spacing: refetchPause, Quiet: true,
+		Next: func() time.Duration {
+			if is.problem.Load() != nil {
+				return retryEvery
+			}
+			return refreshEvery
+		},
+		Pass: func(ctx context.Context) error {
+			is.mu.Lock()
+			current := is.next
+			is.next = &fetch{done: make(chan struct{})}
+			is.mu.Unlock()
+			current.err = is.load(ctx)
+			if ctx.Err() == nil {
+				report(current.err)
+			}
+			close(current.done)
+			return current.err
+		},
+	}.Run(ctx) // No pass ends the job.
 }
 
 // refresh waits for a fetch that begins after the call.

@@ -8,6 +8,8 @@ import (
 	"os"
 	"sync/atomic"
 	"time"
+
+	"github.com/varve-io/varve/services/internal/base/job"
 )
 
 // reloadEvery is the time between two reads of the rules.
@@ -56,18 +58,20 @@ func (f *RuleFile) follow(ctx context.Context, logger *slog.Logger) {
 	if info, err := os.Stat(f.path); err == nil && !info.Mode().IsRegular() {
 		return // A pipe can be read only once.
 	}
-	for previous := f.loaded; ctx.Err() == nil; wait(ctx, reloadEvery, nil) {
+	previous := f.loaded
+	_ = job.Periodic{Name: job.OIDC, Every: reloadEvery, Quiet: true, Pass: func(context.Context) error {
 		content := f.read()
 		if content != previous || content == f.loaded { // Two reads must agree, because half of a rule may allow more than the whole.
 			previous = content
-			continue
+			return nil
 		}
 		if err := f.load(content); err != nil {
 			f.problem.Store(new(fmt.Sprintf("--oidc-rules %s cannot be used, so the earlier rules still apply: %.300s", f.path, err)))
 			logger.Error("cannot reload --oidc-rules; the earlier rules still apply", "file", f.path, "error", err)
-			continue
+			return err
 		}
 		f.problem.Store(nil)
 		logger.Info("reloaded --oidc-rules", "file", f.path, "rules", len(*f.rules.Load()))
-	}
+		return nil
+	}}.Run(ctx) // No pass ends the job.
 }
