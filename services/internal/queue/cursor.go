@@ -82,12 +82,6 @@ func (m *machine) upcoming(now meta.Micros) iter.Seq[meta.Offset] {
 	}
 }
 
-// awaitsScan reports whether a record that is not in memory may be due.
-func (m *machine) awaitsScan(now meta.Micros) bool {
-	d, known := m.schedule.earliest()
-	return !known && d.Time <= now+m.skew
-}
-
 // storedAt returns what earlier terms have stored of a record from the cursor on.
 func (m *machine) storedAt(offset meta.Offset) entry.Range {
 	r := rangeAt(m.ahead, offset)
@@ -96,6 +90,42 @@ func (m *machine) storedAt(offset meta.Offset) entry.Range {
 	}
 	r.RetryAt = max(r.RetryAt, m.postponed[offset].Until)
 	return r
+}
+
+// join lets the arriving records that are due by a time claim their keys, and reports whether there were any.
+func (m *machine) join(now, by meta.Micros) (joined bool) {
+	for ; len(m.arriving) > 0 && !m.atLimit(); m.arriving = m.arriving[1:] {
+		stuck := m.blocked == len(m.slots) && m.full() // Only they can make space for the cursor.
+		if m.arriving[0].Time > by && !stuck {
+			break
+		}
+		if s := m.slots[m.arriving[0].Offset]; s != nil && s.state == blocked {
+			m.blocked--
+			joined = true
+			if m.claim(s, s.key) {
+				m.place(now, s)
+			}
+		}
+	}
+	return joined
+}
+
+// unpark makes the parked records available that need not wait any more, and with force at least one. It reports
+// whether it has changed anything.
+func (m *machine) unpark(now meta.Micros, force bool) bool {
+	o, before := &m.outage, len(m.outage.parked)
+	for ; len(o.parked) > 0; o.parked = o.parked[1:] {
+		switch s := m.slots[o.parked[0]]; {
+		case s == nil || s.state != parked:
+		case !m.parks(now, s) || s.failures >= m.settings.MaxAttempts:
+			m.place(now, s)
+		case force && len(m.ready) == 0, o.postponedTurn && s.yields() && !m.probing(now):
+			s.state, m.ready, o.postponedTurn = available, insert(m.ready, s.offset), false
+		default:
+			return len(o.parked) < before
+		}
+	}
+	return before > 0
 }
 
 // releaseDue gives slots to scheduled records that are due now and by a time, and reports whether there were

@@ -9,48 +9,8 @@ import (
 	"github.com/varve-io/varve/meta/entry"
 )
 
-// rejected is set in the stored failures of a record that a worker has rejected.
-const rejected = 1 << 15
-
 // never is the deadline of a machine that has no lease and no delay.
 const never = meta.Micros(math.MaxInt64)
-
-type slotState uint8
-
-// The states of an unfinished record. See the package's documentation.
-const (
-	available slotState = iota
-	delayed
-	leased
-	storing
-	dying
-	blocked
-	withheld
-	parked
-)
-
-// slot is an unfinished record below the machine's cursor.
-type slot struct {
-	offset   meta.Offset
-	state    slotState
-	failures uint16      // As in [entry.Range].
-	expiries uint16      // How many of the newest failures are known to be expired leases.
-	reported bool        // The newest failure is known to be a worker's report.
-	until    meta.Micros // The end of the lease or of the delay.
-	limit    meta.Micros // The lease cannot be extended beyond this time.
-	assured  meta.Micros // A strict worker that has extended the lease does not give it up before this time.
-	key      uint64      // In an ordered queue, the hash of the key that the slot has or waits for.
-	serial   uint64      // Of the newest lease.
-	reason   string      // Of the newest failure. It is not stored before the record is a dead letter.
-
-	recorded  ticket // Of the last entry with the slot's hold.
-	millis    uint32 // The stored length of the lease, or 0 if the lease is not stored.
-	unclaimed bool   // No worker may hold the lease: it is inherited and was not used since, or its extension came late.
-	postponed bool   // The delay is stored as a hold.
-	forgiven  bool   // It follows a failure, and was not asked for by the handler.
-	probe     bool   // The lease was granted while the queue was probing.
-	counted   bool   // The record has been part of a [Streak].
-}
 
 // ticket numbers the entries that a machine writes, from 1. An answer that has a ticket may be
 // given once that entry is committed.
@@ -207,6 +167,24 @@ func (m *machine) place(now meta.Micros, s *slot) {
 	default:
 		s.state, m.ready = available, insert(m.ready, s.offset)
 	}
+}
+
+// passKey gives the key of a finished slot to the next record that has it.
+func (m *machine) passKey(now meta.Micros, s *slot) {
+	key := s.key
+	if key == 0 {
+		return
+	}
+	s.key = 0
+	for i, offset := range m.keys[key] {
+		if next := m.slots[offset]; next != nil && next.state == blocked { // Otherwise it was trimmed or cancelled.
+			m.keys[key] = m.keys[key][i+1:]
+			m.blocked--
+			m.place(now, next)
+			return
+		}
+	}
+	delete(m.keys, key)
 }
 
 func insert(sorted []meta.Offset, o meta.Offset) []meta.Offset {

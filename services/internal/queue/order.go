@@ -38,24 +38,6 @@ func (m *machine) claim(s *slot, key uint64) bool {
 	return !taken
 }
 
-// passKey gives the key of a finished slot to the next record that has it.
-func (m *machine) passKey(now meta.Micros, s *slot) {
-	key := s.key
-	if key == 0 {
-		return
-	}
-	s.key = 0
-	for i, offset := range m.keys[key] {
-		if next := m.slots[offset]; next != nil && next.state == blocked { // Otherwise it was trimmed or cancelled.
-			m.keys[key] = m.keys[key][i+1:]
-			m.blocked--
-			m.place(now, next)
-			return
-		}
-	}
-	delete(m.keys, key)
-}
-
 // lacksKeys reports whether the record of a slot must be read for its key before anything is delivered.
 func (m *machine) lacksKeys() bool {
 	for len(m.unkeyed) > 0 && (m.slots[m.unkeyed[0]] == nil || m.unkeyed[0] < m.start) {
@@ -83,22 +65,4 @@ func (m *machine) arrive(s *slot, due meta.Micros) {
 	m.arriving = slices.Insert(m.arriving, i, d)
 	s.state = blocked
 	m.blocked++
-}
-
-// join lets the arriving records that are due by a time claim their keys, and reports whether there were any.
-func (m *machine) join(now, by meta.Micros) (joined bool) {
-	for ; len(m.arriving) > 0 && !m.atLimit(); m.arriving = m.arriving[1:] {
-		stuck := m.blocked == len(m.slots) && m.full() // Only they can make space for the cursor.
-		if m.arriving[0].Time > by && !stuck {
-			break
-		}
-		if s := m.slots[m.arriving[0].Offset]; s != nil && s.state == blocked {
-			m.blocked--
-			joined = true
-			if m.claim(s, s.key) {
-				m.place(now, s)
-			}
-		}
-	}
-	return joined
 }
