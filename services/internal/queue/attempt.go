@@ -16,7 +16,7 @@ func (m *machine) lease(now meta.Micros) Receipt {
 	m.serial = max(m.serial+1, serialAt(now)+m.salt)
 	m.leases++
 	s.state, s.serial, s.limit, s.millis = leased, m.serial, m.timeLimit(now, s), 0
-	m.outage.postponedTurn, s.probe = !s.yields(), m.startProbe(now, s)
+	m.outage.noteDelivery(now, s)
 	s.unclaimed, s.postponed, s.assured = false, false, 0
 	m.permits.count--
 	m.setDeadline(s, now+micros(length))
@@ -84,7 +84,7 @@ func (m *machine) settle(now meta.Micros, r Receipt, how *Settlement) (ticket, b
 		m.store(s, (s.failures+1)|rejected, 0)
 	case Postpone:
 		s.reported, s.expiries = true, 0
-		m.jobs = true // The caller has seen the feature, which this broker may not have yet.
+		m.enableJobs() // The caller has seen the feature, which this broker may not have yet.
 		m.postpone(s, now+micros(how.Duration), false)
 	default:
 		m.giveBack(now, s)
@@ -118,7 +118,7 @@ func (m *machine) expire(now meta.Micros, s *slot) {
 // fail ends an attempt that has failed.
 func (m *machine) fail(now meta.Micros, s *slot, delay time.Duration) {
 	switch retryAt := now + micros(delay); {
-	case m.forgives(now, s):
+	case m.outage.forgives(now, s):
 		m.postpone(s, retryAt, true)
 	case delay > 0:
 		m.store(s, s.failures+1, retryAt)
@@ -143,25 +143,18 @@ func (m *machine) giveBack(now meta.Micros, s *slot) {
 	m.place(now, s)
 }
 
-// learn adds results of this shard or of others.
-func (m *machine) learn(now meta.Micros, news Streak) {
-	m.streak.merge(now, news)
-	if m.outage.since != 0 && m.streak.disproves(m.outage.first) {
-		m.outage.since, m.next.needed = 0, true
+// learn adds results of this shard or of others. The next entry stores the end of an outage.
+func (m *machine) learn(now meta.Micros, results Streak) {
+	if ended := m.outage.learn(now, results); ended {
+		m.next.needed = true
 	}
 }
 
+// noteFailure counts a failure toward an outage. The entry that ends the attempt stores the start of one.
 func (m *machine) noteFailure(now meta.Micros, s *slot) {
-	if s.failures == 0 && !s.counted {
-		s.counted = true
-		m.learn(now, Streak{Failed: [outageJobs]Result{{s.serial, now}}})
+	if ended := m.outage.countFailure(now, s); ended {
+		m.next.needed = true
 	}
-	needed := outageJobs
-	if m.blocked > 0 && s.failures+1 >= m.settings.MaxAttempts {
-		needed = outageKeys
-	}
-	if first := m.streak.Failed[needed-1]; first.Serial != 0 && m.awaitsOutage() {
-		m.outage.since, m.outage.nextProbe = now, now+micros(minProbePause)
-		m.outage.first = Result{min(first.Serial, max(m.serial+1, serialAt(now))), min(first.Time, now)} // Another clock may be ahead.
-	}
+	keysBlocked := m.blocked > 0
+	m.outage.detect(now, s, keysBlocked, max(m.serial+1, serialAt(now)))
 }

@@ -111,21 +111,21 @@ func (m *machine) join(now, by meta.Micros) (joined bool) {
 }
 
 // unpark makes the parked records available that need not wait any more, and with force at least one. It reports
-// whether it has changed anything.
-func (m *machine) unpark(now meta.Micros, force bool) bool {
-	o, before := &m.outage, len(m.outage.parked)
-	for ; len(o.parked) > 0; o.parked = o.parked[1:] {
-		switch s := m.slots[o.parked[0]]; {
-		case s == nil || s.state != parked:
-		case !m.parks(now, s) || s.failures >= m.settings.MaxAttempts:
+// whether there were any.
+func (m *machine) unpark(now meta.Micros, force bool) (unparked bool) {
+	for {
+		idle := force && len(m.ready) == 0
+		s, early := m.outage.unpark(now, m.slots, idle)
+		if s == nil {
+			return unparked
+		}
+		unparked = true
+		if early {
+			m.makeAvailable(s)
+		} else {
 			m.place(now, s)
-		case force && len(m.ready) == 0, o.postponedTurn && s.yields() && !m.probing(now):
-			s.state, m.ready, o.postponedTurn = available, insert(m.ready, s.offset), false
-		default:
-			return len(o.parked) < before
 		}
 	}
-	return before > 0
 }
 
 // releaseDue gives slots to scheduled records that are due now and by a time, and reports whether there were

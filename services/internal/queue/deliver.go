@@ -320,7 +320,7 @@ func (l *lane) settle(ctx context.Context, how *Settlement, streak Streak) (_ Re
 			doomed = append(doomed, r.Offset)
 		}
 	}
-	streak = m.streak
+	streak = m.outage.streak
 	if how.Action == Release || how.Strict && len(stale) > 0 {
 		l.notify()
 	}

@@ -104,7 +104,8 @@ func (m *machine) changing(d entry.Due) bool {
 }
 
 func (m *machine) noteCancelled(d entry.Due) {
-	m.jobs, m.next.needed = true, true
+	m.enableJobs()
+	m.next.needed = true
 	if !m.mutations.forgetCancelled {
 		m.next.cancelled = append(m.next.cancelled, d)
 	}

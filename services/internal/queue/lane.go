@@ -83,7 +83,9 @@ func (l *lane) refresh() (State, <-chan struct{}, error) {
 	l.machine.trim(st.Start)
 	l.machine.crowded, l.machine.skew = st.Crowded, st.Now-l.now()
 	l.machine.schedules = st.Schedules || st.Position.Queue.Schedule.Sequence > 0
-	l.machine.jobs = l.machine.jobs || st.Jobs
+	if st.Jobs {
+		l.machine.enableJobs()
+	}
 	if removed := st.Position.Queue.Removed; removed > l.removed {
 		l.service.metrics.removed.Add(float64(removed - l.removed))
 		if time.Since(l.warned) >= warnEvery {

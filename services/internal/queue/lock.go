@@ -51,7 +51,9 @@ func (m *machine) lock(now meta.Micros, locks entry.KeyLocks) (granted []uint64)
 	case locks.Origin == held.Origin && locks.Version < held.Version:
 		return nil
 	case locks.Origin != held.Origin || locks.Version != held.Version || !slices.Equal(locks.Keys, held.Keys):
-		m.jobs, m.next.needed, held.changed = true, true, true
+		m.enableJobs()
+		m.next.needed = true
+		held.changed = true
 		m.setLocks(now, locks)
 	}
 	if m.lacksKeys() {

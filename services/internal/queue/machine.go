@@ -44,12 +44,12 @@ type machine struct {
 	start    meta.Offset // The shard's start offset.
 	crowded  bool        // See [State.Crowded].
 	tight    bool        // The queues of the namespace have used their part of the broker's memory.
-	jobs     bool        // See [State.Jobs].
+	jobs     bool        // See [State.Jobs]. Only enableJobs sets it.
 	internal bool        // The shard belongs to the queue's internal stream.
 
 	cursor       meta.Offset   // Each record below the cursor is finished, is scheduled or has a slot.
 	ahead        []entry.Range // What earlier terms have stored of the records from the cursor on.
-	slots        map[meta.Offset]*slot
+	slots        slotTable
 	ready        []meta.Offset // The available slots, sorted.
 	dying        []meta.Offset // The dying slots, sorted.
 	leases       int
@@ -58,7 +58,6 @@ type machine struct {
 	postponed    map[meta.Offset]entry.Hold // The records from the cursor on that earlier terms have postponed.
 	storedEnd    meta.Offset                // Earlier terms have stored nothing from this offset on.
 
-	streak  Streak
 	outage  outage
 	permits permits
 	granted meta.Micros // In the first shard, the permits up to this time have been handed out.
@@ -100,13 +99,27 @@ type change struct {
 func newMachine(now meta.Micros, st State, salt uint64, mutations mutations) *machine {
 	q := st.Position.Queue
 	m := &machine{
-		initial: st, term: st.Term, settings: q.Settings, cursor: st.Position.Offset, ahead: q.Ranges, slots: map[meta.Offset]*slot{},
-		due: never, salt: salt, settled: map[uint64]settledLease{}, postponed: map[meta.Offset]entry.Hold{}, mutations: mutations,
-		jobs: st.Jobs || q.Jobs.Incarnation != 0, locks: keyLocks{KeyLocks: q.Jobs.Locks, stored: q.Jobs.Locks.Keys},
-		ordered: q.Settings.Options.Ordered, keys: map[uint64][]meta.Offset{}, schedule: newSchedule(q.Schedule),
+		term:      st.Term,
+		start:     st.Position.Offset,
+		ordered:   q.Settings.Options.Ordered,
+		cursor:    st.Position.Offset,
+		ahead:     q.Ranges,
+		slots:     slotTable{},
+		due:       never,
+		salt:      salt,
+		settled:   map[uint64]settledLease{},
+		keys:      map[uint64][]meta.Offset{},
+		locks:     keyLocks{KeyLocks: q.Jobs.Locks, stored: q.Jobs.Locks.Keys},
+		postponed: map[meta.Offset]entry.Hold{},
+		schedule:  newSchedule(q.Schedule),
+		outage:    newOutage(now, q.Jobs.Outage),
+		initial:   st,
+		mutations: mutations,
 	}
-	m.start, m.outage.since = m.cursor, min(q.Jobs.Outage, now)
-	m.outage.first.Serial = serialAt(m.outage.since)
+	m.applySettings(q.Settings)
+	if st.Jobs || q.Jobs.Incarnation != 0 {
+		m.enableJobs()
+	}
 	m.inherit(now, &st)
 	for i, r := range m.ahead { // Dead letters must not wait until a worker moves the cursor.
 		m.storedEnd = max(m.storedEnd, r.Next)
@@ -120,6 +133,18 @@ func newMachine(now meta.Micros, st State, salt uint64, mutations mutations) *ma
 		m.ahead[i].Failures = entry.Done
 	}
 	return m
+}
+
+// applySettings makes committed settings take effect.
+func (m *machine) applySettings(settings entry.QueueSettings) {
+	m.settings = settings
+	m.outage.configure(settings)
+}
+
+// enableJobs says that the cluster has the feature "queue-jobs".
+func (m *machine) enableJobs() {
+	m.jobs = true
+	m.outage.enable()
 }
 
 func isDying(r entry.Range, s entry.QueueSettings) bool {
@@ -162,11 +187,16 @@ func (m *machine) place(now meta.Micros, s *slot) {
 	case s.until > now && !m.mutations.ignoreDelay:
 		s.state = delayed
 		m.setDeadline(s, s.until)
-	case m.parks(now, s):
-		s.state, m.outage.parked = parked, append(m.outage.parked, s.offset)
+	case m.outage.parks(now, s):
+		m.outage.park(s)
 	default:
-		s.state, m.ready = available, insert(m.ready, s.offset)
+		m.makeAvailable(s)
 	}
+}
+
+func (m *machine) makeAvailable(s *slot) {
+	s.state = available
+	m.ready = insert(m.ready, s.offset)
 }
 
 // passKey gives the key of a finished slot to the next record that has it.
@@ -299,7 +329,7 @@ func (m *machine) committed(now meta.Micros) {
 		if m.settings.Options.Policy.Rate != m.writing.settings.Options.Policy.Rate {
 			m.permits, m.granted = permits{}, 0
 		}
-		m.settings = m.writing.settings
+		m.applySettings(m.writing.settings)
 		ready := m.ready
 		m.ready = nil
 		for _, offset := range ready { // Some may have no attempts left now.

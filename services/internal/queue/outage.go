@@ -4,9 +4,8 @@ import (
 	"time"
 
 	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/entry"
 )
-
-// This file has the part of a machine that notices when all jobs fail, and then only probes.
 
 const (
 	// outageJobs is the number of different jobs whose failures begin an outage. An ordered queue may have
@@ -23,11 +22,26 @@ const (
 	maxStreakSkew = time.Minute
 )
 
-// outage is a period in which all jobs fail. It lasts until one succeeds, but the probing ends with the grace period.
+// outage notices when all jobs of a queue fail, and then lets the shard deliver only probes. An outage lasts until
+// a job succeeds, but the probing ends with the grace period.
+//
+// It owns the results of recent jobs, the start of the outage, the time of the next probe and the parked records.
+// Of a slot, it owns the fields probe and counted, and the change to the state parked.
+//
+// Invariants:
+//   - An outage begins only if it can be stored and the queue has a grace period.
+//   - Only a success that disproves firstFailure ends an outage.
+//   - Each parked slot is listed in parked. The list may also have records that were trimmed or cancelled since.
 type outage struct {
-	since     meta.Micros // It is 0 if there is no outage.
-	first     Result      // The outage ends when this failure is disproved.
-	nextProbe meta.Micros
+	grace       time.Duration
+	maxAttempts uint16
+	storable    bool // The cluster can store the start of an outage.
+
+	streak       Streak
+	since        meta.Micros // It is 0 if there is no outage.
+	firstFailure Result
+	nextProbe    meta.Micros
+
 	// parked are failed records whose retry is due, and that let new records go first. Only those can show
 	// whether there is an outage.
 	parked []meta.Offset
@@ -36,43 +50,163 @@ type outage struct {
 	postponedTurn bool
 }
 
-func (m *machine) awaitsOutage() bool {
-	return m.outage.since == 0 && m.jobs && settingsOf(m.settings).Grace() > 0
+// newOutage continues the outage whose start an earlier term has stored. That time is 0 if there is none.
+func newOutage(now, storedSince meta.Micros) outage {
+	since := min(storedSince, now)
+	return outage{since: since, firstFailure: Result{Serial: serialAt(since)}}
 }
 
-func (m *machine) probing(now meta.Micros) bool {
-	return m.outage.since != 0 && now < m.outage.since+micros(settingsOf(m.settings).Grace())
+// configure applies the committed settings of the queue.
+func (o *outage) configure(settings entry.QueueSettings) {
+	o.grace = settingsOf(settings).Grace()
+	o.maxAttempts = settings.MaxAttempts
+}
+
+// enable says that the cluster can store the start of an outage.
+func (o *outage) enable() { o.storable = true }
+
+func (o *outage) active() bool { return o.since != 0 }
+
+func (o *outage) canBegin() bool { return !o.active() && o.storable && o.grace > 0 }
+
+// probing reports whether there is an outage whose grace period has not ended.
+func (o *outage) probing(now meta.Micros) bool {
+	return o.active() && now < o.since+micros(o.grace)
 }
 
 // slowed reports whether deliveries wait for the time of the next probe.
-func (m *machine) slowed(now meta.Micros) bool {
-	return m.probing(now) && now >= m.streak.Succeeded.Time+micros(quietTime)
+func (o *outage) slowed(now meta.Micros) bool {
+	return o.probing(now) && now >= o.streak.Succeeded.Time+micros(quietTime)
 }
 
-// startProbe reports whether the new lease of a slot is a probe, and sets the time of the next.
-func (m *machine) startProbe(now meta.Micros, s *slot) bool {
-	if !m.slowed(now) {
+// notBefore returns the time before which no record may be leased, or 0.
+func (o *outage) notBefore(now meta.Micros) meta.Micros {
+	if o.slowed(now) {
+		return o.nextProbe
+	}
+	return 0
+}
+
+// learn adds results of this shard or of others, and reports whether they have ended an outage.
+func (o *outage) learn(now meta.Micros, results Streak) (ended bool) {
+	o.streak.merge(now, results)
+	if !o.active() {
 		return false
 	}
-	most := maxProbePause
-	if !s.tried() {
-		most = newProbePause
+	if !o.streak.disproves(o.firstFailure) {
+		return false
 	}
-	m.outage.nextProbe = now + min(max((now-m.outage.since)/4, micros(minProbePause)), micros(most))
+	o.since = 0
 	return true
+}
+
+// countFailure adds the failure of a leased record to the streak, if it is the first of that record. It
+// reports the same as learn.
+func (o *outage) countFailure(now meta.Micros, s *slot) (ended bool) {
+	if s.failures > 0 || s.counted {
+		return false
+	}
+	s.counted = true
+	failure := Result{Serial: s.serial, Time: now}
+	return o.learn(now, Streak{Failed: [outageJobs]Result{failure}})
+}
+
+// detect begins an outage if enough jobs have failed, of which s is the newest. keysBlocked says that records wait
+// for their keys. No later lease of this shard has a serial below nextSerial.
+func (o *outage) detect(now meta.Micros, s *slot, keysBlocked bool, nextSerial uint64) {
+	if !o.canBegin() {
+		return
+	}
+	neededFailures := outageJobs
+	if keysBlocked && s.onLastAttempt(o.maxAttempts) {
+		neededFailures = outageKeys
+	}
+	first := o.streak.Failed[neededFailures-1]
+	if first.Serial == 0 {
+		return
+	}
+	o.since = now
+	o.nextProbe = now + micros(minProbePause)
+	// The failure may come from a leader whose clock is ahead. The next success here must still disprove it.
+	o.firstFailure = Result{Serial: min(first.Serial, nextSerial), Time: min(first.Time, now)}
+}
+
+// noteDelivery takes a slot that is about to be leased. It decides whether the lease is a probe, and if so sets
+// the time of the next.
+func (o *outage) noteDelivery(now meta.Micros, s *slot) {
+	o.postponedTurn = !s.yields()
+	s.probe = o.slowed(now)
+	if !s.probe {
+		return
+	}
+	longestPause := maxProbePause
+	if !s.tried() {
+		longestPause = newProbePause
+	}
+	pause := max((now-o.since)/4, micros(minProbePause))
+	o.nextProbe = now + min(pause, micros(longestPause))
 }
 
 // forgives reports whether a failure costs no attempt. A first attempt counts unless it was a probe, because
 // the acknowledgements that disprove the outage may still be on their way.
-func (m *machine) forgives(now meta.Micros, s *slot) bool {
-	return m.probing(now) && (s.probe || s.failures > 0 || m.settings.MaxAttempts == 1)
+func (o *outage) forgives(now meta.Micros, s *slot) bool {
+	if !o.probing(now) {
+		return false
+	}
+	return s.probe || s.failures > 0 || o.maxAttempts == 1
 }
 
-// parks reports whether the retry of a slot lets new records go first. Outside an outage, a last attempt does
-// so until a later job succeeds. A single worker would otherwise use up one job after another.
-func (m *machine) parks(now meta.Micros, s *slot) bool {
-	if m.probing(now) {
+// parks reports whether the retry of a slot lets new records go first.
+func (o *outage) parks(now meta.Micros, s *slot) bool {
+	if o.probing(now) {
 		return s.tried()
 	}
-	return s.yields() || s.reported && s.failures+1 == m.settings.MaxAttempts && s.serial > m.streak.Succeeded.Serial && m.awaitsOutage()
+	return s.yields() || o.savesLastAttempt(s)
+}
+
+// savesLastAttempt reports whether the last attempt of a record waits until a later job succeeds, because an outage
+// may be beginning. A single worker would otherwise use up one job after another.
+func (o *outage) savesLastAttempt(s *slot) bool {
+	oneAttemptLeft := s.failures+1 == o.maxAttempts
+	laterJobSucceeded := s.serial <= o.streak.Succeeded.Serial
+	return o.canBegin() && s.reported && oneAttemptLeft && !laterJobSucceeded
+}
+
+// park puts a slot behind the other parked ones.
+func (o *outage) park(s *slot) {
+	s.state = parked
+	o.parked = append(o.parked, s.offset)
+}
+
+// unpark removes and returns the first parked slot, or returns nil if that must go on waiting. idle says that the
+// shard has nothing else to deliver. If early is set, the reason to park the slot still holds, and the caller must
+// make it available without asking parks again.
+func (o *outage) unpark(now meta.Micros, slots slotTable, idle bool) (s *slot, early bool) {
+	s = o.firstParked(slots)
+	if s == nil {
+		return nil, false
+	}
+	hasAttempts := s.failures < o.maxAttempts
+	early = hasAttempts && o.parks(now, s)
+	if early {
+		hasTurn := o.postponedTurn && s.yields() && !o.probing(now)
+		if !idle && !hasTurn {
+			return nil, false
+		}
+		o.postponedTurn = false
+	}
+	o.parked = o.parked[1:]
+	return s, early
+}
+
+// firstParked drops the records that are no longer parked from the front of the list. It returns the first slot
+// that remains, or nil.
+func (o *outage) firstParked(slots slotTable) *slot {
+	for len(o.parked) > 0 {
+		if s := slots.inState(o.parked[0], parked); s != nil {
+			return s
+		}
+		o.parked = o.parked[1:]
+	}
+	return nil
 }

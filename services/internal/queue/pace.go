@@ -20,10 +20,7 @@ type permits struct {
 
 // notBefore returns the time before which the machine leases nothing.
 func (m *machine) notBefore(now meta.Micros) meta.Micros {
-	if m.slowed(now) {
-		return max(m.permits.from, m.outage.nextProbe)
-	}
-	return m.permits.from
+	return max(m.permits.from, m.outage.notBefore(now))
 }
 
 // permitted reports whether the rate limit allows another lease.

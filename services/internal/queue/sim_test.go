@@ -265,7 +265,7 @@ func (s *simulation) settleLease(l *simLease, how Settlement) {
 		return
 	}
 	l.settled, l.settledIn = how.Action, s.state.Epoch
-	counts := live && !s.machine.probing(s.now)
+	counts := live && !s.machine.outage.probing(s.now)
 	offset, retryAt := l.Offset, s.now+meta.Micros(how.Duration/time.Microsecond)
 	s.records[offset].ackSent = s.records[offset].ackSent || how.Action == Ack
 	s.answer(l, t, func() {

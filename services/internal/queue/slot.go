@@ -42,6 +42,23 @@ type slot struct {
 	counted   bool   // The record has been part of a [Streak].
 }
 
+// tried reports whether a worker has had the record before.
 func (s *slot) tried() bool { return s.failures > 0 || s.reported || s.postponed }
 
+// yields reports whether the record's handler has asked for its delay.
 func (s *slot) yields() bool { return s.postponed && !s.forgiven }
+
+// onLastAttempt reports whether one more failure makes the record a dead letter.
+func (s *slot) onLastAttempt(maxAttempts uint16) bool { return s.failures+1 >= maxAttempts }
+
+// slotTable has the slots of a machine by offset. Only the machine adds and removes slots.
+type slotTable map[meta.Offset]*slot
+
+// inState returns the slot of an offset if it exists and is in a state. Otherwise it returns nil.
+func (t slotTable) inState(offset meta.Offset, state slotState) *slot {
+	s := t[offset]
+	if s == nil || s.state != state {
+		return nil
+	}
+	return s
+}
