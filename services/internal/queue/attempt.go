@@ -155,6 +155,5 @@ func (m *machine) noteFailure(now meta.Micros, s *slot) {
 	if ended := m.outage.countFailure(now, s); ended {
 		m.next.needed = true
 	}
-	keysBlocked := m.blocked > 0
-	m.outage.detect(now, s, keysBlocked, max(m.serial+1, serialAt(now)))
+	m.outage.detect(now, s, m.order.hasBlocked(), max(m.serial+1, serialAt(now)))
 }

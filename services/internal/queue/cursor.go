@@ -17,29 +17,48 @@ const crowdedLimit = 100
 // peek returns the offset that is to be delivered next. The caller reads its record and calls admit, or
 // skip if there is none.
 func (m *machine) peek(now meta.Micros, tail meta.Offset) (meta.Offset, bool) {
-	for {
-		by := never // The delayed records that are due by this time go before the record at the cursor.
-		if m.ordered && m.cursor < tail && !m.mutations.joinEarly {
-			by = m.horizon
+	for { // A step that changes what can be delivered starts the search again.
+		if offset, found := m.order.nextUnkeyed(m.slots, m.start); found {
+			return offset, true
 		}
-		switch {
-		case m.lacksKeys():
-			return m.unkeyed[0], true
-		case m.settings.Options.Paused || now < m.notBefore(now):
+		if m.settings.Options.Paused || now < m.notBefore(now) {
 			return 0, false
-		case m.unpark(now, false):
-		case len(m.ready) > 0:
+		}
+		if m.unpark(now, false) {
+			continue
+		}
+		if len(m.ready) > 0 {
 			return m.ready[0], true
-		case m.join(now, by) || m.releaseDue(now, by):
-		case m.cursor < tail && !m.full() && (!m.ordered || !m.awaitsScan(now)):
-			if !m.passStored(now) {
-				return m.cursor, true
+		}
+		dueBy := never // The delayed records that are due by this time go before the record at the cursor.
+		if m.ordered && m.cursor < tail {
+			dueBy = m.order.dueBeforeCursor()
+		}
+		if m.joinKeys(now, dueBy) {
+			continue
+		}
+		if m.releaseDue(now, dueBy) {
+			continue
+		}
+		if m.cursorCanMove(now, tail) {
+			if m.passStored(now) {
+				continue
 			}
-		case m.unpark(now, true):
-		default:
+			return m.cursor, true
+		}
+		if !m.unpark(now, true) {
 			return 0, false
 		}
 	}
+}
+
+// cursorCanMove reports whether there is a record at the cursor that may get a slot.
+func (m *machine) cursorCanMove(now meta.Micros, tail meta.Offset) bool {
+	if m.cursor >= tail || m.full() {
+		return false
+	}
+	mayOvertake := m.ordered && m.awaitsScan(now) // A due record of the same key may not be in memory.
+	return !mayOvertake
 }
 
 // candidates estimates how many records a take could lease.
@@ -48,7 +67,7 @@ func (m *machine) candidates(tail meta.Offset) int {
 }
 
 // atCursor reports whether peek has returned the cursor.
-func (m *machine) atCursor() bool { return len(m.unkeyed)+len(m.ready) == 0 }
+func (m *machine) atCursor() bool { return !m.order.lacksKeys() && len(m.ready) == 0 }
 
 // passStored moves the cursor if the record there need not be read yet.
 func (m *machine) passStored(now meta.Micros) bool {
@@ -69,7 +88,7 @@ func (m *machine) passStored(now meta.Micros) bool {
 // upcoming yields the records that are ready, and then the retries of earlier terms that are due.
 func (m *machine) upcoming(now meta.Micros) iter.Seq[meta.Offset] {
 	return func(yield func(meta.Offset) bool) {
-		for _, offset := range slices.Concat(m.unkeyed, m.ready) {
+		for _, offset := range slices.Concat(m.order.unkeyed, m.ready) {
 			if !yield(offset) {
 				return
 			}
@@ -92,19 +111,21 @@ func (m *machine) storedAt(offset meta.Offset) entry.Range {
 	return r
 }
 
-// join lets the arriving records that are due by a time claim their keys, and reports whether there were any.
-func (m *machine) join(now, by meta.Micros) (joined bool) {
-	for ; len(m.arriving) > 0 && !m.atLimit(); m.arriving = m.arriving[1:] {
-		stuck := m.blocked == len(m.slots) && m.full() // Only they can make space for the cursor.
-		if m.arriving[0].Time > by && !stuck {
+// joinKeys lets the arriving records that are due by a time claim their keys, and reports whether there were any.
+func (m *machine) joinKeys(now, dueBy meta.Micros) (joined bool) {
+	for m.order.hasArrivals() && !m.atLimit() {
+		latestDue := dueBy
+		allBlocked := m.order.blocked == len(m.slots)
+		if allBlocked && m.full() { // Only the arriving records can make space for the cursor.
+			latestDue = never
+		}
+		s, claimed := m.order.join(m.slots, latestDue)
+		if s == nil {
 			break
 		}
-		if s := m.slots[m.arriving[0].Offset]; s != nil && s.state == blocked {
-			m.blocked--
-			joined = true
-			if m.claim(s, s.key) {
-				m.place(now, s)
-			}
+		joined = true
+		if claimed {
+			m.place(now, s)
 		}
 	}
 	return joined
@@ -144,8 +165,8 @@ func (m *machine) releaseDue(now, by meta.Micros) bool {
 		s := &slot{offset: d.Offset}
 		m.slots[s.offset] = s
 		if m.ordered {
-			m.unkeyed = insert(m.unkeyed, s.offset)
-			m.arrive(s, d.Time)
+			m.order.requestKey(s)
+			m.order.arrive(s, 0, d.Time)
 		} else {
 			m.place(now, s)
 		}
@@ -157,13 +178,12 @@ func (m *machine) releaseDue(now, by meta.Micros) bool {
 // first two are 0 for none. If it returns true, the caller may lease the record. Otherwise it calls peek again.
 func (m *machine) admit(now meta.Micros, key uint64, due, appended meta.Micros) bool {
 	switch {
-	case len(m.unkeyed) > 0:
-		m.setKey(key)
+	case m.order.lacksKeys():
+		m.order.setKey(m.slots, key)
 		return false
 	case len(m.ready) > 0:
 		return m.admitReady(key)
-	case m.ordered && appended > m.horizon:
-		m.horizon = appended
+	case m.ordered && m.order.advanceHorizon(appended):
 		return false
 	}
 	stored := m.storedAt(m.cursor)
@@ -183,9 +203,8 @@ func (m *machine) admit(now meta.Micros, key uint64, due, appended meta.Micros) 
 		s.until = due - m.skew
 	}
 	if key != 0 && due != 0 {
-		s.key = key
-		m.arrive(s, due)
-	} else if m.claim(s, key) {
+		m.order.arrive(s, key, due)
+	} else if m.order.claim(s, key) {
 		m.place(now, s)
 	}
 	return false
@@ -193,7 +212,7 @@ func (m *machine) admit(now meta.Micros, key uint64, due, appended meta.Micros) 
 
 func (m *machine) admitReady(key uint64) bool {
 	s := m.slots[m.ready[0]]
-	if s.key != 0 || m.claim(s, key) {
+	if s.key != 0 || m.order.claim(s, key) {
 		if !m.withholds(s) {
 			return true
 		}
@@ -216,11 +235,11 @@ func (m *machine) full() bool {
 	if (m.crowded || m.tight) && m.cursor >= m.storedEnd && len(m.slots) >= crowdedLimit {
 		return true
 	}
-	return m.atLimit() || m.blocked >= maxBlocked
+	return m.atLimit() || m.order.full()
 }
 
 func (m *machine) atLimit() bool {
-	return len(m.slots)-m.blocked >= int(m.settings.MaxUnfinished) && !m.mutations.noBound
+	return len(m.slots)-m.order.blocked >= int(m.settings.MaxUnfinished) && !m.mutations.noBound
 }
 
 // open gives the record at the cursor a slot.
@@ -246,8 +265,8 @@ func (m *machine) take() *slot {
 
 // skip says that the shard has no record from the offset that peek has returned up to next.
 func (m *machine) skip(next meta.Offset) {
-	if len(m.unkeyed) > 0 {
-		m.setKey(0)
+	if m.order.lacksKeys() {
+		m.order.setKey(m.slots, 0)
 		return
 	}
 	if len(m.ready) > 0 {

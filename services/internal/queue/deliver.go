@@ -140,7 +140,7 @@ func (l *lane) shrinkPages() {
 	defer l.mu.Unlock()
 	if l.machine.tight {
 		l.pages = pageCache{}
-	} else if len(l.machine.ready)+l.machine.blocked == 0 {
+	} else if len(l.machine.ready) == 0 && !l.machine.order.hasBlocked() {
 		l.pages.older = nil
 	}
 	l.pageBytes = l.pages.bytes()
@@ -168,7 +168,7 @@ func (l *lane) readSize(offset meta.Offset) int {
 	switch m := l.machine; {
 	case offset >= m.cursor && !m.tight:
 		return pageBytes
-	case offset >= m.cursor, m.blocked > 0, len(m.ready) > 1 && m.ready[1]-offset < 64:
+	case offset >= m.cursor, m.order.hasBlocked(), len(m.ready) > 1 && m.ready[1]-offset < 64:
 		return pageBytes / 16
 	}
 	return 1 // Retries are usually far apart.
@@ -181,12 +181,12 @@ func (l *lane) leaseFromPages(b *gathering) (pageRequest, error) {
 	st, _, err := l.refresh()
 	m, now, settings := l.machine, l.now(), settingsOf(l.machine.settings)
 	out, limit := &b.deliveries, b.limit
-	if m.blocked > 0 { // The next records wait for these, so one worker must not get all keys.
-		limit = min(limit, max(len(m.keys)/2, 32))
+	if m.order.hasBlocked() { // The next records wait for these, so one worker must not get all keys.
+		limit = min(limit, max(m.order.heldKeys()/2, 32))
 	}
 	for passed := false; err == nil && len(*out) < limit && b.space > 0 && m.pushes() == b.forPush; {
 		offset, ok := m.peek(now, st.Tail)
-		alone := ok && len(m.unkeyed) == 0 && len(m.ready) > 0 && m.alone(offset)
+		alone := ok && !m.order.lacksKeys() && len(m.ready) > 0 && m.alone(offset)
 		if !ok || len(*out) > 0 && (alone || (*out)[0].Alone) {
 			break
 		}

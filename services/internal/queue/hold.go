@@ -33,7 +33,7 @@ func (m *machine) inherit(now meta.Micros, st *State) {
 			s.limit = max(m.timeLimit(min(grantTime(s.serial), now), s), now+micros(m.firstLease()))
 			m.setDeadline(s, min(now+meta.Micros(h.Millis)*1000, s.limit))
 			if m.ordered && !m.mutations.forgetKeys {
-				m.unkeyed = append(m.unkeyed, offset)
+				m.order.requestKey(s)
 			}
 		}
 	}

@@ -117,8 +117,7 @@ func (m *machine) cancel(now meta.Micros, d entry.Due) {
 	switch s, span := m.slots[d.Offset], m.schedule.spanOf(d); {
 	case s != nil:
 		if s.state == blocked {
-			s.key = 0
-			m.blocked--
+			m.order.withdraw(s)
 		} else if i, found := slices.BinarySearch(m.ready, d.Offset); found {
 			m.ready = slices.Delete(m.ready, i, i+1)
 		}

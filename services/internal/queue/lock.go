@@ -56,7 +56,7 @@ func (m *machine) lock(now meta.Micros, locks entry.KeyLocks) (granted []uint64)
 		held.changed = true
 		m.setLocks(now, locks)
 	}
-	if m.lacksKeys() {
+	if _, found := m.order.nextUnkeyed(m.slots, m.start); found {
 		return nil
 	}
 	var busy []uint64

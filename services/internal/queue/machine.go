@@ -62,13 +62,9 @@ type machine struct {
 	permits permits
 	granted meta.Micros // In the first shard, the permits up to this time have been handed out.
 
-	ordered  bool                     // It is fixed, because the slots of an unordered queue do not know their keys.
-	keys     map[uint64][]meta.Offset // For each key that a slot has, the blocked slots in their order.
-	blocked  int
-	unkeyed  []meta.Offset // The slots whose key must be read next, sorted.
-	arriving []entry.Due   // The blocked slots of delayed records that have not joined their keys, sorted.
-	horizon  meta.Micros   // No record from the cursor on was appended earlier.
-	locks    keyLocks
+	ordered bool // It is fixed, because the slots of an unordered queue do not know their keys.
+	order   keyOrder
+	locks   keyLocks
 
 	schedule  schedule
 	deferring ticket      // Of the last entry that has added records to the schedule.
@@ -108,7 +104,7 @@ func newMachine(now meta.Micros, st State, salt uint64, mutations mutations) *ma
 		due:       never,
 		salt:      salt,
 		settled:   map[uint64]settledLease{},
-		keys:      map[uint64][]meta.Offset{},
+		order:     newKeyOrder(mutations),
 		locks:     keyLocks{KeyLocks: q.Jobs.Locks, stored: q.Jobs.Locks.Keys},
 		postponed: map[meta.Offset]entry.Hold{},
 		schedule:  newSchedule(q.Schedule),
@@ -201,20 +197,9 @@ func (m *machine) makeAvailable(s *slot) {
 
 // passKey gives the key of a finished slot to the next record that has it.
 func (m *machine) passKey(now meta.Micros, s *slot) {
-	key := s.key
-	if key == 0 {
-		return
+	if next := m.order.release(s, m.slots); next != nil {
+		m.place(now, next)
 	}
-	s.key = 0
-	for i, offset := range m.keys[key] {
-		if next := m.slots[offset]; next != nil && next.state == blocked { // Otherwise it was trimmed or cancelled.
-			m.keys[key] = m.keys[key][i+1:]
-			m.blocked--
-			m.place(now, next)
-			return
-		}
-	}
-	delete(m.keys, key)
 }
 
 func insert(sorted []meta.Offset, o meta.Offset) []meta.Offset {
@@ -269,7 +254,7 @@ func (m *machine) trim(start meta.Offset) {
 		m.next.needed = true
 		delete(m.slots, offset)
 		if s.state == blocked {
-			m.blocked--
+			m.order.withdraw(s)
 		} else if s.key != 0 {
 			keyed = append(keyed, s)
 		}
