@@ -17,7 +17,8 @@ func (m *machine) lease(now meta.Micros) Receipt {
 	m.leases++
 	s.state, s.serial, s.limit, s.millis = leased, m.serial, m.timeLimit(now, s), 0
 	m.outage.noteDelivery(now, s)
-	s.unclaimed, s.postponed, s.assured = false, false, 0
+	m.delays.endPostponement(s)
+	s.unclaimed, s.assured = false, 0
 	m.permits.count--
 	m.setDeadline(s, now+micros(length))
 	m.recordLease(s, length)
@@ -74,11 +75,11 @@ func (m *machine) settle(now meta.Micros, r Receipt, how *Settlement) (ticket, b
 		// A worker of an earlier release, which sets no UseBackoff, also reports a failure when an outage of the
 		// cluster has made it stop the job.
 		if how.UseBackoff == 0 && r.Epoch < m.term.Epoch && now-grantTime(s.serial) >= micros(millis(s.millis)) {
-			m.postpone(s, now+micros(m.retryDelay(s, how)), true)
+			m.postpone(s, now+micros(m.delays.retryDelay(s, how)), true)
 			break
 		}
 		m.noteFailure(now, s)
-		m.fail(now, s, m.retryDelay(s, how))
+		m.fail(now, s, m.delays.retryDelay(s, how))
 	case Reject:
 		s.reason = how.Reason
 		m.store(s, (s.failures+1)|rejected, 0)
@@ -112,7 +113,7 @@ func (m *machine) expire(now meta.Micros, s *slot) {
 		m.noteFailure(now, s)
 	}
 	s.expiries++
-	m.fail(now, s, m.retryDelay(s, &Settlement{}))
+	m.fail(now, s, m.delays.retryDelay(s, &Settlement{}))
 }
 
 // fail ends an attempt that has failed.
@@ -128,8 +129,9 @@ func (m *machine) fail(now meta.Micros, s *slot, delay time.Duration) {
 }
 
 // postpone ends a lease at the cost of no attempt, and delays the record.
-func (m *machine) postpone(s *slot, until meta.Micros, failed bool) {
-	s.state, s.until, s.postponed, s.forgiven = storing, until, true, failed
+func (m *machine) postpone(s *slot, until meta.Micros, forgiven bool) {
+	m.delays.postpone(s, until, forgiven)
+	s.state = storing
 	m.next.slots = append(m.next.slots, s)
 	m.recordHold(s)
 }

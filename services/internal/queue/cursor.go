@@ -57,7 +57,7 @@ func (m *machine) cursorCanMove(now meta.Micros, tail meta.Offset) bool {
 	if m.cursor >= tail || m.full() {
 		return false
 	}
-	mayOvertake := m.ordered && m.awaitsScan(now) // A due record of the same key may not be in memory.
+	mayOvertake := m.ordered && m.delays.awaitsScan(now) // A due record of the same key may not be in memory.
 	return !mayOvertake
 }
 
@@ -107,7 +107,8 @@ func (m *machine) storedAt(offset meta.Offset) entry.Range {
 	if done := r.Failures == entry.Done; done && m.mutations.forgetDone || !done && m.mutations.forgetFailures {
 		return entry.Range{}
 	}
-	r.RetryAt = max(r.RetryAt, m.postponed[offset].Until)
+	hold, _ := m.delays.inherited(offset)
+	r.RetryAt = max(r.RetryAt, hold.Until)
 	return r
 }
 
@@ -151,56 +152,58 @@ func (m *machine) unpark(now meta.Micros, force bool) (unparked bool) {
 
 // releaseDue gives slots to scheduled records that are due now and by a time, and reports whether there were
 // any. It takes many at once, so that they are read in the order of their offsets.
-func (m *machine) releaseDue(now, by meta.Micros) bool {
-	n := 0
-	for ; n < MaxRecords; n++ {
-		d, known := m.schedule.earliest()
-		if !known || d.Time > min(now+m.skew, by) && !m.mutations.releaseEarly || d.Offset >= m.cursor || m.full() {
+func (m *machine) releaseDue(now, dueBy meta.Micros) (released bool) {
+	for n := 0; n < MaxRecords && !m.full(); n++ {
+		record, found := m.delays.release(now, dueBy, m.cursor)
+		if !found {
 			break
 		}
-		m.schedule.release()
-		if m.slots[d.Offset] != nil || d.Offset < m.start {
+		released = true
+		if m.slots[record.Offset] != nil || record.Offset < m.start {
 			continue
 		}
-		s := &slot{offset: d.Offset}
+		s := &slot{offset: record.Offset}
 		m.slots[s.offset] = s
 		if m.ordered {
 			m.order.requestKey(s)
-			m.order.arrive(s, 0, d.Time)
+			m.order.arrive(s, 0, record.Time)
 		} else {
 			m.place(now, s)
 		}
 	}
-	return n > 0
+	return released
 }
 
 // admit takes the hash of the key, the due time and the append time of the record that peek has returned. The
 // first two are 0 for none. If it returns true, the caller may lease the record. Otherwise it calls peek again.
 func (m *machine) admit(now meta.Micros, key uint64, due, appended meta.Micros) bool {
-	switch {
-	case m.order.lacksKeys():
+	if m.order.lacksKeys() {
 		m.order.setKey(m.slots, key)
 		return false
-	case len(m.ready) > 0:
+	}
+	if len(m.ready) > 0 {
 		return m.admitReady(key)
-	case m.ordered && m.order.advanceHorizon(appended):
+	}
+	if m.ordered && m.order.advanceHorizon(appended) {
 		return false
 	}
-	stored := m.storedAt(m.cursor)
-	fresh := stored.Failures == 0 && stored.RetryAt == 0
-	if due > now+m.skew && len(m.schedule.spans)+len(m.slots)+len(m.ahead) == 0 && m.cursor >= m.storedEnd {
-		m.schedule.released = entry.Due{} // Nothing depends on it, and a wrong clock may have left it in the future.
+	nothingUnfinished := len(m.slots) == 0 && len(m.ahead) == 0 && m.cursor >= m.storedEnd
+	if nothingUnfinished {
+		m.delays.rewindFor(now, due)
 	}
-	switch {
-	case fresh && key == 0 && due == 0:
+	stored := m.storedAt(m.cursor)
+	untried := stored.Failures == 0 && stored.RetryAt == 0
+	if untried && key == 0 && due == 0 {
 		return true
-	case fresh && due != 0 && m.schedules && m.schedule.add(entry.Due{Time: due, Offset: m.cursor}, m.crowded):
+	}
+	waitsForDueTime := untried && due != 0
+	if waitsForDueTime && m.delays.add(entry.Due{Time: due, Offset: m.cursor}, m.crowded) {
 		m.cursor++
 		return false
 	}
 	s := m.open()
-	if fresh && due != 0 { // It has been released, but perhaps by a leader whose clock was ahead.
-		s.until = due - m.skew
+	if waitsForDueTime { // It has been released, but perhaps by a leader whose clock was ahead.
+		m.delays.delayUntilDue(s, due)
 	}
 	if key != 0 && due != 0 {
 		m.order.arrive(s, key, due)
@@ -245,9 +248,8 @@ func (m *machine) atLimit() bool {
 // open gives the record at the cursor a slot.
 func (m *machine) open() *slot {
 	r := m.storedAt(m.cursor)
-	hold, postponed := m.postponed[m.cursor]
-	delete(m.postponed, m.cursor)
-	s := &slot{offset: m.cursor, failures: r.Failures, until: r.RetryAt, reported: r.RetryAt != 0, postponed: postponed, forgiven: hold.Failed}
+	s := &slot{offset: m.cursor, failures: r.Failures, until: r.RetryAt, reported: r.RetryAt != 0}
+	m.delays.moveInherited(s)
 	m.slots[s.offset] = s
 	m.cursor++
 	return s
@@ -292,8 +294,4 @@ func (m *machine) passOver(next meta.Offset) {
 }
 
 // countRemoved counts records that the next entry marks done although no worker has finished them.
-func (m *machine) countRemoved(n uint64) {
-	if m.schedules && (!m.crowded || m.schedule.stored.Sequence > 0) { // A full shard would refuse a first schedule.
-		m.schedule.edit().Removed += n
-	}
-}
+func (m *machine) countRemoved(n uint64) { m.delays.countRemoved(n, m.crowded) }

@@ -202,7 +202,7 @@ func (l *lane) leaseFromPages(b *gathering) (pageRequest, error) {
 			continue
 		}
 		if letter == nil || letter.Omitted {
-			if letter != nil && !m.schedules { // Otherwise the machine counts it.
+			if letter != nil && !m.delays.canSchedule { // Otherwise the machine counts it.
 				l.service.metrics.removed.Inc()
 			}
 			m.skip(next)
@@ -276,8 +276,8 @@ func (l *lane) wait(ctx context.Context, limit time.Duration) (ready bool, _ err
 			_, ready = m.peek(now, st.Tail)
 			if at := m.notBefore(now); at > now {
 				due = time.After(time.Duration(min(at-now, micros(MaxWait))) * time.Microsecond)
-			} else if d, known := m.schedule.earliest(); known && d.Time > now+m.skew {
-				due = time.After(time.Duration(min(d.Time-now-m.skew, micros(MaxWait))) * time.Microsecond)
+			} else if untilDue := m.delays.untilNextDue(now); untilDue > 0 {
+				due = time.After(time.Duration(min(untilDue, micros(MaxWait))) * time.Microsecond)
 			}
 		}
 		changed := l.changes()

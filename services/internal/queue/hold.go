@@ -23,7 +23,8 @@ func (m *machine) inherit(now meta.Micros, st *State) {
 			if r.Failures == entry.Done {
 				continue
 			} else if h.Serial == 0 {
-				m.postponed[offset], m.storedEnd = h, h.Next
+				m.delays.inherit(offset, h)
+				m.storedEnd = h.Next
 				continue
 			}
 			s := &slot{offset: offset, state: leased, failures: r.Failures, serial: h.Serial + uint64(offset-h.First), millis: h.Millis, unclaimed: true}

@@ -56,7 +56,7 @@ func (m *machine) cancelledAhead(st *State) (n int) {
 func (m *machine) describe(now meta.Micros, st *State, d entry.Due) JobStatus {
 	s, job := m.slots[d.Offset], JobStatus{State: JobWaiting}
 	var r entry.Range
-	hold, postponed := m.postponed[d.Offset]
+	hold, postponed := m.delays.inherited(d.Offset)
 	switch {
 	case slices.ContainsFunc(m.cancellations(st), func(c entry.Due) bool { return c.Offset == d.Offset }):
 		return JobStatus{State: JobCancelled}
@@ -65,7 +65,7 @@ func (m *machine) describe(now meta.Micros, st *State, d entry.Due) JobStatus {
 		postponed, hold.Failed = s.postponed, s.forgiven
 	case d.Offset < st.Start:
 		return JobStatus{State: JobRemoved}
-	case m.schedule.spanOf(d) != nil:
+	case m.delays.isScheduled(d):
 	case d.Offset < m.cursor:
 		r.Failures = entry.Done
 	default:
@@ -83,7 +83,7 @@ func (m *machine) describe(now meta.Micros, st *State, d entry.Due) JobStatus {
 		job.State, job.Due = JobRetrying, r.RetryAt
 	case r.RetryAt > now:
 		job.State, job.Due = JobDelayed, r.RetryAt
-	case d.Time > now+m.skew:
+	case d.Time > m.delays.dueClock(now):
 		job.State, job.Due = JobDelayed, d.Time
 	}
 	return job
@@ -99,8 +99,7 @@ func retries(r entry.Range, postponed, forgiven bool) bool {
 
 // changing reports whether a cancellation must wait for an entry or a scan.
 func (m *machine) changing(d entry.Due) bool {
-	s, span := m.slots[d.Offset], m.schedule.spanOf(d)
-	return s != nil && s.state == storing || span != nil && span.scanning
+	return m.slots.inState(d.Offset, storing) != nil || m.delays.isScanning(d)
 }
 
 func (m *machine) noteCancelled(d entry.Due) {
@@ -114,7 +113,7 @@ func (m *machine) noteCancelled(d entry.Due) {
 // cancel finishes a record that is cancellable and not changing.
 func (m *machine) cancel(now meta.Micros, d entry.Due) {
 	m.noteCancelled(d)
-	switch s, span := m.slots[d.Offset], m.schedule.spanOf(d); {
+	switch s := m.slots[d.Offset]; {
 	case s != nil:
 		if s.state == blocked {
 			m.order.withdraw(s)
@@ -122,13 +121,13 @@ func (m *machine) cancel(now meta.Micros, d entry.Due) {
 			m.ready = slices.Delete(m.ready, i, i+1)
 		}
 		m.store(s, entry.Done, 0)
-	case span != nil:
-		m.schedule.remove(span, d)
+	case m.delays.isScheduled(d):
+		m.delays.remove(d)
 	default:
 		m.next.ranges = append(m.next.ranges, doneRange(d.Offset))
 		m.ahead = replica.MergeRanges(m.ahead, []entry.Range{doneRange(d.Offset)}, m.cursor, meta.MaxOffset)
 	}
 	if d.Time != 0 {
-		m.schedule.advance(now + m.skew) // The shard can then forget the cancellations that are due.
+		m.delays.advance(now)
 	}
 }

@@ -26,7 +26,7 @@ func newStepper(settings Settings) *stepper {
 
 func (s *stepper) elect() {
 	s.machine = newMachine(s.now, s.state, 0, mutations{})
-	s.schedules = true
+	s.delays.canSchedule = true
 }
 
 func (s *stepper) commit() {

@@ -81,8 +81,8 @@ func (l *lane) refresh() (State, <-chan struct{}, error) {
 		return st, nil, l.err
 	}
 	l.machine.trim(st.Start)
-	l.machine.crowded, l.machine.skew = st.Crowded, st.Now-l.now()
-	l.machine.schedules = st.Schedules || st.Position.Queue.Schedule.Sequence > 0
+	l.machine.crowded = st.Crowded
+	l.machine.delays.observe(l.now(), &st)
 	if st.Jobs {
 		l.machine.enableJobs()
 	}
@@ -126,7 +126,7 @@ func (l *lane) changes() <-chan struct{} {
 
 // unlock releases l.mu, and wakes the goroutine if the machine needs it.
 func (l *lane) unlock() {
-	if m := l.machine; m.dirty() || m.due < l.wakeAt || len(m.dying) > 0 {
+	if m := l.machine; m.dirty() || m.deadline() < l.wakeAt || len(m.dying) > 0 {
 		poke(l.work)
 	}
 	l.mu.Unlock()
@@ -231,7 +231,7 @@ const laneBytes, slotBytes = 32 << 10, 128
 func (l *lane) account() {
 	var bytes int64
 	if m := l.machine; l.err == nil {
-		bytes = int64(laneBytes + l.pageBytes + m.schedule.bytes() + slotBytes*len(m.slots) + slotBytes/4*(len(m.settled)+len(m.older)))
+		bytes = int64(laneBytes + l.pageBytes + m.delays.schedule.bytes() + slotBytes*len(m.slots) + slotBytes/4*(len(m.settled)+len(m.older)))
 	}
 	memory, namespace := &l.service.memory, l.queue.Stream.Namespace
 	memory.Add(namespace, bytes-l.counted)
@@ -254,7 +254,7 @@ func (l *lane) step(ctx context.Context, dying chan struct{}) (time.Duration, er
 		return 0, err
 	}
 	m := l.machine
-	if now := l.now(); now >= m.due {
+	if now := l.now(); now >= m.deadline() {
 		l.service.metrics.expired.Add(float64(m.tick(now)))
 		l.notify()
 	}
@@ -265,7 +265,7 @@ func (l *lane) step(ctx context.Context, dying chan struct{}) (time.Duration, er
 		poke(l.scans)
 	}
 	if m.tight {
-		m.schedule.forget(l.now() + m.skew + micros(time.Hour))
+		m.delays.schedule.forget(m.delays.dueClock(l.now()) + micros(time.Hour))
 		l.dropPages()
 	}
 	l.account()
@@ -301,6 +301,6 @@ func (l *lane) step(ctx context.Context, dying chan struct{}) (time.Duration, er
 		return 0, l.err
 	}
 	now := l.now()
-	l.wakeAt = min(m.due, now+meta.Micros(checkEvery/time.Microsecond))
+	l.wakeAt = min(m.deadline(), now+meta.Micros(checkEvery/time.Microsecond))
 	return max(time.Duration(l.wakeAt-now)*time.Microsecond, tickSpacing), nil
 }

@@ -53,10 +53,9 @@ type machine struct {
 	ready        []meta.Offset // The available slots, sorted.
 	dying        []meta.Offset // The dying slots, sorted.
 	leases       int
-	due          meta.Micros // No lease or delay ends before this time.
+	due          meta.Micros // No lease ends before this time.
 	serial, salt uint64
-	postponed    map[meta.Offset]entry.Hold // The records from the cursor on that earlier terms have postponed.
-	storedEnd    meta.Offset                // Earlier terms have stored nothing from this offset on.
+	storedEnd    meta.Offset // Earlier terms have stored nothing from this offset on.
 
 	outage  outage
 	permits permits
@@ -66,10 +65,7 @@ type machine struct {
 	order   keyOrder
 	locks   keyLocks
 
-	schedule  schedule
-	deferring ticket      // Of the last entry that has added records to the schedule.
-	schedules bool        // See [State.Schedules].
-	skew      meta.Micros // How far the clock of due times is ahead of the machine's.
+	delays delaySet
 
 	next, writing  change
 	issued, stored ticket
@@ -106,8 +102,7 @@ func newMachine(now meta.Micros, st State, salt uint64, mutations mutations) *ma
 		settled:   map[uint64]settledLease{},
 		order:     newKeyOrder(mutations),
 		locks:     keyLocks{KeyLocks: q.Jobs.Locks, stored: q.Jobs.Locks.Keys},
-		postponed: map[meta.Offset]entry.Hold{},
-		schedule:  newSchedule(q.Schedule),
+		delays:    newDelaySet(q.Schedule, salt, mutations),
 		outage:    newOutage(now, q.Jobs.Outage),
 		initial:   st,
 		mutations: mutations,
@@ -134,6 +129,7 @@ func newMachine(now meta.Micros, st State, salt uint64, mutations mutations) *ma
 // applySettings makes committed settings take effect.
 func (m *machine) applySettings(settings entry.QueueSettings) {
 	m.settings = settings
+	m.delays.configure(settings)
 	m.outage.configure(settings)
 }
 
@@ -180,9 +176,8 @@ func (m *machine) place(now meta.Micros, s *slot) {
 		m.store(s, entry.Done, 0)
 	case s.failures >= m.settings.MaxAttempts:
 		s.state, m.dying = dying, insert(m.dying, s.offset)
-	case s.until > now && !m.mutations.ignoreDelay:
-		s.state = delayed
-		m.setDeadline(s, s.until)
+	case m.delays.mustWait(now, s):
+		m.delays.wait(s)
 	case m.outage.parks(now, s):
 		m.outage.park(s)
 	default:
@@ -207,18 +202,24 @@ func insert(sorted []meta.Offset, o meta.Offset) []meta.Offset {
 	return slices.Insert(sorted, i, o)
 }
 
+// deadline returns a time before which no lease and no delay of a slot ends.
+func (m *machine) deadline() meta.Micros { return min(m.due, m.delays.deadline) }
+
 // tick ends the leases and delays that are due, and returns the number of expired leases.
 func (m *machine) tick(now meta.Micros) (expired int) {
-	if now < m.due {
+	if now < m.deadline() {
 		return 0
 	}
 	m.due = never
+	m.delays.resetDeadline()
 	var over []*slot
 	for _, s := range m.slots {
 		switch {
 		case s.state != leased && s.state != delayed:
 		case s.until <= now:
 			over = append(over, s)
+		case s.state == delayed:
+			m.delays.watch(s)
 		default:
 			m.due = min(m.due, s.until)
 		}
@@ -288,24 +289,18 @@ func (m *machine) flush() *entry.QueuePayload {
 	}
 	m.writing, m.next = m.next, change{}
 	m.issued++
-	p := &entry.QueuePayload{Settings: m.writing.settings, Schedule: m.schedule.flush(), Ranges: joinRanges(m.writing.ranges)}
+	p := &entry.QueuePayload{Settings: m.writing.settings, Schedule: m.delays.flush(m.issued), Ranges: joinRanges(m.writing.ranges)}
 	if m.jobs {
 		p.Jobs = &entry.JobsChange{Jobs: entry.Jobs{
 			Incarnation: m.term.Incarnation, Lineage: m.term.Lineage, Outage: m.outage.since, Holds: holdsOf(m.writing.held), Cancelled: m.writing.cancelled,
 		}}
 		m.locks.flush(p.Jobs, m.crowded)
 	}
-	if p.Schedule != nil && len(p.Schedule.Deferred) > 0 {
-		m.deferring = m.issued
-	}
-	if p.Schedule != nil && m.mutations.keepDeferred {
-		p.Schedule.Reopened = nil
-	}
 	return p
 }
 
 // dirty reports whether there is something to write.
-func (m *machine) dirty() bool { return m.next.needed || m.schedule.change != nil }
+func (m *machine) dirty() bool { return m.next.needed || m.delays.dirty() }
 
 // committed says that the entry from flush is committed.
 func (m *machine) committed(now meta.Micros) {

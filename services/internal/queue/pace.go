@@ -7,7 +7,7 @@ import (
 	"github.com/varve-io/varve/meta"
 )
 
-// This file has a queue's back-off and its rate limit. The leader of the first shard hands out the permits of all.
+// This file has a queue's rate limit. The leader of the first shard hands out the permits of all.
 
 // permitBatch is the longest time whose permits a shard gets at once.
 const permitBatch = 100 * time.Millisecond

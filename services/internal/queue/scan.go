@@ -19,7 +19,7 @@ const (
 // toScan returns the span that is to be scanned next, or nil. l.mu is held.
 func (l *lane) toScan() *span {
 	m := l.machine
-	return m.schedule.toScan(l.now()+m.skew+micros(scanAhead), m.start)
+	return m.delays.schedule.toScan(m.delays.dueClock(l.now())+micros(scanAhead), m.start)
 }
 
 // scanSpans scans the spans that need it whenever it is woken, until the lane ends.
@@ -51,11 +51,11 @@ func (l *lane) scanNext(ctx context.Context) error {
 	if stopped != nil || urgent == nil {
 		return nil
 	}
-	s := l.machine.schedule.beginScan(urgent, l.machine.start, l.machine.cancellations(&st))
+	s := l.machine.delays.schedule.beginScan(urgent, l.machine.start, l.machine.cancellations(&st))
 	l.mu.Unlock()
 	err := l.readSpan(ctx, s)
 	l.mu.Lock()
-	l.machine.schedule.endScan(s, err == nil)
+	l.machine.delays.schedule.endScan(s, err == nil)
 	l.notify()
 	poke(l.scans)
 	return err
@@ -81,18 +81,14 @@ func (l *lane) readSpan(ctx context.Context, s *scan) error {
 func (l *lane) awaitScan(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, scanWait)
 	defer cancel()
-	_ = l.await(ctx, func() bool { return !l.machine.awaitsScan(l.now()) }) // The caller meets an error of the lane itself.
+	_ = l.await(ctx, func() bool { return !l.machine.delays.awaitsScan(l.now()) }) // The caller meets an error of the lane itself.
 }
 
 // awaitSchedule waits until the records that a take has passed are stored as scheduled, so that a
 // description agrees with the empty answer.
 func (l *lane) awaitSchedule(ctx context.Context) {
 	l.mu.Lock()
-	m := l.machine
-	t := m.deferring
-	if c := m.schedule.change; c != nil && len(c.Deferred) > 0 {
-		t = m.issued + 1
-	}
+	t := l.machine.delays.additionsTicket(l.machine.issued + 1)
 	l.mu.Unlock()
 	_ = l.awaitTicket(ctx, t) // The answer is true either way.
 }

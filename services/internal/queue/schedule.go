@@ -14,7 +14,7 @@ type scheduleLimits struct {
 	known int // The most records of a span that are kept in memory, and the most offsets of a new span.
 }
 
-// schedule is the part of a machine that holds the records which wait for their time. It releases
+// schedule is the part of a [delaySet] that holds the records which wait for their time. It releases
 // them in the order of [entry.Due], so that one such value tells the waiting ones from the others.
 type schedule struct {
 	limits   scheduleLimits

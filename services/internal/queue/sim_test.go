@@ -134,7 +134,7 @@ func (s *simulation) trim() {
 
 // scanSpan begins a scan, or ends the one in progress.
 func (s *simulation) scanSpan() {
-	c := &s.machine.schedule
+	c := &s.machine.delays.schedule
 	if s.scan == nil {
 		if urgent := c.toScan(s.now+1e6, s.state.Start); urgent != nil {
 			s.scan = c.beginScan(urgent, s.state.Start, s.machine.cancellations(&s.state))
@@ -172,9 +172,10 @@ func (s *simulation) elect() {
 			l.until = s.now + l.length
 		}
 	}
-	s.machine.schedules, s.machine.schedule.limits = true, scheduleLimits{spans: 4, known: 3}
+	s.machine.delays.canSchedule = true
+	s.machine.delays.schedule.limits = scheduleLimits{spans: 4, known: 3}
 	if s.skewed {
-		s.machine.skew = meta.Micros(s.random.IntN(3)-1) * 1e6
+		s.machine.delays.skew = meta.Micros(s.random.IntN(3)-1) * 1e6
 	}
 	s.machine.trim(s.state.Start)
 }
@@ -208,7 +209,7 @@ func (s *simulation) receive() {
 	s.check(!r.acked, "Q1: offset %d is delivered after its ack", offset)
 	s.check(l.Attempt > r.failures, "Q1: offset %d is delivered as attempt %d after %d failures", offset, l.Attempt, r.failures)
 	s.check(s.now >= r.notBefore, "Q1: offset %d is delivered during its delay", offset)
-	s.check(s.now+s.machine.skew >= r.due || r.holder != nil, "Q7: offset %d is delivered before it is due", offset)
+	s.check(s.now+s.machine.delays.skew >= r.due || r.holder != nil, "Q7: offset %d is delivered before it is due", offset)
 	s.check(!s.live(r.holder), "Q2: offset %d has two leases", offset)
 	s.check(l.Attempt <= s.settings.MaxAttempts, "Q4: offset %d is delivered as attempt %d", offset, l.Attempt)
 	r.holder, s.granted = l, append(s.granted, l)
@@ -361,7 +362,7 @@ func (s *simulation) apply() {
 	}
 	s.state.Position = s.state.Position.WithProgress(s.entry, s.state.Start, s.state.Tail, s.now)
 	s.entry = nil
-	if got, want := s.state.Position.Queue.Schedule, s.machine.schedule.stored; !reflect.DeepEqual(got, want) {
+	if got, want := s.state.Position.Queue.Schedule, s.machine.delays.schedule.stored; !reflect.DeepEqual(got, want) {
 		s.check(false, "Q7: the log has the schedule %+v, and the machine %+v", got, want)
 	}
 }
