@@ -225,11 +225,10 @@ func (m *machine) admitReady(key uint64) bool {
 	return false
 }
 
-// alone reports whether a record must run without others, because it may be crashing its workers. The
-// causes of failures are not stored, so one of an earlier machine counts as a crash before the last attempt.
+// alone is [slot.mustRunAlone] for a record that may have no slot.
 func (m *machine) alone(offset meta.Offset) bool {
 	s := m.slots[offset]
-	return s != nil && s.failures > 0 && !s.reported && (s.expiries >= 2 || s.failures+1 >= m.settings.MaxAttempts)
+	return s != nil && s.mustRunAlone(m.settings.MaxAttempts)
 }
 
 // full reports whether a limit on unfinished records stops the delivery of new ones.

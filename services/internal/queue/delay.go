@@ -80,7 +80,7 @@ func (d *delaySet) backoff(s *slot) time.Duration {
 	base = min(base, longest)
 
 	maxJitter := min(base/2, longest-base)
-	jitter := rand.NewPCG(s.serial, d.salt).Uint64() % (maxJitter + 1)
+	jitter := rand.NewPCG(s.lease.serial, d.salt).Uint64() % (maxJitter + 1)
 	return millis(uint32(base + jitter))
 }
 

@@ -29,7 +29,7 @@ func TestDelaySetBacksOff(t *testing.T) {
 		d.configure(c.settings.stored())
 		s := &slot{failures: c.failures}
 		for serial := range uint64(20) {
-			s.serial = serial
+			s.lease.serial = serial
 			if got := d.retryDelay(s, &c.settlement); got < c.least || got > c.most {
 				t.Errorf("%s: delay = %s, want %s to %s", c.name, got, c.least, c.most)
 			}

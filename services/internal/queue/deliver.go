@@ -224,7 +224,7 @@ func (l *lane) leaseFromPages(b *gathering) (pageRequest, error) {
 		if *out == nil {
 			*out = make([]Delivery, 0, min(limit, 1+m.candidates(st.Tail)))
 		}
-		*out = append(*out, Delivery{Record: letter.Record, Receipt: r, Lease: m.firstLease(), JobTimeout: settings.JobTimeout, Alone: alone})
+		*out = append(*out, Delivery{Record: letter.Record, Receipt: r, Lease: m.leases.firstLength(), JobTimeout: settings.JobTimeout, Alone: alone})
 		b.space -= letter.Size()
 		b.ticket = 0
 		if m.storesLeases() {

@@ -10,35 +10,38 @@ import (
 	"github.com/varve-io/varve/services/internal/replica"
 )
 
-// inherit takes over the stored holds. Each lease starts again, because its extensions are not stored.
+// This file has the part of a machine that reads and writes holds, the stored form of leases and postponements.
+
+// inherit takes over the stored holds.
 func (m *machine) inherit(now meta.Micros, st *State) {
-	var taken []entry.Range
-	for _, h := range st.Position.Queue.Jobs.Holds {
-		if h.Serial != 0 && (!st.ownsLeases() || m.mutations.forgetLeases) {
+	keepsLeases := st.ownsLeases() && !m.mutations.forgetLeases
+	var withSlots []entry.Range // The cursor must pass these records.
+	for _, hold := range st.Position.Queue.Jobs.Holds {
+		isLease := hold.Serial != 0
+		if isLease && !keepsLeases {
 			m.next.needed = true // Any entry of this machine ends them.
 			continue
 		}
-		for offset := h.First; offset < h.Next; offset++ {
-			r := m.storedAt(offset)
-			if r.Failures == entry.Done {
-				continue
-			} else if h.Serial == 0 {
-				m.delays.inherit(offset, h)
-				m.storedEnd = h.Next
+		for offset := hold.First; offset < hold.Next; offset++ {
+			failures := m.storedAt(offset).Failures
+			if failures == entry.Done {
 				continue
 			}
-			s := &slot{offset: offset, state: leased, failures: r.Failures, serial: h.Serial + uint64(offset-h.First), millis: h.Millis, unclaimed: true}
-			m.slots[offset], taken = s, appendRange(taken, doneRange(offset))
-			m.leases++
-			s.assured = cmp.Or(h.Until, grantTime(s.serial)+micros(millis(h.Millis)))
-			s.limit = max(m.timeLimit(min(grantTime(s.serial), now), s), now+micros(m.firstLease()))
-			m.setDeadline(s, min(now+meta.Micros(h.Millis)*1000, s.limit))
+			if !isLease {
+				m.delays.inherit(offset, hold)
+				m.storedEnd = hold.Next
+				continue
+			}
+			s := &slot{offset: offset, failures: failures}
+			m.slots[offset] = s
+			withSlots = appendRange(withSlots, doneRange(offset))
+			m.leases.inherit(now, s, hold)
 			if m.ordered && !m.mutations.forgetKeys {
 				m.order.requestKey(s)
 			}
 		}
 	}
-	m.ahead = replica.MergeRanges(m.ahead, taken, m.cursor, meta.MaxOffset)
+	m.ahead = replica.MergeRanges(m.ahead, withSlots, m.cursor, meta.MaxOffset)
 }
 
 // storesLeases reports whether new leases go into the log. A shard without space would refuse them.
@@ -46,15 +49,18 @@ func (m *machine) storesLeases() bool { return m.jobs && !m.crowded }
 
 // recordLease adds a lease to the next entry, unless it is stored with that length already.
 func (m *machine) recordLease(s *slot, length time.Duration) {
-	if ms := uint32(length.Milliseconds()); ms != s.millis && m.storesLeases() {
-		s.millis = ms
+	if !m.storesLeases() {
+		return
+	}
+	if changed := s.lease.setStoredLength(length); changed {
 		m.recordHold(s)
 	}
 }
 
 // recordHold makes the next entry say whether a slot is leased, postponed or neither.
 func (m *machine) recordHold(s *slot) {
-	m.next.needed, m.next.held = true, append(m.next.held, s)
+	m.next.needed = true
+	m.next.held = append(m.next.held, s)
 	s.recorded = m.ticket()
 }
 
@@ -63,10 +69,13 @@ func holdsOf(slots []*slot) (holds []entry.Hold) {
 	slices.SortFunc(slots, func(a, b *slot) int { return cmp.Compare(a.offset, b.offset) })
 	for _, s := range slices.Compact(slots) {
 		h := entry.Hold{First: s.offset, Next: s.offset + 1}
-		if s.state == leased && s.millis != 0 {
-			h.Serial, h.Millis, h.Until = s.serial, s.millis, s.assured
+		if s.state == leased && s.lease.isStored() {
+			h.Serial = s.lease.serial
+			h.Millis = s.lease.storedMillis
+			h.Until = s.lease.assured
 		} else if s.postponed && s.failures != entry.Done {
-			h.Until, h.Failed = s.until, s.forgiven
+			h.Until = s.until
+			h.Failed = s.forgiven
 		}
 		if n := len(holds) - 1; n >= 0 && continues(holds[n], h) {
 			holds[n].Next++

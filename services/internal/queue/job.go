@@ -76,7 +76,7 @@ func (m *machine) describe(now meta.Micros, st *State, d entry.Due) JobStatus {
 	case r.Failures == entry.Done:
 		return JobStatus{State: JobDone}
 	case s != nil && s.state == leased:
-		job.State, job.Started = JobRunning, grantTime(s.serial)
+		job.State, job.Started = JobRunning, grantTime(s.lease.serial)
 	case r.Failures >= m.settings.MaxAttempts || s != nil && s.state == dying:
 		job.State = JobDead
 	case r.RetryAt > now && retries(r, postponed, hold.Failed):

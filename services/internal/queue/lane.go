@@ -231,7 +231,7 @@ const laneBytes, slotBytes = 32 << 10, 128
 func (l *lane) account() {
 	var bytes int64
 	if m := l.machine; l.err == nil {
-		bytes = int64(laneBytes + l.pageBytes + m.delays.schedule.bytes() + slotBytes*len(m.slots) + slotBytes/4*(len(m.settled)+len(m.older)))
+		bytes = int64(laneBytes + l.pageBytes + m.delays.schedule.bytes() + slotBytes*len(m.slots) + slotBytes/4*m.leases.settledCount())
 	}
 	memory, namespace := &l.service.memory, l.queue.Stream.Namespace
 	memory.Add(namespace, bytes-l.counted)
@@ -241,7 +241,7 @@ func (l *lane) account() {
 func (l *lane) hasLeases() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.machine.leases > 0
+	return l.machine.leases.count > 0
 }
 
 var errStopping = meta.Errorf(meta.ErrUnavailable, "the broker is stopping: try again or use another broker")
@@ -294,7 +294,7 @@ func (l *lane) step(ctx context.Context, dying chan struct{}) (time.Duration, er
 	if len(m.dying) > 0 {
 		keep = lingerDying
 	}
-	if l.users > 0 || m.leases > 0 || m.granted > l.now() || m.permits.count > 0 && m.permits.until > l.now() {
+	if l.users > 0 || m.leases.count > 0 || m.granted > l.now() || m.permits.count > 0 && m.permits.until > l.now() {
 		l.used = time.Now()
 	} else if time.Since(l.used) >= keep {
 		l.stop(replica.ErrQueueChanged)

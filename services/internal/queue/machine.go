@@ -38,41 +38,38 @@ type mutations struct {
 
 // machine is the state of one queue on the leader of one shard, during one term. It does no I/O
 // and is not safe for concurrent use. The same calls in the same order give the same results.
+//
+// It owns the slots, the cursor and the entries, and moves each slot between the types that hold the rules
+// for leases, keys, delays and outages. See the package's documentation.
 type machine struct {
 	term     Term
-	settings entry.QueueSettings
-	start    meta.Offset // The shard's start offset.
-	crowded  bool        // See [State.Crowded].
-	tight    bool        // The queues of the namespace have used their part of the broker's memory.
-	jobs     bool        // See [State.Jobs]. Only enableJobs sets it.
-	internal bool        // The shard belongs to the queue's internal stream.
+	settings entry.QueueSettings // Only applySettings sets them.
+	start    meta.Offset         // The shard's start offset.
+	crowded  bool                // See [State.Crowded].
+	tight    bool                // The queues of the namespace have used their part of the broker's memory.
+	jobs     bool                // See [State.Jobs]. Only enableJobs sets it.
+	internal bool                // The shard belongs to the queue's internal stream.
+	ordered  bool                // It is fixed, because the slots of an unordered queue do not know their keys.
 
-	cursor       meta.Offset   // Each record below the cursor is finished, is scheduled or has a slot.
-	ahead        []entry.Range // What earlier terms have stored of the records from the cursor on.
-	slots        slotTable
-	ready        []meta.Offset // The available slots, sorted.
-	dying        []meta.Offset // The dying slots, sorted.
-	leases       int
-	due          meta.Micros // No lease ends before this time.
-	serial, salt uint64
-	storedEnd    meta.Offset // Earlier terms have stored nothing from this offset on.
+	initial   State         // What earlier terms have stored.
+	storedEnd meta.Offset   // Earlier terms have stored nothing from this offset on.
+	cursor    meta.Offset   // Each record below the cursor is finished, is scheduled or has a slot.
+	ahead     []entry.Range // What earlier terms have stored of the records from the cursor on.
+	slots     slotTable
+	ready     []meta.Offset // The available slots, sorted.
+	dying     []meta.Offset // The dying slots, sorted.
 
-	outage  outage
+	leases leaseSet
+	order  keyOrder
+	locks  keyLocks
+	delays delaySet
+	outage outage
+
 	permits permits
 	granted meta.Micros // In the first shard, the permits up to this time have been handed out.
 
-	ordered bool // It is fixed, because the slots of an unordered queue do not know their keys.
-	order   keyOrder
-	locks   keyLocks
-
-	delays delaySet
-
 	next, writing  change
 	issued, stored ticket
-
-	// The settled leases by serial, in two generations.
-	settled, older map[uint64]settledLease
-	initial        State // What earlier terms have stored.
 
 	mutations mutations
 }
@@ -97,9 +94,7 @@ func newMachine(now meta.Micros, st State, salt uint64, mutations mutations) *ma
 		cursor:    st.Position.Offset,
 		ahead:     q.Ranges,
 		slots:     slotTable{},
-		due:       never,
-		salt:      salt,
-		settled:   map[uint64]settledLease{},
+		leases:    newLeaseSet(st.Term, salt, mutations),
 		order:     newKeyOrder(mutations),
 		locks:     keyLocks{KeyLocks: q.Jobs.Locks, stored: q.Jobs.Locks.Keys},
 		delays:    newDelaySet(q.Schedule, salt, mutations),
@@ -129,6 +124,7 @@ func newMachine(now meta.Micros, st State, salt uint64, mutations mutations) *ma
 // applySettings makes committed settings take effect.
 func (m *machine) applySettings(settings entry.QueueSettings) {
 	m.settings = settings
+	m.leases.configure(settings)
 	m.delays.configure(settings)
 	m.outage.configure(settings)
 }
@@ -141,10 +137,6 @@ func (m *machine) enableJobs() {
 
 func isDying(r entry.Range, s entry.QueueSettings) bool {
 	return r.Failures != entry.Done && r.Failures >= s.MaxAttempts
-}
-
-func (m *machine) setDeadline(s *slot, until meta.Micros) {
-	s.until, m.due = until, min(m.due, until)
 }
 
 // ticket returns the ticket of the entry that completes all changes made so far.
@@ -203,14 +195,14 @@ func insert(sorted []meta.Offset, o meta.Offset) []meta.Offset {
 }
 
 // deadline returns a time before which no lease and no delay of a slot ends.
-func (m *machine) deadline() meta.Micros { return min(m.due, m.delays.deadline) }
+func (m *machine) deadline() meta.Micros { return min(m.leases.deadline, m.delays.deadline) }
 
 // tick ends the leases and delays that are due, and returns the number of expired leases.
 func (m *machine) tick(now meta.Micros) (expired int) {
 	if now < m.deadline() {
 		return 0
 	}
-	m.due = never
+	m.leases.resetDeadline()
 	m.delays.resetDeadline()
 	var over []*slot
 	for _, s := range m.slots {
@@ -221,7 +213,7 @@ func (m *machine) tick(now meta.Micros) (expired int) {
 		case s.state == delayed:
 			m.delays.watch(s)
 		default:
-			m.due = min(m.due, s.until)
+			m.leases.watch(s)
 		}
 	}
 	slices.SortFunc(over, func(a, b *slot) int { return cmp.Compare(a.offset, b.offset) })
@@ -320,8 +312,8 @@ func (m *machine) committed(now meta.Micros) {
 		m.place(now, s)
 	}
 	for _, s := range m.writing.held { // holdsOf has replaced repeated slots with nil.
-		if s != nil && s.assured != 0 && now >= s.assured { // The extension took so long that its worker may have stopped the job.
-			s.unclaimed = true
+		if s != nil {
+			s.lease.committed(now)
 		}
 	}
 	m.writing = change{}

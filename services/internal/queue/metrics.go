@@ -50,7 +50,7 @@ func (s *Service) Collect(ch chan<- prometheus.Metric) {
 	var leased, atLimit float64
 	for _, l := range s.allLanes() {
 		l.mu.Lock()
-		leased += float64(l.machine.leases)
+		leased += float64(l.machine.leases.count)
 		if l.machine.full() {
 			atLimit++
 		}

@@ -107,7 +107,7 @@ func (o *outage) countFailure(now meta.Micros, s *slot) (ended bool) {
 		return false
 	}
 	s.counted = true
-	failure := Result{Serial: s.serial, Time: now}
+	failure := Result{Serial: s.lease.serial, Time: now}
 	return o.learn(now, Streak{Failed: [outageJobs]Result{failure}})
 }
 
@@ -168,7 +168,7 @@ func (o *outage) parks(now meta.Micros, s *slot) bool {
 // may be beginning. A single worker would otherwise use up one job after another.
 func (o *outage) savesLastAttempt(s *slot) bool {
 	oneAttemptLeft := s.failures+1 == o.maxAttempts
-	laterJobSucceeded := s.serial <= o.streak.Succeeded.Serial
+	laterJobSucceeded := s.lease.serial <= o.streak.Succeeded.Serial
 	return o.canBegin() && s.reported && oneAttemptLeft && !laterJobSucceeded
 }
 

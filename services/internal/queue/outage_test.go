@@ -44,7 +44,7 @@ func TestOutageBeginsAfterEnoughFailures(t *testing.T) {
 			s := &slot{}
 			for range 2 { // A job counts only once.
 				serial++
-				s.serial = serial
+				s.lease.serial = serial
 				o.countFailure(testNow, s)
 			}
 		}
@@ -111,7 +111,7 @@ func TestOutageForgivesAndParks(t *testing.T) {
 		{name: "no outage, postponed by its handler", slot: slot{postponed: true}, parks: true},
 	} {
 		o := testOutage(c.since)
-		c.slot.serial = serialAt(testNow)
+		c.slot.lease.serial = serialAt(testNow)
 		if got := o.forgives(testNow, &c.slot); got != c.forgives {
 			t.Errorf("%s: forgives = %t, want %t", c.name, got, c.forgives)
 		}

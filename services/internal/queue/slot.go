@@ -27,19 +27,28 @@ type slot struct {
 	expiries uint16      // How many of the newest failures are known to be expired leases.
 	reported bool        // The newest failure is known to be a worker's report.
 	until    meta.Micros // The end of the lease or of the delay.
-	limit    meta.Micros // The lease cannot be extended beyond this time.
-	assured  meta.Micros // A strict worker that has extended the lease does not give it up before this time.
-	key      uint64      // In an ordered queue, the hash of the key that the slot has or waits for.
-	serial   uint64      // Of the newest lease.
 	reason   string      // Of the newest failure. It is not stored before the record is a dead letter.
+	recorded ticket      // Of the last entry with the slot's hold.
 
-	recorded  ticket // Of the last entry with the slot's hold.
-	millis    uint32 // The stored length of the lease, or 0 if the lease is not stored.
-	unclaimed bool   // No worker may hold the lease: it is inherited and was not used since, or its extension came late.
-	postponed bool   // The delay is stored as a hold.
-	forgiven  bool   // It follows a failure, and was not asked for by the handler.
-	probe     bool   // The lease was granted while the queue was probing.
-	counted   bool   // The record has been part of a [Streak].
+	// Owned by [leaseSet].
+	lease lease
+
+	// Owned by [keyOrder].
+	key uint64 // In an ordered queue, the hash of the key that the slot has or waits for.
+
+	// Owned by [delaySet].
+	postponed bool // The delay is stored as a hold.
+	forgiven  bool // It follows a failure, and was not asked for by the handler.
+
+	// Owned by [outage].
+	probe   bool // The lease was granted while the queue was probing.
+	counted bool // The record has been part of a [Streak].
+}
+
+// noteReport says that a worker has survived the record and has answered.
+func (s *slot) noteReport() {
+	s.reported = true
+	s.expiries = 0
 }
 
 // tried reports whether a worker has had the record before.
@@ -50,6 +59,16 @@ func (s *slot) yields() bool { return s.postponed && !s.forgiven }
 
 // onLastAttempt reports whether one more failure makes the record a dead letter.
 func (s *slot) onLastAttempt(maxAttempts uint16) bool { return s.failures+1 >= maxAttempts }
+
+// mustRunAlone reports whether a record must run without others, because it may be crashing its workers. The
+// causes of failures are not stored, so one of an earlier machine counts as a crash before the last attempt.
+func (s *slot) mustRunAlone(maxAttempts uint16) bool {
+	mayHaveCrashed := s.failures > 0 && !s.reported
+	if !mayHaveCrashed {
+		return false
+	}
+	return s.expiries >= 2 || s.onLastAttempt(maxAttempts)
+}
 
 // slotTable has the slots of a machine by offset. Only the machine adds and removes slots.
 type slotTable map[meta.Offset]*slot
