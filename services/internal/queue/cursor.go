@@ -219,7 +219,8 @@ func (m *machine) admitReady(key uint64) bool {
 		if !m.withholds(s) {
 			return true
 		}
-		s.state, m.locks.withheld = withheld, append(m.locks.withheld, s.offset)
+		s.state = withheld
+		m.locks.withheld = append(m.locks.withheld, s.offset)
 	}
 	m.take()
 	return false

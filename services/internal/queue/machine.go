@@ -152,7 +152,9 @@ func (m *machine) ticket() ticket {
 
 // store adds a record's new state to the next entry.
 func (m *machine) store(s *slot, failures uint16, retryAt meta.Micros) {
-	s.state, s.failures, s.until = storing, failures, retryAt
+	s.state = storing
+	s.failures = failures
+	s.until = retryAt
 	m.next.needed = true
 	m.next.ranges = append(m.next.ranges, entry.Range{First: s.offset, Next: s.offset + 1, Failures: failures, RetryAt: retryAt})
 	m.next.slots = append(m.next.slots, s)
@@ -167,7 +169,8 @@ func (m *machine) place(now meta.Micros, s *slot) {
 	case s.failures >= m.settings.MaxAttempts && m.mutations.markFirst:
 		m.store(s, entry.Done, 0)
 	case s.failures >= m.settings.MaxAttempts:
-		s.state, m.dying = dying, insert(m.dying, s.offset)
+		s.state = dying
+		m.dying = insert(m.dying, s.offset)
 	case m.delays.mustWait(now, s):
 		m.delays.wait(s)
 	case m.outage.parks(now, s):
@@ -237,8 +240,11 @@ func (m *machine) trim(start meta.Offset) {
 	if m.mutations.hideRemoved && m.cursor < start {
 		m.next.ranges = append(m.next.ranges, entry.Range{First: m.cursor, Next: start, Failures: entry.Done})
 	}
-	m.next.needed = m.next.needed || m.cursor < start
-	m.start, m.cursor = start, max(m.cursor, start)
+	m.start = start
+	if m.cursor < start {
+		m.cursor = start
+		m.next.needed = true
+	}
 	var keyed []*slot
 	for offset, s := range m.slots {
 		if offset >= start || s.state == leased || s.state == storing {
@@ -256,12 +262,14 @@ func (m *machine) trim(start meta.Offset) {
 		m.passKey(0, s) // The next tick ends a delay that has passed.
 	}
 	trimmed := func(o meta.Offset) bool { return o < start }
-	m.ready, m.dying = slices.DeleteFunc(m.ready, trimmed), slices.DeleteFunc(m.dying, trimmed)
+	m.ready = slices.DeleteFunc(m.ready, trimmed)
+	m.dying = slices.DeleteFunc(m.dying, trimmed)
 }
 
 // configure changes the settings with the next entry.
 func (m *machine) configure(s entry.QueueSettings) ticket {
-	m.next.needed, m.next.settings = true, s
+	m.next.needed = true
+	m.next.settings = s
 	return m.ticket()
 }
 
@@ -279,7 +287,8 @@ func (m *machine) flush() *entry.QueuePayload {
 	if !m.dirty() || m.issued > m.stored {
 		return nil
 	}
-	m.writing, m.next = m.next, change{}
+	m.writing = m.next
+	m.next = change{}
 	m.issued++
 	p := &entry.QueuePayload{Settings: m.writing.settings, Schedule: m.delays.flush(m.issued), Ranges: joinRanges(m.writing.ranges)}
 	if m.jobs {
@@ -299,7 +308,8 @@ func (m *machine) committed(now meta.Micros) {
 	m.stored = m.issued
 	if m.writing.settings.Valid() {
 		if m.settings.Options.Policy.Rate != m.writing.settings.Options.Policy.Rate {
-			m.permits, m.granted = permits{}, 0
+			m.permits = permits{}
+			m.granted = 0
 		}
 		m.applySettings(m.writing.settings)
 		ready := m.ready
