@@ -4,6 +4,20 @@
 // machine without I/O or clocks that a [lane] drives. A [Service] owns the lanes of one broker.
 // It also implements the operations on a whole queue, as a [Call] to the leader of each shard.
 //
+// # The parts of a machine
+//
+// The machine owns the slots of the unfinished records, the cursor and the log entries. Four types hold
+// the rules, each with its own state and invariants:
+//
+//   - [leaseSet] grants, extends and ends leases, and checks receipts.
+//   - [keyOrder] decides which record holds a key, and which ones wait for it.
+//   - [delaySet] decides when a retried, postponed or scheduled record is due.
+//   - [outage] notices that all jobs fail, spaces the probes, and parks retries.
+//
+// They refer neither to the machine nor to each other. The machine passes them a [slot], or the [slotTable]
+// to look one up, and acts on the result. Other code may read their fields, but changes them only through
+// their methods. When a slot stops waiting in one of them, [machine.place] chooses its next state.
+//
 // # The states of a record
 //
 //	available --lease--> leased --ack--> storing --> done
@@ -27,10 +41,10 @@
 //
 // # Order by key
 //
-// In an ordered queue, a record is blocked while another unfinished one has its key. The key passes on
-// when the entry that finishes that record is committed. Records join their keys in the order of their append
-// times, or of their due times if those are later. Nothing of this is stored: a new machine reads the leased
-// records and then the other unfinished ones, and so finds the same.
+// In an ordered queue, a record is blocked while another unfinished one has its key; see [keyOrder]. The key
+// passes on when the entry that finishes that record is committed. Records join their keys in the order of
+// their append times, or of their due times if those are later. Nothing of this is stored: a new machine reads
+// the leased records and then the other unfinished ones, and so finds the same.
 //
 // Redriven records are in another shard. A record is withheld while that other shard has its key; see [locker].
 //
@@ -41,7 +55,7 @@
 // their due times, and an entry then removes the mark. The place of the last released record therefore
 // tells which records of a span still wait (see [entry.Schedule]), and the position stays below all spans.
 //
-// The due times are only in the records. A machine keeps the earliest of each span in memory, and the
+// The due times are only in the records. A [delaySet] keeps the earliest of each span in memory, and the
 // lane scans a span again shortly before one that it lacks is due. No later record is released meanwhile.
 // A scan leaves out the cancelled records, which the state lists until their time has passed.
 //
