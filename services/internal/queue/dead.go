@@ -9,6 +9,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/entry"
+	"github.com/varve-io/varve/services/internal/base/job"
 )
 
 // This file has a lane's work on dead letters: storing them, and on the lane of the letters'
@@ -21,15 +22,8 @@ const (
 	trimEvery = 5 * time.Second
 )
 
-// storeLetters moves the dying records to the dead-letter stream whenever it is woken, until the
-// lane ends. It also trims the shard of redriven records.
+// storeLetters moves the dying records to the dead-letter stream whenever it is woken, until the lane ends.
 func (l *lane) storeLetters(ctx context.Context, wake chan struct{}) {
-	var trim <-chan time.Time
-	if l.id.Stream.Internal() {
-		ticker := time.NewTicker(trimEvery)
-		defer ticker.Stop()
-		trim = ticker.C
-	}
 	search := &letterSearch{lane: l}
 	l.mu.Lock()
 	if len(l.machine.dying) > 0 { // An earlier lane has left them.
@@ -37,38 +31,21 @@ func (l *lane) storeLetters(ctx context.Context, wake chan struct{}) {
 	}
 	l.mu.Unlock()
 	var appended appendedLetters // They are kept after a failure, so that a retry does not repeat them.
-	for failing := false; ; {
-		select {
-		case <-wake:
-		case <-trim:
-			l.trimFinished(ctx)
-			continue
-		case <-ctx.Done():
-			return
-		}
-		var err error
+	store := func(ctx context.Context) (err error) {
 		if len(appended.offsets) == 0 {
 			appended, err = l.appendSomeLetters(ctx, search)
 		}
 		if len(appended.offsets) > 0 {
 			err = l.markDead(ctx, &appended)
 		}
-		if err != nil && ctx.Err() == nil {
-			l.service.metrics.failedLetters.Inc()
-			if !failing {
-				l.service.log.Warn("storing dead letters failed; trying again", "stream", l.queue.Stream.String(), "group", l.queue.Group, "error", err)
-			}
-			sleep(ctx, retryLetters)
+		if err == nil || ctx.Err() != nil {
+			return nil
 		}
-		failing = err != nil
+		l.service.metrics.failedLetters.Inc()
+		return fmt.Errorf("storing the dead letters of %s: %w", l.queue, err)
 	}
-}
-
-func sleep(ctx context.Context, d time.Duration) {
-	select {
-	case <-time.After(d):
-	case <-ctx.Done():
-	}
+	// No pass ends the job.
+	_ = job.Periodic{Name: job.DeadLetters, Pass: store, Delay: job.UntilWoken, Wake: wake, Retry: job.Constant(retryLetters)}.Run(ctx)
 }
 
 // appendedLetters are dying records whose letters may not be in the bucket yet.
@@ -215,16 +192,22 @@ func (s *Service) archiveLetters(ctx context.Context, q Ref, id meta.ShardID) er
 	return err
 }
 
-// trimFinished deletes the records of an internal shard that lie below the queue's position. After
-// a failure they stay until the next call.
-func (l *lane) trimFinished(ctx context.Context) {
+// trimFinished deletes the records of an internal shard that lie below the queue's position.
+func (l *lane) trimFinished(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, storeTimeout)
 	defer cancel()
-	if st, _, err := l.shard.State(l.queue.Group); err == nil && st.Position.Offset > st.Start {
-		if err := l.service.host.Trim(ctx, l.id, st.Position.Offset); err != nil {
-			l.service.metrics.failedStores.Inc()
-		}
+	st, _, ended := l.shard.State(l.queue.Group)
+	if ended != nil {
+		return job.ErrAgain // The lane is about to end.
 	}
+	if st.Position.Offset <= st.Start {
+		return nil
+	}
+	if err := l.service.host.Trim(ctx, l.id, st.Position.Offset); err != nil {
+		l.service.metrics.failedStores.Inc()
+		return fmt.Errorf("trimming the finished letters of %s: %w", l.queue, err)
+	}
+	return nil
 }
 
 // nextUnfinished returns the first offset from an offset on that is not done.

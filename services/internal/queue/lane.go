@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/services/internal/base/job"
 	"github.com/varve-io/varve/services/internal/replica"
 )
 
@@ -104,7 +105,7 @@ func (l *lane) stop(why error) {
 		l.err = why
 		l.account()
 		l.notify()
-		poke(l.work)
+		job.Notify(l.work)
 	}
 }
 
@@ -127,16 +128,9 @@ func (l *lane) changes() <-chan struct{} {
 // unlock releases l.mu, and wakes the goroutine if the machine needs it.
 func (l *lane) unlock() {
 	if m := l.machine; m.dirty() || m.deadline() < l.wakeAt || len(m.dying) > 0 {
-		poke(l.work)
+		job.Notify(l.work)
 	}
 	l.mu.Unlock()
-}
-
-func poke(c chan struct{}) {
-	select {
-	case c <- struct{}{}:
-	default:
-	}
 }
 
 // await waits until done, which runs under l.mu, returns true.
@@ -197,6 +191,10 @@ func (l *lane) run(ctx context.Context) {
 	helpers.Go(func() { l.storeLetters(ctx, dying) })
 	helpers.Go(func() { l.service.host.KeepInUse(ctx, l.queue, l.hasLeases) })
 	helpers.Go(func() { l.scanSpans(ctx) })
+	if l.id.Stream.Internal() {
+		trims := job.Periodic{Name: job.DeadLetters, Pass: l.trimFinished, Delay: trimEvery, Every: trimEvery}
+		helpers.Go(func() { _ = trims.Run(ctx) }) // No pass ends the job.
+	}
 	if m := l.machine; m.ordered && !m.internal {
 		helpers.Go(func() { l.checkLocks(ctx) })
 	} else if m.ordered && l.id.Shard == redrivenShard {
@@ -259,10 +257,10 @@ func (l *lane) step(ctx context.Context, dying chan struct{}) (time.Duration, er
 		l.notify()
 	}
 	if len(m.dying) > 0 { // This comes before the entry, because a busy queue always has one to write.
-		poke(dying)
+		job.Notify(dying)
 	}
 	if l.toScan() != nil {
-		poke(l.scans)
+		job.Notify(l.scans)
 	}
 	if m.tight {
 		m.delays.schedule.forget(m.delays.dueClock(l.now()) + micros(time.Hour))
@@ -287,7 +285,7 @@ func (l *lane) step(ctx context.Context, dying chan struct{}) (time.Duration, er
 		if m.ordered != m.settings.Options.Ordered {
 			l.stop(replica.ErrQueueChanged)
 		}
-		poke(l.work) // More may have arrived, and the entry may have counted trimmed records.
+		job.Notify(l.work) // More may have arrived, and the entry may have counted trimmed records.
 		return checkEvery, nil
 	}
 	keep := linger

@@ -7,6 +7,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/entry"
+	"github.com/varve-io/varve/services/internal/base/job"
 	"github.com/varve-io/varve/services/internal/replica"
 )
 
@@ -94,14 +95,16 @@ func (l *lane) lock(ctx context.Context, locks entry.KeyLocks) ([]uint64, error)
 // checkLocks asks the redriven shard to repeat its locks while this shard has some, until the lane ends. After a
 // change of its leader or a restore, it may not know of them.
 func (l *lane) checkLocks(ctx context.Context) {
-	for ; ctx.Err() == nil; sleep(ctx, time.Second) {
+	check := func(ctx context.Context) error {
 		l.mu.Lock()
 		locked := len(l.machine.locks.Keys) > 0 && l.users > 0 // Only a worker's call can be waiting for them.
 		l.mu.Unlock()
 		if locked {
 			l.service.renewLocks(ctx, l.queue, l.id.Shard)
 		}
+		return nil
 	}
+	_ = job.Periodic{Name: job.Queues, Pass: check, Every: time.Second}.Run(ctx) // No pass ends the job.
 }
 
 // renewLocks waits for a while until the redriven shard has sent its locks to the shards that need them, and to one

@@ -8,6 +8,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/entry"
+	"github.com/varve-io/varve/services/internal/base/job"
 	"github.com/varve-io/varve/services/internal/replica"
 )
 
@@ -69,7 +70,7 @@ func (l *lane) renewLocks(ctx context.Context, shard uint32) error {
 // run keeps the locks up to date until the lane ends.
 func (k *locker) run(ctx context.Context) {
 	var asked []lockRequest
-	for ; ctx.Err() == nil; sleep(ctx, lockSpacing) {
+	for ; ctx.Err() == nil; job.Sleep(ctx, lockSpacing) {
 		for len(k.lockRequests) > 0 {
 			asked = append(asked, <-k.lockRequests)
 		}

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/services/internal/base/job"
 )
 
 const (
@@ -184,7 +185,7 @@ func (s *Service) watch(ctx context.Context, q Ref, p *poller, i int) {
 		return
 	}
 	if err != nil {
-		sleep(ctx, retryWatch)
+		job.Sleep(ctx, retryWatch)
 	}
 	p.move(i, unknown, watched)
 }
@@ -206,7 +207,7 @@ func (s *Service) take(ctx context.Context, q Ref, p *poller, i, limit int) ([]D
 	default: // The shard reports records that it cannot deliver, so it must not be asked again at once.
 		p.move(i, watched, taking, someWork, muchWork)
 		s.host.Go("queue watch", func(ctx context.Context) {
-			sleep(ctx, retryWatch)
+			job.Sleep(ctx, retryWatch)
 			p.move(i, unknown, watched)
 		})
 	}

@@ -2,9 +2,11 @@ package queue
 
 import (
 	"context"
+	"fmt"
 	"time"
 
 	"github.com/varve-io/varve/meta/entry"
+	"github.com/varve-io/varve/services/internal/base/job"
 )
 
 // This file has the part of a lane that finds scheduled records in the shard again.
@@ -24,23 +26,19 @@ func (l *lane) toScan() *span {
 
 // scanSpans scans the spans that need it whenever it is woken, until the lane ends.
 func (l *lane) scanSpans(ctx context.Context) {
-	for failing := false; ; {
-		select {
-		case <-l.scans:
-		case <-ctx.Done():
-			return
-		}
+	scan := func(ctx context.Context) error {
 		err := l.scanNext(ctx)
-		if err != nil && ctx.Err() == nil {
-			l.service.metrics.failures.WithLabelValues("scan").Inc()
-			if !failing && !isTrimmed(err) {
-				l.service.log.Warn("reading the delayed records of a queue failed; trying again",
-					"stream", l.queue.Stream.String(), "group", l.queue.Group, "error", err)
-			}
-			sleep(ctx, retryLetters)
+		if err == nil || ctx.Err() != nil {
+			return nil
 		}
-		failing = err != nil
+		l.service.metrics.failures.WithLabelValues("scan").Inc()
+		if isTrimmed(err) {
+			return job.ErrAgain
+		}
+		return fmt.Errorf("reading the delayed records of %s: %w", l.queue, err)
 	}
+	// No pass ends the job.
+	_ = job.Periodic{Name: job.Queues, Pass: scan, Delay: job.UntilWoken, Wake: l.scans, Retry: job.Constant(retryLetters)}.Run(ctx)
 }
 
 func (l *lane) scanNext(ctx context.Context) error {
@@ -57,7 +55,7 @@ func (l *lane) scanNext(ctx context.Context) error {
 	l.mu.Lock()
 	l.machine.delays.schedule.endScan(s, err == nil)
 	l.notify()
-	poke(l.scans)
+	job.Notify(l.scans)
 	return err
 }
 

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/services/internal/base/job"
 )
 
 // Settle applies an action to leases in any shards of a queue. It returns the outcome of each
@@ -52,7 +53,7 @@ func (s *Service) release(ctx context.Context, q Ref, deliveries []Delivery) {
 	for i := range deliveries {
 		how.Receipts = append(how.Receipts, deliveries[i].Receipt)
 	}
-	for ; ctx.Err() == nil; sleep(ctx, retryWatch/4) {
+	for ; ctx.Err() == nil; job.Sleep(ctx, retryWatch/4) {
 		if _, err := s.settleShard(ctx, q, how.Receipts[0], how); err == nil || isGone(err) || errors.Is(err, ErrStaleReceipt) {
 			return
 		}
