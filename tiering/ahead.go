@@ -3,7 +3,6 @@ package tiering
 import (
 	"context"
 	"sync/atomic"
-	"time"
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/tiering/bucket"
@@ -30,18 +29,14 @@ func (u usualTimes) perRequest(by *scan, parts []part) int {
 	return int(min(max(1, (request+size/2)/size), requestBlocks))
 }
 
-// scan is one reader's way through block after block. It has a window of blocks fetched
-// ahead, which begins with one, grows each time that the reader has to wait for a
-// block, and ends when the reader goes elsewhere. After one was evicted before the reader
-// came to it, the scan does without for some blocks and begins anew.
+// scan is one reader's way through block after block. Its window decides how far it reads ahead.
 type scan struct {
-	window  int         // blocks; below 0, so many to do without
+	window  window
 	block   cacheKey    // from which it was last looked ahead
 	indexed meta.Offset // the indexes of the segments below it have been requested
 	near    meta.Offset // a reader that skips to an offset below it skips no block
 	listAt  meta.Offset // the end of the segment in which the scan last lacked a list of segments
 	ranged  bool        // the client fetches several ranges at once, so fewer and larger requests are faster
-	grown   time.Time
 	lost    atomic.Bool // a block was evicted unread
 
 	// Of the cache, under its mutex:
@@ -52,33 +47,24 @@ type scan struct {
 	cancel    context.CancelFunc
 }
 
-// enter returns how many blocks to fetch ahead of a block. That is none unless the block is new
-// to the scan.
-func (s *scan) enter(block cacheKey) (window int) {
+// scanLimit bounds a scan through the cache. It looks at most half of the cache ahead, rounded up.
+func (s *Store) scanLimit() aheadDistance {
+	return aheadDistance{Blocks: s.opt.ReadAhead, Bytes: s.opt.CacheBytes - s.opt.CacheBytes/2}
+}
+
+// newScan returns the read-ahead for a reader that may stop or seek at any block.
+func (s *Store) newScan() *scan { return &scan{window: speculativeWindow(s.scanLimit())} }
+
+// enter returns how far to read ahead of a block. That is zero unless the block is new to the scan.
+func (s *scan) enter(block cacheKey, usual usualTimes) aheadDistance {
 	if s.block == block {
-		return 0
+		return aheadDistance{}
 	}
 	s.block = block
 	if s.lost.Swap(false) {
-		s.window = -requestBlocks
+		s.window.evicted()
 	}
-	return s.window
-}
-
-// grow is for a reader that had to wait.
-func (s *scan) grow(usual usualTimes, most int) {
-	factor := 2
-	if !usual.distant() {
-		most = min(most, 4*requestBlocks)
-	} else if time.Since(s.grown) < 3*usual.median { // The reader has done little else than wait.
-		factor = 8
-	}
-	s.grown = time.Now()
-	if s.window < 0 {
-		s.window++
-	} else {
-		s.window = min(max(1, factor*s.window), most)
-	}
+	return s.window.distance(usual)
 }
 
 // share is the memory of a piece that a scan has not asked for yet.

@@ -140,12 +140,13 @@ func swept(err error) error {
 // until the next are asked for. A block's last bytes come only if all of it verifies. It ends after the first error.
 func (s *Store) Blocks(ctx context.Context, span Span) iter.Seq2[[]byte, error] {
 	return func(yield func([]byte, error) bool) {
-		by := &scan{ranged: true}
+		by := &scan{window: knownWindow(s.scanLimit()), ranged: true}
 		defer s.cache.end(by)
 		sent, more := s.through(ctx, span, yield)
 		for i := sent.blocks; more && i < len(span.Blocks); i++ {
-			if s.opt.ReadAhead > 0 {
-				s.ahead(by, span.Segment, span.Blocks[i:min(i+1+s.times.get().limit(s.opt.ReadAhead), len(span.Blocks))], true)
+			key := s.cacheKey(span.Segment.Key, span.Blocks[i].At)
+			if ahead := by.enter(key, s.times.get()); ahead.Blocks > 0 {
+				s.ahead(by, span.Segment, span.Blocks[i:min(i+1+ahead.Blocks, len(span.Blocks))], true)
 			}
 			p, _, err := s.block(ctx, span.Segment, &span.Blocks[i])
 			var rest []byte
@@ -157,7 +158,7 @@ func (s *Store) Blocks(ctx context.Context, span Span) iter.Seq2[[]byte, error] 
 			}
 			s.cache.release(p)
 			if s.times.get().distant() {
-				s.cache.passed(s.cacheKey(span.Segment.Key, span.Blocks[i].At))
+				s.cache.passed(key)
 			}
 		}
 	}

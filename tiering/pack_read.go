@@ -17,7 +17,7 @@ func (r *Reader) takePacked(ctx context.Context, m *Manifest, p *Page, limit *pa
 	err = r.atOffset(ctx, m, from, func(extents []pack.Extent) error {
 		b := sliceBlock{extents[0].Entry, blockOf(extents[0].Entry, p.Next)}
 		if r.scanning(p) {
-			if window := r.window(b.key()); window > 0 {
+			if window := r.scan.enter(b.key(), r.s.times.get()).Blocks; window > 0 {
 				r.s.packedAhead(r.scan, following(extents, b.i, 1+window))
 			}
 		}

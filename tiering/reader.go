@@ -41,7 +41,7 @@ type Reader struct {
 // the manifest names is gone; it returns the shard's newest written manifest
 // ([Store.Newest] does), and nil means that the shard has none.
 func (s *Store) NewReader(m *Manifest, refetch func(context.Context) (*Manifest, error)) *Reader {
-	r := &Reader{s: s, refetch: refetch, position: position{scan: new(scan)}}
+	r := &Reader{s: s, refetch: refetch, position: position{scan: s.newScan()}}
 	r.m.Store(m)
 	s.mu.Lock()
 	s.readers[r] = struct{}{}
@@ -232,9 +232,9 @@ func (r *Reader) scanning(p *Page) bool {
 		return true
 	}
 	r.scan.near = 0
-	if r.scan.window != 0 {
+	if r.scan.window.started() {
 		r.s.cache.end(r.scan)
-		r.scan = new(scan)
+		r.scan = r.s.newScan()
 	}
 	return false
 }
@@ -299,13 +299,13 @@ func (r *Reader) borrow(key cacheKey, get func() (p piece, waited bool, err erro
 	if p.bytes != nil && r.held.key == key {
 		p.use(1)
 	} else {
-		if p.bytes != nil && r.scan.window != 0 {
+		if p.bytes != nil && r.scan.window.started() {
 			r.s.cache.passed(r.held.key)
 		}
 		var waited bool
 		var err error
 		if p, waited, err = get(); waited {
-			r.scan.grow(r.s.times.get(), r.s.opt.ReadAhead)
+			r.scan.window.waited(time.Now(), r.s.times.get())
 		}
 		if err != nil {
 			return nil, err

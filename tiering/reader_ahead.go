@@ -7,21 +7,20 @@ import (
 	"github.com/varve-io/varve/tiering/segment"
 )
 
-// window returns how many blocks to fetch ahead of a block that the scan is in.
-func (r *Reader) window(block cacheKey) int { return r.s.times.get().limit(r.scan.enter(block)) }
-
 // ahead fills the window of a scan that is in block i. It does so once for each block, so that what
 // others evict meanwhile is not fetched again with every page.
 func (r *Reader) ahead(ctx context.Context, ref *meta.SegmentRef, x *segment.Index, i int) {
-	s, by, window := r.s, r.scan, r.window(r.s.cacheKey(ref.Key, x.Blocks[i].At))
-	if window <= 0 || s.opt.CacheBytes < 0 {
+	s, by := r.s, r.scan
+	distance := by.enter(s.cacheKey(ref.Key, x.Blocks[i].At), s.times.get())
+	window := distance.Blocks
+	if window == 0 {
 		return
 	}
 	by.near = x.Blocks[min(i+1, len(x.Blocks)-1)].NextOffset
 	fits := s.ahead(by, ref, x.Blocks[i:min(i+1+window, len(x.Blocks))], true)
 	left := window - (len(x.Blocks) - 1 - i)
 	// An index is requested a little before its blocks fit. Any earlier, it might be evicted unused.
-	bytes, reach := ref.Size-x.Blocks[i].At, s.opt.CacheBytes/2
+	bytes, reach := ref.Size-x.Blocks[i].At, distance.Bytes
 	if left < 0 || bytes > reach || by.listAt == ref.NextOffset {
 		return
 	}

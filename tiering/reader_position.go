@@ -56,11 +56,11 @@ func (l *idlePositions) put(s *Store, shard meta.ShardID, p position) (displaced
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	all := l.byShard[shard]
-	if s.ctx.Err() != nil || len(l.byShard) >= idleShards && p.scan.window < 2 || len(l.byShard) >= 2*idleShards {
+	if s.ctx.Err() != nil || len(l.byShard) >= idleShards && p.scan.window.current.Blocks < 2 || len(l.byShard) >= 2*idleShards {
 		return &p
 	}
 	if len(all) >= idlePerShard {
-		least := slices.MinFunc(all, func(a, b *idlePosition) int { return a.scan.window - b.scan.window })
+		least := slices.MinFunc(all, func(a, b *idlePosition) int { return a.scan.window.current.Blocks - b.scan.window.current.Blocks })
 		least.expiry.Stop()
 		displaced, all = &least.position, slices.DeleteFunc(all, func(other *idlePosition) bool { return other == least })
 	}
@@ -117,7 +117,8 @@ func (r *Reader) leave() {
 	} else if displaced := r.s.idle.put(r.s, r.m.Load().Shard, r.position); displaced != nil {
 		displaced.free(r.s)
 	}
-	r.position = position{scan: &scan{over: true}}
+	r.position = position{scan: r.s.newScan()}
+	r.scan.over = true
 }
 
 // takeOver gives a new reader the position that an earlier one has left at an offset, if there is one.

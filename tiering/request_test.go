@@ -115,8 +115,10 @@ func TestBucketThatIsSlowForEveryoneGetsNoMoreWork(t *testing.T) {
 			})
 		}
 		readers.Wait()
-		if sent.Load() != reads || w.s.times.get().limit(64) != overloadedWindow {
-			t.Errorf("%d requests and a window of %d, want %d and %d", sent.Load(), w.s.times.get().limit(64), reads, overloadedWindow)
+		open := knownWindow(aheadDistance{Blocks: 64, Bytes: 1 << 30})
+		ahead := open.distance(w.s.times.get()).Blocks
+		if sent.Load() != reads || ahead != overloadedWindow {
+			t.Errorf("%d requests and a window of %d, want %d and %d", sent.Load(), ahead, reads, overloadedWindow)
 		}
 	})
 }

@@ -18,9 +18,6 @@ const (
 	// A repeat that does not help costs as much credit as this many timely responses earn.
 	repeatCost = 10
 	mostCredit = 8 * repeatCost
-
-	// overloadedWindow is the most that a scan requests ahead from an overloaded bucket.
-	overloadedWindow = 8
 )
 
 // responseTimes tracks how long successful reads have waited for their first MiB.
@@ -43,14 +40,6 @@ type usualTimes struct {
 func (u usualTimes) distant() bool { return u.quiet >= distantFrom || u.least >= 2*distantFrom }
 
 func (u usualTimes) overloaded() bool { return u.median >= stallAfter }
-
-// limit returns how many of n blocks or items a scan may request ahead.
-func (u usualTimes) limit(n int) int {
-	if u.overloaded() {
-		return min(n, overloadedWindow)
-	}
-	return n
-}
 
 // late is how long a read waits before it counts as much slower than usual.
 func (u usualTimes) late() time.Duration { return max(earliestRepeat, 2*u.median, 3*u.p90/2) }

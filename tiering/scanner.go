@@ -36,20 +36,18 @@ func Scan[T, R any](ctx context.Context, s *Store, items iter.Seq[T], size func(
 				s.cache.unreserve(&r.share)
 			}
 		}()
-		// The window grows with each result, so that a narrow link is noticed before requests time out.
-		window, pending := int64(firstWindow), int64(0)
+		by.window = knownWindow(aheadDistance{Blocks: s.opt.Downloads / 2, Bytes: firstWindow})
+		pending := int64(0)
 		full := func() bool {
-			usual := s.times.get()
-			if usual.overloaded() {
-				window = firstWindow
-			}
-			return len(queue) >= usual.limit(s.opt.Downloads/2) || pending >= window
+			ahead := by.window.distance(s.times.get())
+			return len(queue) >= ahead.Blocks || pending >= ahead.Bytes
 		}
 		next := func() bool {
 			r := queue[0]
 			<-r.done
 			queue[0], queue = nil, queue[1:]
-			window, pending = window+2*r.bytes, pending-r.bytes
+			pending -= r.bytes
+			by.window.consumed(r.bytes, s.times.get())
 			s.cache.unreserve(&r.share)
 			return yield(r.value, r.err)
 		}

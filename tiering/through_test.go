@@ -171,7 +171,7 @@ func TestReadAheadMakesWholeRequestsInASmallCache(t *testing.T) {
 	scanned(t, func(o *Options) { o.CacheBytes = 64 * pooledBlock }, func(t *testing.T, w *world, all Span) {
 		w.b.Inject(fault.Fault{Op: fault.Get, Times: -1, Delay: time.Millisecond})
 		r := w.reader()
-		r.scan.window, r.next = w.s.opt.ReadAhead, 2
+		r.scan.window.current.Blocks, r.next = w.s.opt.ReadAhead, 2
 		if _, err := readAll(t.Context(), r, r.next, 1000); err != nil {
 			t.Fatal(err)
 		}
