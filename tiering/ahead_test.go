@@ -81,8 +81,8 @@ func TestReadAheadFollowsTheReader(t *testing.T) {
 			t.Errorf("%d bytes were sent, all segments have %d", n, size)
 		}
 		r.Close()
-		if s.cache.ahead != 0 {
-			t.Errorf("%d bytes are still claimed", s.cache.ahead)
+		if claimed := s.downloads.Stats().AheadBytes; claimed != 0 {
+			t.Errorf("%d bytes are still claimed", claimed)
 		}
 	})
 }
@@ -121,33 +121,6 @@ func TestReadAheadUsesSeveralRequests(t *testing.T) {
 			t.Errorf("at most %d of %d requests were under way at once", most, len(begun))
 		}
 	})
-}
-
-// Who comes late finds room, whatever the others have taken.
-func TestReadAheadIsShared(t *testing.T) {
-	c := newCache(64_000, nil, new(counters))
-	take := func(s *scan) (n int) {
-		for {
-			if _, ok := c.take(s, 100); !ok {
-				return n
-			}
-			n++
-		}
-	}
-	var scans []*scan
-	for i := range 15 {
-		s := new(scan)
-		scans = append(scans, s)
-		if n, fair := take(s), 320/(1<<(i+1)); n < fair {
-			t.Errorf("scan %d got %d, want %d", i, n, fair)
-		}
-	}
-	for _, s := range scans[1:] {
-		c.end(s)
-	}
-	if late := take(new(scan)); late < 75 {
-		t.Errorf("beside one that has half, another gets %d", late)
-	}
 }
 
 // B88: many scans at once, in a cache too small for what they read ahead, have about

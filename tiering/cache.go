@@ -5,242 +5,251 @@ import (
 	"context"
 	"strings"
 	"sync"
-	"sync/atomic"
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/sdk/batch"
 	"github.com/varve-io/varve/tiering/diskcache"
 )
 
-// cacheKey is an object and a place in it. Object keys carry the incarnation, so
-// a recreated stream never meets a block of the one before.
-type cacheKey struct {
-	object string
-	at     int64
-}
-
-// piece is a part of an object: its bytes, and what they say if they are an index.
-// Read-only.
-type piece struct {
-	bytes []byte
-	index any           // what the bytes decode to; nil for a block
-	users *atomic.Int32 // of a block: the cache, and each who got it and has not released it
-	cost  int64         // the memory of an index that is cached without its bytes, and never on disk
-}
-
-func newBlock(b []byte) piece { return piece{bytes: b, users: new(atomic.Int32)} }
-
-// use adds users. The caller is one, or the piece is nobody's yet.
-func (p piece) use(n int32) {
-	if p.users != nil {
-		p.users.Add(n)
-	}
-}
-
-// release ends one use of a piece; after the last its memory serves another download. Nobody
-// has to: what is not released is the collector's.
-func (c *cache) release(p piece) {
-	if p.users != nil && p.users.Add(-1) == 0 {
-		c.buffers.Put(p.bytes)
-	}
-}
-
-func (p piece) size() int64 {
-	if p.index == nil {
-		return blockCost(len(p.bytes))
-	}
-	return 256 + 3*int64(len(p.bytes)) + p.cost
-}
-
-// blockCost is what a cached block of that many bytes takes.
-func blockCost(bytes int) int64 { return int64(bytes) + 128 }
-
-// cache holds what was downloaded, least recently used first to go, and lets
-// everyone who wants the same thing wait for one download. Behind it lies the disk's,
-// which is told of everything that is asked for and keeps what is worth it.
+// cache holds downloaded pieces, evicts the least recently used first, and lets all readers of a piece
+// wait for one download. It reports every request to the disk cache, which decides what to store.
 //
-// A piece is handed to all who wait for it whether or not it fits, and whoever
-// holds one keeps it whatever is evicted. So a cache smaller than one block only
-// costs more requests: it never stops a reader.
+// A piece is handed to all who wait for it whether or not it fits, and stays valid for its users after
+// an eviction. So a cache smaller than one block only costs more requests: it never stops a reader.
 type cache struct {
-	ctx     context.Context // of all downloads; ends with close
-	cancel  context.CancelFunc
-	limit   int64
-	disk    *diskcache.Cache // may be nil
-	count   *counters
-	wg      sync.WaitGroup // downloads
-	buffers batch.Pool
+	ctx        context.Context // Of all downloads. It ends with close.
+	cancel     context.CancelFunc
+	limit      int64
+	disk       *diskcache.Cache // It may be nil.
+	diskFolder func(object string) string
+	wg         sync.WaitGroup // The goroutines of downloads.
+	buffers    batch.Pool
 
-	mu      sync.Mutex
-	closed  bool
-	used    int64
-	ahead   int64 // bytes of all scans' shares
-	items   map[cacheKey]*list.Element
-	order   list.List // of *item, most recent at the front
-	flights map[cacheKey]*flight
-	scanned passedBlocks
+	mu       sync.Mutex
+	closed   bool
+	used     int64 // The size of all items.
+	ahead    int64 // The bytes of all shares.
+	reserved int64 // The part of ahead that is held outside the cache.
+	items    map[cacheKey]*list.Element
+	order    list.List // Of *cacheItem, most recent at the front.
+	flights  map[cacheKey]*flight
+	passed   passedBlocks
 
-	reserved int64 // The part of ahead that is held outside the cache; see [Scan].
+	hits      uint64
+	misses    uint64
+	evictions uint64
 }
 
-type item struct {
+type cacheItem struct {
 	key   cacheKey
 	piece piece
 	size  int64
-	share share
-
-	gets int64 // how often it was asked for
+	share share // Set while the piece was read ahead and no reader has asked for it.
+	gets  int64 // How often it was asked for.
 }
 
+// flight is a piece that is being downloaded.
 type flight struct {
-	done     chan struct{} // closed when piece and err are set
-	piece    piece
-	err      error
-	download *downloadJob
-	waiters  int32
-	share    share
+	done    chan struct{} // It is closed when piece and err are set.
+	piece   piece
+	err     error
+	job     *downloadJob
+	waiters int32
+	share   share
 }
 
-func newCache(limit int64, disk *diskcache.Cache, count *counters) *cache {
+func newCache(limit int64, disk *diskcache.Cache, diskFolder func(object string) string) *cache {
 	ctx, cancel := context.WithCancel(context.Background())
-	return &cache{ctx: ctx, cancel: cancel, limit: limit, disk: disk, count: count, items: make(map[cacheKey]*list.Element), flights: make(map[cacheKey]*flight)}
+	return &cache{
+		ctx:        ctx,
+		cancel:     cancel,
+		limit:      limit,
+		disk:       disk,
+		diskFolder: diskFolder,
+		items:      make(map[cacheKey]*list.Element),
+		flights:    make(map[cacheKey]*flight),
+	}
 }
 
-// get returns a piece, loading it if need be, and whether that had to be waited for. The
-// load runs on its own: when ctx ends the wait ends, and the download goes on while others
-// wait for it, or else for linger.
-func (c *cache) get(ctx context.Context, key cacheKey, load func(context.Context) (piece, error)) (p piece, waited bool, err error) {
+// Get returns a piece, loading it if necessary, and whether the caller had to wait. The load runs on its
+// own goroutine: when ctx ends the wait ends, and the download continues while others wait for it, or else for [linger].
+func (c *cache) Get(ctx context.Context, key cacheKey, load func(context.Context) (piece, error)) (p piece, waited bool, err error) {
 	p, f, err := c.start(key, load)
-	if f != nil {
-		select {
-		case <-f.done:
-			p, err = f.piece, f.err
-		case <-ctx.Done():
-			err = meta.Errorf(meta.ErrUnavailable, "wait for %s: %w", key.object, context.Cause(ctx))
-		}
-		c.stopWaiting(f, err == nil)
+	if err != nil {
+		return piece{}, false, err
 	}
-	if err == nil && p.cost == 0 {
-		c.disk.Asked(key.file(), p.bytes)
+	waited = f != nil
+	if waited {
+		p, err = c.wait(ctx, key, f)
 	}
-	return p, f != nil, err
+	if err != nil {
+		return p, waited, err
+	}
+	if p.Cost == 0 {
+		c.disk.Asked(c.diskKey(key), p.Bytes)
+	}
+	return p, waited, nil
+}
+
+// wait returns the result of a flight that the caller has joined.
+func (c *cache) wait(ctx context.Context, key cacheKey, f *flight) (piece, error) {
+	select {
+	case <-f.done:
+		c.stopWaiting(f, f.err == nil)
+		return f.piece, f.err
+	case <-ctx.Done():
+		c.stopWaiting(f, false)
+		return piece{}, meta.Errorf(meta.ErrUnavailable, "wait for %s: %w", key.Object, context.Cause(ctx))
+	}
 }
 
 // stopWaiting removes a waiter from a flight. Taken says that the waiter uses the piece.
 func (c *cache) stopWaiting(f *flight, taken bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.leave(f.download)
+	c.leave(f.job)
 	select {
 	case <-f.done:
 		if !taken {
-			c.release(f.piece)
+			c.Release(f.piece)
 		}
 	default:
 		f.waiters--
 	}
 }
 
-// put caches a piece that was not downloaded, unless it is there or on its way.
-func (c *cache) put(key cacheKey, p piece) {
+// Put caches a piece that was not downloaded, unless it is cached or being downloaded.
+func (c *cache) Put(key cacheKey, p piece) {
 	_, f, _ := c.start(key, func(context.Context) (piece, error) { return p, nil })
 	if f != nil {
 		c.stopWaiting(f, false)
 	}
 }
 
-// start returns the cached piece, or the download that will bring it.
+// Release ends one use of a piece. After the last, its buffer serves another download. The call is
+// optional: a piece that is not released is left to the garbage collector.
+func (c *cache) Release(p piece) {
+	if p.users == nil {
+		return
+	}
+	if p.users.Add(-1) == 0 {
+		c.buffers.Put(p.Bytes)
+	}
+}
+
+// Has reports whether a piece is cached or being downloaded.
+func (c *cache) Has(key cacheKey) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.present(key)
+}
+
+// Peek returns what a cached index decodes to, or nil. That does not count as a use.
+func (c *cache) Peek(key cacheKey) any {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if e, ok := c.items[key]; ok {
+		return e.Value.(*cacheItem).piece.Decoded
+	}
+	return nil
+}
+
+// present is [cache.Has] for a caller that holds c.mu.
+func (c *cache) present(key cacheKey) bool {
+	_, cached := c.items[key]
+	return cached || c.joinable(key) != nil
+}
+
+// joinable returns the flight of a piece, unless there is none or it was cancelled. The caller holds c.mu.
+func (c *cache) joinable(key cacheKey) *flight {
+	f := c.flights[key]
+	if f == nil || f.job.cancelled() {
+		return nil
+	}
+	return f
+}
+
+// start returns the cached piece, or else joins or starts its flight.
 func (c *cache) start(key cacheKey, load func(context.Context) (piece, error)) (piece, *flight, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if e, ok := c.items[key]; ok {
-		it := e.Value.(*item)
-		c.settle(&it.share)
+		it := e.Value.(*cacheItem)
+		c.giveBack(&it.share)
 		c.order.MoveToFront(e)
-		c.count.hits.Add(1)
+		c.hits++
 		it.gets++
-		it.piece.use(1)
+		it.piece.Retain()
 		return it.piece, nil, nil
 	}
-	if f, ok := c.flights[key]; ok && !f.download.abandoned() {
-		c.settle(&f.share)
-		c.count.hits.Add(1)
+	if f := c.joinable(key); f != nil {
+		c.giveBack(&f.share)
+		c.hits++
 		f.waiters++
-		f.download.join()
+		f.job.join()
 		return piece{}, f, nil
 	}
 	if c.closed {
 		return piece{}, nil, meta.Errorf(meta.ErrUnavailable, "the store is closed")
 	}
-	c.count.misses.Add(1)
-	f := &flight{done: make(chan struct{}), waiters: 1, download: c.newDownload(1, nil)}
-	f.download.join()
+	c.misses++
+	f := &flight{done: make(chan struct{}), waiters: 1, job: c.newJob(1, nil)}
+	f.job.join()
 	c.flights[key] = f
-	c.wg.Go(func() { c.run(key, f, load) })
+	c.wg.Go(func() {
+		p, err := load(f.job.ctx)
+		c.finish(key, f, p, err)
+	})
 	return piece{}, f, nil
 }
 
-func (c *cache) run(key cacheKey, f *flight, load func(context.Context) (piece, error)) {
-	p, err := load(f.download.ctx)
-	c.land(key, f, p, err)
-}
-
-// land gives a download to all who wait for it, and keeps it while there is room.
-func (c *cache) land(key cacheKey, f *flight, p piece, err error) {
+// finish gives the result of a flight to all who wait for it, and caches the piece if it fits.
+func (c *cache) finish(key cacheKey, f *flight, p piece, err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	p.use(f.waiters + 1)
-	f.piece, f.err = p, err
-	current := c.flights[key] == f // An abandoned flight may have been replaced.
+	p.addUsers(f.waiters + 1)
+	f.piece = p
+	f.err = err
+	current := c.flights[key] == f // A cancelled flight may have been replaced.
 	if current {
 		delete(c.flights, key)
 	}
 	close(f.done)
-	f.download.done()
+	f.job.taskDone()
 	size := p.size()
-	if err != nil || size > c.limit || !current {
-		c.settle(&f.share)
-		c.release(p)
+	cacheable := err == nil && current && size <= c.limit
+	if !cacheable {
+		c.giveBack(&f.share)
+		c.Release(p)
 		return
 	}
-	c.items[key] = c.order.PushFront(&item{key: key, piece: p, size: size, share: f.share, gets: int64(f.waiters)})
+	c.items[key] = c.order.PushFront(&cacheItem{key: key, piece: p, size: size, share: f.share, gets: int64(f.waiters)})
 	c.used += size
 	c.evict()
 }
 
-// evict drops the least recently used pieces until the cache is within its limit. mu is held.
+// evict drops the least recently used pieces until the cache is within its limit. The caller holds c.mu.
 func (c *cache) evict() {
 	for c.used > 0 && c.used+c.reserved > c.limit {
 		c.drop(c.order.Back())
-		c.count.evictions.Add(1)
+		c.evictions++
 	}
 }
 
+// drop removes an item. The caller holds c.mu.
 func (c *cache) drop(e *list.Element) {
-	it := c.order.Remove(e).(*item)
-	c.lose(&it.share)
+	it := c.order.Remove(e).(*cacheItem)
+	if it.share.owner != nil {
+		it.share.owner.evicted.Store(true)
+	}
+	c.giveBack(&it.share)
 	delete(c.items, it.key)
 	c.used -= it.size
-	c.release(it.piece)
+	c.Release(it.piece)
 }
 
-// aside runs something that only uses the cache, and that close waits for. Its context
-// ends with the scan.
-func (c *cache) aside(by *scan, f func(context.Context)) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if c.closed || by.over {
-		return
-	}
-	if by.ctx == nil {
-		by.ctx, by.cancel = context.WithCancel(c.ctx)
-	}
-	ctx := by.ctx
-	c.wg.Go(func() { f(ctx) })
-}
-
-// forgetPiece drops a piece, if it is cached.
-func (c *cache) forgetPiece(key cacheKey) {
+// Forget drops a piece from memory, if it is cached.
+func (c *cache) Forget(key cacheKey) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if e, ok := c.items[key]; ok {
@@ -248,32 +257,45 @@ func (c *cache) forgetPiece(key cacheKey) {
 	}
 }
 
-// forget drops all that is cached of the objects in a folder, the home of an incarnation.
-func (c *cache) forget(folder string) {
+// ForgetFolder drops the pieces of all objects in a folder, from memory and from disk.
+func (c *cache) ForgetFolder(folder string) {
 	c.disk.Forget(folder)
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for e := c.order.Front(); e != nil; {
 		next := e.Next()
-		if within(e.Value.(*item).key.object, folder) {
+		if strings.HasPrefix(e.Value.(*cacheItem).key.Object, folder) {
 			c.drop(e)
 		}
 		e = next
 	}
 }
 
-// file is where the disk's cache keeps a piece: in a folder for each incarnation.
-func (k cacheKey) file() diskcache.Key {
-	home := strings.IndexByte(k.object, '/') + 1        // streams/
-	home += streamPathLen(k.object[home:])              // <stream path>/
-	home += strings.IndexByte(k.object[home:], '/') + 1 // <incarnation>/
-	return diskcache.Key{Folder: k.object[:home], Object: k.object, At: k.at}
+func (c *cache) diskKey(key cacheKey) diskcache.Key {
+	return diskcache.Key{Folder: c.diskFolder(key.Object), Object: key.Object, At: key.At}
 }
 
-func (c *cache) usage() (bytes, flights int64) {
+// readDisk returns n bytes that the disk cache has and that pass the check, or else nil.
+func (c *cache) readDisk(key cacheKey, n int64, check func([]byte) error) []byte {
+	return c.disk.Get(c.diskKey(key), n, check)
+}
+
+// diskKnows reports whether the disk cache has a piece, or would store it at the next request.
+func (c *cache) diskKnows(key cacheKey) bool { return c.disk.Knows(c.diskKey(key)) }
+
+// stats returns the cache's part of the statistics.
+func (c *cache) stats() downloadStats {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.used, int64(len(c.flights))
+	return downloadStats{
+		Hits:          c.hits,
+		Misses:        c.misses,
+		Evictions:     c.evictions,
+		CacheBytes:    c.used,
+		InFlight:      int64(len(c.flights)),
+		AheadBytes:    c.ahead,
+		ReservedBytes: c.reserved,
+	}
 }
 
 // close refuses new downloads, cancels the running ones and waits for them.
@@ -283,5 +305,4 @@ func (c *cache) close() {
 	c.mu.Unlock()
 	c.cancel()
 	c.wg.Wait()
-	c.disk.Close()
 }

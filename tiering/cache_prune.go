@@ -9,7 +9,7 @@ import (
 type CachePruner struct{ disk *diskcache.Pruner }
 
 // CachePruner returns a pruner for the store's disk cache.
-func (s *Store) CachePruner() *CachePruner { return &CachePruner{s.cache.disk.Pruner()} }
+func (s *Store) CachePruner() *CachePruner { return &CachePruner{s.disk.Pruner()} }
 
 // Prune removes every incarnation for which list does not call keep. It calls list only
 // when that can make a difference; changed says that streams may have been deleted since

@@ -215,7 +215,7 @@ func (s *Store) findLastIn(ctx context.Context, ref *meta.SegmentRef, x *segment
 		if err != nil {
 			return nil, err
 		}
-		for e, err := range segment.Entries(p.bytes) {
+		for e, err := range segment.Entries(p.Bytes) {
 			run := OffsetRange{First: e.Offset}
 			if err == nil {
 				run.Next, err = segment.NextOffset(&e)

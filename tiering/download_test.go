@@ -29,7 +29,7 @@ func downloading(t *testing.T, change func(*Options), f func(*testing.T, *world)
 func (w *world) wantNoDownloads() {
 	w.t.Helper()
 	synctest.Wait()
-	if slots, flights := len(w.s.permits)+len(w.s.slow.slots), w.s.Stats().InFlight; slots != 0 || flights != 0 {
+	if slots, flights := w.s.slots.InUse(), w.s.Stats().InFlight; slots != 0 || flights != 0 {
 		w.t.Errorf("%d slots and %d flights are in use, want none", slots, flights)
 	}
 }

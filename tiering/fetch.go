@@ -5,12 +5,10 @@ import (
 	"errors"
 	"fmt"
 	"strings"
-	"time"
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/crc"
 	"github.com/varve-io/varve/tiering/bucket"
-	"github.com/varve-io/varve/tiering/internal/stall"
 	"github.com/varve-io/varve/tiering/segment"
 )
 
@@ -64,69 +62,41 @@ func (s *Store) cacheKey(object string, at int64) cacheKey {
 			object = k.Shard.Stream.String() + "/" + meta.Hex(k.Base)
 		}
 	}
-	return cacheKey{object, at}
+	return cacheKey{Object: object, At: at}
 }
 
-// kept returns a range of an object that the disk's cache has and that passes the check,
-// else nil.
-func (s *Store) kept(key string, at, n int64, check func([]byte) error) []byte {
-	return s.cache.disk.Get(s.cacheKey(key, at).file(), n, check)
+// diskFolder returns the folder in which the disk cache keeps an object's pieces. Each incarnation has one.
+func diskFolder(object string) string {
+	home := strings.IndexByte(object, '/') + 1        // streams/
+	home += streamPathLen(object[home:])              // <stream path>/
+	home += strings.IndexByte(object[home:], '/') + 1 // <incarnation>/
+	return object[:home]
 }
 
-// fetch gets a range, from the disk's cache or the bucket, and hands it to check; when that
-// fails the range is downloaded once more. It holds a permit only while a request runs.
-func (s *Store) fetch(ctx context.Context, key string, at, n int64, check func([]byte) error) ([]byte, error) {
-	if ctx.Err() != nil {
-		return nil, meta.Errorf(meta.ErrUnavailable, "download of %s: %w", key, context.Cause(ctx))
-	}
-	if b := s.kept(key, at, n, check); b != nil {
-		return b, nil
-	}
-	return s.download(ctx, key, at, n, check)
-}
-
-// download is fetch without the disk's cache.
-func (s *Store) download(ctx context.Context, key string, at, n int64, check func([]byte) error) ([]byte, error) {
-	ctx, cancel := stall.WithTimeout(ctx, s.opt.FetchFor)
-	defer cancel()
-	op := func() ([]byte, error) {
-		return s.get(ctx, key, n, func(ctx context.Context) ([]byte, error) { return s.bucket.Get(ctx, key, at, n) })
-	}
-	notify := func(error, time.Duration) { s.count.getRetries.Add(1) }
-	var err error
-	for range 2 {
-		var b []byte
-		if b, err = retry(ctx, s, s.opt.FetchFor, op, untilRefused(), notify); err == nil {
-			if int64(len(b)) != n {
-				err = meta.Errorf(meta.ErrCorrupt, "got %d of %d bytes", len(b), n)
-			} else if err = check(b); err == nil {
-				return b, nil
-			}
-		}
-		if !errors.Is(err, meta.ErrCorrupt) {
-			return nil, unreadable(err)
-		}
-	}
-	return nil, err
+// load reads a whole small object. Errors name it.
+func (s *Store) load(ctx context.Context, key string) ([]byte, error) {
+	b, err := s.downloads.Load(ctx, key, maxDocument)
+	return b, s.name(err, &meta.SegmentRef{Key: key}, 0, 0, 0, 0)
 }
 
 // index returns a segment's index, of the exact range that the reference names.
 func (s *Store) index(ctx context.Context, ref *meta.SegmentRef) (*segment.Index, error) {
 	r := *ref
-	p, _, err := s.cache.get(ctx, s.cacheKey(r.Key, r.IndexAt), func(ctx context.Context) (piece, error) {
+	key := s.cacheKey(r.Key, r.IndexAt)
+	p, _, err := s.cache.Get(ctx, key, func(ctx context.Context) (piece, error) {
 		var x *segment.Index
-		b, err := s.fetch(ctx, r.Key, r.IndexAt, r.IndexLen, func(b []byte) (err error) {
+		b, err := s.downloads.Fetch(ctx, r.Key, key, r.IndexLen, func(b []byte) (err error) {
 			if x, err = segment.ParseTail(b, r.Size); err != nil {
 				return notCorrupt(err)
 			}
 			return isThat(x, &r)
 		})
-		return piece{bytes: b, index: x}, s.name(err, &r, r.IndexAt, r.IndexLen, r.FirstOffset, r.NextOffset)
+		return piece{Bytes: b, Decoded: x}, s.name(err, &r, r.IndexAt, r.IndexLen, r.FirstOffset, r.NextOffset)
 	})
 	if err != nil {
 		return nil, err
 	}
-	return p.index.(*segment.Index), nil
+	return p.Decoded.(*segment.Index), nil
 }
 
 // isThat checks that an object is the one that its key and reference say. A segment
@@ -162,34 +132,35 @@ func (s *Store) name(err error, ref *meta.SegmentRef, at, n int64, first, next m
 }
 
 func (s *Store) loadBlock(ctx context.Context, ref *meta.SegmentRef, k *segment.Block) (piece, error) {
-	b, err := s.fetch(ctx, ref.Key, k.At, int64(k.Len), k.Verify)
+	b, err := s.downloads.Fetch(ctx, ref.Key, s.cacheKey(ref.Key, k.At), int64(k.Len), k.Verify)
 	return newBlock(b), s.name(err, ref, k.At, int64(k.Len), k.FirstOffset, k.NextOffset)
 }
 
 // block returns the verified bytes of one block, and whether they had to be waited for.
 func (s *Store) block(ctx context.Context, ref *meta.SegmentRef, k *segment.Block) (p piece, waited bool, err error) {
 	r, b := *ref, *k
-	return s.cache.get(ctx, s.cacheKey(r.Key, b.At), func(ctx context.Context) (piece, error) { return s.loadBlock(ctx, &r, &b) })
+	return s.cache.Get(ctx, s.cacheKey(r.Key, b.At), func(ctx context.Context) (piece, error) { return s.loadBlock(ctx, &r, &b) })
 }
 
 // list returns an index object.
 func (s *Store) list(ctx context.Context, ref *IndexRef) (*indexObject, error) {
 	r := *ref
-	p, _, err := s.cache.get(ctx, cacheKey{r.Key, 0}, func(ctx context.Context) (piece, error) {
+	key := cacheKey{Object: r.Key, At: 0}
+	p, _, err := s.cache.Get(ctx, key, func(ctx context.Context) (piece, error) {
 		var x *indexObject
-		b, err := s.fetch(ctx, r.Key, 0, r.Size, func(b []byte) (err error) {
+		b, err := s.downloads.Fetch(ctx, r.Key, key, r.Size, func(b []byte) (err error) {
 			if got := crc.Sum(b); got != r.CRC {
 				return meta.Errorf(meta.ErrCorrupt, "segment list: checksum mismatch: got %08x, want %08x", got, r.CRC)
 			}
 			x, err = decodeIndexObject(b)
 			return err
 		})
-		return piece{bytes: b, index: x}, s.name(err, &meta.SegmentRef{Key: r.Key}, 0, r.Size, r.FirstOffset, r.NextOffset)
+		return piece{Bytes: b, Decoded: x}, s.name(err, &meta.SegmentRef{Key: r.Key}, 0, r.Size, r.FirstOffset, r.NextOffset)
 	})
 	if err != nil {
 		return nil, err
 	}
-	return p.index.(*indexObject), nil
+	return p.Decoded.(*indexObject), nil
 }
 
 // find returns the first segment of a manifest whose ends pass, nil if none does.

@@ -62,7 +62,7 @@ func TestKeysGiveBackTheName(t *testing.T) {
 			t.Fatalf("tombstone key names %s, %v, want %s", stone.Stream, err, a)
 		}
 		want := streamFolder + streamPath(a) + "/" + meta.Hex(uint64(77)) + "/"
-		if got := (cacheKey{object: keys[0]}).file().Folder; got != want {
+		if got := diskFolder(keys[0]); got != want {
 			t.Fatalf("disk cache folder = %q, want %q", got, want)
 		}
 	})

@@ -140,25 +140,9 @@ func swept(err error) error {
 // until the next are asked for. A block's last bytes come only if all of it verifies. It ends after the first error.
 func (s *Store) Blocks(ctx context.Context, span Span) iter.Seq2[[]byte, error] {
 	return func(yield func([]byte, error) bool) {
-		by := &scan{window: knownWindow(s.scanLimit()), ranged: true}
-		defer s.cache.end(by)
-		sent, more := s.through(ctx, span, yield)
-		for i := sent.blocks; more && i < len(span.Blocks); i++ {
-			key := s.cacheKey(span.Segment.Key, span.Blocks[i].At)
-			if ahead := by.enter(key, s.times.get()); ahead.Blocks > 0 {
-				s.ahead(by, span.Segment, span.Blocks[i:min(i+1+ahead.Blocks, len(span.Blocks))], true)
-			}
-			p, _, err := s.block(ctx, span.Segment, &span.Blocks[i])
-			var rest []byte
-			if err == nil {
-				rest, err = sent.rest(p.bytes)
-			}
-			if !yield(rest, swept(err)) || err != nil {
+		for data, err := range s.downloads.ReadRange(ctx, newSegmentSource(s, span.Segment, span.Blocks)) {
+			if !yield(data, swept(err)) {
 				return
-			}
-			s.cache.release(p)
-			if s.times.get().distant() {
-				s.cache.passed(key)
 			}
 		}
 	}

@@ -9,17 +9,17 @@ import (
 const pacedBlock = 1 << 20
 
 // scanAt fetches blocks that take 5 ms each and returns bytes a second.
-func scanAt(p *pace, blocks int) float64 {
+func scanAt(p *pacer, blocks int) float64 {
 	start := time.Now()
 	for range blocks {
 		time.Sleep(5 * time.Millisecond)
-		p.rest(start, pacedBlock)
+		p.pause(start, pacedBlock)
 	}
 	return float64(pacedBlock*blocks) / time.Since(start).Seconds()
 }
 
 // committing has commits come at an interval, while f runs.
-func committing(p *pace, every time.Duration, f func()) {
+func committing(p *pacer, every time.Duration, f func()) {
 	done := make(chan struct{})
 	defer close(done)
 	p.commit()
@@ -42,14 +42,14 @@ func committing(p *pace, every time.Duration, f func()) {
 func TestScansMakeWayForAppends(t *testing.T) {
 	for _, every := range []time.Duration{time.Millisecond, 200 * time.Millisecond} {
 		synctest.Test(t, func(t *testing.T) {
-			p := newPace()
+			p := newPacer()
 			alone := scanAt(p, 200)
 			if want := float64(pacedBlock * 200); alone != want {
 				t.Fatalf("%.0f bytes a second while nobody appends, want %.0f", alone, want)
 			}
 			committing(p, every, func() {
 				for range 500 {
-					p.adjust(2 * late)
+					p.adjust(2 * lateWake)
 				}
 				if got := scanAt(p, 400); got < 0.5*alone || got > 0.65*alone {
 					t.Errorf("a commit every %v: %.0f bytes a second, %.0f alone", every, got, alone)
@@ -70,11 +70,11 @@ func TestScansMakeWayForAppends(t *testing.T) {
 // A block that is due still waits for commits, and the oldest request gets the turn.
 func TestScansGoOnBetweenCommits(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		p, went := newPace(), make(chan int, 3)
+		p, went := newPacer(), make(chan int, 3)
 		p.commit()
 		for _, age := range []int{1, 3, 2} {
 			go func() {
-				p.rest(time.Now().Add(-time.Duration(age)), 0)
+				p.pause(time.Now().Add(-time.Duration(age)), 0)
 				went <- age
 			}()
 		}
@@ -94,7 +94,7 @@ func TestScansGoOnBetweenCommits(t *testing.T) {
 func TestLongRequestsBeginOneAfterTheOther(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const long = 3 * requestBlocks
-		p, start := newPace(), time.Now()
+		p, start := newPacer(), time.Now()
 		committing(p, time.Millisecond, func() {
 			p.request(long, long*pacedBlock)
 			first := time.Now()

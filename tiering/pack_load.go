@@ -74,7 +74,7 @@ func (s *Store) LoadDraft(ctx context.Context, key pack.Key) (*pack.Root, error)
 }
 
 func (s *Store) loadRoot(ctx context.Context, key string, expected func(*pack.Root) bool) (root *pack.Root, err error) {
-	b, err := s.loadWhole(ctx, key, pack.MaxRoot)
+	b, err := s.downloads.Load(ctx, key, pack.MaxRoot)
 	if err == nil {
 		root, err = pack.DecodeRoot(b)
 	}
@@ -91,7 +91,7 @@ func (s *Store) countGetRetry(error, time.Duration) { s.count.getRetries.Add(1) 
 
 // readPacked downloads and checks a range of a shared object, without any cache.
 func (s *Store) readPacked(ctx context.Context, key pack.Key, at, n int64, check func([]byte) error) ([]byte, error) {
-	b, err := s.download(ctx, key.String(), at, n, check)
+	b, err := s.downloads.Download(ctx, key.String(), at, n, check)
 	return b, s.name(err, &meta.SegmentRef{Key: key.String()}, at, n, 0, 0)
 }
 
@@ -165,22 +165,22 @@ func (s *Store) indexEntries(ctx context.Context, root *pack.Root, shard meta.Sh
 		return nil, nil
 	}
 	key := part.Key.String()
-	p, _, err := s.cache.get(ctx, cacheKey{key, part.TableAt}, func(ctx context.Context) (piece, error) {
+	p, _, err := s.cache.Get(ctx, cacheKey{Object: key, At: part.TableAt}, func(ctx context.Context) (piece, error) {
 		var table pack.Table
 		b, err := s.readPacked(ctx, part.Key, part.TableAt, part.Size-part.TableAt, func(b []byte) (err error) {
 			table, err = part.ParseTable(b)
 			return err
 		})
-		return piece{index: table, cost: 1 + 3*int64(len(b))}, err
+		return piece{Decoded: table, Cost: 1 + 3*int64(len(b))}, err
 	})
 	if err != nil {
 		return nil, err
 	}
-	page := p.index.(pack.Table).Find(shard)
+	page := p.Decoded.(pack.Table).Find(shard)
 	if page == nil {
 		return nil, nil
 	}
-	entries, err := s.cachedEntries(ctx, cacheKey{key, page.At}, func(ctx context.Context) (entries []pack.Entry, err error) {
+	entries, err := s.cachedEntries(ctx, cacheKey{Object: key, At: page.At}, func(ctx context.Context) (entries []pack.Entry, err error) {
 		_, err = s.readPacked(ctx, part.Key, page.At, int64(page.Len), func(b []byte) (err error) {
 			entries, err = page.Decode(b)
 			return err
@@ -190,19 +190,21 @@ func (s *Store) indexEntries(ctx context.Context, root *pack.Root, shard meta.Sh
 	return pack.Of(entries, shard), err
 }
 
-func directoryKey(key pack.Key) cacheKey { return cacheKey{key.String(), -1} }
+func directoryKey(key pack.Key) cacheKey {
+	return cacheKey{Object: key.String(), At: -1}
+}
 
 // cachedEntries returns entries through the memory cache. They never reach the disk's cache,
 // from which a purge could not remove one stream's rows.
 func (s *Store) cachedEntries(ctx context.Context, key cacheKey, load func(context.Context) ([]pack.Entry, error)) ([]pack.Entry, error) {
-	p, _, err := s.cache.get(ctx, key, func(ctx context.Context) (piece, error) {
+	p, _, err := s.cache.Get(ctx, key, func(ctx context.Context) (piece, error) {
 		entries, err := load(ctx)
 		return entriesPiece(entries), err
 	})
 	if err != nil {
 		return nil, err
 	}
-	return p.index.([]pack.Entry), nil
+	return p.Decoded.([]pack.Entry), nil
 }
 
 func entriesPiece(entries []pack.Entry) piece {
@@ -211,5 +213,5 @@ func entriesPiece(entries []pack.Entry) piece {
 		e := &entries[i]
 		cost += len(e.Shard.Stream.Namespace) + len(e.Shard.Stream.Name) + len(e.Row) + len(e.Blocks)*int(unsafe.Sizeof(pack.Block{}))
 	}
-	return piece{index: entries, cost: int64(cost)}
+	return piece{Decoded: entries, Cost: int64(cost)}
 }

@@ -6,7 +6,6 @@ import (
 	"strings"
 
 	"github.com/varve-io/varve/meta"
-	"github.com/varve-io/varve/tiering/bucket"
 	"github.com/varve-io/varve/tiering/pack"
 	"github.com/varve-io/varve/tiering/segment"
 )
@@ -17,9 +16,7 @@ func (r *Reader) takePacked(ctx context.Context, m *Manifest, p *Page, limit *pa
 	err = r.atOffset(ctx, m, from, func(extents []pack.Extent) error {
 		b := sliceBlock{extents[0].Entry, blockOf(extents[0].Entry, p.Next)}
 		if r.scanning(p) {
-			if window := r.scan.enter(b.key(), r.s.times.get()).Blocks; window > 0 {
-				r.s.packedAhead(r.scan, following(extents, b.i, 1+window))
-			}
+			r.prefetchPacked(extents, b)
 		}
 		data, err := r.sliceBlock(ctx, b)
 		if err == nil {
@@ -149,7 +146,7 @@ type sliceBlock struct {
 // key places the block among the cached objects of its own incarnation, so that deleting the
 // stream removes it from memory and disk.
 func (b sliceBlock) key() cacheKey {
-	return cacheKey{segmentPrefix(b.e.Shard) + strings.ReplaceAll(b.e.Pack.String(), "/", "-"), b.e.BlockAt(b.i)}
+	return cacheKey{Object: segmentPrefix(b.e.Shard) + strings.ReplaceAll(b.e.Pack.String(), "/", "-"), At: b.e.BlockAt(b.i)}
 }
 
 func (b sliceBlock) object() *meta.SegmentRef { return &meta.SegmentRef{Key: b.e.Pack.String()} }
@@ -181,16 +178,13 @@ func (r *Reader) sliceBlock(ctx context.Context, b sliceBlock) ([]byte, error) {
 	key := b.key()
 	return r.borrow(key, func() (piece, bool, error) {
 		e := *b.e
-		return r.s.cache.get(ctx, key, func(ctx context.Context) (piece, error) { return r.s.loadSliceBlock(ctx, sliceBlock{&e, b.i}) })
+		return r.s.cache.Get(ctx, key, func(ctx context.Context) (piece, error) { return r.s.loadSliceBlock(ctx, sliceBlock{&e, b.i}) })
 	})
 }
 
 func (s *Store) loadSliceBlock(ctx context.Context, b sliceBlock) (piece, error) {
 	k := b.bounds()
-	if data := s.cache.disk.Get(b.key().file(), int64(k.Len), b.verify); data != nil {
-		return newBlock(data), nil
-	}
-	data, err := s.download(ctx, b.e.Pack.String(), k.At, int64(k.Len), b.verify)
+	data, err := s.downloads.Fetch(ctx, b.e.Pack.String(), b.key(), int64(k.Len), b.verify)
 	if missing(err) {
 		err = &missingError{b.e.Pack.String(), b.e.FirstOffset, b.e.NextOffset, err}
 	}
@@ -200,54 +194,4 @@ func (s *Store) loadSliceBlock(ctx context.Context, b sliceBlock) (piece, error)
 func (s *Store) damagedBlock(b sliceBlock, err error) error {
 	k := b.bounds()
 	return s.name(err, b.object(), k.At, int64(k.Len), k.FirstOffset, k.NextOffset)
-}
-
-// maxSkipped is how many bytes of states and headers a request downloads between two blocks
-// rather than be split in two.
-const maxSkipped = 64 << 10
-
-// packedAhead is [Store.ahead] for the blocks of slices. Blocks that lie close together in one
-// pack share a request, and the others are fetched in parallel.
-func (s *Store) packedAhead(by *scan, blocks []sliceBlock) {
-	parts := make([]part, len(blocks))
-	for i, b := range blocks {
-		parts[i] = part{b.key(), blockCost(int(b.e.Blocks[b.i].Len))}
-	}
-	near := func(i int) bool {
-		skipped := parts[i].key.at - parts[i-1].key.at - int64(blocks[i-1].bounds().Len)
-		return blocks[i].e.Pack == blocks[i-1].e.Pack && skipped >= 0 && skipped <= maxSkipped && !s.cache.disk.Knows(parts[i].key.file())
-	}
-	s.cache.prefetch(by, parts, s.times.get().perRequest(by, parts), true, func(ctx context.Context, from, to int, give func(int, piece)) {
-		for from < to && ctx.Err() == nil {
-			end := from + 1
-			for end < to && near(end) {
-				end++
-			}
-			if end-from > 1 {
-				s.packedRun(ctx, blocks[from:end], func(i int, data []byte) { give(from+i, newBlock(data)) })
-			}
-			from = end
-		}
-	}, func(ctx context.Context, i int) (piece, error) { return s.loadSliceBlock(ctx, blocks[i]) })
-}
-
-// packedRun downloads ascending blocks of one pack with one request. It gives only those that verify.
-func (s *Store) packedRun(ctx context.Context, blocks []sliceBlock, give func(i int, data []byte)) {
-	var lengths []int64
-	var block []int // for each length, its block, or -1 for bytes in between
-	start := blocks[0].bounds().At
-	at := start
-	for i, b := range blocks {
-		k := b.bounds()
-		if k.At > at {
-			lengths, block = append(lengths, k.At-at), append(block, -1)
-		}
-		lengths, block, at = append(lengths, int64(k.Len)), append(block, i), k.At+int64(k.Len)
-	}
-	// A block that is not given is downloaded by itself, which reports the error.
-	_ = s.parts(ctx, blocks[0].e.Pack.String(), start, lengths, bucket.Fresh, func(j int, data []byte) {
-		if i := block[j]; i >= 0 && blocks[i].verify(data) == nil {
-			give(i, data)
-		}
-	})
 }

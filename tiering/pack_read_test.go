@@ -638,7 +638,7 @@ func TestDeletingAStreamDropsItsCachedSlices(t *testing.T) {
 	w.share(1)
 	w.checkAll()
 	other.checkAll()
-	w.s.cache.forget(streamFolder + streamPath(w.shard.Stream) + "/" + meta.Hex(w.shard.Incarnation) + "/")
+	w.s.cache.ForgetFolder(streamFolder + streamPath(w.shard.Stream) + "/" + meta.Hex(w.shard.Incarnation) + "/")
 	w.b.ResetCounts()
 	if other.checkAll(); w.gets() != 0 {
 		t.Errorf("the other stream took %d GETs, want 0", w.gets())

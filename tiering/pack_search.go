@@ -98,12 +98,12 @@ func (s *Store) directory(ctx context.Context, u *uploadedPack) ([]pack.Entry, *
 	f := &packFailure{until: now.Add(skipDamaged), err: err}
 	if errors.Is(err, meta.ErrCorrupt) {
 		// Concurrent searches share the download. The key changes so that a repair is noticed.
-		key := cacheKey{u.Key.String(), -2 - now.UnixNano()/int64(skipDamaged)}
-		p, _, err := s.cache.get(ctx, key, func(ctx context.Context) (piece, error) {
+		key := cacheKey{Object: u.Key.String(), At: -2 - now.UnixNano()/int64(skipDamaged)}
+		p, _, err := s.cache.Get(ctx, key, func(ctx context.Context) (piece, error) {
 			entries, complete, err := s.ScanPack(ctx, u.Ref)
-			return piece{index: scannedPack{entries, complete}, cost: entriesPiece(entries).cost}, err
+			return piece{Decoded: scannedPack{entries, complete}, Cost: entriesPiece(entries).Cost}, err
 		})
-		switch scanned, _ := p.index.(scannedPack); {
+		switch scanned, _ := p.Decoded.(scannedPack); {
 		case unreadableObject(err):
 			f.err = err
 		case err != nil:
@@ -164,7 +164,7 @@ func (s *Store) uploadedEntries(ctx context.Context, v *packView, shard meta.Sha
 			}
 			return nil
 		}
-		if !s.cache.has(directoryKey(u.Key)) {
+		if !s.cache.Has(directoryKey(u.Key)) {
 			loads.Go(load)
 		} else if failed := load(); err == nil {
 			err = failed

@@ -91,7 +91,7 @@ func TestTheDirectoryOfAnUploadIsCachedUntilItIsIndexed(t *testing.T) {
 	search := func(wantCached bool) {
 		t.Helper()
 		entries, err := w.s.Slices(t.Context(), w.shard)
-		if cached := w.s.cache.has(directoryKey(ref.Key)); err != nil || len(entries) != 1 || cached != wantCached {
+		if cached := w.s.cache.Has(directoryKey(ref.Key)); err != nil || len(entries) != 1 || cached != wantCached {
 			t.Errorf("%d slices, error %v, directory cached: %t; want one slice and %t", len(entries), err, cached, wantCached)
 		}
 	}
@@ -106,7 +106,7 @@ func TestTheDirectoryOfAnUploadIsCachedUntilItIsIndexed(t *testing.T) {
 		_, err = w.s.LoadDirectory(t.Context(), ref)
 		w.check(err)
 		w.check(w.s.PublishRoot(t.Context(), root, func(context.Context) error { return nil }))
-		if cached := w.s.cache.has(directoryKey(ref.Key)); cached != wantCached {
+		if cached := w.s.cache.Has(directoryKey(ref.Key)); cached != wantCached {
 			t.Errorf("directory cached after the publication: %t, want %t", cached, wantCached)
 		}
 	}

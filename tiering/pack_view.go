@@ -117,7 +117,7 @@ func forgetDirectories(s *Store, keys map[pack.Key]bool) {
 	searched := s.packs.current.Load().uploadKeys()
 	for key := range keys {
 		if key.Kind == pack.Uploaded && !searched[key] {
-			s.cache.forgetPiece(directoryKey(key))
+			s.cache.Forget(directoryKey(key))
 		}
 	}
 }
@@ -292,7 +292,7 @@ func (s *Store) addUpload(ref pack.Ref, directory []pack.Entry) {
 	}
 	u := &uploadedPack{Ref: ref}
 	u.learn(directory)
-	s.cache.put(directoryKey(ref.Key), entriesPiece(directory))
+	s.cache.Put(directoryKey(ref.Key), entriesPiece(directory))
 	for {
 		old := s.packs.current.Load()
 		if slices.ContainsFunc(old.uploads, func(o *uploadedPack) bool { return o.Key == u.Key }) {

@@ -41,7 +41,7 @@ type Reader struct {
 // the manifest names is gone; it returns the shard's newest written manifest
 // ([Store.Newest] does), and nil means that the shard has none.
 func (s *Store) NewReader(m *Manifest, refetch func(context.Context) (*Manifest, error)) *Reader {
-	r := &Reader{s: s, refetch: refetch, position: position{scan: s.newScan()}}
+	r := &Reader{s: s, refetch: refetch, position: newPosition(s)}
 	r.m.Store(m)
 	s.mu.Lock()
 	s.readers[r] = struct{}{}
@@ -62,7 +62,7 @@ func (r *Reader) Close() {
 // A page that is not released stays valid for ever.
 func (r *Reader) Release() {
 	for _, p := range r.lent {
-		r.s.cache.release(p)
+		r.s.cache.Release(p)
 	}
 	r.lent = nil
 }
@@ -72,12 +72,12 @@ func (r *Reader) Release() {
 func (r *Reader) Hold() (bytes int, release func()) {
 	lent := r.lent
 	for _, p := range lent {
-		p.use(1)
-		bytes += cap(p.bytes)
+		p.Retain()
+		bytes += cap(p.Bytes)
 	}
 	return bytes, func() {
 		for _, p := range lent {
-			r.s.cache.release(p)
+			r.s.cache.Release(p)
 		}
 	}
 }
@@ -217,7 +217,7 @@ func (r *Reader) take(ctx context.Context, ref *meta.SegmentRef, p *Page, limit 
 	}
 	k := &x.Blocks[i]
 	if r.scanning(p) {
-		r.ahead(ctx, ref, x, i)
+		r.prefetch(ctx, ref, x, i)
 	}
 	data, err := r.block(ctx, ref, k)
 	if err != nil {
@@ -231,10 +231,10 @@ func (r *Reader) scanning(p *Page) bool {
 	if len(p.Entries) > 0 || r.continuesAt(p.From) {
 		return true
 	}
-	r.scan.near = 0
-	if r.scan.window.started() {
-		r.s.cache.end(r.scan)
-		r.scan = r.s.newScan()
+	r.ahead.near = 0
+	if r.ahead.scan.Started() {
+		r.ahead.scan.End()
+		r.ahead = readAhead{scan: r.s.downloads.NewScan()}
 	}
 	return false
 }
@@ -295,37 +295,39 @@ func (r *Reader) block(ctx context.Context, ref *meta.SegmentRef, k *segment.Blo
 
 // borrow returns a block for the current page: the one that the reader holds, or else that of get.
 func (r *Reader) borrow(key cacheKey, get func() (p piece, waited bool, err error)) ([]byte, error) {
-	p := r.held.block
-	if p.bytes != nil && r.held.key == key {
-		p.use(1)
-	} else {
-		if p.bytes != nil && r.scan.window.started() {
-			r.s.cache.passed(r.held.key)
-		}
-		var waited bool
-		var err error
-		if p, waited, err = get(); waited {
-			r.scan.window.waited(time.Now(), r.s.times.get())
-		}
-		if err != nil {
-			return nil, err
-		}
-		r.keep(key, p)
+	holdsBlock := r.held.block.Bytes != nil
+	if holdsBlock && r.held.key == key {
+		r.held.block.Retain()
+		r.lent = append(r.lent, r.held.block)
+		return r.held.block.Bytes, nil
 	}
+	if holdsBlock {
+		r.ahead.scan.Passed(r.held.key)
+	}
+	p, waited, err := get()
+	if waited {
+		r.ahead.scan.Waited()
+	}
+	if err != nil {
+		return nil, err
+	}
+	r.keep(key, p)
 	r.lent = append(r.lent, p)
-	return p.bytes, nil
+	return p.Bytes, nil
 }
 
 // keep holds a block for the next page, in place of the one before.
 func (r *Reader) keep(key cacheKey, p piece) {
-	n := int64(len(p.bytes))
-	if r.s.held.Add(n-int64(len(r.held.block.bytes))) > r.s.mostHeld() {
+	n := int64(len(p.Bytes))
+	if r.s.held.Add(n-int64(len(r.held.block.Bytes))) > r.s.mostHeld() {
 		r.s.held.Add(-n)
-		key, p = cacheKey{}, piece{}
+		key = cacheKey{}
+		p = piece{}
 	}
-	p.use(1)
-	r.s.cache.release(r.held.block)
-	r.held.key, r.held.block = key, p
+	p.Retain()
+	r.s.cache.Release(r.held.block)
+	r.held.key = key
+	r.held.block = p
 }
 
 // mostHeld is how many bytes readers keep, all together.

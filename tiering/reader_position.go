@@ -21,19 +21,23 @@ type position struct {
 	// A read at an offset from low to next continues the scan. Next is the end of the last page, or 0.
 	// Low is within that page, because a caller may have used only a part of it.
 	low, next meta.Offset
-	scan      *scan
+	ahead     readAhead
 	goesOn    bool // The archive has more after the last page.
 }
 
+func newPosition(s *Store) position {
+	return position{ahead: readAhead{scan: s.downloads.NewScan()}}
+}
+
 func (p *position) continuesAt(from meta.Offset) bool {
-	return p.next > 0 && p.low <= from && (from <= p.next || from < p.scan.near)
+	return p.next > 0 && p.low <= from && (from <= p.next || from < p.ahead.near)
 }
 
 // free returns the position's memory.
 func (p *position) free(s *Store) {
-	s.held.Add(-int64(len(p.held.block.bytes)))
-	s.cache.release(p.held.block)
-	s.cache.end(p.scan)
+	s.held.Add(-int64(len(p.held.block.Bytes)))
+	s.cache.Release(p.held.block)
+	p.ahead.scan.End()
 }
 
 // The limits on the positions without a reader.
@@ -42,6 +46,7 @@ const idlePerShard, idleShards = 64, 4096
 // idlePositions holds the positions of closed readers. Its mutex is a leaf.
 type idlePositions struct {
 	mu      sync.Mutex
+	closed  bool
 	byShard map[meta.ShardID][]*idlePosition
 }
 
@@ -56,11 +61,11 @@ func (l *idlePositions) put(s *Store, shard meta.ShardID, p position) (displaced
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	all := l.byShard[shard]
-	if s.ctx.Err() != nil || len(l.byShard) >= idleShards && p.scan.window.current.Blocks < 2 || len(l.byShard) >= 2*idleShards {
+	if !l.admits(&p) {
 		return &p
 	}
 	if len(all) >= idlePerShard {
-		least := slices.MinFunc(all, func(a, b *idlePosition) int { return a.scan.window.current.Blocks - b.scan.window.current.Blocks })
+		least := slices.MinFunc(all, func(a, b *idlePosition) int { return a.ahead.scan.Width() - b.ahead.scan.Width() })
 		least.expiry.Stop()
 		displaced, all = &least.position, slices.DeleteFunc(all, func(other *idlePosition) bool { return other == least })
 	}
@@ -75,6 +80,18 @@ func (l *idlePositions) put(s *Store, shard meta.ShardID, p position) (displaced
 	})
 	l.byShard[shard] = append(all, idle)
 	return displaced
+}
+
+// admits reports whether a position is kept. When many shards have one, point reads leave the remaining
+// places to scans. The caller holds l.mu.
+func (l *idlePositions) admits(p *position) bool {
+	if l.closed {
+		return false
+	}
+	if p.ahead.scan.Width() < 2 {
+		return len(l.byShard) < idleShards
+	}
+	return len(l.byShard) < 2*idleShards
 }
 
 // take removes the first position of a shard that matches, and returns it or nil.
@@ -104,11 +121,12 @@ func (l *idlePositions) close() {
 		}
 	}
 	l.byShard = nil
+	l.closed = true
 }
 
 // leave gives up the reader's position.
 func (r *Reader) leave() {
-	if r.scan.block == (cacheKey{}) { // Most point reads have no sequel, so they keep only their offsets.
+	if !r.ahead.scan.Entered() { // Most point reads have no sequel, so they keep only their offsets.
 		r.keep(cacheKey{}, piece{})
 	}
 	r.held.index = nil
@@ -117,13 +135,13 @@ func (r *Reader) leave() {
 	} else if displaced := r.s.idle.put(r.s, r.m.Load().Shard, r.position); displaced != nil {
 		displaced.free(r.s)
 	}
-	r.position = position{scan: r.s.newScan()}
-	r.scan.over = true
+	r.position = newPosition(r.s)
+	r.ahead.scan.End() // A closed reader takes no memory for read-ahead.
 }
 
 // takeOver gives a new reader the position that an earlier one has left at an offset, if there is one.
 func (r *Reader) takeOver(from meta.Offset) {
-	if r.next > 0 || r.scan.over {
+	if r.next > 0 || r.ahead.scan.Ended() {
 		return
 	}
 	shard := r.m.Load().Shard

@@ -334,8 +334,8 @@ func TestPermitsComeBack(t *testing.T) {
 		w.b.Clear()
 		w.checkAll()
 		synctest.Wait() // downloads go on without the readers that gave up
-		if len(w.s.permits) != 0 {
-			t.Fatalf("%d permits are still out", len(w.s.permits))
+		if w.s.slots.InUse() != 0 {
+			t.Fatalf("%d permits are still out", w.s.slots.InUse())
 		}
 	})
 }

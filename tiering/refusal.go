@@ -3,14 +3,13 @@ package tiering
 import (
 	"errors"
 
-	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/tiering/bucket"
 )
 
 // ErrUnreadable says that archived records cannot be read because their object is in an
 // archived storage class. The error also wraps the store's [bucket.ErrArchived], which says
 // what an operator has to do.
-var ErrUnreadable = meta.Errorf(meta.ErrUnavailable, "archived records cannot be read")
+var ErrUnreadable = errUnreadable
 
 // maxRefusals is how many refusals end a retry loop. The first few are retried because
 // credentials are looked up again after each, which covers a rotation.
@@ -26,14 +25,4 @@ func untilRefused() func(error) bool {
 		}
 		return refusals < maxRefusals && passing(err)
 	}
-}
-
-// unreadable marks the refusal of an archived object as an [ErrUnreadable], and returns
-// other errors as they are. Readers must outlast other refusals, such as those during a
-// rotation of credentials.
-func unreadable(err error) error {
-	if !errors.Is(err, bucket.ErrArchived) {
-		return err
-	}
-	return meta.Errorf(ErrUnreadable, "%w", err)
 }

@@ -12,65 +12,100 @@ import (
 	"github.com/varve-io/varve/tiering/internal/stall"
 )
 
-// readRequest is one read of an object. It runs in a download slot, and is sent a second time if it
+// largeHedge is the size above which the response to a hedged request is charged to the budget for read-ahead.
+const largeHedge = 3 * distantRequest
+
+// readRequest is one read of an object. It runs in a download slot, and is hedged (sent a second time) if it
 // is much slower than usual. The first of the two to succeed cancels the other.
 type readRequest struct {
-	key         string
-	bytes, step int64 // The size of the response, and of its first part; 0 if it is not known.
-	// send runs on the caller's goroutine, and repeat beside it.
-	send, repeat func(context.Context) error
+	d         *downloader
+	object    string
+	bytes     int64                       // The size of the response; 0 if it is not known.
+	partBytes int64                       // The same for its first part.
+	send      func(context.Context) error // It runs on the caller's goroutine.
+	hedge     func(context.Context) error // It runs beside send.
 
-	s          *Store
-	began      time.Time // Zero once the response time is recorded.
-	alone      bool      // At most one other request ran when this one began.
-	late, hung *time.Timer
-	steps      atomic.Int64 // How many parts have arrived.
+	began   time.Time    // Zero once the response time is recorded.
+	alone   bool         // At most one other request ran when this one began.
+	late    *time.Timer  // It fires when the request should be hedged.
+	hung    *time.Timer  // It fires when the request may have stalled.
+	arrived atomic.Int64 // How many parts have arrived.
+
+	hedgeSucceeded bool // It may be read once run has returned.
 }
 
-// do reports whether the result is that of repeat.
-func (r *readRequest) do(ctx context.Context, s *Store) (repeated bool, _ error) {
-	pool, err := s.acquire(ctx, r.key)
+// do reports whether the result is that of the hedge.
+func (r *readRequest) do(ctx context.Context) (hedged bool, _ error) {
+	opt := &r.d.opt
+	held, err := opt.Slots.acquire(ctx, r.object)
 	if err != nil {
 		return false, err
 	}
-	held := slot{s, r.key, pool}
 	ctx, cancel := context.WithCancelCause(ctx)
-	ctx, stop := stall.WithTimeout(ctx, s.opt.GetTimeout)
+	ctx, stop := stall.WithTimeout(ctx, opt.GetTimeout)
 	defer stop()
-	r.s, r.began, r.late, r.hung = s, time.Now(), time.NewTimer(time.Hour), time.NewTimer(time.Hour)
-	r.alone = len(s.permits) <= 2
-	r.waiting()
-	var watchers sync.WaitGroup
-	watchers.Go(func() {
-		if repeated = r.awaitRepeat(ctx) && r.sendAgain(ctx); repeated {
-			cancel(nil)
-		}
-	})
-	watchers.Go(func() {
-		for expired(ctx, r.hung) {
-			if r.hung.Reset(stallAfter); !held.stall(ctx) {
-				cancel(errStalled)
-			}
-		}
-	})
-	func() { // A consumer of parts may panic to abort its response.
-		defer func() { cancel(nil); watchers.Wait(); <-held.pool }()
-		if err = r.send(ctx); err == nil {
-			r.received()
-		}
-	}()
-	s.count.gets.Add(1)
-	switch {
-	case err == nil || repeated:
-		s.slow.responded(r.key, r.bytes)
-		return err != nil, nil
-	case errors.Is(context.Cause(ctx), errStalled):
-		return false, meta.Errorf(meta.ErrUnavailable, "download of %s from %s: %v", r.key, s.bucket.Location(), errStalled)
+	err = r.run(ctx, cancel, &held)
+	r.d.gets.Add(1)
+	if err == nil {
+		opt.Slots.responded(r.object, r.bytes)
+		return false, nil
+	}
+	if r.hedgeSucceeded {
+		opt.Slots.responded(r.object, r.bytes)
+		return true, nil
+	}
+	if errors.Is(context.Cause(ctx), errStalled) {
+		return false, meta.Errorf(meta.ErrUnavailable, "download of %s from %s: %v", r.object, opt.Bucket.Location(), errStalled)
 	}
 	return false, err
 }
 
-func expired(ctx context.Context, t *time.Timer) bool {
+// run sends the request beside its two watchers, and releases the slot. The error is that of send.
+func (r *readRequest) run(ctx context.Context, cancel context.CancelCauseFunc, held *slot) error {
+	r.began = time.Now()
+	r.alone = r.d.opt.Slots.quiet()
+	r.late = time.NewTimer(time.Hour)
+	r.hung = time.NewTimer(time.Hour)
+	r.startWaiting()
+
+	var watchers sync.WaitGroup
+	defer func() { // It is deferred because a consumer of parts may panic to abort its response.
+		cancel(nil)
+		watchers.Wait()
+		held.release()
+	}()
+	watchers.Go(func() {
+		if !r.awaitHedge(ctx) {
+			return
+		}
+		if r.sendHedge(ctx) {
+			r.hedgeSucceeded = true
+			cancel(nil)
+		}
+	})
+	watchers.Go(func() { r.watchStalls(ctx, cancel, held) })
+
+	if err := r.send(ctx); err != nil {
+		return err
+	}
+	r.received()
+	return nil
+}
+
+// watchStalls moves the request out of its regular slot when it stalls, or cancels it.
+func (r *readRequest) watchStalls(ctx context.Context, cancel context.CancelCauseFunc, held *slot) {
+	opt := &r.d.opt
+	bucketResponds := func() bool { return opt.Slots.bucketResponds(ctx, opt.Bucket, opt.ProbeKey) }
+	for timerFired(ctx, r.hung) {
+		r.hung.Reset(stallAfter)
+		if !held.stall(bucketResponds) {
+			cancel(errStalled)
+		}
+	}
+}
+
+// timerFired waits for a timer, and returns false if ctx has ended.
+func timerFired(ctx context.Context, t *time.Timer) bool {
 	select {
 	case <-t.C:
 	case <-ctx.Done():
@@ -78,32 +113,36 @@ func expired(ctx context.Context, t *time.Timer) bool {
 	return ctx.Err() == nil
 }
 
-// waiting starts the wait for the next part of the response. A large part may take longer.
-func (r *readRequest) waiting() {
-	usual, mib := r.s.times.get(), max(1, r.step>>20)
-	r.late.Reset(usual.late() * time.Duration(mib))
-	r.hung.Reset(usual.hung() * time.Duration(mib))
+// startWaiting starts the wait for the next part of the response. A large part may take longer.
+func (r *readRequest) startWaiting() {
+	usual := r.d.times.get()
+	mebibytes := time.Duration(max(1, r.partBytes>>20))
+	r.late.Reset(usual.late() * mebibytes)
+	r.hung.Reset(usual.hung() * mebibytes)
 }
 
 // received ends that wait.
 func (r *readRequest) received() {
-	r.steps.Add(1)
+	r.arrived.Add(1)
 	r.late.Stop()
 	r.hung.Stop()
-	if !r.began.IsZero() && r.step <= distantRequest {
-		r.s.times.add(time.Since(r.began), r.alone)
+	if r.began.IsZero() {
+		return
+	}
+	if r.partBytes <= distantRequest { // The time for a larger part is mostly its transfer.
+		r.d.times.add(time.Since(r.began), r.alone)
 	}
 	r.began = time.Time{}
 }
 
-// awaitRepeat waits until the request is late and there is credit for a repeat. A new process earns its first
+// awaitHedge waits until the request is late and there is credit for a hedge. A new process earns its first
 // credit with the requests that run beside this one.
-func (r *readRequest) awaitRepeat(ctx context.Context) bool {
-	for expired(ctx, r.late) {
-		steps := r.steps.Load()
+func (r *readRequest) awaitHedge(ctx context.Context) bool {
+	for timerFired(ctx, r.late) {
+		arrived := r.arrived.Load()
 		select {
-		case <-r.s.times.hasCredit():
-			if r.steps.Load() == steps {
+		case <-r.d.times.hasCredit():
+			if r.arrived.Load() == arrived {
 				return true
 			}
 		case <-ctx.Done():
@@ -112,83 +151,77 @@ func (r *readRequest) awaitRepeat(ctx context.Context) bool {
 	return false
 }
 
-// sendAgain repeats the request if there are memory and credit for that, and reports whether it succeeded.
-func (r *readRequest) sendAgain(ctx context.Context) bool {
-	var memory share
-	defer r.s.cache.unreserve(&memory)
-	if r.bytes > 3*distantRequest && !r.s.cache.reserve(new(scan), r.bytes, &memory) || !r.s.times.mayRepeat() {
+// sendHedge sends the hedge if there are memory and credit for it, and reports whether it succeeded.
+func (r *readRequest) sendHedge(ctx context.Context) bool {
+	if r.bytes > largeHedge {
+		memory, ok := r.d.cache.reserve(new(account), r.bytes)
+		if !ok {
+			return false
+		}
+		defer r.d.cache.unreserve(&memory)
+	}
+	if !r.d.times.mayHedge() {
 		return false
 	}
-	r.s.count.gets.Add(1)
-	if r.repeat(ctx) != nil {
+	r.d.gets.Add(1)
+	if err := r.hedge(ctx); err != nil {
 		return false
 	}
-	r.s.times.repeatHelped()
+	r.d.times.hedgeHelped()
 	return true
 }
 
 // get makes a request whose response is one buffer, of n bytes if that is known.
-func (s *Store) get(ctx context.Context, key string, n int64, read func(context.Context) ([]byte, error)) ([]byte, error) {
+func (d *downloader) get(ctx context.Context, object string, n int64, read func(context.Context) ([]byte, error)) ([]byte, error) {
 	var first, second []byte
-	into := func(b *[]byte) func(context.Context) error {
+	into := func(data *[]byte) func(context.Context) error {
 		return func(ctx context.Context) (err error) {
-			*b, err = read(ctx)
-			s.count.getBytes.Add(uint64(len(*b)))
+			*data, err = read(ctx)
+			d.getBytes.Add(uint64(len(*data)))
 			return err
 		}
 	}
-	r := readRequest{key: key, bytes: n, step: n, send: into(&first), repeat: into(&second)}
-	repeated, err := r.do(ctx, s)
-	if repeated {
+	r := readRequest{d: d, object: object, bytes: n, partBytes: n, send: into(&first), hedge: into(&second)}
+	hedged, err := r.do(ctx)
+	if hedged {
 		return second, nil
 	}
 	return first, err
 }
 
-// parts is bucket.Bucket's Parts as a [readRequest]. The time that the caller spends on a part does not
-// count as a wait. A repeat asks only for the parts that have not arrived.
-func (s *Store) parts(ctx context.Context, key string, offset int64, lengths []int64, buffer func(int) []byte, each func(int, []byte)) error {
-	var arrived atomic.Int64
-	spare := make([][]byte, len(lengths))
-	r := readRequest{key: key, bytes: bucket.Sum(lengths), step: lengths[0]}
+// getParts is [bucket.Bucket.Parts] as a [readRequest]. The time that the caller spends on a part does not
+// count as a wait. A hedge asks only for the parts that have not arrived.
+func (d *downloader) getParts(ctx context.Context, object string, offset int64, lengths []int64, buffer func(int) []byte, each func(int, []byte)) error {
+	var delivered atomic.Int64
+	hedgedParts := make([][]byte, len(lengths))
+	r := readRequest{d: d, object: object, bytes: bucket.Sum(lengths), partBytes: lengths[0]}
 	r.send = func(ctx context.Context) error {
-		return s.bucket.Parts(ctx, key, offset, lengths, buffer, func(i int, b []byte) {
+		return d.opt.Bucket.Parts(ctx, object, offset, lengths, buffer, func(i int, data []byte) {
 			r.received()
-			defer r.waiting()
+			defer r.startWaiting()
 			stall.Progress(ctx)
-			arrived.Add(1)
-			s.count.getBytes.Add(uint64(len(b)))
-			each(i, b)
+			delivered.Add(1)
+			d.getBytes.Add(uint64(len(data)))
+			each(i, data)
 		})
 	}
-	r.repeat = func(ctx context.Context) error {
-		from := int(arrived.Load())
-		return s.bucket.Parts(ctx, key, offset+bucket.Sum(lengths[:from]), lengths[from:], s.cache.buffers.Get, func(i int, b []byte) {
-			s.count.getBytes.Add(uint64(len(b)))
-			spare[from+i] = b
+	r.hedge = func(ctx context.Context) error {
+		from := int(delivered.Load())
+		at := offset + bucket.Sum(lengths[:from])
+		return d.opt.Bucket.Parts(ctx, object, at, lengths[from:], d.cache.buffers.Get, func(i int, data []byte) {
+			d.getBytes.Add(uint64(len(data)))
+			hedgedParts[from+i] = data
 		})
 	}
-	repeated, err := r.do(ctx, s)
-	for i := int(arrived.Load()); repeated && i < len(lengths) && err == nil; i++ {
-		if err = ctx.Err(); err == nil {
-			each(i, spare[i])
+	hedged, err := r.do(ctx)
+	if !hedged {
+		return err
+	}
+	for i := int(delivered.Load()); i < len(lengths); i++ {
+		if err := ctx.Err(); err != nil {
+			return err
 		}
+		each(i, hedgedParts[i])
 	}
-	return err
-}
-
-// loadWhole reads an object of at most limit bytes, with retries.
-func (s *Store) loadWhole(ctx context.Context, key string, limit int64) ([]byte, error) {
-	return retry(ctx, s, s.opt.FetchFor, func() ([]byte, error) {
-		return s.get(ctx, key, 0, func(ctx context.Context) ([]byte, error) {
-			b, _, err := s.bucket.Load(ctx, key, limit)
-			return b, err
-		})
-	}, untilRefused(), s.countGetRetry)
-}
-
-// load reads a whole small object. Errors name it.
-func (s *Store) load(ctx context.Context, key string) ([]byte, error) {
-	b, err := s.loadWhole(ctx, key, maxDocument)
-	return b, s.name(err, &meta.SegmentRef{Key: key}, 0, 0, 0, 0)
+	return nil
 }

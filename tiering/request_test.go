@@ -2,7 +2,6 @@ package tiering
 
 import (
 	"context"
-	"sync"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -11,7 +10,6 @@ import (
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/entry"
 	"github.com/varve-io/varve/tiering/bucket"
-	"github.com/varve-io/varve/tiering/bucket/fault"
 )
 
 // distant is a bucket whose ranged reads take 40 ms. After the first 30, every nth hangs before one of its parts.
@@ -67,75 +65,6 @@ func TestSlowReadIsRepeated(t *testing.T) {
 	}
 }
 
-func TestSlowReadOfANewProcessIsRepeatedOnceOthersHaveSucceeded(t *testing.T) {
-	b := &distant{}
-	onDistantBucket(t, b, func(t *testing.T, w *world) {
-		read := func() {
-			ctx, cancel := context.WithTimeout(t.Context(), w.s.opt.GetTimeout/2)
-			defer cancel()
-			if _, err := w.s.download(ctx, w.manifest.Segments[0].Key, 0, 1, func([]byte) error { return nil }); err != nil {
-				t.Error(err)
-			}
-		}
-		w.s.times, b.nth = responseTimes{}, 1000
-		b.requests.Store(999)
-		var slow sync.WaitGroup
-		slow.Go(read)
-		synctest.Wait()
-		for range repeatCost {
-			read()
-		}
-		slow.Wait()
-	})
-}
-
-func TestBucketThatIsSlowForEveryoneGetsNoMoreWork(t *testing.T) {
-	const slots, reads = 4, 40
-	downloading(t, func(o *Options) { o.Downloads = slots }, func(t *testing.T, w *world) {
-		key := w.manifest.Segments[0].Key
-		if _, err := w.s.index(t.Context(), &w.manifest.Segments[1]); err != nil {
-			t.Fatal(err)
-		}
-		w.b.Inject(fault.Fault{Op: fault.Get, Key: ".seg", Times: -1, Delay: 5 * stallAfter})
-		var sent atomic.Int64
-		w.b.Watch(func(c fault.Call) {
-			if c.Key == key {
-				sent.Add(1)
-			}
-			if n := len(w.s.slow.slots); n > 0 {
-				t.Errorf("%d requests run beyond the regular slots, want none", n)
-			}
-		})
-		var readers sync.WaitGroup
-		for at := range int64(reads) {
-			readers.Go(func() { // As the archiver does, without retries.
-				if _, err := w.s.download(Supervised(t.Context(), new(atomic.Uint64)), key, at, 1, func([]byte) error { return nil }); err != nil {
-					t.Error(err)
-				}
-			})
-		}
-		readers.Wait()
-		open := knownWindow(aheadDistance{Blocks: 64, Bytes: 1 << 30})
-		ahead := open.distance(w.s.times.get()).Blocks
-		if sent.Load() != reads || ahead != overloadedWindow {
-			t.Errorf("%d requests and a window of %d, want %d and %d", sent.Load(), ahead, reads, overloadedWindow)
-		}
-	})
-}
-
-func TestRepeatsThatDoNotHelpAreRare(t *testing.T) {
-	var times responseTimes
-	repeats := 0
-	for range 1000 {
-		if times.add(40*time.Millisecond, true); times.mayRepeat() {
-			repeats++
-		}
-	}
-	if repeats != 100 {
-		t.Errorf("%d of 1000 reads were repeated, want 100", repeats)
-	}
-}
-
 func TestReadAheadOutlivesItsReader(t *testing.T) {
 	b := new(distant)
 	onDistantBucket(t, b, func(t *testing.T, w *world) {
@@ -161,7 +90,7 @@ func TestReadAheadOutlivesItsReader(t *testing.T) {
 		}
 		time.Sleep(linger)
 		w.wantNoDownloads()
-		if held := w.s.cache.ahead + w.s.held.Load(); held != 0 || len(w.s.idle.byShard) != 0 {
+		if held := w.s.downloads.Stats().AheadBytes + w.s.held.Load(); held != 0 || len(w.s.idle.byShard) != 0 {
 			t.Errorf("%d positions hold %d bytes after the client has left, want none", len(w.s.idle.byShard), held)
 		}
 	})

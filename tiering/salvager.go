@@ -31,13 +31,11 @@ type Salvager struct {
 const salvageCache = 64 << 20
 
 // NewSalvager returns a salvager that looks for slices as a store does. The caller closes it.
-func NewSalvager(from *Store) *Salvager { return newSalvager(from, salvageCache) }
+func NewSalvager(from *Store) *Salvager { return newSalvager(from, from.opt, salvageCache) }
 
-func newSalvager(from *Store, cacheBytes int64) *Salvager {
-	o := from.opt
+func newSalvager(from *Store, o Options, cacheBytes int64) *Salvager {
 	o.CacheBytes, o.DiskBytes, o.DiskDir, o.Events = cacheBytes, 0, "", Events{}
-	s := newStore(o)
-	s.permits, s.slow = from.permits, from.slow
+	s := newStore(o, from.slots)
 	s.claim.sought = from.Generation()
 	s.marked.Store(from.marked.Load())
 	for _, key := range from.GivenUp() { // They may be deleted at any moment.

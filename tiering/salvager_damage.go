@@ -294,10 +294,10 @@ func (v *Salvager) segmentBlocks(ctx context.Context, ref *meta.SegmentRef) (blo
 		load := func(ctx context.Context, s *Store) ([]byte, error) {
 			if s == v.s { // Many repairs run at once, and the memory limit does not count their caches.
 				p, err := s.loadBlock(ctx, ref, &k)
-				return p.bytes, err
+				return p.Bytes, err
 			}
 			p, _, err := s.block(ctx, ref, &k)
-			return p.bytes, err
+			return p.Bytes, err
 		}
 		blocks = append(blocks, rescuedBlock{OffsetRange{at, k.FirstOffset}, 0, nothing}, rescuedBlock{OffsetRange{k.FirstOffset, k.NextOffset}, int64(k.Len), load})
 		at = k.NextOffset
@@ -320,10 +320,10 @@ func (v *Salvager) sliceBlocks(entries []pack.Entry, r PackedRange) (blocks []re
 				load := func(ctx context.Context, s *Store) ([]byte, error) {
 					if s == v.s { // See segmentBlocks.
 						p, err := s.loadSliceBlock(ctx, b)
-						return p.bytes, err
+						return p.Bytes, err
 					}
-					p, _, err := s.cache.get(ctx, b.key(), func(ctx context.Context) (piece, error) { return s.loadSliceBlock(ctx, b) })
-					return p.bytes, err
+					p, _, err := s.cache.Get(ctx, b.key(), func(ctx context.Context) (piece, error) { return s.loadSliceBlock(ctx, b) })
+					return p.Bytes, err
 				}
 				blocks = append(blocks, rescuedBlock{OffsetRange{max(e.BlockOffset(i), r.First), min(k.NextOffset, x.Next)}, int64(k.Len), load})
 			}

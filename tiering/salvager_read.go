@@ -26,7 +26,7 @@ func (v *Salvager) ChargeTo(s *Store) { v.bulk = s }
 func (v *Salvager) readRange(ctx context.Context, key string, at, n int64) ([]byte, error) {
 	ctx, cancel := stall.WithTimeout(ctx, v.s.opt.FetchFor)
 	defer cancel()
-	return v.bulk.download(ctx, key, at, n, func([]byte) error { return nil })
+	return v.bulk.downloads.Download(ctx, key, at, n, func([]byte) error { return nil })
 }
 
 // ranges yields an object in consecutive ranges, of which it downloads several at once.

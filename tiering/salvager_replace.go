@@ -82,7 +82,7 @@ func (v *Salvager) edge(ctx context.Context, s *stretch, offset meta.Offset) (fo
 	if err != nil {
 		return found, err
 	}
-	for e, err := range segment.Entries(block.bytes) {
+	for e, err := range segment.Entries(block.Bytes) {
 		if err != nil || e.Offset > offset {
 			return found, err
 		}

@@ -27,7 +27,7 @@ const (
 // Run reads the index and the packs that it lacks, a piece at a time. The result has no entries, and is nil if
 // the bucket has no shared objects. A copy of it with the entries of some shards is fit for [Salvager.Use].
 func (scan PackScan) Run(ctx context.Context, from *Store) (*Packs, []Loss, error) {
-	v := newSalvager(from, scanCache)
+	v := newSalvager(from, from.opt, scanCache)
 	defer v.Close()
 	return v.ReadPacks(ctx, &Packs{scan: &scan}, scan.AcceptLoss)
 }

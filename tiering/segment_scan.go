@@ -117,7 +117,7 @@ func scanBlocks(ctx context.Context, s *Store, opened []openSegment) iter.Seq2[[
 			return b.data[b.At:][:b.Len], nil
 		}
 		p, err := s.loadBlock(ctx, b.ref, b.Block)
-		return p.bytes, err
+		return p.Bytes, err
 	})
 }
 

@@ -2,6 +2,7 @@ package tiering
 
 import (
 	"context"
+	"errors"
 	"maps"
 	"slices"
 	"sync"
@@ -9,165 +10,219 @@ import (
 	"time"
 
 	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/tiering/bucket"
 )
 
-// Download slots bound the read requests in flight, and keep objects that hang from
-// starving the others.
-//
-// A request takes one of Options.Downloads regular slots. It stalls if it receives nothing for at
-// least stallAfter while the bucket answers other reads promptly. It then moves to one of as many slow
-// slots. If those are taken too and another request is waiting, it is cancelled. Until its object
-// responds again, requests for that object take a regular slot only while at least half of them are free.
-//
-// No request stalls while the whole bucket is slow, so that bucket gets no additional or repeated work.
 const (
+	// stallAfter is the least time without a response after which a request counts as stalled.
 	stallAfter = time.Second
-	stallFor   = time.Minute // how long a stalled object is remembered
+	// stallFor is how long a stalled object is remembered.
+	stallFor = time.Minute
+	// probeObjects is how many recently read objects are remembered for probes.
+	probeObjects = 8
 )
 
 // errStalled wraps context.Canceled so that the bucket does not count it as an outage.
 var errStalled = meta.Errorf(context.Canceled, "no response for this object while the bucket answered for others")
 
-// slowSlots holds the slots of stalled requests, and remembers their objects.
-type slowSlots struct {
-	slots   chan struct{}
-	waiting atomic.Int32 // requests that wait for a regular slot
+// slotPool bounds the read requests in flight, and keeps objects that hang from starving the others.
+//
+// A request takes a regular slot. It stalls if it receives nothing for at least [stallAfter] while the
+// bucket answers other reads promptly. It then moves to one of as many slow slots. If those are taken too
+// and another request is waiting, it is cancelled. Until its object responds again, requests for that
+// object take a regular slot only while more than half of them are free.
+//
+// No request stalls while the whole bucket is slow, so that bucket gets no additional or repeated work.
+type slotPool struct {
+	regular chan struct{}
+	slow    chan struct{}
+	waiting atomic.Int32 // Requests that wait for a regular slot.
 
-	probing chan struct{} // A lock for the next two fields, which is held during the probe.
-	probed  time.Time
-	prompt  bool
+	probing   chan struct{} // A lock for the next two fields, which is held during the probe.
+	lastProbe time.Time
+	prompt    bool // The bucket answered the last probe in time.
 
 	mu      sync.Mutex
-	stalled map[string]time.Time // when each object last stalled
+	stalled map[string]time.Time // When each object last stalled.
 	recent  []probeRange         // The last few objects of which a range was read.
 }
 
 // probeRange is the beginning of an object.
 type probeRange struct {
-	key   string
-	bytes int64
+	object string
+	bytes  int64
 }
 
-func newSlowSlots(n int) *slowSlots {
-	return &slowSlots{slots: make(chan struct{}, n), probing: make(chan struct{}, 1), stalled: map[string]time.Time{}}
-}
-
-func (l *slowSlots) mark(key string) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	maps.DeleteFunc(l.stalled, func(_ string, at time.Time) bool { return time.Since(at) >= stallFor })
-	l.stalled[key] = time.Now()
-}
-
-// responded records the read of some bytes of an object.
-func (l *slowSlots) responded(key string, bytes int64) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	delete(l.stalled, key)
-	if bytes > 0 && !slices.ContainsFunc(l.recent, func(o probeRange) bool { return o.key == key }) {
-		l.recent = append(l.recent[max(0, len(l.recent)-7):], probeRange{key, min(bytes, streamStep)})
+// newSlotPool returns a pool of n regular and n slow slots.
+func newSlotPool(n int) *slotPool {
+	return &slotPool{
+		regular: make(chan struct{}, n),
+		slow:    make(chan struct{}, n),
+		probing: make(chan struct{}, 1),
+		stalled: map[string]time.Time{},
 	}
 }
 
-// nextProbe takes the recent objects in turn, because any of them may have begun to hang.
-func (l *slowSlots) nextProbe() probeRange {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if len(l.recent) == 0 {
-		return probeRange{ProbeKey, 1}
-	}
-	o := l.recent[0]
-	l.recent = append(l.recent[1:], o)
-	return o
+// InUse returns how many regular and slow slots are taken.
+func (p *slotPool) InUse() int { return len(p.regular) + len(p.slow) }
+
+// size returns the number of regular slots.
+func (p *slotPool) size() int { return cap(p.regular) }
+
+// scarce reports whether at least half of the regular slots are taken.
+func (p *slotPool) scarce() bool { return 2*len(p.regular) >= cap(p.regular) }
+
+// quiet reports whether at most one request runs beside the caller's.
+func (p *slotPool) quiet() bool { return len(p.regular) <= 2 }
+
+func (p *slotPool) markStalled(object string) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	maps.DeleteFunc(p.stalled, func(_ string, at time.Time) bool { return time.Since(at) >= stallFor })
+	p.stalled[object] = time.Now()
 }
 
-func (l *slowSlots) marked(key string) bool {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	at, ok := l.stalled[key]
+func (p *slotPool) isStalled(object string) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	at, ok := p.stalled[object]
 	return ok && time.Since(at) < stallFor
 }
 
-// acquire waits for a slot and returns the pool that it belongs to.
-func (s *Store) acquire(ctx context.Context, key string) (chan struct{}, error) {
-	for ctx.Err() == nil {
-		if s.slow.marked(key) {
-			spare := s.permits
-			if 2*len(spare) >= cap(spare) {
-				spare = nil
-			}
-			select {
-			case spare <- struct{}{}:
-				return spare, nil
-			case s.slow.slots <- struct{}{}:
-				return s.slow.slots, nil
-			case <-time.After(stallAfter):
-			case <-ctx.Done():
-			}
-			continue
-		}
-		s.slow.waiting.Add(1)
-		select {
-		case s.permits <- struct{}{}:
-			s.slow.waiting.Add(-1)
-			if !s.slow.marked(key) {
-				return s.permits, nil
-			}
-			<-s.permits // Another request for the object stalled during the wait.
-		case <-ctx.Done():
-			s.slow.waiting.Add(-1)
-		}
+// responded records the read of some bytes of an object, or of an unknown number if bytes is 0.
+func (p *slotPool) responded(object string, bytes int64) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	delete(p.stalled, object)
+	if bytes <= 0 {
+		return
 	}
-	return nil, meta.Errorf(meta.ErrUnavailable, "wait for a download slot: %w", context.Cause(ctx))
+	if slices.ContainsFunc(p.recent, func(r probeRange) bool { return r.object == object }) {
+		return
+	}
+	p.recent = appendBounded(p.recent, probeRange{object, min(bytes, streamStep)}, probeObjects)
+}
+
+// nextProbe takes the recent objects in turn, because any of them may have begun to hang.
+func (p *slotPool) nextProbe(fallback string) probeRange {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if len(p.recent) == 0 {
+		return probeRange{fallback, 1}
+	}
+	next := p.recent[0]
+	p.recent = append(p.recent[1:], next)
+	return next
+}
+
+// bucketResponds reports whether a bucket answers a read of a recent object promptly. The stalled
+// requests of one second share a probe.
+func (p *slotPool) bucketResponds(ctx context.Context, b bucket.Bucket, fallback string) bool {
+	select {
+	case p.probing <- struct{}{}:
+		defer func() { <-p.probing }()
+	case <-ctx.Done():
+		return false
+	}
+	if time.Since(p.lastProbe) < stallAfter {
+		return p.prompt
+	}
+	ctx, cancel := context.WithCancel(ctx) // The bucket would count a deadline as an outage.
+	defer cancel()
+	timeout := time.AfterFunc(stallAfter/2, cancel)
+	defer timeout.Stop()
+	probe := p.nextProbe(fallback)
+	p.lastProbe = time.Now()
+	_, err := b.Get(ctx, probe.object, 0, probe.bytes)
+	p.prompt = err == nil || errors.Is(err, bucket.ErrNotExist)
+	return p.prompt
 }
 
 // slot is held by one request.
 type slot struct {
-	s    *Store
-	key  string
-	pool chan struct{}
+	pool   *slotPool
+	object string
+	slow   bool
+}
+
+// acquire waits for a slot.
+func (p *slotPool) acquire(ctx context.Context, object string) (slot, error) {
+	for ctx.Err() == nil {
+		try := p.tryAcquire
+		if p.isStalled(object) {
+			try = p.tryAcquireStalled
+		}
+		if held, ok := try(ctx, object); ok {
+			return held, nil
+		}
+	}
+	return slot{}, meta.Errorf(meta.ErrUnavailable, "wait for a download slot: %w", context.Cause(ctx))
+}
+
+// tryAcquire waits for a regular slot. It fails if another request for the object stalls during the wait.
+func (p *slotPool) tryAcquire(ctx context.Context, object string) (slot, bool) {
+	p.waiting.Add(1)
+	defer p.waiting.Add(-1)
+	select {
+	case p.regular <- struct{}{}:
+	case <-ctx.Done():
+		return slot{}, false
+	}
+	if p.isStalled(object) {
+		<-p.regular
+		return slot{}, false
+	}
+	return slot{pool: p, object: object}, true
+}
+
+// tryAcquireStalled waits for a slot for a stalled object. It gives up after a while, because the
+// object may respond again or regular slots may have become free.
+func (p *slotPool) tryAcquireStalled(ctx context.Context, object string) (slot, bool) {
+	regular := p.regular
+	if p.scarce() {
+		regular = nil
+	}
+	select {
+	case regular <- struct{}{}:
+		return slot{pool: p, object: object}, true
+	case p.slow <- struct{}{}:
+		return slot{pool: p, object: object, slow: true}, true
+	case <-time.After(stallAfter):
+		return slot{}, false
+	case <-ctx.Done():
+		return slot{}, false
+	}
+}
+
+func (s *slot) release() {
+	if s.slow {
+		<-s.pool.slow
+	} else {
+		<-s.pool.regular
+	}
 }
 
 // stall frees the regular slot of a request that has received nothing for long, if slots are scarce and
 // the delay is its object's alone. It returns false if the request must be cancelled for that.
-func (t *slot) stall(ctx context.Context) (goOn bool) {
-	slow := t.s.slow
-	if t.pool == slow.slots {
-		slow.mark(t.key)
+func (s *slot) stall(bucketResponds func() bool) (goOn bool) {
+	p := s.pool
+	if s.slow {
+		p.markStalled(s.object)
 		return true
 	}
-	if 2*len(t.pool) < cap(t.pool) || !t.bucketResponds(ctx) {
+	if !p.scarce() {
 		return true
 	}
-	slow.mark(t.key)
+	if !bucketResponds() {
+		return true
+	}
+	p.markStalled(s.object)
 	select {
-	case slow.slots <- struct{}{}:
-		<-t.pool
-		t.pool = slow.slots
+	case p.slow <- struct{}{}:
+		<-p.regular
+		s.slow = true
 		return true
 	default:
-		return slow.waiting.Load() == 0
+		return p.waiting.Load() == 0
 	}
-}
-
-// bucketResponds reports whether the bucket answers a read of a recent object promptly. The stalled
-// requests of one second share a probe.
-func (t *slot) bucketResponds(ctx context.Context) bool {
-	slow := t.s.slow
-	select {
-	case slow.probing <- struct{}{}:
-		defer func() { <-slow.probing }()
-	case <-ctx.Done():
-		return false
-	}
-	if time.Since(slow.probed) >= stallAfter {
-		ctx, cancel := context.WithCancel(ctx) // The bucket would count a deadline as an outage.
-		defer cancel()
-		defer time.AfterFunc(stallAfter/2, cancel).Stop()
-		o := slow.nextProbe()
-		slow.probed = time.Now()
-		_, err := t.s.bucket.Get(ctx, o.key, 0, o.bytes)
-		slow.prompt = err == nil || missing(err)
-	}
-	return slow.prompt
 }

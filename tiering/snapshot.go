@@ -171,16 +171,17 @@ func (s *Store) Snapshots(ctx context.Context) ([]*Snapshot, error) {
 // Part reads one part, verified.
 func (s *Store) Part(ctx context.Context, snap *Snapshot, i int) ([]byte, error) {
 	p, key := snap.Parts[i], partKey(snap.ID, i)
-	got, _, err := s.cache.get(ctx, cacheKey{key, 0}, func(ctx context.Context) (piece, error) {
-		b, err := s.fetch(ctx, key, 0, p.Size, func(b []byte) error {
+	cached := cacheKey{Object: key, At: 0}
+	got, _, err := s.cache.Get(ctx, cached, func(ctx context.Context) (piece, error) {
+		b, err := s.downloads.Fetch(ctx, key, cached, p.Size, func(b []byte) error {
 			if got := partSum(b); got != p.CRC {
 				return meta.Errorf(meta.ErrCorrupt, "snapshot part: checksum mismatch: got %08x, want %08x", got, p.CRC)
 			}
 			return nil
 		})
-		return piece{bytes: b}, s.name(err, &meta.SegmentRef{Key: key}, 0, p.Size, 0, 0)
+		return piece{Bytes: b}, s.name(err, &meta.SegmentRef{Key: key}, 0, p.Size, 0, 0)
 	})
-	return got.bytes, err
+	return got.Bytes, err
 }
 
 // PartAt reads the part in which a stream of that place stands, if any does; nil when

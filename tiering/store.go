@@ -121,19 +121,16 @@ func (o Options) validate() error {
 type Store struct {
 	summaries summaries
 
+	downloads *downloader
+	cache     *cache           // The downloader's.
+	slots     *slotPool        // The stores of salvagers share it.
+	disk      *diskcache.Cache // It may be nil.
+
 	opt     Options
 	bucket  bucket.Bucket
-	ctx     context.Context // of downloads; ends with Close
-	cancel  context.CancelFunc
-	permits chan struct{}
-	slow    *slowSlots
-	times   responseTimes
 	idle    idlePositions
-	cache   *cache
 	count   counters
 	held    atomic.Int64 // bytes of the blocks that readers keep
-	pace    *pace
-	passage passage
 	deletes deleter
 	small   smallSegments
 	packs   packViews
@@ -162,14 +159,14 @@ func New(o Options) (*Store, error) {
 	if err := o.validate(); err != nil {
 		return nil, err
 	}
-	return newStore(o), nil
+	return newStore(o, newSlotPool(o.Downloads)), nil
 }
 
-func newStore(o Options) *Store {
-	ctx, cancel := context.WithCancel(context.Background())
+func newStore(o Options, slots *slotPool) *Store {
 	s := &Store{
-		opt: o, bucket: o.Bucket, ctx: ctx, cancel: cancel,
-		permits: make(chan struct{}, o.Downloads),
+		opt:     o,
+		bucket:  o.Bucket,
+		slots:   slots,
 		reports: make(chan *DamagedError, maxReports),
 		readers: make(map[*Reader]struct{}),
 		uploads: make(map[*upload]struct{}),
@@ -177,12 +174,25 @@ func newStore(o Options) *Store {
 		proofs:  make(map[meta.Tombstone]*tombstoneProof),
 		seen:    make(map[string]time.Time),
 	}
-	disk := diskcache.Open(diskcache.Options{Dir: o.DiskDir, Limit: o.DiskBytes, Free: o.DiskFree, Now: o.Now})
-	s.pace, s.slow = newPace(), newSlowSlots(o.Downloads)
+	s.disk = diskcache.Open(diskcache.Options{Dir: o.DiskDir, Limit: o.DiskBytes, Free: o.DiskFree, Now: o.Now})
 	s.deletes.checking, s.deletes.limit = make(chan struct{}, 1), deleteBatch
 	s.packs.refreshing = make(chan struct{}, 1)
 	s.small.budget = o.CacheBytes / smallShare
-	s.cache = newCache(o.CacheBytes, disk, &s.count)
+	s.downloads = newDownloader(downloadOptions{
+		Bucket:     o.Bucket,
+		Slots:      slots,
+		ProbeKey:   ProbeKey,
+		CacheBytes: o.CacheBytes,
+		ReadAhead:  o.ReadAhead,
+		Disk:       s.disk,
+		DiskFolder: diskFolder,
+		GetTimeout: o.GetTimeout,
+		FetchFor:   o.FetchFor,
+		Retry: func(ctx context.Context, attempt func() ([]byte, error)) ([]byte, error) {
+			return retry(ctx, s, o.FetchFor, attempt, untilRefused(), s.countGetRetry)
+		},
+	})
+	s.cache = s.downloads.Cache()
 	return s
 }
 
@@ -193,17 +203,17 @@ func (s *Store) Bucket() bucket.Bucket { return s.bucket }
 func (s *Store) Grace() time.Duration { return max(s.opt.Grace, 0) }
 
 // Appending tells of a commit of what clients append, so that scans hold back for a while.
-func (s *Store) Appending() { s.pace.commit() }
+func (s *Store) Appending() { s.downloads.Appending() }
 
 // MakeRoom has the disk's cache give up files until that many bytes are free on its disk, or
 // it holds nothing.
-func (s *Store) MakeRoom(bytes uint64) { s.cache.disk.MakeRoom(bytes) }
+func (s *Store) MakeRoom(bytes uint64) { s.disk.MakeRoom(bytes) }
 
 // Close ends running downloads and waits for them. Readers fail afterwards.
 func (s *Store) Close() error {
-	s.cancel()
 	s.idle.close()
-	s.cache.close()
+	s.downloads.Close()
+	s.disk.Close()
 	return nil
 }
 
@@ -224,8 +234,7 @@ type Stats struct {
 }
 
 type counters struct {
-	gets, getBytes, getRetries, damaged  atomic.Uint64
-	hits, misses, evictions              atomic.Uint64
+	getRetries, damaged                  atomic.Uint64
 	uploads, uploadBytes, uploadRetries  atomic.Uint64
 	givenUp, manifests, deleted, refused atomic.Uint64
 }
@@ -233,14 +242,16 @@ type counters struct {
 // Stats returns the counts.
 func (s *Store) Stats() Stats {
 	c := &s.count
+	reads := s.downloads.Stats()
 	st := Stats{
-		Gets: c.gets.Load(), GetBytes: c.getBytes.Load(), GetRetries: c.getRetries.Load(), Damaged: c.damaged.Load(),
-		CacheHits: c.hits.Load(), CacheMisses: c.misses.Load(), Evictions: c.evictions.Load(),
+		Gets: reads.Gets, GetBytes: reads.GetBytes, GetRetries: c.getRetries.Load(), Damaged: c.damaged.Load(),
+		CacheHits: reads.Hits, CacheMisses: reads.Misses, Evictions: reads.Evictions,
 		Uploads: c.uploads.Load(), UploadBytes: c.uploadBytes.Load(), UploadRetries: c.uploadRetries.Load(),
 		UploadsGivenUp: c.givenUp.Load(), Manifests: c.manifests.Load(),
 		Deleted: c.deleted.Load(), DeleteFailed: c.refused.Load(),
 	}
-	st.CacheBytes, st.InFlight = s.cache.usage()
-	st.Disk = s.cache.disk.Stats()
+	st.CacheBytes = reads.CacheBytes
+	st.InFlight = reads.InFlight
+	st.Disk = s.disk.Stats()
 	return st
 }

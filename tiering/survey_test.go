@@ -123,7 +123,7 @@ func TestRetainedCountsOnlyWhatCanBeRead(t *testing.T) {
 					t.Fatal(err)
 				}
 			})
-			w.s.cache.forget("") // the same keys, other content
+			w.s.cache.ForgetFolder("") // the same keys, other content
 			left := n - dead
 			for keep := 1; keep <= left+1; keep += 3 {
 				want := meta.Offset(8 * (dead + max(0, left-keep)))

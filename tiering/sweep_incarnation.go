@@ -67,7 +67,7 @@ func (s *Store) SweepIncarnation(ctx context.Context, req IncarnationRequest) (S
 		s.mu.Lock()
 		maps.DeleteFunc(s.seen, func(key string, _ time.Time) bool { return within(key, folder) })
 		s.mu.Unlock()
-		s.cache.forget(folder)
+		s.cache.ForgetFolder(folder)
 	}
 	return p.out, nil
 }

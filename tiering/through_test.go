@@ -57,9 +57,9 @@ func (w *world) takeAll(span Span, pause time.Duration) {
 
 func TestARangeIsCachedTheSecondTime(t *testing.T) {
 	scanned(t, func(*Options) {}, func(t *testing.T, w *world, all Span) {
-		before, _ := w.s.cache.usage()
+		before := w.s.Stats().CacheBytes
 		w.takeAll(all, 0)
-		if after, _ := w.s.cache.usage(); after != before || w.b.Count(fault.Get) != 1 {
+		if after := w.s.Stats().CacheBytes; after != before || w.b.Count(fault.Get) != 1 {
 			t.Errorf("the first scan cached %d bytes, by %d requests", after-before, w.b.Count(fault.Get))
 		}
 		w.takeAll(all, 0)
@@ -119,8 +119,8 @@ func TestStalledClientsLeaveDownloadsToOthers(t *testing.T) {
 		if w.takeAll(all, 0); time.Since(began) > 0 {
 			t.Errorf("a scan waited %v", time.Since(began))
 		}
-		if stalled.Wait(); w.s.passage.open != 0 {
-			t.Errorf("%d ranges still pass", w.s.passage.open)
+		if stalled.Wait(); w.s.downloads.Stats().Streams != 0 {
+			t.Errorf("%d ranges still pass", w.s.downloads.Stats().Streams)
 		}
 	})
 }
@@ -171,7 +171,10 @@ func TestReadAheadMakesWholeRequestsInASmallCache(t *testing.T) {
 	scanned(t, func(o *Options) { o.CacheBytes = 64 * pooledBlock }, func(t *testing.T, w *world, all Span) {
 		w.b.Inject(fault.Fault{Op: fault.Get, Times: -1, Delay: time.Millisecond})
 		r := w.reader()
-		r.scan.window.current.Blocks, r.next = w.s.opt.ReadAhead, 2
+		for range w.s.opt.ReadAhead { // The window opens as far as it can.
+			r.ahead.scan.Waited()
+		}
+		r.next = 2
 		if _, err := readAll(t.Context(), r, r.next, 1000); err != nil {
 			t.Fatal(err)
 		}

@@ -85,7 +85,7 @@ func (s *Store) replant(ctx context.Context, ref *meta.SegmentRef, o Transplant)
 
 // state reads the folded state at a segment's end.
 func (s *Store) state(ctx context.Context, ref *meta.SegmentRef, x *segment.Index) ([]byte, error) {
-	b, err := s.fetch(ctx, ref.Key, x.StateAt, int64(x.StateLen), func(b []byte) error {
+	b, err := s.downloads.Fetch(ctx, ref.Key, s.cacheKey(ref.Key, x.StateAt), int64(x.StateLen), func(b []byte) error {
 		if got := crc.Sum(b); got != x.StateCRC {
 			return meta.Errorf(meta.ErrCorrupt, "segment state checksum mismatch: got %08x, want %08x", got, x.StateCRC)
 		}

@@ -23,10 +23,9 @@ type Verifier struct {
 
 // NewVerifier returns a verifier of a store's bucket. The caller closes it.
 func NewVerifier(s *Store) *Verifier {
-	fresh := NewSalvager(s)
-	o := &fresh.s.opt
+	o := s.opt
 	o.FetchFor = min(o.FetchFor, o.GetTimeout) // An object that does not answer delays other deletes.
-	return &Verifier{fresh: fresh}
+	return &Verifier{fresh: newSalvager(s, o, salvageCache)}
 }
 
 // Close ends running downloads.

@@ -47,7 +47,7 @@ func speculativeWindow(limit aheadDistance) window {
 }
 
 // distance returns how far to read ahead now.
-func (w *window) distance(bucket usualTimes) aheadDistance {
+func (w *window) distance(bucket latency) aheadDistance {
 	if w.current.Blocks <= 0 || w.current.Bytes <= 0 {
 		return aheadDistance{}
 	}
@@ -61,7 +61,7 @@ func (w *window) distance(bucket usualTimes) aheadDistance {
 func (w *window) started() bool { return w.current.Blocks > 0 || w.suspended > 0 }
 
 // waited records that the reader had to wait for a block.
-func (w *window) waited(now time.Time, bucket usualTimes) {
+func (w *window) waited(now time.Time, bucket latency) {
 	if !w.speculative {
 		return
 	}
@@ -83,7 +83,7 @@ func (w *window) waited(now time.Time, bucket usualTimes) {
 }
 
 // boundByRoundTrips reports whether a reader has done little else than wait for a distant bucket.
-func boundByRoundTrips(sinceLastWait time.Duration, bucket usualTimes) bool {
+func boundByRoundTrips(sinceLastWait time.Duration, bucket latency) bool {
 	return bucket.distant() && sinceLastWait < 3*bucket.median
 }
 
@@ -98,7 +98,7 @@ func (w *window) evicted() {
 
 // consumed records that the caller has taken a result of some bytes. The bytes grow step by step, so that a
 // narrow link is noticed before requests time out.
-func (w *window) consumed(bytes int64, bucket usualTimes) {
+func (w *window) consumed(bytes int64, bucket latency) {
 	if bucket.overloaded() {
 		w.current.Bytes = w.limit.Bytes
 		return

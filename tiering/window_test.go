@@ -6,16 +6,14 @@ import (
 )
 
 func TestWindow(t *testing.T) {
-	steady := func(took time.Duration) usualTimes {
-		return usualTimes{quiet: took, least: took, median: took, p90: took}
-	}
+	steady := func(took time.Duration) latency { return latency{quiet: took, least: took, median: took, p90: took} }
 	nearby := steady(time.Millisecond)
 	distant := steady(40 * time.Millisecond)
 	overloaded := steady(2 * time.Second)
 	limit := aheadDistance{Blocks: 64, Bytes: 1000}
 
 	type event func(w *window, now *time.Time)
-	waits := func(n int, every time.Duration, bucket usualTimes) event {
+	waits := func(n int, every time.Duration, bucket latency) event {
 		return func(w *window, now *time.Time) {
 			for range n {
 				*now = now.Add(every)
@@ -23,9 +21,9 @@ func TestWindow(t *testing.T) {
 			}
 		}
 	}
-	slowWaits := func(n int, bucket usualTimes) event { return waits(n, time.Minute, bucket) }
+	slowWaits := func(n int, bucket latency) event { return waits(n, time.Minute, bucket) }
 	evict := func(w *window, _ *time.Time) { w.evicted() }
-	consume := func(bytes int64, bucket usualTimes) event {
+	consume := func(bytes int64, bucket latency) event {
 		return func(w *window, _ *time.Time) { w.consumed(bytes, bucket) }
 	}
 
@@ -33,7 +31,7 @@ func TestWindow(t *testing.T) {
 		name    string
 		window  window
 		events  []event
-		bucket  usualTimes
+		bucket  latency
 		want    aheadDistance
 		started bool
 	}{

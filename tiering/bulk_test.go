@@ -23,8 +23,8 @@ func TestScanIsOrderedAndBounded(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				s := newStore(Options{CacheBytes: c.cache}.withDefaults())
-				defer func() { _ = s.Close() }()
+				d := newDownloader(downloadOptions{CacheBytes: c.cache, Slots: newSlotPool(128)})
+				defer d.Close()
 				var started, running atomic.Int64
 				load := func(_ context.Context, i int) (int, error) {
 					started.Add(1)
@@ -37,7 +37,7 @@ func TestScanIsOrderedAndBounded(t *testing.T) {
 					return i, nil
 				}
 				next, most := 0, int64(0)
-				for i, err := range Scan(t.Context(), s, slices.Values(items), func(int) int64 { return c.size }, load) {
+				for i, err := range loadInOrder(t.Context(), d, slices.Values(items), func(int) int64 { return c.size }, load) {
 					if i != next || (err != nil) != (i == 3) {
 						t.Fatalf("result %d = %d, %v; want its own, and an error only for 3", next, i, err)
 					}
@@ -50,8 +50,8 @@ func TestScanIsOrderedAndBounded(t *testing.T) {
 				if most != c.ahead {
 					t.Errorf("%d results were held at once, want %d", most, c.ahead)
 				}
-				if running.Load() != 0 || s.cache.reserved != 0 || s.cache.ahead != 0 {
-					t.Errorf("%d loads and %d bytes remain after the scan, want none", running.Load(), s.cache.reserved+s.cache.ahead)
+				if running.Load() != 0 || d.cache.reserved != 0 || d.cache.ahead != 0 {
+					t.Errorf("%d loads and %d bytes remain after the scan, want none", running.Load(), d.cache.reserved+d.cache.ahead)
 				}
 			})
 		})
