@@ -8,6 +8,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/tiering/bucket/fault"
+	"github.com/varve-io/varve/tiering/internal/download"
 )
 
 // What is fetched ahead follows how the reader goes, and nothing is sent twice.
@@ -176,7 +177,7 @@ func TestReadAheadOfManyScans(t *testing.T) {
 		for _, r := range readers {
 			r.Close()
 		}
-		time.Sleep(linger) // Their positions expire.
+		time.Sleep(download.Linger) // Their positions expire.
 		synctest.Wait()
 
 		if _, took := one(w.s); took > short*3/2 {

@@ -60,8 +60,8 @@ func newAudit(t *testing.T, o objects) *audit {
 	return a
 }
 
-// download reads all of a prefix with a client that is not ours.
-func download(ctx context.Context, c *miniogo.Client, name, prefix string) (objects, error) {
+// downloadAll reads all of a prefix with a client that is not ours.
+func downloadAll(ctx context.Context, c *miniogo.Client, name, prefix string) (objects, error) {
 	out := make(objects)
 	for o := range c.ListObjects(ctx, name, miniogo.ListObjectsOptions{Prefix: prefix, Recursive: true}) {
 		if o.Err != nil {

@@ -3,6 +3,8 @@ package tiering
 import (
 	"testing"
 	"testing/synctest"
+
+	"github.com/varve-io/varve/tiering/internal/download"
 )
 
 func TestALongScanKeepsFewBlocksAndSparesThoseOfOtherScans(t *testing.T) {
@@ -11,7 +13,7 @@ func TestALongScanKeepsFewBlocksAndSparesThoseOfOtherScans(t *testing.T) {
 
 func longScans(t *testing.T) {
 	w := newWorld(t, func(o *Options) { o.CacheBytes, o.BlockSize = 256<<20, 256<<10 })
-	for stored := 0; stored < 2*passedBytes; {
+	for stored := 0; stored < 2*download.PassedBytes; {
 		w.append(10_000)
 		w.archive()
 		stored += int(w.manifest.Segments[len(w.manifest.Segments)-1].IndexAt)
@@ -36,10 +38,10 @@ func longScans(t *testing.T) {
 		return s.Stats()
 	}
 	one, two := scan(1), scan(2)
-	if one.CacheBytes > passedBytes*9/8 {
-		t.Errorf("one scan leaves %d bytes in the cache, want about %d", one.CacheBytes, passedBytes)
+	if one.CacheBytes > download.PassedBytes*9/8 {
+		t.Errorf("one scan leaves %d bytes in the cache, want about %d", one.CacheBytes, download.PassedBytes)
 	}
-	if two.GetBytes != one.GetBytes || two.CacheBytes < 2*passedBytes {
+	if two.GetBytes != one.GetBytes || two.CacheBytes < 2*download.PassedBytes {
 		t.Errorf("two scans download %d bytes and leave %d, want %d and all of them", two.GetBytes, two.CacheBytes, one.GetBytes)
 	}
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/tiering/bucket"
 	"github.com/varve-io/varve/tiering/bucket/fault"
+	"github.com/varve-io/varve/tiering/internal/download"
 )
 
 // downloading runs a test in a synctest bubble, on a shard with two segments.
@@ -74,7 +75,7 @@ func TestDownloadsEndSoonAfterTheirReaders(t *testing.T) {
 				if err := c.read(ctx, w); !errors.Is(err, meta.ErrUnavailable) {
 					t.Fatalf("read of an object that hangs = %v, want ErrUnavailable", err)
 				}
-				time.Sleep(2 * linger) // The position of a scan expires first, and then its downloads.
+				time.Sleep(2 * download.Linger) // The position of a scan expires first, and then its downloads.
 				w.wantNoDownloads()
 				hold.Release()
 				w.checkAll()
@@ -92,7 +93,7 @@ func TestSharedDownloadLastsUntilItsLastReaderLeaves(t *testing.T) {
 		if _, err := w.reader().Read(first, 0, 1); err == nil {
 			t.Fatal("a held read succeeded")
 		}
-		defer time.AfterFunc(3*linger, hold.Release).Stop()
+		defer time.AfterFunc(3*download.Linger, hold.Release).Stop()
 		if _, err := w.reader().Read(t.Context(), 0, 1); err != nil {
 			t.Fatal(err)
 		}
@@ -121,7 +122,7 @@ func TestReaderDoesNotJoinACancelledDownload(t *testing.T) {
 		if _, err := w.reader().Read(first, 0, 1); err == nil {
 			t.Fatal("a held read succeeded")
 		}
-		time.Sleep(linger + time.Millisecond)
+		time.Sleep(download.Linger + time.Millisecond)
 		w.checkAll()
 		time.Sleep(time.Second)
 		w.wantNoDownloads()
@@ -148,7 +149,7 @@ func TestHungObjectsDoNotStarveOtherReads(t *testing.T) {
 			})
 		}
 		// The first read waits while each hung object is found out. Later reads do not wait.
-		for _, patience := range []time.Duration{(hung/slots + 1) * stallAfter, stallAfter / 2, stallAfter / 2} {
+		for _, patience := range []time.Duration{(hung/slots + 1) * download.StallAfter, download.StallAfter / 2, download.StallAfter / 2} {
 			synctest.Wait()
 			ctx, cancel := context.WithTimeout(t.Context(), patience)
 			if _, err := readAll(ctx, w.reader(), 0, 1000); err != nil {
@@ -166,7 +167,7 @@ func TestHungObjectsDoNotStarveOtherReads(t *testing.T) {
 // Requests that are merely slow all succeed, although there are more than fit into the slots.
 func TestSlowStoreMakesProgress(t *testing.T) {
 	downloading(t, func(o *Options) { o.Downloads = 2 }, func(t *testing.T, w *world) {
-		w.b.Inject(fault.Fault{Op: fault.Get, Times: -1, Delay: 3 * stallAfter})
+		w.b.Inject(fault.Fault{Op: fault.Get, Times: -1, Delay: 3 * download.StallAfter})
 		var readers sync.WaitGroup
 		for from := meta.Offset(0); from < w.next; from += 20 {
 			readers.Go(func() {

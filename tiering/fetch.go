@@ -9,6 +9,7 @@ import (
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/crc"
 	"github.com/varve-io/varve/tiering/bucket"
+	"github.com/varve-io/varve/tiering/internal/download"
 	"github.com/varve-io/varve/tiering/segment"
 )
 
@@ -56,13 +57,13 @@ func (s *Store) damaged(e *DamagedError) error {
 func missing(err error) bool { return errors.Is(err, bucket.ErrNotExist) }
 
 // cacheKey is where a part of an object is cached.
-func (s *Store) cacheKey(object string, at int64) cacheKey {
+func (s *Store) cacheKey(object string, at int64) download.CacheKey {
 	if s.opt.Twins.CacheByName {
 		if k, err := ParseSegmentKey(object); err == nil {
 			object = k.Shard.Stream.String() + "/" + meta.Hex(k.Base)
 		}
 	}
-	return cacheKey{Object: object, At: at}
+	return download.CacheKey{Object: object, At: at}
 }
 
 // diskFolder returns the folder in which the disk cache keeps an object's pieces. Each incarnation has one.
@@ -83,7 +84,7 @@ func (s *Store) load(ctx context.Context, key string) ([]byte, error) {
 func (s *Store) index(ctx context.Context, ref *meta.SegmentRef) (*segment.Index, error) {
 	r := *ref
 	key := s.cacheKey(r.Key, r.IndexAt)
-	p, _, err := s.cache.Get(ctx, key, func(ctx context.Context) (piece, error) {
+	p, _, err := s.cache.Get(ctx, key, func(ctx context.Context) (download.Piece, error) {
 		var x *segment.Index
 		b, err := s.downloads.Fetch(ctx, r.Key, key, r.IndexLen, func(b []byte) (err error) {
 			if x, err = segment.ParseTail(b, r.Size); err != nil {
@@ -91,7 +92,7 @@ func (s *Store) index(ctx context.Context, ref *meta.SegmentRef) (*segment.Index
 			}
 			return isThat(x, &r)
 		})
-		return piece{Bytes: b, Decoded: x}, s.name(err, &r, r.IndexAt, r.IndexLen, r.FirstOffset, r.NextOffset)
+		return download.Piece{Bytes: b, Decoded: x}, s.name(err, &r, r.IndexAt, r.IndexLen, r.FirstOffset, r.NextOffset)
 	})
 	if err != nil {
 		return nil, err
@@ -131,22 +132,22 @@ func (s *Store) name(err error, ref *meta.SegmentRef, at, n int64, first, next m
 	return s.damaged(&DamagedError{Key: ref.Key, At: at, Len: n, First: first, Next: next, Err: err})
 }
 
-func (s *Store) loadBlock(ctx context.Context, ref *meta.SegmentRef, k *segment.Block) (piece, error) {
+func (s *Store) loadBlock(ctx context.Context, ref *meta.SegmentRef, k *segment.Block) (download.Piece, error) {
 	b, err := s.downloads.Fetch(ctx, ref.Key, s.cacheKey(ref.Key, k.At), int64(k.Len), k.Verify)
-	return newBlock(b), s.name(err, ref, k.At, int64(k.Len), k.FirstOffset, k.NextOffset)
+	return download.NewBlock(b), s.name(err, ref, k.At, int64(k.Len), k.FirstOffset, k.NextOffset)
 }
 
 // block returns the verified bytes of one block, and whether they had to be waited for.
-func (s *Store) block(ctx context.Context, ref *meta.SegmentRef, k *segment.Block) (p piece, waited bool, err error) {
+func (s *Store) block(ctx context.Context, ref *meta.SegmentRef, k *segment.Block) (p download.Piece, waited bool, err error) {
 	r, b := *ref, *k
-	return s.cache.Get(ctx, s.cacheKey(r.Key, b.At), func(ctx context.Context) (piece, error) { return s.loadBlock(ctx, &r, &b) })
+	return s.cache.Get(ctx, s.cacheKey(r.Key, b.At), func(ctx context.Context) (download.Piece, error) { return s.loadBlock(ctx, &r, &b) })
 }
 
 // list returns an index object.
 func (s *Store) list(ctx context.Context, ref *IndexRef) (*indexObject, error) {
 	r := *ref
-	key := cacheKey{Object: r.Key, At: 0}
-	p, _, err := s.cache.Get(ctx, key, func(ctx context.Context) (piece, error) {
+	key := download.CacheKey{Object: r.Key, At: 0}
+	p, _, err := s.cache.Get(ctx, key, func(ctx context.Context) (download.Piece, error) {
 		var x *indexObject
 		b, err := s.downloads.Fetch(ctx, r.Key, key, r.Size, func(b []byte) (err error) {
 			if got := crc.Sum(b); got != r.CRC {
@@ -155,7 +156,7 @@ func (s *Store) list(ctx context.Context, ref *IndexRef) (*indexObject, error) {
 			x, err = decodeIndexObject(b)
 			return err
 		})
-		return piece{Bytes: b, Decoded: x}, s.name(err, &meta.SegmentRef{Key: r.Key}, 0, r.Size, r.FirstOffset, r.NextOffset)
+		return download.Piece{Bytes: b, Decoded: x}, s.name(err, &meta.SegmentRef{Key: r.Key}, 0, r.Size, r.FirstOffset, r.NextOffset)
 	})
 	if err != nil {
 		return nil, err

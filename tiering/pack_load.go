@@ -10,6 +10,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/tiering/bucket"
+	"github.com/varve-io/varve/tiering/internal/download"
 	"github.com/varve-io/varve/tiering/pack"
 )
 
@@ -165,13 +166,13 @@ func (s *Store) indexEntries(ctx context.Context, root *pack.Root, shard meta.Sh
 		return nil, nil
 	}
 	key := part.Key.String()
-	p, _, err := s.cache.Get(ctx, cacheKey{Object: key, At: part.TableAt}, func(ctx context.Context) (piece, error) {
+	p, _, err := s.cache.Get(ctx, download.CacheKey{Object: key, At: part.TableAt}, func(ctx context.Context) (download.Piece, error) {
 		var table pack.Table
 		b, err := s.readPacked(ctx, part.Key, part.TableAt, part.Size-part.TableAt, func(b []byte) (err error) {
 			table, err = part.ParseTable(b)
 			return err
 		})
-		return piece{Decoded: table, Cost: 1 + 3*int64(len(b))}, err
+		return download.Piece{Decoded: table, Cost: 1 + 3*int64(len(b))}, err
 	})
 	if err != nil {
 		return nil, err
@@ -180,7 +181,7 @@ func (s *Store) indexEntries(ctx context.Context, root *pack.Root, shard meta.Sh
 	if page == nil {
 		return nil, nil
 	}
-	entries, err := s.cachedEntries(ctx, cacheKey{Object: key, At: page.At}, func(ctx context.Context) (entries []pack.Entry, err error) {
+	entries, err := s.cachedEntries(ctx, download.CacheKey{Object: key, At: page.At}, func(ctx context.Context) (entries []pack.Entry, err error) {
 		_, err = s.readPacked(ctx, part.Key, page.At, int64(page.Len), func(b []byte) (err error) {
 			entries, err = page.Decode(b)
 			return err
@@ -190,14 +191,14 @@ func (s *Store) indexEntries(ctx context.Context, root *pack.Root, shard meta.Sh
 	return pack.Of(entries, shard), err
 }
 
-func directoryKey(key pack.Key) cacheKey {
-	return cacheKey{Object: key.String(), At: -1}
+func directoryKey(key pack.Key) download.CacheKey {
+	return download.CacheKey{Object: key.String(), At: -1}
 }
 
 // cachedEntries returns entries through the memory cache. They never reach the disk's cache,
 // from which a purge could not remove one stream's rows.
-func (s *Store) cachedEntries(ctx context.Context, key cacheKey, load func(context.Context) ([]pack.Entry, error)) ([]pack.Entry, error) {
-	p, _, err := s.cache.Get(ctx, key, func(ctx context.Context) (piece, error) {
+func (s *Store) cachedEntries(ctx context.Context, key download.CacheKey, load func(context.Context) ([]pack.Entry, error)) ([]pack.Entry, error) {
+	p, _, err := s.cache.Get(ctx, key, func(ctx context.Context) (download.Piece, error) {
 		entries, err := load(ctx)
 		return entriesPiece(entries), err
 	})
@@ -207,11 +208,11 @@ func (s *Store) cachedEntries(ctx context.Context, key cacheKey, load func(conte
 	return p.Decoded.([]pack.Entry), nil
 }
 
-func entriesPiece(entries []pack.Entry) piece {
+func entriesPiece(entries []pack.Entry) download.Piece {
 	cost := 1 + cap(entries)*int(unsafe.Sizeof(pack.Entry{}))
 	for i := range entries {
 		e := &entries[i]
 		cost += len(e.Shard.Stream.Namespace) + len(e.Shard.Stream.Name) + len(e.Row) + len(e.Blocks)*int(unsafe.Sizeof(pack.Block{}))
 	}
-	return piece{Decoded: entries, Cost: int64(cost)}
+	return download.Piece{Decoded: entries, Cost: int64(cost)}
 }

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/tiering/internal/download"
 	"github.com/varve-io/varve/tiering/pack"
 	"github.com/varve-io/varve/tiering/segment"
 )
@@ -145,8 +146,8 @@ type sliceBlock struct {
 
 // key places the block among the cached objects of its own incarnation, so that deleting the
 // stream removes it from memory and disk.
-func (b sliceBlock) key() cacheKey {
-	return cacheKey{Object: segmentPrefix(b.e.Shard) + strings.ReplaceAll(b.e.Pack.String(), "/", "-"), At: b.e.BlockAt(b.i)}
+func (b sliceBlock) key() download.CacheKey {
+	return download.CacheKey{Object: segmentPrefix(b.e.Shard) + strings.ReplaceAll(b.e.Pack.String(), "/", "-"), At: b.e.BlockAt(b.i)}
 }
 
 func (b sliceBlock) object() *meta.SegmentRef { return &meta.SegmentRef{Key: b.e.Pack.String()} }
@@ -176,19 +177,19 @@ func following(extents []pack.Extent, i, n int) (blocks []sliceBlock) {
 
 func (r *Reader) sliceBlock(ctx context.Context, b sliceBlock) ([]byte, error) {
 	key := b.key()
-	return r.borrow(key, func() (piece, bool, error) {
+	return r.borrow(key, func() (download.Piece, bool, error) {
 		e := *b.e
-		return r.s.cache.Get(ctx, key, func(ctx context.Context) (piece, error) { return r.s.loadSliceBlock(ctx, sliceBlock{&e, b.i}) })
+		return r.s.cache.Get(ctx, key, func(ctx context.Context) (download.Piece, error) { return r.s.loadSliceBlock(ctx, sliceBlock{&e, b.i}) })
 	})
 }
 
-func (s *Store) loadSliceBlock(ctx context.Context, b sliceBlock) (piece, error) {
+func (s *Store) loadSliceBlock(ctx context.Context, b sliceBlock) (download.Piece, error) {
 	k := b.bounds()
 	data, err := s.downloads.Fetch(ctx, b.e.Pack.String(), b.key(), int64(k.Len), b.verify)
 	if missing(err) {
 		err = &missingError{b.e.Pack.String(), b.e.FirstOffset, b.e.NextOffset, err}
 	}
-	return newBlock(data), s.damagedBlock(b, err)
+	return download.NewBlock(data), s.damagedBlock(b, err)
 }
 
 func (s *Store) damagedBlock(b sliceBlock, err error) error {

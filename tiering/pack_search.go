@@ -13,6 +13,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/tiering/bucket"
+	"github.com/varve-io/varve/tiering/internal/download"
 	"github.com/varve-io/varve/tiering/pack"
 )
 
@@ -98,10 +99,10 @@ func (s *Store) directory(ctx context.Context, u *uploadedPack) ([]pack.Entry, *
 	f := &packFailure{until: now.Add(skipDamaged), err: err}
 	if errors.Is(err, meta.ErrCorrupt) {
 		// Concurrent searches share the download. The key changes so that a repair is noticed.
-		key := cacheKey{Object: u.Key.String(), At: -2 - now.UnixNano()/int64(skipDamaged)}
-		p, _, err := s.cache.Get(ctx, key, func(ctx context.Context) (piece, error) {
+		key := download.CacheKey{Object: u.Key.String(), At: -2 - now.UnixNano()/int64(skipDamaged)}
+		p, _, err := s.cache.Get(ctx, key, func(ctx context.Context) (download.Piece, error) {
 			entries, complete, err := s.ScanPack(ctx, u.Ref)
-			return piece{Decoded: scannedPack{entries, complete}, Cost: entriesPiece(entries).Cost}, err
+			return download.Piece{Decoded: scannedPack{entries, complete}, Cost: entriesPiece(entries).Cost}, err
 		})
 		switch scanned, _ := p.Decoded.(scannedPack); {
 		case unreadableObject(err):

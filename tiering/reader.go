@@ -8,6 +8,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/entry"
+	"github.com/varve-io/varve/tiering/internal/download"
 	"github.com/varve-io/varve/tiering/pack"
 	"github.com/varve-io/varve/tiering/segment"
 )
@@ -26,7 +27,7 @@ type Reader struct {
 
 	position
 	resume struct { // the entries before byte at of this block end at or below the offset
-		key    cacheKey
+		key    download.CacheKey
 		at     int
 		offset meta.Offset
 	}
@@ -34,7 +35,7 @@ type Reader struct {
 		manifest *Manifest
 		extents  []pack.Extent
 	}
-	lent []piece // the blocks of the last page
+	lent []download.Piece // the blocks of the last page
 }
 
 // NewReader makes a reader over a manifest. Refetch is called when an object that
@@ -240,7 +241,7 @@ func (r *Reader) scanning(p *Page) bool {
 }
 
 // takeBlock adds the batches of a verified block to the page, up to k.NextOffset.
-func (r *Reader) takeBlock(ref *meta.SegmentRef, k *segment.Block, key cacheKey, data []byte, compacted bool, p *Page, limit *pageLimit) (full bool, err error) {
+func (r *Reader) takeBlock(ref *meta.SegmentRef, k *segment.Block, key download.CacheKey, data []byte, compacted bool, p *Page, limit *pageLimit) (full bool, err error) {
 	before := p.Next
 	// A block with many gaps is read in many pages, which must not each walk it from its start.
 	if r.resume.key != key || r.resume.offset > p.Next {
@@ -290,11 +291,11 @@ func (r *Reader) index(ctx context.Context, ref *meta.SegmentRef) (*segment.Inde
 }
 
 func (r *Reader) block(ctx context.Context, ref *meta.SegmentRef, k *segment.Block) ([]byte, error) {
-	return r.borrow(r.s.cacheKey(ref.Key, k.At), func() (piece, bool, error) { return r.s.block(ctx, ref, k) })
+	return r.borrow(r.s.cacheKey(ref.Key, k.At), func() (download.Piece, bool, error) { return r.s.block(ctx, ref, k) })
 }
 
 // borrow returns a block for the current page: the one that the reader holds, or else that of get.
-func (r *Reader) borrow(key cacheKey, get func() (p piece, waited bool, err error)) ([]byte, error) {
+func (r *Reader) borrow(key download.CacheKey, get func() (p download.Piece, waited bool, err error)) ([]byte, error) {
 	holdsBlock := r.held.block.Bytes != nil
 	if holdsBlock && r.held.key == key {
 		r.held.block.Retain()
@@ -317,12 +318,12 @@ func (r *Reader) borrow(key cacheKey, get func() (p piece, waited bool, err erro
 }
 
 // keep holds a block for the next page, in place of the one before.
-func (r *Reader) keep(key cacheKey, p piece) {
+func (r *Reader) keep(key download.CacheKey, p download.Piece) {
 	n := int64(len(p.Bytes))
 	if r.s.held.Add(n-int64(len(r.held.block.Bytes))) > r.s.mostHeld() {
 		r.s.held.Add(-n)
-		key = cacheKey{}
-		p = piece{}
+		key = download.CacheKey{}
+		p = download.Piece{}
 	}
 	p.Retain()
 	r.s.cache.Release(r.held.block)

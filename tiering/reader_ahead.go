@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/tiering/internal/download"
 	"github.com/varve-io/varve/tiering/pack"
 	"github.com/varve-io/varve/tiering/segment"
 )
@@ -11,7 +12,7 @@ import (
 // readAhead is a reader's scan, and how far it has got in the manifest. The scan decides how far to read
 // ahead. This file finds the blocks within that distance.
 type readAhead struct {
-	scan *scan
+	scan *download.Scan
 
 	near        meta.Offset // A reader that skips to an offset below it skips no block.
 	indexed     meta.Offset // The indexes of the segments below it have been requested.
@@ -29,7 +30,7 @@ func (r *Reader) prefetch(ctx context.Context, ref *meta.SegmentRef, x *segment.
 	end := min(i+distance.Blocks, last) + 1
 	fits := r.ahead.scan.Prefetch(newSegmentSource(r.s, ref, x.Blocks[i:end]), true)
 
-	left := aheadDistance{
+	left := download.Distance{
 		Blocks: distance.Blocks - (last - i),
 		Bytes:  distance.Bytes - (ref.Size - x.Blocks[i].At),
 	}
@@ -43,7 +44,7 @@ func (r *Reader) prefetch(ctx context.Context, ref *meta.SegmentRef, x *segment.
 }
 
 // prefetchAfter reads ahead in the segments that follow one. It requests at least the first one's index.
-func (r *Reader) prefetchAfter(ctx context.Context, ref *meta.SegmentRef, left aheadDistance) {
+func (r *Reader) prefetchAfter(ctx context.Context, ref *meta.SegmentRef, left download.Distance) {
 	if r.ahead.listMissing == ref.NextOffset {
 		return
 	}

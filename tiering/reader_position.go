@@ -6,15 +6,16 @@ import (
 	"time"
 
 	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/tiering/internal/download"
 	"github.com/varve-io/varve/tiering/segment"
 )
 
 // position is where a reader is in a shard, with its read-ahead. A client that reads one page in
-// each call has a new reader each time, so a position outlives its reader for [linger].
+// each call has a new reader each time, so a position outlives its reader for [download.Linger].
 type position struct {
 	held struct { // The block that was read last, and the index of its segment.
-		key   cacheKey
-		block piece
+		key   download.CacheKey
+		block download.Piece
 		ref   string
 		index *segment.Index
 	}
@@ -73,7 +74,7 @@ func (l *idlePositions) put(s *Store, shard meta.ShardID, p position) (displaced
 		l.byShard = map[meta.ShardID][]*idlePosition{}
 	}
 	idle := &idlePosition{position: p}
-	idle.expiry = time.AfterFunc(linger, func() {
+	idle.expiry = time.AfterFunc(download.Linger, func() {
 		if l.take(shard, func(other *idlePosition) bool { return other == idle }) != nil {
 			idle.free(s)
 		}
@@ -127,7 +128,7 @@ func (l *idlePositions) close() {
 // leave gives up the reader's position.
 func (r *Reader) leave() {
 	if !r.ahead.scan.Entered() { // Most point reads have no sequel, so they keep only their offsets.
-		r.keep(cacheKey{}, piece{})
+		r.keep(download.CacheKey{}, download.Piece{})
 	}
 	r.held.index = nil
 	if !r.goesOn {

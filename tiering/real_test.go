@@ -155,7 +155,7 @@ func auditRealServer(t *testing.T, sharedBelow string) {
 	var before []string
 	r.until("a bucket without garbage", func() bool {
 		var err error
-		if last, err = download(ctx, client, "varve", "p/"); err != nil {
+		if last, err = downloadAll(ctx, client, "varve", "p/"); err != nil {
 			t.Fatal(err)
 		}
 		// What is swept between the download of a manifest and that of its segments looks

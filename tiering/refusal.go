@@ -4,12 +4,13 @@ import (
 	"errors"
 
 	"github.com/varve-io/varve/tiering/bucket"
+	"github.com/varve-io/varve/tiering/internal/download"
 )
 
 // ErrUnreadable says that archived records cannot be read because their object is in an
 // archived storage class. The error also wraps the store's [bucket.ErrArchived], which says
 // what an operator has to do.
-var ErrUnreadable = errUnreadable
+var ErrUnreadable = download.ErrUnreadable
 
 // maxRefusals is how many refusals end a retry loop. The first few are retried because
 // credentials are looked up again after each, which covers a rotation.

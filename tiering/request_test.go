@@ -10,6 +10,7 @@ import (
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/entry"
 	"github.com/varve-io/varve/tiering/bucket"
+	"github.com/varve-io/varve/tiering/internal/download"
 )
 
 // distant is a bucket whose ranged reads take 40 ms. After the first 30, every nth hangs before one of its parts.
@@ -88,7 +89,7 @@ func TestReadAheadOutlivesItsReader(t *testing.T) {
 		if misses := w.s.Stats().CacheMisses; misses > 10 {
 			t.Errorf("%d blocks were not read ahead, want at most 10", misses)
 		}
-		time.Sleep(linger)
+		time.Sleep(download.Linger)
 		w.wantNoDownloads()
 		if held := w.s.downloads.Stats().AheadBytes + w.s.held.Load(); held != 0 || len(w.s.idle.byShard) != 0 {
 			t.Errorf("%d positions hold %d bytes after the client has left, want none", len(w.s.idle.byShard), held)

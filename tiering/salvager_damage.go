@@ -10,6 +10,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/tiering/internal/download"
 	"github.com/varve-io/varve/tiering/pack"
 	"github.com/varve-io/varve/tiering/pack/plan"
 )
@@ -322,7 +323,7 @@ func (v *Salvager) sliceBlocks(entries []pack.Entry, r PackedRange) (blocks []re
 						p, err := s.loadSliceBlock(ctx, b)
 						return p.Bytes, err
 					}
-					p, _, err := s.cache.Get(ctx, b.key(), func(ctx context.Context) (piece, error) { return s.loadSliceBlock(ctx, b) })
+					p, _, err := s.cache.Get(ctx, b.key(), func(ctx context.Context) (download.Piece, error) { return s.loadSliceBlock(ctx, b) })
 					return p.Bytes, err
 				}
 				blocks = append(blocks, rescuedBlock{OffsetRange{max(e.BlockOffset(i), r.First), min(k.NextOffset, x.Next)}, int64(k.Len), load})

@@ -3,6 +3,8 @@ package tiering
 import (
 	"context"
 	"iter"
+
+	"github.com/varve-io/varve/tiering/internal/download"
 )
 
 // Scan loads items concurrently and yields the results in the order of the items. Bulk work uses it
@@ -16,5 +18,5 @@ import (
 // An error of load is yielded in the item's place, and the caller decides whether to go on. The
 // items are iterated on the caller's goroutine. No call of load outlives the iteration.
 func Scan[T, R any](ctx context.Context, s *Store, items iter.Seq[T], size func(T) int64, load func(context.Context, T) (R, error)) iter.Seq2[R, error] {
-	return loadInOrder(ctx, s.downloads, items, size, load)
+	return download.LoadInOrder(ctx, s.downloads, items, size, load)
 }

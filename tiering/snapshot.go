@@ -8,6 +8,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/crc"
+	"github.com/varve-io/varve/tiering/internal/download"
 )
 
 // Snapshot is what a snapshot's descriptor says. The catalog's rows lie in parts, in the
@@ -171,15 +172,15 @@ func (s *Store) Snapshots(ctx context.Context) ([]*Snapshot, error) {
 // Part reads one part, verified.
 func (s *Store) Part(ctx context.Context, snap *Snapshot, i int) ([]byte, error) {
 	p, key := snap.Parts[i], partKey(snap.ID, i)
-	cached := cacheKey{Object: key, At: 0}
-	got, _, err := s.cache.Get(ctx, cached, func(ctx context.Context) (piece, error) {
+	cached := download.CacheKey{Object: key, At: 0}
+	got, _, err := s.cache.Get(ctx, cached, func(ctx context.Context) (download.Piece, error) {
 		b, err := s.downloads.Fetch(ctx, key, cached, p.Size, func(b []byte) error {
 			if got := partSum(b); got != p.CRC {
 				return meta.Errorf(meta.ErrCorrupt, "snapshot part: checksum mismatch: got %08x, want %08x", got, p.CRC)
 			}
 			return nil
 		})
-		return piece{Bytes: b}, s.name(err, &meta.SegmentRef{Key: key}, 0, p.Size, 0, 0)
+		return download.Piece{Bytes: b}, s.name(err, &meta.SegmentRef{Key: key}, 0, p.Size, 0, 0)
 	})
 	return got.Bytes, err
 }

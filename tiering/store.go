@@ -11,6 +11,7 @@ import (
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/tiering/bucket"
 	"github.com/varve-io/varve/tiering/diskcache"
+	"github.com/varve-io/varve/tiering/internal/download"
 	"github.com/varve-io/varve/tiering/segment"
 )
 
@@ -121,10 +122,10 @@ func (o Options) validate() error {
 type Store struct {
 	summaries summaries
 
-	downloads *downloader
-	cache     *cache           // The downloader's.
-	slots     *slotPool        // The stores of salvagers share it.
-	disk      *diskcache.Cache // It may be nil.
+	downloads *download.Downloader
+	cache     *download.Cache    // The downloader's.
+	slots     *download.SlotPool // The stores of salvagers share it.
+	disk      *diskcache.Cache   // It may be nil.
 
 	opt     Options
 	bucket  bucket.Bucket
@@ -159,10 +160,10 @@ func New(o Options) (*Store, error) {
 	if err := o.validate(); err != nil {
 		return nil, err
 	}
-	return newStore(o, newSlotPool(o.Downloads)), nil
+	return newStore(o, download.NewSlotPool(o.Downloads)), nil
 }
 
-func newStore(o Options, slots *slotPool) *Store {
+func newStore(o Options, slots *download.SlotPool) *Store {
 	s := &Store{
 		opt:     o,
 		bucket:  o.Bucket,
@@ -178,7 +179,7 @@ func newStore(o Options, slots *slotPool) *Store {
 	s.deletes.checking, s.deletes.limit = make(chan struct{}, 1), deleteBatch
 	s.packs.refreshing = make(chan struct{}, 1)
 	s.small.budget = o.CacheBytes / smallShare
-	s.downloads = newDownloader(downloadOptions{
+	s.downloads = download.New(download.Options{
 		Bucket:     o.Bucket,
 		Slots:      slots,
 		ProbeKey:   ProbeKey,

@@ -14,6 +14,7 @@ import (
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/tiering/bucket"
 	"github.com/varve-io/varve/tiering/bucket/fault"
+	"github.com/varve-io/varve/tiering/internal/download"
 )
 
 // pooledBlock is large enough for a block's memory to be used again.
@@ -86,7 +87,7 @@ func TestACorruptBlockDoesNotPass(t *testing.T) {
 type breaking struct{ bucket.Bucket }
 
 func (b breaking) Parts(ctx context.Context, key string, at int64, lengths []int64, room func(int) []byte, each func(int, []byte)) error {
-	if err := b.Bucket.Parts(ctx, key, at, lengths[:min(len(lengths), requestBlocks)], room, each); err != nil || len(lengths) <= requestBlocks {
+	if err := b.Bucket.Parts(ctx, key, at, lengths[:min(len(lengths), download.RequestBlocks)], room, each); err != nil || len(lengths) <= download.RequestBlocks {
 		return err
 	}
 	<-ctx.Done()
@@ -98,7 +99,7 @@ func TestARangeThatStallsInTheBucket(t *testing.T) {
 		w.takeAll(Span{all.Segment, all.Blocks[50:]}, 0)
 		began, n := time.Now(), 0
 		for range w.s.Blocks(t.Context(), Span{all.Segment, all.Blocks[:50]}) {
-			if n++; n == requestBlocks {
+			if n++; n == download.RequestBlocks {
 				break
 			}
 		}
@@ -178,7 +179,7 @@ func TestReadAheadMakesWholeRequestsInASmallCache(t *testing.T) {
 		if _, err := readAll(t.Context(), r, r.next, 1000); err != nil {
 			t.Fatal(err)
 		}
-		if got := int(w.b.Count(fault.Get)); got > len(all.Blocks)/requestBlocks+3 {
+		if got := int(w.b.Count(fault.Get)); got > len(all.Blocks)/download.RequestBlocks+3 {
 			t.Errorf("%d requests for %d blocks", got, len(all.Blocks))
 		}
 	})
@@ -215,7 +216,7 @@ func TestASlowClientMakesNoRequestTimeOut(t *testing.T) {
 func TestLargeBlocksPassInSteps(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, func(o *Options) {
-			o.Now, o.BlockSize, o.CacheBytes, o.Bucket = nil, 5*streamStep/2, -1, breaking{o.Bucket}
+			o.Now, o.BlockSize, o.CacheBytes, o.Bucket = nil, 5*download.StreamStep/2, -1, breaking{o.Bucket}
 		})
 		w.append(20_000)
 		w.archive()
@@ -237,7 +238,7 @@ func TestLargeBlocksPassInSteps(t *testing.T) {
 			t.Errorf("%d bytes that are not the %d of the span: %v", len(got), len(want), err)
 		}
 		w.b.Inject(fault.Fault{Op: fault.Get, Corrupt: true})
-		if got, err := fetch(); len(got) != 2*streamStep || !errors.Is(err, meta.ErrUnavailable) {
+		if got, err := fetch(); len(got) != 2*download.StreamStep || !errors.Is(err, meta.ErrUnavailable) {
 			t.Errorf("%d bytes of a damaged block: %v", len(got), err)
 		}
 	})

@@ -45,7 +45,9 @@ var rooms = []room{
 
 	{path: "meta/etcdkv", may: []string{"meta", "meta/catalog/...", "meta/internal/readscope"}, tests: []string{"infra/disk"}},
 	{path: "meta/memkv", may: []string{"meta", "meta/catalog/..."}},
-	{path: "tiering", may: []string{"tiering/internal/stall", "meta", "meta/entry", "sdk/batch", "tiering/bucket", "tiering/pack/...", "tiering/segment"}, tests: []string{"tiering/bucket/...", "infra/minio"}},
+	{path: "tiering/diskcache"},
+	{path: "tiering/internal/download", may: []string{"tiering/internal/stall", "meta", "sdk/batch", "tiering/bucket", "tiering/diskcache"}},
+	{path: "tiering", may: []string{"tiering/internal/download", "tiering/internal/stall", "tiering/diskcache", "meta", "meta/entry", "sdk/batch", "tiering/bucket", "tiering/pack/...", "tiering/segment"}, tests: []string{"tiering/bucket/...", "infra/minio"}},
 	{path: "tiering/witness", may: []string{"tiering/bucket", "tiering/bucket/s3"}, tests: []string{"tiering/bucket/...", "infra/minio"}},
 	{path: "services/internal/security/certs", may: []string{"meta", "sdk/link"}},
 	{path: "services/internal/peer", may: []string{"services/internal/base/parse", "services/internal/security/certs", "meta", "meta/entry", "sdk/batch", "sdk/link", "sdk/proto/...", "services/internal/run"}},

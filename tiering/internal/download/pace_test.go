@@ -1,4 +1,4 @@
-package tiering
+package download
 
 import (
 	"testing"
@@ -93,12 +93,12 @@ func TestScansGoOnBetweenCommits(t *testing.T) {
 
 func TestLongRequestsBeginOneAfterTheOther(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		const long = 3 * requestBlocks
+		const long = 3 * RequestBlocks
 		p, start := newPacer(), time.Now()
 		committing(p, time.Millisecond, func() {
 			p.request(long, long*pacedBlock)
 			first := time.Now()
-			if p.request(requestBlocks, requestBlocks*pacedBlock); time.Since(first) > 0 {
+			if p.request(RequestBlocks, RequestBlocks*pacedBlock); time.Since(first) > 0 {
 				t.Error("a short request, for whose first block somebody may wait, was held back")
 			}
 			p.request(long, long*pacedBlock)

@@ -1,16 +1,16 @@
-package tiering
+package download
 
 import (
 	"context"
 	"time"
 )
 
-// scan is the read-ahead of one reader that goes from block to block. Its methods have one caller at a
-// time, except for [scan.Prefetch], which the functions of [scan.Go] may call too.
-type scan struct {
-	d       *downloader
+// Scan is the read-ahead of one reader that goes from block to block. Its methods have one caller at a
+// time, except for [Scan.Prefetch], which the functions of [Scan.Go] may call too.
+type Scan struct {
+	d       *Downloader
 	window  window
-	current cacheKey // The block that was entered last.
+	current CacheKey // The block that was entered last.
 	// ranged says that the client fetches several ranges at once, so fewer and larger requests are faster.
 	ranged bool
 
@@ -22,27 +22,27 @@ type scan struct {
 }
 
 // NewScan returns the read-ahead for a reader that may stop or seek at any block. The caller ends it.
-func (d *downloader) NewScan() *scan {
-	return &scan{d: d, window: speculativeWindow(d.scanLimit())}
+func (d *Downloader) NewScan() *Scan {
+	return &Scan{d: d, window: speculativeWindow(d.scanLimit())}
 }
 
 // newRangeScan returns the read-ahead for a range that is read to its end.
-func (d *downloader) newRangeScan() *scan {
-	return &scan{d: d, window: knownWindow(d.scanLimit()), ranged: true}
+func (d *Downloader) newRangeScan() *Scan {
+	return &Scan{d: d, window: knownWindow(d.scanLimit()), ranged: true}
 }
 
 // scanLimit bounds a scan through the cache. It looks at most half of the cache ahead, rounded up. That is a
 // little more than the budget lets it download, so an index is requested just before its blocks fit. Any earlier,
 // it might be evicted unused.
-func (d *downloader) scanLimit() aheadDistance {
-	return aheadDistance{Blocks: d.opt.ReadAhead, Bytes: d.opt.CacheBytes - d.opt.CacheBytes/2}
+func (d *Downloader) scanLimit() Distance {
+	return Distance{Blocks: d.opt.ReadAhead, Bytes: d.opt.CacheBytes - d.opt.CacheBytes/2}
 }
 
 // Enter records that the reader continues in a block, and returns how far to read ahead of it. That is zero
 // unless the block is new to the scan, so that what others evict is not downloaded again with every page.
-func (s *scan) Enter(block cacheKey) aheadDistance {
+func (s *Scan) Enter(block CacheKey) Distance {
 	if s.current == block {
-		return aheadDistance{}
+		return Distance{}
 	}
 	s.current = block
 	if s.memory.evicted.Swap(false) {
@@ -51,28 +51,28 @@ func (s *scan) Enter(block cacheKey) aheadDistance {
 	return s.window.distance(s.d.times.get())
 }
 
-// Entered reports whether [scan.Enter] was called, which a point read does not do.
-func (s *scan) Entered() bool { return s.current != cacheKey{} }
+// Entered reports whether [Scan.Enter] was called, which a point read does not do.
+func (s *Scan) Entered() bool { return s.current != CacheKey{} }
 
 // Waited records that the reader had to wait for a block.
-func (s *scan) Waited() { s.window.waited(time.Now(), s.d.times.get()) }
+func (s *Scan) Waited() { s.window.waited(time.Now(), s.d.times.get()) }
 
 // Started reports whether the window has opened. A reader that seeks then needs a new scan.
-func (s *scan) Started() bool { return s.window.started() }
+func (s *Scan) Started() bool { return s.window.started() }
 
 // Width returns how many blocks the window has grown to.
-func (s *scan) Width() int { return s.window.current.Blocks }
+func (s *Scan) Width() int { return s.window.current.Blocks }
 
 // Passed records that the reader has left a block behind, which the cache may then drop early.
-func (s *scan) Passed(block cacheKey) {
+func (s *Scan) Passed(block CacheKey) {
 	if s.window.started() {
 		s.d.cache.markPassed(block)
 	}
 }
 
-// Go runs f on a goroutine for which [downloader.Close] waits, with a context that ends with the scan.
+// Go runs f on a goroutine for which [Downloader.Close] waits, with a context that ends with the scan.
 // It does nothing after either has ended.
-func (s *scan) Go(f func(context.Context)) {
+func (s *Scan) Go(f func(context.Context)) {
 	c := s.d.cache
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -88,7 +88,7 @@ func (s *scan) Go(f func(context.Context)) {
 
 // End returns the scan's memory to the budget, and it reads no more ahead. What it has downloaded stays cached
 // for others. Its running downloads are cancelled unless a reader asks for them soon.
-func (s *scan) End() {
+func (s *Scan) End() {
 	c := s.d.cache
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -103,8 +103,8 @@ func (s *scan) End() {
 	}
 }
 
-// Ended reports whether [scan.End] was called.
-func (s *scan) Ended() bool {
+// Ended reports whether [Scan.End] was called.
+func (s *Scan) Ended() bool {
 	c := s.d.cache
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -1,29 +1,29 @@
-package tiering
+package download
 
 import (
 	"context"
 	"time"
 )
 
-// linger is how long a download continues after its last user has left. A client that polls
+// Linger is how long a download continues after its last user has left. A client that polls
 // with short deadlines, or reads one page per call, returns within that time and finds the
 // download further on.
-const linger = 5 * time.Second
+const Linger = 5 * time.Second
 
 // downloadJob is the lifetime of the requests for one or more flights. Its users are the
 // readers that wait for one of the flights, and the scan that started it to read ahead. It
-// is cancelled when it has had no user for [linger]. The cache's mutex guards it.
+// is cancelled when it has had no user for [Linger]. The cache's mutex guards it.
 type downloadJob struct {
 	ctx       context.Context
 	cancel    context.CancelFunc
 	tasks     int         // Flights that have not finished, and a request for several of them.
 	users     int         // Waiting readers, and startedBy.
-	startedBy *scan       // It is nil if a reader started the job, or the scan has ended.
+	startedBy *Scan       // It is nil if a reader started the job, or the scan has ended.
 	timer     *time.Timer // It runs while there is no user.
 }
 
 // newJob starts the lifetime of some tasks. The scan may be nil. The caller holds c.mu.
-func (c *cache) newJob(tasks int, startedBy *scan) *downloadJob {
+func (c *Cache) newJob(tasks int, startedBy *Scan) *downloadJob {
 	j := &downloadJob{tasks: tasks, startedBy: startedBy}
 	j.ctx, j.cancel = context.WithCancel(c.ctx)
 	if startedBy == nil {
@@ -47,13 +47,13 @@ func (j *downloadJob) join() {
 }
 
 // leave removes a user. The caller holds c.mu.
-func (c *cache) leave(j *downloadJob) {
+func (c *Cache) leave(j *downloadJob) {
 	j.users--
 	if j.users > 0 || j.tasks == 0 {
 		return
 	}
 	var timer *time.Timer
-	timer = time.AfterFunc(linger, func() {
+	timer = time.AfterFunc(Linger, func() {
 		c.mu.Lock()
 		defer c.mu.Unlock()
 		if j.timer == timer { // Otherwise a user joined while this call waited for the mutex.

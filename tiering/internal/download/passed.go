@@ -1,8 +1,8 @@
-package tiering
+package download
 
-// passedBytes is how much of the cache holds blocks that one scan alone has read. Readers that are
+// PassedBytes is how much of the cache holds blocks that one scan alone has read. Readers that are
 // no further apart share their downloads. A small cache keeps less, or these would evict what was read ahead.
-const passedBytes = 16 << 20
+const PassedBytes = 16 << 20
 
 // passedBlocks lists those blocks, oldest first. Dropping them early lets scans reuse a few buffers,
 // instead of filling the cache with fresh memory and evicting what other readers need.
@@ -12,12 +12,12 @@ type passedBlocks struct {
 }
 
 type passedBlock struct {
-	key  cacheKey
+	key  CacheKey
 	size int64
 }
 
 // markPassed records that a scan has left a block behind.
-func (c *cache) markPassed(key cacheKey) {
+func (c *Cache) markPassed(key CacheKey) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if !c.hasSingleReader(key) {
@@ -27,7 +27,7 @@ func (c *cache) markPassed(key cacheKey) {
 	passed := &c.passed
 	passed.order = append(passed.order, passedBlock{key, size})
 	passed.bytes += size
-	for passed.bytes > min(passedBytes, c.limit/8) {
+	for passed.bytes > min(PassedBytes, c.limit/8) {
 		oldest := passed.order[0]
 		passed.order = passed.order[1:]
 		passed.bytes -= oldest.size
@@ -38,7 +38,7 @@ func (c *cache) markPassed(key cacheKey) {
 }
 
 // hasSingleReader reports whether a piece is cached and was asked for at most once. The caller holds c.mu.
-func (c *cache) hasSingleReader(key cacheKey) bool {
+func (c *Cache) hasSingleReader(key CacheKey) bool {
 	e, ok := c.items[key]
 	return ok && e.Value.(*cacheItem).gets <= 1
 }

@@ -1,4 +1,4 @@
-package tiering
+package download
 
 import "time"
 
@@ -7,16 +7,16 @@ const (
 	growth     = 2
 	fastGrowth = 8
 	// nearbyWindow is the most that a window grows to while the bucket is not distant.
-	nearbyWindow = 4 * requestBlocks
+	nearbyWindow = 4 * RequestBlocks
 	// overloadedWindow is the most that any scan requests ahead from an overloaded bucket.
 	overloadedWindow = 8
 	// suspendedWaits is how many blocks a scan loads singly after its read-ahead was evicted unread.
-	suspendedWaits = requestBlocks
+	suspendedWaits = RequestBlocks
 )
 
-// aheadDistance is how far a scan may look ahead. Both bounds apply. The zero value means no read-ahead.
-type aheadDistance struct {
-	Blocks int // For [loadInOrder], items.
+// Distance is how far a scan may look ahead. Both bounds apply. The zero value means no read-ahead.
+type Distance struct {
+	Blocks int // For [LoadInOrder], items.
 	Bytes  int64
 }
 
@@ -28,31 +28,31 @@ type aheadDistance struct {
 //   - The bytes grow with each result that is consumed outside the cache.
 //   - While the bucket is overloaded, a scan reads at most overloadedWindow blocks ahead, and the bytes do not grow.
 type window struct {
-	limit       aheadDistance // The most blocks, and the bytes before any growth.
+	limit       Distance // The most blocks, and the bytes before any growth.
 	speculative bool
 
-	current   aheadDistance
+	current   Distance
 	suspended int // How many more waits pass before the window opens again.
 	lastWait  time.Time
 }
 
 // knownWindow returns the window of a scan that will read everything that it requests.
-func knownWindow(limit aheadDistance) window {
+func knownWindow(limit Distance) window {
 	return window{limit: limit, current: limit}
 }
 
 // speculativeWindow returns the window of a reader that may stop or seek at any block.
-func speculativeWindow(limit aheadDistance) window {
-	return window{limit: limit, speculative: true, current: aheadDistance{Bytes: limit.Bytes}}
+func speculativeWindow(limit Distance) window {
+	return window{limit: limit, speculative: true, current: Distance{Bytes: limit.Bytes}}
 }
 
 // distance returns how far to read ahead now.
-func (w *window) distance(bucket latency) aheadDistance {
+func (w *window) distance(bucket latency) Distance {
 	if w.current.Blocks <= 0 || w.current.Bytes <= 0 {
-		return aheadDistance{}
+		return Distance{}
 	}
 	if bucket.overloaded() {
-		return aheadDistance{Blocks: min(w.current.Blocks, overloadedWindow), Bytes: w.limit.Bytes}
+		return Distance{Blocks: min(w.current.Blocks, overloadedWindow), Bytes: w.limit.Bytes}
 	}
 	return w.current
 }

@@ -1,16 +1,16 @@
-package tiering
+package download
 
 import "sync/atomic"
 
-// cacheKey is an object and a place in it. Object keys carry the incarnation, so a recreated stream
+// CacheKey is an object and a place in it. Object keys carry the incarnation, so a recreated stream
 // never gets a block of the one before.
-type cacheKey struct {
+type CacheKey struct {
 	Object string
 	At     int64
 }
 
-// piece is a part of an object. It is read-only.
-type piece struct {
+// Piece is a part of an object. It is read-only.
+type Piece struct {
 	Bytes   []byte
 	Decoded any   // What the bytes of an index decode to; nil for a block.
 	Cost    int64 // The memory of an index that is cached without its bytes. Such a piece is never stored on disk.
@@ -18,20 +18,20 @@ type piece struct {
 	users *atomic.Int32 // Of a block: the cache, and each caller that has not released it.
 }
 
-// newBlock returns a piece whose buffer is reused once all users have released it.
-func newBlock(data []byte) piece { return piece{Bytes: data, users: new(atomic.Int32)} }
+// NewBlock returns a piece whose buffer is reused once all users have released it.
+func NewBlock(data []byte) Piece { return Piece{Bytes: data, users: new(atomic.Int32)} }
 
-// Retain adds a user, who may call [cache.Release] once. The caller must be a user.
-func (p piece) Retain() { p.addUsers(1) }
+// Retain adds a user, who may call [Cache.Release] once. The caller must be a user.
+func (p Piece) Retain() { p.addUsers(1) }
 
-func (p piece) addUsers(n int32) {
+func (p Piece) addUsers(n int32) {
 	if p.users != nil {
 		p.users.Add(n)
 	}
 }
 
 // size is the memory that the piece takes in the cache.
-func (p piece) size() int64 {
+func (p Piece) size() int64 {
 	if p.Decoded == nil {
 		return blockCost(int64(len(p.Bytes)))
 	}

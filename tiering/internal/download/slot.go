@@ -1,4 +1,4 @@
-package tiering
+package download
 
 import (
 	"context"
@@ -14,8 +14,8 @@ import (
 )
 
 const (
-	// stallAfter is the least time without a response after which a request counts as stalled.
-	stallAfter = time.Second
+	// StallAfter is the least time without a response after which a request counts as stalled.
+	StallAfter = time.Second
 	// stallFor is how long a stalled object is remembered.
 	stallFor = time.Minute
 	// probeObjects is how many recently read objects are remembered for probes.
@@ -25,15 +25,15 @@ const (
 // errStalled wraps context.Canceled so that the bucket does not count it as an outage.
 var errStalled = meta.Errorf(context.Canceled, "no response for this object while the bucket answered for others")
 
-// slotPool bounds the read requests in flight, and keeps objects that hang from starving the others.
+// SlotPool bounds the read requests in flight, and keeps objects that hang from starving the others.
 //
-// A request takes a regular slot. It stalls if it receives nothing for at least [stallAfter] while the
+// A request takes a regular slot. It stalls if it receives nothing for at least [StallAfter] while the
 // bucket answers other reads promptly. It then moves to one of as many slow slots. If those are taken too
 // and another request is waiting, it is cancelled. Until its object responds again, requests for that
 // object take a regular slot only while more than half of them are free.
 //
 // No request stalls while the whole bucket is slow, so that bucket gets no additional or repeated work.
-type slotPool struct {
+type SlotPool struct {
 	regular chan struct{}
 	slow    chan struct{}
 	waiting atomic.Int32 // Requests that wait for a regular slot.
@@ -53,9 +53,9 @@ type probeRange struct {
 	bytes  int64
 }
 
-// newSlotPool returns a pool of n regular and n slow slots.
-func newSlotPool(n int) *slotPool {
-	return &slotPool{
+// NewSlotPool returns a pool of n regular and n slow slots.
+func NewSlotPool(n int) *SlotPool {
+	return &SlotPool{
 		regular: make(chan struct{}, n),
 		slow:    make(chan struct{}, n),
 		probing: make(chan struct{}, 1),
@@ -64,25 +64,25 @@ func newSlotPool(n int) *slotPool {
 }
 
 // InUse returns how many regular and slow slots are taken.
-func (p *slotPool) InUse() int { return len(p.regular) + len(p.slow) }
+func (p *SlotPool) InUse() int { return len(p.regular) + len(p.slow) }
 
 // size returns the number of regular slots.
-func (p *slotPool) size() int { return cap(p.regular) }
+func (p *SlotPool) size() int { return cap(p.regular) }
 
 // scarce reports whether at least half of the regular slots are taken.
-func (p *slotPool) scarce() bool { return 2*len(p.regular) >= cap(p.regular) }
+func (p *SlotPool) scarce() bool { return 2*len(p.regular) >= cap(p.regular) }
 
 // quiet reports whether at most one request runs beside the caller's.
-func (p *slotPool) quiet() bool { return len(p.regular) <= 2 }
+func (p *SlotPool) quiet() bool { return len(p.regular) <= 2 }
 
-func (p *slotPool) markStalled(object string) {
+func (p *SlotPool) markStalled(object string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	maps.DeleteFunc(p.stalled, func(_ string, at time.Time) bool { return time.Since(at) >= stallFor })
 	p.stalled[object] = time.Now()
 }
 
-func (p *slotPool) isStalled(object string) bool {
+func (p *SlotPool) isStalled(object string) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	at, ok := p.stalled[object]
@@ -90,7 +90,7 @@ func (p *slotPool) isStalled(object string) bool {
 }
 
 // responded records the read of some bytes of an object, or of an unknown number if bytes is 0.
-func (p *slotPool) responded(object string, bytes int64) {
+func (p *SlotPool) responded(object string, bytes int64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	delete(p.stalled, object)
@@ -100,11 +100,11 @@ func (p *slotPool) responded(object string, bytes int64) {
 	if slices.ContainsFunc(p.recent, func(r probeRange) bool { return r.object == object }) {
 		return
 	}
-	p.recent = appendBounded(p.recent, probeRange{object, min(bytes, streamStep)}, probeObjects)
+	p.recent = appendBounded(p.recent, probeRange{object, min(bytes, StreamStep)}, probeObjects)
 }
 
 // nextProbe takes the recent objects in turn, because any of them may have begun to hang.
-func (p *slotPool) nextProbe(fallback string) probeRange {
+func (p *SlotPool) nextProbe(fallback string) probeRange {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if len(p.recent) == 0 {
@@ -117,19 +117,19 @@ func (p *slotPool) nextProbe(fallback string) probeRange {
 
 // bucketResponds reports whether a bucket answers a read of a recent object promptly. The stalled
 // requests of one second share a probe.
-func (p *slotPool) bucketResponds(ctx context.Context, b bucket.Bucket, fallback string) bool {
+func (p *SlotPool) bucketResponds(ctx context.Context, b bucket.Bucket, fallback string) bool {
 	select {
 	case p.probing <- struct{}{}:
 		defer func() { <-p.probing }()
 	case <-ctx.Done():
 		return false
 	}
-	if time.Since(p.lastProbe) < stallAfter {
+	if time.Since(p.lastProbe) < StallAfter {
 		return p.prompt
 	}
 	ctx, cancel := context.WithCancel(ctx) // The bucket would count a deadline as an outage.
 	defer cancel()
-	timeout := time.AfterFunc(stallAfter/2, cancel)
+	timeout := time.AfterFunc(StallAfter/2, cancel)
 	defer timeout.Stop()
 	probe := p.nextProbe(fallback)
 	p.lastProbe = time.Now()
@@ -140,13 +140,13 @@ func (p *slotPool) bucketResponds(ctx context.Context, b bucket.Bucket, fallback
 
 // slot is held by one request.
 type slot struct {
-	pool   *slotPool
+	pool   *SlotPool
 	object string
 	slow   bool
 }
 
 // acquire waits for a slot.
-func (p *slotPool) acquire(ctx context.Context, object string) (slot, error) {
+func (p *SlotPool) acquire(ctx context.Context, object string) (slot, error) {
 	for ctx.Err() == nil {
 		try := p.tryAcquire
 		if p.isStalled(object) {
@@ -160,7 +160,7 @@ func (p *slotPool) acquire(ctx context.Context, object string) (slot, error) {
 }
 
 // tryAcquire waits for a regular slot. It fails if another request for the object stalls during the wait.
-func (p *slotPool) tryAcquire(ctx context.Context, object string) (slot, bool) {
+func (p *SlotPool) tryAcquire(ctx context.Context, object string) (slot, bool) {
 	p.waiting.Add(1)
 	defer p.waiting.Add(-1)
 	select {
@@ -177,7 +177,7 @@ func (p *slotPool) tryAcquire(ctx context.Context, object string) (slot, bool) {
 
 // tryAcquireStalled waits for a slot for a stalled object. It gives up after a while, because the
 // object may respond again or regular slots may have become free.
-func (p *slotPool) tryAcquireStalled(ctx context.Context, object string) (slot, bool) {
+func (p *SlotPool) tryAcquireStalled(ctx context.Context, object string) (slot, bool) {
 	regular := p.regular
 	if p.scarce() {
 		regular = nil
@@ -187,7 +187,7 @@ func (p *slotPool) tryAcquireStalled(ctx context.Context, object string) (slot, 
 		return slot{pool: p, object: object}, true
 	case p.slow <- struct{}{}:
 		return slot{pool: p, object: object, slow: true}, true
-	case <-time.After(stallAfter):
+	case <-time.After(StallAfter):
 		return slot{}, false
 	case <-ctx.Done():
 		return slot{}, false

@@ -1,4 +1,4 @@
-package tiering
+package download
 
 import (
 	"cmp"
@@ -78,7 +78,7 @@ func (p *pacer) clientsAppend(now time.Time) bool {
 // much as the sockets hold, which is megabytes, however slowly it is read.
 func (p *pacer) request(blocks int, bytes int64) (pause func(n int)) {
 	began := time.Now()
-	if blocks <= requestBlocks {
+	if blocks <= RequestBlocks {
 		return func(n int) { p.pause(began, n) }
 	}
 	p.pause(began, int(bytes/2))

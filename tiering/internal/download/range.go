@@ -1,4 +1,4 @@
-package tiering
+package download
 
 import (
 	"context"
@@ -8,16 +8,16 @@ import (
 	"github.com/varve-io/varve/meta/crc"
 )
 
-// rangeSource is blocks that lie in one object, without gaps.
-type rangeSource interface {
-	blockSource
+// RangeSource is blocks that lie in one object, without gaps.
+type RangeSource interface {
+	BlockSource
 	// Checksum returns the CRC32C of a block's bytes.
 	Checksum(i int) uint32
 }
 
 // ReadRange yields the bytes of a range, at most a block at a time. They are read-only, and valid until the
 // next are asked for. A block's last bytes come only if all of it verifies. It ends after the first error.
-func (d *downloader) ReadRange(ctx context.Context, src rangeSource) iter.Seq2[[]byte, error] {
+func (d *Downloader) ReadRange(ctx context.Context, src RangeSource) iter.Seq2[[]byte, error] {
 	return func(yield func([]byte, error) bool) {
 		sent, more := d.tryStream(ctx, src, yield)
 		if more {
@@ -27,7 +27,7 @@ func (d *downloader) ReadRange(ctx context.Context, src rangeSource) iter.Seq2[[
 }
 
 // readThroughCache yields the part of a range that was not sent yet.
-func (d *downloader) readThroughCache(ctx context.Context, src rangeSource, sent rangeProgress, yield func([]byte, error) bool) {
+func (d *Downloader) readThroughCache(ctx context.Context, src RangeSource, sent rangeProgress, yield func([]byte, error) bool) {
 	s := d.newRangeScan()
 	defer s.End()
 	for i := sent.blocks; i < src.Len(); i++ {
@@ -37,7 +37,7 @@ func (d *downloader) readThroughCache(ctx context.Context, src rangeSource, sent
 			p := prefetch{owner: s, src: src, read: d.readAdjacent, first: i, end: end, current: true}
 			p.start()
 		}
-		block, _, err := d.cache.Get(ctx, key, func(ctx context.Context) (piece, error) { return src.Load(ctx, i) })
+		block, _, err := d.cache.Get(ctx, key, func(ctx context.Context) (Piece, error) { return src.Load(ctx, i) })
 		if err != nil {
 			yield(nil, err)
 			return
@@ -65,7 +65,7 @@ type rangeProgress struct {
 }
 
 // add counts the next bytes of a block. It returns false if they are its last and it does not verify.
-func (p *rangeProgress) add(src rangeSource, data []byte) bool {
+func (p *rangeProgress) add(src RangeSource, data []byte) bool {
 	checksum := crc.Update(p.checksum, data)
 	if int64(p.bytes+len(data)) < src.Block(p.blocks).Len {
 		p.bytes += len(data)

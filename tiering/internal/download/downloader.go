@@ -1,4 +1,4 @@
-package tiering
+package download
 
 import (
 	"context"
@@ -12,13 +12,13 @@ import (
 	"github.com/varve-io/varve/tiering/internal/stall"
 )
 
-// errUnreadable marks a range whose object is in an archived storage class.
-var errUnreadable = meta.Errorf(meta.ErrUnavailable, "archived records cannot be read")
+// ErrUnreadable marks a range whose object is in an archived storage class.
+var ErrUnreadable = meta.Errorf(meta.ErrUnavailable, "archived records cannot be read")
 
-// downloadOptions configure a [downloader]. It applies no defaults: those are part of the store's options.
-type downloadOptions struct {
+// Options configure a [Downloader]. It applies no defaults: those are part of the store's options.
+type Options struct {
 	Bucket   bucket.Bucket
-	Slots    *slotPool
+	Slots    *SlotPool
 	ProbeKey string // A key that may be read to see whether the bucket responds. It need not exist.
 
 	CacheBytes int64 // Memory for cached pieces and read-ahead; negative for no cache.
@@ -33,10 +33,10 @@ type downloadOptions struct {
 	Retry func(ctx context.Context, attempt func() ([]byte, error)) ([]byte, error)
 }
 
-// downloader reads from one bucket. It is safe for concurrent use.
-type downloader struct {
-	opt     downloadOptions
-	cache   *cache
+// Downloader reads from one bucket. It is safe for concurrent use.
+type Downloader struct {
+	opt     Options
+	cache   *Cache
 	times   latencyTracker
 	pacer   *pacer
 	streams streamTracker
@@ -45,9 +45,9 @@ type downloader struct {
 	getBytes atomic.Uint64
 }
 
-// newDownloader returns a downloader. It sends no request.
-func newDownloader(o downloadOptions) *downloader {
-	return &downloader{
+// New returns a downloader. It sends no request.
+func New(o Options) *Downloader {
+	return &Downloader{
 		opt:   o,
 		cache: newCache(o.CacheBytes, o.Disk, o.DiskFolder),
 		pacer: newPacer(),
@@ -55,16 +55,16 @@ func newDownloader(o downloadOptions) *downloader {
 }
 
 // Cache returns the memory cache.
-func (d *downloader) Cache() *cache { return d.cache }
+func (d *Downloader) Cache() *Cache { return d.cache }
 
 // Appending reports that appends were committed, so that read-ahead yields to them for a while.
-func (d *downloader) Appending() { d.pacer.commit() }
+func (d *Downloader) Appending() { d.pacer.commit() }
 
 // Close refuses new shared downloads, cancels the running ones and waits for them.
-func (d *downloader) Close() { d.cache.close() }
+func (d *Downloader) Close() { d.cache.close() }
 
-// downloadStats describe a downloader.
-type downloadStats struct {
+// Stats describe a downloader.
+type Stats struct {
 	// Counts since it was made.
 	Gets      uint64
 	GetBytes  uint64
@@ -81,7 +81,7 @@ type downloadStats struct {
 }
 
 // Stats returns the current values.
-func (d *downloader) Stats() downloadStats {
+func (d *Downloader) Stats() Stats {
 	stats := d.cache.stats()
 	stats.Gets = d.gets.Load()
 	stats.GetBytes = d.getBytes.Load()
@@ -89,8 +89,8 @@ func (d *downloader) Stats() downloadStats {
 	return stats
 }
 
-// Fetch is [downloader.Download] that tries the disk cache first. The range begins at key.At.
-func (d *downloader) Fetch(ctx context.Context, object string, key cacheKey, n int64, check func([]byte) error) ([]byte, error) {
+// Fetch is [Downloader.Download] that tries the disk cache first. The range begins at key.At.
+func (d *Downloader) Fetch(ctx context.Context, object string, key CacheKey, n int64, check func([]byte) error) ([]byte, error) {
 	if ctx.Err() != nil {
 		return nil, meta.Errorf(meta.ErrUnavailable, "download of %s: %w", object, context.Cause(ctx))
 	}
@@ -102,7 +102,7 @@ func (d *downloader) Fetch(ctx context.Context, object string, key cacheKey, n i
 
 // Download reads a range from the bucket, with retries, and verifies it with check. A corrupt range is
 // read a second time, because it may have been damaged in transit.
-func (d *downloader) Download(ctx context.Context, object string, at, n int64, check func([]byte) error) ([]byte, error) {
+func (d *Downloader) Download(ctx context.Context, object string, at, n int64, check func([]byte) error) ([]byte, error) {
 	ctx, cancel := stall.WithTimeout(ctx, d.opt.FetchFor)
 	defer cancel()
 	data, err := d.downloadOnce(ctx, object, at, n, check)
@@ -111,13 +111,13 @@ func (d *downloader) Download(ctx context.Context, object string, at, n int64, c
 	}
 	// Other refusals stay as they are. Readers must outlast them, as during a rotation of credentials.
 	if errors.Is(err, bucket.ErrArchived) {
-		return nil, meta.Errorf(errUnreadable, "%w", err)
+		return nil, meta.Errorf(ErrUnreadable, "%w", err)
 	}
 	return data, err
 }
 
 // downloadOnce retries until it has one response, and verifies that.
-func (d *downloader) downloadOnce(ctx context.Context, object string, at, n int64, check func([]byte) error) ([]byte, error) {
+func (d *Downloader) downloadOnce(ctx context.Context, object string, at, n int64, check func([]byte) error) ([]byte, error) {
 	data, err := d.opt.Retry(ctx, func() ([]byte, error) {
 		return d.get(ctx, object, n, func(ctx context.Context) ([]byte, error) {
 			return d.opt.Bucket.Get(ctx, object, at, n)
@@ -136,7 +136,7 @@ func (d *downloader) downloadOnce(ctx context.Context, object string, at, n int6
 }
 
 // Load reads a whole object of at most limit bytes from the bucket, with retries.
-func (d *downloader) Load(ctx context.Context, object string, limit int64) ([]byte, error) {
+func (d *Downloader) Load(ctx context.Context, object string, limit int64) ([]byte, error) {
 	return d.opt.Retry(ctx, func() ([]byte, error) {
 		return d.get(ctx, object, 0, func(ctx context.Context) ([]byte, error) {
 			data, _, err := d.opt.Bucket.Load(ctx, object, limit)

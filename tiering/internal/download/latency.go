@@ -1,4 +1,4 @@
-package tiering
+package download
 
 import (
 	"slices"
@@ -36,13 +36,13 @@ func (l latency) distant() bool { return l.quiet >= distantFrom || l.least >= 2*
 
 func (l latency) local() bool { return l.least < localBelow && !l.distant() }
 
-func (l latency) overloaded() bool { return l.median >= stallAfter }
+func (l latency) overloaded() bool { return l.median >= StallAfter }
 
 // late is how long a read waits before it counts as much slower than usual.
 func (l latency) late() time.Duration { return max(earliestHedge, 2*l.median, 3*l.p90/2) }
 
 // hung is how long a read waits before its object may be suspected of hanging.
-func (l latency) hung() time.Duration { return max(stallAfter, 3*l.p90) }
+func (l latency) hung() time.Duration { return max(StallAfter, 3*l.p90) }
 
 // latencyTracker tracks how long successful reads have waited for their first part, and the credit
 // that limits hedged requests.

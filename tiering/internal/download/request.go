@@ -1,4 +1,4 @@
-package tiering
+package download
 
 import (
 	"context"
@@ -18,7 +18,7 @@ const largeHedge = 3 * distantRequest
 // readRequest is one read of an object. It runs in a download slot, and is hedged (sent a second time) if it
 // is much slower than usual. The first of the two to succeed cancels the other.
 type readRequest struct {
-	d         *downloader
+	d         *Downloader
 	object    string
 	bytes     int64                       // The size of the response; 0 if it is not known.
 	partBytes int64                       // The same for its first part.
@@ -97,7 +97,7 @@ func (r *readRequest) watchStalls(ctx context.Context, cancel context.CancelCaus
 	opt := &r.d.opt
 	bucketResponds := func() bool { return opt.Slots.bucketResponds(ctx, opt.Bucket, opt.ProbeKey) }
 	for timerFired(ctx, r.hung) {
-		r.hung.Reset(stallAfter)
+		r.hung.Reset(StallAfter)
 		if !held.stall(bucketResponds) {
 			cancel(errStalled)
 		}
@@ -172,7 +172,7 @@ func (r *readRequest) sendHedge(ctx context.Context) bool {
 }
 
 // get makes a request whose response is one buffer, of n bytes if that is known.
-func (d *downloader) get(ctx context.Context, object string, n int64, read func(context.Context) ([]byte, error)) ([]byte, error) {
+func (d *Downloader) get(ctx context.Context, object string, n int64, read func(context.Context) ([]byte, error)) ([]byte, error) {
 	var first, second []byte
 	into := func(data *[]byte) func(context.Context) error {
 		return func(ctx context.Context) (err error) {
@@ -191,7 +191,7 @@ func (d *downloader) get(ctx context.Context, object string, n int64, read func(
 
 // getParts is [bucket.Bucket.Parts] as a [readRequest]. The time that the caller spends on a part does not
 // count as a wait. A hedge asks only for the parts that have not arrived.
-func (d *downloader) getParts(ctx context.Context, object string, offset int64, lengths []int64, buffer func(int) []byte, each func(int, []byte)) error {
+func (d *Downloader) getParts(ctx context.Context, object string, offset int64, lengths []int64, buffer func(int) []byte, each func(int, []byte)) error {
 	var delivered atomic.Int64
 	hedgedParts := make([][]byte, len(lengths))
 	r := readRequest{d: d, object: object, bytes: bucket.Sum(lengths), partBytes: lengths[0]}

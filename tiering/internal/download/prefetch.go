@@ -1,9 +1,9 @@
-package tiering
+package download
 
 const (
-	// requestBlocks is how many blocks one request of a scan brings at most. A store takes little
+	// RequestBlocks is how many blocks one request of a scan brings at most. A store takes little
 	// longer for eight than for two. Where one connection limits a scan, more requests at once bring more.
-	requestBlocks = 8
+	RequestBlocks = 8
 	// distantRequest is the size of a request to a distant bucket, where one connection is slow.
 	distantRequest = 2 << 20
 )
@@ -11,21 +11,21 @@ const (
 // Prefetch starts the downloads of the blocks of a source that are not cached. They lie in one object, without
 // gaps. Current says that the reader is about to ask for the first of them. Prefetch returns false if the
 // budget has no memory for some of the blocks.
-func (s *scan) Prefetch(src blockSource, current bool) (fits bool) {
+func (s *Scan) Prefetch(src BlockSource, current bool) (fits bool) {
 	p := prefetch{owner: s, src: src, read: s.d.readAdjacent, end: src.Len(), current: current}
 	return p.start()
 }
 
-// PrefetchScattered is [scan.Prefetch] for blocks with gaps, in several objects. The reader is about to ask for the first.
-func (s *scan) PrefetchScattered(src blockSource) {
+// PrefetchScattered is [Scan.Prefetch] for blocks with gaps, in several objects. The reader is about to ask for the first.
+func (s *Scan) PrefetchScattered(src BlockSource) {
 	p := prefetch{owner: s, src: src, read: s.d.readScattered, end: src.Len(), current: true}
 	p.start()
 }
 
 // prefetch divides the blocks [first, end) of a source among requests.
 type prefetch struct {
-	owner   *scan
-	src     blockSource
+	owner   *Scan
+	src     BlockSource
 	read    runReader
 	first   int
 	end     int
@@ -66,14 +66,14 @@ func (p *prefetch) start() (fits bool) {
 // blocksPerRequest returns how many blocks of some size to download with one request.
 func blocksPerRequest(bucket latency, blockBytes int64, ranged bool) int {
 	if !bucket.distant() {
-		return requestBlocks
+		return RequestBlocks
 	}
 	requestBytes := int64(distantRequest)
 	if ranged {
 		requestBytes *= 2
 	}
 	rounded := (requestBytes + blockBytes/2) / blockBytes
-	return int(min(max(1, rounded), requestBlocks))
+	return int(min(max(1, rounded), RequestBlocks))
 }
 
 func (p *prefetch) cost(i int) int64 { return blockCost(p.src.Block(i).Len) }
@@ -151,9 +151,9 @@ func (p *prefetch) startRequest(from int, flights []*flight) {
 }
 
 // finishFlights finishes the flights of the blocks from one on. What read does not give is loaded singly.
-func (c *cache) finishFlights(job *downloadJob, src blockSource, read runReader, from int, flights []*flight) {
+func (c *Cache) finishFlights(job *downloadJob, src BlockSource, read runReader, from int, flights []*flight) {
 	read(job.ctx, src, from, from+len(flights), func(i int, data []byte) {
-		c.finish(src.Block(i).Key, flights[i-from], newBlock(data), nil)
+		c.finish(src.Block(i).Key, flights[i-from], NewBlock(data), nil)
 		flights[i-from] = nil
 	})
 	for i, f := range flights {

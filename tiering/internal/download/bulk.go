@@ -1,4 +1,4 @@
-package tiering
+package download
 
 import (
 	"context"
@@ -13,7 +13,7 @@ const (
 	firstBulkBytes = 16 << 20
 )
 
-// loadInOrder loads items concurrently and yields the results in the order of the items.
+// LoadInOrder loads items concurrently and yields the results in the order of the items.
 //
 // Size returns how much memory the result for an item takes; if it is nil, results are small. The
 // results that wait for the caller are charged to the budget for read-ahead. The next result is always
@@ -22,11 +22,11 @@ const (
 //
 // An error of load is yielded in the item's place. The items are iterated on the caller's goroutine. No call
 // of load outlives the iteration.
-func loadInOrder[T, R any](ctx context.Context, d *downloader, items iter.Seq[T], size func(T) int64, load func(context.Context, T) (R, error)) iter.Seq2[R, error] {
+func LoadInOrder[T, R any](ctx context.Context, d *Downloader, items iter.Seq[T], size func(T) int64, load func(context.Context, T) (R, error)) iter.Seq2[R, error] {
 	return func(yield func(R, error) bool) {
 		ctx, cancel := context.WithCancel(ctx)
 		var loads sync.WaitGroup
-		limit := aheadDistance{Blocks: d.opt.Slots.size() / 2, Bytes: firstBulkBytes}
+		limit := Distance{Blocks: d.opt.Slots.size() / 2, Bytes: firstBulkBytes}
 		queue := &resultQueue[R]{d: d, window: knownWindow(limit)}
 		defer func() {
 			cancel()
@@ -65,9 +65,9 @@ type pendingResult[R any] struct {
 	share share
 }
 
-// resultQueue holds the pending results of one [loadInOrder], oldest first.
+// resultQueue holds the pending results of one [LoadInOrder], oldest first.
 type resultQueue[R any] struct {
-	d       *downloader
+	d       *Downloader
 	window  window
 	memory  account
 	results []*pendingResult[R]

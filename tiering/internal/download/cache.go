@@ -1,4 +1,4 @@
-package tiering
+package download
 
 import (
 	"container/list"
@@ -11,12 +11,12 @@ import (
 	"github.com/varve-io/varve/tiering/diskcache"
 )
 
-// cache holds downloaded pieces, evicts the least recently used first, and lets all readers of a piece
+// Cache holds downloaded pieces, evicts the least recently used first, and lets all readers of a piece
 // wait for one download. It reports every request to the disk cache, which decides what to store.
 //
 // A piece is handed to all who wait for it whether or not it fits, and stays valid for its users after
 // an eviction. So a cache smaller than one block only costs more requests: it never stops a reader.
-type cache struct {
+type Cache struct {
 	ctx        context.Context // Of all downloads. It ends with close.
 	cancel     context.CancelFunc
 	limit      int64
@@ -30,9 +30,9 @@ type cache struct {
 	used     int64 // The size of all items.
 	ahead    int64 // The bytes of all shares.
 	reserved int64 // The part of ahead that is held outside the cache.
-	items    map[cacheKey]*list.Element
+	items    map[CacheKey]*list.Element
 	order    list.List // Of *cacheItem, most recent at the front.
-	flights  map[cacheKey]*flight
+	flights  map[CacheKey]*flight
 	passed   passedBlocks
 
 	hits      uint64
@@ -41,8 +41,8 @@ type cache struct {
 }
 
 type cacheItem struct {
-	key   cacheKey
-	piece piece
+	key   CacheKey
+	piece Piece
 	size  int64
 	share share // Set while the piece was read ahead and no reader has asked for it.
 	gets  int64 // How often it was asked for.
@@ -51,32 +51,32 @@ type cacheItem struct {
 // flight is a piece that is being downloaded.
 type flight struct {
 	done    chan struct{} // It is closed when piece and err are set.
-	piece   piece
+	piece   Piece
 	err     error
 	job     *downloadJob
 	waiters int32
 	share   share
 }
 
-func newCache(limit int64, disk *diskcache.Cache, diskFolder func(object string) string) *cache {
+func newCache(limit int64, disk *diskcache.Cache, diskFolder func(object string) string) *Cache {
 	ctx, cancel := context.WithCancel(context.Background())
-	return &cache{
+	return &Cache{
 		ctx:        ctx,
 		cancel:     cancel,
 		limit:      limit,
 		disk:       disk,
 		diskFolder: diskFolder,
-		items:      make(map[cacheKey]*list.Element),
-		flights:    make(map[cacheKey]*flight),
+		items:      make(map[CacheKey]*list.Element),
+		flights:    make(map[CacheKey]*flight),
 	}
 }
 
 // Get returns a piece, loading it if necessary, and whether the caller had to wait. The load runs on its
-// own goroutine: when ctx ends the wait ends, and the download continues while others wait for it, or else for [linger].
-func (c *cache) Get(ctx context.Context, key cacheKey, load func(context.Context) (piece, error)) (p piece, waited bool, err error) {
+// own goroutine: when ctx ends the wait ends, and the download continues while others wait for it, or else for [Linger].
+func (c *Cache) Get(ctx context.Context, key CacheKey, load func(context.Context) (Piece, error)) (p Piece, waited bool, err error) {
 	p, f, err := c.start(key, load)
 	if err != nil {
-		return piece{}, false, err
+		return Piece{}, false, err
 	}
 	waited = f != nil
 	if waited {
@@ -92,19 +92,19 @@ func (c *cache) Get(ctx context.Context, key cacheKey, load func(context.Context
 }
 
 // wait returns the result of a flight that the caller has joined.
-func (c *cache) wait(ctx context.Context, key cacheKey, f *flight) (piece, error) {
+func (c *Cache) wait(ctx context.Context, key CacheKey, f *flight) (Piece, error) {
 	select {
 	case <-f.done:
 		c.stopWaiting(f, f.err == nil)
 		return f.piece, f.err
 	case <-ctx.Done():
 		c.stopWaiting(f, false)
-		return piece{}, meta.Errorf(meta.ErrUnavailable, "wait for %s: %w", key.Object, context.Cause(ctx))
+		return Piece{}, meta.Errorf(meta.ErrUnavailable, "wait for %s: %w", key.Object, context.Cause(ctx))
 	}
 }
 
 // stopWaiting removes a waiter from a flight. Taken says that the waiter uses the piece.
-func (c *cache) stopWaiting(f *flight, taken bool) {
+func (c *Cache) stopWaiting(f *flight, taken bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.leave(f.job)
@@ -119,8 +119,8 @@ func (c *cache) stopWaiting(f *flight, taken bool) {
 }
 
 // Put caches a piece that was not downloaded, unless it is cached or being downloaded.
-func (c *cache) Put(key cacheKey, p piece) {
-	_, f, _ := c.start(key, func(context.Context) (piece, error) { return p, nil })
+func (c *Cache) Put(key CacheKey, p Piece) {
+	_, f, _ := c.start(key, func(context.Context) (Piece, error) { return p, nil })
 	if f != nil {
 		c.stopWaiting(f, false)
 	}
@@ -128,7 +128,7 @@ func (c *cache) Put(key cacheKey, p piece) {
 
 // Release ends one use of a piece. After the last, its buffer serves another download. The call is
 // optional: a piece that is not released is left to the garbage collector.
-func (c *cache) Release(p piece) {
+func (c *Cache) Release(p Piece) {
 	if p.users == nil {
 		return
 	}
@@ -138,14 +138,14 @@ func (c *cache) Release(p piece) {
 }
 
 // Has reports whether a piece is cached or being downloaded.
-func (c *cache) Has(key cacheKey) bool {
+func (c *Cache) Has(key CacheKey) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.present(key)
 }
 
 // Peek returns what a cached index decodes to, or nil. That does not count as a use.
-func (c *cache) Peek(key cacheKey) any {
+func (c *Cache) Peek(key CacheKey) any {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if e, ok := c.items[key]; ok {
@@ -154,14 +154,14 @@ func (c *cache) Peek(key cacheKey) any {
 	return nil
 }
 
-// present is [cache.Has] for a caller that holds c.mu.
-func (c *cache) present(key cacheKey) bool {
+// present is [Cache.Has] for a caller that holds c.mu.
+func (c *Cache) present(key CacheKey) bool {
 	_, cached := c.items[key]
 	return cached || c.joinable(key) != nil
 }
 
 // joinable returns the flight of a piece, unless there is none or it was cancelled. The caller holds c.mu.
-func (c *cache) joinable(key cacheKey) *flight {
+func (c *Cache) joinable(key CacheKey) *flight {
 	f := c.flights[key]
 	if f == nil || f.job.cancelled() {
 		return nil
@@ -170,7 +170,7 @@ func (c *cache) joinable(key cacheKey) *flight {
 }
 
 // start returns the cached piece, or else joins or starts its flight.
-func (c *cache) start(key cacheKey, load func(context.Context) (piece, error)) (piece, *flight, error) {
+func (c *Cache) start(key CacheKey, load func(context.Context) (Piece, error)) (Piece, *flight, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if e, ok := c.items[key]; ok {
@@ -187,10 +187,10 @@ func (c *cache) start(key cacheKey, load func(context.Context) (piece, error)) (
 		c.hits++
 		f.waiters++
 		f.job.join()
-		return piece{}, f, nil
+		return Piece{}, f, nil
 	}
 	if c.closed {
-		return piece{}, nil, meta.Errorf(meta.ErrUnavailable, "the store is closed")
+		return Piece{}, nil, meta.Errorf(meta.ErrUnavailable, "the store is closed")
 	}
 	c.misses++
 	f := &flight{done: make(chan struct{}), waiters: 1, job: c.newJob(1, nil)}
@@ -200,11 +200,11 @@ func (c *cache) start(key cacheKey, load func(context.Context) (piece, error)) (
 		p, err := load(f.job.ctx)
 		c.finish(key, f, p, err)
 	})
-	return piece{}, f, nil
+	return Piece{}, f, nil
 }
 
 // finish gives the result of a flight to all who wait for it, and caches the piece if it fits.
-func (c *cache) finish(key cacheKey, f *flight, p piece, err error) {
+func (c *Cache) finish(key CacheKey, f *flight, p Piece, err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	p.addUsers(f.waiters + 1)
@@ -229,7 +229,7 @@ func (c *cache) finish(key cacheKey, f *flight, p piece, err error) {
 }
 
 // evict drops the least recently used pieces until the cache is within its limit. The caller holds c.mu.
-func (c *cache) evict() {
+func (c *Cache) evict() {
 	for c.used > 0 && c.used+c.reserved > c.limit {
 		c.drop(c.order.Back())
 		c.evictions++
@@ -237,7 +237,7 @@ func (c *cache) evict() {
 }
 
 // drop removes an item. The caller holds c.mu.
-func (c *cache) drop(e *list.Element) {
+func (c *Cache) drop(e *list.Element) {
 	it := c.order.Remove(e).(*cacheItem)
 	if it.share.owner != nil {
 		it.share.owner.evicted.Store(true)
@@ -249,7 +249,7 @@ func (c *cache) drop(e *list.Element) {
 }
 
 // Forget drops a piece from memory, if it is cached.
-func (c *cache) Forget(key cacheKey) {
+func (c *Cache) Forget(key CacheKey) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if e, ok := c.items[key]; ok {
@@ -258,7 +258,7 @@ func (c *cache) Forget(key cacheKey) {
 }
 
 // ForgetFolder drops the pieces of all objects in a folder, from memory and from disk.
-func (c *cache) ForgetFolder(folder string) {
+func (c *Cache) ForgetFolder(folder string) {
 	c.disk.Forget(folder)
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -271,23 +271,23 @@ func (c *cache) ForgetFolder(folder string) {
 	}
 }
 
-func (c *cache) diskKey(key cacheKey) diskcache.Key {
+func (c *Cache) diskKey(key CacheKey) diskcache.Key {
 	return diskcache.Key{Folder: c.diskFolder(key.Object), Object: key.Object, At: key.At}
 }
 
 // readDisk returns n bytes that the disk cache has and that pass the check, or else nil.
-func (c *cache) readDisk(key cacheKey, n int64, check func([]byte) error) []byte {
+func (c *Cache) readDisk(key CacheKey, n int64, check func([]byte) error) []byte {
 	return c.disk.Get(c.diskKey(key), n, check)
 }
 
 // diskKnows reports whether the disk cache has a piece, or would store it at the next request.
-func (c *cache) diskKnows(key cacheKey) bool { return c.disk.Knows(c.diskKey(key)) }
+func (c *Cache) diskKnows(key CacheKey) bool { return c.disk.Knows(c.diskKey(key)) }
 
 // stats returns the cache's part of the statistics.
-func (c *cache) stats() downloadStats {
+func (c *Cache) stats() Stats {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return downloadStats{
+	return Stats{
 		Hits:          c.hits,
 		Misses:        c.misses,
 		Evictions:     c.evictions,
@@ -299,7 +299,7 @@ func (c *cache) stats() downloadStats {
 }
 
 // close refuses new downloads, cancels the running ones and waits for them.
-func (c *cache) close() {
+func (c *Cache) close() {
 	c.mu.Lock()
 	c.closed = true
 	c.mu.Unlock()

@@ -1,4 +1,4 @@
-package tiering
+package download
 
 import (
 	"context"
@@ -7,8 +7,8 @@ import (
 	"time"
 )
 
-// streamStep is how many bytes are received, checksummed and sent while the processor's nearer caches have them.
-const streamStep = 256 << 10
+// StreamStep is how many bytes are received, checksummed and sent while the processor's nearer caches have them.
+const StreamStep = 256 << 10
 
 // streamTracker decides which long ranges are streamed from the bucket to a client without being cached. A scan
 // that reads everything once then evicts nothing that others need, and one small buffer serves all of it.
@@ -70,8 +70,8 @@ func (t *streamTracker) count() int {
 // tryStream yields the bytes of a long range that nobody else reads, as they arrive. It returns how much it
 // sent, and whether the client wants more. It stops at any failure without an error: the read through the cache
 // then tries again and reports it. Slow clients can hold a quarter of the download slots in this way.
-func (d *downloader) tryStream(ctx context.Context, src rangeSource, yield func([]byte, error) bool) (sent rangeProgress, more bool) {
-	if src.Len() <= requestBlocks {
+func (d *Downloader) tryStream(ctx context.Context, src RangeSource, yield func([]byte, error) bool) (sent rangeProgress, more bool) {
+	if src.Len() <= RequestBlocks {
 		return rangeProgress{}, true
 	}
 	whole := rangeOf(src)
@@ -101,13 +101,13 @@ func (d *downloader) tryStream(ctx context.Context, src rangeSource, yield func(
 }
 
 // rangeOf returns the bytes that the blocks of a source occupy. It has at least one.
-func rangeOf(src rangeSource) byteRange {
+func rangeOf(src RangeSource) byteRange {
 	last := src.Block(src.Len() - 1)
 	return byteRange{object: src.Object(0), from: src.Block(0).Key.At, to: last.Key.At + last.Len}
 }
 
 // fasterInParallel reports whether several requests through the cache bring some bytes faster than one connection.
-func (d *downloader) fasterInParallel(bytes int64) bool {
+func (d *Downloader) fasterInParallel(bytes int64) bool {
 	if bytes <= distantRequest {
 		return false
 	}
@@ -116,8 +116,8 @@ func (d *downloader) fasterInParallel(bytes int64) bool {
 
 // rangeStream is one range on its way to a client.
 type rangeStream struct {
-	d      *downloader
-	src    rangeSource
+	d      *Downloader
+	src    RangeSource
 	yield  func([]byte, error) bool
 	cancel context.CancelFunc
 	// patience is how much longer the request may wait for the client. It is cancelled well before it would time
@@ -168,14 +168,14 @@ func (s *rangeStream) sendSteps(ctx context.Context) {
 	blockEnds := map[int]int{} // For the last step of each block, that block's length.
 	for i := range s.src.Len() {
 		length := s.src.Block(i).Len
-		for left := length; left > 0; left -= streamStep {
-			lengths = append(lengths, min(left, streamStep))
+		for left := length; left > 0; left -= StreamStep {
+			lengths = append(lengths, min(left, StreamStep))
 		}
 		blockEnds[len(lengths)-1] = int(length)
 	}
 	whole := rangeOf(s.src)
 	pause := s.d.pacer.request(s.src.Len(), whole.length())
-	memory := c.buffers.Get(streamStep)
+	memory := c.buffers.Get(StreamStep)
 	defer c.buffers.Put(memory)
 	buffer := func(n int) []byte { return memory[:n] }
 	// The error is reported by the read through the cache, which continues from there.

@@ -1,4 +1,4 @@
-package tiering
+package download
 
 import (
 	"context"
@@ -37,10 +37,10 @@ func answerAfter(ctx context.Context, delay time.Duration) error {
 }
 
 // scripted returns a downloader without retries.
-func scripted(t *testing.T, slots int, wait func(ctx context.Context, object string) error) *downloader {
-	d := newDownloader(downloadOptions{
+func scripted(t *testing.T, slots int, wait func(ctx context.Context, object string) error) *Downloader {
+	d := New(Options{
 		Bucket:     scriptedBucket{wait: wait},
-		Slots:      newSlotPool(slots),
+		Slots:      NewSlotPool(slots),
 		GetTimeout: 30 * time.Second,
 		FetchFor:   2 * time.Minute,
 		Retry:      func(_ context.Context, attempt func() ([]byte, error)) ([]byte, error) { return attempt() },
@@ -49,7 +49,7 @@ func scripted(t *testing.T, slots int, wait func(ctx context.Context, object str
 	return d
 }
 
-func downloadByte(ctx context.Context, t *testing.T, d *downloader, object string) {
+func downloadByte(ctx context.Context, t *testing.T, d *Downloader, object string) {
 	if _, err := d.Download(ctx, object, 0, 1, func([]byte) error { return nil }); err != nil {
 		t.Errorf("download of %s = %v, want no error", object, err)
 	}
@@ -82,7 +82,7 @@ func TestSlowReadOfANewProcessIsRepeatedOnceOthersHaveSucceeded(t *testing.T) {
 func TestBucketThatIsSlowForEveryoneGetsNoMoreWork(t *testing.T) {
 	const slots, reads = 4, 40
 	synctest.Test(t, func(t *testing.T) {
-		var d *downloader
+		var d *Downloader
 		var delay time.Duration
 		var sent atomic.Int64
 		d = scripted(t, slots, func(ctx context.Context, object string) error {
@@ -95,7 +95,7 @@ func TestBucketThatIsSlowForEveryoneGetsNoMoreWork(t *testing.T) {
 			return answerAfter(ctx, delay)
 		})
 		downloadByte(t.Context(), t, d, "probed")
-		delay = 5 * stallAfter
+		delay = 5 * StallAfter
 		var readers sync.WaitGroup
 		for range reads {
 			readers.Go(func() { downloadByte(t.Context(), t, d, "segment") })
@@ -104,7 +104,7 @@ func TestBucketThatIsSlowForEveryoneGetsNoMoreWork(t *testing.T) {
 		if sent.Load() != reads {
 			t.Errorf("requests = %d, want %d", sent.Load(), reads)
 		}
-		w := knownWindow(aheadDistance{Blocks: 64, Bytes: 1 << 30})
+		w := knownWindow(Distance{Blocks: 64, Bytes: 1 << 30})
 		if got := w.distance(d.times.get()).Blocks; got != overloadedWindow {
 			t.Errorf("window = %d blocks, want %d", got, overloadedWindow)
 		}

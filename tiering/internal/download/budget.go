@@ -1,4 +1,4 @@
-package tiering
+package download
 
 import "sync/atomic"
 
@@ -27,21 +27,21 @@ type share struct {
 }
 
 // budget is the memory for all shares.
-func (c *cache) budget() int64 { return c.limit / 4 * 3 }
+func (c *Cache) budget() int64 { return c.limit / 4 * 3 }
 
 // freeBudget returns how much of the budget is not in use.
-func (c *cache) freeBudget() int64 {
+func (c *Cache) freeBudget() int64 {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.budget() - c.ahead
 }
 
 // take gives an account a share, if there is enough memory. The caller holds c.mu.
-func (c *cache) take(owner *account, bytes int64) (share, bool) {
+func (c *Cache) take(owner *account, bytes int64) (share, bool) {
 	return c.takeFrom(c.budget(), owner, bytes)
 }
 
-func (c *cache) takeFrom(budget int64, owner *account, bytes int64) (share, bool) {
+func (c *Cache) takeFrom(budget int64, owner *account, bytes int64) (share, bool) {
 	if owner.closed {
 		return share{}, false
 	}
@@ -55,12 +55,12 @@ func (c *cache) takeFrom(budget int64, owner *account, bytes int64) (share, bool
 
 // canTakeAll reports whether an account can take several shares of some bytes in total. They count twice,
 // because each share also reduces what is free. The caller holds c.mu.
-func (c *cache) canTakeAll(owner *account, bytes int64) bool {
+func (c *Cache) canTakeAll(owner *account, bytes int64) bool {
 	return owner.bytes+2*bytes <= c.budget()-c.ahead
 }
 
 // giveBack returns a share, if there is one, to the budget and clears it. The caller holds c.mu.
-func (c *cache) giveBack(s *share) {
+func (c *Cache) giveBack(s *share) {
 	if s.owner != nil && !s.owner.closed {
 		s.owner.bytes -= s.bytes
 		c.ahead -= s.bytes
@@ -69,14 +69,14 @@ func (c *cache) giveBack(s *share) {
 }
 
 // closeAccount returns all shares of an account to the budget. The caller holds c.mu.
-func (c *cache) closeAccount(owner *account) {
+func (c *Cache) closeAccount(owner *account) {
 	c.ahead -= owner.bytes
 	owner.bytes = 0
 	owner.closed = true
 }
 
 // reserve takes a share for memory that is held outside the cache, and evicts as much.
-func (c *cache) reserve(owner *account, bytes int64) (share, bool) {
+func (c *Cache) reserve(owner *account, bytes int64) (share, bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	budget := c.budget()
@@ -96,8 +96,8 @@ func (c *cache) reserve(owner *account, bytes int64) (share, bool) {
 	return s, true
 }
 
-// unreserve returns a share that [cache.reserve] gave, if there is one, and clears it.
-func (c *cache) unreserve(s *share) {
+// unreserve returns a share that [Cache.reserve] gave, if there is one, and clears it.
+func (c *Cache) unreserve(s *share) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.reserved -= s.bytes

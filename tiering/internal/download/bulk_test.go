@@ -1,4 +1,4 @@
-package tiering
+package download
 
 import (
 	"context"
@@ -23,7 +23,7 @@ func TestScanIsOrderedAndBounded(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				d := newDownloader(downloadOptions{CacheBytes: c.cache, Slots: newSlotPool(128)})
+				d := New(Options{CacheBytes: c.cache, Slots: NewSlotPool(128)})
 				defer d.Close()
 				var started, running atomic.Int64
 				load := func(_ context.Context, i int) (int, error) {
@@ -37,7 +37,7 @@ func TestScanIsOrderedAndBounded(t *testing.T) {
 					return i, nil
 				}
 				next, most := 0, int64(0)
-				for i, err := range loadInOrder(t.Context(), d, slices.Values(items), func(int) int64 { return c.size }, load) {
+				for i, err := range LoadInOrder(t.Context(), d, slices.Values(items), func(int) int64 { return c.size }, load) {
 					if i != next || (err != nil) != (i == 3) {
 						t.Fatalf("result %d = %d, %v; want its own, and an error only for 3", next, i, err)
 					}

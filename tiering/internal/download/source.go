@@ -1,4 +1,4 @@
-package tiering
+package download
 
 import (
 	"context"
@@ -6,34 +6,34 @@ import (
 	"github.com/varve-io/varve/tiering/bucket"
 )
 
-// blockSource is a list of blocks in the order in which they are read. It must not change, because
+// BlockSource is a list of blocks in the order in which they are read. It must not change, because
 // downloads outlive the call that was given it. Its methods are called concurrently.
-type blockSource interface {
+type BlockSource interface {
 	// Len returns the number of blocks.
 	Len() int
 	// Block describes a block. It is called under the cache's mutex, so it must be cheap and take no lock.
-	Block(i int) blockInfo
+	Block(i int) BlockInfo
 	// Object returns the key of a block's object in the bucket.
 	Object(i int) string
 	// Verify checks the bytes of a block.
 	Verify(i int, data []byte) error
 	// Load gets and verifies a single block, with retries, and reports any damage.
-	Load(ctx context.Context, i int) (piece, error)
+	Load(ctx context.Context, i int) (Piece, error)
 }
 
-// blockInfo says where a block is cached and how long it is. It begins at Key.At of its object.
-type blockInfo struct {
-	Key cacheKey
+// BlockInfo says where a block is cached and how long it is. It begins at Key.At of its object.
+type BlockInfo struct {
+	Key CacheKey
 	Len int64
 }
 
 // runReader gets the blocks [from, to) of a source with few requests, and gives each in order as soon as it is
 // verified. It leaves out the blocks that fail. The caller loads those singly, which reports the error.
-type runReader func(ctx context.Context, src blockSource, from, to int, give func(i int, data []byte))
+type runReader func(ctx context.Context, src BlockSource, from, to int, give func(i int, data []byte))
 
 // readAdjacent is the [runReader] for blocks without gaps in one object. It takes what the disk cache has,
 // and makes one request for each run of the others.
-func (d *downloader) readAdjacent(ctx context.Context, src blockSource, from, to int, give func(i int, data []byte)) {
+func (d *Downloader) readAdjacent(ctx context.Context, src BlockSource, from, to int, give func(i int, data []byte)) {
 	runStart := from
 	for i := from; i < to; i++ {
 		if ctx.Err() != nil {
@@ -57,7 +57,7 @@ func (d *downloader) readAdjacent(ctx context.Context, src blockSource, from, to
 }
 
 // requestAdjacent gets the blocks [from, to), if there are any, with one paced request.
-func (d *downloader) requestAdjacent(ctx context.Context, src blockSource, from, to int, give func(i int, data []byte)) {
+func (d *Downloader) requestAdjacent(ctx context.Context, src BlockSource, from, to int, give func(i int, data []byte)) {
 	if from == to {
 		return
 	}
@@ -82,7 +82,7 @@ const maxGap = 64 << 10
 
 // readScattered is the [runReader] for blocks with gaps, in several objects. Blocks that lie close together
 // share a request. It leaves out the others, so that they are loaded in parallel.
-func (d *downloader) readScattered(ctx context.Context, src blockSource, from, to int, give func(i int, data []byte)) {
+func (d *Downloader) readScattered(ctx context.Context, src BlockSource, from, to int, give func(i int, data []byte)) {
 	for from < to && ctx.Err() == nil {
 		end := from + 1
 		for end < to && d.sharesRequest(src.Block(end-1), src.Block(end)) {
@@ -96,7 +96,7 @@ func (d *downloader) readScattered(ctx context.Context, src blockSource, from, t
 }
 
 // sharesRequest reports whether the request for a block should continue to the next one.
-func (d *downloader) sharesRequest(block, next blockInfo) bool {
+func (d *Downloader) sharesRequest(block, next BlockInfo) bool {
 	if next.Key.Object != block.Key.Object {
 		return false
 	}
@@ -108,7 +108,7 @@ func (d *downloader) sharesRequest(block, next blockInfo) bool {
 }
 
 // requestWithGaps gets the ascending blocks [from, to) of one object with one request.
-func (d *downloader) requestWithGaps(ctx context.Context, src blockSource, from, to int, give func(i int, data []byte)) {
+func (d *Downloader) requestWithGaps(ctx context.Context, src BlockSource, from, to int, give func(i int, data []byte)) {
 	const gap = -1
 	var lengths []int64
 	var blockOfPart []int // For each length, its block or gap.

@@ -1,12 +1,12 @@
-package tiering
+package download
 
 import "testing"
 
 // A scan that starts late finds memory, whatever the others have taken.
 func TestReadAheadIsShared(t *testing.T) {
-	d := newDownloader(downloadOptions{CacheBytes: 64_000})
+	d := New(Options{CacheBytes: 64_000})
 	defer d.Close()
-	take := func(s *scan) (n int) {
+	take := func(s *Scan) (n int) {
 		for {
 			if _, ok := d.cache.take(&s.memory, 100); !ok {
 				return n
@@ -14,7 +14,7 @@ func TestReadAheadIsShared(t *testing.T) {
 			n++
 		}
 	}
-	var scans []*scan
+	var scans []*Scan
 	for i := range 15 {
 		s := d.NewScan()
 		scans = append(scans, s)
