@@ -82,7 +82,8 @@
 //
 // A [Store] is safe for concurrent use, a [Reader] has one user at a time. Close
 // waits for every download. A shared download is cancelled five seconds after its last
-// reader has left.
+// reader has left. Package tiering/internal/download owns the downloads, the memory cache
+// and the read-ahead, and states their lock order.
 //
 // Applications do not need this package; they use package sdk.
 package tiering
