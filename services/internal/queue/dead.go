@@ -3,6 +3,7 @@ package queue
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -10,6 +11,7 @@ import (
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/entry"
 	"github.com/varve-io/varve/services/internal/base/job"
+	"github.com/varve-io/varve/services/internal/replica"
 )
 
 // This file has a lane's work on dead letters: storing them, and on the lane of the letters'
@@ -237,9 +239,27 @@ func (l *lane) list(ctx context.Context, st *State, from, until meta.Offset, lim
 	return letters, next, nil
 }
 
-// serveLetters implements [OpList], [OpRedrive] and [OpDiscard]. They run one at a time, so two
-// callers never redrive the same letter.
-func (l *lane) serveLetters(ctx context.Context, c *Call) (reply Reply, err error) {
+// serveLetters implements [OpList], [OpRedrive] and [OpDiscard].
+func (l *lane) serveLetters(ctx context.Context, c *Call) (Reply, error) {
+	reply, err := l.serveLettersInTurn(ctx, c)
+	listed, ok := errors.AsType[*stillListed](err)
+	if !ok {
+		return reply, err
+	}
+	// A caller who repeated the request would run the jobs twice. The next leader counts these letters as discarded.
+	removal := Call{Op: OpDiscard, Queue: l.queue, Shard: l.id, IDs: c.IDs, From: c.From, Until: reply.Next}
+	removed, failed := l.service.host.Route(ctx, removal)
+	if failed != nil || removed.Missing {
+		return Reply{}, listed.error
+	}
+	return reply, nil
+}
+
+// stillListed says that letters were redriven, and that the lane's term ended before it could remove them from the list.
+type stillListed struct{ error }
+
+// serveLettersInTurn runs one call at a time, so two callers never redrive the same letter.
+func (l *lane) serveLettersInTurn(ctx context.Context, c *Call) (reply Reply, err error) {
 	if err := l.takeTurn(ctx); err != nil {
 		return reply, err
 	}
@@ -276,12 +296,18 @@ func (l *lane) serveLetters(ctx context.Context, c *Call) (reply Reply, err erro
 	if len(chosen) == 0 {
 		return reply, nil
 	}
+	for _, r := range chosen {
+		reply.Count += st.Position.Unfinished(max(r.First, st.Start), r.Next)
+		reply.Next = r.Next
+	}
 	// The letters are gone from the list only after the redriven shard has them.
 	if err := l.shard.Store(ctx, st.Term, &entry.QueuePayload{Group: l.queue.Group, Ranges: chosen}); err != nil {
-		return reply, meta.Errorf(meta.ErrUnknown, "%s: the dead letters may have been %s: %v", l.queue, event, err)
-	}
-	for _, r := range chosen {
-		reply.Count, reply.Next = reply.Count+st.Position.Unfinished(max(r.First, st.Start), r.Next), r.Next
+		unknown := meta.Errorf(meta.ErrUnknown, "%s: the dead letters may have been %s: %v", l.queue, event, err)
+		_, moved := errors.AsType[*meta.NotLeader](err)
+		if c.Op == OpRedrive && (moved || errors.Is(err, replica.ErrQueueChanged)) {
+			return reply, &stillListed{unknown}
+		}
+		return Reply{}, unknown
 	}
 	l.service.metrics.letters.WithLabelValues(event).Add(float64(reply.Count))
 	return reply, nil
