@@ -199,6 +199,8 @@ func change[T any](ctx context.Context, c *Catalog, what string, attempt func() 
 		switch {
 		case err == nil:
 			return v, nil
+		case errors.Is(err, ErrClosed): // No further attempt can learn the outcome of an earlier one.
+			return v, backoff.Permanent(err)
 		case errors.Is(err, meta.ErrUnknown):
 			unknown = true
 			return v, err

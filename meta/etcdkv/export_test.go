@@ -28,6 +28,9 @@ var ErrLeaderChanged = errLeaderChanged
 // IsRaftLeader reports whether the member leads.
 func IsRaftLeader(s *Store) bool { return s.server.Leader() == s.server.MemberID() }
 
+// OffersLeadership reports whether the member is transferring its leadership.
+func OffersLeadership(s *Store) bool { return s.raft.node.Status().LeadTransferee != 0 }
+
 // Kill stops the member without handing its leadership over.
 func Kill(s *Store) { s.server.HardStop() }
 

@@ -69,7 +69,11 @@ func cause(fields []zapcore.Field) error {
 
 // logger hands etcd's messages to slog, warnings and up, and its fatal ones to f.
 func logger(opt Options, f *failure) *zap.Logger {
-	return zap.New(&core{log: opt.Log, dir: opt.Dir, name: opt.Name, failed: f, repeats: new(repeats), versionFailed: new(atomic.Bool), awaitSpace: opt.awaitSpace}, zap.WithFatalHook(f), zap.WithPanicHook(f))
+	c := &core{
+		log: opt.Log, dir: opt.Dir, name: opt.Name, failed: f, repeats: new(repeats), versionFailed: new(atomic.Bool),
+		awaitSpace: opt.awaitSpace, transferAbandoned: opt.transferAbandoned,
+	}
+	return zap.New(c, zap.WithFatalHook(f), zap.WithPanicHook(f))
 }
 
 // core is the zap core behind that logger.
@@ -83,6 +87,8 @@ type core struct {
 	repeats       *repeats
 	versionFailed *atomic.Bool
 	awaitSpace    func(snapshot bool) // may be nil
+
+	transferAbandoned *atomic.Bool // may be nil
 }
 
 func (c *core) Enabled(l zapcore.Level) bool { return l >= zapcore.InfoLevel }
@@ -124,6 +130,13 @@ const commitBeyondLog = "tocommit("
 // versionFailure can occur once at the first start. etcd tries again within seconds, so only a repeat is logged.
 const versionFailure = "failed to update storage version"
 
+// transferFailure reports a timeout also when [Store.stopAmongOthers] has ended the transfer on purpose.
+const transferFailure = "leadership transfer failed"
+
+func (c *core) isAbandonedTransfer(e zapcore.Entry) bool {
+	return e.Message == transferFailure && c.transferAbandoned != nil && c.transferAbandoned.Load()
+}
+
 func (c *core) Write(e zapcore.Entry, fs []zapcore.Field) error {
 	if e.Message == removed {
 		c.failed.set(noMember(c.dir))
@@ -134,6 +147,9 @@ func (c *core) Write(e zapcore.Entry, fs []zapcore.Field) error {
 		return nil
 	}
 	if idle[e.Message] || e.Message == versionFailure && !c.versionFailed.Swap(true) {
+		return nil
+	}
+	if c.isAbandonedTransfer(e) {
 		return nil
 	}
 	admitted, suppressed := true, 0

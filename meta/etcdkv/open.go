@@ -63,6 +63,9 @@ type Store struct {
 	remoteTerm atomic.Uint64 // see knownTerm
 	askingTerm atomic.Bool
 
+	calls    context.Context // ends with ctx, or earlier after PrepareClose
+	endCalls context.CancelCauseFunc
+
 	batches  batcher
 	current  atomic.Pointer[time.Time] // the member has applied all that was committed before this time
 	watched  atomic.Int64              // the highest revision that a watch, a commit or another member has returned
@@ -122,6 +125,7 @@ func Open(ctx context.Context, opt Options) (*Store, error) {
 			}
 		}
 	}
+	opt.transferAbandoned = new(atomic.Bool)
 	ctx, cancel := limitStart(ctx, opt)
 	defer cancel()
 	f := &failure{done: make(chan struct{})}
@@ -158,6 +162,7 @@ func Open(ctx context.Context, opt Options) (*Store, error) {
 		s.every(diskCheckEvery, (&diskWatch{Store: s}).check)
 	}
 	if opt.Network != nil {
+		s.stop = func() { s.stopAmongOthers(m.stop) }
 		s.every(viewEvery, s.steer)
 		s.every(diskCheckEvery, s.announceFullDisk)
 		s.wg.Go(s.probeRemotes)
@@ -170,6 +175,7 @@ func Open(ctx context.Context, opt Options) (*Store, error) {
 func newStore(opt Options, client *clientv3.Client, f *failure) *Store {
 	s := &Store{opt: opt, client: client, failed: f, stop: func() {}, full: make(chan struct{}, 1)}
 	s.ctx, s.cancel = context.WithCancelCause(context.Background())
+	s.calls, s.endCalls = context.WithCancelCause(s.ctx)
 	s.remotes.members = map[string]*remote{}
 	s.batches.commit, s.batches.start = s.commit, s.spawn
 	return s

@@ -3,6 +3,7 @@ package etcdkv
 import (
 	"context"
 	"log/slog"
+	"sync/atomic"
 	"time"
 
 	"github.com/varve-io/varve/meta"
@@ -52,6 +53,8 @@ type Options struct {
 	syncDir    func(path string) error // tests watch it
 	alone      bool                    // see GoAlone
 	awaitSpace func(snapshot bool)     // see [Store.awaitSpace]; nil without a reserve
+
+	transferAbandoned *atomic.Bool // see [Store.stopAmongOthers]
 }
 
 func (o Options) withDefaults() Options {

@@ -133,6 +133,17 @@ func (r *remotes) setAsideDisconnected() {
 	}
 }
 
+func (r *remotes) anyConnected() bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for _, m := range r.members {
+		if m.connected() {
+			return true
+		}
+	}
+	return false
+}
+
 func (r *remotes) lastFailure() error {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -46,16 +46,16 @@ func (s *Store) keyValue(kv *mvccpb.KeyValue) (catalog.KeyValue, error) {
 	}, err
 }
 
-// call makes a context that also ends when the store closes or fails.
+// call makes a context that also ends when the store closes or fails, and as [Store.PrepareClose] describes.
 func (s *Store) call(ctx context.Context) (context.Context, context.CancelFunc, error) {
 	if err := ctx.Err(); err != nil {
 		return nil, nil, meta.Errorf(meta.ErrUnavailable, "%w", err)
 	}
-	if s.ctx.Err() != nil {
-		return nil, nil, meta.Errorf(meta.ErrUnavailable, "%w", context.Cause(s.ctx))
+	if s.calls.Err() != nil {
+		return nil, nil, meta.Errorf(meta.ErrUnavailable, "%w", context.Cause(s.calls))
 	}
 	ctx, cancel := context.WithCancel(ctx)
-	stop := context.AfterFunc(s.ctx, cancel)
+	stop := context.AfterFunc(s.calls, cancel)
 	return ctx, func() { stop(); cancel() }, nil
 }
 

@@ -284,6 +284,10 @@ func (s *server) wait(ctx context.Context) error {
 func (s *server) stop() error {
 	ctx, cancel := context.WithTimeout(context.Background(), s.cfg.ShutdownTimeout)
 	defer cancel()
+	if etcd := s.node.Backend.Etcd; etcd != nil {
+		// When a whole cluster stops, the last brokers have no catalog. Closing the log does not need one.
+		etcd.PrepareClose()
+	}
 	s.pushes.Stop(s.cfg.ShutdownTimeout / 8)
 	s.handOver(ctx, s.node.Broker.HandOver)
 	s.drain(s.cfg.ShutdownTimeout / 2)
