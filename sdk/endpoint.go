@@ -60,7 +60,8 @@ type endpoint struct {
 	recovery varvev1connect.RecoveryServiceClient
 	tokens   varvev1connect.TokenServiceClient
 
-	consumers varvev1connect.ConsumerServiceClient
+	consumers  varvev1connect.ConsumerServiceClient
+	background varvev1connect.BackgroundServiceClient
 
 	mu     sync.Mutex
 	probed *probe // the newest one
@@ -104,6 +105,7 @@ func (c *Client) at(to target) *endpoint {
 	e.usage = varvev1connect.NewUsageServiceClient(calls, to.base, o...)
 	e.tables = varvev1connect.NewTableServiceClient(calls, to.base, o...)
 	e.health = varvev1connect.NewHealthServiceClient(calls, to.base, o...)
+	e.background = varvev1connect.NewBackgroundServiceClient(calls, to.base, o...)
 	e.backup = varvev1connect.NewBackupServiceClient(calls, to.base, o...)
 	e.recovery = varvev1connect.NewRecoveryServiceClient(calls, to.base, o...)
 	e.tokens = varvev1connect.NewTokenServiceClient(calls, to.base, o...)

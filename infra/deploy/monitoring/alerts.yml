@@ -234,6 +234,14 @@ groups:
         annotations:
           summary: Broker {{ $labels.instance }} cannot index, rewrite or delete some packs.
           runbook_url: https://github.com/varve-io/varve/blob/main/infra/docs/runbook.md#varvecompactorproblem
+      - alert: VarveJobStalled
+        expr: varve_job_stalled == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: The background job {{ $labels.name }} is stalled on broker {{ $labels.instance }}.
+          description: Each job is described in https://github.com/varve-io/varve/blob/main/infra/docs/jobs.md
+          runbook_url: https://github.com/varve-io/varve/blob/main/infra/docs/runbook.md#varvejobstalled
       - alert: VarveRebalancingStalled
         expr: |-
           max by (job, namespace) (varve_rebalance_pending_moves) > 0

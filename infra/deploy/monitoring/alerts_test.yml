@@ -1030,3 +1030,29 @@ tests:
       - alertname: VarveGroupLagging
         eval_time: 40m
         exp_alerts: []
+  - name: VarveJobStalled fires for one job on one broker
+    interval: 1m
+    input_series:
+      - {series: 'varve_job_stalled{job="varve",instance="b1",name="archive"}', values: 0x20}
+      - {series: 'varve_job_stalled{job="varve",instance="b2",name="archive"}', values: 1x20}
+      - {series: 'varve_job_stalled{job="varve",instance="b2",name="scrub"}', values: 0x20}
+    alert_rule_test:
+      - alertname: VarveJobStalled
+        eval_time: 6m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: varve, instance: b2, name: archive}
+            exp_annotations:
+              summary: The background job archive is stalled on broker b2.
+              description: Each job is described in https://github.com/varve-io/varve/blob/main/infra/docs/jobs.md
+              runbook_url: https://github.com/varve-io/varve/blob/main/infra/docs/runbook.md#varvejobstalled
+  - name: VarveJobStalled does not fire if the job succeeds within minutes
+    interval: 1m
+    input_series:
+      - {series: 'varve_job_stalled{job="varve",instance="b1",name="archive"}', values: 1x3 0x20}
+    alert_rule_test:
+      - alertname: VarveJobStalled
+        eval_time: 3m
+        exp_alerts: []
+      - alertname: VarveJobStalled
+        eval_time: 6m
+        exp_alerts: []

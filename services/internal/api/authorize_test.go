@@ -39,13 +39,13 @@ func TestEveryOperationAsksTheAuthorizerFirst(t *testing.T) {
 		{Verb: access.Manage, Namespace: "a"}:                "Namespaces.Create Namespaces.Update Namespaces.Delete",
 		{Verb: access.Describe, Namespace: "a"}:              "Quotas.Get Quotas.Limits Namespaces.Get Streams.List Streams.ListFlat Streams.LocateFlat Stats.List",
 		{Verb: access.Describe}:                              "Namespaces.List",
-		{Verb: access.Peer}:                                  "Snapshots.Capture Cluster.BrokerHealth Stats.Replicas Stats.Load Queues.BrokerActivity Feeds.StoreCopies Feeds.ShardMissed Feeds.BrokerLag",
+		{Verb: access.Peer}:                                  "Snapshots.Capture Cluster.BrokerHealth Stats.Replicas Stats.Load Queues.BrokerActivity Feeds.StoreCopies Feeds.ShardMissed Feeds.BrokerLag Background.Own",
 		{Verb: access.Tokens}:                                "Tokens.Create Tokens.List Tokens.Enable",
 		{Verb: access.Self}:                                  "Tokens.Get Tokens.Revoke Tokens.IssueJWT",
 		{Verb: access.Recover}:                               "Tokens.ResetRoot",
 		{Verb: access.Monitor}: `Quotas.List Shards.ListWaiting Stats.Rates Usage.Requests Usage.Measure Snapshots.List Snapshots.Get
 			Cluster.Status Cluster.ListBrokers Cluster.ListFeatures Cluster.ListCatalogMembers Cluster.Health
-			Backup.DescribeBucket Backup.LeftOut`,
+			Backup.DescribeBucket Backup.LeftOut Background.List`,
 		{Verb: access.Cluster}: `Quotas.Set Snapshots.Create Snapshots.Delete Snapshots.Undelete
 			Cluster.DrainBroker Cluster.FinalizeFeature Cluster.Inherit Cluster.AddCatalogMember Cluster.RemoveCatalogMember
 			Cluster.ConfirmClock Backup.RepairDamage Backup.ConfirmSettings Backup.Adopt Backup.Purge`,

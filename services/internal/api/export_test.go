@@ -16,6 +16,6 @@ func WithOnly(a access.Authorizer) *Service {
 		Consumers: Consumers{c}, Classic: Classic{c}, Transactions: Transactions{c}, Records: Records{core: c, codec: newBatchCodec()},
 		Groups: Groups{c}, Namespaces: Namespaces{c}, Streams: Streams{c}, Shards: Shards{c}, Snapshots: Snapshots{c},
 		Cluster: Cluster{c}, Stats: Stats{c}, Tables: Tables{c}, Tokens: Tokens{c}, Queues: Queues{core: c}, Quotas: Quotas{c},
-		Usage: Usage{c}, Backup: Backup{c}, Feeds: Feeds{c}, core: c,
+		Usage: Usage{c}, Background: Background{c}, Backup: Backup{c}, Feeds: Feeds{c}, core: c,
 	}
 }

@@ -14,6 +14,7 @@ type Peers interface {
 	StatsPeers
 	QuotaPeers
 	UsagePeers
+	BackgroundPeers
 	// Forwarder returns the client for one forwarded request.
 	Forwarder(Hop) Forwarder
 	// BrokerHealth gets the health report of another broker.

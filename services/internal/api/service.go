@@ -8,6 +8,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/services/internal/base/job"
 	"github.com/varve-io/varve/services/internal/base/ttlcache"
 	"github.com/varve-io/varve/services/internal/broker"
 	"github.com/varve-io/varve/services/internal/cluster/health"
@@ -57,6 +58,8 @@ type Options struct {
 	// BucketRequests and ListBucket are required by [Usage].
 	BucketRequests func() BucketRequests
 	ListBucket     BucketLister
+	// Jobs has the background jobs of this broker. [Background] requires it.
+	Jobs *job.Registry
 	// DiskFree returns the free bytes of the log's volume. [Stats.Rates] requires it.
 	DiskFree func() (uint64, error)
 	// SurveyDisks and CatalogDiskFull describe the disks for the broker's health. Each may be nil.
@@ -90,6 +93,7 @@ type Service struct {
 	Quotas     Quotas
 	Backup     Backup
 	Usage      Usage
+	Background Background
 
 	Transactions Transactions
 
@@ -168,6 +172,8 @@ func New(o Options) *Service {
 	return &Service{
 		Consumers: Consumers{c},
 		Classic:   Classic{c}, Transactions: Transactions{c},
+
+		Background: Background{c},
 
 		Records: Records{core: c, codec: newBatchCodec()}, Groups: Groups{c}, Namespaces: Namespaces{c}, Streams: Streams{c},
 		Shards: Shards{c}, Snapshots: Snapshots{c}, Cluster: Cluster{c}, Stats: Stats{c},

@@ -45,12 +45,12 @@ func callRules() [][2]string {
 		{"describe:a", "InitTransactions JoinTransaction EndTransaction ListTransactions DescribeTransaction"},
 		{"tokens:*", "CreateToken ListTokens EnableToken GetToken RevokeToken"},
 		{"monitor:*", "DescribeShard ListWaitingShards ClusterStatus ListBrokers ListFeatures ListCatalogMembers ListSnapshots"},
-		{"monitor:*", "GetClusterHealth MeasureRates GetBucketRequests MeasureBucket ListQuotas DescribeBucket ListLeftOut"},
+		{"monitor:*", "GetClusterHealth MeasureRates GetBucketRequests MeasureBucket ListQuotas DescribeBucket ListLeftOut ListBackgroundJobs"},
 		{"cluster:*", "AbandonShard MoveShard RepairShard DrainBroker FinalizeFeature Inherit AddCatalogMember RemoveCatalogMember"},
 		{"cluster:*", "CreateSnapshot DeleteSnapshot UndeleteStream ConfirmClock SetQuota"},
 		{"cluster:*", "RepairDamage ConfirmSettings AdoptLeftOut PurgeLeftOut"},
 		{anyToken, "ListNamespaces CreateJwt"},
-		{noClient, "Exchange CaptureShards GetBrokerHealth GetReplicaStats GetShardLoad CallQueueShard GetQueueActivity StoreCopies GetFeedMissed GetFeedLag CallGroupShard CallTransactionPeer ResetRootToken"},
+		{noClient, "Exchange CaptureShards GetBrokerHealth GetReplicaStats GetShardLoad GetBrokerJobs CallQueueShard GetQueueActivity StoreCopies GetFeedMissed GetFeedLag CallGroupShard CallTransactionPeer ResetRootToken"},
 	}
 }
 

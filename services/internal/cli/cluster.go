@@ -24,7 +24,7 @@ func clusterCommand() *cobra.Command {
 	}
 	r.bindCall(cmd)
 	cmd.AddCommand(clusterStatus(r), clusterBrokers(r), clusterCost(r), clusterDrain(r), clusterInherit(r), clusterConfirmSettings(r), clusterRepair(r), memberCommand(r))
-	cmd.AddCommand(clusterTakeBack())
+	cmd.AddCommand(clusterTakeBack(), clusterJobs(r))
 	return reportInterruption(cmd)
 }
 

@@ -72,6 +72,8 @@ func kindOf(r *http.Request) requestKind {
 	// Brokers call ClusterService too. An abandon would overlook the replica of one that refused.
 	case "healthz", "readyz", "metrics", varvev1connect.ClusterServiceName, varvev1connect.HealthServiceName:
 		return probeRequest
+	case varvev1connect.BackgroundServiceName, varvev1connect.BackgroundPeerServiceName:
+		return probeRequest // An operator needs them most when a broker is overloaded or has no catalog.
 	}
 	return clientRequest
 }

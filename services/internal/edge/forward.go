@@ -34,7 +34,8 @@ func ActsAsBroker(r *http.Request) bool {
 // IsBrokerCall reports whether a path is that of a call in a client's service that only brokers may make.
 func IsBrokerCall(path string) bool {
 	return path == varvev1connect.ClusterServiceCaptureShardsProcedure || path == varvev1connect.HealthServiceGetBrokerHealthProcedure ||
-		path == varvev1connect.StatsServiceGetReplicaStatsProcedure || path == varvev1connect.LoadPeerServiceGetShardLoadProcedure
+		path == varvev1connect.StatsServiceGetReplicaStatsProcedure || path == varvev1connect.LoadPeerServiceGetShardLoadProcedure ||
+		path == varvev1connect.BackgroundPeerServiceGetBrokerJobsProcedure
 }
 
 // forwarder implements api.Forwarder with Connect calls.

@@ -86,7 +86,7 @@ var services = []string{
 	varvev1connect.ConsumerServiceName,
 	varvev1connect.QueueServiceName, varvev1connect.JobServiceName, varvev1connect.PushServiceName,
 	varvev1connect.StreamServiceName, varvev1connect.CatalogServiceName, varvev1connect.ClusterServiceName, varvev1connect.GroupServiceName,
-	varvev1connect.BackupServiceName,
+	varvev1connect.BackupServiceName, varvev1connect.BackgroundServiceName,
 	varvev1connect.HealthServiceName, varvev1connect.RecoveryServiceName, varvev1connect.StatsServiceName, varvev1connect.TableServiceName,
 	varvev1connect.TokenServiceName, varvev1connect.TransactionServiceName, varvev1connect.UsageServiceName,
 }
@@ -126,6 +126,8 @@ func (s *Server) Handler() http.Handler {
 	mount(varvev1connect.NewClosingServiceHandler(&closingService{s}, options...))
 	mount(varvev1connect.NewWholeStreamServiceHandler(&wholeStreamService{s}, options...))
 	mount(varvev1connect.NewHealthServiceHandler(&healthService{s}, options...))
+	mount(varvev1connect.NewBackgroundServiceHandler(&backgroundService{s}, options...))
+	mount(varvev1connect.NewBackgroundPeerServiceHandler(&backgroundService{s}, options...))
 	mount(varvev1connect.NewBackupServiceHandler(&backupService{s}, options...))
 	mount(varvev1connect.NewRecoveryServiceHandler(&recoveryService{s}, options...))
 	mount(varvev1connect.NewStatsServiceHandler(&statsService{s}, options...))

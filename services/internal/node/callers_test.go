@@ -33,6 +33,7 @@ func TestBrokerCallsNeedACertificate(t *testing.T) {
 		{varvev1connect.ClusterServiceCaptureShardsProcedure, "", false, true},
 		{varvev1connect.HealthServiceGetBrokerHealthProcedure, "", false, true},
 		{varvev1connect.LoadPeerServiceGetShardLoadProcedure, "", false, true},
+		{varvev1connect.BackgroundPeerServiceGetBrokerJobsProcedure, "", false, true},
 		{varvev1connect.StatsServiceGetReplicaStatsProcedure, "", false, true},
 		{varvev1connect.ClusterServiceCaptureShardsProcedure, credential, true, true},
 		{varvev1connect.StreamServiceAppendProcedure, credential, true, true},

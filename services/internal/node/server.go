@@ -189,6 +189,7 @@ func (s *server) openEdge() *api.Service {
 	o.GroupRetention, o.MaxTransactionTimeout = s.cfg.Kafka.GroupRetention, s.cfg.Kafka.MaxTransactionTimeout
 	o.TableMemory = int64(s.cfg.MemoryLimit / 8)
 	o.Push = s.pushOptions
+	o.Jobs = n.Jobs
 	o.GroupMemory, o.QueueMemory = cmp.Or(int64(s.cfg.MemoryLimit/16), 256<<20), cmp.Or(int64(s.cfg.MemoryLimit/4), 1<<30)
 	service := api.New(tuned(n.opts.TuneAPI, o))
 	s.pushes = service.StartPushes()

@@ -43,6 +43,8 @@ type Client struct {
 	Tables    varvev1connect.TableServiceClient
 	Tokens    varvev1connect.TokenServiceClient
 	Usage     varvev1connect.UsageServiceClient
+
+	Background varvev1connect.BackgroundServiceClient
 }
 
 // NewClient returns a client of the broker at an address. The token may be empty.
@@ -68,6 +70,8 @@ func NewClient(dial DialFunc, address, token string) *Client {
 		Tables:    varvev1connect.NewTableServiceClient(h, url),
 		Tokens:    varvev1connect.NewTokenServiceClient(h, url),
 		Usage:     varvev1connect.NewUsageServiceClient(h, url),
+
+		Background: varvev1connect.NewBackgroundServiceClient(h, url),
 	}
 }
 

@@ -1,5 +1,5 @@
 // @ts-check
-// The brokers, the replicas that they hold, and the members of the catalog.
+// The brokers, the replicas that they hold, the members of the catalog, and the background jobs.
 
 import { call } from "../lib/api.js";
 import { fill, h } from "../lib/dom.js";
@@ -9,6 +9,7 @@ import { total } from "../lib/progress.js";
 import { href, remember } from "../lib/router.js";
 import { table } from "../lib/table.js";
 import { badge, button, card, empty, figures, header, load, notice, toast } from "../lib/ui.js";
+import { backgroundJobs } from "./background.js";
 
 /** @typedef {import("../lib/router.js").Page} Page */
 
@@ -27,7 +28,8 @@ export default async function ({ root, params, signal }) {
     brokers,
     card("Shards with a problem", load(signal, async () => problems(await call("HealthService/GetClusterHealth", {}, signal)), { every })),
     card("Replicas of a stream", replicaLookup(params.get("stream") ?? "", signal)),
-    card("Catalog members", load(signal, async () => catalog(await call("ClusterService/ListCatalogMembers", {}, signal)), { every })));
+    card("Catalog members", load(signal, async () => catalog(await call("ClusterService/ListCatalogMembers", {}, signal)), { every })),
+    card("Background jobs", load(signal, async () => backgroundJobs(await call("BackgroundService/ListBackgroundJobs", {}, signal)), { every })));
 }
 
 /** @param {any[]} brokers @param {() => Promise<void>} changed */
