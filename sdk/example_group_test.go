@@ -113,3 +113,68 @@ func ExampleGroup_Commit() {
 	// records stored: 1
 	// lag: 0
 }
+
+// A member processes two records, and then commits and leaves its group.
+func ExampleGroup_Records() {
+	ctx := context.Background()
+	client, err := sdk.Dial(os.Getenv("VARVE_SERVER")) // Such as "localhost:4400".
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer func() { _ = client.Close() }()
+
+	records := []sdk.Record{{Value: []byte("ada")}, {Value: []byte("bob")}}
+	if _, err := client.Append(ctx, "signups", records); err != nil {
+		log.Fatal(err)
+	}
+
+	running, stop := context.WithCancel(ctx)
+	defer stop()
+	for record, err := range client.Group("signups", "greeters").Records(running) {
+		if errors.Is(err, context.Canceled) {
+			break
+		}
+		if err != nil {
+			log.Fatal(err)
+		}
+		fmt.Println("welcome,", string(record.Value))
+		if record.Offset == 1 {
+			stop() // The loop ends after this record.
+		}
+	}
+	// Output:
+	// welcome, ada
+	// welcome, bob
+}
+
+// A member commits a batch of records only after it has stored them.
+func ExampleGroup_Commit_batch() {
+	ctx := context.Background()
+	client, err := sdk.Dial(os.Getenv("VARVE_SERVER")) // Such as "localhost:4400".
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer func() { _ = client.Close() }()
+
+	records := []sdk.Record{{Value: []byte("tea")}, {Value: []byte("milk")}}
+	if _, err := client.Append(ctx, "purchases", records); err != nil {
+		log.Fatal(err)
+	}
+
+	var batch []sdk.GroupRecord
+	group := client.Group("purchases", "archivers", sdk.GroupOptions{ManualCommit: true})
+	for record, err := range group.Records(ctx) {
+		if err != nil {
+			log.Fatal(err)
+		}
+		batch = append(batch, record)
+		if len(batch) == 2 {
+			fmt.Println("stored", len(batch), "records")
+			if err := group.Commit(ctx, batch...); err != nil {
+				log.Fatal(err)
+			}
+			break // A real member empties the batch and continues.
+		}
+	}
+	// Output: stored 2 records
+}

@@ -61,3 +61,37 @@ func ExampleQueue() {
 	// dead letter from offset 1: invalid address
 	// redriven: no address
 }
+
+// A reminder is scheduled in an hour, and cancelled before it is due.
+func ExampleQueue_Cancel() {
+	ctx := context.Background()
+	client, err := sdk.Dial(os.Getenv("VARVE_SERVER")) // Such as "localhost:4400".
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer func() { _ = client.Close() }()
+
+	reminder := sdk.Record{Value: []byte("cart 7"), Headers: []sdk.Header{sdk.Delay(time.Hour)}}
+	position, err := client.Producer("follow-ups").Append(ctx, reminder)
+	if err != nil {
+		log.Fatal(err)
+	}
+	reminders := client.Queue("follow-ups", "senders")
+	if _, err := reminders.Configure(ctx, sdk.QueueSettings{}); err != nil {
+		log.Fatal(err)
+	}
+
+	before, err := reminders.Status(ctx, position)
+	if err != nil {
+		log.Fatal(err)
+	}
+	fmt.Println("before:", before.State)
+	after, err := reminders.Cancel(ctx, position)
+	if err != nil {
+		log.Fatal(err)
+	}
+	fmt.Println("after:", after.State)
+	// Output:
+	// before: delayed
+	// after: cancelled
+}

@@ -121,12 +121,18 @@ func TestSDKSuites(t *testing.T) {
 		PYTHONPATH="$PWD/installed:$PYTHONPATH" python3 -m pytest -q sdk/python/tests`)
 }
 
+// sharedOutput matches the output of an example that a page shows in all three languages.
+var sharedOutput = regexp.MustCompile("(?s)Each version prints:\n\n```text\n(.*?)```")
+
 // manual runs the blocks of each language in a page as one program. Blocks that do not end by themselves, or that need
-// a compiler, are marked "py" or "ts" instead.
+// a compiler, are marked "py" or "ts" instead. If the page has shared outputs, the program must print exactly those.
 func (s installedSDKs) manual(t *testing.T) {
 	programs := map[string]func(testing.TB, ...string) *exec.Cmd{"python": s.python, "js": s.javascript}
 	for _, example := range [][2]string{
 		{"README.md", "python"}, {"README.md", "js"}, {"services/docs/python.md", "python"}, {"services/docs/typescript.md", "js"},
+		{"services/docs/groups.md", "python"}, {"services/docs/groups.md", "js"},
+		{"services/docs/queues.md", "python"}, {"services/docs/queues.md", "js"},
+		{"services/docs/tables.md", "python"}, {"services/docs/tables.md", "js"},
 	} {
 		name, language := example[0], example[1]
 		page, err := os.ReadFile("../../" + name)
@@ -142,7 +148,18 @@ func (s installedSDKs) manual(t *testing.T) {
 		check(t, os.WriteFile(filepath.Join(s.dir, "manual."+language), []byte(source), 0o600))
 		command := programs[language](t, "manual."+language)
 		command.Env = append(command.Environ(), "VARVE_BINARY="+varve)
-		run(t, command)
+		var got, stderr strings.Builder
+		command.Stdout, command.Stderr = &got, &stderr
+		if err := command.Run(); err != nil {
+			t.Fatalf("the %s examples of %s: %v\n%s%s", language, name, err, &got, &stderr)
+		}
+		want := ""
+		for _, output := range sharedOutput.FindAllStringSubmatch(string(page), -1) {
+			want += output[1]
+		}
+		if want != "" && got.String() != want {
+			t.Errorf("the %s examples of %s printed:\n%swant:\n%s", language, name, &got, want)
+		}
 	}
 }
 

@@ -14,6 +14,9 @@ import (
 
 const manual = "../../services/docs/"
 
+// sharedOutput matches the output of an example that a page shows in all three languages.
+const sharedOutput = "(?s)Each version prints:\n\n```text(\n.*?)```"
+
 func read(t *testing.T, path string) string {
 	t.Helper()
 	text, err := os.ReadFile(path)
@@ -47,6 +50,12 @@ func TestGuideQuotesTheExamples(t *testing.T) {
 		{manual + "sdks.md", "(?s)```go(\n.*?)```"},
 		{manual + "sdks.md", "(?s)```\n\n```text(\n.*?)```"},
 		{manual + "transactions.md", "(?s)```go(\n.*?)```"},
+		{manual + "groups.md", "(?s)```go(\n.*?)```"},
+		{manual + "groups.md", sharedOutput},
+		{manual + "queues.md", "(?s)```go(\n.*?)```"},
+		{manual + "queues.md", sharedOutput},
+		{manual + "tables.md", "(?s)```go(\n.*?)```"},
+		{manual + "tables.md", sharedOutput},
 		{"../doc.go", "(\n(?://\t.*\n)+)"},
 	} {
 		for _, block := range excerpts(t, c.path, c.pattern) {
