@@ -1,7 +1,7 @@
 package catalog
 
 // The names of this program's features. A name is stored in catalogs and snapshots, so it
-// never changes. A feature is described in services/docs/internals.md.
+// never changes. A feature is described in infra/docs/upgrades.md.
 const (
 	// FeatureCompaction allows compacted streams and tables. Format level 1 cannot read their
 	// settings, or an archive whose offsets have gaps.
