@@ -23,6 +23,7 @@ var rooms = []room{
 	{path: "services/internal/base/unit"},
 	{path: "services/internal/base/cause", may: []string{"sdk/proto/..."}},
 	{path: "services/internal/limit/fill"},
+	{path: "services/internal/limit/memory"},
 	{path: "services/internal/base/job"},
 	{path: "services/internal/test/memnet"},
 	{path: "services/internal/cli/profile"},
@@ -168,7 +169,7 @@ var rooms = []room{
 const sums = "meta/crc"
 
 // serviceTools are the packages without dependencies that all of services may import.
-var serviceTools = []string{"services/internal/cluster/problem", "services/internal/base/cause", "services/internal/limit/fill", "services/internal/base/unit", "services/internal/base/job", "services/internal/base/spool"}
+var serviceTools = []string{"services/internal/cluster/problem", "services/internal/base/cause", "services/internal/limit/fill", "services/internal/limit/memory", "services/internal/base/unit", "services/internal/base/job", "services/internal/base/spool"}
 
 // tools are what the tests of every room may use.
 var tools = []string{"infra/middlebox", "infra/loopback", "infra/leak", "infra/golden", "loadtest/cluster"}

@@ -11,6 +11,7 @@ import (
 	"github.com/varve-io/varve/sdk/batch"
 	"github.com/varve-io/varve/services/internal/broker"
 	"github.com/varve-io/varve/services/internal/group"
+	"github.com/varve-io/varve/services/internal/limit/memory"
 )
 
 const (
@@ -33,7 +34,7 @@ type internalLog struct {
 func newCoordinator(c *core) *group.Coordinator {
 	c.groupLog = &internalLog{broker: c.broker, name: groupLogName, shards: group.Partitions}
 	return group.New(group.Options{
-		Log: c.groupLog, Catalog: c.groupLog, Logger: c.opts.Logger, Memory: c.opts.GroupMemory,
+		Log: c.groupLog, Catalog: c.groupLog, Logger: c.opts.Logger, Memory: c.opts.GroupMemory, Account: c.opts.Memory.Account(memory.Groups),
 		StoresInitial: func() bool { return c.catalog.Enabled(catalog.FeatureStreamOptions) },
 		Time:          func() meta.Micros { return c.broker.Clock().LikelyTime() },
 	})

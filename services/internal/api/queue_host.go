@@ -12,6 +12,7 @@ import (
 	"github.com/varve-io/varve/sdk/batch"
 	"github.com/varve-io/varve/services/internal/base/ttlcache"
 	"github.com/varve-io/varve/services/internal/broker"
+	"github.com/varve-io/varve/services/internal/limit/memory"
 	"github.com/varve-io/varve/services/internal/queue"
 	"github.com/varve-io/varve/services/internal/storage/reader"
 )
@@ -31,8 +32,8 @@ type queueHost struct {
 }
 
 func newQueues(c *core) Queues {
-	h := &queueHost{core: c, codec: newBatchCodec(), leaders: ttlcache.New[meta.ShardID, *meta.NotLeader](time.Second, 10_000)}
-	h.service = queue.New(c.draining, h, c.opts.QueueMemory, c.opts.Logger)
+	h := &queueHost{core: c, codec: newBatchCodec(c.opts.Memory), leaders: ttlcache.New[meta.ShardID, *meta.NotLeader](time.Second, 10_000)}
+	h.service = queue.New(c.draining, h, c.opts.QueueMemory, c.opts.Memory.Account(memory.Queues), c.opts.Logger)
 	c.queues, c.positioned = h.service, ttlcache.New[shardGroup, struct{}](time.Minute, 10_000)
 	c.queueHost = h
 	return Queues{c, h.service}

@@ -1,6 +1,7 @@
 package api
 
 import (
+	"cmp"
 	"context"
 	"log/slog"
 	"sync"
@@ -15,6 +16,7 @@ import (
 	"github.com/varve-io/varve/services/internal/feed"
 	"github.com/varve-io/varve/services/internal/group"
 	"github.com/varve-io/varve/services/internal/limit/fill"
+	"github.com/varve-io/varve/services/internal/limit/memory"
 	"github.com/varve-io/varve/services/internal/push"
 	"github.com/varve-io/varve/services/internal/queue"
 	"github.com/varve-io/varve/services/internal/security/access"
@@ -37,7 +39,9 @@ type Options struct {
 	Now        func() time.Time
 	// Throttle is the longest time that an append waits for space in the logs. The default is 30 s.
 	Throttle time.Duration
-	// TableMemory limits the keys of the tables that this broker leads; see [table.Options]. Zero means no limit.
+	// Memory is charged for tables, groups, queues and the work of requests. Nil means no limit.
+	Memory *memory.Controller
+	// TableMemory limits the keys of the tables that this broker leads; see [table.Options]. The default is the maximum of its row.
 	TableMemory int64
 	// GroupMemory and QueueMemory do the same for the groups that it coordinates and the queues that it leads.
 	GroupMemory, QueueMemory int64
@@ -153,6 +157,9 @@ func New(o Options) *Service {
 	if o.ChunkRanges <= 0 || o.ChunkRanges > participant.ChunkRanges {
 		o.ChunkRanges = participant.ChunkRanges
 	}
+	o.TableMemory = cmp.Or(o.TableMemory, sharedLimit(o.Memory.Account(memory.TableKeys)))
+	o.GroupMemory = cmp.Or(o.GroupMemory, sharedLimit(o.Memory.Account(memory.Groups)))
+	o.QueueMemory = cmp.Or(o.QueueMemory, sharedLimit(o.Memory.Account(memory.Queues)))
 	draining, drain := context.WithCancel(context.Background())
 	c := &core{opts: o, broker: o.Broker, catalog: o.Catalog, draining: draining, retries: newRetryMetrics()}
 	c.quotas = newQuotas(c)
@@ -175,7 +182,7 @@ func New(o Options) *Service {
 
 		Background: Background{c},
 
-		Records: Records{core: c, codec: newBatchCodec()}, Groups: Groups{c}, Namespaces: Namespaces{c}, Streams: Streams{c},
+		Records: Records{core: c, codec: newBatchCodec(o.Memory)}, Groups: Groups{c}, Namespaces: Namespaces{c}, Streams: Streams{c},
 		Shards: Shards{c}, Snapshots: Snapshots{c}, Cluster: Cluster{c}, Stats: Stats{c},
 		Tables: newTables(c),
 		Tokens: Tokens{c},
@@ -186,6 +193,14 @@ func New(o Options) *Service {
 		Backup: Backup{c},
 		core:   c, drain: drain,
 	}
+}
+
+// sharedLimit returns the limit that the namespaces share for a row, or zero if there is none.
+func sharedLimit(a *memory.Account) int64 {
+	if a.Max() == memory.Unlimited {
+		return 0
+	}
+	return a.Max()
 }
 
 // Observer returns what the server passes to [broker.Broker.Observe].

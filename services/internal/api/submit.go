@@ -147,7 +147,7 @@ func (s *submission) prepare(ctx context.Context) error {
 		if err := ctx.Err(); err != nil { // A request may hold enough small batches for minutes of work.
 			return fmt.Errorf("the request ended before the batch was decompressed: %w", err)
 		}
-		codec.slots <- struct{}{}
+		codec.takeSlot()
 	}
 	data, info, err := codec.Normalize(r.Batch, s.valueLimit(compressed))
 	if compressed {

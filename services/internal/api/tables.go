@@ -40,7 +40,9 @@ type TableForwarder interface {
 }
 
 func newTables(c *core) Tables {
-	c.tables = table.New(table.Options{Host: tableHost{c.broker}, Memory: c.opts.TableMemory, Now: c.opts.Now, Views: newBatchCodec().Views})
+	c.tables = table.New(table.Options{
+		Host: tableHost{c.broker}, Memory: c.opts.TableMemory, Accounts: c.opts.Memory, Now: c.opts.Now, Views: newBatchCodec(c.opts.Memory).Views,
+	})
 	return Tables{c}
 }
 

@@ -2,9 +2,11 @@ package api
 
 import (
 	"bytes"
+	"context"
 	"runtime"
 
 	"github.com/varve-io/varve/sdk/batch"
+	"github.com/varve-io/varve/services/internal/limit/memory"
 )
 
 // batchCodec is a codec that bounds how many batches are decompressed at once. A batch of a few
@@ -12,11 +14,12 @@ import (
 // processors would gain nothing.
 type batchCodec struct {
 	batch.Codec
-	slots chan struct{}
+	slots  chan struct{}
+	memory *memory.Account // It is charged the largest size for each slot that is taken.
 }
 
-func newBatchCodec() *batchCodec {
-	return &batchCodec{slots: make(chan struct{}, max(2, runtime.GOMAXPROCS(0)))}
+func newBatchCodec(accounts *memory.Controller) *batchCodec {
+	return &batchCodec{slots: make(chan struct{}, max(2, runtime.GOMAXPROCS(0))), memory: accounts.Account(memory.Decompression)}
 }
 
 // enter takes a slot if the batch is compressed, and reports whether it did. The caller then
@@ -26,11 +29,20 @@ func (c *batchCodec) enter(data []byte) bool {
 	if info.Compression == batch.None {
 		return false
 	}
-	c.slots <- struct{}{}
+	c.takeSlot()
 	return true
 }
 
-func (c *batchCodec) leave() { <-c.slots }
+// takeSlot waits for a slot and its memory. The caller then calls leave.
+func (c *batchCodec) takeSlot() {
+	c.slots <- struct{}{}
+	_ = c.memory.Take(context.Background(), batch.MaxRaw) // It fails only if the context ends.
+}
+
+func (c *batchCodec) leave() {
+	c.memory.Add(-batch.MaxRaw)
+	<-c.slots
+}
 
 // ValidateAppend is [batch.Codec.ValidateAppend] within the bound.
 func (c *batchCodec) ValidateAppend(data []byte, maxValue int) (batch.Info, error) {

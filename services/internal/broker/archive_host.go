@@ -7,6 +7,7 @@ import (
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/meta/entry"
+	"github.com/varve-io/varve/services/internal/limit/memory"
 	"github.com/varve-io/varve/services/internal/replica"
 	"github.com/varve-io/varve/services/internal/storage/archive"
 	"github.com/varve-io/varve/services/internal/storage/gc"
@@ -22,7 +23,7 @@ func newArchiver(b *Broker) *archive.Archiver {
 	return archive.New(archive.Options{
 		Host: archiveHost{b}, Log: archiveLog{b.log, b.upkeep}, Clock: &b.expiryClock, Collector: archiveCollector{b.gc, b},
 		Catalog: o.Catalog, Store: o.Store, Group: o.Group, Buffers: &b.buffers, Self: b.self, Boot: b.boot,
-		Concurrency: o.UploadConcurrency, Hibernate: o.Hibernate,
+		Concurrency: o.UploadConcurrency, Hibernate: o.Hibernate, KeyMemory: o.Memory.Account(memory.Compaction),
 		SharedBelow: func() int64 {
 			if o.SharedBelow == 0 || !o.Catalog.Enabled(catalog.FeatureSharedObjects) {
 				return 0

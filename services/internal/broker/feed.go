@@ -10,6 +10,7 @@ import (
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/services/internal/base/job"
 	"github.com/varve-io/varve/services/internal/feed"
+	"github.com/varve-io/varve/services/internal/limit/memory"
 	"github.com/varve-io/varve/services/internal/replica"
 	"github.com/varve-io/varve/services/internal/storage/reader"
 )
@@ -21,7 +22,7 @@ const followerReportAfter = 2 * time.Second
 
 // NewFeeds returns the broker's part of all feeds. The caller runs it.
 func (b *Broker) NewFeeds(c feed.Cluster) *feed.Service {
-	s := feed.New(b.opts.Group.Context(), feedHost{b}, c, b.opts.Catalog, b.opts.Logger)
+	s := feed.New(b.opts.Group.Context(), feedHost{b}, c, b.opts.Catalog, b.opts.Memory.Account(memory.Feeds), b.opts.Logger)
 	s.Twins = b.opts.Twins.FeedRules
 	b.feeds.Store(s)
 	return s

@@ -3,6 +3,7 @@ package broker
 import (
 	"context"
 	"fmt"
+	"math"
 	"sync/atomic"
 	"time"
 
@@ -11,11 +12,12 @@ import (
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/services/internal/base/job"
+	"github.com/varve-io/varve/services/internal/limit/memory"
 )
 
 // These are percentages of the heap's limit. New streams are refused first, because their rows stay in
 // memory and would otherwise leave nothing for the streams that exist.
-const slowAt, refuseStreamsAt, refuseAllAt = 75, 85, 90
+const slowAt, refuseStreamsAt, refuseAllAt = memory.SlowAt, memory.RefuseStreamsAt, memory.RefuseSessionsAt
 
 const (
 	// maxMemoryWait is the delay of a new stream just before new streams are refused.
@@ -35,7 +37,9 @@ type Heap interface {
 // memoryGuard keeps a broker whose heap is nearly full from taking on more. It ends nothing.
 type memoryGuard struct {
 	heap     Heap
+	accounts *memory.Controller
 	percent  atomic.Int64
+	ratio    atomic.Uint64 // The bits of a float64. On a large machine, the percentage is 0.
 	refusals prometheus.Counter
 }
 
@@ -45,26 +49,26 @@ func (g *memoryGuard) start(b *Broker) {
 	})
 	b.events.metrics.MustRegister(g.refusals, prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 		Name: "varve_memory_used_ratio", Help: "The live heap as a fraction of its limit, or 0 without a memory limit.",
-	}, func() float64 { return float64(g.percent.Load()) / 100 }))
+	}, func() float64 { return math.Float64frombits(g.ratio.Load()) }))
+	g.accounts = b.opts.Memory
 	if g.heap = b.opts.Heap; g.heap != nil {
-		b.opts.Group.Go("memory", g.run)
+		b.opts.Group.Go("memory", job.Periodic{Name: job.Memory, Pass: g.measure, Every: time.Second / 4}.Run)
 	}
 }
 
-func (g *memoryGuard) run(ctx context.Context) error {
-	for {
-		used, limit := g.heap.Usage()
-		if limit == 0 {
-			return nil
-		}
-		g.percent.Store(100 * used / limit)
-		if g.percent.Load() >= slowAt {
-			g.heap.Remeasure(remeasureEvery) // A broker that refuses work makes too little garbage to notice free memory.
-		}
-		if !job.Sleep(ctx, time.Second/4) {
-			return nil
-		}
+// measure is one pass of the job.
+func (g *memoryGuard) measure(context.Context) error {
+	used, limit := g.heap.Usage()
+	if limit == 0 {
+		return job.End(nil)
 	}
+	g.percent.Store(100 * used / limit)
+	g.ratio.Store(math.Float64bits(float64(used) / float64(limit)))
+	short := g.accounts.Step(used)
+	if short || g.percent.Load() >= slowAt {
+		g.heap.Remeasure(remeasureEvery) // A broker that refuses work makes too little garbage to notice free memory.
+	}
+	return nil
 }
 
 // shortage rises from 0 at slowAt to 1 at refuseStreamsAt.

@@ -10,6 +10,7 @@ import (
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/services/internal/feed"
+	"github.com/varve-io/varve/services/internal/limit/memory"
 	"github.com/varve-io/varve/services/internal/replica"
 	"github.com/varve-io/varve/services/internal/run"
 	"github.com/varve-io/varve/tiering"
@@ -36,10 +37,11 @@ type Options struct {
 	Metrics    prometheus.Registerer // nil: none
 	Twins      Twins
 
-	UploadConcurrency int        // large segments that are uploaded at once; default 8
-	OpenShards        func() int // above this number, the least recently used shards hibernate early; nil means no limit
-	Heap              Heap       // nil means no memory limit
-	Scratch           string     // directory for temporary files; default: the system's
+	UploadConcurrency int                // large segments that are uploaded at once; default 8
+	OpenShards        func() int         // above this number, the least recently used shards hibernate early; nil means no limit
+	Heap              Heap               // nil means no memory limit
+	Memory            *memory.Controller // nil: nothing is charged
+	Scratch           string             // directory for temporary files; default: the system's
 	// SharedBelow is the size below which a shard's tail is uploaded in a shared object; 0 means never.
 	SharedBelow int64
 	// StoreTime asks the object store for its time; nil where it has no clock of its own.

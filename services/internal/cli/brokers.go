@@ -141,6 +141,7 @@ func (l *local) arguments(i int) []string {
 		members = append(members, l.name(m)+"="+l.url(m, 100))
 	}
 	own["catalog-peers"] = strings.Join(members, ",")
+	own["memory-shared-by"] = strconv.Itoa(l.size)
 	own["config"] = "" // The settings of the file are passed as flags, also if VARVE_CONFIG names it.
 	if host, port, err := net.SplitHostPort(l.cfg.Admin); err == nil {
 		if first, _ := strconv.Atoi(port); first != 0 {

@@ -165,7 +165,7 @@ func (t *trunk) hold(ctx context.Context, data []byte) error {
 	if err := t.backlog.Acquire(ctx, cost); err != nil {
 		return err
 	}
-	if err := t.s.backlogs.Acquire(ctx, cost); err != nil {
+	if err := t.s.backlogs.Take(ctx, cost); err != nil {
 		t.backlog.Release(cost)
 		return err
 	}
@@ -174,7 +174,7 @@ func (t *trunk) hold(ctx context.Context, data []byte) error {
 
 // release gives back what hold took.
 func (t *trunk) release(data []byte) {
-	t.s.backlogs.Release(int64(len(data)) + waitCost)
+	t.s.backlogs.Add(-(int64(len(data)) + waitCost))
 	t.backlog.Release(int64(len(data)) + waitCost)
 }
 

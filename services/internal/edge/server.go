@@ -1,6 +1,7 @@
 package edge
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"log/slog"
@@ -13,12 +14,12 @@ import (
 	"connectrpc.com/grpcreflect"
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
-	"golang.org/x/sync/semaphore"
 
 	"github.com/varve-io/varve/sdk/batch"
 	"github.com/varve-io/varve/sdk/link"
 	"github.com/varve-io/varve/sdk/proto/varve/v1/varvev1connect"
 	"github.com/varve-io/varve/services/internal/api"
+	"github.com/varve-io/varve/services/internal/limit/memory"
 	"github.com/varve-io/varve/services/internal/security/access"
 )
 
@@ -33,7 +34,8 @@ type Options struct {
 	Registry *prometheus.Registry // The source of /metrics, which also gets the server's metrics; may be nil.
 	Write    time.Duration        // The longest time that a client may take to accept one step of a response. The default is 60 s.
 	Upload   time.Duration        // The longest time that one step of a request may take to arrive. The default is 60 s.
-	Arriving int64                // The memory for all arriving requests, and again for all batches that wait in links. The default is 256 MiB.
+	Arriving int64                // The most memory for all arriving requests. The default is 256 MiB.
+	Memory   *memory.Controller   // It is charged for requests and batches. If it is nil, Arriving also bounds the batches that wait in links.
 }
 
 // Server serves an api.Service as the protobuf package varve.v1.
@@ -46,9 +48,9 @@ type Server struct {
 	calls   *prometheus.HistogramVec
 	failed  *prometheus.CounterVec
 
-	arriving gauge               // The bytes of requests that are arriving.
-	backlogs *semaphore.Weighted // The bytes of batches that wait in links.
-	claimed  gauge               // The bytes that were allocated before they arrived.
+	arriving gauge           // The bytes of requests that are arriving.
+	backlogs *memory.Account // The bytes of batches that wait in links.
+	claimed  gauge           // The bytes that were allocated before they arrived.
 }
 
 // New returns a server.
@@ -65,7 +67,10 @@ func New(o Options) *Server {
 	if o.Arriving <= 0 {
 		o.Arriving = 256 << 20
 	}
-	s := &Server{opts: o, api: o.Service, drain: o.Service.Draining(), backlogs: semaphore.NewWeighted(max(o.Arriving, backlogBytes))}
+	s := &Server{opts: o, api: o.Service, drain: o.Service.Draining()}
+	s.arriving.n.Account = o.Memory.Account(memory.Requests)
+	s.claimed.n.Account = o.Memory.Account(memory.ArrivingBatches)
+	s.backlogs = cmp.Or(o.Memory.Account(memory.WaitingBatches), memory.NewAccount(max(o.Arriving, backlogBytes)))
 	s.calls = prometheus.NewHistogramVec(prometheus.HistogramOpts{
 		Name: "varve_rpc_seconds", Help: "Duration of unary calls and of sessions.", Buckets: prometheus.ExponentialBuckets(100e-6, 4, 10),
 	}, []string{"procedure"})

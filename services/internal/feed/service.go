@@ -10,18 +10,15 @@ import (
 	"sync/atomic"
 	"time"
 
-	"golang.org/x/sync/semaphore"
-
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/meta/entry"
 	"github.com/varve-io/varve/sdk/batch"
 	"github.com/varve-io/varve/services/internal/base/job"
+	"github.com/varve-io/varve/services/internal/limit/memory"
 )
 
 const (
-	// copyMemory bounds the copies that a broker has read and not had answered.
-	copyMemory = 64 << 20
 	// The most sources of a broker that are read at once.
 	maxLogReaders, maxBucketReaders = 8, 32
 )
@@ -40,7 +37,7 @@ type Service struct {
 	codec   batch.Codec
 	copies  *job.Progress // Of the steps of all sources.
 
-	memory                    *semaphore.Weighted
+	memory                    *memory.Account
 	logReaders, bucketReaders turn
 
 	turn  turn // Orders the calls of Refresh.
@@ -61,11 +58,12 @@ type feed struct {
 	sweep       sweep
 }
 
-// New returns a service that works from [Service.Run] on, until running ends.
-func New(running context.Context, b Broker, c Cluster, cat *catalog.Catalog, log *slog.Logger) *Service {
+// New returns a service that works from [Service.Run] on, until running ends. The account is charged for
+// the copies that the broker has read and not had answered.
+func New(running context.Context, b Broker, c Cluster, cat *catalog.Catalog, copies *memory.Account, log *slog.Logger) *Service {
 	s := &Service{
 		running: running, broker: b, cluster: c, catalog: cat, log: log, metrics: newMetrics(), turn: make(turn, 1),
-		memory: semaphore.NewWeighted(copyMemory), logReaders: make(turn, maxLogReaders), bucketReaders: make(turn, maxBucketReaders),
+		memory: copies, logReaders: make(turn, maxLogReaders), bucketReaders: make(turn, maxBucketReaders),
 	}
 	s.feeds.Store(&map[string][]*feed{})
 	s.copies = job.Track(running, job.Feeds, job.DefaultPatience, s.busySources)

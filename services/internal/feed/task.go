@@ -177,7 +177,7 @@ func (t *task) copy() (step, error) {
 		if err := t.read(ctx, c); err != nil {
 			return err
 		}
-		defer t.memory.Release(int64(c.bytes))
+		defer t.memory.Add(-int64(c.bytes))
 		o = t.send(c)
 		return nil
 	})
@@ -222,7 +222,7 @@ func (t *task) read(ctx context.Context, c *copies) error {
 	}
 	c.addPage(&t.codec, &page)
 	cursor.Release()
-	return t.memory.Acquire(ctx, int64(c.bytes))
+	return t.memory.Take(ctx, int64(c.bytes))
 }
 
 // reportDeleted has the feed count the records that it did not get of a deleted source.

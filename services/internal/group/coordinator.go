@@ -10,6 +10,7 @@ import (
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/entry"
 	"github.com/varve-io/varve/services/internal/base/job"
+	"github.com/varve-io/varve/services/internal/limit/memory"
 	"github.com/varve-io/varve/services/internal/limit/share"
 )
 
@@ -37,6 +38,7 @@ type Options struct {
 	Catalog       Catalog
 	Logger        *slog.Logger
 	Memory        int64              // Namespaces share it as a [share.Pool]. Zero means no limit.
+	Account       *memory.Account    // It is charged for that memory. It may be nil.
 	StoresInitial func() bool        // It reports whether the cluster can store [Stream.Initial] and [Group.Used].
 	Time          func() meta.Micros // The wall clock for [Group.Used]. It may be nil.
 }
@@ -56,7 +58,7 @@ type Coordinator struct {
 
 // New returns a coordinator. Members expire only while [Coordinator.Run] runs.
 func New(o Options) *Coordinator {
-	c := &Coordinator{opts: o, now: time.Now, rewriteBytes: defaultRewriteBytes, memory: share.Pool{Limit: o.Memory}}
+	c := &Coordinator{opts: o, now: time.Now, rewriteBytes: defaultRewriteBytes, memory: share.Pool{Limit: o.Memory, Account: o.Account}}
 	c.metrics = newMetrics(c)
 	for i := range c.partitions {
 		p := &c.partitions[i]

@@ -22,6 +22,7 @@ import (
 	"github.com/varve-io/varve/services/internal/api"
 	"github.com/varve-io/varve/services/internal/base/ttlcache"
 	"github.com/varve-io/varve/services/internal/limit/budget"
+	"github.com/varve-io/varve/services/internal/limit/memory"
 )
 
 // shedAfter is how long a connection must have been idle before it may be closed for another.
@@ -38,6 +39,8 @@ type Options struct {
 	Namespace string
 	// MemoryLimit bounds the memory of all requests and responses in flight. The default is 256 MiB.
 	MemoryLimit int64
+	// Account is charged for that memory. It may be nil.
+	Account *memory.Account
 	// MaxConnections returns the limit on open connections. If it is nil, there is none.
 	MaxConnections func() int
 	// Buffers is the reusable memory for Produce requests and Fetch responses. It may be nil.
@@ -81,6 +84,7 @@ func New(o Options) *Server {
 		routes: map[kmsg.Key]*route{}, conns: map[*conn]struct{}{}, warning: rate.NewLimiter(1, 10),
 		listing: semaphore.NewWeighted(maxListings), names: ttlcache.New[nameHash, meta.StreamName](topicNameTTL, maxTopicNames),
 	}
+	s.memory.Account = o.Account
 	s.known.Store(new(map[meta.BrokerID]api.KafkaBroker))
 	for _, r := range apiTable() {
 		r.shape = parseShape(shapes[r.key])

@@ -34,7 +34,7 @@ func (n *Node) brokerOptions(cluster meta.ClusterID, address string) broker.Opti
 		AutoCreate: cfg.AutoCreate,
 		Purge:      cfg.SweepInterval,
 		Hibernate:  cfg.HibernateAfter,
-		OpenShards: cfg.ShardLimit, Heap: cfg.Heap(), Scratch: cfg.Data,
+		OpenShards: cfg.ShardLimit, Heap: cfg.Heap(), Memory: n.Memory, Scratch: cfg.Data,
 		Logger: n.opts.Logger, Metrics: n.Registry, Now: n.opts.Now,
 
 		UploadConcurrency: cfg.UploadConcurrency, SharedBelow: int64(cfg.SharedBelow), StoreTime: n.Backend.Bucket.Time,

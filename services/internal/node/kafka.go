@@ -8,6 +8,7 @@ import (
 
 	"github.com/varve-io/varve/services/internal/api"
 	"github.com/varve-io/varve/services/internal/kafka"
+	"github.com/varve-io/varve/services/internal/limit/memory"
 	"github.com/varve-io/varve/services/internal/security/certs"
 )
 
@@ -27,9 +28,10 @@ func (s *server) openKafka(service *api.Service, advertised string) (string, err
 	if err != nil {
 		return "", err
 	}
+	account := s.node.Memory.Account(memory.KafkaRequests)
 	s.kafka = kafka.New(tuned(s.node.opts.TuneKafka, kafka.Options{
 		Service: service, Host: host, Port: port, Namespace: s.cfg.Kafka.Namespace, Buffers: s.node.Broker.Buffers(),
-		MemoryLimit: s.cfg.RequestMemory(), MaxConnections: s.ports.limit, Logger: s.log, Registry: s.node.Registry,
+		MemoryLimit: account.Max(), Account: account, MaxConnections: s.ports.limit, Logger: s.log, Registry: s.node.Registry,
 	}))
 	return net.JoinHostPort(host, strconv.Itoa(int(port))), nil
 }

@@ -20,6 +20,7 @@ import (
 	"github.com/varve-io/varve/services/internal/cluster/load"
 	"github.com/varve-io/varve/services/internal/cluster/membership"
 	"github.com/varve-io/varve/services/internal/control"
+	"github.com/varve-io/varve/services/internal/limit/memory"
 	"github.com/varve-io/varve/services/internal/peer"
 	"github.com/varve-io/varve/services/internal/recovery/outdated"
 	"github.com/varve-io/varve/services/internal/run"
@@ -89,6 +90,7 @@ type Node struct {
 	Group    *run.Group // its context ends when a task fails
 	Registry *prometheus.Registry
 	Jobs     *job.Registry
+	Memory   *memory.Controller
 	Backend  *backend.Backend // set by Open
 	Broker   *broker.Broker   // set if Open succeeds
 
@@ -108,6 +110,7 @@ func New(o Options) *Node {
 	jobs := job.NewRegistry(o.Logger)
 	n := &Node{Group: run.NewGroup(o.jobContext(jobs)), Registry: run.Registry(), Jobs: jobs, opts: o, step: func(string) {}}
 	n.Registry.MustRegister(jobs)
+	n.Memory = n.newMemory()
 	n.progress = control.NewProgress(n.Registry)
 	n.fitness = fitness.New(o.Logger, n.Registry)
 	if o.FS == nil {
@@ -145,6 +148,8 @@ func (n *Node) open(ctx context.Context, address string) error {
 	if err := n.Backend.Open(ctx); err != nil {
 		return err
 	}
+	store := n.Backend.Store
+	n.Memory.Account(memory.ArchiveCache).MeasureWith(func() int64 { return store.Stats().CacheBytes })
 	cluster, err := n.Backend.Catalog.Cluster(ctx)
 	if err != nil {
 		return err

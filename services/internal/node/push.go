@@ -3,15 +3,14 @@ package node
 import (
 	"golang.org/x/sys/unix"
 
+	"github.com/varve-io/varve/services/internal/limit/memory"
 	"github.com/varve-io/varve/services/internal/push"
 )
 
-// pushOptions fits pushes, with their reserve, into an eighth of the memory and of the open files.
+// pushOptions fits pushes, with their reserve, into their row of the memory and an eighth of the open files.
 func pushOptions(o *Options) (push.Options, error) {
-	places := uint64(push.MaxPlaces)
-	if limit := o.Config.MemoryLimit; limit > 0 {
-		places = min(places, uint64(limit)/16/push.PlaceBytes)
-	}
+	withReserve := uint64(o.Config.MemoryTable().Rows[memory.Pushes].Max) / push.PlaceBytes
+	places := min(push.MaxPlaces, withReserve/2)
 	var files unix.Rlimit
 	if unix.Getrlimit(unix.RLIMIT_NOFILE, &files) == nil {
 		places = min(places, uint64(files.Cur)/16)

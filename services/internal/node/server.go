@@ -19,6 +19,7 @@ import (
 	"github.com/varve-io/varve/services/internal/console"
 	"github.com/varve-io/varve/services/internal/edge"
 	"github.com/varve-io/varve/services/internal/kafka"
+	"github.com/varve-io/varve/services/internal/limit/memory"
 	"github.com/varve-io/varve/services/internal/peer"
 	"github.com/varve-io/varve/services/internal/push"
 	"github.com/varve-io/varve/services/internal/rest"
@@ -187,10 +188,11 @@ func (s *server) openEdge() *api.Service {
 		o.Presigner = b.Bucket.Presigner
 	}
 	o.GroupRetention, o.MaxTransactionTimeout = s.cfg.Kafka.GroupRetention, s.cfg.Kafka.MaxTransactionTimeout
-	o.TableMemory = int64(s.cfg.MemoryLimit / 8)
-	o.Push = s.pushOptions
 	o.Jobs = n.Jobs
-	o.GroupMemory, o.QueueMemory = cmp.Or(int64(s.cfg.MemoryLimit/16), 256<<20), cmp.Or(int64(s.cfg.MemoryLimit/4), 1<<30)
+	o.Memory = n.Memory
+	o.Push = s.pushOptions
+	o.Push.Account = n.Memory.Account(memory.Pushes)
+	requests := n.Memory.Account(memory.Requests).Max()
 	service := api.New(tuned(n.opts.TuneAPI, o))
 	s.pushes = service.StartPushes()
 	n.Registry.MustRegister(s.pushes)
@@ -200,10 +202,10 @@ func (s *server) openEdge() *api.Service {
 	n.Registry.MustRegister(service.GroupMetrics()...)
 	n.Registry.MustRegister(service.TableMetrics()...)
 	s.edge = edge.New(tuned(n.opts.TuneEdge, edge.Options{
-		Service: service, Peers: peers, Logger: s.log, Registry: n.Registry, Arriving: s.cfg.RequestMemory(),
+		Service: service, Peers: peers, Logger: s.log, Registry: n.Registry, Arriving: requests, Memory: n.Memory,
 	}))
 	s.rest = rest.New(tuned(n.opts.TuneREST, rest.Options{
-		Service: service, Logger: s.log, Registry: n.Registry, Memory: s.edge.Memory(), MemoryLimit: s.cfg.RequestMemory(),
+		Service: service, Logger: s.log, Registry: n.Registry, Memory: s.edge.Memory(), MemoryLimit: requests,
 		Detour: s.edge.Detour,
 	}))
 	s.monitor.Store(service.Monitor())

@@ -13,6 +13,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/services/internal/base/ttlcache"
+	"github.com/varve-io/varve/services/internal/limit/memory"
 	"github.com/varve-io/varve/services/internal/queue"
 )
 
@@ -25,8 +26,9 @@ const (
 
 // Options configure a [Service]. The zero value calls no URL.
 type Options struct {
-	Allow  Allowlist
-	Places int // See [Service.reserve].
+	Allow   Allowlist
+	Places  int             // See [Service.reserve].
+	Account *memory.Account // It is charged for the places. It may be nil.
 	// Dial and Lookup replace the network. Dial gets only addresses.
 	Dial   func(ctx context.Context, network, address string) (net.Conn, error)
 	Lookup func(ctx context.Context, network, host string) ([]netip.Addr, error)
@@ -144,10 +146,12 @@ func (s *Service) Stop(wait time.Duration) {
 func (s *Service) reserve(a *activity, n int, hasNone bool) int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	n = max(min(n, (s.opts.Places-s.places+a.places)/4-a.places), 0)
-	if n == 0 && hasNone && s.places+a.places < 2*s.opts.Places {
+	all := int(min(int64(s.opts.Places), max(s.opts.Account.Allowance()/PlaceBytes/2, 1)))
+	n = max(min(n, (all-s.places+a.places)/4-a.places), 0)
+	if n == 0 && hasNone && s.places+a.places < 2*all {
 		n = 1
 	}
+	s.opts.Account.Add(int64(n) * PlaceBytes)
 	s.places, a.places = s.places+n, a.places+n
 	return n
 }
@@ -155,5 +159,6 @@ func (s *Service) reserve(a *activity, n int, hasNone bool) int {
 func (s *Service) addPlaces(a *activity, n int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	s.opts.Account.Add(int64(n) * PlaceBytes)
 	s.places, a.places = s.places+n, a.places+n
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/sdk/batch"
 	"github.com/varve-io/varve/services/internal/base/ttlcache"
+	"github.com/varve-io/varve/services/internal/limit/memory"
 	"github.com/varve-io/varve/services/internal/limit/share"
 	"github.com/varve-io/varve/services/internal/replica"
 )
@@ -39,10 +40,10 @@ type laneKey struct {
 }
 
 // New returns a service. It starts goroutines only for queues that are in use. Waiting calls end
-// when draining does. Namespaces share the given memory, unless it is 0.
-func New(draining context.Context, host Host, memory int64, log *slog.Logger) *Service {
+// when draining does. Namespaces share the given limit, unless it is 0, and are charged to the account.
+func New(draining context.Context, host Host, limit int64, account *memory.Account, log *slog.Logger) *Service {
 	return &Service{
-		host: host, log: log, draining: draining, metrics: newMetrics(), memory: share.Pool{Limit: memory},
+		host: host, log: log, draining: draining, metrics: newMetrics(), memory: share.Pool{Limit: limit, Account: account},
 		lanes: map[laneKey]*lane{}, pollers: ttlcache.New[Ref, *poller](time.Minute, 10_000),
 		streaks: ttlcache.New[Ref, Streak](time.Minute, 10_000), backlogs: backlogs{all: map[backlogKey]*backlog{}},
 	}

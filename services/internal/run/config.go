@@ -66,6 +66,10 @@ type Config struct {
 	SnapshotKeep   int           // how many of those are kept
 
 	MemoryLimit Bytes // The memory that the process may use. Zero means no limit is known.
+	SharedBy    uint  // The number of brokers that share the detected memory. Zero means one.
+	// [Config.ApplyLimits] sets these for [Config.MemoryTable].
+	ofMachine, cacheSet bool
+	givenHeap           int64
 
 	AutoCreate      bool          // namespaces come into being with their first stream, streams with their first append
 	ShutdownTimeout time.Duration // how long a graceful stop may take

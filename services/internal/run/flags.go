@@ -62,7 +62,9 @@ func (c *Config) bindServer(flags *pflag.FlagSet) {
 	flags.StringVar(&c.OTLPEndpoint, "otlp-endpoint", "", "URL of an OpenTelemetry collector to send traces to, such as http://localhost:4318 (default: $OTEL_EXPORTER_OTLP_ENDPOINT, or no traces)")
 	flags.BoolVar(&c.AutoCreate, "auto-create", false, "create a missing stream on its first append, and a missing namespace with its first stream")
 	flags.StringSliceVar(&c.PushAllow, "push-allow", nil, "hosts to which queues may push jobs, as NAME[:PORT], ADDRESS[:PORT] or CIDR,...; a name may begin with \"*.\", and * means all public hosts; a name admits a private address only if its range is listed too (default: none, or loopback for varve dev on loopback)")
-	BytesVar(flags, &c.MemoryLimit, "memory-limit", 0, "memory that the server may use, at least 128MiB; caches, request buffers and garbage collection are sized to fit (default: the limit of its container or systemd unit)")
+	BytesVar(flags, &c.MemoryLimit, "memory-limit", 0, "memory that the server may use, at least 128MiB; caches, request buffers and garbage collection are sized to fit (default: the limit of its container or systemd unit, or else the memory of the machine)")
+	flags.UintVar(&c.SharedBy, "memory-shared-by", 1, "")
+	_ = flags.MarkHidden("memory-shared-by") // "varve dev --brokers" sets it.
 	flags.DurationVar(&c.ShutdownTimeout, "shutdown-timeout", 30*time.Second, "longest time that a graceful shutdown may take")
 	flags.DurationVar(&c.ShutdownDelay, "shutdown-delay", 0, "how long to keep serving after SIGTERM while reporting not ready, before --shutdown-timeout begins; a second signal ends the delay")
 }
@@ -89,7 +91,7 @@ func (c *Config) bindArchive(flags *pflag.FlagSet) {
 	flags.DurationVar(&c.SweepInterval, "sweep-interval", time.Minute, "time between garbage collections in the bucket")
 	flags.DurationVar(&c.SweepGrace, "sweep-grace", 10*time.Minute, "how long to keep a replaced or expired object for reads that are still running")
 	flags.DurationVar(&c.HibernateAfter, "hibernate-after", time.Hour, "keep a shard only in the bucket after it was unused for this long, until its next use; 0 means never")
-	flags.UintVar(&c.OpenShards, "open-shards", 0, "shards that a broker holds before the least recently used ones hibernate early (default: one for each 64KiB of the memory limit, fewer when memory is short, at least 8192, or 131072 without a limit)")
+	flags.UintVar(&c.OpenShards, "open-shards", 0, "shards that a broker holds before the least recently used ones hibernate early (default: one for each 64KiB of the memory limit, fewer when memory is short, at least 8192)")
 	flags.DurationVar(&c.SnapshotEvery, "snapshot-every", 24*time.Hour, "time between scheduled snapshots of the cluster; 0 turns them off")
 	flags.IntVar(&c.SnapshotKeep, "snapshot-keep", 3, "number of scheduled snapshots to keep; records stay in the bucket while a snapshot refers to them")
 }

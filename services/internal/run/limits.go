@@ -9,77 +9,72 @@ import (
 	"runtime/metrics"
 
 	"github.com/spf13/pflag"
+
+	"github.com/varve-io/varve/services/internal/limit/memory"
 )
 
-const (
-	// minMemoryLimit is the lowest value of --memory-limit. It catches a missing unit.
-	minMemoryLimit Bytes = 128 << 20
-	// The bounds of [Config.RequestMemory]. The lower one holds a few of the largest requests.
-	minRequestMemory Bytes = 16 << 20
-	maxRequestMemory Bytes = 256 << 20
-)
+const minMemoryLimit Bytes = memory.MinLimit
 
-// ApplyLimits fits the server into the memory limit of its container or systemd unit, or into
-// --memory-limit if that is lower. It lowers the default size of the cache, and sets the Go
-// runtime's soft limit unless GOMEMLIMIT is set. The runtime follows a CPU limit by itself.
+// ApplyLimits fits the server into the memory limit of its container or systemd unit, or into --memory-limit
+// if that is lower. Without either, it uses the memory of the machine. It lowers the default size of the cache,
+// and sets the Go runtime's soft limit unless GOMEMLIMIT is set. The runtime follows a CPU limit by itself.
 func (c *Config) ApplyLimits(flags *pflag.FlagSet, logger *slog.Logger) {
-	c.fit(cgroupMemory(os.DirFS("/")), flags.Changed("cache-memory"))
+	if os.Getenv("GOMEMLIMIT") != "" {
+		c.givenHeap = debug.SetMemoryLimit(-1)
+	}
+	c.fit(cgroupMemory(os.DirFS("/")), machineMemory(), flags.Changed("cache-memory"))
 	if c.MemoryLimit == 0 {
 		return
 	}
+	table := c.MemoryTable()
 	if os.Getenv("GOMEMLIMIT") == "" {
-		debug.SetMemoryLimit(int64(heapLimit(c.MemoryLimit)))
+		debug.SetMemoryLimit(table.Heap)
 	}
-	c.heap.limit = min(debug.SetMemoryLimit(-1), int64(c.MemoryLimit))
+	c.heap.limit = table.Heap
 	logger.Info("resource limits", "memory", c.MemoryLimit.String(), "heap", Bytes(debug.SetMemoryLimit(-1)).String(),
 		"cache", c.CacheMemory.String(), "cpus", runtime.GOMAXPROCS(0))
 	if c.MemoryLimit < minMemoryLimit {
 		logger.Warn("the memory limit is too low for a server under load: raise it", "memory", c.MemoryLimit.String(), "minimum", minMemoryLimit.String())
 	}
-	if c.CacheMemory > c.MemoryLimit/2 {
+	if table.CacheTooLarge() {
 		logger.Warn("--cache-memory is more than half of the memory limit, and the server may run out of memory: lower it, or raise the limit",
 			"cache", c.CacheMemory.String(), "memory", c.MemoryLimit.String())
 	}
 }
 
-// heapLimit is the Go runtime's part of a memory limit. The rest is for the program's code, the catalog's
-// mapped file, socket buffers and dirty pages.
-func heapLimit(memory Bytes) Bytes { return memory - max(min(memory/4, 256<<20), memory/8) }
-
 // Heap returns the heap of this process. It has no limit before [Config.ApplyLimits].
 func (c *Config) Heap() Heap { return c.heap }
 
-// fit combines a detected limit with the configured one, and sizes the cache unless it was set.
-func (c *Config) fit(detected Bytes, cacheSet bool) {
-	if c.MemoryLimit = lowerLimit(c.MemoryLimit, detected); c.MemoryLimit != 0 && !cacheSet {
-		c.CacheMemory = min(c.CacheMemory, c.MemoryLimit/8)
+// fit combines the detected limits with the configured one, and sizes the cache unless it was set. Zero stands
+// for a limit that is not known.
+func (c *Config) fit(cgroup, machine Bytes, cacheSet bool) {
+	given, brokers := c.MemoryLimit, Bytes(max(c.SharedBy, 1))
+	detected := cgroup
+	if cgroup == 0 && given == 0 {
+		detected = machine
 	}
+	c.MemoryLimit = lowerLimit(given, detected/brokers)
+	c.ofMachine = given == 0 && (cgroup == 0 || brokers > 1)
+	c.cacheSet = cacheSet
+	c.CacheMemory = Bytes(c.MemoryTable().Rows[memory.ArchiveCache].Max)
 }
 
-// RequestMemory returns the number of bytes that requests may hold while they arrive.
-func (c *Config) RequestMemory() int64 {
-	return int64(max(minRequestMemory, lowerLimit(maxRequestMemory, c.MemoryLimit/8)))
+// MemoryTable returns the division of the memory limit.
+func (c *Config) MemoryTable() memory.Table {
+	o := memory.Options{
+		Limit: int64(c.MemoryLimit), OfMachine: c.ofMachine,
+		Heap: c.givenHeap, OpenShards: int(min(c.OpenShards, math.MaxInt32)),
+	}
+	if c.cacheSet {
+		o.ArchiveCache = new(int64(c.CacheMemory))
+	}
+	return memory.NewTable(o)
 }
 
 // ShardLimit returns the number of shards above which the least recently used ones hibernate early.
-// By default they take about a quarter of the memory, and less when the heap is large.
 func (c *Config) ShardLimit() int {
 	live := []metrics.Sample{{Name: "/gc/heap/live:bytes"}}
 	metrics.Read(live)
-	return c.shardLimitAt(Bytes(live[0].Value.Uint64()))
-}
-
-// shardLimitAt lowers the default in proportion while the live heap grows from 3/8 to 5/8 of the memory limit.
-// The catalog's index grows with every stream, and near the runtime's soft limit the garbage collector runs all the time.
-func (c *Config) shardLimitAt(heap Bytes) int {
-	switch {
-	case c.OpenShards > 0:
-		return int(min(c.OpenShards, math.MaxInt32))
-	case c.MemoryLimit == 0:
-		return 128 << 10
-	}
-	const shardBytes, fewest = 16 << 10, 8 << 10
-	full := c.MemoryLimit / 8 * 5
-	free := min(full-min(heap, full), c.MemoryLimit/4)
-	return int(max(free/shardBytes, fewest))
+	table := c.MemoryTable()
+	return table.OpenShards(int64(live[0].Value.Uint64()))
 }

@@ -6,6 +6,8 @@ import (
 	"testing/fstest"
 
 	"github.com/spf13/pflag"
+
+	"github.com/varve-io/varve/services/internal/limit/memory"
 )
 
 func TestCgroupMemory(t *testing.T) {
@@ -73,8 +75,8 @@ func TestBuffersFitTheMemoryLimit(t *testing.T) {
 		{[]string{"--memory-limit=512MiB"}, 256, 256, 32, 32},
 	} {
 		cfg, flags := parsed(t, c.args...)
-		cfg.fit(c.detected<<20, flags.Changed("cache-memory"))
-		got := [3]Bytes{cfg.MemoryLimit >> 20, cfg.CacheMemory >> 20, Bytes(cfg.RequestMemory() >> 20)}
+		cfg.fit(c.detected<<20, 0, flags.Changed("cache-memory"))
+		got := [3]Bytes{cfg.MemoryLimit >> 20, cfg.CacheMemory >> 20, Bytes(cfg.MemoryTable().Rows[memory.Requests].Max >> 20)}
 		if want := [3]Bytes{c.limit, c.cache, c.requests}; got != want {
 			t.Errorf("%v in %d MiB: limit, cache and requests = %d MiB, want %d", c.args, c.detected, got, want)
 		}
@@ -84,32 +86,34 @@ func TestBuffersFitTheMemoryLimit(t *testing.T) {
 	}
 }
 
-func TestALargeHeapLowersTheDefaultShardLimit(t *testing.T) {
-	for _, tt := range []struct {
-		limit, heap Bytes
-		flag        uint
-		want        int
+func TestTheMachineIsTheLimitIfNoOtherIsKnown(t *testing.T) {
+	for _, c := range []struct {
+		args                  []string
+		cgroup, machine, want Bytes // MiB
+		ofMachine             bool
 	}{
-		{limit: 2 << 30, want: 32768},
-		{limit: 2 << 30, heap: 768 << 20, want: 32768},
-		{limit: 2 << 30, heap: 1 << 30, want: 16384},
-		{limit: 2 << 30, heap: 3 << 30, want: 8192},
-		{limit: 2 << 30, heap: 3 << 30, flag: 50000, want: 50000},
-		{limit: 128 << 20, want: 8192},
-		{heap: 3 << 30, want: 131072},
+		{nil, 0, 6144, 6144, true},
+		{nil, 512, 6144, 512, false},
+		{[]string{"--memory-limit=1GiB"}, 0, 6144, 1024, false},
+		{[]string{"--memory-shared-by=3"}, 0, 6144, 2048, true},
+		{[]string{"--memory-shared-by=3"}, 1536, 6144, 512, true},
+		{[]string{"--memory-shared-by=3", "--memory-limit=1GiB"}, 0, 6144, 1024, false},
+		{[]string{"--memory-shared-by=3", "--memory-limit=1GiB"}, 1536, 6144, 512, false},
 	} {
-		c := Config{MemoryLimit: tt.limit, OpenShards: tt.flag}
-		if got := c.shardLimitAt(tt.heap); got != tt.want {
-			t.Errorf("%+v: the limit is %d", tt, got)
+		cfg, _ := parsed(t, c.args...)
+		cfg.fit(c.cgroup<<20, c.machine<<20, false)
+		if got := cfg.MemoryLimit >> 20; got != c.want || cfg.ofMachine != c.ofMachine {
+			t.Errorf("%v with a cgroup of %d MiB: limit = %d MiB, of the machine = %v, want %d and %v", c.args, c.cgroup, got, cfg.ofMachine, c.want, c.ofMachine)
 		}
 	}
 }
 
-func TestTheHeapGetsMoreOfALargeLimit(t *testing.T) {
-	for memory, want := range map[Bytes]Bytes{128 << 20: 96 << 20, 1 << 30: 768 << 20, 2 << 30: 1792 << 20, 8 << 30: 7 << 30} {
-		if got := heapLimit(memory); got != want {
-			t.Errorf("the heap's part of %v is %v, want %v", memory, got, want)
-		}
+func TestTheMemoryOfTheMachineIsKnown(t *testing.T) {
+	if runtime.GOOS != "linux" && runtime.GOOS != "darwin" {
+		t.Skip("servers run only on Linux and macOS")
+	}
+	if got := machineMemory(); got < minMemoryLimit {
+		t.Errorf("the machine has %v, want at least %v", got, minMemoryLimit)
 	}
 }
 

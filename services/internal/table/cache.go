@@ -4,11 +4,12 @@ import (
 	"sync"
 
 	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/services/internal/limit/memory"
 )
 
 const (
-	// generationBytes bounds each of the cache's two generations.
-	generationBytes = 32 << 20
+	// defaultCacheBytes is the size of the cache of a service without accounts.
+	defaultCacheBytes = 64 << 20
 	// maxCachedValue keeps a few large values from displacing all others.
 	maxCachedValue = 64 << 10
 	// valueOverhead is the memory that the cache counts for a value beside its bytes.
@@ -21,12 +22,14 @@ type valueID struct {
 	offset meta.Offset
 }
 
-// cache holds recently written and read values of all shards. When the young generation is full,
-// it replaces the old one.
+// cache holds recently written and read values of all shards. When the young generation has half of
+// what the account may hold, it replaces the old one.
 type cache struct {
-	mu         sync.Mutex
-	young, old map[valueID][]byte
-	bytes      int // The size of the young generation.
+	account *memory.Account
+
+	mu                   sync.Mutex
+	young, old           map[valueID][]byte
+	youngBytes, oldBytes int64
 }
 
 func (c *cache) get(id valueID) ([]byte, bool) {
@@ -52,11 +55,32 @@ func (c *cache) put(id valueID, value []byte) {
 }
 
 func (c *cache) add(id valueID, value []byte) {
-	if c.young == nil || c.bytes >= generationBytes {
-		c.young, c.old, c.bytes = map[valueID][]byte{}, c.young, 0
+	if c.young == nil || c.youngBytes >= c.account.Allowance()/2 {
+		c.dropOld()
 	}
 	c.young[id] = value
-	c.bytes += len(value) + valueOverhead
+	c.chargeYoung(int64(len(value) + valueOverhead))
+}
+
+func (c *cache) chargeYoung(bytes int64) {
+	c.youngBytes += bytes
+	c.account.Add(bytes)
+}
+
+// dropOld replaces the old generation by the young one. The caller holds c.mu.
+func (c *cache) dropOld() {
+	c.account.Add(-c.oldBytes)
+	c.old, c.oldBytes = c.young, c.youngBytes
+	c.young, c.youngBytes = map[valueID][]byte{}, 0
+}
+
+// shrink drops generations until the cache holds at most the given bytes.
+func (c *cache) shrink(bytes int64) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for c.youngBytes+c.oldBytes > bytes {
+		c.dropOld()
+	}
 }
 
 // forget frees a value that was overwritten.
@@ -65,12 +89,8 @@ func (c *cache) forget(id valueID) {
 	defer c.mu.Unlock()
 	if value, ok := c.young[id]; ok {
 		delete(c.young, id)
-		c.bytes -= len(value) + valueOverhead
+		c.chargeYoung(-int64(len(value) + valueOverhead))
 	}
 }
 
-func (c *cache) clear() {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.young, c.old, c.bytes = nil, nil, 0
-}
+func (c *cache) clear() { c.shrink(0) }

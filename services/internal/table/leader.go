@@ -19,7 +19,7 @@ const (
 	transactionWait = 5 * time.Second
 	// sampleKeys is the number of keys from which a build estimates how many will follow.
 	sampleKeys = 8192
-	// maxReserved bounds what all builds reserve on such estimates, if the broker has no memory limit.
+	// maxReserved bounds what all builds reserve on such estimates.
 	maxReserved = 1 << 30
 )
 
@@ -260,7 +260,7 @@ func (l *leader) applyLog(ctx context.Context, tail meta.Offset) error {
 func (l *leader) reserveFor(tail meta.Offset) (share int64) {
 	x, s, free := &l.index, l.service, int64(maxReserved)
 	if s.opts.Memory > 0 {
-		free = s.opts.Memory - s.bytes.Load()
+		free = min(free, s.opts.Memory-s.bytes.Load())
 	}
 	limit := min(l.config.Load().IndexBytes, free-s.reserved.Load())
 	factor := min(float64(tail-l.start)/float64(l.next-l.start), float64(limit)/float64(x.bytes+x.waste))

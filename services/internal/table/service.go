@@ -1,6 +1,7 @@
 package table
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"sync"
@@ -10,6 +11,7 @@ import (
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/sdk/batch"
+	"github.com/varve-io/varve/services/internal/limit/memory"
 	"github.com/varve-io/varve/services/internal/limit/share"
 	"github.com/varve-io/varve/services/internal/storage/reader"
 )
@@ -84,7 +86,7 @@ func (c *Config) CheckKey(key []byte) error {
 		quote(key), batch.ShardOf(key, int(c.Shards)), c.ID.Stream, c.ID.Shard)
 }
 
-// Options configure a [Service]. Only Memory is optional.
+// Options configure a [Service]. Only Memory and Accounts are optional.
 type Options struct {
 	Host Host
 	Now  func() time.Time // Gives the create time of records.
@@ -93,6 +95,8 @@ type Options struct {
 	// Memory limits the keys of all indexes of a namespace, as [Config.IndexBytes] does for one. The
 	// request ids may take as much again. Namespaces share both limits as a [share.Pool]. Zero means no limit.
 	Memory int64
+	// Accounts is charged for the keys, the request ids and the cache of values.
+	Accounts *memory.Controller
 }
 
 // Service runs the operations on the table shards that one broker leads. It is safe for concurrent use.
@@ -118,6 +122,10 @@ type Service struct {
 func New(o Options) *Service {
 	s := &Service{opts: o, began: time.Now(), leaders: map[Shard]*leader{}, builds: make(chan struct{}, 2)}
 	s.keyPool.Limit, s.requestPool.Limit = o.Memory, o.Memory
+	s.keyPool.Account = o.Accounts.Account(memory.TableKeys)
+	s.requestPool.Account = o.Accounts.Account(memory.RequestIDs)
+	s.cache.account = cmp.Or(o.Accounts.Account(memory.TableCache), memory.NewAccount(defaultCacheBytes))
+	s.cache.account.ShrinkWith(s.cache.shrink)
 	s.metrics.init(s)
 	return s
 }

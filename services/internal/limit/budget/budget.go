@@ -2,11 +2,13 @@ package budget
 
 import (
 	"container/list"
+	"math"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/services/internal/limit/memory"
 )
 
 const (
@@ -20,6 +22,9 @@ const (
 
 // Pool is the memory of all requests. The zero value is empty. It is safe for concurrent use.
 type Pool struct {
+	// Account is charged for everything in the pool, and no other pool uses it. It may be nil.
+	Account *memory.Account
+
 	used atomic.Int64
 
 	mu       sync.Mutex
@@ -71,7 +76,7 @@ func (p *Pool) Grow(s *Share, n, limit int64) error {
 		began := time.Now()
 		defer func() { p.waiting, s.blocked, s.waited = p.waiting-held, false, s.waited+time.Since(began) }()
 		for s.freeing == 0 && time.Since(began) < patience {
-			p.cutSlowest(limit-n, false)
+			p.cutSlowest(p.lowered(limit)-n, false)
 			p.mu.Unlock()
 			time.Sleep(poll)
 			p.mu.Lock()
@@ -85,12 +90,36 @@ func (p *Pool) Grow(s *Share, n, limit int64) error {
 
 // TryGrow is [Pool.Grow] without the wait and without the reserve. It reports whether the bytes fit.
 func (p *Pool) TryGrow(s *Share, n, limit int64) bool {
-	if p.used.Add(n) > limit {
+	used := p.used.Add(n)
+	if !p.admits(used, s.Held()+n, limit) {
 		p.used.Add(-n)
 		return false
 	}
 	s.held.Add(n)
+	p.Account.Add(n)
 	return true
+}
+
+// admits reports whether the pool may hold used bytes, of which one share holds own.
+func (p *Pool) admits(used, own, limit int64) bool {
+	lowered := p.lowered(limit)
+	if used <= lowered {
+		return true
+	}
+	// One request at a time may use the whole limit, so that a shortage makes no size impossible.
+	return used <= limit && used-own <= lowered/2
+}
+
+// lowered reduces a limit in the proportion in which the account may hold less than its maximum.
+func (p *Pool) lowered(limit int64) int64 {
+	if limit == math.MaxInt64 {
+		return limit
+	}
+	allowance, most := p.Account.Allowance(), p.Account.Max()
+	if allowance >= most {
+		return limit
+	}
+	return int64(float64(limit) * float64(allowance) / float64(most))
 }
 
 // GrowOrReclaim is [Pool.TryGrow] for a caller that will try again. If the bytes do not fit, it cuts
@@ -103,7 +132,7 @@ func (p *Pool) GrowOrReclaim(s *Share, n, limit int64) bool {
 	if s.Held()+n <= limit {
 		p.mu.Lock()
 		defer p.mu.Unlock()
-		p.cutSlowest(limit-n, true)
+		p.cutSlowest(p.lowered(limit)-n, true)
 	}
 	return false
 }
@@ -162,6 +191,7 @@ func (p *Pool) Shrink(s *Share, n int64) {
 	if held := s.Held(); n < held {
 		s.held.Store(n)
 		p.used.Add(n - held)
+		p.Account.Add(n - held)
 	}
 }
 

@@ -5,5 +5,7 @@
 // requests. And a request that finds the pool full cuts off those that have been arriving longest.
 // Work that can be repeated, such as a read, cuts off only the clients that have stalled.
 //
+// While the broker's memory is short, the pool's account lowers every limit in proportion.
+//
 // A pool has one mutex. The function that cuts off a request is called under it.
 package budget

@@ -1,6 +1,10 @@
 package share
 
-import "sync"
+import (
+	"sync"
+
+	"github.com/varve-io/varve/services/internal/limit/memory"
+)
 
 // leastPart is the fraction of the limit that a namespace may hold whatever the others do.
 const leastPart = 64
@@ -10,6 +14,8 @@ const leastPart = 64
 // for the next, and all together stay near four thirds of the limit.
 type Pool struct {
 	Limit int64 // Zero means no limit.
+	// Account is charged for all namespaces. If it may not grow, neither may they. It may be nil.
+	Account *memory.Account
 
 	mu   sync.Mutex
 	used map[string]int64
@@ -26,6 +32,7 @@ func (p *Pool) Add(namespace string, bytes int64) {
 	if bytes == 0 {
 		return
 	}
+	p.Account.Add(bytes)
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.used == nil {
@@ -56,7 +63,11 @@ func (p *Pool) Usage(namespace string) Usage {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	own := p.used[namespace]
-	return Usage{Bytes: own, Limit: max(p.Limit-(p.capped-min(own, p.Limit))*3/4, p.Limit/leastPart), Limited: p.Limit != 0}
+	part := p.Limit - (p.capped-min(own, p.Limit))*3/4
+	if free := p.Account.Allowance() - p.Account.Used(); free < part-own {
+		part = own + free
+	}
+	return Usage{Bytes: own, Limit: max(part, p.Limit/leastPart), Limited: p.Limit != 0}
 }
 
 // Overflows reports whether a namespace uses more than its part of twice the limit.

@@ -10,8 +10,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"golang.org/x/sync/semaphore"
-
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/sdk/batch"
@@ -35,8 +33,6 @@ import (
 // later round plans again.
 
 const (
-	// keyMemory bounds the memory for the keys of all jobs. It admits two large shards, or 64 small ones.
-	keyMemory      = 128 << 20
 	maxCompactions = 64
 	// The delay after a failed job doubles from minCompactDelay to maxExpiryWait.
 	minCompactDelay = time.Second
@@ -63,13 +59,11 @@ type compactState struct {
 type compactQueue struct {
 	codec    batch.Codec
 	jobs     *job.Queue // It repeats nothing, because a round plans the next job.
-	memory   *semaphore.Weighted
 	decoding chan struct{}
 }
 
 func (q *compactQueue) init() {
 	q.jobs = job.NewQueue(job.QueueOptions{Name: job.Compaction, Workers: maxCompactions, Patience: 6 * time.Hour})
-	q.memory = semaphore.NewWeighted(keyMemory)
 	q.decoding = make(chan struct{}, 2)
 }
 
@@ -97,9 +91,11 @@ func (t *Tracker) planCompaction(ctx context.Context, now meta.Micros) (*tiering
 	}
 	stable := transactions.Stable(m.NextOffset)
 	segments := slices.DeleteFunc(slices.Concat(lists...), func(s meta.SegmentRef) bool { return s.NextOffset > stable })
+	// Two large jobs fit at a time. A job with more keys than that makes more passes.
+	keyBytes := min(int64(compaction.KeyBytesFor(m, segments)), opts.KeyMemory.Max()/2)
 	job := &compaction.Job{
 		Store: opts.Store, Codec: &t.a.compactions.codec, Epoch: st.Row.Epoch, Now: opts.Clock.VerifiedTime,
-		KeyBytes:     compaction.KeyBytesFor(m, segments),
+		KeyBytes:     int(keyBytes),
 		LargeBatches: opts.Catalog.Enabled(catalog.FeatureStreamOptions),
 		Aborted: func(ctx context.Context, first, next meta.Offset) (participant.Ranges, error) {
 			return transactions.Aborted(first, next, opts.Chunks(ctx, m.Shard))
@@ -217,10 +213,10 @@ func (t *Tracker) compactWithMemory(ctx context.Context) error {
 	t.mu.Lock()
 	keyBytes := t.compact.keyBytes
 	t.mu.Unlock()
-	if err := a.compactions.memory.Acquire(ctx, int64(keyBytes)); err != nil {
+	if err := a.opts.KeyMemory.Take(ctx, int64(keyBytes)); err != nil {
 		return err
 	}
-	defer a.compactions.memory.Release(int64(keyBytes))
+	defer a.opts.KeyMemory.Add(-int64(keyBytes))
 	defer job.Begin(ctx, job.Compaction)()
 	a.uploaders.add(id, 1) // This comes first, so a purge sees every job that may begin.
 	err := t.runCompaction(ctx, keyBytes, a.compactions.decoding)

@@ -11,6 +11,7 @@ import (
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/meta/entry"
 	"github.com/varve-io/varve/sdk/batch"
+	"github.com/varve-io/varve/services/internal/limit/memory"
 	"github.com/varve-io/varve/services/internal/run"
 	"github.com/varve-io/varve/services/internal/storage/gc"
 	"github.com/varve-io/varve/services/internal/transaction/participant"
@@ -32,8 +33,9 @@ type Options struct {
 	Collector Collector
 	Catalog   *catalog.Catalog
 	Store     *tiering.Store
-	Group     *run.Group  // owns the archiver's goroutines
-	Buffers   *batch.Pool // the log is read into these
+	Group     *run.Group      // owns the archiver's goroutines
+	Buffers   *batch.Pool     // the log is read into these
+	KeyMemory *memory.Account // is charged for the keys of compactions; nil means no limit
 
 	Self meta.Member
 	Boot meta.BootNonce

@@ -34,7 +34,7 @@ var boundedElements = map[string]bool{
 	"diskcache.history.young":    true, // --cache-disk
 	"replica.State.vector":       true, // pruneAt
 	"replica.overlay.queue":      true, // Limits.Pending
-	"table.cache.young":          true, // generationBytes
+	"table.cache.young":          true, // half of its account
 	"tiering.Store.proofs":       true, // maxProofs
 	"tiering.cache.items":        true, // --cache-memory
 	"tiering.passedBlocks.order": true, // passedBytes
