@@ -7,6 +7,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/services/internal/broker"
+	"github.com/varve-io/varve/services/internal/limit/budget"
 	"github.com/varve-io/varve/services/internal/security/access"
 	"github.com/varve-io/varve/services/internal/storage/reader"
 )
@@ -187,6 +188,16 @@ func (c *cursor) newPage(e broker.Ends) *Page {
 	return page
 }
 
+// reserve takes the memory for the next page before it is read. A page has at least one batch, whatever its size.
+func (c *cursor) reserve(ctx context.Context, size int64) (budget.Reservation, error) {
+	source := budget.Local
+	if c.reader.Archived(c.selection.from) {
+		source = budget.Remote
+	}
+	largest := max(size, int64(c.target.Effective.BatchLimit()))
+	return budget.Reserve(ctx, source, budget.Copies*largest)
+}
+
 // next reads the next page, which is empty at the tail. done reports that a limit or the end of a
 // closed shard was reached.
 func (c *cursor) next(ctx context.Context) (page *Page, done bool, err error) {
@@ -199,6 +210,11 @@ func (c *cursor) next(ctx context.Context) (page *Page, done bool, err error) {
 	if sel.bytes != unlimited {
 		size = min(size, sel.bytes)
 	}
+	reserved, err := c.reserve(ctx, size)
+	if err != nil {
+		return nil, false, err
+	}
+	defer func() { reserved.Keep(page.memory()) }()
 	read := c.reader.ReadRun
 	if c.gaps {
 		read = c.reader.Read

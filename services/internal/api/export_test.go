@@ -12,6 +12,7 @@ import (
 func WithOnly(a access.Authorizer) *Service {
 	o := Options{Authorizer: a, Logger: slog.New(slog.DiscardHandler), Now: time.Now, Throttle: defaultThrottle}
 	c := &core{opts: o, draining: context.Background()}
+	c.responses = budget.NewResponses(nil)
 	return &Service{
 		Consumers: Consumers{c}, Classic: Classic{c}, Transactions: Transactions{c}, Records: Records{core: c, codec: newBatchCodec(nil)},
 		Groups: Groups{c}, Namespaces: Namespaces{c}, Streams: Streams{c}, Shards: Shards{c}, Snapshots: Snapshots{c},

@@ -6,6 +6,7 @@ import (
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/entry"
 	"github.com/varve-io/varve/sdk/batch"
+	"github.com/varve-io/varve/services/internal/limit/budget"
 )
 
 // Page is a run of consecutive records of one shard, and the shard's ends when it was read.
@@ -35,6 +36,14 @@ type Page struct {
 func (p *Page) CaughtUp() bool { return p.TailKnown && p.Next+p.Hidden >= p.Tail }
 
 func (p *Page) hasRecords() bool { return len(p.Batches)+len(p.Records) > 0 }
+
+// memory returns about how much memory the page takes until it has been sent. The page may be nil.
+func (p *Page) memory() int64 {
+	if p == nil {
+		return 0
+	}
+	return budget.Copies*int64(p.size()) + sentRecordOverhead*int64(len(p.Records))
+}
 
 func (p *Page) advanced() bool { return p.Next > p.Offset }
 
@@ -67,6 +76,9 @@ const unlimited = -1
 
 // recordOverhead is the approximate memory that a decoded record needs beside its bytes.
 const recordOverhead = 64
+
+// sentRecordOverhead is the same for a record that a protocol has also converted to its own message.
+const sentRecordOverhead = 384
 
 // selection is the part of a shard that a read still wants.
 type selection struct {

@@ -12,6 +12,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/services/internal/limit/budget"
 	"github.com/varve-io/varve/services/internal/queue"
 	"github.com/varve-io/varve/services/internal/security/access"
 )
@@ -317,11 +318,18 @@ func (s Queues) ListDeadLetters(ctx context.Context, p access.Principal, r DeadL
 		if err := s.admitOut(ctx, q.Stream.Namespace); err != nil {
 			return err
 		}
+		reserved, err := budget.Reserve(ctx, budget.Remote, queue.ResponseMemory)
+		if err != nil {
+			return err
+		}
 		out.Incarnation = q.Incarnation
 		out.Letters, out.Next, err = s.service.Letters(ctx, q, r.From, int(cmp.Or(r.Limit, 100)))
+		bytes := 0
 		for i := range out.Letters {
-			s.chargeOut(q.Stream.Namespace, out.Letters[i].Bytes())
+			bytes += out.Letters[i].Bytes()
 		}
+		s.chargeOut(q.Stream.Namespace, bytes)
+		reserved.Keep(budget.Copies * int64(bytes))
 		return err
 	})
 	return out, err

@@ -15,6 +15,7 @@ import (
 	"github.com/varve-io/varve/services/internal/cluster/health"
 	"github.com/varve-io/varve/services/internal/feed"
 	"github.com/varve-io/varve/services/internal/group"
+	"github.com/varve-io/varve/services/internal/limit/budget"
 	"github.com/varve-io/varve/services/internal/limit/fill"
 	"github.com/varve-io/varve/services/internal/limit/memory"
 	"github.com/varve-io/varve/services/internal/push"
@@ -135,6 +136,7 @@ type core struct {
 	draining       context.Context
 	quotas         quotas
 	retries        retryMetrics
+	responses      *budget.Responses
 	series         series
 }
 
@@ -162,6 +164,7 @@ func New(o Options) *Service {
 	o.QueueMemory = cmp.Or(o.QueueMemory, sharedLimit(o.Memory.Account(memory.Queues)))
 	draining, drain := context.WithCancel(context.Background())
 	c := &core{opts: o, broker: o.Broker, catalog: o.Catalog, draining: draining, retries: newRetryMetrics()}
+	c.responses = budget.NewResponses(o.Memory)
 	c.quotas = newQuotas(c)
 	c.feeds = o.Broker.NewFeeds(feedCluster{c})
 	c.pushes, c.backlogs = newPushHost(c), newBacklogMetrics(c)
@@ -201,6 +204,12 @@ func sharedLimit(a *memory.Account) int64 {
 		return 0
 	}
 	return a.Max()
+}
+
+// BeginResponse returns the context in which operations charge what they load to a new response. The protocol
+// releases that once it has sent or copied the result.
+func (s *Service) BeginResponse(ctx context.Context) (context.Context, *budget.Response) {
+	return s.core.responses.Begin(ctx)
 }
 
 // Observer returns what the server passes to [broker.Broker.Observe].

@@ -19,6 +19,7 @@ import (
 	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
 	"github.com/varve-io/varve/sdk/proto/varve/v1/varvev1connect"
 	"github.com/varve-io/varve/services/internal/api"
+	"github.com/varve-io/varve/services/internal/limit/budget"
 	"github.com/varve-io/varve/services/internal/security/access"
 )
 
@@ -31,6 +32,7 @@ type call struct {
 	replies   *replies
 	principal access.Principal
 	charges   api.Call
+	response  *budget.Response // Nil for a relayed request.
 
 	mu      sync.Mutex
 	control *http.ResponseController // nil once the request is over: it must not be touched then
@@ -193,6 +195,8 @@ func (s *Server) guard(next http.Handler) http.Handler {
 		c.charges.Connection = r.RemoteAddr
 		defer c.charges.End()
 		ctx := api.WithCall(context.WithValue(r.Context(), callKey{}, c), &c.charges)
+		ctx, c.response = s.api.BeginResponse(ctx)
+		defer c.response.Release()
 		if r.Header.Get(forwardedHeader) != "" {
 			ctx = api.WithoutForwarding(ctx)
 		}

@@ -73,3 +73,16 @@ func (s *HTTPServer) Close() error {
 	defer s.cut()
 	return s.Server.Close()
 }
+
+// FitBuffers lowers what each HTTP/2 connection may buffer if the memory for requests is below its default.
+// These buffers fill before a handler runs, so no request can be charged for them, and a connection keeps
+// the buffer of its largest frame.
+func (s *HTTPServer) FitBuffers(requestMemory int64) {
+	const smallestFrame = 16 << 10 // HTTP/2 allows no less.
+	if requestMemory >= defaultArriving {
+		return
+	}
+	window := int(requestMemory / 256)
+	s.HTTP2.MaxReadFrameSize = smallestFrame
+	s.HTTP2.MaxReceiveBufferPerStream = window
+}

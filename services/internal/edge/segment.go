@@ -14,6 +14,7 @@ import (
 	"github.com/varve-io/varve/meta"
 	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
 	"github.com/varve-io/varve/services/internal/api"
+	"github.com/varve-io/varve/services/internal/limit/budget"
 )
 
 // segments is the path under which this server serves segments, by their keys in the bucket.
@@ -59,6 +60,11 @@ func (s *Server) blocks(w http.ResponseWriter, r *http.Request) error {
 	if n, err := fmt.Sscanf(given, "bytes=%d-%d", &first, &last); n != 2 || err != nil || first < 0 || last < first || given != fmt.Sprintf("bytes=%d-%d", first, last) {
 		return meta.Invalidf("range %.100q is not valid: want whole blocks, as in \"bytes=1000-1999\"", given)
 	}
+	reserved, err := budget.Reserve(r.Context(), budget.Remote, blockBytes)
+	if err != nil {
+		return err
+	}
+	reserved.Keep(blockBytes) // The blocks are sent one at a time, as they are stored.
 	size, blocks, err := s.api.Records.ReadSegment(r.Context(), principalOf(r.Context()), api.SegmentRange{
 		Key: strings.TrimPrefix(r.URL.Path, "/"), First: first, Length: last - first + 1,
 	})
@@ -83,9 +89,11 @@ func (s *Server) blocks(w http.ResponseWriter, r *http.Request) error {
 			w.WriteHeader(http.StatusPartialContent)
 		}
 		c.answer()
+		c.response.Sending(int64(len(data)), c.endWrites)
 		if _, err := w.Write(data); err != nil {
 			return nil // the client is gone
 		}
+		c.response.Sent()
 	}
 	return nil
 }

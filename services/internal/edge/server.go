@@ -26,6 +26,9 @@ import (
 // maxMessage bounds a request. It fits the largest batch in base64 and the fields around it.
 const maxMessage = 6 << 20
 
+// defaultArriving is the default of [Options.Arriving].
+const defaultArriving = 256 << 20
+
 // Options configure a [Server]. Service and Peers are required.
 type Options struct {
 	Service  *api.Service
@@ -65,7 +68,7 @@ func New(o Options) *Server {
 		o.Upload = time.Minute
 	}
 	if o.Arriving <= 0 {
-		o.Arriving = 256 << 20
+		o.Arriving = defaultArriving
 	}
 	s := &Server{opts: o, api: o.Service, drain: o.Service.Draining()}
 	s.arriving.n.Account = o.Memory.Account(memory.Requests)

@@ -6,6 +6,9 @@ import "io"
 // a large message, and one that trickles single bytes cannot hold its memory for ever.
 const requestStep, responseStep = 32 << 10, 256 << 10
 
+// contendedStep is the step of a response while others may need its memory.
+const contendedStep = 32 << 10
+
 // advance notes bytes that have arrived.
 func (b *body) advance(bytes int) {
 	b.inStep += bytes
@@ -36,8 +39,12 @@ func (t *trunk) readInSteps(data []byte) error {
 
 // Write is http.ResponseWriter's.
 func (r *replies) Write(p []byte) (written int, err error) {
-	for len(p)-written >= 2*responseStep {
-		n, err := r.ResponseWriter.Write(p[written : written+responseStep])
+	step := responseStep
+	if r.c.response != nil && r.c.response.Contended() {
+		step = contendedStep
+	}
+	for len(p)-written >= 2*step {
+		n, err := r.ResponseWriter.Write(p[written : written+step])
 		written += n
 		if err != nil {
 			return written, err
@@ -50,6 +57,9 @@ func (r *replies) Write(p []byte) (written int, err error) {
 
 // extend restarts the time for the response, if that is running.
 func (c *call) extend() {
+	if c.response != nil {
+		c.response.Advance()
+	}
 	if c.cut != nil && c.cut.Stop() {
 		c.cut.Reset(c.s.opts.Write)
 	}

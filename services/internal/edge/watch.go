@@ -22,7 +22,7 @@ func (w *watcher) WrapUnary(next connect.UnaryFunc) connect.UnaryFunc {
 		c := callOf(ctx)
 		c.body.late.Stop() // all of it is here
 		if err = c.decoded(r.Any()); err == nil {
-			out, err = next(ctx, r)
+			out, err = c.serve(ctx, r, next)
 		}
 		err = wire(api.Conclude(ctx, r.Spec().Procedure, err))
 		annotateSpan(ctx, r.Any(), err)
@@ -30,6 +30,20 @@ func (w *watcher) WrapUnary(next connect.UnaryFunc) connect.UnaryFunc {
 		c.answer()
 		return out, err
 	}
+}
+
+// serve runs a unary call, and charges its response.
+func (c *call) serve(ctx context.Context, r connect.AnyRequest, next connect.UnaryFunc) (connect.AnyResponse, error) {
+	reserved, err := reserveListing(ctx, r.Spec().Procedure)
+	if err != nil {
+		return nil, err
+	}
+	defer reserved.Keep(0)
+	out, err := next(ctx, r)
+	if err == nil {
+		c.sending(out.Any())
+	}
+	return out, err
 }
 
 // WrapStreamingClient is connect.Interceptor's; there are no clients here.
@@ -80,6 +94,8 @@ func (g *guarded) Receive(m any) error {
 func (g *guarded) Send(m any) error {
 	g.c.answer()
 	defer g.c.cut.Stop()
+	g.c.sending(m)
+	defer g.c.response.Release()
 	return g.StreamingHandlerConn.Send(m)
 }
 

@@ -200,7 +200,7 @@ func (t *task) copy() (step, error) {
 	return stepCopy, nil
 }
 
-// read fills a part, and takes its size from the service's memory.
+// read fills a part. If it succeeds, the part's size is charged to the service's memory.
 func (t *task) read(ctx context.Context, c *copies) error {
 	if c.From < t.st.Start {
 		c.Next, c.Removed = t.st.Start, uint64(t.st.Start-c.From)
@@ -214,6 +214,10 @@ func (t *task) read(ctx context.Context, c *copies) error {
 		return err
 	}
 	defer readers.give()
+	if err := t.memory.Take(ctx, partBytes); err != nil {
+		return err
+	}
+	defer t.memory.Add(-partBytes)
 	cursor := t.src.shard.Open()
 	defer cursor.Close()
 	page, err := cursor.Read(ctx, c.From, partBytes/2)
@@ -222,7 +226,8 @@ func (t *task) read(ctx context.Context, c *copies) error {
 	}
 	c.addPage(&t.codec, &page)
 	cursor.Release()
-	return t.memory.Take(ctx, int64(c.bytes))
+	t.memory.Add(int64(c.bytes))
+	return nil
 }
 
 // reportDeleted has the feed count the records that it did not get of a deleted source.

@@ -14,6 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/varve-io/varve/services/internal/edge"
+	"github.com/varve-io/varve/services/internal/limit/memory"
 	"github.com/varve-io/varve/services/internal/rest"
 	"github.com/varve-io/varve/services/internal/run"
 	"github.com/varve-io/varve/services/internal/security/access"
@@ -135,6 +136,7 @@ func (p *ports) accept(group *run.Group, registry *prometheus.Registry, authorit
 
 func (p *ports) serve(group *run.Group, l net.Listener, h http.Handler, limit *edge.ConnLimit) {
 	server := edge.HTTP(p.protect(l, h), p.logger)
+	server.FitBuffers(p.cfg.MemoryTable().Rows[memory.Requests].Max)
 	unwrapConns(server)
 	l = limit.Apply(server, l)
 	if p.certs != nil {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/services/internal/base/job"
+	"github.com/varve-io/varve/services/internal/limit/budget"
 )
 
 const (
@@ -195,8 +196,18 @@ func (s *Service) take(ctx context.Context, q Ref, p *poller, i, limit int) ([]D
 		p.move(i, someWork, taking)
 		return nil, context.Cause(ctx)
 	}
+	reserved, err := budget.Reserve(ctx, budget.Local, ResponseMemory)
+	if err != nil {
+		p.move(i, someWork, taking)
+		return nil, err
+	}
 	// The call is not canceled with ctx: its reply is needed to release the records.
 	reply, err := s.poll(context.WithoutCancel(ctx), Call{Op: OpTake, Queue: q, Shard: p.shards[i], Limit: limit})
+	bytes := 0
+	for n := range reply.Deliveries {
+		bytes += reply.Deliveries[n].Bytes()
+	}
+	reserved.Keep(budget.Copies * int64(bytes))
 	switch {
 	case len(reply.Deliveries) == limit:
 		p.move(i, muchWork, taking, someWork)

@@ -9,6 +9,7 @@ import (
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/entry"
 	"github.com/varve-io/varve/sdk/batch"
+	"github.com/varve-io/varve/services/internal/limit/budget"
 	"github.com/varve-io/varve/services/internal/replica"
 )
 
@@ -25,6 +26,8 @@ const (
 
 	// pageBytes is the size at which a read of a shard, a response and a batch of letters end.
 	pageBytes = 1 << 20
+	// ResponseMemory is what is reserved for a response before its records are read.
+	ResponseMemory = budget.Copies * pageBytes
 )
 
 // Ref names a queue: a group on one incarnation of a stream.

@@ -71,6 +71,8 @@ func (src source) requestAt(p position) api.ReadRequest {
 // readChunk reads and encodes records. A page also ends where the archive or the log does, so an
 // unlimited request that has not reached the tail goes on for a few pages.
 func (s *Server) readChunk(ctx context.Context, p access.Principal, src source, r api.ReadRequest) (*chunk, error) {
+	ctx, loaded := s.api.BeginResponse(ctx)
+	defer loaded.Release() // The caller charges the chunk.
 	page, err := s.api.Records.Read(ctx, p, r)
 	if err != nil {
 		return nil, err

@@ -78,6 +78,7 @@ type Entry struct {
 	TTL        time.Duration // The time that the key has left, or 0 if it does not expire.
 
 	offset meta.Offset
+	size   int // Of the value, before it is loaded.
 }
 
 // ValidateKey checks the length of a key.

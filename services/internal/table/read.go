@@ -36,7 +36,7 @@ func (s *selection) add(l *leader, key []byte, at location, now instant) bool {
 	if l.hidden(at.offset) {
 		return false
 	}
-	s.entries = append(s.entries, Entry{Key: key, Version: l.version(at.offset), TTL: at.remaining(now), offset: at.offset})
+	s.entries = append(s.entries, Entry{Key: key, Version: l.version(at.offset), TTL: at.remaining(now), offset: at.offset, size: at.size})
 	return true
 }
 
@@ -54,7 +54,7 @@ func (l *leader) read(ctx context.Context, values bool, lookup func(*selection, 
 			continue // A write that was decided before the deadline may have renewed a key.
 		}
 		if !values {
-			return s.entries, nil
+			return s.entries, keep(ctx, memoryOf(s.entries, false))
 		}
 		err := l.load(ctx, s.entries)
 		if !errors.Is(err, errRemoved) || attempt == readAttempts {
@@ -104,20 +104,26 @@ func (l *leader) load(ctx context.Context, entries []Entry) error {
 			missing = append(missing, e)
 		}
 	}
+	bytes := memoryOf(entries, true)
 	if len(missing) == 0 {
-		return nil
+		return keep(ctx, bytes)
 	}
 	ctx, cancel := l.bounded(ctx)
 	defer cancel()
-	if len(missing) == 1 {
-		return l.readValues(ctx, missing)
-	}
 	cursor, err := l.shard.Open(ctx)
 	if err != nil {
-		return err
+		return l.readFailed(err)
 	}
 	defer cursor.Close()
 	slices.SortFunc(missing, func(a, b *Entry) int { return cmp.Compare(a.offset, b.offset) })
+	reserved, err := l.reserve(ctx, cursor, missing[0].offset, bytes)
+	if err != nil {
+		return err
+	}
+	defer reserved.Keep(bytes)
+	if len(missing) == 1 {
+		return l.readValues(ctx, missing)
+	}
 	offsets := make([]meta.Offset, len(missing))
 	for i, e := range missing {
 		offsets[i] = e.offset

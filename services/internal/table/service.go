@@ -58,6 +58,7 @@ type Shard interface {
 type Cursor interface {
 	Read(ctx context.Context, from meta.Offset, maxBytes int) (reader.Page, error)
 	Spread(ctx context.Context, offsets []meta.Offset, read func(ctx context.Context, from, to int) error) error
+	Archived(from meta.Offset) bool
 	Release()
 	Close()
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/sdk/batch"
+	"github.com/varve-io/varve/services/internal/limit/budget"
 )
 
 const (
@@ -167,6 +168,11 @@ func (l *leader) changes(ctx context.Context, w *Watch, tail meta.Offset) (event
 		return nil, err
 	}
 	defer cursor.Close()
+	reserved, err := l.reserve(ctx, cursor, w.Next, budget.Copies*int64(w.MaxBytes))
+	if err != nil {
+		return nil, err
+	}
+	defer func() { reserved.Keep(memoryOf(events, true)) }()
 	c, size := l.config.Load(), 0
 	for scanned := 0; w.Next < tail && size < w.MaxBytes && scanned < maxWatchScan && w.Phase != Behind; {
 		page, err := cursor.Read(ctx, w.Next, min(w.MaxBytes, scanBytes))

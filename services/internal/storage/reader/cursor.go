@@ -363,6 +363,11 @@ func (c *Cursor) Confirmed(ctx context.Context) (Ends, error) {
 // from there waits for no more than the disk.
 func (c *Cursor) Near(from meta.Offset) bool { return c.log.continues(from) }
 
+// Archived reports whether a read at an offset may have to wait for the bucket.
+func (c *Cursor) Archived(from meta.Offset) bool {
+	return c.Detached() || !c.Near(from) && from < c.shard.State().Archived
+}
+
 // Asleep reports whether the cursor is detached and last saw the shard hibernating, so that the
 // archive had all of its records.
 func (c *Cursor) Asleep() bool { return !c.attached.Load() && c.view.Load().hibernating }

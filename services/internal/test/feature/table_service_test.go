@@ -51,6 +51,7 @@ func (s *fakeShard) Lineage() meta.Lineage                                   { r
 func (s *fakeShard) Go(f func())                                             { go f() }
 func (s *fakeShard) Confirm(context.Context) error                           { return nil }
 func (s *fakeShard) Drain(context.Context) error                             { return nil }
+func (s *fakeShard) Archived(meta.Offset) bool                               { return false }
 func (s *fakeShard) Open(context.Context) (table.Cursor, error)              { return s, nil }
 func (s *fakeShard) Wait(context.Context, meta.Offset) error                 { return nil }
 func (s *fakeShard) Release()                                                {}

@@ -1,0 +1,105 @@
+package memory_test
+
+import (
+	"fmt"
+	"net/http"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/varve-io/varve/sdk"
+	"github.com/varve-io/varve/services/internal/limit/memory"
+	"github.com/varve-io/varve/services/internal/test/nodetest"
+)
+
+var smallest = nodetest.Options{Brokers: 1, Flags: []string{"--auto-create", "--memory-limit=128MiB"}}
+
+func TestATableBorrowsUpToAnEighthOfTheLimit(t *testing.T) {
+	nodetest.Run(t, smallest, func(t *testing.T, c *nodetest.Cluster) {
+		const keys, keyBytes = 3500, 4000 // The share holds about 2,000 of them.
+		key := func(n int) string { return fmt.Sprintf("%0*d", keyBytes, n) }
+		client := c.Any().SDK()
+		table, err := client.CreateTable(t.Context(), "app/keys", sdk.CreateOptions{Shards: 1})
+		c.Must(err)
+		for first := 0; first < keys; first += 100 {
+			records := make([]sdk.Record, 100)
+			for i := range records {
+				records[i] = sdk.Record{Key: []byte(key(first + i)), Value: []byte("v")}
+			}
+			_, err := client.Append(t.Context(), "app/keys", records)
+			c.Must(err)
+		}
+		if _, err := table.Put(t.Context(), key(keys), []byte("v")); err != nil {
+			t.Fatalf("adding a key above the share: %v", err)
+		}
+		if got := c.Any().Node.Memory.Account(memory.TableKeys).Used(); got < keys*keyBytes {
+			t.Errorf("the account of the keys holds %d bytes, want at least %d", got, keys*keyBytes)
+		}
+
+		c.Any().Node.Memory.Step(memory.MinLimit)
+		if _, err := table.Put(t.Context(), key(keys+1), []byte("v")); err == nil {
+			t.Error("a key was added above the share although the heap is full")
+		}
+		if _, err := table.Get(t.Context(), key(0)); err != nil {
+			t.Errorf("reading a key while the heap is full: %v", err)
+		}
+	})
+}
+
+func TestResponsesAreChargedBeforeTheyAreLoaded(t *testing.T) {
+	nodetest.Run(t, smallest, func(t *testing.T, c *nodetest.Cluster) {
+		n, value := c.Any(), strings.Repeat("v", 100<<10)
+		table, err := n.SDK().CreateTable(t.Context(), "app/keys", sdk.CreateOptions{Shards: 1})
+		c.Must(err)
+		_, err = table.Put(t.Context(), "key", []byte(value))
+		c.Must(err)
+		c.Append(c.Create("app/log", 1)[0], value)
+		call := func(procedure, request string) func() int {
+			return func() int {
+				status, _ := n.CallJSON(procedure, request)
+				return status
+			}
+		}
+		local, remote := n.Node.Memory.Account(memory.Responses), n.Node.Memory.Account(memory.RemoteResponses)
+		for name, status := range map[string]func() int{
+			"read":        call("StreamService/Read", `{"stream":"app/log","fromStart":true}`),
+			"get":         call("TableService/GetKey", `{"table":"app/keys","key":"a2V5"}`),
+			"list keys":   call("TableService/ListKeys", `{"table":"app/keys"}`),
+			"watch":       call("TableService/WatchKeys", `{"table":"app/keys","current":true}`),
+			"receive":     call("QueueService/Receive", `{"stream":"app/log","group":"workers"}`),
+			"list stream": call("CatalogService/ListStreams", `{"namespace":"app"}`),
+			"HTTP": func() int {
+				response, _, err := n.Client.Do(c.Context(), http.MethodGet, "/v1/stream/app/log?offset=-1", nil, nil)
+				c.Must(err)
+				return response.StatusCode
+			},
+		} {
+			local.Add(local.Max())
+			remote.Add(remote.Max())
+			if got := status(); got != http.StatusTooManyRequests {
+				t.Errorf("%s without memory: status %d, want 429", name, got)
+			}
+			local.Add(-local.Max())
+			remote.Add(-remote.Max())
+			if got := status(); got != http.StatusOK {
+				t.Errorf("%s with memory: status %d, want 200", name, got)
+			}
+			c.Eventually(name+" gives its memory back", func() bool { return local.Used()+remote.Used() == 0 })
+		}
+	})
+}
+
+func TestALargeBatchIsServedWhileTheHeapIsFull(t *testing.T) {
+	nodetest.Run(t, smallest, func(t *testing.T, c *nodetest.Cluster) {
+		id, value := c.Create("app/log", 1)[0], strings.Repeat("v", 900<<10)
+		c.Any().Node.Memory.Step(memory.MinLimit)
+		c.Append(id, value, value, value, value)
+		if got := c.Read(id, 0); len(got) != 4 {
+			t.Errorf("read %d records, want 4", len(got))
+		}
+		c.Advance(time.Second)
+		if got := c.Any().Node.Memory.Account(memory.Requests).Used(); got != 0 {
+			t.Errorf("requests hold %d bytes afterwards, want 0", got)
+		}
+	})
+}
