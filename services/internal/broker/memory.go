@@ -52,7 +52,7 @@ func (g *memoryGuard) start(b *Broker) {
 	}, func() float64 { return math.Float64frombits(g.ratio.Load()) }))
 	g.accounts = b.opts.Memory
 	if g.heap = b.opts.Heap; g.heap != nil {
-		b.opts.Group.Go("memory", job.Periodic{Name: job.Memory, Pass: g.measure, Every: time.Second / 4}.Run)
+		b.opts.Group.Go("memory", job.Periodic{Name: job.Memory, Pass: g.measure, Next: g.interval}.Run)
 	}
 }
 
@@ -69,6 +69,15 @@ func (g *memoryGuard) measure(context.Context) error {
 		g.heap.Remeasure(remeasureEvery) // A broker that refuses work makes too little garbage to notice free memory.
 	}
 	return nil
+}
+
+// interval is the time until the next measurement. It is longer while no burst could fill the heap in that time.
+func (g *memoryGuard) interval() time.Duration {
+	const plenty = 4 << 30
+	if used, limit := g.heap.Usage(); limit-used >= plenty {
+		return 2 * time.Second
+	}
+	return time.Second / 4
 }
 
 // shortage rises from 0 at slowAt to 1 at refuseStreamsAt.
