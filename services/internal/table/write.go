@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/varve-io/varve/meta"
+	background "github.com/varve-io/varve/services/internal/base/job"
 	"github.com/varve-io/varve/services/internal/transaction/participant"
 )
 
@@ -112,6 +113,11 @@ func (l *leader) scheduleExpiry() {
 	})
 }
 
+// fencedRetry is the back-off while a fence refuses the deletion of expired keys. It has no real bound.
+func fencedRetry() background.Backoff {
+	return background.Backoff{First: expiryRetry, Max: 100 * 365 * 24 * time.Hour}
+}
+
 // span is the writes that a round has taken from a job.
 type span struct {
 	*job
@@ -132,7 +138,7 @@ func (l *leader) runWriter() {
 		l.mu.Lock()
 		switch w, now := &l.writer, l.service.now(); {
 		case expiring && refusesWrites(err):
-			w.fencedPause = max(2*w.fencedPause, instant(expiryRetry))
+			w.fencedPause = instant(fencedRetry().After(time.Duration(w.fencedPause)))
 			w.notBefore = now + w.fencedPause
 		case expiring && err != nil:
 			w.notBefore = now + instant(expiryRetry)
