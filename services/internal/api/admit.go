@@ -39,10 +39,10 @@ func Conclude(ctx context.Context, operation string, err error) error {
 	return err
 }
 
-// brokerPrincipal returns the caller of the work that this broker does for itself.
-func (c *core) brokerPrincipal() access.Principal { return c.opts.Authority.Broker() }
+// brokerCaller returns the caller of the work that this broker does for itself, which no quota counts.
+func (c *core) brokerCaller() Caller { return Caller{Principal: c.opts.Authority.Broker()} }
 
 // requireBroker authorizes an operation that no client's token allows.
-func (c *core) requireBroker(ctx context.Context, p access.Principal) error {
-	return c.opts.Authorizer.Authorize(ctx, p, access.Action{Verb: access.Peer})
+func (c *core) requireBroker(ctx context.Context, by Caller) error {
+	return c.authorize(ctx, by, access.Action{Verb: access.Peer})
 }

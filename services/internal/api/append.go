@@ -113,42 +113,42 @@ func appendResult(id meta.ShardID, level replica.Level, r broker.Result) AppendR
 }
 
 // Append stores one batch and waits for its acknowledgement.
-func (s Records) Append(ctx context.Context, p access.Principal, r AppendRequest) (out AppendResult, err error) {
+func (s Records) Append(ctx context.Context, by Caller, r AppendRequest) (out AppendResult, err error) {
 	defer s.complete(ctx, &err)
-	t, err := s.findStream(ctx, p, access.Append, r.Stream)
+	t, err := s.findStream(ctx, by, access.Append, r.Stream)
 	if err != nil {
 		return out, err
 	}
-	out, err = s.appendOrForward(ctx, p, &t, &r)
+	out, err = s.appendOrForward(ctx, by, &t, &r)
 	out.Shards = t.Shards
 	return out, err
 }
 
 // AppendFound is [Records.Append] to a stream that [Streams.Lookup] has just returned. It saves
 // resolving r.Stream, which must name that stream and its incarnation.
-func (s Records) AppendFound(ctx context.Context, p access.Principal, st Stream, r AppendRequest) (out AppendResult, err error) {
+func (s Records) AppendFound(ctx context.Context, by Caller, st Stream, r AppendRequest) (out AppendResult, err error) {
 	defer s.complete(ctx, &err)
 	t := target{st}
-	if err := s.authorizeName(ctx, p, access.Append, t.Name); err != nil {
+	if err := s.authorizeName(ctx, by, access.Append, t.Name); err != nil {
 		return out, err
 	}
 	if err := s.use(ctx, &t); err != nil {
 		return out, err
 	}
-	return s.appendOrForward(ctx, p, &t, &r)
+	return s.appendOrForward(ctx, by, &t, &r)
 }
 
 // appendOrForward appends for an authorized caller, here or on the shard's leader.
-func (s Records) appendOrForward(ctx context.Context, p access.Principal, t *target, r *AppendRequest) (AppendResult, error) {
+func (s Records) appendOrForward(ctx context.Context, by Caller, t *target, r *AppendRequest) (AppendResult, error) {
 	var prepared preparedAppend
-	out, err := s.appendTo(ctx, p, t, r, &prepared)
+	out, err := s.appendTo(ctx, by, t, r, &prepared)
 	if err != nil && r.Stream.Incarnation == nil && deletedAndNotApplied(err) {
 		// The caller means whichever stream has the name, so look it up again, once.
 		s.broker.Streams().Forget(t.Name)
-		if *t, err = s.resolve(ctx, access.Append, t.Name, 0); err != nil {
+		if *t, err = s.resolve(ctx, by, access.Append, t.Name, 0); err != nil {
 			return out, err
 		}
-		out, err = s.appendTo(ctx, p, t, r, &prepared)
+		out, err = s.appendTo(ctx, by, t, r, &prepared)
 	}
 	if err == nil {
 		if r.Close && out.Closed {
@@ -156,7 +156,7 @@ func (s Records) appendOrForward(ctx context.Context, p access.Principal, t *tar
 		}
 		return out, nil
 	}
-	return orForward(ctx, s.core, p, out, t.explain(err), func(leader Forwarder) (AppendResult, error) {
+	return orForward(ctx, s.core, by, out, t.explain(err), func(leader Forwarder) (AppendResult, error) {
 		onward := *r
 		onward.Shard, onward.Batch, onward.Records = new(prepared.shard), prepared.batch, nil
 		return leader.Append(ctx, onward)
@@ -175,7 +175,7 @@ func deletedAndNotApplied(err error) bool {
 }
 
 // appendTo appends to a resolved stream. It fills in prepared before it calls the broker.
-func (s Records) appendTo(ctx context.Context, p access.Principal, t *target, r *AppendRequest, prepared *preparedAppend) (AppendResult, error) {
+func (s Records) appendTo(ctx context.Context, by Caller, t *target, r *AppendRequest, prepared *preparedAppend) (AppendResult, error) {
 	level, err := r.Ack.level()
 	if err == nil && r.Relaxed { // A leader without the second feature would ignore the field.
 		const what = "an append through Produce"
@@ -202,7 +202,7 @@ func (s Records) appendTo(ctx context.Context, p access.Principal, t *target, r 
 		return AppendResult{}, err
 	}
 	*prepared = preparedAppend{id.Shard, data}
-	charge := func() error { return s.chargeIn(ctx, t.Name.Namespace, len(data)) }
+	charge := func() error { return s.chargeIn(ctx, by, t.Name.Namespace, len(data)) }
 	if err := s.admitAppend(ctx, admission{stream: &t.Stream, shard: id.Shard, batch: data, closes: r.onlyCloses()}, charge); err != nil {
 		return AppendResult{}, err
 	}
@@ -214,7 +214,7 @@ func (s Records) appendTo(ctx context.Context, p access.Principal, t *target, r 
 		if note != nil || r.Batch == nil {
 			return AppendResult{}, meta.Invalidf("an append in a transaction needs a batch, and can have no writer, stream sequence or close")
 		}
-		if err := s.enlist(ctx, p, id, &a, r.Transaction, false); err != nil {
+		if err := s.enlist(ctx, by, id, &a, r.Transaction, false); err != nil {
 			return AppendResult{}, err
 		}
 	}

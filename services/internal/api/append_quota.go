@@ -18,18 +18,17 @@ const answerPoll = 250 * time.Millisecond
 
 // sessionCall gives a session a call of its own, because the sessions of a link share one request.
 // opened is called with the outcome of opening the session, which lasts until ctx ends.
-func sessionCall(ctx context.Context) (_ context.Context, opened func(error)) {
-	parent, ok := ctx.Value(callKey{}).(*Call)
-	if !ok {
-		return ctx, func(error) {}
+func sessionCall(ctx context.Context, by Caller) (_ Caller, opened func(error)) {
+	if by.Call == nil {
+		return by, func(error) {}
 	}
-	call := &Call{Connection: parent.Connection}
-	ctx = WithCall(ctx, call)
-	return ctx, func(err error) {
-		if settle(ctx, err); err == nil && call.Connected() {
-			context.AfterFunc(ctx, call.End)
+	by.Call = &Call{Connection: by.Call.Connection}
+	return by, func(err error) {
+		by.settle(err)
+		if err == nil && by.Call.Connected() {
+			context.AfterFunc(ctx, by.Call.End)
 		} else {
-			call.End()
+			by.Call.End()
 		}
 	}
 }

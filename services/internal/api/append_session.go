@@ -97,23 +97,23 @@ type waitingSlot struct {
 }
 
 // OpenAppendSession opens a session on a shard that this broker leads.
-func (s Records) OpenAppendSession(ctx context.Context, p access.Principal, r AppendSessionRequest, sink AppendSink) (a *AppendSession, err error) {
+func (s Records) OpenAppendSession(ctx context.Context, by Caller, r AppendSessionRequest, sink AppendSink) (a *AppendSession, err error) {
 	defer s.complete(ctx, &err)
-	ctx, opened := sessionCall(ctx)
+	by, opened := sessionCall(ctx, by)
 	defer func() { opened(err) }()
-	a, err = s.openAppendSession(ctx, p, r, sink)
+	a, err = s.openAppendSession(ctx, by, r, sink)
 	if s.forgetDeleted(r.Stream, err) {
-		return s.openAppendSession(ctx, p, r, sink)
+		return s.openAppendSession(ctx, by, r, sink)
 	}
 	return a, err
 }
 
-func (s Records) openAppendSession(ctx context.Context, p access.Principal, r AppendSessionRequest, sink AppendSink) (*AppendSession, error) {
+func (s Records) openAppendSession(ctx context.Context, by Caller, r AppendSessionRequest, sink AppendSink) (*AppendSession, error) {
 	level, err := r.Ack.level()
 	if err != nil {
 		return nil, err
 	}
-	t, id, err := s.findShard(ctx, p, access.Append, r.ShardRef)
+	t, id, err := s.findShard(ctx, by, access.Append, r.ShardRef)
 	if err == nil {
 		err = checkClientLimit(&t.Stream, r.MaxShards)
 	}

@@ -88,7 +88,7 @@ func TestEveryOperationAsksTheAuthorizerFirst(t *testing.T) {
 				continue
 			}
 			delete(rules, name)
-			args := []reflect.Value{reflect.ValueOf(t.Context()), reflect.ValueOf(caller)}
+			args := []reflect.Value{reflect.ValueOf(t.Context()), reflect.ValueOf(api.Caller{Principal: caller})}
 			for k := len(args); k < method.Type().NumIn(); k++ {
 				arg := reflect.New(method.Type().In(k)).Elem()
 				setNames(arg, strings.TrimSuffix(want.Namespace+"/"+want.Stream, "/"))

@@ -11,7 +11,6 @@ import (
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/services/internal/base/job"
 	"github.com/varve-io/varve/services/internal/base/unit"
-	"github.com/varve-io/varve/services/internal/security/access"
 )
 
 // jobsWait bounds the calls to the other brokers and to the catalog, which all run at the same time.
@@ -56,8 +55,8 @@ type BrokerJobs struct {
 
 // List returns the jobs of all brokers, sorted by broker. It also works without the catalog, which
 // only adds the brokers that are down.
-func (b Background) List(ctx context.Context, p access.Principal) ([]BrokerJobs, error) {
-	if err := b.authorizeMonitor(ctx, p); err != nil {
+func (b Background) List(ctx context.Context, by Caller) ([]BrokerJobs, error) {
+	if err := b.authorizeMonitor(ctx, by); err != nil {
 		return nil, err
 	}
 	ctx, cancel := context.WithTimeout(ctx, jobsWait)
@@ -106,8 +105,8 @@ func (b Background) askForJobs(ctx context.Context, of Registration) BrokerJobs 
 }
 
 // Own returns this broker's jobs to another broker.
-func (b Background) Own(ctx context.Context, p access.Principal) (JobReport, error) {
-	if err := b.requireBroker(ctx, p); err != nil {
+func (b Background) Own(ctx context.Context, by Caller) (JobReport, error) {
+	if err := b.requireBroker(ctx, by); err != nil {
 		return JobReport{}, err
 	}
 	return b.ownReport(), nil

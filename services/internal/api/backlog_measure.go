@@ -212,15 +212,7 @@ func (m *measurement) readGroups(ctx context.Context, row *catalog.ShardRow, gro
 		return queues, nil
 	}
 	// The shard is new, and no worker has brought the queues to it.
-	request := PositionsRequest{ShardRef: ShardRef{Stream: StreamRef{row.ID.Stream.String(), &row.ID.Incarnation}}}
-	positions, err := Groups{m.core}.ListPositions(lookup(ctx), m.brokerPrincipal(), request)
-	queues = nil
-	for _, p := range positions {
-		if p.Backlog != nil {
-			queues = append(queues, p.Group)
-		}
-	}
-	return queues, err
+	return m.listQueues(ctx, row.ID.Stream, row.ID.Incarnation)
 }
 
 // endsAt makes the reading end at a time, if that is later than after.

@@ -37,8 +37,8 @@ type Bucket struct {
 }
 
 // DescribeBucket names the bucket and lists the known damage.
-func (s Backup) DescribeBucket(ctx context.Context, p access.Principal) (Bucket, error) {
-	if err := s.authorizeMonitor(ctx, p); err != nil {
+func (s Backup) DescribeBucket(ctx context.Context, by Caller) (Bucket, error) {
+	if err := s.authorizeMonitor(ctx, by); err != nil {
 		return Bucket{}, err
 	}
 	all, err := health.KnownDamage(ctx, s.catalog)
@@ -60,9 +60,9 @@ type DamageForwarder interface {
 }
 
 // RepairDamage repairs a shard, also an internal one, or gives up an object that is known to be lost.
-func (s Backup) RepairDamage(ctx context.Context, p access.Principal, r RepairDamageRequest) (out Repair, err error) {
+func (s Backup) RepairDamage(ctx context.Context, by Caller, r RepairDamageRequest) (out Repair, err error) {
 	defer s.complete(ctx, &err)
-	if err := s.authorizeCluster(ctx, p); err != nil {
+	if err := s.authorizeCluster(ctx, by); err != nil {
 		return out, err
 	}
 	access.Note(ctx, "dry_run", !r.Apply)
@@ -76,7 +76,7 @@ func (s Backup) RepairDamage(ctx context.Context, p access.Principal, r RepairDa
 	access.Changes(ctx, id.Stream.String())
 	out, err = s.broker.Archiver().RepairWith(ctx, id, archive.RepairOptions{Apply: r.Apply, GiveUpGaps: true})
 	out.Gaps = out.Gaps[:min(len(out.Gaps), maxRepairGaps)]
-	return orForward(ctx, s.core, p, out, err, func(leader Forwarder) (Repair, error) {
+	return orForward(ctx, s.core, by, out, err, func(leader Forwarder) (Repair, error) {
 		if f, ok := leader.(DamageForwarder); ok {
 			return f.RepairDamage(ctx, r)
 		}
@@ -99,8 +99,8 @@ func (s Backup) giveUp(ctx context.Context, object string, apply bool) error {
 }
 
 // ConfirmSettings ends the suspension of expiry after a restore.
-func (s Backup) ConfirmSettings(ctx context.Context, p access.Principal) (err error) {
-	if err := s.authorizeCluster(ctx, p); err != nil {
+func (s Backup) ConfirmSettings(ctx context.Context, by Caller) (err error) {
+	if err := s.authorizeCluster(ctx, by); err != nil {
 		return err
 	}
 	defer s.save(ctx, &err, nil)
@@ -108,8 +108,8 @@ func (s Backup) ConfirmSettings(ctx context.Context, p access.Principal) (err er
 }
 
 // LeftOut returns one page of left-out streams and the token of the next page, which is empty at the end.
-func (s Backup) LeftOut(ctx context.Context, p access.Principal, pageToken string) ([]LeftOut, string, error) {
-	if err := s.authorizeMonitor(ctx, p); err != nil {
+func (s Backup) LeftOut(ctx context.Context, by Caller, pageToken string) ([]LeftOut, string, error) {
+	if err := s.authorizeMonitor(ctx, by); err != nil {
 		return nil, "", err
 	}
 	streams, next, err := s.catalog.LeftOutPage(ctx, pageToken, maxBackupItems)
@@ -117,8 +117,8 @@ func (s Backup) LeftOut(ctx context.Context, p access.Principal, pageToken strin
 }
 
 // Adopt takes left-out streams into the cluster. It returns how many, and the losses that were accepted.
-func (s Backup) Adopt(ctx context.Context, p access.Principal, names []string, acceptLoss bool) (_ int, losses []string, err error) {
-	if err := s.authorizeSelection(ctx, p, names); err != nil {
+func (s Backup) Adopt(ctx context.Context, by Caller, names []string, acceptLoss bool) (_ int, losses []string, err error) {
+	if err := s.authorizeSelection(ctx, by, names); err != nil {
 		return 0, nil, err
 	}
 	defer s.save(ctx, &err, nil)
@@ -131,8 +131,8 @@ func (s Backup) Adopt(ctx context.Context, p access.Principal, names []string, a
 }
 
 // Purge deletes left-out streams, and returns how many.
-func (s Backup) Purge(ctx context.Context, p access.Principal, names []string) (_ int, err error) {
-	if err := s.authorizeSelection(ctx, p, names); err != nil {
+func (s Backup) Purge(ctx context.Context, by Caller, names []string) (_ int, err error) {
+	if err := s.authorizeSelection(ctx, by, names); err != nil {
 		return 0, err
 	}
 	defer s.save(ctx, &err, nil)
@@ -140,8 +140,8 @@ func (s Backup) Purge(ctx context.Context, p access.Principal, names []string) (
 	return len(withoutInternal(streams)), err
 }
 
-func (s Backup) authorizeSelection(ctx context.Context, p access.Principal, names []string) error {
-	if err := s.authorizeCluster(ctx, p); err != nil {
+func (s Backup) authorizeSelection(ctx context.Context, by Caller, names []string) error {
+	if err := s.authorizeCluster(ctx, by); err != nil {
 		return err
 	}
 	if len(names) == 0 || len(names) > maxBackupItems {

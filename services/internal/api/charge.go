@@ -16,40 +16,15 @@ import (
 // The broker that serves a request charges it. One that forwards a request refunds what it has
 // charged, so nothing depends on a client's claim that its request was forwarded.
 
-type (
-	callKey        struct{}
-	unthrottledKey struct{}
-	lookupKey      struct{}
-)
-
-// Call is one request of a client, as quotas count it.
-type Call = quota.Call
-
-// WithCall returns the context for the operations of one client request. A protocol sets the call's
-// Connection, and calls its End when the request is over. Operations in any other context are the
-// broker's own, and count neither as requests nor as connections.
-func WithCall(ctx context.Context, call *Call) context.Context {
-	return context.WithValue(ctx, callKey{}, call)
-}
-
-// withCall runs f with the call of a context, or with a temporary one.
-func withCall(ctx context.Context, f func(*Call) error) error {
-	call, ok := ctx.Value(callKey{}).(*Call)
-	if !ok {
-		call = new(Call)
-		defer call.End()
-	}
-	return f(call)
-}
-
 // runPart runs one shard's part of a request that has been admitted. Its charges are its own, so that forwarding
 // it refunds no other part's. Until the deadline it waits for its quota: if it failed instead, the other parts
 // would use the quota up again in each retry of the request.
-func runPart[T any](ctx context.Context, c *core, deadline time.Time, part func(context.Context) (T, error)) (T, error) {
+func runPart[T any](ctx context.Context, c *core, by Caller, deadline time.Time, part func(Caller) (T, error)) (T, error) {
+	by = by.Unthrottled()
 	for {
-		call := new(Call)
-		out, err := part(WithCall(unthrottled(ctx), call))
-		call.End()
+		by.Call = new(Call)
+		out, err := part(by)
+		by.Call.End()
 		if err == nil {
 			return out, nil
 		}
@@ -59,59 +34,32 @@ func runPart[T any](ctx context.Context, c *core, deadline time.Time, part func(
 	}
 }
 
-// unthrottled marks an operation that counts neither as a request nor as a connection.
-func unthrottled(ctx context.Context) context.Context {
-	return context.WithValue(ctx, unthrottledKey{}, true)
-}
-
-// lookup marks an operation that, like one that describes, is a lookup to [quota.Call.Admit] and
-// renews no TTL.
-func lookup(ctx context.Context) context.Context { return context.WithValue(ctx, lookupKey{}, true) }
-
 // admit authorizes an action and charges the request to its namespace, once however many actions
 // the request takes.
-func (c *core) admit(ctx context.Context, p access.Principal, a access.Action) error {
-	if err := c.opts.Authorizer.Authorize(ctx, p, a); err != nil {
+func (c *core) admit(ctx context.Context, by Caller, a access.Action) error {
+	if err := c.authorize(ctx, by, a); err != nil {
 		return err
 	}
-	call, ok := ctx.Value(callKey{}).(*Call)
-	if !ok || a.Verb.Operates() {
+	if by.Call == nil || a.Verb.Operates() {
 		return nil
 	}
 	t := c.quotas.Tenant(a.Namespace)
 	if t != nil && a.Verb == access.Manage {
-		call.Changes(t)
+		by.Call.Changes(t)
 	}
-	if t != nil && ctx.Value(unthrottledKey{}) != nil {
+	if t != nil && by.unthrottled {
 		return nil
 	}
-	return call.Admit(ctx, t, a.Verb == access.Describe || ctx.Value(lookupKey{}) != nil)
-}
-
-// refund returns the charges of a request that another broker will serve, or that has no effect.
-func refund(ctx context.Context) {
-	if call, ok := ctx.Value(callKey{}).(*Call); ok {
-		call.Refund()
-	}
-}
-
-// settle makes the charges for opening a session final, unless the client is sent to the leader.
-func settle(ctx context.Context, err error) {
-	if call, ok := ctx.Value(callKey{}).(*Call); ok {
-		if _, redirected := errors.AsType[*meta.NotLeader](err); redirected {
-			call.Refund()
-		}
-		call.Settle()
-	}
+	return by.Call.Admit(ctx, t, a.Verb == access.Describe || by.lookup)
 }
 
 // chargeIn charges n bytes that a single call is about to store. It may wait.
-func (c *core) chargeIn(ctx context.Context, namespace string, n int) error {
+func (c *core) chargeIn(ctx context.Context, by Caller, namespace string, n int) error {
 	t := c.quotas.Tenant(namespace)
 	if t == nil {
 		return nil
 	}
-	return withCall(ctx, func(call *Call) error {
+	return by.withCall(func(call *Call) error {
 		if err := call.Store(ctx, t, int64(n)); err != nil {
 			return err
 		}
@@ -124,18 +72,18 @@ func (c *core) chargeIn(ctx context.Context, namespace string, n int) error {
 }
 
 // admitOut waits until a namespace may read, or fails. Call it before a read, and chargeOut after.
-func (c *core) admitOut(ctx context.Context, namespace string) error {
-	return c.waitOut(ctx, namespace, 0)
+func (c *core) admitOut(ctx context.Context, by Caller, namespace string) error {
+	return c.waitOut(ctx, by, namespace, 0)
 }
 
 // waitOut charges n bytes that a call is about to return. It may wait or fail, so the read must
 // have had no effect.
-func (c *core) waitOut(ctx context.Context, namespace string, n int) error {
+func (c *core) waitOut(ctx context.Context, by Caller, namespace string, n int) error {
 	t := c.quotas.Tenant(namespace)
 	if t == nil {
 		return nil
 	}
-	return withCall(ctx, func(call *Call) error { return call.Wait(ctx, t, quota.BytesOut, int64(n)) })
+	return by.withCall(func(call *Call) error { return call.Wait(ctx, t, quota.BytesOut, int64(n)) })
 }
 
 // chargeOut charges n bytes that were read. A session waits for the returned time before it reads on.

@@ -68,8 +68,8 @@ var (
 )
 
 // authorizeClassic lets a caller name a group. It allows nothing on the group.
-func (s Classic) authorizeClassic(ctx context.Context, p access.Principal, name GroupName) error {
-	if err := s.authorizeNamespace(ctx, p, access.Describe, name.Namespace); err != nil {
+func (s Classic) authorizeClassic(ctx context.Context, by Caller, name GroupName) error {
+	if err := s.authorizeNamespace(ctx, by, access.Describe, name.Namespace); err != nil {
 		return err
 	}
 	if err := meta.ValidateGroup(name.Group); err != nil {
@@ -91,17 +91,17 @@ func (s Classic) requireFeatures(ctx context.Context, name GroupName) error {
 
 // guard returns the check of a caller that has passed authorizeClassic. Its refusal names no
 // stream, because the streams may be those of other members.
-func (s Classic) guard(ctx context.Context, p access.Principal, name GroupName) group.Guard {
+func (s Classic) guard(ctx context.Context, by Caller, name GroupName) group.Guard {
 	ctx = access.Continuing(ctx) // The authorizer then answers from memory.
 	return func(members []ClassicMember) error {
-		allowed, err := s.mayConsume(ctx, p, name.Namespace, "")
+		allowed, err := s.mayConsume(ctx, by, name.Namespace, "")
 		if allowed || err != nil {
 			return err
 		}
 		streams, known := group.Subscriptions(members)
 		allowed = known && len(streams) > 0
 		for i := 0; allowed && i < len(streams); i++ {
-			allowed, err = s.mayConsume(ctx, p, name.Namespace, streams[i])
+			allowed, err = s.mayConsume(ctx, by, name.Namespace, streams[i])
 		}
 		if allowed || err != nil {
 			return err
@@ -112,8 +112,8 @@ func (s Classic) guard(ctx context.Context, p access.Principal, name GroupName) 
 
 // memberGuard is guard for a request that affects only the member that it names. A member without
 // streams has been admitted through those of the others.
-func (s Classic) memberGuard(ctx context.Context, p access.Principal, name GroupName) group.Guard {
-	guard := s.guard(ctx, p, name)
+func (s Classic) memberGuard(ctx context.Context, by Caller, name GroupName) group.Guard {
+	guard := s.guard(ctx, by, name)
 	return func(members []ClassicMember) error {
 		if m := members[0]; len(members) == 1 && m.Streams != nil && len(m.Streams) == 0 {
 			return nil
@@ -139,9 +139,9 @@ type Coordinator struct {
 }
 
 // Locate returns the coordinator of each group, whether it exists or not. It wakes no shard.
-func (s Classic) Locate(ctx context.Context, p access.Principal, namespace string, groups []string) ([]Coordinator, error) {
-	ctx = unthrottled(ctx) // A member that cannot find its coordinator expires.
-	if err := s.authorizeNamespace(ctx, p, access.Describe, namespace); err != nil {
+func (s Classic) Locate(ctx context.Context, by Caller, namespace string, groups []string) ([]Coordinator, error) {
+	by = by.Unthrottled() // A member that cannot find its coordinator expires.
+	if err := s.authorizeNamespace(ctx, by, access.Describe, namespace); err != nil {
 		return nil, err
 	}
 	ctx, cancel := context.WithTimeout(ctx, coordinatorTimeout)
@@ -168,11 +168,11 @@ func (s Classic) Locate(ctx context.Context, p access.Principal, namespace strin
 
 // Join returns when the member has a place in a generation of the group, which it creates if
 // necessary. With [ErrMemberIDRequired] the result has the id to use.
-func (s Classic) Join(ctx context.Context, p access.Principal, r ClassicJoin) (Joined, error) {
+func (s Classic) Join(ctx context.Context, by Caller, r ClassicJoin) (Joined, error) {
 	if r.Member.ID != "" {
-		ctx = unthrottled(ctx) // A namespace that is over its quota must not also lose its members.
+		by = by.Unthrottled() // A namespace that is over its quota must not also lose its members.
 	}
-	if err := s.authorizeClassic(ctx, p, r.Group); err != nil {
+	if err := s.authorizeClassic(ctx, by, r.Group); err != nil {
 		return Joined{}, err
 	}
 	if err := s.requireFeatures(ctx, r.Group); err != nil {
@@ -183,57 +183,58 @@ func (s Classic) Join(ctx context.Context, p access.Principal, r ClassicJoin) (J
 			return Joined{}, err
 		}
 	}
-	r.Guard = s.guard(ctx, p, r.Group)
+	r.Guard = s.guard(ctx, by, r.Group)
 	ctx, done := s.untilDrained(ctx)
 	defer done()
 	out, err := withGroupSpace(ctx, s, r.Group, func() (Joined, error) { return s.coordinator.JoinClassic(ctx, r) })
 	if errors.Is(err, group.ErrIncremental) && s.catalog.Enabled(catalog.FeatureMixedGroups) {
-		return s.joinMixed(ctx, p, r)
+		return s.joinMixed(ctx, by, r)
 	}
 	return out, err
 }
 
 // Sync returns a member's share once the leader's assignment is durable.
-func (s Classic) Sync(ctx context.Context, p access.Principal, r ClassicSync) (Synced, error) {
-	ctx = unthrottled(ctx)
-	if err := s.authorizeClassic(ctx, p, r.Group); err != nil {
+func (s Classic) Sync(ctx context.Context, by Caller, r ClassicSync) (Synced, error) {
+	by = by.Unthrottled()
+	if err := s.authorizeClassic(ctx, by, r.Group); err != nil {
 		return Synced{}, err
 	}
-	r.Guard = s.memberGuard(ctx, p, r.Group)
+	r.Guard = s.memberGuard(ctx, by, r.Group)
 	ctx, done := s.untilDrained(ctx)
 	defer done()
 	return s.coordinator.SyncClassic(ctx, r)
 }
 
 // Heartbeat renews a member's session and the TTL of its streams.
-func (s Classic) Heartbeat(ctx context.Context, p access.Principal, r ClassicCaller) error {
-	ctx, cancel := context.WithTimeout(access.Continuing(unthrottled(ctx)), coordinatorTimeout)
+func (s Classic) Heartbeat(ctx context.Context, by Caller, r ClassicCaller) error {
+	by = by.Unthrottled()
+	ctx, cancel := context.WithTimeout(access.Continuing(ctx), coordinatorTimeout)
 	defer cancel()
-	if err := s.authorizeClassic(ctx, p, r.Group); err != nil {
+	if err := s.authorizeClassic(ctx, by, r.Group); err != nil {
 		return err
 	}
 	var member ClassicMember
-	guard := s.memberGuard(ctx, p, r.Group)
+	guard := s.memberGuard(ctx, by, r.Group)
 	err := s.coordinator.HeartbeatClassic(ctx, r, func(members []ClassicMember) error {
 		member = members[0]
 		return guard(members)
 	})
 	if errors.Is(err, group.ErrIncremental) {
-		out, err := s.Beat(ctx, p, r.AsBeat())
+		out, err := s.Beat(ctx, by, r.AsBeat())
 		if out.Rejoin {
 			return ErrRebalancing
 		}
 		return err
 	}
 	if err == nil || errors.Is(err, ErrRebalancing) {
-		s.useAssigned(ctx, r.Group, &member)
+		s.useAssigned(ctx, by, r.Group, &member)
 	}
 	return err
 }
 
 // useAssigned renews the TTL of a member's streams, because a client does not fetch while its application
 // is busy. The order is random, so repeated calls reach all streams even if each runs out of time.
-func (s Classic) useAssigned(ctx context.Context, name GroupName, m *ClassicMember) {
+func (s Classic) useAssigned(ctx context.Context, by Caller, name GroupName, m *ClassicMember) {
 	ctx, cancel := context.WithTimeout(ctx, renewTimeout)
 	defer cancel()
 	for stream := range m.Share.Shards {
@@ -243,21 +244,22 @@ func (s Classic) useAssigned(ctx context.Context, name GroupName, m *ClassicMemb
 		if _, authorized := slices.BinarySearch(m.Streams, stream); !authorized {
 			continue
 		}
-		if t, err := s.resolve(ctx, access.Describe, name.Stream(stream), 0); err == nil {
+		if t, err := s.resolve(ctx, by, access.Describe, name.Stream(stream), 0); err == nil {
 			_ = s.use(ctx, &t) // The member learns of a delete when it fetches.
 		}
 	}
 }
 
 // Leave removes members. It returns for each of them nil, or why it was not removed.
-func (s Classic) Leave(ctx context.Context, p access.Principal, name GroupName, leavers []Leaver) ([]error, error) {
-	ctx, cancel := context.WithTimeout(unthrottled(ctx), coordinatorTimeout)
+func (s Classic) Leave(ctx context.Context, by Caller, name GroupName, leavers []Leaver) ([]error, error) {
+	by = by.Unthrottled()
+	ctx, cancel := context.WithTimeout(ctx, coordinatorTimeout)
 	defer cancel()
-	if err := s.authorizeClassic(ctx, p, name); err != nil {
+	if err := s.authorizeClassic(ctx, by, name); err != nil {
 		return nil, err
 	}
 	// An instance id, unlike a member id, can be guessed.
-	byID, byInstance := s.memberGuard(ctx, p, name), s.guard(ctx, p, name)
+	byID, byInstance := s.memberGuard(ctx, by, name), s.guard(ctx, by, name)
 	for _, l := range leavers {
 		if l.Member == "" {
 			return s.coordinator.LeaveClassic(ctx, name, leavers, byInstance)

@@ -29,8 +29,8 @@ func (s Classic) view(ctx context.Context, name GroupName) (*group.Group, error)
 }
 
 // reveal returns [ErrNoGroup] unless the caller may see all members.
-func (s Classic) reveal(ctx context.Context, p access.Principal, name GroupName, members []ClassicMember) error {
-	err := s.guard(ctx, p, name)(members)
+func (s Classic) reveal(ctx context.Context, by Caller, name GroupName, members []ClassicMember) error {
+	err := s.guard(ctx, by, name)(members)
 	if errors.Is(err, meta.ErrDenied) {
 		return ErrNoGroup
 	}
@@ -39,17 +39,17 @@ func (s Classic) reveal(ctx context.Context, p access.Principal, name GroupName,
 
 // show returns what the caller may see of a group, which may be nil. To a caller that may see
 // nothing, the group does not exist: the error is then [ErrNoGroup].
-func (s Classic) show(ctx context.Context, p access.Principal, g *group.Group) (ClassicGroup, error) {
+func (s Classic) show(ctx context.Context, by Caller, g *group.Group) (ClassicGroup, error) {
 	if members := g.ClassicMembers(); len(members) > 0 {
-		if err := s.reveal(ctx, p, g.Name, members); err != nil {
+		if err := s.reveal(ctx, by, g.Name, members); err != nil {
 			return ClassicGroup{}, err
 		}
 		return ClassicGroup{Name: g.Name.Group, ClassicState: *g.Classic}, nil
 	}
 	if len(g.IncrementalMembers()) > 0 {
-		return s.showIncremental(ctx, p, g)
+		return s.showIncremental(ctx, by, g)
 	}
-	streams, whole, err := s.consumable(ctx, p, g)
+	streams, whole, err := s.consumable(ctx, by, g)
 	switch {
 	case err != nil:
 		return ClassicGroup{}, err
@@ -79,20 +79,20 @@ func (s Classic) show(ctx context.Context, p access.Principal, g *group.Group) (
 }
 
 // Describe returns a group and its members, or [ErrNoGroup].
-func (s Classic) Describe(ctx context.Context, p access.Principal, name GroupName) (ClassicGroup, error) {
-	if err := s.authorizeClassic(ctx, p, name); err != nil {
+func (s Classic) Describe(ctx context.Context, by Caller, name GroupName) (ClassicGroup, error) {
+	if err := s.authorizeClassic(ctx, by, name); err != nil {
 		return ClassicGroup{}, err
 	}
 	g, err := s.view(ctx, name)
 	if err != nil {
 		return ClassicGroup{}, err
 	}
-	return s.show(ctx, p, g)
+	return s.show(ctx, by, g)
 }
 
 // List returns the groups of a namespace for which [Classic.Locate] names this broker, by name.
-func (s Classic) List(ctx context.Context, p access.Principal, namespace string) ([]ClassicGroup, error) {
-	if err := s.authorizeNamespace(ctx, p, access.Describe, namespace); err != nil {
+func (s Classic) List(ctx context.Context, by Caller, namespace string) ([]ClassicGroup, error) {
+	if err := s.authorizeNamespace(ctx, by, access.Describe, namespace); err != nil {
 		return nil, err
 	}
 	ctx, cancel := context.WithTimeout(ctx, coordinatorTimeout)
@@ -111,7 +111,7 @@ func (s Classic) List(ctx context.Context, p access.Principal, namespace string)
 	}
 	var out []ClassicGroup
 	for _, g := range slices.Concat(parts...) {
-		if shown, err := s.show(ctx, p, g); err == nil {
+		if shown, err := s.show(ctx, by, g); err == nil {
 			out = append(out, shown)
 		} else if !errors.Is(err, ErrNoGroup) {
 			return nil, err
@@ -123,15 +123,15 @@ func (s Classic) List(ctx context.Context, p access.Principal, namespace string)
 
 // Delete is [Consumers.Delete] for all streams that the caller may consume. It is refused while
 // the group has members.
-func (s Classic) Delete(ctx context.Context, p access.Principal, name GroupName) error {
-	ctx = unthrottled(ctx)
-	g, err := s.Describe(ctx, p, name)
+func (s Classic) Delete(ctx context.Context, by Caller, name GroupName) error {
+	by = by.Unthrottled()
+	g, err := s.Describe(ctx, by, name)
 	if err != nil {
 		return err
 	}
 	if len(g.Members) > 0 {
 		return errHasMembers(name)
 	}
-	_, err = Consumers(s).Delete(ctx, p, GroupRef{Group: name.String()})
+	_, err = Consumers(s).Delete(ctx, by, GroupRef{Group: name.String()})
 	return err
 }

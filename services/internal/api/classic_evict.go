@@ -70,7 +70,7 @@ func (s Classic) evict(ctx context.Context, name GroupName, shard *meta.ShardID)
 	if s.opts.GroupRetention <= 0 || s.broker.Clock().ExpirySuspended() != nil {
 		return false
 	}
-	ctx = context.WithValue(withForwarding(access.Separately(ctx)), callKey{}, nil)
+	ctx = access.Separately(ctx)
 	since := s.broker.Clock().LikelyTime() - meta.Micros(s.opts.GroupRetention.Microseconds())
 	var unused []*group.Group
 	for partition := range uint32(group.Partitions) {
@@ -102,7 +102,7 @@ func (s Classic) evictGroup(ctx context.Context, g *group.Group, shard *meta.Sha
 		return false
 	}
 	ref := GroupRef{Group: g.Name.String()}
-	described, err := Consumers(s).Describe(ctx, s.brokerPrincipal(), ref)
+	described, err := Consumers(s).Describe(ctx, s.brokerCaller(), ref)
 	if err != nil || described.Generation != g.Generation {
 		return false
 	}
@@ -114,7 +114,7 @@ func (s Classic) evictGroup(ctx context.Context, g *group.Group, shard *meta.Sha
 		helps = helps || p.Offset != nil && p.Shard == shard.Shard && p.Stream == shard.Stream.String()
 	}
 	if helps {
-		_, err = Consumers(s).Delete(ctx, s.brokerPrincipal(), ref)
+		_, err = Consumers(s).Delete(ctx, s.brokerCaller(), ref)
 	}
 	return helps && err == nil
 }

@@ -43,7 +43,7 @@ func isGone(err error) bool {
 }
 
 // resolvePositions authorizes each position and finds its shard. It returns the streams that it found.
-func (s Classic) resolvePositions(ctx context.Context, p access.Principal, name GroupName, positions []ClassicPosition, fresh bool) (streams []group.StreamState) {
+func (s Classic) resolvePositions(ctx context.Context, by Caller, name GroupName, positions []ClassicPosition, fresh bool) (streams []group.StreamState) {
 	var names []string
 	byStream := map[string][]*ClassicPosition{}
 	for i := range positions {
@@ -56,7 +56,7 @@ func (s Classic) resolvePositions(ctx context.Context, p access.Principal, name 
 	}
 	streams, _ = inParallel(len(names), func(i int) (state group.StreamState, _ error) { // No call returns an error.
 		wanted := byStream[names[i]]
-		t, err := s.findPositions(ctx, p, name.Stream(names[i]), wanted, fresh)
+		t, err := s.findPositions(ctx, by, name.Stream(names[i]), wanted, fresh)
 		for _, at := range wanted {
 			if at.Err = err; err == nil && at.excludes(&t) {
 				at.Err = &StreamDeleted{Stream: t.Name, Asked: at.Incarnation, Current: t.Incarnation}
@@ -71,22 +71,22 @@ func (s Classic) resolvePositions(ctx context.Context, p access.Principal, name 
 	return slices.DeleteFunc(streams, func(s group.StreamState) bool { return s.Name == "" })
 }
 
-func (s Classic) findPositions(ctx context.Context, p access.Principal, name meta.StreamName, wanted []*ClassicPosition, fresh bool) (target, error) {
+func (s Classic) findPositions(ctx context.Context, by Caller, name meta.StreamName, wanted []*ClassicPosition, fresh bool) (target, error) {
 	if err := name.Validate(); err != nil {
 		return target{}, err
 	}
-	if err := s.opts.Authorizer.Authorize(ctx, p, access.Action{Verb: access.Consume, Namespace: name.Namespace, Stream: name.Name}); err != nil {
+	if err := s.authorize(ctx, by, access.Action{Verb: access.Consume, Namespace: name.Namespace, Stream: name.Name}); err != nil {
 		return target{}, err
 	}
 	ctx, cancel := context.WithTimeout(ctx, groupShardTimeout)
 	defer cancel()
 	if !fresh {
-		t, err := s.resolve(ctx, access.Describe, name, 0)
+		t, err := s.resolve(ctx, by, access.Describe, name, 0)
 		if err != nil || !slices.ContainsFunc(wanted, func(at *ClassicPosition) bool { return at.Shard >= t.Shards || at.excludes(&t) }) {
 			return t, err
 		}
 	}
-	return s.resolveFresh(ctx, access.Describe, name, 0)
+	return s.resolveFresh(ctx, by, access.Describe, name, 0)
 }
 
 // callAll runs a call for each shard that has no error yet. Where a shard is named twice, the last
@@ -117,13 +117,13 @@ func (s Classic) callAll(ctx context.Context, name GroupName, t Ticket, position
 // Commit stores positions, or removes those that have no offset. They may be behind the current
 // ones, or beyond the tail. Of two commits that the coordinator has allowed, the earlier one never
 // replaces the later. If the result is an error, it applies to the positions that have none.
-func (s Classic) Commit(ctx context.Context, p access.Principal, caller ClassicCaller, positions []ClassicPosition) error {
-	return s.CommitIn(ctx, p, caller, positions, nil)
+func (s Classic) Commit(ctx context.Context, by Caller, caller ClassicCaller, positions []ClassicPosition) error {
+	return s.CommitIn(ctx, by, caller, positions, nil)
 }
 
 // CommitIn is [Classic.Commit] as a part of a transaction, unless join is nil. The operation sets its shards.
-func (s Classic) CommitIn(ctx context.Context, p access.Principal, caller ClassicCaller, positions []ClassicPosition, join *JoinTransactionRequest) error {
-	if err := s.authorizeClassic(ctx, p, caller.Group); err != nil {
+func (s Classic) CommitIn(ctx context.Context, by Caller, caller ClassicCaller, positions []ClassicPosition, join *JoinTransactionRequest) error {
+	if err := s.authorizeClassic(ctx, by, caller.Group); err != nil {
 		return err
 	}
 	if err := s.requireFeatures(ctx, caller.Group); err != nil {
@@ -143,9 +143,9 @@ func (s Classic) CommitIn(ctx context.Context, p access.Principal, caller Classi
 		return err
 	}
 	// The cache may have a stream that was deleted, and its name may be in use again.
-	err := s.commit(ctx, p, caller, positions, join, false)
+	err := s.commit(ctx, by, caller, positions, join, false)
 	if errors.Is(err, meta.ErrDeleted) {
-		err = s.commit(ctx, p, caller, positions, join, true)
+		err = s.commit(ctx, by, caller, positions, join, true)
 	}
 	var places []int
 	var again []ClassicPosition
@@ -155,7 +155,7 @@ func (s Classic) CommitIn(ctx context.Context, p access.Principal, caller Classi
 			places, again = append(places, i), append(again, at)
 		}
 	}
-	if err == nil && len(again) > 0 && s.commit(ctx, p, caller, again, join, true) == nil {
+	if err == nil && len(again) > 0 && s.commit(ctx, by, caller, again, join, true) == nil {
 		for i, place := range places {
 			positions[place] = again[i]
 		}
@@ -163,8 +163,8 @@ func (s Classic) CommitIn(ctx context.Context, p access.Principal, caller Classi
 	return err
 }
 
-func (s Classic) commit(ctx context.Context, p access.Principal, caller ClassicCaller, positions []ClassicPosition, join *JoinTransactionRequest, fresh bool) error {
-	streams := s.resolvePositions(ctx, p, caller.Group, positions, fresh)
+func (s Classic) commit(ctx context.Context, by Caller, caller ClassicCaller, positions []ClassicPosition, join *JoinTransactionRequest, fresh bool) error {
+	streams := s.resolvePositions(ctx, by, caller.Group, positions, fresh)
 	if len(streams) == 0 {
 		return nil
 	}
@@ -176,7 +176,7 @@ func (s Classic) commit(ctx context.Context, p access.Principal, caller ClassicC
 	}
 	t, err := withGroupSpace(ctx, s, caller.Group, func() (Ticket, error) { return s.coordinator.CommitClassic(ctx, r) })
 	if err == nil && join != nil {
-		err = s.joinPositions(ctx, p, *join, positions)
+		err = s.joinPositions(ctx, by, *join, positions)
 	}
 	if err != nil {
 		return err
@@ -192,13 +192,13 @@ func (s Classic) commit(ctx context.Context, p access.Principal, caller ClassicC
 	return err
 }
 
-func (s Classic) joinPositions(ctx context.Context, p access.Principal, join JoinTransactionRequest, positions []ClassicPosition) error {
+func (s Classic) joinPositions(ctx context.Context, by Caller, join JoinTransactionRequest, positions []ClassicPosition) error {
 	for _, at := range positions {
 		if at.Err == nil {
 			join.Shards = append(join.Shards, TransactionShard{ShardRef: refOf(at.id), Consumes: true})
 		}
 	}
-	begin, err := s.joinFor(ctx, p, join)
+	begin, err := s.joinFor(ctx, by, join)
 	for i := range positions {
 		positions[i].begin = begin
 	}
@@ -214,8 +214,8 @@ func (s Classic) joinPositions(ctx context.Context, p access.Principal, join Joi
 //
 // With all, it ignores the list and returns the positions in the streams that the coordinator
 // knows of the group, as far as the caller may consume them.
-func (s Classic) Positions(ctx context.Context, p access.Principal, name GroupName, positions []ClassicPosition, all bool) ([]ClassicPosition, error) {
-	if err := s.authorizeClassic(ctx, p, name); err != nil {
+func (s Classic) Positions(ctx context.Context, by Caller, name GroupName, positions []ClassicPosition, all bool) ([]ClassicPosition, error) {
+	if err := s.authorizeClassic(ctx, by, name); err != nil {
 		return nil, err
 	}
 	if err := cmp.Or(s.commits.await(ctx, name), s.refuseWhileEvicting(name)); err != nil {
@@ -225,12 +225,12 @@ func (s Classic) Positions(ctx context.Context, p access.Principal, name GroupNa
 	defer cancel()
 	g, firstNew, err := s.coordinator.ViewGrowth(asking, name)
 	if err == nil && all {
-		positions, err = s.allShards(ctx, p, g)
+		positions, err = s.allShards(ctx, by, g)
 	}
 	if err != nil {
 		return nil, err
 	}
-	s.resolvePositions(ctx, p, name, positions, !all)
+	s.resolvePositions(ctx, by, name, positions, !all)
 	s.callAll(ctx, name, Ticket{}, positions)
 	for i := range positions {
 		at := &positions[i]
@@ -271,13 +271,13 @@ func addedSince(g *group.Group, firstNew map[string]uint32, at *ClassicPosition)
 }
 
 // allShards lists the shards of a group's streams that the caller may consume. The group may be nil.
-func (s Classic) allShards(ctx context.Context, p access.Principal, g *group.Group) (positions []ClassicPosition, _ error) {
-	names, _, err := s.consumable(ctx, p, g)
+func (s Classic) allShards(ctx context.Context, by Caller, g *group.Group) (positions []ClassicPosition, _ error) {
+	names, _, err := s.consumable(ctx, by, g)
 	if err != nil {
 		return nil, err
 	}
 	targets, err := inParallel(len(names), func(i int) (target, error) {
-		t, err := s.findPositions(ctx, p, g.Name.Stream(names[i]), nil, true)
+		t, err := s.findPositions(ctx, by, g.Name.Stream(names[i]), nil, true)
 		if isGone(err) {
 			return target{}, nil
 		}
@@ -293,8 +293,8 @@ func (s Classic) allShards(ctx context.Context, p access.Principal, g *group.Gro
 
 // DeletePositions removes positions of a group. Those in a stream that a member reads get an error
 // of [ClassGroupInUse], and so does the operation if that is not known of all members.
-func (s Classic) DeletePositions(ctx context.Context, p access.Principal, name GroupName, positions []ClassicPosition) error {
-	if _, err := s.Describe(ctx, p, name); err != nil {
+func (s Classic) DeletePositions(ctx context.Context, by Caller, name GroupName, positions []ClassicPosition) error {
+	if _, err := s.Describe(ctx, by, name); err != nil {
 		return err
 	}
 	if err := s.requireFeatures(ctx, name); err != nil {
@@ -305,7 +305,7 @@ func (s Classic) DeletePositions(ctx context.Context, p access.Principal, name G
 	defer end()
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), coordinatorTimeout)
 	defer cancel()
-	streams := s.resolvePositions(ctx, p, name, positions, true)
+	streams := s.resolvePositions(ctx, by, name, positions, true)
 	inUse := map[string]error{}
 	t, err := s.coordinator.TicketIf(ctx, name, func(g *group.Group) error {
 		if _, known := group.Subscriptions(g.ClassicMembers()); !known {

@@ -8,7 +8,6 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/services/internal/broker"
-	"github.com/varve-io/varve/services/internal/security/access"
 )
 
 // groupShardTimeout is how long the coordinator tries to read or store one position.
@@ -33,8 +32,8 @@ type GroupShardCall struct {
 
 // CallShard runs a coordinator's call on the shard's leader. Only brokers may make it, because a
 // ticket is not checked again.
-func (s Classic) CallShard(ctx context.Context, p access.Principal, c GroupShardCall) (_ StoredPosition, err error) {
-	if err := s.requireBroker(ctx, p); err != nil {
+func (s Classic) CallShard(ctx context.Context, by Caller, c GroupShardCall) (_ StoredPosition, err error) {
+	if err := s.requireBroker(ctx, by); err != nil {
 		return StoredPosition{}, err
 	}
 	if err := cmp.Or(c.Shard.Stream.Validate(), meta.ValidateGroup(c.Group)); err != nil {
@@ -69,8 +68,7 @@ func (s Classic) callLocal(ctx context.Context, c GroupShardCall) (out StoredPos
 // callLeader runs a call that is authorized on the shard's leader, and outlasts a change of that
 // leader. A repeated change is safe, because it has the same ticket.
 func (s Classic) callLeader(ctx context.Context, c GroupShardCall) (StoredPosition, error) {
-	// The request was charged once, and must not be refunded because one of its shards is elsewhere.
-	ctx, cancel := context.WithTimeout(uncharged(ctx), groupShardTimeout)
+	ctx, cancel := context.WithTimeout(ctx, groupShardTimeout)
 	defer cancel()
 	policy := RetryPolicy{Effect: Idempotent, Patience: groupShardTimeout, Retries: s.retries.group}
 	if c.Ticket.Sequence == 0 {
@@ -82,7 +80,7 @@ func (s Classic) callLeader(ctx context.Context, c GroupShardCall) (StoredPositi
 	var out StoredPosition
 	err := s.retry(ctx, policy, func() (err error) {
 		out, err = s.callLocal(ctx, c)
-		out, err = orForward(ctx, s.core, s.brokerPrincipal(), out, err, func(to Forwarder) (StoredPosition, error) {
+		out, err = orForward(ctx, s.core, s.brokerCaller(), out, err, func(to Forwarder) (StoredPosition, error) {
 			return to.CallGroupShard(ctx, c)
 		})
 		return err

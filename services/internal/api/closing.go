@@ -17,21 +17,21 @@ type CloseStreamRequest struct {
 
 // CloseStream closes the shards of a stream one after the other, and then records that in the
 // catalog. After an error some shards may be closed. The call can be repeated.
-func (s Records) CloseStream(ctx context.Context, p access.Principal, r CloseStreamRequest) (_ Stream, err error) {
+func (s Records) CloseStream(ctx context.Context, by Caller, r CloseStreamRequest) (_ Stream, err error) {
 	defer s.complete(ctx, &err)
-	n, want, err := s.authorizeStream(ctx, p, access.Append, r.Stream)
+	n, want, err := s.authorizeStream(ctx, by, access.Append, r.Stream)
 	if err != nil {
 		return Stream{}, err
 	}
 	s.broker.Streams().Forget(n)
-	t, err := s.resolve(ctx, access.Describe, n, want)
+	t, err := s.resolve(ctx, by, access.Describe, n, want)
 	if err != nil {
 		return Stream{}, err
 	}
 	row := t.StreamRow
 	for shard := uint32(0); ; {
 		for ; shard < row.Shards; shard++ {
-			_, err := s.Append(ctx, p, AppendRequest{Stream: t.pinned(), Shard: new(shard), FenceToken: r.FenceToken, Close: true})
+			_, err := s.Append(ctx, by, AppendRequest{Stream: t.pinned(), Shard: new(shard), FenceToken: r.FenceToken, Close: true})
 			if err != nil && shard > 0 {
 				err = OutcomeUnknown(err)
 			}

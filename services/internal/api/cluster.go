@@ -51,8 +51,8 @@ type ClusterStatus struct {
 }
 
 // Status summarizes the cluster.
-func (s Cluster) Status(ctx context.Context, p access.Principal) (ClusterStatus, error) {
-	if err := s.authorizeMonitor(ctx, p); err != nil {
+func (s Cluster) Status(ctx context.Context, by Caller) (ClusterStatus, error) {
+	if err := s.authorizeMonitor(ctx, by); err != nil {
 		return ClusterStatus{}, err
 	}
 	row, err := s.catalog.Cluster(ctx)
@@ -110,8 +110,8 @@ type ListBrokersRequest struct {
 }
 
 // ListBrokers returns the brokers that are registered or hold replicas, ordered by id.
-func (s Cluster) ListBrokers(ctx context.Context, p access.Principal, r ListBrokersRequest) ([]Broker, error) {
-	if err := s.authorizeMonitor(ctx, p); err != nil {
+func (s Cluster) ListBrokers(ctx context.Context, by Caller, r ListBrokersRequest) ([]Broker, error) {
+	if err := s.authorizeMonitor(ctx, by); err != nil {
 		return nil, err
 	}
 	roster, err := s.roster(ctx)
@@ -168,8 +168,8 @@ func (s Cluster) countShards(ctx context.Context, brokers []Broker, registered [
 }
 
 // DrainBroker starts or stops moving all replicas off a broker.
-func (s Cluster) DrainBroker(ctx context.Context, p access.Principal, id meta.BrokerID, drain bool) (Broker, error) {
-	if err := s.authorizeCluster(ctx, p); err != nil {
+func (s Cluster) DrainBroker(ctx context.Context, by Caller, id meta.BrokerID, drain bool) (Broker, error) {
+	if err := s.authorizeCluster(ctx, by); err != nil {
 		return Broker{}, err
 	}
 	row, err := s.catalog.Drain(ctx, id, drain)
@@ -191,8 +191,8 @@ type Feature struct {
 }
 
 // ListFeatures returns the features that are finalized or that any broker supports, by name.
-func (s Cluster) ListFeatures(ctx context.Context, p access.Principal) ([]Feature, error) {
-	if err := s.authorizeMonitor(ctx, p); err != nil {
+func (s Cluster) ListFeatures(ctx context.Context, by Caller) ([]Feature, error) {
+	if err := s.authorizeMonitor(ctx, by); err != nil {
 		return nil, err
 	}
 	finalized, err := s.catalog.Features(ctx)
@@ -240,8 +240,8 @@ const finalizeSnapshotWait = 15 * time.Second
 // FinalizeFeature turns a feature on permanently. Without a journal, only a snapshot records that, so
 // it takes one unless the feature was finalized before. The snapshot is nil if none was started.
 // Its failure is not an error, because the feature is on by then.
-func (s Cluster) FinalizeFeature(ctx context.Context, p access.Principal, r FinalizeRequest) (*Snapshot, error) {
-	if err := s.authorizeCluster(ctx, p); err != nil {
+func (s Cluster) FinalizeFeature(ctx context.Context, by Caller, r FinalizeRequest) (*Snapshot, error) {
+	if err := s.authorizeCluster(ctx, by); err != nil {
 		return nil, err
 	}
 	if _, known := catalog.KnownFeatures()[r.Feature]; known {
@@ -275,8 +275,8 @@ func (s Cluster) FinalizeFeature(ctx context.Context, p access.Principal, r Fina
 
 // Inherit declares that the cluster from which this one was restored is gone for good, so that
 // its objects may be deleted once they are trimmed.
-func (s Cluster) Inherit(ctx context.Context, p access.Principal) error {
-	if err := s.authorizeCluster(ctx, p); err != nil {
+func (s Cluster) Inherit(ctx context.Context, by Caller) error {
+	if err := s.authorizeCluster(ctx, by); err != nil {
 		return err
 	}
 	err := s.catalog.Inherit(ctx)

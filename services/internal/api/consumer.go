@@ -111,18 +111,18 @@ func anyStream(string) bool { return true }
 
 // authorizeGroup parses and authorizes a reference. It returns the names of the streams within
 // the group's namespace.
-func (c *core) authorizeGroup(ctx context.Context, p access.Principal, ref GroupRef) (name group.Name, streams []string, err error) {
+func (c *core) authorizeGroup(ctx context.Context, by Caller, ref GroupRef) (name group.Name, streams []string, err error) {
 	if name, err = group.ParseName(ref.Group); err != nil {
 		return name, nil, err
 	}
-	if err := c.authorizeNamespace(ctx, p, access.Describe, name.Namespace); err != nil {
+	if err := c.authorizeNamespace(ctx, by, access.Describe, name.Namespace); err != nil {
 		return name, nil, err
 	}
 	if len(ref.Streams) > group.MaxStreams {
 		return name, nil, meta.Invalidf("the request names %d streams: the maximum is %d", len(ref.Streams), group.MaxStreams)
 	}
 	for _, text := range ref.Streams {
-		stream, _, err := c.authorizeStream(ctx, p, access.Consume, StreamRef{Name: text})
+		stream, _, err := c.authorizeStream(ctx, by, access.Consume, StreamRef{Name: text})
 		if err != nil {
 			return name, nil, err
 		}
@@ -134,8 +134,8 @@ func (c *core) authorizeGroup(ctx context.Context, p access.Principal, ref Group
 	return name, streams, nil
 }
 
-func (c *core) authorizeMember(ctx context.Context, p access.Principal, ref MemberRef) (group.Caller, error) {
-	name, streams, err := c.authorizeGroup(ctx, p, ref.GroupRef)
+func (c *core) authorizeMember(ctx context.Context, by Caller, ref MemberRef) (group.Caller, error) {
+	name, streams, err := c.authorizeGroup(ctx, by, ref.GroupRef)
 	if err == nil && len(streams) == 0 {
 		err = meta.Invalidf("the request names no streams: name those that the member reads")
 	}
@@ -144,17 +144,11 @@ func (c *core) authorizeMember(ctx context.Context, p access.Principal, ref Memb
 
 // resolveFresh is resolve, except that a name without an incarnation is not taken from the cache.
 // A group stays with the incarnation that it finds.
-func (c *core) resolveFresh(ctx context.Context, verb access.Verb, name meta.StreamName, want meta.Incarnation) (target, error) {
+func (c *core) resolveFresh(ctx context.Context, by Caller, verb access.Verb, name meta.StreamName, want meta.Incarnation) (target, error) {
 	if want == 0 {
 		c.broker.Streams().Forget(name)
 	}
-	return c.resolveAs(ctx, verb, name, want, true)
-}
-
-// withForwarding undoes [WithoutForwarding], for a step of a forwarded operation that has a
-// leader of its own. Such a step never calls the operation again, so no loop can form.
-func withForwarding(ctx context.Context) context.Context {
-	return context.WithValue(ctx, noForwardingKey{}, nil)
+	return c.resolveAs(ctx, by, verb, name, want, true)
 }
 
 // JoinRequest adds a member to a group. The broker chooses an id if it has none.
@@ -167,10 +161,10 @@ type JoinRequest struct {
 }
 
 // Join adds a member to a group, which it creates if necessary.
-func (s Consumers) Join(ctx context.Context, p access.Principal, r JoinRequest) (out Member, err error) {
+func (s Consumers) Join(ctx context.Context, by Caller, r JoinRequest) (out Member, err error) {
 	defer s.complete(ctx, &err)
 	r.Member = cmp.Or(r.Member, strings.ToLower(rand.Text()))
-	caller, err := s.authorizeMember(ctx, p, r.MemberRef)
+	caller, err := s.authorizeMember(ctx, by, r.MemberRef)
 	if err != nil {
 		return out, err
 	}
@@ -193,28 +187,28 @@ func (s Consumers) Join(ctx context.Context, p access.Principal, r JoinRequest) 
 			want = r.Incarnations[i]
 		}
 		s.broker.Streams().Forget(caller.Group.Stream(stream)) // A member must not join a deleted stream.
-		t, err := s.resolve(ctx, access.Consume, caller.Group.Stream(stream), want)
+		t, err := s.resolve(ctx, by, access.Consume, caller.Group.Stream(stream), want)
 		if err != nil {
 			return out, err
 		}
 		targets = append(targets, t)
 		join.Streams = append(join.Streams, group.StreamState{Name: stream, Incarnation: t.Incarnation, Shards: t.Shards})
 	}
-	if ctx.Value(noForwardingKey{}) == nil { // Otherwise the first broker has checked.
-		if err := s.refuseQueues(ctx, p, caller.Group, targets); err != nil {
+	if !by.NoForwarding { // Otherwise the first broker has checked.
+		if err := s.refuseQueues(ctx, by, caller.Group, targets); err != nil {
 			return out, err
 		}
 	}
 	a, err := withGroupMemory(ctx, s.core, caller.Group, func() (group.Assignment, error) { return s.coordinator.Join(ctx, join) })
-	return orForward(ctx, s.core, p, memberOf(caller.Group, a, anyStream), err, func(to Forwarder) (Member, error) { return to.JoinGroup(ctx, r) })
+	return orForward(ctx, s.core, by, memberOf(caller.Group, a, anyStream), err, func(to Forwarder) (Member, error) { return to.JoinGroup(ctx, r) })
 }
 
 // refuseQueues fails if the group is a queue on one of the streams. A shard that does not answer
 // in time is passed over, because it refuses the member's commits itself.
-func (s Consumers) refuseQueues(ctx context.Context, p access.Principal, name group.Name, targets []target) error {
+func (s Consumers) refuseQueues(ctx context.Context, by Caller, name group.Name, targets []target) error {
 	ctx, cancel := context.WithTimeout(ctx, modeCheckTimeout)
 	defer cancel()
-	for _, shard := range s.progressOfAll(ctx, p, name, targets) {
+	for _, shard := range s.progressOfAll(ctx, by, name, targets) {
 		if shard.Queue {
 			return meta.Errorf(group.ErrInUse, "group %s is a queue on stream %s, so it cannot have members there: use another group name, or delete the group", name, shard.Stream)
 		}
@@ -232,10 +226,10 @@ type HeartbeatRequest struct {
 }
 
 // Heartbeat renews a member's session and returns its assignment.
-func (s Consumers) Heartbeat(ctx context.Context, p access.Principal, r HeartbeatRequest) (out Member, err error) {
-	ctx = unthrottled(ctx) // A namespace that is over its quota must not also lose its members.
+func (s Consumers) Heartbeat(ctx context.Context, by Caller, r HeartbeatRequest) (out Member, err error) {
+	by = by.Unthrottled() // A namespace that is over its quota must not also lose its members.
 	defer s.complete(ctx, &err)
-	caller, err := s.authorizeMember(access.Continuing(ctx), p, r.MemberRef)
+	caller, err := s.authorizeMember(access.Continuing(ctx), by, r.MemberRef)
 	if err != nil {
 		return out, err
 	}
@@ -256,7 +250,7 @@ func (s Consumers) Heartbeat(ctx context.Context, p access.Principal, r Heartbea
 	defer cancel()
 	defer context.AfterFunc(s.draining, cancel)()
 	a, err := s.coordinator.Heartbeat(waiting, beat)
-	out, err = orForward(ctx, s.core, p, memberOf(caller.Group, a, anyStream), err, func(to Forwarder) (Member, error) { return to.Heartbeat(waiting, r) })
+	out, err = orForward(ctx, s.core, by, memberOf(caller.Group, a, anyStream), err, func(to Forwarder) (Member, error) { return to.Heartbeat(waiting, r) })
 	switch {
 	case ctx.Err() != nil:
 		return Member{}, context.Cause(ctx)
@@ -267,14 +261,14 @@ func (s Consumers) Heartbeat(ctx context.Context, p access.Principal, r Heartbea
 }
 
 // Leave removes a member from its group. It is no error if the member is gone already.
-func (s Consumers) Leave(ctx context.Context, p access.Principal, r MemberRef) (err error) {
-	ctx = unthrottled(ctx)
+func (s Consumers) Leave(ctx context.Context, by Caller, r MemberRef) (err error) {
+	by = by.Unthrottled()
 	defer s.complete(ctx, &err)
-	caller, err := s.authorizeMember(ctx, p, r)
+	caller, err := s.authorizeMember(ctx, by, r)
 	if err != nil {
 		return err
 	}
-	_, err = orForward(ctx, s.core, p, struct{}{}, s.coordinator.Leave(ctx, caller), func(to Forwarder) (struct{}, error) {
+	_, err = orForward(ctx, s.core, by, struct{}{}, s.coordinator.Leave(ctx, caller), func(to Forwarder) (struct{}, error) {
 		return struct{}{}, to.LeaveGroup(ctx, r)
 	})
 	return err

@@ -66,8 +66,8 @@ func classicMemberOf(g *group.Group, m *group.ClassicMember, streams []string) M
 
 // mayConsume reports whether the caller may consume a stream or, if the name is empty, the whole
 // namespace. It charges no quota, so a namespace that is over its own cannot fail a list of all groups.
-func (c *core) mayConsume(ctx context.Context, p access.Principal, namespace, stream string) (bool, error) {
-	err := c.opts.Authorizer.Authorize(ctx, p, access.Action{Verb: access.Consume, Namespace: namespace, Stream: stream})
+func (c *core) mayConsume(ctx context.Context, by Caller, namespace, stream string) (bool, error) {
+	err := c.authorize(ctx, by, access.Action{Verb: access.Consume, Namespace: namespace, Stream: stream})
 	if errors.Is(err, meta.ErrDenied) {
 		return false, nil
 	}
@@ -77,17 +77,17 @@ func (c *core) mayConsume(ctx context.Context, p access.Principal, namespace, st
 // consumable returns the streams of a group that the caller may consume, sorted. A classic group
 // need not have any, so whole reports whether it is one and the caller may consume its namespace.
 // The group may be nil.
-func (c *core) consumable(ctx context.Context, p access.Principal, g *group.Group) (streams []string, whole bool, err error) {
+func (c *core) consumable(ctx context.Context, by Caller, g *group.Group) (streams []string, whole bool, err error) {
 	if g == nil {
 		return nil, false, nil
 	}
 	if g.Classic != nil {
-		if whole, err = c.mayConsume(ctx, p, g.Name.Namespace, ""); err != nil {
+		if whole, err = c.mayConsume(ctx, by, g.Name.Namespace, ""); err != nil {
 			return nil, false, err
 		}
 	}
 	for _, name := range g.StreamNames() {
-		if ok, err := c.mayConsume(ctx, p, g.Name.Namespace, name); err != nil {
+		if ok, err := c.mayConsume(ctx, by, g.Name.Namespace, name); err != nil {
 			return nil, false, err
 		} else if ok {
 			streams = append(streams, name)
@@ -107,8 +107,8 @@ type groupSelection struct {
 
 // selectGroup runs on the group's coordinator. A request that names no streams selects those of
 // the group that the caller may consume.
-func (s Consumers) selectGroup(ctx context.Context, p access.Principal, r GroupRef) (out groupSelection, err error) {
-	if out.name, out.streams, err = s.authorizeGroup(ctx, p, r); err != nil {
+func (s Consumers) selectGroup(ctx context.Context, by Caller, r GroupRef) (out groupSelection, err error) {
+	if out.name, out.streams, err = s.authorizeGroup(ctx, by, r); err != nil {
 		return out, err
 	}
 	if out.group, err = s.coordinator.Get(ctx, out.name); err != nil {
@@ -116,14 +116,14 @@ func (s Consumers) selectGroup(ctx context.Context, p access.Principal, r GroupR
 	}
 	named := len(out.streams) > 0
 	if !named {
-		if out.streams, out.whole, err = s.consumable(ctx, p, out.group); err != nil {
+		if out.streams, out.whole, err = s.consumable(ctx, by, out.group); err != nil {
 			return out, err
 		}
 	}
 	slices.Sort(out.streams)
 	out.streams = slices.Compact(out.streams)
 	for _, stream := range out.streams {
-		t, err := s.resolveFresh(ctx, access.Describe, out.name.Stream(stream), 0)
+		t, err := s.resolveFresh(ctx, by, access.Describe, out.name.Stream(stream), 0)
 		if errors.Is(err, meta.ErrNotFound) && !named && out.group.Classic != nil {
 			continue // A classic member may subscribe to a stream that does not exist.
 		} else if err != nil {
@@ -148,14 +148,14 @@ func (sel *groupSelection) requireExists(shards []Progress) error {
 }
 
 // Describe returns a group's members, their assignments, and its progress in every shard.
-func (s Consumers) Describe(ctx context.Context, p access.Principal, r GroupRef) (out ConsumerGroup, err error) {
+func (s Consumers) Describe(ctx context.Context, by Caller, r GroupRef) (out ConsumerGroup, err error) {
 	defer s.complete(ctx, &err)
-	sel, err := s.selectGroup(ctx, p, r)
+	sel, err := s.selectGroup(ctx, by, r)
 	if err != nil {
-		return orForward(ctx, s.core, p, out, err, func(to Forwarder) (ConsumerGroup, error) { return to.DescribeGroup(ctx, r) })
+		return orForward(ctx, s.core, by, out, err, func(to Forwarder) (ConsumerGroup, error) { return to.DescribeGroup(ctx, r) })
 	}
 	out = viewOf(sel.name, sel.group, sel.streams, sel.whole)
-	out.Shards = s.progressOfAll(ctx, p, sel.name, sel.targets)
+	out.Shards = s.progressOfAll(ctx, by, sel.name, sel.targets)
 	return out, sel.requireExists(out.Shards)
 }
 
@@ -166,15 +166,15 @@ func errHasMembers(name group.Name) error {
 // Delete deletes a group in the selected streams, and returns the number of positions that it had.
 // It is refused while a member reads one of the streams. After a failure it can be repeated,
 // because the coordinator forgets the streams last. It deletes a queue only on a stream that r names.
-func (s Consumers) Delete(ctx context.Context, p access.Principal, r GroupRef) (positions int, err error) {
-	ctx = unthrottled(ctx)
+func (s Consumers) Delete(ctx context.Context, by Caller, r GroupRef) (positions int, err error) {
+	by = by.Unthrottled()
 	defer s.complete(ctx, &err)
-	sel, err := s.selectGroup(ctx, p, r)
+	sel, err := s.selectGroup(ctx, by, r)
 	if sel.name != (group.Name{}) {
 		access.Changes(ctx, sel.name.String())
 	}
 	if err != nil {
-		return orForward(ctx, s.core, p, 0, err, func(to Forwarder) (int, error) { return to.DeleteGroup(ctx, r) })
+		return orForward(ctx, s.core, by, 0, err, func(to Forwarder) (int, error) { return to.DeleteGroup(ctx, r) })
 	}
 	for i := 0; sel.group != nil && i < len(sel.streams); i++ {
 		if err := sel.group.RequireIdle(sel.streams[i]); err != nil {
@@ -187,7 +187,7 @@ func (s Consumers) Delete(ctx context.Context, p access.Principal, r GroupRef) (
 	if err := s.commits.await(ctx, sel.name); err != nil {
 		return 0, err
 	}
-	shards := s.progressOfAll(ctx, p, sel.name, sel.targets)
+	shards := s.progressOfAll(ctx, by, sel.name, sel.targets)
 	if err := sel.requireExists(shards); err != nil {
 		return 0, err
 	}
@@ -206,7 +206,7 @@ func (s Consumers) Delete(ctx context.Context, p access.Principal, r GroupRef) (
 	for _, t := range sel.targets {
 		if slices.ContainsFunc(shards, func(p Progress) bool { return p.Queue && p.Stream == t.Name.String() }) {
 			q := queue.Ref{Stream: t.Name, Incarnation: t.Incarnation, Shards: t.Shards, Group: sel.name.Group}
-			if err := s.authorizeQueueDelete(ctx, p, q); err != nil {
+			if err := s.authorizeQueueDelete(ctx, by, q); err != nil {
 				return 0, err
 			}
 			queues = append(queues, q)
@@ -220,7 +220,7 @@ func (s Consumers) Delete(ctx context.Context, p access.Principal, r GroupRef) (
 	}
 	// A shard without a position may still hold a stamp. One that holds neither stays asleep.
 	_, err = inParallel(len(shards), func(i int) ([]Position, error) {
-		return Groups(s).commitPositions(withForwarding(ctx), p, CommitRequest{
+		return Groups(s).commitPositions(ctx, by.WithForwarding(), CommitRequest{
 			Stream: StreamRef{Name: shards[i].Stream, Incarnation: &shards[i].Incarnation}, Group: sel.name.Group,
 			Commits: []Commit{{Shard: shards[i].Shard, Forget: true}},
 		}, false)
@@ -230,7 +230,7 @@ func (s Consumers) Delete(ctx context.Context, p access.Principal, r GroupRef) (
 	}
 	if _, moved := errors.AsType[*meta.NotLeader](err); moved && !Classify(err).MayHaveApplied {
 		// The coordinator's shard was hibernating, and has woken on another broker.
-		_, err = orForward(ctx, s.core, p, 0, err, func(to Forwarder) (int, error) { return to.DeleteGroup(ctx, r) })
+		_, err = orForward(ctx, s.core, by, 0, err, func(to Forwarder) (int, error) { return to.DeleteGroup(ctx, r) })
 	}
 	if err != nil {
 		return 0, OutcomeUnknown(err)
@@ -260,11 +260,11 @@ type ListGroupsRequest struct {
 
 // List returns one page of groups in the order of their names, and the token of the next page,
 // which is empty at the end. The list is complete or fails.
-func (s Consumers) List(ctx context.Context, p access.Principal, r ListGroupsRequest) (_ []ConsumerGroup, next string, err error) {
+func (s Consumers) List(ctx context.Context, by Caller, r ListGroupsRequest) (_ []ConsumerGroup, next string, err error) {
 	defer s.complete(ctx, &err)
 	if r.Namespace == "" {
-		err = s.opts.Authorizer.Authorize(ctx, p, access.Action{Verb: access.Describe})
-	} else if err = s.authorizeNamespace(ctx, p, access.Describe, r.Namespace); err == nil && r.Partition == nil {
+		err = s.authorize(ctx, by, access.Action{Verb: access.Describe})
+	} else if err = s.authorizeNamespace(ctx, by, access.Describe, r.Namespace); err == nil && r.Partition == nil {
 		_, err = s.catalog.Namespace(ctx, r.Namespace)
 	}
 	if err != nil {
@@ -289,8 +289,8 @@ func (s Consumers) List(ctx context.Context, p access.Principal, r ListGroupsReq
 	parts, err := inParallel(count, func(i int) ([]ConsumerGroup, error) {
 		one := r
 		one.Partition = new(first + uint32(i))
-		groups, err := s.listPartition(ctx, p, one, after, size)
-		return orForward(ctx, s.core, p, groups, err, func(to Forwarder) ([]ConsumerGroup, error) { return to.ListGroups(ctx, one) })
+		groups, err := s.listPartition(ctx, by, one, after, size)
+		return orForward(ctx, s.core, by, groups, err, func(to Forwarder) ([]ConsumerGroup, error) { return to.ListGroups(ctx, one) })
 	})
 	if err != nil {
 		return nil, "", err
@@ -307,8 +307,8 @@ func (s Consumers) List(ctx context.Context, p access.Principal, r ListGroupsReq
 	return groups[:size], groups[size-1].Name, nil
 }
 
-func (s Consumers) listPartition(ctx context.Context, p access.Principal, r ListGroupsRequest, after group.Name, size int) (out []ConsumerGroup, _ error) {
-	visible, err := s.namespaceFilter(ctx, p)
+func (s Consumers) listPartition(ctx context.Context, by Caller, r ListGroupsRequest, after group.Name, size int) (out []ConsumerGroup, _ error) {
+	visible, err := s.namespaceFilter(ctx, by)
 	if err != nil {
 		return nil, err
 	}
@@ -319,7 +319,7 @@ func (s Consumers) listPartition(ctx context.Context, p access.Principal, r List
 	err = s.coordinator.List(ctx, *r.Partition, match, func(g *group.Group) bool {
 		var streams []string
 		var whole bool
-		if streams, whole, refused = s.consumable(ctx, p, g); whole || len(streams) > 0 {
+		if streams, whole, refused = s.consumable(ctx, by, g); whole || len(streams) > 0 {
 			out = append(out, viewOf(g.Name, g, streams, whole))
 		}
 		return refused == nil && len(out) < size

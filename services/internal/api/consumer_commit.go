@@ -75,8 +75,8 @@ func (t *target) ref() StreamRef {
 }
 
 // findGroupStream authorizes a request on one stream of a group, and resolves that stream.
-func (c *core) findGroupStream(ctx context.Context, p access.Principal, groupName string, ref StreamRef) (group.Name, target, error) {
-	name, streams, err := c.authorizeGroup(ctx, p, GroupRef{groupName, []string{ref.Name}})
+func (c *core) findGroupStream(ctx context.Context, by Caller, groupName string, ref StreamRef) (group.Name, target, error) {
+	name, streams, err := c.authorizeGroup(ctx, by, GroupRef{groupName, []string{ref.Name}})
 	if err != nil {
 		return name, target{}, err
 	}
@@ -84,7 +84,7 @@ func (c *core) findGroupStream(ctx context.Context, p access.Principal, groupNam
 	if err != nil {
 		return name, target{}, err
 	}
-	t, err := c.resolveFresh(ctx, access.Describe, name.Stream(streams[0]), want)
+	t, err := c.resolveFresh(ctx, by, access.Describe, name.Stream(streams[0]), want)
 	return name, t, err
 }
 
@@ -123,9 +123,9 @@ type MemberCommit struct {
 
 // Commit has the coordinator check and stamp all commits, and then stores each on its shard's
 // leader. It returns the group's progress in each shard.
-func (s Consumers) Commit(ctx context.Context, p access.Principal, r MemberCommitRequest) (out []Progress, err error) {
+func (s Consumers) Commit(ctx context.Context, by Caller, r MemberCommitRequest) (out []Progress, err error) {
 	defer s.complete(ctx, &err)
-	name, t, err := s.findGroupStream(ctx, p, r.Group, r.Stream)
+	name, t, err := s.findGroupStream(ctx, by, r.Group, r.Stream)
 	if err != nil {
 		return nil, err
 	}
@@ -150,23 +150,23 @@ func (s Consumers) Commit(ctx context.Context, p access.Principal, r MemberCommi
 		return nil, err
 	}
 	checked := s.broker.BeginCheck()
-	stamps, err := s.StampCommits(withForwarding(ctx), p, check)
+	stamps, err := s.StampCommits(ctx, by.WithForwarding(), check)
 	if err != nil {
 		return nil, err
 	}
 	out, err = inParallel(len(r.Commits), func(i int) (Progress, error) {
-		progress, err := s.commitStamped(ctx, p, &t, name, &r, r.Commits[i], stamps[i], checked)
+		progress, err := s.commitStamped(ctx, by, &t, name, &r, r.Commits[i], stamps[i], checked)
 		for n := 0; n < maxRechecks && errors.Is(err, broker.ErrCheckAgain); n++ {
 			one, checked := check, s.broker.BeginCheck()
 			one.Grants = check.Grants[i : i+1]
-			stamp, refused := onlyResult(s.StampCommits(withForwarding(ctx), p, one))
+			stamp, refused := onlyResult(s.StampCommits(ctx, by.WithForwarding(), one))
 			if refused != nil {
 				return Progress{}, refused
 			}
-			progress, err = s.commitStamped(ctx, p, &t, name, &r, r.Commits[i], stamp, checked)
+			progress, err = s.commitStamped(ctx, by, &t, name, &r, r.Commits[i], stamp, checked)
 		}
 		// The leader gets its own stamp, so that no request ever carries one.
-		return orForward(ctx, s.core, p, progress, err, func(leader Forwarder) (Progress, error) {
+		return orForward(ctx, s.core, by, progress, err, func(leader Forwarder) (Progress, error) {
 			one := r
 			one.Stream, one.Commits = t.ref(), r.Commits[i:i+1]
 			return onlyResult(leader.CommitShards(ctx, one))
@@ -179,7 +179,7 @@ func (s Consumers) Commit(ctx context.Context, p access.Principal, r MemberCommi
 }
 
 func (s Consumers) commitStamped(
-	ctx context.Context, p access.Principal, t *target, name group.Name, r *MemberCommitRequest, c MemberCommit, stamp Stamp, checked uint64,
+	ctx context.Context, by Caller, t *target, name group.Name, r *MemberCommitRequest, c MemberCommit, stamp Stamp, checked uint64,
 ) (Progress, error) {
 	id := t.Shard(c.Shard)
 	commit := broker.Commit{Group: name.Group, Stamp: stamp, Keep: true}
@@ -191,7 +191,7 @@ func (s Consumers) commitStamped(
 	commit.Checked = checked
 	err := s.extendQueue(ctx, id, name.Group)
 	if err == nil && r.Transaction != nil { // The next owner's first commit either refuses this one or waits for it.
-		commit.Begin, err = s.joinAsLeader(ctx, p, id, JoinTransactionRequest{Producer: *r.Transaction}, false)
+		commit.Begin, err = s.joinAsLeader(ctx, by, id, JoinTransactionRequest{Producer: *r.Transaction}, false)
 	}
 	if err != nil {
 		return Progress{}, s.explainCommand(t, err)
@@ -218,10 +218,10 @@ type StampRequest struct {
 
 // StampCommits returns a stamp for each grant that a member owns, or a single one for a commit
 // from outside the group. It changes nothing.
-func (s Consumers) StampCommits(ctx context.Context, p access.Principal, r StampRequest) (stamps []Stamp, err error) {
-	ctx = unthrottled(ctx) // The commit itself is charged.
+func (s Consumers) StampCommits(ctx context.Context, by Caller, r StampRequest) (stamps []Stamp, err error) {
+	by = by.Unthrottled() // The commit itself is charged.
 	defer s.complete(ctx, &err)
-	name, streams, err := s.authorizeGroup(ctx, p, GroupRef{r.Group, []string{r.Stream}})
+	name, streams, err := s.authorizeGroup(ctx, by, GroupRef{r.Group, []string{r.Stream}})
 	if err != nil {
 		return nil, err
 	}
@@ -236,7 +236,7 @@ func (s Consumers) StampCommits(ctx context.Context, p access.Principal, r Stamp
 		commit.Grants = append(commit.Grants, group.Grant{Shard: g.Shard, Generation: g.Generation})
 	}
 	stamps, err = s.coordinator.Stamps(ctx, commit)
-	stamps, err = orForward(ctx, s.core, p, stamps, err, func(to Forwarder) ([]Stamp, error) { return to.StampCommits(ctx, r) })
+	stamps, err = orForward(ctx, s.core, by, stamps, err, func(to Forwarder) ([]Stamp, error) { return to.StampCommits(ctx, r) })
 	if err == nil && len(stamps) != want {
 		err = errors.New("the group's coordinator did not return one stamp for each commit")
 	}
@@ -246,7 +246,7 @@ func (s Consumers) StampCommits(ctx context.Context, p access.Principal, r Stamp
 // admitOutsideCommit refuses a commit without a member while members read the stream. Only a
 // position that a member has stamped is worth a call to the coordinator, so a group that never
 // had members does not depend on one.
-func (c *core) admitOutsideCommit(ctx context.Context, p access.Principal, id meta.ShardID, commit *broker.Commit) error {
+func (c *core) admitOutsideCommit(ctx context.Context, by Caller, id meta.ShardID, commit *broker.Commit) error {
 	if !c.catalog.Enabled(catalog.FeatureGroupState) {
 		return nil
 	}
@@ -254,7 +254,7 @@ func (c *core) admitOutsideCommit(ctx context.Context, p access.Principal, id me
 	if err != nil || len(stored.Groups) == 0 || stored.Groups[0].Stamp == (Stamp{}) {
 		return err
 	}
-	stamps, err := Consumers{c}.StampCommits(withForwarding(ctx), p, StampRequest{
+	stamps, err := Consumers{c}.StampCommits(ctx, by.WithForwarding(), StampRequest{
 		Group: id.Stream.Namespace + "/" + commit.Group, Stream: id.Stream.String(), Incarnation: id.Incarnation,
 	})
 	if err == nil && !commit.Forget && commit.Offset != stored.Groups[0].Offset {
@@ -271,9 +271,9 @@ type ProgressRequest struct {
 }
 
 // Progress returns a group's positions and lag. It fails if a shard cannot be read, and wakes none.
-func (s Consumers) Progress(ctx context.Context, p access.Principal, r ProgressRequest) (_ []Progress, err error) {
+func (s Consumers) Progress(ctx context.Context, by Caller, r ProgressRequest) (_ []Progress, err error) {
 	defer s.complete(ctx, &err)
-	name, t, err := s.findGroupStream(ctx, p, r.Group, r.Stream)
+	name, t, err := s.findGroupStream(ctx, by, r.Group, r.Stream)
 	if err != nil {
 		return nil, err
 	}
@@ -288,10 +288,10 @@ func (s Consumers) Progress(ctx context.Context, p access.Principal, r ProgressR
 			r.Shards = append(r.Shards, shard)
 		}
 	}
-	return inParallel(len(r.Shards), func(i int) (Progress, error) { return s.progress(ctx, p, name, &t, r.Shards[i]) })
+	return inParallel(len(r.Shards), func(i int) (Progress, error) { return s.progress(ctx, by, name, &t, r.Shards[i]) })
 }
 
-func (s Consumers) progress(ctx context.Context, p access.Principal, name group.Name, t *target, shard uint32) (Progress, error) {
+func (s Consumers) progress(ctx context.Context, by Caller, name group.Name, t *target, shard uint32) (Progress, error) {
 	id := t.Shard(shard)
 	stored, err := s.broker.Positions(ctx, id, name.Group)
 	progress := progressOf(id, stored)
@@ -305,13 +305,13 @@ func (s Consumers) progress(ctx context.Context, p access.Principal, name group.
 		}
 		progress.Lag += redriven
 	}
-	return orForward(ctx, s.core, p, progress, t.explain(err), func(leader Forwarder) (Progress, error) {
+	return orForward(ctx, s.core, by, progress, t.explain(err), func(leader Forwarder) (Progress, error) {
 		return onlyResult(leader.GetProgress(ctx, ProgressRequest{Group: name.String(), Stream: t.ref(), Shards: []uint32{shard}}))
 	})
 }
 
 // progressOfAll reads every shard of the streams, and marks those that fail as unknown.
-func (s Consumers) progressOfAll(ctx context.Context, p access.Principal, name group.Name, targets []target) []Progress {
+func (s Consumers) progressOfAll(ctx context.Context, by Caller, name group.Name, targets []target) []Progress {
 	var owners []*target
 	var shards []uint32
 	for i := range targets {
@@ -320,10 +320,10 @@ func (s Consumers) progressOfAll(ctx context.Context, p access.Principal, name g
 		}
 	}
 	out, _ := inParallel(len(shards), func(i int) (Progress, error) { // No call returns an error.
-		ctx, cancel := context.WithTimeout(withForwarding(ctx), progressTimeout)
+		ctx, cancel := context.WithTimeout(ctx, progressTimeout)
 		defer cancel()
 		t := owners[i]
-		progress, err := s.progress(ctx, p, name, t, shards[i])
+		progress, err := s.progress(ctx, by.WithForwarding(), name, t, shards[i])
 		if err != nil {
 			progress = Progress{Stream: t.Name.String(), Incarnation: t.Incarnation, Shard: shards[i], Unknown: Classify(err).Message}
 		}

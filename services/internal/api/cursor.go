@@ -16,6 +16,7 @@ import (
 type cursor struct {
 	core      *core
 	codec     *batchCodec
+	caller    Caller
 	target    target
 	id        meta.ShardID
 	reader    *reader.Cursor
@@ -32,24 +33,24 @@ type cursor struct {
 }
 
 // openCursor authorizes and validates a read and finds its start. The caller closes the reader.
-func (s Records) openCursor(ctx context.Context, p access.Principal, r *ReadRequest) (*cursor, error) {
-	c, err := s.openCursorOnce(ctx, p, r)
+func (s Records) openCursor(ctx context.Context, by Caller, r *ReadRequest) (*cursor, error) {
+	c, err := s.openCursorOnce(ctx, by, r)
 	// An offset above 0 may belong to the deleted stream, so it is not tried on a successor.
 	if s.forgetDeleted(r.Stream, err) && (r.Start.Origin != FromOffset || r.Start.Offset == 0) {
-		return s.openCursorOnce(ctx, p, r)
+		return s.openCursorOnce(ctx, by, r)
 	}
 	return c, err
 }
 
-func (s Records) openCursorOnce(ctx context.Context, p access.Principal, r *ReadRequest) (*cursor, error) {
+func (s Records) openCursorOnce(ctx context.Context, by Caller, r *ReadRequest) (*cursor, error) {
 	if r.Wait < 0 {
 		return nil, meta.Invalidf("wait %v is negative: use 0 or more", r.Wait)
 	}
-	t, id, err := s.findShard(ctx, p, access.Read, r.ShardRef)
+	t, id, err := s.findShard(ctx, by, access.Read, r.ShardRef)
 	if err != nil {
 		return nil, err
 	}
-	c := &cursor{core: s.core, codec: s.codec, target: t, id: id, selection: newSelection(r), clamp: r.Clamp, gaps: r.AllowGaps && t.Config.EverCompacted()}
+	c := &cursor{core: s.core, codec: s.codec, caller: by, target: t, id: id, selection: newSelection(r), clamp: r.Clamp, gaps: r.AllowGaps && t.Config.EverCompacted()}
 	c.ignoreClose, c.allowGaps, c.stopInGap = r.IgnoreClose, r.AllowGaps, r.StopInGap
 	c.reader = s.openNear(ctx, id, r)
 	switch origin := r.Start.Origin; {

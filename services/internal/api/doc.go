@@ -17,7 +17,7 @@
 //
 // A single call for a shard that another broker leads goes to that broker through the
 // [Forwarder], at most once and only if it was certainly not applied here. Sessions are never
-// forwarded: they fail with the leader's address. See [WithoutForwarding].
+// forwarded: they fail with the leader's address. See [Caller.NoForwarding].
 //
 // A call that must outlast a change of leader is repeated by [Service.Retry].
 //
@@ -29,7 +29,7 @@
 //
 // # Quotas
 //
-// A protocol gives each request a [Call]; see [WithCall]. The first authorization charges the
+// A protocol gives each request's [Caller] a [Call]. The first authorization charges the
 // request to its namespace. charge.go has the calls by which operations charge bytes.
 //
 // # Errors

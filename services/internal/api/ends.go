@@ -27,18 +27,18 @@ func shardEnds(t *target, id meta.ShardID, e broker.Ends) ShardEnds {
 }
 
 // CheckTail returns a shard's ends as its leader has confirmed them.
-func (s Records) CheckTail(ctx context.Context, p access.Principal, r ShardRef) (out ShardEnds, err error) {
-	ctx = lookup(ctx)
+func (s Records) CheckTail(ctx context.Context, by Caller, r ShardRef) (out ShardEnds, err error) {
+	by = by.AsLookup()
 	defer s.complete(ctx, &err)
-	out, err = s.checkTail(ctx, p, r)
+	out, err = s.checkTail(ctx, by, r)
 	if s.forgetDeleted(r.Stream, err) {
-		out, err = s.checkTail(ctx, p, r)
+		out, err = s.checkTail(ctx, by, r)
 	}
-	return orForward(ctx, s.core, p, out, err, func(leader Forwarder) (ShardEnds, error) { return leader.CheckTail(ctx, r) })
+	return orForward(ctx, s.core, by, out, err, func(leader Forwarder) (ShardEnds, error) { return leader.CheckTail(ctx, r) })
 }
 
-func (s Records) checkTail(ctx context.Context, p access.Principal, r ShardRef) (ShardEnds, error) {
-	t, id, err := s.findShard(ctx, p, access.Read, r)
+func (s Records) checkTail(ctx context.Context, by Caller, r ShardRef) (ShardEnds, error) {
+	t, id, err := s.findShard(ctx, by, access.Read, r)
 	if err != nil {
 		return ShardEnds{}, err
 	}
@@ -53,10 +53,10 @@ type TrimRequest struct {
 }
 
 // Trim moves a shard's start forward.
-func (s Records) Trim(ctx context.Context, p access.Principal, r TrimRequest) (out ShardEnds, err error) {
-	ctx = unthrottled(ctx)
+func (s Records) Trim(ctx context.Context, by Caller, r TrimRequest) (out ShardEnds, err error) {
+	by = by.Unthrottled()
 	defer s.complete(ctx, &err)
-	t, id, err := s.findShard(ctx, p, access.Manage, r.ShardRef)
+	t, id, err := s.findShard(ctx, by, access.Manage, r.ShardRef)
 	if err != nil {
 		return out, err
 	}
@@ -67,14 +67,14 @@ func (s Records) Trim(ctx context.Context, p access.Principal, r TrimRequest) (o
 	access.Note(ctx, "before", r.Before)
 	if !t.Config.IsFeed() {
 		s.copyBeforeTrim(ctx, id, r.Before)
-	} else if ctx.Value(noForwardingKey{}) == nil {
+	} else if !by.NoForwarding {
 		_, _ = s.askForLag(ctx, id, true) // If this fails, and a leader does too, the trimmed copies may be repeated.
 	}
 	ends, err := s.broker.Trim(ctx, id, r.Before)
 	if err == nil && r.Before > 0 {
 		s.saveOccasional(ctx, id)
 	}
-	return orForward(ctx, s.core, p, shardEnds(&t, id, ends), s.explainCommand(&t, err),
+	return orForward(ctx, s.core, by, shardEnds(&t, id, ends), s.explainCommand(&t, err),
 		func(leader Forwarder) (ShardEnds, error) { return leader.Trim(ctx, r) })
 }
 
@@ -93,9 +93,9 @@ type FenceResult struct {
 }
 
 // Fence sets a shard's fence token.
-func (s Records) Fence(ctx context.Context, p access.Principal, r FenceRequest) (out FenceResult, err error) {
+func (s Records) Fence(ctx context.Context, by Caller, r FenceRequest) (out FenceResult, err error) {
 	defer s.complete(ctx, &err)
-	t, id, err := s.findShard(ctx, p, access.Manage, r.ShardRef)
+	t, id, err := s.findShard(ctx, by, access.Manage, r.ShardRef)
 	if err == nil {
 		err = refuseFeed(&t.Stream)
 	}
@@ -109,6 +109,6 @@ func (s Records) Fence(ctx context.Context, p access.Principal, r FenceRequest) 
 		s.saveOccasional(ctx, id)
 	}
 	out = FenceResult{Incarnation: id.Incarnation, Lineage: ends.Lineage, Tail: ends.Tail}
-	return orForward(ctx, s.core, p, out, s.explainCommand(&t, err),
+	return orForward(ctx, s.core, by, out, s.explainCommand(&t, err),
 		func(leader Forwarder) (FenceResult, error) { return leader.Fence(ctx, r) })
 }

@@ -25,7 +25,7 @@ func (c *core) checkExpiry(ctx context.Context, row *catalog.StreamRow, use bool
 
 // findUnexpired looks a stream up for [core.resolve]. The name of an expired stream is looked up
 // again, because it may belong to a new stream, or the request may create one.
-func (c *core) findUnexpired(ctx context.Context, verb access.Verb, n meta.StreamName, want meta.Incarnation, confirmed bool) (st Stream, err error) {
+func (c *core) findUnexpired(ctx context.Context, by Caller, verb access.Verb, n meta.StreamName, want meta.Incarnation, confirmed bool) (st Stream, err error) {
 	use := verb == access.Append || verb == access.Read || verb == access.Consume
 	for range 2 {
 		if confirmed {
@@ -40,7 +40,7 @@ func (c *core) findUnexpired(ctx context.Context, verb access.Verb, n meta.Strea
 			break
 		}
 		row := st.StreamRow // Only streams that expire pay for a row on the heap.
-		if err = c.checkExpiry(ctx, &row, use && ctx.Value(lookupKey{}) == nil); err == nil {
+		if err = c.checkExpiry(ctx, &row, use && !by.lookup); err == nil {
 			break
 		}
 	}
@@ -94,8 +94,8 @@ func (c *core) useToAppend(ctx context.Context, t *target, id meta.ShardID) erro
 }
 
 // keepInUse renews the TTL of a stream until stop is called.
-func (c *core) keepInUse(ctx context.Context, t *target) (stop func()) {
-	if t.Config.TTL == 0 || ctx.Value(lookupKey{}) != nil {
+func (c *core) keepInUse(ctx context.Context, by Caller, t *target) (stop func()) {
+	if t.Config.TTL == 0 || by.lookup {
 		return func() {}
 	}
 	ctx, stop = context.WithCancel(ctx)

@@ -5,6 +5,7 @@ import (
 	"log/slog"
 	"time"
 
+	"github.com/varve-io/varve/services/internal/limit/budget"
 	"github.com/varve-io/varve/services/internal/security/access"
 )
 

@@ -8,7 +8,6 @@ import (
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/sdk/batch"
 	"github.com/varve-io/varve/services/internal/feed"
-	"github.com/varve-io/varve/services/internal/security/access"
 )
 
 // This file has the calls that brokers make on each other for feeds.
@@ -21,8 +20,8 @@ type FeedForwarder interface {
 }
 
 // StoreCopies handles another broker's message for a feed's shard that this broker leads.
-func (s Feeds) StoreCopies(ctx context.Context, p access.Principal, m FeedMessage) (_ FeedReply, err error) {
-	if err := cmp.Or(s.requireBroker(ctx, p), m.Feed.Stream.Validate()); err != nil {
+func (s Feeds) StoreCopies(ctx context.Context, by Caller, m FeedMessage) (_ FeedReply, err error) {
+	if err := cmp.Or(s.requireBroker(ctx, by), m.Feed.Stream.Validate()); err != nil {
 		return FeedReply{}, err
 	}
 	var info batch.Info
@@ -40,8 +39,8 @@ func (s Feeds) StoreCopies(ctx context.Context, p access.Principal, m FeedMessag
 }
 
 // ShardMissed returns the counts of a feed's shard to another broker.
-func (s Feeds) ShardMissed(ctx context.Context, p access.Principal, id meta.ShardID) (FeedMissed, error) {
-	if err := cmp.Or(s.requireBroker(ctx, p), id.Stream.Validate()); err != nil {
+func (s Feeds) ShardMissed(ctx context.Context, by Caller, id meta.ShardID) (FeedMissed, error) {
+	if err := cmp.Or(s.requireBroker(ctx, by), id.Stream.Validate()); err != nil {
 		return FeedMissed{}, err
 	}
 	return s.missedIn(ctx, id)
@@ -56,8 +55,8 @@ func (c *core) missedIn(ctx context.Context, id meta.ShardID) (FeedMissed, error
 }
 
 // BrokerLag returns this broker's part of a feed's lag to another broker, or runs [feed.Service.Checkpoint] instead.
-func (s Feeds) BrokerLag(ctx context.Context, p access.Principal, id meta.ShardID, checkpoint bool) (FeedLag, error) {
-	if err := cmp.Or(s.requireBroker(ctx, p), id.Stream.Validate()); err != nil {
+func (s Feeds) BrokerLag(ctx context.Context, by Caller, id meta.ShardID, checkpoint bool) (FeedLag, error) {
+	if err := cmp.Or(s.requireBroker(ctx, by), id.Stream.Validate()); err != nil {
 		return FeedLag{}, err
 	}
 	return s.localLag(ctx, id, checkpoint)
@@ -90,7 +89,7 @@ func (c *core) askForLag(ctx context.Context, id meta.ShardID, checkpoint bool) 
 }
 
 func onFeedBroker[T any](c *core, id meta.BrokerID, call func(FeedForwarder) (T, error)) (none T, _ error) {
-	hop := Stats{c}.statsHop(c.brokerPrincipal(), id)
+	hop := c.hopTo(c.brokerCaller(), id)
 	if peer, ok := c.opts.Peers.Forwarder(hop).(FeedForwarder); ok && hop.Address != "" {
 		return call(peer)
 	}

@@ -45,8 +45,8 @@ type CreateFeedRequest struct {
 }
 
 // Create creates a feed.
-func (s Feeds) Create(ctx context.Context, p access.Principal, r CreateFeedRequest) (Stream, error) {
-	n, _, err := s.authorizeStream(ctx, p, access.Manage, StreamRef{Name: r.Name})
+func (s Feeds) Create(ctx context.Context, by Caller, r CreateFeedRequest) (Stream, error) {
+	n, _, err := s.authorizeStream(ctx, by, access.Manage, StreamRef{Name: r.Name})
 	if err != nil {
 		return Stream{}, err
 	}
@@ -56,7 +56,7 @@ func (s Feeds) Create(ctx context.Context, p access.Principal, r CreateFeedReque
 	}
 	// No name has a "*", so a scope covers a pattern only if it covers all names that begin like it.
 	for i := 0; i < len(r.Patterns) && err == nil; i++ {
-		err = s.opts.Authorizer.Authorize(ctx, p, access.Action{Verb: access.Read, Namespace: n.Namespace, Stream: r.Patterns[i]})
+		err = s.authorize(ctx, by, access.Action{Verb: access.Read, Namespace: n.Namespace, Stream: r.Patterns[i]})
 	}
 	if err == nil {
 		err = validateRequestID(r.RequestID)
@@ -88,8 +88,8 @@ type FeedDescription struct {
 }
 
 // Describe returns the state of a feed. It wakes no shard.
-func (s Feeds) Describe(ctx context.Context, p access.Principal, name string) (d FeedDescription, err error) {
-	if d.Stream, err = Streams(s).Get(ctx, p, name); err != nil {
+func (s Feeds) Describe(ctx context.Context, by Caller, name string) (d FeedDescription, err error) {
+	if d.Stream, err = Streams(s).Get(ctx, by, name); err != nil {
 		return d, err
 	}
 	row := &d.Stream.StreamRow

@@ -125,7 +125,7 @@ type fetchSlot struct {
 
 // Fetch returns the batches of several shards that this broker leads or that hibernate. It waits on
 // one channel and one timer, however many shards it has. Each shard needs the verb read.
-func (f *Fetcher) Fetch(ctx context.Context, p access.Principal, r FetchRequest) FetchResult {
+func (f *Fetcher) Fetch(ctx context.Context, by Caller, r FetchRequest) FetchResult {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.resume()
@@ -135,9 +135,9 @@ func (f *Fetcher) Fetch(ctx context.Context, p access.Principal, r FetchRequest)
 		Fetcher: f, request: &r, results: make([]FetchedShard, len(r.Shards)), slots: make([]fetchSlot, len(r.Shards)),
 		maxBytes: min(r.MaxBytes, maxFetchBytes), firstGrace: firstGrace,
 	}
-	c.authorize(ctx, p)
+	c.authorize(ctx, by)
 	f.tidy(len(f.shards) > len(r.Shards)+maxUnused)
-	throttle := c.admit(ctx)
+	throttle := c.admit(ctx, by)
 	c.run(ctx)
 	if c.starved && c.size == 0 {
 		c.dropPages() // Those of shards that the client no longer asks for may be in the way.
@@ -151,14 +151,14 @@ func (f *Fetcher) Fetch(ctx context.Context, p access.Principal, r FetchRequest)
 }
 
 // authorize gives each shard that the caller may read its slot.
-func (c *fetch) authorize(ctx context.Context, p access.Principal) {
+func (c *fetch) authorize(ctx context.Context, by Caller) {
 	var name meta.StreamName
 	var err error
 	now := time.Now()
 	for i, r := range c.request.Shards {
 		if i == 0 || r.Stream != name.Name {
 			name = meta.StreamName{Namespace: c.request.Namespace, Name: r.Stream}
-			_, _, err = c.core.authorizeStream(ctx, p, access.Read, StreamRef{Name: name.String()})
+			_, _, err = c.core.authorizeStream(ctx, by, access.Read, StreamRef{Name: name.String()})
 		}
 		if err != nil {
 			c.fail(i, err)
@@ -179,13 +179,13 @@ func (c *fetch) authorize(ctx context.Context, p access.Principal) {
 
 // admit applies the namespace's rate of bytes out. Above it, the fetch reads nothing, and admit
 // returns the time until it may.
-func (c *fetch) admit(ctx context.Context) time.Duration {
+func (c *fetch) admit(ctx context.Context, by Caller) time.Duration {
 	namespace := c.request.Namespace
 	if !c.core.limitsReads(namespace) || !slices.ContainsFunc(c.slots, func(s fetchSlot) bool { return s.shard != nil }) {
 		return 0
 	}
 	c.maxBytes = min(c.maxBytes, int(c.core.pageLimit(namespace)))
-	if err := c.core.admitOut(ctx, namespace); err != nil {
+	if err := c.core.admitOut(ctx, by, namespace); err != nil {
 		c.full = true
 		return Classify(err).RetryAfter
 	}

@@ -53,13 +53,9 @@ type Forwarder interface {
 // ErrNotDelivered says that a forwarded request did not reach the leader.
 var ErrNotDelivered = errors.New("the request was not delivered to the leader")
 
-type noForwardingKey struct{}
-
-// WithoutForwarding returns a context in which operations fail with [ClassNotLeader] instead of
-// forwarding. A protocol uses it for requests that another broker has forwarded: the two brokers
-// disagree about the leader, and a second hop could loop.
-func WithoutForwarding(ctx context.Context) context.Context {
-	return context.WithValue(ctx, noForwardingKey{}, true)
+// hopTo addresses a call to another broker. The address is empty if that broker is not registered.
+func (c *core) hopTo(by Caller, to meta.BrokerID) Hop {
+	return Hop{Broker: to, Address: c.broker.Registry().Address(to), Cluster: c.broker.ClusterName(), Principal: by.Principal}
 }
 
 // orForward returns the local result and error of an operation, unless the error says that
@@ -67,15 +63,17 @@ func WithoutForwarding(ctx context.Context) context.Context {
 //
 // The leader receives the caller's reference to the stream, not the resolved one, so that it
 // decides itself which incarnation a name means.
-func orForward[T any](ctx context.Context, c *core, p access.Principal, local T, err error, call func(Forwarder) (T, error)) (T, error) {
-	leader, ok := errors.AsType[*meta.NotLeader](err)
-	if ok {
-		refund(ctx)
-	}
-	if !ok || leader.Address == "" || Classify(err).MayHaveApplied || ctx.Value(noForwardingKey{}) != nil {
+func orForward[T any](ctx context.Context, c *core, by Caller, local T, err error, call func(Forwarder) (T, error)) (T, error) {
+	leader, elsewhere := errors.AsType[*meta.NotLeader](err)
+	if !elsewhere {
 		return local, err
 	}
-	hop := Hop{Broker: leader.Leader, Address: cmp.Or(c.broker.Registry().Address(leader.Leader), leader.Address), Cluster: c.broker.ClusterName(), Principal: p}
+	by.refund()
+	if leader.Address == "" || Classify(err).MayHaveApplied || by.NoForwarding {
+		return local, err
+	}
+	hop := c.hopTo(by, leader.Leader)
+	hop.Address = cmp.Or(hop.Address, leader.Address)
 	remote, remoteErr := call(c.opts.Peers.Forwarder(hop))
 	if errors.Is(remoteErr, ErrNotDelivered) {
 		return local, err // The leader is probably restarting, and the client can safely retry.

@@ -49,14 +49,14 @@ type Position struct {
 
 // CommitPositions validates all commits and then applies them one by one, each on its shard's
 // leader. If one fails, the earlier ones stay applied. A reset or a removal waits for the bucket.
-func (s Groups) CommitPositions(ctx context.Context, p access.Principal, r CommitRequest) ([]Position, error) {
+func (s Groups) CommitPositions(ctx context.Context, by Caller, r CommitRequest) ([]Position, error) {
 	// The broker that forwards the commits of a request saves all of them at once.
-	return s.commitPositions(ctx, p, r, ctx.Value(noForwardingKey{}) == nil)
+	return s.commitPositions(ctx, by, r, !by.NoForwarding)
 }
 
-func (s Groups) commitPositions(ctx context.Context, p access.Principal, r CommitRequest, save bool) (out []Position, err error) {
+func (s Groups) commitPositions(ctx context.Context, by Caller, r CommitRequest, save bool) (out []Position, err error) {
 	defer s.complete(ctx, &err)
-	t, err := s.findStream(ctx, p, access.Consume, r.Stream)
+	t, err := s.findStream(ctx, by, access.Consume, r.Stream)
 	if err != nil {
 		return nil, err
 	}
@@ -76,8 +76,8 @@ func (s Groups) commitPositions(ctx context.Context, p access.Principal, r Commi
 	}
 	var reset []meta.ShardID
 	for i, c := range r.Commits {
-		positions, err := s.commit(ctx, p, &t, &r, c)
-		positions, err = orForward(ctx, s.core, p, positions, err, func(leader Forwarder) ([]Position, error) {
+		positions, err := s.commit(ctx, by, &t, &r, c)
+		positions, err = orForward(ctx, s.core, by, positions, err, func(leader Forwarder) ([]Position, error) {
 			one := r
 			one.Commits = r.Commits[i : i+1]
 			return leader.CommitPositions(ctx, one)
@@ -177,7 +177,7 @@ func (r *CommitRequest) validate(t *target) error {
 	return nil
 }
 
-func (s Groups) commit(ctx context.Context, p access.Principal, t *target, r *CommitRequest, c Commit) ([]Position, error) {
+func (s Groups) commit(ctx context.Context, by Caller, t *target, r *CommitRequest, c Commit) ([]Position, error) {
 	id := t.Shard(c.Shard)
 	commit := broker.Commit{Group: r.Group, Rewind: r.Rewind, Forget: c.Forget, Expected: c.Expected, Lineage: c.Lineage}
 	if c.Offset != nil {
@@ -185,10 +185,10 @@ func (s Groups) commit(ctx context.Context, p access.Principal, t *target, r *Co
 		if err := s.extendQueue(ctx, id, r.Group); err != nil {
 			return nil, s.explainCommand(t, err)
 		}
-	} else if err := s.authorizeForget(ctx, p, id, r.Group); err != nil {
+	} else if err := s.authorizeForget(ctx, by, id, r.Group); err != nil {
 		return nil, s.explainCommand(t, err)
 	}
-	if err := s.admitOutsideCommit(ctx, p, id, &commit); err != nil {
+	if err := s.admitOutsideCommit(ctx, by, id, &commit); err != nil {
 		return nil, s.explainCommand(t, err)
 	}
 	stored, err := s.broker.Commit(ctx, id, commit)
@@ -208,17 +208,17 @@ type PositionsRequest struct {
 }
 
 // ListPositions returns the positions, ordered by group.
-func (s Groups) ListPositions(ctx context.Context, p access.Principal, r PositionsRequest) (out []Position, err error) {
+func (s Groups) ListPositions(ctx context.Context, by Caller, r PositionsRequest) (out []Position, err error) {
 	defer s.complete(ctx, &err)
-	out, err = s.listPositions(ctx, p, r)
+	out, err = s.listPositions(ctx, by, r)
 	if s.forgetDeleted(r.Stream, err) {
-		out, err = s.listPositions(ctx, p, r)
+		out, err = s.listPositions(ctx, by, r)
 	}
-	return orForward(ctx, s.core, p, out, err, func(leader Forwarder) ([]Position, error) { return leader.ListPositions(ctx, r) })
+	return orForward(ctx, s.core, by, out, err, func(leader Forwarder) ([]Position, error) { return leader.ListPositions(ctx, r) })
 }
 
-func (s Groups) listPositions(ctx context.Context, p access.Principal, r PositionsRequest) ([]Position, error) {
-	t, id, err := s.findShard(ctx, p, access.Consume, r.ShardRef)
+func (s Groups) listPositions(ctx context.Context, by Caller, r PositionsRequest) ([]Position, error) {
+	t, id, err := s.findShard(ctx, by, access.Consume, r.ShardRef)
 	if err != nil {
 		return nil, err
 	}
@@ -252,6 +252,18 @@ func (s Groups) listPositions(ctx context.Context, p access.Principal, r Positio
 		return nil, err
 	}
 	return positions, nil
+}
+
+// listQueues returns the groups of a stream that are queues, which its first shard knows. It renews no TTL.
+func (c *core) listQueues(ctx context.Context, stream meta.StreamName, incarnation meta.Incarnation) (queues []string, _ error) {
+	first := ShardRef{Stream: StreamRef{Name: stream.String(), Incarnation: &incarnation}}
+	positions, err := Groups{c}.ListPositions(ctx, c.brokerCaller().AsLookup(), PositionsRequest{ShardRef: first})
+	for _, p := range positions {
+		if p.Backlog != nil {
+			queues = append(queues, p.Group)
+		}
+	}
+	return queues, err
 }
 
 func positionsOf(id meta.ShardID, stored broker.Positions) []Position {

@@ -19,9 +19,9 @@ type GrowStreamRequest struct {
 
 // Grow adds empty shards to a stream. It succeeds without a change if the stream has that number
 // of shards already.
-func (s Streams) Grow(ctx context.Context, p access.Principal, r GrowStreamRequest) (_ Stream, err error) {
+func (s Streams) Grow(ctx context.Context, by Caller, r GrowStreamRequest) (_ Stream, err error) {
 	defer s.complete(ctx, &err)
-	n, want, err := s.authorizeStream(ctx, p, access.Manage, r.Stream)
+	n, want, err := s.authorizeStream(ctx, by, access.Manage, r.Stream)
 	if err != nil {
 		return Stream{}, err
 	}

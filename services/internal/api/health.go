@@ -6,7 +6,6 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/services/internal/cluster/health"
-	"github.com/varve-io/varve/services/internal/security/access"
 )
 
 type (
@@ -26,8 +25,8 @@ type (
 
 // Health judges every shard that has replicas, and names at most limit unhealthy ones. A limit
 // of zero selects the default.
-func (s Cluster) Health(ctx context.Context, p access.Principal, limit uint32) (ClusterHealth, error) {
-	if err := s.authorizeMonitor(ctx, p); err != nil {
+func (s Cluster) Health(ctx context.Context, by Caller, limit uint32) (ClusterHealth, error) {
+	if err := s.authorizeMonitor(ctx, by); err != nil {
 		return ClusterHealth{}, err
 	}
 	size, err := listSize("limit", limit)
@@ -38,8 +37,8 @@ func (s Cluster) Health(ctx context.Context, p access.Principal, limit uint32) (
 }
 
 // BrokerHealth returns this broker's report to another broker.
-func (s Cluster) BrokerHealth(ctx context.Context, p access.Principal) (BrokerHealth, error) {
-	if err := s.requireBroker(ctx, p); err != nil {
+func (s Cluster) BrokerHealth(ctx context.Context, by Caller) (BrokerHealth, error) {
+	if err := s.requireBroker(ctx, by); err != nil {
 		return BrokerHealth{}, err
 	}
 	return s.monitor.Report(), nil
@@ -47,8 +46,8 @@ func (s Cluster) BrokerHealth(ctx context.Context, p access.Principal) (BrokerHe
 
 // ConfirmClock declares this broker's clock correct after a jump. It returns the broker's id and
 // the confirmed time.
-func (s Cluster) ConfirmClock(ctx context.Context, p access.Principal) (meta.BrokerID, time.Time, error) {
-	if err := s.authorizeCluster(ctx, p); err != nil {
+func (s Cluster) ConfirmClock(ctx context.Context, by Caller) (meta.BrokerID, time.Time, error) {
+	if err := s.authorizeCluster(ctx, by); err != nil {
 		return "", time.Time{}, err
 	}
 	now, err := s.broker.Clock().Confirm(ctx)

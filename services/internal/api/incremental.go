@@ -42,23 +42,24 @@ var (
 
 // Beat adds a member to a group, keeps it there or removes it. The caller needs the verb consume on
 // the member's own streams.
-func (s Classic) Beat(ctx context.Context, p access.Principal, r Beat) (BeatResult, error) {
+func (s Classic) Beat(ctx context.Context, by Caller, r Beat) (BeatResult, error) {
 	if r.Epoch != group.EpochJoin {
-		ctx = access.Continuing(unthrottled(ctx))
+		ctx = access.Continuing(ctx)
+		by = by.Unthrottled()
 	}
 	ctx, cancel := context.WithTimeout(ctx, coordinatorTimeout)
 	defer cancel()
-	if err := s.authorizeClassic(ctx, p, r.Group); err != nil {
+	if err := s.authorizeClassic(ctx, by, r.Group); err != nil {
 		return BeatResult{}, err
 	}
 	err := cmp.Or(s.catalog.Require(ctx, catalog.FeatureStreamOptions, "group.protocol=consumer"), s.requireFeatures(ctx, r.Group))
 	if err == nil && r.Epoch == group.EpochJoin {
-		err = s.requireConsumer(ctx, p, r.Group.Namespace)
+		err = s.requireConsumer(ctx, by, r.Group.Namespace)
 	}
 	if err != nil {
 		return BeatResult{}, err
 	}
-	r.Guard = s.memberGuard(ctx, p, r.Group)
+	r.Guard = s.memberGuard(ctx, by, r.Group)
 	if !s.catalog.Enabled(catalog.FeatureMixedGroups) {
 		r.Claims = nil
 	}
@@ -71,37 +72,37 @@ func (s Classic) Beat(ctx context.Context, p access.Principal, r Beat) (BeatResu
 		return refresh
 	}
 	r.Match = func(pattern string, changed bool) ([]string, error) {
-		return s.matching(lookup(changed), p, r.Group.Namespace, pattern, changed)
+		return s.matching(lookup(changed), by, r.Group.Namespace, pattern, changed)
 	}
 	r.Resolve = func(names []string, changed bool) ([]group.StreamState, error) {
-		return s.subscribed(lookup(changed), p, r.Group, names, changed)
+		return s.subscribed(lookup(changed), by, r.Group, names, changed)
 	}
 	return withGroupSpace(ctx, s, r.Group, func() (BeatResult, error) { return s.coordinator.Beat(ctx, r) })
 }
 
 // joinMixed is [Classic.Join] for an incremental group. The coordinator assigns the shards, so no member leads.
-func (s Classic) joinMixed(ctx context.Context, p access.Principal, r ClassicJoin) (Joined, error) {
+func (s Classic) joinMixed(ctx context.Context, by Caller, r ClassicJoin) (Joined, error) {
 	beat, err := r.AsBeat()
 	if err != nil {
 		return Joined{}, err
 	}
-	out, err := s.Beat(unthrottled(ctx), p, beat)
+	out, err := s.Beat(ctx, by.Unthrottled(), beat)
 	return Joined{Member: out.Member, Generation: out.Epoch, Type: r.Type, Protocol: r.Member.Offers[0].Name}, err
 }
 
 // requireConsumer refuses a caller that may consume nothing in a namespace. It could otherwise occupy any group
 // with an empty subscription.
-func (s Classic) requireConsumer(ctx context.Context, p access.Principal, namespace string) error {
-	if s.opts.Authority.AllowsSome(ctx, p, access.Consume, namespace) {
+func (s Classic) requireConsumer(ctx context.Context, by Caller, namespace string) error {
+	if s.opts.Authority.AllowsSome(ctx, by.Principal, access.Consume, namespace) {
 		return nil
 	}
-	return s.opts.Authorizer.Authorize(ctx, p, access.Action{Verb: access.Consume, Namespace: namespace})
+	return s.authorize(ctx, by, access.Action{Verb: access.Consume, Namespace: namespace})
 }
 
 // subscribed returns the existing streams of a subscription, and renews their TTL.
-func (s Classic) subscribed(ctx context.Context, p access.Principal, name GroupName, names []string, changed bool) ([]group.StreamState, error) {
+func (s Classic) subscribed(ctx context.Context, by Caller, name GroupName, names []string, changed bool) ([]group.StreamState, error) {
 	streams, err := inParallel(len(names), func(i int) (group.StreamState, error) {
-		t, err := s.findPositions(ctx, p, name.Stream(names[i]), nil, changed)
+		t, err := s.findPositions(ctx, by, name.Stream(names[i]), nil, changed)
 		if err == nil {
 			err = s.use(ctx, &t)
 		}
@@ -114,12 +115,12 @@ func (s Classic) subscribed(ctx context.Context, p access.Principal, name GroupN
 }
 
 // matching returns the streams without a "/" whose whole names match, and that the caller may read and consume.
-func (s Classic) matching(ctx context.Context, p access.Principal, namespace, pattern string, fresh bool) (names []string, _ error) {
+func (s Classic) matching(ctx context.Context, by Caller, namespace, pattern string, fresh bool) (names []string, _ error) {
 	whole, err := compileWhole(pattern)
 	if err != nil {
 		return nil, meta.Errorf(ErrPattern, "the pattern is not valid in the syntax of RE2: %v", err)
 	}
-	allows, err := s.opts.Authority.Rights(ctx, p)
+	allows, err := s.opts.Authority.Rights(ctx, by.Principal)
 	if err != nil {
 		return nil, err
 	}
@@ -175,12 +176,12 @@ func (s Classic) listFlatNames(ctx context.Context, namespace string, fresh bool
 
 // showIncremental returns an incremental group with all its members, or [ErrNoGroup] unless the caller
 // may consume all their streams.
-func (s Classic) showIncremental(ctx context.Context, p access.Principal, g *group.Group) (ClassicGroup, error) {
+func (s Classic) showIncremental(ctx context.Context, by Caller, g *group.Group) (ClassicGroup, error) {
 	var members []ClassicMember
 	for i := range g.Members {
 		members = append(members, g.Members[i].Guarded())
 	}
-	if err := s.reveal(ctx, p, g.Name, members); err != nil {
+	if err := s.reveal(ctx, by, g.Name, members); err != nil {
 		return ClassicGroup{}, err
 	}
 	for i := range members {

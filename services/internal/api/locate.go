@@ -35,14 +35,14 @@ type LocateStreamRequest struct {
 }
 
 // Locate returns the leaders and replicas of a stream as the catalog has them now. It wakes no shard.
-func (s Streams) Locate(ctx context.Context, p access.Principal, r LocateStreamRequest) (StreamLocation, error) {
-	n, _, err := s.authorizeStream(ctx, p, access.Describe, StreamRef{Name: r.Name})
+func (s Streams) Locate(ctx context.Context, by Caller, r LocateStreamRequest) (StreamLocation, error) {
+	n, _, err := s.authorizeStream(ctx, by, access.Describe, StreamRef{Name: r.Name})
 	if err != nil {
 		return StreamLocation{}, err
 	}
 	row, err := s.currentRow(ctx, n)
 	if r.Create && errors.Is(err, meta.ErrNotFound) {
-		row, err = s.createOnUse(ctx, p, n, err)
+		row, err = s.createOnUse(ctx, by, n, err)
 	}
 	if err != nil {
 		return StreamLocation{}, err
@@ -60,10 +60,10 @@ func (s Streams) Locate(ctx context.Context, p access.Principal, r LocateStreamR
 
 // createOnUse creates a stream as the caller's first append or read would. It returns missing if
 // neither would.
-func (c *core) createOnUse(ctx context.Context, p access.Principal, n meta.StreamName, missing error) (catalog.StreamRow, error) {
+func (c *core) createOnUse(ctx context.Context, by Caller, n meta.StreamName, missing error) (catalog.StreamRow, error) {
 	c.broker.Streams().Forget(n)
 	for _, verb := range []access.Verb{access.Append, access.Read} {
-		err := c.authorizeName(ctx, p, verb, n)
+		err := c.authorizeName(ctx, by, verb, n)
 		var st Stream
 		if err == nil {
 			st, err = c.createMissing(ctx, n, verb == access.Read, missing)
@@ -78,11 +78,11 @@ func (c *core) createOnUse(ctx context.Context, p access.Principal, n meta.Strea
 // ListFlat returns the streams of a namespace that the caller may describe and that have no "/" in
 // their names, ordered by name and without their shards' locations. The list is complete: it fails
 // with [ClassExhausted] if the streams have more than maxShards shards.
-func (s Streams) ListFlat(ctx context.Context, p access.Principal, namespace string, maxShards int) (rows []catalog.StreamRow, _ error) {
-	if err := s.authorizeNamespace(ctx, p, access.Describe, namespace); err != nil {
+func (s Streams) ListFlat(ctx context.Context, by Caller, namespace string, maxShards int) (rows []catalog.StreamRow, _ error) {
+	if err := s.authorizeNamespace(ctx, by, access.Describe, namespace); err != nil {
 		return nil, err
 	}
-	targets, all, err := s.opts.Authority.Visible(ctx, p)
+	targets, all, err := s.opts.Authority.Visible(ctx, by.Principal)
 	if err != nil {
 		return nil, err
 	}
@@ -107,8 +107,8 @@ func includes(t access.Target, n meta.StreamName) bool {
 }
 
 // LocateFlat is [Streams.Locate] for all streams of [Streams.ListFlat].
-func (s Streams) LocateFlat(ctx context.Context, p access.Principal, namespace string, maxShards int) ([]StreamLocation, error) {
-	rows, err := s.ListFlat(ctx, p, namespace, maxShards)
+func (s Streams) LocateFlat(ctx context.Context, by Caller, namespace string, maxShards int) ([]StreamLocation, error) {
+	rows, err := s.ListFlat(ctx, by, namespace, maxShards)
 	if err != nil {
 		return nil, err
 	}

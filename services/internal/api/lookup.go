@@ -26,15 +26,15 @@ type LookupRequest struct {
 
 // Lookup returns a stream, which may have been deleted or changed a few seconds ago. The other
 // operation should therefore name the incarnation. Lookup does not renew a TTL.
-func (s Streams) Lookup(ctx context.Context, p access.Principal, r LookupRequest) (Stream, error) {
-	n, want, err := s.authorizeStream(ctx, p, r.Verb, r.Stream)
+func (s Streams) Lookup(ctx context.Context, by Caller, r LookupRequest) (Stream, error) {
+	n, want, err := s.authorizeStream(ctx, by, r.Verb, r.Stream)
 	if err != nil {
 		return Stream{}, err
 	}
 	if r.Fresh {
 		s.broker.Streams().Forget(n)
 	}
-	t, missing := s.resolveAs(ctx, access.Describe, n, want, r.Verb == access.Append)
+	t, missing := s.resolveAs(ctx, by, access.Describe, n, want, r.Verb == access.Append)
 	if r.Create == nil || want != 0 || !errors.Is(missing, meta.ErrNotFound) {
 		return t.Stream, missing
 	}
@@ -58,8 +58,8 @@ func (s Streams) Lookup(ctx context.Context, p access.Principal, r LookupRequest
 // CheckLineage is for a writer that is about to append at an expected offset. It fails with
 // [ClassRewound] if the offset of the given lineage is no longer part of the shard, and returns the
 // shard's current lineage otherwise.
-func (s Records) CheckLineage(ctx context.Context, p access.Principal, r ShardRef, lineage meta.Lineage, at meta.Offset) (meta.Lineage, error) {
-	t, id, err := s.findShard(ctx, p, access.Append, r)
+func (s Records) CheckLineage(ctx context.Context, by Caller, r ShardRef, lineage meta.Lineage, at meta.Offset) (meta.Lineage, error) {
+	t, id, err := s.findShard(ctx, by, access.Append, r)
 	if err != nil {
 		return 0, err
 	}

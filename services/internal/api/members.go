@@ -26,8 +26,8 @@ type Membership struct {
 }
 
 // ListCatalogMembers returns the members of the catalog.
-func (s Cluster) ListCatalogMembers(ctx context.Context, p access.Principal) (Membership, error) {
-	if err := s.authorizeMonitor(ctx, p); err != nil {
+func (s Cluster) ListCatalogMembers(ctx context.Context, by Caller) (Membership, error) {
+	if err := s.authorizeMonitor(ctx, by); err != nil {
 		return Membership{}, err
 	}
 	members, err := s.opts.CatalogMembers.Members(ctx)
@@ -36,8 +36,8 @@ func (s Cluster) ListCatalogMembers(ctx context.Context, p access.Principal) (Me
 }
 
 // AddCatalogMember announces a new member at a peer address and returns all members.
-func (s Cluster) AddCatalogMember(ctx context.Context, p access.Principal, peer string) ([]CatalogMember, error) {
-	if err := s.authorizeCluster(ctx, p); err != nil {
+func (s Cluster) AddCatalogMember(ctx context.Context, by Caller, peer string) ([]CatalogMember, error) {
+	if err := s.authorizeCluster(ctx, by); err != nil {
 		return nil, err
 	}
 	if err := s.opts.CatalogMembers.AddMember(ctx, peer); err != nil {
@@ -50,8 +50,8 @@ func (s Cluster) AddCatalogMember(ctx context.Context, p access.Principal, peer 
 
 // RemoveCatalogMember removes a member and returns the remaining ones. A member that still runs
 // is removed only if running is true.
-func (s Cluster) RemoveCatalogMember(ctx context.Context, p access.Principal, name string, running bool) ([]CatalogMember, error) {
-	if err := s.authorizeCluster(ctx, p); err != nil {
+func (s Cluster) RemoveCatalogMember(ctx context.Context, by Caller, name string, running bool) ([]CatalogMember, error) {
+	if err := s.authorizeCluster(ctx, by); err != nil {
 		return nil, err
 	}
 	if name == "" {

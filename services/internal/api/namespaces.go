@@ -22,9 +22,9 @@ type CreateNamespaceRequest struct {
 }
 
 // Create creates a namespace.
-func (s Namespaces) Create(ctx context.Context, p access.Principal, r CreateNamespaceRequest) (_ Namespace, err error) {
+func (s Namespaces) Create(ctx context.Context, by Caller, r CreateNamespaceRequest) (_ Namespace, err error) {
 	defer s.save(ctx, &err, nil)
-	if err := s.authorizeNamespace(ctx, p, access.Manage, r.Name); err != nil {
+	if err := s.authorizeNamespace(ctx, by, access.Manage, r.Name); err != nil {
 		return Namespace{}, err
 	}
 	if err := validateRequestID(r.RequestID); err != nil {
@@ -39,23 +39,23 @@ func (s Namespaces) Create(ctx context.Context, p access.Principal, r CreateName
 }
 
 // Get returns a namespace.
-func (s Namespaces) Get(ctx context.Context, p access.Principal, name string) (Namespace, error) {
-	if err := s.authorizeNamespace(ctx, p, access.Describe, name); err != nil {
+func (s Namespaces) Get(ctx context.Context, by Caller, name string) (Namespace, error) {
+	if err := s.authorizeNamespace(ctx, by, access.Describe, name); err != nil {
 		return Namespace{}, err
 	}
 	return s.catalog.Namespace(ctx, name)
 }
 
 // List returns one page of namespaces and the token of the next page, which is empty at the end.
-func (s Namespaces) List(ctx context.Context, p access.Principal, r ListRequest) ([]Namespace, string, error) {
-	if err := s.opts.Authorizer.Authorize(ctx, p, access.Action{Verb: access.Describe}); err != nil {
+func (s Namespaces) List(ctx context.Context, by Caller, r ListRequest) ([]Namespace, string, error) {
+	if err := s.authorize(ctx, by, access.Action{Verb: access.Describe}); err != nil {
 		return nil, "", err
 	}
 	size, err := r.validate()
 	if err != nil {
 		return nil, "", err
 	}
-	return s.visibleNamespaces(ctx, p, r.Prefix, r.PageToken, size)
+	return s.visibleNamespaces(ctx, by, r.Prefix, r.PageToken, size)
 }
 
 // UpdateNamespaceRequest changes the settings of a namespace.
@@ -67,9 +67,9 @@ type UpdateNamespaceRequest struct {
 }
 
 // Update changes the settings of a namespace.
-func (s Namespaces) Update(ctx context.Context, p access.Principal, r UpdateNamespaceRequest) (_ Namespace, err error) {
+func (s Namespaces) Update(ctx context.Context, by Caller, r UpdateNamespaceRequest) (_ Namespace, err error) {
 	defer s.save(ctx, &err, r.Unsaved)
-	if err := s.authorizeNamespace(ctx, p, access.Manage, r.Name); err != nil {
+	if err := s.authorizeNamespace(ctx, by, access.Manage, r.Name); err != nil {
 		return Namespace{}, err
 	}
 	return repeatOnConflict(r.Revision, func() (Namespace, error) { return s.storeConfig(ctx, r) })
@@ -96,10 +96,10 @@ func (s Namespaces) storeConfig(ctx context.Context, r UpdateNamespaceRequest) (
 }
 
 // Delete deletes a namespace that has no streams.
-func (s Namespaces) Delete(ctx context.Context, p access.Principal, name string) (err error) {
+func (s Namespaces) Delete(ctx context.Context, by Caller, name string) (err error) {
 	defer s.save(ctx, &err, nil)
-	ctx = unthrottled(ctx)
-	if err := s.authorizeNamespace(ctx, p, access.Manage, name); err != nil {
+	by = by.Unthrottled()
+	if err := s.authorizeNamespace(ctx, by, access.Manage, name); err != nil {
 		return err
 	}
 	return s.catalog.DeleteNamespace(ctx, name)

@@ -76,10 +76,10 @@ type FoundOffset struct {
 
 // FindOffset looks up an offset of a shard that this broker leads or that hibernates. The result
 // covers all records that were committed before the call.
-func (s Records) FindOffset(ctx context.Context, p access.Principal, r OffsetRequest) (out FoundOffset, err error) {
-	ctx = lookup(ctx)
+func (s Records) FindOffset(ctx context.Context, by Caller, r OffsetRequest) (out FoundOffset, err error) {
+	by = by.AsLookup()
 	defer s.complete(ctx, &err)
-	name, incarnation, err := s.authorizeStream(ctx, p, access.Read, r.Stream)
+	name, incarnation, err := s.authorizeStream(ctx, by, access.Read, r.Stream)
 	if err != nil {
 		return out, err
 	}

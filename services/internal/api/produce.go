@@ -128,9 +128,9 @@ func (p *producerState) divide(r *ProduceRequest) (shards []uint32, parts [][]ba
 
 // Produce stores records exactly once, however often the request is repeated. If a shard can no longer tell
 // whether it has them, the request fails with [ClassUnknownProducer]; but see assumedRetries.
-func (s Records) Produce(ctx context.Context, p access.Principal, r ProduceRequest) (out Produced, err error) {
+func (s Records) Produce(ctx context.Context, by Caller, r ProduceRequest) (out Produced, err error) {
 	defer s.complete(ctx, &err)
-	t, producer, err := s.findProducer(ctx, p, &r)
+	t, producer, err := s.findProducer(ctx, by, &r)
 	if err != nil {
 		return out, err
 	}
@@ -160,7 +160,7 @@ func (s Records) Produce(ctx context.Context, p access.Principal, r ProduceReque
 		appends = append(appends, a)
 		producer.sequences[shard] += uint32(len(records))
 	}
-	results, err := s.appendParts(ctx, p, t, appends)
+	results, err := s.appendParts(ctx, by, t, appends)
 	if err != nil {
 		return out, explainForgotten(t.Name, err)
 	}
@@ -203,14 +203,14 @@ func explainForgotten(stream meta.StreamName, err error) error {
 }
 
 // findProducer authorizes a request, and returns its stream and its producer or a new one.
-func (s Records) findProducer(ctx context.Context, p access.Principal, r *ProduceRequest) (t target, producer producerState, _ error) {
-	name, want, err := s.authorizeStream(ctx, p, access.Append, r.Stream)
+func (s Records) findProducer(ctx context.Context, by Caller, r *ProduceRequest) (t target, producer producerState, _ error) {
+	name, want, err := s.authorizeStream(ctx, by, access.Append, r.Stream)
 	if err != nil {
 		return t, producer, err
 	}
 	generation := uint32(s.broker.Store().Generation())
 	if r.Producer == "" && len(r.Records) == 0 {
-		t, err = s.resolveFresh(ctx, access.Append, name, want)
+		t, err = s.resolveFresh(ctx, by, access.Append, name, want)
 		producer.producerHead = producerHead{t.Incarnation, rand.Int64(), generation, rand.Uint32()}
 		return t, producer, err
 	}
@@ -227,7 +227,7 @@ func (s Records) findProducer(ctx context.Context, p access.Principal, r *Produc
 		}
 		return t, producer, fmt.Errorf("the cluster was restored, and may lack this producer's last records: %w", rewound)
 	}
-	if t, err = s.resolve(ctx, access.Append, name, producer.Incarnation); err != nil {
+	if t, err = s.resolve(ctx, by, access.Append, name, producer.Incarnation); err != nil {
 		return t, producer, err
 	}
 	last := uint32(len(producer.sequences) - 1)
@@ -244,9 +244,9 @@ func (s Records) findProducer(ctx context.Context, p access.Principal, r *Produc
 }
 
 // appendParts appends to several shards at once.
-func (s Records) appendParts(ctx context.Context, p access.Principal, t target, parts []AppendRequest) ([]AppendResult, error) {
+func (s Records) appendParts(ctx context.Context, by Caller, t target, parts []AppendRequest) ([]AppendResult, error) {
 	if len(parts) == 1 {
-		result, err := s.appendOrForward(ctx, p, &t, &parts[0])
+		result, err := s.appendOrForward(ctx, by, &t, &parts[0])
 		return []AppendResult{result}, err
 	}
 	if tenant := s.quotas.Tenant(t.Name.Namespace); tenant != nil && len(parts) > 1 {
@@ -255,8 +255,8 @@ func (s Records) appendParts(ctx context.Context, p access.Principal, t target, 
 	failures := make([]error, len(parts))
 	deadline := time.Now().Add(s.opts.Throttle)
 	results, err := inParallel(len(parts), func(i int) (result AppendResult, _ error) {
-		result, failures[i] = runPart(ctx, s.core, deadline, func(ctx context.Context) (AppendResult, error) {
-			return s.appendOrForward(ctx, p, new(t), &parts[i])
+		result, failures[i] = runPart(ctx, s.core, by, deadline, func(by Caller) (AppendResult, error) {
+			return s.appendOrForward(ctx, by, new(t), &parts[i])
 		})
 		return result, failures[i]
 	})

@@ -66,12 +66,12 @@ func noPush(q queue.Ref) error {
 }
 
 // onPush is onQueue for a change of a push, which also needs the verb "manage".
-func (s Queues) onPush(ctx context.Context, p access.Principal, r QueueRef, invalid error, run func(queue.Ref) error) error {
+func (s Queues) onPush(ctx context.Context, by Caller, r QueueRef, invalid error, run func(queue.Ref) error) error {
 	validate := func() error {
-		_, _, err := s.authorizeStream(ctx, p, access.Manage, r.Stream)
+		_, _, err := s.authorizeStream(ctx, by, access.Manage, r.Stream)
 		return cmp.Or(err, invalid)
 	}
-	return s.onQueue(ctx, p, r, validate, func(q queue.Ref) error {
+	return s.onQueue(ctx, by, r, validate, func(q queue.Ref) error {
 		noteQueue(ctx, q)
 		for _, feature := range []string{catalog.FeaturePush, catalog.FeatureQueueJobs, catalog.FeatureQueueOptions} {
 			if err := s.catalog.Require(ctx, feature, "a push"); err != nil {
@@ -122,10 +122,10 @@ type ConfiguredPush struct {
 }
 
 // ConfigurePush creates the queue if it does not exist. It does not resume a push that a restore has paused.
-func (s Queues) ConfigurePush(ctx context.Context, p access.Principal, r ConfigurePushRequest) (out ConfiguredPush, err error) {
+func (s Queues) ConfigurePush(ctx context.Context, by Caller, r ConfigurePushRequest) (out ConfiguredPush, err error) {
 	secret := cmp.Or(r.Secret, push.NewSecret())
 	noURL := meta.Invalidf("the queue has no push yet, so the request needs a URL")
-	err = s.onPush(ctx, p, r.QueueRef, cmp.Or(r.Push.validate(), r.Settings.Validate(), push.ValidateSecret(r.Secret)), func(q queue.Ref) (err error) {
+	err = s.onPush(ctx, by, r.QueueRef, cmp.Or(r.Push.validate(), r.Settings.Validate(), push.ValidateSecret(r.Secret)), func(q queue.Ref) (err error) {
 		var before queue.Push
 		if r.Push.URL != "" {
 			err = s.pushes.CheckURL(ctx, r.Push.URL)
@@ -198,12 +198,12 @@ type RotatePushRequest struct {
 }
 
 // RotatePushSecret returns the new secret.
-func (s Queues) RotatePushSecret(ctx context.Context, p access.Principal, r RotatePushRequest) (string, error) {
+func (s Queues) RotatePushSecret(ctx context.Context, by Caller, r RotatePushRequest) (string, error) {
 	secret, overlap, invalid := cmp.Or(r.Secret, push.NewSecret()), *cmp.Or(r.Overlap, new(defaultOverlap)), push.ValidateSecret(r.Secret)
 	if overlap < 0 || overlap > maxOverlap {
 		invalid = meta.Invalidf("an overlap of %s is out of range: use 0 to 7d", overlap)
 	}
-	return secret, s.onPush(ctx, p, r.QueueRef, invalid, func(q queue.Ref) error {
+	return secret, s.onPush(ctx, by, r.QueueRef, invalid, func(q queue.Ref) error {
 		access.Note(ctx, "overlap", overlap.String())
 		_, err := s.changePush(ctx, q, func(to *queue.Push) error {
 			switch {
@@ -222,9 +222,9 @@ func (s Queues) RotatePushSecret(ctx context.Context, p access.Principal, r Rota
 }
 
 // DeletePush leaves the queue to workers. It succeeds if the queue has no push, so that it can be repeated.
-func (s Queues) DeletePush(ctx context.Context, p access.Principal, r QueueRef) error {
-	ctx = unthrottled(ctx)
-	return s.onPush(ctx, p, r, nil, func(q queue.Ref) error {
+func (s Queues) DeletePush(ctx context.Context, by Caller, r QueueRef) error {
+	by = by.Unthrottled()
+	return s.onPush(ctx, by, r, nil, func(q queue.Ref) error {
 		_, err := s.changePush(ctx, q, func(to *queue.Push) error {
 			*to = queue.Push{Version: to.Version}
 			return nil
@@ -242,15 +242,15 @@ type PushDescription struct {
 }
 
 // DescribePush wakes no shard. The URL has its user and query only for a caller who could set them.
-func (s Queues) DescribePush(ctx context.Context, p access.Principal, r QueueRef) (out PushDescription, err error) {
-	ctx = lookup(ctx)
-	err = s.onQueue(ctx, p, r, nothingToValidate, func(q queue.Ref) error {
+func (s Queues) DescribePush(ctx context.Context, by Caller, r QueueRef) (out PushDescription, err error) {
+	by = by.AsLookup()
+	err = s.onQueue(ctx, by, r, nothingToValidate, func(q queue.Ref) error {
 		held, paused, err := s.service.Push(ctx, q)
 		if err != nil || held.URL == "" {
 			return cmp.Or(err, noPush(q))
 		}
 		out = PushDescription{PushSettings: pushSettingsOf(held), PausedByRestore: paused, PushResults: s.activity(ctx, q, new(queue.Description)).Push}
-		if s.authorizePush(ctx, p, q.Stream) != nil {
+		if s.authorizePush(ctx, by, q.Stream) != nil {
 			out.PushSettings = out.redacted()
 		}
 		access.OnlyReads(ctx)

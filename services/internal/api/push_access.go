@@ -10,33 +10,33 @@ import (
 
 // This file guards the operations that need only the verb "consume", unless they would change a push.
 
-func (c *core) authorizePush(ctx context.Context, p access.Principal, stream meta.StreamName) error {
-	return c.opts.Authorizer.Authorize(ctx, p, access.Action{Verb: access.Manage, Namespace: stream.Namespace, Stream: stream.Name})
+func (c *core) authorizePush(ctx context.Context, by Caller, stream meta.StreamName) error {
+	return c.authorize(ctx, by, access.Action{Verb: access.Manage, Namespace: stream.Namespace, Stream: stream.Name})
 }
 
 // authorizeQueueDelete guards the delete of a queue, which removes its push.
-func (c *core) authorizeQueueDelete(ctx context.Context, p access.Principal, q queue.Ref) error {
-	return c.authorizePushIf(ctx, p, q, func(s QueueShard) bool { return s.Push.URL != "" })
+func (c *core) authorizeQueueDelete(ctx context.Context, by Caller, q queue.Ref) error {
+	return c.authorizePushIf(ctx, by, q, func(s QueueShard) bool { return s.Push.URL != "" })
 }
 
 // authorizeResume guards the end of a pause, which may be that of a restore.
-func (c *core) authorizeResume(ctx context.Context, p access.Principal, q queue.Ref) error {
-	return c.authorizePushIf(ctx, p, q, func(s QueueShard) bool { return s.PausedByRestore })
+func (c *core) authorizeResume(ctx context.Context, by Caller, q queue.Ref) error {
+	return c.authorizePushIf(ctx, by, q, func(s QueueShard) bool { return s.PausedByRestore })
 }
 
-func (c *core) authorizePushIf(ctx context.Context, p access.Principal, q queue.Ref, guarded func(QueueShard) bool) error {
+func (c *core) authorizePushIf(ctx context.Context, by Caller, q queue.Ref, guarded func(QueueShard) bool) error {
 	found, err := c.queues.AnyShard(ctx, q, guarded)
 	if found {
-		return c.authorizePush(ctx, p, q.Stream)
+		return c.authorizePush(ctx, by, q.Stream)
 	}
 	return err
 }
 
 // authorizeForget guards the removal of a position, which removes a queue's push from that shard.
-func (c *core) authorizeForget(ctx context.Context, p access.Principal, id meta.ShardID, group string) error {
+func (c *core) authorizeForget(ctx context.Context, by Caller, id meta.ShardID, group string) error {
 	stored, err := c.broker.Positions(ctx, id, group)
 	if len(stored.Groups) > 0 && stored.Groups[0].Queue != nil && stored.Groups[0].Queue.Settings.Options.Push.URL != "" {
-		return c.authorizePush(ctx, p, id.Stream)
+		return c.authorizePush(ctx, by, id.Stream)
 	}
 	return err
 }

@@ -61,7 +61,7 @@ func (h *pushHost) Await(ctx context.Context, q queue.Ref, id meta.ShardID) (boo
 	if reply.Missing || reply.WrongWorker {
 		return false, replica.ErrQueueChanged
 	} else if reply.Ready {
-		err = h.admitOut(ctx, q.Stream.Namespace)
+		err = h.admitOut(ctx, h.brokerCaller(), q.Stream.Namespace)
 	}
 	return reply.Ready, err
 }
@@ -96,11 +96,10 @@ func (h *pushHost) Inherit(ctx context.Context, id meta.ShardID, has []replica.P
 	if err != nil || len(lacking) == 0 {
 		return err
 	}
-	first := PositionsRequest{ShardRef: ShardRef{Stream: StreamRef{id.Stream.String(), &id.Incarnation}}}
-	positions, err := Groups{h.core}.ListPositions(lookup(unthrottled(withForwarding(ctx))), h.brokerPrincipal(), first)
-	for _, p := range positions {
-		if err == nil && lacking[meta.DeadLetterStream(id.Stream, id.Incarnation, p.Group)] {
-			err = h.queues.InheritPush(ctx, id, p.Group)
+	queues, err := h.listQueues(ctx, id.Stream, id.Incarnation)
+	for _, group := range queues {
+		if err == nil && lacking[meta.DeadLetterStream(id.Stream, id.Incarnation, group)] {
+			err = h.queues.InheritPush(ctx, id, group)
 		}
 	}
 	return err

@@ -9,7 +9,6 @@ import (
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/services/internal/base/job"
 	"github.com/varve-io/varve/services/internal/queue"
-	"github.com/varve-io/varve/services/internal/security/access"
 )
 
 // This file adds up what all brokers have seen of a queue's workers.
@@ -51,16 +50,16 @@ func validateWorker(name string) error {
 }
 
 // workerName returns the name in a request, or else the caller's network address.
-func workerName(ctx context.Context, given string) string {
-	if call, ok := ctx.Value(callKey{}).(*Call); ok && given == "" {
-		return call.Connection
+func workerName(by Caller, given string) string {
+	if by.Call != nil && given == "" {
+		return by.Call.Connection
 	}
 	return given
 }
 
 // BrokerActivity returns this broker's part of a queue's activity to another broker.
-func (s Queues) BrokerActivity(ctx context.Context, p access.Principal, q QueueID) (BrokerActivity, error) {
-	if err := s.requireBroker(ctx, p); err != nil {
+func (s Queues) BrokerActivity(ctx context.Context, by Caller, q QueueID) (BrokerActivity, error) {
+	if err := s.requireBroker(ctx, by); err != nil {
 		return BrokerActivity{}, err
 	}
 	return s.ownActivity(q), nil
@@ -80,7 +79,7 @@ func (s Queues) activity(ctx context.Context, q queue.Ref, d *queue.Description)
 		if brokers[i].ID == s.self().Broker {
 			return BrokerActivity{}, nil
 		}
-		hop := Stats{s.core}.statsHop(s.brokerPrincipal(), brokers[i].ID)
+		hop := s.hopTo(s.brokerCaller(), brokers[i].ID)
 		if peer, ok := s.opts.Peers.Forwarder(hop).(ActivityForwarder); ok && hop.Address != "" {
 			return peer.QueueActivity(ctx, q)
 		}

@@ -86,13 +86,9 @@ func (c *core) refuseOrderedQueues(ctx context.Context, name meta.StreamName, sh
 	if err != nil || len(letters) == 0 {
 		return err
 	}
-	request := PositionsRequest{ShardRef: ShardRef{Stream: StreamRef{name.String(), &row.Incarnation}}}
-	positions, err := Groups{c}.ListPositions(unthrottled(withForwarding(ctx)), c.brokerPrincipal(), request)
-	for i := 0; i < len(positions) && err == nil; i++ {
-		if positions[i].Backlog == nil {
-			continue
-		}
-		q := queue.Ref{Stream: name, Incarnation: row.Incarnation, Shards: 1, Group: positions[i].Group}
+	queues, err := c.listQueues(ctx, name, row.Incarnation)
+	for i := 0; i < len(queues) && err == nil; i++ {
+		q := queue.Ref{Stream: name, Incarnation: row.Incarnation, Shards: 1, Group: queues[i]}
 		var d queue.Description
 		if d, err = c.queues.Inspect(ctx, q); d.Settings.Ordered == queue.On {
 			return meta.Invalidf("%s is ordered, and new shards would move its keys: let it finish its jobs, "+

@@ -246,7 +246,8 @@ func refusedByFollower(err error) bool {
 }
 
 func (h *queueHost) forward(ctx context.Context, to *meta.NotLeader, c queue.Call) (queue.Reply, error) {
-	hop := Hop{Broker: to.Leader, Address: cmp.Or(h.broker.Registry().Address(to.Leader), to.Address), Cluster: h.broker.ClusterName(), Principal: h.brokerPrincipal()}
+	hop := h.hopTo(h.brokerCaller(), to.Leader)
+	hop.Address = cmp.Or(hop.Address, to.Address)
 	if leader, ok := h.opts.Peers.Forwarder(hop).(QueueForwarder); ok && hop.Address != "" {
 		return leader.CallQueueShard(ctx, c)
 	}

@@ -25,12 +25,12 @@ type JobRequest struct {
 }
 
 // Job returns the status of a job. If the request says so, it first cancels the job unless that is too late.
-func (s Queues) Job(ctx context.Context, p access.Principal, r JobRequest) (job JobStatus, err error) {
-	err = s.onQueue(ctx, p, r.QueueRef, nothingToValidate, func(q queue.Ref) (err error) {
+func (s Queues) Job(ctx context.Context, by Caller, r JobRequest) (job JobStatus, err error) {
+	err = s.onQueue(ctx, by, r.QueueRef, nothingToValidate, func(q queue.Ref) (err error) {
 		if err := s.catalog.Require(ctx, catalog.FeatureQueueJobs, "looking up or cancelling a job"); err != nil {
 			return err
 		}
-		t, id, err := s.findShard(unthrottled(ctx), p, access.Consume, ShardRef{Stream: StreamRef{q.Stream.String(), &q.Incarnation}, Shard: r.Shard})
+		t, id, err := s.findShard(ctx, by.Unthrottled(), access.Consume, ShardRef{Stream: StreamRef{q.Stream.String(), &q.Incarnation}, Shard: r.Shard})
 		if err == nil && r.Lineage != 0 {
 			_, err = s.requireLineage(ctx, id, r.Lineage, r.Offset+1)
 		}

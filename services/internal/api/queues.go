@@ -71,9 +71,9 @@ type QueueRef struct {
 
 // onQueue authorizes a request and runs an operation on its queue. If the name of a deleted stream
 // has passed to another one and the operation changed nothing, it runs again on that stream.
-func (s Queues) onQueue(ctx context.Context, p access.Principal, r QueueRef, validate func() error, run func(queue.Ref) error) (err error) {
+func (s Queues) onQueue(ctx context.Context, by Caller, r QueueRef, validate func() error, run func(queue.Ref) error) (err error) {
 	defer s.complete(ctx, &err)
-	name, want, err := s.authorizeStream(ctx, p, access.Consume, r.Stream)
+	name, want, err := s.authorizeStream(ctx, by, access.Consume, r.Stream)
 	if err != nil {
 		return err
 	}
@@ -86,11 +86,11 @@ func (s Queues) onQueue(ctx context.Context, p access.Principal, r QueueRef, val
 		}
 	}
 	for first := true; ; first = false {
-		t, err := s.resolve(ctx, access.Consume, name, want)
+		t, err := s.resolve(ctx, by, access.Consume, name, want)
 		if err != nil {
 			return err
 		}
-		stop := s.keepInUse(ctx, &t) // A receive may wait for longer than the TTL.
+		stop := s.keepInUse(ctx, by, &t) // A receive may wait for longer than the TTL.
 		err = t.explain(run(queue.Ref{Stream: t.Name, Incarnation: t.Incarnation, Shards: t.Shards, Group: r.Group}))
 		stop()
 		if err == nil || !first || IsOutcomeUnknown(err) || !s.forgetDeleted(r.Stream, err) {
@@ -123,7 +123,7 @@ type Received struct {
 }
 
 // Receive leases records from any shard, and creates the queue if it does not exist.
-func (s Queues) Receive(ctx context.Context, p access.Principal, r ReceiveRequest) (out Received, err error) {
+func (s Queues) Receive(ctx context.Context, by Caller, r ReceiveRequest) (out Received, err error) {
 	validate := func() error {
 		if r.Wait < 0 || r.Wait > queue.MaxWait {
 			return meta.Invalidf("a wait of %s is out of range: use 0 to %s", r.Wait, queue.MaxWait)
@@ -133,12 +133,12 @@ func (s Queues) Receive(ctx context.Context, p access.Principal, r ReceiveReques
 	if d, ok := ctx.Deadline(); ok && r.Wait <= queue.MaxWait { // The caller gets an empty response, not a timeout.
 		r.Wait = min(r.Wait, max(time.Until(d)*9/10, 0))
 	}
-	err = s.onQueue(ctx, p, r.QueueRef, validate, func(q queue.Ref) (err error) {
-		if err := s.admitOut(ctx, q.Stream.Namespace); err != nil {
+	err = s.onQueue(ctx, by, r.QueueRef, validate, func(q queue.Ref) (err error) {
+		if err := s.admitOut(ctx, by, q.Stream.Namespace); err != nil {
 			return err
 		}
 		out = Received{Stream: q.Stream, Incarnation: q.Incarnation}
-		out.Deliveries, err = s.tracker.receive(q, workerName(ctx, r.Worker), func() ([]Delivery, error) {
+		out.Deliveries, err = s.tracker.receive(q, workerName(by, r.Worker), func() ([]Delivery, error) {
 			return s.receive(ctx, q, int(max(r.MaxRecords, 1)), r.Wait)
 		})
 		s.chargeDeliveries(q, out.Deliveries)
@@ -193,15 +193,15 @@ func validateSettlement(action QueueAction, d time.Duration, reason string) erro
 // Settle acknowledges, fails, extends, rejects, releases or postpones leased records. It returns the outcome
 // of each receipt. If all of them failed, it returns an error instead. A malformed receipt fails
 // the whole request before anything is changed.
-func (s Queues) Settle(ctx context.Context, p access.Principal, r SettleRequest) (outcomes []error, err error) {
-	ctx = unthrottled(ctx) // A throttled worker would lose its leases and repeat the work.
+func (s Queues) Settle(ctx context.Context, by Caller, r SettleRequest) (outcomes []error, err error) {
+	by = by.Unthrottled() // A throttled worker would lose its leases and repeat the work.
 	validate := func() error {
 		if len(r.Receipts) == 0 {
 			return meta.Invalidf("the request has no receipts: pass the receipt of each delivery")
 		}
 		return cmp.Or(validateCount("receipts", len(r.Receipts)), validateSettlement(r.Action, r.Duration, r.Reason), validateWorker(r.Worker))
 	}
-	err = s.onQueue(ctx, p, r.QueueRef, validate, func(q queue.Ref) (err error) {
+	err = s.onQueue(ctx, by, r.QueueRef, validate, func(q queue.Ref) (err error) {
 		if r.Action == QueuePostpone {
 			if err := s.catalog.Require(ctx, catalog.FeatureQueueJobs, "postponing a job"); err != nil {
 				return err
@@ -218,7 +218,7 @@ func (s Queues) Settle(ctx context.Context, p access.Principal, r SettleRequest)
 			}
 		}
 		if outcomes = s.service.Settle(ctx, q, how); slices.Contains(outcomes, nil) {
-			s.tracker.settled(q, workerName(ctx, r.Worker), &how, outcomes)
+			s.tracker.settled(q, workerName(by, r.Worker), &how, outcomes)
 			return nil
 		}
 		// An error after which a retry may help matters more than a stale receipt.
@@ -238,8 +238,8 @@ type ConfigureQueueRequest struct {
 }
 
 // Configure changes the settings that are not zero, and returns all settings.
-func (s Queues) Configure(ctx context.Context, p access.Principal, r ConfigureQueueRequest) (out QueueSettings, err error) {
-	err = s.onQueue(ctx, p, r.QueueRef, r.Settings.Validate, func(q queue.Ref) (err error) {
+func (s Queues) Configure(ctx context.Context, by Caller, r ConfigureQueueRequest) (out QueueSettings, err error) {
+	err = s.onQueue(ctx, by, r.QueueRef, r.Settings.Validate, func(q queue.Ref) (err error) {
 		if r.Settings.HasPolicy() {
 			if err := s.catalog.Require(ctx, catalog.FeatureQueueJobs, "a queue's back-off, rate limit or outage grace period"); err != nil {
 				return err
@@ -251,7 +251,7 @@ func (s Queues) Configure(ctx context.Context, p access.Principal, r ConfigureQu
 			}
 		}
 		if r.Settings.Paused == QueueOff {
-			if err := s.authorizeResume(ctx, p, q); err != nil {
+			if err := s.authorizeResume(ctx, by, q); err != nil {
 				return err
 			}
 		}
@@ -271,9 +271,9 @@ func (s Queues) Configure(ctx context.Context, p access.Principal, r ConfigureQu
 }
 
 // Describe returns a queue's settings, progress and activity. It wakes no shard and renews no TTL.
-func (s Queues) Describe(ctx context.Context, p access.Principal, r QueueRef) (out QueueDescription, err error) {
-	ctx = lookup(ctx)
-	err = s.onQueue(ctx, p, r, nothingToValidate, func(q queue.Ref) (err error) {
+func (s Queues) Describe(ctx context.Context, by Caller, r QueueRef) (out QueueDescription, err error) {
+	by = by.AsLookup()
+	err = s.onQueue(ctx, by, r, nothingToValidate, func(q queue.Ref) (err error) {
 		if out.Description, err = s.service.Inspect(ctx, q); err == nil {
 			out.Activity = s.activity(ctx, q, &out.Description)
 		}
@@ -286,11 +286,11 @@ func (s Queues) Describe(ctx context.Context, p access.Principal, r QueueRef) (o
 }
 
 // Delete deletes a queue and its dead letters.
-func (s Queues) Delete(ctx context.Context, p access.Principal, r QueueRef) error {
-	ctx = unthrottled(ctx)
-	return s.onQueue(ctx, p, r, nothingToValidate, func(q queue.Ref) error {
+func (s Queues) Delete(ctx context.Context, by Caller, r QueueRef) error {
+	by = by.Unthrottled()
+	return s.onQueue(ctx, by, r, nothingToValidate, func(q queue.Ref) error {
 		noteQueue(ctx, q)
-		if err := s.authorizeQueueDelete(ctx, p, q); err != nil {
+		if err := s.authorizeQueueDelete(ctx, by, q); err != nil {
 			return err
 		}
 		return s.service.Delete(ctx, q)
@@ -312,10 +312,10 @@ type DeadLetters struct {
 }
 
 // ListDeadLetters returns dead letters with their records, oldest first.
-func (s Queues) ListDeadLetters(ctx context.Context, p access.Principal, r DeadLettersRequest) (out DeadLetters, err error) {
+func (s Queues) ListDeadLetters(ctx context.Context, by Caller, r DeadLettersRequest) (out DeadLetters, err error) {
 	validate := func() error { return validateCount("dead letters", int(r.Limit)) }
-	err = s.onQueue(ctx, p, r.QueueRef, validate, func(q queue.Ref) (err error) {
-		if err := s.admitOut(ctx, q.Stream.Namespace); err != nil {
+	err = s.onQueue(ctx, by, r.QueueRef, validate, func(q queue.Ref) (err error) {
+		if err := s.admitOut(ctx, by, q.Stream.Namespace); err != nil {
 			return err
 		}
 		reserved, err := budget.Reserve(ctx, budget.Remote, queue.ResponseMemory)
@@ -344,7 +344,7 @@ type ResolveRequest struct {
 }
 
 // ResolveDeadLetters redrives or discards dead letters, and returns their number.
-func (s Queues) ResolveDeadLetters(ctx context.Context, p access.Principal, r ResolveRequest) (count uint64, err error) {
+func (s Queues) ResolveDeadLetters(ctx context.Context, by Caller, r ResolveRequest) (count uint64, err error) {
 	validate := func() error {
 		if r.All == (len(r.IDs) > 0) {
 			return meta.Invalidf("select the dead letters either by their ids or with all")
@@ -353,9 +353,10 @@ func (s Queues) ResolveDeadLetters(ctx context.Context, p access.Principal, r Re
 	}
 	op := queue.OpRedrive
 	if r.Discard {
-		ctx, op = unthrottled(ctx), queue.OpDiscard
+		by = by.Unthrottled()
+		op = queue.OpDiscard
 	}
-	err = s.onQueue(ctx, p, r.QueueRef, validate, func(q queue.Ref) (err error) {
+	err = s.onQueue(ctx, by, r.QueueRef, validate, func(q queue.Ref) (err error) {
 		count, err = s.service.Resolve(ctx, q, op, r.IDs)
 		noteQueue(ctx, q)
 		access.Note(ctx, "dead_letters", count)
@@ -368,9 +369,9 @@ func (s Queues) ResolveDeadLetters(ctx context.Context, p access.Principal, r Re
 }
 
 // CallShard runs another broker's call on a shard that this broker leads.
-func (s Queues) CallShard(ctx context.Context, p access.Principal, c QueueCall) (reply QueueReply, err error) {
+func (s Queues) CallShard(ctx context.Context, by Caller, c QueueCall) (reply QueueReply, err error) {
 	defer s.complete(ctx, &err)
-	if err := s.requireBroker(ctx, p); err != nil {
+	if err := s.requireBroker(ctx, by); err != nil {
 		return reply, err
 	}
 	err = cmp.Or(meta.ValidateGroup(c.Queue.Group), c.Settings.Validate(), validateCount("records", c.Limit))

@@ -50,8 +50,8 @@ func newQuotas(c *core) quotas {
 func (s *Service) QuotaRegistry() *quota.Registry { return s.core.quotas.Registry }
 
 // Limits returns the quota of a namespace without measuring its use.
-func (s Quotas) Limits(ctx context.Context, p access.Principal, namespace string) (Quota, error) {
-	if err := s.authorizeNamespace(ctx, p, access.Describe, namespace); err != nil {
+func (s Quotas) Limits(ctx context.Context, by Caller, namespace string) (Quota, error) {
+	if err := s.authorizeNamespace(ctx, by, access.Describe, namespace); err != nil {
 		return Quota{}, err
 	}
 	return s.catalog.Quota(ctx, namespace)
@@ -64,11 +64,11 @@ type SetQuotaRequest struct {
 }
 
 // Set changes a quota. A tenant must not raise its own, so Set needs the right to operate the cluster.
-func (s Quotas) Set(ctx context.Context, p access.Principal, r SetQuotaRequest) (Quota, error) {
+func (s Quotas) Set(ctx context.Context, by Caller, r SetQuotaRequest) (Quota, error) {
 	if meta.ValidateNamespace(r.Namespace) == nil {
 		access.Changes(ctx, r.Namespace)
 	}
-	if err := s.authorizeCluster(ctx, p); err != nil {
+	if err := s.authorizeCluster(ctx, by); err != nil {
 		return Quota{}, err
 	}
 	q, err := s.catalog.UpdateQuota(ctx, r.Namespace, func(q *Quota) {
@@ -88,8 +88,8 @@ func (s Quotas) Set(ctx context.Context, p access.Principal, r SetQuotaRequest) 
 }
 
 // List returns one page of quotas and the token of the next page, which is empty at the end.
-func (s Quotas) List(ctx context.Context, p access.Principal, pageSize uint32, pageToken string) ([]NamespaceQuota, string, error) {
-	if err := s.authorizeMonitor(ctx, p); err != nil {
+func (s Quotas) List(ctx context.Context, by Caller, pageSize uint32, pageToken string) ([]NamespaceQuota, string, error) {
+	if err := s.authorizeMonitor(ctx, by); err != nil {
 		return nil, "", err
 	}
 	size, err := ListRequest{PageSize: pageSize, PageToken: pageToken}.validate()
@@ -140,9 +140,9 @@ type QuotaStatus struct {
 }
 
 // Get returns the quota of a namespace and its use. With local, it returns only this broker's usage.
-func (s Quotas) Get(ctx context.Context, p access.Principal, namespace string, local bool) (out QuotaStatus, err error) {
-	ctx = unthrottled(ctx)
-	if err := s.authorizeNamespace(ctx, p, access.Describe, namespace); err != nil {
+func (s Quotas) Get(ctx context.Context, by Caller, namespace string, local bool) (out QuotaStatus, err error) {
+	by = by.Unthrottled()
+	if err := s.authorizeNamespace(ctx, by, access.Describe, namespace); err != nil {
 		return out, err
 	}
 	out.Brokers = []BrokerUsage{{Broker: s.self().Broker, Resources: s.quotas.Tenant(namespace).Usage(), Shared: s.sharedUsage(namespace)}}
@@ -175,13 +175,13 @@ func (s Quotas) Get(ctx context.Context, p access.Principal, namespace string, l
 			out.Unmeasured++
 		}
 	}
-	out.Brokers = append(out.Brokers, s.askBrokers(ctx, p, namespace)...)
+	out.Brokers = append(out.Brokers, s.askBrokers(ctx, by, namespace)...)
 	slices.SortFunc(out.Brokers, func(a, b BrokerUsage) int { return cmp.Compare(a.Broker, b.Broker) })
 	return out, nil
 }
 
 // askBrokers returns the usage on all other running brokers.
-func (s Quotas) askBrokers(ctx context.Context, p access.Principal, namespace string) (out []BrokerUsage) {
+func (s Quotas) askBrokers(ctx context.Context, by Caller, namespace string) (out []BrokerUsage) {
 	ctx, cancel := context.WithTimeout(ctx, statsPeerWait)
 	defer cancel()
 	registered, _ := s.broker.Registry().Watch()
@@ -193,7 +193,7 @@ func (s Quotas) askBrokers(ctx context.Context, p access.Principal, namespace st
 	var calls sync.WaitGroup
 	for i := range out {
 		calls.Go(func() {
-			usage, err := s.opts.Peers.QuotaUsage(ctx, Stats(s).statsHop(p, out[i].Broker), namespace)
+			usage, err := s.opts.Peers.QuotaUsage(ctx, s.hopTo(by, out[i].Broker), namespace)
 			out[i].Resources, out[i].Shared = usage.Resources, usage.Shared
 			if err != nil {
 				out[i].Unknown = Clip(err.Error())
@@ -243,7 +243,7 @@ func (c *core) measureStreams(ctx context.Context, namespace, prefix string, m *
 			for shards := uint32(0); len(rows) > 0 && shards+rows[0].Shards <= maxStatsShards; rows = rows[1:] {
 				streams, shards = append(streams, Stream{StreamRow: rows[0]}), shards+rows[0].Shards
 			}
-			stats, err := Stats{c}.collect(ctx, c.brokerPrincipal(), streams)
+			stats, err := Stats{c}.collect(ctx, c.brokerCaller(), streams)
 			if err != nil {
 				return count, err
 			}

@@ -11,7 +11,6 @@ import (
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/services/internal/base/unit"
 	"github.com/varve-io/varve/services/internal/broker"
-	"github.com/varve-io/varve/services/internal/security/access"
 )
 
 const minRatePeriod, maxRatePeriod = 100 * time.Millisecond, time.Minute
@@ -51,8 +50,8 @@ type RatesRequest struct {
 // Rates measures the append rates on all brokers during a period. Its cost depends on the streams
 // that are written to, not on those that exist. A broker that does not report is marked unknown,
 // and its appends are missing from the streams' rates.
-func (s Stats) Rates(ctx context.Context, p access.Principal, r RatesRequest) (Rates, error) {
-	if err := s.authorizeMonitor(ctx, p); err != nil {
+func (s Stats) Rates(ctx context.Context, by Caller, r RatesRequest) (Rates, error) {
+	if err := s.authorizeMonitor(ctx, by); err != nil {
 		return Rates{}, err
 	}
 	limit, err := listSize("limit", r.Limit)
@@ -77,7 +76,7 @@ func (s Stats) Rates(ctx context.Context, p access.Principal, r RatesRequest) (R
 	for i, id := range peers {
 		calls.Go(func() {
 			var err error
-			if parts[i], err = s.opts.Peers.LocalRates(ctx, s.statsHop(p, id), r.Period); err != nil {
+			if parts[i], err = s.opts.Peers.LocalRates(ctx, s.hopTo(by, id), r.Period); err != nil {
 				parts[i] = Rates{Brokers: []NamedRate{{Name: string(id), Unknown: err.Error()}}}
 			}
 		})

@@ -72,19 +72,19 @@ type ReadRequest struct {
 }
 
 // Read returns one page. At the tail it waits up to r.Wait for the first record.
-func (s Records) Read(ctx context.Context, p access.Principal, r ReadRequest) (page *Page, err error) {
+func (s Records) Read(ctx context.Context, by Caller, r ReadRequest) (page *Page, err error) {
 	defer s.complete(ctx, &err)
 	if r.Follow {
 		return nil, meta.Invalidf("only a read session can follow: set wait to make a single read wait at the tail")
 	}
-	if page, err = s.read(ctx, p, &r); err == nil {
+	if page, err = s.read(ctx, by, &r); err == nil {
 		s.broker.CountSent(r.Zone, page.size())
 		if at := r.Start.Offset; r.AllowGaps && r.Start.Origin == FromOffset && page.hasRecords() && page.Start <= at && at < page.Offset {
 			page.Offset, page.Gaps = at, true // The page includes the gap that the read has crossed.
 		}
 	}
 	other, _ := errors.AsType[*meta.NotLeader](err)
-	page, err = orForward(ctx, s.core, p, page, err, func(leader Forwarder) (*Page, error) { return leader.Read(ctx, r) })
+	page, err = orForward(ctx, s.core, by, page, err, func(leader Forwarder) (*Page, error) { return leader.Read(ctx, r) })
 	if err == nil {
 		page.leader = other
 	}
@@ -92,8 +92,8 @@ func (s Records) Read(ctx context.Context, p access.Principal, r ReadRequest) (p
 }
 
 // read reads on this broker. If it fails after waiting, it updates r for the leader.
-func (s Records) read(ctx context.Context, p access.Principal, r *ReadRequest) (*Page, error) {
-	c, err := s.openCursor(ctx, p, r)
+func (s Records) read(ctx context.Context, by Caller, r *ReadRequest) (*Page, error) {
+	c, err := s.openCursor(ctx, by, r)
 	if err != nil {
 		return nil, err
 	}

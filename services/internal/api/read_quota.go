@@ -17,9 +17,9 @@ func (c *core) limitsReads(namespace string) bool {
 }
 
 // meteredBlocks reads a range of a segment at the rate of its namespace.
-func (c *core) meteredBlocks(ctx context.Context, key tiering.SegmentKey, r SegmentRange) (int64, iter.Seq2[[]byte, error], error) {
+func (c *core) meteredBlocks(ctx context.Context, by Caller, key tiering.SegmentKey, r SegmentRange) (int64, iter.Seq2[[]byte, error], error) {
 	namespace := key.Shard.Stream.Namespace
-	if err := c.admitOut(ctx, namespace); err != nil {
+	if err := c.admitOut(ctx, by, namespace); err != nil {
 		return 0, nil, err
 	}
 	size, blocks, err := c.broker.Reads().Blocks(ctx, key, r.First, r.Length, func() meta.Offset { return c.confirmedStart(ctx, key.Shard) })
@@ -64,14 +64,14 @@ func (c *cursor) nextCharged(ctx context.Context) (page *Page, done bool, err er
 	if c.core.quotas.Tenant(namespace) == nil {
 		return c.next(ctx)
 	}
-	if err := c.core.admitOut(ctx, namespace); err != nil {
+	if err := c.core.admitOut(ctx, c.caller, namespace); err != nil {
 		return nil, false, err
 	}
 	if page, done, err = c.next(ctx); err != nil {
 		return nil, false, err
 	}
 	// Concurrent reads have all passed admitOut.
-	if err := c.core.waitOut(ctx, namespace, page.size()); err != nil {
+	if err := c.core.waitOut(ctx, c.caller, namespace, page.size()); err != nil {
 		return nil, false, err
 	}
 	return page, done, nil

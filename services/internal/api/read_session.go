@@ -31,7 +31,7 @@ type PageSink func(page *Page, heartbeat bool) error
 // ReadSession sends an empty page with the start position, and then pages of records until it
 // reaches a limit, the end of a closed shard, or the tail if the request does not wait. It sends
 // heartbeats whenever it waits for records or for the bucket.
-func (s Records) ReadSession(ctx context.Context, p access.Principal, r ReadSessionRequest, send PageSink) (err error) {
+func (s Records) ReadSession(ctx context.Context, by Caller, r ReadSessionRequest, send PageSink) (err error) {
 	defer s.complete(ctx, &err)
 	session := readSession{interval: defaultHeartbeat, wait: r.Wait, follow: r.Follow, zone: r.Zone}
 	if r.StopAtTransaction {
@@ -45,12 +45,13 @@ func (s Records) ReadSession(ctx context.Context, p access.Principal, r ReadSess
 			return meta.Invalidf("heartbeat %v is out of range: use %v to %v", session.interval, minHeartbeat, maxHeartbeat)
 		}
 	}
-	c, err := s.openCursor(ctx, p, &r.ReadRequest)
+	c, err := s.openCursor(ctx, by, &r.ReadRequest)
 	if err == nil {
 		defer c.reader.Close()
 		ctx, err = s.broker.AdmitSession(ctx)
 	}
-	if settle(ctx, err); err != nil {
+	by.settle(err)
+	if err != nil {
 		return err
 	}
 	if r.ExactLineage && c.lineage != 0 && c.lineage != *r.Lineage {
@@ -59,7 +60,7 @@ func (s Records) ReadSession(ctx context.Context, p access.Principal, r ReadSess
 	if err := checkClientLimit(&c.target.Stream, r.MaxShards); err != nil {
 		return err
 	}
-	defer s.keepInUse(ctx, &c.target)() // The client or the bucket may take longer than the TTL for a page.
+	defer s.keepInUse(ctx, by, &c.target)() // The client or the bucket may take longer than the TTL for a page.
 	session.cursor, session.send = c, c.reportGrowth(ctx, &r, send)
 	session.watchChange(ctx)
 	defer func() { session.stopWatch() }()

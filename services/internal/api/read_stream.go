@@ -93,10 +93,10 @@ func parseStreamCursor(text string) (c streamCursor, _ error) {
 // streamRead collects the pages of one call.
 type streamRead struct {
 	Records
-	principal access.Principal
-	request   StreamReadRequest
-	target    target
-	pageSize  int // Of each shard.
+	caller   Caller
+	request  StreamReadRequest
+	target   target
+	pageSize int // Of each shard.
 
 	mu     sync.Mutex
 	cursor streamCursor
@@ -108,9 +108,9 @@ type streamRead struct {
 
 // ReadStream returns the next records of a stream's shards. Once a cursor exists, a shard that is
 // unavailable holds back no records of the others.
-func (s Records) ReadStream(ctx context.Context, p access.Principal, r StreamReadRequest) (out StreamPage, err error) {
+func (s Records) ReadStream(ctx context.Context, by Caller, r StreamReadRequest) (out StreamPage, err error) {
 	defer s.complete(ctx, &err)
-	read := &streamRead{Records: s, principal: p, request: r, last: map[uint32]*Page{}}
+	read := &streamRead{Records: s, caller: by, request: r, last: map[uint32]*Page{}}
 	shards, err := read.open(ctx)
 	if err != nil {
 		return out, err
@@ -162,7 +162,7 @@ func (r *streamRead) heldBack(n uint32) bool { return r.last[n] != nil && r.last
 
 // open authorizes the request and returns its shards. Their order is random, so that no shard is always last.
 func (r *streamRead) open(ctx context.Context) ([]uint32, error) {
-	name, _, err := r.authorizeStream(ctx, r.principal, access.Read, StreamRef{Name: r.request.Stream})
+	name, _, err := r.authorizeStream(ctx, r.caller, access.Read, StreamRef{Name: r.request.Stream})
 	if err != nil {
 		return nil, err
 	}
@@ -170,10 +170,10 @@ func (r *streamRead) open(ctx context.Context) ([]uint32, error) {
 		return nil, meta.Invalidf("wait %v is out of range: use 0 to %v", wait, maxStreamWait)
 	}
 	if r.request.Cursor == "" {
-		r.target, err = r.resolveFresh(ctx, access.Read, name, 0)
+		r.target, err = r.resolveFresh(ctx, r.caller, access.Read, name, 0)
 	} else if r.cursor, err = parseStreamCursor(r.request.Cursor); err == nil {
 		r.request.Start = Start{Origin: FromStart}
-		r.target, err = r.resolve(ctx, access.Read, name, r.cursor.incarnation)
+		r.target, err = r.resolve(ctx, r.caller, access.Read, name, r.cursor.incarnation)
 	}
 	shards := slices.Compact(slices.Sorted(slices.Values(r.request.Shards)))
 	highest := slices.Max(append(shards, uint32(max(len(r.cursor.shards), 1)-1)))
@@ -236,7 +236,7 @@ func (r *streamRead) shard(ctx context.Context, n uint32, wait time.Duration) er
 	case at != nil:
 		request.Start, request.Lineage = Start{Origin: FromOffset, Offset: at.next}, &at.lineage
 	}
-	page, err := runPart(ctx, r.core, deadline, func(ctx context.Context) (*Page, error) { return r.Read(ctx, r.principal, request) })
+	page, err := runPart(ctx, r.core, r.caller, deadline, func(by Caller) (*Page, error) { return r.Read(ctx, by, request) })
 
 	r.mu.Lock()
 	defer r.mu.Unlock()

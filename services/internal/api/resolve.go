@@ -34,28 +34,33 @@ func (r StreamRef) incarnation() (meta.Incarnation, error) {
 	return *r.Incarnation, nil
 }
 
-func (c *core) authorizeCluster(ctx context.Context, p access.Principal) error {
-	return c.opts.Authorizer.Authorize(ctx, p, access.Action{Verb: access.Cluster})
+// authorize asks the authorizer, and charges nothing.
+func (c *core) authorize(ctx context.Context, by Caller, a access.Action) error {
+	return c.opts.Authorizer.Authorize(ctx, by.Principal, a)
 }
 
-func (c *core) authorizeMonitor(ctx context.Context, p access.Principal) error {
-	return c.opts.Authorizer.Authorize(ctx, p, access.Action{Verb: access.Monitor})
+func (c *core) authorizeCluster(ctx context.Context, by Caller) error {
+	return c.authorize(ctx, by, access.Action{Verb: access.Cluster})
 }
 
-func (c *core) authorizeNamespace(ctx context.Context, p access.Principal, verb access.Verb, namespace string) error {
+func (c *core) authorizeMonitor(ctx context.Context, by Caller) error {
+	return c.authorize(ctx, by, access.Action{Verb: access.Monitor})
+}
+
+func (c *core) authorizeNamespace(ctx context.Context, by Caller, verb access.Verb, namespace string) error {
 	if err := meta.ValidateNamespace(namespace); err != nil {
 		return err
 	}
-	return c.admit(ctx, p, access.Action{Verb: verb, Namespace: namespace})
+	return c.admit(ctx, by, access.Action{Verb: verb, Namespace: namespace})
 }
 
-func (c *core) authorizeName(ctx context.Context, p access.Principal, verb access.Verb, n meta.StreamName) error {
-	return c.admit(ctx, p, access.Action{Verb: verb, Namespace: n.Namespace, Stream: n.Name})
+func (c *core) authorizeName(ctx context.Context, by Caller, verb access.Verb, n meta.StreamName) error {
+	return c.admit(ctx, by, access.Action{Verb: verb, Namespace: n.Namespace, Stream: n.Name})
 }
 
 // authorizeStream parses a reference and authorizes verb on it. The incarnation is 0 if the
 // reference names none.
-func (c *core) authorizeStream(ctx context.Context, p access.Principal, verb access.Verb, ref StreamRef) (meta.StreamName, meta.Incarnation, error) {
+func (c *core) authorizeStream(ctx context.Context, by Caller, verb access.Verb, ref StreamRef) (meta.StreamName, meta.Incarnation, error) {
 	parse := meta.ParseStreamName
 	if verb.Operates() { // An operator must be able to repair the shards of internal streams.
 		parse = meta.ParseAnyStreamName
@@ -64,7 +69,7 @@ func (c *core) authorizeStream(ctx context.Context, p access.Principal, verb acc
 	if err != nil {
 		return n, 0, err
 	}
-	if err := c.authorizeName(ctx, p, verb, n); err != nil {
+	if err := c.authorizeName(ctx, by, verb, n); err != nil {
 		return n, 0, err
 	}
 	want, err := ref.incarnation()
@@ -75,20 +80,20 @@ func (c *core) authorizeStream(ctx context.Context, p access.Principal, verb acc
 type target struct{ broker.Stream }
 
 // findStream authorizes a request and resolves its stream.
-func (c *core) findStream(ctx context.Context, p access.Principal, verb access.Verb, ref StreamRef) (target, error) {
-	n, want, err := c.authorizeStream(ctx, p, verb, ref)
+func (c *core) findStream(ctx context.Context, by Caller, verb access.Verb, ref StreamRef) (target, error) {
+	n, want, err := c.authorizeStream(ctx, by, verb, ref)
 	if err != nil {
 		return target{}, err
 	}
 	if verb == access.Manage || verb.Operates() || verb == access.Consume { // These are not repeated on a successor.
-		return c.resolveFresh(ctx, verb, n, want)
+		return c.resolveFresh(ctx, by, verb, n, want)
 	}
-	return c.resolve(ctx, verb, n, want)
+	return c.resolve(ctx, by, verb, n, want)
 }
 
 // findShard authorizes a request and resolves its shard.
-func (c *core) findShard(ctx context.Context, p access.Principal, verb access.Verb, ref ShardRef) (target, meta.ShardID, error) {
-	t, err := c.findStream(ctx, p, verb, ref.Stream)
+func (c *core) findShard(ctx context.Context, by Caller, verb access.Verb, ref ShardRef) (target, meta.ShardID, error) {
+	t, err := c.findStream(ctx, by, verb, ref.Stream)
 	if err == nil {
 		err = c.cover(ctx, &t, ref.Shard)
 	}
@@ -101,14 +106,14 @@ func (c *core) findShard(ctx context.Context, p access.Principal, verb access.Ve
 
 // resolve looks up a stream for an authorized caller. Appends and reads create a missing stream
 // if its namespace allows that, and renew its TTL.
-func (c *core) resolve(ctx context.Context, verb access.Verb, n meta.StreamName, want meta.Incarnation) (target, error) {
-	return c.resolveAs(ctx, verb, n, want, verb != access.Read && verb != access.Describe)
+func (c *core) resolve(ctx context.Context, by Caller, verb access.Verb, n meta.StreamName, want meta.Incarnation) (target, error) {
+	return c.resolveAs(ctx, by, verb, n, want, verb != access.Read && verb != access.Describe)
 }
 
 // resolveAs is resolve. If a majority of a shard's replicas confirms the operation, it goes on while the
 // catalog is unreachable; see [streamcache.Cache.GetHeld].
-func (c *core) resolveAs(ctx context.Context, verb access.Verb, n meta.StreamName, want meta.Incarnation, confirmed bool) (target, error) {
-	st, err := c.findUnexpired(ctx, verb, n, want, confirmed)
+func (c *core) resolveAs(ctx context.Context, by Caller, verb access.Verb, n meta.StreamName, want meta.Incarnation, confirmed bool) (target, error) {
+	st, err := c.findUnexpired(ctx, by, verb, n, want, confirmed)
 	if want != 0 && errors.Is(err, meta.ErrDeleted) {
 		gone := &StreamDeleted{Stream: n, Asked: want, err: err}
 		if now, err := c.broker.Streams().Get(ctx, n, 0); err == nil {

@@ -44,9 +44,9 @@ type Span struct {
 }
 
 // LocateSegments lets a client fetch archived records in large ranges and verify them itself.
-func (s Records) LocateSegments(ctx context.Context, p access.Principal, r LocateRequest) (out Located, err error) {
+func (s Records) LocateSegments(ctx context.Context, by Caller, r LocateRequest) (out Located, err error) {
 	defer s.complete(ctx, &err)
-	t, id, err := s.findShard(ctx, p, access.Read, r.ShardRef)
+	t, id, err := s.findShard(ctx, by, access.Read, r.ShardRef)
 	if err != nil {
 		return out, err
 	}
@@ -115,13 +115,13 @@ type SegmentRange struct {
 
 // ReadSegment returns the size of a segment and the blocks of a range. It needs the right to read
 // the segment's stream.
-func (s Records) ReadSegment(ctx context.Context, p access.Principal, r SegmentRange) (size int64, blocks iter.Seq2[[]byte, error], err error) {
+func (s Records) ReadSegment(ctx context.Context, by Caller, r SegmentRange) (size int64, blocks iter.Seq2[[]byte, error], err error) {
 	key, err := tiering.ParseSegmentKey(r.Key)
 	if err != nil {
 		return 0, nil, err
 	}
-	if _, _, err := s.authorizeStream(ctx, p, access.Read, StreamRef{Name: key.Shard.Stream.String()}); err != nil {
+	if _, _, err := s.authorizeStream(ctx, by, access.Read, StreamRef{Name: key.Shard.Stream.String()}); err != nil {
 		return 0, nil, err
 	}
-	return s.meteredBlocks(ctx, key, r)
+	return s.meteredBlocks(ctx, by, key, r)
 }

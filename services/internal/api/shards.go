@@ -24,9 +24,9 @@ type ShardDescription struct {
 }
 
 // Describe describes a shard as this broker sees it.
-func (s Shards) Describe(ctx context.Context, p access.Principal, r ShardRef) (out ShardDescription, err error) {
+func (s Shards) Describe(ctx context.Context, by Caller, r ShardRef) (out ShardDescription, err error) {
 	defer s.complete(ctx, &err)
-	t, id, err := s.findShard(ctx, p, access.Monitor, r)
+	t, id, err := s.findShard(ctx, by, access.Monitor, r)
 	if err != nil {
 		return out, err
 	}
@@ -68,9 +68,9 @@ type Abandoned struct {
 }
 
 // Abandon brings back a shard that has lost its quorum. Acknowledged records can be lost.
-func (s Shards) Abandon(ctx context.Context, p access.Principal, r AbandonRequest) (out Abandoned, err error) {
+func (s Shards) Abandon(ctx context.Context, by Caller, r AbandonRequest) (out Abandoned, err error) {
 	defer s.complete(ctx, &err)
-	t, id, err := s.findShard(ctx, p, access.Cluster, r.ShardRef)
+	t, id, err := s.findShard(ctx, by, access.Cluster, r.ShardRef)
 	if err != nil {
 		return out, err
 	}
@@ -95,9 +95,9 @@ type MoveRequest struct {
 }
 
 // Move changes a shard's members and returns the new ones.
-func (s Shards) Move(ctx context.Context, p access.Principal, r MoveRequest) (_ []meta.Member, err error) {
+func (s Shards) Move(ctx context.Context, by Caller, r MoveRequest) (_ []meta.Member, err error) {
 	defer s.complete(ctx, &err)
-	t, id, err := s.findShard(ctx, p, access.Cluster, r.ShardRef)
+	t, id, err := s.findShard(ctx, by, access.Cluster, r.ShardRef)
 	if err != nil {
 		return nil, err
 	}
@@ -129,9 +129,9 @@ type OffsetRange = tiering.OffsetRange
 type Repair = archive.Repaired
 
 // Repair makes a shard usable again after objects of its archive were lost.
-func (s Shards) Repair(ctx context.Context, p access.Principal, r RepairRequest) (out Repair, err error) {
+func (s Shards) Repair(ctx context.Context, by Caller, r RepairRequest) (out Repair, err error) {
 	defer s.complete(ctx, &err)
-	t, id, err := s.findShard(ctx, p, access.Cluster, r.ShardRef)
+	t, id, err := s.findShard(ctx, by, access.Cluster, r.ShardRef)
 	if err != nil {
 		return out, err
 	}
@@ -139,5 +139,5 @@ func (s Shards) Repair(ctx context.Context, p access.Principal, r RepairRequest)
 	access.Note(ctx, "dry_run", !r.Apply)
 	out, err = s.broker.Archiver().RepairWith(ctx, id, archive.RepairOptions{Apply: r.Apply, GiveUpGaps: r.GiveUpGaps, Deep: r.Deep})
 	out.Gaps = out.Gaps[:min(len(out.Gaps), maxRepairGaps)]
-	return orForward(ctx, s.core, p, out, t.explain(err), func(leader Forwarder) (Repair, error) { return leader.RepairShard(ctx, r) })
+	return orForward(ctx, s.core, by, out, t.explain(err), func(leader Forwarder) (Repair, error) { return leader.RepairShard(ctx, r) })
 }

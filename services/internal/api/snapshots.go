@@ -30,9 +30,9 @@ type Snapshot struct {
 const snapshotFailed catalog.SnapshotState = "failed"
 
 // Create takes a snapshot.
-func (s Snapshots) Create(ctx context.Context, p access.Principal) (_ Snapshot, err error) {
+func (s Snapshots) Create(ctx context.Context, by Caller) (_ Snapshot, err error) {
 	defer s.complete(ctx, &err)
-	if err := s.authorizeCluster(ctx, p); err != nil {
+	if err := s.authorizeCluster(ctx, by); err != nil {
 		return Snapshot{}, err
 	}
 	row, err := s.broker.Snapshots().Take(ctx, false)
@@ -43,8 +43,8 @@ func (s Snapshots) Create(ctx context.Context, p access.Principal) (_ Snapshot, 
 }
 
 // List returns all snapshots.
-func (s Snapshots) List(ctx context.Context, p access.Principal) ([]Snapshot, error) {
-	if err := s.authorizeMonitor(ctx, p); err != nil {
+func (s Snapshots) List(ctx context.Context, by Caller) ([]Snapshot, error) {
+	if err := s.authorizeMonitor(ctx, by); err != nil {
 		return nil, err
 	}
 	return s.list(ctx)
@@ -70,8 +70,8 @@ func (s Snapshots) list(ctx context.Context) (out []Snapshot, _ error) {
 }
 
 // Get returns one snapshot with the shards that it lacks.
-func (s Snapshots) Get(ctx context.Context, p access.Principal, id string) (Snapshot, error) {
-	row, err := s.find(ctx, p, access.Monitor, id)
+func (s Snapshots) Get(ctx context.Context, by Caller, id string) (Snapshot, error) {
+	row, err := s.find(ctx, by, access.Monitor, id)
 	if err != nil || row.Missing == 0 {
 		return row, err
 	}
@@ -81,8 +81,8 @@ func (s Snapshots) Get(ctx context.Context, p access.Principal, id string) (Snap
 }
 
 // Delete deletes a snapshot.
-func (s Snapshots) Delete(ctx context.Context, p access.Principal, id string) error {
-	row, err := s.find(ctx, p, access.Cluster, id)
+func (s Snapshots) Delete(ctx context.Context, by Caller, id string) error {
+	row, err := s.find(ctx, by, access.Cluster, id)
 	if err != nil {
 		return err
 	}
@@ -96,8 +96,8 @@ func (s Snapshots) Delete(ctx context.Context, p access.Principal, id string) er
 }
 
 // find authorizes the caller and resolves a snapshot's short or full id.
-func (s Snapshots) find(ctx context.Context, p access.Principal, verb access.Verb, id string) (found Snapshot, err error) {
-	if err := s.opts.Authorizer.Authorize(ctx, p, access.Action{Verb: verb}); err != nil {
+func (s Snapshots) find(ctx context.Context, by Caller, verb access.Verb, id string) (found Snapshot, err error) {
+	if err := s.authorize(ctx, by, access.Action{Verb: verb}); err != nil {
 		return found, err
 	}
 	rows, err := s.list(ctx)
@@ -136,9 +136,9 @@ type UndeleteRequest struct {
 type Undeleted = snapshot.Undeleted
 
 // Undelete starts or continues a copy. The caller repeats the request until the copy is done.
-func (s Snapshots) Undelete(ctx context.Context, p access.Principal, r UndeleteRequest) (out Undeleted, err error) {
+func (s Snapshots) Undelete(ctx context.Context, by Caller, r UndeleteRequest) (out Undeleted, err error) {
 	defer s.complete(ctx, &err)
-	row, err := s.find(ctx, p, access.Cluster, r.Snapshot)
+	row, err := s.find(ctx, by, access.Cluster, r.Snapshot)
 	if err != nil {
 		return out, err
 	}
@@ -181,8 +181,8 @@ type Captured = broker.Captured
 
 // Capture archives shards that this broker leads, for the broker that is taking a snapshot. It
 // returns one result for each shard, in order.
-func (s Snapshots) Capture(ctx context.Context, p access.Principal, shards []ShardName) ([]Captured, error) {
-	if err := s.requireBroker(ctx, p); err != nil {
+func (s Snapshots) Capture(ctx context.Context, by Caller, shards []ShardName) ([]Captured, error) {
+	if err := s.requireBroker(ctx, by); err != nil {
 		return nil, err
 	}
 	if len(shards) > maxCapturedShards {

@@ -60,12 +60,12 @@ func (s StreamStats) Total() ShardStats {
 }
 
 // Get returns the figures of one stream.
-func (s Stats) Get(ctx context.Context, p access.Principal, name string) (StreamStats, error) {
-	st, err := Streams(s).Get(ctx, p, name)
+func (s Stats) Get(ctx context.Context, by Caller, name string) (StreamStats, error) {
+	st, err := Streams(s).Get(ctx, by, name)
 	if err != nil {
 		return StreamStats{}, err
 	}
-	out, err := s.collect(ctx, p, []Stream{st})
+	out, err := s.collect(ctx, by, []Stream{st})
 	if err != nil {
 		return StreamStats{}, err
 	}
@@ -75,16 +75,16 @@ func (s Stats) Get(ctx context.Context, p access.Principal, name string) (Stream
 // List returns one page of streams with their figures, and the token of the next page. An empty
 // namespace means all namespaces, and the prefix is then compared with "namespace/name". With a part,
 // only the names that contain it are listed, and a page may be empty although more follow.
-func (s Stats) List(ctx context.Context, p access.Principal, r ListStreamsRequest, part string) (_ []StreamStats, next string, err error) {
+func (s Stats) List(ctx context.Context, by Caller, r ListStreamsRequest, part string) (_ []StreamStats, next string, err error) {
 	if r.Namespace == "" {
-		err = s.opts.Authorizer.Authorize(ctx, p, access.Action{Verb: access.Describe})
+		err = s.authorize(ctx, by, access.Action{Verb: access.Describe})
 	} else {
-		err = s.authorizeNamespace(ctx, p, access.Describe, r.Namespace)
+		err = s.authorizeNamespace(ctx, by, access.Describe, r.Namespace)
 	}
 	if err != nil {
 		return nil, "", err
 	}
-	rows, next, err := s.page(ctx, p, r, part)
+	rows, next, err := s.page(ctx, by, r, part)
 	if err != nil {
 		return nil, "", err
 	}
@@ -103,7 +103,7 @@ func (s Stats) List(ctx context.Context, p access.Principal, r ListStreamsReques
 		}
 		streams = append(streams, s.broker.Streams().Effective(row, ns.Config))
 	}
-	out, err := s.collect(ctx, p, streams)
+	out, err := s.collect(ctx, by, streams)
 	return out, next, err
 }
 
@@ -111,7 +111,7 @@ func (s Stats) List(ctx context.Context, p access.Principal, r ListStreamsReques
 const searchBatches, searchBatch = 20, 1000
 
 // page validates a request and reads its streams from the catalog.
-func (s Stats) page(ctx context.Context, p access.Principal, r ListStreamsRequest, part string) (_ []catalog.StreamRow, next string, _ error) {
+func (s Stats) page(ctx context.Context, by Caller, r ListStreamsRequest, part string) (_ []catalog.StreamRow, next string, _ error) {
 	size, err := listSize("page size", r.PageSize)
 	if err == nil {
 		err = meta.ValidateNamePrefix("prefix", r.Prefix)
@@ -129,17 +129,17 @@ func (s Stats) page(ctx context.Context, p access.Principal, r ListStreamsReques
 			return nil, "", fmt.Errorf("page token: %w", err)
 		}
 	}
-	return s.search(ctx, p, r.Prefix, strings.ToLower(part), after, size)
+	return s.search(ctx, by, r.Prefix, strings.ToLower(part), after, size)
 }
 
 // search returns up to size streams whose names contain part. The token is the last name that it has examined.
-func (s Stats) search(ctx context.Context, p access.Principal, prefix, part string, after meta.StreamName, size int) (found []catalog.StreamRow, next string, _ error) {
+func (s Stats) search(ctx context.Context, by Caller, prefix, part string, after meta.StreamName, size int) (found []catalog.StreamRow, next string, _ error) {
 	batch := size
 	if part != "" {
 		batch = searchBatch
 	}
 	for range searchBatches {
-		rows, more, err := s.visibleStreams(ctx, p, prefix, after, batch)
+		rows, more, err := s.visibleStreams(ctx, by, prefix, after, batch)
 		if err != nil {
 			return nil, "", err
 		}
@@ -169,7 +169,7 @@ type statsBatch struct {
 }
 
 // collect gets the figures of streams. It makes one call to each broker that leads a shard.
-func (s Stats) collect(ctx context.Context, p access.Principal, streams []Stream) ([]StreamStats, error) {
+func (s Stats) collect(ctx context.Context, by Caller, streams []Stream) ([]StreamStats, error) {
 	rows := make([][]catalog.ShardRow, len(streams))
 	var reads workers
 	reads.SetLimit(statsWorkers)
@@ -205,7 +205,7 @@ func (s Stats) collect(ctx context.Context, p access.Principal, streams []Stream
 	var calls workers
 	for leader, batch := range leaders {
 		calls.Go(func() error {
-			for i, st := range s.ask(ctx, p, leader, batch.ids) {
+			for i, st := range s.ask(ctx, by, leader, batch.ids) {
 				*batch.to[i] = st
 			}
 			return nil
@@ -217,14 +217,14 @@ func (s Stats) collect(ctx context.Context, p access.Principal, streams []Stream
 }
 
 // ask returns the figures of shards as their leader has them.
-func (s Stats) ask(ctx context.Context, p access.Principal, leader meta.BrokerID, ids []meta.ShardID) []ShardStats {
+func (s Stats) ask(ctx context.Context, by Caller, leader meta.BrokerID, ids []meta.ShardID) []ShardStats {
 	if leader == s.self().Broker {
 		return s.replicas(ctx, ids)
 	}
 	if s.opts.Authority != nil { // The caller was authorized here, and the call is only for brokers.
-		p = s.brokerPrincipal()
+		by = s.brokerCaller()
 	}
-	hop := s.statsHop(p, leader)
+	hop := s.hopTo(by, leader)
 	if hop.Address == "" {
 		return unknownStats(len(ids), fmt.Sprintf("its leader, broker %s, is not running", leader))
 	}
@@ -240,13 +240,9 @@ func (s Stats) ask(ctx context.Context, p access.Principal, leader meta.BrokerID
 	return out
 }
 
-func (s Stats) statsHop(p access.Principal, to meta.BrokerID) Hop {
-	return Hop{Broker: to, Address: s.broker.Registry().Address(to), Cluster: s.broker.ClusterName(), Principal: p}
-}
-
 // Replicas returns the figures of this broker's replicas of shards, in order. Only brokers call it.
-func (s Stats) Replicas(ctx context.Context, p access.Principal, ids []meta.ShardID) ([]ShardStats, error) {
-	if err := s.requireBroker(ctx, p); err != nil {
+func (s Stats) Replicas(ctx context.Context, by Caller, ids []meta.ShardID) ([]ShardStats, error) {
+	if err := s.requireBroker(ctx, by); err != nil {
 		return nil, err
 	}
 	if len(ids) > maxStatsShards {

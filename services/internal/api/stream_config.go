@@ -24,18 +24,18 @@ type CreateConfiguredRequest struct {
 
 // CreateConfigured creates a stream, and its namespace if that is missing and the caller may manage it.
 // After a dry run, the stream that it returns has no incarnation.
-func (s Streams) CreateConfigured(ctx context.Context, p access.Principal, r CreateConfiguredRequest) (Stream, error) {
-	n, _, err := s.authorizeStream(ctx, p, access.Manage, StreamRef{Name: r.Name})
+func (s Streams) CreateConfigured(ctx context.Context, by Caller, r CreateConfiguredRequest) (Stream, error) {
+	n, _, err := s.authorizeStream(ctx, by, access.Manage, StreamRef{Name: r.Name})
 	if err != nil {
 		return Stream{}, err
 	}
 	want := catalog.CreateStream{Name: n, Shards: r.Shards, Config: r.Config, Journaled: true}
 	if r.DryRun {
 		access.Note(ctx, "dry_run", true)
-		return s.previewStream(ctx, p, want)
+		return s.previewStream(ctx, by, want)
 	}
 	row, err := s.createStream(ctx, want, false)
-	if errors.Is(err, meta.ErrNotFound) && s.mayManage(ctx, p, n.Namespace) {
+	if errors.Is(err, meta.ErrNotFound) && s.mayManage(ctx, by, n.Namespace) {
 		access.Note(ctx, "created_namespace", n.Namespace)
 		_, err = s.catalog.CreateNamespace(ctx, n.Namespace, catalog.NamespaceConfig{}, "")
 		if err == nil || errors.Is(err, meta.ErrExists) {
@@ -48,13 +48,13 @@ func (s Streams) CreateConfigured(ctx context.Context, p access.Principal, r Cre
 	return s.refresh(ctx, row)
 }
 
-func (s Streams) mayManage(ctx context.Context, p access.Principal, namespace string) bool {
-	allows, err := s.opts.Authority.Rights(ctx, p)
+func (s Streams) mayManage(ctx context.Context, by Caller, namespace string) bool {
+	allows, err := s.opts.Authority.Rights(ctx, by.Principal)
 	return err == nil && allows(access.Action{Verb: access.Manage, Namespace: namespace})
 }
 
 // previewStream returns the stream that a request would create.
-func (s Streams) previewStream(ctx context.Context, p access.Principal, want catalog.CreateStream) (Stream, error) {
+func (s Streams) previewStream(ctx context.Context, by Caller, want catalog.CreateStream) (Stream, error) {
 	if err := s.catalog.CheckCreate(ctx, want); err != nil {
 		return Stream{}, err
 	}
@@ -64,7 +64,7 @@ func (s Streams) previewStream(ctx context.Context, p access.Principal, want cat
 		return Stream{}, err
 	}
 	ns, err := s.broker.Streams().Namespace(ctx, want.Name.Namespace)
-	if err != nil && (!errors.Is(err, meta.ErrNotFound) || !s.mayManage(ctx, p, want.Name.Namespace)) {
+	if err != nil && (!errors.Is(err, meta.ErrNotFound) || !s.mayManage(ctx, by, want.Name.Namespace)) {
 		return Stream{}, err
 	}
 	row := catalog.StreamRow{Name: want.Name, Shards: cmp.Or(want.Shards, ns.Shards, 1), Config: want.Config}
@@ -73,8 +73,8 @@ func (s Streams) previewStream(ctx context.Context, p access.Principal, want cat
 
 // Defaults returns the settings that a new stream in a namespace would inherit from it. The
 // namespace need not exist if the server creates it with its first stream.
-func (s Streams) Defaults(ctx context.Context, p access.Principal, namespace string) (catalog.NamespaceConfig, error) {
-	if err := s.authorizeNamespace(ctx, p, access.Describe, namespace); err != nil {
+func (s Streams) Defaults(ctx context.Context, by Caller, namespace string) (catalog.NamespaceConfig, error) {
+	if err := s.authorizeNamespace(ctx, by, access.Describe, namespace); err != nil {
 		return catalog.NamespaceConfig{}, err
 	}
 	return s.broker.Streams().Namespace(ctx, namespace)

@@ -23,8 +23,8 @@ type UpdateStreamRequest struct {
 }
 
 // Update is [Streams.Reconfigure] for a change of single settings.
-func (s Streams) Update(ctx context.Context, p access.Principal, r UpdateStreamRequest) (Stream, error) {
-	return s.Reconfigure(ctx, p, ReconfigureRequest{Stream: r.Stream, Change: r.Settings.apply, Revision: r.Revision, Unsaved: r.Unsaved})
+func (s Streams) Update(ctx context.Context, by Caller, r UpdateStreamRequest) (Stream, error) {
+	return s.Reconfigure(ctx, by, ReconfigureRequest{Stream: r.Stream, Change: r.Settings.apply, Revision: r.Revision, Unsaved: r.Unsaved})
 }
 
 // ReconfigureRequest replaces the configuration of a stream.
@@ -39,9 +39,9 @@ type ReconfigureRequest struct {
 }
 
 // Reconfigure replaces the configuration of a stream. Concurrent calls lose none of each other's changes.
-func (s Streams) Reconfigure(ctx context.Context, p access.Principal, r ReconfigureRequest) (_ Stream, err error) {
+func (s Streams) Reconfigure(ctx context.Context, by Caller, r ReconfigureRequest) (_ Stream, err error) {
 	defer s.complete(ctx, &err)
-	n, want, err := s.authorizeStream(ctx, p, access.Manage, r.Stream)
+	n, want, err := s.authorizeStream(ctx, by, access.Manage, r.Stream)
 	if err != nil {
 		return Stream{}, err
 	}

@@ -34,10 +34,10 @@ type CreateStreamRequest struct {
 }
 
 // Create creates a stream.
-func (s Streams) Create(ctx context.Context, p access.Principal, r CreateStreamRequest) (Stream, error) {
-	n, _, err := s.authorizeStream(ctx, p, access.Manage, StreamRef{Name: r.Name})
+func (s Streams) Create(ctx context.Context, by Caller, r CreateStreamRequest) (Stream, error) {
+	n, _, err := s.authorizeStream(ctx, by, access.Manage, StreamRef{Name: r.Name})
 	if err == nil && r.Written {
-		err = s.authorizeName(ctx, p, access.Append, n)
+		err = s.authorizeName(ctx, by, access.Append, n)
 	}
 	if err != nil {
 		return Stream{}, err
@@ -73,9 +73,9 @@ func (s Streams) refresh(ctx context.Context, row catalog.StreamRow) (Stream, er
 }
 
 // Get returns a stream as the catalog has it now.
-func (s Streams) Get(ctx context.Context, p access.Principal, name string) (_ Stream, err error) {
+func (s Streams) Get(ctx context.Context, by Caller, name string) (_ Stream, err error) {
 	defer s.complete(ctx, &err)
-	n, _, err := s.authorizeStream(ctx, p, access.Describe, StreamRef{Name: name})
+	n, _, err := s.authorizeStream(ctx, by, access.Describe, StreamRef{Name: name})
 	if err != nil {
 		return Stream{}, err
 	}
@@ -94,8 +94,8 @@ type ListStreamsRequest struct {
 
 // List returns one page of the streams that the caller may describe, and the token of the next
 // page, which is empty at the end.
-func (s Streams) List(ctx context.Context, p access.Principal, r ListStreamsRequest) ([]Stream, string, error) {
-	if err := s.authorizeNamespace(ctx, p, access.Describe, r.Namespace); err != nil {
+func (s Streams) List(ctx context.Context, by Caller, r ListStreamsRequest) ([]Stream, string, error) {
+	if err := s.authorizeNamespace(ctx, by, access.Describe, r.Namespace); err != nil {
 		return nil, "", err
 	}
 	size, err := r.validate()
@@ -110,7 +110,7 @@ func (s Streams) List(ctx context.Context, p access.Principal, r ListStreamsRequ
 	if r.PageToken != "" {
 		after = meta.StreamName{Namespace: r.Namespace, Name: r.PageToken}
 	}
-	rows, more, err := s.visibleStreams(ctx, p, r.Namespace+"/"+r.Prefix, after, size)
+	rows, more, err := s.visibleStreams(ctx, by, r.Namespace+"/"+r.Prefix, after, size)
 	if err != nil {
 		return nil, "", err
 	}
@@ -141,11 +141,11 @@ type Deleted struct {
 }
 
 // Delete deletes a stream.
-func (s Streams) Delete(ctx context.Context, p access.Principal, r DeleteStreamRequest) (_ Deleted, err error) {
-	ctx = unthrottled(ctx)
+func (s Streams) Delete(ctx context.Context, by Caller, r DeleteStreamRequest) (_ Deleted, err error) {
+	by = by.Unthrottled()
 	defer s.complete(ctx, &err)
 	access.Note(ctx, "purge", r.Purge)
-	n, want, err := s.authorizeStream(ctx, p, access.Manage, r.Stream)
+	n, want, err := s.authorizeStream(ctx, by, access.Manage, r.Stream)
 	if err != nil {
 		return Deleted{}, err
 	}

@@ -57,12 +57,12 @@ type SubmitResult struct {
 //
 // Unless Submit returns an error, it calls done once, possibly under the shard's lock. The caller
 // should slow the client down by the returned time, which the namespace's quota asks for.
-func (s Records) Submit(ctx context.Context, p access.Principal, r SubmitRequest, done func(SubmitResult, error)) (time.Duration, error) {
-	n, want, err := s.authorizeStream(ctx, p, access.Append, r.Stream)
+func (s Records) Submit(ctx context.Context, by Caller, r SubmitRequest, done func(SubmitResult, error)) (time.Duration, error) {
+	n, want, err := s.authorizeStream(ctx, by, access.Append, r.Stream)
 	if err != nil {
 		return 0, err
 	}
-	sub := &submission{records: s, caller: p, request: r, size: int64(len(r.Batch)), done: done}
+	sub := &submission{records: s, caller: by, request: r, size: int64(len(r.Batch)), done: done}
 	if err := sub.locate(ctx, n, want); err != nil {
 		return 0, err
 	}
@@ -93,7 +93,7 @@ func isCompressed(data []byte) bool {
 // submission is one call of [Records.Submit].
 type submission struct {
 	records Records
-	caller  access.Principal
+	caller  Caller
 	request SubmitRequest
 	done    func(SubmitResult, error)
 
@@ -133,7 +133,7 @@ func (s *submission) charge(ctx context.Context) (time.Duration, error) {
 	delay, err := s.tenant.Debit(s.size)
 	if err != nil {
 		s.tenant.Unstore(s.size)
-	} else if call, ok := ctx.Value(callKey{}).(*Call); ok {
+	} else if call := s.caller.Call; call != nil {
 		delay = max(delay, call.Batch(s.tenant))
 	}
 	return delay, err

@@ -42,9 +42,9 @@ type KeyPage struct {
 func keyToken(key []byte) string { return base64.RawURLEncoding.EncodeToString(key) }
 
 // List returns one page of keys. Each key is read as by a get, but the page is not a snapshot.
-func (s Tables) List(ctx context.Context, p access.Principal, r ListKeysRequest) (_ KeyPage, err error) {
+func (s Tables) List(ctx context.Context, by Caller, r ListKeysRequest) (_ KeyPage, err error) {
 	defer s.complete(ctx, &err)
-	n, want, err := s.authorizeStream(ctx, p, access.Read, r.Table)
+	n, want, err := s.authorizeStream(ctx, by, access.Read, r.Table)
 	if err != nil {
 		return KeyPage{}, err
 	}
@@ -58,20 +58,20 @@ func (s Tables) List(ctx context.Context, p access.Principal, r ListKeysRequest)
 		return KeyPage{}, meta.Invalidf("the prefix has %d bytes: the maximum is %d", len(r.Prefix), table.MaxKey)
 	}
 	size := cmp.Or(int(r.PageSize), defaultListSize)
-	return onTable(ctx, s, n, want, func(t *target) (KeyPage, error) {
-		if err := s.admitOut(ctx, n.Namespace); err != nil {
+	return onTable(ctx, s, by, n, want, func(t *target) (KeyPage, error) {
+		if err := s.admitOut(ctx, by, n.Namespace); err != nil {
 			return KeyPage{}, err
 		}
 		keys := table.Range{Prefix: r.Prefix, After: after, Limit: size, MaxBytes: keyPageBytes / int(t.Shards), KeysOnly: r.KeysOnly}
 		if r.Shard != nil {
-			return s.listShard(ctx, p, t, *r.Shard, keys)
+			return s.listShard(ctx, by, t, *r.Shard, keys)
 		}
 		pages := make([]KeyPage, t.Shards)
 		group, ctx := errgroup.WithContext(ctx)
 		group.SetLimit(listedShards)
 		for shard := range t.Shards {
 			group.Go(func() (err error) {
-				pages[shard], err = s.listShard(ctx, p, t, shard, keys)
+				pages[shard], err = s.listShard(ctx, by, t, shard, keys)
 				return err
 			})
 		}
@@ -82,7 +82,7 @@ func (s Tables) List(ctx context.Context, p access.Principal, r ListKeysRequest)
 	})
 }
 
-func (s Tables) listShard(ctx context.Context, p access.Principal, t *target, shard uint32, keys table.Range) (KeyPage, error) {
+func (s Tables) listShard(ctx context.Context, by Caller, t *target, shard uint32, keys table.Range) (KeyPage, error) {
 	if _, err := t.shard(shard); err != nil {
 		return KeyPage{}, err
 	}
@@ -92,7 +92,7 @@ func (s Tables) listShard(ctx context.Context, p access.Principal, t *target, sh
 	if more && err == nil {
 		page.NextPageToken = keyToken(entries[len(entries)-1].Key)
 	}
-	return orForwardTable(ctx, s, p, page, err, func(leader TableForwarder) (KeyPage, error) {
+	return orForwardTable(ctx, s, by, page, err, func(leader TableForwarder) (KeyPage, error) {
 		return leader.ListKeys(ctx, ListKeysRequest{
 			Table: t.pinned(), Prefix: keys.Prefix, PageSize: uint32(keys.Limit), PageToken: keyToken(keys.After), KeysOnly: keys.KeysOnly, Shard: &shard,
 		})

@@ -150,9 +150,9 @@ func (r *WatchRequest) start(t *target) (c watchCursor, err error) {
 
 // Watch returns the next events. The broker keeps no state between calls, so any broker can
 // continue a watch from its cursor.
-func (s Tables) Watch(ctx context.Context, p access.Principal, r WatchRequest) (_ WatchPage, err error) {
+func (s Tables) Watch(ctx context.Context, by Caller, r WatchRequest) (_ WatchPage, err error) {
 	defer s.complete(ctx, &err)
-	n, want, err := s.authorizeStream(ctx, p, access.Read, r.Table)
+	n, want, err := s.authorizeStream(ctx, by, access.Read, r.Table)
 	if err == nil {
 		err = r.validate()
 	}
@@ -162,15 +162,15 @@ func (s Tables) Watch(ctx context.Context, p access.Principal, r WatchRequest) (
 	watching, stop := context.WithCancelCause(ctx)
 	defer stop(nil)
 	defer context.AfterFunc(s.draining, func() { stop(ErrStopping) })()
-	page, err := onTable(watching, s, n, want, func(t *target) (WatchPage, error) {
+	page, err := onTable(watching, s, by, n, want, func(t *target) (WatchPage, error) {
 		c, err := r.start(t)
 		if err == nil {
-			err = s.admitOut(watching, n.Namespace)
+			err = s.admitOut(watching, by, n.Namespace)
 		}
 		if err != nil {
 			return WatchPage{}, err
 		}
-		w := watcher{s, p, t, &r, &c}
+		w := watcher{s, by, t, &r, &c}
 		events, err := w.next(watching)
 		return WatchPage{events, c.String()}, err
 	})
@@ -183,10 +183,10 @@ func (s Tables) Watch(ctx context.Context, p access.Principal, r WatchRequest) (
 // watcher serves one call of a watch.
 type watcher struct {
 	Tables
-	principal access.Principal
-	target    *target
-	request   *WatchRequest
-	cursor    *watchCursor
+	caller  Caller
+	target  *target
+	request *WatchRequest
+	cursor  *watchCursor
 }
 
 // shardEvents is what one shard has returned.
@@ -275,7 +275,7 @@ func (w *watcher) askShard(ctx context.Context, at table.Position, wait time.Dur
 			local.events[i].Kind = EventDelete
 		}
 	}
-	out, err := orForwardTable(ctx, w.Tables, w.principal, local, err, func(leader TableForwarder) (shardEvents, error) {
+	out, err := orForwardTable(ctx, w.Tables, w.caller, local, err, func(leader TableForwarder) (shardEvents, error) {
 		part := watchCursor{Incarnation: t.Incarnation, Shards: []table.Position{at}, Part: true}
 		page, err := leader.WatchKeys(ctx, WatchRequest{Table: t.pinned(), Key: r.Key, Prefix: r.Prefix, Cursor: part.String(), Wait: wait})
 		if err == nil {

@@ -80,15 +80,15 @@ func (r *KeysRequest) only(kind table.Kind) bool {
 
 // Execute returns one result for each operation. Gets need the verb read, and writes the verb
 // append. An add needs both, because it returns the counter.
-func (s Tables) Execute(ctx context.Context, p access.Principal, r KeysRequest) (results []KeyResult, err error) {
+func (s Tables) Execute(ctx context.Context, by Caller, r KeysRequest) (results []KeyResult, err error) {
 	defer s.complete(ctx, &err)
 	verb := access.Append
 	if r.only(table.Get) {
 		verb = access.Read
 	}
-	n, want, err := s.authorizeStream(ctx, p, verb, r.Table)
+	n, want, err := s.authorizeStream(ctx, by, verb, r.Table)
 	if err == nil && slices.ContainsFunc(r.Ops, func(op KeyOp) bool { return op.Kind == table.Add }) {
-		err = s.authorizeName(ctx, p, access.Read, n)
+		err = s.authorizeName(ctx, by, access.Read, n)
 	}
 	if err != nil {
 		return nil, err
@@ -97,10 +97,10 @@ func (s Tables) Execute(ctx context.Context, p access.Principal, r KeysRequest) 
 		return nil, meta.Invalidf("the batch has %d operations: use 1 to %d", len(r.Ops), maxKeyOps)
 	}
 	if r.Redirect {
-		ctx = WithoutForwarding(ctx)
+		by = by.WithoutForwarding()
 	}
-	return onTable(ctx, s, n, want, func(t *target) ([]KeyResult, error) {
-		if err := s.admitKeys(ctx, n.Namespace, &r); err != nil {
+	return onTable(ctx, s, by, n, want, func(t *target) ([]KeyResult, error) {
+		if err := s.admitKeys(ctx, by, n.Namespace, &r); err != nil {
 			return nil, err
 		}
 		var results []KeyResult
@@ -120,23 +120,23 @@ func (s Tables) Execute(ctx context.Context, p access.Principal, r KeysRequest) 
 			tenant.Charge(quota.BytesOut, int64(size))
 			tenant.Charge(quota.Requests, int64(len(results)-1)) // Each operation counts as a request.
 		}
-		return orForwardTable(ctx, s, p, results, err, func(leader TableForwarder) ([]KeyResult, error) { return leader.ExecuteKeys(ctx, r) })
+		return orForwardTable(ctx, s, by, results, err, func(leader TableForwarder) ([]KeyResult, error) { return leader.ExecuteKeys(ctx, r) })
 	})
 }
 
 // admitKeys waits until the namespace's quota allows the operations. Deletes of keys that exist are
 // accepted at the limit of stored bytes, because compaction then frees space.
-func (s Tables) admitKeys(ctx context.Context, namespace string, r *KeysRequest) error {
+func (s Tables) admitKeys(ctx context.Context, by Caller, namespace string, r *KeysRequest) error {
 	tenant := s.quotas.Tenant(namespace)
 	if tenant == nil || r.only(table.Get) {
-		return s.admitOut(ctx, namespace)
+		return s.admitOut(ctx, by, namespace)
 	}
 	size := 0
 	for i := range r.Ops {
 		size += len(r.Ops[i].Key) + len(r.Ops[i].Value)
 	}
 	if r.only(table.Delete) {
-		return withCall(ctx, func(call *Call) error {
+		return by.withCall(func(call *Call) error {
 			if err := call.Wait(ctx, tenant, quota.BytesIn, int64(size)); err != nil {
 				return err
 			}
@@ -150,7 +150,7 @@ func (s Tables) admitKeys(ctx context.Context, namespace string, r *KeysRequest)
 			return nil
 		})
 	}
-	return s.chargeIn(ctx, namespace, size)
+	return s.chargeIn(ctx, by, namespace, size)
 }
 
 // chargeEntries charges entries that this broker has read.
@@ -164,16 +164,16 @@ func (s Tables) chargeEntries(namespace string, entries []TableEntry) {
 
 // onTable resolves a table for an authorized caller and runs an operation on it. It never creates
 // a stream. If the caller names no incarnation and the cached one was deleted, it tries once more.
-func onTable[T any](ctx context.Context, s Tables, n meta.StreamName, want meta.Incarnation, run func(*target) (T, error)) (out T, err error) {
+func onTable[T any](ctx context.Context, s Tables, by Caller, n meta.StreamName, want meta.Incarnation, run func(*target) (T, error)) (out T, err error) {
 	for retried := false; ; retried = true {
-		t, err := s.resolveAs(ctx, access.Describe, n, want, true)
+		t, err := s.resolveAs(ctx, by, access.Describe, n, want, true)
 		if err == nil {
 			err = s.use(ctx, &t)
 		}
 		if err != nil {
 			return out, err
 		}
-		defer s.keepInUse(ctx, &t)() // A watch may wait for longer than the TTL.
+		defer s.keepInUse(ctx, by, &t)() // A watch may wait for longer than the TTL.
 		if !t.Config.Compact {
 			err = meta.Invalidf("stream %s is not a table, because it is not compacted: create a table with `varve kv create`", n)
 		} else if t.Config.KeysMoved || t.Config.CompactionChanged {
@@ -198,8 +198,8 @@ func (t *target) pinned() StreamRef {
 }
 
 // orForwardTable is [orForward] for a table operation.
-func orForwardTable[T any](ctx context.Context, s Tables, p access.Principal, local T, err error, call func(TableForwarder) (T, error)) (T, error) {
-	return orForward(ctx, s.core, p, local, err, func(f Forwarder) (T, error) {
+func orForwardTable[T any](ctx context.Context, s Tables, by Caller, local T, err error, call func(TableForwarder) (T, error)) (T, error) {
+	return orForward(ctx, s.core, by, local, err, func(f Forwarder) (T, error) {
 		leader, ok := f.(TableForwarder)
 		if !ok {
 			return local, ErrNotDelivered

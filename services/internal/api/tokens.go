@@ -12,9 +12,9 @@ import (
 // and those issued under it.
 type Tokens struct{ *core }
 
-// authorize authorizes a verb that has no object, and refuses a server without tokens.
-func (s Tokens) authorize(ctx context.Context, p access.Principal, verb access.Verb) error {
-	if err := s.opts.Authorizer.Authorize(ctx, p, access.Action{Verb: verb}); err != nil {
+// authorizeVerb authorizes a verb that has no object, and refuses a server without tokens.
+func (s Tokens) authorizeVerb(ctx context.Context, by Caller, verb access.Verb) error {
+	if err := s.authorize(ctx, by, access.Action{Verb: verb}); err != nil {
 		return err
 	}
 	if s.opts.Authority == nil {
@@ -24,66 +24,66 @@ func (s Tokens) authorize(ctx context.Context, p access.Principal, verb access.V
 }
 
 // Create issues a token under the caller's and returns it with its secret.
-func (s Tokens) Create(ctx context.Context, p access.Principal, r access.CreateRequest) (_ access.Token, secret string, err error) {
-	if err := s.authorize(ctx, p, access.Tokens); err != nil {
+func (s Tokens) Create(ctx context.Context, by Caller, r access.CreateRequest) (_ access.Token, secret string, err error) {
+	if err := s.authorizeVerb(ctx, by, access.Tokens); err != nil {
 		return access.Token{}, "", err
 	}
 	defer s.save(ctx, &err, nil)
 	r.VerifiedTime, _ = s.broker.Clock().VerifiedTime() // It is 0 after an error.
-	return s.opts.Authority.Create(ctx, p, r)
+	return s.opts.Authority.Create(ctx, by.Principal, r)
 }
 
 // List returns one page of tokens and the page token of the next, which is empty at the end.
-func (s Tokens) List(ctx context.Context, p access.Principal, pageToken string, pageSize uint32) ([]access.Token, string, error) {
+func (s Tokens) List(ctx context.Context, by Caller, pageToken string, pageSize uint32) ([]access.Token, string, error) {
 	defer access.OnlyReads(ctx)
-	if err := s.authorize(ctx, p, access.Tokens); err != nil {
+	if err := s.authorizeVerb(ctx, by, access.Tokens); err != nil {
 		return nil, "", err
 	}
 	size, err := listSize("page size", pageSize)
 	if err != nil {
 		return nil, "", err
 	}
-	return s.opts.Authority.List(ctx, p, pageToken, size)
+	return s.opts.Authority.List(ctx, by.Principal, pageToken, size)
 }
 
 // Get describes a token. Any token may describe itself.
-func (s Tokens) Get(ctx context.Context, p access.Principal, id string) (access.Token, error) {
+func (s Tokens) Get(ctx context.Context, by Caller, id string) (access.Token, error) {
 	defer access.OnlyReads(ctx)
-	if err := s.authorize(ctx, p, access.Self); err != nil {
+	if err := s.authorizeVerb(ctx, by, access.Self); err != nil {
 		return access.Token{}, err
 	}
-	return s.opts.Authority.Get(ctx, p, id)
+	return s.opts.Authority.Get(ctx, by.Principal, id)
 }
 
 // Revoke revokes a token and those issued under it. Any token may revoke itself.
-func (s Tokens) Revoke(ctx context.Context, p access.Principal, id string) (fullID string, revoked int, err error) {
-	if err := s.authorize(ctx, p, access.Self); err != nil {
+func (s Tokens) Revoke(ctx context.Context, by Caller, id string) (fullID string, revoked int, err error) {
+	if err := s.authorizeVerb(ctx, by, access.Self); err != nil {
 		return "", 0, err
 	}
 	defer s.save(ctx, &err, nil)
-	return s.opts.Authority.Revoke(ctx, p, id)
+	return s.opts.Authority.Revoke(ctx, by.Principal, id)
 }
 
 // Enable enables restored tokens and returns their number.
-func (s Tokens) Enable(ctx context.Context, p access.Principal, id string, recursive bool) (_ int, err error) {
-	if err := s.authorize(ctx, p, access.Tokens); err != nil {
+func (s Tokens) Enable(ctx context.Context, by Caller, id string, recursive bool) (_ int, err error) {
+	if err := s.authorizeVerb(ctx, by, access.Tokens); err != nil {
 		return 0, err
 	}
 	defer s.save(ctx, &err, nil)
-	return s.opts.Authority.Enable(ctx, p, id, recursive)
+	return s.opts.Authority.Enable(ctx, by.Principal, id, recursive)
 }
 
 // IssueJWT signs a JWT that depends on the caller's token.
-func (s Tokens) IssueJWT(ctx context.Context, p access.Principal, scopes []string, lifetime *time.Duration) (access.JWT, error) {
-	if err := s.authorize(ctx, p, access.Self); err != nil {
+func (s Tokens) IssueJWT(ctx context.Context, by Caller, scopes []string, lifetime *time.Duration) (access.JWT, error) {
+	if err := s.authorizeVerb(ctx, by, access.Self); err != nil {
 		return access.JWT{}, err
 	}
-	return s.opts.Authority.IssueJWT(ctx, p, scopes, lifetime)
+	return s.opts.Authority.IssueJWT(ctx, by.Principal, scopes, lifetime)
 }
 
 // ResetRoot gives the root token a new secret. The caller presents a broker's recovery key.
-func (s Tokens) ResetRoot(ctx context.Context, p access.Principal) (_ string, err error) {
-	if err := s.authorize(ctx, p, access.Recover); err != nil {
+func (s Tokens) ResetRoot(ctx context.Context, by Caller) (_ string, err error) {
+	if err := s.authorizeVerb(ctx, by, access.Recover); err != nil {
 		return "", err
 	}
 	defer s.save(ctx, &err, nil)

@@ -50,12 +50,12 @@ type ListTransactionsRequest struct {
 }
 
 // List returns the unfinished transactions whose streams the caller may describe, oldest first.
-func (s Transactions) List(ctx context.Context, p access.Principal, r ListTransactionsRequest) (_ []Transaction, err error) {
+func (s Transactions) List(ctx context.Context, by Caller, r ListTransactionsRequest) (_ []Transaction, err error) {
 	defer s.complete(ctx, &err)
 	if r.Namespace != "" {
-		r.Partition, err = new(transaction.PartitionOf(r.Namespace)), s.authorizeNamespace(ctx, p, access.Describe, r.Namespace)
+		r.Partition, err = new(transaction.PartitionOf(r.Namespace)), s.authorizeNamespace(ctx, by, access.Describe, r.Namespace)
 	} else {
-		err = s.opts.Authorizer.Authorize(ctx, p, access.Action{Verb: access.Describe})
+		err = s.authorize(ctx, by, access.Action{Verb: access.Describe})
 	}
 	if err != nil {
 		return nil, err
@@ -63,23 +63,23 @@ func (s Transactions) List(ctx context.Context, p access.Principal, r ListTransa
 	ctx, cancel := context.WithTimeout(ctx, coordinatorTimeout)
 	defer cancel()
 	if r.Partition != nil {
-		return s.listPartition(ctx, p, r)
+		return s.listPartition(ctx, by, r)
 	}
 	if exists, err := s.transactionLog.exists(ctx); !exists {
 		return nil, err
 	}
 	lists, err := inParallel(transaction.Partitions, func(i int) ([]Transaction, error) {
-		return s.listPartition(ctx, p, ListTransactionsRequest{Partition: new(uint32(i))})
+		return s.listPartition(ctx, by, ListTransactionsRequest{Partition: new(uint32(i))})
 	})
 	all := slices.SortedFunc(slices.Values(slices.Concat(lists...)), func(a, b Transaction) int { return cmp.Compare(a.Began, b.Began) })
 	return all[:min(len(all), maxTransactions)], err
 }
 
-func (s Transactions) listPartition(ctx context.Context, p access.Principal, r ListTransactionsRequest) (list []Transaction, _ error) {
+func (s Transactions) listPartition(ctx context.Context, by Caller, r ListTransactionsRequest) (list []Transaction, _ error) {
 	if *r.Partition >= transaction.Partitions {
 		return nil, meta.Invalidf("partition %d does not exist: use 0 to %d", *r.Partition, transaction.Partitions-1)
 	}
-	may, err := s.opts.Authority.Rights(ctx, p)
+	may, err := s.opts.Authority.Rights(ctx, by.Principal)
 	if err != nil {
 		return nil, err
 	}
@@ -91,13 +91,13 @@ func (s Transactions) listPartition(ctx context.Context, p access.Principal, r L
 			list = append(list, transactionOf(st))
 		}
 	}
-	return orForward(ctx, s.core, p, list, err, func(to Forwarder) ([]Transaction, error) { return to.ListTransactions(ctx, r) })
+	return orForward(ctx, s.core, by, list, err, func(to Forwarder) ([]Transaction, error) { return to.ListTransactions(ctx, r) })
 }
 
 // Describe returns the current or last transaction of an id, and whom it holds back.
-func (s Transactions) Describe(ctx context.Context, p access.Principal, id string) (out Transaction, err error) {
+func (s Transactions) Describe(ctx context.Context, by Caller, id string) (out Transaction, err error) {
 	defer s.complete(ctx, &err)
-	name, may, err := s.authorizeID(ctx, p, id)
+	name, may, err := s.authorizeID(ctx, by, id)
 	if err != nil {
 		return out, err
 	}
@@ -105,7 +105,7 @@ func (s Transactions) Describe(ctx context.Context, p access.Principal, id strin
 	defer cancel()
 	st, err := s.transactions.Get(local, name, guardOf(may, access.Describe, access.Describe))
 	if err != nil {
-		return orForward(ctx, s.core, p, out, err, func(to Forwarder) (Transaction, error) { return to.DescribeTransaction(ctx, id) })
+		return orForward(ctx, s.core, by, out, err, func(to Forwarder) (Transaction, error) { return to.DescribeTransaction(ctx, id) })
 	}
 	out = transactionOf(st)
 	out.Shards, _ = inParallel(out.ShardCount, func(i int) (TransactionShard, error) { // No call returns an error.
@@ -156,11 +156,11 @@ type AbortRequest struct {
 
 // Abort aborts the open transaction of an id as its timeout would, and reports whether there was one. The
 // caller needs the verb manage on the namespace.
-func (s Transactions) Abort(ctx context.Context, p access.Principal, r AbortRequest) (aborted bool, err error) {
+func (s Transactions) Abort(ctx context.Context, by Caller, r AbortRequest) (aborted bool, err error) {
 	defer s.complete(ctx, &err)
 	name, err := transaction.ParseName(r.ID)
 	if err == nil {
-		err = s.authorizeNamespace(ctx, p, access.Manage, name.Namespace)
+		err = s.authorizeNamespace(ctx, by, access.Manage, name.Namespace)
 	}
 	if err != nil {
 		return false, err
@@ -176,16 +176,16 @@ func (s Transactions) Abort(ctx context.Context, p access.Principal, r AbortRequ
 	if log := s.transactionLog.row.Load(); log != nil && err == nil && r.Delete { // A restore aborts open transactions anyway.
 		s.saveShards(ctx, log.Shard(transaction.PartitionOf(name.Namespace)))
 	}
-	return orForward(ctx, s.core, p, aborted, err, func(to Forwarder) (bool, error) { return to.AbortTransaction(ctx, r) })
+	return orForward(ctx, s.core, by, aborted, err, func(to Forwarder) (bool, error) { return to.AbortTransaction(ctx, r) })
 }
 
 // ShardProducer is what a shard remembers of a producer.
 type ShardProducer = replica.Producer
 
 // Producers returns the producers of a shard that this broker leads.
-func (s Transactions) Producers(ctx context.Context, p access.Principal, r ShardRef) (_ []ShardProducer, err error) {
+func (s Transactions) Producers(ctx context.Context, by Caller, r ShardRef) (_ []ShardProducer, err error) {
 	defer s.complete(ctx, &err)
-	name, incarnation, err := s.authorizeStream(ctx, p, access.Read, r.Stream)
+	name, incarnation, err := s.authorizeStream(ctx, by, access.Read, r.Stream)
 	if err != nil {
 		return nil, err
 	}

@@ -8,7 +8,6 @@ import (
 	"github.com/varve-io/varve/services/internal/broker"
 	"github.com/varve-io/varve/services/internal/recovery/snapshot"
 	"github.com/varve-io/varve/services/internal/replica"
-	"github.com/varve-io/varve/services/internal/security/access"
 	"github.com/varve-io/varve/services/internal/transaction"
 	"github.com/varve-io/varve/services/internal/transaction/participant"
 )
@@ -104,8 +103,8 @@ func (call CutCall) run(ctx context.Context, c *core, id meta.ShardID) (r Transa
 }
 
 // CallPeer runs the call of another broker. A nil call is one that could not be decoded.
-func (s Transactions) CallPeer(ctx context.Context, p access.Principal, id meta.ShardID, call TransactionCall) (r TransactionReply, err error) {
-	if err := s.requireBroker(ctx, p); err != nil {
+func (s Transactions) CallPeer(ctx context.Context, by Caller, id meta.ShardID, call TransactionCall) (r TransactionReply, err error) {
+	if err := s.requireBroker(ctx, by); err != nil {
 		return r, err
 	}
 	if call == nil || id.Stream.Validate() != nil {
@@ -120,7 +119,7 @@ func (s Transactions) CallPeer(ctx context.Context, p access.Principal, id meta.
 
 // callPeer runs a call where it belongs, and outlasts a change of leader.
 func (c *core) callPeer(ctx context.Context, id meta.ShardID, call TransactionCall) (r TransactionReply, _ error) {
-	ctx, cancel := context.WithTimeout(uncharged(ctx), coordinatorTimeout)
+	ctx, cancel := context.WithTimeout(ctx, coordinatorTimeout)
 	defer cancel()
 	policy := RetryPolicy{Effect: Idempotent, Patience: groupShardTimeout, Retries: c.retries.transaction}
 	if _, cuts := call.(CutCall); cuts {
@@ -128,7 +127,7 @@ func (c *core) callPeer(ctx context.Context, id meta.ShardID, call TransactionCa
 	}
 	err := c.retry(ctx, policy, func() (err error) {
 		r, err = call.run(ctx, c, id)
-		r, err = orForward(ctx, c, c.brokerPrincipal(), r, err, func(to Forwarder) (TransactionReply, error) {
+		r, err = orForward(ctx, c, c.brokerCaller(), r, err, func(to Forwarder) (TransactionReply, error) {
 			return to.CallTransactionPeer(ctx, id, call)
 		})
 		return err

@@ -69,25 +69,25 @@ func (c *core) requireTransactions(ctx context.Context) error {
 }
 
 // authorizeID lets a caller name a transactional id, and returns a test of its rights.
-func (s Transactions) authorizeID(ctx context.Context, p access.Principal, id string) (transaction.Name, func(access.Action) bool, error) {
+func (s Transactions) authorizeID(ctx context.Context, by Caller, id string) (transaction.Name, func(access.Action) bool, error) {
 	name, err := transaction.ParseName(id)
 	if err == nil {
-		err = s.authorizeNamespace(ctx, p, access.Describe, name.Namespace)
+		err = s.authorizeNamespace(ctx, by, access.Describe, name.Namespace)
 	}
 	if err != nil {
 		return name, nil, err
 	}
-	may, err := s.opts.Authority.Rights(ctx, p)
+	may, err := s.opts.Authority.Rights(ctx, by.Principal)
 	return name, may, err
 }
 
 // authorizeProducer authorizes a request of a producer.
-func (s Transactions) authorizeProducer(ctx context.Context, p access.Principal, producer TransactionProducer) (transaction.Caller, error) {
-	name, may, err := s.authorizeID(ctx, p, producer.Name)
+func (s Transactions) authorizeProducer(ctx context.Context, by Caller, producer TransactionProducer) (transaction.Caller, error) {
+	name, may, err := s.authorizeID(ctx, by, producer.Name)
 	if err != nil {
 		return transaction.Caller{}, err
 	}
-	if a := s.opts.Authority; !a.AllowsSome(ctx, p, access.Append, name.Namespace) && !a.AllowsSome(ctx, p, access.Consume, name.Namespace) {
+	if a := s.opts.Authority; !a.AllowsSome(ctx, by.Principal, access.Append, name.Namespace) && !a.AllowsSome(ctx, by.Principal, access.Consume, name.Namespace) {
 		return transaction.Caller{}, meta.Errorf(meta.ErrDenied, "a transaction needs a token that may append or consume in namespace %s", name.Namespace)
 	}
 	return transaction.Caller{Name: name, Producer: producer.ProducerEpoch, Guard: guardOf(may, access.Append, access.Consume)}, s.requireTransactions(ctx)
@@ -108,10 +108,11 @@ func guardOf(may func(access.Action) bool, appends, consumes access.Verb) transa
 }
 
 // Locate returns the coordinator of the transactions of a namespace. It wakes no shard.
-func (s Transactions) Locate(ctx context.Context, p access.Principal, namespace string) (meta.BrokerID, error) {
-	ctx, cancel := context.WithTimeout(unthrottled(ctx), coordinatorTimeout)
+func (s Transactions) Locate(ctx context.Context, by Caller, namespace string) (meta.BrokerID, error) {
+	by = by.Unthrottled()
+	ctx, cancel := context.WithTimeout(ctx, coordinatorTimeout)
 	defer cancel()
-	if err := s.authorizeNamespace(ctx, p, access.Describe, namespace); err != nil {
+	if err := s.authorizeNamespace(ctx, by, access.Describe, namespace); err != nil {
 		return "", err
 	}
 	if err := s.requireTransactions(ctx); err != nil {
@@ -128,9 +129,9 @@ type InitRequest struct {
 }
 
 // Init fences the earlier producer of an id, aborts its open transaction, and returns a new one.
-func (s Transactions) Init(ctx context.Context, p access.Principal, r InitRequest) (out TransactionProducer, err error) {
+func (s Transactions) Init(ctx context.Context, by Caller, r InitRequest) (out TransactionProducer, err error) {
 	defer s.complete(ctx, &err)
-	caller, err := s.authorizeProducer(ctx, p, r.TransactionProducer)
+	caller, err := s.authorizeProducer(ctx, by, r.TransactionProducer)
 	if err != nil {
 		return out, err
 	}
@@ -138,7 +139,7 @@ func (s Transactions) Init(ctx context.Context, p access.Principal, r InitReques
 	defer cancel()
 	out.Name = r.Name
 	out.ProducerEpoch, err = s.transactions.Init(local, transaction.Init{Caller: caller, Settings: r.TransactionSettings, Renew: r.Renew})
-	return orForward(ctx, s.core, p, out, err, func(to Forwarder) (TransactionProducer, error) { return to.InitTransactions(ctx, r) })
+	return orForward(ctx, s.core, by, out, err, func(to Forwarder) (TransactionProducer, error) { return to.InitTransactions(ctx, r) })
 }
 
 // TransactionShard is a shard that takes part in a transaction.
@@ -166,36 +167,36 @@ type ShardRefused struct {
 func (e *ShardRefused) Unwrap() error { return e.error }
 
 // Join opens the producer's transaction if necessary, and returns the marker with which its shards begin it.
-func (s Transactions) Join(ctx context.Context, p access.Principal, r JoinTransactionRequest) (begin Marker, err error) {
+func (s Transactions) Join(ctx context.Context, by Caller, r JoinTransactionRequest) (begin Marker, err error) {
 	defer s.complete(ctx, &err)
 	join := transaction.Join{Verify: r.Verify}
-	if join.Caller, err = s.authorizeProducer(ctx, p, r.Producer); err != nil {
+	if join.Caller, err = s.authorizeProducer(ctx, by, r.Producer); err != nil {
 		return begin, err
 	}
 	local, cancel := context.WithTimeout(ctx, coordinatorTimeout)
 	defer cancel()
 	for i, shard := range r.Shards {
-		if err := s.addParticipant(local, p, &join, shard); err != nil {
+		if err := s.addParticipant(local, by, &join, shard); err != nil {
 			return begin, &ShardRefused{i, err}
 		}
 	}
 	begin, err = s.transactions.Join(local, join)
-	return orForward(ctx, s.core, p, begin, err, func(to Forwarder) (Marker, error) { return to.JoinTransaction(ctx, r) })
+	return orForward(ctx, s.core, by, begin, err, func(to Forwarder) (Marker, error) { return to.JoinTransaction(ctx, r) })
 }
 
-func (s Transactions) addParticipant(ctx context.Context, p access.Principal, join *transaction.Join, shard TransactionShard) error {
+func (s Transactions) addParticipant(ctx context.Context, by Caller, join *transaction.Join, shard TransactionShard) error {
 	verb := access.Consume
 	if shard.Appends {
 		verb = access.Append
 	}
-	name, want, err := s.authorizeStream(ctx, p, verb, shard.Stream)
+	name, want, err := s.authorizeStream(ctx, by, verb, shard.Stream)
 	if err != nil {
 		return err
 	}
 	if name.Namespace != join.Name.Namespace {
 		return meta.Invalidf("stream %s is not in the namespace of transactional id %s", name, join.Name)
 	}
-	t, err := s.resolveAs(ctx, access.Describe, name, want, true)
+	t, err := s.resolveAs(ctx, by, access.Describe, name, want, true)
 	if err == nil {
 		err = s.cover(ctx, &t, shard.Shard)
 	}
@@ -215,12 +216,12 @@ type notJoined struct{ *Failure }
 func (e notJoined) Unwrap() []error { return []error{e.Failure, ErrNotJoined} }
 
 // joinFor is [Transactions.Join] as a step of an append or a commit.
-func (c *core) joinFor(ctx context.Context, p access.Principal, r JoinTransactionRequest) (*Marker, error) {
-	ctx, cancel := context.WithTimeout(uncharged(ctx), groupShardTimeout)
+func (c *core) joinFor(ctx context.Context, by Caller, r JoinTransactionRequest) (*Marker, error) {
+	ctx, cancel := context.WithTimeout(ctx, groupShardTimeout)
 	defer cancel()
 	var begin Marker
 	err := c.retry(ctx, RetryPolicy{Effect: Idempotent, Patience: groupShardTimeout, Retries: c.retries.transaction}, func() (err error) {
-		begin, err = Transactions{c}.Join(ctx, p, r)
+		begin, err = Transactions{c}.Join(ctx, by.Uncharged(), r)
 		return err
 	})
 	if err == nil {
@@ -234,13 +235,8 @@ func (c *core) joinFor(ctx context.Context, p access.Principal, r JoinTransactio
 	return nil, notJoined{&f}
 }
 
-// uncharged returns the context for a call to another leader that is a step of a charged request.
-func uncharged(ctx context.Context) context.Context {
-	return context.WithValue(withForwarding(ctx), callKey{}, nil)
-}
-
 // joinAsLeader makes this broker the leader of a shard, and adds the shard to a transaction.
-func (c *core) joinAsLeader(ctx context.Context, p access.Principal, id meta.ShardID, r JoinTransactionRequest, appends bool) (*Marker, error) {
+func (c *core) joinAsLeader(ctx context.Context, by Caller, id meta.ShardID, r JoinTransactionRequest, appends bool) (*Marker, error) {
 	if err := c.requireTransactions(ctx); err != nil { // An older leader would take the request for a plain one.
 		return nil, err
 	}
@@ -249,7 +245,7 @@ func (c *core) joinAsLeader(ctx context.Context, p access.Principal, id meta.Sha
 		return nil, err
 	}
 	r.Shards = []TransactionShard{{ShardRef: refOf(id), Lineage: lineage, Appends: appends, Consumes: !appends}}
-	begin, err := c.joinFor(ctx, p, r)
+	begin, err := c.joinFor(ctx, by, r)
 	if err == nil {
 		begin.Lineage = lineage
 	}
@@ -257,7 +253,7 @@ func (c *core) joinAsLeader(ctx context.Context, p access.Principal, id meta.Sha
 }
 
 // enlist makes an append a part of the transaction of an id.
-func (c *core) enlist(ctx context.Context, p access.Principal, id meta.ShardID, a *broker.Append, name string, verify bool) error {
+func (c *core) enlist(ctx context.Context, by Caller, id meta.ShardID, a *broker.Append, name string, verify bool) error {
 	info, err := batch.Parse(a.Batch)
 	if err != nil || !info.Producer.Idempotent() {
 		return meta.Invalidf("a batch in a transaction needs the producer id and the epoch of that transaction")
@@ -269,7 +265,7 @@ func (c *core) enlist(ctx context.Context, p access.Principal, id meta.ShardID, 
 	case a.NoWait:
 		err = broker.ErrWouldWait
 	default:
-		a.Begin, err = c.joinAsLeader(ctx, p, id, JoinTransactionRequest{Producer: producer, Verify: verify}, true)
+		a.Begin, err = c.joinAsLeader(ctx, by, id, JoinTransactionRequest{Producer: producer, Verify: verify}, true)
 	}
 	return err
 }
@@ -287,9 +283,9 @@ type EndRequest struct {
 }
 
 // End returns the producer for the next transaction, once every shard has the outcome of this one.
-func (s Transactions) End(ctx context.Context, p access.Principal, r EndRequest) (out TransactionProducer, err error) {
+func (s Transactions) End(ctx context.Context, by Caller, r EndRequest) (out TransactionProducer, err error) {
 	defer s.complete(ctx, &err)
-	caller, err := s.authorizeProducer(ctx, p, r.Producer)
+	caller, err := s.authorizeProducer(ctx, by, r.Producer)
 	if err != nil {
 		return out, err
 	}
@@ -297,5 +293,5 @@ func (s Transactions) End(ctx context.Context, p access.Principal, r EndRequest)
 	defer cancel()
 	out.Name = r.Producer.Name
 	out.ProducerEpoch, err = s.transactions.End(local, transaction.End{Caller: caller, Commit: r.Commit, Renew: !r.KeepEpoch, RefuseEmpty: r.RefuseEmpty})
-	return orForward(ctx, s.core, p, out, err, func(to Forwarder) (TransactionProducer, error) { return to.EndTransaction(ctx, r) })
+	return orForward(ctx, s.core, by, out, err, func(to Forwarder) (TransactionProducer, error) { return to.EndTransaction(ctx, r) })
 }

@@ -12,7 +12,6 @@ import (
 	"time"
 
 	"github.com/varve-io/varve/services/internal/broker"
-	"github.com/varve-io/varve/services/internal/security/access"
 	"github.com/varve-io/varve/tiering/bucket"
 )
 
@@ -57,8 +56,8 @@ type BucketFolder struct {
 type BucketLister func(ctx context.Context, prefix, after string) iter.Seq2[bucket.Info, error]
 
 // Requests returns the request counts of all registered brokers by name, or only of this one.
-func (u Usage) Requests(ctx context.Context, p access.Principal, local bool) ([]BrokerRequests, error) {
-	if err := u.authorizeMonitor(ctx, p); err != nil {
+func (u Usage) Requests(ctx context.Context, by Caller, local bool) ([]BrokerRequests, error) {
+	if err := u.authorizeMonitor(ctx, by); err != nil {
 		return nil, err
 	}
 	ctx, cancel := context.WithTimeout(ctx, statsPeerWait)
@@ -76,7 +75,7 @@ func (u Usage) Requests(ctx context.Context, p access.Principal, local bool) ([]
 		to := &out[len(out)-1] // The capacity of out suffices, so this stays valid.
 		calls.Go(func() {
 			var err error
-			if to.BucketRequests, to.Traffic, err = u.opts.Peers.BucketRequests(ctx, Stats(u).statsHop(p, b.ID)); err != nil {
+			if to.BucketRequests, to.Traffic, err = u.opts.Peers.BucketRequests(ctx, u.hopTo(by, b.ID)); err != nil {
 				to.Unknown = err.Error()
 			}
 		})
@@ -88,8 +87,8 @@ func (u Usage) Requests(ctx context.Context, p access.Principal, local bool) ([]
 
 // Measure lists the part of the bucket that follows a page token, and sums it by top-level folder.
 // The next token is empty at the end of the bucket.
-func (u Usage) Measure(ctx context.Context, p access.Principal, token string) (_ []BucketFolder, next string, _ error) {
-	if err := u.authorizeMonitor(ctx, p); err != nil {
+func (u Usage) Measure(ctx context.Context, by Caller, token string) (_ []BucketFolder, next string, _ error) {
+	if err := u.authorizeMonitor(ctx, by); err != nil {
 		return nil, "", err
 	}
 	if token != "" {

@@ -15,8 +15,8 @@ import (
 // page token and the time that it takes therefore say nothing about other names.
 
 // visibleNamespaces is [catalog.Catalog.Namespaces] for the namespaces in which p has a scope.
-func (c *core) visibleNamespaces(ctx context.Context, p access.Principal, prefix, after string, size int) (rows []Namespace, next string, err error) {
-	targets, all, err := c.opts.Authority.Visible(ctx, p)
+func (c *core) visibleNamespaces(ctx context.Context, by Caller, prefix, after string, size int) (rows []Namespace, next string, err error) {
+	targets, all, err := c.opts.Authority.Visible(ctx, by.Principal)
 	if err != nil {
 		return nil, "", err
 	}
@@ -45,16 +45,16 @@ func (c *core) visibleNamespaces(ctx context.Context, p access.Principal, prefix
 }
 
 // namespaceFilter returns a function that reports whether p has a scope in a namespace.
-func (c *core) namespaceFilter(ctx context.Context, p access.Principal) (func(namespace string) bool, error) {
-	targets, all, err := c.opts.Authority.Visible(ctx, p)
+func (c *core) namespaceFilter(ctx context.Context, by Caller) (func(namespace string) bool, error) {
+	targets, all, err := c.opts.Authority.Visible(ctx, by.Principal)
 	return func(namespace string) bool {
 		return all || slices.ContainsFunc(targets, func(t access.Target) bool { return t.Namespace == namespace })
 	}, err
 }
 
 // visibleStreams is [catalog.Catalog.AllStreams] for the streams that p may describe.
-func (c *core) visibleStreams(ctx context.Context, p access.Principal, prefix string, after meta.StreamName, size int) (rows []catalog.StreamRow, more bool, err error) {
-	targets, all, err := c.opts.Authority.Visible(ctx, p)
+func (c *core) visibleStreams(ctx context.Context, by Caller, prefix string, after meta.StreamName, size int) (rows []catalog.StreamRow, more bool, err error) {
+	targets, all, err := c.opts.Authority.Visible(ctx, by.Principal)
 	if err != nil {
 		return nil, false, err
 	}

@@ -10,7 +10,6 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
-	"github.com/varve-io/varve/services/internal/security/access"
 )
 
 // askTimeout is how long another broker may take to list its faulty replicas.
@@ -33,8 +32,8 @@ type WaitingShard struct {
 
 // ListWaiting returns shards that lack a leader or a quorum. more reports that the limit cut the
 // list short.
-func (s Shards) ListWaiting(ctx context.Context, p access.Principal, r WaitingRequest) (shards []WaitingShard, more bool, err error) {
-	if err := s.authorizeMonitor(ctx, p); err != nil {
+func (s Shards) ListWaiting(ctx context.Context, by Caller, r WaitingRequest) (shards []WaitingShard, more bool, err error) {
+	if err := s.authorizeMonitor(ctx, by); err != nil {
 		return nil, false, err
 	}
 	limit, err := listSize("limit", r.Limit)

@@ -20,7 +20,7 @@ import (
 type backgroundService struct{ *Server }
 
 func (s *backgroundService) ListBackgroundJobs(ctx context.Context, _ *varvev1.ListBackgroundJobsRequest) (*varvev1.ListBackgroundJobsResponse, error) {
-	brokers, err := s.api.Background.List(ctx, principalOf(ctx))
+	brokers, err := s.api.Background.List(ctx, callerOf(ctx))
 	if err != nil {
 		return nil, err
 	}
@@ -28,7 +28,7 @@ func (s *backgroundService) ListBackgroundJobs(ctx context.Context, _ *varvev1.L
 }
 
 func (s *backgroundService) GetBrokerJobs(ctx context.Context, _ *varvev1.GetBrokerJobsRequest) (*varvev1.GetBrokerJobsResponse, error) {
-	report, err := s.api.Background.Own(ctx, principalOf(ctx))
+	report, err := s.api.Background.Own(ctx, callerOf(ctx))
 	if err != nil {
 		return nil, err
 	}

@@ -13,7 +13,7 @@ import (
 type backupService struct{ *Server }
 
 func (s *backupService) DescribeBucket(ctx context.Context, _ *varvev1.DescribeBucketRequest) (*varvev1.DescribeBucketResponse, error) {
-	b, err := s.api.Backup.DescribeBucket(ctx, principalOf(ctx))
+	b, err := s.api.Backup.DescribeBucket(ctx, callerOf(ctx))
 	return &varvev1.DescribeBucketResponse{Url: b.URL, Cluster: b.Cluster, Damage: each(b.Damage, damageOut), More: b.More}, err
 }
 
@@ -30,7 +30,7 @@ func (s *backupService) RepairDamage(ctx context.Context, r *varvev1.RepairDamag
 	if shard != nil {
 		request.Shard = &api.ShardName{Stream: shard.GetStream(), Incarnation: meta.Incarnation(shard.GetIncarnation()), Shard: shard.GetShard()}
 	}
-	done, err := s.api.Backup.RepairDamage(ctx, principalOf(ctx), request)
+	done, err := s.api.Backup.RepairDamage(ctx, callerOf(ctx), request)
 	if shard == nil {
 		return &varvev1.RepairDamageResponse{}, err
 	}
@@ -45,11 +45,11 @@ func (f *forwarder) RepairDamage(ctx context.Context, r api.RepairDamageRequest)
 }
 
 func (s *backupService) ConfirmSettings(ctx context.Context, _ *varvev1.ConfirmSettingsRequest) (*varvev1.ConfirmSettingsResponse, error) {
-	return &varvev1.ConfirmSettingsResponse{}, s.api.Backup.ConfirmSettings(ctx, principalOf(ctx))
+	return &varvev1.ConfirmSettingsResponse{}, s.api.Backup.ConfirmSettings(ctx, callerOf(ctx))
 }
 
 func (s *backupService) ListLeftOut(ctx context.Context, r *varvev1.ListLeftOutRequest) (*varvev1.ListLeftOutResponse, error) {
-	streams, next, err := s.api.Backup.LeftOut(ctx, principalOf(ctx), r.GetPageToken())
+	streams, next, err := s.api.Backup.LeftOut(ctx, callerOf(ctx), r.GetPageToken())
 	return &varvev1.ListLeftOutResponse{NextPageToken: next, Streams: each(streams, func(l api.LeftOut) *varvev1.LeftOutStream {
 		return &varvev1.LeftOutStream{
 			Name: l.Name.String(), Incarnation: uint64(l.Incarnation), Discarded: l.Discarded, CreateTime: timeOut(meta.Micros(l.Incarnation)),
@@ -58,11 +58,11 @@ func (s *backupService) ListLeftOut(ctx context.Context, r *varvev1.ListLeftOutR
 }
 
 func (s *backupService) AdoptLeftOut(ctx context.Context, r *varvev1.AdoptLeftOutRequest) (*varvev1.AdoptLeftOutResponse, error) {
-	n, losses, err := s.api.Backup.Adopt(ctx, principalOf(ctx), r.GetNames(), r.GetAcceptLoss())
+	n, losses, err := s.api.Backup.Adopt(ctx, callerOf(ctx), r.GetNames(), r.GetAcceptLoss())
 	return &varvev1.AdoptLeftOutResponse{Streams: uint64(n), Losses: losses}, err
 }
 
 func (s *backupService) PurgeLeftOut(ctx context.Context, r *varvev1.PurgeLeftOutRequest) (*varvev1.PurgeLeftOutResponse, error) {
-	n, err := s.api.Backup.Purge(ctx, principalOf(ctx), r.GetNames())
+	n, err := s.api.Backup.Purge(ctx, callerOf(ctx), r.GetNames())
 	return &varvev1.PurgeLeftOutResponse{Streams: uint64(n)}, err
 }

@@ -9,7 +9,7 @@ import (
 )
 
 func (s *clusterService) ClusterStatus(ctx context.Context, _ *varvev1.ClusterStatusRequest) (*varvev1.ClusterStatusResponse, error) {
-	c, err := s.api.Cluster.Status(ctx, principalOf(ctx))
+	c, err := s.api.Cluster.Status(ctx, callerOf(ctx))
 	return &varvev1.ClusterStatusResponse{
 		Cluster: c.ID, Generation: c.Generation, FormatLevel: c.FormatLevel, Controller: string(c.Controller), Features: c.Features,
 		Brokers: brokerIDsOut(c.Brokers), Draining: brokerIDsOut(c.Draining), Missing: brokerIDsOut(c.Missing),
@@ -17,12 +17,12 @@ func (s *clusterService) ClusterStatus(ctx context.Context, _ *varvev1.ClusterSt
 }
 
 func (s *clusterService) ListBrokers(ctx context.Context, r *varvev1.ListBrokersRequest) (*varvev1.ListBrokersResponse, error) {
-	list, err := s.api.Cluster.ListBrokers(ctx, principalOf(ctx), api.ListBrokersRequest{Only: brokerIDsIn(r.GetBrokers()), CountShards: r.GetCountShards()})
+	list, err := s.api.Cluster.ListBrokers(ctx, callerOf(ctx), api.ListBrokersRequest{Only: brokerIDsIn(r.GetBrokers()), CountShards: r.GetCountShards()})
 	return &varvev1.ListBrokersResponse{Brokers: each(list, brokerOut)}, err
 }
 
 func (s *clusterService) DrainBroker(ctx context.Context, r *varvev1.DrainBrokerRequest) (*varvev1.DrainBrokerResponse, error) {
-	b, err := s.api.Cluster.DrainBroker(ctx, principalOf(ctx), meta.BrokerID(r.GetBroker()), !r.GetUndo())
+	b, err := s.api.Cluster.DrainBroker(ctx, callerOf(ctx), meta.BrokerID(r.GetBroker()), !r.GetUndo())
 	return &varvev1.DrainBrokerResponse{Broker: brokerOut(b)}, err
 }
 
@@ -44,7 +44,7 @@ func brokerOut(b api.Broker) *varvev1.Broker {
 }
 
 func (s *clusterService) ListFeatures(ctx context.Context, _ *varvev1.ListFeaturesRequest) (*varvev1.ListFeaturesResponse, error) {
-	list, err := s.api.Cluster.ListFeatures(ctx, principalOf(ctx))
+	list, err := s.api.Cluster.ListFeatures(ctx, callerOf(ctx))
 	return &varvev1.ListFeaturesResponse{Features: each(list, featureOut)}, err
 }
 
@@ -53,7 +53,7 @@ func featureOut(f api.Feature) *varvev1.Feature {
 }
 
 func (s *clusterService) FinalizeFeature(ctx context.Context, r *varvev1.FinalizeFeatureRequest) (*varvev1.FinalizeFeatureResponse, error) {
-	snapshot, err := s.api.Cluster.FinalizeFeature(ctx, principalOf(ctx), api.FinalizeRequest{Feature: r.GetFeature(), SkipSnapshot: r.GetSkipSnapshot()})
+	snapshot, err := s.api.Cluster.FinalizeFeature(ctx, callerOf(ctx), api.FinalizeRequest{Feature: r.GetFeature(), SkipSnapshot: r.GetSkipSnapshot()})
 	if snapshot == nil {
 		return &varvev1.FinalizeFeatureResponse{}, err
 	}
@@ -61,5 +61,5 @@ func (s *clusterService) FinalizeFeature(ctx context.Context, r *varvev1.Finaliz
 }
 
 func (s *clusterService) Inherit(ctx context.Context, _ *varvev1.InheritRequest) (*varvev1.InheritResponse, error) {
-	return &varvev1.InheritResponse{}, s.api.Cluster.Inherit(ctx, principalOf(ctx))
+	return &varvev1.InheritResponse{}, s.api.Cluster.Inherit(ctx, callerOf(ctx))
 }

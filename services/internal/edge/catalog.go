@@ -18,17 +18,17 @@ func (s *catalogService) CreateNamespace(ctx context.Context, r *varvev1.CreateN
 	if err != nil {
 		return nil, err
 	}
-	ns, err := s.api.Namespaces.Create(ctx, principalOf(ctx), api.CreateNamespaceRequest{Name: r.GetNamespace(), Settings: settings, RequestID: r.GetRequestId()})
+	ns, err := s.api.Namespaces.Create(ctx, callerOf(ctx), api.CreateNamespaceRequest{Name: r.GetNamespace(), Settings: settings, RequestID: r.GetRequestId()})
 	return &varvev1.CreateNamespaceResponse{Namespace: namespaceOut(ns)}, err
 }
 
 func (s *catalogService) GetNamespace(ctx context.Context, r *varvev1.GetNamespaceRequest) (*varvev1.GetNamespaceResponse, error) {
-	ns, err := s.api.Namespaces.Get(ctx, principalOf(ctx), r.GetNamespace())
+	ns, err := s.api.Namespaces.Get(ctx, callerOf(ctx), r.GetNamespace())
 	return &varvev1.GetNamespaceResponse{Namespace: namespaceOut(ns)}, err
 }
 
 func (s *catalogService) ListNamespaces(ctx context.Context, r *varvev1.ListNamespacesRequest) (*varvev1.ListNamespacesResponse, error) {
-	list, next, err := s.api.Namespaces.List(ctx, principalOf(ctx), api.ListRequest{Prefix: r.GetPrefix(), PageToken: r.GetPageToken(), PageSize: r.GetPageSize()})
+	list, next, err := s.api.Namespaces.List(ctx, callerOf(ctx), api.ListRequest{Prefix: r.GetPrefix(), PageToken: r.GetPageToken(), PageSize: r.GetPageSize()})
 	return &varvev1.ListNamespacesResponse{Namespaces: each(list, namespaceOut), NextPageToken: next}, err
 }
 
@@ -38,14 +38,14 @@ func (s *catalogService) UpdateNamespace(ctx context.Context, r *varvev1.UpdateN
 		return nil, err
 	}
 	var unsaved bool
-	ns, err := s.api.Namespaces.Update(ctx, principalOf(ctx), api.UpdateNamespaceRequest{Name: r.GetNamespace(), Settings: settings, Revision: r.Revision, Unsaved: &unsaved})
+	ns, err := s.api.Namespaces.Update(ctx, callerOf(ctx), api.UpdateNamespaceRequest{Name: r.GetNamespace(), Settings: settings, Revision: r.Revision, Unsaved: &unsaved})
 	out := namespaceOut(ns)
 	out.Unsaved = unsaved
 	return &varvev1.UpdateNamespaceResponse{Namespace: out}, err
 }
 
 func (s *catalogService) DeleteNamespace(ctx context.Context, r *varvev1.DeleteNamespaceRequest) (*varvev1.DeleteNamespaceResponse, error) {
-	return &varvev1.DeleteNamespaceResponse{}, s.api.Namespaces.Delete(ctx, principalOf(ctx), r.GetNamespace())
+	return &varvev1.DeleteNamespaceResponse{}, s.api.Namespaces.Delete(ctx, callerOf(ctx), r.GetNamespace())
 }
 
 func (s *catalogService) CreateStream(ctx context.Context, r *varvev1.CreateStreamRequest) (*varvev1.CreateStreamResponse, error) {
@@ -58,18 +58,18 @@ func (s *catalogService) CreateStream(ctx context.Context, r *varvev1.CreateStre
 		return nil, err
 	}
 	request.NoTTL = r.GetTtl() != nil && request.TTL == 0
-	st, err := s.api.Streams.Create(ctx, principalOf(ctx), request)
+	st, err := s.api.Streams.Create(ctx, callerOf(ctx), request)
 	return &varvev1.CreateStreamResponse{Stream: streamOut(st)}, err
 }
 
 func (s *catalogService) GetStream(ctx context.Context, r *varvev1.GetStreamRequest) (*varvev1.GetStreamResponse, error) {
-	st, err := s.api.Streams.Get(ctx, principalOf(ctx), r.GetStream())
+	st, err := s.api.Streams.Get(ctx, callerOf(ctx), r.GetStream())
 	return &varvev1.GetStreamResponse{Stream: streamOut(st)}, err
 }
 
 func (s *catalogService) ListStreams(ctx context.Context, r *varvev1.ListStreamsRequest) (*varvev1.ListStreamsResponse, error) {
 	page := api.ListRequest{Prefix: r.GetPrefix(), PageToken: r.GetPageToken(), PageSize: r.GetPageSize()}
-	list, next, err := s.api.Streams.List(ctx, principalOf(ctx), api.ListStreamsRequest{Namespace: r.GetNamespace(), ListRequest: page})
+	list, next, err := s.api.Streams.List(ctx, callerOf(ctx), api.ListStreamsRequest{Namespace: r.GetNamespace(), ListRequest: page})
 	return &varvev1.ListStreamsResponse{Streams: each(list, streamOut), NextPageToken: next}, err
 }
 
@@ -79,14 +79,14 @@ func (s *catalogService) UpdateStream(ctx context.Context, r *varvev1.UpdateStre
 		return nil, err
 	}
 	var unsaved bool
-	st, err := s.api.Streams.Update(ctx, principalOf(ctx), api.UpdateStreamRequest{Stream: streamRefIn(r, r.Incarnation), Settings: settings, Revision: r.Revision, Unsaved: &unsaved})
+	st, err := s.api.Streams.Update(ctx, callerOf(ctx), api.UpdateStreamRequest{Stream: streamRefIn(r, r.Incarnation), Settings: settings, Revision: r.Revision, Unsaved: &unsaved})
 	out := streamOut(st)
 	out.Unsaved = unsaved
 	return &varvev1.UpdateStreamResponse{Stream: out}, err
 }
 
 func (s *catalogService) DeleteStream(ctx context.Context, r *varvev1.DeleteStreamRequest) (*varvev1.DeleteStreamResponse, error) {
-	d, err := s.api.Streams.Delete(ctx, principalOf(ctx), api.DeleteStreamRequest{Stream: streamRefIn(r, r.Incarnation), Purge: r.GetWhole()})
+	d, err := s.api.Streams.Delete(ctx, callerOf(ctx), api.DeleteStreamRequest{Stream: streamRefIn(r, r.Incarnation), Purge: r.GetWhole()})
 	return &varvev1.DeleteStreamResponse{Incarnation: uint64(d.Incarnation), Safe: d.Safe, OldVersionsKept: d.OldVersionsKept, Feeds: d.Feeds}, err
 }
 

@@ -61,7 +61,7 @@ func (c *channel) open(request *varvev1.AppendSessionOpen) {
 		c.stop(api.ErrStopping)
 		return
 	}
-	session, opened, err := c.t.s.openSession(c.ctx, c.t.principal, request, c)
+	session, opened, err := c.t.s.openSession(c.ctx, c.t.caller, request, c)
 	if err != nil {
 		access.Audit(c.ctx, link.AppendPath, err)
 		c.stop(err)

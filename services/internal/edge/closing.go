@@ -11,6 +11,6 @@ import (
 type closingService struct{ *Server }
 
 func (s *closingService) CloseStream(ctx context.Context, r *varvev1.CloseStreamRequest) (*varvev1.CloseStreamResponse, error) {
-	st, err := s.api.Records.CloseStream(ctx, principalOf(ctx), api.CloseStreamRequest{Stream: streamRefIn(r, r.Incarnation), FenceToken: r.FenceToken})
+	st, err := s.api.Records.CloseStream(ctx, callerOf(ctx), api.CloseStreamRequest{Stream: streamRefIn(r, r.Incarnation), FenceToken: r.FenceToken})
 	return &varvev1.CloseStreamResponse{Stream: streamOut(st)}, err
 }

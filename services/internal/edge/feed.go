@@ -15,7 +15,7 @@ func (s *feedService) CreateFeed(ctx context.Context, r *varvev1.CreateFeedReque
 	if err != nil {
 		return nil, err
 	}
-	st, err := s.api.Feeds.Create(ctx, principalOf(ctx), api.CreateFeedRequest{
+	st, err := s.api.Feeds.Create(ctx, callerOf(ctx), api.CreateFeedRequest{
 		Name: r.GetStream(), Shards: r.GetShards(), Settings: settings, RequestID: r.GetRequestId(),
 		Patterns: r.GetFeed().GetPatterns(), OmitValues: r.GetFeed().GetOmitValues(),
 	})
@@ -23,7 +23,7 @@ func (s *feedService) CreateFeed(ctx context.Context, r *varvev1.CreateFeedReque
 }
 
 func (s *feedService) DescribeFeed(ctx context.Context, r *varvev1.DescribeFeedRequest) (*varvev1.DescribeFeedResponse, error) {
-	d, err := s.api.Feeds.Describe(ctx, principalOf(ctx), r.GetStream())
+	d, err := s.api.Feeds.Describe(ctx, callerOf(ctx), r.GetStream())
 	return &varvev1.DescribeFeedResponse{Stream: streamOut(d.Stream), Lag: feedLagOut(d.Lag), Missed: feedMissedOut(d.Missed), Partial: d.Partial}, err
 }
 

@@ -43,7 +43,7 @@ func (f *forwarder) feeds() varvev1connect.FeedPeerServiceClient {
 
 func (s *feedService) StoreCopies(ctx context.Context, r *varvev1.StoreCopiesRequest) (*varvev1.StoreCopiesResponse, error) {
 	m := api.FeedMessage{Feed: feedShardIn(r.GetFeed()), Parts: each(r.GetParts(), feedPartIn), Batch: r.GetBatch(), Archive: r.GetArchive()}
-	reply, err := s.api.Feeds.StoreCopies(ctx, principalOf(ctx), m)
+	reply, err := s.api.Feeds.StoreCopies(ctx, callerOf(ctx), m)
 	return &varvev1.StoreCopiesResponse{
 		Lineage: uint64(reply.Lineage), Start: uint64(reply.Start), Tail: uint64(reply.Tail), MaxRecordBytes: uint32(reply.MaxValue),
 		Next: each(reply.Next, func(o meta.Offset) uint64 { return uint64(o) }), Failure: reply.Failure,
@@ -65,7 +65,7 @@ func (f *forwarder) StoreCopies(ctx context.Context, m api.FeedMessage) (reply a
 }
 
 func (s *feedService) GetFeedMissed(ctx context.Context, r *varvev1.GetFeedMissedRequest) (*varvev1.GetFeedMissedResponse, error) {
-	missed, err := s.api.Feeds.ShardMissed(ctx, principalOf(ctx), feedShardIn(r.GetFeed()))
+	missed, err := s.api.Feeds.ShardMissed(ctx, callerOf(ctx), feedShardIn(r.GetFeed()))
 	return &varvev1.GetFeedMissedResponse{Missed: feedMissedOut(missed)}, err
 }
 
@@ -79,7 +79,7 @@ func (f *forwarder) FeedMissed(ctx context.Context, id meta.ShardID) (api.FeedMi
 }
 
 func (s *feedService) GetFeedLag(ctx context.Context, r *varvev1.GetFeedLagRequest) (*varvev1.GetFeedLagResponse, error) {
-	lag, err := s.api.Feeds.BrokerLag(ctx, principalOf(ctx), feedShardIn(r.GetFeed()), r.GetCheckpoint())
+	lag, err := s.api.Feeds.BrokerLag(ctx, callerOf(ctx), feedShardIn(r.GetFeed()), r.GetCheckpoint())
 	return &varvev1.GetFeedLagResponse{Lag: feedLagOut(lag)}, err
 }
 

@@ -12,14 +12,14 @@ import (
 type groupService struct{ *Server }
 
 func (s *groupService) CommitPositions(ctx context.Context, r *varvev1.CommitPositionsRequest) (*varvev1.CommitPositionsResponse, error) {
-	positions, err := s.api.Groups.CommitPositions(ctx, principalOf(ctx), api.CommitRequest{
+	positions, err := s.api.Groups.CommitPositions(ctx, callerOf(ctx), api.CommitRequest{
 		Stream: streamRefIn(r, r.Incarnation), Group: r.GetGroup(), Rewind: r.GetRewind(), Commits: each(r.GetCommits(), commitIn),
 	})
 	return &varvev1.CommitPositionsResponse{Positions: each(positions, positionOut)}, err
 }
 
 func (s *groupService) ListPositions(ctx context.Context, r *varvev1.ListPositionsRequest) (*varvev1.ListPositionsResponse, error) {
-	positions, err := s.api.Groups.ListPositions(ctx, principalOf(ctx), api.PositionsRequest{ShardRef: shardRefIn(r, r.Incarnation), Group: r.Group})
+	positions, err := s.api.Groups.ListPositions(ctx, callerOf(ctx), api.PositionsRequest{ShardRef: shardRefIn(r, r.Incarnation), Group: r.Group})
 	return &varvev1.ListPositionsResponse{Positions: each(positions, positionOut)}, err
 }
 

@@ -18,7 +18,7 @@ func (s *consumerService) CallGroupShard(ctx context.Context, r *varvev1.CallGro
 	if err != nil || begin == nil && len(r.GetMarker()) > 0 {
 		name = meta.StreamName{} // The call is authorized first, and then refused.
 	}
-	position, err := s.api.Classic.CallShard(ctx, principalOf(ctx), api.GroupShardCall{
+	position, err := s.api.Classic.CallShard(ctx, callerOf(ctx), api.GroupShardCall{
 		Shard: meta.ShardID{Stream: name, Incarnation: meta.Incarnation(r.GetIncarnation()), Shard: r.GetShard()}, Group: r.GetGroup(), Begin: begin,
 		Ticket: api.Ticket{Stamp: stampIn(r.GetStamp()), Sequence: r.GetSequence(), Since: r.GetSince()}, Position: storedPositionIn(r.GetPosition()),
 	})

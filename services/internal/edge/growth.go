@@ -11,6 +11,6 @@ import (
 type growthService struct{ *Server }
 
 func (s *growthService) GrowStream(ctx context.Context, r *varvev1.GrowStreamRequest) (*varvev1.GrowStreamResponse, error) {
-	st, err := s.api.Streams.Grow(ctx, principalOf(ctx), api.GrowStreamRequest{Stream: streamRefIn(r, r.Incarnation), Shards: r.GetShards()})
+	st, err := s.api.Streams.Grow(ctx, callerOf(ctx), api.GrowStreamRequest{Stream: streamRefIn(r, r.Incarnation), Shards: r.GetShards()})
 	return &varvev1.GrowStreamResponse{Stream: streamOut(st)}, err
 }

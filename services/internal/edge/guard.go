@@ -29,10 +29,10 @@ type call struct {
 	body *body
 	cut  *time.Timer // ends a client that does not take the answer; nil before there is one
 
-	replies   *replies
-	principal access.Principal
-	charges   api.Call
-	response  *budget.Response // Nil for a relayed request.
+	replies  *replies
+	caller   api.Caller
+	charges  api.Call
+	response *budget.Response // Nil for a relayed request.
 
 	mu      sync.Mutex
 	control *http.ResponseController // nil once the request is over: it must not be touched then
@@ -70,8 +70,8 @@ func callOf(ctx context.Context) *call {
 	return c
 }
 
-// principalOf returns the caller of the request that ctx belongs to.
-func principalOf(ctx context.Context) access.Principal { return callOf(ctx).principal }
+// callerOf returns the caller of the request that ctx belongs to.
+func callerOf(ctx context.Context) api.Caller { return callOf(ctx).caller }
 
 // principalIn reads the bearer token of a request. A request without one is anonymous.
 func principalIn(h http.Header) access.Principal {
@@ -185,7 +185,8 @@ func (s *Server) guard(next http.Handler) http.Handler {
 				return
 			}
 		}
-		c := &call{s: s, principal: principalIn(r.Header), control: http.NewResponseController(w)}
+		c := &call{s: s, control: http.NewResponseController(w)}
+		c.caller = api.Caller{Principal: principalIn(r.Header), Call: &c.charges, NoForwarding: r.Header.Get(forwardedHeader) != ""}
 		c.body = &body{src: r.Body, s: s, enveloped: enveloped(r.Header), single: ours && sh.single}
 		if r.URL.Path == varvev1connect.StreamServiceAppendSessionProcedure && c.body.enveloped && protobuf(r.Header) {
 			c.body.aside = &aside{}
@@ -194,12 +195,9 @@ func (s *Server) guard(next http.Handler) http.Handler {
 		defer c.end()
 		c.charges.Connection = r.RemoteAddr
 		defer c.charges.End()
-		ctx := api.WithCall(context.WithValue(r.Context(), callKey{}, c), &c.charges)
+		ctx := context.WithValue(r.Context(), callKey{}, c)
 		ctx, c.response = s.api.BeginResponse(ctx)
 		defer c.response.Release()
-		if r.Header.Get(forwardedHeader) != "" {
-			ctx = api.WithoutForwarding(ctx)
-		}
 		r = r.WithContext(ctx)
 		r.Body = c.body
 		c.replies = &replies{ResponseWriter: w, c: c}

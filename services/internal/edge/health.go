@@ -19,7 +19,7 @@ import (
 type healthService struct{ *Server }
 
 func (s *healthService) GetClusterHealth(ctx context.Context, r *varvev1.GetClusterHealthRequest) (*varvev1.GetClusterHealthResponse, error) {
-	c, err := s.api.Cluster.Health(ctx, principalOf(ctx), r.GetLimit())
+	c, err := s.api.Cluster.Health(ctx, callerOf(ctx), r.GetLimit())
 	if err != nil {
 		return nil, err
 	}
@@ -43,7 +43,7 @@ func (s *healthService) GetClusterHealth(ctx context.Context, r *varvev1.GetClus
 }
 
 func (s *healthService) GetBrokerHealth(ctx context.Context, _ *varvev1.GetBrokerHealthRequest) (*varvev1.GetBrokerHealthResponse, error) {
-	r, err := s.api.Cluster.BrokerHealth(ctx, principalOf(ctx))
+	r, err := s.api.Cluster.BrokerHealth(ctx, callerOf(ctx))
 	if err != nil {
 		return nil, err
 	}

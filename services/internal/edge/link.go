@@ -16,7 +16,6 @@ import (
 	"github.com/varve-io/varve/sdk/link"
 	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
 	"github.com/varve-io/varve/services/internal/api"
-	"github.com/varve-io/varve/services/internal/security/access"
 )
 
 const (
@@ -36,13 +35,13 @@ const (
 // it and hands it to the broker; whoever has an answer posts it. See [channel] for the
 // batches that have to wait.
 type trunk struct {
-	s         *Server
-	conn      *link.Conn
-	principal access.Principal
-	backlog   *semaphore.Weighted
-	replies   sync.Pool // of *reply
-	workers   sync.WaitGroup
-	late      *time.Timer // cuts a frame that does not arrive
+	s       *Server
+	conn    *link.Conn
+	caller  api.Caller
+	backlog *semaphore.Weighted
+	replies sync.Pool // of *reply
+	workers sync.WaitGroup
+	late    *time.Timer // cuts a frame that does not arrive
 
 	mu       sync.Mutex          // no channel's is taken under it
 	channels map[uint64]*channel // open ones
@@ -56,7 +55,7 @@ func (s *Server) link(w http.ResponseWriter, r *http.Request) {
 	if err != nil {
 		return
 	}
-	t := &trunk{s: s, conn: conn, principal: principalOf(r.Context()), backlog: semaphore.NewWeighted(backlogBytes), channels: map[uint64]*channel{}}
+	t := &trunk{s: s, conn: conn, caller: callerOf(r.Context()), backlog: semaphore.NewWeighted(backlogBytes), channels: map[uint64]*channel{}}
 	t.replies.New = func() any { return new(reply) }
 	t.late = time.AfterFunc(s.opts.Upload, conn.Close)
 	t.late.Stop()

@@ -16,7 +16,7 @@ import (
 // This file has both ends of LoadPeerService.
 
 func (s *statsService) GetShardLoad(ctx context.Context, _ *varvev1.GetShardLoadRequest) (*varvev1.GetShardLoadResponse, error) {
-	report, err := s.api.Stats.Load(ctx, principalOf(ctx))
+	report, err := s.api.Stats.Load(ctx, callerOf(ctx))
 	if err != nil {
 		return nil, err
 	}

@@ -11,7 +11,7 @@ import (
 
 func (s *queueService) ConfigurePush(ctx context.Context, r *varvev1.ConfigurePushRequest) (*varvev1.ConfigurePushResponse, error) {
 	p := r.GetPush()
-	out, err := s.api.Queues.ConfigurePush(ctx, principalOf(ctx), api.ConfigurePushRequest{
+	out, err := s.api.Queues.ConfigurePush(ctx, callerOf(ctx), api.ConfigurePushRequest{
 		QueueRef: queueRefIn(r, r.Incarnation), Settings: queueSettingsIn(r.GetSettings()), Secret: r.GetSecret(),
 		Push: api.PushSettings{URL: p.GetUrl(), Concurrency: p.GetConcurrency(), Timeout: p.GetTimeout().AsDuration()},
 	})
@@ -23,12 +23,12 @@ func (s *queueService) RotatePushSecret(ctx context.Context, r *varvev1.RotatePu
 	if r.GetOverlap() != nil {
 		request.Overlap = new(r.GetOverlap().AsDuration())
 	}
-	secret, err := s.api.Queues.RotatePushSecret(ctx, principalOf(ctx), request)
+	secret, err := s.api.Queues.RotatePushSecret(ctx, callerOf(ctx), request)
 	return &varvev1.RotatePushSecretResponse{Secret: secret}, err
 }
 
 func (s *queueService) DescribePush(ctx context.Context, r *varvev1.DescribePushRequest) (*varvev1.DescribePushResponse, error) {
-	d, err := s.api.Queues.DescribePush(ctx, principalOf(ctx), queueRefIn(r, r.Incarnation))
+	d, err := s.api.Queues.DescribePush(ctx, callerOf(ctx), queueRefIn(r, r.Incarnation))
 	return &varvev1.DescribePushResponse{
 		Push: pushSettingsOut(d.PushSettings), PausedByRestore: d.PausedByRestore, OverlapEndTime: timeIfSet(d.OverlapEnd),
 		LastError: d.Error, LastErrorTime: timeIfSet(d.Failed), LastSuccessTime: timeIfSet(d.Succeeded),
@@ -36,7 +36,7 @@ func (s *queueService) DescribePush(ctx context.Context, r *varvev1.DescribePush
 }
 
 func (s *queueService) DeletePush(ctx context.Context, r *varvev1.DeletePushRequest) (*varvev1.DeletePushResponse, error) {
-	return &varvev1.DeletePushResponse{}, s.api.Queues.DeletePush(ctx, principalOf(ctx), queueRefIn(r, r.Incarnation))
+	return &varvev1.DeletePushResponse{}, s.api.Queues.DeletePush(ctx, callerOf(ctx), queueRefIn(r, r.Incarnation))
 }
 
 func pushSettingsOut(p api.PushSettings) *varvev1.PushSettings {

@@ -31,7 +31,7 @@ func queueRefIn(r queueRequest, incarnation *uint64) api.QueueRef {
 // Durations are converted with AsDuration, which saturates, and the operations check their range.
 
 func (s *queueService) Receive(ctx context.Context, r *varvev1.ReceiveRequest) (*varvev1.ReceiveResponse, error) {
-	got, err := s.api.Queues.Receive(ctx, principalOf(ctx), api.ReceiveRequest{
+	got, err := s.api.Queues.Receive(ctx, callerOf(ctx), api.ReceiveRequest{
 		QueueRef: queueRefIn(r, r.Incarnation), MaxRecords: r.GetMaxRecords(), Wait: r.GetWait().AsDuration(), Worker: r.GetWorker(),
 	})
 	return &varvev1.ReceiveResponse{Deliveries: deliveriesOut(got.Deliveries, got.Stream, r.GetGroup()), Incarnation: uint64(got.Incarnation)}, err
@@ -46,7 +46,7 @@ func (s *queueService) settle(ctx context.Context, r interface {
 	if request.Action == api.QueueAck || request.Action == api.QueueExtend {
 		request.Strict = request.Worker == "" && followsRedirects(ctx, false) // Only the Go SDK follows them.
 	}
-	outcomes, err := s.api.Queues.Settle(ctx, principalOf(ctx), request)
+	outcomes, err := s.api.Queues.Settle(ctx, callerOf(ctx), request)
 	for i, outcome := range outcomes {
 		if outcome != nil && err == nil {
 			d, _ := detail(outcome)
@@ -83,14 +83,14 @@ func (s *queueService) Reject(ctx context.Context, r *varvev1.RejectRequest) (*v
 }
 
 func (s *queueService) ConfigureQueue(ctx context.Context, r *varvev1.ConfigureQueueRequest) (*varvev1.ConfigureQueueResponse, error) {
-	settings, err := s.api.Queues.Configure(ctx, principalOf(ctx), api.ConfigureQueueRequest{
+	settings, err := s.api.Queues.Configure(ctx, callerOf(ctx), api.ConfigureQueueRequest{
 		QueueRef: queueRefIn(r, r.Incarnation), Settings: queueSettingsIn(r.GetSettings()),
 	})
 	return &varvev1.ConfigureQueueResponse{Settings: queueSettingsOut(settings)}, err
 }
 
 func (s *queueService) DescribeQueue(ctx context.Context, r *varvev1.DescribeQueueRequest) (*varvev1.DescribeQueueResponse, error) {
-	d, err := s.api.Queues.Describe(ctx, principalOf(ctx), queueRefIn(r, r.Incarnation))
+	d, err := s.api.Queues.Describe(ctx, callerOf(ctx), queueRefIn(r, r.Incarnation))
 	return &varvev1.DescribeQueueResponse{
 		Settings: queueSettingsOut(d.Settings), Shards: each(d.Shards, queueShardOut), Redriven: queueShardOut(d.Redriven),
 		DeadLetters: d.DeadLetters, Incarnation: uint64(d.Incarnation), OutageGrace: durationIfSet(d.OutageGrace), Activity: activityOut(d.Activity),
@@ -99,25 +99,25 @@ func (s *queueService) DescribeQueue(ctx context.Context, r *varvev1.DescribeQue
 }
 
 func (s *queueService) DeleteQueue(ctx context.Context, r *varvev1.DeleteQueueRequest) (*varvev1.DeleteQueueResponse, error) {
-	return &varvev1.DeleteQueueResponse{}, s.api.Queues.Delete(ctx, principalOf(ctx), queueRefIn(r, r.Incarnation))
+	return &varvev1.DeleteQueueResponse{}, s.api.Queues.Delete(ctx, callerOf(ctx), queueRefIn(r, r.Incarnation))
 }
 
 func (s *queueService) ListDeadLetters(ctx context.Context, r *varvev1.ListDeadLettersRequest) (*varvev1.ListDeadLettersResponse, error) {
-	page, err := s.api.Queues.ListDeadLetters(ctx, principalOf(ctx), api.DeadLettersRequest{
+	page, err := s.api.Queues.ListDeadLetters(ctx, callerOf(ctx), api.DeadLettersRequest{
 		QueueRef: queueRefIn(r, r.Incarnation), From: meta.Offset(r.GetFromId()), Limit: r.GetMaxLetters(),
 	})
 	return &varvev1.ListDeadLettersResponse{Letters: each(page.Letters, deadLetterOut), NextId: (*uint64)(page.Next), Incarnation: uint64(page.Incarnation)}, err
 }
 
 func (s *queueService) RedriveDeadLetters(ctx context.Context, r *varvev1.RedriveDeadLettersRequest) (*varvev1.RedriveDeadLettersResponse, error) {
-	count, err := s.api.Queues.ResolveDeadLetters(ctx, principalOf(ctx), api.ResolveRequest{
+	count, err := s.api.Queues.ResolveDeadLetters(ctx, callerOf(ctx), api.ResolveRequest{
 		QueueRef: queueRefIn(r, r.Incarnation), IDs: letterIDsIn(r.GetIds()), All: r.GetAll(),
 	})
 	return &varvev1.RedriveDeadLettersResponse{Count: count}, err
 }
 
 func (s *queueService) DiscardDeadLetters(ctx context.Context, r *varvev1.DiscardDeadLettersRequest) (*varvev1.DiscardDeadLettersResponse, error) {
-	count, err := s.api.Queues.ResolveDeadLetters(ctx, principalOf(ctx), api.ResolveRequest{
+	count, err := s.api.Queues.ResolveDeadLetters(ctx, callerOf(ctx), api.ResolveRequest{
 		QueueRef: queueRefIn(r, r.Incarnation), IDs: letterIDsIn(r.GetIds()), All: r.GetAll(), Discard: true,
 	})
 	return &varvev1.DiscardDeadLettersResponse{Count: count}, err

@@ -14,7 +14,7 @@ import (
 
 func (s *queueService) GetQueueActivity(ctx context.Context, r *varvev1.GetQueueActivityRequest) (*varvev1.GetQueueActivityResponse, error) {
 	name, _ := meta.ParseStreamName(r.GetStream()) // A malformed name has no activity.
-	a, err := s.api.Queues.BrokerActivity(ctx, principalOf(ctx), api.QueueID{Stream: name, Incarnation: meta.Incarnation(r.GetIncarnation()), Group: r.GetGroup()})
+	a, err := s.api.Queues.BrokerActivity(ctx, callerOf(ctx), api.QueueID{Stream: name, Incarnation: meta.Incarnation(r.GetIncarnation()), Group: r.GetGroup()})
 	return &varvev1.GetQueueActivityResponse{
 		Workers: a.Workers, Holders: a.Holders, DeliveredRate: a.Delivered, DoneRate: a.Done, FailedRate: a.Failed, Partial: a.Partial,
 		PushError: a.Push.Error, PushErrorTime: int64(a.Push.Failed), PushSuccessTime: int64(a.Push.Succeeded),

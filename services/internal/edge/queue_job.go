@@ -13,14 +13,14 @@ import (
 // This file serves JobService.
 
 func (s *queueService) GetJob(ctx context.Context, r *varvev1.GetJobRequest) (*varvev1.GetJobResponse, error) {
-	job, err := s.api.Queues.Job(ctx, principalOf(ctx), api.JobRequest{
+	job, err := s.api.Queues.Job(ctx, callerOf(ctx), api.JobRequest{
 		QueueRef: queueRefIn(r, r.Incarnation), Shard: r.GetShard(), Offset: meta.Offset(r.GetOffset()), Lineage: meta.Lineage(r.GetLineage()),
 	})
 	return &varvev1.GetJobResponse{Job: jobOut(job)}, err
 }
 
 func (s *queueService) CancelJob(ctx context.Context, r *varvev1.CancelJobRequest) (*varvev1.CancelJobResponse, error) {
-	job, err := s.api.Queues.Job(ctx, principalOf(ctx), api.JobRequest{
+	job, err := s.api.Queues.Job(ctx, callerOf(ctx), api.JobRequest{
 		QueueRef: queueRefIn(r, r.Incarnation), Shard: r.GetShard(), Offset: meta.Offset(r.GetOffset()), Lineage: meta.Lineage(r.GetLineage()), Cancel: true,
 	})
 	return &varvev1.CancelJobResponse{Job: jobOut(job)}, err

@@ -40,7 +40,7 @@ func (s *queueService) CallQueueShard(ctx context.Context, r *varvev1.CallQueueS
 		receipt, _ := api.ParseReceipt(text, name, q.Group) // A malformed receipt is zero, and so it is stale.
 		how.Receipts = append(how.Receipts, receipt)
 	}
-	reply, err := s.api.Queues.CallShard(ctx, principalOf(ctx), c)
+	reply, err := s.api.Queues.CallShard(ctx, callerOf(ctx), c)
 	return &varvev1.CallQueueShardResponse{
 		Missing: reply.Missing, ConsumerGroup: reply.ConsumerGroup, Ready: reply.Ready, Deliveries: deliveriesOut(reply.Deliveries, name, q.Group),
 		Stale: each(reply.Stale, func(i int) uint32 { return uint32(i) }), Letters: each(reply.Letters, deadLetterOut),

@@ -43,17 +43,17 @@ func (s *quotaService) SetQuota(ctx context.Context, r *varvev1.SetQuotaRequest)
 			request.Limits[i] = *field
 		}
 	}
-	q, err := s.api.Quotas.Set(ctx, principalOf(ctx), request)
+	q, err := s.api.Quotas.Set(ctx, callerOf(ctx), request)
 	return &varvev1.SetQuotaResponse{Quota: namespaceQuotaOut(api.NamespaceQuota{Namespace: request.Namespace, Quota: q})}, err
 }
 
 func (s *quotaService) ListQuotas(ctx context.Context, r *varvev1.ListQuotasRequest) (*varvev1.ListQuotasResponse, error) {
-	rows, next, err := s.api.Quotas.List(ctx, principalOf(ctx), r.GetPageSize(), r.GetPageToken())
+	rows, next, err := s.api.Quotas.List(ctx, callerOf(ctx), r.GetPageSize(), r.GetPageToken())
 	return &varvev1.ListQuotasResponse{Quotas: each(rows, namespaceQuotaOut), NextPageToken: next}, err
 }
 
 func (s *quotaService) GetQuota(ctx context.Context, r *varvev1.GetQuotaRequest) (*varvev1.GetQuotaResponse, error) {
-	status, err := s.api.Quotas.Get(ctx, principalOf(ctx), r.GetNamespace(), r.GetLocal())
+	status, err := s.api.Quotas.Get(ctx, callerOf(ctx), r.GetNamespace(), r.GetLocal())
 	return &varvev1.GetQuotaResponse{
 		Namespace: r.GetNamespace(), Quota: quotaOut(status.Quota), Streams: status.Streams, StoredBytes: status.StoredBytes,
 		UnmeasuredShards: status.Unmeasured, Brokers: each(status.Brokers, brokerUsageOut),

@@ -18,7 +18,7 @@ func (s *streamService) Read(ctx context.Context, r *varvev1.ReadRequest) (*varv
 	if err != nil {
 		return nil, err
 	}
-	page, err := s.api.Records.Read(ctx, principalOf(ctx), request)
+	page, err := s.api.Records.Read(ctx, callerOf(ctx), request)
 	if err != nil {
 		return nil, err
 	}
@@ -47,7 +47,7 @@ func (s *streamService) ReadSession(ctx context.Context, r *varvev1.ReadSessionR
 	}
 	out.ResponseHeader().Set("X-Accel-Buffering", "no")
 	read := func(send func(*varvev1.ReadSessionResponse) error) error {
-		return s.api.Records.ReadSession(ctx, principalOf(ctx), request, func(page *api.Page, heartbeat bool) error {
+		return s.api.Records.ReadSession(ctx, callerOf(ctx), request, func(page *api.Page, heartbeat bool) error {
 			return send(&varvev1.ReadSessionResponse{Page: pageOut(page), Heartbeat: heartbeat})
 		})
 	}

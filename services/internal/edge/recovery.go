@@ -14,7 +14,7 @@ import (
 type recoveryService struct{ *Server }
 
 func (s *recoveryService) RepairShard(ctx context.Context, r *varvev1.RepairShardRequest) (*varvev1.RepairShardResponse, error) {
-	done, err := s.api.Shards.Repair(ctx, principalOf(ctx), api.RepairRequest{
+	done, err := s.api.Shards.Repair(ctx, callerOf(ctx), api.RepairRequest{
 		ShardRef: shardRefIn(r, r.Incarnation), Apply: r.GetApply(), GiveUpGaps: r.GetGiveUpGaps(), Deep: r.GetDeep(),
 	})
 	return repairOut(r.GetShard(), done), err
@@ -48,6 +48,6 @@ func offsetRangeIn(m *varvev1.OffsetRange) api.OffsetRange {
 }
 
 func (s *recoveryService) ConfirmClock(ctx context.Context, _ *varvev1.ConfirmClockRequest) (*varvev1.ConfirmClockResponse, error) {
-	id, now, err := s.api.Cluster.ConfirmClock(ctx, principalOf(ctx))
+	id, now, err := s.api.Cluster.ConfirmClock(ctx, callerOf(ctx))
 	return &varvev1.ConfirmClockResponse{Broker: string(id), Time: timestamppb.New(now)}, err
 }

@@ -21,7 +21,7 @@ import (
 const segments = "/streams/"
 
 func (s *streamService) LocateSegments(ctx context.Context, r *varvev1.LocateSegmentsRequest) (*varvev1.LocateSegmentsResponse, error) {
-	located, err := s.api.Records.LocateSegments(ctx, principalOf(ctx), api.LocateRequest{
+	located, err := s.api.Records.LocateSegments(ctx, callerOf(ctx), api.LocateRequest{
 		ShardRef: shardRefIn(r, r.Incarnation), Offset: meta.Offset(r.GetOffset()), Lineage: (*meta.Lineage)(r.Lineage), ThroughServer: r.GetThroughServer(),
 		AllowGaps: r.GetAllowGaps(),
 	})
@@ -65,7 +65,7 @@ func (s *Server) blocks(w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	reserved.Keep(blockBytes) // The blocks are sent one at a time, as they are stored.
-	size, blocks, err := s.api.Records.ReadSegment(r.Context(), principalOf(r.Context()), api.SegmentRange{
+	size, blocks, err := s.api.Records.ReadSegment(r.Context(), callerOf(r.Context()), api.SegmentRange{
 		Key: strings.TrimPrefix(r.URL.Path, "/"), First: first, Length: last - first + 1,
 	})
 	if err != nil {

@@ -14,7 +14,6 @@ import (
 	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
 	"github.com/varve-io/varve/services/internal/api"
 	"github.com/varve-io/varve/services/internal/peer"
-	"github.com/varve-io/varve/services/internal/security/access"
 )
 
 type appendStream = connect.BidiStream[varvev1.AppendSessionRequest, varvev1.AppendSessionResponse]
@@ -34,7 +33,7 @@ func (s *streamService) AppendSession(ctx context.Context, stream *appendStream)
 		return meta.Invalidf("the first request of a session must hold only \"open\"")
 	}
 	c := &sessionCall{stream: stream, answers: make(chan answer, api.MaxInFlight), unsent: make(chan struct{}, api.MaxInFlight)}
-	session, opened, err := s.openSession(ctx, principalOf(ctx), first.GetOpen(), c)
+	session, opened, err := s.openSession(ctx, callerOf(ctx), first.GetOpen(), c)
 	if leader := s.leaderIn(ctx, err, peer.RelayAppend); leader != nil && !followsRedirects(ctx, first.GetOpen().GetMaxShards() == 0) {
 		return relayAppend(ctx, leader, stream, first)
 	}
@@ -68,8 +67,8 @@ func (s *streamService) AppendSession(ctx context.Context, stream *appendStream)
 }
 
 // openSession opens an append session and returns its first message.
-func (s *Server) openSession(ctx context.Context, p access.Principal, r *varvev1.AppendSessionOpen, sink api.AppendSink) (*api.AppendSession, *varvev1.AppendSessionResponse, error) {
-	session, err := s.api.Records.OpenAppendSession(ctx, p, api.AppendSessionRequest{
+func (s *Server) openSession(ctx context.Context, by api.Caller, r *varvev1.AppendSessionOpen, sink api.AppendSink) (*api.AppendSession, *varvev1.AppendSessionResponse, error) {
+	session, err := s.api.Records.OpenAppendSession(ctx, by, api.AppendSessionRequest{
 		ShardRef: shardRefIn(r, r.Incarnation), Ack: api.Ack(r.GetAck()), FenceToken: r.FenceToken, MaxWait: r.GetMaxWait().AsDuration(), Pool: &s.batches,
 		MaxShards: cmp.Or(r.GetMaxShards(), meta.MaxShards),
 	}, sink)

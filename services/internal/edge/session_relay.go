@@ -39,7 +39,7 @@ func (s *Server) leaderIn(ctx context.Context, err error, use peer.Use) varvev1c
 	}
 	d, _ := detail(err)
 	leader := meta.BrokerID(d.GetNotLeader().GetLeader())
-	hop := api.Hop{Broker: leader, Address: s.api.Address(leader), Cluster: s.api.ClusterName(), Principal: principalOf(ctx)}
+	hop := api.Hop{Broker: leader, Address: s.api.Address(leader), Cluster: s.api.ClusterName(), Principal: callerOf(ctx).Principal}
 	if hop.Address == "" {
 		return nil
 	}

@@ -10,25 +10,25 @@ import (
 )
 
 func (s *clusterService) CreateSnapshot(ctx context.Context, _ *varvev1.CreateSnapshotRequest) (*varvev1.CreateSnapshotResponse, error) {
-	snapshot, err := s.api.Snapshots.Create(ctx, principalOf(ctx))
+	snapshot, err := s.api.Snapshots.Create(ctx, callerOf(ctx))
 	return &varvev1.CreateSnapshotResponse{Snapshot: snapshotOut(snapshot)}, err
 }
 
 func (s *clusterService) ListSnapshots(ctx context.Context, r *varvev1.ListSnapshotsRequest) (*varvev1.ListSnapshotsResponse, error) {
 	if r.GetSnapshot() == "" {
-		list, err := s.api.Snapshots.List(ctx, principalOf(ctx))
+		list, err := s.api.Snapshots.List(ctx, callerOf(ctx))
 		return &varvev1.ListSnapshotsResponse{Snapshots: each(list, snapshotOut)}, err
 	}
-	snapshot, err := s.api.Snapshots.Get(ctx, principalOf(ctx), r.GetSnapshot())
+	snapshot, err := s.api.Snapshots.Get(ctx, callerOf(ctx), r.GetSnapshot())
 	return &varvev1.ListSnapshotsResponse{Snapshots: []*varvev1.Snapshot{snapshotOut(snapshot)}}, err
 }
 
 func (s *clusterService) DeleteSnapshot(ctx context.Context, r *varvev1.DeleteSnapshotRequest) (*varvev1.DeleteSnapshotResponse, error) {
-	return &varvev1.DeleteSnapshotResponse{}, s.api.Snapshots.Delete(ctx, principalOf(ctx), r.GetSnapshot())
+	return &varvev1.DeleteSnapshotResponse{}, s.api.Snapshots.Delete(ctx, callerOf(ctx), r.GetSnapshot())
 }
 
 func (s *clusterService) UndeleteStream(ctx context.Context, r *varvev1.UndeleteStreamRequest) (*varvev1.UndeleteStreamResponse, error) {
-	u, err := s.api.Snapshots.Undelete(ctx, principalOf(ctx), api.UndeleteRequest{
+	u, err := s.api.Snapshots.Undelete(ctx, callerOf(ctx), api.UndeleteRequest{
 		Snapshot: r.GetSnapshot(), Stream: r.GetStream(), As: r.GetAs(), Replace: r.GetReplace(), RequestID: r.GetRequestId(),
 	})
 	return &varvev1.UndeleteStreamResponse{Incarnation: uint64(u.Incarnation), CopiedBytes: u.Copied, TotalBytes: u.Total, Done: u.Done}, err
@@ -49,7 +49,7 @@ func (s *clusterService) CaptureShards(ctx context.Context, r *varvev1.CaptureSh
 	names := each(r.GetShards(), func(m *varvev1.ShardName) api.ShardName {
 		return api.ShardName{Stream: m.GetStream(), Incarnation: meta.Incarnation(m.GetIncarnation()), Shard: m.GetShard()}
 	})
-	captured, err := s.api.Snapshots.Capture(ctx, principalOf(ctx), names)
+	captured, err := s.api.Snapshots.Capture(ctx, callerOf(ctx), names)
 	return &varvev1.CaptureShardsResponse{Shards: each(captured, capturedOut)}, err
 }
 

@@ -22,7 +22,7 @@ import (
 type statsService struct{ *Server }
 
 func (s *statsService) GetStreamStats(ctx context.Context, r *varvev1.GetStreamStatsRequest) (*varvev1.GetStreamStatsResponse, error) {
-	st, err := s.api.Stats.Get(ctx, principalOf(ctx), r.GetStream())
+	st, err := s.api.Stats.Get(ctx, callerOf(ctx), r.GetStream())
 	if err != nil {
 		return nil, err
 	}
@@ -35,7 +35,7 @@ func (s *statsService) GetStreamStats(ctx context.Context, r *varvev1.GetStreamS
 }
 
 func (s *statsService) ListStreamStats(ctx context.Context, r *varvev1.ListStreamStatsRequest) (*varvev1.ListStreamStatsResponse, error) {
-	list, next, err := s.api.Stats.List(ctx, principalOf(ctx), api.ListStreamsRequest{
+	list, next, err := s.api.Stats.List(ctx, callerOf(ctx), api.ListStreamsRequest{
 		Namespace: r.GetNamespace(), ListRequest: api.ListRequest{Prefix: r.GetPrefix(), PageToken: r.GetPageToken(), PageSize: r.GetPageSize()},
 	}, r.GetContains())
 	if err != nil {
@@ -45,7 +45,7 @@ func (s *statsService) ListStreamStats(ctx context.Context, r *varvev1.ListStrea
 }
 
 func (s *statsService) MeasureRates(ctx context.Context, r *varvev1.MeasureRatesRequest) (*varvev1.MeasureRatesResponse, error) {
-	rates, err := s.api.Stats.Rates(ctx, principalOf(ctx), api.RatesRequest{Period: r.GetPeriod().AsDuration(), Limit: r.GetLimit(), Local: r.GetLocal()})
+	rates, err := s.api.Stats.Rates(ctx, callerOf(ctx), api.RatesRequest{Period: r.GetPeriod().AsDuration(), Limit: r.GetLimit(), Local: r.GetLocal()})
 	if err != nil {
 		return nil, err
 	}
@@ -60,7 +60,7 @@ func (s *statsService) GetReplicaStats(ctx context.Context, r *varvev1.GetReplic
 			return nil, err
 		}
 	}
-	list, err := s.api.Stats.Replicas(ctx, principalOf(ctx), ids)
+	list, err := s.api.Stats.Replicas(ctx, callerOf(ctx), ids)
 	if err != nil {
 		return nil, err
 	}

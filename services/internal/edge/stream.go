@@ -28,7 +28,7 @@ func (s *streamService) Append(ctx context.Context, r *varvev1.AppendRequest) (*
 	if request.Records, err = newRecordsIn(r.GetRecords()); err != nil {
 		return nil, err
 	}
-	result, err := s.api.Records.Append(ctx, principalOf(ctx), request)
+	result, err := s.api.Records.Append(ctx, callerOf(ctx), request)
 	if err != nil {
 		return nil, err
 	}
@@ -78,7 +78,7 @@ func appendResultOut(out *varvev1.AppendResponse, at *timestamppb.Timestamp, r a
 }
 
 func (s *streamService) CheckTail(ctx context.Context, r *varvev1.CheckTailRequest) (*varvev1.CheckTailResponse, error) {
-	e, err := s.api.Records.CheckTail(ctx, principalOf(ctx), shardRefIn(r, r.Incarnation))
+	e, err := s.api.Records.CheckTail(ctx, callerOf(ctx), shardRefIn(r, r.Incarnation))
 	if err != nil {
 		return nil, err
 	}
@@ -96,7 +96,7 @@ func lastAppendOut(e api.ShardEnds) *timestamppb.Timestamp {
 }
 
 func (s *streamService) Trim(ctx context.Context, r *varvev1.TrimRequest) (*varvev1.TrimResponse, error) {
-	e, err := s.api.Records.Trim(ctx, principalOf(ctx), api.TrimRequest{ShardRef: shardRefIn(r, r.Incarnation), Before: meta.Offset(r.GetBefore())})
+	e, err := s.api.Records.Trim(ctx, callerOf(ctx), api.TrimRequest{ShardRef: shardRefIn(r, r.Incarnation), Before: meta.Offset(r.GetBefore())})
 	if err != nil {
 		return nil, err
 	}
@@ -107,7 +107,7 @@ func (s *streamService) Trim(ctx context.Context, r *varvev1.TrimRequest) (*varv
 }
 
 func (s *streamService) Fence(ctx context.Context, r *varvev1.FenceRequest) (*varvev1.FenceResponse, error) {
-	f, err := s.api.Records.Fence(ctx, principalOf(ctx), api.FenceRequest{ShardRef: shardRefIn(r, r.Incarnation), Token: r.GetToken(), Strict: r.GetStrict()})
+	f, err := s.api.Records.Fence(ctx, callerOf(ctx), api.FenceRequest{ShardRef: shardRefIn(r, r.Incarnation), Token: r.GetToken(), Strict: r.GetStrict()})
 	if err != nil {
 		return nil, err
 	}

@@ -22,7 +22,7 @@ func tableRefIn(r tableRequest, incarnation *uint64) api.StreamRef {
 
 // one runs a single operation, whose refusal is the error of the call.
 func (s *tableService) one(ctx context.Context, table api.StreamRef, m *varvev1.KeyOperation) (api.KeyResult, error) {
-	results, err := s.api.Tables.Execute(ctx, principalOf(ctx), api.KeysRequest{Table: table, Ops: []api.KeyOp{keyOpIn(m)}})
+	results, err := s.api.Tables.Execute(ctx, callerOf(ctx), api.KeysRequest{Table: table, Ops: []api.KeyOp{keyOpIn(m)}})
 	if err != nil {
 		return api.KeyResult{}, err
 	}
@@ -58,21 +58,21 @@ func (s *tableService) AddToKey(ctx context.Context, r *varvev1.AddToKeyRequest)
 }
 
 func (s *tableService) BatchKeys(ctx context.Context, r *varvev1.BatchKeysRequest) (*varvev1.BatchKeysResponse, error) {
-	results, err := s.api.Tables.Execute(ctx, principalOf(ctx), api.KeysRequest{
+	results, err := s.api.Tables.Execute(ctx, callerOf(ctx), api.KeysRequest{
 		Table: tableRefIn(r, r.Incarnation), Ops: each(r.GetOperations(), keyOpIn), Redirect: r.GetRedirect(),
 	})
 	return &varvev1.BatchKeysResponse{Results: each(results, keyResultOut)}, err
 }
 
 func (s *tableService) ListKeys(ctx context.Context, r *varvev1.ListKeysRequest) (*varvev1.ListKeysResponse, error) {
-	page, err := s.api.Tables.List(ctx, principalOf(ctx), api.ListKeysRequest{
+	page, err := s.api.Tables.List(ctx, callerOf(ctx), api.ListKeysRequest{
 		Table: tableRefIn(r, r.Incarnation), Prefix: r.GetPrefix(), PageSize: r.GetPageSize(), PageToken: r.GetPageToken(), KeysOnly: r.GetKeysOnly(), Shard: r.Shard,
 	})
 	return &varvev1.ListKeysResponse{Entries: each(page.Entries, tableEntryOut), NextPageToken: page.NextPageToken}, err
 }
 
 func (s *tableService) WatchKeys(ctx context.Context, r *varvev1.WatchKeysRequest) (*varvev1.WatchKeysResponse, error) {
-	page, err := s.api.Tables.Watch(ctx, principalOf(ctx), api.WatchRequest{
+	page, err := s.api.Tables.Watch(ctx, callerOf(ctx), api.WatchRequest{
 		Table: tableRefIn(r, r.Incarnation), Key: r.GetKey(), Prefix: r.GetPrefix(),
 		Current: r.GetCurrent(), AfterVersion: r.GetAfterVersion(), Cursor: r.GetCursor(), Wait: r.GetWait().AsDuration(),
 	})

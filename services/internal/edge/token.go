@@ -15,27 +15,27 @@ func (s *tokenService) CreateToken(ctx context.Context, r *varvev1.CreateTokenRe
 	if err != nil {
 		return nil, err
 	}
-	token, secret, err := s.api.Tokens.Create(ctx, principalOf(ctx), access.CreateRequest{Name: r.GetName(), Scopes: r.GetScopes(), Lifetime: lifetime})
+	token, secret, err := s.api.Tokens.Create(ctx, callerOf(ctx), access.CreateRequest{Name: r.GetName(), Scopes: r.GetScopes(), Lifetime: lifetime})
 	return &varvev1.CreateTokenResponse{Token: tokenOut(token), Secret: secret}, err
 }
 
 func (s *tokenService) ListTokens(ctx context.Context, r *varvev1.ListTokensRequest) (*varvev1.ListTokensResponse, error) {
-	list, next, err := s.api.Tokens.List(ctx, principalOf(ctx), r.GetPageToken(), r.GetPageSize())
+	list, next, err := s.api.Tokens.List(ctx, callerOf(ctx), r.GetPageToken(), r.GetPageSize())
 	return &varvev1.ListTokensResponse{Tokens: each(list, tokenOut), NextPageToken: next}, err
 }
 
 func (s *tokenService) GetToken(ctx context.Context, r *varvev1.GetTokenRequest) (*varvev1.GetTokenResponse, error) {
-	token, err := s.api.Tokens.Get(ctx, principalOf(ctx), r.GetId())
+	token, err := s.api.Tokens.Get(ctx, callerOf(ctx), r.GetId())
 	return &varvev1.GetTokenResponse{Token: tokenOut(token)}, err
 }
 
 func (s *tokenService) RevokeToken(ctx context.Context, r *varvev1.RevokeTokenRequest) (*varvev1.RevokeTokenResponse, error) {
-	id, revoked, err := s.api.Tokens.Revoke(ctx, principalOf(ctx), r.GetId())
+	id, revoked, err := s.api.Tokens.Revoke(ctx, callerOf(ctx), r.GetId())
 	return &varvev1.RevokeTokenResponse{Id: id, Revoked: uint32(revoked)}, err
 }
 
 func (s *tokenService) EnableToken(ctx context.Context, r *varvev1.EnableTokenRequest) (*varvev1.EnableTokenResponse, error) {
-	enabled, err := s.api.Tokens.Enable(ctx, principalOf(ctx), r.GetId(), r.GetRecursive())
+	enabled, err := s.api.Tokens.Enable(ctx, callerOf(ctx), r.GetId(), r.GetRecursive())
 	return &varvev1.EnableTokenResponse{Enabled: uint32(enabled)}, err
 }
 
@@ -44,12 +44,12 @@ func (s *tokenService) CreateJwt(ctx context.Context, r *varvev1.CreateJwtReques
 	if err != nil {
 		return nil, err
 	}
-	jwt, err := s.api.Tokens.IssueJWT(ctx, principalOf(ctx), r.GetScopes(), lifetime)
+	jwt, err := s.api.Tokens.IssueJWT(ctx, callerOf(ctx), r.GetScopes(), lifetime)
 	return &varvev1.CreateJwtResponse{Jwt: jwt.Text, Scopes: jwt.Scopes, ExpireTime: timeOut(jwt.Expires)}, err
 }
 
 func (s *tokenService) ResetRootToken(ctx context.Context, _ *varvev1.ResetRootTokenRequest) (*varvev1.ResetRootTokenResponse, error) {
-	secret, err := s.api.Tokens.ResetRoot(ctx, principalOf(ctx))
+	secret, err := s.api.Tokens.ResetRoot(ctx, callerOf(ctx))
 	return &varvev1.ResetRootTokenResponse{Secret: secret}, err
 }
 

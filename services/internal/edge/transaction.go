@@ -24,7 +24,7 @@ func (f *forwarder) transactions() varvev1connect.TransactionServiceClient {
 }
 
 func (s *transactionService) InitTransactions(ctx context.Context, r *varvev1.InitTransactionsRequest) (*varvev1.InitTransactionsResponse, error) {
-	out, err := s.api.Transactions.Init(ctx, principalOf(ctx), api.InitRequest{
+	out, err := s.api.Transactions.Init(ctx, callerOf(ctx), api.InitRequest{
 		TransactionProducer: api.TransactionProducer{Name: r.GetId()},
 		TransactionSettings: api.TransactionSettings{Timeout: r.GetTimeout().AsDuration(), Archive: r.GetArchive(), Temporary: r.GetTemporary()},
 	})
@@ -39,7 +39,7 @@ func (f *forwarder) InitTransactions(ctx context.Context, r api.InitRequest) (ap
 }
 
 func (s *transactionService) EndTransaction(ctx context.Context, r *varvev1.EndTransactionRequest) (*varvev1.EndTransactionResponse, error) {
-	out, err := s.api.Transactions.End(ctx, principalOf(ctx), api.EndRequest{Producer: transactionProducerIn(r.GetProducer()), Commit: r.GetCommit()})
+	out, err := s.api.Transactions.End(ctx, callerOf(ctx), api.EndRequest{Producer: transactionProducerIn(r.GetProducer()), Commit: r.GetCommit()})
 	if errors.Is(err, api.ErrUnknownProducer) {
 		err = meta.Errorf(meta.ErrNotFound, "%v", err)
 	}
@@ -52,7 +52,7 @@ func (f *forwarder) EndTransaction(ctx context.Context, r api.EndRequest) (api.T
 }
 
 func (s *transactionService) JoinTransaction(ctx context.Context, r *varvev1.JoinTransactionRequest) (*varvev1.JoinTransactionResponse, error) {
-	begin, err := s.api.Transactions.Join(ctx, principalOf(ctx), api.JoinTransactionRequest{
+	begin, err := s.api.Transactions.Join(ctx, callerOf(ctx), api.JoinTransactionRequest{
 		Producer: transactionProducerIn(r.GetProducer()), Shards: each(r.GetShards(), transactionShardIn), Verify: r.GetVerify(),
 	})
 	return &varvev1.JoinTransactionResponse{Marker: begin.AppendTo(nil)}, err
@@ -74,7 +74,7 @@ func (f *forwarder) JoinTransaction(ctx context.Context, r api.JoinTransactionRe
 var errMarker = meta.Invalidf("the marker of a transaction is malformed")
 
 func (s *transactionService) ListTransactions(ctx context.Context, r *varvev1.ListTransactionsRequest) (*varvev1.ListTransactionsResponse, error) {
-	list, err := s.api.Transactions.List(ctx, principalOf(ctx), api.ListTransactionsRequest{Namespace: r.GetNamespace(), Partition: r.Partition})
+	list, err := s.api.Transactions.List(ctx, callerOf(ctx), api.ListTransactionsRequest{Namespace: r.GetNamespace(), Partition: r.Partition})
 	return &varvev1.ListTransactionsResponse{Transactions: each(list, transactionOut)}, err
 }
 
@@ -84,7 +84,7 @@ func (f *forwarder) ListTransactions(ctx context.Context, r api.ListTransactions
 }
 
 func (s *transactionService) DescribeTransaction(ctx context.Context, r *varvev1.DescribeTransactionRequest) (*varvev1.DescribeTransactionResponse, error) {
-	t, err := s.api.Transactions.Describe(ctx, principalOf(ctx), r.GetId())
+	t, err := s.api.Transactions.Describe(ctx, callerOf(ctx), r.GetId())
 	return &varvev1.DescribeTransactionResponse{Transaction: transactionOut(t)}, err
 }
 
@@ -94,7 +94,7 @@ func (f *forwarder) DescribeTransaction(ctx context.Context, id string) (api.Tra
 }
 
 func (s *transactionService) AbortTransaction(ctx context.Context, r *varvev1.AbortTransactionRequest) (*varvev1.AbortTransactionResponse, error) {
-	aborted, err := s.api.Transactions.Abort(ctx, principalOf(ctx), api.AbortRequest{ID: r.GetId(), Delete: r.GetDelete()})
+	aborted, err := s.api.Transactions.Abort(ctx, callerOf(ctx), api.AbortRequest{ID: r.GetId(), Delete: r.GetDelete()})
 	return &varvev1.AbortTransactionResponse{Aborted: aborted}, err
 }
 

@@ -14,7 +14,7 @@ import (
 
 func (s *transactionService) CallTransactionPeer(ctx context.Context, r *varvev1.CallTransactionPeerRequest) (*varvev1.CallTransactionPeerResponse, error) {
 	id, _ := shardIDIn(r) // The call is authorized first, and then refused.
-	reply, err := s.api.Transactions.CallPeer(ctx, principalOf(ctx), id, transactionCallIn(r))
+	reply, err := s.api.Transactions.CallPeer(ctx, callerOf(ctx), id, transactionCallIn(r))
 	return &varvev1.CallTransactionPeerResponse{
 		HeldBack: heldBackOut(reply.HeldBack), Offset: uint64(reply.Offset), Marker: markerOut(reply.Marker), Cut: stampOut(reply.Cut),
 	}, err

@@ -19,7 +19,7 @@ import (
 type usageService struct{ *Server }
 
 func (s *usageService) GetBucketRequests(ctx context.Context, r *varvev1.GetBucketRequestsRequest) (*varvev1.GetBucketRequestsResponse, error) {
-	list, err := s.api.Usage.Requests(ctx, principalOf(ctx), r.GetLocal())
+	list, err := s.api.Usage.Requests(ctx, callerOf(ctx), r.GetLocal())
 	if err != nil {
 		return nil, err
 	}
@@ -27,7 +27,7 @@ func (s *usageService) GetBucketRequests(ctx context.Context, r *varvev1.GetBuck
 }
 
 func (s *usageService) MeasureBucket(ctx context.Context, r *varvev1.MeasureBucketRequest) (*varvev1.MeasureBucketResponse, error) {
-	folders, next, err := s.api.Usage.Measure(ctx, principalOf(ctx), r.GetPageToken())
+	folders, next, err := s.api.Usage.Measure(ctx, callerOf(ctx), r.GetPageToken())
 	if err != nil {
 		return nil, err
 	}

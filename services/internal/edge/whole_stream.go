@@ -22,7 +22,7 @@ func (s *wholeStreamService) Produce(ctx context.Context, r *varvev1.ProduceRequ
 	if err != nil {
 		return nil, err
 	}
-	out, err := s.api.Records.Produce(ctx, principalOf(ctx), api.ProduceRequest{
+	out, err := s.api.Records.Produce(ctx, callerOf(ctx), api.ProduceRequest{
 		Stream: streamRefIn(r, r.Incarnation), Producer: r.GetProducer(), Records: records, Shard: r.Shard, Compress: r.GetCompress(),
 		Ack: api.Ack(r.GetAck()), ExpectedOffset: (*meta.Offset)(r.ExpectedOffset), FenceToken: r.FenceToken, Idle: idle,
 	})
@@ -57,7 +57,7 @@ func (s *wholeStreamService) Fetch(ctx context.Context, r *varvev1.FetchRequest)
 			start.Origin = api.FromTail
 		}
 	}
-	out, err := s.api.Records.ReadStream(ctx, principalOf(ctx), api.StreamReadRequest{
+	out, err := s.api.Records.ReadStream(ctx, callerOf(ctx), api.StreamReadRequest{
 		Stream: r.GetStream(), Cursor: r.GetCursor(), Start: start, Shards: r.GetShards(), Wait: r.GetWait().AsDuration(), Clamp: r.GetClamp(),
 	})
 	if err != nil {

@@ -31,7 +31,7 @@ var clusterOperations = map[access.Verb][]kmsg.ACLOperation{
 
 // authorizedOperations returns the bits of what the caller may do to a topic, or for "" to the cluster.
 func (s *Server) authorizedOperations(ctx context.Context, c *call, topic string) (bits int32) {
-	allows, err := s.api.Authority().Rights(ctx, c.principal)
+	allows, err := s.api.Authority().Rights(ctx, c.caller.Principal)
 	if err != nil {
 		return math.MinInt32 // Not known.
 	}
@@ -131,16 +131,16 @@ func (s *Server) visibleTokens(ctx context.Context, c *call) (tokens []access.To
 	if s.api.Authority() == nil {
 		return nil, refuse(CodeSecurityDisabled, "this broker does not use tokens, so it has no ACLs")
 	}
-	allows, err := s.api.Authority().Rights(ctx, c.principal)
+	allows, err := s.api.Authority().Rights(ctx, c.caller.Principal)
 	if err != nil {
 		return nil, err
 	}
 	if !allows(access.Action{Verb: access.Tokens}) {
-		own, err := s.api.Tokens.Get(ctx, c.principal, "")
+		own, err := s.api.Tokens.Get(ctx, c.caller, "")
 		return []access.Token{own}, err
 	}
 	for after := ""; ; {
-		page, next, err := s.api.Tokens.List(ctx, c.principal, after, 0)
+		page, next, err := s.api.Tokens.List(ctx, c.caller, after, 0)
 		if err != nil {
 			return nil, err
 		}

@@ -13,7 +13,7 @@ func TestACLsAndOperationsShowWhatTokensAllow(t *testing.T) {
 		w.createTopic("orders", 1)
 		c, root := w.dial(w.Nodes[0]), w.dial(w.Nodes[0])
 		c.login(w.token("append:default/ord*", "append:shop", "append:default/other"))
-		root.login(w.root.Token())
+		root.login(w.root.Principal.Token())
 		for caller, want := range map[*client]string{c: "PREFIXED ord;", root: "LITERAL *;PREFIXED ord;"} {
 			r := do[*kmsg.DescribeACLsResponse](caller, &kmsg.DescribeACLsRequest{
 				Version: 3, ResourceType: kmsg.ACLResourceTypeTopic, ResourceName: new("orders"), ResourcePatternType: kmsg.ACLResourcePatternTypeMatch,

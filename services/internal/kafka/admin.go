@@ -68,7 +68,7 @@ func (s *Server) existingTopic(ctx context.Context, c *call, topic string) (api.
 	if err != nil {
 		return api.Stream{}, refuse(CodeUnknownTopicOrPartition, "%v", err)
 	}
-	return s.api.Streams.Get(ctx, c.principal, ref.Name)
+	return s.api.Streams.Get(ctx, c.caller, ref.Name)
 }
 
 // exactStream returns a reference to st that no later stream of the same name matches.

@@ -95,7 +95,7 @@ func (s *Server) editResource(ctx context.Context, c *call, e *configEdit, dryRu
 		}
 		return s.fitBatchLimit(ctx, config)
 	}
-	_, err = s.api.Streams.Reconfigure(ctx, c.principal, api.ReconfigureRequest{Stream: ref, Change: change, DryRun: dryRun})
+	_, err = s.api.Streams.Reconfigure(ctx, c.caller, api.ReconfigureRequest{Stream: ref, Change: change, DryRun: dryRun})
 	return err
 }
 

@@ -9,12 +9,11 @@ import (
 	"github.com/varve-io/varve/sdk/batch"
 	"github.com/varve-io/varve/services/internal/api"
 	"github.com/varve-io/varve/services/internal/limit/budget"
-	"github.com/varve-io/varve/services/internal/security/access"
 )
 
 // call is one request. Its methods, except grow, are safe for concurrent use.
 type call struct {
-	principal access.Principal
+	caller    api.Caller
 	namespace string // The only namespace that the connection sees.
 	clientID  string
 	host      string // The client's address, without the port.

@@ -11,7 +11,7 @@ import (
 func (s *Server) describeClientQuotas(ctx context.Context, c *call, r *kmsg.DescribeClientQuotasRequest) kmsg.Response {
 	ctx, cancel := adminContext(ctx, 0)
 	defer cancel()
-	quota, err := s.api.Quotas.Limits(ctx, c.principal, c.namespace)
+	quota, err := s.api.Quotas.Limits(ctx, c.caller, c.namespace)
 	out := &kmsg.DescribeClientQuotasResponse{
 		ErrorCode: c.code(err, clusterCodes()), ErrorMessage: message(err), Entries: []kmsg.DescribeClientQuotasResponseEntry{},
 	}

@@ -70,7 +70,7 @@ func TestANewerApiVersionsGetsOurRangeInVersion0(t *testing.T) {
 		if r := do[*kmsg.ApiVersionsResponse](c, &kmsg.ApiVersionsRequest{Version: 4}); r.ErrorCode != 0 {
 			t.Fatalf("code of the second request = %d, want 0", r.ErrorCode)
 		}
-		c.login(w.root.Token())
+		c.login(w.root.Principal.Token())
 		c.wantServed()
 	})
 }

@@ -39,6 +39,6 @@ func (s *Server) growTopic(ctx context.Context, c *call, t *kmsg.CreatePartition
 	case len(t.Assignment) > 0 && len(t.Assignment) != added: // The brokers that it names are not used.
 		return refuse(CodeInvalidReplicaAssignment, "the request adds %d partitions, but assigns replicas to %d", added, len(t.Assignment))
 	}
-	_, err = s.api.Streams.Grow(ctx, c.principal, api.GrowStreamRequest{Stream: exactStream(st), Shards: uint32(t.Count), DryRun: dryRun, MoveKeys: true})
+	_, err = s.api.Streams.Grow(ctx, c.caller, api.GrowStreamRequest{Stream: exactStream(st), Shards: uint32(t.Count), DryRun: dryRun, MoveKeys: true})
 	return err
 }

@@ -56,7 +56,7 @@ func (s *Server) createTopic(ctx context.Context, c *call, t *kmsg.CreateTopicsR
 	if err != nil {
 		return api.Stream{}, err
 	}
-	return s.api.Streams.CreateConfigured(ctx, c.principal, api.CreateConfiguredRequest{
+	return s.api.Streams.CreateConfigured(ctx, c.caller, api.CreateConfiguredRequest{
 		Name: ref.Name, Shards: partitions, Config: config, DryRun: dryRun,
 	})
 }

@@ -53,7 +53,7 @@ func (s *Server) trimPartition(ctx context.Context, c *call, st api.Stream, p km
 	if p.Offset != allRecords {
 		trim.Before = min(meta.Offset(p.Offset), meta.MaxOffset)
 	}
-	ends, err := s.api.Records.Trim(ctx, c.principal, trim)
+	ends, err := s.api.Records.Trim(ctx, c.caller, trim)
 	if err == nil || p.Offset != allRecords {
 		return ends, err
 	}
@@ -62,5 +62,5 @@ func (s *Server) trimPartition(ctx context.Context, c *call, st api.Stream, p km
 		return ends, err
 	}
 	trim.Before = beyond.End
-	return s.api.Records.Trim(ctx, c.principal, trim)
+	return s.api.Records.Trim(ctx, c.caller, trim)
 }

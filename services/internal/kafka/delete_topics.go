@@ -56,7 +56,7 @@ func (s *Server) deleteTopic(ctx context.Context, c *call, t *kmsg.DeleteTopicsR
 		st, err = s.existingTopic(ctx, c, *t.Topic)
 	}
 	if err == nil {
-		_, err = s.api.Streams.Delete(ctx, c.principal, api.DeleteStreamRequest{Stream: exactStream(st)})
+		_, err = s.api.Streams.Delete(ctx, c.caller, api.DeleteStreamRequest{Stream: exactStream(st)})
 	}
 	if err == nil {
 		t.Topic, t.TopicID = new(st.Name.Name), topicID(st.Name, st.Incarnation)

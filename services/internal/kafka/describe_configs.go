@@ -70,7 +70,7 @@ func (s *Server) describeResource(ctx context.Context, c *call, r configResource
 		if err != nil {
 			return nil, err
 		}
-		st, err := s.api.Streams.Get(ctx, c.principal, ref.Name)
+		st, err := s.api.Streams.Get(ctx, c.caller, ref.Name)
 		if err != nil {
 			return nil, err
 		}
@@ -84,7 +84,7 @@ func (s *Server) describeResource(ctx context.Context, c *call, r configResource
 // describeBroker returns the configs of this broker. The empty name stands for all brokers, and has
 // only the configs that the namespace sets.
 func (s *Server) describeBroker(ctx context.Context, c *call, name string) ([]describedConfig, error) {
-	ns, err := s.api.Streams.Defaults(ctx, c.principal, c.namespace)
+	ns, err := s.api.Streams.Defaults(ctx, c.caller, c.namespace)
 	if err != nil && !errors.Is(err, meta.ErrNotFound) { // A broker has configs even if the namespace is missing.
 		return nil, err
 	}

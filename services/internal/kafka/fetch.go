@@ -82,7 +82,7 @@ func (s *Server) fetch(ctx context.Context, c *call, r *kmsg.FetchRequest) kmsg.
 	fetcher := attached(c, func(context.Context) connFetcher {
 		return connFetcher{s.api.NewFetcher(api.FetcherOptions{Memory: &s.memory, MemoryLimit: s.opts.MemoryLimit, Contain: c.conn.contain})}
 	})
-	result := fetcher.Fetch(ctx, c.principal, request)
+	result := fetcher.Fetch(ctx, c.caller, request)
 	c.slowDown(result.Throttle)
 	c.fetched, c.lent = result, lentBatches{}
 

@@ -63,7 +63,7 @@ func (s *Server) describeGroups(ctx context.Context, c *call, r *kmsg.DescribeGr
 	out := &kmsg.DescribeGroupsResponse{}
 	for _, name := range withoutRepeats(r.Groups, itself) {
 		answer := kmsg.DescribeGroupsResponseGroup{Group: name, AuthorizedOperations: math.MinInt32}
-		g, err := s.api.Classic.Describe(ctx, c.principal, c.group(name))
+		g, err := s.api.Classic.Describe(ctx, c.caller, c.group(name))
 		if err == nil {
 			err = c.describeGroup(&answer, &g)
 		}
@@ -108,7 +108,7 @@ func (c *call) describeGroup(out *kmsg.DescribeGroupsResponseGroup, g *api.Class
 }
 
 func (s *Server) listGroups(ctx context.Context, c *call, r *kmsg.ListGroupsRequest) kmsg.Response {
-	groups, err := s.api.Classic.List(ctx, c.principal, c.namespace)
+	groups, err := s.api.Classic.List(ctx, c.caller, c.namespace)
 	out := &kmsg.ListGroupsResponse{ErrorCode: c.groupCode(err)}
 	if out.ErrorCode == CodeNotCoordinator { // The client has asked this broker on purpose.
 		out.ErrorCode = CodeCoordinatorLoadInProgress
@@ -128,7 +128,7 @@ func (s *Server) deleteGroups(ctx context.Context, c *call, r *kmsg.DeleteGroups
 	out := &kmsg.DeleteGroupsResponse{}
 	for _, name := range withoutRepeats(r.Groups, itself) {
 		c.auditGroup(ctx, name)
-		err := api.Conclude(ctx, "kafka.DeleteGroups", s.api.Classic.Delete(ctx, c.principal, c.group(name)))
+		err := api.Conclude(ctx, "kafka.DeleteGroups", s.api.Classic.Delete(ctx, c.caller, c.group(name)))
 		out.Groups = append(out.Groups, kmsg.DeleteGroupsResponseGroup{Group: name, ErrorCode: c.groupCode(err)})
 	}
 	return out

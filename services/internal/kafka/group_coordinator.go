@@ -33,10 +33,10 @@ func (s *Server) findCoordinator(ctx context.Context, c *call, r *kmsg.FindCoord
 		for i, key := range keys {
 			names[i] = groupName(key)
 		}
-		found, err = s.api.Classic.Locate(ctx, c.principal, c.namespace, names)
+		found, err = s.api.Classic.Locate(ctx, c.caller, c.namespace, names)
 	case transactionKey:
 		var leader meta.BrokerID
-		leader, err = s.api.Transactions.Locate(ctx, c.principal, c.namespace)
+		leader, err = s.api.Transactions.Locate(ctx, c.caller, c.namespace)
 		found = slices.Repeat([]api.Coordinator{{Broker: leader}}, len(keys))
 		if code := c.transactionCode(err, true); code == CodeTransactionalIDAuthorizationFailed {
 			err = refuse(code, "%v", err)

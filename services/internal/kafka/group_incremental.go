@@ -32,7 +32,7 @@ func (s *Server) consumerGroupHeartbeat(ctx context.Context, c *call, r *kmsg.Co
 			return owned[topicID(name.Stream(topic), incarnation)]
 		}
 	}
-	result, err := s.api.Classic.Beat(ctx, c.principal, beat)
+	result, err := s.api.Classic.Beat(ctx, c.caller, beat)
 	out := &kmsg.ConsumerGroupHeartbeatResponse{ErrorCode: c.groupCode(err), ErrorMessage: message(err)}
 	if err != nil {
 		if api.Classify(err).Class == api.ClassFeatureLacking {
@@ -83,7 +83,7 @@ func (s *Server) consumerGroupDescribe(ctx context.Context, c *call, r *kmsg.Con
 	out := &kmsg.ConsumerGroupDescribeResponse{}
 	for _, name := range withoutRepeats(r.Groups, itself) {
 		answer := kmsg.ConsumerGroupDescribeResponseGroup{Group: name, AuthorizedOperations: math.MinInt32}
-		g, err := s.api.Classic.Describe(ctx, c.principal, c.group(name))
+		g, err := s.api.Classic.Describe(ctx, c.caller, c.group(name))
 		switch {
 		case errors.Is(err, api.ErrGroupName), err == nil && g.Incremental == nil:
 			err = api.ErrNoGroup

@@ -31,7 +31,7 @@ func (s *Server) joinGroup(ctx context.Context, c *call, r *kmsg.JoinGroupReques
 	if len(member.Offers) > 0 {
 		owned = claimedPartitions(member.Offers[0].Metadata)
 	}
-	j, err := s.api.Classic.Join(ctx, c.principal, api.ClassicJoin{
+	j, err := s.api.Classic.Join(ctx, c.caller, api.ClassicJoin{
 		Group: c.group(r.Group), Type: r.ProtocolType, Member: member, Invite: r.Version >= 4, KeepLeading: r.Version >= 9, Owned: owned,
 	})
 	out := &kmsg.JoinGroupResponse{ErrorCode: c.groupCode(err), Generation: -1, MemberID: r.MemberID}
@@ -62,7 +62,7 @@ func (s *Server) syncGroup(ctx context.Context, c *call, r *kmsg.SyncGroupReques
 		}
 		shares[a.MemberID] = share
 	}
-	synced, err := s.api.Classic.Sync(ctx, c.principal, api.ClassicSync{
+	synced, err := s.api.Classic.Sync(ctx, c.caller, api.ClassicSync{
 		ClassicCaller: c.member(r.Group, r.MemberID, r.InstanceID, r.Generation), Type: r.ProtocolType, Protocol: r.Protocol, Shares: shares,
 	})
 	if synced.Mixed {
@@ -74,7 +74,7 @@ func (s *Server) syncGroup(ctx context.Context, c *call, r *kmsg.SyncGroupReques
 }
 
 func (s *Server) heartbeat(ctx context.Context, c *call, r *kmsg.HeartbeatRequest) kmsg.Response {
-	err := s.api.Classic.Heartbeat(ctx, c.principal, c.member(r.Group, r.MemberID, r.InstanceID, r.Generation))
+	err := s.api.Classic.Heartbeat(ctx, c.caller, c.member(r.Group, r.MemberID, r.InstanceID, r.Generation))
 	return &kmsg.HeartbeatResponse{ErrorCode: c.groupCode(err)}
 }
 
@@ -88,7 +88,7 @@ func (s *Server) leaveGroup(ctx context.Context, c *call, r *kmsg.LeaveGroupRequ
 		leavers[i] = api.Leaver{Member: m.MemberID, Instance: valueOf(m.InstanceID)}
 	}
 	c.auditLeave(ctx, r)
-	refusals, err := s.api.Classic.Leave(ctx, c.principal, c.group(r.Group), leavers)
+	refusals, err := s.api.Classic.Leave(ctx, c.caller, c.group(r.Group), leavers)
 	out := &kmsg.LeaveGroupResponse{ErrorCode: c.groupCode(err)}
 	for i, refusal := range refusals {
 		out.Members = append(out.Members, kmsg.LeaveGroupResponseMember{MemberID: members[i].MemberID, InstanceID: members[i].InstanceID, ErrorCode: c.groupCode(refusal)})

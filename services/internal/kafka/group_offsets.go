@@ -71,7 +71,7 @@ func (s *Server) offsetCommit(ctx context.Context, c *call, r *kmsg.OffsetCommit
 			positions = append(positions, at)
 		}
 	}
-	err := s.api.Classic.Commit(ctx, c.principal, c.member(r.Group, r.MemberID, r.InstanceID, r.Generation), positions)
+	err := s.api.Classic.Commit(ctx, c.caller, c.member(r.Group, r.MemberID, r.InstanceID, r.Generation), positions)
 	s.auditCommit(ctx, c, r, positions, err)
 	code := c.groupCode(err)
 	switch {
@@ -146,7 +146,7 @@ func (s *Server) groupOffsets(ctx context.Context, c *call, r kmsg.OffsetFetchRe
 			}
 		}
 	}
-	positions, err := s.api.Classic.Positions(ctx, c.principal, c.group(r.Group), asked, r.Topics == nil)
+	positions, err := s.api.Classic.Positions(ctx, c.caller, c.group(r.Group), asked, r.Topics == nil)
 	size := 0
 	for _, at := range positions {
 		size += 128 + len(at.Metadata)
@@ -196,7 +196,7 @@ func (s *Server) offsetDelete(ctx context.Context, c *call, r *kmsg.OffsetDelete
 			positions = append(positions, partitionPosition(t.Topic, p.Partition, bad))
 		}
 	}
-	err := s.api.Classic.DeletePositions(ctx, c.principal, c.group(r.Group), positions)
+	err := s.api.Classic.DeletePositions(ctx, c.caller, c.group(r.Group), positions)
 	c.auditPositions(ctx, r.Group, positions)
 	out := &kmsg.OffsetDeleteResponse{ErrorCode: c.groupCode(err)}
 	if err != nil {

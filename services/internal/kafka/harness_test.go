@@ -65,7 +65,7 @@ type world struct {
 	*nodetest.Cluster
 	t        *testing.T
 	settings settings
-	root     access.Principal // It has every right.
+	root     api.Caller // It has every right.
 }
 
 // bubble runs a test in a synctest bubble.
@@ -83,7 +83,7 @@ func startWorld(t *testing.T, s settings) *world {
 func worldOf(t *testing.T, s settings, c *nodetest.Cluster) *world {
 	t.Helper()
 	c.Start()
-	w := &world{Cluster: c, t: t, settings: s, root: access.Bearer(c.RootToken)}
+	w := &world{Cluster: c, t: t, settings: s, root: api.Caller{Principal: access.Bearer(c.RootToken)}}
 	_, err := w.Any().API.Namespaces.Create(t.Context(), w.root, api.CreateNamespaceRequest{Name: meta.DefaultNamespace})
 	if err != nil && !errors.Is(err, meta.ErrExists) {
 		t.Fatal(err)

@@ -225,7 +225,7 @@ func TestAClientThatDoesNotReadGivesWayWhenMemoryIsFull(t *testing.T) {
 			t.Fatal("no memory is held, want a response that waits for its client")
 		}
 		c, large := w.dial(w.Nodes[0]), metadataOf()
-		c.login(w.root.Token())
+		c.login(w.root.Principal.Token())
 		large.UnknownTags.Set(99, make([]byte, 400<<10))
 		do[*kmsg.MetadataResponse](c, large)
 	})

@@ -53,7 +53,7 @@ func (s *Server) lookUpOffsets(ctx context.Context, c *call, lookups []offsetLoo
 	work := func() {
 		for i := taken.Add(1) - 1; i < int64(len(lookups)); i = taken.Add(1) - 1 {
 			if l := &lookups[i]; l.err == nil {
-				l.FoundOffset, l.err = s.api.Records.FindOffset(ctx, c.principal, l.request)
+				l.FoundOffset, l.err = s.api.Records.FindOffset(ctx, c.caller, l.request)
 			}
 		}
 	}

@@ -51,7 +51,7 @@ func (s *Server) logDirTopics(ctx context.Context, c *call, requested []kmsg.Des
 		}
 		return topics, nil
 	}
-	rows, err := s.api.Streams.ListFlat(ctx, c.principal, c.namespace, maxListedPartitions)
+	rows, err := s.api.Streams.ListFlat(ctx, c.caller, c.namespace, maxListedPartitions)
 	if err != nil {
 		return nil, err
 	}
@@ -77,13 +77,13 @@ func (s *Server) measureTopic(ctx context.Context, c *call, wanted kmsg.Describe
 	if err != nil {
 		return out, nil
 	}
-	at, err := s.api.Streams.Locate(ctx, c.principal, api.LocateStreamRequest{Name: ref.Name})
+	at, err := s.api.Streams.Locate(ctx, c.caller, api.LocateStreamRequest{Name: ref.Name})
 	here := slices.DeleteFunc(wanted.Partitions, func(n int32) bool {
 		return n < 0 || int(n) >= len(at.Shards) || !slices.Contains(at.Shards[n].Replicas, s.api.BrokerID())
 	})
 	var stats api.StreamStats
 	if len(here) > 0 {
-		stats, err = s.api.Stats.Get(ctx, c.principal, ref.Name)
+		stats, err = s.api.Stats.Get(ctx, c.caller, ref.Name)
 	}
 	if errors.Is(err, meta.ErrNotFound) {
 		return out, nil

@@ -58,8 +58,9 @@ func (c *conn) authorize(x *exchange) error {
 			return closef(reasonUnauthenticated, "%v", err)
 		}
 	}
-	x.call.principal, x.call.namespace = c.login.principal, c.login.namespace
-	x.ctx = api.WithCall(access.Separately(c.session), &x.call.quota)
+	x.call.caller = api.Caller{Principal: c.login.principal, Call: &x.call.quota}
+	x.call.namespace = c.login.namespace
+	x.ctx = access.Separately(c.session)
 	return nil
 }
 

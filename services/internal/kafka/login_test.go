@@ -56,7 +56,7 @@ func TestLoginWithBareMessagesAfterHandshake0(t *testing.T) {
 			c.writeRaw(append(binary.BigEndian.AppendUint32(nil, uint32(len(text))), text...))
 			return c
 		}
-		c := login(w.root.Token())
+		c := login(w.root.Principal.Token())
 		if frame, ok := c.frame(); !ok || len(frame) != 0 {
 			t.Fatalf("reply = %q (connection open: %t), want an empty one", frame, ok)
 		}

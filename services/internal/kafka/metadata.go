@@ -101,7 +101,7 @@ func (s *Server) locateAll(ctx context.Context, c *call) ([]locatedTopic, error)
 		return nil, err
 	}
 	defer s.listing.Release(1)
-	all, err := s.api.Streams.LocateFlat(ctx, c.principal, c.namespace, maxListedPartitions)
+	all, err := s.api.Streams.LocateFlat(ctx, c.caller, c.namespace, maxListedPartitions)
 	if err != nil {
 		return nil, err
 	}
@@ -176,7 +176,7 @@ func (s *Server) locate(ctx context.Context, c *call, topic *locatedTopic, creat
 	ref, err := c.stream(*topic.name)
 	var at api.StreamLocation
 	if err == nil {
-		at, err = s.api.Streams.Locate(ctx, c.principal, api.LocateStreamRequest{Name: ref.Name, Create: create && !byID})
+		at, err = s.api.Streams.Locate(ctx, c.caller, api.LocateStreamRequest{Name: ref.Name, Create: create && !byID})
 	}
 	switch {
 	case err != nil:

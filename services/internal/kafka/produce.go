@@ -139,7 +139,7 @@ func (p *production) submit(ctx context.Context, ls *lanes, b *producedBatch, to
 	}
 	if err == nil {
 		var delay time.Duration
-		if delay, err = p.server.api.Records.Submit(ctx, p.call.principal, r, done); delay > 0 {
+		if delay, err = p.server.api.Records.Submit(ctx, p.call.caller, r, done); delay > 0 {
 			p.call.slowDown(delay)
 		}
 	}

@@ -21,7 +21,7 @@ func (s *Server) initProducerID(ctx context.Context, c *call, r *kmsg.InitProduc
 		err = refuse(CodeInvalidRequest, "producer id %d with epoch %d is not valid: send both or neither", r.ProducerID, r.ProducerEpoch)
 	case r.TransactionalID != nil:
 		var p api.TransactionProducer
-		p, err = s.api.Transactions.Init(api.WithoutForwarding(ctx), c.principal, api.InitRequest{
+		p, err = s.api.Transactions.Init(ctx, c.caller.WithoutForwarding(), api.InitRequest{
 			TransactionProducer: c.producer(*r.TransactionalID, r.ProducerID, r.ProducerEpoch), Renew: r.Version >= 3 && r.ProducerID != -1,
 			TransactionSettings: api.TransactionSettings{Timeout: time.Duration(r.TransactionTimeoutMillis) * time.Millisecond},
 		})

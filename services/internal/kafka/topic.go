@@ -65,7 +65,7 @@ func (s *Server) findTopicID(ctx context.Context, c *call, id [16]byte) (meta.St
 			return
 		}
 		defer s.listing.Release(1)
-		rows, err := s.api.Streams.ListFlat(ctx, c.principal, c.namespace, maxListedPartitions)
+		rows, err := s.api.Streams.ListFlat(ctx, c.caller, c.namespace, maxListedPartitions)
 		index.names, index.err = make(map[[16]byte]meta.StreamName, len(rows)), err
 		for _, row := range rows {
 			index.names[topicID(row.Name, row.Incarnation)] = row.Name
@@ -84,7 +84,7 @@ func (s *Server) topicByID(ctx context.Context, c *call, id [16]byte) (api.Strea
 	if err != nil {
 		return api.Stream{}, err
 	}
-	st, err := s.api.Streams.Get(ctx, c.principal, name.String())
+	st, err := s.api.Streams.Get(ctx, c.caller, name.String())
 	if errors.Is(err, meta.ErrNotFound) || err == nil && st.Incarnation != incarnation {
 		return api.Stream{}, errUnknownTopicID
 	}

@@ -95,7 +95,7 @@ func resolveTopics[T any](ctx context.Context, c *call, elements []T, byID bool,
 // nameTopics sets the name or the error of topics that have an id. Anyone can compute an id, so a topic that
 // the caller may not describe is treated exactly like one that does not exist.
 func (s *Server) nameTopics(ctx context.Context, c *call, topics []topicRef) {
-	allows, err := s.api.Authority().Rights(ctx, c.principal)
+	allows, err := s.api.Authority().Rights(ctx, c.caller.Principal)
 	visible := func(name meta.StreamName) bool {
 		return err == nil && allows(access.Action{Verb: access.Describe, Namespace: name.Namespace, Stream: name.Name})
 	}

@@ -82,12 +82,12 @@ func clearTransactional(records []byte) {
 // addOffsetsToTxn only opens the transaction. Positions are in the shards that they belong to, which TxnOffsetCommit names.
 func (s *Server) addOffsetsToTxn(ctx context.Context, c *call, r *kmsg.AddOffsetsToTxnRequest) kmsg.Response {
 	join := api.JoinTransactionRequest{Producer: c.producer(r.TransactionalID, r.ProducerID, r.ProducerEpoch)}
-	_, err := s.api.Transactions.Join(api.WithoutForwarding(ctx), c.principal, join)
+	_, err := s.api.Transactions.Join(ctx, c.caller.WithoutForwarding(), join)
 	return &kmsg.AddOffsetsToTxnResponse{ErrorCode: c.transactionCode(err, r.Version >= 2)}
 }
 
 func (s *Server) endTxn(ctx context.Context, c *call, r *kmsg.EndTxnRequest) kmsg.Response {
-	next, err := s.api.Transactions.End(api.WithoutForwarding(ctx), c.principal, api.EndRequest{
+	next, err := s.api.Transactions.End(ctx, c.caller.WithoutForwarding(), api.EndRequest{
 		Producer: c.producer(r.TransactionalID, r.ProducerID, r.ProducerEpoch), Commit: r.Commit, KeepEpoch: r.Version < endRenews, RefuseEmpty: true,
 	})
 	if err != nil {
@@ -114,7 +114,7 @@ func (s *Server) txnOffsetCommit(ctx context.Context, c *call, r *kmsg.TxnOffset
 		}
 	}
 	join := api.JoinTransactionRequest{Producer: c.producer(r.TransactionalID, r.ProducerID, r.ProducerEpoch), Verify: r.Version < offsetCommitJoins}
-	err := s.api.Classic.CommitIn(ctx, c.principal, c.member(r.Group, r.MemberID, r.InstanceID, r.Generation), positions, &join)
+	err := s.api.Classic.CommitIn(ctx, c.caller, c.member(r.Group, r.MemberID, r.InstanceID, r.Generation), positions, &join)
 	code := cmp.Or(notJoinedCode(err, r.Version >= 4), c.groupCode(err))
 	switch code {
 	case CodeGroupIDNotFound, CodeStaleMemberEpoch, CodeFencedMemberEpoch:

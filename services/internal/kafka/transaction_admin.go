@@ -23,13 +23,13 @@ func (s *Server) listTransactions(ctx context.Context, c *call, r *kmsg.ListTran
 	if err != nil {
 		return &kmsg.ListTransactionsResponse{ErrorCode: c.code(refuse(CodeInvalidRegularExpression, "%v", err), nil)}
 	}
-	list, err := s.api.Transactions.List(api.WithoutForwarding(ctx), c.principal, api.ListTransactionsRequest{Namespace: c.namespace, Finished: true})
+	list, err := s.api.Transactions.List(ctx, c.caller.WithoutForwarding(), api.ListTransactionsRequest{Namespace: c.namespace, Finished: true})
 	out := &kmsg.ListTransactionsResponse{}
 	if err != nil && api.Classify(err).Class == api.ClassNotLeader {
 		return out
 	}
 	if len(list) > 0 { // Every broker knows the ids of a coordinator that hibernates.
-		leader, failed := s.api.Transactions.Locate(ctx, c.principal, c.namespace)
+		leader, failed := s.api.Transactions.Locate(ctx, c.caller, c.namespace)
 		if err = failed; leader != s.api.BrokerID() {
 			list = nil
 		}
@@ -61,7 +61,7 @@ func (s *Server) describeTransactions(ctx context.Context, c *call, r *kmsg.Desc
 	defer cancel()
 	out := &kmsg.DescribeTransactionsResponse{}
 	for _, id := range withoutRepeats(r.TransactionalIDs, itself) {
-		t, err := s.api.Transactions.Describe(ctx, c.principal, c.namespace+"/"+id)
+		t, err := s.api.Transactions.Describe(ctx, c.caller, c.namespace+"/"+id)
 		if !c.reserve(int64(elementBytes * len(t.Shards))) {
 			t, err = api.Transaction{}, errNoMemory
 		}
@@ -104,7 +104,7 @@ func (s *Server) describeProducers(ctx context.Context, c *call, r *kmsg.Describ
 			var producers []api.ShardProducer
 			stream, err := c.stream(t.Topic)
 			if err == nil {
-				producers, err = s.api.Transactions.Producers(ctx, c.principal, api.ShardRef{Stream: stream, Shard: uint32(number)})
+				producers, err = s.api.Transactions.Producers(ctx, c.caller, api.ShardRef{Stream: stream, Shard: uint32(number)})
 			}
 			if !c.reserve(int64(elementBytes * len(producers))) {
 				producers, err = nil, errNoMemory

@@ -12,7 +12,7 @@ import (
 
 // addPartitionsToTxn serves one transaction, or from version 4 several.
 func (s *Server) addPartitionsToTxn(ctx context.Context, c *call, r *kmsg.AddPartitionsToTxnRequest) kmsg.Response {
-	ctx, cancel := context.WithTimeout(api.WithoutForwarding(ctx), lookupTimeout)
+	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
 	defer cancel()
 	out := &kmsg.AddPartitionsToTxnResponse{}
 	if r.Version >= 4 {
@@ -65,7 +65,7 @@ func (s *Server) addPartitions(ctx context.Context, c *call, r kmsg.AddPartition
 
 // joinShards joins all shards or none, and returns the code of each.
 func (s *Server) joinShards(ctx context.Context, c *call, join api.JoinTransactionRequest, version int16) []int16 {
-	_, err := s.api.Transactions.Join(ctx, c.principal, join)
+	_, err := s.api.Transactions.Join(ctx, c.caller.WithoutForwarding(), join)
 	code := c.transactionCode(err, version >= 2)
 	if refused, ok := errors.AsType[*api.ShardRefused](err); ok && !api.Classify(err).Retryable {
 		results := slices.Repeat([]int16{CodeOperationNotAttempted}, len(join.Shards))

@@ -51,7 +51,7 @@ func (x *exchange) appendTo(st *api.Stream, a *appendHeaders, body []byte) error
 			return err
 		}
 		ref := api.ShardRef{Stream: r.Stream, Shard: e.shard}
-		if end.lineage, err = x.server.api.Records.CheckLineage(x.ctx, x.principal, ref, e.lineage, e.offset); err != nil {
+		if end.lineage, err = x.server.api.Records.CheckLineage(x.ctx, x.caller, ref, e.lineage, e.offset); err != nil {
 			return err
 		}
 		r.ExpectedOffset = &e.offset
@@ -124,7 +124,7 @@ func (x *exchange) store(st *api.Stream, r api.AppendRequest) (result api.Append
 		effect = api.Idempotent
 	}
 	err = x.server.retry(x.ctx, requestPatience, effect, func() (err error) {
-		if result, err = x.server.api.Records.AppendFound(x.ctx, x.principal, *st, r); err != nil && api.Classify(err).Class.IsOutage() {
+		if result, err = x.server.api.Records.AppendFound(x.ctx, x.caller, *st, r); err != nil && api.Classify(err).Class.IsOutage() {
 			x.charges.Refund() // The next attempt is charged again.
 		}
 		return err

@@ -8,7 +8,6 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/services/internal/api"
-	"github.com/varve-io/varve/services/internal/security/access"
 )
 
 // source is a shard, and the way in which its records are encoded.
@@ -70,10 +69,10 @@ func (src source) requestAt(p position) api.ReadRequest {
 
 // readChunk reads and encodes records. A page also ends where the archive or the log does, so an
 // unlimited request that has not reached the tail goes on for a few pages.
-func (s *Server) readChunk(ctx context.Context, p access.Principal, src source, r api.ReadRequest) (*chunk, error) {
+func (s *Server) readChunk(ctx context.Context, by api.Caller, src source, r api.ReadRequest) (*chunk, error) {
 	ctx, loaded := s.api.BeginResponse(ctx)
 	defer loaded.Release() // The caller charges the chunk.
-	page, err := s.api.Records.Read(ctx, p, r)
+	page, err := s.api.Records.Read(ctx, by, r)
 	if err != nil {
 		return nil, err
 	}
@@ -84,7 +83,7 @@ func (s *Server) readChunk(ctx context.Context, p access.Principal, src source, 
 	records := page.Records
 	c.add(page)
 	for pages := 1; r.MaxRecords == nil && !c.upToDate && pages < chunkPages && c.size+recordMemory*c.records < chunkBytes; pages++ {
-		page, err := s.api.Records.Read(ctx, p, src.requestAt(c.next))
+		page, err := s.api.Records.Read(ctx, by, src.requestAt(c.next))
 		if err != nil || page.Lineage != c.next.lineage || page.Next == c.next.offset && !page.CaughtUp() {
 			break // The next read meets the error, if it lasts.
 		}
@@ -94,7 +93,7 @@ func (s *Server) readChunk(ctx context.Context, p access.Principal, src source, 
 	c.nextText, c.data = c.next.String(), src.format.encode(src.id.Shard, records)
 	if body := c.data; src.sse {
 		if src.format == formatText {
-			if body, err = s.wholeCharacters(ctx, p, src, c); err != nil {
+			if body, err = s.wholeCharacters(ctx, by, src, c); err != nil {
 				return nil, err
 			}
 		}

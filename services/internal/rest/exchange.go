@@ -50,11 +50,11 @@ type exchange struct {
 	name   string // Of the stream, as the client wrote it.
 	query  query
 
-	ctx       context.Context
-	principal access.Principal
-	release   func() // Of the admission; nil before it.
-	charges   api.Call
-	memory    budget.Share
+	ctx     context.Context
+	caller  api.Caller
+	release func() // Of the admission; nil before it.
+	charges api.Call
+	memory  budget.Share
 
 	// incarnation is that of the offset in the request; nil if the request has none.
 	incarnation *meta.Incarnation
@@ -94,18 +94,20 @@ func (x *exchange) parse() (op operation, err error) {
 // admit checks the request's credential, and prepares the context for its operations.
 func (x *exchange) admit() error {
 	if scheme, token, _ := strings.Cut(first(x.r.Header, "Authorization"), " "); strings.EqualFold(scheme, "Bearer") {
-		x.principal = access.Bearer(strings.TrimSpace(token))
+		x.caller.Principal = access.Bearer(strings.TrimSpace(token))
 	}
-	inURL := x.principal.Token() == "" && x.query.token != ""
+	inURL := x.caller.Principal.Token() == "" && x.query.token != ""
 	if inURL {
-		x.principal = access.Bearer(x.query.token)
+		x.caller.Principal = access.Bearer(x.query.token)
 	}
-	ctx, release, err := x.server.api.Admit(x.ctx, x.principal, access.OriginOf(x.r.RemoteAddr, x.r.Header))
+	ctx, release, err := x.server.api.Admit(x.ctx, x.caller.Principal, access.OriginOf(x.r.RemoteAddr, x.r.Header))
 	if err != nil {
 		return err
 	}
 	x.charges.Connection = x.r.RemoteAddr
-	x.ctx, x.release = api.WithCall(ctx, &x.charges), release
+	x.caller.Call = &x.charges
+	x.ctx = ctx
+	x.release = release
 	if inURL && x.server.api.Authority() != nil && !access.IsReadOnlyJWT(ctx) {
 		return meta.Errorf(meta.ErrUnauthenticated, "a token in the URL must be a JWT with only read scopes: obtain one with \"varve token jwt\", or use the Authorization header")
 	}
@@ -143,7 +145,7 @@ func (x *exchange) end() {
 func (x *exchange) lookup(r api.LookupRequest) (st api.Stream, err error) {
 	r.Stream = api.StreamRef{Name: x.name, Incarnation: x.incarnation}
 	err = x.server.retry(x.ctx, requestPatience, api.Idempotent, func() (err error) {
-		st, err = x.server.api.Streams.Lookup(x.ctx, x.principal, r)
+		st, err = x.server.api.Streams.Lookup(x.ctx, x.caller, r)
 		return err
 	})
 	return st, err
@@ -192,14 +194,14 @@ func (x *exchange) shard(shards uint32) (uint32, error) {
 }
 
 // ends returns the confirmed ends of the shard that the request means.
-func (x *exchange) ends(p access.Principal, st *api.Stream) (ends api.ShardEnds, err error) {
+func (x *exchange) ends(by api.Caller, st *api.Stream) (ends api.ShardEnds, err error) {
 	shard, err := x.shard(st.Shards)
 	if err != nil {
 		return ends, err
 	}
 	ref := api.ShardRef{Stream: api.StreamRef{Name: x.name, Incarnation: new(st.Incarnation)}, Shard: shard}
 	err = x.server.retry(x.ctx, requestPatience, api.ReadOnly, func() (err error) {
-		ends, err = x.server.api.Records.CheckTail(x.ctx, p, ref)
+		ends, err = x.server.api.Records.CheckTail(x.ctx, by, ref)
 		return err
 	})
 	return ends, err
@@ -208,7 +210,7 @@ func (x *exchange) ends(p access.Principal, st *api.Stream) (ends api.ShardEnds,
 // endsForWriter is [exchange.ends] for a caller who may append or manage, but perhaps not read.
 // The protocol tells a writer where the stream ends.
 func (x *exchange) endsForWriter(st *api.Stream) (api.ShardEnds, error) {
-	return x.ends(x.server.api.Authority().Broker(), st)
+	return x.ends(api.Caller{Principal: x.server.api.Authority().Broker(), Call: &x.charges}, st)
 }
 
 // setEnd says where a stream or a response ends, and whether the stream is closed there.

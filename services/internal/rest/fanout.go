@@ -182,13 +182,14 @@ func (f *fanout) read() (*chunk, error) {
 		f.closeWatch()
 		f.watch = s.api.Watch(f.key.id, f.wake)
 	}
+	by := api.Caller{Principal: s.api.Authority().Broker()}
 	if f.watch != nil {
-		return s.readChunk(api.WithoutForwarding(f.ctx), s.api.Authority().Broker(), f.key.source, r)
+		return s.readChunk(f.ctx, by.WithoutForwarding(), f.key.source, r)
 	}
 	r.Wait = fanoutWait
 	limited, cancel := context.WithTimeout(f.ctx, fanoutReadLimit)
 	defer cancel()
-	c, err := s.readChunk(limited, s.api.Authority().Broker(), f.key.source, r)
+	c, err := s.readChunk(limited, by, f.key.source, r)
 	if err != nil && limited.Err() != nil {
 		return nil, meta.Errorf(meta.ErrUnavailable, "the leader of shard %s did not answer in time", f.key.id)
 	}

@@ -73,7 +73,7 @@ func (r *reader) readOwn(request api.ReadRequest, patience time.Duration) (c *ch
 	x := r.x
 	c, err = x.readHeld(func() (c *chunk, err error) {
 		err = x.server.retry(x.ctx, patience, api.ReadOnly, func() (err error) {
-			c, err = x.server.readChunk(x.ctx, x.principal, r.source, request)
+			c, err = x.server.readChunk(x.ctx, x.caller, r.source, request)
 			return err
 		})
 		return c, err

@@ -82,7 +82,7 @@ func (x *exchange) createNew(c *creation) error {
 	}
 	var st api.Stream
 	err := x.server.retry(x.ctx, requestPatience, api.Idempotent, func() (err error) {
-		st, err = x.server.api.Streams.Create(x.ctx, x.principal, r)
+		st, err = x.server.api.Streams.Create(x.ctx, x.caller, r)
 		return err
 	})
 	if err != nil {
@@ -156,7 +156,7 @@ func (x *exchange) discardIfRefused(err error, st *api.Stream) {
 		return
 	}
 	ref := api.StreamRef{Name: x.name, Incarnation: &st.Incarnation}
-	if _, err := x.server.api.Streams.Delete(x.ctx, x.principal, api.DeleteStreamRequest{Stream: ref}); err != nil && !isMissing(err) {
+	if _, err := x.server.api.Streams.Delete(x.ctx, x.caller, api.DeleteStreamRequest{Stream: ref}); err != nil && !isMissing(err) {
 		x.server.opts.Logger.Warn("cannot delete a stream whose initial content was refused", "stream", st.Name, "error", err)
 	}
 }
@@ -164,7 +164,7 @@ func (x *exchange) discardIfRefused(err error, st *api.Stream) {
 // describe answers HEAD.
 func (x *exchange) describe() error {
 	return x.withStream(api.LookupRequest{Verb: access.Read}, func(st api.Stream) error {
-		ends, err := x.ends(x.principal, &st)
+		ends, err := x.ends(x.caller, &st)
 		if err == nil {
 			x.writeDescription(http.StatusOK, &st, ends)
 		}
@@ -194,7 +194,7 @@ func (x *exchange) delete() error {
 		return invalid("DELETE removes the whole stream with all its shards: remove the parameter shard")
 	}
 	err := x.server.retry(x.ctx, requestPatience, api.NotIdempotent, func() error {
-		_, err := x.server.api.Streams.Delete(x.ctx, x.principal, api.DeleteStreamRequest{Stream: api.StreamRef{Name: x.name}})
+		_, err := x.server.api.Streams.Delete(x.ctx, x.caller, api.DeleteStreamRequest{Stream: api.StreamRef{Name: x.name}})
 		return err
 	})
 	if err == nil {

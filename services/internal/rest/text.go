@@ -7,7 +7,6 @@ import (
 	"unicode/utf8"
 
 	"github.com/varve-io/varve/services/internal/api"
-	"github.com/varve-io/varve/services/internal/security/access"
 )
 
 // lookBack is how many records are searched for the beginning of a character.
@@ -15,10 +14,10 @@ const lookBack = 8
 
 // wholeCharacters returns the text of a chunk for an SSE event, which clients decode by itself. A character
 // that spans records belongs to the event that has its last byte, so a reader can resume at any offset.
-func (s *Server) wholeCharacters(ctx context.Context, p access.Principal, src source, c *chunk) ([]byte, error) {
+func (s *Server) wholeCharacters(ctx context.Context, by api.Caller, src source, c *chunk) ([]byte, error) {
 	text := c.data
 	if len(text) > 0 && (!utf8.RuneStart(text[0]) || text[0] == '\n') {
-		before, err := s.textBefore(ctx, p, src, c)
+		before, err := s.textBefore(ctx, by, src, c)
 		if err != nil {
 			return nil, err
 		}
@@ -45,13 +44,13 @@ func incomplete(text []byte) []byte {
 
 // textBefore returns the text that precedes a chunk, back to the first byte of a character at least. It is
 // shorter if the records are gone, or the namespace is over its rate.
-func (s *Server) textBefore(ctx context.Context, p access.Principal, src source, c *chunk) (text []byte, _ error) {
+func (s *Server) textBefore(ctx context.Context, by api.Caller, src source, c *chunk) (text []byte, _ error) {
 	at := c.next
 	for at.offset = c.from; at.offset > 0 && c.from-at.offset < lookBack && !slices.ContainsFunc(text, utf8.RuneStart); {
 		at.offset--
 		r := src.requestAt(at)
 		r.MaxRecords = new(uint64(1))
-		page, err := s.api.Records.Read(ctx, p, r)
+		page, err := s.api.Records.Read(ctx, by, r)
 		if err != nil && api.Classify(err).Class.IsOutage() {
 			return nil, err
 		}

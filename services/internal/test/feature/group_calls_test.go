@@ -133,7 +133,7 @@ func TestGroupsShowAndChangeOnlyTheCallersStreams(t *testing.T) {
 	c.Create("n/mine", 1)
 	c.Create("n/theirs", 1)
 	s := c.Any().API.Consumers
-	ctx, me, both := c.Context(), access.Bearer("mine"), access.Bearer("mine theirs")
+	ctx, me, both := c.Context(), api.Caller{Principal: access.Bearer("mine")}, api.Caller{Principal: access.Bearer("mine theirs")}
 	member := func(id string, streams ...string) api.MemberRef {
 		return api.MemberRef{GroupRef: api.GroupRef{Group: "n/g", Streams: streams}, Member: id}
 	}
@@ -160,7 +160,7 @@ func TestGroupsShowAndChangeOnlyTheCallersStreams(t *testing.T) {
 	if text := fmt.Sprint(described, listed); err != nil || listErr != nil || len(listed) != 1 || strings.Contains(text, "theirs") || strings.Contains(text, "secret") {
 		t.Errorf("the caller sees %s, %v, %v, want only its own stream", text, err, listErr)
 	}
-	if listed, _, err := s.List(ctx, access.Bearer("other"), api.ListGroupsRequest{}); err != nil || len(listed) > 0 {
+	if listed, _, err := s.List(ctx, api.Caller{Principal: access.Bearer("other")}, api.ListGroupsRequest{}); err != nil || len(listed) > 0 {
 		t.Errorf("a caller without any of the streams lists %v, %v, want nothing", listed, err)
 	}
 }

@@ -11,7 +11,6 @@ import (
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/services/internal/api"
 	"github.com/varve-io/varve/services/internal/node"
-	"github.com/varve-io/varve/services/internal/security/access"
 	"github.com/varve-io/varve/services/internal/test/nodetest"
 )
 
@@ -48,7 +47,7 @@ func TestAStalledCommitDoesNotBringADeletedGroupBack(t *testing.T) {
 			}
 			options := nodetest.Options{Brokers: 3, Tune: tune}
 			nodetest.Run(t, options, func(t *testing.T, c *nodetest.Cluster) {
-				ctx, caller, jobs := t.Context(), access.Principal{}, c.Create("n/jobs", 1)
+				ctx, caller, jobs := t.Context(), api.Caller{}, c.Create("n/jobs", 1)
 				c.Fill(jobs, 3)
 				consumers := c.Nodes[0].API.Consumers
 				ref := api.MemberRef{GroupRef: api.GroupRef{Group: "n/g", Streams: []string{"n/jobs"}}, Member: "m"}

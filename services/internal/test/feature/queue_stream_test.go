@@ -7,7 +7,6 @@ import (
 
 	"github.com/varve-io/varve/sdk"
 	"github.com/varve-io/varve/services/internal/api"
-	"github.com/varve-io/varve/services/internal/security/access"
 	"github.com/varve-io/varve/services/internal/test/nodetest"
 )
 
@@ -20,7 +19,7 @@ func TestAQueueFinishesTheJobsOfAClosedStream(t *testing.T) {
 		w.ok(errors.Join(jobs[0].Ack(w.ctx), jobs[1].Reject(w.ctx, ""), jobs[2].Ack(w.ctx)))
 		w.AwaitHibernation(w.shard(0))
 		redrive := api.ResolveRequest{QueueRef: api.QueueRef{Stream: api.StreamRef{Name: jobsStream}, Group: "workers"}, All: true}
-		_, err = w.Nodes[0].API.Queues.ResolveDeadLetters(w.ctx, access.Principal{}, redrive)
+		_, err = w.Nodes[0].API.Queues.ResolveDeadLetters(w.ctx, api.Caller{}, redrive)
 		w.ok(err)
 		w.ok(w.expect("b#1")[0].Ack(w.ctx))
 		if jobs, err := w.Receive(w.ctx, 1, 10*time.Second); err != nil || len(jobs) > 0 {

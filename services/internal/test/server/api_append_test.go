@@ -48,15 +48,15 @@ func TestAppendIsForwardedToTheLeader(t *testing.T) {
 		c.Append(id, "one")
 		c.Lead(leader, id)
 		c.Settle()
-		s, caller := c.Node("c").API, access.Bearer(c.RootToken)
-		send := func(ctx context.Context) (api.AppendResult, error) {
-			return s.Records.Append(ctx, caller, api.AppendRequest{Stream: api.StreamRef{Name: "a/b"}, Records: []batch.Record{{Time: api.NoCreateTime}}})
+		s, caller := c.Node("c").API, api.Caller{Principal: access.Bearer(c.RootToken)}
+		send := func(by api.Caller) (api.AppendResult, error) {
+			return s.Records.Append(t.Context(), by, api.AppendRequest{Stream: api.StreamRef{Name: "a/b"}, Records: []batch.Record{{Time: api.NoCreateTime}}})
 		}
 
-		if got, err := send(t.Context()); err != nil || got.Tail != 42 {
+		if got, err := send(caller); err != nil || got.Tail != 42 {
 			t.Fatalf("append = %+v, %v; want the leader's result", got, err)
 		}
-		if want := (api.Hop{Broker: leader.ID, Address: leader.Address, Cluster: s.ClusterName(), Principal: caller}); peers.hops[0] != want {
+		if want := (api.Hop{Broker: leader.ID, Address: leader.Address, Cluster: s.ClusterName(), Principal: caller.Principal}); peers.hops[0] != want {
 			t.Errorf("hop = %+v, want %+v", peers.hops[0], want)
 		}
 		if r := peers.requests[0]; r.Batch == nil || r.Records != nil || r.Shard == nil || r.Stream.Incarnation != nil {
@@ -64,15 +64,15 @@ func TestAppendIsForwardedToTheLeader(t *testing.T) {
 		}
 
 		peers.err = &api.Failure{Class: api.ClassFenceToken}
-		if _, err := send(t.Context()); !errors.Is(err, peers.err) {
+		if _, err := send(caller); !errors.Is(err, peers.err) {
 			t.Errorf("append = %v, want the leader's error", err)
 		}
 		peers.err = api.ErrNotDelivered
-		if _, err := send(t.Context()); err == nil || api.Classify(err).Class != api.ClassNotLeader || api.Classify(err).MayHaveApplied {
+		if _, err := send(caller); err == nil || api.Classify(err).Class != api.ClassNotLeader || api.Classify(err).MayHaveApplied {
 			t.Errorf("undelivered append = %v, want a redirect that was not applied", err)
 		}
 		peers.hops = nil
-		if _, err := send(api.WithoutForwarding(t.Context())); err == nil || api.Classify(err).Class != api.ClassNotLeader || len(peers.hops) > 0 {
+		if _, err := send(caller.WithoutForwarding()); err == nil || api.Classify(err).Class != api.ClassNotLeader || len(peers.hops) > 0 {
 			t.Errorf("append without forwarding = %v after %d hops, want a redirect and no hop", err, len(peers.hops))
 		}
 	})
@@ -109,7 +109,7 @@ func TestSessionAnswersInOrderAndLimitsBatchesInFlight(t *testing.T) {
 		c.Create("a/b", 1)
 		sink, backlog := &recorder{ended: make(chan error, 1)}, new(heldBacklog)
 		request := api.AppendSessionRequest{ShardRef: api.ShardRef{Stream: api.StreamRef{Name: "a/b"}}}
-		session, err := c.Any().API.Records.OpenAppendSession(t.Context(), access.Principal{}, request, sink)
+		session, err := c.Any().API.Records.OpenAppendSession(t.Context(), api.Caller{}, request, sink)
 		if err != nil {
 			t.Fatal(err)
 		}

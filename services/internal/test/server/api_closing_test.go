@@ -16,7 +16,6 @@ import (
 	"github.com/varve-io/varve/sdk/batch"
 	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
 	"github.com/varve-io/varve/services/internal/api"
-	"github.com/varve-io/varve/services/internal/security/access"
 	"github.com/varve-io/varve/services/internal/test/nodetest"
 	"github.com/varve-io/varve/services/servicetest"
 )
@@ -115,7 +114,7 @@ func TestWritersAndClosingSurviveRestartsAndHibernation(t *testing.T) {
 			if len(values) > 0 {
 				r.Batch = servicetest.Batch(batch.NoProducer(), values...)
 			}
-			return c.Nodes[turn%3].API.Records.Append(ctx, access.Principal{}, r)
+			return c.Nodes[turn%3].API.Records.Append(ctx, api.Caller{}, r)
 		}
 		writer := func(epoch, seq uint64) *api.Writer { return &api.Writer{ID: "w", Epoch: epoch, Seq: seq} }
 		refused := func(r api.AppendRequest, want error) {

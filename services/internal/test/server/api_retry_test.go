@@ -12,7 +12,6 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/services/internal/api"
-	"github.com/varve-io/varve/services/internal/security/access"
 	"github.com/varve-io/varve/services/internal/test/nodetest"
 )
 
@@ -91,7 +90,7 @@ func TestAQueueFollowsAChangeOfLeader(t *testing.T) {
 			c.Lead(leader, id)
 			synctest.Wait()
 			request := api.ReceiveRequest{QueueRef: api.QueueRef{Stream: api.StreamRef{Name: "a/b"}, Group: "q"}}
-			if got, err := n.API.Queues.Receive(t.Context(), access.Principal{}, request); err != nil || len(got.Deliveries) != 1 {
+			if got, err := n.API.Queues.Receive(t.Context(), api.Caller{}, request); err != nil || len(got.Deliveries) != 1 {
 				t.Fatalf("receiving from broker %s: %+v, %v; want one record", leader.ID, got, err)
 			}
 		}

@@ -22,7 +22,7 @@ func (w *world) token(scopes ...string) (id, secret string) {
 
 func (w *world) jwt(secret string, scopes ...string) string {
 	w.t.Helper()
-	jwt, err := w.fronts[0].node.API.Tokens.IssueJWT(w.t.Context(), access.Bearer(secret), scopes, nil)
+	jwt, err := w.fronts[0].node.API.Tokens.IssueJWT(w.t.Context(), api.Caller{Principal: access.Bearer(secret)}, scopes, nil)
 	check(w.t, err)
 	return jwt.Text
 }
@@ -60,13 +60,13 @@ func TestEachMethodNeedsItsVerb(t *testing.T) {
 		}
 		_, manager := w.token("manage:default/s")
 		a.want(403, "PUT s", "content", asText, bearer(manager))
-		a.want(404, "HEAD s", "", bearer(w.root.Token()))
+		a.want(404, "HEAD s", "", bearer(w.root.Principal.Token()))
 	})
 }
 
 func TestOnlyAReadOnlyJWTMayBeInTheURL(t *testing.T) {
 	bubble(t, settings{tokens: true}, func(t *testing.T, w *world, a *front) {
-		a.want(201, "PUT s", "x", asText, bearer(w.root.Token()))
+		a.want(201, "PUT s", "x", asText, bearer(w.root.Principal.Token()))
 		_, reader := w.token("read:default/s")
 		_, writer := w.token("read:default/s", "append:default/s")
 		for _, token := range []string{reader, w.jwt(writer), "nonsense"} {
@@ -82,7 +82,7 @@ func TestOnlyAReadOnlyJWTMayBeInTheURL(t *testing.T) {
 
 func TestRevocationEndsOnlyTheReadersOfThatToken(t *testing.T) {
 	bubble(t, settings{brokers: 3, tokens: true}, func(t *testing.T, w *world, a *front) {
-		root := bearer(w.root.Token())
+		root := bearer(w.root.Principal.Token())
 		a.want(201, "PUT s", "first", asText, root)
 		w.Lead(w.Nodes[1], w.shard("s"))
 		id, secret := w.token("read:default/s")

@@ -38,8 +38,8 @@ const socketBuffer = 32 << 10
 type world struct {
 	*nodetest.Cluster
 	t      *testing.T
-	fronts []*front         // In the order of the nodes.
-	root   access.Principal // It has every right.
+	fronts []*front   // In the order of the nodes.
+	root   api.Caller // It has every right.
 }
 
 // front is a client of one broker. It presents no token unless a request has one.
@@ -65,7 +65,7 @@ func bubble(t *testing.T, s settings, f func(t *testing.T, w *world, a *front)) 
 // worldOf prepares a running cluster.
 func worldOf(t *testing.T, c *nodetest.Cluster) *world {
 	t.Helper()
-	w := &world{Cluster: c, t: t, root: access.Bearer(c.RootToken)}
+	w := &world{Cluster: c, t: t, root: api.Caller{Principal: access.Bearer(c.RootToken)}}
 	_, err := w.Any().API.Namespaces.Create(t.Context(), w.root, api.CreateNamespaceRequest{Name: meta.DefaultNamespace})
 	if !errors.Is(err, meta.ErrExists) {
 		check(t, err)

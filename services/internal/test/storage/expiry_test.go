@@ -18,7 +18,6 @@ import (
 	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
 	"github.com/varve-io/varve/services/internal/api"
 	"github.com/varve-io/varve/services/internal/node"
-	"github.com/varve-io/varve/services/internal/security/access"
 	"github.com/varve-io/varve/services/internal/test/nodetest"
 )
 
@@ -74,8 +73,8 @@ func TestEveryKindOfUseKeepsAStreamWithATTL(t *testing.T) {
 		for range 10 {
 			_, appended := client.Append(ctx, "n/appended", []sdk.Record{{}})
 			_, produced := producer.Append(ctx, sdk.Record{})
-			_, read := c.Nodes[1].API.Records.Read(ctx, access.Principal{}, api.ReadRequest{ShardRef: api.ShardRef{Stream: api.StreamRef{Name: "n/read"}}})
-			fetcher.Fetch(ctx, access.Principal{}, api.FetchRequest{Namespace: "n", Shards: []api.FetchShard{{Stream: "fetched", MaxBytes: 1 << 20}}, MaxBytes: 1 << 20})
+			_, read := c.Nodes[1].API.Records.Read(ctx, api.Caller{}, api.ReadRequest{ShardRef: api.ShardRef{Stream: api.StreamRef{Name: "n/read"}}})
+			fetcher.Fetch(ctx, api.Caller{}, api.FetchRequest{Namespace: "n", Shards: []api.FetchShard{{Stream: "fetched", MaxBytes: 1 << 20}}, MaxBytes: 1 << 20})
 			if err := errors.Join(appended, produced, read); err != nil {
 				t.Fatal(err)
 			}
@@ -140,7 +139,7 @@ func TestAWaitingReceiveKeepsAStreamWithATTL(t *testing.T) {
 		id := createExpiring(c, "s", sdk.CreateOptions{TTL: 10 * time.Second})
 		r := api.ReceiveRequest{QueueRef: api.QueueRef{Stream: api.StreamRef{Name: "n/s"}, Group: "g"}, Wait: 20 * time.Second}
 		for _, want := range []int{1, 0} {
-			if got, err := c.Nodes[0].API.Queues.Receive(t.Context(), access.Principal{}, r); err != nil || len(got.Deliveries) != want {
+			if got, err := c.Nodes[0].API.Queues.Receive(t.Context(), api.Caller{}, r); err != nil || len(got.Deliveries) != want {
 				t.Fatalf("Receive = %d records, %v, want %d", len(got.Deliveries), err, want)
 			}
 		}
@@ -160,13 +159,13 @@ func TestAStreamInUseOutlivesABrokerWhoseClockIsAhead(t *testing.T) {
 		c.CreateNamespace("n")
 		time.Sleep(30 * time.Second) // The brokers report their clocks to each other.
 		ctx, slow := t.Context(), c.Nodes[1].API
-		st, err := slow.Streams.Create(ctx, access.Principal{}, api.CreateStreamRequest{Name: "n/s", TTL: 10 * time.Second})
+		st, err := slow.Streams.Create(ctx, api.Caller{}, api.CreateStreamRequest{Name: "n/s", TTL: 10 * time.Second})
 		if err != nil {
 			t.Fatal(err)
 		}
 		for range 10 {
 			time.Sleep(3 * time.Second)
-			if _, err := slow.Records.Read(ctx, access.Principal{}, api.ReadRequest{ShardRef: api.ShardRef{Stream: api.StreamRef{Name: "n/s"}}}); err != nil {
+			if _, err := slow.Records.Read(ctx, api.Caller{}, api.ReadRequest{ShardRef: api.ShardRef{Stream: api.StreamRef{Name: "n/s"}}}); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -181,14 +180,14 @@ func TestASlowReadSessionAndALongFetchKeepAStreamWithATTL(t *testing.T) {
 		service := c.Leader(id).API
 		var r api.ReadSessionRequest
 		r.Stream.Name, r.Start.Origin = "n/s", api.FromStart
-		if err := service.Records.ReadSession(ctx, access.Principal{}, r, func(*api.Page, bool) error { time.Sleep(5 * ttl); return nil }); err != nil {
+		if err := service.Records.ReadSession(ctx, api.Caller{}, r, func(*api.Page, bool) error { time.Sleep(5 * ttl); return nil }); err != nil {
 			t.Fatalf("a session whose client takes 5 TTLs for a page: %v", err)
 		}
 		fetcher := service.NewFetcher(api.FetcherOptions{})
 		defer fetcher.Close()
 		for end := time.Now().Add(5 * ttl); time.Now().Before(end); {
 			shards := []api.FetchShard{{Stream: "s", Offset: 1, MaxBytes: 1 << 20}}
-			got := fetcher.Fetch(ctx, access.Principal{}, api.FetchRequest{Namespace: "n", Shards: shards, MinBytes: 1, MaxBytes: 1 << 20, Wait: 5 * ttl})
+			got := fetcher.Fetch(ctx, api.Caller{}, api.FetchRequest{Namespace: "n", Shards: shards, MinBytes: 1, MaxBytes: 1 << 20, Wait: 5 * ttl})
 			if err := got.Shards[0].Err; err != nil {
 				t.Fatalf("a fetch that may wait for 5 TTLs: %v", err)
 			}
@@ -217,7 +216,7 @@ func TestABrokerThatCannotRenewATTLAcknowledgesNoRecordThatWouldExpireEarly(t *t
 	options := nodetest.Options{Brokers: 3, Flags: []string{"--replicas=1"}, Tune: tune}
 	nodetest.Run(t, options, func(t *testing.T, c *nodetest.Cluster) {
 		const ttl = 10 * time.Second
-		ctx, p, ref := t.Context(), access.Principal{}, api.StreamRef{Name: "n/s"}
+		ctx, p, ref := t.Context(), api.Caller{}, api.StreamRef{Name: "n/s"}
 		id := c.CreateWith(&varvev1.CreateStreamRequest{
 			Stream: "n/s", Ttl: durationpb.New(ttl), Settings: &varvev1.StreamSettings{Compact: new(true)},
 		})[0]
