@@ -13,18 +13,18 @@ import (
 
 // ownTiming lists the files of the server that may have a ticker or a back-off of their own, each with its reason.
 var ownTiming = map[string]string{
-	"api/expiry.go":               "it belongs to a request",
-	"api/read_session.go":         "it belongs to a request",
-	"api/retry.go":                "it belongs to a request",
-	"node/remote.go":              "it belongs to a request, and needs jitter",
-	"rest/sse.go":                 "it belongs to a request",
-	"security/access/sync.go":     "it belongs to a request, and needs jitter",
-	"storage/archive/tracker.go":  "it belongs to a request",
-	"broker/outbox.go":            "it is part of replication",
-	"peer/node.go":                "it is part of replication",
-	"cluster/membership/lease.go": "the renewals of a lease overlap",
-	"push/worker.go":              "it gives back the jobs that a worker has leased too early",
-	"queue/delay.go":              "it is the retry policy that a user has set",
+	"api/expiry.go":                 "it belongs to a request",
+	"api/recordapi/read_session.go": "it belongs to a request",
+	"api/retry.go":                  "it belongs to a request",
+	"node/remote.go":                "it belongs to a request, and needs jitter",
+	"rest/sse.go":                   "it belongs to a request",
+	"security/access/sync.go":       "it belongs to a request, and needs jitter",
+	"storage/archive/tracker.go":    "it belongs to a request",
+	"broker/outbox.go":              "it is part of replication",
+	"peer/node.go":                  "it is part of replication",
+	"cluster/membership/lease.go":   "the renewals of a lease overlap",
+	"push/worker.go":                "it gives back the jobs that a worker has leased too early",
+	"queue/delay.go":                "it is the retry policy that a user has set",
 }
 
 // notTheServer are the folders of services/internal to which the rule does not apply.

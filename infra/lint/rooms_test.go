@@ -23,7 +23,7 @@ var rooms = []room{
 	{path: "services/internal/base/unit"},
 	{path: "services/internal/base/cause", may: []string{"sdk/proto/..."}},
 	{path: "services/internal/limit/fill"},
-	{path: "services/internal/limit/memory", tests: []string{"sdk", "services/internal/test/nodetest"}},
+	{path: "services/internal/limit/memory"},
 	{path: "services/internal/base/job"},
 	{path: "services/internal/test/memnet"},
 	{path: "services/internal/cli/profile"},
@@ -106,16 +106,27 @@ var rooms = []room{
 	{path: "services/internal/security/oidc", may: []string{"meta"}, tests: []string{"services/internal/security/oidc/oidctest"}},
 	{path: "services/internal/security/oidc/oidctest"},
 	{path: "services/internal/security/access", may: []string{"services/internal/security/oidc", "meta", "meta/catalog"}, tests: fakes},
-	{path: "services/internal/api", may: []string{"services/internal/cluster/fitness", "services/internal/cluster/load", "services/internal/push", "services/internal/feed", "services/internal/cluster/clock", "services/internal/transaction/participant", "services/internal/transaction", "services/internal/limit/share", "services/internal/recovery/journal", "services/internal/recovery/planner", "services/internal/limit/budget", "services/internal/base/ttlcache", "services/internal/queue", "services/internal/limit/quota", "meta", "meta/entry", "meta/catalog", "sdk/batch", "tiering", "tiering/bucket", "services/internal/security/access", "services/internal/storage/archive", "services/internal/broker", "services/internal/control", "services/internal/group", "services/internal/cluster/health", "services/internal/storage/reader", "services/internal/replica", "services/internal/recovery/snapshot", "services/internal/table"}, tests: belowBroker},
-	{path: "services/internal/edge", may: []string{"services/internal/cluster/load", "services/internal/limit/budget", "services/internal/base/parse", "services/internal/limit/quota", "meta", "sdk/batch", "sdk/link", "sdk/proto/...", "services/internal/security/access", "services/internal/api", "services/internal/peer"}, tests: slices.Concat(lower, fakes, []string{"sdk", "services/internal/broker"})},
-	{path: "services/internal/kafka", may: []string{"services/internal/base/ttlcache", "meta", "meta/catalog", "sdk/batch", "services/internal/security/access", "services/internal/api", "services/internal/limit/budget"}, tests: slices.Concat(lower, fakes, []string{"sdk", "sdk/proto/varve/v1", "services/internal/broker", "services/internal/security/certs", "services/internal/group", "services/internal/recovery/restore", "services/internal/limit/quota"})},
-	{path: "services/internal/rest", may: []string{"meta", "sdk/batch", "services/internal/security/access", "services/internal/api", "services/internal/limit/budget"}, tests: belowBroker},
+	{path: "services/internal/api", may: inAPI, tests: belowBroker},
+	// The operations. Each may use what package api may, and the packages before it.
+	{path: "services/internal/api/internallog", may: inAPI},
+	{path: "services/internal/api/transactionapi", may: withAPI("internallog")},
+	{path: "services/internal/api/queueapi", may: withAPI()},
+	{path: "services/internal/api/feedapi", may: withAPI()},
+	{path: "services/internal/api/tableapi", may: withAPI()},
+	{path: "services/internal/api/recordapi", may: withAPI("transactionapi", "feedapi")},
+	{path: "services/internal/api/streamapi", may: withAPI("queueapi", "feedapi")},
+	{path: "services/internal/api/groupapi", may: withAPI("internallog", "transactionapi", "queueapi")},
+	{path: "services/internal/api/adminapi", may: withAPI("transactionapi", "queueapi", "tableapi", "streamapi", "groupapi")},
+	{path: "services/internal/api/facade", may: withAPI("..."), tests: belowBroker},
+	{path: "services/internal/edge", may: []string{"services/internal/cluster/load", "services/internal/limit/budget", "services/internal/base/parse", "services/internal/limit/quota", "meta", "sdk/batch", "sdk/link", "sdk/proto/...", "services/internal/security/access", "services/internal/api/...", "services/internal/peer"}, tests: slices.Concat(lower, fakes, []string{"sdk", "services/internal/broker"})},
+	{path: "services/internal/kafka", may: []string{"services/internal/base/ttlcache", "meta", "meta/catalog", "sdk/batch", "services/internal/security/access", "services/internal/api/...", "services/internal/limit/budget"}, tests: slices.Concat(lower, fakes, []string{"sdk", "sdk/proto/varve/v1", "services/internal/broker", "services/internal/security/certs", "services/internal/group", "services/internal/recovery/restore", "services/internal/limit/quota"})},
+	{path: "services/internal/rest", may: []string{"meta", "sdk/batch", "services/internal/security/access", "services/internal/api/...", "services/internal/limit/budget"}, tests: belowBroker},
 	{path: "services/internal/console", may: []string{"meta", "sdk/proto/...", "services/internal/run"}},
 	{path: "services/internal/record", may: []string{"sdk", "sdk/batch", "sdk/proto/..."}},
 
 	{path: "services/internal/backend", may: []string{"services/internal/recovery/outdated", "services/internal/cluster/fitness", "services/internal/recovery/owner", "services/internal/peer", "services/internal/security/certs", "meta", "meta/catalog", "meta/etcdkv", "tiering", "tiering/bucket/...", "tiering/pack", "wal", "wal/vfs", "services/internal/run"}, tests: fakes},
 	{path: "services/internal/recovery/restore", may: slices.Concat(lower, recovering, []string{"sdk", "services/internal/recovery/owner", "services/internal/backend", "services/internal/broker", "services/internal/record"}), tests: slices.Concat(fakes, []string{"services/internal/storage/archive"})},
-	{path: "services/internal/node", may: slices.Concat(lower, []string{"services/internal/recovery/outdated", "services/internal/push", "services/internal/security/oidc", "services/internal/security/browser", "services/internal/security/certs", "services/internal/console", "meta/etcdkv", "sdk/proto/...", "services/internal/security/access", "services/internal/api", "services/internal/backend", "services/internal/broker", "services/internal/control", "services/internal/edge", "services/internal/cluster/health", "services/internal/kafka", "services/internal/rest", "services/internal/cluster/membership"}), tests: slices.Concat(fakes, []string{"sdk"})},
+	{path: "services/internal/node", may: slices.Concat(lower, []string{"services/internal/recovery/outdated", "services/internal/push", "services/internal/feed", "services/internal/limit/quota", "services/internal/security/oidc", "services/internal/security/browser", "services/internal/security/certs", "services/internal/console", "meta/etcdkv", "sdk/proto/...", "services/internal/security/access", "services/internal/api/...", "services/internal/backend", "services/internal/broker", "services/internal/control", "services/internal/edge", "services/internal/cluster/health", "services/internal/kafka", "services/internal/rest", "services/internal/cluster/membership"}), tests: slices.Concat(fakes, []string{"sdk"})},
 	{path: "services/internal/cli", may: []string{"..."}},
 	{path: "services/internal/test/nodetest", may: []string{"..."}},
 	{path: "services/internal/test", tests: []string{"..."}},
@@ -191,6 +202,26 @@ var lower = []string{
 	"meta", "meta/entry", "meta/catalog", "wal", "wal/vfs", "sdk/batch", "tiering", "tiering/bucket", "tiering/pack/...", "tiering/segment",
 	"services/internal/transaction/participant", "services/internal/replica", "services/internal/peer", "services/internal/run",
 	"services/internal/cluster/fitness", "services/internal/cluster/streamcache", "services/internal/cluster/membership", "services/internal/cluster/clock", "services/internal/recovery/snapshot", "services/internal/storage/reader",
+}
+
+// inAPI is what package api and the operations below it may import.
+var inAPI = []string{
+	"meta", "meta/catalog", "meta/entry", "sdk/batch", "tiering", "tiering/bucket", "services/internal/base/ttlcache",
+	"services/internal/broker", "services/internal/cluster/clock", "services/internal/cluster/fitness", "services/internal/cluster/health",
+	"services/internal/cluster/load", "services/internal/control", "services/internal/feed", "services/internal/group",
+	"services/internal/limit/budget", "services/internal/limit/quota", "services/internal/limit/share", "services/internal/push",
+	"services/internal/queue", "services/internal/recovery/journal", "services/internal/recovery/planner", "services/internal/recovery/snapshot",
+	"services/internal/replica", "services/internal/security/access", "services/internal/storage/archive", "services/internal/storage/reader",
+	"services/internal/table", "services/internal/transaction", "services/internal/transaction/participant",
+}
+
+// withAPI is inAPI with package api and some packages below it.
+func withAPI(below ...string) []string {
+	may := append(slices.Clone(inAPI), "services/internal/api")
+	for _, name := range below {
+		may = append(may, "services/internal/api/"+name)
+	}
+	return may
 }
 
 // inBroker is what tests import that run a component inside a whole broker.

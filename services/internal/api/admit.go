@@ -11,20 +11,20 @@ import (
 //
 // The context is canceled when the credential is revoked or expires, which ends every wait and
 // session. The protocol must then also stop reading from and writing to a client that has stalled.
-func (s *Service) Admit(ctx context.Context, p access.Principal, from access.Origin) (_ context.Context, release func(), _ error) {
-	return s.core.opts.Authority.Admit(ctx, p, from)
+func (s Server) Admit(ctx context.Context, p access.Principal, from access.Origin) (_ context.Context, release func(), _ error) {
+	return s.core.Authority.Admit(ctx, p, from)
 }
 
 // AdmitSession returns a retryable error while the broker has no memory for another long-lived request.
-func (s *Service) AdmitSession(ctx context.Context) error {
-	_, err := s.core.broker.AdmitSession(ctx)
+func (s Server) AdmitSession(ctx context.Context) error {
+	_, err := s.core.Broker.AdmitSession(ctx)
 	return err
 }
 
 // Authority returns the service's [Options.Authority], which is nil if it does not use tokens.
-func (s *Service) Authority() *access.Authority { return s.core.opts.Authority }
+func (s Server) Authority() *access.Authority { return s.core.Authority }
 
-// Conclude writes the audit line of an operation that ran with a context from [Service.Admit],
+// Conclude writes the audit line of an operation that ran with a context from [Server.Admit],
 // and returns the error for the client. If the operation was interrupted because its credential
 // ended, that is the error.
 func Conclude(ctx context.Context, operation string, err error) error {
@@ -39,10 +39,10 @@ func Conclude(ctx context.Context, operation string, err error) error {
 	return err
 }
 
-// brokerCaller returns the caller of the work that this broker does for itself, which no quota counts.
-func (c *core) brokerCaller() Caller { return Caller{Principal: c.opts.Authority.Broker()} }
+// BrokerCaller returns the caller of the work that this broker does for itself, which no quota counts.
+func (c *Core) BrokerCaller() Caller { return Caller{Principal: c.Authority.Broker()} }
 
-// requireBroker authorizes an operation that no client's token allows.
-func (c *core) requireBroker(ctx context.Context, by Caller) error {
-	return c.authorize(ctx, by, access.Action{Verb: access.Peer})
+// RequireBroker authorizes an operation that no client's token allows.
+func (c *Core) RequireBroker(ctx context.Context, by Caller) error {
+	return c.Authorize(ctx, by, access.Action{Verb: access.Peer})
 }

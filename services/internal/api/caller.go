@@ -58,8 +58,8 @@ func (by Caller) AsLookup() Caller {
 	return by
 }
 
-// withCall runs f with the caller's call, or with a temporary one.
-func (by Caller) withCall(f func(*Call) error) error {
+// WithCall runs f with the caller's call, or with a temporary one.
+func (by Caller) WithCall(f func(*Call) error) error {
 	call := by.Call
 	if call == nil {
 		call = new(Call)
@@ -75,8 +75,8 @@ func (by Caller) refund() {
 	}
 }
 
-// settle makes the charges for opening a session final, unless err sends the client to the leader.
-func (by Caller) settle(err error) {
+// Settle makes the charges for opening a session final, unless err sends the client to the leader.
+func (by Caller) Settle(err error) {
 	if by.Call == nil {
 		return
 	}

@@ -16,10 +16,10 @@ import (
 // The broker that serves a request charges it. One that forwards a request refunds what it has
 // charged, so nothing depends on a client's claim that its request was forwarded.
 
-// runPart runs one shard's part of a request that has been admitted. Its charges are its own, so that forwarding
+// RunPart runs one shard's part of a request that has been admitted. Its charges are its own, so that forwarding
 // it refunds no other part's. Until the deadline it waits for its quota: if it failed instead, the other parts
 // would use the quota up again in each retry of the request.
-func runPart[T any](ctx context.Context, c *core, by Caller, deadline time.Time, part func(Caller) (T, error)) (T, error) {
+func RunPart[T any](ctx context.Context, c *Core, by Caller, deadline time.Time, part func(Caller) (T, error)) (T, error) {
 	by = by.Unthrottled()
 	for {
 		by.Call = new(Call)
@@ -28,7 +28,7 @@ func runPart[T any](ctx context.Context, c *core, by Caller, deadline time.Time,
 		if err == nil {
 			return out, nil
 		}
-		if f := Classify(err); f.Class != ClassThrottled || f.MayHaveApplied || time.Now().After(deadline) || c.pause(ctx, maxRetryPause) != nil {
+		if f := Classify(err); f.Class != ClassThrottled || f.MayHaveApplied || time.Now().After(deadline) || c.Pause(ctx, maxRetryPause) != nil {
 			return out, err
 		}
 	}
@@ -36,14 +36,14 @@ func runPart[T any](ctx context.Context, c *core, by Caller, deadline time.Time,
 
 // admit authorizes an action and charges the request to its namespace, once however many actions
 // the request takes.
-func (c *core) admit(ctx context.Context, by Caller, a access.Action) error {
-	if err := c.authorize(ctx, by, a); err != nil {
+func (c *Core) admit(ctx context.Context, by Caller, a access.Action) error {
+	if err := c.Authorize(ctx, by, a); err != nil {
 		return err
 	}
 	if by.Call == nil || a.Verb.Operates() {
 		return nil
 	}
-	t := c.quotas.Tenant(a.Namespace)
+	t := c.Quotas.Tenant(a.Namespace)
 	if t != nil && a.Verb == access.Manage {
 		by.Call.Changes(t)
 	}
@@ -53,13 +53,13 @@ func (c *core) admit(ctx context.Context, by Caller, a access.Action) error {
 	return by.Call.Admit(ctx, t, a.Verb == access.Describe || by.lookup)
 }
 
-// chargeIn charges n bytes that a single call is about to store. It may wait.
-func (c *core) chargeIn(ctx context.Context, by Caller, namespace string, n int) error {
-	t := c.quotas.Tenant(namespace)
+// ChargeIn charges n bytes that a single call is about to store. It may wait.
+func (c *Core) ChargeIn(ctx context.Context, by Caller, namespace string, n int) error {
+	t := c.Quotas.Tenant(namespace)
 	if t == nil {
 		return nil
 	}
-	return by.withCall(func(call *Call) error {
+	return by.WithCall(func(call *Call) error {
 		if err := call.Store(ctx, t, int64(n)); err != nil {
 			return err
 		}
@@ -71,46 +71,46 @@ func (c *core) chargeIn(ctx context.Context, by Caller, namespace string, n int)
 	})
 }
 
-// admitOut waits until a namespace may read, or fails. Call it before a read, and chargeOut after.
-func (c *core) admitOut(ctx context.Context, by Caller, namespace string) error {
-	return c.waitOut(ctx, by, namespace, 0)
+// AdmitOut waits until a namespace may read, or fails. Call it before a read, and ChargeOut after.
+func (c *Core) AdmitOut(ctx context.Context, by Caller, namespace string) error {
+	return c.WaitOut(ctx, by, namespace, 0)
 }
 
-// waitOut charges n bytes that a call is about to return. It may wait or fail, so the read must
+// WaitOut charges n bytes that a call is about to return. It may wait or fail, so the read must
 // have had no effect.
-func (c *core) waitOut(ctx context.Context, by Caller, namespace string, n int) error {
-	t := c.quotas.Tenant(namespace)
+func (c *Core) WaitOut(ctx context.Context, by Caller, namespace string, n int) error {
+	t := c.Quotas.Tenant(namespace)
 	if t == nil {
 		return nil
 	}
-	return by.withCall(func(call *Call) error { return call.Wait(ctx, t, quota.BytesOut, int64(n)) })
+	return by.WithCall(func(call *Call) error { return call.Wait(ctx, t, quota.BytesOut, int64(n)) })
 }
 
-// chargeOut charges n bytes that were read. A session waits for the returned time before it reads on.
-func (c *core) chargeOut(namespace string, n int) time.Duration {
-	return c.chargeOutTo("", namespace, n)
+// ChargeOut charges n bytes that were read. A session waits for the returned time before it reads on.
+func (c *Core) ChargeOut(namespace string, n int) time.Duration {
+	return c.ChargeOutTo("", namespace, n)
 }
 
-// chargeOutTo is chargeOut for a client that may have named its zone.
-func (c *core) chargeOutTo(zone, namespace string, n int) time.Duration {
-	c.broker.CountSent(zone, n)
-	if t := c.quotas.Tenant(namespace); t != nil {
+// ChargeOutTo is ChargeOut for a client that may have named its zone.
+func (c *Core) ChargeOutTo(zone, namespace string, n int) time.Duration {
+	c.Broker.CountSent(zone, n)
+	if t := c.Quotas.Tenant(namespace); t != nil {
 		return t.Charge(quota.BytesOut, int64(n))
 	}
 	return 0
 }
 
-// pageLimit returns the largest page for a namespace, so that a low rate is not spent in one burst.
-func (c *core) pageLimit(namespace string) int64 {
-	if rate := c.quotas.Tenant(namespace).Limit(quota.BytesOut); rate > 0 {
+// PageLimit returns the largest page for a namespace, so that a low rate is not spent in one burst.
+func (c *Core) PageLimit(namespace string) int64 {
+	if rate := c.Quotas.Tenant(namespace).Limit(quota.BytesOut); rate > 0 {
 		return int64(rate/8) + 1
 	}
-	return scanBytes
+	return ScanBytes
 }
 
 // chargeCreation charges the creation of a stream and then calls create.
-func (c *core) chargeCreation(ctx context.Context, namespace string, create func() error) error {
-	t := c.quotas.Tenant(namespace)
+func (c *Core) chargeCreation(ctx context.Context, namespace string, create func() error) error {
+	t := c.Quotas.Tenant(namespace)
 	if t == nil {
 		return create()
 	}
@@ -129,8 +129,8 @@ func (c *core) chargeCreation(ctx context.Context, namespace string, create func
 	return err
 }
 
-// createStream creates a stream within the quota of its namespace.
-func (c *core) createStream(ctx context.Context, r catalog.CreateStream, written bool) (row catalog.StreamRow, _ error) {
+// CreateStream creates a stream within the quota of its namespace.
+func (c *Core) CreateStream(ctx context.Context, r catalog.CreateStream, written bool) (row catalog.StreamRow, _ error) {
 	err := c.chargeCreation(ctx, r.Name.Namespace, func() (err error) {
 		row, err = c.createOverExpired(ctx, r, written)
 		return err
@@ -145,13 +145,13 @@ func (c *core) createStream(ctx context.Context, r catalog.CreateStream, written
 	return row, err
 }
 
-// createMissing creates and charges a stream if its namespace allows that, and otherwise returns missing.
-func (c *core) createMissing(ctx context.Context, n meta.StreamName, reading bool, missing error) (st Stream, err error) {
-	streams := c.broker.Streams()
-	if c.quotas.Tenant(n.Namespace) == nil {
+// CreateMissing creates and charges a stream if its namespace allows that, and otherwise returns missing.
+func (c *Core) CreateMissing(ctx context.Context, n meta.StreamName, reading bool, missing error) (st Stream, err error) {
+	streams := c.Broker.Streams()
+	if c.Quotas.Tenant(n.Namespace) == nil {
 		return streams.CreateOnUse(ctx, n, reading, missing)
 	}
-	if ns, nsErr := c.catalog.Namespace(ctx, n.Namespace); nsErr == nil && (reading && !ns.Config.CreateOnRead || !reading && !ns.Config.CreateOnAppend) {
+	if ns, nsErr := c.Catalog.Namespace(ctx, n.Namespace); nsErr == nil && (reading && !ns.Config.CreateOnRead || !reading && !ns.Config.CreateOnAppend) {
 		return st, missing
 	}
 	err = c.chargeCreation(ctx, n.Namespace, func() (err error) {
@@ -161,8 +161,8 @@ func (c *core) createMissing(ctx context.Context, n meta.StreamName, reading boo
 	return st, err
 }
 
-// pause waits for a time, unless the request ends or the server stops.
-func (c *core) pause(ctx context.Context, d time.Duration) error {
+// Pause waits for a time, unless the request ends or the server stops.
+func (c *Core) Pause(ctx context.Context, d time.Duration) error {
 	if d <= 0 {
 		return nil
 	}
@@ -171,7 +171,7 @@ func (c *core) pause(ctx context.Context, d time.Duration) error {
 		return nil
 	case <-ctx.Done():
 		return context.Cause(ctx)
-	case <-c.draining.Done():
+	case <-c.Draining.Done():
 		return ErrStopping
 	}
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/varve-io/varve/services/internal/group"
 	"github.com/varve-io/varve/services/internal/queue"
 	"github.com/varve-io/varve/services/internal/replica"
+	"github.com/varve-io/varve/services/internal/transaction"
 	"github.com/varve-io/varve/tiering"
 )
 
@@ -75,7 +76,7 @@ type Failure struct {
 	// Details holds the figures of the failure, if it has any. It is a *meta.NotLeader with the
 	// leader and its address, or a *meta.OffsetOutOfRange, *meta.ConditionFailed,
 	// *meta.SequenceGap, *meta.ProducerFenced, *meta.NoQuorum, *meta.StreamClosed,
-	// *meta.WriterRefused, [*StreamDeleted], [*Rewound], [ErrForgottenID] or [ErrGroupsFull].
+	// *meta.WriterRefused, [*StreamDeleted], [*Rewound], [transaction.ErrForgotten] or [replica.ErrGroupsFull].
 	Details error
 	// Setting names the setting whose value was refused, for [ClassInvalid].
 	Setting string
@@ -180,11 +181,11 @@ func classifyTyped(err error) (Failure, bool) {
 	if e, ok := errors.AsType[*meta.ProducerFenced](err); ok {
 		return Failure{Class: ClassProducerFenced, Details: e}, true
 	}
-	if errors.Is(err, ErrGroupsFull) {
-		return Failure{Class: ClassExhausted, Retryable: true, Details: ErrGroupsFull}, true
+	if errors.Is(err, replica.ErrGroupsFull) {
+		return Failure{Class: ClassExhausted, Retryable: true, Details: replica.ErrGroupsFull}, true
 	}
-	if errors.Is(err, ErrForgottenID) {
-		return Failure{Class: ClassProducerFenced, Details: ErrForgottenID}, true
+	if errors.Is(err, transaction.ErrForgotten) {
+		return Failure{Class: ClassProducerFenced, Details: transaction.ErrForgotten}, true
 	}
 	if e, ok := errors.AsType[*meta.StreamClosed](err); ok {
 		return Failure{Class: ClassClosed, Details: e}, true
@@ -224,4 +225,27 @@ func IsOutcomeUnknown(err error) bool {
 	}
 	_, marked := errors.AsType[outcomeUnknown](err)
 	return marked || errors.Is(err, meta.ErrUnknown) || errors.Is(err, meta.ErrUnknownWriter)
+}
+
+func DeletedAndNotApplied(err error) bool {
+	f := Classify(err)
+	return f.Class == ClassDeleted && !f.MayHaveApplied
+}
+
+// IsGone reports whether an error says that a stream or a shard does not exist.
+func IsGone(err error) bool {
+	if err == nil {
+		return false
+	}
+	class := Classify(err).Class
+	return class == ClassNotFound || class == ClassDeleted
+}
+
+// RefusedByFollower reports whether a call had no effect because it did not reach the leader.
+func RefusedByFollower(err error) bool {
+	if err == nil {
+		return false
+	}
+	f := Classify(err)
+	return f.Class == ClassNotLeader && !f.MayHaveApplied
 }

@@ -10,8 +10,8 @@ import (
 // Detour says what a protocol does with a client's request. It returns "" and nil unless this broker
 // is demoted for a fault that requests would meet. Then it returns a broker to pass the request to,
 // or the error with which to refuse it, so that the client tries another broker at once.
-func (s *Service) Detour() (meta.BrokerID, error) {
-	b := s.core.broker
+func (s Server) Detour() (meta.BrokerID, error) {
+	b := s.core.Broker
 	if !b.Replaceable() {
 		return "", nil
 	}

@@ -1,7 +1,9 @@
-// Package api implements every operation of a broker once, for all protocols.
+// Package api has the steps that every operation of a broker takes, for all protocols.
 //
-// A protocol decodes a request, calls one method of a [Service] with the caller's
-// access.Principal, and encodes the result. The package uses no HTTP, Connect or protobuf types.
+// The operations are in the packages below this one: recordapi, streamapi, groupapi, queueapi, feedapi, tableapi,
+// transactionapi and adminapi. Package node builds them on one [Core], and package facade hands them to the
+// protocols. A protocol decodes a request, calls one operation with a [Caller], and encodes the result. None of
+// these packages uses HTTP, Connect or protobuf types.
 //
 // # An operation
 //
@@ -15,15 +17,15 @@
 // means the stream that has the name now, so an operation that met a deleted stream in the
 // broker's cache is repeated once if that is safe.
 //
-// A single call for a shard that another broker leads goes to that broker through the
-// [Forwarder], at most once and only if it was certainly not applied here. Sessions are never
+// A single call for a shard that another broker leads goes to that broker by
+// [OrForward], at most once and only if it was certainly not applied here. Sessions are never
 // forwarded: they fail with the leader's address. See [Caller.NoForwarding].
 //
-// A call that must outlast a change of leader is repeated by [Service.Retry].
+// A call that must outlast a change of leader is repeated by [Server.Retry].
 //
 // # Credentials
 //
-// A protocol passes each request or connection to [Service.Admit] and each result to [Conclude].
+// A protocol passes each request or connection to [Server.Admit] and each result to [Conclude].
 // The context then ends when the credential does, so an operation that waits needs only to watch
 // its context and return the cause.
 //
@@ -40,9 +42,5 @@
 //
 // # Locks
 //
-// The lock of a [Fetcher] is held for a whole fetch, and is taken before any other.
-//
-// An [AppendSession] has a lock. The broker takes it while holding a shard's lock,
-// so the broker is never called under it. The lock order is shard, session, then any lock of the
-// session's [AppendSink].
+// The only mutex counts series of calls, and is held for no other call.
 package api

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/entry"
 )
 
 // StreamDeleted says that the incarnation which a request addressed no longer exists.
@@ -29,8 +30,8 @@ func (e *StreamDeleted) Unwrap() error {
 	return meta.Errorf(meta.ErrDeleted, "stream %s: incarnation %d was deleted, and the current incarnation is %d", e.Stream, e.Asked, e.Current)
 }
 
-// nameDeleted turns meta.ErrDeleted into a [StreamDeleted] and returns other errors unchanged.
-func nameDeleted(n meta.StreamName, asked meta.Incarnation, err error) error {
+// NameDeleted turns meta.ErrDeleted into a [StreamDeleted] and returns other errors unchanged.
+func NameDeleted(n meta.StreamName, asked meta.Incarnation, err error) error {
 	if !errors.Is(err, meta.ErrDeleted) {
 		return err
 	}
@@ -53,42 +54,46 @@ func (e *Rewound) Error() string {
 		meta.Hex(e.Asked), meta.Hex(e.Current))
 }
 
-// completeTimeout bounds the catalog reads that add figures to an error.
-const completeTimeout = time.Second
+// CompleteTimeout bounds the catalog reads that add figures to an error.
+const CompleteTimeout = time.Second
 
-// complete adds the figures that the source of an error did not have: the leader's address, and
+// Complete adds the figures that the source of an error did not have: the leader's address, and
 // the incarnation that now has a deleted stream's name. Operations on a stream defer it.
-func (c *core) complete(ctx context.Context, err *error) {
+func (c *Core) Complete(ctx context.Context, err *error) {
 	if *err == nil {
 		return
 	}
 	// A wrapped NotLeader is left alone, because replacing it would lose what the wrapper says.
 	if other, ok := (*err).(*meta.NotLeader); ok && other.Leader != "" && other.Address == "" {
-		*err = &meta.NotLeader{Leader: other.Leader, Address: c.broker.Registry().Address(other.Leader)}
+		*err = &meta.NotLeader{Leader: other.Leader, Address: c.Broker.Registry().Address(other.Leader)}
 	} else if gone, ok := errors.AsType[*StreamDeleted](*err); ok && gone.Current == 0 {
-		ctx, cancel := context.WithTimeout(ctx, completeTimeout)
+		ctx, cancel := context.WithTimeout(ctx, CompleteTimeout)
 		defer cancel()
-		if row, err := c.catalog.Stream(ctx, gone.Stream); err == nil && row.Incarnation != gone.Asked {
+		if row, err := c.Catalog.Stream(ctx, gone.Stream); err == nil && row.Incarnation != gone.Asked {
 			gone.Current = row.Incarnation
 		}
 	}
 }
 
-// withCut sets the cut of a [Rewound] error if the catalog has it.
-func (c *core) withCut(ctx context.Context, id meta.ShardID, err error) error {
+// WithCut sets the cut of a [Rewound] error if the catalog has it.
+func (c *Core) WithCut(ctx context.Context, id meta.ShardID, err error) error {
 	rewound, ok := errors.AsType[*Rewound](err)
 	if !ok {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(ctx, completeTimeout)
+	ctx, cancel := context.WithTimeout(ctx, CompleteTimeout)
 	defer cancel()
-	row, readErr := c.catalog.Shard(ctx, id)
+	row, readErr := c.Catalog.Shard(ctx, id)
 	if readErr != nil || row.Lineage != rewound.Current {
 		return err
 	}
-	timeline, _ := c.catalog.Timeline(ctx, row) // After a failure the cut stays unknown.
+	timeline, _ := c.Catalog.Timeline(ctx, row) // After a failure the cut stays unknown.
 	if fork, known := timeline.Find(rewound.Asked); known && fork.Lineage != row.Lineage {
 		rewound.Cut = &fork.Next
 	}
 	return err
+}
+
+func CorruptBatch(e *entry.Entry, err error) error {
+	return meta.Errorf(meta.ErrCorrupt, "the batch at offset %d: %w", e.Offset, err)
 }

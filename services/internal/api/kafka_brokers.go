@@ -11,19 +11,19 @@ type KafkaBroker = catalog.KafkaBroker
 
 // AnnounceKafka records that this start of the broker serves Kafka clients at an address. It fails
 // with [ClassInvalid] until the cluster has finalized the feature for that.
-func (s *Service) AnnounceKafka(ctx context.Context, host string, port uint16) (KafkaBroker, error) {
-	self, boot := s.core.broker.Identity()
-	return s.core.catalog.AnnounceKafkaBroker(ctx, KafkaBroker{Broker: self.Broker, Boot: boot, Host: host, Port: port})
+func (s Server) AnnounceKafka(ctx context.Context, host string, port uint16) (KafkaBroker, error) {
+	self, boot := s.core.Broker.Identity()
+	return s.core.Catalog.AnnounceKafkaBroker(ctx, KafkaBroker{Broker: self.Broker, Boot: boot, Host: host, Port: port})
 }
 
 // KafkaBrokers reads what all brokers have announced. An address is valid only while its broker is
 // registered with the same boot nonce.
-func (s *Service) KafkaBrokers(ctx context.Context) ([]KafkaBroker, error) {
-	return s.core.catalog.KafkaBrokers(ctx)
+func (s Server) KafkaBrokers(ctx context.Context) ([]KafkaBroker, error) {
+	return s.core.Catalog.KafkaBrokers(ctx)
 }
 
 // IsMember reports whether this broker is registered and renews its registration in time.
-func (s *Service) IsMember() bool {
-	registry := s.core.broker.Registry()
-	return !registry.CutOff() && registry.Runs(s.core.broker.Identity())
+func (s Server) IsMember() bool {
+	registry := s.core.Broker.Registry()
+	return !registry.CutOff() && registry.Runs(s.core.Broker.Identity())
 }

@@ -2,7 +2,6 @@ package api
 
 import (
 	"context"
-	"regexp"
 
 	"github.com/varve-io/varve/meta"
 )
@@ -11,11 +10,11 @@ import (
 // authorized, so the protocol shows a name only to a caller that may describe it.
 
 // HeldNames returns the names of the streams of which this broker has a shard. It does no I/O.
-func (s *Service) HeldNames() []meta.StreamName { return s.core.broker.HeldNames() }
+func (s Server) HeldNames() []meta.StreamName { return s.core.Broker.HeldNames() }
 
 // EachFlatName visits the streams of a namespace that have no "/" in their names.
-func (s *Service) EachFlatName(ctx context.Context, namespace string, visit func(meta.StreamName)) error {
-	for row, err := range s.core.catalog.FlatStreams(ctx, namespace) {
+func (s Server) EachFlatName(ctx context.Context, namespace string, visit func(meta.StreamName)) error {
+	for row, err := range s.core.Catalog.FlatStreams(ctx, namespace) {
 		if err != nil {
 			return err
 		}
@@ -23,6 +22,3 @@ func (s *Service) EachFlatName(ctx context.Context, namespace string, visit func
 	}
 	return nil
 }
-
-// CompilePattern compiles a client's regular expression, which must match a whole name.
-func CompilePattern(pattern string) (*regexp.Regexp, error) { return compileWhole(pattern) }

@@ -8,14 +8,14 @@ import (
 	"golang.org/x/sync/errgroup"
 )
 
-// workers runs the parts of a request concurrently. A panic in a part continues in Wait, on the
+// Workers runs the parts of a request concurrently. A panic in a part continues in Wait, on the
 // goroutine of the request, where the protocol contains it.
-type workers struct {
+type Workers struct {
 	errgroup.Group
 	panicked atomic.Pointer[string]
 }
 
-func (w *workers) Go(f func() error) {
+func (w *Workers) Go(f func() error) {
 	w.Group.Go(func() error {
 		defer func() {
 			if p := recover(); p != nil {
@@ -26,7 +26,7 @@ func (w *workers) Go(f func() error) {
 	})
 }
 
-func (w *workers) Wait() error {
+func (w *Workers) Wait() error {
 	err := w.Group.Wait()
 	if p := w.panicked.Load(); p != nil {
 		panic(*p)
@@ -34,12 +34,12 @@ func (w *workers) Wait() error {
 	return err
 }
 
-// inParallel calls f for 0 to n-1. A failure does not stop the other calls. It returns their
+// InParallel calls f for 0 to n-1. A failure does not stop the other calls. It returns their
 // results in order, and the first error.
-func inParallel[T any](n int, f func(i int) (T, error)) ([]T, error) {
+func InParallel[T any](n int, f func(i int) (T, error)) ([]T, error) {
 	out := make([]T, n)
-	var calls workers
-	calls.SetLimit(progressWorkers)
+	var calls Workers
+	calls.SetLimit(MaxParallel)
 	for i := range n {
 		calls.Go(func() (err error) {
 			out[i], err = f(i)

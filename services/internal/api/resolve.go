@@ -5,6 +5,7 @@ import (
 	"errors"
 
 	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/services/internal/broker"
 	"github.com/varve-io/varve/services/internal/security/access"
 )
@@ -23,8 +24,8 @@ type ShardRef struct {
 	Shard  uint32
 }
 
-// incarnation returns the incarnation that the request names, or 0 if it names none.
-func (r StreamRef) incarnation() (meta.Incarnation, error) {
+// Wanted returns the incarnation that the request names, or 0 if it names none.
+func (r StreamRef) Wanted() (meta.Incarnation, error) {
 	if r.Incarnation == nil {
 		return 0, nil
 	}
@@ -34,33 +35,33 @@ func (r StreamRef) incarnation() (meta.Incarnation, error) {
 	return *r.Incarnation, nil
 }
 
-// authorize asks the authorizer, and charges nothing.
-func (c *core) authorize(ctx context.Context, by Caller, a access.Action) error {
-	return c.opts.Authorizer.Authorize(ctx, by.Principal, a)
+// Authorize asks the authorizer, and charges nothing.
+func (c *Core) Authorize(ctx context.Context, by Caller, a access.Action) error {
+	return c.Authorizer.Authorize(ctx, by.Principal, a)
 }
 
-func (c *core) authorizeCluster(ctx context.Context, by Caller) error {
-	return c.authorize(ctx, by, access.Action{Verb: access.Cluster})
+func (c *Core) AuthorizeCluster(ctx context.Context, by Caller) error {
+	return c.Authorize(ctx, by, access.Action{Verb: access.Cluster})
 }
 
-func (c *core) authorizeMonitor(ctx context.Context, by Caller) error {
-	return c.authorize(ctx, by, access.Action{Verb: access.Monitor})
+func (c *Core) AuthorizeMonitor(ctx context.Context, by Caller) error {
+	return c.Authorize(ctx, by, access.Action{Verb: access.Monitor})
 }
 
-func (c *core) authorizeNamespace(ctx context.Context, by Caller, verb access.Verb, namespace string) error {
+func (c *Core) AuthorizeNamespace(ctx context.Context, by Caller, verb access.Verb, namespace string) error {
 	if err := meta.ValidateNamespace(namespace); err != nil {
 		return err
 	}
 	return c.admit(ctx, by, access.Action{Verb: verb, Namespace: namespace})
 }
 
-func (c *core) authorizeName(ctx context.Context, by Caller, verb access.Verb, n meta.StreamName) error {
+func (c *Core) AuthorizeName(ctx context.Context, by Caller, verb access.Verb, n meta.StreamName) error {
 	return c.admit(ctx, by, access.Action{Verb: verb, Namespace: n.Namespace, Stream: n.Name})
 }
 
-// authorizeStream parses a reference and authorizes verb on it. The incarnation is 0 if the
+// AuthorizeStream parses a reference and authorizes verb on it. The incarnation is 0 if the
 // reference names none.
-func (c *core) authorizeStream(ctx context.Context, by Caller, verb access.Verb, ref StreamRef) (meta.StreamName, meta.Incarnation, error) {
+func (c *Core) AuthorizeStream(ctx context.Context, by Caller, verb access.Verb, ref StreamRef) (meta.StreamName, meta.Incarnation, error) {
 	parse := meta.ParseStreamName
 	if verb.Operates() { // An operator must be able to repair the shards of internal streams.
 		parse = meta.ParseAnyStreamName
@@ -69,63 +70,63 @@ func (c *core) authorizeStream(ctx context.Context, by Caller, verb access.Verb,
 	if err != nil {
 		return n, 0, err
 	}
-	if err := c.authorizeName(ctx, by, verb, n); err != nil {
+	if err := c.AuthorizeName(ctx, by, verb, n); err != nil {
 		return n, 0, err
 	}
-	want, err := ref.incarnation()
+	want, err := ref.Wanted()
 	return n, want, err
 }
 
-// target is the stream that a request resolved to.
-type target struct{ broker.Stream }
+// Target is the stream that a request resolved to.
+type Target struct{ broker.Stream }
 
-// findStream authorizes a request and resolves its stream.
-func (c *core) findStream(ctx context.Context, by Caller, verb access.Verb, ref StreamRef) (target, error) {
-	n, want, err := c.authorizeStream(ctx, by, verb, ref)
+// FindStream authorizes a request and resolves its stream.
+func (c *Core) FindStream(ctx context.Context, by Caller, verb access.Verb, ref StreamRef) (Target, error) {
+	n, want, err := c.AuthorizeStream(ctx, by, verb, ref)
 	if err != nil {
-		return target{}, err
+		return Target{}, err
 	}
 	if verb == access.Manage || verb.Operates() || verb == access.Consume { // These are not repeated on a successor.
-		return c.resolveFresh(ctx, by, verb, n, want)
+		return c.ResolveFresh(ctx, by, verb, n, want)
 	}
-	return c.resolve(ctx, by, verb, n, want)
+	return c.Resolve(ctx, by, verb, n, want)
 }
 
-// findShard authorizes a request and resolves its shard.
-func (c *core) findShard(ctx context.Context, by Caller, verb access.Verb, ref ShardRef) (target, meta.ShardID, error) {
-	t, err := c.findStream(ctx, by, verb, ref.Stream)
+// FindShard authorizes a request and resolves its shard.
+func (c *Core) FindShard(ctx context.Context, by Caller, verb access.Verb, ref ShardRef) (Target, meta.ShardID, error) {
+	t, err := c.FindStream(ctx, by, verb, ref.Stream)
 	if err == nil {
-		err = c.cover(ctx, &t, ref.Shard)
+		err = c.Cover(ctx, &t, ref.Shard)
 	}
 	if err != nil {
 		return t, meta.ShardID{}, err
 	}
-	id, err := t.shard(ref.Shard)
+	id, err := t.CheckShard(ref.Shard)
 	return t, id, err
 }
 
-// resolve looks up a stream for an authorized caller. Appends and reads create a missing stream
+// Resolve looks up a stream for an authorized caller. Appends and reads create a missing stream
 // if its namespace allows that, and renew its TTL.
-func (c *core) resolve(ctx context.Context, by Caller, verb access.Verb, n meta.StreamName, want meta.Incarnation) (target, error) {
-	return c.resolveAs(ctx, by, verb, n, want, verb != access.Read && verb != access.Describe)
+func (c *Core) Resolve(ctx context.Context, by Caller, verb access.Verb, n meta.StreamName, want meta.Incarnation) (Target, error) {
+	return c.ResolveAs(ctx, by, verb, n, want, verb != access.Read && verb != access.Describe)
 }
 
-// resolveAs is resolve. If a majority of a shard's replicas confirms the operation, it goes on while the
+// ResolveAs is resolve. If a majority of a shard's replicas confirms the operation, it goes on while the
 // catalog is unreachable; see [streamcache.Cache.GetHeld].
-func (c *core) resolveAs(ctx context.Context, by Caller, verb access.Verb, n meta.StreamName, want meta.Incarnation, confirmed bool) (target, error) {
+func (c *Core) ResolveAs(ctx context.Context, by Caller, verb access.Verb, n meta.StreamName, want meta.Incarnation, confirmed bool) (Target, error) {
 	st, err := c.findUnexpired(ctx, by, verb, n, want, confirmed)
 	if want != 0 && errors.Is(err, meta.ErrDeleted) {
 		gone := &StreamDeleted{Stream: n, Asked: want, err: err}
-		if now, err := c.broker.Streams().Get(ctx, n, 0); err == nil {
+		if now, err := c.Broker.Streams().Get(ctx, n, 0); err == nil {
 			gone.Current = now.Incarnation
 		}
 		err = gone
 	}
-	return target{st}, nameDeleted(n, want, err)
+	return Target{Stream: st}, NameDeleted(n, want, err)
 }
 
-// shard validates a shard number and returns the shard's id.
-func (t *target) shard(n uint32) (meta.ShardID, error) {
+// CheckShard validates a shard number and returns the shard's id.
+func (t *Target) CheckShard(n uint32) (meta.ShardID, error) {
 	switch {
 	case n < t.Shards:
 		return t.Shard(n), nil
@@ -135,27 +136,77 @@ func (t *target) shard(n uint32) (meta.ShardID, error) {
 	return meta.ShardID{}, meta.Invalidf("stream %s has %d shards, 0 to %d: there is no shard %d", t.Name, t.Shards, t.Shards-1, n)
 }
 
-// explain adds the stream's name and incarnation to an error that says it was deleted.
-func (t *target) explain(err error) error { return nameDeleted(t.Name, t.Incarnation, err) }
+// Explain adds the stream's name and incarnation to an error that says it was deleted.
+func (t *Target) Explain(err error) error { return NameDeleted(t.Name, t.Incarnation, err) }
 
-// explainCommand is explain for operations that change a shard. Such an operation may have been
+// ExplainCommand is explain for operations that change a shard. Such an operation may have been
 // meant for the deleted stream, so it is not repeated on a successor. The cache entry is dropped
 // so that the caller's next request finds the successor.
-func (c *core) explainCommand(t *target, err error) error {
+func (c *Core) ExplainCommand(t *Target, err error) error {
 	if errors.Is(err, meta.ErrDeleted) {
-		c.broker.Streams().Forget(t.Name)
+		c.Broker.Streams().Forget(t.Name)
 	}
-	return t.explain(err)
+	return t.Explain(err)
 }
 
-// forgetDeleted reports whether a request that names no incarnation met a deleted one, and drops
+// ForgetDeleted reports whether a request that names no incarnation met a deleted one, and drops
 // that incarnation from the cache. Another stream may have the name by now, so an operation that
 // changes nothing is then tried once more.
-func (c *core) forgetDeleted(ref StreamRef, err error) bool {
+func (c *Core) ForgetDeleted(ref StreamRef, err error) bool {
 	gone, ok := errors.AsType[*StreamDeleted](err)
 	if !ok || ref.Incarnation != nil {
 		return false
 	}
-	c.broker.Streams().Forget(gone.Stream)
+	c.Broker.Streams().Forget(gone.Stream)
 	return true
 }
+
+// ResolveFresh is resolve, except that a name without an incarnation is not taken from the cache.
+// A group stays with the incarnation that it finds.
+func (c *Core) ResolveFresh(ctx context.Context, by Caller, verb access.Verb, name meta.StreamName, want meta.Incarnation) (Target, error) {
+	if want == 0 {
+		c.Broker.Streams().Forget(name)
+	}
+	return c.ResolveAs(ctx, by, verb, name, want, true)
+}
+
+// Cover reads a stream again if its cached row lacks a shard, because the stream may have gained
+// it a moment ago. Without the catalog it cannot say that the shard does not exist, and fails.
+func (c *Core) Cover(ctx context.Context, t *Target, shard uint32) error {
+	if shard < t.Shards || shard >= meta.ShardLimit || t.Config.Table || !c.Catalog.Enabled(catalog.FeatureManyShards) {
+		return nil
+	}
+	c.Broker.Streams().Forget(t.Name)
+	st, err := c.Broker.Streams().Get(ctx, t.Name, t.Incarnation)
+	if err == nil {
+		t.Stream = st
+	}
+	return t.Explain(err)
+}
+
+// Ref names exactly the target's incarnation.
+func (t *Target) Ref() StreamRef {
+	return StreamRef{Name: t.Name.String(), Incarnation: new(t.Incarnation)}
+}
+
+// RefOf names a shard of exactly one incarnation.
+func RefOf(id meta.ShardID) ShardRef {
+	return ShardRef{StreamRef{Name: id.Stream.String(), Incarnation: &id.Incarnation}, id.Shard}
+}
+
+// RequireLineage fails with [ClassRewound] if an offset of a lineage is no longer part of a shard. It returns the
+// shard's current lineage.
+func (c *Core) RequireLineage(ctx context.Context, id meta.ShardID, lineage meta.Lineage, at meta.Offset) (meta.Lineage, error) {
+	row, err := c.Catalog.Shard(ctx, id)
+	if err != nil {
+		return 0, err
+	}
+	valid, err := c.Broker.Continues(ctx, id, lineage, row.Lineage, at)
+	if err == nil && !valid {
+		err = &Rewound{Asked: lineage, Current: row.Lineage}
+	}
+	return row.Lineage, err
+}
+
+// Stream is a stream with its own settings and the settings that are in effect.
+type Stream = broker.Stream

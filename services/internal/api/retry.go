@@ -25,7 +25,7 @@ const (
 	ReadOnly                    // Neither run changes anything.
 )
 
-// RetryPolicy describes a call to [Service.Retry].
+// RetryPolicy describes a call to [Server.Retry].
 type RetryPolicy struct {
 	Effect Effect
 	// Patience is how long to wait for an outage to end, from the first failure on. With zero, the
@@ -46,11 +46,11 @@ func (c Class) IsOutage() bool {
 //
 // An attempt that may have been applied is the last one of a call that is not idempotent. The error
 // of an idempotent call has an unknown outcome if any of its attempts had one.
-func (s *Service) Retry(ctx context.Context, p RetryPolicy, attempt func() error) error {
-	return s.core.retry(ctx, p, attempt)
+func (s Server) Retry(ctx context.Context, p RetryPolicy, attempt func() error) error {
+	return s.core.Retry(ctx, p, attempt)
 }
 
-func (c *core) retry(ctx context.Context, p RetryPolicy, attempt func() error) error {
+func (c *Core) Retry(ctx context.Context, p RetryPolicy, attempt func() error) error {
 	err := attempt()
 	if err == nil {
 		return nil
@@ -63,7 +63,7 @@ func (c *core) retry(ctx context.Context, p RetryPolicy, attempt func() error) e
 			break
 		}
 		if f.Class != ClassNotLeader || retries >= redirects {
-			if !time.Now().Before(deadline) || c.pause(ctx, pause) != nil {
+			if !time.Now().Before(deadline) || c.Pause(ctx, pause) != nil {
 				break
 			}
 			pause = min(2*pause, maxRetryPause)
@@ -79,22 +79,22 @@ func (c *core) retry(ctx context.Context, p RetryPolicy, attempt func() error) e
 	return err
 }
 
-// retryMetrics counts the retries of the calls that the service itself makes to shards.
-type retryMetrics struct {
+// RetryCounters counts the retries of the calls that the service itself makes to shards.
+type RetryCounters struct {
 	all                             *prometheus.CounterVec
-	group, queue, read, transaction prometheus.Counter
+	Group, Queue, Read, Transaction prometheus.Counter
 }
 
-func newRetryMetrics() retryMetrics {
+func newRetryCounters() RetryCounters {
 	all := prometheus.NewCounterVec(prometheus.CounterOpts{
 		Name: "varve_shard_call_retries_total",
 		Help: "Calls that the broker repeated for a Kafka group, a queue, a read or a transaction because a shard's leader was not available.",
 	}, []string{"caller"})
-	return retryMetrics{
-		all: all, group: all.WithLabelValues("group"), queue: all.WithLabelValues("queue"), read: all.WithLabelValues("read"),
-		transaction: all.WithLabelValues("transaction"),
+	return RetryCounters{
+		all: all, Group: all.WithLabelValues("group"), Queue: all.WithLabelValues("queue"), Read: all.WithLabelValues("read"),
+		Transaction: all.WithLabelValues("transaction"),
 	}
 }
 
 // RetryMetrics returns the counters of the service's own retries.
-func (s *Service) RetryMetrics() prometheus.Collector { return s.core.retries.all }
+func (s Server) RetryMetrics() prometheus.Collector { return s.core.Retries.all }

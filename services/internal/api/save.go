@@ -16,49 +16,35 @@ import (
 // An operator's change waits until the bucket has it, so that a restore does not undo it. If that takes more
 // than a few seconds, the call succeeds all the same, and the change follows in the background.
 
-// save writes the change of a successful operation to the journal. If that fails, it sets unsaved, which may be nil.
-func (c *core) save(ctx context.Context, err *error, unsaved *bool) {
-	if *err == nil && !c.broker.Journal().Save(ctx) && unsaved != nil {
+// Save writes the change of a successful operation to the journal. If that fails, it sets unsaved, which may be nil.
+func (c *Core) Save(ctx context.Context, err *error, unsaved *bool) {
+	if *err == nil && !c.Broker.Journal().Save(ctx) && unsaved != nil {
 		*unsaved = true
 	}
 }
 
-// saveShards archives what shards have committed. This broker must lead those of internal streams.
-func (c *core) saveShards(ctx context.Context, ids ...meta.ShardID) {
+// SaveShards archives what shards have committed. This broker must lead those of internal streams.
+func (c *Core) SaveShards(ctx context.Context, ids ...meta.ShardID) {
 	ctx, cancel := journal.WithSaveTimeout(ctx)
 	defer cancel()
-	_, _ = inParallel(len(ids), func(i int) (struct{}, error) { // No call returns an error.
+	_, _ = InParallel(len(ids), func(i int) (struct{}, error) { // No call returns an error.
 		id := ids[i]
-		if row, err := c.catalog.Shard(ctx, id); err != nil || row.State == catalog.ShardServed { // Others stay asleep.
+		if row, err := c.Catalog.Shard(ctx, id); err != nil || row.State == catalog.ShardServed { // Others stay asleep.
 			// Released brokers have this call only for queues. They need a valid name, which they do not use.
-			c.queues.Archive(ctx, queue.Ref{Stream: id.Stream, Incarnation: id.Incarnation, Group: "any"}, id)
+			c.Leaders.Archive(ctx, queue.Ref{Stream: id.Stream, Incarnation: id.Incarnation, Group: "any"}, id)
 		}
 		return struct{}{}, nil
 	})
 }
 
-// saveOccasional is saveShards for a change that an application may also make all the time.
-func (c *core) saveOccasional(ctx context.Context, ids ...meta.ShardID) {
-	c.saveShards(ctx, slices.DeleteFunc(ids, func(id meta.ShardID) bool { return !c.series.add(id, 1) })...)
+// SaveOccasional is SaveShards for a change that an application may also make all the time.
+func (c *Core) SaveOccasional(ctx context.Context, ids ...meta.ShardID) {
+	c.SaveShards(ctx, slices.DeleteFunc(ids, func(id meta.ShardID) bool { return !c.IsOccasional(id) })...)
 }
 
-// saveQueue archives a queue's internal stream and, with source, the shards that it reads.
-func (c *core) saveQueue(ctx context.Context, q queue.Ref, source bool) {
-	ctx, cancel := journal.WithSaveTimeout(ctx)
-	defer cancel()
-	var ids []meta.ShardID
-	if row, err := c.catalog.Stream(ctx, meta.DeadLetterStream(q.Stream, q.Incarnation, q.Group)); err == nil {
-		ids = c.servedShards(ctx, row)
-	}
-	if source {
-		ids = append(ids, c.servedShards(ctx, catalog.StreamRow{Name: q.Stream, Incarnation: q.Incarnation, Shards: q.Shards})...)
-	}
-	c.queues.Archive(ctx, q, ids...)
-}
-
-// servedShards returns the shards of a stream that may have unarchived entries, or none if the catalog does not answer.
-func (c *core) servedShards(ctx context.Context, stream catalog.StreamRow) (ids []meta.ShardID) {
-	rows, _ := c.catalog.Shards(ctx, stream)
+// ServedShards returns the shards of a stream that may have unarchived entries, or none if the catalog does not answer.
+func (c *Core) ServedShards(ctx context.Context, stream catalog.StreamRow) (ids []meta.ShardID) {
+	rows, _ := c.Catalog.Shards(ctx, stream)
 	for _, row := range rows {
 		if row.State == catalog.ShardServed {
 			ids = append(ids, row.ID)
@@ -67,20 +53,12 @@ func (c *core) servedShards(ctx context.Context, stream catalog.StreamRow) (ids 
 	return ids
 }
 
-// savePositions archives the shards in which positions were stored or removed.
-func (c *core) savePositions(ctx context.Context, positions []ClassicPosition) {
-	var ids []meta.ShardID
-	for _, at := range positions {
-		if at.Err == nil {
-			ids = append(ids, at.id)
-		}
-	}
-	c.saveShards(ctx, ids...)
-}
+// IsOccasional counts a change of a shard or a group, and reports whether such changes are rare enough to wait for the bucket.
+func (c *Core) IsOccasional(key any) bool { return c.series.add(key, 1) }
 
 // saveCreation writes a new stream to the journal, unless streams are being created in bulk.
-func (c *core) saveCreation(ctx context.Context, namespace string) {
-	if c.series.add(namespace, 1) && !c.broker.Journal().Save(ctx) {
+func (c *Core) saveCreation(ctx context.Context, namespace string) {
+	if c.series.add(namespace, 1) && !c.Broker.Journal().Save(ctx) {
 		c.series.add(namespace, shortSeries) // An outage delays only one of a series.
 	}
 }

@@ -33,8 +33,8 @@ type NamespaceSettings struct {
 	Streams                      *StreamSettings // The defaults for the namespace's streams.
 }
 
-// apply returns c with the changes, validated. A nil receiver changes nothing.
-func (s *StreamSettings) apply(c StreamConfig) (StreamConfig, error) {
+// Apply returns c with the changes, validated. A nil receiver changes nothing.
+func (s *StreamSettings) Apply(c StreamConfig) (StreamConfig, error) {
 	if s == nil {
 		return c, nil
 	}
@@ -87,8 +87,8 @@ func (s *StreamSettings) apply(c StreamConfig) (StreamConfig, error) {
 	return c, c.Validate()
 }
 
-// apply returns c with the changes, validated. A nil receiver changes nothing.
-func (s *NamespaceSettings) apply(c catalog.NamespaceConfig) (_ catalog.NamespaceConfig, err error) {
+// Apply returns c with the changes, validated. A nil receiver changes nothing.
+func (s *NamespaceSettings) Apply(c catalog.NamespaceConfig) (_ catalog.NamespaceConfig, err error) {
 	if s == nil {
 		return c, nil
 	}
@@ -96,7 +96,7 @@ func (s *NamespaceSettings) apply(c catalog.NamespaceConfig) (_ catalog.Namespac
 	setIfGiven(&c.CreateOnRead, s.CreateOnRead)
 	setIfGiven(&c.Shards, s.DefaultShards)
 	setIfGiven(&c.DefaultTTL, s.DefaultTTL)
-	if c.Defaults, err = s.Streams.apply(c.Defaults); err != nil {
+	if c.Defaults, err = s.Streams.Apply(c.Defaults); err != nil {
 		return c, err
 	}
 	return c, c.Validate()

@@ -14,14 +14,14 @@ import (
 // The lists of this file read only the keys that the caller may see. The length of a page, its
 // page token and the time that it takes therefore say nothing about other names.
 
-// visibleNamespaces is [catalog.Catalog.Namespaces] for the namespaces in which p has a scope.
-func (c *core) visibleNamespaces(ctx context.Context, by Caller, prefix, after string, size int) (rows []Namespace, next string, err error) {
-	targets, all, err := c.opts.Authority.Visible(ctx, by.Principal)
+// VisibleNamespaces is [catalog.Catalog.Namespaces] for the namespaces in which p has a scope.
+func (c *Core) VisibleNamespaces(ctx context.Context, by Caller, prefix, after string, size int) (rows []catalog.NamespaceRow, next string, err error) {
+	targets, all, err := c.Authority.Visible(ctx, by.Principal)
 	if err != nil {
 		return nil, "", err
 	}
 	if all {
-		return c.catalog.Namespaces(ctx, prefix, after, size)
+		return c.Catalog.Namespaces(ctx, prefix, after, size)
 	}
 	var names []string
 	for _, t := range targets {
@@ -31,7 +31,7 @@ func (c *core) visibleNamespaces(ctx context.Context, by Caller, prefix, after s
 	}
 	slices.Sort(names)
 	for _, name := range slices.Compact(names) {
-		switch row, err := c.catalog.Namespace(ctx, name); {
+		switch row, err := c.Catalog.Namespace(ctx, name); {
 		case errors.Is(err, meta.ErrNotFound):
 		case err != nil:
 			return nil, "", err
@@ -44,22 +44,22 @@ func (c *core) visibleNamespaces(ctx context.Context, by Caller, prefix, after s
 	return rows, "", nil
 }
 
-// namespaceFilter returns a function that reports whether p has a scope in a namespace.
-func (c *core) namespaceFilter(ctx context.Context, by Caller) (func(namespace string) bool, error) {
-	targets, all, err := c.opts.Authority.Visible(ctx, by.Principal)
+// NamespaceFilter returns a function that reports whether p has a scope in a namespace.
+func (c *Core) NamespaceFilter(ctx context.Context, by Caller) (func(namespace string) bool, error) {
+	targets, all, err := c.Authority.Visible(ctx, by.Principal)
 	return func(namespace string) bool {
 		return all || slices.ContainsFunc(targets, func(t access.Target) bool { return t.Namespace == namespace })
 	}, err
 }
 
-// visibleStreams is [catalog.Catalog.AllStreams] for the streams that p may describe.
-func (c *core) visibleStreams(ctx context.Context, by Caller, prefix string, after meta.StreamName, size int) (rows []catalog.StreamRow, more bool, err error) {
-	targets, all, err := c.opts.Authority.Visible(ctx, by.Principal)
+// VisibleStreams is [catalog.Catalog.AllStreams] for the streams that p may describe.
+func (c *Core) VisibleStreams(ctx context.Context, by Caller, prefix string, after meta.StreamName, size int) (rows []catalog.StreamRow, more bool, err error) {
+	targets, all, err := c.Authority.Visible(ctx, by.Principal)
 	if err != nil {
 		return nil, false, err
 	}
 	if all {
-		return c.catalog.AllStreams(ctx, prefix, after, size)
+		return c.Catalog.AllStreams(ctx, prefix, after, size)
 	}
 	for _, t := range targets {
 		part, err := c.streamsOf(ctx, t, prefix, after, size+1)
@@ -76,7 +76,7 @@ func (c *core) visibleStreams(ctx context.Context, by Caller, prefix string, aft
 
 // streamsOf returns the first streams of a target that follow after and whose full names begin
 // with prefix.
-func (c *core) streamsOf(ctx context.Context, t access.Target, prefix string, after meta.StreamName, limit int) ([]catalog.StreamRow, error) {
+func (c *Core) streamsOf(ctx context.Context, t access.Target, prefix string, after meta.StreamName, limit int) ([]catalog.StreamRow, error) {
 	first, cursor := meta.StreamName{Namespace: t.Namespace, Name: t.Name}, ""
 	if after != (meta.StreamName{}) {
 		cursor = after.Escaped()
@@ -94,10 +94,10 @@ func (c *core) streamsOf(ctx context.Context, t access.Target, prefix string, af
 		return nil, nil
 	}
 	if t.Extent != access.OneStream {
-		rows, _, err := c.catalog.AllStreams(ctx, first.String(), after, limit)
+		rows, _, err := c.Catalog.AllStreams(ctx, first.String(), after, limit)
 		return rows, err
 	}
-	row, err := c.catalog.Stream(ctx, first)
+	row, err := c.Catalog.Stream(ctx, first)
 	if errors.Is(err, meta.ErrNotFound) || errors.Is(err, meta.ErrDeleted) {
 		return nil, nil
 	}

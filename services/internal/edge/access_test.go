@@ -11,7 +11,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
-	"github.com/varve-io/varve/services/internal/api"
+	"github.com/varve-io/varve/services/internal/node"
 	"github.com/varve-io/varve/services/internal/security/access"
 )
 
@@ -35,7 +35,7 @@ func (d *doorman) Authorize(_ context.Context, p access.Principal, want access.A
 // The authorizer is asked exactly once for each call, and its word holds.
 func TestAccessIsAskedOncePerCall(t *testing.T) {
 	d := &doorman{say: func() error { return meta.Errorf(meta.ErrDenied, "not you") }}
-	w := start(t, settings{api: api.Options{Authorizer: d}})
+	w := start(t, settings{api: node.APIOptions{Authorizer: d}})
 	for path, m := range methods() {
 		if path == "/varve.v1.StreamService/AppendSession" {
 			continue // below
@@ -87,7 +87,7 @@ func TestAccessIsAskedOncePerCall(t *testing.T) {
 // A handler that panics is an internal error with a detail, and the server goes on.
 func TestPanicIsInternal(t *testing.T) {
 	d := &doorman{say: func() error { panic("a defect") }}
-	w := start(t, settings{api: api.Options{Authorizer: d}})
+	w := start(t, settings{api: node.APIOptions{Authorizer: d}})
 	in := connect.WithInterceptors(connect.UnaryInterceptorFunc(func(next connect.UnaryFunc) connect.UnaryFunc {
 		return func(ctx context.Context, r connect.AnyRequest) (connect.AnyResponse, error) {
 			r.Header().Set("Authorization", "Bearer token")

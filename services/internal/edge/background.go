@@ -12,6 +12,7 @@ import (
 	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
 	"github.com/varve-io/varve/sdk/proto/varve/v1/varvev1connect"
 	"github.com/varve-io/varve/services/internal/api"
+	"github.com/varve-io/varve/services/internal/api/adminapi"
 	"github.com/varve-io/varve/services/internal/base/job"
 	"github.com/varve-io/varve/services/internal/peer"
 )
@@ -35,21 +36,21 @@ func (s *backgroundService) GetBrokerJobs(ctx context.Context, _ *varvev1.GetBro
 	return &varvev1.GetBrokerJobsResponse{Jobs: each(report.Jobs, backgroundJobOut), ReportTime: optionalTimeOut(report.Time)}, nil
 }
 
-// BrokerJobs implements api.Peers.
-func (p *Peers) BrokerJobs(ctx context.Context, of api.Registration) (api.JobReport, error) {
+// BrokerJobs implements facade.Peers.
+func (p *Peers) BrokerJobs(ctx context.Context, of api.Registration) (adminapi.JobReport, error) {
 	to := p.dialer.Client(peer.Call, of.ID, of.Addresses...).AsBroker()
 	client := varvev1connect.NewBackgroundPeerServiceClient(to, peer.BaseURL, noGzip())
 	r, err := client.GetBrokerJobs(ctx, &varvev1.GetBrokerJobsRequest{})
 	if connect.CodeOf(err) == connect.CodeUnimplemented {
-		return api.JobReport{}, api.ErrOlderRelease
+		return adminapi.JobReport{}, adminapi.ErrOlderRelease
 	}
 	if err != nil {
-		return api.JobReport{}, fmt.Errorf("calling %s: %w", to.Address(), err)
+		return adminapi.JobReport{}, fmt.Errorf("calling %s: %w", to.Address(), err)
 	}
-	return api.JobReport{Time: optionalTimeIn(r.GetReportTime()), Jobs: each(r.GetJobs(), backgroundJobIn)}, nil
+	return adminapi.JobReport{Time: optionalTimeIn(r.GetReportTime()), Jobs: each(r.GetJobs(), backgroundJobIn)}, nil
 }
 
-func brokerJobsOut(b api.BrokerJobs) *varvev1.BrokerJobs {
+func brokerJobsOut(b adminapi.BrokerJobs) *varvev1.BrokerJobs {
 	return &varvev1.BrokerJobs{
 		Broker:     string(b.Broker),
 		State:      reportStateOut(b.State),
@@ -59,15 +60,15 @@ func brokerJobsOut(b api.BrokerJobs) *varvev1.BrokerJobs {
 	}
 }
 
-func reportStateOut(state api.ReportState) varvev1.BrokerJobsState {
+func reportStateOut(state adminapi.ReportState) varvev1.BrokerJobsState {
 	switch state {
-	case api.Reported:
+	case adminapi.Reported:
 		return varvev1.BrokerJobsState_BROKER_JOBS_STATE_REPORTED
-	case api.NoAnswer:
+	case adminapi.NoAnswer:
 		return varvev1.BrokerJobsState_BROKER_JOBS_STATE_NO_ANSWER
-	case api.OlderRelease:
+	case adminapi.OlderRelease:
 		return varvev1.BrokerJobsState_BROKER_JOBS_STATE_OLDER_RELEASE
-	case api.BrokerDown:
+	case adminapi.BrokerDown:
 		return varvev1.BrokerJobsState_BROKER_JOBS_STATE_DOWN
 	}
 	return varvev1.BrokerJobsState_BROKER_JOBS_STATE_UNSPECIFIED

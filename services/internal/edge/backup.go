@@ -6,7 +6,7 @@ import (
 	"github.com/varve-io/varve/meta"
 	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
 	"github.com/varve-io/varve/sdk/proto/varve/v1/varvev1connect"
-	"github.com/varve-io/varve/services/internal/api"
+	"github.com/varve-io/varve/services/internal/api/adminapi"
 	"github.com/varve-io/varve/services/internal/peer"
 )
 
@@ -17,7 +17,7 @@ func (s *backupService) DescribeBucket(ctx context.Context, _ *varvev1.DescribeB
 	return &varvev1.DescribeBucketResponse{Url: b.URL, Cluster: b.Cluster, Damage: each(b.Damage, damageOut), More: b.More}, err
 }
 
-func damageOut(d api.Damage) *varvev1.Damage {
+func damageOut(d adminapi.Damage) *varvev1.Damage {
 	if d.Object != "" {
 		return &varvev1.Damage{Subject: &varvev1.Damage_Object{Object: d.Object}, Description: d.Why}
 	}
@@ -25,10 +25,10 @@ func damageOut(d api.Damage) *varvev1.Damage {
 }
 
 func (s *backupService) RepairDamage(ctx context.Context, r *varvev1.RepairDamageRequest) (*varvev1.RepairDamageResponse, error) {
-	request := api.RepairDamageRequest{Object: r.GetDamage().GetObject(), Apply: r.GetApply()}
+	request := adminapi.RepairDamageRequest{Object: r.GetDamage().GetObject(), Apply: r.GetApply()}
 	shard := r.GetDamage().GetShard()
 	if shard != nil {
-		request.Shard = &api.ShardName{Stream: shard.GetStream(), Incarnation: meta.Incarnation(shard.GetIncarnation()), Shard: shard.GetShard()}
+		request.Shard = &adminapi.ShardName{Stream: shard.GetStream(), Incarnation: meta.Incarnation(shard.GetIncarnation()), Shard: shard.GetShard()}
 	}
 	done, err := s.api.Backup.RepairDamage(ctx, callerOf(ctx), request)
 	if shard == nil {
@@ -37,7 +37,7 @@ func (s *backupService) RepairDamage(ctx context.Context, r *varvev1.RepairDamag
 	return &varvev1.RepairDamageResponse{Shard: repairOut(shard.GetShard(), done)}, err
 }
 
-func (f *forwarder) RepairDamage(ctx context.Context, r api.RepairDamageRequest) (api.Repair, error) {
+func (f *forwarder) RepairDamage(ctx context.Context, r adminapi.RepairDamageRequest) (adminapi.Repair, error) {
 	shard := &varvev1.ShardName{Stream: r.Shard.Stream, Incarnation: uint64(r.Shard.Incarnation), Shard: r.Shard.Shard}
 	m := &varvev1.RepairDamageRequest{Damage: &varvev1.Damage{Subject: &varvev1.Damage_Shard{Shard: shard}}, Apply: r.Apply}
 	out, err := varvev1connect.NewBackupServiceClient(f, peer.BaseURL, noGzip()).RepairDamage(ctx, m)
@@ -50,7 +50,7 @@ func (s *backupService) ConfirmSettings(ctx context.Context, _ *varvev1.ConfirmS
 
 func (s *backupService) ListLeftOut(ctx context.Context, r *varvev1.ListLeftOutRequest) (*varvev1.ListLeftOutResponse, error) {
 	streams, next, err := s.api.Backup.LeftOut(ctx, callerOf(ctx), r.GetPageToken())
-	return &varvev1.ListLeftOutResponse{NextPageToken: next, Streams: each(streams, func(l api.LeftOut) *varvev1.LeftOutStream {
+	return &varvev1.ListLeftOutResponse{NextPageToken: next, Streams: each(streams, func(l adminapi.LeftOut) *varvev1.LeftOutStream {
 		return &varvev1.LeftOutStream{
 			Name: l.Name.String(), Incarnation: uint64(l.Incarnation), Discarded: l.Discarded, CreateTime: timeOut(meta.Micros(l.Incarnation)),
 		}

@@ -5,7 +5,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
-	"github.com/varve-io/varve/services/internal/api"
+	"github.com/varve-io/varve/services/internal/api/adminapi"
 )
 
 func (s *clusterService) ClusterStatus(ctx context.Context, _ *varvev1.ClusterStatusRequest) (*varvev1.ClusterStatusResponse, error) {
@@ -17,7 +17,7 @@ func (s *clusterService) ClusterStatus(ctx context.Context, _ *varvev1.ClusterSt
 }
 
 func (s *clusterService) ListBrokers(ctx context.Context, r *varvev1.ListBrokersRequest) (*varvev1.ListBrokersResponse, error) {
-	list, err := s.api.Cluster.ListBrokers(ctx, callerOf(ctx), api.ListBrokersRequest{Only: brokerIDsIn(r.GetBrokers()), CountShards: r.GetCountShards()})
+	list, err := s.api.Cluster.ListBrokers(ctx, callerOf(ctx), adminapi.ListBrokersRequest{Only: brokerIDsIn(r.GetBrokers()), CountShards: r.GetCountShards()})
 	return &varvev1.ListBrokersResponse{Brokers: each(list, brokerOut)}, err
 }
 
@@ -26,7 +26,7 @@ func (s *clusterService) DrainBroker(ctx context.Context, r *varvev1.DrainBroker
 	return &varvev1.DrainBrokerResponse{Broker: brokerOut(b)}, err
 }
 
-func brokerOut(b api.Broker) *varvev1.Broker {
+func brokerOut(b adminapi.Broker) *varvev1.Broker {
 	out := &varvev1.Broker{Id: string(b.ID)}
 	if b.Registered {
 		out = &varvev1.Broker{
@@ -48,12 +48,12 @@ func (s *clusterService) ListFeatures(ctx context.Context, _ *varvev1.ListFeatur
 	return &varvev1.ListFeaturesResponse{Features: each(list, featureOut)}, err
 }
 
-func featureOut(f api.Feature) *varvev1.Feature {
+func featureOut(f adminapi.Feature) *varvev1.Feature {
 	return &varvev1.Feature{Name: f.Name, Finalized: f.Finalized, Lacking: brokerIDsOut(f.Lacking), Absent: brokerIDsOut(f.Absent)}
 }
 
 func (s *clusterService) FinalizeFeature(ctx context.Context, r *varvev1.FinalizeFeatureRequest) (*varvev1.FinalizeFeatureResponse, error) {
-	snapshot, err := s.api.Cluster.FinalizeFeature(ctx, callerOf(ctx), api.FinalizeRequest{Feature: r.GetFeature(), SkipSnapshot: r.GetSkipSnapshot()})
+	snapshot, err := s.api.Cluster.FinalizeFeature(ctx, callerOf(ctx), adminapi.FinalizeRequest{Feature: r.GetFeature(), SkipSnapshot: r.GetSkipSnapshot()})
 	if snapshot == nil {
 		return &varvev1.FinalizeFeatureResponse{}, err
 	}

@@ -8,6 +8,7 @@ import (
 
 	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
 	"github.com/varve-io/varve/services/internal/api"
+	"github.com/varve-io/varve/services/internal/api/streamapi"
 )
 
 // catalogService serves CatalogService.
@@ -18,7 +19,7 @@ func (s *catalogService) CreateNamespace(ctx context.Context, r *varvev1.CreateN
 	if err != nil {
 		return nil, err
 	}
-	ns, err := s.api.Namespaces.Create(ctx, callerOf(ctx), api.CreateNamespaceRequest{Name: r.GetNamespace(), Settings: settings, RequestID: r.GetRequestId()})
+	ns, err := s.api.Namespaces.Create(ctx, callerOf(ctx), streamapi.CreateNamespaceRequest{Name: r.GetNamespace(), Settings: settings, RequestID: r.GetRequestId()})
 	return &varvev1.CreateNamespaceResponse{Namespace: namespaceOut(ns)}, err
 }
 
@@ -38,7 +39,7 @@ func (s *catalogService) UpdateNamespace(ctx context.Context, r *varvev1.UpdateN
 		return nil, err
 	}
 	var unsaved bool
-	ns, err := s.api.Namespaces.Update(ctx, callerOf(ctx), api.UpdateNamespaceRequest{Name: r.GetNamespace(), Settings: settings, Revision: r.Revision, Unsaved: &unsaved})
+	ns, err := s.api.Namespaces.Update(ctx, callerOf(ctx), streamapi.UpdateNamespaceRequest{Name: r.GetNamespace(), Settings: settings, Revision: r.Revision, Unsaved: &unsaved})
 	out := namespaceOut(ns)
 	out.Unsaved = unsaved
 	return &varvev1.UpdateNamespaceResponse{Namespace: out}, err
@@ -53,7 +54,7 @@ func (s *catalogService) CreateStream(ctx context.Context, r *varvev1.CreateStre
 	if err != nil {
 		return nil, err
 	}
-	request := api.CreateStreamRequest{Name: r.GetStream(), Shards: r.GetShards(), Settings: settings, RequestID: r.GetRequestId(), ContentType: r.GetContentType()}
+	request := streamapi.CreateStreamRequest{Name: r.GetStream(), Shards: r.GetShards(), Settings: settings, RequestID: r.GetRequestId(), ContentType: r.GetContentType()}
 	if request.TTL, request.ExpiresAt, err = expiryIn(r); err != nil {
 		return nil, err
 	}
@@ -69,7 +70,7 @@ func (s *catalogService) GetStream(ctx context.Context, r *varvev1.GetStreamRequ
 
 func (s *catalogService) ListStreams(ctx context.Context, r *varvev1.ListStreamsRequest) (*varvev1.ListStreamsResponse, error) {
 	page := api.ListRequest{Prefix: r.GetPrefix(), PageToken: r.GetPageToken(), PageSize: r.GetPageSize()}
-	list, next, err := s.api.Streams.List(ctx, callerOf(ctx), api.ListStreamsRequest{Namespace: r.GetNamespace(), ListRequest: page})
+	list, next, err := s.api.Streams.List(ctx, callerOf(ctx), streamapi.ListStreamsRequest{Namespace: r.GetNamespace(), ListRequest: page})
 	return &varvev1.ListStreamsResponse{Streams: each(list, streamOut), NextPageToken: next}, err
 }
 
@@ -79,14 +80,14 @@ func (s *catalogService) UpdateStream(ctx context.Context, r *varvev1.UpdateStre
 		return nil, err
 	}
 	var unsaved bool
-	st, err := s.api.Streams.Update(ctx, callerOf(ctx), api.UpdateStreamRequest{Stream: streamRefIn(r, r.Incarnation), Settings: settings, Revision: r.Revision, Unsaved: &unsaved})
+	st, err := s.api.Streams.Update(ctx, callerOf(ctx), streamapi.UpdateStreamRequest{Stream: streamRefIn(r, r.Incarnation), Settings: settings, Revision: r.Revision, Unsaved: &unsaved})
 	out := streamOut(st)
 	out.Unsaved = unsaved
 	return &varvev1.UpdateStreamResponse{Stream: out}, err
 }
 
 func (s *catalogService) DeleteStream(ctx context.Context, r *varvev1.DeleteStreamRequest) (*varvev1.DeleteStreamResponse, error) {
-	d, err := s.api.Streams.Delete(ctx, callerOf(ctx), api.DeleteStreamRequest{Stream: streamRefIn(r, r.Incarnation), Purge: r.GetWhole()})
+	d, err := s.api.Streams.Delete(ctx, callerOf(ctx), streamapi.DeleteStreamRequest{Stream: streamRefIn(r, r.Incarnation), Purge: r.GetWhole()})
 	return &varvev1.DeleteStreamResponse{Incarnation: uint64(d.Incarnation), Safe: d.Safe, OldVersionsKept: d.OldVersionsKept, Feeds: d.Feeds}, err
 }
 
@@ -130,7 +131,7 @@ func streamSettingsIn(m *varvev1.StreamSettings) (out *api.StreamSettings, err e
 	return out, err
 }
 
-func namespaceOut(r api.Namespace) *varvev1.Namespace {
+func namespaceOut(r streamapi.Namespace) *varvev1.Namespace {
 	return &varvev1.Namespace{
 		Name: r.Name, CreateTime: timeOut(r.Created), Revision: uint64(r.Revision),
 		Settings: &varvev1.NamespaceSettings{

@@ -11,20 +11,21 @@ import (
 	"github.com/varve-io/varve/meta/catalog"
 	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
 	"github.com/varve-io/varve/services/internal/api"
+	"github.com/varve-io/varve/services/internal/api/groupapi"
 	"github.com/varve-io/varve/services/internal/base/cause"
 )
 
 func TestFullShardIsRecognizedAcrossBrokersAndReleases(t *testing.T) {
 	for err, want := range map[error]bool{
-		meta.Errorf(api.ErrGroupsFull, "other words"): true,
+		meta.Errorf(groupapi.ErrGroupsFull, "other words"): true,
 		// Release 0.3.0 sends and expects only the text.
-		meta.Errorf(meta.ErrExhausted, "shard 0: %v", api.ErrGroupsFull): true,
-		meta.Errorf(meta.ErrExhausted, "the disk is full"):               false,
-		meta.Invalidf("bad name %q", api.ErrGroupsFull.Error()):          false,
+		meta.Errorf(meta.ErrExhausted, "shard 0: %v", groupapi.ErrGroupsFull): true,
+		meta.Errorf(meta.ErrExhausted, "the disk is full"):                    false,
+		meta.Invalidf("bad name %q", groupapi.ErrGroupsFull.Error()):          false,
 	} {
 		for hops := 1; hops <= 2; hops++ {
 			f := api.Classify(leaderErrorIn(wire(err)))
-			if got := errors.Is(f.Details, api.ErrGroupsFull); got != want {
+			if got := errors.Is(f.Details, groupapi.ErrGroupsFull); got != want {
 				t.Errorf("%q after %d hops is a full shard = %v, want %v", err, hops, got, want)
 			}
 			err = &f

@@ -13,11 +13,12 @@ import (
 	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
 	"github.com/varve-io/varve/sdk/proto/varve/v1/varvev1connect"
 	"github.com/varve-io/varve/services/internal/api"
+	"github.com/varve-io/varve/services/internal/api/recordapi"
 	"github.com/varve-io/varve/services/internal/security/access"
 )
 
 // channel connects one append session to the link that carries it. It is the session's
-// api.AppendSink and api.Backlog.
+// recordapi.AppendSink and recordapi.Backlog.
 type channel struct {
 	t      *trunk
 	number uint64
@@ -25,8 +26,8 @@ type channel struct {
 	ctx    context.Context // Ends when the channel is closed.
 	cancel context.CancelFunc
 
-	mu      sync.Mutex         // Taken under the session's lock, so the session is never called under it.
-	session *api.AppendSession // Nil while the session is being opened.
+	mu      sync.Mutex               // Taken under the session's lock, so the session is never called under it.
+	session *recordapi.AppendSession // Nil while the session is being opened.
 	stopped error
 	closed  bool
 }
@@ -37,7 +38,7 @@ func newChannel(t *trunk, number uint64) *channel {
 	return c
 }
 
-// Go implements api.Backlog. As in any handler, a panic closes the connection.
+// Go implements recordapi.Backlog. As in any handler, a panic closes the connection.
 func (c *channel) Go(f func()) {
 	c.t.workers.Go(func() {
 		defer func() {
@@ -50,10 +51,10 @@ func (c *channel) Go(f func()) {
 	})
 }
 
-// Hold implements api.Backlog.
+// Hold implements recordapi.Backlog.
 func (c *channel) Hold(ctx context.Context, data []byte) error { return c.t.hold(ctx, data) }
 
-// Release implements api.Backlog.
+// Release implements recordapi.Backlog.
 func (c *channel) Release(data []byte) { c.t.release(data) }
 
 func (c *channel) open(request *varvev1.AppendSessionOpen) {
@@ -87,8 +88,8 @@ func (c *channel) take(data []byte) error {
 	return session.Enqueue(c.ctx, data, c)
 }
 
-// Answer implements api.AppendSink.
-func (c *channel) Answer(r api.AppendResult, err error) {
+// Answer implements recordapi.AppendSink.
+func (c *channel) Answer(r recordapi.AppendResult, err error) {
 	memory := c.t.replies.Get().(*reply)
 	defer c.t.replies.Put(memory)
 	c.mu.Lock()
@@ -96,7 +97,7 @@ func (c *channel) Answer(r api.AppendResult, err error) {
 	c.post(link.Answer, memory.set(r, err), memory)
 }
 
-// End implements api.AppendSink.
+// End implements recordapi.AppendSink.
 func (c *channel) End(reason error) {
 	d, _ := detail(reason)
 	c.mu.Lock()

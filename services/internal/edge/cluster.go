@@ -4,7 +4,7 @@ import (
 	"context"
 
 	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
-	"github.com/varve-io/varve/services/internal/api"
+	"github.com/varve-io/varve/services/internal/api/adminapi"
 )
 
 // clusterService serves ClusterService.
@@ -47,7 +47,7 @@ func (s *clusterService) DescribeShard(ctx context.Context, r *varvev1.DescribeS
 }
 
 func (s *clusterService) AbandonShard(ctx context.Context, r *varvev1.AbandonShardRequest) (*varvev1.AbandonShardResponse, error) {
-	a, err := s.api.Shards.Abandon(ctx, callerOf(ctx), api.AbandonRequest{ShardRef: shardRefIn(r, r.Incarnation), Lost: r.GetLost(), DryRun: r.GetDryRun()})
+	a, err := s.api.Shards.Abandon(ctx, callerOf(ctx), adminapi.AbandonRequest{ShardRef: shardRefIn(r, r.Incarnation), Lost: r.GetLost(), DryRun: r.GetDryRun()})
 	return &varvev1.AbandonShardResponse{
 		OldLineage: uint64(a.Old), Lineage: uint64(a.New), Source: string(a.Source),
 		KeptLsn: uint64(a.KeptLSN), NextOffset: uint64(a.Next), CommittedLsn: uint64(a.Committed), GivenUp: each(a.GivenUp, memberOut),
@@ -56,16 +56,16 @@ func (s *clusterService) AbandonShard(ctx context.Context, r *varvev1.AbandonSha
 }
 
 func (s *clusterService) MoveShard(ctx context.Context, r *varvev1.MoveShardRequest) (*varvev1.MoveShardResponse, error) {
-	members, err := s.api.Shards.Move(ctx, callerOf(ctx), api.MoveRequest{ShardRef: shardRefIn(r, r.Incarnation), Brokers: brokerIDsIn(r.GetBrokers())})
+	members, err := s.api.Shards.Move(ctx, callerOf(ctx), adminapi.MoveRequest{ShardRef: shardRefIn(r, r.Incarnation), Brokers: brokerIDsIn(r.GetBrokers())})
 	return &varvev1.MoveShardResponse{Members: each(members, memberOut)}, err
 }
 
 func (s *clusterService) ListWaitingShards(ctx context.Context, r *varvev1.ListWaitingShardsRequest) (*varvev1.ListWaitingShardsResponse, error) {
-	shards, more, err := s.api.Shards.ListWaiting(ctx, callerOf(ctx), api.WaitingRequest{Limit: r.GetLimit(), Brokers: brokerIDsIn(r.GetBrokers()), Own: r.GetOwn()})
+	shards, more, err := s.api.Shards.ListWaiting(ctx, callerOf(ctx), adminapi.WaitingRequest{Limit: r.GetLimit(), Brokers: brokerIDsIn(r.GetBrokers()), Own: r.GetOwn()})
 	return &varvev1.ListWaitingShardsResponse{Shards: each(shards, waitingShardOut), More: more}, err
 }
 
-func waitingShardOut(w api.WaitingShard) *varvev1.WaitingShard {
+func waitingShardOut(w adminapi.WaitingShard) *varvev1.WaitingShard {
 	return &varvev1.WaitingShard{
 		Stream: w.ID.Stream.String(), Incarnation: uint64(w.ID.Incarnation), Shard: w.ID.Shard, Quorum: w.Quorum, Missing: each(w.Missing, faultOut),
 	}

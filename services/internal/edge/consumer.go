@@ -9,7 +9,8 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
-	"github.com/varve-io/varve/services/internal/api"
+	"github.com/varve-io/varve/services/internal/api/groupapi"
+	"github.com/varve-io/varve/services/internal/api/transactionapi"
 )
 
 // consumerService serves ConsumerService and GroupPeerService.
@@ -30,7 +31,7 @@ func (s *consumerService) JoinGroup(ctx context.Context, r *varvev1.JoinGroupReq
 	if err := cmp.Or(sessionErr, releaseErr); err != nil {
 		return nil, err
 	}
-	member, err := s.api.Consumers.Join(ctx, callerOf(ctx), api.JoinRequest{
+	member, err := s.api.Consumers.Join(ctx, callerOf(ctx), groupapi.JoinRequest{
 		MemberRef: memberRefIn(r), Incarnations: incarnationsIn(r.GetIncarnations()), Client: r.GetClient(), SessionTimeout: session, ReleaseTimeout: release,
 	})
 	return &varvev1.JoinGroupResponse{Member: groupMemberOut(member)}, err
@@ -41,7 +42,7 @@ func (s *consumerService) Heartbeat(ctx context.Context, r *varvev1.HeartbeatReq
 	if err != nil {
 		return nil, err
 	}
-	member, err := s.api.Consumers.Heartbeat(ctx, callerOf(ctx), api.HeartbeatRequest{
+	member, err := s.api.Consumers.Heartbeat(ctx, callerOf(ctx), groupapi.HeartbeatRequest{
 		MemberRef: memberRefIn(r), Released: each(r.GetReleased(), grantIn), Generation: r.GetGeneration(), Wait: wait,
 	})
 	return &varvev1.HeartbeatResponse{Member: groupMemberOut(member)}, err
@@ -52,11 +53,11 @@ func (s *consumerService) LeaveGroup(ctx context.Context, r *varvev1.LeaveGroupR
 }
 
 func (s *consumerService) CommitShards(ctx context.Context, r *varvev1.CommitShardsRequest) (*varvev1.CommitShardsResponse, error) {
-	var transaction *api.TransactionProducer
+	var transaction *transactionapi.TransactionProducer
 	if r.GetTransaction() != nil {
 		transaction = new(transactionProducerIn(r.GetTransaction()))
 	}
-	shards, err := s.api.Consumers.Commit(ctx, callerOf(ctx), api.MemberCommitRequest{
+	shards, err := s.api.Consumers.Commit(ctx, callerOf(ctx), groupapi.MemberCommitRequest{
 		Transaction: transaction,
 		Group:       r.GetGroup(), Member: r.GetMember(), Stream: streamRefIn(r, r.Incarnation), Rewind: r.GetRewind(), Commits: each(r.GetCommits(), memberCommitIn),
 	})
@@ -64,32 +65,32 @@ func (s *consumerService) CommitShards(ctx context.Context, r *varvev1.CommitSha
 }
 
 func (s *consumerService) GetProgress(ctx context.Context, r *varvev1.GetProgressRequest) (*varvev1.GetProgressResponse, error) {
-	shards, err := s.api.Consumers.Progress(ctx, callerOf(ctx), api.ProgressRequest{Group: r.GetGroup(), Stream: streamRefIn(r, r.Incarnation), Shards: r.GetShards()})
+	shards, err := s.api.Consumers.Progress(ctx, callerOf(ctx), groupapi.ProgressRequest{Group: r.GetGroup(), Stream: streamRefIn(r, r.Incarnation), Shards: r.GetShards()})
 	return &varvev1.GetProgressResponse{Shards: each(shards, progressOut)}, err
 }
 
 func (s *consumerService) DescribeGroup(ctx context.Context, r *varvev1.DescribeGroupRequest) (*varvev1.DescribeGroupResponse, error) {
-	g, err := s.api.Consumers.Describe(ctx, callerOf(ctx), api.GroupRef{Group: r.GetGroup(), Streams: r.GetStreams()})
+	g, err := s.api.Consumers.Describe(ctx, callerOf(ctx), groupapi.GroupRef{Group: r.GetGroup(), Streams: r.GetStreams()})
 	return &varvev1.DescribeGroupResponse{Group: consumerGroupOut(g)}, err
 }
 
 func (s *consumerService) ListGroups(ctx context.Context, r *varvev1.ListGroupsRequest) (*varvev1.ListGroupsResponse, error) {
-	groups, next, err := s.api.Consumers.List(ctx, callerOf(ctx), api.ListGroupsRequest{
+	groups, next, err := s.api.Consumers.List(ctx, callerOf(ctx), groupapi.ListGroupsRequest{
 		Namespace: r.GetNamespace(), PageToken: r.GetPageToken(), PageSize: r.GetPageSize(), Partition: r.Partition,
 	})
 	return &varvev1.ListGroupsResponse{Groups: each(groups, consumerGroupOut), NextPageToken: next}, err
 }
 
 func (s *consumerService) DeleteGroup(ctx context.Context, r *varvev1.DeleteGroupRequest) (*varvev1.DeleteGroupResponse, error) {
-	positions, err := s.api.Consumers.Delete(ctx, callerOf(ctx), api.GroupRef{Group: r.GetGroup(), Streams: r.GetStreams()})
+	positions, err := s.api.Consumers.Delete(ctx, callerOf(ctx), groupapi.GroupRef{Group: r.GetGroup(), Streams: r.GetStreams()})
 	return &varvev1.DeleteGroupResponse{Positions: uint32(positions)}, err
 }
 
 func (s *consumerService) StampCommits(ctx context.Context, r *varvev1.StampCommitsRequest) (*varvev1.StampCommitsResponse, error) {
-	stamps, err := s.api.Consumers.StampCommits(ctx, callerOf(ctx), api.StampRequest{
+	stamps, err := s.api.Consumers.StampCommits(ctx, callerOf(ctx), groupapi.StampRequest{
 		Group: r.GetGroup(), Member: r.GetMember(), Stream: r.GetStream(), Incarnation: meta.Incarnation(r.GetIncarnation()), Grants: each(r.GetGrants(), grantIn),
 	})
-	return &varvev1.StampCommitsResponse{Stamps: each(stamps, func(s api.Stamp) *varvev1.CommitStamp {
+	return &varvev1.StampCommitsResponse{Stamps: each(stamps, func(s groupapi.Stamp) *varvev1.CommitStamp {
 		return &varvev1.CommitStamp{Lineage: s.Lineage, Generation: s.Generation}
 	})}, err
 }

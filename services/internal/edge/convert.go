@@ -9,6 +9,7 @@ import (
 	"github.com/varve-io/varve/meta"
 	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
 	"github.com/varve-io/varve/services/internal/api"
+	"github.com/varve-io/varve/services/internal/api/adminapi"
 )
 
 // This file converts the values that several services share. A function whose name ends in In
@@ -61,12 +62,12 @@ func memberIn(m *varvev1.ShardMember) meta.Member {
 	return meta.Member{Broker: meta.BrokerID(m.GetBroker()), Storage: storage}
 }
 
-func faultOut(f api.Fault) *varvev1.MissingCopy {
+func faultOut(f adminapi.Fault) *varvev1.MissingCopy {
 	return &varvev1.MissingCopy{Member: memberOut(f.Member), Reason: f.Reason}
 }
 
-func faultIn(m *varvev1.MissingCopy) api.Fault {
-	return api.Fault{Member: memberIn(m.GetMember()), Reason: m.GetReason()}
+func faultIn(m *varvev1.MissingCopy) adminapi.Fault {
+	return adminapi.Fault{Member: memberIn(m.GetMember()), Reason: m.GetReason()}
 }
 
 func brokerIDsIn(ids []string) []meta.BrokerID {

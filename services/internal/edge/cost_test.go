@@ -14,7 +14,7 @@ import (
 	"connectrpc.com/connect"
 
 	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
-	"github.com/varve-io/varve/services/internal/api"
+	"github.com/varve-io/varve/services/internal/api/recordapi"
 	"github.com/varve-io/varve/services/internal/edge"
 	"github.com/varve-io/varve/services/internal/test/nodetest"
 	"github.com/varve-io/varve/tiering/bucket/fault"
@@ -28,7 +28,7 @@ func TestC5_InFlightIsBounded(t *testing.T) {
 	w.put("a/b", "first")
 	hold := w.Faults.Hold(fault.Fault{Op: fault.Put}) // nothing at level archive is answered
 	s := open(t, w.Context(), w, &varvev1.AppendSessionOpen{Stream: "a/b", Ack: varvev1.Ack_ACK_ARCHIVE})
-	const n = api.MaxInFlight + 20
+	const n = recordapi.MaxInFlight + 20
 	sent := make(chan struct{})
 	go func() {
 		defer close(sent)
@@ -47,10 +47,10 @@ func TestC5_InFlightIsBounded(t *testing.T) {
 		}
 		return e.GetTail()
 	}
-	w.Eventually("all that may be in flight", func() bool { return tail() == 1+api.MaxInFlight })
+	w.Eventually("all that may be in flight", func() bool { return tail() == 1+recordapi.MaxInFlight })
 	for range 50 { // each a round trip, in which one more could have been read
-		if got := tail(); got != 1+api.MaxInFlight {
-			t.Fatalf("%d are in flight, at most %d may be", got-1, api.MaxInFlight)
+		if got := tail(); got != 1+recordapi.MaxInFlight {
+			t.Fatalf("%d are in flight, at most %d may be", got-1, recordapi.MaxInFlight)
 		}
 	}
 	hold.Release()

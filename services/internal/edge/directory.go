@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/varve-io/varve/sdk/link"
-	"github.com/varve-io/varve/services/internal/api"
+	"github.com/varve-io/varve/services/internal/api/facade"
 )
 
 const (
@@ -22,7 +22,7 @@ const (
 
 // directory tells clients which cluster they have reached and where its brokers are.
 type directory struct {
-	api     *api.Service
+	api     *facade.Service
 	cluster string
 	latest  atomic.Pointer[brokerList]
 }

@@ -22,11 +22,11 @@
 // # Memory
 //
 // A request body is limited while it is read, alone and together with all other arriving
-// requests. An append session reads no further while api.MaxInFlight batches are unanswered. A
+// requests. An append session reads no further while recordapi.MaxInFlight batches are unanswered. A
 // read session holds one page, and a client that does not accept a response within the write
 // timeout is disconnected. The package keeps no state for a stream.
 //
 // # Locks
 //
-// The order is api.AppendSession, channel, link. All handlers are safe for concurrent use.
+// The order is recordapi.AppendSession, channel, link. All handlers are safe for concurrent use.
 package edge

@@ -14,6 +14,8 @@ import (
 	"github.com/varve-io/varve/meta"
 	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
 	"github.com/varve-io/varve/services/internal/api"
+	"github.com/varve-io/varve/services/internal/api/groupapi"
+	"github.com/varve-io/varve/services/internal/api/transactionapi"
 	"github.com/varve-io/varve/services/internal/base/cause"
 )
 
@@ -126,7 +128,7 @@ func connectDetail(e *connect.Error) *varvev1.ErrorDetail {
 func failureOut(f api.Failure) *varvev1.ErrorDetail {
 	d := &varvev1.ErrorDetail{Reason: wireClasses[f.Class].reason, Message: f.Message, Retryable: f.Retryable, Applied: varvev1.Applied_APPLIED_NO}
 	d.Setting = f.Setting
-	if errors.Is(f.Details, api.ErrGroupsFull) {
+	if errors.Is(f.Details, groupapi.ErrGroupsFull) {
 		d.Cause = varvev1.Cause_CAUSE_GROUPS_FULL
 	}
 	if f.MayHaveApplied {
@@ -135,7 +137,7 @@ func failureOut(f api.Failure) *varvev1.ErrorDetail {
 	if f.Class == api.ClassThrottled {
 		d.Figures = &varvev1.ErrorDetail_Throttled{Throttled: &varvev1.Throttled{RetryAfter: durationpb.New(f.RetryAfter)}}
 	}
-	if errors.Is(f.Details, api.ErrForgottenID) {
+	if errors.Is(f.Details, transactionapi.ErrForgottenID) {
 		d.Figures = &varvev1.ErrorDetail_ForgottenId{ForgottenId: &varvev1.ForgottenId{}}
 	}
 	switch e := f.Details.(type) {
@@ -191,9 +193,9 @@ func failureIn(d *varvev1.ErrorDetail, code connect.Code) *api.Failure {
 	} else if e := d.GetProducerFenced(); e != nil {
 		f.Details = &meta.ProducerFenced{Producer: e.GetProducerId(), Epoch: int16(e.GetEpoch()), Current: int16(e.GetCurrent())}
 	} else if cause.Of(d) == varvev1.Cause_CAUSE_GROUPS_FULL {
-		f.Details = api.ErrGroupsFull
+		f.Details = groupapi.ErrGroupsFull
 	} else if d.GetForgottenId() != nil {
-		f.Details = api.ErrForgottenID
+		f.Details = transactionapi.ErrForgottenID
 	} else if e := d.GetNoQuorum(); e != nil {
 		f.Details = &meta.NoQuorum{Waiting: e.GetWaiting()}
 	} else if e := d.GetStreamClosed(); e != nil {

@@ -5,6 +5,7 @@ import (
 
 	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
 	"github.com/varve-io/varve/services/internal/api"
+	"github.com/varve-io/varve/services/internal/api/feedapi"
 )
 
 // feedService serves FeedService and FeedPeerService.
@@ -15,7 +16,7 @@ func (s *feedService) CreateFeed(ctx context.Context, r *varvev1.CreateFeedReque
 	if err != nil {
 		return nil, err
 	}
-	st, err := s.api.Feeds.Create(ctx, callerOf(ctx), api.CreateFeedRequest{
+	st, err := s.api.Feeds.Create(ctx, callerOf(ctx), feedapi.CreateFeedRequest{
 		Name: r.GetStream(), Shards: r.GetShards(), Settings: settings, RequestID: r.GetRequestId(),
 		Patterns: r.GetFeed().GetPatterns(), OmitValues: r.GetFeed().GetOmitValues(),
 	})
@@ -34,15 +35,15 @@ func feedOut(c *api.StreamConfig) *varvev1.Feed {
 	return &varvev1.Feed{Patterns: c.Feed.List(), OmitValues: c.Feed.OmitValues}
 }
 
-func feedLagOut(l api.FeedLag) *varvev1.FeedLag {
+func feedLagOut(l feedapi.FeedLag) *varvev1.FeedLag {
 	return &varvev1.FeedLag{Sources: l.Sources, Records: l.Records, Age: durationIfSet(l.Age), Error: l.Error, Incomplete: l.Incomplete}
 }
 
-func feedLagIn(m *varvev1.FeedLag) api.FeedLag {
-	return api.FeedLag{Sources: m.GetSources(), Records: m.GetRecords(), Age: m.GetAge().AsDuration(), Error: m.GetError(), Incomplete: m.GetIncomplete()}
+func feedLagIn(m *varvev1.FeedLag) feedapi.FeedLag {
+	return feedapi.FeedLag{Sources: m.GetSources(), Records: m.GetRecords(), Age: m.GetAge().AsDuration(), Error: m.GetError(), Incomplete: m.GetIncomplete()}
 }
 
-func feedMissedOut(m api.FeedMissed) *varvev1.FeedMissed {
+func feedMissedOut(m feedapi.FeedMissed) *varvev1.FeedMissed {
 	out := &varvev1.FeedMissed{Deleted: m.Deleted, Removed: m.Removed, LastSource: m.Source}
 	if m.Last != 0 {
 		out.LastTime = timeOut(m.Last)
@@ -50,6 +51,6 @@ func feedMissedOut(m api.FeedMissed) *varvev1.FeedMissed {
 	return out
 }
 
-func feedMissedIn(m *varvev1.FeedMissed) api.FeedMissed {
-	return api.FeedMissed{Deleted: m.GetDeleted(), Removed: m.GetRemoved(), Last: timeIn(m.GetLastTime()), Source: m.GetLastSource()}
+func feedMissedIn(m *varvev1.FeedMissed) feedapi.FeedMissed {
+	return feedapi.FeedMissed{Deleted: m.GetDeleted(), Removed: m.GetRemoved(), Last: timeIn(m.GetLastTime()), Source: m.GetLastSource()}
 }

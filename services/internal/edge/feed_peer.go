@@ -6,7 +6,7 @@ import (
 	"github.com/varve-io/varve/meta"
 	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
 	"github.com/varve-io/varve/sdk/proto/varve/v1/varvev1connect"
-	"github.com/varve-io/varve/services/internal/api"
+	"github.com/varve-io/varve/services/internal/api/feedapi"
 	"github.com/varve-io/varve/services/internal/peer"
 )
 
@@ -21,15 +21,15 @@ func feedShardIn(m *varvev1.FeedShard) meta.ShardID {
 	return meta.ShardID{Stream: name, Incarnation: meta.Incarnation(m.GetIncarnation()), Shard: m.GetShard()}
 }
 
-func feedPartOut(p api.FeedPart) *varvev1.FeedPart {
+func feedPartOut(p feedapi.FeedPart) *varvev1.FeedPart {
 	return &varvev1.FeedPart{
 		Source: feedShardOut(p.ID), Lineage: uint64(p.Lineage), From: uint64(p.From), Next: uint64(p.Next),
 		FeedLineage: uint64(p.FeedLineage), Floor: uint64(p.Floor), Copies: uint32(p.Copies), Removed: p.Removed, Deleted: p.Deleted,
 	}
 }
 
-func feedPartIn(m *varvev1.FeedPart) api.FeedPart {
-	p := api.FeedPart{
+func feedPartIn(m *varvev1.FeedPart) feedapi.FeedPart {
+	p := feedapi.FeedPart{
 		From: meta.Offset(m.GetFrom()), Next: meta.Offset(m.GetNext()), FeedLineage: meta.Lineage(m.GetFeedLineage()), Floor: meta.Offset(m.GetFloor()),
 		Copies: int(m.GetCopies()), Removed: m.GetRemoved(), Deleted: m.GetDeleted(),
 	}
@@ -42,7 +42,7 @@ func (f *forwarder) feeds() varvev1connect.FeedPeerServiceClient {
 }
 
 func (s *feedService) StoreCopies(ctx context.Context, r *varvev1.StoreCopiesRequest) (*varvev1.StoreCopiesResponse, error) {
-	m := api.FeedMessage{Feed: feedShardIn(r.GetFeed()), Parts: each(r.GetParts(), feedPartIn), Batch: r.GetBatch(), Archive: r.GetArchive()}
+	m := feedapi.FeedMessage{Feed: feedShardIn(r.GetFeed()), Parts: each(r.GetParts(), feedPartIn), Batch: r.GetBatch(), Archive: r.GetArchive()}
 	reply, err := s.api.Feeds.StoreCopies(ctx, callerOf(ctx), m)
 	return &varvev1.StoreCopiesResponse{
 		Lineage: uint64(reply.Lineage), Start: uint64(reply.Start), Tail: uint64(reply.Tail), MaxRecordBytes: uint32(reply.MaxValue),
@@ -50,8 +50,8 @@ func (s *feedService) StoreCopies(ctx context.Context, r *varvev1.StoreCopiesReq
 	}, err
 }
 
-// StoreCopies implements api.FeedForwarder.
-func (f *forwarder) StoreCopies(ctx context.Context, m api.FeedMessage) (reply api.FeedReply, _ error) {
+// StoreCopies implements feedapi.Forwarder.
+func (f *forwarder) StoreCopies(ctx context.Context, m feedapi.FeedMessage) (reply feedapi.FeedReply, _ error) {
 	r, err := f.feeds().StoreCopies(ctx, &varvev1.StoreCopiesRequest{Feed: feedShardOut(m.Feed), Parts: each(m.Parts, feedPartOut), Batch: m.Batch, Archive: m.Archive})
 	if err != nil {
 		return reply, leaderErrorIn(err)
@@ -69,11 +69,11 @@ func (s *feedService) GetFeedMissed(ctx context.Context, r *varvev1.GetFeedMisse
 	return &varvev1.GetFeedMissedResponse{Missed: feedMissedOut(missed)}, err
 }
 
-// FeedMissed implements api.FeedForwarder.
-func (f *forwarder) FeedMissed(ctx context.Context, id meta.ShardID) (api.FeedMissed, error) {
+// FeedMissed implements feedapi.Forwarder.
+func (f *forwarder) FeedMissed(ctx context.Context, id meta.ShardID) (feedapi.FeedMissed, error) {
 	r, err := f.feeds().GetFeedMissed(ctx, &varvev1.GetFeedMissedRequest{Feed: feedShardOut(id)})
 	if err != nil {
-		return api.FeedMissed{}, leaderErrorIn(err)
+		return feedapi.FeedMissed{}, leaderErrorIn(err)
 	}
 	return feedMissedIn(r.GetMissed()), nil
 }
@@ -83,8 +83,8 @@ func (s *feedService) GetFeedLag(ctx context.Context, r *varvev1.GetFeedLagReque
 	return &varvev1.GetFeedLagResponse{Lag: feedLagOut(lag)}, err
 }
 
-// FeedLag implements api.FeedForwarder.
-func (f *forwarder) FeedLag(ctx context.Context, id meta.ShardID, checkpoint bool) (api.FeedLag, error) {
+// FeedLag implements feedapi.Forwarder.
+func (f *forwarder) FeedLag(ctx context.Context, id meta.ShardID, checkpoint bool) (feedapi.FeedLag, error) {
 	r, err := f.feeds().GetFeedLag(ctx, &varvev1.GetFeedLagRequest{Feed: feedShardOut(id), Checkpoint: checkpoint})
 	return feedLagIn(r.GetLag()), leaderErrorIn(err)
 }

@@ -17,6 +17,9 @@ import (
 	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
 	"github.com/varve-io/varve/sdk/proto/varve/v1/varvev1connect"
 	"github.com/varve-io/varve/services/internal/api"
+	"github.com/varve-io/varve/services/internal/api/adminapi"
+	"github.com/varve-io/varve/services/internal/api/groupapi"
+	"github.com/varve-io/varve/services/internal/api/recordapi"
 	"github.com/varve-io/varve/services/internal/peer"
 )
 
@@ -38,7 +41,7 @@ func IsBrokerCall(path string) bool {
 		path == varvev1connect.BackgroundPeerServiceGetBrokerJobsProcedure
 }
 
-// forwarder implements api.Forwarder with Connect calls.
+// forwarder implements facade.Forwarder with Connect calls.
 type forwarder struct {
 	client connect.HTTPClient
 	hop    api.Hop
@@ -108,7 +111,7 @@ func streamRefOut(r api.StreamRef) (string, *uint64) {
 	return name.String(), (*uint64)(r.Incarnation)
 }
 
-func (f *forwarder) Append(ctx context.Context, r api.AppendRequest) (api.AppendResult, error) {
+func (f *forwarder) Append(ctx context.Context, r recordapi.AppendRequest) (recordapi.AppendResult, error) {
 	m := &varvev1.AppendRequest{Shard: r.Shard, Batch: r.Batch, Ack: varvev1.Ack(r.Ack), ExpectedOffset: (*uint64)(r.ExpectedOffset), FenceToken: r.FenceToken}
 	m.Stream, m.Incarnation = streamRefOut(r.Stream)
 	m.Close, m.StreamSeq, m.Relaxed, m.TransactionId = r.Close, []byte(r.StreamSeq), r.Relaxed, r.Transaction
@@ -119,14 +122,14 @@ func (f *forwarder) Append(ctx context.Context, r api.AppendRequest) (api.Append
 		m.Writer = &varvev1.Writer{Id: []byte(w.ID), Epoch: w.Epoch, Sequence: w.Seq}
 	}
 	out, err := f.streams().Append(ctx, m)
-	return api.AppendResult{
+	return recordapi.AppendResult{
 		Incarnation: meta.Incarnation(out.GetIncarnation()), Shard: out.GetShard(), Lineage: meta.Lineage(out.GetLineage()), Tail: meta.Offset(out.GetTail()),
 		HasOffsets: out.GetAppendTime() != nil, First: meta.Offset(out.GetFirstOffset()), Next: meta.Offset(out.GetNextOffset()), Time: timeIn(out.GetAppendTime()),
 		Duplicate: out.GetDuplicate(), OffsetUnknown: out.GetOffsetUnknown(), Closed: out.GetClosed(), WriterSeq: out.GetWriterSequence(),
 	}, leaderErrorIn(err)
 }
 
-func (f *forwarder) Read(ctx context.Context, r api.ReadRequest) (*api.Page, error) {
+func (f *forwarder) Read(ctx context.Context, r recordapi.ReadRequest) (*recordapi.Page, error) {
 	out, err := f.streams().Read(ctx, readRequestOut(r))
 	if err != nil {
 		return nil, leaderErrorIn(err)
@@ -134,7 +137,7 @@ func (f *forwarder) Read(ctx context.Context, r api.ReadRequest) (*api.Page, err
 	return pageIn(out), nil
 }
 
-func readRequestOut(r api.ReadRequest) *varvev1.ReadRequest {
+func readRequestOut(r recordapi.ReadRequest) *varvev1.ReadRequest {
 	m := &varvev1.ReadRequest{
 		Shard: r.Shard, Lineage: (*uint64)(r.Lineage), Clamp: r.Clamp, MaxRecords: r.MaxRecords, MaxBytes: r.MaxBytes, Wait: durationpb.New(r.Wait),
 		AllowGaps: r.AllowGaps, LargeBatches: r.LargeBatches, StopWhenClosed: !r.IgnoreClose, StopAtTransaction: r.StopAtTransaction,
@@ -148,30 +151,30 @@ func readRequestOut(r api.ReadRequest) *varvev1.ReadRequest {
 		m.Until = timestamppb.New(*r.Until)
 	}
 	switch r.Start.Origin {
-	case api.FromTail: // This is the default.
-	case api.FromStart:
+	case recordapi.FromTail: // This is the default.
+	case recordapi.FromStart:
 		m.Start = &varvev1.ReadRequest_FromStart{FromStart: true}
-	case api.FromOffset:
+	case recordapi.FromOffset:
 		m.Start = &varvev1.ReadRequest_Offset{Offset: uint64(r.Start.Offset)}
-	case api.FromTime:
+	case recordapi.FromTime:
 		m.Start = &varvev1.ReadRequest_Time{Time: timestamppb.New(r.Start.Time)}
-	case api.BeforeTail:
+	case recordapi.BeforeTail:
 		m.Start = &varvev1.ReadRequest_BeforeTail{BeforeTail: r.Start.Count}
 	}
 	return m
 }
 
-func pageIn(m *varvev1.ReadResponse) *api.Page {
-	return &api.Page{
+func pageIn(m *varvev1.ReadResponse) *recordapi.Page {
+	return &recordapi.Page{
 		Incarnation: meta.Incarnation(m.GetIncarnation()), Lineage: meta.Lineage(m.GetLineage()), Shard: m.GetShard(), Shards: m.GetShards(),
 		Offset: meta.Offset(m.GetOffset()), Next: meta.Offset(m.GetNextOffset()), Gaps: m.GetGaps(),
 		Hidden: meta.Offset(m.GetHiddenAtTail()), Unstable: meta.Offset(m.GetUnstableAtTail()),
 		Start: meta.Offset(m.GetStartOffset()), Tail: meta.Offset(m.GetTail()), TailKnown: m.Tail != nil, Closed: m.GetClosed(),
-		Batches: each(m.GetBatches(), func(b *varvev1.StoredBatch) api.StoredBatch {
-			return api.StoredBatch{Base: meta.Offset(b.GetBaseOffset()), Count: b.GetCount(), AppendTime: timeIn(b.GetAppendTime()), Data: b.GetData()}
+		Batches: each(m.GetBatches(), func(b *varvev1.StoredBatch) recordapi.StoredBatch {
+			return recordapi.StoredBatch{Base: meta.Offset(b.GetBaseOffset()), Count: b.GetCount(), AppendTime: timeIn(b.GetAppendTime()), Data: b.GetData()}
 		}),
-		Records: each(m.GetRecords(), func(r *varvev1.Record) api.Record {
-			return api.Record{AppendTime: timeIn(r.GetAppendTime()), Record: batch.Record{
+		Records: each(m.GetRecords(), func(r *varvev1.Record) recordapi.Record {
+			return recordapi.Record{AppendTime: timeIn(r.GetAppendTime()), Record: batch.Record{
 				Key: r.Key, Value: r.Value, Headers: each(r.GetHeaders(), headerIn), Time: r.GetCreateTime().AsTime().UnixMilli(), Offset: int64(r.GetOffset()),
 			}}
 		}),
@@ -188,14 +191,14 @@ type endsResponse interface {
 	GetLastAppendTime() *timestamppb.Timestamp
 }
 
-func endsIn(m endsResponse, shard uint32) api.ShardEnds {
-	return api.ShardEnds{
+func endsIn(m endsResponse, shard uint32) recordapi.ShardEnds {
+	return recordapi.ShardEnds{
 		Incarnation: meta.Incarnation(m.GetIncarnation()), Lineage: meta.Lineage(m.GetLineage()), Shard: shard, Shards: m.GetShards(),
 		Start: meta.Offset(m.GetStartOffset()), Tail: meta.Offset(m.GetTail()), LastAppend: timeIn(m.GetLastAppendTime()),
 	}
 }
 
-func (f *forwarder) CheckTail(ctx context.Context, r api.ShardRef) (api.ShardEnds, error) {
+func (f *forwarder) CheckTail(ctx context.Context, r api.ShardRef) (recordapi.ShardEnds, error) {
 	m := &varvev1.CheckTailRequest{Shard: r.Shard}
 	m.Stream, m.Incarnation = streamRefOut(r.Stream)
 	out, err := f.streams().CheckTail(ctx, m)
@@ -204,37 +207,37 @@ func (f *forwarder) CheckTail(ctx context.Context, r api.ShardRef) (api.ShardEnd
 	return ends, leaderErrorIn(err)
 }
 
-func (f *forwarder) Trim(ctx context.Context, r api.TrimRequest) (api.ShardEnds, error) {
+func (f *forwarder) Trim(ctx context.Context, r recordapi.TrimRequest) (recordapi.ShardEnds, error) {
 	m := &varvev1.TrimRequest{Shard: r.Shard, Before: uint64(r.Before)}
 	m.Stream, m.Incarnation = streamRefOut(r.Stream)
 	out, err := f.streams().Trim(ctx, m)
 	return endsIn(out, r.Shard), leaderErrorIn(err)
 }
 
-func (f *forwarder) Fence(ctx context.Context, r api.FenceRequest) (api.FenceResult, error) {
+func (f *forwarder) Fence(ctx context.Context, r recordapi.FenceRequest) (recordapi.FenceResult, error) {
 	m := &varvev1.FenceRequest{Shard: r.Shard, Token: r.Token, Strict: r.Strict}
 	m.Stream, m.Incarnation = streamRefOut(r.Stream)
 	out, err := f.streams().Fence(ctx, m)
-	return api.FenceResult{
+	return recordapi.FenceResult{
 		Incarnation: meta.Incarnation(out.GetIncarnation()), Lineage: meta.Lineage(out.GetLineage()), Tail: meta.Offset(out.GetTail()),
 	}, leaderErrorIn(err)
 }
 
-func (f *forwarder) CommitPositions(ctx context.Context, r api.CommitRequest) ([]api.Position, error) {
+func (f *forwarder) CommitPositions(ctx context.Context, r groupapi.CommitRequest) ([]groupapi.Position, error) {
 	m := &varvev1.CommitPositionsRequest{Group: r.Group, Rewind: r.Rewind, Commits: each(r.Commits, commitOut)}
 	m.Stream, m.Incarnation = streamRefOut(r.Stream)
 	out, err := f.groups().CommitPositions(ctx, m)
 	return each(out.GetPositions(), positionIn), leaderErrorIn(err)
 }
 
-func (f *forwarder) ListPositions(ctx context.Context, r api.PositionsRequest) ([]api.Position, error) {
+func (f *forwarder) ListPositions(ctx context.Context, r groupapi.PositionsRequest) ([]groupapi.Position, error) {
 	m := &varvev1.ListPositionsRequest{Shard: r.Shard, Group: r.Group}
 	m.Stream, m.Incarnation = streamRefOut(r.Stream)
 	out, err := f.groups().ListPositions(ctx, m)
 	return each(out.GetPositions(), positionIn), leaderErrorIn(err)
 }
 
-func (f *forwarder) RepairShard(ctx context.Context, r api.RepairRequest) (api.Repair, error) {
+func (f *forwarder) RepairShard(ctx context.Context, r adminapi.RepairRequest) (adminapi.Repair, error) {
 	m := &varvev1.RepairShardRequest{Shard: r.Shard, Apply: r.Apply, GiveUpGaps: r.GiveUpGaps, Deep: r.Deep}
 	m.Stream, m.Incarnation = streamRefOut(r.Stream)
 	out, err := varvev1connect.NewRecoveryServiceClient(f, peer.BaseURL, noGzip()).RepairShard(ctx, m)

@@ -12,6 +12,7 @@ import (
 	"connectrpc.com/connect"
 
 	"github.com/varve-io/varve/services/internal/api"
+	"github.com/varve-io/varve/services/internal/api/recordapi"
 )
 
 // brokenTransport fails every request with its error.
@@ -34,7 +35,7 @@ func TestABrokenConnectionToTheLeaderIsAnOutage(t *testing.T) {
 		{context.DeadlineExceeded, api.ClassTimeout, connect.CodeDeadlineExceeded},
 	} {
 		f := &forwarder{client: brokenTransport{c.cause}}
-		_, err := f.Append(t.Context(), api.AppendRequest{Stream: api.StreamRef{Name: "logs/app"}})
+		_, err := f.Append(t.Context(), recordapi.AppendRequest{Stream: api.StreamRef{Name: "logs/app"}})
 		if got := api.Classify(err); got.Class != c.class || !got.Retryable || !got.MayHaveApplied {
 			t.Errorf("after %q: got %+v, want class %d, retryable, with an unknown outcome", c.cause, got, c.class)
 		}

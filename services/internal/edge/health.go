@@ -11,7 +11,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
-	"github.com/varve-io/varve/services/internal/api"
+	"github.com/varve-io/varve/services/internal/api/adminapi"
 	"github.com/varve-io/varve/services/internal/cluster/problem"
 )
 
@@ -66,15 +66,15 @@ func problemOut(p problem.Problem) *varvev1.Problem {
 	return &varvev1.Problem{Kind: string(p.Kind), Broker: p.Broker, Text: p.Text, BlocksRestart: p.BlocksRestart, CanEndByItself: p.CanEndByItself}
 }
 
-func logForecastOut(f api.LogForecast) *varvev1.LogForecast {
+func logForecastOut(f adminapi.LogForecast) *varvev1.LogForecast {
 	if f.Broker == "" {
 		return nil
 	}
 	return &varvev1.LogForecast{Broker: string(f.Broker), TimeToFull: durationpb.New(f.TimeToFull), BytesPerSecond: f.BytesPerSecond}
 }
 
-func logForecastIn(f *varvev1.LogForecast) api.LogForecast {
-	return api.LogForecast{Broker: meta.BrokerID(f.GetBroker()), TimeToFull: f.GetTimeToFull().AsDuration(), BytesPerSecond: f.GetBytesPerSecond()}
+func logForecastIn(f *varvev1.LogForecast) adminapi.LogForecast {
+	return adminapi.LogForecast{Broker: meta.BrokerID(f.GetBroker()), TimeToFull: f.GetTimeToFull().AsDuration(), BytesPerSecond: f.GetBytesPerSecond()}
 }
 
 func shardNameOut(id meta.ShardID) *varvev1.ShardName {
@@ -83,7 +83,7 @@ func shardNameOut(id meta.ShardID) *varvev1.ShardName {
 
 // readyz answers GET /readyz.
 func (s *Server) readyz(w http.ResponseWriter, _ *http.Request) {
-	reasons, warnings := s.api.Readiness()
+	reasons, warnings := s.api.Monitor().Readiness()
 	writeReadiness(w, reasons, warnings)
 }
 

@@ -19,8 +19,9 @@ import (
 	"github.com/varve-io/varve/sdk/batch"
 	"github.com/varve-io/varve/sdk/link"
 	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
-	"github.com/varve-io/varve/services/internal/api"
+	"github.com/varve-io/varve/services/internal/api/recordapi"
 	"github.com/varve-io/varve/services/internal/edge"
+	"github.com/varve-io/varve/services/internal/node"
 	"github.com/varve-io/varve/services/internal/security/access"
 	"github.com/varve-io/varve/services/internal/test/nodetest"
 	"github.com/varve-io/varve/tiering/bucket/fault"
@@ -122,7 +123,7 @@ func TestLinkKeepsTheOrder(t *testing.T) {
 		var want []string
 		var own batch.Codec // its channels belong to this bubble
 		for round := range nodetest.Sized(8, 3) {
-			for i := range api.MaxInFlight {
+			for i := range recordapi.MaxInFlight {
 				b, err := own.Encode([]batch.Record{{Value: []byte(numbered(round, i))}}, []batch.Compression{batch.Zstd, batch.None, batch.None}[(round+i)%3], batch.NoProducer())
 				if err != nil {
 					t.Fatal(err)
@@ -132,7 +133,7 @@ func TestLinkKeepsTheOrder(t *testing.T) {
 				}
 				l.Post(1, link.Batch, nil, b)
 			}
-			for i := range api.MaxInFlight {
+			for i := range recordapi.MaxInFlight {
 				if i%7 != 3 {
 					l.stored(1, len(want))
 					want = append(want, numbered(round, i))
@@ -152,7 +153,7 @@ func TestLinkKeepsTheOrderWhileMoreAndMoreIsInFlight(t *testing.T) {
 	overLink(t, settings{}, func(t *testing.T, w *world, l *linked) {
 		l.open(2, varvev1.Ack_ACK_ARCHIVE)
 		at := 0
-		for _, n := range []int{2, 1, 3, 2, 7, 3, api.MaxInFlight} {
+		for _, n := range []int{2, 1, 3, 2, 7, 3, recordapi.MaxInFlight} {
 			hold := w.Faults.Hold(fault.Fault{Op: fault.Put})
 			for range n - 1 {
 				l.send(2, "x")
@@ -175,7 +176,7 @@ func numbered(round, i int) string { return strings.Repeat(fmt.Sprint(round, i, 
 
 // A full log holds no more of a link than its backlog, and loses nothing of it.
 func TestLinkIsNotReadBeyondItsBacklog(t *testing.T) {
-	s := settings{logBudget: 16 << 20, api: api.Options{Throttle: time.Hour}, edge: edge.Options{Write: time.Hour}}
+	s := settings{logBudget: 16 << 20, api: node.APIOptions{Throttle: time.Hour}, edge: edge.Options{Write: time.Hour}}
 	overLink(t, s, func(t *testing.T, w *world, l *linked) {
 		const sessions = 7
 		for c := uint64(2); c <= sessions; c++ {
@@ -183,7 +184,7 @@ func TestLinkIsNotReadBeyondItsBacklog(t *testing.T) {
 		}
 		hold := w.Faults.Hold(fault.Fault{Op: fault.Put})
 		b := one(t, strings.Repeat("x", 256<<10)).GetBatch()
-		for i := range uint64(sessions * api.MaxInFlight) {
+		for i := range uint64(sessions * recordapi.MaxInFlight) {
 			l.Add(1+i%sessions, link.Batch, nil, b)
 		}
 		written := make(chan error, 1)
@@ -193,7 +194,7 @@ func TestLinkIsNotReadBeyondItsBacklog(t *testing.T) {
 		}
 		hold.Release()
 		last := map[uint64]uint64{}
-		for range sessions * api.MaxInFlight {
+		for range sessions * recordapi.MaxInFlight {
 			h, err := l.Next()
 			b, _ := l.Payload()
 			m := new(varvev1.AppendSessionResponse)
@@ -207,7 +208,7 @@ func TestLinkIsNotReadBeyondItsBacklog(t *testing.T) {
 
 // Each of two links would have room for what it is sent; the server has not for both.
 func TestLinksShareOneBoundOfBacklogs(t *testing.T) {
-	s := settings{logBudget: 8 << 20, api: api.Options{Throttle: time.Hour}, edge: edge.Options{Write: time.Hour, Arriving: 32 << 20}}
+	s := settings{logBudget: 8 << 20, api: node.APIOptions{Throttle: time.Hour}, edge: edge.Options{Write: time.Hour, Arriving: 32 << 20}}
 	overLink(t, s, func(t *testing.T, w *world, first *linked) {
 		const sessions = 3
 		links, written := []*linked{first, w.link()}, make(chan error, 2)
@@ -217,7 +218,7 @@ func TestLinksShareOneBoundOfBacklogs(t *testing.T) {
 			for c := range uint64(sessions) {
 				l.open(2+c, 0)
 			}
-			for i := range uint64(sessions * api.MaxInFlight) {
+			for i := range uint64(sessions * recordapi.MaxInFlight) {
 				l.Add(2+i%sessions, link.Batch, nil, b)
 			}
 			go func() { written <- l.Flush() }()
@@ -228,7 +229,7 @@ func TestLinksShareOneBoundOfBacklogs(t *testing.T) {
 		}
 		hold.Release()
 		for _, l := range links {
-			for range sessions * api.MaxInFlight {
+			for range sessions * recordapi.MaxInFlight {
 				_, err := l.Next()
 				b, _ := l.Payload()
 				if m := new(varvev1.AppendSessionResponse); err != nil || proto.Unmarshal(b, m) != nil || m.GetResult() == nil {
@@ -254,7 +255,7 @@ func (warden) Authorize(ctx context.Context, _ access.Principal, want access.Act
 
 // Nothing is stored from the fault on, and other sessions of the link go on.
 func TestLinkEndsOneSessionForItsFaults(t *testing.T) {
-	overLink(t, settings{api: api.Options{Authorizer: warden{}}, edge: edge.Options{Arriving: 1 << 20}}, func(t *testing.T, w *world, l *linked) {
+	overLink(t, settings{api: node.APIOptions{Authorizer: warden{}}, edge: edge.Options{Arriving: 1 << 20}}, func(t *testing.T, w *world, l *linked) {
 		w.make("a/secret", 1)
 		l.ask(2, "a/secret", 0)
 		l.ended(2, varvev1.Reason_REASON_PERMISSION_DENIED)
@@ -276,13 +277,13 @@ func TestLinkEndsOneSessionForItsFaults(t *testing.T) {
 
 		l.open(6, varvev1.Ack_ACK_ARCHIVE)
 		hold := w.Faults.Hold(fault.Fault{Op: fault.Put})
-		for range api.MaxInFlight + 2 {
+		for range recordapi.MaxInFlight + 2 {
 			l.send(6, "in flight")
 		}
 		l.send(1, strings.Repeat("x", 600<<10))
-		l.stored(1, api.MaxInFlight)
+		l.stored(1, recordapi.MaxInFlight)
 		hold.Release()
-		for i := range api.MaxInFlight {
+		for i := range recordapi.MaxInFlight {
 			l.stored(6, i)
 		}
 		l.ended(6, varvev1.Reason_REASON_INVALID_ARGUMENT)
@@ -359,7 +360,7 @@ func TestDrainAnswersWhatALinkHasTaken(t *testing.T) {
 
 // Rows: B165
 func TestB165_SessionsOfALinkLeaveNoGoroutines(t *testing.T) {
-	overLink(t, settings{api: api.Options{Authorizer: warden{}}}, func(t *testing.T, _ *world, l *linked) {
+	overLink(t, settings{api: node.APIOptions{Authorizer: warden{}}}, func(t *testing.T, _ *world, l *linked) {
 		sessions := nodetest.Sized(uint64(5000), 1000) // more than the backlog has room for, were it not given back
 		before := runtime.NumGoroutine()
 		for c := uint64(2); c < sessions; c++ {

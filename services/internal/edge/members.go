@@ -4,7 +4,7 @@ import (
 	"context"
 
 	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
-	"github.com/varve-io/varve/services/internal/api"
+	"github.com/varve-io/varve/services/internal/api/adminapi"
 )
 
 func (s *clusterService) ListCatalogMembers(ctx context.Context, _ *varvev1.ListCatalogMembersRequest) (*varvev1.ListCatalogMembersResponse, error) {
@@ -22,6 +22,6 @@ func (s *clusterService) RemoveCatalogMember(ctx context.Context, r *varvev1.Rem
 	return &varvev1.RemoveCatalogMemberResponse{Members: each(members, catalogMemberOut)}, err
 }
 
-func catalogMemberOut(m api.CatalogMember) *varvev1.CatalogMember {
+func catalogMemberOut(m adminapi.CatalogMember) *varvev1.CatalogMember {
 	return &varvev1.CatalogMember{Name: m.Name, Peer: m.Peer, Client: m.Client, Joining: m.Joining, Leader: m.Leader, Bytes: m.Bytes, Trouble: m.Trouble}
 }

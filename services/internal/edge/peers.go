@@ -10,11 +10,13 @@ import (
 	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
 	"github.com/varve-io/varve/sdk/proto/varve/v1/varvev1connect"
 	"github.com/varve-io/varve/services/internal/api"
+	"github.com/varve-io/varve/services/internal/api/adminapi"
+	"github.com/varve-io/varve/services/internal/api/facade"
 	"github.com/varve-io/varve/services/internal/cluster/problem"
 	"github.com/varve-io/varve/services/internal/peer"
 )
 
-// Peers implements api.Peers with Connect calls.
+// Peers implements facade.Peers with Connect calls.
 type Peers struct{ dialer *peer.Dialer }
 
 // NewPeers returns peers that are reached through dialer. Nil selects a dialer with default options.
@@ -25,48 +27,48 @@ func NewPeers(dialer *peer.Dialer) *Peers {
 	return &Peers{dialer}
 }
 
-// Forwarder implements api.Peers.
-func (p *Peers) Forwarder(hop api.Hop) api.Forwarder {
+// Forwarder implements facade.Peers.
+func (p *Peers) Forwarder(hop api.Hop) facade.Forwarder {
 	return &forwarder{p.dialer.Client(peer.Call, hop.Broker, hop.Address), hop}
 }
 
 // noGzip keeps other brokers from compressing their responses.
 func noGzip() connect.ClientOption { return connect.WithAcceptCompression("gzip", nil, nil) }
 
-// FaultyReplicas implements api.Peers.
-func (p *Peers) FaultyReplicas(ctx context.Context, of api.Registration) ([]api.WaitingShard, error) {
+// FaultyReplicas implements facade.Peers.
+func (p *Peers) FaultyReplicas(ctx context.Context, of api.Registration) ([]adminapi.WaitingShard, error) {
 	to := p.dialer.Client(peer.Call, of.ID, of.Addresses...).AsBroker()
 	client := varvev1connect.NewClusterServiceClient(to, peer.BaseURL, noGzip())
 	r, err := client.ListWaitingShards(ctx, &varvev1.ListWaitingShardsRequest{Own: true})
 	if err != nil {
 		return nil, fmt.Errorf("calling %s: %w", to.Address(), err)
 	}
-	var out []api.WaitingShard
+	var out []adminapi.WaitingShard
 	for _, shard := range r.GetShards() {
 		if id, err := shardIDIn(shard); err == nil { // A name that this version does not know is skipped.
-			out = append(out, api.WaitingShard{ID: id, Missing: each(shard.GetMissing(), faultIn)})
+			out = append(out, adminapi.WaitingShard{ID: id, Missing: each(shard.GetMissing(), faultIn)})
 		}
 	}
 	return out, nil
 }
 
-// BrokerHealth implements api.Peers.
-func (p *Peers) BrokerHealth(ctx context.Context, of api.Registration) (api.BrokerHealth, error) {
+// BrokerHealth implements facade.Peers.
+func (p *Peers) BrokerHealth(ctx context.Context, of api.Registration) (adminapi.BrokerHealth, error) {
 	to := p.dialer.Client(peer.Call, of.ID, of.Addresses...).AsBroker()
 	client := varvev1connect.NewHealthServiceClient(to, peer.BaseURL, noGzip())
 	r, err := client.GetBrokerHealth(ctx, &varvev1.GetBrokerHealthRequest{})
-	report := api.BrokerHealth{Shards: map[meta.ShardID]api.ShardHealth{}}
+	report := adminapi.BrokerHealth{Shards: map[meta.ShardID]adminapi.ShardHealth{}}
 	if connect.CodeOf(err) == connect.CodeUnimplemented {
 		// The first release reports only its own untrusted replicas.
 		faulty, err := p.FaultyReplicas(ctx, of)
 		report.Member = meta.Member{Broker: of.ID, Storage: of.Storage}
 		for _, shard := range faulty {
-			report.Shards[shard.ID] = api.ShardHealth{Faulty: shard.Missing}
+			report.Shards[shard.ID] = adminapi.ShardHealth{Faulty: shard.Missing}
 		}
 		return report, err
 	}
 	if err != nil {
-		return api.BrokerHealth{}, fmt.Errorf("calling %s: %w", to.Address(), err)
+		return adminapi.BrokerHealth{}, fmt.Errorf("calling %s: %w", to.Address(), err)
 	}
 	report.Problems = problem.Decode(r.GetProblemDetails(), r.GetProblems())
 	report.Member, report.ArchiveLag = memberIn(r.GetMember()), r.GetArchiveLag().AsDuration()
@@ -75,9 +77,9 @@ func (p *Peers) BrokerHealth(ctx context.Context, of api.Registration) (api.Brok
 	for _, shard := range r.GetShards() {
 		id, err := shardIDIn(shard.GetShard())
 		if err != nil {
-			return api.BrokerHealth{}, fmt.Errorf("report from %s: %w", to.Address(), err)
+			return adminapi.BrokerHealth{}, fmt.Errorf("report from %s: %w", to.Address(), err)
 		}
-		report.Shards[id] = api.ShardHealth{
+		report.Shards[id] = adminapi.ShardHealth{
 			Faulty: each(shard.GetFaulty(), faultIn), Lagging: each(shard.GetLagging(), faultIn),
 			ArchiveError: shard.GetArchiveError(), Stalled: shard.GetStalled(),
 		}

@@ -4,22 +4,22 @@ import (
 	"context"
 
 	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
-	"github.com/varve-io/varve/services/internal/api"
+	"github.com/varve-io/varve/services/internal/api/queueapi"
 )
 
 // This file serves PushService.
 
 func (s *queueService) ConfigurePush(ctx context.Context, r *varvev1.ConfigurePushRequest) (*varvev1.ConfigurePushResponse, error) {
 	p := r.GetPush()
-	out, err := s.api.Queues.ConfigurePush(ctx, callerOf(ctx), api.ConfigurePushRequest{
+	out, err := s.api.Queues.ConfigurePush(ctx, callerOf(ctx), queueapi.ConfigurePushRequest{
 		QueueRef: queueRefIn(r, r.Incarnation), Settings: queueSettingsIn(r.GetSettings()), Secret: r.GetSecret(),
-		Push: api.PushSettings{URL: p.GetUrl(), Concurrency: p.GetConcurrency(), Timeout: p.GetTimeout().AsDuration()},
+		Push: queueapi.PushSettings{URL: p.GetUrl(), Concurrency: p.GetConcurrency(), Timeout: p.GetTimeout().AsDuration()},
 	})
 	return &varvev1.ConfigurePushResponse{Push: pushSettingsOut(out.Push), Settings: queueSettingsOut(out.Settings), Secret: out.Secret}, err
 }
 
 func (s *queueService) RotatePushSecret(ctx context.Context, r *varvev1.RotatePushSecretRequest) (*varvev1.RotatePushSecretResponse, error) {
-	request := api.RotatePushRequest{QueueRef: queueRefIn(r, r.Incarnation), Secret: r.GetSecret()}
+	request := queueapi.RotatePushRequest{QueueRef: queueRefIn(r, r.Incarnation), Secret: r.GetSecret()}
 	if r.GetOverlap() != nil {
 		request.Overlap = new(r.GetOverlap().AsDuration())
 	}
@@ -39,6 +39,6 @@ func (s *queueService) DeletePush(ctx context.Context, r *varvev1.DeletePushRequ
 	return &varvev1.DeletePushResponse{}, s.api.Queues.DeletePush(ctx, callerOf(ctx), queueRefIn(r, r.Incarnation))
 }
 
-func pushSettingsOut(p api.PushSettings) *varvev1.PushSettings {
+func pushSettingsOut(p queueapi.PushSettings) *varvev1.PushSettings {
 	return &varvev1.PushSettings{Url: p.URL, Concurrency: p.Concurrency, Timeout: durationIfSet(p.Timeout)}
 }

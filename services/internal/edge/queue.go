@@ -12,7 +12,7 @@ import (
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/sdk/batch"
 	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
-	"github.com/varve-io/varve/services/internal/api"
+	"github.com/varve-io/varve/services/internal/api/queueapi"
 )
 
 // queueService serves QueueService, JobService, PushService, QueuePeerService and ActivityPeerService.
@@ -24,14 +24,14 @@ type queueRequest interface {
 	GetGroup() string
 }
 
-func queueRefIn(r queueRequest, incarnation *uint64) api.QueueRef {
-	return api.QueueRef{Stream: streamRefIn(r, incarnation), Group: r.GetGroup()}
+func queueRefIn(r queueRequest, incarnation *uint64) queueapi.QueueRef {
+	return queueapi.QueueRef{Stream: streamRefIn(r, incarnation), Group: r.GetGroup()}
 }
 
 // Durations are converted with AsDuration, which saturates, and the operations check their range.
 
 func (s *queueService) Receive(ctx context.Context, r *varvev1.ReceiveRequest) (*varvev1.ReceiveResponse, error) {
-	got, err := s.api.Queues.Receive(ctx, callerOf(ctx), api.ReceiveRequest{
+	got, err := s.api.Queues.Receive(ctx, callerOf(ctx), queueapi.ReceiveRequest{
 		QueueRef: queueRefIn(r, r.Incarnation), MaxRecords: r.GetMaxRecords(), Wait: r.GetWait().AsDuration(), Worker: r.GetWorker(),
 	})
 	return &varvev1.ReceiveResponse{Deliveries: deliveriesOut(got.Deliveries, got.Stream, r.GetGroup()), Incarnation: uint64(got.Incarnation)}, err
@@ -40,10 +40,10 @@ func (s *queueService) Receive(ctx context.Context, r *varvev1.ReceiveRequest) (
 func (s *queueService) settle(ctx context.Context, r interface {
 	queueRequest
 	GetReceipts() []string
-}, request api.SettleRequest,
+}, request queueapi.SettleRequest,
 ) (refused []*varvev1.RefusedReceipt, err error) {
 	request.QueueRef, request.Receipts = queueRefIn(r, nil), r.GetReceipts()
-	if request.Action == api.QueueAck || request.Action == api.QueueExtend {
+	if request.Action == queueapi.QueueAck || request.Action == queueapi.QueueExtend {
 		request.Strict = request.Worker == "" && followsRedirects(ctx, false) // Only the Go SDK follows them.
 	}
 	outcomes, err := s.api.Queues.Settle(ctx, callerOf(ctx), request)
@@ -57,33 +57,33 @@ func (s *queueService) settle(ctx context.Context, r interface {
 }
 
 func (s *queueService) Ack(ctx context.Context, r *varvev1.AckRequest) (*varvev1.AckResponse, error) {
-	refused, err := s.settle(ctx, r, api.SettleRequest{Action: api.QueueAck, Worker: r.GetWorker()})
+	refused, err := s.settle(ctx, r, queueapi.SettleRequest{Action: queueapi.QueueAck, Worker: r.GetWorker()})
 	return &varvev1.AckResponse{Refused: refused}, err
 }
 
 func (s *queueService) Nack(ctx context.Context, r *varvev1.NackRequest) (*varvev1.NackResponse, error) {
-	request := api.SettleRequest{Action: api.QueueNack, Duration: r.GetDelay().AsDuration(), Reason: r.GetReason(), UseBackoff: switchIn(r.UseBackoff)}
+	request := queueapi.SettleRequest{Action: queueapi.QueueNack, Duration: r.GetDelay().AsDuration(), Reason: r.GetReason(), UseBackoff: switchIn(r.UseBackoff)}
 	if r.GetPostpone() {
-		request.Action = api.QueuePostpone
+		request.Action = queueapi.QueuePostpone
 	} else if r.GetRelease() {
-		request.Action = api.QueueRelease
+		request.Action = queueapi.QueueRelease
 	}
 	refused, err := s.settle(ctx, r, request)
 	return &varvev1.NackResponse{Refused: refused}, err
 }
 
 func (s *queueService) Extend(ctx context.Context, r *varvev1.ExtendRequest) (*varvev1.ExtendResponse, error) {
-	refused, err := s.settle(ctx, r, api.SettleRequest{Action: api.QueueExtend, Duration: r.GetLease().AsDuration(), Worker: r.GetWorker()})
+	refused, err := s.settle(ctx, r, queueapi.SettleRequest{Action: queueapi.QueueExtend, Duration: r.GetLease().AsDuration(), Worker: r.GetWorker()})
 	return &varvev1.ExtendResponse{Refused: refused}, err
 }
 
 func (s *queueService) Reject(ctx context.Context, r *varvev1.RejectRequest) (*varvev1.RejectResponse, error) {
-	refused, err := s.settle(ctx, r, api.SettleRequest{Action: api.QueueReject, Reason: r.GetReason()})
+	refused, err := s.settle(ctx, r, queueapi.SettleRequest{Action: queueapi.QueueReject, Reason: r.GetReason()})
 	return &varvev1.RejectResponse{Refused: refused}, err
 }
 
 func (s *queueService) ConfigureQueue(ctx context.Context, r *varvev1.ConfigureQueueRequest) (*varvev1.ConfigureQueueResponse, error) {
-	settings, err := s.api.Queues.Configure(ctx, callerOf(ctx), api.ConfigureQueueRequest{
+	settings, err := s.api.Queues.Configure(ctx, callerOf(ctx), queueapi.ConfigureQueueRequest{
 		QueueRef: queueRefIn(r, r.Incarnation), Settings: queueSettingsIn(r.GetSettings()),
 	})
 	return &varvev1.ConfigureQueueResponse{Settings: queueSettingsOut(settings)}, err
@@ -103,21 +103,21 @@ func (s *queueService) DeleteQueue(ctx context.Context, r *varvev1.DeleteQueueRe
 }
 
 func (s *queueService) ListDeadLetters(ctx context.Context, r *varvev1.ListDeadLettersRequest) (*varvev1.ListDeadLettersResponse, error) {
-	page, err := s.api.Queues.ListDeadLetters(ctx, callerOf(ctx), api.DeadLettersRequest{
+	page, err := s.api.Queues.ListDeadLetters(ctx, callerOf(ctx), queueapi.DeadLettersRequest{
 		QueueRef: queueRefIn(r, r.Incarnation), From: meta.Offset(r.GetFromId()), Limit: r.GetMaxLetters(),
 	})
 	return &varvev1.ListDeadLettersResponse{Letters: each(page.Letters, deadLetterOut), NextId: (*uint64)(page.Next), Incarnation: uint64(page.Incarnation)}, err
 }
 
 func (s *queueService) RedriveDeadLetters(ctx context.Context, r *varvev1.RedriveDeadLettersRequest) (*varvev1.RedriveDeadLettersResponse, error) {
-	count, err := s.api.Queues.ResolveDeadLetters(ctx, callerOf(ctx), api.ResolveRequest{
+	count, err := s.api.Queues.ResolveDeadLetters(ctx, callerOf(ctx), queueapi.ResolveRequest{
 		QueueRef: queueRefIn(r, r.Incarnation), IDs: letterIDsIn(r.GetIds()), All: r.GetAll(),
 	})
 	return &varvev1.RedriveDeadLettersResponse{Count: count}, err
 }
 
 func (s *queueService) DiscardDeadLetters(ctx context.Context, r *varvev1.DiscardDeadLettersRequest) (*varvev1.DiscardDeadLettersResponse, error) {
-	count, err := s.api.Queues.ResolveDeadLetters(ctx, callerOf(ctx), api.ResolveRequest{
+	count, err := s.api.Queues.ResolveDeadLetters(ctx, callerOf(ctx), queueapi.ResolveRequest{
 		QueueRef: queueRefIn(r, r.Incarnation), IDs: letterIDsIn(r.GetIds()), All: r.GetAll(), Discard: true,
 	})
 	return &varvev1.DiscardDeadLettersResponse{Count: count}, err
@@ -127,11 +127,11 @@ func letterIDsIn(ids []uint64) []meta.Offset {
 	return each(ids, func(id uint64) meta.Offset { return meta.Offset(id) })
 }
 
-func queueSettingsIn(m *varvev1.QueueSettings) (s api.QueueSettings) {
+func queueSettingsIn(m *varvev1.QueueSettings) (s queueapi.QueueSettings) {
 	if m == nil {
 		return s
 	}
-	s = api.QueueSettings{
+	s = queueapi.QueueSettings{
 		Lease: m.GetLease().AsDuration(), MaxAttempts: m.GetMaxAttempts(), MaxUnfinished: m.GetMaxUnfinished(),
 		Ordered: switchIn(m.Ordered), Paused: switchIn(m.Paused), JobTimeout: settingIn(m.GetJobTimeout()),
 		RetryDelay: settingIn(m.GetRetryDelay()), MaxRetryDelay: settingIn(m.GetMaxRetryDelay()), OutageGrace: settingIn(m.GetOutageGrace()),
@@ -139,7 +139,7 @@ func queueSettingsIn(m *varvev1.QueueSettings) (s api.QueueSettings) {
 	if m.GetRateLimit() < 0 {
 		s.RateLimit = math.Inf(-1) // It must not be taken for QueueNone.
 	} else if m.RateLimit != nil {
-		s.RateLimit = cmp.Or(m.GetRateLimit(), api.QueueNone)
+		s.RateLimit = cmp.Or(m.GetRateLimit(), queueapi.QueueNone)
 	}
 	return s
 }
@@ -149,21 +149,21 @@ func settingIn(d *durationpb.Duration) time.Duration {
 	if d == nil {
 		return 0
 	}
-	return cmp.Or(d.AsDuration(), api.QueueNone)
+	return cmp.Or(d.AsDuration(), queueapi.QueueNone)
 }
 
-func switchIn(on *bool) api.QueueSwitch {
+func switchIn(on *bool) queueapi.QueueSwitch {
 	switch {
 	case on == nil:
 		return 0
 	case *on:
-		return api.QueueOn
+		return queueapi.QueueOn
 	}
-	return api.QueueOff
+	return queueapi.QueueOff
 }
 
 // queueSettingsOut converts complete settings, and omits those that are off.
-func queueSettingsOut(s api.QueueSettings) *varvev1.QueueSettings {
+func queueSettingsOut(s queueapi.QueueSettings) *varvev1.QueueSettings {
 	m := &varvev1.QueueSettings{
 		Lease: durationpb.New(s.Lease), MaxAttempts: s.MaxAttempts, MaxUnfinished: s.MaxUnfinished, JobTimeout: durationIfSet(s.JobTimeout),
 		RetryDelay: durationIfSet(s.RetryDelay), MaxRetryDelay: durationIfSet(s.MaxRetryDelay),
@@ -174,10 +174,10 @@ func queueSettingsOut(s api.QueueSettings) *varvev1.QueueSettings {
 	if s.RateLimit > 0 {
 		m.RateLimit = &s.RateLimit
 	}
-	if s.Ordered == api.QueueOn {
+	if s.Ordered == queueapi.QueueOn {
 		m.Ordered = new(true)
 	}
-	if s.Paused == api.QueueOn {
+	if s.Paused == queueapi.QueueOn {
 		m.Paused = new(true)
 	}
 	return m
@@ -190,7 +190,7 @@ func durationIfSet(d time.Duration) *durationpb.Duration {
 	return durationpb.New(d)
 }
 
-func queueShardOut(s api.QueueShard) *varvev1.QueueShard {
+func queueShardOut(s queueapi.QueueShard) *varvev1.QueueShard {
 	m := &varvev1.QueueShard{
 		Shard: s.Shard, Position: uint64(s.Position), StartOffset: uint64(s.Start), Tail: uint64(s.Tail),
 		Backlog: s.Unfinished, Leased: s.Leased, Delayed: s.Delayed, Dying: s.Dying, Removed: s.Removed, AtLimit: s.AtLimit, LowOnSpace: s.LowOnSpace,
@@ -209,7 +209,7 @@ type queueRecordMessages struct {
 	appended, created timestamppb.Timestamp
 }
 
-func (m *queueRecordMessages) fill(r *api.QueueRecord) *varvev1.Record {
+func (m *queueRecordMessages) fill(r *queueapi.QueueRecord) *varvev1.Record {
 	appended, created := r.AppendTime.Time(), batch.PortableTime(r.Time)
 	m.appended.Seconds, m.appended.Nanos = appended.Unix(), int32(appended.Nanosecond())
 	m.created.Seconds, m.created.Nanos = created.Unix(), int32(created.Nanosecond())
@@ -218,7 +218,7 @@ func (m *queueRecordMessages) fill(r *api.QueueRecord) *varvev1.Record {
 	return &m.record
 }
 
-func deliveriesOut(deliveries []api.Delivery, stream meta.StreamName, group string) []*varvev1.Delivery {
+func deliveriesOut(deliveries []queueapi.Delivery, stream meta.StreamName, group string) []*varvev1.Delivery {
 	n := len(deliveries)
 	out, messages, records := make([]*varvev1.Delivery, n), make([]varvev1.Delivery, n), make([]queueRecordMessages, n)
 	var lease *durationpb.Duration
@@ -236,7 +236,7 @@ func deliveriesOut(deliveries []api.Delivery, stream meta.StreamName, group stri
 	return out
 }
 
-func deadLetterOut(l api.DeadLetter) *varvev1.DeadLetter {
+func deadLetterOut(l queueapi.DeadLetter) *varvev1.DeadLetter {
 	return &varvev1.DeadLetter{
 		Id: uint64(l.ID), Record: new(queueRecordMessages).fill(&l.Record), Shard: l.Shard, Attempts: uint32(l.Attempts), Reason: l.Reason,
 		DeadTime: timeOut(l.Time), Omitted: l.Omitted,

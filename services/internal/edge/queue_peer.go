@@ -10,7 +10,7 @@ import (
 	"github.com/varve-io/varve/sdk/batch"
 	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
 	"github.com/varve-io/varve/sdk/proto/varve/v1/varvev1connect"
-	"github.com/varve-io/varve/services/internal/api"
+	"github.com/varve-io/varve/services/internal/api/queueapi"
 	"github.com/varve-io/varve/services/internal/peer"
 )
 
@@ -21,11 +21,11 @@ func (s *queueService) CallQueueShard(ctx context.Context, r *varvev1.CallQueueS
 	if err != nil {
 		name = meta.StreamName{} // The call is authorized first, and then finds no shard.
 	}
-	c := api.QueueCall{
-		Op: api.QueueOp(r.GetOp()), Shard: meta.ShardID{Stream: name, Incarnation: meta.Incarnation(r.GetIncarnation()), Shard: r.GetShard()},
+	c := queueapi.QueueCall{
+		Op: queueapi.QueueOp(r.GetOp()), Shard: meta.ShardID{Stream: name, Incarnation: meta.Incarnation(r.GetIncarnation()), Shard: r.GetShard()},
 		Settings: queueSettingsIn(r.GetSettings()), Wait: r.GetWait().AsDuration(), Limit: int(r.GetLimit()),
 		Batch: r.GetBatch(), From: meta.Offset(r.GetFrom()), Until: meta.Offset(r.GetUntil()), IDs: letterIDsIn(r.GetIds()),
-		Source: r.GetSourceShard(), Streak: streakIn(r.GetStreak()), Push: api.DecodePush(r.GetPush()),
+		Source: r.GetSourceShard(), Streak: streakIn(r.GetStreak()), Push: queueapi.DecodePush(r.GetPush()),
 	}
 	c.Locks.Origin, c.Locks.Version, c.Locks.Keys = r.GetLocks().GetOrigin(), r.GetLocks().GetVersion(), r.GetLocks().GetKeys()
 	q, how := &c.Queue, &c.Settlement
@@ -33,11 +33,11 @@ func (s *queueService) CallQueueShard(ctx context.Context, r *varvev1.CallQueueS
 	if internal := r.GetInternalIncarnation(); internal != 0 {
 		c.Shard.Stream, c.Shard.Incarnation = meta.DeadLetterStream(name, q.Incarnation, q.Group), meta.Incarnation(internal)
 	}
-	how.Action, how.Duration, how.Reason = api.QueueAction(r.GetAction()), r.GetDuration().AsDuration(), r.GetReason()
+	how.Action, how.Duration, how.Reason = queueapi.QueueAction(r.GetAction()), r.GetDuration().AsDuration(), r.GetReason()
 	how.UseBackoff, how.Strict = switchIn(r.UseBackoff), r.GetStrict()
 	how.Receipts = slices.Grow(how.Receipts, len(r.GetReceipts()))
 	for _, text := range r.GetReceipts() {
-		receipt, _ := api.ParseReceipt(text, name, q.Group) // A malformed receipt is zero, and so it is stale.
+		receipt, _ := queueapi.ParseReceipt(text, name, q.Group) // A malformed receipt is zero, and so it is stale.
 		how.Receipts = append(how.Receipts, receipt)
 	}
 	reply, err := s.api.Queues.CallShard(ctx, callerOf(ctx), c)
@@ -50,8 +50,8 @@ func (s *queueService) CallQueueShard(ctx context.Context, r *varvev1.CallQueueS
 	}, err
 }
 
-// CallQueueShard implements api.QueueForwarder.
-func (f *forwarder) CallQueueShard(ctx context.Context, c api.QueueCall) (api.QueueReply, error) {
+// CallQueueShard implements queueapi.Forwarder.
+func (f *forwarder) CallQueueShard(ctx context.Context, c queueapi.QueueCall) (queueapi.QueueReply, error) {
 	q, how := &c.Queue, &c.Settlement
 	m := &varvev1.CallQueueShardRequest{
 		Op: uint32(c.Op), Stream: q.Stream.String(), Incarnation: uint64(q.Incarnation), Group: q.Group, Shard: c.Shard.Shard,
@@ -61,7 +61,7 @@ func (f *forwarder) CallQueueShard(ctx context.Context, c api.QueueCall) (api.Qu
 		SourceShard: c.Source, Streak: streakOut(c.Streak), Locks: &varvev1.QueueKeyLocks{Origin: c.Locks.Origin, Version: c.Locks.Version, Keys: c.Locks.Keys},
 	}
 	if how.UseBackoff != 0 {
-		m.UseBackoff = new(how.UseBackoff == api.QueueOn)
+		m.UseBackoff = new(how.UseBackoff == queueapi.QueueOn)
 	}
 	if c.Shard.Stream.Internal() {
 		m.InternalIncarnation = uint64(c.Shard.Incarnation)
@@ -71,22 +71,22 @@ func (f *forwarder) CallQueueShard(ctx context.Context, c api.QueueCall) (api.Qu
 	}
 	out, err := varvev1connect.NewQueuePeerServiceClient(f, peer.BaseURL, noGzip()).CallQueueShard(ctx, m)
 	if err != nil {
-		return api.QueueReply{}, leaderErrorIn(err)
+		return queueapi.QueueReply{}, leaderErrorIn(err)
 	}
-	reply := api.QueueReply{
+	reply := queueapi.QueueReply{
 		Missing: out.GetMissing(), ConsumerGroup: out.GetConsumerGroup(), Ready: out.GetReady(), WrongWorker: out.GetWrongWorker(),
 		Stale: each(out.GetStale(), func(i uint32) int { return int(i) }), Letters: each(out.GetLetters(), deadLetterIn),
 		Count: out.GetCount(), Next: meta.Offset(out.GetNext()), Status: queueShardIn(out.GetStatus(), out.GetSettings()),
 		Streak: streakIn(out.GetStreak()), Keys: out.GetKeys(), Wait: out.GetWait().AsDuration(), Job: jobIn(out.GetJob()),
 	}
-	reply.Status.Push, reply.Status.PausedByRestore = api.DecodePush(out.GetPush()), out.GetPausedByRestore()
+	reply.Status.Push, reply.Status.PausedByRestore = queueapi.DecodePush(out.GetPush()), out.GetPausedByRestore()
 	reply.Deliveries = slices.Grow(reply.Deliveries, len(out.GetDeliveries()))
 	for _, d := range out.GetDeliveries() {
-		receipt, err := api.ParseReceipt(d.GetReceipt(), q.Stream, q.Group)
+		receipt, err := queueapi.ParseReceipt(d.GetReceipt(), q.Stream, q.Group)
 		if err != nil {
-			return api.QueueReply{}, err
+			return queueapi.QueueReply{}, err
 		}
-		reply.Deliveries = append(reply.Deliveries, api.Delivery{
+		reply.Deliveries = append(reply.Deliveries, queueapi.Delivery{
 			Record: queueRecordIn(d.GetRecord(), d.GetShard()), Receipt: receipt, Lease: d.GetLease().AsDuration(), Alone: d.GetAlone(),
 			JobTimeout: d.GetJobTimeout().AsDuration(),
 		})
@@ -94,7 +94,7 @@ func (f *forwarder) CallQueueShard(ctx context.Context, c api.QueueCall) (api.Qu
 	return reply, nil
 }
 
-func streakOut(s api.QueueStreak) *varvev1.QueueStreak {
+func streakOut(s queueapi.QueueStreak) *varvev1.QueueStreak {
 	m := &varvev1.QueueStreak{Serials: []uint64{s.Succeeded.Serial}, Times: []int64{int64(s.Succeeded.Time)}}
 	for _, r := range s.Failed {
 		if r.Serial != 0 {
@@ -104,7 +104,7 @@ func streakOut(s api.QueueStreak) *varvev1.QueueStreak {
 	return m
 }
 
-func streakIn(m *varvev1.QueueStreak) (s api.QueueStreak) {
+func streakIn(m *varvev1.QueueStreak) (s queueapi.QueueStreak) {
 	for i := range min(len(m.GetSerials()), len(m.GetTimes()), 1+len(s.Failed)) {
 		r := &s.Succeeded
 		if i > 0 {
@@ -115,21 +115,21 @@ func streakIn(m *varvev1.QueueStreak) (s api.QueueStreak) {
 	return s
 }
 
-func queueRecordIn(r *varvev1.Record, shard uint32) api.QueueRecord {
-	return api.QueueRecord{Shard: shard, AppendTime: timeIn(r.GetAppendTime()), Record: batch.Record{
+func queueRecordIn(r *varvev1.Record, shard uint32) queueapi.QueueRecord {
+	return queueapi.QueueRecord{Shard: shard, AppendTime: timeIn(r.GetAppendTime()), Record: batch.Record{
 		Key: r.GetKey(), Value: r.GetValue(), Headers: each(r.GetHeaders(), headerIn), Time: r.GetCreateTime().AsTime().UnixMilli(), Offset: int64(r.GetOffset()),
 	}}
 }
 
-func deadLetterIn(m *varvev1.DeadLetter) api.DeadLetter {
-	return api.DeadLetter{
+func deadLetterIn(m *varvev1.DeadLetter) queueapi.DeadLetter {
+	return queueapi.DeadLetter{
 		ID: meta.Offset(m.GetId()), Record: queueRecordIn(m.GetRecord(), m.GetShard()), Attempts: uint16(m.GetAttempts()), Reason: m.GetReason(),
 		Time: timeIn(m.GetDeadTime()), Omitted: m.GetOmitted(),
 	}
 }
 
-func queueShardIn(m *varvev1.QueueShard, settings *varvev1.QueueSettings) api.QueueShard {
-	return api.QueueShard{
+func queueShardIn(m *varvev1.QueueShard, settings *varvev1.QueueSettings) queueapi.QueueShard {
+	return queueapi.QueueShard{
 		Shard: m.GetShard(), Settings: queueSettingsIn(settings), Position: meta.Offset(m.GetPosition()), Start: meta.Offset(m.GetStartOffset()), Tail: meta.Offset(m.GetTail()),
 		Unfinished: m.GetBacklog(), Leased: m.GetLeased(), Delayed: m.GetDelayed(), Dying: m.GetDying(), Removed: m.GetRemoved(), AtLimit: m.GetAtLimit(),
 		LowOnSpace: m.GetLowOnSpace(), Scheduled: m.GetScheduled(), NextDue: timeIn(m.GetNextDueTime()),

@@ -7,6 +7,7 @@ import (
 	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
 	"github.com/varve-io/varve/sdk/proto/varve/v1/varvev1connect"
 	"github.com/varve-io/varve/services/internal/api"
+	"github.com/varve-io/varve/services/internal/api/adminapi"
 	"github.com/varve-io/varve/services/internal/limit/quota"
 	"github.com/varve-io/varve/services/internal/peer"
 )
@@ -22,7 +23,7 @@ func limitsOf(m *varvev1.Quota) [quota.NumResources]**uint64 {
 	}
 }
 
-func quotaOut(q api.Quota) *varvev1.Quota {
+func quotaOut(q adminapi.Quota) *varvev1.Quota {
 	out := new(varvev1.Quota)
 	for i, field := range limitsOf(out) {
 		if limit := quota.Resource(i).Of(&q); *limit != 0 {
@@ -32,19 +33,19 @@ func quotaOut(q api.Quota) *varvev1.Quota {
 	return out
 }
 
-func namespaceQuotaOut(row api.NamespaceQuota) *varvev1.NamespaceQuota {
+func namespaceQuotaOut(row adminapi.NamespaceQuota) *varvev1.NamespaceQuota {
 	return &varvev1.NamespaceQuota{Namespace: row.Namespace, Quota: quotaOut(row.Quota)}
 }
 
 func (s *quotaService) SetQuota(ctx context.Context, r *varvev1.SetQuotaRequest) (*varvev1.SetQuotaResponse, error) {
-	request := api.SetQuotaRequest{Namespace: r.GetNamespace()}
+	request := adminapi.SetQuotaRequest{Namespace: r.GetNamespace()}
 	if r.GetQuota() != nil {
 		for i, field := range limitsOf(r.GetQuota()) {
 			request.Limits[i] = *field
 		}
 	}
 	q, err := s.api.Quotas.Set(ctx, callerOf(ctx), request)
-	return &varvev1.SetQuotaResponse{Quota: namespaceQuotaOut(api.NamespaceQuota{Namespace: request.Namespace, Quota: q})}, err
+	return &varvev1.SetQuotaResponse{Quota: namespaceQuotaOut(adminapi.NamespaceQuota{Namespace: request.Namespace, Quota: q})}, err
 }
 
 func (s *quotaService) ListQuotas(ctx context.Context, r *varvev1.ListQuotasRequest) (*varvev1.ListQuotasResponse, error) {
@@ -61,7 +62,7 @@ func (s *quotaService) GetQuota(ctx context.Context, r *varvev1.GetQuotaRequest)
 	}, err
 }
 
-func brokerUsageOut(b api.BrokerUsage) *varvev1.BrokerUsage {
+func brokerUsageOut(b adminapi.BrokerUsage) *varvev1.BrokerUsage {
 	out := &varvev1.BrokerUsage{Broker: string(b.Broker), UnknownReason: b.Unknown}
 	if b.Unknown != "" {
 		return out
@@ -75,7 +76,7 @@ func brokerUsageOut(b api.BrokerUsage) *varvev1.BrokerUsage {
 	return out
 }
 
-func sharedUsageOut(u api.SharedUsage) *varvev1.SharedUsage {
+func sharedUsageOut(u adminapi.SharedUsage) *varvev1.SharedUsage {
 	out := &varvev1.SharedUsage{Resource: u.Resource, Bytes: uint64(u.Bytes)}
 	if u.Limited {
 		out.Limit = new(uint64(u.Limit))
@@ -83,14 +84,14 @@ func sharedUsageOut(u api.SharedUsage) *varvev1.SharedUsage {
 	return out
 }
 
-func sharedUsageIn(m *varvev1.SharedUsage) (u api.SharedUsage) {
+func sharedUsageIn(m *varvev1.SharedUsage) (u adminapi.SharedUsage) {
 	u.Resource, u.Bytes, u.Limit, u.Limited = m.GetResource(), int64(m.GetBytes()), int64(m.GetLimit()), m.Limit != nil
 	return u
 }
 
-// QuotaUsage implements api.QuotaPeers.
-func (p *Peers) QuotaUsage(ctx context.Context, hop api.Hop, namespace string) (api.BrokerUsage, error) {
-	out := api.BrokerUsage{Broker: hop.Broker}
+// QuotaUsage implements adminapi.QuotaPeers.
+func (p *Peers) QuotaUsage(ctx context.Context, hop api.Hop, namespace string) (adminapi.BrokerUsage, error) {
+	out := adminapi.BrokerUsage{Broker: hop.Broker}
 	client := varvev1connect.NewQuotaServiceClient(&forwarder{p.dialer.Client(peer.Call, hop.Broker, hop.Address), hop}, peer.BaseURL, noGzip())
 	r, err := client.GetQuota(ctx, &varvev1.GetQuotaRequest{Namespace: namespace, Local: true})
 	if err != nil {

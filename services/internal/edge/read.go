@@ -10,7 +10,7 @@ import (
 	"github.com/varve-io/varve/sdk/batch"
 	"github.com/varve-io/varve/sdk/link"
 	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
-	"github.com/varve-io/varve/services/internal/api"
+	"github.com/varve-io/varve/services/internal/api/recordapi"
 )
 
 func (s *streamService) Read(ctx context.Context, r *varvev1.ReadRequest) (*varvev1.ReadResponse, error) {
@@ -26,7 +26,7 @@ func (s *streamService) Read(ctx context.Context, r *varvev1.ReadRequest) (*varv
 }
 
 func (s *streamService) ReadSession(ctx context.Context, r *varvev1.ReadSessionRequest, out *connect.ServerStream[varvev1.ReadSessionResponse]) (err error) {
-	var request api.ReadSessionRequest
+	var request recordapi.ReadSessionRequest
 	if request.Heartbeat, err = durationIn("heartbeat", r.GetHeartbeat()); err != nil {
 		return err
 	}
@@ -47,7 +47,7 @@ func (s *streamService) ReadSession(ctx context.Context, r *varvev1.ReadSessionR
 	}
 	out.ResponseHeader().Set("X-Accel-Buffering", "no")
 	read := func(send func(*varvev1.ReadSessionResponse) error) error {
-		return s.api.Records.ReadSession(ctx, callerOf(ctx), request, func(page *api.Page, heartbeat bool) error {
+		return s.api.Records.ReadSession(ctx, callerOf(ctx), request, func(page *recordapi.Page, heartbeat bool) error {
 			return send(&varvev1.ReadSessionResponse{Page: pageOut(page), Heartbeat: heartbeat})
 		})
 	}
@@ -58,8 +58,8 @@ func (s *streamService) ReadSession(ctx context.Context, r *varvev1.ReadSessionR
 	return s.relayRead(ctx, relay, read(relay.send))
 }
 
-func readRequestIn(r *varvev1.ReadRequest) (api.ReadRequest, error) {
-	out := api.ReadRequest{
+func readRequestIn(r *varvev1.ReadRequest) (recordapi.ReadRequest, error) {
+	out := recordapi.ReadRequest{
 		ShardRef: shardRefIn(r, r.Incarnation), Lineage: (*meta.Lineage)(r.Lineage), Clamp: r.GetClamp(),
 		MaxRecords: r.MaxRecords, MaxBytes: r.MaxBytes, Follow: r.GetFollow(), AllowGaps: r.GetAllowGaps(), IgnoreClose: !r.GetStopWhenClosed(),
 		StopAtTransaction: r.GetStopAtTransaction(), StopInGap: r.GetStopInGap(),
@@ -83,23 +83,23 @@ func readRequestIn(r *varvev1.ReadRequest) (api.ReadRequest, error) {
 	out.Wait = r.GetWait().AsDuration()
 	switch start := r.GetStart().(type) {
 	case *varvev1.ReadRequest_Offset:
-		out.Start = api.Start{Origin: api.FromOffset, Offset: meta.Offset(start.Offset)}
+		out.Start = recordapi.Start{Origin: recordapi.FromOffset, Offset: meta.Offset(start.Offset)}
 	case *varvev1.ReadRequest_Time:
 		if err := start.Time.CheckValid(); err != nil {
 			return out, meta.Invalidf("start time: %w", err)
 		}
-		out.Start = api.Start{Origin: api.FromTime, Time: start.Time.AsTime()}
+		out.Start = recordapi.Start{Origin: recordapi.FromTime, Time: start.Time.AsTime()}
 	case *varvev1.ReadRequest_BeforeTail:
-		out.Start = api.Start{Origin: api.BeforeTail, Count: start.BeforeTail}
+		out.Start = recordapi.Start{Origin: recordapi.BeforeTail, Count: start.BeforeTail}
 	case *varvev1.ReadRequest_FromStart:
 		if start.FromStart {
-			out.Start.Origin = api.FromStart
+			out.Start.Origin = recordapi.FromStart
 		}
 	}
 	return out, nil
 }
 
-func pageOut(p *api.Page) *varvev1.ReadResponse {
+func pageOut(p *recordapi.Page) *varvev1.ReadResponse {
 	out := &varvev1.ReadResponse{
 		Offset: uint64(p.Offset), NextOffset: uint64(p.Next), StartOffset: uint64(p.Start), Gaps: p.Gaps, Closed: p.Closed,
 		HiddenAtTail: uint64(p.Hidden), UnstableAtTail: uint64(p.Unstable),
@@ -108,11 +108,11 @@ func pageOut(p *api.Page) *varvev1.ReadResponse {
 	if p.TailKnown {
 		out.Tail = new(uint64(p.Tail))
 	}
-	out.Batches = each(p.Batches, func(b api.StoredBatch) *varvev1.StoredBatch {
+	out.Batches = each(p.Batches, func(b recordapi.StoredBatch) *varvev1.StoredBatch {
 		return &varvev1.StoredBatch{BaseOffset: uint64(b.Base), Count: b.Count, AppendTime: timeOut(b.AppendTime), Data: b.Data}
 	})
 	var appended *timestamppb.Timestamp // The records of a batch share one message.
-	out.Records = each(p.Records, func(r api.Record) *varvev1.Record {
+	out.Records = each(p.Records, func(r recordapi.Record) *varvev1.Record {
 		if appended == nil || timeIn(appended) != r.AppendTime {
 			appended = timeOut(r.AppendTime)
 		}

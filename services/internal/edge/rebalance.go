@@ -2,16 +2,16 @@ package edge
 
 import (
 	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
-	"github.com/varve-io/varve/services/internal/api"
+	"github.com/varve-io/varve/services/internal/api/adminapi"
 )
 
-func rebalancingOut(r api.Rebalancing) *varvev1.Rebalancing {
-	if r == (api.Rebalancing{}) {
+func rebalancingOut(r adminapi.Rebalancing) *varvev1.Rebalancing {
+	if r == (adminapi.Rebalancing{}) {
 		return nil
 	}
 	return &varvev1.Rebalancing{Replicas: uint64(r.Replicas), Leaders: uint64(r.Leaders), Paused: r.Paused}
 }
 
-func rebalancingIn(m *varvev1.Rebalancing) api.Rebalancing {
-	return api.Rebalancing{Replicas: int(m.GetReplicas()), Leaders: int(m.GetLeaders()), Paused: m.GetPaused()}
+func rebalancingIn(m *varvev1.Rebalancing) adminapi.Rebalancing {
+	return adminapi.Rebalancing{Replicas: int(m.GetReplicas()), Leaders: int(m.GetLeaders()), Paused: m.GetPaused()}
 }

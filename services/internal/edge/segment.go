@@ -14,6 +14,7 @@ import (
 	"github.com/varve-io/varve/meta"
 	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
 	"github.com/varve-io/varve/services/internal/api"
+	"github.com/varve-io/varve/services/internal/api/recordapi"
 	"github.com/varve-io/varve/services/internal/limit/budget"
 )
 
@@ -21,7 +22,7 @@ import (
 const segments = "/streams/"
 
 func (s *streamService) LocateSegments(ctx context.Context, r *varvev1.LocateSegmentsRequest) (*varvev1.LocateSegmentsResponse, error) {
-	located, err := s.api.Records.LocateSegments(ctx, callerOf(ctx), api.LocateRequest{
+	located, err := s.api.Records.LocateSegments(ctx, callerOf(ctx), recordapi.LocateRequest{
 		ShardRef: shardRefIn(r, r.Incarnation), Offset: meta.Offset(r.GetOffset()), Lineage: (*meta.Lineage)(r.Lineage), ThroughServer: r.GetThroughServer(),
 		AllowGaps: r.GetAllowGaps(),
 	})
@@ -31,7 +32,7 @@ func (s *streamService) LocateSegments(ctx context.Context, r *varvev1.LocateSeg
 	}, err
 }
 
-func spanOut(span api.Span) *varvev1.SegmentSpan {
+func spanOut(span recordapi.Span) *varvev1.SegmentSpan {
 	out := &varvev1.SegmentSpan{Url: cmp.Or(span.URL, "/"+span.Segment.Key), FirstByte: uint64(span.Blocks[0].At), Gaps: span.Gaps}
 	for i := range span.Blocks {
 		k := &span.Blocks[i]
@@ -65,7 +66,7 @@ func (s *Server) blocks(w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	reserved.Keep(blockBytes) // The blocks are sent one at a time, as they are stored.
-	size, blocks, err := s.api.Records.ReadSegment(r.Context(), callerOf(r.Context()), api.SegmentRange{
+	size, blocks, err := s.api.Records.ReadSegment(r.Context(), callerOf(r.Context()), recordapi.SegmentRange{
 		Key: strings.TrimPrefix(r.URL.Path, "/"), First: first, Length: last - first + 1,
 	})
 	if err != nil {

@@ -13,7 +13,7 @@ import (
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/sdk"
 	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
-	"github.com/varve-io/varve/services/internal/api"
+	"github.com/varve-io/varve/services/internal/node"
 	"github.com/varve-io/varve/services/internal/security/access"
 	"github.com/varve-io/varve/tiering/bucket/dir"
 	"github.com/varve-io/varve/tiering/bucket/fault"
@@ -163,7 +163,7 @@ func (j jailer) Authorize(_ context.Context, _ access.Principal, want access.Act
 // Rows: C6, N13, T3. Blocks are given by the right to read their stream, as long as they can
 // be read, and nothing else of the bucket is given at all.
 func TestC6_SegmentsAreNotGuessed(t *testing.T) {
-	w := start(t, settings{flags: unmerged(), api: api.Options{Authorizer: jailer("secret")}})
+	w := start(t, settings{flags: unmerged(), api: node.APIOptions{Authorizer: jailer("secret")}})
 	w.past("a/b", 2)
 	w.past("secret/b", 1)
 	found := w.located("a/b", 0)

@@ -18,7 +18,7 @@ import (
 	"github.com/varve-io/varve/sdk/batch"
 	"github.com/varve-io/varve/sdk/link"
 	"github.com/varve-io/varve/sdk/proto/varve/v1/varvev1connect"
-	"github.com/varve-io/varve/services/internal/api"
+	"github.com/varve-io/varve/services/internal/api/facade"
 	"github.com/varve-io/varve/services/internal/limit/memory"
 	"github.com/varve-io/varve/services/internal/security/access"
 )
@@ -31,7 +31,7 @@ const defaultArriving = 256 << 20
 
 // Options configure a [Server]. Service and Peers are required.
 type Options struct {
-	Service  *api.Service
+	Service  *facade.Service
 	Peers    *Peers // The service's own. Relayed requests are dialed in the same way.
 	Logger   *slog.Logger
 	Registry *prometheus.Registry // The source of /metrics, which also gets the server's metrics; may be nil.
@@ -41,10 +41,10 @@ type Options struct {
 	Memory   *memory.Controller   // It is charged for requests and batches. If it is nil, Arriving also bounds the batches that wait in links.
 }
 
-// Server serves an api.Service as the protobuf package varve.v1.
+// Server serves an facade.Service as the protobuf package varve.v1.
 type Server struct {
 	opts    Options
-	api     *api.Service
+	api     *facade.Service
 	drain   context.Context // Ends when the server begins to stop.
 	batches batch.Pool      // Reusable memory for the batches of sessions.
 	health  *grpchealth.StaticChecker
@@ -81,7 +81,7 @@ func New(o Options) *Server {
 		Name: "varve_rpc_failures_total", Help: "Calls that ended in an error.",
 	}, []string{"procedure", "code"})
 	if o.Registry != nil {
-		o.Registry.MustRegister(s.calls, s.failed, s.api.QueueMetrics(), s.api.FeedMetrics(), s.api.RetryMetrics())
+		o.Registry.MustRegister(s.calls, s.failed)
 	}
 	s.health = grpchealth.NewStaticChecker(services...)
 	return s

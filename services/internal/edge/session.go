@@ -13,13 +13,14 @@ import (
 	"github.com/varve-io/varve/meta"
 	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
 	"github.com/varve-io/varve/services/internal/api"
+	"github.com/varve-io/varve/services/internal/api/recordapi"
 	"github.com/varve-io/varve/services/internal/peer"
 )
 
 type appendStream = connect.BidiStream[varvev1.AppendSessionRequest, varvev1.AppendSessionResponse]
 
 // AppendSession runs an append session over a Connect call. This goroutine receives and another
-// one sends. A request is read only while fewer than api.MaxInFlight answers are unsent, so a
+// one sends. A request is read only while fewer than recordapi.MaxInFlight answers are unsent, so a
 // client that sends more is slowed down, not refused.
 func (s *streamService) AppendSession(ctx context.Context, stream *appendStream) error {
 	first, err := stream.Receive()
@@ -32,7 +33,7 @@ func (s *streamService) AppendSession(ctx context.Context, stream *appendStream)
 	if first.GetOpen() == nil || len(first.GetBatch()) > 0 || first.ExpectedOffset != nil {
 		return meta.Invalidf("the first request of a session must hold only \"open\"")
 	}
-	c := &sessionCall{stream: stream, answers: make(chan answer, api.MaxInFlight), unsent: make(chan struct{}, api.MaxInFlight)}
+	c := &sessionCall{stream: stream, answers: make(chan answer, recordapi.MaxInFlight), unsent: make(chan struct{}, recordapi.MaxInFlight)}
 	session, opened, err := s.openSession(ctx, callerOf(ctx), first.GetOpen(), c)
 	if leader := s.leaderIn(ctx, err, peer.RelayAppend); leader != nil && !followsRedirects(ctx, first.GetOpen().GetMaxShards() == 0) {
 		return relayAppend(ctx, leader, stream, first)
@@ -67,9 +68,9 @@ func (s *streamService) AppendSession(ctx context.Context, stream *appendStream)
 }
 
 // openSession opens an append session and returns its first message.
-func (s *Server) openSession(ctx context.Context, by api.Caller, r *varvev1.AppendSessionOpen, sink api.AppendSink) (*api.AppendSession, *varvev1.AppendSessionResponse, error) {
-	session, err := s.api.Records.OpenAppendSession(ctx, by, api.AppendSessionRequest{
-		ShardRef: shardRefIn(r, r.Incarnation), Ack: api.Ack(r.GetAck()), FenceToken: r.FenceToken, MaxWait: r.GetMaxWait().AsDuration(), Pool: &s.batches,
+func (s *Server) openSession(ctx context.Context, by api.Caller, r *varvev1.AppendSessionOpen, sink recordapi.AppendSink) (*recordapi.AppendSession, *varvev1.AppendSessionResponse, error) {
+	session, err := s.api.Records.OpenAppendSession(ctx, by, recordapi.AppendSessionRequest{
+		ShardRef: shardRefIn(r, r.Incarnation), Ack: recordapi.Ack(r.GetAck()), FenceToken: r.FenceToken, MaxWait: r.GetMaxWait().AsDuration(), Pool: &s.batches,
 		MaxShards: cmp.Or(r.GetMaxShards(), meta.MaxShards),
 	}, sink)
 	if err != nil {
@@ -89,18 +90,18 @@ type sessionCall struct {
 }
 
 type answer struct {
-	result api.AppendResult
+	result recordapi.AppendResult
 	err    error
 }
 
-// Answer implements api.AppendSink.
-func (c *sessionCall) Answer(r api.AppendResult, err error) { c.answers <- answer{r, err} }
+// Answer implements recordapi.AppendSink.
+func (c *sessionCall) Answer(r recordapi.AppendResult, err error) { c.answers <- answer{r, err} }
 
-// End implements api.AppendSink.
+// End implements recordapi.AppendSink.
 func (c *sessionCall) End(error) { close(c.answers) }
 
 // receive submits batches until the client closes its side of the call.
-func (c *sessionCall) receive(ctx context.Context, session *api.AppendSession, draining <-chan struct{}) error {
+func (c *sessionCall) receive(ctx context.Context, session *recordapi.AppendSession, draining <-chan struct{}) error {
 	for {
 		select {
 		case c.unsent <- struct{}{}:
@@ -166,7 +167,7 @@ type reply struct {
 }
 
 // set returns the message for an answer. It is valid until the next call.
-func (r *reply) set(result api.AppendResult, err error) *varvev1.AppendSessionResponse {
+func (r *reply) set(result recordapi.AppendResult, err error) *varvev1.AppendSessionResponse {
 	r.message.Shards = result.Shards
 	if err != nil {
 		d, _ := detail(err)

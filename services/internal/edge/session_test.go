@@ -18,7 +18,7 @@ import (
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/sdk/batch"
 	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
-	"github.com/varve-io/varve/services/internal/api"
+	"github.com/varve-io/varve/services/internal/api/recordapi"
 	"github.com/varve-io/varve/tiering/bucket/fault"
 )
 
@@ -38,7 +38,7 @@ func open(t testing.TB, ctx context.Context, w *world, o *varvev1.AppendSessionO
 	if err != nil {
 		t.Fatal(err)
 	}
-	if m.GetOpened().GetMaxInFlight() != api.MaxInFlight || m.GetOpened().GetShards() == 0 || m.GetOpened().GetLineage() == 0 {
+	if m.GetOpened().GetMaxInFlight() != recordapi.MaxInFlight || m.GetOpened().GetShards() == 0 || m.GetOpened().GetLineage() == 0 {
 		t.Fatalf("%v", m)
 	}
 	return s

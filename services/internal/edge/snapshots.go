@@ -6,7 +6,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
-	"github.com/varve-io/varve/services/internal/api"
+	"github.com/varve-io/varve/services/internal/api/adminapi"
 )
 
 func (s *clusterService) CreateSnapshot(ctx context.Context, _ *varvev1.CreateSnapshotRequest) (*varvev1.CreateSnapshotResponse, error) {
@@ -28,13 +28,13 @@ func (s *clusterService) DeleteSnapshot(ctx context.Context, r *varvev1.DeleteSn
 }
 
 func (s *clusterService) UndeleteStream(ctx context.Context, r *varvev1.UndeleteStreamRequest) (*varvev1.UndeleteStreamResponse, error) {
-	u, err := s.api.Snapshots.Undelete(ctx, callerOf(ctx), api.UndeleteRequest{
+	u, err := s.api.Snapshots.Undelete(ctx, callerOf(ctx), adminapi.UndeleteRequest{
 		Snapshot: r.GetSnapshot(), Stream: r.GetStream(), As: r.GetAs(), Replace: r.GetReplace(), RequestID: r.GetRequestId(),
 	})
 	return &varvev1.UndeleteStreamResponse{Incarnation: uint64(u.Incarnation), CopiedBytes: u.Copied, TotalBytes: u.Total, Done: u.Done}, err
 }
 
-func snapshotOut(s api.Snapshot) *varvev1.Snapshot {
+func snapshotOut(s adminapi.Snapshot) *varvev1.Snapshot {
 	out := &varvev1.Snapshot{
 		Id: s.ID.String(), State: string(s.State), Scheduled: s.Scheduled, CreateTime: timeOut(s.Created),
 		Streams: s.Streams, Shards: s.Shards, Missing: s.Missing, NotAtomic: s.NotAtomic, Failure: s.Failure,
@@ -46,14 +46,14 @@ func snapshotOut(s api.Snapshot) *varvev1.Snapshot {
 }
 
 func (s *clusterService) CaptureShards(ctx context.Context, r *varvev1.CaptureShardsRequest) (*varvev1.CaptureShardsResponse, error) {
-	names := each(r.GetShards(), func(m *varvev1.ShardName) api.ShardName {
-		return api.ShardName{Stream: m.GetStream(), Incarnation: meta.Incarnation(m.GetIncarnation()), Shard: m.GetShard()}
+	names := each(r.GetShards(), func(m *varvev1.ShardName) adminapi.ShardName {
+		return adminapi.ShardName{Stream: m.GetStream(), Incarnation: meta.Incarnation(m.GetIncarnation()), Shard: m.GetShard()}
 	})
 	captured, err := s.api.Snapshots.Capture(ctx, callerOf(ctx), names)
 	return &varvev1.CaptureShardsResponse{Shards: each(captured, capturedOut)}, err
 }
 
-func capturedOut(c api.Captured) *varvev1.CapturedShard {
+func capturedOut(c adminapi.Captured) *varvev1.CapturedShard {
 	out := &varvev1.CapturedShard{
 		Epoch: uint64(c.Row.Epoch), Lineage: uint64(c.Row.Base.Lineage), Mark: uint64(c.Row.Base.Mark), Through: uint64(c.Row.Base.Through),
 		NextOffset: uint64(c.Row.Base.Next), CommittedLsn: uint64(c.Row.Committed), Deleted: errors.Is(c.Err, meta.ErrNotFound),

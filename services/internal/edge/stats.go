@@ -15,6 +15,8 @@ import (
 	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
 	"github.com/varve-io/varve/sdk/proto/varve/v1/varvev1connect"
 	"github.com/varve-io/varve/services/internal/api"
+	"github.com/varve-io/varve/services/internal/api/adminapi"
+	"github.com/varve-io/varve/services/internal/api/streamapi"
 	"github.com/varve-io/varve/services/internal/peer"
 )
 
@@ -35,7 +37,7 @@ func (s *statsService) GetStreamStats(ctx context.Context, r *varvev1.GetStreamS
 }
 
 func (s *statsService) ListStreamStats(ctx context.Context, r *varvev1.ListStreamStatsRequest) (*varvev1.ListStreamStatsResponse, error) {
-	list, next, err := s.api.Stats.List(ctx, callerOf(ctx), api.ListStreamsRequest{
+	list, next, err := s.api.Stats.List(ctx, callerOf(ctx), streamapi.ListStreamsRequest{
 		Namespace: r.GetNamespace(), ListRequest: api.ListRequest{Prefix: r.GetPrefix(), PageToken: r.GetPageToken(), PageSize: r.GetPageSize()},
 	}, r.GetContains())
 	if err != nil {
@@ -45,7 +47,7 @@ func (s *statsService) ListStreamStats(ctx context.Context, r *varvev1.ListStrea
 }
 
 func (s *statsService) MeasureRates(ctx context.Context, r *varvev1.MeasureRatesRequest) (*varvev1.MeasureRatesResponse, error) {
-	rates, err := s.api.Stats.Rates(ctx, callerOf(ctx), api.RatesRequest{Period: r.GetPeriod().AsDuration(), Limit: r.GetLimit(), Local: r.GetLocal()})
+	rates, err := s.api.Stats.Rates(ctx, callerOf(ctx), adminapi.RatesRequest{Period: r.GetPeriod().AsDuration(), Limit: r.GetLimit(), Local: r.GetLocal()})
 	if err != nil {
 		return nil, err
 	}
@@ -71,17 +73,17 @@ func (s *statsService) GetReplicaStats(ctx context.Context, r *varvev1.GetReplic
 	return &varvev1.GetReplicaStatsResponse{Shards: out}, nil
 }
 
-// ReplicaStats implements api.Peers.
-func (p *Peers) ReplicaStats(ctx context.Context, hop api.Hop, shards []meta.ShardID) ([]api.ShardStats, error) {
+// ReplicaStats implements facade.Peers.
+func (p *Peers) ReplicaStats(ctx context.Context, hop api.Hop, shards []meta.ShardID) ([]adminapi.ShardStats, error) {
 	r, err := p.stats(hop).GetReplicaStats(ctx, &varvev1.GetReplicaStatsRequest{Shards: each(shards, shardNameOut)})
 	return each(r.GetShards(), shardStatsIn), explainStats(err)
 }
 
-// LocalRates implements api.Peers.
-func (p *Peers) LocalRates(ctx context.Context, hop api.Hop, period time.Duration) (api.Rates, error) {
+// LocalRates implements facade.Peers.
+func (p *Peers) LocalRates(ctx context.Context, hop api.Hop, period time.Duration) (adminapi.Rates, error) {
 	const most = 1000
 	r, err := p.stats(hop).MeasureRates(ctx, &varvev1.MeasureRatesRequest{Period: durationpb.New(period), Limit: most, Local: true})
-	return api.Rates{Streams: each(r.GetStreams(), rateIn), Brokers: each(r.GetBrokers(), rateIn), Latency: latencyIn(r.GetLatency())}, explainStats(err)
+	return adminapi.Rates{Streams: each(r.GetStreams(), rateIn), Brokers: each(r.GetBrokers(), rateIn), Latency: latencyIn(r.GetLatency())}, explainStats(err)
 }
 
 func (p *Peers) stats(hop api.Hop) varvev1connect.StatsServiceClient {
@@ -95,11 +97,11 @@ func explainStats(err error) error {
 	return err
 }
 
-func streamStatsOut(s api.StreamStats) *varvev1.StreamStats {
+func streamStatsOut(s adminapi.StreamStats) *varvev1.StreamStats {
 	return &varvev1.StreamStats{Stream: streamOut(s.Stream), Contents: shardStatsOut(s.Total()).GetContents()}
 }
 
-func shardStatsOut(s api.ShardStats) *varvev1.ShardStats {
+func shardStatsOut(s adminapi.ShardStats) *varvev1.ShardStats {
 	out := &varvev1.ShardStats{Contents: &varvev1.Contents{UnknownReason: s.Unknown}, Hibernating: s.Hibernating}
 	if s.HasOffsets {
 		out.FirstOffset, out.NextOffset = proto.Uint64(uint64(s.First)), proto.Uint64(uint64(s.Next))
@@ -114,9 +116,9 @@ func shardStatsOut(s api.ShardStats) *varvev1.ShardStats {
 	return out
 }
 
-func shardStatsIn(m *varvev1.ShardStats) api.ShardStats {
+func shardStatsIn(m *varvev1.ShardStats) adminapi.ShardStats {
 	c := m.GetContents()
-	out := api.ShardStats{
+	out := adminapi.ShardStats{
 		First: meta.Offset(m.GetFirstOffset()), Next: meta.Offset(m.GetNextOffset()), HasOffsets: m.NextOffset != nil,
 		Bytes: c.GetBytes(), HasBytes: c != nil && c.Bytes != nil, Hibernating: m.GetHibernating(), Unknown: c.GetUnknownReason(),
 	}
@@ -126,7 +128,7 @@ func shardStatsIn(m *varvev1.ShardStats) api.ShardStats {
 	return out
 }
 
-func rateOut(r api.NamedRate) *varvev1.Rate {
+func rateOut(r adminapi.NamedRate) *varvev1.Rate {
 	if r.Unknown != "" {
 		return &varvev1.Rate{Name: r.Name, UnknownReason: r.Unknown}
 	}
@@ -137,22 +139,22 @@ func rateOut(r api.NamedRate) *varvev1.Rate {
 	return out
 }
 
-func rateIn(m *varvev1.Rate) api.NamedRate {
-	out := api.NamedRate{Name: m.GetName(), Records: m.GetRecordsPerSecond(), Bytes: m.GetBytesPerSecond(), Unknown: m.GetUnknownReason()}
+func rateIn(m *varvev1.Rate) adminapi.NamedRate {
+	out := adminapi.NamedRate{Name: m.GetName(), Records: m.GetRecordsPerSecond(), Bytes: m.GetBytesPerSecond(), Unknown: m.GetUnknownReason()}
 	if l := m.GetLoad(); l != nil {
-		out.Load = &api.BrokerLoad{ReadBytes: l.GetReadBytesPerSecond(), LogUsed: l.GetLogUsedBytes(), LogLimit: l.GetLogLimitBytes(), DiskFree: l.DiskFreeBytes}
+		out.Load = &adminapi.BrokerLoad{ReadBytes: l.GetReadBytesPerSecond(), LogUsed: l.GetLogUsedBytes(), LogLimit: l.GetLogLimitBytes(), DiskFree: l.DiskFreeBytes}
 	}
 	return out
 }
 
-func latencyOut(l api.Latencies) []*varvev1.LatencyRange {
+func latencyOut(l adminapi.Latencies) []*varvev1.LatencyRange {
 	return each(slices.Sorted(maps.Keys(l)), func(bound time.Duration) *varvev1.LatencyRange {
 		return &varvev1.LatencyRange{Max: durationpb.New(bound), Batches: l[bound]}
 	})
 }
 
-func latencyIn(ranges []*varvev1.LatencyRange) api.Latencies {
-	out := api.Latencies{}
+func latencyIn(ranges []*varvev1.LatencyRange) adminapi.Latencies {
+	out := adminapi.Latencies{}
 	for _, r := range ranges {
 		out[r.GetMax().AsDuration()] += r.GetBatches()
 	}

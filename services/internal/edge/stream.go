@@ -9,20 +9,20 @@ import (
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/sdk/batch"
 	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
-	"github.com/varve-io/varve/services/internal/api"
+	"github.com/varve-io/varve/services/internal/api/recordapi"
 )
 
 // streamService serves StreamService.
 type streamService struct{ *Server }
 
 func (s *streamService) Append(ctx context.Context, r *varvev1.AppendRequest) (*varvev1.AppendResponse, error) {
-	request := api.AppendRequest{
-		Stream: streamRefIn(r, r.Incarnation), Shard: r.Shard, Batch: r.Batch, Ack: api.Ack(r.GetAck()),
+	request := recordapi.AppendRequest{
+		Stream: streamRefIn(r, r.Incarnation), Shard: r.Shard, Batch: r.Batch, Ack: recordapi.Ack(r.GetAck()),
 		ExpectedOffset: (*meta.Offset)(r.ExpectedOffset), FenceToken: r.FenceToken, StreamSeq: string(r.GetStreamSeq()), Close: r.GetClose(),
 		Relaxed: r.GetRelaxed(), NotBefore: timeIn(r.GetNotBefore()), Transaction: r.GetTransactionId(),
 	}
 	if w := r.GetWriter(); w != nil {
-		request.Writer = &api.Writer{ID: string(w.GetId()), Epoch: w.GetEpoch(), Seq: w.GetSequence()}
+		request.Writer = &recordapi.Writer{ID: string(w.GetId()), Epoch: w.GetEpoch(), Seq: w.GetSequence()}
 	}
 	var err error
 	if request.Records, err = newRecordsIn(r.GetRecords()); err != nil {
@@ -44,7 +44,7 @@ func newRecordsIn(records []*varvev1.Record) ([]batch.Record, error) {
 		if r.Offset != nil || r.AppendTime != nil {
 			return nil, meta.Invalidf("record %d has an offset or an append time: omit them, because the server assigns both", i)
 		}
-		out[i] = batch.Record{Key: r.Key, Value: r.Value, Time: api.NoCreateTime}
+		out[i] = batch.Record{Key: r.Key, Value: r.Value, Time: recordapi.NoCreateTime}
 		if t := r.GetCreateTime(); t != nil {
 			if err := t.CheckValid(); err != nil {
 				return nil, meta.Invalidf("create time: %w", err)
@@ -65,7 +65,7 @@ func headerIn(h *varvev1.Header) batch.Header { return batch.Header{Key: h.GetKe
 
 // appendResultOut overwrites every field of out, so that sessions can reuse it. It uses at as the
 // memory of the append time.
-func appendResultOut(out *varvev1.AppendResponse, at *timestamppb.Timestamp, r api.AppendResult) {
+func appendResultOut(out *varvev1.AppendResponse, at *timestamppb.Timestamp, r recordapi.AppendResult) {
 	out.Shards = r.Shards
 	out.Tail, out.Incarnation, out.Lineage, out.Shard = uint64(r.Tail), uint64(r.Incarnation), uint64(r.Lineage), r.Shard
 	out.Duplicate, out.OffsetUnknown, out.Closed, out.WriterSequence = r.Duplicate, r.OffsetUnknown, r.Closed, r.WriterSeq
@@ -88,7 +88,7 @@ func (s *streamService) CheckTail(ctx context.Context, r *varvev1.CheckTailReque
 	}, nil
 }
 
-func lastAppendOut(e api.ShardEnds) *timestamppb.Timestamp {
+func lastAppendOut(e recordapi.ShardEnds) *timestamppb.Timestamp {
 	if e.LastAppend == 0 {
 		return nil
 	}
@@ -96,7 +96,7 @@ func lastAppendOut(e api.ShardEnds) *timestamppb.Timestamp {
 }
 
 func (s *streamService) Trim(ctx context.Context, r *varvev1.TrimRequest) (*varvev1.TrimResponse, error) {
-	e, err := s.api.Records.Trim(ctx, callerOf(ctx), api.TrimRequest{ShardRef: shardRefIn(r, r.Incarnation), Before: meta.Offset(r.GetBefore())})
+	e, err := s.api.Records.Trim(ctx, callerOf(ctx), recordapi.TrimRequest{ShardRef: shardRefIn(r, r.Incarnation), Before: meta.Offset(r.GetBefore())})
 	if err != nil {
 		return nil, err
 	}
@@ -107,7 +107,7 @@ func (s *streamService) Trim(ctx context.Context, r *varvev1.TrimRequest) (*varv
 }
 
 func (s *streamService) Fence(ctx context.Context, r *varvev1.FenceRequest) (*varvev1.FenceResponse, error) {
-	f, err := s.api.Records.Fence(ctx, callerOf(ctx), api.FenceRequest{ShardRef: shardRefIn(r, r.Incarnation), Token: r.GetToken(), Strict: r.GetStrict()})
+	f, err := s.api.Records.Fence(ctx, callerOf(ctx), recordapi.FenceRequest{ShardRef: shardRefIn(r, r.Incarnation), Token: r.GetToken(), Strict: r.GetStrict()})
 	if err != nil {
 		return nil, err
 	}

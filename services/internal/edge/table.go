@@ -8,6 +8,7 @@ import (
 
 	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
 	"github.com/varve-io/varve/services/internal/api"
+	"github.com/varve-io/varve/services/internal/api/tableapi"
 )
 
 // tableService serves TableService.
@@ -21,17 +22,17 @@ func tableRefIn(r tableRequest, incarnation *uint64) api.StreamRef {
 }
 
 // one runs a single operation, whose refusal is the error of the call.
-func (s *tableService) one(ctx context.Context, table api.StreamRef, m *varvev1.KeyOperation) (api.KeyResult, error) {
-	results, err := s.api.Tables.Execute(ctx, callerOf(ctx), api.KeysRequest{Table: table, Ops: []api.KeyOp{keyOpIn(m)}})
+func (s *tableService) one(ctx context.Context, table api.StreamRef, m *varvev1.KeyOperation) (tableapi.KeyResult, error) {
+	results, err := s.api.Tables.Execute(ctx, callerOf(ctx), tableapi.KeysRequest{Table: table, Ops: []tableapi.KeyOp{keyOpIn(m)}})
 	if err != nil {
-		return api.KeyResult{}, err
+		return tableapi.KeyResult{}, err
 	}
 	return results[0], results[0].Err
 }
 
 func (s *tableService) GetKey(ctx context.Context, r *varvev1.GetKeyRequest) (*varvev1.GetKeyResponse, error) {
 	got, err := s.one(ctx, tableRefIn(r, r.Incarnation), &varvev1.KeyOperation{Kind: varvev1.KeyOperationKind_KEY_OPERATION_KIND_GET, Key: r.GetKey()})
-	return &varvev1.GetKeyResponse{Entry: tableEntryOut(api.TableEntry{Key: r.GetKey(), Value: got.Value, Version: got.Version, TTL: got.TTL})}, err
+	return &varvev1.GetKeyResponse{Entry: tableEntryOut(tableapi.TableEntry{Key: r.GetKey(), Value: got.Value, Version: got.Version, TTL: got.TTL})}, err
 }
 
 func (s *tableService) PutKey(ctx context.Context, r *varvev1.PutKeyRequest) (*varvev1.PutKeyResponse, error) {
@@ -58,21 +59,21 @@ func (s *tableService) AddToKey(ctx context.Context, r *varvev1.AddToKeyRequest)
 }
 
 func (s *tableService) BatchKeys(ctx context.Context, r *varvev1.BatchKeysRequest) (*varvev1.BatchKeysResponse, error) {
-	results, err := s.api.Tables.Execute(ctx, callerOf(ctx), api.KeysRequest{
+	results, err := s.api.Tables.Execute(ctx, callerOf(ctx), tableapi.KeysRequest{
 		Table: tableRefIn(r, r.Incarnation), Ops: each(r.GetOperations(), keyOpIn), Redirect: r.GetRedirect(),
 	})
 	return &varvev1.BatchKeysResponse{Results: each(results, keyResultOut)}, err
 }
 
 func (s *tableService) ListKeys(ctx context.Context, r *varvev1.ListKeysRequest) (*varvev1.ListKeysResponse, error) {
-	page, err := s.api.Tables.List(ctx, callerOf(ctx), api.ListKeysRequest{
+	page, err := s.api.Tables.List(ctx, callerOf(ctx), tableapi.ListKeysRequest{
 		Table: tableRefIn(r, r.Incarnation), Prefix: r.GetPrefix(), PageSize: r.GetPageSize(), PageToken: r.GetPageToken(), KeysOnly: r.GetKeysOnly(), Shard: r.Shard,
 	})
 	return &varvev1.ListKeysResponse{Entries: each(page.Entries, tableEntryOut), NextPageToken: page.NextPageToken}, err
 }
 
 func (s *tableService) WatchKeys(ctx context.Context, r *varvev1.WatchKeysRequest) (*varvev1.WatchKeysResponse, error) {
-	page, err := s.api.Tables.Watch(ctx, callerOf(ctx), api.WatchRequest{
+	page, err := s.api.Tables.Watch(ctx, callerOf(ctx), tableapi.WatchRequest{
 		Table: tableRefIn(r, r.Incarnation), Key: r.GetKey(), Prefix: r.GetPrefix(),
 		Current: r.GetCurrent(), AfterVersion: r.GetAfterVersion(), Cursor: r.GetCursor(), Wait: r.GetWait().AsDuration(),
 	})
@@ -80,9 +81,9 @@ func (s *tableService) WatchKeys(ctx context.Context, r *varvev1.WatchKeysReques
 }
 
 // keyOpIn decodes an operation. A duration that is out of range saturates, and is then refused.
-func keyOpIn(m *varvev1.KeyOperation) api.KeyOp {
-	return api.KeyOp{
-		Kind: api.KeyOpKind(m.GetKind()), Key: m.GetKey(), Value: m.GetValue(), Delta: m.GetDelta(), TTL: m.GetTtl().AsDuration(),
+func keyOpIn(m *varvev1.KeyOperation) tableapi.KeyOp {
+	return tableapi.KeyOp{
+		Kind: tableapi.KeyOpKind(m.GetKind()), Key: m.GetKey(), Value: m.GetValue(), Delta: m.GetDelta(), TTL: m.GetTtl().AsDuration(),
 		IfAbsent: m.GetIfAbsent(), IfVersion: m.IfVersion, RequestID: m.GetRequestId(), Sequence: m.GetSequence(),
 	}
 }
@@ -94,18 +95,18 @@ func ttlOut(ttl time.Duration) *durationpb.Duration {
 	return durationpb.New(ttl)
 }
 
-func keyResultOut(r api.KeyResult) *varvev1.KeyResult {
+func keyResultOut(r tableapi.KeyResult) *varvev1.KeyResult {
 	if r.Err != nil {
 		return &varvev1.KeyResult{Error: failureOut(api.Classify(r.Err))}
 	}
 	return &varvev1.KeyResult{Version: r.Version, Value: r.Value, Ttl: ttlOut(r.TTL), Sum: r.Sum}
 }
 
-func tableEntryOut(e api.TableEntry) *varvev1.TableEntry {
+func tableEntryOut(e tableapi.TableEntry) *varvev1.TableEntry {
 	return &varvev1.TableEntry{Key: e.Key, Value: e.Value, Version: e.Version, Ttl: ttlOut(e.TTL)}
 }
 
-func tableEventOut(e api.TableEvent) *varvev1.TableEvent {
+func tableEventOut(e tableapi.TableEvent) *varvev1.TableEvent {
 	m := &varvev1.TableEvent{Kind: varvev1.TableEventKind(e.Kind)}
 	if e.Key != nil {
 		m.Entry = tableEntryOut(e.TableEntry)

@@ -10,17 +10,15 @@ import (
 
 	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
 	"github.com/varve-io/varve/sdk/proto/varve/v1/varvev1connect"
-	"github.com/varve-io/varve/services/internal/api"
+	"github.com/varve-io/varve/services/internal/api/tableapi"
 	"github.com/varve-io/varve/services/internal/peer"
 )
-
-var _ api.TableForwarder = (*forwarder)(nil)
 
 func (f *forwarder) tables() varvev1connect.TableServiceClient {
 	return varvev1connect.NewTableServiceClient(f, peer.BaseURL, noGzip())
 }
 
-func (f *forwarder) ExecuteKeys(ctx context.Context, r api.KeysRequest) ([]api.KeyResult, error) {
+func (f *forwarder) ExecuteKeys(ctx context.Context, r tableapi.KeysRequest) ([]tableapi.KeyResult, error) {
 	m := &varvev1.BatchKeysRequest{Operations: each(r.Ops, keyOpOut)}
 	m.Table, m.Incarnation = streamRefOut(r.Table)
 	out, err := f.tables().BatchKeys(ctx, m)
@@ -30,42 +28,42 @@ func (f *forwarder) ExecuteKeys(ctx context.Context, r api.KeysRequest) ([]api.K
 	return each(out.GetResults(), keyResultIn), leaderErrorIn(err)
 }
 
-func (f *forwarder) ListKeys(ctx context.Context, r api.ListKeysRequest) (api.KeyPage, error) {
+func (f *forwarder) ListKeys(ctx context.Context, r tableapi.ListKeysRequest) (tableapi.KeyPage, error) {
 	m := &varvev1.ListKeysRequest{Prefix: r.Prefix, PageSize: r.PageSize, PageToken: r.PageToken, KeysOnly: r.KeysOnly, Shard: r.Shard}
 	m.Table, m.Incarnation = streamRefOut(r.Table)
 	out, err := f.tables().ListKeys(ctx, m)
-	return api.KeyPage{Entries: each(out.GetEntries(), tableEntryIn), NextPageToken: out.GetNextPageToken()}, leaderErrorIn(err)
+	return tableapi.KeyPage{Entries: each(out.GetEntries(), tableEntryIn), NextPageToken: out.GetNextPageToken()}, leaderErrorIn(err)
 }
 
-func (f *forwarder) WatchKeys(ctx context.Context, r api.WatchRequest) (api.WatchPage, error) {
+func (f *forwarder) WatchKeys(ctx context.Context, r tableapi.WatchRequest) (tableapi.WatchPage, error) {
 	m := &varvev1.WatchKeysRequest{Key: r.Key, Prefix: r.Prefix, Current: r.Current, AfterVersion: r.AfterVersion, Cursor: r.Cursor, Wait: durationpb.New(r.Wait)}
 	m.Table, m.Incarnation = streamRefOut(r.Table)
 	out, err := f.tables().WatchKeys(ctx, m)
-	events := each(out.GetEvents(), func(e *varvev1.TableEvent) api.TableEvent {
-		return api.TableEvent{Kind: api.EventKind(e.GetKind()), TableEntry: tableEntryIn(e.GetEntry())}
+	events := each(out.GetEvents(), func(e *varvev1.TableEvent) tableapi.TableEvent {
+		return tableapi.TableEvent{Kind: tableapi.EventKind(e.GetKind()), TableEntry: tableEntryIn(e.GetEntry())}
 	})
-	return api.WatchPage{Events: events, Cursor: out.GetCursor()}, leaderErrorIn(err)
+	return tableapi.WatchPage{Events: events, Cursor: out.GetCursor()}, leaderErrorIn(err)
 }
 
-func keyOpOut(op api.KeyOp) *varvev1.KeyOperation {
+func keyOpOut(op tableapi.KeyOp) *varvev1.KeyOperation {
 	return &varvev1.KeyOperation{
 		Kind: varvev1.KeyOperationKind(op.Kind), Key: op.Key, Value: op.Value, Delta: op.Delta, Ttl: ttlOut(op.TTL),
 		IfAbsent: op.IfAbsent, IfVersion: op.IfVersion, RequestId: op.RequestID, Sequence: op.Sequence,
 	}
 }
 
-func keyResultIn(m *varvev1.KeyResult) api.KeyResult {
+func keyResultIn(m *varvev1.KeyResult) tableapi.KeyResult {
 	d := m.GetError()
 	if d == nil {
-		return api.KeyResult{Version: m.GetVersion(), Value: m.GetValue(), TTL: m.GetTtl().AsDuration(), Sum: m.GetSum()}
+		return tableapi.KeyResult{Version: m.GetVersion(), Value: m.GetValue(), TTL: m.GetTtl().AsDuration(), Sum: m.GetSum()}
 	}
 	code := connect.CodeInternal
 	if i := slices.IndexFunc(wireClasses[:], func(c wireClass) bool { return c.reason == d.GetReason() }); i >= 0 {
 		code = wireClasses[i].code
 	}
-	return api.KeyResult{Err: failureIn(d, code)}
+	return tableapi.KeyResult{Err: failureIn(d, code)}
 }
 
-func tableEntryIn(m *varvev1.TableEntry) api.TableEntry {
-	return api.TableEntry{Key: m.GetKey(), Value: m.GetValue(), Version: m.GetVersion(), TTL: m.GetTtl().AsDuration()}
+func tableEntryIn(m *varvev1.TableEntry) tableapi.TableEntry {
+	return tableapi.TableEntry{Key: m.GetKey(), Value: m.GetValue(), Version: m.GetVersion(), TTL: m.GetTtl().AsDuration()}
 }

@@ -11,7 +11,7 @@ import (
 	"github.com/varve-io/varve/meta"
 	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
 	"github.com/varve-io/varve/sdk/proto/varve/v1/varvev1connect"
-	"github.com/varve-io/varve/services/internal/api"
+	"github.com/varve-io/varve/services/internal/api/transactionapi"
 	"github.com/varve-io/varve/services/internal/peer"
 )
 
@@ -24,14 +24,14 @@ func (f *forwarder) transactions() varvev1connect.TransactionServiceClient {
 }
 
 func (s *transactionService) InitTransactions(ctx context.Context, r *varvev1.InitTransactionsRequest) (*varvev1.InitTransactionsResponse, error) {
-	out, err := s.api.Transactions.Init(ctx, callerOf(ctx), api.InitRequest{
-		TransactionProducer: api.TransactionProducer{Name: r.GetId()},
-		TransactionSettings: api.TransactionSettings{Timeout: r.GetTimeout().AsDuration(), Archive: r.GetArchive(), Temporary: r.GetTemporary()},
+	out, err := s.api.Transactions.Init(ctx, callerOf(ctx), transactionapi.InitRequest{
+		TransactionProducer: transactionapi.TransactionProducer{Name: r.GetId()},
+		TransactionSettings: transactionapi.TransactionSettings{Timeout: r.GetTimeout().AsDuration(), Archive: r.GetArchive(), Temporary: r.GetTemporary()},
 	})
 	return &varvev1.InitTransactionsResponse{Producer: transactionProducerOut(out)}, err
 }
 
-func (f *forwarder) InitTransactions(ctx context.Context, r api.InitRequest) (api.TransactionProducer, error) {
+func (f *forwarder) InitTransactions(ctx context.Context, r transactionapi.InitRequest) (transactionapi.TransactionProducer, error) {
 	out, err := f.transactions().InitTransactions(ctx, &varvev1.InitTransactionsRequest{
 		Id: r.Name, Timeout: durationpb.New(r.Timeout), Archive: r.Archive, Temporary: r.Temporary,
 	})
@@ -39,46 +39,46 @@ func (f *forwarder) InitTransactions(ctx context.Context, r api.InitRequest) (ap
 }
 
 func (s *transactionService) EndTransaction(ctx context.Context, r *varvev1.EndTransactionRequest) (*varvev1.EndTransactionResponse, error) {
-	out, err := s.api.Transactions.End(ctx, callerOf(ctx), api.EndRequest{Producer: transactionProducerIn(r.GetProducer()), Commit: r.GetCommit()})
-	if errors.Is(err, api.ErrUnknownProducer) {
+	out, err := s.api.Transactions.End(ctx, callerOf(ctx), transactionapi.EndRequest{Producer: transactionProducerIn(r.GetProducer()), Commit: r.GetCommit()})
+	if errors.Is(err, transactionapi.ErrUnknownProducer) {
 		err = meta.Errorf(meta.ErrNotFound, "%v", err)
 	}
 	return &varvev1.EndTransactionResponse{Producer: transactionProducerOut(out)}, err
 }
 
-func (f *forwarder) EndTransaction(ctx context.Context, r api.EndRequest) (api.TransactionProducer, error) {
+func (f *forwarder) EndTransaction(ctx context.Context, r transactionapi.EndRequest) (transactionapi.TransactionProducer, error) {
 	out, err := f.transactions().EndTransaction(ctx, &varvev1.EndTransactionRequest{Producer: transactionProducerOut(r.Producer), Commit: r.Commit})
 	return transactionProducerIn(out.GetProducer()), leaderErrorIn(err)
 }
 
 func (s *transactionService) JoinTransaction(ctx context.Context, r *varvev1.JoinTransactionRequest) (*varvev1.JoinTransactionResponse, error) {
-	begin, err := s.api.Transactions.Join(ctx, callerOf(ctx), api.JoinTransactionRequest{
+	begin, err := s.api.Transactions.Join(ctx, callerOf(ctx), transactionapi.JoinTransactionRequest{
 		Producer: transactionProducerIn(r.GetProducer()), Shards: each(r.GetShards(), transactionShardIn), Verify: r.GetVerify(),
 	})
 	return &varvev1.JoinTransactionResponse{Marker: begin.AppendTo(nil)}, err
 }
 
-func (f *forwarder) JoinTransaction(ctx context.Context, r api.JoinTransactionRequest) (api.Marker, error) {
+func (f *forwarder) JoinTransaction(ctx context.Context, r transactionapi.JoinTransactionRequest) (transactionapi.Marker, error) {
 	out, err := f.transactions().JoinTransaction(ctx, &varvev1.JoinTransactionRequest{
 		Producer: transactionProducerOut(r.Producer), Shards: each(r.Shards, transactionShardOut), Verify: r.Verify,
 	})
 	if err != nil {
-		return api.Marker{}, leaderErrorIn(err)
+		return transactionapi.Marker{}, leaderErrorIn(err)
 	}
-	if begin := api.DecodeMarker(out.GetMarker()); begin != nil {
+	if begin := transactionapi.DecodeMarker(out.GetMarker()); begin != nil {
 		return *begin, nil
 	}
-	return api.Marker{}, errMarker
+	return transactionapi.Marker{}, errMarker
 }
 
 var errMarker = meta.Invalidf("the marker of a transaction is malformed")
 
 func (s *transactionService) ListTransactions(ctx context.Context, r *varvev1.ListTransactionsRequest) (*varvev1.ListTransactionsResponse, error) {
-	list, err := s.api.Transactions.List(ctx, callerOf(ctx), api.ListTransactionsRequest{Namespace: r.GetNamespace(), Partition: r.Partition})
+	list, err := s.api.Transactions.List(ctx, callerOf(ctx), transactionapi.ListTransactionsRequest{Namespace: r.GetNamespace(), Partition: r.Partition})
 	return &varvev1.ListTransactionsResponse{Transactions: each(list, transactionOut)}, err
 }
 
-func (f *forwarder) ListTransactions(ctx context.Context, r api.ListTransactionsRequest) ([]api.Transaction, error) {
+func (f *forwarder) ListTransactions(ctx context.Context, r transactionapi.ListTransactionsRequest) ([]transactionapi.Transaction, error) {
 	out, err := f.transactions().ListTransactions(ctx, &varvev1.ListTransactionsRequest{Namespace: r.Namespace, Partition: r.Partition})
 	return each(out.GetTransactions(), transactionIn), leaderErrorIn(err)
 }
@@ -88,38 +88,38 @@ func (s *transactionService) DescribeTransaction(ctx context.Context, r *varvev1
 	return &varvev1.DescribeTransactionResponse{Transaction: transactionOut(t)}, err
 }
 
-func (f *forwarder) DescribeTransaction(ctx context.Context, id string) (api.Transaction, error) {
+func (f *forwarder) DescribeTransaction(ctx context.Context, id string) (transactionapi.Transaction, error) {
 	out, err := f.transactions().DescribeTransaction(ctx, &varvev1.DescribeTransactionRequest{Id: id})
 	return transactionIn(out.GetTransaction()), leaderErrorIn(err)
 }
 
 func (s *transactionService) AbortTransaction(ctx context.Context, r *varvev1.AbortTransactionRequest) (*varvev1.AbortTransactionResponse, error) {
-	aborted, err := s.api.Transactions.Abort(ctx, callerOf(ctx), api.AbortRequest{ID: r.GetId(), Delete: r.GetDelete()})
+	aborted, err := s.api.Transactions.Abort(ctx, callerOf(ctx), transactionapi.AbortRequest{ID: r.GetId(), Delete: r.GetDelete()})
 	return &varvev1.AbortTransactionResponse{Aborted: aborted}, err
 }
 
-func (f *forwarder) AbortTransaction(ctx context.Context, r api.AbortRequest) (bool, error) {
+func (f *forwarder) AbortTransaction(ctx context.Context, r transactionapi.AbortRequest) (bool, error) {
 	out, err := f.transactions().AbortTransaction(ctx, &varvev1.AbortTransactionRequest{Id: r.ID, Delete: r.Delete})
 	return out.GetAborted(), leaderErrorIn(err)
 }
 
-func transactionProducerIn(m *varvev1.TransactionProducer) api.TransactionProducer {
+func transactionProducerIn(m *varvev1.TransactionProducer) transactionapi.TransactionProducer {
 	epoch := int16(min(max(m.GetEpoch(), -1), math.MaxInt16)) // No producer has either bound.
-	return api.TransactionProducer{Name: m.GetId(), ProducerEpoch: api.ProducerEpoch{ID: m.GetProducerId(), Epoch: epoch}}
+	return transactionapi.TransactionProducer{Name: m.GetId(), ProducerEpoch: transactionapi.ProducerEpoch{ID: m.GetProducerId(), Epoch: epoch}}
 }
 
-func transactionProducerOut(p api.TransactionProducer) *varvev1.TransactionProducer {
+func transactionProducerOut(p transactionapi.TransactionProducer) *varvev1.TransactionProducer {
 	return &varvev1.TransactionProducer{Id: p.Name, ProducerId: p.ID, Epoch: int32(p.Epoch)}
 }
 
-func transactionIn(m *varvev1.Transaction) api.Transaction {
-	return api.Transaction{
-		Producer: transactionProducerIn(m.GetProducer()), Phase: api.TransactionPhase(m.GetState()), Began: meta.MicrosOf(m.GetBeginTime().AsTime()),
+func transactionIn(m *varvev1.Transaction) transactionapi.Transaction {
+	return transactionapi.Transaction{
+		Producer: transactionProducerIn(m.GetProducer()), Phase: transactionapi.TransactionPhase(m.GetState()), Began: meta.MicrosOf(m.GetBeginTime().AsTime()),
 		Timeout: m.GetTimeout().AsDuration(), ShardCount: int(m.GetShardCount()), Shards: each(m.GetShards(), transactionShardIn),
 	}
 }
 
-func transactionOut(t api.Transaction) *varvev1.Transaction {
+func transactionOut(t transactionapi.Transaction) *varvev1.Transaction {
 	m := &varvev1.Transaction{
 		Producer: transactionProducerOut(t.Producer), State: string(t.Phase), Timeout: durationpb.New(t.Timeout),
 		ShardCount: uint32(t.ShardCount), Shards: each(t.Shards, transactionShardOut),
@@ -130,14 +130,14 @@ func transactionOut(t api.Transaction) *varvev1.Transaction {
 	return m
 }
 
-func transactionShardIn(m *varvev1.TransactionShard) api.TransactionShard {
-	return api.TransactionShard{
+func transactionShardIn(m *varvev1.TransactionShard) transactionapi.TransactionShard {
+	return transactionapi.TransactionShard{
 		ShardRef: shardRefIn(m, new(m.GetIncarnation())), Lineage: meta.Lineage(m.GetLineage()),
 		Appends: m.GetAppends(), Consumes: m.GetConsumes(), HeldBack: heldBackIn(m.GetHeldBack()),
 	}
 }
 
-func transactionShardOut(s api.TransactionShard) *varvev1.TransactionShard {
+func transactionShardOut(s transactionapi.TransactionShard) *varvev1.TransactionShard {
 	m := &varvev1.TransactionShard{
 		Stream: s.Stream.Name, Shard: s.Shard, Lineage: uint64(s.Lineage), Appends: s.Appends, Consumes: s.Consumes, HeldBack: heldBackOut(s.HeldBack),
 	}
@@ -147,14 +147,14 @@ func transactionShardOut(s api.TransactionShard) *varvev1.TransactionShard {
 	return m
 }
 
-func heldBackIn(m *varvev1.HeldBack) *api.HeldBack {
+func heldBackIn(m *varvev1.HeldBack) *transactionapi.HeldBack {
 	if m == nil {
 		return nil
 	}
-	return &api.HeldBack{First: meta.Offset(m.GetFirstOffset()), Records: m.GetRecords(), Groups: m.GetGroups(), Unknown: m.GetUnknownReason()}
+	return &transactionapi.HeldBack{First: meta.Offset(m.GetFirstOffset()), Records: m.GetRecords(), Groups: m.GetGroups(), Unknown: m.GetUnknownReason()}
 }
 
-func heldBackOut(h *api.HeldBack) *varvev1.HeldBack {
+func heldBackOut(h *transactionapi.HeldBack) *varvev1.HeldBack {
 	if h == nil {
 		return nil
 	}

@@ -12,6 +12,7 @@ import (
 	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
 	"github.com/varve-io/varve/sdk/proto/varve/v1/varvev1connect"
 	"github.com/varve-io/varve/services/internal/api"
+	"github.com/varve-io/varve/services/internal/api/adminapi"
 	"github.com/varve-io/varve/services/internal/peer"
 )
 
@@ -31,37 +32,37 @@ func (s *usageService) MeasureBucket(ctx context.Context, r *varvev1.MeasureBuck
 	if err != nil {
 		return nil, err
 	}
-	return &varvev1.MeasureBucketResponse{NextPageToken: next, Folders: each(folders, func(f api.BucketFolder) *varvev1.BucketFolder {
+	return &varvev1.MeasureBucketResponse{NextPageToken: next, Folders: each(folders, func(f adminapi.BucketFolder) *varvev1.BucketFolder {
 		return &varvev1.BucketFolder{Name: f.Name, Objects: f.Objects, Bytes: f.Bytes}
 	})}, nil
 }
 
-// BucketRequests implements api.Peers.
-func (p *Peers) BucketRequests(ctx context.Context, hop api.Hop) (api.BucketRequests, api.Traffic, error) {
+// BucketRequests implements facade.Peers.
+func (p *Peers) BucketRequests(ctx context.Context, hop api.Hop) (adminapi.BucketRequests, adminapi.Traffic, error) {
 	client := varvev1connect.NewUsageServiceClient(&forwarder{p.dialer.Client(peer.Call, hop.Broker, hop.Address), hop}, peer.BaseURL, noGzip())
 	r, err := client.GetBucketRequests(ctx, &varvev1.GetBucketRequestsRequest{Local: true})
 	switch {
 	case connect.CodeOf(err) == connect.CodeUnimplemented:
-		return api.BucketRequests{}, api.Traffic{}, errors.New("it runs a release that does not report its requests")
+		return adminapi.BucketRequests{}, adminapi.Traffic{}, errors.New("it runs a release that does not report its requests")
 	case err != nil:
-		return api.BucketRequests{}, api.Traffic{}, err
+		return adminapi.BucketRequests{}, adminapi.Traffic{}, err
 	case len(r.GetBrokers()) != 1:
-		return api.BucketRequests{}, api.Traffic{}, fmt.Errorf("it returned %d results, want 1", len(r.GetBrokers()))
+		return adminapi.BucketRequests{}, adminapi.Traffic{}, fmt.Errorf("it returned %d results, want 1", len(r.GetBrokers()))
 	}
 	m := r.GetBrokers()[0]
 	t := m.GetTraffic()
-	traffic := api.Traffic{
+	traffic := adminapi.Traffic{
 		Zone: t.GetZone(), Replicated: t.GetReplicatedBytes(), Appended: t.GetAppendedBytes(),
 		SentFar: t.GetSentFarBytes(), SentUnknown: t.GetSentUnknownBytes(),
 	}
-	return api.BucketRequests{
+	return adminapi.BucketRequests{
 		Start: m.GetStartTime().AsTime(), Period: m.GetPeriod().AsDuration(),
 		Puts: m.GetPuts(), Gets: m.GetGets(), Heads: m.GetHeads(), Lists: m.GetLists(), Deletes: m.GetDeletes(),
 		ReadBytes: m.GetReadBytes(), WrittenBytes: m.GetWrittenBytes(),
 	}, traffic, nil
 }
 
-func bucketRequestsOut(r api.BrokerRequests) *varvev1.BucketRequests {
+func bucketRequestsOut(r adminapi.BrokerRequests) *varvev1.BucketRequests {
 	if r.Unknown != "" {
 		return &varvev1.BucketRequests{Broker: r.Broker, UnknownReason: r.Unknown}
 	}

@@ -22,7 +22,6 @@ import (
 	"github.com/varve-io/varve/sdk/batch"
 	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
 	"github.com/varve-io/varve/sdk/proto/varve/v1/varvev1connect"
-	"github.com/varve-io/varve/services/internal/api"
 	"github.com/varve-io/varve/services/internal/broker"
 	"github.com/varve-io/varve/services/internal/edge"
 	"github.com/varve-io/varve/services/internal/node"
@@ -60,8 +59,8 @@ type settings struct {
 	uncached     bool  // Every read of the archive goes to the bucket.
 	logBudget    int64 // It may be below the minimum of --wal-budget.
 	socketBuffer int
-	api          api.Options  // Only Authorizer and Throttle are used.
-	edge         edge.Options // Only Write, Upload and Arriving are used.
+	api          node.APIOptions // Only Authorizer and Throttle are used.
+	edge         edge.Options    // Only Write, Upload and Arriving are used.
 }
 
 // patientStop makes a stopping server wait for its clients for longer than a test waits for it.
@@ -69,7 +68,7 @@ func patientStop() []string { return []string{"--shutdown-timeout=1h"} }
 
 func (s settings) tune(n *nodetest.Node, o *node.Options) {
 	o.Now = s.now
-	o.TuneAPI = func(o *api.Options) {
+	o.TuneAPI = func(o *node.APIOptions) {
 		o.Authorizer = cmp.Or(s.api.Authorizer, o.Authorizer)
 		o.Throttle = cmp.Or(s.api.Throttle, o.Throttle)
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/services/internal/api"
+	"github.com/varve-io/varve/services/internal/api/streamapi"
 	"github.com/varve-io/varve/services/internal/kafka"
 )
 
@@ -373,7 +374,7 @@ func TestACompactedTopicThatGainsPartitionsIsNeverATable(t *testing.T) {
 		adminReplace(c, "t", "cleanup.policy=compact", "segment.ms=5000")
 		w = w.restoredFromBucket(w.snapshotForRestore())
 		st := adminMustStream(w, "t")
-		_, err := w.Any().API.Streams.Update(t.Context(), w.root, api.UpdateStreamRequest{
+		_, err := w.Any().API.Streams.Update(t.Context(), w.root, streamapi.UpdateStreamRequest{
 			Stream: streamRef(st.Shard(0)), Settings: &api.StreamSettings{Table: new(true)},
 		})
 		_, answer := w.Any().CallJSON("TableService/ListKeys", `{"table":"t"}`)

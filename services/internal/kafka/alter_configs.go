@@ -9,6 +9,7 @@ import (
 
 	"github.com/varve-io/varve/sdk/batch"
 	"github.com/varve-io/varve/services/internal/api"
+	"github.com/varve-io/varve/services/internal/api/streamapi"
 	"github.com/varve-io/varve/services/internal/security/access"
 )
 
@@ -95,7 +96,7 @@ func (s *Server) editResource(ctx context.Context, c *call, e *configEdit, dryRu
 		}
 		return s.fitBatchLimit(ctx, config)
 	}
-	_, err = s.api.Streams.Reconfigure(ctx, c.caller, api.ReconfigureRequest{Stream: ref, Change: change, DryRun: dryRun})
+	_, err = s.api.Streams.Reconfigure(ctx, c.caller, streamapi.ReconfigureRequest{Stream: ref, Change: change, DryRun: dryRun})
 	return err
 }
 

@@ -8,6 +8,7 @@ import (
 
 	"github.com/varve-io/varve/sdk/batch"
 	"github.com/varve-io/varve/services/internal/api"
+	"github.com/varve-io/varve/services/internal/api/recordapi"
 	"github.com/varve-io/varve/services/internal/limit/budget"
 )
 
@@ -23,7 +24,7 @@ type call struct {
 	frame     *batch.Shared
 	frameSize int
 	// fetched has the batches of a Fetch response, whose buffers are also reused.
-	fetched api.FetchResult
+	fetched recordapi.FetchResult
 	lent    lentBatches
 
 	quota  api.Call

@@ -14,6 +14,7 @@ import (
 	"github.com/varve-io/varve/sdk"
 	"github.com/varve-io/varve/sdk/batch"
 	"github.com/varve-io/varve/services/internal/api"
+	"github.com/varve-io/varve/services/internal/api/recordapi"
 	"github.com/varve-io/varve/services/internal/base/job"
 	"github.com/varve-io/varve/services/internal/kafka"
 	"github.com/varve-io/varve/services/internal/recovery/restore"
@@ -31,7 +32,7 @@ func (w *world) archiveVersions(id meta.ShardID, prefix string) (values []string
 		if i%5 == 1 || i%5 == 2 {
 			r.Headers = []batch.Header{{Key: "padding", Value: make([]byte, 64<<10)}}
 		}
-		w.storeRecords(id, api.AckArchive, r)
+		w.storeRecords(id, recordapi.AckArchive, r)
 	}
 	return values
 }
@@ -62,7 +63,7 @@ func TestCompactionCanBeTurnedOnAndOff(t *testing.T) {
 			w.trimShard(id, 1)
 			old := w.archiveVersions(id, "old")
 			for _, value := range []string{"replaced", old[17]} {
-				w.storeRecords(id, api.AckQuorum, batch.Record{Key: []byte{2}, Value: []byte(value)})
+				w.storeRecords(id, recordapi.AckQuorum, batch.Record{Key: []byte{2}, Value: []byte(value)})
 			}
 			w.Append(w.createTopic("neighbour", 1).Shard(0), "kept")
 			w.Advance(10 * time.Second) // This and the last values go into one pack.
@@ -115,7 +116,7 @@ func TestACorruptShardRowDoesNotKeepAnotherTopicsReplacedValues(t *testing.T) {
 		resume := w.PauseJob(job.Compactor)
 		for _, id := range ids {
 			for _, value := range []string{"-replaced", "-newest"} {
-				w.storeRecords(id, api.AckArchive, batch.Record{Key: []byte("k"), Value: []byte(id.Stream.Name + value)})
+				w.storeRecords(id, recordapi.AckArchive, batch.Record{Key: []byte("k"), Value: []byte(id.Stream.Name + value)})
 			}
 			adminAlter(w.dial(w.Any()), id.Stream.Name, "cleanup.policy=compact", "min.compaction.lag.ms=1000")
 		}

@@ -4,6 +4,7 @@ import (
 	"testing"
 
 	"github.com/varve-io/varve/services/internal/api"
+	"github.com/varve-io/varve/services/internal/api/recordapi"
 	"github.com/varve-io/varve/services/internal/kafka"
 )
 
@@ -13,7 +14,7 @@ func TestAClosedTopicRefusesNewBatchesAndIsStillConsumed(t *testing.T) {
 		c := w.dial(n)
 		c.produceOne(produceAs(7, 0, 0, "a b"), producedAt(0))
 		c.send(fetchWaiting(fetchOf("t", 2)))
-		if _, err := n.API.Records.CloseStream(t.Context(), w.root, api.CloseStreamRequest{Stream: api.StreamRef{Name: st.Name.String()}}); err != nil {
+		if _, err := n.API.Records.CloseStream(t.Context(), w.root, recordapi.CloseStreamRequest{Stream: api.StreamRef{Name: st.Name.String()}}); err != nil {
 			t.Fatal(err)
 		}
 		if c.answered() {

@@ -6,6 +6,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/services/internal/api"
+	"github.com/varve-io/varve/services/internal/api/transactionapi"
 )
 
 // The error codes of the protocol.
@@ -150,7 +151,7 @@ func (c *call) code(err error, special codes) int16 {
 	}
 	f := api.Classify(err)
 	code := codeOf(err, f.Class, special)
-	if errors.Is(f.Details, api.ErrForgottenID) {
+	if errors.Is(f.Details, transactionapi.ErrForgottenID) {
 		code = CodeInvalidProducerIDMapping
 	}
 	c.note(err, f, code)

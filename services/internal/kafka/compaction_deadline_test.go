@@ -13,6 +13,8 @@ import (
 	"github.com/varve-io/varve/sdk"
 	"github.com/varve-io/varve/sdk/batch"
 	"github.com/varve-io/varve/services/internal/api"
+	"github.com/varve-io/varve/services/internal/api/recordapi"
+	"github.com/varve-io/varve/services/internal/api/streamapi"
 	"github.com/varve-io/varve/services/internal/kafka"
 )
 
@@ -24,7 +26,7 @@ func (w *world) cleanTopic(configs ...string) meta.ShardID {
 	for i := range 100 {
 		records = append(records, batch.Record{Key: fmt.Append(nil, i), Value: fmt.Append(nil, "old", i)})
 	}
-	w.storeRecords(id, api.AckArchive, records...)
+	w.storeRecords(id, recordapi.AckArchive, records...)
 	w.Advance(15 * time.Minute)
 	return id
 }
@@ -59,7 +61,7 @@ func TestAnOldValueIsRemovedInTime(t *testing.T) {
 		t.Run(tc.name, func(t *testing.T) {
 			bubble(t, settings{flags: []string{"--hibernate-after=" + tc.hibernate}}, func(_ *testing.T, w *world) {
 				id := w.cleanTopic(strings.Fields(tc.configs)...)
-				w.storeRecords(id, api.AckQuorum, batch.Record{Key: []byte("0"), Value: []byte("new")}, batch.Record{Key: []byte("1")})
+				w.storeRecords(id, recordapi.AckQuorum, batch.Record{Key: []byte("0"), Value: []byte("new")}, batch.Record{Key: []byte("1")})
 				deadline := time.Now().Add(tc.wait)
 				if tc.name == "hibernating" {
 					w.AwaitHibernation(id)
@@ -77,7 +79,7 @@ func TestMergesDoNotDelayTheRemoval(t *testing.T) {
 	bubble(t, settings{}, func(_ *testing.T, w *world) {
 		id := w.cleanTopic(eightMinutes, "min.compaction.lag.ms=420000")
 		for key := range 30 {
-			w.storeRecords(id, api.AckQuorum, batch.Record{Key: fmt.Append(nil, key)})
+			w.storeRecords(id, recordapi.AckQuorum, batch.Record{Key: fmt.Append(nil, key)})
 			if time.Sleep(30 * time.Second); key >= 15 {
 				w.wantOld(id, key-15, false)
 			}
@@ -97,7 +99,7 @@ func TestTheRemovalNeedsNoClientAfterAChange(t *testing.T) {
 			}
 			bubble(t, s, func(t *testing.T, w *world) {
 				id := w.cleanTopic(configs...)
-				w.storeRecords(id, api.AckArchive, batch.Record{Key: []byte("0")})
+				w.storeRecords(id, recordapi.AckArchive, batch.Record{Key: []byte("0")})
 				deadline := time.Now().Add(8 * time.Minute)
 				switch w.Settle(); change {
 				case "setting":
@@ -126,7 +128,7 @@ func TestTheCompactionLagsAgree(t *testing.T) {
 	bubble(t, settings{}, func(t *testing.T, w *world) {
 		c := w.dial(w.Any())
 		create := func(s api.StreamSettings) error {
-			_, err := w.Any().API.Streams.Create(t.Context(), w.root, api.CreateStreamRequest{Name: "t", Settings: &s})
+			_, err := w.Any().API.Streams.Create(t.Context(), w.root, streamapi.CreateStreamRequest{Name: "t", Settings: &s})
 			return err
 		}
 		for want, s := range map[string]api.StreamSettings{

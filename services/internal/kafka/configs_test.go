@@ -13,6 +13,8 @@ import (
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/sdk/batch"
 	"github.com/varve-io/varve/services/internal/api"
+	"github.com/varve-io/varve/services/internal/api/adminapi"
+	"github.com/varve-io/varve/services/internal/api/streamapi"
 	"github.com/varve-io/varve/services/internal/kafka"
 )
 
@@ -248,7 +250,7 @@ func TestConcurrentConfigChangesAreAllKept(t *testing.T) {
 	bubble(t, settings{}, func(t *testing.T, w *world) {
 		w.createTopic("t", 1)
 		c, calls := w.dial(w.Nodes[0]), 0
-		_, err := w.Nodes[0].API.Streams.Reconfigure(t.Context(), w.root, api.ReconfigureRequest{Stream: api.StreamRef{Name: "t"}, Change: func(config api.StreamConfig) (api.StreamConfig, error) {
+		_, err := w.Nodes[0].API.Streams.Reconfigure(t.Context(), w.root, streamapi.ReconfigureRequest{Stream: api.StreamRef{Name: "t"}, Change: func(config api.StreamConfig) (api.StreamConfig, error) {
 			if calls++; calls == 1 {
 				adminAlter(c, "t", "flush.ms=1")
 			}
@@ -276,7 +278,7 @@ func TestBothProtocolsSeeAndKeepEachOthersSettings(t *testing.T) {
 			{api.StreamSettings{RetentionAge: new(2 * time.Hour)}, "retention.ms=7200000", 2 * time.Hour},
 			{api.StreamSettings{RetentionAge: new(time.Duration(0))}, "", time.Hour},
 		} {
-			if _, err := w.Nodes[0].API.Streams.Update(t.Context(), w.root, api.UpdateStreamRequest{Stream: api.StreamRef{Name: "t"}, Settings: &tc.update}); err != nil {
+			if _, err := w.Nodes[0].API.Streams.Update(t.Context(), w.root, streamapi.UpdateStreamRequest{Stream: api.StreamRef{Name: "t"}, Settings: &tc.update}); err != nil {
 				t.Fatal(err)
 			}
 			if code := adminAlter(c, "t", "preallocate=true"); code != 0 {
@@ -337,7 +339,7 @@ func TestAnUndeletedTopicHasItsConfigs(t *testing.T) {
 			t.Fatal(err)
 		}
 		do[*kmsg.DeleteTopicsResponse](c, &kmsg.DeleteTopicsRequest{TopicNames: []string{"t"}})
-		if out, err := service.Snapshots.Undelete(t.Context(), w.root, api.UndeleteRequest{Snapshot: snapshot.ID.String(), Stream: "t", RequestID: "r"}); err != nil || !out.Done {
+		if out, err := service.Snapshots.Undelete(t.Context(), w.root, adminapi.UndeleteRequest{Snapshot: snapshot.ID.String(), Stream: "t", RequestID: "r"}); err != nil || !out.Done {
 			t.Fatalf("undelete = %+v (error %v), want it done", out, err)
 		}
 		adminWantConfigs(c, "t", configs...)

@@ -18,6 +18,7 @@ import (
 	"golang.org/x/sync/semaphore"
 
 	"github.com/varve-io/varve/services/internal/api"
+	"github.com/varve-io/varve/services/internal/api/recordapi"
 	"github.com/varve-io/varve/services/internal/security/access"
 )
 
@@ -139,7 +140,7 @@ func (c *conn) serve() {
 	c.loginTimer = time.AfterFunc(loginTimeout, func() { c.abort(errSlowLogin) })
 	defer c.loginTimer.Stop()
 
-	queue := make(chan *exchange, api.MaxInFlight)
+	queue := make(chan *exchange, recordapi.MaxInFlight)
 	var responder sync.WaitGroup
 	responder.Go(func() { c.respondAll(queue) })
 	undrain := context.AfterFunc(c.server.api.Draining(), c.stop)
@@ -309,7 +310,7 @@ func (c *conn) release(x *exchange) {
 		c.server.opts.Buffers.Put(x.call.fetched.Shards[i].Batches)
 	}
 	x.call.fetched.Release()
-	x.call.fetched, x.call.lent = api.FetchResult{}, nil
+	x.call.fetched, x.call.lent = recordapi.FetchResult{}, nil
 	c.window.Release(x.weight)
 	if !x.arrived.IsZero() {
 		c.idleSince.Store(int64(time.Since(c.opened)))

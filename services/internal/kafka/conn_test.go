@@ -12,7 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/varve-io/varve/meta/catalog"
-	"github.com/varve-io/varve/services/internal/api"
+	"github.com/varve-io/varve/services/internal/api/adminapi"
 	"github.com/varve-io/varve/services/internal/kafka"
 	"github.com/varve-io/varve/services/internal/limit/quota"
 	"github.com/varve-io/varve/services/internal/node"
@@ -216,7 +216,7 @@ func (panickingAuthorizer) Authorize(_ context.Context, _ access.Principal, a ac
 
 func TestAPanicClosesOnlyItsConnection(t *testing.T) {
 	bubble(t, settings{
-		api: func(o *api.Options) { o.Authorizer = panickingAuthorizer{} },
+		api: func(o *node.APIOptions) { o.Authorizer = panickingAuthorizer{} },
 		server: func(s *kafka.Server) {
 			s.ReplaceProduce(func(r *kmsg.ProduceRequest) func() kmsg.Response {
 				if r.Acks == 1 {
@@ -289,7 +289,7 @@ func TestAtTheConnectionLimitTheLongestIdleGivesWay(t *testing.T) {
 func TestAClientOverItsRateGetsAThrottleTime(t *testing.T) {
 	bubble(t, settings{}, func(t *testing.T, w *world) {
 		w.createTopic("orders", 1)
-		set := api.SetQuotaRequest{Namespace: "default"}
+		set := adminapi.SetQuotaRequest{Namespace: "default"}
 		set.Limits[quota.Requests] = new(uint64(1))
 		if _, err := w.Nodes[0].API.Quotas.Set(t.Context(), w.root, set); err != nil {
 			t.Fatal(err)

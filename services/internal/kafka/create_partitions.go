@@ -6,6 +6,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/varve-io/varve/services/internal/api"
+	"github.com/varve-io/varve/services/internal/api/streamapi"
 )
 
 func (s *Server) createPartitions(ctx context.Context, c *call, r *kmsg.CreatePartitionsRequest) kmsg.Response {
@@ -39,6 +40,6 @@ func (s *Server) growTopic(ctx context.Context, c *call, t *kmsg.CreatePartition
 	case len(t.Assignment) > 0 && len(t.Assignment) != added: // The brokers that it names are not used.
 		return refuse(CodeInvalidReplicaAssignment, "the request adds %d partitions, but assigns replicas to %d", added, len(t.Assignment))
 	}
-	_, err = s.api.Streams.Grow(ctx, c.caller, api.GrowStreamRequest{Stream: exactStream(st), Shards: uint32(t.Count), DryRun: dryRun, MoveKeys: true})
+	_, err = s.api.Streams.Grow(ctx, c.caller, streamapi.GrowStreamRequest{Stream: exactStream(st), Shards: uint32(t.Count), DryRun: dryRun, MoveKeys: true})
 	return err
 }

@@ -7,6 +7,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/services/internal/api"
+	"github.com/varve-io/varve/services/internal/api/streamapi"
 )
 
 func (s *Server) createTopics(ctx context.Context, c *call, r *kmsg.CreateTopicsRequest) kmsg.Response {
@@ -56,7 +57,7 @@ func (s *Server) createTopic(ctx context.Context, c *call, t *kmsg.CreateTopicsR
 	if err != nil {
 		return api.Stream{}, err
 	}
-	return s.api.Streams.CreateConfigured(ctx, c.caller, api.CreateConfiguredRequest{
+	return s.api.Streams.CreateConfigured(ctx, c.caller, streamapi.CreateConfiguredRequest{
 		Name: ref.Name, Shards: partitions, Config: config, DryRun: dryRun,
 	})
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/services/internal/api"
+	"github.com/varve-io/varve/services/internal/api/recordapi"
 	"github.com/varve-io/varve/services/internal/security/access"
 )
 
@@ -28,7 +29,7 @@ func (s *Server) deleteRecords(ctx context.Context, c *call, r *kmsg.DeleteRecor
 			ctx, p, err := access.Separately(ctx), t.Partitions[i], topicErr
 			out[i].Partition, out[i].LowWatermark = p.Partition, -1
 			if err == nil {
-				var ends api.ShardEnds
+				var ends recordapi.ShardEnds
 				if ends, err = s.trimPartition(ctx, c, st, p); err == nil {
 					out[i].LowWatermark = int64(ends.Start)
 				}
@@ -40,16 +41,16 @@ func (s *Server) deleteRecords(ctx context.Context, c *call, r *kmsg.DeleteRecor
 	return response
 }
 
-func (s *Server) trimPartition(ctx context.Context, c *call, st api.Stream, p kmsg.DeleteRecordsRequestTopicPartition) (api.ShardEnds, error) {
+func (s *Server) trimPartition(ctx context.Context, c *call, st api.Stream, p kmsg.DeleteRecordsRequestTopicPartition) (recordapi.ShardEnds, error) {
 	if p.Partition < 0 || uint32(p.Partition) >= st.Shards {
-		return api.ShardEnds{}, refuse(CodeUnknownTopicOrPartition, "topic %s has no partition %d", st.Name.Name, p.Partition)
+		return recordapi.ShardEnds{}, refuse(CodeUnknownTopicOrPartition, "topic %s has no partition %d", st.Name.Name, p.Partition)
 	}
 	if p.Offset < allRecords {
-		return api.ShardEnds{}, refuse(CodeOffsetOutOfRange, "offset %d is not valid: use 0 or more, or -1 for all records", p.Offset)
+		return recordapi.ShardEnds{}, refuse(CodeOffsetOutOfRange, "offset %d is not valid: use 0 or more, or -1 for all records", p.Offset)
 	}
 	// No shard reaches the largest offset, so a trim to it fails and says where the shard ends.
 	// Asking for the end directly would need the right to read.
-	trim := api.TrimRequest{ShardRef: api.ShardRef{Stream: exactStream(st), Shard: uint32(p.Partition)}, Before: meta.MaxOffset}
+	trim := recordapi.TrimRequest{ShardRef: api.ShardRef{Stream: exactStream(st), Shard: uint32(p.Partition)}, Before: meta.MaxOffset}
 	if p.Offset != allRecords {
 		trim.Before = min(meta.Offset(p.Offset), meta.MaxOffset)
 	}

@@ -6,6 +6,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/varve-io/varve/services/internal/api"
+	"github.com/varve-io/varve/services/internal/api/streamapi"
 	"github.com/varve-io/varve/services/internal/security/access"
 )
 
@@ -56,7 +57,7 @@ func (s *Server) deleteTopic(ctx context.Context, c *call, t *kmsg.DeleteTopicsR
 		st, err = s.existingTopic(ctx, c, *t.Topic)
 	}
 	if err == nil {
-		_, err = s.api.Streams.Delete(ctx, c.caller, api.DeleteStreamRequest{Stream: exactStream(st)})
+		_, err = s.api.Streams.Delete(ctx, c.caller, streamapi.DeleteStreamRequest{Stream: exactStream(st)})
 	}
 	if err == nil {
 		t.Topic, t.TopicID = new(st.Name.Name), topicID(st.Name, st.Incarnation)

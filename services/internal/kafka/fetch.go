@@ -13,6 +13,7 @@ import (
 	"github.com/varve-io/varve/meta/crc"
 	"github.com/varve-io/varve/sdk/batch"
 	"github.com/varve-io/varve/services/internal/api"
+	"github.com/varve-io/varve/services/internal/api/recordapi"
 )
 
 // maxFetchWait bounds the time for which a waiting Fetch holds memory.
@@ -34,11 +35,11 @@ var readCodes = codes{
 func (c *call) readCode(err error) int16 {
 	code := c.code(err, readCodes)
 	switch {
-	case errors.Is(err, api.ErrLineageEnded):
+	case errors.Is(err, recordapi.ErrLineageEnded):
 		return CodeFencedLeaderEpoch
-	case errors.Is(err, api.ErrEpochAhead):
+	case errors.Is(err, recordapi.ErrEpochAhead):
 		return CodeUnknownLeaderEpoch
-	case errors.Is(err, api.ErrOtherHistory):
+	case errors.Is(err, recordapi.ErrOtherHistory):
 		return CodeInconsistentClusterID
 	case code == CodeInvalidTopic:
 		return CodeUnknownTopicOrPartition
@@ -47,7 +48,7 @@ func (c *call) readCode(err error) int16 {
 }
 
 // connFetcher keeps a connection's places in its partitions from one Fetch to the next.
-type connFetcher struct{ *api.Fetcher }
+type connFetcher struct{ *recordapi.Fetcher }
 
 func (f connFetcher) close() { f.Close() }
 
@@ -57,7 +58,7 @@ func (s *Server) fetch(ctx context.Context, c *call, r *kmsg.FetchRequest) kmsg.
 	if code != CodeNone {
 		return &kmsg.FetchResponse{ErrorCode: code}
 	}
-	request := api.FetchRequest{
+	request := recordapi.FetchRequest{
 		Namespace: c.namespace, Zone: r.Rack, MinBytes: int(r.MinBytes), MaxBytes: int(r.MaxBytes), Uncommitted: r.IsolationLevel == 0,
 		Wait: min(time.Duration(r.MaxWaitMillis)*time.Millisecond, maxFetchWait),
 		// Buffers have spare capacity, and small ones are copied. A batch that a request could hold must still fit.
@@ -67,20 +68,20 @@ func (s *Server) fetch(ctx context.Context, c *call, r *kmsg.FetchRequest) kmsg.
 	if gathers(c.conn.socket) {
 		request.Lend = func(n, held int) bool { return held <= 2*n || c.reserveSpare(int64(held-2*n)) }
 	}
-	request.Shards = make([]api.FetchShard, 0, len(wanted))
+	request.Shards = make([]recordapi.FetchShard, 0, len(wanted))
 	for _, p := range wanted {
 		if p.ref.err != nil {
 			request.Wait = 0
 			continue
 		}
 		// A negative partition or offset becomes one that is too large.
-		request.Shards = append(request.Shards, api.FetchShard{
+		request.Shards = append(request.Shards, recordapi.FetchShard{
 			Stream: p.ref.name.Name, Incarnation: p.ref.incarnation, Shard: uint32(p.partition), Offset: meta.Offset(p.offset),
 			MaxBytes: int(p.maxBytes), Believed: meta.LeaderEpoch(p.believed),
 		})
 	}
 	fetcher := attached(c, func(context.Context) connFetcher {
-		return connFetcher{s.api.NewFetcher(api.FetcherOptions{Memory: &s.memory, MemoryLimit: s.opts.MemoryLimit, Contain: c.conn.contain})}
+		return connFetcher{s.api.NewFetcher(recordapi.FetcherOptions{Memory: &s.memory, MemoryLimit: s.opts.MemoryLimit, Contain: c.conn.contain})}
 	})
 	result := fetcher.Fetch(ctx, c.caller, request)
 	c.slowDown(result.Throttle)
@@ -92,9 +93,9 @@ func (s *Server) fetch(ctx context.Context, c *call, r *kmsg.FetchRequest) kmsg.
 // fetchedTopics returns the results that the client does not know yet.
 func (s *Server) fetchedTopics(c *call, r *kmsg.FetchRequest, wanted []*wantedPartition) (topics []kmsg.FetchResponseTopic) {
 	shards := c.fetched.Shards
-	var lent []api.Splices // For each partition of the response.
+	var lent []recordapi.Splices // For each partition of the response.
 	for _, p := range wanted {
-		shard := api.FetchedShard{Err: p.ref.err}
+		shard := recordapi.FetchedShard{Err: p.ref.err}
 		if p.ref.err == nil {
 			shard, shards = shards[0], shards[1:]
 		}
@@ -131,7 +132,7 @@ func (s *Server) prefer(p *kmsg.FetchResponseTopicPartition, replica meta.Broker
 	}
 }
 
-func fetchedPartition(c *call, r *kmsg.FetchRequest, p *wantedPartition, shard *api.FetchedShard) kmsg.FetchResponseTopicPartition {
+func fetchedPartition(c *call, r *kmsg.FetchRequest, p *wantedPartition, shard *recordapi.FetchedShard) kmsg.FetchResponseTopicPartition {
 	out := kmsg.NewFetchResponseTopicPartition()
 	out.Partition, out.HighWatermark, out.RecordBatches = p.partition, -1, []byte{} // Some clients cannot parse null records.
 	if out.ErrorCode = p.ref.code(c.readCode(shard.Err), shard.Err); out.ErrorCode == CodeKafkaStorageError && r.Version < 6 {

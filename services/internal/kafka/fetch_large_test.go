@@ -8,6 +8,7 @@ import (
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/sdk/batch"
 	"github.com/varve-io/varve/services/internal/api"
+	"github.com/varve-io/varve/services/internal/api/recordapi"
 )
 
 const largeBatches = 40
@@ -15,9 +16,9 @@ const largeBatches = 40
 // archiveLarge archives batches of 100 kB, whose values are their offsets.
 func (w *world) archiveLarge(id meta.ShardID) {
 	for i := range largeBatches {
-		level := api.AckQuorum
+		level := recordapi.AckQuorum
 		if i == largeBatches-1 {
-			level = api.AckArchive
+			level = recordapi.AckArchive
 		}
 		w.storeRecords(id, level, batch.Record{Key: fmt.Append(nil, i), Value: []byte(fetchPadded(fmt.Sprint(i), 100_000))})
 	}
@@ -57,12 +58,12 @@ func TestLentBatchesStayValidUntilTheirRelease(t *testing.T) {
 	for _, cold := range []bool{false, true} {
 		bubble(t, inSegments(settings{flags: []string{"--cache-memory=1MiB"}}), func(t *testing.T, w *world) {
 			w.archiveLarge(w.createWith("orders", api.StreamConfig{Compact: cold}))
-			f := w.Nodes[0].API.NewFetcher(api.FetcherOptions{})
-			var results []api.FetchResult
+			f := w.Nodes[0].API.NewFetcher(recordapi.FetcherOptions{})
+			var results []recordapi.FetchResult
 			for i := 0; i < largeBatches; i += 8 {
-				results = append(results, f.Fetch(t.Context(), w.root, api.FetchRequest{
+				results = append(results, f.Fetch(t.Context(), w.root, recordapi.FetchRequest{
 					Namespace: "default", MinBytes: 1, MaxBytes: 850_000, Lend: func(int, int) bool { return true },
-					Shards: []api.FetchShard{{Stream: "orders", Offset: meta.Offset(i), MaxBytes: 850_000, Believed: meta.NoLeaderEpoch}},
+					Shards: []recordapi.FetchShard{{Stream: "orders", Offset: meta.Offset(i), MaxBytes: 850_000, Believed: meta.NoLeaderEpoch}},
 				}))
 			}
 			f.Close()

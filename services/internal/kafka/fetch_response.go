@@ -6,11 +6,11 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/varve-io/varve/services/internal/api"
+	"github.com/varve-io/varve/services/internal/api/recordapi"
 )
 
 // lentBatches completes the batches of the partitions of a response.
-type lentBatches map[*kmsg.FetchResponseTopicPartition]api.Splices
+type lentBatches map[*kmsg.FetchResponseTopicPartition]recordapi.Splices
 
 // appendFetch appends a Fetch response to b, and returns the result in parts. Unlike kmsg, it leaves
 // large runs of batches where they are. It encodes no tagged fields, because the server sends none.

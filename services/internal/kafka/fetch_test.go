@@ -17,6 +17,8 @@ import (
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/sdk/batch"
 	"github.com/varve-io/varve/services/internal/api"
+	"github.com/varve-io/varve/services/internal/api/adminapi"
+	"github.com/varve-io/varve/services/internal/api/recordapi"
 	"github.com/varve-io/varve/services/internal/kafka"
 	"github.com/varve-io/varve/services/internal/limit/quota"
 	"github.com/varve-io/varve/tiering"
@@ -98,7 +100,7 @@ func wantFetched(t *testing.T, got []fetchAnswer, want ...string) {
 func fetchPadded(value string, n int) string { return value + strings.Repeat(".", n) }
 
 // storeRecords appends one batch.
-func (w *world) storeRecords(id meta.ShardID, level api.Ack, records ...batch.Record) {
+func (w *world) storeRecords(id meta.ShardID, level recordapi.Ack, records ...batch.Record) {
 	w.t.Helper()
 	var codec batch.Codec
 	data, err := codec.Encode(records, batch.None, batch.NoProducer())
@@ -112,7 +114,7 @@ func (w *world) storeRecords(id meta.ShardID, level api.Ack, records ...batch.Re
 
 func (w *world) trimShard(id meta.ShardID, before meta.Offset) {
 	w.t.Helper()
-	request := api.TrimRequest{ShardRef: api.ShardRef{Stream: streamRef(id), Shard: id.Shard}, Before: before}
+	request := recordapi.TrimRequest{ShardRef: api.ShardRef{Stream: streamRef(id), Shard: id.Shard}, Before: before}
 	if _, err := w.Any().API.Records.Trim(w.t.Context(), w.root, request); err != nil {
 		w.t.Fatal(err)
 	}
@@ -404,7 +406,7 @@ func followMovingRecords(t *testing.T, s settings) {
 				random := rand.New(rand.NewPCG(uint64(p), 1))
 				for i := range int32(records) {
 					data := produceAs(1, 0, i, fetchPadded(fmt.Sprint(p, "-", i), random.IntN(600)))
-					if err := w.appendBatch(st.Shard(p), api.AckQuorum, data); err != nil {
+					if err := w.appendBatch(st.Shard(p), recordapi.AckQuorum, data); err != nil {
 						t.Errorf("appending record %d to partition %d: %v", i, p, err)
 						return
 					}
@@ -469,8 +471,8 @@ func TestFetchReachesTheEndOfACompactedPartition(t *testing.T) {
 		set := func(key, value string, created int64) batch.Record {
 			return batch.Record{Key: []byte(key), Value: []byte(value), Time: created}
 		}
-		w.storeRecords(id, api.AckArchive, set("x", "1", 90), set("a", "kept", 20), set("y", "1", 30), set("b", "kept", 10), set("x", "2", 40))
-		w.storeRecords(id, api.AckArchive, batch.Record{Key: []byte("x"), Time: 50}, batch.Record{Key: []byte("y"), Time: 60})
+		w.storeRecords(id, recordapi.AckArchive, set("x", "1", 90), set("a", "kept", 20), set("y", "1", 30), set("b", "kept", 10), set("x", "2", 40))
+		w.storeRecords(id, recordapi.AckArchive, batch.Record{Key: []byte("x"), Time: 50}, batch.Record{Key: []byte("y"), Time: 60})
 		c := w.dial(w.Nodes[0])
 		c.wantListed("state", -3, 0, 90)
 		c.close()
@@ -491,7 +493,7 @@ func TestFetchReachesTheEndOfACompactedPartition(t *testing.T) {
 		}
 		c.wantListed("state", -3, 1, 20)
 		c.wantListed("state", 21, -1, -1)
-		w.storeRecords(id, api.AckQuorum, set("c", "next", 70))
+		w.storeRecords(id, recordapi.AckQuorum, set("c", "next", 70))
 		wantFetched(t, c.fetch(fetchOf("state", 4)), "7:next")
 	})
 }
@@ -515,7 +517,7 @@ func TestFetchKeepsToTheQuotaOfBytesOut(t *testing.T) {
 	bubble(t, settings{}, func(t *testing.T, w *world) {
 		id := w.createTopic("orders", 1).Shard(0)
 		w.Append(id, fetchPadded("a", 50_000))
-		r := api.SetQuotaRequest{Namespace: "default"}
+		r := adminapi.SetQuotaRequest{Namespace: "default"}
 		r.Limits[quota.BytesOut] = new(uint64(10_000))
 		if _, err := w.Nodes[0].API.Quotas.Set(t.Context(), w.root, r); err != nil {
 			t.Fatal(err)
@@ -536,12 +538,12 @@ func TestAFetchTakesOnlyTheMemoryThatItIsGiven(t *testing.T) {
 		id := w.createTopic("orders", 1).Shard(0)
 		w.Append(id, fetchPadded("a", 1000))
 		w.Append(id, fetchPadded("b", 1000))
-		f := w.Nodes[0].API.NewFetcher(api.FetcherOptions{})
+		f := w.Nodes[0].API.NewFetcher(recordapi.FetcherOptions{})
 		defer f.Close()
 		for memory, want := range map[int]string{500: "", 1500: "0:a", 2500: "0:a 1:b"} {
-			got := f.Fetch(t.Context(), w.root, api.FetchRequest{
+			got := f.Fetch(t.Context(), w.root, recordapi.FetchRequest{
 				Namespace: "default", MinBytes: 1, MaxBytes: 1 << 20, Reserve: func(n int) bool { return n <= memory },
-				Shards: []api.FetchShard{{Stream: "orders", MaxBytes: 1 << 20, Believed: meta.NoLeaderEpoch}},
+				Shards: []recordapi.FetchShard{{Stream: "orders", MaxBytes: 1 << 20, Believed: meta.NoLeaderEpoch}},
 			}).Shards[0]
 			if got.Err != nil {
 				t.Fatal(got.Err)
@@ -557,10 +559,10 @@ func TestAPausedConsumerDoesNotKeepTrimmedSegments(t *testing.T) {
 		w.Append(id, "a")
 		w.Append(id, "b")
 		w.awaitHibernation(id)
-		f := n.API.NewFetcher(api.FetcherOptions{})
+		f := n.API.NewFetcher(recordapi.FetcherOptions{})
 		defer f.Close()
-		got := f.Fetch(t.Context(), w.root, api.FetchRequest{
-			Namespace: "default", Shards: []api.FetchShard{{Stream: "orders", Believed: meta.NoLeaderEpoch}},
+		got := f.Fetch(t.Context(), w.root, recordapi.FetchRequest{
+			Namespace: "default", Shards: []recordapi.FetchShard{{Stream: "orders", Believed: meta.NoLeaderEpoch}},
 		}).Shards[0]
 		wantFetched(t, []fetchAnswer{{RecordBatches: got.Batches}}, "0:a")
 
@@ -583,10 +585,10 @@ func TestACompactedTopicKeepsItsLastRecordUntilAnotherFollows(t *testing.T) {
 		c := w.dial(w.Nodes[0])
 		adminCreate(c, adminTopic("t", 1, "cleanup.policy=compact", "min.compaction.lag.ms=1000", "delete.retention.ms=1000"))
 		id := w.Shard("default/t", 0)
-		w.storeRecords(id, api.AckArchive, batch.Record{Key: []byte("x")}, batch.Record{Key: []byte("y")})
+		w.storeRecords(id, recordapi.AckArchive, batch.Record{Key: []byte("x")}, batch.Record{Key: []byte("y")})
 		w.Advance(5 * time.Minute)
 		wantFetched(t, c.fetch(fetchOf("t", 0)), "1:")
-		w.storeRecords(id, api.AckArchive, batch.Record{Key: []byte("z"), Value: []byte("next")})
+		w.storeRecords(id, recordapi.AckArchive, batch.Record{Key: []byte("z"), Value: []byte("next")})
 		w.Advance(5 * time.Minute)
 		wantFetched(t, c.fetch(fetchOf("t", 0)), "2:next")
 	})

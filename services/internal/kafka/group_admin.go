@@ -9,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/varve-io/varve/services/internal/api"
+	"github.com/varve-io/varve/services/internal/api/groupapi"
 )
 
 const (
@@ -19,19 +20,19 @@ const (
 	groupOperations = 1<<3 | 1<<6 | 1<<8
 )
 
-func groupState(phase api.GroupPhase) string {
+func groupState(phase groupapi.GroupPhase) string {
 	switch phase {
-	case api.GroupJoining:
+	case groupapi.GroupJoining:
 		return "PreparingRebalance"
-	case api.GroupSyncing:
+	case groupapi.GroupSyncing:
 		return "CompletingRebalance"
-	case api.GroupStable:
+	case groupapi.GroupStable:
 		return "Stable"
 	}
 	return "Empty"
 }
 
-func typeAndState(g *api.ClassicGroup) (kind, state string) {
+func typeAndState(g *groupapi.ClassicGroup) (kind, state string) {
 	switch {
 	case g.Incremental == nil:
 		return "classic", groupState(g.Phase)
@@ -50,7 +51,7 @@ func wordFilter(words []string) func(string) bool {
 	return func(word string) bool { return len(wanted) == 0 || wanted[strings.ToLower(word)] }
 }
 
-func groupProtocolType(g *api.ClassicGroup) string {
+func groupProtocolType(g *groupapi.ClassicGroup) string {
 	if g.Native {
 		return consumerType
 	}
@@ -67,7 +68,7 @@ func (s *Server) describeGroups(ctx context.Context, c *call, r *kmsg.DescribeGr
 		if err == nil {
 			err = c.describeGroup(&answer, &g)
 		}
-		if errors.Is(err, api.ErrNoGroup) || errors.Is(err, api.ErrGroupName) {
+		if errors.Is(err, groupapi.ErrNoGroup) || errors.Is(err, groupapi.ErrGroupName) {
 			answer.State = "Dead"
 			if r.Version >= 6 { // KIP-1043
 				answer.ErrorCode, answer.ErrorMessage = CodeGroupIDNotFound, new("Group "+name+" not found.")
@@ -81,14 +82,14 @@ func (s *Server) describeGroups(ctx context.Context, c *call, r *kmsg.DescribeGr
 }
 
 // describeGroup fills in a description. As in Kafka, only a stable group shows its payloads.
-func (c *call) describeGroup(out *kmsg.DescribeGroupsResponseGroup, g *api.ClassicGroup) error {
+func (c *call) describeGroup(out *kmsg.DescribeGroupsResponseGroup, g *groupapi.ClassicGroup) error {
 	var members []kmsg.DescribeGroupsResponseGroupMember
 	size := 0
 	for _, m := range g.Members {
 		member := kmsg.DescribeGroupsResponseGroupMember{MemberID: m.ID, InstanceID: nullIfEmpty(m.Instance), ClientID: m.Client}
 		if g.Native {
 			member.ProtocolMetadata, member.MemberAssignment = nativePayloads(&m)
-		} else if member.ClientHost = "/" + m.Host; g.Phase == api.GroupStable {
+		} else if member.ClientHost = "/" + m.Host; g.Phase == groupapi.GroupStable {
 			member.ProtocolMetadata, _ = m.Metadata(g.Protocol)
 			member.MemberAssignment = m.Share.Data
 		}
@@ -99,7 +100,7 @@ func (c *call) describeGroup(out *kmsg.DescribeGroupsResponseGroup, g *api.Class
 		return errNoMemory
 	}
 	out.State, out.ProtocolType, out.Members = groupState(g.Phase), groupProtocolType(g), members
-	if g.Phase == api.GroupStable {
+	if g.Phase == groupapi.GroupStable {
 		if out.Protocol = g.Protocol; g.Native {
 			out.Protocol = nativeAssignor
 		}

@@ -11,7 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/varve-io/varve/meta"
-	"github.com/varve-io/varve/services/internal/api"
+	"github.com/varve-io/varve/services/internal/api/groupapi"
 	"github.com/varve-io/varve/services/internal/security/access"
 )
 
@@ -41,7 +41,7 @@ type lastCommit struct {
 func (commitSeries) close() {}
 
 // add reports whether a commit only continues a long series.
-func (s commitSeries) add(group string, positions []api.ClassicPosition) (routine bool) {
+func (s commitSeries) add(group string, positions []groupapi.ClassicPosition) (routine bool) {
 	if len(s) > maxCommitSeries {
 		clear(s)
 	}
@@ -64,7 +64,7 @@ func (s commitSeries) add(group string, positions []api.ClassicPosition) (routin
 }
 
 // auditCommit has a commit logged if it may be a reset.
-func (s *Server) auditCommit(ctx context.Context, c *call, r *kmsg.OffsetCommitRequest, positions []api.ClassicPosition, err error) {
+func (s *Server) auditCommit(ctx context.Context, c *call, r *kmsg.OffsetCommitRequest, positions []groupapi.ClassicPosition, err error) {
 	if r.Generation >= 0 || s.api.Authority() == nil {
 		return
 	}
@@ -81,7 +81,7 @@ func (c *call) auditGroup(ctx context.Context, id string) {
 }
 
 // auditPositions is auditGroup with a list of TOPIC:PARTITION:OFFSET.
-func (c *call) auditPositions(ctx context.Context, id string, positions []api.ClassicPosition) {
+func (c *call) auditPositions(ctx context.Context, id string, positions []groupapi.ClassicPosition) {
 	var changes []string
 	for i, at := range positions {
 		if len(changes) == maxAuditedPositions {

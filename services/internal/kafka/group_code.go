@@ -6,6 +6,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/services/internal/api"
+	"github.com/varve-io/varve/services/internal/api/groupapi"
 )
 
 // groupCodes suits the errors of a request about a group. A client looks for the coordinator again
@@ -33,18 +34,18 @@ var groupErrors = []struct {
 	is   error
 	code int16
 }{
-	{api.ErrMemberIDRequired, CodeMemberIDRequired},
-	{api.ErrRebalancing, CodeRebalanceInProgress},
-	{api.ErrInstanceFenced, CodeFencedInstanceID},
-	{api.ErrInconsistentOffers, CodeInconsistentGroupProtocol},
-	{api.ErrSessionTimeout, CodeInvalidSessionTimeout},
-	{api.ErrGroupFull, CodeGroupMaxSizeReached},
-	{api.ErrGroupName, CodeInvalidGroupID},
-	{api.ErrFencedEpoch, CodeFencedMemberEpoch},
-	{api.ErrStaleEpoch, CodeStaleMemberEpoch},
-	{api.ErrInstanceInUse, CodeUnreleasedInstanceID},
-	{api.ErrAssignor, CodeUnsupportedAssignor},
-	{api.ErrPattern, CodeInvalidRegularExpression},
+	{groupapi.ErrMemberIDRequired, CodeMemberIDRequired},
+	{groupapi.ErrRebalancing, CodeRebalanceInProgress},
+	{groupapi.ErrInstanceFenced, CodeFencedInstanceID},
+	{groupapi.ErrInconsistentOffers, CodeInconsistentGroupProtocol},
+	{groupapi.ErrSessionTimeout, CodeInvalidSessionTimeout},
+	{groupapi.ErrGroupFull, CodeGroupMaxSizeReached},
+	{groupapi.ErrGroupName, CodeInvalidGroupID},
+	{groupapi.ErrFencedEpoch, CodeFencedMemberEpoch},
+	{groupapi.ErrStaleEpoch, CodeStaleMemberEpoch},
+	{groupapi.ErrInstanceInUse, CodeUnreleasedInstanceID},
+	{groupapi.ErrAssignor, CodeUnsupportedAssignor},
+	{groupapi.ErrPattern, CodeInvalidRegularExpression},
 }
 
 // groupCode returns the code of an error, which may be nil, about a group as a whole.
@@ -68,7 +69,7 @@ func (c *call) positionCode(err error, inUse int16) int16 {
 		api.ClassExhausted:  CodeInvalidCommitOffsetSize,
 	})
 	switch {
-	case errors.Is(err, api.ErrMetadataTooLarge):
+	case errors.Is(err, groupapi.ErrMetadataTooLarge):
 		return CodeOffsetMetadataTooLarge
 	case code != CodeNotLeaderOrFollower && code != CodeRequestTimedOut && code != CodeKafkaStorageError:
 		return code
@@ -78,12 +79,12 @@ func (c *call) positionCode(err error, inUse int16) int16 {
 	return CodeCoordinatorLoadInProgress // The partition is away, and the coordinator is the right one.
 }
 
-func (c *call) group(id string) api.GroupName {
-	return api.GroupName{Namespace: c.namespace, Group: groupName(id)}
+func (c *call) group(id string) groupapi.GroupName {
+	return groupapi.GroupName{Namespace: c.namespace, Group: groupName(id)}
 }
 
-func (c *call) member(group, member string, instance *string, generation int32) api.ClassicCaller {
-	return api.ClassicCaller{Group: c.group(group), Member: member, Instance: valueOf(instance), Generation: generation}
+func (c *call) member(group, member string, instance *string, generation int32) groupapi.ClassicCaller {
+	return groupapi.ClassicCaller{Group: c.group(group), Member: member, Instance: valueOf(instance), Generation: generation}
 }
 
 // valueOf returns a nullable string, or "" for null.

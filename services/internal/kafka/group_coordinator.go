@@ -7,7 +7,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/varve-io/varve/meta"
-	"github.com/varve-io/varve/services/internal/api"
+	"github.com/varve-io/varve/services/internal/api/groupapi"
 )
 
 // The kinds of key in FindCoordinator.
@@ -25,7 +25,7 @@ func (s *Server) findCoordinator(ctx context.Context, c *call, r *kmsg.FindCoord
 	if r.Version < 4 {
 		keys = []string{r.CoordinatorKey}
 	}
-	var found []api.Coordinator
+	var found []groupapi.Coordinator
 	var err error
 	switch r.CoordinatorType {
 	case groupKey:
@@ -37,7 +37,7 @@ func (s *Server) findCoordinator(ctx context.Context, c *call, r *kmsg.FindCoord
 	case transactionKey:
 		var leader meta.BrokerID
 		leader, err = s.api.Transactions.Locate(ctx, c.caller, c.namespace)
-		found = slices.Repeat([]api.Coordinator{{Broker: leader}}, len(keys))
+		found = slices.Repeat([]groupapi.Coordinator{{Broker: leader}}, len(keys))
 		if code := c.transactionCode(err, true); code == CodeTransactionalIDAuthorizationFailed {
 			err = refuse(code, "%v", err)
 		}

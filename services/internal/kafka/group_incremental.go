@@ -11,13 +11,14 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/services/internal/api"
+	"github.com/varve-io/varve/services/internal/api/groupapi"
 )
 
 // This file has the requests of group.protocol=consumer (KIP-848).
 
 func (s *Server) consumerGroupHeartbeat(ctx context.Context, c *call, r *kmsg.ConsumerGroupHeartbeatRequest) kmsg.Response {
 	name := c.group(r.Group)
-	beat := api.Beat{
+	beat := groupapi.Beat{
 		Group: name, Member: r.MemberID, Instance: valueOf(r.InstanceID), Client: c.clientID, Host: c.host, Epoch: r.MemberEpoch,
 		ReleaseTimeout: time.Duration(r.RebalanceTimeoutMillis) * time.Millisecond,
 		Pattern:        r.SubscribedTopicRegex, Assignor: valueOf(r.ServerAssignor), Claims: classicClaims,
@@ -65,7 +66,7 @@ func ownedPartitions(topics []kmsg.ConsumerGroupHeartbeatRequestTopic) map[[16]b
 	return owned
 }
 
-func assignmentOf(name api.GroupName, holdings []api.Holding) (a kmsg.Assignment) {
+func assignmentOf(name groupapi.GroupName, holdings []groupapi.Holding) (a kmsg.Assignment) {
 	for _, h := range holdings {
 		t := kmsg.AssignmentTopicPartition{Topic: h.Stream, TopicID: topicID(name.Stream(h.Stream), h.Incarnation)}
 		for _, shard := range h.Shards {
@@ -85,13 +86,13 @@ func (s *Server) consumerGroupDescribe(ctx context.Context, c *call, r *kmsg.Con
 		answer := kmsg.ConsumerGroupDescribeResponseGroup{Group: name, AuthorizedOperations: math.MinInt32}
 		g, err := s.api.Classic.Describe(ctx, c.caller, c.group(name))
 		switch {
-		case errors.Is(err, api.ErrGroupName), err == nil && g.Incremental == nil:
-			err = api.ErrNoGroup
+		case errors.Is(err, groupapi.ErrGroupName), err == nil && g.Incremental == nil:
+			err = groupapi.ErrNoGroup
 		case err == nil:
 			err = c.describeIncremental(&answer, &g)
 		}
 		answer.ErrorCode, answer.ErrorMessage = CodeGroupIDNotFound, message(err)
-		if !errors.Is(err, api.ErrNoGroup) { // That is a normal step, and no failure.
+		if !errors.Is(err, groupapi.ErrNoGroup) { // That is a normal step, and no failure.
 			answer.ErrorCode = c.groupCode(err)
 		}
 		if err == nil && r.IncludeAuthorizedOperations {
@@ -102,7 +103,7 @@ func (s *Server) consumerGroupDescribe(ctx context.Context, c *call, r *kmsg.Con
 	return out
 }
 
-func (c *call) describeIncremental(out *kmsg.ConsumerGroupDescribeResponseGroup, described *api.ClassicGroup) error {
+func (c *call) describeIncremental(out *kmsg.ConsumerGroupDescribeResponseGroup, described *groupapi.ClassicGroup) error {
 	const classicMember, consumerMember, memberBytes, topicBytes = 0, 1, 1024, 512
 	g := described.Incremental
 	for _, m := range g.Members {

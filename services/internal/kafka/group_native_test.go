@@ -10,8 +10,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/varve-io/varve/sdk"
-	"github.com/varve-io/varve/services/internal/api"
 	"github.com/varve-io/varve/services/internal/kafka"
+	"github.com/varve-io/varve/services/internal/node"
 )
 
 func TestAKafkaGroupCannotChangeTheQueueOfItsName(t *testing.T) {
@@ -106,7 +106,7 @@ func TestAMemberThatDoesNotFetchKeepsAStreamWithATTL(t *testing.T) {
 }
 
 func TestLargeSubscriptionsStopOnlyTheirOwnNamespace(t *testing.T) {
-	bubble(t, settings{tokens: true, api: func(o *api.Options) { o.GroupMemory = 4 << 20 }}, func(t *testing.T, w *world) {
+	bubble(t, settings{tokens: true, api: func(o *node.APIOptions) { o.GroupMemory = 4 << 20 }}, func(t *testing.T, w *world) {
 		w.Create("large/t", 1)
 		w.Create("small/t", 1)
 		join := func(namespace string, group, bytes int) bool {

@@ -10,7 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/varve-io/varve/meta"
-	"github.com/varve-io/varve/services/internal/api"
+	"github.com/varve-io/varve/services/internal/api/groupapi"
 )
 
 // storedEpochZero is how the leader epoch 0 is stored with a position, where 0 means none.
@@ -34,8 +34,8 @@ func epochFromStore(stored uint32) int32 {
 }
 
 // partitionPosition names a partition for an operation. One that cannot exist has an error.
-func partitionPosition(topic string, partition int32, badTopic error) api.ClassicPosition {
-	at := api.ClassicPosition{Stream: topic, Shard: uint32(partition)} // A negative number is beyond all shards.
+func partitionPosition(topic string, partition int32, badTopic error) groupapi.ClassicPosition {
+	at := groupapi.ClassicPosition{Stream: topic, Shard: uint32(partition)} // A negative number is beyond all shards.
 	if badTopic != nil {
 		at.Err = errNoSuchTopic
 	}
@@ -43,7 +43,7 @@ func partitionPosition(topic string, partition int32, badTopic error) api.Classi
 }
 
 // position is partitionPosition for a topic that may have an id.
-func (t *topicRef) position(partition int32) api.ClassicPosition {
+func (t *topicRef) position(partition int32) groupapi.ClassicPosition {
 	at := partitionPosition(t.name.Name, partition, t.err)
 	if t.byID {
 		at.Incarnation, at.Err = t.incarnation, t.err
@@ -57,7 +57,7 @@ const offsetsByID = 10
 var errNoSuchTopic = meta.Errorf(meta.ErrNotFound, "no topic can have that name")
 
 func (s *Server) offsetCommit(ctx context.Context, c *call, r *kmsg.OffsetCommitRequest) kmsg.Response {
-	var positions []api.ClassicPosition
+	var positions []groupapi.ClassicPosition
 	topics := resolveTopics(ctx, c, r.Topics, r.Version >= offsetsByID, func(t *kmsg.OffsetCommitRequestTopic) (string, [16]byte) { return t.Topic, t.TopicID })
 	for n, t := range r.Topics {
 		for _, p := range t.Partitions {
@@ -75,7 +75,7 @@ func (s *Server) offsetCommit(ctx context.Context, c *call, r *kmsg.OffsetCommit
 	s.auditCommit(ctx, c, r, positions, err)
 	code := c.groupCode(err)
 	switch {
-	case errors.Is(err, api.ErrNoGroup) && r.Version < 9:
+	case errors.Is(err, groupapi.ErrNoGroup) && r.Version < 9:
 		code = CodeIllegalGeneration
 	case code == CodeGroupMaxSizeReached, code == CodeInvalidRequest: // A limit on streams or groups.
 		code = CodeInvalidCommitOffsetSize
@@ -136,7 +136,7 @@ func (s *Server) offsetsOfGroups(ctx context.Context, c *call, r *kmsg.OffsetFet
 // groupOffsets answers for one group. Null topics select all. An error of the group is repeated
 // for each partition, so that no client takes it for the absence of a position.
 func (s *Server) groupOffsets(ctx context.Context, c *call, r kmsg.OffsetFetchRequestGroup, topics []topicRef, stable bool) kmsg.OffsetFetchResponseGroup {
-	var asked []api.ClassicPosition
+	var asked []groupapi.ClassicPosition
 	var topicOf []*topicRef // For each of them.
 	seen := map[topicPartition]bool{}
 	for i, t := range r.Topics {
@@ -189,7 +189,7 @@ func (s *Server) groupOffsets(ctx context.Context, c *call, r kmsg.OffsetFetchRe
 }
 
 func (s *Server) offsetDelete(ctx context.Context, c *call, r *kmsg.OffsetDeleteRequest) kmsg.Response {
-	var positions []api.ClassicPosition
+	var positions []groupapi.ClassicPosition
 	for _, t := range r.Topics {
 		_, bad := c.streamName(t.Topic)
 		for _, p := range t.Partitions {

@@ -17,8 +17,13 @@ import (
 	"github.com/varve-io/varve/meta/entry"
 	"github.com/varve-io/varve/sdk/batch"
 	"github.com/varve-io/varve/services/internal/api"
+	"github.com/varve-io/varve/services/internal/api/facade"
+	"github.com/varve-io/varve/services/internal/api/groupapi"
+	"github.com/varve-io/varve/services/internal/api/recordapi"
+	"github.com/varve-io/varve/services/internal/api/streamapi"
 	"github.com/varve-io/varve/services/internal/broker"
 	"github.com/varve-io/varve/services/internal/kafka"
+	"github.com/varve-io/varve/services/internal/node"
 	"github.com/varve-io/varve/services/internal/test/nodetest"
 )
 
@@ -28,7 +33,7 @@ func (w *world) addGroupRecords(topic string, n int) {
 	var codec batch.Codec
 	data, err := codec.Encode(make([]batch.Record, n), batch.None, batch.NoProducer())
 	if err == nil {
-		_, err = w.Any().API.Records.Append(w.t.Context(), w.root, api.AppendRequest{Stream: api.StreamRef{Name: topic}, Shard: new(uint32(0)), Batch: data})
+		_, err = w.Any().API.Records.Append(w.t.Context(), w.root, recordapi.AppendRequest{Stream: api.StreamRef{Name: topic}, Shard: new(uint32(0)), Batch: data})
 	}
 	if err != nil {
 		w.t.Fatal(err)
@@ -40,7 +45,7 @@ func TestPositionsAgreeBetweenKafkaAndNativeClients(t *testing.T) {
 		w.createTopic("t", 2)
 		w.addGroupRecords("t", 5)
 		ctx, service, m := t.Context(), w.Nodes[0].API, w.groupClient("g", "")
-		stream, ref := api.StreamRef{Name: "t"}, api.GroupRef{Group: "g"}
+		stream, ref := api.StreamRef{Name: "t"}, groupapi.GroupRef{Group: "g"}
 		wantNative := func(offset meta.Offset, lag uint64) {
 			t.Helper()
 			g, err := service.Consumers.Describe(ctx, w.root, ref)
@@ -49,7 +54,7 @@ func TestPositionsAgreeBetweenKafkaAndNativeClients(t *testing.T) {
 			}
 		}
 		reset := func(offset meta.Offset) error {
-			_, err := service.Groups.CommitPositions(ctx, w.root, api.CommitRequest{Stream: stream, Group: "g", Rewind: true, Commits: []api.Commit{{Offset: &offset}}})
+			_, err := service.Groups.CommitPositions(ctx, w.root, groupapi.CommitRequest{Stream: stream, Group: "g", Rewind: true, Commits: []groupapi.Commit{{Offset: &offset}}})
 			return err
 		}
 		m.beginJoin(m.joinRequest(9, "t", "missing", "not valid"))
@@ -76,14 +81,14 @@ func TestPositionsAgreeBetweenKafkaAndNativeClients(t *testing.T) {
 		}
 		m.wantPosition("t", 0, 1)
 		m.commit("t", 0, 3)
-		member := api.MemberRef{GroupRef: api.GroupRef{Group: "g", Streams: []string{"t"}}, Member: "native"}
-		joined, err := service.Consumers.Join(ctx, w.root, api.JoinRequest{MemberRef: member})
+		member := groupapi.MemberRef{GroupRef: groupapi.GroupRef{Group: "g", Streams: []string{"t"}}, Member: "native"}
+		joined, err := service.Consumers.Join(ctx, w.root, groupapi.JoinRequest{MemberRef: member})
 		if err != nil {
 			t.Fatal(err)
 		}
 		wantNative(3, 7)
-		if _, err := service.Consumers.Commit(ctx, w.root, api.MemberCommitRequest{
-			Group: "g", Member: "native", Stream: stream, Commits: []api.MemberCommit{{Generation: joined.Assigned[0].Generation, Offset: new(meta.Offset(9))}},
+		if _, err := service.Consumers.Commit(ctx, w.root, groupapi.MemberCommitRequest{
+			Group: "g", Member: "native", Stream: stream, Commits: []groupapi.MemberCommit{{Generation: joined.Assigned[0].Generation, Offset: new(meta.Offset(9))}},
 		}); err != nil {
 			t.Fatal(err)
 		}
@@ -188,10 +193,10 @@ func TestARecreatedTopicHasNoCommittedOffsets(t *testing.T) {
 		elsewhere := m.coordinator.Others()[0].API
 		recreate := func() {
 			t.Helper()
-			if _, err := elsewhere.Streams.Delete(t.Context(), w.root, api.DeleteStreamRequest{Stream: api.StreamRef{Name: "t"}}); err != nil {
+			if _, err := elsewhere.Streams.Delete(t.Context(), w.root, streamapi.DeleteStreamRequest{Stream: api.StreamRef{Name: "t"}}); err != nil {
 				t.Fatal(err)
 			}
-			if _, err := elsewhere.Streams.Create(t.Context(), w.root, api.CreateStreamRequest{Name: "t", Shards: 2}); err != nil {
+			if _, err := elsewhere.Streams.Create(t.Context(), w.root, streamapi.CreateStreamRequest{Name: "t", Shards: 2}); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -250,22 +255,22 @@ func TestReadingAndRepeatingPositionsWakesNoShard(t *testing.T) {
 
 // heldCommits lets a test hold the next commit that a coordinator sends to another broker.
 type heldCommits struct {
-	api.Peers
+	facade.Peers
 	hold *atomic.Pointer[func(send func() error) error]
 }
 
-func (p heldCommits) Forwarder(to api.Hop) api.Forwarder {
+func (p heldCommits) Forwarder(to api.Hop) facade.Forwarder {
 	return heldCommitForwarder{p.Peers.Forwarder(to), p}
 }
 
 type heldCommitForwarder struct {
-	api.Forwarder
+	facade.Forwarder
 	peers heldCommits
 }
 
-func (f heldCommitForwarder) CallGroupShard(ctx context.Context, c api.GroupShardCall) (api.StoredPosition, error) {
+func (f heldCommitForwarder) CallGroupShard(ctx context.Context, c groupapi.GroupShardCall) (groupapi.StoredPosition, error) {
 	if hold := f.peers.hold.Swap(nil); hold != nil {
-		return api.StoredPosition{}, (*hold)(func() error {
+		return groupapi.StoredPosition{}, (*hold)(func() error {
 			_, err := f.Forwarder.CallGroupShard(context.WithoutCancel(ctx), c)
 			return err
 		})
@@ -276,7 +281,7 @@ func (f heldCommitForwarder) CallGroupShard(ctx context.Context, c api.GroupShar
 // withHeldCommits runs a test with a member whose partition is led by another broker than its coordinator.
 func withHeldCommits(t *testing.T, f func(t *testing.T, m *groupClient, holdNext func(func(send func() error) error))) {
 	var hold atomic.Pointer[func(send func() error) error]
-	bubble(t, settings{brokers: 3, api: func(o *api.Options) { o.Peers = heldCommits{o.Peers, &hold} }}, func(t *testing.T, w *world) {
+	bubble(t, settings{brokers: 3, api: func(o *node.APIOptions) { o.Peers = heldCommits{o.Peers, &hold} }}, func(t *testing.T, w *world) {
 		topic, m := w.createTopic("t", 1), w.groupClient("g", "")
 		formGroup("t", m)
 		m.commit("t", 0, 1)

@@ -8,7 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/varve-io/varve/meta"
-	"github.com/varve-io/varve/services/internal/api"
+	"github.com/varve-io/varve/services/internal/api/groupapi"
 )
 
 // The coordinator passes on the payloads of a group unchanged. This file reads the topics and
@@ -60,15 +60,15 @@ func (p *payload) topic() (string, bool) {
 }
 
 // subscribedTopics returns the topics of a consumer's offers, sorted, or nil if they are not known.
-func subscribedTopics(protocolType string, offers []api.Offer) []string {
-	if protocolType != consumerType || len(offers) > api.MaxOffers {
+func subscribedTopics(protocolType string, offers []groupapi.Offer) []string {
+	if protocolType != consumerType || len(offers) > groupapi.MaxOffers {
 		return nil
 	}
 	topics := []string{}
 	for _, o := range offers {
 		p := payload{rest: o.Metadata}
 		p.number(2) // The version.
-		for range p.count(api.MaxClassicStreams) {
+		for range p.count(groupapi.MaxClassicStreams) {
 			if name, ok := p.topic(); ok {
 				topics = append(topics, name)
 			}
@@ -95,14 +95,14 @@ func claimedPartitions(subscription []byte) map[string][]uint32 {
 	if version := p.number(2); version < 1 {
 		return nil
 	}
-	for range p.count(api.MaxClassicStreams) {
+	for range p.count(groupapi.MaxClassicStreams) {
 		p.topic()
 	}
 	p.take(p.count(len(p.rest))) // The assignor's data.
 	return p.partitions()
 }
 
-// classicClaims is for [api.Beat.Claims].
+// classicClaims is for [groupapi.Beat.Claims].
 func classicClaims(subscription, assignment []byte) (owned map[string][]uint32, plain bool) {
 	p := payload{rest: assignment}
 	p.number(2) // The version.
@@ -112,7 +112,7 @@ func classicClaims(subscription, assignment []byte) (owned map[string][]uint32, 
 
 func (p *payload) partitions() map[string][]uint32 {
 	shards := map[string][]uint32{}
-	for range p.count(api.MaxClassicStreams) {
+	for range p.count(groupapi.MaxClassicStreams) {
 		name, ok := p.topic()
 		for range p.count(min(meta.ShardLimit, len(p.rest)/4)) {
 			if n := p.number(4); ok && n >= 0 {
@@ -127,7 +127,7 @@ func (p *payload) partitions() map[string][]uint32 {
 }
 
 // nativePayloads returns a subscription and an assignment that describe a member of a native group.
-func nativePayloads(m *api.ClassicMember) (subscription, assignment []byte) {
+func nativePayloads(m *groupapi.ClassicMember) (subscription, assignment []byte) {
 	hidden := func(name string) bool { return !isTopic(meta.StreamName{Name: name}) }
 	var a kmsg.ConsumerMemberAssignment
 	for _, name := range slices.DeleteFunc(slices.Sorted(maps.Keys(m.Share.Shards)), hidden) {

@@ -7,7 +7,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/varve-io/varve/services/internal/api"
+	"github.com/varve-io/varve/services/internal/api/groupapi"
 )
 
 func consumerPayloads() (subscription, assignment []byte) {
@@ -29,7 +29,7 @@ func TestConsumerPayloadsGiveTheirTopicsOrNothing(t *testing.T) {
 		{"consumer", []byte{0, 0, 0x7f, 0xff, 0xff, 0xff}, nil},
 		{"connect", subscription, nil},
 	} {
-		if got := subscribedTopics(tc.kind, []api.Offer{{Metadata: tc.metadata}}); !reflect.DeepEqual(got, tc.want) {
+		if got := subscribedTopics(tc.kind, []groupapi.Offer{{Metadata: tc.metadata}}); !reflect.DeepEqual(got, tc.want) {
 			t.Errorf("the topics of %s %x = %#v, want %#v", tc.kind, tc.metadata, got, tc.want)
 		}
 	}
@@ -45,7 +45,7 @@ func FuzzConsumerPayloads(f *testing.F) {
 	f.Fuzz(func(t *testing.T, b []byte) {
 		var whole kmsg.ConsumerMemberMetadata
 		decoded := whole.ReadFrom(b) == nil
-		for _, topic := range subscribedTopics(consumerType, []api.Offer{{Metadata: b}}) {
+		for _, topic := range subscribedTopics(consumerType, []groupapi.Offer{{Metadata: b}}) {
 			if decoded && !slices.Contains(whole.Topics, topic) {
 				t.Errorf("topic %q is not among %q", topic, whole.Topics)
 			}

@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/varve-io/varve/services/internal/api"
+	"github.com/varve-io/varve/services/internal/api/groupapi"
 	"github.com/varve-io/varve/services/internal/kafka"
 )
 
@@ -176,14 +177,14 @@ func (m *groupClient) joinOpaque() int16 {
 
 func TestAGroupWithOpaquePayloadsIsShownAndDeletedThroughBothProtocols(t *testing.T) {
 	bubble(t, settings{}, func(t *testing.T, w *world) {
-		m, native, ref := w.groupClient("workers", ""), w.Nodes[0].API.Consumers, api.GroupRef{Group: "workers"}
+		m, native, ref := w.groupClient("workers", ""), w.Nodes[0].API.Consumers, groupapi.GroupRef{Group: "workers"}
 		m.wantCode("JoinGroup", m.joinOpaque(), kafka.CodeNone)
 		g := m.describe()
 		if g.ProtocolType != "connect" || g.Protocol != "sessioned" || g.Members[0].ClientID != "test" ||
 			!bytes.Equal(g.Members[0].ProtocolMetadata, []byte{0xff, 0}) || !bytes.Equal(g.Members[0].MemberAssignment, []byte{0xfe}) {
 			t.Errorf("description = %+v, want the payloads unchanged", g)
 		}
-		if groups, _, err := native.List(t.Context(), w.root, api.ListGroupsRequest{}); err != nil || len(groups) != 1 || len(groups[0].Members) != 1 {
+		if groups, _, err := native.List(t.Context(), w.root, groupapi.ListGroupsRequest{}); err != nil || len(groups) != 1 || len(groups[0].Members) != 1 {
 			t.Errorf("native list = %+v, %v, want the group with its member", groups, err)
 		}
 		m.wantDelete(kafka.CodeNonEmptyGroup)

@@ -15,6 +15,8 @@ import (
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/sdk/batch"
 	"github.com/varve-io/varve/services/internal/api"
+	"github.com/varve-io/varve/services/internal/api/recordapi"
+	"github.com/varve-io/varve/services/internal/api/streamapi"
 	"github.com/varve-io/varve/services/internal/kafka"
 	"github.com/varve-io/varve/services/internal/node"
 	"github.com/varve-io/varve/services/internal/security/access"
@@ -34,7 +36,7 @@ type settings struct {
 	// These run before each start of a broker.
 	kv     func(node.CatalogStore) node.CatalogStore
 	store  func(*tiering.Options)
-	api    func(*api.Options)
+	api    func(*node.APIOptions)
 	kafka  func(*kafka.Options)
 	server func(*kafka.Server)
 }
@@ -84,7 +86,7 @@ func worldOf(t *testing.T, s settings, c *nodetest.Cluster) *world {
 	t.Helper()
 	c.Start()
 	w := &world{Cluster: c, t: t, settings: s, root: api.Caller{Principal: access.Bearer(c.RootToken)}}
-	_, err := w.Any().API.Namespaces.Create(t.Context(), w.root, api.CreateNamespaceRequest{Name: meta.DefaultNamespace})
+	_, err := w.Any().API.Namespaces.Create(t.Context(), w.root, streamapi.CreateNamespaceRequest{Name: meta.DefaultNamespace})
 	if err != nil && !errors.Is(err, meta.ErrExists) {
 		t.Fatal(err)
 	}
@@ -107,7 +109,7 @@ func hostOf(n *nodetest.Node) string {
 // createWith creates a stream of one shard.
 func (w *world) createWith(name string, config api.StreamConfig) meta.ShardID {
 	w.t.Helper()
-	request := api.CreateConfiguredRequest{Name: name, Shards: 1, Config: config}
+	request := streamapi.CreateConfiguredRequest{Name: name, Shards: 1, Config: config}
 	st, err := w.Any().API.Streams.CreateConfigured(w.t.Context(), w.root, request)
 	if err != nil {
 		w.t.Fatalf("creating stream %s: %v", name, err)
@@ -120,14 +122,14 @@ func streamRef(id meta.ShardID) api.StreamRef {
 }
 
 // appendBatch appends an encoded batch, also through a change of leader.
-func (w *world) appendBatch(id meta.ShardID, ack api.Ack, data []byte) error {
+func (w *world) appendBatch(id meta.ShardID, ack recordapi.Ack, data []byte) error {
 	s, ctx := w.Any().API, w.t.Context()
 	policy := api.RetryPolicy{Patience: nodetest.Patience, Retries: prometheus.NewCounter(prometheus.CounterOpts{Name: "retries"})}
 	if info, err := batch.Check(data); err == nil && info.Producer.Idempotent() {
 		policy.Effect = api.Idempotent
 	}
 	return s.Retry(ctx, policy, func() error {
-		_, err := s.Records.Append(ctx, w.root, api.AppendRequest{Stream: streamRef(id), Shard: &id.Shard, Batch: slices.Clone(data), Ack: ack})
+		_, err := s.Records.Append(ctx, w.root, recordapi.AppendRequest{Stream: streamRef(id), Shard: &id.Shard, Batch: slices.Clone(data), Ack: ack})
 		return err
 	})
 }
@@ -135,7 +137,7 @@ func (w *world) appendBatch(id meta.ShardID, ack api.Ack, data []byte) error {
 // createTopic creates a stream in the default namespace. Its Shard method gives the shards' ids.
 func (w *world) createTopic(name string, partitions uint32) api.Stream {
 	w.t.Helper()
-	st, err := w.Any().API.Streams.Create(w.t.Context(), w.root, api.CreateStreamRequest{Name: name, Shards: partitions})
+	st, err := w.Any().API.Streams.Create(w.t.Context(), w.root, streamapi.CreateStreamRequest{Name: name, Shards: partitions})
 	if err != nil {
 		w.t.Fatalf("creating topic %s: %v", name, err)
 	}

@@ -17,16 +17,18 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/varve-io/varve/services/internal/api"
+	"github.com/varve-io/varve/services/internal/api/adminapi"
+	"github.com/varve-io/varve/services/internal/api/recordapi"
 	"github.com/varve-io/varve/services/internal/kafka"
 	"github.com/varve-io/varve/services/internal/limit/quota"
+	"github.com/varve-io/varve/services/internal/node"
 	"github.com/varve-io/varve/services/internal/security/access"
 )
 
 func TestAQuotaRefusesEveryPartOfARequest(t *testing.T) {
 	bubble(t, settings{}, func(t *testing.T, w *world) {
 		w.createTopic("orders", 2)
-		set := api.SetQuotaRequest{Namespace: "default"}
+		set := adminapi.SetQuotaRequest{Namespace: "default"}
 		set.Limits[quota.Connections] = new(uint64(1))
 		if _, err := w.Nodes[0].API.Quotas.Set(t.Context(), w.root, set); err != nil {
 			t.Fatal(err)
@@ -45,7 +47,7 @@ func TestAQuotaRefusesEveryPartOfARequest(t *testing.T) {
 func TestEachProducedBatchCountsTowardTheRateOfRequests(t *testing.T) {
 	bubble(t, settings{}, func(t *testing.T, w *world) {
 		w.createTopic("orders", 8)
-		set := api.SetQuotaRequest{Namespace: "default"}
+		set := adminapi.SetQuotaRequest{Namespace: "default"}
 		set.Limits[quota.Requests] = new(uint64(4))
 		if _, err := w.Nodes[0].API.Quotas.Set(t.Context(), w.root, set); err != nil {
 			t.Fatal(err)
@@ -110,7 +112,7 @@ func TestEachTopicOfARequestGetsItsOwnAuditLine(t *testing.T) {
 	var log sharedLog
 	bubble(t, settings{
 		tokens: true, logger: slog.New(slog.NewTextHandler(&log, nil)),
-		api: func(o *api.Options) { o.Authorizer = slowAuthorizer{o.Authority} },
+		api: func(o *node.APIOptions) { o.Authorizer = slowAuthorizer{o.Authority} },
 	}, func(t *testing.T, w *world) {
 		outcomes := map[string]string{"mine-1": "ok", "mine-2": "ok", "theirs": "denied"}
 		alter, trim, remove := &kmsg.AlterConfigsRequest{}, &kmsg.DeleteRecordsRequest{}, &kmsg.DeleteTopicsRequest{}
@@ -247,10 +249,10 @@ func TestAnIdleConnectionDoesNotKeepItsLastFetch(t *testing.T) {
 
 func TestAFetcherForgetsMostShardsThatItHasNotFound(t *testing.T) {
 	bubble(t, settings{}, func(t *testing.T, w *world) {
-		f, r := w.Nodes[0].API.NewFetcher(api.FetcherOptions{}), api.FetchRequest{Namespace: "default"}
+		f, r := w.Nodes[0].API.NewFetcher(recordapi.FetcherOptions{}), recordapi.FetchRequest{Namespace: "default"}
 		defer f.Close()
 		for i := range 20_000 {
-			r.Shards = append(r.Shards, api.FetchShard{Stream: fmt.Sprint("missing-", i)})
+			r.Shards = append(r.Shards, recordapi.FetchShard{Stream: fmt.Sprint("missing-", i)})
 		}
 		ctx, cancel := context.WithCancel(t.Context())
 		cancel()

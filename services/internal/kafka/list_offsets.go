@@ -10,6 +10,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/services/internal/api"
+	"github.com/varve-io/varve/services/internal/api/recordapi"
 )
 
 const (
@@ -33,14 +34,14 @@ const (
 
 // offsetLookup is the look-up for one partition of a request, and then its result.
 type offsetLookup struct {
-	request api.OffsetRequest
-	api.FoundOffset
+	request recordapi.OffsetRequest
+	recordapi.FoundOffset
 	err error
 }
 
 func (c *call) newLookup(topic string, partition, believed int32) offsetLookup {
 	stream, err := c.stream(topic)
-	return offsetLookup{err: err, request: api.OffsetRequest{
+	return offsetLookup{err: err, request: recordapi.OffsetRequest{
 		ShardRef: api.ShardRef{Stream: stream, Shard: uint32(partition)}, Believed: meta.LeaderEpoch(believed),
 	}}
 }
@@ -79,15 +80,15 @@ func (s *Server) listOffsets(ctx context.Context, c *call, r *kmsg.ListOffsetsRe
 			l.request.Committed = r.IsolationLevel != 0
 			switch {
 			case p.Timestamp >= 0:
-				l.request.Kind, l.request.Time = api.OffsetCreated, p.Timestamp
+				l.request.Kind, l.request.Time = recordapi.OffsetCreated, p.Timestamp
 			case p.Timestamp == timestampLatest:
-				l.request.Kind = api.OffsetTail
+				l.request.Kind = recordapi.OffsetTail
 			case p.Timestamp == timestampLatestTiered && r.Version >= 9, p.Timestamp == timestampEarliestPending && r.Version >= 11:
-				l.request.Kind = api.OffsetTail // Only its error is used.
+				l.request.Kind = recordapi.OffsetTail // Only its error is used.
 			case p.Timestamp == timestampEarliest, p.Timestamp == timestampEarliestLocal && r.Version >= 8:
-				l.request.Kind = api.OffsetStart
+				l.request.Kind = recordapi.OffsetStart
 			case p.Timestamp == timestampLargest && r.Version >= 7:
-				l.request.Kind = api.OffsetLargestCreated
+				l.request.Kind = recordapi.OffsetLargestCreated
 			default:
 				l.err = refuse(CodeUnsupportedVersion, "ListOffsets version %d does not have the timestamp %d", r.Version, p.Timestamp)
 			}
@@ -127,7 +128,7 @@ func (s *Server) offsetForLeaderEpoch(ctx context.Context, c *call, r *kmsg.Offs
 	for _, t := range r.Topics {
 		for _, p := range t.Partitions {
 			l := c.newLookup(t.Topic, p.Partition, p.CurrentLeaderEpoch)
-			l.request.Kind, l.request.Of = api.OffsetEpochEnd, meta.LeaderEpoch(p.LeaderEpoch)
+			l.request.Kind, l.request.Of = recordapi.OffsetEpochEnd, meta.LeaderEpoch(p.LeaderEpoch)
 			lookups = append(lookups, l)
 		}
 	}

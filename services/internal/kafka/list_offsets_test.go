@@ -14,6 +14,7 @@ import (
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/sdk/batch"
 	"github.com/varve-io/varve/services/internal/api"
+	"github.com/varve-io/varve/services/internal/api/recordapi"
 	"github.com/varve-io/varve/services/internal/kafka"
 	"github.com/varve-io/varve/tiering"
 	"github.com/varve-io/varve/tiering/bucket/fault"
@@ -53,7 +54,7 @@ func TestListOffsetsFindsTheFirstRecordByCreateTime(t *testing.T) {
 				id, random := w.createTopic("orders", 1).Shard(0), rand.New(rand.NewPCG(1, 2))
 				var times []int64
 				start := 0
-				add := func(batches int, last api.Ack) {
+				add := func(batches int, last recordapi.Ack) {
 					for i := range batches {
 						records := make([]batch.Record, 1+random.IntN(4))
 						for k := range records {
@@ -61,7 +62,7 @@ func TestListOffsetsFindsTheFirstRecordByCreateTime(t *testing.T) {
 							records[k].Time = int64(len(times) + random.IntN(30) + 400*(random.IntN(150)/149))
 							times = append(times, records[k].Time)
 						}
-						level := api.AckQuorum
+						level := recordapi.AckQuorum
 						if i == batches-1 {
 							level = last
 						}
@@ -97,12 +98,12 @@ func TestListOffsetsFindsTheFirstRecordByCreateTime(t *testing.T) {
 				}
 
 				check()
-				add(10, api.AckQuorum)
+				add(10, recordapi.AckQuorum)
 				check()
 				for range 3 {
-					add(100, api.AckArchive)
+					add(100, recordapi.AckArchive)
 				}
-				add(10, api.AckQuorum)
+				add(10, recordapi.AckQuorum)
 				check()
 				trim(slices.Index(times, slices.Max(times[:200])) + 1)
 				check()
@@ -113,7 +114,7 @@ func TestListOffsetsFindsTheFirstRecordByCreateTime(t *testing.T) {
 				check()
 				wantAsleep()
 				trim(len(times) - 40)
-				add(5, api.AckQuorum)
+				add(5, recordapi.AckQuorum)
 				check()
 				trim(len(times))
 				check()
@@ -129,9 +130,9 @@ func TestALookUpByTimeReadsIndexesInsteadOfRecords(t *testing.T) {
 		const segments, blocks = 3, 50
 		id := w.createTopic("orders", 1).Shard(0)
 		for i := range int64(segments * blocks) {
-			level := api.AckQuorum
+			level := recordapi.AckQuorum
 			if i%blocks == blocks-1 {
-				level = api.AckArchive
+				level = recordapi.AckArchive
 			}
 			w.storeRecords(id, level, batch.Record{Time: i, Value: make([]byte, 1000)})
 		}
@@ -212,7 +213,7 @@ func TestPollingWakesNoTopicAndKeepsNoneAwake(t *testing.T) {
 			defer close(polled)
 			for range 6 {
 				for _, name := range names {
-					_, _ = w.Nodes[0].API.Records.FindOffset(t.Context(), w.root, api.OffsetRequest{
+					_, _ = w.Nodes[0].API.Records.FindOffset(t.Context(), w.root, recordapi.OffsetRequest{
 						ShardRef: api.ShardRef{Stream: api.StreamRef{Name: "default/" + name}}, Believed: meta.NoLeaderEpoch,
 					})
 				}

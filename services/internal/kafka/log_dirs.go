@@ -10,7 +10,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/varve-io/varve/meta"
-	"github.com/varve-io/varve/services/internal/api"
+	"github.com/varve-io/varve/services/internal/api/adminapi"
+	"github.com/varve-io/varve/services/internal/api/streamapi"
 )
 
 // logDirName is the name of a broker's only directory. Tenants are not shown its real path.
@@ -77,11 +78,11 @@ func (s *Server) measureTopic(ctx context.Context, c *call, wanted kmsg.Describe
 	if err != nil {
 		return out, nil
 	}
-	at, err := s.api.Streams.Locate(ctx, c.caller, api.LocateStreamRequest{Name: ref.Name})
+	at, err := s.api.Streams.Locate(ctx, c.caller, streamapi.LocateStreamRequest{Name: ref.Name})
 	here := slices.DeleteFunc(wanted.Partitions, func(n int32) bool {
 		return n < 0 || int(n) >= len(at.Shards) || !slices.Contains(at.Shards[n].Replicas, s.api.BrokerID())
 	})
-	var stats api.StreamStats
+	var stats adminapi.StreamStats
 	if len(here) > 0 {
 		stats, err = s.api.Stats.Get(ctx, c.caller, ref.Name)
 	}

@@ -13,6 +13,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/services/internal/api"
+	"github.com/varve-io/varve/services/internal/api/streamapi"
 )
 
 const (
@@ -88,11 +89,11 @@ func (s *Server) metadata(ctx context.Context, c *call, r *kmsg.MetadataRequest)
 type locatedTopic struct {
 	name   *string
 	id     [16]byte
-	shards []api.ShardLocation
+	shards []streamapi.ShardLocation
 	err    error
 }
 
-func newLocatedTopic(at api.StreamLocation) locatedTopic {
+func newLocatedTopic(at streamapi.StreamLocation) locatedTopic {
 	return locatedTopic{name: new(at.Name.Name), id: topicID(at.Name, at.Incarnation), shards: at.Shards}
 }
 
@@ -174,9 +175,9 @@ func (s *Server) requestedTopics(ctx context.Context, c *call, requested []kmsg.
 func (s *Server) locate(ctx context.Context, c *call, topic *locatedTopic, create bool) {
 	byID := topic.id != [16]byte{}
 	ref, err := c.stream(*topic.name)
-	var at api.StreamLocation
+	var at streamapi.StreamLocation
 	if err == nil {
-		at, err = s.api.Streams.Locate(ctx, c.caller, api.LocateStreamRequest{Name: ref.Name, Create: create && !byID})
+		at, err = s.api.Streams.Locate(ctx, c.caller, streamapi.LocateStreamRequest{Name: ref.Name, Create: create && !byID})
 	}
 	switch {
 	case err != nil:
@@ -190,7 +191,7 @@ func (s *Server) locate(ctx context.Context, c *call, topic *locatedTopic, creat
 }
 
 // describePartition leaves out the replicas on brokers that have never served Kafka clients.
-func (s *Server) describePartition(n int32, at api.ShardLocation, live []endpoint, outOfSync []meta.BrokerID) kmsg.MetadataResponseTopicPartition {
+func (s *Server) describePartition(n int32, at streamapi.ShardLocation, live []endpoint, outOfSync []meta.BrokerID) kmsg.MetadataResponseTopicPartition {
 	p := kmsg.MetadataResponseTopicPartition{Partition: n, ErrorCode: CodeLeaderNotAvailable, Leader: -1, LeaderEpoch: -1}
 	if at.Lineage != 0 { // A leader that is only likely is shown with the last epoch that was granted.
 		p.LeaderEpoch = int32(meta.LeaderEpochOf(at.Lineage, at.Epoch))

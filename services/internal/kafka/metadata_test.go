@@ -14,6 +14,7 @@ import (
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/services/internal/api"
+	"github.com/varve-io/varve/services/internal/api/streamapi"
 	"github.com/varve-io/varve/services/internal/kafka"
 	"github.com/varve-io/varve/services/internal/node"
 	"github.com/varve-io/varve/services/internal/test/nodetest"
@@ -134,7 +135,7 @@ func TestMetadataCreatesATopicWherePolicyAllows(t *testing.T) {
 		request.AllowAutoTopicCreation = true
 		wantTopicCodes(c, request, unknown, invalid, invalid, invalid)
 
-		update := api.UpdateNamespaceRequest{Name: "default", Settings: &api.NamespaceSettings{CreateOnAppend: new(true)}}
+		update := streamapi.UpdateNamespaceRequest{Name: "default", Settings: &api.NamespaceSettings{CreateOnAppend: new(true)}}
 		if _, err := w.Nodes[0].API.Namespaces.Update(t.Context(), w.root, update); err != nil {
 			t.Fatal(err)
 		}

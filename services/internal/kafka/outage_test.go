@@ -13,7 +13,7 @@ import (
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/sdk/batch"
-	"github.com/varve-io/varve/services/internal/api"
+	"github.com/varve-io/varve/services/internal/api/recordapi"
 	"github.com/varve-io/varve/services/internal/kafka"
 	"github.com/varve-io/varve/services/internal/node"
 )
@@ -121,7 +121,7 @@ func TestCompactionWaitsUntilItsSettingsCanBeRead(t *testing.T) {
 		for _, name := range []string{"default/slow-lengthened", "default/slow-unchanged"} {
 			id := w.createWith(name, catalog.StreamConfig{Compact: true, CompactionLag: 2 * time.Minute})
 			for _, value := range []string{"old", "new"} {
-				w.storeRecords(id, api.AckArchive, batch.Record{Key: []byte("key"), Value: []byte(value)})
+				w.storeRecords(id, recordapi.AckArchive, batch.Record{Key: []byte("key"), Value: []byte(value)})
 			}
 			ids = append(ids, id)
 		}

@@ -14,6 +14,7 @@ import (
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/sdk/batch"
 	"github.com/varve-io/varve/services/internal/api"
+	"github.com/varve-io/varve/services/internal/api/recordapi"
 )
 
 const (
@@ -46,9 +47,9 @@ type production struct {
 // producedBatch is the batch of one partition.
 type producedBatch struct {
 	ticket
-	result  api.SubmitResult
+	result  recordapi.SubmitResult
 	err     error
-	invalid []api.InvalidRecord
+	invalid []recordapi.InvalidRecord
 	done    atomic.Bool // Set after the fields above.
 }
 
@@ -100,8 +101,8 @@ func (p *production) submit(ctx context.Context, ls *lanes, b *producedBatch, to
 	if ls.enter(&b.ticket, topicPartition{topic.lane(), in.Partition}, producer) {
 		p.submitters.Wait() // The request names the partition twice.
 	}
-	done := func(result api.SubmitResult, err error) {
-		if invalid, ok := errors.AsType[*api.InvalidRecords](err); ok {
+	done := func(result recordapi.SubmitResult, err error) {
+		if invalid, ok := errors.AsType[*recordapi.InvalidRecords](err); ok {
 			err = p.keepInvalid(b, invalid.Records)
 		}
 		b.finish(err)
@@ -109,8 +110,8 @@ func (p *production) submit(ctx context.Context, ls *lanes, b *producedBatch, to
 		b.done.Store(true)
 		p.countAnswer()
 	}
-	r := api.SubmitRequest{
-		ShardRef: api.ShardRef{Stream: stream, Shard: uint32(in.Partition)}, Batch: in.Records, Ack: api.AckLeader, Follows: b.follows, Guard: b.guard,
+	r := recordapi.SubmitRequest{
+		ShardRef: api.ShardRef{Stream: stream, Shard: uint32(in.Partition)}, Batch: in.Records, Ack: recordapi.AckLeader, Follows: b.follows, Guard: b.guard,
 	}
 	if len(r.Batch) >= p.call.frameSize/maxFrameRatio {
 		r.Memory = p.call.frame
@@ -118,7 +119,7 @@ func (p *production) submit(ctx context.Context, ls *lanes, b *producedBatch, to
 		r.Batch = bytes.Clone(r.Batch)
 	}
 	if p.request.Acks == -1 {
-		r.Ack = api.AckQuorum
+		r.Ack = recordapi.AckQuorum
 	}
 	if id := valueOf(p.request.TransactionID); id != "" {
 		clearTransactional(r.Batch)
@@ -144,7 +145,7 @@ func (p *production) submit(ctx context.Context, ls *lanes, b *producedBatch, to
 		}
 	}
 	if err != nil {
-		done(api.SubmitResult{}, err)
+		done(recordapi.SubmitResult{}, err)
 	}
 	if !background {
 		b.submitted()
@@ -153,12 +154,12 @@ func (p *production) submit(ctx context.Context, ls *lanes, b *producedBatch, to
 
 // keepInvalid keeps the invalid records of a batch for the response (KIP-467), if there is memory for them.
 // It returns the error of the batch. As in Kafka, that of a timestamp takes precedence.
-func (p *production) keepInvalid(b *producedBatch, records []api.InvalidRecord) error {
+func (p *production) keepInvalid(b *producedBatch, records []recordapi.InvalidRecord) error {
 	if p.call.reserveSpare(int64(len(records)) * invalidRecordBytes) {
 		b.invalid = records
 	}
 	for _, r := range records {
-		if errors.Is(r.Err, api.ErrCreateTime) {
+		if errors.Is(r.Err, recordapi.ErrCreateTime) {
 			return refuse(CodeInvalidTimestamp, "%v", r.Err)
 		}
 	}
@@ -253,9 +254,9 @@ func (p *production) dropOrClose() {
 	}
 }
 
-func (b *producedBatch) outcome() (api.SubmitResult, error) {
+func (b *producedBatch) outcome() (recordapi.SubmitResult, error) {
 	if !b.done.Load() {
-		return api.SubmitResult{}, meta.Errorf(meta.ErrUnknown, "the batch was not acknowledged in time and may be stored")
+		return recordapi.SubmitResult{}, meta.Errorf(meta.ErrUnknown, "the batch was not acknowledged in time and may be stored")
 	}
 	return b.result, b.err
 }

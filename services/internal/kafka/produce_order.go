@@ -76,7 +76,7 @@ type ticket struct {
 	lanes    *lanes
 	lane     *lane
 	producer batch.Producer
-	follows  bool   // See [api.SubmitRequest.Follows].
+	follows  bool   // See [recordapi.SubmitRequest.Follows].
 	told     uint64 // The lane's value when the batch arrived.
 
 	behind   bool // It was refused because of an earlier batch.

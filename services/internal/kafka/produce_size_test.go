@@ -9,7 +9,7 @@ import (
 	"github.com/varve-io/varve/sdk"
 	"github.com/varve-io/varve/sdk/batch"
 	v1 "github.com/varve-io/varve/sdk/proto/varve/v1"
-	"github.com/varve-io/varve/services/internal/api"
+	"github.com/varve-io/varve/services/internal/api/recordapi"
 	"github.com/varve-io/varve/services/internal/kafka"
 	"github.com/varve-io/varve/services/internal/recovery/restore"
 	"github.com/varve-io/varve/services/internal/test/nodetest"
@@ -32,7 +32,7 @@ func TestABatchOf16MiBSurvivesACrashCompactionAndARestore(t *testing.T) {
 		configs := []string{"max.message.bytes=20000000", "cleanup.policy=compact", "min.compaction.lag.ms=1000"}
 		adminCreate(w.dial(w.Any()), adminTopic("t", 1, configs...))
 		id, large := w.Shard("default/t", 0), strings.Repeat("x", batch.MaxRaw-100)
-		w.storeRecords(id, api.AckQuorum, batch.Record{Key: []byte("other"), Value: []byte("first")})
+		w.storeRecords(id, recordapi.AckQuorum, batch.Record{Key: []byte("other"), Value: []byte("first")})
 		c := w.dial(w.Leader(id))
 		c.produceOne(produceAs(1, 0, 0, large+strings.Repeat("x", 100)), produceFailed(kafka.CodeMessageTooLarge))
 		c.produceOne(produceAs(1, 0, 0, "replaced "+large), producedAt(1))

@@ -19,6 +19,9 @@ import (
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/sdk/batch"
 	"github.com/varve-io/varve/services/internal/api"
+	"github.com/varve-io/varve/services/internal/api/adminapi"
+	"github.com/varve-io/varve/services/internal/api/recordapi"
+	"github.com/varve-io/varve/services/internal/api/streamapi"
 	"github.com/varve-io/varve/services/internal/kafka"
 	"github.com/varve-io/varve/services/internal/limit/quota"
 )
@@ -126,8 +129,8 @@ func (w *world) wantStoredValues(id meta.ShardID, want string) {
 // producedBatches validates all batches of a shard, and returns their headers.
 func (w *world) producedBatches(id meta.ShardID) (all []batch.Info) {
 	w.t.Helper()
-	r := api.ReadRequest{ShardRef: api.ShardRef{Stream: api.StreamRef{Name: id.Stream.String()}, Shard: id.Shard}, Batches: true, AllowGaps: true}
-	for r.Start.Origin = api.FromOffset; ; {
+	r := recordapi.ReadRequest{ShardRef: api.ShardRef{Stream: api.StreamRef{Name: id.Stream.String()}, Shard: id.Shard}, Batches: true, AllowGaps: true}
+	for r.Start.Origin = recordapi.FromOffset; ; {
 		page, err := w.Leader(id).API.Records.Read(w.t.Context(), w.root, r)
 		if err != nil {
 			w.t.Fatal(err)
@@ -149,7 +152,7 @@ func (w *world) producedBatches(id meta.ShardID) (all []batch.Info) {
 // produceTopic creates topic "t" with one partition.
 func (w *world) produceTopic(settings api.StreamSettings) meta.ShardID {
 	w.t.Helper()
-	st, err := w.Any().API.Streams.Create(w.t.Context(), w.root, api.CreateStreamRequest{Name: "t", Shards: 1, Settings: &settings})
+	st, err := w.Any().API.Streams.Create(w.t.Context(), w.root, streamapi.CreateStreamRequest{Name: "t", Shards: 1, Settings: &settings})
 	if err != nil {
 		w.t.Fatal(err)
 	}
@@ -341,7 +344,7 @@ func TestProduceAcceptsAForgottenProducerAndANewEpoch(t *testing.T) {
 
 		// Connect evicts no producer, and lets none begin in mid-sequence.
 		for sequence, want := range map[int32]api.Class{0: api.ClassExhausted, 5: api.ClassUnknownProducer} {
-			_, err := w.Leader(id).API.Records.Append(t.Context(), w.root, api.AppendRequest{
+			_, err := w.Leader(id).API.Records.Append(t.Context(), w.root, recordapi.AppendRequest{
 				Stream: api.StreamRef{Name: "t"}, Batch: produceAs(9, 0, sequence, "e"),
 			})
 			if err == nil || api.Classify(err).Class != want {
@@ -403,7 +406,7 @@ func TestProduceRetryWindowSurvivesFailoverCompactionAndHibernation(t *testing.T
 	bubble(t, settings{brokers: 3, flags: []string{"--hibernate-after=5m"}}, func(t *testing.T, w *world) {
 		id := w.produceTopic(api.StreamSettings{Compact: new(true), CompactionLag: new(time.Minute), ProducersMax: new(uint64(2))})
 		lead := func() *client {
-			if err := w.appendBatch(id, api.AckQuorum, produceAs(3, 0, 0, "other")); err != nil {
+			if err := w.appendBatch(id, recordapi.AckQuorum, produceAs(3, 0, 0, "other")); err != nil {
 				t.Fatal(err)
 			}
 			return w.dial(w.Leader(id))
@@ -411,10 +414,10 @@ func TestProduceRetryWindowSurvivesFailoverCompactionAndHibernation(t *testing.T
 		sendAll := func() {
 			t.Helper()
 			c := lead()
-			for i := range int32(api.MaxInFlight) {
+			for i := range int32(recordapi.MaxInFlight) {
 				c.send(produceTo("t", produceAs(1, 0, 100+i, fmt.Sprint(i))))
 			}
-			for i := range int64(api.MaxInFlight) {
+			for i := range int64(recordapi.MaxInFlight) {
 				c.wantProduced(producedAt(1 + i))
 			}
 		}
@@ -425,7 +428,7 @@ func TestProduceRetryWindowSurvivesFailoverCompactionAndHibernation(t *testing.T
 		w.revive(old)
 		w.Within(25*time.Minute, "the shard hibernates", func() bool { return w.Hibernates(id) })
 		sendAll()
-		if stored := w.producedBatches(id); len(stored) != 1 || stored[0].BaseOffset != api.MaxInFlight {
+		if stored := w.producedBatches(id); len(stored) != 1 || stored[0].BaseOffset != recordapi.MaxInFlight {
 			t.Errorf("the shard holds %+v, want only the last batch", stored)
 		}
 	})
@@ -615,7 +618,7 @@ func TestProduceNeedsTheRightToAppend(t *testing.T) {
 func TestProduceOverItsRateIsSlowedAndOverItsSpaceRefused(t *testing.T) {
 	bubble(t, settings{}, func(t *testing.T, w *world) {
 		w.createTopic("t", 2)
-		r := api.SetQuotaRequest{Namespace: meta.DefaultNamespace}
+		r := adminapi.SetQuotaRequest{Namespace: meta.DefaultNamespace}
 		r.Limits[quota.BytesIn], r.Limits[quota.StoredBytes] = new(uint64(100<<10)), new(uint64(1<<20))
 		if _, err := w.Nodes[0].API.Quotas.Set(t.Context(), w.root, r); err != nil {
 			t.Fatal(err)

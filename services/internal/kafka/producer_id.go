@@ -7,7 +7,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/varve-io/varve/services/internal/api"
+	"github.com/varve-io/varve/services/internal/api/transactionapi"
 )
 
 // initProducerID gives a producer a new id or epoch. Ids are 63 random bits, as those of the SDK,
@@ -20,10 +20,10 @@ func (s *Server) initProducerID(ctx context.Context, c *call, r *kmsg.InitProduc
 	case r.Version >= 3 && (r.ProducerID == -1) != (r.ProducerEpoch == -1):
 		err = refuse(CodeInvalidRequest, "producer id %d with epoch %d is not valid: send both or neither", r.ProducerID, r.ProducerEpoch)
 	case r.TransactionalID != nil:
-		var p api.TransactionProducer
-		p, err = s.api.Transactions.Init(ctx, c.caller.WithoutForwarding(), api.InitRequest{
+		var p transactionapi.TransactionProducer
+		p, err = s.api.Transactions.Init(ctx, c.caller.WithoutForwarding(), transactionapi.InitRequest{
 			TransactionProducer: c.producer(*r.TransactionalID, r.ProducerID, r.ProducerEpoch), Renew: r.Version >= 3 && r.ProducerID != -1,
-			TransactionSettings: api.TransactionSettings{Timeout: time.Duration(r.TransactionTimeoutMillis) * time.Millisecond},
+			TransactionSettings: transactionapi.TransactionSettings{Timeout: time.Duration(r.TransactionTimeoutMillis) * time.Millisecond},
 		})
 		if err == nil {
 			return &kmsg.InitProducerIDResponse{ProducerID: p.ID, ProducerEpoch: p.Epoch}

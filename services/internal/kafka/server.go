@@ -20,6 +20,7 @@ import (
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/sdk/batch"
 	"github.com/varve-io/varve/services/internal/api"
+	"github.com/varve-io/varve/services/internal/api/facade"
 	"github.com/varve-io/varve/services/internal/base/ttlcache"
 	"github.com/varve-io/varve/services/internal/limit/budget"
 	"github.com/varve-io/varve/services/internal/limit/memory"
@@ -30,7 +31,7 @@ const shedAfter = 500 * time.Millisecond
 
 // Options configure a [Server]. Service, Host and Port are required.
 type Options struct {
-	Service *api.Service
+	Service *facade.Service
 	// Host and Port are the address that clients are told.
 	Host string
 	Port uint16
@@ -52,7 +53,7 @@ type Options struct {
 
 // Server answers Kafka clients.
 type Server struct {
-	api     *api.Service
+	api     *facade.Service
 	log     *slog.Logger
 	opts    Options
 	routes  map[kmsg.Key]*route
@@ -94,7 +95,7 @@ func New(o Options) *Server {
 	return s
 }
 
-// Serve answers the clients of l, and closes l. After [api.Service.Drain] it returns when the
+// Serve answers the clients of l, and closes l. After [facade.Service.Drain] it returns when the
 // requests in progress are answered. When ctx ends, it closes all connections at once. It returns
 // an error only if l was closed by another goroutine.
 func (s *Server) Serve(ctx context.Context, l net.Listener) error {

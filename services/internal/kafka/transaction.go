@@ -14,6 +14,8 @@ import (
 	"github.com/varve-io/varve/meta/crc"
 	"github.com/varve-io/varve/sdk/batch"
 	"github.com/varve-io/varve/services/internal/api"
+	"github.com/varve-io/varve/services/internal/api/groupapi"
+	"github.com/varve-io/varve/services/internal/api/transactionapi"
 )
 
 // This file has the requests of transactional producers. From these versions on, they follow KIP-890: they do
@@ -23,8 +25,8 @@ const produceJoins, offsetCommitJoins, endRenews = 12, 5, 5
 // The bits of a batch's attributes.
 const transactionalBit, controlBit = 1 << 4, 1 << 5
 
-func (c *call) producer(id string, producer int64, epoch int16) api.TransactionProducer {
-	return api.TransactionProducer{Name: c.namespace + "/" + id, ProducerEpoch: api.ProducerEpoch{ID: producer, Epoch: epoch}}
+func (c *call) producer(id string, producer int64, epoch int16) transactionapi.TransactionProducer {
+	return transactionapi.TransactionProducer{Name: c.namespace + "/" + id, ProducerEpoch: transactionapi.ProducerEpoch{ID: producer, Epoch: epoch}}
 }
 
 // transactionCode returns the code of a coordinator's error, which may be nil. Only newer clients know PRODUCER_FENCED.
@@ -36,9 +38,9 @@ func (c *call) transactionCode(err error, knowsFenced bool) int16 {
 		return CodeProducerFenced
 	case code == CodeGroupAuthorizationFailed, disabled: // Clients give up at once after this code.
 		return CodeTransactionalIDAuthorizationFailed
-	case errors.Is(err, api.ErrTransactionState):
+	case errors.Is(err, transactionapi.ErrTransactionState):
 		return CodeInvalidTxnState
-	case errors.Is(err, api.ErrTransactionTimeout):
+	case errors.Is(err, transactionapi.ErrTransactionTimeout):
 		return CodeInvalidTransactionTimeout
 	case code == CodeGroupIDNotFound:
 		return CodeCoordinatorNotAvailable
@@ -50,7 +52,7 @@ func (c *call) transactionCode(err error, knowsFenced bool) int16 {
 
 // notJoinedCode returns the code for a batch or a position that the coordinator has refused, or else 0.
 func notJoinedCode(err error, knowsAbortable bool) int16 {
-	if !errors.Is(err, api.ErrNotJoined) {
+	if !errors.Is(err, transactionapi.ErrNotJoined) {
 		return CodeNone
 	}
 	switch api.Classify(err).Class {
@@ -81,27 +83,27 @@ func clearTransactional(records []byte) {
 
 // addOffsetsToTxn only opens the transaction. Positions are in the shards that they belong to, which TxnOffsetCommit names.
 func (s *Server) addOffsetsToTxn(ctx context.Context, c *call, r *kmsg.AddOffsetsToTxnRequest) kmsg.Response {
-	join := api.JoinTransactionRequest{Producer: c.producer(r.TransactionalID, r.ProducerID, r.ProducerEpoch)}
+	join := transactionapi.JoinTransactionRequest{Producer: c.producer(r.TransactionalID, r.ProducerID, r.ProducerEpoch)}
 	_, err := s.api.Transactions.Join(ctx, c.caller.WithoutForwarding(), join)
 	return &kmsg.AddOffsetsToTxnResponse{ErrorCode: c.transactionCode(err, r.Version >= 2)}
 }
 
 func (s *Server) endTxn(ctx context.Context, c *call, r *kmsg.EndTxnRequest) kmsg.Response {
-	next, err := s.api.Transactions.End(ctx, c.caller.WithoutForwarding(), api.EndRequest{
+	next, err := s.api.Transactions.End(ctx, c.caller.WithoutForwarding(), transactionapi.EndRequest{
 		Producer: c.producer(r.TransactionalID, r.ProducerID, r.ProducerEpoch), Commit: r.Commit, KeepEpoch: r.Version < endRenews, RefuseEmpty: true,
 	})
 	if err != nil {
 		next.ID, next.Epoch = -1, -1
 	}
-	if r.Commit && errors.Is(err, api.ErrForgottenID) {
+	if r.Commit && errors.Is(err, transactionapi.ErrForgottenID) {
 		// An earlier attempt may have committed. Unless they are fenced, clients run the transaction again.
-		err = api.ErrUnknownProducer
+		err = transactionapi.ErrUnknownProducer
 	}
 	return &kmsg.EndTxnResponse{ErrorCode: c.transactionCode(err, r.Version >= 2), ProducerID: next.ID, ProducerEpoch: next.Epoch}
 }
 
 func (s *Server) txnOffsetCommit(ctx context.Context, c *call, r *kmsg.TxnOffsetCommitRequest) kmsg.Response {
-	var positions []api.ClassicPosition
+	var positions []groupapi.ClassicPosition
 	for _, t := range r.Topics {
 		_, bad := c.streamName(t.Topic)
 		for _, p := range t.Partitions {
@@ -113,7 +115,7 @@ func (s *Server) txnOffsetCommit(ctx context.Context, c *call, r *kmsg.TxnOffset
 			positions = append(positions, at)
 		}
 	}
-	join := api.JoinTransactionRequest{Producer: c.producer(r.TransactionalID, r.ProducerID, r.ProducerEpoch), Verify: r.Version < offsetCommitJoins}
+	join := transactionapi.JoinTransactionRequest{Producer: c.producer(r.TransactionalID, r.ProducerID, r.ProducerEpoch), Verify: r.Version < offsetCommitJoins}
 	err := s.api.Classic.CommitIn(ctx, c.caller, c.member(r.Group, r.MemberID, r.InstanceID, r.Generation), positions, &join)
 	code := cmp.Or(notJoinedCode(err, r.Version >= 4), c.groupCode(err))
 	switch code {

@@ -10,10 +10,11 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/varve-io/varve/services/internal/api"
+	"github.com/varve-io/varve/services/internal/api/transactionapi"
 )
 
 // transactionStates has Kafka's names for the phases.
-var transactionStates = map[api.TransactionPhase]string{
+var transactionStates = map[transactionapi.TransactionPhase]string{
 	"empty": "Empty", "open": "Ongoing", "committing": "PrepareCommit", "aborting": "PrepareAbort", "committed": "CompleteCommit", "aborted": "CompleteAbort",
 }
 
@@ -23,7 +24,7 @@ func (s *Server) listTransactions(ctx context.Context, c *call, r *kmsg.ListTran
 	if err != nil {
 		return &kmsg.ListTransactionsResponse{ErrorCode: c.code(refuse(CodeInvalidRegularExpression, "%v", err), nil)}
 	}
-	list, err := s.api.Transactions.List(ctx, c.caller.WithoutForwarding(), api.ListTransactionsRequest{Namespace: c.namespace, Finished: true})
+	list, err := s.api.Transactions.List(ctx, c.caller.WithoutForwarding(), transactionapi.ListTransactionsRequest{Namespace: c.namespace, Finished: true})
 	out := &kmsg.ListTransactionsResponse{}
 	if err != nil && api.Classify(err).Class == api.ClassNotLeader {
 		return out
@@ -63,7 +64,7 @@ func (s *Server) describeTransactions(ctx context.Context, c *call, r *kmsg.Desc
 	for _, id := range withoutRepeats(r.TransactionalIDs, itself) {
 		t, err := s.api.Transactions.Describe(ctx, c.caller, c.namespace+"/"+id)
 		if !c.reserve(int64(elementBytes * len(t.Shards))) {
-			t, err = api.Transaction{}, errNoMemory
+			t, err = transactionapi.Transaction{}, errNoMemory
 		}
 		state := kmsg.DescribeTransactionsResponseTransactionState{
 			ErrorCode: c.transactionCode(err, true), TransactionalID: id, State: transactionStates[t.Phase], StartTimestamp: -1,
@@ -80,7 +81,7 @@ func (s *Server) describeTransactions(ctx context.Context, c *call, r *kmsg.Desc
 	return out
 }
 
-func (c *call) appendedTopics(shards []api.TransactionShard) (topics []kmsg.DescribeTransactionsResponseTransactionStateTopic) {
+func (c *call) appendedTopics(shards []transactionapi.TransactionShard) (topics []kmsg.DescribeTransactionsResponseTransactionStateTopic) {
 	for _, shard := range shards {
 		if !shard.Appends {
 			continue
@@ -101,7 +102,7 @@ func (s *Server) describeProducers(ctx context.Context, c *call, r *kmsg.Describ
 	for _, t := range r.Topics {
 		topic := kmsg.DescribeProducersResponseTopic{Topic: t.Topic}
 		for _, number := range t.Partitions {
-			var producers []api.ShardProducer
+			var producers []transactionapi.ShardProducer
 			stream, err := c.stream(t.Topic)
 			if err == nil {
 				producers, err = s.api.Transactions.Producers(ctx, c.caller, api.ShardRef{Stream: stream, Shard: uint32(number)})

@@ -8,6 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/varve-io/varve/services/internal/api"
+	"github.com/varve-io/varve/services/internal/api/transactionapi"
 )
 
 // addPartitionsToTxn serves one transaction, or from version 4 several.
@@ -36,11 +37,11 @@ func (s *Server) addPartitionsToTxn(ctx context.Context, c *call, r *kmsg.AddPar
 }
 
 func (s *Server) addPartitions(ctx context.Context, c *call, r kmsg.AddPartitionsToTxnRequestTransaction, version int16) kmsg.AddPartitionsToTxnResponseTransaction {
-	join := api.JoinTransactionRequest{Producer: c.producer(r.TransactionalID, r.ProducerID, r.ProducerEpoch), Verify: r.VerifyOnly}
+	join := transactionapi.JoinTransactionRequest{Producer: c.producer(r.TransactionalID, r.ProducerID, r.ProducerEpoch), Verify: r.VerifyOnly}
 	for _, t := range r.Topics {
 		stream, _ := c.stream(t.Topic) // Join refuses the empty name.
 		for _, p := range t.Partitions {
-			join.Shards = append(join.Shards, api.TransactionShard{ShardRef: api.ShardRef{Stream: stream, Shard: uint32(p)}, Appends: true})
+			join.Shards = append(join.Shards, transactionapi.TransactionShard{ShardRef: api.ShardRef{Stream: stream, Shard: uint32(p)}, Appends: true})
 		}
 	}
 	var results []int16
@@ -64,10 +65,10 @@ func (s *Server) addPartitions(ctx context.Context, c *call, r kmsg.AddPartition
 }
 
 // joinShards joins all shards or none, and returns the code of each.
-func (s *Server) joinShards(ctx context.Context, c *call, join api.JoinTransactionRequest, version int16) []int16 {
+func (s *Server) joinShards(ctx context.Context, c *call, join transactionapi.JoinTransactionRequest, version int16) []int16 {
 	_, err := s.api.Transactions.Join(ctx, c.caller.WithoutForwarding(), join)
 	code := c.transactionCode(err, version >= 2)
-	if refused, ok := errors.AsType[*api.ShardRefused](err); ok && !api.Classify(err).Retryable {
+	if refused, ok := errors.AsType[*transactionapi.ShardRefused](err); ok && !api.Classify(err).Retryable {
 		results := slices.Repeat([]int16{CodeOperationNotAttempted}, len(join.Shards))
 		results[refused.Index] = c.code(err, codes{api.ClassInvalid: CodeUnknownTopicOrPartition})
 		return results

@@ -13,7 +13,11 @@ import (
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/sdk/batch"
 	"github.com/varve-io/varve/services/internal/api"
+	"github.com/varve-io/varve/services/internal/api/facade"
+	"github.com/varve-io/varve/services/internal/api/groupapi"
+	"github.com/varve-io/varve/services/internal/api/transactionapi"
 	"github.com/varve-io/varve/services/internal/kafka"
+	"github.com/varve-io/varve/services/internal/node"
 	"github.com/varve-io/varve/services/internal/recovery/restore"
 	"github.com/varve-io/varve/services/internal/test/nodetest"
 )
@@ -184,23 +188,23 @@ func TestFetchStopsAtOpenRecordsAndCrossesAbortedOnes(t *testing.T) {
 
 // heldMarkers lets a test hold the end markers that a coordinator sends to another broker.
 type heldMarkers struct {
-	api.Peers
+	facade.Peers
 	hold *atomic.Pointer[func(send func() error) error]
 }
 
 type heldMarkerForwarder struct {
-	api.Forwarder
+	facade.Forwarder
 	peers heldMarkers
 }
 
-func (p heldMarkers) Forwarder(to api.Hop) api.Forwarder {
+func (p heldMarkers) Forwarder(to api.Hop) facade.Forwarder {
 	return heldMarkerForwarder{p.Peers.Forwarder(to), p}
 }
 
-func (f heldMarkerForwarder) CallTransactionPeer(ctx context.Context, id meta.ShardID, call api.TransactionCall) (api.TransactionReply, error) {
-	if _, ends := call.(api.EndCall); ends {
+func (f heldMarkerForwarder) CallTransactionPeer(ctx context.Context, id meta.ShardID, call transactionapi.TransactionCall) (transactionapi.TransactionReply, error) {
+	if _, ends := call.(transactionapi.EndCall); ends {
 		if hold := f.peers.hold.Load(); hold != nil {
-			return api.TransactionReply{}, (*hold)(func() error {
+			return transactionapi.TransactionReply{}, (*hold)(func() error {
 				_, err := f.Forwarder.CallTransactionPeer(context.WithoutCancel(ctx), id, call)
 				return err
 			})
@@ -212,7 +216,7 @@ func (f heldMarkerForwarder) CallTransactionPeer(ctx context.Context, id meta.Sh
 // Rows: X1, X2
 func TestMarkersThatAreLostRepeatedOrLate(t *testing.T) {
 	var hold atomic.Pointer[func(send func() error) error]
-	bubble(t, settings{brokers: 3, api: func(o *api.Options) { o.Peers = heldMarkers{o.Peers, &hold} }}, func(t *testing.T, w *world) {
+	bubble(t, settings{brokers: 3, api: func(o *node.APIOptions) { o.Peers = heldMarkers{o.Peers, &hold} }}, func(t *testing.T, w *world) {
 		id, p := w.createTopic("t", 1).Shard(0), w.transactor("id", true)
 		name, err := w.Any().API.Transactions.Locate(t.Context(), w.root, "default")
 		w.Must(err)
@@ -305,7 +309,7 @@ func TestAPositionThatIsStoredAfterARebalanceIsRefused(t *testing.T) {
 		synctest.Wait()
 		log, err := w.Any().Catalog.Stream(t.Context(), meta.InternalStream("groups"))
 		w.Must(err)
-		w.Lead(m.coordinator.Others()[0], log.Shard(api.GroupName{Group: "g"}.Partition()))
+		w.Lead(m.coordinator.Others()[0], log.Shard(groupapi.GroupName{Group: "g"}.Partition()))
 		next := w.groupClient("g", "")
 		next.id = m.id
 		next.leave()
@@ -345,7 +349,7 @@ func TestAProducerTakesItsForgottenIDAgain(t *testing.T) {
 		p := w.transactor("id", true)
 		p.write("1")
 		p.end(true, 0)
-		_, err := w.Any().API.Transactions.Abort(w.t.Context(), w.root, api.AbortRequest{ID: "default/id", Delete: true})
+		_, err := w.Any().API.Transactions.Abort(w.t.Context(), w.root, transactionapi.AbortRequest{ID: "default/id", Delete: true})
 		w.Must(err)
 		p.end(true, kafka.CodeProducerFenced)
 		p.end(false, kafka.CodeInvalidProducerIDMapping)
@@ -366,7 +370,7 @@ func TestAForgottenIDIsNotFencedOnAnyBroker(t *testing.T) {
 	withHeldCommits(t, func(t *testing.T, m *groupClient, _ func(func(func() error) error)) {
 		w := m.w
 		p := w.transactor("id", false)
-		_, err := w.Any().API.Transactions.Abort(t.Context(), w.root, api.AbortRequest{ID: "default/id", Delete: true})
+		_, err := w.Any().API.Transactions.Abort(t.Context(), w.root, transactionapi.AbortRequest{ID: "default/id", Delete: true})
 		w.Must(err)
 		for _, n := range w.Nodes {
 			w.Lead(n, w.Shard("default/t", 0))
@@ -377,7 +381,7 @@ func TestAForgottenIDIsNotFencedOnAnyBroker(t *testing.T) {
 }
 
 func TestOldIDsMakeRoomForGroups(t *testing.T) {
-	bubble(t, settings{api: func(o *api.Options) { o.GroupMemory = 64 << 10 }}, func(t *testing.T, w *world) {
+	bubble(t, settings{api: func(o *node.APIOptions) { o.GroupMemory = 64 << 10 }}, func(t *testing.T, w *world) {
 		w.createTopic("t", 16)
 		for id := range 18 {
 			w.transactor(fmt.Sprint(id), false)

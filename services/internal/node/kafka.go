@@ -6,7 +6,7 @@ import (
 	"net"
 	"strconv"
 
-	"github.com/varve-io/varve/services/internal/api"
+	"github.com/varve-io/varve/services/internal/api/facade"
 	"github.com/varve-io/varve/services/internal/kafka"
 	"github.com/varve-io/varve/services/internal/limit/memory"
 	"github.com/varve-io/varve/services/internal/security/certs"
@@ -22,7 +22,7 @@ type kafkaPort struct {
 }
 
 // openKafka builds the Kafka protocol, and returns the address that its clients are told.
-func (s *server) openKafka(service *api.Service, advertised string) (string, error) {
+func (s *server) openKafka(service *facade.Service, advertised string) (string, error) {
 	k := s.ports.kafka
 	host, port, err := s.cfg.KafkaAdvertised(k.listener.Addr().String(), advertised)
 	if err != nil {

@@ -6,7 +6,8 @@ import (
 
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/meta/etcdkv"
-	"github.com/varve-io/varve/services/internal/api"
+	"github.com/varve-io/varve/services/internal/api/adminapi"
+	"github.com/varve-io/varve/services/internal/api/facade"
 	"github.com/varve-io/varve/services/internal/base/job"
 	"github.com/varve-io/varve/services/internal/edge"
 	"github.com/varve-io/varve/services/internal/kafka"
@@ -16,7 +17,7 @@ import (
 // CatalogStore is what [Serve] needs of the catalog's store. [etcdkv.Store] documents the methods.
 type CatalogStore interface {
 	catalog.KV
-	api.CatalogMembers
+	adminapi.CatalogMembers
 	Stats() (etcdkv.Stats, bool)
 	Failed() <-chan struct{}
 	Err() error
@@ -25,7 +26,7 @@ type CatalogStore interface {
 // Parts are the parts of a server that [Serve] has built.
 type Parts struct {
 	Node  *Node
-	API   *api.Service
+	API   *facade.Service
 	Edge  *edge.Server
 	REST  *rest.Server
 	Kafka *kafka.Server // Nil without --kafka-listen.
@@ -37,7 +38,7 @@ type Hooks struct {
 	Jobs *job.Gate
 
 	// These may change options for which the configuration has no setting.
-	TuneAPI   func(*api.Options)
+	TuneAPI   func(*APIOptions)
 	TuneEdge  func(*edge.Options)
 	TuneREST  func(*rest.Options)
 	TuneKafka func(*kafka.Options)

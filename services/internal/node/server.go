@@ -6,13 +6,12 @@ import (
 	"errors"
 	"log/slog"
 	"net/http"
-	"path/filepath"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/varve-io/varve/meta/etcdkv"
-	"github.com/varve-io/varve/services/internal/api"
+	"github.com/varve-io/varve/services/internal/api/facade"
 	"github.com/varve-io/varve/services/internal/backend"
 	"github.com/varve-io/varve/services/internal/broker"
 	"github.com/varve-io/varve/services/internal/cluster/health"
@@ -170,37 +169,11 @@ func (s *server) transport() *Transport {
 }
 
 // openEdge builds the client protocols and the health metrics on the open node.
-func (s *server) openEdge() *api.Service {
-	n, b := s.node, s.node.Backend
+func (s *server) openEdge() *facade.Service {
+	n := s.node
 	peers := edge.NewPeers(s.remote.dialer)
-	o := api.Options{
-		Broker: n.Broker, Catalog: b.Catalog, CatalogMembers: s.catalog, Authority: n.Authority, Peers: peers, Logger: s.log, Now: n.opts.Now,
-		Versioned: b.Bucket.Versioned, BucketError: b.Bucket.Err, Rebalancing: n.rebalancing,
-		BucketRequests: func() api.BucketRequests { return api.BucketRequests(b.Bucket.Requests()) }, ListBucket: b.Bucket.List,
-		SurveyDisks: n.surveyDisks, CatalogDiskFull: n.catalogDiskFull,
-		DiskFree: func() (uint64, error) { return n.opts.FS.Free(filepath.Join(s.cfg.Data, "wal")) },
-		CatalogMember: func() (health.CatalogMember, bool) {
-			stats, ok := s.catalog.Stats()
-			return health.CatalogMember(stats), ok
-		},
-	}
-	if s.cfg.DirectReads {
-		o.Presigner = b.Bucket.Presigner
-	}
-	o.GroupRetention, o.MaxTransactionTimeout = s.cfg.Kafka.GroupRetention, s.cfg.Kafka.MaxTransactionTimeout
-	o.Jobs = n.Jobs
-	o.Memory = n.Memory
-	o.Push = s.pushOptions
-	o.Push.Account = n.Memory.Account(memory.Pushes)
+	service := s.openAPI(peers)
 	requests := n.Memory.Account(memory.Requests).Max()
-	service := api.New(tuned(n.opts.TuneAPI, o))
-	s.pushes = service.StartPushes()
-	n.Registry.MustRegister(s.pushes)
-	n.Broker.Observe(service.Observer())
-	n.Group.Go("feeds", service.RunFeeds)
-	n.Group.Go("groups", service.RunGroups)
-	n.Registry.MustRegister(service.GroupMetrics()...)
-	n.Registry.MustRegister(service.TableMetrics()...)
 	s.edge = edge.New(tuned(n.opts.TuneEdge, edge.Options{
 		Service: service, Peers: peers, Logger: s.log, Registry: n.Registry, Arriving: requests, Memory: n.Memory,
 	}))
@@ -209,7 +182,6 @@ func (s *server) openEdge() *api.Service {
 		Detour: s.edge.Detour,
 	}))
 	s.monitor.Store(service.Monitor())
-	n.runQuotas(service)
 	n.Group.Go("demotion", s.releaseClients)
 	metrics := health.NewMetrics(service.Monitor())
 	n.Group.Go("health", metrics.Run)

@@ -6,6 +6,8 @@ import (
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/sdk/batch"
 	"github.com/varve-io/varve/services/internal/api"
+	"github.com/varve-io/varve/services/internal/api/recordapi"
+	"github.com/varve-io/varve/services/internal/api/streamapi"
 	"github.com/varve-io/varve/services/internal/security/access"
 )
 
@@ -26,7 +28,7 @@ func (x *exchange) append() error {
 	case a.expected != nil:
 		x.incarnation = &a.expected.incarnation
 	}
-	lookup := api.LookupRequest{Verb: access.Append}
+	lookup := streamapi.LookupRequest{Verb: access.Append}
 	if contentType := a.contentType; len(body) > 0 {
 		lookup.Create = func() (string, error) { // A request that will be refused must not create the stream.
 			if err := checkContentType(contentType); err != nil {
@@ -75,8 +77,8 @@ func (x *exchange) appendTo(st *api.Stream, a *appendHeaders, body []byte) error
 }
 
 // appendRequest checks a request against its stream.
-func (x *exchange) appendRequest(st *api.Stream, a *appendHeaders, body []byte) (r api.AppendRequest, err error) {
-	r = api.AppendRequest{
+func (x *exchange) appendRequest(st *api.Stream, a *appendHeaders, body []byte) (r recordapi.AppendRequest, err error) {
+	r = recordapi.AppendRequest{
 		Stream: api.StreamRef{Name: x.name, Incarnation: new(st.Incarnation)},
 		Ack:    a.ack, FenceToken: a.fenceToken, Writer: a.writer, StreamSeq: a.streamSeq, Close: a.close,
 	}
@@ -118,7 +120,7 @@ func (x *exchange) wrongContentType(st *api.Stream, given string) error {
 }
 
 // store appends, also through a change of leader.
-func (x *exchange) store(st *api.Stream, r api.AppendRequest) (result api.AppendResult, err error) {
+func (x *exchange) store(st *api.Stream, r recordapi.AppendRequest) (result recordapi.AppendResult, err error) {
 	effect := api.NotIdempotent
 	if r.Writer != nil || len(r.Records) == 0 {
 		effect = api.Idempotent
@@ -133,7 +135,7 @@ func (x *exchange) store(st *api.Stream, r api.AppendRequest) (result api.Append
 }
 
 // endOf returns the position after an append. For a duplicate it may be a later one.
-func endOf(r api.AppendResult) position {
+func endOf(r recordapi.AppendResult) position {
 	if r.HasOffsets && !r.Closed {
 		return position{r.Incarnation, r.Shard, r.Lineage, r.Next}
 	}
@@ -141,7 +143,7 @@ func endOf(r api.AppendResult) position {
 }
 
 // explainRefusedAppend sets the headers from which a writer learns how to go on.
-func (x *exchange) explainRefusedAppend(details error, end position, writer *api.Writer) {
+func (x *exchange) explainRefusedAppend(details error, end position, writer *recordapi.Writer) {
 	h := x.w.Header()
 	switch d := details.(type) {
 	case *meta.StreamClosed:

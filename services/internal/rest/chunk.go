@@ -8,6 +8,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/services/internal/api"
+	"github.com/varve-io/varve/services/internal/api/recordapi"
 )
 
 // source is a shard, and the way in which its records are encoded.
@@ -55,21 +56,21 @@ func (c *chunk) etag() string {
 }
 
 // request returns the request that reads from a start.
-func (src source) request(start api.Start) api.ReadRequest {
+func (src source) request(start recordapi.Start) recordapi.ReadRequest {
 	ref := api.StreamRef{Name: src.id.Stream.String(), Incarnation: new(src.id.Incarnation)}
-	return api.ReadRequest{ShardRef: api.ShardRef{Stream: ref, Shard: src.id.Shard}, Start: start, AllowGaps: true, StopAtTransaction: true}
+	return recordapi.ReadRequest{ShardRef: api.ShardRef{Stream: ref, Shard: src.id.Shard}, Start: start, AllowGaps: true, StopAtTransaction: true}
 }
 
 // requestAt returns the request that reads from a position.
-func (src source) requestAt(p position) api.ReadRequest {
-	r := src.request(api.Start{Origin: api.FromOffset, Offset: p.offset})
+func (src source) requestAt(p position) recordapi.ReadRequest {
+	r := src.request(recordapi.Start{Origin: recordapi.FromOffset, Offset: p.offset})
 	r.Lineage = new(p.lineage)
 	return r
 }
 
 // readChunk reads and encodes records. A page also ends where the archive or the log does, so an
 // unlimited request that has not reached the tail goes on for a few pages.
-func (s *Server) readChunk(ctx context.Context, by api.Caller, src source, r api.ReadRequest) (*chunk, error) {
+func (s *Server) readChunk(ctx context.Context, by api.Caller, src source, r recordapi.ReadRequest) (*chunk, error) {
 	ctx, loaded := s.api.BeginResponse(ctx)
 	defer loaded.Release() // The caller charges the chunk.
 	page, err := s.api.Records.Read(ctx, by, r)
@@ -77,7 +78,7 @@ func (s *Server) readChunk(ctx context.Context, by api.Caller, src source, r api
 		return nil, err
 	}
 	c := &chunk{from: page.Offset}
-	if r.Start.Origin == api.FromOffset { // The page may begin after a gap.
+	if r.Start.Origin == recordapi.FromOffset { // The page may begin after a gap.
 		c.from = min(c.from, r.Start.Offset)
 	}
 	records := page.Records
@@ -105,7 +106,7 @@ func (s *Server) readChunk(ctx context.Context, by api.Caller, src source, r api
 }
 
 // add extends the chunk's range by a page.
-func (c *chunk) add(page *api.Page) {
+func (c *chunk) add(page *recordapi.Page) {
 	c.next, c.shards = position{page.Incarnation, page.Shard, page.Lineage, page.Next}, page.Shards
 	c.closed = page.Final()
 	c.upToDate = c.closed || page.CaughtUp() && !page.AlmostFinal()

@@ -9,6 +9,7 @@ import (
 
 	"github.com/varve-io/varve/sdk/batch"
 	"github.com/varve-io/varve/services/internal/api"
+	"github.com/varve-io/varve/services/internal/api/recordapi"
 )
 
 // format is how records appear in a response.
@@ -32,7 +33,7 @@ func formatOf(st *api.Stream) format {
 }
 
 // encode returns the body that holds the records.
-func (f format) encode(shard uint32, records []api.Record) []byte {
+func (f format) encode(shard uint32, records []recordapi.Record) []byte {
 	size := len("[]")
 	for i := range records {
 		size += len(records[i].Value) + len(",")
@@ -86,7 +87,7 @@ type recordJSON struct {
 	AppendTime string     `json:"appendTime"`
 }
 
-func describeRecord(shard uint32, r *api.Record) recordJSON {
+func describeRecord(shard uint32, r *recordapi.Record) recordJSON {
 	out := recordJSON{
 		Shard: shard, Offset: r.Offset, pairJSON: describePair(r.Key, r.Value),
 		CreateTime: batch.PortableTime(r.Time).UTC().Format(time.RFC3339Nano), AppendTime: r.AppendTime.Time().UTC().Format(time.RFC3339Nano),

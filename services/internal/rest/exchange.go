@@ -8,6 +8,8 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/services/internal/api"
+	"github.com/varve-io/varve/services/internal/api/recordapi"
+	"github.com/varve-io/varve/services/internal/api/streamapi"
 	"github.com/varve-io/varve/services/internal/limit/budget"
 	"github.com/varve-io/varve/services/internal/security/access"
 )
@@ -142,7 +144,7 @@ func (x *exchange) end() {
 }
 
 // lookup returns the request's stream, from the broker's cache unless r.Fresh is set.
-func (x *exchange) lookup(r api.LookupRequest) (st api.Stream, err error) {
+func (x *exchange) lookup(r streamapi.LookupRequest) (st api.Stream, err error) {
 	r.Stream = api.StreamRef{Name: x.name, Incarnation: x.incarnation}
 	err = x.server.retry(x.ctx, requestPatience, api.Idempotent, func() (err error) {
 		st, err = x.server.api.Streams.Lookup(x.ctx, x.caller, r)
@@ -153,7 +155,7 @@ func (x *exchange) lookup(r api.LookupRequest) (st api.Stream, err error) {
 
 // withStream calls f with the request's stream. The cached stream may have been replaced through
 // another broker, so f is called again with the catalog's if its error may be due to that.
-func (x *exchange) withStream(r api.LookupRequest, f func(api.Stream) error) error {
+func (x *exchange) withStream(r streamapi.LookupRequest, f func(api.Stream) error) error {
 	for {
 		st, err := x.lookup(r)
 		if err != nil {
@@ -194,7 +196,7 @@ func (x *exchange) shard(shards uint32) (uint32, error) {
 }
 
 // ends returns the confirmed ends of the shard that the request means.
-func (x *exchange) ends(by api.Caller, st *api.Stream) (ends api.ShardEnds, err error) {
+func (x *exchange) ends(by api.Caller, st *api.Stream) (ends recordapi.ShardEnds, err error) {
 	shard, err := x.shard(st.Shards)
 	if err != nil {
 		return ends, err
@@ -209,7 +211,7 @@ func (x *exchange) ends(by api.Caller, st *api.Stream) (ends api.ShardEnds, err 
 
 // endsForWriter is [exchange.ends] for a caller who may append or manage, but perhaps not read.
 // The protocol tells a writer where the stream ends.
-func (x *exchange) endsForWriter(st *api.Stream) (api.ShardEnds, error) {
+func (x *exchange) endsForWriter(st *api.Stream) (recordapi.ShardEnds, error) {
 	return x.ends(api.Caller{Principal: x.server.api.Authority().Broker(), Call: &x.charges}, st)
 }
 

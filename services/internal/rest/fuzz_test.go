@@ -10,7 +10,7 @@ import (
 	"testing"
 
 	"github.com/varve-io/varve/meta"
-	"github.com/varve-io/varve/services/internal/api"
+	"github.com/varve-io/varve/services/internal/api/recordapi"
 )
 
 // checkRefusal checks that a parser's error is a short response with status 400.
@@ -115,11 +115,11 @@ func FuzzEncode(f *testing.F) {
 	f.Add([]byte(" a\r\n\r\nevent: control\rid: 7\n\n b\r"))
 	f.Add([]byte("\"\xff"))
 	f.Fuzz(func(t *testing.T, value []byte) {
-		var r api.Record
+		var r recordapi.Record
 		r.Key, r.Value = value, value
 		for _, format := range []format{formatJSON, formatRecords} {
 			var elements []json.RawMessage
-			body := format.encode(0, []api.Record{r, r})
+			body := format.encode(0, []recordapi.Record{r, r})
 			if err := json.Unmarshal(body, &elements); (err != nil || len(elements) != 2) && len(value) < 10_000 { // Deeper arrays are too deep for Unmarshal.
 				t.Errorf("%q is not an array of two values", body)
 			}

@@ -9,7 +9,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/sdk/batch"
-	"github.com/varve-io/varve/services/internal/api"
+	"github.com/varve-io/varve/services/internal/api/recordapi"
 )
 
 // The headers, spelled as net/http stores them.
@@ -135,9 +135,9 @@ func parseCreateHeaders(h http.Header) (c createHeaders, err error) {
 type appendHeaders struct {
 	contentType string
 	close       bool
-	writer      *api.Writer
+	writer      *recordapi.Writer
 	streamSeq   string
-	ack         api.Ack
+	ack         recordapi.Ack
 	key         []byte
 	expected    *position
 	fenceToken  *string
@@ -154,7 +154,7 @@ func parseAppendHeaders(h http.Header) (a appendHeaders, err error) {
 	}
 	switch ack, ok := single(h, headerAck); {
 	case ack == "archive":
-		a.ack = api.AckArchive
+		a.ack = recordapi.AckArchive
 	case ok && ack != "quorum":
 		return a, invalid("%s %.20q is not valid: use quorum or archive", headerAck, ack)
 	}
@@ -186,7 +186,7 @@ func delayHeaders(h http.Header) (headers []batch.Header, bytes int) {
 }
 
 // parseWriter returns nil if there are no producer headers.
-func parseWriter(h http.Header) (_ *api.Writer, err error) {
+func parseWriter(h http.Header) (_ *recordapi.Writer, err error) {
 	id, hasID := single(h, headerProducerID)
 	epoch, hasEpoch := single(h, headerProducerEpoch)
 	seq, hasSeq := single(h, headerProducerSeq)
@@ -196,7 +196,7 @@ func parseWriter(h http.Header) (_ *api.Writer, err error) {
 	if id == "" || !hasEpoch || !hasSeq {
 		return nil, invalid("the producer headers are incomplete: send %s, %s and %s together, each with a value", headerProducerID, headerProducerEpoch, headerProducerSeq)
 	}
-	w := &api.Writer{ID: id}
+	w := &recordapi.Writer{ID: id}
 	if w.Epoch, err = parseNumber(headerProducerEpoch, epoch); err != nil {
 		return nil, err
 	}

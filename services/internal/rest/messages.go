@@ -9,6 +9,7 @@ import (
 
 	"github.com/varve-io/varve/sdk/batch"
 	"github.com/varve-io/varve/services/internal/api"
+	"github.com/varve-io/varve/services/internal/api/recordapi"
 )
 
 // recordMemory is the approximate memory that a record needs beside its bytes.
@@ -21,7 +22,7 @@ func (x *exchange) records(contentType string, body, key []byte) ([]batch.Record
 		return nil, nil
 	}
 	if mediaType(contentType) != typeJSON {
-		return []batch.Record{{Key: key, Value: body, Headers: headers, Time: api.NoCreateTime}}, nil
+		return []batch.Record{{Key: key, Value: body, Headers: headers, Time: recordapi.NoCreateTime}}, nil
 	}
 	if !isJSON(body) {
 		return nil, invalidJSON(body)
@@ -40,7 +41,7 @@ func (x *exchange) records(contentType string, body, key []byte) ([]batch.Record
 	}
 	records := make([]batch.Record, 0, count)
 	for value := range messages(body) {
-		records = append(records, batch.Record{Key: key, Value: value, Headers: headers, Time: api.NoCreateTime})
+		records = append(records, batch.Record{Key: key, Value: value, Headers: headers, Time: recordapi.NoCreateTime})
 	}
 	return records, nil
 }

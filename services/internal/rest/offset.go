@@ -5,7 +5,7 @@ import (
 	"encoding/hex"
 
 	"github.com/varve-io/varve/meta"
-	"github.com/varve-io/varve/services/internal/api"
+	"github.com/varve-io/varve/services/internal/api/recordapi"
 )
 
 // position is what the protocol calls an offset. Its text is the four fields in fixed-width hex, so
@@ -22,7 +22,9 @@ func positionWidths() [4]int { return [...]int{8, 2, 8, 8} }
 
 const positionLength = 2*(8+2+8+8) + 3
 
-func tailOf(e api.ShardEnds) position { return position{e.Incarnation, e.Shard, e.Lineage, e.Tail} }
+func tailOf(e recordapi.ShardEnds) position {
+	return position{e.Incarnation, e.Shard, e.Lineage, e.Tail}
+}
 
 func (p position) String() string {
 	var raw [8]byte

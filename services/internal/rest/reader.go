@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/varve-io/varve/services/internal/api"
+	"github.com/varve-io/varve/services/internal/api/recordapi"
+	"github.com/varve-io/varve/services/internal/api/streamapi"
 	"github.com/varve-io/varve/services/internal/security/access"
 )
 
@@ -32,7 +34,7 @@ func (r *reader) open(offset string, live, sse bool) (c *chunk, err error) {
 		}
 		x.incarnation = &from.incarnation
 	}
-	lookup := api.LookupRequest{Verb: access.Read, Create: func() (string, error) { return "", nil }}
+	lookup := streamapi.LookupRequest{Verb: access.Read, Create: func() (string, error) { return "", nil }}
 	err = x.withStream(lookup, func(st api.Stream) error {
 		shard, err := x.shard(st.Shards)
 		if err != nil {
@@ -43,11 +45,11 @@ func (r *reader) open(offset string, live, sse bool) (c *chunk, err error) {
 		if x.query.format != 0 {
 			r.source.format, r.contentType = x.query.format, typeJSON
 		}
-		request := r.source.request(api.Start{Origin: api.FromStart})
+		request := r.source.request(recordapi.Start{Origin: recordapi.FromStart})
 		switch offset {
 		case "-1":
 		case "now":
-			request.Start, request.MaxRecords = api.Start{Origin: api.FromTail}, new(uint64(0))
+			request.Start, request.MaxRecords = recordapi.Start{Origin: recordapi.FromTail}, new(uint64(0))
 		default:
 			if err := from.checkShard(shard); err != nil {
 				return err
@@ -69,7 +71,7 @@ func (r *reader) close() {
 }
 
 // readOwn reads a chunk for this reader alone.
-func (r *reader) readOwn(request api.ReadRequest, patience time.Duration) (c *chunk, err error) {
+func (r *reader) readOwn(request recordapi.ReadRequest, patience time.Duration) (c *chunk, err error) {
 	x := r.x
 	c, err = x.readHeld(func() (c *chunk, err error) {
 		err = x.server.retry(x.ctx, patience, api.ReadOnly, func() (err error) {

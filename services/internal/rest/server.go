@@ -12,6 +12,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/varve-io/varve/services/internal/api"
+	"github.com/varve-io/varve/services/internal/api/facade"
 	"github.com/varve-io/varve/services/internal/limit/budget"
 )
 
@@ -20,7 +21,7 @@ const prefix = "/v1/stream/"
 
 // Options configure a [Server]. Service is required.
 type Options struct {
-	Service  *api.Service
+	Service  *facade.Service
 	Logger   *slog.Logger
 	Registry prometheus.Registerer // May be nil.
 
@@ -37,7 +38,7 @@ type Options struct {
 // headers of package browser in front of it.
 type Server struct {
 	opts    Options
-	api     *api.Service
+	api     *facade.Service
 	fanouts fanouts
 	metrics metrics
 }
@@ -101,7 +102,7 @@ func (s *Server) logPanic() {
 	}
 }
 
-// retry repeats an operation through an outage; see [api.Service.Retry].
+// retry repeats an operation through an outage; see [facade.Service.Retry].
 func (s *Server) retry(ctx context.Context, patience time.Duration, effect api.Effect, attempt func() error) error {
 	return s.api.Retry(ctx, api.RetryPolicy{Effect: effect, Patience: patience, Retries: s.metrics.retries}, attempt)
 }

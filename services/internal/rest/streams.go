@@ -11,6 +11,8 @@ import (
 
 	"github.com/varve-io/varve/sdk/batch"
 	"github.com/varve-io/varve/services/internal/api"
+	"github.com/varve-io/varve/services/internal/api/recordapi"
+	"github.com/varve-io/varve/services/internal/api/streamapi"
 	"github.com/varve-io/varve/services/internal/security/access"
 )
 
@@ -73,7 +75,7 @@ func (x *exchange) create() error {
 }
 
 func (x *exchange) createNew(c *creation) error {
-	r := api.CreateStreamRequest{
+	r := streamapi.CreateStreamRequest{
 		Name: x.name, Shards: 1, RequestID: c.digest + rand.Text(), ContentType: c.contentType, TTL: c.ttl, ExpiresAt: c.expiresAt,
 		Written: c.hasContent(),
 	}
@@ -88,7 +90,7 @@ func (x *exchange) createNew(c *creation) error {
 	if err != nil {
 		return err
 	}
-	var ends api.ShardEnds
+	var ends recordapi.ShardEnds
 	if c.hasContent() {
 		if ends, err = x.storeInitial(&st, c); err != nil {
 			x.discardIfRefused(err, &st)
@@ -107,20 +109,20 @@ func (x *exchange) createNew(c *creation) error {
 }
 
 // storeInitial stores the content of a PUT, and returns the end of the shard after it.
-func (x *exchange) storeInitial(st *api.Stream, c *creation) (api.ShardEnds, error) {
+func (x *exchange) storeInitial(st *api.Stream, c *creation) (recordapi.ShardEnds, error) {
 	if err := checkSizes(st, c.records); err != nil {
-		return api.ShardEnds{}, err
+		return recordapi.ShardEnds{}, err
 	}
-	r, err := x.store(st, api.AppendRequest{
+	r, err := x.store(st, recordapi.AppendRequest{
 		Stream: api.StreamRef{Name: x.name, Incarnation: &st.Incarnation}, Shard: new(uint32(0)),
-		Records: c.records, Close: c.closed, Writer: &api.Writer{ID: creatorID},
+		Records: c.records, Close: c.closed, Writer: &recordapi.Writer{ID: creatorID},
 	})
-	return api.ShardEnds{Incarnation: r.Incarnation, Lineage: r.Lineage, Tail: r.Tail, Closed: r.Closed}, err
+	return recordapi.ShardEnds{Incarnation: r.Incarnation, Lineage: r.Lineage, Tail: r.Tail, Closed: r.Closed}, err
 }
 
 // confirmExisting answers a PUT request for a name that is taken.
 func (x *exchange) confirmExisting(c *creation) error {
-	st, err := x.lookup(api.LookupRequest{Verb: access.Manage, Fresh: true})
+	st, err := x.lookup(streamapi.LookupRequest{Verb: access.Manage, Fresh: true})
 	if err != nil {
 		return err
 	}
@@ -156,14 +158,14 @@ func (x *exchange) discardIfRefused(err error, st *api.Stream) {
 		return
 	}
 	ref := api.StreamRef{Name: x.name, Incarnation: &st.Incarnation}
-	if _, err := x.server.api.Streams.Delete(x.ctx, x.caller, api.DeleteStreamRequest{Stream: ref}); err != nil && !isMissing(err) {
+	if _, err := x.server.api.Streams.Delete(x.ctx, x.caller, streamapi.DeleteStreamRequest{Stream: ref}); err != nil && !isMissing(err) {
 		x.server.opts.Logger.Warn("cannot delete a stream whose initial content was refused", "stream", st.Name, "error", err)
 	}
 }
 
 // describe answers HEAD.
 func (x *exchange) describe() error {
-	return x.withStream(api.LookupRequest{Verb: access.Read}, func(st api.Stream) error {
+	return x.withStream(streamapi.LookupRequest{Verb: access.Read}, func(st api.Stream) error {
 		ends, err := x.ends(x.caller, &st)
 		if err == nil {
 			x.writeDescription(http.StatusOK, &st, ends)
@@ -172,7 +174,7 @@ func (x *exchange) describe() error {
 	})
 }
 
-func (x *exchange) writeDescription(status int, st *api.Stream, ends api.ShardEnds) {
+func (x *exchange) writeDescription(status int, st *api.Stream, ends recordapi.ShardEnds) {
 	h := x.w.Header()
 	h.Set("Content-Type", contentTypeOf(st))
 	h.Set("Cache-Control", "no-store")
@@ -194,7 +196,7 @@ func (x *exchange) delete() error {
 		return invalid("DELETE removes the whole stream with all its shards: remove the parameter shard")
 	}
 	err := x.server.retry(x.ctx, requestPatience, api.NotIdempotent, func() error {
-		_, err := x.server.api.Streams.Delete(x.ctx, x.caller, api.DeleteStreamRequest{Stream: api.StreamRef{Name: x.name}})
+		_, err := x.server.api.Streams.Delete(x.ctx, x.caller, streamapi.DeleteStreamRequest{Stream: api.StreamRef{Name: x.name}})
 		return err
 	})
 	if err == nil {

@@ -14,6 +14,7 @@ import (
 	"github.com/varve-io/varve/meta"
 	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
 	"github.com/varve-io/varve/services/internal/api"
+	"github.com/varve-io/varve/services/internal/api/groupapi"
 	"github.com/varve-io/varve/services/internal/node"
 	"github.com/varve-io/varve/services/internal/security/access"
 	"github.com/varve-io/varve/services/internal/test/nodetest"
@@ -128,39 +129,39 @@ func (streamsInToken) Authorize(_ context.Context, p access.Principal, a access.
 
 func TestGroupsShowAndChangeOnlyTheCallersStreams(t *testing.T) {
 	c := nodetest.Start(t, nodetest.Options{Tune: func(_ *nodetest.Node, o *node.Options) {
-		o.TuneAPI = func(o *api.Options) { o.Authorizer = streamsInToken{} }
+		o.TuneAPI = func(o *node.APIOptions) { o.Authorizer = streamsInToken{} }
 	}})
 	c.Create("n/mine", 1)
 	c.Create("n/theirs", 1)
 	s := c.Any().API.Consumers
 	ctx, me, both := c.Context(), api.Caller{Principal: access.Bearer("mine")}, api.Caller{Principal: access.Bearer("mine theirs")}
-	member := func(id string, streams ...string) api.MemberRef {
-		return api.MemberRef{GroupRef: api.GroupRef{Group: "n/g", Streams: streams}, Member: id}
+	member := func(id string, streams ...string) groupapi.MemberRef {
+		return groupapi.MemberRef{GroupRef: groupapi.GroupRef{Group: "n/g", Streams: streams}, Member: id}
 	}
-	for _, ref := range []api.MemberRef{member("both", "n/mine", "n/theirs"), member("secret", "n/theirs")} {
-		if _, err := s.Join(ctx, both, api.JoinRequest{MemberRef: ref}); err != nil {
+	for _, ref := range []groupapi.MemberRef{member("both", "n/mine", "n/theirs"), member("secret", "n/theirs")} {
+		if _, err := s.Join(ctx, both, groupapi.JoinRequest{MemberRef: ref}); err != nil {
 			t.Fatal(err)
 		}
 	}
-	_, joining := s.Join(ctx, me, api.JoinRequest{MemberRef: member("me", "n/mine", "n/theirs")})
-	_, committing := s.Commit(ctx, me, api.MemberCommitRequest{Group: "n/g", Member: "both", Stream: api.StreamRef{Name: "n/theirs"}})
-	_, reading := s.Progress(ctx, me, api.ProgressRequest{Group: "n/g", Stream: api.StreamRef{Name: "n/theirs"}})
+	_, joining := s.Join(ctx, me, groupapi.JoinRequest{MemberRef: member("me", "n/mine", "n/theirs")})
+	_, committing := s.Commit(ctx, me, groupapi.MemberCommitRequest{Group: "n/g", Member: "both", Stream: api.StreamRef{Name: "n/theirs"}})
+	_, reading := s.Progress(ctx, me, groupapi.ProgressRequest{Group: "n/g", Stream: api.StreamRef{Name: "n/theirs"}})
 	_, deleting := s.Delete(ctx, me, member("", "n/theirs").GroupRef)
 	for i, err := range []error{joining, committing, reading, deleting, s.Leave(ctx, me, member("secret", "n/theirs"))} {
 		if !errors.Is(err, meta.ErrDenied) {
 			t.Errorf("call %d returned %v, want a refusal", i, err)
 		}
 	}
-	_, beating := s.Heartbeat(ctx, me, api.HeartbeatRequest{MemberRef: member("both", "n/mine")})
+	_, beating := s.Heartbeat(ctx, me, groupapi.HeartbeatRequest{MemberRef: member("both", "n/mine")})
 	if leaving := s.Leave(ctx, me, member("both", "n/mine")); !errors.Is(beating, meta.ErrInvalid) || !errors.Is(leaving, meta.ErrInvalid) {
 		t.Errorf("calls that leave out a stream of the member returned %v and %v, want ErrInvalid", beating, leaving)
 	}
-	described, err := s.Describe(ctx, me, api.GroupRef{Group: "n/g"})
-	listed, _, listErr := s.List(ctx, me, api.ListGroupsRequest{})
+	described, err := s.Describe(ctx, me, groupapi.GroupRef{Group: "n/g"})
+	listed, _, listErr := s.List(ctx, me, groupapi.ListGroupsRequest{})
 	if text := fmt.Sprint(described, listed); err != nil || listErr != nil || len(listed) != 1 || strings.Contains(text, "theirs") || strings.Contains(text, "secret") {
 		t.Errorf("the caller sees %s, %v, %v, want only its own stream", text, err, listErr)
 	}
-	if listed, _, err := s.List(ctx, api.Caller{Principal: access.Bearer("other")}, api.ListGroupsRequest{}); err != nil || len(listed) > 0 {
+	if listed, _, err := s.List(ctx, api.Caller{Principal: access.Bearer("other")}, groupapi.ListGroupsRequest{}); err != nil || len(listed) > 0 {
 		t.Errorf("a caller without any of the streams lists %v, %v, want nothing", listed, err)
 	}
 }

@@ -10,26 +10,28 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/services/internal/api"
+	"github.com/varve-io/varve/services/internal/api/facade"
+	"github.com/varve-io/varve/services/internal/api/groupapi"
 	"github.com/varve-io/varve/services/internal/node"
 	"github.com/varve-io/varve/services/internal/test/nodetest"
 )
 
 // stallingPeers runs a function when the coordinator has given the first stamps.
 type stallingPeers struct {
-	api.Peers
+	facade.Peers
 	stall *atomic.Pointer[func()]
 }
 
-func (p *stallingPeers) Forwarder(to api.Hop) api.Forwarder {
+func (p *stallingPeers) Forwarder(to api.Hop) facade.Forwarder {
 	return stallingForwarder{p.Peers.Forwarder(to), p}
 }
 
 type stallingForwarder struct {
-	api.Forwarder
+	facade.Forwarder
 	peers *stallingPeers
 }
 
-func (f stallingForwarder) StampCommits(ctx context.Context, r api.StampRequest) ([]api.Stamp, error) {
+func (f stallingForwarder) StampCommits(ctx context.Context, r groupapi.StampRequest) ([]groupapi.Stamp, error) {
 	stamps, err := f.Forwarder.StampCommits(ctx, r)
 	if stall := f.peers.stall.Swap(nil); stall != nil {
 		(*stall)()
@@ -43,15 +45,15 @@ func TestAStalledCommitDoesNotBringADeletedGroupBack(t *testing.T) {
 		t.Run(fmt.Sprintf("%+v", tc), func(t *testing.T) {
 			var stall atomic.Pointer[func()]
 			tune := func(_ *nodetest.Node, o *node.Options) {
-				o.TuneAPI = func(o *api.Options) { o.Peers = &stallingPeers{o.Peers, &stall} }
+				o.TuneAPI = func(o *node.APIOptions) { o.Peers = &stallingPeers{o.Peers, &stall} }
 			}
 			options := nodetest.Options{Brokers: 3, Tune: tune}
 			nodetest.Run(t, options, func(t *testing.T, c *nodetest.Cluster) {
 				ctx, caller, jobs := t.Context(), api.Caller{}, c.Create("n/jobs", 1)
 				c.Fill(jobs, 3)
 				consumers := c.Nodes[0].API.Consumers
-				ref := api.MemberRef{GroupRef: api.GroupRef{Group: "n/g", Streams: []string{"n/jobs"}}, Member: "m"}
-				member, err := consumers.Join(ctx, caller, api.JoinRequest{MemberRef: ref})
+				ref := groupapi.MemberRef{GroupRef: groupapi.GroupRef{Group: "n/g", Streams: []string{"n/jobs"}}, Member: "m"}
+				member, err := consumers.Join(ctx, caller, groupapi.JoinRequest{MemberRef: ref})
 				if err != nil {
 					t.Fatal(err)
 				}
@@ -60,9 +62,9 @@ func TestAStalledCommitDoesNotBringADeletedGroupBack(t *testing.T) {
 				c.Lead(leader, jobs[0])
 				c.Settle()
 				commit := func(offset meta.Offset) error {
-					_, err := leader.API.Consumers.Commit(ctx, caller, api.MemberCommitRequest{
+					_, err := leader.API.Consumers.Commit(ctx, caller, groupapi.MemberCommitRequest{
 						Group: "n/g", Member: "m", Stream: api.StreamRef{Name: "n/jobs"},
-						Commits: []api.MemberCommit{{Generation: member.Assigned[0].Generation, Offset: &offset}},
+						Commits: []groupapi.MemberCommit{{Generation: member.Assigned[0].Generation, Offset: &offset}},
 					})
 					return err
 				}

@@ -8,7 +8,7 @@ import (
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/sdk"
 	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
-	"github.com/varve-io/varve/services/internal/api"
+	"github.com/varve-io/varve/services/internal/api/adminapi"
 	"github.com/varve-io/varve/services/internal/broker"
 	"github.com/varve-io/varve/services/internal/cluster/problem"
 	"github.com/varve-io/varve/services/internal/group"
@@ -24,7 +24,7 @@ func followAdvice(c *nodetest.Cluster, limit, object, advice string, follow func
 	if got := fmt.Sprint(c.Health().GetProblems()); !strings.Contains(got, object) || !strings.Contains(got, advice) {
 		c.T.Fatalf("problems = %s, want %q and %q", got, object, advice)
 	}
-	if why := (api.ClusterHealth{Problems: problem.Decode(c.Health().GetProblemDetails(), nil)}).Summary(); why != "" {
+	if why := (adminapi.ClusterHealth{Problems: problem.Decode(c.Health().GetProblemDetails(), nil)}).Summary(); why != "" {
 		c.T.Errorf("rebalancing is paused by %q, want it to go on", why)
 	}
 	c.Must(follow())
@@ -76,7 +76,7 @@ func TestNearLimitOfProducers(t *testing.T) {
 
 func TestNearLimitOfATable(t *testing.T) {
 	o := nodetest.Options{Tune: func(_ *nodetest.Node, o *node.Options) {
-		o.TuneAPI = func(o *api.Options) { o.TableMemory = 1100 << 10 }
+		o.TuneAPI = func(o *node.APIOptions) { o.TableMemory = 1100 << 10 }
 	}}
 	nodetest.Run(t, o, func(t *testing.T, c *nodetest.Cluster) {
 		c.CreateNamespace("default")

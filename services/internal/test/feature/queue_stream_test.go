@@ -7,6 +7,7 @@ import (
 
 	"github.com/varve-io/varve/sdk"
 	"github.com/varve-io/varve/services/internal/api"
+	"github.com/varve-io/varve/services/internal/api/queueapi"
 	"github.com/varve-io/varve/services/internal/test/nodetest"
 )
 
@@ -18,7 +19,7 @@ func TestAQueueFinishesTheJobsOfAClosedStream(t *testing.T) {
 		jobs := w.expect("a#1 b#1 c#1")
 		w.ok(errors.Join(jobs[0].Ack(w.ctx), jobs[1].Reject(w.ctx, ""), jobs[2].Ack(w.ctx)))
 		w.AwaitHibernation(w.shard(0))
-		redrive := api.ResolveRequest{QueueRef: api.QueueRef{Stream: api.StreamRef{Name: jobsStream}, Group: "workers"}, All: true}
+		redrive := queueapi.ResolveRequest{QueueRef: queueapi.QueueRef{Stream: api.StreamRef{Name: jobsStream}, Group: "workers"}, All: true}
 		_, err = w.Nodes[0].API.Queues.ResolveDeadLetters(w.ctx, api.Caller{}, redrive)
 		w.ok(err)
 		w.ok(w.expect("b#1")[0].Ack(w.ctx))

@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/varve-io/varve/sdk"
-	"github.com/varve-io/varve/services/internal/api"
 	"github.com/varve-io/varve/services/internal/node"
 	"github.com/varve-io/varve/services/internal/test/nodetest"
 )
@@ -108,6 +107,6 @@ func moveTable(c *nodetest.Cluster) {
 // withTableMemory limits the keys of a broker's tables to less than --memory-limit can.
 func withTableMemory(limit int64) func(*nodetest.Node, *node.Options) {
 	return func(_ *nodetest.Node, o *node.Options) {
-		o.TuneAPI = func(o *api.Options) { o.TableMemory = limit }
+		o.TuneAPI = func(o *node.APIOptions) { o.TableMemory = limit }
 	}
 }

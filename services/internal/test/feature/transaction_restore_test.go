@@ -14,6 +14,8 @@ import (
 	"github.com/varve-io/varve/sdk"
 	v1 "github.com/varve-io/varve/sdk/proto/varve/v1"
 	"github.com/varve-io/varve/services/internal/api"
+	"github.com/varve-io/varve/services/internal/api/facade"
+	"github.com/varve-io/varve/services/internal/api/transactionapi"
 	"github.com/varve-io/varve/services/internal/node"
 	"github.com/varve-io/varve/services/internal/recovery/backup"
 	"github.com/varve-io/varve/services/internal/recovery/restore"
@@ -154,22 +156,22 @@ func TestASnapshotSaysThatItIsNotAtomic(t *testing.T) {
 
 // lostCut loses the answer to the first cut that a broker asks of another.
 type lostCut struct {
-	api.Forwarder
+	facade.Forwarder
 	lost *atomic.Bool
 }
 
 type lostCutPeers struct {
-	api.Peers
+	facade.Peers
 	lost *atomic.Bool
 }
 
-func (p lostCutPeers) Forwarder(to api.Hop) api.Forwarder {
+func (p lostCutPeers) Forwarder(to api.Hop) facade.Forwarder {
 	return lostCut{p.Peers.Forwarder(to), p.lost}
 }
 
-func (f lostCut) CallTransactionPeer(ctx context.Context, id meta.ShardID, call api.TransactionCall) (api.TransactionReply, error) {
+func (f lostCut) CallTransactionPeer(ctx context.Context, id meta.ShardID, call transactionapi.TransactionCall) (transactionapi.TransactionReply, error) {
 	r, err := f.Forwarder.CallTransactionPeer(ctx, id, call)
-	if _, cuts := call.(api.CutCall); cuts && err == nil && !f.lost.Swap(true) {
+	if _, cuts := call.(transactionapi.CutCall); cuts && err == nil && !f.lost.Swap(true) {
 		return r, api.OutcomeUnknown(meta.ErrUnavailable)
 	}
 	return r, err
@@ -179,7 +181,7 @@ func (f lostCut) CallTransactionPeer(ctx context.Context, id meta.ShardID, call 
 func TestASnapshotWhoseCutIsInDoubtIsNotAtomic(t *testing.T) {
 	var lost atomic.Bool
 	tune := func(_ *nodetest.Node, o *node.Options) {
-		o.TuneAPI = func(o *api.Options) { o.Peers = lostCutPeers{o.Peers, &lost} }
+		o.TuneAPI = func(o *node.APIOptions) { o.Peers = lostCutPeers{o.Peers, &lost} }
 	}
 	run(t, nodetest.Options{Brokers: 3, Flags: []string{"--snapshot-every=0"}, Tune: tune}, func(t *testing.T, w world) {
 		w.Create("n/a", 1)

@@ -12,7 +12,6 @@ import (
 	"time"
 
 	"github.com/varve-io/varve/meta"
-	"github.com/varve-io/varve/services/internal/api"
 	server "github.com/varve-io/varve/services/internal/broker"
 	"github.com/varve-io/varve/services/internal/node"
 	"github.com/varve-io/varve/services/internal/recovery/restore"
@@ -30,7 +29,7 @@ func playInMemory(t *testing.T, h history) (result *outcome) {
 		o := nodetest.Options{
 			Brokers: 3, Zones: true, Flags: c.flags, Latency: c.latency, Tokens: c.tokens,
 			Tune: func(_ *nodetest.Node, o *node.Options) {
-				o.TuneAPI = func(o *api.Options) { o.ChunkRanges = c.chunkRanges }
+				o.TuneAPI = func(o *node.APIOptions) { o.ChunkRanges = c.chunkRanges }
 				o.TuneBroker = func(o *server.Options) { o.FoldEvery, o.Twins.FeedRules = c.foldEvery, h.twins }
 			},
 		}

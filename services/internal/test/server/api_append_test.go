@@ -8,6 +8,8 @@ import (
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/sdk/batch"
 	"github.com/varve-io/varve/services/internal/api"
+	"github.com/varve-io/varve/services/internal/api/facade"
+	"github.com/varve-io/varve/services/internal/api/recordapi"
 	"github.com/varve-io/varve/services/internal/node"
 	"github.com/varve-io/varve/services/internal/security/access"
 	"github.com/varve-io/varve/services/internal/test/nodetest"
@@ -15,32 +17,32 @@ import (
 
 // fakePeers answers forwarded appends with err and records them.
 type fakePeers struct {
-	api.Peers
+	facade.Peers
 	hops     []api.Hop
-	requests []api.AppendRequest
+	requests []recordapi.AppendRequest
 	err      error
 }
 
 type fakeForwarder struct {
-	api.Forwarder
+	facade.Forwarder
 	peers *fakePeers
 }
 
-func (p *fakePeers) Forwarder(hop api.Hop) api.Forwarder {
+func (p *fakePeers) Forwarder(hop api.Hop) facade.Forwarder {
 	p.hops = append(p.hops, hop)
 	return fakeForwarder{peers: p}
 }
 
-func (f fakeForwarder) Append(_ context.Context, r api.AppendRequest) (api.AppendResult, error) {
+func (f fakeForwarder) Append(_ context.Context, r recordapi.AppendRequest) (recordapi.AppendResult, error) {
 	f.peers.requests = append(f.peers.requests, r)
-	return api.AppendResult{Tail: 42}, f.peers.err
+	return recordapi.AppendResult{Tail: 42}, f.peers.err
 }
 
 func TestAppendIsForwardedToTheLeader(t *testing.T) {
 	peers := new(fakePeers)
 	o := nodetest.Options{Brokers: 3, Tokens: true, Tune: func(n *nodetest.Node, o *node.Options) {
 		if n.ID == "c" {
-			o.TuneAPI = func(o *api.Options) { peers.Peers, o.Peers = o.Peers, peers }
+			o.TuneAPI = func(o *node.APIOptions) { peers.Peers, o.Peers = o.Peers, peers }
 		}
 	}}
 	nodetest.Run(t, o, func(t *testing.T, c *nodetest.Cluster) {
@@ -49,8 +51,8 @@ func TestAppendIsForwardedToTheLeader(t *testing.T) {
 		c.Lead(leader, id)
 		c.Settle()
 		s, caller := c.Node("c").API, api.Caller{Principal: access.Bearer(c.RootToken)}
-		send := func(by api.Caller) (api.AppendResult, error) {
-			return s.Records.Append(t.Context(), by, api.AppendRequest{Stream: api.StreamRef{Name: "a/b"}, Records: []batch.Record{{Time: api.NoCreateTime}}})
+		send := func(by api.Caller) (recordapi.AppendResult, error) {
+			return s.Records.Append(t.Context(), by, recordapi.AppendRequest{Stream: api.StreamRef{Name: "a/b"}, Records: []batch.Record{{Time: recordapi.NoCreateTime}}})
 		}
 
 		if got, err := send(caller); err != nil || got.Tail != 42 {
@@ -86,7 +88,7 @@ type recorder struct {
 
 func (r *recorder) End(reason error) { r.ended <- reason }
 
-func (r *recorder) Answer(result api.AppendResult, err error) {
+func (r *recorder) Answer(result recordapi.AppendResult, err error) {
 	if err != nil {
 		r.offsets = append(r.offsets, -1)
 		return
@@ -108,7 +110,7 @@ func TestSessionAnswersInOrderAndLimitsBatchesInFlight(t *testing.T) {
 	nodetest.Run(t, nodetest.Options{}, func(t *testing.T, c *nodetest.Cluster) {
 		c.Create("a/b", 1)
 		sink, backlog := &recorder{ended: make(chan error, 1)}, new(heldBacklog)
-		request := api.AppendSessionRequest{ShardRef: api.ShardRef{Stream: api.StreamRef{Name: "a/b"}}}
+		request := recordapi.AppendSessionRequest{ShardRef: api.ShardRef{Stream: api.StreamRef{Name: "a/b"}}}
 		session, err := c.Any().API.Records.OpenAppendSession(t.Context(), api.Caller{}, request, sink)
 		if err != nil {
 			t.Fatal(err)
@@ -123,7 +125,7 @@ func TestSessionAnswersInOrderAndLimitsBatchesInFlight(t *testing.T) {
 		}
 		// The compressed batch goes to the backlog, so all later ones must wait behind it.
 		batches := [][]byte{encode(batch.Zstd), []byte("not a batch")}
-		for len(batches) < api.MaxInFlight {
+		for len(batches) < recordapi.MaxInFlight {
 			batches = append(batches, encode(batch.None))
 		}
 		for i, data := range batches {
@@ -139,8 +141,8 @@ func TestSessionAnswersInOrderAndLimitsBatchesInFlight(t *testing.T) {
 			t.Fatal("the session ended before its batches were answered")
 		}
 		backlog.run()
-		if reason := <-sink.ended; !errors.Is(reason, api.ErrStopping) || len(sink.offsets) != api.MaxInFlight || backlog.held != 0 {
-			t.Fatalf("ended with %v, %d answers and %d batches held; want the stop's reason, %d and 0", reason, len(sink.offsets), backlog.held, api.MaxInFlight)
+		if reason := <-sink.ended; !errors.Is(reason, api.ErrStopping) || len(sink.offsets) != recordapi.MaxInFlight || backlog.held != 0 {
+			t.Fatalf("ended with %v, %d answers and %d batches held; want the stop's reason, %d and 0", reason, len(sink.offsets), backlog.held, recordapi.MaxInFlight)
 		}
 		for i, got := range sink.offsets {
 			want := max(i-1, 0)

@@ -16,6 +16,7 @@ import (
 	"github.com/varve-io/varve/sdk/batch"
 	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
 	"github.com/varve-io/varve/services/internal/api"
+	"github.com/varve-io/varve/services/internal/api/recordapi"
 	"github.com/varve-io/varve/services/internal/test/nodetest"
 	"github.com/varve-io/varve/services/servicetest"
 )
@@ -109,15 +110,15 @@ func TestWritersAndClosingSurviveRestartsAndHibernation(t *testing.T) {
 	options := nodetest.Options{Brokers: 3, Flags: []string{"--hibernate-after=10s"}}
 	nodetest.Run(t, options, func(t *testing.T, c *nodetest.Cluster) {
 		ctx, id, turn := t.Context(), c.Create("n/s", 1)[0], 0
-		send := func(r api.AppendRequest, values ...string) (api.AppendResult, error) {
+		send := func(r recordapi.AppendRequest, values ...string) (recordapi.AppendResult, error) {
 			r.Stream, turn = api.StreamRef{Name: "n/s"}, turn+1
 			if len(values) > 0 {
 				r.Batch = servicetest.Batch(batch.NoProducer(), values...)
 			}
 			return c.Nodes[turn%3].API.Records.Append(ctx, api.Caller{}, r)
 		}
-		writer := func(epoch, seq uint64) *api.Writer { return &api.Writer{ID: "w", Epoch: epoch, Seq: seq} }
-		refused := func(r api.AppendRequest, want error) {
+		writer := func(epoch, seq uint64) *recordapi.Writer { return &recordapi.Writer{ID: "w", Epoch: epoch, Seq: seq} }
+		refused := func(r recordapi.AppendRequest, want error) {
 			t.Helper()
 			for range c.Nodes {
 				if _, err := send(r, "refused"); err == nil || fmt.Sprintf("%#v", api.Classify(err).Details) != fmt.Sprintf("%#v", want) {
@@ -132,7 +133,7 @@ func TestWritersAndClosingSurviveRestartsAndHibernation(t *testing.T) {
 			func() { c.AwaitHibernation(id) },
 		} {
 			seq := uint64(i)
-			r := api.AppendRequest{Writer: writer(2, seq), StreamSeq: fmt.Sprint(i)}
+			r := recordapi.AppendRequest{Writer: writer(2, seq), StreamSeq: fmt.Sprint(i)}
 			if got, err := send(r, fmt.Sprint(i)); err != nil || got.Duplicate || got.WriterSeq != seq || got.Next != meta.Offset(i+1) {
 				t.Fatalf("append %d = %+v, %v, want it stored", i, got, err)
 			}
@@ -141,11 +142,11 @@ func TestWritersAndClosingSurviveRestartsAndHibernation(t *testing.T) {
 			if lineage = got.Lineage; err != nil || !got.Duplicate || got.WriterSeq != seq || got.Tail != meta.Offset(i+1) {
 				t.Fatalf("retry %d = %+v, %v, want a duplicate", i, got, err)
 			}
-			refused(api.AppendRequest{Writer: writer(1, 0)}, &meta.WriterRefused{Reason: meta.WriterStaleEpoch, Epoch: 2, Expected: seq + 1})
-			refused(api.AppendRequest{Writer: writer(2, 9)}, &meta.WriterRefused{Reason: meta.WriterGap, Epoch: 2, Expected: seq + 1})
-			refused(api.AppendRequest{StreamSeq: fmt.Sprint(i)}, &meta.WriterRefused{Reason: meta.WriterStreamSeq})
+			refused(recordapi.AppendRequest{Writer: writer(1, 0)}, &meta.WriterRefused{Reason: meta.WriterStaleEpoch, Epoch: 2, Expected: seq + 1})
+			refused(recordapi.AppendRequest{Writer: writer(2, 9)}, &meta.WriterRefused{Reason: meta.WriterGap, Epoch: 2, Expected: seq + 1})
+			refused(recordapi.AppendRequest{StreamSeq: fmt.Sprint(i)}, &meta.WriterRefused{Reason: meta.WriterStreamSeq})
 		}
-		last := api.AppendRequest{Writer: writer(2, 3), Close: true}
+		last := recordapi.AppendRequest{Writer: writer(2, 3), Close: true}
 		if got, err := send(last, "3"); err != nil || !got.Closed || got.Tail != 4 {
 			t.Fatalf("the last append = %+v, %v, want the shard closed at 4", got, err)
 		}
@@ -166,7 +167,7 @@ func TestWritersAndClosingSurviveRestartsAndHibernation(t *testing.T) {
 		if got, err := send(last, "3"); err != nil || !got.Duplicate || !got.Closed {
 			t.Errorf("the retry of the last append = %+v, %v, want a duplicate", got, err)
 		}
-		refused(api.AppendRequest{}, &meta.StreamClosed{Tail: 4, Lineage: lineage})
+		refused(recordapi.AppendRequest{}, &meta.StreamClosed{Tail: 4, Lineage: lineage})
 	})
 }
 

@@ -12,6 +12,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/services/internal/api"
+	"github.com/varve-io/varve/services/internal/api/queueapi"
 	"github.com/varve-io/varve/services/internal/test/nodetest"
 )
 
@@ -89,7 +90,7 @@ func TestAQueueFollowsAChangeOfLeader(t *testing.T) {
 		for _, leader := range c.Nodes[1:] { // The second call finds the first leader in the cache.
 			c.Lead(leader, id)
 			synctest.Wait()
-			request := api.ReceiveRequest{QueueRef: api.QueueRef{Stream: api.StreamRef{Name: "a/b"}, Group: "q"}}
+			request := queueapi.ReceiveRequest{QueueRef: queueapi.QueueRef{Stream: api.StreamRef{Name: "a/b"}, Group: "q"}}
 			if got, err := n.API.Queues.Receive(t.Context(), api.Caller{}, request); err != nil || len(got.Deliveries) != 1 {
 				t.Fatalf("receiving from broker %s: %+v, %v; want one record", leader.ID, got, err)
 			}

@@ -10,6 +10,8 @@ import (
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/meta/memkv"
 	"github.com/varve-io/varve/services/internal/api"
+	"github.com/varve-io/varve/services/internal/api/facade"
+	"github.com/varve-io/varve/services/internal/api/streamapi"
 	"github.com/varve-io/varve/services/internal/base/job"
 	"github.com/varve-io/varve/services/internal/node"
 	"github.com/varve-io/varve/services/internal/test/nodetest"
@@ -51,16 +53,16 @@ func interruptible() nodetest.Options {
 }
 
 // update changes the settings of stream a/b or of its namespace, and returns them with their revision.
-type update func(context.Context, *api.Service, api.StreamSettings, *uint64) (api.StreamConfig, uint64, error)
+type update func(context.Context, *facade.Service, api.StreamSettings, *uint64) (api.StreamConfig, uint64, error)
 
-func updateStream(ctx context.Context, s *api.Service, to api.StreamSettings, at *uint64) (api.StreamConfig, uint64, error) {
-	request := api.UpdateStreamRequest{Stream: api.StreamRef{Name: "a/b"}, Settings: &to, Revision: at}
+func updateStream(ctx context.Context, s *facade.Service, to api.StreamSettings, at *uint64) (api.StreamConfig, uint64, error) {
+	request := streamapi.UpdateStreamRequest{Stream: api.StreamRef{Name: "a/b"}, Settings: &to, Revision: at}
 	st, err := s.Streams.Update(ctx, api.Caller{}, request)
 	return st.Config, uint64(st.Revision), err
 }
 
-func updateNamespace(ctx context.Context, s *api.Service, to api.StreamSettings, at *uint64) (api.StreamConfig, uint64, error) {
-	request := api.UpdateNamespaceRequest{Name: "a", Settings: &api.NamespaceSettings{Streams: &to}, Revision: at}
+func updateNamespace(ctx context.Context, s *facade.Service, to api.StreamSettings, at *uint64) (api.StreamConfig, uint64, error) {
+	request := streamapi.UpdateNamespaceRequest{Name: "a", Settings: &api.NamespaceSettings{Streams: &to}, Revision: at}
 	ns, err := s.Namespaces.Update(ctx, api.Caller{}, request)
 	return ns.Config.Defaults, uint64(ns.Revision), err
 }
@@ -124,11 +126,11 @@ func TestAnExpiredStreamCannotBeReconfigured(t *testing.T) {
 	nodetest.Run(t, nodetest.Options{Flags: []string{"--auto-create"}}, func(t *testing.T, c *nodetest.Cluster) {
 		defer c.PauseJob(job.Expiry)()
 		s := c.Any().API.Streams
-		_, err := s.Create(t.Context(), api.Caller{}, api.CreateStreamRequest{Name: "a/b", TTL: time.Second})
+		_, err := s.Create(t.Context(), api.Caller{}, streamapi.CreateStreamRequest{Name: "a/b", TTL: time.Second})
 		check(t, err)
 		c.Advance(time.Minute)
 		keep := func(config api.StreamConfig) (api.StreamConfig, error) { return config, nil }
-		_, err = s.Reconfigure(t.Context(), api.Caller{}, api.ReconfigureRequest{Stream: api.StreamRef{Name: "a/b"}, Change: keep})
+		_, err = s.Reconfigure(t.Context(), api.Caller{}, streamapi.ReconfigureRequest{Stream: api.StreamRef{Name: "a/b"}, Change: keep})
 		if !errors.Is(err, meta.ErrDeleted) {
 			t.Errorf("reconfiguring an expired stream: %v, want it to be deleted", err)
 		}

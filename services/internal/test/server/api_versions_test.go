@@ -5,7 +5,6 @@ import (
 	"testing"
 
 	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
-	"github.com/varve-io/varve/services/internal/api"
 	"github.com/varve-io/varve/services/internal/node"
 	"github.com/varve-io/varve/services/internal/test/nodetest"
 	"github.com/varve-io/varve/tiering/bucket"
@@ -31,7 +30,7 @@ func TestPurgeReportsOldVersions(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			tune := func(_ *nodetest.Node, o *node.Options) {
-				o.TuneAPI = func(o *api.Options) { o.Versioned = row.bucket }
+				o.TuneAPI = func(o *node.APIOptions) { o.Versioned = row.bucket }
 			}
 			options := nodetest.Options{Tune: tune}
 			nodetest.Run(t, options, func(t *testing.T, c *nodetest.Cluster) {

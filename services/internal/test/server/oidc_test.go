@@ -15,7 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/varve-io/varve/sdk"
-	"github.com/varve-io/varve/services/internal/api"
+	"github.com/varve-io/varve/services/internal/api/adminapi"
 	"github.com/varve-io/varve/services/internal/cluster/problem"
 	"github.com/varve-io/varve/services/internal/security/oidc/oidctest"
 	"github.com/varve-io/varve/services/internal/test/nodetest"
@@ -125,7 +125,7 @@ func TestKeysAreRotatedAndOutliveAnOutage(t *testing.T) {
 	}
 	wantRead(c, unused, http.StatusOK, "")
 	problems := problem.Decode(c.Health().GetProblemDetails(), nil)
-	if why := (api.ClusterHealth{Problems: problems}).Summary(); why != "" || !strings.Contains(fmt.Sprint(problems), p.Issuer) {
+	if why := (adminapi.ClusterHealth{Problems: problems}).Summary(); why != "" || !strings.Contains(fmt.Sprint(problems), p.Issuer) {
 		t.Errorf("the problems are %v, and rebalancing waits for %q, want the provider among them and no wait", problems, why)
 	}
 

@@ -9,6 +9,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/services/internal/api"
+	"github.com/varve-io/varve/services/internal/api/adminapi"
 	"github.com/varve-io/varve/services/internal/limit/quota"
 	"github.com/varve-io/varve/services/internal/security/access"
 )
@@ -120,7 +121,7 @@ func TestABrowserCannotRunAStreamAsCode(t *testing.T) {
 func TestAQuotaRefusesWithRetryAfter(t *testing.T) {
 	bubble(t, settings{}, func(t *testing.T, w *world, a *front) {
 		a.want(201, "PUT s", "", asText)
-		request := api.SetQuotaRequest{Namespace: meta.DefaultNamespace}
+		request := adminapi.SetQuotaRequest{Namespace: meta.DefaultNamespace}
 		request.Limits[quota.Connections] = new(uint64(1))
 		_, err := a.node.API.Quotas.Set(t.Context(), w.root, request)
 		check(t, err)

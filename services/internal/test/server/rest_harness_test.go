@@ -12,6 +12,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/services/internal/api"
+	"github.com/varve-io/varve/services/internal/api/streamapi"
 	"github.com/varve-io/varve/services/internal/node"
 	"github.com/varve-io/varve/services/internal/rest"
 	"github.com/varve-io/varve/services/internal/security/access"
@@ -66,7 +67,7 @@ func bubble(t *testing.T, s settings, f func(t *testing.T, w *world, a *front)) 
 func worldOf(t *testing.T, c *nodetest.Cluster) *world {
 	t.Helper()
 	w := &world{Cluster: c, t: t, root: api.Caller{Principal: access.Bearer(c.RootToken)}}
-	_, err := w.Any().API.Namespaces.Create(t.Context(), w.root, api.CreateNamespaceRequest{Name: meta.DefaultNamespace})
+	_, err := w.Any().API.Namespaces.Create(t.Context(), w.root, streamapi.CreateNamespaceRequest{Name: meta.DefaultNamespace})
 	if !errors.Is(err, meta.ErrExists) {
 		check(t, err)
 	}

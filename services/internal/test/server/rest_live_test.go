@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/varve-io/varve/meta"
-	"github.com/varve-io/varve/services/internal/api"
+	"github.com/varve-io/varve/services/internal/api/adminapi"
 	"github.com/varve-io/varve/services/internal/limit/quota"
 	"github.com/varve-io/varve/services/internal/rest"
 )
@@ -200,7 +200,7 @@ func TestASlowReaderCatchesUpAndAStalledOneIsDisconnected(t *testing.T) {
 func TestEveryReaderAtTheTailIsCharged(t *testing.T) {
 	bubble(t, settings{}, func(t *testing.T, w *world, a *front) {
 		const rate = 64 << 10
-		request := api.SetQuotaRequest{Namespace: meta.DefaultNamespace}
+		request := adminapi.SetQuotaRequest{Namespace: meta.DefaultNamespace}
 		request.Limits[quota.BytesOut] = new(uint64(rate))
 		_, err := a.node.API.Quotas.Set(t.Context(), w.root, request)
 		check(t, err)

@@ -6,6 +6,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/services/internal/api"
+	"github.com/varve-io/varve/services/internal/api/recordapi"
 	"github.com/varve-io/varve/services/internal/recovery/restore"
 	"github.com/varve-io/varve/services/internal/test/nodetest"
 )
@@ -100,7 +101,7 @@ func TestATrimmedOffsetIsGone(t *testing.T) {
 	bubble(t, settings{}, func(t *testing.T, w *world, a *front) {
 		start := a.want(201, "PUT s", "", asJSON).next()
 		a.want(204, "POST s", "[1,2,3]", asJSON)
-		_, err := a.node.API.Records.Trim(t.Context(), w.root, api.TrimRequest{ShardRef: api.ShardRef{Stream: api.StreamRef{Name: "s"}}, Before: 2})
+		_, err := a.node.API.Records.Trim(t.Context(), w.root, recordapi.TrimRequest{ShardRef: api.ShardRef{Stream: api.StreamRef{Name: "s"}}, Before: 2})
 		check(t, err)
 		a.want(410, "GET s?offset="+start, "")
 		a.wantBody("s?offset=-1", "[3]")

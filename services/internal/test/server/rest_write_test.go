@@ -13,6 +13,8 @@ import (
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/sdk/batch"
 	"github.com/varve-io/varve/services/internal/api"
+	"github.com/varve-io/varve/services/internal/api/recordapi"
+	"github.com/varve-io/varve/services/internal/api/streamapi"
 )
 
 func TestOtherProtocolsShareTheLog(t *testing.T) {
@@ -22,7 +24,7 @@ func TestOtherProtocolsShareTheLog(t *testing.T) {
 			t.Errorf("records = %q, want %q", got, want)
 		}
 		before := a.want(200, "HEAD s", "").next()
-		_, err := a.node.API.Records.Append(t.Context(), w.root, api.AppendRequest{Stream: api.StreamRef{Name: "s"}, Records: []batch.Record{
+		_, err := a.node.API.Records.Append(t.Context(), w.root, recordapi.AppendRequest{Stream: api.StreamRef{Name: "s"}, Records: []batch.Record{
 			{Key: []byte{0xff}, Value: []byte("not JSON"), Headers: []batch.Header{{Key: "h", Value: []byte("v")}}, Time: 1000}, {Time: 1000},
 		}})
 		check(t, err)
@@ -38,7 +40,7 @@ func TestOtherProtocolsShareTheLog(t *testing.T) {
 
 func TestAStreamOfSeveralShards(t *testing.T) {
 	bubble(t, settings{}, func(t *testing.T, w *world, a *front) {
-		_, err := a.node.API.Streams.Create(t.Context(), w.root, api.CreateStreamRequest{Name: "s", Shards: 2})
+		_, err := a.node.API.Streams.Create(t.Context(), w.root, streamapi.CreateStreamRequest{Name: "s", Shards: 2})
 		check(t, err)
 		a.want(400, "POST s", "x", asText)
 		a.want(400, "GET s", "")
@@ -63,7 +65,7 @@ func TestConditionalAppends(t *testing.T) {
 		if got := a.want(412, "POST s", "b", asText, "Varve-Expected-Offset: "+start).next(); got != next {
 			t.Errorf("a failed condition named the offset %s, want %s", got, next)
 		}
-		_, err := a.node.API.Records.Fence(t.Context(), w.root, api.FenceRequest{ShardRef: api.ShardRef{Stream: api.StreamRef{Name: "s"}}, Token: "new"})
+		_, err := a.node.API.Records.Fence(t.Context(), w.root, recordapi.FenceRequest{ShardRef: api.ShardRef{Stream: api.StreamRef{Name: "s"}}, Token: "new"})
 		check(t, err)
 		a.want(412, "POST s", "c", asText, "Varve-Fence-Token: old")
 		a.want(204, "POST s", "d", asText, "Varve-Fence-Token: new")
@@ -91,7 +93,7 @@ func TestAnAppendCreatesItsStreamWhereTheNamespaceAllowsIt(t *testing.T) {
 func TestARepeatedPutCompletesACreation(t *testing.T) {
 	bubble(t, settings{}, func(t *testing.T, w *world, a *front) {
 		sum := sha256.Sum256([]byte("content")) // The first request created the stream, and then its broker failed.
-		_, err := a.node.API.Streams.Create(t.Context(), w.root, api.CreateStreamRequest{Name: "s", ContentType: "text/plain", RequestID: fmt.Sprintf("http-%x-true-ID", sum[:12])})
+		_, err := a.node.API.Streams.Create(t.Context(), w.root, streamapi.CreateStreamRequest{Name: "s", ContentType: "text/plain", RequestID: fmt.Sprintf("http-%x-true-ID", sum[:12])})
 		check(t, err)
 		a.want(200, "PUT s", "other", asText)
 		for range 2 {

@@ -17,6 +17,11 @@ import (
 	"github.com/varve-io/varve/sdk/batch"
 	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
 	"github.com/varve-io/varve/services/internal/api"
+	"github.com/varve-io/varve/services/internal/api/facade"
+	"github.com/varve-io/varve/services/internal/api/queueapi"
+	"github.com/varve-io/varve/services/internal/api/recordapi"
+	"github.com/varve-io/varve/services/internal/api/streamapi"
+	"github.com/varve-io/varve/services/internal/api/tableapi"
 	"github.com/varve-io/varve/services/internal/node"
 	"github.com/varve-io/varve/services/internal/test/nodetest"
 )
@@ -68,13 +73,13 @@ func TestEveryKindOfUseKeepsAStreamWithATTL(t *testing.T) {
 			for range client.Read(following, "n/followed", sdk.FromStart(), sdk.Follow()) {
 			}
 		}()
-		producer, fetcher := client.Producer("n/produced", sdk.ProducerOptions{}), c.Leader(ids["fetched"]).API.NewFetcher(api.FetcherOptions{})
+		producer, fetcher := client.Producer("n/produced", sdk.ProducerOptions{}), c.Leader(ids["fetched"]).API.NewFetcher(recordapi.FetcherOptions{})
 		defer fetcher.Close()
 		for range 10 {
 			_, appended := client.Append(ctx, "n/appended", []sdk.Record{{}})
 			_, produced := producer.Append(ctx, sdk.Record{})
-			_, read := c.Nodes[1].API.Records.Read(ctx, api.Caller{}, api.ReadRequest{ShardRef: api.ShardRef{Stream: api.StreamRef{Name: "n/read"}}})
-			fetcher.Fetch(ctx, api.Caller{}, api.FetchRequest{Namespace: "n", Shards: []api.FetchShard{{Stream: "fetched", MaxBytes: 1 << 20}}, MaxBytes: 1 << 20})
+			_, read := c.Nodes[1].API.Records.Read(ctx, api.Caller{}, recordapi.ReadRequest{ShardRef: api.ShardRef{Stream: api.StreamRef{Name: "n/read"}}})
+			fetcher.Fetch(ctx, api.Caller{}, recordapi.FetchRequest{Namespace: "n", Shards: []recordapi.FetchShard{{Stream: "fetched", MaxBytes: 1 << 20}}, MaxBytes: 1 << 20})
 			if err := errors.Join(appended, produced, read); err != nil {
 				t.Fatal(err)
 			}
@@ -137,7 +142,7 @@ func TestAClockThatJumpsExpiresNoStream(t *testing.T) {
 func TestAWaitingReceiveKeepsAStreamWithATTL(t *testing.T) {
 	nodetest.Run(t, nodetest.Options{Brokers: 3}, func(t *testing.T, c *nodetest.Cluster) {
 		id := createExpiring(c, "s", sdk.CreateOptions{TTL: 10 * time.Second})
-		r := api.ReceiveRequest{QueueRef: api.QueueRef{Stream: api.StreamRef{Name: "n/s"}, Group: "g"}, Wait: 20 * time.Second}
+		r := queueapi.ReceiveRequest{QueueRef: queueapi.QueueRef{Stream: api.StreamRef{Name: "n/s"}, Group: "g"}, Wait: 20 * time.Second}
 		for _, want := range []int{1, 0} {
 			if got, err := c.Nodes[0].API.Queues.Receive(t.Context(), api.Caller{}, r); err != nil || len(got.Deliveries) != want {
 				t.Fatalf("Receive = %d records, %v, want %d", len(got.Deliveries), err, want)
@@ -159,13 +164,13 @@ func TestAStreamInUseOutlivesABrokerWhoseClockIsAhead(t *testing.T) {
 		c.CreateNamespace("n")
 		time.Sleep(30 * time.Second) // The brokers report their clocks to each other.
 		ctx, slow := t.Context(), c.Nodes[1].API
-		st, err := slow.Streams.Create(ctx, api.Caller{}, api.CreateStreamRequest{Name: "n/s", TTL: 10 * time.Second})
+		st, err := slow.Streams.Create(ctx, api.Caller{}, streamapi.CreateStreamRequest{Name: "n/s", TTL: 10 * time.Second})
 		if err != nil {
 			t.Fatal(err)
 		}
 		for range 10 {
 			time.Sleep(3 * time.Second)
-			if _, err := slow.Records.Read(ctx, api.Caller{}, api.ReadRequest{ShardRef: api.ShardRef{Stream: api.StreamRef{Name: "n/s"}}}); err != nil {
+			if _, err := slow.Records.Read(ctx, api.Caller{}, recordapi.ReadRequest{ShardRef: api.ShardRef{Stream: api.StreamRef{Name: "n/s"}}}); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -178,16 +183,16 @@ func TestASlowReadSessionAndALongFetchKeepAStreamWithATTL(t *testing.T) {
 		const ttl = 3 * time.Second
 		ctx, id := t.Context(), createExpiring(c, "s", sdk.CreateOptions{TTL: ttl})
 		service := c.Leader(id).API
-		var r api.ReadSessionRequest
-		r.Stream.Name, r.Start.Origin = "n/s", api.FromStart
-		if err := service.Records.ReadSession(ctx, api.Caller{}, r, func(*api.Page, bool) error { time.Sleep(5 * ttl); return nil }); err != nil {
+		var r recordapi.ReadSessionRequest
+		r.Stream.Name, r.Start.Origin = "n/s", recordapi.FromStart
+		if err := service.Records.ReadSession(ctx, api.Caller{}, r, func(*recordapi.Page, bool) error { time.Sleep(5 * ttl); return nil }); err != nil {
 			t.Fatalf("a session whose client takes 5 TTLs for a page: %v", err)
 		}
-		fetcher := service.NewFetcher(api.FetcherOptions{})
+		fetcher := service.NewFetcher(recordapi.FetcherOptions{})
 		defer fetcher.Close()
 		for end := time.Now().Add(5 * ttl); time.Now().Before(end); {
-			shards := []api.FetchShard{{Stream: "s", Offset: 1, MaxBytes: 1 << 20}}
-			got := fetcher.Fetch(ctx, api.Caller{}, api.FetchRequest{Namespace: "n", Shards: shards, MinBytes: 1, MaxBytes: 1 << 20, Wait: 5 * ttl})
+			shards := []recordapi.FetchShard{{Stream: "s", Offset: 1, MaxBytes: 1 << 20}}
+			got := fetcher.Fetch(ctx, api.Caller{}, recordapi.FetchRequest{Namespace: "n", Shards: shards, MinBytes: 1, MaxBytes: 1 << 20, Wait: 5 * ttl})
 			if err := got.Shards[0].Err; err != nil {
 				t.Fatalf("a fetch that may wait for 5 TTLs: %v", err)
 			}
@@ -199,8 +204,8 @@ func TestASlowReadSessionAndALongFetchKeepAStreamWithATTL(t *testing.T) {
 // answers is the sink of an append session.
 type answers chan error
 
-func (a answers) Answer(_ api.AppendResult, err error) { a <- err }
-func (a answers) End(error)                            {}
+func (a answers) Answer(_ recordapi.AppendResult, err error) { a <- err }
+func (a answers) End(error)                                  {}
 
 // eagerBacklog holds any batch at once.
 type eagerBacklog struct{}
@@ -224,7 +229,7 @@ func TestABrokerThatCannotRenewATTLAcknowledgesNoRecordThatWouldExpireEarly(t *t
 		c.AppendBatch(id, record())
 		leader := slices.Index(c.Nodes, c.Leader(id))
 		service, answered := c.Nodes[leader].API, make(answers, 1)
-		session, err := service.Records.OpenAppendSession(ctx, p, api.AppendSessionRequest{ShardRef: api.ShardRef{Stream: ref}}, answered)
+		session, err := service.Records.OpenAppendSession(ctx, p, recordapi.AppendSessionRequest{ShardRef: api.ShardRef{Stream: ref}}, answered)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -235,18 +240,18 @@ func TestABrokerThatCannotRenewATTLAcknowledgesNoRecordThatWouldExpireEarly(t *t
 			}
 			return <-answered
 		}
-		appendThrough := func(service *api.Service) error {
-			_, err := service.Records.Append(ctx, p, api.AppendRequest{Stream: ref, Batch: record()})
+		appendThrough := func(service *facade.Service) error {
+			_, err := service.Records.Append(ctx, p, recordapi.AppendRequest{Stream: ref, Batch: record()})
 			return err
 		}
 		wantAll := func(want error) {
 			t.Helper()
-			_, put := service.Tables.Execute(ctx, p, api.KeysRequest{Table: ref, Ops: []api.KeyOp{{Kind: api.KeyOpKind(varvev1.KeyOperationKind_KEY_OPERATION_KIND_PUT), Key: []byte("k"), Value: []byte("v")}}})
+			_, put := service.Tables.Execute(ctx, p, tableapi.KeysRequest{Table: ref, Ops: []tableapi.KeyOp{{Kind: tableapi.KeyOpKind(varvev1.KeyOperationKind_KEY_OPERATION_KIND_PUT), Key: []byte("k"), Value: []byte("v")}}})
 			results := map[string]error{"put": put, "append": appendThrough(service)}
 			results["session"] = answer(session.Submit(ctx, record(), nil))
 			results["link"] = answer(session.Enqueue(ctx, record(), eagerBacklog{}))
-			submit := api.SubmitRequest{ShardRef: api.ShardRef{Stream: ref}, Batch: record(), Ack: api.AckQuorum}
-			_, err := service.Records.Submit(ctx, p, submit, func(_ api.SubmitResult, err error) { answered <- err })
+			submit := recordapi.SubmitRequest{ShardRef: api.ShardRef{Stream: ref}, Batch: record(), Ack: recordapi.AckQuorum}
+			_, err := service.Records.Submit(ctx, p, submit, func(_ recordapi.SubmitResult, err error) { answered <- err })
 			results["Kafka"] = answer(err)
 			for how, err := range results {
 				if !errors.Is(err, want) || err != nil && api.IsOutcomeUnknown(err) {
@@ -259,7 +264,7 @@ func TestABrokerThatCannotRenewATTLAcknowledgesNoRecordThatWouldExpireEarly(t *t
 		lost[leader].Store(true)
 		time.Sleep(2 * time.Second)
 		wantAll(meta.ErrUnavailable)
-		if _, err := service.Records.Read(ctx, p, api.ReadRequest{ShardRef: api.ShardRef{Stream: ref}}); err != nil {
+		if _, err := service.Records.Read(ctx, p, recordapi.ReadRequest{ShardRef: api.ShardRef{Stream: ref}}); err != nil {
 			t.Errorf("a read: %v", err)
 		}
 

@@ -13,7 +13,6 @@ import (
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/sdk"
 	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
-	"github.com/varve-io/varve/services/internal/api"
 	"github.com/varve-io/varve/services/internal/base/job"
 	"github.com/varve-io/varve/services/internal/node"
 	"github.com/varve-io/varve/services/internal/test/nodetest"
@@ -76,7 +75,7 @@ func lookupOperations() []bucketOperation {
 func lookupOptions(cacheBytes int64, flags ...string) nodetest.Options {
 	return nodetest.Options{Flags: append(flags, "--hibernate-after=10s", "--snapshot-every=0"), Tune: func(_ *nodetest.Node, o *node.Options) {
 		o.TuneStore = func(o *tiering.Options) { o.BlockSize, o.CacheBytes = 500, cacheBytes }
-		o.TuneAPI = func(o *api.Options) { o.ChunkRanges = 1 }
+		o.TuneAPI = func(o *node.APIOptions) { o.ChunkRanges = 1 }
 	}}
 }
 

@@ -1,0 +1,247 @@
+package adminapi
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"sync"
+
+	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/services/internal/api"
+	"github.com/varve-io/varve/services/internal/limit/quota"
+	"github.com/varve-io/varve/services/internal/limit/share"
+	"github.com/varve-io/varve/services/internal/security/access"
+)
+
+// Quotas holds the operations that set and show quotas. None of them is throttled.
+type Quotas struct{ *state }
+
+type (
+	// Quota holds the limits of a namespace.
+	Quota = catalog.Quota
+	// NamespaceQuota is a namespace and its quota.
+	NamespaceQuota = catalog.QuotaRow
+)
+
+// QuotaPeers is the part of [Peers] that [Quotas] uses.
+type QuotaPeers interface {
+	// QuotaUsage calls [Quotas.Get] on another broker, for that broker alone.
+	QuotaUsage(ctx context.Context, hop api.Hop, namespace string) (BrokerUsage, error)
+}
+
+// Limits returns the quota of a namespace without measuring its use.
+func (s Quotas) Limits(ctx context.Context, by api.Caller, namespace string) (Quota, error) {
+	if err := s.core.AuthorizeNamespace(ctx, by, access.Describe, namespace); err != nil {
+		return Quota{}, err
+	}
+	return s.catalog.Quota(ctx, namespace)
+}
+
+// SetQuotaRequest changes the quota of a namespace.
+type SetQuotaRequest struct {
+	Namespace string
+	Limits    [quota.NumResources]*uint64 // Nil keeps a limit, and 0 removes it.
+}
+
+// Set changes a quota. A tenant must not raise its own, so Set needs the right to operate the cluster.
+func (s Quotas) Set(ctx context.Context, by api.Caller, r SetQuotaRequest) (Quota, error) {
+	if meta.ValidateNamespace(r.Namespace) == nil {
+		access.Changes(ctx, r.Namespace)
+	}
+	if err := s.core.AuthorizeCluster(ctx, by); err != nil {
+		return Quota{}, err
+	}
+	q, err := s.catalog.UpdateQuota(ctx, r.Namespace, func(q *Quota) {
+		before := *q
+		for i, limit := range r.Limits {
+			if limit != nil {
+				*quota.Resource(i).Of(q) = *limit
+			}
+		}
+		access.NoteSettings(ctx, before, *q)
+	})
+	if err == nil {
+		_, _ = s.core.Quotas.Reload(ctx) // If this fails, the quota applies here when it does on other brokers.
+	}
+	s.core.Save(ctx, &err, nil)
+	return q, err
+}
+
+// List returns one page of quotas and the token of the next page, which is empty at the end.
+func (s Quotas) List(ctx context.Context, by api.Caller, pageSize uint32, pageToken string) ([]NamespaceQuota, string, error) {
+	if err := s.core.AuthorizeMonitor(ctx, by); err != nil {
+		return nil, "", err
+	}
+	size, err := api.ListRequest{PageSize: pageSize, PageToken: pageToken}.Validate()
+	if err != nil {
+		return nil, "", err
+	}
+	rows, _, err := s.catalog.Quotas(ctx)
+	if rows = slices.DeleteFunc(rows, func(row NamespaceQuota) bool { return row.Namespace <= pageToken }); len(rows) > size {
+		return rows[:size], rows[size-1].Namespace, err
+	}
+	return rows, "", err
+}
+
+// BrokerUsage is what a namespace uses of one broker.
+type BrokerUsage struct {
+	Broker    meta.BrokerID
+	Unknown   string // Why the broker did not report; empty if it did.
+	Resources [quota.NumResources]quota.Usage
+	Shared    []SharedUsage
+}
+
+// SharedUsage is what a namespace holds of a limit that all namespaces of a broker share.
+type SharedUsage struct {
+	Resource string
+	share.Usage
+}
+
+func (s Quotas) sharedUsage(namespace string) []SharedUsage {
+	s.stateScan.Lock()
+	defer s.stateScan.Unlock()
+	keys, requests := s.opts.Tables.Memory(namespace)
+	return []SharedUsage{
+		{"log_state", s.broker.Archiver().StateUsage(namespace)},
+		{"group_memory", s.opts.Groups.Memory(namespace)},
+		{"queue_memory", s.opts.Queues.Memory(namespace)},
+		{"table_memory", keys},
+		{"request_id_memory", requests},
+	}
+}
+
+// QuotaStatus is a quota and its use.
+type QuotaStatus struct {
+	Quota                Quota
+	Streams, StoredBytes uint64
+	Unmeasured           uint64 // The number of shards that are missing from StoredBytes.
+	Rows                 catalog.Usage
+	Brokers              []BrokerUsage
+}
+
+// Get returns the quota of a namespace and its use. With local, it returns only this broker's usage.
+func (s Quotas) Get(ctx context.Context, by api.Caller, namespace string, local bool) (out QuotaStatus, err error) {
+	by = by.Unthrottled()
+	if err := s.core.AuthorizeNamespace(ctx, by, access.Describe, namespace); err != nil {
+		return out, err
+	}
+	out.Brokers = []BrokerUsage{{Broker: s.core.Self().Broker, Resources: s.core.Quotas.Tenant(namespace).Usage(), Shared: s.sharedUsage(namespace)}}
+	if local {
+		return out, nil
+	}
+	if out.Quota, err = s.catalog.Quota(ctx, namespace); err == nil && out.Quota == (Quota{}) {
+		_, err = s.catalog.Namespace(ctx, namespace)
+	}
+	if err != nil {
+		return out, err
+	}
+	// No quota slows this call, so the number of measurements at a time is bounded instead.
+	select {
+	case s.quotaReports <- struct{}{}:
+		defer func() { <-s.quotaReports }()
+	case <-ctx.Done():
+		return out, context.Cause(ctx)
+	}
+	m, err := s.measure(ctx, namespace, true)
+	if err == nil {
+		out.Rows, err = s.catalog.Usage(ctx, namespace)
+	}
+	if err != nil {
+		return out, err
+	}
+	out.Streams, out.StoredBytes = m.Streams, m.Bytes
+	for _, size := range m.Shards {
+		if size < 0 {
+			out.Unmeasured++
+		}
+	}
+	out.Brokers = append(out.Brokers, s.askBrokers(ctx, by, namespace)...)
+	slices.SortFunc(out.Brokers, func(a, b BrokerUsage) int { return cmp.Compare(a.Broker, b.Broker) })
+	return out, nil
+}
+
+// askBrokers returns the usage on all other running brokers.
+func (s Quotas) askBrokers(ctx context.Context, by api.Caller, namespace string) (out []BrokerUsage) {
+	ctx, cancel := context.WithTimeout(ctx, statsPeerWait)
+	defer cancel()
+	registered, _ := s.broker.Registry().Watch()
+	for _, b := range registered {
+		if b.ID != s.core.Self().Broker {
+			out = append(out, BrokerUsage{Broker: b.ID})
+		}
+	}
+	var calls sync.WaitGroup
+	for i := range out {
+		calls.Go(func() {
+			usage, err := s.opts.Peers.QuotaUsage(ctx, s.core.HopTo(by, out[i].Broker), namespace)
+			out[i].Resources, out[i].Shared = usage.Resources, usage.Shared
+			if err != nil {
+				out[i].Unknown = api.Clip(err.Error())
+			}
+		})
+	}
+	calls.Wait()
+	return out
+}
+
+// measuredPage is small enough to read a manifest for each stream within statsWait.
+const measuredPage = 200
+
+// measure implements quota.Measure. It wakes no shard.
+func (c *state) measure(ctx context.Context, namespace string, sizes bool) (m quota.Measurement, err error) {
+	if t := c.core.Quotas.Tenant(namespace); max(t.Limit(quota.Shards), t.Limit(quota.Queues), t.Limit(quota.Names)) > 0 {
+		var cached bool
+		if m.Rows, cached = c.rowUsage.Get(namespace); !cached {
+			if m.Rows, err = c.catalog.Usage(ctx, namespace); err != nil {
+				return m, err
+			}
+			c.rowUsage.Put(namespace, m.Rows)
+		}
+	}
+	if !sizes {
+		m.Streams, err = c.catalog.CountStreams(ctx, namespace)
+		return m, err
+	}
+	m.Shards = map[meta.ShardID]int64{}
+	if m.Streams, err = c.measureStreams(ctx, namespace, "", &m); err == nil {
+		// Dead letters are copies of records, and outlast a trim of their stream.
+		_, err = c.measureStreams(ctx, meta.InternalNamespace, meta.InternalPrefixOf(meta.StreamName{Namespace: namespace}), &m)
+	}
+	return m, err
+}
+
+// measureStreams adds the sizes of the streams with a prefix to m, and returns their number.
+func (c *state) measureStreams(ctx context.Context, namespace, prefix string, m *quota.Measurement) (count uint64, err error) {
+	for after, more := "", true; more; more = after != "" {
+		var rows []catalog.StreamRow
+		if rows, after, err = c.catalog.Streams(ctx, namespace, prefix, after, measuredPage); err != nil {
+			return count, err
+		}
+		count += uint64(len(rows))
+		for len(rows) > 0 {
+			var streams []api.Stream
+			for shards := uint32(0); len(rows) > 0 && shards+rows[0].Shards <= maxStatsShards; rows = rows[1:] {
+				streams, shards = append(streams, api.Stream{StreamRow: rows[0]}), shards+rows[0].Shards
+			}
+			stats, err := Stats{c}.collect(ctx, c.core.BrokerCaller(), streams)
+			if err != nil {
+				return count, err
+			}
+			addSizes(m, stats)
+		}
+	}
+	return count, nil
+}
+
+func addSizes(m *quota.Measurement, stats []StreamStats) {
+	for _, st := range stats {
+		for n, shard := range st.Shards {
+			if id := st.Stream.Shard(uint32(n)); !shard.HasBytes {
+				m.Shards[id] = -1
+			} else if shard.Bytes > 0 {
+				m.Shards[id], m.Bytes = int64(shard.Bytes), m.Bytes+shard.Bytes
+			}
+		}
+	}
+}

@@ -1,0 +1,331 @@
+package recordapi
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"math"
+	"math/rand/v2"
+	"time"
+
+	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/sdk/batch"
+	"github.com/varve-io/varve/services/internal/api"
+	"github.com/varve-io/varve/services/internal/broker"
+	"github.com/varve-io/varve/services/internal/replica"
+	"github.com/varve-io/varve/services/internal/security/access"
+)
+
+// Records holds the operations on the records of a shard.
+type Records struct{ *state }
+
+// Ack says when an append is acknowledged.
+type Ack int32
+
+// The acknowledgement levels.
+const (
+	AckDefault Ack = iota // The same as AckQuorum.
+	AckNone               // At once, without an offset.
+	AckLeader             // When the leader has stored the batch.
+	AckQuorum             // When a majority of the replicas has stored it.
+	AckArchive            // When it is in the bucket.
+)
+
+func (a Ack) level() (replica.Level, error) {
+	switch a {
+	case AckDefault, AckQuorum:
+		return replica.Quorum, nil
+	case AckNone:
+		return replica.None, nil
+	case AckLeader:
+		return replica.Leader, nil
+	case AckArchive:
+		return replica.Archive, nil
+	}
+	return 0, meta.Invalidf("acknowledgement level %d is not valid: use 1 to 4", a)
+}
+
+// NoCreateTime is the time of an appended record whose client gave none. The broker's time
+// replaces it.
+const NoCreateTime = math.MinInt64
+
+// AppendRequest appends one batch to one shard. The operation may modify Batch and Records.
+type AppendRequest struct {
+	Stream api.StreamRef
+	// Shard is the shard to append to. If it is nil, the keys of Records choose the shard, and
+	// records without keys go to a random one.
+	Shard          *uint32
+	Batch          []byte         // An encoded batch. Set either Batch or Records.
+	Records        []batch.Record // Plain records, which are stored as one batch.
+	Ack            Ack
+	ExpectedOffset *meta.Offset // If set, the append fails unless this is the next offset.
+	FenceToken     *string      // If set, the append fails unless this is the shard's token.
+	Relaxed        bool         // See [broker.Append].
+	NotBefore      meta.Micros  // Likewise.
+	Transaction    string       // If set, Batch belongs to the transaction of this id.
+
+	// The following fields need catalog.FeatureHTTP and a quorum. They take effect if and only if
+	// the records are stored.
+	Writer    *Writer // If set, the request can be repeated safely.
+	StreamSeq string  // If set, the append fails unless this is greater than the shard's last one.
+	Close     bool    // Closes the shard. The request may then have no records.
+}
+
+// Writer is a producer that names itself and numbers its requests from 0 in each epoch.
+type Writer struct {
+	ID         string
+	Epoch, Seq uint64
+}
+
+// AppendResult says where a batch was stored.
+type AppendResult struct {
+	Incarnation meta.Incarnation
+	Shard       uint32
+	Lineage     meta.Lineage
+	Tail        meta.Offset
+	Shards      uint32 // The stream's number of shards.
+
+	// HasOffsets reports whether First, Next and Time are set. They are not with [AckNone], or
+	// if OffsetUnknown is true.
+	HasOffsets  bool
+	First, Next meta.Offset
+	Time        meta.Micros
+
+	Duplicate     bool // The batch was stored before, and the figures are those of the first time.
+	OffsetUnknown bool // The batch was stored so long ago that its offsets are forgotten.
+
+	Closed    bool   // The shard is closed, and Tail is final.
+	WriterSeq uint64 // The highest sequence that the shard has accepted from the request's writer.
+}
+
+func appendResult(id meta.ShardID, level replica.Level, r broker.Result) AppendResult {
+	out := AppendResult{
+		Incarnation: id.Incarnation, Shard: id.Shard, Lineage: r.Lineage, Tail: r.Tail,
+		Duplicate: r.Duplicate, OffsetUnknown: r.OffsetUnknown, Closed: r.Closed, WriterSeq: r.WriterSeq,
+	}
+	if level != replica.None && !r.OffsetUnknown {
+		out.HasOffsets, out.First, out.Next, out.Time = true, r.First, r.Next, r.Time
+	}
+	return out
+}
+
+// Append stores one batch and waits for its acknowledgement.
+func (s Records) Append(ctx context.Context, by api.Caller, r AppendRequest) (out AppendResult, err error) {
+	defer s.core.Complete(ctx, &err)
+	t, err := s.core.FindStream(ctx, by, access.Append, r.Stream)
+	if err != nil {
+		return out, err
+	}
+	out, err = s.appendOrForward(ctx, by, &t, &r)
+	out.Shards = t.Shards
+	return out, err
+}
+
+// AppendFound is [Records.Append] to a stream that [Streams.Lookup] has just returned. It saves
+// resolving r.Stream, which must name that stream and its incarnation.
+func (s Records) AppendFound(ctx context.Context, by api.Caller, st api.Stream, r AppendRequest) (out AppendResult, err error) {
+	defer s.core.Complete(ctx, &err)
+	t := api.Target{Stream: st}
+	if err := s.core.AuthorizeName(ctx, by, access.Append, t.Name); err != nil {
+		return out, err
+	}
+	if err := s.core.Renew(ctx, &t); err != nil {
+		return out, err
+	}
+	return s.appendOrForward(ctx, by, &t, &r)
+}
+
+// appendOrForward appends for an authorized caller, here or on the shard's leader.
+func (s Records) appendOrForward(ctx context.Context, by api.Caller, t *api.Target, r *AppendRequest) (AppendResult, error) {
+	var prepared preparedAppend
+	out, err := s.appendTo(ctx, by, t, r, &prepared)
+	if err != nil && r.Stream.Incarnation == nil && api.DeletedAndNotApplied(err) {
+		// The caller means whichever stream has the name, so look it up again, once.
+		s.broker.Streams().Forget(t.Name)
+		if *t, err = s.core.Resolve(ctx, by, access.Append, t.Name, 0); err != nil {
+			return out, err
+		}
+		out, err = s.appendTo(ctx, by, t, r, &prepared)
+	}
+	if err == nil {
+		if r.Close && out.Closed {
+			s.noteClosed(ctx, t)
+		}
+		return out, nil
+	}
+	return api.OrForward(s.core, by, out, t.Explain(err), func(leader Forwarder) (AppendResult, error) {
+		onward := *r
+		onward.Shard, onward.Batch, onward.Records = new(prepared.shard), prepared.batch, nil
+		return leader.Append(ctx, onward)
+	})
+}
+
+// preparedAppend is the shard and the encoded batch that an append request came to.
+type preparedAppend struct {
+	shard uint32
+	batch []byte
+}
+
+// AppendTo appends to a resolved stream. It fills in prepared before it calls the broker.
+func (s Records) appendTo(ctx context.Context, by api.Caller, t *api.Target, r *AppendRequest, prepared *preparedAppend) (AppendResult, error) {
+	level, err := r.Ack.level()
+	if err == nil && r.Relaxed { // A leader without the second feature would ignore the field.
+		const what = "an append through Produce"
+		err = cmp.Or(s.catalog.Require(ctx, catalog.FeatureKafka, what), s.catalog.Require(ctx, catalog.FeatureStreamOptions, what))
+	}
+	if err != nil {
+		return AppendResult{}, err
+	}
+	if r.Shard != nil {
+		if err := s.core.Cover(ctx, t, *r.Shard); err != nil {
+			return AppendResult{}, err
+		}
+	}
+	id, err := chooseShard(t, r)
+	if err != nil {
+		return AppendResult{}, err
+	}
+	var data []byte
+	note, err := s.noteOf(ctx, r)
+	if err == nil && !r.onlyCloses() {
+		data, err = s.batchOf(t, r)
+	}
+	if err != nil {
+		return AppendResult{}, err
+	}
+	*prepared = preparedAppend{id.Shard, data}
+	charge := func() error { return s.core.ChargeIn(ctx, by, t.Name.Namespace, len(data)) }
+	if err := s.admitAppend(ctx, admission{stream: &t.Stream, shard: id.Shard, batch: data, closes: r.onlyCloses()}, charge); err != nil {
+		return AppendResult{}, err
+	}
+
+	a := broker.Append{
+		Batch: data, Note: note, Level: level, FenceToken: r.FenceToken, ExpectedOffset: r.ExpectedOffset, Relaxed: r.Relaxed, NotBefore: r.NotBefore,
+	}
+	if r.Transaction != "" {
+		if note != nil || r.Batch == nil {
+			return AppendResult{}, meta.Invalidf("an append in a transaction needs a batch, and can have no writer, stream sequence or close")
+		}
+		if err := s.transactions.Enlist(ctx, by, id, &a, r.Transaction, false); err != nil {
+			return AppendResult{}, err
+		}
+	}
+	if level == replica.None {
+		result, err := s.appendUnacknowledged(ctx, id, a)
+		return appendResult(id, level, result), err
+	}
+	type outcome struct {
+		result broker.Result
+		err    error
+	}
+	answered := make(chan outcome, 1)
+	if err := s.propose(ctx, id, a, func(r broker.Result, err error) { answered <- outcome{r, err} }); err != nil {
+		return AppendResult{}, err
+	}
+	select {
+	case o := <-answered:
+		return appendResult(id, level, o.result), o.err
+	case <-ctx.Done():
+		return AppendResult{}, meta.Errorf(meta.ErrUnknown, "the batch was not acknowledged in time and may be stored: %w", context.Cause(ctx))
+	}
+}
+
+// appendUnacknowledged appends with [AckNone]. It reports only refusals that are known at once.
+func (s Records) appendUnacknowledged(ctx context.Context, id meta.ShardID, a broker.Append) (broker.Result, error) {
+	refused := make(chan error, 1)
+	err := s.propose(ctx, id, a, func(_ broker.Result, err error) { refused <- err })
+	select {
+	case err = <-refused:
+	default:
+	}
+	if err != nil {
+		return broker.Result{}, err
+	}
+	ends := s.broker.KnownEnds(id)
+	return broker.Result{Tail: ends.Tail, Lineage: ends.Lineage}, nil
+}
+
+// propose gives a batch to the broker. Few appends have to wait, and only those pay for a timer.
+func (s Records) propose(ctx context.Context, id meta.ShardID, a broker.Append, done func(broker.Result, error)) error {
+	a.NoWait = true
+	if err := s.broker.Append(ctx, id, a, done); !errors.Is(err, broker.ErrWouldWait) {
+		return err
+	}
+	ctx, cancel := s.throttle(ctx)
+	defer cancel()
+	a.NoWait = false
+	return s.broker.Append(ctx, id, a, done)
+}
+
+// throttle bounds the wait for space in the logs. The wait ends shortly before the caller's
+// deadline, so that the caller learns the reason instead of timing out.
+func (s Records) throttle(ctx context.Context) (context.Context, context.CancelFunc) {
+	const margin = 100 * time.Millisecond
+	if d, ok := ctx.Deadline(); ok && time.Until(d) < s.core.Throttle+margin {
+		return context.WithDeadline(ctx, d.Add(-margin))
+	}
+	return context.WithTimeout(ctx, s.core.Throttle)
+}
+
+// batchOf returns the encoded batch of a request.
+func (s Records) batchOf(t *api.Target, r *AppendRequest) ([]byte, error) {
+	switch {
+	case r.Batch != nil && len(r.Records) > 0:
+		return nil, meta.Invalidf("both batch and records are set: send one of them")
+	case r.Batch != nil:
+		return r.Batch, nil
+	}
+	return s.encode(t, r.Records, batch.None, batch.NoProducer())
+}
+
+func (s Records) encode(t *api.Target, records []batch.Record, compression batch.Compression, producer batch.Producer) ([]byte, error) {
+	if len(records) == 0 {
+		return nil, meta.Invalidf("an append needs at least one record, or a batch")
+	}
+	now := s.core.Now().UnixMilli()
+	for i := range records {
+		r := &records[i]
+		if limit := t.Effective.MaxRecordBytes; int64(len(r.Value)) > limit {
+			return nil, meta.Invalidf("record %d has a value of %d bytes: stream %s takes at most %d", i, len(r.Value), t.Name, limit)
+		}
+		if r.Time == NoCreateTime {
+			r.Time = now
+		}
+	}
+	return s.codec.Encode(records, compression, producer)
+}
+
+// chooseShard returns the shard that a request names, or else the one that its keys hash to.
+func chooseShard(t *api.Target, r *AppendRequest) (meta.ShardID, error) {
+	switch {
+	case r.Shard != nil:
+		return t.CheckShard(*r.Shard)
+	case t.Shards == 1:
+		return t.CheckShard(0)
+	case r.Close || r.Writer != nil || r.StreamSeq != "":
+		return meta.ShardID{}, meta.Invalidf("stream %s has %d shards: an append that closes, or has a writer or a stream sequence, must name its shard", t.Name, t.Shards)
+	case r.Batch != nil:
+		return meta.ShardID{}, meta.Invalidf("stream %s has %d shards: an encoded batch must name its shard", t.Name, t.Shards)
+	}
+	chosen, firstKeyed := uint32(0), -1
+	for i := range r.Records {
+		key := r.Records[i].Key
+		if key == nil {
+			continue
+		}
+		n := batch.ShardOf(key, int(t.Shards))
+		if firstKeyed < 0 {
+			chosen, firstKeyed = n, i
+		} else if n != chosen {
+			return meta.ShardID{}, meta.Invalidf("record %d belongs to shard %d, record %d to shard %d: an append goes to one shard", i, n, firstKeyed, chosen)
+		}
+	}
+	if firstKeyed < 0 && r.ExpectedOffset != nil {
+		return meta.ShardID{}, meta.Invalidf("stream %s has %d shards: an append with an expected offset must name its shard, or have a key", t.Name, t.Shards)
+	}
+	if firstKeyed < 0 {
+		chosen = rand.Uint32N(t.Shards)
+	}
+	return t.CheckShard(chosen)
+}

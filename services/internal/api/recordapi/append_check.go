@@ -1,0 +1,136 @@
+package recordapi
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"math"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/sdk/batch"
+	"github.com/varve-io/varve/services/internal/api"
+	"github.com/varve-io/varve/services/internal/base/unit"
+	"github.com/varve-io/varve/services/internal/queue"
+	"github.com/varve-io/varve/services/internal/table"
+)
+
+// validateBatch checks every property of a batch that readers rely on.
+func (s Records) validateBatch(ctx context.Context, st *api.Stream, shard uint32, data []byte) error {
+	info, err := s.codec.ValidateAppend(data, int(st.Effective.MaxRecordBytes))
+	if err != nil {
+		return err
+	}
+	return s.checkEach(ctx, st, shard, data, info, nil)
+}
+
+// maxInvalidRecords bounds the length of [InvalidRecords].
+const maxInvalidRecords = 10_000
+
+// InvalidRecord is a record for which its batch is refused.
+type InvalidRecord struct {
+	Index int // Within the batch.
+	Err   error
+}
+
+// InvalidRecords is the error of a batch with at least one invalid record.
+type InvalidRecords struct{ Records []InvalidRecord }
+
+// Error implements error.
+func (e *InvalidRecords) Error() string { return e.Unwrap().Error() }
+
+// Unwrap returns the error of the first record.
+func (e *InvalidRecords) Unwrap() error { return e.Records[0].Err }
+
+// ErrCreateTime says that a record's create time is further from the broker's time than its topic allows.
+var ErrCreateTime = meta.Invalidf("the timestamp is out of range")
+
+// timeRange is a closed range of create times, in milliseconds.
+type timeRange struct{ first, last int64 }
+
+// allowedTimes returns the create times that a topic accepts now, or nil for all.
+func (s Records) allowedTimes(c *api.StreamConfig) *timeRange {
+	if !strings.Contains(string(c.Properties), ".max.ms=") || showsAppendTime(c) {
+		return nil
+	}
+	configs, now := c.Properties.Map(), int64(s.broker.Clock().LikelyTime()/1000)
+	limit := func(name string) int64 {
+		if ms, err := strconv.ParseInt(cmp.Or(configs[name], configs["message.timestamp.difference.max.ms"]), 10, 64); err == nil {
+			return ms
+		}
+		return math.MaxInt64
+	}
+	return &timeRange{now - limit("message.timestamp.before.max.ms"), now + min(limit("message.timestamp.after.max.ms"), math.MaxInt64-now)}
+}
+
+// checkRecords is checkEach for the batch of a Kafka client.
+func (s Records) checkRecords(ctx context.Context, st *api.Stream, shard uint32, data []byte, info batch.Info) error {
+	return s.checkEach(ctx, st, shard, data, info, s.allowedTimes(&st.Config))
+}
+
+// checkEach refuses a valid batch if compaction, a table or a queue would lose one of its records, or if a
+// record's create time is outside times, which may be nil.
+func (s Records) checkEach(ctx context.Context, st *api.Stream, shard uint32, data []byte, info batch.Info, times *timeRange) error {
+	if !st.Config.Compact && !info.Delayed && times == nil {
+		return nil
+	}
+	var now meta.Micros
+	if info.Delayed {
+		if err := s.catalog.Require(ctx, catalog.FeatureQueueOptions, "a delayed record"); err != nil {
+			return err
+		}
+		now = s.broker.Clock().LikelyTime()
+	}
+	keys := table.Config{ID: st.Shard(shard), Shards: st.Shards}
+	check := func(index int, r *batch.View) (err error) {
+		switch {
+		case st.Config.Compact && r.Key == nil:
+			return meta.Invalidf("record %d has no key: stream %s is compacted, so every record needs one", index, st.Name)
+		case times != nil && r.Time != -1 && (r.Time < times.first || r.Time > times.last): // -1 means none.
+			err = fmt.Errorf("%w: it is %d, and the topic accepts %d to %d now", ErrCreateTime, r.Time, times.first, times.last)
+		case st.Config.Table:
+			err = keys.CheckKey(r.Key)
+		}
+		if info.Delayed && err == nil {
+			err = checkDelay(st, r, now)
+		}
+		if err != nil {
+			return fmt.Errorf("record %d: %w", index, err)
+		}
+		return nil
+	}
+	var invalid []InvalidRecord
+	index := 0
+	err := s.codec.Views(data, func(r *batch.View) bool {
+		if err := check(index, r); err != nil {
+			invalid = append(invalid, InvalidRecord{index, err})
+		}
+		index++
+		return len(invalid) < maxInvalidRecords
+	})
+	if err == nil && invalid != nil {
+		return &InvalidRecords{invalid}
+	}
+	return err
+}
+
+// checkDelay refuses a delay that is malformed, or after which the stream may no longer have the record.
+func checkDelay(st *api.Stream, r *batch.View, now meta.Micros) error {
+	due, err := queue.DueTime(r.Header(batch.DelayHeader), r.Header(batch.DeliverAtHeader), now)
+	outlasts := func(d time.Duration) bool { return d != 0 && int64(due-now) >= d.Microseconds() }
+	switch c := &st.Effective; {
+	case err != nil || due <= now:
+		return err
+	case outlasts(queue.MaxSchedule):
+		return meta.Invalidf("the record is due more than a year from now: use a shorter delay")
+	case outlasts(c.RetentionAge):
+		return meta.Invalidf("the delay outlasts the retention of stream %s, which is %s: use a shorter delay, or raise --retention-age",
+			st.Name, unit.Duration(c.RetentionAge))
+	case outlasts(c.TTL), c.ExpiresAt != 0 && due >= c.ExpiresAt:
+		return meta.Invalidf("stream %s may expire before the record is due: use a shorter delay, or a stream without an expiry", st.Name)
+	}
+	return nil
+}

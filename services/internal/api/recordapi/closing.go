@@ -1,0 +1,92 @@
+package recordapi
+
+import (
+	"context"
+
+	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/meta/entry"
+	"github.com/varve-io/varve/services/internal/api"
+	"github.com/varve-io/varve/services/internal/security/access"
+)
+
+// CloseStreamRequest closes every shard of a stream.
+type CloseStreamRequest struct {
+	Stream     api.StreamRef
+	FenceToken *string // As in an append.
+}
+
+// CloseStream closes the shards of a stream one after the other, and then records that in the
+// catalog. After an error some shards may be closed. The call can be repeated.
+func (s Records) CloseStream(ctx context.Context, by api.Caller, r CloseStreamRequest) (_ api.Stream, err error) {
+	defer s.core.Complete(ctx, &err)
+	n, want, err := s.core.AuthorizeStream(ctx, by, access.Append, r.Stream)
+	if err != nil {
+		return api.Stream{}, err
+	}
+	s.broker.Streams().Forget(n)
+	t, err := s.core.Resolve(ctx, by, access.Describe, n, want)
+	if err != nil {
+		return api.Stream{}, err
+	}
+	row := t.StreamRow
+	for shard := uint32(0); ; {
+		for ; shard < row.Shards; shard++ {
+			_, err := s.Append(ctx, by, AppendRequest{Stream: t.Ref(), Shard: new(shard), FenceToken: r.FenceToken, Close: true})
+			if err != nil && shard > 0 {
+				err = api.OutcomeUnknown(err)
+			}
+			if err != nil {
+				return api.Stream{}, err
+			}
+		}
+		if row, err = s.catalog.NoteClosed(ctx, row); err != nil {
+			return api.Stream{}, api.OutcomeUnknown(t.Explain(err))
+		}
+		if row.Config.Closed { // Otherwise the stream has gained shards meanwhile.
+			st, err := s.broker.Streams().Load(ctx, n)
+			s.core.SaveShards(ctx, s.core.ServedShards(ctx, row)...)
+			s.core.Save(ctx, &err, nil)
+			return st, t.Explain(err)
+		}
+	}
+}
+
+// noteClosed records in the catalog that an append has closed a stream's only shard. The append
+// has succeeded in any case, so a failure is only logged.
+func (s Records) noteClosed(ctx context.Context, t *api.Target) {
+	if t.Shards > 1 || t.Config.Closed {
+		return
+	}
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), api.CompleteTimeout)
+	defer cancel()
+	_, err := s.catalog.NoteClosed(ctx, t.StreamRow)
+	if err == nil {
+		_, err = s.broker.Streams().Load(ctx, t.Name) // The shard's next manifest gets the new row.
+	}
+	if err != nil {
+		s.core.Logger.Info("a stream is closed, but its row does not say so; close it again to correct that", "stream", t.Name.String(), "error", err)
+	}
+}
+
+// noteOf returns the part of a request that is stored beside its records, or nil if there is none.
+func (s Records) noteOf(ctx context.Context, r *AppendRequest) (*entry.NotePayload, error) {
+	if r.Writer == nil && r.StreamSeq == "" && !r.Close {
+		return nil, nil
+	}
+	note := &entry.NotePayload{Close: r.Close, StreamSeq: r.StreamSeq}
+	switch w := r.Writer; {
+	case r.Ack == AckNone || r.Ack == AckLeader:
+		return nil, meta.Invalidf("closing, a writer and a stream sequence need the acknowledgement level quorum or archive")
+	case len(r.StreamSeq) > entry.MaxStreamSeq:
+		return nil, meta.Invalidf("the stream sequence has %d bytes: the maximum is %d", len(r.StreamSeq), entry.MaxStreamSeq)
+	case w != nil && w.ID == "":
+		return nil, meta.Invalidf("the writer's id is empty: choose any name that identifies the producer")
+	case w != nil:
+		note.Writer = entry.Writer{ID: entry.NewWriterID(w.ID), Epoch: w.Epoch, Seq: w.Seq}
+	}
+	return note, s.catalog.Require(ctx, catalog.FeatureHTTP, "closing a stream, or an append with a writer or a stream sequence")
+}
+
+// onlyCloses reports whether the request closes a shard without appending to it.
+func (r *AppendRequest) onlyCloses() bool { return r.Close && len(r.Batch) == 0 && len(r.Records) == 0 }

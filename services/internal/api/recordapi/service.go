@@ -1,0 +1,59 @@
+package recordapi
+
+import (
+	"context"
+	"time"
+
+	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/services/internal/api"
+	"github.com/varve-io/varve/services/internal/api/feedapi"
+	"github.com/varve-io/varve/services/internal/api/transactionapi"
+	"github.com/varve-io/varve/services/internal/base/ttlcache"
+	"github.com/varve-io/varve/services/internal/broker"
+	"github.com/varve-io/varve/tiering/bucket"
+)
+
+// Forwarder runs these operations on another broker; see [api.CallBroker].
+type Forwarder interface {
+	// Append is given an encoded batch and a shard, never plain records.
+	Append(context.Context, AppendRequest) (AppendResult, error)
+	Read(context.Context, ReadRequest) (*Page, error)
+	CheckTail(context.Context, api.ShardRef) (ShardEnds, error)
+	Trim(context.Context, TrimRequest) (ShardEnds, error)
+	Fence(context.Context, FenceRequest) (FenceResult, error)
+}
+
+// Options configure a [Service]. Transactions and Feeds are required.
+type Options struct {
+	Transactions transactionapi.Service
+	Feeds        feedapi.Service
+	// Presigner lets clients fetch archived records from the bucket. If it is nil, they fetch them from this broker.
+	Presigner bucket.Presigner
+}
+
+type state struct {
+	core         *api.Core
+	broker       *broker.Broker
+	catalog      *catalog.Catalog
+	transactions transactionapi.Service
+	feeds        feedapi.Service
+	presigner    bucket.Presigner
+	codec        *api.BatchCodec
+
+	secretSegments *ttlcache.Cache[string, bool]           // The results of mayHoldSecret, by key.
+	leaderless     *ttlcache.Cache[meta.ShardID, struct{}] // The shards for which confirmedStart has timed out lately.
+}
+
+// Service gives out the operations on records.
+type Service struct{ *state }
+
+// New returns a service. It starts no goroutine.
+func New(core *api.Core, o Options) Service {
+	return Service{&state{
+		core: core, broker: core.Broker, catalog: core.Catalog,
+		transactions: o.Transactions, feeds: o.Feeds, presigner: o.Presigner, codec: api.NewBatchCodec(core.Memory),
+		secretSegments: ttlcache.New[string, bool](time.Hour, 10_000),
+		leaderless:     ttlcache.New[meta.ShardID, struct{}](5*time.Second, 10_000),
+	}}
+}
