@@ -88,6 +88,30 @@ func TestImportDirection(t *testing.T) {
 	}
 }
 
+// The import table could allow two folders to import each other through different packages.
+func TestFoldersImportInOneDirection(t *testing.T) {
+	const internal = module + "/services/internal/"
+	topFirst := strings.Fields(`test cli node console edge rest kafka api restore record health backend broker control
+		push feed queue table recovery storage replica transaction group peer security cluster run limit base`)
+	level := func(importPath string) int {
+		folder, _, _ := strings.Cut(strings.TrimPrefix(importPath, internal), "/")
+		return slices.Index(topFirst, folder)
+	}
+	for _, p := range packages(t) {
+		if !strings.HasPrefix(p.ImportPath, internal) {
+			continue
+		}
+		if level(p.ImportPath) < 0 {
+			t.Errorf("the folder of %s is not in the order of this test", p.relative())
+		}
+		for _, imported := range p.Imports {
+			if strings.HasPrefix(imported, internal) && level(imported) < level(p.ImportPath) {
+				t.Errorf("%s imports %s, whose folder is above its own", p.relative(), imported)
+			}
+		}
+	}
+}
+
 // forbidden says why from may not import a library, or "".
 func forbidden(from, library string, test bool) string {
 	for _, rule := range only {

@@ -13,11 +13,11 @@ var harnesses = []string{"services/internal/test/nodetest", "services/internal/t
 
 // besideProductCode lists the packages of the product whose own tests may run brokers, each with its reason.
 var besideProductCode = map[string]string{
-	"services/internal/broker":           "the tests call unexported methods",
-	"services/internal/cli":              "the tests call unexported functions",
-	"services/internal/edge":             "the tests share their helpers with those of the first release, which keep their paths",
-	"services/internal/kafka":            "the tests replace unexported handlers",
-	"services/internal/recovery/restore": "the tests call unexported methods",
+	"services/internal/broker":  "the tests call unexported methods",
+	"services/internal/cli":     "the tests call unexported functions",
+	"services/internal/edge":    "the tests share their helpers with those of the first release, which keep their paths",
+	"services/internal/kafka":   "the tests replace unexported handlers",
+	"services/internal/restore": "the tests call unexported methods",
 }
 
 func TestClusterTestsAreApartFromProductCode(t *testing.T) {

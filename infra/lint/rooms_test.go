@@ -97,8 +97,8 @@ var rooms = []room{
 	{path: "services/internal/control", may: lower, tests: fakes},
 	{path: "services/internal/test/brokertest", may: slices.Concat(inBroker, recovering, []string{"services/internal/storage/archive", "services/internal/control"})},
 
-	{path: "services/internal/cluster/problem"},
-	{path: "services/internal/cluster/health", may: []string{"services/internal/cluster/fitness", "services/internal/feed", "services/internal/recovery/planner", "meta", "meta/catalog", "services/internal/storage/archive", "services/internal/broker", "services/internal/replica"}, tests: belowBroker},
+	{path: "services/internal/base/problem"},
+	{path: "services/internal/health", may: []string{"services/internal/cluster/fitness", "services/internal/feed", "services/internal/recovery/planner", "meta", "meta/catalog", "services/internal/storage/archive", "services/internal/broker", "services/internal/replica"}, tests: belowBroker},
 
 	{path: "services/internal/group", may: []string{"services/internal/limit/share", "meta", "meta/entry"}, tests: belowBroker},
 	{path: "services/internal/table", may: []string{"services/internal/limit/budget", "services/internal/transaction/participant", "services/internal/limit/share", "meta", "meta/catalog", "sdk/batch", "services/internal/storage/reader"}, tests: belowBroker},
@@ -119,14 +119,14 @@ var rooms = []room{
 	{path: "services/internal/api/adminapi", may: withAPI("transactionapi", "queueapi", "tableapi", "streamapi", "groupapi")},
 	{path: "services/internal/api/facade", may: withAPI("..."), tests: belowBroker},
 	{path: "services/internal/edge", may: []string{"services/internal/cluster/load", "services/internal/limit/budget", "services/internal/base/parse", "services/internal/limit/quota", "meta", "sdk/batch", "sdk/link", "sdk/proto/...", "services/internal/security/access", "services/internal/api/...", "services/internal/peer"}, tests: slices.Concat(lower, fakes, []string{"sdk", "services/internal/broker"})},
-	{path: "services/internal/kafka", may: []string{"services/internal/base/ttlcache", "meta", "meta/catalog", "sdk/batch", "services/internal/security/access", "services/internal/api/...", "services/internal/limit/budget"}, tests: slices.Concat(lower, fakes, []string{"sdk", "sdk/proto/varve/v1", "services/internal/broker", "services/internal/security/certs", "services/internal/group", "services/internal/recovery/restore", "services/internal/limit/quota"})},
+	{path: "services/internal/kafka", may: []string{"services/internal/base/ttlcache", "meta", "meta/catalog", "sdk/batch", "services/internal/security/access", "services/internal/api/...", "services/internal/limit/budget"}, tests: slices.Concat(lower, fakes, []string{"sdk", "sdk/proto/varve/v1", "services/internal/broker", "services/internal/security/certs", "services/internal/group", "services/internal/restore", "services/internal/limit/quota"})},
 	{path: "services/internal/rest", may: []string{"meta", "sdk/batch", "services/internal/security/access", "services/internal/api/...", "services/internal/limit/budget"}, tests: belowBroker},
 	{path: "services/internal/console", may: []string{"meta", "sdk/proto/...", "services/internal/run"}},
 	{path: "services/internal/record", may: []string{"sdk", "sdk/batch", "sdk/proto/..."}},
 
 	{path: "services/internal/backend", may: []string{"services/internal/recovery/outdated", "services/internal/cluster/fitness", "services/internal/recovery/owner", "services/internal/peer", "services/internal/security/certs", "meta", "meta/catalog", "meta/etcdkv", "tiering", "tiering/bucket/...", "tiering/pack", "wal", "wal/vfs", "services/internal/run"}, tests: fakes},
-	{path: "services/internal/recovery/restore", may: slices.Concat(lower, recovering, []string{"sdk", "services/internal/recovery/owner", "services/internal/backend", "services/internal/broker", "services/internal/record"}), tests: slices.Concat(fakes, []string{"services/internal/storage/archive"})},
-	{path: "services/internal/node", may: slices.Concat(lower, []string{"services/internal/recovery/outdated", "services/internal/push", "services/internal/feed", "services/internal/limit/quota", "services/internal/security/oidc", "services/internal/security/browser", "services/internal/security/certs", "services/internal/console", "meta/etcdkv", "sdk/proto/...", "services/internal/security/access", "services/internal/api/...", "services/internal/backend", "services/internal/broker", "services/internal/control", "services/internal/edge", "services/internal/cluster/health", "services/internal/kafka", "services/internal/rest", "services/internal/cluster/membership"}), tests: slices.Concat(fakes, []string{"sdk"})},
+	{path: "services/internal/restore", may: slices.Concat(lower, recovering, []string{"sdk", "services/internal/recovery/owner", "services/internal/backend", "services/internal/broker", "services/internal/record"}), tests: slices.Concat(fakes, []string{"services/internal/storage/archive"})},
+	{path: "services/internal/node", may: slices.Concat(lower, []string{"services/internal/recovery/outdated", "services/internal/push", "services/internal/feed", "services/internal/limit/quota", "services/internal/security/oidc", "services/internal/security/browser", "services/internal/security/certs", "services/internal/console", "meta/etcdkv", "sdk/proto/...", "services/internal/security/access", "services/internal/api/...", "services/internal/backend", "services/internal/broker", "services/internal/control", "services/internal/edge", "services/internal/health", "services/internal/kafka", "services/internal/rest", "services/internal/cluster/membership"}), tests: slices.Concat(fakes, []string{"sdk"})},
 	{path: "services/internal/cli", may: []string{"..."}},
 	{path: "services/internal/test/nodetest", may: []string{"..."}},
 	{path: "services/internal/test", tests: []string{"..."}},
@@ -181,7 +181,7 @@ var rooms = []room{
 const sums = "meta/crc"
 
 // serviceTools are the packages without dependencies that all of services may import.
-var serviceTools = []string{"services/internal/cluster/problem", "services/internal/base/cause", "services/internal/limit/fill", "services/internal/limit/memory", "services/internal/base/unit", "services/internal/base/job", "services/internal/base/spool"}
+var serviceTools = []string{"services/internal/base/problem", "services/internal/base/cause", "services/internal/limit/fill", "services/internal/limit/memory", "services/internal/base/unit", "services/internal/base/job", "services/internal/base/spool"}
 
 // tools are what the tests of every room may use.
 var tools = []string{"infra/middlebox", "infra/loopback", "infra/leak", "infra/golden", "loadtest/cluster"}
@@ -207,7 +207,7 @@ var lower = []string{
 // inAPI is what package api and the operations below it may import.
 var inAPI = []string{
 	"meta", "meta/catalog", "meta/entry", "sdk/batch", "tiering", "tiering/bucket", "services/internal/base/ttlcache",
-	"services/internal/broker", "services/internal/cluster/clock", "services/internal/cluster/fitness", "services/internal/cluster/health",
+	"services/internal/broker", "services/internal/cluster/clock", "services/internal/cluster/fitness", "services/internal/health",
 	"services/internal/cluster/load", "services/internal/control", "services/internal/feed", "services/internal/group",
 	"services/internal/limit/budget", "services/internal/limit/quota", "services/internal/limit/share", "services/internal/push",
 	"services/internal/queue", "services/internal/recovery/journal", "services/internal/recovery/planner", "services/internal/recovery/snapshot",

@@ -33,7 +33,7 @@ const goClient = "sdk"
 var longest = []string{
 	"services/internal/broker", "services/internal/cli", "tiering/bucket/s3", "wal", "tiering", "meta/etcdkv",
 	"services/internal/test/feature", "services/internal/test/storage", "services/internal/test/recovery",
-	"services/internal/test/server", "infra/manual", "services/internal/recovery/restore", "services/internal/edge",
+	"services/internal/test/server", "infra/manual", "services/internal/restore", "services/internal/edge",
 	"services/internal/kafka", "services/internal/node", "services/internal/control",
 	"loadtest/tour", "loadtest/local", "loadtest/disaster", "loadtest/runner", "sdk",
 }
@@ -53,7 +53,7 @@ var inProcess = []string{"services/internal/broker", "services/internal/test", "
 // slow lists the directories that `make test-short` leaves out, with their subdirectories.
 var slow = []string{
 	"infra", "loadtest", "meta/etcdkv", "services/bench", "services/internal/broker", "services/internal/cli",
-	"services/internal/edge", "services/internal/node", "services/internal/replica/explore", "services/internal/recovery/restore",
+	"services/internal/edge", "services/internal/node", "services/internal/replica/explore", "services/internal/restore",
 	"services/internal/test",
 }
 

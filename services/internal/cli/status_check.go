@@ -12,8 +12,8 @@ import (
 
 	"github.com/varve-io/varve/sdk"
 	"github.com/varve-io/varve/services/internal/base/job"
+	"github.com/varve-io/varve/services/internal/base/problem"
 	"github.com/varve-io/varve/services/internal/base/unit"
-	"github.com/varve-io/varve/services/internal/cluster/problem"
 )
 
 // healthCheck holds the flags with which "cluster status" judges the cluster. Each of them turns the check on.

@@ -12,7 +12,7 @@ import (
 	"github.com/varve-io/varve/meta"
 	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
 	"github.com/varve-io/varve/services/internal/api/adminapi"
-	"github.com/varve-io/varve/services/internal/cluster/problem"
+	"github.com/varve-io/varve/services/internal/base/problem"
 )
 
 // healthService answers HealthService.

@@ -14,7 +14,7 @@ import (
 	"github.com/varve-io/varve/services/internal/base/job"
 	"github.com/varve-io/varve/services/internal/base/ttlcache"
 	"github.com/varve-io/varve/services/internal/broker"
-	"github.com/varve-io/varve/services/internal/cluster/health"
+	"github.com/varve-io/varve/services/internal/health"
 	"github.com/varve-io/varve/services/internal/limit/quota"
 )
 

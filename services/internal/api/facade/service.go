@@ -10,7 +10,7 @@ import (
 	"github.com/varve-io/varve/services/internal/api/streamapi"
 	"github.com/varve-io/varve/services/internal/api/tableapi"
 	"github.com/varve-io/varve/services/internal/api/transactionapi"
-	"github.com/varve-io/varve/services/internal/cluster/health"
+	"github.com/varve-io/varve/services/internal/health"
 )
 
 // Service is the API of one broker. It is safe for concurrent use.

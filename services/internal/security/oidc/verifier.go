@@ -18,7 +18,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/varve-io/varve/meta"
-	"github.com/varve-io/varve/services/internal/cluster/problem"
+	"github.com/varve-io/varve/services/internal/base/problem"
 )
 
 // maxTokenBytes leaves space for some hundred groups, and fits into Kafka's login request.

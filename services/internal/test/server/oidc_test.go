@@ -16,7 +16,7 @@ import (
 
 	"github.com/varve-io/varve/sdk"
 	"github.com/varve-io/varve/services/internal/api/adminapi"
-	"github.com/varve-io/varve/services/internal/cluster/problem"
+	"github.com/varve-io/varve/services/internal/base/problem"
 	"github.com/varve-io/varve/services/internal/security/oidc/oidctest"
 	"github.com/varve-io/varve/services/internal/test/nodetest"
 )

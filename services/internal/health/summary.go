@@ -3,7 +3,7 @@ package health
 import (
 	"slices"
 
-	"github.com/varve-io/varve/services/internal/cluster/problem"
+	"github.com/varve-io/varve/services/internal/base/problem"
 )
 
 // Summary names the most severe reason to hold up rebalancing, or returns "" if there is none.

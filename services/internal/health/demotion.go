@@ -6,8 +6,8 @@ import (
 	"slices"
 
 	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/services/internal/base/problem"
 	"github.com/varve-io/varve/services/internal/cluster/fitness"
-	"github.com/varve-io/varve/services/internal/cluster/problem"
 )
 
 // addDemotions names each demoted broker and the part at fault. One that is recovering is no problem,

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/varve-io/varve/meta"
-	"github.com/varve-io/varve/services/internal/cluster/problem"
+	"github.com/varve-io/varve/services/internal/base/problem"
 )
 
 const (
