@@ -29,7 +29,8 @@ func TestBrokersWithoutALimitShareTheMemoryOfTheMachine(t *testing.T) {
 
 	port := freePortRange(t)
 	address := func(n int) string { return fmt.Sprintf("127.0.0.1:%d", port+n) }
-	p := begin(t, "", nil, "dev", "--brokers", "3", "--data", t.TempDir(), "--wal-budget", "64MiB", "--listen", address(0))
+	settings := []string{"VARVE_BROKERS=3", "VARVE_DATA=" + t.TempDir(), "VARVE_WAL_BUDGET=64MiB", "VARVE_LISTEN=" + address(0)}
+	p := begin(t, "", settings, "dev")
 	defer func() {
 		p.signal(syscall.SIGTERM)
 		p.end()

@@ -208,7 +208,8 @@ func TestLinkIsNotReadBeyondItsBacklog(t *testing.T) {
 
 // Each of two links would have room for what it is sent; the server has not for both.
 func TestLinksShareOneBoundOfBacklogs(t *testing.T) {
-	s := settings{logBudget: 8 << 20, api: node.APIOptions{Throttle: time.Hour}, edge: edge.Options{Write: time.Hour, Arriving: 32 << 20}}
+	s := settings{logBudget: 8 << 20, api: node.APIOptions{Throttle: time.Hour}, edge: edge.Options{Write: time.Hour}}
+	s.flags = []string{"--memory-limit=256MiB"} // The batches that wait get 32 MiB of that.
 	overLink(t, s, func(t *testing.T, w *world, first *linked) {
 		const sessions = 3
 		links, written := []*linked{first, w.link()}, make(chan error, 2)

@@ -109,9 +109,6 @@ func TestTheMachineIsTheLimitIfNoOtherIsKnown(t *testing.T) {
 }
 
 func TestTheMemoryOfTheMachineIsKnown(t *testing.T) {
-	if runtime.GOOS != "linux" && runtime.GOOS != "darwin" {
-		t.Skip("servers run only on Linux and macOS")
-	}
 	if got := machineMemory(); got < minMemoryLimit {
 		t.Errorf("the machine has %v, want at least %v", got, minMemoryLimit)
 	}
