@@ -73,11 +73,14 @@ func (w *catalogWatch) run(ctx context.Context, view *catalog.View) error {
 	b := w.b
 	defer view.Close()
 	rewinds := rewindCheck{b: b}
+	progress := job.Track(ctx, job.CatalogWatch, job.DefaultPatience, nil)
+	defer progress.Close()
 	for {
 		u, err := view.Next(ctx)
 		if ctx.Err() != nil {
 			return nil
 		}
+		progress.Note(ctx, err)
 		if err != nil {
 			b.opts.Logger.Warn("watching the catalog failed; trying again", "error", err)
 			job.Sleep(ctx, time.Second)

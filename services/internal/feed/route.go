@@ -1,6 +1,7 @@
 package feed
 
 import (
+	"cmp"
 	"context"
 	"sync"
 	"sync/atomic"
@@ -162,6 +163,7 @@ func (r *route) probe() {
 		r.mu.Unlock()
 		job.Sleep(r.ctx, pause)
 		reply, err := r.call(Message{Feed: r.id}, callTimeout)
+		r.copies.Note(r.ctx, cmp.Or(err, job.ErrAgain)) // Only a copy is a success.
 		r.mu.Lock()
 		r.err, reached = nil, err == nil
 		r.heard(reply.End, err)

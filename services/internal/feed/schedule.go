@@ -99,7 +99,9 @@ func (r *route) work(p *pool) {
 		p.queue[0], p.queue = nil, p.queue[1:]
 		src.changed, src.cold = false, false
 		took, err := (&task{route: r, src: src, cold: p == &r.slow}).run()
-		r.copies.Note(r.ctx, err)
+		if unanswered := took == stepReach || r.err != nil; err != nil || !unanswered { // The probe notes the other failures.
+			r.copies.Note(r.ctx, err)
+		}
 		if src.err = err; err == nil {
 			src.failures = 0
 		}

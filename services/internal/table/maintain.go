@@ -34,6 +34,9 @@ func (s *Service) Maintain(shard Shard, c *Config) {
 			if err != nil && ctx.Err() == nil {
 				s.metrics.failures.Inc()
 			}
+			if errors.Is(err, ErrFull) {
+				return background.ErrDeferred
+			}
 			return err
 		},
 	}.Run(ctx) // No pass ends the job.

@@ -3,6 +3,7 @@ package job
 import (
 	"context"
 	"errors"
+	"sync/atomic"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -14,6 +15,10 @@ type Task func(ctx context.Context) error
 // ErrAgain says that a task has to be repeated for an ordinary reason. It is scheduled like a failure, but is
 // neither counted nor logged as one.
 var ErrAgain = errors.New("the work is not finished yet")
+
+// ErrDeferred is [ErrAgain] for work that a limit of its own namespace refuses. The job then does not count as
+// stalled either, because an operator has nothing to repair.
+var ErrDeferred = errors.New("the work waits for a limit of its namespace")
 
 // End makes a pass the last one of its [Periodic], whose Run then returns err. It may be nil.
 func End(err error) error { return &endError{err} }
@@ -84,7 +89,8 @@ func RunAll(ctx context.Context, jobs ...func(context.Context) error) error {
 
 // Run makes passes until ctx ends, and then returns nil. It returns earlier if a pass returns [End].
 func (p Periodic) Run(ctx context.Context) error {
-	r := &periodicRun{Periodic: p, progress: Track(ctx, p.Name, p.Patience, p.Backlog), timer: time.NewTimer(time.Hour)}
+	r := &periodicRun{Periodic: p, timer: time.NewTimer(time.Hour)}
+	r.progress = track(ctx, p.Name, &Progress{patience: p.Patience, backlog: p.Backlog, idle: r.unscheduled.Load, dropsFailures: true})
 	defer r.progress.Close()
 	defer r.timer.Stop()
 	if p.Delay != UntilWoken {
@@ -117,6 +123,8 @@ type periodicRun struct {
 	timer    *time.Timer
 	due      time.Time // When the next pass begins at the latest. It is zero if none is scheduled.
 	streak   streak
+
+	unscheduled atomic.Bool // It waits, and due is zero.
 }
 
 func (r *periodicRun) isDue() bool { return !r.due.IsZero() && !time.Now().Before(r.due) }
@@ -158,6 +166,7 @@ func (r *periodicRun) log(ctx context.Context, err error) {
 
 // wait returns true when a pass is due or the job was woken, and false when ctx has ended.
 func (r *periodicRun) wait(ctx context.Context) bool {
+	r.unscheduled.Store(r.due.IsZero())
 	switch {
 	case ctx.Err() != nil:
 	case r.isDue():

@@ -17,15 +17,24 @@ type Progress struct {
 	patience time.Duration
 	backlog  func() int // It may be nil.
 	queue    *Queue     // It is nil for other runners.
+	// idle reports that the runner has no further attempt in view. It is nil if that is not known.
+	idle func() bool
+	// dropsFailures says that failed work is not kept, but is probably asked for again soon.
+	dropsFailures bool
 
 	mu      sync.Mutex
 	running int
 	waiting time.Time // Since when there has been work and no success, or zero.
+	ended   time.Time // The end of the last attempt.
 }
 
 // Track enters a runner into the registry of ctx, until [Progress.Close]. Patience and backlog are as in [Periodic].
 func Track(ctx context.Context, name Name, patience time.Duration, backlog func() int) *Progress {
-	return track(ctx, name, &Progress{patience: patience, backlog: backlog})
+	p := &Progress{patience: patience, backlog: backlog}
+	if backlog != nil {
+		p.idle = func() bool { return backlog() == 0 }
+	}
+	return track(ctx, name, p)
 }
 
 func track(ctx context.Context, name Name, p *Progress) *Progress {
@@ -72,8 +81,9 @@ func (p *Progress) End(ctx context.Context, err error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.running--
+	p.ended = time.Now()
 	switch {
-	case err != nil:
+	case err != nil && !errors.Is(err, ErrDeferred):
 	case p.running > 0:
 		p.waiting = time.Now()
 	default:
@@ -95,7 +105,7 @@ func (p *Progress) Log(ctx context.Context, err error) {
 }
 
 func isFailure(ctx context.Context, err error) bool {
-	return err != nil && ctx.Err() == nil && !errors.Is(err, ErrAgain)
+	return err != nil && ctx.Err() == nil && !errors.Is(err, ErrAgain) && !errors.Is(err, ErrDeferred)
 }
 
 // addTo adds the runner's present state to that of its job.
@@ -104,9 +114,11 @@ func (p *Progress) addTo(s *Status) {
 	if p.backlog != nil {
 		backlog = p.backlog()
 	}
+	idle := p.idle != nil && p.idle()
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.backlog != nil && backlog == 0 && p.running == 0 {
+	mayReturn := p.dropsFailures && time.Since(p.ended) < p.patience/3
+	if idle && p.running == 0 && !mayReturn {
 		p.waiting = time.Time{} // The work that failed is no longer needed.
 	}
 	s.Backlog += backlog

@@ -122,7 +122,10 @@ func (q *Queue) Len() int {
 
 // Run works on the items until ctx ends. It returns nil, after all attempts have returned.
 func (q *Queue) Run(ctx context.Context) error {
-	progress := track(ctx, q.opts.Name, &Progress{patience: q.opts.Patience, backlog: q.Len, queue: q})
+	progress := track(ctx, q.opts.Name, &Progress{
+		patience: q.opts.Patience, backlog: q.Len, queue: q,
+		idle: func() bool { return q.Len() == 0 }, dropsFailures: q.opts.Retry.First == 0,
+	})
 	defer progress.Close()
 	var attempts sync.WaitGroup
 	defer attempts.Wait()
