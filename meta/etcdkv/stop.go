@@ -19,6 +19,9 @@ import (
 // stopCheck is how often a store that stops looks at its connections to the members.
 const stopCheck = 10 * time.Millisecond
 
+// reconnectGrace is how long it waits for a lost majority to connect again.
+const reconnectGrace = 200 * time.Millisecond
+
 var errNoMajority = fmt.Errorf("%w: this broker is stopping and has no connection to a majority of the catalog's members", catalog.ErrClosed)
 
 // PrepareClose tells the store that its process is stopping. Calls work as before while a majority of the
@@ -26,10 +29,13 @@ var errNoMajority = fmt.Errorf("%w: this broker is stopping and has no connectio
 // the other members are probably stopping too, so no answer would come. The caller must still call Close.
 func (s *Store) PrepareClose() {
 	s.spawn(func() {
-		for s.mayReachMajority() {
+		for reached := time.Now(); time.Since(reached) < reconnectGrace; {
 			pause(s.ctx, stopCheck)
 			if s.ctx.Err() != nil {
 				return
+			}
+			if s.mayReachMajority() {
+				reached = time.Now()
 			}
 		}
 		s.endCalls(errNoMajority)

@@ -92,9 +92,13 @@ func (b *Broker) ApplyRetention(ctx context.Context, st Stream) {
 		return
 	}
 	for _, row := range rows {
-		if row.State == catalog.ShardHibernating {
-			b.wakes.Add(wakeKey{row.ID, forRetention}, b.retentionWake(row.ID))
+		if row.State != catalog.ShardHibernating {
+			continue
 		}
+		if !b.opts.Catalog.Enabled(catalog.FeatureStreamOptions) { // The catalog has no note that would outlast a stop.
+			_ = b.opts.Catalog.ExpireAt(ctx, row, archive.AtOnce) // After a failure, only the wake below applies it.
+		}
+		b.wakes.Add(wakeKey{row.ID, forRetention}, b.retentionWake(row.ID))
 	}
 }
 

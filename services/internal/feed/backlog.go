@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"strings"
 	"sync"
 	"time"
@@ -33,12 +34,13 @@ const (
 type backlogScan struct {
 	*Service
 	last  map[meta.ShardID]catalog.FeedBacklog // By feed shard: the note after which its next page begins.
+	rest  map[meta.ShardID]time.Time           // Until when a shard with several pages is left alone after its last one.
 	notes bool                                 // The last pass found some.
 	more  bool                                 // It has left pages, or a part of a sweep.
 }
 
 func (s *Service) runBacklog(ctx context.Context) error {
-	scan := &backlogScan{Service: s}
+	scan := &backlogScan{Service: s, rest: map[meta.ShardID]time.Time{}}
 	changes := job.Changes(s.catalog.Changed, catalog.AreaFeedBacklog)
 	return job.Periodic{
 		Name: job.Feeds, Pass: scan.pass, Next: scan.next, Delay: job.UntilWoken, Spacing: backlogPause,
@@ -79,6 +81,7 @@ func (b *backlogScan) pass(ctx context.Context) error {
 	if !b.broker.First() {
 		pages = nil
 	}
+	maps.DeleteFunc(b.rest, func(_ meta.ShardID, until time.Time) bool { return !time.Now().Before(until) })
 	var shards sync.WaitGroup
 	lags, results := map[*feed]*Lag{}, make([]pageResult, len(pages))
 	for i, page := range pages {
@@ -91,13 +94,17 @@ func (b *backlogScan) pass(ctx context.Context) error {
 			lags[f] = new(Lag)
 		}
 		lags[f].addNotes(page, b.broker.Now())
-		shards.Go(func() { results[i] = b.workOff(ctx, f, page) })
+		if _, resting := b.rest[page[0].Feed]; !resting {
+			shards.Go(func() { results[i] = b.workOff(ctx, f, page) })
+		}
 	}
 	for f := range b.all() {
 		f.hibernating.Store(lags[f])
 	}
 	shards.Wait()
-	b.last, b.more = map[meta.ShardID]catalog.FeedBacklog{}, false
+	resumed := b.last
+	b.last = map[meta.ShardID]catalog.FeedBacklog{}
+	b.more = false
 	for _, r := range results {
 		if r.last != nil {
 			b.last[r.last.Feed] = *r.last
@@ -107,6 +114,14 @@ func (b *backlogScan) pass(ctx context.Context) error {
 			b.metrics.failures.Inc()
 			err = r.err
 		}
+	}
+	for shard := range resumed {
+		if _, continues := b.last[shard]; !continues { // Otherwise two such shards could keep each other going for ever.
+			b.rest[shard] = time.Now().Add(stuckPause)
+		}
+	}
+	if b.more {
+		return nil // The back-off after one shard's failure would slow the others down.
 	}
 	return err
 }
