@@ -130,9 +130,10 @@ func (f *forwarder) Append(ctx context.Context, r recordapi.AppendRequest) (reco
 }
 
 func (f *forwarder) Read(ctx context.Context, r recordapi.ReadRequest) (*recordapi.Page, error) {
+	f, done := f.charged()
 	out, err := f.streams().Read(ctx, readRequestOut(r))
-	if err != nil {
-		return nil, leaderErrorIn(err)
+	if err := done(out, err); err != nil {
+		return nil, err
 	}
 	return pageIn(out), nil
 }

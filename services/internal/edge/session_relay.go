@@ -9,12 +9,14 @@ import (
 	"sync"
 
 	"connectrpc.com/connect"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/sdk/link"
 	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
 	"github.com/varve-io/varve/sdk/proto/varve/v1/varvev1connect"
 	"github.com/varve-io/varve/services/internal/api"
+	"github.com/varve-io/varve/services/internal/limit/budget"
 	"github.com/varve-io/varve/services/internal/peer"
 )
 
@@ -109,6 +111,7 @@ func (r *readRelay) copyFrom(ctx context.Context, leader varvev1connect.StreamSe
 		if err := r.send(in.Msg()); err != nil {
 			return err
 		}
+		awaitMemory(ctx, budget.Copies*int64(proto.Size(in.Msg())))
 	}
 	return relayError(in.Err())
 }

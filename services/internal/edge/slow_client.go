@@ -39,11 +39,10 @@ func (t *trunk) readInSteps(data []byte) error {
 
 // Write is http.ResponseWriter's.
 func (r *replies) Write(p []byte) (written int, err error) {
-	step := responseStep
-	if r.c.response != nil && r.c.response.Contended() {
-		step = contendedStep
+	if r.c.response != nil {
+		r.c.response.Advance() // The time for encoding is not the client's.
 	}
-	for len(p)-written >= 2*step {
+	for step := r.step(); len(p)-written >= 2*step; step = r.step() {
 		n, err := r.ResponseWriter.Write(p[written : written+step])
 		written += n
 		if err != nil {
@@ -53,6 +52,14 @@ func (r *replies) Write(p []byte) (written int, err error) {
 	}
 	n, err := r.ResponseWriter.Write(p[written:])
 	return written + n, err
+}
+
+// step returns how many bytes are written before the client's progress is noted.
+func (r *replies) step() int {
+	if r.c.response != nil && r.c.response.Contended() {
+		return contendedStep
+	}
+	return responseStep
 }
 
 // extend restarts the time for the response, if that is running.

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"connectrpc.com/connect"
+	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
@@ -21,28 +22,35 @@ func (f *forwarder) tables() varvev1connect.TableServiceClient {
 func (f *forwarder) ExecuteKeys(ctx context.Context, r tableapi.KeysRequest) ([]tableapi.KeyResult, error) {
 	m := &varvev1.BatchKeysRequest{Operations: each(r.Ops, keyOpOut)}
 	m.Table, m.Incarnation = streamRefOut(r.Table)
+	done := func(_ proto.Message, err error) error { return leaderErrorIn(err) }
+	if r.OnlyGets() {
+		f, done = f.charged()
+	}
 	out, err := f.tables().BatchKeys(ctx, m)
+	err = done(out, err)
 	if err == nil && len(out.GetResults()) != len(r.Ops) {
 		return nil, fmt.Errorf("broker %s returned %d results for %d operations", f.hop.Broker, len(out.GetResults()), len(r.Ops))
 	}
-	return each(out.GetResults(), keyResultIn), leaderErrorIn(err)
+	return each(out.GetResults(), keyResultIn), err
 }
 
 func (f *forwarder) ListKeys(ctx context.Context, r tableapi.ListKeysRequest) (tableapi.KeyPage, error) {
 	m := &varvev1.ListKeysRequest{Prefix: r.Prefix, PageSize: r.PageSize, PageToken: r.PageToken, KeysOnly: r.KeysOnly, Shard: r.Shard}
 	m.Table, m.Incarnation = streamRefOut(r.Table)
+	f, done := f.charged()
 	out, err := f.tables().ListKeys(ctx, m)
-	return tableapi.KeyPage{Entries: each(out.GetEntries(), tableEntryIn), NextPageToken: out.GetNextPageToken()}, leaderErrorIn(err)
+	return tableapi.KeyPage{Entries: each(out.GetEntries(), tableEntryIn), NextPageToken: out.GetNextPageToken()}, done(out, err)
 }
 
 func (f *forwarder) WatchKeys(ctx context.Context, r tableapi.WatchRequest) (tableapi.WatchPage, error) {
 	m := &varvev1.WatchKeysRequest{Key: r.Key, Prefix: r.Prefix, Current: r.Current, AfterVersion: r.AfterVersion, Cursor: r.Cursor, Wait: durationpb.New(r.Wait)}
 	m.Table, m.Incarnation = streamRefOut(r.Table)
+	f, done := f.charged()
 	out, err := f.tables().WatchKeys(ctx, m)
 	events := each(out.GetEvents(), func(e *varvev1.TableEvent) tableapi.TableEvent {
 		return tableapi.TableEvent{Kind: tableapi.EventKind(e.GetKind()), TableEntry: tableEntryIn(e.GetEntry())}
 	})
-	return tableapi.WatchPage{Events: events, Cursor: out.GetCursor()}, leaderErrorIn(err)
+	return tableapi.WatchPage{Events: events, Cursor: out.GetCursor()}, done(out, err)
 }
 
 func keyOpOut(op tableapi.KeyOp) *varvev1.KeyOperation {

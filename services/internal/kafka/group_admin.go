@@ -109,6 +109,10 @@ func (c *call) describeGroup(out *kmsg.DescribeGroupsResponseGroup, g *groupapi.
 }
 
 func (s *Server) listGroups(ctx context.Context, c *call, r *kmsg.ListGroupsRequest) kmsg.Response {
+	if err := s.listing.Acquire(ctx, 1); err != nil {
+		return &kmsg.ListGroupsResponse{ErrorCode: c.groupCode(err)}
+	}
+	defer s.listing.Release(1)
 	groups, err := s.api.Classic.List(ctx, c.caller, c.namespace)
 	out := &kmsg.ListGroupsResponse{ErrorCode: c.groupCode(err)}
 	if out.ErrorCode == CodeNotCoordinator { // The client has asked this broker on purpose.

@@ -6,6 +6,8 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/entry"
+	"github.com/varve-io/varve/sdk/batch"
+	"github.com/varve-io/varve/services/internal/limit/budget"
 )
 
 // This file finds a job in its shard, among the dead letters or among the redriven records.
@@ -69,6 +71,11 @@ func (l *lane) serveJob(ctx context.Context, c *Call) (JobStatus, error) {
 	if err != nil {
 		return JobStatus{}, err
 	}
+	reserved, err := budget.Reserve(ctx, budget.Queue, batch.MaxBatch)
+	if err != nil {
+		return JobStatus{}, err
+	}
+	defer reserved.Keep(0)
 	if l.id.Stream.Internal() {
 		return l.serveCopy(ctx, &st, c)
 	} else if c.From >= st.Tail {

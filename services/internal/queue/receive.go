@@ -196,7 +196,7 @@ func (s *Service) take(ctx context.Context, q Ref, p *poller, i, limit int) ([]D
 		p.move(i, someWork, taking)
 		return nil, context.Cause(ctx)
 	}
-	reserved, err := budget.Reserve(ctx, budget.Local, ResponseMemory)
+	reserved, err := budget.Reserve(ctx, budget.Queue, ResponseMemory)
 	if err != nil {
 		p.move(i, someWork, taking)
 		return nil, err
@@ -251,7 +251,7 @@ func (s *Service) askAll(ctx context.Context, q Ref, p *poller, limit int) ([]De
 		if a.ready {
 			out, a.err = s.take(ctx, q, p, a.shard, limit)
 		}
-		if len(out) > 0 || final(a.err) {
+		if len(out) > 0 || final(a.err) || errors.Is(a.err, budget.ErrNoMemory) {
 			return out, a.err
 		}
 		failure = cmp.Or(failure, a.err)

@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/sdk/batch"
 	"github.com/varve-io/varve/services/internal/limit/budget"
 )
 
@@ -37,7 +38,7 @@ func (l *leader) reserve(ctx context.Context, cursor Cursor, from meta.Offset, b
 	if cursor.Archived(from) {
 		source = budget.Remote
 	}
-	reserved, err := budget.Reserve(ctx, source, bytes+int64(l.config.Load().BatchLimit()))
+	reserved, err := budget.Reserve(ctx, source, bytes+int64(max(l.config.Load().BatchLimit(), batch.MaxBatch)))
 	if err != nil {
 		return reserved, l.readFailed(err)
 	}

@@ -378,6 +378,13 @@ func (s Queues) CallShard(ctx context.Context, by api.Caller, c QueueCall) (repl
 	if err != nil {
 		return reply, err
 	}
+	if c.Op == queue.OpTake || c.Op == queue.OpList || c.Op == queue.OpFetch {
+		reserved, err := budget.Reserve(ctx, budget.Queue, queue.ResponseMemory)
+		if err != nil {
+			return reply, err
+		}
+		defer reserved.Keep(0) // The protocol charges the reply when it sends it.
+	}
 	return s.queues.Serve(ctx, c)
 }
 

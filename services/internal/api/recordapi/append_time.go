@@ -32,6 +32,11 @@ func setAppendTime(header []byte, e *entry.Entry) {
 
 // findByTime implements [OffsetCreated] and [OffsetLargestCreated].
 func (s Records) findByTime(ctx context.Context, shard *reader.Passive, head reader.Head, r *OffsetRequest) (*reader.Created, error) {
+	release, err := s.reserveSearch(ctx)
+	if err != nil {
+		return nil, err
+	}
+	defer release()
 	st, err := s.broker.Streams().Get(ctx, shard.ID().Stream, shard.ID().Incarnation)
 	switch {
 	case err != nil:

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/sdk/batch"
 	"github.com/varve-io/varve/services/internal/api"
 	"github.com/varve-io/varve/services/internal/broker"
 	"github.com/varve-io/varve/services/internal/limit/budget"
@@ -191,12 +192,32 @@ func (c *cursor) newPage(e broker.Ends) *Page {
 
 // reserve takes the memory for the next page before it is read. A page has at least one batch, whatever its size.
 func (c *cursor) reserve(ctx context.Context, size int64) (budget.Reservation, error) {
-	source := budget.Local
-	if c.reader.Archived(c.selection.from) {
-		source = budget.Remote
+	from := c.selection.from
+	records := int64(c.selection.space / recordOverhead)
+	if ends, err := c.reader.Ends(); err == nil && !ends.Open {
+		if from >= ends.Stable() { // A reader at the tail must not wait behind large reads.
+			return budget.Reserve(ctx, budget.Local, 0)
+		}
+		records = min(records, int64(ends.Tail-from))
 	}
-	largest := max(size, int64(c.target.Effective.BatchLimit()))
-	return budget.Reserve(ctx, source, budget.Copies*largest)
+	if c.selection.batches {
+		records = 0
+	}
+	source, firstBatch := budget.Local, c.reader.Peek(from)
+	if firstBatch == 0 && !c.reader.Near(from) { // Otherwise the batch is one of the small ones that the index joins.
+		firstBatch = max(c.target.Effective.BatchLimit(), batch.MaxBatch)
+		if c.reader.Archived(from) {
+			source = budget.Remote
+		}
+	}
+	return budget.Reserve(ctx, source, budget.Copies*max(size, int64(firstBatch))+sentRecordOverhead*records)
+}
+
+// reserveSearch takes the memory for a search that reads one page at a time, until release is called.
+func (s *state) reserveSearch(ctx context.Context) (release func(), _ error) {
+	ctx, _ = s.core.Server().BeginResponse(ctx) // It keeps nothing, so it needs no release.
+	reserved, err := budget.Reserve(ctx, budget.Remote, batch.MaxBatch)
+	return func() { reserved.Keep(0) }, err
 }
 
 // next reads the next page, which is empty at the tail. done reports that a limit or the end of a

@@ -2,10 +2,12 @@ package recordapi
 
 import (
 	"context"
+	"errors"
 	"time"
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/services/internal/api"
+	"github.com/varve-io/varve/services/internal/limit/budget"
 	"github.com/varve-io/varve/services/internal/security/access"
 )
 
@@ -116,7 +118,7 @@ func (s *readSession) run(ctx context.Context) error {
 			return err
 		}
 		before := s.selection.from
-		page, done, err := s.fetch(ctx)
+		page, done, err := s.fetchWithMemory(ctx)
 		if err != nil {
 			return err
 		}
@@ -153,6 +155,22 @@ func (s *readSession) heartbeat() error {
 		return err
 	}
 	return s.send(page, true)
+}
+
+// fetchWithMemory is fetch that waits for memory as long as it must.
+func (s *readSession) fetchWithMemory(ctx context.Context) (*Page, bool, error) {
+	for {
+		page, done, err := s.fetch(ctx)
+		if !errors.Is(err, budget.ErrNoMemory) || ctx.Err() != nil {
+			return page, done, err
+		}
+		if s.core.Draining.Err() != nil {
+			return nil, false, api.ErrStopping
+		}
+		if err := s.heartbeat(); err != nil {
+			return nil, false, err
+		}
+	}
 }
 
 // fetch reads the next page. A read from the bucket can be slow, so it runs in a goroutine while

@@ -61,6 +61,9 @@ type KeysRequest struct {
 	Redirect bool
 }
 
+// OnlyGets reports whether the request changes nothing.
+func (r *KeysRequest) OnlyGets() bool { return r.only(table.Get) }
+
 func (r *KeysRequest) only(kind table.Kind) bool {
 	return !slices.ContainsFunc(r.Ops, func(op KeyOp) bool { return op.Kind != kind })
 }
@@ -70,7 +73,7 @@ func (r *KeysRequest) only(kind table.Kind) bool {
 func (s Tables) Execute(ctx context.Context, by api.Caller, r KeysRequest) (results []KeyResult, err error) {
 	defer s.core.Complete(ctx, &err)
 	verb := access.Append
-	if r.only(table.Get) {
+	if r.OnlyGets() {
 		verb = access.Read
 	}
 	n, want, err := s.core.AuthorizeStream(ctx, by, verb, r.Table)
@@ -115,7 +118,7 @@ func (s Tables) Execute(ctx context.Context, by api.Caller, r KeysRequest) (resu
 // accepted at the limit of stored bytes, because compaction then frees space.
 func (s Tables) admitKeys(ctx context.Context, by api.Caller, namespace string, r *KeysRequest) error {
 	tenant := s.core.Quotas.Tenant(namespace)
-	if tenant == nil || r.only(table.Get) {
+	if tenant == nil || r.OnlyGets() {
 		return s.core.AdmitOut(ctx, by, namespace)
 	}
 	size := 0

@@ -25,13 +25,15 @@ const (
 var ErrNoMemory = &meta.Throttled{RetryAfter: time.Second, Why: "the broker's memory for responses is full"}
 
 // Source says where a response is loaded from. Each has its own account, so that loads which wait for a slow
-// bucket do not hold up the others.
+// bucket, leader or catalog do not hold up the others.
 type Source int
 
 // The sources.
 const (
-	Local  Source = iota // The broker's memory or log.
-	Remote               // The bucket or the catalog.
+	Local   Source = iota // The broker's memory or log, or a reply that another broker has ready.
+	Remote                // The bucket.
+	Queue                 // A queue, on any broker.
+	Catalog               // The catalog.
 	sources
 )
 
@@ -46,7 +48,10 @@ type Responses struct {
 
 // NewResponses returns a bound that charges the accounts of a controller, which may be nil.
 func NewResponses(c *memory.Controller) *Responses {
-	return &Responses{accounts: [sources]*memory.Account{Local: c.Account(memory.Responses), Remote: c.Account(memory.RemoteResponses)}}
+	return &Responses{accounts: [sources]*memory.Account{
+		Local: c.Account(memory.Responses), Remote: c.Account(memory.RemoteResponses),
+		Queue: c.Account(memory.Deliveries), Catalog: c.Account(memory.Listings),
+	}}
 }
 
 // Response is the memory of one response, or of the current message of a session. Several goroutines may load
@@ -54,11 +59,19 @@ func NewResponses(c *memory.Controller) *Responses {
 type Response struct {
 	all      *Responses
 	held     [sources]atomic.Int64
+	reserved atomic.Int64              // For the loads in progress.
 	advanced atomic.Pointer[time.Time] // When the client last accepted bytes. Nil unless they are being sent.
 
 	// The mutex of all guards these fields.
 	element *list.Element
 	cut     func()
+	waiting *firstWait // Nil unless a part of the response waits for its first memory.
+}
+
+// firstWait is the wait of one part of a response, whose result the other parts share.
+type firstWait struct {
+	done chan struct{}
+	err  error
 }
 
 type responseKey struct{}
@@ -79,25 +92,70 @@ type Reservation struct {
 // Reserve charges the most that a load is expected to take to the response of a context. It waits briefly if
 // there is no memory, and then fails with [ErrNoMemory]. Otherwise the caller loads, and calls [Reservation.Keep].
 //
-// A response that holds memory does not wait for more, because such responses would wait for each other. Its
-// operation must bound its size. In a context without a response, nothing is charged.
+// In a context without a response, nothing is charged.
 func Reserve(ctx context.Context, source Source, bytes int64) (Reservation, error) {
 	r, ok := ctx.Value(responseKey{}).(*Response)
 	if !ok {
 		return Reservation{}, nil
 	}
-	account := r.all.accounts[source]
-	switch {
-	case bytes <= freeResponse:
-		bytes = 0
-	case r.Held() > 0:
-		account.Add(bytes)
-	case !account.TryTake(bytes):
-		if err := r.all.await(ctx, source, bytes); err != nil {
-			return Reservation{}, err
-		}
+	if bytes <= freeResponse {
+		return Reservation{response: r, source: source}, nil
+	}
+	var err error
+	if r.Held()+r.reserved.Load() > 0 {
+		err = r.grow(source, bytes)
+	} else if r.all.accounts[source].TryTake(bytes) {
+		r.reserved.Add(bytes)
+	} else {
+		err = r.awaitFirst(ctx, source, bytes)
+	}
+	if err != nil {
+		return Reservation{}, err
 	}
 	return Reservation{response: r, source: source, bytes: bytes}, nil
+}
+
+// grow reserves more for a response that has memory. It does not wait, because such responses would wait for
+// each other. Instead it may exceed the allowance by a quarter, so that new responses cannot crowd it out, and
+// by any amount while the others hold little.
+func (r *Response) grow(source Source, bytes int64) error {
+	account := r.all.accounts[source]
+	used, allowance := account.Used(), account.Allowance()
+	others := used - r.held[source].Load() - r.reserved.Load()
+	if overdraft := used + bytes - allowance; overdraft > allowance/4 && others > allowance/4 {
+		return ErrNoMemory
+	}
+	account.Add(bytes)
+	r.reserved.Add(bytes)
+	return nil
+}
+
+// awaitFirst reserves the first memory of a response. Only one of its parts waits, because the others would
+// wait for the memory that this one keeps.
+func (r *Response) awaitFirst(ctx context.Context, source Source, bytes int64) error {
+	r.all.mu.Lock()
+	wait, joins := r.waiting, r.waiting != nil
+	if !joins {
+		wait = &firstWait{done: make(chan struct{})}
+		r.waiting = wait
+	}
+	r.all.mu.Unlock()
+	if joins {
+		<-wait.done
+		if wait.err != nil {
+			return ErrNoMemory
+		}
+		return r.grow(source, bytes)
+	}
+	defer close(wait.done)
+	wait.err = r.all.await(ctx, source, bytes)
+	if wait.err == nil {
+		r.reserved.Add(bytes)
+	}
+	r.all.mu.Lock()
+	defer r.all.mu.Unlock()
+	r.waiting = nil
+	return wait.err
 }
 
 // Keep ends a load. The response holds the given bytes until it is released, also if they are more than were reserved.
@@ -109,6 +167,7 @@ func (v Reservation) Keep(bytes int64) {
 		bytes = 0
 	}
 	v.response.held[v.source].Add(bytes)
+	v.response.reserved.Add(-v.bytes)
 	v.response.all.accounts[v.source].Add(bytes - v.bytes)
 }
 
@@ -149,7 +208,12 @@ func (rs *Responses) cutStalled(source Source, bytes int64) {
 }
 
 // Held returns the bytes that the response holds.
-func (r *Response) Held() int64 { return r.held[Local].Load() + r.held[Remote].Load() }
+func (r *Response) Held() (bytes int64) {
+	for source := range sources {
+		bytes += r.held[source].Load()
+	}
+	return bytes
+}
 
 // Sending makes the response hold at least the given bytes, which covers what was loaded without a reservation.
 // Until [Response.Release], cut may be called if the client stalls while others need the memory. It must make

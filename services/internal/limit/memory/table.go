@@ -32,7 +32,9 @@ const (
 	Requests
 	KafkaRequests
 	Responses
-	RemoteResponses // Those that are loaded from the bucket or the catalog.
+	RemoteResponses // Those that are loaded from the bucket.
+	Deliveries
+	Listings
 	ArrivingBatches
 	WaitingBatches
 	Decompression
@@ -79,11 +81,13 @@ var rules = [uses]rule{
 	Queues:          {name: "queues", kind: state, share: 8, divisor: 4, most: Unlimited, unknown: 1024 * mib},
 	Requests:        {name: "requests", kind: work, share: 6, divisor: 8, least: 16 * mib, most: 256 * mib, unknown: 256 * mib},
 	KafkaRequests:   {name: "kafka_requests", kind: work, share: 6, divisor: 8, least: 16 * mib, most: 256 * mib, unknown: 256 * mib},
-	Responses:       {name: "responses", kind: work, share: 4, divisor: 3, most: Unlimited, unknown: Unlimited},
+	Responses:       {name: "responses", kind: work, share: 3, divisor: 3, most: Unlimited, unknown: Unlimited},
 	RemoteResponses: {name: "remote_responses", kind: work, share: 2, divisor: 3, most: Unlimited, unknown: Unlimited},
+	Deliveries:      {name: "deliveries", kind: work, share: 1, divisor: 4, most: Unlimited, unknown: Unlimited},
+	Listings:        {name: "listings", kind: work, share: 1, divisor: 8, most: Unlimited, unknown: Unlimited},
 	ArrivingBatches: {name: "arriving_batches", kind: work, share: 1, divisor: 16, least: 8 * mib, most: 128 * mib, unknown: 128 * mib},
 	WaitingBatches:  {name: "waiting_batches", kind: work, share: 2, divisor: 8, least: 32 * mib, most: 256 * mib, unknown: 256 * mib},
-	Decompression:   {name: "decompression", kind: work, share: 4, divisor: 4, most: Unlimited, unknown: Unlimited},
+	Decompression:   {name: "decompression", kind: work, share: 3, divisor: 4, most: Unlimited, unknown: Unlimited},
 	Pushes:          {name: "pushes", kind: work, share: 2, divisor: 8, most: 512 * mib, unknown: 512 * mib},
 	Feeds:           {name: "feeds", kind: work, share: 1, divisor: 8, most: 64 * mib, unknown: 64 * mib},
 	Compaction:      {name: "compaction", kind: work, share: 2, divisor: 8, most: 128 * mib, unknown: 128 * mib},

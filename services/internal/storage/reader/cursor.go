@@ -365,7 +365,24 @@ func (c *Cursor) Near(from meta.Offset) bool { return c.log.continues(from) }
 
 // Archived reports whether a read at an offset may have to wait for the bucket.
 func (c *Cursor) Archived(from meta.Offset) bool {
-	return c.Detached() || !c.Near(from) && from < c.shard.State().Archived
+	if c.Detached() {
+		return true
+	}
+	st := c.shard.State()
+	if c.Near(from) || from >= st.Archived {
+		return false
+	}
+	_, local, _ := c.service.opts.Log.FindOffset(st.Number, from) // The read reports a failure.
+	return !local
+}
+
+// Peek returns the size of the batches that begin an entry of the log's index at an offset, or 0 if none does.
+// It does no I/O.
+func (c *Cursor) Peek(from meta.Offset) (bytes int) {
+	if !c.Detached() {
+		_, bytes = c.log.log.Peek(c.shard.State().Number, from)
+	}
+	return bytes
 }
 
 // Asleep reports whether the cursor is detached and last saw the shard hibernating, so that the

@@ -1,4 +1,4 @@
-package memory_test
+package server_test
 
 import (
 	"fmt"
@@ -8,14 +8,15 @@ import (
 	"time"
 
 	"github.com/varve-io/varve/sdk"
+	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
 	"github.com/varve-io/varve/services/internal/limit/memory"
 	"github.com/varve-io/varve/services/internal/test/nodetest"
 )
 
-var smallest = nodetest.Options{Brokers: 1, Flags: []string{"--auto-create", "--memory-limit=128MiB"}}
+var leastMemory = nodetest.Options{Brokers: 1, Flags: []string{"--auto-create", "--memory-limit=128MiB"}}
 
 func TestATableBorrowsUpToAnEighthOfTheLimit(t *testing.T) {
-	nodetest.Run(t, smallest, func(t *testing.T, c *nodetest.Cluster) {
+	nodetest.Run(t, leastMemory, func(t *testing.T, c *nodetest.Cluster) {
 		const keys, keyBytes = 3500, 4000 // The share holds about 2,000 of them.
 		key := func(n int) string { return fmt.Sprintf("%0*d", keyBytes, n) }
 		client := c.Any().SDK()
@@ -47,7 +48,7 @@ func TestATableBorrowsUpToAnEighthOfTheLimit(t *testing.T) {
 }
 
 func TestResponsesAreChargedBeforeTheyAreLoaded(t *testing.T) {
-	nodetest.Run(t, smallest, func(t *testing.T, c *nodetest.Cluster) {
+	nodetest.Run(t, leastMemory, func(t *testing.T, c *nodetest.Cluster) {
 		n, value := c.Any(), strings.Repeat("v", 100<<10)
 		table, err := n.SDK().CreateTable(t.Context(), "app/keys", sdk.CreateOptions{Shards: 1})
 		c.Must(err)
@@ -60,7 +61,6 @@ func TestResponsesAreChargedBeforeTheyAreLoaded(t *testing.T) {
 				return status
 			}
 		}
-		local, remote := n.Node.Memory.Account(memory.Responses), n.Node.Memory.Account(memory.RemoteResponses)
 		for name, status := range map[string]func() int{
 			"read":        call("StreamService/Read", `{"stream":"app/log","fromStart":true}`),
 			"get":         call("TableService/GetKey", `{"table":"app/keys","key":"a2V5"}`),
@@ -74,23 +74,21 @@ func TestResponsesAreChargedBeforeTheyAreLoaded(t *testing.T) {
 				return response.StatusCode
 			},
 		} {
-			local.Add(local.Max())
-			remote.Add(remote.Max())
+			free := fillResponses(n)
 			if got := status(); got != http.StatusTooManyRequests {
 				t.Errorf("%s without memory: status %d, want 429", name, got)
 			}
-			local.Add(-local.Max())
-			remote.Add(-remote.Max())
+			free()
 			if got := status(); got != http.StatusOK {
 				t.Errorf("%s with memory: status %d, want 200", name, got)
 			}
-			c.Eventually(name+" gives its memory back", func() bool { return local.Used()+remote.Used() == 0 })
+			c.Eventually(name+" gives its memory back", func() bool { return heldByResponses(n) == 0 })
 		}
 	})
 }
 
 func TestALargeBatchIsServedWhileTheHeapIsFull(t *testing.T) {
-	nodetest.Run(t, smallest, func(t *testing.T, c *nodetest.Cluster) {
+	nodetest.Run(t, leastMemory, func(t *testing.T, c *nodetest.Cluster) {
 		id, value := c.Create("app/log", 1)[0], strings.Repeat("v", 900<<10)
 		c.Any().Node.Memory.Step(memory.MinLimit)
 		c.Append(id, value, value, value, value)
@@ -100,6 +98,64 @@ func TestALargeBatchIsServedWhileTheHeapIsFull(t *testing.T) {
 		c.Advance(time.Second)
 		if got := c.Any().Node.Memory.Account(memory.Requests).Used(); got != 0 {
 			t.Errorf("requests hold %d bytes afterwards, want 0", got)
+		}
+	})
+}
+
+func responseRows() []memory.Use {
+	return []memory.Use{memory.Responses, memory.RemoteResponses, memory.Deliveries, memory.Listings}
+}
+
+// fillResponses leaves a broker no memory for responses until free is called.
+func fillResponses(n *nodetest.Node) (free func()) {
+	add := func(sign int64) {
+		for _, use := range responseRows() {
+			n.Node.Memory.Account(use).Add(sign * n.Node.Memory.Account(use).Max())
+		}
+	}
+	add(1)
+	return func() { add(-1) }
+}
+
+func heldByResponses(n *nodetest.Node) (bytes int64) {
+	for _, use := range responseRows() {
+		bytes += n.Node.Memory.Account(use).Used()
+	}
+	return bytes
+}
+
+func TestAForwardedReadIsChargedButOneAtTheTailIsNot(t *testing.T) {
+	nodetest.Run(t, nodetest.Options{Brokers: 3, Flags: leastMemory.Flags}, func(t *testing.T, c *nodetest.Cluster) {
+		id := c.Create("app/log", 1)[0]
+		c.Append(id, strings.Repeat("v", 100<<10))
+		leader := c.Leader(id)
+		follower := leader.Others()[0]
+		free := fillResponses(follower)
+		if status, _ := follower.CallJSON("StreamService/Read", `{"stream":"app/log","offset":0}`); status != http.StatusTooManyRequests {
+			t.Errorf("forwarded read without memory: status %d, want 429", status)
+		}
+		free()
+		defer fillResponses(leader)()
+		if status, _ := leader.CallJSON("StreamService/Read", `{"stream":"app/log","offset":1}`); status != http.StatusOK {
+			t.Errorf("read at the tail without memory: status %d, want 200", status)
+		}
+	})
+}
+
+func TestAReadSessionWaitsForMemory(t *testing.T) {
+	nodetest.Run(t, leastMemory, func(t *testing.T, c *nodetest.Cluster) {
+		c.Append(c.Create("app/log", 1)[0], strings.Repeat("v", 100<<10))
+		time.AfterFunc(time.Minute, fillResponses(c.Any()))
+		request := &varvev1.ReadRequest{Stream: "app/log", Start: &varvev1.ReadRequest_FromStart{FromStart: true}}
+		session, err := c.Any().Client.Streams.ReadSession(c.Context(), request)
+		c.Must(err)
+		defer session.Close()
+		records := 0
+		for session.Receive() {
+			records += len(session.Msg().GetRecords())
+		}
+		if err := session.Err(); err != nil || records != 1 {
+			t.Errorf("the session ended with %d records and the error %v, want 1 record", records, err)
 		}
 	})
 }
