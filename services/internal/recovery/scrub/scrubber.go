@@ -94,7 +94,7 @@ func (s *Scrubber) repeat(pass job.Task, areas ...catalog.Area) func(context.Con
 	var read catalog.Revision
 	var rest time.Duration // After a long pass that has failed, a busy catalog must not begin the next one at once.
 	return job.Periodic{
-		Name: job.Scrub, Spacing: settle, Retry: job.Backoff{First: firstRetry, Max: s.opts.Interval}, Patience: patience,
+		Name: job.Scrub, Retry: job.Backoff{First: firstRetry, Max: s.opts.Interval}, Patience: patience,
 		Next: func() time.Duration { return s.opts.Interval },
 		Pass: func(ctx context.Context) (err error) {
 			rest = 0
@@ -114,6 +114,7 @@ func (s *Scrubber) repeat(pass job.Task, areas ...catalog.Area) func(context.Con
 		Await: func(ctx context.Context) error {
 			job.Sleep(ctx, rest)
 			s.await(ctx, read, areas)
+			job.Sleep(ctx, settle)
 			return nil
 		},
 	}.Run
