@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/varve-io/varve/meta"
-	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/meta/entry"
 	"github.com/varve-io/varve/services/internal/base/job"
 	"github.com/varve-io/varve/services/internal/replica"
@@ -135,9 +134,6 @@ func (l *lane) charge(ctx context.Context, letters []Letter) (refund func(), err
 	defer l.mu.Unlock()
 	l.overQuota = err != nil
 	l.notify()
-	if _, exceeded := errors.AsType[*catalog.QuotaExceeded](err); exceeded {
-		return refund, job.ErrDeferred
-	}
 	return refund, err
 }
 

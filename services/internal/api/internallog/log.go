@@ -9,10 +9,12 @@ import (
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/sdk/batch"
-	"github.com/varve-io/varve/services/internal/api"
 	"github.com/varve-io/varve/services/internal/broker"
 	"github.com/varve-io/varve/services/internal/group"
 )
+
+// pageBytes is the size of one read of the log.
+const pageBytes = 1 << 20
 
 // compressFrom is the size from which a record is worth compressing.
 const compressFrom = 16 << 10
@@ -102,7 +104,7 @@ func (l *Log) Read(ctx context.Context, shard uint32, ends group.Ends, each func
 	}
 	defer cursor.Close()
 	for next := ends.Start; next < ends.Tail; {
-		page, err := cursor.Read(ctx, next, api.ScanBytes)
+		page, err := cursor.Read(ctx, next, pageBytes)
 		_, trimmed := errors.AsType[*meta.OffsetOutOfRange](err)
 		if trimmed || err == nil && len(page.Entries) == 0 {
 			return meta.Errorf(meta.ErrUnavailable, "the log of the %s changed while it was read: try again", l.Name)

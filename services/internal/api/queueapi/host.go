@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"time"
 
 	"github.com/varve-io/varve/meta"
@@ -11,6 +12,7 @@ import (
 	"github.com/varve-io/varve/meta/entry"
 	"github.com/varve-io/varve/sdk/batch"
 	"github.com/varve-io/varve/services/internal/api"
+	"github.com/varve-io/varve/services/internal/base/job"
 	"github.com/varve-io/varve/services/internal/base/ttlcache"
 	"github.com/varve-io/varve/services/internal/broker"
 	"github.com/varve-io/varve/services/internal/queue"
@@ -49,7 +51,11 @@ func (h *queueHost) Charge(ctx context.Context, q queue.Ref, bytes int) (refund 
 	if t == nil || bytes == 0 {
 		return func() {}, nil
 	}
-	return func() { t.Unstore(int64(bytes)) }, t.Store(ctx, int64(bytes))
+	err := t.Store(ctx, int64(bytes))
+	if _, exceeded := errors.AsType[*catalog.QuotaExceeded](err); exceeded {
+		err = fmt.Errorf("%w: %w", job.ErrDeferred, err)
+	}
+	return func() { t.Unstore(int64(bytes)) }, err
 }
 
 func (h *queueHost) Lead(ctx context.Context, id meta.ShardID) (queue.Shard, error) {

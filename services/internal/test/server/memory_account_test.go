@@ -147,12 +147,12 @@ func TestAReadSessionWaitsForMemory(t *testing.T) {
 		c.Append(c.Create("app/log", 1)[0], strings.Repeat("v", 100<<10))
 		time.AfterFunc(time.Minute, fillResponses(c.Any()))
 		request := &varvev1.ReadRequest{Stream: "app/log", Start: &varvev1.ReadRequest_FromStart{FromStart: true}}
-		session, err := c.Any().Client.Streams.ReadSession(c.Context(), request)
+		session, err := c.Any().Client.Streams.ReadSession(c.Context(), &varvev1.ReadSessionRequest{Read: request})
 		c.Must(err)
 		defer session.Close()
 		records := 0
 		for session.Receive() {
-			records += len(session.Msg().GetRecords())
+			records += len(session.Msg().GetPage().GetRecords())
 		}
 		if err := session.Err(); err != nil || records != 1 {
 			t.Errorf("the session ended with %d records and the error %v, want 1 record", records, err)
