@@ -62,7 +62,7 @@ const (
 	NumClasses
 )
 
-// Failure is a classified error. A [Forwarder] returns one for an error that the leader reported.
+// Failure is a classified error. [CallBroker] returns one for an error that the leader reported.
 type Failure struct {
 	Class   Class
 	Message string // Valid UTF-8, for people.
@@ -227,6 +227,7 @@ func IsOutcomeUnknown(err error) bool {
 	return marked || errors.Is(err, meta.ErrUnknown) || errors.Is(err, meta.ErrUnknownWriter)
 }
 
+// DeletedAndNotApplied reports whether an operation met a deleted stream, and certainly had no effect.
 func DeletedAndNotApplied(err error) bool {
 	f := Classify(err)
 	return f.Class == ClassDeleted && !f.MayHaveApplied

@@ -94,6 +94,7 @@ func (c *Core) WithCut(ctx context.Context, id meta.ShardID, err error) error {
 	return err
 }
 
+// CorruptBatch returns the error for a stored batch that cannot be decoded.
 func CorruptBatch(e *entry.Entry, err error) error {
 	return meta.Errorf(meta.ErrCorrupt, "the batch at offset %d: %w", e.Offset, err)
 }

@@ -23,7 +23,7 @@ func (c *Core) CheckExpiry(ctx context.Context, row *catalog.StreamRow, use bool
 	return err
 }
 
-// findUnexpired looks a stream up for [core.resolve]. The name of an expired stream is looked up
+// findUnexpired looks a stream up for [Core.Resolve]. The name of an expired stream is looked up
 // again, because it may belong to a new stream, or the request may create one.
 func (c *Core) findUnexpired(ctx context.Context, by Caller, verb access.Verb, n meta.StreamName, want meta.Incarnation, confirmed bool) (st Stream, err error) {
 	use := verb == access.Append || verb == access.Read || verb == access.Consume
@@ -79,7 +79,7 @@ func (c *Core) Renew(ctx context.Context, t *Target) error {
 	return t.Explain(c.CheckExpiry(ctx, new(t.StreamRow), true))
 }
 
-// RenewToAppend is use for a request that stores records. It fails if they could expire early.
+// RenewToAppend is [Core.Renew] for a request that stores records. It fails if they could expire early.
 func (c *Core) RenewToAppend(ctx context.Context, t *Target, id meta.ShardID) error {
 	if err := c.Renew(ctx, t); err != nil {
 		return err

@@ -47,6 +47,7 @@ func OrForward[Forwarder, T any](c *Core, by Caller, local T, err error, call fu
 	return remote, remoteErr
 }
 
+// Self returns the identity of this broker.
 func (c *Core) Self() meta.Member {
 	self, _ := c.Broker.Identity()
 	return self

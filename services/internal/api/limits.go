@@ -54,6 +54,7 @@ func (r ListRequest) Validate() (size int, err error) {
 	return size, cmp.Or(meta.ValidateNamePrefix("prefix", r.Prefix), meta.ValidateNamePrefix("page token", r.PageToken))
 }
 
+// ValidateRequestID refuses a request id that is too long.
 func ValidateRequestID(id string) error {
 	if len(id) > MaxRequestID {
 		return meta.Invalidf("request id has %d bytes: the maximum is %d", len(id), MaxRequestID)
@@ -61,6 +62,7 @@ func ValidateRequestID(id string) error {
 	return nil
 }
 
+// ValidateOffset refuses an offset that no shard can reach.
 func ValidateOffset(o meta.Offset) error {
 	if o > meta.MaxOffset {
 		return meta.Invalidf("offset %d is too large: the maximum is %d", o, meta.MaxOffset)

@@ -15,6 +15,7 @@ type Workers struct {
 	panicked atomic.Pointer[string]
 }
 
+// Go runs a part.
 func (w *Workers) Go(f func() error) {
 	w.Group.Go(func() error {
 		defer func() {
@@ -26,6 +27,7 @@ func (w *Workers) Go(f func() error) {
 	})
 }
 
+// Wait waits for all parts, and returns the first error.
 func (w *Workers) Wait() error {
 	err := w.Group.Wait()
 	if p := w.panicked.Load(); p != nil {

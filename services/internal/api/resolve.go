@@ -40,14 +40,17 @@ func (c *Core) Authorize(ctx context.Context, by Caller, a access.Action) error 
 	return c.Authorizer.Authorize(ctx, by.Principal, a)
 }
 
+// AuthorizeCluster authorizes a change of the cluster.
 func (c *Core) AuthorizeCluster(ctx context.Context, by Caller) error {
 	return c.Authorize(ctx, by, access.Action{Verb: access.Cluster})
 }
 
+// AuthorizeMonitor authorizes a look at the cluster.
 func (c *Core) AuthorizeMonitor(ctx context.Context, by Caller) error {
 	return c.Authorize(ctx, by, access.Action{Verb: access.Monitor})
 }
 
+// AuthorizeNamespace authorizes a verb on a whole namespace, and charges the request.
 func (c *Core) AuthorizeNamespace(ctx context.Context, by Caller, verb access.Verb, namespace string) error {
 	if err := meta.ValidateNamespace(namespace); err != nil {
 		return err
@@ -55,6 +58,7 @@ func (c *Core) AuthorizeNamespace(ctx context.Context, by Caller, verb access.Ve
 	return c.admit(ctx, by, access.Action{Verb: verb, Namespace: namespace})
 }
 
+// AuthorizeName authorizes a verb on a stream, and charges the request.
 func (c *Core) AuthorizeName(ctx context.Context, by Caller, verb access.Verb, n meta.StreamName) error {
 	return c.admit(ctx, by, access.Action{Verb: verb, Namespace: n.Namespace, Stream: n.Name})
 }

@@ -50,6 +50,7 @@ func (s Server) Retry(ctx context.Context, p RetryPolicy, attempt func() error) 
 	return s.core.Retry(ctx, p, attempt)
 }
 
+// Retry is [Server.Retry] for the steps of an operation.
 func (c *Core) Retry(ctx context.Context, p RetryPolicy, attempt func() error) error {
 	err := attempt()
 	if err == nil {

@@ -24,7 +24,7 @@ func NewBatchCodec(accounts *memory.Controller) *BatchCodec {
 }
 
 // Enter takes a slot if the batch is compressed, and reports whether it did. The caller then
-// calls leave.
+// calls [BatchCodec.Leave].
 func (c *BatchCodec) Enter(data []byte) bool {
 	info, _ := batch.Parse(data)
 	if info.Compression == batch.None {
@@ -34,12 +34,13 @@ func (c *BatchCodec) Enter(data []byte) bool {
 	return true
 }
 
-// TakeSlot waits for a slot and its memory. The caller then calls leave.
+// TakeSlot waits for a slot and its memory. The caller then calls [BatchCodec.Leave].
 func (c *BatchCodec) TakeSlot() {
 	c.slots <- struct{}{}
 	_ = c.memory.Take(context.Background(), batch.MaxRaw) // It fails only if the context ends.
 }
 
+// Leave gives back a slot and its memory.
 func (c *BatchCodec) Leave() {
 	c.memory.Add(-batch.MaxRaw)
 	<-c.slots

@@ -35,12 +35,13 @@ type backlogScan struct {
 	*Service
 	last  map[meta.ShardID]catalog.FeedBacklog // By feed shard: the note after which its next page begins.
 	rest  map[meta.ShardID]time.Time           // Until when a shard with several pages is left alone after its last one.
+	swept map[meta.ShardID]bool                // The shards whose sweep has advanced since their first page.
 	notes bool                                 // The last pass found some.
 	more  bool                                 // It has left pages, or a part of a sweep.
 }
 
 func (s *Service) runBacklog(ctx context.Context) error {
-	scan := &backlogScan{Service: s, rest: map[meta.ShardID]time.Time{}}
+	scan := &backlogScan{Service: s, rest: map[meta.ShardID]time.Time{}, swept: map[meta.ShardID]bool{}}
 	changes := job.Changes(s.catalog.Changed, catalog.AreaFeedBacklog)
 	return job.Periodic{
 		Name: job.Feeds, Pass: scan.pass, Next: scan.next, Delay: job.UntilWoken, Spacing: backlogPause,
@@ -105,7 +106,10 @@ func (b *backlogScan) pass(ctx context.Context) error {
 	resumed := b.last
 	b.last = map[meta.ShardID]catalog.FeedBacklog{}
 	b.more = false
-	for _, r := range results {
+	for i, r := range results {
+		if r.advanced {
+			b.swept[pages[i][0].Feed] = true
+		}
 		if r.last != nil {
 			b.last[r.last.Feed] = *r.last
 		}
@@ -116,11 +120,17 @@ func (b *backlogScan) pass(ctx context.Context) error {
 		}
 	}
 	for shard := range resumed {
-		if _, continues := b.last[shard]; !continues { // Otherwise two such shards could keep each other going for ever.
+		if _, continues := b.last[shard]; !continues && !b.swept[shard] { // Otherwise two such shards could keep each other going for ever.
 			b.rest[shard] = time.Now().Add(stuckPause)
 		}
 	}
-	if b.more {
+	maps.DeleteFunc(b.swept, func(shard meta.ShardID, _ bool) bool {
+		_, continues := b.last[shard]
+		return !continues
+	})
+	if b.more && err != nil {
+		b.copies.Note(ctx, err)
+		b.copies.Log(ctx, err)
 		return nil // The back-off after one shard's failure would slow the others down.
 	}
 	return err

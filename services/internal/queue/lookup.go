@@ -71,7 +71,7 @@ func (l *lane) serveJob(ctx context.Context, c *Call) (JobStatus, error) {
 	if err != nil {
 		return JobStatus{}, err
 	}
-	reserved, err := budget.Reserve(ctx, budget.Queue, batch.MaxBatch)
+	reserved, err := budget.Reserve(ctx, budget.Local, batch.MaxBatch)
 	if err != nil {
 		return JobStatus{}, err
 	}

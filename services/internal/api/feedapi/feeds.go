@@ -27,7 +27,7 @@ type (
 // feedWait is how long an operation on a feed, or a removal of a source's records, waits for the brokers.
 const feedWait = 5 * time.Second
 
-// CreateFeedRequest creates a feed. The first fields are those of [CreateStreamRequest].
+// CreateFeedRequest creates a feed. The first fields are those of streamapi.CreateStreamRequest.
 type CreateFeedRequest struct {
 	Name       string
 	Shards     uint32

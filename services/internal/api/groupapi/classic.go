@@ -18,7 +18,7 @@ import (
 const renewTimeout = 250 * time.Millisecond
 
 // Classic holds the operations on the groups of Kafka clients. They run only on
-// the group's coordinator, and fail with [ClassNotLeader] elsewhere.
+// the group's coordinator, and fail with [api.ClassNotLeader] elsewhere.
 //
 // Classic members see each other's subscriptions, and any of them may assign the work of all. So a caller
 // needs the verb consume on the streams of all members to join or describe a group. Where those

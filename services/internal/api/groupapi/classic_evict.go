@@ -15,7 +15,7 @@ import (
 
 // This file makes space for a new group by deleting one that Kafka clients no longer use, or old transactional ids.
 
-// ErrGroupsFull is the detail of a [Failure] of a shard that has no space for a position.
+// ErrGroupsFull is the detail of a [api.Failure] of a shard that has no space for a position.
 var ErrGroupsFull = replica.ErrGroupsFull
 
 // withGroupSpace runs an operation that may create a group. If the namespace has too many, it evicts

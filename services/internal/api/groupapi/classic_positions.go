@@ -285,7 +285,7 @@ func (s Classic) allShards(ctx context.Context, by api.Caller, g *group.Group) (
 }
 
 // DeletePositions removes positions of a group. Those in a stream that a member reads get an error
-// of [ClassGroupInUse], and so does the operation if that is not known of all members.
+// of [api.ClassGroupInUse], and so does the operation if that is not known of all members.
 func (s Classic) DeletePositions(ctx context.Context, by api.Caller, name GroupName, positions []ClassicPosition) error {
 	if _, err := s.Describe(ctx, by, name); err != nil {
 		return err

@@ -379,7 +379,8 @@ func (s Queues) CallShard(ctx context.Context, by api.Caller, c QueueCall) (repl
 		return reply, err
 	}
 	if c.Op == queue.OpTake || c.Op == queue.OpList || c.Op == queue.OpFetch {
-		reserved, err := budget.Reserve(ctx, budget.Queue, queue.ResponseMemory)
+		// The callers hold their own brokers' memory for queues, so two brokers would wait for each other there.
+		reserved, err := budget.Reserve(ctx, budget.Local, queue.ResponseMemory)
 		if err != nil {
 			return reply, err
 		}

@@ -122,7 +122,7 @@ func (s Records) Append(ctx context.Context, by api.Caller, r AppendRequest) (ou
 	return out, err
 }
 
-// AppendFound is [Records.Append] to a stream that [Streams.Lookup] has just returned. It saves
+// AppendFound is [Records.Append] to a stream that streamapi.Streams.Lookup has just returned. It saves
 // resolving r.Stream, which must name that stream and its incarnation.
 func (s Records) AppendFound(ctx context.Context, by api.Caller, st api.Stream, r AppendRequest) (out AppendResult, err error) {
 	defer s.core.Complete(ctx, &err)
@@ -167,7 +167,7 @@ type preparedAppend struct {
 	batch []byte
 }
 
-// AppendTo appends to a resolved stream. It fills in prepared before it calls the broker.
+// appendTo appends to a resolved stream. It fills in prepared before it calls the broker.
 func (s Records) appendTo(ctx context.Context, by api.Caller, t *api.Target, r *AppendRequest, prepared *preparedAppend) (AppendResult, error) {
 	level, err := r.Ack.level()
 	if err == nil && r.Relaxed { // A leader without the second feature would ignore the field.

@@ -22,7 +22,7 @@ type AppendSessionRequest struct {
 	Ack        Ack
 	FenceToken *string
 	// MaxWait shortens the time that a batch may wait for space in the logs. Zero keeps
-	// [Options.Throttle].
+	// [api.Options.Throttle].
 	MaxWait time.Duration
 	// Pool, if set, receives the memory of each batch once the broker no longer needs it.
 	Pool *batch.Pool

@@ -9,7 +9,7 @@ import (
 )
 
 // CheckLineage is for a writer that is about to append at an expected offset. It fails with
-// [ClassRewound] if the offset of the given lineage is no longer part of the shard, and returns the
+// [api.ClassRewound] if the offset of the given lineage is no longer part of the shard, and returns the
 // shard's current lineage otherwise.
 func (s Records) CheckLineage(ctx context.Context, by api.Caller, r api.ShardRef, lineage meta.Lineage, at meta.Offset) (meta.Lineage, error) {
 	t, id, err := s.core.FindShard(ctx, by, access.Append, r)

@@ -128,7 +128,7 @@ func (p *producerState) divide(r *ProduceRequest) (shards []uint32, parts [][]ba
 }
 
 // Produce stores records exactly once, however often the request is repeated. If a shard can no longer tell
-// whether it has them, the request fails with [ClassUnknownProducer]; but see assumedRetries.
+// whether it has them, the request fails with [api.ClassUnknownProducer]; but see assumedRetries.
 func (s Records) Produce(ctx context.Context, by api.Caller, r ProduceRequest) (out Produced, err error) {
 	defer s.core.Complete(ctx, &err)
 	t, producer, err := s.findProducer(ctx, by, &r)

@@ -41,7 +41,7 @@ type ReadRequest struct {
 	api.ShardRef
 	Start Start
 	// Lineage is the lineage that Start.Offset belongs to. If it is set and the shard was rewound
-	// below the offset since, the read fails with [ClassRewound].
+	// below the offset since, the read fails with [api.ClassRewound].
 	Lineage *meta.Lineage
 	// Clamp moves a start outside the shard to the nearest end instead of failing.
 	Clamp bool

@@ -16,7 +16,7 @@ type ReadSessionRequest struct {
 	ReadRequest
 	// Heartbeat is the longest time without a message to the client; nil selects the default.
 	Heartbeat *time.Duration
-	// ExactLineage fails with [ClassRewound] whenever ReadRequest.Lineage is not the shard's,
+	// ExactLineage fails with [api.ClassRewound] whenever ReadRequest.Lineage is not the shard's,
 	// even if the offset is still valid. It is for clients that cannot handle a change of lineage.
 	ExactLineage bool
 	// MaxShards, unless 0, refuses a stream with more shards.

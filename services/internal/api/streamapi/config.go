@@ -11,7 +11,7 @@ import (
 	"github.com/varve-io/varve/services/internal/security/access"
 )
 
-// This file has the operations for protocols that compute a stream's whole [StreamConfig]
+// This file has the operations for protocols that compute a stream's whole [api.StreamConfig]
 // instead of changing single settings.
 
 // CreateConfiguredRequest creates a stream with a complete configuration.

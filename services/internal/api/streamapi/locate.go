@@ -78,7 +78,7 @@ func (c *state) createOnUse(ctx context.Context, by api.Caller, n meta.StreamNam
 
 // ListFlat returns the streams of a namespace that the caller may describe and that have no "/" in
 // their names, ordered by name and without their shards' locations. The list is complete: it fails
-// with [ClassExhausted] if the streams have more than maxShards shards.
+// with [api.ClassExhausted] if the streams have more than maxShards shards.
 func (s Streams) ListFlat(ctx context.Context, by api.Caller, namespace string, maxShards int) (rows []catalog.StreamRow, _ error) {
 	if err := s.core.AuthorizeNamespace(ctx, by, access.Describe, namespace); err != nil {
 		return nil, err

@@ -57,7 +57,7 @@ func (s tableShard) Open(ctx context.Context) (table.Cursor, error) { return s.T
 type KeysRequest struct {
 	Table api.StreamRef
 	Ops   []KeyOp
-	// Redirect makes the request fail with [ClassNotLeader] instead of being forwarded.
+	// Redirect makes the request fail with [api.ClassNotLeader] instead of being forwarded.
 	Redirect bool
 }
 
