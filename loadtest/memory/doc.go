@@ -3,6 +3,6 @@
 //
 //	go run ./loadtest/memory -limit 512 -clients 200 -for 30s
 //
-// It fails if the broker's resident memory has ever exceeded the limit, if a kind of client was never served,
+// It fails if the broker's resident memory has ever exceeded the limit, if a kind of client is not served after the load,
 // or if a call failed for another reason than throttling. It reads the peak from /proc, so it needs Linux.
 package main

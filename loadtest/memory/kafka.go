@@ -40,8 +40,12 @@ func (c *client) fetchKafka(ctx context.Context) error {
 }
 
 func kafkaError(code int16) error {
-	if code == 0 {
+	const notLeader, timedOut = 6, 7 // Clients retry these, so the broker throttles with them.
+	switch code {
+	case 0:
 		return nil
+	case notLeader, timedOut:
+		return sdk.ErrThrottled
 	}
 	return fmt.Errorf("error code %d", code)
 }
@@ -50,7 +54,7 @@ func kafkaError(code int16) error {
 func (c *client) repeatKafka(ctx context.Context, request kmsg.Request, check func(kmsg.Response) error) error {
 	conn, err := new(net.Dialer).DialContext(ctx, "tcp", c.kafka)
 	if err != nil {
-		return err
+		return throttledIfCut(err)
 	}
 	defer conn.Close()
 	defer context.AfterFunc(ctx, func() { _ = conn.Close() })()

@@ -133,8 +133,25 @@ func (l *load) run(ctx context.Context) (failures error) {
 		fmt.Printf("%-16s %8d %10d %7d\n", k.name, t.served.Load(), t.throttled.Load(), t.failed.Load())
 		if failure := t.failure.Load(); failure != nil {
 			failures = errors.Join(failures, fmt.Errorf("%s: %w", k.name, *failure))
-		} else if t.served.Load() == 0 {
-			failures = errors.Join(failures, fmt.Errorf("%s: no call was served", k.name))
+		}
+	}
+	return failures
+}
+
+// checkRecovery checks that one client of each kind is served after the load, during which some may only be throttled.
+func (l *load) checkRecovery(ctx context.Context) (failures error) {
+	for _, k := range kinds {
+		ctx, cancel := context.WithTimeout(ctx, cluster.Patience)
+		var t tally
+		var client sync.WaitGroup
+		client.Go(func() { l.repeat(ctx, k, l.clients, &t) })
+		for t.served.Load() == 0 && ctx.Err() == nil {
+			_ = cluster.Sleep(ctx, 10*time.Millisecond) // The loop notices the end.
+		}
+		cancel()
+		client.Wait()
+		if t.served.Load() == 0 {
+			failures = errors.Join(failures, fmt.Errorf("%s: no call was served after the load", k.name))
 		}
 	}
 	return failures

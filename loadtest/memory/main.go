@@ -76,7 +76,7 @@ func run(ctx context.Context, o options) (err error) {
 	if err := l.prepare(ctx, receiver.URL); err != nil {
 		return fmt.Errorf("prepare the data: %w", err)
 	}
-	failures := l.run(ctx)
+	failures := errors.Join(l.run(ctx), l.checkRecovery(ctx))
 	peak, err := peakResident(broker.PID())
 	if err != nil {
 		return fmt.Errorf("the broker has ended: %w\n%s", err, broker.Output())

@@ -33,7 +33,9 @@ type body struct {
 	head     [5]byte
 	have     int   // of head
 	left     int64 // of the message under way
+	length   int64 // of a body that is not enveloped, or -1
 	share    budget.Share
+	prepaid  int64        // the part of share that was booked ahead and is not used yet
 	claimed  budget.Share // bytes that memory was taken for before they came
 	messages int
 	late     *time.Timer // cuts a body that does not arrive
@@ -125,10 +127,11 @@ func (b *body) whole() bool {
 // take looks at bytes that came.
 func (b *body) take(p []byte) error {
 	if !b.enveloped {
-		if b.share.Held()+int64(len(p)) > maxMessage {
+		arrived := b.share.Held() - b.prepaid + int64(len(p))
+		if arrived > maxMessage {
 			return tooLarge()
 		}
-		return b.book(int64(len(p)))
+		return b.bookPart(int64(len(p)), b.length-arrived)
 	}
 	for len(p) > 0 {
 		if b.have < len(b.head) {
@@ -146,7 +149,7 @@ func (b *body) take(p []byte) error {
 			}
 		}
 		n := min(b.left, int64(len(p)))
-		if err := b.book(n); err != nil {
+		if err := b.bookPart(n, b.left-n); err != nil {
 			return err
 		}
 		p = p[n:]
@@ -186,7 +189,32 @@ func tooLarge() error {
 }
 
 // book counts bytes against the memory of all requests in flight.
-func (b *body) book(n int64) error { return b.s.arriving.n.Grow(&b.share, n, b.s.opts.Arriving) }
+func (b *body) book(n int64) error {
+	paid := min(n, b.prepaid)
+	b.prepaid -= paid
+	if paid == n {
+		return nil
+	}
+	return b.s.arriving.n.Grow(&b.share, n-paid, b.s.opts.Arriving)
+}
+
+// bookPart books a part of a message, of which the given bytes are still to come. In a crowded pool, a message
+// that has made a good start books all that it will need. Many large ones would otherwise each get a part of
+// their memory, and none would finish.
+func (b *body) bookPart(n, remaining int64) error {
+	pool, limit := &b.s.arriving.n, b.s.opts.Arriving
+	arrived := b.share.Held() + n
+	if b.prepaid > 0 || remaining <= 0 || arrived < requestStep || !pool.Crowded(limit) {
+		return b.book(n)
+	}
+	whole := min(2*min(arrived+remaining, maxMessage), limit*3/4) // Decoding takes as much again.
+	ahead := max(whole-arrived, 0)
+	if err := b.book(n + ahead); err != nil {
+		return err
+	}
+	b.prepaid = ahead
+	return nil
+}
 
 // claim asks for memory for bytes that are still to come. Those who only announce them
 // keep nobody out: without a claim a request is read as any other.
@@ -196,6 +224,7 @@ func (b *body) claim(n int64) bool {
 
 // release gives back what was booked.
 func (b *body) release() {
+	b.prepaid = 0
 	b.s.arriving.n.Release(&b.share)
 	b.s.claimed.n.Release(&b.claimed)
 }

@@ -84,7 +84,7 @@ func (c *call) decoded(m any) error {
 	if field == deferredMark {
 		cost, n := protowire.ConsumeVarint(b[1:])
 		// The most expensive message must fit a server that is otherwise idle.
-		if err := c.body.book(min(int64(cost), max(0, c.s.opts.Arriving*3/4-c.body.share.Held()))); err != nil {
+		if err := c.body.book(min(int64(cost), max(0, c.s.opts.Arriving*3/4-c.body.share.Held()+c.body.prepaid))); err != nil {
 			return err
 		}
 		err := parse.Codecs()[b[0]].Decode(b[1+n:], p)

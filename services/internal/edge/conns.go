@@ -32,6 +32,9 @@ const shedAfter = 500 * time.Millisecond
 // Connections are not wrapped, because links write to the socket directly.
 type ConnLimit struct {
 	Refuse Refuser // Set it before the first request.
+	// ByMemory, unless it is nil, returns a second limit that may fall at any time. Above it no connection is closed,
+	// but new clients and waits for the list of brokers are refused. Set it before the first request.
+	ByMemory func() int
 
 	limit         func() int
 	shed, refused prometheus.Counter
@@ -114,18 +117,17 @@ func (c *ConnLimit) Apply(s *HTTPServer, l net.Listener) net.Listener {
 	s.ConnState = c.changed
 	s.Handler = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path == link.BrokersPath { // idle clients wait here, so the connection stays idle
-			next.ServeHTTP(w, r)
+			c.serveIdle(w, r, next)
 			return
 		}
 		t, kind := r.Context().Value(trackedKey{}).(*trackedConn), kindOf(r)
-		served, spare := c.begin(t, kind)
+		spare, refusal := c.begin(t, kind)
 		if spare {
 			w.Header().Set("Connection", "close")
 		}
-		if !served {
+		if refusal != nil {
 			c.refused.Inc()
-			err := meta.Errorf(meta.ErrUnavailable, "the broker has reached its limit of %d client connections: try again, or raise its limit on open files", c.limit())
-			c.Refuse.write(w, r, err)
+			c.Refuse.write(w, r, refusal)
 			return
 		}
 		defer c.end(t, kind)
@@ -134,6 +136,26 @@ func (c *ConnLimit) Apply(s *HTTPServer, l net.Listener) net.Listener {
 	ctx, cancel := context.WithCancel(context.Background())
 	return &limitedListener{Listener: l, conns: c, closed: ctx.Done(), cancel: cancel}
 }
+
+// serveIdle serves a request that clients can do without, unless memory is short.
+func (c *ConnLimit) serveIdle(w http.ResponseWriter, r *http.Request, next http.Handler) {
+	c.mu.Lock()
+	short := c.lacksMemory()
+	c.mu.Unlock()
+	if !short {
+		next.ServeHTTP(w, r)
+		return
+	}
+	if r.ProtoMajor == 1 { // Other calls share a connection of HTTP/2.
+		w.Header().Set("Connection", "close")
+	}
+	c.Refuse.write(w, r, errConnectionMemory)
+}
+
+var errConnectionMemory = &meta.Throttled{RetryAfter: time.Second, Why: "the broker has no memory for more client connections"}
+
+// lacksMemory reports whether there are more connections than ByMemory allows. c.mu is held.
+func (c *ConnLimit) lacksMemory() bool { return c.ByMemory != nil && len(c.all)-c.peers > c.ByMemory() }
 
 func (c *ConnLimit) add(conn net.Conn) *trackedConn {
 	c.shedTo(c.limit() - 1)
@@ -163,19 +185,22 @@ func (c *ConnLimit) shedTo(n int) bool {
 
 // begin counts a request, or reports that it must be refused. A spare connection must be closed
 // after the request: if it were used often, it would never be idle long enough to be shed.
-func (c *ConnLimit) begin(t *trackedConn, kind requestKind) (served, spare bool) {
+func (c *ConnLimit) begin(t *trackedConn, kind requestKind) (spare bool, refusal error) {
 	limit := c.limit()
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if t.gone || kind == clientRequest && !t.placed && c.taken >= limit {
-		return false, true
+		return true, meta.Errorf(meta.ErrUnavailable, "the broker has reached its limit of %d client connections: try again, or raise its limit on open files", limit)
 	}
 	if kind == clientRequest && !t.placed {
+		if c.lacksMemory() {
+			return true, errConnectionMemory
+		}
 		t.placed = true
 		c.taken++
 	}
 	c.update(t, func() { t.requests[kind]++ })
-	return true, kind == probeRequest && !t.placed && len(c.all)-c.peers > limit
+	return kind == probeRequest && !t.placed && len(c.all)-c.peers > limit, nil
 }
 
 func (c *ConnLimit) end(t *trackedConn, kind requestKind) {

@@ -79,10 +79,11 @@ func (s *HTTPServer) Close() error {
 // the buffer of its largest frame.
 func (s *HTTPServer) FitBuffers(requestMemory int64) {
 	const smallestFrame = 16 << 10 // HTTP/2 allows no less.
+	const firstWindow = 64 << 10   // A client may send this much before it has read the settings.
 	if requestMemory >= defaultArriving {
 		return
 	}
-	window := int(requestMemory / 256)
+	window := max(int(requestMemory/1024), firstWindow)
 	s.HTTP2.MaxReadFrameSize = smallestFrame
 	s.HTTP2.MaxReceiveBufferPerStream = window
 }

@@ -16,6 +16,7 @@ func (b *body) advance(bytes int) {
 		return
 	}
 	b.inStep = 0
+	b.share.Progress()
 	if b.late.Stop() {
 		b.late.Reset(b.s.opts.Upload)
 	}

@@ -105,11 +105,13 @@ func listenAdvice(err error) string {
 // accept begins to answer on the listeners, before the rest of the server is open: requests
 // on the first, and health checks, metrics and profiles on the second.
 // It returns the handler of the first.
-func (p *ports) accept(group *run.Group, registry *prometheus.Registry, authority *access.Authority, probe *catchUp) *edge.Startup {
+func (p *ports) accept(group *run.Group, registry *prometheus.Registry, accounts *memory.Controller, authority *access.Authority, probe *catchUp) *edge.Startup {
 	metrics := promhttp.HandlerFor(registry, promhttp.HandlerOpts{})
 	startup := edge.NewStartup(edge.Require(authority, access.Monitor, metrics))
-	p.limit = clientLimit(p.cfg, p.logger)
-	limit := edge.NewConnLimit(p.limit, registry)
+	byFiles := clientLimit(p.cfg, p.logger)
+	p.limit = func() int { return min(byFiles(), accounts.Connections()) }
+	limit := edge.NewConnLimit(byFiles, registry)
+	limit.ByMemory = accounts.Connections
 	p.clients = limit
 	startup.Refuse, limit.Refuse = rest.Refuse, rest.Refuse
 	p.serve(group, p.listeners[0], startup, limit)

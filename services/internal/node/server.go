@@ -112,7 +112,7 @@ func serve(ctx context.Context, o Options, ready func(address string)) (err erro
 		return err
 	}
 	defer stopTracing()
-	startup := s.ports.accept(s.node.Group, s.node.Registry, s.node.Authority, &catchUp{monitor: &s.monitor})
+	startup := s.ports.accept(s.node.Group, s.node.Registry, s.node.Memory, s.node.Authority, &catchUp{monitor: &s.monitor})
 	s.node.step = startup.Step
 	if err := s.node.Open(ctx, s.cfg.WithScheme(advertised)); err != nil {
 		return cmp.Or(context.Cause(ctx), err) // A signal during the start is not a failure.

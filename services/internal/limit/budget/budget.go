@@ -16,6 +16,8 @@ const (
 	smallBytes = 64 << 10
 	// grace is how long a request may take to arrive before it can be cut off for another.
 	grace = 500 * time.Millisecond
+	// longGrace replaces grace for a request that makes progress.
+	longGrace = 5 * time.Second
 	// patience is how long a request waits for memory, and poll how often it looks.
 	patience, poll = 2 * time.Second, 10 * time.Millisecond
 )
@@ -41,6 +43,7 @@ func (p *Pool) Load() int64 { return p.used.Load() }
 type Share struct {
 	held     atomic.Int64
 	advanced atomic.Int64 // The time from since to the last call of Advance.
+	progress atomic.Int64 // The same for Progress.
 
 	// These fields are guarded by the pool's mutex, but for listed.
 	listed  bool
@@ -58,6 +61,12 @@ func (s *Share) Held() int64 { return s.held.Load() }
 // Advance notes that the client has sent or accepted more bytes. See [Pool.GrowOrReclaim].
 func (s *Share) Advance() { s.advanced.Store(int64(time.Since(s.since))) }
 
+// Progress notes that a large step of the request has arrived. A request that does so often gets more time.
+func (s *Share) Progress() { s.progress.Store(int64(time.Since(s.since))) }
+
+// Crowded reports whether more than half of a pool whose size is limit is in use.
+func (p *Pool) Crowded(limit int64) bool { return p.used.Load() > p.lowered(limit)/2 }
+
 // Grow adds n bytes to a share of a pool whose size is limit. It waits briefly if the pool is
 // full, and then fails with a *meta.Throttled.
 func (p *Pool) Grow(s *Share, n, limit int64) error {
@@ -71,7 +80,7 @@ func (p *Pool) Grow(s *Share, n, limit int64) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	// If the waiting requests held everything, none of them could finish.
-	if held+n <= limit && p.waiting+held <= limit/2 {
+	if held+n <= limit && p.waiting+held <= p.lowered(limit)/2 {
 		p.waiting, s.blocked = p.waiting+held, true
 		began := time.Now()
 		defer func() { p.waiting, s.blocked, s.waited = p.waiting-held, false, s.waited+time.Since(began) }()
@@ -81,6 +90,7 @@ func (p *Pool) Grow(s *Share, n, limit int64) error {
 			time.Sleep(poll)
 			p.mu.Lock()
 			if p.TryGrow(s, n, limit) {
+				s.Progress() // It could make none while it waited.
 				return nil
 			}
 		}
@@ -145,7 +155,9 @@ func (p *Pool) cutSlowest(target int64, onlyStalled bool) {
 		if age < grace {
 			return
 		}
-		spared := onlyStalled && age-time.Duration(s.advanced.Load()) < grace
+		// Under load every large request takes long. Cutting off the oldest would then let none of them finish.
+		progresses := age-time.Duration(s.progress.Load()) < grace && age-s.waited < longGrace
+		spared := progresses || onlyStalled && age-time.Duration(s.advanced.Load()) < grace
 		if held := s.Held(); !spared && !s.blocked && held > 0 && age-s.waited >= grace {
 			p.arriving.Remove(e)
 			s.element, s.freeing = nil, held
@@ -166,6 +178,7 @@ func (p *Pool) Arriving(s *Share, cut func()) {
 	defer p.mu.Unlock()
 	s.listed, s.since, s.waited, s.cut, s.element = true, time.Now(), 0, cut, p.arriving.PushBack(s)
 	s.advanced.Store(0)
+	s.progress.Store(0)
 }
 
 // Arrived ends what [Pool.Arriving] began. It returns a *meta.Throttled if the request was cut off.

@@ -2,7 +2,8 @@
 //
 // A request takes its bytes from the [Pool] as they arrive, never on the word of a length field.
 // Two rules keep slow senders from occupying the pool. The last eighth is reserved for small
-// requests. And a request that finds the pool full cuts off those that have been arriving longest.
+// requests. And a request that finds the pool full cuts off those that have been arriving longest,
+// unless they still arrive at a good rate.
 // Work that can be repeated, such as a read, cuts off only the clients that have stalled.
 //
 // While the broker's memory is short, the pool's account lowers every limit in proportion.

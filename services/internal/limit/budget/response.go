@@ -43,7 +43,8 @@ type Responses struct {
 	accounts [sources]*memory.Account
 
 	mu      sync.Mutex
-	sending list.List // Of *Response, oldest first.
+	sending list.List          // Of *Response, oldest first.
+	looked  [sources]time.Time // When cutStalled last found too few.
 }
 
 // NewResponses returns a bound that charges the accounts of a controller, which may be nil.
@@ -191,6 +192,10 @@ func (rs *Responses) await(ctx context.Context, source Source, bytes int64) erro
 func (rs *Responses) cutStalled(source Source, bytes int64) {
 	var cuts []func()
 	rs.mu.Lock()
+	if time.Since(rs.looked[source]) < stallAfter/10 { // Thousands of waiters must not all go through the list.
+		rs.mu.Unlock()
+		return
+	}
 	for e := rs.sending.Front(); e != nil && bytes > 0; {
 		r, next := e.Value.(*Response), e.Next()
 		if held := r.held[source].Load(); held > 0 && time.Since(*r.advanced.Load()) >= stallAfter {
@@ -200,6 +205,9 @@ func (rs *Responses) cutStalled(source Source, bytes int64) {
 			bytes -= held
 		}
 		e = next
+	}
+	if bytes > 0 {
+		rs.looked[source] = time.Now()
 	}
 	rs.mu.Unlock()
 	for _, cut := range cuts {

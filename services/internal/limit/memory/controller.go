@@ -1,6 +1,9 @@
 package memory
 
-import "sync/atomic"
+import (
+	"math"
+	"sync/atomic"
+)
 
 // These are percentages of the soft limit. Work and caches borrow only below SlowAt, so load alone does not
 // make the broker refuse streams or sessions.
@@ -112,4 +115,14 @@ func (a *Account) claimAgainst(k kind) int64 {
 		return min(used, a.row.Share/leastOfShare)
 	}
 	return used
+}
+
+// Connections returns how many connections of clients a broker keeps. There is a bound only while the heap is
+// nearly full, because nothing is charged for the buffers and goroutines of a connection.
+func (c *Controller) Connections() int {
+	const connectionBytes = 128 << 10
+	if c == nil || c.table.Limit == 0 || c.lastLive.Load() < c.table.Heap/100*RefuseStreamsAt {
+		return math.MaxInt
+	}
+	return int(c.table.Limit / connectionBytes)
 }

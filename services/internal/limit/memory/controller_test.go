@@ -3,6 +3,7 @@ package memory
 import (
 	"context"
 	"errors"
+	"math"
 	"testing"
 	"testing/synctest"
 )
@@ -83,4 +84,14 @@ func TestWaitersAreAdmittedInOrder(t *testing.T) {
 			t.Errorf("the account holds %d bytes, want 7", got)
 		}
 	})
+}
+
+func TestConnectionsAreBoundedOnlyWhileTheHeapIsFull(t *testing.T) {
+	c := NewController(NewTable(Options{Limit: 512 * mib}))
+	for heap, want := range map[int64]int{300 * mib: math.MaxInt, 360 * mib: 4096} {
+		c.Step(heap)
+		if got := c.Connections(); got != want {
+			t.Errorf("with a heap of %d MiB, the bound is %d, want %d", heap/mib, got, want)
+		}
+	}
 }

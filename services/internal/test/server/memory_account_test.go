@@ -159,3 +159,27 @@ func TestAReadSessionWaitsForMemory(t *testing.T) {
 		}
 	})
 }
+
+func TestAFullHeapRefusesOnlyNewClientsBeyondItsConnections(t *testing.T) {
+	nodetest.Run(t, leastMemory, func(t *testing.T, c *nodetest.Cluster) {
+		n := c.Any()
+		call := func(client *nodetest.Client) error {
+			_, err := client.Catalog.GetNamespace(c.Context(), &varvev1.GetNamespaceRequest{Namespace: "app"})
+			return err
+		}
+		c.CreateNamespace("app")
+		n.Node.Memory.Step(memory.MinLimit)
+		first, served := n.ClientWith(""), 0
+		c.Must(call(first))
+		for served < 2000 && call(n.ClientWith("")) == nil {
+			served++
+		}
+		if most := n.Node.Memory.Connections(); served < most-10 || served > most {
+			t.Errorf("%d new clients were served, want about %d", served, most)
+		}
+		c.Must(call(first))
+		if response, _, err := n.ClientWith("").Do(c.Context(), http.MethodGet, "/healthz", nil, nil); err != nil || response.StatusCode != http.StatusOK {
+			t.Errorf("health check of a new client: %v, %v; want 200", response, err)
+		}
+	})
+}
