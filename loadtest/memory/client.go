@@ -150,7 +150,7 @@ func (c *client) send(ctx context.Context, method, path, contentType string, bod
 	if err != nil {
 		return throttledIfCut(err)
 	}
-	defer response.Body.Close()
+	defer func() { _ = response.Body.Close() }()
 	if response.StatusCode == http.StatusTooManyRequests {
 		return sdk.ErrThrottled
 	}

@@ -56,7 +56,7 @@ func (c *client) repeatKafka(ctx context.Context, request kmsg.Request, check fu
 	if err != nil {
 		return throttledIfCut(err)
 	}
-	defer conn.Close()
+	defer func() { _ = conn.Close() }()
 	defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
 	frame := kmsg.NewRequestFormatter().AppendRequest(nil, request, 1)
 	for {

@@ -71,7 +71,7 @@ func (l *load) prepare(ctx context.Context, receiver string) error {
 	if err != nil {
 		return err
 	}
-	defer c.Close()
+	defer func() { _ = c.Close() }()
 	record := batch.Record{Value: l.value}
 	if l.batch, err = new(batch.Codec).Encode([]batch.Record{record, record, record}, batch.None, batch.NoProducer()); err != nil {
 		return err
@@ -166,7 +166,7 @@ func (l *load) repeat(ctx context.Context, k kind, number int, t *tally) {
 		t.failure.CompareAndSwap(nil, &err)
 		return
 	}
-	defer c.sdk.Close()
+	defer func() { _ = c.sdk.Close() }()
 	for {
 		err := k.call(c, ctx)
 		switch {
@@ -193,7 +193,7 @@ func (l *load) saveProfile(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	defer response.Body.Close()
+	defer func() { _ = response.Body.Close() }()
 	profile, err := io.ReadAll(response.Body)
 	if err != nil {
 		return err

@@ -53,7 +53,7 @@ func run(ctx context.Context, o options) (err error) {
 	if err != nil {
 		return err
 	}
-	defer os.RemoveAll(dir)
+	defer func() { _ = os.RemoveAll(dir) }()
 	if o.binary == "" {
 		if o.binary, err = server.Build(ctx, dir); err != nil {
 			return err

@@ -33,6 +33,6 @@ func New(core *api.Core) Service {
 
 // Start gives the broker its part of all feeds, and returns that. The caller runs it, and calls Start before the first operation.
 func (s Service) Start() *feed.Service {
-	s.feeds = s.broker.NewFeeds(feedCluster{s.state})
+	s.feeds = s.broker.NewFeeds(feedCluster(s))
 	return s.feeds
 }

@@ -149,7 +149,7 @@ func TestAReadSessionWaitsForMemory(t *testing.T) {
 		request := &varvev1.ReadRequest{Stream: "app/log", Start: &varvev1.ReadRequest_FromStart{FromStart: true}}
 		session, err := c.Any().Client.Streams.ReadSession(c.Context(), &varvev1.ReadSessionRequest{Read: request})
 		c.Must(err)
-		defer session.Close()
+		defer func() { _ = session.Close() }()
 		records := 0
 		for session.Receive() {
 			records += len(session.Msg().GetPage().GetRecords())
