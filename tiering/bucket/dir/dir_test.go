@@ -109,7 +109,8 @@ func TestRootGone(t *testing.T) {
 	for _, err := range b.List(t.Context(), "", "") {
 		listErr = err
 	}
-	for _, err := range []error{headErr, deleteErr, listErr} {
+	_, putErr := b.Put(t.Context(), "c", bucket.Bytes(nil), bucket.PutOptions{})
+	for _, err := range []error{headErr, deleteErr, listErr, putErr} {
 		if !errors.Is(err, bucket.ErrUnavailable) || errors.Is(err, bucket.ErrNotExist) {
 			t.Errorf("got %v", err)
 		}

@@ -23,6 +23,10 @@ func (b *Bucket) Put(ctx context.Context, key string, body bucket.Body, opts buc
 	if err != nil {
 		return bucket.Info{}, err
 	}
+	// The open root follows a directory that was moved, where no later process would look for the object.
+	if err := b.here("put", key); err != nil {
+		return bucket.Info{}, err
+	}
 	if err = b.publish(upload, key, opts.IfAbsent); errors.Is(err, syscall.EXDEV) {
 		err = b.publishAcross(ctx, upload, info, opts.IfAbsent)
 	}
