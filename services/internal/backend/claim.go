@@ -141,6 +141,7 @@ func (c *claim) compare(ctx context.Context) error {
 // that was unreachable at the start turns out to be the wrong one.
 func (c *claim) watch(ctx context.Context) error {
 	probed := time.Now()
+	var probeErr error // The passes between two probes repeat it, so that the job does not seem to have recovered.
 	next := func() time.Duration {
 		if c.bucket.gate.unverified.Load() {
 			return claimRetry / 5 // Reads are refused too, so retry sooner.
@@ -149,13 +150,14 @@ func (c *claim) watch(ctx context.Context) error {
 	}
 	return job.Periodic{Name: job.Claim, Delay: next(), Next: next, Quiet: true, Pass: func(ctx context.Context) error {
 		if !c.bucket.gate.open.Load() {
+			probeErr = nil
 			return c.reopen(ctx)
 		}
 		if time.Since(probed) >= claimProbe {
 			probed = time.Now()
-			c.probe(ctx)
+			probeErr = c.probe(ctx)
 		}
-		return nil
+		return probeErr
 	}}.Run(ctx)
 }
 
@@ -175,10 +177,10 @@ func (c *claim) reopen(ctx context.Context) error {
 }
 
 // probe closes the gate if the claim is gone or was replaced. An idle broker has no other way to notice.
-func (c *claim) probe(ctx context.Context) {
+func (c *claim) probe(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, claimProbe)
 	defer cancel()
-	_ = c.store.ProbeClaim(ctx) // The store reports a lost claim as an event, and the next probe is the retry.
+	return c.store.ProbeClaim(ctx) // The store also reports a lost claim as an event.
 }
 
 // finalize ends the time in which the claim of a restored cluster can be taken back. Every broker calls it before it

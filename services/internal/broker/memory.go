@@ -48,7 +48,7 @@ func (g *memoryGuard) start(b *Broker) {
 		Name: "varve_memory_refusals_total", Help: "New streams, wake-ups and sessions that were refused because memory was short.",
 	})
 	b.events.metrics.MustRegister(g.refusals, prometheus.NewGaugeFunc(prometheus.GaugeOpts{
-		Name: "varve_memory_used_ratio", Help: "The live heap as a fraction of its limit, or 0 without a memory limit.",
+		Name: "varve_memory_used_ratio", Help: "The live heap as a fraction of its limit.",
 	}, func() float64 { return math.Float64frombits(g.ratio.Load()) }))
 	g.accounts = b.opts.Memory
 	if g.heap = b.opts.Heap; g.heap != nil {

@@ -25,12 +25,13 @@ func clusterJobs(r *remote) *cobra.Command {
 		Long: `Show the background jobs of all brokers, and which are failing or stalled.
 
 Each job has one row, with the sums of all brokers and the oldest of their last successes.
-A job is failing on a broker if its last attempt there failed. It is stalled if it has had
-work and no success for too long. The errors of such jobs follow the table. With the name of
-a job, each broker has one row, and errors are shown also if the job has succeeded since.
+WAITING says for how long a job has had work and no success. It is failing on a broker if its
+last attempt there failed and it still has work, and stalled if it has waited too long. The
+errors of such jobs follow the table. With the name of a job, each broker has one row, and
+errors are shown also if the job has succeeded since.
 
-The counts are since the start of each broker. A broker that does not report is named, and
-does not change the exit code. --json prints one line for each broker.`,
+The counts are since the start of each broker. A broker that does not report is named. The
+exit code does not depend on the states. --json prints one line for each broker.`,
 		Example: `  varve cluster jobs
   varve cluster jobs archive
   varve cluster jobs --json`,

@@ -86,7 +86,7 @@ func backgroundJobOut(s job.Status) *varvev1.BackgroundJob {
 		Backlog:         uint64(s.Backlog),
 		Waiting:         durationpb.New(s.Waiting),
 		Stalled:         s.Stalled,
-		Failing:         s.LastFailure.After(s.LastSuccess),
+		Failing:         s.Failing(),
 	}
 }
 

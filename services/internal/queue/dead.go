@@ -141,7 +141,7 @@ func (l *lane) charge(ctx context.Context, letters []Letter) (refund func(), err
 // empties a.
 func (l *lane) markDead(ctx context.Context, a *appendedLetters) error {
 	if err := l.service.archiveLetters(ctx, l.queue, a.shard); err != nil && !isGone(err) {
-		return err
+		return fmt.Errorf("waiting until they are in the bucket: %w", err)
 	}
 	l.mu.Lock()
 	defer l.unlock()

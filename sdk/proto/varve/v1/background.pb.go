@@ -272,7 +272,7 @@ type BackgroundJob struct {
 	Waiting *durationpb.Duration `protobuf:"bytes,9,opt,name=waiting,proto3" json:"waiting,omitempty"`
 	// Whether that is longer than the limit for this job.
 	Stalled bool `protobuf:"varint,10,opt,name=stalled,proto3" json:"stalled,omitempty"`
-	// Whether the attempt that ended last has failed.
+	// Whether the attempt that ended last has failed, and the job still has work.
 	Failing       bool `protobuf:"varint,11,opt,name=failing,proto3" json:"failing,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

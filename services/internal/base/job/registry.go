@@ -27,6 +27,12 @@ type Status struct {
 	Stalled bool          // That is longer than its patience.
 }
 
+// Failing reports whether the attempt that ended last has failed, and the job still has work. Another broker may have
+// finished the work that failed here, and then no further attempt follows.
+func (s Status) Failing() bool {
+	return s.LastFailure.After(s.LastSuccess) && s.Waiting > 0
+}
+
 // Registry has the jobs of one broker. It is safe for concurrent use, and is a prometheus.Collector.
 type Registry struct {
 	logger  *slog.Logger

@@ -47,8 +47,8 @@ func TestWhichFailuresStallAJob(t *testing.T) {
 			return job.RunAll(ctx, q.Run, add)
 		}, true},
 	} {
-		if got := runAndWait(t, 2*job.DefaultPatience, c.run); got.Stalled != c.stalled {
-			t.Errorf("%s: status = %+v, want stalled = %t", name, got, c.stalled)
+		if got := runAndWait(t, 2*job.DefaultPatience, c.run); got.Stalled != c.stalled || got.Failing() != c.stalled {
+			t.Errorf("%s: status = %+v, want stalled and failing = %t", name, got, c.stalled)
 		}
 	}
 }

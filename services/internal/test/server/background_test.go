@@ -103,6 +103,25 @@ func TestBackgroundJobsOfThreeBrokers(t *testing.T) {
 	})
 }
 
+func TestTheClaimJobFailsDuringAnOutageOfTheBucket(t *testing.T) {
+	nodetest.Run(t, nodetest.Options{Brokers: 1}, func(t *testing.T, c *nodetest.Cluster) {
+		failing := func() bool {
+			jobs := wantJobReports(t, c.Any().Client, jobsReported)[0].GetJobs()
+			return slices.ContainsFunc(jobs, func(j *varvev1.BackgroundJob) bool { return j.GetName() == string(job.Claim) && j.GetFailing() })
+		}
+		end := c.BucketOutage()
+		c.Advance(70 * time.Second)
+		if !failing() {
+			t.Error("the job is not failing after 70s without a bucket")
+		}
+		end()
+		c.Advance(70 * time.Second)
+		if failing() {
+			t.Error("the job is still failing 70s after the bucket came back")
+		}
+	})
+}
+
 func TestBackgroundJobsNeedTheVerbMonitor(t *testing.T) {
 	nodetest.Run(t, nodetest.Options{Brokers: 3, Tokens: true}, func(t *testing.T, c *nodetest.Cluster) {
 		clientWith := func(scope string) *nodetest.Client {
