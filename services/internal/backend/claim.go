@@ -141,7 +141,6 @@ func (c *claim) compare(ctx context.Context) error {
 // that was unreachable at the start turns out to be the wrong one.
 func (c *claim) watch(ctx context.Context) error {
 	probed := time.Now()
-	var probeErr error // The passes between two probes repeat it, so that the job does not seem to have recovered.
 	next := func() time.Duration {
 		if c.bucket.gate.unverified.Load() {
 			return claimRetry / 5 // Reads are refused too, so retry sooner.
@@ -150,14 +149,16 @@ func (c *claim) watch(ctx context.Context) error {
 	}
 	return job.Periodic{Name: job.Claim, Delay: next(), Next: next, Quiet: true, Pass: func(ctx context.Context) error {
 		if !c.bucket.gate.open.Load() {
-			probeErr = nil
 			return c.reopen(ctx)
 		}
-		if time.Since(probed) >= claimProbe {
-			probed = time.Now()
-			probeErr = c.probe(ctx)
+		if time.Since(probed) < claimProbe {
+			return nil
 		}
-		return probeErr
+		err := c.probe(ctx)
+		if err == nil { // Otherwise the next pass probes again.
+			probed = time.Now()
+		}
+		return err
 	}}.Run(ctx)
 }
 

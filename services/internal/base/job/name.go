@@ -26,6 +26,7 @@ const (
 	Feeds           Name = "feeds"
 	Fitness         Name = "fitness"
 	Groups          Name = "groups"
+	Heartbeat       Name = "heartbeat"
 	Housekeeping    Name = "housekeeping"
 	Journal         Name = "journal"
 	Kafka           Name = "kafka"

@@ -27,7 +27,7 @@ func Heartbeat(ctx context.Context, b bucket.Bucket, broker string, enabled func
 	key := fmt.Sprintf("%s%x%s", Folder, broker, alive)
 	var next time.Duration
 	_ = job.Periodic{
-		Name: job.Claim, Next: func() time.Duration { return next }, Quiet: true,
+		Name: job.Heartbeat, Next: func() time.Duration { return next }, Quiet: true,
 		Pass: func(ctx context.Context) error {
 			next = 5 * time.Second
 			if !enabled() {
