@@ -69,6 +69,9 @@ func (s *Store) Watch(ctx context.Context, prefix string, from catalog.Revision)
 		_, err := ask(ctx, s, func(ctx context.Context, c *clientv3.Client) (struct{}, error) {
 			return struct{}{}, s.pump(ctx, c, w, prefix)
 		})
+		if s.ctx.Err() != nil { // The watch can notice the end of the store before the function above runs.
+			err = meta.Errorf(meta.ErrUnavailable, "%w", context.Cause(s.ctx))
+		}
 		w.fail(err)
 	})
 	return w
