@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -110,9 +111,17 @@ func TestAFailingAwaitDoesNotSpin(t *testing.T) {
 	}
 }
 
+// lineCounter is a log that may be read while a job writes to it.
+type lineCounter struct{ atomic.Int64 }
+
+func (c *lineCounter) Write(p []byte) (int, error) {
+	c.Add(int64(strings.Count(string(p), "\n")))
+	return len(p), nil
+}
+
 func TestStatusOfAJobThatFailsAndRecovers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var log strings.Builder
+		var log lineCounter
 		registry := NewRegistry(slog.New(slog.NewTextHandler(&log, nil)))
 		ctx, cancel := context.WithCancel(WithRegistry(t.Context(), registry))
 		defer cancel()
@@ -127,7 +136,7 @@ func TestStatusOfAJobThatFailsAndRecovers(t *testing.T) {
 		after := func(d time.Duration) (Status, int) {
 			time.Sleep(d)
 			synctest.Wait()
-			return registry.Statuses()[0], strings.Count(log.String(), "\n")
+			return registry.Statuses()[0], int(log.Load())
 		}
 		if s, lines := after(3 * time.Second); s.Failures != 4 || s.LastError != "broken" || s.Stalled || lines != 0 {
 			t.Errorf("after 3 s: %+v and %d log lines, want 4 failures, not stalled, and no line", s, lines)
