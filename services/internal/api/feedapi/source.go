@@ -28,7 +28,10 @@ func (c Service) CopyBeforeDelete(ctx context.Context, n meta.StreamName, want m
 	ctx, cancel := withFeedWait(ctx)
 	defer cancel()
 	row, err := c.catalog.Stream(ctx, n)
-	if err != nil || row.Config.IsFeed() || want != 0 && want != row.Incarnation {
+	if err != nil || row.Config.IsFeed() {
+		return
+	}
+	if want != 0 && want != row.Incarnation {
 		return
 	}
 	ids := c.core.ServedShards(ctx, row)

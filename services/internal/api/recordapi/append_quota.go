@@ -77,7 +77,8 @@ func (a *AppendSession) delayed(sl *slot) bool {
 	default:
 	}
 	if left <= 0 || a.stopReason != nil || a.records.core.Draining.Err() != nil {
-		if sl.err != nil && !api.IsOutcomeUnknown(sl.err) || sl.result.Duplicate {
+		refused := sl.err != nil && !api.IsOutcomeUnknown(sl.err)
+		if refused || sl.result.Duplicate {
 			sl.tenant.Unstore(sl.size)
 		}
 		sl.tenant = nil

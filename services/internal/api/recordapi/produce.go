@@ -261,7 +261,8 @@ func (s Records) appendParts(ctx context.Context, by api.Caller, t api.Target, p
 		})
 		return result, failures[i]
 	})
-	if err != nil && slices.ContainsFunc(failures, func(err error) bool { return err == nil || api.Classify(err).MayHaveApplied }) {
+	mayBeStored := func(failure error) bool { return failure == nil || api.Classify(failure).MayHaveApplied }
+	if err != nil && slices.ContainsFunc(failures, mayBeStored) {
 		err = api.OutcomeUnknown(err)
 	}
 	return results, err

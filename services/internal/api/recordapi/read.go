@@ -146,7 +146,8 @@ func (c *cursor) nextRecords(ctx context.Context) (page *Page, done bool, err er
 // awaitTransaction waits for the end of the transaction that holds the cursor back, or tells the client to try again.
 func (c *cursor) awaitTransaction(ctx context.Context) error {
 	woken, err := c.wait(ctx, defaultHeartbeat)
-	if err == nil && (!woken || c.core.Draining.Err() != nil) {
+	mustRetry := !woken || c.core.Draining.Err() != nil
+	if err == nil && mustRetry {
 		err = fmt.Errorf("shard %s: %w", c.id, participant.ErrPending)
 	}
 	return cmp.Or(access.Revoked(ctx), err)

@@ -64,7 +64,8 @@ func (s Streams) previewStream(ctx context.Context, by api.Caller, want catalog.
 		return api.Stream{}, err
 	}
 	ns, err := s.broker.Streams().Namespace(ctx, want.Name.Namespace)
-	if err != nil && (!errors.Is(err, meta.ErrNotFound) || !s.mayManage(ctx, by, want.Name.Namespace)) {
+	mayCreateNamespace := errors.Is(err, meta.ErrNotFound) && s.mayManage(ctx, by, want.Name.Namespace)
+	if err != nil && !mayCreateNamespace {
 		return api.Stream{}, err
 	}
 	row := catalog.StreamRow{Name: want.Name, Shards: cmp.Or(want.Shards, ns.Shards, 1), Config: want.Config}

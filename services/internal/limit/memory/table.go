@@ -100,7 +100,7 @@ func (u Use) String() string { return rules[u].name }
 // Options are the inputs of a [Table]. The zero value says that no limit is known.
 type Options struct {
 	Limit int64
-	// OfMachine says that nobody chose the limit for this broker: it is the memory of the machine, or an equal
+	// OfMachine says that no limit was set for this broker: it uses the memory of the machine, or an equal
 	// part of what several brokers share. Stored state may then use all of the heap that is free.
 	OfMachine bool
 
