@@ -144,7 +144,7 @@ func (d *folder) refresh(f *logFile) error {
 	return fill(f.f, f.size, nil)
 }
 
-// fillStep is how much of a new file is written between two syncs, and hurriedStep the most, when
+// fillStep is how much of a new file is written at a time, and hurriedStep the most, when
 // the file is behind. A commit waits behind all that the disk was given before: a whole
 // file at once held appends up for 60 to 180 ms.
 const fillStep, hurriedStep = 128 << 10, 4 << 20
@@ -155,13 +155,26 @@ type pacer func(filled int64, took time.Duration) (behind int64)
 
 // fill writes a whole file with zeroes, durably; without a pacer, in a hurry.
 func fill(f vfs.File, size int64, pace pacer) error {
+	direct, synced := true, int64(0)
 	for at, step := int64(0), int64(fillStep); at < size; {
 		began, end := time.Now(), min(at+step, size)
-		if err := writeZeroes(f, at, end); err != nil {
+		var err error
+		if direct {
+			err = vfs.WriteZeroes(f, at, end)
+			direct = !errors.Is(err, errors.ErrUnsupported)
+		}
+		if !direct {
+			err = writeZeroes(f, at, end)
+		}
+		if err != nil {
 			return err
 		}
-		if err := f.Sync(); err != nil {
-			return err
+		// Direct writes leave nothing in the page cache for a commit to wait behind.
+		if !direct || end == size || end-synced >= hurriedStep {
+			if err := f.Sync(); err != nil {
+				return err
+			}
+			synced = end
 		}
 		if at, step = end, hurriedStep; at < size && pace != nil {
 			step = min(max(pace(at, time.Since(began))/fillStep, 1)*fillStep, hurriedStep)

@@ -61,3 +61,55 @@ func TestFillMakesUpForWhatItIsBehind(t *testing.T) {
 		}
 	}
 }
+
+// direct is a file that takes zeroes without the page cache up to an offset.
+type direct struct {
+	vfs.File
+	until           int64
+	cached, syncs   int64
+	written, synced int64
+}
+
+func (f *direct) WriteZeroes(from, to int64) error {
+	if from != f.written {
+		return errors.New("a gap")
+	}
+	if to > f.until {
+		return errors.ErrUnsupported
+	}
+	f.written = to
+	return nil
+}
+
+func (f *direct) WriteAt(p []byte, at int64) (int, error) {
+	if at != f.written {
+		return 0, errors.New("a gap")
+	}
+	f.written += int64(len(p))
+	f.cached += int64(len(p))
+	return len(p), nil
+}
+
+func (f *direct) Sync() error {
+	f.synced = f.written
+	f.syncs++
+	return nil
+}
+
+func TestFillAvoidsThePageCacheWhereItCan(t *testing.T) {
+	const size = 2*hurriedStep + 3*fillStep
+	for _, c := range []struct{ until, cached, syncs int64 }{
+		{until: size, cached: 0, syncs: 3},
+		{until: size - 2*fillStep, cached: 2 * fillStep, syncs: 4},
+		{until: 0, cached: size, syncs: size / fillStep},
+	} {
+		f := &direct{until: c.until}
+		if err := fill(f, size, func(int64, time.Duration) int64 { return 0 }); err != nil {
+			t.Fatal(err)
+		}
+		if f.synced != size || f.cached != c.cached || f.syncs != c.syncs {
+			t.Errorf("with direct writes up to %d: %d bytes durable, %d cached, %d syncs; want %d, %d, %d",
+				c.until, f.synced, f.cached, f.syncs, size, c.cached, c.syncs)
+		}
+	}
+}

@@ -76,6 +76,13 @@ func (f watchedFile) WriteAll(buffers [][]byte, offset int64) error {
 	return err
 }
 
+func (f watchedFile) WriteZeroes(from, to int64) error {
+	work := f.meter.Begin(0)
+	err := vfs.WriteZeroes(f.File, from, to)
+	f.meter.End(work, err != nil && !errors.Is(err, errors.ErrUnsupported))
+	return err
+}
+
 func (f watchedFile) Sync() error {
 	work := f.meter.Begin(0)
 	err := f.File.Sync()
