@@ -69,9 +69,9 @@ func (l *Log) chore() func() {
 	return nil
 }
 
-// keepSurplus is how long surplus files stay after they were last needed. A busy log would have to
+// keepSurplus is how long surplus files stay after they were last needed. The next burst would have to
 // write them again, and on some file systems their removal holds up every sync for a second.
-const keepSurplus = time.Minute
+const keepSurplus = time.Hour
 
 // surplus reports whether more than half of the budget is in free files.
 func (s *space) surplus() bool { return len(s.free) > max(minFiles, s.most/2) }

@@ -8,9 +8,9 @@ import (
 	"github.com/varve-io/varve/wal/vfs"
 )
 
-func TestSurplusFilesStayForAMinuteUnlessTheDiskIsFull(t *testing.T) {
+func TestSurplusFilesStayForAnHourUnlessTheDiskIsFull(t *testing.T) {
 	for name, then := range map[string]func(*testing.T, *vfs.Mem){
-		"a minute":    func(*testing.T, *vfs.Mem) { time.Sleep(time.Second) },
+		"an hour":     func(*testing.T, *vfs.Mem) { time.Sleep(time.Second) },
 		"a full disk": func(t *testing.T, disk *vfs.Mem) { hog(t, disk, "data/hog") },
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -34,7 +34,7 @@ func TestSurplusFilesStayForAMinuteUnlessTheDiskIsFull(t *testing.T) {
 				r.must(r.checkpoint())
 				time.Sleep(time.Until(filled.Add(keepSurplus - time.Second)))
 				if got := files(); got != before {
-					t.Errorf("%d files before a minute has passed, want %d", got, before)
+					t.Errorf("%d files before an hour has passed, want %d", got, before)
 				}
 				then(t, disk)
 				if got := files(); got != 10 {
