@@ -23,6 +23,9 @@ type section struct {
 // order.
 func (c *section) capture(s *shard) {
 	c.Start, c.End, c.Extents = s.start, s.end, slices.Clone(s.extents)
+	if s.shifted {
+		s.extents, s.shifted = slices.Clone(s.extents), false
+	}
 }
 
 // Checkpoint writes every shard's state and recycles the files that nothing needs

@@ -26,6 +26,7 @@ type shard struct {
 
 	forgotten bool     // a Forget is queued
 	known     bool     // its bind record is applied, or the checkpoint names it
+	shifted   bool     // extents has unused memory before its first element
 	replacing int32    // queued records that remove entries
 	boundAt   Position // of the bind record; 0 if the checkpoint names it
 
@@ -119,20 +120,30 @@ func (x *index) insert(s *shard, i int, p placed) {
 	if f := x.file(p.position); f != nil {
 		f.live += int64(p.size)
 	}
-	if i > 0 {
-		e := &s.extents[i-1]
-		if e.Next == p.header.LSN && e.End() == p.position && int(e.Bytes)+p.size <= maxExtent {
-			e.Bytes += uint32(p.size)
-			e.Next++
-			return
-		}
+	if i > 0 && s.extents[i-1].join(p) {
+		return
 	}
 	if len(s.extents) == cap(s.extents) && len(s.extents) < 4 {
 		// Most shards have few extents: no room is made for more of them than there are.
 		s.extents = append(make([]Extent, 0, len(s.extents)+1), s.extents...)
 	}
-	s.extents = slices.Insert(s.extents, i, Extent{Position: p.position, Bytes: uint32(p.size),
-		First: p.header.LSN, Next: p.header.LSN + 1, Offset: p.header.Offset, Time: p.header.Time})
+	s.extents = slices.Insert(s.extents, i, p.extent())
+}
+
+// extent returns the extent of this one entry.
+func (p placed) extent() Extent {
+	return Extent{Position: p.position, Bytes: uint32(p.size),
+		First: p.header.LSN, Next: p.header.LSN + 1, Offset: p.header.Offset, Time: p.header.Time}
+}
+
+// join adds an entry that directly follows the extent, and reports whether it did.
+func (e *Extent) join(p placed) bool {
+	if e.Next != p.header.LSN || e.End() != p.position || int(e.Bytes)+p.size > maxExtent {
+		return false
+	}
+	e.Bytes += uint32(p.size)
+	e.Next++
+	return true
 }
 
 // find returns the place of the extent that holds an LSN, or of the first one
@@ -182,18 +193,34 @@ func (x *index) relocate(s *shard, p placed) bool {
 	// The old run becomes up to two, before and after the entry; both keep its
 	// bytes, as a reader walks over what it doesn't want.
 	x.release(s, &s.extents[i])
-	s.extents = slices.Delete(s.extents, i, i+1)
+	parts := make([]Extent, 0, 3)
 	if e.First < e.Next {
-		s.extents = slices.Insert(s.extents, i, e)
-		x.hold(s, &s.extents[i])
-		i++
+		parts = append(parts, e)
+		x.hold(s, &e)
+	}
+	moved := p.extent()
+	x.hold(s, &moved)
+	if len(parts) > 0 || i == 0 || !s.extents[i-1].join(p) {
+		parts = append(parts, moved)
 	}
 	if after.First < after.Next {
-		s.extents = slices.Insert(s.extents, i, after)
-		x.hold(s, &s.extents[i])
+		parts = append(parts, after)
+		x.hold(s, &after)
 	}
-	x.insert(s, i, p)
+	s.replaceExtent(i, parts)
 	return true
+}
+
+// replaceExtent puts parts in the place of extent i. A copy forward joins thousands of extents from
+// the front of a long list, so a removal moves the shorter side.
+func (s *shard) replaceExtent(i int, parts []Extent) {
+	if len(parts) > 0 || i >= len(s.extents)/2 {
+		s.extents = slices.Replace(s.extents, i, i+1, parts...)
+		return
+	}
+	copy(s.extents[1:], s.extents[:i])
+	s.extents = s.extents[1:]
+	s.shifted = true
 }
 
 func (x *index) hold(s *shard, e *Extent) {

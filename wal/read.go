@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"slices"
 	"sort"
 
 	"github.com/varve-io/varve/meta"
@@ -21,15 +22,20 @@ type span struct {
 // pin takes hold of a shard's extents from place i on, until about most bytes.
 // Called with the mutex.
 func (l *Log) pin(s *shard, i int, most int64) []span {
-	var spans []span
-	for bytes := int64(0); i < len(s.extents) && (len(spans) == 0 || bytes < most); i++ {
-		e := s.extents[i]
-		f := l.index.file(e.Position)
+	end := i
+	for bytes := int64(0); end < len(s.extents) && (end == i || bytes < most); end++ {
+		bytes += int64(s.extents[end].Bytes)
+	}
+	spans := make([]span, 0, end-i)
+	var f *logFile
+	for _, e := range s.extents[i:end] {
+		if f == nil || !f.holds(e.Position) {
+			f = l.index.file(e.Position)
+		}
 		if f != nil {
 			f.pins.Add(1)
 		}
 		spans = append(spans, span{e, f})
-		bytes += int64(e.Bytes)
 	}
 	return spans
 }
@@ -176,13 +182,20 @@ func (l *Log) readOnce(n ShardNumber, from meta.LSN, most int, c *Cursor) ([]ent
 		}
 		spans[0].extent.First = max(spans[0].extent.First, from)
 	}
-	var entries []entry.Entry
+	entries := slices.Grow([]entry.Entry(nil), expectedEntries(spans, most))
 	bytes := 0
-	for _, sp := range spans {
+	var memory []byte // for the next extents
+	for i, sp := range spans {
 		if e := sp.extent; len(entries) > 0 && (c.WholeExtents || e.Next == e.First+1) && bytes+e.entryBytes() > most {
 			break // The next call would read this extent again.
 		}
-		err := sp.walkIn(c.room(int(sp.extent.Bytes)), func(at Position, _ entry.Header, encoded []byte) bool {
+		n := int(sp.extent.Bytes)
+		if len(memory) < n {
+			memory = c.room(sharedBuffer(spans[i:], most-bytes))
+		}
+		buffer := memory[:n:n]
+		memory = memory[n:]
+		err := sp.walkIn(buffer, func(at Position, _ entry.Header, encoded []byte) bool {
 			e, size, err := entry.View(encoded)
 			if err != nil {
 				return false // a frame that verifies holds an entry that does
@@ -206,6 +219,37 @@ func (l *Log) readOnce(n ShardNumber, from meta.LSN, most int, c *Cursor) ([]ent
 		}
 	}
 	return entries, nil
+}
+
+// expectedEntries estimates how many entries a read of about most bytes finds in spans.
+func expectedEntries(spans []span, most int) (n int) {
+	for _, sp := range spans {
+		count, size := int(sp.extent.Next-sp.extent.First), max(1, sp.extent.entryBytes())
+		if size > most {
+			return n + 1 + count*max(most, 0)/size
+		}
+		n += count
+		most -= size
+	}
+	return n
+}
+
+// smallExtent is the size up to which extents share a buffer. Each entry of a slow shard is an extent.
+const smallExtent = 4 << 10
+
+// sharedBuffer returns the size of a buffer for the first span, and for the small ones after it
+// that a read of most bytes takes too.
+func sharedBuffer(spans []span, most int) int {
+	size := int(spans[0].extent.Bytes)
+	most -= spans[0].extent.entryBytes()
+	for _, sp := range spans[1:] {
+		most -= sp.extent.entryBytes()
+		if most < 0 || sp.extent.Bytes > smallExtent || size+int(sp.extent.Bytes) > maxExtent {
+			break
+		}
+		size += int(sp.extent.Bytes)
+	}
+	return size
 }
 
 // damaged reports a failed read, unless it failed because the log has closed its files.

@@ -2,6 +2,7 @@ package reader
 
 import (
 	"context"
+	"encoding/binary"
 	"errors"
 	"log/slog"
 	"time"
@@ -147,9 +148,8 @@ func NextOffset(e entry.Entry) meta.Offset { return e.Offset + meta.Offset(recor
 
 // recordCount returns the number of records in a batch, which was validated when it was appended.
 func recordCount(payload []byte) int {
-	info, err := batch.Parse(payload)
-	if err != nil {
+	if len(payload) < batch.HeaderSize {
 		return 0
 	}
-	return info.Count
+	return int(binary.BigEndian.Uint32(payload[batch.HeaderSize-4:])) // It ends the header.
 }
