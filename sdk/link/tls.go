@@ -154,6 +154,23 @@ func adapt(conn net.Conn) (net.Conn, func([]byte) int) {
 // stopped reading.
 func (c *secureConn) Close() error { return c.socket.Close() }
 
+// Writer writes lists of buffers to a connection that is not a link. If that is TLS over a
+// [Socket], short buffers share a TLS record, and many records share a system call.
+type Writer struct{ conn net.Conn }
+
+// NewWriter returns a writer for one goroutine.
+func NewWriter(conn net.Conn) Writer {
+	if secure, ok := conn.(*tls.Conn); ok {
+		if s, ok := secure.NetConn().(*socket); ok {
+			conn = &secureConn{Conn: secure, socket: s}
+		}
+	}
+	return Writer{conn}
+}
+
+// WriteBuffers writes all buffers, and may change the list. After an error, close the connection.
+func (w Writer) WriteBuffers(buffers net.Buffers) error { return writeBuffers(w.conn, &buffers) }
+
 // writeBuffers writes and consumes the buffers.
 func writeBuffers(conn net.Conn, buffers *net.Buffers) error {
 	c, ok := conn.(*secureConn)

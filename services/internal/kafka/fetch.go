@@ -64,9 +64,7 @@ func (s *Server) fetch(ctx context.Context, c *call, r *kmsg.FetchRequest) kmsg.
 		// Buffers have spare capacity, and small ones are copied. A batch that a request could hold must still fit.
 		Reserve: func(n int) bool { return c.reserve(int64(n) + min(int64(n), s.opts.MemoryLimit/4)) },
 		Buffers: s.opts.Buffers,
-	}
-	if gathers(c.conn.socket) {
-		request.Lend = func(n, held int) bool { return held <= 2*n || c.reserveSpare(int64(held-2*n)) }
+		Lend:    func(n, held int) bool { return held <= 2*n || c.reserveSpare(int64(held-2*n)) },
 	}
 	request.Shards = make([]recordapi.FetchShard, 0, len(wanted))
 	for _, p := range wanted {

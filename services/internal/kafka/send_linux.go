@@ -2,7 +2,6 @@ package kafka
 
 import (
 	"cmp"
-	"crypto/tls"
 	"errors"
 	"net"
 	"os"
@@ -52,10 +51,4 @@ func send(socket net.Conn, parts [][]byte, advance func()) error {
 		return true
 	})
 	return cmp.Or(err, failure)
-}
-
-// gathers reports whether a response may have many small parts. With TLS, each would be a packet.
-func gathers(socket net.Conn) bool {
-	_, secure := socket.(*tls.Conn)
-	return !secure
 }

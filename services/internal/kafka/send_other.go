@@ -7,5 +7,3 @@ import "net"
 func send(socket net.Conn, parts [][]byte, advance func()) error {
 	return sendInSteps(socket, parts, advance)
 }
-
-func gathers(net.Conn) bool { return false }

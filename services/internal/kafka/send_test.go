@@ -2,10 +2,14 @@ package kafka
 
 import (
 	"bytes"
+	"crypto/tls"
 	"errors"
 	"io"
 	"net"
+	"net/http/httptest"
 	"testing"
+
+	"github.com/varve-io/varve/sdk/link"
 )
 
 func TestSendDeliversManyPartsThroughAFullSocket(t *testing.T) {
@@ -34,5 +38,43 @@ func TestSendDeliversManyPartsThroughAFullSocket(t *testing.T) {
 	got, err := io.ReadAll(client)
 	if err = errors.Join(err, <-sent); err != nil || !bytes.Equal(got, want) || steps < 2 {
 		t.Errorf("received %d bytes in %d steps, error %v; want the %d that were sent, in several steps", len(got), steps, err, len(want))
+	}
+}
+
+// countedConn counts the writes to a connection.
+type countedConn struct {
+	net.Conn
+	writes int
+}
+
+func (c *countedConn) Write(p []byte) (int, error) {
+	c.writes++
+	return c.Conn.Write(p)
+}
+
+func TestSendOverTLSTakesOneWriteForEachStep(t *testing.T) {
+	certified := httptest.NewTLSServer(nil)
+	certified.Close()
+	near, far := net.Pipe()
+	defer func() { _ = far.Close() }()
+	raw := &countedConn{Conn: near}
+	server := tls.Server(link.Socket(raw), certified.TLS)
+	var parts [][]byte
+	for i := range 301 {
+		parts = append(parts, bytes.Repeat([]byte{byte(i)}, []int{0, 61, 5000, 61, 100_000}[i%5]))
+	}
+	want, steps, sent := bytes.Join(parts, nil), 0, make(chan error, 1)
+	go func() {
+		defer func() { _ = near.Close() }()
+		err := server.Handshake()
+		raw.writes = 0
+		sent <- errors.Join(err, send(server, parts, func() { steps++ }))
+	}()
+	got, err := io.ReadAll(tls.Client(far, &tls.Config{InsecureSkipVerify: true}))
+	if err = errors.Join(err, <-sent); err != nil || !bytes.Equal(got, want) {
+		t.Fatalf("received %d bytes with error %v, want the %d that were sent", len(got), err, len(want))
+	}
+	if wantSteps := (len(want) + transferStep - 1) / transferStep; steps != wantSteps || raw.writes != wantSteps {
+		t.Errorf("%d steps and %d writes, want %d of each", steps, raw.writes, wantSteps)
 	}
 }
