@@ -182,7 +182,7 @@ func (s *shard) settled() {
 	o := s.others
 	for len(o.held) > 0 && o.held[0].after <= s.synced {
 		l := o.held[0]
-		o.held = o.held[1:]
+		o.held = dropFirst(o.held, 1)
 		s.dispatch(l)
 	}
 	s.shed(recentBytes)
@@ -204,8 +204,17 @@ func (s *shard) shed(most int) {
 		e.memory.Release()
 		n++
 	}
-	clear(o.recent[:n]) // the batches in them
-	o.recent = o.recent[n:]
+	o.recent = dropFirst(o.recent, n)
+}
+
+// dropFirst removes the first n elements of a queue. A short rest moves to the front, so that a
+// queue that is nearly always empty does not allocate for each element.
+func dropFirst[T any](queue []T, n int) []T {
+	if len(queue)-n <= n {
+		return slices.Delete(queue, 0, n)
+	}
+	clear(queue[:n])
+	return queue[n:]
 }
 
 // onDisk waits until this copy's log holds an entry that is committed: the others may

@@ -118,6 +118,7 @@ type fetchSlot struct {
 	size    int    // Of the delivered batches.
 	changes uint64 // The shard's changes when it was last examined.
 	due     bool   // It must be examined even without a change.
+	checked bool   // The shard's head was found valid, and has not been used yet.
 	done    bool
 	first   bool // No earlier call has asked for it.
 	located bool // It was located during this fetch.
@@ -261,7 +262,7 @@ func (c *fetch) examine(step func(i int)) {
 }
 
 // locateIfNeeded asks for a job if a shard cannot be served from what the fetcher knows.
-func (c *fetch) locateIfNeeded(i int) { c.head(i) }
+func (c *fetch) locateIfNeeded(i int) { _, c.slots[i].checked = c.head(i) }
 
 // head returns the head of a shard that can be served. Otherwise it fails the shard or asks for a job.
 func (c *fetch) head(i int) (head reader.Head, ok bool) {
@@ -319,12 +320,16 @@ func (c *fetch) head(i int) (head reader.Head, ok bool) {
 
 // serve adds what can be had without waiting to the result of a shard.
 func (c *fetch) serve(i int) {
-	head, ok := c.head(i)
+	slot := &c.slots[i]
+	s := slot.shard
+	head, ok := s.head, slot.checked && s.reader.Changes() == slot.changes
+	slot.checked = false
+	if !ok {
+		head, ok = c.head(i)
+	}
 	if !ok || c.redirect(i) {
 		return
 	}
-	slot := &c.slots[i]
-	s := slot.shard
 	slot.due = false
 	s.reader.ShowUncommitted(c.request.Uncommitted)
 	end := c.end(head)

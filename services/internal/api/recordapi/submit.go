@@ -20,6 +20,9 @@ import (
 // batches for other shards wait too. The election goes on without the request.
 const submitLeadWait = 5 * time.Second
 
+// maxInlineBatch is the size up to which decompressing a batch costs less than a goroutine for it.
+const maxInlineBatch = 32 << 10
+
 // SubmitRequest appends one batch under Kafka's rules. The operation owns Batch.
 type SubmitRequest struct {
 	api.ShardRef
@@ -39,8 +42,8 @@ type SubmitRequest struct {
 	// Guard, unless nil, can refuse the batch just before it enters the log. It is called under the
 	// shard's lock.
 	Guard func() error
-	// Go, unless nil, runs the part of the operation that decompresses or waits. The batch then has
-	// its place in the shard's order only when that function has returned.
+	// Go, unless nil, runs the part of the operation that waits, or decompresses a large batch.
+	// The batch then has its place in the shard's order only when that function has returned.
 	Go func(func())
 }
 
@@ -75,7 +78,7 @@ func (s Records) Submit(ctx context.Context, by api.Caller, r SubmitRequest, don
 	if err != nil {
 		return 0, err
 	}
-	if r.Go == nil || !isCompressed(r.Batch) {
+	if r.Go == nil || !isCompressed(r.Batch) || len(r.Batch) <= maxInlineBatch {
 		if err := sub.append(ctx, r.Go == nil); !errors.Is(err, broker.ErrWouldWait) {
 			sub.fail(err)
 			return delay, nil
