@@ -66,6 +66,8 @@ type Setting struct {
 
 	// KafkaNamespace, unless empty, gives each broker a Kafka port that serves this namespace.
 	KafkaNamespace string
+	// Certs, unless nil, turn on TLS for clients, between brokers and for the catalog. Clients need no token.
+	Certs *Certs
 
 	// Defaults leaves brokers their own settings, in place of Fsync and of sizes so small that
 	// everything happens within seconds.
@@ -138,6 +140,9 @@ func (c *Cluster) prepare(ctx context.Context, i int) (err error) {
 		Binary: s.Varve, Address: c.places[i].listen, Args: append(c.args(i), s.Flags...),
 		Log: c.path("%s.log", Name(i)), Env: s.Env,
 	}
+	if s.Certs != nil {
+		b.Options.TLS = s.Certs.Client
+	}
 	if s.NoRestart {
 		b.Options.Ready = startLimit
 	}
@@ -196,9 +201,21 @@ func (c *Cluster) addPlace(isMember bool) error {
 		return err
 	}
 	c.places = append(c.places, p)
-	c.Servers = strings.TrimPrefix(c.Servers+","+p.public, ",")
+	forClients := p.public
+	if c.setting.Certs != nil {
+		forClients = c.url(p.public)
+	}
+	c.Servers = strings.TrimPrefix(c.Servers+","+forClients, ",")
 	c.KafkaServers = strings.TrimPrefix(c.KafkaServers+","+p.kafka, ",")
 	return nil
+}
+
+// url returns the URL of one of the cluster's addresses.
+func (c *Cluster) url(address string) string {
+	if c.setting.Certs != nil {
+		return "https://" + address
+	}
+	return "http://" + address
 }
 
 // args is the command line of a broker.
@@ -211,6 +228,9 @@ func (c *Cluster) args(i int) []string {
 	if !c.setting.Defaults {
 		args = append(args, "--fsync", c.setting.Fsync, "--fsync-interval", "1s",
 			"--wal-budget", "64MiB", "--segment-size", "1MiB", "--segment-age", "1s", "--sweep-interval", "2s", "--sweep-grace", "5s")
+	}
+	if c.setting.Certs != nil {
+		args = append(args, "--certs-dir", c.setting.Certs.dirOf(i), "--auth=off")
 	}
 	if places[i].kafka != "" {
 		args = append(args, "--kafka-listen", places[i].kafka, "--kafka-namespace", c.setting.KafkaNamespace)

@@ -29,21 +29,21 @@ func (c *Cluster) grow(ctx context.Context, member bool) (*Broker, error) {
 func (c *Cluster) Members() (members []string) {
 	for i, p := range c.places {
 		if p.isMember {
-			members = append(members, Name(i)+"=http://"+p.peers)
+			members = append(members, Name(i)+"="+c.url(p.peers))
 		}
 	}
 	return members
 }
 
 // CatalogURL returns the URL at which a member of the catalog serves other brokers and its metrics.
-func (c *Cluster) CatalogURL(broker int) string { return "http://" + c.places[broker].catalog }
+func (c *Cluster) CatalogURL(broker int) string { return c.url(c.places[broker].catalog) }
 
 // catalogFlags returns the flags with which a broker finds the catalog.
 func (c *Cluster) catalogFlags(own place) []string {
 	if own.isMember {
 		return []string{
 			"--catalog-peers", strings.Join(c.Members(), ","),
-			"--catalog-peer-listen", "http://" + own.member, "--catalog-listen", "http://" + own.catalog,
+			"--catalog-peer-listen", c.url(own.member), "--catalog-listen", c.url(own.catalog),
 		}
 	}
 	var endpoints []string

@@ -3,6 +3,7 @@ package local
 import (
 	"cmp"
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"maps"
@@ -34,12 +35,15 @@ type Options struct {
 	BucketDir string
 	// Kafka gives each broker a Kafka port. Cluster.KafkaServers has their addresses.
 	Kafka bool
+	// TLS turns on TLS for clients and between brokers, with a new CA.
+	TLS bool
 }
 
 // System is a running cluster: a [driver.System], [driver.Meter] and [driver.Injector].
 type System struct {
 	*varve.Target
 	Cluster *cluster.Cluster
+	TLS     *tls.Config // for clients; nil without Options.TLS
 
 	setting cluster.Setting
 	seed    uint64
@@ -69,15 +73,22 @@ func Start(ctx context.Context, o Options, w workload.Workload) (*System, error)
 			return nil, fmt.Errorf("make a directory for the bucket: %w", err)
 		}
 	}
-	if err := s.start(ctx, o.Dir, &w); err != nil {
+	if err := s.start(ctx, o, &w); err != nil {
 		return nil, errors.Join(fmt.Errorf("start a cluster: %w", err), s.Close())
 	}
 	return s, nil
 }
 
-func (s *System) start(ctx context.Context, parent string, w *workload.Workload) (err error) {
-	if err := s.prepare(ctx, parent); err != nil {
+func (s *System) start(ctx context.Context, o Options, w *workload.Workload) (err error) {
+	if err := s.prepare(ctx, o.Dir); err != nil {
 		return err
+	}
+	if o.TLS {
+		s.setting.Certs, err = cluster.NewCerts(ctx, s.setting.Varve, filepath.Join(s.setting.Dir, "certs"), s.setting.Brokers)
+		if err != nil {
+			return err
+		}
+		s.TLS = s.setting.Certs.Client
 	}
 	if err := s.startStore(ctx, w); err != nil {
 		return err
@@ -90,7 +101,7 @@ func (s *System) start(ctx context.Context, parent string, w *workload.Workload)
 	}
 	ctx, cancel := context.WithTimeout(ctx, cluster.Patience)
 	defer cancel()
-	s.Target, err = varve.Open(ctx, s.Cluster.Servers, namespace)
+	s.Target, err = varve.OpenTLS(ctx, s.Cluster.Servers, namespace, s.TLS)
 	return err
 }
 
@@ -141,6 +152,9 @@ func (s *System) Describe() driver.Description {
 	d.Settings["flags"], d.Settings["object store"] = "defaults", "a directory"
 	if len(s.setting.Flags) > 0 {
 		d.Settings["flags"] = strings.Join(s.setting.Flags, " ")
+	}
+	if s.TLS != nil {
+		d.Settings["TLS"] = "for clients and between brokers"
 	}
 	if s.store != nil {
 		d.Settings["object store"] = "MinIO"

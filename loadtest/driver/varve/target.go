@@ -2,6 +2,7 @@ package varve
 
 import (
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"net/http"
@@ -28,6 +29,11 @@ type Target struct {
 // exists. servers is as for [sdk.Dial]. It tries until ctx ends.
 func Open(ctx context.Context, servers, namespace string) (*Target, error) {
 	return OpenWith(ctx, servers, namespace, sdk.Options{})
+}
+
+// OpenTLS is [Open] with the TLS settings for https addresses. Nil means the system's roots.
+func OpenTLS(ctx context.Context, servers, namespace string, config *tls.Config) (*Target, error) {
+	return OpenWith(ctx, servers, namespace, sdk.Options{TLS: config})
 }
 
 // OpenWith is [Open] with options for the clients, such as a token.
@@ -72,13 +78,20 @@ func (t *Target) Counters(ctx context.Context) map[string]driver.Counters {
 	if strings.HasPrefix(t.servers, "https://") {
 		scheme = "https://"
 	}
+	web := http.DefaultClient
+	if t.options.TLS != nil {
+		web = &http.Client{Transport: &http.Transport{TLSClientConfig: t.options.TLS.Clone()}}
+	}
 	all := map[string]driver.Counters{}
 	var mu sync.Mutex
 	var asking sync.WaitGroup
 	for _, b := range t.brokers {
 		asking.Go(func() {
 			for _, address := range b.GetAddresses() {
-				if c, err := scrape(ctx, scheme+address+"/metrics"); err == nil {
+				if !strings.Contains(address, "://") { // A broker with TLS may advertise a URL.
+					address = scheme + address
+				}
+				if c, err := scrape(ctx, web, address+"/metrics"); err == nil {
 					mu.Lock()
 					defer mu.Unlock()
 					all[b.GetId()] = c
@@ -91,14 +104,14 @@ func (t *Target) Counters(ctx context.Context) map[string]driver.Counters {
 	return all
 }
 
-func scrape(ctx context.Context, url string) (c driver.Counters, err error) {
+func scrape(ctx context.Context, web *http.Client, url string) (c driver.Counters, err error) {
 	request, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
 	if err != nil {
 		return c, err
 	}
 	request.Close = true
 	request.Header.Set("Accept-Encoding", "identity") // spares the server a compressor
-	response, err := http.DefaultClient.Do(request)
+	response, err := web.Do(request)
 	if err != nil {
 		return c, err
 	}
