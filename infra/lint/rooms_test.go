@@ -153,6 +153,7 @@ var rooms = []room{
 	{path: "loadtest/peers/internal/apache", may: []string{"infra/apt", "infra/server", "loadtest/driver", "loadtest/peers", "loadtest/peers/internal/cache", "loadtest/peers/internal/franz"}},
 	{path: "loadtest/peers/internal/cache", may: []string{"infra/apt"}},
 	{path: "loadtest/peers/internal/franz", may: []string{"loadtest/driver", "loadtest/peers"}},
+	{path: "loadtest/peers/internal/ordinary", may: []string{"loadtest/driver", "loadtest/peers/internal/franz"}},
 	{path: "loadtest/peers/kafka", tests: []string{"sdk", "infra/apt", "infra/server", "loadtest/peers/internal/..."}},
 	{path: "loadtest/peers/kafkaload", may: []string{"loadtest/peers/internal/...", "loadtest/check", "loadtest/internal/kafkacheck"}},
 	{path: "loadtest/peers/race", may: []string{"infra/server", "loadtest/...", "wal/vfs"}, tests: []string{"sdk/...", "infra/gotest"}},

@@ -36,6 +36,14 @@ func Resident(pid int) (uint64, error) {
 	return 0, fmt.Errorf("memory of process %d: it has ended, or this system has no /proc", pid)
 }
 
+// CPUSeconds is the user and system time that a process has used so far.
+func CPUSeconds(pid int) (float64, error) {
+	if s := inspect(pid); s.memory > 0 {
+		return s.cpu, nil
+	}
+	return 0, fmt.Errorf("processor time of process %d: it has ended, or this system has no /proc", pid)
+}
+
 // DirBytes is what the files under a directory take on the disk, as du counts it. Files that
 // vanish meanwhile, or cannot be seen, are left out.
 func DirBytes(dir string) (total uint64) {

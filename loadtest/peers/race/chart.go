@@ -14,7 +14,7 @@ func (r *race) chart(rows []row) []byte {
 	var bars bytes.Buffer
 	y := top
 	for _, row := range rows {
-		us, them := row.entries()
+		us, them := row.entries(r.options)
 		ours, ourErr := r.sample(us, row.metric)
 		theirs, theirErr := r.sample(them, row.metric)
 		if ourErr != nil || theirErr != nil || us == them || row.rival.ownTool {

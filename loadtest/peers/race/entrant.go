@@ -69,7 +69,7 @@ func (r *race) start(ctx context.Context, e entry, w workload.Workload) (driver.
 	o := peers.Options{Dir: r.path("servers"), Nodes: w.Cluster.Nodes, Fsync: e.fsync}
 	switch e.system {
 	case "varve":
-		options := local.Options{Programs: cluster.Programs{Varve: r.varve}, Dir: o.Dir, Kafka: e.viaKafka}
+		options := local.Options{Programs: cluster.Programs{Varve: r.varve}, Dir: o.Dir, Kafka: e.viaKafka, TLS: e.trial.isOrdinary()}
 		if e.trial.isKafka() {
 			options.BucketDir = r.tmpfs
 		}
@@ -80,7 +80,7 @@ func (r *race) start(ctx context.Context, e entry, w workload.Workload) (driver.
 		return s, err
 	case "kafka":
 		if e.trial.needsWarmJVM() {
-			return r.warmKafka(ctx, o)
+			return r.warmKafka(ctx, o, e.trial.isOrdinary())
 		}
 		return apache.Start(ctx, o)
 	case "nats":

@@ -38,13 +38,26 @@ func (h heat) pacemakers() []entry {
 	return []entry{{flatOut, h.trial.ours()}, {flatOut, h.pacer}}
 }
 
+// writer is the entry that writes the records that a replay reads.
+func (e entry) writer() entry {
+	e.trial = ordinarySustained
+	return e
+}
+
 // plan lists the entries that rows need, each once, by heat, in an order that they can run in.
 func plan(rows []row, o options) (heats [][]entry) {
 	for _, r := range rows {
-		ours, theirs := r.entries()
+		ours, theirs := r.entries(o)
 		needed := []entry{ours, theirs}
 		if r.trial.isPaced() && o.rate == 0 {
 			needed = append(ours.pacemakers(), needed...)
+		}
+		if r.trial == ordinarySustained {
+			// Varve runs last, so that it does not archive its records during Kafka's run.
+			needed = []entry{theirs, ours}
+		}
+		if r.trial == ordinaryReplay {
+			needed = append([]entry{theirs.writer(), ours.writer()}, needed...)
 		}
 		for _, e := range needed {
 			i := slices.IndexFunc(heats, func(entries []entry) bool { return entries[0].heat == e.heat })
@@ -61,9 +74,12 @@ func plan(rows []row, o options) (heats [][]entry) {
 // runHeats has measure run every entry once a round, until ctx ends. An entry that has failed
 // does not run again.
 func (r *race) runHeats(ctx context.Context, heats [][]entry, measure func(context.Context, entry, int) (figures, error)) {
-	n, total := 0, r.rounds*len(slices.Concat(heats...))
+	n, total := 0, 0
+	for _, e := range slices.Concat(heats...) {
+		total += e.trial.rounds(r.options)
+	}
 	for _, entries := range heats {
-		for round := range r.rounds {
+		for round := range entries[0].trial.rounds(r.options) {
 			first := round % len(entries)
 			for _, e := range slices.Concat(entries[first:], entries[:first]) {
 				result := r.results[e]

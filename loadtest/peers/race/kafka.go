@@ -19,11 +19,12 @@ import (
 // varveThroughKafka is a Varve cluster whose clients use the Kafka protocol.
 type varveThroughKafka struct {
 	driver.System
-	franz.Brokers
+	franz.Endpoint
+	meter driver.Meter
 }
 
-func (v varveThroughKafka) Connect(ctx context.Context) (driver.Client, error) {
-	return v.Brokers.Connect(ctx)
+func (v varveThroughKafka) Connect(context.Context) (driver.Client, error) {
+	return v.ConnectWith(nil)
 }
 
 func (v varveThroughKafka) Describe() driver.Description {
@@ -37,20 +38,24 @@ func againstKafka(s *local.System) driver.System {
 	if s.Cluster.KafkaServers == "" {
 		return struct{ driver.System }{s}
 	}
-	return varveThroughKafka{s, strings.Split(s.Cluster.KafkaServers, ",")}
+	endpoint := franz.Endpoint{Brokers: strings.Split(s.Cluster.KafkaServers, ","), TLS: s.TLS}
+	return varveThroughKafka{System: s, Endpoint: endpoint, meter: s}
 }
 
 // brokersOf returns the Kafka ports of a system, or nil if its clients use another protocol.
-func brokersOf(system driver.System) franz.Brokers {
+func brokersOf(system driver.System) franz.Brokers { return endpointOf(system).Brokers }
+
+// endpointOf returns how Kafka clients reach a system. It is empty if its clients use another protocol.
+func endpointOf(system driver.System) franz.Endpoint {
 	switch s := system.(type) {
 	case *apache.System:
-		return s.Brokers
+		return s.Endpoint
 	case warmKafka:
-		return s.Brokers
+		return s.Endpoint
 	case varveThroughKafka:
-		return s.Brokers
+		return s.Endpoint
 	}
-	return nil
+	return franz.Endpoint{}
 }
 
 // firstAck returns the time from the launch of new servers until a new topic has acknowledged a record.

@@ -23,7 +23,12 @@ func (r *race) measure(ctx context.Context, e entry, round int) (_ figures, err 
 	if err != nil {
 		return nil, err
 	}
-	if !e.trial.needsWarmJVM() {
+	if e.trial != ordinarySustained && e.trial != ordinaryReplay {
+		if err := r.dropReplayable(); err != nil {
+			return nil, err
+		}
+	}
+	if !r.keepsKafka(e.trial) {
 		if err := r.stopKafka(); err != nil {
 			return nil, err
 		}
@@ -32,6 +37,9 @@ func (r *race) measure(ctx context.Context, e entry, round int) (_ figures, err 
 	debug.FreeOSMemory()
 	syscall.Sync()
 	w := e.trial.workload(r.options, e.nodes, rate)
+	if e.trial.isOrdinary() {
+		return r.measureOrdinary(ctx, e, w)
+	}
 	if e.entrant == bareDisk {
 		return r.diskRate(ctx, w)
 	}
@@ -47,11 +55,7 @@ func (r *race) measure(ctx context.Context, e entry, round int) (_ figures, err 
 		return figures{appendRate: rate}, err
 	}
 	r.noteSettings(e, system.Describe())
-	if r.alone { // for whoever wants to profile them
-		for _, p := range system.Processes()[:e.nodes] {
-			r.say("%s is process %d", p.Name, p.PID)
-		}
-	}
+	r.sayProcesses(system.Processes()[:e.nodes])
 	if e.trial == idle {
 		return r.idleMemory(ctx, e, system)
 	}
@@ -67,6 +71,16 @@ func (r *race) measure(ctx context.Context, e entry, round int) (_ figures, err 
 		return r.javaRate(ctx, system)
 	}
 	return r.load(ctx, e, round, system, w)
+}
+
+// sayProcesses prints the process ids of a system that runs alone, so that it can be profiled.
+func (r *race) sayProcesses(nodes []driver.Process) {
+	if !r.alone && !r.peerAlone {
+		return
+	}
+	for _, p := range nodes {
+		r.say("%s is process %d", p.Name, p.PID)
+	}
 }
 
 // load runs a workload. It gives figures only if every acknowledged record was verified.

@@ -27,6 +27,11 @@ const (
 	memory     metric = "memory"    // resident bytes, of all processes together
 	anonymous  metric = "anonymous" // the same, without pages of files
 	diskBytes  metric = "disk"      // bytes a record, of all copies together
+
+	readP50    metric = "e2e-p50"    // seconds, end to end
+	recordCPU  metric = "cpu-record" // seconds of all servers for each record
+	diskWrites metric = "written"    // bytes written to the disk for each byte of a key or value, for one replica
+	syncRate   metric = "syncs"      // syncs of the log a second, of one broker
 )
 
 func (m metric) moreIsBetter() bool { return m == appendRate || m == readRate }
@@ -39,6 +44,12 @@ func (m metric) spell(v float64) string {
 		return fmt.Sprintf("%.1f MiB", v/(1<<20))
 	case processor:
 		return fmt.Sprintf("%.2f s/GiB", v)
+	case recordCPU:
+		return fmt.Sprintf("%.2f µs", v*1e6)
+	case diskWrites:
+		return fmt.Sprintf("%.2f B/B", v)
+	case syncRate:
+		return fmt.Sprintf("%.0f /s", v)
 	case diskBytes:
 		return fmt.Sprintf("%.0f B", v)
 	}

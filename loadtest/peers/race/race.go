@@ -32,6 +32,9 @@ type race struct {
 	settings []string // a line for each way in which an entrant was started
 
 	kafka *apache.System // the cluster that was warmed up; nil while there is none
+
+	replayable map[entrant]*ordinaryRun // the runs of ordinarySustained whose servers and records are kept
+	periods    []periods                // of each run of ordinarySustained
 }
 
 func (r *race) prepare(ctx context.Context) (err error) {
@@ -118,5 +121,6 @@ func (r *race) print(out io.Writer, t *report.Table) error {
 		strings.Join(slices.Concat(r.settings, failures), "\n"), r.rounds, r.duration, r.scale)
 	fmt.Fprintf(r.progress, "\nreports are in %s\n\n%s", r.home, &b)
 	t.Print(io.MultiWriter(&b, out))
+	r.printPeriods(io.MultiWriter(&b, out))
 	return os.WriteFile(r.path("race.txt"), b.Bytes(), 0o600)
 }

@@ -17,10 +17,27 @@ type row struct {
 	reach  float64 // the least or the most that the ratio may be; 0 for none
 }
 
+// ordinaryRows are the rows against Apache Kafka with TLS.
+func ordinaryRows() []row {
+	return []row{
+		{ordinarySmall, recordCPU, 3, kafkaDefault, 0.7},
+		{ordinarySustained, readP99, 3, kafkaDefault, 0.7},
+		{ordinaryReplay, readRate, 3, kafkaDefault, 1},
+		{ordinaryReplay, recordCPU, 3, kafkaDefault, 1.2},
+		{ordinaryEvents, appendRate, 3, kafkaDefault, 1.3},
+		{ordinaryCatchUp, readRate, 3, kafkaDefault, 1.3},
+		{ordinaryCatchUp, processor, 3, kafkaDefault, 0.6},
+		{ordinarySmall, diskWrites, 3, kafkaDefault, 0},
+		{ordinarySustained, diskWrites, 3, kafkaDefault, 0},
+		{ordinarySmall, syncRate, 3, varveKafka, 0},
+		{ordinarySustained, syncRate, 3, varveKafka, 0},
+	}
+}
+
 // traceRow is the name of the one row that compares nothing.
 const traceRow = "acks-before-fsync"
 
-// kafkaRows are the rows against Apache Kafka.
+// kafkaRows are the rows against Apache Kafka in plaintext.
 func kafkaRows() []row {
 	return []row{
 		{topicAppend, appendRate, 3, kafkaAlways, 2},
@@ -109,7 +126,7 @@ func furtherRows() (rows []row) {
 
 // chosen are the rows that the flags ask for, each name once.
 func chosen(o options) (rows []row) {
-	all := append(kafkaRows(), natsRows()...)
+	all := slices.Concat(ordinaryRows(), kafkaRows(), natsRows())
 	if o.all {
 		all = append(all, furtherRows()...)
 	}
@@ -118,6 +135,10 @@ func chosen(o options) (rows []row) {
 		if o.alone {
 			r.rival, r.reach = r.trial.ours(), 0
 			matches = matches || o.only.MatchString(r.name())
+		}
+		if o.peerAlone {
+			r.reach = 0
+			matches = matches && r.rival.system != varve.system
 		}
 		if matches && !slices.ContainsFunc(rows, func(other row) bool { return other.name() == r.name() }) {
 			rows = append(rows, r)
@@ -133,13 +154,16 @@ func (r row) name() string {
 	return fmt.Sprintf("%s/%s/%d-node/%s", r.trial, r.metric, r.nodes, r.rival)
 }
 
-// entries are the two sides of the row.
-func (r row) entries() (ours, theirs entry) {
+// entries are the two sides of the row. They are the same if only one system runs.
+func (r row) entries(o options) (ours, theirs entry) {
 	h := heat{trial: r.trial, nodes: r.nodes}
 	if r.trial.isPaced() {
 		h.pacer = r.rival
 	}
 	ours, theirs = entry{h, r.trial.ours()}, entry{h, r.rival}
+	if o.peerAlone {
+		return theirs, theirs
+	}
 	if r.rival.ownTool {
 		ours.entrant = r.rival
 		ours.ownTool = false

@@ -21,7 +21,7 @@ func TestShortRace(t *testing.T) {
 	if *whole {
 		only, duration = "", "5s" // NATS with fsync can take 2 seconds to acknowledge a batch of small records.
 	}
-	args := []string{"-all", "-only", only, "-rounds=1", "-duration", duration, "-jvm-warmup", duration, "-scale=0.002",
+	args := []string{"-all", "-only", only, "-rounds=1", "-duration", duration, "-jvm-warmup", duration, "-sustain", duration, "-scale=0.002",
 		"-varve", cluster.Binary(t), "-dir", t.TempDir()}
 	var names, table strings.Builder
 	if err := run(t.Context(), append(args, "-list"), &names, t.Output()); err != nil {
@@ -32,6 +32,7 @@ func TestShortRace(t *testing.T) {
 	}
 	t.Log("\n" + table.String())
 	want := len(strings.Fields(strings.ReplaceAll(names.String(), traceRow, "")))
+	want -= strings.Count(names.String(), "/"+string(syncRate)+"/") // Only Varve has this figure.
 	if got := strings.Count(table.String(), " x ("); got != want {
 		t.Errorf("%d of %d rows have a ratio", got, want)
 	}

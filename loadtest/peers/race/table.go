@@ -35,8 +35,8 @@ func (r *race) sample(e entry, m metric) (s sample, err error) {
 			s = append(s, f[m])
 		}
 	}
-	if len(s) < r.rounds {
-		return nil, fmt.Errorf("measured in %d of %d rounds", len(s), r.rounds)
+	if rounds := e.trial.rounds(r.options); len(s) < rounds {
+		return nil, fmt.Errorf("measured in %d of %d rounds", len(s), rounds)
 	}
 	return s, nil
 }
@@ -57,7 +57,7 @@ func (r *race) table(rows []row) *report.Table {
 }
 
 func (r *race) judge(row row) (figure string, ok bool) {
-	us, them := row.entries()
+	us, them := row.entries(r.options)
 	ours, ourErr := r.sample(us, row.metric)
 	theirs, theirErr := r.sample(them, row.metric)
 	stopped, _ := errors.AsType[*stoppedError](cmp.Or(ourErr, theirErr))

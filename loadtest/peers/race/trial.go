@@ -34,6 +34,13 @@ const (
 	topicJava      trial = "topic-java"
 	topicCreation  trial = "topic-create"
 	manyPartitions trial = "topic-partitions"
+
+	// These trials compare with Apache Kafka over TLS, under the loads of package ordinary.
+	ordinarySmall     trial = "ordinary-small"
+	ordinarySustained trial = "ordinary-sustained"
+	ordinaryReplay    trial = "ordinary-replay" // It reads the records of ordinarySustained.
+	ordinaryEvents    trial = "ordinary-events"
+	ordinaryCatchUp   trial = "ordinary-catch-up"
 )
 
 const (
@@ -53,7 +60,18 @@ const (
 func (t trial) isPaced() bool { return t == paced || t == tailed || t == topicPaced }
 
 // isKafka reports whether the trial belongs to the comparison with Apache Kafka.
-func (t trial) isKafka() bool { return strings.HasPrefix(string(t), "topic-") }
+func (t trial) isKafka() bool { return strings.HasPrefix(string(t), "topic-") || t.isOrdinary() }
+
+// isOrdinary reports whether the trial uses TLS and a load of package ordinary.
+func (t trial) isOrdinary() bool { return strings.HasPrefix(string(t), "ordinary-") }
+
+// rounds is how often each entrant runs the trial.
+func (t trial) rounds(o options) int {
+	if t == ordinarySustained {
+		return 1
+	}
+	return o.rounds
+}
 
 // needsWarmJVM reports whether the trial measures Kafka's speed, and not its start or its timeouts.
 func (t trial) needsWarmJVM() bool { return t.isKafka() && t != topicStart && t != topicFailover }
@@ -67,6 +85,7 @@ func (t trial) ours() entrant {
 }
 
 // workload is the trial on so many nodes; rate, in records a second, is for the paced ones.
+// An ordinary trial uses only the description of the cluster.
 func (t trial) workload(o options, nodes int, rate float64) workload.Workload {
 	w := workload.Workload{
 		Name: string(t), Warmup: o.duration / 5, Duration: o.duration, Timeout: 2 * time.Minute,

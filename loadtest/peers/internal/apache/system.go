@@ -23,14 +23,19 @@ const configFile = "server.properties"
 // System is a [driver.System] of Kafka nodes.
 type System struct {
 	peers.Servers
-	franz.Brokers
+	franz.Endpoint
 	// Launched is when the nodes were started, after their storage had been formatted.
 	Launched time.Time
+
+	certificates *Certificates // It is nil for plaintext.
 }
 
 // Start returns when every node answers clients.
 func Start(ctx context.Context, o peers.Options) (*System, error) {
-	s := &System{Servers: peers.Servers{Options: o}}
+	return launch(ctx, &System{Servers: peers.Servers{Options: o}})
+}
+
+func launch(ctx context.Context, s *System) (*System, error) {
 	if err := s.start(ctx); err != nil {
 		return nil, errors.Join(err, s.Close())
 	}
@@ -42,6 +47,10 @@ func (s *System) Describe() driver.Description {
 	settings := map[string]string{"jvm": strings.Join(slices.Concat(brokerOptions, commonOptions), " "), "client": franz.Version()}
 	if s.Fsync {
 		settings["flush.messages"] = "1"
+	}
+	if s.certificates != nil {
+		settings["TLS"] = "for clients and between brokers"
+		settings["min.insync.replicas"] = fmt.Sprint(s.minInSync())
 	}
 	return driver.Description{Name: "Apache Kafka", Version: version(), Settings: settings}
 }
@@ -82,25 +91,10 @@ func (s *System) start(ctx context.Context) error {
 	}
 	s.Brokers = free[:s.Nodes]
 	controllers := free[s.Nodes:]
-	var voters []string
-	for i, address := range controllers {
-		voters = append(voters, fmt.Sprintf("%d@%s", i+1, address))
-	}
 	var formats errgroup.Group
-	for i, address := range s.Brokers {
+	for i := range s.Brokers {
 		name := fmt.Sprint("kafka-", i+1)
-		line, err := java(ctx, brokerOptions, "kafka.Kafka", s.Path(name, configFile))
-		if err == nil {
-			err = s.Add(name, server.Options{Binary: line[0], Args: line[1:], Address: address, Serves: franz.Serves}, map[string]string{
-				configFile: strings.Join([]string{
-					"process.roles=broker,controller", fmt.Sprint("node.id=", i+1), "log.dirs=" + s.Path(name, "data"),
-					"listeners=PLAINTEXT://" + address + ",CONTROLLER://" + controllers[i], "controller.listener.names=CONTROLLER",
-					"controller.quorum.voters=" + strings.Join(voters, ","),
-					"log.segment.delete.delay.ms=1000", // Clear would wait a minute for the default.
-				}, "\n"),
-			})
-		}
-		if err != nil {
+		if err := s.addNode(ctx, i, name, controllers); err != nil {
 			return errors.Join(err, formats.Wait())
 		}
 		formats.Go(func() error {
@@ -113,4 +107,32 @@ func (s *System) start(ctx context.Context) error {
 	}
 	s.Launched = time.Now()
 	return s.Start(ctx)
+}
+
+// addNode writes the configuration of a node, which is counted from 0.
+func (s *System) addNode(ctx context.Context, node int, name string, controllers []string) error {
+	line, err := java(ctx, brokerOptions, "kafka.Kafka", s.Path(name, configFile))
+	if err != nil {
+		return err
+	}
+	var voters []string
+	for i, address := range controllers {
+		voters = append(voters, fmt.Sprintf("%d@%s", i+1, address))
+	}
+	properties := []string{
+		"process.roles=broker,controller", fmt.Sprint("node.id=", node+1), "log.dirs=" + s.Path(name, "data"),
+		"controller.listener.names=CONTROLLER", "controller.quorum.voters=" + strings.Join(voters, ","),
+		"log.segment.delete.delay.ms=1000", // Clear would wait a minute for the default.
+	}
+	protocol, files := "PLAINTEXT", map[string]string{}
+	if s.certificates != nil {
+		protocol = "SSL"
+		properties = append(properties, s.secureProperties(name)...)
+		if files, err = s.certificates.stores(node); err != nil {
+			return err
+		}
+	}
+	properties = append(properties, fmt.Sprintf("listeners=%s://%s,CONTROLLER://%s", protocol, s.Brokers[node], controllers[node]))
+	files[configFile] = strings.Join(properties, "\n")
+	return s.Add(name, server.Options{Binary: line[0], Args: line[1:], Address: s.Brokers[node], Serves: s.Serves}, files)
 }

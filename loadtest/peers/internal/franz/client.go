@@ -17,11 +17,11 @@ import (
 )
 
 type client struct {
-	brokers Brokers
-	kgo     *kgo.Client
-	admin   *kadm.Client
-	configs map[string]*string
-	ids     sync.Map // The id that each topic had when its last producer was opened.
+	endpoint Endpoint
+	kgo      *kgo.Client
+	admin    *kadm.Client
+	configs  map[string]*string
+	ids      sync.Map // The id that each topic had when its last producer was opened.
 }
 
 func (c *client) Close() error {
@@ -38,14 +38,14 @@ func poll[T any](ctx context.Context, step func() (T, error)) (T, error) {
 func (c *client) Create(ctx context.Context, s driver.Stream) error {
 	err := c.createTopic(ctx, s)
 	if err == nil {
-		_, err = c.brokers.Ends(ctx, s)
+		_, err = c.endpoint.Ends(ctx, s)
 	}
 	return err
 }
 
 func (c *client) createTopic(ctx context.Context, s driver.Stream) error {
 	_, err := poll(ctx, func() (any, error) {
-		_, err := c.admin.CreateTopic(ctx, int32(s.Shards), int16(len(c.brokers)), c.configs, s.Name)
+		_, err := c.admin.CreateTopic(ctx, int32(s.Shards), int16(len(c.endpoint.Brokers)), c.configs, s.Name)
 		switch {
 		case err == nil, errors.Is(err, kerr.TopicAlreadyExists): // An attempt that timed out has created it.
 			return nil, nil
@@ -124,7 +124,7 @@ func ends(ctx context.Context, cl *kgo.Client, s driver.Stream) ([]int64, error)
 }
 
 func (c *client) Read(ctx context.Context, s driver.Stream, follow bool, each func(driver.Position, []byte)) error {
-	cl, err := c.brokers.open()
+	cl, err := c.endpoint.open()
 	if err != nil {
 		return err
 	}

@@ -1,0 +1,7 @@
+//go:build !linux
+
+package main
+
+import "errors"
+
+func deviceWritten(string) (uint64, error) { return 0, errors.New("that needs Linux") }
