@@ -88,7 +88,7 @@ func (t *Target) Counters(ctx context.Context) map[string]driver.Counters {
 	for _, b := range t.brokers {
 		asking.Go(func() {
 			for _, address := range b.GetAddresses() {
-				if !strings.Contains(address, "://") { // A broker with TLS may advertise a URL.
+				if !strings.Contains(address, "://") { // A broker with TLS advertises a URL.
 					address = scheme + address
 				}
 				if c, err := scrape(ctx, web, address+"/metrics"); err == nil {

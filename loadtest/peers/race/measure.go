@@ -38,7 +38,7 @@ func (r *race) measure(ctx context.Context, e entry, round int) (_ figures, err 
 	syscall.Sync()
 	w := e.trial.workload(r.options, e.nodes, rate)
 	if e.trial.isOrdinary() {
-		return r.measureOrdinary(ctx, e, w)
+		return r.measureOrdinary(ctx, e, round, w)
 	}
 	if e.entrant == bareDisk {
 		return r.diskRate(ctx, w)

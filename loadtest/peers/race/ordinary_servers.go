@@ -10,13 +10,19 @@ import (
 
 // measureOrdinary runs an entry of an ordinary trial once. The servers of ordinarySustained keep
 // running afterwards, so that the systems can take turns in the rounds of ordinaryReplay.
-func (r *race) measureOrdinary(ctx context.Context, e entry, w workload.Workload) (figures, error) {
+func (r *race) measureOrdinary(ctx context.Context, e entry, round int, w workload.Workload) (figures, error) {
 	if e.trial == ordinaryReplay {
 		return r.replay(ctx, e)
 	}
 	system, err := r.start(ctx, e, w)
 	if err != nil {
 		return nil, err
+	}
+	atFullSpeed := e.trial == ordinaryEvents || e.trial == ordinaryCatchUp
+	if e.entrant == kafkaDefault && atFullSpeed && round == 0 {
+		if err := r.warmUpAgain(ctx, e.trial); err != nil {
+			return nil, errors.Join(err, system.Close())
+		}
 	}
 	r.noteSettings(e, system.Describe())
 	run := &ordinaryRun{options: r.options, system: system, settle: r.duration / 2, say: r.say}

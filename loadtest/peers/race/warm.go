@@ -99,6 +99,18 @@ func (r *race) warmUpOrdinary(ctx context.Context) error {
 	return nil
 }
 
+// warmUpAgain repeats a trial on the shared cluster for an eighth of the warm-up's time. The trials at
+// full speed need that: their rate still rises after several runs, and other loads have run since the warm-up.
+func (r *race) warmUpAgain(ctx context.Context, t trial) error {
+	defer syscall.Sync()
+	for end := time.Now().Add(r.warmup / 8); time.Now().Before(end); {
+		if err := r.warmUpWith(ctx, t, r.options); err != nil {
+			return fmt.Errorf("warm up: %w", err)
+		}
+	}
+	return nil
+}
+
 // warmUpWith runs one trial on the shared cluster. It prints the figures, which show whether the JVMs
 // are still getting faster.
 func (r *race) warmUpWith(ctx context.Context, t trial, o options) (err error) {
