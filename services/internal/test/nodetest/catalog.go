@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/varve-io/varve/meta"
@@ -18,6 +19,7 @@ const catalogTimeout = 7 * time.Second
 // KV is the store under a cluster's catalog.
 type KV struct {
 	*memkv.Store
+	proposals atomic.Int64
 
 	mu      sync.Mutex
 	stopped time.Time     // When the clock of leases was stopped; zero while it runs.
