@@ -2,7 +2,7 @@
 version: "2"
 
 run:
-  build-tags: [system, seaweedfs, deploy, kafka, web, soak, minio, versity]
+  build-tags: [system, seaweedfs, deploy, kafka, web, soak, minio, versity, cost]
   relative-path-mode: wd
   allow-serial-runners: true
 

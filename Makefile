@@ -1,6 +1,6 @@
 # The targets need Go, make and git. Those marked "deps" also need the programs that `make deps` installs.
 # services/docs/contributing.md describes them.
-.PHONY: build run deps test test-all test-minio test-versity test-clients test-race test-model test-short test-system test-upgrade test-seaweedfs test-deploy test-console test-kafka test-http test-sdks dist image image-minio check demo stack stack-down chaos disaster explore sim invariants bench compare race race-all soak clean
+.PHONY: build run deps test test-all test-minio test-versity test-clients test-race test-model test-cost test-short test-system test-upgrade test-seaweedfs test-deploy test-console test-kafka test-http test-sdks dist image image-minio check demo stack stack-down chaos disaster explore sim invariants bench compare race race-all soak clean
 
 # The binary is static. Everything else is built the same way to share the build cache. Only the race detector needs cgo.
 export CGO_ENABLED = 0
@@ -45,6 +45,9 @@ test-race:      # Run every package with goroutines under the race detector, at 
 
 test-model:     # Check random histories against a model, in memory and on three processes. Pass flags in ARGS.
 	go test -vet=off ./services/internal/test/model -count=1 -timeout=10h -v -seeds=50 -process-seeds=1 -process-steps=20 $(ARGS)
+
+test-cost:      # Compare the work of the main operations with a committed table. ARGS=-update rewrites the table.
+	go test -vet=off -tags=cost -count=1 ./services/internal/test/cost $(ARGS)
 
 test-short:     # Run the tests of the quick packages, at reduced sizes.
 	go run ./infra/testrun -short $(ARGS)

@@ -8,4 +8,4 @@ const SystemTag = "system"
 const AllTags = SystemTag + ",seaweedfs,deploy,kafka,web"
 
 // Tags returns the value of the go command's -tags flag that selects every test in the tree.
-func Tags() string { return AllTags + ",soak,minio,versity" }
+func Tags() string { return AllTags + ",soak,minio,versity,cost" }

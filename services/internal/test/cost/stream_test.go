@@ -1,0 +1,144 @@
+//go:build cost
+
+package cost_test
+
+import (
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/sdk"
+	"github.com/varve-io/varve/services/internal/node"
+)
+
+func streamOperations() []operation {
+	return []operation{
+		{"create", "stream", 8, create}, // A broker waits for the journal in the first ten creations.
+		{"create-many", "stream", 200, create},
+		{"first-append", "new stream", 100, firstAppend},
+		{"purge", "stream with a segment", 10, purge(true)},
+		{"purge-packed", "stream in a pack", 100, purge(false)},
+		{"archive-segment", "segment of 8 MiB", 4, archiveSegments},
+		{"archive-ack", "append that waits for the bucket", 30, archiveAcknowledged},
+		{"archive-packs", "upload of 200 small streams", 1, archivePacks},
+		{"wake", "append to a hibernating stream", 50, wake},
+		{"idle", "minute with 100 open streams", 10, idle},
+	}
+}
+
+func create(w *world) {
+	w.createStream()
+	created := 0
+	w.repeat(func() {
+		_, err := w.client.CreateStream(w.ctx, smallName(created))
+		w.Must(err)
+		created++
+	})
+}
+
+// firstAppend includes the choice of the shard's replicas and of its leader.
+func firstAppend(w *world) {
+	var ids []meta.ShardID
+	for i := range w.units + warmUp {
+		ids = append(ids, w.Create(smallName(i), 1)...)
+	}
+	w.repeat(func() {
+		w.appendTo(ids[0].Stream.String())
+		ids = ids[1:]
+	})
+}
+
+// fillSegment appends so much to a shard that it is archived as a segment, and not in a pack.
+func (w *world) fillSegment(id meta.ShardID) {
+	const recordBytes = 512 << 10
+	records := []sdk.Record{{Value: []byte(strings.Repeat("v", recordBytes))}}
+	for range node.DefaultConfig().SharedBelow / recordBytes {
+		_, err := w.client.Append(w.ctx, id.Stream.String(), records)
+		w.Must(err)
+	}
+}
+
+func purge(segments bool) func(*world) {
+	return func(w *world) {
+		ids := w.smallStreams(w.units)
+		if segments {
+			for _, id := range ids {
+				w.fillSegment(id)
+			}
+		}
+		w.archive(ids...)
+		w.quiesce()
+		w.measure(func() {
+			for _, id := range ids {
+				_, err := w.client.PurgeStream(w.ctx, id.Stream.String(), uint64(id.Incarnation))
+				w.Must(err)
+			}
+			w.Eventually("all purges have finished", func() bool {
+				open, err := w.Any().Catalog.Purges(w.ctx, catalog.Purge{}, 1)
+				w.Must(err)
+				return len(open) == 0
+			})
+			w.Settle()
+		})
+		if left := w.Keys("streams/"); len(left) > 0 {
+			w.T.Errorf("segments after the purges = %q, want none", left)
+		}
+	}
+}
+
+func archiveSegments(w *world) {
+	ids := w.smallStreams(w.units)
+	for _, id := range ids {
+		w.fillSegment(id)
+	}
+	w.quiesce()
+	w.measure(func() {
+		w.archive(ids...)
+		w.Settle()
+	})
+	if got := len(w.Keys("streams/")); got != w.units {
+		w.T.Errorf("segments = %d, want %d", got, w.units)
+	}
+}
+
+func archiveAcknowledged(w *world) {
+	id := w.createStream()
+	w.repeat(func() { w.Archive(id, value) })
+}
+
+// archivePacks measures the upload that the default segment age causes.
+func archivePacks(w *world) {
+	const streams = 200
+	age := node.DefaultConfig().SegmentAge
+	due := time.Now().Truncate(age).Add(age)
+	w.smallStreams(streams)
+	time.Sleep(time.Until(due.Add(-5 * time.Second)))
+	before := w.total("varve_archive_slices_total")
+	w.measure(func() { w.Advance(10 * time.Second) })
+	if got := w.total("varve_archive_slices_total") - before; got != streams {
+		w.T.Errorf("streams that were archived during the measurement = %v, want %d", got, streams)
+	}
+}
+
+func wake(w *world) {
+	ids := w.smallStreams(w.units + warmUp)
+	time.Sleep(2 * node.DefaultConfig().HibernateAfter) // A shard hibernates after a whole period without use.
+	w.AwaitHibernation(ids...)
+	asleep := ids
+	w.repeat(func() {
+		w.appendTo(asleep[0].Stream.String())
+		asleep = asleep[1:]
+	})
+	if slices.ContainsFunc(ids, w.Hibernates) {
+		w.T.Error("a stream hibernates after an append, want all to be open")
+	}
+}
+
+// idle lasts as long as the period of the compactor, so that it includes every frequent job.
+func idle(w *world) {
+	w.archive(w.smallStreams(100)...)
+	w.Advance(time.Minute)
+	w.measure(func() { time.Sleep(time.Duration(w.units) * time.Minute) })
+}
