@@ -18,8 +18,8 @@ func streamOperations() []operation {
 		{"create", "stream", 8, create}, // A broker waits for the journal in the first ten creations.
 		{"create-many", "stream", 200, create},
 		{"first-append", "new stream", 100, firstAppend},
-		{"purge", "stream with a segment", 10, purge(true)},
-		{"purge-packed", "stream in a pack", 100, purge(false)},
+		{"purge", "stream with a segment", 10, purging((*world).segmentStreams)},
+		{"purge-packed", "stream in a pack", 100, purging((*world).smallStreams)},
 		{"archive-segment", "segment of 8 MiB", 4, archiveSegments},
 		{"archive-ack", "append that waits for the bucket", 30, archiveAcknowledged},
 		{"archive-packs", "upload of 200 small streams", 1, archivePacks},
@@ -60,14 +60,20 @@ func (w *world) fillSegment(id meta.ShardID) {
 	}
 }
 
-func purge(segments bool) func(*world) {
+// segmentStreams creates streams that have enough records for a segment each.
+func (w *world) segmentStreams(n int) []meta.ShardID {
+	ids := w.smallStreams(n)
+	for _, id := range ids {
+		w.fillSegment(id)
+	}
+	return ids
+}
+
+// purging includes the erasure of the records from the logs.
+func purging(create func(w *world, n int) []meta.ShardID) func(*world) {
+	const erasureBegins = 40 * time.Second // At the latest, after a delete.
 	return func(w *world) {
-		ids := w.smallStreams(w.units)
-		if segments {
-			for _, id := range ids {
-				w.fillSegment(id)
-			}
-		}
+		ids := create(w, w.units)
 		w.archive(ids...)
 		w.quiesce()
 		w.measure(func() {
@@ -75,13 +81,13 @@ func purge(segments bool) func(*world) {
 				_, err := w.client.PurgeStream(w.ctx, id.Stream.String(), uint64(id.Incarnation))
 				w.Must(err)
 			}
-			w.Eventually("all purges have finished", func() bool {
-				open, err := w.Any().Catalog.Purges(w.ctx, catalog.Purge{}, 1)
-				w.Must(err)
-				return len(open) == 0
-			})
-			w.Settle()
+			w.Advance(erasureBegins)
 		})
+		open, err := w.Any().Catalog.Purges(w.ctx, catalog.Purge{}, 0)
+		w.Must(err)
+		if len(open) > 0 {
+			w.T.Errorf("open purges after the measurement = %d, want 0", len(open))
+		}
 		if left := w.Keys("streams/"); len(left) > 0 {
 			w.T.Errorf("segments after the purges = %q, want none", left)
 		}
@@ -89,10 +95,7 @@ func purge(segments bool) func(*world) {
 }
 
 func archiveSegments(w *world) {
-	ids := w.smallStreams(w.units)
-	for _, id := range ids {
-		w.fillSegment(id)
-	}
+	ids := w.segmentStreams(w.units)
 	w.quiesce()
 	w.measure(func() {
 		w.archive(ids...)
