@@ -164,7 +164,8 @@ func (r *round) readSlice(ctx context.Context, head entry.Header, mark *entry.Ma
 	}
 	// The tail includes the range. It is much larger only if the mark has long been unconfirmed.
 	room := r.a.opts.Buffers.Get(int(min(r.a.opts.Log.Tail(r.shard.Status().Number).Bytes, packBytes/2)))
-	return tiering.NewSliceIn(room, r.id, head, mark, vector, r.t.log().entries(ctx, mark.Start, mark.End))
+	entries := spread(r.t.log().entries(ctx, mark.Start, mark.End), r.a.opts.Log.Appended, func() { r.pauseSlice(ctx) })
+	return tiering.NewSliceIn(room, r.id, head, mark, vector, entries)
 }
 
 // settleSlice stores and confirms the slice of a committed mark.
