@@ -32,8 +32,9 @@ type socket struct {
 	unread []byte
 	busy   bool // The last read returned a record or more.
 
-	mu  sync.Mutex    // It guards the fields below and is held while they are written to the network.
-	out *bytes.Buffer // While it is set, writes are collected in it.
+	mu       sync.Mutex    // It guards the fields below and is held while they are written to the network.
+	out      *bytes.Buffer // While it is set, writes are collected in it.
+	borrowed bool          // out belongs to a [Writer].
 }
 
 // NetConn returns the connection that was given to [Socket].
@@ -102,8 +103,10 @@ func (s *socket) send(write func([]byte) (int, error)) (done bool, err error) {
 		return false, err
 	}
 	s.out.Reset()
-	s.outPool.Put(s.out)
-	s.out = nil
+	if !s.borrowed {
+		s.outPool.Put(s.out)
+	}
+	s.out, s.borrowed = nil, false
 	return true, err
 }
 
@@ -153,23 +156,6 @@ func adapt(conn net.Conn) (net.Conn, func([]byte) int) {
 // Close closes the connection without a TLS alert, for which it would wait if the other end has
 // stopped reading.
 func (c *secureConn) Close() error { return c.socket.Close() }
-
-// Writer writes lists of buffers to a connection that is not a link. If that is TLS over a
-// [Socket], short buffers share a TLS record, and many records share a system call.
-type Writer struct{ conn net.Conn }
-
-// NewWriter returns a writer for one goroutine.
-func NewWriter(conn net.Conn) Writer {
-	if secure, ok := conn.(*tls.Conn); ok {
-		if s, ok := secure.NetConn().(*socket); ok {
-			conn = &secureConn{Conn: secure, socket: s}
-		}
-	}
-	return Writer{conn}
-}
-
-// WriteBuffers writes all buffers, and may change the list. After an error, close the connection.
-func (w Writer) WriteBuffers(buffers net.Buffers) error { return writeBuffers(w.conn, &buffers) }
 
 // writeBuffers writes and consumes the buffers.
 func writeBuffers(conn net.Conn, buffers *net.Buffers) error {

@@ -195,12 +195,14 @@ func (c *conn) write(x *exchange, response kmsg.Response, throttle time.Duration
 			size += cap(batches) - len(batches)
 		}
 	}
-	x.call.sending(int64(size+x.call.fetched.Held+x.call.frameSize), cut)
+	scratch := c.server.opts.Buffers.Get(scratchSize(c.socket, parts))
+	defer c.server.opts.Buffers.Put(scratch)
+	x.call.sending(int64(size+cap(scratch)+x.call.fetched.Held+x.call.frameSize), cut)
 	advance := func() {
 		x.call.memory.Advance()
 		late.Reset(transferTimeout)
 	}
-	if err := send(c.socket, parts, advance); err != nil {
+	if err := send(c.socket, parts, scratch, advance); err != nil {
 		c.abort(err)
 	}
 }

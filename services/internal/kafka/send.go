@@ -1,21 +1,30 @@
 package kafka
 
 import (
+	"crypto/tls"
 	"net"
 
 	"github.com/varve-io/varve/sdk/link"
 )
 
-// smallResponse is the size up to which a response fits one TLS record.
-const smallResponse = 16 << 10
+// isSmall reports whether a response is one part that fits a TLS record.
+func isSmall(parts [][]byte) bool { return len(parts) == 1 && len(parts[0]) <= 16<<10 }
+
+// scratchSize returns the memory that sending a response needs beside its parts.
+func scratchSize(socket net.Conn, parts [][]byte) int {
+	if _, secure := socket.(*tls.Conn); !secure || isSmall(parts) {
+		return 0
+	}
+	return link.WriterMemory
+}
 
 // sendInSteps writes parts to any connection, and calls advance whenever the client has accepted a step.
-func sendInSteps(socket net.Conn, parts [][]byte, advance func()) error {
-	if len(parts) == 1 && len(parts[0]) <= smallResponse {
+func sendInSteps(socket net.Conn, parts [][]byte, scratch []byte, advance func()) error {
+	if isSmall(parts) {
 		_, err := socket.Write(parts[0])
 		return err
 	}
-	writer := link.NewWriter(socket)
+	writer := link.NewWriter(socket, scratch)
 	var step [][]byte
 	for len(parts) > 0 {
 		step, parts = cutStep(step[:0], parts)

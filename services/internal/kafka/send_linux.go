@@ -14,10 +14,10 @@ const maxVectors = 1024
 
 // send is [sendInSteps] that gives a plain socket as much as it takes in each system call. Unlike
 // [net.Buffers], it reports the progress of a slow client. It changes parts.
-func send(socket net.Conn, parts [][]byte, advance func()) error {
+func send(socket net.Conn, parts [][]byte, scratch []byte, advance func()) error {
 	tcp, ok := socket.(*net.TCPConn)
 	if !ok || len(parts) == 1 {
-		return sendInSteps(socket, parts, advance)
+		return sendInSteps(socket, parts, scratch, advance)
 	}
 	raw, err := tcp.SyscallConn()
 	if err != nil {

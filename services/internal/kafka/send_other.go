@@ -4,6 +4,6 @@ package kafka
 
 import "net"
 
-func send(socket net.Conn, parts [][]byte, advance func()) error {
-	return sendInSteps(socket, parts, advance)
+func send(socket net.Conn, parts [][]byte, scratch []byte, advance func()) error {
+	return sendInSteps(socket, parts, scratch, advance)
 }

@@ -26,7 +26,7 @@ func TestSendDeliversManyPartsThroughAFullSocket(t *testing.T) {
 	go func() {
 		socket, err := listener.Accept()
 		if err == nil {
-			err = errors.Join(socket.(*net.TCPConn).SetWriteBuffer(128<<10), send(socket, parts, func() { steps++ }), socket.Close())
+			err = errors.Join(socket.(*net.TCPConn).SetWriteBuffer(128<<10), send(socket, parts, nil, func() { steps++ }), socket.Close())
 		}
 		sent <- err
 	}()
@@ -64,15 +64,19 @@ func TestSendOverTLSTakesOneWriteForEachStep(t *testing.T) {
 		parts = append(parts, bytes.Repeat([]byte{byte(i)}, []int{0, 61, 5000, 61, 100_000}[i%5]))
 	}
 	want, steps, sent := bytes.Join(parts, nil), 0, make(chan error, 1)
+	scratch := make([]byte, scratchSize(server, parts))
 	go func() {
 		defer func() { _ = near.Close() }()
 		err := server.Handshake()
 		raw.writes = 0
-		sent <- errors.Join(err, send(server, parts, func() { steps++ }))
+		sent <- errors.Join(err, send(server, parts, scratch, func() { steps++ }))
 	}()
 	got, err := io.ReadAll(tls.Client(far, &tls.Config{InsecureSkipVerify: true}))
 	if err = errors.Join(err, <-sent); err != nil || !bytes.Equal(got, want) {
 		t.Fatalf("received %d bytes with error %v, want the %d that were sent", len(got), err, len(want))
+	}
+	if bytes.Count(scratch, []byte{0}) > len(scratch)-transferStep/2 {
+		t.Error("the encrypted steps were not collected in the memory that the response is charged for")
 	}
 	if wantSteps := (len(want) + transferStep - 1) / transferStep; steps != wantSteps || raw.writes != wantSteps {
 		t.Errorf("%d steps and %d writes, want %d of each", steps, raw.writes, wantSteps)
