@@ -40,6 +40,20 @@ func (c *BatchCodec) TakeSlot() {
 	_ = c.memory.Take(context.Background(), batch.MaxRaw) // It fails only if the context ends.
 }
 
+// TryTakeSlot is [BatchCodec.TakeSlot] that does not wait. It reports whether it took a slot.
+func (c *BatchCodec) TryTakeSlot() bool {
+	select {
+	case c.slots <- struct{}{}:
+	default:
+		return false
+	}
+	if !c.memory.TryTake(batch.MaxRaw) {
+		<-c.slots
+		return false
+	}
+	return true
+}
+
 // Leave gives back a slot and its memory.
 func (c *BatchCodec) Leave() {
 	c.memory.Add(-batch.MaxRaw)

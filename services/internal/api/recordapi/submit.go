@@ -143,15 +143,19 @@ func (s *submission) charge(ctx context.Context) (time.Duration, error) {
 	return delay, err
 }
 
-// prepare validates the batch and fills in next.
-func (s *submission) prepare(ctx context.Context) error {
+// prepare validates the batch and fills in next. Unless wait is set, it may return broker.ErrWouldWait.
+func (s *submission) prepare(ctx context.Context, wait bool) error {
 	r, codec := &s.request, s.records.codec
 	compressed := isCompressed(r.Batch)
 	if compressed {
 		if err := ctx.Err(); err != nil { // A request may hold enough small batches for minutes of work.
 			return fmt.Errorf("the request ended before the batch was decompressed: %w", err)
 		}
-		codec.TakeSlot()
+		if wait {
+			codec.TakeSlot()
+		} else if !codec.TryTakeSlot() {
+			return broker.ErrWouldWait
+		}
 	}
 	data, info, err := codec.Normalize(r.Batch, s.valueLimit(compressed))
 	if compressed {
@@ -187,7 +191,7 @@ func (s *submission) valueLimit(compressed bool) int {
 // append gives the batch to the broker. Unless wait is set, it may return broker.ErrWouldWait.
 func (s *submission) append(ctx context.Context, wait bool) error {
 	if s.next.Batch == nil {
-		if err := s.prepare(ctx); err != nil {
+		if err := s.prepare(ctx, wait); err != nil {
 			return err
 		}
 	}
