@@ -120,6 +120,11 @@ func (f meteredFile) WriteAt(p []byte, offset int64) (int, error) {
 	return f.File.WriteAt(p, offset)
 }
 
+func (f meteredFile) WriteZeroes(from, to int64) error {
+	f.meter.zeroBytes.Add(to - from)
+	return vfs.WriteZeroes(f.File, from, to)
+}
+
 func (f meteredFile) WriteAll(buffers [][]byte, offset int64) error {
 	for _, b := range buffers {
 		f.meter.logBytes.Add(int64(len(b)))

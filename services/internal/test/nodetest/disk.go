@@ -45,6 +45,8 @@ func (f linkedFile) Sync() error {
 	return f.File.Sync()
 }
 
+func (f linkedFile) WriteZeroes(from, to int64) error { return vfs.WriteZeroes(f.File, from, to) }
+
 func (f linkedFile) WriteAll(buffers [][]byte, offset int64) error {
 	if f.node.disk.broken.Load() {
 		return syscall.EIO
