@@ -24,10 +24,13 @@ const (
 	withdrawn = ".withdrawn"
 )
 
+// maxNoteSize is far above the size of any note, in bytes.
+const maxNoteSize = 1 << 10
+
 // Recorded reports whether a cluster of a format level writes to [Folder].
 func Recorded(level uint16) bool { return level >= catalog.KnownFeatures()[catalog.FeatureHistory] }
 
-// Notes are the objects that describe the claim of one restored cluster. Only their keys are read.
+// Notes are the objects that describe the claim of one restored cluster. Only their keys have a meaning.
 type Notes struct {
 	Bucket     bucket.Bucket
 	Generation uint32
@@ -39,6 +42,11 @@ func (n Notes) Begin(ctx context.Context) error { return n.put(ctx, pending) }
 
 // Check returns a [meta.ErrForeign] if the claim is being taken back, or has been.
 func (n Notes) Check(ctx context.Context) error {
+	// A restore checks before and after each write. To prove that a key is absent from S3 takes Load one
+	// request and Head two, because the response to a HEAD does not say whether the key or the bucket is missing.
+	if _, _, err := n.Bucket.Load(ctx, n.key(blocked), maxNoteSize); errors.Is(err, bucket.ErrNotExist) {
+		return nil
+	}
 	if found, err := n.has(ctx, blocked); !found {
 		return err
 	}
