@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"golang.org/x/time/rate"
@@ -35,6 +36,8 @@ type purger struct {
 	plan   purgePlan
 	wake   chan struct{}
 	pace   *rate.Limiter // Of batches that are not full.
+	// deletedObjects is set by each purge that deletes an object, and cleared by a batch that skips the pace.
+	deletedObjects atomic.Bool
 }
 
 func newPurger(opts Options, report *reporter) *purger {
@@ -198,6 +201,9 @@ func (p *purger) purge(ctx context.Context, row catalog.PurgeRow, batched bool) 
 		return nil, err
 	}
 	total, keptBy, err := p.sweep(ctx, row, batched)
+	if total.Deleted > 0 {
+		p.deletedObjects.Store(true)
+	}
 	if err != nil || total.Kept > 0 {
 		return keptBy, err
 	}

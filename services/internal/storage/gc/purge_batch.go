@@ -18,7 +18,7 @@ import (
 const (
 	// batchSize is the most purges that share their requests, and parallelBatches how many full batches run at once.
 	batchSize, parallelBatches = 1024, 4
-	// After a burst, a batch that is not full begins only once in gatherFor.
+	// After a burst, a batch that is not full begins only once in gatherFor; see [purger.allowPartialBatch].
 	batchBurst, gatherFor = 16, 10 * time.Second
 )
 
@@ -27,7 +27,11 @@ func (p *purger) nextBatch() (steps []step) {
 	size, limit := 1, tombstoneWorkers
 	if p.opts.Catalog.Enabled(catalog.FeatureDeletedNames) {
 		size, limit = batchSize, batchSize*parallelBatches
-		if ready, running := p.plan.tombstones(); ready == 0 || running+size > limit || ready < size && !p.pace.Allow() {
+		ready, running := p.plan.tombstones()
+		if ready == 0 || running+size > limit {
+			return nil
+		}
+		if ready < size && !p.allowPartialBatch() {
 			return nil
 		}
 	}
@@ -39,6 +43,17 @@ func (p *purger) nextBatch() (steps []step) {
 		steps = append(steps, s)
 	}
 	return steps
+}
+
+// allowPartialBatch reports whether a batch that is not full may begin now, and counts it if so.
+//
+// Waiting for a fuller batch saves requests only for streams without objects of their own. The others cost several
+// requests each in any case. So while purges delete objects, a batch also begins whenever their workers run out of work.
+func (p *purger) allowPartialBatch() bool {
+	if p.pace.Allow() {
+		return true
+	}
+	return p.plan.drained() && p.deletedObjects.Swap(false)
 }
 
 // takeBatch writes the tombstones of some purges, and finishes those that have no objects of their own.

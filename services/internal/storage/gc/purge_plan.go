@@ -157,6 +157,13 @@ func (p *purgePlan) tombstones() (ready, running int) {
 	return len(p.ready[needsTombstone]), p.running[needsTombstone]
 }
 
+// drained reports whether no purge waits for a worker to delete its objects, and no running batch can add one.
+func (p *purgePlan) drained() bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return len(p.ready[needsDeletes]) == 0 && p.running[needsTombstone] == 0
+}
+
 // unbegun counts the rows in this broker's share that it has not begun.
 func (p *purgePlan) unbegun(rows []catalog.PurgeRow, brokers roster) (n int) {
 	p.mu.Lock()
