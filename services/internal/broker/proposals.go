@@ -10,6 +10,10 @@ import (
 // proposals are a shard's proposals without an answer, by id. Ids rise, and answers
 // come mostly in that order.
 type proposals struct {
+	*waiters // It is nil at rest, which keeps an idle shard small.
+}
+
+type waiters struct {
 	list []waiter
 	head int // those before it were answered
 }
@@ -20,6 +24,9 @@ type waiter struct {
 }
 
 func (w *proposals) add(id uint64, done func(replica.Answer)) {
+	if w.waiters == nil {
+		w.waiters = &waiters{}
+	}
 	if w.head > len(w.list)/2 && len(w.list) == cap(w.list) {
 		n := copy(w.list, w.list[w.head:])
 		clear(w.list[n:])
@@ -28,8 +35,13 @@ func (w *proposals) add(id uint64, done func(replica.Answer)) {
 	w.list = append(w.list, waiter{id, done})
 }
 
+func (w *proposals) empty() bool { return w.waiters == nil || w.head == len(w.list) }
+
 // take removes a proposal and returns who waits for it; nil if nobody does.
 func (w *proposals) take(id uint64) func(replica.Answer) {
+	if w.empty() {
+		return nil
+	}
 	i, found := slices.BinarySearchFunc(w.list[w.head:], id, func(x waiter, id uint64) int {
 		switch {
 		case x.id < id:
@@ -55,7 +67,10 @@ func (w *proposals) take(id uint64) func(replica.Answer) {
 
 // all takes everything, in order.
 func (w *proposals) all() iter.Seq2[uint64, func(replica.Answer)] {
-	list := w.list[w.head:]
+	var list []waiter
+	if !w.empty() {
+		list = w.list[w.head:]
+	}
 	*w = proposals{}
 	return func(yield func(uint64, func(replica.Answer)) bool) {
 		for _, x := range list {
@@ -68,12 +83,12 @@ func (w *proposals) all() iter.Seq2[uint64, func(replica.Answer)] {
 
 // anyThrough reports whether the given proposal or an earlier one has no answer.
 func (w *proposals) anyThrough(id uint64) bool {
-	return w.head < len(w.list) && w.list[w.head].id <= id
+	return !w.empty() && w.list[w.head].id <= id
 }
 
 // rest gives the buffer back if nobody waits.
 func (w *proposals) rest() {
-	if w.head == len(w.list) {
+	if w.empty() {
 		*w = proposals{}
 	}
 }
