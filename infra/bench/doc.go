@@ -1,12 +1,13 @@
-// Command bench is `make bench`: it runs the benchmark behind each row and prints
-// one line a row,
+// Command bench is `make bench`. It runs the benchmark of each row that has a target, and prints a Markdown table
+// for services/docs/benchmarks.md. A line has the ratio, its confidence interval, the target and a verdict:
 //
-//	name  figure  reach  ok|short
+//	ok             the whole interval meets the target
+//	missed         no part of it does
+//	inconclusive   the interval includes the target
 //
-// and nothing else on its standard output. What a benchmark says beside its figure (each
-// pair of measurements) goes to standard error with -v. It exits 1 when a row is short.
-// If a benchmark fails, the others still run, and the exit code is 1 too. The rows million-* run only
-// if they are named.
+// The other rows are tools. They have no target, and run only if they are named. -list shows all rows.
 //
-//	usage: go run ./infra/bench [-v] [ROW...]
+// The exit code is 1 if a row is missed or a benchmark fails. The other rows still run.
+//
+//	usage: go run ./infra/bench [-v] [-pairs N] [-list] [ROW...]
 package main

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"bytes"
 	"context"
 	"flag"
 	"fmt"
@@ -9,66 +8,43 @@ import (
 	"os"
 	"os/exec"
 	"os/signal"
-	"slices"
+	"runtime"
 	"strings"
+	"time"
 )
 
 func main() {
-	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt)
-	defer stop()
 	verbose := flag.Bool("v", false, "show what each benchmark measured")
+	list := flag.Bool("list", false, "describe all rows, and run none")
 	flag.Parse()
-	said := io.Discard
+	if *list {
+		printList(os.Stdout)
+		return
+	}
+	selected, err := selectRows(flag.Args())
+	if err != nil {
+		fmt.Fprintln(os.Stderr, "bench:", err)
+		os.Exit(2)
+	}
+	benchmarks := runner{log: io.Discard, outputs: map[string]output{}}
 	if *verbose {
-		said = os.Stderr
+		benchmarks.log = os.Stderr
 	}
-	for _, name := range flag.Args() {
-		if !slices.ContainsFunc(rows, func(r row) bool { return r.name == name }) {
-			fmt.Fprintf(os.Stderr, "bench: there is no row %s\n", name)
-			os.Exit(2)
-		}
-	}
-	short := false
-	outputs := map[string]string{} // of benchmarks with several rows
-	for _, r := range rows {
-		if (flag.NArg() > 0 || r.onRequest) && !slices.Contains(flag.Args(), r.name) {
-			continue
-		}
-		var err error
-		output, ran := outputs[r.pkg+r.benchmark]
-		if !ran {
-			output, err = run(ctx, r, said)
-			outputs[r.pkg+r.benchmark] = output
-		}
-		got := 0.0
-		if err == nil {
-			got, err = figure(output, r.metric)
-		}
-		if err != nil {
-			fmt.Fprintf(os.Stderr, "bench: %s: %v\n", r.name, err)
-			if ctx.Err() != nil {
-				os.Exit(1)
-			}
-			short = true
-			continue
-		}
-		fmt.Println(r.line(got))
-		short = short || !r.ok(got)
-	}
-	if short {
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt)
+	began := time.Now()
+	passed := printTable(ctx, os.Stdout, os.Stderr, selected, benchmarks.measure)
+	fmt.Printf("\nMeasured on commit %s with %d cores, in %v.\n", commit(ctx), runtime.NumCPU(), time.Since(began).Round(time.Second))
+	stop()
+	if !passed {
 		os.Exit(1)
 	}
 }
 
-// run runs a row's benchmark in a process of its own, and returns what it printed.
-func run(ctx context.Context, r row, said io.Writer) (string, error) {
-	command := exec.CommandContext(ctx, "go", "test", "-tags="+r.tags, "-run=^$", "-bench=^Benchmark"+r.benchmark+"$", "-benchtime=1x", "-timeout=1h", "-v", ".")
-	command.Args = append(command.Args, strings.Fields(r.flags)...)
-	command.Dir = r.pkg // The package may belong to another module.
-	var out bytes.Buffer
-	command.Stdout, command.Stderr = io.MultiWriter(&out, said), io.MultiWriter(&out, said)
-	if err := command.Run(); err != nil {
-		return "", fmt.Errorf("%w\n%s", err, &out)
+// commit names the checked-out commit, and says if files differ from it.
+func commit(ctx context.Context) string {
+	out, err := exec.CommandContext(context.WithoutCancel(ctx), "git", "describe", "--always", "--abbrev=8", "--exclude=*", "--dirty").Output()
+	if err != nil {
+		return "unknown"
 	}
-	return out.String(), nil
+	return strings.TrimSpace(string(out))
 }

@@ -2,61 +2,77 @@ package main
 
 import (
 	"os"
-	"regexp"
+	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 )
 
-func TestFigure(t *testing.T) {
-	const output = "goos: linux\nBenchmarkX\n    x_test.go:1: pair 1: 3 figure\nBenchmarkX-2   \t       1\t         0.8517 figure\t 12 B/op\nPASS\n"
-	if got, err := figure(output, ""); got != 0.8517 || err != nil {
-		t.Errorf("%v, %v", got, err)
+func readFile(t *testing.T, path string) string {
+	t.Helper()
+	text, err := os.ReadFile(path)
+	if err != nil {
+		t.Fatal(err)
 	}
-	if got, err := figure("BenchmarkX-2 1 0.85 figure 2.5 idle\n", "idle"); got != 2.5 || err != nil {
-		t.Errorf("%v, %v", got, err)
-	}
-	if _, err := figure("BenchmarkX-2 1 12 ns/op\nPASS\n", ""); err == nil {
-		t.Error("a benchmark without a figure was taken")
-	}
+	return string(text)
 }
 
-func TestLine(t *testing.T) {
-	least, most := row{name: "speed", reach: 0.5}, row{name: "size", reach: 2048, most: true}
-	for _, c := range []struct{ got, want string }{
-		{least.line(0.5), "speed 0.5 0.5 ok"},
-		{least.line(0.499), "speed 0.499 0.5 short"},
-		{row{name: "pause"}.line(16), "pause 16 - ok"},
-		{most.line(2048), "size 2048 <2048 short"},
-		{most.line(1600.4), "size 1600 <2048 ok"},
-	} {
-		if got := strings.Join(strings.Fields(c.got), " "); got != c.want {
-			t.Errorf("%q, want %q", got, c.want)
+// Without this test, only a run of a row would notice that its benchmark is gone.
+func TestEveryRowHasABenchmarkAndADescription(t *testing.T) {
+	sources, seen := map[string]string{}, map[string]bool{}
+	for _, r := range slices.Concat(targetRows, toolRows) {
+		if seen[r.name] {
+			t.Errorf("two rows are named %s", r.name)
+		}
+		seen[r.name] = true
+		if r.about == "" {
+			t.Errorf("row %s has no description", r.name)
+		}
+		if sources[r.pkg.dir] == "" {
+			files, err := filepath.Glob(filepath.Join("../..", r.pkg.dir, "*_test.go"))
+			if err != nil {
+				t.Fatal(err)
+			}
+			for _, file := range files {
+				sources[r.pkg.dir] += readFile(t, file)
+			}
+		}
+		function, _, _ := strings.Cut(r.benchmark, "/")
+		if !strings.Contains(sources[r.pkg.dir], "func Benchmark"+function+"(") {
+			t.Errorf("row %s: %s has no Benchmark%s", r.name, r.pkg.dir, function)
 		}
 	}
 }
 
-// Every row's benchmark is there: otherwise only `make bench` would notice.
-func TestBenchmarksExist(t *testing.T) {
-	for _, r := range rows {
-		dir := os.DirFS("../../" + r.pkg)
-		files, err := dir.(interface {
-			ReadDir(string) ([]os.DirEntry, error)
-		}).ReadDir(".")
+func TestThePageHasEveryTarget(t *testing.T) {
+	page := readFile(t, "../../services/docs/benchmarks.md")
+	for _, r := range targetRows {
+		_, rest, _ := strings.Cut(page, "\n| `"+r.name+"` | "+r.about+" |")
+		line, _, _ := strings.Cut(rest, "\n")
+		if !strings.Contains(line, " "+r.target.String()+" |") {
+			t.Errorf("benchmarks.md lacks the row %s with its description and the target %s", r.name, r.target)
+		}
+	}
+}
+
+func TestToolsRunOnlyByName(t *testing.T) {
+	unnamed, err := selectRows(nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if i := slices.IndexFunc(unnamed, row.isTool); i >= 0 {
+		t.Errorf("the tool %s runs without being named", unnamed[i].name)
+	}
+	for _, tool := range toolRows {
+		got, err := selectRows([]string{tool.name})
 		if err != nil {
 			t.Fatal(err)
 		}
-		found := false
-		for _, f := range files {
-			if strings.HasSuffix(f.Name(), "_test.go") {
-				text, err := os.ReadFile("../../" + r.pkg + "/" + f.Name())
-				if err != nil {
-					t.Fatal(err)
-				}
-				found = found || regexp.MustCompile(`func Benchmark`+strings.Split(r.benchmark, "/")[0]+`\(`).Match(text)
-			}
+		if len(got) != 1 || !got[0].isTool() {
+			t.Errorf("rows named %s = %+v, want one without a target", tool.name, got)
 		}
-		if !found {
-			t.Errorf("row %s: %s has no Benchmark%s", r.name, r.pkg, r.benchmark)
-		}
+	}
+	if _, err := selectRows([]string{"absent"}); err == nil {
+		t.Error("an unknown name was accepted")
 	}
 }

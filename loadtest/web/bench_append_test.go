@@ -16,6 +16,8 @@ import (
 	"time"
 
 	"golang.org/x/sync/errgroup"
+
+	"github.com/varve-io/varve/infra/bench/pairs"
 )
 
 const (
@@ -26,18 +28,19 @@ const (
 	appendConnections = 64
 
 	// The servers take turns, so that whatever else the machine does affects all of them.
-	turns    = 5
+	turns    = 10
 	turnTime = time.Second
 )
 
 // BenchmarkHTTPAppend measures the row http-append: the rate of appends, against a bare handler.
+// Varve syncs each append before it answers, so the ratio depends on the disk as well as on the processors.
 func BenchmarkHTTPAppend(b *testing.B) { compareAppends(b, startBare(b)) }
 
 // BenchmarkHTTPReference measures the row http-reference: the rate of appends, against the
 // reference server on disk.
 func BenchmarkHTTPReference(b *testing.B) { compareAppends(b, startReference(b, b.TempDir())) }
 
-// compareAppends reports the median ratio of Varve's rate to that of another server.
+// compareAppends reports the ratios of Varve's rate to that of another server.
 func compareAppends(b *testing.B, other contender) {
 	subject, baseline := newAppendLoad(b, startVarve(b)), newAppendLoad(b, other)
 	for range 2 { // This opens the streams and warms up the JavaScript compiler.
@@ -45,23 +48,18 @@ func compareAppends(b *testing.B, other contender) {
 		baseline.run(b)
 	}
 	for b.Loop() {
-		ratios := make([]float64, turns)
-		for i := range ratios {
-			ours, theirs := subject.run(b), baseline.run(b)
-			ratios[i] = ours / theirs
-			b.Logf("Varve %.0f appends/s, %s %.0f: %.3f", ours, other.name, theirs, ratios[i])
-		}
-		slices.Sort(ratios)
-		reportFigure(b, ratios[turns/2])
+		ours := func() float64 { return subject.run(b) }
+		theirs := func() float64 { return baseline.run(b) }
+		pairs.Report(b, pairs.Figure, pairs.Measure(b, turns, ours, theirs))
 	}
 	subject.verify(b)
 	baseline.verify(b)
 }
 
-// reportFigure reports the value that `make bench` compares with the target.
+// reportFigure reports a single value, for a tool without an interval.
 func reportFigure(b *testing.B, value float64) {
 	b.ReportMetric(0, "ns/op")
-	b.ReportMetric(value, "figure")
+	b.ReportMetric(value, pairs.Figure)
 }
 
 // An appendLoad appends to the streams of one server, and remembers what was acknowledged.

@@ -20,6 +20,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/varve-io/varve/infra/bench/pairs"
 	"github.com/varve-io/varve/infra/front"
 	"github.com/varve-io/varve/infra/minio"
 	launcher "github.com/varve-io/varve/loadtest/cluster"
@@ -27,8 +28,9 @@ import (
 )
 
 var (
-	replayMiB   = flag.Int("replay-mib", 768, "the size of the shard in BenchmarkReplay; slow clients read one of a third of it")
-	replayPairs = flag.Int("replay-pairs", 3, "the number of paired runs for each figure of BenchmarkReplay")
+	replayMiB      = flag.Int("replay-mib", 768, "the size of the shard in BenchmarkReplay; slow clients read one of a third of it")
+	replayPairs    = flag.Int("replay-pairs", 6, "the number of paired runs for each figure of BenchmarkReplay")
+	replaySlowGets = flag.Bool("replay-slow-gets", true, "whether BenchmarkReplay also measures slow GETs")
 )
 
 // replayRecordSize is also the size that bench.py and bench.js expect.
@@ -113,20 +115,20 @@ func (r *replay) fill(b *testing.B, records int) string {
 	return stream
 }
 
-// compare reports ratios of total times. A median would leave out the slow GETs if only some runs had one.
+// compare reports ratios of the records that a client reads in a second.
 func (r *replay) compare(b *testing.B, records int, read replayClient) {
 	limits := front.Trouble{Delay: 40 * time.Millisecond, Rate: 80e6}
 	slowGets := limits
 	slowGets.SlowEvery, slowGets.SlowDelay = 100, time.Second
+	rate := func(name string, trouble front.Trouble) func() float64 {
+		return func() float64 { return float64(records) / r.cold(b, name, trouble, records, read) }
+	}
+	unlimited, limited, slow := rate("no limits", front.Trouble{}), rate("limits", limits), rate("slow GETs", slowGets)
 	for b.Loop() {
-		var unlimited, limited, slow float64
-		for range *replayPairs {
-			unlimited += r.cold(b, "no limits", front.Trouble{}, records, read)
-			limited += r.cold(b, "limits", limits, records, read)
-			slow += r.cold(b, "slow GETs", slowGets, records, read)
+		pairs.Report(b, pairs.Figure, pairs.Measure(b, *replayPairs, limited, unlimited))
+		if *replaySlowGets {
+			pairs.Report(b, "slow-gets", pairs.Measure(b, *replayPairs, slow, limited))
 		}
-		reportFigure(b, unlimited/limited)
-		b.ReportMetric(limited/slow, "slow-gets")
 	}
 }
 

@@ -9,9 +9,9 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"slices"
 	"testing"
 
+	"github.com/varve-io/varve/infra/bench/pairs"
 	"github.com/varve-io/varve/sdk"
 )
 
@@ -25,12 +25,13 @@ func BenchmarkTypeScriptAppend(b *testing.B) {
 	compareClients(b, installedSDKs.javascript, "bench.js", "append")
 }
 
+// BenchmarkTypeScriptRead uses node:http. An application that has called or configured fetch keeps using that, and reads more slowly.
 func BenchmarkTypeScriptRead(b *testing.B) {
 	compareClients(b, installedSDKs.javascript, "bench.js", "read")
 }
 
-// compareClients reports the median ratio of an SDK's rate to that of the language's Kafka client, on three brokers
-// and a stream of three shards.
+// compareClients reports the ratios of an SDK's rate to that of the language's Kafka client, on three brokers
+// and a stream of three shards. The Kafka clients are idempotent and send about 1 MB at a time, as the SDKs do.
 func compareClients(b *testing.B, program func(installedSDKs, testing.TB, ...string) *exec.Cmd, script, work string) {
 	const records = 100_000
 	s := installSDKs(b, "aiokafka==0.14.0")
@@ -55,14 +56,9 @@ func compareClients(b *testing.B, program func(installedSDKs, testing.TB, ...str
 	}
 	measure("varve", "append")
 	for b.Loop() {
-		ratios := make([]float64, turns)
-		for i := range ratios {
-			ours, theirs := measure("varve", work), measure("kafka", work)
-			ratios[i] = ours / theirs
-			b.Logf("the SDK %.0f records/s, the Kafka client %.0f: %.3f", ours, theirs, ratios[i])
-		}
-		slices.Sort(ratios)
-		reportFigure(b, ratios[turns/2])
+		ours := func() float64 { return measure("varve", work) }
+		theirs := func() float64 { return measure("kafka", work) }
+		pairs.Report(b, pairs.Figure, pairs.Measure(b, 6, ours, theirs))
 	}
 }
 

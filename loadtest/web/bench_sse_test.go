@@ -12,41 +12,42 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/varve-io/varve/infra/bench/pairs"
 )
 
 // BenchmarkHTTPDelivery measures the row http-sse-p99: the p99 of the time from the start of an append
-// until each of 1,000 SSE readers has the record, against the reference server on disk. It also
-// reports the ratio against the reference server in memory.
-func BenchmarkHTTPDelivery(b *testing.B) {
+// until each of 1,000 SSE readers has the record, against the reference server on disk. That server
+// commits an access time for every reader that it wakes.
+func BenchmarkHTTPDelivery(b *testing.B) { compareDelivery(b, startReference(b, b.TempDir())) }
+
+// BenchmarkHTTPDeliveryInMemory measures the row http-sse-in-memory, in which the reference server writes nothing to disk.
+func BenchmarkHTTPDeliveryInMemory(b *testing.B) { compareDelivery(b, startReference(b, "")) }
+
+// compareDelivery reports the ratios of the p99 in Varve's turn to that in another server's. All readers wait for
+// the same append, and a turn has few appends, so its p99 is about the time of the slowest one.
+func compareDelivery(b *testing.B, other contender) {
 	const readers = 1000
-	var audiences []*audience
-	for _, c := range []contender{startVarve(b), startReference(b, b.TempDir()), startReference(b, "")} {
+	p99Of := func(c contender) func() float64 {
 		c.createStreams(b, 1)
 		a := newAudience(b, c, 1, readers)
 		a.run(b) // This warms the server up.
-		audiences = append(audiences, a)
+		return func() float64 {
+			delays := a.run(b)
+			slices.Sort(delays)
+			b.Logf("%s: %d appends, p50 %v", c.name, len(delays)/readers, delays[len(delays)/2])
+			return delays[len(delays)*99/100].Seconds()
+		}
 	}
+	ours, theirs := p99Of(startVarve(b)), p99Of(other)
 	for b.Loop() {
-		delays := make([][]time.Duration, len(audiences))
-		for range turns {
-			for i, a := range audiences {
-				delays[i] = append(delays[i], a.run(b)...)
-			}
-		}
-		p99 := make([]float64, len(audiences))
-		for i, list := range delays {
-			slices.Sort(list)
-			median, slow := list[len(list)/2], list[len(list)*99/100]
-			b.Logf("%s: %d appends, p50 %v, p99 %v", audiences[i].server.name, len(list)/readers, median, slow)
-			p99[i] = slow.Seconds()
-		}
-		reportFigure(b, p99[0]/p99[1])
-		b.ReportMetric(p99[0]/p99[2], "in-memory")
+		pairs.Report(b, pairs.Figure, pairs.Measure(b, turns, ours, theirs))
 	}
 }
 
 // BenchmarkHTTPIdleReader measures the row http-sse-memory: the KiB that the broker holds for one
-// of 2,000 idle SSE readers of a stream. It also reports that for readers of one stream each.
+// of 2,000 idle SSE readers of a stream. It also reports that for readers of one stream each,
+// which cannot share the read at the tail. The kernel's socket buffers are not counted.
 func BenchmarkHTTPIdleReader(b *testing.B) {
 	const readers = 2000
 	for b.Loop() {

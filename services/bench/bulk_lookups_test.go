@@ -125,6 +125,8 @@ func BenchmarkBulkTableList(b *testing.B) {
 }
 
 // bulk-stream-list: the first list of small, hibernating streams with their figures.
+//
+// Most of its time goes to the round trips that find the index of the packs.
 func BenchmarkBulkStreamList(b *testing.B) {
 	s := newColdServer(b, func(c *sdk.Client) {
 		var appends errgroup.Group

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/varve-io/varve/infra/bench/pairs"
 	launcher "github.com/varve-io/varve/loadtest/cluster"
 	"github.com/varve-io/varve/sdk"
 )
@@ -94,7 +95,7 @@ func BenchmarkQuorumAppend(b *testing.B) {
 
 // quorum-tail: the p99 of the time from when a record of 1 KiB was due until a quorum of
 // three brokers has it, at half of the highest rate, against that of a write and sync
-// beside it.
+// beside it. The two sides do not take turns, because the syncs must meet the load that the appends put on the disk.
 func BenchmarkQuorumTail(b *testing.B) {
 	const size, lasts, beat = 1 << 10, 10 * time.Second, time.Millisecond
 	c := dial(b, startCluster(b, 3, "--wal-budget", fmt.Sprint(4<<30)).all) // more than a round needs: nothing is archived
@@ -162,6 +163,10 @@ func BenchmarkQuorumTail(b *testing.B) {
 		return percentile(appends, 99).Seconds() / percentile(syncs, 99).Seconds()
 	}
 	for b.Loop() {
-		figure(b, median([]float64{round(), round(), round()}))
+		ratios := make([]float64, pairs.Count(6))
+		for i := range ratios {
+			ratios[i] = round()
+		}
+		pairs.Report(b, pairs.Figure, ratios)
 	}
 }

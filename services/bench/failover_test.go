@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/varve-io/varve/infra/bench/pairs"
 	"github.com/varve-io/varve/sdk"
 )
 
@@ -30,13 +31,15 @@ func failover(b *testing.B, both bool, most time.Duration) {
 	c := startCluster(b, 3)
 	client := dial(b, c.all)
 	for b.Loop() {
-		longest := time.Duration(0)
-		for round := range 3 {
-			gap := c.loseLeader(client, fmt.Sprint("bench/", round), both)
-			b.Logf("no appends for %v, of %v", gap, most)
-			longest = max(longest, gap)
+		ratios := make([]float64, pairs.Count(4))
+		for i := range ratios {
+			for kill := range 3 {
+				gap := c.loseLeader(client, fmt.Sprint("bench/", i, "-", kill), both)
+				b.Logf("no appends for %v, of %v", gap, most)
+				ratios[i] = max(ratios[i], gap.Seconds()/most.Seconds())
+			}
 		}
-		figure(b, longest.Seconds()/most.Seconds())
+		pairs.Report(b, pairs.Figure, ratios)
 	}
 }
 

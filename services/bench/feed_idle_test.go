@@ -16,6 +16,10 @@ var (
 
 // feed-idle-memory and feed-idle-cpu: the live memory and the processor time of three brokers whose streams were copied
 // into a feed and hibernate, against the same without a feed.
+//
+// After the last append, the compactor still indexes packs in its next round, and deletes the replaced ones after the
+// grace, in bursts of a few seconds. A burst in the measured time of only one cluster changes feed-idle-cpu severalfold.
+// Resident memory is only logged, because it depends on when Go returns free pages.
 func BenchmarkFeedIdle(b *testing.B) {
 	for b.Loop() {
 		fed, plain := startFeedPair(b, "--hibernate-after=10s")

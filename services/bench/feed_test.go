@@ -14,6 +14,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/varve-io/varve/infra/bench/pairs"
 	"github.com/varve-io/varve/sdk"
 )
 
@@ -31,13 +32,15 @@ const feedBacklog = 10_000
 
 // feed-append and feed-p99: the rate of appends to sources whose feed keeps up, against a cluster without feeds; and at
 // half of that rate, the p99 until a reader of the feed has a record, against that until its append is acknowledged.
+//
+// Two clusters of three brokers run side by side. A turn ends only when the feed has all of its records, and no client
+// reads the feed meanwhile. At the end the feed must have each record once, in the order of its source.
 func BenchmarkFeed(b *testing.B) {
 	for b.Loop() {
 		fed, plain := startFeedPair(b)
 		with, without := newFeedLoad(fed, *feedSources, scaleStream), newFeedLoad(plain, *feedSources, scaleStream)
 		with.copied = true
-		rate, baseline := alternate(with, without, *feedTurn)
-		figure(b, rate/baseline)
+		rate := alternate(with, without, *feedTurn)
 		plain.must(plain.client.Close())
 		plain.Kill()
 		b.ReportMetric(with.latency(rate/2), "p99")
@@ -53,39 +56,41 @@ func BenchmarkFeedUnmatched(b *testing.B) {
 	streams, other := max(1, *feedSources/10), func(i int) string { return fmt.Sprint("users/other-", i) }
 	for b.Loop() {
 		fed, plain := startFeedPair(b)
-		rate, baseline := alternate(newFeedLoad(fed, streams, other), newFeedLoad(plain, streams, other), *feedTurn/2)
+		alternate(newFeedLoad(fed, streams, other), newFeedLoad(plain, streams, other), *feedTurn/2)
 		if n := fed.awaitCopies(0); n != 0 {
 			b.Fatalf("the feed has %d records, want none", n)
 		}
-		figure(b, rate/baseline)
 	}
 }
 
-// alternate returns the rates of two loads over all of their turns. A median would leave out periodic work.
-func alternate(with, without *feedLoad, turn time.Duration) (rate, baseline float64) {
+// alternate reports the ratios of the rates of two loads, and returns the rate of the first over all of its turns.
+// Background work of one cluster can fall into the other's turn, so it logs that share.
+func alternate(with, without *feedLoad, turn time.Duration) float64 {
 	loads := [...]*feedLoad{with, without}
 	var records, seconds, cpu, cpuInTurns [2]float64
 	for i, l := range loads {
 		l.saturate(turn) // This warms up.
 		cpu[i] = l.cpu()
 	}
-	for t := range *feedTurns {
-		var rates [2]float64
-		for _, i := range [...]int{t % 2, 1 - t%2} {
+	turnOf := func(i int) func() float64 {
+		return func() float64 {
 			before, began := loads[i].cpu(), time.Now()
 			n := float64(loads[i].saturate(turn))
 			took := time.Since(began).Seconds()
-			rates[i], records[i], seconds[i] = n/took, records[i]+n, seconds[i]+took
+			records[i] += n
+			seconds[i] += took
 			cpuInTurns[i] += loads[i].cpu() - before
+			return n / took
 		}
-		with.b.Logf("turn %d: %.0f against %.0f records/s: %.3f", t+1, rates[0], rates[1], rates[0]/rates[1])
 	}
+	ratios := pairs.Measure(with.b, *feedTurns, turnOf(0), turnOf(1))
+	pairs.Report(with.b, pairs.Figure, ratios)
 	for i, name := range [...]string{"with", "without"} {
 		used := loads[i].cpu() - cpu[i]
 		with.b.Logf("%s a feed: %.0f records/s, %.0f µs of the brokers' processor time each, %.0f%% of it outside their turns; a turn ended %.0f ms after its last append was sent",
-			name, records[i]/seconds[i], used/records[i]*1e6, 100*(1-cpuInTurns[i]/used), 1000*(seconds[i]/float64(*feedTurns)-turn.Seconds()))
+			name, records[i]/seconds[i], used/records[i]*1e6, 100*(1-cpuInTurns[i]/used), 1000*(seconds[i]/float64(len(ratios))-turn.Seconds()))
 	}
-	return records[0] / seconds[0], records[1] / seconds[1]
+	return records[0] / seconds[0]
 }
 
 // feedLoad appends single records to many streams in rotation.

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/varve-io/varve/infra/bench/pairs"
 	"github.com/varve-io/varve/sdk"
 )
 
@@ -27,7 +28,7 @@ func BenchmarkGroupRead(b *testing.B) {
 				produce(b, c, stream, records/int(shards)-1, size, sdk.ProducerOptions{Shard: &shard})
 			}
 			var ratios []float64
-			for i := range pairs * turns {
+			for i := range pairs.Count(15) {
 				group := timeRecords(b, records, c.Group(stream, fmt.Sprint("g", shards, "-", i)).Records(b.Context()))
 				plain := timeRecords(b, records, c.Read(b.Context(), stream, sdk.FromStart(), sdk.Follow()))
 				ratios = append(ratios, plain.Seconds()/group.Seconds())

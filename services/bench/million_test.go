@@ -48,7 +48,15 @@ type millionRun struct {
 }
 
 // BenchmarkMillion takes written streams from their creation to their expiry, and logs what each
-// phase costs. It takes long, so the rows million-* run only if they are named.
+// phase costs. It takes hours, and needs Linux. The rows million-* run it on one broker. For another size or layout:
+//
+//	go test ./services/bench -run '^$' -bench Million -benchtime 1x -timeout 0 -v -streams 100000
+//
+// It creates streams with a TTL and one record each, on brokers with --memory-limit 2GiB and a directory as their
+// bucket. The streams hibernate after two minutes, and scheduled snapshots are off. It then reads a sample, lists them,
+// makes the console's calls, kills a broker, takes a snapshot, and restores three brokers from a copy of the bucket,
+// which it uses likewise. At the end it sets the clocks forward so that all streams expire. For each phase it logs the
+// time, the memory, the size of the catalog and the requests to the bucket.
 func BenchmarkMillion(b *testing.B) {
 	for b.Loop() {
 		r := newMillion(b, cmp.Or(*millionDir, b.TempDir()), *millionBrokers)

@@ -1,41 +1,23 @@
 package bench
 
 import (
-	"runtime"
 	"slices"
 	"testing"
 	"time"
+
+	"github.com/varve-io/varve/infra/bench/pairs"
 )
 
-// Both halves of a row are measured in turn, so that what else the machine does meets
-// both: a pair is the sum of some turns, the figure the median of the pairs' ratios.
-const (
-	pairs = 5
-	turns = 3
-)
-
-// report measures two rates, of which more is better.
+// report measures both sides of a row in pairs, and reports their ratios. Each side should take about a second.
 func report(b *testing.B, subject, baseline func() float64) {
 	b.Helper()
-	ratios := make([]float64, pairs)
-	for i := range ratios {
-		var s, base float64
-		for range turns {
-			runtime.GC() // what the other half left is not this one's to clear
-			s += subject() / turns
-			runtime.GC()
-			base += baseline() / turns
-		}
-		ratios[i] = s / base
-		b.Logf("pair %d: %.4g against %.4g: %.3f", i+1, s, base, s/base)
-	}
-	figure(b, median(ratios))
+	pairs.Report(b, pairs.Figure, pairs.Measure(b, 16, subject, baseline))
 }
 
-// figure is what `make bench` reads.
+// figure reports a single value, for a tool without an interval.
 func figure(b *testing.B, v float64) {
 	b.ReportMetric(0, "ns/op") // says nothing here
-	b.ReportMetric(v, "figure")
+	b.ReportMetric(v, pairs.Figure)
 }
 
 func median[T float64 | time.Duration](list []T) T {

@@ -20,6 +20,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/varve-io/varve/infra/bench/pairs"
 	"github.com/varve-io/varve/sdk"
 	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
 	"github.com/varve-io/varve/sdk/proto/varve/v1/varvev1connect"
@@ -33,6 +34,9 @@ var (
 const pushStream, pushShards, pushKey = "users/jobs", 3, "the signing key of the benchmark"
 
 // push-rate: the jobs a second that brokers push, against a Go worker that makes the same calls.
+//
+// The worker makes as many calls at once as the pushes of all shards, with the same headers. The receiver shares
+// the worker's process, verifies each signature and answers at once.
 func BenchmarkPush(b *testing.B) {
 	for b.Loop() {
 		c := startFeedCluster(b, "--push-allow=127.0.0.1")
@@ -42,7 +46,7 @@ func BenchmarkPush(b *testing.B) {
 			produce(b, c.client, pushStream, *pushJobs-1, 256, sdk.ProducerOptions{Shard: &shard}) // It appends one more.
 		}
 		var ratios []float64
-		for i := range 1 + pairs { // The first pair warms up.
+		for i := range 1 + pairs.Count(5) { // The first pair warms up.
 			pushed, worked := c.jobRate(fmt.Sprint("push-", i), c.push), c.jobRate(fmt.Sprint("work-", i), c.work)
 			b.Logf("pair %d: %.0f against %.0f jobs/s: %.3f", i, pushed, worked, pushed/worked)
 			ratios = append(ratios, pushed/worked)

@@ -14,6 +14,7 @@ import (
 	miniogo "github.com/minio/minio-go/v7"
 	"golang.org/x/sync/errgroup"
 
+	"github.com/varve-io/varve/infra/bench/pairs"
 	launcher "github.com/varve-io/varve/loadtest/cluster"
 	"github.com/varve-io/varve/meta/entry"
 	"github.com/varve-io/varve/sdk"
@@ -36,20 +37,15 @@ func walk(list []entry.Entry) func(context.Context) iter.Seq2[entry.Entry, error
 // waits for deletes of the old cluster; against a client of another make that lists and gets
 // the same objects, 32 at a time.
 func BenchmarkRestore(b *testing.B) {
-	const streams, segments, rounds = 10_000, 16 << 10, 3
+	const streams, segments = 10_000, 16 << 10
 	o := newObjects(b)
 	l := newLeft(b, o)
 	l.short(streams)
 	l.fill(l.long(segments))
 	for b.Loop() {
-		ratios := make([]float64, rounds)
-		for i := range ratios {
-			ours := o.restore(b)
-			theirs := o.fetch(b, streams)
-			ratios[i] = ours.Seconds() / theirs.Seconds()
-			b.Logf("round %d: %.2f s against %.2f s: %.3f", i+1, ours.Seconds(), theirs.Seconds(), ratios[i])
-		}
-		figure(b, median(ratios))
+		restore := func() float64 { return o.restore(b).Seconds() }
+		fetch := func() float64 { return o.fetch(b, streams).Seconds() }
+		pairs.Report(b, pairs.Figure, pairs.Measure(b, 4, restore, fetch))
 	}
 }
 

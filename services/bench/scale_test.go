@@ -42,6 +42,11 @@ type scaleFigures struct {
 }
 
 // scale-*: 100,000 written streams, against 1,000, against 20,000 on release b829839a, and against as many on 034ccfe5.
+//
+// Three brokers with default settings get streams of one record over HTTP, rest, and are measured while idle. Then 40
+// streams are written while one broker is restarted, and another is killed and restarted. All shards stay open, because
+// they are fewer than --open-shards. So soon after the creation, a broker may still be returning memory to the system,
+// which raises scale-idle and scale-memory.
 func BenchmarkScale(b *testing.B) {
 	release, err := server.BuildCommit(b.Context(), "../..", gotest.Releases()[1].Commit, b.TempDir())
 	if err != nil {

@@ -10,6 +10,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/varve-io/varve/infra/bench/pairs"
 	"github.com/varve-io/varve/infra/front"
 	"github.com/varve-io/varve/sdk"
 	"github.com/varve-io/varve/services/internal/node"
@@ -79,6 +80,9 @@ func (w writers) run(b *testing.B, period time.Duration, least int64, took func(
 
 // shared-stall and shared-rate: the longest wait of an append, in seconds, while 10,000 busy streams
 // write twice the default log of 1 GiB; and their rate against the same with a log of 16 GiB.
+//
+// On few cores, shared-rate is limited by the processors. With the default log, the broker archives nearly every
+// record during the run, and MinIO runs beside it. With 16 GiB it archives almost nothing before the run ends.
 func BenchmarkSharedBusy(b *testing.B) {
 	const streams, records = 10_000, 2 << 20
 	measure := func(flags ...string) (rate float64, stall time.Duration) {
@@ -103,21 +107,26 @@ func BenchmarkSharedBusy(b *testing.B) {
 
 // shared-ack-puts and shared-ack-p99: the PUTs a second of one broker while 100 streams append with
 // `--ack archive`; and the 99th percentile of those appends, against one PUT plus the interval of
-// 100 ms. The period includes a compaction, which 512 waiting packs start.
+// 100 ms. The turns together include a compaction, which 512 waiting packs start.
 func BenchmarkSharedArchiveAck(b *testing.B) {
-	const streams, period, interval = 100, 70 * time.Second, 100 * time.Millisecond
+	const streams, turn, interval = 100, 12 * time.Second, 100 * time.Millisecond
 	for b.Loop() {
 		o, p := startDefault(b)
-		put := o.putLatency(b, streams<<10)
 		w := newWriters(b, p.client(b), streams, sdk.ProducerOptions{Ack: sdk.AckArchive})
-		waits, began := make([][]time.Duration, streams), time.Now()
-		rate := w.run(b, period, 0, func(i int, d time.Duration) { waits[i] = append(waits[i], d) })
-		count, seconds := countVerbs(o.front.Between(began, time.Now())), time.Since(began).Seconds()
-		all := slices.Concat(waits...)
-		p99 := percentile(all, 99)
-		b.Logf("%.0f appends/s, median %v, p99 %v; one PUT takes %v; requests in %.0f s: %v", rate, median(all), p99, put, seconds, count)
-		figure(b, p99.Seconds()/(put+interval).Seconds())
-		b.ReportMetric(float64(count["PUT"]+count["POST"])/seconds, "puts")
+		var puts, seconds float64
+		appendP99 := func() float64 {
+			waits, began := make([][]time.Duration, streams), time.Now()
+			rate := w.run(b, turn, 0, func(i int, d time.Duration) { waits[i] = append(waits[i], d) })
+			count := countVerbs(o.front.Between(began, time.Now()))
+			puts += float64(count["PUT"] + count["POST"])
+			seconds += time.Since(began).Seconds()
+			all := slices.Concat(waits...)
+			b.Logf("%.0f appends/s, median %v, requests %v", rate, median(all), count)
+			return percentile(all, 99).Seconds()
+		}
+		putAndInterval := func() float64 { return (o.putLatency(b, streams<<10) + interval).Seconds() }
+		pairs.Report(b, pairs.Figure, pairs.Measure(b, 6, appendP99, putAndInterval))
+		b.ReportMetric(puts/seconds, "puts")
 	}
 }
 

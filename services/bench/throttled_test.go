@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/varve-io/varve/infra/bench/pairs"
 	"github.com/varve-io/varve/infra/front"
 	"github.com/varve-io/varve/sdk"
 )
@@ -18,13 +19,9 @@ var throttledBudget = flag.Int("throttled-budget", 1<<30, "the log's budget in B
 // proxy without limits. The log cannot hold that much, so uploads set the pace.
 func BenchmarkArchiveThrottled(b *testing.B) {
 	for b.Loop() {
-		ratios := make([]float64, pairs)
-		for i := range ratios {
-			throttled, free := sustainedRate(b, front.Trouble{Delay: 30 * time.Millisecond, Rate: 45e6}), sustainedRate(b, front.Trouble{})
-			ratios[i] = throttled / free
-			b.Logf("pair %d: %.0f MB/s against %.0f MB/s: %.3f", i+1, throttled/1e6, free/1e6, ratios[i])
-		}
-		figure(b, median(ratios))
+		throttled := func() float64 { return sustainedRate(b, front.Trouble{Delay: 30 * time.Millisecond, Rate: 45e6}) }
+		free := func() float64 { return sustainedRate(b, front.Trouble{}) }
+		pairs.Report(b, pairs.Figure, pairs.Measure(b, 4, throttled, free))
 	}
 }
 

@@ -18,7 +18,7 @@ import (
 	"github.com/varve-io/varve/loadtest/peers/internal/franz"
 )
 
-// BenchmarkIdleConsumer gives the row kafka-idle of `make bench`: the processor time of three brokers while
+// BenchmarkIdleConsumer gives the row kafka-idle: the processor time of three brokers while
 // one consumer waits at the ends of 5,000 partitions, against the same on Apache Kafka.
 func BenchmarkIdleConsumer(b *testing.B) {
 	for b.Loop() {

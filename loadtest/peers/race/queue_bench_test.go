@@ -15,6 +15,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 	"golang.org/x/sync/errgroup"
 
+	"github.com/varve-io/varve/infra/bench/pairs"
 	"github.com/varve-io/varve/infra/gotest"
 	"github.com/varve-io/varve/infra/server"
 	"github.com/varve-io/varve/loadtest/cluster"
@@ -28,7 +29,7 @@ var queueJobs = flag.Int("queue-jobs", 20_000, "jobs in one measurement of Bench
 const (
 	queueWorkers = 16
 	queueValue   = 128
-	queuePairs   = 5
+	queuePairs   = 10
 	queueKeys    = 1000
 	queueDelayed = 1_000_000
 	// queueUnacked is the default limit of a Varve queue. NATS gets the same.
@@ -47,8 +48,7 @@ type workQueue struct {
 // BenchmarkQueue gives the row queue-acks of `make bench`: confirmed acks a second of 16 workers that
 // share one client, on a queue of one shard and on a NATS JetStream work queue with sync_interval
 // "always". Each has three nodes and a backlog of jobs. A worker handles one job at a time and does
-// not wait for the confirmation of an ack before its next job. The systems take turns, and the figure
-// is the median of the ratios.
+// not wait for the confirmation of an ack before its next job.
 func BenchmarkQueue(b *testing.B) {
 	compareQueues(b, varveQueue(b, startQueueCluster(b), "bench/jobs", false), startNATSQueue(b))
 }
@@ -62,7 +62,7 @@ func BenchmarkReleasedQueue(b *testing.B) {
 }
 
 // BenchmarkOrderedQueue gives the row queue-ordered: the workload of BenchmarkQueue with order by key
-// over 1,000 keys, against a plain queue on the same cluster.
+// over 1,000 keys, against a plain queue on the same cluster. A key waits for the commits of each lease and ack.
 func BenchmarkOrderedQueue(b *testing.B) {
 	client := startQueueCluster(b)
 	compareQueues(b, varveQueue(b, client, "bench/ordered", true), varveQueue(b, client, "bench/plain", false))
@@ -87,16 +87,10 @@ func BenchmarkDelayedQueue(b *testing.B) {
 
 func compareQueues(b *testing.B, ours, theirs workQueue) {
 	for b.Loop() {
-		ratios := make([]float64, queuePairs)
-		for i := range ratios {
-			our, their := ours.rate(b), theirs.rate(b)
-			ratios[i] = our / their
-			b.Logf("acks a second: %.0f against %.0f", our, their)
-		}
-		slices.Sort(ratios)
-		b.ReportMetric(ratios[queuePairs/2], "figure")
+		ourRate := func() float64 { return ours.rate(b) }
+		theirRate := func() float64 { return theirs.rate(b) }
+		pairs.Report(b, pairs.Figure, pairs.Measure(b, queuePairs, ourRate, theirRate))
 	}
-	b.ReportMetric(0, "ns/op")
 }
 
 // rate fills the queue, and then measures how fast the workers empty it.

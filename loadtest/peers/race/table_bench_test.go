@@ -6,13 +6,13 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"path/filepath"
-	"slices"
 	"sync/atomic"
 	"testing"
 	"time"
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/varve-io/varve/infra/bench/pairs"
 	"github.com/varve-io/varve/infra/server"
 	"github.com/varve-io/varve/loadtest/cluster"
 	"github.com/varve-io/varve/loadtest/peers"
@@ -26,16 +26,15 @@ const (
 	tableCallers = 64
 	tableKeys    = 10_000
 	tableValue   = 128
-	tablePairs   = 5
+	tablePairs   = 6
 )
 
 // keyCall is a put or a get of one system.
 type keyCall func(ctx context.Context, key string) error
 
-// BenchmarkTable gives the rows table-puts and table-gets of `make bench`: operations a second of 64
+// BenchmarkTable gives the rows table-puts and table-gets: operations a second of 64
 // callers that share one client, on a table of one shard and on a NATS KV bucket with
-// sync_interval "always". Each has three nodes. The systems take turns, and a figure is the
-// median of the ratios.
+// sync_interval "always". Each has three nodes.
 func BenchmarkTable(b *testing.B) {
 	keys := make([]string, tableKeys)
 	for i := range keys {
@@ -64,20 +63,14 @@ func BenchmarkTable(b *testing.B) {
 		return float64(done.Load()) / time.Since(began).Seconds()
 	}
 	compare := func(name string, ours, theirs keyCall) {
-		ratios := make([]float64, tablePairs)
-		for i := range ratios {
-			our, their := rate(ours), rate(theirs)
-			ratios[i] = our / their
-			b.Logf("%s a second: %.0f against %.0f", name, our, their)
-		}
-		slices.Sort(ratios)
-		b.ReportMetric(ratios[tablePairs/2], name)
+		ourRate := func() float64 { return rate(ours) }
+		theirRate := func() float64 { return rate(theirs) }
+		pairs.Report(b, name, pairs.Measure(b, tablePairs, ourRate, theirRate))
 	}
 	for b.Loop() {
 		compare("puts", ourPut, theirPut)
 		compare("gets", ourGet, theirGet)
 	}
-	b.ReportMetric(0, "ns/op")
 }
 
 // callAll has every caller repeat step until it returns false.

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"path/filepath"
-	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -15,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"golang.org/x/sync/errgroup"
 
+	"github.com/varve-io/varve/infra/bench/pairs"
 	"github.com/varve-io/varve/infra/server"
 	"github.com/varve-io/varve/loadtest/cluster"
 	"github.com/varve-io/varve/loadtest/driver"
@@ -26,7 +26,7 @@ import (
 // beforeTransactions is the last commit without transactions.
 const beforeTransactions = "39033bb923f4c66c1c20709942e360198bb5181a"
 
-const transactionRounds, transactionPartitions, bulkRecords = 7, 3, 200_000
+const transactionPairs, transactionPartitions, bulkRecords = 12, 3, 200_000
 
 func startBrokers(b *testing.B, binary string) franz.Brokers {
 	setting := cluster.Plain(binary, b.TempDir(), 3, "--auto-create")
@@ -56,19 +56,11 @@ func newProducer(b *testing.B, brokers franz.Brokers, topic string, options ...k
 	return client
 }
 
-// medianRatio returns the median ratio of two rates that are measured in turns, after a turn to warm up.
-func medianRatio(b *testing.B, ours, theirs func() float64) float64 {
-	var ratios []float64
-	var rates [][2]float64
-	for round := range 1 + transactionRounds {
-		var pair [2]float64
-		for _, side := range []int{round % 2, 1 - round%2} {
-			pair[side] = []func() float64{ours, theirs}[side]()
-		}
-		ratios, rates = append(ratios, pair[0]/pair[1]), append(rates, pair)
-	}
-	b.Logf("rates: %.0f", rates[1:])
-	return slices.Sorted(slices.Values(ratios[1:]))[transactionRounds/2]
+// compareRates reports the ratios of two rates, after a turn of each to warm up.
+func compareRates(b *testing.B, metric string, ours, theirs func() float64) {
+	ours()
+	theirs()
+	pairs.Report(b, metric, pairs.Measure(b, transactionPairs, ours, theirs))
 }
 
 // produceBulk returns the records a second of one producer, which commits at an interval unless that is 0.
@@ -120,11 +112,12 @@ func fetchRate(b *testing.B, brokers franz.Brokers) func() float64 {
 	}
 }
 
-// BenchmarkTransactionRate gives the row transaction-rate of `make bench`.
+// BenchmarkTransactionRate gives the row transaction-rate of `make bench`. It is limited by waiting: the join, the
+// decision and the markers are synced one after the other, and only then may the producer continue.
 func BenchmarkTransactionRate(b *testing.B) {
 	brokers := startBrokers(b, cluster.Binary(b))
 	for b.Loop() {
-		b.ReportMetric(medianRatio(b, bulkRate(b, brokers, 100*time.Millisecond), bulkRate(b, brokers, 0)), "figure")
+		compareRates(b, pairs.Figure, bulkRate(b, brokers, 100*time.Millisecond), bulkRate(b, brokers, 0))
 	}
 }
 
@@ -134,8 +127,8 @@ func BenchmarkWithoutTransactions(b *testing.B) {
 	mustSucceed(b, err)
 	now, before := startBrokers(b, cluster.Binary(b)), startBrokers(b, binary)
 	for b.Loop() {
-		b.ReportMetric(medianRatio(b, bulkRate(b, now, 0), bulkRate(b, before, 0)), "figure")
-		b.ReportMetric(medianRatio(b, fetchRate(b, now), fetchRate(b, before)), "read")
+		compareRates(b, pairs.Figure, bulkRate(b, now, 0), bulkRate(b, before, 0))
+		compareRates(b, "read", fetchRate(b, now), fetchRate(b, before))
 	}
 }
 
@@ -175,8 +168,8 @@ func BenchmarkSmallTransactions(b *testing.B) {
 		withTopic(b, kafka.Connect, func(theirs string) {
 			commitRate(b, kafka.Brokers, theirs, 5*time.Minute) // The JVMs compile their code.
 			for b.Loop() {
-				b.ReportMetric(medianRatio(b, func() float64 { return commitRate(b, brokers, ours, 5*time.Second) },
-					func() float64 { return commitRate(b, kafka.Brokers, theirs, 5*time.Second) }), "figure")
+				compareRates(b, pairs.Figure, func() float64 { return commitRate(b, brokers, ours, 5*time.Second) },
+					func() float64 { return commitRate(b, kafka.Brokers, theirs, 5*time.Second) })
 			}
 		})
 	})

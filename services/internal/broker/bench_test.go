@@ -82,7 +82,7 @@ func BenchmarkAppend(b *testing.B) {
 	}
 }
 
-// BenchmarkAllocations is the row allocations-broker of `make bench`: what a broker
+// BenchmarkAllocations is the row allocations-broker of infra/bench: what a broker
 // allocates for a record of 1 KiB in a batch of 100, from the handler inward.
 func BenchmarkAllocations(b *testing.B) {
 	const records, batches, inFlight = 100, 4000, 32

@@ -129,7 +129,7 @@ func TestIdleStreamsAreSmall(t *testing.T) {
 	}
 }
 
-// BenchmarkIdleStream is the row idle-memory of `make bench`: the live heap of a shard
+// BenchmarkIdleStream is the row idle-memory of infra/bench: the live heap of a shard
 // that is led and at rest, with ten records in it.
 func BenchmarkIdleStream(b *testing.B) {
 	for b.Loop() {
