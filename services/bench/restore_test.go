@@ -8,6 +8,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"syscall"
 	"testing"
 	"time"
 
@@ -42,10 +43,13 @@ func BenchmarkRestore(b *testing.B) {
 	l := newLeft(b, o)
 	l.short(streams)
 	l.fill(l.long(segments))
+	// Otherwise the side that goes first would compete with the writeback, and warm MinIO up for the other.
+	syscall.Sync()
+	o.fetch(b, streams)
 	for b.Loop() {
 		restore := func() float64 { return o.restore(b).Seconds() }
 		fetch := func() float64 { return o.fetch(b, streams).Seconds() }
-		pairs.Report(b, pairs.Figure, pairs.Measure(b, 4, restore, fetch))
+		pairs.Report(b, pairs.Figure, pairs.Measure(b, 8, restore, fetch))
 	}
 }
 

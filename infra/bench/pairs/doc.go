@@ -4,4 +4,6 @@
 // affects both. [Report] logs the ratio of each pair. Command bench reads them with [Parse], and computes an [Interval].
 //
 // The package adds the flag -pairs to each program that imports it. It has no locks.
+//
+// Applications do not need this package; they use package sdk.
 package pairs
