@@ -71,7 +71,7 @@ var targetRows = []row{
 		about: "puts per second of 64 callers, against NATS KV",
 	},
 	{
-		name: "feed-append", pkg: serverPackage, benchmark: "Feed", target: atLeast(0.6),
+		name: "feed-append", pkg: serverPackage, benchmark: "Feed", flags: "-feed-latency=false", target: atLeast(0.6),
 		about: "rate of appends to 10,000 sources whose feed keeps up, against no feed",
 	},
 	{

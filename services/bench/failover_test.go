@@ -31,7 +31,7 @@ func failover(b *testing.B, both bool, most time.Duration) {
 	c := startCluster(b, 3)
 	client := dial(b, c.all)
 	for b.Loop() {
-		ratios := make([]float64, pairs.Count(4))
+		ratios := make([]float64, pairs.Count(6))
 		for i := range ratios {
 			for kill := range 3 {
 				gap := c.loseLeader(client, fmt.Sprint("bench/", i, "-", kill), both)

@@ -24,6 +24,7 @@ var (
 	feedInFlight = flag.Int("feed-in-flight", 1024, "the unacknowledged appends at full speed")
 	feedTurns    = flag.Int("feed-turns", 10, "the turns of each cluster, and of the measurement of latency")
 	feedTurn     = flag.Duration("feed-turn", 3*time.Second, "the length of a turn; BenchmarkFeedUnmatched takes half of it")
+	feedLatency  = flag.Bool("feed-latency", true, "whether BenchmarkFeed also measures latency")
 	feedProfiles = flag.String("feed-profiles", "", "an existing directory for processor profiles from BenchmarkFeed and heap profiles from BenchmarkFeedIdle")
 )
 
@@ -43,7 +44,9 @@ func BenchmarkFeed(b *testing.B) {
 		rate := alternate(with, without, *feedTurn)
 		plain.must(plain.client.Close())
 		plain.Kill()
-		b.ReportMetric(with.latency(rate/2), "p99")
+		if *feedLatency {
+			b.ReportMetric(with.latency(rate/2), "p99")
+		}
 		if *feedProfiles != "" {
 			with.saveProfiles()
 		}

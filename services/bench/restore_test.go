@@ -49,7 +49,7 @@ func BenchmarkRestore(b *testing.B) {
 	for b.Loop() {
 		restore := func() float64 { return o.restore(b).Seconds() }
 		fetch := func() float64 { return o.fetch(b, streams).Seconds() }
-		pairs.Report(b, pairs.Figure, pairs.Measure(b, 8, restore, fetch))
+		pairs.Report(b, pairs.Figure, pairs.Measure(b, 6, restore, fetch))
 	}
 }
 
