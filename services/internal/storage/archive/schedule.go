@@ -133,6 +133,9 @@ func (s scheduler) book(t *Tracker, early bool, minEarly int64) (tail int64, due
 	st := t.shard.Status()
 	tail, failing = a.opts.Log.Tail(st.Number).Bytes, c.failing(&st.View)
 	shared, awaited := a.shares(&st, tail), c.wanted != 0 && c.wanted <= st.Commit
+	if awaited {
+		a.shared.noteAwaited(c.now)
+	}
 	if shared && c.has(flagServing) {
 		early = false // relieve selects those tails.
 	}

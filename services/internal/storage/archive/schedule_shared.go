@@ -37,6 +37,8 @@ type sharedSchedule struct {
 	scannedAt    moment
 	scannedBytes int64 // Log.Appended at that time
 
+	noPauseUntil atomic.Int64 // a moment; see [sharedSchedule.noteAwaited]
+
 	blocked atomic.Bool                // a shard waits for admission
 	crowded atomic.Pointer[share.Pool] // set while the states exceed their share of the log
 }

@@ -164,7 +164,8 @@ func (r *round) readSlice(ctx context.Context, head entry.Header, mark *entry.Ma
 	}
 	// The tail includes the range. It is much larger only if the mark has long been unconfirmed.
 	room := r.a.opts.Buffers.Get(int(min(r.a.opts.Log.Tail(r.shard.Status().Number).Bytes, packBytes/2)))
-	entries := spread(r.t.log().entries(ctx, mark.Start, mark.End), r.a.opts.Log.Appended, func() { r.pauseSlice(ctx) })
+	pauses := spreadPauses(r.shard.Status().Config.SegmentAge)
+	entries := spread(r.t.log().entries(ctx, mark.Start, mark.End), pauses, r.a.opts.Log.Appended, func() { r.pauseSlice(ctx) })
 	return tiering.NewSliceIn(room, r.id, head, mark, vector, entries)
 }
 
@@ -201,6 +202,9 @@ func (r *round) storeAgain(ctx context.Context, m *tiering.Manifest, head entry.
 // storeSlice has a slice uploaded, and confirms its mark. It returns errParked if it leaves that to
 // [round.resume].
 func (r *round) storeSlice(ctx context.Context, m *tiering.Manifest, mark *entry.MarkPayload, slice *pack.Slice) error {
+	if s := r.t.snapshot(); s.wanted != 0 || s.has(flagRetire) { // A shard that has closed takes no appends until then.
+		r.a.shared.noteAwaited(r.a.clock.now())
+	}
 	member := &packMember{t: r.t, slice: slice, awaited: r.awaited, parked: r.mayPark}
 	confirm := func(ctx context.Context, uploadErr error) error {
 		if uploadErr != nil {

@@ -1,12 +1,10 @@
 package archive
 
 import (
-	"context"
 	"iter"
 	"time"
 
 	"github.com/varve-io/varve/meta/entry"
-	"github.com/varve-io/varve/services/internal/base/job"
 )
 
 const (
@@ -34,46 +32,6 @@ func throttle(entries iter.Seq2[entry.Entry, error], appended func() int64, urge
 			}
 		}
 	}
-}
-
-// The entries of a slow shard are scattered over the log, and each takes a read of its own. Many
-// such shards are due together, so their slices would take all processors for a moment.
-const (
-	spreadFrom  = 1024 // entries of a slice before the first pause
-	spreadStep  = 256  // entries between two pauses
-	spreadPause = 75 * time.Millisecond
-	// mostSpreadPauses keeps the delay of a slice well below maxPackLinger and overdueEvery.
-	mostSpreadPauses = 40
-)
-
-// spread is [throttle] for the reading of a slice, whose cost depends on the number of its entries.
-// It calls pause only if the log has grown meanwhile.
-func spread(entries iter.Seq2[entry.Entry, error], appended func() int64, pause func()) iter.Seq2[entry.Entry, error] {
-	return func(yield func(entry.Entry, error) bool) {
-		began, read, pauses := appended(), 0, 0
-		for e, err := range entries {
-			if !yield(e, err) {
-				return
-			}
-			read++
-			if read < spreadFrom || read%spreadStep != 0 || pauses == mostSpreadPauses {
-				continue
-			}
-			if appended() > began {
-				pauses++
-				pause()
-			}
-		}
-	}
-}
-
-// pauseSlice waits for spreadPause, unless something waits for the slice.
-func (r *round) pauseSlice(ctx context.Context) {
-	if !r.shared || r.awaited || r.a.shared.blocked.Load() || r.urgent() {
-		return
-	}
-	r.task.progress.Add(1) // A pause is not a stall.
-	job.Sleep(ctx, spreadPause)
 }
 
 // urgent reports whether the upload should go at full speed: a client waits for the shard's next
