@@ -23,8 +23,8 @@ func TestWriteZeroesReplacesCachedBytesAndLeavesAnOrdinaryFile(t *testing.T) {
 		t.Fatalf("writing an unaligned range: %v, want ErrUnsupported", err)
 	}
 	err = WriteZeroes(f, from, to)
-	if errors.Is(err, errors.ErrUnsupported) {
-		t.Skip("this file system has no direct I/O")
+	if errors.Is(err, errors.ErrUnsupported) { // The file must stay usable on a file system without direct I/O.
+		err = writeZeroesAt(f, from, to)
 	}
 	if err != nil {
 		t.Fatal(err)

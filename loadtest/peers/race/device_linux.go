@@ -9,6 +9,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
+
 // deviceWritten returns the bytes that all processes have written to the block device of a directory.
 func deviceWritten(dir string) (uint64, error) {
 	const sectorsWrittenField, sectorBytes = 6, 512 // See Documentation/block/stat.rst of Linux.
@@ -28,3 +29,6 @@ func deviceWritten(dir string) (uint64, error) {
 	sectors, err := strconv.ParseUint(fields[sectorsWrittenField], 10, 64)
 	return sectors * sectorBytes, err
 }
+
+// syncDisks writes all dirty pages of the machine.
+func syncDisks() { unix.Sync() }

@@ -2,6 +2,11 @@
 
 package main
 
-import "errors"
+import (
+	"errors"
+	"syscall"
+)
 
 func deviceWritten(string) (uint64, error) { return 0, errors.New("that needs Linux") }
+
+func syncDisks() { _ = syscall.Sync() }

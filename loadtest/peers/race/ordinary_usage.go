@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"syscall"
 	"time"
 
 	"github.com/varve-io/varve/loadtest/driver"
@@ -60,7 +59,7 @@ func (o *ordinaryRun) countDisk(ctx context.Context) diskCounts {
 	if v, ok := o.system.(varveThroughKafka); ok {
 		counts.syncs = totalSyncs(v.meter.Counters(ctx), len(brokers))
 	}
-	syscall.Sync()
+	syncDisks()
 	written, err := deviceWritten(brokers[0].Dir)
 	if err != nil {
 		o.say("warning: the bytes written to the disk are not measured: %v", err)

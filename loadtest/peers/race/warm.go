@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"path/filepath"
-	"syscall"
 	"time"
 
 	"github.com/varve-io/varve/loadtest/cluster"
@@ -67,7 +66,7 @@ func (r *race) startSecureKafka(ctx context.Context, o peers.Options) (*apache.S
 // warmUp appends and reads, in turn slowly and at full speed, with and without fsync. The slow turns
 // make many small requests, and leave processor time to the compilers.
 func (r *race) warmUp(ctx context.Context) error {
-	defer syscall.Sync()
+	defer syncDisks()
 	for began, turn := time.Now(), 0; time.Since(began) < r.warmup; turn++ {
 		load := workload.Load{Shards: partitionCount, Producers: producers}
 		if turn%2 == 0 {
@@ -86,7 +85,7 @@ func (r *race) warmUp(ctx context.Context) error {
 // warmUpOrdinary runs the ordinary loads in turn. Single records get most of the time, because they
 // use the most code and leave processor time to the compilers.
 func (r *race) warmUpOrdinary(ctx context.Context) error {
-	defer syscall.Sync()
+	defer syncDisks()
 	for end := time.Now().Add(r.warmup); time.Now().Before(end); {
 		for _, t := range []trial{ordinaryEvents, ordinaryCatchUp, ordinarySustained} {
 			o := r.options
@@ -102,7 +101,7 @@ func (r *race) warmUpOrdinary(ctx context.Context) error {
 // warmUpAgain repeats a trial on the shared cluster for an eighth of the warm-up's time. The trials at
 // full speed need that: their rate still rises after several runs, and other loads have run since the warm-up.
 func (r *race) warmUpAgain(ctx context.Context, t trial) error {
-	defer syscall.Sync()
+	defer syncDisks()
 	for end := time.Now().Add(r.warmup / 8); time.Now().Before(end); {
 		if err := r.warmUpWith(ctx, t, r.options); err != nil {
 			return fmt.Errorf("warm up: %w", err)
