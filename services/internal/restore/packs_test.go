@@ -423,6 +423,9 @@ func TestRestoreReadsEachPackOnceAndNoSlice(t *testing.T) {
 		old.Kill()
 		counted, gets := fault.New(old.Bucket), make(chan string, 1000)
 		counted.Watch(func(c fault.Call) {
+			if strings.HasSuffix(c.Key, ".blocked") { // Each write is guarded by a check for this note.
+				return
+			}
 			folder, _, _ := strings.Cut(c.Key, "/")
 			if (c.Op == fault.Get || c.Op == fault.Load) && folder != "claims" && folder != "snapshots" && folder != "journal" {
 				gets <- c.Key
