@@ -9,7 +9,6 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-
 // deviceWritten returns the bytes that all processes have written to the block device of a directory.
 func deviceWritten(dir string) (uint64, error) {
 	const sectorsWrittenField, sectorBytes = 6, 512 // See Documentation/block/stat.rst of Linux.
