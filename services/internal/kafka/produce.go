@@ -105,8 +105,7 @@ func (p *production) submit(ctx context.Context, ls *lanes, b *producedBatch, to
 		if invalid, ok := errors.AsType[*recordapi.InvalidRecords](err); ok {
 			err = p.keepInvalid(b, invalid.Records)
 		}
-		b.finish(err)
-		b.result, b.err = result, err
+		b.result, b.err = result, b.finish(err)
 		b.done.Store(true)
 		p.countAnswer()
 	}

@@ -18,6 +18,10 @@ import (
 // A batch without a producer id has nothing that shows its order, so it is refused if it arrives
 // before the response that reports an earlier refusal. Sequence numbers order the other batches,
 // except at a shard that does not know the producer yet and would let it begin anywhere.
+//
+// A gap in the sequence is not reported as such while the client is going to retry the batch that
+// is missing. librdkafka answers OUT_OF_ORDER_SEQUENCE_NUMBER with a new epoch, in which it sends the
+// unacknowledged batches of all partitions again, and so duplicates those that were stored.
 
 const (
 	// refusalDelay is for how long no batch must have been submitted before the refusal of one without
@@ -69,6 +73,10 @@ type lane struct {
 	// The first batch of the latest producer that is not known to be stored, and when it came.
 	unstored   batch.Producer
 	unstoredAt time.Time // Zero if there is none.
+
+	// The first batch of the latest producer that the client has to retry, and when it last failed.
+	retry   batch.Producer
+	retryAt time.Time // Zero if there is none.
 }
 
 // ticket is the place of one batch in its lane. The lock of its lanes guards it.
@@ -102,14 +110,21 @@ func (ls *lanes) enter(t *ticket, key topicPartition, p batch.Producer) (busy bo
 		ls.pausedAt = time.Now()
 	}
 	if p.Idempotent() {
-		now, ahead := ls.now(), (p.Sequence-l.unstored.Sequence)&math.MaxInt32
-		if t.follows = l.awaits(p) && now.Sub(l.unstoredAt) < unstoredFor && ahead > 0 && ahead < 1<<30; !t.follows {
+		now := ls.now()
+		t.follows = now.Sub(l.unstoredAt) < unstoredFor && comesAfter(p, l.unstored)
+		if !t.follows {
 			l.unstored, l.unstoredAt = p, now
 		}
 	}
 	l.open++
 	l.submitting++
 	return l.submitting > 1
+}
+
+// comesAfter reports whether p is a later batch of the same producer and epoch. Sequences wrap around.
+func comesAfter(p, earlier batch.Producer) bool {
+	ahead := (p.Sequence - earlier.Sequence) & math.MaxInt32
+	return p.ID == earlier.ID && p.Epoch == earlier.Epoch && ahead > 0 && ahead < 1<<30
 }
 
 // awaits reports whether the lane remembers an unstored batch of p's id and epoch.
@@ -124,7 +139,7 @@ func (ls *lanes) prune() {
 	}
 	crowded, now := len(ls.all) >= manyLanes, ls.now()
 	maps.DeleteFunc(ls.all, func(_ topicPartition, l *lane) bool {
-		return l.open == 0 && (crowded || now.Sub(l.unstoredAt) >= unstoredFor)
+		return l.open == 0 && (crowded || min(now.Sub(l.unstoredAt), now.Sub(l.retryAt)) >= unstoredFor)
 	})
 	ls.pruneAt = 2 * len(ls.all)
 }
@@ -157,10 +172,13 @@ func (t *ticket) submitted() {
 	}
 }
 
-// finish notes the outcome of the batch.
-func (t *ticket) finish(err error) {
+// finish notes the outcome of the batch, and returns the error for the client.
+func (t *ticket) finish(err error) error {
 	t.lanes.mu.Lock()
 	defer t.lanes.mu.Unlock()
+	if t.producer.Idempotent() {
+		err = t.explainGap(err)
+	}
 	switch l := t.lane; {
 	case err == nil && l.awaits(t.producer):
 		l.unstoredAt = time.Time{}
@@ -171,6 +189,34 @@ func (t *ticket) finish(err error) {
 		// flight would never get one through.
 		l.refusals, l.refusal, t.refused, t.lanes.activeAt = l.refusals+1, err, true, time.Now()
 	}
+	return err
+}
+
+// explainGap remembers the batch that the client has to retry first, and replaces the error of a later one that has
+// failed only for lack of it. The caller holds the lock.
+func (t *ticket) explainGap(err error) error {
+	l, now := t.lane, t.lanes.now()
+	if err == nil {
+		if !comesAfter(l.retry, t.producer) {
+			l.retryAt = time.Time{}
+		}
+		return nil
+	}
+	f := api.Classify(err)
+	afterRetry := now.Sub(l.retryAt) < unstoredFor && comesAfter(t.producer, l.retry)
+	if !afterRetry && f.Retryable {
+		l.retry = t.producer
+		l.retryAt = now
+	}
+	if t.producer == l.retry && !f.Retryable { // The client gives this batch up.
+		l.retryAt = time.Time{}
+	}
+	isGap := f.Class == api.ClassSequenceGap || f.Class == api.ClassUnknownProducer
+	if !afterRetry || !isGap {
+		return err
+	}
+	t.behind = true
+	return meta.Errorf(meta.ErrUnavailable, "the batch was not stored, because the one with sequence %d must be retried first", l.retry.Sequence)
 }
 
 // delay returns how long the response must wait before it asks again whether it may report the

@@ -564,11 +564,37 @@ func TestProduceKeepsTheOrderOfANewProducerThroughALongWait(t *testing.T) {
 		c.produceOne(produceAs(1, 0, 0, "a"), produceFailed(kafka.CodeNotLeaderOrFollower))
 		c.produceOne(produceAs(1, 0, 1, "b"), produceFailed(kafka.CodeNotLeaderOrFollower))
 		resume()
-		c.produceOne(produceAs(1, 0, 2, "c"), produceFailed(kafka.CodeOutOfOrderSequenceNumber))
+		c.produceOne(produceAs(1, 0, 2, "c"), produceFailed(kafka.CodeNotLeaderOrFollower))
 		for i, value := range []string{"a", "b", "c"} {
 			c.produceOne(produceAs(1, 0, int32(i), value), producedAt(int64(i)))
 		}
 		w.wantStoredValues(id, "a b c")
+	})
+}
+
+// OUT_OF_ORDER_SEQUENCE_NUMBER would make librdkafka send its batches again in a new epoch.
+func TestProduceReportsNoGapWhileARetryIsDue(t *testing.T) {
+	bubble(t, settings{}, func(t *testing.T, w *world) {
+		id, c := w.produceTopic(api.StreamSettings{}), w.dial(w.Nodes[0])
+		failOnce := func(sequence int32) {
+			term, err := w.Nodes[0].Broker.Term(t.Context(), id)
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer term.Hold()()
+			c.produceOne(produceAs(1, 0, sequence, "refused"), produceFailed(kafka.CodeNotLeaderOrFollower))
+		}
+		c.produceOne(produceAs(1, 0, 0, "a"), producedAt(0))
+		failOnce(1)
+		c.produceOne(produceAs(1, 0, 0, "a"), producedAt(0))
+		c.produceOne(produceAs(1, 0, 2, "c"), produceFailed(kafka.CodeNotLeaderOrFollower))
+		c.produceOne(produceAs(1, 0, 1, "b"), producedAt(1))
+		c.produceOne(produceAs(1, 0, 3, "d"), produceFailed(kafka.CodeOutOfOrderSequenceNumber))
+
+		failOnce(2) // The client gives this batch up.
+		time.Sleep(time.Minute)
+		c.produceOne(produceAs(1, 0, 3, "d"), produceFailed(kafka.CodeOutOfOrderSequenceNumber))
+		w.wantStoredValues(id, "a b")
 	})
 }
 
