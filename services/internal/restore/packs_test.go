@@ -361,6 +361,9 @@ func TestPacksOfTheOldClusterStayUntilInherit(t *testing.T) {
 		if problems := problem.Texts(n.Broker.Compactor().Problems()); !strings.Contains(strings.Join(problems, "\n"), "cluster inherit") {
 			t.Errorf("problems = %q, want the advice to run cluster inherit", problems)
 		}
+		if p := n.Broker.Compactor().Problems()[0]; p.CanEndByItself {
+			t.Errorf("the problem %q can end by itself, so `cluster status --wait` would wait for it", p.Text)
+		}
 		if err := n.Catalog.Inherit(t.Context()); err != nil {
 			t.Fatal(err)
 		}

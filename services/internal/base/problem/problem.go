@@ -22,6 +22,7 @@ const (
 	JournalBehind      Kind = "journal_behind"
 	CompactorBehind    Kind = "compactor_behind"
 	CompactorStopped   Kind = "compactor_stopped"
+	PurgeBlocked       Kind = "purge_blocked"
 	CatalogUnreachable Kind = "catalog_unreachable"
 	CatalogDiskFull    Kind = "catalog_disk_full"
 	ObjectDamaged      Kind = "object_damaged"
@@ -53,6 +54,7 @@ var exceptions = map[Kind]struct {
 }{
 	BucketNotOwned:   {needsOperator: true},
 	CompactorStopped: {needsOperator: true},
+	PurgeBlocked:     {needsOperator: true},
 	CatalogDiskFull:  {needsOperator: true},
 	ObjectDamaged:    {needsOperator: true},
 	SnapshotDamaged:  {needsOperator: true},

@@ -10,6 +10,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/services/internal/base/problem"
 	"github.com/varve-io/varve/tiering/pack"
 	"github.com/varve-io/varve/tiering/pack/plan"
 )
@@ -167,6 +168,10 @@ func (t *tracker) reportPurges() {
 		t.report.set(topicPurges, "")
 		return
 	}
+	kind := problem.CompactorBehind
+	if t.why.foreign || t.why.damaged {
+		kind = problem.PurgeBlocked
+	}
 	why := "the compactor has not rewritten them yet"
 	switch {
 	case t.why.foreign:
@@ -176,7 +181,7 @@ func (t *tracker) reportPurges() {
 	case len(t.unread) > 0 && !t.why.waiting:
 		why = fmt.Sprintf("%s cannot be read and may hold some: check the permissions, put it back, or see what `varve cluster repair` would give up", t.unread[0])
 	}
-	t.report.set(topicPurges, fmt.Sprintf("packs still hold records of deleted streams (%d, such as %s); %s", t.late, t.first.Stream, why))
+	t.report.setKind(topicPurges, kind, fmt.Sprintf("packs may still hold records of deleted streams (%d, such as %s); %s", t.late, t.first.Stream, why))
 }
 
 // endPurges removes the notes of the purges whose packs have been deleted.

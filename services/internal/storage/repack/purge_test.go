@@ -192,7 +192,7 @@ func TestAnOverduePurgeRaisesAnAlarm(t *testing.T) {
 		time.Sleep(wholePurgeLimit - time.Minute)
 		p.wantProblem("")
 		time.Sleep(2 * interval)
-		p.wantProblem("packs still hold records of deleted streams (1, such as logs/b)")
+		p.wantProblem("packs may still hold records of deleted streams (1, such as logs/b)")
 		w.dropSnapshots()
 		time.Sleep(2 * interval)
 		p.wantProblem("")
