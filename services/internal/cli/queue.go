@@ -94,7 +94,7 @@ func queueConfigure() *cobra.Command {
 		Short: "Create a queue, or change its settings",
 		Long: `Create a queue, or change the settings that are given. A new queue begins at the stream's first
 record; "varve group reset" moves it. A worker also creates its queue, with the default settings.`,
-		Example:     "  varve queue configure jobs --group workers --lease 2m --max-attempts 10",
+		Example:     "  varve queue configure jobs --group workers --lease 2m --max-attempts 10 --outage-grace 15m",
 		Args:        cobra.RangeArgs(1, 2),
 		Annotations: ifInterrupted("some shards may still have the old settings; run the command again"),
 	}
@@ -103,9 +103,11 @@ record; "varve group reset" moves it. A worker also creates its queue, with the 
 		if err := checkQueueSettings(cmd, &settings); err != nil {
 			return err
 		}
-		if _, err := q.Configure(ctx, settings); err != nil {
+		now, err := q.Configure(ctx, settings)
+		if err != nil {
 			return err
 		}
+		warnOfNoGrace(cmd, now.OutageGrace)
 		return f.describe(cmd, q, args[0])
 	})
 }

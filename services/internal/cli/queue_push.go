@@ -129,6 +129,7 @@ func (f *pushFlags) configure(cmd *cobra.Command, q *sdk.Queue, stream string) e
 	if r.GetSettings().GetPaused() {
 		warnf(cmd.ErrOrStderr(), "the queue is paused, so nothing is sent until you run `varve queue resume`")
 	}
+	warnOfNoGrace(cmd, r.GetSettings().GetOutageGrace().AsDuration())
 	r.Secret = f.shown(r.GetSecret())
 	return f.print(cmd, r, func(w io.Writer) {
 		printLine(w, "queue\t%s on %s", f.group, qualifyStream(stream))

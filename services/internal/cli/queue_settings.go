@@ -49,6 +49,14 @@ func checkQueueSettings(cmd *cobra.Command, s *sdk.QueueSettings) error {
 	return nil
 }
 
+// warnOfNoGrace says so if --max-attempts has left a queue without protection in outages. Grace is its setting afterwards.
+func warnOfNoGrace(cmd *cobra.Command, grace time.Duration) {
+	if cmd.Flags().Changed("max-attempts") && !cmd.Flags().Changed("outage-grace") && grace <= 0 {
+		warnf(cmd.ErrOrStderr(), "with --max-attempts, attempts count even while all jobs fail, so an outage can make them all dead letters: "+
+			"set --outage-grace 15m to prevent that, or --outage-grace 0 to accept it")
+	}
+}
+
 // jobRate is a number of jobs a second, and a flag's value.
 type jobRate float64
 

@@ -122,7 +122,7 @@ func (f *workFlags) run(cmd *cobra.Command, args []string) error {
 	}
 	return f.calls(cmd, func(c *sdk.Client) error {
 		q := c.Queue(stream, f.group)
-		if err := f.configure(cmd.Context(), q); err != nil {
+		if err := f.configure(cmd, q); err != nil {
 			return err
 		}
 		script, err := shell.New(f.exec, cmd.OutOrStdout(), cmd.ErrOrStderr())
@@ -139,22 +139,26 @@ func (f *workFlags) run(cmd *cobra.Command, args []string) error {
 }
 
 // configure applies the settings, if there are any. A signal during the wait for the stream is no error.
-func (f *workFlags) configure(ctx context.Context, q *sdk.Queue) error {
+func (f *workFlags) configure(cmd *cobra.Command, q *sdk.Queue) error {
 	if f.settings == (sdk.QueueSettings{}) {
 		return nil
 	}
-	_, err := q.Configure(ctx, f.settings)
-	if !f.options.WaitForStream || !isStreamMissing(err) {
-		return err
+	ctx := cmd.Context()
+	now, err := q.Configure(ctx, f.settings)
+	if f.options.WaitForStream && isStreamMissing(err) {
+		f.options.OnError(fmt.Errorf("%w; waiting for the stream", err))
 	}
-	f.options.OnError(fmt.Errorf("%w; waiting for the stream", err))
-	for isStreamMissing(err) {
+	for f.options.WaitForStream && isStreamMissing(err) {
 		job.Sleep(ctx, streamPollInterval)
-		if _, err = q.Configure(ctx, f.settings); ctx.Err() != nil {
+		if now, err = q.Configure(ctx, f.settings); ctx.Err() != nil {
 			return nil
 		}
 	}
-	return err
+	if err != nil {
+		return err
+	}
+	warnOfNoGrace(cmd, now.OutageGrace)
+	return nil
 }
 
 // noteRemaining tells the user of the jobs that --wait does not wait for.

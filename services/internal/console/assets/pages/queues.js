@@ -121,7 +121,7 @@ function parseRate(text) {
 function settingsFields(settings = {}) {
   return [
     { name: "lease", label: "Lease", half: true, placeholder: "30s", value: exactDuration(settings.lease), parse: parseDuration, hint: "How long to wait for a silent worker." },
-    { name: "maxAttempts", label: "Attempts", half: true, placeholder: "5", value: String(settings.maxAttempts ?? ""), parse: parseCount, hint: "Then a record becomes a dead letter." },
+    { name: "maxAttempts", label: "Attempts", half: true, placeholder: "5", value: String(settings.maxAttempts ?? ""), parse: parseCount, hint: "Then a record becomes a dead letter. If you set this, also set the outage grace period, or attempts count during outages." },
     { name: "maxUnfinished", label: "Unfinished records per shard", half: true, placeholder: "10000", value: String(settings.maxUnfinished ?? ""), parse: parseCount, hint: "At this limit new records wait." },
     { name: "jobTimeout", label: "Job timeout", half: true, placeholder: "none", value: exactDuration(settings.jobTimeout), parse: parseDuration, hint: "The longest time for one attempt. 0s removes the limit." },
     { name: "retryDelay", label: "Retry delay", half: true, placeholder: "set by workers", value: exactDuration(settings.retryDelay), parse: parseDuration, hint: "It doubles with each failure. 0s removes it." },
