@@ -85,7 +85,40 @@ func (m *machine) nack(now meta.Micros, s *slot, r Receipt, settlement *Settleme
 		return
 	}
 	m.noteFailure(now, s)
+	if settlement.UseBackoff == On {
+		m.backOff(now, s, delay, settlement.Unavailable)
+		return
+	}
+	s.backoffEnd = 0
 	m.fail(now, s, delay)
+}
+
+// backOff ends a failed attempt whose delay is a back-off, and was not asked for by the handler. If the failure looks
+// like a part of an outage, the record is retried earlier, at the cost of no attempt. A later term knows only the
+// stored end of the back-off.
+func (m *machine) backOff(now meta.Micros, s *slot, delay time.Duration, unavailable bool) {
+	switch {
+	case m.outage.forgives(now, s):
+		m.postpone(s, now+micros(min(delay, maxProbePause)), true)
+		return
+	case now < s.backoffEnd:
+		m.postpone(s, s.backoffEnd, true)
+	default:
+		m.fail(now, s, delay)
+		s.backoffEnd = s.until
+	}
+	s.until = min(s.until, m.outage.earlyRetry(now, s, unavailable))
+}
+
+// shortenBackoffs lets the records whose failures have begun an outage serve as its probes.
+func (m *machine) shortenBackoffs(now meta.Micros) {
+	for _, s := range m.slots {
+		waits := s.state == delayed || s.state == storing
+		if waits && now < s.backoffEnd && !s.yields() && m.outage.onlyFailuresSince(s.failingSince) {
+			s.until = min(s.until, m.outage.earlyRetry(now, s, false))
+			m.delays.watch(s)
+		}
+	}
 }
 
 // ackedBefore reports whether an earlier leader has finished the record of one of its leases. Its answer may be lost.
@@ -115,6 +148,7 @@ func (m *machine) expire(now meta.Micros, s *slot) {
 		m.noteFailure(now, s)
 	}
 	s.reported = false
+	s.backoffEnd = 0
 	s.expiries++
 	m.fail(now, s, m.delays.retryDelay(s, &Settlement{}))
 }
@@ -160,5 +194,7 @@ func (m *machine) noteFailure(now meta.Micros, s *slot) {
 	if ended := m.outage.countFailure(now, s); ended {
 		m.next.needed = true
 	}
-	m.outage.detect(now, s, m.order.hasBlocked(), m.leases.minNextSerial(now))
+	if began := m.outage.detect(now, s, m.order.hasBlocked(), m.leases.minNextSerial(now)); began {
+		m.shortenBackoffs(now)
+	}
 }

@@ -14,6 +14,8 @@ const (
 	// The pause between two probes of a shard is a quarter of the outage so far, within these limits. It is
 	// shorter after a new job, because good jobs may follow a series of bad ones.
 	minProbePause, newProbePause, maxProbePause = 50 * time.Millisecond, 500 * time.Millisecond, 5 * time.Second
+	// minEarlyRetry is the shortest wait for a retry within a back-off, when too few jobs have failed to begin an outage.
+	minEarlyRetry = 10 * time.Second
 	// quietTime is how long after any success deliveries are not slowed down.
 	quietTime = time.Second
 	// reportLag is how much later than a success the failure of a job that ran beside it may be reported.
@@ -26,7 +28,7 @@ const (
 // a job succeeds, but the probing ends with the grace period.
 //
 // It owns the results of recent jobs, the start of the outage, the time of the next probe and the parked records.
-// Of a slot, it owns the fields probe and counted, and the change to the state parked.
+// Of a slot, it owns the fields probe, counted and failingSince, and the change to the state parked.
 //
 // Invariants:
 //   - An outage begins only if it can be stored and the queue has a grace period.
@@ -103,6 +105,9 @@ func (o *outage) learn(now meta.Micros, results Streak) (ended bool) {
 // countFailure adds the failure of a leased record to the streak, if it is the first of that record. It
 // reports the same as learn.
 func (o *outage) countFailure(now meta.Micros, s *slot) (ended bool) {
+	if !o.onlyFailuresSince(s.failingSince) {
+		s.failingSince = now
+	}
 	if s.failures > 0 || s.counted {
 		return false
 	}
@@ -113,9 +118,9 @@ func (o *outage) countFailure(now meta.Micros, s *slot) (ended bool) {
 
 // detect begins an outage if enough jobs have failed, of which s is the newest. keysBlocked says that records wait
 // for their keys. No later lease of this shard has a serial below nextSerial.
-func (o *outage) detect(now meta.Micros, s *slot, keysBlocked bool, nextSerial uint64) {
+func (o *outage) detect(now meta.Micros, s *slot, keysBlocked bool, nextSerial uint64) (began bool) {
 	if !o.canBegin() {
-		return
+		return false
 	}
 	neededFailures := outageJobs
 	if keysBlocked && s.onLastAttempt(o.maxAttempts) {
@@ -123,12 +128,37 @@ func (o *outage) detect(now meta.Micros, s *slot, keysBlocked bool, nextSerial u
 	}
 	first := o.streak.Failed[neededFailures-1]
 	if first.Serial == 0 {
-		return
+		return false
 	}
 	o.since = now
 	o.nextProbe = now + micros(minProbePause)
 	// The failure may come from a leader whose clock is ahead. The next success here must still disprove it.
 	o.firstFailure = Result{Serial: min(first.Serial, nextSerial), Time: min(first.Time, now)}
+	return true
+}
+
+// onlyFailuresSince reports whether no job is known to have succeeded after a failure at some time.
+func (o *outage) onlyFailuresSince(failure meta.Micros) bool {
+	return failure != 0 && o.streak.Succeeded.Time <= failure+micros(reportLag)
+}
+
+// earlyRetry returns when a record that has failed is retried within its back-off, or never. A quiet queue has too
+// few jobs to begin an outage, and would not notice the end of one. But a bad job must not cost many more calls than
+// it has attempts. So a job is retried early only if it has failed repeatedly while none has succeeded, and only if
+// others fail too or its receiver is unavailable. The waits grow with the time of those failures.
+func (o *outage) earlyRetry(now meta.Micros, s *slot, unavailable bool) meta.Micros {
+	if o.probing(now) {
+		return now + micros(maxProbePause)
+	}
+	failingFor := now - s.failingSince
+	if !o.canBegin() || failingFor == 0 || failingFor >= micros(o.grace) {
+		return never
+	}
+	othersFail := o.streak.Failed[outageKeys-1].Serial != 0
+	if !othersFail && !unavailable {
+		return never
+	}
+	return now + max(failingFor/4, micros(minEarlyRetry))
 }
 
 // noteDelivery takes a slot that is about to be leased. It decides whether the lease is a probe, and if so sets

@@ -30,6 +30,8 @@ type slot struct {
 	reason   string      // Of the newest failure. It is not stored before the record is a dead letter.
 	recorded ticket      // Of the last entry with the slot's hold.
 
+	backoffEnd meta.Micros // Of the back-off after the newest failure. An earlier retry costs no attempt.
+
 	// Owned by [leaseSet].
 	lease lease
 
@@ -41,8 +43,9 @@ type slot struct {
 	forgiven  bool // It follows a failure, and was not asked for by the handler.
 
 	// Owned by [outage].
-	probe   bool // The lease was granted while the queue was probing.
-	counted bool // The record has been part of a [Streak].
+	probe        bool        // The lease was granted while the queue was probing.
+	counted      bool        // The record has been part of a [Streak].
+	failingSince meta.Micros // The first of the record's failures that no success of the queue has followed.
 }
 
 // noteReport says that a worker has survived the record and has answered.

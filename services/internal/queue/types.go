@@ -110,6 +110,9 @@ type Settlement struct {
 	// the lease in time, and still acknowledges the job if the handler then returns nil. For such a worker,
 	// extensions are stored, and a lease does not start again with a new leader.
 	Strict bool
+	// Unavailable says that a push's receiver has probably not run the job of a Nack, so the job is hardly the
+	// cause of the failure. It is not sent between brokers.
+	Unavailable bool
 }
 
 // Term is the period for which a lane's memory is valid.
