@@ -10,10 +10,12 @@ import (
 	"io"
 	"math/rand/v2"
 	"net/http"
+	"net/http/httptrace"
 	"net/url"
 	"slices"
 	"strconv"
 	"strings"
+	"sync/atomic"
 	"time"
 	"unicode"
 
@@ -22,7 +24,7 @@ import (
 )
 
 const (
-	// An answer's body is read up to this size and for this time. The connection is then closed.
+	// The body of an answer that reports a failure is read up to this size and for this time.
 	maxAnswer, answerWait = 16 << 10, time.Second
 	// maxReason is how many bytes of a failure's description are kept.
 	maxReason = 300
@@ -30,47 +32,161 @@ const (
 	maxRetryAfter = 24 * time.Hour
 	// refusedWait is how long a job waits after this broker's list has refused its address.
 	refusedWait = 10 * time.Second
+	// A connection that was unused for minIdle, and then ends within staleWithin and without an answer, was probably
+	// closed as idle before the request arrived. The second is longer than a round trip.
+	minIdle, staleWithin = 250 * time.Millisecond, 500 * time.Millisecond
 )
 
-// call sends a job, and returns how to settle it. If ctx ends first, the job is given back.
-func (s *Service) call(ctx context.Context, p *queue.Push, j *job) queue.Settlement {
+// result is the outcome of a call, with the way to settle its job.
+type result struct {
+	queue.Settlement
+	status int // Of the answer, or 0 if there was none.
+	// busyUntil is the end of the call's timeout if the receiver may still be working on the job. No other call
+	// of the job or its key may begin before then.
+	busyUntil time.Time
+	stale     bool // The request went to a connection that the receiver had closed.
+}
+
+// refused reports whether the receiver has said that it cannot take the call now.
+func (r *result) refused() bool {
+	return r.status == http.StatusTooManyRequests || r.status == http.StatusServiceUnavailable
+}
+
+// call sends a job. If ctx ends first, the action is [queue.Release].
+func (s *Service) call(ctx context.Context, p *queue.Push, j *job) result {
 	u, _, err := s.opts.Allow.checkURL(p.URL)
 	if err != nil {
-		return queue.Settlement{Action: queue.Postpone, Duration: refusedWait, Reason: err.Error()}
+		return notAllowed(err)
 	}
 	timeout := time.Duration(p.TimeoutMillis) * time.Millisecond
 	timeout = min(timeout, cmp.Or(j.timeout, timeout))
-	deadline := time.Now().Add(timeout)
-	bounded, cancel := context.WithDeadline(context.WithValue(ctx, deadlineKey{}, deadline), deadline)
-	defer cancel()
-	answer, err := s.transport.RoundTrip(j.request(p, u, s.opts.Now()).WithContext(bounded)) // It follows no redirect.
-	how := queue.Settlement{Action: queue.Nack, Duration: backoff(j.receipt.Attempt), UseBackoff: queue.On}
-	switch {
-	case err == nil:
-		defer time.AfterFunc(answerWait, cancel).Stop()
-		var body []byte
-		if answer.StatusCode != http.StatusSwitchingProtocols { // No context would end the read of that body.
-			body, _ = io.ReadAll(io.LimitReader(answer.Body, maxAnswer)) // Only the status decides.
-		}
-		_ = answer.Body.Close()
-		if answer.StatusCode/100 == 2 {
-			return queue.Settlement{Action: queue.Ack}
-		}
-		how.Reason = strings.TrimSuffix(fmt.Sprintf("HTTP %d: %s", answer.StatusCode, excerpt(string(body), p, u)), ": ")
-		if wait, ok := retryAfter(answer, s.opts.Now()); ok {
-			how.Action, how.Duration = queue.Postpone, wait
-		}
-	case ctx.Err() != nil:
-		return queue.Settlement{Action: queue.Release}
-	case errors.Is(err, errNotAllowed):
-		return queue.Settlement{Action: queue.Postpone, Duration: refusedWait, Reason: err.Error()}
-	case !time.Now().Before(deadline):
-		s.transport.CloseIdleConnections() // If they are silent too, each would cost a job one of its attempts.
-		how.Reason = fmt.Sprintf("no answer within %s", timeout)
-	default:
-		how.Reason = "the call failed: " + excerpt(err.Error(), p, u)
+	c := exchange{service: s, push: p, url: u, job: j, timeout: timeout, deadline: time.Now().Add(timeout)}
+	r := c.send(ctx, s.transport)
+	if !r.stale {
+		return r
 	}
-	return how
+	r = c.send(ctx, s.unpooled)
+	if r.Action != queue.Ack { // The first request may have arrived after all.
+		r.busyUntil = c.deadline
+	}
+	return r
+}
+
+func notAllowed(err error) result {
+	return result{Settlement: queue.Settlement{Action: queue.Postpone, Duration: refusedWait, Reason: err.Error()}}
+}
+
+// exchange is one call of a job.
+type exchange struct {
+	service  *Service
+	push     *queue.Push
+	url      *url.URL
+	job      *job
+	timeout  time.Duration
+	deadline time.Time
+}
+
+// send makes one request, and follows no redirect.
+func (c *exchange) send(ctx context.Context, transport *http.Transport) result {
+	bounded, cancel := context.WithDeadline(context.WithValue(ctx, deadlineKey{}, c.deadline), c.deadline)
+	defer cancel()
+	var conn connectionTrace
+	request := c.job.request(c.push, c.url, c.service.opts.Now())
+	answer, err := transport.RoundTrip(request.WithContext(conn.watch(bounded)))
+	if err != nil {
+		return c.unanswered(ctx, &conn, err)
+	}
+	defer func() { _ = answer.Body.Close() }() // It was only read.
+	if answer.StatusCode/100 == 2 {
+		return c.awaitEnd(ctx, answer)
+	}
+	defer time.AfterFunc(answerWait, cancel).Stop()
+	return c.declined(answer)
+}
+
+// awaitEnd reads a successful answer to its end. Some platforms stop a function when its caller hangs up, so an
+// answer that is cut off does not show that the work is done.
+func (c *exchange) awaitEnd(ctx context.Context, answer *http.Response) result {
+	_, err := io.Copy(io.Discard, answer.Body)
+	if err == nil {
+		return result{Settlement: queue.Settlement{Action: queue.Ack}, status: answer.StatusCode}
+	}
+	if ctx.Err() != nil {
+		return result{Settlement: queue.Settlement{Action: queue.Release}, busyUntil: c.deadline}
+	}
+	if !time.Now().Before(c.deadline) {
+		return c.failure(fmt.Sprintf("HTTP %d, but the answer did not end within %s", answer.StatusCode, c.timeout))
+	}
+	r := c.failure(fmt.Sprintf("HTTP %d, but the answer was cut off: %s", answer.StatusCode, excerpt(err.Error(), c.push, c.url)))
+	r.busyUntil = c.deadline
+	return r
+}
+
+// declined judges an answer whose status is not 2xx.
+func (c *exchange) declined(answer *http.Response) result {
+	var body []byte
+	if answer.StatusCode != http.StatusSwitchingProtocols { // No context would end the read of that body.
+		body, _ = io.ReadAll(io.LimitReader(answer.Body, maxAnswer)) // Only the status decides.
+	}
+	r := c.failure(strings.TrimSuffix(fmt.Sprintf("HTTP %d: %s", answer.StatusCode, excerpt(string(body), c.push, c.url)), ": "))
+	r.status = answer.StatusCode
+	r.Unavailable = r.refused() || r.status == http.StatusBadGateway
+	if r.status == http.StatusGatewayTimeout { // A proxy has stopped waiting for the function.
+		r.busyUntil = c.deadline
+	}
+	if wait, ok := retryAfter(answer, c.service.opts.Now()); ok {
+		r.Action = queue.Postpone
+		r.Duration = wait
+	}
+	return r
+}
+
+// unanswered judges a request that has ended without a status.
+func (c *exchange) unanswered(ctx context.Context, conn *connectionTrace, err error) result {
+	r := c.failure("the call failed: " + excerpt(err.Error(), c.push, c.url))
+	switch {
+	case ctx.Err() != nil:
+		r.Settlement = queue.Settlement{Action: queue.Release}
+	case errors.Is(err, errNotAllowed):
+		return notAllowed(err)
+	case !time.Now().Before(c.deadline):
+		c.service.transport.CloseIdleConnections() // If they are silent too, each would cost a job one of its attempts.
+		r.Reason = fmt.Sprintf("no answer within %s", c.timeout)
+	default:
+		r.stale = conn.wasStale()
+	}
+	if conn.obtained.IsZero() {
+		r.Unavailable = true
+	} else {
+		r.busyUntil = c.deadline
+	}
+	return r
+}
+
+func (c *exchange) failure(reason string) result {
+	return result{Settlement: queue.Settlement{Action: queue.Nack, Duration: backoff(c.job.receipt.Attempt), UseBackoff: queue.On, Reason: reason}}
+}
+
+// connectionTrace records what became of the connection of a request.
+type connectionTrace struct {
+	obtained time.Time // It is zero if there was none, so that nothing was sent.
+	idle     time.Duration
+	answered atomic.Bool // Another goroutine of the transport sets it.
+}
+
+func (t *connectionTrace) watch(ctx context.Context) context.Context {
+	return httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{
+		GetConn: func(string) { t.obtained = time.Time{} }, // The transport tries again only if it has written nothing.
+		GotConn: func(info httptrace.GotConnInfo) {
+			t.obtained = time.Now()
+			t.idle = info.IdleTime
+		},
+		GotFirstResponseByte: func() { t.answered.Store(true) },
+	})
+}
+
+func (t *connectionTrace) wasStale() bool {
+	return t.idle >= minIdle && !t.answered.Load() && time.Since(t.obtained) < staleWithin
 }
 
 // request signs the message.

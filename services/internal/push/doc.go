@@ -7,6 +7,8 @@
 //
 //   - A connection is made only to an address that the [Allowlist] admits, after the name was resolved.
 //   - A job loses an attempt only through its target, and never through this broker's list or its stop.
+//   - If the receiver may still be working on a call, its job and its key are held until the call's timeout. After a
+//     crash the lease does that, because the queue makes it longer than the timeout.
 //   - No error, dead letter or log line has a secret, or the query or the user of a URL.
 //   - The jobs that workers hold, and so their connections, are bounded for the broker; see [Service.reserve].
 //

@@ -32,7 +32,7 @@ func allowing(t *testing.T, list string) Allowlist {
 	return a
 }
 
-func callOnce(ctx context.Context, s *Service, url string) queue.Settlement {
+func callOnce(ctx context.Context, s *Service, url string) result {
 	j := &job{message: newMessage(queue.Ref{}, &queue.Delivery{}), receipt: queue.Receipt{Attempt: 1}}
 	return s.call(ctx, &queue.Push{URL: url, Secret: NewSecret(), TimeoutMillis: 600_000}, j)
 }

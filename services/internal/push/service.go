@@ -51,7 +51,8 @@ type Service struct {
 	opts      Options
 	queues    Queues
 	transport *http.Transport
-	roots     *x509.CertPool // Nil means those of the system.
+	unpooled  *http.Transport // It opens a connection for each request.
+	roots     *x509.CertPool  // Nil means those of the system.
 	metrics   metrics
 
 	stopping, aborted context.Context // No call begins after the first, and none goes on after the second.
@@ -85,6 +86,8 @@ func New(queues Queues, o Options) *Service {
 	o.Places, o.Logger = cmp.Or(o.Places, MaxPlaces), cmp.Or(o.Logger, slog.Default())
 	s := &Service{opts: o, queues: queues, metrics: newMetrics(), active: map[queue.Ref]*activity{}, idle: ttlcache.New[queue.Ref, Results](24*time.Hour, 10_000)}
 	s.transport = s.newTransport()
+	s.unpooled = s.newTransport()
+	s.unpooled.DisableKeepAlives = true
 	s.stopping, s.stop = context.WithCancel(context.Background())
 	s.aborted, s.abort = context.WithCancel(context.Background())
 	return s
@@ -131,7 +134,8 @@ func (s *Service) leave(q queue.Ref, a *activity) {
 	}
 }
 
-// Stop lets the calls in flight finish for a time. It then ends the others, and gives back their jobs.
+// Stop lets the calls in flight finish for a time. It then ends the others, and postpones their jobs until
+// the calls would have timed out.
 func (s *Service) Stop(wait time.Duration) {
 	s.mu.Lock()
 	s.stop()

@@ -21,7 +21,7 @@ func TestSilentIdleConnectionsCostOneAttempt(t *testing.T) {
 		defer func() { _ = server.Close() }()
 		s := New(nil, Options{Allow: allowing(t, "127.0.0.1:81"), Dial: box.Before(listener.Dial), Places: 64})
 		defer s.Stop(0)
-		call := func() queue.Settlement {
+		call := func() result {
 			j := &job{message: newMessage(queue.Ref{}, &queue.Delivery{}), receipt: queue.Receipt{Attempt: 1}}
 			return s.call(t.Context(), &queue.Push{URL: "http://127.0.0.1:81", Secret: NewSecret(), TimeoutMillis: 5000}, j)
 		}

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"maps"
+	"net/http"
 	"slices"
 	"time"
 
@@ -43,10 +44,14 @@ type worker struct {
 
 	held                        map[*job]struct{} // The jobs that are not settled.
 	waiting, done               []*job            // They wait for a call, and for their acknowledgement.
-	tasks, calls                int
+	tasks, calls                int               // A failed call counts until it is settled.
+	running                     int               // The calls that the receiver may be working on.
 	fetching, acking, extending bool
 	idle                        bool          // The last fetch found no job.
 	perCall                     time.Duration // A moving average, or 0 if nothing is to be leased ahead.
+	throttle                    throttle
+	lastCall                    time.Time // When the newest call began, or the throttle was last relaxed.
+	pauses                      int       // No call begins while the pause after a refusal lasts.
 	ticker                      *time.Ticker
 	tick                        time.Duration
 }
@@ -83,11 +88,12 @@ func (w *worker) run(ctx context.Context) {
 		if !active || fetching.Err() != nil {
 			w.giveBack(ctx)
 		}
-		for len(w.waiting) > 0 && w.calls < int(p.Concurrency) {
+		allowed := w.allowed(&p)
+		for len(w.waiting) > 0 && w.calls < allowed {
 			w.call(ctx, calling, p, w.waiting[0])
 			w.waiting[0], w.waiting = nil, w.waiting[1:]
 		}
-		if n := w.wanted(max(int(p.Concurrency), 1)); n > 0 && !w.fetching && fetching.Err() == nil && (!w.idle || len(w.held) > 0) {
+		if n := w.wanted(allowed); n > 0 && !w.fetching && fetching.Err() == nil && (!w.idle || len(w.held) > 0) {
 			w.fetch(fetching, n)
 		}
 		if w.ackDue() {
@@ -104,8 +110,19 @@ func (w *worker) run(ctx context.Context) {
 			}
 		case <-w.ticker.C:
 			w.keepLeases(ctx)
+			if w.throttle.relax(w.running, time.Since(w.lastCall)) {
+				w.lastCall = time.Now()
+			}
 		}
 	}
+}
+
+// allowed returns the most calls at once.
+func (w *worker) allowed(p *queue.Push) int {
+	if w.pauses > 0 {
+		return 0
+	}
+	return w.throttle.allowed(max(int(p.Concurrency), 1))
 }
 
 // wanted returns how many jobs to lease now.
@@ -177,29 +194,82 @@ func (s *Service) pauseAfter(err error) time.Duration {
 	return retryPause
 }
 
-// call begins the call of a job. A failure is stored before the next call takes its turn.
+// call begins the call of a job.
 func (w *worker) call(ctx, calling context.Context, p queue.Push, j *job) {
 	s := w.service
 	calling, j.cancel = context.WithCancel(calling)
 	w.calls++
+	w.running++
+	w.lastCall = time.Now()
 	w.start(func() func() {
 		defer j.cancel()
 		began := time.Now()
-		how := s.call(calling, &p, j)
+		r := s.call(calling, &p, j)
 		took := max(time.Since(began), time.Microsecond)
-		s.metrics.byAction[how.Action].Inc()
 		s.metrics.seconds.Observe(took.Seconds())
-		if how.Action != queue.Release {
-			s.note(w.queue, w.activity, how.Reason)
+		if r.Action != queue.Release {
+			s.note(w.queue, w.activity, r.Reason)
 		}
-		if how.Action == queue.Ack {
-			return func() { w.calls, w.done, w.perCall = w.calls-1, append(w.done, j), (7*cmp.Or(w.perCall, took)+took)/8 }
+		if wait := time.Until(r.busyUntil); wait > 0 {
+			background.Sleep(calling, wait)
 		}
+		return func() {
+			w.running--
+			if r.Action == queue.Ack {
+				w.succeeded(j, int(p.Concurrency), took)
+			} else {
+				w.failed(ctx, j, int(p.Concurrency), r)
+			}
+		}
+	})
+}
+
+// succeeded adds a job to the next acknowledgement.
+func (w *worker) succeeded(j *job, concurrency int, took time.Duration) {
+	w.service.metrics.byAction[queue.Ack].Inc()
+	w.throttle.succeeded(j.receipt.Offset, concurrency, took)
+	w.calls--
+	w.done = append(w.done, j)
+	w.perCall = (7*cmp.Or(w.perCall, took) + took) / 8
+}
+
+// failed settles a job that is not done. That is stored before the next call takes its turn.
+func (w *worker) failed(ctx context.Context, j *job, concurrency int, r result) {
+	how := r.Settlement
+	if r.refused() {
+		v := w.throttle.refused(j.receipt.Offset, w.running, concurrency)
+		if v.free && r.status == http.StatusTooManyRequests && how.Action == queue.Nack {
+			how = queue.Settlement{Action: queue.Postpone, Duration: v.delay, Reason: r.Reason}
+		}
+		w.pause(ctx, v.pause)
+	} else if r.status != 0 {
+		w.throttle.admitted(j.receipt.Offset)
+	}
+	w.service.metrics.byAction[how.Action].Inc()
+	if remaining := time.Until(r.busyUntil); remaining > 0 { // A stop has ended the wait for the call's timeout.
+		how = queue.Settlement{Action: queue.Postpone, Duration: remaining}
+	}
+	w.start(func() func() {
 		w.settle(ctx, how, j)
 		return func() {
-			w.calls, w.perCall = w.calls-1, 0
+			w.calls--
+			w.perCall = 0
 			w.forget(j)
 		}
+	})
+}
+
+// pause lets no call begin for a time.
+func (w *worker) pause(ctx context.Context, length time.Duration) {
+	if length == 0 {
+		return
+	}
+	w.pauses++
+	w.start(func() func() {
+		ctx, cancel := until(ctx, w.service.stopping, 0)
+		defer cancel()
+		background.Sleep(ctx, length)
+		return func() { w.pauses-- }
 	})
 }
 

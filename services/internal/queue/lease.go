@@ -113,6 +113,9 @@ func newLeaseSet(term Term, salt uint64, mutations mutations) leaseSet {
 // configure applies the committed settings of the queue. Existing leases keep their ends and limits.
 func (ls *leaseSet) configure(settings entry.QueueSettings) {
 	ls.length = millis(settings.LeaseMillis)
+	if push := settings.Options.Push; push.URL != "" { // A call may go on in the receiver after its broker has failed.
+		ls.length = max(ls.length, millis(push.TimeoutMillis)+timeoutGrace)
+	}
 	ls.jobTimeout = millis(settings.Options.TimeoutMillis)
 	ls.maxAttempts = settings.MaxAttempts
 }

@@ -118,7 +118,7 @@ func TestPushJudgesAnswers(t *testing.T) {
 			}
 		})
 		w.push(&varvev1.QueueSettings{MaxAttempts: 2, Lease: durationpb.New(3 * time.Second)})
-		calls := map[string]int{"slow": 1, "hang": 2, "redirect": 2, "echo": 2, "upgrade": 2, "endless": 1, "busy": 4, "": 1}
+		calls := map[string]int{"slow": 1, "hang": 2, "redirect": 2, "echo": 2, "upgrade": 2, "endless": 2, "busy": 4, "": 1}
 		w.add(0, slices.Sorted(maps.Keys(calls))...)
 		w.called("hang", 2)
 		w.Advance(30 * time.Second)
@@ -133,8 +133,11 @@ func TestPushJudgesAnswers(t *testing.T) {
 		for _, l := range w.letters() {
 			reasons[string(l.Value)] = l.Reason
 		}
-		want := map[string]string{"hang": "no answer within 30s", "redirect": "HTTP 307", "echo": "HTTP 404: no /hook?***", "upgrade": "HTTP 101"}
-		if last := w.describePush().GetLastError(); !maps.Equal(reasons, want) || last != want["hang"] {
+		want := map[string]string{
+			"hang": "no answer within 30s", "redirect": "HTTP 307", "echo": "HTTP 404: no /hook?***", "upgrade": "HTTP 101",
+			"endless": "HTTP 200, but the answer did not end within 30s",
+		}
+		if last := w.describePush().GetLastError(); !maps.Equal(reasons, want) || !strings.HasSuffix(last, "within 30s") {
 			t.Errorf("the dead letters are %q and the last error is %q, want %q", reasons, last, want)
 		}
 		w.answer(nil)
