@@ -14,7 +14,7 @@ func refuseInLane(ls *lanes, partition int32, p batch.Producer) *ticket {
 	t := new(ticket)
 	ls.enter(t, topicPartition{"t", partition}, p)
 	t.submitted()
-	t.finish(meta.ErrUnavailable)
+	_ = t.finish(meta.ErrUnavailable)
 	t.report()
 	return t
 }

@@ -87,7 +87,7 @@ type exchange struct {
 }
 
 // send makes one request, and follows no redirect.
-func (c *exchange) send(ctx context.Context, transport *http.Transport) result {
+func (c *exchange) send(ctx context.Context, transport http.RoundTripper) result {
 	bounded, cancel := context.WithDeadline(context.WithValue(ctx, deadlineKey{}, c.deadline), c.deadline)
 	defer cancel()
 	var conn connectionTrace

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/varve-io/varve/meta"
+	background "github.com/varve-io/varve/services/internal/base/job"
 )
 
 const (
@@ -18,7 +19,7 @@ const (
 	maxRefusals = 100
 	// A refused job waits for minRefusalDelay at first, and twice as long after each further refusal.
 	minRefusalDelay, maxRefusalDelay = 100 * time.Millisecond, 2 * time.Second
-	// The pause after a refusal of the only running call grows by half each time. It is shorter after a job's first
+	// The pause after a refusal of the only running call doubles each time. It is shorter after a job's first
 	// refusal, because good jobs may follow a series of bad ones.
 	minProbePause, newProbePause, maxProbePause = 100 * time.Millisecond, 500 * time.Millisecond, 5 * time.Second
 	// A receiver that has refused calls until the pause reached downPause was down, so its earlier limit means nothing.
@@ -94,7 +95,7 @@ func (t *throttle) admitted(offset meta.Offset) {
 // refused notes a refusal, given the number of other calls that are running.
 func (t *throttle) refused(offset meta.Offset, others, concurrency int) verdict {
 	n, general := t.count(offset)
-	delay := min(minRefusalDelay<<min(n.alone-1, freeRefusals), maxRefusalDelay)
+	delay := background.Backoff{First: minRefusalDelay, Max: maxRefusalDelay}.Delay(n.alone)
 	v := verdict{delay: delay + rand.N(delay/4)}
 	v.free = n.all <= maxRefusals && (general || n.alone <= freeRefusals)
 	if !general && n.alone > suspectRefusals {
@@ -103,7 +104,7 @@ func (t *throttle) refused(offset meta.Offset, others, concurrency int) verdict 
 	// One refusal in a quiet moment says little about the capacity, so it at most halves the limit.
 	t.limit = float64(max(min(others, t.allowed(concurrency)), t.allowed(concurrency)/2, 1))
 	if others == 0 {
-		t.pause = min(max(t.pause*3/2, minProbePause), maxProbePause)
+		t.pause = background.Backoff{First: minProbePause, Max: maxProbePause}.After(t.pause)
 		v.pause = t.pause
 	}
 	if n.all == 1 {
