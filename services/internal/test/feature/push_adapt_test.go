@@ -45,7 +45,8 @@ func (w *pushWorld) wantNoLetters() {
 }
 
 func TestPushFindsTheCapacityOfItsReceiver(t *testing.T) {
-	const capacity, shards, each, work = 10, 4, 300, 300 * time.Millisecond
+	const capacity, shards, each, work = 10, 4, 500, 300 * time.Millisecond
+	const measured = shards * each * 3 / 4 // The end depends on which shard happens to finish last.
 	for _, c := range []struct {
 		name, retryAfter string
 		status           int
@@ -58,6 +59,7 @@ func TestPushFindsTheCapacityOfItsReceiver(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			withPush(t, shards, func(t *testing.T, w *pushWorld) {
 				var done atomic.Int32
+				var finished atomic.Int64 // When the measured jobs were done, in simulated nanoseconds since 1970.
 				instances := make(chan struct{}, capacity)
 				w.answer(func(out http.ResponseWriter, _ pushCall) {
 					time.Sleep(10 * time.Millisecond) // The network.
@@ -65,7 +67,9 @@ func TestPushFindsTheCapacityOfItsReceiver(t *testing.T) {
 					case instances <- struct{}{}:
 						time.Sleep(work)
 						<-instances
-						done.Add(1)
+						if done.Add(1) == measured {
+							finished.Store(time.Now().UnixNano())
+						}
 					default:
 						out.Header().Set("Retry-After", c.retryAfter)
 						out.WriteHeader(c.status)
@@ -75,7 +79,7 @@ func TestPushFindsTheCapacityOfItsReceiver(t *testing.T) {
 				w.push(&varvev1.QueueSettings{MaxAttempts: c.attempts, RetryDelay: durationpb.New(200 * time.Millisecond)})
 				began := time.Now() // The time is simulated.
 				w.awaitCount(&done, shards*each, 5*time.Minute)
-				used := float64(shards*each*work/capacity) / float64(time.Since(began))
+				used := float64(measured*work/capacity) / float64(finished.Load()-began.UnixNano())
 				refused := 1 - float64(shards*each)/float64(w.callCount())
 				t.Logf("%.2f of the capacity was used, and %.2f of the calls were refused", used, refused)
 				if used < 0.8 || refused >= 0.2 {
