@@ -125,6 +125,10 @@ func (h feedHost) Hibernating(ctx context.Context, id meta.ShardID, position str
 	return st, nil
 }
 
+func (h feedHost) Timeline(ctx context.Context, id meta.ShardID, current meta.Lineage) (meta.Timeline, error) {
+	return h.timeline(ctx, id, current)
+}
+
 func (h feedHost) Wake(ctx context.Context, key any, task job.Task) error {
 	return h.wakes.Offer(ctx, key, func(ctx context.Context) error {
 		h.awaitCapacity(ctx)
@@ -189,6 +193,7 @@ func (s feedShard) State(position string) (feed.State, error) {
 	defer s.mu.Unlock()
 	v := s.durable.View()
 	st := feed.State{Lineage: s.durable.Lineage(), Start: s.seen.Start, Archived: v.Archived, LastTime: v.LastTime, Deleted: errors.Is(s.gone, meta.ErrDeleted)}
+	st.Inherited = s.inherited
 	st.Tail = max(s.durable.Transactions().Stable(s.seen.Offset), st.Start)
 	if s.epoch == 0 { // It may not know of the last commits.
 		st.Tail = max(s.durable.TransactionsAtEnd().Stable(v.Next), st.Start)

@@ -18,16 +18,21 @@ func (b *Broker) Continues(ctx context.Context, id meta.ShardID, earlier, curren
 	if earlier >= current {
 		return earlier == current, nil
 	}
-	row, err := b.opts.Catalog.Shard(ctx, id)
-	if err != nil {
-		return false, err
-	}
-	if row.Lineage != current {
-		return false, meta.Errorf(meta.ErrUnavailable, "shard %s is changing its lineage: try again", id)
-	}
-	timeline, err := b.opts.Catalog.Timeline(ctx, row)
+	timeline, err := b.timeline(ctx, id, current)
 	fork, known := timeline.Find(earlier)
 	return known && at <= fork.Next, err
+}
+
+// timeline returns the history of a shard's current lineage.
+func (b *Broker) timeline(ctx context.Context, id meta.ShardID, current meta.Lineage) (meta.Timeline, error) {
+	row, err := b.opts.Catalog.Shard(ctx, id)
+	if err != nil {
+		return meta.Timeline{}, err
+	}
+	if row.Lineage != current {
+		return meta.Timeline{}, meta.Errorf(meta.ErrUnavailable, "shard %s is changing its lineage: try again", id)
+	}
+	return b.opts.Catalog.Timeline(ctx, row)
 }
 
 // journalTimeline returns once the journal has the abandon, if any, with which the row's lineage began.

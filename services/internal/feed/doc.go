@@ -27,6 +27,8 @@
 //     reports a deleted source, and the index makes that count once.
 //   - F5: A position covers only archived copies, and records where they end. If a later lineage of the feed
 //     lacks them all the same, the source begins again. A restore has all sources examined.
+//   - F6: A source in a new lineage skips the records that its earlier lineages have copied, but only those that
+//     the lineages are proven to share; see [inquiry].
 //
 // # Locks
 //

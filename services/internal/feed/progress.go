@@ -26,6 +26,7 @@ type progress struct {
 	Position      // It is safe to store at any time.
 	unstored bool // The log may have an earlier position, so nothing may be sent.
 	copied   mark // What the feed has committed. Before its first reply, only the floor holds.
+	asked    bool // The feed has said what it has of the source's earlier lineages.
 }
 
 func progressFrom(p Position, unstored bool) progress {

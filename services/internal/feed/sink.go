@@ -113,7 +113,7 @@ func (k *sink) accept(ctx context.Context, shard Shard, m *Message) (Reply, erro
 		k.fail(t, err)
 	}
 	settle(len(data))
-	reply := Reply{End: End{t.lineage, st.Start, t.tail, maxValue}, Next: next}
+	reply := Reply{End: End{t.lineage, st.Start, t.tail, maxValue}, Next: next, Indexed: t.first}
 	if f := k.failed.Load(); f != nil && time.Since(f.time) < failureShown {
 		reply.Failure = f.err.Error()
 	}

@@ -63,6 +63,11 @@ func (t *task) run() (_ step, err error) {
 		return next, t.store()
 	case next == stepVerify && !t.postponed(true):
 		return next, t.verify()
+	case next == stepCopy && src.mayRepeat(st):
+		if t.postponed(true) {
+			return stepCopy, nil
+		}
+		return stepCopy, t.skipCopied()
 	case next == stepCopy && !t.postponed(src.copied.next < st.Archived):
 		return t.copy()
 	case next == stepReach && behind && !src.dated:

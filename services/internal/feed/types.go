@@ -15,7 +15,8 @@ type Source struct {
 	Lineage meta.Lineage
 }
 
-// Part stands for the offsets of a source from From up to Next. It is accepted or refused as a whole.
+// Part stands for the offsets of a source from From up to Next. It is accepted or refused as a whole. If both
+// are 0, it only asks where the source continues.
 type Part struct {
 	Source
 	From, Next  meta.Offset
@@ -46,6 +47,7 @@ type Reply struct {
 	End
 	Next    []meta.Offset // For each part, where its source continues, or 0 if the part could not be judged.
 	Failure string        // Why the last append failed, if that was recently.
+	Indexed meta.Offset   // The index has every source with a copy from this offset on. Release 0.4.0 leaves it 0.
 }
 
 // State is the committed state of a shard.
@@ -53,6 +55,7 @@ type State struct {
 	Lineage     meta.Lineage
 	Start, Tail meta.Offset      // Tail is the stable offset.
 	Archived    meta.Offset      // Earlier records may have left the log.
+	Inherited   meta.Offset      // Earlier records were appended in earlier lineages.
 	LastTime    meta.Micros      // No record is newer.
 	Stored      replica.Position // The internal position that was asked for. Its group is empty if there is none.
 	Deleted     bool
@@ -85,6 +88,8 @@ type Broker interface {
 	Hibernating(ctx context.Context, id meta.ShardID, position string) (*State, error)
 	// Continues reports whether two lineages of a shard have the same records below an offset.
 	Continues(ctx context.Context, id meta.ShardID, earlier, current meta.Lineage, at meta.Offset) (bool, error)
+	// Timeline returns the history of a shard's current lineage.
+	Timeline(ctx context.Context, id meta.ShardID, current meta.Lineage) (meta.Timeline, error)
 	// Examine calls [Service.Notify] for the shards of some namespaces that this broker leads, and finds leaders
 	// for those others that may be behind.
 	Examine(namespaces map[string]bool)

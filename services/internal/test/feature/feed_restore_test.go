@@ -1,0 +1,59 @@
+package feature_test
+
+import (
+	"testing"
+	"time"
+
+	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/services/internal/restore"
+)
+
+// restoreAfterCrash loses every broker, and with them all that is not archived.
+func (w *feedWorld) restoreAfterCrash() {
+	w.Kill()
+	w.Cluster, _ = w.Restored(w.Bucket, restore.Options{})
+}
+
+// archiveFeed uploads the feed's copies, and lets no source store its position.
+func (w *feedWorld) archiveFeed() {
+	w.Must(w.Leader(w.feed).Broker.Archive(w.Context(), w.feed))
+}
+
+func TestMovedFeedHasEachRecordOnce(t *testing.T) {
+	withFeed(t, func(t *testing.T, w *feedWorld) {
+		id, want := w.source("a", "one", "two"), []string{"one", "two"}
+		for _, value := range []string{"three", "four"} {
+			w.wantCopies(want...)
+			w.Snapshot()
+			w.restoreAfterCrash()
+			w.Append(id, value)
+			want = append(want, value)
+		}
+		w.wantCopies(want...)
+		w.Kill()
+		w.Start()
+		w.Advance(3 * time.Minute)
+		w.wantCopies(want...)
+		w.wantMissed(0, 0)
+	})
+}
+
+// loseARecord restores a cluster whose feed has the copies "kept" and "lost", and whose source has only the first.
+func (w *feedWorld) loseARecord() (source meta.ShardID) {
+	source = w.source("a", "kept")
+	w.wantCopies("kept")
+	w.Snapshot()
+	w.Append(source, "lost")
+	w.wantCopies("kept", "lost")
+	w.archiveFeed()
+	w.restoreAfterCrash()
+	w.Holds(source, "kept")
+	return source
+}
+
+func TestRestoredSourceCopiesTheOffsetsThatItUsesAgain(t *testing.T) {
+	withFeed(t, func(t *testing.T, w *feedWorld) {
+		w.Append(w.loseARecord(), "new")
+		w.wantCopies("kept", "lost", "new")
+	}, "--shared-below=0")
+}
