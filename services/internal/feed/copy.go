@@ -3,12 +3,15 @@ package feed
 import (
 	"bytes"
 	"errors"
+	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/entry"
 	"github.com/varve-io/varve/sdk/batch"
+	"github.com/varve-io/varve/services/internal/queue"
 	"github.com/varve-io/varve/services/internal/storage/reader"
 )
 
@@ -128,8 +131,23 @@ func (c *copies) add(at meta.Offset, r *batch.Record, tooLarge bool) bool {
 			}
 		}
 	}
+	if due := queue.DueTimeOf(r.Headers, c.last); due != 0 {
+		out.Headers = withDueTime(out.Headers, due)
+	}
 	c.records, c.bytes, c.Next = append(c.records, out), c.bytes+size, at+1
 	return true
+}
+
+// withDueTime makes a copy due when its original is. A delay would count from the append time of the copy, and a copy
+// without the original's headers would be due at once.
+func withDueTime(headers []batch.Header, due meta.Micros) []batch.Header {
+	isDelay := func(h batch.Header) bool { return h.Key == batch.DelayHeader }
+	isTime := func(h batch.Header) bool { return h.Key == batch.DeliverAtHeader }
+	if slices.ContainsFunc(headers, isTime) && !slices.ContainsFunc(headers, isDelay) {
+		return headers
+	}
+	headers = slices.DeleteFunc(slices.DeleteFunc(headers, isDelay), isTime)
+	return append(headers, batch.Header{Key: batch.DeliverAtHeader, Value: time.UnixMicro(int64(due)).UTC().AppendFormat(nil, time.RFC3339Nano)})
 }
 
 // originOf returns the source of a copy, and its offset there.

@@ -174,6 +174,17 @@ func (s *Service) Matches(name meta.StreamName) bool {
 	return s != nil && slices.ContainsFunc((*s.feeds.Load())[name.Namespace], func(f *feed) bool { return f.row.Config.Feed.Matches(name.Name) })
 }
 
+// Matching yields the feeds whose patterns match a name, as they were created.
+func (s *Service) Matching(name meta.StreamName) iter.Seq[*catalog.StreamRow] {
+	return func(yield func(*catalog.StreamRow) bool) {
+		for r := range s.routesOf(name) {
+			if !yield(&r.row) {
+				return
+			}
+		}
+	}
+}
+
 // Change says that a source has new records, has a new leader, or was deleted.
 type Change struct {
 	ID    meta.ShardID

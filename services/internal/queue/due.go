@@ -46,9 +46,12 @@ func DueTime(delay, deliverAt []byte, appended meta.Micros) (due meta.Micros, _ 
 }
 
 // due returns when the record is due, or 0 if it is not delayed.
-func (r *Record) due() meta.Micros {
+func (r *Record) due() meta.Micros { return DueTimeOf(r.Headers, r.AppendTime) }
+
+// DueTimeOf is [DueTime] for the headers of a stored record.
+func DueTimeOf(headers []batch.Header, appended meta.Micros) meta.Micros {
 	var delay, deliverAt []byte
-	for _, h := range r.Headers {
+	for _, h := range headers {
 		switch h.Key {
 		case batch.DelayHeader:
 			delay = h.Value
@@ -56,7 +59,7 @@ func (r *Record) due() meta.Micros {
 			deliverAt = h.Value
 		}
 	}
-	due, _ := DueTime(delay, deliverAt, r.AppendTime) // Only an earlier release has accepted an invalid value.
+	due, _ := DueTime(delay, deliverAt, appended) // Only an earlier release has accepted an invalid value.
 	return due
 }
 

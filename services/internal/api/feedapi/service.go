@@ -18,6 +18,8 @@ type state struct {
 	feeds   *feed.Service
 	// feedLeaders saves a broker without a replica of a shard from reading the catalog for every call.
 	feedLeaders *ttlcache.Cache[meta.ShardID, *meta.NotLeader]
+	// safeDelays has the recent results of delayLimit, by a feed's first shard.
+	safeDelays *ttlcache.Cache[meta.ShardID, time.Duration]
 }
 
 // Service is what the server and other operations use of this package. Its methods authorize nothing unless they say so.
@@ -28,6 +30,7 @@ func New(core *api.Core) Service {
 	return Service{&state{
 		core: core, broker: core.Broker, catalog: core.Catalog,
 		feedLeaders: ttlcache.New[meta.ShardID, *meta.NotLeader](time.Second, 10_000),
+		safeDelays:  ttlcache.New[meta.ShardID, time.Duration](5*time.Second, 10_000),
 	}}
 }
 

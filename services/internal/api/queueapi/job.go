@@ -2,6 +2,7 @@ package queueapi
 
 import (
 	"context"
+	"errors"
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
@@ -46,5 +47,22 @@ func (s Queues) Job(ctx context.Context, by api.Caller, r JobRequest) (job JobSt
 		job, err = s.queues.Job(ctx, q, op, r.Shard, r.Offset)
 		return err
 	})
-	return job, err
+	return job, s.explainFeedPosition(ctx, err)
+}
+
+// explainFeedPosition corrects the error for the position of a source's record in the queue of a feed. Its
+// incarnation would otherwise be taken for that of a deleted feed.
+func (s Queues) explainFeedPosition(ctx context.Context, failure error) error {
+	gone, ok := errors.AsType[*api.StreamDeleted](failure)
+	if !ok || gone.Current == 0 {
+		return failure
+	}
+	current, err := s.broker.Streams().Get(ctx, gone.Stream, gone.Current)
+	if err != nil || !current.Config.IsFeed() {
+		return failure
+	}
+	if deleted, _ := s.catalog.Tombstone(ctx, gone.Stream); gone.Asked <= deleted.Through { // It is zero after an error.
+		return failure
+	}
+	return meta.Invalidf("stream %s is a feed, and the position is that of another stream: pass the shard and offset of the record's copy in the feed", gone.Stream)
 }

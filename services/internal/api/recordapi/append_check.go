@@ -3,6 +3,7 @@ package recordapi
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"math"
 	"strconv"
@@ -85,6 +86,8 @@ func (s Records) checkEach(ctx context.Context, st *api.Stream, shard uint32, da
 		now = s.broker.Clock().LikelyTime()
 	}
 	keys := table.Config{ID: st.Shard(shard), Shards: st.Shards}
+	var longest time.Duration // The longest delay, which the record at longestIndex has.
+	var longestIndex int
 	check := func(index int, r *batch.View) (err error) {
 		switch {
 		case st.Config.Compact && r.Key == nil:
@@ -95,7 +98,10 @@ func (s Records) checkEach(ctx context.Context, st *api.Stream, shard uint32, da
 			err = keys.CheckKey(r.Key)
 		}
 		if info.Delayed && err == nil {
-			err = checkDelay(st, r, now)
+			var delay time.Duration
+			if delay, err = checkDelay(st, r, now); delay > longest {
+				longest, longestIndex = delay, index
+			}
 		}
 		if err != nil {
 			return fmt.Errorf("record %d: %w", index, err)
@@ -111,26 +117,39 @@ func (s Records) checkEach(ctx context.Context, st *api.Stream, shard uint32, da
 		index++
 		return len(invalid) < maxInvalidRecords
 	})
-	if err == nil && invalid != nil {
+	if err != nil {
+		return err
+	}
+	if invalid != nil {
 		return &InvalidRecords{invalid}
+	}
+	if longest == 0 {
+		return nil
+	}
+	err = s.feeds.CheckDelay(ctx, st.Name, longest)
+	if errors.Is(err, meta.ErrInvalid) {
+		return &InvalidRecords{[]InvalidRecord{{longestIndex, fmt.Errorf("record %d: %w", longestIndex, err)}}}
 	}
 	return err
 }
 
-// checkDelay refuses a delay that is malformed, or after which the stream may no longer have the record.
-func checkDelay(st *api.Stream, r *batch.View, now meta.Micros) error {
+// checkDelay returns the time until a record is due. It refuses a delay that is malformed, or after which the stream
+// may no longer have the record.
+func checkDelay(st *api.Stream, r *batch.View, now meta.Micros) (time.Duration, error) {
 	due, err := queue.DueTime(r.Header(batch.DelayHeader), r.Header(batch.DeliverAtHeader), now)
 	outlasts := func(d time.Duration) bool { return d != 0 && int64(due-now) >= d.Microseconds() }
 	switch c := &st.Effective; {
-	case err != nil || due <= now:
-		return err
+	case err != nil:
+		return 0, err
+	case due <= now:
+		return 0, nil
 	case outlasts(queue.MaxSchedule):
-		return meta.Invalidf("the record is due more than a year from now: use a shorter delay")
+		return 0, meta.Invalidf("the record is due more than a year from now: use a shorter delay")
 	case outlasts(c.RetentionAge):
-		return meta.Invalidf("the delay outlasts the retention of stream %s, which is %s: use a shorter delay, or raise --retention-age",
+		return 0, meta.Invalidf("the delay outlasts the retention of stream %s, which is %s: use a shorter delay, or raise --retention-age",
 			st.Name, unit.Duration(c.RetentionAge))
 	case outlasts(c.TTL), c.ExpiresAt != 0 && due >= c.ExpiresAt:
-		return meta.Invalidf("stream %s may expire before the record is due: use a shorter delay, or a stream without an expiry", st.Name)
+		return 0, meta.Invalidf("stream %s may expire before the record is due: use a shorter delay, or a stream without an expiry", st.Name)
 	}
-	return nil
+	return time.Duration(due-now) * time.Microsecond, nil
 }

@@ -1,0 +1,89 @@
+package feature_test
+
+import (
+	"errors"
+	"strings"
+	"testing"
+	"time"
+
+	"google.golang.org/protobuf/types/known/durationpb"
+
+	"github.com/varve-io/varve/sdk"
+	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
+)
+
+// This file has queues on feeds.
+
+// queue creates a queue.
+func (w *feedWorld) queue(stream string) *sdk.Queue {
+	w.T.Helper()
+	_, err := w.Any().Client.Queues.ConfigureQueue(w.Context(), &varvev1.ConfigureQueueRequest{Stream: stream, Group: "workers"})
+	w.Must(err)
+	return w.Any().SDK().Queue(stream, "workers")
+}
+
+func (w *feedWorld) appendWith(stream string, header sdk.Header) (*varvev1.AppendResponse, error) {
+	r := &varvev1.Record{Value: []byte("job"), Headers: []*varvev1.Header{{Key: header.Key, Value: header.Value}}}
+	return w.Any().Client.Streams.Append(w.Context(), &varvev1.AppendRequest{Stream: stream, Records: []*varvev1.Record{r}})
+}
+
+func TestCopyIsDueWhenItsOriginalIs(t *testing.T) {
+	withFeed(t, func(t *testing.T, w *feedWorld) {
+		w.Must(w.createFeed("n/bare", &varvev1.Feed{Patterns: []string{"chat/*"}, OmitValues: true}))
+		queues := map[string]*sdk.Queue{"with values": w.queue(feedStream), "without values": w.queue("n/bare")}
+		w.Create("n/chat/a", 1)
+		resume, due := w.stall(), time.Now().Add(time.Hour)
+		w.Must(errorOf(w.appendWith("n/chat/a", sdk.Delay(time.Hour))))
+		w.Must(errorOf(w.appendWith("n/chat/a", sdk.DeliverAt(due))))
+		w.Advance(time.Minute)
+		resume()
+		w.wantCopies("job", "job")
+		for name, q := range queues {
+			for offset := range uint64(2) {
+				job, err := q.Status(w.Context(), sdk.Position{Offset: offset})
+				w.Must(err)
+				if job.State != sdk.JobDelayed || job.DueTime.Sub(due).Abs() > 5*time.Second {
+					t.Errorf("in the feed %s, job %d is %s and due at %v, want it delayed until %v", name, offset, job.State, job.DueTime, due)
+				}
+			}
+		}
+	})
+}
+
+func TestDelayMustNotOutlastAFeedWithAQueue(t *testing.T) {
+	const day = 24 * time.Hour
+	withFeed(t, func(t *testing.T, w *feedWorld) {
+		w.Create("n/chat/a", 1)
+		w.Create("n/other", 1)
+		w.Must(errorOf(w.appendWith("n/chat/a", sdk.Delay(14*day)))) // The feed has no queue.
+		w.queue(feedStream)
+		w.Advance(10 * time.Second)
+		w.Must(errorOf(w.appendWith("n/chat/a", sdk.Delay(6*day))))
+		w.Must(errorOf(w.appendWith("n/other", sdk.Delay(14*day))))
+		if _, err := w.appendWith("n/chat/a", sdk.Delay(14*day)); err == nil || !strings.Contains(err.Error(), "retention of feed n/all") {
+			t.Fatalf("the append's error is %v, want one that names the feed's retention", err)
+		}
+		settings := &varvev1.StreamSettings{RetentionAge: durationpb.New(15 * day)}
+		w.Must(errorOf(w.Any().Client.Catalog.UpdateStream(w.Context(), &varvev1.UpdateStreamRequest{Stream: feedStream, Settings: settings})))
+		w.Eventually("the delay is accepted", func() bool { return errorOf(w.appendWith("n/chat/a", sdk.Delay(14*day))) == nil })
+	})
+}
+
+func TestQueueOfAFeedExplainsThePositionOfASource(t *testing.T) {
+	withFeed(t, func(t *testing.T, w *feedWorld) {
+		q := w.queue(feedStream)
+		w.Advance(time.Second)
+		source := w.source("a", "one")
+		w.wantCopies("one")
+		_, err := q.Cancel(w.Context(), sdk.Position{Incarnation: uint64(source.Incarnation)})
+		if !errors.Is(err, sdk.ErrInvalid) || !strings.Contains(err.Error(), "is a feed") {
+			t.Errorf("the error for a source's position is %v, want one that says that this is a feed", err)
+		}
+		w.Delete(w.feed)
+		w.Must(w.createFeed(feedStream, &varvev1.Feed{Patterns: []string{"chat/*"}}))
+		w.Advance(10 * time.Second)
+		if _, err := q.Cancel(w.Context(), sdk.Position{Incarnation: uint64(w.feed.Incarnation)}); !errors.Is(err, sdk.ErrStreamDeleted) {
+			t.Errorf("the error for a position of the deleted feed is %v, want %v", err, sdk.ErrStreamDeleted)
+		}
+	})
+}
