@@ -68,6 +68,9 @@ func (q *Queue) op(verb string) string {
 // A test can pass a Job literal to a handler. If it has no Receipt, its methods do nothing and succeed.
 type Job struct {
 	Record
+	// ID identifies the record in this queue. It stays the same in retries, and after a redrive, a reset or a
+	// restore, so store it with the result of work that must not be done twice. Servers up to 0.4.0 leave it empty.
+	ID       string
 	Attempt  int           // 1 plus the number of failed attempts.
 	Redriven bool          // The record was a dead letter before.
 	Lease    time.Duration // How long the lease lasts without an extension.
@@ -105,7 +108,7 @@ func (q *Queue) receive(ctx context.Context, limit int, wait time.Duration, inca
 		var jobs []*Job
 		for _, d := range r.GetDeliveries() {
 			jobs = append(jobs, &Job{
-				Record: queuedRecord(d.GetRecord(), d.GetShard(), *incarnation), Attempt: int(d.GetAttempt()), Redriven: d.GetRedriven(),
+				ID: d.GetId(), Record: queuedRecord(d.GetRecord(), d.GetShard(), *incarnation), Attempt: int(d.GetAttempt()), Redriven: d.GetRedriven(),
 				Lease: d.GetLease().AsDuration(), Receipt: d.GetReceipt(), Alone: d.GetAlone(), Timeout: d.GetJobTimeout().AsDuration(), queue: q,
 			})
 		}

@@ -57,7 +57,7 @@ func (c *Catalog) FinalizeFeature(ctx context.Context, name string) error {
 	if err := meta.ValidateNamespace(name); err != nil {
 		return meta.Invalidf("feature name %q is invalid: use 1 to 200 characters of a-z 0-9 . _ -", clip(name))
 	}
-	if name != FeatureHistory && KnownFeatures()[name] == historyLevel { // Their level puts tokens and timelines into the journal.
+	if name != FeatureHistory && KnownFeatures()[name] >= historyLevel { // Their level puts tokens and timelines into the journal.
 		if err := c.FinalizeFeature(ctx, FeatureHistory); err != nil {
 			return err
 		}

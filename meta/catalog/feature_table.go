@@ -28,6 +28,9 @@ const (
 	// FeatureGroupState allows stamps and metadata on the positions of groups, and queues. Format
 	// level 1 cannot read the log or the manifests of a shard that has them.
 	FeatureGroupState = "group-state"
+	// FeatureJobIDs adds a header to the copies in feeds, from which their jobs get the id of the original record.
+	// Format level 4 would push such a job under another id.
+	FeatureJobIDs = "job-ids"
 	// FeatureKafka allows the Kafka protocol. Format level 1 cannot read the state of its producers
 	// and groups, or the settings that only topics have.
 	FeatureKafka = "kafka"
@@ -68,6 +71,9 @@ const (
 	FeatureWideNames = "wide-names"
 )
 
+// jobIDLevel is the format level of [FeatureJobIDs].
+const jobIDLevel uint16 = 5
+
 // KnownFeatures returns the features that this program implements, each with the format level
 // that it needs, for [Options.Features]. The caller may change the map.
 func KnownFeatures() map[string]uint16 {
@@ -93,5 +99,6 @@ func KnownFeatures() map[string]uint16 {
 		FeatureMixedGroups:     historyLevel,
 		FeatureQueueJobs:       historyLevel,
 		FeatureSteadyLoad:      historyLevel,
+		FeatureJobIDs:          jobIDLevel,
 	}
 }

@@ -62,6 +62,20 @@ def test_positions(client: varve.Client, name: str, stream: varve.Stream) -> Non
         queue.cancel({**saved, "lineage": saved["lineage"] + 1})
 
 
+def test_retry_has_the_same_id(client: varve.Client, name: str, stream: varve.Stream) -> None:
+    position, queue, ids = stream.append(1), client.queue(name, "w"), []
+    queue.configure(retry_delay=0.01)
+
+    def handle(job: varve.Job) -> None:
+        ids.append(job.id)
+        if job.attempt == 1:
+            raise ConnectionError
+
+    with working(queue, handle):
+        until(lambda: queue.status(position).state == "done")
+    assert ids[0].startswith("msg_") and ids == [ids[0]] * 2
+
+
 def test_bad_arguments(stream: varve.Stream) -> None:
     with pytest.raises(ValueError, match="7 days"):
         varve.Postpone(-1)

@@ -29,6 +29,8 @@ shareClass(Postpone, "Postpone");
 
 /** A record that a worker has leased. */
 export interface Job extends StoredRecord {
+  /** It is the same whenever this queue delivers the record. Servers up to 0.4.0 do not set it. */
+  id?: string;
   attempt: number;
   /** It aborts when the lease is lost or the job has timed out. The handler should then return. */
   signal: AbortSignal;
@@ -84,7 +86,7 @@ export class Lease {
 
   /** It first waits for the others, each of which would lose an attempt if this job crashed the process. */
   async run(handler: Handler, others: Promise<void>[]): Promise<void> {
-    const { record, shard, attempt, jobTimeout } = this.delivery;
+    const { id, record, shard, attempt, jobTimeout } = this.delivery;
     const held = new AbortController();
     const holding = this.#hold(held.signal).catch(ignoring("aborted")).catch((error) => this.#warn("has lost its lease", error)).finally(() => held.abort());
     if (others.length > 0) await Promise.race([Promise.all(others), sleep(aloneWaitMs, held.signal)]);
@@ -96,7 +98,7 @@ export class Lease {
     const deadline = performance.now() + (toMs(jobTimeout) || Infinity);
     const { signal } = scope(toMs(jobTimeout) || Infinity, held.signal);
     const late = sleep(Infinity, signal).then(() => ({ error: new Error(`the job took more than ${toMs(jobTimeout)} ms`) }));
-    const job = Object.assign(new StoredRecord(record!, shard, record!), { attempt, signal });
+    const job = Object.assign(new StoredRecord(record!, shard, record!), { attempt, signal }, id ? { id } : {});
     const handled = new Promise((resolve) => resolve(handler(job))).then(() => undefined, (error: unknown) => ({ error }));
     const failure = await Promise.race([late, handled]);
     const lost = held.signal.aborted;

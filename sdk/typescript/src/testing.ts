@@ -60,5 +60,5 @@ export function createJob(value: unknown, options: JobOptions = {}): Job {
   const batch = new Batch();
   batch.add(prepare(value, options, serializer));
   const record = { ...batch.records()[0], offset, createTime: timestampNow(), appendTime: timestampNow() };
-  return Object.assign(new StoredRecord(record, shard, record), { attempt, signal });
+  return Object.assign(new StoredRecord(record, shard, record), { id: `msg_${shard}_${offset ?? 0}`, attempt, signal });
 }

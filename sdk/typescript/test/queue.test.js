@@ -18,6 +18,19 @@ test("a handler that ignores its timeout frees its slot, and lets the worker sto
   assert.match(warnings.join(), /still runs after its timeout/);
 });
 
+test("a retry has the same id", async (t) => {
+  const { stream, queue } = fixture();
+  await stream.append("job");
+  await queue.configure({ retryDelayMs: 10 });
+  const ids = [];
+  work(t, queue, (job) => {
+    if (ids.push(job.id) === 1) throw new Error("the first attempt fails");
+  }, 1);
+  await until(() => ids.length === 2);
+  assert.match(ids[0], /^msg_/);
+  assert.equal(ids[1], ids[0]);
+});
+
 test("the attempts of a hanging job without a timeout share one slot", async (t) => {
   const { stream, queue } = fixture();
   await stream.append("hang");

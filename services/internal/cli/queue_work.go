@@ -52,7 +52,8 @@ When all jobs fail, the queue only probes for the time of --outage-grace, and th
 --wait outlasts that and all retries. It does not wait for delayed or postponed records.
 
 ` + execHelp + `
-  VARVE_RECORD_ATTEMPT     1 plus the number of failed attempts`,
+  VARVE_RECORD_ATTEMPT     1 plus the number of failed attempts
+  VARVE_RECORD_JOB_ID      the same whenever this queue delivers the record`,
 		Example: `  varve queue work jobs --group workers --exec ./handle-job
   varve queue work jobs --group workers --exec 'gzip > "$VARVE_RECORD_SHARD-$VARVE_RECORD_OFFSET.gz"' --concurrency 8 --wait 5s`,
 		Args: cobra.RangeArgs(1, 2),
@@ -177,7 +178,8 @@ func noteRemaining(cmd *cobra.Command, q *sdk.Queue) {
 
 // execute runs the command for a job. Only the loss of the lease and the job timeout end ctx.
 func (f *workFlags) execute(ctx context.Context, cmd *cobra.Command, script *shell.Script, stream string, j *sdk.Job) error {
-	stderr, err := script.Capture(ctx, j.Value, append(recordEnv(stream, &j.Record), fmt.Sprint(recordEnvPrefix, "ATTEMPT=", j.Attempt)))
+	env := append(recordEnv(stream, &j.Record), fmt.Sprint(recordEnvPrefix, "ATTEMPT=", j.Attempt), recordEnvPrefix+"JOB_ID="+j.ID)
+	stderr, err := script.Capture(ctx, j.Value, env)
 	if err == nil {
 		return nil
 	}

@@ -228,7 +228,7 @@ func deliveriesOut(deliveries []queueapi.Delivery, stream meta.StreamName, group
 			lease = durationpb.New(d.Lease)
 		}
 		messages[i] = varvev1.Delivery{
-			Record: records[i].fill(&d.Record), Shard: d.Shard, Receipt: d.Receipt.Encode(stream, group),
+			Id: d.ID, Record: records[i].fill(&d.Record), Shard: d.Shard, Receipt: d.Receipt.Encode(stream, group),
 			Attempt: uint32(d.Receipt.Attempt), Lease: lease, Redriven: d.Receipt.Redriven, Alone: d.Alone, JobTimeout: durationIfSet(d.JobTimeout),
 		}
 		out[i] = &messages[i]

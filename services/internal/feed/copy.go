@@ -24,6 +24,7 @@ const (
 	headerShard       = headerPrefix + "shard"
 	headerLineage     = headerPrefix + "lineage"
 	headerOffset      = headerPrefix + "offset"
+	headerWritten     = headerPrefix + "written" // The lineage in which the original was appended.
 	headerKey         = headerPrefix + "key"
 	headerOmitted     = headerPrefix + "omitted"
 )
@@ -50,6 +51,8 @@ type copies struct {
 	maxValue   int
 	name       []byte
 	origin     [3]batch.Header
+	identify   bool         // The cluster has the feature "job-ids".
+	written    batch.Header // For the records of the last batch.
 }
 
 func newCopies(p Part, omitValues bool, maxValue int) *copies {
@@ -83,6 +86,9 @@ func (c *copies) addPage(codec *batch.Codec, page *reader.Page) {
 
 func (c *copies) addBatch(codec *batch.Codec, e *entry.Entry) (whole bool) {
 	c.last = e.Time
+	if c.identify {
+		c.written = numberHeader(headerWritten, uint64(e.Lineage))
+	}
 	at := e.Offset
 	for r, err := range codec.BoundedRecords(e.Payload) {
 		if err != nil && !errors.Is(err, batch.ErrTooManyHeaders) {
@@ -116,8 +122,11 @@ func (c *copies) add(at meta.Offset, r *batch.Record, tooLarge bool) bool {
 	if c.bytes > 0 && c.bytes+size > partBytes {
 		return false
 	}
-	out := batch.Record{Key: c.name, Time: min(max(r.Time, -maxTime), maxTime), Headers: make([]batch.Header, 0, 5)}
+	out := batch.Record{Key: c.name, Time: min(max(r.Time, -maxTime), maxTime), Headers: make([]batch.Header, 0, 6)}
 	out.Headers = append(append(out.Headers, c.origin[:]...), numberHeader(headerOffset, uint64(at)))
+	if c.identify {
+		out.Headers = append(out.Headers, c.written)
+	}
 	if r.Key != nil {
 		out.Headers = append(out.Headers, batch.Header{Key: headerKey, Value: bytes.Clone(r.Key)})
 	}
@@ -159,4 +168,26 @@ func originOf(v *batch.View) (Source, meta.Offset) {
 	id := meta.ShardID{Incarnation: meta.Incarnation(number(headerIncarnation)), Shard: uint32(number(headerShard))}
 	id.Stream.Namespace, id.Stream.Name, _ = strings.Cut(string(v.Key), "/")
 	return Source{id, meta.Lineage(number(headerLineage))}, meta.Offset(number(headerOffset))
+}
+
+// HasIdentity reports whether a copy was made with the feature "job-ids".
+func HasIdentity(r *batch.Record) bool { return headerOf(r, headerWritten) != nil }
+
+// AppendIdentity appends what identifies the original of such a copy, which is the same in every copy of it. The ids
+// of jobs depend on the result, so it must never change.
+func AppendIdentity(b []byte, r *batch.Record) []byte {
+	b = append(b, r.Key...)
+	for _, name := range [...]string{headerIncarnation, headerShard, headerWritten, headerOffset} {
+		b = append(append(b, ' '), headerOf(r, name)...)
+	}
+	return b
+}
+
+func headerOf(r *batch.Record, name string) []byte {
+	for _, h := range r.Headers {
+		if h.Key == name {
+			return h.Value
+		}
+	}
+	return nil
 }

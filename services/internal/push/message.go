@@ -2,11 +2,7 @@ package push
 
 import (
 	"bytes"
-	"crypto/sha256"
-	"encoding/hex"
 	"encoding/json"
-	"fmt"
-	"hash/crc32"
 	"net/http"
 	"net/url"
 	"strconv"
@@ -28,7 +24,7 @@ type message struct {
 
 func newMessage(q queue.Ref, d *queue.Delivery) message {
 	h := http.Header{
-		"Webhook-Id": {messageID(q, &d.Record)}, "User-Agent": {"varve"}, "Content-Type": {contentType(d.Value)},
+		"Webhook-Id": {d.ID}, "User-Agent": {"varve"}, "Content-Type": {contentType(d.Value)},
 		"Varve-Stream": {escape(q.Stream.String())}, "Varve-Group": {escape(q.Group)}, "Varve-Shard": {strconv.Itoa(int(d.Shard))},
 		"Varve-Offset": {strconv.FormatInt(d.Offset, 10)}, "Varve-Attempt": {strconv.Itoa(int(d.Receipt.Attempt))},
 	}
@@ -45,14 +41,6 @@ func newMessage(q queue.Ref, d *queue.Delivery) message {
 		h.Add("Varve-Omitted", "headers")
 	}
 	return message{h, bytes.Clone(d.Value)}
-}
-
-// messageID names a record in a queue. After a restore another record may have the same offset, but has a later append
-// time. The checksum covers a clock that is behind, which repeats append times. Receivers store ids, so this must not change.
-func messageID(q queue.Ref, r *queue.Record) string {
-	content := crc32.Update(crc32.ChecksumIEEE(r.Key), crc32.IEEETable, r.Value)
-	sum := sha256.Sum256(fmt.Appendf(nil, "%s\x00%s\x00%d %d %d %d %d", q.Stream, q.Group, q.Incarnation, r.Shard, r.Offset, r.AppendTime, content))
-	return "msg_" + hex.EncodeToString(sum[:16])
 }
 
 // encodeHeaders returns the headers that fit. Those that a feed has added come first, so that no others displace them.

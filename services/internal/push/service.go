@@ -40,6 +40,7 @@ type Options struct {
 type Queues interface {
 	// Await waits for a while until a shard has a job that its namespace may read.
 	Await(ctx context.Context, q queue.Ref, id meta.ShardID) (ready bool, _ error)
+	// Take leases jobs, and sets their ids.
 	Take(ctx context.Context, q queue.Ref, id meta.ShardID, limit int) ([]queue.Delivery, error)
 	// Settle and ActivePush are those of [queue.Service].
 	Settle(ctx context.Context, q queue.Ref, how queue.Settlement) []error

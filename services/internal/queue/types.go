@@ -81,6 +81,7 @@ func (r *Record) Bytes() int {
 // Delivery is a leased record.
 type Delivery struct {
 	Record
+	ID                string // The broker that hands the job to a worker or a push sets it.
 	Receipt           Receipt
 	Lease, JobTimeout time.Duration
 	Alone             bool // The record may be crashing its workers, so the worker should hold no other lease meanwhile.

@@ -65,6 +65,8 @@ class Job(Record):
     def __init__(self, delivery: pb.Delivery, stream: str = "") -> None:
         super().__init__(delivery.record, delivery.shard, stream)
         self._abandon_at: float | None = None
+        self.id = delivery.id
+        """It is the same whenever this queue delivers the record. Servers up to 0.4.0 leave it empty."""
         self.attempt = delivery.attempt
         self.cancelled = threading.Event()
         """It is set when the lease is lost or the job has timed out. A blocking handler should then return."""
@@ -86,7 +88,8 @@ class Job(Record):
         record.offset = offset
         record.create_time.GetCurrentTime()
         record.append_time.GetCurrentTime()
-        return Job(pb.Delivery(record=record, shard=shard, attempt=attempt), full_name(stream))
+        delivery = pb.Delivery(id=f"msg_{shard}_{offset}", record=record, shard=shard, attempt=attempt)
+        return Job(delivery, full_name(stream))
 
     def _time_left(self) -> float | None:
         """Returns how much longer the worker waits for the handler. Without a job timeout, there is no limit."""

@@ -61,6 +61,9 @@ func (h *pushHost) Await(ctx context.Context, q queue.Ref, id meta.ShardID) (boo
 func (h *pushHost) Take(ctx context.Context, q queue.Ref, id meta.ShardID, limit int) ([]Delivery, error) {
 	return h.tracker.receive(q, pushWorker, func() ([]Delivery, error) {
 		reply, err := h.queues.Serve(ctx, queue.Call{Op: queue.OpTake, Queue: q, Shard: id, Limit: limit, ForPush: true})
+		if err := h.identify(ctx, q, reply.Deliveries); err != nil {
+			return nil, err
+		}
 		h.chargeDeliveries(q, reply.Deliveries)
 		return reply.Deliveries, err
 	})

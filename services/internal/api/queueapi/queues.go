@@ -133,7 +133,11 @@ func (s Queues) Receive(ctx context.Context, by api.Caller, r ReceiveRequest) (o
 		}
 		out = Received{Stream: q.Stream, Incarnation: q.Incarnation}
 		out.Deliveries, err = s.tracker.receive(q, workerName(by, r.Worker), func() ([]Delivery, error) {
-			return s.receive(ctx, q, int(max(r.MaxRecords, 1)), r.Wait)
+			jobs, err := s.receive(ctx, q, int(max(r.MaxRecords, 1)), r.Wait)
+			if failure := s.identify(ctx, q, jobs); failure != nil {
+				return nil, failure
+			}
+			return jobs, err
 		})
 		s.chargeDeliveries(q, out.Deliveries)
 		return err

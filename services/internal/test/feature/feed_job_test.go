@@ -87,3 +87,53 @@ func TestQueueOfAFeedExplainsThePositionOfASource(t *testing.T) {
 		}
 	})
 }
+
+// finishJobs receives and acknowledges a number of jobs, and returns their ids by their values.
+func (w *feedWorld) finishJobs(n int) map[string]string {
+	w.T.Helper()
+	q, ids := w.Any().SDK().Queue(feedStream, "workers"), map[string]string{}
+	w.Eventually("the jobs arrive", func() bool {
+		jobs, _ := q.Receive(w.Context(), n, time.Second) // A shard may still be starting.
+		for _, j := range jobs {
+			w.Must(j.Ack(w.Context()))
+			ids[string(j.Value)] = j.ID
+		}
+		return len(ids) >= n
+	})
+	return ids
+}
+
+func TestCopyThatIsMadeAgainKeepsItsJobID(t *testing.T) {
+	withFeed(t, func(t *testing.T, w *feedWorld) {
+		w.queue(feedStream)
+		w.Snapshot()
+		source := w.Create("n/chat/a", 1)[0]
+		w.Archive(source, "kept")
+		w.Append(source, "lost")
+		before := w.finishJobs(2)
+		w.restoreAfterCrash() // The feed has lost both copies, and the source one record.
+		w.Append(source, "new")
+		after := w.finishJobs(2)
+		w.wantCopies("kept", "new")
+		if before["kept"] == "" || after["kept"] != before["kept"] {
+			t.Errorf("the record has the id %q after the restore, want %q", after["kept"], before["kept"])
+		}
+		if after["new"] == before["lost"] || after["new"] == after["kept"] {
+			t.Errorf("a new record has the id of another: the ids were %v, and are %v", before, after)
+		}
+	}, "--shared-below=0")
+}
+
+func TestProducerCannotChooseAJobID(t *testing.T) {
+	withFeed(t, func(t *testing.T, w *feedWorld) {
+		w.Create("n/other", 1)
+		for range 2 {
+			w.Must(errorOf(w.appendWith("n/other", sdk.Header{Key: "varve-source-written", Value: []byte("1")})))
+		}
+		jobs, err := w.queue("n/other").Receive(w.Context(), 2, time.Second)
+		w.Must(err)
+		if len(jobs) != 2 || jobs[0].ID == jobs[1].ID {
+			t.Errorf("the queue delivers %v, want two jobs with different ids", jobs)
+		}
+	})
+}

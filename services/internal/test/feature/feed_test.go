@@ -34,6 +34,7 @@ func TestFeedCopiesNameTheirOrigin(t *testing.T) {
 			for i, r := range page.GetRecords() {
 				got, want := map[string]string{}, copies[i]
 				want["incarnation"], want["shard"], want["lineage"], want["offset"] = fmt.Sprint(uint64(id.Incarnation)), "1", fmt.Sprint(at.GetLineage()), fmt.Sprint(i)
+				want["written"] = want["lineage"]
 				for _, h := range r.GetHeaders() {
 					got[strings.TrimPrefix(h.GetKey(), "varve-source-")] = string(h.GetValue())
 				}
