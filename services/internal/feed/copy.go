@@ -2,6 +2,8 @@ package feed
 
 import (
 	"bytes"
+	"crypto/sha256"
+	"encoding/hex"
 	"errors"
 	"slices"
 	"strconv"
@@ -24,7 +26,7 @@ const (
 	headerShard       = headerPrefix + "shard"
 	headerLineage     = headerPrefix + "lineage"
 	headerOffset      = headerPrefix + "offset"
-	headerWritten     = headerPrefix + "written" // The lineage in which the original was appended.
+	headerWritten     = headerPrefix + "written" // See [writtenHeader].
 	headerKey         = headerPrefix + "key"
 	headerOmitted     = headerPrefix + "omitted"
 )
@@ -65,6 +67,13 @@ func numberHeader(key string, n uint64) batch.Header {
 	return batch.Header{Key: key, Value: strconv.AppendUint(nil, n, 10)}
 }
 
+// writtenHeader tells an entry from any other that its shard has had at the same offset. The lineage alone does not,
+// because an abandon may keep the entry of a deposed leader.
+func writtenHeader(e *entry.Header) batch.Header {
+	sum := sha256.Sum256(appendNumbers(make([]byte, 0, 24), uint64(e.Lineage), uint64(e.Epoch), uint64(e.Time)))
+	return batch.Header{Key: headerWritten, Value: hex.AppendEncode(nil, sum[:8])}
+}
+
 // addPage extends an empty part by as much of a page as fits.
 func (c *copies) addPage(codec *batch.Codec, page *reader.Page) {
 	whole := true
@@ -87,7 +96,7 @@ func (c *copies) addPage(codec *batch.Codec, page *reader.Page) {
 func (c *copies) addBatch(codec *batch.Codec, e *entry.Entry) (whole bool) {
 	c.last = e.Time
 	if c.identify {
-		c.written = numberHeader(headerWritten, uint64(e.Lineage))
+		c.written = writtenHeader(&e.Header)
 	}
 	at := e.Offset
 	for r, err := range codec.BoundedRecords(e.Payload) {

@@ -6,6 +6,8 @@ import (
 	"github.com/varve-io/varve/infra/golden"
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/meta/entry"
+	"github.com/varve-io/varve/sdk/batch"
 	"github.com/varve-io/varve/services/internal/replica"
 )
 
@@ -28,5 +30,28 @@ func TestGoldenMissed(t *testing.T) {
 	want := Missed{Deleted: 3, Removed: 4, Last: 1_800_000_000_000_000, Source: "app/chat/1"}
 	if got := MissedIn(replica.Position{Metadata: string(golden.File(t, 4, "missed.hex", []byte(want.metadata())))}); got != want {
 		t.Errorf("the counts are %+v, want %+v", got, want)
+	}
+}
+
+func TestGoldenIdentity(t *testing.T) {
+	identity := func(written entry.Header, current meta.Lineage) string {
+		id := meta.ShardID{Stream: meta.StreamName{Namespace: "app", Name: "chat/1"}, Incarnation: 5, Shard: 2}
+		c := newCopies(Part{Source: Source{id, current}}, false, 100)
+		c.identify = true
+		c.written = writtenHeader(&written)
+		c.add(7, &batch.Record{Value: []byte("v")}, false)
+		return string(AppendIdentity(nil, &c.records[0]))
+	}
+	original := entry.Header{Lineage: 1 << 32, Epoch: 2, Time: 1_800_000_000_000_000}
+	want := identity(original, 1<<32)
+	golden.File(t, 5, "identity.txt", []byte(want+"\n"))
+	if got := identity(original, 2<<32); got != want {
+		t.Errorf("a copy in a later lineage has the identity %q, want %q", got, want)
+	}
+	deposed, restored := original, original
+	deposed.Epoch--
+	restored.Lineage++
+	if identity(deposed, 2<<32) == want || identity(restored, 2<<32) == want {
+		t.Error("a record of another epoch or lineage has the same identity")
 	}
 }
