@@ -46,7 +46,7 @@ func (s *feedService) StoreCopies(ctx context.Context, r *varvev1.StoreCopiesReq
 	reply, err := s.api.Feeds.StoreCopies(ctx, callerOf(ctx), m)
 	return &varvev1.StoreCopiesResponse{
 		Lineage: uint64(reply.Lineage), Start: uint64(reply.Start), Tail: uint64(reply.Tail), MaxRecordBytes: uint32(reply.MaxValue),
-		Next: each(reply.Next, func(o meta.Offset) uint64 { return uint64(o) }), Failure: reply.Failure, Indexed: uint64(reply.Indexed),
+		Next: each(reply.Next, func(o meta.Offset) uint64 { return uint64(o) }), Failure: reply.Failure, Indexed: new(uint64(reply.Indexed)),
 	}, err
 }
 
@@ -61,7 +61,10 @@ func (f *forwarder) StoreCopies(ctx context.Context, m feedapi.FeedMessage) (rep
 	reply.Lineage, reply.Start, reply.Tail = meta.Lineage(r.GetLineage()), meta.Offset(r.GetStart()), meta.Offset(r.GetTail())
 	reply.MaxValue, reply.Next = int(r.GetMaxRecordBytes()), each(r.GetNext(), func(o uint64) meta.Offset { return meta.Offset(o) })
 	reply.Failure = r.GetFailure()
-	reply.Indexed = meta.Offset(r.GetIndexed())
+	reply.Indexed = feedapi.FeedIndexUnknown
+	if r.Indexed != nil {
+		reply.Indexed = meta.Offset(r.GetIndexed())
+	}
 	return reply, nil
 }
 

@@ -24,8 +24,11 @@ type inquiry struct {
 // inquire returns the inquiry of a source. It includes the current lineage, because an earlier leader may have made
 // copies in that. All answers hold at one tail of the feed, which is then a valid floor.
 func (p *progress) inquire(id meta.ShardID, history meta.Timeline, stable, feedStart meta.Offset) (q inquiry) {
+	// The cut may have removed the entry that opened the position. Copies may then precede its floor.
+	lookBack := min(p.copied.at-min(p.Archived, p.copied.at), scanOffsets)
+	floor := max(p.copied.at-lookBack, feedStart)
 	add := func(lineage meta.Lineage, shared meta.Offset) {
-		q.parts = append(q.parts, Part{Source: Source{id, lineage}, FeedLineage: p.Lineage, Floor: max(p.copied.at, feedStart)})
+		q.parts = append(q.parts, Part{Source: Source{id, lineage}, FeedLineage: p.Lineage, Floor: floor})
 		q.shared = append(q.shared, shared)
 	}
 	add(history.Lineage, meta.MaxOffset)
@@ -40,6 +43,9 @@ func (p *progress) inquire(id meta.ShardID, history meta.Timeline, stable, feedS
 // result returns the offset below which the feed has the source's records. It returns false if the index does not
 // reach far enough yet.
 func (q *inquiry) result(reply *Reply) (next meta.Offset, complete bool) {
+	if reply.Indexed == IndexUnknown {
+		return 0, true
+	}
 	if reply.Indexed > q.parts[0].Floor && slices.Contains(reply.Next, 0) {
 		return 0, false
 	}

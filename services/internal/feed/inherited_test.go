@@ -24,7 +24,7 @@ func TestSourceSkipsWhatItsEarlierLineagesHaveCopied(t *testing.T) {
 		"copies of another lineage": {map[meta.Lineage]meta.Offset{7: 9}, 10, position},
 	} {
 		t.Run(name, func(t *testing.T) {
-			p, x := progressFrom(Position{Next: position, Lineage: feedLineage, Floor: floor}, false), newIndex(feedLineage, tail)
+			p, x := progressFrom(Position{Next: position, Lineage: feedLineage, Archived: floor, Floor: floor}, false), newIndex(feedLineage, tail)
 			ask := func() bool {
 				q := p.inquire(meta.ShardID{}, history, c.stable, 0)
 				next, _ := x.judgeAll(q.parts, 0, new(Missed))

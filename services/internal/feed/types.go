@@ -47,8 +47,11 @@ type Reply struct {
 	End
 	Next    []meta.Offset // For each part, where its source continues, or 0 if the part could not be judged.
 	Failure string        // Why the last append failed, if that was recently.
-	Indexed meta.Offset   // The index has every source with a copy from this offset on. Release 0.4.0 leaves it 0.
+	Indexed meta.Offset   // The index has every source with a copy from this offset on.
 }
+
+// IndexUnknown is the [Reply.Indexed] of a leader of release 0.4.0.
+const IndexUnknown = meta.MaxOffset
 
 // State is the committed state of a shard.
 type State struct {

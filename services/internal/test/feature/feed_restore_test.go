@@ -57,3 +57,17 @@ func TestRestoredSourceCopiesTheOffsetsThatItUsesAgain(t *testing.T) {
 		w.wantCopies("kept", "lost", "new")
 	}, "--shared-below=0")
 }
+
+func TestRestoredSourceWithoutAPositionRepeatsNothing(t *testing.T) {
+	withFeed(t, func(t *testing.T, w *feedWorld) {
+		w.Snapshot()
+		resume, source := w.stall(), w.Create("n/chat/a", 1)[0]
+		w.Archive(source, "one")
+		resume()
+		w.wantCopies("one")
+		w.archiveFeed()
+		w.restoreAfterCrash()
+		w.Append(source, "two")
+		w.wantCopies("one", "two")
+	}, "--shared-below=0")
+}
