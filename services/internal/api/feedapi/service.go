@@ -18,8 +18,7 @@ type state struct {
 	feeds   *feed.Service
 	// feedLeaders saves a broker without a replica of a shard from reading the catalog for every call.
 	feedLeaders *ttlcache.Cache[meta.ShardID, *meta.NotLeader]
-	// safeDelays has the recent results of delayLimit, by a feed's first shard.
-	safeDelays *ttlcache.Cache[meta.ShardID, time.Duration]
+	delayLimits *ttlcache.Cache[meta.ShardID, delayLimit] // By a feed's first shard.
 }
 
 // Service is what the server and other operations use of this package. Its methods authorize nothing unless they say so.
@@ -30,7 +29,7 @@ func New(core *api.Core) Service {
 	return Service{&state{
 		core: core, broker: core.Broker, catalog: core.Catalog,
 		feedLeaders: ttlcache.New[meta.ShardID, *meta.NotLeader](time.Second, 10_000),
-		safeDelays:  ttlcache.New[meta.ShardID, time.Duration](5*time.Second, 10_000),
+		delayLimits: ttlcache.New[meta.ShardID, delayLimit](24*time.Hour, 10_000),
 	}}
 }
 

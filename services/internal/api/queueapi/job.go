@@ -61,8 +61,12 @@ func (s Queues) explainFeedPosition(ctx context.Context, failure error) error {
 	if err != nil || !current.Config.IsFeed() {
 		return failure
 	}
-	if deleted, _ := s.catalog.Tombstone(ctx, gone.Stream); gone.Asked <= deleted.Through { // It is zero after an error.
+	deleted, err := s.catalog.Tombstone(ctx, gone.Stream)
+	if err != nil {
 		return failure
 	}
-	return meta.Invalidf("stream %s is a feed, and the position is that of another stream: pass the shard and offset of the record's copy in the feed", gone.Stream)
+	if gone.Asked <= deleted.Through {
+		return failure
+	}
+	return meta.Invalidf("stream %s is a feed, and the position is not one of its own: pass the shard and offset of the record's copy in the feed", gone.Stream)
 }

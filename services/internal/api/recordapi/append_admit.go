@@ -43,7 +43,7 @@ func (s Records) admitAppend(ctx context.Context, a admission, charge func() err
 	if err := charge(); err != nil || a.writer != nativeWriter {
 		return err
 	}
-	return s.validateBatch(ctx, st, a.shard, a.batch)
+	return s.validateBatch(ctx, st, a.shard, a.batch, !a.noWait)
 }
 
 // refuseFeed returns an error if a stream is a feed, to which no client may write.

@@ -19,13 +19,13 @@ import (
 	"github.com/varve-io/varve/services/internal/table"
 )
 
-// validateBatch checks every property of a batch that readers rely on.
-func (s Records) validateBatch(ctx context.Context, st *api.Stream, shard uint32, data []byte) error {
+// validateBatch checks every property of a batch that readers rely on. Unless wait is set, it may return broker.ErrWouldWait.
+func (s Records) validateBatch(ctx context.Context, st *api.Stream, shard uint32, data []byte, wait bool) error {
 	info, err := s.codec.ValidateAppend(data, int(st.Effective.MaxRecordBytes))
 	if err != nil {
 		return err
 	}
-	return s.checkEach(ctx, st, shard, data, info, nil)
+	return s.checkEach(ctx, st, shard, data, info, nil, wait)
 }
 
 // maxInvalidRecords bounds the length of [InvalidRecords].
@@ -68,13 +68,13 @@ func (s Records) allowedTimes(c *api.StreamConfig) *timeRange {
 }
 
 // checkRecords is checkEach for the batch of a Kafka client.
-func (s Records) checkRecords(ctx context.Context, st *api.Stream, shard uint32, data []byte, info batch.Info) error {
-	return s.checkEach(ctx, st, shard, data, info, s.allowedTimes(&st.Config))
+func (s Records) checkRecords(ctx context.Context, st *api.Stream, shard uint32, data []byte, info batch.Info, wait bool) error {
+	return s.checkEach(ctx, st, shard, data, info, s.allowedTimes(&st.Config), wait)
 }
 
 // checkEach refuses a valid batch if compaction, a table or a queue would lose one of its records, or if a
 // record's create time is outside times, which may be nil.
-func (s Records) checkEach(ctx context.Context, st *api.Stream, shard uint32, data []byte, info batch.Info, times *timeRange) error {
+func (s Records) checkEach(ctx context.Context, st *api.Stream, shard uint32, data []byte, info batch.Info, times *timeRange, wait bool) error {
 	if !st.Config.Compact && !info.Delayed && times == nil {
 		return nil
 	}
@@ -126,7 +126,7 @@ func (s Records) checkEach(ctx context.Context, st *api.Stream, shard uint32, da
 	if longest == 0 {
 		return nil
 	}
-	err = s.feeds.CheckDelay(ctx, st.Name, longest)
+	err = s.feeds.CheckDelay(ctx, st.Name, longest, wait)
 	if errors.Is(err, meta.ErrInvalid) {
 		return &InvalidRecords{[]InvalidRecord{{longestIndex, fmt.Errorf("record %d: %w", longestIndex, err)}}}
 	}

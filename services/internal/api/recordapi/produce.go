@@ -153,7 +153,7 @@ func (s Records) Produce(ctx context.Context, by api.Caller, r ProduceRequest) (
 		a.NotBefore = producer.notBefore
 		a.Batch, err = s.encode(&t, records, compression, batch.Producer{ID: producer.ID, Sequence: int32(producer.sequences[shard])})
 		if err == nil && len(records) < len(r.Records) { // A bad record must keep those of the other shards out too.
-			err = s.validateBatch(ctx, &t.Stream, *a.Shard, a.Batch)
+			err = s.validateBatch(ctx, &t.Stream, *a.Shard, a.Batch, true)
 		}
 		if err != nil {
 			return out, err

@@ -157,6 +157,8 @@ func (s *submission) prepare(ctx context.Context, wait bool) error {
 			return broker.ErrWouldWait
 		}
 	}
+	var sent [batch.HeaderSize]byte
+	copy(sent[:], r.Batch)
 	data, info, err := codec.Normalize(r.Batch, s.valueLimit(compressed))
 	if compressed {
 		codec.Leave()
@@ -165,7 +167,10 @@ func (s *submission) prepare(ctx context.Context, wait bool) error {
 		return meta.Errorf(meta.ErrInvalid, "%w: it has %d bytes in the standard encoding, and the limit is %d", batch.ErrTooLarge, len(data), limit)
 	}
 	if err == nil {
-		err = s.records.checkRecords(ctx, &s.target.Stream, s.id.Shard, data, info)
+		err = s.records.checkRecords(ctx, &s.target.Stream, s.id.Shard, data, info, wait)
+	}
+	if errors.Is(err, broker.ErrWouldWait) {
+		copy(r.Batch, sent[:]) // The next call normalizes the batch again, and verifies its checksum.
 	}
 	if err != nil {
 		return err

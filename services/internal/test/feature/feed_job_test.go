@@ -137,3 +137,25 @@ func TestProducerCannotChooseAJobID(t *testing.T) {
 		}
 	})
 }
+
+func TestDelayedAppendsToASourceOutlastTheCatalog(t *testing.T) {
+	const day = 24 * time.Hour
+	withFeed(t, func(t *testing.T, w *feedWorld) {
+		w.source("a", "first")
+		w.queue(feedStream)
+		settings := &varvev1.StreamSettings{RetentionAge: durationpb.New(15 * day)}
+		w.Must(errorOf(w.Any().Client.Catalog.UpdateStream(w.Context(), &varvev1.UpdateStreamRequest{Stream: feedStream, Settings: settings})))
+		p := w.Any().SDK().Producer("n/chat/a")
+		send := func() {
+			w.Must(p.AppendAsync(w.Context(), sdk.Record{Headers: []sdk.Header{sdk.Delay(14 * day)}}, nil))
+			w.Must(p.Flush(w.Context()))
+		}
+		send()
+		end := w.CatalogOutage()
+		time.Sleep(3 * time.Second)
+		send()
+		end()
+		w.Must(p.Close(w.Context()))
+		w.wantCopies("first", "", "")
+	})
+}
