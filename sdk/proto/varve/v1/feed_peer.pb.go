@@ -158,7 +158,7 @@ func (x *StoreCopiesRequest) GetArchive() bool {
 	return false
 }
 
-// Consecutive offsets of one source shard.
+// Consecutive offsets of one source shard. A part whose from and next are 0 only asks where the source continues.
 type FeedPart struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The source's shard.
@@ -290,7 +290,9 @@ type StoreCopiesResponse struct {
 	// For each part, the offset at which its source continues, or 0 if the part was refused.
 	Next []uint64 `protobuf:"varint,5,rep,packed,name=next,proto3" json:"next,omitempty"`
 	// Why the last append to the shard failed, if that was recently.
-	Failure       string `protobuf:"bytes,6,opt,name=failure,proto3" json:"failure,omitempty"`
+	Failure string `protobuf:"bytes,6,opt,name=failure,proto3" json:"failure,omitempty"`
+	// The leader knows every source that has a copy from this offset on. Release 0.4.0 does not set it.
+	Indexed       *uint64 `protobuf:"varint,7,opt,name=indexed,proto3,oneof" json:"indexed,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -365,6 +367,13 @@ func (x *StoreCopiesResponse) GetFailure() string {
 		return x.Failure
 	}
 	return ""
+}
+
+func (x *StoreCopiesResponse) GetIndexed() uint64 {
+	if x != nil && x.Indexed != nil {
+		return *x.Indexed
+	}
+	return 0
 }
 
 // A request for the counts of one shard.
@@ -584,14 +593,17 @@ const file_varve_v1_feed_peer_proto_rawDesc = "" +
 	"\x05floor\x18\x06 \x01(\x04R\x05floor\x12\x16\n" +
 	"\x06copies\x18\a \x01(\rR\x06copies\x12\x18\n" +
 	"\aremoved\x18\b \x01(\x04R\aremoved\x12\x18\n" +
-	"\adeleted\x18\t \x01(\bR\adeleted\"\xb1\x01\n" +
+	"\adeleted\x18\t \x01(\bR\adeleted\"\xdc\x01\n" +
 	"\x13StoreCopiesResponse\x12\x18\n" +
 	"\alineage\x18\x01 \x01(\x04R\alineage\x12\x14\n" +
 	"\x05start\x18\x02 \x01(\x04R\x05start\x12\x12\n" +
 	"\x04tail\x18\x03 \x01(\x04R\x04tail\x12(\n" +
 	"\x10max_record_bytes\x18\x04 \x01(\rR\x0emaxRecordBytes\x12\x12\n" +
 	"\x04next\x18\x05 \x03(\x04R\x04next\x12\x18\n" +
-	"\afailure\x18\x06 \x01(\tR\afailure\"?\n" +
+	"\afailure\x18\x06 \x01(\tR\afailure\x12\x1d\n" +
+	"\aindexed\x18\a \x01(\x04H\x00R\aindexed\x88\x01\x01B\n" +
+	"\n" +
+	"\b_indexed\"?\n" +
 	"\x14GetFeedMissedRequest\x12'\n" +
 	"\x04feed\x18\x01 \x01(\v2\x13.varve.v1.FeedShardR\x04feed\"E\n" +
 	"\x15GetFeedMissedResponse\x12,\n" +
@@ -661,6 +673,7 @@ func file_varve_v1_feed_peer_proto_init() {
 		return
 	}
 	file_varve_v1_feed_proto_init()
+	file_varve_v1_feed_peer_proto_msgTypes[3].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

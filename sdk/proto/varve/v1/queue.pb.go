@@ -190,7 +190,10 @@ type Delivery struct {
 	// until this one is settled: a crash would cost each of the others an attempt.
 	Alone bool `protobuf:"varint,7,opt,name=alone,proto3" json:"alone,omitempty"`
 	// The queue's job_timeout, if it has one. Stop the job after this long, and report the failure.
-	JobTimeout    *durationpb.Duration `protobuf:"bytes,8,opt,name=job_timeout,json=jobTimeout,proto3" json:"job_timeout,omitempty"`
+	JobTimeout *durationpb.Duration `protobuf:"bytes,8,opt,name=job_timeout,json=jobTimeout,proto3" json:"job_timeout,omitempty"`
+	// Identifies the record in this queue. It stays the same in retries, and after a redrive, a reset or a restore.
+	// It is the Webhook-Id of a push. Servers up to 0.4.0 do not set it.
+	Id            string `protobuf:"bytes,9,opt,name=id,proto3" json:"id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -279,6 +282,13 @@ func (x *Delivery) GetJobTimeout() *durationpb.Duration {
 		return x.JobTimeout
 	}
 	return nil
+}
+
+func (x *Delivery) GetId() string {
+	if x != nil {
+		return x.Id
+	}
+	return ""
 }
 
 // A receipt for which a call failed. If a call fails for all of its receipts, it returns an error instead.
@@ -2197,7 +2207,7 @@ const file_varve_v1_queue_proto_rawDesc = "" +
 	"\n" +
 	"deliveries\x18\x01 \x03(\v2\x12.varve.v1.DeliveryR\n" +
 	"deliveries\x12 \n" +
-	"\vincarnation\x18\x02 \x01(\x04R\vincarnation\"\x9d\x02\n" +
+	"\vincarnation\x18\x02 \x01(\x04R\vincarnation\"\xad\x02\n" +
 	"\bDelivery\x12(\n" +
 	"\x06record\x18\x01 \x01(\v2\x10.varve.v1.RecordR\x06record\x12\x14\n" +
 	"\x05shard\x18\x02 \x01(\rR\x05shard\x12\x18\n" +
@@ -2207,7 +2217,8 @@ const file_varve_v1_queue_proto_rawDesc = "" +
 	"\bredriven\x18\x06 \x01(\bR\bredriven\x12\x14\n" +
 	"\x05alone\x18\a \x01(\bR\x05alone\x12:\n" +
 	"\vjob_timeout\x18\b \x01(\v2\x19.google.protobuf.DurationR\n" +
-	"jobTimeout\"S\n" +
+	"jobTimeout\x12\x0e\n" +
+	"\x02id\x18\t \x01(\tR\x02id\"S\n" +
 	"\x0eRefusedReceipt\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\rR\x05index\x12+\n" +
 	"\x05error\x18\x02 \x01(\v2\x15.varve.v1.ErrorDetailR\x05error\"n\n" +

@@ -34,7 +34,7 @@ class ReceiveResponse(_message.Message):
     def __init__(self, deliveries: _Optional[_Iterable[_Union[Delivery, _Mapping]]] = ..., incarnation: _Optional[int] = ...) -> None: ...
 
 class Delivery(_message.Message):
-    __slots__ = ("record", "shard", "receipt", "attempt", "lease", "redriven", "alone", "job_timeout")
+    __slots__ = ("record", "shard", "receipt", "attempt", "lease", "redriven", "alone", "job_timeout", "id")
     RECORD_FIELD_NUMBER: _ClassVar[int]
     SHARD_FIELD_NUMBER: _ClassVar[int]
     RECEIPT_FIELD_NUMBER: _ClassVar[int]
@@ -43,6 +43,7 @@ class Delivery(_message.Message):
     REDRIVEN_FIELD_NUMBER: _ClassVar[int]
     ALONE_FIELD_NUMBER: _ClassVar[int]
     JOB_TIMEOUT_FIELD_NUMBER: _ClassVar[int]
+    ID_FIELD_NUMBER: _ClassVar[int]
     record: _record_pb2.Record
     shard: int
     receipt: str
@@ -51,7 +52,8 @@ class Delivery(_message.Message):
     redriven: bool
     alone: bool
     job_timeout: _duration_pb2.Duration
-    def __init__(self, record: _Optional[_Union[_record_pb2.Record, _Mapping]] = ..., shard: _Optional[int] = ..., receipt: _Optional[str] = ..., attempt: _Optional[int] = ..., lease: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., redriven: bool = ..., alone: bool = ..., job_timeout: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ...) -> None: ...
+    id: str
+    def __init__(self, record: _Optional[_Union[_record_pb2.Record, _Mapping]] = ..., shard: _Optional[int] = ..., receipt: _Optional[str] = ..., attempt: _Optional[int] = ..., lease: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., redriven: bool = ..., alone: bool = ..., job_timeout: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., id: _Optional[str] = ...) -> None: ...
 
 class RefusedReceipt(_message.Message):
     __slots__ = ("index", "error")

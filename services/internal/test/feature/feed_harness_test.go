@@ -22,12 +22,16 @@ type feedWorld struct {
 
 func withFeed(t *testing.T, test func(*testing.T, *feedWorld), flags ...string) {
 	nodetest.Run(t, nodetest.Options{Brokers: 3, Flags: flags}, func(t *testing.T, c *nodetest.Cluster) {
-		c.CreateNamespace("n")
-		w := &feedWorld{Cluster: c}
-		w.Must(w.createFeed(feedStream, &varvev1.Feed{Patterns: []string{"chat/*"}}))
-		w.feed = w.Shard(feedStream, 0)
-		test(t, w)
+		test(t, newFeedWorld(c))
 	})
+}
+
+func newFeedWorld(c *nodetest.Cluster) *feedWorld {
+	c.CreateNamespace("n")
+	w := &feedWorld{Cluster: c}
+	w.Must(w.createFeed(feedStream, &varvev1.Feed{Patterns: []string{"chat/*"}}))
+	w.feed = w.Shard(feedStream, 0)
+	return w
 }
 
 func (w *feedWorld) createFeed(name string, feed *varvev1.Feed) error {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/varve-io/varve/sdk"
 	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
+	"github.com/varve-io/varve/services/internal/test/nodetest"
 )
 
 // This file has queues on feeds.
@@ -140,7 +141,9 @@ func TestProducerCannotChooseAJobID(t *testing.T) {
 
 func TestDelayedAppendsToASourceOutlastTheCatalog(t *testing.T) {
 	const day = 24 * time.Hour
-	withFeed(t, func(t *testing.T, w *feedWorld) {
+	// Only a shard with one replica takes appends without the catalog.
+	nodetest.Run(t, nodetest.Options{Brokers: 1}, func(t *testing.T, c *nodetest.Cluster) {
+		w := newFeedWorld(c)
 		w.source("a", "first")
 		w.queue(feedStream)
 		settings := &varvev1.StreamSettings{RetentionAge: durationpb.New(15 * day)}

@@ -4,7 +4,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/services/internal/restore"
 )
 
@@ -38,22 +37,17 @@ func TestMovedFeedHasEachRecordOnce(t *testing.T) {
 	})
 }
 
-// loseARecord restores a cluster whose feed has the copies "kept" and "lost", and whose source has only the first.
-func (w *feedWorld) loseARecord() (source meta.ShardID) {
-	source = w.source("a", "kept")
-	w.wantCopies("kept")
-	w.Snapshot()
-	w.Append(source, "lost")
-	w.wantCopies("kept", "lost")
-	w.archiveFeed()
-	w.restoreAfterCrash()
-	w.Holds(source, "kept")
-	return source
-}
-
 func TestRestoredSourceCopiesTheOffsetsThatItUsesAgain(t *testing.T) {
 	withFeed(t, func(t *testing.T, w *feedWorld) {
-		w.Append(w.loseARecord(), "new")
+		w.Snapshot()
+		source := w.Create("n/chat/a", 1)[0]
+		w.Archive(source, "kept")
+		w.Append(source, "lost")
+		w.wantCopies("kept", "lost")
+		w.archiveFeed()
+		w.restoreAfterCrash()
+		w.Holds(source, "kept")
+		w.Append(source, "new")
 		w.wantCopies("kept", "lost", "new")
 	}, "--shared-below=0")
 }

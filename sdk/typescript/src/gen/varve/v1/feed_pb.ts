@@ -246,7 +246,8 @@ export const FeedMissedSchema: GenMessage<FeedMissed> = /*@__PURE__*/
  *
  * The key of a copy is its source's name, "namespace/name". The headers varve-source-incarnation, -shard, -lineage
  * and -offset give its position there as decimal numbers, and varve-source-key has its original key, if any. A copy
- * without its value and its own headers has varve-source-omitted, which is "setting" or "size".
+ * without its value and its own headers has varve-source-omitted, which is "setting" or "size". With the feature
+ * "job-ids", varve-source-written tells apart the records that a source has had at one offset.
  *
  * @generated from service varve.v1.FeedService
  */
