@@ -97,7 +97,7 @@ func (c *exchange) send(ctx context.Context, transport http.RoundTripper) result
 		return c.unanswered(ctx, &conn, err)
 	}
 	defer func() { _ = answer.Body.Close() }() // It was only read.
-	if answer.StatusCode/100 == 2 {
+	if answer.StatusCode/100 == 2 && !rejects(answer) {
 		return c.awaitEnd(ctx, answer)
 	}
 	defer time.AfterFunc(answerWait, cancel).Stop()
@@ -122,7 +122,13 @@ func (c *exchange) awaitEnd(ctx context.Context, answer *http.Response) result {
 	return r
 }
 
-// declined judges an answer whose status is not 2xx.
+// rejects reports whether the receiver has said that the job can never succeed.
+func rejects(answer *http.Response) bool {
+	rejected, _ := strconv.ParseBool(answer.Header.Get("Varve-Reject")) // Any other value means no.
+	return rejected
+}
+
+// declined judges an answer that does not finish its job.
 func (c *exchange) declined(answer *http.Response) result {
 	var body []byte
 	if answer.StatusCode != http.StatusSwitchingProtocols { // No context would end the read of that body.
@@ -130,6 +136,10 @@ func (c *exchange) declined(answer *http.Response) result {
 	}
 	r := c.failure(strings.TrimSuffix(fmt.Sprintf("HTTP %d: %s", answer.StatusCode, excerpt(string(body), c.push, c.url)), ": "))
 	r.status = answer.StatusCode
+	if rejects(answer) {
+		r.Settlement = queue.Settlement{Action: queue.Reject, Reason: r.Reason}
+		return r
+	}
 	r.Unavailable = r.refused() || r.status == http.StatusBadGateway
 	if r.status == http.StatusGatewayTimeout { // A proxy has stopped waiting for the function.
 		r.busyUntil = c.deadline

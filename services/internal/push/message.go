@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"net/http"
 	"net/url"
+	"regexp"
 	"strconv"
 	"strings"
 	"unicode/utf8"
@@ -40,7 +41,33 @@ func newMessage(q queue.Ref, d *queue.Delivery) message {
 	if len(pairs) < len(d.Headers) {
 		h.Add("Varve-Omitted", "headers")
 	}
+	passTrace(h, d.Headers)
 	return message{h, bytes.Clone(d.Value)}
+}
+
+// The headers of W3C Trace Context. Other values are not passed on, because they may not be valid in HTTP.
+var (
+	traceParent = regexp.MustCompile(`^[0-9a-f]{2}-[0-9a-f]{32}-[0-9a-f]{16}-[0-9a-f]{2}$`)
+	traceState  = regexp.MustCompile(`^[ -~]{1,512}$`)
+)
+
+// passTrace lets the receiver continue the trace of a record's producer.
+func passTrace(to http.Header, headers []batch.Header) {
+	var parent, state []byte
+	for _, h := range headers {
+		if strings.EqualFold(h.Key, "traceparent") {
+			parent = h.Value
+		} else if strings.EqualFold(h.Key, "tracestate") {
+			state = h.Value
+		}
+	}
+	if !traceParent.Match(parent) {
+		return
+	}
+	to.Set("Traceparent", string(parent))
+	if traceState.Match(state) {
+		to.Set("Tracestate", string(state))
+	}
 }
 
 // encodeHeaders returns the headers that fit. Those that a feed has added come first, so that no others displace them.

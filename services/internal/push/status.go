@@ -85,7 +85,7 @@ func newMetrics() metrics {
 		calls: calls,
 		byAction: map[queue.Action]prometheus.Counter{
 			queue.Ack: calls.WithLabelValues("done"), queue.Nack: calls.WithLabelValues("failed"),
-			queue.Postpone: calls.WithLabelValues("postponed"), queue.Release: calls.WithLabelValues("interrupted"),
+			queue.Reject: calls.WithLabelValues("failed"), queue.Postpone: calls.WithLabelValues("postponed"), queue.Release: calls.WithLabelValues("interrupted"),
 		},
 		seconds:  prometheus.NewHistogram(prometheus.HistogramOpts{Name: "varve_push_call_seconds", Help: "The duration of calls of pushes.", Buckets: prometheus.ExponentialBuckets(0.001, 4, 11)}),
 		failures: prometheus.NewCounter(prometheus.CounterOpts{Name: "varve_push_queue_failures_total", Help: "Failed attempts of pushes to lease or settle jobs."}),
