@@ -35,6 +35,8 @@ type queueFlags struct {
 	lists    bool   // The action applies the timeout to each page.
 	takesJob bool   // The last argument is the position of a job.
 	question string // What to confirm, with the queue and its stream as arguments, unless there are ids.
+
+	connected *sdk.Client // It is set while the action runs.
 }
 
 func (f *queueFlags) bindGroup(cmd *cobra.Command) {
@@ -61,7 +63,10 @@ func (f *queueFlags) onQueue(cmd *cobra.Command, action func(ctx context.Context
 		if f.lists {
 			run = f.calls
 		}
-		return run(cmd, func(c *sdk.Client) error { return action(cmd.Context(), c.Queue(args[0], f.group), args) })
+		return run(cmd, func(c *sdk.Client) error {
+			f.connected = c
+			return action(cmd.Context(), c.Queue(args[0], f.group), args)
+		})
 	}
 	return reportInterruption(cmd)
 }

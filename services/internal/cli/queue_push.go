@@ -130,12 +130,25 @@ func (f *pushFlags) configure(cmd *cobra.Command, q *sdk.Queue, stream string) e
 		warnf(cmd.ErrOrStderr(), "the queue is paused, so nothing is sent until you run `varve queue resume`")
 	}
 	warnOfNoGrace(cmd, r.GetSettings().GetOutageGrace().AsDuration())
+	f.warnOfExpiry(cmd, stream)
 	r.Secret = f.shown(r.GetSecret())
 	return f.print(cmd, r, func(w io.Writer) {
 		printLine(w, "queue\t%s on %s", f.group, qualifyStream(stream))
 		describePush(w, &varvev1.DescribePushResponse{Push: r.GetPush()})
 		describeSecret(w, r.GetSecret())
 	})
+}
+
+// warnOfExpiry says that a push ends with its stream. The stream may have its TTL from its namespace, and unlike
+// a waiting worker, a push without jobs does not renew it.
+func (f *pushFlags) warnOfExpiry(cmd *cobra.Command, stream string) {
+	ctx, cancel := context.WithTimeout(cmd.Context(), 2*time.Second) // The secret is not printed yet.
+	defer cancel()
+	st, _ := f.connected.GetStream(ctx, stream) // The token may lack the verb "describe".
+	if expiry := expiryText(st); expiry != "" {
+		warnf(cmd.ErrOrStderr(), "this push is deleted when its stream expires (%s), and a later stream of that name has none: "+
+			"to keep it, use a stream that was created with --ttl 0", expiry)
+	}
 }
 
 func (f *pushFlags) rotateSecret(cmd *cobra.Command, q *sdk.Queue) error {
