@@ -74,3 +74,23 @@ def test_failed_records_can_be_appended(stream: varve.Stream) -> None:
         producer.send(1, key="k", headers={"h": None})
     stream.append_many(producer.failed)
     assert [(r.json(), r.key, r.headers) for r in stream.read()] == [(0, None, []), (1, b"k", [("h", None)])]
+
+
+def test_append_to_one_incarnation(stream: varve.Stream) -> None:
+    first = stream.append("question").incarnation
+    assert stream.append("answer", incarnation=first).offset == 1
+    stream.delete()
+    for _ in range(2):  # The second call has no producer yet.
+        with pytest.raises(varve.NotFound):
+            stream.append("late", incarnation=first)
+    with pytest.raises(varve.NotFound):
+        stream.info()
+    stream.create()
+    stream.append("new")
+    with pytest.raises(varve.NotFound):
+        stream.append("late", incarnation=first)
+    with pytest.raises(varve.NotFound), stream.producer(incarnation=first) as producer:
+        producer.send("late")
+    assert stream.tail() == 1
+    with pytest.raises(ValueError, match="incarnation is 0"):
+        stream.append("late", incarnation=0)

@@ -2,7 +2,7 @@
 
 const call = ["signal", "timeoutMs"] as const;
 const record = ["key", "headers", "delay"] as const;
-const produce = [...call, "shard", "fenceToken", "ack", "compression"] as const;
+const produce = [...call, "shard", "fenceToken", "ack", "compression", "incarnation"] as const;
 const settings = [
   "retentionAgeMs", "retentionBytes", "retentionRecords", "maxRecordBytes", "segmentAgeMs", "ackArchive", "compact", "maxCompactionLagMs", "table",
 ] as const;

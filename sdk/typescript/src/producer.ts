@@ -16,9 +16,14 @@ export interface AppendOptions extends CallOptions {
   ack?: "quorum" | "archive";
   /** The broker compresses the records before it replicates and stores them. */
   compression?: "zstd";
+  /** The append fails unless the stream has this incarnation, so it never creates the stream. */
+  incarnation?: bigint;
 }
 
-export function checkCompression({ compression }: AppendOptions): void {
+export function checkAppendOptions({ compression, incarnation }: AppendOptions): void {
+  if (incarnation !== undefined && !(typeof incarnation === "bigint" && incarnation > 0n)) {
+    throw new TypeError(`incarnation is ${String(incarnation)}: pass the bigint of a position, a feed's source or info()`);
+  }
   if (compression && compression !== "zstd") throw new TypeError(`compression is ${JSON.stringify(compression)}: use "zstd", or omit it`);
 }
 
@@ -29,7 +34,8 @@ const batchRecords = 16_000;
 export async function produce(transport: Transport, stream: string, batch: Batch, options: AppendOptions, binding: Binding): Promise<ProduceResponse> {
   const method = WholeStreamService.method.produce;
   const { producers: idle, shards } = binding;
-  const [producer, received] = idle.pop() ?? [(await transport.call(method, { stream }, "reads", options)).producer, Date.now()];
+  const { incarnation } = options;
+  const [producer, received] = idle.pop() ?? [(await transport.call(method, { stream, incarnation }, "reads", options)).producer, Date.now()];
   // A monotonic clock would miss the time for which the machine was suspended. Rounding may have added a millisecond.
   const idleMs = Math.max(0, Date.now() - received - 1);
   const { shard, expectedOffset, fenceToken } = options;

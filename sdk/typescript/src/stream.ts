@@ -9,7 +9,7 @@ import { StreamService } from "./gen/varve/v1/stream_pb.js";
 import { withJson } from "./json.js";
 import { known } from "./options.js";
 import { newPosition } from "./position.js";
-import { type AppendOptions, checkCompression, produce, Producer } from "./producer.js";
+import { type AppendOptions, checkAppendOptions, produce, Producer } from "./producer.js";
 import { Reader, type ReadOptions } from "./reader.js";
 import { type Position, type RecordInput, StoredRecord, toDuration } from "./records.js";
 import { type PageOptions, readBackwards } from "./shard.js";
@@ -101,8 +101,10 @@ export class Stream {
   }
 
   async #store(batch: Batch, options: AppendOptions): Promise<Position[]> {
-    checkCompression(options);
-    const { results, recordShards, incarnation } = await produce(this.transport, this.name, batch, options, this.transport.binding(this.name));
+    checkAppendOptions(options);
+    // The producers of other calls may belong to another incarnation.
+    const binding = this.transport.binding(options.incarnation ? `${this.name} ${options.incarnation}` : this.name);
+    const { results, recordShards, incarnation } = await produce(this.transport, this.name, batch, options, binding);
     const byShard = new Map(results.map((r) => [r.shard, r]));
     return recordShards.map((shard) => newPosition(shard, byShard.get(shard)!.firstOffset++, incarnation, byShard.get(shard)!.lineage));
   }
@@ -110,7 +112,7 @@ export class Stream {
   /** Returns a producer that appends in batches, and holds about `maxBuffered` bytes at most, 16 MiB by default. */
   producer(options: Omit<AppendOptions, "expectedOffset"> & { maxBuffered?: number } = {}): Producer {
     this.transport.checkOptions("producer", options, known.producer);
-    checkCompression(options);
+    checkAppendOptions(options);
     return new Producer(this.transport, this.name, options, options.maxBuffered ?? 16 << 20);
   }
 

@@ -29,6 +29,8 @@ class AppendOptions(TypedDict, total=False):
     fence_token: str | None
     ack: Literal["quorum", "archive"]
     compression: Literal["zstd"] | None
+    incarnation: int | None
+    """The append fails unless the stream has this incarnation, so it never creates the stream."""
 
 
 def new_request(
@@ -38,12 +40,21 @@ def new_request(
     fence_token: str | None = None,
     ack: str = "quorum",
     compression: str | None = None,
+    incarnation: int | None = None,
 ) -> ProduceRequest:
+    if incarnation is not None and incarnation <= 0:
+        raise ValueError(f"incarnation is {incarnation}: pass that of a position, a feed's source or `info()`")
     if compression not in ("zstd", None):
         raise ValueError(f'compression is {compression!r}: use "zstd" or None')
     ack, compress = f"ACK_{ack.upper()}", bool(compression)
     return ProduceRequest(
-        stream=stream, expected_offset=expected_offset, shard=shard, fence_token=fence_token, ack=ack, compress=compress
+        stream=stream,
+        incarnation=incarnation,
+        expected_offset=expected_offset,
+        shard=shard,
+        fence_token=fence_token,
+        ack=ack,
+        compress=compress,
     )
 
 
@@ -68,7 +79,8 @@ async def produce(transport: Transport, request: ProduceRequest, binding: Bindin
     elif idle:
         request.producer, received = idle.pop()
     else:
-        opened = await transport.call(method, ProduceRequest(stream=request.stream), ProduceResponse, "reads")
+        opening = ProduceRequest(stream=request.stream, incarnation=request.incarnation or None)
+        opened = await transport.call(method, opening, ProduceResponse, "reads")
         request.producer, received = opened.producer, time.time()
     if not request.HasField("idle"):  # A monotonic clock would miss the time for which the machine was suspended.
         request.idle.FromMicroseconds(max(0, int((time.time() - received) * 1e6)))

@@ -112,7 +112,9 @@ class Stream:
         request = new_request(self.name, expected_offset, **options)
         serializer = self._transport.connection.serializer
         request.records.extend(encode(r) if isinstance(r, Record) else encode(*r, serializer) for r in records)
-        response = await produce(self._transport, request, self._transport.connection.binding(self.name))
+        # The producers of other calls may belong to another incarnation.
+        bound_to = f"{self.name} {request.incarnation}" if request.incarnation else self.name
+        response = await produce(self._transport, request, self._transport.connection.binding(bound_to))
         offsets = {r.shard: iter(range(r.first_offset, r.next_offset)) for r in response.results}
         lineages = {r.shard: r.lineage for r in response.results}
         return [Position(shard, next(offsets[shard]), response.incarnation, lineages[shard]) for shard in response.record_shards]
