@@ -240,6 +240,9 @@ func (in *inspector) file(f *logFile) error {
 func (in *inspector) frames(w *window, name string, p, limit Position, listed map[Position]bool) (Position, error) {
 	f := w.file
 	for !in.done && p < limit {
+		if groupFollows(w, p) {
+			return p, nil
+		}
 		b, err := w.bytes(p, frame.HeaderSize)
 		if err != nil {
 			return p, nil // the file ends
@@ -272,6 +275,22 @@ func (in *inspector) frames(w *window, name string, p, limit Position, listed ma
 		p += Position(h.Size())
 	}
 	return p, nil
+}
+
+// groupFollows reports whether the next group begins so soon after a position that its
+// header would be read as a part of a frame's header.
+func groupFollows(w *window, p Position) bool {
+	next := frame.Align(uint64(p))
+	padding := int(next - uint64(p))
+	if padding >= frame.HeaderSize {
+		return false
+	}
+	b, err := w.bytes(p, padding+frame.GroupSize)
+	if err != nil {
+		return false
+	}
+	_, err = frame.DecodeGroup(b[padding:], w.file.header.Salt, next)
+	return err == nil && zero(b[:padding])
 }
 
 func describe(h frame.Header, body []byte, at Position) string {
