@@ -64,6 +64,8 @@ func TestSnapshotsOnSchedule(t *testing.T) {
 			t.Fatal(err)
 		}
 		time.Sleep(100 * time.Minute)
+		// A snapshot is due at this moment. If it were interrupted, nothing in this test would remove its row.
+		synctest.Wait()
 		fail.Store(1) // and then the controller goes
 		nodes[slices.IndexFunc(nodes, func(n *node) bool { id, _ := w.cat.Controller(t.Context()); return n.row.ID == id })].stop()
 		time.Sleep(23 * time.Minute)
