@@ -4,7 +4,7 @@
 set -eu
 cd "$(dirname "$0")"
 set --
-for name in catalog closing consumer error feed growth job push queue record stream table token whole_stream; do
+for name in catalog closing consumer error feed growth job prefix push queue record stream table token whole_stream; do
     set -- "$@" "varve/v1/$name.proto"
 done
 mkdir -p ../typescript/src/gen

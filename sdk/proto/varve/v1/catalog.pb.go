@@ -1683,10 +1683,16 @@ type DeleteStreamResponse struct {
 	// deleted objects as old versions until they are removed there. False also when the
 	// server is not permitted to read the bucket's versioning state.
 	OldVersionsKept bool `protobuf:"varint,3,opt,name=old_versions_kept,json=oldVersionsKept,proto3" json:"old_versions_kept,omitempty"`
-	// After a purge, the feeds that may hold copies of the stream's records. The purge does not remove those.
-	Feeds         []string `protobuf:"bytes,4,rep,name=feeds,proto3" json:"feeds,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	// After a purge, the feeds that may hold copies of the stream's records. Their queues no longer deliver those
+	// copies, but readers still get them.
+	Feeds []string `protobuf:"bytes,4,rep,name=feeds,proto3" json:"feeds,omitempty"`
+	// The time by which retention has removed those copies. It is absent if one of the feeds has no retention by age,
+	// or does not answer.
+	CopiesGoneTime *timestamppb.Timestamp `protobuf:"bytes,5,opt,name=copies_gone_time,json=copiesGoneTime,proto3" json:"copies_gone_time,omitempty"`
+	// The dead letters of those copies can no longer be read or redriven, but the server is still erasing them.
+	DeadLettersPending bool `protobuf:"varint,6,opt,name=dead_letters_pending,json=deadLettersPending,proto3" json:"dead_letters_pending,omitempty"`
+	unknownFields      protoimpl.UnknownFields
+	sizeCache          protoimpl.SizeCache
 }
 
 func (x *DeleteStreamResponse) Reset() {
@@ -1745,6 +1751,20 @@ func (x *DeleteStreamResponse) GetFeeds() []string {
 		return x.Feeds
 	}
 	return nil
+}
+
+func (x *DeleteStreamResponse) GetCopiesGoneTime() *timestamppb.Timestamp {
+	if x != nil {
+		return x.CopiesGoneTime
+	}
+	return nil
+}
+
+func (x *DeleteStreamResponse) GetDeadLettersPending() bool {
+	if x != nil {
+		return x.DeadLettersPending
+	}
+	return false
 }
 
 var File_varve_v1_catalog_proto protoreflect.FileDescriptor
@@ -1895,12 +1915,14 @@ const file_varve_v1_catalog_proto_rawDesc = "" +
 	"\x06stream\x18\x01 \x01(\tR\x06stream\x12%\n" +
 	"\vincarnation\x18\x02 \x01(\x04H\x00R\vincarnation\x88\x01\x01\x12\x14\n" +
 	"\x05whole\x18\x03 \x01(\bR\x05wholeB\x0e\n" +
-	"\f_incarnation\"\x8e\x01\n" +
+	"\f_incarnation\"\x86\x02\n" +
 	"\x14DeleteStreamResponse\x12 \n" +
 	"\vincarnation\x18\x01 \x01(\x04R\vincarnation\x12\x12\n" +
 	"\x04safe\x18\x02 \x01(\bR\x04safe\x12*\n" +
 	"\x11old_versions_kept\x18\x03 \x01(\bR\x0foldVersionsKept\x12\x14\n" +
-	"\x05feeds\x18\x04 \x03(\tR\x05feeds2\xbb\x06\n" +
+	"\x05feeds\x18\x04 \x03(\tR\x05feeds\x12D\n" +
+	"\x10copies_gone_time\x18\x05 \x01(\v2\x1a.google.protobuf.TimestampR\x0ecopiesGoneTime\x120\n" +
+	"\x14dead_letters_pending\x18\x06 \x01(\bR\x12deadLettersPending2\xbb\x06\n" +
 	"\x0eCatalogService\x12V\n" +
 	"\x0fCreateNamespace\x12 .varve.v1.CreateNamespaceRequest\x1a!.varve.v1.CreateNamespaceResponse\x12M\n" +
 	"\fGetNamespace\x12\x1d.varve.v1.GetNamespaceRequest\x1a\x1e.varve.v1.GetNamespaceResponse\x12S\n" +
@@ -1985,31 +2007,32 @@ var file_varve_v1_catalog_proto_depIdxs = []int32{
 	2,  // 26: varve.v1.ListStreamsResponse.streams:type_name -> varve.v1.Stream
 	4,  // 27: varve.v1.UpdateStreamRequest.settings:type_name -> varve.v1.StreamSettings
 	2,  // 28: varve.v1.UpdateStreamResponse.stream:type_name -> varve.v1.Stream
-	5,  // 29: varve.v1.CatalogService.CreateNamespace:input_type -> varve.v1.CreateNamespaceRequest
-	7,  // 30: varve.v1.CatalogService.GetNamespace:input_type -> varve.v1.GetNamespaceRequest
-	9,  // 31: varve.v1.CatalogService.ListNamespaces:input_type -> varve.v1.ListNamespacesRequest
-	11, // 32: varve.v1.CatalogService.UpdateNamespace:input_type -> varve.v1.UpdateNamespaceRequest
-	13, // 33: varve.v1.CatalogService.DeleteNamespace:input_type -> varve.v1.DeleteNamespaceRequest
-	15, // 34: varve.v1.CatalogService.CreateStream:input_type -> varve.v1.CreateStreamRequest
-	17, // 35: varve.v1.CatalogService.GetStream:input_type -> varve.v1.GetStreamRequest
-	19, // 36: varve.v1.CatalogService.ListStreams:input_type -> varve.v1.ListStreamsRequest
-	21, // 37: varve.v1.CatalogService.UpdateStream:input_type -> varve.v1.UpdateStreamRequest
-	23, // 38: varve.v1.CatalogService.DeleteStream:input_type -> varve.v1.DeleteStreamRequest
-	6,  // 39: varve.v1.CatalogService.CreateNamespace:output_type -> varve.v1.CreateNamespaceResponse
-	8,  // 40: varve.v1.CatalogService.GetNamespace:output_type -> varve.v1.GetNamespaceResponse
-	10, // 41: varve.v1.CatalogService.ListNamespaces:output_type -> varve.v1.ListNamespacesResponse
-	12, // 42: varve.v1.CatalogService.UpdateNamespace:output_type -> varve.v1.UpdateNamespaceResponse
-	14, // 43: varve.v1.CatalogService.DeleteNamespace:output_type -> varve.v1.DeleteNamespaceResponse
-	16, // 44: varve.v1.CatalogService.CreateStream:output_type -> varve.v1.CreateStreamResponse
-	18, // 45: varve.v1.CatalogService.GetStream:output_type -> varve.v1.GetStreamResponse
-	20, // 46: varve.v1.CatalogService.ListStreams:output_type -> varve.v1.ListStreamsResponse
-	22, // 47: varve.v1.CatalogService.UpdateStream:output_type -> varve.v1.UpdateStreamResponse
-	24, // 48: varve.v1.CatalogService.DeleteStream:output_type -> varve.v1.DeleteStreamResponse
-	39, // [39:49] is the sub-list for method output_type
-	29, // [29:39] is the sub-list for method input_type
-	29, // [29:29] is the sub-list for extension type_name
-	29, // [29:29] is the sub-list for extension extendee
-	0,  // [0:29] is the sub-list for field type_name
+	25, // 29: varve.v1.DeleteStreamResponse.copies_gone_time:type_name -> google.protobuf.Timestamp
+	5,  // 30: varve.v1.CatalogService.CreateNamespace:input_type -> varve.v1.CreateNamespaceRequest
+	7,  // 31: varve.v1.CatalogService.GetNamespace:input_type -> varve.v1.GetNamespaceRequest
+	9,  // 32: varve.v1.CatalogService.ListNamespaces:input_type -> varve.v1.ListNamespacesRequest
+	11, // 33: varve.v1.CatalogService.UpdateNamespace:input_type -> varve.v1.UpdateNamespaceRequest
+	13, // 34: varve.v1.CatalogService.DeleteNamespace:input_type -> varve.v1.DeleteNamespaceRequest
+	15, // 35: varve.v1.CatalogService.CreateStream:input_type -> varve.v1.CreateStreamRequest
+	17, // 36: varve.v1.CatalogService.GetStream:input_type -> varve.v1.GetStreamRequest
+	19, // 37: varve.v1.CatalogService.ListStreams:input_type -> varve.v1.ListStreamsRequest
+	21, // 38: varve.v1.CatalogService.UpdateStream:input_type -> varve.v1.UpdateStreamRequest
+	23, // 39: varve.v1.CatalogService.DeleteStream:input_type -> varve.v1.DeleteStreamRequest
+	6,  // 40: varve.v1.CatalogService.CreateNamespace:output_type -> varve.v1.CreateNamespaceResponse
+	8,  // 41: varve.v1.CatalogService.GetNamespace:output_type -> varve.v1.GetNamespaceResponse
+	10, // 42: varve.v1.CatalogService.ListNamespaces:output_type -> varve.v1.ListNamespacesResponse
+	12, // 43: varve.v1.CatalogService.UpdateNamespace:output_type -> varve.v1.UpdateNamespaceResponse
+	14, // 44: varve.v1.CatalogService.DeleteNamespace:output_type -> varve.v1.DeleteNamespaceResponse
+	16, // 45: varve.v1.CatalogService.CreateStream:output_type -> varve.v1.CreateStreamResponse
+	18, // 46: varve.v1.CatalogService.GetStream:output_type -> varve.v1.GetStreamResponse
+	20, // 47: varve.v1.CatalogService.ListStreams:output_type -> varve.v1.ListStreamsResponse
+	22, // 48: varve.v1.CatalogService.UpdateStream:output_type -> varve.v1.UpdateStreamResponse
+	24, // 49: varve.v1.CatalogService.DeleteStream:output_type -> varve.v1.DeleteStreamResponse
+	40, // [40:50] is the sub-list for method output_type
+	30, // [30:40] is the sub-list for method input_type
+	30, // [30:30] is the sub-list for extension type_name
+	30, // [30:30] is the sub-list for extension extendee
+	0,  // [0:30] is the sub-list for field type_name
 }
 
 func init() { file_varve_v1_catalog_proto_init() }

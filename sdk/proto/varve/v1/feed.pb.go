@@ -23,6 +23,116 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
+// A request to replace the patterns of a feed.
+type SetFeedPatternsRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The feed's name.
+	Stream string `protobuf:"bytes,1,opt,name=stream,proto3" json:"stream,omitempty"`
+	// If set, the call fails unless the feed has this incarnation.
+	Incarnation *uint64 `protobuf:"varint,2,opt,name=incarnation,proto3,oneof" json:"incarnation,omitempty"`
+	// All patterns that the feed is to have, 1 to 16.
+	Patterns      []string `protobuf:"bytes,3,rep,name=patterns,proto3" json:"patterns,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SetFeedPatternsRequest) Reset() {
+	*x = SetFeedPatternsRequest{}
+	mi := &file_varve_v1_feed_proto_msgTypes[0]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SetFeedPatternsRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SetFeedPatternsRequest) ProtoMessage() {}
+
+func (x *SetFeedPatternsRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_varve_v1_feed_proto_msgTypes[0]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SetFeedPatternsRequest.ProtoReflect.Descriptor instead.
+func (*SetFeedPatternsRequest) Descriptor() ([]byte, []int) {
+	return file_varve_v1_feed_proto_rawDescGZIP(), []int{0}
+}
+
+func (x *SetFeedPatternsRequest) GetStream() string {
+	if x != nil {
+		return x.Stream
+	}
+	return ""
+}
+
+func (x *SetFeedPatternsRequest) GetIncarnation() uint64 {
+	if x != nil && x.Incarnation != nil {
+		return *x.Incarnation
+	}
+	return 0
+}
+
+func (x *SetFeedPatternsRequest) GetPatterns() []string {
+	if x != nil {
+		return x.Patterns
+	}
+	return nil
+}
+
+// The result of SetFeedPatterns.
+type SetFeedPatternsResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The feed.
+	Stream        *Stream `protobuf:"bytes,1,opt,name=stream,proto3" json:"stream,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SetFeedPatternsResponse) Reset() {
+	*x = SetFeedPatternsResponse{}
+	mi := &file_varve_v1_feed_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SetFeedPatternsResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SetFeedPatternsResponse) ProtoMessage() {}
+
+func (x *SetFeedPatternsResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_varve_v1_feed_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SetFeedPatternsResponse.ProtoReflect.Descriptor instead.
+func (*SetFeedPatternsResponse) Descriptor() ([]byte, []int) {
+	return file_varve_v1_feed_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *SetFeedPatternsResponse) GetStream() *Stream {
+	if x != nil {
+		return x.Stream
+	}
+	return nil
+}
+
 // A request to create a feed.
 type CreateFeedRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -42,7 +152,7 @@ type CreateFeedRequest struct {
 
 func (x *CreateFeedRequest) Reset() {
 	*x = CreateFeedRequest{}
-	mi := &file_varve_v1_feed_proto_msgTypes[0]
+	mi := &file_varve_v1_feed_proto_msgTypes[2]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -54,7 +164,7 @@ func (x *CreateFeedRequest) String() string {
 func (*CreateFeedRequest) ProtoMessage() {}
 
 func (x *CreateFeedRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_varve_v1_feed_proto_msgTypes[0]
+	mi := &file_varve_v1_feed_proto_msgTypes[2]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -67,7 +177,7 @@ func (x *CreateFeedRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateFeedRequest.ProtoReflect.Descriptor instead.
 func (*CreateFeedRequest) Descriptor() ([]byte, []int) {
-	return file_varve_v1_feed_proto_rawDescGZIP(), []int{0}
+	return file_varve_v1_feed_proto_rawDescGZIP(), []int{2}
 }
 
 func (x *CreateFeedRequest) GetStream() string {
@@ -116,7 +226,7 @@ type CreateFeedResponse struct {
 
 func (x *CreateFeedResponse) Reset() {
 	*x = CreateFeedResponse{}
-	mi := &file_varve_v1_feed_proto_msgTypes[1]
+	mi := &file_varve_v1_feed_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -128,7 +238,7 @@ func (x *CreateFeedResponse) String() string {
 func (*CreateFeedResponse) ProtoMessage() {}
 
 func (x *CreateFeedResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_varve_v1_feed_proto_msgTypes[1]
+	mi := &file_varve_v1_feed_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -141,7 +251,7 @@ func (x *CreateFeedResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateFeedResponse.ProtoReflect.Descriptor instead.
 func (*CreateFeedResponse) Descriptor() ([]byte, []int) {
-	return file_varve_v1_feed_proto_rawDescGZIP(), []int{1}
+	return file_varve_v1_feed_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *CreateFeedResponse) GetStream() *Stream {
@@ -162,7 +272,7 @@ type DescribeFeedRequest struct {
 
 func (x *DescribeFeedRequest) Reset() {
 	*x = DescribeFeedRequest{}
-	mi := &file_varve_v1_feed_proto_msgTypes[2]
+	mi := &file_varve_v1_feed_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -174,7 +284,7 @@ func (x *DescribeFeedRequest) String() string {
 func (*DescribeFeedRequest) ProtoMessage() {}
 
 func (x *DescribeFeedRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_varve_v1_feed_proto_msgTypes[2]
+	mi := &file_varve_v1_feed_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -187,7 +297,7 @@ func (x *DescribeFeedRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeFeedRequest.ProtoReflect.Descriptor instead.
 func (*DescribeFeedRequest) Descriptor() ([]byte, []int) {
-	return file_varve_v1_feed_proto_rawDescGZIP(), []int{2}
+	return file_varve_v1_feed_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *DescribeFeedRequest) GetStream() string {
@@ -214,7 +324,7 @@ type DescribeFeedResponse struct {
 
 func (x *DescribeFeedResponse) Reset() {
 	*x = DescribeFeedResponse{}
-	mi := &file_varve_v1_feed_proto_msgTypes[3]
+	mi := &file_varve_v1_feed_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -226,7 +336,7 @@ func (x *DescribeFeedResponse) String() string {
 func (*DescribeFeedResponse) ProtoMessage() {}
 
 func (x *DescribeFeedResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_varve_v1_feed_proto_msgTypes[3]
+	mi := &file_varve_v1_feed_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -239,7 +349,7 @@ func (x *DescribeFeedResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeFeedResponse.ProtoReflect.Descriptor instead.
 func (*DescribeFeedResponse) Descriptor() ([]byte, []int) {
-	return file_varve_v1_feed_proto_rawDescGZIP(), []int{3}
+	return file_varve_v1_feed_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *DescribeFeedResponse) GetStream() *Stream {
@@ -281,7 +391,7 @@ type FeedLag struct {
 	Age *durationpb.Duration `protobuf:"bytes,3,opt,name=age,proto3" json:"age,omitempty"`
 	// Why copying fails, if it does.
 	Error string `protobuf:"bytes,4,opt,name=error,proto3" json:"error,omitempty"`
-	// Not all hibernating sources are counted, because they are many or are being examined after a restore.
+	// Not all sources are counted: many hibernate, they are being examined after a restore, or some have no leader.
 	Incomplete    bool `protobuf:"varint,5,opt,name=incomplete,proto3" json:"incomplete,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -289,7 +399,7 @@ type FeedLag struct {
 
 func (x *FeedLag) Reset() {
 	*x = FeedLag{}
-	mi := &file_varve_v1_feed_proto_msgTypes[4]
+	mi := &file_varve_v1_feed_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -301,7 +411,7 @@ func (x *FeedLag) String() string {
 func (*FeedLag) ProtoMessage() {}
 
 func (x *FeedLag) ProtoReflect() protoreflect.Message {
-	mi := &file_varve_v1_feed_proto_msgTypes[4]
+	mi := &file_varve_v1_feed_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -314,7 +424,7 @@ func (x *FeedLag) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FeedLag.ProtoReflect.Descriptor instead.
 func (*FeedLag) Descriptor() ([]byte, []int) {
-	return file_varve_v1_feed_proto_rawDescGZIP(), []int{4}
+	return file_varve_v1_feed_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *FeedLag) GetSources() uint64 {
@@ -369,7 +479,7 @@ type FeedMissed struct {
 
 func (x *FeedMissed) Reset() {
 	*x = FeedMissed{}
-	mi := &file_varve_v1_feed_proto_msgTypes[5]
+	mi := &file_varve_v1_feed_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -381,7 +491,7 @@ func (x *FeedMissed) String() string {
 func (*FeedMissed) ProtoMessage() {}
 
 func (x *FeedMissed) ProtoReflect() protoreflect.Message {
-	mi := &file_varve_v1_feed_proto_msgTypes[5]
+	mi := &file_varve_v1_feed_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -394,7 +504,7 @@ func (x *FeedMissed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FeedMissed.ProtoReflect.Descriptor instead.
 func (*FeedMissed) Descriptor() ([]byte, []int) {
-	return file_varve_v1_feed_proto_rawDescGZIP(), []int{5}
+	return file_varve_v1_feed_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *FeedMissed) GetDeleted() uint64 {
@@ -429,7 +539,14 @@ var File_varve_v1_feed_proto protoreflect.FileDescriptor
 
 const file_varve_v1_feed_proto_rawDesc = "" +
 	"\n" +
-	"\x13varve/v1/feed.proto\x12\bvarve.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x16varve/v1/catalog.proto\"\xbc\x01\n" +
+	"\x13varve/v1/feed.proto\x12\bvarve.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x16varve/v1/catalog.proto\"\x83\x01\n" +
+	"\x16SetFeedPatternsRequest\x12\x16\n" +
+	"\x06stream\x18\x01 \x01(\tR\x06stream\x12%\n" +
+	"\vincarnation\x18\x02 \x01(\x04H\x00R\vincarnation\x88\x01\x01\x12\x1a\n" +
+	"\bpatterns\x18\x03 \x03(\tR\bpatternsB\x0e\n" +
+	"\f_incarnation\"C\n" +
+	"\x17SetFeedPatternsResponse\x12(\n" +
+	"\x06stream\x18\x01 \x01(\v2\x10.varve.v1.StreamR\x06stream\"\xbc\x01\n" +
 	"\x11CreateFeedRequest\x12\x16\n" +
 	"\x06stream\x18\x01 \x01(\tR\x06stream\x12\x1d\n" +
 	"\n" +
@@ -464,7 +581,9 @@ const file_varve_v1_feed_proto_rawDesc = "" +
 	"\vFeedService\x12G\n" +
 	"\n" +
 	"CreateFeed\x12\x1b.varve.v1.CreateFeedRequest\x1a\x1c.varve.v1.CreateFeedResponse\x12M\n" +
-	"\fDescribeFeed\x12\x1d.varve.v1.DescribeFeedRequest\x1a\x1e.varve.v1.DescribeFeedResponseB6Z4github.com/varve-io/varve/sdk/proto/varve/v1;varvev1b\x06proto3"
+	"\fDescribeFeed\x12\x1d.varve.v1.DescribeFeedRequest\x1a\x1e.varve.v1.DescribeFeedResponse2l\n" +
+	"\x12FeedPatternService\x12V\n" +
+	"\x0fSetFeedPatterns\x12 .varve.v1.SetFeedPatternsRequest\x1a!.varve.v1.SetFeedPatternsResponseB6Z4github.com/varve-io/varve/sdk/proto/varve/v1;varvev1b\x06proto3"
 
 var (
 	file_varve_v1_feed_proto_rawDescOnce sync.Once
@@ -478,38 +597,43 @@ func file_varve_v1_feed_proto_rawDescGZIP() []byte {
 	return file_varve_v1_feed_proto_rawDescData
 }
 
-var file_varve_v1_feed_proto_msgTypes = make([]protoimpl.MessageInfo, 6)
+var file_varve_v1_feed_proto_msgTypes = make([]protoimpl.MessageInfo, 8)
 var file_varve_v1_feed_proto_goTypes = []any{
-	(*CreateFeedRequest)(nil),     // 0: varve.v1.CreateFeedRequest
-	(*CreateFeedResponse)(nil),    // 1: varve.v1.CreateFeedResponse
-	(*DescribeFeedRequest)(nil),   // 2: varve.v1.DescribeFeedRequest
-	(*DescribeFeedResponse)(nil),  // 3: varve.v1.DescribeFeedResponse
-	(*FeedLag)(nil),               // 4: varve.v1.FeedLag
-	(*FeedMissed)(nil),            // 5: varve.v1.FeedMissed
-	(*StreamSettings)(nil),        // 6: varve.v1.StreamSettings
-	(*Feed)(nil),                  // 7: varve.v1.Feed
-	(*Stream)(nil),                // 8: varve.v1.Stream
-	(*durationpb.Duration)(nil),   // 9: google.protobuf.Duration
-	(*timestamppb.Timestamp)(nil), // 10: google.protobuf.Timestamp
+	(*SetFeedPatternsRequest)(nil),  // 0: varve.v1.SetFeedPatternsRequest
+	(*SetFeedPatternsResponse)(nil), // 1: varve.v1.SetFeedPatternsResponse
+	(*CreateFeedRequest)(nil),       // 2: varve.v1.CreateFeedRequest
+	(*CreateFeedResponse)(nil),      // 3: varve.v1.CreateFeedResponse
+	(*DescribeFeedRequest)(nil),     // 4: varve.v1.DescribeFeedRequest
+	(*DescribeFeedResponse)(nil),    // 5: varve.v1.DescribeFeedResponse
+	(*FeedLag)(nil),                 // 6: varve.v1.FeedLag
+	(*FeedMissed)(nil),              // 7: varve.v1.FeedMissed
+	(*Stream)(nil),                  // 8: varve.v1.Stream
+	(*StreamSettings)(nil),          // 9: varve.v1.StreamSettings
+	(*Feed)(nil),                    // 10: varve.v1.Feed
+	(*durationpb.Duration)(nil),     // 11: google.protobuf.Duration
+	(*timestamppb.Timestamp)(nil),   // 12: google.protobuf.Timestamp
 }
 var file_varve_v1_feed_proto_depIdxs = []int32{
-	6,  // 0: varve.v1.CreateFeedRequest.settings:type_name -> varve.v1.StreamSettings
-	7,  // 1: varve.v1.CreateFeedRequest.feed:type_name -> varve.v1.Feed
-	8,  // 2: varve.v1.CreateFeedResponse.stream:type_name -> varve.v1.Stream
-	8,  // 3: varve.v1.DescribeFeedResponse.stream:type_name -> varve.v1.Stream
-	4,  // 4: varve.v1.DescribeFeedResponse.lag:type_name -> varve.v1.FeedLag
-	5,  // 5: varve.v1.DescribeFeedResponse.missed:type_name -> varve.v1.FeedMissed
-	9,  // 6: varve.v1.FeedLag.age:type_name -> google.protobuf.Duration
-	10, // 7: varve.v1.FeedMissed.last_time:type_name -> google.protobuf.Timestamp
-	0,  // 8: varve.v1.FeedService.CreateFeed:input_type -> varve.v1.CreateFeedRequest
-	2,  // 9: varve.v1.FeedService.DescribeFeed:input_type -> varve.v1.DescribeFeedRequest
-	1,  // 10: varve.v1.FeedService.CreateFeed:output_type -> varve.v1.CreateFeedResponse
-	3,  // 11: varve.v1.FeedService.DescribeFeed:output_type -> varve.v1.DescribeFeedResponse
-	10, // [10:12] is the sub-list for method output_type
-	8,  // [8:10] is the sub-list for method input_type
-	8,  // [8:8] is the sub-list for extension type_name
-	8,  // [8:8] is the sub-list for extension extendee
-	0,  // [0:8] is the sub-list for field type_name
+	8,  // 0: varve.v1.SetFeedPatternsResponse.stream:type_name -> varve.v1.Stream
+	9,  // 1: varve.v1.CreateFeedRequest.settings:type_name -> varve.v1.StreamSettings
+	10, // 2: varve.v1.CreateFeedRequest.feed:type_name -> varve.v1.Feed
+	8,  // 3: varve.v1.CreateFeedResponse.stream:type_name -> varve.v1.Stream
+	8,  // 4: varve.v1.DescribeFeedResponse.stream:type_name -> varve.v1.Stream
+	6,  // 5: varve.v1.DescribeFeedResponse.lag:type_name -> varve.v1.FeedLag
+	7,  // 6: varve.v1.DescribeFeedResponse.missed:type_name -> varve.v1.FeedMissed
+	11, // 7: varve.v1.FeedLag.age:type_name -> google.protobuf.Duration
+	12, // 8: varve.v1.FeedMissed.last_time:type_name -> google.protobuf.Timestamp
+	2,  // 9: varve.v1.FeedService.CreateFeed:input_type -> varve.v1.CreateFeedRequest
+	4,  // 10: varve.v1.FeedService.DescribeFeed:input_type -> varve.v1.DescribeFeedRequest
+	0,  // 11: varve.v1.FeedPatternService.SetFeedPatterns:input_type -> varve.v1.SetFeedPatternsRequest
+	3,  // 12: varve.v1.FeedService.CreateFeed:output_type -> varve.v1.CreateFeedResponse
+	5,  // 13: varve.v1.FeedService.DescribeFeed:output_type -> varve.v1.DescribeFeedResponse
+	1,  // 14: varve.v1.FeedPatternService.SetFeedPatterns:output_type -> varve.v1.SetFeedPatternsResponse
+	12, // [12:15] is the sub-list for method output_type
+	9,  // [9:12] is the sub-list for method input_type
+	9,  // [9:9] is the sub-list for extension type_name
+	9,  // [9:9] is the sub-list for extension extendee
+	0,  // [0:9] is the sub-list for field type_name
 }
 
 func init() { file_varve_v1_feed_proto_init() }
@@ -518,15 +642,16 @@ func file_varve_v1_feed_proto_init() {
 		return
 	}
 	file_varve_v1_catalog_proto_init()
+	file_varve_v1_feed_proto_msgTypes[0].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_varve_v1_feed_proto_rawDesc), len(file_varve_v1_feed_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   6,
+			NumMessages:   8,
 			NumExtensions: 0,
-			NumServices:   1,
+			NumServices:   2,
 		},
 		GoTypes:           file_varve_v1_feed_proto_goTypes,
 		DependencyIndexes: file_varve_v1_feed_proto_depIdxs,

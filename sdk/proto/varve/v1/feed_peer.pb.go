@@ -9,6 +9,7 @@ package varvev1
 import (
 	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
 	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
+	timestamppb "google.golang.org/protobuf/types/known/timestamppb"
 	reflect "reflect"
 	sync "sync"
 	unsafe "unsafe"
@@ -95,7 +96,9 @@ type StoreCopiesRequest struct {
 	// The records of all parts.
 	Batch []byte `protobuf:"bytes,3,opt,name=batch,proto3" json:"batch,omitempty"`
 	// The response waits until the shard's records are in the bucket.
-	Archive       bool `protobuf:"varint,4,opt,name=archive,proto3" json:"archive,omitempty"`
+	Archive bool `protobuf:"varint,4,opt,name=archive,proto3" json:"archive,omitempty"`
+	// When the last of the batch's delayed records is due, if it has any.
+	LatestDueTime *timestamppb.Timestamp `protobuf:"bytes,5,opt,name=latest_due_time,json=latestDueTime,proto3" json:"latest_due_time,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -156,6 +159,13 @@ func (x *StoreCopiesRequest) GetArchive() bool {
 		return x.Archive
 	}
 	return false
+}
+
+func (x *StoreCopiesRequest) GetLatestDueTime() *timestamppb.Timestamp {
+	if x != nil {
+		return x.LatestDueTime
+	}
+	return nil
 }
 
 // Consecutive offsets of one source shard. A part whose from and next are 0 only asks where the source continues.
@@ -426,7 +436,9 @@ func (x *GetFeedMissedRequest) GetFeed() *FeedShard {
 type GetFeedMissedResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The counts.
-	Missed        *FeedMissed `protobuf:"bytes,1,opt,name=missed,proto3" json:"missed,omitempty"`
+	Missed *FeedMissed `protobuf:"bytes,1,opt,name=missed,proto3" json:"missed,omitempty"`
+	// Until when the shard may keep records beyond its retention, for delayed jobs.
+	HeldUntil     *timestamppb.Timestamp `protobuf:"bytes,2,opt,name=held_until,json=heldUntil,proto3" json:"held_until,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -464,6 +476,13 @@ func (*GetFeedMissedResponse) Descriptor() ([]byte, []int) {
 func (x *GetFeedMissedResponse) GetMissed() *FeedMissed {
 	if x != nil {
 		return x.Missed
+	}
+	return nil
+}
+
+func (x *GetFeedMissedResponse) GetHeldUntil() *timestamppb.Timestamp {
+	if x != nil {
+		return x.HeldUntil
 	}
 	return nil
 }
@@ -574,16 +593,17 @@ var File_varve_v1_feed_peer_proto protoreflect.FileDescriptor
 
 const file_varve_v1_feed_peer_proto_rawDesc = "" +
 	"\n" +
-	"\x18varve/v1/feed_peer.proto\x12\bvarve.v1\x1a\x13varve/v1/feed.proto\"[\n" +
+	"\x18varve/v1/feed_peer.proto\x12\bvarve.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x13varve/v1/feed.proto\"[\n" +
 	"\tFeedShard\x12\x16\n" +
 	"\x06stream\x18\x01 \x01(\tR\x06stream\x12 \n" +
 	"\vincarnation\x18\x02 \x01(\x04R\vincarnation\x12\x14\n" +
-	"\x05shard\x18\x03 \x01(\rR\x05shard\"\x97\x01\n" +
+	"\x05shard\x18\x03 \x01(\rR\x05shard\"\xdb\x01\n" +
 	"\x12StoreCopiesRequest\x12'\n" +
 	"\x04feed\x18\x01 \x01(\v2\x13.varve.v1.FeedShardR\x04feed\x12(\n" +
 	"\x05parts\x18\x02 \x03(\v2\x12.varve.v1.FeedPartR\x05parts\x12\x14\n" +
 	"\x05batch\x18\x03 \x01(\fR\x05batch\x12\x18\n" +
-	"\aarchive\x18\x04 \x01(\bR\aarchive\"\xfe\x01\n" +
+	"\aarchive\x18\x04 \x01(\bR\aarchive\x12B\n" +
+	"\x0flatest_due_time\x18\x05 \x01(\v2\x1a.google.protobuf.TimestampR\rlatestDueTime\"\xfe\x01\n" +
 	"\bFeedPart\x12+\n" +
 	"\x06source\x18\x01 \x01(\v2\x13.varve.v1.FeedShardR\x06source\x12\x18\n" +
 	"\alineage\x18\x02 \x01(\x04R\alineage\x12\x12\n" +
@@ -605,9 +625,11 @@ const file_varve_v1_feed_peer_proto_rawDesc = "" +
 	"\n" +
 	"\b_indexed\"?\n" +
 	"\x14GetFeedMissedRequest\x12'\n" +
-	"\x04feed\x18\x01 \x01(\v2\x13.varve.v1.FeedShardR\x04feed\"E\n" +
+	"\x04feed\x18\x01 \x01(\v2\x13.varve.v1.FeedShardR\x04feed\"\x80\x01\n" +
 	"\x15GetFeedMissedResponse\x12,\n" +
-	"\x06missed\x18\x01 \x01(\v2\x14.varve.v1.FeedMissedR\x06missed\"\\\n" +
+	"\x06missed\x18\x01 \x01(\v2\x14.varve.v1.FeedMissedR\x06missed\x129\n" +
+	"\n" +
+	"held_until\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\theldUntil\"\\\n" +
 	"\x11GetFeedLagRequest\x12'\n" +
 	"\x04feed\x18\x01 \x01(\v2\x13.varve.v1.FeedShardR\x04feed\x12\x1e\n" +
 	"\n" +
@@ -643,28 +665,31 @@ var file_varve_v1_feed_peer_proto_goTypes = []any{
 	(*GetFeedMissedResponse)(nil), // 5: varve.v1.GetFeedMissedResponse
 	(*GetFeedLagRequest)(nil),     // 6: varve.v1.GetFeedLagRequest
 	(*GetFeedLagResponse)(nil),    // 7: varve.v1.GetFeedLagResponse
-	(*FeedMissed)(nil),            // 8: varve.v1.FeedMissed
-	(*FeedLag)(nil),               // 9: varve.v1.FeedLag
+	(*timestamppb.Timestamp)(nil), // 8: google.protobuf.Timestamp
+	(*FeedMissed)(nil),            // 9: varve.v1.FeedMissed
+	(*FeedLag)(nil),               // 10: varve.v1.FeedLag
 }
 var file_varve_v1_feed_peer_proto_depIdxs = []int32{
 	0,  // 0: varve.v1.StoreCopiesRequest.feed:type_name -> varve.v1.FeedShard
 	2,  // 1: varve.v1.StoreCopiesRequest.parts:type_name -> varve.v1.FeedPart
-	0,  // 2: varve.v1.FeedPart.source:type_name -> varve.v1.FeedShard
-	0,  // 3: varve.v1.GetFeedMissedRequest.feed:type_name -> varve.v1.FeedShard
-	8,  // 4: varve.v1.GetFeedMissedResponse.missed:type_name -> varve.v1.FeedMissed
-	0,  // 5: varve.v1.GetFeedLagRequest.feed:type_name -> varve.v1.FeedShard
-	9,  // 6: varve.v1.GetFeedLagResponse.lag:type_name -> varve.v1.FeedLag
-	1,  // 7: varve.v1.FeedPeerService.StoreCopies:input_type -> varve.v1.StoreCopiesRequest
-	4,  // 8: varve.v1.FeedPeerService.GetFeedMissed:input_type -> varve.v1.GetFeedMissedRequest
-	6,  // 9: varve.v1.FeedPeerService.GetFeedLag:input_type -> varve.v1.GetFeedLagRequest
-	3,  // 10: varve.v1.FeedPeerService.StoreCopies:output_type -> varve.v1.StoreCopiesResponse
-	5,  // 11: varve.v1.FeedPeerService.GetFeedMissed:output_type -> varve.v1.GetFeedMissedResponse
-	7,  // 12: varve.v1.FeedPeerService.GetFeedLag:output_type -> varve.v1.GetFeedLagResponse
-	10, // [10:13] is the sub-list for method output_type
-	7,  // [7:10] is the sub-list for method input_type
-	7,  // [7:7] is the sub-list for extension type_name
-	7,  // [7:7] is the sub-list for extension extendee
-	0,  // [0:7] is the sub-list for field type_name
+	8,  // 2: varve.v1.StoreCopiesRequest.latest_due_time:type_name -> google.protobuf.Timestamp
+	0,  // 3: varve.v1.FeedPart.source:type_name -> varve.v1.FeedShard
+	0,  // 4: varve.v1.GetFeedMissedRequest.feed:type_name -> varve.v1.FeedShard
+	9,  // 5: varve.v1.GetFeedMissedResponse.missed:type_name -> varve.v1.FeedMissed
+	8,  // 6: varve.v1.GetFeedMissedResponse.held_until:type_name -> google.protobuf.Timestamp
+	0,  // 7: varve.v1.GetFeedLagRequest.feed:type_name -> varve.v1.FeedShard
+	10, // 8: varve.v1.GetFeedLagResponse.lag:type_name -> varve.v1.FeedLag
+	1,  // 9: varve.v1.FeedPeerService.StoreCopies:input_type -> varve.v1.StoreCopiesRequest
+	4,  // 10: varve.v1.FeedPeerService.GetFeedMissed:input_type -> varve.v1.GetFeedMissedRequest
+	6,  // 11: varve.v1.FeedPeerService.GetFeedLag:input_type -> varve.v1.GetFeedLagRequest
+	3,  // 12: varve.v1.FeedPeerService.StoreCopies:output_type -> varve.v1.StoreCopiesResponse
+	5,  // 13: varve.v1.FeedPeerService.GetFeedMissed:output_type -> varve.v1.GetFeedMissedResponse
+	7,  // 14: varve.v1.FeedPeerService.GetFeedLag:output_type -> varve.v1.GetFeedLagResponse
+	12, // [12:15] is the sub-list for method output_type
+	9,  // [9:12] is the sub-list for method input_type
+	9,  // [9:9] is the sub-list for extension type_name
+	9,  // [9:9] is the sub-list for extension extendee
+	0,  // [0:9] is the sub-list for field type_name
 }
 
 func init() { file_varve_v1_feed_peer_proto_init() }

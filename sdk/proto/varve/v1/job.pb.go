@@ -37,7 +37,7 @@ const (
 	// An attempt has failed, and the next is not due yet.
 	JobState_JOB_STATE_RETRYING JobState = 4
 	// The job was acknowledged. This is also the state after its dead letter was discarded, after a reset
-	// has skipped it, and after a cancellation that is no longer among the last 1000 of its shard.
+	// or a filter has skipped it, and after a cancellation that is no longer among the last 1000 of its shard.
 	JobState_JOB_STATE_DONE JobState = 5
 	// The job is a dead letter, or is being stored as one.
 	JobState_JOB_STATE_DEAD JobState = 6
@@ -45,6 +45,8 @@ const (
 	JobState_JOB_STATE_CANCELLED JobState = 7
 	// The stream no longer has the record, or its transaction was aborted. The job may have run before.
 	JobState_JOB_STATE_REMOVED JobState = 8
+	// The job waits for an earlier job of its key. Only ListJobs tells this from JOB_STATE_WAITING.
+	JobState_JOB_STATE_BLOCKED JobState = 9
 )
 
 // Enum value maps for JobState.
@@ -59,6 +61,7 @@ var (
 		6: "JOB_STATE_DEAD",
 		7: "JOB_STATE_CANCELLED",
 		8: "JOB_STATE_REMOVED",
+		9: "JOB_STATE_BLOCKED",
 	}
 	JobState_value = map[string]int32{
 		"JOB_STATE_UNSPECIFIED": 0,
@@ -70,6 +73,7 @@ var (
 		"JOB_STATE_DEAD":        6,
 		"JOB_STATE_CANCELLED":   7,
 		"JOB_STATE_REMOVED":     8,
+		"JOB_STATE_BLOCKED":     9,
 	}
 )
 
@@ -214,7 +218,10 @@ type GetJobRequest struct {
 	// The record's offset.
 	Offset uint64 `protobuf:"varint,5,opt,name=offset,proto3" json:"offset,omitempty"`
 	// If set, the call fails with REASON_REWOUND if a restore or an abandon has cut off the record of this lineage.
-	Lineage       *uint64 `protobuf:"varint,6,opt,name=lineage,proto3,oneof" json:"lineage,omitempty"`
+	Lineage *uint64 `protobuf:"varint,6,opt,name=lineage,proto3,oneof" json:"lineage,omitempty"`
+	// For the queue of a feed, the stream to which the position belongs. The incarnation is then that stream's, and is
+	// required. Without the name, the server looks for a source with that incarnation, which fails if there are many.
+	Source        string `protobuf:"bytes,7,opt,name=source,proto3" json:"source,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -291,6 +298,13 @@ func (x *GetJobRequest) GetLineage() uint64 {
 	return 0
 }
 
+func (x *GetJobRequest) GetSource() string {
+	if x != nil {
+		return x.Source
+	}
+	return ""
+}
+
 // The result of GetJob.
 type GetJobResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -351,7 +365,10 @@ type CancelJobRequest struct {
 	// The record's offset.
 	Offset uint64 `protobuf:"varint,5,opt,name=offset,proto3" json:"offset,omitempty"`
 	// If set, the call fails with REASON_REWOUND if a restore or an abandon has cut off the record of this lineage.
-	Lineage       *uint64 `protobuf:"varint,6,opt,name=lineage,proto3,oneof" json:"lineage,omitempty"`
+	Lineage *uint64 `protobuf:"varint,6,opt,name=lineage,proto3,oneof" json:"lineage,omitempty"`
+	// For the queue of a feed, the stream to which the position belongs. The incarnation is then that stream's, and is
+	// required. Without the name, the server looks for a source with that incarnation, which fails if there are many.
+	Source        string `protobuf:"bytes,7,opt,name=source,proto3" json:"source,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -428,6 +445,13 @@ func (x *CancelJobRequest) GetLineage() uint64 {
 	return 0
 }
 
+func (x *CancelJobRequest) GetSource() string {
+	if x != nil {
+		return x.Source
+	}
+	return ""
+}
+
 // The result of CancelJob.
 type CancelJobResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -474,6 +498,398 @@ func (x *CancelJobResponse) GetJob() *JobStatus {
 	return nil
 }
 
+// A request to retry a job now. The fields are those of GetJobRequest.
+type RetryJobRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The stream's name.
+	Stream string `protobuf:"bytes,1,opt,name=stream,proto3" json:"stream,omitempty"`
+	// If set, the call fails unless the stream has this incarnation.
+	Incarnation *uint64 `protobuf:"varint,2,opt,name=incarnation,proto3,oneof" json:"incarnation,omitempty"`
+	// The queue's name.
+	Group string `protobuf:"bytes,3,opt,name=group,proto3" json:"group,omitempty"`
+	// The record's shard.
+	Shard uint32 `protobuf:"varint,4,opt,name=shard,proto3" json:"shard,omitempty"`
+	// The record's offset.
+	Offset uint64 `protobuf:"varint,5,opt,name=offset,proto3" json:"offset,omitempty"`
+	// The record's lineage.
+	Lineage *uint64 `protobuf:"varint,6,opt,name=lineage,proto3,oneof" json:"lineage,omitempty"`
+	// For the queue of a feed, the stream to which the position belongs.
+	Source        string `protobuf:"bytes,7,opt,name=source,proto3" json:"source,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RetryJobRequest) Reset() {
+	*x = RetryJobRequest{}
+	mi := &file_varve_v1_job_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RetryJobRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RetryJobRequest) ProtoMessage() {}
+
+func (x *RetryJobRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_varve_v1_job_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RetryJobRequest.ProtoReflect.Descriptor instead.
+func (*RetryJobRequest) Descriptor() ([]byte, []int) {
+	return file_varve_v1_job_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *RetryJobRequest) GetStream() string {
+	if x != nil {
+		return x.Stream
+	}
+	return ""
+}
+
+func (x *RetryJobRequest) GetIncarnation() uint64 {
+	if x != nil && x.Incarnation != nil {
+		return *x.Incarnation
+	}
+	return 0
+}
+
+func (x *RetryJobRequest) GetGroup() string {
+	if x != nil {
+		return x.Group
+	}
+	return ""
+}
+
+func (x *RetryJobRequest) GetShard() uint32 {
+	if x != nil {
+		return x.Shard
+	}
+	return 0
+}
+
+func (x *RetryJobRequest) GetOffset() uint64 {
+	if x != nil {
+		return x.Offset
+	}
+	return 0
+}
+
+func (x *RetryJobRequest) GetLineage() uint64 {
+	if x != nil && x.Lineage != nil {
+		return *x.Lineage
+	}
+	return 0
+}
+
+func (x *RetryJobRequest) GetSource() string {
+	if x != nil {
+		return x.Source
+	}
+	return ""
+}
+
+// The result of RetryJob.
+type RetryJobResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The job's state after the call. It is JOB_STATE_WAITING if the job is due now.
+	Job           *JobStatus `protobuf:"bytes,1,opt,name=job,proto3" json:"job,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RetryJobResponse) Reset() {
+	*x = RetryJobResponse{}
+	mi := &file_varve_v1_job_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RetryJobResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RetryJobResponse) ProtoMessage() {}
+
+func (x *RetryJobResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_varve_v1_job_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RetryJobResponse.ProtoReflect.Descriptor instead.
+func (*RetryJobResponse) Descriptor() ([]byte, []int) {
+	return file_varve_v1_job_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *RetryJobResponse) GetJob() *JobStatus {
+	if x != nil {
+		return x.Job
+	}
+	return nil
+}
+
+// A request for unfinished jobs.
+type ListJobsRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The stream's name.
+	Stream string `protobuf:"bytes,1,opt,name=stream,proto3" json:"stream,omitempty"`
+	// If set, the call fails unless the stream has this incarnation.
+	Incarnation *uint64 `protobuf:"varint,2,opt,name=incarnation,proto3,oneof" json:"incarnation,omitempty"`
+	// The queue's name.
+	Group string `protobuf:"bytes,3,opt,name=group,proto3" json:"group,omitempty"`
+	// If it is not empty, all unfinished jobs with this key are listed, and no others.
+	Key []byte `protobuf:"bytes,4,opt,name=key,proto3" json:"key,omitempty"`
+	// Also list the jobs that wait only for a worker, or for the time in their header.
+	All bool `protobuf:"varint,5,opt,name=all,proto3" json:"all,omitempty"`
+	// The most jobs to return, up to 1000. The default is 100.
+	PageSize uint32 `protobuf:"varint,6,opt,name=page_size,json=pageSize,proto3" json:"page_size,omitempty"`
+	// The next_page_token of the previous page.
+	PageToken     string `protobuf:"bytes,7,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListJobsRequest) Reset() {
+	*x = ListJobsRequest{}
+	mi := &file_varve_v1_job_proto_msgTypes[7]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListJobsRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListJobsRequest) ProtoMessage() {}
+
+func (x *ListJobsRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_varve_v1_job_proto_msgTypes[7]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListJobsRequest.ProtoReflect.Descriptor instead.
+func (*ListJobsRequest) Descriptor() ([]byte, []int) {
+	return file_varve_v1_job_proto_rawDescGZIP(), []int{7}
+}
+
+func (x *ListJobsRequest) GetStream() string {
+	if x != nil {
+		return x.Stream
+	}
+	return ""
+}
+
+func (x *ListJobsRequest) GetIncarnation() uint64 {
+	if x != nil && x.Incarnation != nil {
+		return *x.Incarnation
+	}
+	return 0
+}
+
+func (x *ListJobsRequest) GetGroup() string {
+	if x != nil {
+		return x.Group
+	}
+	return ""
+}
+
+func (x *ListJobsRequest) GetKey() []byte {
+	if x != nil {
+		return x.Key
+	}
+	return nil
+}
+
+func (x *ListJobsRequest) GetAll() bool {
+	if x != nil {
+		return x.All
+	}
+	return false
+}
+
+func (x *ListJobsRequest) GetPageSize() uint32 {
+	if x != nil {
+		return x.PageSize
+	}
+	return 0
+}
+
+func (x *ListJobsRequest) GetPageToken() string {
+	if x != nil {
+		return x.PageToken
+	}
+	return ""
+}
+
+// A page of jobs.
+type ListJobsResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The jobs. A page may be short or empty although more follow.
+	Jobs []*ListedJob `protobuf:"bytes,1,rep,name=jobs,proto3" json:"jobs,omitempty"`
+	// It is empty after the last page.
+	NextPageToken string `protobuf:"bytes,2,opt,name=next_page_token,json=nextPageToken,proto3" json:"next_page_token,omitempty"`
+	// The stream's incarnation.
+	Incarnation   uint64 `protobuf:"varint,3,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListJobsResponse) Reset() {
+	*x = ListJobsResponse{}
+	mi := &file_varve_v1_job_proto_msgTypes[8]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListJobsResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListJobsResponse) ProtoMessage() {}
+
+func (x *ListJobsResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_varve_v1_job_proto_msgTypes[8]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListJobsResponse.ProtoReflect.Descriptor instead.
+func (*ListJobsResponse) Descriptor() ([]byte, []int) {
+	return file_varve_v1_job_proto_rawDescGZIP(), []int{8}
+}
+
+func (x *ListJobsResponse) GetJobs() []*ListedJob {
+	if x != nil {
+		return x.Jobs
+	}
+	return nil
+}
+
+func (x *ListJobsResponse) GetNextPageToken() string {
+	if x != nil {
+		return x.NextPageToken
+	}
+	return ""
+}
+
+func (x *ListJobsResponse) GetIncarnation() uint64 {
+	if x != nil {
+		return x.Incarnation
+	}
+	return 0
+}
+
+// An unfinished job.
+type ListedJob struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The record's shard.
+	Shard uint32 `protobuf:"varint,1,opt,name=shard,proto3" json:"shard,omitempty"`
+	// The record's offset.
+	Offset uint64 `protobuf:"varint,2,opt,name=offset,proto3" json:"offset,omitempty"`
+	// The record's key. In a feed, that is the name of its source.
+	Key []byte `protobuf:"bytes,3,opt,name=key,proto3" json:"key,omitempty"`
+	// When the record was appended.
+	AppendTime *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=append_time,json=appendTime,proto3" json:"append_time,omitempty"`
+	// The job's state.
+	Status        *JobStatus `protobuf:"bytes,5,opt,name=status,proto3" json:"status,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListedJob) Reset() {
+	*x = ListedJob{}
+	mi := &file_varve_v1_job_proto_msgTypes[9]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListedJob) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListedJob) ProtoMessage() {}
+
+func (x *ListedJob) ProtoReflect() protoreflect.Message {
+	mi := &file_varve_v1_job_proto_msgTypes[9]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListedJob.ProtoReflect.Descriptor instead.
+func (*ListedJob) Descriptor() ([]byte, []int) {
+	return file_varve_v1_job_proto_rawDescGZIP(), []int{9}
+}
+
+func (x *ListedJob) GetShard() uint32 {
+	if x != nil {
+		return x.Shard
+	}
+	return 0
+}
+
+func (x *ListedJob) GetOffset() uint64 {
+	if x != nil {
+		return x.Offset
+	}
+	return 0
+}
+
+func (x *ListedJob) GetKey() []byte {
+	if x != nil {
+		return x.Key
+	}
+	return nil
+}
+
+func (x *ListedJob) GetAppendTime() *timestamppb.Timestamp {
+	if x != nil {
+		return x.AppendTime
+	}
+	return nil
+}
+
+func (x *ListedJob) GetStatus() *JobStatus {
+	if x != nil {
+		return x.Status
+	}
+	return nil
+}
+
 var File_varve_v1_job_proto protoreflect.FileDescriptor
 
 const file_varve_v1_job_proto_rawDesc = "" +
@@ -488,31 +904,67 @@ const file_varve_v1_job_proto_rawDesc = "" +
 	"\x06reason\x18\x05 \x01(\tR\x06reason\x12)\n" +
 	"\x0edead_letter_id\x18\x06 \x01(\x04H\x00R\fdeadLetterId\x88\x01\x01\x12\x1a\n" +
 	"\bredriven\x18\a \x01(\bR\bredrivenB\x11\n" +
-	"\x0f_dead_letter_id\"\xcd\x01\n" +
+	"\x0f_dead_letter_id\"\xe5\x01\n" +
 	"\rGetJobRequest\x12\x16\n" +
 	"\x06stream\x18\x01 \x01(\tR\x06stream\x12%\n" +
 	"\vincarnation\x18\x02 \x01(\x04H\x00R\vincarnation\x88\x01\x01\x12\x14\n" +
 	"\x05group\x18\x03 \x01(\tR\x05group\x12\x14\n" +
 	"\x05shard\x18\x04 \x01(\rR\x05shard\x12\x16\n" +
 	"\x06offset\x18\x05 \x01(\x04R\x06offset\x12\x1d\n" +
-	"\alineage\x18\x06 \x01(\x04H\x01R\alineage\x88\x01\x01B\x0e\n" +
+	"\alineage\x18\x06 \x01(\x04H\x01R\alineage\x88\x01\x01\x12\x16\n" +
+	"\x06source\x18\a \x01(\tR\x06sourceB\x0e\n" +
 	"\f_incarnationB\n" +
 	"\n" +
 	"\b_lineage\"7\n" +
 	"\x0eGetJobResponse\x12%\n" +
-	"\x03job\x18\x01 \x01(\v2\x13.varve.v1.JobStatusR\x03job\"\xd0\x01\n" +
+	"\x03job\x18\x01 \x01(\v2\x13.varve.v1.JobStatusR\x03job\"\xe8\x01\n" +
 	"\x10CancelJobRequest\x12\x16\n" +
 	"\x06stream\x18\x01 \x01(\tR\x06stream\x12%\n" +
 	"\vincarnation\x18\x02 \x01(\x04H\x00R\vincarnation\x88\x01\x01\x12\x14\n" +
 	"\x05group\x18\x03 \x01(\tR\x05group\x12\x14\n" +
 	"\x05shard\x18\x04 \x01(\rR\x05shard\x12\x16\n" +
 	"\x06offset\x18\x05 \x01(\x04R\x06offset\x12\x1d\n" +
-	"\alineage\x18\x06 \x01(\x04H\x01R\alineage\x88\x01\x01B\x0e\n" +
+	"\alineage\x18\x06 \x01(\x04H\x01R\alineage\x88\x01\x01\x12\x16\n" +
+	"\x06source\x18\a \x01(\tR\x06sourceB\x0e\n" +
 	"\f_incarnationB\n" +
 	"\n" +
 	"\b_lineage\":\n" +
 	"\x11CancelJobResponse\x12%\n" +
-	"\x03job\x18\x01 \x01(\v2\x13.varve.v1.JobStatusR\x03job*\xda\x01\n" +
+	"\x03job\x18\x01 \x01(\v2\x13.varve.v1.JobStatusR\x03job\"\xe7\x01\n" +
+	"\x0fRetryJobRequest\x12\x16\n" +
+	"\x06stream\x18\x01 \x01(\tR\x06stream\x12%\n" +
+	"\vincarnation\x18\x02 \x01(\x04H\x00R\vincarnation\x88\x01\x01\x12\x14\n" +
+	"\x05group\x18\x03 \x01(\tR\x05group\x12\x14\n" +
+	"\x05shard\x18\x04 \x01(\rR\x05shard\x12\x16\n" +
+	"\x06offset\x18\x05 \x01(\x04R\x06offset\x12\x1d\n" +
+	"\alineage\x18\x06 \x01(\x04H\x01R\alineage\x88\x01\x01\x12\x16\n" +
+	"\x06source\x18\a \x01(\tR\x06sourceB\x0e\n" +
+	"\f_incarnationB\n" +
+	"\n" +
+	"\b_lineage\"9\n" +
+	"\x10RetryJobResponse\x12%\n" +
+	"\x03job\x18\x01 \x01(\v2\x13.varve.v1.JobStatusR\x03job\"\xd6\x01\n" +
+	"\x0fListJobsRequest\x12\x16\n" +
+	"\x06stream\x18\x01 \x01(\tR\x06stream\x12%\n" +
+	"\vincarnation\x18\x02 \x01(\x04H\x00R\vincarnation\x88\x01\x01\x12\x14\n" +
+	"\x05group\x18\x03 \x01(\tR\x05group\x12\x10\n" +
+	"\x03key\x18\x04 \x01(\fR\x03key\x12\x10\n" +
+	"\x03all\x18\x05 \x01(\bR\x03all\x12\x1b\n" +
+	"\tpage_size\x18\x06 \x01(\rR\bpageSize\x12\x1d\n" +
+	"\n" +
+	"page_token\x18\a \x01(\tR\tpageTokenB\x0e\n" +
+	"\f_incarnation\"\x85\x01\n" +
+	"\x10ListJobsResponse\x12'\n" +
+	"\x04jobs\x18\x01 \x03(\v2\x13.varve.v1.ListedJobR\x04jobs\x12&\n" +
+	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\x12 \n" +
+	"\vincarnation\x18\x03 \x01(\x04R\vincarnation\"\xb5\x01\n" +
+	"\tListedJob\x12\x14\n" +
+	"\x05shard\x18\x01 \x01(\rR\x05shard\x12\x16\n" +
+	"\x06offset\x18\x02 \x01(\x04R\x06offset\x12\x10\n" +
+	"\x03key\x18\x03 \x01(\fR\x03key\x12;\n" +
+	"\vappend_time\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\n" +
+	"appendTime\x12+\n" +
+	"\x06status\x18\x05 \x01(\v2\x13.varve.v1.JobStatusR\x06status*\xf1\x01\n" +
 	"\bJobState\x12\x19\n" +
 	"\x15JOB_STATE_UNSPECIFIED\x10\x00\x12\x15\n" +
 	"\x11JOB_STATE_WAITING\x10\x01\x12\x15\n" +
@@ -522,11 +974,15 @@ const file_varve_v1_job_proto_rawDesc = "" +
 	"\x0eJOB_STATE_DONE\x10\x05\x12\x12\n" +
 	"\x0eJOB_STATE_DEAD\x10\x06\x12\x17\n" +
 	"\x13JOB_STATE_CANCELLED\x10\a\x12\x15\n" +
-	"\x11JOB_STATE_REMOVED\x10\b2\x8f\x01\n" +
+	"\x11JOB_STATE_REMOVED\x10\b\x12\x15\n" +
+	"\x11JOB_STATE_BLOCKED\x10\t2\x8f\x01\n" +
 	"\n" +
 	"JobService\x12;\n" +
 	"\x06GetJob\x12\x17.varve.v1.GetJobRequest\x1a\x18.varve.v1.GetJobResponse\x12D\n" +
-	"\tCancelJob\x12\x1a.varve.v1.CancelJobRequest\x1a\x1b.varve.v1.CancelJobResponseB6Z4github.com/varve-io/varve/sdk/proto/varve/v1;varvev1b\x06proto3"
+	"\tCancelJob\x12\x1a.varve.v1.CancelJobRequest\x1a\x1b.varve.v1.CancelJobResponse2\x96\x01\n" +
+	"\x0eBacklogService\x12A\n" +
+	"\bListJobs\x12\x19.varve.v1.ListJobsRequest\x1a\x1a.varve.v1.ListJobsResponse\x12A\n" +
+	"\bRetryJob\x12\x19.varve.v1.RetryJobRequest\x1a\x1a.varve.v1.RetryJobResponseB6Z4github.com/varve-io/varve/sdk/proto/varve/v1;varvev1b\x06proto3"
 
 var (
 	file_varve_v1_job_proto_rawDescOnce sync.Once
@@ -541,7 +997,7 @@ func file_varve_v1_job_proto_rawDescGZIP() []byte {
 }
 
 var file_varve_v1_job_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_varve_v1_job_proto_msgTypes = make([]protoimpl.MessageInfo, 5)
+var file_varve_v1_job_proto_msgTypes = make([]protoimpl.MessageInfo, 10)
 var file_varve_v1_job_proto_goTypes = []any{
 	(JobState)(0),                 // 0: varve.v1.JobState
 	(*JobStatus)(nil),             // 1: varve.v1.JobStatus
@@ -549,23 +1005,36 @@ var file_varve_v1_job_proto_goTypes = []any{
 	(*GetJobResponse)(nil),        // 3: varve.v1.GetJobResponse
 	(*CancelJobRequest)(nil),      // 4: varve.v1.CancelJobRequest
 	(*CancelJobResponse)(nil),     // 5: varve.v1.CancelJobResponse
-	(*timestamppb.Timestamp)(nil), // 6: google.protobuf.Timestamp
+	(*RetryJobRequest)(nil),       // 6: varve.v1.RetryJobRequest
+	(*RetryJobResponse)(nil),      // 7: varve.v1.RetryJobResponse
+	(*ListJobsRequest)(nil),       // 8: varve.v1.ListJobsRequest
+	(*ListJobsResponse)(nil),      // 9: varve.v1.ListJobsResponse
+	(*ListedJob)(nil),             // 10: varve.v1.ListedJob
+	(*timestamppb.Timestamp)(nil), // 11: google.protobuf.Timestamp
 }
 var file_varve_v1_job_proto_depIdxs = []int32{
-	0, // 0: varve.v1.JobStatus.state:type_name -> varve.v1.JobState
-	6, // 1: varve.v1.JobStatus.due_time:type_name -> google.protobuf.Timestamp
-	6, // 2: varve.v1.JobStatus.start_time:type_name -> google.protobuf.Timestamp
-	1, // 3: varve.v1.GetJobResponse.job:type_name -> varve.v1.JobStatus
-	1, // 4: varve.v1.CancelJobResponse.job:type_name -> varve.v1.JobStatus
-	2, // 5: varve.v1.JobService.GetJob:input_type -> varve.v1.GetJobRequest
-	4, // 6: varve.v1.JobService.CancelJob:input_type -> varve.v1.CancelJobRequest
-	3, // 7: varve.v1.JobService.GetJob:output_type -> varve.v1.GetJobResponse
-	5, // 8: varve.v1.JobService.CancelJob:output_type -> varve.v1.CancelJobResponse
-	7, // [7:9] is the sub-list for method output_type
-	5, // [5:7] is the sub-list for method input_type
-	5, // [5:5] is the sub-list for extension type_name
-	5, // [5:5] is the sub-list for extension extendee
-	0, // [0:5] is the sub-list for field type_name
+	0,  // 0: varve.v1.JobStatus.state:type_name -> varve.v1.JobState
+	11, // 1: varve.v1.JobStatus.due_time:type_name -> google.protobuf.Timestamp
+	11, // 2: varve.v1.JobStatus.start_time:type_name -> google.protobuf.Timestamp
+	1,  // 3: varve.v1.GetJobResponse.job:type_name -> varve.v1.JobStatus
+	1,  // 4: varve.v1.CancelJobResponse.job:type_name -> varve.v1.JobStatus
+	1,  // 5: varve.v1.RetryJobResponse.job:type_name -> varve.v1.JobStatus
+	10, // 6: varve.v1.ListJobsResponse.jobs:type_name -> varve.v1.ListedJob
+	11, // 7: varve.v1.ListedJob.append_time:type_name -> google.protobuf.Timestamp
+	1,  // 8: varve.v1.ListedJob.status:type_name -> varve.v1.JobStatus
+	2,  // 9: varve.v1.JobService.GetJob:input_type -> varve.v1.GetJobRequest
+	4,  // 10: varve.v1.JobService.CancelJob:input_type -> varve.v1.CancelJobRequest
+	8,  // 11: varve.v1.BacklogService.ListJobs:input_type -> varve.v1.ListJobsRequest
+	6,  // 12: varve.v1.BacklogService.RetryJob:input_type -> varve.v1.RetryJobRequest
+	3,  // 13: varve.v1.JobService.GetJob:output_type -> varve.v1.GetJobResponse
+	5,  // 14: varve.v1.JobService.CancelJob:output_type -> varve.v1.CancelJobResponse
+	9,  // 15: varve.v1.BacklogService.ListJobs:output_type -> varve.v1.ListJobsResponse
+	7,  // 16: varve.v1.BacklogService.RetryJob:output_type -> varve.v1.RetryJobResponse
+	13, // [13:17] is the sub-list for method output_type
+	9,  // [9:13] is the sub-list for method input_type
+	9,  // [9:9] is the sub-list for extension type_name
+	9,  // [9:9] is the sub-list for extension extendee
+	0,  // [0:9] is the sub-list for field type_name
 }
 
 func init() { file_varve_v1_job_proto_init() }
@@ -576,15 +1045,17 @@ func file_varve_v1_job_proto_init() {
 	file_varve_v1_job_proto_msgTypes[0].OneofWrappers = []any{}
 	file_varve_v1_job_proto_msgTypes[1].OneofWrappers = []any{}
 	file_varve_v1_job_proto_msgTypes[3].OneofWrappers = []any{}
+	file_varve_v1_job_proto_msgTypes[5].OneofWrappers = []any{}
+	file_varve_v1_job_proto_msgTypes[7].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_varve_v1_job_proto_rawDesc), len(file_varve_v1_job_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   5,
+			NumMessages:   10,
 			NumExtensions: 0,
-			NumServices:   1,
+			NumServices:   2,
 		},
 		GoTypes:           file_varve_v1_job_proto_goTypes,
 		DependencyIndexes: file_varve_v1_job_proto_depIdxs,

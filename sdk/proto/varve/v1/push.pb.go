@@ -31,7 +31,12 @@ type PushSettings struct {
 	// The most calls at once of each shard, 1 to 1000. The default is 16.
 	Concurrency uint32 `protobuf:"varint,2,opt,name=concurrency,proto3" json:"concurrency,omitempty"`
 	// The longest time for one call, 100 ms to 15 minutes. The default is 30 s.
-	Timeout       *durationpb.Duration `protobuf:"bytes,3,opt,name=timeout,proto3" json:"timeout,omitempty"`
+	Timeout *durationpb.Duration `protobuf:"bytes,3,opt,name=timeout,proto3" json:"timeout,omitempty"`
+	// The Content-Type of every call. "" restores the default, which is to choose one from each value.
+	// It needs the feature "push-headers". A server that ignores the field does not return it.
+	ContentType *string `protobuf:"bytes,4,opt,name=content_type,json=contentType,proto3,oneof" json:"content_type,omitempty"`
+	// The names of the push's own headers, in order. It is ignored in a request; see ConfigurePushRequest.headers.
+	HeaderNames   []string `protobuf:"bytes,5,rep,name=header_names,json=headerNames,proto3" json:"header_names,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -87,6 +92,66 @@ func (x *PushSettings) GetTimeout() *durationpb.Duration {
 	return nil
 }
 
+func (x *PushSettings) GetContentType() string {
+	if x != nil && x.ContentType != nil {
+		return *x.ContentType
+	}
+	return ""
+}
+
+func (x *PushSettings) GetHeaderNames() []string {
+	if x != nil {
+		return x.HeaderNames
+	}
+	return nil
+}
+
+// Headers that a push sends with every call. Like its secret, their values are never returned.
+type PushHeaders struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Up to 16 values by name, and 4 KiB in all.
+	Values        map[string]string `protobuf:"bytes,1,rep,name=values,proto3" json:"values,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PushHeaders) Reset() {
+	*x = PushHeaders{}
+	mi := &file_varve_v1_push_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PushHeaders) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PushHeaders) ProtoMessage() {}
+
+func (x *PushHeaders) ProtoReflect() protoreflect.Message {
+	mi := &file_varve_v1_push_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PushHeaders.ProtoReflect.Descriptor instead.
+func (*PushHeaders) Descriptor() ([]byte, []int) {
+	return file_varve_v1_push_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *PushHeaders) GetValues() map[string]string {
+	if x != nil {
+		return x.Values
+	}
+	return nil
+}
+
 // A request to start or change a push.
 type ConfigurePushRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -102,14 +167,17 @@ type ConfigurePushRequest struct {
 	Settings *QueueSettings `protobuf:"bytes,5,opt,name=settings,proto3" json:"settings,omitempty"`
 	// The secret for a push that has none yet: "whsec_" and 24 to 64 bytes in base64. The default is a random one.
 	// A client that sends one can repeat the request safely.
-	Secret        string `protobuf:"bytes,6,opt,name=secret,proto3" json:"secret,omitempty"`
+	Secret string `protobuf:"bytes,6,opt,name=secret,proto3" json:"secret,omitempty"`
+	// If it is present, it replaces all of the push's own headers. A push that has some needs it again when its URL
+	// gets another scheme, host or port. It needs the feature "push-headers".
+	Headers       *PushHeaders `protobuf:"bytes,7,opt,name=headers,proto3" json:"headers,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ConfigurePushRequest) Reset() {
 	*x = ConfigurePushRequest{}
-	mi := &file_varve_v1_push_proto_msgTypes[1]
+	mi := &file_varve_v1_push_proto_msgTypes[2]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -121,7 +189,7 @@ func (x *ConfigurePushRequest) String() string {
 func (*ConfigurePushRequest) ProtoMessage() {}
 
 func (x *ConfigurePushRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_varve_v1_push_proto_msgTypes[1]
+	mi := &file_varve_v1_push_proto_msgTypes[2]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -134,7 +202,7 @@ func (x *ConfigurePushRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfigurePushRequest.ProtoReflect.Descriptor instead.
 func (*ConfigurePushRequest) Descriptor() ([]byte, []int) {
-	return file_varve_v1_push_proto_rawDescGZIP(), []int{1}
+	return file_varve_v1_push_proto_rawDescGZIP(), []int{2}
 }
 
 func (x *ConfigurePushRequest) GetStream() string {
@@ -179,6 +247,13 @@ func (x *ConfigurePushRequest) GetSecret() string {
 	return ""
 }
 
+func (x *ConfigurePushRequest) GetHeaders() *PushHeaders {
+	if x != nil {
+		return x.Headers
+	}
+	return nil
+}
+
 // The result of ConfigurePush.
 type ConfigurePushResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -187,14 +262,16 @@ type ConfigurePushResponse struct {
 	// All queue settings, as they are now.
 	Settings *QueueSettings `protobuf:"bytes,2,opt,name=settings,proto3" json:"settings,omitempty"`
 	// The secret, if this request has set it or has sent the current one. Otherwise it is empty.
-	Secret        string `protobuf:"bytes,3,opt,name=secret,proto3" json:"secret,omitempty"`
+	Secret string `protobuf:"bytes,3,opt,name=secret,proto3" json:"secret,omitempty"`
+	// As in DescribePushResponse.
+	Warnings      []string `protobuf:"bytes,4,rep,name=warnings,proto3" json:"warnings,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ConfigurePushResponse) Reset() {
 	*x = ConfigurePushResponse{}
-	mi := &file_varve_v1_push_proto_msgTypes[2]
+	mi := &file_varve_v1_push_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -206,7 +283,7 @@ func (x *ConfigurePushResponse) String() string {
 func (*ConfigurePushResponse) ProtoMessage() {}
 
 func (x *ConfigurePushResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_varve_v1_push_proto_msgTypes[2]
+	mi := &file_varve_v1_push_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -219,7 +296,7 @@ func (x *ConfigurePushResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfigurePushResponse.ProtoReflect.Descriptor instead.
 func (*ConfigurePushResponse) Descriptor() ([]byte, []int) {
-	return file_varve_v1_push_proto_rawDescGZIP(), []int{2}
+	return file_varve_v1_push_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *ConfigurePushResponse) GetPush() *PushSettings {
@@ -243,6 +320,13 @@ func (x *ConfigurePushResponse) GetSecret() string {
 	return ""
 }
 
+func (x *ConfigurePushResponse) GetWarnings() []string {
+	if x != nil {
+		return x.Warnings
+	}
+	return nil
+}
+
 // A request for a new secret.
 type RotatePushSecretRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -262,7 +346,7 @@ type RotatePushSecretRequest struct {
 
 func (x *RotatePushSecretRequest) Reset() {
 	*x = RotatePushSecretRequest{}
-	mi := &file_varve_v1_push_proto_msgTypes[3]
+	mi := &file_varve_v1_push_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -274,7 +358,7 @@ func (x *RotatePushSecretRequest) String() string {
 func (*RotatePushSecretRequest) ProtoMessage() {}
 
 func (x *RotatePushSecretRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_varve_v1_push_proto_msgTypes[3]
+	mi := &file_varve_v1_push_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -287,7 +371,7 @@ func (x *RotatePushSecretRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RotatePushSecretRequest.ProtoReflect.Descriptor instead.
 func (*RotatePushSecretRequest) Descriptor() ([]byte, []int) {
-	return file_varve_v1_push_proto_rawDescGZIP(), []int{3}
+	return file_varve_v1_push_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *RotatePushSecretRequest) GetStream() string {
@@ -336,7 +420,7 @@ type RotatePushSecretResponse struct {
 
 func (x *RotatePushSecretResponse) Reset() {
 	*x = RotatePushSecretResponse{}
-	mi := &file_varve_v1_push_proto_msgTypes[4]
+	mi := &file_varve_v1_push_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -348,7 +432,7 @@ func (x *RotatePushSecretResponse) String() string {
 func (*RotatePushSecretResponse) ProtoMessage() {}
 
 func (x *RotatePushSecretResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_varve_v1_push_proto_msgTypes[4]
+	mi := &file_varve_v1_push_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -361,7 +445,7 @@ func (x *RotatePushSecretResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RotatePushSecretResponse.ProtoReflect.Descriptor instead.
 func (*RotatePushSecretResponse) Descriptor() ([]byte, []int) {
-	return file_varve_v1_push_proto_rawDescGZIP(), []int{4}
+	return file_varve_v1_push_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *RotatePushSecretResponse) GetSecret() string {
@@ -386,7 +470,7 @@ type DescribePushRequest struct {
 
 func (x *DescribePushRequest) Reset() {
 	*x = DescribePushRequest{}
-	mi := &file_varve_v1_push_proto_msgTypes[5]
+	mi := &file_varve_v1_push_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -398,7 +482,7 @@ func (x *DescribePushRequest) String() string {
 func (*DescribePushRequest) ProtoMessage() {}
 
 func (x *DescribePushRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_varve_v1_push_proto_msgTypes[5]
+	mi := &file_varve_v1_push_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -411,7 +495,7 @@ func (x *DescribePushRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribePushRequest.ProtoReflect.Descriptor instead.
 func (*DescribePushRequest) Descriptor() ([]byte, []int) {
-	return file_varve_v1_push_proto_rawDescGZIP(), []int{5}
+	return file_varve_v1_push_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *DescribePushRequest) GetStream() string {
@@ -450,13 +534,15 @@ type DescribePushResponse struct {
 	LastErrorTime *timestamppb.Timestamp `protobuf:"bytes,5,opt,name=last_error_time,json=lastErrorTime,proto3" json:"last_error_time,omitempty"`
 	// When a call last succeeded.
 	LastSuccessTime *timestamppb.Timestamp `protobuf:"bytes,6,opt,name=last_success_time,json=lastSuccessTime,proto3" json:"last_success_time,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// Sentences for the user, for example that the push is deleted when its stream expires.
+	Warnings      []string `protobuf:"bytes,7,rep,name=warnings,proto3" json:"warnings,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *DescribePushResponse) Reset() {
 	*x = DescribePushResponse{}
-	mi := &file_varve_v1_push_proto_msgTypes[6]
+	mi := &file_varve_v1_push_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -468,7 +554,7 @@ func (x *DescribePushResponse) String() string {
 func (*DescribePushResponse) ProtoMessage() {}
 
 func (x *DescribePushResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_varve_v1_push_proto_msgTypes[6]
+	mi := &file_varve_v1_push_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -481,7 +567,7 @@ func (x *DescribePushResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribePushResponse.ProtoReflect.Descriptor instead.
 func (*DescribePushResponse) Descriptor() ([]byte, []int) {
-	return file_varve_v1_push_proto_rawDescGZIP(), []int{6}
+	return file_varve_v1_push_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *DescribePushResponse) GetPush() *PushSettings {
@@ -526,6 +612,13 @@ func (x *DescribePushResponse) GetLastSuccessTime() *timestamppb.Timestamp {
 	return nil
 }
 
+func (x *DescribePushResponse) GetWarnings() []string {
+	if x != nil {
+		return x.Warnings
+	}
+	return nil
+}
+
 // A request to end a push.
 type DeletePushRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -541,7 +634,7 @@ type DeletePushRequest struct {
 
 func (x *DeletePushRequest) Reset() {
 	*x = DeletePushRequest{}
-	mi := &file_varve_v1_push_proto_msgTypes[7]
+	mi := &file_varve_v1_push_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -553,7 +646,7 @@ func (x *DeletePushRequest) String() string {
 func (*DeletePushRequest) ProtoMessage() {}
 
 func (x *DeletePushRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_varve_v1_push_proto_msgTypes[7]
+	mi := &file_varve_v1_push_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -566,7 +659,7 @@ func (x *DeletePushRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeletePushRequest.ProtoReflect.Descriptor instead.
 func (*DeletePushRequest) Descriptor() ([]byte, []int) {
-	return file_varve_v1_push_proto_rawDescGZIP(), []int{7}
+	return file_varve_v1_push_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *DeletePushRequest) GetStream() string {
@@ -599,7 +692,7 @@ type DeletePushResponse struct {
 
 func (x *DeletePushResponse) Reset() {
 	*x = DeletePushResponse{}
-	mi := &file_varve_v1_push_proto_msgTypes[8]
+	mi := &file_varve_v1_push_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -611,7 +704,7 @@ func (x *DeletePushResponse) String() string {
 func (*DeletePushResponse) ProtoMessage() {}
 
 func (x *DeletePushResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_varve_v1_push_proto_msgTypes[8]
+	mi := &file_varve_v1_push_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -624,30 +717,40 @@ func (x *DeletePushResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeletePushResponse.ProtoReflect.Descriptor instead.
 func (*DeletePushResponse) Descriptor() ([]byte, []int) {
-	return file_varve_v1_push_proto_rawDescGZIP(), []int{8}
+	return file_varve_v1_push_proto_rawDescGZIP(), []int{9}
 }
 
 var File_varve_v1_push_proto protoreflect.FileDescriptor
 
 const file_varve_v1_push_proto_rawDesc = "" +
 	"\n" +
-	"\x13varve/v1/push.proto\x12\bvarve.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x14varve/v1/queue.proto\"w\n" +
+	"\x13varve/v1/push.proto\x12\bvarve.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x14varve/v1/queue.proto\"\xd3\x01\n" +
 	"\fPushSettings\x12\x10\n" +
 	"\x03url\x18\x01 \x01(\tR\x03url\x12 \n" +
 	"\vconcurrency\x18\x02 \x01(\rR\vconcurrency\x123\n" +
-	"\atimeout\x18\x03 \x01(\v2\x19.google.protobuf.DurationR\atimeout\"\xf4\x01\n" +
+	"\atimeout\x18\x03 \x01(\v2\x19.google.protobuf.DurationR\atimeout\x12&\n" +
+	"\fcontent_type\x18\x04 \x01(\tH\x00R\vcontentType\x88\x01\x01\x12!\n" +
+	"\fheader_names\x18\x05 \x03(\tR\vheaderNamesB\x0f\n" +
+	"\r_content_type\"\x83\x01\n" +
+	"\vPushHeaders\x129\n" +
+	"\x06values\x18\x01 \x03(\v2!.varve.v1.PushHeaders.ValuesEntryR\x06values\x1a9\n" +
+	"\vValuesEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xa5\x02\n" +
 	"\x14ConfigurePushRequest\x12\x16\n" +
 	"\x06stream\x18\x01 \x01(\tR\x06stream\x12%\n" +
 	"\vincarnation\x18\x02 \x01(\x04H\x00R\vincarnation\x88\x01\x01\x12\x14\n" +
 	"\x05group\x18\x03 \x01(\tR\x05group\x12*\n" +
 	"\x04push\x18\x04 \x01(\v2\x16.varve.v1.PushSettingsR\x04push\x123\n" +
 	"\bsettings\x18\x05 \x01(\v2\x17.varve.v1.QueueSettingsR\bsettings\x12\x16\n" +
-	"\x06secret\x18\x06 \x01(\tR\x06secretB\x0e\n" +
-	"\f_incarnation\"\x90\x01\n" +
+	"\x06secret\x18\x06 \x01(\tR\x06secret\x12/\n" +
+	"\aheaders\x18\a \x01(\v2\x15.varve.v1.PushHeadersR\aheadersB\x0e\n" +
+	"\f_incarnation\"\xac\x01\n" +
 	"\x15ConfigurePushResponse\x12*\n" +
 	"\x04push\x18\x01 \x01(\v2\x16.varve.v1.PushSettingsR\x04push\x123\n" +
 	"\bsettings\x18\x02 \x01(\v2\x17.varve.v1.QueueSettingsR\bsettings\x12\x16\n" +
-	"\x06secret\x18\x03 \x01(\tR\x06secret\"\xcb\x01\n" +
+	"\x06secret\x18\x03 \x01(\tR\x06secret\x12\x1a\n" +
+	"\bwarnings\x18\x04 \x03(\tR\bwarnings\"\xcb\x01\n" +
 	"\x17RotatePushSecretRequest\x12\x16\n" +
 	"\x06stream\x18\x01 \x01(\tR\x06stream\x12%\n" +
 	"\vincarnation\x18\x02 \x01(\x04H\x00R\vincarnation\x88\x01\x01\x12\x14\n" +
@@ -661,7 +764,7 @@ const file_varve_v1_push_proto_rawDesc = "" +
 	"\x06stream\x18\x01 \x01(\tR\x06stream\x12%\n" +
 	"\vincarnation\x18\x02 \x01(\x04H\x00R\vincarnation\x88\x01\x01\x12\x14\n" +
 	"\x05group\x18\x03 \x01(\tR\x05groupB\x0e\n" +
-	"\f_incarnation\"\xdf\x02\n" +
+	"\f_incarnation\"\xfb\x02\n" +
 	"\x14DescribePushResponse\x12*\n" +
 	"\x04push\x18\x01 \x01(\v2\x16.varve.v1.PushSettingsR\x04push\x12*\n" +
 	"\x11paused_by_restore\x18\x02 \x01(\bR\x0fpausedByRestore\x12D\n" +
@@ -669,7 +772,8 @@ const file_varve_v1_push_proto_rawDesc = "" +
 	"\n" +
 	"last_error\x18\x04 \x01(\tR\tlastError\x12B\n" +
 	"\x0flast_error_time\x18\x05 \x01(\v2\x1a.google.protobuf.TimestampR\rlastErrorTime\x12F\n" +
-	"\x11last_success_time\x18\x06 \x01(\v2\x1a.google.protobuf.TimestampR\x0flastSuccessTime\"x\n" +
+	"\x11last_success_time\x18\x06 \x01(\v2\x1a.google.protobuf.TimestampR\x0flastSuccessTime\x12\x1a\n" +
+	"\bwarnings\x18\a \x03(\tR\bwarnings\"x\n" +
 	"\x11DeletePushRequest\x12\x16\n" +
 	"\x06stream\x18\x01 \x01(\tR\x06stream\x12%\n" +
 	"\vincarnation\x18\x02 \x01(\x04H\x00R\vincarnation\x88\x01\x01\x12\x14\n" +
@@ -695,45 +799,49 @@ func file_varve_v1_push_proto_rawDescGZIP() []byte {
 	return file_varve_v1_push_proto_rawDescData
 }
 
-var file_varve_v1_push_proto_msgTypes = make([]protoimpl.MessageInfo, 9)
+var file_varve_v1_push_proto_msgTypes = make([]protoimpl.MessageInfo, 11)
 var file_varve_v1_push_proto_goTypes = []any{
 	(*PushSettings)(nil),             // 0: varve.v1.PushSettings
-	(*ConfigurePushRequest)(nil),     // 1: varve.v1.ConfigurePushRequest
-	(*ConfigurePushResponse)(nil),    // 2: varve.v1.ConfigurePushResponse
-	(*RotatePushSecretRequest)(nil),  // 3: varve.v1.RotatePushSecretRequest
-	(*RotatePushSecretResponse)(nil), // 4: varve.v1.RotatePushSecretResponse
-	(*DescribePushRequest)(nil),      // 5: varve.v1.DescribePushRequest
-	(*DescribePushResponse)(nil),     // 6: varve.v1.DescribePushResponse
-	(*DeletePushRequest)(nil),        // 7: varve.v1.DeletePushRequest
-	(*DeletePushResponse)(nil),       // 8: varve.v1.DeletePushResponse
-	(*durationpb.Duration)(nil),      // 9: google.protobuf.Duration
-	(*QueueSettings)(nil),            // 10: varve.v1.QueueSettings
-	(*timestamppb.Timestamp)(nil),    // 11: google.protobuf.Timestamp
+	(*PushHeaders)(nil),              // 1: varve.v1.PushHeaders
+	(*ConfigurePushRequest)(nil),     // 2: varve.v1.ConfigurePushRequest
+	(*ConfigurePushResponse)(nil),    // 3: varve.v1.ConfigurePushResponse
+	(*RotatePushSecretRequest)(nil),  // 4: varve.v1.RotatePushSecretRequest
+	(*RotatePushSecretResponse)(nil), // 5: varve.v1.RotatePushSecretResponse
+	(*DescribePushRequest)(nil),      // 6: varve.v1.DescribePushRequest
+	(*DescribePushResponse)(nil),     // 7: varve.v1.DescribePushResponse
+	(*DeletePushRequest)(nil),        // 8: varve.v1.DeletePushRequest
+	(*DeletePushResponse)(nil),       // 9: varve.v1.DeletePushResponse
+	nil,                              // 10: varve.v1.PushHeaders.ValuesEntry
+	(*durationpb.Duration)(nil),      // 11: google.protobuf.Duration
+	(*QueueSettings)(nil),            // 12: varve.v1.QueueSettings
+	(*timestamppb.Timestamp)(nil),    // 13: google.protobuf.Timestamp
 }
 var file_varve_v1_push_proto_depIdxs = []int32{
-	9,  // 0: varve.v1.PushSettings.timeout:type_name -> google.protobuf.Duration
-	0,  // 1: varve.v1.ConfigurePushRequest.push:type_name -> varve.v1.PushSettings
-	10, // 2: varve.v1.ConfigurePushRequest.settings:type_name -> varve.v1.QueueSettings
-	0,  // 3: varve.v1.ConfigurePushResponse.push:type_name -> varve.v1.PushSettings
-	10, // 4: varve.v1.ConfigurePushResponse.settings:type_name -> varve.v1.QueueSettings
-	9,  // 5: varve.v1.RotatePushSecretRequest.overlap:type_name -> google.protobuf.Duration
-	0,  // 6: varve.v1.DescribePushResponse.push:type_name -> varve.v1.PushSettings
-	11, // 7: varve.v1.DescribePushResponse.overlap_end_time:type_name -> google.protobuf.Timestamp
-	11, // 8: varve.v1.DescribePushResponse.last_error_time:type_name -> google.protobuf.Timestamp
-	11, // 9: varve.v1.DescribePushResponse.last_success_time:type_name -> google.protobuf.Timestamp
-	1,  // 10: varve.v1.PushService.ConfigurePush:input_type -> varve.v1.ConfigurePushRequest
-	3,  // 11: varve.v1.PushService.RotatePushSecret:input_type -> varve.v1.RotatePushSecretRequest
-	5,  // 12: varve.v1.PushService.DescribePush:input_type -> varve.v1.DescribePushRequest
-	7,  // 13: varve.v1.PushService.DeletePush:input_type -> varve.v1.DeletePushRequest
-	2,  // 14: varve.v1.PushService.ConfigurePush:output_type -> varve.v1.ConfigurePushResponse
-	4,  // 15: varve.v1.PushService.RotatePushSecret:output_type -> varve.v1.RotatePushSecretResponse
-	6,  // 16: varve.v1.PushService.DescribePush:output_type -> varve.v1.DescribePushResponse
-	8,  // 17: varve.v1.PushService.DeletePush:output_type -> varve.v1.DeletePushResponse
-	14, // [14:18] is the sub-list for method output_type
-	10, // [10:14] is the sub-list for method input_type
-	10, // [10:10] is the sub-list for extension type_name
-	10, // [10:10] is the sub-list for extension extendee
-	0,  // [0:10] is the sub-list for field type_name
+	11, // 0: varve.v1.PushSettings.timeout:type_name -> google.protobuf.Duration
+	10, // 1: varve.v1.PushHeaders.values:type_name -> varve.v1.PushHeaders.ValuesEntry
+	0,  // 2: varve.v1.ConfigurePushRequest.push:type_name -> varve.v1.PushSettings
+	12, // 3: varve.v1.ConfigurePushRequest.settings:type_name -> varve.v1.QueueSettings
+	1,  // 4: varve.v1.ConfigurePushRequest.headers:type_name -> varve.v1.PushHeaders
+	0,  // 5: varve.v1.ConfigurePushResponse.push:type_name -> varve.v1.PushSettings
+	12, // 6: varve.v1.ConfigurePushResponse.settings:type_name -> varve.v1.QueueSettings
+	11, // 7: varve.v1.RotatePushSecretRequest.overlap:type_name -> google.protobuf.Duration
+	0,  // 8: varve.v1.DescribePushResponse.push:type_name -> varve.v1.PushSettings
+	13, // 9: varve.v1.DescribePushResponse.overlap_end_time:type_name -> google.protobuf.Timestamp
+	13, // 10: varve.v1.DescribePushResponse.last_error_time:type_name -> google.protobuf.Timestamp
+	13, // 11: varve.v1.DescribePushResponse.last_success_time:type_name -> google.protobuf.Timestamp
+	2,  // 12: varve.v1.PushService.ConfigurePush:input_type -> varve.v1.ConfigurePushRequest
+	4,  // 13: varve.v1.PushService.RotatePushSecret:input_type -> varve.v1.RotatePushSecretRequest
+	6,  // 14: varve.v1.PushService.DescribePush:input_type -> varve.v1.DescribePushRequest
+	8,  // 15: varve.v1.PushService.DeletePush:input_type -> varve.v1.DeletePushRequest
+	3,  // 16: varve.v1.PushService.ConfigurePush:output_type -> varve.v1.ConfigurePushResponse
+	5,  // 17: varve.v1.PushService.RotatePushSecret:output_type -> varve.v1.RotatePushSecretResponse
+	7,  // 18: varve.v1.PushService.DescribePush:output_type -> varve.v1.DescribePushResponse
+	9,  // 19: varve.v1.PushService.DeletePush:output_type -> varve.v1.DeletePushResponse
+	16, // [16:20] is the sub-list for method output_type
+	12, // [12:16] is the sub-list for method input_type
+	12, // [12:12] is the sub-list for extension type_name
+	12, // [12:12] is the sub-list for extension extendee
+	0,  // [0:12] is the sub-list for field type_name
 }
 
 func init() { file_varve_v1_push_proto_init() }
@@ -742,17 +850,18 @@ func file_varve_v1_push_proto_init() {
 		return
 	}
 	file_varve_v1_queue_proto_init()
-	file_varve_v1_push_proto_msgTypes[1].OneofWrappers = []any{}
-	file_varve_v1_push_proto_msgTypes[3].OneofWrappers = []any{}
-	file_varve_v1_push_proto_msgTypes[5].OneofWrappers = []any{}
-	file_varve_v1_push_proto_msgTypes[7].OneofWrappers = []any{}
+	file_varve_v1_push_proto_msgTypes[0].OneofWrappers = []any{}
+	file_varve_v1_push_proto_msgTypes[2].OneofWrappers = []any{}
+	file_varve_v1_push_proto_msgTypes[4].OneofWrappers = []any{}
+	file_varve_v1_push_proto_msgTypes[6].OneofWrappers = []any{}
+	file_varve_v1_push_proto_msgTypes[8].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_varve_v1_push_proto_rawDesc), len(file_varve_v1_push_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   9,
+			NumMessages:   11,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -870,7 +870,7 @@ func (x *RejectResponse) GetRefused() []*RefusedReceipt {
 }
 
 // The settings of a queue. In a request, a field that is absent keeps its value, and so does 0 in the
-// first three. The next three need the feature "queue-options", and the others "queue-jobs".
+// first three. The next three need the feature "queue-options", and the four after those "queue-jobs".
 type QueueSettings struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// How long a worker may hold a record without extending the lease, 100 ms to 12 h. The default is 30 s.
@@ -897,7 +897,12 @@ type QueueSettings struct {
 	// For how long the queue only probes, and counts no attempts, when five different jobs have failed and no
 	// later one has succeeded: 1 s to 7 days, or 0 for not at all. The default is 15 minutes, unless max_attempts
 	// was set. A response has the field only if it was set; see DescribeQueueResponse.outage_grace.
-	OutageGrace   *durationpb.Duration `protobuf:"bytes,10,opt,name=outage_grace,json=outageGrace,proto3" json:"outage_grace,omitempty"`
+	OutageGrace *durationpb.Duration `protobuf:"bytes,10,opt,name=outage_grace,json=outageGrace,proto3" json:"outage_grace,omitempty"`
+	// Only records whose headers match are delivered, and the others count as done. It has up to 16 conditions,
+	// separated by commas, that must all hold: NAME=VALUE, NAME!=VALUE, NAME (present) and !NAME (absent). A|B means
+	// either value. Characters other than letters, digits and -_.:/@+ are percent-encoded. "" removes the filter.
+	// It needs the feature "queue-filters". A server that ignores the field does not return it.
+	Filter        *string `protobuf:"bytes,11,opt,name=filter,proto3,oneof" json:"filter,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1000,6 +1005,13 @@ func (x *QueueSettings) GetOutageGrace() *durationpb.Duration {
 		return x.OutageGrace
 	}
 	return nil
+}
+
+func (x *QueueSettings) GetFilter() string {
+	if x != nil && x.Filter != nil {
+		return *x.Filter
+	}
+	return ""
 }
 
 // A request to create or change a queue.
@@ -2257,7 +2269,7 @@ const file_varve_v1_queue_proto_rawDesc = "" +
 	"\breceipts\x18\x03 \x03(\tR\breceipts\x12\x16\n" +
 	"\x06reason\x18\x04 \x01(\tR\x06reason\"D\n" +
 	"\x0eRejectResponse\x122\n" +
-	"\arefused\x18\x01 \x03(\v2\x18.varve.v1.RefusedReceiptR\arefused\"\x89\x04\n" +
+	"\arefused\x18\x01 \x03(\v2\x18.varve.v1.RefusedReceiptR\arefused\"\xb1\x04\n" +
 	"\rQueueSettings\x12/\n" +
 	"\x05lease\x18\x01 \x01(\v2\x19.google.protobuf.DurationR\x05lease\x12!\n" +
 	"\fmax_attempts\x18\x02 \x01(\rR\vmaxAttempts\x12%\n" +
@@ -2272,11 +2284,13 @@ const file_varve_v1_queue_proto_rawDesc = "" +
 	"\n" +
 	"rate_limit\x18\t \x01(\x01H\x02R\trateLimit\x88\x01\x01\x12<\n" +
 	"\foutage_grace\x18\n" +
-	" \x01(\v2\x19.google.protobuf.DurationR\voutageGraceB\n" +
+	" \x01(\v2\x19.google.protobuf.DurationR\voutageGrace\x12\x1b\n" +
+	"\x06filter\x18\v \x01(\tH\x03R\x06filter\x88\x01\x01B\n" +
 	"\n" +
 	"\b_orderedB\t\n" +
 	"\a_pausedB\r\n" +
-	"\v_rate_limit\"\xb1\x01\n" +
+	"\v_rate_limitB\t\n" +
+	"\a_filter\"\xb1\x01\n" +
 	"\x15ConfigureQueueRequest\x12\x16\n" +
 	"\x06stream\x18\x01 \x01(\tR\x06stream\x12%\n" +
 	"\vincarnation\x18\x02 \x01(\x04H\x00R\vincarnation\x88\x01\x01\x12\x14\n" +

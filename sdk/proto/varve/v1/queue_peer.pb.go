@@ -10,6 +10,7 @@ import (
 	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
 	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 	durationpb "google.golang.org/protobuf/types/known/durationpb"
+	timestamppb "google.golang.org/protobuf/types/known/timestamppb"
 	reflect "reflect"
 	sync "sync"
 	unsafe "unsafe"
@@ -21,6 +22,171 @@ const (
 	// Verify that runtime/protoimpl is sufficiently up-to-date.
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
+
+// Sources that were purged.
+type AnnouncePurgesRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The last purged incarnation, by the name of the stream.
+	Through       map[string]uint64 `protobuf:"bytes,1,rep,name=through,proto3" json:"through,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AnnouncePurgesRequest) Reset() {
+	*x = AnnouncePurgesRequest{}
+	mi := &file_varve_v1_queue_peer_proto_msgTypes[0]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AnnouncePurgesRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AnnouncePurgesRequest) ProtoMessage() {}
+
+func (x *AnnouncePurgesRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_varve_v1_queue_peer_proto_msgTypes[0]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AnnouncePurgesRequest.ProtoReflect.Descriptor instead.
+func (*AnnouncePurgesRequest) Descriptor() ([]byte, []int) {
+	return file_varve_v1_queue_peer_proto_rawDescGZIP(), []int{0}
+}
+
+func (x *AnnouncePurgesRequest) GetThrough() map[string]uint64 {
+	if x != nil {
+		return x.Through
+	}
+	return nil
+}
+
+// The result of AnnouncePurges.
+type AnnouncePurgesResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AnnouncePurgesResponse) Reset() {
+	*x = AnnouncePurgesResponse{}
+	mi := &file_varve_v1_queue_peer_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AnnouncePurgesResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AnnouncePurgesResponse) ProtoMessage() {}
+
+func (x *AnnouncePurgesResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_varve_v1_queue_peer_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AnnouncePurgesResponse.ProtoReflect.Descriptor instead.
+func (*AnnouncePurgesResponse) Descriptor() ([]byte, []int) {
+	return file_varve_v1_queue_peer_proto_rawDescGZIP(), []int{1}
+}
+
+// Selects records of a shard.
+type QueueSearch struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// If it is not empty, their key.
+	Key []byte `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
+	// A filter on their headers.
+	Filter string `protobuf:"bytes,2,opt,name=filter,proto3" json:"filter,omitempty"`
+	// The earliest append time.
+	Since *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=since,proto3" json:"since,omitempty"`
+	// The append time at which the search ends.
+	Until *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=until,proto3" json:"until,omitempty"`
+	// As in ListJobsRequest.
+	All           bool `protobuf:"varint,5,opt,name=all,proto3" json:"all,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *QueueSearch) Reset() {
+	*x = QueueSearch{}
+	mi := &file_varve_v1_queue_peer_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *QueueSearch) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*QueueSearch) ProtoMessage() {}
+
+func (x *QueueSearch) ProtoReflect() protoreflect.Message {
+	mi := &file_varve_v1_queue_peer_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use QueueSearch.ProtoReflect.Descriptor instead.
+func (*QueueSearch) Descriptor() ([]byte, []int) {
+	return file_varve_v1_queue_peer_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *QueueSearch) GetKey() []byte {
+	if x != nil {
+		return x.Key
+	}
+	return nil
+}
+
+func (x *QueueSearch) GetFilter() string {
+	if x != nil {
+		return x.Filter
+	}
+	return ""
+}
+
+func (x *QueueSearch) GetSince() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Since
+	}
+	return nil
+}
+
+func (x *QueueSearch) GetUntil() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Until
+	}
+	return nil
+}
+
+func (x *QueueSearch) GetAll() bool {
+	if x != nil {
+		return x.All
+	}
+	return false
+}
 
 // An operation on one shard. The operation decides which of the fields after shard are used.
 type CallQueueShardRequest struct {
@@ -70,14 +236,16 @@ type CallQueueShardRequest struct {
 	// The worker cannot continue a lease that has lapsed while its shard had no leader.
 	Strict bool `protobuf:"varint,22,opt,name=strict,proto3" json:"strict,omitempty"`
 	// The push to store, encoded as in the log.
-	Push          []byte `protobuf:"bytes,23,opt,name=push,proto3" json:"push,omitempty"`
+	Push []byte `protobuf:"bytes,23,opt,name=push,proto3" json:"push,omitempty"`
+	// The records or jobs to look for.
+	Search        *QueueSearch `protobuf:"bytes,24,opt,name=search,proto3" json:"search,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *CallQueueShardRequest) Reset() {
 	*x = CallQueueShardRequest{}
-	mi := &file_varve_v1_queue_peer_proto_msgTypes[0]
+	mi := &file_varve_v1_queue_peer_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -89,7 +257,7 @@ func (x *CallQueueShardRequest) String() string {
 func (*CallQueueShardRequest) ProtoMessage() {}
 
 func (x *CallQueueShardRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_varve_v1_queue_peer_proto_msgTypes[0]
+	mi := &file_varve_v1_queue_peer_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -102,7 +270,7 @@ func (x *CallQueueShardRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CallQueueShardRequest.ProtoReflect.Descriptor instead.
 func (*CallQueueShardRequest) Descriptor() ([]byte, []int) {
-	return file_varve_v1_queue_peer_proto_rawDescGZIP(), []int{0}
+	return file_varve_v1_queue_peer_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *CallQueueShardRequest) GetOp() uint32 {
@@ -266,6 +434,13 @@ func (x *CallQueueShardRequest) GetPush() []byte {
 	return nil
 }
 
+func (x *CallQueueShardRequest) GetSearch() *QueueSearch {
+	if x != nil {
+		return x.Search
+	}
+	return nil
+}
+
 // The newest results of a queue's jobs. Each list has the last success, and then the failures since.
 type QueueStreak struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -279,7 +454,7 @@ type QueueStreak struct {
 
 func (x *QueueStreak) Reset() {
 	*x = QueueStreak{}
-	mi := &file_varve_v1_queue_peer_proto_msgTypes[1]
+	mi := &file_varve_v1_queue_peer_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -291,7 +466,7 @@ func (x *QueueStreak) String() string {
 func (*QueueStreak) ProtoMessage() {}
 
 func (x *QueueStreak) ProtoReflect() protoreflect.Message {
-	mi := &file_varve_v1_queue_peer_proto_msgTypes[1]
+	mi := &file_varve_v1_queue_peer_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -304,7 +479,7 @@ func (x *QueueStreak) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueueStreak.ProtoReflect.Descriptor instead.
 func (*QueueStreak) Descriptor() ([]byte, []int) {
-	return file_varve_v1_queue_peer_proto_rawDescGZIP(), []int{1}
+	return file_varve_v1_queue_peer_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *QueueStreak) GetSerials() []uint64 {
@@ -336,7 +511,7 @@ type QueueKeyLocks struct {
 
 func (x *QueueKeyLocks) Reset() {
 	*x = QueueKeyLocks{}
-	mi := &file_varve_v1_queue_peer_proto_msgTypes[2]
+	mi := &file_varve_v1_queue_peer_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -348,7 +523,7 @@ func (x *QueueKeyLocks) String() string {
 func (*QueueKeyLocks) ProtoMessage() {}
 
 func (x *QueueKeyLocks) ProtoReflect() protoreflect.Message {
-	mi := &file_varve_v1_queue_peer_proto_msgTypes[2]
+	mi := &file_varve_v1_queue_peer_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -361,7 +536,7 @@ func (x *QueueKeyLocks) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueueKeyLocks.ProtoReflect.Descriptor instead.
 func (*QueueKeyLocks) Descriptor() ([]byte, []int) {
-	return file_varve_v1_queue_peer_proto_rawDescGZIP(), []int{2}
+	return file_varve_v1_queue_peer_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *QueueKeyLocks) GetOrigin() uint64 {
@@ -421,14 +596,16 @@ type CallQueueShardResponse struct {
 	// A restore or an undelete has paused that push.
 	PausedByRestore bool `protobuf:"varint,16,opt,name=paused_by_restore,json=pausedByRestore,proto3" json:"paused_by_restore,omitempty"`
 	// The queue has a push, so workers cannot receive from it.
-	WrongWorker   bool `protobuf:"varint,17,opt,name=wrong_worker,json=wrongWorker,proto3" json:"wrong_worker,omitempty"`
+	WrongWorker bool `protobuf:"varint,17,opt,name=wrong_worker,json=wrongWorker,proto3" json:"wrong_worker,omitempty"`
+	// The unfinished jobs.
+	Jobs          []*ListedJob `protobuf:"bytes,18,rep,name=jobs,proto3" json:"jobs,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *CallQueueShardResponse) Reset() {
 	*x = CallQueueShardResponse{}
-	mi := &file_varve_v1_queue_peer_proto_msgTypes[3]
+	mi := &file_varve_v1_queue_peer_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -440,7 +617,7 @@ func (x *CallQueueShardResponse) String() string {
 func (*CallQueueShardResponse) ProtoMessage() {}
 
 func (x *CallQueueShardResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_varve_v1_queue_peer_proto_msgTypes[3]
+	mi := &file_varve_v1_queue_peer_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -453,7 +630,7 @@ func (x *CallQueueShardResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CallQueueShardResponse.ProtoReflect.Descriptor instead.
 func (*CallQueueShardResponse) Descriptor() ([]byte, []int) {
-	return file_varve_v1_queue_peer_proto_rawDescGZIP(), []int{3}
+	return file_varve_v1_queue_peer_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *CallQueueShardResponse) GetMissing() bool {
@@ -575,11 +752,30 @@ func (x *CallQueueShardResponse) GetWrongWorker() bool {
 	return false
 }
 
+func (x *CallQueueShardResponse) GetJobs() []*ListedJob {
+	if x != nil {
+		return x.Jobs
+	}
+	return nil
+}
+
 var File_varve_v1_queue_peer_proto protoreflect.FileDescriptor
 
 const file_varve_v1_queue_peer_proto_rawDesc = "" +
 	"\n" +
-	"\x19varve/v1/queue_peer.proto\x12\bvarve.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x12varve/v1/job.proto\x1a\x14varve/v1/queue.proto\"\xf2\x05\n" +
+	"\x19varve/v1/queue_peer.proto\x12\bvarve.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x12varve/v1/job.proto\x1a\x14varve/v1/queue.proto\"\x9b\x01\n" +
+	"\x15AnnouncePurgesRequest\x12F\n" +
+	"\athrough\x18\x01 \x03(\v2,.varve.v1.AnnouncePurgesRequest.ThroughEntryR\athrough\x1a:\n" +
+	"\fThroughEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"\x18\n" +
+	"\x16AnnouncePurgesResponse\"\xad\x01\n" +
+	"\vQueueSearch\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\fR\x03key\x12\x16\n" +
+	"\x06filter\x18\x02 \x01(\tR\x06filter\x120\n" +
+	"\x05since\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\x05since\x120\n" +
+	"\x05until\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\x05until\x12\x10\n" +
+	"\x03all\x18\x05 \x01(\bR\x03all\"\xa1\x06\n" +
 	"\x15CallQueueShardRequest\x12\x0e\n" +
 	"\x02op\x18\x01 \x01(\rR\x02op\x12\x16\n" +
 	"\x06stream\x18\x02 \x01(\tR\x06stream\x12 \n" +
@@ -605,7 +801,8 @@ const file_varve_v1_queue_peer_proto_rawDesc = "" +
 	"\x05locks\x18\x14 \x01(\v2\x17.varve.v1.QueueKeyLocksR\x05locks\x12!\n" +
 	"\fsource_shard\x18\x15 \x01(\rR\vsourceShard\x12\x16\n" +
 	"\x06strict\x18\x16 \x01(\bR\x06strict\x12\x12\n" +
-	"\x04push\x18\x17 \x01(\fR\x04pushB\x0e\n" +
+	"\x04push\x18\x17 \x01(\fR\x04push\x12-\n" +
+	"\x06search\x18\x18 \x01(\v2\x15.varve.v1.QueueSearchR\x06searchB\x0e\n" +
 	"\f_use_backoff\"=\n" +
 	"\vQueueStreak\x12\x18\n" +
 	"\aserials\x18\x01 \x03(\x04R\aserials\x12\x14\n" +
@@ -613,7 +810,7 @@ const file_varve_v1_queue_peer_proto_rawDesc = "" +
 	"\rQueueKeyLocks\x12\x16\n" +
 	"\x06origin\x18\x01 \x01(\x04R\x06origin\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\x04R\aversion\x12\x12\n" +
-	"\x04keys\x18\x03 \x03(\x06R\x04keys\"\xf2\x04\n" +
+	"\x04keys\x18\x03 \x03(\x06R\x04keys\"\x9b\x05\n" +
 	"\x16CallQueueShardResponse\x12\x18\n" +
 	"\amissing\x18\x01 \x01(\bR\amissing\x12%\n" +
 	"\x0econsumer_group\x18\x02 \x01(\bR\rconsumerGroup\x12\x14\n" +
@@ -634,9 +831,12 @@ const file_varve_v1_queue_peer_proto_rawDesc = "" +
 	"\x03job\x18\x0e \x01(\v2\x13.varve.v1.JobStatusR\x03job\x12\x12\n" +
 	"\x04push\x18\x0f \x01(\fR\x04push\x12*\n" +
 	"\x11paused_by_restore\x18\x10 \x01(\bR\x0fpausedByRestore\x12!\n" +
-	"\fwrong_worker\x18\x11 \x01(\bR\vwrongWorker2g\n" +
+	"\fwrong_worker\x18\x11 \x01(\bR\vwrongWorker\x12'\n" +
+	"\x04jobs\x18\x12 \x03(\v2\x13.varve.v1.ListedJobR\x04jobs2g\n" +
 	"\x10QueuePeerService\x12S\n" +
-	"\x0eCallQueueShard\x12\x1f.varve.v1.CallQueueShardRequest\x1a .varve.v1.CallQueueShardResponseB6Z4github.com/varve-io/varve/sdk/proto/varve/v1;varvev1b\x06proto3"
+	"\x0eCallQueueShard\x12\x1f.varve.v1.CallQueueShardRequest\x1a .varve.v1.CallQueueShardResponse2g\n" +
+	"\x10PurgePeerService\x12S\n" +
+	"\x0eAnnouncePurges\x12\x1f.varve.v1.AnnouncePurgesRequest\x1a .varve.v1.AnnouncePurgesResponseB6Z4github.com/varve-io/varve/sdk/proto/varve/v1;varvev1b\x06proto3"
 
 var (
 	file_varve_v1_queue_peer_proto_rawDescOnce sync.Once
@@ -650,39 +850,52 @@ func file_varve_v1_queue_peer_proto_rawDescGZIP() []byte {
 	return file_varve_v1_queue_peer_proto_rawDescData
 }
 
-var file_varve_v1_queue_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 4)
+var file_varve_v1_queue_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 8)
 var file_varve_v1_queue_peer_proto_goTypes = []any{
-	(*CallQueueShardRequest)(nil),  // 0: varve.v1.CallQueueShardRequest
-	(*QueueStreak)(nil),            // 1: varve.v1.QueueStreak
-	(*QueueKeyLocks)(nil),          // 2: varve.v1.QueueKeyLocks
-	(*CallQueueShardResponse)(nil), // 3: varve.v1.CallQueueShardResponse
-	(*QueueSettings)(nil),          // 4: varve.v1.QueueSettings
-	(*durationpb.Duration)(nil),    // 5: google.protobuf.Duration
-	(*Delivery)(nil),               // 6: varve.v1.Delivery
-	(*DeadLetter)(nil),             // 7: varve.v1.DeadLetter
-	(*QueueShard)(nil),             // 8: varve.v1.QueueShard
-	(*JobStatus)(nil),              // 9: varve.v1.JobStatus
+	(*AnnouncePurgesRequest)(nil),  // 0: varve.v1.AnnouncePurgesRequest
+	(*AnnouncePurgesResponse)(nil), // 1: varve.v1.AnnouncePurgesResponse
+	(*QueueSearch)(nil),            // 2: varve.v1.QueueSearch
+	(*CallQueueShardRequest)(nil),  // 3: varve.v1.CallQueueShardRequest
+	(*QueueStreak)(nil),            // 4: varve.v1.QueueStreak
+	(*QueueKeyLocks)(nil),          // 5: varve.v1.QueueKeyLocks
+	(*CallQueueShardResponse)(nil), // 6: varve.v1.CallQueueShardResponse
+	nil,                            // 7: varve.v1.AnnouncePurgesRequest.ThroughEntry
+	(*timestamppb.Timestamp)(nil),  // 8: google.protobuf.Timestamp
+	(*QueueSettings)(nil),          // 9: varve.v1.QueueSettings
+	(*durationpb.Duration)(nil),    // 10: google.protobuf.Duration
+	(*Delivery)(nil),               // 11: varve.v1.Delivery
+	(*DeadLetter)(nil),             // 12: varve.v1.DeadLetter
+	(*QueueShard)(nil),             // 13: varve.v1.QueueShard
+	(*JobStatus)(nil),              // 14: varve.v1.JobStatus
+	(*ListedJob)(nil),              // 15: varve.v1.ListedJob
 }
 var file_varve_v1_queue_peer_proto_depIdxs = []int32{
-	4,  // 0: varve.v1.CallQueueShardRequest.settings:type_name -> varve.v1.QueueSettings
-	5,  // 1: varve.v1.CallQueueShardRequest.wait:type_name -> google.protobuf.Duration
-	5,  // 2: varve.v1.CallQueueShardRequest.duration:type_name -> google.protobuf.Duration
-	1,  // 3: varve.v1.CallQueueShardRequest.streak:type_name -> varve.v1.QueueStreak
-	2,  // 4: varve.v1.CallQueueShardRequest.locks:type_name -> varve.v1.QueueKeyLocks
-	6,  // 5: varve.v1.CallQueueShardResponse.deliveries:type_name -> varve.v1.Delivery
-	7,  // 6: varve.v1.CallQueueShardResponse.letters:type_name -> varve.v1.DeadLetter
-	8,  // 7: varve.v1.CallQueueShardResponse.status:type_name -> varve.v1.QueueShard
-	4,  // 8: varve.v1.CallQueueShardResponse.settings:type_name -> varve.v1.QueueSettings
-	1,  // 9: varve.v1.CallQueueShardResponse.streak:type_name -> varve.v1.QueueStreak
-	5,  // 10: varve.v1.CallQueueShardResponse.wait:type_name -> google.protobuf.Duration
-	9,  // 11: varve.v1.CallQueueShardResponse.job:type_name -> varve.v1.JobStatus
-	0,  // 12: varve.v1.QueuePeerService.CallQueueShard:input_type -> varve.v1.CallQueueShardRequest
-	3,  // 13: varve.v1.QueuePeerService.CallQueueShard:output_type -> varve.v1.CallQueueShardResponse
-	13, // [13:14] is the sub-list for method output_type
-	12, // [12:13] is the sub-list for method input_type
-	12, // [12:12] is the sub-list for extension type_name
-	12, // [12:12] is the sub-list for extension extendee
-	0,  // [0:12] is the sub-list for field type_name
+	7,  // 0: varve.v1.AnnouncePurgesRequest.through:type_name -> varve.v1.AnnouncePurgesRequest.ThroughEntry
+	8,  // 1: varve.v1.QueueSearch.since:type_name -> google.protobuf.Timestamp
+	8,  // 2: varve.v1.QueueSearch.until:type_name -> google.protobuf.Timestamp
+	9,  // 3: varve.v1.CallQueueShardRequest.settings:type_name -> varve.v1.QueueSettings
+	10, // 4: varve.v1.CallQueueShardRequest.wait:type_name -> google.protobuf.Duration
+	10, // 5: varve.v1.CallQueueShardRequest.duration:type_name -> google.protobuf.Duration
+	4,  // 6: varve.v1.CallQueueShardRequest.streak:type_name -> varve.v1.QueueStreak
+	5,  // 7: varve.v1.CallQueueShardRequest.locks:type_name -> varve.v1.QueueKeyLocks
+	2,  // 8: varve.v1.CallQueueShardRequest.search:type_name -> varve.v1.QueueSearch
+	11, // 9: varve.v1.CallQueueShardResponse.deliveries:type_name -> varve.v1.Delivery
+	12, // 10: varve.v1.CallQueueShardResponse.letters:type_name -> varve.v1.DeadLetter
+	13, // 11: varve.v1.CallQueueShardResponse.status:type_name -> varve.v1.QueueShard
+	9,  // 12: varve.v1.CallQueueShardResponse.settings:type_name -> varve.v1.QueueSettings
+	4,  // 13: varve.v1.CallQueueShardResponse.streak:type_name -> varve.v1.QueueStreak
+	10, // 14: varve.v1.CallQueueShardResponse.wait:type_name -> google.protobuf.Duration
+	14, // 15: varve.v1.CallQueueShardResponse.job:type_name -> varve.v1.JobStatus
+	15, // 16: varve.v1.CallQueueShardResponse.jobs:type_name -> varve.v1.ListedJob
+	3,  // 17: varve.v1.QueuePeerService.CallQueueShard:input_type -> varve.v1.CallQueueShardRequest
+	0,  // 18: varve.v1.PurgePeerService.AnnouncePurges:input_type -> varve.v1.AnnouncePurgesRequest
+	6,  // 19: varve.v1.QueuePeerService.CallQueueShard:output_type -> varve.v1.CallQueueShardResponse
+	1,  // 20: varve.v1.PurgePeerService.AnnouncePurges:output_type -> varve.v1.AnnouncePurgesResponse
+	19, // [19:21] is the sub-list for method output_type
+	17, // [17:19] is the sub-list for method input_type
+	17, // [17:17] is the sub-list for extension type_name
+	17, // [17:17] is the sub-list for extension extendee
+	0,  // [0:17] is the sub-list for field type_name
 }
 
 func init() { file_varve_v1_queue_peer_proto_init() }
@@ -692,16 +905,16 @@ func file_varve_v1_queue_peer_proto_init() {
 	}
 	file_varve_v1_job_proto_init()
 	file_varve_v1_queue_proto_init()
-	file_varve_v1_queue_peer_proto_msgTypes[0].OneofWrappers = []any{}
+	file_varve_v1_queue_peer_proto_msgTypes[3].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_varve_v1_queue_peer_proto_rawDesc), len(file_varve_v1_queue_peer_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   4,
+			NumMessages:   8,
 			NumExtensions: 0,
-			NumServices:   1,
+			NumServices:   2,
 		},
 		GoTypes:           file_varve_v1_queue_peer_proto_goTypes,
 		DependencyIndexes: file_varve_v1_queue_peer_proto_depIdxs,

@@ -268,13 +268,17 @@ class DeleteStreamRequest(_message.Message):
     def __init__(self, stream: _Optional[str] = ..., incarnation: _Optional[int] = ..., whole: bool = ...) -> None: ...
 
 class DeleteStreamResponse(_message.Message):
-    __slots__ = ("incarnation", "safe", "old_versions_kept", "feeds")
+    __slots__ = ("incarnation", "safe", "old_versions_kept", "feeds", "copies_gone_time", "dead_letters_pending")
     INCARNATION_FIELD_NUMBER: _ClassVar[int]
     SAFE_FIELD_NUMBER: _ClassVar[int]
     OLD_VERSIONS_KEPT_FIELD_NUMBER: _ClassVar[int]
     FEEDS_FIELD_NUMBER: _ClassVar[int]
+    COPIES_GONE_TIME_FIELD_NUMBER: _ClassVar[int]
+    DEAD_LETTERS_PENDING_FIELD_NUMBER: _ClassVar[int]
     incarnation: int
     safe: bool
     old_versions_kept: bool
     feeds: _containers.RepeatedScalarFieldContainer[str]
-    def __init__(self, incarnation: _Optional[int] = ..., safe: bool = ..., old_versions_kept: bool = ..., feeds: _Optional[_Iterable[str]] = ...) -> None: ...
+    copies_gone_time: _timestamp_pb2.Timestamp
+    dead_letters_pending: bool
+    def __init__(self, incarnation: _Optional[int] = ..., safe: bool = ..., old_versions_kept: bool = ..., feeds: _Optional[_Iterable[str]] = ..., copies_gone_time: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., dead_letters_pending: bool = ...) -> None: ...

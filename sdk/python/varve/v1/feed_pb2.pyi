@@ -1,11 +1,28 @@
 from google.protobuf import duration_pb2 as _duration_pb2
 from google.protobuf import timestamp_pb2 as _timestamp_pb2
 from varve.v1 import catalog_pb2 as _catalog_pb2
+from google.protobuf.internal import containers as _containers
 from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
-from typing import ClassVar as _ClassVar, Mapping as _Mapping, Optional as _Optional, Union as _Union
+from typing import ClassVar as _ClassVar, Iterable as _Iterable, Mapping as _Mapping, Optional as _Optional, Union as _Union
 
 DESCRIPTOR: _descriptor.FileDescriptor
+
+class SetFeedPatternsRequest(_message.Message):
+    __slots__ = ("stream", "incarnation", "patterns")
+    STREAM_FIELD_NUMBER: _ClassVar[int]
+    INCARNATION_FIELD_NUMBER: _ClassVar[int]
+    PATTERNS_FIELD_NUMBER: _ClassVar[int]
+    stream: str
+    incarnation: int
+    patterns: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, stream: _Optional[str] = ..., incarnation: _Optional[int] = ..., patterns: _Optional[_Iterable[str]] = ...) -> None: ...
+
+class SetFeedPatternsResponse(_message.Message):
+    __slots__ = ("stream",)
+    STREAM_FIELD_NUMBER: _ClassVar[int]
+    stream: _catalog_pb2.Stream
+    def __init__(self, stream: _Optional[_Union[_catalog_pb2.Stream, _Mapping]] = ...) -> None: ...
 
 class CreateFeedRequest(_message.Message):
     __slots__ = ("stream", "request_id", "shards", "settings", "feed")

@@ -25,7 +25,7 @@ _sym_db = _symbol_database.Default()
 from google.protobuf import timestamp_pb2 as google_dot_protobuf_dot_timestamp__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x12varve/v1/job.proto\x12\x08varve.v1\x1a\x1fgoogle/protobuf/timestamp.proto\"\xf0\x01\n\tJobStatus\x12!\n\x05state\x18\x01 \x01(\x0e\x32\x12.varve.v1.JobState\x12\x10\n\x08\x66\x61ilures\x18\x02 \x01(\r\x12,\n\x08\x64ue_time\x18\x03 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12.\n\nstart_time\x18\x04 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12\x0e\n\x06reason\x18\x05 \x01(\t\x12\x1b\n\x0e\x64\x65\x61\x64_letter_id\x18\x06 \x01(\x04H\x00\x88\x01\x01\x12\x10\n\x08redriven\x18\x07 \x01(\x08\x42\x11\n\x0f_dead_letter_id\"\x99\x01\n\rGetJobRequest\x12\x0e\n\x06stream\x18\x01 \x01(\t\x12\x18\n\x0bincarnation\x18\x02 \x01(\x04H\x00\x88\x01\x01\x12\r\n\x05group\x18\x03 \x01(\t\x12\r\n\x05shard\x18\x04 \x01(\r\x12\x0e\n\x06offset\x18\x05 \x01(\x04\x12\x14\n\x07lineage\x18\x06 \x01(\x04H\x01\x88\x01\x01\x42\x0e\n\x0c_incarnationB\n\n\x08_lineage\"2\n\x0eGetJobResponse\x12 \n\x03job\x18\x01 \x01(\x0b\x32\x13.varve.v1.JobStatus\"\x9c\x01\n\x10\x43\x61ncelJobRequest\x12\x0e\n\x06stream\x18\x01 \x01(\t\x12\x18\n\x0bincarnation\x18\x02 \x01(\x04H\x00\x88\x01\x01\x12\r\n\x05group\x18\x03 \x01(\t\x12\r\n\x05shard\x18\x04 \x01(\r\x12\x0e\n\x06offset\x18\x05 \x01(\x04\x12\x14\n\x07lineage\x18\x06 \x01(\x04H\x01\x88\x01\x01\x42\x0e\n\x0c_incarnationB\n\n\x08_lineage\"5\n\x11\x43\x61ncelJobResponse\x12 \n\x03job\x18\x01 \x01(\x0b\x32\x13.varve.v1.JobStatus*\xda\x01\n\x08JobState\x12\x19\n\x15JOB_STATE_UNSPECIFIED\x10\x00\x12\x15\n\x11JOB_STATE_WAITING\x10\x01\x12\x15\n\x11JOB_STATE_DELAYED\x10\x02\x12\x15\n\x11JOB_STATE_RUNNING\x10\x03\x12\x16\n\x12JOB_STATE_RETRYING\x10\x04\x12\x12\n\x0eJOB_STATE_DONE\x10\x05\x12\x12\n\x0eJOB_STATE_DEAD\x10\x06\x12\x17\n\x13JOB_STATE_CANCELLED\x10\x07\x12\x15\n\x11JOB_STATE_REMOVED\x10\x08\x32\x8f\x01\n\nJobService\x12;\n\x06GetJob\x12\x17.varve.v1.GetJobRequest\x1a\x18.varve.v1.GetJobResponse\x12\x44\n\tCancelJob\x12\x1a.varve.v1.CancelJobRequest\x1a\x1b.varve.v1.CancelJobResponseB6Z4github.com/varve-io/varve/sdk/proto/varve/v1;varvev1b\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x12varve/v1/job.proto\x12\x08varve.v1\x1a\x1fgoogle/protobuf/timestamp.proto\"\xf0\x01\n\tJobStatus\x12!\n\x05state\x18\x01 \x01(\x0e\x32\x12.varve.v1.JobState\x12\x10\n\x08\x66\x61ilures\x18\x02 \x01(\r\x12,\n\x08\x64ue_time\x18\x03 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12.\n\nstart_time\x18\x04 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12\x0e\n\x06reason\x18\x05 \x01(\t\x12\x1b\n\x0e\x64\x65\x61\x64_letter_id\x18\x06 \x01(\x04H\x00\x88\x01\x01\x12\x10\n\x08redriven\x18\x07 \x01(\x08\x42\x11\n\x0f_dead_letter_id\"\xa9\x01\n\rGetJobRequest\x12\x0e\n\x06stream\x18\x01 \x01(\t\x12\x18\n\x0bincarnation\x18\x02 \x01(\x04H\x00\x88\x01\x01\x12\r\n\x05group\x18\x03 \x01(\t\x12\r\n\x05shard\x18\x04 \x01(\r\x12\x0e\n\x06offset\x18\x05 \x01(\x04\x12\x14\n\x07lineage\x18\x06 \x01(\x04H\x01\x88\x01\x01\x12\x0e\n\x06source\x18\x07 \x01(\tB\x0e\n\x0c_incarnationB\n\n\x08_lineage\"2\n\x0eGetJobResponse\x12 \n\x03job\x18\x01 \x01(\x0b\x32\x13.varve.v1.JobStatus\"\xac\x01\n\x10\x43\x61ncelJobRequest\x12\x0e\n\x06stream\x18\x01 \x01(\t\x12\x18\n\x0bincarnation\x18\x02 \x01(\x04H\x00\x88\x01\x01\x12\r\n\x05group\x18\x03 \x01(\t\x12\r\n\x05shard\x18\x04 \x01(\r\x12\x0e\n\x06offset\x18\x05 \x01(\x04\x12\x14\n\x07lineage\x18\x06 \x01(\x04H\x01\x88\x01\x01\x12\x0e\n\x06source\x18\x07 \x01(\tB\x0e\n\x0c_incarnationB\n\n\x08_lineage\"5\n\x11\x43\x61ncelJobResponse\x12 \n\x03job\x18\x01 \x01(\x0b\x32\x13.varve.v1.JobStatus\"\xab\x01\n\x0fRetryJobRequest\x12\x0e\n\x06stream\x18\x01 \x01(\t\x12\x18\n\x0bincarnation\x18\x02 \x01(\x04H\x00\x88\x01\x01\x12\r\n\x05group\x18\x03 \x01(\t\x12\r\n\x05shard\x18\x04 \x01(\r\x12\x0e\n\x06offset\x18\x05 \x01(\x04\x12\x14\n\x07lineage\x18\x06 \x01(\x04H\x01\x88\x01\x01\x12\x0e\n\x06source\x18\x07 \x01(\tB\x0e\n\x0c_incarnationB\n\n\x08_lineage\"4\n\x10RetryJobResponse\x12 \n\x03job\x18\x01 \x01(\x0b\x32\x13.varve.v1.JobStatus\"\x9b\x01\n\x0fListJobsRequest\x12\x0e\n\x06stream\x18\x01 \x01(\t\x12\x18\n\x0bincarnation\x18\x02 \x01(\x04H\x00\x88\x01\x01\x12\r\n\x05group\x18\x03 \x01(\t\x12\x0b\n\x03key\x18\x04 \x01(\x0c\x12\x0b\n\x03\x61ll\x18\x05 \x01(\x08\x12\x11\n\tpage_size\x18\x06 \x01(\r\x12\x12\n\npage_token\x18\x07 \x01(\tB\x0e\n\x0c_incarnation\"c\n\x10ListJobsResponse\x12!\n\x04jobs\x18\x01 \x03(\x0b\x32\x13.varve.v1.ListedJob\x12\x17\n\x0fnext_page_token\x18\x02 \x01(\t\x12\x13\n\x0bincarnation\x18\x03 \x01(\x04\"\x8d\x01\n\tListedJob\x12\r\n\x05shard\x18\x01 \x01(\r\x12\x0e\n\x06offset\x18\x02 \x01(\x04\x12\x0b\n\x03key\x18\x03 \x01(\x0c\x12/\n\x0b\x61ppend_time\x18\x04 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12#\n\x06status\x18\x05 \x01(\x0b\x32\x13.varve.v1.JobStatus*\xf1\x01\n\x08JobState\x12\x19\n\x15JOB_STATE_UNSPECIFIED\x10\x00\x12\x15\n\x11JOB_STATE_WAITING\x10\x01\x12\x15\n\x11JOB_STATE_DELAYED\x10\x02\x12\x15\n\x11JOB_STATE_RUNNING\x10\x03\x12\x16\n\x12JOB_STATE_RETRYING\x10\x04\x12\x12\n\x0eJOB_STATE_DONE\x10\x05\x12\x12\n\x0eJOB_STATE_DEAD\x10\x06\x12\x17\n\x13JOB_STATE_CANCELLED\x10\x07\x12\x15\n\x11JOB_STATE_REMOVED\x10\x08\x12\x15\n\x11JOB_STATE_BLOCKED\x10\t2\x8f\x01\n\nJobService\x12;\n\x06GetJob\x12\x17.varve.v1.GetJobRequest\x1a\x18.varve.v1.GetJobResponse\x12\x44\n\tCancelJob\x12\x1a.varve.v1.CancelJobRequest\x1a\x1b.varve.v1.CancelJobResponse2\x96\x01\n\x0e\x42\x61\x63klogService\x12\x41\n\x08ListJobs\x12\x19.varve.v1.ListJobsRequest\x1a\x1a.varve.v1.ListJobsResponse\x12\x41\n\x08RetryJob\x12\x19.varve.v1.RetryJobRequest\x1a\x1a.varve.v1.RetryJobResponseB6Z4github.com/varve-io/varve/sdk/proto/varve/v1;varvev1b\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -33,18 +33,30 @@ _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'varve.v1.job_pb2', _globals
 if not _descriptor._USE_C_DESCRIPTORS:
   _globals['DESCRIPTOR']._loaded_options = None
   _globals['DESCRIPTOR']._serialized_options = b'Z4github.com/varve-io/varve/sdk/proto/varve/v1;varvev1'
-  _globals['_JOBSTATE']._serialized_start=731
-  _globals['_JOBSTATE']._serialized_end=949
+  _globals['_JOBSTATE']._serialized_start=1394
+  _globals['_JOBSTATE']._serialized_end=1635
   _globals['_JOBSTATUS']._serialized_start=66
   _globals['_JOBSTATUS']._serialized_end=306
   _globals['_GETJOBREQUEST']._serialized_start=309
-  _globals['_GETJOBREQUEST']._serialized_end=462
-  _globals['_GETJOBRESPONSE']._serialized_start=464
-  _globals['_GETJOBRESPONSE']._serialized_end=514
-  _globals['_CANCELJOBREQUEST']._serialized_start=517
-  _globals['_CANCELJOBREQUEST']._serialized_end=673
-  _globals['_CANCELJOBRESPONSE']._serialized_start=675
-  _globals['_CANCELJOBRESPONSE']._serialized_end=728
-  _globals['_JOBSERVICE']._serialized_start=952
-  _globals['_JOBSERVICE']._serialized_end=1095
+  _globals['_GETJOBREQUEST']._serialized_end=478
+  _globals['_GETJOBRESPONSE']._serialized_start=480
+  _globals['_GETJOBRESPONSE']._serialized_end=530
+  _globals['_CANCELJOBREQUEST']._serialized_start=533
+  _globals['_CANCELJOBREQUEST']._serialized_end=705
+  _globals['_CANCELJOBRESPONSE']._serialized_start=707
+  _globals['_CANCELJOBRESPONSE']._serialized_end=760
+  _globals['_RETRYJOBREQUEST']._serialized_start=763
+  _globals['_RETRYJOBREQUEST']._serialized_end=934
+  _globals['_RETRYJOBRESPONSE']._serialized_start=936
+  _globals['_RETRYJOBRESPONSE']._serialized_end=988
+  _globals['_LISTJOBSREQUEST']._serialized_start=991
+  _globals['_LISTJOBSREQUEST']._serialized_end=1146
+  _globals['_LISTJOBSRESPONSE']._serialized_start=1148
+  _globals['_LISTJOBSRESPONSE']._serialized_end=1247
+  _globals['_LISTEDJOB']._serialized_start=1250
+  _globals['_LISTEDJOB']._serialized_end=1391
+  _globals['_JOBSERVICE']._serialized_start=1638
+  _globals['_JOBSERVICE']._serialized_end=1781
+  _globals['_BACKLOGSERVICE']._serialized_start=1784
+  _globals['_BACKLOGSERVICE']._serialized_end=1934
 # @@protoc_insertion_point(module_scope)

@@ -146,7 +146,7 @@ class RejectResponse(_message.Message):
     def __init__(self, refused: _Optional[_Iterable[_Union[RefusedReceipt, _Mapping]]] = ...) -> None: ...
 
 class QueueSettings(_message.Message):
-    __slots__ = ("lease", "max_attempts", "max_unfinished", "ordered", "paused", "job_timeout", "retry_delay", "max_retry_delay", "rate_limit", "outage_grace")
+    __slots__ = ("lease", "max_attempts", "max_unfinished", "ordered", "paused", "job_timeout", "retry_delay", "max_retry_delay", "rate_limit", "outage_grace", "filter")
     LEASE_FIELD_NUMBER: _ClassVar[int]
     MAX_ATTEMPTS_FIELD_NUMBER: _ClassVar[int]
     MAX_UNFINISHED_FIELD_NUMBER: _ClassVar[int]
@@ -157,6 +157,7 @@ class QueueSettings(_message.Message):
     MAX_RETRY_DELAY_FIELD_NUMBER: _ClassVar[int]
     RATE_LIMIT_FIELD_NUMBER: _ClassVar[int]
     OUTAGE_GRACE_FIELD_NUMBER: _ClassVar[int]
+    FILTER_FIELD_NUMBER: _ClassVar[int]
     lease: _duration_pb2.Duration
     max_attempts: int
     max_unfinished: int
@@ -167,7 +168,8 @@ class QueueSettings(_message.Message):
     max_retry_delay: _duration_pb2.Duration
     rate_limit: float
     outage_grace: _duration_pb2.Duration
-    def __init__(self, lease: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., max_attempts: _Optional[int] = ..., max_unfinished: _Optional[int] = ..., ordered: bool = ..., paused: bool = ..., job_timeout: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., retry_delay: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., max_retry_delay: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., rate_limit: _Optional[float] = ..., outage_grace: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ...) -> None: ...
+    filter: str
+    def __init__(self, lease: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., max_attempts: _Optional[int] = ..., max_unfinished: _Optional[int] = ..., ordered: bool = ..., paused: bool = ..., job_timeout: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., retry_delay: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., max_retry_delay: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., rate_limit: _Optional[float] = ..., outage_grace: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., filter: _Optional[str] = ...) -> None: ...
 
 class ConfigureQueueRequest(_message.Message):
     __slots__ = ("stream", "incarnation", "group", "settings")

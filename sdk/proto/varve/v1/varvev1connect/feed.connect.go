@@ -23,6 +23,8 @@ const _ = connect.IsAtLeastVersion1_13_0
 const (
 	// FeedServiceName is the fully-qualified name of the FeedService service.
 	FeedServiceName = "varve.v1.FeedService"
+	// FeedPatternServiceName is the fully-qualified name of the FeedPatternService service.
+	FeedPatternServiceName = "varve.v1.FeedPatternService"
 )
 
 // These constants are the fully-qualified names of the RPCs defined in this package. They're
@@ -38,6 +40,9 @@ const (
 	// FeedServiceDescribeFeedProcedure is the fully-qualified name of the FeedService's DescribeFeed
 	// RPC.
 	FeedServiceDescribeFeedProcedure = "/varve.v1.FeedService/DescribeFeed"
+	// FeedPatternServiceSetFeedPatternsProcedure is the fully-qualified name of the
+	// FeedPatternService's SetFeedPatterns RPC.
+	FeedPatternServiceSetFeedPatternsProcedure = "/varve.v1.FeedPatternService/SetFeedPatterns"
 )
 
 // FeedServiceClient is a client for the varve.v1.FeedService service.
@@ -146,4 +151,82 @@ func (UnimplementedFeedServiceHandler) CreateFeed(context.Context, *v1.CreateFee
 
 func (UnimplementedFeedServiceHandler) DescribeFeed(context.Context, *v1.DescribeFeedRequest) (*v1.DescribeFeedResponse, error) {
 	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("varve.v1.FeedService.DescribeFeed is not implemented"))
+}
+
+// FeedPatternServiceClient is a client for the varve.v1.FeedPatternService service.
+type FeedPatternServiceClient interface {
+	// Replaces the patterns, and needs the same verbs as CreateFeed. A stream that begins to match is copied from now
+	// on, as by a new feed. The copies of one that no longer matches stay. The call may be repeated.
+	SetFeedPatterns(context.Context, *v1.SetFeedPatternsRequest) (*v1.SetFeedPatternsResponse, error)
+}
+
+// NewFeedPatternServiceClient constructs a client for the varve.v1.FeedPatternService service. By
+// default, it uses the Connect protocol with the binary Protobuf Codec, asks for gzipped responses,
+// and sends uncompressed requests. To use the gRPC or gRPC-Web protocols, supply the
+// connect.WithGRPC() or connect.WithGRPCWeb() options.
+//
+// The URL supplied here should be the base URL for the Connect or gRPC server (for example,
+// http://api.acme.com or https://acme.com/grpc).
+func NewFeedPatternServiceClient(httpClient connect.HTTPClient, baseURL string, opts ...connect.ClientOption) FeedPatternServiceClient {
+	baseURL = strings.TrimRight(baseURL, "/")
+	feedPatternServiceMethods := v1.File_varve_v1_feed_proto.Services().ByName("FeedPatternService").Methods()
+	return &feedPatternServiceClient{
+		setFeedPatterns: connect.NewClient[v1.SetFeedPatternsRequest, v1.SetFeedPatternsResponse](
+			httpClient,
+			baseURL+FeedPatternServiceSetFeedPatternsProcedure,
+			connect.WithSchema(feedPatternServiceMethods.ByName("SetFeedPatterns")),
+			connect.WithClientOptions(opts...),
+		),
+	}
+}
+
+// feedPatternServiceClient implements FeedPatternServiceClient.
+type feedPatternServiceClient struct {
+	setFeedPatterns *connect.Client[v1.SetFeedPatternsRequest, v1.SetFeedPatternsResponse]
+}
+
+// SetFeedPatterns calls varve.v1.FeedPatternService.SetFeedPatterns.
+func (c *feedPatternServiceClient) SetFeedPatterns(ctx context.Context, req *v1.SetFeedPatternsRequest) (*v1.SetFeedPatternsResponse, error) {
+	response, err := c.setFeedPatterns.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
+}
+
+// FeedPatternServiceHandler is an implementation of the varve.v1.FeedPatternService service.
+type FeedPatternServiceHandler interface {
+	// Replaces the patterns, and needs the same verbs as CreateFeed. A stream that begins to match is copied from now
+	// on, as by a new feed. The copies of one that no longer matches stay. The call may be repeated.
+	SetFeedPatterns(context.Context, *v1.SetFeedPatternsRequest) (*v1.SetFeedPatternsResponse, error)
+}
+
+// NewFeedPatternServiceHandler builds an HTTP handler from the service implementation. It returns
+// the path on which to mount the handler and the handler itself.
+//
+// By default, handlers support the Connect, gRPC, and gRPC-Web protocols with the binary Protobuf
+// and JSON codecs. They also support gzip compression.
+func NewFeedPatternServiceHandler(svc FeedPatternServiceHandler, opts ...connect.HandlerOption) (string, http.Handler) {
+	feedPatternServiceMethods := v1.File_varve_v1_feed_proto.Services().ByName("FeedPatternService").Methods()
+	feedPatternServiceSetFeedPatternsHandler := connect.NewUnaryHandlerSimple(
+		FeedPatternServiceSetFeedPatternsProcedure,
+		svc.SetFeedPatterns,
+		connect.WithSchema(feedPatternServiceMethods.ByName("SetFeedPatterns")),
+		connect.WithHandlerOptions(opts...),
+	)
+	return "/varve.v1.FeedPatternService/", http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		switch r.URL.Path {
+		case FeedPatternServiceSetFeedPatternsProcedure:
+			feedPatternServiceSetFeedPatternsHandler.ServeHTTP(w, r)
+		default:
+			http.NotFound(w, r)
+		}
+	})
+}
+
+// UnimplementedFeedPatternServiceHandler returns CodeUnimplemented from all methods.
+type UnimplementedFeedPatternServiceHandler struct{}
+
+func (UnimplementedFeedPatternServiceHandler) SetFeedPatterns(context.Context, *v1.SetFeedPatternsRequest) (*v1.SetFeedPatternsResponse, error) {
+	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("varve.v1.FeedPatternService.SetFeedPatterns is not implemented"))
 }

@@ -23,6 +23,8 @@ const _ = connect.IsAtLeastVersion1_13_0
 const (
 	// JobServiceName is the fully-qualified name of the JobService service.
 	JobServiceName = "varve.v1.JobService"
+	// BacklogServiceName is the fully-qualified name of the BacklogService service.
+	BacklogServiceName = "varve.v1.BacklogService"
 )
 
 // These constants are the fully-qualified names of the RPCs defined in this package. They're
@@ -37,6 +39,10 @@ const (
 	JobServiceGetJobProcedure = "/varve.v1.JobService/GetJob"
 	// JobServiceCancelJobProcedure is the fully-qualified name of the JobService's CancelJob RPC.
 	JobServiceCancelJobProcedure = "/varve.v1.JobService/CancelJob"
+	// BacklogServiceListJobsProcedure is the fully-qualified name of the BacklogService's ListJobs RPC.
+	BacklogServiceListJobsProcedure = "/varve.v1.BacklogService/ListJobs"
+	// BacklogServiceRetryJobProcedure is the fully-qualified name of the BacklogService's RetryJob RPC.
+	BacklogServiceRetryJobProcedure = "/varve.v1.BacklogService/RetryJob"
 )
 
 // JobServiceClient is a client for the varve.v1.JobService service.
@@ -147,4 +153,116 @@ func (UnimplementedJobServiceHandler) GetJob(context.Context, *v1.GetJobRequest)
 
 func (UnimplementedJobServiceHandler) CancelJob(context.Context, *v1.CancelJobRequest) (*v1.CancelJobResponse, error) {
 	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("varve.v1.JobService.CancelJob is not implemented"))
+}
+
+// BacklogServiceClient is a client for the varve.v1.BacklogService service.
+type BacklogServiceClient interface {
+	// Returns a page of the jobs that are running, have failed or were postponed, and of those that wait for them.
+	// They are in the order of shards and offsets, and the redriven ones come last.
+	ListJobs(context.Context, *v1.ListJobsRequest) (*v1.ListJobsResponse, error)
+	// Ends the wait of a job that is retrying or was postponed. A job in another state stays as it is, which is no
+	// error. The attempt counts like any other.
+	RetryJob(context.Context, *v1.RetryJobRequest) (*v1.RetryJobResponse, error)
+}
+
+// NewBacklogServiceClient constructs a client for the varve.v1.BacklogService service. By default,
+// it uses the Connect protocol with the binary Protobuf Codec, asks for gzipped responses, and
+// sends uncompressed requests. To use the gRPC or gRPC-Web protocols, supply the connect.WithGRPC()
+// or connect.WithGRPCWeb() options.
+//
+// The URL supplied here should be the base URL for the Connect or gRPC server (for example,
+// http://api.acme.com or https://acme.com/grpc).
+func NewBacklogServiceClient(httpClient connect.HTTPClient, baseURL string, opts ...connect.ClientOption) BacklogServiceClient {
+	baseURL = strings.TrimRight(baseURL, "/")
+	backlogServiceMethods := v1.File_varve_v1_job_proto.Services().ByName("BacklogService").Methods()
+	return &backlogServiceClient{
+		listJobs: connect.NewClient[v1.ListJobsRequest, v1.ListJobsResponse](
+			httpClient,
+			baseURL+BacklogServiceListJobsProcedure,
+			connect.WithSchema(backlogServiceMethods.ByName("ListJobs")),
+			connect.WithClientOptions(opts...),
+		),
+		retryJob: connect.NewClient[v1.RetryJobRequest, v1.RetryJobResponse](
+			httpClient,
+			baseURL+BacklogServiceRetryJobProcedure,
+			connect.WithSchema(backlogServiceMethods.ByName("RetryJob")),
+			connect.WithClientOptions(opts...),
+		),
+	}
+}
+
+// backlogServiceClient implements BacklogServiceClient.
+type backlogServiceClient struct {
+	listJobs *connect.Client[v1.ListJobsRequest, v1.ListJobsResponse]
+	retryJob *connect.Client[v1.RetryJobRequest, v1.RetryJobResponse]
+}
+
+// ListJobs calls varve.v1.BacklogService.ListJobs.
+func (c *backlogServiceClient) ListJobs(ctx context.Context, req *v1.ListJobsRequest) (*v1.ListJobsResponse, error) {
+	response, err := c.listJobs.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
+}
+
+// RetryJob calls varve.v1.BacklogService.RetryJob.
+func (c *backlogServiceClient) RetryJob(ctx context.Context, req *v1.RetryJobRequest) (*v1.RetryJobResponse, error) {
+	response, err := c.retryJob.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
+}
+
+// BacklogServiceHandler is an implementation of the varve.v1.BacklogService service.
+type BacklogServiceHandler interface {
+	// Returns a page of the jobs that are running, have failed or were postponed, and of those that wait for them.
+	// They are in the order of shards and offsets, and the redriven ones come last.
+	ListJobs(context.Context, *v1.ListJobsRequest) (*v1.ListJobsResponse, error)
+	// Ends the wait of a job that is retrying or was postponed. A job in another state stays as it is, which is no
+	// error. The attempt counts like any other.
+	RetryJob(context.Context, *v1.RetryJobRequest) (*v1.RetryJobResponse, error)
+}
+
+// NewBacklogServiceHandler builds an HTTP handler from the service implementation. It returns the
+// path on which to mount the handler and the handler itself.
+//
+// By default, handlers support the Connect, gRPC, and gRPC-Web protocols with the binary Protobuf
+// and JSON codecs. They also support gzip compression.
+func NewBacklogServiceHandler(svc BacklogServiceHandler, opts ...connect.HandlerOption) (string, http.Handler) {
+	backlogServiceMethods := v1.File_varve_v1_job_proto.Services().ByName("BacklogService").Methods()
+	backlogServiceListJobsHandler := connect.NewUnaryHandlerSimple(
+		BacklogServiceListJobsProcedure,
+		svc.ListJobs,
+		connect.WithSchema(backlogServiceMethods.ByName("ListJobs")),
+		connect.WithHandlerOptions(opts...),
+	)
+	backlogServiceRetryJobHandler := connect.NewUnaryHandlerSimple(
+		BacklogServiceRetryJobProcedure,
+		svc.RetryJob,
+		connect.WithSchema(backlogServiceMethods.ByName("RetryJob")),
+		connect.WithHandlerOptions(opts...),
+	)
+	return "/varve.v1.BacklogService/", http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		switch r.URL.Path {
+		case BacklogServiceListJobsProcedure:
+			backlogServiceListJobsHandler.ServeHTTP(w, r)
+		case BacklogServiceRetryJobProcedure:
+			backlogServiceRetryJobHandler.ServeHTTP(w, r)
+		default:
+			http.NotFound(w, r)
+		}
+	})
+}
+
+// UnimplementedBacklogServiceHandler returns CodeUnimplemented from all methods.
+type UnimplementedBacklogServiceHandler struct{}
+
+func (UnimplementedBacklogServiceHandler) ListJobs(context.Context, *v1.ListJobsRequest) (*v1.ListJobsResponse, error) {
+	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("varve.v1.BacklogService.ListJobs is not implemented"))
+}
+
+func (UnimplementedBacklogServiceHandler) RetryJob(context.Context, *v1.RetryJobRequest) (*v1.RetryJobResponse, error) {
+	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("varve.v1.BacklogService.RetryJob is not implemented"))
 }

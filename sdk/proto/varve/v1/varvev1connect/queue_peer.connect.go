@@ -23,6 +23,8 @@ const _ = connect.IsAtLeastVersion1_13_0
 const (
 	// QueuePeerServiceName is the fully-qualified name of the QueuePeerService service.
 	QueuePeerServiceName = "varve.v1.QueuePeerService"
+	// PurgePeerServiceName is the fully-qualified name of the PurgePeerService service.
+	PurgePeerServiceName = "varve.v1.PurgePeerService"
 )
 
 // These constants are the fully-qualified names of the RPCs defined in this package. They're
@@ -36,6 +38,9 @@ const (
 	// QueuePeerServiceCallQueueShardProcedure is the fully-qualified name of the QueuePeerService's
 	// CallQueueShard RPC.
 	QueuePeerServiceCallQueueShardProcedure = "/varve.v1.QueuePeerService/CallQueueShard"
+	// PurgePeerServiceAnnouncePurgesProcedure is the fully-qualified name of the PurgePeerService's
+	// AnnouncePurges RPC.
+	PurgePeerServiceAnnouncePurgesProcedure = "/varve.v1.PurgePeerService/AnnouncePurges"
 )
 
 // QueuePeerServiceClient is a client for the varve.v1.QueuePeerService service.
@@ -112,4 +117,80 @@ type UnimplementedQueuePeerServiceHandler struct{}
 
 func (UnimplementedQueuePeerServiceHandler) CallQueueShard(context.Context, *v1.CallQueueShardRequest) (*v1.CallQueueShardResponse, error) {
 	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("varve.v1.QueuePeerService.CallQueueShard is not implemented"))
+}
+
+// PurgePeerServiceClient is a client for the varve.v1.PurgePeerService service.
+type PurgePeerServiceClient interface {
+	// Makes the broker's queues skip the copies of purged sources.
+	AnnouncePurges(context.Context, *v1.AnnouncePurgesRequest) (*v1.AnnouncePurgesResponse, error)
+}
+
+// NewPurgePeerServiceClient constructs a client for the varve.v1.PurgePeerService service. By
+// default, it uses the Connect protocol with the binary Protobuf Codec, asks for gzipped responses,
+// and sends uncompressed requests. To use the gRPC or gRPC-Web protocols, supply the
+// connect.WithGRPC() or connect.WithGRPCWeb() options.
+//
+// The URL supplied here should be the base URL for the Connect or gRPC server (for example,
+// http://api.acme.com or https://acme.com/grpc).
+func NewPurgePeerServiceClient(httpClient connect.HTTPClient, baseURL string, opts ...connect.ClientOption) PurgePeerServiceClient {
+	baseURL = strings.TrimRight(baseURL, "/")
+	purgePeerServiceMethods := v1.File_varve_v1_queue_peer_proto.Services().ByName("PurgePeerService").Methods()
+	return &purgePeerServiceClient{
+		announcePurges: connect.NewClient[v1.AnnouncePurgesRequest, v1.AnnouncePurgesResponse](
+			httpClient,
+			baseURL+PurgePeerServiceAnnouncePurgesProcedure,
+			connect.WithSchema(purgePeerServiceMethods.ByName("AnnouncePurges")),
+			connect.WithClientOptions(opts...),
+		),
+	}
+}
+
+// purgePeerServiceClient implements PurgePeerServiceClient.
+type purgePeerServiceClient struct {
+	announcePurges *connect.Client[v1.AnnouncePurgesRequest, v1.AnnouncePurgesResponse]
+}
+
+// AnnouncePurges calls varve.v1.PurgePeerService.AnnouncePurges.
+func (c *purgePeerServiceClient) AnnouncePurges(ctx context.Context, req *v1.AnnouncePurgesRequest) (*v1.AnnouncePurgesResponse, error) {
+	response, err := c.announcePurges.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
+}
+
+// PurgePeerServiceHandler is an implementation of the varve.v1.PurgePeerService service.
+type PurgePeerServiceHandler interface {
+	// Makes the broker's queues skip the copies of purged sources.
+	AnnouncePurges(context.Context, *v1.AnnouncePurgesRequest) (*v1.AnnouncePurgesResponse, error)
+}
+
+// NewPurgePeerServiceHandler builds an HTTP handler from the service implementation. It returns the
+// path on which to mount the handler and the handler itself.
+//
+// By default, handlers support the Connect, gRPC, and gRPC-Web protocols with the binary Protobuf
+// and JSON codecs. They also support gzip compression.
+func NewPurgePeerServiceHandler(svc PurgePeerServiceHandler, opts ...connect.HandlerOption) (string, http.Handler) {
+	purgePeerServiceMethods := v1.File_varve_v1_queue_peer_proto.Services().ByName("PurgePeerService").Methods()
+	purgePeerServiceAnnouncePurgesHandler := connect.NewUnaryHandlerSimple(
+		PurgePeerServiceAnnouncePurgesProcedure,
+		svc.AnnouncePurges,
+		connect.WithSchema(purgePeerServiceMethods.ByName("AnnouncePurges")),
+		connect.WithHandlerOptions(opts...),
+	)
+	return "/varve.v1.PurgePeerService/", http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		switch r.URL.Path {
+		case PurgePeerServiceAnnouncePurgesProcedure:
+			purgePeerServiceAnnouncePurgesHandler.ServeHTTP(w, r)
+		default:
+			http.NotFound(w, r)
+		}
+	})
+}
+
+// UnimplementedPurgePeerServiceHandler returns CodeUnimplemented from all methods.
+type UnimplementedPurgePeerServiceHandler struct{}
+
+func (UnimplementedPurgePeerServiceHandler) AnnouncePurges(context.Context, *v1.AnnouncePurgesRequest) (*v1.AnnouncePurgesResponse, error) {
+	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("varve.v1.PurgePeerService.AnnouncePurges is not implemented"))
 }

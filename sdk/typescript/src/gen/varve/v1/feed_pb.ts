@@ -14,7 +14,63 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file varve/v1/feed.proto.
  */
 export const file_varve_v1_feed: GenFile = /*@__PURE__*/
-  fileDesc("ChN2YXJ2ZS92MS9mZWVkLnByb3RvEgh2YXJ2ZS52MSKRAQoRQ3JlYXRlRmVlZFJlcXVlc3QSDgoGc3RyZWFtGAEgASgJEhIKCnJlcXVlc3RfaWQYAiABKAkSDgoGc2hhcmRzGAMgASgNEioKCHNldHRpbmdzGAQgASgLMhgudmFydmUudjEuU3RyZWFtU2V0dGluZ3MSHAoEZmVlZBgFIAEoCzIOLnZhcnZlLnYxLkZlZWQiNgoSQ3JlYXRlRmVlZFJlc3BvbnNlEiAKBnN0cmVhbRgBIAEoCzIQLnZhcnZlLnYxLlN0cmVhbSIlChNEZXNjcmliZUZlZWRSZXF1ZXN0Eg4KBnN0cmVhbRgBIAEoCSKPAQoURGVzY3JpYmVGZWVkUmVzcG9uc2USIAoGc3RyZWFtGAEgASgLMhAudmFydmUudjEuU3RyZWFtEh4KA2xhZxgCIAEoCzIRLnZhcnZlLnYxLkZlZWRMYWcSJAoGbWlzc2VkGAMgASgLMhQudmFydmUudjEuRmVlZE1pc3NlZBIPCgdwYXJ0aWFsGAQgASgIInYKB0ZlZWRMYWcSDwoHc291cmNlcxgBIAEoBBIPCgdyZWNvcmRzGAIgASgEEiYKA2FnZRgDIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbhINCgVlcnJvchgEIAEoCRISCgppbmNvbXBsZXRlGAUgASgIInIKCkZlZWRNaXNzZWQSDwoHZGVsZXRlZBgBIAEoBBIPCgdyZW1vdmVkGAIgASgEEi0KCWxhc3RfdGltZRgDIAEoCzIaLmdvb2dsZS5wcm90b2J1Zi5UaW1lc3RhbXASEwoLbGFzdF9zb3VyY2UYBCABKAkypQEKC0ZlZWRTZXJ2aWNlEkcKCkNyZWF0ZUZlZWQSGy52YXJ2ZS52MS5DcmVhdGVGZWVkUmVxdWVzdBocLnZhcnZlLnYxLkNyZWF0ZUZlZWRSZXNwb25zZRJNCgxEZXNjcmliZUZlZWQSHS52YXJ2ZS52MS5EZXNjcmliZUZlZWRSZXF1ZXN0Gh4udmFydmUudjEuRGVzY3JpYmVGZWVkUmVzcG9uc2VCNlo0Z2l0aHViLmNvbS92YXJ2ZS1pby92YXJ2ZS9zZGsvcHJvdG8vdmFydmUvdjE7dmFydmV2MWIGcHJvdG8z", [file_google_protobuf_duration, file_google_protobuf_timestamp, file_varve_v1_catalog]);
+  fileDesc("ChN2YXJ2ZS92MS9mZWVkLnByb3RvEgh2YXJ2ZS52MSJkChZTZXRGZWVkUGF0dGVybnNSZXF1ZXN0Eg4KBnN0cmVhbRgBIAEoCRIYCgtpbmNhcm5hdGlvbhgCIAEoBEgAiAEBEhAKCHBhdHRlcm5zGAMgAygJQg4KDF9pbmNhcm5hdGlvbiI7ChdTZXRGZWVkUGF0dGVybnNSZXNwb25zZRIgCgZzdHJlYW0YASABKAsyEC52YXJ2ZS52MS5TdHJlYW0ikQEKEUNyZWF0ZUZlZWRSZXF1ZXN0Eg4KBnN0cmVhbRgBIAEoCRISCgpyZXF1ZXN0X2lkGAIgASgJEg4KBnNoYXJkcxgDIAEoDRIqCghzZXR0aW5ncxgEIAEoCzIYLnZhcnZlLnYxLlN0cmVhbVNldHRpbmdzEhwKBGZlZWQYBSABKAsyDi52YXJ2ZS52MS5GZWVkIjYKEkNyZWF0ZUZlZWRSZXNwb25zZRIgCgZzdHJlYW0YASABKAsyEC52YXJ2ZS52MS5TdHJlYW0iJQoTRGVzY3JpYmVGZWVkUmVxdWVzdBIOCgZzdHJlYW0YASABKAkijwEKFERlc2NyaWJlRmVlZFJlc3BvbnNlEiAKBnN0cmVhbRgBIAEoCzIQLnZhcnZlLnYxLlN0cmVhbRIeCgNsYWcYAiABKAsyES52YXJ2ZS52MS5GZWVkTGFnEiQKBm1pc3NlZBgDIAEoCzIULnZhcnZlLnYxLkZlZWRNaXNzZWQSDwoHcGFydGlhbBgEIAEoCCJ2CgdGZWVkTGFnEg8KB3NvdXJjZXMYASABKAQSDwoHcmVjb3JkcxgCIAEoBBImCgNhZ2UYAyABKAsyGS5nb29nbGUucHJvdG9idWYuRHVyYXRpb24SDQoFZXJyb3IYBCABKAkSEgoKaW5jb21wbGV0ZRgFIAEoCCJyCgpGZWVkTWlzc2VkEg8KB2RlbGV0ZWQYASABKAQSDwoHcmVtb3ZlZBgCIAEoBBItCglsYXN0X3RpbWUYAyABKAsyGi5nb29nbGUucHJvdG9idWYuVGltZXN0YW1wEhMKC2xhc3Rfc291cmNlGAQgASgJMqUBCgtGZWVkU2VydmljZRJHCgpDcmVhdGVGZWVkEhsudmFydmUudjEuQ3JlYXRlRmVlZFJlcXVlc3QaHC52YXJ2ZS52MS5DcmVhdGVGZWVkUmVzcG9uc2USTQoMRGVzY3JpYmVGZWVkEh0udmFydmUudjEuRGVzY3JpYmVGZWVkUmVxdWVzdBoeLnZhcnZlLnYxLkRlc2NyaWJlRmVlZFJlc3BvbnNlMmwKEkZlZWRQYXR0ZXJuU2VydmljZRJWCg9TZXRGZWVkUGF0dGVybnMSIC52YXJ2ZS52MS5TZXRGZWVkUGF0dGVybnNSZXF1ZXN0GiEudmFydmUudjEuU2V0RmVlZFBhdHRlcm5zUmVzcG9uc2VCNlo0Z2l0aHViLmNvbS92YXJ2ZS1pby92YXJ2ZS9zZGsvcHJvdG8vdmFydmUvdjE7dmFydmV2MWIGcHJvdG8z", [file_google_protobuf_duration, file_google_protobuf_timestamp, file_varve_v1_catalog]);
+
+/**
+ * A request to replace the patterns of a feed.
+ *
+ * @generated from message varve.v1.SetFeedPatternsRequest
+ */
+export type SetFeedPatternsRequest = Message<"varve.v1.SetFeedPatternsRequest"> & {
+  /**
+   * The feed's name.
+   *
+   * @generated from field: string stream = 1;
+   */
+  stream: string;
+
+  /**
+   * If set, the call fails unless the feed has this incarnation.
+   *
+   * @generated from field: optional uint64 incarnation = 2;
+   */
+  incarnation?: bigint;
+
+  /**
+   * All patterns that the feed is to have, 1 to 16.
+   *
+   * @generated from field: repeated string patterns = 3;
+   */
+  patterns: string[];
+};
+
+/**
+ * Describes the message varve.v1.SetFeedPatternsRequest.
+ * Use `create(SetFeedPatternsRequestSchema)` to create a new message.
+ */
+export const SetFeedPatternsRequestSchema: GenMessage<SetFeedPatternsRequest> = /*@__PURE__*/
+  messageDesc(file_varve_v1_feed, 0);
+
+/**
+ * The result of SetFeedPatterns.
+ *
+ * @generated from message varve.v1.SetFeedPatternsResponse
+ */
+export type SetFeedPatternsResponse = Message<"varve.v1.SetFeedPatternsResponse"> & {
+  /**
+   * The feed.
+   *
+   * @generated from field: varve.v1.Stream stream = 1;
+   */
+  stream?: Stream;
+};
+
+/**
+ * Describes the message varve.v1.SetFeedPatternsResponse.
+ * Use `create(SetFeedPatternsResponseSchema)` to create a new message.
+ */
+export const SetFeedPatternsResponseSchema: GenMessage<SetFeedPatternsResponse> = /*@__PURE__*/
+  messageDesc(file_varve_v1_feed, 1);
 
 /**
  * A request to create a feed.
@@ -63,7 +119,7 @@ export type CreateFeedRequest = Message<"varve.v1.CreateFeedRequest"> & {
  * Use `create(CreateFeedRequestSchema)` to create a new message.
  */
 export const CreateFeedRequestSchema: GenMessage<CreateFeedRequest> = /*@__PURE__*/
-  messageDesc(file_varve_v1_feed, 0);
+  messageDesc(file_varve_v1_feed, 2);
 
 /**
  * The result of CreateFeed.
@@ -84,7 +140,7 @@ export type CreateFeedResponse = Message<"varve.v1.CreateFeedResponse"> & {
  * Use `create(CreateFeedResponseSchema)` to create a new message.
  */
 export const CreateFeedResponseSchema: GenMessage<CreateFeedResponse> = /*@__PURE__*/
-  messageDesc(file_varve_v1_feed, 1);
+  messageDesc(file_varve_v1_feed, 3);
 
 /**
  * A request for the state of a feed.
@@ -105,7 +161,7 @@ export type DescribeFeedRequest = Message<"varve.v1.DescribeFeedRequest"> & {
  * Use `create(DescribeFeedRequestSchema)` to create a new message.
  */
 export const DescribeFeedRequestSchema: GenMessage<DescribeFeedRequest> = /*@__PURE__*/
-  messageDesc(file_varve_v1_feed, 2);
+  messageDesc(file_varve_v1_feed, 4);
 
 /**
  * The state of a feed.
@@ -147,7 +203,7 @@ export type DescribeFeedResponse = Message<"varve.v1.DescribeFeedResponse"> & {
  * Use `create(DescribeFeedResponseSchema)` to create a new message.
  */
 export const DescribeFeedResponseSchema: GenMessage<DescribeFeedResponse> = /*@__PURE__*/
-  messageDesc(file_varve_v1_feed, 3);
+  messageDesc(file_varve_v1_feed, 5);
 
 /**
  * The records that a feed has yet to copy.
@@ -184,7 +240,7 @@ export type FeedLag = Message<"varve.v1.FeedLag"> & {
   error: string;
 
   /**
-   * Not all hibernating sources are counted, because they are many or are being examined after a restore.
+   * Not all sources are counted: many hibernate, they are being examined after a restore, or some have no leader.
    *
    * @generated from field: bool incomplete = 5;
    */
@@ -196,7 +252,7 @@ export type FeedLag = Message<"varve.v1.FeedLag"> & {
  * Use `create(FeedLagSchema)` to create a new message.
  */
 export const FeedLagSchema: GenMessage<FeedLag> = /*@__PURE__*/
-  messageDesc(file_varve_v1_feed, 4);
+  messageDesc(file_varve_v1_feed, 6);
 
 /**
  * The records that left their sources before the feed had copied them, since its creation.
@@ -238,7 +294,7 @@ export type FeedMissed = Message<"varve.v1.FeedMissed"> & {
  * Use `create(FeedMissedSchema)` to create a new message.
  */
 export const FeedMissedSchema: GenMessage<FeedMissed> = /*@__PURE__*/
-  messageDesc(file_varve_v1_feed, 5);
+  messageDesc(file_varve_v1_feed, 7);
 
 /**
  * Feeds. A feed is a stream into which the brokers copy the records of the streams that match its patterns, the
@@ -247,7 +303,8 @@ export const FeedMissedSchema: GenMessage<FeedMissed> = /*@__PURE__*/
  * The key of a copy is its source's name, "namespace/name". The headers varve-source-incarnation, -shard, -lineage
  * and -offset give its position there as decimal numbers, and varve-source-key has its original key, if any. A copy
  * without its value and its own headers has varve-source-omitted, which is "setting" or "size". With the feature
- * "job-ids", varve-source-written tells apart the records that a source has had at one offset.
+ * "job-ids", varve-source-written tells apart the records that a source has had at one offset. With "feed-sources",
+ * varve-source-recovered marks the copy of a record that an undelete has brought back.
  *
  * @generated from service varve.v1.FeedService
  */
@@ -274,4 +331,24 @@ export const FeedService: GenService<{
   },
 }> = /*@__PURE__*/
   serviceDesc(file_varve_v1_feed, 0);
+
+/**
+ * Changes what a feed copies. It needs the feature "feed-sources".
+ *
+ * @generated from service varve.v1.FeedPatternService
+ */
+export const FeedPatternService: GenService<{
+  /**
+   * Replaces the patterns, and needs the same verbs as CreateFeed. A stream that begins to match is copied from now
+   * on, as by a new feed. The copies of one that no longer matches stay. The call may be repeated.
+   *
+   * @generated from rpc varve.v1.FeedPatternService.SetFeedPatterns
+   */
+  setFeedPatterns: {
+    methodKind: "unary";
+    input: typeof SetFeedPatternsRequestSchema;
+    output: typeof SetFeedPatternsResponseSchema;
+  },
+}> = /*@__PURE__*/
+  serviceDesc(file_varve_v1_feed, 1);
 

@@ -12,7 +12,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file varve/v1/job.proto.
  */
 export const file_varve_v1_job: GenFile = /*@__PURE__*/
-  fileDesc("ChJ2YXJ2ZS92MS9qb2IucHJvdG8SCHZhcnZlLnYxIvABCglKb2JTdGF0dXMSIQoFc3RhdGUYASABKA4yEi52YXJ2ZS52MS5Kb2JTdGF0ZRIQCghmYWlsdXJlcxgCIAEoDRIsCghkdWVfdGltZRgDIAEoCzIaLmdvb2dsZS5wcm90b2J1Zi5UaW1lc3RhbXASLgoKc3RhcnRfdGltZRgEIAEoCzIaLmdvb2dsZS5wcm90b2J1Zi5UaW1lc3RhbXASDgoGcmVhc29uGAUgASgJEhsKDmRlYWRfbGV0dGVyX2lkGAYgASgESACIAQESEAoIcmVkcml2ZW4YByABKAhCEQoPX2RlYWRfbGV0dGVyX2lkIpkBCg1HZXRKb2JSZXF1ZXN0Eg4KBnN0cmVhbRgBIAEoCRIYCgtpbmNhcm5hdGlvbhgCIAEoBEgAiAEBEg0KBWdyb3VwGAMgASgJEg0KBXNoYXJkGAQgASgNEg4KBm9mZnNldBgFIAEoBBIUCgdsaW5lYWdlGAYgASgESAGIAQFCDgoMX2luY2FybmF0aW9uQgoKCF9saW5lYWdlIjIKDkdldEpvYlJlc3BvbnNlEiAKA2pvYhgBIAEoCzITLnZhcnZlLnYxLkpvYlN0YXR1cyKcAQoQQ2FuY2VsSm9iUmVxdWVzdBIOCgZzdHJlYW0YASABKAkSGAoLaW5jYXJuYXRpb24YAiABKARIAIgBARINCgVncm91cBgDIAEoCRINCgVzaGFyZBgEIAEoDRIOCgZvZmZzZXQYBSABKAQSFAoHbGluZWFnZRgGIAEoBEgBiAEBQg4KDF9pbmNhcm5hdGlvbkIKCghfbGluZWFnZSI1ChFDYW5jZWxKb2JSZXNwb25zZRIgCgNqb2IYASABKAsyEy52YXJ2ZS52MS5Kb2JTdGF0dXMq2gEKCEpvYlN0YXRlEhkKFUpPQl9TVEFURV9VTlNQRUNJRklFRBAAEhUKEUpPQl9TVEFURV9XQUlUSU5HEAESFQoRSk9CX1NUQVRFX0RFTEFZRUQQAhIVChFKT0JfU1RBVEVfUlVOTklORxADEhYKEkpPQl9TVEFURV9SRVRSWUlORxAEEhIKDkpPQl9TVEFURV9ET05FEAUSEgoOSk9CX1NUQVRFX0RFQUQQBhIXChNKT0JfU1RBVEVfQ0FOQ0VMTEVEEAcSFQoRSk9CX1NUQVRFX1JFTU9WRUQQCDKPAQoKSm9iU2VydmljZRI7CgZHZXRKb2ISFy52YXJ2ZS52MS5HZXRKb2JSZXF1ZXN0GhgudmFydmUudjEuR2V0Sm9iUmVzcG9uc2USRAoJQ2FuY2VsSm9iEhoudmFydmUudjEuQ2FuY2VsSm9iUmVxdWVzdBobLnZhcnZlLnYxLkNhbmNlbEpvYlJlc3BvbnNlQjZaNGdpdGh1Yi5jb20vdmFydmUtaW8vdmFydmUvc2RrL3Byb3RvL3ZhcnZlL3YxO3ZhcnZldjFiBnByb3RvMw", [file_google_protobuf_timestamp]);
+  fileDesc("ChJ2YXJ2ZS92MS9qb2IucHJvdG8SCHZhcnZlLnYxIvABCglKb2JTdGF0dXMSIQoFc3RhdGUYASABKA4yEi52YXJ2ZS52MS5Kb2JTdGF0ZRIQCghmYWlsdXJlcxgCIAEoDRIsCghkdWVfdGltZRgDIAEoCzIaLmdvb2dsZS5wcm90b2J1Zi5UaW1lc3RhbXASLgoKc3RhcnRfdGltZRgEIAEoCzIaLmdvb2dsZS5wcm90b2J1Zi5UaW1lc3RhbXASDgoGcmVhc29uGAUgASgJEhsKDmRlYWRfbGV0dGVyX2lkGAYgASgESACIAQESEAoIcmVkcml2ZW4YByABKAhCEQoPX2RlYWRfbGV0dGVyX2lkIqkBCg1HZXRKb2JSZXF1ZXN0Eg4KBnN0cmVhbRgBIAEoCRIYCgtpbmNhcm5hdGlvbhgCIAEoBEgAiAEBEg0KBWdyb3VwGAMgASgJEg0KBXNoYXJkGAQgASgNEg4KBm9mZnNldBgFIAEoBBIUCgdsaW5lYWdlGAYgASgESAGIAQESDgoGc291cmNlGAcgASgJQg4KDF9pbmNhcm5hdGlvbkIKCghfbGluZWFnZSIyCg5HZXRKb2JSZXNwb25zZRIgCgNqb2IYASABKAsyEy52YXJ2ZS52MS5Kb2JTdGF0dXMirAEKEENhbmNlbEpvYlJlcXVlc3QSDgoGc3RyZWFtGAEgASgJEhgKC2luY2FybmF0aW9uGAIgASgESACIAQESDQoFZ3JvdXAYAyABKAkSDQoFc2hhcmQYBCABKA0SDgoGb2Zmc2V0GAUgASgEEhQKB2xpbmVhZ2UYBiABKARIAYgBARIOCgZzb3VyY2UYByABKAlCDgoMX2luY2FybmF0aW9uQgoKCF9saW5lYWdlIjUKEUNhbmNlbEpvYlJlc3BvbnNlEiAKA2pvYhgBIAEoCzITLnZhcnZlLnYxLkpvYlN0YXR1cyKrAQoPUmV0cnlKb2JSZXF1ZXN0Eg4KBnN0cmVhbRgBIAEoCRIYCgtpbmNhcm5hdGlvbhgCIAEoBEgAiAEBEg0KBWdyb3VwGAMgASgJEg0KBXNoYXJkGAQgASgNEg4KBm9mZnNldBgFIAEoBBIUCgdsaW5lYWdlGAYgASgESAGIAQESDgoGc291cmNlGAcgASgJQg4KDF9pbmNhcm5hdGlvbkIKCghfbGluZWFnZSI0ChBSZXRyeUpvYlJlc3BvbnNlEiAKA2pvYhgBIAEoCzITLnZhcnZlLnYxLkpvYlN0YXR1cyKbAQoPTGlzdEpvYnNSZXF1ZXN0Eg4KBnN0cmVhbRgBIAEoCRIYCgtpbmNhcm5hdGlvbhgCIAEoBEgAiAEBEg0KBWdyb3VwGAMgASgJEgsKA2tleRgEIAEoDBILCgNhbGwYBSABKAgSEQoJcGFnZV9zaXplGAYgASgNEhIKCnBhZ2VfdG9rZW4YByABKAlCDgoMX2luY2FybmF0aW9uImMKEExpc3RKb2JzUmVzcG9uc2USIQoEam9icxgBIAMoCzITLnZhcnZlLnYxLkxpc3RlZEpvYhIXCg9uZXh0X3BhZ2VfdG9rZW4YAiABKAkSEwoLaW5jYXJuYXRpb24YAyABKAQijQEKCUxpc3RlZEpvYhINCgVzaGFyZBgBIAEoDRIOCgZvZmZzZXQYAiABKAQSCwoDa2V5GAMgASgMEi8KC2FwcGVuZF90aW1lGAQgASgLMhouZ29vZ2xlLnByb3RvYnVmLlRpbWVzdGFtcBIjCgZzdGF0dXMYBSABKAsyEy52YXJ2ZS52MS5Kb2JTdGF0dXMq8QEKCEpvYlN0YXRlEhkKFUpPQl9TVEFURV9VTlNQRUNJRklFRBAAEhUKEUpPQl9TVEFURV9XQUlUSU5HEAESFQoRSk9CX1NUQVRFX0RFTEFZRUQQAhIVChFKT0JfU1RBVEVfUlVOTklORxADEhYKEkpPQl9TVEFURV9SRVRSWUlORxAEEhIKDkpPQl9TVEFURV9ET05FEAUSEgoOSk9CX1NUQVRFX0RFQUQQBhIXChNKT0JfU1RBVEVfQ0FOQ0VMTEVEEAcSFQoRSk9CX1NUQVRFX1JFTU9WRUQQCBIVChFKT0JfU1RBVEVfQkxPQ0tFRBAJMo8BCgpKb2JTZXJ2aWNlEjsKBkdldEpvYhIXLnZhcnZlLnYxLkdldEpvYlJlcXVlc3QaGC52YXJ2ZS52MS5HZXRKb2JSZXNwb25zZRJECglDYW5jZWxKb2ISGi52YXJ2ZS52MS5DYW5jZWxKb2JSZXF1ZXN0GhsudmFydmUudjEuQ2FuY2VsSm9iUmVzcG9uc2UylgEKDkJhY2tsb2dTZXJ2aWNlEkEKCExpc3RKb2JzEhkudmFydmUudjEuTGlzdEpvYnNSZXF1ZXN0GhoudmFydmUudjEuTGlzdEpvYnNSZXNwb25zZRJBCghSZXRyeUpvYhIZLnZhcnZlLnYxLlJldHJ5Sm9iUmVxdWVzdBoaLnZhcnZlLnYxLlJldHJ5Sm9iUmVzcG9uc2VCNlo0Z2l0aHViLmNvbS92YXJ2ZS1pby92YXJ2ZS9zZGsvcHJvdG8vdmFydmUvdjE7dmFydmV2MWIGcHJvdG8z", [file_google_protobuf_timestamp]);
 
 /**
  * The state of a job.
@@ -124,6 +124,14 @@ export type GetJobRequest = Message<"varve.v1.GetJobRequest"> & {
    * @generated from field: optional uint64 lineage = 6;
    */
   lineage?: bigint;
+
+  /**
+   * For the queue of a feed, the stream to which the position belongs. The incarnation is then that stream's, and is
+   * required. Without the name, the server looks for a source with that incarnation, which fails if there are many.
+   *
+   * @generated from field: string source = 7;
+   */
+  source: string;
 };
 
 /**
@@ -201,6 +209,14 @@ export type CancelJobRequest = Message<"varve.v1.CancelJobRequest"> & {
    * @generated from field: optional uint64 lineage = 6;
    */
   lineage?: bigint;
+
+  /**
+   * For the queue of a feed, the stream to which the position belongs. The incarnation is then that stream's, and is
+   * required. Without the name, the server looks for a source with that incarnation, which fails if there are many.
+   *
+   * @generated from field: string source = 7;
+   */
+  source: string;
 };
 
 /**
@@ -230,6 +246,237 @@ export type CancelJobResponse = Message<"varve.v1.CancelJobResponse"> & {
  */
 export const CancelJobResponseSchema: GenMessage<CancelJobResponse> = /*@__PURE__*/
   messageDesc(file_varve_v1_job, 4);
+
+/**
+ * A request to retry a job now. The fields are those of GetJobRequest.
+ *
+ * @generated from message varve.v1.RetryJobRequest
+ */
+export type RetryJobRequest = Message<"varve.v1.RetryJobRequest"> & {
+  /**
+   * The stream's name.
+   *
+   * @generated from field: string stream = 1;
+   */
+  stream: string;
+
+  /**
+   * If set, the call fails unless the stream has this incarnation.
+   *
+   * @generated from field: optional uint64 incarnation = 2;
+   */
+  incarnation?: bigint;
+
+  /**
+   * The queue's name.
+   *
+   * @generated from field: string group = 3;
+   */
+  group: string;
+
+  /**
+   * The record's shard.
+   *
+   * @generated from field: uint32 shard = 4;
+   */
+  shard: number;
+
+  /**
+   * The record's offset.
+   *
+   * @generated from field: uint64 offset = 5;
+   */
+  offset: bigint;
+
+  /**
+   * The record's lineage.
+   *
+   * @generated from field: optional uint64 lineage = 6;
+   */
+  lineage?: bigint;
+
+  /**
+   * For the queue of a feed, the stream to which the position belongs.
+   *
+   * @generated from field: string source = 7;
+   */
+  source: string;
+};
+
+/**
+ * Describes the message varve.v1.RetryJobRequest.
+ * Use `create(RetryJobRequestSchema)` to create a new message.
+ */
+export const RetryJobRequestSchema: GenMessage<RetryJobRequest> = /*@__PURE__*/
+  messageDesc(file_varve_v1_job, 5);
+
+/**
+ * The result of RetryJob.
+ *
+ * @generated from message varve.v1.RetryJobResponse
+ */
+export type RetryJobResponse = Message<"varve.v1.RetryJobResponse"> & {
+  /**
+   * The job's state after the call. It is JOB_STATE_WAITING if the job is due now.
+   *
+   * @generated from field: varve.v1.JobStatus job = 1;
+   */
+  job?: JobStatus;
+};
+
+/**
+ * Describes the message varve.v1.RetryJobResponse.
+ * Use `create(RetryJobResponseSchema)` to create a new message.
+ */
+export const RetryJobResponseSchema: GenMessage<RetryJobResponse> = /*@__PURE__*/
+  messageDesc(file_varve_v1_job, 6);
+
+/**
+ * A request for unfinished jobs.
+ *
+ * @generated from message varve.v1.ListJobsRequest
+ */
+export type ListJobsRequest = Message<"varve.v1.ListJobsRequest"> & {
+  /**
+   * The stream's name.
+   *
+   * @generated from field: string stream = 1;
+   */
+  stream: string;
+
+  /**
+   * If set, the call fails unless the stream has this incarnation.
+   *
+   * @generated from field: optional uint64 incarnation = 2;
+   */
+  incarnation?: bigint;
+
+  /**
+   * The queue's name.
+   *
+   * @generated from field: string group = 3;
+   */
+  group: string;
+
+  /**
+   * If it is not empty, all unfinished jobs with this key are listed, and no others.
+   *
+   * @generated from field: bytes key = 4;
+   */
+  key: Uint8Array;
+
+  /**
+   * Also list the jobs that wait only for a worker, or for the time in their header.
+   *
+   * @generated from field: bool all = 5;
+   */
+  all: boolean;
+
+  /**
+   * The most jobs to return, up to 1000. The default is 100.
+   *
+   * @generated from field: uint32 page_size = 6;
+   */
+  pageSize: number;
+
+  /**
+   * The next_page_token of the previous page.
+   *
+   * @generated from field: string page_token = 7;
+   */
+  pageToken: string;
+};
+
+/**
+ * Describes the message varve.v1.ListJobsRequest.
+ * Use `create(ListJobsRequestSchema)` to create a new message.
+ */
+export const ListJobsRequestSchema: GenMessage<ListJobsRequest> = /*@__PURE__*/
+  messageDesc(file_varve_v1_job, 7);
+
+/**
+ * A page of jobs.
+ *
+ * @generated from message varve.v1.ListJobsResponse
+ */
+export type ListJobsResponse = Message<"varve.v1.ListJobsResponse"> & {
+  /**
+   * The jobs. A page may be short or empty although more follow.
+   *
+   * @generated from field: repeated varve.v1.ListedJob jobs = 1;
+   */
+  jobs: ListedJob[];
+
+  /**
+   * It is empty after the last page.
+   *
+   * @generated from field: string next_page_token = 2;
+   */
+  nextPageToken: string;
+
+  /**
+   * The stream's incarnation.
+   *
+   * @generated from field: uint64 incarnation = 3;
+   */
+  incarnation: bigint;
+};
+
+/**
+ * Describes the message varve.v1.ListJobsResponse.
+ * Use `create(ListJobsResponseSchema)` to create a new message.
+ */
+export const ListJobsResponseSchema: GenMessage<ListJobsResponse> = /*@__PURE__*/
+  messageDesc(file_varve_v1_job, 8);
+
+/**
+ * An unfinished job.
+ *
+ * @generated from message varve.v1.ListedJob
+ */
+export type ListedJob = Message<"varve.v1.ListedJob"> & {
+  /**
+   * The record's shard.
+   *
+   * @generated from field: uint32 shard = 1;
+   */
+  shard: number;
+
+  /**
+   * The record's offset.
+   *
+   * @generated from field: uint64 offset = 2;
+   */
+  offset: bigint;
+
+  /**
+   * The record's key. In a feed, that is the name of its source.
+   *
+   * @generated from field: bytes key = 3;
+   */
+  key: Uint8Array;
+
+  /**
+   * When the record was appended.
+   *
+   * @generated from field: google.protobuf.Timestamp append_time = 4;
+   */
+  appendTime?: Timestamp;
+
+  /**
+   * The job's state.
+   *
+   * @generated from field: varve.v1.JobStatus status = 5;
+   */
+  status?: JobStatus;
+};
+
+/**
+ * Describes the message varve.v1.ListedJob.
+ * Use `create(ListedJobSchema)` to create a new message.
+ */
+export const ListedJobSchema: GenMessage<ListedJob> = /*@__PURE__*/
+  messageDesc(file_varve_v1_job, 9);
 
 /**
  * Where a job is on its way through a queue.
@@ -274,7 +521,7 @@ export enum JobState {
 
   /**
    * The job was acknowledged. This is also the state after its dead letter was discarded, after a reset
-   * has skipped it, and after a cancellation that is no longer among the last 1000 of its shard.
+   * or a filter has skipped it, and after a cancellation that is no longer among the last 1000 of its shard.
    *
    * @generated from enum value: JOB_STATE_DONE = 5;
    */
@@ -300,6 +547,13 @@ export enum JobState {
    * @generated from enum value: JOB_STATE_REMOVED = 8;
    */
   REMOVED = 8,
+
+  /**
+   * The job waits for an earlier job of its key. Only ListJobs tells this from JOB_STATE_WAITING.
+   *
+   * @generated from enum value: JOB_STATE_BLOCKED = 9;
+   */
+  BLOCKED = 9,
 }
 
 /**
@@ -311,6 +565,8 @@ export const JobStateSchema: GenEnum<JobState> = /*@__PURE__*/
 /**
  * Single jobs of a queue, by the position that their append returned. Any broker serves every call.
  * Every call needs the verb "consume" on the stream, and the feature "queue-jobs".
+ *
+ * In the queue of a feed, a position with an incarnation may also be that of the original record in its source.
  *
  * @generated from service varve.v1.JobService
  */
@@ -338,4 +594,35 @@ export const JobService: GenService<{
   },
 }> = /*@__PURE__*/
   serviceDesc(file_varve_v1_job, 0);
+
+/**
+ * The unfinished jobs of a queue. Its calls need the same as those of JobService.
+ *
+ * @generated from service varve.v1.BacklogService
+ */
+export const BacklogService: GenService<{
+  /**
+   * Returns a page of the jobs that are running, have failed or were postponed, and of those that wait for them.
+   * They are in the order of shards and offsets, and the redriven ones come last.
+   *
+   * @generated from rpc varve.v1.BacklogService.ListJobs
+   */
+  listJobs: {
+    methodKind: "unary";
+    input: typeof ListJobsRequestSchema;
+    output: typeof ListJobsResponseSchema;
+  },
+  /**
+   * Ends the wait of a job that is retrying or was postponed. A job in another state stays as it is, which is no
+   * error. The attempt counts like any other.
+   *
+   * @generated from rpc varve.v1.BacklogService.RetryJob
+   */
+  retryJob: {
+    methodKind: "unary";
+    input: typeof RetryJobRequestSchema;
+    output: typeof RetryJobResponseSchema;
+  },
+}> = /*@__PURE__*/
+  serviceDesc(file_varve_v1_job, 1);
 

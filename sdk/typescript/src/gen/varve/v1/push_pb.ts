@@ -14,7 +14,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file varve/v1/push.proto.
  */
 export const file_varve_v1_push: GenFile = /*@__PURE__*/
-  fileDesc("ChN2YXJ2ZS92MS9wdXNoLnByb3RvEgh2YXJ2ZS52MSJcCgxQdXNoU2V0dGluZ3MSCwoDdXJsGAEgASgJEhMKC2NvbmN1cnJlbmN5GAIgASgNEioKB3RpbWVvdXQYAyABKAsyGS5nb29nbGUucHJvdG9idWYuRHVyYXRpb24iwAEKFENvbmZpZ3VyZVB1c2hSZXF1ZXN0Eg4KBnN0cmVhbRgBIAEoCRIYCgtpbmNhcm5hdGlvbhgCIAEoBEgAiAEBEg0KBWdyb3VwGAMgASgJEiQKBHB1c2gYBCABKAsyFi52YXJ2ZS52MS5QdXNoU2V0dGluZ3MSKQoIc2V0dGluZ3MYBSABKAsyFy52YXJ2ZS52MS5RdWV1ZVNldHRpbmdzEg4KBnNlY3JldBgGIAEoCUIOCgxfaW5jYXJuYXRpb24ieAoVQ29uZmlndXJlUHVzaFJlc3BvbnNlEiQKBHB1c2gYASABKAsyFi52YXJ2ZS52MS5QdXNoU2V0dGluZ3MSKQoIc2V0dGluZ3MYAiABKAsyFy52YXJ2ZS52MS5RdWV1ZVNldHRpbmdzEg4KBnNlY3JldBgDIAEoCSKeAQoXUm90YXRlUHVzaFNlY3JldFJlcXVlc3QSDgoGc3RyZWFtGAEgASgJEhgKC2luY2FybmF0aW9uGAIgASgESACIAQESDQoFZ3JvdXAYAyABKAkSKgoHb3ZlcmxhcBgEIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbhIOCgZzZWNyZXQYBSABKAlCDgoMX2luY2FybmF0aW9uIioKGFJvdGF0ZVB1c2hTZWNyZXRSZXNwb25zZRIOCgZzZWNyZXQYASABKAkiXgoTRGVzY3JpYmVQdXNoUmVxdWVzdBIOCgZzdHJlYW0YASABKAkSGAoLaW5jYXJuYXRpb24YAiABKARIAIgBARINCgVncm91cBgDIAEoCUIOCgxfaW5jYXJuYXRpb24ijQIKFERlc2NyaWJlUHVzaFJlc3BvbnNlEiQKBHB1c2gYASABKAsyFi52YXJ2ZS52MS5QdXNoU2V0dGluZ3MSGQoRcGF1c2VkX2J5X3Jlc3RvcmUYAiABKAgSNAoQb3ZlcmxhcF9lbmRfdGltZRgDIAEoCzIaLmdvb2dsZS5wcm90b2J1Zi5UaW1lc3RhbXASEgoKbGFzdF9lcnJvchgEIAEoCRIzCg9sYXN0X2Vycm9yX3RpbWUYBSABKAsyGi5nb29nbGUucHJvdG9idWYuVGltZXN0YW1wEjUKEWxhc3Rfc3VjY2Vzc190aW1lGAYgASgLMhouZ29vZ2xlLnByb3RvYnVmLlRpbWVzdGFtcCJcChFEZWxldGVQdXNoUmVxdWVzdBIOCgZzdHJlYW0YASABKAkSGAoLaW5jYXJuYXRpb24YAiABKARIAIgBARINCgVncm91cBgDIAEoCUIOCgxfaW5jYXJuYXRpb24iFAoSRGVsZXRlUHVzaFJlc3BvbnNlMtICCgtQdXNoU2VydmljZRJQCg1Db25maWd1cmVQdXNoEh4udmFydmUudjEuQ29uZmlndXJlUHVzaFJlcXVlc3QaHy52YXJ2ZS52MS5Db25maWd1cmVQdXNoUmVzcG9uc2USWQoQUm90YXRlUHVzaFNlY3JldBIhLnZhcnZlLnYxLlJvdGF0ZVB1c2hTZWNyZXRSZXF1ZXN0GiIudmFydmUudjEuUm90YXRlUHVzaFNlY3JldFJlc3BvbnNlEk0KDERlc2NyaWJlUHVzaBIdLnZhcnZlLnYxLkRlc2NyaWJlUHVzaFJlcXVlc3QaHi52YXJ2ZS52MS5EZXNjcmliZVB1c2hSZXNwb25zZRJHCgpEZWxldGVQdXNoEhsudmFydmUudjEuRGVsZXRlUHVzaFJlcXVlc3QaHC52YXJ2ZS52MS5EZWxldGVQdXNoUmVzcG9uc2VCNlo0Z2l0aHViLmNvbS92YXJ2ZS1pby92YXJ2ZS9zZGsvcHJvdG8vdmFydmUvdjE7dmFydmV2MWIGcHJvdG8z", [file_google_protobuf_duration, file_google_protobuf_timestamp, file_varve_v1_queue]);
+  fileDesc("ChN2YXJ2ZS92MS9wdXNoLnByb3RvEgh2YXJ2ZS52MSKeAQoMUHVzaFNldHRpbmdzEgsKA3VybBgBIAEoCRITCgtjb25jdXJyZW5jeRgCIAEoDRIqCgd0aW1lb3V0GAMgASgLMhkuZ29vZ2xlLnByb3RvYnVmLkR1cmF0aW9uEhkKDGNvbnRlbnRfdHlwZRgEIAEoCUgAiAEBEhQKDGhlYWRlcl9uYW1lcxgFIAMoCUIPCg1fY29udGVudF90eXBlIm8KC1B1c2hIZWFkZXJzEjEKBnZhbHVlcxgBIAMoCzIhLnZhcnZlLnYxLlB1c2hIZWFkZXJzLlZhbHVlc0VudHJ5Gi0KC1ZhbHVlc0VudHJ5EgsKA2tleRgBIAEoCRINCgV2YWx1ZRgCIAEoCToCOAEi6AEKFENvbmZpZ3VyZVB1c2hSZXF1ZXN0Eg4KBnN0cmVhbRgBIAEoCRIYCgtpbmNhcm5hdGlvbhgCIAEoBEgAiAEBEg0KBWdyb3VwGAMgASgJEiQKBHB1c2gYBCABKAsyFi52YXJ2ZS52MS5QdXNoU2V0dGluZ3MSKQoIc2V0dGluZ3MYBSABKAsyFy52YXJ2ZS52MS5RdWV1ZVNldHRpbmdzEg4KBnNlY3JldBgGIAEoCRImCgdoZWFkZXJzGAcgASgLMhUudmFydmUudjEuUHVzaEhlYWRlcnNCDgoMX2luY2FybmF0aW9uIooBChVDb25maWd1cmVQdXNoUmVzcG9uc2USJAoEcHVzaBgBIAEoCzIWLnZhcnZlLnYxLlB1c2hTZXR0aW5ncxIpCghzZXR0aW5ncxgCIAEoCzIXLnZhcnZlLnYxLlF1ZXVlU2V0dGluZ3MSDgoGc2VjcmV0GAMgASgJEhAKCHdhcm5pbmdzGAQgAygJIp4BChdSb3RhdGVQdXNoU2VjcmV0UmVxdWVzdBIOCgZzdHJlYW0YASABKAkSGAoLaW5jYXJuYXRpb24YAiABKARIAIgBARINCgVncm91cBgDIAEoCRIqCgdvdmVybGFwGAQgASgLMhkuZ29vZ2xlLnByb3RvYnVmLkR1cmF0aW9uEg4KBnNlY3JldBgFIAEoCUIOCgxfaW5jYXJuYXRpb24iKgoYUm90YXRlUHVzaFNlY3JldFJlc3BvbnNlEg4KBnNlY3JldBgBIAEoCSJeChNEZXNjcmliZVB1c2hSZXF1ZXN0Eg4KBnN0cmVhbRgBIAEoCRIYCgtpbmNhcm5hdGlvbhgCIAEoBEgAiAEBEg0KBWdyb3VwGAMgASgJQg4KDF9pbmNhcm5hdGlvbiKfAgoURGVzY3JpYmVQdXNoUmVzcG9uc2USJAoEcHVzaBgBIAEoCzIWLnZhcnZlLnYxLlB1c2hTZXR0aW5ncxIZChFwYXVzZWRfYnlfcmVzdG9yZRgCIAEoCBI0ChBvdmVybGFwX2VuZF90aW1lGAMgASgLMhouZ29vZ2xlLnByb3RvYnVmLlRpbWVzdGFtcBISCgpsYXN0X2Vycm9yGAQgASgJEjMKD2xhc3RfZXJyb3JfdGltZRgFIAEoCzIaLmdvb2dsZS5wcm90b2J1Zi5UaW1lc3RhbXASNQoRbGFzdF9zdWNjZXNzX3RpbWUYBiABKAsyGi5nb29nbGUucHJvdG9idWYuVGltZXN0YW1wEhAKCHdhcm5pbmdzGAcgAygJIlwKEURlbGV0ZVB1c2hSZXF1ZXN0Eg4KBnN0cmVhbRgBIAEoCRIYCgtpbmNhcm5hdGlvbhgCIAEoBEgAiAEBEg0KBWdyb3VwGAMgASgJQg4KDF9pbmNhcm5hdGlvbiIUChJEZWxldGVQdXNoUmVzcG9uc2Uy0gIKC1B1c2hTZXJ2aWNlElAKDUNvbmZpZ3VyZVB1c2gSHi52YXJ2ZS52MS5Db25maWd1cmVQdXNoUmVxdWVzdBofLnZhcnZlLnYxLkNvbmZpZ3VyZVB1c2hSZXNwb25zZRJZChBSb3RhdGVQdXNoU2VjcmV0EiEudmFydmUudjEuUm90YXRlUHVzaFNlY3JldFJlcXVlc3QaIi52YXJ2ZS52MS5Sb3RhdGVQdXNoU2VjcmV0UmVzcG9uc2USTQoMRGVzY3JpYmVQdXNoEh0udmFydmUudjEuRGVzY3JpYmVQdXNoUmVxdWVzdBoeLnZhcnZlLnYxLkRlc2NyaWJlUHVzaFJlc3BvbnNlEkcKCkRlbGV0ZVB1c2gSGy52YXJ2ZS52MS5EZWxldGVQdXNoUmVxdWVzdBocLnZhcnZlLnYxLkRlbGV0ZVB1c2hSZXNwb25zZUI2WjRnaXRodWIuY29tL3ZhcnZlLWlvL3ZhcnZlL3Nkay9wcm90by92YXJ2ZS92MTt2YXJ2ZXYxYgZwcm90bzM", [file_google_protobuf_duration, file_google_protobuf_timestamp, file_varve_v1_queue]);
 
 /**
  * How a queue pushes. In a request, a field that is empty keeps its value.
@@ -42,6 +42,21 @@ export type PushSettings = Message<"varve.v1.PushSettings"> & {
    * @generated from field: google.protobuf.Duration timeout = 3;
    */
   timeout?: Duration;
+
+  /**
+   * The Content-Type of every call. "" restores the default, which is to choose one from each value.
+   * It needs the feature "push-headers". A server that ignores the field does not return it.
+   *
+   * @generated from field: optional string content_type = 4;
+   */
+  contentType?: string;
+
+  /**
+   * The names of the push's own headers, in order. It is ignored in a request; see ConfigurePushRequest.headers.
+   *
+   * @generated from field: repeated string header_names = 5;
+   */
+  headerNames: string[];
 };
 
 /**
@@ -50,6 +65,27 @@ export type PushSettings = Message<"varve.v1.PushSettings"> & {
  */
 export const PushSettingsSchema: GenMessage<PushSettings> = /*@__PURE__*/
   messageDesc(file_varve_v1_push, 0);
+
+/**
+ * Headers that a push sends with every call. Like its secret, their values are never returned.
+ *
+ * @generated from message varve.v1.PushHeaders
+ */
+export type PushHeaders = Message<"varve.v1.PushHeaders"> & {
+  /**
+   * Up to 16 values by name, and 4 KiB in all.
+   *
+   * @generated from field: map<string, string> values = 1;
+   */
+  values: { [key: string]: string };
+};
+
+/**
+ * Describes the message varve.v1.PushHeaders.
+ * Use `create(PushHeadersSchema)` to create a new message.
+ */
+export const PushHeadersSchema: GenMessage<PushHeaders> = /*@__PURE__*/
+  messageDesc(file_varve_v1_push, 1);
 
 /**
  * A request to start or change a push.
@@ -99,6 +135,14 @@ export type ConfigurePushRequest = Message<"varve.v1.ConfigurePushRequest"> & {
    * @generated from field: string secret = 6;
    */
   secret: string;
+
+  /**
+   * If it is present, it replaces all of the push's own headers. A push that has some needs it again when its URL
+   * gets another scheme, host or port. It needs the feature "push-headers".
+   *
+   * @generated from field: varve.v1.PushHeaders headers = 7;
+   */
+  headers?: PushHeaders;
 };
 
 /**
@@ -106,7 +150,7 @@ export type ConfigurePushRequest = Message<"varve.v1.ConfigurePushRequest"> & {
  * Use `create(ConfigurePushRequestSchema)` to create a new message.
  */
 export const ConfigurePushRequestSchema: GenMessage<ConfigurePushRequest> = /*@__PURE__*/
-  messageDesc(file_varve_v1_push, 1);
+  messageDesc(file_varve_v1_push, 2);
 
 /**
  * The result of ConfigurePush.
@@ -134,6 +178,13 @@ export type ConfigurePushResponse = Message<"varve.v1.ConfigurePushResponse"> & 
    * @generated from field: string secret = 3;
    */
   secret: string;
+
+  /**
+   * As in DescribePushResponse.
+   *
+   * @generated from field: repeated string warnings = 4;
+   */
+  warnings: string[];
 };
 
 /**
@@ -141,7 +192,7 @@ export type ConfigurePushResponse = Message<"varve.v1.ConfigurePushResponse"> & 
  * Use `create(ConfigurePushResponseSchema)` to create a new message.
  */
 export const ConfigurePushResponseSchema: GenMessage<ConfigurePushResponse> = /*@__PURE__*/
-  messageDesc(file_varve_v1_push, 2);
+  messageDesc(file_varve_v1_push, 3);
 
 /**
  * A request for a new secret.
@@ -190,7 +241,7 @@ export type RotatePushSecretRequest = Message<"varve.v1.RotatePushSecretRequest"
  * Use `create(RotatePushSecretRequestSchema)` to create a new message.
  */
 export const RotatePushSecretRequestSchema: GenMessage<RotatePushSecretRequest> = /*@__PURE__*/
-  messageDesc(file_varve_v1_push, 3);
+  messageDesc(file_varve_v1_push, 4);
 
 /**
  * The result of RotatePushSecret.
@@ -211,7 +262,7 @@ export type RotatePushSecretResponse = Message<"varve.v1.RotatePushSecretRespons
  * Use `create(RotatePushSecretResponseSchema)` to create a new message.
  */
 export const RotatePushSecretResponseSchema: GenMessage<RotatePushSecretResponse> = /*@__PURE__*/
-  messageDesc(file_varve_v1_push, 4);
+  messageDesc(file_varve_v1_push, 5);
 
 /**
  * A request for the state of a push. It fails with REASON_NOT_FOUND if the queue has none.
@@ -246,7 +297,7 @@ export type DescribePushRequest = Message<"varve.v1.DescribePushRequest"> & {
  * Use `create(DescribePushRequestSchema)` to create a new message.
  */
 export const DescribePushRequestSchema: GenMessage<DescribePushRequest> = /*@__PURE__*/
-  messageDesc(file_varve_v1_push, 5);
+  messageDesc(file_varve_v1_push, 6);
 
 /**
  * The state of a push. DescribeQueue has the figures of its jobs.
@@ -295,6 +346,13 @@ export type DescribePushResponse = Message<"varve.v1.DescribePushResponse"> & {
    * @generated from field: google.protobuf.Timestamp last_success_time = 6;
    */
   lastSuccessTime?: Timestamp;
+
+  /**
+   * Sentences for the user, for example that the push is deleted when its stream expires.
+   *
+   * @generated from field: repeated string warnings = 7;
+   */
+  warnings: string[];
 };
 
 /**
@@ -302,7 +360,7 @@ export type DescribePushResponse = Message<"varve.v1.DescribePushResponse"> & {
  * Use `create(DescribePushResponseSchema)` to create a new message.
  */
 export const DescribePushResponseSchema: GenMessage<DescribePushResponse> = /*@__PURE__*/
-  messageDesc(file_varve_v1_push, 6);
+  messageDesc(file_varve_v1_push, 7);
 
 /**
  * A request to end a push.
@@ -337,7 +395,7 @@ export type DeletePushRequest = Message<"varve.v1.DeletePushRequest"> & {
  * Use `create(DeletePushRequestSchema)` to create a new message.
  */
 export const DeletePushRequestSchema: GenMessage<DeletePushRequest> = /*@__PURE__*/
-  messageDesc(file_varve_v1_push, 7);
+  messageDesc(file_varve_v1_push, 8);
 
 /**
  * The result of DeletePush.
@@ -352,7 +410,7 @@ export type DeletePushResponse = Message<"varve.v1.DeletePushResponse"> & {
  * Use `create(DeletePushResponseSchema)` to create a new message.
  */
 export const DeletePushResponseSchema: GenMessage<DeletePushResponse> = /*@__PURE__*/
-  messageDesc(file_varve_v1_push, 8);
+  messageDesc(file_varve_v1_push, 9);
 
 /**
  * Queues that send their jobs to a URL, in place of workers. Each job is one POST that is signed by the Standard
