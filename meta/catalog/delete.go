@@ -139,10 +139,15 @@ func deleteByPrefix(ops []Op, row StreamRow) (short []Op) {
 // Tombstones lists the tombstones of a namespace's names, after the name `after`,
 // at most limit (0 means 1,000); next is the cursor of the following page.
 func (c *Catalog) Tombstones(ctx context.Context, namespace, after string, limit int) (rows []meta.Tombstone, next string, err error) {
+	return c.TombstonesWithPrefix(ctx, namespace, "", after, limit)
+}
+
+// TombstonesWithPrefix is [Catalog.Tombstones] for the names that begin with a prefix.
+func (c *Catalog) TombstonesWithPrefix(ctx context.Context, namespace, prefix, after string, limit int) (rows []meta.Tombstone, next string, err error) {
 	if err := meta.ValidateNamespace(namespace); err != nil {
 		return nil, "", err
 	}
-	items, more, err := c.list(ctx, dirTombstones+namespace+"/", "", escape(after), limit)
+	items, more, err := c.list(ctx, dirTombstones+namespace+"/", escape(prefix), escape(after), limit)
 	if err != nil {
 		return nil, "", err
 	}

@@ -15,6 +15,7 @@
 //	retentions/NS, retentions/NS/NAME  a new retention that hibernating shards have yet to apply
 //	streams/NS/NAME                  incarnation, shards, configuration, created, request id
 //	feeds/NS/NAME/INC, feed-added    the streams that are feeds, see FeedConfig
+//	feed-purges/NS                   which purges the feeds of a namespace no longer need, see FeedPurges
 //	feed-backlog/SHARD/TIME/SHARD    a hibernating source that is behind a feed, see FeedBacklog
 //	grown                            the row of the stream that gained shards last
 //	lifetimes/NS/NAME/INCARNATION    when a stream with a TTL or a time of expiry is deleted, see Deadline

@@ -14,8 +14,13 @@ const (
 	FeatureSteadyLoad = "steady-load"
 	// FeatureFeeds allows feeds. Format level 3 cannot read their rows, or the positions that they keep in their sources.
 	FeatureFeeds = "feeds"
+	// FeatureFeedSources allows changes of a feed's patterns, and stores what feeds must know of undeleted and purged
+	// sources and of long delays. Format level 4 cannot read the rows of such streams.
+	FeatureFeedSources = "feed-sources"
 	// FeaturePush allows queues that send their jobs to a URL. Format level 3 cannot read their settings.
 	FeaturePush = "push"
+	// FeaturePushHeaders allows a push to have its own headers and content type. Format level 4 cannot read its settings.
+	FeaturePushHeaders = "push-headers"
 	// FeatureHistory records tokens in the journal, and the timeline of each shard there and in snapshots. It gives a
 	// restored cluster lineages that no other has. Format level 3 cannot read such a journal or snapshot.
 	FeatureHistory = "history"
@@ -40,6 +45,8 @@ const (
 	// FeatureMixedGroups allows Kafka groups whose members use both values of group.protocol. Format level 3 cannot
 	// read the record of such a group.
 	FeatureMixedGroups = "mixed-groups"
+	// FeatureQueueFilters allows a queue to have a filter. Format level 4 cannot read its settings.
+	FeatureQueueFilters = "queue-filters"
 	// FeatureQueueJobs stores the leases of queues, and allows postponed and cancelled jobs, back-off, rate limits and
 	// probing. Format level 3 cannot read the log or the manifests of a shard that has them.
 	FeatureQueueJobs = "queue-jobs"
@@ -71,8 +78,8 @@ const (
 	FeatureWideNames = "wide-names"
 )
 
-// jobIDLevel is the format level of [FeatureJobIDs].
-const jobIDLevel uint16 = 5
+// feedSourceLevel is the format level of [FeatureFeedSources].
+const feedSourceLevel uint16 = 5
 
 // KnownFeatures returns the features that this program implements, each with the format level
 // that it needs, for [Options.Features]. The caller may change the map.
@@ -99,6 +106,9 @@ func KnownFeatures() map[string]uint16 {
 		FeatureMixedGroups:     historyLevel,
 		FeatureQueueJobs:       historyLevel,
 		FeatureSteadyLoad:      historyLevel,
-		FeatureJobIDs:          jobIDLevel,
+		FeatureFeedSources:     feedSourceLevel,
+		FeatureJobIDs:          feedSourceLevel,
+		FeaturePushHeaders:     feedSourceLevel,
+		FeatureQueueFilters:    feedSourceLevel,
 	}
 }

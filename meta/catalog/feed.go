@@ -10,7 +10,7 @@ import (
 )
 
 const (
-	// dirFeeds has the row of each feed again, as it was at its creation.
+	// dirFeeds has the row of each feed again, as it was at its creation or at the last change of its patterns.
 	dirFeeds = "feeds/"
 	// keyFeedAdded is rewritten with every new feed, so that concurrent creations cannot exceed the limit.
 	keyFeedAdded = "feed-added"
@@ -29,6 +29,12 @@ type FeedConfig struct {
 	Since      meta.Micros `json:"since"` // Records with an earlier append time are not copied.
 	// Undeleted says that the stream began with the copies of an earlier feed.
 	Undeleted bool `json:"undeleted,omitempty"`
+
+	// Earlier has the patterns that the feed had before, newest first. Each entry is the time until which they applied,
+	// a space and the patterns, and ends with a semicolon. It needs [FeatureFeedSources].
+	Earlier string `json:"earlier,omitempty"`
+	// Truncated says that the oldest entries of Earlier were dropped. Since is the time of the last of those.
+	Truncated bool `json:"truncated,omitempty"`
 }
 
 // IsFeed reports whether a stream with these settings is a feed.
@@ -51,8 +57,10 @@ func JoinFeedPatterns(patterns []string) (string, error) {
 func (f FeedConfig) List() []string { return strings.Split(f.Patterns, ",") }
 
 // Matches reports whether a pattern matches a name without its namespace.
-func (f FeedConfig) Matches(name string) bool {
-	for pattern := range strings.SplitSeq(f.Patterns, ",") {
+func (f FeedConfig) Matches(name string) bool { return matchAny(f.Patterns, name) }
+
+func matchAny(patterns, name string) bool {
+	for pattern := range strings.SplitSeq(patterns, ",") {
 		if matchStars(pattern, name) {
 			return true
 		}
@@ -93,7 +101,7 @@ func feedKey(row StreamRow) string {
 	return dirFeeds + row.Name.Escaped() + "/" + meta.Hex(row.Incarnation)
 }
 
-// Feeds returns the feeds of a namespace, or with "" of all, as they were created.
+// Feeds returns the feeds of a namespace, or with "" of all. Only the settings in [FeedConfig] are current.
 func (c *Catalog) Feeds(ctx context.Context, namespace string) ([]StreamRow, error) {
 	dir := dirFeeds
 	if namespace != "" {

@@ -8,7 +8,7 @@ import (
 )
 
 // dirPurged holds recovery/purged/NS/NAME, the last purged incarnation of a name. A row stays until the
-// purge has finished and no snapshot from before it is left.
+// purge has finished and no snapshot from before it is left, and longer in a namespace with feeds; see [FeedPurges].
 const dirPurged = dirRecovery + "purged/"
 
 func decodePurged(kv KeyValue) (t meta.Tombstone, err error) {
@@ -83,6 +83,10 @@ func (c *Catalog) ForgetPurged(ctx context.Context) error {
 	if err != nil || len(records) == 0 {
 		return err
 	}
+	copiesGone, err := c.copiesGone(ctx)
+	if err != nil {
+		return err
+	}
 	snapshots, _, err := readAll(ctx, c.kv, dirSnapshots)
 	if err != nil {
 		return err
@@ -94,7 +98,8 @@ func (c *Catalog) ForgetPurged(ctx context.Context) error {
 	// A restore imports the snapshots of earlier generations after the purges, although they may be older.
 	own := snapshotKey(meta.SnapshotID{Generation: cluster.Generation})
 	for _, kv := range records {
-		if slices.ContainsFunc(snapshots, func(s KeyValue) bool { return s.Created < kv.Mod || s.Key < own }) {
+		since, gone := copiesGone(kv)
+		if !gone || slices.ContainsFunc(snapshots, func(s KeyValue) bool { return s.Created <= since || s.Key < own }) {
 			continue
 		}
 		t := Transaction{If: unchanged(kv.Key, kv.Mod, kv.Value), Then: []Op{{Key: kv.Key, Delete: true}}}

@@ -316,6 +316,7 @@ func (c *Catalog) UpdateStream(ctx context.Context, n meta.StreamName, cfg Strea
 		cfg.KeysMoved = row.Config.KeysMoved && cfg.Compact
 		cfg.CompactionChanged = cfg.CompactionChanged || row.Config.CompactionChanged
 		cfg.Feed = row.Config.Feed
+		cfg.Recovered = row.Config.Recovered
 		if err == nil {
 			err = cmp.Or(cfg.validateFeed(), cfg.validateCompaction())
 		}

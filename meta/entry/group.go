@@ -26,7 +26,8 @@ func (s Stamp) Compare(o Stamp) int {
 
 // QueueSettings are the settings of a group in queue mode. They are either zero or valid.
 //
-//	with options: u32 timeout | u16 0xffff | u32 flags | with flag 4: policy | with flag 8: push
+//	with options: u32 timeout | u16 0xffff | u32 flags | with flag 4: policy | with flag 8: push |
+//	with flag 16: u16 length, filter
 //	u32 lease | u16 attempts | u32 unfinished
 type QueueSettings struct {
 	LeaseMillis   uint32
@@ -41,6 +42,7 @@ type QueueOptions struct {
 	Ordered, Paused bool        // They are the flags 1 and 2.
 	Policy          QueuePolicy // It needs the feature "queue-jobs".
 	Push            QueuePush
+	Filter          string // It needs the feature "queue-filters".
 }
 
 func (o QueueOptions) flags() (flags uint32) {
@@ -56,6 +58,9 @@ func (o QueueOptions) flags() (flags uint32) {
 	if o.Push != (QueuePush{}) {
 		flags |= 8
 	}
+	if o.Filter != "" {
+		flags |= 16
+	}
 	return flags
 }
 
@@ -70,6 +75,9 @@ func (s QueueSettings) AppendTo(b []byte) []byte {
 	if o := s.Options; o != (QueueOptions{}) {
 		b = le.AppendUint32(le.AppendUint16(le.AppendUint32(b, o.TimeoutMillis), Done), o.flags())
 		b = o.Push.AppendTo(o.Policy.append(b))
+		if o.Filter != "" {
+			b = AppendString16(b, o.Filter)
+		}
 	}
 	return le.AppendUint32(le.AppendUint16(le.AppendUint32(b, s.LeaseMillis), s.MaxAttempts), s.MaxUnfinished)
 }
@@ -83,6 +91,9 @@ func (d *Decoder) QueueSettings() QueueSettings {
 	}
 	if s.MaxAttempts == Done && s.MaxUnfinished&8 != 0 {
 		o.Push = d.QueuePush()
+	}
+	if s.MaxAttempts == Done && s.MaxUnfinished&16 != 0 {
+		o.Filter = d.String16(math.MaxUint16)
 	}
 	if s.MaxAttempts == Done && o.flags() == s.MaxUnfinished && o != (QueueOptions{}) {
 		s = QueueSettings{LeaseMillis: d.U32(), MaxAttempts: d.U16(), MaxUnfinished: d.U32(), Options: o}

@@ -1,6 +1,7 @@
 package entry
 
 import (
+	"bytes"
 	"fmt"
 	"math"
 
@@ -9,10 +10,11 @@ import (
 
 // QueuePush says where a queue sends its jobs. It needs the feature "push". A push that was removed keeps only its version.
 //
+//	with headers or a content type: 0x80 0x00 | u16 length, headers | u16 length, content type
 //	version | created | overlap end | concurrency | timeout | cluster | incarnation |
 //	5 x (u16 length, text): namespace, stream, URL, secret, previous secret
 //
-// The numbers are unsigned varints.
+// The numbers are unsigned varints in their shortest form, which never begins with those two bytes.
 type QueuePush struct {
 	Version                    uint64 // It grows with each change, so that the shards of a queue agree on the newest.
 	Created, OverlapEnd        meta.Micros
@@ -24,7 +26,14 @@ type QueuePush struct {
 
 	URL, Secret string
 	Previous    string // This secret also signs until OverlapEnd.
+
+	// The following fields need the feature "push-headers".
+	Headers     string // A line "Name: value\n" for each. The values are secrets.
+	ContentType string
 }
+
+// pushHasHeaders begins a push that has the fields of the feature "push-headers".
+const pushHasHeaders = "\x80\x00"
 
 // String leaves out the URL and the secrets.
 func (p QueuePush) String() string { return fmt.Sprint("push version ", p.Version) }
@@ -33,6 +42,9 @@ func (p QueuePush) String() string { return fmt.Sprint("push version ", p.Versio
 func (p QueuePush) AppendTo(b []byte) []byte {
 	if p == (QueuePush{}) {
 		return b
+	}
+	if p.Headers != "" || p.ContentType != "" {
+		b = AppendString16(AppendString16(append(b, pushHasHeaders...), p.Headers), p.ContentType)
 	}
 	b = appendUvarints(b, p.Version, uint64(p.Created), uint64(p.OverlapEnd), uint64(p.Concurrency), uint64(p.TimeoutMillis), uint64(p.Cluster), uint64(p.Incarnation))
 	for _, text := range [...]string{p.Stream.Namespace, p.Stream.Name, p.URL, p.Secret, p.Previous} {
@@ -43,7 +55,16 @@ func (p QueuePush) AppendTo(b []byte) []byte {
 
 // QueuePush reads what [QueuePush.AppendTo] wrote for a push that is not zero.
 func (d *Decoder) QueuePush() QueuePush {
+	var headers, contentType string
+	if bytes.HasPrefix(d.buf, []byte(pushHasHeaders)) {
+		d.Bytes(len(pushHasHeaders))
+		headers, contentType = d.String16(math.MaxUint16), d.String16(math.MaxUint16)
+		if d.Err() == nil && headers == "" && contentType == "" {
+			d.Fail("a push announces headers, and has none")
+		}
+	}
 	p := QueuePush{
+		Headers: headers, ContentType: contentType,
 		Version: d.uvarint(math.MaxUint64), Created: meta.Micros(d.uvarint(math.MaxInt64)), OverlapEnd: meta.Micros(d.uvarint(math.MaxInt64)),
 		Concurrency: uint32(d.uvarint(math.MaxUint32)), TimeoutMillis: uint32(d.uvarint(math.MaxUint32)),
 		Cluster: meta.Lineage(d.uvarint(math.MaxUint64)), Incarnation: meta.Incarnation(d.uvarint(math.MaxUint64)),

@@ -3,6 +3,7 @@ package broker
 import (
 	"context"
 	"errors"
+	"iter"
 	"slices"
 	"time"
 
@@ -12,6 +13,7 @@ import (
 	"github.com/varve-io/varve/services/internal/feed"
 	"github.com/varve-io/varve/services/internal/limit/memory"
 	"github.com/varve-io/varve/services/internal/replica"
+	"github.com/varve-io/varve/services/internal/storage/archive"
 	"github.com/varve-io/varve/services/internal/storage/reader"
 )
 
@@ -53,13 +55,31 @@ func (s *shard) leaveFeeds() {
 		s.notifyFeeds(meta.MaxOffset)
 	case s.serving.Load():
 		f.Forget(s.id)
-	case deleted && (s.settings.known() || slices.ContainsFunc(s.durable.InternalGroups(), func(g string) bool { return g != feed.MissedPosition })):
+	case deleted && (s.settings.known() || slices.ContainsFunc(s.durable.InternalGroups(), isSourcePosition)):
 		time.AfterFunc(followerReportAfter, func() { // The shard may have no leader.
 			if s.b.drained.Err() == nil && f.Owes(s.id, feedShard{shard: s}) {
 				f.Notify(feed.Change{ID: s.id, Shard: feedShard{shard: s}, First: meta.MaxOffset})
 			}
 		})
 	}
+}
+
+func isSourcePosition(name string) bool {
+	return name != feed.MissedPosition && name != feed.HoldPosition
+}
+
+// retentionHold returns the hold of a feed's shard on the records that its queues have not finished. s.mu is held.
+func (s *shard) retentionHold() (hold archive.Hold) {
+	for _, p := range s.durable.Positions(feed.HoldPosition) {
+		hold.Until = feed.HeldUntil(p)
+	}
+	hold.From = meta.MaxOffset
+	for _, p := range s.durable.Positions("") {
+		if p.Queue != nil {
+			hold.From = min(hold.From, p.Offset)
+		}
+	}
+	return hold
 }
 
 func (s archiveShard) FinishingFeeds() bool {
@@ -127,6 +147,50 @@ func (h feedHost) Hibernating(ctx context.Context, id meta.ShardID, position str
 
 func (h feedHost) Timeline(ctx context.Context, id meta.ShardID, current meta.Lineage) (meta.Timeline, error) {
 	return h.timeline(ctx, id, current)
+}
+
+func (h feedHost) Held(namespace string) iter.Seq[feed.Replica] {
+	return func(yield func(feed.Replica) bool) {
+		for _, s := range h.shards.unsorted() {
+			if s.id.Stream.Namespace != namespace {
+				continue
+			}
+			if r, source := s.replicaForFeed(); source && !yield(r) {
+				return
+			}
+		}
+	}
+}
+
+func (s *shard) replicaForFeed() (r feed.Replica, source bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	r = feed.Replica{ID: s.id, Shard: feedShard{shard: s}}
+	if s.serving.Load() {
+		r.Waiting = s.recordsBehindTransactions()
+	} else {
+		r.Unled = !s.ledByRunningBroker()
+	}
+	return r, s.gone == nil && !s.config().IsFeed()
+}
+
+// recordsBehindTransactions returns how many offsets lie between the first open transaction and the last record that
+// is neither open nor aborted. s.mu is held.
+func (s *shard) recordsBehindTransactions() uint64 {
+	ends := s.ends()
+	return uint64(ends.Unstable - min(ends.Hidden, ends.Unstable))
+}
+
+// ledByRunningBroker reports whether a shard that does not lead knows of a registered broker that does. s.mu is held.
+func (s *shard) ledByRunningBroker() bool {
+	var leader meta.BrokerID
+	if s.awake != nil {
+		leader = s.awake.Status().Leader.Broker
+	} else if s.asleep != nil {
+		leader = s.core().Status().Leader.Broker
+	}
+	_, running := s.b.registry.Find(leader)
+	return running && leader != s.b.self.Broker
 }
 
 func (h feedHost) Wake(ctx context.Context, key any, task job.Task) error {
@@ -204,6 +268,17 @@ func (s feedShard) State(position string) (feed.State, error) {
 		}
 	}
 	return st, s.ended()
+}
+
+func (s feedShard) Recovered(ctx context.Context) (meta.Offset, error) {
+	st, known := s.knownStream()
+	if !known {
+		var err error
+		if st, err = s.b.streams.Get(ctx, s.id.Stream, s.id.Incarnation); err != nil {
+			return 0, err
+		}
+	}
+	return st.Config.Recovered.Of(s.id.Shard), nil
 }
 
 func (s feedShard) Positions() []string {

@@ -21,6 +21,11 @@ func newFolder(b *Broker) *tombstone.Folder {
 	})
 }
 
+// FoldedTombstones is [tombstone.WithPrefix].
+func (b *Broker) FoldedTombstones(ctx context.Context, prefix meta.StreamName) (map[meta.StreamName]meta.Incarnation, error) {
+	return tombstone.WithPrefix(ctx, b.opts.Catalog, b.opts.Store, prefix)
+}
+
 // A lookup collects replicas for lookupGather, and is repeated after a pause that doubles up to lookupPause.
 const lookupGather, lookupPause = 100 * time.Millisecond, time.Hour
 

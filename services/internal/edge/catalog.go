@@ -88,7 +88,10 @@ func (s *catalogService) UpdateStream(ctx context.Context, r *varvev1.UpdateStre
 
 func (s *catalogService) DeleteStream(ctx context.Context, r *varvev1.DeleteStreamRequest) (*varvev1.DeleteStreamResponse, error) {
 	d, err := s.api.Streams.Delete(ctx, callerOf(ctx), streamapi.DeleteStreamRequest{Stream: streamRefIn(r, r.Incarnation), Purge: r.GetWhole()})
-	return &varvev1.DeleteStreamResponse{Incarnation: uint64(d.Incarnation), Safe: d.Safe, OldVersionsKept: d.OldVersionsKept, Feeds: d.Feeds}, err
+	return &varvev1.DeleteStreamResponse{
+		Incarnation: uint64(d.Incarnation), Safe: d.Safe, OldVersionsKept: d.OldVersionsKept,
+		Feeds: d.Feeds, CopiesGoneTime: timeIfSet(d.CopiesGone), DeadLettersPending: d.LettersPending,
+	}, err
 }
 
 func namespaceSettingsIn(m *varvev1.NamespaceSettings) (*api.NamespaceSettings, error) {

@@ -8,7 +8,7 @@ import (
 	"github.com/varve-io/varve/services/internal/api/feedapi"
 )
 
-// feedService serves FeedService and FeedPeerService.
+// feedService serves FeedService, FeedPatternService and FeedPeerService.
 type feedService struct{ *Server }
 
 func (s *feedService) CreateFeed(ctx context.Context, r *varvev1.CreateFeedRequest) (*varvev1.CreateFeedResponse, error) {
@@ -26,6 +26,11 @@ func (s *feedService) CreateFeed(ctx context.Context, r *varvev1.CreateFeedReque
 func (s *feedService) DescribeFeed(ctx context.Context, r *varvev1.DescribeFeedRequest) (*varvev1.DescribeFeedResponse, error) {
 	d, err := s.api.Feeds.Describe(ctx, callerOf(ctx), r.GetStream())
 	return &varvev1.DescribeFeedResponse{Stream: streamOut(d.Stream), Lag: feedLagOut(d.Lag), Missed: feedMissedOut(d.Missed), Partial: d.Partial}, err
+}
+
+func (s *feedService) SetFeedPatterns(ctx context.Context, r *varvev1.SetFeedPatternsRequest) (*varvev1.SetFeedPatternsResponse, error) {
+	st, err := s.api.Feeds.SetPatterns(ctx, callerOf(ctx), feedapi.SetPatternsRequest{Stream: streamRefIn(r, r.Incarnation), Patterns: r.GetPatterns()})
+	return &varvev1.SetFeedPatternsResponse{Stream: streamOut(st)}, err
 }
 
 func feedOut(c *api.StreamConfig) *varvev1.Feed {

@@ -43,6 +43,7 @@ func (f *forwarder) feeds() varvev1connect.FeedPeerServiceClient {
 
 func (s *feedService) StoreCopies(ctx context.Context, r *varvev1.StoreCopiesRequest) (*varvev1.StoreCopiesResponse, error) {
 	m := feedapi.FeedMessage{Feed: feedShardIn(r.GetFeed()), Parts: each(r.GetParts(), feedPartIn), Batch: r.GetBatch(), Archive: r.GetArchive()}
+	m.LatestDue = timeIn(r.GetLatestDueTime())
 	reply, err := s.api.Feeds.StoreCopies(ctx, callerOf(ctx), m)
 	return &varvev1.StoreCopiesResponse{
 		Lineage: uint64(reply.Lineage), Start: uint64(reply.Start), Tail: uint64(reply.Tail), MaxRecordBytes: uint32(reply.MaxValue),
@@ -52,7 +53,9 @@ func (s *feedService) StoreCopies(ctx context.Context, r *varvev1.StoreCopiesReq
 
 // StoreCopies implements feedapi.Forwarder.
 func (f *forwarder) StoreCopies(ctx context.Context, m feedapi.FeedMessage) (reply feedapi.FeedReply, _ error) {
-	r, err := f.feeds().StoreCopies(ctx, &varvev1.StoreCopiesRequest{Feed: feedShardOut(m.Feed), Parts: each(m.Parts, feedPartOut), Batch: m.Batch, Archive: m.Archive})
+	r, err := f.feeds().StoreCopies(ctx, &varvev1.StoreCopiesRequest{
+		Feed: feedShardOut(m.Feed), Parts: each(m.Parts, feedPartOut), Batch: m.Batch, Archive: m.Archive, LatestDueTime: timeIfSet(m.LatestDue),
+	})
 	if err != nil {
 		return reply, leaderErrorIn(err)
 	} else if len(r.GetNext()) != len(m.Parts) {
@@ -69,17 +72,17 @@ func (f *forwarder) StoreCopies(ctx context.Context, m feedapi.FeedMessage) (rep
 }
 
 func (s *feedService) GetFeedMissed(ctx context.Context, r *varvev1.GetFeedMissedRequest) (*varvev1.GetFeedMissedResponse, error) {
-	missed, err := s.api.Feeds.ShardMissed(ctx, callerOf(ctx), feedShardIn(r.GetFeed()))
-	return &varvev1.GetFeedMissedResponse{Missed: feedMissedOut(missed)}, err
+	report, err := s.api.Feeds.ShardMissed(ctx, callerOf(ctx), feedShardIn(r.GetFeed()))
+	return &varvev1.GetFeedMissedResponse{Missed: feedMissedOut(report.Missed), HeldUntil: timeIfSet(report.HeldUntil)}, err
 }
 
 // FeedMissed implements feedapi.Forwarder.
-func (f *forwarder) FeedMissed(ctx context.Context, id meta.ShardID) (feedapi.FeedMissed, error) {
+func (f *forwarder) FeedMissed(ctx context.Context, id meta.ShardID) (feedapi.ShardReport, error) {
 	r, err := f.feeds().GetFeedMissed(ctx, &varvev1.GetFeedMissedRequest{Feed: feedShardOut(id)})
 	if err != nil {
-		return feedapi.FeedMissed{}, leaderErrorIn(err)
+		return feedapi.ShardReport{}, leaderErrorIn(err)
 	}
-	return feedMissedIn(r.GetMissed()), nil
+	return feedapi.ShardReport{Missed: feedMissedIn(r.GetMissed()), HeldUntil: timeIn(r.GetHeldUntil())}, nil
 }
 
 func (s *feedService) GetFeedLag(ctx context.Context, r *varvev1.GetFeedLagRequest) (*varvev1.GetFeedLagResponse, error) {

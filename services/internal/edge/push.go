@@ -2,6 +2,7 @@ package edge
 
 import (
 	"context"
+	"maps"
 
 	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
 	"github.com/varve-io/varve/services/internal/api/queueapi"
@@ -11,11 +12,19 @@ import (
 
 func (s *queueService) ConfigurePush(ctx context.Context, r *varvev1.ConfigurePushRequest) (*varvev1.ConfigurePushResponse, error) {
 	p := r.GetPush()
-	out, err := s.api.Queues.ConfigurePush(ctx, callerOf(ctx), queueapi.ConfigurePushRequest{
+	request := queueapi.ConfigurePushRequest{
 		QueueRef: queueRefIn(r, r.Incarnation), Settings: queueSettingsIn(r.GetSettings()), Secret: r.GetSecret(),
 		Push: queueapi.PushSettings{URL: p.GetUrl(), Concurrency: p.GetConcurrency(), Timeout: p.GetTimeout().AsDuration()},
-	})
-	return &varvev1.ConfigurePushResponse{Push: pushSettingsOut(out.Push), Settings: queueSettingsOut(out.Settings), Secret: out.Secret}, err
+	}
+	if p != nil {
+		request.ContentType = p.ContentType
+	}
+	if r.GetHeaders() != nil { // An empty message has a nil map, and removes the headers.
+		request.Headers = map[string]string{}
+		maps.Copy(request.Headers, r.GetHeaders().GetValues())
+	}
+	out, err := s.api.Queues.ConfigurePush(ctx, callerOf(ctx), request)
+	return &varvev1.ConfigurePushResponse{Push: pushSettingsOut(out.Push), Settings: queueSettingsOut(out.Settings), Secret: out.Secret, Warnings: out.Warnings}, err
 }
 
 func (s *queueService) RotatePushSecret(ctx context.Context, r *varvev1.RotatePushSecretRequest) (*varvev1.RotatePushSecretResponse, error) {
@@ -31,7 +40,7 @@ func (s *queueService) DescribePush(ctx context.Context, r *varvev1.DescribePush
 	d, err := s.api.Queues.DescribePush(ctx, callerOf(ctx), queueRefIn(r, r.Incarnation))
 	return &varvev1.DescribePushResponse{
 		Push: pushSettingsOut(d.PushSettings), PausedByRestore: d.PausedByRestore, OverlapEndTime: timeIfSet(d.OverlapEnd),
-		LastError: d.Error, LastErrorTime: timeIfSet(d.Failed), LastSuccessTime: timeIfSet(d.Succeeded),
+		LastError: d.Error, LastErrorTime: timeIfSet(d.Failed), LastSuccessTime: timeIfSet(d.Succeeded), Warnings: d.Warnings,
 	}, err
 }
 
@@ -40,5 +49,9 @@ func (s *queueService) DeletePush(ctx context.Context, r *varvev1.DeletePushRequ
 }
 
 func pushSettingsOut(p queueapi.PushSettings) *varvev1.PushSettings {
-	return &varvev1.PushSettings{Url: p.URL, Concurrency: p.Concurrency, Timeout: durationIfSet(p.Timeout)}
+	m := &varvev1.PushSettings{Url: p.URL, Concurrency: p.Concurrency, Timeout: durationIfSet(p.Timeout), HeaderNames: p.HeaderNames}
+	if p.ContentType != "" {
+		m.ContentType = &p.ContentType
+	}
+	return m
 }

@@ -15,7 +15,7 @@ import (
 	"github.com/varve-io/varve/services/internal/api/queueapi"
 )
 
-// queueService serves QueueService, JobService, PushService, QueuePeerService and ActivityPeerService.
+// queueService serves QueueService, JobService, BacklogService, PushService and their services between brokers.
 type queueService struct{ *Server }
 
 // queueRequest is a message that names a queue.
@@ -136,6 +136,9 @@ func queueSettingsIn(m *varvev1.QueueSettings) (s queueapi.QueueSettings) {
 		Ordered: switchIn(m.Ordered), Paused: switchIn(m.Paused), JobTimeout: settingIn(m.GetJobTimeout()),
 		RetryDelay: settingIn(m.GetRetryDelay()), MaxRetryDelay: settingIn(m.GetMaxRetryDelay()), OutageGrace: settingIn(m.GetOutageGrace()),
 	}
+	if m.Filter != nil {
+		s.Filter = cmp.Or(m.GetFilter(), queueapi.NoFilter)
+	}
 	if m.GetRateLimit() < 0 {
 		s.RateLimit = math.Inf(-1) // It must not be taken for QueueNone.
 	} else if m.RateLimit != nil {
@@ -170,6 +173,9 @@ func queueSettingsOut(s queueapi.QueueSettings) *varvev1.QueueSettings {
 	}
 	if s.OutageGrace != 0 {
 		m.OutageGrace = durationpb.New(max(s.OutageGrace, 0))
+	}
+	if s.HasFilter() {
+		m.Filter = &s.Filter
 	}
 	if s.RateLimit > 0 {
 		m.RateLimit = &s.RateLimit

@@ -14,7 +14,7 @@ import (
 	"github.com/varve-io/varve/services/internal/peer"
 )
 
-// This file has both ends of QueuePeerService.
+// This file has both ends of QueuePeerService and PurgePeerService.
 
 func (s *queueService) CallQueueShard(ctx context.Context, r *varvev1.CallQueueShardRequest) (*varvev1.CallQueueShardResponse, error) {
 	name, err := meta.ParseStreamName(r.GetStream())
@@ -25,7 +25,7 @@ func (s *queueService) CallQueueShard(ctx context.Context, r *varvev1.CallQueueS
 		Op: queueapi.QueueOp(r.GetOp()), Shard: meta.ShardID{Stream: name, Incarnation: meta.Incarnation(r.GetIncarnation()), Shard: r.GetShard()},
 		Settings: queueSettingsIn(r.GetSettings()), Wait: r.GetWait().AsDuration(), Limit: int(r.GetLimit()),
 		Batch: r.GetBatch(), From: meta.Offset(r.GetFrom()), Until: meta.Offset(r.GetUntil()), IDs: letterIDsIn(r.GetIds()),
-		Source: r.GetSourceShard(), Streak: streakIn(r.GetStreak()), Push: queueapi.DecodePush(r.GetPush()),
+		Source: r.GetSourceShard(), Streak: streakIn(r.GetStreak()), Push: queueapi.DecodePush(r.GetPush()), Search: searchIn(r.GetSearch()),
 	}
 	c.Locks.Origin, c.Locks.Version, c.Locks.Keys = r.GetLocks().GetOrigin(), r.GetLocks().GetVersion(), r.GetLocks().GetKeys()
 	q, how := &c.Queue, &c.Settlement
@@ -47,6 +47,7 @@ func (s *queueService) CallQueueShard(ctx context.Context, r *varvev1.CallQueueS
 		Count: reply.Count, Next: uint64(reply.Next), Status: queueShardOut(reply.Status), Settings: queueSettingsOut(reply.Status.Settings),
 		Streak: streakOut(reply.Streak), Keys: reply.Keys, Wait: durationIfSet(reply.Wait), Job: jobOut(reply.Job),
 		Push: reply.Status.Push.AppendTo(nil), PausedByRestore: reply.Status.PausedByRestore, WrongWorker: reply.WrongWorker,
+		Jobs: each(reply.Jobs, listedJobOut),
 	}, err
 }
 
@@ -59,6 +60,9 @@ func (f *forwarder) CallQueueShard(ctx context.Context, c queueapi.QueueCall) (q
 		Action: uint32(how.Action), Duration: durationpb.New(how.Duration), Reason: how.Reason, Strict: how.Strict,
 		Batch: c.Batch, From: uint64(c.From), Until: uint64(c.Until), Ids: each(c.IDs, func(id meta.Offset) uint64 { return uint64(id) }),
 		SourceShard: c.Source, Streak: streakOut(c.Streak), Locks: &varvev1.QueueKeyLocks{Origin: c.Locks.Origin, Version: c.Locks.Version, Keys: c.Locks.Keys},
+	}
+	if c.Op == queueapi.ListShardJobs || c.Op == queueapi.SearchShard {
+		m.Search = searchOut(&c.Search)
 	}
 	if how.UseBackoff != 0 {
 		m.UseBackoff = new(how.UseBackoff == queueapi.QueueOn)
@@ -78,6 +82,7 @@ func (f *forwarder) CallQueueShard(ctx context.Context, c queueapi.QueueCall) (q
 		Stale: each(out.GetStale(), func(i uint32) int { return int(i) }), Letters: each(out.GetLetters(), deadLetterIn),
 		Count: out.GetCount(), Next: meta.Offset(out.GetNext()), Status: queueShardIn(out.GetStatus(), out.GetSettings()),
 		Streak: streakIn(out.GetStreak()), Keys: out.GetKeys(), Wait: out.GetWait().AsDuration(), Job: jobIn(out.GetJob()),
+		Jobs: each(out.GetJobs(), listedJobIn),
 	}
 	reply.Status.Push, reply.Status.PausedByRestore = queueapi.DecodePush(out.GetPush()), out.GetPausedByRestore()
 	reply.Deliveries = slices.Grow(reply.Deliveries, len(out.GetDeliveries()))
@@ -92,6 +97,34 @@ func (f *forwarder) CallQueueShard(ctx context.Context, c queueapi.QueueCall) (q
 		})
 	}
 	return reply, nil
+}
+
+func searchOut(s *queueapi.QueueSearch) *varvev1.QueueSearch {
+	return &varvev1.QueueSearch{Key: s.Key, Filter: s.Filter, Since: timeIfSet(s.Since), Until: timeIfSet(s.Until), All: s.All}
+}
+
+func searchIn(m *varvev1.QueueSearch) queueapi.QueueSearch {
+	return queueapi.QueueSearch{Key: m.GetKey(), Filter: m.GetFilter(), Since: timeIn(m.GetSince()), Until: timeIn(m.GetUntil()), All: m.GetAll()}
+}
+
+func (s *queueService) AnnouncePurges(ctx context.Context, r *varvev1.AnnouncePurgesRequest) (*varvev1.AnnouncePurgesResponse, error) {
+	var purged []meta.Tombstone
+	for text, through := range r.GetThrough() {
+		if name, err := meta.ParseStreamName(text); err == nil { // No copy has an invalid name.
+			purged = append(purged, meta.Tombstone{Stream: name, Through: meta.Incarnation(through)})
+		}
+	}
+	return &varvev1.AnnouncePurgesResponse{}, s.api.Queues.AnnouncePurges(ctx, callerOf(ctx), purged)
+}
+
+// AnnouncePurges implements queueapi.Forwarder.
+func (f *forwarder) AnnouncePurges(ctx context.Context, purged []meta.Tombstone) error {
+	m := &varvev1.AnnouncePurgesRequest{Through: map[string]uint64{}}
+	for _, t := range purged {
+		m.Through[t.Stream.String()] = uint64(t.Through)
+	}
+	_, err := varvev1connect.NewPurgePeerServiceClient(f, peer.BaseURL, noGzip()).AnnouncePurges(ctx, m)
+	return leaderErrorIn(err)
 }
 
 func streakOut(s queueapi.QueueStreak) *varvev1.QueueStreak {

@@ -88,11 +88,11 @@ func New(o Options) *Server {
 }
 
 var services = []string{
-	varvev1connect.GrowthServiceName, varvev1connect.FeedServiceName,
+	varvev1connect.GrowthServiceName, varvev1connect.FeedServiceName, varvev1connect.FeedPatternServiceName, varvev1connect.PrefixServiceName,
 	varvev1connect.ClosingServiceName, varvev1connect.WholeStreamServiceName,
 	varvev1connect.QuotaServiceName,
 	varvev1connect.ConsumerServiceName,
-	varvev1connect.QueueServiceName, varvev1connect.JobServiceName, varvev1connect.PushServiceName,
+	varvev1connect.QueueServiceName, varvev1connect.JobServiceName, varvev1connect.BacklogServiceName, varvev1connect.PushServiceName,
 	varvev1connect.StreamServiceName, varvev1connect.CatalogServiceName, varvev1connect.ClusterServiceName, varvev1connect.GroupServiceName,
 	varvev1connect.BackupServiceName, varvev1connect.BackgroundServiceName,
 	varvev1connect.HealthServiceName, varvev1connect.RecoveryServiceName, varvev1connect.StatsServiceName, varvev1connect.TableServiceName,
@@ -122,12 +122,16 @@ func (s *Server) Handler() http.Handler {
 	mount(varvev1connect.NewTableServiceHandler(&tableService{s}, options...))
 	mount(varvev1connect.NewQueueServiceHandler(&queueService{s}, options...))
 	mount(varvev1connect.NewJobServiceHandler(&queueService{s}, options...))
+	mount(varvev1connect.NewBacklogServiceHandler(&queueService{s}, options...))
+	mount(varvev1connect.NewPurgePeerServiceHandler(&queueService{s}, options...))
 	mount(varvev1connect.NewPushServiceHandler(&queueService{s}, options...))
 	mount(varvev1connect.NewQueuePeerServiceHandler(&queueService{s}, options...))
 	mount(varvev1connect.NewActivityPeerServiceHandler(&queueService{s}, options...))
 	mount(varvev1connect.NewCatalogServiceHandler(&catalogService{s}, options...))
 	mount(varvev1connect.NewClusterServiceHandler(&clusterService{s}, options...))
 	mount(varvev1connect.NewFeedServiceHandler(&feedService{s}, options...))
+	mount(varvev1connect.NewFeedPatternServiceHandler(&feedService{s}, options...))
+	mount(varvev1connect.NewPrefixServiceHandler(&prefixService{s}, options...))
 	mount(varvev1connect.NewLoadPeerServiceHandler(&statsService{s}, options...))
 	mount(varvev1connect.NewFeedPeerServiceHandler(&feedService{s}, options...))
 	mount(varvev1connect.NewGrowthServiceHandler(&growthService{s}, options...))

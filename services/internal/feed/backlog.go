@@ -279,15 +279,17 @@ func isGone(err error) bool {
 // sweep is how far the sources of a restored feed have been examined. Another broker would begin again.
 type sweep struct {
 	note    catalog.Revision
+	config  *catalog.FeedConfig
 	pattern int
 	after   string
 }
 
 // sweepPage adds notes for some hibernating sources that are behind, and reports whether it has seen the last.
 func (f *feed) sweepPage(ctx context.Context, note catalog.Revision) (finished bool, _ error) {
-	at, patterns := &f.sweep, f.row.Config.Feed.List()
-	if at.note != note {
-		*at = sweep{note: note}
+	at, config := &f.sweep, f.config.Load()
+	patterns := config.List()
+	if at.note != note || at.config != config {
+		*at = sweep{note: note, config: config}
 	} else if at.pattern == len(patterns) {
 		return true, nil
 	}
@@ -300,7 +302,7 @@ func (f *feed) sweepPage(ctx context.Context, note catalog.Revision) (finished b
 	var work errgroup.Group
 	work.SetLimit(examiners)
 	for _, row := range rows {
-		for n := uint32(0); n < row.Shards && !row.Config.IsFeed() && f.row.Config.Feed.Matches(row.Name.Name); n++ {
+		for n := uint32(0); n < row.Shards && !row.Config.IsFeed() && config.Matches(row.Name.Name); n++ {
 			work.Go(func() error { return f.examine(row.Shard(n), own[f.routeOf(row.Name).id.Shard]) })
 		}
 	}
@@ -320,7 +322,7 @@ func (f *feed) examine(id meta.ShardID, own catalog.ShardRow) error {
 	st, err := f.broker.Hibernating(ctx, id, f.routeOf(id.Stream).position)
 	if err != nil || st == nil {
 		st = &State{LastTime: f.broker.Now()} // Its leader finds out.
-	} else if p, _ := st.position(); !f.owed(st) {
+	} else if p, _ := st.position(); !f.owed(id, st) {
 		if p.Archived == 0 {
 			return nil
 		}

@@ -5,6 +5,7 @@ import (
 	"crypto/sha256"
 	"encoding/hex"
 	"errors"
+	"fmt"
 	"slices"
 	"strconv"
 	"strings"
@@ -21,14 +22,15 @@ import (
 
 // The headers of a copy. A producer's own headers with the prefix are left out.
 const (
-	headerPrefix      = "varve-source-"
+	headerPrefix      = queue.SourcePrefix
 	headerIncarnation = headerPrefix + "incarnation"
 	headerShard       = headerPrefix + "shard"
 	headerLineage     = headerPrefix + "lineage"
 	headerOffset      = headerPrefix + "offset"
 	headerWritten     = headerPrefix + "written" // See [writtenHeader].
 	headerKey         = headerPrefix + "key"
-	headerOmitted     = headerPrefix + "omitted"
+	headerOmitted     = queue.OmittedHeader
+	headerRecovered   = queue.RecoveredHeader
 )
 
 const (
@@ -48,6 +50,7 @@ type copies struct {
 	records []batch.Record
 	bytes   int
 	last    meta.Micros // The append time of the last batch that was looked at.
+	due     meta.Micros // The latest due time of the records.
 
 	omitValues bool
 	maxValue   int
@@ -55,6 +58,7 @@ type copies struct {
 	origin     [3]batch.Header
 	identify   bool         // The cluster has the feature "job-ids".
 	written    batch.Header // For the records of the last batch.
+	recovered  meta.Offset  // An undelete has brought back the records below this offset.
 }
 
 func newCopies(p Part, omitValues bool, maxValue int) *copies {
@@ -136,6 +140,9 @@ func (c *copies) add(at meta.Offset, r *batch.Record, tooLarge bool) bool {
 	if c.identify {
 		out.Headers = append(out.Headers, c.written)
 	}
+	if at < c.recovered {
+		out.Headers = append(out.Headers, batch.Header{Key: headerRecovered, Value: []byte("true")})
+	}
 	if r.Key != nil {
 		out.Headers = append(out.Headers, batch.Header{Key: headerKey, Value: bytes.Clone(r.Key)})
 	}
@@ -151,6 +158,7 @@ func (c *copies) add(at meta.Offset, r *batch.Record, tooLarge bool) bool {
 	}
 	if due := queue.DueTimeOf(r.Headers, c.last); due != 0 {
 		out.Headers = withDueTime(out.Headers, due)
+		c.due = max(c.due, due)
 	}
 	c.records, c.bytes, c.Next = append(c.records, out), c.bytes+size, at+1
 	return true
@@ -190,6 +198,19 @@ func AppendIdentity(b []byte, r *batch.Record) []byte {
 		b = append(append(b, ' '), headerOf(r, name)...)
 	}
 	return b
+}
+
+// OriginFilter returns the text of a [queue.Filter] for the copies of a source's record. Their key names the source.
+func OriginFilter(id meta.ShardID, offset meta.Offset) string {
+	return fmt.Sprintf("%s=%d,%s=%d,%s=%d", headerIncarnation, id.Incarnation, headerShard, id.Shard, headerOffset, offset)
+}
+
+// LineageOf returns the lineage that the source of a copy had.
+func LineageOf(r *batch.Record) meta.Lineage { return meta.Lineage(numberOf(r, headerLineage)) }
+
+func numberOf(r *batch.Record, header string) uint64 {
+	n, _ := strconv.ParseUint(string(headerOf(r, header)), 10, 64) // Only [copies.add] writes these.
+	return n
 }
 
 func headerOf(r *batch.Record, name string) []byte {

@@ -29,6 +29,7 @@
 //     lacks them all the same, the source begins again. A restore has all sources examined.
 //   - F6: A source in a new lineage skips the records that its earlier lineages have copied, but only those that
 //     the lineages are proven to share; see [inquiry].
+//   - F7: A source's records from before it began to match are not copied, also if it has matched earlier.
 //
 // # Locks
 //

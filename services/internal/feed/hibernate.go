@@ -60,6 +60,9 @@ func (s *Service) Backlog(ctx context.Context, rows []catalog.StreamRow, id meta
 			continue
 		}
 		f, err := s.findFresh(ctx, row.Shard(0))
+		if err == nil && *f.config.Load() != row.Config.Feed {
+			err = s.Refresh(ctx)
+		}
 		if err != nil {
 			return nil, err
 		}
@@ -67,7 +70,7 @@ func (s *Service) Backlog(ctx context.Context, rows []catalog.StreamRow, id meta
 		if err != nil {
 			return nil, err
 		}
-		if p, _ := st.position(); f.owed(&st) || p.unverified(st.Lineage) {
+		if p, _ := st.position(); f.owed(id, &st) || p.unverified(st.Lineage) {
 			notes = append(notes, f.note(id, &st))
 		}
 	}
@@ -78,7 +81,7 @@ func (s *Service) Backlog(ctx context.Context, rows []catalog.StreamRow, id meta
 func (s *Service) Owes(id meta.ShardID, shard Shard) bool {
 	for r := range s.routesOf(id.Stream) {
 		st, _ := shard.State(r.position) // The error only says that it does not lead.
-		if p, _ := st.position(); r.owed(&st) || p.unverified(st.Lineage) {
+		if p, _ := st.position(); r.owed(id, &st) || p.unverified(st.Lineage) {
 			return true
 		}
 	}
@@ -86,20 +89,22 @@ func (s *Service) Owes(id meta.ShardID, shard Shard) bool {
 }
 
 // owed reports whether a source may have records whose copies are not archived.
-func (f *feed) owed(st *State) bool {
+func (f *feed) owed(id meta.ShardID, st *State) bool {
 	if p, found := st.position(); found {
-		return p.Next < st.Tail || p.Floor != closed
+		return (p.Next < st.Tail || p.Floor != closed) && !f.onlyGap(id, st)
 	}
-	return st.Tail > 0 && st.LastTime >= f.row.Config.Feed.Since
+	return st.Tail > 0 && st.LastTime >= f.since(id.Stream)
 }
 
-// precedes reports whether the feed was created before a source. An incarnation is about the time of its creation.
-func (f *feed) precedes(source meta.ShardID) bool { return f.row.Incarnation <= source.Incarnation }
+// precedes reports whether the feed matched a source when that was created. An incarnation is about that time.
+func (f *feed) precedes(source meta.ShardID) bool {
+	return f.row.Incarnation <= source.Incarnation && (!f.beganLater(source.Stream) || f.since(source.Stream) <= meta.Micros(source.Incarnation))
+}
 
 // guessStart returns the first uncopied offset of a source that has no position and cannot be read.
 func (f *feed) guessStart(id meta.ShardID, st *State) meta.Offset {
 	switch {
-	case !f.owed(st):
+	case !f.owed(id, st):
 		return st.Tail
 	case f.precedes(id):
 		return 0

@@ -26,6 +26,7 @@ type source struct {
 	id      meta.ShardID
 	shard   Shard
 	loaded  bool        // It has its progress.
+	gap     bool        // It has yet to run [task.skipGap].
 	deleted bool        // It only has its missed records to report.
 	first   meta.Offset // The records from here on were committed while the feed was known.
 

@@ -47,7 +47,8 @@ type Service struct {
 // feed is what a broker has of one feed.
 type feed struct {
 	*Service
-	row    catalog.StreamRow
+	row    catalog.StreamRow // As it was first read. Only config has the current patterns.
+	config atomic.Pointer[catalog.FeedConfig]
 	ctx    context.Context // Ends when the feed is deleted.
 	cancel context.CancelFunc
 	routes []route
@@ -95,6 +96,9 @@ func (s *Service) Refresh(ctx context.Context) error {
 		f, namespace := s.find(row.Shard(0)), row.Name.Namespace
 		if f == nil {
 			f, added[namespace] = s.newFeed(row), true
+		} else if *f.config.Load() != row.Config.Feed {
+			f.reconfigure(row.Config.Feed)
+			added[namespace] = true
 		}
 		feeds[namespace] = append(feeds[namespace], f)
 	}
@@ -113,6 +117,7 @@ func (s *Service) Refresh(ctx context.Context) error {
 
 func (s *Service) newFeed(row catalog.StreamRow) *feed {
 	f := &feed{Service: s, row: row, routes: make([]route, row.Shards), sinks: make([]sink, row.Shards)}
+	f.config.Store(&row.Config.Feed)
 	f.ctx, f.cancel = context.WithCancel(s.running)
 	for n := range row.Shards {
 		f.routes[n] = route{feed: f, id: row.Shard(n), position: positionName(row.Shard(n))}
@@ -149,20 +154,20 @@ func (s *Service) findFresh(ctx context.Context, id meta.ShardID) (*feed, error)
 	return nil, meta.Errorf(meta.ErrDeleted, "feed %s was deleted", id.Stream)
 }
 
-// shardOf returns the shard of a feed that has a source's copies, which is that of its name as a key.
-func shardOf(feed *catalog.StreamRow, source meta.StreamName) meta.ShardID {
+// ShardOf returns the shard of a feed that has a source's copies, which is that of its name as a key.
+func ShardOf(feed *catalog.StreamRow, source meta.StreamName) meta.ShardID {
 	return feed.Shard(batch.ShardOf([]byte(source.String()), int(feed.Shards)))
 }
 
 func (f *feed) routeOf(source meta.StreamName) *route {
-	return &f.routes[shardOf(&f.row, source).Shard]
+	return &f.routes[ShardOf(&f.row, source).Shard]
 }
 
 // routesOf yields a route for each feed whose patterns match a name.
 func (s *Service) routesOf(name meta.StreamName) iter.Seq[*route] {
 	return func(yield func(*route) bool) {
 		for _, f := range (*s.feeds.Load())[name.Namespace] {
-			if f.row.Config.Feed.Matches(name.Name) && !yield(f.routeOf(name)) {
+			if f.matches(name) && !yield(f.routeOf(name)) {
 				return
 			}
 		}
@@ -171,10 +176,10 @@ func (s *Service) routesOf(name meta.StreamName) iter.Seq[*route] {
 
 // Matches reports whether the patterns of any feed match a name. The service may be nil.
 func (s *Service) Matches(name meta.StreamName) bool {
-	return s != nil && slices.ContainsFunc((*s.feeds.Load())[name.Namespace], func(f *feed) bool { return f.row.Config.Feed.Matches(name.Name) })
+	return s != nil && slices.ContainsFunc((*s.feeds.Load())[name.Namespace], func(f *feed) bool { return f.matches(name) })
 }
 
-// Matching yields the feeds whose patterns match a name, as they were created.
+// Matching yields the feeds whose patterns match a name. Their settings may be outdated.
 func (s *Service) Matching(name meta.StreamName) iter.Seq[*catalog.StreamRow] {
 	return func(yield func(*catalog.StreamRow) bool) {
 		for r := range s.routesOf(name) {

@@ -92,7 +92,7 @@ func (k *sink) accept(ctx context.Context, shard Shard, m *Message) (Reply, erro
 	if len(m.Parts) == 0 && !m.Archive {
 		charged = k.refused
 	}
-	maxValue, settle, err := k.cluster.Admit(ctx, k.id, charged)
+	limits, settle, err := k.cluster.Admit(ctx, k.id, charged)
 	if err != nil {
 		k.refused = cmp.Or(charged, k.refused)
 		return Reply{}, err
@@ -105,6 +105,9 @@ func (k *sink) accept(ctx context.Context, shard Shard, m *Message) (Reply, erro
 		job.Notify(t.scan)
 	}
 	data, err := k.acceptedCopies(m, accepted)
+	if err == nil && len(data) > 0 {
+		err = k.extendHold(ctx, m.LatestDue, limits.Retention)
+	}
 	if err == nil {
 		err = k.write(ctx, data, at, missed, st.Stored.Metadata)
 	}
@@ -113,7 +116,7 @@ func (k *sink) accept(ctx context.Context, shard Shard, m *Message) (Reply, erro
 		k.fail(t, err)
 	}
 	settle(len(data))
-	reply := Reply{End: End{t.lineage, st.Start, t.tail, maxValue}, Next: next, Indexed: t.first}
+	reply := Reply{End: End{t.lineage, st.Start, t.tail, limits.MaxValue}, Next: next, Indexed: t.first}
 	if f := k.failed.Load(); f != nil && time.Since(f.time) < failureShown {
 		reply.Failure = f.err.Error()
 	}

@@ -21,7 +21,7 @@ type Lag struct {
 	Sources, Records uint64
 	Age              time.Duration // Of the oldest record.
 	Error            string        // One reason why copying fails.
-	Incomplete       bool          // Not all hibernating sources are counted.
+	Incomplete       bool          // Not all sources are counted.
 }
 
 // Add adds the lag of other sources.
@@ -44,13 +44,43 @@ func (l *Lag) addNotes(notes []catalog.FeedBacklog, now meta.Micros) {
 	}
 }
 
-// Lag returns the lag of the sources that this broker leads. The shard may be any of the feed.
+// Lag returns the lag of the sources of which this broker has replicas. The shard may be any of the feed. It reads the
+// feeds first, so a caller can rely on the broker to know their patterns afterwards.
 func (s *Service) Lag(ctx context.Context, id meta.ShardID) (Lag, error) {
+	if err := s.Refresh(ctx); err != nil {
+		return Lag{}, err
+	}
 	f, err := s.findFresh(ctx, id)
 	if err != nil {
 		return Lag{}, err
 	}
-	return f.lag(), nil
+	lag := f.lag()
+	for replica := range s.broker.Held(id.Stream.Namespace) {
+		if f.matches(replica.ID.Stream) {
+			lag.Add(f.hiddenLag(replica))
+		}
+	}
+	return lag, nil
+}
+
+// hiddenLag returns the lag of a source that no route knows of, because its records cannot be read yet.
+func (f *feed) hiddenLag(r Replica) Lag {
+	if r.Waiting > 0 {
+		return Lag{Sources: 1, Records: r.Waiting, Error: fmt.Sprintf("source %s has records behind an open transaction: see `varve transaction list`", r.ID.Stream)}
+	}
+	if !r.Unled {
+		return Lag{}
+	}
+	st, _ := r.Shard.State(f.routeOf(r.ID.Stream).position) // The error only says that it does not lead.
+	if p, found := st.position(); !f.owed(r.ID, &st) || found && p.Next >= st.Tail {
+		return Lag{}
+	}
+	return UnledLag(r.ID)
+}
+
+// UnledLag is the lag of a source that may have uncopied records, and has no leader that could count them.
+func UnledLag(id meta.ShardID) Lag {
+	return Lag{Incomplete: true, Error: fmt.Sprintf("shard %d of source %s has no leader: see `varve cluster status`", id.Shard, id.Stream)}
 }
 
 // HibernatingLag returns the lag of a feed's hibernating sources.

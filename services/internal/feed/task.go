@@ -44,8 +44,11 @@ func (t *task) run() (_ step, err error) {
 	t.mu.Lock()
 	if stored, found := st.position(); found {
 		src.progress, src.loaded, src.dated = progressFrom(stored, false), true, src.first == stored.Next
+		src.gap = t.mayHaveGap()
 	}
 	switch src.tail = max(src.tail, st.Tail); {
+	case !t.matches(src.id.Stream):
+		return stepDone, nil
 	case st.Deleted:
 		return t.reportDeleted()
 	case err != nil, !src.loaded && st.Tail == 0:
@@ -54,6 +57,12 @@ func (t *task) run() (_ step, err error) {
 		return stepStore, nil
 	case !src.loaded:
 		if err := t.begin(); err != nil {
+			return stepStore, err
+		}
+	case src.gap && t.postponed(src.Next < st.Archived):
+		return stepStore, nil
+	case src.gap:
+		if err := t.skipGap(); err != nil {
 			return stepStore, err
 		}
 	}
@@ -90,12 +99,12 @@ func (t *task) begin() error {
 	src, st, known, again := t.src, &t.st, t.src.first, t.src.loaded
 	p := Position{Next: min(known, st.Tail), Floor: closed}
 	err := t.unlocked(readTimeout, func(ctx context.Context) error {
-		if err := t.removeOldPositions(ctx); err != nil || p.Next == 0 || st.LastTime < t.row.Config.Feed.Since {
+		if err := t.removeOldPositions(ctx); err != nil || p.Next == 0 || st.LastTime < t.since(src.id.Stream) {
 			return err
 		}
 		cursor := src.shard.Open()
 		defer cursor.Close()
-		at, err := cursor.FindTime(ctx, t.row.Config.Feed.Since)
+		at, err := cursor.FindTime(ctx, t.since(src.id.Stream))
 		if ends, _ := cursor.Ends(); at <= ends.Start && !again && t.precedes(src.id) {
 			at = 0 // The records that are gone already count as missed.
 		}
@@ -122,7 +131,7 @@ func (t *task) removeOldPositions(ctx context.Context) error {
 	}
 	rows, err := t.catalog.Feeds(ctx, t.id.Stream.Namespace)
 	for _, name := range names {
-		if err == nil && !slices.ContainsFunc(rows, func(row catalog.StreamRow) bool { return positionName(shardOf(&row, t.src.id.Stream)) == name }) {
+		if err == nil && !slices.ContainsFunc(rows, func(row catalog.StreamRow) bool { return positionName(ShardOf(&row, t.src.id.Stream)) == name }) {
 			err = t.src.shard.Store(ctx, name, 0, "")
 		}
 	}
@@ -179,16 +188,21 @@ func (t *task) copy() (step, error) {
 	c := newCopies(src.part(Source{src.id, t.st.Lineage}), t.row.Config.Feed.OmitValues, t.end.MaxValue)
 	c.identify = t.catalog.Enabled(catalog.FeatureJobIDs)
 	var o *outgoing
-	err := t.unlocked(readTimeout, func(ctx context.Context) error {
+	err := t.unlocked(readTimeout, func(ctx context.Context) (err error) {
+		if c.recovered, err = src.shard.Recovered(ctx); err != nil {
+			return err
+		}
 		if err := t.read(ctx, c); err != nil {
 			return err
 		}
 		defer t.memory.Add(-int64(c.bytes))
-		o = t.send(c)
+		if t.matches(src.id.Stream) { // Otherwise the part may have records from after the change.
+			o = t.send(c)
+		}
 		return nil
 	})
 	switch {
-	case err != nil:
+	case err != nil, o == nil:
 		return stepCopy, err
 	case o.err != nil: // The route has noted it.
 		return stepCopy, nil
@@ -244,7 +258,7 @@ func (t *task) reportDeleted() (step, error) {
 	}
 	p := src.part(Source{src.id, t.st.Lineage})
 	p.Next, p.Deleted, src.deleted = t.st.Tail, true, true
-	if p.From >= p.Next {
+	if p.From >= p.Next || t.onlyGap(src.id, &t.st) {
 		return stepDone, nil
 	}
 	t.mu.Unlock()

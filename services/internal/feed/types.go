@@ -2,6 +2,8 @@ package feed
 
 import (
 	"context"
+	"iter"
+	"time"
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/services/internal/base/job"
@@ -33,6 +35,8 @@ type Message struct {
 	Parts   []Part
 	Batch   []byte // The copies of all parts.
 	Archive bool   // The reply waits until the shard is archived up to its tail.
+	// LatestDue is when the last of the delayed copies is due, or 0.
+	LatestDue meta.Micros
 }
 
 // End describes a feed's shard. The zero value means that nothing is known.
@@ -70,6 +74,8 @@ type Shard interface {
 	// State does not block. It returns an error together with the state once the leadership has ended. The
 	// name of the position may be empty.
 	State(position string) (State, error)
+	// Recovered returns the offset below which an undelete has brought the records back.
+	Recovered(ctx context.Context) (meta.Offset, error)
 	// Positions returns the names of the internal positions.
 	Positions() []string
 	// Store commits an internal position, or removes it if metadata is empty.
@@ -81,6 +87,21 @@ type Shard interface {
 	Drain(ctx context.Context) error
 	// Archive waits until the committed entries are in the bucket.
 	Archive(ctx context.Context) error
+}
+
+// Replica is a source's shard on one broker.
+type Replica struct {
+	ID    meta.ShardID
+	Shard Shard
+	Unled bool // No running broker is known to lead it.
+	// Waiting is about how many committed records cannot be read, because they follow an open transaction.
+	Waiting uint64
+}
+
+// Limits are the settings of a feed that concern its copies.
+type Limits struct {
+	MaxValue  int
+	Retention time.Duration // By age, or 0.
 }
 
 // Broker is the broker on which a [Service] runs.
@@ -96,6 +117,8 @@ type Broker interface {
 	// Examine calls [Service.Notify] for the shards of some namespaces that this broker leads, and finds leaders
 	// for those others that may be behind.
 	Examine(namespaces map[string]bool)
+	// Held yields the shards of a namespace's sources of which this broker has a replica.
+	Held(namespace string) iter.Seq[Replica]
 	// Wake offers a task that wakes a shard to the broker's queue for those, as [job.Queue.Offer] does.
 	Wake(ctx context.Context, key any, task job.Task) error
 	// First reports whether this broker has the lowest id of those that run.
@@ -110,7 +133,7 @@ type Broker interface {
 type Cluster interface {
 	// Send runs [Service.Receive] on the leader of the message's shard.
 	Send(ctx context.Context, m Message) (Reply, error)
-	// Admit charges bytes to the quotas of a feed's namespace, and returns the largest value that the feed takes.
+	// Admit charges bytes to the quotas of a feed's namespace, and returns the feed's limits.
 	// Unless it fails, the caller must settle the charge.
-	Admit(ctx context.Context, id meta.ShardID, bytes int) (maxValue int, settle func(stored int), _ error)
+	Admit(ctx context.Context, id meta.ShardID, bytes int) (_ Limits, settle func(stored int), _ error)
 }

@@ -206,6 +206,7 @@ func (m message) request(p *queue.Push, u *url.URL, now time.Time) *http.Request
 	if meta.MicrosOf(now) < p.OverlapEnd {
 		signature += " " + sign(p.Previous, id, timestamp, m.body)
 	}
+	setOwnHeaders(m.header, p)
 	m.header.Set("Webhook-Timestamp", timestamp)
 	m.header.Set("Webhook-Signature", signature)
 	if u.User != nil {
@@ -253,6 +254,10 @@ func excerpt(text string, p *queue.Push, u *url.URL) string {
 		value := pair[strings.IndexByte(pair, '=')+1:] // A token may have no name.
 		decoded, _ := url.QueryUnescape(value)
 		hidden = append(hidden, value, decoded)
+	}
+	for _, value := range ownHeaders(p) {
+		_, token, _ := strings.Cut(value, " ") // It may follow a scheme such as Bearer.
+		hidden = append(hidden, value, token)
 	}
 	slices.SortFunc(hidden, func(a, b string) int { return len(b) - len(a) }) // One may be a part of another.
 	for _, secret := range hidden {

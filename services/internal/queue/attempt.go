@@ -1,6 +1,7 @@
 package queue
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
@@ -62,6 +63,7 @@ func (m *machine) settle(now meta.Micros, r Receipt, settlement *Settlement) (ti
 		s.reason = settlement.Reason
 		m.store(s, (s.failures+1)|rejected, 0)
 	case Postpone:
+		s.reason = cmp.Or(settlement.Reason, s.reason)
 		s.noteReport()
 		m.enableJobs() // The caller has seen the feature, which this broker may not have yet.
 		m.postpone(s, now+micros(settlement.Duration), false)
@@ -94,8 +96,8 @@ func (m *machine) nack(now meta.Micros, s *slot, r Receipt, settlement *Settleme
 }
 
 // backOff ends a failed attempt whose delay is a back-off, and was not asked for by the handler. If the failure looks
-// like a part of an outage, the record is retried earlier, at the cost of no attempt. A later term knows only the
-// stored end of the back-off.
+// like a part of an outage, the record is retried earlier, at the cost of no attempt. A later term knows of an
+// early retry only if it is stored as a hold.
 func (m *machine) backOff(now meta.Micros, s *slot, delay time.Duration, unavailable bool) {
 	switch {
 	case m.outage.forgives(now, s):

@@ -36,10 +36,17 @@ const (
 	OpRenewLocks                  // Makes the redriven shard send its locks, also to shard Source.
 	OpNoteCancelled               // Records that the redriven copy of the record at From was cancelled.
 	OpSetPush                     // Stores Push if its version is higher, and returns the stored one in Status.
+	OpRetry                       // As OpLookup, but ends the wait for the job's retry.
+	OpJobs                        // Returns up to Limit Jobs that Search selects from From on, and Next.
+	OpSearch                      // Returns the first record that Search selects from From on in Letters, and Next.
+	OpFindPurged                  // Reads letters from From up to Next. Count is the offset after the last purged one, or 0.
+	OpErase                       // Moves some letters between From and Until that were not purged, and returns Next.
 )
 
 // Internal reports whether the operation is only for the shards of a queue's internal stream.
-func (op Op) Internal() bool { return op >= OpAppend && op <= OpDiscard || op == OpRenewLocks }
+func (op Op) Internal() bool {
+	return op >= OpAppend && op <= OpDiscard || op == OpRenewLocks || op == OpFindPurged || op == OpErase
+}
 
 // Call is a request to the leader of one shard of a queue.
 type Call struct {
@@ -57,6 +64,7 @@ type Call struct {
 	Source      uint32
 	Streak      Streak
 	Locks       entry.KeyLocks
+	Search      Search
 	Push        Push // Also for OpCreate.
 	ForPush     bool // The caller of OpWait or OpTake is the queue's push. It is not sent between brokers.
 }
@@ -82,6 +90,7 @@ type Reply struct {
 	Keys       []uint64
 	Wait       time.Duration
 	Job        JobStatus
+	Jobs       []ListedJob
 }
 
 // Serve runs a call on this broker. The error is a [meta.NotLeader] if another broker leads the shard.
@@ -94,6 +103,14 @@ func (s *Service) Serve(ctx context.Context, c Call) (Reply, error) {
 		return Reply{}, s.host.Forget(ctx, c.Shard, group)
 	case OpFetch:
 		return s.fetch(ctx, &c)
+	case OpFindPurged:
+		return s.findPurged(ctx, &c)
+	case OpSearch:
+		return s.search(ctx, &c)
+	case OpJobs:
+		if st, err := s.host.Peek(ctx, c.Shard, group); err != nil || st.Position.Unfinished(st.Start, st.Tail) == 0 {
+			return Reply{Next: meta.MaxOffset}, err // The shard need not wake.
+		}
 	case OpAppend:
 		return Reply{}, s.host.Append(ctx, c.Shard, c.Batch)
 	case OpArchive:
@@ -103,7 +120,7 @@ func (s *Service) Serve(ctx context.Context, c Call) (Reply, error) {
 			why := "the queues of namespace " + namespace + " have used their part of the broker's memory"
 			return Reply{}, &meta.Throttled{RetryAfter: time.Second, Why: why}
 		}
-	case OpLookup, OpCancel:
+	case OpLookup, OpCancel, OpRetry:
 		if !c.Shard.Stream.Internal() {
 			break
 		}
@@ -116,7 +133,7 @@ func (s *Service) Serve(ctx context.Context, c Call) (Reply, error) {
 		if err != nil {
 			return Reply{}, err
 		}
-	case OpCreate, OpConfigure, OpList, OpRedrive, OpDiscard:
+	case OpCreate, OpConfigure, OpList, OpRedrive, OpDiscard, OpErase:
 		err := s.host.Create(ctx, c.Shard, group, withPush(c.Settings.stored(), c.Push))
 		if _, wrong := errors.AsType[*replica.WrongMode](err); wrong {
 			return Reply{ConsumerGroup: true}, nil
@@ -147,8 +164,12 @@ func (s *Service) Serve(ctx context.Context, c Call) (Reply, error) {
 		}
 	case OpSettle:
 		reply, err = l.settle(ctx, &c.Settlement, c.Streak)
-	case OpLookup, OpCancel:
+	case OpLookup, OpCancel, OpRetry:
 		reply.Job, err = l.serveJob(ctx, &c)
+	case OpJobs:
+		reply.Jobs, reply.Next, err = l.listJobs(ctx, &c)
+	case OpErase:
+		reply.Next, err = l.erase(ctx, c.From, c.Until)
 	case OpNoteCancelled:
 		err = l.noteCancelled(ctx, c.From)
 	case OpPermit:

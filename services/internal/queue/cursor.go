@@ -107,8 +107,9 @@ func (m *machine) storedAt(offset meta.Offset) entry.Range {
 	if done := r.Failures == entry.Done; done && m.mutations.forgetDone || !done && m.mutations.forgetFailures {
 		return entry.Range{}
 	}
-	hold, _ := m.delays.inherited(offset)
-	r.RetryAt = max(r.RetryAt, hold.Until)
+	if hold, postponed := m.delays.inherited(offset); postponed { // A failure ends a hold, so the hold is newer.
+		r.RetryAt = hold.Until
+	}
 	return r
 }
 
@@ -249,6 +250,9 @@ func (m *machine) atLimit() bool {
 func (m *machine) open() *slot {
 	r := m.storedAt(m.cursor)
 	s := &slot{offset: m.cursor, failures: r.Failures, until: r.RetryAt, reported: r.RetryAt != 0}
+	if backoffEnd := rangeAt(m.ahead, m.cursor).RetryAt; backoffEnd > s.until { // The retry is an early one.
+		s.backoffEnd = backoffEnd
+	}
 	m.delays.moveInherited(s)
 	m.slots[s.offset] = s
 	m.cursor++

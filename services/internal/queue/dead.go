@@ -73,6 +73,7 @@ func (l *lane) appendSomeLetters(ctx context.Context, search *letterSearch) (out
 	l.mu.Unlock()
 	var letters []Letter
 	var p page
+	var removed uint64
 	for i, space := 0, pageBytes; i < len(dying); i++ {
 		s := &dying[i]
 		if space > 0 && !p.covers(s.offset) {
@@ -84,7 +85,9 @@ func (l *lane) appendSomeLetters(ctx context.Context, search *letterSearch) (out
 			dying = dying[:i]
 			break
 		}
-		if found, _ := p.find(s.offset); found != nil {
+		if found, _ := p.find(s.offset); found == nil {
+			removed++
+		} else if !l.purged(&found.Record) {
 			letter := *found
 			letter.Attempts, letter.Reason = s.failures&^rejected, s.explain()
 			letters, space = append(letters, letter), space-letter.Size()
@@ -115,7 +118,7 @@ func (l *lane) appendSomeLetters(ctx context.Context, search *letterSearch) (out
 		return out, err
 	}
 	l.service.metrics.letters.WithLabelValues("stored").Add(float64(len(letters)))
-	out.removed = uint64(len(dying) - len(letters))
+	out.removed = removed
 	for i := range dying {
 		out.offsets = append(out.offsets, dying[i].offset)
 	}
@@ -232,7 +235,7 @@ func (l *lane) list(ctx context.Context, st *State, from, until meta.Offset, lim
 			}
 		}
 		var found *Letter
-		if found, next = p.find(next); found != nil {
+		if found, next = p.find(next); found != nil && !l.purged(&found.Record) {
 			letters, space = append(letters, *found), space-found.Size()
 		}
 	}

@@ -208,7 +208,7 @@ func (l *lane) leaseFromPages(b *gathering) (pageRequest, error) {
 			m.skip(next)
 			continue
 		}
-		if !l.admit(now, &letter.Record) {
+		if l.skipAtCursor(&letter.Record) || !l.admit(now, &letter.Record) || l.skipAdmitted(&letter.Record) {
 			passed = m.atCursor()
 			continue
 		}

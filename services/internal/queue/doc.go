@@ -67,6 +67,11 @@
 // is appended to its next place, and archived there, before it is marked done in the previous one.
 // A lane confirms its term before it appends letters, and first looks for those that may exist; see [letterSearch].
 //
+// # Skipped records
+//
+// A record that the queue's [Filter] does not select is marked done in place of being leased. So is the copy of a purged
+// or an undeleted source in a [Feed]. The dead letters of a purged source are hidden, until [Service.EraseLetters] runs.
+//
 // # Idle queues
 //
 // A lane exists only while it has callers, leases or work, and for a few seconds afterwards. It

@@ -8,7 +8,7 @@ import (
 	"github.com/varve-io/varve/services/internal/replica"
 )
 
-// This file has the part of a machine that describes and cancels single jobs.
+// This file has the part of a machine that describes, cancels and retries single jobs.
 
 // JobState says where a job is on its way through a queue.
 type JobState uint8
@@ -23,6 +23,7 @@ const (
 	JobDead
 	JobCancelled
 	JobRemoved
+	JobBlocked // Only a list of jobs tells this from JobWaiting.
 )
 
 func (s JobState) cancellable() bool { return s == JobWaiting || s == JobDelayed || s == JobRetrying }
@@ -129,5 +130,37 @@ func (m *machine) cancel(now meta.Micros, d entry.Due) {
 	}
 	if d.Time != 0 {
 		m.delays.advance(now)
+	}
+}
+
+// awaitsRetry reports whether a record with a status waits after a failure or a postponement.
+func (m *machine) awaitsRetry(offset meta.Offset, job JobStatus) bool {
+	return job.State == JobRetrying || job.State == JobDelayed && m.isPostponed(offset)
+}
+
+func (m *machine) isPostponed(offset meta.Offset) bool {
+	if s := m.slots[offset]; s != nil {
+		return s.postponed
+	}
+	_, postponed := m.delays.inherited(offset)
+	return postponed
+}
+
+// retryNow ends the wait of a record that awaits a retry and is not changing. The stored time of a retry cannot be
+// lowered, so the new one is stored as a postponement.
+func (m *machine) retryNow(now meta.Micros, offset meta.Offset) {
+	m.enableJobs() // The caller has seen the feature, which this broker may not have yet.
+	s := m.slots[offset]
+	if s == nil {
+		m.delays.inherit(offset, entry.Hold{Until: now, Failed: true})
+		s = &slot{offset: offset} // It only serves to write the hold.
+	}
+	s.backoffEnd = 0
+	m.delays.postpone(s, now, true)
+	if !m.crowded {
+		m.recordHold(s)
+	}
+	if s.state == delayed {
+		m.place(now, s)
 	}
 }

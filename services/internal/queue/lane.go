@@ -32,6 +32,7 @@ type lane struct {
 	queue   Ref
 	id      meta.ShardID
 	shard   Shard
+	feed    Feed // It is nil unless the queue's stream is a feed.
 	began   time.Time
 
 	work         chan struct{}    // Wakes the goroutine.

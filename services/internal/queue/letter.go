@@ -22,14 +22,18 @@ type Letter struct {
 	// the largest batch does not fit into a letter. It is read from the source when it is needed, so
 	// Omitted stays set only if the source no longer has it.
 	Omitted bool
+
+	moved bool // It is being appended to its shard again, and keeps its Time.
 }
 
 // A letter is stored as the original record with one more header, which is always the last.
 //
 //	u8 version = 1 | u8 omitted | u32 shard | u64 offset | u64 append time | u16 attempts | u16 length, reason
+//
+// A letter that was moved has version 2, and ends with its time as a u64. That needs the feature "feed-sources".
 const (
-	letterHeader  = "varve-dead-letter"
-	letterVersion = 1
+	letterHeader                      = "varve-dead-letter"
+	letterVersion, movedLetterVersion = 1, 2
 )
 
 func (l *Letter) record() batch.Record {
@@ -40,6 +44,10 @@ func (l *Letter) record() batch.Record {
 	}
 	b = le.AppendUint64(le.AppendUint64(le.AppendUint32(b, l.Shard), uint64(l.Offset)), uint64(l.AppendTime))
 	b = entry.AppendString16(le.AppendUint16(b, l.Attempts), l.Reason)
+	if l.moved {
+		b[0] = movedLetterVersion
+		b = le.AppendUint64(b, uint64(l.Time))
+	}
 	r.Headers = append(slices.Clip(r.Headers), batch.Header{Key: letterHeader, Value: b})
 	return r
 }
@@ -52,12 +60,16 @@ func decodeLetter(r Record) (Letter, error) {
 		return l, meta.Errorf(meta.ErrCorrupt, "dead letter %d lacks the header %s", l.ID, letterHeader)
 	}
 	d := entry.NewDecoder(r.Headers[last].Value)
-	if v := d.U8(); d.Err() == nil && v != letterVersion {
-		return l, meta.Errorf(meta.ErrFormatLevel, "dead letter %d has version %d: this build reads version %d", l.ID, v, letterVersion)
+	version := d.U8()
+	if d.Err() == nil && version != letterVersion && version != movedLetterVersion {
+		return l, meta.Errorf(meta.ErrFormatLevel, "dead letter %d has version %d: this build reads up to version %d", l.ID, version, movedLetterVersion)
 	}
 	l.Headers, l.Omitted = r.Headers[:last], d.Bool()
 	l.Shard, l.Offset, l.AppendTime = d.U32(), int64(d.U64()), meta.Micros(d.U64())
 	l.Attempts, l.Reason = d.U16(), d.String16(MaxReason)
+	if version == movedLetterVersion {
+		l.Time = meta.Micros(d.U64())
+	}
 	return l, d.Finish("dead letter")
 }
 

@@ -15,8 +15,8 @@ import (
 // MaxCancelled is the most cancelled jobs of a shard that are not due yet. Each takes space in its state.
 const MaxCancelled = 50_000
 
-// Job returns the status of the job at an offset of a shard. With [OpCancel] instead of [OpLookup], it first
-// cancels the job if that is still possible.
+// Job returns the status of the job at an offset of a shard. With [OpCancel] or [OpRetry] instead of [OpLookup], it
+// first does that to the job if its state allows.
 func (s *Service) Job(ctx context.Context, q Ref, op Op, shard uint32, offset meta.Offset) (_ JobStatus, err error) {
 	c := Call{Op: op, Queue: q, Shard: q.shard(shard), Source: shard, From: offset}
 	reply, err := s.host.Route(ctx, c)
@@ -65,7 +65,7 @@ func (s *Service) Job(ctx context.Context, q Ref, op Op, shard uint32, offset me
 	return job, nil
 }
 
-// serveJob implements [OpLookup] and [OpCancel]. The state is 0 if the shard does not have the job.
+// serveJob implements [OpLookup], [OpCancel] and [OpRetry]. The state is 0 if the shard does not have the job.
 func (l *lane) serveJob(ctx context.Context, c *Call) (JobStatus, error) {
 	st, err := l.confirm(ctx)
 	if err != nil {
@@ -94,25 +94,35 @@ func (l *lane) serveJob(ctx context.Context, c *Call) (JobStatus, error) {
 			d.Time = found.Letters[0].due()
 		}
 	}
-	job, err := l.job(ctx, d, c.Op == OpCancel && exists)
+	op := c.Op
+	if !exists {
+		op = OpLookup
+	}
+	job, err := l.job(ctx, d, op)
 	if !exists && (job.State.cancellable() || job.State == JobDone) {
 		job = JobStatus{State: JobRemoved}
 	}
 	return job, err
 }
 
-// job describes a record of the lane's shard, after it has tried to cancel it.
-func (l *lane) job(ctx context.Context, d entry.Due, cancel bool) (job JobStatus, failure error) {
+// job describes a record of the lane's shard, after it has tried to apply an operation to it.
+func (l *lane) job(ctx context.Context, d entry.Due, op Op) (job JobStatus, failure error) {
 	m := l.machine
 	err := l.await(ctx, func() bool {
 		st, _, err := l.refresh()
 		if err != nil {
 			return false
 		}
-		switch job = m.describe(l.now(), &st, d); {
-		case !cancel || !job.State.cancellable():
+		job = m.describe(l.now(), &st, d)
+		applies := op == OpCancel && job.State.cancellable() || op == OpRetry && m.awaitsRetry(d.Offset, job)
+		switch {
+		case !applies:
 		case m.changing(d):
 			return false
+		case op == OpRetry:
+			m.retryNow(l.now(), d.Offset)
+			l.notify()
+			job.State, job.Due = JobWaiting, 0
 		case m.crowded || d.Time > st.Now && m.cancelledAhead(&st) >= MaxCancelled:
 			failure = meta.Errorf(meta.ErrExhausted, "%s: shard %d has no space to record another cancellation before earlier jobs are due and finished: "+
 				"let the handler skip this job, or spread the jobs over more shards", l.queue, l.id.Shard)
@@ -156,7 +166,7 @@ func (l *lane) serveCopy(ctx context.Context, st *State, c *Call) (job JobStatus
 		if letter := &copies[i]; l.id.Shard == lettersShard {
 			return JobStatus{State: JobDead, Failures: letter.Attempts, Reason: letter.Reason, Letter: &letter.ID}, nil
 		}
-		job, err = l.job(ctx, entry.Due{Offset: copies[i].ID}, c.Op == OpCancel)
+		job, err = l.job(ctx, entry.Due{Offset: copies[i].ID}, c.Op)
 		job.Redriven = true
 	}
 	return job, err

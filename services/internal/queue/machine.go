@@ -44,6 +44,7 @@ type mutations struct {
 type machine struct {
 	term     Term
 	settings entry.QueueSettings // Only applySettings sets them.
+	filter   Filter              // Of the settings.
 	start    meta.Offset         // The shard's start offset.
 	crowded  bool                // See [State.Crowded].
 	tight    bool                // The queues of the namespace have used their part of the broker's memory.
@@ -124,6 +125,7 @@ func newMachine(now meta.Micros, st State, salt uint64, mutations mutations) *ma
 // applySettings makes committed settings take effect.
 func (m *machine) applySettings(settings entry.QueueSettings) {
 	m.settings = settings
+	m.filter, _ = ParseFilter(settings.Options.Filter) // It was validated before it was stored.
 	m.leases.configure(settings)
 	m.delays.configure(settings)
 	m.outage.configure(settings)

@@ -5,7 +5,7 @@ import "github.com/prometheus/client_golang/prometheus"
 type metrics struct {
 	delivered, removed                   prometheus.Counter
 	expired, failedStores, failedLetters prometheus.Counter
-	outcomes, letters, failures          *prometheus.CounterVec
+	outcomes, letters, failures, skipped *prometheus.CounterVec
 	leased, atLimit                      *prometheus.Desc
 }
 
@@ -22,7 +22,9 @@ func newMetrics() *metrics {
 		removed:   prometheus.NewCounter(prometheus.CounterOpts{Name: "varve_queue_removed_records_total", Help: "Records that were trimmed or compacted before a queue finished them."}),
 		outcomes: vec("varve_queue_leases_total", "Requests on leases and expiries of leases, by outcome: ack, nack, extend, reject, release, postpone, expired or stale.",
 			"outcome", "ack", "nack", "extend", "reject", "release", "postpone", "stale"),
-		letters:  vec("varve_queue_dead_letters_total", "Dead letters, by event: stored, redriven or discarded.", "event", "stored", "redriven", "discarded"),
+		letters: vec("varve_queue_dead_letters_total", "Dead letters, by event: stored, redriven, discarded or erased.", "event", "stored", "redriven", "discarded", "erased"),
+		skipped: vec("varve_queue_skipped_records_total", "Records that a queue has marked done without delivering them, by reason: filtered, purged or recovered.",
+			"reason", skipFiltered, skipPurged, skipRecovered),
 		failures: vec("varve_queue_failures_total", "Failed steps of queues, by step: store, dead_letter, scan or poll.", "step", "poll", "scan"),
 		leased:   prometheus.NewDesc("varve_queue_leased_records", "Records that workers hold in the shards that this broker leads.", nil, nil),
 		atLimit:  prometheus.NewDesc("varve_queue_shards_at_limit", "Shards of queues whose delivery waits at the limit of unfinished records.", nil, nil),
@@ -44,7 +46,7 @@ func (s *Service) Describe(ch chan<- *prometheus.Desc) { prometheus.DescribeByCo
 // Collect implements prometheus.Collector.
 func (s *Service) Collect(ch chan<- prometheus.Metric) {
 	m := s.metrics
-	for _, c := range []prometheus.Collector{m.delivered, m.removed, m.outcomes, m.letters, m.failures} {
+	for _, c := range []prometheus.Collector{m.delivered, m.removed, m.outcomes, m.letters, m.failures, m.skipped} {
 		c.Collect(ch)
 	}
 	var leased, atLimit float64

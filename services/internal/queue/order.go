@@ -48,6 +48,11 @@ func newKeyOrder(mutations mutations) keyOrder {
 // heldKeys returns the number of keys that slots hold.
 func (o *keyOrder) heldKeys() int { return len(o.waiting) }
 
+func (o *keyOrder) isHeld(key uint64) bool {
+	_, held := o.waiting[key]
+	return held
+}
+
 func (o *keyOrder) hasBlocked() bool { return o.blocked > 0 }
 
 // full reports whether no more records may wait for their keys.

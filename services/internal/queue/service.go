@@ -112,6 +112,10 @@ func (s *Service) open(ctx context.Context, q Ref, id meta.ShardID) (l *lane, er
 	if err := shard.Confirm(ctx); err != nil { // A deposed leader might not know that the queue exists.
 		return nil, err
 	}
+	feed, err := s.host.Feed(ctx, q)
+	if err != nil {
+		return nil, err
+	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	key := laneKey{id, q.Group}
@@ -124,7 +128,7 @@ func (s *Service) open(ctx context.Context, q Ref, id meta.ShardID) (l *lane, er
 		return nil, err
 	}
 	l = &lane{
-		service: s, queue: q, id: id, shard: shard, began: time.Now(), used: time.Now(), removed: st.Position.Queue.Removed,
+		service: s, queue: q, id: id, shard: shard, feed: feed, began: time.Now(), used: time.Now(), removed: st.Position.Queue.Removed,
 		work: make(chan struct{}, 1), scans: make(chan struct{}, 1), ended: make(chan struct{}), turn: make(chan struct{}, 1),
 		lockRequests: make(chan lockRequest, 64),
 	}

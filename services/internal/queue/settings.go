@@ -26,7 +26,23 @@ type Settings struct {
 	RateLimit                             float64
 	// OutageGrace is [None] if the queue does not probe, and 0 if it was not set. See [Settings.Grace].
 	OutageGrace time.Duration
+	// Filter is the text of a [Filter]. In a request, [NoFilter] removes it.
+	Filter string
 }
+
+// NoFilter is no valid UTF-8, so no client can send it as a filter.
+const NoFilter = "\xff"
+
+// filterText returns the filter without the value [NoFilter].
+func (s Settings) filterText() string {
+	if s.Filter == NoFilter {
+		return ""
+	}
+	return s.Filter
+}
+
+// HasFilter reports whether the settings need the feature "queue-filters".
+func (s Settings) HasFilter() bool { return s.filterText() != "" }
 
 // None turns a setting off.
 const None = -1
@@ -72,6 +88,9 @@ func (s Settings) Validate() error {
 		}
 		return nil
 	}
+	if _, err := ParseFilter(s.filterText()); err != nil {
+		return err
+	}
 	switch validRate := s.RateLimit >= minRate && s.RateLimit <= maxRate; {
 	case s.Lease != 0 && (s.Lease < MinLease || s.Lease > MaxLease):
 		return meta.Invalidf("a lease of %s is out of range: use %s to %s", s.Lease, MinLease, MaxLease)
@@ -96,6 +115,7 @@ func (s Settings) over(base Settings) Settings {
 		JobTimeout: cmp.Or(s.JobTimeout, base.JobTimeout), Ordered: cmp.Or(s.Ordered, base.Ordered), Paused: cmp.Or(s.Paused, base.Paused),
 		RetryDelay: cmp.Or(s.RetryDelay, base.RetryDelay), MaxRetryDelay: cmp.Or(s.MaxRetryDelay, base.MaxRetryDelay),
 		RateLimit: cmp.Or(s.RateLimit, base.RateLimit), OutageGrace: cmp.Or(s.OutageGrace, base.OutageGrace),
+		Filter: cmp.Or(s.Filter, base.Filter),
 	}
 }
 
@@ -110,7 +130,9 @@ func (s Settings) stored() entry.QueueSettings {
 	}
 	return entry.QueueSettings{
 		LeaseMillis: uint32(s.Lease.Milliseconds()), MaxAttempts: uint16(s.MaxAttempts), MaxUnfinished: s.MaxUnfinished,
-		Options: entry.QueueOptions{TimeoutMillis: uint32(s.JobTimeout.Milliseconds()), Ordered: s.Ordered == On, Paused: s.Paused == On, Policy: p},
+		Options: entry.QueueOptions{
+			TimeoutMillis: uint32(s.JobTimeout.Milliseconds()), Ordered: s.Ordered == On, Paused: s.Paused == On, Policy: p, Filter: s.filterText(),
+		},
 	}
 }
 
@@ -120,6 +142,7 @@ func settingsOf(s entry.QueueSettings) Settings {
 		Lease: millis(s.LeaseMillis), MaxAttempts: uint32(s.MaxAttempts), MaxUnfinished: s.MaxUnfinished,
 		JobTimeout: millis(s.Options.TimeoutMillis), Ordered: switchOf(s.Options.Ordered), Paused: switchOf(s.Options.Paused),
 		RetryDelay: millis(p.RetryMillis), MaxRetryDelay: millis(p.MaxRetryMillis), RateLimit: p.Rate, OutageGrace: millis(p.OutageMillis),
+		Filter: s.Options.Filter,
 	}
 	if p.OutageMillis == entry.NoOutageGrace {
 		out.OutageGrace = None

@@ -150,7 +150,7 @@ func (t *tally) countStored(q *replica.Queue, leases []entry.Range) (rest []entr
 	for at, next := t.out.Position, meta.Offset(0); at < t.st.Tail-t.st.Hidden; at = next {
 		r, lease, wait := rangeAt(q.Ranges, at), rangeAt(leases, at), rangeAt(postponed, at)
 		next = min(r.Next, lease.Next, wait.Next, t.st.Tail-t.st.Hidden)
-		switch n, until := uint64(next-at), max(r.RetryAt, wait.RetryAt); {
+		switch n, until := uint64(next-at), cmp.Or(wait.RetryAt, r.RetryAt); {
 		case r.Failures == entry.Done:
 		case lease.Failures != 0:
 			t.out.Leased += n

@@ -130,6 +130,7 @@ type State struct {
 	Position    replica.Position // The zero value if the group has no position.
 	Start, Tail meta.Offset
 	Hidden      meta.Offset // So many offsets before Tail hold only open or aborted records. Only [Host.Peek] sets it.
+	Unstable    meta.Offset // So many offsets before Tail cannot be read before a transaction ends. Likewise.
 	Crowded     bool        // The shard has little space left for the state of its groups.
 	Schedules   bool        // The cluster can store a schedule. Until then, delayed records count as unfinished.
 	Jobs        bool        // The cluster has the feature "queue-jobs".
@@ -175,6 +176,8 @@ type Host interface {
 	// Read returns records from an offset on, and the offset at which to continue. Offsets in
 	// between that have no record were removed by compaction.
 	Read(ctx context.Context, id meta.ShardID, from meta.Offset, maxBytes int) (Records, error)
+	// FindTime returns the first offset whose append time is not before a time, or the tail.
+	FindTime(ctx context.Context, id meta.ShardID, at meta.Micros) (meta.Offset, error)
 	Append(ctx context.Context, id meta.ShardID, batch []byte) error
 	// Archive returns when the records that were committed before the call are in the bucket.
 	Archive(ctx context.Context, id meta.ShardID) error
@@ -187,6 +190,8 @@ type Host interface {
 	// stream is a [meta.ErrNotFound].
 	DeadLetters(ctx context.Context, q Ref, create bool) (meta.ShardID, error)
 	DeleteDeadLetters(ctx context.Context, q Ref) error
+	// Feed returns nil unless a queue's stream is a feed.
+	Feed(ctx context.Context, q Ref) (Feed, error)
 	// Charge counts bytes toward what a queue's namespace stores, and fails if that exceeds its quota.
 	Charge(ctx context.Context, q Ref, bytes int) (refund func(), _ error)
 	// KeepInUse keeps a queue's stream from expiring while inUse reports true. It returns when ctx ends, or earlier.

@@ -57,14 +57,14 @@ func TestEveryOperationAsksTheAuthorizerFirst(t *testing.T) {
 		{Verb: access.Append, Namespace: "a", Stream: "b"}:   "Records.Append Records.AppendFound Records.CloseStream Records.OpenAppendSession Records.Submit Records.Produce",
 		{Verb: access.Read, Namespace: "a", Stream: "b"}:     "Records.Read Records.ReadStream Records.FindOffset Records.ReadSession Records.CheckTail Records.LocateSegments Records.ReadSegment Tables.Execute Tables.List Tables.Watch",
 		{Verb: access.Consume, Namespace: "a", Stream: "b"}:  "Groups.CommitPositions Groups.ListPositions",
-		{Verb: access.Manage, Namespace: "a", Stream: "b"}:   "Records.Trim Records.Fence Feeds.Create Streams.Create Streams.Update Streams.Grow Streams.Delete",
+		{Verb: access.Manage, Namespace: "a", Stream: "b"}:   "Records.Trim Records.Fence Feeds.Create Feeds.SetPatterns Streams.Create Streams.Update Streams.Grow Streams.Delete",
 		{Verb: access.Describe, Namespace: "a", Stream: "b"}: "Feeds.Describe Streams.Get Streams.Locate Stats.Get",
 		{Verb: access.Cluster, Namespace: "a", Stream: "b"}:  "Shards.Abandon Shards.Move Shards.Repair",
 		{Verb: access.Monitor, Namespace: "a", Stream: "b"}:  "Shards.Describe",
 		{Verb: access.Manage, Namespace: "a"}:                "Namespaces.Create Namespaces.Update Namespaces.Delete",
 		{Verb: access.Describe, Namespace: "a"}:              "Quotas.Get Quotas.Limits Namespaces.Get Streams.List Streams.ListFlat Streams.LocateFlat Stats.List",
 		{Verb: access.Describe}:                              "Namespaces.List",
-		{Verb: access.Peer}:                                  "Snapshots.Capture Cluster.BrokerHealth Stats.Replicas Stats.Load Queues.BrokerActivity Feeds.StoreCopies Feeds.ShardMissed Feeds.BrokerLag Background.Own",
+		{Verb: access.Peer}:                                  "Snapshots.Capture Cluster.BrokerHealth Stats.Replicas Stats.Load Queues.BrokerActivity Queues.AnnouncePurges Feeds.StoreCopies Feeds.ShardMissed Feeds.BrokerLag Background.Own",
 		{Verb: access.Tokens}:                                "Tokens.Create Tokens.List Tokens.Enable",
 		{Verb: access.Self}:                                  "Tokens.Get Tokens.Revoke Tokens.IssueJWT",
 		{Verb: access.Recover}:                               "Tokens.ResetRoot",
@@ -82,10 +82,11 @@ func TestEveryOperationAsksTheAuthorizerFirst(t *testing.T) {
 	for _, name := range strings.Fields("Join Heartbeat Leave Commit StampCommits Progress Describe Delete List") {
 		rules["Consumers."+name] = access.Action{Verb: access.Describe, Namespace: "a"} // Each stream is authorized next.
 	}
-	for _, name := range strings.Fields("ConfigurePush RotatePushSecret DescribePush DeletePush Receive Job Settle Configure Describe Delete ListDeadLetters ResolveDeadLetters") {
+	for _, name := range strings.Fields("ConfigurePush RotatePushSecret DescribePush DeletePush Receive Job ListJobs Settle Configure Describe Delete ListDeadLetters ResolveDeadLetters") {
 		rules["Queues."+name] = access.Action{Verb: access.Consume, Namespace: "a", Stream: "b"}
 	}
 	rules["Streams.CreateConfigured"], rules["Streams.Reconfigure"] = rules["Streams.Create"], rules["Streams.Update"]
+	rules["Streams.DeleteByPrefix"] = access.Action{Verb: access.Manage, Namespace: "a", Stream: "b*"}
 	rules["Streams.Defaults"] = rules["Namespaces.Get"]
 	rules["Streams.Lookup"], rules["Records.CheckLineage"] = rules["Records.Read"], rules["Records.Append"]
 	for _, name := range strings.Fields("Locate Beat Join Sync Heartbeat Leave Commit CommitIn Positions DeletePositions Describe List Delete") {
@@ -116,7 +117,7 @@ func TestEveryOperationAsksTheAuthorizerFirst(t *testing.T) {
 			args := []reflect.Value{reflect.ValueOf(t.Context()), reflect.ValueOf(api.Caller{Principal: caller})}
 			for k := len(args); k < method.Type().NumIn(); k++ {
 				arg := reflect.New(method.Type().In(k)).Elem()
-				setNames(arg, strings.TrimSuffix(want.Namespace+"/"+want.Stream, "/"))
+				setNames(arg, strings.TrimRight(want.Namespace+"/"+want.Stream, "/*"))
 				if name == "Transactions.Describe" {
 					arg.SetString("a/id")
 				}

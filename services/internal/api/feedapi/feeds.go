@@ -2,12 +2,12 @@ package feedapi
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/services/internal/api"
-	"github.com/varve-io/varve/services/internal/cluster/clock"
 	"github.com/varve-io/varve/services/internal/feed"
 	"github.com/varve-io/varve/services/internal/security/access"
 )
@@ -48,11 +48,7 @@ func (s Feeds) Create(ctx context.Context, by api.Caller, r CreateFeedRequest) (
 	}
 	config, err := r.Settings.Apply(api.StreamConfig{})
 	if err == nil {
-		config.Feed.Patterns, err = catalog.JoinFeedPatterns(r.Patterns)
-	}
-	// No name has a "*", so a scope covers a pattern only if it covers all names that begin like it.
-	for i := 0; i < len(r.Patterns) && err == nil; i++ {
-		err = s.core.Authorize(ctx, by, access.Action{Verb: access.Read, Namespace: n.Namespace, Stream: r.Patterns[i]})
+		config.Feed.Patterns, err = s.authorizePatterns(ctx, by, n.Namespace, r.Patterns)
 	}
 	if err == nil {
 		err = api.ValidateRequestID(r.RequestID)
@@ -63,8 +59,7 @@ func (s Feeds) Create(ctx context.Context, by api.Caller, r CreateFeedRequest) (
 	access.Changes(ctx, n.String())
 	access.Note(ctx, "patterns", config.Feed.Patterns)
 	access.Note(ctx, "omit_values", r.OmitValues)
-	// A leader that has not heard of the feed yet dates its records by its own clock.
-	config.Feed.OmitValues, config.Feed.Since = r.OmitValues, s.broker.Clock().LikelyTime()-meta.Micros(clock.Tolerance.Microseconds())
+	config.Feed.OmitValues, config.Feed.Since = r.OmitValues, s.earliestNow()
 	row, err := s.core.CreateStream(ctx, catalog.CreateStream{Name: n, Shards: r.Shards, Config: config, Request: r.RequestID, Journaled: true, NoTTL: true}, false)
 	if err != nil {
 		return api.Stream{}, err
@@ -97,27 +92,36 @@ func (s Feeds) Describe(ctx context.Context, by api.Caller, name string) (d Feed
 	}
 	awake, unanswered := s.askForLag(ctx, row.Shard(0), false)
 	d.Lag.Add(awake)
-	ctx, cancel := context.WithTimeout(ctx, feedWait)
-	defer cancel()
-	counts, unread := api.InParallel(int(row.Shards), func(i int) (FeedMissed, error) {
-		id := row.Shard(uint32(i))
-		return onFeedLeader(ctx, s.state, id, func() (FeedMissed, error) { return s.missedIn(ctx, id) },
-			func(leader Forwarder) (FeedMissed, error) { return leader.FeedMissed(ctx, id) })
-	})
-	for _, m := range counts {
-		d.Missed.Add(m)
+	down, unlisted := s.lagOfDownBrokers(ctx, row)
+	d.Lag.Add(down)
+	reports, unread := s.reports(ctx, row)
+	for _, report := range reports {
+		d.Missed.Add(report.Missed)
 	}
-	d.Partial = unanswered != nil || unread != nil
+	d.Partial = unanswered != nil || unlisted != nil || unread != nil
 	return d, nil
 }
 
-// FeedsWithCopies returns the feeds that may hold copies of a name's records.
-func (c Service) FeedsWithCopies(ctx context.Context, n meta.StreamName) (names []string, _ error) {
-	rows, err := c.catalog.Feeds(ctx, n.Namespace)
-	for _, row := range rows {
-		if row.Config.Feed.Matches(n.Name) {
-			names = append(names, row.Name.String())
+// lagOfDownBrokers reports a source whose replicas are all on brokers that are down, so that none can report it.
+func (c *state) lagOfDownBrokers(ctx context.Context, row *catalog.StreamRow) (FeedLag, error) {
+	ctx, cancel := withFeedWait(ctx)
+	defer cancel()
+	runs := func(id meta.BrokerID) bool {
+		_, found := c.broker.Registry().Find(id)
+		return found
+	}
+	holders, err := c.catalog.Holders(ctx)
+	for _, holder := range slices.DeleteFunc(holders, runs) {
+		for shard, err := range c.catalog.EachHeld(ctx, holder) {
+			if err != nil {
+				return FeedLag{}, err
+			}
+			name := shard.ID.Stream
+			isSource := name.Namespace == row.Name.Namespace && name != row.Name && row.Config.Feed.Matches(name.Name)
+			if isSource && !slices.ContainsFunc(shard.Members, func(m meta.Member) bool { return runs(m.Broker) }) {
+				return feed.UnledLag(shard.ID), nil
+			}
 		}
 	}
-	return names, err
+	return FeedLag{}, err
 }

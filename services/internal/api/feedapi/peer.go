@@ -6,6 +6,7 @@ import (
 	"errors"
 
 	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/sdk/batch"
 	"github.com/varve-io/varve/services/internal/api"
 	"github.com/varve-io/varve/services/internal/feed"
@@ -16,7 +17,7 @@ import (
 // Forwarder runs these operations on another broker; see [api.CallBroker].
 type Forwarder interface {
 	StoreCopies(context.Context, FeedMessage) (FeedReply, error)
-	FeedMissed(context.Context, meta.ShardID) (FeedMissed, error)
+	FeedMissed(context.Context, meta.ShardID) (ShardReport, error)
 	FeedLag(_ context.Context, _ meta.ShardID, checkpoint bool) (FeedLag, error)
 }
 
@@ -39,20 +40,44 @@ func (s Feeds) StoreCopies(ctx context.Context, by api.Caller, m FeedMessage) (_
 	return s.feeds.Receive(ctx, m)
 }
 
-// ShardMissed returns the counts of a feed's shard to another broker.
-func (s Feeds) ShardMissed(ctx context.Context, by api.Caller, id meta.ShardID) (FeedMissed, error) {
-	if err := cmp.Or(s.core.RequireBroker(ctx, by), id.Stream.Validate()); err != nil {
-		return FeedMissed{}, err
-	}
-	return s.missedIn(ctx, id)
+// ShardReport is what a feed's shard stores of itself.
+type ShardReport struct {
+	Missed    FeedMissed
+	HeldUntil meta.Micros // See [feed.HoldPosition].
 }
 
-func (c *state) missedIn(ctx context.Context, id meta.ShardID) (FeedMissed, error) {
-	stored, err := c.broker.Positions(ctx, id, feed.MissedPosition)
-	if len(stored.Groups) == 0 {
-		return FeedMissed{}, err
+// ShardMissed returns the report of a feed's shard to another broker.
+func (s Feeds) ShardMissed(ctx context.Context, by api.Caller, id meta.ShardID) (ShardReport, error) {
+	if err := cmp.Or(s.core.RequireBroker(ctx, by), id.Stream.Validate()); err != nil {
+		return ShardReport{}, err
 	}
-	return feed.MissedIn(stored.Groups[0]), err
+	return s.reportOf(ctx, id)
+}
+
+func (c *state) reportOf(ctx context.Context, id meta.ShardID) (report ShardReport, _ error) {
+	stored, err := c.broker.Positions(ctx, id, feed.MissedPosition)
+	if err != nil {
+		return report, err
+	}
+	for _, p := range stored.Groups {
+		report.Missed = feed.MissedIn(p)
+	}
+	stored, err = c.broker.Positions(ctx, id, feed.HoldPosition)
+	for _, p := range stored.Groups {
+		report.HeldUntil = feed.HeldUntil(p)
+	}
+	return report, err
+}
+
+// reports asks all shards of a feed. With an error, the reports of some are zero.
+func (c *state) reports(ctx context.Context, row *catalog.StreamRow) ([]ShardReport, error) {
+	ctx, cancel := withFeedWait(ctx)
+	defer cancel()
+	return api.InParallel(int(row.Shards), func(i int) (ShardReport, error) {
+		id := row.Shard(uint32(i))
+		return onFeedLeader(ctx, c, id, func() (ShardReport, error) { return c.reportOf(ctx, id) },
+			func(leader Forwarder) (ShardReport, error) { return leader.FeedMissed(ctx, id) })
+	})
 }
 
 // BrokerLag returns this broker's part of a feed's lag to another broker, or runs [feed.Service.Checkpoint] instead.
@@ -122,25 +147,25 @@ func (c feedCluster) Send(ctx context.Context, m FeedMessage) (FeedReply, error)
 		func(leader Forwarder) (FeedReply, error) { return leader.StoreCopies(ctx, m) })
 }
 
-func (c feedCluster) Admit(ctx context.Context, id meta.ShardID, bytes int) (maxValue int, settle func(stored int), _ error) {
+func (c feedCluster) Admit(ctx context.Context, id meta.ShardID, bytes int) (limits feed.Limits, settle func(stored int), _ error) {
 	st, err := c.broker.Streams().GetHeld(ctx, id.Stream, id.Incarnation)
 	if err != nil {
-		return 0, nil, err
+		return limits, nil, err
 	}
-	maxValue = int(st.Effective.MaxRecordBytes)
+	limits = feed.Limits{MaxValue: int(st.Effective.MaxRecordBytes), Retention: st.Effective.RetentionAge}
 	settle = func(int) {}
 	if st.Config.Expires() {
 		if err := c.core.RenewToAppend(ctx, &api.Target{Stream: st}, id); err != nil {
-			return maxValue, settle, err
+			return limits, settle, err
 		}
 	}
 	t := c.core.Quotas.Tenant(id.Stream.Namespace)
 	if t == nil || bytes == 0 {
-		return maxValue, settle, nil
+		return limits, settle, nil
 	}
 	settle = func(stored int) {
 		t.Unstore(int64(bytes - stored))
 		_, _ = t.Debit(int64(stored)) // The rate slows the producers. Slowing the copies would let them fall behind for ever.
 	}
-	return maxValue, settle, t.Store(ctx, int64(bytes))
+	return limits, settle, t.Store(ctx, int64(bytes))
 }

@@ -64,7 +64,8 @@ func (h *queueHost) Lead(ctx context.Context, id meta.ShardID) (queue.Shard, err
 
 func (h *queueHost) Peek(ctx context.Context, id meta.ShardID, group string) (queue.State, error) {
 	stored, err := h.broker.Positions(ctx, id, group)
-	st := queue.State{Start: stored.Start, Tail: stored.Tail, Hidden: stored.With(stored.Transactions).Hidden}
+	ends := stored.With(stored.Transactions)
+	st := queue.State{Start: stored.Start, Tail: stored.Tail, Hidden: ends.Hidden, Unstable: ends.Unstable}
 	st.Incarnation, st.Lineage, st.Now = id.Incarnation, stored.Lineage, h.broker.DueClock()
 	if len(stored.Groups) > 0 {
 		st.Position = stored.Groups[0]
@@ -120,6 +121,27 @@ func (h *queueHost) Read(ctx context.Context, id meta.ShardID, from meta.Offset,
 	}
 	out.Next = page.Next
 	return out, nil
+}
+
+func (h *queueHost) FindTime(ctx context.Context, id meta.ShardID, at meta.Micros) (meta.Offset, error) {
+	cursor, err := h.broker.Reads().OpenAt(ctx, id, 0)
+	if err != nil {
+		return 0, err
+	}
+	defer cursor.Close()
+	cursor.AllowHibernation()
+	return cursor.FindTime(ctx, at)
+}
+
+func (h *queueHost) Feed(ctx context.Context, q queue.Ref) (queue.Feed, error) {
+	st, err := h.broker.Streams().GetHeld(ctx, q.Stream, q.Incarnation)
+	if err != nil {
+		return nil, err
+	}
+	if !st.Config.IsFeed() {
+		return nil, nil
+	}
+	return h.purges, h.purges.Await(ctx)
 }
 
 // decode appends the records of a batch from an offset on while there is space. It returns the

@@ -1,20 +1,37 @@
 package queueapi
 
 import (
+	"cmp"
 	"context"
-	"errors"
+	"fmt"
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/services/internal/api"
+	"github.com/varve-io/varve/services/internal/feed"
 	"github.com/varve-io/varve/services/internal/queue"
 	"github.com/varve-io/varve/services/internal/security/access"
 )
 
 // The types of package queue that describe a job.
 type (
-	JobStatus = queue.JobStatus
-	JobState  = queue.JobState
+	JobStatus   = queue.JobStatus
+	JobState    = queue.JobState
+	ListedJob   = queue.ListedJob
+	QueueSearch = queue.Search
+)
+
+// The operations on one job.
+const (
+	LookUpJob = queue.OpLookup
+	CancelJob = queue.OpCancel
+	RetryJob  = queue.OpRetry
+)
+
+// The operations between brokers that have a [QueueSearch].
+const (
+	ListShardJobs = queue.OpJobs
+	SearchShard   = queue.OpSearch
 )
 
 // JobRequest names a job by the position that its append returned.
@@ -23,50 +40,90 @@ type JobRequest struct {
 	Shard   uint32
 	Offset  meta.Offset
 	Lineage meta.Lineage // It is not checked if it is 0.
-	Cancel  bool
+	// Source is, for the queue of a feed, the stream to which the position and the incarnation belong. If it is
+	// empty and the incarnation is not the feed's, the source with that incarnation is meant.
+	Source string
+	Op     QueueOp // [LookUpJob], [CancelJob] or [RetryJob].
 }
 
-// Job returns the status of a job. If the request says so, it first cancels the job unless that is too late.
+// Job applies an operation to a job if its state allows that, and returns its status.
 func (s Queues) Job(ctx context.Context, by api.Caller, r JobRequest) (job JobStatus, err error) {
+	if r.Source != "" {
+		return s.jobOfCopy(ctx, by, r)
+	}
 	err = s.onQueue(ctx, by, r.QueueRef, nothingToValidate, func(q queue.Ref) (err error) {
-		if err := s.catalog.Require(ctx, catalog.FeatureQueueJobs, "looking up or cancelling a job"); err != nil {
+		job, err = s.jobAt(ctx, by, q, r)
+		return err
+	})
+	if s.isOfAnotherStream(ctx, err) {
+		return s.jobOfCopy(ctx, by, r)
+	}
+	return job, err
+}
+
+// jobAt is [Queues.Job] for a position in the queue's own stream.
+func (s Queues) jobAt(ctx context.Context, by api.Caller, q queue.Ref, r JobRequest) (JobStatus, error) {
+	if err := s.catalog.Require(ctx, catalog.FeatureQueueJobs, "looking up, cancelling or retrying a job"); err != nil {
+		return JobStatus{}, err
+	}
+	t, id, err := s.core.FindShard(ctx, by.Unthrottled(), access.Consume, api.ShardRef{Stream: api.StreamRef{Name: q.Stream.String(), Incarnation: &q.Incarnation}, Shard: r.Shard})
+	if err == nil && r.Lineage != 0 {
+		_, err = s.core.RequireLineage(ctx, id, r.Lineage, r.Offset+1)
+	}
+	if err != nil {
+		return JobStatus{}, err
+	}
+	q.Shards = t.Shards
+	return s.queues.Job(ctx, q, r.Op, r.Shard, r.Offset)
+}
+
+// ListJobsRequest asks for a page of unfinished jobs.
+type ListJobsRequest struct {
+	QueueRef
+	Key       []byte
+	All       bool
+	PageSize  uint32 // The default is 100.
+	PageToken string
+}
+
+// JobPage is a page of unfinished jobs.
+type JobPage struct {
+	Incarnation   meta.Incarnation
+	Jobs          []ListedJob
+	NextPageToken string // It is empty after the last page.
+}
+
+const jobToken = "%d-%d"
+
+// ListJobs returns unfinished jobs without their values. It renews no TTL.
+func (s Queues) ListJobs(ctx context.Context, by api.Caller, r ListJobsRequest) (out JobPage, err error) {
+	query := queue.JobQuery{Search: queue.Search{Key: r.Key, All: r.All}, Limit: int(cmp.Or(r.PageSize, 100))}
+	validate := func() error {
+		if r.PageToken == "" {
+			return validateCount("jobs", query.Limit)
+		}
+		if _, err := fmt.Sscanf(r.PageToken, jobToken, &query.From.Shard, &query.From.Offset); err != nil {
+			return meta.Invalidf("the page token is not valid: pass the one of the previous page")
+		}
+		return validateCount("jobs", query.Limit)
+	}
+	err = s.onQueue(ctx, by.AsLookup(), r.QueueRef, validate, func(q queue.Ref) error {
+		if err := s.catalog.Require(ctx, catalog.FeatureQueueJobs, "listing jobs"); err != nil {
 			return err
 		}
-		t, id, err := s.core.FindShard(ctx, by.Unthrottled(), access.Consume, api.ShardRef{Stream: api.StreamRef{Name: q.Stream.String(), Incarnation: &q.Incarnation}, Shard: r.Shard})
-		if err == nil && r.Lineage != 0 {
-			_, err = s.core.RequireLineage(ctx, id, r.Lineage, r.Offset+1)
-		}
+		st, err := s.broker.Streams().GetHeld(ctx, q.Stream, q.Incarnation)
 		if err != nil {
 			return err
 		}
-		op := queue.OpLookup
-		if r.Cancel {
-			op = queue.OpCancel
+		if source, invalid := meta.ParseStreamName(string(r.Key)); invalid == nil && st.Config.IsFeed() {
+			query.OnlyShard = new(feed.ShardOf(&st.StreamRow, source).Shard)
 		}
-		q.Shards = t.Shards
-		job, err = s.queues.Job(ctx, q, op, r.Shard, r.Offset)
+		jobs, next, err := s.queues.Jobs(ctx, q, query)
+		out = JobPage{Incarnation: q.Incarnation, Jobs: jobs}
+		if next != nil {
+			out.NextPageToken = fmt.Sprintf(jobToken, next.Shard, next.Offset)
+		}
 		return err
 	})
-	return job, s.explainFeedPosition(ctx, err)
-}
-
-// explainFeedPosition corrects the error for the position of a source's record in the queue of a feed. Its
-// incarnation would otherwise be taken for that of a deleted feed.
-func (s Queues) explainFeedPosition(ctx context.Context, failure error) error {
-	gone, ok := errors.AsType[*api.StreamDeleted](failure)
-	if !ok || gone.Current == 0 {
-		return failure
-	}
-	current, err := s.broker.Streams().Get(ctx, gone.Stream, gone.Current)
-	if err != nil || !current.Config.IsFeed() {
-		return failure
-	}
-	deleted, err := s.catalog.Tombstone(ctx, gone.Stream)
-	if err != nil {
-		return failure
-	}
-	if gone.Asked <= deleted.Through {
-		return failure
-	}
-	return meta.Invalidf("stream %s is a feed, and the position is not one of its own: pass the shard and offset of the record's copy in the feed", gone.Stream)
+	return out, err
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/meta/entry"
 	"github.com/varve-io/varve/services/internal/api"
+	"github.com/varve-io/varve/services/internal/base/unit"
 	"github.com/varve-io/varve/services/internal/push"
 	"github.com/varve-io/varve/services/internal/queue"
 	"github.com/varve-io/varve/services/internal/security/access"
@@ -30,10 +31,12 @@ type PushSettings struct {
 	URL         string
 	Concurrency uint32
 	Timeout     time.Duration
+	ContentType string   // A request sets [ConfigurePushRequest.ContentType] instead.
+	HeaderNames []string // Likewise.
 }
 
 func pushSettingsOf(p queue.Push) PushSettings {
-	return PushSettings{p.URL, p.Concurrency, time.Duration(p.TimeoutMillis) * time.Millisecond}
+	return PushSettings{p.URL, p.Concurrency, time.Duration(p.TimeoutMillis) * time.Millisecond, p.ContentType, push.HeaderNames(&p)}
 }
 
 func (s PushSettings) redacted() PushSettings {
@@ -113,6 +116,9 @@ type ConfigurePushRequest struct {
 	Push     PushSettings
 	Settings QueueSettings
 	Secret   string // For a push that has none. The default is a random one.
+	// Unless they are nil, these replace the push's content type and all of its headers.
+	ContentType *string
+	Headers     map[string]string
 }
 
 // ConfiguredPush is the result of [Queues.ConfigurePush].
@@ -120,45 +126,97 @@ type ConfiguredPush struct {
 	Push     PushSettings
 	Settings QueueSettings
 	Secret   string // Only if the request has set it or has sent it.
+	Warnings []string
+}
+
+// edit applies the request to a push, apart from its secret.
+func (r *ConfigurePushRequest) edit(p *queue.Push) (err error) {
+	url := cmp.Or(r.Push.URL, p.URL)
+	if url == "" {
+		return meta.Invalidf("the queue has no push yet, so the request needs a URL")
+	}
+	if r.Headers != nil {
+		if p.Headers, err = push.EncodeHeaders(r.Headers); err != nil {
+			return err
+		}
+	} else if p.Headers != "" && !push.SameOrigin(p.URL, url) { // The caller could otherwise read them at a host of its own.
+		return meta.Invalidf("the push has headers, which are not sent to another host unasked: give them again with the new URL, or remove them")
+	}
+	if r.ContentType != nil {
+		p.ContentType = *r.ContentType
+	}
+	p.URL = url
+	p.Concurrency = cmp.Or(r.Push.Concurrency, p.Concurrency, defaultPushConcurrency)
+	p.TimeoutMillis = uint32(cmp.Or(r.Push.Timeout, pushSettingsOf(*p).Timeout, defaultPushTimeout).Milliseconds())
+	return cmp.Or(push.ValidateContentType(p.ContentType), push.CheckAuthorization(p))
+}
+
+// checkPush refuses a request before it has created or changed the queue.
+func (s Queues) checkPush(ctx context.Context, q queue.Ref, r *ConfigurePushRequest) error {
+	if r.Push.URL != "" {
+		if err := s.pushes.CheckURL(ctx, r.Push.URL); err != nil {
+			return err
+		}
+	}
+	trial, _, err := s.queues.Push(ctx, q)
+	if err != nil && api.Classify(err).Class != api.ClassNotFound {
+		return err
+	}
+	if err := r.edit(&trial); err != nil {
+		return err
+	}
+	if trial.Headers != "" || trial.ContentType != "" {
+		if err := s.catalog.Require(ctx, catalog.FeaturePushHeaders, "a push with headers or a content type"); err != nil {
+			return err
+		}
+	}
+	return s.checkFilter(ctx, q, r.Settings)
+}
+
+// pushWarnings says that a push ends with its stream. The stream may have its TTL from its namespace, and unlike a
+// waiting worker, a push without jobs does not renew it.
+func (s Queues) pushWarnings(ctx context.Context, q queue.Ref) []string {
+	st, _ := s.broker.Streams().GetHeld(ctx, q.Stream, q.Incarnation) // The request has just read it.
+	when := st.Config.ExpiresAt.Time().UTC().Format(time.RFC3339)
+	if st.Config.TTL != 0 {
+		when = "after " + unit.Duration(st.Config.TTL) + " without a read or an append"
+	}
+	if !st.Config.Expires() {
+		return nil
+	}
+	return []string{"this push is deleted when its stream expires (" + when + "), and a later stream of that name has none: " +
+		"to keep it, use a stream that was created with --ttl 0"}
 }
 
 // ConfigurePush creates the queue if it does not exist. It does not resume a push that a restore has paused.
 func (s Queues) ConfigurePush(ctx context.Context, by api.Caller, r ConfigurePushRequest) (out ConfiguredPush, err error) {
 	secret := cmp.Or(r.Secret, push.NewSecret())
-	noURL := meta.Invalidf("the queue has no push yet, so the request needs a URL")
 	err = s.onPush(ctx, by, r.QueueRef, cmp.Or(r.Push.validate(), r.Settings.Validate(), push.ValidateSecret(r.Secret)), func(q queue.Ref) (err error) {
-		var before queue.Push
-		if r.Push.URL != "" {
-			err = s.pushes.CheckURL(ctx, r.Push.URL)
-		} else if before, _, err = s.queues.Push(ctx, q); before.URL == "" && (err == nil || api.Classify(err).Class == api.ClassNotFound) {
-			err = noURL
-		}
-		if err != nil {
+		if err := s.checkPush(ctx, q, &r); err != nil {
 			return err
 		}
 		old, settings, err := s.queues.Configure(ctx, q, r.Settings, true)
 		if err != nil {
 			return err
 		}
+		var before queue.Push
 		after, err := s.changePush(ctx, q, func(to *queue.Push) error {
 			before = *to
 			if to.URL == "" {
 				to.Secret, to.Created = secret, meta.MicrosOf(time.Now())
 				s.activate(to, q)
 			}
-			to.Concurrency = cmp.Or(r.Push.Concurrency, to.Concurrency, defaultPushConcurrency)
-			to.TimeoutMillis = uint32(cmp.Or(r.Push.Timeout, pushSettingsOf(before).Timeout, defaultPushTimeout).Milliseconds())
-			if to.URL = cmp.Or(r.Push.URL, to.URL); to.URL == "" {
-				return noURL
-			}
-			return nil
+			return r.edit(to)
 		})
+		if err == nil && after.Headers != before.Headers {
+			access.Note(ctx, "headers", "changed")
+		}
 		access.NoteSettings(ctx, ConfiguredPush{Push: pushSettingsOf(before).redacted(), Settings: old},
 			ConfiguredPush{Push: pushSettingsOf(cmp.Or(after, before)).redacted(), Settings: settings})
 		if err != nil && old != settings {
 			return api.OutcomeUnknown(err)
 		}
-		out = ConfiguredPush{Push: pushSettingsOf(after), Settings: settings}
+		out = ConfiguredPush{Push: pushSettingsOf(after), Settings: settings, Warnings: s.pushWarnings(ctx, q)}
 		if queue.PausedByRestore(after, s.broker.Branch(), meta.ShardID{Stream: q.Stream, Incarnation: q.Incarnation}, q.Group) {
 			out.Settings.Paused = QueueOn
 		}
@@ -240,6 +298,7 @@ type PushDescription struct {
 	PushResults
 	PausedByRestore bool
 	OverlapEnd      meta.Micros // It is 0 unless the previous secret still signs.
+	Warnings        []string
 }
 
 // DescribePush wakes no shard. The URL has its user and query only for a caller who could set them.
@@ -251,6 +310,7 @@ func (s Queues) DescribePush(ctx context.Context, by api.Caller, r QueueRef) (ou
 			return cmp.Or(err, noPush(q))
 		}
 		out = PushDescription{PushSettings: pushSettingsOf(held), PausedByRestore: paused, PushResults: s.activity(ctx, q, new(queue.Description)).Push}
+		out.Warnings = s.pushWarnings(ctx, q)
 		if s.authorizePush(ctx, by, q.Stream) != nil {
 			out.PushSettings = out.redacted()
 		}

@@ -50,6 +50,7 @@ const (
 	QueueOn   = queue.On
 	QueueOff  = queue.Off
 	QueueNone = queue.None
+	NoFilter  = queue.NoFilter
 )
 
 // ParseReceipt reads the receipt of a [Delivery] from a queue.
@@ -238,6 +239,9 @@ type ConfigureQueueRequest struct {
 // Configure changes the settings that are not zero, and returns all settings.
 func (s Queues) Configure(ctx context.Context, by api.Caller, r ConfigureQueueRequest) (out QueueSettings, err error) {
 	err = s.onQueue(ctx, by, r.QueueRef, r.Settings.Validate, func(q queue.Ref) (err error) {
+		if err := s.checkFilter(ctx, q, r.Settings); err != nil {
+			return err
+		}
 		if r.Settings.HasPolicy() {
 			if err := s.catalog.Require(ctx, catalog.FeatureQueueJobs, "a queue's back-off, rate limit or outage grace period"); err != nil {
 				return err
@@ -266,6 +270,24 @@ func (s Queues) Configure(ctx context.Context, by api.Caller, r ConfigureQueueRe
 		return err
 	})
 	return out, err
+}
+
+// checkFilter refuses a valid filter that the cluster cannot store, or that cannot work on the queue's stream.
+func (s Queues) checkFilter(ctx context.Context, q queue.Ref, settings QueueSettings) error {
+	if !settings.HasFilter() {
+		return nil
+	}
+	if err := s.catalog.Require(ctx, catalog.FeatureQueueFilters, "a queue's filter"); err != nil {
+		return err
+	}
+	st, err := s.broker.Streams().GetHeld(ctx, q.Stream, q.Incarnation)
+	if err != nil {
+		return err
+	}
+	if st.Config.Feed.OmitValues {
+		return queue.ValidateFilterOnBareCopies(settings.Filter)
+	}
+	return nil
 }
 
 // Describe returns a queue's settings, progress and activity. It wakes no shard and renews no TTL.
@@ -382,7 +404,7 @@ func (s Queues) CallShard(ctx context.Context, by api.Caller, c QueueCall) (repl
 	if err != nil {
 		return reply, err
 	}
-	if c.Op == queue.OpTake || c.Op == queue.OpList || c.Op == queue.OpFetch {
+	if c.Op == queue.OpTake || c.Op == queue.OpList || c.Op == queue.OpFetch || c.Op == queue.OpFindPurged {
 		// The callers hold their own brokers' memory for queues, so two brokers would wait for each other there.
 		reserved, err := budget.Reserve(ctx, budget.Local, queue.ResponseMemory)
 		if err != nil {

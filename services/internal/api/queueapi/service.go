@@ -13,6 +13,7 @@ import (
 	"github.com/varve-io/varve/services/internal/base/problem"
 	"github.com/varve-io/varve/services/internal/base/ttlcache"
 	"github.com/varve-io/varve/services/internal/broker"
+	"github.com/varve-io/varve/services/internal/feed"
 	"github.com/varve-io/varve/services/internal/limit/fill"
 	"github.com/varve-io/varve/services/internal/limit/memory"
 	"github.com/varve-io/varve/services/internal/limit/share"
@@ -24,6 +25,7 @@ import (
 type Forwarder interface {
 	CallQueueShard(context.Context, QueueCall) (QueueReply, error)
 	QueueActivity(context.Context, QueueID) (BrokerActivity, error)
+	AnnouncePurges(context.Context, []meta.Tombstone) error
 }
 
 // Options configure a [Service]. ListQueues is required.
@@ -46,6 +48,8 @@ type state struct {
 	pushes     *pushHost
 	backlogs   *backlogMetrics
 	tracker    workerTracker
+	purges     *feed.Purges
+	eraser     *eraser
 	positioned *ttlcache.Cache[shardGroup, struct{}] // The groups for which ExtendQueue has nothing to do.
 }
 
@@ -56,6 +60,8 @@ type Service struct{ *state }
 func New(core *api.Core, o Options) Service {
 	s := &state{core: core, broker: core.Broker, catalog: core.Catalog, opts: o}
 	s.positioned = ttlcache.New[shardGroup, struct{}](time.Minute, 10_000)
+	s.purges = feed.NewPurges(core.Catalog)
+	s.eraser = newEraser(s)
 	s.pushes = newPushHost(s)
 	s.backlogs = newBacklogMetrics(s)
 	s.queueHost = &queueHost{state: s, codec: api.NewBatchCodec(core.Memory), leaders: ttlcache.New[meta.ShardID, *meta.NotLeader](time.Second, 10_000)}
@@ -66,13 +72,14 @@ func New(core *api.Core, o Options) Service {
 // Leaders returns the value for [api.Core.Leaders].
 func (s Service) Leaders() api.Leaders { return s.queues }
 
-// Run frees the memory of workers that have gone, until ctx ends.
+// Run frees the memory of workers that have gone and follows the purges of sources, until ctx ends.
 func (s Service) Run(ctx context.Context) error {
 	prune := func(context.Context) error {
 		s.tracker.prune()
 		return nil
 	}
-	return job.Periodic{Name: job.Queues, Pass: prune, Delay: time.Minute, Every: time.Minute}.Run(ctx)
+	pruning := job.Periodic{Name: job.Queues, Pass: prune, Delay: time.Minute, Every: time.Minute}
+	return job.RunAll(ctx, pruning.Run, s.purges.Run, s.eraser.run)
 }
 
 // StartPushes makes the broker push jobs, and returns the service for its stop.

@@ -1,9 +1,7 @@
 package streamapi
 
 import (
-	"cmp"
 	"context"
-	"errors"
 	"time"
 
 	"github.com/varve-io/varve/meta"
@@ -100,82 +98,4 @@ func (s Streams) List(ctx context.Context, by api.Caller, r ListStreamsRequest) 
 		out[i] = s.broker.Streams().Effective(row, ns.Config)
 	}
 	return out, next, nil
-}
-
-// DeleteStreamRequest deletes a stream.
-type DeleteStreamRequest struct {
-	Stream api.StreamRef
-	// Purge also removes the stream from snapshots. It works on a stream that is already deleted.
-	Purge bool
-}
-
-// Deleted is the result of deleting a stream.
-type Deleted struct {
-	Incarnation     meta.Incarnation
-	Safe            bool     // The bucket records the deletion, so a restore cannot undo it.
-	OldVersionsKept bool     // The bucket keeps old versions of the purged objects.
-	Feeds           []string // Those that may hold copies of the purged records.
-}
-
-// Delete deletes a stream.
-func (s Streams) Delete(ctx context.Context, by api.Caller, r DeleteStreamRequest) (_ Deleted, err error) {
-	by = by.Unthrottled()
-	defer s.core.Complete(ctx, &err)
-	access.Note(ctx, "purge", r.Purge)
-	n, want, err := s.core.AuthorizeStream(ctx, by, access.Manage, r.Stream)
-	if err != nil {
-		return Deleted{}, err
-	}
-	if !r.Purge {
-		s.feeds.CopyBeforeDelete(ctx, n, want)
-	}
-	gone, safe, err := s.broker.Delete(ctx, n, want)
-	deletedBefore := r.Purge && errors.Is(err, meta.ErrDeleted)
-	if err != nil && !deletedBefore {
-		if r.Purge && errors.Is(err, meta.ErrNotFound) { // A snapshot may keep the dead letters of a folded name.
-			err = cmp.Or(s.broker.PurgeWhole(ctx, n), err)
-			s.broker.Journal().Save(ctx)
-		}
-		return Deleted{}, api.NameDeleted(n, want, err)
-	}
-	out := Deleted{Incarnation: gone.Stream.Incarnation, Safe: safe}
-	if !r.Purge {
-		return out, nil
-	}
-	if err := s.broker.PurgeWhole(ctx, n); err != nil {
-		return Deleted{}, err
-	}
-	if deletedBefore {
-		tombstone, err := s.catalog.Tombstone(ctx, n)
-		if err != nil {
-			return Deleted{}, err
-		}
-		out = Deleted{Incarnation: cmp.Or(want, tombstone.Through), Safe: true}
-	}
-	out.Safe = out.Safe && s.broker.Journal().Save(ctx)
-	out.OldVersionsKept = s.keepsOldVersions(ctx)
-	if !gone.Stream.Config.IsFeed() {
-		if out.Feeds, err = s.feeds.FeedsWithCopies(ctx, n); err != nil {
-			return out, api.OutcomeUnknown(err)
-		}
-	}
-	return out, nil
-}
-
-// versioningTimeout is how long a purge waits to learn whether the bucket keeps old versions.
-const versioningTimeout = 3 * time.Second
-
-// keepsOldVersions reports whether the bucket is known to keep deleted objects. A purge does
-// not depend on the answer, so a failure is only logged.
-func (s Streams) keepsOldVersions(ctx context.Context) bool {
-	if s.versioned == nil {
-		return false
-	}
-	ctx, cancel := context.WithTimeout(ctx, versioningTimeout)
-	defer cancel()
-	keeps, err := s.versioned.KeepsOldVersions(ctx)
-	if err != nil {
-		s.core.Logger.Info("cannot tell whether the bucket keeps old versions of the purged objects; the check needs s3:GetBucketVersioning", "error", err)
-	}
-	return keeps
 }

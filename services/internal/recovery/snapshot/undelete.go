@@ -174,9 +174,30 @@ func (s *Service) createTarget(ctx context.Context, u Undelete, load func() (*or
 	}
 	config := o.Stream.Config
 	config.Closed = o.closed()
+	if config.Recovered, err = s.recoveredOffsets(ctx, u.As, o); err != nil {
+		return existing, err
+	}
 	return s.opts.Host.CreateStream(ctx, catalog.CreateStream{
 		Name: u.As, Shards: o.Stream.Shards, Config: config, Request: u.Request, Filling: true, Replace: existing.Incarnation,
 	})
+}
+
+// recoveredOffsets returns the ends of an original if a feed may copy its records, whose queues must not run them again.
+func (s *Service) recoveredOffsets(ctx context.Context, as meta.StreamName, o *original) (catalog.RecoveredOffsets, error) {
+	if o.Stream.Config.IsFeed() || !s.opts.Catalog.Enabled(catalog.FeatureFeedSources) {
+		return "", nil
+	}
+	feeds, err := s.opts.Catalog.Feeds(ctx, as.Namespace)
+	if len(feeds) == 0 {
+		return "", err
+	}
+	next := make([]meta.Offset, len(o.manifests))
+	for i, m := range o.manifests {
+		if m != nil {
+			next[i] = m.NextOffset
+		}
+	}
+	return catalog.JoinRecovered(next), nil
 }
 
 // copyLetters copies the dead letters of a stream's queues. They must exist before the queues do.

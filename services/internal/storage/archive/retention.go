@@ -30,6 +30,16 @@ const (
 	AtOnce meta.Micros = 1
 )
 
+// Hold keeps retention by age from removing the records from an offset on, until a time.
+type Hold struct {
+	From  meta.Offset
+	Until meta.Micros
+}
+
+func (h Hold) keeps(offset meta.Offset, now meta.Micros) bool {
+	return offset >= h.From && now < h.Until
+}
+
 func retentionOf(c catalog.StreamConfig) tiering.Retention {
 	return tiering.Retention{Age: c.RetentionAge, Bytes: uint64(c.RetentionBytes), Records: uint64(c.RetentionRecords)}
 }
@@ -128,6 +138,13 @@ func (r *round) trimExpired(ctx context.Context) error {
 		}
 		to = max(to, r.t.expiredByObservation(m.NextOffset, last, keep.Age, now))
 	}
+	if to > 0 && st.Hold.keeps(to-1, now) {
+		keep := tiering.Retention{Bytes: keep.Bytes, Records: keep.Records}
+		if to, err = r.a.opts.Store.Retained(ctx, m, keep, now); err != nil {
+			return err
+		}
+		to = max(to, st.Hold.From)
+	}
 	if to > start {
 		if r.suspended(ctx) || !r.confirmSettings(ctx) || retentionOf(r.shard.Status().Config) != retentionOf(st.Config) {
 			return nil // Each has arranged another round.
@@ -148,12 +165,17 @@ func (r *round) trimExpired(ctx context.Context) error {
 
 // nextExpiry returns when the oldest segment or slice with records from an offset on expires, or 0 for never.
 func (r *round) nextExpiry(ctx context.Context, m *tiering.Manifest, from meta.Offset) (meta.Micros, error) {
-	age := r.shard.Status().Config.RetentionAge
+	st, now := r.shard.Status(), meta.MicrosOf(r.a.opts.Now())
+	age := st.Config.RetentionAge
 	if age == 0 {
 		return 0, nil
 	}
 	for ref, err := range r.a.opts.Store.Runs(ctx, m, from) {
-		return ref.LastTime + meta.Micros(age.Microseconds()) + 1, err
+		expiry := ref.LastTime + meta.Micros(age.Microseconds()) + 1
+		if st.Hold.keeps(ref.NextOffset-1, now) { // The hold may move on before it ends.
+			expiry = max(expiry, min(st.Hold.Until, now+meta.Micros(min(age, maxExpiryWait).Microseconds())))
+		}
+		return expiry, err
 	}
 	return 0, nil
 }

@@ -63,6 +63,7 @@ type Status struct {
 	Readers int               // how many wait for new records
 
 	Config catalog.StreamConfig // the settings in effect
+	Hold   Hold
 
 	ConfirmedMark meta.LSN    // the mark whose manifest the log relies on, or 0
 	ConfirmedNext meta.Offset // the offset at which that manifest ends

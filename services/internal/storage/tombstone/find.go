@@ -5,6 +5,7 @@ import (
 	"maps"
 	"math"
 	"slices"
+	"strings"
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
@@ -66,4 +67,28 @@ func (s *search) inFiles(ctx context.Context, store *tiering.Store, newest strin
 		},
 	}.Run(ctx, store)
 	return err
+}
+
+// WithPrefix returns the folded tombstones of the names in a namespace that begin with a prefix. It reads all files.
+func WithPrefix(ctx context.Context, cat *catalog.Catalog, store *tiering.Store, prefix meta.StreamName) (map[meta.StreamName]meta.Incarnation, error) {
+	folded, err := cat.Folded(ctx)
+	if err != nil {
+		return nil, err
+	}
+	found := map[meta.StreamName]meta.Incarnation{}
+	if folded.Floor == 0 {
+		return found, nil
+	}
+	_, err = tiering.TombstoneScan{
+		Newest: folded.File,
+		Visit: func(set *tiering.TombstoneSet) error {
+			for _, t := range set.Tombstones {
+				if t.Stream.Namespace == prefix.Namespace && strings.HasPrefix(t.Stream.Name, prefix.Name) {
+					found[t.Stream] = max(found[t.Stream], t.Through)
+				}
+			}
+			return nil
+		},
+	}.Run(ctx, store)
+	return found, err
 }

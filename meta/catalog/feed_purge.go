@@ -1,0 +1,126 @@
+package catalog
+
+import (
+	"context"
+	"errors"
+	"strings"
+
+	"github.com/varve-io/varve/meta"
+)
+
+// This file keeps the record of a purge for as long as a feed, or a snapshot of one, may have copies of the purged
+// stream. Queues need it to skip those copies. The journal lacks these rows, so a restore only makes the wait begin again.
+
+const dirFeedPurges = "feed-purges/"
+
+// FeedPurges says which purges of a namespace its feeds no longer need. It needs [FeatureFeedSources].
+type FeedPurges struct {
+	// The purges up to the revision Pending happened before the time PendingAt.
+	Pending   Revision    `json:"pending"`
+	PendingAt meta.Micros `json:"pending_at"`
+	// Since the revision ClearedAt, no feed and no dead letter has had a copy for the purges up to Cleared.
+	Cleared   Revision `json:"cleared"`
+	ClearedAt Revision `json:"cleared_at"`
+}
+
+func decodeFeedPurges(kv KeyValue) (FeedPurges, error) {
+	w, err := decode(kv, feedSourceLevel, func(w *recoveryWire[FeedPurges]) uint16 { return w.Level })
+	return w.Row, err
+}
+
+// AllFeedPurges returns the rows of all namespaces that have one.
+func (c *Catalog) AllFeedPurges(ctx context.Context) (map[string]FeedPurges, error) {
+	items, _, err := readAll(ctx, c.kv, dirFeedPurges)
+	if err != nil {
+		return nil, err
+	}
+	rows := map[string]FeedPurges{}
+	for _, kv := range items {
+		if rows[strings.TrimPrefix(kv.Key, dirFeedPurges)], err = decodeFeedPurges(kv); err != nil {
+			return nil, err
+		}
+	}
+	return rows, nil
+}
+
+// SetFeedPurges stores the row of a namespace, or removes it if it is zero. What a row says stays true, so a late
+// write does no harm.
+func (c *Catalog) SetFeedPurges(ctx context.Context, namespace string, row FeedPurges) error {
+	op := Op{Key: dirFeedPurges + namespace, Delete: true}
+	if row != (FeedPurges{}) {
+		op = Op{Key: op.Key, Value: encode(recoveryWire[FeedPurges]{feedSourceLevel, row})}
+	}
+	return c.write(ctx, op)
+}
+
+// LastPurge returns the revision of the newest purge that is recorded in a namespace, or 0.
+func (c *Catalog) LastPurge(ctx context.Context, namespace string) (last Revision, _ error) {
+	err := c.eachRow(ctx, []string{dirPurged}, []string{namespace + "/"}, func(_ string, kv KeyValue) { last = max(last, kv.Mod) })
+	return last, err
+}
+
+// copiesGone returns a function that gives the revision from which the record of a purge is needed only for earlier
+// snapshots. That function returns false while feeds need the record.
+func (c *Catalog) copiesGone(ctx context.Context) (func(record KeyValue) (Revision, bool), error) {
+	rows, err := c.AllFeedPurges(ctx)
+	if err != nil {
+		return nil, err
+	}
+	feeds, err := c.Feeds(ctx, "")
+	if err != nil {
+		return nil, err
+	}
+	for _, feed := range feeds {
+		if _, found := rows[feed.Name.Namespace]; !found {
+			rows[feed.Name.Namespace] = FeedPurges{}
+		}
+	}
+	return func(record KeyValue) (Revision, bool) {
+		row, hasFeeds := rows[scopeOf(record.Key, dirPurged).Namespace]
+		if !hasFeeds {
+			return record.Mod, true
+		}
+		return row.ClearedAt, record.Mod <= row.Cleared
+	}, nil
+}
+
+// Purged returns the recorded purges of a namespace, or with "" of all, and the revision of that list.
+func (c *Catalog) Purged(ctx context.Context, namespace string) (purged []meta.Tombstone, at Revision, _ error) {
+	dir := dirPurged
+	if namespace != "" {
+		dir += namespace + "/"
+	}
+	items, at, err := readAll(ctx, c.kv, dir)
+	for i := 0; i < len(items) && err == nil; i++ {
+		err = push(&purged, items[i], decodePurged)
+	}
+	return purged, at, err
+}
+
+// WatchPurged reports the purges that are recorded after a revision. Through is 0 for one that is forgotten. It returns
+// when ctx ends or the watch breaks, after which changes may have been missed.
+func (c *Catalog) WatchPurged(ctx context.Context, after Revision, changed func(meta.Tombstone)) error {
+	w := c.kv.Watch(ctx, dirPurged, after+1)
+	defer w.Close()
+	for {
+		select {
+		case <-ctx.Done():
+			return ctx.Err()
+		case changes, ok := <-w.C():
+			if !ok {
+				return errors.Join(errors.New("the watch of purges has ended"), w.Err())
+			}
+			for _, e := range changes.Events {
+				if e.Deleted {
+					changed(meta.Tombstone{Stream: scopeOf(e.KV.Key, dirPurged)})
+					continue
+				}
+				t, err := decodePurged(e.KV)
+				if err != nil {
+					return err
+				}
+				changed(t)
+			}
+		}
+	}
+}

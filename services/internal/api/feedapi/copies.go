@@ -1,0 +1,56 @@
+package feedapi
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/services/internal/api"
+)
+
+// This file tells a purge where copies of its streams remain, and for how long.
+
+// retentionSlack is how late retention may run.
+const retentionSlack = time.Hour
+
+// FeedsWithCopies returns the feeds of a namespace that may hold copies of the records of any of some names.
+func (c Service) FeedsWithCopies(ctx context.Context, namespace string, names ...string) ([]catalog.StreamRow, error) {
+	rows, err := c.catalog.Feeds(ctx, namespace)
+	return slices.DeleteFunc(rows, func(row catalog.StreamRow) bool { return !slices.ContainsFunc(names, row.Config.Feed.MayHave) }), err
+}
+
+// CopiesGone returns the time by which retention has removed all that some feeds hold now, unless it is changed. The
+// result is 0 if one of them has no retention by age, or does not answer.
+func (c Service) CopiesGone(ctx context.Context, feeds []catalog.StreamRow) (gone meta.Micros, _ error) {
+	for _, listed := range feeds {
+		row, err := c.catalog.Stream(ctx, listed.Name)
+		if api.IsGone(err) {
+			continue
+		}
+		if err != nil {
+			return 0, err
+		}
+		st, err := c.core.Refresh(ctx, row)
+		if err != nil {
+			return 0, err
+		}
+		age := st.Effective.RetentionAge
+		if age == 0 {
+			return 0, nil
+		}
+		// Retention removes whole segments, and a merged one spans up to an eighth of the age.
+		last := c.broker.DueClock() + meta.Micros((age + max(age/8, st.Effective.SegmentAge)).Microseconds())
+		reports, unanswered := c.reports(ctx, &row)
+		if unanswered != nil { // A feed that is down must not make a purge fail.
+			c.core.Logger.Warn("cannot tell when a feed's copies are gone", "feed", row.Name.String(), "error", unanswered)
+			return 0, nil
+		}
+		for _, report := range reports {
+			last = max(last, report.HeldUntil)
+		}
+		gone = max(gone, last+meta.Micros(retentionSlack.Microseconds()))
+	}
+	return gone, nil
+}

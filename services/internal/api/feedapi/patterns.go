@@ -1,0 +1,92 @@
+package feedapi
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/services/internal/api"
+	"github.com/varve-io/varve/services/internal/cluster/clock"
+	"github.com/varve-io/varve/services/internal/security/access"
+)
+
+// lagPoll is the time between two looks at a feed that is catching up.
+const lagPoll = 100 * time.Millisecond
+
+// authorizePatterns validates patterns, checks that the caller may read all that they match, and joins them.
+func (s Feeds) authorizePatterns(ctx context.Context, by api.Caller, namespace string, patterns []string) (string, error) {
+	joined, err := catalog.JoinFeedPatterns(patterns)
+	// No name has a "*", so a scope covers a pattern only if it covers all names that begin like it.
+	for i := 0; i < len(patterns) && err == nil; i++ {
+		err = s.core.Authorize(ctx, by, access.Action{Verb: access.Read, Namespace: namespace, Stream: patterns[i]})
+	}
+	return joined, err
+}
+
+// earliestNow returns the earliest append time of a new record. A leader that has not heard of a pattern yet dates
+// its records by its own clock.
+func (c *state) earliestNow() meta.Micros {
+	return c.broker.Clock().LikelyTime() - meta.Micros(clock.Tolerance.Microseconds())
+}
+
+// SetPatternsRequest replaces the patterns of a feed.
+type SetPatternsRequest struct {
+	Stream   api.StreamRef
+	Patterns []string
+}
+
+// SetPatterns replaces the patterns of a feed.
+func (s Feeds) SetPatterns(ctx context.Context, by api.Caller, r SetPatternsRequest) (_ api.Stream, err error) {
+	defer s.core.Complete(ctx, &err)
+	n, want, err := s.core.AuthorizeStream(ctx, by, access.Manage, r.Stream)
+	if err != nil {
+		return api.Stream{}, err
+	}
+	patterns, err := s.authorizePatterns(ctx, by, n.Namespace, r.Patterns)
+	if err != nil {
+		return api.Stream{}, err
+	}
+	row, err := s.core.CurrentRow(ctx, n)
+	if err != nil {
+		return api.Stream{}, api.NameDeleted(n, want, err)
+	}
+	if want != 0 && want != row.Incarnation {
+		return api.Stream{}, &api.StreamDeleted{Stream: n, Asked: want, Current: row.Incarnation}
+	}
+	access.Changes(ctx, n.String())
+	access.Note(ctx, "patterns", patterns)
+	change := catalog.PatternChange{Patterns: r.Patterns}
+	if row.Config.IsFeed() {
+		removes := slices.ContainsFunc(row.Config.Feed.List(), func(p string) bool { return !slices.Contains(r.Patterns, p) })
+		change.CopiedTo = s.copiedTo(ctx, &row, removes)
+	}
+	change.Since = s.earliestNow()
+	if row, err = s.catalog.SetFeedPatterns(ctx, row, change); err != nil {
+		return api.Stream{}, api.NameDeleted(n, want, err)
+	}
+	_, _ = s.askForLag(ctx, row.Shard(0), false) // Each broker reads the patterns for this.
+	s.broker.Journal().Save(ctx)
+	return s.core.Refresh(ctx, row)
+}
+
+// copiedTo returns a time before which the feed has all records, or 0 if that is not known. With wait, it first gives
+// the feed a while to copy those that were appended before the call.
+func (c *state) copiedTo(ctx context.Context, row *catalog.StreamRow, wait bool) meta.Micros {
+	ctx, cancel := withFeedWait(ctx)
+	defer cancel()
+	for began := time.Now(); ; {
+		lag, unread := c.feeds.HibernatingLag(ctx, row)
+		awake, unanswered := c.askForLag(ctx, row.Shard(0), false)
+		lag.Add(awake)
+		caughtUp := lag.Sources == 0 || lag.Age < time.Since(began)
+		if wait && !caughtUp && c.core.Pause(ctx, lagPoll) == nil {
+			continue
+		}
+		if unread != nil || unanswered != nil || lag.Incomplete {
+			return 0
+		}
+		return c.earliestNow() - meta.Micros(lag.Age.Microseconds())
+	}
+}

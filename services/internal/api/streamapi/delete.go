@@ -1,0 +1,167 @@
+package streamapi
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"time"
+
+	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/services/internal/api"
+	"github.com/varve-io/varve/services/internal/security/access"
+)
+
+// DeleteStreamRequest deletes a stream.
+type DeleteStreamRequest struct {
+	Stream api.StreamRef
+	// Purge also removes the stream from snapshots and from the queues of feeds. It works on a stream that is already deleted.
+	Purge bool
+}
+
+// Deleted is the result of deleting a stream.
+type Deleted struct {
+	Incarnation meta.Incarnation
+	Safe        bool // The bucket records the deletion, so a restore cannot undo it.
+	Remains
+}
+
+// Remains says what a purge could not remove at once.
+type Remains struct {
+	OldVersionsKept bool        // The bucket keeps old versions of the purged objects.
+	Feeds           []string    // Those that may hold copies of the purged records.
+	CopiesGone      meta.Micros // When retention has removed those, or 0 if that is not known.
+	LettersPending  bool        // Their dead letters are hidden, and are being erased.
+}
+
+// Delete deletes a stream.
+func (s Streams) Delete(ctx context.Context, by api.Caller, r DeleteStreamRequest) (_ Deleted, err error) {
+	by = by.Unthrottled()
+	defer s.core.Complete(ctx, &err)
+	access.Note(ctx, "purge", r.Purge)
+	n, want, err := s.core.AuthorizeStream(ctx, by, access.Manage, r.Stream)
+	if err != nil {
+		return Deleted{}, err
+	}
+	if !r.Purge {
+		return s.delete(ctx, n, want)
+	}
+	out, err := s.purge(ctx, n, want, func() (meta.Incarnation, error) { return s.foldedSource(ctx, n) })
+	if err != nil {
+		return Deleted{}, err
+	}
+	out.Safe = s.broker.Journal().Save(ctx) && out.Safe
+	if out.Remains, err = s.finishPurges(ctx, n.Namespace, out.sources); err != nil {
+		return out.Deleted, api.OutcomeUnknown(err)
+	}
+	return out.Deleted, nil
+}
+
+func (s Streams) delete(ctx context.Context, n meta.StreamName, want meta.Incarnation) (Deleted, error) {
+	s.feeds.CopyBeforeDelete(ctx, n, want)
+	gone, safe, err := s.broker.Delete(ctx, n, want)
+	if err != nil {
+		return Deleted{}, api.NameDeleted(n, want, err)
+	}
+	return Deleted{Incarnation: gone.Stream.Incarnation, Safe: safe}, nil
+}
+
+// purged is a purge that the catalog has recorded.
+type purged struct {
+	Deleted
+	sources []meta.Tombstone // It is empty for a feed.
+}
+
+// purge deletes a stream unless that was done before, and records the purge of its name. If the catalog has no
+// tombstone of the name, folded returns the one in the bucket, or 0.
+func (s Streams) purge(ctx context.Context, n meta.StreamName, want meta.Incarnation, folded func() (meta.Incarnation, error)) (purged, error) {
+	gone, safe, absent := s.broker.Delete(ctx, n, want)
+	if absent != nil && !errors.Is(absent, meta.ErrNotFound) && !errors.Is(absent, meta.ErrDeleted) {
+		return purged{}, absent
+	}
+	tombstone := gone.Tombstone
+	if absent != nil {
+		var err error
+		if tombstone, err = s.unfold(ctx, n, folded); err != nil {
+			return purged{}, err
+		}
+	}
+	if err := s.broker.PurgeWhole(ctx, n); err != nil { // A snapshot may keep the dead letters even of a folded name.
+		return purged{}, err
+	}
+	if absent != nil && !errors.Is(absent, meta.ErrDeleted) && tombstone.Through == 0 {
+		s.broker.Journal().Save(ctx)
+		return purged{}, api.NameDeleted(n, want, absent)
+	}
+	out := purged{Deleted: Deleted{Incarnation: cmp.Or(gone.Stream.Incarnation, want, tombstone.Through), Safe: safe || absent != nil}}
+	if !gone.Stream.Config.IsFeed() {
+		out.sources = []meta.Tombstone{tombstone}
+	}
+	return out, nil
+}
+
+// unfold returns the tombstone of a name. It puts a folded one back into the catalog, because a purge records it from there.
+func (s Streams) unfold(ctx context.Context, n meta.StreamName, folded func() (meta.Incarnation, error)) (meta.Tombstone, error) {
+	t, err := s.catalog.Tombstone(ctx, n)
+	if err != nil || t.Through != 0 {
+		return t, err
+	}
+	if t.Through, err = folded(); err != nil || t.Through == 0 {
+		return t, err
+	}
+	return t, s.catalog.RaiseTombstone(ctx, t)
+}
+
+// foldedSource returns the folded tombstone of a name if a feed may have its copies, and otherwise 0.
+func (s Streams) foldedSource(ctx context.Context, n meta.StreamName) (meta.Incarnation, error) {
+	feeds, err := s.feeds.FeedsWithCopies(ctx, n.Namespace, n.Name)
+	if len(feeds) == 0 {
+		return 0, err
+	}
+	folded, err := s.broker.FoldedTombstones(ctx, n)
+	return folded[n], err
+}
+
+// finishPurges applies recorded purges of one namespace to its feeds, and says what remains.
+func (s Streams) finishPurges(ctx context.Context, namespace string, sources []meta.Tombstone) (Remains, error) {
+	feeds, out, err := s.remainsOf(ctx, namespace, sources)
+	if len(feeds) > 0 {
+		out.LettersPending = !s.queues.PurgeCopies(ctx, sources, feeds)
+	}
+	return out, err
+}
+
+// remainsOf changes nothing. It returns the feeds also if it cannot tell when their copies are gone.
+func (s Streams) remainsOf(ctx context.Context, namespace string, sources []meta.Tombstone) (feeds []catalog.StreamRow, out Remains, err error) {
+	out.OldVersionsKept = s.keepsOldVersions(ctx)
+	names := make([]string, len(sources))
+	for i, t := range sources {
+		names[i] = t.Stream.Name
+	}
+	if feeds, err = s.feeds.FeedsWithCopies(ctx, namespace, names...); err != nil {
+		return nil, out, err
+	}
+	for _, row := range feeds {
+		out.Feeds = append(out.Feeds, row.Name.String())
+	}
+	out.CopiesGone, err = s.feeds.CopiesGone(ctx, feeds)
+	return feeds, out, err
+}
+
+// versioningTimeout is how long a purge waits to learn whether the bucket keeps old versions.
+const versioningTimeout = 3 * time.Second
+
+// keepsOldVersions reports whether the bucket is known to keep deleted objects. A purge does
+// not depend on the answer, so a failure is only logged.
+func (s Streams) keepsOldVersions(ctx context.Context) bool {
+	if s.versioned == nil {
+		return false
+	}
+	ctx, cancel := context.WithTimeout(ctx, versioningTimeout)
+	defer cancel()
+	keeps, err := s.versioned.KeepsOldVersions(ctx)
+	if err != nil {
+		s.core.Logger.Info("cannot tell whether the bucket keeps old versions of the purged objects; the check needs s3:GetBucketVersioning", "error", err)
+	}
+	return keeps
+}

@@ -1,0 +1,25 @@
+package edge
+
+import (
+	"context"
+
+	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
+	"github.com/varve-io/varve/services/internal/api/streamapi"
+)
+
+// prefixService serves PrefixService.
+type prefixService struct{ *Server }
+
+func (s *prefixService) DeleteStreams(ctx context.Context, r *varvev1.DeleteStreamsRequest) (*varvev1.DeleteStreamsResponse, error) {
+	d, err := s.api.Streams.DeleteByPrefix(ctx, callerOf(ctx), streamapi.DeleteStreamsRequest{
+		Prefix: r.GetPrefix(), Purge: r.GetPurge(), DryRun: r.GetDryRun(), PageToken: r.GetPageToken(),
+	})
+	return &varvev1.DeleteStreamsResponse{
+		Streams: each(d.Streams, deletedStreamOut), NextPageToken: d.NextPageToken, Safe: d.Safe, OldVersionsKept: d.OldVersionsKept,
+		Feeds: d.Feeds, CopiesGoneTime: timeIfSet(d.CopiesGone), DeadLettersPending: d.LettersPending,
+	}, err
+}
+
+func deletedStreamOut(st streamapi.DeletedStream) *varvev1.DeletedStream {
+	return &varvev1.DeletedStream{Name: st.Stream.String(), Incarnation: uint64(st.Through), DeletedBefore: st.DeletedBefore}
+}

@@ -1,0 +1,152 @@
+package queue
+
+import (
+	"context"
+
+	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/entry"
+)
+
+// This file erases the dead letters of a feed's purged sources. They are hidden from the moment of the purge. But a log
+// can lose only its oldest records, so all other letters are appended again, and get new ids, before it is trimmed.
+
+// LettersEnd returns the offset after the last dead letter that a queue has had.
+func (s *Service) LettersEnd(ctx context.Context, q Ref) (meta.Offset, error) {
+	_, status, err := s.internalStatus(ctx, q, 0)
+	return status[lettersShard].Tail, err
+}
+
+// EraseLetters removes the dead letters of purged sources, also those that were discarded and are not trimmed yet.
+// It reports whether there were any. If so, a trim may still be outstanding, which a later call repeats.
+func (s *Service) EraseLetters(ctx context.Context, q Ref) (found bool, _ error) {
+	id, status, err := s.internalStatus(ctx, q, 0)
+	if err != nil {
+		return false, err
+	}
+	end, err := s.purgedEnd(ctx, q, id, status[lettersShard])
+	if end == 0 || err != nil {
+		return false, err
+	}
+	// This ends the segment of the purged letters, so the moved ones do not keep it in the bucket.
+	if err := s.archiveLetters(ctx, q, id); err != nil {
+		return true, err
+	}
+	if _, status, err = s.internalStatus(ctx, q, 0); err != nil {
+		return true, err
+	}
+	c := Call{Op: OpErase, Queue: q, Shard: id, From: status[lettersShard].Position, Until: status[lettersShard].Tail}
+	if end <= c.From { // Only the trim is missing.
+		c.Until = c.From
+	}
+	for {
+		reply, err := s.host.Route(ctx, c)
+		if err != nil {
+			return true, err
+		}
+		if reply.Missing {
+			return true, errReopen
+		}
+		if c.From = reply.Next; c.From >= c.Until {
+			return true, nil
+		}
+	}
+}
+
+// HasPurgedRedriven reports whether a redriven job of a purged source has yet to be skipped.
+func (s *Service) HasPurgedRedriven(ctx context.Context, q Ref) (bool, error) {
+	id, status, err := s.internalStatus(ctx, q, 0)
+	if err != nil {
+		return false, err
+	}
+	id.Shard = redrivenShard
+	end, err := s.purgedEnd(ctx, q, id, status[redrivenShard])
+	return end > status[redrivenShard].Position, err
+}
+
+// purgedEnd returns the offset after the last letter of a purged source in the shard, or 0.
+func (s *Service) purgedEnd(ctx context.Context, q Ref, id meta.ShardID, status ShardStatus) (end meta.Offset, _ error) {
+	for from := status.Start; from < status.Tail; {
+		reply, err := s.host.Route(ctx, Call{Op: OpFindPurged, Queue: q, Shard: id, From: from})
+		if err != nil {
+			return 0, err
+		}
+		end = max(end, meta.Offset(reply.Count))
+		from = reply.Next
+	}
+	return end, nil
+}
+
+// findPurged implements [OpFindPurged] for one page.
+func (s *Service) findPurged(ctx context.Context, c *Call) (Reply, error) {
+	feed, err := s.host.Feed(ctx, c.Queue)
+	if err != nil {
+		return Reply{}, err
+	}
+	st, err := s.host.Peek(ctx, c.Shard, c.Queue.Group)
+	if err != nil {
+		return Reply{}, err
+	}
+	from := max(c.From, st.Start)
+	if feed == nil || from >= st.Tail {
+		return Reply{Next: meta.MaxOffset}, nil
+	}
+	p, err := s.read(ctx, c.Queue, c.Shard, from, pageBytes)
+	reply := Reply{Next: p.next}
+	for i := range p.letters {
+		if feed.Purged(&p.letters[i].Record.Record) {
+			reply.Count = uint64(p.letters[i].ID) + 1
+		}
+	}
+	return reply, err
+}
+
+// erase implements [OpErase]. After a failure, a letter may exist twice.
+func (l *lane) erase(ctx context.Context, from, until meta.Offset) (next meta.Offset, _ error) {
+	if err := l.takeTurn(ctx); err != nil {
+		return 0, err
+	}
+	defer l.endTurn()
+	// A caller who gives up must not leave a page of letters in both places.
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), storeTimeout)
+	defer cancel()
+	st, err := l.confirm(ctx)
+	if err != nil {
+		return 0, err
+	}
+	if until = min(until, st.Tail); from >= until {
+		return meta.MaxOffset, l.trimErased(ctx)
+	}
+	kept, next, err := l.list(ctx, &st, from, until, MaxRecords)
+	if err != nil {
+		return 0, err
+	}
+	next = min(next, until)
+	for i := range kept {
+		kept[i].moved = true
+	}
+	// Both copies are in one log, so a restore that has the removal also has the new copy.
+	if _, err := l.service.appendLetters(ctx, l.queue, lettersShard, kept); err != nil {
+		return 0, err
+	}
+	removal := &entry.QueuePayload{Group: l.queue.Group, Ranges: []entry.Range{{First: from, Next: next, Failures: entry.Done}}}
+	if err := l.shard.Store(ctx, st.Term, removal); err != nil {
+		return 0, err
+	}
+	erased := st.Position.Unfinished(max(from, st.Start), next) - uint64(len(kept))
+	l.service.metrics.letters.WithLabelValues("erased").Add(float64(erased))
+	if next < until {
+		return next, nil
+	}
+	return next, l.trimErased(ctx)
+}
+
+func (l *lane) trimErased(ctx context.Context) error {
+	st, _, err := l.shard.State(l.queue.Group)
+	if err != nil {
+		return err
+	}
+	if st.Position.Offset <= st.Start {
+		return nil
+	}
+	return l.service.host.Trim(ctx, l.id, st.Position.Offset)
+}

@@ -1,0 +1,107 @@
+package queue
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/entry"
+	"github.com/varve-io/varve/sdk/batch"
+)
+
+// This file decides which records a queue marks done without delivering them.
+
+// The headers of a copy in a feed that concern queues.
+const (
+	SourcePrefix    = "varve-source-"
+	OmittedHeader   = SourcePrefix + "omitted"   // The copy lacks the headers of its original.
+	RecoveredHeader = SourcePrefix + "recovered" // An undelete has brought the original back.
+)
+
+// Feed is what a lane knows of its stream if that is a feed. Its method does not block.
+type Feed interface {
+	// Purged reports whether the source of a copy was purged.
+	Purged(copied *batch.Record) bool
+}
+
+// The reasons to skip a record, which are the values of a metric's label.
+const (
+	skipFiltered  = "filtered"
+	skipPurged    = "purged"
+	skipRecovered = "recovered"
+)
+
+func (l *lane) purged(r *Record) bool { return l.feed != nil && l.feed.Purged(&r.Record) }
+
+// skipReason returns why a record must not be delivered, or "". l.mu is held.
+func (l *lane) skipReason(r *Record) string {
+	filter := l.machine.filter
+	switch {
+	case l.purged(r):
+		return skipPurged
+	case l.machine.internal: // An operator has asked for a redriven job.
+		return ""
+	case l.feed != nil && hasHeader(r, RecoveredHeader) && !filter.requires(RecoveredHeader):
+		return skipRecovered
+	case r.HeadersDropped: // It cannot be judged, and becomes a dead letter.
+		return ""
+	case len(filter) > 0 && l.feed != nil && hasHeader(r, OmittedHeader):
+		filter = filter.onSource()
+	}
+	if !filter.Matches(r.Headers) {
+		return skipFiltered
+	}
+	return ""
+}
+
+func hasHeader(r *Record, name string) bool {
+	return slices.ContainsFunc(r.Headers, func(h batch.Header) bool { return h.Key == name })
+}
+
+func (f Filter) requires(name string) bool {
+	return slices.ContainsFunc(f, func(c condition) bool { return c.name == name && !c.negated })
+}
+
+// onSource returns the conditions that can be judged of a copy without its original's headers.
+func (f Filter) onSource() Filter {
+	return slices.DeleteFunc(slices.Clone(f), func(c condition) bool { return !strings.HasPrefix(c.name, SourcePrefix) })
+}
+
+// skipAtCursor marks the record that peek has returned as done if it is skipped and needs no slot, so that it waits
+// for no key. A delayed record is skipped only when it is due, because a scan of the schedule would find it again.
+// l.mu is held.
+func (l *lane) skipAtCursor(r *Record) bool {
+	m := l.machine
+	if !m.atCursor() {
+		return false
+	}
+	reason := l.skipReason(r)
+	if reason == "" || r.due() != 0 {
+		return false
+	}
+	l.service.metrics.skipped.WithLabelValues(reason).Inc()
+	m.passOver(m.cursor + 1)
+	return true
+}
+
+// skipAdmitted marks a record as done if it is skipped, in place of leasing it. l.mu is held.
+func (l *lane) skipAdmitted(r *Record) bool {
+	reason := l.skipReason(r)
+	if reason == "" {
+		return false
+	}
+	l.service.metrics.skipped.WithLabelValues(reason).Inc()
+	l.machine.store(l.machine.take(), entry.Done, 0)
+	return true
+}
+
+// ValidateFilterOnBareCopies refuses a filter for a feed that copies no headers, of which it could select nothing.
+func ValidateFilterOnBareCopies(text string) error {
+	filter, _ := ParseFilter(text) // [Settings.Validate] reports that error.
+	for _, name := range filter.Names() {
+		if !strings.HasPrefix(name, SourcePrefix) {
+			return meta.Invalidf("the feed copies no values or headers, so a filter cannot see the header %q: use a feed that copies them", name)
+		}
+	}
+	return nil
+}
