@@ -141,6 +141,11 @@ type Deleted struct {
 	// OldVersionsKept is true after [Client.PurgeStream] if the bucket is known to keep
 	// deleted objects as old versions, which still hold the records.
 	OldVersionsKept bool
+	// CopiesGoneTime is, after a purge, the time by which retention has removed the copies in [Deleted.Feeds].
+	// It is zero if one of them has no retention by age, or has not answered.
+	CopiesGoneTime time.Time
+	// DeadLettersPending says that the dead letters of those copies are hidden, and are still being erased.
+	DeadLettersPending bool
 
 	feeds string // The names are separated by spaces, because a slice would not be comparable.
 }
@@ -172,7 +177,10 @@ func (c *Client) deleteStream(ctx context.Context, stream string, incarnation ui
 	if incarnation != 0 && errors.As(err, &failed) && failed.Applied == AppliedUnknown && (failed.Is(ErrStreamDeleted) || failed.Is(ErrNotFound)) {
 		return Deleted{Incarnation: incarnation}, nil // an earlier try of this call did it
 	}
-	return Deleted{Incarnation: r.GetIncarnation(), Safe: r.GetSafe(), OldVersionsKept: r.GetOldVersionsKept(), feeds: strings.Join(r.GetFeeds(), " ")}, err
+	return Deleted{
+		Incarnation: r.GetIncarnation(), Safe: r.GetSafe(), OldVersionsKept: r.GetOldVersionsKept(),
+		feeds: strings.Join(r.GetFeeds(), " "), CopiesGoneTime: timeOrZero(r.GetCopiesGoneTime()), DeadLettersPending: r.GetDeadLettersPending(),
+	}, err
 }
 
 // CreateNamespace makes a namespace. requestID is as in [CreateOptions].

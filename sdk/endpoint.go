@@ -60,6 +60,10 @@ type endpoint struct {
 	recovery varvev1connect.RecoveryServiceClient
 	tokens   varvev1connect.TokenServiceClient
 
+	backlog  varvev1connect.BacklogServiceClient
+	patterns varvev1connect.FeedPatternServiceClient
+	prefixes varvev1connect.PrefixServiceClient
+
 	consumers  varvev1connect.ConsumerServiceClient
 	background varvev1connect.BackgroundServiceClient
 
@@ -96,6 +100,9 @@ func (c *Client) at(to target) *endpoint {
 	e.queues = varvev1connect.NewQueueServiceClient(calls, to.base, o...)
 	e.jobs = varvev1connect.NewJobServiceClient(calls, to.base, o...)
 	e.feeds = varvev1connect.NewFeedServiceClient(calls, to.base, o...)
+	e.backlog = varvev1connect.NewBacklogServiceClient(calls, to.base, o...)
+	e.patterns = varvev1connect.NewFeedPatternServiceClient(calls, to.base, o...)
+	e.prefixes = varvev1connect.NewPrefixServiceClient(calls, to.base, o...)
 	e.pushes = varvev1connect.NewPushServiceClient(calls, to.base, o...)
 	e.stats = varvev1connect.NewStatsServiceClient(calls, to.base, o...)
 	e.growth = varvev1connect.NewGrowthServiceClient(calls, to.base, o...)

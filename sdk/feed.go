@@ -44,6 +44,17 @@ func (c *Client) CreateFeed(ctx context.Context, stream string, patterns []strin
 	return r.GetStream(), explainUnimplemented(err, op, "feeds")
 }
 
+// SetFeedPatterns replaces all patterns of a feed. A stream that begins to match is copied from now on, as by a new
+// feed. The copies of one that no longer matches stay.
+func (c *Client) SetFeedPatterns(ctx context.Context, stream string, patterns []string) (*Stream, error) {
+	op := "change the patterns of feed " + stream
+	r, err := call(ctx, c, op, always, &varvev1.SetFeedPatternsRequest{Stream: fullName(stream), Patterns: patterns},
+		func(e *endpoint, ctx context.Context, r *varvev1.SetFeedPatternsRequest) (*varvev1.SetFeedPatternsResponse, error) {
+			return e.patterns.SetFeedPatterns(ctx, r)
+		})
+	return r.GetStream(), explainUnimplemented(err, op, "changing a feed's patterns")
+}
+
 // DescribeFeed returns how far a feed is behind its sources, and what it has missed. It wakes no shard.
 func (c *Client) DescribeFeed(ctx context.Context, stream string) (*varvev1.DescribeFeedResponse, error) {
 	op := "describe feed " + stream
@@ -62,8 +73,8 @@ func explainUnimplemented(err error, op, feature string) error {
 	return err
 }
 
-// Feeds returns, after [Client.PurgeStream], the feeds that may hold copies of the stream's records. The purge
-// does not remove those copies.
+// Feeds returns, after [Client.PurgeStream], the feeds that may hold copies of the stream's records. Their queues
+// no longer deliver those copies, but readers get them until [Deleted.CopiesGoneTime].
 func (d Deleted) Feeds() []string { return strings.Fields(d.feeds) }
 
 // FeedSource describes the original of a record in a feed.
@@ -73,6 +84,8 @@ type FeedSource struct {
 	Key      []byte // The original key, or nil.
 	// Omitted says that the copy lacks the value and the headers, because of its size or [FeedOptions.OmitValues].
 	Omitted bool
+	// Recovered says that an undelete has brought the original back. Queues skip such copies.
+	Recovered bool
 }
 
 // Source returns where a feed has copied the record from, or false if it lacks the headers of a copy. Trust the
@@ -96,5 +109,5 @@ func (r *Record) Source() (FeedSource, bool) {
 	if !valid {
 		return FeedSource{}, false
 	}
-	return FeedSource{Stream: string(r.Key), Position: at, Key: header("key"), Omitted: header("omitted") != nil}, true
+	return FeedSource{Stream: string(r.Key), Position: at, Key: header("key"), Omitted: header("omitted") != nil, Recovered: header("recovered") != nil}, true
 }

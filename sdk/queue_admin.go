@@ -6,6 +6,7 @@ import (
 	"math"
 	"strings"
 	"time"
+	"unicode/utf8"
 
 	"google.golang.org/protobuf/types/known/durationpb"
 
@@ -40,6 +41,12 @@ type QueueSettings struct {
 	// failed and no later one has succeeded: 1 s to 7 days, by default 15 minutes. A negative value turns
 	// probing off. [Queue.Describe] returns the value that is in effect.
 	OutageGrace time.Duration
+	// Filter makes the queue deliver only the records whose headers match, such as "role=user". The others count
+	// as done. Conditions are separated by commas, and must all hold: NAME=VALUE, NAME=A|B, NAME!=VALUE, NAME
+	// (present) and !NAME (absent). Characters other than letters, digits and -_.:/@+ are percent-encoded.
+	Filter string
+	// NoFilter removes the filter.
+	NoFilter bool
 }
 
 // Configure creates the queue or changes its settings. A zero field keeps its value. It returns
@@ -55,7 +62,7 @@ func (q *Queue) Configure(ctx context.Context, s QueueSettings) (QueueSettings, 
 		Lease: settings.GetLease().AsDuration(), MaxAttempts: int(settings.GetMaxAttempts()), MaxUnfinished: int(settings.GetMaxUnfinished()),
 		JobTimeout: settings.GetJobTimeout().AsDuration(), Ordered: settings.GetOrdered(),
 		RetryDelay: settings.GetRetryDelay().AsDuration(), MaxRetryDelay: settings.GetMaxRetryDelay().AsDuration(),
-		RateLimit: settings.GetRateLimit(), OutageGrace: settings.GetOutageGrace().AsDuration(),
+		RateLimit: settings.GetRateLimit(), OutageGrace: settings.GetOutageGrace().AsDuration(), Filter: settings.GetFilter(),
 	}, err
 }
 
@@ -71,6 +78,15 @@ func (s QueueSettings) message(op string) (*varvev1.QueueSettings, error) {
 		return nil, invalidf(op, "both Ordered and Unordered are set")
 	} else if s.Ordered || s.Unordered {
 		settings.Ordered = &s.Ordered
+	}
+	if s.Filter != "" && s.NoFilter {
+		return nil, invalidf(op, "both Filter and NoFilter are set")
+	}
+	if !utf8.ValidString(s.Filter) {
+		return nil, invalidf(op, "the filter is not valid UTF-8: percent-encode other bytes")
+	}
+	if s.Filter != "" || s.NoFilter {
+		settings.Filter = &s.Filter
 	}
 	if s.RateLimit != 0 {
 		settings.RateLimit = new(max(s.RateLimit, 0))
@@ -100,6 +116,8 @@ func (q *Queue) configure(ctx context.Context, op string, want *varvev1.QueueSet
 	case ignored(want.GetRetryDelay(), got.GetRetryDelay()), ignored(want.GetMaxRetryDelay(), got.GetMaxRetryDelay()),
 		ignored(want.GetOutageGrace(), got.GetOutageGrace()), want.GetRateLimit() > 0 && got.GetRateLimit() == 0:
 		err = invalidf(op, "the server knows no back-off, rate limit or outage grace period: %s", upgradeAdvice)
+	case want.GetFilter() != "" && got.GetFilter() == "":
+		err = invalidf(op, "the server knows no filter, so the queue delivers every record: %s", upgradeAdvice)
 	}
 	return got, err
 }

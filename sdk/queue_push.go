@@ -25,7 +25,16 @@ type PushOptions struct {
 	Secret string
 	// Settings are changed before the first job is sent.
 	Settings QueueSettings
+	// Headers, unless it is nil, replaces the headers that go with every call. Their values are never returned.
+	// A push that has some needs them again when its URL gets another scheme, host or port.
+	Headers *PushHeaders
+	// ContentType is that of every call. By default it is chosen from each value, which DetectContentType restores.
+	ContentType       string
+	DetectContentType bool
 }
+
+// PushHeaders are up to 16 values by name, such as that of Authorization.
+type PushHeaders map[string]string
 
 // ConfigurePush makes the brokers send each job to a URL in place of workers, or changes how they do that. It
 // creates the queue if that does not exist. The calls are signed by the Standard Webhooks specification.
@@ -34,6 +43,7 @@ type PushOptions struct {
 //	secret := push.GetSecret() // The receiver needs this.
 //
 // The result has the secret only if this call has set it or was given it. If you lose it, rotate it.
+// Show its warnings to the user: one says that the push is deleted when its stream expires.
 func (q *Queue) ConfigurePush(ctx context.Context, o PushOptions) (*varvev1.ConfigurePushResponse, error) {
 	op := q.op("configure the push of")
 	if o.Concurrency < 0 || o.Timeout < 0 {
@@ -47,13 +57,32 @@ func (q *Queue) ConfigurePush(ctx context.Context, o PushOptions) (*varvev1.Conf
 		Stream: q.stream, Group: q.group, Settings: settings, Secret: cmp.Or(o.Secret, newPushSecret()),
 		Push: &varvev1.PushSettings{Url: o.URL, Concurrency: uint32(min(o.Concurrency, math.MaxInt32)), Timeout: removable(o.Timeout)},
 	}
+	if o.ContentType != "" && o.DetectContentType {
+		return nil, invalidf(op, "both ContentType and DetectContentType are set")
+	}
+	if o.ContentType != "" || o.DetectContentType {
+		request.Push.ContentType = &o.ContentType
+	}
+	if o.Headers != nil {
+		request.Headers = &varvev1.PushHeaders{Values: *o.Headers}
+	}
 	r, err := call(ctx, q.client, op, always, request, func(e *endpoint, ctx context.Context, r *varvev1.ConfigurePushRequest) (*varvev1.ConfigurePushResponse, error) {
 		return e.pushes.ConfigurePush(ctx, r)
 	})
 	if err == nil && o.Secret != "" && r.GetSecret() == "" {
 		return nil, &Error{Op: op, Err: fmt.Errorf("%w: the push has the other settings now, but keeps its secret: rotate the secret to replace it", ErrInvalid)}
 	}
+	if err == nil && ignoresPushOptions(request, r) {
+		return nil, invalidf(op, "the push runs now, but the server knows no filter, headers or content type: %s", upgradeAdvice)
+	}
 	return r, explainUnimplemented(err, op, "push")
+}
+
+// ignoresPushOptions reports whether a server of an earlier release has dropped a part of a request.
+func ignoresPushOptions(asked *varvev1.ConfigurePushRequest, got *varvev1.ConfigurePushResponse) bool {
+	return asked.GetSettings().GetFilter() != "" && got.GetSettings().GetFilter() == "" ||
+		asked.GetPush().GetContentType() != "" && got.GetPush().GetContentType() == "" ||
+		len(asked.GetHeaders().GetValues()) > 0 && len(got.GetPush().GetHeaderNames()) == 0
 }
 
 // newPushSecret makes the secret in the client, so that a request whose answer was lost can be repeated.

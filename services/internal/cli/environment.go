@@ -15,9 +15,14 @@ import (
 // new flags that confirm or widen an irreversible action belong here. Flags that a release took
 // from the environment do not.
 var commandLineOnly = map[string][]string{
-	"":                         {"yes", "force", "accept-loss", "all", "all-shards"},
+	"":                         {"yes", "force", "accept-loss", "all", "all-shards", "filter"},
 	"varve stream create":      {"compact", "ttl", "expires-at", "feed", "feed-values"},
-	"varve stream update":      {"shards", "retention-unlimited", "compaction-lag", "max-compaction-lag", "delete-retention"},
+	"varve stream update":      {"shards", "feed", "retention-unlimited", "compaction-lag", "max-compaction-lag", "delete-retention"},
+	"varve stream delete":      {"prefix", "dry-run"},
+	"varve rm":                 {"prefix", "dry-run"},
+	"varve queue job":          {"source"},
+	"varve queue cancel":       {"source"},
+	"varve queue retry":        {"source"},
 	"varve stream undelete":    {"snapshot"},
 	"varve namespace create":   namespaceSettingFlags,
 	"varve namespace update":   namespaceSettingFlags,

@@ -21,7 +21,7 @@ is delivered until a worker acknowledges it. A record that keeps failing becomes
   varve queue dead list jobs --group workers`,
 		RunE: needVerb,
 	}
-	cmd.AddCommand(queueWork(), queuePush(), queueList(), queueConfigure(), queueDescribe(), queueDelete(), queueDead(), queueJob(), queueCancel(),
+	cmd.AddCommand(queueWork(), queuePush(), queueList(), queueConfigure(), queueDescribe(), queueDelete(), queueDead(), queueJobs(), queueJob(), queueCancel(), queueRetry(),
 		queueSwitch("pause", "Stop delivering records; running jobs can finish", (*sdk.Queue).Pause),
 		queueSwitch("resume", "Deliver the records of a paused queue again", (*sdk.Queue).Resume))
 	return cmd
@@ -34,9 +34,8 @@ type queueFlags struct {
 	takesIDs bool   // Arguments after the queue are numbers.
 	lists    bool   // The action applies the timeout to each page.
 	takesJob bool   // The last argument is the position of a job.
+	source   string // The stream to which that position belongs, if it is not the queue's.
 	question string // What to confirm, with the queue and its stream as arguments, unless there are ids.
-
-	connected *sdk.Client // It is set while the action runs.
 }
 
 func (f *queueFlags) bindGroup(cmd *cobra.Command) {
@@ -64,7 +63,6 @@ func (f *queueFlags) onQueue(cmd *cobra.Command, action func(ctx context.Context
 			run = f.calls
 		}
 		return run(cmd, func(c *sdk.Client) error {
-			f.connected = c
 			return action(cmd.Context(), c.Queue(args[0], f.group), args)
 		})
 	}

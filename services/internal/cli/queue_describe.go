@@ -55,8 +55,14 @@ func (f *queueFlags) describe(cmd *cobra.Command, q *sdk.Queue, stream string) e
 		if s.GetOrdered() {
 			printLine(w, "order\tby key")
 		}
+		if s.GetFilter() != "" {
+			printLine(w, "filter\t%s", s.GetFilter())
+		}
 		describePolicy(w, d)
 		describePush(w, push)
+		for _, warning := range push.GetWarnings() {
+			printLine(w, "warning\t%s", warning)
+		}
 		describeJobs(w, summarizeQueue(stream, f.group, d))
 		describeActivity(w, d.GetActivity())
 		for _, shard := range d.GetShards() {
@@ -91,6 +97,9 @@ func describeJobs(w io.Writer, q queueSummary) {
 		printLine(w, "probing\tall recent jobs have failed; no attempts count until one succeeds, or until %s", q.ProbingUntil.Local().Format(time.RFC3339))
 	}
 	printLine(w, "jobs\t%d ready, %d running, %d delayed, of which %d retrying", q.Ready, q.Leased, q.Delayed, q.Retrying)
+	if q.Retrying > 0 {
+		printLine(w, "\t`varve queue jobs` lists them, with their errors and the jobs that wait for them")
+	}
 	if q.Estimated {
 		printLine(w, "estimated\ta part of the backlog has not been read yet, and counts as ready")
 	}

@@ -2,6 +2,7 @@ package cli
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"math"
@@ -15,7 +16,8 @@ import (
 )
 
 const jobPositionHelp = `POSITION is what "varve append --positions" prints, SHARD:OFFSET:INCARNATION:LINEAGE. SHARD:OFFSET
-works too, but can name another record after the stream was recreated or restored.`
+works too, but can name another record after the stream was recreated or restored. In the queue
+of a feed, it may be the position of the original record. Name its stream with --source then.`
 
 func formatJobPosition(at sdk.Position) string {
 	if at.Unknown {
@@ -48,8 +50,9 @@ if the stream no longer has its record.
 		Example: "  varve queue job jobs 0:17 --group workers",
 		Args:    cobra.RangeArgs(2, 3),
 	}
+	f.bindSource(cmd)
 	return f.onQueue(cmd, func(_ context.Context, q *sdk.Queue, args []string) error {
-		_, err := f.showJob(cmd, args[1], q.Status)
+		_, err := f.showJob(cmd, args[1], q.From(f.source).Status)
 		return err
 	})
 }
@@ -68,13 +71,43 @@ The record stays in the stream, and other queues still deliver it.
 		Args:        cobra.RangeArgs(2, 3),
 		Annotations: ifInterrupted("the job may have been cancelled; run the command again"),
 	}
+	f.bindSource(cmd)
 	return f.onQueue(cmd, func(_ context.Context, q *sdk.Queue, args []string) error {
-		state, err := f.showJob(cmd, args[1], q.Cancel)
+		state, err := f.showJob(cmd, args[1], q.From(f.source).Cancel)
 		if err == nil && state != sdk.JobCancelled {
 			return fmt.Errorf("it is too late to cancel the job: it is %s", state)
 		}
 		return err
 	})
+}
+
+func queueRetry() *cobra.Command {
+	f := &queueFlags{takesJob: true}
+	cmd := &cobra.Command{
+		Use:   "retry [NAMESPACE/]STREAM POSITION --group GROUP",
+		Short: "Retry a job now that waits after a failure",
+		Long: `Retry a job now that is retrying or was postponed. The attempt counts like any other. The command
+exits 1 unless the job is waiting or running afterwards. "varve queue jobs" lists the positions.
+
+` + jobPositionHelp,
+		Example: "  varve queue retry jobs 0:17 --group workers",
+		Args:    cobra.RangeArgs(2, 3),
+	}
+	f.bindSource(cmd)
+	return f.onQueue(cmd, func(_ context.Context, q *sdk.Queue, args []string) error {
+		state, err := f.showJob(cmd, args[1], q.From(f.source).RetryNow)
+		switch {
+		case err != nil, state == sdk.JobWaiting, state == sdk.JobRunning:
+			return err
+		case state == sdk.JobDead:
+			return errors.New("the job is a dead letter: return it to the queue with `varve queue dead redrive`")
+		}
+		return fmt.Errorf("the job waits for no retry: it is %s", state)
+	})
+}
+
+func (f *queueFlags) bindSource(cmd *cobra.Command) {
+	cmd.Flags().StringVar(&f.source, "source", "", "in the queue of a feed, the `stream` whose append has returned the position")
 }
 
 // showJob makes a call on one job, and prints the result.

@@ -20,7 +20,7 @@ import (
 // The flags of "queue push" that change settings, and those that concern the secret.
 var (
 	pushSettingFlags = []string{
-		"url", "concurrency", "call-timeout",
+		"url", "concurrency", "call-timeout", "header", "header-file", "no-headers", "content-type", "filter",
 		"lease", "max-attempts", "max-unfinished", "job-timeout", "ordered", "backoff", "max-backoff", "rate-limit", "outage-grace",
 	}
 	pushSecretFlags = []string{"secret-file", "rotate-secret", "overlap"}
@@ -30,6 +30,7 @@ type pushFlags struct {
 	queueFlags
 	options        sdk.PushOptions
 	secretFile     string
+	headers        pushHeaderFlags
 	rotate, remove bool
 	overlap        time.Duration
 }
@@ -43,7 +44,10 @@ func queuePush() *cobra.Command {
 new queue begins at the stream's first record. An answer with a 2xx status finishes the job.
 
 The brokers' --push-allow must list the host; "varve dev" allows loopback. Calls are signed by
-the Standard Webhooks specification, with a secret that is shown only once.`,
+the Standard Webhooks specification, with a secret that is shown only once.
+
+--header and --header-file together replace all of the push's own headers. Their values are never
+shown again. Prefer the file for a token, because other users of a machine can see arguments.`,
 		Example: `  varve queue push jobs --group mail --ordered --url http://localhost:8000/mail
   varve queue push jobs --group mail --rotate-secret --overlap 1h
   varve queue push jobs --group mail --remove`,
@@ -59,7 +63,9 @@ the Standard Webhooks specification, with a secret that is shown only once.`,
 	flags.BoolVar(&f.rotate, "rotate-secret", false, "replace the secret")
 	flags.DurationVar(&f.overlap, "overlap", 24*time.Hour, "with --rotate-secret, also sign calls with the previous secret for this long, 0 to 7d")
 	flags.BoolVar(&f.remove, "remove", false, "remove the URL and the secret; the queue and its jobs stay, for workers")
-	run.MarkPaths(flags, "secret-file")
+	flags.StringVar(&f.options.ContentType, "content-type", "", "set the Content-Type of every call; --content-type '' chooses one from each value, as a new push does")
+	f.headers.bind(flags)
+	run.MarkPaths(flags, "secret-file", "header-file")
 	bindQueueSettings(cmd, &f.options.Settings)
 	return f.onQueue(cmd, func(ctx context.Context, q *sdk.Queue, args []string) error {
 		switch err := f.readSecret(); {
@@ -99,6 +105,7 @@ func (f *pushFlags) check(cmd *cobra.Command, _ []string) error {
 	case f.overlap < 0:
 		return usage("--overlap must not be negative")
 	}
+	f.options.DetectContentType = given("content-type") && f.options.ContentType == ""
 	return checkQueueSettings(cmd, &f.options.Settings)
 }
 
@@ -121,7 +128,10 @@ func (f *pushFlags) readSecret() error {
 	return nil
 }
 
-func (f *pushFlags) configure(cmd *cobra.Command, q *sdk.Queue, stream string) error {
+func (f *pushFlags) configure(cmd *cobra.Command, q *sdk.Queue, stream string) (err error) {
+	if f.options.Headers, err = f.headers.read(cmd.Flags()); err != nil {
+		return err
+	}
 	r, err := q.ConfigurePush(cmd.Context(), f.options)
 	if err != nil {
 		return err
@@ -130,25 +140,18 @@ func (f *pushFlags) configure(cmd *cobra.Command, q *sdk.Queue, stream string) e
 		warnf(cmd.ErrOrStderr(), "the queue is paused, so nothing is sent until you run `varve queue resume`")
 	}
 	warnOfNoGrace(cmd, r.GetSettings().GetOutageGrace().AsDuration())
-	f.warnOfExpiry(cmd, stream)
+	for _, warning := range r.GetWarnings() {
+		warnf(cmd.ErrOrStderr(), "%s", warning)
+	}
 	r.Secret = f.shown(r.GetSecret())
 	return f.print(cmd, r, func(w io.Writer) {
 		printLine(w, "queue\t%s on %s", f.group, qualifyStream(stream))
 		describePush(w, &varvev1.DescribePushResponse{Push: r.GetPush()})
+		if filter := r.GetSettings().GetFilter(); filter != "" {
+			printLine(w, "filter\t%s", filter)
+		}
 		describeSecret(w, r.GetSecret())
 	})
-}
-
-// warnOfExpiry says that a push ends with its stream. The stream may have its TTL from its namespace, and unlike
-// a waiting worker, a push without jobs does not renew it.
-func (f *pushFlags) warnOfExpiry(cmd *cobra.Command, stream string) {
-	ctx, cancel := context.WithTimeout(cmd.Context(), 2*time.Second) // The secret is not printed yet.
-	defer cancel()
-	st, _ := f.connected.GetStream(ctx, stream) // The token may lack the verb "describe".
-	if expiry := expiryText(st); expiry != "" {
-		warnf(cmd.ErrOrStderr(), "this push is deleted when its stream expires (%s), and a later stream of that name has none: "+
-			"to keep it, use a stream that was created with --ttl 0", expiry)
-	}
 }
 
 func (f *pushFlags) rotateSecret(cmd *cobra.Command, q *sdk.Queue) error {
@@ -191,6 +194,12 @@ func describePush(w io.Writer, d *varvev1.DescribePushResponse) {
 	}
 	printLine(w, "push\t%s", p.GetUrl())
 	printLine(w, "calls\tat most %d at once for each shard, timeout %s", p.GetConcurrency(), unit.Duration(p.GetTimeout().AsDuration()))
+	if names := p.GetHeaderNames(); len(names) > 0 {
+		printLine(w, "headers\t%s", strings.Join(names, ", "))
+	}
+	if p.GetContentType() != "" {
+		printLine(w, "content type\t%s", p.GetContentType())
+	}
 	if d.GetPausedByRestore() {
 		printLine(w, "paused\tby a restore or an undelete; run `varve queue resume` to call the URL from this cluster")
 	}

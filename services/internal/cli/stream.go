@@ -2,15 +2,12 @@ package cli
 
 import (
 	"cmp"
-	"fmt"
 	"io"
-	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/varve-io/varve/sdk"
-	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
 )
 
 func streamCommand() *cobra.Command {
@@ -89,19 +86,28 @@ no other appends, cannot gain shards, and keeps its records for 7 days by defaul
 func streamUpdate(r *remote) *cobra.Command {
 	var s settings
 	var shards uint32
+	var patterns []string
 	cmd := &cobra.Command{
 		Use: "update [NAMESPACE/]STREAM", Short: "Change a stream's settings, or add shards", Args: cobra.ExactArgs(1),
 		Long: `Change a stream's settings, or add shards.
 
 With --shards, no record moves, but most keys go to other shards afterwards. Shards cannot be
-removed, and a compacted stream cannot gain any.`,
-		Example: "  varve stream update orders --retention-age 30d\n  varve stream update orders --shards 8",
+removed, and a compacted stream cannot gain any.
+
+--feed replaces all patterns of a feed. A stream that begins to match is copied from now on, as
+by a new feed. The copies of one that no longer matches stay.`,
+		Example: "  varve stream update orders --retention-age 30d\n  varve stream update orders --shards 8\n" +
+			"  varve stream update app/all-chats --feed 'chat/*' --feed 'support/*'",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return r.call(cmd, func(c *sdk.Client) error {
 				st, err := c.UpdateStream(cmd.Context(), args[0], s.message(cmd), 0, 0)
 				warnUnsaved(cmd, st.GetUnsaved())
 				if err == nil {
 					err = s.checkUnlimited(st)
+				}
+				if err == nil && patterns != nil {
+					st, err = c.SetFeedPatterns(cmd.Context(), args[0], patterns)
+					warnOfNamespaceInPattern(cmd, st)
 				}
 				// The shards come last, because they cannot be taken back if a setting is refused.
 				if err == nil && cmd.Flags().Changed("shards") {
@@ -115,70 +121,9 @@ removed, and a compacted stream cannot gain any.`,
 		},
 	}
 	cmd.Flags().Uint32Var(&shards, "shards", 0, "add shards until the stream has this number, at most 256")
+	cmd.Flags().StringArrayVar(&patterns, "feed", nil, "make a feed copy the streams that match this `pattern`, in place of its present ones; can be repeated")
 	s.bind(cmd, "namespace")
 	s.bindUnlimited(cmd)
 	s.bindCompaction(cmd)
-	return cmd
-}
-
-const oldVersionsWarning = "warning: the bucket keeps old versions of deleted objects, and these still hold the stream's records; " +
-	"remove them with a lifecycle rule that expires noncurrent versions, or by hand"
-
-// rmCommand is "stream delete" at the top level.
-func rmCommand() *cobra.Command {
-	r := &remote{}
-	cmd := streamDelete(r)
-	cmd.Use, cmd.Short = "rm [NAMESPACE/]STREAM", `Delete a stream; the same as "stream delete"`
-	cmd.Example = strings.ReplaceAll(cmd.Example, "stream delete", "rm")
-	r.bindCall(cmd)
-	return cmd
-}
-
-func streamDelete(r *remote) *cobra.Command {
-	var yes, whole bool
-	var incarnation uint64
-	cmd := &cobra.Command{
-		Use: "delete [NAMESPACE/]STREAM", Short: "Delete a stream and all its records", Args: cobra.ExactArgs(1),
-		Example: "  varve stream delete orders --yes",
-		Long: `Delete a stream and all its records.
-
-Its objects are deleted from the bucket in the background, except those that snapshots keep.
-With --purge those are deleted too. The records are erased from the brokers' disks within a
-minute on every running broker, and within a minute of its start on one that was down.
-A bucket with versioning keeps deleted objects as old versions; --purge warns of that if the
-server is permitted to read the bucket's versioning state. Copies in feeds stay, and --purge
-names the feeds that may hold some.`,
-		PreRun: warnIfEnabledByVariable("purge", "the records that snapshots keep are deleted too, permanently"),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			if !yes {
-				return usage("deleting %s removes all its records, except those that snapshots keep: add --yes to confirm", args[0])
-			}
-			return r.call(cmd, func(c *sdk.Client) error {
-				do := c.DeleteStream
-				if whole {
-					do = c.PurgeStream
-				}
-				d, err := do(cmd.Context(), args[0], incarnation)
-				if err != nil {
-					return err
-				}
-				if d.OldVersionsKept {
-					_, _ = fmt.Fprintln(cmd.ErrOrStderr(), oldVersionsWarning)
-				}
-				if feeds := d.Feeds(); len(feeds) > 0 {
-					warnf(cmd.ErrOrStderr(), "copies of the records may remain in these feeds, until their retention or a trim removes them: %s", strings.Join(feeds, ", "))
-				}
-				return r.print(cmd, &varvev1.DeleteStreamResponse{Incarnation: d.Incarnation, Safe: d.Safe, OldVersionsKept: d.OldVersionsKept, Feeds: d.Feeds()}, func(w io.Writer) {
-					fmt.Fprintf(w, "deleted %s, incarnation %d\n", args[0], d.Incarnation)
-					if !d.Safe {
-						_, _ = fmt.Fprintln(w, "not yet safe against a restore: the bucket is unreachable, and the server keeps trying to record the delete there")
-					}
-				})
-			})
-		},
-	}
-	cmd.Flags().BoolVar(&yes, "yes", false, "confirm the delete")
-	cmd.Flags().BoolVar(&whole, "purge", false, "also delete, permanently, the records that snapshots keep; works on a stream that is already deleted")
-	cmd.Flags().Uint64Var(&incarnation, "incarnation", 0, "delete the stream only if it has this incarnation, and not a later stream of the same name")
 	return cmd
 }

@@ -47,14 +47,18 @@ func (f *feedFlags) create(cmd *cobra.Command, c *sdk.Client, name string, o sdk
 		return c.CreateStream(cmd.Context(), name, o)
 	}
 	st, err := c.CreateFeed(cmd.Context(), name, f.patterns, sdk.FeedOptions{Shards: o.Shards, Settings: o.Settings, RequestID: o.RequestID, OmitValues: !f.values})
+	warnOfNamespaceInPattern(cmd, st)
+	return st, err
+}
+
+func warnOfNamespaceInPattern(cmd *cobra.Command, st *sdk.Stream) {
 	namespace, _, _ := strings.Cut(st.GetName(), "/")
 	for _, pattern := range st.GetFeed().GetPatterns() {
 		if rest, found := strings.CutPrefix(pattern, namespace+"/"); found {
-			warnf(cmd.ErrOrStderr(), "a pattern does not include the namespace, so this one matches %s/%s; for %[2]s, delete the feed and use --feed '%s'",
-				namespace, pattern, rest)
+			warnf(cmd.ErrOrStderr(), "a pattern does not include the namespace, so this one matches %s/%s; for %[2]s, run `varve stream update %s --feed '%s'`",
+				namespace, pattern, st.GetName(), rest)
 		}
 	}
-	return st, err
 }
 
 // sourcesText returns the patterns of a feed with their namespace, or "" for another stream.
@@ -75,12 +79,21 @@ func describeFeed(w io.Writer, d *varvev1.DescribeFeedResponse) {
 		return
 	}
 	lag, missed := "none", "none"
-	if l := d.GetLag(); l.GetSources() > 0 {
-		lag = fmt.Sprintf("%s in %s; the oldest is %s old",
-			unit.Count(l.GetRecords(), "record"), unit.Count(l.GetSources(), "source shard"), unit.RoundDuration(l.GetAge().AsDuration()))
+	l := d.GetLag()
+	switch {
+	case l.GetSources() > 0:
+		lag = fmt.Sprintf("%s in %s", unit.Count(l.GetRecords(), "record"), unit.Count(l.GetSources(), "source shard"))
+		if l.GetAge() != nil {
+			lag += "; the oldest is " + unit.RoundDuration(l.GetAge().AsDuration()) + " old"
+		}
+	case l.GetIncomplete() || d.GetPartial():
+		lag = "unknown"
 	}
-	if d.GetLag().GetIncomplete() {
-		lag += "; not all hibernating sources are counted yet"
+	if l.GetIncomplete() {
+		lag += "; not all sources are counted yet"
+	}
+	if d.GetPartial() {
+		missed = "unknown"
 	}
 	if m := d.GetMissed(); m.GetDeleted()+m.GetRemoved() > 0 {
 		missed = fmt.Sprintf("%s of deleted sources, and %d trimmed or compacted; last from %s at %s",
