@@ -1,9 +1,13 @@
 import asyncio
+import json
+import os
+import subprocess
 
 import pytest
 from support import until
 
 import varve
+from varve.testing import Server
 
 
 def test_a_copy_names_its_source(client: varve.Client, name: str) -> None:
@@ -55,3 +59,31 @@ def test_other_records_have_no_source() -> None:
         assert varve.source_of(varve.Job.of(1, key="default/a", headers=headers)) is None
     assert varve.source_of({}) is None
     assert varve.source_of({"Varve-Key": "%", "Varve-Headers": "&=%f&x"}) is None
+
+
+def test_patterns_are_replaced(client: varve.Client, name: str) -> None:
+    feed, short = client.stream(name), name.removeprefix("default/")
+    feed.create_feed(f"{short}/a")
+    assert feed.set_feed_patterns([f"{short}/b", f"{short}/c"]).is_feed
+    assert feed.feed_info().patterns == (f"{short}/b", f"{short}/c")
+    feed.set_feed_patterns(f"{short}/b")
+    for suffix in "abc":
+        client.stream(f"{name}/{suffix}").append(suffix)
+    assert next(feed.read(follow=True)).text == "b"
+    with pytest.raises(varve.InvalidArgument, match="pattern"):
+        feed.set_feed_patterns([])
+
+
+def test_a_copy_says_that_it_was_recovered() -> None:
+    with Server() as server, varve.connect(server.address) as client:
+
+        def cli(*args: str) -> str:
+            command = [os.environ.get("VARVE_BINARY") or "varve", *args, "--json", "--server", server.address]
+            return subprocess.check_output(command, env={"PATH": os.environ["PATH"]}, text=True, timeout=120)
+
+        client.stream("original").append(1)
+        snapshot = json.loads(cli("snapshot", "create"))
+        client.stream("feed").create_feed("recovered")
+        cli("stream", "undelete", "original", "--as", "recovered", "--snapshot", snapshot["id"])
+        client.stream("recovered").append(2)
+        assert [varve.source_of(copy).recovered for copy in client.stream("feed").read(follow=True, limit=2)] == [True, False]

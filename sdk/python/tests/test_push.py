@@ -11,6 +11,7 @@ from support import until
 
 import varve
 from varve._transport import Connection
+from varve.v1.push_pb2 import ConfigurePushRequest
 
 
 class Handler(BaseHTTPRequestHandler):
@@ -116,3 +117,55 @@ def test_settings_and_removal(jobs: varve.Queue, receiver: Receiver) -> None:
     jobs.remove_push()
     with pytest.raises(varve.NotFound):
         jobs.push_info()
+
+
+def test_filter_headers_and_content_type(source: varve.Stream, jobs: varve.Queue, receiver: Receiver) -> None:
+    jobs.configure_push(receiver.url, filter="role=user", headers={"Authorization": "Bearer hidden"}, content_type="text/csv")
+    jobs.configure_push(concurrency=1)
+    info = jobs.push_info()
+    assert (info.header_names, info.content_type, info.warnings) == (("Authorization",), "text/csv", ())
+    assert "hidden" not in repr(info)
+    for role in "bot", "user":
+        source.append(role, headers={"role": role})
+    body, headers = receiver.next()
+    assert (body, headers["Authorization"], headers["Content-Type"]) == (b"user", "Bearer hidden", "text/csv")
+
+    jobs.configure_push(headers={"X-Key": "other"})
+    assert jobs.push_info().header_names == ("X-Key",)
+    jobs.configure_push(filter="", headers={}, content_type="")
+    assert (jobs.push_info().header_names, jobs.push_info().content_type, jobs.info().filter) == ((), "", "")
+
+
+def test_no_error_shows_a_header_value(jobs: varve.Queue, receiver: Receiver, caplog: pytest.LogCaptureFixture) -> None:
+    caplog.set_level("DEBUG")
+    bad_values = [{"X-Key": value} for value in ("hidden\n.", "hidden\ud800", b"hidden\xff", ["hidden"], None)]
+    for headers in *bad_values, {"Host": "hidden"}, {"X-Key: hidden": "1"}, "X-Key: hidden":
+        with pytest.raises((TypeError, ValueError, varve.InvalidArgument), match="header") as failure:
+            jobs.configure_push(receiver.url, headers=headers)
+        assert "hidden" not in repr(failure.value) + repr(failure.value.__context__) + caplog.text
+
+
+def test_warnings_are_logged(client: varve.Client, name: str, receiver: Receiver, caplog: pytest.LogCaptureFixture) -> None:
+    client.stream(name).create(ttl=3600)
+    client.queue(name, "function").configure_push(receiver.url)
+    (warning,) = client.queue(name, "function").push_info().warnings
+    assert "expires" in warning
+    assert [(r.name, r.levelname) for r in caplog.records if warning in r.message] == [("varve", "WARNING")]
+
+
+def test_ignored_settings_are_an_error(jobs: varve.Queue, receiver: Receiver, monkeypatch: pytest.MonkeyPatch) -> None:
+    post = Connection.post
+
+    async def older_server(self: Connection, method: str, body: bytes, *args: Any) -> bytes:
+        request = ConfigurePushRequest.FromString(body)
+        request.ClearField("headers")
+        request.settings.ClearField("filter")
+        request.push.ClearField("content_type")
+        return await post(self, method, request.SerializeToString(), *args)
+
+    with monkeypatch.context() as patch:
+        patch.setattr(Connection, "post", older_server)
+        with pytest.raises(varve.Error, match="ignored filter, headers, content_type: .*rotate_push_secret") as failure:
+            jobs.configure_push(receiver.url, filter="a", headers={"X-Key": "hidden"}, content_type="text/csv")
+        assert failure.value.may_have_applied
+        jobs.configure_push(filter="", headers={}, content_type="")

@@ -1,9 +1,10 @@
 """The client of Varve. Begin with `connect`, or with `varve.aio.connect` for asyncio."""
 
 from varve.aio.feed import FeedInfo, Source, source_of
+from varve.aio.prefix import DeletedStream, DeleteResult
 from varve.aio.push import PushInfo
 from varve.aio.queue import DeadLetter, Job, Postpone, Reject, RetryAfter
-from varve.aio.status import JobStatus, QueueActivity, QueueInfo
+from varve.aio.status import JobStatus, ListedJob, QueueActivity, QueueInfo
 from varve.aio.stream import PurgeResult, StreamInfo
 from varve.aio.table import Change, Entry
 from varve.blocking import Client, Group, Producer, Queue, Reader, Stream, Table, connect
@@ -28,9 +29,9 @@ from varve.errors import (
 from varve.records import NewRecord, Position, Record
 
 __all__ = [
-    "AlreadyExists", "Change", "Client", "ConditionFailed", "DeadLetter", "DeadlineExceeded", "Entry", "Error", "FeedInfo",
-    "Fenced", "Group", "InvalidArgument", "Job", "JobStatus", "NewRecord", "NotFound", "OutOfRange", "OwnershipLost",
-    "PermissionDenied", "Position", "Postpone", "Producer", "PurgeResult", "PushInfo", "Queue", "QueueActivity", "QueueInfo",
-    "Reader", "Record", "Reject", "RetryAfter", "Rewound", "Source", "Stream", "StreamClosed", "StreamDeleted", "StreamInfo",
-    "Table", "Throttled", "Unauthenticated", "Unavailable", "connect", "source_of",
+    "AlreadyExists", "Change", "Client", "ConditionFailed", "DeadLetter", "DeadlineExceeded", "DeleteResult", "DeletedStream",
+    "Entry", "Error", "FeedInfo", "Fenced", "Group", "InvalidArgument", "Job", "JobStatus", "ListedJob", "NewRecord",
+    "NotFound", "OutOfRange", "OwnershipLost", "PermissionDenied", "Position", "Postpone", "Producer", "PurgeResult", "PushInfo",
+    "Queue", "QueueActivity", "QueueInfo", "Reader", "Record", "Reject", "RetryAfter", "Rewound", "Source", "Stream",
+    "StreamClosed", "StreamDeleted", "StreamInfo", "Table", "Throttled", "Unauthenticated", "Unavailable", "connect", "source_of",
 ]  # fmt: skip

@@ -2,7 +2,9 @@ import { CatalogService } from "./gen/varve/v1/catalog_pb.js";
 import { TokenService } from "./gen/varve/v1/token_pb.js";
 import { Group, type GroupOptions } from "./group.js";
 import { withJson } from "./json.js";
+import { fullName } from "./names.js";
 import { known } from "./options.js";
+import { type DeleteResult, deleteStreams, type DeleteStreamsOptions } from "./prefix.js";
 import { Queue } from "./queue.js";
 import { toDuration } from "./records.js";
 import { Stream, type StreamInfo } from "./stream.js";
@@ -13,8 +15,6 @@ import { type CallOptions, type ClientOptions, randomId, Transport } from "./tra
 export function connect(servers: string | string[], options: ClientOptions = {}): Client {
   return new Client(new Transport(servers, options));
 }
-
-const fullName = (name: string) => (name.includes("/") ? name : `default/${name}`);
 
 /** A name without a namespace is in "default". */
 export class Client {
@@ -48,6 +48,15 @@ export class Client {
       yield* withJson(page.streams);
       request.pageToken = page.nextPageToken;
     } while (request.pageToken);
+  }
+
+  /**
+   * Deletes all streams whose names begin with a prefix. After an error, repeat the call to delete the rest.
+   * The prefix has a namespace and at least one more character, such as "app/users/ada/". "default/" is not implied.
+   */
+  async deleteStreams(prefix: string, options: DeleteStreamsOptions = {}): Promise<DeleteResult> {
+    this.transport.checkOptions("deleteStreams", options, known.deleteStreams);
+    return deleteStreams(this.transport, prefix, options);
   }
 
   /** `defaultTtlMs` is the `ttlMs` of the streams that are created without one. */

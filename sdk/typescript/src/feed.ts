@@ -42,6 +42,8 @@ export interface Source extends Required<Position> {
   key: Uint8Array | null;
   /** Why the copy lacks the record's value and headers: "setting" or "size". */
   omitted?: string;
+  /** It is true if an undelete has brought the record back, and otherwise absent. Queues skip such copies. */
+  recovered?: boolean;
 }
 
 /** A request of fetch or of node:http, or any other object with HTTP headers. */
@@ -73,5 +75,7 @@ export function sourceOf(copy: StoredRecord | PushRequest): Source | undefined {
   const numbers = ["shard", "offset", "incarnation", "lineage"].map((name) => toText(part(name)));
   if (!key?.length || !numbers.every((n) => /^\d{1,20}$/.test(n))) return undefined;
   const [shard, offset, incarnation, lineage] = numbers.map(BigInt);
-  return withJson({ stream: toText(key), shard: Number(shard), offset, incarnation, lineage, key: part("key"), omitted: toText(part("omitted")) || undefined });
+  const source: Source = { stream: toText(key), shard: Number(shard), offset, incarnation, lineage, key: part("key"), omitted: toText(part("omitted")) || undefined };
+  if (part("recovered")) source.recovered = true;
+  return withJson(source);
 }

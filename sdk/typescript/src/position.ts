@@ -1,4 +1,5 @@
 import { jsonFields } from "./json.js";
+import { fullName } from "./names.js";
 import type { Position } from "./records.js";
 
 /** What an append returned, also after a round trip through JSON. */
@@ -9,7 +10,7 @@ function toJSON(this: Position): unknown {
 }
 
 /** Only the shard and the offset are enumerable, so the result equals `{ shard, offset }`, and is valid as the options of a read. */
-export function newPosition(shard: number, offset: bigint, incarnation: bigint, lineage: bigint): Position {
+export function newPosition(shard: number, offset: bigint, incarnation: bigint, lineage?: bigint): Position {
   return Object.defineProperties({ shard, offset }, { incarnation: { value: incarnation }, lineage: { value: lineage }, toJSON: { value: toJSON } });
 }
 
@@ -21,4 +22,13 @@ export function parsePosition(position: JobPosition): Position {
   };
   const optional = (name: keyof Position) => (position[name] == null ? undefined : field(name));
   return { shard: Number(field("shard", 32n)), offset: field("offset"), incarnation: optional("incarnation"), lineage: optional("lineage") };
+}
+
+/** Returns the fields of a request that name a job. */
+export function jobFields(position: JobPosition, source?: string): Position & { source?: string } {
+  const fields = parsePosition(position);
+  if (source == null) return fields;
+  // A server that ignores the source would take it for a position in the feed.
+  if (!fields.incarnation) throw new TypeError("a position in a source needs its incarnation: pass what append returned, or its parsed JSON");
+  return { ...fields, source: fullName(source) };
 }

@@ -1,14 +1,14 @@
 import { ignoring, VarveError } from "./errors.js";
-import { JobService, JobState } from "./gen/varve/v1/job_pb.js";
+import { BacklogService, JobService, JobState } from "./gen/varve/v1/job_pb.js";
 import { PushService } from "./gen/varve/v1/push_pb.js";
 import { type Delivery, QueueService } from "./gen/varve/v1/queue_pb.js";
 import { type Handler, Lease, type Names, release, splitReason } from "./lease.js";
 import { known } from "./options.js";
-import { type JobPosition, parsePosition } from "./position.js";
-import { chooseSecret, type PushInfo, pushInfo, type PushSettings } from "./push.js";
-import { StoredRecord, toBytes, toDuration, toMs } from "./records.js";
+import { jobFields, type JobPosition } from "./position.js";
+import { chooseSecret, ignoredPushSettings, pushHeaders, type PushInfo, pushInfo, type PushSettings } from "./push.js";
+import { type Key, StoredRecord, toBytes, toDuration, toMs } from "./records.js";
 import { useStandby } from "./standby.js";
-import { type JobStatus, jobStatus, type QueueInfo, queueInfo } from "./status.js";
+import { type JobStatus, jobStatus, type ListedJob, listedJob, type QueueInfo, queueInfo } from "./status.js";
 import { type CallOptions, randomId, type Transport } from "./transport.js";
 
 /** A job that was rejected or has no attempts left. */
@@ -34,10 +34,32 @@ export interface QueueSettings {
   rateLimit?: number;
   /** For how long the queue only probes, and counts no attempts, while all jobs fail. The default is 15 minutes, unless `maxAttempts` was set. */
   outageGraceMs?: number;
+  /**
+   * With a filter such as "role=user", only records whose headers match are delivered, and the others count as done.
+   * Its conditions are separated by commas, and must all hold: NAME=VALUE, NAME=A|B, NAME!=VALUE, NAME (present) and
+   * !NAME (absent). Percent-encode characters other than letters, digits and -_.:/@+. "" removes the filter.
+   */
+  filter?: string;
+}
+
+export interface JobCallOptions extends CallOptions {
+  /**
+   * In the queue of a feed, the position may be that of the original record, and this is then the name of its stream.
+   * Without the name, the server must find the source by the position, which fails if the feed has very many.
+   */
+  source?: string;
+}
+
+export interface JobsOptions extends CallOptions {
+  /** Selects all unfinished jobs with this key. In a feed, it is the full name of a source, such as "default/chat-42". */
+  key?: Key;
+  /** Also selects the jobs that wait only for a worker, or for their `delay`. */
+  all?: boolean;
 }
 
 const methods = QueueService.method;
 const receiveWaitMs = 2000; // A shutdown waits for the last Receive, because aborting it could cost its jobs an attempt.
+const jobsPage = 500;
 const selection = (ids: bigint[] | "all") => (ids === "all" ? { all: true } : { ids });
 let workers = 0;
 
@@ -120,6 +142,7 @@ export class Queue {
     const ignored = [
       retryDelayMs && !now.retryDelay && "retryDelayMs", maxRetryDelayMs && !now.maxRetryDelay && "maxRetryDelayMs",
       rateLimit && !now.rateLimit && "rateLimit", settings.outageGrace && !now.outageGrace && "outageGraceMs",
+      given.filter && !now.filter && "filter",
     ].filter(Boolean);
     if (ignored.length > 0) throw new VarveError("unspecified", `the server has ignored ${ignored.join(", ")}: upgrade it`, { mayHaveApplied: true });
   }
@@ -130,16 +153,48 @@ export class Queue {
   }
 
   /** Returns the state of the job whose append returned the position. */
-  async status(position: JobPosition, options?: CallOptions): Promise<JobStatus> {
-    this.transport.checkOptions("status", options, known.call);
-    return jobStatus((await this.transport.call(JobService.method.getJob, { ...this.names, ...parsePosition(position) }, "reads", options)).job!);
+  async status(position: JobPosition, options?: JobCallOptions): Promise<JobStatus> {
+    this.transport.checkOptions("status", options, known.job);
+    const request = { ...this.names, ...jobFields(position, options?.source) };
+    return jobStatus((await this.transport.call(JobService.method.getJob, request, "reads", options)).job!);
   }
 
   /** Cancels a job that is waiting, delayed or retrying. Returns false if it is too late for that. */
-  async cancel(position: JobPosition, options?: CallOptions): Promise<boolean> {
-    this.transport.checkOptions("cancel", options, known.call);
-    const { job } = await this.transport.call(JobService.method.cancelJob, { ...this.names, ...parsePosition(position) }, "idempotent", options);
+  async cancel(position: JobPosition, options?: JobCallOptions): Promise<boolean> {
+    this.transport.checkOptions("cancel", options, known.job);
+    const request = { ...this.names, ...jobFields(position, options?.source) };
+    const { job } = await this.transport.call(JobService.method.cancelJob, request, "idempotent", options);
     return job?.state === JobState.CANCELLED;
+  }
+
+  /**
+   * Ends the wait of a job that is retrying or was postponed, and returns its state after the call.
+   * A job in another state stays as it is, which is no error.
+   */
+  async retryNow(position: JobPosition, options?: JobCallOptions): Promise<JobStatus> {
+    this.transport.checkOptions("retryNow", options, known.job);
+    const request = { ...this.names, ...jobFields(position, options?.source) };
+    return jobStatus((await this.transport.call(BacklogService.method.retryJob, request, "idempotent", options)).job!);
+  }
+
+  /**
+   * Yields the jobs that are running, have failed or were postponed, and those that wait for them.
+   * They come in the order of shards and offsets, and the redriven ones last.
+   */
+  async *jobs(options: JobsOptions = {}): AsyncGenerator<ListedJob> {
+    if (typeof options !== "object") throw new TypeError("jobs needs an object, such as { key }");
+    this.transport.checkOptions("jobs", options, known.jobs);
+    const key = options.key === undefined ? undefined : toBytes(options.key);
+    // The server would return the jobs of other keys.
+    if (options.key === null || key?.length === 0) throw new TypeError("the key is empty: leave it out to list the jobs of all keys");
+    const request = { ...this.names, key, all: options.all, pageSize: jobsPage, pageToken: "" };
+    let incarnation: bigint | undefined;
+    do {
+      const page = await this.transport.call(BacklogService.method.listJobs, { ...request, incarnation }, "reads", options);
+      for (const job of page.jobs) yield listedJob(job, page.incarnation);
+      incarnation = page.incarnation;
+      request.pageToken = page.nextPageToken;
+    } while (request.pageToken);
   }
 
   async *deadLetters(options?: CallOptions): AsyncGenerator<DeadLetter> {
@@ -169,14 +224,25 @@ export class Queue {
   /**
    * Makes the brokers send each job to a URL, or changes the given settings. It creates the queue.
    * Returns the secret that signs the calls, or nothing if the push exists already and `secret` is not given.
+   * It passes the server's warnings to `onWarning`, and `pushInfo` also returns them.
    */
   async configurePush(given: PushSettings, options?: CallOptions): Promise<string | undefined> {
     if (typeof given !== "object") throw new TypeError("configurePush needs an object, such as { url }");
     this.transport.checkOptions("configurePush", given, known.push);
     this.transport.checkOptions("configurePush", options, known.call);
-    const push = { url: given.url, concurrency: given.concurrency, timeout: toDuration(given.callTimeoutMs) };
-    const request = { ...this.names, push, settings: { ordered: given.ordered }, secret: chooseSecret(given.secret) };
-    const { secret } = await this.transport.call(PushService.method.configurePush, request, "idempotent", options);
+    const push = { url: given.url, concurrency: given.concurrency, timeout: toDuration(given.callTimeoutMs), contentType: given.contentType };
+    const settings = { ordered: given.ordered, filter: given.filter };
+    const request = { ...this.names, push, settings, secret: chooseSecret(given.secret), headers: pushHeaders(given.headers) };
+    const response = await this.transport.call(PushService.method.configurePush, request, "idempotent", options);
+    const { secret, warnings } = response;
+    for (const warning of warnings) this.transport.warn(`queue ${this.names.group} of ${this.names.stream}: ${warning}`, new VarveError("unspecified", warning));
+    const ignored = ignoredPushSettings(given, response);
+    if (ignored.length > 0) {
+      let message = `the push runs now, but the server has ignored ${ignored.join(", ")}: upgrade it`;
+      // No later call returns the secret of this new push.
+      if (secret && !given.secret) message += ", and get a secret with rotatePushSecret";
+      throw new VarveError("unspecified", message, { mayHaveApplied: true });
+    }
     if (given.secret && !secret) {
       throw new VarveError("already_exists", "the settings are applied, but the push has another secret: replace it with rotatePushSecret", { mayHaveApplied: true });
     }

@@ -1,10 +1,12 @@
 // The state of a queue, and of one job.
 
 import { timestampDate, timestampMs } from "@bufbuild/protobuf/wkt";
-import { JobState, type JobStatus as JobMessage } from "./gen/varve/v1/job_pb.js";
+import { JobState, type JobStatus as JobMessage, type ListedJob as ListedMessage } from "./gen/varve/v1/job_pb.js";
 import type { DescribeQueueResponse, QueueShard } from "./gen/varve/v1/queue_pb.js";
 import { withJson } from "./json.js";
 import { splitReason } from "./lease.js";
+import { newPosition } from "./position.js";
+import type { Position } from "./records.js";
 
 /** The state of a job in one queue. */
 export interface JobStatus {
@@ -26,6 +28,23 @@ export function jobStatus({ state, failures, reason, dueTime, startTime, deadLet
     state: JobState[state].toLowerCase() as JobStatus["state"], failures, ...splitReason(reason),
     dueTime: dueTime && timestampDate(dueTime), startTime: startTime && timestampDate(startTime), deadLetterId, redriven,
   });
+}
+
+/** An unfinished job. */
+export interface ListedJob extends Omit<JobStatus, "state"> {
+  /** "blocked" means that the job waits for an earlier job of its key, which `status` reports as "waiting". */
+  state: JobStatus["state"] | "blocked";
+  /** It names the job in `status`, `cancel` and `retryNow`. In a feed, it is the position of the copy. */
+  position: Position;
+  /** It is null if the key is absent or empty. In a feed, it is the full name of the source. */
+  key: Uint8Array | null;
+  appendTime: Date;
+}
+
+export function listedJob({ shard, offset, key, appendTime, status }: ListedMessage, incarnation: bigint): ListedJob {
+  const job = withJson({ ...jobStatus(status!), key: key.length > 0 ? key : null, appendTime: timestampDate(appendTime!) });
+  // The position has its own toJSON, which withJson must not replace.
+  return Object.assign(job, { position: newPosition(shard, offset, incarnation) });
 }
 
 /** The workers of a queue, and its jobs a second in about the last minute. */
@@ -59,9 +78,11 @@ export interface QueueInfo {
   probing: boolean;
   /** It is absent with a server up to 0.3.0. */
   activity?: QueueActivity;
+  /** The queue's filter, if it has one. */
+  filter?: string;
 }
 
-export function queueInfo({ shards, redriven, deadLetters, activity }: DescribeQueueResponse): QueueInfo {
+export function queueInfo({ shards, redriven, deadLetters, activity, settings }: DescribeQueueResponse): QueueInfo {
   const parts = shards.concat(redriven ?? []);
   const sum = (count: (s: QueueShard) => bigint) => parts.map(count).reduce((total, n) => (n > 0n ? total + n : total), 0n);
   const ready = sum((s) => s.backlog - s.leased - s.delayed - s.dying); // A server up to 0.3.0 does not send it.
@@ -73,5 +94,6 @@ export function queueInfo({ shards, redriven, deadLetters, activity }: DescribeQ
     estimated: parts.some((s) => s.estimated) || ready !== sum((s) => s.ready),
     probing: parts.some((s) => s.probingUntil),
     activity,
+    ...(settings?.filter && { filter: settings.filter }),
   });
 }

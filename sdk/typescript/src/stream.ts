@@ -1,9 +1,10 @@
+import { timestampDate } from "@bufbuild/protobuf/wkt";
 import { Batch, prepare } from "./batch.js";
 import { hasCode, VarveError } from "./errors.js";
 import { type FeedInfo, feedInfo } from "./feed.js";
 import { CatalogService, type Stream as StreamInfo } from "./gen/varve/v1/catalog_pb.js";
 import { ClosingService } from "./gen/varve/v1/closing_pb.js";
-import { FeedService } from "./gen/varve/v1/feed_pb.js";
+import { FeedPatternService, FeedService } from "./gen/varve/v1/feed_pb.js";
 import { GrowthService } from "./gen/varve/v1/growth_pb.js";
 import { StreamService } from "./gen/varve/v1/stream_pb.js";
 import { withJson } from "./json.js";
@@ -49,12 +50,16 @@ export interface FeedOptions extends CallOptions, Settings {
 
 /** Where the records of a purged stream may remain. */
 export interface PurgeResult {
-  /** The feeds that may hold copies. */
+  /** The feeds that may hold copies. Their queues no longer deliver those, but readers still get them. */
   feeds: string[];
   /** The bucket has the deletion, so a restore keeps it. Otherwise the server goes on trying. */
   safe: boolean;
   /** The bucket has versioning, and keeps deleted objects until they are removed there. */
   oldVersionsKept: boolean;
+  /** When retention has removed the copies. It is absent if one of the feeds has no retention by age, or did not answer. */
+  copiesGoneTime?: Date;
+  /** The dead letters of the copies can no longer be read, but the server is still erasing them. */
+  deadLettersPending?: boolean;
 }
 
 type ShardOptions = CallOptions & { shard?: number };
@@ -67,6 +72,12 @@ function checkApplied(settings: Settings, stream?: StreamInfo): void {
   if (settings.maxCompactionLagMs && !stream?.settings?.maxCompactionLag) {
     throw new VarveError("unspecified", "the server has ignored maxCompactionLagMs: upgrade it", { mayHaveApplied: true });
   }
+}
+
+function patternList(method: string, patterns: string | readonly string[]): string[] {
+  const list = [patterns].flat();
+  if (list.some((pattern) => typeof pattern !== "string")) throw new TypeError(`${method} needs a pattern such as "chat/*", or an array of them`);
+  return list;
 }
 
 export async function describe(transport: Transport, stream: string, options?: CallOptions): Promise<StreamInfo> {
@@ -167,8 +178,7 @@ export class Stream {
    */
   async createFeed(patterns: string | readonly string[], options: FeedOptions = {}): Promise<StreamInfo> {
     this.transport.checkOptions("createFeed", options, known.feed);
-    const feed = { patterns: [patterns].flat(), omitValues: !(options.values ?? true) };
-    if (feed.patterns.some((pattern) => typeof pattern !== "string")) throw new TypeError('createFeed needs a pattern such as "chat/*", or an array of them');
+    const feed = { patterns: patternList("createFeed", patterns), omitValues: !(options.values ?? true) };
     const request = { stream: this.name, requestId: randomId(), shards: options.shards, settings: encodeSettings(options), feed };
     try {
       return withJson((await this.transport.call(FeedService.method.createFeed, request, "idempotent", options)).stream!);
@@ -179,6 +189,13 @@ export class Stream {
       if (stream.feed?.omitValues === feed.omitValues && sorted(stream.feed.patterns) === sorted(feed.patterns)) return stream;
       throw new VarveError("already_exists", `${this.name} exists, but is not a feed with these patterns and values`, { cause });
     }
+  }
+
+  /** Replaces all patterns of the feed. A stream that begins to match is copied from now on. The copies of one that no longer matches stay. */
+  async setFeedPatterns(patterns: string | readonly string[], options?: CallOptions): Promise<StreamInfo> {
+    this.transport.checkOptions("setFeedPatterns", options, known.call);
+    const request = { patterns: patternList("setFeedPatterns", patterns), ...await this.#exact(options) };
+    return withJson((await this.transport.call(FeedPatternService.method.setFeedPatterns, request, "idempotent", options)).stream!);
   }
 
   async feedInfo(options?: CallOptions): Promise<FeedInfo> {
@@ -225,9 +242,10 @@ export class Stream {
    */
   async purge(options?: CallOptions): Promise<PurgeResult> {
     this.transport.checkOptions("purge", options, known.call);
-    const { feeds, safe, oldVersionsKept } = await this.transport.call(CatalogService.method.deleteStream, { stream: this.name, whole: true }, "once", options);
+    const response = await this.transport.call(CatalogService.method.deleteStream, { stream: this.name, whole: true }, "once", options);
     this.transport.forget(this.name);
-    return { feeds, safe, oldVersionsKept };
+    const { feeds, safe, oldVersionsKept, copiesGoneTime, deadLettersPending } = response;
+    return { feeds, safe, oldVersionsKept, copiesGoneTime: copiesGoneTime && timestampDate(copiesGoneTime), deadLettersPending };
   }
 
   /** Keeps the retry of a change from reaching a later stream of the same name. */

@@ -20,7 +20,7 @@ export interface ClientOptions {
   timeoutMs?: number;
   /** Replaces the runtime's fetch. For a private CA in Node.js, NODE_EXTRA_CA_CERTS is enough. */
   fetch?: typeof fetch;
-  /** Is told of lasting outages, unknown options, and failed jobs, producers and automatic commits. The default is console.warn. */
+  /** Is told of lasting outages, unknown options, the server's warnings about a push, and failed jobs, producers and automatic commits. The default is console.warn. */
   onWarning?: (message: string, error: unknown) => void;
   serializer?: Serializer;
 }

@@ -1,8 +1,11 @@
 import assert from "node:assert/strict";
+import { execFile } from "node:child_process";
+import { env } from "node:process";
 import { test } from "node:test";
+import { promisify } from "node:util";
 import { sourceOf } from "varve";
 import { createJob } from "varve/testing";
-import { all, feedFixture, fixture, until, work } from "./setup.js";
+import { all, feedFixture, fixture, server, until, work } from "./setup.js";
 
 test("a copy names its source", async () => {
   const { stream, source, pattern, warnings } = feedFixture();
@@ -16,7 +19,9 @@ test("a copy names its source", async () => {
   await until(async () => (await stream.feedInfo()).lagSources === 0n);
   const { patterns, values, missedDeleted } = JSON.parse(JSON.stringify(await stream.feedInfo()));
   assert.deepEqual([patterns, values, missedDeleted], [[pattern], true, "0"]);
-  assert.deepEqual(await source.purge(), { feeds: [stream.name], safe: true, oldVersionsKept: false });
+  const { copiesGoneTime, ...purged } = await source.purge();
+  assert.deepEqual(purged, { feeds: [stream.name], safe: true, oldVersionsKept: false, deadLettersPending: false });
+  assert.ok(copiesGoneTime > Date.now() + 55 * 60_000);
   assert.deepEqual(warnings, []);
 });
 
@@ -46,4 +51,28 @@ test("other records have no source", () => {
   }
   for (const headers of [{}, { get: "x", "varve-key": "%", "varve-headers": "&=%f&x" }]) assert.equal(sourceOf({ headers }), undefined);
   assert.throws(() => sourceOf({ "varve-key": "default/a" }), /a record or a request/);
+});
+
+test("patterns are replaced", async () => {
+  const { client, stream, pattern } = feedFixture();
+  const [a, b, c] = ["a", "b", "c"].map((name) => pattern.replace("*", name));
+  await stream.createFeed(a);
+  assert.deepEqual((await stream.setFeedPatterns([b, c])).feed.patterns, [b, c]);
+  await stream.setFeedPatterns(b);
+  for (const name of [a, c, b]) await client.stream(`default/${name}`).append(name);
+  assert.equal((await all(stream.read({ follow: true, limit: 1 })))[0].text(), b);
+  await assert.rejects(stream.setFeedPatterns([]), { code: "invalid_argument" });
+  await assert.rejects(stream.setFeedPatterns(), /needs a pattern/);
+});
+
+test("a copy says that it was recovered", async () => {
+  const { stream, source, pattern } = feedFixture();
+  const cli = (...args) => promisify(execFile)(env.VARVE_BINARY || "varve", [...args, "--json", "--server", server.address], { env: { PATH: env.PATH } });
+  const original = fixture().stream;
+  await original.append(1);
+  const snapshot = JSON.parse((await cli("snapshot", "create")).stdout);
+  await stream.createFeed(pattern);
+  await cli("stream", "undelete", original.name, "--as", source.name, "--snapshot", snapshot.id);
+  await source.append(2);
+  assert.deepEqual((await all(stream.read({ follow: true, limit: 2 }))).map((copy) => sourceOf(copy).recovered), [true, undefined]);
 });

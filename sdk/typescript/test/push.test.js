@@ -4,8 +4,11 @@ import { on, once } from "node:events";
 import { createServer } from "node:http";
 import { buffer } from "node:stream/consumers";
 import { test } from "node:test";
+import { inspect } from "node:util";
+import { fromBinary, toBinary } from "@bufbuild/protobuf";
 import { Webhook, WebhookVerificationError } from "standardwebhooks";
 import { sourceOf } from "varve";
+import { ConfigurePushRequestSchema } from "../dist/gen/varve/v1/push_pb.js";
 import { feedFixture, until } from "./setup.js";
 
 const verify = (secret, { body, headers }, options) => new Webhook(secret).verify(body, headers, options);
@@ -86,7 +89,9 @@ test("a push is changed and removed", async (t) => {
   const [own, other] = ["A", "B"].map((letter) => `whsec_${letter.repeat(32)}`);
   assert.equal(await queue.configurePush({ url, callTimeoutMs: 5000, secret: own }), own);
   assert.equal(await queue.configurePush({ concurrency: 3 }), undefined);
-  assert.deepEqual(JSON.parse(JSON.stringify(await queue.pushInfo())), { url, concurrency: 3, callTimeoutMs: 5000, pausedByRestore: false, lastError: "" });
+  assert.deepEqual(JSON.parse(JSON.stringify(await queue.pushInfo())), {
+    url, concurrency: 3, callTimeoutMs: 5000, pausedByRestore: false, lastError: "", headerNames: [], warnings: [],
+  });
   await assert.rejects(queue.configurePush({ secret: other }), /rotatePushSecret/);
   assert.equal(await queue.rotatePushSecret({ secret: other }), other);
   assert.equal(await queue.configurePush({ secret: other }), other);
@@ -96,4 +101,56 @@ test("a push is changed and removed", async (t) => {
   await queue.removePush();
   await assert.rejects(queue.pushInfo(), { code: "not_found" });
   assert.deepEqual(warnings, []);
+});
+
+test("a push has a filter, headers and a content type", async (t) => {
+  const { source, queue, url, answer, warnings } = await pushFixture(t);
+  await queue.configurePush({ url, filter: "role=user", headers: { Authorization: "Bearer hidden" }, contentType: "text/csv" });
+  await queue.configurePush({ concurrency: 1 });
+  const info = await queue.pushInfo();
+  assert.deepEqual([info.headerNames, info.contentType], [["Authorization"], "text/csv"]);
+  assert.doesNotMatch(inspect(info), /hidden/);
+  for (const role of ["bot", "user"]) await source.append(role, { headers: { role } });
+  const { body, headers } = await answer();
+  assert.deepEqual([String(body), headers.authorization, headers["content-type"]], ["user", "Bearer hidden", "text/csv"]);
+
+  await queue.configurePush({ headers: { "X-Key": "other" } });
+  assert.deepEqual((await queue.pushInfo()).headerNames, ["X-Key"]);
+  await queue.configurePush({ filter: "", headers: {}, contentType: "" });
+  const { headerNames, contentType } = await queue.pushInfo();
+  assert.deepEqual([headerNames, contentType, (await queue.info()).filter, warnings], [[], undefined, undefined, []]);
+});
+
+test("no error shows the value of a header", async (t) => {
+  const { queue, url } = await pushFixture(t);
+  const badValues = ["hidden\n.", "hidden\ud800", ["hidden"], undefined].map((value) => ({ "X-Key": value }));
+  for (const headers of [...badValues, { Host: "hidden" }, { "X-Key: hidden": "1" }, "X-Key: hidden", new globalThis.Headers({ "X-Key": "hidden" })]) {
+    await assert.rejects(queue.configurePush({ url, headers }), (error) => /header/.test(error.message) && !inspect(error, { depth: null }).includes("hidden"));
+  }
+});
+
+test("the server's warnings are reported", async (t) => {
+  const { client, source, url, warnings } = await pushFixture(t);
+  await source.create({ ttlMs: 3_600_000 });
+  const queue = client.queue(source.name, "function");
+  await queue.configurePush({ url });
+  const [warning] = (await queue.pushInfo()).warnings;
+  assert.match(warning, /expires/);
+  assert.deepEqual(warnings, [`queue function of ${source.name}: ${warning}`]);
+});
+
+test("ignored settings are an error", async (t) => {
+  const fetch = (url, request) => {
+    if (!url.endsWith("/ConfigurePush")) return globalThis.fetch(url, request);
+    const message = fromBinary(ConfigurePushRequestSchema, request.body);
+    delete message.headers;
+    delete message.settings.filter;
+    delete message.push.contentType;
+    return globalThis.fetch(url, { ...request, body: toBinary(ConfigurePushRequestSchema, message) });
+  };
+  const { queue, url } = await pushFixture(t, { fetch });
+  await assert.rejects(queue.configurePush({ url, filter: "a", headers: { "X-Key": "hidden" }, contentType: "text/csv" }), {
+    message: /ignored filter, headers, contentType: .*rotatePushSecret/, mayHaveApplied: true,
+  });
+  await queue.configurePush({ filter: "", headers: {}, contentType: "" });
 });

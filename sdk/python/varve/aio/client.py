@@ -6,6 +6,7 @@ from uuid import uuid4
 
 from varve._transport import Authorities, Connection, Token, Transport, full_name
 from varve.aio.group import Group
+from varve.aio.prefix import DeleteResult, delete_streams
 from varve.aio.producer import finish_producers, leave_loop
 from varve.aio.queue import Queue
 from varve.aio.stream import Stream, StreamInfo
@@ -82,6 +83,15 @@ class Client:
             if not page.next_page_token:
                 return
             request.page_token = page.next_page_token
+
+    async def delete_streams(self, prefix: str, *, purge: bool = False, dry_run: bool = False) -> DeleteResult:
+        """Deletes all streams whose names begin with a prefix. After an error, repeat the call to delete the rest.
+
+        prefix: a namespace and at least one more character, such as "app/users/ada/". "default/" is not implied.
+        purge: purges the streams as `Stream.purge` does, and also the names that are deleted already.
+        dry_run: only returns what the call would delete.
+        """
+        return await delete_streams(self._transport, prefix, purge, dry_run)
 
     async def create_namespace(self, name: str, *, create_on_append: bool = False, default_ttl: Seconds | None = None) -> None:
         """Creates a namespace. `default_ttl` is the `ttl` of the streams that are created without one."""

@@ -60,6 +60,8 @@ class Source:
     key: bytes | None
     omitted: str | None
     """Why the copy lacks the record's value and headers: "setting" or "size"."""
+    recovered: bool = False
+    """An undelete has brought the record back. Queues skip such copies."""
 
 
 class _HttpHeaders(Protocol):
@@ -83,4 +85,5 @@ def source_of(copy: Record | _HttpHeaders) -> Source | None:
         return None
     shard, offset, incarnation, lineage = map(int, numbers)
     omitted = (headers.get("varve-source-omitted") or b"").decode(errors="replace") or None
-    return Source(name.decode(errors="replace"), shard, offset, incarnation, lineage, headers.get("varve-source-key"), omitted)
+    key, recovered = headers.get("varve-source-key"), "varve-source-recovered" in headers
+    return Source(name.decode(errors="replace"), shard, offset, incarnation, lineage, key, omitted, recovered)

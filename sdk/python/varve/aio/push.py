@@ -2,11 +2,12 @@
 
 import base64
 import secrets
+from collections.abc import Mapping
 from dataclasses import dataclass, field
 from datetime import datetime, timedelta
 
 from varve.records import to_datetime
-from varve.v1.push_pb2 import DescribePushResponse
+from varve.v1.push_pb2 import ConfigurePushRequest, ConfigurePushResponse, DescribePushResponse, PushHeaders
 
 
 @dataclass(frozen=True)
@@ -23,6 +24,12 @@ class PushInfo:
     last_error: str
     last_error_time: datetime | None
     last_success_time: datetime | None
+    content_type: str = ""
+    """The Content-Type of every call. If it is empty, the broker chooses one from each value."""
+    header_names: tuple[str, ...] = ()
+    """The names of the push's own headers. Their values are never returned."""
+    warnings: tuple[str, ...] = field(default=(), compare=False)
+    """Sentences for the user, for example that the push is deleted when its stream expires."""
 
 
 def push_info(r: DescribePushResponse) -> PushInfo:
@@ -35,7 +42,36 @@ def push_info(r: DescribePushResponse) -> PushInfo:
         last_error=r.last_error,
         last_error_time=to_datetime(r.last_error_time),
         last_success_time=to_datetime(r.last_success_time),
+        content_type=r.push.content_type,
+        header_names=tuple(r.push.header_names),
+        warnings=tuple(r.warnings),
     )
+
+
+def push_headers(headers: Mapping[str, str] | None) -> PushHeaders | None:
+    """Checks the types itself, because the errors of protobuf would show the values, which may be credentials."""
+    if headers is None:
+        return None
+    if not isinstance(headers, Mapping):
+        raise TypeError("the headers of a push must be a dict of names and values")
+    for text in *headers.keys(), *headers.values():
+        if not isinstance(text, str):
+            raise TypeError(f"a header of the push has a name or value of type {type(text).__name__}: use str")
+        if not text.isascii():
+            raise ValueError("a header of the push has a name or value that is not ASCII: encode it, for example in base64")
+    return PushHeaders(values=dict(headers))
+
+
+def ignored_push_settings(request: ConfigurePushRequest, response: ConfigurePushResponse) -> list[str]:
+    """Returns the names of the arguments that a server of an earlier release has dropped."""
+    ignored = []
+    if request.settings.filter and not response.settings.filter:
+        ignored.append("filter")
+    if request.headers.values and not response.push.header_names:
+        ignored.append("headers")
+    if request.push.content_type and not response.push.content_type:
+        ignored.append("content_type")
+    return ignored
 
 
 def choose_secret(given: str | None) -> str:

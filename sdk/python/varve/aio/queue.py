@@ -9,7 +9,7 @@ import socket
 import threading
 import time
 import traceback
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterable
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Mapping
 from contextlib import suppress
 from datetime import timedelta
 from typing import Any, Literal
@@ -19,10 +19,10 @@ from google.protobuf.message import Message
 
 from varve import errors
 from varve._transport import STREAM_POLL, Transport, cancel, full_name, ignore_result, log
-from varve.aio.push import PushInfo, choose_secret, push_info
-from varve.aio.status import JobPosition, JobStatus, job_status, position_fields, queue_info
+from varve.aio.push import PushInfo, choose_secret, ignored_push_settings, push_headers, push_info
+from varve.aio.status import JobPosition, JobStatus, ListedJob, job_status, listed_job, position_fields, queue_info
 from varve.aio.status import QueueInfo as QueueInfo
-from varve.records import Headers, Key, Record, Seconds, Serializer, encode, to_duration, to_seconds
+from varve.records import Headers, Key, Record, Seconds, Serializer, encode, to_bytes, to_duration, to_seconds
 from varve.v1 import job_pb2, push_pb2
 from varve.v1 import queue_pb2 as pb
 
@@ -31,6 +31,7 @@ _ALONE_WAIT = 60
 _GRACE = 2  # How long a handler keeps its slot after the job timeout.
 _MAX_ABANDONED = 64  # A worker ends when so many more handlers hang than it has slots.
 _MAX_SETTLE = 300  # A result is sent again for one lease, up to this long, even if the client's timeout is shorter.
+_JOBS_PAGE = 500
 _MAX_REASON = 1000  # In bytes.
 _TRACEBACK = "\nTraceback (innermost call last):\n"
 
@@ -211,6 +212,7 @@ class Queue:
         max_retry_delay: Seconds | None = None,
         rate_limit: float | None = None,
         outage_grace: Seconds | None = None,
+        filter: str | None = None,
     ) -> None:
         """Creates the queue, or changes the given settings for all its workers. 0 removes one of these:
 
@@ -218,6 +220,10 @@ class Queue:
         rate_limit: the most jobs a second, for all workers together.
         outage_grace: for how long the queue only probes, and counts no attempts, while all jobs fail.
             The default is 15 minutes, unless `max_attempts` was set.
+
+        With a `filter` such as "role=user", only records whose headers match are delivered, and the others count as done.
+        Its conditions are separated by commas, and must all hold: NAME=VALUE, NAME=A|B, NAME!=VALUE, NAME (present) and
+        !NAME (absent). Percent-encode characters other than letters, digits and -_.:/@+. "" removes the filter.
         """
         switches: dict[str, Any] = {"ordered": ordered, "paused": paused}
         settings = pb.QueueSettings(
@@ -229,12 +235,14 @@ class Queue:
             max_retry_delay=to_duration(max_retry_delay),
             rate_limit=rate_limit,
             outage_grace=to_duration(outage_grace),
+            filter=filter,
             **switches,
         )
         request = pb.ConfigureQueueRequest(**self._names, settings=settings)
         r = await self._transport.call("QueueService/ConfigureQueue", request, pb.ConfigureQueueResponse, "idempotent")
         wanted: dict[str, object] = {"retry_delay": retry_delay, "max_retry_delay": max_retry_delay, "rate_limit": rate_limit}
         wanted["outage_grace"] = outage_grace is not None  # Only this one is in the response if it is 0.
+        wanted["filter"] = filter
         if ignored := [name for name, value in wanted.items() if value and not r.settings.HasField(name)]:
             raise errors.Error(f"the server has ignored {', '.join(ignored)}: upgrade it", may_have_applied=True)
 
@@ -243,16 +251,49 @@ class Queue:
         r = await self._transport.call("QueueService/DescribeQueue", request, pb.DescribeQueueResponse, "reads")
         return queue_info(r)
 
-    async def status(self, position: JobPosition) -> JobStatus:
-        """Returns the state of a job. `position` is what its append returned, or a dict of those fields."""
-        request = job_pb2.GetJobRequest(**self._names, **position_fields(position))
+    async def status(self, position: JobPosition, *, source: str | None = None) -> JobStatus:
+        """Returns the state of a job. `position` is what its append returned, or a dict of those fields.
+
+        In the queue of a feed, the position may be that of the original record, and `source` is then the name of its stream.
+        Without the name, the server must find the source by the position, which fails if the feed has very many.
+        """
+        request = job_pb2.GetJobRequest(**self._names, **position_fields(position, source))
         return job_status((await self._transport.call("JobService/GetJob", request, job_pb2.GetJobResponse, "reads")).job)
 
-    async def cancel(self, position: JobPosition) -> bool:
-        """Cancels a job that is waiting, delayed or retrying. Returns False if it is too late for that."""
-        request = job_pb2.CancelJobRequest(**self._names, **position_fields(position))
+    async def cancel(self, position: JobPosition, *, source: str | None = None) -> bool:
+        """Cancels a job that is waiting, delayed or retrying. Returns False if it is too late for that. See also `status`."""
+        request = job_pb2.CancelJobRequest(**self._names, **position_fields(position, source))
         r = await self._transport.call("JobService/CancelJob", request, job_pb2.CancelJobResponse, "idempotent")
         return r.job.state == job_pb2.JOB_STATE_CANCELLED
+
+    async def retry_now(self, position: JobPosition, *, source: str | None = None) -> JobStatus:
+        """Ends the wait of a job that is retrying or was postponed, and returns its state after the call.
+
+        A job in another state stays as it is, which is no error. See also `status`.
+        """
+        request = job_pb2.RetryJobRequest(**self._names, **position_fields(position, source))
+        r = await self._transport.call("BacklogService/RetryJob", request, job_pb2.RetryJobResponse, "idempotent")
+        return job_status(r.job)
+
+    async def jobs(self, *, key: Key | None = None, all: bool = False) -> AsyncIterator[ListedJob]:
+        """Yields the jobs that are running, have failed or were postponed, and those that wait for them.
+
+        They come in the order of shards and offsets, and the redriven ones last.
+
+        key: selects all unfinished jobs with that key. In a feed, it is the full name of a source, such as "default/chat-42".
+        all: also selects the jobs that wait only for a worker, or for their `delay`.
+        """
+        encoded_key = None if key is None else to_bytes(key)
+        if encoded_key == b"":  # The server would return the jobs of other keys.
+            raise ValueError("the key is empty: leave it out to list the jobs of all keys")
+        request = job_pb2.ListJobsRequest(**self._names, key=encoded_key, all=all, page_size=_JOBS_PAGE)
+        while True:
+            page = await self._transport.call("BacklogService/ListJobs", request, job_pb2.ListJobsResponse, "reads")
+            for job in page.jobs:
+                yield listed_job(job, page.incarnation)
+            if not page.next_page_token:
+                return
+            request.page_token, request.incarnation = page.next_page_token, page.incarnation
 
     async def dead_letters(self) -> AsyncIterator[DeadLetter]:
         request = pb.ListDeadLettersRequest(**self._names)
@@ -284,18 +325,40 @@ class Queue:
         call_timeout: Seconds | None = None,
         ordered: bool | None = None,
         secret: str | None = None,
+        filter: str | None = None,
+        headers: Mapping[str, str] | None = None,
+        content_type: str | None = None,
     ) -> str | None:
         """Makes the brokers send each job to a URL, or changes the given settings. It creates the queue.
 
         Returns the secret that signs the calls, or None if the push exists already and `secret` is not given.
+        It logs the server's warnings, which `push_info` also returns.
 
         concurrency: the most calls at once of each shard.
         secret: "whsec_" and 24 to 64 bytes in base64. The default is a random one.
+        filter: as in `configure`.
+        headers: replaces all headers that go with every call, and {} removes them. Their values are never returned.
+            A push that has some needs them again when its URL gets another scheme, host or port.
+        content_type: that of every call. "" restores the default, which is to choose one from each value.
         """
-        push = push_pb2.PushSettings(url=url, concurrency=concurrency, timeout=to_duration(call_timeout))
-        settings = None if ordered is None else pb.QueueSettings(ordered=ordered)
-        request = push_pb2.ConfigurePushRequest(**self._names, push=push, settings=settings, secret=choose_secret(secret))
+        timeout = to_duration(call_timeout)
+        push = push_pb2.PushSettings(url=url, concurrency=concurrency, timeout=timeout, content_type=content_type)
+        given: dict[str, Any] = {"ordered": ordered, "filter": filter}
+        request = push_pb2.ConfigurePushRequest(
+            **self._names,
+            push=push,
+            settings=pb.QueueSettings(**given),
+            secret=choose_secret(secret),
+            headers=push_headers(headers),
+        )
         r = await self._transport.call("PushService/ConfigurePush", request, push_pb2.ConfigurePushResponse, "idempotent")
+        for warning in r.warnings:
+            log.warning("queue %s of %s: %s", request.group, request.stream, warning)
+        if ignored := ignored_push_settings(request, r):
+            message = f"the push runs now, but the server has ignored {', '.join(ignored)}: upgrade it"
+            if r.secret and not secret:  # No later call returns the secret of this new push.
+                message += ", and get a secret with rotate_push_secret"
+            raise errors.Error(message, may_have_applied=True)
         if secret and not r.secret:
             message = "the settings are applied, but the push has another secret: replace it with rotate_push_secret"
             raise errors.AlreadyExists(message, may_have_applied=True)

@@ -5,23 +5,29 @@ from dataclasses import dataclass, field
 from datetime import datetime, timedelta, timezone
 from typing import Any, Literal, cast
 
+from varve._transport import full_name
+from varve.aio.feed import Source
 from varve.records import Position, Record, to_datetime
 from varve.v1 import job_pb2, queue_pb2
 
-JobState = Literal["waiting", "delayed", "running", "retrying", "done", "dead", "cancelled", "removed"]
-JobPosition = Position | Record | Mapping[str, Any]
+JobState = Literal["waiting", "delayed", "running", "retrying", "done", "dead", "cancelled", "removed", "blocked"]
+JobPosition = Position | Record | Source | Mapping[str, Any]
 
 
-def position_fields(position: JobPosition) -> dict[str, Any]:
+def position_fields(position: JobPosition, source: str | None = None) -> dict[str, Any]:
     """Returns the fields of a request that name a job. In the JSON of the TypeScript SDK, the numbers are strings."""
-    fields = {}
+    fields: dict[str, Any] = {}
     for name, bits in ("shard", 32), ("offset", 64), ("incarnation", 64), ("lineage", 64):
         value = position.get(name) if isinstance(position, Mapping) else getattr(position, name, None)
         if (text := str(value)).isdecimal() and int(text) < 1 << bits:
             fields[name] = int(text)
         elif value is not None or name in ("shard", "offset"):
             raise ValueError(f"the position's {name} is {value!r}: pass what append returned, or a dict of its fields")
-    return fields
+    if source is None:
+        return fields
+    if not fields.get("incarnation"):  # A server that ignores the source would take it for a position in the feed.
+        raise ValueError("a position in a source needs its incarnation: pass the whole position that append returned")
+    return fields | {"source": full_name(source)}
 
 
 @dataclass(frozen=True)
@@ -44,6 +50,26 @@ def job_status(job: job_pb2.JobStatus) -> JobStatus:
     due, started = to_datetime(job.due_time), to_datetime(job.start_time)
     letter = job.dead_letter_id if job.HasField("dead_letter_id") else None
     return JobStatus(state, job.failures, job.reason, due, started, letter, job.redriven)
+
+
+@dataclass(frozen=True, kw_only=True)
+class ListedJob(JobStatus):
+    """An unfinished job. "blocked" means that it waits for an earlier job of its key, which `status` reports as "waiting"."""
+
+    position: Position
+    """It names the job in `status`, `cancel` and `retry_now`. In a feed, it is the position of the copy."""
+    key: bytes | None
+    """It is None if the key is absent or empty. In a feed, it is the full name of the source."""
+    append_time: datetime
+
+
+def listed_job(job: job_pb2.ListedJob, incarnation: int) -> ListedJob:
+    return ListedJob(
+        **vars(job_status(job.status)),
+        position=Position(job.shard, job.offset, incarnation),
+        key=job.key or None,
+        append_time=job.append_time.ToDatetime(timezone.utc),
+    )
 
 
 @dataclass(frozen=True)
@@ -79,6 +105,8 @@ class QueueInfo:
     """All recent jobs have failed, so the queue delivers slowly and counts no attempts."""
     activity: QueueActivity | None = field(default=None, compare=False)
     """It is None with a server up to 0.3.0."""
+    filter: str = field(default="", compare=False)
+    """The queue's filter, if it has one."""
 
     @property
     def running(self) -> int:
@@ -102,4 +130,5 @@ def queue_info(r: queue_pb2.DescribeQueueResponse) -> QueueInfo:
         estimated=any(s.estimated for s in parts) or ready != sum(s.ready for s in parts),
         probing=any(s.HasField("probing_until") for s in parts),
         activity=activity if r.HasField("activity") else None,
+        filter=r.settings.filter,
     )

@@ -1,7 +1,7 @@
 """One stream."""
 
 from collections.abc import Iterable
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from datetime import datetime, timedelta
 from typing import Any, Literal, TypedDict
 from uuid import uuid4
@@ -72,14 +72,18 @@ class StreamInfo:
 
 @dataclass(frozen=True)
 class PurgeResult:
-    """Where the records of a purged stream may remain."""
+    """Where the records of a purged stream may remain. `==` ignores `copies_gone_time` and `dead_letters_pending`."""
 
     feeds: tuple[str, ...]
-    """The feeds that may hold copies."""
+    """The feeds that may hold copies. Their queues no longer deliver those, but readers still get them."""
     safe: bool
     """The bucket has the deletion, so a restore keeps it. Otherwise the server goes on trying."""
     old_versions_kept: bool
     """The bucket has versioning, and keeps deleted objects until they are removed there."""
+    copies_gone_time: datetime | None = field(default=None, compare=False)
+    """When retention has removed the copies. It is None if one of the feeds has no retention by age, or did not answer."""
+    dead_letters_pending: bool = field(default=False, compare=False)
+    """The dead letters of the copies can no longer be read, but the server is still erasing them."""
 
 
 class Stream:
@@ -229,6 +233,18 @@ class Stream:
             return StreamInfo.of(stream)
         return StreamInfo.of(response.stream)
 
+    async def set_feed_patterns(self, patterns: str | Iterable[str]) -> StreamInfo:
+        """Replaces all patterns of the feed.
+
+        A stream that begins to match is copied from now on. The copies of one that no longer matches stay.
+        """
+        patterns = [patterns] if isinstance(patterns, str) else patterns
+        request = feed_pb2.SetFeedPatternsRequest(stream=self.name, incarnation=await self._incarnation(), patterns=patterns)
+        r = await self._transport.call(
+            "FeedPatternService/SetFeedPatterns", request, feed_pb2.SetFeedPatternsResponse, "idempotent"
+        )
+        return StreamInfo.of(r.stream)
+
     async def feed_info(self) -> FeedInfo:
         request = feed_pb2.DescribeFeedRequest(stream=self.name)
         return feed_info(await self._transport.call("FeedService/DescribeFeed", request, feed_pb2.DescribeFeedResponse, "reads"))
@@ -269,7 +285,13 @@ class Stream:
         request = pb.DeleteStreamRequest(stream=self.name, whole=True)
         response = await self._transport.call("CatalogService/DeleteStream", request, pb.DeleteStreamResponse, "once")
         self._transport.connection.forget(self.name)
-        return PurgeResult(tuple(response.feeds), response.safe, response.old_versions_kept)
+        return PurgeResult(
+            feeds=tuple(response.feeds),
+            safe=response.safe,
+            old_versions_kept=response.old_versions_kept,
+            copies_gone_time=to_datetime(response.copies_gone_time),
+            dead_letters_pending=response.dead_letters_pending,
+        )
 
     async def _get(self) -> pb.Stream:
         request = pb.GetStreamRequest(stream=self.name)
