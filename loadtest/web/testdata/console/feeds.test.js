@@ -31,6 +31,7 @@ suite("feeds and push", async (scenario) => {
     await ui.submit("Delete", { "Type the name to confirm": source, Purge: true });
     await ui.heading("Feeds may hold copies");
     await ui.text(stream);
+    await ui.text(/no longer deliver the copies, but readers see them until \d{4}-/);
     await ui.finish("Close");
     await ui.heading("Streams");
 
@@ -45,6 +46,83 @@ suite("feeds and push", async (scenario) => {
     await ui.page.route("**/GetClusterHealth", (route) => route.fulfill({ json: { notices: ["feed feeds/all has recently missed 2 records"] } }));
     await ui.open("overview");
     await ui.text("has recently missed 2 records");
+  });
+
+  await scenario("a feed's patterns are changed, and figures that are not known do not read as none", async (ui) => {
+    const stream = "feeds/changing";
+    await api("FeedService/CreateFeed", { stream, feed: { patterns: ["a/*"] }, requestId: "create" });
+    await ui.open("streams", { stream });
+    await ui.click("Edit patterns");
+    assert.equal(await ui.field("Patterns").inputValue(), "a/*");
+    ui.expectFailure(400, "SetFeedPatterns");
+    await ui.submit("Save", { Patterns: "b/[0-9]" });
+    await ui.text("can match no stream");
+    await ui.finish("Save", { Patterns: "b/* c/*" });
+    await ui.fact("Sources", "feeds/b/*feeds/c/*");
+    await ui.click("Edit patterns");
+    assert.equal(await ui.field("Patterns").inputValue(), "b/* c/*");
+    await ui.finish("Cancel");
+
+    for (const [json, lag, missed] of [
+      [{ lag: { incomplete: true } }, "unknown", "none"],
+      [{ partial: true }, "unknown", "unknown"],
+      [{ lag: { sources: "1", records: "3" } }, "3 records", "none"],
+      [{ lag: { sources: "1", records: "3" }, missed: { removed: "2" }, partial: true }, "at least 3 records", "at least 0 of deleted sources, 2 trimmed or compacted"],
+    ]) {
+      await ui.page.route("**/DescribeFeed", (route) => route.fulfill({ json }));
+      await ui.open("streams", { stream });
+      await ui.fact("Lag", lag);
+      await ui.fact("Missed records", missed);
+    }
+  });
+
+  await scenario("a push gets headers and a content type, and shows its warnings", async (ui) => {
+    const calls = [];
+    const receiver = createServer((request, response) => {
+      calls.push(request.headers);
+      response.writeHead(200, { Connection: "close" }).end();
+    }).listen(0, "127.0.0.1").unref();
+    await once(receiver, "listening");
+    const queue = { stream: "feeds/expiring", group: "mail" };
+    const token = "Bearer top:secret";
+
+    async function nextCall() {
+      const before = calls.length;
+      await append(queue.stream, ["job"]);
+      await eventually(() => assert.ok(calls.length > before, "the job is pushed"));
+      return calls.at(-1);
+    }
+
+    await createStream(queue.stream, { ttl: "86400s" });
+    await api("QueueService/ConfigureQueue", queue);
+    await ui.open("queues", queue);
+    await ui.click("Set up push");
+    await ui.submit("Save", { URL: `http://127.0.0.1:${receiver.address().port}/hook`, Headers: "X-Team: a\nsecret" });
+    await ui.text("Line 2 is not valid");
+    await ui.submit("Save", { Headers: "X-Team: a\nx-team: b" });
+    await ui.text("Line 2 repeats an earlier name");
+    await ui.submit("Save", { Headers: `Authorization: ${token}\n\nX-Team: a`, "Content type": "text/csv" });
+    await ui.heading("Signing secret");
+    await ui.finish("Close");
+    await ui.fact("Headers", "Authorization, X-Team");
+    await ui.fact("Content type", "text/csv");
+    await ui.role("region", "Push").getByText(/expires/).waitFor();
+
+    await ui.click("Edit push");
+    assert.equal(await ui.field("Headers").inputValue(), "");
+    const kept = await ui.page.evaluate(() => JSON.stringify([location.href, { ...localStorage }, { ...sessionStorage }, document.body.outerHTML]));
+    assert.ok(!kept.includes("top:secret"), "the value is not in the URL, the storage or the page");
+    await ui.finish("Save", { Concurrency: "2" });
+    const sent = await nextCall();
+    assert.deepEqual([sent.authorization, sent["x-team"], sent["content-type"]], [token, "a", "text/csv"]);
+
+    await ui.click("Edit push");
+    await ui.submit("Save", { Headers: "X-Team: b", "Remove all headers": true });
+    await ui.text("Either enter headers or remove them all.");
+    await ui.finish("Save", { Headers: "", "Content type": "" });
+    await ui.fact("Headers", "none");
+    await ui.fact("Content type", "chosen from each value");
+    assert.equal((await nextCall()).authorization, undefined);
   });
 
   await scenario("a push is set up, changed, rotated, resumed and removed", async (ui) => {

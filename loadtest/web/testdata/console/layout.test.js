@@ -3,7 +3,7 @@
 
 import assert from "node:assert/strict";
 import { eventually } from "../cluster.mjs";
-import { api, append, binary, createQueue, createStream, createTable, hostile, joinGroup, longName } from "./data.js";
+import { api, append, binary, createQueue, createStream, createTable, hostile, joinGroup, longName, receive } from "./data.js";
 import { suite } from "./driver.js";
 
 /** Runs in the page. It returns the background's luminance, and the least contrast of any text. */
@@ -53,6 +53,9 @@ suite("layout", async (scenario) => {
   await createStream(stream, { shards: 2 });
   await append(stream, values.map((value) => [key, value, { [key]: hostile.bidi }]));
   await createQueue(queue, values.length, hostile.long.slice(0, 1024));
+  const stuck = { stream, group: "stuck" };
+  await api("QueueService/ConfigureQueue", { ...stuck, settings: { ordered: true } });
+  await api("QueueService/Nack", { ...stuck, receipts: [(await receive(stuck, 1))[0].receipt], delay: "3600s", reason: hostile.long.slice(0, 1024) });
   await joinGroup(group, stream, { member: "W".repeat(64), client: "W".repeat(128), offset: 1 });
   await createTable(table, values.map((value, i) => [i === 0 ? key : `key-${i}`, value]));
   await api("TokenService/CreateToken", { name: "w".repeat(32), scopes: [`read,append:${stream}`, "consume:layout"], ttl: "864000s" });
@@ -70,6 +73,7 @@ suite("layout", async (scenario) => {
     ["group", "groups", { group }, "Positions"],
     ["queues", "queues", {}, "Queues"],
     ["queue", "queues", queue, "Dead letters", /^View letter/],
+    ["jobs", "queues", stuck, "Unfinished jobs", "Set up push"],
     ["tables", "tables", {}, "Tables"],
     ["table", "tables", { stream: table }, "Keys", /^Edit W/],
     ["brokers", "brokers", { stream }, "Replicas"],

@@ -56,9 +56,10 @@ suite("queues", async (scenario) => {
     await api("QueueService/Nack", { ...queue, receipts: [fails.receipt], delay: "3600s", reason: traceback });
     await ui.open("queues", queue);
     for (const label of ["Ready", "Running", "Retrying", "Delayed", "Dead letters", "Workers"]) await ui.fact(label, "1");
-    await ui.text(/^active$/);
+    await ui.text("1 job failed and will be retried.");
     await ui.text(/oldest for \d/);
     await ui.text(hostile.markup);
+    await ui.rows("Unfinished jobs", ["State", "Last error"], [["retrying", "ValueError: no card"], ["running", "–"]]);
     await ui.rows("Dead letters", ["Reason"], [["ValueError: no card"]]);
     await ui.click("View letter 0");
     assert.equal(await ui.page.locator("dialog pre").first().innerText(), traceback);
@@ -99,6 +100,31 @@ suite("queues", async (scenario) => {
     await ui.click("Edit settings");
     await ui.finish("Save", { "Rate limit": "0" });
     await ui.fact("Rate limit", "none");
+  });
+
+  await scenario("a filter is set, refused, kept and removed", async (ui) => {
+    const queue = { stream: "queues/filtered", group: "workers" };
+    await createStream(queue.stream, { records: [["k", "answer", { role: "agent" }], ["k", "question", { role: "user" }]] });
+    await ui.open("queues", { stream: queue.stream });
+    await ui.click("Create queue");
+    await ui.page.getByText("More settings").click();
+    await ui.finish("Create", { Name: queue.group, Filter: "role=user" });
+    await ui.fact("Filter", "role=user");
+    assert.equal((await receive(queue, 1))[0].record.value, base64("question"));
+
+    const { message } = await api("QueueService/ConfigureQueue", { ...queue, settings: { filter: hostile.markup } }).catch((error) => error);
+    ui.expectFailure(400, "ConfigureQueue");
+    await ui.click("Edit settings");
+    await ui.submit("Save", { Filter: hostile.markup });
+    await ui.text(message.split("invalid_argument: ")[1]);
+    await ui.checkMarkup();
+    await api("QueueService/ConfigureQueue", { ...queue, settings: { filter: "!draft" } }); // The open form must not undo this.
+    await ui.finish("Save", { Filter: "role=user", Lease: "2m" });
+    await ui.fact("Filter", "!draft");
+
+    await ui.click("Edit settings");
+    await ui.finish("Save", { Filter: "" });
+    await ui.fact("Filter", "none");
   });
 
   await scenario("dead letters have pages, and are discarded together", async (ui) => {
@@ -147,6 +173,7 @@ suite("queues", async (scenario) => {
     // A refresh may follow the delete.
     ui.expectFailure(404, "DescribeQueue");
     ui.expectFailure(404, "ListDeadLetters");
+    ui.expectFailure(404, "ListJobs");
     await ui.click("Delete queue");
     await ui.finish("Delete", { "Type the name to confirm": queue.group });
     await ui.heading("Queues");

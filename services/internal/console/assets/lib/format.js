@@ -74,6 +74,12 @@ export function sentence(text) {
   return text.replace(/^[a-z]+(?=[ :,])/, (word) => word[0].toUpperCase() + word.slice(1)).replace(/(?<![.?!])$/, ".");
 }
 
+/** Returns the line of a reason that names the error. In Python's tracebacks it is the last. @param {string} reason */
+export function headline(reason) {
+  const lines = reason.trim().split("\n");
+  return lines[lines[0].startsWith("Traceback (") ? lines.length - 1 : 0];
+}
+
 /** Parses an unsigned 64-bit integer into the API's form. @param {string} text */
 export function parseCount(text) {
   const digits = text.replace(/[,_\s]/g, "");

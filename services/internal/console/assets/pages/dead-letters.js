@@ -5,7 +5,7 @@ import { call } from "../lib/api.js";
 import { preview, view, visible } from "../lib/bytes.js";
 import { h } from "../lib/dom.js";
 import { confirmDialog, formDialog, showDialog } from "../lib/form.js";
-import { absent, count, plural, time } from "../lib/format.js";
+import { absent, count, headline, plural, time } from "../lib/format.js";
 import { href } from "../lib/router.js";
 import { pagedTable, table } from "../lib/table.js";
 import { button, card, empty, facts, notice, toast, when } from "../lib/ui.js";
@@ -56,12 +56,6 @@ export function deadLetters(queue, signal, changed) {
     button("Redrive all", redriveAll, { kind: "small" }),
     button("Discard all", () => discard("This deletes all dead letters of the queue. Their records are not delivered again.", { all: true }), { kind: "small danger" }),
   ]);
-}
-
-/** Returns the line of a reason that names the error. In Python's tracebacks it is the last. @param {string} reason */
-function headline(reason) {
-  const lines = reason.trim().split("\n");
-  return lines[lines[0].startsWith("Traceback (") ? lines.length - 1 : 0];
 }
 
 /** @param {string} stream @param {any} letter */

@@ -11,7 +11,27 @@ import { button, card, facts, toast } from "../lib/ui.js";
 
 /** @typedef {{shard: string, offset: string}} Position */
 
-const stateOf = (/** @type {any} */ job) => String(job.state).replace("JOB_STATE_", "").toLowerCase();
+export const stateOf = (/** @type {any} */ job) => String(job.state).replace("JOB_STATE_", "").toLowerCase();
+
+export const canCancel = (/** @type {any} */ job) => ["waiting", "delayed", "retrying", "blocked"].includes(stateOf(job));
+
+/**
+ * Asks, and then cancels a job.
+ * @param {import("./queues.js").Queue} queue
+ * @param {Position} position
+ * @param {(job: any) => Promise<void>} done Called with the job's state, also if the call came too late.
+ */
+export function confirmCancel(queue, position, done) {
+  return confirmDialog({
+    title: "Cancel job", action: "Cancel the job",
+    message: `This queue will not deliver the job at shard ${position.shard}, offset ${count(position.offset)}. Its record stays in the stream.`,
+    async submit() {
+      const { job } = await call("JobService/CancelJob", { ...queue, ...position });
+      if (stateOf(job) !== "cancelled") toast(`The job was not cancelled, because it is ${stateOf(job)}.`, "bad");
+      await done(job);
+    },
+  });
+}
 
 /**
  * Returns the card that shows the job at a position.
@@ -21,9 +41,21 @@ const stateOf = (/** @type {any} */ job) => String(job.state).replace("JOB_STATE
 export function jobCard(queue, changed) {
   const body = h("div", { class: "stack" }, h("p", { class: "muted" }, "Find a job by the shard and the offset that its append returned."));
 
-  /** @param {"GetJob" | "CancelJob"} method @param {Position} position */
-  async function show(method, position) {
-    const { job } = await call(`JobService/${method}`, { ...queue, ...position });
+  /** @param {Position} position */
+  async function find(position) {
+    show(position, (await call("JobService/GetJob", { ...queue, ...position })).job);
+  }
+
+  /** @param {Position} position */
+  function cancel(position) {
+    return confirmCancel(queue, position, (job) => {
+      show(position, job);
+      return changed();
+    });
+  }
+
+  /** @param {Position} position @param {any} job */
+  function show(position, job) {
     fill(body,
       facts([
         ["Record", h("a", { href: href("streams", { stream: queue.stream, ...position }) }, `shard ${position.shard}, offset ${count(position.offset)}`)],
@@ -33,20 +65,9 @@ export function jobCard(queue, changed) {
       ]),
       job.reason && h("pre", { class: "value", tabindex: 0 }, visible(job.reason)),
       h("div", { class: "actions" },
-        button("Refresh job", () => show("GetJob", position), { kind: "small" }),
-        ["waiting", "delayed", "retrying"].includes(stateOf(job)) && button("Cancel job", () => cancel(position), { kind: "small danger" })));
-    return stateOf(job);
+        button("Refresh job", () => find(position), { kind: "small" }),
+        canCancel(job) && button("Cancel job", () => cancel(position), { kind: "small danger" })));
   }
-
-  /** @param {Position} position @returns {Promise<boolean>} */
-  const cancel = (position) => confirmDialog({
-    title: "Cancel job", message: "This queue will not deliver the job. Its record stays in the stream.", action: "Cancel the job",
-    async submit() {
-      const state = await show("CancelJob", position);
-      if (state !== "cancelled") toast(`The job was not cancelled, because it is ${state}.`, "bad");
-      await changed();
-    },
-  });
 
   return card("Job", body, button("Find job", () => formDialog({
     title: "Find job", action: "Find",
@@ -54,6 +75,6 @@ export function jobCard(queue, changed) {
       { name: "shard", label: "Shard", half: true, value: "0", required: true, parse: parseCount },
       { name: "offset", label: "Offset", half: true, required: true, parse: parseCount },
     ],
-    submit: ({ shard, offset }) => show("GetJob", { shard, offset }),
+    submit: ({ shard, offset }) => find({ shard, offset }),
   }), { kind: "small" }));
 }

@@ -5,8 +5,9 @@ import { call, hasCode } from "../lib/api.js";
 import { visible } from "../lib/bytes.js";
 import { h } from "../lib/dom.js";
 import { confirmDialog, formDialog, showSecret } from "../lib/form.js";
-import { count, duration, exactDuration, parseCount, parseDuration, time } from "../lib/format.js";
-import { button, card, facts, failure, notice, when } from "../lib/ui.js";
+import { count, duration, exactDuration, parseCount, parseDuration, sentence, time } from "../lib/format.js";
+import { button, card, facts, failure, notice, toast, when } from "../lib/ui.js";
+import { changedHeaders, headerFields } from "./push-headers.js";
 
 /** @typedef {import("./queues.js").Queue} Queue */
 
@@ -18,11 +19,13 @@ export async function pushCard(queue, signal, changed) {
   } catch (error) {
     return !hasCode(error, "not_found") && card("Push", failure(error));
   }
-  const { push, pausedByRestore, overlapEndTime, lastError, lastErrorTime, lastSuccessTime } = state;
+  const { push, pausedByRestore, overlapEndTime, lastError, lastErrorTime, lastSuccessTime, warnings = [] } = state;
   return card("Push", h("div", { class: "stack" },
     pausedByRestore && notice("warn", "A restore or an undelete has paused the push. Choose Resume only if this cluster is to call the URL."),
+    warnings.map((/** @type {string} */ warning) => notice("warn", visible(sentence(warning)))),
     facts([
       ["URL", h("span", { class: "wrap" }, visible(push.url))], ["Concurrency", `${count(push.concurrency)} for each shard`], ["Call timeout", duration(push.timeout)],
+      ["Headers", push.headerNames?.join(", ") ?? "none"], ["Content type", push.contentType || "chosen from each value"],
       ["Last success", when(lastSuccessTime)], ["Last error", when(lastErrorTime)],
       overlapEndTime && ["Previous secret signs until", time(overlapEndTime)],
     ]),
@@ -44,9 +47,21 @@ export function configurePush(queue, current = {}) {
   return secretDialog({
     title: current.url ? "Edit push" : "Set up push",
     intro: "The brokers send each job to the URL as a signed POST, and workers get none. A 2xx status finishes the job.",
-    fields: fields.map((f) => ({ ...f, parse: (text) => (text === f.value ? undefined : f.parse?.(text)) })),
+    fields: [
+      ...fields.map((f) => ({ ...f, parse: (/** @type {string} */ text) => (text === f.value ? undefined : f.parse?.(text)) })),
+      { name: "contentType", label: "Content type", placeholder: "chosen from each value", value: current.contentType, parse: (text) => text.trim(), hint: "The Content-Type of every call." },
+      ...headerFields(current.headerNames ?? []),
+    ],
     action: "Save",
-  }, (push, secret) => call("PushService/ConfigurePush", { ...queue, push, secret }));
+  }, async ({ headers, removeHeaders, contentType = "", ...push }, secret) => {
+    if (contentType !== (current.contentType ?? "")) push.contentType = contentType; // "" restores the default.
+    const response = await call("PushService/ConfigurePush", { ...queue, push, secret, headers: changedHeaders(headers, removeHeaders) });
+    for (const warning of response.warnings ?? []) toast(visible(sentence(warning)), "warn");
+    // These are no errors of the form, because the push is saved and its secret must still be shown.
+    if (headers && !response.push.headerNames) toast("The broker has ignored the headers. Upgrade the brokers.", "bad");
+    if (push.contentType && !response.push.contentType) toast("The broker has ignored the content type. Upgrade the brokers.", "bad");
+    return response;
+  });
 }
 
 /** Refuses 0, which the server would take for "unchanged". @param {(text: string) => string} parse */
@@ -83,7 +98,7 @@ async function secretDialog(form, send) {
 /** @param {Queue} queue */
 function removePush(queue) {
   return confirmDialog({
-    title: "Remove push", message: "This removes the URL and the secret. The queue and its jobs stay, for workers.", action: "Remove",
+    title: "Remove push", message: "This removes the URL, the headers and the secret. The queue and its jobs stay, for workers.", action: "Remove",
     submit: () => call("PushService/DeletePush", queue),
   });
 }

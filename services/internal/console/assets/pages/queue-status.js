@@ -16,9 +16,21 @@ function times(parts, field) {
 /** @param {any} state */
 export function condition({ parts, settings, activity }) {
   if (settings.paused) return badge("paused", "warn");
-  if (activity && !activity.workers && !activity.partial && total(parts, "leased") === 0n) return badge("no workers", total(parts, "ready") > 0n ? "bad" : "plain");
+  const hasRetries = total(parts, "retrying") > 0n;
+  if (activity && !activity.workers && !activity.partial && total(parts, "leased") === 0n) {
+    return badge("no workers", total(parts, "ready") > 0n || hasRetries ? "bad" : "plain");
+  }
   if (times(parts, "probingUntil").length > 0) return badge("probing", "bad");
+  if (hasRetries) return badge("retrying", "warn");
+  // A job does not count as retrying while its next attempt runs.
+  if (activity?.failedRate && !activity.doneRate) return badge("failing", "warn");
   return activity?.workers || total(parts, "leased") > 0n ? badge("active", "good") : badge("unknown");
+}
+
+/** @param {any} state */
+export function retrying({ parts }) {
+  const jobs = total(parts, "retrying");
+  return jobs > 0n ? badge(count(jobs), "warn") : 0;
 }
 
 /** @param {any} state */
@@ -48,6 +60,7 @@ export function progress(state, push) {
   const { parts, shards, redriven, settings, deadLetters, outageGrace } = state;
   const probing = times(parts, "probingUntil");
   const [removed, dying] = [total(parts, "removed"), total(parts, "dying")];
+  const retries = total(parts, "retrying");
   const has = (/** @type {string} */ flag) => parts.some((/** @type {any} */ p) => p[flag]);
   /** @param {string} title @param {string} field @param {boolean} [optional] */
   const counter = (title, field, optional) => ({ title, numeric: true, optional, cell: (/** @type {any} */ s) => count(s[field] ?? 0) });
@@ -55,6 +68,8 @@ export function progress(state, push) {
     settings.paused && notice("warn", push ? "The queue is paused, so its URL is not called." : "The queue is paused, so workers get no records."),
     probing.length > 0 && notice("bad", "All recent jobs have failed, so the queue only probes. ",
       `It counts no attempts until a job succeeds, or until ${time(Math.max(...probing))}.`),
+    retries > 0n && notice("warn", `${plural(retries, "job")} failed and will be retried. `,
+      settings.ordered && "Later jobs with the same key are blocked. ", "The list of unfinished jobs below has the errors."),
     has("atLimit") && notice("warn", "New records wait, because too many are unfinished. ",
       has("lowOnSpace") ? "A shard has little space left for its groups and queues: delete those that are unused." : "Add workers, or raise the limit in the settings."),
     removed > 0n && notice("warn", `Retention, compaction or a trim removed ${plural(removed, "unfinished record")}.`),
@@ -62,8 +77,8 @@ export function progress(state, push) {
       ["Backlog", count(total(parts, "backlog")), redriven?.backlog && `${count(redriven.backlog)} redriven`],
       ["Ready", count(total(parts, "ready")), [total(parts, "ready") > 0n && `oldest for ${oldestReady(state)}`, has("estimated") && " (some may be delayed)"]],
       ["Running", count(total(parts, "leased"))],
-      ["Retrying", count(total(parts, "retrying"))],
-      ["Delayed", count(total(parts, "delayed") - total(parts, "retrying"))],
+      ["Retrying", count(retries)],
+      ["Delayed", count(total(parts, "delayed") - retries)],
       ["Dead letters", count(deadLetters ?? 0), dying > 0n && `${count(dying)} more being stored`],
     ]),
     push,
@@ -79,6 +94,7 @@ export function progress(state, push) {
         ["Retry delay", settings.retryDelay ? duration(settings.retryDelay) : push ? "1s to 10m" : "set by workers"],
         settings.maxRetryDelay && ["Longest retry delay", duration(settings.maxRetryDelay)],
         ["Rate limit", settings.rateLimit ? `${compact(settings.rateLimit)}/s` : "none"], ["Outage grace period", outageGrace ? duration(outageGrace) : "none"],
+        ["Filter", settings.filter ? h("code", {}, visible(settings.filter)) : "none"],
       ]))),
   ];
 }

@@ -3,8 +3,8 @@
 
 import { call, hasCode } from "../lib/api.js";
 import { fill, h } from "../lib/dom.js";
-import { confirmDialog, formDialog } from "../lib/form.js";
-import { count, exactDuration, parseCount, parseDuration } from "../lib/format.js";
+import { confirmDialog } from "../lib/form.js";
+import { count } from "../lib/format.js";
 import { readersOf, total } from "../lib/progress.js";
 import { go, href } from "../lib/router.js";
 import { scannedTable } from "../lib/scan.js";
@@ -12,8 +12,10 @@ import { table } from "../lib/table.js";
 import { badge, button, command, describe, empty, header, load, toast } from "../lib/ui.js";
 import { deadLetters } from "./dead-letters.js";
 import { jobCard } from "./job.js";
+import { jobList } from "./job-list.js";
 import { configurePush, pushCard } from "./push.js";
-import { condition, oldestReady, progress, workerCount } from "./queue-status.js";
+import { createButton, editSettings } from "./queue-settings.js";
+import { condition, oldestReady, progress, retrying, workerCount } from "./queue-status.js";
 
 /** @typedef {import("../lib/router.js").Page} Page */
 /** @typedef {{stream: string, group: string, incarnation?: string}} Queue The fields that name a queue in a request. */
@@ -29,6 +31,7 @@ const columns = [
   { title: "Ready", numeric: true, optional: true, cell: (q) => !q.error && count(total(q.parts, "ready")) },
   { title: "Oldest ready", numeric: true, optional: true, cell: (q) => !q.error && oldestReady(q) },
   { title: "Running", numeric: true, optional: true, cell: (q) => !q.error && count(total(q.parts, "leased")) },
+  { title: "Retrying", numeric: true, cell: (q) => !q.error && retrying(q) },
   { title: "Workers", numeric: true, optional: true, cell: (q) => !q.error && workerCount(q) },
   { title: "State", optional: true, cell: (q) => !q.error && condition(q) },
   { title: "Dead letters", numeric: true, cell: (q) => !q.error && (q.deadLetters ? badge(count(q.deadLetters), "bad") : 0) },
@@ -76,7 +79,8 @@ async function describeQueue(queue, signal) {
 }
 
 /** @param {Page} page @param {Queue} name */
-async function showQueue({ root, signal }, name) {
+async function showQueue(page, name) {
+  const { root, signal } = page;
   let state = await describeQueue(name, signal);
   // The actions must not reach a new stream of the same name.
   const queue = { ...name, incarnation: state.incarnation };
@@ -95,6 +99,7 @@ async function showQueue({ root, signal }, name) {
     setUpPush.hidden = Boolean(state.hasPush);
     return progress(state, push);
   }, { every });
+  const jobs = jobList(page, queue, () => state.parts, summary.refresh);
   fill(root,
     header(queue.group, {
       parent: ["Queues", href("queues")],
@@ -107,58 +112,9 @@ async function showQueue({ root, signal }, name) {
       ],
     }),
     summary,
+    jobs,
     jobCard(queue, summary.refresh),
     deadLetters(queue, signal, summary.refresh));
-}
-
-/** @param {string} text */
-function parseRate(text) {
-  if (!/^\d{1,9}(\.\d+)?$/.test(text.trim())) throw new Error("Enter a number such as 100 or 0.5.");
-  return Number(text);
-}
-
-/** @param {any} [settings] @returns {import("../lib/form.js").Field[]} */
-function settingsFields(settings = {}) {
-  return [
-    { name: "lease", label: "Lease", half: true, placeholder: "30s", value: exactDuration(settings.lease), parse: parseDuration, hint: "How long to wait for a silent worker." },
-    { name: "maxAttempts", label: "Attempts", half: true, placeholder: "5", value: String(settings.maxAttempts ?? ""), parse: parseCount, hint: "Then a record becomes a dead letter. If you set this, also set the outage grace period, or attempts count during outages." },
-    { name: "maxUnfinished", label: "Unfinished records per shard", half: true, placeholder: "10000", value: String(settings.maxUnfinished ?? ""), parse: parseCount, hint: "At this limit new records wait." },
-    { name: "jobTimeout", label: "Job timeout", half: true, placeholder: "none", value: exactDuration(settings.jobTimeout), parse: parseDuration, hint: "The longest time for one attempt. 0s removes the limit." },
-    { name: "retryDelay", label: "Retry delay", half: true, placeholder: "set by workers", value: exactDuration(settings.retryDelay), parse: parseDuration, hint: "It doubles with each failure. 0s removes it." },
-    { name: "maxRetryDelay", label: "Longest retry delay", half: true, value: exactDuration(settings.maxRetryDelay), parse: parseDuration, hint: "0s means 256 times the retry delay." },
-    { name: "rateLimit", label: "Rate limit", half: true, placeholder: "none", value: String(settings.rateLimit ?? ""), parse: parseRate, hint: "Deliveries a second. 0 removes the limit." },
-    { name: "outageGrace", label: "Outage grace period", half: true, value: exactDuration(settings.outageGrace), parse: parseDuration, hint: "How long to probe when all jobs fail. 0s turns that off." },
-    { name: "ordered", label: "Order by key", type: "checkbox", value: Boolean(settings.ordered), hint: "The jobs of one key run one at a time and in order." },
-  ];
-}
-
-/** @param {string} stream */
-function createButton(stream) {
-  return button("Create queue", () => formDialog({
-    title: "Create queue",
-    intro: "The queue starts at the stream's first record.",
-    fields: [
-      { name: "stream", label: "Stream", value: stream, placeholder: "namespace/name", required: true },
-      { name: "group", label: "Name", required: true },
-    ],
-    advanced: settingsFields(),
-    action: "Create",
-    async submit({ stream, group, ordered, ...settings }) {
-      await call("QueueService/ConfigureQueue", { stream, group, settings: { ...settings, ordered: ordered || undefined } });
-      go("queues", { stream, group });
-    },
-  }), { kind: "primary" });
-}
-
-/** Sends only the fields that the user has changed, because another client may have set the others since. @param {Queue} queue @param {any} current */
-function editSettings(queue, current) {
-  const fields = settingsFields(current).map((f) => ({ ...f, parse: (/** @type {string} */ text) => (text === f.value ? undefined : f.parse?.(text)) }));
-  return formDialog({
-    title: "Edit settings", intro: "The settings apply to all workers of the queue.", fields, action: "Save",
-    submit: ({ ordered, ...settings }) => call("QueueService/ConfigureQueue", {
-      ...queue, settings: { ...settings, ordered: ordered === Boolean(current.ordered) ? undefined : ordered },
-    }),
-  });
 }
 
 /** @param {Queue} queue */

@@ -2,12 +2,12 @@
 // The dialogs that create, change and delete a stream. Each names the incarnation that the user saw.
 
 import { call, requestId } from "../../lib/api.js";
-import { h } from "../../lib/dom.js";
 import { confirmDialog, formDialog, showDialog } from "../../lib/form.js";
 import { parseDuration, plural } from "../../lib/format.js";
 import { go } from "../../lib/router.js";
-import { notice, toast } from "../../lib/ui.js";
+import { toast } from "../../lib/ui.js";
 import { changedSettings, parseShards, settingFields } from "./fields.js";
+import { copiesInFeeds, oldVersionsWarning, unsafeWarning } from "./remains.js";
 
 /** @typedef {import("./stats.js").Stream} Stream */
 
@@ -71,21 +71,18 @@ export function deleteStream({ stream: { name, incarnation } }) {
     choices: [{ name: "whole", label: "Purge", type: "checkbox", hint: "Also delete, permanently, the records that snapshots keep." }],
     action: "Delete",
     async submit({ whole }) {
-      const { safe, feeds, oldVersionsKept } = await call("CatalogService/DeleteStream", { stream: name, incarnation, whole });
+      const { safe, ...remains } = await call("CatalogService/DeleteStream", { stream: name, incarnation, whole });
       if (safe) toast(`Deleted ${name}.`);
-      else toast(`Deleted ${name}. The bucket cannot be reached, so a restore could still bring it back. The server keeps trying.`, "warn");
-      if (oldVersionsKept) toast("The bucket keeps old versions of deleted objects, and these still hold the records.", "warn");
-      if (feeds) await showCopies(feeds);
+      else toast(`Deleted ${name}. ${unsafeWarning}`, "warn");
+      if (remains.oldVersionsKept) toast(oldVersionsWarning, "warn");
+      if (remains.feeds) await showCopies(remains);
       go("streams");
     },
   });
 }
 
-/** @param {string[]} feeds */
-function showCopies(feeds) {
+/** @param {import("./remains.js").Remains} remains */
+function showCopies(remains) {
   document.querySelector("dialog")?.close("done");
-  return showDialog("Feeds may hold copies", [
-    notice("warn", "Copies of the purged records may remain in these feeds, until their retention or a trim removes them."),
-    h("div", { class: "lines" }, feeds.map((feed) => h("code", {}, feed))),
-  ]);
+  return showDialog("Feeds may hold copies", copiesInFeeds(remains));
 }

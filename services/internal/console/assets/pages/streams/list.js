@@ -11,6 +11,7 @@ import { badge, button, command, empty, header, tabs, when } from "../../lib/ui.
 import { createStream } from "./edit.js";
 import { createFeed } from "./feed.js";
 import { retention } from "./fields.js";
+import { deleteByPrefix } from "./prefix.js";
 
 /** @typedef {import("./stats.js").Stats} Stats */
 
@@ -63,8 +64,13 @@ export function list({ root, params, signal }) {
 
   const input = search("Search by name", params.get("q") ?? "", show);
   const namespace = () => /[^^/]+\//.exec(input.value)?.[0];
+  const prefix = () => /^\^(.*)/.exec(input.value.trim())?.[1] ?? "";
   fill(root,
-    header("Streams", { actions: [button("Create feed", () => createFeed(namespace())), button("Create stream", () => createStream(namespace()), { kind: "primary" })] }),
+    header("Streams", { actions: [
+      button("Delete by prefix", () => deleteByPrefix(prefix(), () => signal.aborted || show(input.value)), { kind: "danger" }),
+      button("Create feed", () => createFeed(namespace())),
+      button("Create stream", () => createStream(namespace()), { kind: "primary" }),
+    ] }),
     listTabs("Streams"), h("div", { class: "toolbar" }, input), results);
   show(input.value);
 }

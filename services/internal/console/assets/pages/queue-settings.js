@@ -1,0 +1,76 @@
+// @ts-check
+// The dialogs that create a queue and change its settings.
+
+import { call } from "../lib/api.js";
+import { formDialog } from "../lib/form.js";
+import { exactDuration, parseCount, parseDuration } from "../lib/format.js";
+import { go } from "../lib/router.js";
+import { button } from "../lib/ui.js";
+
+/** @typedef {import("./queues.js").Queue} Queue */
+
+/** @param {string} text */
+function parseRate(text) {
+  if (!/^\d{1,9}(\.\d+)?$/.test(text.trim())) throw new Error("Enter a number such as 100 or 0.5.");
+  return Number(text);
+}
+
+/** @param {any} [settings] @returns {import("../lib/form.js").Field[]} */
+function settingsFields(settings = {}) {
+  return [
+    { name: "lease", label: "Lease", half: true, placeholder: "30s", value: exactDuration(settings.lease), parse: parseDuration, hint: "How long to wait for a silent worker." },
+    { name: "maxAttempts", label: "Attempts", half: true, placeholder: "5", value: String(settings.maxAttempts ?? ""), parse: parseCount, hint: "Then a record becomes a dead letter. If you set this, also set the outage grace period, or attempts count during outages." },
+    { name: "maxUnfinished", label: "Unfinished records per shard", half: true, placeholder: "10000", value: String(settings.maxUnfinished ?? ""), parse: parseCount, hint: "At this limit new records wait." },
+    { name: "jobTimeout", label: "Job timeout", half: true, placeholder: "none", value: exactDuration(settings.jobTimeout), parse: parseDuration, hint: "The longest time for one attempt. 0s removes the limit." },
+    { name: "retryDelay", label: "Retry delay", half: true, placeholder: "set by workers", value: exactDuration(settings.retryDelay), parse: parseDuration, hint: "It doubles with each failure. 0s removes it." },
+    { name: "maxRetryDelay", label: "Longest retry delay", half: true, value: exactDuration(settings.maxRetryDelay), parse: parseDuration, hint: "0s means 256 times the retry delay." },
+    { name: "rateLimit", label: "Rate limit", half: true, placeholder: "none", value: String(settings.rateLimit ?? ""), parse: parseRate, hint: "Deliveries a second. 0 removes the limit." },
+    { name: "outageGrace", label: "Outage grace period", half: true, value: exactDuration(settings.outageGrace), parse: parseDuration, hint: "How long to probe when all jobs fail. 0s turns that off." },
+    { name: "ordered", label: "Order by key", type: "checkbox", value: Boolean(settings.ordered), hint: "The jobs of one key run one at a time and in order." },
+  ];
+}
+
+/** @param {string} [filter] @returns {import("../lib/form.js").Field} */
+function filterField(filter = "") {
+  return {
+    name: "filter", label: "Filter", placeholder: "none", value: filter, parse: (text) => text.trim(),
+    hint: "Deliver only the records whose headers match, such as role=user or role!=agent,!draft. The others count as done.",
+  };
+}
+
+/** @param {string} stream */
+export function createButton(stream) {
+  return button("Create queue", () => formDialog({
+    title: "Create queue",
+    intro: "The queue starts at the stream's first record.",
+    fields: [
+      { name: "stream", label: "Stream", value: stream, placeholder: "namespace/name", required: true },
+      { name: "group", label: "Name", required: true },
+    ],
+    advanced: [...settingsFields(), filterField()],
+    action: "Create",
+    async submit({ stream, group, ordered, filter, ...settings }) {
+      await configure({ stream, group }, { ...settings, ordered: ordered || undefined, filter: filter || undefined });
+      go("queues", { stream, group });
+    },
+  }), { kind: "primary" });
+}
+
+/** Sends only the fields that the user has changed, because another client may have set the others since. @param {Queue} queue @param {any} current */
+export function editSettings(queue, current) {
+  const fields = settingsFields(current).map((f) => ({ ...f, parse: (/** @type {string} */ text) => (text === f.value ? undefined : f.parse?.(text)) }));
+  return formDialog({
+    title: "Edit settings", intro: "The settings apply to all workers of the queue.", fields: [...fields, filterField(current.filter)], action: "Save",
+    submit: ({ ordered, filter = "", ...settings }) => configure(queue, {
+      ...settings,
+      ordered: ordered === Boolean(current.ordered) ? undefined : ordered,
+      filter: filter === (current.filter ?? "") ? undefined : filter, // "" removes it.
+    }),
+  });
+}
+
+/** @param {Queue} queue @param {Record<string, unknown>} settings */
+async function configure(queue, settings) {
+  const response = await call("QueueService/ConfigureQueue", { ...queue, settings });
+  if (settings.filter && !response.settings.filter) throw new Error("The broker has ignored the filter, so the queue delivers all records. Upgrade the brokers.");
+}

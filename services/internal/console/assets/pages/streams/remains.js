@@ -1,0 +1,37 @@
+// @ts-check
+// What a purge cannot remove at once.
+
+import { h } from "../../lib/dom.js";
+import { time } from "../../lib/format.js";
+import { notice } from "../../lib/ui.js";
+
+/**
+ * The fields that DeleteStreamResponse and DeleteStreamsResponse share.
+ * @typedef {{oldVersionsKept?: boolean, feeds?: string[], copiesGoneTime?: string, deadLettersPending?: boolean}} Remains
+ */
+
+export const oldVersionsWarning = "The bucket keeps old versions of deleted objects, and these still hold the records.";
+export const unsafeWarning = "The bucket cannot be reached, so a restore could still undo the delete. The server keeps trying.";
+
+/** Combines the remains of two pages. @param {Remains} a @param {Remains} b @returns {Remains} */
+export function addRemains(a, b) {
+  const times = [a, b].filter((r) => r.feeds?.length).map((r) => r.copiesGoneTime ?? "");
+  const known = !times.includes(""); // One feed without a date leaves the whole without one.
+  return {
+    oldVersionsKept: a.oldVersionsKept || b.oldVersionsKept,
+    feeds: [...new Set([...a.feeds ?? [], ...b.feeds ?? []])].sort(),
+    copiesGoneTime: known ? times.sort((x, y) => Date.parse(x) - Date.parse(y)).at(-1) : undefined,
+    deadLettersPending: a.deadLettersPending || b.deadLettersPending,
+  };
+}
+
+/** Says which feeds may hold copies, and until when. @param {Remains} remains */
+export function copiesInFeeds({ feeds = [], copiesGoneTime, deadLettersPending }) {
+  const until = copiesGoneTime ? `until ${time(copiesGoneTime)}` : "until retention or a trim removes them";
+  return feeds.length > 0 && [
+    notice("warn",
+      `These feeds may hold copies of the records. After a purge their queues no longer deliver the copies, but readers see them ${until}.`,
+      h("div", { class: "lines" }, feeds.map((feed) => h("code", {}, feed)))),
+    deadLettersPending && notice("warn", "The dead letters of the copies can no longer be read or redriven. The server is still erasing them."),
+  ];
+}
