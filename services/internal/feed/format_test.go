@@ -55,3 +55,11 @@ func TestGoldenIdentity(t *testing.T) {
 		t.Error("a record of another epoch or lineage has the same identity")
 	}
 }
+
+func TestGoldenHold(t *testing.T) {
+	const until = 1_800_000_000_000_000
+	stored := golden.File(t, 5, "hold.hex", appendNumbers([]byte(HoldPosition), until))
+	if got := HeldUntil(replica.Position{Metadata: string(stored[len(HoldPosition):])}); got != until {
+		t.Errorf("the hold ends at %d, want %d", got, meta.Micros(until))
+	}
+}

@@ -41,6 +41,17 @@ func TestLetterMatchesItsGoldenFile(t *testing.T) {
 	}
 }
 
+func TestMovedLetterKeepsItsTime(t *testing.T) {
+	want := Letter{Record: Record{Record: batch.Record{Value: []byte("v"), Offset: 77}, AppendTime: 1e15}, Attempts: 1, Time: 2e15, moved: true}
+	data, _, err := encodeLetters(new(batch.Codec), []Letter{want})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if got := firstLetter(t, golden.File(t, 5, "letter-moved.hex", data)); got.Time != want.Time || got.Offset != want.Offset {
+		t.Errorf("got %+v, want %+v", got, want)
+	}
+}
+
 // Rows: Q4
 func TestEveryRecordCanBecomeALetter(t *testing.T) {
 	zeros, noise := make([]byte, batch.MaxBatch), make([]byte, batch.MaxBatch-80)

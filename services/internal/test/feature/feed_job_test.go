@@ -2,6 +2,7 @@ package feature_test
 
 import (
 	"errors"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -10,6 +11,7 @@ import (
 
 	"github.com/varve-io/varve/sdk"
 	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
+	"github.com/varve-io/varve/sdk/proto/varve/v1/varvev1connect"
 	"github.com/varve-io/varve/services/internal/test/nodetest"
 )
 
@@ -70,22 +72,161 @@ func TestDelayMustNotOutlastAFeedWithAQueue(t *testing.T) {
 	})
 }
 
-func TestQueueOfAFeedExplainsThePositionOfASource(t *testing.T) {
-	withFeed(t, func(t *testing.T, w *feedWorld) {
-		q := w.queue(feedStream)
-		w.Advance(time.Second)
-		source := w.source("a", "one")
-		w.wantCopies("one")
-		_, err := q.Cancel(w.Context(), sdk.Position{Incarnation: uint64(source.Incarnation)})
-		if !errors.Is(err, sdk.ErrInvalid) || !strings.Contains(err.Error(), "is a feed") {
-			t.Errorf("the error for a source's position is %v, want one that says that this is a feed", err)
+// remind appends a job with a delay, and returns its position.
+func (w *feedWorld) remind(stream, value string, delay time.Duration) sdk.Position {
+	w.T.Helper()
+	p := w.Any().SDK().Producer(stream)
+	at, err := p.Append(w.Context(), jobRecord("", value, delay))
+	w.Must(errors.Join(err, p.Close(w.Context())))
+	return at
+}
+
+func (w *feedWorld) wantState(job sdk.JobStatus, err error, want sdk.JobState) {
+	w.T.Helper()
+	if w.Must(err); job.State != want {
+		w.T.Errorf("the job is %s, want %s", job.State, want)
+	}
+}
+
+// drain finishes the available jobs of the feed's queue, and checks their values.
+func (w *feedWorld) drain(q *sdk.Queue, want ...string) {
+	w.T.Helper()
+	var got []string
+	for {
+		jobs, err := q.Receive(w.Context(), 100, 2*time.Second)
+		if w.Must(err); len(jobs) == 0 {
+			break
 		}
+		for _, j := range jobs {
+			got = append(got, string(j.Value))
+			w.Must(j.Ack(w.Context()))
+		}
+	}
+	if slices.Sort(got); !slices.Equal(got, want) {
+		w.T.Errorf("the queue delivers %q, want %q", got, want)
+	}
+}
+
+func TestPositionOfAnAppendCancelsItsJobInAFeed(t *testing.T) {
+	withFeed(t, func(t *testing.T, w *feedWorld) {
+		q, at := w.queue(feedStream), map[string]sdk.Position{}
+		for _, name := range []string{"a", "b", "c", "late", "deleted"} {
+			w.Advance(time.Second)
+			w.Create("n/chat/"+name, 1)
+		}
+		for _, name := range []string{"a", "b", "c", "deleted"} {
+			at[name] = w.remind("n/chat/"+name, name, time.Hour)
+		}
+		job, err := q.Cancel(w.Context(), at["a"]) // It may not be copied yet.
+		w.wantState(job, err, sdk.JobCancelled)
+		w.Delete(w.Shard("n/chat/deleted", 0))
+		if _, err := q.Cancel(w.Context(), at["deleted"]); !errors.Is(err, sdk.ErrInvalid) || !strings.Contains(err.Error(), "name the source") {
+			t.Errorf("without the name of a deleted source, the error is %v, want one that asks for it", err)
+		}
+		resume := w.stall()
+		at["late"] = w.remind("n/chat/late", "late", time.Hour)
+		_, err = w.jobsOf(w.Any()).CancelJob(w.Context(), &varvev1.CancelJobRequest{
+			Stream: feedStream, Group: "workers", Source: "n/chat/late", Incarnation: new(at["late"].Incarnation),
+		})
+		nodetest.Refused(t, err, varvev1.Reason_REASON_UNAVAILABLE)
+		w.Advance(5 * time.Minute)
+		resume()
+		for _, name := range []string{"b", "late", "deleted"} {
+			job, err = q.From("n/chat/"+name).Cancel(w.Context(), at[name])
+			w.wantState(job, err, sdk.JobCancelled)
+		}
+		job, err = q.From("n/chat/c").Status(w.Context(), at["c"])
+		w.wantState(job, err, sdk.JobDelayed)
+		job, err = q.From("n/chat/c").Cancel(w.Context(), at["a"]) // The name and the position do not belong together.
+		w.wantState(job, err, sdk.JobRemoved)
+		w.Advance(time.Hour)
+		w.drain(q, "c")
+	})
+}
+
+func (w *feedWorld) jobsOf(n *nodetest.Node) varvev1connect.JobServiceClient {
+	return varvev1connect.NewJobServiceClient(n.Client.HTTP2, n.Client.URL)
+}
+
+func TestPositionOfASourceNamesNoOtherJob(t *testing.T) {
+	withFeed(t, func(t *testing.T, w *feedWorld) {
+		w.queue(feedStream)
+		source := w.Create("n/chat/a", 1)[0]
+		w.Snapshot()
+		w.Archive(source, "kept")
+		lost := w.remind("n/chat/a", "lost", time.Hour)
+		w.wantCopies("kept", "lost")
+		w.archiveFeed()
+		w.restoreAfterCrash() // The feed has the copy of a record that its source has lost.
+		replacement, q := w.remind("n/chat/a", "new", time.Hour), w.Any().SDK().Queue(feedStream, "workers")
+		if replacement.Offset != lost.Offset {
+			t.Fatalf("the new record has offset %d, want %d", replacement.Offset, lost.Offset)
+		}
+		if _, err := q.From("n/chat/a").Cancel(w.Context(), lost); !errors.Is(err, sdk.ErrRewound) {
+			t.Errorf("the error for a lost record is %v, want %v", err, sdk.ErrRewound)
+		}
+		job, err := q.From("n/chat/a").Cancel(w.Context(), replacement)
+		w.wantState(job, err, sdk.JobCancelled)
+		w.Advance(time.Hour)
+		w.drain(q, "kept", "lost")
+
 		w.Delete(w.feed)
 		w.Must(w.createFeed(feedStream, &varvev1.Feed{Patterns: []string{"chat/*"}}))
 		w.Advance(10 * time.Second)
 		if _, err := q.Cancel(w.Context(), sdk.Position{Incarnation: uint64(w.feed.Incarnation)}); !errors.Is(err, sdk.ErrStreamDeleted) {
 			t.Errorf("the error for a position of the deleted feed is %v, want %v", err, sdk.ErrStreamDeleted)
 		}
+	}, "--shared-below=0")
+}
+
+func (w *feedWorld) setRetention(age time.Duration) {
+	w.T.Helper()
+	settings := &varvev1.StreamSettings{RetentionAge: durationpb.New(age)}
+	w.Must(errorOf(w.Any().Client.Catalog.UpdateStream(w.Context(), &varvev1.UpdateStreamRequest{Stream: feedStream, Settings: settings})))
+	w.Advance(10 * time.Second)
+}
+
+func (w *feedWorld) feedStart() uint64 {
+	w.T.Helper()
+	positions, err := w.Any().SDK().Positions(w.Context(), sdk.Shard{Stream: feedStream}, "workers")
+	w.Must(err)
+	return positions[0].Start
+}
+
+func TestRetentionKeepsADelayedCopyThatIsOlderThanTheQueue(t *testing.T) {
+	withFeed(t, func(t *testing.T, w *feedWorld) {
+		w.setRetention(5 * time.Minute)
+		w.Create("n/chat/a", 1)
+		w.remind("n/chat/a", "remind", 40*time.Minute)
+		w.wantCopies("remind")
+		q, appended := w.queue(feedStream), time.Now()
+		d, err := w.Any().SDK().PurgeStream(w.Context(), w.source("b", "private").Stream.String(), 0)
+		if w.Must(err); d.CopiesGoneTime.Before(appended.Add(2 * time.Hour)) {
+			t.Errorf("the copies are said to be gone by %v, which ignores the hold", d.CopiesGoneTime)
+		}
+		w.Advance(30 * time.Minute)
+		w.drain(q)
+		w.Advance(11 * time.Minute)
+		w.drain(q, "remind")
+		w.Within(20*time.Minute, "retention removes the finished job", func() bool {
+			w.Advance(time.Minute)
+			return w.feedStart() > 0
+		})
+	})
+}
+
+func TestQueuesSkipWhatAnUndeleteRecovers(t *testing.T) {
+	withFeed(t, func(t *testing.T, w *feedWorld) {
+		q, asking := w.queue(feedStream), w.Any().SDK().Queue(feedStream, "recovery")
+		w.Must(errorOf(asking.Configure(w.Context(), sdk.QueueSettings{Filter: "varve-source-recovered"})))
+		w.Append(w.Create("n/other", 1)[0], "old")
+		snapshot := w.Snapshot()
+		w.Must(errorOf(w.Any().SDK().UndeleteStream(w.Context(), &sdk.Undelete{Stream: "n/other", As: "n/chat/a", Snapshot: snapshot, RequestId: "1"})))
+		w.Must(errorOf(w.Any().SDK().UpdateStream(w.Context(), "n/chat/a", &sdk.StreamSettings{ProducersMax: new(uint64(7))}, 0, 0)))
+		w.Append(w.Shard("n/chat/a", 0), "new")
+		w.wantCopies("old", "new")
+		w.drain(q, "new")
+		w.drain(asking, "old")
 	})
 }
 
