@@ -61,7 +61,7 @@ func (c StreamConfig) validateCompaction() error {
 
 // level returns the format level of a stream row with these settings.
 func (c StreamConfig) level() uint16 {
-	if c.Recovered != "" || c.Feed.Earlier != "" {
+	if c.Recovered != "" || c.Feed.Earlier != "" || c.Feed.Origins != "" {
 		return feedSourceLevel
 	}
 	if c.IsFeed() {

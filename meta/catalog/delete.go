@@ -61,6 +61,12 @@ func (c *Catalog) deleteOnce(ctx context.Context, row StreamRow, check deleteChe
 	if err != nil {
 		return Deleted{}, err
 	}
+	purges, err := c.keepPurgesFor(ctx, row, StreamRow{})
+	if err != nil {
+		return Deleted{}, err
+	}
+	t.If = append(t.If, purges.If...)
+	t.Then = append(t.Then, purges.Then...)
 	if len(t.Then) >= MaxOps { // The journal adds one.
 		t.Then = deleteByPrefix(t.Then, row)
 	}

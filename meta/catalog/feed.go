@@ -35,6 +35,8 @@ type FeedConfig struct {
 	Earlier string `json:"earlier,omitempty"`
 	// Truncated says that the oldest entries of Earlier were dropped. Since is the time of the last of those.
 	Truncated bool `json:"truncated,omitempty"`
+	// Origins has the other namespaces that an undeleted feed has been in, separated by spaces. It needs [FeatureFeedSources].
+	Origins string `json:"origins,omitempty"`
 }
 
 // IsFeed reports whether a stream with these settings is a feed.

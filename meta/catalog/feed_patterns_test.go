@@ -51,6 +51,7 @@ func TestGoldenRowsOfFeedSources(t *testing.T) {
 	text := ""
 	for _, row.Config = range []StreamConfig{
 		{Feed: FeedConfig{Patterns: "c*", Since: 10, Earlier: "20 chat/*,mail/*;", Truncated: true}},
+		{Feed: FeedConfig{Patterns: "c*", Since: 10, Undeleted: true, Origins: "first second"}},
 		{Recovered: JoinRecovered([]meta.Offset{7, 9})},
 	} {
 		if got, err := DecodeStream(EncodeStream(row)); got != row || err != nil {
@@ -61,6 +62,6 @@ func TestGoldenRowsOfFeedSources(t *testing.T) {
 	if r := row.Config.Recovered; r.Of(1) != 9 || r.Of(2) != 0 {
 		t.Errorf("the recovered offsets of shards 1 and 2 are %d and %d, want 9 and 0", r.Of(1), r.Of(2))
 	}
-	text += string(encode(recoveryWire[FeedPurges]{feedSourceLevel, FeedPurges{1, 2, 3, 4}})) + "\n"
+	text += string(encode(recoveryWire[FeedPurges]{feedSourceLevel, FeedPurges{1, 2, 3, 4, 5}})) + "\n"
 	golden.File(t, 5, "feed-sources.txt", []byte(text))
 }

@@ -3,6 +3,7 @@ package catalog
 import (
 	"context"
 	"errors"
+	"slices"
 	"strings"
 
 	"github.com/varve-io/varve/meta"
@@ -21,11 +22,18 @@ type FeedPurges struct {
 	// Since the revision ClearedAt, no feed and no dead letter has had a copy for the purges up to Cleared.
 	Cleared   Revision `json:"cleared"`
 	ClearedAt Revision `json:"cleared_at"`
+
+	Revision Revision `json:"-"` // Of the row, or 0 if there is none.
 }
 
 func decodeFeedPurges(kv KeyValue) (FeedPurges, error) {
 	w, err := decode(kv, feedSourceLevel, func(w *recoveryWire[FeedPurges]) uint16 { return w.Level })
+	w.Row.Revision = kv.Mod
 	return w.Row, err
+}
+
+func (p FeedPurges) put(namespace string) Op {
+	return Op{Key: dirFeedPurges + namespace, Value: encode(recoveryWire[FeedPurges]{feedSourceLevel, p})}
 }
 
 // AllFeedPurges returns the rows of all namespaces that have one.
@@ -43,14 +51,60 @@ func (c *Catalog) AllFeedPurges(ctx context.Context) (map[string]FeedPurges, err
 	return rows, nil
 }
 
-// SetFeedPurges stores the row of a namespace, or removes it if it is zero. What a row says stays true, so a late
-// write does no harm.
+// SetFeedPurges stores the row of a namespace, or removes it if only its revision is set. It does nothing if the row
+// has changed since that revision.
 func (c *Catalog) SetFeedPurges(ctx context.Context, namespace string, row FeedPurges) error {
-	op := Op{Key: dirFeedPurges + namespace, Delete: true}
-	if row != (FeedPurges{}) {
-		op = Op{Key: op.Key, Value: encode(recoveryWire[FeedPurges]{feedSourceLevel, row})}
+	op := row.put(namespace)
+	kv, _, _, err := c.kv.Get(ctx, op.Key)
+	if err != nil || kv.Mod != row.Revision {
+		return err
 	}
-	return c.write(ctx, op)
+	if row == (FeedPurges{Revision: row.Revision}) {
+		op = Op{Key: op.Key, Delete: true}
+	}
+	_, err = c.commit(ctx, Transaction{If: unchanged(op.Key, kv.Mod, kv.Value), Then: []Op{op}})
+	return err
+}
+
+// keepPurgesFor returns the part of a transaction that deletes one stream and undeletes another, either of which may be
+// zero. A deleted feed lives on in snapshots, so its namespaces need a row. An undeleted one brings old copies back,
+// so their rows begin again.
+func (c *Catalog) keepPurgesFor(ctx context.Context, deleted, undeleted StreamRow) (t Transaction, _ error) {
+	if !c.Enabled(FeatureFeedSources) {
+		return t, nil
+	}
+	reset := undeleted.SourceNamespaces()
+	for _, namespace := range reset {
+		t.Then = append(t.Then, FeedPurges{}.put(namespace))
+	}
+	for _, namespace := range deleted.SourceNamespaces() {
+		if slices.Contains(reset, namespace) {
+			continue
+		}
+		op := FeedPurges{}.put(namespace)
+		kv, found, _, err := c.kv.Get(ctx, op.Key)
+		if err != nil {
+			return t, err
+		}
+		t.If = append(t.If, unchanged(op.Key, kv.Mod, kv.Value)...)
+		if !found {
+			t.Then = append(t.Then, op)
+		}
+	}
+	return t, nil
+}
+
+// SourceNamespaces returns the namespaces whose records a feed may hold, and nothing for another stream.
+func (r StreamRow) SourceNamespaces() []string {
+	if !r.Config.IsFeed() {
+		return nil
+	}
+	return append(strings.Fields(r.Config.Feed.Origins), r.Name.Namespace)
+}
+
+// OriginsIn returns [FeedConfig.Origins] for a copy of the stream in a namespace.
+func (r StreamRow) OriginsIn(namespace string) string {
+	return strings.Join(slices.DeleteFunc(r.SourceNamespaces(), func(n string) bool { return n == namespace }), " ")
 }
 
 // LastPurge returns the revision of the newest purge that is recorded in a namespace, or 0.
@@ -62,17 +116,20 @@ func (c *Catalog) LastPurge(ctx context.Context, namespace string) (last Revisio
 // copiesGone returns a function that gives the revision from which the record of a purge is needed only for earlier
 // snapshots. That function returns false while feeds need the record.
 func (c *Catalog) copiesGone(ctx context.Context) (func(record KeyValue) (Revision, bool), error) {
-	rows, err := c.AllFeedPurges(ctx)
-	if err != nil {
-		return nil, err
-	}
+	// The feeds are read first, because the deletion or undeletion of one writes a row.
 	feeds, err := c.Feeds(ctx, "")
 	if err != nil {
 		return nil, err
 	}
+	rows, err := c.AllFeedPurges(ctx)
+	if err != nil {
+		return nil, err
+	}
 	for _, feed := range feeds {
-		if _, found := rows[feed.Name.Namespace]; !found {
-			rows[feed.Name.Namespace] = FeedPurges{}
+		for _, namespace := range feed.SourceNamespaces() {
+			if _, found := rows[namespace]; !found {
+				rows[namespace] = FeedPurges{}
+			}
 		}
 	}
 	return func(record KeyValue) (Revision, bool) {

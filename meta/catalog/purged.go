@@ -83,6 +83,11 @@ func (c *Catalog) ForgetPurged(ctx context.Context) error {
 	if err != nil || len(records) == 0 {
 		return err
 	}
+	// A snapshot that is deleted during this call may just have given a feed back.
+	earlier, _, err := readAll(ctx, c.kv, dirSnapshots)
+	if err != nil {
+		return err
+	}
 	copiesGone, err := c.copiesGone(ctx)
 	if err != nil {
 		return err
@@ -91,6 +96,7 @@ func (c *Catalog) ForgetPurged(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	snapshots = append(snapshots, earlier...)
 	cluster, err := c.Cluster(ctx)
 	if err != nil {
 		return err

@@ -177,6 +177,14 @@ func (c *Catalog) createOnce(ctx context.Context, want CreateStream, request str
 	if err != nil {
 		return StreamRow{}, err
 	}
+	var undeleted StreamRow
+	if want.Filling {
+		undeleted = row
+	}
+	purges, err := c.keepPurgesFor(ctx, replaced, undeleted)
+	if err != nil {
+		return StreamRow{}, err
+	}
 	ops, state := append([]Op{{Key: streamKey(row.Name), Value: EncodeStream(row)}}, firstDeadline(row, want.Deadline)...), ShardCreated
 	if want.Filling {
 		state = ShardFilling
@@ -199,9 +207,9 @@ func (c *Catalog) createOnce(ctx context.Context, want CreateStream, request str
 			unchanged(tombstoneKey(row.Name), stoneAt, encodeTombstone(stone)),
 			unchanged(namespaceKey(ns.Name), ns.Revision, encodeNamespace(ns)),
 			unchanged(keyCluster, ckv.Mod, ckv.Value),
-			sameFolded, reserved.If, counted.If, feed.If,
+			sameFolded, reserved.If, counted.If, feed.If, purges.If,
 		),
-		Then: slices.Concat(ops, reserved.Then, counted.Then, feed.Then),
+		Then: slices.Concat(ops, reserved.Then, counted.Then, feed.Then, purges.Then),
 	})
 	if err == nil && !r.Applied {
 		err = errRaced

@@ -31,15 +31,16 @@ func callRules() [][2]string {
 		{"read:a/b", "Read ReadSession LocateSegments CheckTail Fetch"},
 		{"consume:a/b", "CommitPositions ListPositions"},
 		{"consume:a/b", "JoinGroup Heartbeat LeaveGroup CommitShards StampCommits GetProgress DescribeGroup DeleteGroup"},
-		{"consume:a/b", "GetJob CancelJob Receive Ack Nack Extend Reject ConfigureQueue DescribeQueue DeleteQueue"},
+		{"consume:a/b", "GetJob CancelJob ListJobs RetryJob Receive Ack Nack Extend Reject ConfigureQueue DescribeQueue DeleteQueue"},
 		{"consume:a/b", "ListDeadLetters RedriveDeadLetters DiscardDeadLetters"},
 		{"consume:a/b", "DescribePush"},
 		{"consume,manage:a/b", "ConfigurePush RotatePushSecret DeletePush"},
 		{"read:a/b", "GetKey BatchKeys ListKeys WatchKeys"},
 		{"append:a/b", "PutKey DeleteKey"},
 		{"read,append:a/b", "AddToKey"},
-		{"manage:a/b", "Trim Fence CreateStream CreateFeed UpdateStream GrowStream DeleteStream"},
+		{"manage:a/b", "Trim Fence CreateStream CreateFeed SetFeedPatterns UpdateStream GrowStream DeleteStream"},
 		{"manage:a", "CreateNamespace UpdateNamespace DeleteNamespace AbortTransaction"},
+		{"manage:a/b/*", "DeleteStreams"},
 		{"describe:a/b", "GetStream DescribeFeed GetStreamStats"},
 		{"describe:a", "GetNamespace ListStreams ListStreamStats ListGroups GetQuota"},
 		{"describe:a", "InitTransactions JoinTransaction EndTransaction ListTransactions DescribeTransaction"},
@@ -50,7 +51,7 @@ func callRules() [][2]string {
 		{"cluster:*", "CreateSnapshot DeleteSnapshot UndeleteStream ConfirmClock SetQuota"},
 		{"cluster:*", "RepairDamage ConfirmSettings AdoptLeftOut PurgeLeftOut"},
 		{anyToken, "ListNamespaces CreateJwt"},
-		{noClient, "Exchange CaptureShards GetBrokerHealth GetReplicaStats GetShardLoad GetBrokerJobs CallQueueShard GetQueueActivity StoreCopies GetFeedMissed GetFeedLag CallGroupShard CallTransactionPeer ResetRootToken"},
+		{noClient, "Exchange CaptureShards GetBrokerHealth GetReplicaStats GetShardLoad GetBrokerJobs CallQueueShard GetQueueActivity StoreCopies AnnouncePurges GetFeedMissed GetFeedLag CallGroupShard CallTransactionPeer ResetRootToken"},
 	}
 }
 
@@ -66,6 +67,9 @@ func exampleRequest(d protoreflect.MessageDescriptor) *dynamicpb.Message {
 	values := map[protoreflect.Name]string{"stream": "a/b", "streams": "a/b", "table": "a/b", "namespace": "a", "group": "a/g", "id": "root.other"}
 	if strings.Contains(string(d.Name()), "Transaction") {
 		values["id"] = "a/id"
+	}
+	if d.Name() == "DeleteStreamsRequest" {
+		values["prefix"] = "a/b/"
 	}
 	m := dynamicpb.NewMessage(d)
 	for i := range d.Fields().Len() {
@@ -158,6 +162,8 @@ func scopesFor(rule string) (right string, wrong []string) {
 		return rule, otherVerbs
 	case target == "a":
 		return rule, append(otherVerbs, nearNamespace+" all:a/*")
+	case strings.HasSuffix(target, "/*"):
+		return rule, append(otherVerbs, "all:a/b all:a/b/c* all:a/bc all:b/b/*")
 	case target == "*":
 		return rule, append(otherVerbs, "all:a")
 	}

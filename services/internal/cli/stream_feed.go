@@ -55,7 +55,7 @@ func warnOfNamespaceInPattern(cmd *cobra.Command, st *sdk.Stream) {
 	namespace, _, _ := strings.Cut(st.GetName(), "/")
 	for _, pattern := range st.GetFeed().GetPatterns() {
 		if rest, found := strings.CutPrefix(pattern, namespace+"/"); found {
-			warnf(cmd.ErrOrStderr(), "a pattern does not include the namespace, so this one matches %s/%s; for %[2]s, run `varve stream update %s --feed '%s'`",
+			warnf(cmd.ErrOrStderr(), "a pattern does not include the namespace, so this one matches %s/%s; for %[2]s, run: varve stream update %s --feed '%s'",
 				namespace, pattern, st.GetName(), rest)
 		}
 	}

@@ -35,6 +35,7 @@ func unset(m protoreflect.Message, prefix string) (names []string) {
 		case slices.Contains(compactionSettings, f.Name()), slices.Contains(lifetimeFields, f.Name()):
 		case f.Name() == "unsaved": // It is set only while the bucket is unreachable.
 		case f.Name() == "feed", f.Name() == "feeds", f.Name() == "cause", f.Name() == "setting": // Only feeds, their sources and a few errors have these.
+		case f.Name() == "copies_gone_time", f.Name() == "dead_letters_pending": // These need a feed too.
 		case !m.Has(f) && oneof != nil && m.WhichOneof(oneof) != nil:
 		case !m.Has(f):
 			names = append(names, name)

@@ -105,8 +105,18 @@ func (p *Purges) Purged(copied *batch.Record) bool {
 	if p.count.Load() == 0 {
 		return false
 	}
+	return p.has(string(copied.Key), meta.Incarnation(numberOf(copied, headerIncarnation)))
+}
+
+// Check returns [Purges.Purged] for one copy. The function keeps no reference to the record.
+func (p *Purges) Check(copied *batch.Record) (purged func() bool) {
+	source, incarnation := string(copied.Key), meta.Incarnation(numberOf(copied, headerIncarnation))
+	return func() bool { return p.has(source, incarnation) }
+}
+
+func (p *Purges) has(source string, incarnation meta.Incarnation) bool {
 	p.mu.RLock()
-	through, found := p.through[string(copied.Key)]
-	p.mu.RUnlock()
-	return found && meta.Incarnation(numberOf(copied, headerIncarnation)) <= through
+	defer p.mu.RUnlock()
+	through, found := p.through[source]
+	return found && incarnation <= through
 }

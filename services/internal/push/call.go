@@ -54,6 +54,9 @@ func (r *result) refused() bool {
 
 // call sends a job. If ctx ends first, the action is [queue.Release].
 func (s *Service) call(ctx context.Context, p *queue.Push, j *job) result {
+	if j.purged != nil && j.purged() { // The queue skips it when it comes back.
+		return result{Settlement: queue.Settlement{Action: queue.Release}}
+	}
 	u, _, err := s.opts.Allow.checkURL(p.URL)
 	if err != nil {
 		return notAllowed(err)
@@ -256,8 +259,10 @@ func excerpt(text string, p *queue.Push, u *url.URL) string {
 		hidden = append(hidden, value, decoded)
 	}
 	for _, value := range ownHeaders(p) {
-		_, token, _ := strings.Cut(value, " ") // It may follow a scheme such as Bearer.
-		hidden = append(hidden, value, token)
+		// A page may quote only a part of the value, or escape its punctuation.
+		hidden = append(hidden, value)
+		hidden = append(hidden, strings.Fields(value)...)
+		hidden = append(hidden, strings.FieldsFunc(value, func(r rune) bool { return !unicode.IsLetter(r) && !unicode.IsDigit(r) })...)
 	}
 	slices.SortFunc(hidden, func(a, b string) int { return len(b) - len(a) }) // One may be a part of another.
 	for _, secret := range hidden {

@@ -41,10 +41,17 @@ type Queues interface {
 	// Await waits for a while until a shard has a job that its namespace may read.
 	Await(ctx context.Context, q queue.Ref, id meta.ShardID) (ready bool, _ error)
 	// Take leases jobs, and sets their ids.
-	Take(ctx context.Context, q queue.Ref, id meta.ShardID, limit int) ([]queue.Delivery, error)
+	Take(ctx context.Context, q queue.Ref, id meta.ShardID, limit int) ([]Leased, error)
 	// Settle and ActivePush are those of [queue.Service].
 	Settle(ctx context.Context, q queue.Ref, how queue.Settlement) []error
 	ActivePush(id meta.ShardID, group string) (queue.Push, bool)
+}
+
+// Leased is a job that waits for its call.
+type Leased struct {
+	queue.Delivery
+	// Purged reports whether the source of the job was purged meanwhile. It is nil unless the stream is a feed.
+	Purged func() bool
 }
 
 // Service runs the pushes of one broker. It is safe for concurrent use. It is also a prometheus.Collector.

@@ -29,6 +29,7 @@ type job struct {
 	receipt         queue.Receipt
 	lease, timeout  time.Duration
 	leased, renewed time.Time
+	purged          func() bool        // It may be nil.
 	cancel          context.CancelFunc // It is set when the call begins.
 }
 
@@ -179,7 +180,10 @@ func (w *worker) lease(ctx context.Context, limit int, hasNone bool) (jobs []*jo
 	places, now := 0, time.Now()
 	for i := range deliveries {
 		d := &deliveries[i]
-		j := &job{message: newMessage(w.queue, d), receipt: d.Receipt, lease: d.Lease, timeout: d.JobTimeout, leased: now, renewed: now}
+		j := &job{
+			message: newMessage(w.queue, &d.Delivery), receipt: d.Receipt, lease: d.Lease, timeout: d.JobTimeout,
+			leased: now, renewed: now, purged: d.Purged,
+		}
 		jobs, places = append(jobs, j), places+j.places()
 	}
 	s.addPlaces(w.activity, places-limit)

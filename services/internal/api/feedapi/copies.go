@@ -15,10 +15,12 @@ import (
 // retentionSlack is how late retention may run.
 const retentionSlack = time.Hour
 
-// FeedsWithCopies returns the feeds of a namespace that may hold copies of the records of any of some names.
+// FeedsWithCopies returns the feeds that may hold copies of the records of any of some names in a namespace.
 func (c Service) FeedsWithCopies(ctx context.Context, namespace string, names ...string) ([]catalog.StreamRow, error) {
-	rows, err := c.catalog.Feeds(ctx, namespace)
-	return slices.DeleteFunc(rows, func(row catalog.StreamRow) bool { return !slices.ContainsFunc(names, row.Config.Feed.MayHave) }), err
+	rows, err := c.catalog.Feeds(ctx, "") // A feed may have been undeleted into another namespace.
+	return slices.DeleteFunc(rows, func(row catalog.StreamRow) bool {
+		return !slices.Contains(row.SourceNamespaces(), namespace) || !slices.ContainsFunc(names, row.Config.Feed.MayHave)
+	}), err
 }
 
 // CopiesGone returns the time by which retention has removed all that some feeds hold now, unless it is changed. The

@@ -30,7 +30,13 @@ func (c Service) PurgeCopies(ctx context.Context, purged []meta.Tombstone, feeds
 	defer cancel()
 	_, err := api.InParallel(len(feeds), func(i int) (struct{}, error) {
 		return struct{}{}, c.eachQueue(ctx, &feeds[i], func(q queue.Ref) error {
-			_, err := c.eraseLetters(ctx, q)
+			if _, err := c.eraseLetters(ctx, q); err != nil {
+				return err
+			}
+			redriven, err := c.queues.HasPurgedRedriven(ctx, q)
+			if redriven {
+				return errors.New("a redriven job stays until the queue reaches it")
+			}
 			return err
 		})
 	})

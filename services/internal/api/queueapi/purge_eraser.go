@@ -78,7 +78,9 @@ func (e *eraser) pass(ctx context.Context) error {
 		feeds[namespace] = nil
 	}
 	for _, row := range all {
-		feeds[row.Name.Namespace] = append(feeds[row.Name.Namespace], row)
+		for _, namespace := range row.SourceNamespaces() {
+			feeds[namespace] = append(feeds[namespace], row)
+		}
 	}
 	e.more = false
 	clean := map[queue.Ref]cleanLetters{}
@@ -98,8 +100,11 @@ func (e *eraser) finish(ctx context.Context, namespace string, feeds []catalog.S
 	if err != nil {
 		return err
 	}
+	if last == 0 && row.Revision == 0 {
+		return nil
+	}
 	if last == 0 {
-		return e.store(ctx, namespace, row, catalog.FeedPurges{})
+		return e.catalog.SetFeedPurges(ctx, namespace, catalog.FeedPurges{Revision: row.Revision})
 	}
 	next := row
 	if next.Pending == 0 && last > next.Cleared {
@@ -111,19 +116,15 @@ func (e *eraser) finish(ctx context.Context, namespace string, feeds []catalog.S
 	erased, failed := e.eraseAll(ctx, feeds, last, clean)
 	e.more = e.more || !erased
 	if err = errors.Join(unread, failed); gone && erased && err == nil {
-		next = catalog.FeedPurges{Cleared: next.Pending}
+		next = catalog.FeedPurges{Cleared: next.Pending, Revision: row.Revision}
 		if next.ClearedAt, err = e.catalog.Revision(ctx); err != nil {
 			return err
 		}
 	}
-	return errors.Join(err, e.store(ctx, namespace, row, next))
-}
-
-func (e *eraser) store(ctx context.Context, namespace string, was, next catalog.FeedPurges) error {
-	if next == was {
-		return nil
+	if next == row {
+		return err
 	}
-	return e.catalog.SetFeedPurges(ctx, namespace, next)
+	return errors.Join(err, e.catalog.SetFeedPurges(ctx, namespace, next))
 }
 
 // copiesGone reports whether the feeds have no record that is as old as the pending purges, and their queues no

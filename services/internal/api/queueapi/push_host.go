@@ -58,7 +58,23 @@ func (h *pushHost) Await(ctx context.Context, q queue.Ref, id meta.ShardID) (boo
 	return reply.Ready, err
 }
 
-func (h *pushHost) Take(ctx context.Context, q queue.Ref, id meta.ShardID, limit int) ([]Delivery, error) {
+func (h *pushHost) Take(ctx context.Context, q queue.Ref, id meta.ShardID, limit int) ([]push.Leased, error) {
+	feed, err := h.queueHost.Feed(ctx, q)
+	if err != nil {
+		return nil, err
+	}
+	deliveries, err := h.take(ctx, q, id, limit)
+	jobs := make([]push.Leased, len(deliveries))
+	for i := range deliveries {
+		jobs[i].Delivery = deliveries[i]
+		if feed != nil {
+			jobs[i].Purged = h.purges.Check(&deliveries[i].Record.Record)
+		}
+	}
+	return jobs, err
+}
+
+func (h *pushHost) take(ctx context.Context, q queue.Ref, id meta.ShardID, limit int) ([]Delivery, error) {
 	return h.tracker.receive(q, pushWorker, func() ([]Delivery, error) {
 		reply, err := h.queues.Serve(ctx, queue.Call{Op: queue.OpTake, Queue: q, Shard: id, Limit: limit, ForPush: true})
 		if err := h.identify(ctx, q, reply.Deliveries); err != nil {

@@ -174,6 +174,9 @@ func (s *Service) createTarget(ctx context.Context, u Undelete, load func() (*or
 	}
 	config := o.Stream.Config
 	config.Closed = o.closed()
+	if s.opts.Catalog.Enabled(catalog.FeatureFeedSources) {
+		config.Feed.Origins = o.Stream.OriginsIn(u.As.Namespace)
+	}
 	if config.Recovered, err = s.recoveredOffsets(ctx, u.As, o); err != nil {
 		return existing, err
 	}

@@ -99,7 +99,12 @@ func TestLagCountsTheRecordsBehindAnOpenTransaction(t *testing.T) {
 func TestLagIsUnknownWhileASourceIsOffline(t *testing.T) {
 	nodetest.Run(t, nodetest.Options{Brokers: 3, Flags: []string{"--replicas=1"}}, func(t *testing.T, c *nodetest.Cluster) {
 		w := newFeedWorld(c)
-		resume, sources := w.stall(), w.Create("n/chat/a", 3)
+		sources := w.Create("n/chat/a", 3)
+		for _, id := range sources { // That gives each a leader.
+			w.Append(id, "old")
+		}
+		w.wantCopies("old", "old", "old")
+		resume := w.stall()
 		source := sources[slices.IndexFunc(sources, func(id meta.ShardID) bool { return w.Leader(id) != w.Leader(w.feed) })]
 		w.Append(source, "one")
 		down := w.Leader(source)
@@ -110,6 +115,6 @@ func TestLagIsUnknownWhileASourceIsOffline(t *testing.T) {
 			t.Errorf("the lag is {%v}, want it incomplete because of the source", lag)
 		}
 		down.Start()
-		w.wantCopies("one")
+		w.wantCopies("old", "old", "old", "one")
 	})
 }

@@ -1,8 +1,11 @@
 package feature_test
 
 import (
+	"io"
+	"net/http"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -200,5 +203,88 @@ func TestPurgeIsRememberedWhileAFeedHasItsCopies(t *testing.T) {
 
 		w.trim(w.feed, 3)
 		awaitFold(c, single.Stream) // A name with a recorded purge is not folded.
+	})
+}
+
+func TestPurgeHoldsForAnUndeletedFeed(t *testing.T) {
+	for _, test := range []struct {
+		name, as   string
+		purgeFirst bool // Before the snapshot of the feed.
+	}{
+		{"snapshot after the purge", feedStream, true},
+		{"snapshot before the purge", feedStream, false},
+		{"other namespace", "other/all", false},
+	} {
+		t.Run(test.name, func(t *testing.T) {
+			nodetest.Run(t, nodetest.Options{Brokers: 1, Tune: foldOften, Flags: []string{"--snapshot-every=0"}}, func(t *testing.T, c *nodetest.Cluster) {
+				w := newFeedWorld(c)
+				w.CreateNamespace("other")
+				w.source("a", "private")
+				w.source("b", "kept")
+				w.wantCopies("private", "kept")
+				if test.purgeFirst {
+					w.purge("n/chat/a")
+				}
+				snapshot := w.Snapshot()
+				w.Delete(w.feed)
+				if !test.purgeFirst {
+					w.purge("n/chat/a")
+				}
+				w.Advance(2 * time.Hour)
+				client := w.Any().SDK()
+				w.Must(errorOf(client.UndeleteStream(w.Context(), &sdk.Undelete{Stream: feedStream, As: test.as, Snapshot: snapshot, RequestId: "1"})))
+				w.Must(client.DeleteSnapshot(w.Context(), snapshot))
+				w.Advance(2 * time.Hour)
+				w.Kill()
+				w.Start()
+				w.drain(w.queue(test.as), "kept")
+				if feeds := w.purge("n/chat/b").Feeds(); !slices.Equal(feeds, []string{test.as}) {
+					t.Errorf("a purge names the feeds %q, want %s", feeds, test.as)
+				}
+			})
+		})
+	}
+}
+
+func TestPushStartsNoCallAfterAPurge(t *testing.T) {
+	withFeed(t, func(t *testing.T, w *feedWorld) {
+		var private, others atomic.Int32
+		hanging, resume := make(chan struct{}), make(chan struct{})
+		w.Serve(receiverAddress, http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+			if body, _ := io.ReadAll(r.Body); string(body) != "private" {
+				others.Add(1)
+			} else if private.Add(1) == 50 { // The calls so far were quick, so more jobs are leased ahead.
+				close(hanging)
+				<-resume
+			}
+		}))
+		w.source("a", slices.Repeat([]string{"private"}, 200)...)
+		w.source("b", "other")
+		w.awaitCopies(201)
+		w.Must(errorOf(w.Any().SDK().Queue(feedStream, "hook").ConfigurePush(w.Context(), sdk.PushOptions{URL: "http://" + receiverAddress, Concurrency: 1})))
+		<-hanging
+		w.purge("n/chat/a")
+		close(resume)
+		w.Eventually("the other job is pushed", func() bool { return others.Load() == 1 })
+		if n := private.Load(); n != 50 {
+			t.Errorf("%d calls began after the purge", n-50)
+		}
+	}, allowReceiver)
+}
+
+func TestPurgeReportsARedrivenJobThatIsNotErasedYet(t *testing.T) {
+	withFeed(t, func(t *testing.T, w *feedWorld) {
+		q := w.queue(feedStream)
+		w.source("a", "private")
+		w.bury(1)
+		w.Must(errorOf(q.RedriveAll(w.Context())))
+		if !w.purge("n/chat/a").DeadLettersPending {
+			t.Error("the purge says that all letters are erased")
+		}
+		w.source("b", "other")
+		w.drain(q, "other")
+		if w.purge("n/chat/a").DeadLettersPending {
+			t.Error("the letter is still pending after the queue has skipped it")
+		}
 	})
 }

@@ -64,7 +64,7 @@ func TestPushSendsItsOwnHeadersAndNeverShowsThem(t *testing.T) {
 	withPush(t, 2, func(t *testing.T, w *pushWorld) {
 		w.answer(func(out http.ResponseWriter, c pushCall) {
 			out.Header().Set("Varve-Reject", "true")
-			_, _ = io.WriteString(out, "unknown token "+strings.TrimPrefix(c.Header.Get("Authorization"), "Bearer "))
+			_, _ = io.WriteString(out, "unknown token "+strings.ReplaceAll(c.Header.Get("Authorization"), "-", "%2D"))
 		})
 		configured, err := w.ConfigurePush(w.ctx, sdk.PushOptions{
 			URL: url, ContentType: "application/x-ndjson", Headers: &sdk.PushHeaders{"authorization": "Bearer " + token, "X-Team": "chat"},
@@ -78,7 +78,7 @@ func TestPushSendsItsOwnHeadersAndNeverShowsThem(t *testing.T) {
 		}
 		w.Eventually("the job is a dead letter", func() bool { return len(w.letters()) == 1 })
 		shown := fmt.Sprint(configured, w.describePush(), w.describe(), w.letters()[0].Reason)
-		if strings.Contains(shown, token) || !strings.Contains(shown, "X-Team") {
+		if strings.Contains(shown, "s3cr3t") || !strings.Contains(shown, "X-Team") {
 			t.Errorf("the push is shown as %s, want the names of its headers and no value", shown)
 		}
 

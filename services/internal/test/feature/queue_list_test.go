@@ -101,3 +101,14 @@ func TestRetryNowOutlastsAChangeOfLeader(t *testing.T) {
 		})
 	}
 }
+
+func TestLastErrorOutlastsTheLastWorker(t *testing.T) {
+	withQueue(t, 1, func(t *testing.T, w *queueWorld) {
+		w.put(0, jobRecord("ada", "a1", 0))
+		w.ok(w.expect("a1#1")[0].Nack(w.ctx, time.Hour, "the model is down"))
+		w.Advance(3 * time.Minute)
+		if j := w.wantJobs(sdk.JobsOptions{}, "0:0 ada retrying")[0]; j.Reason != "the model is down" {
+			t.Errorf("the job is %+v, want its reason", j)
+		}
+	})
+}
