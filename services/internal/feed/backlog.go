@@ -25,6 +25,8 @@ const (
 	examiners = 32
 	// stalledAfter is the lag from which an awake source counts against backlogPage.
 	stalledAfter = 10 * time.Second
+	// reportAttempts is how often one task sends the part of a deleted source. The pauses add up to 2.5 seconds.
+	reportAttempts = 8
 	// The pauses after a pass that has left more to do, and after any other while there are notes.
 	backlogPause, stuckPause = 100 * time.Millisecond, 5 * time.Second
 )
@@ -265,11 +267,23 @@ func (f *feed) wake(ctx context.Context, note catalog.FeedBacklog) error {
 		return nil
 	}
 	part := Part{Source: Source{note.Source, note.Lineage}, From: note.Next, Next: note.Tail, Floor: note.Floor, Deleted: true}
-	reply, err := f.routes[note.Feed.Shard].call(Message{Feed: note.Feed, Parts: []Part{part}}, callTimeout)
-	if err == nil && reply.Next[0] == 0 {
-		return errUnjudged
+	return f.routes[note.Feed.Shard].report(ctx, part)
+}
+
+// report sends the part of a deleted source until the feed's leader has read enough copies to judge it. The back-off of
+// the queue cannot do that, because the feed may hibernate in between, which drops its index.
+func (r *route) report(ctx context.Context, part Part) error {
+	for failures := 0; failures < reportAttempts && ctx.Err() == nil; failures++ {
+		reply, err := r.call(Message{Feed: r.id, Parts: []Part{part}}, callTimeout)
+		if err != nil {
+			return err
+		}
+		if reply.Next[0] != 0 {
+			return nil
+		}
+		job.Sleep(ctx, retryDelay(failures))
 	}
-	return err
+	return errUnjudged
 }
 
 func isGone(err error) bool {

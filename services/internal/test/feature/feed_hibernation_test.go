@@ -63,3 +63,20 @@ func TestFeedSourcesAreEvictedOnlyDownToTheLimit(t *testing.T) {
 		}, "--open-shards=45")
 	}
 }
+
+// The feed's index ends with its hibernation, so it must be used before the next attempt of the queue that wakes sources.
+func TestFeedThatHibernatesBetweenAttemptsCountsADeletedSource(t *testing.T) {
+	withFeed(t, func(t *testing.T, w *feedWorld) {
+		id := w.source("a", "one")
+		w.awaitCopies(1)
+		w.source("b", "two")
+		w.awaitCopies(2)
+		resume := w.stall()
+		w.Append(id, "missed")
+		w.AwaitHibernation(id)
+		w.Delete(id)
+		resume()
+		w.Advance(time.Minute) // No source is woken this long after a failed append.
+		w.wantMissed(1, 0)
+	}, "--hibernate-after=500ms")
+}
