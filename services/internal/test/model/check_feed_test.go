@@ -1,9 +1,10 @@
 package model
 
 import (
+	"errors"
+	"net/url"
 	"slices"
 	"strconv"
-	"strings"
 	"time"
 
 	"github.com/varve-io/varve/sdk/batch"
@@ -19,14 +20,25 @@ type origin struct {
 	incarnation, shard uint64
 }
 
-// feedCopy is a record of a feed.
+// sourceOffset is the position of a record in a source.
+type sourceOffset struct {
+	origin
+	offset uint64
+}
+
+// feedCopy is a record of a feed. Its offset and its key are those of the original.
 type feedCopy struct {
 	origin
 	record
-	lineage uint64
-	omitted bool
-	era     int
+	inFeed             uint64 // Its own offset.
+	lineage            uint64
+	kind, written      string
+	omitted, recovered bool
+	due, appended      time.Time
+	era                int
 }
+
+func (c feedCopy) position() sourceOffset { return sourceOffset{c.origin, c.Offset} }
 
 func (c feedCopy) has(value string) bool { return c.Value == value || c.omitted }
 
@@ -44,64 +56,127 @@ func (r *run) checkFeed(f *stream) {
 
 // readCopies checks what holds for all copies, including those of deleted sources and discarded records.
 func (r *run) readCopies(f *stream) map[origin][]feedCopy {
-	copies := map[origin][]feedCopy{}
+	type sequence struct {
+		origin
+		lineage uint64
+		era     int
+	}
+	copies, last := map[origin][]feedCopy{}, map[sequence]feedCopy{}
 	for number := range uint32(len(f.shards)) {
 		for _, x := range r.readWhole(f, number) {
 			c := r.copyOf(x)
-			if !f.copies(c.name) || batch.ShardOf(x.GetKey(), len(f.shards)) != number || c.omitted != f.feed.GetOmitValues() || c.omitted && c.Value != "" {
+			if !f.everCopied(c.name) || batch.ShardOf(x.GetKey(), len(f.shards)) != number || c.omitted != f.feed.GetOmitValues() || c.omitted && c.Value != "" {
 				fail("shard %d of the feed %s with {%v} has the record {%v}", number, f.name, f.feed, x)
 			}
-			for _, earlier := range copies[c.origin] {
-				if earlier.Offset >= c.Offset && earlier.lineage == c.lineage && earlier.era == c.era {
-					fail("the feed %s repeats or reorders copies: it has %+v after %+v", f.name, c, earlier)
-				}
+			if c.era == len(r.rewinds) && !r.mayCopy(f, c) {
+				fail("the feed %s has the copy %+v from a time when its source did not match; its changes are %+v", f.name, c, f.changes)
 			}
+			in := sequence{c.origin, c.lineage, c.era}
+			if earlier, ok := last[in]; ok && earlier.Offset >= c.Offset {
+				fail("the feed %s repeats or reorders copies: it has %+v after %+v", f.name, c, earlier)
+			}
+			last[in] = c
 			copies[c.origin] = append(copies[c.origin], c)
 		}
 	}
 	return copies
 }
 
-func (r *run) copyOf(x *v1.Record) feedCopy {
-	headers := map[string]string{}
-	for _, h := range x.GetHeaders() {
-		headers[strings.TrimPrefix(h.GetKey(), "varve-source-")] = string(h.GetValue())
+// copiedHistory is how old the records may be that a feed copies of a new source.
+const copiedHistory = 2*time.Minute + time.Second
+
+// mayCopy reports whether a source matched when a record was appended, or began to match soon afterwards.
+func (r *run) mayCopy(f *stream, c feedCopy) bool {
+	answered := r.writeOf(c.Value).answered
+	if answered.IsZero() {
+		return true
 	}
+	for _, change := range f.changes {
+		if change.serial < serialOf(c.Value) {
+			continue
+		}
+		if f.matches(change.former, c.name) {
+			return true
+		}
+		if change.began.Sub(answered) > copiedHistory {
+			return false
+		}
+	}
+	return f.copies(c.name)
+}
+
+func (r *run) copyOf(x *v1.Record) feedCopy {
+	headers := url.Values{}
+	for _, h := range x.GetHeaders() {
+		headers.Add(h.GetKey(), string(h.GetValue()))
+	}
+	c, err := parseCopy(recordOf(x), headers)
+	must(err)
+	c.appended = x.GetAppendTime().AsTime()
+	c.era = r.eraAt(c.appended)
+	return c
+}
+
+// parseCopy fails if a record lacks the headers of a copy.
+func parseCopy(x record, headers url.Values) (_ feedCopy, err error) {
+	const prefix = "varve-source-"
 	number := func(name string) uint64 {
-		n, err := strconv.ParseUint(headers[name], 10, 64)
-		must(err)
+		n, invalid := strconv.ParseUint(headers.Get(prefix+name), 10, 64)
+		err = errors.Join(err, invalid)
 		return n
 	}
-	return feedCopy{
-		origin:  origin{string(x.GetKey()), number("incarnation"), number("shard")},
-		record:  record{number("offset"), headers["key"], string(x.GetValue())},
-		lineage: number("lineage"), omitted: headers["omitted"] != "", era: r.eraAt(x.GetAppendTime().AsTime()),
+	c := feedCopy{
+		origin: origin{x.Key, number("incarnation"), number("shard")},
+		record: record{number("offset"), headers.Get(prefix + "key"), x.Value},
+		inFeed: x.Offset, lineage: number("lineage"), kind: headers.Get(kindHeader), written: headers.Get(prefix + "written"),
+		omitted: headers.Has(prefix + "omitted"), recovered: headers.Has(prefix + "recovered"),
 	}
+	c.due, _ = time.Parse(time.RFC3339Nano, headers.Get(batch.DeliverAtHeader)) // Most copies have none.
+	return c, err
 }
 
 // checkCopies compares a shard of any stream with the copies that a feed has of it.
 func (r *run) checkCopies(f, s *stream, number int, copies []feedCopy) {
-	sh := s.shards[number]
+	sh, byOffset := s.shards[number], map[uint64][]feedCopy{}
 	for _, c := range copies {
-		if isFeed(s) || isLog(s) && c.era == len(r.rewinds) && !r.mayHave(sh, c.record, c.omitted) {
+		current := isLog(s) && c.era == len(r.rewinds)
+		if isFeed(s) || current && !r.mayHave(sh, c.record, c.omitted) {
 			fail("the feed %s has the copy %+v, but the committed records are %q", f.name, c, sh.records)
 		}
+		if current && c.Offset < sh.tail() && sh.records[c.Offset] != "" {
+			r.checkHeaders(s, c, sh.records[c.Offset])
+		}
+		byOffset[c.Offset] = append(byOffset[c.Offset], c)
 	}
-	if r.fault != nil || !f.copies(s.name) {
+	if r.fault != nil {
 		return
 	}
-	await := func(value string, fits func(feedCopy) bool) {
-		if serialOf(value) > max(f.since, s.since) && !slices.ContainsFunc(copies, func(c feedCopy) bool { return fits(c) && c.has(value) }) {
-			notYet("the feed %s lacks %s of shard %d of %s; it has %+v", f.name, value, number, s.name, copies)
+	await := func(value string, candidates []feedCopy) {
+		if f.owes(s, value) && !slices.ContainsFunc(candidates, func(c feedCopy) bool { return c.has(value) }) {
+			notYet("the feed %s lacks %s of shard %d of %s; its last copies are %+v", f.name, value, number, s.name, copies[max(len(copies), 10)-10:])
 		}
 	}
 	for i, value := range sh.live() {
-		await(value, func(c feedCopy) bool { return c.Offset == sh.start+uint64(i) })
+		await(value, byOffset[sh.start+uint64(i)])
 	}
 	for key, value := range s.keys {
 		if int(batch.ShardOf([]byte(key), len(s.shards))) == number {
-			await(value, func(c feedCopy) bool { return c.Key == key })
+			await(value, slices.DeleteFunc(slices.Clone(copies), func(c feedCopy) bool { return c.Key != key }))
 		}
+	}
+}
+
+// checkHeaders checks the headers of a value's copy by which queues decide.
+func (r *run) checkHeaders(s *stream, c feedCopy, value string) {
+	w := r.writeOf(value)
+	if want := s.recovered && serialOf(value) <= s.since; serialOf(value) > 0 && c.recovered != want {
+		fail("the copy %+v is marked as recovered: %t, want %t", c, c.recovered, want)
+	}
+	if !c.omitted && c.kind != w.kind {
+		fail("the copy %+v has the wrong kind, want %q", c, w.kind)
+	}
+	if due := w.sent.Add(w.delay); w.delay > 0 && due.Sub(c.due) >= time.Microsecond {
+		fail("the copy %+v is due before its original, at %v", c, due)
 	}
 }
 

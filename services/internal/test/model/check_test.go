@@ -29,7 +29,7 @@ func (r *run) compare() {
 	}
 	for _, s := range r.list("") { // The other checks wake the sources.
 		if isFeed(s) {
-			r.checkFeed(s)
+			r.checkStream(s)
 		}
 	}
 	for _, name := range sortedKeys(r.namespaces) {
@@ -85,12 +85,12 @@ func (r *run) checkQuota(namespace string) {
 
 func (r *run) checkStream(s *stream) {
 	r.entry++ // Ask another broker than the one that made the last change.
+	if hasPush(s) {
+		r.checkPush(s)
+	}
 	if isFeed(s) {
 		r.checkFeed(s)
 		return
-	}
-	if hasPush(s) {
-		r.checkPush(s)
 	}
 	r.checkSettings(s)
 	if s.table {

@@ -34,6 +34,7 @@ func notGenerated() map[string]string {
 		"v1.CallQueueShardRequest":      peers,
 		"v1.CaptureShardsRequest":       peers,
 		"v1.StampCommitsRequest":        peers,
+		"v1.AnnouncePurgesRequest":      peers,
 		"v1.StoreCopiesRequest":         peers,
 		"v1.JoinTransactionRequest":     peers,
 		"v1.CallTransactionPeerRequest": peers,
@@ -87,15 +88,27 @@ const (
 	refusedCursor        = "a cursor of another lineage was refused"
 	abandonedRecords     = "an abandon gave up records"
 	restoredUnreached    = "a shard that a snapshot could not reach was restored"
+	unconfirmedCopies    = "a feed lost its leader before its copies were archived"
+	splitBatch           = "a batch was copied in several parts"
+	pushedCopy           = "a copy in a feed was pushed"
+	refusedCall          = "the receiver refused a call above its concurrency"
+	timedOutCall         = "a call outlasted its timeout"
 )
 
-// noteSituations records the situations that only metrics and the bucket show.
+// noteSituations records the situations that only metrics, the bucket and the receiver show.
 func (r *run) noteSituations() {
 	if r.realTime {
 		return
 	}
 	if earlyHibernations.Match(r.target.brokers()[0].get("/metrics")) {
 		r.called[hibernatedEarly] = true
+	}
+	for _, c := range r.receiver().all() {
+		for situation, reached := range map[string]bool{pushedCopy: c.copied != nil, refusedCall: c.answer == overloaded, timedOutCall: c.answer == tooLate} {
+			if reached {
+				r.called[situation] = true
+			}
+		}
 	}
 	for _, s := range r.list("") {
 		name := meta.StreamName{Namespace: s.namespace(), Name: s.topic()}
@@ -112,6 +125,7 @@ func checkSituations(t *testing.T, reached map[string][]uint64) {
 	for _, situation := range []string{
 		foldedNames,
 		hibernatedEarly, spilledRanges, compactedRecords, restoredBusySnapshot, unknownOutcome, refusedCursor, abandonedRecords, restoredUnreached,
+		unconfirmedCopies, splitBatch, pushedCopy, refusedCall, timedOutCall,
 	} {
 		if len(reached[situation]) == 0 {
 			t.Errorf("no history reached this situation: %s", situation)

@@ -3,7 +3,9 @@ package model
 import (
 	"strings"
 	"testing"
+	"time"
 
+	v1 "github.com/varve-io/varve/sdk/proto/varve/v1"
 	"github.com/varve-io/varve/services/internal/feed"
 )
 
@@ -64,5 +66,82 @@ func TestPushOutlastsARestartARestoreAndAnUndelete(t *testing.T) {
 		r.checkAll()
 		id = r.snapshot()
 		r.undeleteFrom(id, r.snapshots[id].streams[s.name])
+	}))
+}
+
+// mustReach is mustPass for a history that is meant to cause some situations.
+func mustReach(t *testing.T, h history, situations ...string) {
+	t.Helper()
+	result := playInMemory(t, h)
+	if result.failure != nil {
+		t.Fatalf("the history fails:\n%v", result)
+	}
+	for _, situation := range situations {
+		if !result.called[situation] {
+			t.Errorf("the history has not reached this situation: %s\n%v", situation, result)
+		}
+	}
+}
+
+// Rows: F1
+func TestFeedFailsOverWithUnconfirmedCopiesAndPartialPages(t *testing.T) {
+	mustReach(t, directed(func(r *run) {
+		r.failOverFeedBy("restart", false)
+		r.failOverFeedBy("kill", true)
+	}), unconfirmedCopies, splitBatch)
+}
+
+// pushedFeed creates a stream, and a feed of its namespace with a push.
+func (r *run) pushedFeed(p push, timeout time.Duration) (s, f *stream) {
+	r.ensureNamespace("default")
+	s, f = r.createIn("default", false), newStream("default/all", 1)
+	f.feed = &v1.Feed{Patterns: []string{"*"}}
+	r.addFeed(f)
+	r.startPush(f, p, timeout)
+	return s, f
+}
+
+// Rows: P1, P2, P3
+func TestPushOfAFeedKeepsItsIDsAndSkipsCopies(t *testing.T) {
+	mustReach(t, directed(func(r *run) {
+		s, f := r.pushedFeed(push{ordered: true, filter: otherKinds, token: "token"}, 2*time.Second)
+		r.writeJobs(s, 0, 2, "b", 0)
+		r.writeJobs(s, 0, 2, "a", 10*time.Second)
+		r.cancelCopy(f)
+		id := r.uncheckedSnapshot(false)
+		r.writeJobs(s, 0, 2, "a", 0)
+		r.checkAll()
+		r.restoreTo(id) // The delayed jobs are pushed again, and new records get the offsets of discarded ones.
+		r.resumePushes()
+		f = r.streams[f.name]
+		r.undeleteSource(f)
+		r.heal()
+		r.purgeSource(f)
+	}), pushedCopy)
+}
+
+// Rows: P1
+func TestSlowCallsOfAKeyDoNotOverlapThroughGracefulRestarts(t *testing.T) {
+	mustReach(t, directed(func(r *run) {
+		s, _ := r.pushedFeed(push{ordered: true}, 8*time.Second)
+		r.startPush(s, push{}, 2*time.Second)
+		r.writeJobs(s, 0, 4, slow, 0)
+		r.restartGracefully()
+		r.writeJobs(s, 0, 23, "", 0)
+	}), refusedCall, timedOutCall)
+}
+
+func TestFeedSkipsTheRecordsOfARemovedSource(t *testing.T) {
+	mustPass(t, directed(func(r *run) {
+		s, f := r.pushedFeed(push{}, 2*time.Second)
+		r.write(s, 0, viaConnect, false)
+		for _, absence := range []time.Duration{0, copiedHistory + time.Second} {
+			r.setPatterns(f, []string{"none"})
+			r.write(s, 0, viaConnect, false)
+			time.Sleep(absence)
+			r.setPatterns(f, []string{"*"})
+			r.write(s, 0, viaConnect, false)
+			r.checkStream(f)
+		}
 	}))
 }

@@ -7,6 +7,8 @@
 // A burst is a step with concurrent clients. They only record what they see. Afterwards the state of the
 // cluster, and that of a snapshot, must agree with those observations, and becomes the model.
 //
+// The receiver of pushes keeps the calls of all clusters of a history, so the checks can compare them across restores.
+//
 // A check calls fail for a wrong answer, and notYet for what may pass with time. Only the latter is repeated.
 //
 // A step draws its arguments from its own seed, and does nothing if it finds nothing to work on.

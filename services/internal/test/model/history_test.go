@@ -25,7 +25,7 @@ func features() [][]operation {
 		},
 		{
 			{4, (*run).updateStream}, {3, (*run).growStream}, {4, (*run).trimShard}, {2, (*run).fenceShard},
-			{2, (*run).closeStream}, {4, (*run).deleteStream}, {1, (*run).purgeName},
+			{2, (*run).closeStream}, {4, (*run).deleteStream}, {1, (*run).purgeName}, {1, (*run).deleteByPrefix},
 			{3, (*run).compactForAWhile}, {1, (*run).switchTimestamps}, {2, (*run).stopWriters},
 		},
 		{{2, (*run).configureNamespace}, {1, (*run).deleteNamespace}, {1, (*run).setQuota}, {1, (*run).exhaustTenant}, {1, (*run).exceedQuotas}},
@@ -35,10 +35,10 @@ func features() [][]operation {
 		{
 			{4, (*run).configureQueue}, {14, (*run).work}, {4, (*run).handleDeadLetters},
 			{3, (*run).resetQueue}, {1, (*run).deleteQueue}, {9, (*run).appendJobs}, {3, (*run).switchQueue}, {2, (*run).expireLeases},
-			{8, (*run).cancelJob}, {2, (*run).paceQueue}, {1, (*run).failAllJobs},
+			{8, (*run).cancelJob}, {2, (*run).paceQueue}, {1, (*run).failAllJobs}, {3, (*run).retryJob},
 		},
-		{{5, (*run).createFeed}, {4, (*run).useFeed}, {2, (*run).stallFeed}},
-		{{1, (*run).configurePush}, {7, (*run).usePush}},
+		{{5, (*run).createFeed}, {4, (*run).useFeed}, {2, (*run).changePatterns}, {2, (*run).stallFeed}, {2, (*run).failOverFeed}},
+		{{1, (*run).configurePush}, {7, (*run).usePush}, {7, (*run).useFeedPush}},
 		{{12, (*run).transact}, {1, (*run).timeOutTransaction}},
 		{{12, (*run).writeKey}, {6, (*run).appendToTable}, {2, (*run).compactByKey}},
 		{

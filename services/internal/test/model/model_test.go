@@ -49,12 +49,22 @@ type stream struct {
 	expiring []string // Keys with a short TTL. They are not in keys.
 	hidden   []string // Those that were expiring at the close, after which no delete can be stored.
 
-	feed *v1.Feed // Nil unless it is a feed. The model does not hold the copies.
-	push push
+	feed    *v1.Feed        // Nil unless it is a feed. The model does not hold the copies.
+	changes []patternChange // Of the feed's patterns, oldest first.
+	push    push
 	// Values up to this serial number precede the stream's undelete, or a feed's creation or trim. They need no copy.
 	since int64
+	// The stream was undeleted while its namespace had a feed, so the copies of the values up to since are marked.
+	recovered bool
 
 	fate *fate
+}
+
+// patternChange is a replacement of a feed's patterns.
+type patternChange struct {
+	former []string
+	serial int64 // Values with a higher serial number were appended after the change.
+	began  time.Time
 }
 
 // push is the zero value if a stream has none.
@@ -63,6 +73,9 @@ type push struct {
 	ordered bool
 	keys    [][]byte // Of all its secrets.
 	rotated int64    // Values with a higher serial number must be signed with the last.
+	filter  filter
+	token   string // The value of its own header, if it has one.
+	since   int64  // Values below this serial number may have been pushed by an earlier incarnation.
 }
 
 // fate is what happened to an incarnation. The copies in snapshots share it, since no restore undoes it.
@@ -160,11 +173,29 @@ func (s *stream) namespace() string { return namespaceOf(s.name) }
 func (s *stream) topic() string     { return strings.TrimPrefix(s.name, s.namespace()+"/") }
 
 // copies reports whether a stream is a feed whose patterns match a name.
-func (s *stream) copies(name string) bool {
-	return slices.ContainsFunc(s.feed.GetPatterns(), func(pattern string) bool {
+func (s *stream) copies(name string) bool { return s.matches(s.feed.GetPatterns(), name) }
+
+func (s *stream) matches(patterns []string, name string) bool {
+	return slices.ContainsFunc(patterns, func(pattern string) bool {
 		matches, _ := path.Match(s.namespace()+"/"+pattern, name)
 		return matches
 	})
+}
+
+// everCopied reports whether a feed's patterns match a name, or have done so.
+func (s *stream) everCopied(name string) bool {
+	return s.copies(name) || slices.ContainsFunc(s.changes, func(c patternChange) bool { return s.matches(c.former, name) })
+}
+
+// owes reports whether a feed must get a copy of a value that a stream has.
+func (s *stream) owes(source *stream, value string) bool {
+	since := max(s.since, source.since)
+	for _, c := range s.changes {
+		if !s.matches(c.former, source.name) {
+			since = max(since, c.serial)
+		}
+	}
+	return serialOf(value) > since && s.copies(source.name)
 }
 
 // ordered reports whether a stream has an ordered queue, and so cannot grow.

@@ -94,8 +94,14 @@ func (r *run) outage() {
 }
 
 // restartEach is a rolling restart.
-func (r *run) restartEach() {
-	how := oneOf(r, "stop", "stop", "kill")
+func (r *run) restartEach() { r.restartEachAfter(oneOf(r, "stop", "stop", "kill")) }
+
+func (r *run) restartGracefully() {
+	r.heal()
+	r.restartEachAfter("stop")
+}
+
+func (r *run) restartEachAfter(how string) {
 	for i := range r.target.brokers() {
 		r.hurt(i, how)()
 		r.checkHealth()

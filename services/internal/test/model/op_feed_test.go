@@ -42,7 +42,7 @@ func (r *run) useFeed() {
 
 // writeForFeed appends to a source, and may begin a fault while the copies are on their way.
 func (r *run) writeForFeed(f *stream) {
-	s := r.pick(func(s *stream) bool { return isOpen(s) && f.copies(s.name) })
+	s := r.sourceOf(f)
 	if s == nil {
 		return
 	}
@@ -60,7 +60,7 @@ func (r *run) writeForFeed(f *stream) {
 func (r *run) trimFeed(f *stream) {
 	r.heal()
 	r.say("check the feed %s, and trim all its copies", f.name)
-	r.checkFeed(f)
+	r.checkStream(f)
 	for number := range uint32(len(f.shards)) {
 		call[v1.TrimResponse](r, &v1.TrimRequest{Stream: f.name, Shard: number, Before: r.ends(f, number).GetTail()})
 	}
@@ -79,7 +79,52 @@ func (r *run) deleteFeed(f *stream) {
 	r.undeleteFrom(id, r.snapshots[id].streams[f.name])
 }
 
-// stalledPrefix begins the names of the feeds that stallFeed creates.
+// changePatterns removes a source from a feed or adds it, and may undo that. The source gets records in each state.
+func (r *run) changePatterns() {
+	f := r.obtainFeed()
+	if f == nil {
+		return
+	}
+	s := r.pick(func(s *stream) bool { return isOpen(s) && s.namespace() == f.namespace() })
+	if s == nil {
+		return
+	}
+	number, _ := r.pickShard(s)
+	for range r.between(1, 3) {
+		r.write(s, number, viaConnect, false)
+		patterns := oneOf(r, []string{"*"}, []string{s.topic(), "b*"})
+		if f.copies(s.name) {
+			patterns = []string{oneOf(r, "c", "D*", "none")}
+		} else {
+			time.Sleep(oneOf(r, 0, time.Second, 10*time.Second, copiedHistory+time.Second))
+		}
+		r.setPatterns(f, patterns)
+	}
+	r.write(s, number, viaConnect, false)
+	r.touched = f
+}
+
+// obtainFeed picks a feed, and first tries to create one if there is none.
+func (r *run) obtainFeed() *stream {
+	if r.pickAny(isFeed) == nil {
+		r.createFeed()
+	}
+	return r.pickAny(isFeed)
+}
+
+func (r *run) setPatterns(f *stream, patterns []string) {
+	r.heal() // A broker that is cut off would go on with the former patterns.
+	r.say("set the patterns of %s to %q", f.name, patterns)
+	change := patternChange{former: f.feed.GetPatterns(), serial: r.serial.Load(), began: time.Now()}
+	got := call[v1.SetFeedPatternsResponse](r, &v1.SetFeedPatternsRequest{Stream: f.name, Incarnation: &f.incarnation, Patterns: patterns})
+	if !slices.Equal(slices.Sorted(slices.Values(got.GetStream().GetFeed().GetPatterns())), slices.Sorted(slices.Values(patterns))) {
+		fail("the feed is {%v} after the change, want the patterns %q", got.GetStream(), patterns)
+	}
+	f.feed = &v1.Feed{Patterns: patterns, OmitValues: f.feed.GetOmitValues()} // Snapshots share the former one.
+	f.changes = append(slices.Clip(f.changes), change)
+}
+
+// stalledPrefix begins the names of the feeds that refuse copies for a while.
 const stalledPrefix = "stalled/feed-"
 
 func (r *run) stallFeed() {

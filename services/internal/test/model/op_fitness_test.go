@@ -36,7 +36,7 @@ func (r *run) impair(broker int) (end func()) {
 func (r *run) beginFault(broker int, f nodetest.PartialFault) (end func()) {
 	n := r.target.(memory).c.Nodes[broker]
 	r.say("broker %s gets this fault: %s", n.ID, f.Name)
-	heal := f.Begin(n)
+	heal := r.receiver().duringStall(f.Begin(n))
 	return func() {
 		heal()
 		if n.Running() && n.Broker.Err() != nil {

@@ -9,7 +9,7 @@ import (
 	v1 "github.com/varve-io/varve/sdk/proto/varve/v1"
 )
 
-// This file has the operations and the checks for delayed and cancelled jobs, and for the settings of queues.
+// This file has the operations and the checks for delayed, listed, retried and cancelled jobs, and for the settings of queues.
 
 // longDelay outlasts every history, and is within every retention.
 const longDelay = forever / 10
@@ -94,6 +94,104 @@ func (r *run) cancelJob() {
 		fail("job %s was {%v}, and is %v after its cancellation", value, before, after)
 	}
 	q.jobs = slices.DeleteFunc(q.jobs, func(j job) bool { return j.value == value })
+}
+
+// retryJob lists the jobs of a queue, postpones one for longer than the history lasts, and ends that wait.
+func (r *run) retryJob() {
+	if r.pick(hasQueue) == nil {
+		r.configureQueue()
+	}
+	s, name, q := r.pickQueue()
+	if s == nil || r.realTime { // A call that stalls may lease jobs unnoticed.
+		return
+	}
+	r.heal()
+	if number, _ := r.pickShard(s); !r.delivers(q) {
+		r.write(s, number, viaConnect, false)
+	}
+	r.say("list the jobs of queue %s of %s", name, s.name)
+	r.checkJobList(s, name)
+	if !r.delivers(q) {
+		return
+	}
+	var deliveries []*v1.Delivery
+	within(patience, func() {
+		deliveries = call[v1.ReceiveResponse](r, &v1.ReceiveRequest{Stream: s.name, Group: name, MaxRecords: 1}).GetDeliveries()
+		if len(deliveries) == 0 {
+			notYet("the queue delivers nothing, want one of %+v", q.jobs)
+		}
+	})
+	d := deliveries[0]
+	j := q.lease(d)
+	r.checkDelivery(s, q, j, nil)
+	if j.redriven { // Its position may be that of other jobs too.
+		r.settle(s, name, j, d.GetReceipt(), false)
+		return
+	}
+	r.say("postpone %s, and retry it", j.value)
+	if r.endLease(s, name, "postpone", d.GetReceipt(), longDelay) == stale {
+		fail("a live worker has lost the lease of %s", j.value)
+	}
+	q.jobs = append(q.jobs, j)
+	r.disturb(s)
+	request := &v1.RetryJobRequest{Stream: s.name, Group: name, Shard: d.GetShard(), Offset: d.GetRecord().GetOffset()}
+	isPostponed := func(listed *v1.ListedJob) bool {
+		state := listed.GetStatus().GetState()
+		waits := state == v1.JobState_JOB_STATE_DELAYED || state == v1.JobState_JOB_STATE_RETRYING
+		return waits && !listed.GetStatus().GetRedriven() && listed.GetShard() == request.Shard && listed.GetOffset() == request.Offset
+	}
+	if started := r.listJobs(s, name, false); !slices.ContainsFunc(started, isPostponed) {
+		fail("the started jobs are %v, want the postponed job %s among them", started, j.value)
+	}
+	if got := call[v1.RetryJobResponse](r, request).GetJob(); got.GetState() != v1.JobState_JOB_STATE_WAITING || got.GetFailures() != j.failures {
+		fail("job %s is {%v} after its retry, want it waiting with %d failures", j.value, got, j.failures)
+	}
+	r.disturb(s)
+	if started := r.listJobs(s, name, false); slices.ContainsFunc(started, isPostponed) {
+		fail("job %s is postponed again after its retry: %v", j.value, started)
+	}
+	r.workOn(s, name, q)
+}
+
+func (r *run) listJobs(s *stream, name string, all bool) (jobs []*v1.ListedJob) {
+	request := &v1.ListJobsRequest{Stream: s.name, Group: name, All: all, PageSize: oneOf[uint32](r, 0, 0, 3)}
+	for {
+		page := call[v1.ListJobsResponse](r, request)
+		jobs = append(jobs, page.GetJobs()...)
+		request.PageToken = page.GetNextPageToken()
+		if request.PageToken == "" {
+			return jobs
+		}
+	}
+}
+
+// checkJobList compares the list of all jobs with the model. It only counts the redriven ones, whose records may be gone.
+func (r *run) checkJobList(s *stream, name string) {
+	identify := func(value string, redriven bool) string {
+		if redriven {
+			return "a redriven job"
+		}
+		return value
+	}
+	q, got, least, most := s.queues[name], map[string]int{}, map[string]int{}, map[string]int{}
+	for _, j := range q.jobs {
+		most[identify(j.value, j.redriven)]++
+	}
+	for _, j := range q.certain() {
+		least[identify(j.value, j.redriven)]++
+	}
+	for _, listed := range r.listJobs(s, name, true) {
+		value := "a job without a record"
+		if number := int(listed.GetShard()); number < len(s.shards) && listed.GetOffset() < s.shards[number].tail() {
+			value = s.shards[number].records[listed.GetOffset()]
+		}
+		got[identify(value, listed.GetStatus().GetRedriven())]++
+	}
+	for _, what := range append(sortedKeys(got), sortedKeys(least)...) {
+		if got[what] < least[what] || got[what] > most[what] {
+			fail("queue %s of %s lists %q %d times, want %d to %d", name, s.name, what, got[what], least[what], most[what])
+		}
+	}
 }
 
 // failAllJobs lets every job of a queue with the default settings fail more often than it has attempts.

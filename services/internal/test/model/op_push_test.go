@@ -33,19 +33,61 @@ func (r *run) configurePush() {
 	}
 }
 
+// filter is the filter of a push.
+type filter string
+
+const (
+	everything  filter = ""
+	someKinds   filter = "kind=a|slow|poison"
+	otherKinds  filter = "kind!=b"
+	withoutKind filter = "!kind"
+	firstShard  filter = "varve-source-shard=0" // Only for feeds.
+)
+
+// selects judges a record by its kind and its shard. For a copy, the shard is that of the original.
+func (f filter) selects(kind string, shard uint64) bool {
+	switch f {
+	case someKinds:
+		return kind == "a" || kind == slow || kind == poison
+	case otherKinds:
+		return kind != "b"
+	case withoutKind:
+		return kind == ""
+	case firstShard:
+		return shard == 0
+	default:
+		return true
+	}
+}
+
 func (r *run) addPush(s *stream, ordered bool) {
-	s.push = push{path: r.unique("/hook-"), ordered: ordered}
-	r.say("push %s to %s, ordered: %t", s.name, s.push.path, s.push.ordered)
+	filters := []filter{everything, everything, everything, someKinds, otherKinds, otherKinds, withoutKind}
+	if s.feed.GetOmitValues() {
+		filters = []filter{everything, firstShard}
+	}
+	// A broker that stops waits 4 seconds for its calls, and then hangs up.
+	timeout := oneOf(r, 2*time.Second, 2*time.Second, 8*time.Second)
+	r.startPush(s, push{ordered: ordered, filter: oneOf(r, filters...), token: oneOf(r, "", r.unique("token-"))}, timeout)
+	r.writeForPush(s)
+}
+
+func (r *run) startPush(s *stream, p push, timeout time.Duration) {
+	s.push = p
+	s.push.path = r.unique("/hook-")
+	r.say("push %s to %s, ordered: %t, filter %q, timeout %v", s.name, s.push.path, p.ordered, p.filter, timeout)
 	r.receiver().invite(s)
-	call[v1.ConfigurePushResponse](r, &v1.ConfigurePushRequest{
+	request := &v1.ConfigurePushRequest{
 		Stream: s.name, Group: pushGroup, Secret: r.newSecret(&s.push),
-		Push: &v1.PushSettings{Url: "http://" + receiverAddress + s.push.path, Timeout: durationpb.New(2 * time.Second)},
+		Push: &v1.PushSettings{Url: fmt.Sprint("http://", receiverAddress, s.push.path, "?timeout=", timeout), Timeout: durationpb.New(timeout)},
 		Settings: &v1.QueueSettings{
-			Ordered: &s.push.ordered, MaxAttempts: 1000, Lease: durationpb.New(5 * time.Second),
+			Ordered: &p.ordered, Filter: new(string(p.filter)), MaxAttempts: 1000, Lease: durationpb.New(timeout + 3*time.Second),
 			RetryDelay: durationpb.New(100 * time.Millisecond), MaxRetryDelay: durationpb.New(5 * time.Second),
 		},
-	})
-	r.writeForPush(s)
+	}
+	if p.token != "" {
+		request.Headers = &v1.PushHeaders{Values: map[string]string{tokenHeader: p.token}}
+	}
+	call[v1.ConfigurePushResponse](r, request)
 }
 
 func (r *run) usePush() {
@@ -60,24 +102,45 @@ func (r *run) usePush() {
 }
 
 // writeForPush appends jobs, and may begin a fault before they are finished.
-func (r *run) writeForPush(s *stream) {
+func (r *run) writeForPush(pushed *stream) {
+	s := r.sourceOf(pushed)
+	if s == nil {
+		return
+	}
 	if r.oneIn(4) {
 		r.transactIn(s)
 	}
-	number, sh := r.pickShard(s)
+	number, _ := r.pickShard(s)
 	for _, delay := range []time.Duration{0, oneOf(r, 0, 0, time.Second, 10*time.Second)} {
-		w := r.newWrite(number, viaConnect, 3)
-		w.key, w.token, w.delay, w.sent = []byte(oneOf(r, "x", "y")), sh.fence, delay, time.Now()
-		r.apply(s, w)
+		r.writeJobs(s, number, 3, oneOf(r, "", "", "", "a", "a", "b", slow, poison), delay)
 	}
 	if r.oneIn(4) {
-		oneOf(r, r.hurtBroker, r.hurtBroker, r.restartAll)()
+		oneOf(r, r.hurtBroker, r.hurtBroker, r.restartAll, r.restartGracefully)()
 	}
+	r.touched = pushed
+}
+
+// sourceOf returns the stream to which the jobs of a push are appended. It returns nil for a feed without an open source.
+func (r *run) sourceOf(pushed *stream) *stream {
+	if !isFeed(pushed) {
+		return pushed
+	}
+	return r.pick(func(s *stream) bool { return isOpen(s) && pushed.copies(s.name) })
+}
+
+func (r *run) writeJobs(s *stream, number uint32, count int, kind string, delay time.Duration) *write {
+	w := r.newWrite(number, viaConnect, count)
+	w.key, w.token = []byte(oneOf(r, "x", "y")), s.shards[number].fence
+	w.kind, w.delay, w.sent = kind, delay, time.Now()
+	r.apply(s, w)
+	return w
 }
 
 // resumePush first gives a push that a restore or an undelete has paused the chance to make a call.
 func (r *run) resumePush(s *stream) {
-	r.write(s, 0, viaConnect, false)
+	if source := r.sourceOf(s); source != nil {
+		r.write(source, 0, viaConnect, false)
+	}
 	time.Sleep(200 * time.Millisecond)
 	r.say("check the push of %s, and resume it", s.name)
 	r.checkPush(s)

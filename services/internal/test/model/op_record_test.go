@@ -29,6 +29,8 @@ type write struct {
 	archive   bool
 	delay     time.Duration
 	sent      time.Time // Set with delay.
+	kind      string    // The value of kindHeader. HTTP does not send it.
+	answered  time.Time // Of the first acknowledgement, if apply has sent it.
 
 	transaction *v1.TransactionProducer
 
@@ -38,6 +40,9 @@ type write struct {
 
 func (w *write) String() string {
 	text := fmt.Sprintf("%v to shard %d (%s", w.values, w.shard, w.via)
+	if n := len(w.values); n > 20 {
+		text = fmt.Sprintf("[%s to %s] to shard %d (%s", w.values[0], w.values[n-1], w.shard, w.via)
+	}
 	if w.epoch > 0 || w.sequence > 0 {
 		text += fmt.Sprintf(", epoch %d, sequence %d", w.epoch, w.sequence)
 	}
@@ -49,6 +54,9 @@ func (w *write) String() string {
 	}
 	if w.delay > 0 {
 		text += fmt.Sprint(", delay ", w.delay)
+	}
+	if w.kind != "" {
+		text += ", kind " + w.kind
 	}
 	if w.archive {
 		text += ", ack archive"
@@ -73,6 +81,9 @@ func (w *write) batch() []byte {
 	var headers []batch.Header
 	if w.delay > 0 {
 		headers = append(headers, sdk.Delay(w.delay))
+	}
+	if w.kind != "" {
+		headers = append(headers, batch.Header{Key: kindHeader, Value: []byte(w.kind)})
 	}
 	for _, value := range w.values {
 		x := batch.Record{Key: w.key, Headers: headers, Time: w.producer}
@@ -185,6 +196,7 @@ func (r *run) apply(s *stream, w *write) {
 		}
 		s.append(w.shard, w.values...)
 		sh.last = w
+		w.answered = time.Now()
 		for _, value := range w.values {
 			r.writes[value] = w
 		}

@@ -2,6 +2,7 @@ package model
 
 import (
 	"cmp"
+	"slices"
 	"time"
 
 	v1 "github.com/varve-io/varve/sdk/proto/varve/v1"
@@ -162,11 +163,18 @@ func (r *run) undeleteFrom(id string, source *stream) {
 	}
 	s := source.clone()
 	s.name, s.fate = name, new(fate)
+	r.addUndeleted(s)
+	r.awaitBurials(s)
+}
+
+// addUndeleted is add for a stream whose records come from a snapshot.
+func (r *run) addUndeleted(s *stream) {
+	s.push.since = r.serial.Load() + 1
 	if !isFeed(s) {
 		s.since = r.serial.Load()
+		s.recovered = slices.ContainsFunc(r.list(s.namespace()+"/"), isFeed)
 	}
 	r.add(s)
-	r.awaitBurials(s)
 }
 
 func (r *run) awaitUndelete(request *v1.UndeleteStreamRequest) {

@@ -2,8 +2,10 @@ package model
 
 import (
 	"fmt"
+	"maps"
 	"net/http"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -218,17 +220,94 @@ func (r *run) purgeName() {
 	}
 }
 
+// purge is a request to purge a name.
+type purge struct {
+	through  uint64 // The last incarnation that it concerns.
+	returned time.Time
+	refused  bool // The name was not found. An earlier attempt may have purged it all the same.
+}
+
 func (r *run) purge(name string) {
 	r.say("purge %s", name)
 	_, reason := try[v1.DeleteStreamResponse](r, &v1.DeleteStreamRequest{Stream: name, Whole: true}, v1.Reason_REASON_NOT_FOUND)
 	if reason != accepted && r.folded(name) && r.streams[name] == nil {
 		r.checkNothingToPurge(name)
+		r.notePurge(name, true)
 		return
 	}
+	r.removePurged(name)
+}
+
+// removePurged takes all incarnations of a name that the cluster has purged out of the model.
+func (r *run) removePurged(name string) {
 	if s := r.streams[name]; s != nil {
 		r.remove(s)
 	}
 	for _, s := range r.deleted[name] {
 		s.fate.purged = true
+	}
+	r.notePurge(name, false)
+}
+
+func (r *run) notePurge(name string, refused bool) {
+	p := purge{returned: time.Now(), refused: refused}
+	for _, s := range r.deleted[name] {
+		p.through = max(p.through, s.incarnation)
+	}
+	r.purges[name] = append(r.purges[name], p)
+}
+
+// deleteByPrefix lists the streams whose names begin alike in a dry run, and may then delete or purge them.
+func (r *run) deleteByPrefix() {
+	s := r.pickAny(anyStream)
+	if s == nil {
+		return
+	}
+	r.heal() // An attempt that a fault holds back would also delete later streams.
+	prefix := s.namespace() + "/" + s.topic()[:1]
+	request := &v1.DeleteStreamsRequest{Prefix: prefix, Purge: r.oneIn(2), DryRun: true}
+	r.say("list the streams with the prefix %s for a delete, purge: %t", prefix, request.Purge)
+	r.checkDeleted(request, call[v1.DeleteStreamsResponse](r, request))
+	if r.oneIn(3) {
+		r.checkStreamList(s.namespace())
+		return
+	}
+	r.say("delete them")
+	request.DryRun = false
+	response := call[v1.DeleteStreamsResponse](r, request)
+	if r.attempts == 1 { // Otherwise an earlier attempt may have deleted some.
+		r.checkDeleted(request, response)
+	}
+	for _, gone := range r.list(prefix) {
+		r.remove(gone)
+	}
+	if request.Purge {
+		for _, gone := range response.GetStreams() {
+			r.removePurged(gone.GetName())
+		}
+		for _, name := range sortedKeys(r.deleted) {
+			if strings.HasPrefix(name, prefix) {
+				r.checkNothingToPurge(name)
+			}
+		}
+	}
+	r.checkStreamList(s.namespace())
+}
+
+// checkDeleted compares the answer to a delete by prefix with the streams that existed before it.
+func (r *run) checkDeleted(request *v1.DeleteStreamsRequest, response *v1.DeleteStreamsResponse) {
+	got, want := map[string]uint64{}, map[string]uint64{}
+	for _, s := range r.list(request.GetPrefix()) {
+		want[s.name] = s.incarnation
+	}
+	for _, s := range response.GetStreams() {
+		if !s.GetDeletedBefore() {
+			got[s.GetName()] = s.GetIncarnation()
+		} else if !request.GetPurge() || !strings.HasPrefix(s.GetName(), request.GetPrefix()) {
+			fail("the delete {%v} includes the deleted stream %s", request, s.GetName())
+		}
+	}
+	if !maps.Equal(got, want) || response.GetNextPageToken() != "" {
+		fail("the delete {%v} returns {%v}, want one page with %v", request, response, want)
 	}
 }

@@ -119,9 +119,8 @@ func (r *run) undeleteIncomplete(u *incomplete) {
 		}, v1.Reason_REASON_INVALID_ARGUMENT)
 	}
 	r.awaitUndelete(&v1.UndeleteStreamRequest{Stream: u.name, Snapshot: u.GetId(), As: s.name, RequestId: r.unique("id-")})
-	s.since = r.serial.Load()
 	r.beginEra()
-	r.add(s)
+	r.addUndeleted(s)
 	for number, tail := range r.observeTails(s, u.safe) {
 		s.truncate(number, tail)
 		held.truncate(number, tail)

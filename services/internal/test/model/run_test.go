@@ -118,6 +118,9 @@ type run struct {
 	touched   *stream              // The one that the current step has picked.
 	serial    *atomic.Int64        // The clients of a burst share it.
 
+	purges    map[string][]purge // By the name of the stream.
+	cancelled map[sourceOffset]cancellation
+
 	branches map[shardKey]map[uint64]*branch // By lineage.
 	aside    bool                            // The history does not continue with this cluster, so no other learns of its lineages.
 
@@ -134,6 +137,7 @@ func play(h history, c conditions, start func() target) *outcome {
 	r := &run{
 		model: newModel(), outcome: &outcome{called: map[string]bool{}}, conditions: c, writes: map[string]*write{},
 		snapshots: map[string]*model{}, deleted: map[string][]*stream{}, deletedAt: map[string]time.Time{},
+		purges: map[string][]purge{}, cancelled: map[sourceOffset]cancellation{},
 		procedures: procedures(), serial: new(atomic.Int64), timeout: attemptLimit, branches: map[shardKey]map[uint64]*branch{},
 	}
 	r.failure = catch(func() {

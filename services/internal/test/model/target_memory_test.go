@@ -52,7 +52,7 @@ type memory struct {
 }
 
 func newMemory(c *nodetest.Cluster, o nodetest.Options, calls *pushLog) memory {
-	m := memory{c, o, mem.New("second"), &receiver{calls, map[*fate]bool{}, map[string]bool{}}}
+	m := memory{c, o, mem.New("second"), &receiver{pushLog: calls, started: map[*fate]bool{}, invited: map[string]bool{}}}
 	c.Serve(receiverAddress, m.receiver)
 	return m
 }
@@ -73,7 +73,7 @@ func (m memory) dial(ctx context.Context, network, address string) (net.Conn, er
 func (m memory) bucket() tiering.Source { return brokertest.FsckSource{Bucket: m.c.Bucket} }
 func (m memory) stop(i int)             { must(m.c.Nodes[i].Stop()) }
 func (m memory) kill(i int)             { m.c.Nodes[i].Kill() }
-func (m memory) pause(i int) func()     { return m.c.Nodes[i].Pause() }
+func (m memory) pause(i int) func()     { return m.receiver.duringStall(m.c.Nodes[i].Pause()) }
 func (m memory) bucketOutage() func()   { return m.c.BucketOutage() }
 func (m memory) catalogOutage() func()  { return m.c.CatalogOutage() }
 func (m memory) destroy()               { m.c.Kill() }
