@@ -1,6 +1,7 @@
 package catalog
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -107,10 +108,13 @@ func (r StreamRow) OriginsIn(namespace string) string {
 	return strings.Join(slices.DeleteFunc(r.SourceNamespaces(), func(n string) bool { return n == namespace }), " ")
 }
 
-// LastPurge returns the revision of the newest purge that is recorded in a namespace, or 0.
-func (c *Catalog) LastPurge(ctx context.Context, namespace string) (last Revision, _ error) {
-	err := c.eachRow(ctx, []string{dirPurged}, []string{namespace + "/"}, func(_ string, kv KeyValue) { last = max(last, kv.Mod) })
-	return last, err
+// PurgeRange returns the revisions of the oldest and the newest purge that are recorded in a namespace, or zeros.
+func (c *Catalog) PurgeRange(ctx context.Context, namespace string) (first, last Revision, _ error) {
+	err := c.eachRow(ctx, []string{dirPurged}, []string{namespace + "/"}, func(_ string, kv KeyValue) {
+		first = min(cmp.Or(first, kv.Mod), kv.Mod)
+		last = max(last, kv.Mod)
+	})
+	return first, last, err
 }
 
 // copiesGone returns a function that gives the revision from which the record of a purge is needed only for earlier

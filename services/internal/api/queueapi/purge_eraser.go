@@ -96,7 +96,7 @@ func (e *eraser) pass(ctx context.Context) error {
 
 // finish does the work of one namespace, and adds to the queues that are known to be clean.
 func (e *eraser) finish(ctx context.Context, namespace string, feeds []catalog.StreamRow, row catalog.FeedPurges, clean map[queue.Ref]cleanLetters) error {
-	last, err := e.catalog.LastPurge(ctx, namespace)
+	first, last, err := e.catalog.PurgeRange(ctx, namespace)
 	if err != nil {
 		return err
 	}
@@ -115,7 +115,9 @@ func (e *eraser) finish(ctx context.Context, namespace string, feeds []catalog.S
 	gone, unread := e.copiesGone(ctx, feeds, next)
 	erased, failed := e.eraseAll(ctx, feeds, last, clean)
 	e.more = e.more || !erased
-	if err = errors.Join(unread, failed); gone && erased && err == nil {
+	// A later ClearedAt would make the cleared purges wait for later snapshots too, and so for ever.
+	forgotten := first > row.Cleared
+	if err = errors.Join(unread, failed); gone && erased && forgotten && err == nil {
 		next = catalog.FeedPurges{Cleared: next.Pending, Revision: row.Revision}
 		if next.ClearedAt, err = e.catalog.Revision(ctx); err != nil {
 			return err

@@ -46,7 +46,7 @@ func (s Streams) Delete(ctx context.Context, by api.Caller, r DeleteStreamReques
 	if !r.Purge {
 		return s.delete(ctx, n, want)
 	}
-	out, err := s.purge(ctx, n, want, func() (meta.Incarnation, error) { return s.foldedSource(ctx, n) })
+	out, err := s.purge(ctx, n, want, func() (meta.Incarnation, error) { return s.foldedTombstone(ctx, n) })
 	if err != nil {
 		return Deleted{}, err
 	}
@@ -112,12 +112,8 @@ func (s Streams) unfold(ctx context.Context, n meta.StreamName, folded func() (m
 	return t, s.catalog.RaiseTombstone(ctx, t)
 }
 
-// foldedSource returns the folded tombstone of a name if a feed may have its copies, and otherwise 0.
-func (s Streams) foldedSource(ctx context.Context, n meta.StreamName) (meta.Incarnation, error) {
-	feeds, err := s.feeds.FeedsWithCopies(ctx, n.Namespace, n.Name)
-	if len(feeds) == 0 {
-		return 0, err
-	}
+// foldedTombstone returns the tombstone of a name in the bucket, or 0. A feed or its snapshot may still have copies.
+func (s Streams) foldedTombstone(ctx context.Context, n meta.StreamName) (meta.Incarnation, error) {
 	folded, err := s.broker.FoldedTombstones(ctx, n)
 	return folded[n], err
 }

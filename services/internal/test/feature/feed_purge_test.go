@@ -1,6 +1,7 @@
 package feature_test
 
 import (
+	"fmt"
 	"io"
 	"net/http"
 	"slices"
@@ -285,6 +286,40 @@ func TestPurgeReportsARedrivenJobThatIsNotErasedYet(t *testing.T) {
 		w.drain(q, "other")
 		if w.purge("n/chat/a").DeadLettersPending {
 			t.Error("the letter is still pending after the queue has skipped it")
+		}
+	})
+}
+
+func TestPurgeOfAFoldedNameHoldsForAnUndeletedFeed(t *testing.T) {
+	nodetest.Run(t, nodetest.Options{Brokers: 1, Tune: foldOften, Flags: []string{"--snapshot-every=0"}}, func(t *testing.T, c *nodetest.Cluster) {
+		w := newFeedWorld(c)
+		source := w.source("a", "private")
+		w.source("b", "kept")
+		w.wantCopies("private", "kept")
+		w.Delete(source)
+		awaitFold(c, source.Stream)
+		snapshot := w.Snapshot()
+		w.Delete(w.feed)
+		w.purge("n/chat/a")
+		w.Must(errorOf(w.Any().SDK().UndeleteStream(w.Context(), &sdk.Undelete{Stream: feedStream, Snapshot: snapshot, RequestId: "1"})))
+		w.drain(w.queue(feedStream), "kept")
+	})
+}
+
+func TestOldPurgesAreForgottenWhileNewOnesArrive(t *testing.T) {
+	nodetest.Run(t, nodetest.Options{Brokers: 1, Tune: foldOften, Flags: []string{"--snapshot-every=0"}}, func(t *testing.T, c *nodetest.Cluster) {
+		w := newFeedWorld(c)
+		const hours, keptSnapshots = 10, 2
+		var snapshots []string
+		for i := range hours {
+			if snapshots = append(snapshots, w.Snapshot()); i >= keptSnapshots {
+				w.Must(w.Any().SDK().DeleteSnapshot(w.Context(), snapshots[i-keptSnapshots]))
+			}
+			w.purge(w.Create(fmt.Sprint("n/chat/", i), 1)[0].Stream.String())
+			w.Advance(time.Hour)
+		}
+		if recorded, _, err := w.Any().Catalog.Purged(w.Context(), "n"); len(recorded) > 3*keptSnapshots || err != nil {
+			t.Errorf("the catalog has %d of %d purges (error %v), want only the recent ones", len(recorded), hours, err)
 		}
 	})
 }
