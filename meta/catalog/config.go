@@ -54,7 +54,7 @@ type StreamConfig struct {
 	CompactionChanged bool `json:"compaction_changed,omitempty"`
 
 	Feed FeedConfig `json:"feed,omitzero"`
-	// Recovered is set by an undelete in a namespace with feeds. It needs [FeatureFeedSources], and
+	// Recovered is set by an undelete or an adoption in a namespace with feeds. It needs [FeatureFeedSources], and
 	// [Catalog.UpdateStream] keeps it.
 	Recovered RecoveredOffsets `json:"recovered,omitempty"`
 }

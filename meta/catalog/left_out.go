@@ -123,7 +123,11 @@ func (c *Catalog) Adopt(ctx context.Context, l LeftOut, s StreamShards) error {
 		case len(t.Then) == 0, stone.Covers(s.Stream.Incarnation):
 			return t, meta.Errorf(meta.ErrNotFound, "stream %s cannot be adopted, because it was deleted", l.Name)
 		}
-		return c.addStream(ctx, t, s)
+		marked, err := c.markRecovered(ctx, s)
+		if err != nil {
+			return t, err
+		}
+		return c.addStream(ctx, t, marked)
 	})
 }
 

@@ -1,14 +1,16 @@
 package catalog
 
 import (
+	"context"
+	"slices"
 	"strconv"
 	"strings"
 
 	"github.com/varve-io/varve/meta"
 )
 
-// RecoveredOffsets has, for each shard of an undeleted stream, the offset after the last record that came from the
-// snapshot. The numbers are separated by commas, because settings must be comparable.
+// RecoveredOffsets has, for each shard of an undeleted or adopted stream, the offset after the last record that was
+// brought back. The numbers are separated by commas, because settings must be comparable.
 type RecoveredOffsets string
 
 // JoinRecovered encodes the offsets of all shards.
@@ -29,4 +31,23 @@ func (r RecoveredOffsets) Of(shard uint32) meta.Offset {
 	number, _, _ := strings.Cut(rest, ",")
 	offset, _ := strconv.ParseUint(number, 10, 64) // A shard that was added later has none.
 	return meta.Offset(offset)
+}
+
+// markRecovered sets [StreamConfig.Recovered] of an adopted stream that a feed copies.
+func (c *Catalog) markRecovered(ctx context.Context, s StreamShards) (StreamShards, error) {
+	row := &s.Stream
+	if row.Config.IsFeed() || !c.Enabled(FeatureFeedSources) {
+		return s, nil
+	}
+	feeds, err := c.Feeds(ctx, row.Name.Namespace)
+	if !slices.ContainsFunc(feeds, func(f StreamRow) bool { return f.Config.Feed.Matches(row.Name.Name) }) {
+		return s, err
+	}
+	next := make([]meta.Offset, row.Shards)
+	for _, shard := range s.Shards {
+		next[shard.ID.Shard] = shard.Base.Next
+	}
+	row.Config.Recovered = JoinRecovered(next)
+	row.Updated = max(row.Updated+1, meta.MicrosOf(c.opt.Now()))
+	return s, nil
 }

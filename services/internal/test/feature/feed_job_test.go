@@ -12,6 +12,7 @@ import (
 	"github.com/varve-io/varve/sdk"
 	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
 	"github.com/varve-io/varve/sdk/proto/varve/v1/varvev1connect"
+	"github.com/varve-io/varve/services/internal/restore"
 	"github.com/varve-io/varve/services/internal/test/nodetest"
 )
 
@@ -301,5 +302,21 @@ func TestDelayedAppendsToASourceOutlastTheCatalog(t *testing.T) {
 		end()
 		w.Must(p.Close(w.Context()))
 		w.wantCopies("first", "", "")
+	})
+}
+
+func TestQueuesSkipTheOldRecordsOfAnAdoptedSource(t *testing.T) {
+	withFeed(t, func(t *testing.T, w *feedWorld) {
+		w.queue(feedStream)
+		resume := w.stall()
+		source := w.source("a", "old")
+		w.Snapshot()
+		w.Kill()
+		w.Cluster, _ = w.Restored(w.Bucket, restore.Options{Include: []string{feedStream}})
+		resume()
+		w.Must(errorOf(w.Any().SDK().AdoptLeftOut(w.Context(), []string{"n/chat/a"}, false)))
+		w.Append(source, "new")
+		w.wantCopies("old", "new")
+		w.drain(w.queue(feedStream), "new")
 	})
 }
