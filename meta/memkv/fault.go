@@ -84,6 +84,7 @@ func (s *Store) commitFaulty(t catalog.Transaction) (catalog.Result, error) {
 
 // Backup is a state to go back to.
 type Backup struct {
+	leases   map[catalog.LeaseID]*lease
 	revision catalog.Revision
 	keys     map[string][]version
 	log      []catalog.Event
@@ -97,14 +98,18 @@ func (s *Store) Backup() Backup {
 	for k, vs := range b.keys {
 		b.keys[k] = slices.Clone(vs)
 	}
+	b.leases = maps.Clone(s.leases)
 	return b
 }
 
 // Rewind puts an older state in place, revision and all, as restoring an old
-// backup of the real store does. Watches that are open end.
+// backup of the real store does. Watches that are open end, and its leases begin again.
 func (s *Store) Rewind(b Backup) {
 	s.mu.Lock()
 	s.revision, s.keys, s.log = b.revision, maps.Clone(b.keys), slices.Clone(b.log)
+	for id, l := range b.leases { // Otherwise the keys of one that has ended since would stay for ever.
+		s.leases[id] = &lease{ttl: l.ttl, ends: s.now().Add(l.ttl)}
+	}
 	s.order = orderOf(s.keys)
 	s.compacted = min(s.compacted, s.revision)
 	s.mu.Unlock()
