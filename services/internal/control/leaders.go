@@ -23,7 +23,7 @@ const leaderWorkers = 32
 func (t *term) leaders() *round {
 	prompt := rate.NewLimiter(lostPerSecond/10, lostAtOnce)
 	return &round{
-		term: t, name: "shards get other leaders", workers: leaderWorkers, recheckDemoted: 5 * time.Second,
+		term: t, name: "shards get other leaders", workers: leaderWorkers, recheck: 5 * time.Second,
 		due: func(is standing) (at time.Time, ok bool) {
 			return is.since, is.missing || is.row.Draining || is.fitness.Demoted()
 		},

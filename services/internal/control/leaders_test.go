@@ -8,6 +8,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/services/internal/control"
 )
@@ -172,6 +173,26 @@ func TestLeasesDroppedAtOnceMoveNothing(t *testing.T) {
 		time.Sleep(time.Minute)
 		if d := cmp.Diff(before, w.rows()); d != "" {
 			t.Error(d)
+		}
+	})
+}
+
+func TestDrainingBrokerLosesAnEpochThatItGotLate(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w, _ := withMover(t, control.Options{})
+		nodes := w.startAll(brokers("x", "y", "z"))
+		w.serve(10, 3)
+		nodes[1].control(w.cat)
+		time.Sleep(5 * time.Second)
+		n := nodes[2]
+		n.drain(true)
+		time.Sleep(time.Minute)
+		if _, err := w.cat.Grant(t.Context(), w.rows()[0], meta.Member{Broker: n.row.ID, Storage: n.row.Storage}, n.row.Boot, nil); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(time.Minute)
+		if rows := led(w.rows(), n); len(rows) != 0 {
+			t.Errorf("it still leads %d shards", len(rows))
 		}
 	})
 }

@@ -27,9 +27,9 @@ type round struct {
 	*term
 	name    string
 	workers int
-	// recheckDemoted, unless it is zero, is how often the shards of a demoted broker are checked again.
-	// A broker that does not know the verdict may have granted it an epoch.
-	recheckDemoted time.Duration
+	// recheck, unless it is zero, is how often the shards of a demoted or draining broker are checked again.
+	// A broker that does not know of that yet may have granted it an epoch.
+	recheck time.Duration
 	// due says when a broker's shards must be gone through after its standing changed.
 	due func(is standing) (at time.Time, ok bool)
 	// see does what a shard needs now. broker is the one whose shards these are.
@@ -190,13 +190,18 @@ func (r *round) sweep(ctx context.Context, id meta.BrokerID) error {
 	default:
 		p.checked, p.retry = storage, 0
 	}
-	if is := r.roll.known[id]; r.recheckDemoted > 0 && !is.missing && is.fitness.Demoted() {
-		p.by(now.Add(r.recheckDemoted))
+	if r.rechecks(id) {
+		p.by(now.Add(r.recheck))
 	}
 	if at, ok := r.due(r.roll.known[id]); ok && at.After(began) {
 		p.by(at) // this was for another reason, and too early for that one
 	}
 	return nil
+}
+
+func (r *round) rechecks(id meta.BrokerID) bool {
+	is := r.roll.known[id]
+	return r.recheck > 0 && !is.missing && (is.fitness.Demoted() || is.row.Draining)
 }
 
 // by makes sure that the shards are gone through at that time or before.
@@ -234,13 +239,14 @@ func (r *round) pages(ctx context.Context, id meta.BrokerID, see func(context.Co
 // inOrder reports whether a broker is in service, and the census shows that each of its shards has enough members,
 // none of which is due to leave. Another member that is away has a plan of its own.
 func (r *round) inOrder(ctx context.Context, id meta.BrokerID) bool {
-	// The shards of a lost broker must not wait for a count.
-	if s := r.roll.known[id]; r.Census == nil || s.missing || s.row.Draining {
+	// The shards of a lost broker, or of one that has just begun to drain, must not wait for a count.
+	s := r.roll.known[id]
+	if r.Census == nil || s.missing || s.row.Draining && (r.recheck == 0 || r.roll.now.Sub(s.since) < r.recheck) {
 		return false
 	}
 	placements, err := r.Census.Placements(ctx)
 	return err == nil && !slices.ContainsFunc(placements, func(p catalog.Placement) bool {
-		if is := r.roll.known[id]; r.recheckDemoted > 0 && is.fitness.Demoted() {
+		if r.rechecks(id) {
 			_, _, replaceable := r.roll.successor(p.Row)
 			return p.Row.Leader.Broker == id && replaceable
 		}
