@@ -27,10 +27,12 @@ type Export struct {
 	Progress   []Progress
 	Timelines  []ShardTimeline
 	Folded     Folded
+	// Purged has the recorded purges, for a bucket without a journal. It needs [FeatureFeedSources].
+	Purged []meta.Tombstone
 }
 
 // exportDirs are what an export holds, in the order an import writes it.
-var exportDirs = [...]string{dirFeatures, dirTokens, dirNamespaces, dirQuotas, dirTombstones, dirStreams, dirShards, dirProgress, dirCuts}
+var exportDirs = [...]string{dirFeatures, dirTokens, dirNamespaces, dirQuotas, dirTombstones, dirPurged, dirStreams, dirShards, dirProgress, dirCuts}
 
 // Settings reads the catalog at one revision, without streams and shards: those follow by
 // [Catalog.EachStream]. A compaction while it reads makes it start over.
@@ -64,6 +66,9 @@ func (c *Catalog) settingsOnce(ctx context.Context) (Export, error) {
 		if dir == dirStreams {
 			break
 		}
+		if dir == dirPurged && !slices.Contains(e.Features, FeatureFeedSources) {
+			continue
+		}
 		items, _, err := readOnce(ctx, c.kv, dir, e.Revision)
 		if err != nil {
 			return Export{}, err
@@ -90,6 +95,8 @@ func (e *Export) add(dir string, kv KeyValue) (err error) {
 		err = push(&e.Quotas, kv, decodeQuota)
 	case dirTombstones:
 		err = push(&e.Tombstones, kv, decodeTombstone)
+	case dirPurged:
+		err = push(&e.Purged, kv, decodePurged)
 	case dirStreams:
 		err = push(&e.Streams, kv, decodeStream)
 	case dirShards:
@@ -151,6 +158,10 @@ func (e Export) Encode() []byte {
 	}
 	for _, t := range e.Tombstones {
 		line(tombstoneKey(t.Stream), encodeTombstone(t))
+	}
+	for _, t := range e.Purged {
+		op := putRow(dirPurged+t.Stream.Escaped(), t.Through)
+		line(op.Key, op.Value)
 	}
 	for _, s := range e.Streams {
 		line(streamKey(s.Name), EncodeStream(s))

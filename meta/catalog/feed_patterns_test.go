@@ -3,6 +3,7 @@ package catalog
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 
@@ -64,4 +65,13 @@ func TestGoldenRowsOfFeedSources(t *testing.T) {
 	}
 	text += string(encode(recoveryWire[FeedPurges]{feedSourceLevel, FeedPurges{1, 2, 3, 4, 5}})) + "\n"
 	golden.File(t, 5, "feed-sources.txt", []byte(text))
+}
+
+func TestGoldenExportWithPurges(t *testing.T) {
+	purged := []meta.Tombstone{{Stream: meta.StreamName{Namespace: "app", Name: "chat/ada"}, Through: 7}}
+	encoded := Export{Cluster: Cluster{ID: meta.ClusterID{1}, Generation: 1, Level: 5}, Tombstones: purged, Purged: purged}.Encode()
+	golden.File(t, 5, "export-purges.bin", encoded)
+	if e, err := DecodeExport(encoded); err != nil || !slices.Equal(e.Purged, purged) {
+		t.Errorf("the export has the purges %v (error %v), want %v", e.Purged, err, purged)
+	}
 }

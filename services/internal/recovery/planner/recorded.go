@@ -118,6 +118,7 @@ func (in *inventory) readSnapshot(ctx context.Context, snap *tiering.Snapshot) e
 	reading := in.beginReading()
 	if err := eachPart(ctx, in.source, snap, func(e catalog.Export) {
 		all.Cluster, all.Tokens, all.Tombstones = e.Cluster, append(all.Tokens, e.Tokens...), append(all.Tombstones, e.Tombstones...)
+		all.Purged = append(all.Purged, e.Purged...)
 		all.Folded = cmp.Or(all.Folded, e.Folded)
 		all.Namespaces, all.Quotas = append(all.Namespaces, e.Namespaces...), append(all.Quotas, e.Quotas...)
 		for _, row := range e.Streams {

@@ -65,7 +65,7 @@ func (in *inventory) readTombstones(ctx context.Context) error {
 		in.lose("%s", f.Loss())
 		in.folded.lost, in.folded.Floor = true, max(in.folded.Floor, f.Through+1)
 	}
-	in.Deleted, in.Purged = sortTombstones(all), slices.Clone(in.Journal.Purged)
+	in.Deleted, in.Purged = sortTombstones(all), slices.Concat(in.settings.Purged, in.Journal.Purged)
 	in.purged, in.settings.Cluster.Floor = throughOf(in.Purged), max(in.settings.Cluster.Floor, in.folded.Floor)
 	for _, t := range in.Deleted {
 		in.dead[t.Stream], in.settings.Cluster.Floor = max(in.dead[t.Stream], t.Through), max(in.settings.Cluster.Floor, t.Through+1)

@@ -178,7 +178,7 @@ func (w *partWriter) flush(ctx context.Context) error {
 // addSettings writes all rows except those of streams, into parts that hold no stream.
 func (w *partWriter) addSettings(ctx context.Context, e catalog.Export) error {
 	fixed := e
-	fixed.Tokens, fixed.Namespaces, fixed.Quotas, fixed.Tombstones = nil, nil, nil, nil
+	fixed.Tokens, fixed.Namespaces, fixed.Quotas, fixed.Tombstones, fixed.Purged = nil, nil, nil, nil, nil
 	if err := w.reserve(ctx, len(fixed.Encode())); err != nil {
 		return err
 	}
@@ -207,6 +207,12 @@ func (w *partWriter) addSettings(ctx context.Context, e catalog.Export) error {
 			return err
 		}
 		w.part.Tombstones = append(w.part.Tombstones, t)
+	}
+	for _, t := range e.Purged {
+		if err := w.reserve(ctx, maxTombstoneSize); err != nil {
+			return err
+		}
+		w.part.Purged = append(w.part.Purged, t)
 	}
 	return w.flush(ctx)
 }

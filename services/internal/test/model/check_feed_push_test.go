@@ -68,7 +68,7 @@ func (r *run) checkSourcesPushed(f *stream) {
 			for i, value := range sh.live() {
 				at := sourceOffset{origin{s.name, s.incarnation, uint64(number)}, sh.start + uint64(i)}
 				finished := done[original{at, value}] || done[original{at, ""}] || r.cancelled[at].path == f.push.path
-				if !finished && f.owes(s, value) && r.needsCall(f, number, value) {
+				if !finished && serialOf(value) > s.adopted && f.owes(s, value) && r.needsCall(f, number, value) {
 					notYet("the push of %s does not finish %s of %s", f.name, value, s.name)
 				}
 			}

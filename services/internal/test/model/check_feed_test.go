@@ -169,7 +169,7 @@ func (r *run) checkCopies(f, s *stream, number int, copies []feedCopy) {
 // checkHeaders checks the headers of a value's copy by which queues decide.
 func (r *run) checkHeaders(s *stream, c feedCopy, value string) {
 	w := r.writeOf(value)
-	if want := s.recovered && serialOf(value) <= s.since; serialOf(value) > 0 && c.recovered != want {
+	if want := s.recovered && serialOf(value) <= s.since; serialOf(value) > s.adopted && c.recovered != want {
 		fail("the copy %+v is marked as recovered: %t, want %t", c, c.recovered, want)
 	}
 	if !c.omitted && c.kind != w.kind {

@@ -56,6 +56,8 @@ type stream struct {
 	since int64
 	// The stream was undeleted while its namespace had a feed, so the copies of the values up to since are marked.
 	recovered bool
+	// The stream was adopted, so new copies of the values up to this serial number may be marked too.
+	adopted int64
 
 	fate *fate
 }

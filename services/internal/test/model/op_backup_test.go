@@ -16,7 +16,11 @@ import (
 func (r *run) copyBackup() {
 	id := r.snapshot()
 	if r.oneIn(3) { // The copy must carry this along, although its snapshot has the stream.
-		oneOf(r, r.deleteStream, r.purgeName)()
+		if r.oneIn(2) || slices.ContainsFunc(r.list(""), isFeed) { // For feeds, a copy has only the purges of its snapshot.
+			r.deleteStream()
+		} else {
+			r.purgeName()
+		}
 		r.awaitDeletes()
 	}
 	r.say("copy snapshot %s to the second bucket, and run fsck there", id)

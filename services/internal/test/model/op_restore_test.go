@@ -176,11 +176,25 @@ func (r *run) restorePart() {
 	if len(leftOut) > 0 && r.oneIn(2) {
 		r.say("adopt %q", leftOut)
 		once[v1.AdoptLeftOutResponse](r, &v1.AdoptLeftOutRequest{Names: leftOut}, v1.Reason_REASON_NOT_FOUND)
+		r.markAdopted(whole, leftOut)
 	} else {
 		r.restore(restoration{})
 	}
 	r.model = whole
 	r.checkAll()
+}
+
+// markAdopted notes that queues skip the present records of the adopted streams that a feed matches. The streams are
+// adopted in an unknown order, so a feed among them may or may not have come first.
+func (r *run) markAdopted(whole *model, names []string) {
+	for _, name := range names {
+		s := whole.streams[name]
+		for _, f := range whole.streams {
+			if isFeed(f) && !isFeed(s) && f.copies(name) {
+				s.adopted = r.serial.Load()
+			}
+		}
+	}
 }
 
 // restoreWithoutSnapshot restores from a bucket that has all records, and only the journal of the catalog.
