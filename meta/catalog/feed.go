@@ -3,6 +3,7 @@ package catalog
 import (
 	"cmp"
 	"context"
+	"slices"
 	"strings"
 	"time"
 
@@ -120,6 +121,12 @@ func (c *Catalog) Feeds(ctx context.Context, namespace string) ([]StreamRow, err
 		}
 	}
 	return rows, nil
+}
+
+// hasFeed reports whether a feed copies a name.
+func (c *Catalog) hasFeed(ctx context.Context, n meta.StreamName) (bool, error) {
+	feeds, err := c.Feeds(ctx, n.Namespace)
+	return slices.ContainsFunc(feeds, func(f StreamRow) bool { return f.Config.Feed.Matches(n.Name) }), err
 }
 
 // indexFeed returns the operations that list a stream if it is a feed. The sources of a restored one may be behind.

@@ -2,7 +2,6 @@ package catalog
 
 import (
 	"context"
-	"slices"
 	"strconv"
 	"strings"
 
@@ -39,8 +38,7 @@ func (c *Catalog) markRecovered(ctx context.Context, s StreamShards) (StreamShar
 	if row.Config.IsFeed() || !c.Enabled(FeatureFeedSources) {
 		return s, nil
 	}
-	feeds, err := c.Feeds(ctx, row.Name.Namespace)
-	if !slices.ContainsFunc(feeds, func(f StreamRow) bool { return f.Config.Feed.Matches(row.Name.Name) }) {
+	if copied, err := c.hasFeed(ctx, row.Name); !copied {
 		return s, err
 	}
 	next := make([]meta.Offset, row.Shards)

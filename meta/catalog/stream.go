@@ -199,8 +199,12 @@ func (c *Catalog) createOnce(ctx context.Context, want CreateStream, request str
 		ops = append(ops, rewrite(nil, &s, false)...)
 	}
 	commit := c.commitJournaled
-	if want.Filling || !want.Journaled && shards == 1 && row.Config == (StreamConfig{}) {
-		commit = c.commit // The manifests of a copy have its row, and a plain stream has no settings to lose.
+	journaled, err := c.needsJournal(ctx, want, row)
+	if err != nil {
+		return StreamRow{}, err
+	}
+	if !journaled {
+		commit = c.commit
 	}
 	r, err := commit(ctx, Transaction{
 		If: slices.Concat(
@@ -216,6 +220,18 @@ func (c *Catalog) createOnce(ctx context.Context, want CreateStream, request str
 	}
 	row.Revision = r.Revision
 	return row, err
+}
+
+// needsJournal reports whether a restore must know of a new stream before its first upload.
+func (c *Catalog) needsJournal(ctx context.Context, want CreateStream, row StreamRow) (bool, error) {
+	if want.Filling { // The manifests of a copy have its row.
+		return false, nil
+	}
+	if want.Journaled || row.Shards > 1 || row.Config != (StreamConfig{}) {
+		return true, nil
+	}
+	// A plain stream has no settings to lose. But its copies reach the bucket before it does, and a purge needs its name.
+	return c.hasFeed(ctx, row.Name)
 }
 
 // claimName returns the part of a creation that checks that the name is free, or frees it.

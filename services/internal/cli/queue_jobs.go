@@ -78,7 +78,7 @@ func (f *queueFlags) printJobs(cmd *cobra.Command, jobs []sdk.ListedJob) error {
 		return nil
 	}
 	if len(jobs) == 0 {
-		printLine(cmd.ErrOrStderr(), "varve: no such jobs")
+		printLine(cmd.ErrOrStderr(), "varve: no such unfinished jobs; `varve queue dead list` shows those that have failed, and in a feed a key is NAMESPACE/STREAM")
 		return nil
 	}
 	return printText(cmd.OutOrStdout(), func(w io.Writer) {

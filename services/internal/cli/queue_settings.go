@@ -24,7 +24,7 @@ func bindQueueSettings(cmd *cobra.Command, s *sdk.QueueSettings) {
 	flags.DurationVar(&s.RetryDelay, "backoff", 0, "set the delay after a first failed attempt for all workers, 1ms to 7d; it doubles with each further one, and has jitter; 0 removes it (none in a new queue)")
 	flags.DurationVar(&s.MaxRetryDelay, "max-backoff", 0, "set the longest delay of --backoff, 1ms to 7d; 0 means 256 times --backoff, as in a new queue")
 	flags.Var((*jobRate)(&s.RateLimit), "rate-limit", "set the most deliveries to all workers together, such as 10/s, 100/m or a number for each second; 0 removes the limit (none in a new queue)")
-	flags.StringVar(&s.Filter, "filter", "", "deliver only the records whose headers match, such as role=user or 'role!=agent,!draft'; the others count as done; --filter '' removes it")
+	flags.Var((*filterFlag)(&s.Filter), "filter", "deliver only the records whose headers match, such as role=user or 'role!=agent,!draft'; the others count as done; --filter '' removes it")
 	flags.DurationVar(&s.OutageGrace, "outage-grace", 0, "set for how long the queue only probes, and counts no attempts, when all jobs fail, 1s to 7d; 0 turns this off (15m unless --max-attempts was set)")
 }
 
@@ -92,4 +92,18 @@ func (r *jobRate) String() string {
 		return "0"
 	}
 	return fmt.Sprintf("%.6g/s", float64(*r))
+}
+
+// filterFlag joins repeated flags, because losing a condition would deliver jobs that the user has excluded.
+type filterFlag string
+
+func (f *filterFlag) String() string { return string(*f) }
+func (f *filterFlag) Type() string   { return "string" }
+
+func (f *filterFlag) Set(text string) error {
+	if *f != "" {
+		text = string(*f) + "," + text
+	}
+	*f = filterFlag(text)
+	return nil
 }

@@ -175,6 +175,6 @@ func (f *deleteFlags) warnOfRemains(w io.Writer, r remains) {
 		warnf(w, "copies of the records may remain in these feeds, until their retention or a trim removes them: %s", feeds)
 	}
 	if r.GetDeadLettersPending() {
-		warnf(w, "their dead letters are hidden, and the server is still erasing them; that needs the bucket and the feature feed-sources")
+		warnf(w, "their dead letters are hidden, and the server is still erasing them; that needs the bucket and the feature feed-sources, and a redriven letter waits until its queue runs")
 	}
 }

@@ -170,6 +170,7 @@ func (c *exchange) unanswered(ctx context.Context, conn *connectionTrace, err er
 	}
 	if conn.obtained.IsZero() {
 		r.Unavailable = true
+		r.Unreachable = true
 	} else {
 		r.busyUntil = c.deadline
 	}

@@ -86,7 +86,7 @@ func (m *machine) nack(now meta.Micros, s *slot, r Receipt, settlement *Settleme
 		m.postpone(s, now+micros(delay), true)
 		return
 	}
-	m.noteFailure(now, s)
+	m.noteFailure(now, s, settlement.Unreachable)
 	if settlement.UseBackoff == On {
 		m.backOff(now, s, delay, settlement.Unavailable)
 		return
@@ -147,7 +147,7 @@ func (m *machine) expire(now meta.Micros, s *slot) {
 		s.reason = "the lease expired"
 	case expiredAtLimit:
 		s.reason = "the job timed out"
-		m.noteFailure(now, s)
+		m.noteFailure(now, s, false)
 	}
 	s.reported = false
 	s.backoffEnd = 0
@@ -192,11 +192,12 @@ func (m *machine) learn(now meta.Micros, results Streak) {
 }
 
 // noteFailure counts a failure toward an outage. The entry that ends the attempt stores the start of one.
-func (m *machine) noteFailure(now meta.Micros, s *slot) {
+func (m *machine) noteFailure(now meta.Micros, s *slot, unreachable bool) {
 	if ended := m.outage.countFailure(now, s); ended {
 		m.next.needed = true
 	}
-	if began := m.outage.detect(now, s, m.order.hasBlocked(), m.leases.minNextSerial(now)); began {
+	needed := m.outage.neededFailures(s, m.order.hasBlocked(), unreachable)
+	if began := m.outage.detect(now, needed, m.leases.minNextSerial(now)); began {
 		m.shortenBackoffs(now)
 	}
 }

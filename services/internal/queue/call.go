@@ -41,6 +41,7 @@ const (
 	OpSearch                      // Returns the first record that Search selects from From on in Letters, and Next.
 	OpFindPurged                  // Reads letters from From up to Next. Count is the offset after the last purged one, or 0.
 	OpErase                       // Moves some letters between From and Until that were not purged, and returns Next.
+	OpShareStreak                 // Exchanges Streak with the shard's broker. It wakes no shard.
 )
 
 // Internal reports whether the operation is only for the shards of a queue's internal stream.
@@ -101,6 +102,8 @@ func (s *Service) Serve(ctx context.Context, c Call) (Reply, error) {
 		return s.status(ctx, &c)
 	case OpForget:
 		return Reply{}, s.host.Forget(ctx, c.Shard, group)
+	case OpShareStreak:
+		return Reply{Streak: s.shareStreak(c.Queue, c.Streak)}, s.leads(ctx, &c)
 	case OpFetch:
 		return s.fetch(ctx, &c)
 	case OpFindPurged:

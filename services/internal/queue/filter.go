@@ -42,6 +42,9 @@ func ParseFilter(text string) (Filter, error) {
 		if slices.ContainsFunc(filter, func(other condition) bool { return other.name == c.name && !other.negated && !c.negated }) {
 			return nil, meta.Invalidf("the filter requires the header %q twice: for either of two values, write NAME=A|B", c.name)
 		}
+		if slices.ContainsFunc(filter, func(other condition) bool { return c.excludes(&other) || other.excludes(&c) }) {
+			return nil, meta.Invalidf("the filter's conditions on the header %q contradict each other, so it would skip all records", c.name)
+		}
 		filter = append(filter, c)
 	}
 	return filter, nil
@@ -92,6 +95,14 @@ func percentEncoded(r rune) (text string) {
 		text += fmt.Sprintf("%%%02X", b)
 	}
 	return text
+}
+
+// excludes reports whether the condition forbids all that another one requires.
+func (c *condition) excludes(other *condition) bool {
+	if c.name != other.name || !c.negated || other.negated {
+		return false
+	}
+	return c.values == nil || other.values != nil && !slices.ContainsFunc(other.values, func(v string) bool { return !slices.Contains(c.values, v) })
 }
 
 // holds reports whether the condition is true of some headers. If several have its name, any of them counts.

@@ -90,16 +90,6 @@ func (m *machine) describe(now meta.Micros, st *State, d entry.Due) JobStatus {
 	return job
 }
 
-// hasUnstoredFailures reports whether a dead letter or the reason of a failure is only in memory.
-func (m *machine) hasUnstoredFailures() bool {
-	for _, s := range m.slots {
-		if s.reason != "" {
-			return true
-		}
-	}
-	return len(m.dying) > 0
-}
-
 // retries reports whether a record that is not due waits because of a failure.
 func retries(r entry.Range, postponed, forgiven bool) bool {
 	if postponed {

@@ -19,8 +19,8 @@ const (
 	tickSpacing = 10 * time.Millisecond
 	// linger is how long a lane without callers and leases is kept.
 	linger = 10 * time.Second
-	// lingerFailed replaces linger while only the lane has the reason of a failure, or dead letters cannot be stored.
-	lingerFailed = 10 * time.Minute
+	// lingerDying replaces linger while dead letters cannot be stored. The next lane tries again.
+	lingerDying = 10 * time.Minute
 	// warnEvery is the least time between two warnings about removed records.
 	warnEvery = time.Minute
 )
@@ -218,6 +218,7 @@ func (l *lane) run(ctx context.Context) {
 		timer.Reset(sleep)
 	}
 	cancel()
+	l.keepReasons()
 	l.service.remove(l)
 	helpers.Wait()
 	l.shard.Close()
@@ -289,9 +290,13 @@ func (l *lane) step(ctx context.Context, dying chan struct{}) (time.Duration, er
 		job.Notify(l.work) // More may have arrived, and the entry may have counted trimmed records.
 		return checkEvery, nil
 	}
+	keep := linger
+	if len(m.dying) > 0 {
+		keep = lingerDying
+	}
 	if l.users > 0 || m.leases.count > 0 || m.granted > l.now() || m.permits.count > 0 && m.permits.until > l.now() {
 		l.used = time.Now()
-	} else if idle := time.Since(l.used); idle >= lingerFailed || idle >= linger && !m.hasUnstoredFailures() {
+	} else if time.Since(l.used) >= keep {
 		l.stop(replica.ErrQueueChanged)
 		return 0, l.err
 	}

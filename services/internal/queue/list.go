@@ -172,7 +172,7 @@ func (t *listing) add(st *State, letter *Letter) {
 	if !m.internal {
 		d.Time = letter.due()
 	}
-	job := m.describe(t.now(), st, d)
+	job := t.describe(st, d)
 	if job.State == JobDone || job.State == JobCancelled || job.State == JobRemoved {
 		return
 	}

@@ -113,7 +113,7 @@ func (l *lane) job(ctx context.Context, d entry.Due, op Op) (job JobStatus, fail
 		if err != nil {
 			return false
 		}
-		job = m.describe(l.now(), &st, d)
+		job = l.describe(&st, d)
 		applies := op == OpCancel && job.State.cancellable() || op == OpRetry && m.awaitsRetry(d.Offset, job)
 		switch {
 		case !applies:

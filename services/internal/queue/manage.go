@@ -255,7 +255,7 @@ func (s *Service) Delete(ctx context.Context, q Ref) error {
 		return err
 	}
 	s.pollers.Delete(q)
-	s.streaks.Delete(q)
+	s.streaks.Delete(streakKey(q))
 	// The letters go first: after a failure the queue must still exist, so that it can be deleted again.
 	if err := s.host.DeleteDeadLetters(ctx, q); err != nil {
 		return err

@@ -28,10 +28,12 @@ type Service struct {
 	backlogs backlogs
 	memory   share.Pool // Of all lanes.
 
-	mu      sync.Mutex
-	lanes   map[laneKey]*lane
-	pollers *ttlcache.Cache[Ref, *poller]
-	streaks *ttlcache.Cache[Ref, Streak]
+	mu        sync.Mutex
+	lanes     map[laneKey]*lane
+	pollers   *ttlcache.Cache[Ref, *poller]
+	streaks   *ttlcache.Cache[Ref, Streak]
+	exchanged *ttlcache.Cache[Ref, struct{}] // The queues whose streaks were just exchanged.
+	reasons   *ttlcache.Cache[failureKey, string]
 }
 
 type laneKey struct {
@@ -46,6 +48,7 @@ func New(draining context.Context, host Host, limit int64, account *memory.Accou
 		host: host, log: log, draining: draining, metrics: newMetrics(), memory: share.Pool{Limit: limit, Account: account},
 		lanes: map[laneKey]*lane{}, pollers: ttlcache.New[Ref, *poller](time.Minute, 10_000),
 		streaks: ttlcache.New[Ref, Streak](time.Minute, 10_000), backlogs: backlogs{all: map[backlogKey]*backlog{}},
+		exchanged: ttlcache.New[Ref, struct{}](exchangeEvery, 10_000), reasons: ttlcache.New[failureKey, string](reasonAge, keptReasons),
 	}
 }
 

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"sync"
-	"time"
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/services/internal/base/job"
@@ -59,16 +58,6 @@ func (s *Service) release(ctx context.Context, q Ref, deliveries []Delivery) {
 		}
 	}
 	s.metrics.failedStores.Inc()
-}
-
-// shareStreak adds a shard's results to those that this broker has seen of a queue, and returns all.
-func (s *Service) shareStreak(q Ref, news Streak) Streak {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	all, _ := s.streaks.Get(q)
-	all.merge(meta.MicrosOf(time.Now()), news)
-	s.streaks.Put(q, all)
-	return all
 }
 
 func (s *Service) settleShard(ctx context.Context, q Ref, key Receipt, how Settlement) (stale []int, err error) {

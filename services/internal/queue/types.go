@@ -114,6 +114,8 @@ type Settlement struct {
 	// Unavailable says that a push's receiver has probably not run the job of a Nack, so the job is hardly the
 	// cause of the failure. It is not sent between brokers.
 	Unavailable bool
+	// Unreachable says that there was not even a connection, so the job is certainly not the cause.
+	Unreachable bool
 }
 
 // Term is the period for which a lane's memory is valid.

@@ -62,7 +62,7 @@ func (s Queues) jobOfCopy(ctx context.Context, by api.Caller, r JobRequest) (job
 		}
 		if copied == nil {
 			job = JobStatus{State: queue.JobRemoved}
-			return nil
+			return o.checkRemoved(ctx)
 		}
 		job, err = s.jobAt(ctx, by, q, JobRequest{Shard: copied.Shard, Offset: meta.Offset(copied.Offset), Op: r.Op})
 		return err
@@ -82,7 +82,10 @@ func (s Queues) sourceOf(ctx context.Context, row *catalog.StreamRow, name strin
 	if err != nil {
 		return source, err
 	}
-	if source.Namespace != row.Name.Namespace || !row.Config.Feed.MayHave(source.Name) {
+	if source.Namespace != row.Name.Namespace {
+		return source, meta.Invalidf("stream %s is not a source of feed %s: give the full name, which begins with %s/", source, row.Name, row.Name.Namespace)
+	}
+	if !row.Config.Feed.MayHave(source.Name) {
 		return source, meta.Invalidf("stream %s is not a source of feed %s, which copies %s in namespace %s", source, row.Name, row.Config.Feed.Patterns, row.Name.Namespace)
 	}
 	return source, nil
@@ -157,6 +160,22 @@ func (o *original) findCopy(ctx context.Context) (*queue.Record, error) {
 			return nil, err
 		}
 	}
+}
+
+// checkRemoved fails if a record without a copy may still become a job, so that no caller takes it for removed.
+func (o *original) checkRemoved(ctx context.Context) error {
+	source := o.id.Stream
+	if !o.deleted {
+		if !o.feed.Config.Feed.Matches(source.Name) {
+			return meta.Errorf(meta.ErrNotFound, "feed %s has no copy of the record, and no longer copies stream %s", o.feed.Name, source)
+		}
+		return nil
+	}
+	deleted, err := o.catalog.Tombstone(ctx, source)
+	if err == nil && !deleted.Covers(o.id.Incarnation) {
+		return meta.Errorf(meta.ErrNotFound, "the position is not in stream %s, unless that was deleted long ago: name the stream of the append as the source", source)
+	}
+	return err
 }
 
 // appendTime returns when the record was appended. If the source no longer has it, that was not before the result.

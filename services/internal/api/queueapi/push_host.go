@@ -86,6 +86,12 @@ func (h *pushHost) take(ctx context.Context, q queue.Ref, id meta.ShardID, limit
 }
 
 func (h *pushHost) Settle(ctx context.Context, q queue.Ref, how queue.Settlement) []error {
+	if how.Action == queue.Nack && how.Receipts[0].Attempt > 1 { // This may be an outage, which the other shards see too.
+		if st, err := h.broker.Streams().GetHeld(ctx, q.Stream, q.Incarnation); err == nil {
+			q.Shards = st.Shards
+			h.queues.ExchangeStreaks(ctx, q)
+		}
+	}
 	q.Shards = meta.ShardLimit // The receipts are this broker's own.
 	outcomes := h.queues.Settle(ctx, q, how)
 	h.tracker.settled(q, pushWorker, &how, outcomes)

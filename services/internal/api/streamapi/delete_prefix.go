@@ -125,8 +125,9 @@ func (s Streams) deleteAll(ctx context.Context, streams []DeletedStream, purge b
 // listForDelete returns a page of names in the order of the catalog. The streams are read before the tombstones, so a
 // purge also finds one that is deleted meanwhile.
 func (s Streams) listForDelete(ctx context.Context, prefix meta.StreamName, r DeleteStreamsRequest) (page []DeletedStream, next string, _ error) {
-	if _, err := s.catalog.Namespace(ctx, prefix.Namespace); err != nil && !r.Purge {
-		return nil, "", err
+	_, noNamespace := s.catalog.Namespace(ctx, prefix.Namespace)
+	if noNamespace != nil && !r.Purge {
+		return nil, "", noNamespace
 	}
 	size := deletePage
 	if r.DryRun {
@@ -149,6 +150,9 @@ func (s Streams) listForDelete(ctx context.Context, prefix meta.StreamName, r De
 	}
 	for _, row := range rows {
 		found[row.Name] = DeletedStream{Tombstone: meta.Tombstone{Stream: row.Name, Through: row.Incarnation}, isFeed: row.Config.IsFeed()}
+	}
+	if len(found) == 0 && r.PageToken == "" { // The names of a deleted namespace can be purged, but this may be a mistake.
+		return nil, "", noNamespace
 	}
 	page = slices.SortedFunc(maps.Values(found), func(a, b DeletedStream) int { return cmp.Compare(a.Stream.Escaped(), b.Stream.Escaped()) })
 	if len(page) <= size && moreStreams == "" && moreTombstones == "" {

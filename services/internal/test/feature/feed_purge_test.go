@@ -14,8 +14,10 @@ import (
 	"github.com/varve-io/varve/sdk"
 	"github.com/varve-io/varve/services/internal/broker"
 	"github.com/varve-io/varve/services/internal/node"
+	"github.com/varve-io/varve/services/internal/recovery/backup"
 	"github.com/varve-io/varve/services/internal/restore"
 	"github.com/varve-io/varve/services/internal/test/nodetest"
+	"github.com/varve-io/varve/tiering/bucket/mem"
 )
 
 // This file has purges of sources.
@@ -321,5 +323,38 @@ func TestOldPurgesAreForgottenWhileNewOnesArrive(t *testing.T) {
 		if recorded, _, err := w.Any().Catalog.Purged(w.Context(), "n"); len(recorded) > 3*keptSnapshots || err != nil {
 			t.Errorf("the catalog has %d of %d purges (error %v), want only the recent ones", len(recorded), hours, err)
 		}
+	})
+}
+
+func TestPurgeHoldsAfterARestoreFromABackupCopy(t *testing.T) {
+	withFeed(t, func(t *testing.T, w *feedWorld) {
+		w.source("a", "dead")
+		w.bury(1)
+		w.Append(w.Shard("n/chat/a", 0), "waiting")
+		w.source("b", "kept")
+		w.wantCopies("dead", "waiting", "kept")
+		w.purge("n/chat/a")
+		second := mem.New("second")
+		w.Must(errorOf(backup.Copy(t.Context(), backup.CopyOptions{From: w.Bucket, To: second, Snapshot: w.Snapshot()})))
+		w.Kill()
+		w.Cluster, _ = w.Restored(second, restore.Options{})
+		w.drain(w.Any().SDK().Queue(feedStream, "later"), "kept")
+		w.wantLetters()
+	})
+}
+
+func TestSourceThatARestoreHasNoRecordsOfCanBePurged(t *testing.T) {
+	withFeed(t, func(t *testing.T, w *feedWorld) {
+		w.Must(errorOf(w.Any().SDK().UpdateNamespace(w.Context(), "n", &sdk.NamespaceSettings{CreateOnAppend: new(true)}, 0)))
+		w.Must(errorOf(w.Any().SDK().Append(w.Context(), "n/chat/a", []sdk.Record{{Value: []byte("private")}})))
+		w.bury(1)
+		w.Advance(time.Minute)
+		w.restoreAfterCrash()
+		w.wantLetters("private")
+		d, err := w.Any().SDK().DeleteStreams(w.Context(), "n/chat/", sdk.DeleteStreamsOptions{Purge: true})
+		if w.Must(err); len(d.GetStreams()) != 1 {
+			t.Errorf("the purge returns %v, want the source", d)
+		}
+		w.wantLetters()
 	})
 }

@@ -305,3 +305,32 @@ func TestPushRepeatsARequestThatMetAClosedConnection(t *testing.T) {
 		w.wantCalls("crashing", 2)
 	})
 }
+
+func TestPushNoticesAnOutageOfFewJobs(t *testing.T) {
+	quick := &varvev1.QueueSettings{RetryDelay: durationpb.New(2 * time.Second), MaxRetryDelay: durationpb.New(4 * time.Second)}
+	t.Run("errors in shards of different brokers", func(t *testing.T) {
+		withPush(t, 3, func(t *testing.T, w *pushWorld) {
+			w.answer(func(out http.ResponseWriter, _ pushCall) { out.WriteHeader(http.StatusInternalServerError) })
+			w.push(quick)
+			w.addNumbered(3, 2)
+			w.Advance(2 * time.Minute)
+			w.wantNoLetters()
+			var done atomic.Int32
+			w.answer(func(http.ResponseWriter, pushCall) { done.Add(1) })
+			w.awaitCount(&done, 6, 15*time.Second)
+		})
+	})
+	t.Run("no connection for one job", func(t *testing.T) {
+		withPush(t, 1, func(t *testing.T, w *pushWorld) {
+			w.stopReceiver()
+			w.push(quick)
+			w.add(0, "only")
+			w.Advance(2 * time.Minute)
+			w.wantNoLetters()
+			w.Advance(20 * time.Minute)
+			if letters := w.letters(); len(letters) != 1 {
+				t.Errorf("there are %d dead letters after the grace period, want 1", len(letters))
+			}
+		})
+	})
+}

@@ -106,9 +106,10 @@ func TestLastErrorOutlastsTheLastWorker(t *testing.T) {
 	withQueue(t, 1, func(t *testing.T, w *queueWorld) {
 		w.put(0, jobRecord("ada", "a1", 0))
 		w.ok(w.expect("a1#1")[0].Nack(w.ctx, time.Hour, "the model is down"))
-		w.Advance(3 * time.Minute)
+		w.Advance(time.Minute)
+		w.AwaitHibernation(w.shard(0))
 		if j := w.wantJobs(sdk.JobsOptions{}, "0:0 ada retrying")[0]; j.Reason != "the model is down" {
 			t.Errorf("the job is %+v, want its reason", j)
 		}
-	})
+	}, "--hibernate-after=5s")
 }
