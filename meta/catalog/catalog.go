@@ -69,6 +69,8 @@ type Catalog struct {
 	enabled *sync.Map // names of the features seen finalized; shared with Fenced copies
 	space   *spaceByAccount
 	memos   *memos
+
+	creations *creationQueues
 }
 
 // Open returns the catalog of a store that [Initialize] has prepared. Errors:
@@ -76,6 +78,7 @@ type Catalog struct {
 // higher level than this process knows.
 func Open(ctx context.Context, kv KV, opt Options) (*Catalog, error) {
 	c := &Catalog{kv: kv, opt: opt.withDefaults(), level: new(atomic.Uint32), enabled: new(sync.Map), space: new(spaceByAccount), memos: new(memos)}
+	c.creations = &creationQueues{byNamespace: map[string]*creationQueue{}}
 	if err := c.ReloadLevel(ctx); err != nil {
 		return nil, err
 	}

@@ -25,12 +25,14 @@ var journalDirs = [...]string{keyCluster, keyLevel, dirFeatures, dirNamespaces, 
 
 // commitJournaled is commit for a transaction whose changes must reach the journal.
 func (c *Catalog) commitJournaled(ctx context.Context, t Transaction) (Result, error) {
-	return c.commitAt(ctx, func(level uint16) Transaction {
-		if level < recoveryLevel {
-			return t
-		}
-		return c.withPending(t)
-	})
+	return c.commitAt(ctx, func(level uint16) Transaction { return c.journaled(t, level) })
+}
+
+func (c *Catalog) journaled(t Transaction, level uint16) Transaction {
+	if level < recoveryLevel {
+		return t
+	}
+	return c.withPending(t)
 }
 
 func (c *Catalog) withPending(t Transaction) Transaction {

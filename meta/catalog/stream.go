@@ -198,23 +198,19 @@ func (c *Catalog) createOnce(ctx context.Context, want CreateStream, request str
 		}
 		ops = append(ops, rewrite(nil, &s, false)...)
 	}
-	commit := c.commitJournaled
 	journaled, err := c.needsJournal(ctx, want, row)
 	if err != nil {
 		return StreamRow{}, err
 	}
-	if !journaled {
-		commit = c.commit
-	}
-	r, err := commit(ctx, Transaction{
+	r, err := c.commitReserved(ctx, counted, Transaction{
 		If: slices.Concat(
 			unchanged(tombstoneKey(row.Name), stoneAt, encodeTombstone(stone)),
 			unchanged(namespaceKey(ns.Name), ns.Revision, encodeNamespace(ns)),
 			unchanged(keyCluster, ckv.Mod, ckv.Value),
-			sameFolded, reserved.If, counted.If, feed.If, purges.If,
+			sameFolded, reserved.If, feed.If, purges.If,
 		),
-		Then: slices.Concat(ops, reserved.Then, counted.Then, feed.Then, purges.Then),
-	})
+		Then: slices.Concat(ops, reserved.Then, feed.Then, purges.Then),
+	}, journaled)
 	if err == nil && !r.Applied {
 		err = errRaced
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/varve-io/varve/meta"
 )
@@ -104,28 +105,53 @@ func (c *Catalog) reserve(ctx context.Context, namespace string, added Usage) (t
 	return t, nil
 }
 
+// reservation is the part of a stream's creation that concerns the limits of a namespace.
+type reservation struct {
+	Transaction
+	namespace string
+	added     Usage
+}
+
+// raisesCounts reports whether the creation conflicts with all others of its namespace.
+func (r *reservation) raisesCounts() bool { return r.added != Usage{} && len(r.Then) > 0 }
+
 // reserveStream is reserve for the creation of a stream, which may replace another.
-func (c *Catalog) reserveStream(ctx context.Context, want CreateStream, replaced StreamRow, newName bool) (Transaction, error) {
-	namespace, added := want.Name.Namespace, Usage{Streams: 1, Shards: uint64(want.Shards)}
+func (c *Catalog) reserveStream(ctx context.Context, want CreateStream, replaced StreamRow, newName bool) (r reservation, err error) {
 	if want.Owner != "" && want.Filling { // The undelete of its stream has been admitted, and must be able to finish.
-		return Transaction{Then: forgetCounts(want.Owner)}, nil
-	} else if want.Owner != "" {
-		namespace, added = want.Owner, Usage{Queues: 1}
+		return reservation{Transaction: Transaction{Then: forgetCounts(want.Owner)}}, nil
+	}
+	r = reservation{namespace: want.Name.Namespace, added: Usage{Streams: 1, Shards: uint64(want.Shards)}}
+	if want.Owner != "" {
+		r = reservation{namespace: want.Owner, added: Usage{Queues: 1}}
 	}
 	if replaced.Incarnation != 0 {
-		return c.reserve(ctx, namespace, Usage{Shards: added.Shards - min(added.Shards, uint64(replaced.Shards))})
+		r.added = Usage{Shards: r.added.Shards - min(r.added.Shards, uint64(replaced.Shards))}
+	} else if newName {
+		r.added.Names = 1
 	}
-	if newName {
-		added.Names = 1
-	}
-	t, err := c.reserve(ctx, namespace, added)
-	if _, exceeded := errors.AsType[*QuotaExceeded](err); exceeded {
+	r.Transaction, err = c.reserve(ctx, r.namespace, r.added)
+	if _, exceeded := errors.AsType[*QuotaExceeded](err); exceeded && replaced.Incarnation == 0 {
 		switch _, exists, _, err := c.kv.Get(ctx, streamKey(want.Name)); {
 		case err != nil:
-			return t, err
+			return r, err
 		case exists: // This very name took the last place in the meantime.
-			return t, errRaced
+			return r, errRaced
 		}
 	}
-	return t, err
+	return r, err
+}
+
+// commitReserved is [Catalog.commitAt] for the creation of a stream.
+func (c *Catalog) commitReserved(ctx context.Context, r reservation, t Transaction, journaled bool) (Result, error) {
+	prepare := func(level uint16) Transaction {
+		if journaled {
+			return c.journaled(t, level)
+		}
+		return t
+	}
+	if r.raisesCounts() {
+		return c.commitCounted(ctx, r.namespace, r.added, prepare)
+	}
+	t = Transaction{If: slices.Concat(t.If, r.If), Then: slices.Concat(t.Then, r.Then)}
+	return c.commitAt(ctx, prepare)
 }
