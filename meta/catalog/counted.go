@@ -175,7 +175,7 @@ func (c *Catalog) commitCounted(ctx context.Context, namespace string, added Usa
 	}
 }
 
-// commitTogether ends all creations of a batch. It uses the context of the first.
+// commitTogether ends all creations of a batch.
 func (c *Catalog) commitTogether(namespace string, batch []*creation) {
 	for len(batch) > 0 {
 		r, err := c.tryTogether(namespace, batch)
@@ -219,8 +219,24 @@ func withoutRefused(batch []*creation, r Result, level uint16) []*creation {
 	return held
 }
 
+// whileAnyWaits returns a context that ends when all callers have given up.
+func whileAnyWaits(batch []*creation) (context.Context, context.CancelFunc) {
+	ctx, cancel := context.WithCancel(readscope.New(context.WithoutCancel(batch[0].ctx)))
+	go func() {
+		defer cancel()
+		for _, member := range batch {
+			select {
+			case <-member.ctx.Done():
+			case <-ctx.Done():
+			}
+		}
+	}()
+	return ctx, cancel
+}
+
 func (c *Catalog) tryTogether(namespace string, batch []*creation) (Result, error) {
-	ctx := readscope.New(batch[0].ctx)
+	ctx, cancel := whileAnyWaits(batch)
+	defer cancel()
 	var added Usage
 	for _, member := range batch {
 		added.Streams += member.added.Streams

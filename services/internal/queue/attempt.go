@@ -86,9 +86,9 @@ func (m *machine) nack(now meta.Micros, s *slot, r Receipt, settlement *Settleme
 		m.postpone(s, now+micros(delay), true)
 		return
 	}
-	m.noteFailure(now, s, settlement.Unreachable)
+	m.noteFailure(now, s)
 	if settlement.UseBackoff == On {
-		m.backOff(now, s, delay, settlement.Unavailable)
+		m.backOff(now, s, delay, settlement)
 		return
 	}
 	s.backoffEnd = 0
@@ -98,9 +98,9 @@ func (m *machine) nack(now meta.Micros, s *slot, r Receipt, settlement *Settleme
 // backOff ends a failed attempt whose delay is a back-off, and was not asked for by the handler. If the failure looks
 // like a part of an outage, the record is retried earlier, at the cost of no attempt. A later term knows of an
 // early retry only if it is stored as a hold.
-func (m *machine) backOff(now meta.Micros, s *slot, delay time.Duration, unavailable bool) {
+func (m *machine) backOff(now meta.Micros, s *slot, delay time.Duration, how *Settlement) {
 	switch {
-	case m.outage.forgives(now, s):
+	case m.outage.forgives(now, s), how.Unreachable && m.outage.forgivesUnreachable(now, s):
 		m.postpone(s, now+micros(min(delay, maxProbePause)), true)
 		return
 	case now < s.backoffEnd:
@@ -109,7 +109,7 @@ func (m *machine) backOff(now meta.Micros, s *slot, delay time.Duration, unavail
 		m.fail(now, s, delay)
 		s.backoffEnd = s.until
 	}
-	s.until = min(s.until, m.outage.earlyRetry(now, s, unavailable))
+	s.until = min(s.until, m.outage.earlyRetry(now, s, how.Unavailable))
 }
 
 // shortenBackoffs lets the records whose failures have begun an outage serve as its probes.
@@ -147,7 +147,7 @@ func (m *machine) expire(now meta.Micros, s *slot) {
 		s.reason = "the lease expired"
 	case expiredAtLimit:
 		s.reason = "the job timed out"
-		m.noteFailure(now, s, false)
+		m.noteFailure(now, s)
 	}
 	s.reported = false
 	s.backoffEnd = 0
@@ -192,12 +192,11 @@ func (m *machine) learn(now meta.Micros, results Streak) {
 }
 
 // noteFailure counts a failure toward an outage. The entry that ends the attempt stores the start of one.
-func (m *machine) noteFailure(now meta.Micros, s *slot, unreachable bool) {
+func (m *machine) noteFailure(now meta.Micros, s *slot) {
 	if ended := m.outage.countFailure(now, s); ended {
 		m.next.needed = true
 	}
-	needed := m.outage.neededFailures(s, m.order.hasBlocked(), unreachable)
-	if began := m.outage.detect(now, needed, m.leases.minNextSerial(now)); began {
+	if began := m.outage.detect(now, s, m.order.hasBlocked(), m.leases.minNextSerial(now)); began {
 		m.shortenBackoffs(now)
 	}
 }

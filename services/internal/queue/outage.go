@@ -116,22 +116,15 @@ func (o *outage) countFailure(now meta.Micros, s *slot) (ended bool) {
 	return o.learn(now, Streak{Failed: [outageJobs]Result{failure}})
 }
 
-// neededFailures returns how many jobs must have failed for an outage, of which s is the newest. keysBlocked says that
-// records wait for their keys, and unreachable that a push got no connection for s.
-func (o *outage) neededFailures(s *slot, keysBlocked, unreachable bool) int {
-	switch {
-	case unreachable && s.failures > 0:
-		return 1
-	case keysBlocked && s.onLastAttempt(o.maxAttempts):
-		return outageKeys
-	}
-	return outageJobs
-}
-
-// detect begins an outage if enough jobs have failed. No later lease of this shard has a serial below nextSerial.
-func (o *outage) detect(now meta.Micros, neededFailures int, nextSerial uint64) (began bool) {
+// detect begins an outage if enough jobs have failed, of which s is the newest. keysBlocked says that records wait
+// for their keys. No later lease of this shard has a serial below nextSerial.
+func (o *outage) detect(now meta.Micros, s *slot, keysBlocked bool, nextSerial uint64) (began bool) {
 	if !o.canBegin() {
 		return false
+	}
+	neededFailures := outageJobs
+	if keysBlocked && s.onLastAttempt(o.maxAttempts) {
+		neededFailures = outageKeys
 	}
 	first := o.streak.Failed[neededFailures-1]
 	if first.Serial == 0 {
@@ -191,6 +184,15 @@ func (o *outage) forgives(now meta.Micros, s *slot) bool {
 		return false
 	}
 	return s.probe || s.failures > 0 || o.maxAttempts == 1
+}
+
+// forgivesUnreachable reports whether a call without a connection costs no attempt, although too few jobs have failed
+// for an outage. Beginning one would use up the grace period of a quiet queue, because only a success ends it.
+func (o *outage) forgivesUnreachable(now meta.Micros, s *slot) bool {
+	if !o.storable || o.active() && !o.probing(now) && s.failingSince < o.since+micros(o.grace) {
+		return false // The job has had the grace period of an outage.
+	}
+	return now-s.failingSince < micros(o.grace) && (s.failures > 0 || o.maxAttempts == 1)
 }
 
 // parks reports whether the retry of a slot lets new records go first.

@@ -48,7 +48,7 @@ func TestOutageBeginsAfterEnoughFailures(t *testing.T) {
 				o.countFailure(testNow, s)
 			}
 		}
-		o.detect(testNow, o.neededFailures(&slot{failures: c.failures}, c.keysBlocked, false), serial+1)
+		o.detect(testNow, &slot{failures: c.failures}, c.keysBlocked, serial+1)
 		if got := o.active(); got != c.want {
 			t.Errorf("%s: active = %t, want %t", c.name, got, c.want)
 		}
