@@ -108,7 +108,9 @@ func (s *Store) Rewind(b Backup) {
 	s.mu.Lock()
 	s.revision, s.keys, s.log = b.revision, maps.Clone(b.keys), slices.Clone(b.log)
 	for id, l := range b.leases { // Otherwise the keys of one that has ended since would stay for ever.
-		s.leases[id] = &lease{ttl: l.ttl, ends: s.now().Add(l.ttl)}
+		if id <= s.lastLease { // The others are those of another store.
+			s.leases[id] = &lease{ttl: l.ttl, ends: s.now().Add(l.ttl)}
+		}
 	}
 	s.order = orderOf(s.keys)
 	s.compacted = min(s.compacted, s.revision)

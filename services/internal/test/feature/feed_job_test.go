@@ -138,8 +138,9 @@ func TestPositionOfAnAppendCancelsItsJobInAFeed(t *testing.T) {
 		}
 		job, err = q.From("n/chat/c").Status(w.Context(), at["c"])
 		w.wantState(job, err, sdk.JobDelayed)
-		job, err = q.From("n/chat/c").Cancel(w.Context(), at["a"]) // The name and the position do not belong together.
-		w.wantState(job, err, sdk.JobRemoved)
+		if _, err = q.From("n/chat/c").Cancel(w.Context(), at["a"]); !errors.Is(err, sdk.ErrNotFound) {
+			t.Errorf("with the name of another source, the error is %v, want that the job is not found", err)
+		}
 		w.Advance(time.Hour)
 		w.drain(q, "c")
 	})

@@ -34,6 +34,7 @@ var boundedElements = map[string]bool{
 	"diskcache.history.young":    true, // --cache-disk
 	"replica.State.vector":       true, // pruneAt
 	"replica.overlay.queue":      true, // Limits.Pending
+	"queue.Service.reasons":      true, // keptReasons
 	"table.cache.young":          true, // half of its account
 	"tiering.Store.proofs":       true, // maxProofs
 	"tiering.cache.items":        true, // --cache-memory
