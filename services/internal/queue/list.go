@@ -79,6 +79,16 @@ func (s *Service) jobsOf(ctx context.Context, q Ref, at JobCursor, search Search
 		c.Shard = letters
 		c.Shard.Shard = redrivenShard
 	}
+	reply, err := s.host.Route(ctx, c)
+	if !reply.Missing || at.Shard == q.Shards {
+		return reply, err
+	}
+	if _, _, err := s.existing(ctx, q); err != nil {
+		return Reply{}, err
+	}
+	if _, err := s.create(ctx, q); err != nil { // The shard is newer than the queue.
+		return Reply{}, err
+	}
 	return s.host.Route(ctx, c)
 }
 

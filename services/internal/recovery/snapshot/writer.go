@@ -177,8 +177,7 @@ func (w *partWriter) flush(ctx context.Context) error {
 
 // addSettings writes all rows except those of streams, into parts that hold no stream.
 func (w *partWriter) addSettings(ctx context.Context, e catalog.Export) error {
-	fixed := e
-	fixed.Tokens, fixed.Namespaces, fixed.Quotas, fixed.Tombstones, fixed.Purged = nil, nil, nil, nil, nil
+	fixed := catalog.Export{Revision: e.Revision, Cluster: e.Cluster, Features: e.Features, Folded: e.Folded}
 	if err := w.reserve(ctx, len(fixed.Encode())); err != nil {
 		return err
 	}

@@ -113,3 +113,12 @@ func TestLastErrorOutlastsTheLastWorker(t *testing.T) {
 		}
 	}, "--hibernate-after=5s")
 }
+
+func TestListHasTheJobsOfAShardThatIsNewerThanItsQueue(t *testing.T) {
+	withQueue(t, 1, func(t *testing.T, w *queueWorld) {
+		w.configure(sdk.QueueSettings{})
+		w.ok(errorOf(w.client.GrowStream(w.ctx, jobsStream, 2, 0)))
+		w.put(1, jobRecord("ada", "a1", 0))
+		w.wantJobs(sdk.JobsOptions{All: true}, "1:0 ada waiting")
+	})
+}
