@@ -8,6 +8,7 @@ import (
 
 	"google.golang.org/protobuf/types/known/durationpb"
 
+	"github.com/varve-io/varve/sdk/batch"
 	v1 "github.com/varve-io/varve/sdk/proto/varve/v1"
 )
 
@@ -173,7 +174,18 @@ func (r *run) deletePush(s *stream) {
 }
 
 // keptAwake reports whether a push waits for a delayed job of a shard, which then does not hibernate.
-func (r *run) keptAwake(s *stream, sh *shard) bool {
-	return hasPush(s) && r.receiver().started[s.fate] &&
-		slices.ContainsFunc(sh.live(), func(value string) bool { return r.writeOf(value).delay == longDelay })
+func (r *run) keptAwake(s *stream, number int) bool {
+	if !hasPush(s) || !r.receiver().started[s.fate] {
+		return false
+	}
+	if isFeed(s) {
+		for source, copies := range r.readCopies(s) {
+			delayed := slices.ContainsFunc(copies, func(c feedCopy) bool { return time.Until(c.due) > longDelay/2 })
+			if delayed && batch.ShardOf([]byte(source.name), len(s.shards)) == uint32(number) {
+				return true
+			}
+		}
+		return false
+	}
+	return slices.ContainsFunc(s.shards[number].live(), func(value string) bool { return r.writeOf(value).delay == longDelay })
 }

@@ -45,9 +45,12 @@ func (r *run) wake(s *stream) {
 func (r *run) awaitHibernation(s *stream) {
 	r.heal()
 	r.say("wait until %s hibernates", s.name)
-	for number, sh := range s.shards {
+	for number := range s.shards {
+		if r.keptAwake(s, number) {
+			continue
+		}
 		within(r.background, func() {
-			if r.describeShard(s, uint32(number)).GetState() == "served" && !r.keptAwake(s, sh) {
+			if r.describeShard(s, uint32(number)).GetState() == "served" {
 				notYet("shard %d of %s does not hibernate", number, s.name)
 			}
 		})
