@@ -56,6 +56,10 @@ func fullDisk(t *testing.T, opts Options, hogName string) {
 	n, small := r.bind(1), r.bind(2)
 	r.add(small, 1, 50)
 	r.must(r.checkpoint())
+	// The last file that a log needs to make progress is made in the background after a first start.
+	for ctx := soon(t); r.log.Status().Files < workingFiles || r.log.Status().FreeFiles < 2; time.Sleep(time.Millisecond) {
+		r.must(ctx.Err())
+	}
 	free := hog(t, opts.FS, hogName)
 	var err error
 	for err == nil {
