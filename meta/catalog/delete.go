@@ -96,6 +96,7 @@ func (c *Catalog) prepareDelete(ctx context.Context, row StreamRow, check delete
 		{Key: streamKey(row.Name), Delete: true},
 		{Key: tombstoneKey(row.Name), Value: encodeTombstone(d.Tombstone)},
 		{Key: purgeKey(row.Name, row.Incarnation), Value: encodeNumber(uint64(Level))},
+		{Key: queueStreamKey(row.Name), Delete: true},
 	}
 	if row.Config.IsFeed() {
 		ops = append(ops, Op{Key: feedKey(row), Delete: true})

@@ -47,6 +47,8 @@ const (
 	FeatureMixedGroups = "mixed-groups"
 	// FeatureQueueFilters allows a queue to have a filter. Format level 4 cannot read its settings.
 	FeatureQueueFilters = "queue-filters"
+	// FeatureQueueIndex keeps an index of the streams that have queues. Format level 4 would not update it.
+	FeatureQueueIndex = "queue-index"
 	// FeatureQueueJobs stores the leases of queues, and allows postponed and cancelled jobs, back-off, rate limits and
 	// probing. Format level 3 cannot read the log or the manifests of a shard that has them.
 	FeatureQueueJobs = "queue-jobs"
@@ -110,5 +112,6 @@ func KnownFeatures() map[string]uint16 {
 		FeatureJobIDs:          feedSourceLevel,
 		FeaturePushHeaders:     feedSourceLevel,
 		FeatureQueueFilters:    feedSourceLevel,
+		FeatureQueueIndex:      feedSourceLevel,
 	}
 }

@@ -165,6 +165,7 @@ func (c *Catalog) addStream(ctx context.Context, t Transaction, s StreamShards) 
 	t.If = append(t.If, unchanged(namespaceKey(ns.Name), ns.Revision, encodeNamespace(ns))...)
 	t.Then = append(t.Then, Op{Key: streamKey(s.Stream.Name), Value: EncodeStream(s.Stream)})
 	t.Then = append(t.Then, forgetCounts(ns.Name)...)
+	t.Then = append(t.Then, Op{Key: keyQueueIndex, Delete: true}) // The stream may have queues; see [QueueIndex].
 	t.Then = append(t.Then, firstDeadline(s.Stream, 0)...)
 	for _, row := range s.Shards {
 		t.Then = append(t.Then, rewrite(nil, &row, false)...)

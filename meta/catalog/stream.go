@@ -22,6 +22,8 @@ type CreateStream struct {
 	// Replace, unless it is 0, is the incarnation that has the name. The same transaction deletes it.
 	Replace meta.Incarnation
 	Owner   string // For the internal stream of a queue, the namespace whose quota it counts toward.
+	// QueueOf, for the internal stream of a queue, is the stream that the queue reads. See [QueueIndex].
+	QueueOf meta.StreamName
 	// Deadline, unless it is 0, starts a TTL. See [Catalog.Postpone].
 	Deadline meta.Micros
 	// NoTTL declines [NamespaceConfig.DefaultTTL].
@@ -185,6 +187,10 @@ func (c *Catalog) createOnce(ctx context.Context, want CreateStream, request str
 	if err != nil {
 		return StreamRow{}, err
 	}
+	indexed, err := QueueIndex{c}.add(ctx, want.QueueOf)
+	if err != nil {
+		return StreamRow{}, err
+	}
 	ops, state := append([]Op{{Key: streamKey(row.Name), Value: EncodeStream(row)}}, firstDeadline(row, want.Deadline)...), ShardCreated
 	if want.Filling {
 		state = ShardFilling
@@ -207,9 +213,9 @@ func (c *Catalog) createOnce(ctx context.Context, want CreateStream, request str
 			unchanged(tombstoneKey(row.Name), stoneAt, encodeTombstone(stone)),
 			unchanged(namespaceKey(ns.Name), ns.Revision, encodeNamespace(ns)),
 			unchanged(keyCluster, ckv.Mod, ckv.Value),
-			sameFolded, reserved.If, feed.If, purges.If,
+			sameFolded, reserved.If, feed.If, purges.If, indexed.If,
 		),
-		Then: slices.Concat(ops, reserved.Then, feed.Then, purges.Then),
+		Then: slices.Concat(ops, reserved.Then, feed.Then, purges.Then, indexed.Then),
 	}, journaled)
 	if err == nil && !r.Applied {
 		err = errRaced

@@ -1,0 +1,107 @@
+package catalog
+
+import (
+	"context"
+	"slices"
+
+	"github.com/varve-io/varve/meta"
+)
+
+// queueIndexWrite is the number of rows in one transaction of a build.
+const queueIndexWrite = 200
+
+// Build completes the index, unless it is complete. It reads the names of all streams in the namespaces that have
+// queues. Several brokers may run it at once. The error is a [*NotFinalized] without [FeatureQueueIndex], and
+// meta.ErrConflict if the build has to be repeated.
+func (x QueueIndex) Build(ctx context.Context) error {
+	if err := x.Catalog.Require(ctx, FeatureQueueIndex, "the index of queues"); err != nil {
+		return err
+	}
+	state, err := x.begin(ctx)
+	if err != nil {
+		return err
+	}
+	if string(state.Value) == queueIndexComplete {
+		return nil
+	}
+	for after := ""; ; {
+		namespaces, next, err := x.Catalog.Namespaces(ctx, "", after, 0)
+		if err != nil {
+			return err
+		}
+		for _, namespace := range namespaces {
+			if err := x.buildNamespace(ctx, namespace.Name); err != nil {
+				return err
+			}
+		}
+		if next == "" {
+			break
+		}
+		after = next
+	}
+	// The return of a stream from the bucket deletes the state, because the search may have passed that stream.
+	_, err = x.changeState(ctx, state, queueIndexComplete)
+	return err
+}
+
+// begin returns the state of the index, and writes it if there is none.
+func (x QueueIndex) begin(ctx context.Context) (KeyValue, error) {
+	state, found, _, err := x.Catalog.kv.Get(ctx, keyQueueIndex)
+	if err != nil {
+		return KeyValue{}, err
+	}
+	if found {
+		return state, nil
+	}
+	return x.changeState(ctx, KeyValue{}, queueIndexBuilding)
+}
+
+// changeState replaces the state that was read. It refuses during a restore, which imports streams without indexing them.
+func (x QueueIndex) changeState(ctx context.Context, from KeyValue, to string) (KeyValue, error) {
+	r, err := x.Catalog.commit(ctx, Transaction{
+		If:   slices.Concat(unchanged(keyQueueIndex, from.Mod, from.Value), unchanged(keyRestoring, 0, nil)),
+		Then: []Op{{Key: keyQueueIndex, Value: []byte(to)}},
+	})
+	if err != nil {
+		return KeyValue{}, err
+	}
+	if !r.Applied {
+		return KeyValue{}, meta.Errorf(meta.ErrConflict, "the index of queues was changed while it was being built")
+	}
+	return KeyValue{Key: keyQueueIndex, Value: []byte(to), Mod: r.Revision}, nil
+}
+
+func (x QueueIndex) buildNamespace(ctx context.Context, namespace string) error {
+	var found []meta.StreamName
+	for stream, err := range x.Search(ctx, NameRange{Namespace: namespace}, "") {
+		if err != nil {
+			return err
+		}
+		if stream.HasQueue {
+			found = append(found, meta.StreamName{Namespace: namespace, Name: stream.Name})
+		}
+	}
+	for names := range slices.Chunk(found, queueIndexWrite) {
+		if err := x.write(ctx, names); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// write indexes those of the streams that still exist.
+func (x QueueIndex) write(ctx context.Context, names []meta.StreamName) error {
+	return x.Catalog.apply(ctx, "index the streams with queues", func() (Transaction, error) {
+		var existing []meta.StreamName
+		for _, name := range names {
+			_, found, _, err := x.Catalog.kv.Get(ctx, streamKey(name))
+			if err != nil {
+				return Transaction{}, err
+			}
+			if found {
+				existing = append(existing, name)
+			}
+		}
+		return addQueueStreams(existing), nil
+	})
+}

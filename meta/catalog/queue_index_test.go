@@ -1,0 +1,158 @@
+package catalog_test
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/catalog"
+)
+
+// indexFixture is a catalog that can have queues, and that has not finalized the index.
+type indexFixture struct {
+	t     *testing.T
+	kv    *observedKV
+	c     *catalog.Catalog
+	index catalog.QueueIndex
+}
+
+func newIndexFixture(t *testing.T) *indexFixture {
+	kv := newObservedKV(t)
+	features := catalog.KnownFeatures()
+	delete(features, catalog.FeatureQueueIndex)
+	f := &indexFixture{t: t, kv: kv}
+	_, err := catalog.InitializeWithFeatures(t.Context(), kv, clusterRow, features)
+	f.must(err)
+	f.c = reopen(t, kv, catalog.Options{Features: catalog.KnownFeatures()})
+	f.index = catalog.QueueIndex{Catalog: f.c}
+	_, err = f.c.CreateNamespace(t.Context(), "logs", catalog.NamespaceConfig{}, "first")
+	f.must(err)
+	return f
+}
+
+func (f *indexFixture) must(err error) {
+	f.t.Helper()
+	if err != nil {
+		f.t.Fatal(err)
+	}
+}
+
+// finalize stores the feature as another broker would, so this catalog does not know of it yet.
+func (f *indexFixture) finalize() {
+	op := catalog.Op{Key: "features/" + catalog.FeatureQueueIndex, Value: fmt.Append(nil, f.c.Level())}
+	_, err := f.kv.Commit(f.t.Context(), catalog.Transaction{Then: []catalog.Op{op}})
+	f.must(err)
+}
+
+func (f *indexFixture) addQueue(source catalog.StreamRow, group string) meta.StreamName {
+	letters := meta.DeadLetterStream(source.Name, source.Incarnation, group)
+	_, _, err := f.c.Create(f.t.Context(), catalog.CreateStream{Name: letters, Shards: 2, QueueOf: source.Name})
+	f.must(err)
+	return letters
+}
+
+// interrupt runs a step once, before the next transaction that writes a key with a prefix.
+func (f *indexFixture) interrupt(prefix string, step func()) {
+	f.kv.beforeCommit = func(t catalog.Transaction) {
+		if slices.ContainsFunc(t.Then, func(op catalog.Op) bool { return strings.HasPrefix(op.Key, prefix) }) {
+			f.kv.beforeCommit = nil
+			step()
+		}
+	}
+}
+
+func (f *indexFixture) expect(when string, want ...string) {
+	f.t.Helper()
+	var got []string
+	for stream, err := range f.index.Indexed(f.t.Context(), catalog.NameRange{Namespace: "logs"}, "") {
+		f.must(err)
+		got = append(got, stream.Name)
+	}
+	if !slices.Equal(got, want) {
+		f.t.Errorf("%s, the index has %q, want %q", when, got, want)
+	}
+}
+
+func (f *indexFixture) complete() bool {
+	complete, err := f.index.Complete(f.t.Context())
+	f.must(err)
+	return complete
+}
+
+func TestTheQueueIndexFollowsQueuesAndStreams(t *testing.T) {
+	f := newIndexFixture(t)
+	f.finalize()
+	a, b := create(t, f.c, "a/1"), create(t, f.c, "b")
+	create(t, f.c, "plain")
+	queues := []meta.StreamName{f.addQueue(a, "x"), f.addQueue(a, "y")}
+	f.addQueue(b, "x")
+	for _, letters := range queues {
+		f.expect("while both streams have a queue", "a/1", "b")
+		_, err := f.c.Delete(t.Context(), letters, 0)
+		f.must(err)
+		f.must(f.index.Prune(t.Context(), a.Name))
+	}
+	f.expect("after the last queue of a/1 was deleted", "b")
+	remove(t, f.c, "b")
+	f.expect("after b was deleted")
+	f.addQueue(b, "late")
+	f.expect("after a queue was created on the deleted stream")
+	f.interrupt("queue-streams/", func() { remove(t, f.c, "a/1") })
+	f.addQueue(a, "racing")
+	f.expect("after a stream was deleted during the creation of its queue")
+}
+
+func TestABuildFindsTheQueuesOfEarlierReleases(t *testing.T) {
+	f := newIndexFixture(t)
+	var want []string
+	for i := range 1100 { // They need several reads and transactions.
+		row := create(t, f.c, fmt.Sprintf("s/%04d", i))
+		if i%4 == 3 {
+			f.addQueue(row, "q")
+			want = append(want, row.Name.Name)
+		}
+	}
+	if _, refused := errors.AsType[*catalog.NotFinalized](f.index.Build(t.Context())); !refused {
+		t.Error("a build without the feature was not refused")
+	}
+	f.expect("without the feature")
+	f.finalize()
+	f.interrupt("queue-streams/", func() { remove(t, f.c, want[0]) })
+	f.must(f.index.Build(t.Context()))
+	f.kv.rows = 0
+	f.expect("after a build during which a stream was deleted", want[1:]...)
+	if !f.complete() || f.kv.rows != len(want)-1 {
+		t.Errorf("the index is complete: %t, and listing it read %d rows, want true and %d", f.complete(), f.kv.rows, len(want)-1)
+	}
+}
+
+func TestAQueueThatIsCreatedDuringTheFinalizationIsIndexed(t *testing.T) {
+	f := newIndexFixture(t)
+	source := create(t, f.c, "a")
+	f.interrupt("streams/", func() {
+		f.finalize()
+		f.must(f.index.Build(t.Context()))
+	})
+	f.addQueue(source, "q")
+	f.expect("after a build that ended before the queue was stored", "a")
+}
+
+func TestAStreamThatReturnsDuringABuildIsIndexed(t *testing.T) {
+	f := newIndexFixture(t)
+	f.finalize()
+	f.addQueue(create(t, f.c, "a"), "q")
+	lost := catalog.StreamRow{Name: name("lost"), Incarnation: 7, Shards: 1, Created: 7, Request: "r"}
+	f.addQueue(lost, "q")
+	f.interrupt("queue-streams/", func() {
+		shard := catalog.ShardRow{ID: lost.Shard(0), State: catalog.ShardCreated, Lineage: 1}
+		f.must(f.c.Recreate(t.Context(), catalog.StreamShards{Stream: lost, Shards: []catalog.ShardRow{shard}}))
+	})
+	if err := f.index.Build(t.Context()); !errors.Is(err, meta.ErrConflict) || f.complete() {
+		t.Fatalf("the build returned %v, want a conflict and an incomplete index", err)
+	}
+	f.must(f.index.Build(t.Context()))
+	f.expect("after the second build", "a", "lost")
+}
