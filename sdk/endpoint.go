@@ -63,6 +63,7 @@ type endpoint struct {
 	backlog  varvev1connect.BacklogServiceClient
 	patterns varvev1connect.FeedPatternServiceClient
 	prefixes varvev1connect.PrefixServiceClient
+	listings varvev1connect.ListingServiceClient
 
 	consumers  varvev1connect.ConsumerServiceClient
 	background varvev1connect.BackgroundServiceClient
@@ -102,6 +103,7 @@ func (c *Client) at(to target) *endpoint {
 	e.feeds = varvev1connect.NewFeedServiceClient(calls, to.base, o...)
 	e.backlog = varvev1connect.NewBacklogServiceClient(calls, to.base, o...)
 	e.patterns = varvev1connect.NewFeedPatternServiceClient(calls, to.base, o...)
+	e.listings = varvev1connect.NewListingServiceClient(calls, to.base, o...)
 	e.prefixes = varvev1connect.NewPrefixServiceClient(calls, to.base, o...)
 	e.pushes = varvev1connect.NewPushServiceClient(calls, to.base, o...)
 	e.stats = varvev1connect.NewStatsServiceClient(calls, to.base, o...)

@@ -1,6 +1,7 @@
 """The client of Varve. Begin with `connect`, or with `varve.aio.connect` for asyncio."""
 
 from varve.aio.feed import FeedInfo, Source, source_of
+from varve.aio.folder import FolderEntry
 from varve.aio.prefix import DeletedStream, DeleteResult
 from varve.aio.push import PushInfo
 from varve.aio.queue import DeadLetter, Job, Postpone, Reject, RetryAfter
@@ -30,8 +31,8 @@ from varve.records import NewRecord, Position, Record
 
 __all__ = [
     "AlreadyExists", "Change", "Client", "ConditionFailed", "DeadLetter", "DeadlineExceeded", "DeleteResult", "DeletedStream",
-    "Entry", "Error", "FeedInfo", "Fenced", "Group", "InvalidArgument", "Job", "JobStatus", "ListedJob", "NewRecord",
-    "NotFound", "OutOfRange", "OwnershipLost", "PermissionDenied", "Position", "Postpone", "Producer", "PurgeResult", "PushInfo",
-    "Queue", "QueueActivity", "QueueInfo", "Reader", "Record", "Reject", "RetryAfter", "Rewound", "Source", "Stream",
+    "Entry", "Error", "FeedInfo", "Fenced", "FolderEntry", "Group", "InvalidArgument", "Job", "JobStatus", "ListedJob",
+    "NewRecord", "NotFound", "OutOfRange", "OwnershipLost", "PermissionDenied", "Position", "Postpone", "Producer", "PurgeResult",
+    "PushInfo", "Queue", "QueueActivity", "QueueInfo", "Reader", "Record", "Reject", "RetryAfter", "Rewound", "Source", "Stream",
     "StreamClosed", "StreamDeleted", "StreamInfo", "Table", "Throttled", "Unauthenticated", "Unavailable", "connect", "source_of",
 ]  # fmt: skip

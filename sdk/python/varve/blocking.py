@@ -203,6 +203,7 @@ class Client(Wrapper[aio.Client]):
     queue = wrapping(aio.Client.queue, Queue)
     group = wrapping(aio.Client.group, Group)
     streams = iterating(aio.Client.streams)
+    list_folder = iterating(aio.Client.list_folder)
     delete_streams = blocking(aio.Client.delete_streams)
     create_namespace = blocking(aio.Client.create_namespace)
     issue_jwt = blocking(aio.Client.issue_jwt)

@@ -1,3 +1,4 @@
+import { type FolderEntry, listFolder } from "./folder.js";
 import { CatalogService } from "./gen/varve/v1/catalog_pb.js";
 import { TokenService } from "./gen/varve/v1/token_pb.js";
 import { Group, type GroupOptions } from "./group.js";
@@ -48,6 +49,15 @@ export class Client {
       yield* withJson(page.streams);
       request.pageToken = page.nextPageToken;
     } while (request.pageToken);
+  }
+
+  /**
+   * Yields the streams and the folders directly under a prefix. A slash in a name ends the name of a folder.
+   * The prefix begins with the namespace, as "app/users/" does. One without a slash lists namespaces as folders.
+   */
+  async *listFolder(prefix = "", options: CallOptions = {}): AsyncGenerator<FolderEntry> {
+    this.transport.checkOptions("listFolder", options, known.call);
+    yield* listFolder(this.transport, prefix, options);
   }
 
   /**

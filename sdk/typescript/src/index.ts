@@ -4,6 +4,7 @@ export { type FeedInfo, type Source, sourceOf } from "./feed.js";
 export type { Group, GroupOptions, GroupRecord } from "./group.js";
 export { type Job, Postpone, Reject, RetryAfter } from "./lease.js";
 export type { JobPosition } from "./position.js";
+export type { FolderEntry } from "./folder.js";
 export type { DeletedStream, DeleteResult, DeleteStreamsOptions } from "./prefix.js";
 export type { AppendOptions, Producer } from "./producer.js";
 export type { PushInfo, PushSettings } from "./push.js";

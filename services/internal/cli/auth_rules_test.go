@@ -42,7 +42,7 @@ func callRules() [][2]string {
 		{"manage:a", "CreateNamespace UpdateNamespace DeleteNamespace AbortTransaction"},
 		{"manage:a/b/*", "DeleteStreams"},
 		{"describe:a/b", "GetStream DescribeFeed GetStreamStats"},
-		{"describe:a", "GetNamespace ListStreams ListStreamStats ListGroups GetQuota"},
+		{"describe:a", "GetNamespace ListStreams ListStreamStats ListFolder ListFolderStats ListQueueStreams ListGroups GetQuota"},
 		{"describe:a", "InitTransactions JoinTransaction EndTransaction ListTransactions DescribeTransaction"},
 		{"tokens:*", "CreateToken ListTokens EnableToken GetToken RevokeToken"},
 		{"monitor:*", "DescribeShard ListWaitingShards ClusterStatus ListBrokers ListFeatures ListCatalogMembers ListSnapshots"},
@@ -70,6 +70,9 @@ func exampleRequest(d protoreflect.MessageDescriptor) *dynamicpb.Message {
 	}
 	if d.Name() == "DeleteStreamsRequest" {
 		values["prefix"] = "a/b/"
+	}
+	if strings.HasPrefix(string(d.Name()), "ListFolder") {
+		values["prefix"] = "a/"
 	}
 	m := dynamicpb.NewMessage(d)
 	for i := range d.Fields().Len() {

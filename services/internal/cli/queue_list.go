@@ -19,7 +19,8 @@ func queueList() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "list [[NAMESPACE/]STREAM]",
 		Short: "List queues with their backlogs and dead letters",
-		Long: `List the queues of a stream. Without one, the command asks every stream that you may consume.
+		Long: `List the queues of a stream. Without one, list those of all streams that you may consume.
+No stream is woken.
 
 LEASED counts the running jobs, and RETRYING is a part of DELAYED. OLDEST is the age of the oldest
 ready job. The rates cover about a minute. A ~ marks an estimate. The states are:
@@ -54,8 +55,8 @@ ready job. The rates cover about a minute. A ~ marks an estimate. The states are
 	return reportInterruption(cmd)
 }
 
-// streamsIn returns the names of the streams of one namespace, or of all if it is empty.
-func (r *remote) streamsIn(ctx context.Context, c *sdk.Client, namespace string) ([]string, error) {
+// queueStreams returns the names of the streams with queues in one namespace, or in all if it is empty.
+func (r *remote) queueStreams(ctx context.Context, c *sdk.Client, namespace string) ([]string, error) {
 	ctx, timeout, cancel := r.listing(ctx)
 	defer cancel()
 	namespaces := []string{namespace}
@@ -70,11 +71,11 @@ func (r *remote) streamsIn(ctx context.Context, c *sdk.Client, namespace string)
 	}
 	var streams []string
 	for _, name := range namespaces {
-		for s, err := range paged(timeout, c.Streams(ctx, name, "")) {
+		for stream, err := range paged(timeout, c.QueueStreams(ctx, name, "")) {
 			if err != nil {
 				return nil, err
 			}
-			streams = append(streams, s.GetName())
+			streams = append(streams, stream)
 		}
 	}
 	return streams, nil
@@ -85,7 +86,7 @@ const maxUnreadable = 16
 
 // allQueues returns the queues of the streams that answer, and an error for each of the others.
 func (r *remote) allQueues(ctx context.Context, c *sdk.Client, namespace string) ([]queueSummary, error) {
-	streams, err := r.streamsIn(ctx, c, namespace)
+	streams, err := r.queueStreams(ctx, c, namespace)
 	if err != nil {
 		return nil, err
 	}

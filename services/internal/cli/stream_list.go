@@ -40,24 +40,29 @@ func lsCommand() *cobra.Command {
 
 func streamList(r *remote) *cobra.Command {
 	var prefix string
+	var folders bool
 	cmd := &cobra.Command{
 		Use: "list [NAMESPACE]", Short: "List streams with their records, size, last append, retention and expiry", Args: cobra.MaximumNArgs(1),
 		Long: `List the streams of a namespace, or of all namespaces, with their records, size, last
 append, retention and expiry. No stream is woken. A figure that cannot be determined is shown as
-"unknown"; in JSON it is absent, and unknownReason says why.`,
-		Example: "  varve stream list\n  varve stream list logs --prefix web/ --json",
+"unknown"; in JSON it is absent, and unknownReason says why.
+
+With --folders, a slash in a name ends the name of a folder, and only the streams and folders
+directly under the prefix are listed. The namespaces are the folders at the top. In JSON, a
+folder is an object with the single field "folder".`,
+		Example: "  varve stream list\n  varve stream list logs --prefix web/ --json\n  varve stream list app --prefix users/ --folders",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			namespace := strings.TrimSuffix(strings.Join(args, ""), "/")
 			return r.calls(cmd, func(c *sdk.Client) error {
 				ctx, timeout, cancel := r.listing(cmd.Context())
 				defer cancel()
 				out := newStreamTable(cmd.OutOrStdout(), r.json)
-				for st, err := range paged(timeout, listStreams(ctx, c, namespace, prefix)) {
+				for entry, err := range paged(timeout, listEntries(ctx, c, namespace, prefix, folders)) {
 					if namespace != "" && errors.Is(err, sdk.ErrNotFound) {
 						err = fmt.Errorf("%w: create it first with `varve namespace create %s`, or run `varve namespace list`", err, namespace)
 					}
 					if err == nil {
-						err = out.add(st)
+						err = out.addEntry(entry)
 					}
 					if err != nil {
 						return errors.Join(err, out.w.Flush())
@@ -68,6 +73,7 @@ append, retention and expiry. No stream is woken. A figure that cannot be determ
 		},
 	}
 	cmd.Flags().StringVar(&prefix, "prefix", "", `list only names that begin with this; without a NAMESPACE it is compared with "namespace/name"`)
+	cmd.Flags().BoolVar(&folders, "folders", false, "list a folder in place of the streams in it")
 	return cmd
 }
 
@@ -124,9 +130,7 @@ func (t *streamTable) add(s *sdk.StreamStats) (err error) {
 		if st.GetFeed() != nil {
 			name += " (feed)"
 		}
-		if t.rows%listFlushRows == 0 {
-			field(t.w, "STREAM", "SHARDS\tRECORDS\tBYTES\tLAST APPEND\tRETENTION\tEXPIRES")
-		}
+		t.beginRow()
 		_, err = fmt.Fprintf(t.w, "%s\t%d\t%s\t%s\t%s\t%s\t%s\n", name, st.GetShards(), recordsText(c), bytesText(c), lastAppendText(c), retention, cmp.Or(expiryText(st), "never"))
 	default:
 		if expiry := expiryText(st); expiry != "" {
@@ -138,10 +142,26 @@ func (t *streamTable) add(s *sdk.StreamStats) (err error) {
 		_, err = fmt.Fprintf(t.w, "%s\tshards %d\tincarnation %d\tcreated %s\trecords %s\tbytes %s\tlast append %s\tretention %s\n", name, st.GetShards(),
 			st.GetIncarnation(), st.GetCreateTime().AsTime().Format(time.RFC3339), recordsText(c), bytesText(c), lastAppendText(c), retention)
 	}
-	if t.rows++; err == nil && t.rows%listFlushRows == 0 {
-		err = t.w.Flush()
+	if err != nil {
+		return err
 	}
-	return err
+	return t.endRow()
+}
+
+// beginRow prints the header of a terminal's table before the first row of each block.
+func (t *streamTable) beginRow() {
+	if t.rows%listFlushRows == 0 {
+		field(t.w, "STREAM", "SHARDS\tRECORDS\tBYTES\tLAST APPEND\tRETENTION\tEXPIRES")
+	}
+}
+
+// endRow prints a block once it is full.
+func (t *streamTable) endRow() error {
+	t.rows++
+	if t.rows%listFlushRows != 0 {
+		return nil
+	}
+	return t.w.Flush()
 }
 
 func recordsText(c *varvev1.Contents) string {

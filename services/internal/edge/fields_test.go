@@ -120,6 +120,8 @@ func checkFields(t *testing.T, server string) {
 	id := meta.ShardID{Stream: meta.StreamName{Namespace: "logs", Name: "app"}, Incarnation: meta.Incarnation(got.GetStream().GetIncarnation()), Shard: shard}
 	c.Append(id, "0", "1", "2")
 	c.Lead(c.Nodes[1], id)
+	all.but("next_page_token")(client.Prefixes.ListFolder(ctx, &varvev1.ListFolderRequest{Prefix: "logs/"}))
+	all.but("next_page_token", "entries.stats.shards", "entries.stats.contents.unknown_reason")(client.Listings.ListFolderStats(ctx, &varvev1.ListFolderStatsRequest{Prefix: "logs/"}))
 
 	locate := &varvev1.LocateSegmentsRequest{Stream: name, Shard: shard, Offset: 2}
 	all.but("spans")(streams.LocateSegments(ctx, locate))
@@ -194,6 +196,9 @@ func checkFields(t *testing.T, server string) {
 	c.Create(name, 1)
 	all.refusal()(catalogs.DeleteStream(ctx, &varvev1.DeleteStreamRequest{Stream: name, Incarnation: &old}))
 	all.refusal()(streams.CheckTail(ctx, &varvev1.CheckTailRequest{Stream: name, Incarnation: &old}))
+	_, err = client.Queues.ConfigureQueue(ctx, &varvev1.ConfigureQueueRequest{Stream: name, Group: "q"})
+	c.Must(err)
+	all.but("next_page_token")(client.Listings.ListQueueStreams(ctx, &varvev1.ListQueueStreamsRequest{Namespace: "logs"}))
 }
 
 func checkSessionFields(all fieldChecker, streams varvev1connect.StreamServiceClient, name string, shard uint32) {

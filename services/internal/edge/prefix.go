@@ -4,6 +4,7 @@ import (
 	"context"
 
 	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
+	"github.com/varve-io/varve/services/internal/api"
 	"github.com/varve-io/varve/services/internal/api/streamapi"
 )
 
@@ -22,4 +23,17 @@ func (s *prefixService) DeleteStreams(ctx context.Context, r *varvev1.DeleteStre
 
 func deletedStreamOut(st streamapi.DeletedStream) *varvev1.DeletedStream {
 	return &varvev1.DeletedStream{Name: st.Stream.String(), Incarnation: uint64(st.Through), DeletedBefore: st.DeletedBefore}
+}
+
+func (s *prefixService) ListFolder(ctx context.Context, r *varvev1.ListFolderRequest) (*varvev1.ListFolderResponse, error) {
+	entries, next, err := s.api.Folders.List(ctx, callerOf(ctx), api.ListRequest{Prefix: r.GetPrefix(), PageToken: r.GetPageToken(), PageSize: r.GetPageSize()})
+	return &varvev1.ListFolderResponse{Entries: each(entries, folderEntryOut), NextPageToken: next}, err
+}
+
+func folderEntryOut(entry streamapi.FolderEntry) *varvev1.FolderEntry {
+	out := &varvev1.FolderEntry{Name: entry.Name}
+	if entry.Stream != nil {
+		out.Stream = streamOut(*entry.Stream)
+	}
+	return out
 }

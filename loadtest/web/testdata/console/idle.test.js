@@ -53,15 +53,38 @@ suite("idle cluster", async (scenario) => {
     assert.ok((await hibernated(stream)) > before[0], "waking a stream raises its epoch");
   });
 
-  await scenario("the search for queues pauses among many streams, and starts none of them", async (ui) => {
+  await scenario("the list of queues asks only the streams that have one", async (ui) => {
     const names = Array.from({ length: 201 }, (_, i) => `many/s-${String(i).padStart(3, "0")}`);
     await createStream(names[0]);
     for (let i = 1; i < names.length; i += 20) await Promise.all(names.slice(i, i + 20).map((name) => createStream(name)));
     await api("QueueService/ConfigureQueue", { stream: names[200], group: "last" });
     await ui.open("queues", { prefix: "many/" });
-    await ui.text("Found 0 in the first 200 streams.");
-    await ui.click("Search further");
     await ui.rows("Queues", ["Queue", "Stream"], [["last", names[200]]]);
     assert.equal((await api("ClusterService/DescribeShard", { stream: names[0] })).state, "created");
+  });
+
+  await scenario("the list of queues pauses among many queues", async (ui) => {
+    const groups = Array.from({ length: 50 }, (_, i) => `q-${String(i).padStart(2, "0")}`);
+    const names = Array.from({ length: 11 }, (_, i) => `busy/s-${String(i).padStart(2, "0")}`);
+    for (const stream of names) await createStream(stream);
+    await Promise.all(groups.map((group, i) => api("QueueService/ConfigureQueue", { stream: names[i % 10], group })));
+    await api("QueueService/ConfigureQueue", { stream: names[10], group: "last" });
+    await ui.open("queues", { prefix: "busy/" });
+    await ui.text("Found 50 in the first 10 streams.");
+    await ui.click("Search further");
+    await ui.role("link", "last").waitFor();
+  });
+
+  await scenario("folders are browsed by the slashes in the names", async (ui) => {
+    for (const name of ["tree/users/ada/1", "tree/users/ada/2", "tree/users/bob"]) await createStream(name);
+    const label = "Folders and streams";
+    await ui.open("streams");
+    for (const link of ["Folders", "tree/", "users/"]) await ui.role("link", link).click();
+    await ui.rows(label, ["Shards"], [[""], ["1"]]);
+    await ui.role("link", "ada/").click();
+    await ui.rows(label, ["Name", "Records"], [["1", "0"], ["2", "0"]]);
+    await ui.role("link", "users").click();
+    await ui.role("link", "bob").click();
+    await ui.role("heading", "tree/users/bob").waitFor();
   });
 });

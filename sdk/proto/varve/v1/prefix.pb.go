@@ -259,11 +259,186 @@ func (x *DeletedStream) GetDeletedBefore() bool {
 	return false
 }
 
+// Asks for one page of a folder.
+type ListFolderRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The beginning of the full names, such as "app/users/". An entry is a name up to the first slash after the prefix.
+	// A prefix without a slash, such as the empty one, lists namespaces as folders.
+	Prefix string `protobuf:"bytes,1,opt,name=prefix,proto3" json:"prefix,omitempty"`
+	// The most entries to return, up to 1000. The default is 100.
+	PageSize uint32 `protobuf:"varint,2,opt,name=page_size,json=pageSize,proto3" json:"page_size,omitempty"`
+	// The next_page_token of the previous page.
+	PageToken     string `protobuf:"bytes,3,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListFolderRequest) Reset() {
+	*x = ListFolderRequest{}
+	mi := &file_varve_v1_prefix_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListFolderRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListFolderRequest) ProtoMessage() {}
+
+func (x *ListFolderRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_varve_v1_prefix_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListFolderRequest.ProtoReflect.Descriptor instead.
+func (*ListFolderRequest) Descriptor() ([]byte, []int) {
+	return file_varve_v1_prefix_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *ListFolderRequest) GetPrefix() string {
+	if x != nil {
+		return x.Prefix
+	}
+	return ""
+}
+
+func (x *ListFolderRequest) GetPageSize() uint32 {
+	if x != nil {
+		return x.PageSize
+	}
+	return 0
+}
+
+func (x *ListFolderRequest) GetPageToken() string {
+	if x != nil {
+		return x.PageToken
+	}
+	return ""
+}
+
+// A page of a folder.
+type ListFolderResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The streams and folders by name. Within a namespace, a slash sorts after all other characters.
+	Entries []*FolderEntry `protobuf:"bytes,1,rep,name=entries,proto3" json:"entries,omitempty"`
+	// It is empty after the last page.
+	NextPageToken string `protobuf:"bytes,2,opt,name=next_page_token,json=nextPageToken,proto3" json:"next_page_token,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListFolderResponse) Reset() {
+	*x = ListFolderResponse{}
+	mi := &file_varve_v1_prefix_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListFolderResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListFolderResponse) ProtoMessage() {}
+
+func (x *ListFolderResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_varve_v1_prefix_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListFolderResponse.ProtoReflect.Descriptor instead.
+func (*ListFolderResponse) Descriptor() ([]byte, []int) {
+	return file_varve_v1_prefix_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *ListFolderResponse) GetEntries() []*FolderEntry {
+	if x != nil {
+		return x.Entries
+	}
+	return nil
+}
+
+func (x *ListFolderResponse) GetNextPageToken() string {
+	if x != nil {
+		return x.NextPageToken
+	}
+	return ""
+}
+
+// A stream or a folder.
+type FolderEntry struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The full name, with the namespace. That of a folder ends in a slash, and is the prefix that lists it.
+	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	// It is absent for a folder.
+	Stream        *Stream `protobuf:"bytes,2,opt,name=stream,proto3" json:"stream,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *FolderEntry) Reset() {
+	*x = FolderEntry{}
+	mi := &file_varve_v1_prefix_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *FolderEntry) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*FolderEntry) ProtoMessage() {}
+
+func (x *FolderEntry) ProtoReflect() protoreflect.Message {
+	mi := &file_varve_v1_prefix_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use FolderEntry.ProtoReflect.Descriptor instead.
+func (*FolderEntry) Descriptor() ([]byte, []int) {
+	return file_varve_v1_prefix_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *FolderEntry) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *FolderEntry) GetStream() *Stream {
+	if x != nil {
+		return x.Stream
+	}
+	return nil
+}
+
 var File_varve_v1_prefix_proto protoreflect.FileDescriptor
 
 const file_varve_v1_prefix_proto_rawDesc = "" +
 	"\n" +
-	"\x15varve/v1/prefix.proto\x12\bvarve.v1\x1a\x1fgoogle/protobuf/timestamp.proto\"|\n" +
+	"\x15varve/v1/prefix.proto\x12\bvarve.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x16varve/v1/catalog.proto\"|\n" +
 	"\x14DeleteStreamsRequest\x12\x16\n" +
 	"\x06prefix\x18\x01 \x01(\tR\x06prefix\x12\x14\n" +
 	"\x05purge\x18\x02 \x01(\bR\x05purge\x12\x17\n" +
@@ -281,9 +456,22 @@ const file_varve_v1_prefix_proto_rawDesc = "" +
 	"\rDeletedStream\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12 \n" +
 	"\vincarnation\x18\x02 \x01(\x04R\vincarnation\x12%\n" +
-	"\x0edeleted_before\x18\x03 \x01(\bR\rdeletedBefore2a\n" +
+	"\x0edeleted_before\x18\x03 \x01(\bR\rdeletedBefore\"g\n" +
+	"\x11ListFolderRequest\x12\x16\n" +
+	"\x06prefix\x18\x01 \x01(\tR\x06prefix\x12\x1b\n" +
+	"\tpage_size\x18\x02 \x01(\rR\bpageSize\x12\x1d\n" +
+	"\n" +
+	"page_token\x18\x03 \x01(\tR\tpageToken\"m\n" +
+	"\x12ListFolderResponse\x12/\n" +
+	"\aentries\x18\x01 \x03(\v2\x15.varve.v1.FolderEntryR\aentries\x12&\n" +
+	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\"K\n" +
+	"\vFolderEntry\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12(\n" +
+	"\x06stream\x18\x02 \x01(\v2\x10.varve.v1.StreamR\x06stream2\xaa\x01\n" +
 	"\rPrefixService\x12P\n" +
-	"\rDeleteStreams\x12\x1e.varve.v1.DeleteStreamsRequest\x1a\x1f.varve.v1.DeleteStreamsResponseB6Z4github.com/varve-io/varve/sdk/proto/varve/v1;varvev1b\x06proto3"
+	"\rDeleteStreams\x12\x1e.varve.v1.DeleteStreamsRequest\x1a\x1f.varve.v1.DeleteStreamsResponse\x12G\n" +
+	"\n" +
+	"ListFolder\x12\x1b.varve.v1.ListFolderRequest\x1a\x1c.varve.v1.ListFolderResponseB6Z4github.com/varve-io/varve/sdk/proto/varve/v1;varvev1b\x06proto3"
 
 var (
 	file_varve_v1_prefix_proto_rawDescOnce sync.Once
@@ -297,23 +485,31 @@ func file_varve_v1_prefix_proto_rawDescGZIP() []byte {
 	return file_varve_v1_prefix_proto_rawDescData
 }
 
-var file_varve_v1_prefix_proto_msgTypes = make([]protoimpl.MessageInfo, 3)
+var file_varve_v1_prefix_proto_msgTypes = make([]protoimpl.MessageInfo, 6)
 var file_varve_v1_prefix_proto_goTypes = []any{
 	(*DeleteStreamsRequest)(nil),  // 0: varve.v1.DeleteStreamsRequest
 	(*DeleteStreamsResponse)(nil), // 1: varve.v1.DeleteStreamsResponse
 	(*DeletedStream)(nil),         // 2: varve.v1.DeletedStream
-	(*timestamppb.Timestamp)(nil), // 3: google.protobuf.Timestamp
+	(*ListFolderRequest)(nil),     // 3: varve.v1.ListFolderRequest
+	(*ListFolderResponse)(nil),    // 4: varve.v1.ListFolderResponse
+	(*FolderEntry)(nil),           // 5: varve.v1.FolderEntry
+	(*timestamppb.Timestamp)(nil), // 6: google.protobuf.Timestamp
+	(*Stream)(nil),                // 7: varve.v1.Stream
 }
 var file_varve_v1_prefix_proto_depIdxs = []int32{
 	2, // 0: varve.v1.DeleteStreamsResponse.streams:type_name -> varve.v1.DeletedStream
-	3, // 1: varve.v1.DeleteStreamsResponse.copies_gone_time:type_name -> google.protobuf.Timestamp
-	0, // 2: varve.v1.PrefixService.DeleteStreams:input_type -> varve.v1.DeleteStreamsRequest
-	1, // 3: varve.v1.PrefixService.DeleteStreams:output_type -> varve.v1.DeleteStreamsResponse
-	3, // [3:4] is the sub-list for method output_type
-	2, // [2:3] is the sub-list for method input_type
-	2, // [2:2] is the sub-list for extension type_name
-	2, // [2:2] is the sub-list for extension extendee
-	0, // [0:2] is the sub-list for field type_name
+	6, // 1: varve.v1.DeleteStreamsResponse.copies_gone_time:type_name -> google.protobuf.Timestamp
+	5, // 2: varve.v1.ListFolderResponse.entries:type_name -> varve.v1.FolderEntry
+	7, // 3: varve.v1.FolderEntry.stream:type_name -> varve.v1.Stream
+	0, // 4: varve.v1.PrefixService.DeleteStreams:input_type -> varve.v1.DeleteStreamsRequest
+	3, // 5: varve.v1.PrefixService.ListFolder:input_type -> varve.v1.ListFolderRequest
+	1, // 6: varve.v1.PrefixService.DeleteStreams:output_type -> varve.v1.DeleteStreamsResponse
+	4, // 7: varve.v1.PrefixService.ListFolder:output_type -> varve.v1.ListFolderResponse
+	6, // [6:8] is the sub-list for method output_type
+	4, // [4:6] is the sub-list for method input_type
+	4, // [4:4] is the sub-list for extension type_name
+	4, // [4:4] is the sub-list for extension extendee
+	0, // [0:4] is the sub-list for field type_name
 }
 
 func init() { file_varve_v1_prefix_proto_init() }
@@ -321,13 +517,14 @@ func file_varve_v1_prefix_proto_init() {
 	if File_varve_v1_prefix_proto != nil {
 		return
 	}
+	file_varve_v1_catalog_proto_init()
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_varve_v1_prefix_proto_rawDesc), len(file_varve_v1_prefix_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   3,
+			NumMessages:   6,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

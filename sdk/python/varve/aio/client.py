@@ -5,6 +5,7 @@ from typing import Literal
 from uuid import uuid4
 
 from varve._transport import Authorities, Connection, Token, Transport, full_name
+from varve.aio.folder import FolderEntry, list_folder
 from varve.aio.group import Group
 from varve.aio.prefix import DeleteResult, delete_streams
 from varve.aio.producer import finish_producers, leave_loop
@@ -83,6 +84,13 @@ class Client:
             if not page.next_page_token:
                 return
             request.page_token = page.next_page_token
+
+    def list_folder(self, prefix: str = "") -> AsyncIterator[FolderEntry]:
+        """Yields the streams and the folders directly under a prefix. A slash in a name ends the name of a folder.
+
+        prefix: it begins with the namespace, as "app/users/" does. One without a slash lists namespaces as folders.
+        """
+        return list_folder(self._transport, prefix)
 
     async def delete_streams(self, prefix: str, *, purge: bool = False, dry_run: bool = False) -> DeleteResult:
         """Deletes all streams whose names begin with a prefix. After an error, repeat the call to delete the rest.

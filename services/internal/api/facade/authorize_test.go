@@ -87,6 +87,8 @@ func TestEveryOperationAsksTheAuthorizerFirst(t *testing.T) {
 	}
 	rules["Streams.CreateConfigured"], rules["Streams.Reconfigure"] = rules["Streams.Create"], rules["Streams.Update"]
 	rules["Streams.DeleteByPrefix"] = access.Action{Verb: access.Manage, Namespace: "a", Stream: "b*"}
+	rules["QueueListing.Streams"] = rules["Streams.List"]
+	rules["Folders.List"], rules["Stats.ListFolder"] = rules["Namespaces.List"], rules["Namespaces.List"] // The prefix is empty.
 	rules["Streams.Defaults"] = rules["Namespaces.Get"]
 	rules["Streams.Lookup"], rules["Records.CheckLineage"] = rules["Records.Read"], rules["Records.Append"]
 	for _, name := range strings.Fields("Locate Beat Join Sync Heartbeat Leave Commit CommitIn Positions DeletePositions Describe List Delete") {

@@ -22,10 +22,12 @@ type Service struct {
 	Records      recordapi.Records
 	Streams      streamapi.Streams
 	Namespaces   streamapi.Namespaces
+	Folders      streamapi.Folders
 	Groups       groupapi.Groups
 	Consumers    groupapi.Consumers
 	Classic      groupapi.Classic
 	Queues       queueapi.Queues
+	QueueListing queueapi.Listing
 	Feeds        feedapi.Feeds
 	Tables       tableapi.Tables
 	Transactions transactionapi.Transactions
@@ -67,10 +69,12 @@ func New(p Parts) *Service {
 		Records:      recordapi.Records(p.Records),
 		Streams:      streamapi.Streams(p.Streams),
 		Namespaces:   streamapi.Namespaces(p.Streams),
+		Folders:      streamapi.NewFolders(p.Core),
 		Groups:       groupapi.Groups(p.Groups),
 		Consumers:    groupapi.Consumers(p.Groups),
 		Classic:      groupapi.Classic(p.Groups),
 		Queues:       queueapi.Queues(p.Queues),
+		QueueListing: p.Queues.Listing(),
 		Feeds:        feedapi.Feeds(p.Feeds),
 		Tables:       tableapi.Tables(p.Tables),
 		Transactions: transactionapi.Transactions(p.Transactions),

@@ -262,11 +262,16 @@ func (h *queueHost) DeadLetters(ctx context.Context, q queue.Ref, create bool) (
 	if !create || !errors.Is(err, meta.ErrNotFound) {
 		return st.Shard(0), err
 	}
-	id, err := h.core.CreateAttached(ctx, q.Stream, q.Incarnation, q.Group, catalog.CreateStream{Shards: queue.InternalShards, Owner: q.Stream.Namespace})
+	want := catalog.CreateStream{Shards: queue.InternalShards, Owner: q.Stream.Namespace, QueueOf: q.Stream}
+	id, err := h.core.CreateAttached(ctx, q.Stream, q.Incarnation, q.Group, want)
 	h.core.Quotas.Tenant(q.Stream.Namespace).Refused(err)
 	return id, err
 }
 
 func (h *queueHost) DeleteDeadLetters(ctx context.Context, q queue.Ref) error {
-	return h.core.DeleteDeadLetters(ctx, q.Stream, q.Incarnation, q.Group)
+	if err := h.core.DeleteDeadLetters(ctx, q.Stream, q.Incarnation, q.Group); err != nil {
+		return err
+	}
+	h.listing.prune(ctx, q.Stream)
+	return nil
 }

@@ -50,6 +50,7 @@ type state struct {
 	tracker    workerTracker
 	purges     *feed.Purges
 	eraser     *eraser
+	listing    Listing
 	positioned *ttlcache.Cache[shardGroup, struct{}] // The groups for which ExtendQueue has nothing to do.
 }
 
@@ -62,6 +63,7 @@ func New(core *api.Core, o Options) Service {
 	s.positioned = ttlcache.New[shardGroup, struct{}](time.Minute, 10_000)
 	s.purges = feed.NewPurges(core.Catalog)
 	s.eraser = newEraser(s)
+	s.listing = newListing(core)
 	s.pushes = newPushHost(s)
 	s.backlogs = newBacklogMetrics(s)
 	s.queueHost = &queueHost{state: s, codec: api.NewBatchCodec(core.Memory), leaders: ttlcache.New[meta.ShardID, *meta.NotLeader](time.Second, 10_000)}
@@ -72,14 +74,17 @@ func New(core *api.Core, o Options) Service {
 // Leaders returns the value for [api.Core.Leaders].
 func (s Service) Leaders() api.Leaders { return s.queues }
 
-// Run frees the memory of workers that have gone and follows the purges of sources, until ctx ends.
+// Listing returns the operation that finds the streams with queues.
+func (s Service) Listing() Listing { return s.listing }
+
+// Run frees the memory of workers that have gone, follows the purges of sources and builds the index of queues, until ctx ends.
 func (s Service) Run(ctx context.Context) error {
 	prune := func(context.Context) error {
 		s.tracker.prune()
 		return nil
 	}
 	pruning := job.Periodic{Name: job.Queues, Pass: prune, Delay: time.Minute, Every: time.Minute}
-	return job.RunAll(ctx, pruning.Run, s.purges.Run, s.eraser.run)
+	return job.RunAll(ctx, pruning.Run, s.purges.Run, s.eraser.run, s.listing.run)
 }
 
 // StartPushes makes the broker push jobs, and returns the service for its stop.

@@ -36,6 +36,7 @@ const (
 	OIDC            Name = "oidc"
 	Purge           Name = "purge"
 	Pushes          Name = "pushes"
+	QueueIndex      Name = "queue-index"
 	Queues          Name = "queues"
 	Quotas          Name = "quotas"
 	Recovery        Name = "recovery"

@@ -208,7 +208,7 @@ func (s *Service) copyLetters(ctx context.Context, job *copyJob, owner catalog.S
 	for group, letters := range o.letters {
 		target, _, err := s.opts.Catalog.Create(ctx, catalog.CreateStream{
 			Name: meta.DeadLetterStream(owner.Name, owner.Incarnation, group), Shards: letters.Stream.Shards, Request: owner.Request, Filling: true,
-			Owner: owner.Name.Namespace,
+			Owner: owner.Name.Namespace, QueueOf: owner.Name,
 		})
 		if err != nil {
 			return err

@@ -54,6 +54,10 @@ func (r *run) checkStreamList(namespace string) {
 	if !slices.Equal(got, want) {
 		fail("the streams of %s are %v, want %v", namespace, got, want)
 	}
+	if got := r.streamsInFolder(namespace + "/"); !slices.Equal(got, want) {
+		fail("the folders of %s have the streams %v, want %v", namespace, got, want)
+	}
+	r.checkQueueList(namespace)
 }
 
 // checkQuota compares stored bytes with bounds, since they include headers and partly trimmed objects.

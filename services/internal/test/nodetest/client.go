@@ -35,6 +35,8 @@ type Client struct {
 	Groups    varvev1connect.GroupServiceClient
 	Growth    varvev1connect.GrowthServiceClient
 	Health    varvev1connect.HealthServiceClient
+	Listings  varvev1connect.ListingServiceClient
+	Prefixes  varvev1connect.PrefixServiceClient
 	Queues    varvev1connect.QueueServiceClient
 	Quotas    varvev1connect.QuotaServiceClient
 	Recovery  varvev1connect.RecoveryServiceClient
@@ -62,6 +64,8 @@ func NewClient(dial DialFunc, address, token string) *Client {
 		Groups:    varvev1connect.NewGroupServiceClient(h, url),
 		Growth:    varvev1connect.NewGrowthServiceClient(h, url),
 		Health:    varvev1connect.NewHealthServiceClient(h, url),
+		Listings:  varvev1connect.NewListingServiceClient(h, url),
+		Prefixes:  varvev1connect.NewPrefixServiceClient(h, url),
 		Queues:    varvev1connect.NewQueueServiceClient(h, url),
 		Quotas:    varvev1connect.NewQuotaServiceClient(h, url),
 		Recovery:  varvev1connect.NewRecoveryServiceClient(h, url),

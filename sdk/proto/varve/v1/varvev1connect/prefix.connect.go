@@ -36,6 +36,9 @@ const (
 	// PrefixServiceDeleteStreamsProcedure is the fully-qualified name of the PrefixService's
 	// DeleteStreams RPC.
 	PrefixServiceDeleteStreamsProcedure = "/varve.v1.PrefixService/DeleteStreams"
+	// PrefixServiceListFolderProcedure is the fully-qualified name of the PrefixService's ListFolder
+	// RPC.
+	PrefixServiceListFolderProcedure = "/varve.v1.PrefixService/ListFolder"
 )
 
 // PrefixServiceClient is a client for the varve.v1.PrefixService service.
@@ -43,6 +46,9 @@ type PrefixServiceClient interface {
 	// Deletes or purges one page of the streams. It needs the verb "manage" on every name that can have the prefix.
 	// After an error, some streams of the page may be deleted. A repeated call then deletes the others.
 	DeleteStreams(context.Context, *v1.DeleteStreamsRequest) (*v1.DeleteStreamsResponse, error)
+	// Returns one page of the streams and folders directly under a prefix. A slash in a name ends the name of a folder.
+	// The cost does not depend on what the folders contain. The caller sees a folder if it may describe a stream in it.
+	ListFolder(context.Context, *v1.ListFolderRequest) (*v1.ListFolderResponse, error)
 }
 
 // NewPrefixServiceClient constructs a client for the varve.v1.PrefixService service. By default, it
@@ -62,12 +68,19 @@ func NewPrefixServiceClient(httpClient connect.HTTPClient, baseURL string, opts 
 			connect.WithSchema(prefixServiceMethods.ByName("DeleteStreams")),
 			connect.WithClientOptions(opts...),
 		),
+		listFolder: connect.NewClient[v1.ListFolderRequest, v1.ListFolderResponse](
+			httpClient,
+			baseURL+PrefixServiceListFolderProcedure,
+			connect.WithSchema(prefixServiceMethods.ByName("ListFolder")),
+			connect.WithClientOptions(opts...),
+		),
 	}
 }
 
 // prefixServiceClient implements PrefixServiceClient.
 type prefixServiceClient struct {
 	deleteStreams *connect.Client[v1.DeleteStreamsRequest, v1.DeleteStreamsResponse]
+	listFolder    *connect.Client[v1.ListFolderRequest, v1.ListFolderResponse]
 }
 
 // DeleteStreams calls varve.v1.PrefixService.DeleteStreams.
@@ -79,11 +92,23 @@ func (c *prefixServiceClient) DeleteStreams(ctx context.Context, req *v1.DeleteS
 	return nil, err
 }
 
+// ListFolder calls varve.v1.PrefixService.ListFolder.
+func (c *prefixServiceClient) ListFolder(ctx context.Context, req *v1.ListFolderRequest) (*v1.ListFolderResponse, error) {
+	response, err := c.listFolder.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
+}
+
 // PrefixServiceHandler is an implementation of the varve.v1.PrefixService service.
 type PrefixServiceHandler interface {
 	// Deletes or purges one page of the streams. It needs the verb "manage" on every name that can have the prefix.
 	// After an error, some streams of the page may be deleted. A repeated call then deletes the others.
 	DeleteStreams(context.Context, *v1.DeleteStreamsRequest) (*v1.DeleteStreamsResponse, error)
+	// Returns one page of the streams and folders directly under a prefix. A slash in a name ends the name of a folder.
+	// The cost does not depend on what the folders contain. The caller sees a folder if it may describe a stream in it.
+	ListFolder(context.Context, *v1.ListFolderRequest) (*v1.ListFolderResponse, error)
 }
 
 // NewPrefixServiceHandler builds an HTTP handler from the service implementation. It returns the
@@ -99,10 +124,18 @@ func NewPrefixServiceHandler(svc PrefixServiceHandler, opts ...connect.HandlerOp
 		connect.WithSchema(prefixServiceMethods.ByName("DeleteStreams")),
 		connect.WithHandlerOptions(opts...),
 	)
+	prefixServiceListFolderHandler := connect.NewUnaryHandlerSimple(
+		PrefixServiceListFolderProcedure,
+		svc.ListFolder,
+		connect.WithSchema(prefixServiceMethods.ByName("ListFolder")),
+		connect.WithHandlerOptions(opts...),
+	)
 	return "/varve.v1.PrefixService/", http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		switch r.URL.Path {
 		case PrefixServiceDeleteStreamsProcedure:
 			prefixServiceDeleteStreamsHandler.ServeHTTP(w, r)
+		case PrefixServiceListFolderProcedure:
+			prefixServiceListFolderHandler.ServeHTTP(w, r)
 		default:
 			http.NotFound(w, r)
 		}
@@ -114,4 +147,8 @@ type UnimplementedPrefixServiceHandler struct{}
 
 func (UnimplementedPrefixServiceHandler) DeleteStreams(context.Context, *v1.DeleteStreamsRequest) (*v1.DeleteStreamsResponse, error) {
 	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("varve.v1.PrefixService.DeleteStreams is not implemented"))
+}
+
+func (UnimplementedPrefixServiceHandler) ListFolder(context.Context, *v1.ListFolderRequest) (*v1.ListFolderResponse, error) {
+	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("varve.v1.PrefixService.ListFolder is not implemented"))
 }

@@ -17,7 +17,8 @@ import { button, empty, failure, loading } from "./ui.js";
  * @property {string} section The page that shows the list.
  * @property {string} label
  * @property {import("./table.js").Column<T>[]} columns
- * @property {(stream: any) => T[] | Promise<T[]>} examine Returns the rows of a varve.v1.Stream.
+ * @property {string} method The call that lists the streams to examine. It takes the fields of a ListStreamsRequest.
+ * @property {(stream: any) => T[] | Promise<T[]>} examine Returns the rows of one of the `streams` in its response.
  * @property {number} batch How many streams to examine at once.
  * @property {Child} none Shown if no stream has a row.
  */
@@ -56,13 +57,13 @@ export function scannedTable({ params, signal }, scan) {
  * @param {Scan<T>} scan
  * @param {AbortSignal} signal
  */
-function runScan(prefix, { label, columns, examine, batch, none }, signal) {
+function runScan(prefix, { label, columns, method, examine, batch, none }, signal) {
   const found = h("div", { class: "stack", tabindex: -1 });
   const footer = h("div", { class: "stack" });
   /** @type {T[]} */
   let rows = [];
   let examined = 0;
-  let batches = streamBatches(prefix, batch, signal);
+  let batches = streamBatches(method, prefix, batch, signal);
 
   async function step() {
     fill(footer, loading());
@@ -93,7 +94,7 @@ function runScan(prefix, { label, columns, examine, batch, none }, signal) {
   }
 
   function restart() {
-    [rows, examined, batches] = [[], 0, streamBatches(prefix, batch, signal)];
+    [rows, examined, batches] = [[], 0, streamBatches(method, prefix, batch, signal)];
     fill(found);
     return proceed();
   }
@@ -105,19 +106,20 @@ function runScan(prefix, { label, columns, examine, batch, none }, signal) {
 /**
  * Yields the streams whose names begin with a prefix, one response at a time. A prefix with a
  * slash begins with a namespace. Any other applies to the names within every namespace.
+ * @param {string} method
  * @param {string} text
  * @param {number} pageSize
  * @param {AbortSignal} signal
  * @returns {AsyncGenerator<any[], void>}
  */
-async function* streamBatches(text, pageSize, signal) {
+async function* streamBatches(method, text, pageSize, signal) {
   const slash = text.indexOf("/");
   const [only, prefix] = [text.slice(0, Math.max(slash, 0)), text.slice(slash + 1)];
   for await (const { namespaces = [] } of pages("CatalogService/ListNamespaces", { prefix: only }, signal)) {
     for (const { name: namespace } of namespaces) {
       if (only && namespace !== only) return; // Names are sorted, so an exact match comes first.
       try {
-        for await (const { streams = [] } of pages("CatalogService/ListStreams", { namespace, prefix, pageSize }, signal)) yield streams;
+        for await (const { streams = [] } of pages(method, { namespace, prefix, pageSize }, signal)) yield streams;
       } catch (error) {
         if (!hasCode(error, "not_found")) throw error; // The namespace may have been deleted since it was listed.
       }

@@ -49,10 +49,10 @@ function showAll(page) {
   fill(page.root,
     header("Queues", { summary: "A queue hands single records of a stream to any number of workers.", actions: createButton("") }),
     scannedTable(page, {
-      section: "queues", label: "Queues", columns, batch: 10,
+      section: "queues", label: "Queues", columns, method: "ListingService/ListQueueStreams", batch: 10,
       none: empty("No queues", "Create one here, or start a worker, which creates its queue.", command("varve queue work STREAM --group NAME --exec COMMAND")),
       // One stream that cannot be read must not hide the queues of the others.
-      examine: ({ name }) => queuesOf(name, page.signal).catch((error) =>
+      examine: (name) => queuesOf(name, page.signal).catch((error) =>
         (hasCode(error, "permission_denied", "not_found") ? [] : [{ stream: name, error: describe(error) }])),
     }));
 }

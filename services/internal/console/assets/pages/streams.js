@@ -6,6 +6,7 @@ import { href } from "../lib/router.js";
 import { button, empty, header, loading, tabs } from "../lib/ui.js";
 import { deleteStream } from "./streams/edit.js";
 import { feedCard } from "./streams/feed.js";
+import { folders } from "./streams/folders.js";
 import { list } from "./streams/list.js";
 import { namespaces } from "./streams/namespaces.js";
 import { records } from "./streams/records.js";
@@ -17,6 +18,7 @@ import { summary } from "./streams/stats.js";
 export default async function streams(page) {
   const name = page.params.get("stream");
   const view = page.params.get("view");
+  if (!name && view === "folders") return folders(page);
   if (!name) return view === "namespaces" ? namespaces(page) : list(page);
 
   /** @type {[string, string]} */

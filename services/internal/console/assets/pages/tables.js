@@ -27,7 +27,7 @@ function showAll(page) {
   fill(page.root,
     header("Tables", { summary: "A table is a compacted stream that holds the newest value of each key.", actions: button("Create table", createTable, { kind: "primary" }) }),
     scannedTable(page, {
-      section: "tables", label: "Tables", batch: 500,
+      section: "tables", label: "Tables", method: "CatalogService/ListStreams", batch: 500,
       examine: (stream) => (stream.effective?.compact ? [stream] : []),
       none: empty("No tables", "Create one here, or on the command line.", command("varve kv create NAME")),
       columns: [

@@ -6,13 +6,15 @@ import type { GenFile, GenMessage, GenService } from "@bufbuild/protobuf/codegen
 import { fileDesc, messageDesc, serviceDesc } from "@bufbuild/protobuf/codegenv2";
 import type { Timestamp } from "@bufbuild/protobuf/wkt";
 import { file_google_protobuf_timestamp } from "@bufbuild/protobuf/wkt";
+import type { Stream } from "./catalog_pb.js";
+import { file_varve_v1_catalog } from "./catalog_pb.js";
 import type { Message } from "@bufbuild/protobuf";
 
 /**
  * Describes the file varve/v1/prefix.proto.
  */
 export const file_varve_v1_prefix: GenFile = /*@__PURE__*/
-  fileDesc("ChV2YXJ2ZS92MS9wcmVmaXgucHJvdG8SCHZhcnZlLnYxIloKFERlbGV0ZVN0cmVhbXNSZXF1ZXN0Eg4KBnByZWZpeBgBIAEoCRINCgVwdXJnZRgCIAEoCBIPCgdkcnlfcnVuGAMgASgIEhIKCnBhZ2VfdG9rZW4YBCABKAki5gEKFURlbGV0ZVN0cmVhbXNSZXNwb25zZRIoCgdzdHJlYW1zGAEgAygLMhcudmFydmUudjEuRGVsZXRlZFN0cmVhbRIXCg9uZXh0X3BhZ2VfdG9rZW4YAiABKAkSDAoEc2FmZRgDIAEoCBIZChFvbGRfdmVyc2lvbnNfa2VwdBgEIAEoCBINCgVmZWVkcxgFIAMoCRI0ChBjb3BpZXNfZ29uZV90aW1lGAYgASgLMhouZ29vZ2xlLnByb3RvYnVmLlRpbWVzdGFtcBIcChRkZWFkX2xldHRlcnNfcGVuZGluZxgHIAEoCCJKCg1EZWxldGVkU3RyZWFtEgwKBG5hbWUYASABKAkSEwoLaW5jYXJuYXRpb24YAiABKAQSFgoOZGVsZXRlZF9iZWZvcmUYAyABKAgyYQoNUHJlZml4U2VydmljZRJQCg1EZWxldGVTdHJlYW1zEh4udmFydmUudjEuRGVsZXRlU3RyZWFtc1JlcXVlc3QaHy52YXJ2ZS52MS5EZWxldGVTdHJlYW1zUmVzcG9uc2VCNlo0Z2l0aHViLmNvbS92YXJ2ZS1pby92YXJ2ZS9zZGsvcHJvdG8vdmFydmUvdjE7dmFydmV2MWIGcHJvdG8z", [file_google_protobuf_timestamp]);
+  fileDesc("ChV2YXJ2ZS92MS9wcmVmaXgucHJvdG8SCHZhcnZlLnYxIloKFERlbGV0ZVN0cmVhbXNSZXF1ZXN0Eg4KBnByZWZpeBgBIAEoCRINCgVwdXJnZRgCIAEoCBIPCgdkcnlfcnVuGAMgASgIEhIKCnBhZ2VfdG9rZW4YBCABKAki5gEKFURlbGV0ZVN0cmVhbXNSZXNwb25zZRIoCgdzdHJlYW1zGAEgAygLMhcudmFydmUudjEuRGVsZXRlZFN0cmVhbRIXCg9uZXh0X3BhZ2VfdG9rZW4YAiABKAkSDAoEc2FmZRgDIAEoCBIZChFvbGRfdmVyc2lvbnNfa2VwdBgEIAEoCBINCgVmZWVkcxgFIAMoCRI0ChBjb3BpZXNfZ29uZV90aW1lGAYgASgLMhouZ29vZ2xlLnByb3RvYnVmLlRpbWVzdGFtcBIcChRkZWFkX2xldHRlcnNfcGVuZGluZxgHIAEoCCJKCg1EZWxldGVkU3RyZWFtEgwKBG5hbWUYASABKAkSEwoLaW5jYXJuYXRpb24YAiABKAQSFgoOZGVsZXRlZF9iZWZvcmUYAyABKAgiSgoRTGlzdEZvbGRlclJlcXVlc3QSDgoGcHJlZml4GAEgASgJEhEKCXBhZ2Vfc2l6ZRgCIAEoDRISCgpwYWdlX3Rva2VuGAMgASgJIlUKEkxpc3RGb2xkZXJSZXNwb25zZRImCgdlbnRyaWVzGAEgAygLMhUudmFydmUudjEuRm9sZGVyRW50cnkSFwoPbmV4dF9wYWdlX3Rva2VuGAIgASgJIj0KC0ZvbGRlckVudHJ5EgwKBG5hbWUYASABKAkSIAoGc3RyZWFtGAIgASgLMhAudmFydmUudjEuU3RyZWFtMqoBCg1QcmVmaXhTZXJ2aWNlElAKDURlbGV0ZVN0cmVhbXMSHi52YXJ2ZS52MS5EZWxldGVTdHJlYW1zUmVxdWVzdBofLnZhcnZlLnYxLkRlbGV0ZVN0cmVhbXNSZXNwb25zZRJHCgpMaXN0Rm9sZGVyEhsudmFydmUudjEuTGlzdEZvbGRlclJlcXVlc3QaHC52YXJ2ZS52MS5MaXN0Rm9sZGVyUmVzcG9uc2VCNlo0Z2l0aHViLmNvbS92YXJ2ZS1pby92YXJ2ZS9zZGsvcHJvdG8vdmFydmUvdjE7dmFydmV2MWIGcHJvdG8z", [file_google_protobuf_timestamp, file_varve_v1_catalog]);
 
 /**
  * A request to delete streams.
@@ -155,6 +157,98 @@ export const DeletedStreamSchema: GenMessage<DeletedStream> = /*@__PURE__*/
   messageDesc(file_varve_v1_prefix, 2);
 
 /**
+ * Asks for one page of a folder.
+ *
+ * @generated from message varve.v1.ListFolderRequest
+ */
+export type ListFolderRequest = Message<"varve.v1.ListFolderRequest"> & {
+  /**
+   * The beginning of the full names, such as "app/users/". An entry is a name up to the first slash after the prefix.
+   * A prefix without a slash, such as the empty one, lists namespaces as folders.
+   *
+   * @generated from field: string prefix = 1;
+   */
+  prefix: string;
+
+  /**
+   * The most entries to return, up to 1000. The default is 100.
+   *
+   * @generated from field: uint32 page_size = 2;
+   */
+  pageSize: number;
+
+  /**
+   * The next_page_token of the previous page.
+   *
+   * @generated from field: string page_token = 3;
+   */
+  pageToken: string;
+};
+
+/**
+ * Describes the message varve.v1.ListFolderRequest.
+ * Use `create(ListFolderRequestSchema)` to create a new message.
+ */
+export const ListFolderRequestSchema: GenMessage<ListFolderRequest> = /*@__PURE__*/
+  messageDesc(file_varve_v1_prefix, 3);
+
+/**
+ * A page of a folder.
+ *
+ * @generated from message varve.v1.ListFolderResponse
+ */
+export type ListFolderResponse = Message<"varve.v1.ListFolderResponse"> & {
+  /**
+   * The streams and folders by name. Within a namespace, a slash sorts after all other characters.
+   *
+   * @generated from field: repeated varve.v1.FolderEntry entries = 1;
+   */
+  entries: FolderEntry[];
+
+  /**
+   * It is empty after the last page.
+   *
+   * @generated from field: string next_page_token = 2;
+   */
+  nextPageToken: string;
+};
+
+/**
+ * Describes the message varve.v1.ListFolderResponse.
+ * Use `create(ListFolderResponseSchema)` to create a new message.
+ */
+export const ListFolderResponseSchema: GenMessage<ListFolderResponse> = /*@__PURE__*/
+  messageDesc(file_varve_v1_prefix, 4);
+
+/**
+ * A stream or a folder.
+ *
+ * @generated from message varve.v1.FolderEntry
+ */
+export type FolderEntry = Message<"varve.v1.FolderEntry"> & {
+  /**
+   * The full name, with the namespace. That of a folder ends in a slash, and is the prefix that lists it.
+   *
+   * @generated from field: string name = 1;
+   */
+  name: string;
+
+  /**
+   * It is absent for a folder.
+   *
+   * @generated from field: varve.v1.Stream stream = 2;
+   */
+  stream?: Stream;
+};
+
+/**
+ * Describes the message varve.v1.FolderEntry.
+ * Use `create(FolderEntrySchema)` to create a new message.
+ */
+export const FolderEntrySchema: GenMessage<FolderEntry> = /*@__PURE__*/
+  messageDesc(file_varve_v1_prefix, 5);
+
+/**
  * Operations on all streams whose names begin with a prefix.
  *
  * @generated from service varve.v1.PrefixService
@@ -170,6 +264,17 @@ export const PrefixService: GenService<{
     methodKind: "unary";
     input: typeof DeleteStreamsRequestSchema;
     output: typeof DeleteStreamsResponseSchema;
+  },
+  /**
+   * Returns one page of the streams and folders directly under a prefix. A slash in a name ends the name of a folder.
+   * The cost does not depend on what the folders contain. The caller sees a folder if it may describe a stream in it.
+   *
+   * @generated from rpc varve.v1.PrefixService.ListFolder
+   */
+  listFolder: {
+    methodKind: "unary";
+    input: typeof ListFolderRequestSchema;
+    output: typeof ListFolderResponseSchema;
   },
 }> = /*@__PURE__*/
   serviceDesc(file_varve_v1_prefix, 0);

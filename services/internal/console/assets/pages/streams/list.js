@@ -17,13 +17,19 @@ import { deleteByPrefix } from "./prefix.js";
 
 const pageSize = 25;
 
-/** @type {import("../../lib/table.js").Column<Stats>[]} */
-const columns = [
-  { title: "Name", cell: ({ stream, contents }) => [
-    h("a", { href: href("streams", { stream: stream.name }) }, stream.name),
+/** Returns a link to a stream, with its badges. @param {Stats} stats @param {string} text */
+export function nameCell({ stream, contents }, text) {
+  return [
+    h("a", { href: href("streams", { stream: stream.name }) }, text),
     stream.effective?.compact && badge("compacted", "info"),
     stream.feed && badge("feed", "info"),
-    contents.unknownReason && h("div", { class: "note" }, contents.unknownReason)] },
+    contents.unknownReason && h("div", { class: "note" }, contents.unknownReason),
+  ];
+}
+
+/** @type {import("../../lib/table.js").Column<Stats>[]} */
+export const columns = [
+  { title: "Name", cell: (s) => nameCell(s, s.stream.name) },
   { title: "Shards", numeric: true, optional: true, cell: (s) => s.stream.shards },
   { title: "Records", numeric: true, cell: (s) => count(s.contents.records) },
   { title: "Size", numeric: true, cell: (s) => size(s.contents.bytes) },
@@ -32,9 +38,13 @@ const columns = [
   { title: "Expires", optional: true, cell: ({ stream }) => (stream.ttl ? `${duration(stream.ttl)} after last use` : stream.expireTime ? when(stream.expireTime) : "never") },
 ];
 
-/** @param {"Streams" | "Namespaces"} active */
+/** @param {"Streams" | "Folders" | "Namespaces"} active */
 export function listTabs(active) {
-  return tabs([["All streams", href("streams")], ["Namespaces", href("streams", { view: "namespaces" })]], active === "Streams" ? "All streams" : active);
+  return tabs([
+    ["All streams", href("streams")],
+    ["Folders", href("streams", { view: "folders" })],
+    ["Namespaces", href("streams", { view: "namespaces" })],
+  ], active === "Streams" ? "All streams" : active);
 }
 
 /** @param {import("../../lib/router.js").Page} page */

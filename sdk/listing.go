@@ -1,0 +1,73 @@
+package sdk
+
+import (
+	"context"
+	"iter"
+
+	"connectrpc.com/connect"
+
+	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
+)
+
+type (
+	// FolderEntry is a stream or a folder. The name of a folder ends in a slash, and its Stream is nil.
+	FolderEntry = varvev1.FolderEntry
+	// FolderStatsEntry is a stream with its figures, or a folder, whose Stats is nil.
+	FolderStatsEntry = varvev1.FolderStatsEntry
+)
+
+// listingPage is the largest page that a server returns.
+const listingPage = 1000
+
+// ListFolder yields the streams and the folders directly under a prefix, such as "app/users/". The prefix begins with
+// the namespace, and one without a slash lists namespaces as folders. The cost does not depend on what the folders
+// contain. After an error it ends.
+func (c *Client) ListFolder(ctx context.Context, prefix string) iter.Seq2[*FolderEntry, error] {
+	const op = "list a folder"
+	return pages(func(token string) ([]*FolderEntry, string, error) {
+		r, err := call(ctx, c, op, always, &varvev1.ListFolderRequest{Prefix: prefix, PageSize: listingPage, PageToken: token},
+			func(e *endpoint, ctx context.Context, r *varvev1.ListFolderRequest) (*varvev1.ListFolderResponse, error) {
+				return e.prefixes.ListFolder(ctx, r)
+			})
+		return r.GetEntries(), r.GetNextPageToken(), explainUnimplemented(err, op, "folders")
+	})
+}
+
+// ListFolderStats is [Client.ListFolder] with the figures of the streams. It wakes no shard.
+func (c *Client) ListFolderStats(ctx context.Context, prefix string) iter.Seq2[*FolderStatsEntry, error] {
+	const op = "list a folder"
+	return pages(func(token string) ([]*FolderStatsEntry, string, error) {
+		r, err := call(ctx, c, op, always, &varvev1.ListFolderStatsRequest{Prefix: prefix, PageSize: statsPage, PageToken: token},
+			func(e *endpoint, ctx context.Context, r *varvev1.ListFolderStatsRequest) (*varvev1.ListFolderStatsResponse, error) {
+				return e.listings.ListFolderStats(ctx, r)
+			})
+		return r.GetEntries(), r.GetNextPageToken(), explainUnimplemented(err, op, "folders")
+	})
+}
+
+// QueueStreams yields the names of the streams in a namespace for which [Client.Queues] is worth calling: those that
+// begin with prefix, have a queue, and may be consumed. It may include others, and with a server of release 0.4.0 or
+// earlier it includes all streams. It wakes no shard. After an error it ends.
+func (c *Client) QueueStreams(ctx context.Context, namespace, prefix string) iter.Seq2[string, error] {
+	return pages(func(token string) ([]string, string, error) {
+		r, err := call(ctx, c, "list the streams with queues", always,
+			&varvev1.ListQueueStreamsRequest{Namespace: namespace, Prefix: prefix, PageSize: listingPage, PageToken: token}, listQueueStreams)
+		return r.GetStreams(), r.GetNextPageToken(), err
+	})
+}
+
+// listQueueStreams lists all streams if the server cannot select them. Both calls have the same page tokens.
+func listQueueStreams(e *endpoint, ctx context.Context, r *varvev1.ListQueueStreamsRequest) (*varvev1.ListQueueStreamsResponse, error) {
+	selected, err := e.listings.ListQueueStreams(ctx, r)
+	if connect.CodeOf(err) != connect.CodeUnimplemented {
+		return selected, err
+	}
+	all, err := e.catalog.ListStreams(ctx, &varvev1.ListStreamsRequest{
+		Namespace: r.GetNamespace(), Prefix: r.GetPrefix(), PageSize: r.GetPageSize(), PageToken: r.GetPageToken(),
+	})
+	out := &varvev1.ListQueueStreamsResponse{NextPageToken: all.GetNextPageToken()}
+	for _, stream := range all.GetStreams() {
+		out.Streams = append(out.Streams, stream.GetName())
+	}
+	return out, err
+}
