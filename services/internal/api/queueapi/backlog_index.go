@@ -15,7 +15,7 @@ import (
 // This file finds the streams whose backlogs the metrics cover, and notices when their shards change.
 //
 // The catalog lists the internal stream of each queue, but its name has only a hash of the source's name. A broker
-// learns that name when it leads a shard of the source or sees one change, and otherwise searches the namespace.
+// learns that name when it leads a shard of the source or sees one change, and otherwise from the [Listing] of the namespace.
 
 const (
 	// searchRest times the duration of a search passes before the next one, up to maxSearchRest.
@@ -139,19 +139,11 @@ func (x *backlogIndex) searchNames(ctx context.Context) error {
 	if len(namespaces) == 0 {
 		return nil
 	}
-	name := func(row catalog.StreamRow) {
-		prefix := meta.InternalPrefixOf(row.Name)
-		x.mu.Lock()
-		defer x.mu.Unlock()
-		if s := x.streams[prefix]; s != nil && s.name.Name == "" {
-			s.name, s.changed = row.Name, true
-		}
-	}
 	for after := ""; ; {
 		rows, next, err := x.catalog.Namespaces(ctx, "", after, 0)
 		for i := 0; i < len(rows) && err == nil; i++ {
 			if namespaces[meta.InternalPrefixOf(meta.StreamName{Namespace: rows[i].Name})] {
-				err = x.core.EachStream(ctx, rows[i].Name, "", name)
+				err = x.searchNamespace(ctx, rows[i].Name)
 			}
 		}
 		if err != nil {
@@ -164,6 +156,32 @@ func (x *backlogIndex) searchNames(ctx context.Context) error {
 	defer x.mu.Unlock()
 	maps.DeleteFunc(x.streams, func(_ string, s *indexedStream) bool { return s.name.Name == "" && !s.changed })
 	return nil
+}
+
+// searchNamespace names the entries of the streams in a namespace that have queues.
+func (x *backlogIndex) searchNamespace(ctx context.Context, namespace string) error {
+	find, err := x.listing.finder(ctx)
+	if err != nil {
+		return err
+	}
+	for candidate, err := range find(ctx, catalog.NameRange{Namespace: namespace}, "") {
+		if err != nil {
+			return err
+		}
+		if candidate.HasQueue {
+			x.nameEntry(meta.StreamName{Namespace: namespace, Name: candidate.Name})
+		}
+	}
+	return nil
+}
+
+func (x *backlogIndex) nameEntry(name meta.StreamName) {
+	prefix := meta.InternalPrefixOf(name)
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	if s := x.streams[prefix]; s != nil && s.name.Name == "" {
+		s.name, s.changed = name, true
+	}
 }
 
 func (x *backlogIndex) logFailure(err error) {
