@@ -3,6 +3,7 @@ package tiering
 import (
 	"os"
 	"path/filepath"
+	"slices"
 	"testing"
 	"time"
 
@@ -105,7 +106,7 @@ func filesIn(t *testing.T, dir string) (files []string) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	return files
+	return slices.DeleteFunc(files, func(path string) bool { return filepath.Base(path) == "name" })
 }
 
 // Rows: N13

@@ -68,7 +68,7 @@ func (w *world) get(i int) bool {
 // files is what really lies on the disk.
 func (w *world) files() (n int, bytes int64) {
 	_ = filepath.Walk(w.dir, func(_ string, info os.FileInfo, err error) error {
-		if err == nil && info.Mode().IsRegular() {
+		if err == nil && info.Mode().IsRegular() && info.Name() != nameFile {
 			n++
 			bytes += info.Size()
 		}

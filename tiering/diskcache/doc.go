@@ -2,6 +2,7 @@
 // be downloaded again, not after a restart either.
 //
 //	<dir>/<hash of folder>/<hash of piece>   the bytes as they came; the file's time is its last use
+//	<dir>/<hash of folder>/name              the folder's name, by which a [Pruner] judges it
 //	<dir>/new                                the one that is being written
 //
 // The directory is the index: there is no other, in memory or in a file, that could be

@@ -69,10 +69,10 @@ func (c *Cache) put(p put) {
 	if cost > room/2 {
 		return
 	}
-	if c.used.Load()+cost > room {
-		c.trim(room*9/10 - cost)
+	if c.used.Load()+cost+nameCost > room {
+		c.trim(room*9/10 - cost - nameCost)
 	}
-	if err := c.write(path, p.data); err != nil {
+	if err := c.write(p.key, p.data); err != nil {
 		c.trim(c.used.Load() / 2)
 		return
 	}
@@ -82,8 +82,8 @@ func (c *Cache) put(p put) {
 
 // write makes a file that is whole as soon as it has its name. A crash of the machine may
 // leave it with that name and without its bytes, which whoever reads it will notice.
-func (c *Cache) write(path string, data []byte) error {
-	if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
+func (c *Cache) write(k Key, data []byte) error {
+	if err := c.writeName(k.Folder); err != nil {
 		return err
 	}
 	unfinished, now := filepath.Join(c.opt.Dir, "new"), c.opt.Now()
@@ -92,7 +92,7 @@ func (c *Cache) write(path string, data []byte) error {
 		err = os.Chtimes(unfinished, now, now) // by the clock that uses are noted by
 	}
 	if err == nil {
-		err = os.Rename(unfinished, path)
+		err = os.Rename(unfinished, k.path(c.opt.Dir))
 	}
 	if err != nil {
 		_ = os.Remove(unfinished)
@@ -105,6 +105,7 @@ type file struct {
 	folder, name string
 	cost         int64
 	used         int64 // when last, in ns
+	left         *int  // how many pieces its folder has
 }
 
 // trim removes the least recently used until the others count for no more than that.
@@ -117,7 +118,10 @@ func (c *Cache) trim(most int64) {
 		}
 		if os.Remove(filepath.Join(f.folder, f.name)) == nil {
 			total -= f.cost
-			_ = os.Remove(f.folder) // succeeds when it was the last
+			if *f.left--; *f.left == 0 {
+				total -= nameCost
+				_ = os.RemoveAll(f.folder)
+			}
 		}
 	}
 	c.used.Store(total)
@@ -134,16 +138,25 @@ func (c *Cache) list() (files []file, total int64) {
 			continue
 		}
 		inside, _ := os.ReadDir(folder)
+		pieces := new(int)
 		for _, e := range inside {
+			if e.Name() == nameFile && e.Type().IsRegular() {
+				continue
+			}
 			info, err := e.Info()
 			if err != nil || !info.Mode().IsRegular() || !isHash(e.Name()) {
 				_ = os.RemoveAll(filepath.Join(folder, e.Name()))
 				continue
 			}
-			files = append(files, file{folder, e.Name(), c.cost(info.Size()), info.ModTime().UnixNano()})
+			files = append(files, file{folder, e.Name(), c.cost(info.Size()), info.ModTime().UnixNano(), pieces})
+			*pieces++
 			total += files[len(files)-1].cost
 		}
-		_ = os.Remove(folder) // succeeds when it is empty
+		if *pieces == 0 {
+			_ = os.RemoveAll(folder)
+		} else {
+			total += nameCost
+		}
 	}
 	return files, total
 }

@@ -3,16 +3,16 @@ package diskcache
 import (
 	"errors"
 	"io/fs"
+	"maps"
 	"os"
-	"path/filepath"
 	"slices"
 )
 
-// Pruner removes the folders that are no longer wanted. The directory holds only hashes of
-// their names, so it needs the list of all that are. Not safe for concurrent use.
+// Pruner removes the folders that are no longer wanted. Not safe for concurrent use.
 type Pruner struct {
-	c    *Cache
-	kept map[string]bool // the directories that the last listing wanted
+	c     *Cache
+	kept  map[string]bool   // the directories that the last listing wanted
+	names map[string]string // the folders that [Pruner.Folders] last found, by directory
 }
 
 // Pruner returns a pruner for the cache.
@@ -49,15 +49,6 @@ func (p *Pruner) Prune(changed bool, list func(keep func(folder string)) error) 
 	if err != nil {
 		return err
 	}
-	if p.kept = kept; len(unwanted) == 0 {
-		return nil
-	}
-	p.c.call(func() {
-		p.c.flush() // a waiting piece would bring its folder back
-		for name := range unwanted {
-			err = errors.Join(err, os.RemoveAll(filepath.Join(p.c.opt.Dir, name)))
-		}
-		p.c.trim(p.c.room()) // counts the bytes again
-	})
-	return err
+	p.kept = kept
+	return p.remove(slices.Collect(maps.Keys(unwanted)))
 }

@@ -3,13 +3,11 @@ package upkeep
 import (
 	"context"
 	"fmt"
-	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/services/internal/base/job"
 	"github.com/varve-io/varve/tiering"
@@ -90,56 +88,6 @@ func (e *Eraser) eraseLog(ctx context.Context) error {
 			return nil
 		},
 	}.Run(ctx)
-}
-
-// eraseCache removes deleted streams from the disk cache. Any broker may have read a
-// stream from the bucket, so the cache is compared with the catalog's list of streams.
-func (e *Eraser) eraseCache(ctx context.Context) error {
-	var (
-		pruner  = e.opts.Store.CachePruner()
-		changed atomic.Bool // streams were created, changed or deleted since the last listing
-		watch   sync.Once   // only once there is something in the cache
-	)
-	var watching sync.WaitGroup
-	defer watching.Wait()
-	list := func(keep func(meta.StreamName, meta.Incarnation)) error {
-		listing, cancel := context.WithTimeout(ctx, time.Minute)
-		defer cancel()
-		at, err := e.opts.Catalog.Revision(listing)
-		if err != nil {
-			return err
-		}
-		watch.Do(func() {
-			watching.Go(func() { e.watchStreams(ctx, at, &changed) })
-		})
-		for s, err := range e.opts.Catalog.EachStream(listing, at) {
-			if err != nil {
-				return err
-			}
-			keep(s.Stream.Name, s.Stream.Incarnation)
-		}
-		return nil
-	}
-	return job.Periodic{Name: job.Erasure, Delay: 2 * eraseEvery, Every: 2 * eraseEvery, Pass: func(ctx context.Context) error {
-		if err := pruner.Prune(changed.Swap(false), list); err != nil {
-			changed.Store(true)
-			return e.failed(ctx, "disk cache", err)
-		}
-		return nil
-	}}.Run(ctx)
-}
-
-// watchStreams sets a flag whenever the list of streams may have changed after a revision.
-func (e *Eraser) watchStreams(ctx context.Context, seen catalog.Revision, changed *atomic.Bool) {
-	for ; ctx.Err() == nil; job.Sleep(ctx, time.Second) {
-		if at, err := e.opts.Catalog.Changed(ctx, catalog.AreaStreams, seen); err == nil {
-			// Changes during the pause are reported by the next call, all at once.
-			if seen, err = e.opts.Catalog.Revision(ctx); err != nil {
-				seen = at
-			}
-		}
-		changed.Store(true)
-	}
 }
 
 func (e *Eraser) failed(ctx context.Context, where string, err error) error {
