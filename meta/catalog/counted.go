@@ -44,6 +44,8 @@ type creationQueue struct {
 type creationQueues struct {
 	mu          sync.Mutex
 	byNamespace map[string]*creationQueue
+
+	recounts recounts // It has its own lock.
 }
 
 func (s *creationQueues) join(namespace string, own *creation) *creationQueue {

@@ -30,6 +30,7 @@ type deleteCheck func(d *Deleted, deadline meta.Micros) error
 
 func (c *Catalog) delete(ctx context.Context, n meta.StreamName, incarnation meta.Incarnation, check deleteCheck) (Deleted, error) {
 	var mine *Deleted // an attempt whose outcome is unknown
+	attempts := 0
 	return change(ctx, c, "delete stream "+n.String(), func() (Deleted, error) {
 		ctx := readscope.New(ctx)
 		row, err := c.Stream(ctx, n)
@@ -47,7 +48,8 @@ func (c *Catalog) delete(ctx context.Context, n meta.StreamName, incarnation met
 			return Deleted{}, meta.Errorf(meta.ErrNotFound, "%w", gone)
 		}
 		incarnation = row.Incarnation // a retry never reaches a later creation
-		d, err := c.deleteOnce(ctx, row, check)
+		attempts++
+		d, err := c.deleteOnce(ctx, row, check, attempts <= releaseAttempts)
 		if isUnknown(err) {
 			mine = &d
 		}
@@ -55,8 +57,11 @@ func (c *Catalog) delete(ctx context.Context, n meta.StreamName, incarnation met
 	})
 }
 
+// releaseAttempts is how often a delete tries to lower the counts of a quota. A conflict on those must not make it fail.
+const releaseAttempts = 3
+
 // deleteOnce tries the transaction once.
-func (c *Catalog) deleteOnce(ctx context.Context, row StreamRow, check deleteCheck) (Deleted, error) {
+func (c *Catalog) deleteOnce(ctx context.Context, row StreamRow, check deleteCheck, release bool) (Deleted, error) {
 	d, t, err := c.prepareDelete(ctx, row, check)
 	if err != nil {
 		return Deleted{}, err
@@ -67,6 +72,14 @@ func (c *Catalog) deleteOnce(ctx context.Context, row StreamRow, check deleteChe
 	}
 	t.If = append(t.If, purges.If...)
 	t.Then = append(t.Then, purges.Then...)
+	if release {
+		counts, err := c.releaseCounts(ctx, row)
+		if err != nil {
+			return Deleted{}, err
+		}
+		t.If = append(t.If, counts.If...)
+		t.Then = append(t.Then, counts.Then...)
+	}
 	if len(t.Then) >= MaxOps { // The journal adds one.
 		t.Then = deleteByPrefix(t.Then, row)
 	}

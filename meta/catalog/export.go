@@ -36,9 +36,11 @@ var exportDirs = [...]string{dirFeatures, dirTokens, dirNamespaces, dirQuotas, d
 
 // Settings reads the catalog at one revision, without streams and shards: those follow by
 // [Catalog.EachStream]. A compaction while it reads makes it start over.
-func (c *Catalog) Settings(ctx context.Context) (Export, error) {
+func (c *Catalog) Settings(ctx context.Context) (Export, error) { return c.settings(ctx, true) }
+
+func (c *Catalog) settings(ctx context.Context, withNames bool) (Export, error) {
 	for {
-		e, err := c.settingsOnce(ctx)
+		e, err := c.settingsOnce(ctx, withNames)
 		if errors.Is(err, ErrCompacted) {
 			continue
 		}
@@ -46,7 +48,7 @@ func (c *Catalog) Settings(ctx context.Context) (Export, error) {
 	}
 }
 
-func (c *Catalog) settingsOnce(ctx context.Context) (Export, error) {
+func (c *Catalog) settingsOnce(ctx context.Context, withNames bool) (Export, error) {
 	page, err := c.kv.Range(ctx, RangeRequest{Prefix: keyCluster})
 	if err != nil {
 		return Export{}, err
@@ -63,7 +65,7 @@ func (c *Catalog) settingsOnce(ctx context.Context) (Export, error) {
 		return Export{}, err
 	}
 	for _, dir := range exportDirs {
-		if dir == dirStreams {
+		if dir == dirStreams || dir == dirTombstones && !withNames {
 			break
 		}
 		if dir == dirPurged && !slices.Contains(e.Features, FeatureFeedSources) {

@@ -79,10 +79,21 @@ func openPurge(p Purge) Op {
 
 // ForgetPurged removes the records of purges that no longer matter.
 func (c *Catalog) ForgetPurged(ctx context.Context) error {
-	records, _, err := readAll(ctx, c.kv, dirPurged)
-	if err != nil || len(records) == 0 {
-		return err
+	for r, more := (RangeRequest{Prefix: dirPurged}), true; more; {
+		page, err := c.kv.Range(ctx, r)
+		if err != nil || len(page.Items) == 0 {
+			return err
+		}
+		if err := c.forgetPurged(ctx, page.Items); err != nil {
+			return err
+		}
+		r.After, more = page.Items[len(page.Items)-1].Key, page.More
 	}
+	return nil
+}
+
+// forgetPurged judges some records by the snapshots and feeds, which it reads after them.
+func (c *Catalog) forgetPurged(ctx context.Context, records []KeyValue) error {
 	// A snapshot that is deleted during this call may just have given a feed back.
 	earlier, _, err := readAll(ctx, c.kv, dirSnapshots)
 	if err != nil {

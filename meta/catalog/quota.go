@@ -127,8 +127,7 @@ func (c *Catalog) UpdateQuota(ctx context.Context, namespace string, update func
 		if q != (Quota{}) {
 			write = Op{Key: write.Key, Value: encodeQuota(QuotaRow{namespace, q})}
 		}
-		// Creations do not raise the count while there is no limit, so the next one counts again.
-		r, err := c.commitJournaled(ctx, Transaction{If: guards, Then: append(forgetCounts(namespace), write)})
+		r, err := c.commitJournaled(ctx, Transaction{If: guards, Then: append(forgetUnusedCounts(namespace, old, q), write)})
 		if err == nil && !r.Applied {
 			err = errRaced
 		}

@@ -62,10 +62,15 @@ func (c *Catalog) commitWithinQuota(ctx context.Context, t Transaction) (Result,
 	return c.kv.Commit(ctx, t)
 }
 
+// spaceWait is how long after the start of a measurement requests wait for it. Later ones use the last result, and
+// without one they get nothing of the reserve.
+const spaceWait = time.Second
+
 // spaceByAccount caches how much of a full catalog each namespace holds.
 type spaceByAccount struct {
 	mu        sync.Mutex
 	measuring chan struct{} // Closed at the end of the measurement in progress, or nil.
+	began     time.Time
 	expires   time.Time
 	bytes     map[string]uint64
 	most      uint64
@@ -73,39 +78,59 @@ type spaceByAccount struct {
 
 // share returns the part of the reserve that an account may use.
 func (s *spaceByAccount) share(ctx context.Context, c *Catalog, account string) float64 {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if first := s.measuring; first != nil && s.bytes == nil {
-		s.mu.Unlock()
+	if measured, until := s.refresh(c); measured != nil {
 		select {
-		case <-first:
+		case <-measured:
+		case <-time.After(time.Until(until)):
 		case <-ctx.Done():
 		}
-		s.mu.Lock()
 	}
-	if began := time.Now(); s.measuring == nil && !began.Before(s.expires) {
-		s.measuring = make(chan struct{})
-		defer close(s.measuring)
-		s.mu.Unlock()
-		// The result is for later calls too, so a client that gives up does not end the measurement.
-		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 5*time.Minute)
-		defer cancel()
-		bytes, most := map[string]uint64{}, uint64(0)
-		err := c.eachRow(ctx, tenantDirs[:], []string{""}, func(dir string, kv KeyValue) {
-			account := scopeOf(kv.Key, dir).Account()
-			bytes[account] += rowBytes(kv)
-			most = max(most, bytes[account])
-		})
-		s.mu.Lock()
-		s.measuring, s.expires = nil, time.Now().Add(max(time.Second, 10*time.Since(began)))
-		if err == nil {
-			s.bytes, s.most = bytes, most
-		}
-	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
 	if s.most == 0 {
 		return 0
 	}
 	return 1 - float64(s.bytes[account])/float64(s.most)
+}
+
+// refresh starts a measurement if one is due. It returns what the caller should wait for, if anything.
+func (s *spaceByAccount) refresh(c *Catalog) (measured <-chan struct{}, until time.Time) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	due := s.measuring == nil && !time.Now().Before(s.expires)
+	if due {
+		s.measuring = make(chan struct{})
+		s.began = time.Now()
+		go s.measure(c) // The result is for later calls too. Closing the store ends it.
+	}
+	if due || s.bytes == nil {
+		return s.measuring, s.began.Add(spaceWait)
+	}
+	return nil, until
+}
+
+func (s *spaceByAccount) measure(c *Catalog) {
+	ctx, cancel := context.WithTimeout(context.Background(), recountTimeout)
+	defer cancel()
+	bytes, most, rows := map[string]uint64{}, uint64(0), 0
+	err := c.eachRow(ctx, tenantDirs[:], []string{""}, func(dir string, kv KeyValue) {
+		account := scopeOf(kv.Key, dir).Account()
+		bytes[account] += rowBytes(kv)
+		most = max(most, bytes[account])
+		rows++
+	})
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	rest := 10 * time.Since(s.began)
+	if err == nil {
+		s.bytes, s.most = bytes, most
+		if rows > len(tenantDirs)*inlineRows {
+			rest = restFactor * time.Since(s.began)
+		}
+	}
+	s.expires = time.Now().Add(max(time.Second, rest))
+	close(s.measuring)
+	s.measuring = nil
 }
 
 func rowBytes(kv KeyValue) uint64 { return uint64(rowOverhead + len(kv.Key) + len(kv.Value)) }

@@ -5,8 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-
-	"github.com/varve-io/varve/meta"
 )
 
 // This file counts the rows of a namespace, and keeps them within its quota.
@@ -19,39 +17,32 @@ type Usage struct {
 
 // Usage reads all rows of a namespace.
 func (c *Catalog) Usage(ctx context.Context, namespace string) (Usage, error) {
-	return c.usageIn(ctx, namespace, tenantDirs[:])
-}
-
-// usageIn counts the rows in some folders, of which that of the streams must be the first.
-func (c *Catalog) usageIn(ctx context.Context, namespace string, dirs []string) (u Usage, err error) {
-	internal := meta.InternalNamespace + "/" + escape(meta.InternalPrefixOf(meta.StreamName{Namespace: namespace}))
-	live := map[meta.StreamName]bool{}
-	err = c.eachRow(ctx, dirs, []string{namespace + "/", internal}, func(dir string, kv KeyValue) {
-		u.Bytes += rowBytes(kv)
-		switch name := scopeOf(kv.Key, dir); {
-		case dir == dirStreams && name.Internal():
-			u.Queues++
-			live[name] = true
-		case dir == dirStreams:
-			u.Streams++
-			live[name] = true
-		case dir == dirShards && !name.Internal():
-			u.Shards++
-		case dir == dirTombstones && !live[name]:
-			u.Names++
-		}
-	})
-	u.Names += u.Streams + u.Queues
-	return u, err
+	return rowCounter{kv: c.kv}.countAll(ctx, namespace)
 }
 
 // countedLimit is a limit on rows. While it is set, a key holds a number that is at least their
-// count. Creations raise it, and deletions leave it alone.
+// count. Creations raise it, and deletions leave it alone, except as [Catalog.releaseCounts] says.
 type countedLimit struct {
 	noun, remedy string
 	counterDir   string
 	dirs         []string
 	of           func(Usage) uint64
+}
+
+// in returns the limit that a quota sets, or 0.
+func (l countedLimit) in(q Quota) uint64 {
+	return l.of(Usage{Streams: q.Streams, Shards: q.Shards, Queues: q.Queues, Names: q.Names})
+}
+
+// prefixes returns those of the rows that count toward the limit.
+func (l countedLimit) prefixes(namespace string) (prefixes []string) {
+	if l.of(Usage{Streams: 1, Shards: 1, Names: 1}) > 0 {
+		prefixes = append(prefixes, ownRows(namespace))
+	}
+	if l.of(Usage{Queues: 1, Names: 1}) > 0 {
+		prefixes = append(prefixes, internalRows(namespace))
+	}
+	return prefixes
 }
 
 func countedLimits() []countedLimit {
@@ -71,6 +62,26 @@ func forgetCounts(namespace string) (ops []Op) {
 	return ops
 }
 
+// forgetUnusedCounts is forgetCounts for a change of a quota. Creations do not raise a count while there is no limit.
+func forgetUnusedCounts(namespace string, before, after Quota) (ops []Op) {
+	for _, l := range countedLimits() {
+		if l.in(before) == 0 || l.in(after) == 0 {
+			ops = append(ops, Op{Key: l.counterDir + namespace, Delete: true})
+		}
+	}
+	return ops
+}
+
+// countInline counts the rows for a limit, or starts a recount if they are many.
+func (c *Catalog) countInline(ctx context.Context, namespace string, l countedLimit) (uint64, error) {
+	u, err := rowCounter{kv: c.kv, inline: true}.count(ctx, l.dirs, l.prefixes(namespace)...)
+	if errors.Is(err, errManyRows) {
+		c.startRecount(namespace, func(recount) bool { return true })
+		return 0, errCounting(namespace)
+	}
+	return l.of(u), err
+}
+
 // reserve returns what a transaction that adds rows needs to keep a namespace within its limits.
 // Concurrent ones conflict on the counts, so the limits are exact.
 func (c *Catalog) reserve(ctx context.Context, namespace string, added Usage) (t Transaction, err error) {
@@ -79,19 +90,28 @@ func (c *Catalog) reserve(ctx context.Context, namespace string, added Usage) (t
 		return t, err
 	}
 	for _, l := range countedLimits() {
-		limit, n := l.of(Usage{Streams: q.Streams, Shards: q.Shards, Queues: q.Queues, Names: q.Names}), l.of(added)
+		limit, n := l.in(q), l.of(added)
 		if limit == 0 || n == 0 {
 			continue
 		}
 		key, count := l.counterDir+namespace, limit
+		counting := c.creations.recounts.get(namespace).running // It may end just after the count is read.
 		kv, found, _, err := c.kv.Get(ctx, key)
 		if err == nil && found {
 			count, err = decodeNumber(kv)
 		}
-		if err == nil && count+n > limit {
-			var u Usage
-			u, err = c.usageIn(ctx, namespace, l.dirs)
-			count = l.of(u)
+		if err != nil {
+			return t, err
+		}
+		switch large := found && count > inlineRows; {
+		case counting && (large || !found) && count+n > limit:
+			err = errCounting(namespace)
+		case large && count+n > limit:
+			err = c.confirmCount(namespace, l, count)
+		case large && !counting:
+			c.recountEarly(namespace, l, count, limit)
+		case count+n > limit:
+			count, err = c.countInline(ctx, namespace, l)
 		}
 		if err != nil {
 			return t, err

@@ -1,0 +1,45 @@
+package catalog
+
+import (
+	"context"
+	"iter"
+
+	"github.com/varve-io/varve/meta"
+)
+
+// SettingsWithoutNames is [Catalog.Settings] without the tombstones and the purges, which can be as many as the
+// streams. They follow by [Catalog.EachTombstone] and [Catalog.EachPurged].
+func (c *Catalog) SettingsWithoutNames(ctx context.Context) (Export, error) {
+	return c.settings(ctx, false)
+}
+
+// EachTombstone goes through all tombstones as of a revision, as [Catalog.EachStream] does through the streams.
+func (c *Catalog) EachTombstone(ctx context.Context, at Revision) iter.Seq2[meta.Tombstone, error] {
+	return eachDecoded(ctx, c.kv, dirTombstones, at, decodeTombstone)
+}
+
+// EachPurged is [Catalog.EachTombstone] for the recorded purges.
+func (c *Catalog) EachPurged(ctx context.Context, at Revision) iter.Seq2[meta.Tombstone, error] {
+	return eachDecoded(ctx, c.kv, dirPurged, at, decodePurged)
+}
+
+// eachDecoded yields the rows of a folder, and holds a page at a time. A pair with an error is the last.
+func eachDecoded[Row any](ctx context.Context, kv KV, dir string, at Revision, decode func(KeyValue) (Row, error)) iter.Seq2[Row, error] {
+	return func(yield func(Row, error) bool) {
+		for r, more := (RangeRequest{Prefix: dir, Limit: lookupPage, Revision: at}), true; more; {
+			page, err := kv.Range(ctx, r)
+			if err != nil {
+				yield(*new(Row), err)
+				return
+			}
+			for _, item := range page.Items {
+				row, err := decode(item)
+				if !yield(row, err) || err != nil {
+					return
+				}
+				r.After = item.Key
+			}
+			more = page.More
+		}
+	}
+}
