@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/services/internal/api"
 	"github.com/varve-io/varve/services/internal/api/adminapi"
 	"github.com/varve-io/varve/services/internal/api/facade"
@@ -44,8 +45,8 @@ func (s *server) openAPI(peers facade.Peers) *facade.Service {
 	o := tuned(n.opts.TuneAPI, APIOptions{Peers: peers, Authority: n.Authority, Versioned: n.Backend.Bucket.Versioned})
 	var p facade.Parts
 	// The quotas come first, but only the last service can measure a namespace.
-	measure := func(ctx context.Context, namespace string, sizes bool) (quota.Measurement, error) {
-		return p.Admin.MeasureNamespace(ctx, namespace, sizes)
+	measure := func(ctx context.Context, streams []catalog.StreamRow, adjacent bool) ([]quota.StreamSize, error) {
+		return p.Admin.StreamSizes(ctx, streams, adjacent)
 	}
 	p.Core = api.New(api.Options{
 		Broker: n.Broker, Catalog: n.Backend.Catalog, Quotas: quota.NewRegistry(n.Backend.Catalog, measure),

@@ -143,19 +143,11 @@ func (s Quotas) Get(ctx context.Context, by api.Caller, namespace string, local 
 	case <-ctx.Done():
 		return out, context.Cause(ctx)
 	}
-	m, err := s.measure(ctx, namespace, true)
-	if err == nil {
-		out.Rows, err = s.catalog.Usage(ctx, namespace)
-	}
+	m, err := s.core.Quotas.Report(ctx, namespace)
 	if err != nil {
 		return out, err
 	}
-	out.Streams, out.StoredBytes = m.Streams, m.Bytes
-	for _, size := range m.Shards {
-		if size < 0 {
-			out.Unmeasured++
-		}
-	}
+	out.Rows, out.Streams, out.StoredBytes, out.Unmeasured = m.Rows, m.Streams, m.Bytes, m.Unmeasured
 	out.Brokers = append(out.Brokers, s.askBrokers(ctx, by, namespace)...)
 	slices.SortFunc(out.Brokers, func(a, b BrokerUsage) int { return cmp.Compare(a.Broker, b.Broker) })
 	return out, nil
@@ -183,65 +175,4 @@ func (s Quotas) askBrokers(ctx context.Context, by api.Caller, namespace string)
 	}
 	calls.Wait()
 	return out
-}
-
-// measuredPage is small enough to read a manifest for each stream within statsWait.
-const measuredPage = 200
-
-// measure implements quota.Measure. It wakes no shard.
-func (c *state) measure(ctx context.Context, namespace string, sizes bool) (m quota.Measurement, err error) {
-	if t := c.core.Quotas.Tenant(namespace); max(t.Limit(quota.Shards), t.Limit(quota.Queues), t.Limit(quota.Names)) > 0 {
-		var cached bool
-		if m.Rows, cached = c.rowUsage.Get(namespace); !cached {
-			if m.Rows, err = c.catalog.Usage(ctx, namespace); err != nil {
-				return m, err
-			}
-			c.rowUsage.Put(namespace, m.Rows)
-		}
-	}
-	if !sizes {
-		m.Streams, err = c.catalog.CountStreams(ctx, namespace)
-		return m, err
-	}
-	m.Shards = map[meta.ShardID]int64{}
-	if m.Streams, err = c.measureStreams(ctx, namespace, "", &m); err == nil {
-		// Dead letters are copies of records, and outlast a trim of their stream.
-		_, err = c.measureStreams(ctx, meta.InternalNamespace, meta.InternalPrefixOf(meta.StreamName{Namespace: namespace}), &m)
-	}
-	return m, err
-}
-
-// measureStreams adds the sizes of the streams with a prefix to m, and returns their number.
-func (c *state) measureStreams(ctx context.Context, namespace, prefix string, m *quota.Measurement) (count uint64, err error) {
-	for after, more := "", true; more; more = after != "" {
-		var rows []catalog.StreamRow
-		if rows, after, err = c.catalog.Streams(ctx, namespace, prefix, after, measuredPage); err != nil {
-			return count, err
-		}
-		count += uint64(len(rows))
-		for len(rows) > 0 {
-			var streams []api.Stream
-			for shards := uint32(0); len(rows) > 0 && shards+rows[0].Shards <= maxStatsShards; rows = rows[1:] {
-				streams, shards = append(streams, api.Stream{StreamRow: rows[0]}), shards+rows[0].Shards
-			}
-			stats, err := Stats{c}.collect(ctx, c.core.BrokerCaller(), streams)
-			if err != nil {
-				return count, err
-			}
-			addSizes(m, stats)
-		}
-	}
-	return count, nil
-}
-
-func addSizes(m *quota.Measurement, stats []StreamStats) {
-	for _, st := range stats {
-		for n, shard := range st.Shards {
-			if id := st.Stream.Shard(uint32(n)); !shard.HasBytes {
-				m.Shards[id] = -1
-			} else if shard.Bytes > 0 {
-				m.Shards[id], m.Bytes = int64(shard.Bytes), m.Bytes+shard.Bytes
-			}
-		}
-	}
 }

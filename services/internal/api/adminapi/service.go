@@ -3,7 +3,6 @@ package adminapi
 import (
 	"context"
 	"sync"
-	"time"
 
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/services/internal/api"
@@ -12,10 +11,8 @@ import (
 	"github.com/varve-io/varve/services/internal/api/tableapi"
 	"github.com/varve-io/varve/services/internal/api/transactionapi"
 	"github.com/varve-io/varve/services/internal/base/job"
-	"github.com/varve-io/varve/services/internal/base/ttlcache"
 	"github.com/varve-io/varve/services/internal/broker"
 	"github.com/varve-io/varve/services/internal/health"
-	"github.com/varve-io/varve/services/internal/limit/quota"
 )
 
 // Peers makes this broker's calls to other brokers about themselves.
@@ -59,9 +56,8 @@ type state struct {
 	catalog *catalog.Catalog
 	opts    Options
 
-	quotaReports chan struct{}                          // Holds one element for each call of [Quotas.Get] that is measuring.
-	stateScan    sync.Mutex                             // One such call at a time looks at all shards of the broker.
-	rowUsage     *ttlcache.Cache[string, catalog.Usage] // Only the metrics use these counts.
+	quotaReports chan struct{} // Holds one element for each call of [Quotas.Get] that is measuring.
+	stateScan    sync.Mutex    // One such call at a time looks at all shards of the broker.
 }
 
 // Service converts to each group of operations of this package, such as [Cluster].
@@ -71,11 +67,6 @@ type Service struct{ *state }
 func New(core *api.Core, o Options) Service {
 	return Service{&state{
 		core: core, broker: core.Broker, catalog: core.Catalog, opts: o,
-		quotaReports: make(chan struct{}, 4), rowUsage: ttlcache.New[string, catalog.Usage](time.Minute, 10_000),
+		quotaReports: make(chan struct{}, 4),
 	}}
-}
-
-// MeasureNamespace implements [quota.Measure]. It authorizes nothing.
-func (s Service) MeasureNamespace(ctx context.Context, namespace string, sizes bool) (quota.Measurement, error) {
-	return s.measure(ctx, namespace, sizes)
 }

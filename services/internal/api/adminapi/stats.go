@@ -172,6 +172,15 @@ type statsBatch struct {
 
 // collect gets the figures of streams. It makes one call to each broker that leads a shard.
 func (s Stats) collect(ctx context.Context, by api.Caller, streams []api.Stream) ([]StreamStats, error) {
+	rows, err := s.shardRows(ctx, streams)
+	if err != nil {
+		return nil, err
+	}
+	return s.figures(ctx, by, streams, rows), nil
+}
+
+// shardRows reads the rows of each stream's shards.
+func (s Stats) shardRows(ctx context.Context, streams []api.Stream) ([][]catalog.ShardRow, error) {
 	rows := make([][]catalog.ShardRow, len(streams))
 	var reads api.Workers
 	reads.SetLimit(statsWorkers)
@@ -181,9 +190,11 @@ func (s Stats) collect(ctx context.Context, by api.Caller, streams []api.Stream)
 			return err
 		})
 	}
-	if err := reads.Wait(); err != nil {
-		return nil, err
-	}
+	return rows, reads.Wait()
+}
+
+// figures is [Stats.collect] for streams whose shards' rows have been read.
+func (s Stats) figures(ctx context.Context, by api.Caller, streams []api.Stream, rows [][]catalog.ShardRow) []StreamStats {
 	out := make([]StreamStats, len(streams))
 	leaders := map[meta.BrokerID]statsBatch{}
 	var hibernating []catalog.ShardRow
@@ -215,7 +226,7 @@ func (s Stats) collect(ctx context.Context, by api.Caller, streams []api.Stream)
 	}
 	eachBounded(ctx, len(hibernating), func(ctx context.Context, i int) { *hibernatingTo[i] = s.broker.HibernatingStats(ctx, hibernating[i]) })
 	_ = calls.Wait() // No call returns an error.
-	return out, nil
+	return out
 }
 
 // ask returns the figures of shards as their leader has them.

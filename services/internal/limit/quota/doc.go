@@ -13,9 +13,10 @@
 // # Stored bytes
 //
 // A tenant adds the bytes that this broker accepts to the last measurement of the cluster. Appends
-// and scrapes of the metrics start measurements; no timer does.
+// and scrapes of the metrics start measurements; no timer does. A namespace with more than 1,000 streams is scanned
+// once, in steps, and its ledger then follows the changes of its shards. Many such changes start a measurement too.
 //
 // # Locks
 //
-// The order is Call, Tenant. Neither is held during I/O or a wait.
+// The order is Call, Tenant. The lock of a ledger is a leaf. None is held during I/O or a wait.
 package quota

@@ -5,33 +5,34 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/services/internal/base/job"
 )
 
 const measureWorkers = 4
 
-// Measure returns the number of streams of a namespace and, if sizes is set, its stored bytes.
-type Measure func(ctx context.Context, namespace string, sizes bool) (Measurement, error)
-
 // Registry holds the tenants of one broker. It is safe for concurrent use, and is a
 // prometheus.Collector.
 type Registry struct {
 	catalog      *catalog.Catalog
-	measure      Measure
+	sizes        Sizes
+	followFrom   chan catalog.Revision // Its first element starts the watch of the shards.
 	measurements *job.Queue
 	errors       atomic.Uint64
 	metrics      descriptions
 
-	tenants atomic.Pointer[map[string]*Tenant] // The map is replaced, never changed.
-	turn    chan struct{}                      // Holds one element during a reload.
+	tenants  atomic.Pointer[map[string]*Tenant] // The map is replaced, never changed.
+	accounts atomic.Pointer[map[string]*Tenant] // The same tenants by [meta.StreamName.Account].
+	turn     chan struct{}                      // Holds one element during a reload.
 }
 
 // NewRegistry returns a registry without tenants. It starts no goroutine.
-func NewRegistry(c *catalog.Catalog, measure Measure) *Registry {
-	r := &Registry{catalog: c, measure: measure, turn: make(chan struct{}, 1), metrics: describe()}
+func NewRegistry(c *catalog.Catalog, sizes Sizes) *Registry {
+	r := &Registry{catalog: c, sizes: sizes, followFrom: make(chan catalog.Revision, 1), turn: make(chan struct{}, 1), metrics: describe()}
 	r.measurements = job.NewQueue(job.QueueOptions{Name: job.Quotas, Workers: measureWorkers})
 	r.tenants.Store(new(map[string]*Tenant))
+	r.accounts.Store(new(map[string]*Tenant))
 	return r
 }
 
@@ -56,7 +57,7 @@ func (r *Registry) Run(ctx context.Context) error {
 		},
 		Await: func(ctx context.Context) error { return count(ctx, r.catalog.AwaitQuotas(ctx, read)) },
 	}
-	return job.RunAll(ctx, follow.Run, r.measurements.Run)
+	return job.RunAll(ctx, follow.Run, r.measurements.Run, r.followShards)
 }
 
 // measurementKey identifies a measurement in the queue. A namespace whose quota is set again has a new tenant.
@@ -67,7 +68,9 @@ func (k measurementKey) String() string { return "measuring namespace " + k.tena
 // queueMeasurement does not block. A measurement that fails is repeated only when it is needed again.
 func (r *Registry) queueMeasurement(t *Tenant) {
 	r.measurements.Add(measurementKey{t}, func(ctx context.Context) error {
-		err := t.runMeasurement(ctx, r.measure)
+		err := t.runMeasurement(ctx, func(ctx context.Context, _ string, sizes bool) (Measurement, error) {
+			return t.gauge.measure(ctx, t, sizes)
+		})
 		if err != nil && ctx.Err() == nil {
 			r.errors.Add(1)
 		}
@@ -88,14 +91,18 @@ func (r *Registry) Reload(ctx context.Context) (catalog.Revision, error) {
 		return 0, err
 	}
 	next := make(map[string]*Tenant, len(rows))
+	accounts := make(map[string]*Tenant, len(rows))
 	for _, row := range rows {
 		t := r.Tenant(row.Namespace)
 		if t == nil {
 			t = &Tenant{name: row.Namespace, measure: r.queueMeasurement, connections: map[string]int{}}
+			t.gauge = &gauge{ledger: ledger{catalog: r.catalog, namespace: row.Namespace, sizes: r.sizes, follow: r.follow}}
 		}
 		t.setQuota(row.Quota)
 		next[row.Namespace] = t
+		accounts[meta.StreamName{Namespace: row.Namespace}.Account()] = t
 	}
+	r.accounts.Store(&accounts)
 	r.tenants.Store(&next)
 	return at, err
 }

@@ -20,21 +20,23 @@ const (
 
 // Measurement is the size of a namespace in the whole cluster.
 type Measurement struct {
+	Counted bool // Streams and Rows are set.
 	Streams uint64
 	Rows    catalog.Usage // It is measured only for a namespace with a limit on shards, queues or names.
-	Bytes   uint64        // The sum of the shards whose size is known.
-	// Shards has the size of each shard that is not known to be empty. The size is -1 if the shard
-	// could not be measured.
-	Shards map[meta.ShardID]int64
+
+	Bytes      uint64 // A shard that could not be measured counts with its last known size.
+	Unmeasured uint64 // The number of such shards.
+	Partial    bool   // Bytes lacks the streams that a scan has yet to reach. The next measurement continues it.
 }
 
 // storage is what a tenant knows of its stored bytes. The tenant's mutex guards it.
 type storage struct {
-	measured, added int64 // added was accepted here since the last measurement began.
-	known           bool  // measured is valid.
-	outdated        bool  // A trim or a deletion ended after the last measurement began.
-	resets          int   // The number of calls of forget.
-	shards          map[meta.ShardID]int64
+	measured, added int64  // added was accepted here since the last measurement began.
+	known           bool   // measured is valid.
+	outdated        bool   // A trim or a deletion ended after the last measurement began.
+	resets          int    // The number of calls of forget.
+	partial         bool   // See [Measurement.Partial].
+	unmeasured      uint64 // See [Measurement.Unmeasured].
 
 	finished time.Time
 	took     time.Duration
@@ -42,7 +44,7 @@ type storage struct {
 }
 
 func (s *storage) forget() {
-	s.measured, s.added, s.known, s.outdated, s.shards = 0, 0, false, true, nil
+	s.measured, s.added, s.known, s.outdated, s.partial = 0, 0, false, true, false
 	s.resets++
 }
 
@@ -100,15 +102,34 @@ func (t *Tenant) tryStore(n int64) (measured <-chan struct{}, _ error) {
 			t.startMeasurement()
 		}
 		return nil, nil
+	case s.partial: // The scan may take minutes, so the append does not wait for it.
+		if age > s.interval() {
+			t.startMeasurement()
+		}
+		if s.measured+n > limit {
+			return nil, t.refuseBytes(limit)
+		}
 	case s.outdated || s.running != nil || age > s.interval():
 		if t.startMeasurement(); s.running != nil {
 			return s.running, ErrMeasuring
 		}
 	case s.known:
-		t.meters[StoredBytes].Refused++
-		return nil, &catalog.QuotaExceeded{Namespace: t.name, Limit: unit.Size(limit) + " stored", Remedy: "trim or delete streams"}
+		return nil, t.refuseBytes(limit)
 	}
 	return nil, t.unmeasured()
+}
+
+func (t *Tenant) refuseBytes(limit int64) error {
+	t.meters[StoredBytes].Refused++
+	return &catalog.QuotaExceeded{Namespace: t.name, Limit: unit.Size(limit) + " stored", Remedy: "trim or delete streams"}
+}
+
+// lastComplete returns the bytes of the last measurement, unless that was partial.
+func (t *Tenant) lastComplete() (m Measurement, ok bool) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	s := &t.storage
+	return Measurement{Bytes: uint64(s.measured + s.added), Unmeasured: s.unmeasured}, s.known && !s.partial
 }
 
 // Unstore takes back the bytes of a batch that was refused after [Tenant.Store].
@@ -132,7 +153,7 @@ func (t *Tenant) refresh() {
 	defer t.mu.Unlock()
 	s, age := &t.storage, time.Since(t.storage.finished)
 	limited := slices.ContainsFunc([]Resource{StoredBytes, Streams, Shards, Queues, Names}, func(r Resource) bool { return t.meters[r].limit > 0 })
-	if limited && (s.outdated && age > s.interval() || age > 60*s.interval()) {
+	if limited && ((s.outdated || s.partial) && age > s.interval() || age > 60*s.interval()) {
 		t.startMeasurement()
 	}
 }
@@ -147,7 +168,7 @@ func (t *Tenant) startMeasurement() {
 }
 
 // runMeasurement makes the measurement that startMeasurement queued.
-func (t *Tenant) runMeasurement(ctx context.Context, measure Measure) error {
+func (t *Tenant) runMeasurement(ctx context.Context, measure func(ctx context.Context, namespace string, sizes bool) (Measurement, error)) error {
 	s, began := &t.storage, time.Now()
 	t.mu.Lock()
 	covered, resets, sizes := s.added, s.resets, t.meters[StoredBytes].limit > 0
@@ -165,19 +186,23 @@ func (t *Tenant) runMeasurement(ctx context.Context, measure Measure) error {
 	if err != nil {
 		return err
 	}
-	s.took, t.meters[Streams].Current = time.Since(began), float64(m.Streams)
-	t.meters[Shards].Current, t.meters[Queues].Current, t.meters[Names].Current = float64(m.Rows.Shards), float64(m.Rows.Queues), float64(m.Rows.Names)
+	s.took = time.Since(began)
+	if m.Counted {
+		t.meters[Streams].Current = float64(m.Streams)
+		t.meters[Shards].Current, t.meters[Queues].Current, t.meters[Names].Current = float64(m.Rows.Shards), float64(m.Rows.Queues), float64(m.Rows.Names)
+	}
 	if !sizes || resets != s.resets {
 		return nil
 	}
-	s.measured, s.added, s.known = int64(m.Bytes), max(0, s.added-covered), true
-	for id, size := range m.Shards {
-		if size < 0 { // An offline shard counts with its last known size.
-			m.Shards[id] = s.shards[id]
-			s.measured += s.shards[id]
-			s.took = min(s.took, time.Second/10) // The wait for it says nothing about the cost.
-		}
+	s.measured, s.known = int64(m.Bytes), true
+	s.partial, s.unmeasured = m.Partial, m.Unmeasured
+	if m.Unmeasured > 0 {
+		s.took = min(s.took, time.Second/10) // The wait for an offline shard says nothing about the cost.
 	}
-	s.shards = m.Shards
+	if m.Partial {
+		t.startMeasurement()
+		return nil
+	}
+	s.added = max(0, s.added-covered)
 	return nil
 }

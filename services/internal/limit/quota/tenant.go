@@ -106,6 +106,7 @@ func (m *meter) count(n int64) {
 type Tenant struct {
 	name    string
 	measure func(*Tenant) // It queues a measurement.
+	gauge   *gauge
 
 	mu          sync.Mutex
 	meters      [NumResources]meter
