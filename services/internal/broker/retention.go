@@ -2,7 +2,6 @@ package broker
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"time"
 
@@ -21,7 +20,7 @@ const (
 	wakeAgain = 5 * time.Second
 	// Of the shards that a new retention concerns, this many are due at once, and then one after each
 	// dueSpacing. That leaves turns for the shards of other namespaces.
-	dueAtOnce, dueSpacing = 100, 100 * time.Millisecond
+	dueAtOnce, dueSpacing = 100, 5 * time.Millisecond
 	// applyTimeout bounds the read of a stream's shards, for which a client waits.
 	applyTimeout = 5 * time.Second
 )
@@ -29,23 +28,34 @@ const (
 // runRetention looks for such shards until ctx ends. Every broker does this. The first one leads a shard, and the
 // others find it led.
 func (b *Broker) runRetention(ctx context.Context) error {
-	due := 0
-	return job.Periodic{
-		Name: job.Retention, Wake: b.retentionDue, Patience: 2 * time.Hour,
+	// A change can concern millions of shards. Those that are due must not wait until all of them are scheduled.
+	scheduled := make(chan struct{}, 1)
+	changes := job.Periodic{
+		Name: job.Retention, Every: b.opts.Purge, Wake: b.retentionDue, Patience: 24 * time.Hour,
 		Pass: func(ctx context.Context) error {
 			defer job.Begin(ctx, job.Housekeeping)()
-			changes := b.opts.Catalog.ApplyRetentions(ctx, b.expireHibernating)
-			var err error
+			defer job.Notify(scheduled)
+			return b.opts.Catalog.ApplyRetentions(ctx, func(ctx context.Context, scope meta.StreamName) error {
+				return b.expireHibernating(ctx, scope, scheduled)
+			})
+		},
+	}
+	due := 0
+	wakes := job.Periodic{
+		Name: job.Retention, Delay: job.UntilWoken, Wake: scheduled, Patience: 2 * time.Hour,
+		Pass: func(ctx context.Context) (err error) {
+			defer job.Begin(ctx, job.Housekeeping)()
 			due, err = b.wakeExpired(ctx)
-			return errors.Join(changes, err)
+			return err
 		},
 		Next: func() time.Duration {
 			if due >= dueAtOnce/2 { // More are about to be due, if a retention has changed.
 				return min(wakeAgain, b.opts.Purge)
 			}
-			return b.opts.Purge
+			return 0
 		},
-	}.Run(ctx)
+	}
+	return job.RunAll(ctx, changes.Run, wakes.Run)
 }
 
 // wakeExpired queues the shards that are due, and returns their number.
@@ -109,7 +119,7 @@ func (b *Broker) RetentionChanged(namespace string) {
 		return
 	}
 	b.opts.Group.Go("retention", func(ctx context.Context) error { // The catalog has no note of the change.
-		if err := b.expireHibernating(ctx, meta.StreamName{Namespace: namespace}); err != nil && ctx.Err() == nil {
+		if err := b.expireHibernating(ctx, meta.StreamName{Namespace: namespace}, b.retentionDue); err != nil && ctx.Err() == nil {
 			b.opts.Logger.Warn("hibernating shards apply the new retention only when they are next used", "namespace", namespace, "error", err)
 		}
 		job.Notify(b.retentionDue)
@@ -117,8 +127,9 @@ func (b *Broker) RetentionChanged(namespace string) {
 	})
 }
 
-// expireHibernating makes the hibernating shards of a stream or a namespace due for their retention.
-func (b *Broker) expireHibernating(ctx context.Context, scope meta.StreamName) error {
+// expireHibernating makes the hibernating shards of a stream or a namespace due for their retention. It notifies
+// scheduled as it goes.
+func (b *Broker) expireHibernating(ctx context.Context, scope meta.StreamName, scheduled chan<- struct{}) error {
 	shards, began := 0, b.opts.Now()
 	return b.streams.Each(ctx, scope, func(st *Stream) error {
 		if !archive.RemovesRecords(st.Effective) || scope.Name == "" && st.Config.Compact { // Such a stream inherits none.
@@ -131,6 +142,9 @@ func (b *Broker) expireHibernating(ctx context.Context, scope meta.StreamName) e
 				at = meta.MicrosOf(began.Add(time.Duration(shards-dueAtOnce) * dueSpacing))
 			}
 			err = b.opts.Catalog.ExpireAt(ctx, rows[i], at)
+			if shards%dueAtOnce == 0 {
+				job.Notify(scheduled)
+			}
 		}
 		return err
 	})

@@ -56,9 +56,25 @@ func (w *settingsWatch) changed(c catalog.RowChange) {
 	}
 }
 
-// reload applies the settings of some streams to their shards.
+// reload applies the settings of a stream, of a namespace or, with the zero scope, of all streams to their shards.
+// It reads only the streams of which this broker has a shard.
 func (w *settingsWatch) reload(ctx context.Context, scope meta.StreamName) error {
-	return w.b.streams.Each(ctx, scope, func(st *Stream) error {
+	if scope.Name != "" {
+		return w.reloadStream(ctx, scope)
+	}
+	for _, name := range w.b.shards.allNames() {
+		if name.Internal() || scope.Namespace != "" && name.Namespace != scope.Namespace {
+			continue
+		}
+		if err := w.reloadStream(ctx, name); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (w *settingsWatch) reloadStream(ctx context.Context, name meta.StreamName) error {
+	return w.b.streams.Each(ctx, name, func(st *Stream) error {
 		for _, s := range w.b.shards.matching(st.Name, func(s *shard) bool { return s.id.Incarnation == st.Incarnation }) {
 			switch outdated, unopened := s.compareSettings(st); {
 			case unopened && archive.RemovesRecords(st.Effective):
@@ -66,7 +82,7 @@ func (w *settingsWatch) reload(ctx context.Context, scope meta.StreamName) error
 					return err
 				}
 				job.Sleep(ctx, retentionPause)
-			case outdated: // A long listing may be older than what the shard has.
+			case outdated: // The row may be older than what the shard has.
 				if _, err := w.b.streams.Load(ctx, st.Name); !errors.Is(err, meta.ErrNotFound) && err != nil {
 					return err
 				}

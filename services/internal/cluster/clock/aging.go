@@ -16,7 +16,11 @@ const (
 	recheckAgingEvery = 10 * time.Minute
 	// searchAgingTimeout bounds one search of the catalog for such a stream.
 	searchAgingTimeout = time.Minute
+	// searchAgingRows is after how many streams a search gives up, and assumes that there is one.
+	searchAgingRows = 10_000
 )
+
+var errManyStreams = errors.New("too many streams to search")
 
 // NoteAging records that a stream has a retention by age.
 func (g *Guard) NoteAging(name meta.StreamName) { g.aging.name.Store(&name) }
@@ -57,13 +61,14 @@ func (a *agingStream) check(ctx context.Context, now instant) {
 
 // find returns the first stream with a retention by age, or nil.
 func (a *agingStream) find(ctx context.Context) (*meta.StreamName, error) {
+	seen := 0
 	for after := ""; ; {
 		namespaces, next, err := a.catalog.Namespaces(ctx, "", after, 0)
 		if err != nil {
 			return nil, err
 		}
 		for _, ns := range namespaces {
-			if found, err := a.findIn(ctx, ns); found != nil || err != nil {
+			if found, err := a.findIn(ctx, ns, &seen); found != nil || err != nil {
 				return found, err
 			}
 		}
@@ -73,9 +78,13 @@ func (a *agingStream) find(ctx context.Context) (*meta.StreamName, error) {
 	}
 }
 
-func (a *agingStream) findIn(ctx context.Context, ns catalog.NamespaceRow) (*meta.StreamName, error) {
+func (a *agingStream) findIn(ctx context.Context, ns catalog.NamespaceRow, seen *int) (*meta.StreamName, error) {
 	for after := ""; ; {
+		if *seen >= searchAgingRows {
+			return nil, errManyStreams
+		}
 		rows, next, err := a.catalog.Streams(ctx, ns.Name, "", after, 0)
+		*seen += len(rows)
 		if err != nil {
 			return nil, err
 		}

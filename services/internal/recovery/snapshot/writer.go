@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"iter"
 	"slices"
 
 	"github.com/varve-io/varve/meta"
@@ -26,7 +27,7 @@ func (s *Service) write(ctx context.Context, row catalog.SnapshotRow) (_ catalog
 		}
 		atomic = s.fixCuts(ctx, row.ID)
 	}
-	settings, err := s.opts.Catalog.Settings(ctx)
+	settings, err := s.opts.Catalog.SettingsWithoutNames(ctx)
 	if err != nil {
 		return row, err
 	}
@@ -37,6 +38,9 @@ func (s *Service) write(ctx context.Context, row catalog.SnapshotRow) (_ catalog
 	w := &partWriter{store: s.opts.Store, snap: snap, earlier: earlier, stale: stale, atomic: atomic,
 		header: catalog.Export{Revision: settings.Revision, Cluster: settings.Cluster}}
 	if err := w.addSettings(ctx, settings); err != nil {
+		return row, err
+	}
+	if err := w.addNames(ctx, s.opts.Catalog); err != nil {
 		return row, err
 	}
 	if err := s.eachBatch(ctx, settings.Revision, func(batch []catalog.StreamShards) error { return s.writeStreams(ctx, w, batch) }); err != nil {
@@ -175,7 +179,7 @@ func (w *partWriter) flush(ctx context.Context) error {
 	return w.store.PutPart(ctx, w.snap, w.part.Encode(), w.first)
 }
 
-// addSettings writes all rows except those of streams, into parts that hold no stream.
+// addSettings writes all rows except those of streams and deleted names.
 func (w *partWriter) addSettings(ctx context.Context, e catalog.Export) error {
 	fixed := catalog.Export{Revision: e.Revision, Cluster: e.Cluster, Features: e.Features, Folded: e.Folded}
 	if err := w.reserve(ctx, len(fixed.Encode())); err != nil {
@@ -200,20 +204,35 @@ func (w *partWriter) addSettings(ctx context.Context, e catalog.Export) error {
 		}
 		w.part.Quotas = append(w.part.Quotas, q)
 	}
-	const maxTombstoneSize = meta.MaxNameLen + meta.MaxWideNameLen + 100
-	for _, t := range e.Tombstones {
-		if err := w.reserve(ctx, maxTombstoneSize); err != nil {
-			return err
-		}
-		w.part.Tombstones = append(w.part.Tombstones, t)
+	return nil
+}
+
+// addNames writes the tombstones and the purges. It ends the part, because those of the settings hold no stream.
+func (w *partWriter) addNames(ctx context.Context, cat *catalog.Catalog) error {
+	if err := w.addEach(ctx, cat.EachTombstone(ctx, w.header.Revision), &w.part.Tombstones); err != nil {
+		return err
 	}
-	for _, t := range e.Purged {
-		if err := w.reserve(ctx, maxTombstoneSize); err != nil {
+	if slices.Contains(w.snap.Features, catalog.FeatureFeedSources) {
+		if err := w.addEach(ctx, cat.EachPurged(ctx, w.header.Revision), &w.part.Purged); err != nil {
 			return err
 		}
-		w.part.Purged = append(w.part.Purged, t)
 	}
 	return w.flush(ctx)
+}
+
+// addEach adds tombstones to a list, which is a field of the current part.
+func (w *partWriter) addEach(ctx context.Context, tombstones iter.Seq2[meta.Tombstone, error], list *[]meta.Tombstone) error {
+	const maxTombstoneSize = meta.MaxNameLen + meta.MaxWideNameLen + 100
+	for t, err := range tombstones {
+		if err != nil {
+			return err
+		}
+		if err := w.reserve(ctx, maxTombstoneSize); err != nil {
+			return err
+		}
+		*list = append(*list, t)
+	}
+	return nil
 }
 
 func (w *partWriter) addStream(ctx context.Context, s *catalog.StreamShards) error {

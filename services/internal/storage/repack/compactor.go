@@ -5,6 +5,7 @@ import (
 	"errors"
 	"hash/maphash"
 	"log/slog"
+	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -66,6 +67,9 @@ type Compactor struct {
 
 	wanted chan struct{} // a round has been requested
 	look   chan struct{} // the schedule may have changed
+
+	// unhurried is the number of indexed slices after the last round, or 0 while a purge that overrides snapshots is open.
+	unhurried atomic.Int64
 
 	turn chan struct{} // held during a round or a pass of deletes; it guards memory
 	memory
@@ -163,6 +167,7 @@ func (c *Compactor) step(ctx context.Context, s *schedule) (time.Time, error) {
 			s.retry(time.Now())
 		} else {
 			s.succeeded(time.Now())
+			s.rest(c.unhurried.Load())
 		}
 		if behind {
 			s.request()
@@ -243,10 +248,21 @@ func (c *Compactor) runRound(ctx context.Context, whole bool) (again, behind boo
 	if err = r.run(running); err != nil {
 		c.settled = settled{}
 	}
+	c.unhurried.Store(r.unhurriedSlices())
 	if !errors.Is(ctx.Err(), context.Canceled) {
 		c.report.roundEnded(began, err)
 	}
 	return r.again, r.behind && err == nil, err
+}
+
+func (r *round) unhurriedSlices() (slices int64) {
+	if r.root == nil || r.notes.whole {
+		return 0
+	}
+	for _, ref := range r.root.Packs {
+		slices += int64(ref.Slices)
+	}
+	return slices
 }
 
 func (c *Compactor) takeTurn(ctx context.Context) error {

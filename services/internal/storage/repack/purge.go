@@ -36,6 +36,7 @@ type purges struct {
 type noteSummary struct {
 	count  int
 	newest catalog.Revision
+	whole  bool // One of them overrides snapshots.
 }
 
 func (r *round) summarizeNotes(ctx context.Context) error {
@@ -44,7 +45,7 @@ func (r *round) summarizeNotes(ctx context.Context) error {
 			return err
 		}
 		for _, note := range notes {
-			r.notes = noteSummary{r.notes.count + 1, max(r.notes.newest, note.Revision)}
+			r.notes = noteSummary{r.notes.count + 1, max(r.notes.newest, note.Revision), r.notes.whole || note.Whole}
 		}
 	}
 	return nil

@@ -20,6 +20,15 @@ func (s *schedule) due() time.Time { return s.last.Add(s.pause) }
 
 func (s *schedule) succeeded(now time.Time) { s.last, s.pause, s.retries = now, s.interval, 0 }
 
+// slicesPerInterval is how many indexed slices lengthen the pause after a round by one interval.
+const slicesPerInterval = 200_000
+
+// rest lengthens the pause after a successful round, because the next one reads the whole index again. A request still
+// brings that round forward.
+func (s *schedule) rest(slices int64) {
+	s.pause = s.interval * time.Duration(min(1+slices/slicesPerInterval, purgingRounds))
+}
+
 // retry brings the next round forward, by less each time.
 func (s *schedule) retry(now time.Time) {
 	s.retries++

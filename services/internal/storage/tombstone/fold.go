@@ -98,11 +98,14 @@ func (f *fold) addRows(ctx context.Context, old catalog.Revision, now meta.Micro
 		return err
 	}
 	highest := max(meta.Incarnation(max(now, 0)), cluster.Floor, folded.Floor)
+	f.kept = 0
 	return eachPage(ctx, cat, func(page []catalog.TombstoneRow) error {
-		rows, err := cat.Foldable(ctx, slices.DeleteFunc(page, func(row catalog.TombstoneRow) bool { return row.Revision > old || row.Through > highest }))
+		page = slices.DeleteFunc(page, func(row catalog.TombstoneRow) bool { return row.Revision > old || row.Through > highest })
+		rows, err := cat.Foldable(ctx, page)
 		if err != nil {
 			return err
 		}
+		f.kept += len(page) - len(rows)
 		for _, row := range rows {
 			f.tombstones, f.rows = append(f.tombstones, row.Tombstone), append(f.rows, row)
 		}

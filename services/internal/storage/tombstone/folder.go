@@ -21,6 +21,10 @@ const (
 	quietPeriod, busyPeriod = 24 * time.Hour, 10 * time.Minute
 	busyRows                = 1000
 
+	// A fold reads all rows. Each old one that it has to keep, usually for a snapshot, adds restPerRow to the busy period,
+	// up to maxBusyPeriod.
+	restPerRow, maxBusyPeriod = 2 * time.Millisecond, 3 * time.Hour
+
 	foldTimeout = time.Hour
 )
 
@@ -47,6 +51,8 @@ type Folder struct {
 	merged map[string]time.Time
 	// unfinished says that the last fold has failed, or has left objects for the next one.
 	unfinished bool
+	// kept is the number of old rows that the last fold could not remove.
+	kept int
 }
 
 // NewFolder returns a folder. It does nothing until [Folder.Run] is called.
@@ -122,8 +128,10 @@ func (f *Folder) period(rows int) time.Duration {
 	switch {
 	case f.opts.Period != 0:
 		return f.opts.Period
-	case rows >= busyRows || f.unfinished:
+	case f.unfinished:
 		return busyPeriod
+	case rows >= busyRows:
+		return min(busyPeriod+time.Duration(f.kept)*restPerRow, maxBusyPeriod)
 	}
 	return quietPeriod
 }

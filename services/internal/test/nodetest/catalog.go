@@ -20,6 +20,7 @@ const catalogTimeout = 7 * time.Second
 type KV struct {
 	*memkv.Store
 	proposals atomic.Int64
+	reads     rowMeter
 
 	mu      sync.Mutex
 	stopped time.Time     // When the clock of leases was stopped; zero while it runs.

@@ -93,7 +93,7 @@ func (n *Node) config() (*run.Config, error) {
 	cfg.Bind(flags)
 	err := flags.Parse(append([]string{
 		"--broker=" + string(n.ID), "--listen=" + n.Address, "--kafka-listen=" + n.KafkaAddress,
-		"--data=" + filepath.Join(n.cluster.dir, string(n.ID)), "--runtime-dir=/runtime/varve",
+		"--data=" + n.Data(), "--runtime-dir=/runtime/varve",
 		fmt.Sprint("--test-boot-id=boot-", n.boots),
 	}, n.Flags...))
 	if err != nil {
@@ -229,3 +229,6 @@ func (n *Node) release() {
 	n.process, n.Parts = nil, node.Parts{}
 	n.Broker, n.Catalog, n.Store, n.Registry = nil, nil, nil, nil
 }
+
+// Data returns the broker's data directory, which has its disk cache.
+func (n *Node) Data() string { return filepath.Join(n.cluster.dir, string(n.ID)) }
