@@ -114,7 +114,7 @@ func (c *Catalog) purgePacksWhole(ctx context.Context, n meta.StreamName) error 
 	if err != nil {
 		return err
 	}
-	internal, err := c.packPurges(ctx, meta.InternalNamespace+"/")
+	internal, err := c.packPurges(ctx, meta.InternalNamespace+"/"+escape(meta.InternalPrefixOf(n)))
 	for _, p := range slices.Concat(own, internal) {
 		if err == nil && !p.Whole && (p.Stream == n || p.Stream.BelongsTo(n)) {
 			p.Whole = true

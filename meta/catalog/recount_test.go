@@ -228,3 +228,33 @@ func TestCreationInAFullCatalogWaitsForNoScan(t *testing.T) {
 		}
 	})
 }
+
+func TestPurgeReadsOnlyTheNotesOfItsOwnQueues(t *testing.T) {
+	ctx, kv := context.WithValue(t.Context(), requestKey{}, true), &scannedRows{KV: memkv.New(memkv.Options{})}
+	if _, err := catalog.InitializeWithFeatures(ctx, kv, clusterRow, catalog.KnownFeatures()); err != nil {
+		t.Fatal(err)
+	}
+	c := reopen(t, kv, catalog.Options{Features: catalog.KnownFeatures()})
+	notes := make([]catalog.Purge, 1000)
+	for i := range notes {
+		notes[i] = catalog.Purge{Stream: meta.InternalStream(meta.InternalPrefixOf(name(fmt.Sprint("s", i))) + "queue"), Incarnation: 1}
+	}
+	if err := c.AddPackPurges(ctx, notes); err != nil {
+		t.Fatal(err)
+	}
+	if err := c.PurgeWhole(ctx, name("s7")); err != nil {
+		t.Fatal(err)
+	}
+	if got := kv.inRequests.Load(); got > 100 {
+		t.Errorf("the purge read %d rows, want at most 100", got)
+	}
+	all, err := c.PackPurges(ctx)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, note := range all {
+		if want := note.Stream == notes[7].Stream; note.Whole != want {
+			t.Errorf("the note of %s overrides snapshots: %t, want %t", note.Stream, note.Whole, want)
+		}
+	}
+}
