@@ -38,7 +38,8 @@ var rooms = []room{
 
 	{path: "wal", may: []string{"meta", "meta/entry", "wal/frame", "wal/vfs/..."}, tests: []string{"sdk/batch"}},
 	{path: "meta/internal/readscope"},
-	{path: "meta/catalog", may: []string{"meta", "meta/entry", "meta/internal/readscope"}, tests: []string{"meta/memkv", "meta/etcdkv"}},
+	{path: "meta/internal/rowpage", may: []string{"meta", "meta/crc"}},
+	{path: "meta/catalog", may: []string{"meta", "meta/entry", "meta/internal/..."}, tests: []string{"meta/memkv", "meta/etcdkv"}},
 	{path: "tiering/segment", may: []string{"meta", "meta/entry", "sdk/batch"}},
 	{path: "tiering/pack", may: []string{"meta", "meta/entry", "tiering/segment"}, tests: []string{"sdk/batch"}},
 	{path: "sdk", may: []string{"sdk/proto/...", "sdk/batch", "sdk/link"}, tests: []string{"infra/server"}},

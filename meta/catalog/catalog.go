@@ -61,6 +61,7 @@ func (o Options) withDefaults() Options {
 // Catalog reads and changes the control plane's rows. Safe for concurrent use.
 type Catalog struct {
 	kv    KV
+	pages *pagedKV // The same as kv.
 	opt   Options
 	level *atomic.Uint32 // format level transactions are written for; shared with Fenced copies
 	fence []Compare      // added to every transaction; ErrDeposed when they fail
@@ -77,7 +78,8 @@ type Catalog struct {
 // meta.ErrNotFound when it was not, meta.ErrFormatLevel when it is written by a
 // higher level than this process knows.
 func Open(ctx context.Context, kv KV, opt Options) (*Catalog, error) {
-	c := &Catalog{kv: kv, opt: opt.withDefaults(), level: new(atomic.Uint32), enabled: new(sync.Map), space: new(spaceByAccount), memos: new(memos)}
+	pages := newPagedKV(kv)
+	c := &Catalog{kv: pages, pages: pages, opt: opt.withDefaults(), level: new(atomic.Uint32), enabled: new(sync.Map), space: new(spaceByAccount), memos: new(memos)}
 	c.creations = &creationQueues{byNamespace: map[string]*creationQueue{}}
 	if err := c.ReloadLevel(ctx); err != nil {
 		return nil, err

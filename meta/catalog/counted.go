@@ -1,7 +1,6 @@
 package catalog
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"slices"
@@ -14,8 +13,9 @@ import (
 // This file combines the creations of a namespace that has a quota on its rows. Each of them raises the same counts,
 // so of those that are committed separately and at once, only one would be applied.
 
-// A combined transaction has at most this many comparisons, operations and bytes, which leaves space for the guards.
-const combinedSteps, combinedBytes = MaxOps * 3 / 4, MaxRequestBytes / 8
+// A combined transaction has at most this many comparisons, operations and bytes, which leaves space for the guards of the
+// format level and of pages.
+const combinedSteps, combinedBytes = MaxOps * 5 / 8, MaxRequestBytes / 8
 
 // creation is a transaction that adds rows, without its changes of the counts.
 type creation struct {
@@ -207,13 +207,7 @@ func (c *Catalog) commitTogether(namespace string, batch []*creation) {
 // one of the counts or the format level, and the callers wait before they try again.
 func withoutRefused(batch []*creation, r Result, level uint16) []*creation {
 	held := slices.DeleteFunc(slices.Clone(batch), func(c *creation) bool {
-		return slices.ContainsFunc(c.prepare(level).If, func(x Compare) bool {
-			found, present := r.Found[x.Key]
-			if x.Kind == CompareMod {
-				return found.Mod != x.Revision
-			}
-			return !present || x.Kind == CompareValue && !bytes.Equal(found.Value, x.Value)
-		})
+		return slices.ContainsFunc(c.prepare(level).If, func(x Compare) bool { return !x.HoldsFor(r.Found[x.Key]) })
 	})
 	if len(held) == len(batch) {
 		return nil

@@ -156,6 +156,23 @@ func deleteByPrefix(ops []Op, row StreamRow) (short []Op) {
 	return short
 }
 
+// postponeCuts takes the delete of a replaced stream's timelines out of its operations, if the transaction could otherwise
+// be too large with some more. In a paged folder, the delete of a prefix takes one operation for each row.
+func postponeCuts(ops []Op, replaced StreamRow, more int) (now, afterwards []Op) {
+	const others = 64
+	if len(ops)+2*int(replaced.Shards)+more+others <= MaxOps {
+		return ops, nil
+	}
+	for _, op := range ops {
+		if strings.HasPrefix(op.Key, dirCuts) {
+			afterwards = append(afterwards, op)
+		} else {
+			now = append(now, op)
+		}
+	}
+	return now, afterwards
+}
+
 // Tombstones lists the tombstones of a namespace's names, after the name `after`,
 // at most limit (0 means 1,000); next is the cursor of the following page.
 func (c *Catalog) Tombstones(ctx context.Context, namespace, after string, limit int) (rows []meta.Tombstone, next string, err error) {

@@ -17,6 +17,8 @@ const (
 	// FeatureFeedSources allows changes of a feed's patterns, and stores what feeds must know of undeleted and purged
 	// sources and of long delays. Format level 4 cannot read the rows of such streams.
 	FeatureFeedSources = "feed-sources"
+	// FeaturePagedCatalog keeps the cold rows of the catalog in compressed pages. Format level 4 would not find them.
+	FeaturePagedCatalog = "paged-catalog"
 	// FeaturePush allows queues that send their jobs to a URL. Format level 3 cannot read their settings.
 	FeaturePush = "push"
 	// FeaturePushHeaders allows a push to have its own headers and content type. Format level 4 cannot read its settings.
@@ -83,6 +85,9 @@ const (
 // feedSourceLevel is the format level of [FeatureFeedSources].
 const feedSourceLevel uint16 = 5
 
+// pagesLevel is the format level of [FeaturePagedCatalog].
+const pagesLevel uint16 = 5
+
 // KnownFeatures returns the features that this program implements, each with the format level
 // that it needs, for [Options.Features]. The caller may change the map.
 func KnownFeatures() map[string]uint16 {
@@ -110,6 +115,7 @@ func KnownFeatures() map[string]uint16 {
 		FeatureSteadyLoad:      historyLevel,
 		FeatureFeedSources:     feedSourceLevel,
 		FeatureJobIDs:          feedSourceLevel,
+		FeaturePagedCatalog:    pagesLevel,
 		FeaturePushHeaders:     feedSourceLevel,
 		FeatureQueueFilters:    feedSourceLevel,
 		FeatureQueueIndex:      feedSourceLevel,

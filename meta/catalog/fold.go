@@ -162,7 +162,7 @@ func (c *Catalog) DropTombstones(ctx context.Context, file string, rows []Tombst
 	if err := c.RaiseFolded(ctx, f); err != nil {
 		return 0, err
 	}
-	for some := range slices.Chunk(rows, MaxOps/8) {
+	for some := range slices.Chunk(rows, MaxOps/32) { // With pages, each comparison of a prefix becomes several.
 		var t Transaction
 		for _, row := range some {
 			key, name := tombstoneKey(row.Stream), row.Stream.Escaped()

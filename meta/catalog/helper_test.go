@@ -59,6 +59,7 @@ func reopen(t *testing.T, kv catalog.KV, opt catalog.Options) *catalog.Catalog {
 // compactor is what both stores can do besides the port.
 type compactor interface {
 	catalog.KV
+	catalog.RangeComparer
 	compact(catalog.Revision)
 }
 

@@ -95,7 +95,7 @@ type importGroup struct {
 }
 
 const (
-	importOps   = MaxOps / 2
+	importOps   = MaxOps / 4          // The comparison of a paged row can become two.
 	importBytes = MaxRequestBytes / 8 // of values; a comparison repeats each key
 )
 
@@ -130,6 +130,9 @@ func (c *Catalog) importAll(ctx context.Context, groups []importGroup) error {
 			if err := alone(); err != nil {
 				return err
 			}
+		}
+		if err := c.packImported(ctx, len(ops)); err != nil {
+			return err
 		}
 		groups = groups[n:]
 	}

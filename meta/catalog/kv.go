@@ -1,8 +1,10 @@
 package catalog
 
 import (
+	"bytes"
 	"context"
 	"errors"
+	"slices"
 	"strings"
 	"time"
 
@@ -97,7 +99,20 @@ const (
 	CompareValue                          // Key is present with exactly Value
 	ComparePresent                        // Key is present
 	CompareEmpty                          // no key has the prefix Key
+	// CompareNotAfter requires that no key with the prefix Key was last written after Revision. Only a [RangeComparer] knows it.
+	CompareNotAfter
 )
+
+// RangeComparer is a [KV] that may know [CompareNotAfter]. On any other store, a catalog never packs its rows into
+// pages. A KV that wraps another one passes the question on.
+type RangeComparer interface {
+	ComparesRanges() bool
+}
+
+func comparesRanges(kv KV) bool {
+	r, ok := kv.(RangeComparer)
+	return ok && r.ComparesRanges()
+}
 
 // Compare is one condition of a transaction.
 type Compare struct {
@@ -105,6 +120,21 @@ type Compare struct {
 	Key      string
 	Revision Revision
 	Value    []byte
+}
+
+// OfPrefix reports whether the comparison concerns all keys with a prefix.
+func (c Compare) OfPrefix() bool { return c.Kind == CompareEmpty || c.Kind == CompareNotAfter }
+
+// HoldsFor evaluates the comparison of a single key. The zero KeyValue stands for an absent one.
+func (c Compare) HoldsFor(kv KeyValue) bool {
+	switch c.Kind {
+	case CompareMod:
+		return kv.Mod == c.Revision
+	case CompareValue:
+		return kv.Mod != 0 && bytes.Equal(kv.Value, c.Value)
+	default:
+		return kv.Mod != 0
+	}
 }
 
 // Op writes or deletes one key. Deleting an absent key is no error and, alone,
@@ -129,6 +159,17 @@ type Transaction struct {
 	Essential bool
 	Reserve   float64
 	Grows     bool // It counts as creating keys, also if it requires none to be absent.
+}
+
+// CreatesKeys reports whether the space quota applies to the transaction. It does if the transaction is not essential,
+// writes a key that it requires to be absent, and deletes none.
+func (t Transaction) CreatesKeys() bool {
+	if t.Essential || slices.ContainsFunc(t.Then, func(op Op) bool { return op.Delete }) {
+		return false
+	}
+	return t.Grows || slices.ContainsFunc(t.If, func(c Compare) bool {
+		return c.Kind == CompareMod && c.Revision == 0 && slices.ContainsFunc(t.Then, func(op Op) bool { return op.Key == c.Key })
+	})
 }
 
 // Result is a transaction's outcome.

@@ -68,7 +68,7 @@ func (c *Catalog) EndPurgeChecks(ctx context.Context, checks []PurgeRow) error {
 // removePurges deletes the rows that have not changed. Also adds to the transaction, given what the last attempt has found.
 func (c *Catalog) removePurges(ctx context.Context, dir string, rows []PurgeRow, also func(*Transaction, PurgeRow, map[string]KeyValue)) error {
 	keyOf := func(row PurgeRow) string { return dir + row.Stream.Escaped() + "/" + meta.Hex(row.Incarnation) }
-	for some := range slices.Chunk(slices.Clone(rows), MaxOps/4) {
+	for some := range slices.Chunk(slices.Clone(rows), MaxOps/8) {
 		var found map[string]KeyValue
 		if _, err := change(ctx, c, "finish purges", func() (Result, error) {
 			var t Transaction

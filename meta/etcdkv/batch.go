@@ -1,6 +1,7 @@
 package etcdkv
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"slices"
@@ -23,9 +24,9 @@ const (
 
 // batcher commits the transactions that arrive during another commit as one. None of them writes a key
 // that another compares or writes, so the result is that of any order, except that they share a revision.
-// If a comparison fails, nothing is applied and each is committed alone.
+// If a comparison fails, nothing is applied, and those whose own comparisons held are combined again.
 type batcher struct {
-	commit func(ctx context.Context, t catalog.Transaction, explain bool) (catalog.Result, error)
+	commit func(ctx context.Context, t catalog.Transaction) (catalog.Result, error)
 	start  func(func()) bool // runs a goroutine, unless the store is closed
 
 	mu      sync.Mutex
@@ -53,7 +54,7 @@ func (c *call) end(r catalog.Result, err error) {
 func batchable(t catalog.Transaction) bool {
 	size := 0
 	for _, c := range t.If {
-		if size += len(c.Key) + len(c.Value); c.Kind == catalog.CompareEmpty {
+		if size += len(c.Key) + len(c.Value); c.OfPrefix() {
 			return false
 		}
 	}
@@ -68,7 +69,7 @@ func batchable(t catalog.Transaction) bool {
 func (b *batcher) do(ctx context.Context, t catalog.Transaction) (catalog.Result, error) {
 	c := &call{Transaction: t, ctx: ctx, done: make(chan struct{})}
 	if !batchable(t) || !b.add(c) {
-		return b.commit(ctx, t, true)
+		return b.commit(ctx, t)
 	}
 	select {
 	case <-c.done:
@@ -79,7 +80,7 @@ func (b *batcher) do(ctx context.Context, t catalog.Transaction) (catalog.Result
 		return catalog.Result{}, meta.Errorf(meta.ErrUnknown, "catalog: %w", ctx.Err())
 	}
 	if errors.Is(c.err, errAlone) {
-		return b.commit(ctx, t, true)
+		return b.commit(ctx, t)
 	}
 	return c.result, c.err
 }
@@ -121,7 +122,7 @@ func (b *batcher) take() *batch {
 	if b.running = len(b.waiting) > 0; !b.running {
 		return nil
 	}
-	next, n := &batch{written: map[string]bool{}, compared: map[string][]catalog.Compare{}}, 0
+	next, n := newBatch(), 0
 	for ; n < min(len(b.waiting), batchSize) && max(len(next.If), len(next.Then))+smallSteps <= catalog.MaxOps; n++ {
 		if c := b.waiting[n]; !next.add(c) {
 			c.end(catalog.Result{}, errAlone)
@@ -133,9 +134,16 @@ func (b *batcher) take() *batch {
 
 // send commits a batch. It gives up once all callers have.
 func (b *batcher) send(all *batch) {
+	for all != nil {
+		all = b.attempt(all)
+	}
+}
+
+// attempt commits a batch once, and returns what remains of it, or nil.
+func (b *batcher) attempt(all *batch) (rest *batch) {
 	if c := all.calls[0]; len(all.calls) == 1 {
-		c.end(b.commit(c.ctx, c.Transaction, true))
-		return
+		c.end(b.commit(c.ctx, c.Transaction))
+		return nil
 	}
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
@@ -148,15 +156,48 @@ func (b *batcher) send(all *batch) {
 		}
 		cancel()
 	})()
-	r, err := b.commit(ctx, all.Transaction, false)
-	if errors.Is(err, meta.ErrExhausted) { // etcd applies the transaction that fills its file.
+	r, err := b.commit(ctx, all.Transaction)
+	switch {
+	case errors.Is(err, meta.ErrExhausted): // etcd applies the transaction that fills its file.
 		err = meta.Errorf(meta.ErrUnknown, "%w", err)
-	} else if !r.Applied && !errors.Is(err, meta.ErrUnknown) {
+	case err != nil && !errors.Is(err, meta.ErrUnknown):
 		err = errAlone
+	case err == nil && !r.Applied:
+		return all.withoutRefused(r)
 	}
 	for _, c := range all.calls {
 		c.end(r, err)
 	}
+	return nil
+}
+
+// withoutRefused ends the calls whose comparisons have failed, and returns a batch of the others, or nil.
+func (b *batch) withoutRefused(r catalog.Result) *batch {
+	rest := newBatch()
+	for _, c := range b.calls {
+		if !slices.ContainsFunc(c.If, func(x catalog.Compare) bool { return !x.HoldsFor(r.Found[x.Key]) }) {
+			rest.add(c)
+			continue
+		}
+		own := catalog.Result{Revision: r.Revision, Found: map[string]catalog.KeyValue{}}
+		for _, x := range c.If {
+			if kv, found := r.Found[x.Key]; found {
+				kv.Value = bytes.Clone(kv.Value)
+				own.Found[x.Key] = kv
+			}
+		}
+		c.end(own, nil)
+	}
+	if len(rest.calls) == len(b.calls) { // The answer does not explain the refusal.
+		for _, c := range b.calls {
+			c.end(catalog.Result{}, errAlone)
+		}
+		return nil
+	}
+	if len(rest.calls) == 0 {
+		return nil
+	}
+	return rest
 }
 
 // batch is the union of independent transactions.
@@ -165,6 +206,10 @@ type batch struct {
 	calls    []*call
 	written  map[string]bool
 	compared map[string][]catalog.Compare
+}
+
+func newBatch() *batch {
+	return &batch{written: map[string]bool{}, compared: map[string][]catalog.Compare{}}
 }
 
 // add reports false for a transaction that depends on the others, or that they depend on.

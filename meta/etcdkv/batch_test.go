@@ -24,7 +24,7 @@ func stalledBatcher(t *testing.T) (_ *batcher, keys map[string]bool) {
 	var revision catalog.Revision
 	keys = map[string]bool{"present": true}
 	b := &batcher{start: func(f func()) bool { go f(); return true }}
-	b.commit = func(ctx context.Context, x catalog.Transaction, _ bool) (catalog.Result, error) {
+	b.commit = func(ctx context.Context, x catalog.Transaction) (catalog.Result, error) {
 		if err := catalog.CheckTransaction(x); err != nil {
 			t.Errorf("invalid batch: %v", err)
 		}
@@ -36,7 +36,7 @@ func stalledBatcher(t *testing.T) (_ *batcher, keys map[string]bool) {
 		defer mu.Unlock()
 		for _, c := range x.If {
 			if keys[c.Key] {
-				return catalog.Result{}, nil
+				return catalog.Result{Found: map[string]catalog.KeyValue{c.Key: {Key: c.Key, Mod: 1}}}, nil
 			}
 		}
 		for _, op := range x.Then {
@@ -63,7 +63,7 @@ func TestBatchedTransactionsHaveTheOutcomesOfSomeOrder(t *testing.T) {
 		"the same key":  {[]catalog.Transaction{putIfAbsent("a", "a"), putIfAbsent("a", "a")}, 1, 1},
 		"write skew":    {[]catalog.Transaction{putIfAbsent("a", "b"), putIfAbsent("b", "a")}, 1, 1},
 		"blind writes":  {[]catalog.Transaction{putIfAbsent("a", "b"), putIfAbsent("a", "c")}, 2, 2},
-		"one is denied": {[]catalog.Transaction{putIfAbsent("a", "a"), putIfAbsent("b", "present"), putIfAbsent("c", "c")}, 2, 2},
+		"one is denied": {[]catalog.Transaction{putIfAbsent("a", "a"), putIfAbsent("b", "present"), putIfAbsent("c", "c")}, 2, 1},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			b, _ := stalledBatcher(t)

@@ -2,7 +2,6 @@ package etcdkv
 
 import (
 	"context"
-	"slices"
 	"sync"
 	"time"
 
@@ -15,7 +14,7 @@ import (
 
 // checkQuota refuses a transaction that creates keys once the quota, and its part of the reserve, are in use, or too many disks are full.
 func (s *Store) checkQuota(ctx context.Context, t catalog.Transaction) error {
-	if createsKeys(t) {
+	if t.CreatesKeys() {
 		if err := s.checkDisks(ctx); err != nil {
 			return err
 		}
@@ -23,11 +22,11 @@ func (s *Store) checkQuota(ctx context.Context, t catalog.Transaction) error {
 	var used, quota int64
 	if s.usesOwnMember() {
 		used, quota = s.usedAfter(t), s.opt.Quota
-	} else if createsKeys(t) {
+	} else if t.CreatesKeys() {
 		used, quota = s.remote.get(ctx, s)
 	}
 	reserve := quota/8 + 2<<20 // It is less than half of what the ceiling adds.
-	if quota <= 0 || used < quota+int64(t.Reserve*float64(reserve)) || !createsKeys(t) {
+	if quota <= 0 || used < quota+int64(t.Reserve*float64(reserve)) || !t.CreatesKeys() {
 		return nil
 	}
 	return meta.Errorf(meta.ErrExhausted, "the catalog has used its space quota of %.0f MiB and accepts nothing new: "+
@@ -51,18 +50,6 @@ func (s *Store) usedAfter(t catalog.Transaction) int64 {
 		s.askMaintenance()
 	}
 	return used
-}
-
-// createsKeys reports whether a transaction that is not essential writes a key that it requires to
-// be absent, and deletes none.
-func createsKeys(t catalog.Transaction) bool {
-	if t.Essential || slices.ContainsFunc(t.Then, func(op catalog.Op) bool { return op.Delete }) {
-		return false
-	}
-	return t.Grows || slices.ContainsFunc(t.If, func(c catalog.Compare) bool {
-		return c.Kind == catalog.CompareMod && c.Revision == 0 &&
-			slices.ContainsFunc(t.Then, func(op catalog.Op) bool { return op.Key == c.Key })
-	})
 }
 
 // remoteSpace is the size and the quota of a member in another process.

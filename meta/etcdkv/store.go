@@ -129,15 +129,11 @@ func (s *Store) Commit(ctx context.Context, t catalog.Transaction) (catalog.Resu
 	return s.batches.do(ctx, t)
 }
 
-// commit sends one transaction. If it is refused, explain has the compared keys read.
-func (s *Store) commit(ctx context.Context, t catalog.Transaction, explain bool) (catalog.Result, error) {
+// commit sends one transaction. If it is refused, the compared keys are read.
+func (s *Store) commit(ctx context.Context, t catalog.Transaction) (catalog.Result, error) {
 	began := time.Now()
 	r, err := propose(ctx, s, func(ctx context.Context, c *clientv3.Client) (*clientv3.TxnResponse, error) {
-		txn := c.Txn(ctx).If(s.compares(t.If)...).Then(s.ops(t.Then)...)
-		if explain {
-			txn = txn.Else(s.reads(t.If)...)
-		}
-		return txn.Commit()
+		return c.Txn(ctx).If(s.compares(t.If)...).Then(s.ops(t.Then)...).Else(s.reads(t.If)...).Commit()
 	})
 	if err != nil {
 		err = translate(err, meta.ErrUnknown)
@@ -165,6 +161,9 @@ func (s *Store) commit(ctx context.Context, t catalog.Transaction, explain bool)
 	return res, nil
 }
 
+// ComparesRanges implements [catalog.RangeComparer].
+func (s *Store) ComparesRanges() bool { return true }
+
 func (s *Store) compares(cs []catalog.Compare) []clientv3.Cmp {
 	out := make([]clientv3.Cmp, 0, len(cs))
 	for _, c := range cs {
@@ -178,6 +177,8 @@ func (s *Store) compares(cs []catalog.Compare) []clientv3.Cmp {
 			out = append(out, clientv3.Compare(clientv3.CreateRevision(key), ">", 0))
 		case catalog.CompareEmpty:
 			out = append(out, clientv3.Compare(clientv3.CreateRevision(key), "=", 0).WithPrefix())
+		case catalog.CompareNotAfter:
+			out = append(out, clientv3.Compare(clientv3.ModRevision(key), "<", int64(c.Revision)+1).WithPrefix())
 		}
 	}
 	return out
@@ -204,7 +205,7 @@ func (s *Store) reads(cs []catalog.Compare) []clientv3.Op {
 	out := make([]clientv3.Op, 0, len(cs))
 	seen := make(map[string]bool, len(cs))
 	for _, c := range cs {
-		if c.Kind != catalog.CompareEmpty && !seen[c.Key] {
+		if !c.OfPrefix() && !seen[c.Key] {
 			seen[c.Key] = true
 			out = append(out, clientv3.OpGet(s.opt.Prefix+c.Key))
 		}

@@ -163,7 +163,7 @@ func (s *Store) apply(t catalog.Transaction) (catalog.Result, error) {
 	if !s.holds(t.If) {
 		found := make(map[string]catalog.KeyValue)
 		for _, c := range t.If {
-			if kv, ok := s.at(c.Key, s.revision); ok && c.Kind != catalog.CompareEmpty {
+			if kv, ok := s.at(c.Key, s.revision); ok && !c.OfPrefix() {
 				found[c.Key] = clone(kv)
 			}
 		}
@@ -208,6 +208,11 @@ func (s *Store) holds(cs []catalog.Compare) bool {
 			ok = !slices.ContainsFunc(slices.Collect(s.order.keys(c.Key, "")), func(k string) bool {
 				_, there := s.at(k, s.revision)
 				return there
+			})
+		case catalog.CompareNotAfter:
+			ok = !slices.ContainsFunc(slices.Collect(s.order.keys(c.Key, "")), func(k string) bool {
+				kv, there := s.at(k, s.revision)
+				return there && kv.Mod > c.Revision
 			})
 		}
 		if !ok {
@@ -273,6 +278,9 @@ func (s *Store) Compact(at catalog.Revision) {
 	s.log = slices.DeleteFunc(s.log, func(e catalog.Event) bool { return e.KV.Mod < at })
 	s.wake()
 }
+
+// ComparesRanges implements [catalog.RangeComparer].
+func (s *Store) ComparesRanges() bool { return true }
 
 // Revision is the store's revision now.
 func (s *Store) Revision() catalog.Revision {

@@ -30,6 +30,7 @@ func Run(t *testing.T, open func(t *testing.T) Harness) {
 	}{
 		{"get and put", getPut},
 		{"compares", compares},
+		{"nothing newer under a prefix", notAfter},
 		{"refusals", refusals},
 		{"pages at one revision", pages},
 		{"prefixes do not overlap", prefixes},
@@ -134,6 +135,26 @@ func compares(t *testing.T, h Harness) {
 				t.Error("a refused comparison did not say what it found")
 			}
 		})
+	}
+}
+
+func notAfter(t *testing.T, h Harness) {
+	if r, ok := h.KV.(catalog.RangeComparer); !ok || !r.ComparesRanges() {
+		return
+	}
+	first := commit(t, h, put("dir/a", ""), put("dir/gone", ""))
+	second := commit(t, h, put("dir/b", ""))
+	commit(t, h, del("dir/gone"), put("dis", ""))
+	for _, c := range []struct {
+		prefix string
+		at     catalog.Revision
+		want   bool
+	}{{"dir/", first, false}, {"dir/", second, true}, {"dir/a", first, true}, {"none/", 1, true}} {
+		guard := catalog.Compare{Kind: catalog.CompareNotAfter, Key: c.prefix, Revision: c.at}
+		r, err := h.KV.Commit(t.Context(), catalog.Transaction{If: []catalog.Compare{guard}, Then: []catalog.Op{put("out", "")}})
+		if err != nil || r.Applied != c.want {
+			t.Errorf("%+v: applied %v, error %v; want %v", guard, r.Applied, err, c.want)
+		}
 	}
 }
 

@@ -14,6 +14,19 @@ type Scope struct{ current, stale atomic.Bool }
 // New returns a context with a new scope.
 func New(ctx context.Context) context.Context { return context.WithValue(ctx, key{}, new(Scope)) }
 
+// Ensure returns a context that has a scope.
+func Ensure(ctx context.Context) context.Context {
+	if Of(ctx) != nil {
+		return ctx
+	}
+	return New(ctx)
+}
+
+// Strict returns a context with a new scope, whose first read is linearizable even if ctx allows recent ones.
+func Strict(ctx context.Context) context.Context {
+	return New(context.WithValue(ctx, recentKey{}, nil))
+}
+
 // Of returns the scope of a context, or nil.
 func Of(ctx context.Context) *Scope {
 	s, _ := ctx.Value(key{}).(*Scope)

@@ -44,6 +44,11 @@ func (k startKV) Range(ctx context.Context, r catalog.RangeRequest) (page catalo
 	return page, err
 }
 
+func (k startKV) ComparesRanges() bool {
+	r, ok := k.KV.(catalog.RangeComparer)
+	return ok && r.ComparesRanges()
+}
+
 // Lease may leave unused leases behind, which expire.
 func (k startKV) Lease(ctx context.Context, ttl time.Duration) (id catalog.LeaseID, err error) {
 	err = run.RetryAtStart(ctx, func() error {

@@ -174,6 +174,7 @@ func (b *Broker) start(ctx context.Context, found *replay) error {
 	b.opts.Group.Go("journal", b.journal.RunProgress)
 	b.opts.Group.Go("outdated catalog", func(ctx context.Context) error { return outdated.Watch(ctx, b.opts.Catalog, recovered) })
 	b.opts.Group.Go("tombstones", newFolder(b).Run)
+	b.opts.Group.Go("catalog pages", newCatalogPager(b).run)
 	b.opts.Group.Go("tombstones", func(ctx context.Context) error { return b.watch.folded.run(ctx, b) })
 	if !b.opts.Twins.NoScrub {
 		b.opts.Group.Go("scrub", b.scrubber.Run)

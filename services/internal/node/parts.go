@@ -17,6 +17,7 @@ import (
 // CatalogStore is what [Serve] needs of the catalog's store. [etcdkv.Store] documents the methods.
 type CatalogStore interface {
 	catalog.KV
+	catalog.RangeComparer
 	adminapi.CatalogMembers
 	Stats() (etcdkv.Stats, bool)
 	Failed() <-chan struct{}

@@ -10,6 +10,7 @@ const (
 	ArchiveSchedule Name = "archive-schedule"
 	BrokerList      Name = "broker-list"
 	BucketProbe     Name = "bucket-probe"
+	CatalogPages    Name = "catalog-pages"
 	CatalogWatch    Name = "catalog-watch"
 	Certificates    Name = "certificates"
 	Checkpoint      Name = "checkpoint"

@@ -30,7 +30,11 @@ func playInMemory(t *testing.T, h history) (result *outcome) {
 			Brokers: 3, Zones: true, Flags: c.flags, Latency: c.latency, Tokens: c.tokens,
 			Tune: func(_ *nodetest.Node, o *node.Options) {
 				o.TuneAPI = func(o *node.APIOptions) { o.ChunkRanges = c.chunkRanges }
-				o.TuneBroker = func(o *server.Options) { o.FoldEvery, o.Twins.FeedRules = c.foldEvery, h.twins }
+				o.TuneBroker = func(o *server.Options) {
+					o.FoldEvery = c.foldEvery
+					o.Paging = c.paging
+					o.Twins.FeedRules = h.twins
+				}
 			},
 		}
 		result = play(h, c, func() target { return newMemory(nodetest.Start(throwing{t}, o), o, new(pushLog)) })

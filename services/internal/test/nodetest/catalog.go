@@ -105,6 +105,8 @@ func (l *catalogLink) Commit(ctx context.Context, t catalog.Transaction) (catalo
 	return l.node.cluster.KV.Commit(ctx, t)
 }
 
+func (l *catalogLink) ComparesRanges() bool { return l.node.cluster.KV.ComparesRanges() }
+
 func (l *catalogLink) Lease(ctx context.Context, ttl time.Duration) (catalog.LeaseID, error) {
 	if err := l.reach(ctx, meta.ErrUnavailable); err != nil {
 		return 0, err

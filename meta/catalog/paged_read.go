@@ -1,0 +1,285 @@
+package catalog
+
+import (
+	"context"
+	"errors"
+	"strings"
+
+	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/internal/readscope"
+	"github.com/varve-io/varve/meta/internal/rowpage"
+)
+
+// Get implements [KV].
+func (p *pagedKV) Get(ctx context.Context, key string) (_ KeyValue, found bool, at Revision, _ error) {
+	f := folderOf(key)
+	if f == nil {
+		return p.KV.Get(ctx, key)
+	}
+	var row storedRow
+	err := p.readPresent(ctx, func(ctx context.Context, r *pagedReader) error {
+		loose, err := r.get(ctx, key)
+		if err != nil {
+			return err
+		}
+		at = r.at
+		row, err = r.resolve(ctx, f, key, loose, false)
+		return err
+	})
+	if err != nil {
+		return KeyValue{}, false, 0, err
+	}
+	return row.KeyValue, row.present, at, nil
+}
+
+// Range implements [KV].
+func (p *pagedKV) Range(ctx context.Context, q RangeRequest) (page Page, _ error) {
+	f := folderOf(q.Prefix)
+	if f == nil && spansPages(q.Prefix) {
+		return Page{}, errSpansPages(q.Prefix)
+	}
+	if f == nil {
+		return p.KV.Range(ctx, q)
+	}
+	if q.Limit <= 0 || q.Limit > MaxPage {
+		q.Limit = MaxPage
+	}
+	read := func(ctx context.Context, r *pagedReader) (err error) {
+		page, err = r.scan(f, q).read(ctx)
+		return err
+	}
+	if q.Revision != 0 {
+		err := read(readscope.Ensure(ctx), &pagedReader{store: p, at: q.Revision})
+		return page, err
+	}
+	err := p.readPresent(ctx, read)
+	return page, err
+}
+
+// readPresent calls read with a reader of the present, and again if the revision of its first request is no longer kept.
+func (p *pagedKV) readPresent(ctx context.Context, read func(context.Context, *pagedReader) error) error {
+	const attempts = 8
+	ctx = readscope.Ensure(ctx)
+	for range attempts {
+		err := read(ctx, &pagedReader{store: p})
+		if !errors.Is(err, ErrCompacted) && !errors.Is(err, ErrFuture) {
+			return err
+		}
+	}
+	return meta.Errorf(meta.ErrUnavailable, "the catalog was compacted during each of %d attempts to read it", attempts)
+}
+
+// pagedReader reads the store beneath at one revision.
+type pagedReader struct {
+	store *pagedKV
+	at    Revision      // If it is 0, the first request sets it.
+	last  *rowpage.Page // It exists at that revision.
+}
+
+func (r *pagedReader) list(ctx context.Context, prefix, after string, limit int) (Page, error) {
+	page, err := r.store.KV.Range(ctx, RangeRequest{Prefix: prefix, After: after, Limit: limit, Revision: r.at})
+	if err == nil {
+		r.at = page.Revision
+	}
+	return page, err
+}
+
+// get returns a key of the store beneath. Its Mod is 0 if it is absent.
+func (r *pagedReader) get(ctx context.Context, key string) (KeyValue, error) {
+	if r.at == 0 {
+		kv, found, at, err := r.store.KV.Get(ctx, key)
+		if err != nil {
+			return KeyValue{}, err
+		}
+		r.at = at
+		if !found {
+			return KeyValue{}, nil
+		}
+		return kv, nil
+	}
+	page, err := r.list(ctx, key, "", 1)
+	if err != nil || len(page.Items) == 0 || page.Items[0].Key != key {
+		return KeyValue{}, err
+	}
+	return page.Items[0], nil
+}
+
+// storedRow is a row, or its absence, and what that rests on: a loose key, a page, or neither if pages are not enabled.
+type storedRow struct {
+	KeyValue
+	present bool
+	loose   KeyValue // Its Mod is 0 if there is none.
+	page    string
+}
+
+// resolve completes the read of a row whose loose key has been read. With guess, a cached page may stand for the
+// current one. The result then holds only if its guards do.
+func (r *pagedReader) resolve(ctx context.Context, f *pagedFolder, key string, loose KeyValue, guess bool) (row storedRow, err error) {
+	if loose.Mod != 0 {
+		row.loose = loose
+		row.KeyValue, row.present, err = f.looseRow(loose)
+		return row, err
+	}
+	var page *rowpage.Page
+	if guess {
+		hint, _ := r.store.cache.Hint(key)
+		page = r.store.cache.Get(hint.Key)
+	}
+	if page == nil {
+		page, err = r.page(ctx, f, key)
+	}
+	if page == nil {
+		return row, err
+	}
+	row.page = page.Key
+	if i, found := page.Search(key); found {
+		row.KeyValue = packedRow(page, i)
+		row.present = true
+	}
+	return row, nil
+}
+
+// page returns the decoded page that covers a key, or nil if pages are not enabled.
+func (r *pagedReader) page(ctx context.Context, f *pagedFolder, key string) (*rowpage.Page, error) {
+	if r.last != nil && r.last.Covers(key) {
+		return r.last, nil
+	}
+	stored, enabled, err := r.findPage(ctx, f, key)
+	if err != nil || !enabled {
+		return nil, err
+	}
+	page, err := r.store.decode(stored)
+	if err != nil {
+		return nil, err
+	}
+	r.store.cache.Add(page)
+	r.last = page
+	return page, nil
+}
+
+func (p *pagedKV) decode(stored rowpage.Stored) (*rowpage.Page, error) {
+	if page := p.cache.Get(stored.Key); page != nil {
+		return page, nil
+	}
+	page, err := p.codec.Decode(stored)
+	if err != nil {
+		return nil, damagedPage(stored.Lower, stored.Upper, err)
+	}
+	return page, nil
+}
+
+// findPage returns the page that covers a key, unless pages are not enabled.
+func (r *pagedReader) findPage(ctx context.Context, f *pagedFolder, key string) (_ rowpage.Stored, enabled bool, _ error) {
+	if !r.store.enabled.Load() {
+		if enabled, err := r.pagesEnabled(ctx); err != nil || !enabled {
+			return rowpage.Stored{}, false, err
+		}
+		r.store.enabled.Store(true)
+	}
+	// A remote member counts all keys of a range, so a hint saves it a walk over the pages that follow.
+	if hint, ok := r.store.cache.Hint(key); ok {
+		pages, err := r.listPages(ctx, f, hint.Key, hint.Lower, 1)
+		if err != nil {
+			return rowpage.Stored{}, true, err
+		}
+		if len(pages) > 0 {
+			return pages[0], true, nil
+		}
+	}
+	pages, err := r.listPages(ctx, f, f.pagesPrefix(), key, 1)
+	if err != nil {
+		return rowpage.Stored{}, true, err
+	}
+	if len(pages) > 0 {
+		r.store.cache.Note(pages[0].Ref)
+		return pages[0], true, nil
+	}
+	if enabled, err := r.pagesEnabled(ctx); err != nil || !enabled {
+		return rowpage.Stored{}, false, err
+	}
+	return rowpage.Stored{}, true, damagedPage(key, f.end(), errPageMissing)
+}
+
+var errPageMissing = errors.New("it is missing")
+
+// listPages returns up to limit adjoining pages whose keys have a prefix. The first one covers the row's key from.
+func (r *pagedReader) listPages(ctx context.Context, f *pagedFolder, prefix, from string, limit int) ([]rowpage.Stored, error) {
+	listed, err := r.list(ctx, prefix, rowpage.Before(from), limit)
+	if errors.Is(err, meta.ErrCorrupt) { // The store's own checksum has failed, and its error names the page's key.
+		return nil, damagedPage(from, "the bound in the page's key", err)
+	}
+	if err != nil {
+		return nil, err
+	}
+	pages := make([]rowpage.Stored, 0, len(listed.Items))
+	for _, kv := range listed.Items {
+		page, err := rowpage.Parse(kv.Key, kv.Value)
+		if err != nil {
+			upper, _, _ := strings.Cut(strings.TrimPrefix(kv.Key, rowpage.Dir), "\x00")
+			err = damagedPage(from, upper, err)
+		} else if !page.Covers(from) || page.Upper > f.end() {
+			err = damagedPage(from, page.Lower, errPageMissing)
+		}
+		if err != nil && len(pages) > 0 { // The caller may not need this page, and otherwise asks for it next.
+			break
+		}
+		if err != nil {
+			return nil, err
+		}
+		pages = append(pages, page)
+		from = page.Upper
+	}
+	return pages, nil
+}
+
+func (r *pagedReader) pagesEnabled(ctx context.Context) (bool, error) {
+	kv, err := r.get(ctx, keyPagesEnabled)
+	return kv.Mod != 0, err
+}
+
+// getAll is [pagedReader.get] for sorted, distinct keys of one folder. Neighbouring keys share a request.
+func (r *pagedReader) getAll(ctx context.Context, keys []string) (map[string]KeyValue, error) {
+	const batch = 64
+	found := make(map[string]KeyValue, len(keys))
+	for after := ""; len(keys) > 1; {
+		first, last := keys[0], keys[len(keys)-1]
+		after = max(after, first[:len(first)-1]) // A range begins after a key, and a key's prefix precedes it.
+		page, err := r.list(ctx, commonPrefix(first, last), after, batch)
+		if err != nil {
+			return nil, err
+		}
+		for _, kv := range page.Items {
+			for ; len(keys) > 0 && keys[0] <= kv.Key; keys = keys[1:] {
+				if keys[0] == kv.Key {
+					found[kv.Key] = kv
+				}
+			}
+			after = kv.Key
+		}
+		if !page.More {
+			return found, nil
+		}
+		if len(keys) == 0 || keys[0] != first {
+			continue
+		}
+		// Very many keys may lie between a key and its prefix.
+		if found[first], err = r.get(ctx, first); err != nil {
+			return nil, err
+		}
+		keys = keys[1:]
+		after = first
+	}
+	var err error
+	if len(keys) == 1 {
+		found[keys[0]], err = r.get(ctx, keys[0])
+	}
+	return found, err
+}
+
+func commonPrefix(a, b string) string {
+	n := 0
+	for n < min(len(a), len(b)) && a[n] == b[n] {
+		n++
+	}
+	return a[:n]
+}

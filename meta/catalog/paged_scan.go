@@ -1,0 +1,158 @@
+package catalog
+
+import (
+	"context"
+	"strings"
+
+	"github.com/varve-io/varve/meta/internal/rowpage"
+)
+
+// pagedScan merges the loose keys and the pages of one range.
+type pagedScan struct {
+	reader *pagedReader
+	folder *pagedFolder
+	prefix string
+	limit  int
+
+	loose      []KeyValue // Read, and not yet merged.
+	looseAfter string
+	looseBatch int
+	looseDone  bool
+
+	page     *rowpage.Page // The one that is being merged, or nil before the first.
+	position int
+	ahead    []rowpage.Stored
+	from     string // The least key that may come from a page.
+	pageDone bool
+	plain    bool // Pages are not enabled.
+
+	// What the result rests on.
+	pages  []string
+	newest KeyValue // The loose key that was written last.
+}
+
+func (r *pagedReader) scan(f *pagedFolder, q RangeRequest) *pagedScan {
+	s := &pagedScan{reader: r, folder: f, prefix: q.Prefix, limit: q.Limit, looseAfter: q.After, looseBatch: q.Limit, from: q.Prefix}
+	if q.After != "" {
+		s.from = max(q.Prefix, q.After+"\x00")
+	}
+	s.pageDone = !strings.HasPrefix(s.from, s.prefix)
+	if r.store.enabled.Load() { // Most rows are then in pages.
+		s.looseBatch = min(q.Limit+1, 128)
+	}
+	return s
+}
+
+func (s *pagedScan) read(ctx context.Context) (Page, error) {
+	var items []KeyValue
+	for {
+		if len(items) == s.limit && s.plain { // There are no markers to look past.
+			return Page{Items: items, Revision: s.reader.at, More: len(s.loose) > 0 || !s.looseDone}, nil
+		}
+		row, ok, err := s.next(ctx)
+		if err != nil {
+			return Page{}, err
+		}
+		if !ok || len(items) == s.limit {
+			return Page{Items: items, Revision: s.reader.at, More: ok}, nil
+		}
+		items = append(items, row)
+	}
+}
+
+// next returns the next row that is present.
+func (s *pagedScan) next(ctx context.Context) (KeyValue, bool, error) {
+	for {
+		if err := s.fillLoose(ctx); err != nil {
+			return KeyValue{}, false, err
+		}
+		if err := s.fillPage(ctx); err != nil {
+			return KeyValue{}, false, err
+		}
+		if !s.pageDone && (len(s.loose) == 0 || s.page.Before(s.position, s.loose[0].Key)) {
+			s.position++
+			return packedRow(s.page, s.position-1), true, nil
+		}
+		if len(s.loose) == 0 {
+			return KeyValue{}, false, nil
+		}
+		loose := s.loose[0]
+		s.loose = s.loose[1:]
+		if !s.pageDone && s.page.Is(s.position, loose.Key) {
+			s.position++
+		}
+		if loose.Mod > s.newest.Mod {
+			s.newest = loose
+		}
+		if row, present, err := s.folder.looseRow(loose); err != nil || present {
+			return row, present, err
+		}
+	}
+}
+
+// fillLoose reads more loose keys if none is left.
+func (s *pagedScan) fillLoose(ctx context.Context) error {
+	if len(s.loose) > 0 || s.looseDone {
+		return nil
+	}
+	page, err := s.reader.list(ctx, s.prefix, s.looseAfter, s.looseBatch)
+	if err != nil {
+		return err
+	}
+	s.loose = page.Items
+	s.looseDone = !page.More
+	if page.More {
+		s.looseAfter = page.Items[len(page.Items)-1].Key
+		s.looseBatch = min(2*s.looseBatch, 1024)
+	}
+	return nil
+}
+
+// fillPage moves on until the position is that of a row in the range, or there is no further one.
+func (s *pagedScan) fillPage(ctx context.Context) error {
+	for !s.pageDone {
+		if s.page != nil && s.position < s.page.Len() {
+			s.pageDone = !s.page.HasPrefix(s.position, s.prefix)
+			return nil
+		}
+		if s.page != nil && !strings.HasPrefix(s.page.Upper, s.prefix) {
+			s.pageDone = true
+			return nil
+		}
+		page, err := s.nextPage(ctx)
+		if err != nil {
+			return err
+		}
+		if page == nil {
+			s.pageDone = true
+			s.plain = true
+			return nil
+		}
+		s.page = page
+		s.pages = append(s.pages, page.Key)
+		s.position, _ = page.Search(s.from)
+		s.from = page.Upper
+	}
+	return nil
+}
+
+// nextPage returns the page that covers from, or nil if pages are not enabled. Only the first is cached, so that a long
+// listing does not push all others out.
+func (s *pagedScan) nextPage(ctx context.Context) (*rowpage.Page, error) {
+	if s.page == nil {
+		return s.reader.page(ctx, s.folder, s.from)
+	}
+	if len(s.ahead) == 0 {
+		var err error
+		s.ahead, err = s.reader.listPages(ctx, s.folder, s.folder.pagesPrefix(), s.from, min(len(s.pages), 32))
+		if err != nil {
+			return nil, err
+		}
+		if len(s.ahead) == 0 {
+			return nil, damagedPage(s.from, s.folder.end(), errPageMissing)
+		}
+	}
+	stored := s.ahead[0]
+	s.ahead = s.ahead[1:]
+	return s.reader.store.decode(stored)
+}

@@ -1,0 +1,362 @@
+package catalog_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/meta/catalog/kvtest"
+	"github.com/varve-io/varve/meta/memkv"
+)
+
+// withPages returns a catalog whose pages are enabled, and a function that packs all its rows.
+func withPages(t *testing.T, kv catalog.KV, pageBytes int) (c *catalog.Catalog, packAll func()) {
+	t.Helper()
+	if _, err := catalog.InitializeWithFeatures(t.Context(), kv, clusterRow, catalog.KnownFeatures()); err != nil {
+		t.Fatal(err)
+	}
+	c = setUp(t, kv, catalog.Options{Features: catalog.KnownFeatures()})
+	packAll = func() {
+		t.Helper()
+		for pager, written := catalog.NewPager(c, catalog.PagerOptions{PageBytes: pageBytes, Age: -1}), uint64(1); written != pager.Stats().PagesWritten; {
+			written = pager.Stats().PagesWritten
+			if err := pager.Round(t.Context()); err != nil {
+				t.Fatal(err)
+			}
+		}
+	}
+	packAll()
+	return c, packAll
+}
+
+func storedKeys(t *testing.T, kv catalog.KV, prefix string) (all []catalog.KeyValue) {
+	t.Helper()
+	for r := (catalog.RangeRequest{Prefix: prefix}); ; r.After = all[len(all)-1].Key {
+		page, err := kv.Range(t.Context(), r)
+		if err != nil {
+			t.Fatal(err)
+		}
+		all = append(all, page.Items...)
+		if !page.More {
+			return all
+		}
+	}
+}
+
+// inFolder moves the keys of the conformance suite into a paged folder. Leases and transactions of the largest size are
+// not possible there, so their keys go to a plain one.
+type inFolder struct{ catalog.KV }
+
+func inward(key string) string {
+	if strings.HasPrefix(key, "l/") || strings.HasPrefix(key, "big/") {
+		return "outside/" + key
+	}
+	return "streams/" + key
+}
+
+func outward(kv catalog.KeyValue) catalog.KeyValue {
+	kv.Key = kv.Key[min(len("streams/"), len(kv.Key)):]
+	return kv
+}
+
+func (f inFolder) Get(ctx context.Context, key string) (catalog.KeyValue, bool, catalog.Revision, error) {
+	kv, found, at, err := f.KV.Get(ctx, inward(key))
+	return outward(kv), found, at, err
+}
+
+func (f inFolder) Range(ctx context.Context, r catalog.RangeRequest) (catalog.Page, error) {
+	r.Prefix = inward(r.Prefix)
+	if r.After != "" {
+		r.After = inward(r.After)
+	}
+	page, err := f.KV.Range(ctx, r)
+	for i, kv := range page.Items {
+		page.Items[i] = outward(kv)
+	}
+	return page, err
+}
+
+func (f inFolder) Commit(ctx context.Context, t catalog.Transaction) (catalog.Result, error) {
+	t.If, t.Then = slices.Clone(t.If), slices.Clone(t.Then)
+	for i := range t.If {
+		t.If[i].Key = inward(t.If[i].Key)
+	}
+	for i, op := range t.Then {
+		if op.Key != "" {
+			t.Then[i].Key = inward(op.Key)
+		}
+	}
+	r, err := f.KV.Commit(ctx, t)
+	found := map[string]catalog.KeyValue{}
+	for _, kv := range r.Found {
+		found[outward(kv).Key] = outward(kv)
+	}
+	r.Found = found
+	return r, err
+}
+
+type folderWatch struct {
+	catalog.Watch
+	changes chan catalog.Changes
+	closed  context.CancelFunc
+}
+
+func (w folderWatch) C() <-chan catalog.Changes { return w.changes }
+
+func (w folderWatch) Close() {
+	w.closed()
+	w.Watch.Close()
+}
+
+func (f inFolder) Watch(ctx context.Context, prefix string, from catalog.Revision) catalog.Watch {
+	open, closed := context.WithCancel(context.Background())
+	w := folderWatch{f.KV.Watch(ctx, inward(prefix), from), make(chan catalog.Changes), closed}
+	go func() {
+		defer close(w.changes)
+		for changes := range w.Watch.C() {
+			for i, e := range changes.Events {
+				changes.Events[i].KV = outward(e.KV)
+			}
+			select {
+			case w.changes <- changes:
+			case <-open.Done():
+			}
+		}
+	}()
+	return w
+}
+
+func TestAPagedFolderConformsToThePort(t *testing.T) {
+	kvtest.Run(t, func(t *testing.T) kvtest.Harness {
+		clock := newClock()
+		kv := memkv.New(memkv.Options{Now: clock.Now})
+		t.Cleanup(func() { kv.Close() })
+		c, _ := withPages(t, kv, 0)
+		lapse := func(d time.Duration) {
+			clock.add(d)
+			kv.Expire()
+		}
+		return kvtest.Harness{KV: inFolder{catalog.RowsOf(c)}, Compact: kv.Compact, Lapse: lapse}
+	})
+}
+
+func TestADamagedPageIsAnErrorAndNoAbsence(t *testing.T) {
+	damages := map[string]func(catalog.KeyValue) catalog.Op{
+		"missing": func(kv catalog.KeyValue) catalog.Op { return catalog.Op{Key: kv.Key, Delete: true} },
+		"cut":     func(kv catalog.KeyValue) catalog.Op { return catalog.Op{Key: kv.Key, Value: kv.Value[:2]} },
+		"flipped": func(kv catalog.KeyValue) catalog.Op {
+			kv.Value[len(kv.Value)/2] ^= 1
+			return catalog.Op{Key: kv.Key, Value: kv.Value}
+		},
+	}
+	for kind, damage := range damages {
+		for position := range 3 {
+			t.Run(fmt.Sprint(kind, position), func(t *testing.T) {
+				kv := memkv.New(memkv.Options{})
+				defer kv.Close()
+				c, packAll := withPages(t, kv, 300)
+				for i := range 30 {
+					create(t, c, fmt.Sprint("s", i))
+					remove(t, c, fmt.Sprint("s", i))
+				}
+				packAll()
+				pages := storedKeys(t, kv, "pages/tombstones")
+				if _, err := kv.Commit(t.Context(), catalog.Transaction{Then: []catalog.Op{damage(pages[position*(len(pages)-1)/2])}}); err != nil {
+					t.Fatal(err)
+				}
+
+				c = reopen(t, kv, catalog.Options{Features: catalog.KnownFeatures()})
+				_, _, err := c.Tombstones(t.Context(), "logs", "", 0)
+				if !errors.Is(err, meta.ErrCorrupt) || !strings.Contains(err.Error(), `from "tombstones/`) || !strings.Contains(err.Error(), "varve restore") {
+					t.Errorf("the listing ended with %v, want the damaged range and the way to recover", err)
+				}
+				failed := 0
+				for i := range 30 {
+					stone, err := c.Tombstone(t.Context(), name(fmt.Sprint("s", i)))
+					if !errors.Is(err, meta.ErrCorrupt) {
+						if stone.Through == 0 {
+							t.Errorf("the tombstone of s%d has vanished: %v", i, err)
+						}
+						continue
+					}
+					failed++
+					if _, _, err := c.Create(t.Context(), catalog.CreateStream{Name: stone.Stream}); !errors.Is(err, meta.ErrCorrupt) {
+						t.Errorf("creating s%d without its tombstone: %v, want ErrCorrupt", i, err)
+					}
+				}
+				if failed == 0 || failed > 15 {
+					t.Errorf("%d of 30 tombstones cannot be read, want those of one page", failed)
+				}
+			})
+		}
+	}
+}
+
+// largeStream imports a stream with the most shards, each of which has an expiry and a timeline.
+func largeStream(t *testing.T, c *catalog.Catalog, n string, incarnation meta.Incarnation) catalog.StreamRow {
+	t.Helper()
+	row := catalog.StreamRow{Name: name(n), Incarnation: incarnation, Shards: meta.ShardLimit, Created: 1, Request: "r"}
+	e := catalog.Export{Streams: []catalog.StreamRow{row}}
+	var cuts catalog.Transaction
+	for i := range row.Shards {
+		shard := catalog.Asleep(row.Shard(i), meta.NewLineage(1, 0), 1, catalog.Base{})
+		shard.NextExpiry = meta.Micros(1 + i)
+		e.Shards = append(e.Shards, shard)
+		cuts.Then = append(cuts.Then, catalog.Op{Key: "cuts/" + shard.ID.Key()})
+	}
+	if err := c.Import(t.Context(), e); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := catalog.RowsOf(c).Commit(t.Context(), cuts); err != nil {
+		t.Fatal(err)
+	}
+	return row
+}
+
+func TestTheLargestStreamFitsItsTransactionsWithPages(t *testing.T) {
+	onBoth(t, func(t *testing.T, kv compactor) {
+		c, packAll := withPages(t, kv, 0)
+		for round, pack := range []func(){func() {}, packAll} {
+			largeStream(t, c, "deleted", meta.Incarnation(1+round))
+			replaced := largeStream(t, c, "replaced", meta.Incarnation(1+round))
+			pack()
+			remove(t, c, "deleted")
+			want := catalog.CreateStream{Name: replaced.Name, Shards: meta.ShardLimit, Replace: replaced.Incarnation, Filling: true}
+			if _, _, err := c.Create(t.Context(), want); err != nil {
+				t.Fatal(err)
+			}
+			pack()
+			remove(t, c, "replaced")
+			for _, folder := range []string{"streams/", "shards/", "cuts/", "expiries/"} {
+				if left := storedKeys(t, catalog.RowsOf(c), folder); len(left) > 0 {
+					t.Errorf("%s still has %d rows, such as %s", folder, len(left), left[0].Key)
+				}
+			}
+			if _, err := catalog.RowsOf(c).Commit(t.Context(), catalog.Transaction{Then: []catalog.Op{{Key: "tombstones/", Delete: true, Prefix: true}}}); err != nil {
+				t.Fatal(err)
+			}
+		}
+	})
+}
+
+func TestANamespaceWithOnlyMarkersIsEmpty(t *testing.T) {
+	onBoth(t, func(t *testing.T, kv compactor) {
+		c, packAll := withPages(t, kv, 200)
+		for i := range 40 {
+			create(t, c, fmt.Sprint("s", i))
+		}
+		packAll()
+		for i := range 40 {
+			if err := c.DeleteNamespace(t.Context(), "logs"); !errors.Is(err, meta.ErrInvalid) {
+				t.Fatalf("deleting a namespace with %d packed streams: %v, want ErrInvalid", 40-i, err)
+			}
+			remove(t, c, fmt.Sprint("s", i))
+		}
+		if err := c.DeleteNamespace(t.Context(), "logs"); err != nil {
+			t.Fatal(err)
+		}
+		packAll()
+		if pages := storedKeys(t, kv, "pages/streams"); len(pages) != 1 {
+			t.Errorf("an empty folder has %d pages, want 1", len(pages))
+		}
+	})
+}
+
+func TestThePagerPacksOldRowsAndThenRests(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		kv := memkv.New(memkv.Options{})
+		defer kv.Close()
+		c, _ := withPages(t, kv, 0)
+		pager := catalog.NewPager(c, catalog.PagerOptions{})
+		rounds := func(d time.Duration) {
+			for range d / catalog.PagerInterval {
+				if err := pager.Round(t.Context()); err != nil {
+					t.Fatal(err)
+				}
+				time.Sleep(catalog.PagerInterval)
+			}
+		}
+		for i := range 2000 {
+			create(t, c, fmt.Sprintf("%08x", uint32(i)*2654435761))
+		}
+		grant(t, c, create(t, c, "served"), "a")
+		rounds(55 * time.Second)
+		if loose := len(storedKeys(t, kv, "streams/")); loose != 2001 {
+			t.Errorf("%d streams are loose within a minute, want all 2001", loose)
+		}
+		rounds(15 * time.Second)
+		if streams, shards := len(storedKeys(t, kv, "streams/")), len(storedKeys(t, kv, "shards/")); streams != 0 || shards != 1 {
+			t.Errorf("%d streams and %d shards are loose after a minute, want only the served shard", streams, shards)
+		}
+		if keys := len(storedKeys(t, kv, "pages/")); keys > 60 {
+			t.Errorf("2001 streams have %d keys, want at most 60", keys)
+		}
+		before := kv.Revision()
+		rounds(10 * time.Minute)
+		if kv.Revision() != before {
+			t.Errorf("an idle catalog went from revision %d to %d", before, kv.Revision())
+		}
+	})
+}
+
+func TestCreationsAreSlowedWhilePackingIsBehind(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		kv := memkv.New(memkv.Options{})
+		defer kv.Close()
+		c, packAll := withPages(t, kv, 0)
+		slowed := func(prefix string) bool {
+			began := time.Now()
+			for i := range 300 {
+				create(t, c, fmt.Sprint(prefix, i))
+			}
+			return time.Since(began) > 0
+		}
+		if _, err := kv.Commit(t.Context(), catalog.Transaction{Then: []catalog.Op{{Key: "pages/behind"}}}); err != nil {
+			t.Fatal(err)
+		}
+		if !slowed("a") {
+			t.Error("creations were not slowed")
+		}
+		packAll()
+		if slowed("b") {
+			t.Error("creations are still slowed after the backlog has gone")
+		}
+	})
+}
+
+func TestAnImportPacksItsRows(t *testing.T) {
+	kv := memkv.New(memkv.Options{})
+	defer kv.Close()
+	if _, err := catalog.InitializeWithFeatures(t.Context(), kv, clusterRow, catalog.KnownFeatures()); err != nil {
+		t.Fatal(err)
+	}
+	c := reopen(t, kv, catalog.Options{Features: catalog.KnownFeatures()})
+	var e catalog.Export
+	for i := range 51_000 {
+		e.Tombstones = append(e.Tombstones, meta.Tombstone{Stream: name(fmt.Sprintf("s%06d", i)), Through: 1})
+	}
+	if err := c.Import(t.Context(), e); err != nil {
+		t.Fatal(err)
+	}
+	if keys, rows := len(storedKeys(t, kv, "")), len(storedKeys(t, catalog.RowsOf(c), "tombstones/")); keys > 2000 || rows != len(e.Tombstones) {
+		t.Errorf("the store has %d keys for %d rows, want at most 2000 for %d", keys, rows, len(e.Tombstones))
+	}
+}
+
+func TestAStoreWithoutRangeComparisonsGetsNoPages(t *testing.T) {
+	kv := memkv.New(memkv.Options{})
+	defer kv.Close()
+	c, packAll := withPages(t, struct{ catalog.KV }{kv}, 0)
+	create(t, c, "a")
+	packAll()
+	if pages := storedKeys(t, kv, "pages/"); len(pages) > 0 {
+		t.Errorf("the store has %d keys of pages, want none", len(pages))
+	}
+}

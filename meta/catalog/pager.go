@@ -1,0 +1,202 @@
+package catalog
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+)
+
+// PagerInterval is how often [Pager.Round] expects to be called.
+const PagerInterval = 5 * time.Second
+
+const (
+	defaultPageBytes = 32 << 10
+	defaultPagerAge  = time.Minute
+
+	// A page is rewritten when its packable keys reach one part in dueShare of its rows. That bounds the writes for each
+	// stream at about 2 KB, even if names are random.
+	dueShare = 8
+	// Other pages of a folder are rewritten at a rate for each second, which is higher if the folder gets no writes.
+	busyPageRate, quietPageRate = 5, 100
+
+	// A folder rests after a pass for each key that stays loose, because the next pass reads that key again.
+	restPerKey, longestRest = 300 * time.Microsecond, time.Minute
+
+	// maxBacklog is the number of packable keys above which pages are rewritten sooner, and creations are slowed.
+	maxBacklog = 500_000
+	// importPacking is the number of rows after which an import packs them.
+	importPacking = 50_000
+)
+
+// PagerOptions configure a [Pager]. The zero value is what a broker uses.
+type PagerOptions struct {
+	// PageBytes is the size of a page's rows above which it is split. The default is 32 KiB.
+	PageBytes int
+	// Age is how long a row stays loose after a write. The default is a minute, and a negative one means no wait.
+	Age time.Duration
+}
+
+// PagerStats describes the work of a [Pager].
+type PagerStats struct {
+	Backlog      int    // The keys that could be packed when their folders were last read.
+	PagesWritten uint64 // Since the pager was made.
+	Conflicts    uint64 // The transactions that another write has made void.
+}
+
+// Pager packs the cold rows of the folders that grow with the number of streams into compressed pages, once
+// [FeaturePagedCatalog] is finalized. It changes nothing that a user of the catalog can see. The controller runs one,
+// but several are safe. It is not for concurrent use.
+type Pager struct {
+	c   *Catalog
+	opt PagerOptions
+
+	enabled Revision // At which pages were enabled, or 0 before the first round.
+	seen    []revisionAt
+	folders [len(pagedFolders)]folderPace
+	share   int  // It is dueShare, or more while there is a backlog.
+	pressed bool // The last round left too large a backlog.
+	stats   PagerStats
+}
+
+type revisionAt struct {
+	time     time.Time
+	revision Revision
+}
+
+// folderPace is the result of the last pass over a folder.
+type folderPace struct {
+	last, next time.Time
+	settled    Revision // If it is not 0, a pass at this revision left nothing to do.
+	busy       bool     // It had rows that were too young.
+	backlog    int
+}
+
+// NewPager returns a pager, which works only within [Pager.Round].
+func NewPager(c *Catalog, opt PagerOptions) *Pager {
+	opt.PageBytes = cmp.Or(opt.PageBytes, defaultPageBytes)
+	opt.Age = cmp.Or(opt.Age, defaultPagerAge)
+	return &Pager{c: c, opt: opt, share: dueShare}
+}
+
+// Stats describes the rounds so far.
+func (p *Pager) Stats() PagerStats { return p.stats }
+
+// Round enables pages if that has not been done, and packs what is due. A damaged page stops only the pass over its folder.
+func (p *Pager) Round(ctx context.Context) error {
+	if !p.c.Enabled(FeaturePagedCatalog) || !comparesRanges(p.c.pages.KV) {
+		return nil
+	}
+	if p.enabled == 0 {
+		enabled, err := p.c.pages.enablePages(ctx)
+		if err != nil {
+			return fmt.Errorf("enabling the catalog's pages: %w", err)
+		}
+		p.enabled = enabled
+	}
+	_, behind, at, err := p.c.pages.KV.Get(ctx, keyPagesBehind)
+	if err != nil {
+		return err
+	}
+	old := p.oldRevision(at)
+	var failures []error
+	p.stats.Backlog = 0
+	for i := range pagedFolders {
+		if err := p.tend(ctx, &pagedFolders[i], &p.folders[i], at, old); err != nil {
+			failures = append(failures, fmt.Errorf("packing the catalog's folder %s: %w", pagedFolders[i].prefix, err))
+		}
+		p.stats.Backlog += p.folders[i].backlog
+	}
+	err = errors.Join(append(failures, p.adapt(ctx, behind))...)
+	if errors.Is(err, errOtherMode) { // The store has been rewound.
+		*p = Pager{c: p.c, opt: p.opt, share: dueShare, stats: p.stats}
+	}
+	return err
+}
+
+// oldRevision notes the present revision, and returns the newest one that is old enough to be packed.
+func (p *Pager) oldRevision(at Revision) Revision {
+	now := time.Now()
+	p.seen = append(p.seen, revisionAt{now, at})
+	young := slices.IndexFunc(p.seen, func(r revisionAt) bool { return now.Sub(r.time) < p.opt.Age })
+	switch young {
+	case 0:
+		return 0
+	case -1:
+		young = len(p.seen)
+	}
+	p.seen = slices.Delete(p.seen, 0, young-1)
+	return p.seen[0].revision
+}
+
+// tend makes a pass over a folder if one is due.
+func (p *Pager) tend(ctx context.Context, f *pagedFolder, pace *folderPace, at, old Revision) error {
+	pass := folderPass{store: p.c.pages, folder: f, pageBytes: p.opt.PageBytes, old: old, enabled: p.enabled, share: p.share}
+	defer func() {
+		p.stats.PagesWritten += pass.pagesWritten
+		p.stats.Conflicts += pass.conflicts
+	}()
+	began := time.Now()
+	resting := began.Before(pace.next) && !p.pressed && p.opt.Age > 0
+	switch {
+	case pace.settled == at, resting && !f.byTime:
+		return nil
+	case resting: // Each search for what is due has to pass the markers at the front.
+		pass.frontOnly = true
+		return pass.run(ctx)
+	}
+	rate := quietPageRate
+	if pace.busy {
+		rate = busyPageRate
+	}
+	pass.sparePages = rate * int(min(max(began.Sub(pace.last), PagerInterval), longestRest)/time.Second)
+	err := pass.run(ctx)
+	*pace = folderPace{last: began, busy: pass.young > 0, backlog: pass.backlog}
+	pace.next = began.Add(min(time.Duration(pass.young+pass.pinned+pass.skipped)*restPerKey, longestRest))
+	if err != nil {
+		pace.backlog = 0 // Slower creations would not help.
+		return err
+	}
+	if pass.young+pass.skipped == 0 && pass.conflicts == 0 {
+		pace.settled = at
+	}
+	return nil
+}
+
+// adapt responds to the backlog. One that is too large ends the rests of the folders. If that does not help, emptier
+// pages are rewritten too, and all brokers are told to slow down.
+func (p *Pager) adapt(ctx context.Context, behind bool) error {
+	pressed := p.stats.Backlog > maxBacklog
+	falling := pressed && p.pressed
+	p.pressed = pressed
+	switch {
+	case falling:
+		p.share = min(2*p.share, 1024)
+	case p.stats.Backlog < maxBacklog/2:
+		p.share = max(p.share/2, dueShare)
+	}
+	if falling == behind {
+		return nil
+	}
+	op := Op{Key: keyPagesBehind, Delete: !falling}
+	_, err := p.c.pages.KV.Commit(ctx, Transaction{Then: []Op{op}, Essential: true})
+	return err
+}
+
+// packImported packs the rows of an import whatever their age, once there are many. A restore has no controller.
+func (c *Catalog) packImported(ctx context.Context, rows int) error {
+	if c.pages.imported.Add(int64(rows)) < importPacking {
+		return nil
+	}
+	c.pages.imported.Store(0)
+	if err := c.loadFeatures(ctx); err != nil {
+		return err
+	}
+	err := NewPager(c, PagerOptions{Age: -1}).Round(ctx)
+	if isUnknown(err) { // The rows are the same whether they are packed or not.
+		return nil
+	}
+	return err
+}

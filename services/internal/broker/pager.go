@@ -1,0 +1,69 @@
+package broker
+
+import (
+	"context"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/services/internal/base/job"
+)
+
+// catalogPager packs the catalog's cold rows into pages while this broker is the controller.
+type catalogPager struct {
+	b     *Broker
+	pager *catalog.Pager // It is nil on other brokers.
+
+	backlog          prometheus.Gauge
+	pages, conflicts prometheus.Counter
+}
+
+func newCatalogPager(b *Broker) *catalogPager {
+	p := &catalogPager{
+		b: b,
+		backlog: prometheus.NewGauge(prometheus.GaugeOpts{
+			Name: "varve_catalog_page_backlog", Help: "Keys of the catalog that the controller found ready to be packed into pages.",
+		}),
+		pages: prometheus.NewCounter(prometheus.CounterOpts{
+			Name: "varve_catalog_pages_written_total", Help: "Pages of the catalog that this broker has written.",
+		}),
+		conflicts: prometheus.NewCounter(prometheus.CounterOpts{
+			Name: "varve_catalog_page_conflicts_total", Help: "Attempts to write pages of the catalog that met another write and are repeated.",
+		}),
+	}
+	b.events.metrics.MustRegister(p.backlog, p.pages, p.conflicts)
+	return p
+}
+
+func (p *catalogPager) run(ctx context.Context) error {
+	every := catalog.PagerInterval
+	if p.b.opts.Paging.Age < 0 {
+		every = time.Second
+	}
+	return job.Periodic{Name: job.CatalogPages, Pass: p.round, Every: every, Patience: time.Hour}.Run(ctx)
+}
+
+func (p *catalogPager) round(ctx context.Context) error {
+	cat := p.b.opts.Catalog
+	if !cat.Enabled(catalog.FeaturePagedCatalog) {
+		return nil
+	}
+	// The broker reports an unreachable catalog elsewhere.
+	if elected, _ := (compactorHost{p.b}).elected(ctx); !elected {
+		p.pager = nil
+		p.backlog.Set(0)
+		return nil
+	}
+	defer job.Begin(ctx, job.CatalogPages)()
+	if p.pager == nil {
+		p.pager = catalog.NewPager(cat, p.b.opts.Paging)
+	}
+	before := p.pager.Stats()
+	err := p.pager.Round(ctx)
+	after := p.pager.Stats()
+	p.backlog.Set(float64(after.Backlog))
+	p.pages.Add(float64(after.PagesWritten - before.PagesWritten))
+	p.conflicts.Add(float64(after.Conflicts - before.Conflicts))
+	return err
+}
