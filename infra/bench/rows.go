@@ -14,6 +14,7 @@ type row struct {
 	metric    string // The default is [pairs.Figure].
 	flags     string // They are passed to the benchmark.
 	target    target
+	single    bool // The benchmark reports one figure, and no ratios of pairs.
 }
 
 func (r row) isTool() bool { return r.target == target{} }
@@ -105,9 +106,13 @@ func selectRows(names []string) ([]row, error) {
 	if len(names) == 0 {
 		return targetRows, nil
 	}
-	all := slices.Concat(targetRows, toolRows)
+	all := slices.Concat(targetRows, streamRows, toolRows)
 	var selected []row
 	for _, name := range names {
+		if name == "streams" {
+			selected = append(selected, streamRows...)
+			continue
+		}
 		i := slices.IndexFunc(all, func(r row) bool { return r.name == name })
 		if i < 0 {
 			return nil, fmt.Errorf("there is no row %s: -list shows all rows", name)

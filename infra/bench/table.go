@@ -61,6 +61,10 @@ func printList(out io.Writer) {
 	for _, r := range targetRows {
 		_, _ = fmt.Fprintf(out, "  %-22s %s (target %s)\n", r.name, r.about, r.target)
 	}
+	_, _ = fmt.Fprintln(out, "\nRows of many streams, which run only by name, or all as `streams`:")
+	for _, r := range streamRows {
+		_, _ = fmt.Fprintf(out, "  %-22s %s (target %s)\n", r.name, r.about, r.target)
+	}
 	_, _ = fmt.Fprintln(out, "\nTools, which run only by name:")
 	for _, r := range toolRows {
 		_, _ = fmt.Fprintf(out, "  %-22s %s\n", r.name, r.about)

@@ -1,7 +1,5 @@
 package main
 
-const millionFlags = "-timeout=0 -brokers=1 -restore=false"
-
 // toolRows have no target, and run only if they are named.
 var toolRows = []row{
 	{name: "wal-group", pkg: serverPackage, benchmark: "WALGroup", about: "rate of 256 appenders that each wait for 1 KiB, against one fsync per append"},
@@ -69,8 +67,6 @@ var toolRows = []row{
 	{name: "scale-busy", pkg: serverPackage, benchmark: "ScaleBusy", about: "longest append in a planned restart while 2,000 streams are written, against that without a fault"},
 	{name: "life-requests", pkg: serverPackage, benchmark: "Life", about: "bucket requests for the whole life of a small stream, among 100,000"},
 	{name: "life-catalog", pkg: serverPackage, benchmark: "Life", metric: "catalog", about: "catalog in use after 200,000 streams have come and gone, against that after 20,000"},
-	{name: "million-memory", pkg: serverPackage, benchmark: "Million", flags: millionFlags, about: "peak anonymous MiB of one broker with a million streams; takes hours"},
-	{name: "million-rate", pkg: serverPackage, benchmark: "Million", metric: "rate", flags: millionFlags, about: "rate at which the last tenth of a million streams is created, against the first; takes hours"},
 	{name: "wake", pkg: serverPackage, benchmark: "Wake", about: "p99 of the first append to a hibernating stream, against 300 ms"},
 	{name: "archive-requests", pkg: serverPackage, benchmark: "ArchiveRequests", about: "PUT requests per GiB, with segments of 64 MiB"},
 	{name: "archive-bytes", pkg: serverPackage, benchmark: "ArchiveBytes", about: "bytes stored per byte of records"},

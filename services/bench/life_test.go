@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"testing"
 	"time"
+
+	launcher "github.com/varve-io/varve/loadtest/cluster"
 )
 
 var lifeStreams = flag.Int("life-streams", 200_000, "number of streams that come and go in BenchmarkLife")
@@ -14,7 +16,7 @@ var lifeStreams = flag.Int("life-streams", 200_000, "number of streams that come
 func BenchmarkLife(b *testing.B) {
 	for b.Loop() {
 		// These timers do not follow the wall clock. Shorter ones only add requests.
-		r := &lifeRun{millionRun: newMillionWith(b, b.TempDir(), 1, "--auto-create", "--hibernate-after=20s", "--sweep-interval=5s", "--sweep-grace=20s")}
+		r := &lifeRun{millionRun: newMillionWith(b, launcher.Binary(b), b.TempDir(), 1, nil, "--auto-create", "--hibernate-after=20s", "--sweep-interval=5s", "--sweep-grace=20s")}
 		n := *lifeStreams
 		few, _ := r.wave(0, n/10)
 		half, before := r.wave(n/10, n/2)
@@ -66,18 +68,4 @@ func (r *lifeRun) jump(by time.Duration) {
 	r.Kill()
 	r.ahead += by
 	r.must(r.Brokers[0].Jump(r.ahead))
-}
-
-// awaitSteadyCatalog waits until the catalog has kept its size for two rounds of its maintenance, apart from the few writes of an idle broker.
-func (r *lifeRun) awaitSteadyCatalog() {
-	size, since := 0.0, time.Now()
-	r.until(time.Second, func() error {
-		if now := r.scrape(r.Brokers[0])["varve_catalog_used_bytes"]; now < size*0.95 || now > size*1.1+(64<<10) {
-			size, since = now, time.Now()
-		}
-		if time.Since(since) < 70*time.Second {
-			return fmt.Errorf("the size of the catalog still changes: %.0f bytes", size)
-		}
-		return nil
-	})
 }

@@ -20,6 +20,8 @@ import (
 	"github.com/prometheus/common/model"
 	"github.com/prometheus/procfs"
 
+	"github.com/varve-io/varve/infra/minio"
+	"github.com/varve-io/varve/infra/store"
 	launcher "github.com/varve-io/varve/loadtest/cluster"
 	"github.com/varve-io/varve/sdk"
 )
@@ -29,6 +31,7 @@ var (
 	millionBrokers = flag.Int("brokers", 3, "number of brokers, 1 or 3, on which BenchmarkMillion creates and expires the streams")
 	millionFlags   = flag.String("server-flags", "", "further flags for the brokers of BenchmarkMillion, BenchmarkLife, BenchmarkFeed* and BenchmarkPush")
 	millionRestore = flag.Bool("restore", true, "whether BenchmarkMillion restores a copy of its bucket")
+	millionExpire  = flag.Bool("expire", true, "whether BenchmarkMillion lets its streams expire")
 	millionDir     = flag.String("dir", "", "absolute path where BenchmarkMillion keeps its cluster, so that a later run continues with the first unfinished phase")
 )
 
@@ -48,48 +51,86 @@ type millionRun struct {
 }
 
 // BenchmarkMillion takes written streams from their creation to their expiry, and logs what each
-// phase costs. It takes hours, and needs Linux. The rows million-* run it on one broker. For another size or layout:
+// phase costs. It needs Linux and MinIO. The rows streams-* run it on one broker. For another size or layout:
 //
 //	go test ./services/bench -run '^$' -bench Million -benchtime 1x -timeout 0 -v -streams 100000
 //
-// It creates streams with a TTL and one record each, on brokers with --memory-limit 2GiB and a directory as their
-// bucket. The streams hibernate after two minutes, and scheduled snapshots are off. It then reads a sample, lists them,
+// It creates streams with random names, a TTL and one record each, on brokers with --memory-limit 2GiB and MinIO as their
+// bucket. Their namespace has quotas of streams and of bytes, a feed copies every record, and a snapshot is scheduled
+// every 15 minutes. The streams hibernate after two minutes. Once the catalog is at rest, it reads a sample, lists them,
 // makes the console's calls, kills a broker, takes a snapshot, and restores three brokers from a copy of the bucket,
 // which it uses likewise. At the end it sets the clocks forward so that all streams expire. For each phase it logs the
 // time, the memory, the size of the catalog and the requests to the bucket.
 func BenchmarkMillion(b *testing.B) {
 	for b.Loop() {
 		r := newMillion(b, cmp.Or(*millionDir, b.TempDir()), *millionBrokers)
+		r.phase("set up", func() {
+			r.createFeed()
+			r.command("quota", "set", "users", "--streams", fmt.Sprint(2*r.streams), "--stored-bytes", "1TiB")
+		})
 		tenth := func(step int) string { return fmt.Sprint("create up to ", r.streams*(step+1)/10) }
 		for step := range 10 {
 			r.phase(tenth(step), func() { r.create(r.streams*step/10, r.streams*(step+1)/10) })
 		}
-		r.phase("hibernate", func() { r.awaitZero("varve_shards") })
+		r.phase("hibernate", r.awaitHibernation)
+		b.ReportMetric(float64(r.progress.Anonymous>>20), "peak")
+		b.ReportMetric(r.progress.Seconds[tenth(1)]/r.progress.Seconds[tenth(9)], "rate")
+		b.Logf("%d requests were refused or failed, and were repeated", r.repeated.Load())
+		b.ReportMetric(float64(r.repeated.Load()), "refused")
+		r.phase("come to rest", r.rest)
 		r.use()
 		r.phase("snapshot", func() { r.command("snapshot", "create", "--timeout=0") })
 		r.Kill()
 		if *millionRestore {
 			r.once("restore", r.restoreCopy)
 		}
-		for _, broker := range r.Brokers {
-			r.must(broker.Jump(2 * r.ttl))
+		if *millionExpire {
+			for _, broker := range r.Brokers {
+				r.must(broker.Jump(2 * r.ttl))
+			}
+			r.phase("expire", r.expire)
+			r.phase("purge", func() { r.awaitZero("varve_gc_open_purges") }) // The snapshot keeps the packs.
+			r.Kill()
 		}
-		r.phase("expire", r.expire)
-		r.phase("purge", func() { r.awaitZero("varve_gc_open_purges") }) // The snapshot keeps the packs.
-		r.Kill()
 		figure(b, float64(r.progress.Anonymous>>20))
-		b.ReportMetric(r.progress.Seconds[tenth(0)]/r.progress.Seconds[tenth(9)], "rate")
 	}
+}
+
+func (r *millionRun) createFeed() {
+	r.command("namespace", "create", "users")
+	r.command("stream", "create", "users/all", "--feed", "chat/*")
+}
+
+// millionBucket starts MinIO in a directory.
+func millionBucket(b *testing.B, dir string) *store.Server {
+	const name = "million"
+	s, err := store.Start(b.Context(), minio.Program(), store.Options{Dir: filepath.Join(dir, "objects"), AccessKey: name, SecretKey: name + "-secret"})
+	if err != nil {
+		b.Fatal(err)
+	}
+	b.Cleanup(s.Kill)
+	if err := s.MakeBucket(b.Context(), name); err != nil {
+		b.Fatal(err)
+	}
+	return s
 }
 
 // newMillion returns the stopped cluster in a directory, which an earlier run may have left.
 func newMillion(b *testing.B, dir string, brokers int) *millionRun {
-	return newMillionWith(b, dir, brokers, "--auto-create", "--memory-limit=2GiB", "--hibernate-after=2m", "--snapshot-every=0", "--catalog-wait=10m")
+	return newMillionWith(b, launcher.Binary(b), dir, brokers, millionBucket(b, dir),
+		"--auto-create", "--memory-limit=2GiB", "--hibernate-after=2m", "--snapshot-every=15m", "--catalog-wait=10m")
 }
 
-func newMillionWith(b *testing.B, dir string, brokers int, flags ...string) *millionRun {
-	setting := launcher.Plain(launcher.Binary(b), dir, brokers, flags...)
+// newMillionWith uses a directory as the bucket if s3 is nil.
+func newMillionWith(b *testing.B, binary, dir string, brokers int, s3 *store.Server, flags ...string) *millionRun {
+	setting := launcher.Plain(binary, dir, brokers, flags...)
 	setting.RealClocks = false
+	var bucketFlags []string // They follow the saved ones, which name the port of an earlier MinIO.
+	if s3 != nil {
+		setting.Objects = s3.URL("million", "")
+		setting.Env = s3.Env()
+		bucketFlags = []string{"--objects", setting.Objects}
+	}
 	r := &millionRun{scaleRun: newScale(b, setting, *millionStreams), dir: dir}
 	r.ttl, r.patience = 30*24*time.Hour, 6*time.Hour
 	r.progress.Seconds = map[string]float64{}
@@ -102,7 +143,7 @@ func newMillionWith(b *testing.B, dir string, brokers int, flags ...string) *mil
 	r.saveProgress()
 	r.Servers = strings.Join(r.progress.Addresses, ",")
 	for i, broker := range r.Brokers {
-		broker.Options.Address, broker.Options.Args = r.progress.Addresses[i], slices.Concat(r.progress.Args[i], strings.Fields(*millionFlags))
+		broker.Options.Address, broker.Options.Args = r.progress.Addresses[i], slices.Concat(r.progress.Args[i], bucketFlags, strings.Fields(*millionFlags))
 		broker.Options.Ready = r.patience // Two of them wait for the restore.
 	}
 	return r
@@ -286,7 +327,7 @@ func (r *millionRun) readSample() {
 
 func (r *millionRun) list() {
 	n := 0
-	for _, err := range dial(r.b, r.Servers).Streams(r.b.Context(), "users", "") {
+	for _, err := range dial(r.b, r.Servers).Streams(r.b.Context(), "users", "chat/") {
 		r.must(err)
 		n++
 	}
@@ -315,7 +356,7 @@ func (r *millionRun) expire() {
 	r.command("clock", "confirm")
 	client := dial(r.b, r.Servers)
 	r.until(5*time.Second, func() error {
-		for _, err := range client.Streams(r.b.Context(), "users", "") {
+		for _, err := range client.Streams(r.b.Context(), "users", "chat/") {
 			return errors.Join(errors.New("streams are left"), err)
 		}
 		return nil

@@ -2,6 +2,7 @@ package bench
 
 import (
 	"context"
+	"crypto/sha256"
 	"fmt"
 	"io"
 	"net/http"
@@ -21,7 +22,11 @@ import (
 
 const scaleRecord = "record"
 
-func scaleStream(i int) string { return fmt.Sprintf("users/u%07d", i) }
+// scaleStream returns names that are in no order, as those of sessions are.
+func scaleStream(i int) string {
+	sum := sha256.Sum256(fmt.Append(nil, i))
+	return fmt.Sprintf("users/chat/%x", sum[:16])
+}
 
 // scaleRun is three brokers with the default settings, and streams that have one record each.
 type scaleRun struct {
@@ -30,6 +35,8 @@ type scaleRun struct {
 	streams  int
 	ttl      time.Duration // Of new streams, unless it is 0.
 	patience time.Duration // Of until.
+
+	repeated atomic.Int64 // Writes that failed, and were sent again.
 
 	createCPU, createRate float64 // Seconds for each stream, and streams a second.
 }
@@ -136,7 +143,12 @@ func (r *scaleRun) until(pause time.Duration, attempt func() error) {
 
 func (r *scaleRun) write(method string, broker, stream int) {
 	url := fmt.Sprintf("http://%s/v1/stream/%s", r.Brokers[broker].Options.Address, scaleStream(stream))
+	first := true
 	r.until(50*time.Millisecond, func() error {
+		if !first {
+			r.repeated.Add(1)
+		}
+		first = false
 		request, err := http.NewRequestWithContext(r.b.Context(), method, url, strings.NewReader(scaleRecord))
 		if err != nil {
 			return err
