@@ -3,6 +3,7 @@ package catalog
 import (
 	"context"
 	"path"
+	"slices"
 	"strings"
 
 	"github.com/varve-io/varve/meta"
@@ -158,19 +159,20 @@ func deleteByPrefix(ops []Op, row StreamRow) (short []Op) {
 
 // postponeCuts takes the delete of a replaced stream's timelines out of its operations, if the transaction could otherwise
 // be too large with some more. In a paged folder, the delete of a prefix takes one operation for each row.
-func postponeCuts(ops []Op, replaced StreamRow, more int) (now, afterwards []Op) {
+func postponeCuts(ops []Op, replaced StreamRow, more int) []Op {
 	const others = 64
 	if len(ops)+2*int(replaced.Shards)+more+others <= MaxOps {
-		return ops, nil
+		return ops
 	}
-	for _, op := range ops {
-		if strings.HasPrefix(op.Key, dirCuts) {
-			afterwards = append(afterwards, op)
-		} else {
-			now = append(now, op)
-		}
+	return slices.DeleteFunc(ops, func(op Op) bool { return strings.HasPrefix(op.Key, dirCuts) })
+}
+
+// deletePostponedCuts follows postponeCuts. Nothing reads the rows of a deleted incarnation, so a failure costs only their space.
+func (c *Catalog) deletePostponedCuts(ctx context.Context, n meta.StreamName, replaced meta.Incarnation) {
+	prefix := dirCuts + n.Escaped() + "/" + meta.Hex(replaced) + "/"
+	if page, err := c.kv.Range(ctx, RangeRequest{Prefix: prefix, Limit: 1}); err == nil && len(page.Items) > 0 {
+		_, _ = c.commit(ctx, Transaction{Then: []Op{{Key: prefix, Delete: true, Prefix: true}}})
 	}
-	return now, afterwards
 }
 
 // Tombstones lists the tombstones of a namespace's names, after the name `after`,

@@ -2,6 +2,7 @@ package catalog
 
 import (
 	"context"
+	"errors"
 	"iter"
 	"slices"
 
@@ -23,6 +24,9 @@ func lookUp[ID, Row any](ctx context.Context, kv KV, dir string, ids []ID, key f
 		// A range begins after a key, and a key's prefix precedes it.
 		after = max(after, keys[0][:len(keys[0])-1])
 		page, err := kv.Range(ctx, RangeRequest{Prefix: dir, After: after, Limit: lookupPage})
+		if errors.Is(err, ErrDamagedPage) { // That page may have none of the keys.
+			return lookUpSingly(ctx, kv, slices.Compact(keys), decode, rows)
+		}
 		if err != nil {
 			return nil, err
 		}
@@ -39,6 +43,20 @@ func lookUp[ID, Row any](ctx context.Context, kv KV, dir string, ids []ID, key f
 		}
 		if !page.More {
 			break
+		}
+	}
+	return rows, nil
+}
+
+// lookUpSingly adds to rows with one request for each key.
+func lookUpSingly[Row any](ctx context.Context, kv KV, keys []string, decode func(KeyValue) (Row, error), rows []Row) ([]Row, error) {
+	for _, key := range keys {
+		item, found, _, err := kv.Get(ctx, key)
+		if found {
+			err = push(&rows, item, decode)
+		}
+		if err != nil {
+			return nil, err
 		}
 	}
 	return rows, nil

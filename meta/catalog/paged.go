@@ -92,6 +92,7 @@ type pagedKV struct {
 	// enabled is the mode that was seen last. It only saves requests, because a store can be rewound: writes
 	// compare keyPagesEnabled, and reads judge it at their own revision.
 	enabled  atomic.Bool
+	checked  atomic.Bool // The store had no pages when it was last asked.
 	codec    rowpage.Codec
 	cache    rowpage.Cache
 	throttle pagingThrottle
@@ -140,11 +141,15 @@ func packedRow(p *rowpage.Page, i int) KeyValue {
 	return KeyValue{Key: r.Key, Value: bytes.Clone(r.Value), Created: Revision(r.Created), Mod: Revision(r.Mod)}
 }
 
+// ErrDamagedPage is a [meta.ErrCorrupt] that concerns a range of keys. Unlike a damaged row, it does not mean that the
+// stream in question is unusable, because the page may be one of another folder.
+var ErrDamagedPage = meta.Errorf(meta.ErrCorrupt, "a page of the catalog is damaged")
+
 // damagedPage is the error for the rows from lower up to upper.
 func damagedPage(lower, upper string, why error) error {
 	if errors.Is(why, meta.ErrFormatLevel) {
 		return why
 	}
-	return meta.Errorf(meta.ErrCorrupt, "the catalog's page for the keys from %q up to %q is damaged (%v): "+
+	return meta.Errorf(ErrDamagedPage, "the catalog's page for the keys from %q up to %q is damaged (%v): "+
 		"if other catalog members can read it, replace this member; otherwise restore the cluster from its bucket with `varve restore`", lower, upper, why)
 }

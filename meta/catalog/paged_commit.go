@@ -8,6 +8,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/internal/readscope"
+	"github.com/varve-io/varve/meta/internal/rowpage"
 )
 
 // commitAttempts bounds how often a transaction is prepared. Each further attempt follows a write of someone else.
@@ -41,6 +42,7 @@ func (p *pagedKV) Commit(ctx context.Context, t Transaction) (Result, error) {
 		}
 		switch {
 		case errors.Is(err, errOtherMode):
+			p.checked.Store(false)
 			p.enabled.Store(!enabled)
 		case errors.Is(err, errStaleGuard):
 			exact = true
@@ -78,6 +80,19 @@ func touchesPages(t Transaction) (paged bool, _ error) {
 
 // commitPlain passes a transaction on, if pages are not enabled.
 func (p *pagedKV) commitPlain(ctx context.Context, t Transaction) (Result, error) {
+	if !p.checked.Load() { // The comparison alone would also hold if the key had been lost.
+		err := p.readPresent(ctx, func(ctx context.Context, r *pagedReader) error {
+			enabled, err := r.pagesEnabled(ctx)
+			if enabled && err == nil {
+				return errOtherMode
+			}
+			return err
+		})
+		if err != nil {
+			return Result{}, err
+		}
+		p.checked.Store(true)
+	}
 	t.If = append(slices.Clip(t.If), Compare{Kind: CompareMod, Key: keyPagesEnabled})
 	r, err := p.KV.Commit(ctx, t)
 	if _, enabled := r.Found[keyPagesEnabled]; enabled {
@@ -308,10 +323,9 @@ func (c *commitPlan) guardPrefix(ctx context.Context, f *pagedFolder, prefix str
 	if scan.newest.Mod != 0 { // A store that was rewound counts the same revisions again, for other writes.
 		c.require(unchanged(scan.newest.Key, scan.newest.Mod, scan.newest.Value)...)
 	}
-	const fewPages = 8
-	if len(scan.pages) > fewPages { // Packing anywhere in the folder fails this guard, but it is a single one.
-		c.require(Compare{Kind: CompareNotAfter, Key: f.pagesPrefix(), Revision: c.reader.at})
-		scan.pages = scan.pages[:1]
+	if n := len(scan.pages); n > 3 { // The upper bounds of all but the last have the prefix, and so have those of their successors.
+		c.require(Compare{Kind: CompareNotAfter, Key: rowpage.Dir + prefix, Revision: c.reader.at})
+		scan.pages = []string{scan.pages[0], scan.pages[n-1]}
 	}
 	for _, key := range scan.pages {
 		c.guardPage(key)

@@ -20,6 +20,7 @@ func (p *pagedKV) enablePages(ctx context.Context) (Revision, error) {
 		return kv.Created, err
 	}
 	t := absent([]Op{{Key: keyPagesEnabled, Value: encodeNumber(uint64(pagesLevel))}})
+	t.If = append(t.If, Compare{Kind: CompareEmpty, Key: rowpage.Dir})
 	t.Essential = true
 	for _, f := range pagedFolders {
 		value, err := p.codec.Encode(f.prefix, nil)
@@ -32,11 +33,14 @@ func (p *pagedKV) enablePages(ctx context.Context) (Revision, error) {
 	if err != nil {
 		return 0, err
 	}
-	p.enabled.Store(true)
-	if !r.Applied {
-		return r.Found[keyPagesEnabled].Created, nil
+	if r.Applied {
+		p.enabled.Store(true)
+		return r.Revision, nil
 	}
-	return r.Revision, nil
+	if kv, found := r.Found[keyPagesEnabled]; found {
+		return kv.Created, nil
+	}
+	return 0, errSwitchLost()
 }
 
 // packing is one transaction that moves loose keys of a folder into pages. It compares every page that it replaces and
@@ -71,13 +75,16 @@ func (k *packing) fullWith(keys, bytes int) bool {
 	return k.keys+keys >= packingKeys || k.bytes+bytes >= packingBytes || k.pages >= packingPages
 }
 
-// add takes sorted loose keys into their page. Calls come in the order of the keys.
+// add takes sorted loose keys into their page. Calls come in the order of the keys. After an [ErrDamagedPage], the
+// transaction is still valid.
 func (k *packing) add(ctx context.Context, page rowpage.Stored, loose []KeyValue) error {
 	if page.Key != k.lastPage { // Otherwise it has been taken to be merged with the one before.
-		k.runs = append(k.runs, pageRun{lower: page.Lower})
-		if err := k.takePage(page); err != nil {
+		decoded, err := k.store.decode(page)
+		if err != nil {
 			return err
 		}
+		k.runs = append(k.runs, pageRun{lower: page.Lower})
+		k.takePage(decoded, page.Size())
 	}
 	run := &k.runs[len(k.runs)-1]
 	if err := k.takeKeys(run, loose); err != nil {
@@ -87,10 +94,18 @@ func (k *packing) add(ctx context.Context, page rowpage.Stored, loose []KeyValue
 		return nil
 	}
 	next, err := k.store.currentPage(ctx, k.folder, run.upper)
-	if err != nil || next.Lower != run.upper { // In the second case, another packer has replaced the run's page.
+	if err != nil {
 		return err
 	}
-	return k.takePage(next)
+	if next.Lower != run.upper { // Another packer has replaced the run's page.
+		return nil
+	}
+	decoded, err := k.store.decode(next)
+	if err != nil {
+		return err
+	}
+	k.takePage(decoded, next.Size())
+	return nil
 }
 
 // currentPage returns the page that covers a key now.
@@ -107,11 +122,7 @@ func (p *pagedKV) currentPage(ctx context.Context, f *pagedFolder, key string) (
 }
 
 // takePage extends the last run with a page.
-func (k *packing) takePage(stored rowpage.Stored) error {
-	page, err := k.store.decode(stored)
-	if err != nil {
-		return err
-	}
+func (k *packing) takePage(page *rowpage.Page, storedBytes int) {
 	run := &k.runs[len(k.runs)-1]
 	for i := range page.Len() {
 		run.rows = append(run.rows, page.Row(i))
@@ -122,8 +133,7 @@ func (k *packing) takePage(stored rowpage.Stored) error {
 	k.transaction.Then = append(k.transaction.Then, Op{Key: page.Key, Delete: true})
 	k.lastPage = page.Key
 	k.pages++
-	k.bytes += stored.Size()
-	return nil
+	k.bytes += storedBytes
 }
 
 // takeKeys merges loose keys into a run. A marker vanishes with the row that it hides.
@@ -158,6 +168,7 @@ func looseBytes(kv KeyValue) int { return len(kv.Key) + len(kv.Value) }
 // commit writes the new pages, and returns how many. That is 0 if a page or a loose key has changed meanwhile.
 func (k *packing) commit(ctx context.Context) (int, error) {
 	t := k.transaction
+	t.If = append(t.If, Compare{Kind: ComparePresent, Key: keyPagesEnabled}) // Watches rely on it.
 	t.Essential = true
 	var written []rowpage.Ref
 	for _, run := range k.runs {

@@ -232,9 +232,24 @@ func (r *pagedReader) listPages(ctx context.Context, f *pagedFolder, prefix, fro
 	return pages, nil
 }
 
+// pagesEnabled looks for pages, so that the loss of keyPagesEnabled does not hide their rows.
 func (r *pagedReader) pagesEnabled(ctx context.Context) (bool, error) {
+	pages, err := r.list(ctx, rowpage.Dir, keyPagesBehind, 1) // That key precedes all others.
+	if err != nil && !errors.Is(err, meta.ErrCorrupt) {       // A damaged page is a page too.
+		return false, err
+	}
+	if err == nil && len(pages.Items) == 0 {
+		return false, nil
+	}
 	kv, err := r.get(ctx, keyPagesEnabled)
-	return kv.Mod != 0, err
+	if err == nil && kv.Mod == 0 {
+		return false, errSwitchLost()
+	}
+	return true, err
+}
+
+func errSwitchLost() error {
+	return damagedPage("", "the last", errors.New("the key "+keyPagesEnabled+" is missing"))
 }
 
 // getAll is [pagedReader.get] for sorted, distinct keys of one folder. Neighbouring keys share a request.

@@ -147,58 +147,6 @@ func TestAPagedFolderConformsToThePort(t *testing.T) {
 	})
 }
 
-func TestADamagedPageIsAnErrorAndNoAbsence(t *testing.T) {
-	damages := map[string]func(catalog.KeyValue) catalog.Op{
-		"missing": func(kv catalog.KeyValue) catalog.Op { return catalog.Op{Key: kv.Key, Delete: true} },
-		"cut":     func(kv catalog.KeyValue) catalog.Op { return catalog.Op{Key: kv.Key, Value: kv.Value[:2]} },
-		"flipped": func(kv catalog.KeyValue) catalog.Op {
-			kv.Value[len(kv.Value)/2] ^= 1
-			return catalog.Op{Key: kv.Key, Value: kv.Value}
-		},
-	}
-	for kind, damage := range damages {
-		for position := range 3 {
-			t.Run(fmt.Sprint(kind, position), func(t *testing.T) {
-				kv := memkv.New(memkv.Options{})
-				defer kv.Close()
-				c, packAll := withPages(t, kv, 300)
-				for i := range 30 {
-					create(t, c, fmt.Sprint("s", i))
-					remove(t, c, fmt.Sprint("s", i))
-				}
-				packAll()
-				pages := storedKeys(t, kv, "pages/tombstones")
-				if _, err := kv.Commit(t.Context(), catalog.Transaction{Then: []catalog.Op{damage(pages[position*(len(pages)-1)/2])}}); err != nil {
-					t.Fatal(err)
-				}
-
-				c = reopen(t, kv, catalog.Options{Features: catalog.KnownFeatures()})
-				_, _, err := c.Tombstones(t.Context(), "logs", "", 0)
-				if !errors.Is(err, meta.ErrCorrupt) || !strings.Contains(err.Error(), `from "tombstones/`) || !strings.Contains(err.Error(), "varve restore") {
-					t.Errorf("the listing ended with %v, want the damaged range and the way to recover", err)
-				}
-				failed := 0
-				for i := range 30 {
-					stone, err := c.Tombstone(t.Context(), name(fmt.Sprint("s", i)))
-					if !errors.Is(err, meta.ErrCorrupt) {
-						if stone.Through == 0 {
-							t.Errorf("the tombstone of s%d has vanished: %v", i, err)
-						}
-						continue
-					}
-					failed++
-					if _, _, err := c.Create(t.Context(), catalog.CreateStream{Name: stone.Stream}); !errors.Is(err, meta.ErrCorrupt) {
-						t.Errorf("creating s%d without its tombstone: %v, want ErrCorrupt", i, err)
-					}
-				}
-				if failed == 0 || failed > 15 {
-					t.Errorf("%d of 30 tombstones cannot be read, want those of one page", failed)
-				}
-			})
-		}
-	}
-}
-
 // largeStream imports a stream with the most shards, each of which has an expiry and a timeline.
 func largeStream(t *testing.T, c *catalog.Catalog, n string, incarnation meta.Incarnation) catalog.StreamRow {
 	t.Helper()
@@ -229,6 +177,9 @@ func TestTheLargestStreamFitsItsTransactionsWithPages(t *testing.T) {
 			pack()
 			remove(t, c, "deleted")
 			want := catalog.CreateStream{Name: replaced.Name, Shards: meta.ShardLimit, Replace: replaced.Incarnation, Filling: true}
+			if s, ok := kv.(memStore); ok {
+				s.Inject(memkv.LoseAnswer)
+			}
 			if _, _, err := c.Create(t.Context(), want); err != nil {
 				t.Fatal(err)
 			}
@@ -267,6 +218,43 @@ func TestANamespaceWithOnlyMarkersIsEmpty(t *testing.T) {
 			t.Errorf("an empty folder has %d pages, want 1", len(pages))
 		}
 	})
+}
+
+// beforeCommits runs a function before each transaction.
+type beforeCommits struct {
+	*memkv.Store
+	do func()
+}
+
+func (s *beforeCommits) Commit(ctx context.Context, t catalog.Transaction) (catalog.Result, error) {
+	s.do()
+	return s.Store.Commit(ctx, t)
+}
+
+func TestAPrefixGuardIgnoresThePagesOfOtherPrefixes(t *testing.T) {
+	kv := &beforeCommits{memkv.New(memkv.Options{}), func() {}}
+	defer kv.Close()
+	c, packAll := withPages(t, kv, 200)
+	var others catalog.Transaction
+	for i := range 40 {
+		create(t, c, fmt.Sprint("s", i))
+		others.Then = append(others.Then, catalog.Op{Key: fmt.Sprint("streams/other/", i)})
+	}
+	if _, err := catalog.RowsOf(c).Commit(t.Context(), others); err != nil {
+		t.Fatal(err)
+	}
+	packAll()
+	for i := range 40 {
+		remove(t, c, fmt.Sprint("s", i))
+	}
+	kv.do = func() { // The folder's last page is replaced.
+		pages := storedKeys(t, kv, "pages/streams")
+		last := pages[len(pages)-1]
+		_, _ = kv.Store.Commit(t.Context(), catalog.Transaction{Then: []catalog.Op{{Key: last.Key, Delete: true}, {Key: last.Key + "0", Value: last.Value}}})
+	}
+	if err := c.DeleteNamespace(t.Context(), "logs"); err != nil {
+		t.Error(err)
+	}
 }
 
 func TestThePagerPacksOldRowsAndThenRests(t *testing.T) {

@@ -84,7 +84,7 @@ func NewPager(c *Catalog, opt PagerOptions) *Pager {
 // Stats describes the rounds so far.
 func (p *Pager) Stats() PagerStats { return p.stats }
 
-// Round enables pages if that has not been done, and packs what is due. A damaged page stops only the pass over its folder.
+// Round enables pages if that has not been done, and packs what is due. It reports a damaged page after it has packed the others.
 func (p *Pager) Round(ctx context.Context) error {
 	if !p.c.Enabled(FeaturePagedCatalog) || !comparesRanges(p.c.pages.KV) {
 		return nil
@@ -156,7 +156,6 @@ func (p *Pager) tend(ctx context.Context, f *pagedFolder, pace *folderPace, at, 
 	*pace = folderPace{last: began, busy: pass.young > 0, backlog: pass.backlog}
 	pace.next = began.Add(min(time.Duration(pass.young+pass.pinned+pass.skipped)*restPerKey, longestRest))
 	if err != nil {
-		pace.backlog = 0 // Slower creations would not help.
 		return err
 	}
 	if pass.young+pass.skipped == 0 && pass.conflicts == 0 {

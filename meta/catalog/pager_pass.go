@@ -2,6 +2,7 @@ package catalog
 
 import (
 	"context"
+	"errors"
 	"slices"
 
 	"github.com/varve-io/varve/meta/internal/readscope"
@@ -26,6 +27,7 @@ type folderPass struct {
 
 	young, pinned, skipped, backlog int
 	pagesWritten, conflicts         uint64
+	damage                          error
 }
 
 func (s *folderPass) run(ctx context.Context) error {
@@ -54,7 +56,7 @@ func (s *folderPass) run(ctx context.Context) error {
 	if err := s.endGroup(ctx); err != nil {
 		return err
 	}
-	return s.commit(ctx)
+	return errors.Join(s.commit(ctx), s.damage)
 }
 
 func (s *folderPass) visit(ctx context.Context, kv KeyValue) (err error) {
@@ -65,22 +67,33 @@ func (s *folderPass) visit(ctx context.Context, kv KeyValue) (err error) {
 	case kv.Mod > s.old && !isMarker(kv.Value):
 		s.young++
 		return nil
-	case kv.Mod > s.enabled:
-		s.backlog++
 	}
 	if !s.page.Covers(kv.Key) {
 		if err := s.endGroup(ctx); err != nil {
 			return err
 		}
 		if s.page, err = s.store.currentPage(ctx, s.folder, kv.Key); err != nil {
-			return err
+			s.skipped++
+			return s.unlessDamaged(err)
 		}
+	}
+	if kv.Mod > s.enabled {
+		s.backlog++
 	}
 	s.group = append(s.group, kv)
 	s.groupBytes += looseBytes(kv)
 	if s.packing.fullWith(len(s.group), s.groupBytes) && s.due() {
 		return s.endGroup(ctx)
 	}
+	return nil
+}
+
+// unlessDamaged keeps the error of a damaged page for the end of the pass, so that the other pages are packed.
+func (s *folderPass) unlessDamaged(err error) error {
+	if !errors.Is(err, ErrDamagedPage) {
+		return err
+	}
+	s.damage = err
 	return nil
 }
 
@@ -106,7 +119,7 @@ func (s *folderPass) endGroup(ctx context.Context) error {
 		s.skipped += len(group) - fit
 		group = group[:fit]
 	}
-	if err := s.packing.add(ctx, page, group); err != nil {
+	if err := s.unlessDamaged(s.packing.add(ctx, page, group)); err != nil {
 		return err
 	}
 	if s.packing.fullWith(0, 0) {

@@ -82,6 +82,9 @@ func (c *Catalog) CreatePlaced(ctx context.Context, want CreateStream, place fun
 		}
 		return attempt(ctx)
 	})
+	if err == nil && want.Replace != 0 && want.Replace < row.Incarnation {
+		c.deletePostponedCuts(ctx, want.Name, want.Replace)
+	}
 	return row, created && err == nil, err
 }
 
@@ -208,8 +211,7 @@ func (c *Catalog) createOnce(ctx context.Context, want CreateStream, request str
 	if err != nil {
 		return StreamRow{}, err
 	}
-	var afterwards []Op
-	reserved.Then, afterwards = postponeCuts(reserved.Then, replaced, len(ops))
+	reserved.Then = postponeCuts(reserved.Then, replaced, len(ops))
 	r, err := c.commitReserved(ctx, counted, Transaction{
 		If: slices.Concat(
 			unchanged(tombstoneKey(row.Name), stoneAt, encodeTombstone(stone)),
@@ -221,9 +223,6 @@ func (c *Catalog) createOnce(ctx context.Context, want CreateStream, request str
 	}, journaled)
 	if err == nil && !r.Applied {
 		err = errRaced
-	}
-	if err == nil && len(afterwards) > 0 {
-		_, _ = c.commit(ctx, Transaction{Then: afterwards}) // Nothing reads the rows of a deleted incarnation, so a failure costs only their space.
 	}
 	row.Revision = r.Revision
 	return row, err

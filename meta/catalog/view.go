@@ -188,7 +188,10 @@ func (v *View) readStones(ctx context.Context, names []meta.StreamName, at Revis
 	slices.Sort(keys)
 	keys = slices.Compact(keys)
 	if len(keys) > fewNames {
-		return v.joinStones(ctx, keys, at)
+		// The join also reads pages that have none of the names.
+		if stones, err := v.joinStones(ctx, keys, at); !errors.Is(err, ErrDamagedPage) {
+			return stones, err
+		}
 	}
 	var stones []meta.Tombstone
 	for _, key := range keys {

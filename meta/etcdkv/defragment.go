@@ -35,6 +35,42 @@ func (s *Store) defragment() error {
 	return syncNames(s.opt.Dir, s.opt.syncDir)
 }
 
+// minSparseBytes is the free space in the data file below which a rewrite is not worth the pause.
+const minSparseBytes = 256 << 20
+
+// sparseFile decides when the data file is rewritten because half of it is free, as it is after rows have been packed
+// into pages or many streams have gone. A start reads all of the file.
+type sparseFile struct {
+	used   int64 // At the last observation.
+	steady int   // The observations in a row at which the file was sparse, and its content had hardly changed.
+}
+
+// due reports whether the file has been sparse for four observations. During a burst, the free space is soon used again.
+func (f *sparseFile) due(size, used int64) bool {
+	f.steady++
+	if size-used < max(used, minSparseBytes) || max(used-f.used, f.used-used) > used/50 {
+		f.steady = 0
+	}
+	f.used = used
+	if f.steady < 4 {
+		return false
+	}
+	f.steady = 0
+	return true
+}
+
+func (s *Store) shrinkFile(ctx context.Context, f *sparseFile) error {
+	if be := s.server.Backend(); !f.due(be.Size(), be.SizeInUse()) {
+		return nil
+	}
+	ctx, done, err := s.call(ctx)
+	if err != nil {
+		return err
+	}
+	defer done()
+	return s.inTurn(ctx, s.defragment)
+}
+
 // inTurn runs a rewrite while no other member does.
 func (s *Store) inTurn(ctx context.Context, rewrite func() error) error {
 	for {

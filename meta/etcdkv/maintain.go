@@ -27,6 +27,7 @@ func (s *Store) maintainLoop() {
 	t := time.NewTicker(s.opt.MaintainEvery)
 	defer t.Stop()
 	var h history
+	var sparse sparseFile
 	for {
 		select {
 		case <-s.ctx.Done():
@@ -37,7 +38,7 @@ func (s *Store) maintainLoop() {
 		case <-s.full:
 		case <-t.C:
 		}
-		if err := errors.Join(s.Maintain(s.ctx), s.shortenHistory(s.ctx, &h)); err != nil && s.ctx.Err() == nil {
+		if err := errors.Join(s.Maintain(s.ctx), s.shortenHistory(s.ctx, &h), s.shrinkFile(s.ctx, &sparse)); err != nil && s.ctx.Err() == nil {
 			s.opt.Log.Warn("catalog maintenance failed", "error", err)
 		}
 	}

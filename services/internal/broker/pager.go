@@ -49,8 +49,11 @@ func (p *catalogPager) round(ctx context.Context) error {
 	if !cat.Enabled(catalog.FeaturePagedCatalog) {
 		return nil
 	}
-	// The broker reports an unreachable catalog elsewhere.
-	if elected, _ := (compactorHost{p.b}).elected(ctx); !elected {
+	elected, unreachable := compactorHost{p.b}.elected(ctx)
+	if unreachable != nil {
+		return job.ErrAgain // The broker reports that elsewhere.
+	}
+	if !elected {
 		p.pager = nil
 		p.backlog.Set(0)
 		return nil

@@ -119,6 +119,9 @@ func (c check) stopShard(ctx context.Context, id meta.ShardID, reached Position,
 
 // unlessUnknown drops an error that says that a shard has no readable row. No broker can serve such a shard.
 func unlessUnknown(err error) error {
+	if errors.Is(err, catalog.ErrDamagedPage) {
+		return err
+	}
 	if errors.Is(err, meta.ErrNotFound) || errors.Is(err, meta.ErrDeleted) || errors.Is(err, meta.ErrCorrupt) {
 		return nil
 	}

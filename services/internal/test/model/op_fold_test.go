@@ -2,6 +2,8 @@ package model
 
 import (
 	"slices"
+	"strconv"
+	"strings"
 	"time"
 
 	v1 "github.com/varve-io/varve/sdk/proto/varve/v1"
@@ -35,29 +37,24 @@ func (r *run) sleepThroughFold() {
 		return
 	}
 	r.heal()
-	r.createStream()
-	var gone []*stream
-	for range 3 {
-		if s := r.pick(func(s *stream) bool { return isOpen(s) && !slices.Contains(gone, s) }); s != nil {
-			number, _ := r.pickShard(s)
-			r.write(s, number, viaConnect, r.oneIn(2))
-			gone = append(gone, s)
-		}
+	r.ensureNamespace("default")
+	// No snapshot keeps the names of the new streams, so they are folded soon.
+	gone := []*stream{r.createIn("default", false), r.createIn("default", false)}
+	gone = append(gone, r.pick(func(s *stream) bool { return isOpen(s) && !slices.Contains(gone, s) }))
+	gone = slices.DeleteFunc(gone, func(s *stream) bool { return s == nil })
+	for _, s := range gone {
+		number, _ := r.pickShard(s)
+		r.write(s, number, viaConnect, r.oneIn(2))
 	}
 	r.hurtBroker()
-	for _, s := range gone {
+	for i, s := range gone {
 		if r.oneIn(2) {
 			r.delete(s, viaConnect)
 		} else {
 			r.purge(s.name)
 		}
-	}
-	r.say("wait until a name is folded, unless snapshots keep them all")
-	for i := 0; i < 20 && len(gone) > 0; i++ {
-		time.Sleep(3 * time.Second)
-		if slices.ContainsFunc(gone, func(s *stream) bool { return r.folded(s.name) }) {
-			r.called[foldedNames] = true
-			break
+		if i == 0 && r.oneIn(2) || i == len(gone)-1 { // After the first wait, the tombstones are in different files.
+			r.awaitFold(gone[min(i, 1)])
 		}
 	}
 	r.createStream()
@@ -68,5 +65,37 @@ func (r *run) sleepThroughFold() {
 			eventually[v1.ReadResponse](r, staleReads, &v1.ReadRequest{Stream: s.name, Incarnation: &s.incarnation}, v1.Reason_REASON_STREAM_DELETED)
 		}
 	}
+	r.checkNoStrayReplicas()
 	r.checkAll()
+}
+
+func (r *run) awaitFold(s *stream) {
+	r.say("wait until %s is folded, unless a snapshot keeps it", s.name)
+	for range 30 {
+		time.Sleep(3 * time.Second)
+		if r.folded(s.name) {
+			r.called[foldedNames] = true
+			return
+		}
+	}
+}
+
+// checkNoStrayReplicas waits until no broker has more replicas than the catalog gives it. A broker drops those of a
+// deleted stream only once it has found the tombstone, so this depends on the lookup in the folded files.
+func (r *run) checkNoStrayReplicas() {
+	within(r.background, func() {
+		assigned := map[string]uint64{}
+		for _, b := range call[v1.ListBrokersResponse](r, &v1.ListBrokersRequest{CountShards: true}).GetBrokers() {
+			assigned[b.GetId()] = b.GetHolds()
+		}
+		for _, b := range r.target.brokers() {
+			_, rest, _ := strings.Cut(string(b.get("/metrics")), "\nvarve_shards ")
+			text, _, _ := strings.Cut(rest, "\n")
+			held, err := strconv.ParseUint(text, 10, 64)
+			must(err)
+			if held > assigned[b.id] {
+				notYet("broker %s has %d replicas, but the catalog gives it %d", b.id, held, assigned[b.id])
+			}
+		}
+	})
 }
