@@ -250,7 +250,7 @@ func (m *pagedModel) transaction() (t catalog.Transaction) {
 			{{Kind: catalog.CompareEmpty, Key: key}},
 		}[m.random.IntN(4)]...)
 	}
-	for range 1 + m.random.IntN(4) {
+	for range 1 + m.random.IntN([]int{4, 4, 4, 4, 40}[m.random.IntN(5)]) {
 		m.values++
 		op := catalog.Op{Key: m.rowKey(), Value: fmt.Append(nil, m.values)}
 		switch n := m.random.IntN(20); {

@@ -252,43 +252,45 @@ func errSwitchLost() error {
 	return damagedPage("", "the last", errors.New("the key "+keyPagesEnabled+" is missing"))
 }
 
-// getAll is [pagedReader.get] for sorted, distinct keys of one folder. Neighbouring keys share a request.
+// getAll is [pagedReader.get] for sorted, distinct keys of one folder. Neighbouring keys, such as those of one stream or
+// of an import, share a request. Each range that covers hardly any of the keys doubles the single reads that follow.
 func (r *pagedReader) getAll(ctx context.Context, keys []string) (map[string]KeyValue, error) {
-	const batch = 64
+	const fewKeys, batch = 4, 16
 	found := make(map[string]KeyValue, len(keys))
-	for after := ""; len(keys) > 1; {
+	singles, nextSingles := 0, batch
+	for len(keys) > 0 {
 		first, last := keys[0], keys[len(keys)-1]
-		after = max(after, first[:len(first)-1]) // A range begins after a key, and a key's prefix precedes it.
-		page, err := r.list(ctx, commonPrefix(first, last), after, batch)
+		kv, err := r.get(ctx, first)
 		if err != nil {
 			return nil, err
 		}
+		found[first] = kv
+		keys = keys[1:]
+		if singles > 0 || len(keys) <= fewKeys {
+			singles--
+			continue
+		}
+		page, err := r.list(ctx, commonPrefix(first, last), first, batch)
+		if err != nil {
+			return nil, err
+		}
+		before := len(keys)
 		for _, kv := range page.Items {
 			for ; len(keys) > 0 && keys[0] <= kv.Key; keys = keys[1:] {
 				if keys[0] == kv.Key {
 					found[kv.Key] = kv
 				}
 			}
-			after = kv.Key
 		}
 		if !page.More {
-			return found, nil
+			break
 		}
-		if len(keys) == 0 || keys[0] != first {
-			continue
+		if before-len(keys) < fewKeys {
+			singles = nextSingles
+			nextSingles *= 2
 		}
-		// Very many keys may lie between a key and its prefix.
-		if found[first], err = r.get(ctx, first); err != nil {
-			return nil, err
-		}
-		keys = keys[1:]
-		after = first
 	}
-	var err error
-	if len(keys) == 1 {
-		found[keys[0]], err = r.get(ctx, keys[0])
-	}
-	return found, err
+	return found, nil
 }
 
 func commonPrefix(a, b string) string {
