@@ -19,6 +19,8 @@
 //	golden    no golden file is gone or changed, although it may have moved
 //	rolling   three brokers are upgraded, rolled back and upgraded again under verified load; after
 //	          the finalization backup copies work, and a release of a lower format level is refused
+//	pages     three brokers with 100,000 streams are upgraded and finalized under load, and the
+//	          controller is killed while it packs their rows; -quick leaves this check out
 //	commands  the release's commands and SDK work against this tree, and no exit code, JSON field,
 //	          metric, HTTP route or version of a Kafka request is gone or changed
 //	shards    the commands and SDK of format level 1 work, or fail clearly, on a stream that grows or

@@ -24,6 +24,7 @@ type step struct {
 	name     string
 	run      func(ctx context.Context, b builds, dir string) error
 	stored   bool   // It checks stored data, so -quick runs it for every release.
+	long     bool   // -quick leaves it out.
 	from, to int    // The format levels of the releases that it applies to. 0 is no limit.
 	feature  string // A feature that it covers in place of a sample.
 }
@@ -40,6 +41,7 @@ func allSteps() []step {
 		{name: "mixed-group", run: checkMixedGroup, stored: true, from: 4, feature: "mixed-groups"},
 		{name: "golden", run: checkGolden, stored: true},
 		{name: "rolling", run: checkRolling, feature: "versioned-peers"},
+		{name: "pages", run: checkPages, from: 4, to: 4, long: true},
 		{name: "commands", run: checkCommands},
 		{name: "transactions", run: checkTransactions},
 		{name: "shards", run: checkShards, to: 1},
@@ -69,7 +71,7 @@ func main() {
 	only := flag.String("only", "", "checks to run, separated by commas (default: all)")
 	commit := flag.String("release", "", "the beginning of the commit of the release to check (default: all)")
 	dir := flag.String("dir", ".stack/upgrade", "where data and logs are kept while it runs, and after a failure")
-	quick := flag.Bool("quick", false, "run all checks for the last release, and only those of stored data for the others")
+	quick := flag.Bool("quick", false, "run all but the long checks for the last release, and only those of stored data for the others")
 	jobs := flag.Int("jobs", checksPerProcessor*runtime.GOMAXPROCS(0), "how many checks run at a time")
 	flag.Parse()
 	plans, err := choose(gotest.Releases(), *commit, *only, *quick)
@@ -100,7 +102,7 @@ func choose(releases []gotest.Released, commit, only string, quick bool) ([]plan
 		steps := slices.DeleteFunc(allSteps(), func(s step) bool {
 			applies := r.Level >= s.from && (s.to == 0 || r.Level <= s.to)
 			named := only == "" || slices.Contains(names, s.name)
-			return !applies || !named || storedOnly && !s.stored
+			return !applies || !named || storedOnly && !s.stored || quick && s.long
 		})
 		if len(steps) > 0 && strings.HasPrefix(r.Commit, commit) {
 			plans = append(plans, plan{r, steps, storedOnly})

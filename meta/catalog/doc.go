@@ -52,6 +52,8 @@
 //	recovery/...                     purged names, streams that a restore left out, its hold on expiry, the folded floor
 //	damage/shards/, damage/objects/  damage that brokers have met in the bucket, see Damage
 //	backup/...                       the schedule, checks and failures of snapshots, and whether the restore has written objects
+//	pages/BOUND NUL ID               cold rows of the folders that grow with the streams, see Pager
+//	pages/enabled, pages/behind      whether there are pages, and whether packing keeps up
 //
 // NAME is escaped ('/' becomes '~') and numbers are 16 hex digits, so that no
 // stream's prefix reaches another's keys. Segment lists, batches and positions
@@ -92,8 +94,8 @@
 //
 // # Concurrency
 //
-// A [Catalog] is safe for concurrent use. A [View] has one user. Nothing here
-// starts a goroutine.
+// A [Catalog] is safe for concurrent use. A [View] has one user. The goroutines that
+// it starts serve one watch, one combined creation or one count of rows, and end with it.
 //
 // Applications do not need this package; they use package sdk.
 package catalog

@@ -25,8 +25,10 @@ func withPages(t *testing.T, kv catalog.KV, pageBytes int) (c *catalog.Catalog, 
 	c = setUp(t, kv, catalog.Options{Features: catalog.KnownFeatures()})
 	packAll = func() {
 		t.Helper()
-		for pager, written := catalog.NewPager(c, catalog.PagerOptions{PageBytes: pageBytes, Age: -1}), uint64(1); written != pager.Stats().PagesWritten; {
-			written = pager.Stats().PagesWritten
+		packed := true
+		pager := catalog.NewPager(c, catalog.PagerOptions{PageBytes: pageBytes, Age: -1, Packed: func(int) { packed = true }})
+		for packed {
+			packed = false
 			if err := pager.Round(t.Context()); err != nil {
 				t.Fatal(err)
 			}

@@ -37,13 +37,8 @@ type PagerOptions struct {
 	PageBytes int
 	// Age is how long a row stays loose after a write. The default is a minute, and a negative one means no wait.
 	Age time.Duration
-}
-
-// PagerStats describes the work of a [Pager].
-type PagerStats struct {
-	Backlog      int    // The keys that could be packed when their folders were last read.
-	PagesWritten uint64 // Since the pager was made.
-	Conflicts    uint64 // The transactions that another write has made void.
+	// Packed, unless it is nil, is told of each transaction: the pages that it wrote, or 0 if another write made it void.
+	Packed func(pages int)
 }
 
 // Pager packs the cold rows of the folders that grow with the number of streams into compressed pages, once
@@ -58,7 +53,7 @@ type Pager struct {
 	folders [len(pagedFolders)]folderPace
 	share   int  // It is dueShare, or more while there is a backlog.
 	pressed bool // The last round left too large a backlog.
-	stats   PagerStats
+	backlog int
 }
 
 type revisionAt struct {
@@ -81,8 +76,8 @@ func NewPager(c *Catalog, opt PagerOptions) *Pager {
 	return &Pager{c: c, opt: opt, share: dueShare}
 }
 
-// Stats describes the rounds so far.
-func (p *Pager) Stats() PagerStats { return p.stats }
+// Backlog returns the number of keys that could be packed when their folders were last read.
+func (p *Pager) Backlog() int { return p.backlog }
 
 // Round enables pages if that has not been done, and packs what is due. It reports a damaged page after it has packed the others.
 func (p *Pager) Round(ctx context.Context) error {
@@ -102,16 +97,16 @@ func (p *Pager) Round(ctx context.Context) error {
 	}
 	old := p.oldRevision(at)
 	var failures []error
-	p.stats.Backlog = 0
+	p.backlog = 0
 	for i := range pagedFolders {
 		if err := p.tend(ctx, &pagedFolders[i], &p.folders[i], at, old); err != nil {
 			failures = append(failures, fmt.Errorf("packing the catalog's folder %s: %w", pagedFolders[i].prefix, err))
 		}
-		p.stats.Backlog += p.folders[i].backlog
+		p.backlog += p.folders[i].backlog
 	}
 	err = errors.Join(append(failures, p.adapt(ctx, behind))...)
 	if errors.Is(err, errOtherMode) { // The store has been rewound.
-		*p = Pager{c: p.c, opt: p.opt, share: dueShare, stats: p.stats}
+		*p = Pager{c: p.c, opt: p.opt, share: dueShare}
 	}
 	return err
 }
@@ -133,11 +128,7 @@ func (p *Pager) oldRevision(at Revision) Revision {
 
 // tend makes a pass over a folder if one is due.
 func (p *Pager) tend(ctx context.Context, f *pagedFolder, pace *folderPace, at, old Revision) error {
-	pass := folderPass{store: p.c.pages, folder: f, pageBytes: p.opt.PageBytes, old: old, enabled: p.enabled, share: p.share}
-	defer func() {
-		p.stats.PagesWritten += pass.pagesWritten
-		p.stats.Conflicts += pass.conflicts
-	}()
+	pass := folderPass{store: p.c.pages, folder: f, opt: p.opt, old: old, enabled: p.enabled, share: p.share}
 	began := time.Now()
 	resting := began.Before(pace.next) && !p.pressed && p.opt.Age > 0
 	switch {
@@ -167,13 +158,13 @@ func (p *Pager) tend(ctx context.Context, f *pagedFolder, pace *folderPace, at, 
 // adapt responds to the backlog. One that is too large ends the rests of the folders. If that does not help, emptier
 // pages are rewritten too, and all brokers are told to slow down.
 func (p *Pager) adapt(ctx context.Context, behind bool) error {
-	pressed := p.stats.Backlog > maxBacklog
+	pressed := p.backlog > maxBacklog
 	falling := pressed && p.pressed
 	p.pressed = pressed
 	switch {
 	case falling:
 		p.share = min(2*p.share, 1024)
-	case p.stats.Backlog < maxBacklog/2:
+	case p.backlog < maxBacklog/2:
 		p.share = max(p.share/2, dueShare)
 	}
 	if falling == behind {

@@ -13,7 +13,7 @@ import (
 type folderPass struct {
 	store      *pagedKV
 	folder     *pagedFolder
-	pageBytes  int
+	opt        PagerOptions
 	old        Revision // Rows that were written later stay loose.
 	enabled    Revision // Rows that were written earlier are no backlog, so that an upgrade slows nothing.
 	share      int      // See dueShare.
@@ -26,7 +26,7 @@ type folderPass struct {
 	groupBytes int
 
 	young, pinned, skipped, backlog int
-	pagesWritten, conflicts         uint64
+	conflicts                       int
 	damage                          error
 }
 
@@ -129,7 +129,7 @@ func (s *folderPass) endGroup(ctx context.Context) error {
 }
 
 func (s *folderPass) beginPacking() {
-	s.packing = &packing{store: s.store, folder: s.folder, pageBytes: s.pageBytes}
+	s.packing = &packing{store: s.store, folder: s.folder, pageBytes: s.opt.PageBytes}
 }
 
 func (s *folderPass) commit(ctx context.Context) error {
@@ -143,7 +143,9 @@ func (s *folderPass) commit(ctx context.Context) error {
 	if written == 0 {
 		s.conflicts++
 	}
-	s.pagesWritten += uint64(written)
+	if s.opt.Packed != nil {
+		s.opt.Packed(written)
+	}
 	s.beginPacking()
 	return nil
 }

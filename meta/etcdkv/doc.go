@@ -54,7 +54,7 @@
 // refused (meta.ErrExhausted), while deletes and assignments still fit in what is
 // kept back above it. Should the file fill that too, etcd refuses every write and
 // raises an alarm; [Store.Maintain], which also runs on its own, drops history,
-// defragments and clears it.
+// defragments and clears it. A large file that stays half free is defragmented too.
 //
 // # A full disk
 //

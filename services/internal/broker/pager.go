@@ -60,13 +60,18 @@ func (p *catalogPager) round(ctx context.Context) error {
 	}
 	defer job.Begin(ctx, job.CatalogPages)()
 	if p.pager == nil {
-		p.pager = catalog.NewPager(cat, p.b.opts.Paging)
+		opt := p.b.opts.Paging
+		opt.Packed = p.count
+		p.pager = catalog.NewPager(cat, opt)
 	}
-	before := p.pager.Stats()
 	err := p.pager.Round(ctx)
-	after := p.pager.Stats()
-	p.backlog.Set(float64(after.Backlog))
-	p.pages.Add(float64(after.PagesWritten - before.PagesWritten))
-	p.conflicts.Add(float64(after.Conflicts - before.Conflicts))
+	p.backlog.Set(float64(p.pager.Backlog()))
 	return err
+}
+
+func (p *catalogPager) count(pages int) {
+	p.pages.Add(float64(pages))
+	if pages == 0 {
+		p.conflicts.Inc()
+	}
 }

@@ -60,6 +60,6 @@ func conditionsFor(seed uint64, realTime bool) conditions {
 }
 
 func (c conditions) describeConditions() string {
-	return fmt.Sprintf("flags %v, bucket latency %+v, %d aborted ranges in a chunk, folds every %v, paging %+v",
-		c.flags, c.latency, c.chunkRanges, c.foldEvery, c.paging)
+	return fmt.Sprintf("flags %v, bucket latency %+v, %d aborted ranges in a chunk, folds every %v, pages of %d bytes",
+		c.flags, c.latency, c.chunkRanges, c.foldEvery, c.paging.PageBytes)
 }
