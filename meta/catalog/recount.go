@@ -18,6 +18,8 @@ import (
 //   - A correction compares the quota's row as it was before the recount, and writes it again.
 //   - A request corrects only a count of at most inlineRows, and only a correction lowers a count to that value.
 //
+// Some rows do not raise a count, such as the internal streams of transactions. A recount adds those.
+//
 // Earlier releases follow neither rule, so below recountLevel a correction needs a count that has not changed.
 
 const (
@@ -206,7 +208,7 @@ func (c *Catalog) addCorrection(ctx context.Context, t *Transaction, l countedLi
 		}
 	}
 	switch {
-	case found && count <= inlineRows: // Requests correct it.
+	case found && max(count, rows) <= inlineRows: // Requests correct it.
 		return nil
 	case now.Mod == before.Mod:
 	case !r.subtractable:

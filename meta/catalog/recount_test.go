@@ -258,3 +258,25 @@ func TestPurgeReadsOnlyTheNotesOfItsOwnQueues(t *testing.T) {
 		}
 	}
 }
+
+func TestRecountRaisesASmallCount(t *testing.T) {
+	inLargeNamespace(t, func(n *largeNamespace) {
+		_, err := n.c.UpdateQuota(n.ctx, "logs", func(q *catalog.Quota) { q.Queues = 1 })
+		n.must(err)
+		attach := func(source int, owner string) error {
+			stream := meta.DeadLetterStream(name(fmt.Sprint("s", source)), 1, "group")
+			_, _, err := n.c.Create(n.ctx, catalog.CreateStream{Name: stream, Shards: 1, Owner: owner})
+			return err
+		}
+		n.must(attach(0, "logs"))
+		for source := 1; source < manyStreams; source++ {
+			n.must(attach(source, "")) // Like the internal streams of transactions, these do not raise the count.
+		}
+		_ = attach(manyStreams, "logs") // It is throttled, and starts a recount.
+		n.await()
+		err = attach(manyStreams, "logs")
+		if _, exceeded := errors.AsType[*catalog.QuotaExceeded](err); !exceeded {
+			n.Errorf("error after the recount = %v, want an exceeded quota", err)
+		}
+	})
+}
