@@ -25,8 +25,12 @@ import (
 const (
 	recountLevel uint16 = 5
 	// restFactor times the duration of a scan passes before it is repeated without a special reason.
-	restFactor     = 300
-	recountTimeout = 30 * time.Minute
+	restFactor = 300
+	// shortRestFactor replaces it for a refusal that rests on a count which may have missed deletes.
+	shortRestFactor = 10
+	recountTimeout  = 30 * time.Minute
+	// releaseDistance is how close to its limit a count must be for a delete to lower it.
+	releaseDistance = MaxOps
 )
 
 // recount is what a process knows about the rows of a large namespace.
@@ -36,6 +40,7 @@ type recount struct {
 	usage     Usage
 	corrected bool      // The last recount has left the stored counts right.
 	retryAt   time.Time // No recount begins earlier.
+	restedAt  time.Time // The end of the short rest.
 	staleAt   time.Time
 }
 
@@ -51,6 +56,23 @@ func (r recount) outgrown(l countedLimit, count uint64) bool {
 type recounts struct {
 	mu          sync.Mutex
 	byNamespace map[string]recount
+	// distant has the keys of the counts that were seen far below their limits since their last recount began. Deletes
+	// may have left those counts too high.
+	distant map[string]bool
+}
+
+// noteCount takes a large count that a creation has read.
+func (s *recounts) noteCount(key string, count, limit uint64) {
+	// Deletes stop lowering a count at releaseDistance. Half of that also tells the brokers that create streams later.
+	if count+releaseDistance/2 > limit {
+		return
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.distant == nil {
+		s.distant = map[string]bool{}
+	}
+	s.distant[key] = true
 }
 
 func (s *recounts) get(namespace string) recount {
@@ -59,7 +81,8 @@ func (s *recounts) get(namespace string) recount {
 	return s.byNamespace[namespace]
 }
 
-// startRecount begins a recount if due says so and none is running. It returns the state after that.
+// startRecount begins a recount if due says so and none is running. It returns the state after that. It calls due with
+// the lock of the recounts held.
 func (c *Catalog) startRecount(namespace string, due func(recount) bool) recount {
 	s := &c.creations.recounts
 	s.mu.Lock()
@@ -73,6 +96,9 @@ func (c *Catalog) startRecount(namespace string, due func(recount) bool) recount
 	}
 	r.running = true
 	s.byNamespace[namespace] = r
+	for _, l := range countedLimits() {
+		delete(s.distant, l.counterDir+namespace)
+	}
 	go func() { // The result is for later requests. Closing the store ends it.
 		next := c.runRecount(namespace, r)
 		s.mu.Lock()
@@ -96,6 +122,7 @@ func (c *Catalog) runRecount(namespace string, last recount) recount {
 	}
 	next.known = true
 	next.usage = counted.usage
+	next.restedAt = time.Now().Add(shortRestFactor * took)
 	next.staleAt = time.Now().Add(max(time.Minute, restFactor*took))
 	if c.correctCounts(ctx, counted) == nil {
 		next.corrected = true
@@ -238,7 +265,12 @@ func (c *Catalog) recountEarly(namespace string, l countedLimit, count, limit ui
 
 // confirmCount returns nil if a large count is recent enough to refuse a creation.
 func (c *Catalog) confirmCount(namespace string, l countedLimit, count uint64) error {
-	r := c.startRecount(namespace, func(r recount) bool { return !r.corrected || r.stale() || r.outgrown(l, count) })
+	r := c.startRecount(namespace, func(r recount) bool {
+		if !r.corrected || r.stale() || r.outgrown(l, count) {
+			return true
+		}
+		return c.creations.recounts.distant[l.counterDir+namespace] && !time.Now().Before(r.restedAt)
+	})
 	if r.running || !r.corrected {
 		return errCounting(namespace)
 	}
@@ -288,7 +320,7 @@ func (c *Catalog) releaseCounts(ctx context.Context, row StreamRow) (t Transacti
 		if err != nil { // It is absent or damaged.
 			continue
 		}
-		if count+MaxOps > limit && count > inlineRows+freed {
+		if count+releaseDistance > limit && count > inlineRows+freed {
 			t.If = append(t.If, unchanged(kv.Key, kv.Mod, kv.Value)...)
 			t.Then = append(t.Then, Op{Key: kv.Key, Value: encodeNumber(count - freed)})
 		}

@@ -280,3 +280,26 @@ func TestRecountRaisesASmallCount(t *testing.T) {
 		}
 	})
 }
+
+func TestRefusalFollowsARecountAfterManyDeletes(t *testing.T) {
+	inLargeNamespace(t, func(n *largeNamespace) {
+		const added, deleted = 2000, catalog.MaxOps + 200 // Only the first MaxOps deletes lower the count.
+		n.limit(manyStreams + added)
+		if got := n.fill(n.c); got != added {
+			n.Fatalf("created %d streams, want the %d that the quota allows", got, added)
+		}
+		time.Sleep(time.Hour)
+		n.fill(n.c) // The count is recent after this.
+		n.remove(0, deleted)
+		time.Sleep(time.Minute)
+		if got := n.fill(n.c); got != deleted {
+			n.Errorf("created %d streams after %d deletes, want as many", got, deleted)
+		}
+		n.kv.inBackground.Store(0)
+		time.Sleep(time.Minute)
+		n.fill(n.c)
+		if got := n.kv.inBackground.Load(); got > 100 {
+			n.Errorf("a later refusal read %d rows, want at most 100", got)
+		}
+	})
+}

@@ -103,7 +103,11 @@ func (c *Catalog) reserve(ctx context.Context, namespace string, added Usage) (t
 		if err != nil {
 			return t, err
 		}
-		switch large := found && count > inlineRows; {
+		large := found && count > inlineRows
+		if large {
+			c.creations.recounts.noteCount(key, count, limit)
+		}
+		switch {
 		case counting && (large || !found) && count+n > limit:
 			err = errCounting(namespace)
 		case large && count+n > limit:
