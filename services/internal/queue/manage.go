@@ -123,7 +123,7 @@ func (s *Service) createMissing(ctx context.Context, q Ref, results []result, se
 		return meta.ShardID{}, firstError(created)
 	}
 	redriven, err := s.host.DeadLetters(ctx, q, true)
-	if errors.Is(err, meta.ErrExhausted) && len(missing) == len(results) {
+	if notAdmitted(err) && len(missing) == len(results) {
 		return undo(err)
 	} else if err != nil {
 		return meta.ShardID{}, err
@@ -133,6 +133,12 @@ func (s *Service) createMissing(ctx context.Context, q Ref, results []result, se
 		return meta.ShardID{}, errReopen
 	}
 	return redriven, cmp.Or(firstError(created), err)
+}
+
+// notAdmitted reports whether a limit has refused a creation, or has throttled it until the namespace is counted.
+func notAdmitted(err error) bool {
+	_, throttled := errors.AsType[*meta.Throttled](err)
+	return throttled || errors.Is(err, meta.ErrExhausted)
 }
 
 // Extend creates a queue in a shard that this broker can lead, if the stream's first shard has it.
