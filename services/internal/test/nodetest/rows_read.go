@@ -24,7 +24,8 @@ func (m *rowMeter) add(key string, rows int) {
 	m.byFolder[folder] += rows
 }
 
-// RowsRead returns how many rows were read from some folders, such as "streams". The lookup of an absent row counts too.
+// RowsRead returns how many rows were read from some folders, such as "streams". The lookup of an absent row counts too,
+// but rows in pages do not.
 func (kv *KV) RowsRead(folders ...string) (rows int) {
 	kv.reads.mu.Lock()
 	defer kv.reads.mu.Unlock()

@@ -27,6 +27,7 @@ import (
 // addUnusedStreams creates streams directly in the catalog. Their names sort before "used".
 func addUnusedStreams(c *nodetest.Cluster, namespace string, count int) {
 	c.T.Helper()
+	c.PauseJob(job.CatalogPages) // Rows in pages would not be counted.
 	for i := range count {
 		name := meta.StreamName{Namespace: namespace, Name: fmt.Sprint("idle", i)}
 		_, _, err := c.Any().Catalog.Create(c.T.Context(), catalog.CreateStream{Name: name})
@@ -201,6 +202,7 @@ func TestASnapshotHoldsOnePartOfTheTombstones(t *testing.T) {
 	}}
 	nodetest.Run(t, nodetest.Options{Bucket: b}, func(t *testing.T, c *nodetest.Cluster) {
 		c.Append(c.Create("a/used", 1)[0], "value")
+		c.PauseJob(job.CatalogPages) // It reads the rows too.
 		var e catalog.Export
 		for i := range deleted {
 			e.Tombstones = append(e.Tombstones, meta.Tombstone{Stream: meta.StreamName{Namespace: "a", Name: fmt.Sprint("gone", i)}, Through: 1})
