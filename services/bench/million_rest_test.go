@@ -5,9 +5,9 @@ import (
 	"time"
 )
 
-// awaitHibernation waits until only the feed's shards may be awake.
+// awaitHibernation waits until only the feed's shards may be awake. A scrape costs the broker time for each that is.
 func (r *millionRun) awaitHibernation() {
-	r.until(2*time.Second, func() error {
+	r.until(10*time.Second, func() error {
 		for _, broker := range r.Brokers {
 			if n := r.scrape(broker)["varve_shards"]; n > 16 {
 				return fmt.Errorf("%.0f shards are awake", n)

@@ -19,8 +19,9 @@ const (
 	measuredPage = 200
 	// stepPages is how many full pages of streams one step of a scan reads.
 	stepPages = 5
-	// From manyChanges changed streams on, a measurement is due. Beyond maxNames, a new scan replaces the list of them.
-	manyChanges, maxNames = 10_000, 200_000
+	// From manyChanges changed streams on, a measurement is due, although it also reads all awake ones. Beyond maxNames,
+	// a new scan replaces the list of them.
+	manyChanges, maxNames = 100_000, 200_000
 	// lookups is how many rows of streams are read at once.
 	lookups = 32
 )
@@ -151,6 +152,7 @@ func (l *ledger) measureLarge(ctx context.Context, changed map[meta.StreamName]b
 			names = append(names, name)
 		}
 	}
+	slices.SortFunc(names, meta.StreamName.Compare) // Neighbours share a page of the catalog.
 	for i := 0; i < len(names); i += measuredPage {
 		if err := l.measureNames(ctx, names[i:min(i+measuredPage, len(names))], m); err != nil {
 			for _, name := range names[i:] {
@@ -254,6 +256,7 @@ type shardSizes struct {
 	bytes   map[uint64]uint64
 	earlier map[uint64]uint64 // The shards that the current scan has not reached. They are not in bytes.
 	total   uint64            // Of both maps.
+	highest uint32            // No shard with a higher number has been stored.
 }
 
 func (s *shardSizes) beginScan() {
@@ -297,13 +300,14 @@ func (s *shardSizes) set(name meta.StreamName, shard uint32, measured int64) {
 	if bytes > 0 {
 		s.bytes[key] = bytes
 		s.total += bytes
+		s.highest = max(s.highest, shard)
 	}
 }
 
 // dropFrom removes the shards of a name from a number on.
 func (s *shardSizes) dropFrom(name meta.StreamName, first uint32) {
 	key := maphash.Comparable(s.seed, name)
-	for shard := uint64(first); shard < meta.ShardLimit; shard++ {
+	for shard := uint64(first); shard <= uint64(s.highest); shard++ {
 		s.take(key + shard)
 	}
 }
