@@ -145,3 +145,14 @@ func TestFeedSkipsTheRecordsOfARemovedSource(t *testing.T) {
 		}
 	}))
 }
+
+func TestAReturningBrokerFindsFoldedTombstones(t *testing.T) {
+	for seed := range uint64(6) {
+		mustPass(t, history{seed: 1 + seed, steps: []step{{func(r *run) {
+			r.sleepThroughFold()
+			if !r.called[foldedNames] {
+				fail("no name was folded")
+			}
+		}, seed}}})
+	}
+}

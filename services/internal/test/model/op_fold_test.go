@@ -39,22 +39,29 @@ func (r *run) sleepThroughFold() {
 	r.heal()
 	r.ensureNamespace("default")
 	// No snapshot keeps the names of the new streams, so they are folded soon.
-	gone := []*stream{r.createIn("default", false), r.createIn("default", false)}
-	gone = append(gone, r.pick(func(s *stream) bool { return isOpen(s) && !slices.Contains(gone, s) }))
+	gone := []*stream{r.createIn("default", false)}
+	if r.oneIn(2) {
+		gone = append(gone, r.createIn("default", false))
+	}
+	if r.oneIn(3) {
+		gone = append(gone, r.pick(func(s *stream) bool { return isOpen(s) && !slices.Contains(gone, s) }))
+	}
 	gone = slices.DeleteFunc(gone, func(s *stream) bool { return s == nil })
 	for _, s := range gone {
 		number, _ := r.pickShard(s)
 		r.write(s, number, viaConnect, r.oneIn(2))
 	}
-	r.hurtBroker()
+	// A broker that keeps running learns of the deletes from its watch, and needs no lookup.
+	away := r.random.IntN(3)
+	r.fault = &fault{broker: away, end: r.hurt(away, oneOf(r, "kill", "kill", "stop", "cut the power of", "cut the power of", "isolate"))}
 	for i, s := range gone {
 		if r.oneIn(2) {
 			r.delete(s, viaConnect)
 		} else {
 			r.purge(s.name)
 		}
-		if i == 0 && r.oneIn(2) || i == len(gone)-1 { // After the first wait, the tombstones are in different files.
-			r.awaitFold(gone[min(i, 1)])
+		if i == 0 && !r.oneIn(4) || i == len(gone)-1 { // The tombstones may go in separate folds.
+			r.awaitFold(s)
 		}
 	}
 	r.createStream()
