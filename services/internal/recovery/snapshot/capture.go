@@ -129,6 +129,29 @@ func (s *Service) keptManifest(ctx context.Context, id meta.ShardID) (*tiering.M
 	return s.opts.Host.NewestManifest(ctx, row)
 }
 
+// withoutHibernating replaces the rows of the shards that hibernate by now, and returns the others. A snapshot of many
+// streams reaches a shard minutes after it has read its row, and a capture would wake it.
+func (s *Service) withoutHibernating(ctx context.Context, served []*catalog.ShardRow) []*catalog.ShardRow {
+	ids := make([]meta.ShardID, len(served))
+	for i, row := range served {
+		ids[i] = row.ID
+	}
+	current, _ := s.opts.Catalog.FindShards(ctx, ids) // Without an answer, the leaders are asked.
+	hibernating := map[meta.ShardID]catalog.ShardRow{}
+	for _, row := range current {
+		if row.State == catalog.ShardHibernating {
+			hibernating[row.ID] = row
+		}
+	}
+	return slices.DeleteFunc(served, func(row *catalog.ShardRow) bool {
+		now, ok := hibernating[row.ID]
+		if ok {
+			*row = now
+		}
+		return ok
+	})
+}
+
 // captureStreams replaces the row of each served shard with the row that its leader captures.
 // It returns the streams that are deleted, and the shards that may lack their newest records.
 func (s *Service) captureStreams(ctx context.Context, streams []catalog.StreamShards) (deleted map[meta.StreamName]bool, missing []tiering.MissingShard, err error) {
@@ -141,6 +164,7 @@ func (s *Service) captureStreams(ctx context.Context, streams []catalog.StreamSh
 			}
 		}
 	}
+	pending = s.withoutHibernating(ctx, pending)
 	for attempt := 1; len(pending) > 0 && ctx.Err() == nil; attempt++ {
 		var retry []*catalog.ShardRow
 		began := time.Now()

@@ -231,3 +231,38 @@ func TestASnapshotHoldsOnePartOfTheTombstones(t *testing.T) {
 		}
 	})
 }
+
+func TestALongSnapshotWakesNoShardThatHibernatedMeanwhile(t *testing.T) {
+	var stall atomic.Pointer[func()]
+	b := &beforePut{mem.New("b"), func(key string) {
+		if strings.HasPrefix(key, "snapshots/") {
+			if wait := stall.Swap(nil); wait != nil {
+				(*wait)()
+			}
+		}
+	}}
+	nodetest.Run(t, nodetest.Options{Bucket: b, Flags: []string{"--hibernate-after=2s"}}, func(t *testing.T, c *nodetest.Cluster) {
+		id := c.Create("a/used", 1)[0]
+		c.Append(id, "value")
+		var asleep catalog.ShardRow
+		stall.Store(new(func() { // The first part follows the revision at which the rows are read.
+			for range 100 {
+				if asleep, _ = c.Any().Catalog.Shard(t.Context(), id); asleep.State == catalog.ShardHibernating {
+					return
+				}
+				time.Sleep(100 * time.Millisecond)
+			}
+		}))
+		c.Snapshot()
+		now, err := c.Any().Catalog.Shard(t.Context(), id)
+		c.Must(err)
+		if asleep.State != catalog.ShardHibernating || now.Epoch != asleep.Epoch {
+			t.Errorf("the shard was %s in epoch %d during the snapshot, and is in epoch %d, want it to hibernate throughout", asleep.State, asleep.Epoch, now.Epoch)
+		}
+		rows, err := c.Any().Catalog.Snapshots(t.Context())
+		c.Must(err)
+		if last := rows[len(rows)-1]; last.Shards != 1 || last.Missing != 0 {
+			t.Errorf("the snapshot has %d shards and misses %d, want 1 and 0", last.Shards, last.Missing)
+		}
+	})
+}
