@@ -69,6 +69,7 @@ func (c *cycle) end() {
 	live := max(sizes[0].Value.Uint64()+scanned-sizes[1].Value.Uint64(), 4<<20)
 	least := max(min(scanned, live), live/8, leastHeadroom)
 	next := &cycle{time.Now(), headroom(least, c.headroom, scanned, time.Since(c.began)), c.watch}
+	next.headroom = belowLimit(next.headroom, least, live, uint64(debug.SetMemoryLimit(-1)))
 	if c.watch.released.Swap(false) {
 		next.headroom = least
 	} else if next.headroom >= mostHeadroom/4 {
@@ -84,6 +85,13 @@ func headroom(least, before, scanned uint64, lasted time.Duration) uint64 {
 	every := collectEvery + time.Duration((scanned-min(scanned, cheapScan))>>20)*perScannedMiB
 	wanted := float64(before) * float64(every) / float64(max(lasted, every/2))
 	return max(least, min(uint64(wanted), max(mostHeadroom, 2*scanned)))
+}
+
+// belowLimit reduces a headroom that would take the heap beyond two thirds of the soft limit, but not below least. Extra
+// headroom only saves processor time, and the catalog's mapped file needs the rest of the memory.
+func belowLimit(headroom, least, live, limit uint64) uint64 {
+	comfortable := limit / 3 * 2
+	return max(least, min(headroom, comfortable-min(comfortable, live)))
 }
 
 // quietWatch returns free memory to the system when a burst of allocations has ended.
