@@ -32,7 +32,7 @@ func manyName(i int) string { return fmt.Sprintf("many/%.12x", sha256.Sum256(fmt
 func isDeleted(i int) bool { return i%writtenEvery == 1 }
 
 func checkPages(ctx context.Context, b builds, dir string) (err error) {
-	c, err := cluster.New(ctx, cluster.Plain(b.old, dir, 3, "--auto-create", "--hibernate-after=20s"))
+	c, err := cluster.New(ctx, cluster.Plain(b.old, dir, 3, "--auto-create", "--hibernate-after=20s", allowPushes))
 	if err != nil {
 		return err
 	}

@@ -18,6 +18,7 @@ type pagedScan struct {
 	looseAfter string
 	looseBatch int
 	looseDone  bool
+	wanted     int // The rows that may still be needed, plus the markers so far, of which more may follow.
 
 	page     *rowpage.Page // The one that is being merged, or nil before the first.
 	position int
@@ -36,6 +37,7 @@ func (r *pagedReader) scan(f *pagedFolder, q RangeRequest) *pagedScan {
 	if q.After != "" {
 		s.from = max(q.Prefix, q.After+"\x00")
 	}
+	s.wanted = q.Limit + 1
 	s.pageDone = !strings.HasPrefix(s.from, s.prefix)
 	if r.store.enabled.Load() { // Most rows are then in pages.
 		s.looseBatch = min(q.Limit+1, 128)
@@ -57,6 +59,7 @@ func (s *pagedScan) read(ctx context.Context) (Page, error) {
 			return Page{Items: items, Revision: s.reader.at, More: ok}, nil
 		}
 		items = append(items, row)
+		s.wanted--
 	}
 }
 
@@ -87,6 +90,7 @@ func (s *pagedScan) next(ctx context.Context) (KeyValue, bool, error) {
 		if row, present, err := s.folder.looseRow(loose); err != nil || present {
 			return row, present, err
 		}
+		s.wanted++
 	}
 }
 
@@ -95,7 +99,7 @@ func (s *pagedScan) fillLoose(ctx context.Context) error {
 	if len(s.loose) > 0 || s.looseDone {
 		return nil
 	}
-	page, err := s.reader.list(ctx, s.prefix, s.looseAfter, s.looseBatch)
+	page, err := s.reader.list(ctx, s.prefix, s.looseAfter, min(s.looseBatch, s.wanted))
 	if err != nil {
 		return err
 	}
