@@ -45,7 +45,7 @@ func (Heap) Remeasure(within time.Duration) {
 }
 
 // PaceCollector gives the heap more room while the collector runs often, and takes it back
-// when it does not. It never gets less than a collection has to look through. GOGC in the environment wins.
+// when it does not. Except near the limit, it gets no less than a collection has to look through. GOGC in the environment wins.
 // Call it once.
 func PaceCollector() {
 	if os.Getenv("GOGC") == "" {
@@ -71,7 +71,7 @@ func (c *cycle) end() {
 	next := &cycle{time.Now(), headroom(least, c.headroom, scanned, time.Since(c.began)), c.watch}
 	next.headroom = belowLimit(next.headroom, least, live, uint64(debug.SetMemoryLimit(-1)))
 	if c.watch.released.Swap(false) {
-		next.headroom = least
+		next.headroom = min(next.headroom, least)
 	} else if next.headroom >= mostHeadroom/4 {
 		c.watch.start()
 	}
@@ -87,11 +87,11 @@ func headroom(least, before, scanned uint64, lasted time.Duration) uint64 {
 	return max(least, min(uint64(wanted), max(mostHeadroom, 2*scanned)))
 }
 
-// belowLimit reduces a headroom that would take the heap beyond two thirds of the soft limit, but not below least. Extra
-// headroom only saves processor time, and the catalog's mapped file needs the rest of the memory.
+// belowLimit reduces a headroom that would take the heap beyond two thirds of the soft limit, but not below half of least.
+// Headroom only saves processor time, and the catalog's mapped file needs the rest of the memory.
 func belowLimit(headroom, least, live, limit uint64) uint64 {
 	comfortable := limit / 3 * 2
-	return max(least, min(headroom, comfortable-min(comfortable, live)))
+	return max(least/2, min(headroom, comfortable-min(comfortable, live)))
 }
 
 // quietWatch returns free memory to the system when a burst of allocations has ended.

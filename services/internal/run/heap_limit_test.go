@@ -5,11 +5,11 @@ import (
 	"testing"
 )
 
-func TestExtraHeadroomEndsAtTwoThirdsOfTheLimit(t *testing.T) {
+func TestHeadroomShrinksAtTwoThirdsOfTheLimit(t *testing.T) {
 	for _, c := range []struct{ headroom, least, live, limit, want uint64 }{
 		{200, 50, 100, 1800, 200},
 		{1000, 400, 600, 1800, 600},
-		{1600, 800, 1300, 1800, 800},
+		{1600, 800, 1300, 1800, 400},
 		{1000, 400, 600, math.MaxInt64, 1000},
 	} {
 		if got := belowLimit(c.headroom, c.least, c.live, c.limit); got != c.want {
