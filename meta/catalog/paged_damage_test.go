@@ -33,7 +33,7 @@ func TestADamagedPageIsAnErrorAndNoAbsence(t *testing.T) {
 		for position := range 3 {
 			t.Run(fmt.Sprint(kind, position), func(t *testing.T) {
 				kv := memkv.New(memkv.Options{})
-				defer kv.Close()
+				defer func() { _ = kv.Close() }()
 				c, packAll := withPages(t, kv, 300)
 				for i := range 30 {
 					create(t, c, fmt.Sprint("s", i))
@@ -70,7 +70,7 @@ func TestADamagedPageIsAnErrorAndNoAbsence(t *testing.T) {
 
 func TestLosingTheKeyThatEnablesPagesHidesNoRow(t *testing.T) {
 	kv := memkv.New(memkv.Options{})
-	defer kv.Close()
+	defer func() { _ = kv.Close() }()
 	running, packAll := withPages(t, kv, 0)
 	create(t, running, "live")
 	packAll()
@@ -92,7 +92,7 @@ func TestLosingTheKeyThatEnablesPagesHidesNoRow(t *testing.T) {
 
 func TestPackingGoesOnBehindADamagedPage(t *testing.T) {
 	kv := memkv.New(memkv.Options{})
-	defer kv.Close()
+	defer func() { _ = kv.Close() }()
 	c, packAll := withPages(t, kv, 600)
 	for i := range 30 {
 		create(t, c, fmt.Sprint("a", i))
@@ -109,7 +109,7 @@ func TestPackingGoesOnBehindADamagedPage(t *testing.T) {
 
 func TestLookupsDoNotNeedOtherPages(t *testing.T) {
 	kv := memkv.New(memkv.Options{})
-	defer kv.Close()
+	defer func() { _ = kv.Close() }()
 	c, packAll := withPages(t, kv, 600)
 	var names []meta.StreamName
 	for i := range 60 {

@@ -65,8 +65,8 @@ func runPagedModel(t *testing.T, seed uint64, reached map[string]int) {
 		Store: memkv.New(memkv.Options{}), plain: memkv.New(memkv.Options{}), t: t, random: rand.New(rand.NewPCG(seed, 0)),
 		busy: map[*catalog.Pager]bool{}, reached: reached, depth: 100,
 	}
-	defer m.Store.Close()
-	defer m.plain.Close()
+	defer func() { _ = m.Store.Close() }()
+	defer func() { _ = m.plain.Close() }()
 	for _, kv := range []catalog.KV{m.Store, m.plain} {
 		if _, err := catalog.InitializeWithFeatures(t.Context(), kv, clusterRow, catalog.KnownFeatures()); err != nil {
 			t.Fatal(err)

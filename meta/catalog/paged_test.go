@@ -139,7 +139,7 @@ func TestAPagedFolderConformsToThePort(t *testing.T) {
 	kvtest.Run(t, func(t *testing.T) kvtest.Harness {
 		clock := newClock()
 		kv := memkv.New(memkv.Options{Now: clock.Now})
-		t.Cleanup(func() { kv.Close() })
+		t.Cleanup(func() { _ = kv.Close() })
 		c, _ := withPages(t, kv, 0)
 		lapse := func(d time.Duration) {
 			clock.add(d)
@@ -235,7 +235,7 @@ func (s *beforeCommits) Commit(ctx context.Context, t catalog.Transaction) (cata
 
 func TestAPrefixGuardIgnoresThePagesOfOtherPrefixes(t *testing.T) {
 	kv := &beforeCommits{memkv.New(memkv.Options{}), func() {}}
-	defer kv.Close()
+	defer func() { _ = kv.Close() }()
 	c, packAll := withPages(t, kv, 200)
 	var others catalog.Transaction
 	for i := range 40 {
@@ -262,7 +262,7 @@ func TestAPrefixGuardIgnoresThePagesOfOtherPrefixes(t *testing.T) {
 func TestThePagerPacksOldRowsAndThenRests(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		kv := memkv.New(memkv.Options{})
-		defer kv.Close()
+		defer func() { _ = kv.Close() }()
 		c, _ := withPages(t, kv, 0)
 		pager := catalog.NewPager(c, catalog.PagerOptions{})
 		rounds := func(d time.Duration) {
@@ -299,7 +299,7 @@ func TestThePagerPacksOldRowsAndThenRests(t *testing.T) {
 func TestCreationsAreSlowedWhilePackingIsBehind(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		kv := memkv.New(memkv.Options{})
-		defer kv.Close()
+		defer func() { _ = kv.Close() }()
 		c, packAll := withPages(t, kv, 0)
 		slowed := func(prefix string) bool {
 			began := time.Now()
@@ -323,7 +323,7 @@ func TestCreationsAreSlowedWhilePackingIsBehind(t *testing.T) {
 
 func TestAnImportPacksItsRows(t *testing.T) {
 	kv := memkv.New(memkv.Options{})
-	defer kv.Close()
+	defer func() { _ = kv.Close() }()
 	if _, err := catalog.InitializeWithFeatures(t.Context(), kv, clusterRow, catalog.KnownFeatures()); err != nil {
 		t.Fatal(err)
 	}
@@ -342,7 +342,7 @@ func TestAnImportPacksItsRows(t *testing.T) {
 
 func TestAStoreWithoutRangeComparisonsGetsNoPages(t *testing.T) {
 	kv := memkv.New(memkv.Options{})
-	defer kv.Close()
+	defer func() { _ = kv.Close() }()
 	c, packAll := withPages(t, struct{ catalog.KV }{kv}, 0)
 	create(t, c, "a")
 	packAll()
