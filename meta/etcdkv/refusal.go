@@ -21,6 +21,8 @@ func refusal(dir string, why error, fresh bool) error {
 		return why
 	case errors.Is(why, meta.ErrForeign):
 		return meta.Errorf(meta.ErrForeign, "catalog in %s: %w", dir, why)
+	case errors.Is(why, syscall.EMFILE), errors.Is(why, syscall.ENFILE): // Any step of a start can meet this limit.
+		return environment(dir, why)
 	case errors.Is(why, meta.ErrUnavailable), errors.As(why, &network), fresh && environment(dir, why) == nil:
 		return meta.Errorf(meta.ErrUnavailable, "catalog in %s: %w", dir, why)
 	}
