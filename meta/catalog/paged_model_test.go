@@ -47,14 +47,17 @@ type lateCommit struct {
 type meantKey struct{}
 
 func TestPagesBehaveAsThePlainStore(t *testing.T) {
-	reached := map[string]int{}
-	for seed := range *pagedSeeds {
+	reached, seeds := map[string]int{}, *pagedSeeds
+	if testing.Short() {
+		seeds = 10
+	}
+	for seed := range seeds {
 		if !t.Run(fmt.Sprint(seed), func(t *testing.T) { runPagedModel(t, uint64(seed), reached) }) {
 			return
 		}
 	}
 	for _, event := range []string{"applied", "refused", "guard failed", "packed", "packing void", "landed late", "rewound", "prefix applied"} {
-		if reached[event] == 0 && *pagedSeeds >= 100 {
+		if reached[event] == 0 && seeds >= 100 {
 			t.Errorf("no run reached %q: %v", event, reached)
 		}
 	}
@@ -65,7 +68,7 @@ func runPagedModel(t *testing.T, seed uint64, reached map[string]int) {
 		Store: memkv.New(memkv.Options{}), plain: memkv.New(memkv.Options{}), t: t, random: rand.New(rand.NewPCG(seed, 0)),
 		busy: map[*catalog.Pager]bool{}, reached: reached, depth: 100,
 	}
-	defer func() { _ = m.Store.Close() }()
+	defer func() { _ = m.Close() }()
 	defer func() { _ = m.plain.Close() }()
 	for _, kv := range []catalog.KV{m.Store, m.plain} {
 		if _, err := catalog.InitializeWithFeatures(t.Context(), kv, clusterRow, catalog.KnownFeatures()); err != nil {
