@@ -33,7 +33,7 @@ func (c *Cache) writeName(folder string) error {
 }
 
 // Folders returns the names of all folders in the cache. It removes a folder whose name it cannot read, because
-// nobody could tell whether that is still wanted.
+// its stream cannot be looked up.
 func (p *Pruner) Folders() (folders []string, _ error) {
 	if p.c == nil {
 		return nil, nil

@@ -147,7 +147,10 @@ func (s Quotas) Get(ctx context.Context, by api.Caller, namespace string, local 
 	if err != nil {
 		return out, err
 	}
-	out.Rows, out.Streams, out.StoredBytes, out.Unmeasured = m.Rows, m.Streams, m.Bytes, m.Unmeasured
+	out.Rows = m.Rows
+	out.Streams = m.Streams
+	out.StoredBytes = m.Bytes
+	out.Unmeasured = m.Unmeasured
 	out.Brokers = append(out.Brokers, s.askBrokers(ctx, by, namespace)...)
 	slices.SortFunc(out.Brokers, func(a, b BrokerUsage) int { return cmp.Compare(a.Broker, b.Broker) })
 	return out, nil

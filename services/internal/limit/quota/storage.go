@@ -44,7 +44,11 @@ type storage struct {
 }
 
 func (s *storage) forget() {
-	s.measured, s.added, s.known, s.outdated, s.partial = 0, 0, false, true, false
+	s.measured = 0
+	s.added = 0
+	s.known = false
+	s.outdated = true
+	s.partial = false
 	s.resets++
 }
 

@@ -22,7 +22,7 @@ import (
 	"github.com/varve-io/varve/tiering/bucket/mem"
 )
 
-// These tests count the rows that a broker reads while the catalog has many streams that nobody uses.
+// These tests count the rows that a broker reads while the catalog has many idle streams.
 
 // addUnusedStreams creates streams directly in the catalog. Their names sort before "used".
 func addUnusedStreams(c *nodetest.Cluster, namespace string, count int) {
