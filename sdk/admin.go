@@ -98,7 +98,7 @@ func checkMaxCompactionLag(op string, asked *StreamSettings, got *Stream) error 
 
 // GetStream returns a stream.
 func (c *Client) GetStream(ctx context.Context, stream string) (*Stream, error) {
-	r, err := call(ctx, c, "get "+stream, always, &varvev1.GetStreamRequest{Stream: fullName(stream)},
+	r, err := call(ctx, c, "get "+stream, readOnly, &varvev1.GetStreamRequest{Stream: fullName(stream)},
 		func(e *endpoint, ctx context.Context, r *varvev1.GetStreamRequest) (*varvev1.GetStreamResponse, error) {
 			return e.catalog.GetStream(ctx, r)
 		})
@@ -109,7 +109,7 @@ func (c *Client) GetStream(ctx context.Context, stream string) (*Stream, error) 
 // with prefix, by name. After an error it ends.
 func (c *Client) Streams(ctx context.Context, namespace, prefix string) iter.Seq2[*Stream, error] {
 	return pages(func(token string) ([]*Stream, string, error) {
-		r, err := call(ctx, c, "list streams of "+namespace, always,
+		r, err := call(ctx, c, "list streams of "+namespace, readOnly,
 			&varvev1.ListStreamsRequest{Namespace: namespace, Prefix: prefix, PageSize: listPage, PageToken: token},
 			func(e *endpoint, ctx context.Context, r *varvev1.ListStreamsRequest) (*varvev1.ListStreamsResponse, error) {
 				return e.catalog.ListStreams(ctx, r)
@@ -207,7 +207,7 @@ func checkDefaultTTL(op string, asked *NamespaceSettings, got *Namespace) error 
 
 // GetNamespace returns a namespace.
 func (c *Client) GetNamespace(ctx context.Context, name string) (*Namespace, error) {
-	r, err := call(ctx, c, "get namespace "+name, always, &varvev1.GetNamespaceRequest{Namespace: name},
+	r, err := call(ctx, c, "get namespace "+name, readOnly, &varvev1.GetNamespaceRequest{Namespace: name},
 		func(e *endpoint, ctx context.Context, r *varvev1.GetNamespaceRequest) (*varvev1.GetNamespaceResponse, error) {
 			return e.catalog.GetNamespace(ctx, r)
 		})
@@ -218,7 +218,7 @@ func (c *Client) GetNamespace(ctx context.Context, name string) (*Namespace, err
 // error it ends.
 func (c *Client) Namespaces(ctx context.Context, prefix string) iter.Seq2[*Namespace, error] {
 	return pages(func(token string) ([]*Namespace, string, error) {
-		r, err := call(ctx, c, "list namespaces", always,
+		r, err := call(ctx, c, "list namespaces", readOnly,
 			&varvev1.ListNamespacesRequest{Prefix: prefix, PageSize: listPage, PageToken: token},
 			func(e *endpoint, ctx context.Context, r *varvev1.ListNamespacesRequest) (*varvev1.ListNamespacesResponse, error) {
 				return e.catalog.ListNamespaces(ctx, r)

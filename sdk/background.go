@@ -16,7 +16,7 @@ type (
 // BackgroundJobs returns the background jobs of every broker, sorted by broker. A broker that does
 // not report is listed with the reason, and causes no error.
 func (c *Client) BackgroundJobs(ctx context.Context) ([]*BrokerJobs, error) {
-	r, err := call(ctx, c, "list the background jobs", always, &varvev1.ListBackgroundJobsRequest{},
+	r, err := call(ctx, c, "list the background jobs", readOnly, &varvev1.ListBackgroundJobsRequest{},
 		func(e *endpoint, ctx context.Context, r *varvev1.ListBackgroundJobsRequest) (*varvev1.ListBackgroundJobsResponse, error) {
 			return e.background.ListBackgroundJobs(ctx, r)
 		})

@@ -19,6 +19,7 @@ type safety uint8
 const (
 	always  safety = iota // repeating changes nothing
 	certain               // only when the try before certainly was not applied
+	readOnly              // like always, and a failure has applied nothing
 )
 
 // call makes a unary call, again and again where that may help and cannot hurt,
@@ -66,7 +67,7 @@ func try[Req, Res any](ctx context.Context, r *route, op string, s safety, reque
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	defer server.watch(patience, cancel)()
-	if s == always {
+	if s != certain {
 		var stop func()
 		ctx, stop = server.watchConnection(ctx, request, r.silences, cancel)
 		defer stop()
@@ -84,7 +85,7 @@ func try[Req, Res any](ctx context.Context, r *route, op string, s safety, reque
 	case ctx.Err() == nil && errors.Is(err, context.DeadlineExceeded):
 		e = &Error{Op: op, Retryable: true, Err: errors.New(err.Error())} // the connect timeout, not the caller's deadline
 	}
-	if !sent() {
+	if s == readOnly || !sent() {
 		e.Applied = AppliedNo
 	}
 	return nil, e
@@ -127,7 +128,7 @@ type Tail struct {
 // CheckTail asks where a shard begins and ends. The answer is linearizable: it holds
 // all that was acknowledged before the call.
 func (c *Client) CheckTail(ctx context.Context, s Shard) (Tail, error) {
-	r, err := call(ctx, c, "check the tail of "+s.String(), always,
+	r, err := call(ctx, c, "check the tail of "+s.String(), readOnly,
 		&varvev1.CheckTailRequest{Stream: fullName(s.Stream), Incarnation: optional(s.Incarnation), Shard: s.Number},
 		func(e *endpoint, ctx context.Context, r *varvev1.CheckTailRequest) (*varvev1.CheckTailResponse, error) {
 			return e.streams.CheckTail(ctx, r)

@@ -240,6 +240,24 @@ func TestCatalog(t *testing.T) {
 	}
 }
 
+func TestAFailedLookupHasAppliedNothing(t *testing.T) {
+	l, err := net.Listen("tcp", "127.0.0.1:0") // It takes connections, and never answers.
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer func() { _ = l.Close() }()
+	c, err := Dial(l.Addr().String(), quick())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer func() { _ = c.Close() }()
+	ctx, cancel := context.WithTimeout(t.Context(), 200*time.Millisecond)
+	defer cancel()
+	if _, err := c.CheckTail(ctx, Shard{Stream: "ns/s"}); err == nil || AppliedOf(err) != AppliedNo {
+		t.Errorf("CheckTail without an answer: error %v, want one that says that nothing was applied", err)
+	}
+}
+
 // A server that hangs up costs one call, not each until it is well again: an append whose
 // outcome is unknown is not repeated, but the next one begins elsewhere.
 func TestCallsTurnFromAServerThatHangsUp(t *testing.T) {

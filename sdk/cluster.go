@@ -15,7 +15,7 @@ type Abandoned = varvev1.AbandonShardResponse
 
 // DescribeShard tells what is known of a shard; for operators.
 func (c *Client) DescribeShard(ctx context.Context, s Shard) (*ShardDescription, error) {
-	return operate(ctx, c, "describe "+s.String(), always,
+	return operate(ctx, c, "describe "+s.String(), readOnly,
 		&varvev1.DescribeShardRequest{Stream: fullName(s.Stream), Incarnation: optional(s.Incarnation), Shard: s.Number}, varvev1connect.ClusterServiceClient.DescribeShard)
 }
 
@@ -57,12 +57,12 @@ func operate[Req, Res any](ctx context.Context, c *Client, op string, s safety, 
 
 // ClusterStatus tells what the cluster is and who is missing in it.
 func (c *Client) ClusterStatus(ctx context.Context) (*ClusterStatus, error) {
-	return operate(ctx, c, "ask for the cluster's status", always, &varvev1.ClusterStatusRequest{}, varvev1connect.ClusterServiceClient.ClusterStatus)
+	return operate(ctx, c, "ask for the cluster's status", readOnly, &varvev1.ClusterStatusRequest{}, varvev1connect.ClusterServiceClient.ClusterStatus)
 }
 
 // Brokers lists brokers with their shards counted: those named, or all.
 func (c *Client) Brokers(ctx context.Context, ids ...string) ([]*Broker, error) {
-	r, err := operate(ctx, c, "list brokers", always, &varvev1.ListBrokersRequest{Brokers: ids, CountShards: true}, varvev1connect.ClusterServiceClient.ListBrokers)
+	r, err := operate(ctx, c, "list brokers", readOnly, &varvev1.ListBrokersRequest{Brokers: ids, CountShards: true}, varvev1connect.ClusterServiceClient.ListBrokers)
 	return r.GetBrokers(), err
 }
 
@@ -76,12 +76,12 @@ func (c *Client) DrainBroker(ctx context.Context, id string, undo bool) (*Broker
 // WaitingShards lists shards that have no leader, at most 1000, and why: all, or those for
 // which copies of certain brokers are missing.
 func (c *Client) WaitingShards(ctx context.Context, brokers ...string) (*WaitingShards, error) {
-	return operate(ctx, c, "list the shards that wait", always, &varvev1.ListWaitingShardsRequest{Brokers: brokers, Limit: 1000}, varvev1connect.ClusterServiceClient.ListWaitingShards)
+	return operate(ctx, c, "list the shards that wait", readOnly, &varvev1.ListWaitingShardsRequest{Brokers: brokers, Limit: 1000}, varvev1connect.ClusterServiceClient.ListWaitingShards)
 }
 
 // Features lists what the brokers implement, and what is finalized.
 func (c *Client) Features(ctx context.Context) ([]*Feature, error) {
-	r, err := operate(ctx, c, "list features", always, &varvev1.ListFeaturesRequest{}, varvev1connect.ClusterServiceClient.ListFeatures)
+	r, err := operate(ctx, c, "list features", readOnly, &varvev1.ListFeaturesRequest{}, varvev1connect.ClusterServiceClient.ListFeatures)
 	return r.GetFeatures(), err
 }
 
@@ -103,7 +103,7 @@ func (c *Client) Finalize(ctx context.Context, f *Finalization) (*Snapshot, erro
 
 // CatalogMembers lists the members that hold the catalog, and how they are.
 func (c *Client) CatalogMembers(ctx context.Context) (*CatalogMembers, error) {
-	return operate(ctx, c, "list the catalog's members", always, &varvev1.ListCatalogMembersRequest{}, varvev1connect.ClusterServiceClient.ListCatalogMembers)
+	return operate(ctx, c, "list the catalog's members", readOnly, &varvev1.ListCatalogMembersRequest{}, varvev1connect.ClusterServiceClient.ListCatalogMembers)
 }
 
 // AddCatalogMember tells the catalog's members of one more, that will be at a URL. It

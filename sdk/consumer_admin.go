@@ -26,7 +26,7 @@ func groupRef(group string, streams []string) (string, []string) {
 // that cannot be read has its Error set.
 func (c *Client) DescribeGroup(ctx context.Context, group string, streams ...string) (*varvev1.ConsumerGroup, error) {
 	group, streams = groupRef(group, streams)
-	r, err := call(ctx, c, "describe group "+group, always, &varvev1.DescribeGroupRequest{Group: group, Streams: streams},
+	r, err := call(ctx, c, "describe group "+group, readOnly, &varvev1.DescribeGroupRequest{Group: group, Streams: streams},
 		func(e *endpoint, ctx context.Context, r *varvev1.DescribeGroupRequest) (*varvev1.DescribeGroupResponse, error) {
 			return e.consumers.DescribeGroup(ctx, r)
 		})
@@ -39,7 +39,7 @@ func (c *Client) Groups(ctx context.Context, namespace string) iter.Seq2[*varvev
 	return func(yield func(*varvev1.ConsumerGroup, error) bool) {
 		request := &varvev1.ListGroupsRequest{Namespace: namespace}
 		for {
-			r, err := call(ctx, c, "list the groups", always, request,
+			r, err := call(ctx, c, "list the groups", readOnly, request,
 				func(e *endpoint, ctx context.Context, r *varvev1.ListGroupsRequest) (*varvev1.ListGroupsResponse, error) {
 					return e.consumers.ListGroups(ctx, r)
 				})

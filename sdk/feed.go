@@ -58,7 +58,7 @@ func (c *Client) SetFeedPatterns(ctx context.Context, stream string, patterns []
 // DescribeFeed returns how far a feed is behind its sources, and what it has missed. It wakes no shard.
 func (c *Client) DescribeFeed(ctx context.Context, stream string) (*varvev1.DescribeFeedResponse, error) {
 	op := "describe feed " + stream
-	r, err := call(ctx, c, op, always, &varvev1.DescribeFeedRequest{Stream: fullName(stream)},
+	r, err := call(ctx, c, op, readOnly, &varvev1.DescribeFeedRequest{Stream: fullName(stream)},
 		func(e *endpoint, ctx context.Context, r *varvev1.DescribeFeedRequest) (*varvev1.DescribeFeedResponse, error) {
 			return e.feeds.DescribeFeed(ctx, r)
 		})

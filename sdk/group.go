@@ -93,7 +93,7 @@ func (c *Client) Positions(ctx context.Context, s Shard, group string) ([]GroupP
 	if group != "" {
 		request.Group = &group
 	}
-	r, err := call(ctx, c, "list the groups of "+s.String(), always, request,
+	r, err := call(ctx, c, "list the groups of "+s.String(), readOnly, request,
 		func(e *endpoint, ctx context.Context, r *varvev1.ListPositionsRequest) (*varvev1.ListPositionsResponse, error) {
 			return e.groups.ListPositions(ctx, r)
 		})

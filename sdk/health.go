@@ -12,7 +12,7 @@ type ClusterHealth = varvev1.GetClusterHealthResponse
 
 // ClusterHealth asks a broker for the health of its cluster.
 func (c *Client) ClusterHealth(ctx context.Context) (*ClusterHealth, error) {
-	return call(ctx, c, "get the cluster's health", always, &varvev1.GetClusterHealthRequest{},
+	return call(ctx, c, "get the cluster's health", readOnly, &varvev1.GetClusterHealthRequest{},
 		func(e *endpoint, ctx context.Context, r *varvev1.GetClusterHealthRequest) (*ClusterHealth, error) {
 			return e.health.GetClusterHealth(ctx, r)
 		})

@@ -25,7 +25,7 @@ const listingPage = 1000
 func (c *Client) ListFolder(ctx context.Context, prefix string) iter.Seq2[*FolderEntry, error] {
 	const op = "list a folder"
 	return pages(func(token string) ([]*FolderEntry, string, error) {
-		r, err := call(ctx, c, op, always, &varvev1.ListFolderRequest{Prefix: prefix, PageSize: listingPage, PageToken: token},
+		r, err := call(ctx, c, op, readOnly, &varvev1.ListFolderRequest{Prefix: prefix, PageSize: listingPage, PageToken: token},
 			func(e *endpoint, ctx context.Context, r *varvev1.ListFolderRequest) (*varvev1.ListFolderResponse, error) {
 				return e.prefixes.ListFolder(ctx, r)
 			})
@@ -37,7 +37,7 @@ func (c *Client) ListFolder(ctx context.Context, prefix string) iter.Seq2[*Folde
 func (c *Client) ListFolderStats(ctx context.Context, prefix string) iter.Seq2[*FolderStatsEntry, error] {
 	const op = "list a folder"
 	return pages(func(token string) ([]*FolderStatsEntry, string, error) {
-		r, err := call(ctx, c, op, always, &varvev1.ListFolderStatsRequest{Prefix: prefix, PageSize: statsPage, PageToken: token},
+		r, err := call(ctx, c, op, readOnly, &varvev1.ListFolderStatsRequest{Prefix: prefix, PageSize: statsPage, PageToken: token},
 			func(e *endpoint, ctx context.Context, r *varvev1.ListFolderStatsRequest) (*varvev1.ListFolderStatsResponse, error) {
 				return e.listings.ListFolderStats(ctx, r)
 			})
@@ -50,7 +50,7 @@ func (c *Client) ListFolderStats(ctx context.Context, prefix string) iter.Seq2[*
 // earlier it includes all streams. It wakes no shard. After an error it ends.
 func (c *Client) QueueStreams(ctx context.Context, namespace, prefix string) iter.Seq2[string, error] {
 	return pages(func(token string) ([]string, string, error) {
-		r, err := call(ctx, c, "list the streams with queues", always,
+		r, err := call(ctx, c, "list the streams with queues", readOnly,
 			&varvev1.ListQueueStreamsRequest{Namespace: namespace, Prefix: prefix, PageSize: listingPage, PageToken: token}, listQueueStreams)
 		return r.GetStreams(), r.GetNextPageToken(), err
 	})

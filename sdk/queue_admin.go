@@ -151,7 +151,7 @@ func (c *Client) Queues(ctx context.Context, stream string) (names []string, _ e
 // Describe returns the queue's settings and progress. The error is [ErrNotFound] if the queue does
 // not exist.
 func (q *Queue) Describe(ctx context.Context) (*varvev1.DescribeQueueResponse, error) {
-	return call(ctx, q.client, q.op("describe"), always, &varvev1.DescribeQueueRequest{Stream: q.stream, Group: q.group},
+	return call(ctx, q.client, q.op("describe"), readOnly, &varvev1.DescribeQueueRequest{Stream: q.stream, Group: q.group},
 		func(e *endpoint, ctx context.Context, r *varvev1.DescribeQueueRequest) (*varvev1.DescribeQueueResponse, error) {
 			return e.queues.DescribeQueue(ctx, r)
 		})
@@ -191,7 +191,7 @@ func (q *Queue) DeadLettersFrom(ctx context.Context, id uint64) iter.Seq2[DeadLe
 	return func(yield func(DeadLetter, error) bool) {
 		request := &varvev1.ListDeadLettersRequest{Stream: q.stream, Group: q.group, FromId: id, MaxLetters: maxJobs}
 		for {
-			r, err := call(ctx, q.client, q.op("list the dead letters of"), always, request,
+			r, err := call(ctx, q.client, q.op("list the dead letters of"), readOnly, request,
 				func(e *endpoint, ctx context.Context, r *varvev1.ListDeadLettersRequest) (*varvev1.ListDeadLettersResponse, error) {
 					return e.queues.ListDeadLetters(ctx, r)
 				})

@@ -28,7 +28,7 @@ func (q *Queue) Jobs(ctx context.Context, o JobsOptions) iter.Seq2[ListedJob, er
 	op := q.op("list the jobs of")
 	return pages(func(token string) (jobs []ListedJob, next string, _ error) {
 		request := &varvev1.ListJobsRequest{Stream: q.stream, Group: q.group, Key: []byte(o.Key), All: o.All, PageSize: listPage, PageToken: token}
-		r, err := call(ctx, q.client, op, always, request, func(e *endpoint, ctx context.Context, r *varvev1.ListJobsRequest) (*varvev1.ListJobsResponse, error) {
+		r, err := call(ctx, q.client, op, readOnly, request, func(e *endpoint, ctx context.Context, r *varvev1.ListJobsRequest) (*varvev1.ListJobsResponse, error) {
 			return e.backlog.ListJobs(ctx, r)
 		})
 		for _, j := range r.GetJobs() {

@@ -116,7 +116,7 @@ func (q *Queue) RotatePushSecret(ctx context.Context, o RotateOptions) (string, 
 // has none. If a restore has paused the push, [Queue.Resume] resumes it.
 func (q *Queue) DescribePush(ctx context.Context) (*varvev1.DescribePushResponse, error) {
 	op := q.op("describe the push of")
-	r, err := call(ctx, q.client, op, always, &varvev1.DescribePushRequest{Stream: q.stream, Group: q.group},
+	r, err := call(ctx, q.client, op, readOnly, &varvev1.DescribePushRequest{Stream: q.stream, Group: q.group},
 		func(e *endpoint, ctx context.Context, r *varvev1.DescribePushRequest) (*varvev1.DescribePushResponse, error) {
 			return e.pushes.DescribePush(ctx, r)
 		})

@@ -28,7 +28,7 @@ func (c *Client) SetQuota(ctx context.Context, namespace string, limits *Quota) 
 
 // GetQuota returns the quota of a namespace, its use, and how often it was throttled.
 func (c *Client) GetQuota(ctx context.Context, namespace string) (*QuotaStatus, error) {
-	return call(ctx, c, "get the quota of "+namespace, always, &varvev1.GetQuotaRequest{Namespace: namespace},
+	return call(ctx, c, "get the quota of "+namespace, readOnly, &varvev1.GetQuotaRequest{Namespace: namespace},
 		func(e *endpoint, ctx context.Context, r *varvev1.GetQuotaRequest) (*QuotaStatus, error) {
 			return e.quotas.GetQuota(ctx, r)
 		})
@@ -37,7 +37,7 @@ func (c *Client) GetQuota(ctx context.Context, namespace string) (*QuotaStatus, 
 // Quotas yields the namespaces that have a quota, by name. After an error it ends.
 func (c *Client) Quotas(ctx context.Context) iter.Seq2[*NamespaceQuota, error] {
 	return pages(func(token string) ([]*NamespaceQuota, string, error) {
-		r, err := call(ctx, c, "list quotas", always, &varvev1.ListQuotasRequest{PageToken: token},
+		r, err := call(ctx, c, "list quotas", readOnly, &varvev1.ListQuotasRequest{PageToken: token},
 			func(e *endpoint, ctx context.Context, r *varvev1.ListQuotasRequest) (*varvev1.ListQuotasResponse, error) {
 				return e.quotas.ListQuotas(ctx, r)
 			})

@@ -19,7 +19,7 @@ func (c *Client) Seek(ctx context.Context, s Shard, from ReadOption) (Position, 
 	}
 	q := &varvev1.ReadRequest{Stream: fullName(s.Stream), Incarnation: optional(s.Incarnation), Shard: s.Number, MaxRecords: new(uint64)}
 	o.start(q)
-	page, err := call(ctx, c, op, always, q, func(e *endpoint, ctx context.Context, q *varvev1.ReadRequest) (*varvev1.ReadResponse, error) {
+	page, err := call(ctx, c, op, readOnly, q, func(e *endpoint, ctx context.Context, q *varvev1.ReadRequest) (*varvev1.ReadResponse, error) {
 		return e.streams.Read(ctx, q)
 	})
 	return Position{Shard: s.Number, Offset: page.GetNextOffset(), Incarnation: page.GetIncarnation(), Lineage: page.GetLineage()}, err

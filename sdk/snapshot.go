@@ -29,7 +29,7 @@ func (c *Client) CreateSnapshot(ctx context.Context) (*Snapshot, error) {
 
 // Snapshots lists all snapshots, oldest first, or describes the one with an id.
 func (c *Client) Snapshots(ctx context.Context, id string) ([]*Snapshot, error) {
-	r, err := operate(ctx, c, "list snapshots", always, &varvev1.ListSnapshotsRequest{Snapshot: id}, varvev1connect.ClusterServiceClient.ListSnapshots)
+	r, err := operate(ctx, c, "list snapshots", readOnly, &varvev1.ListSnapshotsRequest{Snapshot: id}, varvev1connect.ClusterServiceClient.ListSnapshots)
 	return r.GetSnapshots(), err
 }
 

@@ -20,7 +20,7 @@ type (
 
 // StreamStats returns the figures of a stream and of each of its shards. It wakes no shard.
 func (c *Client) StreamStats(ctx context.Context, stream string) (*StreamStats, error) {
-	r, err := call(ctx, c, "describe "+stream, always, &varvev1.GetStreamStatsRequest{Stream: stream},
+	r, err := call(ctx, c, "describe "+stream, readOnly, &varvev1.GetStreamStatsRequest{Stream: stream},
 		func(e *endpoint, ctx context.Context, r *varvev1.GetStreamStatsRequest) (*varvev1.GetStreamStatsResponse, error) {
 			return e.stats.GetStreamStats(ctx, r)
 		})
@@ -32,7 +32,7 @@ func (c *Client) StreamStats(ctx context.Context, stream string) (*StreamStats, 
 // "namespace/name". It wakes no shard. After an error it ends.
 func (c *Client) ListStreamStats(ctx context.Context, namespace, prefix string) iter.Seq2[*StreamStats, error] {
 	return pages(func(token string) ([]*StreamStats, string, error) {
-		r, err := call(ctx, c, "list streams", always,
+		r, err := call(ctx, c, "list streams", readOnly,
 			&varvev1.ListStreamStatsRequest{Namespace: namespace, Prefix: prefix, PageSize: statsPage, PageToken: token},
 			func(e *endpoint, ctx context.Context, r *varvev1.ListStreamStatsRequest) (*varvev1.ListStreamStatsResponse, error) {
 				return e.stats.ListStreamStats(ctx, r)
@@ -47,7 +47,7 @@ const statsPage = 200
 // MeasureRates measures the append rates of the cluster for a period of 100 ms to 1 minute. It
 // returns all brokers and the limit busiest streams, up to 1000; 0 means 100.
 func (c *Client) MeasureRates(ctx context.Context, period time.Duration, limit uint32) (*Rates, error) {
-	return call(ctx, c, "measure rates", always, &varvev1.MeasureRatesRequest{Period: durationpb.New(period), Limit: limit},
+	return call(ctx, c, "measure rates", readOnly, &varvev1.MeasureRatesRequest{Period: durationpb.New(period), Limit: limit},
 		func(e *endpoint, ctx context.Context, r *varvev1.MeasureRatesRequest) (*Rates, error) {
 			return e.stats.MeasureRates(ctx, r)
 		})

@@ -236,7 +236,7 @@ func (t *Table) list(ctx context.Context, prefix string, keysOnly bool) iter.Seq
 			if request.PageToken == "" { // The later pages must come from the same incarnation.
 				request.Incarnation = &s.incarnation
 			}
-			return call(ctx, t.client, "list table "+t.name, always, request,
+			return call(ctx, t.client, "list table "+t.name, readOnly, request,
 				func(e *endpoint, ctx context.Context, r *varvev1.ListKeysRequest) (*varvev1.ListKeysResponse, error) {
 					return e.tables.ListKeys(ctx, r)
 				})

@@ -62,7 +62,7 @@ func (t *Table) Watch(ctx context.Context, options ...WatchOptions) iter.Seq2[Wa
 		Table: t.name, Key: []byte(o.Key), Prefix: []byte(o.Prefix), Current: o.Current, AfterVersion: string(o.After), Cursor: o.Cursor,
 	}
 	next := func() (*varvev1.WatchKeysResponse, error) {
-		return call(ctx, t.client, "watch table "+t.name, always, request,
+		return call(ctx, t.client, "watch table "+t.name, readOnly, request,
 			func(e *endpoint, ctx context.Context, r *varvev1.WatchKeysRequest) (*varvev1.WatchKeysResponse, error) {
 				if r.Wait != nil {
 					r.Wait = e.pollWait(watchWait)

@@ -41,7 +41,7 @@ func (c *Client) CreateToken(ctx context.Context, name string, scopes []string, 
 // Tokens lists the client's token and those issued under it, ordered by id.
 func (c *Client) Tokens(ctx context.Context) iter.Seq2[*Token, error] {
 	return pages(func(page string) ([]*Token, string, error) {
-		r, err := call(ctx, c, "list tokens", always, &varvev1.ListTokensRequest{PageSize: listPage, PageToken: page},
+		r, err := call(ctx, c, "list tokens", readOnly, &varvev1.ListTokensRequest{PageSize: listPage, PageToken: page},
 			func(e *endpoint, ctx context.Context, r *varvev1.ListTokensRequest) (*varvev1.ListTokensResponse, error) {
 				return e.tokens.ListTokens(ctx, r)
 			})
@@ -52,7 +52,7 @@ func (c *Client) Tokens(ctx context.Context) iter.Seq2[*Token, error] {
 // Token describes a token. The id may leave out that of the client's token, and an empty id means
 // the client's token itself.
 func (c *Client) Token(ctx context.Context, id string) (*Token, error) {
-	r, err := call(ctx, c, "describe a token", always, &varvev1.GetTokenRequest{Id: id},
+	r, err := call(ctx, c, "describe a token", readOnly, &varvev1.GetTokenRequest{Id: id},
 		func(e *endpoint, ctx context.Context, r *varvev1.GetTokenRequest) (*varvev1.GetTokenResponse, error) {
 			return e.tokens.GetToken(ctx, r)
 		})

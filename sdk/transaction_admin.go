@@ -11,7 +11,7 @@ type Transaction = varvev1.Transaction
 
 // Transactions returns the oldest 1,000 unfinished transactions of a namespace, or of all if it is empty.
 func (c *Client) Transactions(ctx context.Context, namespace string) ([]*Transaction, error) {
-	r, err := call(ctx, c, "list transactions", always, &varvev1.ListTransactionsRequest{Namespace: namespace},
+	r, err := call(ctx, c, "list transactions", readOnly, &varvev1.ListTransactionsRequest{Namespace: namespace},
 		func(e *endpoint, ctx context.Context, r *varvev1.ListTransactionsRequest) (*varvev1.ListTransactionsResponse, error) {
 			return e.transactions.ListTransactions(ctx, r)
 		})
@@ -20,7 +20,7 @@ func (c *Client) Transactions(ctx context.Context, namespace string) ([]*Transac
 
 // DescribeTransaction returns the transaction of an id, "namespace/id", and whom it holds back.
 func (c *Client) DescribeTransaction(ctx context.Context, id string) (*Transaction, error) {
-	r, err := call(ctx, c, "describe transaction "+id, always, &varvev1.DescribeTransactionRequest{Id: fullName(id)},
+	r, err := call(ctx, c, "describe transaction "+id, readOnly, &varvev1.DescribeTransactionRequest{Id: fullName(id)},
 		func(e *endpoint, ctx context.Context, r *varvev1.DescribeTransactionRequest) (*varvev1.DescribeTransactionResponse, error) {
 			return e.transactions.DescribeTransaction(ctx, r)
 		})

@@ -19,7 +19,7 @@ type (
 // BucketRequests returns the request counts of all running brokers, by name. A broker that did
 // not report has an UnknownReason.
 func (c *Client) BucketRequests(ctx context.Context) ([]*BucketRequests, error) {
-	r, err := call(ctx, c, "count bucket requests", always, &varvev1.GetBucketRequestsRequest{},
+	r, err := call(ctx, c, "count bucket requests", readOnly, &varvev1.GetBucketRequestsRequest{},
 		func(e *endpoint, ctx context.Context, r *varvev1.GetBucketRequestsRequest) (*varvev1.GetBucketRequestsResponse, error) {
 			return e.usage.GetBucketRequests(ctx, r)
 		})
@@ -31,7 +31,7 @@ func (c *Client) BucketRequests(ctx context.Context) ([]*BucketRequests, error) 
 func (c *Client) MeasureBucket(ctx context.Context) ([]*BucketFolder, error) {
 	sums := map[string]*BucketFolder{}
 	for part, err := range pages(func(token string) ([]*BucketFolder, string, error) {
-		r, err := call(ctx, c, "measure the bucket", always, &varvev1.MeasureBucketRequest{PageToken: token},
+		r, err := call(ctx, c, "measure the bucket", readOnly, &varvev1.MeasureBucketRequest{PageToken: token},
 			func(e *endpoint, ctx context.Context, r *varvev1.MeasureBucketRequest) (*varvev1.MeasureBucketResponse, error) {
 				return e.usage.MeasureBucket(ctx, r)
 			})
