@@ -185,6 +185,6 @@ func voters(members []*sdk.CatalogMember) (n int) {
 }
 
 func tooFewMembers(voters int) string {
-	return fmt.Sprintf(`with %s in the catalog, one failure or restart can stop the cluster: use "varve cluster member add" until there are three`,
+	return fmt.Sprintf(`with %s in the catalog, one failure or restart can stop the cluster: use "varve cluster member add", or etcdctl for an external etcd, until there are three`,
 		unit.Count(voters, "member"))
 }

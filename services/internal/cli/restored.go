@@ -40,7 +40,11 @@ func printRestored(out io.Writer, p *restore.Plan, chosen bool) error {
 		_, _ = io.WriteString(w, strings.Join(rows, "")) // printText reports the error.
 		rows = nil
 	}
+	withRecords := 0
 	err := p.EachShard(func(s *planner.Shard) error {
+		if s.Records() > 0 {
+			withRecords++
+		}
 		known := "-"
 		if s.Captured != nil {
 			known = fmt.Sprint(s.Captured.Next)
@@ -56,7 +60,7 @@ func printRestored(out io.Writer, p *restore.Plan, chosen bool) error {
 		return err
 	}
 	printLine(out, "%s, %s with records, %s; %s not restored", unit.Count(p.Streams, "stream"),
-		unit.Count(p.Shards, "shard"), unit.RoundSize(p.Bytes), unit.Count(p.DeletedStreams, "deleted stream"))
+		unit.Count(withRecords, "shard"), unit.RoundSize(p.Bytes), unit.Count(p.DeletedStreams, "deleted stream"))
 	for _, s := range p.Snapshots {
 		use := ""
 		if s == p.Snapshot && chosen {

@@ -2,6 +2,9 @@ package cli
 
 import (
 	"cmp"
+	"context"
+	"errors"
+	"fmt"
 	"io"
 	"time"
 
@@ -38,15 +41,25 @@ func snapshotCreate(r *remote) *cobra.Command {
 	return &cobra.Command{
 		Use:         "create",
 		Short:       "Create a snapshot and wait until it is complete",
+		Long:        "Create a snapshot and wait until it is complete. The wait has no limit unless you give --timeout.",
 		Example:     "  varve snapshot create",
 		Args:        cobra.NoArgs,
 		Annotations: ifInterrupted("the server may still complete the snapshot; check with \"varve snapshot list\""),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return r.calls(cmd, func(c *sdk.Client) error {
 				ctx := cmd.Context()
-				s, err := c.CreateSnapshot(ctx)
-				if err == nil {
-					s, err = backup.AwaitSnapshot(ctx, c, s)
+				if cmd.Flags().Changed("timeout") { // The default is too short for a large cluster.
+					var cancel context.CancelFunc
+					ctx, cancel = r.bounded(ctx)
+					defer cancel()
+				}
+				begun, err := c.CreateSnapshot(ctx)
+				if err != nil {
+					return err
+				}
+				s, err := backup.AwaitSnapshot(ctx, c, begun)
+				if errors.Is(err, context.DeadlineExceeded) {
+					return fmt.Errorf(`snapshot %s is not complete yet, and the server continues it; check with "varve snapshot list": %w`, begun.GetId(), err)
 				}
 				if err != nil {
 					return err
