@@ -32,6 +32,9 @@ const (
 	// FeatureInternalStreams allows streams in [meta.InternalNamespace], which hold the members of
 	// consumer groups and the dead letters of queues. Format level 1 cannot read their names.
 	FeatureInternalStreams = "internal-streams"
+	// FeatureGroupScopes allows scopes for groups, and namespaces that require them. Format level 4 cannot read such a
+	// token, and would not enforce the requirement.
+	FeatureGroupScopes = "group-scopes"
 	// FeatureGroupState allows stamps and metadata on the positions of groups, and queues. Format
 	// level 1 cannot read the log or the manifests of a shard that has them.
 	FeatureGroupState = "group-state"
@@ -44,6 +47,9 @@ const (
 	// FeatureManyShards allows streams to gain shards, and to have more than [meta.MaxShards].
 	// Format level 1 cannot read such a stream, and would restore a grown one without its new shards.
 	FeatureManyShards = "many-shards"
+	// FeatureMigration allows streams that are copied from Kafka with their offsets. Format level 4 cannot read their rows,
+	// and would restore a copy that is not complete.
+	FeatureMigration = "migration"
 	// FeatureMixedGroups allows Kafka groups whose members use both values of group.protocol. Format level 3 cannot
 	// read the record of such a group.
 	FeatureMixedGroups = "mixed-groups"
@@ -71,6 +77,9 @@ const (
 	// FeatureSharedObjects allows the records of many shards in one object. Format level 1 cannot
 	// read the archive marks of such shards, and would restore them without those records.
 	FeatureSharedObjects = "shared-objects"
+	// FeatureTopicSettings allows the settings that make a stream treat its records as a topic of Kafka does. Format
+	// level 4 cannot read them.
+	FeatureTopicSettings = "topic-settings"
 	// FeatureTransactions allows transactions. Format level 2 cannot read the log or the manifests of a
 	// shard that has taken part in one.
 	FeatureTransactions = "transactions"
@@ -84,6 +93,9 @@ const (
 
 // feedSourceLevel is the format level of [FeatureFeedSources].
 const feedSourceLevel uint16 = 5
+
+// migrationLevel is the format level of the features for a move from Kafka.
+const migrationLevel uint16 = 5
 
 // pagesLevel is the format level of [FeaturePagedCatalog].
 const pagesLevel uint16 = 5
@@ -114,6 +126,9 @@ func KnownFeatures() map[string]uint16 {
 		FeatureQueueJobs:       historyLevel,
 		FeatureSteadyLoad:      historyLevel,
 		FeatureFeedSources:     feedSourceLevel,
+		FeatureGroupScopes:     migrationLevel,
+		FeatureMigration:       migrationLevel,
+		FeatureTopicSettings:   migrationLevel,
 		FeatureJobIDs:          feedSourceLevel,
 		FeaturePagedCatalog:    pagesLevel,
 		FeaturePushHeaders:     feedSourceLevel,
