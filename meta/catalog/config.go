@@ -53,6 +53,11 @@ type StreamConfig struct {
 	// be used as a table. It is never unset. It needs [FeatureStreamOptions].
 	CompactionChanged bool `json:"compaction_changed,omitempty"`
 
+	// KafkaRules turns on those rules of Kafka under which records can be removed sooner than under Varve's own.
+	// RetentionAge counts from the records' timestamps, compaction removes records without a key, and the
+	// topic's compression.type applies even if it makes a batch larger. It needs [FeatureTopicSettings].
+	KafkaRules bool `json:"kafka_rules,omitempty"`
+
 	Feed FeedConfig `json:"feed,omitzero"`
 	// Recovered is set by an undelete or an adoption in a namespace with feeds. It needs [FeatureFeedSources], and
 	// [Catalog.UpdateStream] keeps it.

@@ -43,9 +43,9 @@ func checkTTL(field string, ttl time.Duration) error {
 }
 
 // ttlIn returns the TTL of a new stream in a namespace. A stream that inherits no retention by age inherits no TTL
-// either, and a copy keeps the settings of its original.
+// either, nor does one under Kafka's rules. A copy keeps the settings of its original.
 func (w CreateStream) ttlIn(ns NamespaceConfig) time.Duration {
-	if w.NoTTL || w.Filling || w.Config.Expires() || w.Config.Compact || w.Config.UnlimitedAge {
+	if w.NoTTL || w.Filling || w.Config.Expires() || w.Config.Compact || w.Config.UnlimitedAge || w.Config.KafkaRules {
 		return w.Config.TTL
 	}
 	return ns.DefaultTTL

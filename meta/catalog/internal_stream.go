@@ -54,6 +54,7 @@ func (e Export) featuresOfNames() (missing []string) {
 		need(FeatureKafka, s.Config.hasTopicSettings())
 		need(FeatureRecovery, s.Config.level() >= recoveryLevel)
 		need(FeatureStreamOptions, s.Config.level() >= recoveryLevel)
+		need(FeatureTopicSettings, s.Config.followsKafka())
 		need(FeatureHTTP, s.Config.hasHTTPSettings())
 	}
 	for _, t := range e.Tokens {

@@ -14,7 +14,7 @@ const dirRetentions = "retentions/"
 // SameRetention reports whether two settings remove the same records at the same times.
 func (c StreamConfig) SameRetention(o StreamConfig) bool {
 	return c.RetentionAge == o.RetentionAge && c.RetentionBytes == o.RetentionBytes && c.RetentionRecords == o.RetentionRecords &&
-		c.UnlimitedAge == o.UnlimitedAge && c.UnlimitedBytes == o.UnlimitedBytes &&
+		c.UnlimitedAge == o.UnlimitedAge && c.UnlimitedBytes == o.UnlimitedBytes && c.KafkaRules == o.KafkaRules &&
 		c.Compact == o.Compact && c.CompactionLag == o.CompactionLag && c.DeleteRetention == o.DeleteRetention &&
 		(!c.Compact || c.Properties == o.Properties)
 }

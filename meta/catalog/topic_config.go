@@ -54,6 +54,7 @@ func (c StreamConfig) BatchLimit() int {
 
 // inheritable returns the settings of the layer below as they apply to c. An unlimited retention
 // also excludes an inherited retention by count, which a Kafka client can neither see nor lift.
+// So do Kafka's rules.
 // An inherited limit on values does not refuse a value that fits into the stream's own batch limit.
 func (c StreamConfig) inheritable(below StreamConfig) StreamConfig {
 	if c.UnlimitedAge {
@@ -61,6 +62,9 @@ func (c StreamConfig) inheritable(below StreamConfig) StreamConfig {
 	}
 	if c.UnlimitedBytes {
 		below.RetentionBytes, below.RetentionRecords = 0, 0
+	}
+	if c.KafkaRules {
+		below.RetentionRecords = 0
 	}
 	if below.MaxRecordBytes != 0 {
 		below.MaxRecordBytes = max(below.MaxRecordBytes, c.MaxBatchBytes)
@@ -70,8 +74,11 @@ func (c StreamConfig) inheritable(below StreamConfig) StreamConfig {
 
 // hasTopicSettings reports whether c has a setting that needs [FeatureKafka].
 func (c StreamConfig) hasTopicSettings() bool {
-	return c.UnlimitedAge || c.UnlimitedBytes || c.MaxBatchBytes != 0 || c.Properties != "" || c.CompactionChanged
+	return c.UnlimitedAge || c.UnlimitedBytes || c.MaxBatchBytes != 0 || c.Properties != "" || c.CompactionChanged || c.followsKafka()
 }
+
+// followsKafka reports whether c has a setting that needs [FeatureTopicSettings].
+func (c StreamConfig) followsKafka() bool { return c.KafkaRules }
 
 func (c StreamConfig) validateTopic() error {
 	switch {
@@ -96,6 +103,11 @@ func (c *Catalog) requireTopicSettings(ctx context.Context, cfg StreamConfig) er
 	}
 	if cfg.MaxBatchBytes > largeBatch || cfg.CompactionChanged {
 		if err := c.Require(ctx, FeatureStreamOptions, "a batch limit above 4 MiB, or turning compaction on or off"); err != nil {
+			return err
+		}
+	}
+	if cfg.followsKafka() {
+		if err := c.Require(ctx, FeatureTopicSettings, "turning on Kafka's rules for a stream"); err != nil {
 			return err
 		}
 	}

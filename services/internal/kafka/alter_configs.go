@@ -2,6 +2,7 @@ package kafka
 
 import (
 	"context"
+	"maps"
 	"slices"
 	"strings"
 
@@ -10,6 +11,7 @@ import (
 	"github.com/varve-io/varve/sdk/batch"
 	"github.com/varve-io/varve/services/internal/api"
 	"github.com/varve-io/varve/services/internal/api/streamapi"
+	"github.com/varve-io/varve/services/internal/base/topicconfig"
 	"github.com/varve-io/varve/services/internal/security/access"
 )
 
@@ -112,22 +114,22 @@ func (s *Server) fitBatchLimit(ctx context.Context, c api.StreamConfig) (api.Str
 
 // apply returns the settings of a topic's stream after the edit.
 func (e *configEdit) apply(c api.StreamConfig) (api.StreamConfig, error) {
-	configs := topicConfigs{}
-	if !e.replace {
-		configs = configsOf(c)
+	configs := topicconfig.Of(c)
+	if e.replace { // A tool that knows only Kafka's configs must not reset Varve's own.
+		maps.DeleteFunc(configs, func(name, _ string) bool { return name != topicconfig.KafkaRules })
 	}
 	for _, ch := range e.changes {
 		if ch.value == nil && ch.op != kmsg.IncrementalAlterConfigOpDelete {
 			return c, refuse(CodeInvalidRequest, "config %.200q has no value", ch.name)
 		}
-		if err := configs.change(ch); err != nil {
+		if err := changeConfig(configs, ch); err != nil {
 			return c, err
 		}
 	}
-	if err := configs.checkLags(); err != nil {
+	if err := configs.CheckLags(); err != nil {
 		return c, err
 	}
-	next := configs.applyTo(c)
+	next := configs.ApplyTo(c)
 	if next.Compact == c.Compact {
 		return next, nil
 	}
@@ -135,51 +137,51 @@ func (e *configEdit) apply(c api.StreamConfig) (api.StreamConfig, error) {
 	if c.Table || c.Compact && !c.ConfiguredByKafka() && !c.CompactionChanged {
 		return c, refuse(CodeInvalidConfig, "compaction cannot be turned off for topic %s, which may be a table: keep compact in its cleanup.policy", e.name)
 	}
-	if !slices.ContainsFunc(e.changes, func(ch configChange) bool { return ch.name == cleanupPolicyKey }) {
+	if !slices.ContainsFunc(e.changes, func(ch configChange) bool { return ch.name == topicconfig.CleanupPolicy }) {
 		return c, refuse(CodeInvalidConfig, "the request would turn off the compaction of topic %s: name its cleanup.policy", e.name)
 	}
 	next.CompactionChanged, next.KeysMoved, next.IndexBytes = true, false, 0
 	return next, nil
 }
 
-// change checks and makes one change.
-func (t topicConfigs) change(ch configChange) error {
+// changeConfig checks and makes one change.
+func changeConfig(t topicconfig.Configs, ch configChange) error {
 	if ch.op == kmsg.IncrementalAlterConfigOpDelete {
 		delete(t, ch.name)
 		return nil
 	}
-	k, err := findConfigKey(ch.name)
+	k, err := topicconfig.Find(ch.name)
 	if err != nil {
 		return err
 	}
 	if ch.value == nil {
-		return refuse(CodeInvalidConfig, "config %s has no value", k.name)
+		return refuse(CodeInvalidConfig, "config %s has no value", k.Name)
 	}
-	text, err := k.canonical(*ch.value)
+	text, err := k.Canonical(*ch.value)
 	if err == nil && ch.op != kmsg.IncrementalAlterConfigOpSet {
-		text, err = t.combine(k, ch.op, text)
+		text, err = combineList(t, k, ch.op, text)
 	}
 	if err == nil {
-		t[k.name] = text
+		t[k.Name] = text
 	}
 	return err
 }
 
-// combine returns the value of a list after items are appended to it or subtracted from it.
-func (t topicConfigs) combine(k *configKey, op kmsg.IncrementalAlterConfigOp, items string) (string, error) {
+// combineList returns the value of a list after items are appended to it or subtracted from it.
+func combineList(t topicconfig.Configs, k *topicconfig.Key, op kmsg.IncrementalAlterConfigOp, items string) (string, error) {
 	if op != kmsg.IncrementalAlterConfigOpAppend && op != kmsg.IncrementalAlterConfigOpSubtract {
-		return "", refuse(CodeInvalidRequest, "operation %d on config %s is not known", op, k.name)
+		return "", refuse(CodeInvalidRequest, "operation %d on config %s is not known", op, k.Name)
 	}
-	if k.kind != kmsg.ConfigTypeList {
-		return "", refuse(CodeInvalidConfig, "config %s is not a list: it can only be set or deleted", k.name)
+	if k.Type != kmsg.ConfigTypeList {
+		return "", refuse(CodeInvalidConfig, "config %s is not a list: it can only be set or deleted", k.Name)
 	}
-	current, ok := t[k.name]
+	current, ok := t[k.Name]
 	if !ok {
-		current = *k.fallback
+		current = *k.Default
 	}
 	if op == kmsg.IncrementalAlterConfigOpAppend {
-		return k.canonical(current + "," + items)
+		return k.Canonical(current + "," + items)
 	}
-	removed := splitList(items)
-	return strings.Join(slices.DeleteFunc(splitList(current), func(item string) bool { return slices.Contains(removed, item) }), ","), nil
+	removed := topicconfig.SplitList(items)
+	return strings.Join(slices.DeleteFunc(topicconfig.SplitList(current), func(item string) bool { return slices.Contains(removed, item) }), ","), nil
 }

@@ -8,6 +8,7 @@ import (
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/services/internal/api"
 	"github.com/varve-io/varve/services/internal/api/streamapi"
+	"github.com/varve-io/varve/services/internal/base/topicconfig"
 )
 
 func (s *Server) createTopics(ctx context.Context, c *call, r *kmsg.CreateTopicsRequest) kmsg.Response {
@@ -44,16 +45,16 @@ func (s *Server) createTopic(ctx context.Context, c *call, t *kmsg.CreateTopicsR
 	if err != nil {
 		return api.Stream{}, err
 	}
-	configs := topicConfigs{}
+	configs := topicconfig.Configs{}
 	for _, config := range t.Configs {
-		if err := configs.change(configChange{name: config.Name, value: config.Value}); err != nil {
+		if err := changeConfig(configs, configChange{name: config.Name, value: config.Value}); err != nil {
 			return api.Stream{}, err
 		}
 	}
-	if err := configs.checkLags(); err != nil {
+	if err := configs.CheckLags(); err != nil {
 		return api.Stream{}, err
 	}
-	config, err := s.fitBatchLimit(ctx, configs.applyTo(api.StreamConfig{}))
+	config, err := s.fitBatchLimit(ctx, configs.ApplyTo(api.StreamConfig{}))
 	if err != nil {
 		return api.Stream{}, err
 	}

@@ -9,6 +9,7 @@ import (
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/services/internal/api"
 	"github.com/varve-io/varve/services/internal/api/recordapi"
+	"github.com/varve-io/varve/services/internal/base/topicconfig"
 	"github.com/varve-io/varve/services/internal/security/access"
 )
 
@@ -21,7 +22,7 @@ func (s *Server) deleteRecords(ctx context.Context, c *call, r *kmsg.DeleteRecor
 	response := kmsg.NewPtrDeleteRecordsResponse()
 	for _, t := range r.Topics {
 		st, topicErr := s.existingTopic(ctx, c, t.Topic)
-		if topicErr == nil && !configsOf(st.Config).policy().delete {
+		if topicErr == nil && !topicconfig.Of(st.Config).AllowsDeletion() {
 			topicErr = refuse(CodePolicyViolation, "records of topic %s cannot be deleted, because its cleanup.policy lacks delete", t.Topic)
 		}
 		out := make([]kmsg.DeleteRecordsResponseTopicPartition, len(t.Partitions))

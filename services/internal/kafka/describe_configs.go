@@ -13,6 +13,7 @@ import (
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/services/internal/api"
+	"github.com/varve-io/varve/services/internal/base/topicconfig"
 )
 
 type (
@@ -119,18 +120,27 @@ func (d configDefaults) ofTopic(c api.StreamConfig) []describedConfig {
 		// A maximum lag lowers the default of the minimum.
 		d.server.CompactionLag = api.StreamConfig{Compact: true, Properties: c.Properties}.Over(d.server).CompactionLag
 	}
-	own, out := configsOf(c), make([]describedConfig, 0, len(configKeys))
-	for i := range configKeys {
-		k := &configKeys[i]
+	var out []describedConfig
+	own := topicconfig.Of(c)
+	for k := range topicconfig.Keys() {
 		layers := d.layers(k)
-		if text, ok := own[k.name]; ok {
-			layers = slices.Insert(layers, 0, configSynonym{Name: k.name, Value: &text, Source: kmsg.ConfigSourceDynamicTopicConfig})
+		if text, ok := own[k.Name]; ok {
+			layers = slices.Insert(layers, 0, configSynonym{Name: k.Name, Value: &text, Source: sourceOfOwn(k)})
 		}
 		if len(layers) > 0 {
-			out = append(out, describeLayers(k.name, k.kind, layers))
+			out = append(out, describeLayers(k.Name, k.Type, layers))
 		}
 	}
 	return out
+}
+
+// sourceOfOwn returns the source of a config that a topic sets. Tools copy the dynamic configs of a topic to
+// other clusters, and delete those that they have not set. Neither must happen to Varve's own config.
+func sourceOfOwn(k *topicconfig.Key) kmsg.ConfigSource {
+	if k.Name == topicconfig.KafkaRules {
+		return kmsg.ConfigSourceStaticBrokerConfig
+	}
+	return kmsg.ConfigSourceDynamicTopicConfig
 }
 
 // ofBroker returns the defaults of topics under their names in a broker, and the few other configs
@@ -152,9 +162,9 @@ func (d configDefaults) ofBroker(id string) (out []describedConfig) {
 	add("delete.topic.enable", kmsg.ConfigTypeBoolean, "true", kmsg.ConfigSourceDefaultConfig)
 	add("broker.id", kmsg.ConfigTypeInt, id, kmsg.ConfigSourceStaticBrokerConfig)
 	add("node.id", kmsg.ConfigTypeInt, id, kmsg.ConfigSourceStaticBrokerConfig)
-	for i := range configKeys {
-		if k := &configKeys[i]; k.broker != "" {
-			out = append(out, describeLayers(k.broker, k.kind, d.layers(k)))
+	for k := range topicconfig.Keys() {
+		if k.BrokerName != "" {
+			out = append(out, describeLayers(k.BrokerName, k.Type, d.layers(k)))
 		}
 	}
 	for i := range out {
@@ -164,25 +174,23 @@ func (d configDefaults) ofBroker(id string) (out []describedConfig) {
 }
 
 // layers returns the defaults of a config, starting with the one in effect.
-func (d configDefaults) layers(k *configKey) (out []configSynonym) {
-	if k.fallback == nil {
+func (d configDefaults) layers(k *topicconfig.Key) (out []configSynonym) {
+	if k.Default == nil {
 		return nil
 	}
 	add := func(value string, source kmsg.ConfigSource) {
-		out = append(out, configSynonym{Name: cmp.Or(k.broker, k.name), Value: &value, Source: source})
+		out = append(out, configSynonym{Name: cmp.Or(k.BrokerName, k.Name), Value: &value, Source: source})
 	}
-	if k.setting != nil {
-		if n, ok := k.setting.get(d.namespace.Defaults); ok {
-			add(strconv.FormatInt(n, 10), kmsg.ConfigSourceDynamicDefaultBrokerConfig)
-		}
-		if n, ok := k.setting.get(d.server); ok && strconv.FormatInt(n, 10) != *k.fallback {
-			add(strconv.FormatInt(n, 10), kmsg.ConfigSourceStaticBrokerConfig)
-		}
+	if value, ok := k.ValueIn(d.namespace.Defaults); ok {
+		add(value, kmsg.ConfigSourceDynamicDefaultBrokerConfig)
 	}
-	if majority := d.replicas/2 + 1; k.name == minInSyncKey && majority > 1 {
+	if value, ok := k.ValueIn(d.server); ok && value != *k.Default {
+		add(value, kmsg.ConfigSourceStaticBrokerConfig)
+	}
+	if majority := d.replicas/2 + 1; k.Name == topicconfig.MinInSyncReplicas && majority > 1 {
 		add(strconv.Itoa(majority), kmsg.ConfigSourceStaticBrokerConfig)
 	}
-	add(*k.fallback, kmsg.ConfigSourceDefaultConfig)
+	add(*k.Default, kmsg.ConfigSourceDefaultConfig)
 	return out
 }
 

@@ -1,51 +1,60 @@
-package kafka
+package topicconfig
 
 import (
 	"errors"
 	"fmt"
+	"iter"
 	"math"
 	"slices"
 	"strconv"
 	"strings"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/catalog"
 )
 
 // The topic configs that the code refers to by name.
 const (
-	cleanupPolicyKey = "cleanup.policy"
-	batchLimitKey    = "max.message.bytes"
-	minInSyncKey     = "min.insync.replicas"
+	CleanupPolicy     = "cleanup.policy"
+	MinInSyncReplicas = "min.insync.replicas"
+	// KafkaRules is the only config that Kafka does not have. It holds the stream's setting of that name.
+	KafkaRules = "varve.kafka.rules"
+
+	batchLimitKey = "max.message.bytes"
 )
 
-// configKey is a config of a topic.
-type configKey struct {
-	name string
+// never is the largest value of a time or a count, which Kafka uses for no limit.
+const never = "9223372036854775807"
+
+// Key is a config of a topic.
+type Key struct {
+	Name string
 	valueType
-	// fallback is the default. A key without one is from an older Kafka, and is listed only where it is set.
-	fallback *string
-	broker   string   // The name of the default among a broker's configs.
-	setting  *setting // Nil if no setting of the stream holds the value.
+	// Default is nil for a key that Kafka 4 does not have. Such a key is listed only where it is set.
+	Default    *string
+	BrokerName string   // The name of the default among a broker's configs.
+	setting    *setting // Nil if no setting of the stream holds the value.
 }
 
 // valueType is the values that a config can have.
 type valueType struct {
-	kind kmsg.ConfigType
+	Type kmsg.ConfigType
 	// parse checks a value and returns its canonical text.
 	parse func(string) (string, error)
 }
 
-// configKeys lists the configs of a topic in Kafka 4, by name. The defaults are those of Varve where
+// keys lists the configs of a topic in Kafka 4, by name. The defaults are those of Varve where
 // a config has an effect, and otherwise those of Kafka.
-var configKeys = func() []configKey {
-	const never = "9223372036854775807"
+var keys = func() []Key {
 	long := func(least int64) valueType { return integerType(kmsg.ConfigTypeLong, least, math.MaxInt64) }
 	integer := func(least, most int64) valueType { return integerType(kmsg.ConfigTypeInt, least, most) }
 	boolean := valueType{kmsg.ConfigTypeBoolean, func(s string) (string, error) { return oneOf("true", "false")(strings.ToLower(s)) }}
 	word := func(words ...string) valueType { return valueType{kmsg.ConfigTypeString, oneOf(words...)} }
 	replicas := valueType{kmsg.ConfigTypeList, listOf(parseReplica)}
-	return []configKey{
-		{cleanupPolicyKey, valueType{kmsg.ConfigTypeList, listOf(oneOf("compact", "delete"))}, new("delete"), "log.cleanup.policy", nil},
+	return []Key{
+		{CleanupPolicy, valueType{kmsg.ConfigTypeList, listOf(oneOf("compact", "delete"))}, new("delete"), "log.cleanup.policy", nil},
 		{"compression.gzip.level", integer(-1, 9), new("-1"), "compression.gzip.level", nil},
 		{"compression.lz4.level", integer(1, 17), new("9"), "compression.lz4.level", nil},
 		{"compression.type", word("producer", "uncompressed", "gzip", "snappy", "lz4", "zstd"), new("producer"), "compression.type", nil},
@@ -69,7 +78,7 @@ var configKeys = func() []configKey {
 		{"message.timestamp.type", word("CreateTime", "LogAppendTime"), new("CreateTime"), "log.message.timestamp.type", nil},
 		{"min.cleanable.dirty.ratio", valueType{kmsg.ConfigTypeDouble, parseRatio}, new("0.5"), "log.cleaner.min.cleanable.ratio", nil},
 		{"min.compaction.lag.ms", long(0), new("600000"), "log.cleaner.min.compaction.lag.ms", &compactionLag},
-		{minInSyncKey, integer(1, math.MaxInt32), new("1"), minInSyncKey, nil},
+		{MinInSyncReplicas, integer(1, math.MaxInt32), new("1"), MinInSyncReplicas, nil},
 		{"preallocate", boolean, new("false"), "log.preallocate", nil},
 		{"remote.log.copy.disable", boolean, new("false"), "", nil},
 		{"remote.log.delete.on.disable", boolean, new("false"), "", nil},
@@ -81,29 +90,50 @@ var configKeys = func() []configKey {
 		{"segment.jitter.ms", long(0), new("0"), "log.roll.jitter.ms", nil},
 		{"segment.ms", long(1), new("600000"), "log.roll.ms", &segmentAge},
 		{"unclean.leader.election.enable", boolean, new("false"), "unclean.leader.election.enable", nil},
+		{KafkaRules, boolean, nil, "", nil},
 	}
 }()
 
-// findConfigKey returns the config with a name. The error maps to INVALID_CONFIG.
-func findConfigKey(name string) (*configKey, error) {
-	i, ok := slices.BinarySearchFunc(configKeys, name, func(k configKey, name string) int { return strings.Compare(k.name, name) })
-	if !ok {
-		return nil, refuse(CodeInvalidConfig, "unknown topic config %.200q", name)
+// Keys returns the configs of a topic, ordered by name.
+func Keys() iter.Seq[*Key] {
+	return func(yield func(*Key) bool) {
+		for i := range keys {
+			if !yield(&keys[i]) {
+				return
+			}
+		}
 	}
-	return &configKeys[i], nil
+}
+
+// ValueIn returns the value that a stream's settings give the config. It reports false if they give it none.
+func (k *Key) ValueIn(c catalog.StreamConfig) (string, bool) {
+	if k.setting == nil {
+		return "", false
+	}
+	n, isSet := k.setting.get(c)
+	return strconv.FormatInt(n, 10), isSet
+}
+
+// Find returns the config with a name. The error is a [meta.ErrInvalid].
+func Find(name string) (*Key, error) {
+	i, ok := slices.BinarySearchFunc(keys, name, func(k Key, name string) int { return strings.Compare(k.Name, name) })
+	if !ok {
+		return nil, meta.Invalidf("unknown topic config %.200q", name)
+	}
+	return &keys[i], nil
 }
 
 // maxConfigValue bounds the work of parsing one value.
 const maxConfigValue = 2048
 
-// canonical checks a client's value and returns the text to store. The error maps to INVALID_CONFIG.
-func (k *configKey) canonical(value string) (string, error) {
+// Canonical checks a client's value and returns the text to store. The error is a [meta.ErrInvalid].
+func (k *Key) Canonical(value string) (string, error) {
 	if len(value) > maxConfigValue {
-		return "", refuse(CodeInvalidConfig, "the value of config %s has %d bytes: the maximum is %d", k.name, len(value), maxConfigValue)
+		return "", meta.Invalidf("the value of config %s has %d bytes: the maximum is %d", k.Name, len(value), maxConfigValue)
 	}
 	text, err := k.parse(strings.TrimSpace(value))
 	if err != nil {
-		return "", refuse(CodeInvalidConfig, "invalid value %.200q for config %s: %v", value, k.name, err)
+		return "", meta.Invalidf("invalid value %.200q for config %s: %v", value, k.Name, err)
 	}
 	return text, nil
 }
@@ -131,7 +161,7 @@ func oneOf(words ...string) func(string) (string, error) {
 func listOf(parse func(string) (string, error)) func(string) (string, error) {
 	return func(s string) (string, error) {
 		var items []string
-		for _, item := range splitList(s) {
+		for _, item := range SplitList(s) {
 			item, err := parse(item)
 			if err != nil {
 				return "", err
@@ -144,7 +174,8 @@ func listOf(parse func(string) (string, error)) func(string) (string, error) {
 	}
 }
 
-func splitList(s string) (items []string) {
+// SplitList returns the items of a config whose value is a list.
+func SplitList(s string) (items []string) {
 	for item := range strings.SplitSeq(s, ",") {
 		if item = strings.TrimSpace(item); item != "" {
 			items = append(items, item)

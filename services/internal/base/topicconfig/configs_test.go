@@ -1,4 +1,4 @@
-package kafka
+package topicconfig
 
 import (
 	"maps"
@@ -9,19 +9,19 @@ import (
 	"testing"
 	"time"
 
-	"github.com/varve-io/varve/services/internal/api"
+	"github.com/varve-io/varve/meta/catalog"
 )
 
 func TestConfigKeysAreSortedAndAcceptTheirDefaults(t *testing.T) {
-	for i, k := range configKeys {
-		if i > 0 && configKeys[i-1].name >= k.name {
-			t.Errorf("%s follows %s, want ascending names", k.name, configKeys[i-1].name)
+	for i, k := range keys {
+		if i > 0 && keys[i-1].Name >= k.Name {
+			t.Errorf("%s follows %s, want ascending names", k.Name, keys[i-1].Name)
 		}
-		if k.fallback == nil {
+		if k.Default == nil {
 			continue
 		}
-		if text, err := k.canonical(*k.fallback); err != nil || text != *k.fallback {
-			t.Errorf("default %q of %s is stored as %q (error %v), want it unchanged", *k.fallback, k.name, text, err)
+		if text, err := k.Canonical(*k.Default); err != nil || text != *k.Default {
+			t.Errorf("default %q of %s is stored as %q (error %v), want it unchanged", *k.Default, k.Name, text, err)
 		}
 	}
 }
@@ -41,30 +41,30 @@ func TestConfigsReadBackAndRemoveNothingThatKafkaKeeps(t *testing.T) {
 		"min.insync.replicas":   {"2"},
 	}
 	names := slices.Sorted(maps.Keys(values))
-	namespace := api.StreamConfig{RetentionAge: time.Hour, RetentionBytes: 1 << 21}
+	namespace := catalog.StreamConfig{RetentionAge: time.Hour, RetentionBytes: 1 << 21}
 	for seed := range uint64(100) {
 		r := rand.New(rand.NewPCG(seed, 0))
 		policies := [][]string{{"delete", ""}, {"compact", "compact,delete", "delete,compact"}}[seed%2]
-		c := topicConfigs{cleanupPolicyKey: policies[0]}.applyTo(api.StreamConfig{})
+		c := Configs{CleanupPolicy: policies[0]}.ApplyTo(catalog.StreamConfig{})
 		for range 30 {
-			want := configsOf(c)
+			want := Of(c)
 			switch name := names[r.IntN(len(names))]; r.IntN(6) {
 			case 0:
-				want[cleanupPolicyKey] = policies[r.IntN(len(policies))]
+				want[CleanupPolicy] = policies[r.IntN(len(policies))]
 			case 1:
 				delete(want, name)
 			case 2: // Through Connect.
 				c.RetentionAge, c.UnlimitedAge = time.Duration(r.IntN(2))*(2*time.Hour+1), false
 				c.SegmentAge = time.Duration(r.IntN(2)) * time.Hour
-				want = configsOf(c)
-				if got := want.applyTo(c); got.RetentionAge != c.RetentionAge || got.SegmentAge != c.SegmentAge {
+				want = Of(c)
+				if got := want.ApplyTo(c); got.RetentionAge != c.RetentionAge || got.SegmentAge != c.SegmentAge {
 					t.Fatalf("seed %d: writing the configs back changed %+v to %+v", seed, c, got)
 				}
 			default:
 				want[name] = values[name][r.IntN(len(values[name]))]
 			}
-			c = want.applyTo(c)
-			if got, err := configsOf(c), c.Validate(); err != nil || !maps.Equal(got, want) {
+			c = want.ApplyTo(c)
+			if got, err := Of(c), c.Validate(); err != nil || !maps.Equal(got, want) {
 				t.Fatalf("seed %d: configs = %v (error %v), want %v", seed, got, err, want)
 			}
 			checkAgainstKafka(t, want, c.Over(namespace), namespace)
@@ -74,9 +74,9 @@ func TestConfigsReadBackAndRemoveNothingThatKafkaKeeps(t *testing.T) {
 
 // checkAgainstKafka fails unless the effective settings keep what Kafka keeps, and have a limit
 // wherever the topic sets one that applies.
-func checkAgainstKafka(t *testing.T, configs topicConfigs, effective, namespace api.StreamConfig) {
+func checkAgainstKafka(t *testing.T, configs Configs, effective, namespace catalog.StreamConfig) {
 	t.Helper()
-	policy, ok := configs[cleanupPolicyKey]
+	policy, ok := configs[CleanupPolicy]
 	deletes, compacts := !ok || strings.Contains(policy, "delete"), strings.Contains(policy, "compact")
 	for _, limit := range []struct {
 		name           string
