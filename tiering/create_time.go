@@ -3,9 +3,11 @@ package tiering
 import (
 	"context"
 	"math"
+	"slices"
 	"sync"
 
 	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/sdk/batch"
 	"github.com/varve-io/varve/tiering/segment"
 )
 
@@ -60,4 +62,30 @@ func (s *Store) CreateTimes(ctx context.Context, m *Manifest, from meta.Offset) 
 		add(ref.NextOffset, math.MinInt64) // Compaction has removed these records.
 	}
 	return ranges
+}
+
+// LargestCreateTime returns the largest create time in one element of [Store.Runs], in milliseconds, or
+// math.MinInt64 if it has no records. It reads the records unless an index has their times.
+func (s *Store) LargestCreateTime(ctx context.Context, m *Manifest, run *meta.SegmentRef) (int64, error) {
+	largest := int64(math.MinInt64)
+	if isSegment := run.IndexLen > 0; isSegment {
+		x, err := s.index(ctx, run)
+		if err != nil {
+			return 0, err
+		}
+		if len(x.CreateTimes) > 0 {
+			return slices.Max(x.CreateTimes), nil
+		}
+	}
+	for e, err := range s.Batches(ctx, m, OffsetRange{run.FirstOffset, run.NextOffset}) {
+		if err != nil {
+			return 0, err
+		}
+		info, err := batch.Parse(e.Payload)
+		if err != nil {
+			return 0, meta.Errorf(meta.ErrCorrupt, "shard %s: the batch at offset %d: %v", m.Shard, e.Offset, err)
+		}
+		largest = max(largest, info.MaxTime)
+	}
+	return largest, nil
 }

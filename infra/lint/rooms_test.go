@@ -68,6 +68,7 @@ var rooms = []room{
 	{path: "services/internal/limit/quota", may: []string{"meta", "meta/catalog", "services/internal/base/unit"}, tests: belowBroker},
 	{path: "services/internal/limit/budget", may: []string{"meta"}},
 	{path: "services/internal/base/parse", may: []string{"sdk/batch"}, tests: []string{"sdk/proto/..."}},
+	{path: "services/internal/base/recompress", may: []string{"sdk/batch"}},
 	{path: "services/internal/base/topicconfig", may: []string{"meta", "meta/catalog", "sdk/batch"}},
 	{path: "services/internal/cluster/streamcache", may: []string{"meta", "meta/catalog", "services/internal/base/ttlcache"}, tests: fakes},
 	{path: "services/internal/cluster/fitness", may: []string{"meta", "meta/catalog", "wal/vfs", "services/internal/run"}},
@@ -87,8 +88,8 @@ var rooms = []room{
 	{path: "services/internal/recovery/planner", may: slices.Concat(lower, []string{"services/internal/storage/tombstone", "services/internal/group", "services/internal/recovery/journal", "services/internal/storage/rebuild", "services/internal/transaction"}), tests: []string{"tiering/bucket/mem"}},
 	{path: "services/internal/recovery/scrub", may: slices.Concat(lower, recovering, []string{"services/internal/storage/tombstone", "services/internal/storage/repack"})},
 	{path: "services/internal/recovery/backup", may: slices.Concat(lower, recovering, []string{"sdk"}), tests: fakes},
-	{path: "services/internal/storage/compaction", may: []string{"services/internal/transaction/participant", "meta", "meta/entry", "sdk/batch", "tiering"}, tests: belowBroker},
-	{path: "services/internal/storage/archive", may: slices.Concat(lower, []string{"services/internal/limit/share", "services/internal/cluster/clock", "services/internal/storage/compaction", "services/internal/storage/gc", "services/internal/storage/rebuild"}), tests: belowBroker},
+	{path: "services/internal/storage/compaction", may: []string{"services/internal/base/recompress", "services/internal/transaction/participant", "meta", "meta/entry", "sdk/batch", "tiering"}, tests: belowBroker},
+	{path: "services/internal/storage/archive", may: slices.Concat(lower, []string{"services/internal/base/recompress", "services/internal/limit/share", "services/internal/cluster/clock", "services/internal/storage/compaction", "services/internal/storage/gc", "services/internal/storage/rebuild"}), tests: belowBroker},
 	{path: "services/internal/limit/credit", may: []string{"meta", "meta/catalog", "sdk/batch"}},
 	{path: "services/internal/storage/upkeep", may: []string{"meta", "meta/catalog", "wal", "tiering", "services/internal/run"}},
 	{path: "services/internal/storage/repair", may: []string{"meta", "meta/catalog", "wal", "tiering", "services/internal/storage/archive", "services/internal/replica", "services/internal/run"}},
@@ -211,7 +212,7 @@ var lower = []string{
 
 // inAPI is what package api and the operations below it may import.
 var inAPI = []string{
-	"meta", "meta/catalog", "meta/entry", "sdk/batch", "tiering", "tiering/bucket", "services/internal/base/ttlcache",
+	"meta", "meta/catalog", "meta/entry", "sdk/batch", "tiering", "tiering/bucket", "services/internal/base/recompress", "services/internal/base/ttlcache",
 	"services/internal/broker", "services/internal/cluster/clock", "services/internal/cluster/fitness", "services/internal/health",
 	"services/internal/cluster/load", "services/internal/control", "services/internal/feed", "services/internal/group",
 	"services/internal/limit/budget", "services/internal/limit/quota", "services/internal/limit/share", "services/internal/push",

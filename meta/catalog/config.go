@@ -57,6 +57,8 @@ type StreamConfig struct {
 	// RetentionAge counts from the records' timestamps, compaction removes records without a key, and the
 	// topic's compression.type applies even if it makes a batch larger. It needs [FeatureTopicSettings].
 	KafkaRules bool `json:"kafka_rules,omitempty"`
+	// TimestampChanges needs [FeatureTopicSettings]. [Catalog.UpdateStream] keeps it, and adds to it.
+	TimestampChanges TimestampChanges `json:"timestamp_changes,omitempty"`
 
 	Feed FeedConfig `json:"feed,omitzero"`
 	// Recovered is set by an undelete or an adoption in a namespace with feeds. It needs [FeatureFeedSources], and

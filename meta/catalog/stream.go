@@ -350,6 +350,9 @@ func (c *Catalog) UpdateStream(ctx context.Context, n meta.StreamName, cfg Strea
 		if err == nil {
 			err = cmp.Or(cfg.validateFeed(), cfg.validateCompaction())
 		}
+		if err == nil {
+			cfg.TimestampChanges, err = c.timestampChangesAfter(ctx, row.Config, cfg)
+		}
 		if err != nil || row.Config == cfg {
 			return row, err
 		}

@@ -78,7 +78,7 @@ func (c StreamConfig) hasTopicSettings() bool {
 }
 
 // followsKafka reports whether c has a setting that needs [FeatureTopicSettings].
-func (c StreamConfig) followsKafka() bool { return c.KafkaRules }
+func (c StreamConfig) followsKafka() bool { return c.KafkaRules || c.TimestampChanges != "" }
 
 func (c StreamConfig) validateTopic() error {
 	switch {
@@ -107,7 +107,7 @@ func (c *Catalog) requireTopicSettings(ctx context.Context, cfg StreamConfig) er
 		}
 	}
 	if cfg.followsKafka() {
-		if err := c.Require(ctx, FeatureTopicSettings, "turning on Kafka's rules for a stream"); err != nil {
+		if err := c.Require(ctx, FeatureTopicSettings, "storing Kafka's rules for a stream, or the changes of its timestamps"); err != nil {
 			return err
 		}
 	}

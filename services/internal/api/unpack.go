@@ -6,6 +6,7 @@ import (
 	"runtime"
 
 	"github.com/varve-io/varve/sdk/batch"
+	"github.com/varve-io/varve/services/internal/base/recompress"
 	"github.com/varve-io/varve/services/internal/limit/memory"
 )
 
@@ -14,6 +15,9 @@ import (
 // processors would gain nothing.
 type BatchCodec struct {
 	batch.Codec
+	// Compressor is used while a slot is held.
+	Compressor recompress.Compressor
+
 	slots  chan struct{}
 	memory *memory.Account // It is charged the largest size for each slot that is taken.
 }

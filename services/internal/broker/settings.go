@@ -100,6 +100,20 @@ func (s *shard) compareSettings(st *Stream) (outdated, unopened bool) {
 	return s.settings.known() && s.settings != factsOf(st), s.awake == nil && s.asleep == nil && s.number != 0
 }
 
+// KnownConfig returns the own settings of a shard's stream without asking the catalog. It reports false
+// unless they are in the cache or this broker has a replica of the shard.
+func (b *Broker) KnownConfig(id meta.ShardID) (catalog.StreamConfig, bool) {
+	if config, ok := b.streams.KnownConfig(id); ok {
+		return config, true
+	}
+	s := b.shards.find(id)
+	if s == nil {
+		return catalog.StreamConfig{}, false
+	}
+	st, known := s.knownStream()
+	return st.Config, known
+}
+
 // heldStream implements [streamcache.Options.Held].
 func (b *Broker) heldStream(name meta.StreamName) (newest Stream, ok bool) {
 	for _, s := range b.shards.matching(name, func(*shard) bool { return true }) {

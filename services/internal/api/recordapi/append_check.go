@@ -54,7 +54,7 @@ type timeRange struct{ first, last int64 }
 
 // allowedTimes returns the create times that a topic accepts now, or nil for all.
 func (s Records) allowedTimes(c *api.StreamConfig) *timeRange {
-	if !strings.Contains(string(c.Properties), ".max.ms=") || showsAppendTime(c) {
+	if !strings.Contains(string(c.Properties), ".max.ms=") || c.TimestampTypes().AppendTime {
 		return nil
 	}
 	configs, now := c.Properties.Map(), int64(s.broker.Clock().LikelyTime()/1000)

@@ -4,21 +4,17 @@ import (
 	"context"
 	"encoding/binary"
 	"hash/crc32"
-	"strings"
 
 	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/meta/entry"
 	"github.com/varve-io/varve/sdk/batch"
-	"github.com/varve-io/varve/services/internal/api"
 	"github.com/varve-io/varve/services/internal/storage/reader"
+	"github.com/varve-io/varve/tiering"
 )
 
 // This file serves topics with message.timestamp.type=LogAppendTime. Every batch is stored with both
-// kinds of time, so the config only selects the one that Kafka clients see.
-
-func showsAppendTime(c *api.StreamConfig) bool {
-	return strings.Contains(string(c.Properties), "message.timestamp.type=LogAppendTime")
-}
+// kinds of time, so the config only selects the one that Kafka clients see. See [catalog.TimestampTypes].
 
 // setAppendTime gives a copy of an entry's batch header the entry's time.
 func setAppendTime(header []byte, e *entry.Entry) {
@@ -38,33 +34,95 @@ func (s Records) findByTime(ctx context.Context, shard *reader.Passive, head rea
 	}
 	defer release()
 	st, err := s.broker.Streams().Get(ctx, shard.ID().Stream, shard.ID().Incarnation)
-	switch {
-	case err != nil:
-		return nil, err
-	case !showsAppendTime(&st.Config) && r.Kind == OffsetCreated:
-		return shard.FindCreated(ctx, s.codec, head, r.Time)
-	case !showsAppendTime(&st.Config):
-		return shard.FindLargestCreated(ctx, s.codec, head)
-	case r.Kind == OffsetCreated:
-		return searchAppendTime(ctx, shard, head, func(t int64) bool { return t >= r.Time })
-	}
-	var latest int64
-	if _, err := searchAppendTime(ctx, shard, head, func(t int64) bool { latest = max(latest, t); return false }); err != nil {
+	if err != nil {
 		return nil, err
 	}
-	return searchAppendTime(ctx, shard, head, func(t int64) bool { return t >= latest })
+	parts, err := divideByTimestampType(ctx, shard, head, st.Config.TimestampTypes())
+	if err != nil {
+		return nil, err
+	}
+	var best *reader.Created
+	for _, part := range parts {
+		found, err := s.findInPart(ctx, shard, head, part, r)
+		if err != nil {
+			return nil, err
+		}
+		if found == nil {
+			continue
+		}
+		if r.Kind == OffsetCreated {
+			return found, nil
+		}
+		if best == nil || found.Time > best.Time {
+			best = found
+		}
+	}
+	return best, nil
 }
 
-// searchAppendTime bisects a shard for the first record whose append time in milliseconds is late enough.
-func searchAppendTime(ctx context.Context, shard *reader.Passive, head reader.Head, late func(int64) bool) (found *reader.Created, _ error) {
+// timestampPart is a range of a shard whose records have one type of timestamp.
+type timestampPart struct {
+	tiering.OffsetRange
+	appendTime bool
+}
+
+// divideByTimestampType returns the parts of a shard in order. The first begins at offset 0.
+func divideByTimestampType(ctx context.Context, shard *reader.Passive, head reader.Head, types catalog.TimestampTypes) ([]timestampPart, error) {
+	var parts []timestampPart
+	var first meta.Offset
+	periods := types.Periods()
+	for i, period := range periods {
+		rest := tiering.OffsetRange{First: first, Next: head.Tail}
+		if i+1 < len(periods) {
+			later, err := searchAppendTime(ctx, shard, rest, func(t meta.Micros) bool { return t >= periods[i+1].From })
+			if err != nil {
+				return nil, err
+			}
+			if later != nil {
+				rest.Next = later.Offset
+			}
+		}
+		if rest.Next > rest.First {
+			parts = append(parts, timestampPart{rest, period.AppendTime})
+			first = rest.Next
+		}
+	}
+	return parts, nil
+}
+
+// findInPart is findByTime within one part.
+func (s Records) findInPart(ctx context.Context, shard *reader.Passive, head reader.Head, part timestampPart, r *OffsetRequest) (*reader.Created, error) {
+	switch {
+	case !part.appendTime && r.Kind == OffsetCreated:
+		return shard.FindCreated(ctx, s.codec, head, part.OffsetRange, r.Time)
+	case !part.appendTime:
+		return shard.FindLargestCreated(ctx, s.codec, head, part.OffsetRange)
+	}
+	wanted := r.Time
+	if r.Kind == OffsetLargestCreated {
+		wanted = 0
+		note := func(t meta.Micros) bool {
+			wanted = max(wanted, int64(t/1000))
+			return false // The search then ends at the last record.
+		}
+		if _, err := searchAppendTime(ctx, shard, part.OffsetRange, note); err != nil {
+			return nil, err
+		}
+	}
+	return searchAppendTime(ctx, shard, part.OffsetRange, func(t meta.Micros) bool { return int64(t/1000) >= wanted })
+}
+
+// searchAppendTime bisects a range of a shard for the first record whose append time is late enough.
+func searchAppendTime(ctx context.Context, shard *reader.Passive, within tiering.OffsetRange, late func(meta.Micros) bool) (found *reader.Created, _ error) {
 	low, err := shard.Start(ctx)
-	for high := head.Tail; err == nil && low < high; shard.Release() {
+	low = max(low, within.First)
+	for high := within.Next; err == nil && low < high; shard.Release() {
 		middle := low + (high-low)/2
 		var page reader.Page
 		page, err = firstPage(ctx, shard, middle, high)
-		if len(page.Entries) == 0 {
+		if len(page.Entries) == 0 || page.Entries[0].Offset >= within.Next {
 			high = middle
-		} else if e := page.Entries[0]; late(int64(e.Time / 1000)) {
+		} else if e := page.Entries[0]; late(e.Time) {
 			found, high = &reader.Created{Offset: max(low, e.Offset), Time: int64(e.Time / 1000)}, min(middle, e.Offset)
 		} else {
 			low = reader.NextOffset(e)

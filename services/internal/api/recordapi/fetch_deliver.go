@@ -131,8 +131,8 @@ func (c *fetch) deliver(i int, head reader.Head, entries []entry.Entry, hold hol
 // add appends batches of that total size to a result. Of large ones it copies only the header, if it can.
 func (c *fetch) add(i int, entries []entry.Entry, size int, lineage meta.Lineage, hold holdPage) {
 	s, result := c.slots[i].shard, &c.results[i]
-	if config, ok := c.broker.Streams().KnownConfig(s.reader.ID()); ok {
-		s.appendTime = showsAppendTime(&config)
+	if config, ok := c.broker.KnownConfig(s.reader.ID()); ok {
+		s.timestamps = config.TimestampTypes()
 	}
 	lend := c.request.Lend != nil && !c.starved && hold != nil && size >= max(minLentRun, len(entries)*minLentBatch)
 	if lend {
@@ -153,7 +153,7 @@ func (c *fetch) add(i int, entries []entry.Entry, size int, lineage meta.Lineage
 		}
 		result.Batches = append(result.Batches, copied...)
 		batch.SetBase(result.Batches[at:], int64(e.Offset), int32(servedEpoch(&e.Header, lineage)))
-		if s.appendTime {
+		if s.timestamps.ShowsAppendTime(e.Time) {
 			setAppendTime(result.Batches[at:], &e)
 		}
 	}

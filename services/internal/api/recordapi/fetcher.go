@@ -98,7 +98,7 @@ type fetchedShard struct {
 	err        error            // The failure of the last job that located the shard.
 	page       *fetchedPage
 	expiring   *catalog.StreamRow // The reader's stream, if that expires.
-	appendTime bool               // See showsAppendTime.
+	timestamps catalog.TimestampTypes
 }
 
 // fetchedPage is a job's read of a page, and then its result.
@@ -331,7 +331,7 @@ func (f *Fetcher) locate(ctx context.Context, s *fetchedShard) {
 		return
 	}
 	if st, err := f.broker.Streams().Get(ctx, s.name.Stream, s.reader.ID().Incarnation); err == nil {
-		s.appendTime = showsAppendTime(&st.Config)
+		s.timestamps = st.Config.TimestampTypes()
 		if st.Config.Expires() {
 			s.expiring = new(st.StreamRow)
 		}

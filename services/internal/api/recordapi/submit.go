@@ -10,6 +10,7 @@ import (
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/sdk/batch"
 	"github.com/varve-io/varve/services/internal/api"
+	"github.com/varve-io/varve/services/internal/base/recompress"
 	"github.com/varve-io/varve/services/internal/broker"
 	"github.com/varve-io/varve/services/internal/limit/quota"
 	"github.com/varve-io/varve/services/internal/replica"
@@ -42,7 +43,7 @@ type SubmitRequest struct {
 	// Guard, unless nil, can refuse the batch just before it enters the log. It is called under the
 	// shard's lock.
 	Guard func() error
-	// Go, unless nil, runs the part of the operation that waits, or decompresses a large batch.
+	// Go, unless nil, runs the part of the operation that waits, or decompresses or compresses a large batch.
 	// The batch then has its place in the shard's order only when that function has returned.
 	Go func(func())
 }
@@ -51,7 +52,7 @@ type SubmitRequest struct {
 type SubmitResult struct {
 	First meta.Offset // Of the batch; for a retry, of its first copy.
 	Start meta.Offset // Of the shard.
-	// AppendTime is zero unless Kafka clients see the append times of the stream.
+	// AppendTime is zero unless Kafka clients see the append time of the batch.
 	AppendTime meta.Micros
 }
 
@@ -78,7 +79,10 @@ func (s Records) Submit(ctx context.Context, by api.Caller, r SubmitRequest, don
 	if err != nil {
 		return 0, err
 	}
-	if r.Go == nil || !isCompressed(r.Batch) || len(r.Batch) <= maxInlineBatch {
+	sent := compressionOf(r.Batch)
+	sub.compression, sub.recompresses = topicCompression(&sub.target.Config, sent)
+	usesCodec := sent != batch.None || sub.recompresses
+	if r.Go == nil || !usesCodec || len(r.Batch) <= maxInlineBatch {
 		if err := sub.append(ctx, r.Go == nil); !errors.Is(err, broker.ErrWouldWait) {
 			sub.fail(err)
 			return delay, nil
@@ -88,10 +92,13 @@ func (s Records) Submit(ctx context.Context, by api.Caller, r SubmitRequest, don
 	return delay, nil
 }
 
-// isCompressed looks at a batch that may not be valid yet.
-func isCompressed(data []byte) bool {
+// compressionOf looks at a batch that may not be valid yet.
+func compressionOf(data []byte) batch.Compression {
 	const lowAttributes = 22
-	return len(data) >= batch.HeaderSize && batch.Compression(data[lowAttributes]&7) != batch.None
+	if len(data) < batch.HeaderSize {
+		return batch.None
+	}
+	return batch.Compression(data[lowAttributes] & 7)
 }
 
 // submission is one call of [Records.Submit].
@@ -106,6 +113,9 @@ type submission struct {
 	tenant *quota.Tenant // Nil without a quota.
 	size   int64         // Of the batch as it was sent.
 	next   broker.Append // Its Batch is set once the batch has been validated.
+
+	recompresses bool // The topic asks for another compression than the batch has.
+	compression  recompress.Target
 }
 
 // locate finds the shard.
@@ -146,15 +156,10 @@ func (s *submission) charge(ctx context.Context) (time.Duration, error) {
 // prepare validates the batch and fills in next. Unless wait is set, it may return broker.ErrWouldWait.
 func (s *submission) prepare(ctx context.Context, wait bool) error {
 	r, codec := &s.request, s.records.codec
-	compressed := isCompressed(r.Batch)
+	compressed := compressionOf(r.Batch) != batch.None
 	if compressed {
-		if err := ctx.Err(); err != nil { // A request may hold enough small batches for minutes of work.
-			return fmt.Errorf("the request ended before the batch was decompressed: %w", err)
-		}
-		if wait {
-			codec.TakeSlot()
-		} else if !codec.TryTakeSlot() {
-			return broker.ErrWouldWait
+		if err := s.takeSlot(ctx, wait); err != nil {
+			return err
 		}
 	}
 	var sent [batch.HeaderSize]byte
@@ -168,6 +173,9 @@ func (s *submission) prepare(ctx context.Context, wait bool) error {
 	}
 	if err == nil {
 		err = s.records.checkRecords(ctx, &s.target.Stream, s.id.Shard, data, info, wait)
+	}
+	if err == nil && s.recompresses {
+		data, err = s.recompress(ctx, data, s.compression, wait)
 	}
 	if errors.Is(err, broker.ErrWouldWait) {
 		copy(r.Batch, sent[:]) // The next call normalizes the batch again, and verifies its checksum.
@@ -187,7 +195,11 @@ func (s *submission) prepare(ctx context.Context, wait bool) error {
 func (s *submission) valueLimit(compressed bool) int {
 	t := &s.target
 	limit := int(t.Effective.MaxRecordBytes)
-	if !compressed || limit < batch.MaxRecord || t.Config.Table || t.Config.MaxRecordBytes != 0 || t.Namespace.Defaults.MaxRecordBytes != 0 {
+	if !compressed || t.Config.Table || t.Config.MaxRecordBytes != 0 {
+		return limit
+	}
+	inheritsLimit := limit < batch.MaxRecord || t.Namespace.Defaults.MaxRecordBytes != 0
+	if inheritsLimit && !t.Config.KafkaRules {
 		return limit
 	}
 	return max(limit, batch.MaxBatch-64<<10)
@@ -238,7 +250,7 @@ func (s *submission) answer(r broker.Result, err error) {
 		err = s.records.core.ExplainCommand(&s.target, err)
 	}
 	result := SubmitResult{First: r.First, Start: r.Start}
-	if showsAppendTime(&s.target.Config) {
+	if s.target.Config.TimestampTypes().ShowsAppendTime(r.Time) {
 		result.AppendTime = r.Time
 	}
 	s.done(result, err)

@@ -22,16 +22,17 @@ type Archiver struct {
 	// warnings limits the warnings about single shards, because thousands can fail for one reason.
 	warnings *rate.Limiter
 
-	work      workList
-	timers    timers
-	pool      uploadPool
-	packer    packer
-	shared    sharedSchedule
-	stale     staleSettings
-	uploaders uploaders
-	gate      Gate
-	losses    Losses
-	future    sync.Map // *Tracker to futureStamps; few shards have any, so they are not in the tracker
+	work       workList
+	timers     timers
+	pool       uploadPool
+	packer     packer
+	shared     sharedSchedule
+	stale      staleSettings
+	uploaders  uploaders
+	gate       Gate
+	losses     Losses
+	future     sync.Map // *Tracker to futureStamps; few shards have any, so they are not in the tracker
+	oldestRuns sync.Map // *Tracker to runCreateTime, for the shards under Kafka's rules
 
 	wake      chan struct{}                 // wakes the scheduler
 	claimedAt atomic.Int64                  // wall time of the last successful check of the claim, in ns; 0 if none

@@ -14,6 +14,7 @@ import (
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/sdk/batch"
 	"github.com/varve-io/varve/services/internal/base/job"
+	"github.com/varve-io/varve/services/internal/base/recompress"
 	"github.com/varve-io/varve/services/internal/cluster/clock"
 	"github.com/varve-io/varve/services/internal/replica"
 	"github.com/varve-io/varve/services/internal/storage/compaction"
@@ -57,9 +58,10 @@ type compactState struct {
 
 // compactQueue holds the shards that wait for a compactor.
 type compactQueue struct {
-	codec    batch.Codec
-	jobs     *job.Queue // It repeats nothing, because a round plans the next job.
-	decoding chan struct{}
+	codec      batch.Codec
+	compressor recompress.Compressor
+	jobs       *job.Queue // It repeats nothing, because a round plans the next job.
+	decoding   chan struct{}
 }
 
 func (q *compactQueue) init() {
@@ -94,7 +96,7 @@ func (t *Tracker) planCompaction(ctx context.Context, now meta.Micros) (*tiering
 	// Two large jobs fit at a time. A job with more keys than that makes more passes.
 	keyBytes := min(int64(compaction.KeyBytesFor(m, segments)), opts.KeyMemory.Max()/2)
 	job := &compaction.Job{
-		Store: opts.Store, Codec: &t.a.compactions.codec, Epoch: st.Row.Epoch, Now: opts.Clock.VerifiedTime,
+		Store: opts.Store, Codec: &t.a.compactions.codec, Compressor: &t.a.compactions.compressor, Epoch: st.Row.Epoch, Now: opts.Clock.VerifiedTime,
 		KeyBytes:     int(keyBytes),
 		LargeBatches: opts.Catalog.Enabled(catalog.FeatureStreamOptions),
 		Aborted: func(ctx context.Context, first, next meta.Offset) (participant.Ranges, error) {
@@ -105,6 +107,7 @@ func (t *Tracker) planCompaction(ctx context.Context, now meta.Micros) (*tiering
 			Lag: st.Config.CompactionLag, DeleteRetention: st.Config.DeleteRetention + reader.ViewTTL,
 			SegmentBytes: st.Config.SegmentBytes, Retention: retentionOf(st.Config),
 			KeepLast: st.Config.ConfiguredByKafka() && !st.Config.Table, Window: st.Config.CompactionWindow(),
+			DropKeyless: st.Config.KafkaRules,
 		},
 	}
 	if ratio, err := strconv.ParseFloat(st.Config.Properties.Map()["min.cleanable.dirty.ratio"], 64); err == nil {

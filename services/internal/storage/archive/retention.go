@@ -44,6 +44,11 @@ func retentionOf(c catalog.StreamConfig) tiering.Retention {
 	return tiering.Retention{Age: c.RetentionAge, Bytes: uint64(c.RetentionBytes), Records: uint64(c.RetentionRecords)}
 }
 
+// sameLimits reports whether two settings have the same retention, and measure it alike.
+func sameLimits(a, b catalog.StreamConfig) bool {
+	return retentionOf(a) == retentionOf(b) && a.KafkaRules == b.KafkaRules
+}
+
 func retains(c catalog.StreamConfig) bool { return retentionOf(c) != tiering.Retention{} }
 
 // RemovesRecords reports whether a stream's shards have work that becomes due with time alone.
@@ -127,11 +132,11 @@ func (r *round) trimExpired(ctx context.Context) error {
 		keep.Age = 0
 		r.t.expireAfter(maxExpiryWait) // ExpireAll ends the wait when the clock is verified.
 	}
-	to, err := r.a.opts.Store.Retained(ctx, m, keep, now)
+	to, err := r.retained(ctx, m, &st.Config, keep, start, now)
 	if err != nil {
 		return err
 	}
-	if keep.Age > 0 {
+	if keep.Age > 0 && !st.Config.KafkaRules {
 		last, err := r.lastAppend(ctx, m)
 		if err != nil {
 			return err
@@ -140,13 +145,13 @@ func (r *round) trimExpired(ctx context.Context) error {
 	}
 	if to > 0 && st.Hold.keeps(to-1, now) {
 		keep := tiering.Retention{Bytes: keep.Bytes, Records: keep.Records}
-		if to, err = r.a.opts.Store.Retained(ctx, m, keep, now); err != nil {
+		if to, err = r.retained(ctx, m, &st.Config, keep, start, now); err != nil {
 			return err
 		}
 		to = max(to, st.Hold.From)
 	}
 	if to > start {
-		if r.suspended(ctx) || !r.confirmSettings(ctx) || retentionOf(r.shard.Status().Config) != retentionOf(st.Config) {
+		if r.suspended(ctx) || !r.confirmSettings(ctx) || !sameLimits(r.shard.Status().Config, st.Config) {
 			return nil // Each has arranged another round.
 		}
 		// A trim of slices alone waits for the shard's next pack. Each would cost an upload otherwise.
@@ -171,7 +176,10 @@ func (r *round) nextExpiry(ctx context.Context, m *tiering.Manifest, from meta.O
 		return 0, nil
 	}
 	for ref, err := range r.a.opts.Store.Runs(ctx, m, from) {
-		expiry := ref.LastTime + meta.Micros(age.Microseconds()) + 1
+		if err != nil {
+			return 0, err
+		}
+		expiry, err := r.expiryOf(ctx, m, &st.Config, &ref, now)
 		if st.Hold.keeps(ref.NextOffset-1, now) { // The hold may move on before it ends.
 			expiry = max(expiry, min(st.Hold.Until, now+meta.Micros(min(age, maxExpiryWait).Microseconds())))
 		}

@@ -146,6 +146,7 @@ func (t *Tracker) End() {
 	t.a.timers.ended.Add(1)
 	t.set(flagServing, false)
 	t.a.future.Delete(t)
+	t.a.oldestRuns.Delete(t)
 	t.dischargeLocked()
 	if t.round != nil && t.round.cancel != nil {
 		t.round.cancel()

@@ -9,10 +9,11 @@ import (
 
 	"github.com/varve-io/varve/meta/entry"
 	"github.com/varve-io/varve/sdk/batch"
+	"github.com/varve-io/varve/services/internal/base/recompress"
 )
 
-// A Kafka client that writes gzip may be unable to read zstd.
-func TestThePartOfAGzipBatchIsNotCompressedWithZstd(t *testing.T) {
+// A Kafka client that writes gzip may be unable to read zstd, and an uncompressed part would count more towards a retention by size.
+func TestThePartOfAGzipBatchKeepsItsCodec(t *testing.T) {
 	var codec batch.Codec
 	plain, err := codec.Encode([]batch.Record{{Value: []byte("replaced")}, {Value: make([]byte, 4*minCompressed)}}, batch.None, batch.NoProducer())
 	if err != nil {
@@ -31,15 +32,15 @@ func TestThePartOfAGzipBatchIsNotCompressedWithZstd(t *testing.T) {
 	binary.BigEndian.PutUint16(data[21:], uint16(batch.Gzip))
 
 	var part []byte
-	_, err = split(&codec, false, entry.Entry{Payload: data}, func(r *batch.View) bool { return r.Offset == 1 }, func(e entry.Entry) bool {
+	_, err = split(&codec, new(recompress.Compressor), false, entry.Entry{Payload: data}, func(r *batch.View) bool { return r.Offset == 1 }, func(e entry.Entry) bool {
 		part = e.Payload
 		return true
 	})
 	if err != nil {
 		t.Fatal(err)
 	}
-	if info, err := batch.Check(part); err != nil || info.BaseOffset != 1 || info.Compression != batch.None {
-		t.Errorf("surviving part = %+v, %v, want an uncompressed batch at offset 1", info, err)
+	if info, err := batch.Check(part); err != nil || info.BaseOffset != 1 || info.Compression != batch.Gzip {
+		t.Errorf("surviving part = %+v, %v, want a gzip batch at offset 1", info, err)
 	}
 }
 

@@ -7,6 +7,7 @@ import (
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/entry"
 	"github.com/varve-io/varve/sdk/batch"
+	"github.com/varve-io/varve/services/internal/base/recompress"
 	"github.com/varve-io/varve/services/internal/transaction/participant"
 )
 
@@ -47,12 +48,13 @@ func (d Deleter) Apply(values, deletes iter.Seq2[entry.Entry, error]) (iter.Seq2
 	if err := d.mark(values, f, deleted); err != nil {
 		return nil, err
 	}
+	compressor := new(recompress.Compressor)
 	keep := func(r *batch.View) bool { return !deleted.has(r.Offset) }
 	return func(yield func(entry.Entry, error) bool) {
 		for e, err := range values {
 			more := false
 			if err == nil {
-				more, err = split(d.Codec, d.LargeBatches, e, keep, func(part entry.Entry) bool { return yield(part, nil) })
+				more, err = split(d.Codec, compressor, d.LargeBatches, e, keep, func(part entry.Entry) bool { return yield(part, nil) })
 			}
 			if err != nil {
 				yield(entry.Entry{}, err)

@@ -15,7 +15,7 @@
 //
 //   - Below [entry.Compaction.Clean] every key has at most one record that is not aborted.
 //   - An aborted record replaces no other, and is removed. A plan ends below the first open record.
-//   - A record is removed only in favour of a later one that is archived and older than the lag.
+//   - A record with a key is removed only in favour of a later one that is archived and older than the lag.
 //     Every mark therefore leaves the newest record of each key, and a pass may stop after any.
 //   - A null value is removed only below the clean offset, and only when the delete retention has
 //     passed since the marks that removed its older values were confirmed.

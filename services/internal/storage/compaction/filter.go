@@ -12,6 +12,7 @@ const keyOverhead = 72
 type filter struct {
 	start   meta.Offset // The records below it are trimmed.
 	expired meta.Offset // The null values below it have outlived the delete retention.
+	keyless meta.Offset // The records without a key are removed below it.
 	end     meta.Offset // The pass knows nothing about the records from here on.
 
 	newest map[string]meta.Offset // For each key that has a record between the clean offset and end.
@@ -40,8 +41,10 @@ func (f *filter) keeps(r *batch.View) bool {
 	switch offset := meta.Offset(r.Offset); {
 	case offset < f.start:
 		return false
-	case offset >= f.end, r.Key == nil:
+	case offset >= f.end:
 		return true
+	case r.Key == nil:
+		return offset >= f.keyless
 	case f.newest[string(r.Key)] > offset:
 		return false
 	default:

@@ -13,6 +13,7 @@ import (
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/entry"
 	"github.com/varve-io/varve/sdk/batch"
+	"github.com/varve-io/varve/services/internal/base/recompress"
 	"github.com/varve-io/varve/services/internal/transaction/participant"
 	"github.com/varve-io/varve/tiering"
 )
@@ -46,6 +47,8 @@ type Job struct {
 	Plan     Plan
 	Epoch    meta.Epoch // This is the leader's epoch.
 	KeyBytes int        // This is the memory for keys; 0 selects 64 MiB.
+	// Compressor writes the codecs that Codec only reads.
+	Compressor *recompress.Compressor
 	// LargeBatches allows the part of a split batch to exceed [batch.MaxBatch].
 	LargeBatches bool
 
@@ -156,7 +159,11 @@ func (p *pass) collect(ctx context.Context, segments []meta.SegmentRef) error {
 		start: p.manifest.StartOffset, expired: p.Plan.Expired, end: clean,
 		newest: map[string]meta.Offset{}, free: cmp.Or(p.KeyBytes, defaultKeyBytes),
 	}
+	if p.Policy.DropKeyless {
+		p.filter.keyless = p.manifest.NextOffset
+	}
 	if p.Policy.KeepLast && p.manifest.NextOffset > 0 {
+		p.filter.keyless = min(p.filter.keyless, p.manifest.NextOffset-1)
 		p.filter.expired = min(p.filter.expired, p.manifest.NextOffset-1)
 	}
 	var fresh []meta.SegmentRef

@@ -19,6 +19,7 @@ import (
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/entry"
 	"github.com/varve-io/varve/sdk/batch"
+	"github.com/varve-io/varve/services/internal/base/recompress"
 	"github.com/varve-io/varve/tiering"
 	"github.com/varve-io/varve/tiering/bucket/fault"
 	"github.com/varve-io/varve/tiering/bucket/mem"
@@ -141,6 +142,8 @@ func (s *shard) plan() Plan { return NewPlan(s.manifest, s.manifest.Segments, s.
 // compact runs a job, whether or not it is due.
 func (s *shard) compact() error {
 	job := Job{
+		Compressor: new(recompress.Compressor),
+
 		Store: s.store, Codec: s.codec, Policy: s.policy, Plan: s.plan(), Epoch: 1, KeyBytes: s.keyBytes,
 		Now: func() (meta.Micros, error) { return s.now, nil },
 		Commit: func(_ context.Context, changes []Change) (*tiering.Manifest, error) {

@@ -18,6 +18,8 @@ type Policy struct {
 	// KeepLast keeps the last archived record even if it is a null value, because Kafka's clients
 	// expect a record at the end of a partition.
 	KeepLast bool
+	// DropKeyless removes the records without a key, which were appended before compaction was turned on.
+	DropKeyless bool
 	// Window, unless it is 0, is the time after the lag within which a record must have removed the older ones of its key.
 	Window time.Duration
 	// DirtyRatio, unless it is nil, is a share of new bytes that makes a job due.

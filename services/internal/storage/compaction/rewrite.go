@@ -10,6 +10,7 @@ import (
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/entry"
 	"github.com/varve-io/varve/sdk/batch"
+	"github.com/varve-io/varve/services/internal/base/recompress"
 	"github.com/varve-io/varve/tiering"
 )
 
@@ -154,7 +155,7 @@ func (p *pass) filtered(ctx context.Context, inputs []meta.SegmentRef) iter.Seq2
 			for e, err := range entries {
 				more := false
 				if err == nil {
-					more, err = split(p.Codec, p.LargeBatches, e, p.rule(aborted, &e), func(part entry.Entry) bool { return yield(part, nil) })
+					more, err = split(p.Codec, p.Compressor, p.LargeBatches, e, p.rule(aborted, &e), func(part entry.Entry) bool { return yield(part, nil) })
 				}
 				if err != nil {
 					yield(entry.Entry{}, err)
@@ -169,7 +170,7 @@ func (p *pass) filtered(ctx context.Context, inputs []meta.SegmentRef) iter.Seq2
 
 // split yields the records of a batch that keep accepts, as batches without gaps. It yields the
 // batch itself if all of them survive. It reports whether yield wants more.
-func split(codec *batch.Codec, large bool, e entry.Entry, keep func(*batch.View) bool, yield func(entry.Entry) bool) (more bool, err error) {
+func split(codec *batch.Codec, compressor *recompress.Compressor, large bool, e entry.Entry, keep func(*batch.View) bool, yield func(entry.Entry) bool) (more bool, err error) {
 	info, err := batch.Parse(e.Payload)
 	if err != nil {
 		return false, err
@@ -181,7 +182,7 @@ func split(codec *batch.Codec, large bool, e entry.Entry, keep func(*batch.View)
 	if whole {
 		return yield(e), nil
 	}
-	s := splitter{seal: codec.Seal, source: e, info: info, yield: yield}
+	s := splitter{codec: codec, compressor: compressor, seal: codec.Seal, source: e, info: info, yield: yield}
 	if large {
 		s.seal = codec.SealLarge
 	}
@@ -201,10 +202,12 @@ func split(codec *batch.Codec, large bool, e entry.Entry, keep func(*batch.View)
 
 // splitter builds the parts of one batch.
 type splitter struct {
-	seal   func(*batch.Builder, batch.Compression, batch.Producer) ([]byte, error)
-	source entry.Entry
-	info   batch.Info
-	yield  func(entry.Entry) bool
+	codec      *batch.Codec
+	compressor *recompress.Compressor
+	seal       func(*batch.Builder, batch.Compression, batch.Producer) ([]byte, error)
+	source     entry.Entry
+	info       batch.Info
+	yield      func(entry.Entry) bool
 
 	builder batch.Builder
 	base    int64 // This is the offset of the builder's first record.
@@ -227,18 +230,38 @@ func (s *splitter) flush() {
 	if s.stopped || s.builder.Count() == 0 {
 		return
 	}
-	compression, producer := batch.None, s.info.Producer
-	// Only Zstd can be written, and a client that reads the other codecs may lack it.
-	if s.info.Compression == batch.Zstd && s.builder.Size() >= minCompressed {
-		compression = batch.Zstd
-	}
+	producer := s.info.Producer
 	if producer.Idempotent() {
 		producer.Sequence = batch.NextSequence(producer.Sequence, int(s.base-s.info.BaseOffset))
 	}
 	part := entry.Entry{Header: s.source.Header}
 	part.Offset = meta.Offset(s.base)
-	if part.Payload, s.err = s.seal(&s.builder, compression, producer); s.err == nil {
+	if part.Payload, s.err = s.encode(producer); s.err == nil {
 		batch.SetBase(part.Payload, s.base, s.info.LeaderEpoch)
 	}
 	s.stopped = s.err != nil || !s.yield(part)
+}
+
+// encode seals the builder. The part keeps the codec of its batch, which the stream's consumers are known to
+// read, unless it is smaller without.
+func (s *splitter) encode(producer batch.Producer) ([]byte, error) {
+	compression := s.info.Compression
+	if s.builder.Size() < minCompressed {
+		compression = batch.None
+	}
+	if compression == batch.None || compression == batch.Zstd {
+		return s.seal(&s.builder, compression, producer)
+	}
+	plain, err := s.seal(&s.builder, batch.None, producer)
+	if err != nil {
+		return nil, err
+	}
+	compressed, err := s.compressor.Recompress(s.codec, plain, recompress.Target{Compression: compression})
+	if err != nil {
+		return nil, err
+	}
+	if len(compressed) >= len(plain) {
+		return plain, nil
+	}
+	return compressed, nil
 }

@@ -26,14 +26,14 @@ type Created struct {
 	Time   int64
 }
 
-// FindCreated returns the first record of a located shard whose create time is not before t, or nil.
-// It covers at least the records below the head's tail.
+// FindCreated returns the first record in a range of a located shard whose create time is not before t, or nil.
+// The range must begin and end between batches, and not above the head's tail.
 //
 // Create times are in no order, so the search has to rule out every earlier record. It uses the
 // results of earlier searches and the indexes of segments, and reads the rest. A search that ctx
 // ends is not lost: the next one continues from there.
-func (p *Passive) FindCreated(ctx context.Context, d Decoder, head Head, t int64) (*Created, error) {
-	s, err := p.newTimeSearch(ctx, d, head)
+func (p *Passive) FindCreated(ctx context.Context, d Decoder, head Head, within tiering.OffsetRange, t int64) (*Created, error) {
+	s, err := p.newTimeSearch(ctx, d, head, within)
 	if err != nil {
 		return nil, err
 	}
@@ -42,8 +42,8 @@ func (p *Passive) FindCreated(ctx context.Context, d Decoder, head Head, t int64
 }
 
 // FindLargestCreated is [Passive.FindCreated] for the first record with the largest create time.
-func (p *Passive) FindLargestCreated(ctx context.Context, d Decoder, head Head) (*Created, error) {
-	s, err := p.newTimeSearch(ctx, d, head)
+func (p *Passive) FindLargestCreated(ctx context.Context, d Decoder, head Head, within tiering.OffsetRange) (*Created, error) {
+	s, err := p.newTimeSearch(ctx, d, head, within)
 	if err != nil {
 		return nil, err
 	}
@@ -75,11 +75,15 @@ type timeSearch struct {
 	known       timeMap
 }
 
-func (p *Passive) newTimeSearch(ctx context.Context, d Decoder, head Head) (*timeSearch, error) {
+func (p *Passive) newTimeSearch(ctx context.Context, d Decoder, head Head, within tiering.OffsetRange) (*timeSearch, error) {
 	start, err := p.Start(ctx)
-	key := shardLineage{p.id, head.Lineage}
+	key := shardLineage{id: p.id, lineage: head.Lineage}
+	if within.First > start {
+		start = within.First
+		key.from = start
+	}
 	known, _ := p.service.timeMaps.Get(key)
-	return &timeSearch{reader: p, decoder: d, key: key, start: start, tail: head.Tail, known: known.from(start)}, err
+	return &timeSearch{reader: p, decoder: d, key: key, start: start, tail: within.Next, known: known.from(start)}, err
 }
 
 // save keeps what the search has learned, unless a concurrent one has come further.
@@ -122,7 +126,8 @@ func (s *timeSearch) scan(ctx context.Context, r tiering.OffsetRange, t *int64) 
 		}
 		step, ok := index.at(ctx, at)
 		// The bound of a block that begins below the start may be that of a trimmed record.
-		if !ok || t != nil && step.Largest >= *t || t == nil && step.First < s.start {
+		// Likewise, a block that ends above the tail has records outside the search.
+		if !ok || t != nil && step.Largest >= *t || t == nil && (step.First < s.start || step.Next > s.tail) {
 			if found, step, err = s.scanPage(ctx, at, t); found != nil || err != nil {
 				return found, 0, err
 			}
@@ -142,8 +147,11 @@ func (s *timeSearch) scanPage(ctx context.Context, from meta.Offset, t *int64) (
 		return nil, seen, err
 	}
 	defer s.reader.Release()
-	seen = tiering.TimedRange{OffsetRange: tiering.OffsetRange{First: from, Next: page.Next}, Largest: math.MinInt64}
+	seen = tiering.TimedRange{OffsetRange: tiering.OffsetRange{First: from, Next: min(page.Next, s.tail)}, Largest: math.MinInt64}
 	for i := range page.Entries {
+		if page.Entries[i].Offset >= s.tail {
+			break
+		}
 		found, largest, err := s.scanBatch(&page.Entries[i], t)
 		if err != nil {
 			return nil, seen, meta.Errorf(meta.ErrCorrupt, "shard %s: the batch at offset %d: %v", s.key.id, page.Entries[i].Offset, err)

@@ -18,6 +18,7 @@ const (
 type shardLineage struct {
 	id      meta.ShardID
 	lineage meta.Lineage
+	from    meta.Offset // It is 0 if the sequence begins at the shard's start.
 }
 
 // timeMap is what earlier searches have learned about the create times of a shard: ranges in the

@@ -26,7 +26,7 @@ func features() [][]operation {
 		{
 			{4, (*run).updateStream}, {3, (*run).growStream}, {4, (*run).trimShard}, {2, (*run).fenceShard},
 			{2, (*run).closeStream}, {4, (*run).deleteStream}, {1, (*run).purgeName}, {1, (*run).deleteByPrefix},
-			{3, (*run).compactForAWhile}, {1, (*run).switchTimestamps}, {2, (*run).stopWriters},
+			{3, (*run).compactForAWhile}, {1, (*run).switchTimestamps}, {2, (*run).switchCompression}, {2, (*run).stopWriters},
 		},
 		{{2, (*run).configureNamespace}, {1, (*run).deleteNamespace}, {1, (*run).setQuota}, {1, (*run).exhaustTenant}, {1, (*run).exceedQuotas}},
 		{{3, (*run).useTokens}},
