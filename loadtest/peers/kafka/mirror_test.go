@@ -1,4 +1,4 @@
-//go:build kafka && system && soak
+//go:build kafka && system
 
 package kafka
 
@@ -17,14 +17,16 @@ import (
 )
 
 // TestMirrorMakerRecipe moves a topic and a group from Apache Kafka with the manual's file, while a producer
-// writes, and then back into another Kafka.
+// writes, and then back into another Kafka. Topics with limits on their size must arrive whole.
 func TestMirrorMakerRecipe(t *testing.T) {
+	t.Parallel()
 	old := startApacheKafka(t)
 	d := franzDriver(t, old)
 	d.do(t, request{Op: "create", Topic: "orders", Count: 1, Retention: oneDay})
 	m := &move{t: t}
 	m.producing(old, func() { m.consume(old, 30) })
 	d.do(t, request{Op: "trim", Topic: "orders", Offset: 20}) // The copy gets other offsets.
+	limited := fillLimitedTopics(t, old)
 	for _, next := range []string{startCluster(t, 3, nil).bootstrap, startApacheKafka(t)} {
 		mirror, target := startMirrorMaker(t, old, next), franzDriver(t, next)
 		m.producing(old, func() {
@@ -39,6 +41,7 @@ func TestMirrorMakerRecipe(t *testing.T) {
 			m.consume(next, m.consumed+50)
 		})
 		m.consume(next, m.produced)
+		limited.wantCopied(t, next)
 		stopJava(t, mirror)
 		m.producing(next, func() { m.consume(next, m.consumed+50) })
 		old = next
