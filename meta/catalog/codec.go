@@ -161,7 +161,7 @@ func encodeNamespace(n NamespaceRow) []byte {
 }
 
 func decodeNamespace(kv KeyValue) (NamespaceRow, error) {
-	w, err := decode(kv, historyLevel, func(w *namespaceWire) uint16 { return w.Level })
+	w, err := decode(kv, migrationLevel, func(w *namespaceWire) uint16 { return w.Level })
 	if err != nil {
 		return NamespaceRow{}, err
 	}

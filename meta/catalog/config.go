@@ -74,6 +74,8 @@ type NamespaceConfig struct {
 	Defaults       StreamConfig `json:"defaults"`
 	// DefaultTTL is copied to a stream when it is created, so a change affects no existing one. It needs [FeatureSteadyLoad].
 	DefaultTTL time.Duration `json:"default_ttl,omitempty"`
+	// RequireGroupScopes keeps tokens without a group scope from using groups and queues. It needs [FeatureGroupScopes].
+	RequireGroupScopes bool `json:"require_group_scopes,omitempty"`
 }
 
 // Over fills c's zero fields from the layer below. A compacted stream inherits no retention.

@@ -48,8 +48,16 @@ func (c *Catalog) CreateNamespace(ctx context.Context, name string, cfg Namespac
 
 // checkNamespace checks settings against the limits and the finalized features.
 func (c *Catalog) checkNamespace(ctx context.Context, cfg NamespaceConfig) error {
-	if err := cfg.Validate(); err != nil || cfg.DefaultTTL == 0 {
+	if err := cfg.Validate(); err != nil {
 		return err
+	}
+	if cfg.RequireGroupScopes {
+		if err := c.Require(ctx, FeatureGroupScopes, "a namespace that requires group scopes"); err != nil {
+			return err
+		}
+	}
+	if cfg.DefaultTTL == 0 {
+		return nil
 	}
 	const what = "a namespace with a default TTL"
 	return cmp.Or(c.Require(ctx, FeatureSteadyLoad, what), c.Require(ctx, FeatureHTTP, what))
@@ -57,6 +65,9 @@ func (c *Catalog) checkNamespace(ctx context.Context, cfg NamespaceConfig) error
 
 // level returns the format level of a namespace's row.
 func (c NamespaceConfig) level() uint16 {
+	if c.RequireGroupScopes {
+		return migrationLevel
+	}
 	if c.DefaultTTL != 0 {
 		return historyLevel
 	}

@@ -25,6 +25,9 @@ type tokenWire struct {
 }
 
 func encodeToken(t TokenRow) []byte {
+	if t.hasGroupScope() {
+		return encode(tokenWire{migrationLevel, t})
+	}
 	if len(t.SCRAM) > 0 {
 		return encode(tokenWire{recoveryLevel, t})
 	}
@@ -32,7 +35,7 @@ func encodeToken(t TokenRow) []byte {
 }
 
 func decodeToken(kv KeyValue) (TokenRow, error) {
-	w, err := decode(kv, recoveryLevel, func(w *tokenWire) uint16 { return w.Level })
+	w, err := decode(kv, migrationLevel, func(w *tokenWire) uint16 { return w.Level })
 	if err == nil && tokenKey(w.ID) != kv.Key {
 		err = misplaced(kv, "token "+w.ID)
 	}
@@ -43,6 +46,9 @@ func decodeToken(kv KeyValue) (TokenRow, error) {
 func (c *Catalog) PutToken(ctx context.Context, t TokenRow) error {
 	if err := meta.ValidateNamespace(t.ID); err != nil {
 		return meta.Invalidf("token id: %w", err)
+	}
+	if err := c.checkToken(ctx, t); err != nil {
+		return err
 	}
 	_, err := change(ctx, c, "write token "+t.ID, func() (struct{}, error) {
 		_, err := c.commitTokens(ctx, Transaction{Then: []Op{{Key: tokenKey(t.ID), Value: encodeToken(t)}}})
