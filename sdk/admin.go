@@ -191,9 +191,18 @@ func (c *Client) CreateNamespace(ctx context.Context, name string, settings *Nam
 			return e.catalog.CreateNamespace(ctx, r)
 		})
 	if err == nil {
-		err = checkDefaultTTL("create namespace "+name, settings, r.GetNamespace())
+		err = checkNamespaceSettings("create namespace "+name, settings, r.GetNamespace())
 	}
 	return r.GetNamespace(), err
+}
+
+// checkNamespaceSettings fails if a broker of an earlier release has ignored a setting.
+func checkNamespaceSettings(op string, asked *NamespaceSettings, got *Namespace) error {
+	if asked.GetRequireGroupScopes() && !got.GetSettings().GetRequireGroupScopes() {
+		return &Error{Op: op, Err: fmt.Errorf("%w: the namespace has the other settings now, but does not require group scopes: "+
+			"upgrade every broker, run `varve feature finalize --all` and update the namespace", ErrInvalid)}
+	}
+	return checkDefaultTTL(op, asked, got)
 }
 
 // checkDefaultTTL fails if a broker of an earlier release has ignored the setting.
@@ -236,7 +245,7 @@ func (c *Client) UpdateNamespace(ctx context.Context, name string, settings *Nam
 			return e.catalog.UpdateNamespace(ctx, r)
 		})
 	if err == nil {
-		err = checkDefaultTTL("update namespace "+name, settings, r.GetNamespace())
+		err = checkNamespaceSettings("update namespace "+name, settings, r.GetNamespace())
 	}
 	return r.GetNamespace(), err
 }

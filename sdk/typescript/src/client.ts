@@ -1,3 +1,4 @@
+import { VarveError } from "./errors.js";
 import { type FolderEntry, listFolder } from "./folder.js";
 import { CatalogService } from "./gen/varve/v1/catalog_pb.js";
 import { TokenService } from "./gen/varve/v1/token_pb.js";
@@ -69,11 +70,21 @@ export class Client {
     return deleteStreams(this.transport, prefix, options);
   }
 
-  /** `defaultTtlMs` is the `ttlMs` of the streams that are created without one. */
-  async createNamespace(namespace: string, options: CallOptions & { createOnAppend?: boolean; defaultTtlMs?: number } = {}): Promise<void> {
+  /**
+   * `defaultTtlMs` is the `ttlMs` of the streams that are created without one. With `requireGroupScopes`, a token
+   * needs a scope such as "group:NAMESPACE/NAME" to use a group or a queue.
+   */
+  async createNamespace(
+    namespace: string,
+    options: CallOptions & { createOnAppend?: boolean; defaultTtlMs?: number; requireGroupScopes?: boolean } = {},
+  ): Promise<void> {
     this.transport.checkOptions("createNamespace", options, known.namespace);
-    const request = { namespace, requestId: randomId(), settings: { createOnAppend: options.createOnAppend, defaultTtl: toDuration(options.defaultTtlMs) } };
-    await this.transport.call(CatalogService.method.createNamespace, request, "idempotent", options);
+    const { createOnAppend, requireGroupScopes } = options;
+    const settings = { createOnAppend, requireGroupScopes, defaultTtl: toDuration(options.defaultTtlMs) };
+    const response = await this.transport.call(CatalogService.method.createNamespace, { namespace, requestId: randomId(), settings }, "idempotent", options);
+    if (requireGroupScopes && !response.namespace?.settings?.requireGroupScopes) {
+      throw new VarveError("invalid_argument", `namespace ${namespace} was created, but does not require group scopes: upgrade the server, and update the namespace`);
+    }
   }
 
   /** Returns a short-lived token, such as one with the scope "read:jobs/42" for a browser. */

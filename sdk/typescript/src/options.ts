@@ -12,7 +12,7 @@ export const known = {
   connect: ["token", "timeoutMs", "fetch", "onWarning", "serializer"],
   streams: [...call, "prefix"],
   deleteStreams: [...call, "purge", "dryRun"],
-  namespace: [...call, "createOnAppend", "defaultTtlMs"],
+  namespace: [...call, "createOnAppend", "defaultTtlMs", "requireGroupScopes"],
   jwt: [...call, "ttlMs"],
   create: [...call, ...settings, "shards", "ttlMs", "contentType", "existOk"],
   feed: [...call, ...settings, "shards", "values", "existOk"],

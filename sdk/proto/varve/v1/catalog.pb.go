@@ -120,9 +120,12 @@ type NamespaceSettings struct {
 	Streams *StreamSettings `protobuf:"bytes,4,opt,name=streams,proto3" json:"streams,omitempty"`
 	// The ttl of streams that are created without ttl, expire_time, compact and unlimited_age: 1 ms to 100 years.
 	// 0: none. A change affects no existing stream. It needs the feature "steady-load".
-	DefaultTtl    *durationpb.Duration `protobuf:"bytes,5,opt,name=default_ttl,json=defaultTtl,proto3" json:"default_ttl,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	DefaultTtl *durationpb.Duration `protobuf:"bytes,5,opt,name=default_ttl,json=defaultTtl,proto3" json:"default_ttl,omitempty"`
+	// Whether a token needs a scope "group:NAMESPACE/PATTERN" to use a group or a queue, unless it may manage
+	// the whole namespace. It needs the feature "group-scopes".
+	RequireGroupScopes *bool `protobuf:"varint,6,opt,name=require_group_scopes,json=requireGroupScopes,proto3,oneof" json:"require_group_scopes,omitempty"`
+	unknownFields      protoimpl.UnknownFields
+	sizeCache          protoimpl.SizeCache
 }
 
 func (x *NamespaceSettings) Reset() {
@@ -188,6 +191,13 @@ func (x *NamespaceSettings) GetDefaultTtl() *durationpb.Duration {
 		return x.DefaultTtl
 	}
 	return nil
+}
+
+func (x *NamespaceSettings) GetRequireGroupScopes() bool {
+	if x != nil && x.RequireGroupScopes != nil {
+		return *x.RequireGroupScopes
+	}
+	return false
 }
 
 // A stream.
@@ -1778,17 +1788,19 @@ const file_varve_v1_catalog_proto_rawDesc = "" +
 	"\vcreate_time\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\n" +
 	"createTime\x12\x1a\n" +
 	"\brevision\x18\x04 \x01(\x04R\brevision\x12\x18\n" +
-	"\aunsaved\x18\x05 \x01(\bR\aunsaved\"\xc4\x02\n" +
+	"\aunsaved\x18\x05 \x01(\bR\aunsaved\"\x94\x03\n" +
 	"\x11NamespaceSettings\x12-\n" +
 	"\x10create_on_append\x18\x01 \x01(\bH\x00R\x0ecreateOnAppend\x88\x01\x01\x12)\n" +
 	"\x0ecreate_on_read\x18\x02 \x01(\bH\x01R\fcreateOnRead\x88\x01\x01\x12*\n" +
 	"\x0edefault_shards\x18\x03 \x01(\rH\x02R\rdefaultShards\x88\x01\x01\x122\n" +
 	"\astreams\x18\x04 \x01(\v2\x18.varve.v1.StreamSettingsR\astreams\x12:\n" +
 	"\vdefault_ttl\x18\x05 \x01(\v2\x19.google.protobuf.DurationR\n" +
-	"defaultTtlB\x13\n" +
+	"defaultTtl\x125\n" +
+	"\x14require_group_scopes\x18\x06 \x01(\bH\x03R\x12requireGroupScopes\x88\x01\x01B\x13\n" +
 	"\x11_create_on_appendB\x11\n" +
 	"\x0f_create_on_readB\x11\n" +
-	"\x0f_default_shards\"\x80\x04\n" +
+	"\x0f_default_shardsB\x17\n" +
+	"\x15_require_group_scopes\"\x80\x04\n" +
 	"\x06Stream\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12 \n" +
 	"\vincarnation\x18\x02 \x01(\x04R\vincarnation\x12\x16\n" +

@@ -12,6 +12,7 @@ from varve.aio.producer import finish_producers, leave_loop
 from varve.aio.queue import Queue
 from varve.aio.stream import Stream, StreamInfo
 from varve.aio.table import Table
+from varve.errors import InvalidArgument
 from varve.records import Seconds, Serializer, to_duration
 from varve.v1 import catalog_pb2 as pb
 from varve.v1.token_pb2 import CreateJwtRequest, CreateJwtResponse
@@ -101,11 +102,21 @@ class Client:
         """
         return await delete_streams(self._transport, prefix, purge, dry_run)
 
-    async def create_namespace(self, name: str, *, create_on_append: bool = False, default_ttl: Seconds | None = None) -> None:
-        """Creates a namespace. `default_ttl` is the `ttl` of the streams that are created without one."""
+    async def create_namespace(
+        self, name: str, *, create_on_append: bool = False, default_ttl: Seconds | None = None, require_group_scopes: bool = False
+    ) -> None:
+        """Creates a namespace.
+
+        default_ttl: the `ttl` of the streams that are created without one.
+        require_group_scopes: a token needs a scope such as "group:NAMESPACE/NAME" to use a group or a queue.
+        """
         settings = pb.NamespaceSettings(create_on_append=create_on_append, default_ttl=to_duration(default_ttl))
+        if require_group_scopes:
+            settings.require_group_scopes = True
         request = pb.CreateNamespaceRequest(namespace=name, request_id=uuid4().hex, settings=settings)
-        await self._transport.call("CatalogService/CreateNamespace", request, pb.CreateNamespaceResponse, "idempotent")
+        response = await self._transport.call("CatalogService/CreateNamespace", request, pb.CreateNamespaceResponse, "idempotent")
+        if require_group_scopes and not response.namespace.settings.require_group_scopes:
+            raise InvalidArgument(f"namespace {name} was created, but does not require group scopes: upgrade the server, and update the namespace")
 
     async def issue_jwt(self, scope: str, *more: str, ttl: Seconds | None = None) -> str:
         """Returns a short-lived token, such as one with the scope "read:jobs/42" for a browser."""

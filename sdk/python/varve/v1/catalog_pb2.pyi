@@ -22,18 +22,20 @@ class Namespace(_message.Message):
     def __init__(self, name: _Optional[str] = ..., settings: _Optional[_Union[NamespaceSettings, _Mapping]] = ..., create_time: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., revision: _Optional[int] = ..., unsaved: bool = ...) -> None: ...
 
 class NamespaceSettings(_message.Message):
-    __slots__ = ("create_on_append", "create_on_read", "default_shards", "streams", "default_ttl")
+    __slots__ = ("create_on_append", "create_on_read", "default_shards", "streams", "default_ttl", "require_group_scopes")
     CREATE_ON_APPEND_FIELD_NUMBER: _ClassVar[int]
     CREATE_ON_READ_FIELD_NUMBER: _ClassVar[int]
     DEFAULT_SHARDS_FIELD_NUMBER: _ClassVar[int]
     STREAMS_FIELD_NUMBER: _ClassVar[int]
     DEFAULT_TTL_FIELD_NUMBER: _ClassVar[int]
+    REQUIRE_GROUP_SCOPES_FIELD_NUMBER: _ClassVar[int]
     create_on_append: bool
     create_on_read: bool
     default_shards: int
     streams: StreamSettings
     default_ttl: _duration_pb2.Duration
-    def __init__(self, create_on_append: bool = ..., create_on_read: bool = ..., default_shards: _Optional[int] = ..., streams: _Optional[_Union[StreamSettings, _Mapping]] = ..., default_ttl: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ...) -> None: ...
+    require_group_scopes: bool
+    def __init__(self, create_on_append: bool = ..., create_on_read: bool = ..., default_shards: _Optional[int] = ..., streams: _Optional[_Union[StreamSettings, _Mapping]] = ..., default_ttl: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., require_group_scopes: bool = ...) -> None: ...
 
 class Stream(_message.Message):
     __slots__ = ("name", "incarnation", "shards", "settings", "effective", "create_time", "revision", "content_type", "ttl", "expire_time", "closed", "unsaved", "feed")
