@@ -27,7 +27,7 @@ var rooms = []room{
 	{path: "services/internal/base/job"},
 	{path: "services/internal/test/memnet"},
 	{path: "services/internal/cli/profile"},
-	{path: "services/internal/cli/doctor", may: []string{"services/internal/security/certs", "meta", "sdk", "tiering", "tiering/bucket/...", "wal/vfs", "services/internal/run"}},
+	{path: "services/internal/cli/doctor", may: []string{"services/internal/security/access", "services/internal/security/certs", "services/internal/security/clientcert", "meta", "sdk", "tiering", "tiering/bucket/...", "wal/vfs", "services/internal/run"}, tests: []string{"services/internal/security/certs/certstest"}},
 	{path: "meta/entry", may: []string{"meta"}},
 	{path: "wal/vfs", may: []string{"meta"}},
 	{path: "wal/frame", may: []string{"meta", "meta/entry"}},
@@ -51,7 +51,8 @@ var rooms = []room{
 	{path: "tiering/internal/download", may: []string{"tiering/internal/stall", "meta", "sdk/batch", "tiering/bucket", "tiering/diskcache"}},
 	{path: "tiering", may: []string{"tiering/internal/download", "tiering/internal/stall", "tiering/diskcache", "meta", "meta/entry", "sdk/batch", "tiering/bucket", "tiering/pack/...", "tiering/segment"}, tests: []string{"tiering/bucket/...", "infra/minio"}},
 	{path: "tiering/witness", may: []string{"tiering/bucket", "tiering/bucket/s3"}, tests: []string{"tiering/bucket/...", "infra/minio"}},
-	{path: "services/internal/security/certs", may: []string{"meta", "sdk/link"}},
+	{path: "services/internal/security/certs", may: []string{"meta", "sdk/link"}, tests: []string{"services/internal/security/certs/certstest"}},
+	{path: "services/internal/security/certs/certstest"},
 	{path: "services/internal/peer", may: []string{"services/internal/base/parse", "services/internal/security/certs", "meta", "meta/entry", "sdk/batch", "sdk/link", "sdk/proto/...", "services/internal/run"}},
 	{path: "services/internal/run", may: []string{"meta"}},
 
@@ -108,7 +109,8 @@ var rooms = []room{
 	{path: "services/internal/transaction", may: []string{"meta", "meta/entry", "services/internal/group", "services/internal/transaction/participant", "services/internal/limit/share"}, tests: belowBroker},
 	{path: "services/internal/security/oidc", may: []string{"meta"}, tests: []string{"services/internal/security/oidc/oidctest"}},
 	{path: "services/internal/security/oidc/oidctest"},
-	{path: "services/internal/security/access", may: []string{"services/internal/security/oidc", "meta", "meta/catalog"}, tests: fakes},
+	{path: "services/internal/security/clientcert", may: []string{"services/internal/security/certs", "services/internal/security/oidc"}, tests: []string{"services/internal/security/certs/certstest"}},
+	{path: "services/internal/security/access", may: []string{"services/internal/security/clientcert", "services/internal/security/oidc", "meta", "meta/catalog"}, tests: fakes},
 	{path: "services/internal/api", may: inAPI, tests: belowBroker},
 	// The operations. Each may use what package api may, and the packages before it.
 	{path: "services/internal/api/internallog", may: inAPI},
@@ -129,7 +131,7 @@ var rooms = []room{
 
 	{path: "services/internal/backend", may: []string{"services/internal/recovery/outdated", "services/internal/cluster/fitness", "services/internal/recovery/owner", "services/internal/peer", "services/internal/security/certs", "meta", "meta/catalog", "meta/etcdkv", "tiering", "tiering/bucket/...", "tiering/pack", "wal", "wal/vfs", "services/internal/run"}, tests: fakes},
 	{path: "services/internal/restore", may: slices.Concat(lower, recovering, []string{"sdk", "services/internal/recovery/owner", "services/internal/backend", "services/internal/broker", "services/internal/record"}), tests: slices.Concat(fakes, []string{"services/internal/storage/archive"})},
-	{path: "services/internal/node", may: slices.Concat(lower, []string{"services/internal/recovery/outdated", "services/internal/push", "services/internal/feed", "services/internal/limit/quota", "services/internal/security/oidc", "services/internal/security/browser", "services/internal/security/certs", "services/internal/console", "meta/etcdkv", "sdk/proto/...", "services/internal/security/access", "services/internal/api/...", "services/internal/backend", "services/internal/broker", "services/internal/control", "services/internal/edge", "services/internal/health", "services/internal/kafka", "services/internal/rest", "services/internal/cluster/membership"}), tests: slices.Concat(fakes, []string{"sdk"})},
+	{path: "services/internal/node", may: slices.Concat(lower, []string{"services/internal/recovery/outdated", "services/internal/push", "services/internal/feed", "services/internal/limit/quota", "services/internal/security/oidc", "services/internal/security/browser", "services/internal/security/certs", "services/internal/security/clientcert", "services/internal/console", "meta/etcdkv", "sdk/proto/...", "services/internal/security/access", "services/internal/api/...", "services/internal/backend", "services/internal/broker", "services/internal/control", "services/internal/edge", "services/internal/health", "services/internal/kafka", "services/internal/rest", "services/internal/cluster/membership"}), tests: slices.Concat(fakes, []string{"sdk"})},
 	{path: "services/internal/cli", may: []string{"..."}},
 	{path: "services/internal/test/nodetest", may: []string{"..."}},
 	{path: "services/internal/test", tests: []string{"..."}},

@@ -30,6 +30,7 @@ type NamespaceSettings struct {
 	CreateOnAppend, CreateOnRead *bool
 	DefaultShards                *uint32
 	DefaultTTL                   *time.Duration
+	RequireGroupScopes           *bool
 	Streams                      *StreamSettings // The defaults for the namespace's streams.
 }
 
@@ -96,6 +97,7 @@ func (s *NamespaceSettings) Apply(c catalog.NamespaceConfig) (_ catalog.Namespac
 	setIfGiven(&c.CreateOnRead, s.CreateOnRead)
 	setIfGiven(&c.Shards, s.DefaultShards)
 	setIfGiven(&c.DefaultTTL, s.DefaultTTL)
+	setIfGiven(&c.RequireGroupScopes, s.RequireGroupScopes)
 	if c.Defaults, err = s.Streams.Apply(c.Defaults); err != nil {
 		return c, err
 	}

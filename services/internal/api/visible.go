@@ -16,21 +16,17 @@ import (
 
 // VisibleNamespaces is [catalog.Catalog.Namespaces] for the namespaces in which p has a scope.
 func (c *Core) VisibleNamespaces(ctx context.Context, by Caller, prefix, after string, size int) (rows []catalog.NamespaceRow, next string, err error) {
-	targets, all, err := c.Authority.Visible(ctx, by.Principal)
+	names, all, err := c.Authority.VisibleNamespaces(ctx, by.Principal)
 	if err != nil {
 		return nil, "", err
 	}
 	if all {
 		return c.Catalog.Namespaces(ctx, prefix, after, size)
 	}
-	var names []string
-	for _, t := range targets {
-		if t.Namespace > after && strings.HasPrefix(t.Namespace, prefix) {
-			names = append(names, t.Namespace)
+	for _, name := range names {
+		if name <= after || !strings.HasPrefix(name, prefix) {
+			continue
 		}
-	}
-	slices.Sort(names)
-	for _, name := range slices.Compact(names) {
 		switch row, err := c.Catalog.Namespace(ctx, name); {
 		case errors.Is(err, meta.ErrNotFound):
 		case err != nil:
@@ -46,10 +42,8 @@ func (c *Core) VisibleNamespaces(ctx context.Context, by Caller, prefix, after s
 
 // NamespaceFilter returns a function that reports whether p has a scope in a namespace.
 func (c *Core) NamespaceFilter(ctx context.Context, by Caller) (func(namespace string) bool, error) {
-	targets, all, err := c.Authority.Visible(ctx, by.Principal)
-	return func(namespace string) bool {
-		return all || slices.ContainsFunc(targets, func(t access.Target) bool { return t.Namespace == namespace })
-	}, err
+	names, all, err := c.Authority.VisibleNamespaces(ctx, by.Principal)
+	return func(namespace string) bool { return all || slices.Contains(names, namespace) }, err
 }
 
 // VisibleStreams is [catalog.Catalog.AllStreams] for the streams that p may describe.

@@ -17,7 +17,9 @@ func LoadCerts(cfg *run.Config, logger *slog.Logger) (*certs.Source, error) {
 	if t.Dir == "" && t.Cert == "" {
 		return nil, nil
 	}
-	source, err := certs.Load(certs.Options{Dir: t.Dir, Broker: cfg.Broker, Cert: t.Cert, Key: t.Key, Permissive: t.Permissive, Logger: logger})
+	source, err := certs.Load(certs.Options{
+		Dir: t.Dir, Broker: cfg.Broker, Cert: t.Cert, Key: t.Key, ClientCA: cfg.Kafka.ClientCA, Permissive: t.Permissive, Logger: logger,
+	})
 	if err != nil {
 		return nil, &run.UsageError{Err: err}
 	}

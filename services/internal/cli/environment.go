@@ -37,7 +37,7 @@ var commandLineOnly = map[string][]string{
 
 var namespaceSettingFlags = []string{
 	"create-on-append", "create-on-read", "default-shards", "default-ttl", "max-record-bytes", "segment-bytes", "segment-age", "producers-max",
-	"retention-age", "retention-bytes", "retention-records",
+	"retention-age", "retention-bytes", "retention-records", "require-group-scopes",
 }
 
 // ignoresVariable reports whether a variable belongs to a flag in commandLineOnly.

@@ -24,7 +24,7 @@ func namespaceCommand() *cobra.Command {
 // namespaceWrite makes the commands create and update, which take the same settings.
 func namespaceWrite(r *remote, verb string) *cobra.Command {
 	var s settings
-	var onAppend, onRead bool
+	var onAppend, onRead, requireGroupScopes bool
 	var shards uint32
 	var ttl time.Duration
 	cmd := &cobra.Command{
@@ -44,6 +44,9 @@ func namespaceWrite(r *remote, verb string) *cobra.Command {
 			}
 			if changed("default-ttl") {
 				set.DefaultTtl = durationpb.New(ttl)
+			}
+			if changed("require-group-scopes") {
+				set.RequireGroupScopes = proto.Bool(requireGroupScopes)
 			}
 			return r.call(cmd, func(c *sdk.Client) error {
 				var ns *sdk.Namespace
@@ -66,6 +69,7 @@ func namespaceWrite(r *remote, verb string) *cobra.Command {
 	f.BoolVar(&onRead, "create-on-read", false, "create a stream when it is first read")
 	f.Uint32Var(&shards, "default-shards", 0, "number of shards of a stream that is created without --shards, 1 to 64; 0 means 1")
 	f.DurationVar(&ttl, "default-ttl", 0, "TTL of new streams that have no expiry, compaction or unlimited retention of their own, such as 1d; 0 means none")
+	f.BoolVar(&requireGroupScopes, "require-group-scopes", false, "let a token use a group or a queue only if it has a group scope for it, or may manage the whole namespace")
 	s.bind(cmd, "server")
 	return cmd
 }
@@ -78,6 +82,9 @@ func describeNamespace(w io.Writer, ns *sdk.Namespace) {
 	fmt.Fprintf(w, "default shards\t%d\n", max(s.GetDefaultShards(), 1))
 	if ttl := s.GetDefaultTtl(); ttl != nil {
 		field(w, "default TTL", "%s", unit.Duration(ttl.AsDuration()))
+	}
+	if s.GetRequireGroupScopes() {
+		field(w, "group scopes", "required")
 	}
 	describeSettings(w, s.GetStreams())
 }

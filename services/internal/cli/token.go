@@ -25,7 +25,10 @@ that changes nothing), and all. The target is:
   logs/app     this one stream
   logs/app/*   the streams whose names begin with logs/app/
   logs         the namespace logs and all its streams
-  *            everything; the only target of cluster and monitor`
+  *            everything; the only target of cluster and monitor
+
+The scope group:logs/billing, or group:logs/billing-*, allows the groups and queues with such a name,
+and no others. A group also needs read or consume on its streams, and a queue needs consume.`
 
 func tokenCommand() *cobra.Command {
 	r := &remote{}

@@ -105,6 +105,7 @@ func namespaceSettingsIn(m *varvev1.NamespaceSettings) (*api.NamespaceSettings, 
 	streams, err := streamSettingsIn(m.GetStreams())
 	return &api.NamespaceSettings{
 		CreateOnAppend: m.CreateOnAppend, CreateOnRead: m.CreateOnRead, DefaultShards: m.DefaultShards, DefaultTTL: ttl, Streams: streams,
+		RequireGroupScopes: m.RequireGroupScopes,
 	}, err
 }
 
@@ -140,6 +141,7 @@ func namespaceOut(r streamapi.Namespace) *varvev1.Namespace {
 		Settings: &varvev1.NamespaceSettings{
 			CreateOnAppend: proto.Bool(r.Config.CreateOnAppend), CreateOnRead: proto.Bool(r.Config.CreateOnRead),
 			DefaultShards: proto.Uint32(r.Config.Shards), DefaultTtl: ttlOut(r.Config.DefaultTTL), Streams: settingsOut(r.Config.Defaults),
+			RequireGroupScopes: proto.Bool(r.Config.RequireGroupScopes),
 		},
 	}
 }

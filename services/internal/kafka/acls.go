@@ -61,9 +61,14 @@ type acl struct {
 }
 
 // aclsOf returns what a token allows in a namespace.
-func aclsOf(token access.Token, namespace string) (acls []acl) {
+func aclsOf(token access.Token, namespace string, requiresGroupScopes bool) (acls []acl) {
+	anyGroup := token.GroupRights(namespace).Unrestricted(requiresGroupScopes)
 	for verb, target := range token.Grants() {
 		if target.Extent != access.Everything && target.Namespace != namespace || strings.Contains(target.Name, "/") {
+			continue
+		}
+		if verb == access.Group {
+			acls = append(acls, groupACLs(target)...)
 			continue
 		}
 		topics := aclResource{kmsg.ACLResourceTypeTopic, kmsg.ACLResourcePatternTypeLiteral, cmp.Or(target.Name, "*")}
@@ -73,11 +78,23 @@ func aclsOf(token access.Token, namespace string) (acls []acl) {
 		for _, operation := range slices.Concat(topicOperations[verb], topicOperations[access.Describe]) {
 			acls = append(acls, acl{topics, operation})
 		}
-		if verb == access.Consume {
+		if verb == access.Consume && anyGroup {
 			acls = append(acls, acl{aclResource{kmsg.ACLResourceTypeGroup, kmsg.ACLResourcePatternTypeLiteral, "*"}, kmsg.ACLOperationRead})
 		}
 	}
 	return withoutRepeats(acls, itself)
+}
+
+// groupACLs returns what a group scope allows, under the ids that Kafka clients use.
+func groupACLs(target access.Target) []acl {
+	groups := aclResource{kmsg.ACLResourceTypeGroup, kmsg.ACLResourcePatternTypeLiteral, "*"}
+	if target.Extent == access.OneStream {
+		groups.name = groupID(target.Name)
+	} else if target.Name != "" {
+		groups.pattern = kmsg.ACLResourcePatternTypePrefixed
+		groups.name = groupID(target.Name)
+	}
+	return []acl{{groups, kmsg.ACLOperationRead}, {groups, kmsg.ACLOperationDescribe}, {groups, kmsg.ACLOperationDelete}}
 }
 
 func (a acl) matches(r *kmsg.DescribeACLsRequest) bool {
@@ -99,12 +116,19 @@ func (s *Server) describeACLs(ctx context.Context, c *call, r *kmsg.DescribeACLs
 	defer cancel()
 	out, places := &kmsg.DescribeACLsResponse{}, map[aclResource]int{}
 	tokens, err := s.visibleTokens(ctx, c)
+	required := false
+	if err == nil {
+		required, err = s.api.RequiresGroupScopes(ctx, c.namespace)
+	}
+	if err != nil {
+		tokens = nil
+	}
 	for _, token := range tokens {
 		user := "User:" + token.ID
 		if token.Disabled || token.Expired || r.Principal != nil && *r.Principal != user {
 			continue
 		}
-		acls := slices.DeleteFunc(aclsOf(token, c.namespace), func(a acl) bool { return !a.matches(r) })
+		acls := slices.DeleteFunc(aclsOf(token, c.namespace, required), func(a acl) bool { return !a.matches(r) })
 		if !c.reserve(int64(len(acls) * (elementBytes + len(user)))) {
 			out.Resources, err = nil, errNoMemory
 			break

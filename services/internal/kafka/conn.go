@@ -50,7 +50,7 @@ type conn struct {
 	reported sync.Once
 
 	stopped    atomic.Bool  // No further request is started.
-	admitted   atomic.Bool  // The session is set.
+	admitted   atomic.Bool  // The session is set, or the client has a valid certificate.
 	inFlight   atomic.Int32 // Requests that have arrived and are not answered.
 	idleSince  atomic.Int64 // The connection's age at the last response.
 	mutedUntil atomic.Int64 // The connection's age at which its throttle time ends.

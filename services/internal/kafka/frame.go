@@ -57,6 +57,9 @@ func (c *conn) readFrame(x *exchange) ([]byte, error) {
 		return nil, err
 	}
 	size, limit := int64(binary.BigEndian.Uint32(prefix)), min(maxRequest, s.opts.MemoryLimit/2)
+	if err := c.logInByCertificate(size); err != nil {
+		return nil, err
+	}
 	if c.mustLogIn() {
 		limit = maxLoginRequest
 	}

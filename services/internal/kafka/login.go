@@ -30,6 +30,8 @@ type login struct {
 	bare      bool          // The credential comes without a request header, as after SaslHandshake 0.
 	scram     *access.SCRAM // Set between its two messages.
 
+	certificateSeen bool // The client's certificate has been looked at once before the login.
+
 	principal access.Principal
 	namespace string
 	release   func() // Nil before admission.
@@ -40,18 +42,23 @@ func (c *conn) mustLogIn() bool {
 	return c.login.mechanism != "" || c.session == nil && c.server.api.Authority().Required()
 }
 
+// needsNoCaller reports whether a request is served before the login.
+func needsNoCaller(key kmsg.Key) bool {
+	return key == kmsg.ApiVersions || key == kmsg.SASLHandshake || key == kmsg.SASLAuthenticate
+}
+
 // authorize gives a request its caller and its context. Where tokens are not required, the first
 // request that needs a caller makes the connection anonymous.
 func (c *conn) authorize(x *exchange) error {
 	if !c.mustLogIn() {
 		c.loginTimer.Stop()
 	}
-	if key := x.route.key; key == kmsg.ApiVersions || key == kmsg.SASLHandshake || key == kmsg.SASLAuthenticate {
+	if needsNoCaller(x.route.key) {
 		x.ctx = c.ctx
 		return nil
 	}
 	if c.mustLogIn() {
-		return closef(reasonUnauthenticated, "the client sent %s without logging in: use SASL PLAIN with a token as the password, or OAUTHBEARER", x.route.key.Name())
+		return closef(reasonUnauthenticated, "the client sent %s without logging in: use SASL PLAIN with a token as the password, or OAUTHBEARER, or a certificate if the broker has --kafka-client-ca", x.route.key.Name())
 	}
 	if c.session == nil {
 		if err := c.logIn(access.Principal{}); err != nil {
@@ -70,12 +77,21 @@ func (c *conn) logIn(p access.Principal) error {
 	if p.ClaimsBroker() {
 		return meta.Errorf(meta.ErrUnauthenticated, "a broker's credential is not valid for Kafka clients: use a token")
 	}
-	session, release, err := c.server.api.Admit(c.ctx, p, access.Origin{Protocol: "kafka", Address: c.socket.RemoteAddr().String()})
+	session, release, err := c.server.api.Admit(c.ctx, p, c.origin())
 	if err != nil {
 		return err
 	}
-	targets, _, err := c.server.api.Authority().Visible(session, p)
-	namespace := chooseNamespace(targets, c.server.opts.Namespace)
+	return c.beginSession(session, p, release)
+}
+
+func (c *conn) origin() access.Origin {
+	return access.Origin{Protocol: "kafka", Address: c.socket.RemoteAddr().String()}
+}
+
+// beginSession makes an admitted caller that of the connection. It calls release when that ends.
+func (c *conn) beginSession(session context.Context, p access.Principal, release func()) error {
+	visible, _, err := c.server.api.Authority().VisibleNamespaces(session, p)
+	namespace := chooseNamespace(visible, c.server.opts.Namespace)
 	if err == nil && c.session != nil && namespace != c.login.namespace {
 		err = meta.Errorf(meta.ErrUnauthenticated, "the new token selects another namespace: open a new connection")
 	}
@@ -107,11 +123,11 @@ func (c *conn) logOut() {
 
 // chooseNamespace returns the server's namespace, unless a token has scopes only in others. Then it
 // returns the first of those by name.
-func chooseNamespace(targets []access.Target, servers string) string {
-	if len(targets) == 0 || slices.ContainsFunc(targets, func(t access.Target) bool { return t.Namespace == servers }) {
+func chooseNamespace(visible []string, servers string) string {
+	if len(visible) == 0 || slices.Contains(visible, servers) {
 		return servers
 	}
-	return slices.MinFunc(targets, func(a, b access.Target) int { return strings.Compare(a.Namespace, b.Namespace) }).Namespace
+	return slices.Min(visible)
 }
 
 func (s *Server) saslHandshake(_ context.Context, c *call, r *kmsg.SASLHandshakeRequest) kmsg.Response {

@@ -13,6 +13,8 @@ import (
 	"github.com/varve-io/varve/services/internal/edge"
 	"github.com/varve-io/varve/services/internal/run"
 	"github.com/varve-io/varve/services/internal/security/access"
+	"github.com/varve-io/varve/services/internal/security/certs"
+	"github.com/varve-io/varve/services/internal/security/clientcert"
 )
 
 // newAuthority returns the node's authority, or nil if the configuration turns tokens off.
@@ -23,8 +25,16 @@ func (n *Node) newAuthority() *access.Authority {
 	}
 	return access.New(access.Options{
 		Broker: meta.BrokerID(cfg.Broker), Optional: cfg.AuthMode() == run.AuthOptional, Providers: n.opts.providers,
-		Logger: n.opts.Logger, Audit: auditOutput(cfg), Metrics: n.Registry, Now: n.opts.Now,
+		Certificates: n.opts.certificates, Logger: n.opts.Logger, Audit: auditOutput(cfg), Metrics: n.Registry, Now: n.opts.Now,
 	})
+}
+
+// loadClientRules returns the verifier for the flags --kafka-client-*, or nil without them.
+func loadClientRules(cfg *run.Config, source *certs.Source) (*clientcert.Verifier, error) {
+	if cfg.Kafka.ClientRules == "" {
+		return nil, nil
+	}
+	return clientcert.New(source, cfg.Kafka.ClientRules, access.CheckRuleScopes)
 }
 
 // auditOutput returns the handler for --audit-log, or nil without that flag.

@@ -56,6 +56,7 @@ func (p *ports) secureKafka() net.Listener {
 	}
 	config := p.certs.ServerConfig()
 	config.NextProtos, config.GetConfigForClient = nil, nil // No broker connects to this port.
+	p.certs.AskClients(config)
 	if p.cfg.TLS.Required() {
 		return certs.Listen(p.kafka.listener, config, certs.Drop)
 	}

@@ -26,6 +26,7 @@ import (
 	"github.com/varve-io/varve/services/internal/run"
 	"github.com/varve-io/varve/services/internal/security/access"
 	"github.com/varve-io/varve/services/internal/security/certs"
+	"github.com/varve-io/varve/services/internal/security/clientcert"
 	"github.com/varve-io/varve/services/internal/security/oidc"
 	"github.com/varve-io/varve/tiering"
 	"github.com/varve-io/varve/tiering/bucket"
@@ -65,8 +66,9 @@ type Options struct {
 
 	Hooks
 
-	providers *oidc.Verifier      // Serve sets it.
-	opened    func(*etcdkv.Store) // Serve sets it.
+	providers    *oidc.Verifier       // Serve sets it.
+	certificates *clientcert.Verifier // Serve sets it.
+	opened       func(*etcdkv.Store)  // Serve sets it.
 }
 
 // Transport is everything that a node asks of other brokers. See [broker.Cluster] and

@@ -77,6 +77,9 @@ func serve(ctx context.Context, o Options, ready func(address string)) (err erro
 	if err != nil {
 		return err
 	}
+	if o.certificates, err = loadClientRules(s.cfg, source); err != nil {
+		return &run.UsageError{Err: err}
+	}
 	// An address in use is the cheapest mistake to detect, so the addresses are taken first.
 	if s.ports, err = listen(o, source); err != nil {
 		return err

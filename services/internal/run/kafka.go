@@ -20,6 +20,8 @@ type Kafka struct {
 	Advertise      string
 	Namespace      string
 	GroupRetention time.Duration
+	// ClientCA and ClientRules are the files with which clients log in by certificate.
+	ClientCA, ClientRules string
 	// MaxTransactionTimeout also applies to the transactions of other clients.
 	MaxTransactionTimeout time.Duration
 }
@@ -30,6 +32,23 @@ func (k *Kafka) bind(flags *pflag.FlagSet) {
 	flags.StringVar(&k.Namespace, "kafka-namespace", meta.DefaultNamespace, "namespace whose streams Kafka clients see as topics, unless their token has scopes only in another")
 	flags.DurationVar(&k.GroupRetention, "kafka-group-retention", 7*24*time.Hour, "how long a Kafka group must be unused before it may be deleted, if another group needs its space; 0 keeps all")
 	flags.DurationVar(&k.MaxTransactionTimeout, "transaction-max-timeout", 15*time.Minute, "the longest timeout that a transaction may ask for; an open transaction holds back readers")
+	flags.StringVar(&k.ClientCA, "kafka-client-ca", "", "PEM file of the certificate authorities with whose certificates Kafka clients can log in, which must be unrelated to the brokers' CA; it is reloaded when it changes")
+	flags.StringVar(&k.ClientRules, "kafka-client-rules", "", "YAML file with the rules that map the subject of a client's certificate to scopes; it is reloaded when it changes")
+	MarkPaths(flags, "kafka-client-ca", "kafka-client-rules")
+}
+
+func (c *Config) validateClientCertificates() error {
+	switch k := c.Kafka; {
+	case k.ClientCA == "" && k.ClientRules == "":
+		return nil
+	case k.ClientCA == "" || k.ClientRules == "":
+		return errors.New("--kafka-client-ca and --kafka-client-rules must be given together")
+	case c.TLS.Dir == "" && c.TLS.Cert == "":
+		return errors.New("--kafka-client-ca is set, but this broker does not speak TLS: add --certs-dir")
+	case !c.AuthEnabled():
+		return errors.New("--kafka-client-ca is set, but every caller has full access: add --auth")
+	}
+	return nil
 }
 
 func (c *Config) validateKafka() error {
@@ -39,6 +58,9 @@ func (c *Config) validateKafka() error {
 	}
 	if k.GroupRetention < 0 {
 		return errors.New("--kafka-group-retention is negative: use 0 to keep all groups")
+	}
+	if err := c.validateClientCertificates(); err != nil {
+		return err
 	}
 	if k.Listen == "" {
 		if k.Advertise != "" {

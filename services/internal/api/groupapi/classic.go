@@ -22,7 +22,7 @@ const renewTimeout = 250 * time.Millisecond
 //
 // Classic members see each other's subscriptions, and any of them may assign the work of all. So a caller
 // needs the verb consume on the streams of all members to join or describe a group. Where those
-// are not known, it needs the verb on the namespace.
+// are not known, it needs the verb on the namespace, or a scope for the group.
 type Classic struct{ *state }
 
 // The types of the classic protocol. Stream names in them are within the group's namespace.
@@ -73,7 +73,7 @@ func (s Classic) authorizeClassic(ctx context.Context, by api.Caller, name Group
 	if err := meta.ValidateGroup(name.Group); err != nil {
 		return meta.Errorf(ErrGroupName, "%w", err)
 	}
-	return nil
+	return s.core.AuthorizeGroup(ctx, by, name.Namespace, name.Group)
 }
 
 // requireFeatures must succeed before anything of a classic group is stored.
@@ -97,14 +97,14 @@ func (s Classic) guard(ctx context.Context, by api.Caller, name GroupName) group
 			return err
 		}
 		streams, known := group.Subscriptions(members)
-		allowed = known && len(streams) > 0
+		allowed = known && len(streams) > 0 || s.hasScopeFor(ctx, by, name)
 		for i := 0; allowed && i < len(streams); i++ {
 			allowed, err = s.mayConsume(ctx, by, name.Namespace, streams[i])
 		}
 		if allowed || err != nil {
 			return err
 		}
-		return meta.Errorf(meta.ErrDenied, "group %s needs a token that may consume every stream of its members, or the whole namespace if they name none", name)
+		return meta.Errorf(meta.ErrDenied, "group %s needs a token that may consume every stream of its members and, if they name none, has the scope group:%[1]s or may consume the whole namespace", name)
 	}
 }
 

@@ -98,6 +98,10 @@ func (s Classic) List(ctx context.Context, by api.Caller, namespace string) ([]C
 	}
 	ctx, cancel := context.WithTimeout(ctx, api.CoordinatorTimeout)
 	defer cancel()
+	usable, err := s.core.GroupFilter(ctx, by, namespace)
+	if err != nil {
+		return nil, err
+	}
 	parts, err := api.InParallel(group.Partitions, func(i int) ([]*group.Group, error) {
 		switch leader, err := s.groupLog.Leader(ctx, uint32(i), false); {
 		case errors.Is(err, meta.ErrNotFound):
@@ -112,6 +116,9 @@ func (s Classic) List(ctx context.Context, by api.Caller, namespace string) ([]C
 	}
 	var out []ClassicGroup
 	for _, g := range slices.Concat(parts...) {
+		if !usable(g.Name.Group) {
+			continue
+		}
 		if shown, err := s.show(ctx, by, g); err == nil {
 			out = append(out, shown)
 		} else if !errors.Is(err, ErrNoGroup) {

@@ -99,6 +99,9 @@ func (c *state) authorizeGroup(ctx context.Context, by api.Caller, ref GroupRef)
 	if err := c.core.AuthorizeNamespace(ctx, by, access.Describe, name.Namespace); err != nil {
 		return name, nil, err
 	}
+	if err := c.core.AuthorizeGroup(ctx, by, name.Namespace, name.Group); err != nil {
+		return name, nil, err
+	}
 	if len(ref.Streams) > group.MaxStreams {
 		return name, nil, meta.Invalidf("the request names %d streams: the maximum is %d", len(ref.Streams), group.MaxStreams)
 	}

@@ -75,9 +75,15 @@ func (c *state) mayConsume(ctx context.Context, by api.Caller, namespace, stream
 	return err == nil, err
 }
 
+// hasScopeFor reports whether a group scope of the caller includes a group.
+func (c *state) hasScopeFor(ctx context.Context, by api.Caller, name group.Name) bool {
+	rights, err := c.core.Authority.GroupRights(ctx, by.Principal, name.Namespace)
+	return err == nil && rights.HasScopeFor(name.Group)
+}
+
 // consumable returns the streams of a group that the caller may consume, sorted. A classic group
-// need not have any, so whole reports whether it is one and the caller may consume its namespace.
-// The group may be nil.
+// need not have any, so whole reports whether it is one and the caller may consume its namespace,
+// or has a scope for the group and may consume all its streams. The group may be nil.
 func (c *state) consumable(ctx context.Context, by api.Caller, g *group.Group) (streams []string, whole bool, err error) {
 	if g == nil {
 		return nil, false, nil
@@ -87,12 +93,16 @@ func (c *state) consumable(ctx context.Context, by api.Caller, g *group.Group) (
 			return nil, false, err
 		}
 	}
-	for _, name := range g.StreamNames() {
+	names := g.StreamNames()
+	for _, name := range names {
 		if ok, err := c.mayConsume(ctx, by, g.Name.Namespace, name); err != nil {
 			return nil, false, err
 		} else if ok {
 			streams = append(streams, name)
 		}
+	}
+	if g.Classic != nil && !whole && len(streams) == len(names) {
+		whole = c.hasScopeFor(ctx, by, g.Name)
 	}
 	return streams, whole, nil
 }
@@ -318,6 +328,13 @@ func (s Consumers) listPartition(ctx context.Context, by api.Caller, r ListGroup
 	}
 	var refused error
 	err = s.coordinator.List(ctx, *r.Partition, match, func(g *group.Group) bool {
+		var usable func(string) bool
+		if usable, refused = s.core.GroupFilter(ctx, by, g.Name.Namespace); refused != nil {
+			return false
+		}
+		if !usable(g.Name.Group) {
+			return true
+		}
 		var streams []string
 		var whole bool
 		if streams, whole, refused = s.consumable(ctx, by, g); whole || len(streams) > 0 {

@@ -3,6 +3,7 @@ package groupapi
 import (
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/varve-io/varve/meta"
@@ -59,6 +60,9 @@ func (s Groups) commitPositions(ctx context.Context, by api.Caller, r CommitRequ
 	defer s.core.Complete(ctx, &err)
 	t, err := s.core.FindStream(ctx, by, access.Consume, r.Stream)
 	if err != nil {
+		return nil, err
+	}
+	if err := s.core.AuthorizeGroup(ctx, by, t.Name.Namespace, r.Group); err != nil {
 		return nil, err
 	}
 	var highest uint32
@@ -205,7 +209,7 @@ func (s Groups) commit(ctx context.Context, by api.Caller, t *api.Target, r *Com
 // PositionsRequest asks for the positions of groups in one shard.
 type PositionsRequest struct {
 	api.ShardRef
-	Group *string // Nil selects all groups.
+	Group *string // Nil selects all groups that the caller may use.
 }
 
 // ListPositions returns the positions, ordered by group.
@@ -229,6 +233,13 @@ func (s Groups) listPositions(ctx context.Context, by api.Caller, r PositionsReq
 		if err := meta.ValidateGroup(group); err != nil {
 			return nil, err
 		}
+		if err := s.core.AuthorizeGroup(ctx, by, t.Name.Namespace, group); err != nil {
+			return nil, err
+		}
+	}
+	usable, err := s.core.GroupFilter(ctx, by, t.Name.Namespace)
+	if err != nil {
+		return nil, err
 	}
 	stored, err := s.broker.Positions(ctx, id, group)
 	if err != nil {
@@ -237,7 +248,7 @@ func (s Groups) listPositions(ctx context.Context, by api.Caller, r PositionsReq
 	if stored.Transactions.Pending(group) {
 		return nil, fmt.Errorf("group %s: %w", group, participant.ErrPending)
 	}
-	positions := positionsOf(id, stored)
+	positions := slices.DeleteFunc(positionsOf(id, stored), func(p Position) bool { return !usable(p.Group) })
 	var counts api.Workers
 	counts.SetLimit(api.MaxParallel)
 	for _, p := range positions {

@@ -52,7 +52,7 @@ func (s Classic) Beat(ctx context.Context, by api.Caller, r Beat) (BeatResult, e
 	}
 	err := cmp.Or(s.catalog.Require(ctx, catalog.FeatureStreamOptions, "group.protocol=consumer"), s.requireFeatures(ctx, r.Group))
 	if err == nil && r.Epoch == group.EpochJoin {
-		err = s.requireConsumer(ctx, by, r.Group.Namespace)
+		err = s.requireConsumer(ctx, by, r.Group)
 	}
 	if err != nil {
 		return BeatResult{}, err
@@ -88,13 +88,13 @@ func (s Classic) joinMixed(ctx context.Context, by api.Caller, r ClassicJoin) (J
 	return Joined{Member: out.Member, Generation: out.Epoch, Type: r.Type, Protocol: r.Member.Offers[0].Name}, err
 }
 
-// requireConsumer refuses a caller that may consume nothing in a namespace. It could otherwise occupy any group
-// with an empty subscription.
-func (s Classic) requireConsumer(ctx context.Context, by api.Caller, namespace string) error {
-	if s.core.Authority.AllowsSome(ctx, by.Principal, access.Consume, namespace) {
+// requireConsumer refuses a caller that may consume nothing in a namespace, and has no scope for the group. It could
+// otherwise occupy any group with an empty subscription.
+func (s Classic) requireConsumer(ctx context.Context, by api.Caller, name GroupName) error {
+	if s.core.Authority.AllowsSome(ctx, by.Principal, access.Consume, name.Namespace) || s.hasScopeFor(ctx, by, name) {
 		return nil
 	}
-	return s.core.Authorize(ctx, by, access.Action{Verb: access.Consume, Namespace: namespace})
+	return s.core.Authorize(ctx, by, access.Action{Verb: access.Consume, Namespace: name.Namespace})
 }
 
 // subscribed returns the existing streams of a subscription, and renews their TTL.

@@ -72,6 +72,9 @@ func (s Queues) onQueue(ctx context.Context, by api.Caller, r QueueRef, validate
 	if err != nil {
 		return err
 	}
+	if err := s.core.AuthorizeQueue(ctx, by, name, r.Group); err != nil {
+		return err
+	}
 	if err := cmp.Or(validate(), meta.ValidateGroup(r.Group)); err != nil {
 		return err
 	}

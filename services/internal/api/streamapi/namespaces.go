@@ -36,6 +36,7 @@ func (s Namespaces) Create(ctx context.Context, by api.Caller, r CreateNamespace
 		return Namespace{}, err
 	}
 	access.NoteSettings(ctx, catalog.NamespaceConfig{}, config)
+	defer s.broker.Streams().NamespaceChanged(r.Name)
 	return s.catalog.CreateNamespace(ctx, r.Name, config, r.RequestID)
 }
 
@@ -93,6 +94,7 @@ func (s Namespaces) storeConfig(ctx context.Context, r UpdateNamespaceRequest) (
 		defer s.broker.RetentionChanged(row.Name)
 	}
 	access.NoteSettings(ctx, row.Config, config)
+	defer s.broker.Streams().NamespaceChanged(row.Name)
 	return s.catalog.UpdateNamespace(ctx, row.Name, config, row.Revision)
 }
 

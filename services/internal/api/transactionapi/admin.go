@@ -108,6 +108,10 @@ func (s Transactions) Describe(ctx context.Context, by api.Caller, id string) (o
 	if err != nil {
 		return api.OrForward(s.core, by, out, err, func(to Forwarder) (Transaction, error) { return to.DescribeTransaction(ctx, id) })
 	}
+	usable, err := s.core.GroupFilter(ctx, by, name.Namespace)
+	if err != nil {
+		return out, err
+	}
 	out = transactionOf(st)
 	out.Shards, _ = api.InParallel(out.ShardCount, func(i int) (TransactionShard, error) { // No call returns an error.
 		part := st.Last.Participants[i]
@@ -123,6 +127,7 @@ func (s Transactions) Describe(ctx context.Context, by api.Caller, id string) (o
 		if !may(access.Action{Verb: access.Consume, Namespace: name.Namespace, Stream: part.Stream}) {
 			shard.HeldBack.Groups = nil
 		}
+		shard.HeldBack.Groups = slices.DeleteFunc(shard.HeldBack.Groups, func(group string) bool { return !usable(group) })
 		return shard, nil
 	})
 	return out, nil

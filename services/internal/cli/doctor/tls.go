@@ -13,7 +13,9 @@ import (
 	"time"
 
 	"github.com/varve-io/varve/services/internal/base/unit"
+	"github.com/varve-io/varve/services/internal/security/access"
 	"github.com/varve-io/varve/services/internal/security/certs"
+	"github.com/varve-io/varve/services/internal/security/clientcert"
 )
 
 // checkCertificates loads the certificates as a server would. The later checks connect with them.
@@ -26,7 +28,7 @@ func (e *examination) checkCertificates() {
 	if t.Dir == "" && t.Cert == "" {
 		return
 	}
-	source, err := certs.Load(certs.Options{Dir: t.Dir, Broker: cfg.Broker, Cert: t.Cert, Key: t.Key, Permissive: t.Permissive})
+	source, err := certs.Load(certs.Options{Dir: t.Dir, Broker: cfg.Broker, Cert: t.Cert, Key: t.Key, ClientCA: cfg.Kafka.ClientCA, Permissive: t.Permissive})
 	if err != nil {
 		e.add(check, Failed, `Install valid certificates; "varve cert list" shows what a directory holds.`, "%v", err)
 		return
@@ -40,6 +42,13 @@ func (e *examination) checkCertificates() {
 			e.add(check, Warning, `Renew it; see "varve cert --help".`, "%s expires in %s", c.Path, unit.RoundDuration(max(left, 0)))
 		} else {
 			e.ok(check, "%s is valid until %s", c.Path, c.At.Format(time.DateOnly))
+		}
+	}
+	if rules := cfg.Kafka.ClientRules; rules != "" {
+		if _, err := clientcert.New(source, rules, access.CheckRuleScopes); err != nil {
+			e.add(check, Failed, "Correct the file. A broker does not start with it.", "%v", err)
+		} else {
+			e.ok(check, "%s has valid rules for the certificates of Kafka clients", rules)
 		}
 	}
 	if advertised, err := cfg.Advertised(cfg.Listen); err == nil && !t.Proxy {

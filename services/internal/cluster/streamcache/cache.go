@@ -56,11 +56,16 @@ type Cache struct {
 	updates [growthSlots]atomic.Uint32 // The changes of namespaces.
 	signals [growthSlots]atomic.Pointer[signal]
 	outage  atomic.Pointer[time.Time] // Until when [Cache.GetHeld] does not ask the catalog.
+
+	groupRules *ttlcache.Cache[string, groupRule] // By namespace.
 }
 
 // New returns an empty cache.
 func New(opts Options) *Cache {
-	return &Cache{opts: opts, rows: ttlcache.New[meta.StreamName, *Stream](rowTTL, maxRows)}
+	return &Cache{
+		opts: opts, rows: ttlcache.New[meta.StreamName, *Stream](rowTTL, maxRows),
+		groupRules: ttlcache.New[string, groupRule](keepGroupRules, maxGroupRules),
+	}
 }
 
 // Get returns the stream with the given name. If incarnation is not 0 and the name belongs to
@@ -241,7 +246,10 @@ func slotOf(name meta.StreamName) uint32 {
 }
 
 // Prune frees the memory of expired rows. The owner of the cache calls it periodically.
-func (c *Cache) Prune() { c.rows.Prune() }
+func (c *Cache) Prune() {
+	c.rows.Prune()
+	c.groupRules.Prune()
+}
 
 // Clear drops all cached rows.
 func (c *Cache) Clear() { c.rows.Clear() }

@@ -41,6 +41,7 @@ const (
 	Cluster  Verb = "cluster"  // Operate brokers, shards, snapshots and the catalog.
 	Monitor  Verb = "monitor"  // Only look at those. Cluster includes it.
 	Tokens   Verb = "tokens"   // Issue, list, revoke and enable the tokens under one's own.
+	Group    Verb = "group"    // Use a group or a queue by its name; see [GroupRights].
 )
 
 // The verbs that follow from the kind of a credential. No scope names them, and they have no object.
@@ -50,6 +51,9 @@ const (
 	Recover Verb = "recover" // Replace the root token.
 )
 
+// Work is the use of a queue. It needs the verb consume itself, which a group scope does not replace by read.
+const Work Verb = "work"
+
 // Operates reports whether the verb is one of an operator, which apply only to the whole cluster.
 func (v Verb) Operates() bool { return v == Cluster || v == Monitor }
 
@@ -57,7 +61,7 @@ func (v Verb) Operates() bool { return v == Cluster || v == Monitor }
 type Action struct {
 	Verb      Verb
 	Namespace string // Empty for the cluster as a whole.
-	Stream    string // The name within the namespace; empty for the namespace as a whole.
+	Stream    string // The name within the namespace; empty for the namespace as a whole. For [Group], that of a group.
 }
 
 // Authorizer decides whether a principal may take an action. It must be safe for concurrent use.

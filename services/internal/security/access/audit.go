@@ -21,6 +21,8 @@ type Origin struct {
 	Address      string
 	ForwardedFor []string // The header X-Forwarded-For, which any client can set.
 	Forwarded    bool     // Another broker says that it has admitted the caller.
+
+	handshake bool // The caller has proved on this connection that it has the key of its certificate.
 }
 
 // OriginOf returns the origin of an HTTP request.
@@ -190,6 +192,8 @@ func (who *identity) attrs() []slog.Attr {
 		return []slog.Attr{none}
 	case who.kind == kindRecovery:
 		return []slog.Attr{none, slog.String("recovery_key_of", who.id)}
+	case who.serial != "":
+		return []slog.Attr{none, slog.String("user", who.caller.Name), slog.String("issuer", who.caller.Issuer()), slog.String("serial", who.serial)}
 	case who.kind == kindProvider:
 		return []slog.Attr{none, slog.String("user", who.caller.Name), slog.String("issuer", who.caller.Issuer()), slog.String("subject", who.caller.Subject)}
 	case who.kind == kindJWT:

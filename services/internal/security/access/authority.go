@@ -6,6 +6,7 @@ import (
 	"crypto/ed25519"
 	"errors"
 	"log/slog"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -14,6 +15,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/services/internal/security/clientcert"
 	"github.com/varve-io/varve/services/internal/security/oidc"
 )
 
@@ -24,10 +26,12 @@ type Options struct {
 	// cluster uses it while its clients move to tokens.
 	Optional  bool
 	Providers *oidc.Verifier // May be nil. [Authority.Run] runs it.
-	Logger    *slog.Logger
-	Audit     slog.Handler          // Nil sends the audit lines to Logger.
-	Metrics   prometheus.Registerer // May be nil.
-	Now       func() time.Time      // The wall clock by which credentials expire.
+	// Certificates checks the certificates of Kafka clients. It may be nil. [Authority.Run] runs it.
+	Certificates *clientcert.Verifier
+	Logger       *slog.Logger
+	Audit        slog.Handler          // Nil sends the audit lines to Logger.
+	Metrics      prometheus.Registerer // May be nil.
+	Now          func() time.Time      // The wall clock by which credentials expire.
 }
 
 // Authority checks credentials against the catalog's tokens, and issues and revokes tokens. It is
@@ -129,6 +133,9 @@ func (a *Authority) Authorize(ctx context.Context, p Principal, action Action) e
 		}
 	}
 	if !who.allows(action) {
+		if action.Verb == Work {
+			action.Verb = Consume // The refusal names the verb that a scope can have.
+		}
 		callOf(ctx, p).edit(func(e *auditEntry) { e.refused = new(action) })
 		return a.deny(who, action)
 	}
@@ -161,6 +168,8 @@ func (a *Authority) deny(who *identity, action Action) error {
 		return a.denied("%s is not allowed to manage tokens: use a token with the verb tokens", who)
 	case Monitor:
 		return a.denied("%s is not allowed to do this: use a token with the scope cluster:* or monitor:*", who)
+	case Group:
+		return a.denyGroup(who, action)
 	case Cluster:
 		action = Action{Verb: Cluster}
 	}
@@ -240,7 +249,30 @@ func (a *Authority) Visible(ctx context.Context, p Principal) (targets []Target,
 		return nil, true, nil
 	}
 	for _, s := range who.scopes {
-		targets = append(targets, s.target)
+		if !s.isGroup() {
+			targets = append(targets, s.target)
+		}
 	}
 	return targets, false, nil
+}
+
+// VisibleNamespaces is [Authority.Visible] for the names of namespaces, which it sorts.
+func (a *Authority) VisibleNamespaces(ctx context.Context, p Principal) (names []string, all bool, err error) {
+	if a == nil || p.token == "" && a.opts.Optional {
+		return nil, true, nil
+	}
+	who, err := a.identify(ctx, p)
+	if err != nil {
+		return nil, false, err
+	}
+	if who.kind == kindPeer || who.scopes.verbsOn(Target{Extent: Everything}) != 0 {
+		return nil, true, nil
+	}
+	for _, s := range who.scopes {
+		if s.target.Extent != Everything {
+			names = append(names, s.target.Namespace)
+		}
+	}
+	slices.Sort(names)
+	return slices.Compact(names), false, nil
 }

@@ -43,7 +43,10 @@ func (a *Authority) Admit(ctx context.Context, p Principal, from Origin) (_ cont
 		a.anonymous.Inc()
 		return context.WithValue(ctx, callKey{}, c), func() {}, nil
 	}
-	if c.who, err = a.identify(ctx, p); err != nil {
+	if c.who, err = a.identify(ctx, p); err == nil {
+		err = a.checkOrigin(c.who, from)
+	}
+	if err != nil {
 		if from.Forwarded && errors.Is(err, oidc.ErrExpired) { // That happened on the way, or the clocks differ.
 			return nil, nil, meta.Errorf(meta.ErrUnavailable, "the token has expired: connect again with a new one")
 		}

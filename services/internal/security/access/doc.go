@@ -7,7 +7,7 @@
 //
 // # Credentials
 //
-// An [Authority] knows five kinds of credential:
+// An [Authority] knows six kinds of credential:
 //
 //   - A token has a row in the catalog with the SHA-256 of its secret. Its id is its issuer's id,
 //     a dot and a name, so the rows form a tree under the root token. A token is valid only while
@@ -15,6 +15,8 @@
 //   - A JWT is signed by the broker that issued it, and names the token that it depends on.
 //   - The token of an identity provider has no row. Package oidc checks it and finds its scopes.
 //     After a sign-in, the provider's claims are in a JWT that a broker has signed.
+//   - A Kafka client's certificate gets its scopes from rules too. The broker that saw the handshake
+//     signs a JWT with the chain, so that it can forward requests. No client gets that JWT.
 //   - A broker's peer credential identifies it to other brokers.
 //   - A broker's recovery key, a file in its data directory, can only replace the root token.
 //

@@ -51,6 +51,9 @@ func (a *Authority) IssueJWT(ctx context.Context, p Principal, texts []string, l
 	if err != nil {
 		return JWT{}, err
 	}
+	if err := a.checkGroupScopes(ctx, who, wanted); err != nil {
+		return JWT{}, err
+	}
 	if lifetime != nil && *lifetime > MaxJWTLifetime {
 		return JWT{}, meta.Invalidf("the lifetime of a JWT is at most 1h: use a token for longer work")
 	}

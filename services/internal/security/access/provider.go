@@ -32,6 +32,8 @@ func (a *Authority) identifyAtProvider(ctx context.Context, token string) (*iden
 	switch {
 	case issuer == "" || issuer == jwtIssuer:
 		return nil, err
+	case issuer == certificateIssuer:
+		return a.identifyByCertificate(ctx, token)
 	case a.opts.Providers == nil:
 	case issuer == signInIssuer:
 		caller, err = a.verifySignIn(ctx, token, a.opts.Now())
@@ -48,13 +50,7 @@ func (a *Authority) identifyAtProvider(ctx context.Context, token string) (*iden
 	case err != nil:
 		return nil, err
 	}
-	who := &identity{kind: kindProvider, digest: digestOf(token), expires: meta.MicrosOf(caller.Expires), caller: caller}
-	for _, s := range storedScopes(caller.Scopes) {
-		s.verbs &^= Tokens.bit()
-		if !slices.Contains(who.scopes, s) {
-			who.scopes = append(who.scopes, s)
-		}
-	}
+	who := identityByRules(token, caller)
 	if len(who.scopes) == 0 {
 		message := fmt.Sprintf("no rule gives %s a scope (issuer %s: %s): ask an administrator to add one to --oidc-rules", who, caller.Issuer(), caller.Mismatch())
 		return nil, a.refuse(&refusal{reasonDenied, message, who})
@@ -63,18 +59,40 @@ func (a *Authority) identifyAtProvider(ctx context.Context, token string) (*iden
 	return who, nil
 }
 
-// SignInProblems lists what is wrong with the identity providers and their rules. The Authority may be nil.
-func (a *Authority) SignInProblems() []problem.Problem {
-	if a == nil || a.opts.Providers == nil {
+// identityByRules returns the identity of a caller whose scopes come from rules.
+func identityByRules(credential string, caller *oidc.Caller) *identity {
+	who := &identity{kind: kindProvider, digest: digestOf(credential), expires: meta.MicrosOf(caller.Expires), caller: caller}
+	for _, s := range storedScopes(caller.Scopes) {
+		s.verbs &^= Tokens.bit()
+		if !slices.Contains(who.scopes, s) {
+			who.scopes = append(who.scopes, s)
+		}
+	}
+	return who
+}
+
+// SignInProblems lists what is wrong with the identity providers and the files of rules. The Authority may be nil.
+func (a *Authority) SignInProblems() (list []problem.Problem) {
+	if a == nil {
 		return nil
 	}
-	return a.opts.Providers.Problems()
+	if a.opts.Providers != nil {
+		list = a.opts.Providers.Problems()
+	}
+	if a.opts.Certificates != nil {
+		list = append(list, a.opts.Certificates.Problems()...)
+	}
+	return list
 }
 
 // checkCaller is state.check for the token of an identity provider, which was valid earlier.
 func checkCaller(who *identity, now time.Time) *refusal {
 	if who.expired(now) || who.caller.Outdated() {
-		return &refusal{reasonRenew, "the token of " + who.String() + " is no longer valid, or its scopes have changed: connect again with a current one", who}
+		credential := "the token of "
+		if who.serial != "" {
+			credential = "the certificate of "
+		}
+		return &refusal{reasonRenew, credential + who.String() + " is no longer valid, or its scopes have changed: connect again with a current one", who}
 	}
 	return nil
 }

@@ -28,8 +28,15 @@ func (a *Authority) AllowsSome(ctx context.Context, p Principal, verb Verb, name
 		return true
 	}
 	who, err := a.identify(ctx, p)
-	return err == nil && slices.ContainsFunc(who.scopes, func(s scope) bool {
-		return s.verbs&verb.bit() != 0 && (s.target.Extent == Everything || s.target.Namespace == namespace)
+	if err != nil {
+		return false
+	}
+	verbs := verb.bit()
+	if verb == Consume {
+		verbs = who.scopes.consumingVerbs(namespace)
+	}
+	return slices.ContainsFunc(who.scopes, func(s scope) bool {
+		return s.verbs&verbs != 0 && (s.target.Extent == Everything || s.target.Namespace == namespace)
 	})
 }
 

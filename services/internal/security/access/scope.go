@@ -14,7 +14,9 @@ const (
 )
 
 // grantable returns the verbs that a scope can name, in the order in which they are printed.
-func grantable() [7]Verb { return [...]Verb{Read, Append, Consume, Manage, Tokens, Cluster, Monitor} }
+func grantable() [8]Verb {
+	return [...]Verb{Read, Append, Consume, Manage, Tokens, Cluster, Monitor, Group}
+}
 
 // verbSet has one bit for each verb of [grantable].
 type verbSet uint8
@@ -113,6 +115,9 @@ func parseScope(text string) (s scope, err error) {
 	if !ok {
 		return s, meta.Invalidf("a scope has no colon: write VERBS:TARGET, as in read,append:logs/app")
 	}
+	if verbs == string(Group) {
+		return parseGroupScope(target)
+	}
 	if s.target, err = parseTarget(target); err != nil {
 		return s, meta.Invalidf("scope %.80q: %w", text, err)
 	}
@@ -120,8 +125,10 @@ func parseScope(text string) (s scope, err error) {
 		switch verb := Verb(word); {
 		case word == "all":
 			s.verbs |= allVerbs(s.target)
+		case verb == Group:
+			return s, meta.Invalidf("scope %.80q: the target of the verb group is a group, not a stream: give it a scope of its own", text)
 		case verb.bit() == 0:
-			return s, meta.Invalidf("scope %.80q: %.40q is not a verb: use read, append, consume, manage, tokens, cluster, monitor or all", text, word)
+			return s, meta.Invalidf("scope %.80q: %.40q is not a verb: use read, append, consume, manage, tokens, cluster, monitor, group or all", text, word)
 		case verb.Operates() && s.target.Extent != Everything:
 			return s, meta.Invalidf("scope %.80q: the verb %s applies to the whole cluster: write %[2]s:*", text, verb)
 		default:
@@ -137,6 +144,7 @@ func allVerbs(t Target) verbSet {
 	for _, v := range grantable() {
 		all |= v.bit()
 	}
+	all &^= Group.bit() // It would restrict the token.
 	if t.Extent != Everything {
 		all &^= Cluster.bit()
 	}
@@ -199,10 +207,10 @@ func (list scopes) strings() []string {
 	return texts
 }
 
-// verbsOn returns the verbs that are allowed on every object of a target.
+// verbsOn returns the verbs that are allowed on every object of a target, which is not a group.
 func (list scopes) verbsOn(t Target) (verbs verbSet) {
 	for _, s := range list {
-		if s.target.covers(t) {
+		if !s.isGroup() && s.target.covers(t) {
 			verbs |= s.verbs
 		}
 	}
@@ -218,11 +226,17 @@ func (list scopes) allow(a Action) bool {
 	case a.Verb == Describe && t.Extent == Everything: // The caller filters the list.
 		return true
 	case a.Verb == Describe && t.Extent == WholeNamespace:
-		return slices.ContainsFunc(list, func(s scope) bool { return s.target.Extent == Everything || s.target.Namespace == t.Namespace })
+		return slices.ContainsFunc(list, func(s scope) bool { return s.reveals(t.Namespace) })
 	case a.Verb == Describe:
 		return list.verbsOn(t) != 0
 	case a.Verb == Tokens: // The target of each new scope is checked when a token is issued.
 		return slices.ContainsFunc(list, func(s scope) bool { return s.verbs&Tokens.bit() != 0 })
+	case a.Verb == Group:
+		return list.coverGroups(t)
+	case a.Verb == Work:
+		return list.verbsOn(t)&Consume.bit() != 0
+	case a.Verb == Consume:
+		return list.verbsOn(t)&list.consumingVerbs(a.Namespace) != 0
 	default:
 		return list.verbsOn(t)&a.Verb.bit() != 0
 	}
@@ -232,6 +246,12 @@ func (list scopes) allow(a Action) bool {
 // needed on the target of each wanted scope.
 func (list scopes) lacking(wanted scopes, extra verbSet) (scope, bool) {
 	for _, s := range wanted {
+		if s.isGroup() {
+			if missing, ok := list.lackingForGroups(s.target, extra); ok {
+				return missing, true
+			}
+			continue
+		}
 		if missing := (s.verbs | extra) &^ list.verbsOn(s.target); missing != 0 {
 			return scope{missing, s.target}, true
 		}

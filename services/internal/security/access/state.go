@@ -39,7 +39,8 @@ type identity struct {
 	row     catalog.TokenRow // Only for a token.
 	binding string           // See [bindingOf]. Only for a token or a JWT.
 	jwtID   string
-	caller  *oidc.Caller // Only for the token of an identity provider, which has no id.
+	caller  *oidc.Caller // Only for the token of an identity provider or a client's certificate, which have no id.
+	serial  string       // Only for a client's certificate.
 }
 
 // bindingOf returns the value by which a JWT names the secret of its token. A later token with the

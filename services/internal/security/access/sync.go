@@ -73,6 +73,9 @@ func (a *Authority) Run(ctx context.Context) error {
 	if a.opts.Providers != nil {
 		providers.Go(func() { a.opts.Providers.Run(ctx) })
 	}
+	if a.opts.Certificates != nil {
+		providers.Go(func() { a.opts.Certificates.Run(ctx, a.opts.Logger) })
+	}
 	// Expiry must not wait for a catalog that does not answer.
 	calls := job.Periodic{Name: job.Tokens, Delay: syncInterval, Every: syncInterval, Pass: func(context.Context) error {
 		a.endInvalidCalls()

@@ -96,6 +96,9 @@ func (a *Authority) Create(ctx context.Context, p Principal, r CreateRequest) (_
 	if err != nil {
 		return Token{}, "", err
 	}
+	if err := a.checkGroupScopes(ctx, issuer, storedScopes(row.Scopes)); err != nil {
+		return Token{}, "", err
+	}
 	err = a.change(ctx, func(s *state) (*catalog.TokenChange, error) {
 		now := a.opts.Now()
 		if existing := s.tokens[row.ID]; existing != nil && existing.row.Hash == row.Hash {

@@ -9,6 +9,9 @@
 // server then presents its broker certificate and demands one. Other callers get the public
 // certificate and are never asked for one, so that browsers show no prompt.
 //
+// Only the Kafka port asks clients for a certificate, which must be from CAs that are unrelated to
+// the brokers'. No chain is accepted both as a client's and as a broker's.
+//
 // A [Source] replaces its certificate, key and CAs together, and only with files that are complete
 // and consistent. Each handshake uses the newest set. Open connections continue, except those
 // between brokers that were made under a CA which is no longer trusted.

@@ -53,14 +53,7 @@ func checkName(c *x509.Certificate, broker string) error {
 // verify checks that a chain leads to one of the CAs and names the broker. It returns the time
 // until which the chain's issuers are valid.
 func verify(chain []*x509.Certificate, cas *x509.CertPool, broker string, usage x509.ExtKeyUsage, now time.Time) (until time.Time, err error) {
-	if len(chain) == 0 {
-		return until, errors.New("no certificate was presented")
-	}
-	o := x509.VerifyOptions{Roots: cas, Intermediates: x509.NewCertPool(), KeyUsages: []x509.ExtKeyUsage{usage}, CurrentTime: now}
-	for _, c := range chain[1:] {
-		o.Intermediates.AddCert(c)
-	}
-	paths, err := chain[0].Verify(o)
+	paths, err := pathsTo(cas, chain, usage, now)
 	if err != nil {
 		return until, err
 	}
@@ -72,6 +65,14 @@ func verify(chain []*x509.Certificate, cas *x509.CertPool, broker string, usage 
 		}
 	}
 	return until, checkName(chain[0], broker)
+}
+
+// pathsTo returns the valid paths from the first certificate of a chain to one of the CAs.
+func pathsTo(cas *x509.CertPool, chain []*x509.Certificate, usage x509.ExtKeyUsage, now time.Time) ([][]*x509.Certificate, error) {
+	if len(chain) == 0 {
+		return nil, errors.New("no certificate was presented")
+	}
+	return chain[0].Verify(x509.VerifyOptions{Roots: cas, Intermediates: poolOf(chain[1:]), KeyUsages: []x509.ExtKeyUsage{usage}, CurrentTime: now})
 }
 
 // readCertificates reads a PEM file. Unlike the standard library it refuses a file of which only

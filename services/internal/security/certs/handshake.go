@@ -65,6 +65,9 @@ func (s *Source) mutualConfig(conn net.Conn, broker string, theirUsage x509.ExtK
 			watched.chain, watched.at = state.PeerCertificates, time.Now()
 			_, err := verify(watched.chain, c.pool, broker, theirUsage, watched.at)
 			if err == nil {
+				err = s.refuseClient(watched.chain, theirUsage, watched.at)
+			}
+			if err == nil {
 				s.watch(watched)
 			}
 			return err
@@ -106,7 +109,8 @@ type Caller struct {
 	leaf *x509.Certificate // verified; nil unless the caller is a broker
 }
 
-// CallerOf returns the caller of a connection that was accepted with a configuration of a [Source].
+// CallerOf returns the caller of a connection that was accepted with a configuration of a [Source]. It is not for
+// a port that uses [Source.AskClients], where a certificate proves nothing until it is verified.
 func CallerOf(conn net.Conn) Caller {
 	secure, ok := conn.(*tls.Conn)
 	if !ok {

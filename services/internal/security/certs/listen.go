@@ -40,8 +40,8 @@ const (
 )
 
 // Listen returns a listener that speaks TLS on the connections of l. It passes on plaintext
-// connections unchanged; for that they must implement [syscall.Conn]. The caller closes the
-// result, which closes l.
+// connections unchanged; for that they must implement [syscall.Conn], and any other must speak
+// TLS. The caller closes the result, which closes l.
 func Listen(l net.Listener, config *tls.Config, plaintext Plaintext) net.Listener {
 	if plaintext == Drop {
 		return tlsListener{l, config}
@@ -127,7 +127,7 @@ func (m *mixedListener) deliver(a accepted) bool {
 func (m *mixedListener) firstByte(conn net.Conn) (byte, error) {
 	socket, ok := conn.(syscall.Conn)
 	if !ok {
-		return 0, errors.ErrUnsupported
+		return handshakeRecord, nil
 	}
 	raw, err := socket.SyscallConn()
 	if err != nil {

@@ -29,6 +29,7 @@ type Options struct {
 	Dir       string // holds the broker's files, itself or in the subdirectory Broker
 	Broker    string
 	Cert, Key string // the certificate for clients; empty means the broker's
+	ClientCA  string // the CAs of the clients that log in by certificate; may be empty
 	// Permissive lets connections between brokers use plaintext if the other end has no TLS.
 	Permissive bool
 	Logger     *slog.Logger
@@ -39,6 +40,7 @@ type Options struct {
 type Source struct {
 	opts           Options
 	broker, public *slot // nil if not configured
+	clients        *slot // likewise
 
 	conns sync.Map // Its keys are weak pointers to each trustedConn.
 
@@ -56,6 +58,14 @@ type slot struct {
 	// Only Source.Run uses these fields.
 	failures int // consecutive failed reloads
 	reported string
+}
+
+// loaded returns the current credentials, or nil for a nil slot.
+func (s *slot) loaded() *credentials {
+	if s == nil {
+		return nil
+	}
+	return s.current.Load()
 }
 
 // load reads the files and reports whether they replaced the credentials.
@@ -96,7 +106,13 @@ func Load(o Options) (*Source, error) {
 		}
 		s.broker = &slot{
 			paths: []string{filepath.Join(dir, CertFile), filepath.Join(dir, KeyFile), filepath.Join(dir, CAFile)},
-			parse: func(files []file, now time.Time) (*credentials, error) { return parseBroker(files, o.Broker, now) },
+			parse: func(files []file, now time.Time) (*credentials, error) {
+				c, err := parseBroker(files, o.Broker, now)
+				if err != nil {
+					return nil, err
+				}
+				return c, checkUnrelated(c, s.clients.loaded())
+			},
 		}
 		if _, err := s.broker.load(); err != nil {
 			return nil, fmt.Errorf("--certs-dir: %w; broker %s needs its own %s and %s, and %s: see \"varve cert --help\"", err, o.Broker, CertFile, KeyFile, CAFile)
@@ -106,6 +122,12 @@ func Load(o Options) (*Source, error) {
 		s.public = &slot{paths: []string{o.Cert, o.Key}, parse: parsePair}
 		if _, err := s.public.load(); err != nil {
 			return nil, fmt.Errorf("--tls-cert: %w", err)
+		}
+	}
+	if o.ClientCA != "" {
+		s.clients = &slot{paths: []string{o.ClientCA}, parse: s.parseClientCAs}
+		if _, err := s.clients.load(); err != nil {
+			return nil, fmt.Errorf("--kafka-client-ca: %w", err)
 		}
 	}
 	return s, nil
@@ -142,12 +164,13 @@ func (s *Source) clientFacing() *credentials {
 
 // Expiry is the end of the validity of a certificate in use.
 type Expiry struct {
-	Certificate string // broker, ca or public
+	Certificate string // broker, ca, public or client-ca
 	Path        string
 	At          time.Time
 }
 
-// Expiries lists the certificates in use. Of several CAs it lists the issuer of the broker's certificate.
+// Expiries lists the certificates in use. Of several CAs it lists the issuer of the broker's certificate,
+// and the clients' CA that expires first.
 func (s *Source) Expiries() (all []Expiry) {
 	if s.broker != nil {
 		c := s.broker.current.Load()
@@ -155,6 +178,9 @@ func (s *Source) Expiries() (all []Expiry) {
 	}
 	if s.public != nil {
 		all = append(all, Expiry{"public", s.public.paths[0], s.public.current.Load().chain[0].NotAfter})
+	}
+	if c := s.clients.loaded(); c != nil {
+		all = append(all, Expiry{"client-ca", s.clients.paths[0], c.caExpiry})
 	}
 	return all
 }
@@ -165,6 +191,7 @@ func (s *Source) Run(ctx context.Context) error {
 	reload := job.Periodic{Name: job.Certificates, Delay: reloadEvery, Every: reloadEvery, Pass: func(context.Context) error {
 		s.reload(s.broker)
 		s.reload(s.public)
+		s.reload(s.clients)
 		s.closeUntrusted(time.Now())
 		return nil
 	}}

@@ -61,6 +61,8 @@ type Caller struct {
 	key    thumbprint // Empty if a broker has signed the token.
 	file   *RuleFile
 	rules  atomic.Pointer[[]Rule] // The latest that are known to give Scopes.
+
+	withdrawn func() bool // Nil for the caller of a provider.
 }
 
 func (v *Verifier) newCaller(is *issuer, claims Claims, expires time.Time) *Caller {
@@ -70,6 +72,25 @@ func (v *Verifier) newCaller(is *issuer, claims Claims, expires time.Time) *Call
 	}
 	c.Name = cmp.Or(c.Name, c.Subject)
 	c.rules.Store(c.file.rules.Load())
+	c.Scopes = c.scopesUnder(*c.rules.Load())
+	return c
+}
+
+// Verified describes a caller whose credential is not a provider's token, and was checked elsewhere.
+type Verified struct {
+	Issuer, Name string
+	Claims       Claims
+	Expires      time.Time
+	Withdrawn    func() bool // It reports whether the credential is no longer trusted.
+}
+
+// Apply gives a caller the scopes of the rules. It may get none.
+func (f *RuleFile) Apply(v Verified) *Caller {
+	c := &Caller{
+		Subject: v.Claims.Text("sub"), Name: v.Name, Expires: v.Expires,
+		claims: v.Claims, issuer: &issuer{url: v.Issuer}, file: f, withdrawn: v.Withdrawn,
+	}
+	c.rules.Store(f.rules.Load())
 	c.Scopes = c.scopesUnder(*c.rules.Load())
 	return c
 }
@@ -94,6 +115,9 @@ func (c *Caller) Outdated() bool {
 			return true
 		}
 		c.rules.Store(rules)
+	}
+	if c.withdrawn != nil {
+		return c.withdrawn()
 	}
 	_, published := c.issuer.published.Load().keys[c.key]
 	return c.key != "" && !published

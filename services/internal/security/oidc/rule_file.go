@@ -6,10 +6,12 @@ import (
 	"fmt"
 	"log/slog"
 	"os"
+	"strings"
 	"sync/atomic"
 	"time"
 
 	"github.com/varve-io/varve/services/internal/base/job"
+	"github.com/varve-io/varve/services/internal/base/problem"
 )
 
 // reloadEvery is the time between two reads of the rules.
@@ -17,9 +19,10 @@ const reloadEvery = time.Second
 
 // RuleFile holds the last valid rules of a file.
 type RuleFile struct {
+	flag    string // It names the file in messages.
 	path    string
 	parse   func(text string) ([]Rule, error)
-	loaded  fileContent // After OpenRules, only follow uses it.
+	loaded  fileContent // After OpenRules, only Follow uses it.
 	rules   atomic.Pointer[[]Rule]
 	problem atomic.Pointer[string] // Nil while the rules are those of the file.
 }
@@ -28,7 +31,12 @@ type fileContent struct{ text, failure string }
 
 // OpenRules reads a file with [ParseRules].
 func OpenRules(path string, issuers []string, checkScopes func([]string) error) (*RuleFile, error) {
-	f := &RuleFile{path: path, parse: func(text string) ([]Rule, error) { return ParseRules([]byte(text), issuers, checkScopes) }}
+	return OpenRulesOf("--oidc-rules", path, issuers, checkScopes)
+}
+
+// OpenRulesOf is [OpenRules] for the file of any flag.
+func OpenRulesOf(flag, path string, issuers []string, checkScopes func([]string) error) (*RuleFile, error) {
+	f := &RuleFile{flag: flag, path: path, parse: func(text string) ([]Rule, error) { return ParseRules([]byte(text), issuers, checkScopes) }}
 	return f, f.load(f.read())
 }
 
@@ -52,9 +60,18 @@ func (f *RuleFile) load(content fileContent) error {
 	return err
 }
 
-// follow reloads the rules until ctx ends. It compares contents, because Kubernetes changes a
+// Problems says why the file cannot be used, if that is so.
+func (f *RuleFile) Problems() []problem.Problem {
+	text := f.problem.Load()
+	if text == nil {
+		return nil
+	}
+	return []problem.Problem{problem.New(problem.SignInRules, "%s", strings.ToValidUTF8(*text, "?"))}
+}
+
+// Follow reloads the rules until ctx ends. It compares contents, because Kubernetes changes a
 // mounted file by replacing a link further up its path.
-func (f *RuleFile) follow(ctx context.Context, logger *slog.Logger) {
+func (f *RuleFile) Follow(ctx context.Context, logger *slog.Logger) {
 	if info, err := os.Stat(f.path); err == nil && !info.Mode().IsRegular() {
 		return // A pipe can be read only once.
 	}
@@ -66,12 +83,12 @@ func (f *RuleFile) follow(ctx context.Context, logger *slog.Logger) {
 			return nil
 		}
 		if err := f.load(content); err != nil {
-			f.problem.Store(new(fmt.Sprintf("--oidc-rules %s cannot be used, so the earlier rules still apply: %.300s", f.path, err)))
-			logger.Error("cannot reload --oidc-rules; the earlier rules still apply", "file", f.path, "error", err)
+			f.problem.Store(new(fmt.Sprintf("%s %s cannot be used, so the earlier rules still apply: %.300s", f.flag, f.path, err)))
+			logger.Error("cannot reload "+f.flag+"; the earlier rules still apply", "file", f.path, "error", err)
 			return err
 		}
 		f.problem.Store(nil)
-		logger.Info("reloaded --oidc-rules", "file", f.path, "rules", len(*f.rules.Load()))
+		logger.Info("reloaded "+f.flag, "file", f.path, "rules", len(*f.rules.Load()))
 		return nil
 	}}.Run(ctx) // No pass ends the job.
 }

@@ -82,7 +82,7 @@ func (v *Verifier) Run(ctx context.Context) {
 			})
 		})
 	}
-	v.opts.Rules.follow(ctx, v.opts.Logger)
+	v.opts.Rules.Follow(ctx, v.opts.Logger)
 	running.Wait()
 }
 
@@ -96,8 +96,7 @@ func (v *Verifier) Problems() (list []problem.Problem) {
 	for _, is := range v.issuers {
 		add(problem.SignIn, is.problem.Load())
 	}
-	add(problem.SignInRules, v.opts.Rules.problem.Load())
-	return list
+	return append(list, v.opts.Rules.Problems()...)
 }
 
 // ErrOtherIssuer says that a credential does not claim to come from any of the providers.

@@ -86,7 +86,8 @@ function createToken() {
       { name: "name", label: "Name", half: true, hint: "Up to 32 of a-z 0-9 _ -" },
       { name: "ttl", label: "Expires in", half: true, placeholder: "90d", parse: parseDuration, hint: "If it is empty, the token expires with yours." },
       { name: "scopes", label: "Scopes", type: "textarea", required: true, placeholder: "read,append:logs/app\nconsume:jobs/*", parse: (text) => text.trim().split(/\s+/),
-        hint: "One VERBS:TARGET on each line. The verbs are read, append, consume, manage, tokens, cluster, monitor and all. A target is a namespace, a stream, a prefix with *, or * alone." },
+        hint: "One VERBS:TARGET on each line. The verbs are read, append, consume, manage, tokens, cluster, monitor and all. A target is a namespace, a stream, a prefix with *, or * alone. " +
+          "With group:NAMESPACE/NAME or group:NAMESPACE/PREFIX*, the token can use only those groups and queues." },
     ],
     action: "Create",
     submit: (values) => (request = call("TokenService/CreateToken", values)),

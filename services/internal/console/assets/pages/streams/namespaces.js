@@ -24,6 +24,7 @@ export function namespaces({ root, params, signal, reload }) {
     { title: "Default shards", numeric: true, optional: true, cell: (n) => n.settings?.defaultShards || 1 },
     { title: "Default retention", optional: true, cell: (n) => retention(n.settings?.streams) },
     { title: "Default TTL", optional: true, cell: (n) => exactDuration(n.settings?.defaultTtl) || "none" },
+    { title: "Group scopes", optional: true, cell: (n) => (n.settings?.requireGroupScopes ? "required" : "optional") },
     { title: "Created", optional: true, cell: (n) => when(n.createTime) },
     { title: "Actions", actions: true, cell: (n) => [
       button("Edit", thenReload(() => edit(n)), { kind: "small", name: `Edit ${n.name}` }),
@@ -65,12 +66,13 @@ function edit(namespace) {
         hint: "A new stream is deleted when it is unused for this long. Existing and compacted streams are not affected." },
       { name: "createOnAppend", label: "Create a missing stream on its first append", type: "checkbox", value: own.createOnAppend },
       { name: "createOnRead", label: "Create a missing stream on its first read", type: "checkbox", value: own.createOnRead },
+      { name: "requireGroupScopes", label: "Require a group scope to use a group or a queue", type: "checkbox", value: own.requireGroupScopes },
     ],
     advanced: settingFields(own.streams),
     action: namespace ? "Save" : "Create",
     async submit(values) {
-      const { name, createOnAppend, createOnRead, defaultShards = 0, defaultTtl = "0s" } = values;
-      const settings = { createOnAppend, createOnRead, defaultShards, defaultTtl, streams: changedSettings(values, own.streams) };
+      const { name, createOnAppend, createOnRead, requireGroupScopes, defaultShards = 0, defaultTtl = "0s" } = values;
+      const settings = { createOnAppend, createOnRead, requireGroupScopes, defaultShards, defaultTtl, streams: changedSettings(values, own.streams) };
       if (namespace) await call("CatalogService/UpdateNamespace", { namespace: namespace.name, revision: namespace.revision, settings });
       else await call("CatalogService/CreateNamespace", { namespace: name.trim(), requestId: id, settings });
       toast(namespace ? "Saved the settings." : `Created ${name}.`);

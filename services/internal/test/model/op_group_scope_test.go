@@ -1,0 +1,65 @@
+package model
+
+import (
+	"slices"
+	"strings"
+
+	v1 "github.com/varve-io/varve/sdk/proto/varve/v1"
+)
+
+// useGroupScopes checks which groups a token with a group scope and one without may use, while the namespace
+// may require such scopes. It leaves the namespace as it was.
+func (r *run) useGroupScopes() {
+	s := r.pick(anyStream)
+	if s == nil || !r.tokens {
+		return
+	}
+	r.heal()
+	root, required := r.as(r.target.rootToken()), r.oneIn(2)
+	pattern := oneOf(r, "team-a", "team-*", "*")
+	onStream, onGroups := "consume:"+s.name, "group:"+s.namespace()+"/"+pattern
+	r.say("use a token for %s; the namespace requires group scopes: %t", onGroups, required)
+	parent := call[v1.CreateTokenResponse](root, &v1.CreateTokenRequest{Scopes: []string{"tokens,read," + onStream, onGroups}})
+	plain := call[v1.CreateTokenResponse](root, &v1.CreateTokenRequest{Scopes: []string{onStream}})
+	issuer := r.as(parent.GetSecret())
+	expect[v1.CreateTokenResponse](issuer, &v1.CreateTokenRequest{Scopes: []string{onStream}}, denied)
+	expect[v1.CreateJwtResponse](issuer, &v1.CreateJwtRequest{Scopes: []string{onStream}}, denied)
+	scopes := []string{oneOf(r, onStream, "read,"+onStream), onGroups}
+	user := r.as(call[v1.CreateJwtResponse](issuer, &v1.CreateJwtRequest{Scopes: scopes}).GetJwt())
+	if r.oneIn(2) {
+		user = r.as(call[v1.CreateTokenResponse](issuer, &v1.CreateTokenRequest{Scopes: scopes}).GetSecret())
+	}
+	require := func(on bool) {
+		settings := &v1.NamespaceSettings{RequireGroupScopes: &on}
+		call[v1.UpdateNamespaceResponse](root, &v1.UpdateNamespaceRequest{Namespace: s.namespace(), Settings: settings})
+	}
+	if required {
+		require(true)
+		defer require(false)
+	}
+	oneOf(r, r.restartAll, func() {}, func() {})()
+	user.entry++
+	user.checkGroups(s, func(group string) bool {
+		prefix, wild := strings.CutSuffix(pattern, "*")
+		return group == pattern || wild && strings.HasPrefix(group, prefix)
+	})
+	r.as(plain.GetSecret()).checkGroups(s, func(string) bool { return !required })
+	for _, token := range []*v1.CreateTokenResponse{parent, plain} {
+		call[v1.RevokeTokenResponse](root, &v1.RevokeTokenRequest{Id: token.GetToken().GetId()})
+	}
+}
+
+// checkGroups tries some names as a queue and as a group. The requests name no existing incarnation, so they change nothing.
+func (r *run) checkGroups(s *stream, allowed func(group string) bool) {
+	none, refusals := new(uint64(1)), slices.Concat(streamGone, []v1.Reason{denied})
+	for _, group := range []string{"team-a", "team-ab", "other"} {
+		got := map[string]v1.Reason{}
+		_, got["queue"] = try[v1.ReceiveResponse](r, &v1.ReceiveRequest{Stream: s.name, Incarnation: none, Group: group}, refusals...)
+		_, got["group"] = try[v1.GetProgressResponse](r, &v1.GetProgressRequest{Stream: s.name, Incarnation: none, Group: s.namespace() + "/" + group}, refusals...)
+		for kind, reason := range got {
+			if want := allowed(group); (reason != denied) != want {
+				fail("the token may use the %s %s on %s: %t, want %t", kind, group, s.name, !want, want)
+			}
+		}
+	}
+}
