@@ -67,6 +67,9 @@ func TestEveryFlagHasKeyAndVariable(t *testing.T) {
 		if other, ok := map[string]string{"tls-cert": "--tls-key=k", "tls-key": "--tls-cert=c", "kafka-advertise": "--kafka-listen=127.0.0.1:2"}[f.Name]; ok {
 			with = []string{other}
 		}
+		if other, ok := map[string]string{"kafka-client-ca": "--kafka-client-rules=r", "kafka-client-rules": "--kafka-client-ca=c"}[f.Name]; ok {
+			with = []string{other, "--certs-dir=d"}
+		}
 		if _, err := load(t, f.Name+": "+value+"\n", nil, with...); err != nil {
 			t.Errorf("in the file: %v", err)
 		}

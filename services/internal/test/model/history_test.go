@@ -29,7 +29,7 @@ func features() [][]operation {
 			{3, (*run).compactForAWhile}, {1, (*run).switchTimestamps}, {2, (*run).switchCompression}, {2, (*run).stopWriters},
 		},
 		{{2, (*run).configureNamespace}, {1, (*run).deleteNamespace}, {1, (*run).setQuota}, {1, (*run).exhaustTenant}, {1, (*run).exceedQuotas}},
-		{{3, (*run).useTokens}, {2, (*run).useGroupScopes}},
+		{{3, (*run).useTokens}},
 		{{2, (*run).rebalance}, {2, (*run).rebalanceTopic}},
 		{{5, (*run).commitPosition}, {2, (*run).forgetPosition}, {4, (*run).consume}, {3, (*run).deleteGroup}},
 		{

@@ -3,6 +3,7 @@ package model
 import (
 	"slices"
 	"strings"
+	"testing"
 
 	v1 "github.com/varve-io/varve/sdk/proto/varve/v1"
 )
@@ -61,5 +62,26 @@ func (r *run) checkGroups(s *stream, allowed func(group string) bool) {
 				fail("the token may use the %s %s on %s: %t, want %t", kind, group, s.name, !want, want)
 			}
 		}
+	}
+}
+
+// The seed of a history decides whether its cluster has tokens.
+func TestGroupScopesHoldInHistoriesWithTokens(t *testing.T) {
+	withTokens := 0
+	for seed := uint64(1); seed <= 30 && withTokens < 2; seed++ {
+		mustPass(t, history{seed: seed, steps: []step{{func(r *run) {
+			if !r.tokens {
+				return
+			}
+			withTokens++
+			r.ensureNamespace("default")
+			r.createIn("default", false)
+			for range 4 {
+				r.useGroupScopes()
+			}
+		}, seed}}})
+	}
+	if withTokens < 2 {
+		t.Errorf("%d histories had tokens, want 2", withTokens)
 	}
 }

@@ -67,6 +67,7 @@ func (r *run) useTokens() {
 		_, reason := try[v1.GetStreamResponse](user, &v1.GetStreamRequest{Stream: s.name}, unauthenticated)
 		return reason == accepted
 	})
+	r.useGroupScopes()
 }
 
 // checkScope tries every verb on a stream and on similar names. The requests name no existing incarnation, so they change nothing.

@@ -1,4 +1,3 @@
-// Package certstest issues certificates with any names and issuers, for tests.
 package certstest
 
 import (

@@ -1,0 +1,2 @@
+// Package certstest issues certificates with any names and issuers, for tests.
+package certstest
