@@ -91,7 +91,7 @@ func TestImportDirection(t *testing.T) {
 // The import table could allow two folders to import each other through different packages.
 func TestFoldersImportInOneDirection(t *testing.T) {
 	const internal = module + "/services/internal/"
-	topFirst := strings.Fields(`test cli node console edge rest kafka api restore record health backend broker control
+	topFirst := strings.Fields(`test cli migrate node console edge rest kafka api restore record health backend broker control
 		push feed queue table recovery storage replica transaction group peer security cluster run limit base`)
 	level := func(importPath string) int {
 		folder, _, _ := strings.Cut(strings.TrimPrefix(importPath, internal), "/")

@@ -132,6 +132,8 @@ var rooms = []room{
 	{path: "services/internal/backend", may: []string{"services/internal/recovery/outdated", "services/internal/cluster/fitness", "services/internal/recovery/owner", "services/internal/peer", "services/internal/security/certs", "meta", "meta/catalog", "meta/etcdkv", "tiering", "tiering/bucket/...", "tiering/pack", "wal", "wal/vfs", "services/internal/run"}, tests: fakes},
 	{path: "services/internal/restore", may: slices.Concat(lower, recovering, []string{"sdk", "services/internal/recovery/owner", "services/internal/backend", "services/internal/broker", "services/internal/record"}), tests: slices.Concat(fakes, []string{"services/internal/storage/archive"})},
 	{path: "services/internal/node", may: slices.Concat(lower, []string{"services/internal/recovery/outdated", "services/internal/push", "services/internal/feed", "services/internal/limit/quota", "services/internal/security/oidc", "services/internal/security/browser", "services/internal/security/certs", "services/internal/security/clientcert", "services/internal/console", "meta/etcdkv", "sdk/proto/...", "services/internal/security/access", "services/internal/api/...", "services/internal/backend", "services/internal/broker", "services/internal/control", "services/internal/edge", "services/internal/health", "services/internal/kafka", "services/internal/rest", "services/internal/cluster/membership"}), tests: slices.Concat(fakes, []string{"sdk"})},
+	{path: "services/internal/migrate/acl", may: []string{"meta"}, tests: []string{"services/internal/security/access"}},
+	{path: "services/internal/migrate/clientconfig", tests: []string{"infra/apt"}},
 	{path: "services/internal/cli", may: []string{"..."}},
 	{path: "services/internal/test/nodetest", may: []string{"..."}},
 	{path: "services/internal/test", tests: []string{"..."}},
@@ -247,7 +249,7 @@ var only = []struct {
 	{"github.com/minio/minio/", nil, "the server is a separate process, never a library"},
 	{"github.com/minio/minio-go/", []string{"infra", "loadtest", "tiering", "services/bench"}, "an independent client, for stack, demonstration and checks"},
 	{"github.com/anishathalye/porcupine/", []string{"loadtest"}, "linearizability is judged from outside"},
-	{"github.com/twmb/franz-go/pkg/kgo/", []string{"loadtest/peers"}, "the server needs only the messages, and the client stays out of the main module"},
+	{"github.com/twmb/franz-go/pkg/kgo/", []string{"loadtest/peers", "services/internal/migrate"}, "the server needs only the messages, and only a move from Kafka needs the client"},
 	{"github.com/hanwen/go-fuse/", []string{"infra/disk"}, "no running service needs it"},
 	{"github.com/spf13/", []string{"services/internal/cli", "services/internal/node", "services/internal/test/nodetest", "services/internal/run", "services/varve", "loadtest", "infra"}, "flags belong to programs"},
 }
