@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"regexp"
 	"strings"
-	"unicode"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/sasl"
@@ -107,14 +106,30 @@ func parseProtocol(protocol setting) (useTLS, useSASL bool, err error) {
 var brokerAddress = regexp.MustCompile(`^(?:[\w-]+://)?((?:[\w.-]+|\[[\w:.%]+\])(?::\d{1,5})?)/?$`)
 
 func parseBrokers(list setting) ([]string, error) {
-	isSeparator := func(r rune) bool { return r == ',' || unicode.IsSpace(r) }
 	var brokers []string
-	for i, entry := range strings.FieldsFunc(list.value, isSeparator) {
-		match := brokerAddress.FindStringSubmatch(entry)
-		if match == nil {
-			return nil, list.errorf("entry %d is not an address: write HOST:PORT,HOST:PORT without quotes or a comment", i+1)
+	for part := range strings.SplitSeq(list.value, ",") {
+		entries := strings.Fields(part)
+		for i, entry := range entries {
+			number := len(brokers) + 1
+			match := brokerAddress.FindStringSubmatch(entry)
+			if match == nil {
+				return nil, list.errorf("entry %d is not an address: write HOST:PORT,HOST:PORT without quotes or a comment", number)
+			}
+			if list.continued && looksLikeKey(match[1], i < len(entries)-1) {
+				return nil, list.errorf("entry %d looks like the key of a setting: remove the backslash after the last address, or write HOST:PORT,HOST:PORT", number)
+			}
+			brokers = append(brokers, match[1])
 		}
-		brokers = append(brokers, match[1])
 	}
 	return brokers, nil
+}
+
+// looksLikeKey reports whether a supposed address is the beginning of a line that a stray backslash has joined to
+// the list. Java allows "KEY VALUE" and "KEY:VALUE", and the value, which may be a password, must not become an address.
+func looksLikeKey(address string, blankFollows bool) bool {
+	host, _, hasPort := strings.Cut(strings.ToLower(address), ":")
+	if !hasPort && blankFollows {
+		return true
+	}
+	return dialectOfKey(host) != unrelated || strings.HasSuffix(host, ".password") || strings.HasSuffix(host, ".secret")
 }

@@ -108,7 +108,7 @@ func parseSetting(lines []string, dialectOf func(key string) dialect) (setting, 
 	if err != nil {
 		return setting{}, 0, err
 	}
-	return setting{key: key, value: strings.TrimSpace(value)}, count, nil
+	return setting{key: key, value: strings.TrimSpace(value), continued: count > 1}, count, nil
 }
 
 // splitLine returns the key of a line in lower case, and its value as it is written. The key ends at

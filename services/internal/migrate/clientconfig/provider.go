@@ -58,25 +58,45 @@ func providerOf(file properties, alias string) string {
 	return ""
 }
 
+// The arguments of references that have no default value. Other programs allow one, as in ${env:NAME:-VALUE}.
+// It is often a password, so an error shows an argument only if it has one of these forms.
+var (
+	plainVariable = regexp.MustCompile(`^\w+$`)
+	plainLocation = regexp.MustCompile(`^([A-Za-z]:[/\\])?[^:]*(:[\w.][\w./-]*)?$`)
+)
+
 func provide(provider, argument string) (string, error) {
 	switch provider {
 	case "env":
 		return fromEnvironment(argument)
 	case "file":
-		return fromProperties(argument)
+		value, err := fromProperties(argument)
+		return value, hideDefault(err, argument, "${file:PATH:KEY}")
 	case "directory":
-		return fromDirectory(argument)
+		value, err := fromDirectory(argument)
+		return value, hideDefault(err, argument, "${directory:PATH:FILE}")
 	}
 	return "", errors.New("the value refers to a configuration provider that is not supported: use ${env:NAME}, ${file:PATH:KEY} or ${directory:PATH:FILE}")
+}
+
+// hideDefault replaces the error of a reference to a file if its argument may include a default value.
+func hideDefault(err error, argument, form string) error {
+	if err == nil || plainLocation.MatchString(argument) {
+		return err
+	}
+	return fmt.Errorf("the reference names no value that can be read, and default values are not supported: write %s", form)
 }
 
 func fromEnvironment(name string) (string, error) {
 	name = strings.TrimPrefix(name, ":") // The path before the name may be given, but empty.
 	value, found := os.LookupEnv(name)
-	if !found {
-		return "", fmt.Errorf("the environment variable %s is not set", name)
+	if found {
+		return value, nil
 	}
-	return value, nil
+	if !plainVariable.MatchString(name) {
+		return "", errors.New("the reference names no environment variable that is set, and default values are not supported: write ${env:NAME}")
+	}
+	return "", fmt.Errorf("the environment variable %s is not set", name)
 }
 
 func fromProperties(argument string) (string, error) {

@@ -10,6 +10,8 @@ type setting struct {
 	key   string
 	value string
 	line  int
+
+	continued bool // A backslash has joined further lines to the value.
 }
 
 func (s setting) isSet() bool { return s.value != "" }
