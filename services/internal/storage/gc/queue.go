@@ -145,7 +145,10 @@ func (q *queue) add(id meta.ShardID, t Term, found tiering.Findings, now time.Ti
 func (q *queue) addScanned(r scanRequest, t Term, found tiering.Findings, now time.Time) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if w := q.shards[r.shard]; w == nil || r.seq >= w.firstScan {
+	w := q.shards[r.shard]
+	if w != nil && len(found.Garbage) > 0 && t.compare(w.term) < 0 { // The shard woke during the scan, which starts no other.
+		q.wantScan(r.shard, now, false)
+	} else if w == nil || r.seq >= w.firstScan {
 		q.insert(r.shard, t, found, now)
 	}
 }

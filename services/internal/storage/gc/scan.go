@@ -192,6 +192,9 @@ func mayHaveGarbage(row catalog.ShardRow, inherited meta.Lineage) bool {
 // not lead can prove nothing, so it queues nothing: it leads the shard, and that epoch scans.
 func (c *Collector) probe(ctx context.Context, row catalog.ShardRow, keep holds, shard Shard) error {
 	mark := shard.LastMark()
+	if mark == 0 && row.Base.Lineage == row.Lineage { // The shard is waking, or has archived nothing since it woke.
+		mark = row.Base.Mark
+	}
 	if mark == 0 { // The records are all in the log, and archiving them opens an epoch.
 		return nil
 	}
@@ -205,7 +208,11 @@ func (c *Collector) probe(ctx context.Context, row catalog.ShardRow, keep holds,
 	}
 	leading, cancel := context.WithTimeout(ctx, stepTimeout)
 	defer cancel()
-	return shard.Lead(leading)
+	if err := shard.Lead(leading); err != nil {
+		return err
+	}
+	c.Scan(row.ID) // The first epoch after a wake does not scan by itself.
+	return nil
 }
 
 func (c *Collector) enqueue(r scanRequest, row catalog.ShardRow) func(tiering.Findings) {
