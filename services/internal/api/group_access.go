@@ -24,7 +24,7 @@ func (c *Core) AuthorizeGroup(ctx context.Context, by Caller, namespace, group s
 }
 
 // AuthorizeQueue is [Core.AuthorizeGroup] for a queue, after the verb consume was authorized on its stream. A
-// caller with a group scope may have passed that with the verb read, which must not let it set up a push.
+// caller with a group scope may have passed that with the verb read, which must not let it use or change a queue.
 func (c *Core) AuthorizeQueue(ctx context.Context, by Caller, stream meta.StreamName, queue string) error {
 	if err := c.AuthorizeGroup(ctx, by, stream.Namespace, queue); err != nil {
 		return err

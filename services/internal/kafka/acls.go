@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/varve-io/varve/services/internal/api"
+	"github.com/varve-io/varve/services/internal/base/groupid"
 	"github.com/varve-io/varve/services/internal/security/access"
 )
 
@@ -89,10 +90,10 @@ func aclsOf(token access.Token, namespace string, requiresGroupScopes bool) (acl
 func groupACLs(target access.Target) []acl {
 	groups := aclResource{kmsg.ACLResourceTypeGroup, kmsg.ACLResourcePatternTypeLiteral, "*"}
 	if target.Extent == access.OneStream {
-		groups.name = groupID(target.Name)
+		groups.name = groupid.ID(target.Name)
 	} else if target.Name != "" {
 		groups.pattern = kmsg.ACLResourcePatternTypePrefixed
-		groups.name = groupID(target.Name)
+		groups.name = groupid.ID(target.Name)
 	}
 	return []acl{{groups, kmsg.ACLOperationRead}, {groups, kmsg.ACLOperationDescribe}, {groups, kmsg.ACLOperationDelete}}
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/varve-io/varve/services/internal/api"
 	"github.com/varve-io/varve/services/internal/api/groupapi"
+	"github.com/varve-io/varve/services/internal/base/groupid"
 )
 
 const (
@@ -71,7 +72,7 @@ func (s *Server) describeGroups(ctx context.Context, c *call, r *kmsg.DescribeGr
 		if errors.Is(err, groupapi.ErrNoGroup) || errors.Is(err, groupapi.ErrGroupName) {
 			answer.State = "Dead"
 			if r.Version >= 6 { // KIP-1043
-				answer.ErrorCode, answer.ErrorMessage = CodeGroupIDNotFound, new("Group "+name+" not found.")
+				answer.ErrorCode, answer.ErrorMessage = CodeGroupIDNotFound, new(api.Clip("Group "+name+" not found."))
 			}
 		} else if answer.ErrorCode = c.groupCode(err); err == nil && r.IncludeAuthorizedOperations {
 			answer.AuthorizedOperations = groupOperations
@@ -122,7 +123,7 @@ func (s *Server) listGroups(ctx context.Context, c *call, r *kmsg.ListGroupsRequ
 	for _, g := range groups {
 		if kind, state := typeAndState(&g); wantsType(kind) && wantsState(state) {
 			out.Groups = append(out.Groups, kmsg.ListGroupsResponseGroup{
-				Group: groupID(g.Name), ProtocolType: groupProtocolType(&g), GroupState: state, GroupType: kind,
+				Group: groupid.ID(g.Name), ProtocolType: groupProtocolType(&g), GroupState: state, GroupType: kind,
 			})
 		}
 	}

@@ -7,6 +7,7 @@ import (
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/services/internal/api"
 	"github.com/varve-io/varve/services/internal/api/groupapi"
+	"github.com/varve-io/varve/services/internal/base/groupid"
 )
 
 // groupCodes suits the errors of a request about a group. A client looks for the coordinator again
@@ -80,7 +81,7 @@ func (c *call) positionCode(err error, inUse int16) int16 {
 }
 
 func (c *call) group(id string) groupapi.GroupName {
-	return groupapi.GroupName{Namespace: c.namespace, Group: groupName(id)}
+	return groupapi.GroupName{Namespace: c.namespace, Group: groupid.Name(id)}
 }
 
 func (c *call) member(group, member string, instance *string, generation int32) groupapi.ClassicCaller {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/services/internal/api/groupapi"
+	"github.com/varve-io/varve/services/internal/base/groupid"
 )
 
 // The kinds of key in FindCoordinator.
@@ -31,7 +32,7 @@ func (s *Server) findCoordinator(ctx context.Context, c *call, r *kmsg.FindCoord
 	case groupKey:
 		names := make([]string, len(keys))
 		for i, key := range keys {
-			names[i] = groupName(key)
+			names[i] = groupid.Name(key)
 		}
 		found, err = s.api.Classic.Locate(ctx, c.caller, c.namespace, names)
 	case transactionKey:

@@ -165,6 +165,15 @@ func TestALongTopicNameIsNotCopiedForEachPartition(t *testing.T) {
 	})
 }
 
+// longTopicName is a Metadata request with a name that is too long for Kafka's strings, which kmsg does not encode.
+type longTopicName struct{ *kmsg.MetadataRequest }
+
+func (longTopicName) AppendTo(b []byte) []byte {
+	const size = math.MaxInt16 + 1
+	b = binary.AppendUvarint(append(append(b, 2), make([]byte, 16)...), size+1) // There is one topic, without an id.
+	return append(append(b, strings.Repeat("a", size)...), 0, 0, 0, 0)
+}
+
 func TestStringsAndNestedTagsAreBounded(t *testing.T) {
 	// Tag 1 of a Fetch is an object of 12 bytes that has tags of its own.
 	state := binary.AppendUvarint(make([]byte, 12), 300_000)
@@ -174,7 +183,7 @@ func TestStringsAndNestedTagsAreBounded(t *testing.T) {
 	nested := fetchOf("orders", 0)
 	nested.UnknownTags.Set(1, state)
 	bubble(t, settings{}, func(t *testing.T, w *world) {
-		for i, r := range []kmsg.Request{metadataOf(strings.Repeat("a", math.MaxInt16+1)), nested} {
+		for i, r := range []kmsg.Request{longTopicName{metadataOf()}, nested} {
 			c := w.dial(w.Nodes[0])
 			c.send(r)
 			c.wantClosed()

@@ -190,8 +190,11 @@ func (s Groups) commit(ctx context.Context, by api.Caller, t *api.Target, r *Com
 		if err := s.queues.ExtendQueue(ctx, id, r.Group); err != nil {
 			return nil, s.core.ExplainCommand(t, err)
 		}
-	} else if err := s.queues.AuthorizeForget(ctx, by, id, r.Group); err != nil {
-		return nil, s.core.ExplainCommand(t, err)
+	}
+	if r.Rewind || c.Forget {
+		if err := s.queues.AuthorizeReset(ctx, by, id, r.Group, c.Forget); err != nil {
+			return nil, s.core.ExplainCommand(t, err)
+		}
 	}
 	if err := s.admitOutsideCommit(ctx, by, id, &commit); err != nil {
 		return nil, s.core.ExplainCommand(t, err)

@@ -9,14 +9,18 @@ import (
 	"github.com/varve-io/varve/services/internal/security/access"
 )
 
-// This file guards the operations that need only the verb "consume", unless they would change a push.
+// This file guards the operations that need more rights if their object is a queue or has a push. A change of a
+// queue needs the verb "consume" itself, and a change of a push also needs "manage".
 
 func (c *state) authorizePush(ctx context.Context, by api.Caller, stream meta.StreamName) error {
 	return c.core.Authorize(ctx, by, access.Action{Verb: access.Manage, Namespace: stream.Namespace, Stream: stream.Name})
 }
 
-// AuthorizeQueueDelete guards the delete of a queue, which removes its push.
+// AuthorizeQueueDelete guards the delete of a queue, which removes its dead letters and its push.
 func (c Service) AuthorizeQueueDelete(ctx context.Context, by api.Caller, q queue.Ref) error {
+	if err := c.core.AuthorizeQueue(ctx, by, q.Stream, q.Group); err != nil {
+		return err
+	}
 	return c.authorizePushIf(ctx, by, q, func(s QueueShard) bool { return s.Push.URL != "" })
 }
 
@@ -33,11 +37,21 @@ func (c *state) authorizePushIf(ctx context.Context, by api.Caller, q queue.Ref,
 	return err
 }
 
-// AuthorizeForget guards the removal of a position, which removes a queue's push from that shard.
-func (c Service) AuthorizeForget(ctx context.Context, by api.Caller, id meta.ShardID, group string) error {
+// AuthorizeReset guards a commit that rewinds or forgets a position. A shard refuses every other commit to a queue.
+// Forgetting the position of a queue removes the queue and its push from that shard.
+func (c Service) AuthorizeReset(ctx context.Context, by api.Caller, id meta.ShardID, group string, forget bool) error {
 	stored, err := c.broker.Positions(ctx, id, group)
-	if len(stored.Groups) > 0 && stored.Groups[0].Queue != nil && stored.Groups[0].Queue.Settings.Options.Push.URL != "" {
+	if err != nil {
+		return err
+	}
+	if len(stored.Groups) == 0 || stored.Groups[0].Queue == nil {
+		return nil
+	}
+	if err := c.core.AuthorizeQueue(ctx, by, id.Stream, group); err != nil {
+		return err
+	}
+	if forget && stored.Groups[0].Queue.Settings.Options.Push.URL != "" {
 		return c.authorizePush(ctx, by, id.Stream)
 	}
-	return err
+	return nil
 }

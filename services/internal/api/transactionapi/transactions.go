@@ -77,13 +77,14 @@ func (s Transactions) authorizeID(ctx context.Context, by api.Caller, id string)
 	return name, may, err
 }
 
-// authorizeProducer authorizes a request of a producer.
+// authorizeProducer authorizes a request of a producer. The verb read with a group scope is not enough, because
+// no scope names transactional ids, and whoever takes an id fences its producer.
 func (s Transactions) authorizeProducer(ctx context.Context, by api.Caller, producer TransactionProducer) (transaction.Caller, error) {
 	name, may, err := s.authorizeID(ctx, by, producer.Name)
 	if err != nil {
 		return transaction.Caller{}, err
 	}
-	if a := s.core.Authority; !a.AllowsSome(ctx, by.Principal, access.Append, name.Namespace) && !a.AllowsSome(ctx, by.Principal, access.Consume, name.Namespace) {
+	if a := s.core.Authority; !a.AllowsSome(ctx, by.Principal, access.Append, name.Namespace) && !a.AllowsSome(ctx, by.Principal, access.Work, name.Namespace) {
 		return transaction.Caller{}, meta.Errorf(meta.ErrDenied, "a transaction needs a token that may append or consume in namespace %s", name.Namespace)
 	}
 	return transaction.Caller{Name: name, Producer: producer.ProducerEpoch, Guard: guardOf(may, access.Append, access.Consume)}, s.requireTransactions(ctx)

@@ -9,6 +9,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"pgregory.net/rapid"
+
+	"github.com/varve-io/varve/services/internal/base/groupid"
+	"github.com/varve-io/varve/services/internal/security/access"
 )
 
 // request is something that a client asks of Kafka.
@@ -45,9 +48,9 @@ func scopesAllow(scopes []string, verb, name string) bool {
 	return slices.ContainsFunc(scopes, func(scope string) bool {
 		verbs, pattern, _ := strings.Cut(scope, ":n/")
 		prefix, isPrefix := strings.CutSuffix(pattern, "*")
-		named := pattern == groupName(name)
+		named := pattern == groupid.Name(name)
 		if isPrefix {
-			named = strings.HasPrefix(name, prefix) || strings.HasPrefix(groupName(name), prefix)
+			named = strings.HasPrefix(name, prefix) || strings.HasPrefix(groupid.Name(name), prefix)
 		}
 		return named && slices.Contains(strings.Split(verbs, ","), verb)
 	})
@@ -76,7 +79,7 @@ func TestScopesAgreeWithKafkasAuthorizer(t *testing.T) {
 			t.Fatalf("the report depends on the order of the rules:\n%s", diff)
 		}
 		for _, principal := range report.Principals {
-			if err := checkParses(principal.Scopes); err != nil {
+			if err := access.CheckRuleScopes(principal.Scopes); err != nil {
 				t.Fatalf("a token with the scopes %q is refused: %v", principal.Scopes, err)
 			}
 			warned := slices.ContainsFunc(report.Untranslated, func(r Rule) bool {

@@ -51,7 +51,7 @@ func (h rights) whyNotGranted(r rule) string {
 
 func (h rights) whyWithheld(v verb, on resources) string {
 	var denials []string
-	for _, denial := range h.denials(v.operations, on) {
+	for _, denial := range h.denials(v, on) {
 		denials = append(denials, denial.String())
 	}
 	if len(denials) > 0 {

@@ -11,6 +11,10 @@ type verb struct {
 	name       string
 	kind       kmsg.ACLResourceType
 	operations []kmsg.ACLOperation
+	// included has further operations that the verb allows. Kafka need not allow them, but must not deny them.
+	included []kmsg.ACLOperation
+	// note says what the verb allows beyond its operations.
+	note string
 }
 
 const (
@@ -25,12 +29,19 @@ const (
 func verbs() []verb {
 	const topic = kmsg.ACLResourceTypeTopic
 	return []verb{
-		{verbRead, topic, []kmsg.ACLOperation{kmsg.ACLOperationRead}},
-		{verbAppend, topic, []kmsg.ACLOperation{kmsg.ACLOperationWrite}},
-		{verbManage, topic, []kmsg.ACLOperation{
+		{name: verbRead, kind: topic, operations: []kmsg.ACLOperation{kmsg.ACLOperationRead}},
+		{
+			name: verbAppend, kind: topic, operations: []kmsg.ACLOperation{kmsg.ACLOperationWrite},
+			note: "The verb append also allows closing the stream, after which nobody can append to it.",
+		},
+		{name: verbManage, kind: topic, operations: []kmsg.ACLOperation{
 			kmsg.ACLOperationCreate, kmsg.ACLOperationDelete, kmsg.ACLOperationAlter, kmsg.ACLOperationAlterConfigs,
 		}},
-		{verbGroup, kmsg.ACLResourceTypeGroup, []kmsg.ACLOperation{kmsg.ACLOperationRead}},
+		{
+			name: verbGroup, kind: kmsg.ACLResourceTypeGroup, operations: []kmsg.ACLOperation{kmsg.ACLOperationRead},
+			included: []kmsg.ACLOperation{kmsg.ACLOperationDelete},
+			note:     "The verb group also allows deleting the group, for which Kafka needs DELETE.",
+		},
 	}
 }
 
@@ -60,7 +71,7 @@ func rightsOf(rules []rule) rights {
 	all := verbs()
 	for _, r := range held.allowed {
 		for _, v := range all {
-			if v.isPartOf(r) && held.allowsAll(v.operations, r.resources()) {
+			if v.isPartOf(r) && held.allowsAll(v, r.resources()) {
 				held.grants = append(held.grants, grant{v.name, r.resources()})
 			}
 		}
@@ -73,20 +84,21 @@ func (v verb) isPartOf(r rule) bool {
 	return v.kind == r.Type && slices.ContainsFunc(v.operations, r.includes)
 }
 
-// allowsAll reports whether Kafka allows each operation on each of the resources.
-func (h rights) allowsAll(operations []kmsg.ACLOperation, on resources) bool {
-	for _, operation := range operations {
+// allowsAll reports whether Kafka allows each operation of a verb on each of the resources.
+func (h rights) allowsAll(v verb, on resources) bool {
+	for _, operation := range v.operations {
 		allows := func(r rule) bool { return r.includes(operation) && r.resources().covers(on) }
 		if !slices.ContainsFunc(h.allowed, allows) {
 			return false
 		}
 	}
-	return len(h.denials(operations, on)) == 0
+	return len(h.denials(v, on)) == 0
 }
 
-// denials returns the DENY rules that take away one of the operations on one of the resources, from
+// denials returns the DENY rules that take away something that a verb allows on one of the resources, from
 // whichever host. A denied DESCRIBE counts for all, because every scope allows describing.
-func (h rights) denials(operations []kmsg.ACLOperation, on resources) []rule {
+func (h rights) denials(v verb, on resources) []rule {
+	operations := slices.Concat(v.operations, v.included)
 	var found []rule
 	for _, r := range h.denied {
 		applies := r.includes(kmsg.ACLOperationDescribe) || slices.ContainsFunc(operations, r.includes)

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"maps"
 	"slices"
+	"strings"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 
@@ -18,6 +19,8 @@ type Report struct {
 	// Principals has each principal that a rule names. "User:*" stands for all the others.
 	Principals   []Principal `json:"principals"`
 	Untranslated []Rule      `json:"untranslated"`
+	// Notes has one sentence for each verb of the scopes that allows more than the ACLs that it replaces.
+	Notes []string `json:"notes,omitempty"`
 }
 
 // Principal is a Kafka principal, with the scopes for its token. They include those of "User:*".
@@ -50,7 +53,28 @@ func Translate(acls kadm.DescribedACLs, namespace string) Report {
 		return cmp.Or(cmp.Compare(a.Principal, b.Principal), cmp.Compare(a.Text, b.Text))
 	})
 	report.Untranslated = slices.Compact(report.Untranslated)
+	report.Notes = notesFor(report.Principals)
 	return report
+}
+
+// notesFor returns the notes of the verbs that some principal gets.
+func notesFor(principals []Principal) []string {
+	given := map[string]bool{}
+	for _, principal := range principals {
+		for _, scope := range principal.Scopes {
+			names, _, _ := strings.Cut(scope, ":")
+			for name := range strings.SplitSeq(names, ",") {
+				given[name] = true
+			}
+		}
+	}
+	var notes []string
+	for _, v := range verbs() {
+		if given[v.name] && v.note != "" {
+			notes = append(notes, v.note)
+		}
+	}
+	return notes
 }
 
 func translatePrincipal(name string, own []rule, common rights, namespace string) (Principal, []Rule) {

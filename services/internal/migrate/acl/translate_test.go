@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/varve-io/varve/services/internal/base/groupid"
 	"github.com/varve-io/varve/services/internal/security/access"
 )
 
@@ -50,12 +51,6 @@ func scopesOf(report Report, name string) []string {
 	return nil
 }
 
-// checkParses checks a principal's scopes for streams with the code that issues tokens.
-func checkParses(scopes []string) error {
-	isGroup := func(scope string) bool { return strings.HasPrefix(scope, "group:") }
-	return access.CheckRuleScopes(slices.DeleteFunc(slices.Clone(scopes), isGroup))
-}
-
 func TestRulesBecomeScopes(t *testing.T) {
 	for _, c := range []struct {
 		name   string
@@ -85,6 +80,8 @@ func TestRulesBecomeScopes(t *testing.T) {
 		{"deny against everybody's rule", "allow * read topic t; deny a read topic t", "", []string{"overlaps", "cannot deny"}},
 		{"deny for another", "allow a read topic t; deny b read topic t", "read:n/t", []string{"cannot deny"}},
 		{"deny of a group", "allow a read group *; deny a read group g; allow a read topic g", "read:n/g", []string{"no group scope", "cannot deny"}},
+		{"deny of deleting a group", "allow a read group *; deny a delete group g; allow a read topic t", "read:n/t", []string{"overlaps DENY User:a DELETE", "cannot deny"}},
+		{"deny of deleting another group", "allow a read group g; deny a delete group h; deny a delete topic g", "group:n/g", []string{"cannot deny", "cannot deny"}},
 		{"host", "allow a read topic t 10.0.0.1", "", []string{"any host"}},
 		{"star in a literal name", "allow a read topic t*", "", []string{"No topic"}},
 		{"star as a prefix", "allow a read topic *...", "", []string{"No topic"}},
@@ -109,7 +106,7 @@ func TestRulesBecomeScopes(t *testing.T) {
 			if got := strings.Join(scopes, " "); got != c.scopes {
 				t.Errorf("scopes = %q, want %q", got, c.scopes)
 			}
-			if err := checkParses(scopes); err != nil {
+			if err := access.CheckRuleScopes(scopes); err != nil {
 				t.Errorf("a token with the scopes %q is refused: %v", scopes, err)
 			}
 			hasReason := func(r Rule, why string) bool { return strings.Contains(r.Why, why) }
@@ -117,6 +114,21 @@ func TestRulesBecomeScopes(t *testing.T) {
 				t.Errorf("untranslated = %q, want reasons with %q", report.Untranslated, c.whys)
 			}
 		})
+	}
+}
+
+func TestNotesSayOnceWhatElseAVerbAllows(t *testing.T) {
+	for rules, want := range map[string][]string{
+		"allow a read topic t":                           nil,
+		"allow a write topic t; deny a write topic *":    nil,
+		"allow a all topic t; allow b write topic u":     {"closing the stream"},
+		"allow a read group g; allow b read group h":     {"deleting the group"},
+		"allow a read group g; allow b write topic t...": {"closing the stream", "deleting the group"},
+	} {
+		got := Translate(parseACLs(t, strings.Split(rules, ";")...), "n").Notes
+		if !slices.EqualFunc(got, want, strings.Contains) {
+			t.Errorf("%s: notes = %q, want notes with %q", rules, got, want)
+		}
 	}
 }
 
@@ -160,7 +172,7 @@ func TestScopesThatFitNoTokenAreNamed(t *testing.T) {
 			lines = append(lines, fmt.Sprintf("allow a read topic %0*d", c.nameLength, i))
 		}
 		report := Translate(parseACLs(t, lines...), "n")
-		want := checkParses(scopesOf(report, "User:a")) != nil
+		want := access.CheckRuleScopes(scopesOf(report, "User:a")) != nil
 		if got := len(report.Untranslated) > 0; got != want {
 			t.Errorf("%d names of %d bytes: reported as too many = %t, want %t", c.count, c.nameLength, got, want)
 		}
@@ -168,7 +180,7 @@ func TestScopesThatFitNoTokenAreNamed(t *testing.T) {
 }
 
 func TestLongGroupIDEndsWithAHash(t *testing.T) {
-	got := groupName(strings.Repeat("a", 250))
+	got := groupid.Name(strings.Repeat("a", 250))
 	want := "id:" + strings.Repeat("a", 197) + "+3f3e35e0a775d9b1d5ec2eccca06381c"
 	if diff := cmp.Diff(want, got); diff != "" {
 		t.Errorf("name of a long group id (-want +got):\n%s", diff)

@@ -51,7 +51,8 @@ const (
 	Recover Verb = "recover" // Replace the root token.
 )
 
-// Work is the use of a queue. It needs the verb consume itself, which a group scope does not replace by read.
+// Work is what a consumer does with a queue or a transactional id. It needs the verb consume itself, which a
+// group scope does not replace by read.
 const Work Verb = "work"
 
 // Operates reports whether the verb is one of an operator, which apply only to the whole cluster.

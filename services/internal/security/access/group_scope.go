@@ -7,12 +7,10 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/services/internal/base/groupid"
 )
 
 // This file has the rules of the scope group:TARGET. Its target names groups and queues, and never streams.
-
-// escapedPrefix begins the name of a group whose Kafka id is no valid name. Package kafka does the escaping.
-const escapedPrefix = "id:"
 
 func (s scope) isGroup() bool { return s.verbs == Group.bit() }
 
@@ -44,9 +42,9 @@ func parseGroupScope(text string) (scope, error) {
 // coversGroups is [Target.covers] for groups. A prefix is compared with the Kafka id of an escaped name, unless
 // it is escaped itself: "team-*" includes the id "team-a b", and "i*" does not include every escaped name.
 func (t Target) coversGroups(u Target) bool {
-	plainPrefix := t.Extent == StreamPrefix && t.Name != "" && !strings.HasPrefix(t.Name, escapedPrefix)
-	if plainPrefix && strings.HasPrefix(u.Name, escapedPrefix) {
-		t.Name = escapedPrefix + strings.NewReplacer(":", "=3A", "@", "=40", "=", "=3D", "+", "=2B").Replace(t.Name)
+	plainPrefix := t.Extent == StreamPrefix && t.Name != "" && !strings.HasPrefix(t.Name, groupid.EscapedPrefix)
+	if plainPrefix && strings.HasPrefix(u.Name, groupid.EscapedPrefix) {
+		t.Name = groupid.Escape(t.Name)
 	}
 	return t.covers(u)
 }

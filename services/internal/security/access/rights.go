@@ -32,8 +32,11 @@ func (a *Authority) AllowsSome(ctx context.Context, p Principal, verb Verb, name
 		return false
 	}
 	verbs := verb.bit()
-	if verb == Consume {
+	switch verb {
+	case Consume:
 		verbs = who.scopes.consumingVerbs(namespace)
+	case Work:
+		verbs = Consume.bit()
 	}
 	return slices.ContainsFunc(who.scopes, func(s scope) bool {
 		return s.verbs&verbs != 0 && (s.target.Extent == Everything || s.target.Namespace == namespace)

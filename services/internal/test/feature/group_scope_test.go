@@ -1,6 +1,7 @@
 package feature_test
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -12,6 +13,7 @@ import (
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
 	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
+	"github.com/varve-io/varve/sdk/proto/varve/v1/varvev1connect"
 	"github.com/varve-io/varve/services/internal/api"
 	"github.com/varve-io/varve/services/internal/api/groupapi"
 	"github.com/varve-io/varve/services/internal/api/transactionapi"
@@ -220,6 +222,132 @@ func TestNoTokenOrJWTEscapesTheGroupScopesOfItsIssuer(t *testing.T) {
 		}
 		_, err = c.Any().ClientWith(manager.GetSecret()).Tokens.CreateJwt(c.Context(), &varvev1.CreateJwtRequest{Scopes: []string{"read:default", "group:default/other"}})
 		nodetest.Refused(t, err, varvev1.Reason_REASON_PERMISSION_DENIED)
+	})
+}
+
+func TestAPromotionStoresPositionsOnlyForATokenThatMayConsume(t *testing.T) {
+	nodetest.Run(t, nodetest.Options{Tokens: true}, func(t *testing.T, c *nodetest.Cluster) {
+		w := scopeWorld{c}
+		c.Create("default/other", 1)
+		copies := func(token string) varvev1connect.MigrationServiceClient {
+			client := c.Any().ClientWith(token)
+			return varvev1connect.NewMigrationServiceClient(client.HTTP2, client.URL)
+		}
+		promote := func(token, stream string, positions ...*varvev1.CopiedPosition) error {
+			_, err := copies(token).BeginCopy(c.Context(), &varvev1.BeginCopyRequest{Stream: stream, Source: "kafka", Shards: 2})
+			c.Must(err)
+			_, err = copies(token).PromoteCopy(c.Context(), &varvev1.PromoteCopyRequest{Stream: stream, Shards: []*varvev1.PartitionEnd{{}, {Positions: positions}}})
+			return err
+		}
+		scoped := w.token("read,append,manage:default/*", "group:default/mine")
+		jwt, err := c.Any().ClientWith(scoped).Tokens.CreateJwt(c.Context(), &varvev1.CreateJwtRequest{Scopes: []string{"read,append,manage:default/*"}})
+		c.Must(err)
+		theirs := &varvev1.CopiedPosition{Group: "theirs"}
+		for _, token := range []string{scoped, jwt.GetJwt()} {
+			nodetest.Refused(t, promote(token, "default/orders", theirs), varvev1.Reason_REASON_PERMISSION_DENIED)
+		}
+		c.Must(promote(scoped, "default/orders", &varvev1.CopiedPosition{Group: "mine"}))
+		c.Must(promote(jwt.GetJwt(), "default/without-groups"))
+		c.Must(promote(w.token("append,consume,manage:default/*"), "default/any-group", theirs))
+	})
+}
+
+func TestOnlyTheVerbConsumeChangesAQueue(t *testing.T) {
+	nodetest.Run(t, nodetest.Options{Brokers: 3, Tokens: true, Flags: []string{allowReceiver}}, func(t *testing.T, c *nodetest.Cluster) {
+		w := scopeWorld{c}
+		c.Append(c.Create(jobsStream, 1)[0], "job")
+		_, err := c.Any().Client.Queues.ConfigureQueue(c.Context(), &varvev1.ConfigureQueueRequest{Stream: jobsStream, Group: "workers"})
+		c.Must(err)
+		commit := func(client *nodetest.Client, group string, position *varvev1.PositionCommit) error {
+			return errorOf(client.Groups.CommitPositions(c.Context(), &varvev1.CommitPositionsRequest{
+				Stream: jobsStream, Group: group, Rewind: !position.GetForget(), Commits: []*varvev1.PositionCommit{position},
+			}))
+		}
+		move := &varvev1.PositionCommit{Position: &varvev1.PositionCommit_Offset{Offset: 1}}
+		forget := &varvev1.PositionCommit{Position: &varvev1.PositionCommit_Forget{Forget: true}}
+		remove := func(client *nodetest.Client, group string) error {
+			return errorOf(client.Consumers.DeleteGroup(c.Context(), &varvev1.DeleteGroupRequest{Group: "n/" + group, Streams: []string{jobsStream}}))
+		}
+		token := w.token("read,manage:n/*", "group:n/*")
+		checkRefusals := func(kind string) {
+			t.Helper()
+			for _, n := range c.Nodes {
+				reader := n.ClientWith(token)
+				for call, err := range map[string]error{
+					"moving":     commit(reader, "workers", move),
+					"forgetting": commit(reader, "workers", forget),
+					"deleting":   remove(reader, "workers"),
+				} {
+					if nodetest.Detail(err).GetReason() != varvev1.Reason_REASON_PERMISSION_DENIED {
+						t.Fatalf("%s %s through broker %s: error = %v, want permission denied", call, kind, n.ID, err)
+					}
+				}
+			}
+		}
+		checkRefusals("a queue")
+		(&pushWorld{queueWorld: &queueWorld{Cluster: c, ctx: t.Context()}}).push(nil)
+		checkRefusals("a queue with a push")
+
+		reader := c.Any().ClientWith(token)
+		c.Must(commit(reader, "readers", move))
+		c.Must(commit(reader, "readers", forget))
+		c.Must(commit(reader, "readers", move))
+		c.Must(remove(reader, "readers"))
+		c.Must(commit(c.Any().ClientWith(w.token("consume:n/*")), "workers", move))
+		c.Must(remove(c.Any().ClientWith(w.token("consume,manage:n/*", "group:n/workers")), "workers"))
+	})
+}
+
+func TestKafkasCallsOnPositionsLeaveAQueueAsItIs(t *testing.T) {
+	nodetest.Run(t, nodetest.Options{Tokens: true}, func(t *testing.T, c *nodetest.Cluster) {
+		w := scopeWorld{c}
+		id := c.Create("default/orders", 1)[0]
+		c.Append(id, "job")
+		_, err := c.Any().Client.Queues.ConfigureQueue(c.Context(), &varvev1.ConfigureQueueRequest{Stream: "default/orders", Group: "jobs"})
+		c.Must(err)
+		conn := w.kafkaAs(w.token("read:default/orders", "group:default/jobs"))
+		committed := askKafka[*kmsg.OffsetCommitResponse](w, conn, &kmsg.OffsetCommitRequest{
+			Version: 8, Group: "jobs", Generation: -1,
+			Topics: []kmsg.OffsetCommitRequestTopic{{Topic: "orders", Partitions: []kmsg.OffsetCommitRequestTopicPartition{{Offset: 1, LeaderEpoch: -1}}}},
+		})
+		if committed.Topics[0].Partitions[0].ErrorCode == 0 {
+			t.Error("the commit to a queue has code 0, want a refusal")
+		}
+		deleted := askKafka[*kmsg.OffsetDeleteResponse](w, conn, &kmsg.OffsetDeleteRequest{
+			Group: "jobs", Topics: []kmsg.OffsetDeleteRequestTopic{{Topic: "orders", Partitions: []kmsg.OffsetDeleteRequestTopicPartition{{}}}},
+		})
+		if deleted.ErrorCode != 0 || deleted.Topics[0].Partitions[0].ErrorCode == 0 {
+			t.Errorf("the removal of a queue's position = %+v, want a refusal for the partition", deleted)
+		}
+		askKafka[*kmsg.DeleteGroupsResponse](w, conn, &kmsg.DeleteGroupsRequest{Groups: []string{"jobs"}})
+		stored, err := c.Any().Broker.Positions(c.Context(), id, "jobs")
+		c.Must(err)
+		if len(stored.Groups) != 1 || stored.Groups[0].Queue == nil || stored.Groups[0].Offset != 0 {
+			t.Errorf("positions = %+v, want the queue at offset 0", stored.Groups)
+		}
+	})
+}
+
+func TestAReaderWithAGroupScopeCannotFenceAProducer(t *testing.T) {
+	nodetest.Run(t, nodetest.Options{Tokens: true}, func(t *testing.T, c *nodetest.Cluster) {
+		w := scopeWorld{c}
+		c.Create("default/orders", 1)
+		request := transactionapi.InitRequest{
+			TransactionProducer: transactionapi.TransactionProducer{Name: "default/id"}, TransactionSettings: transactionapi.TransactionSettings{Timeout: time.Minute},
+		}
+		for scopes, want := range map[string]error{
+			"append:default/orders":                     nil,
+			"consume:default/orders":                    nil,
+			"consume:default/orders group:default/mine": nil,
+			"read:default/orders":                       meta.ErrDenied,
+			"read:default/orders group:default/mine":    meta.ErrDenied,
+			"read:* group:*":                            meta.ErrDenied,
+		} {
+			by := api.Caller{Principal: access.Bearer(w.token(strings.Fields(scopes)...))}
+			if _, err := c.Any().API.Transactions.Init(c.Context(), by, request); !errors.Is(err, want) {
+				t.Errorf("taking a transactional id with the scopes %s: error = %v, want %v", scopes, err, want)
+			}
+		}
 	})
 }
 
