@@ -73,6 +73,7 @@ type shardWire struct {
 	End        meta.LSN       `json:"end,omitempty"`
 	NextExpiry meta.Micros    `json:"next_expiry,omitempty"`
 	Moves      uint64         `json:"moves,omitempty"`
+	Copy       *ShardCopy     `json:"copy,omitempty"`
 }
 
 type brokerWire struct {
@@ -240,9 +241,11 @@ func (w memberWire) member() (meta.Member, error) {
 
 func encodeShard(s ShardRow) []byte {
 	w := shardWire{
-		Level: Level, Shard: s.ID.Key(), State: s.State, Lineage: s.Lineage, Epoch: s.Epoch,
+		Shard: s.ID.Key(), State: s.State, Lineage: s.Lineage, Epoch: s.Epoch,
 		Committed: s.Committed, Boot: s.Boot, End: s.End, NextExpiry: s.NextExpiry, Moves: s.Moves,
 	}
+	w.Copy = s.Copy
+	w.Level = w.level()
 	if !s.Base.IsZero() {
 		base := baseWire(s.Base)
 		w.Base = &base
@@ -275,14 +278,17 @@ func decodeShardWith(kv KeyValue, validate func(ShardRow) error) (ShardRow, erro
 	var err error
 	w, ok := scanShard(kv.Value)
 	if !ok {
-		w, err = decode(kv, Level, func(w *shardWire) uint16 { return w.Level })
+		w, err = decode(kv, migrationLevel, func(w *shardWire) uint16 { return w.Level })
 	}
 	if err != nil {
 		return ShardRow{}, err
 	}
+	if want := w.level(); w.Level != want {
+		return ShardRow{}, meta.Errorf(meta.ErrFormatLevel, "catalog key %q uses format level %d, but its fields have level %d", kv.Key, w.Level, want)
+	}
 	s := ShardRow{
 		State: w.State, Lineage: w.Lineage, Epoch: w.Epoch, Committed: w.Committed, Boot: w.Boot,
-		End: w.End, NextExpiry: w.NextExpiry, Moves: w.Moves, Revision: kv.Mod,
+		End: w.End, NextExpiry: w.NextExpiry, Moves: w.Moves, Copy: w.Copy, Revision: kv.Mod,
 	}
 	if s.ID, err = parseShardKey(w.Shard); err != nil {
 		return ShardRow{}, corrupt(kv, err)

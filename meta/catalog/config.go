@@ -64,6 +64,8 @@ type StreamConfig struct {
 	// Recovered is set by an undelete or an adoption in a namespace with feeds. It needs [FeatureFeedSources], and
 	// [Catalog.UpdateStream] keeps it.
 	Recovered RecoveredOffsets `json:"recovered,omitempty"`
+
+	Migration MigrationConfig `json:"migration,omitzero"`
 }
 
 // NamespaceConfig is a namespace's settings.

@@ -18,6 +18,7 @@
 //	feed-purges/NS                   which purges the feeds of a namespace no longer need, see FeedPurges
 //	feed-backlog/SHARD/TIME/SHARD    a hibernating source that is behind a feed, see FeedBacklog
 //	queue-streams/NS/NAME, queue-index  the streams that have queues, and whether none is missing, see QueueIndex
+//	migrations/NS/NAME/INCARNATION   a copy from Kafka whose shards are not open yet, see Migrations
 //	grown                            the row of the stream that gained shards last
 //	lifetimes/NS/NAME/INCARNATION    when a stream with a TTL or a time of expiry is deleted, see Deadline
 //	deadlines/TIME/NS/NAME/INC       the same, in the order of time

@@ -73,7 +73,7 @@ func Granted(row ShardRow, leader meta.Member, boot meta.BootNonce, form []meta.
 		return ShardRow{}, meta.Invalidf("shard %s: a grant needs the leader's boot nonce", row.ID)
 	}
 	if row.State == ShardFilling {
-		return ShardRow{}, meta.Errorf(meta.ErrUnavailable, "stream %s is being filled from a snapshot: wait for it, or run `varve stream undelete` again if it was interrupted", row.ID.Stream)
+		return ShardRow{}, errFilling(row)
 	}
 	next := row
 	next.Members = slices.Clone(row.Members)

@@ -78,6 +78,8 @@ func (c *Catalog) checkGrowth(ctx context.Context, row StreamRow, want GrowStrea
 	switch {
 	case want.Shards < row.Shards:
 		return meta.Invalidf("stream %s has %d shards, and shards cannot be removed: ask for more than %d", row.Name, row.Shards, row.Shards)
+	case row.Config.Migration.Copying():
+		return meta.Invalidf("stream %s is being copied from Kafka: add partitions there, or add shards after `varve migrate promote`", row.Name)
 	case row.Config.IsFeed():
 		return meta.Invalidf("stream %s is a feed and cannot gain shards, because the copies of a source would lose their order: create another feed", row.Name)
 	case row.Config.Closed:
@@ -95,7 +97,7 @@ func (c *Catalog) checkGrowth(ctx context.Context, row StreamRow, want GrowStrea
 	// A shard never returns to this state, so the transaction need not compare the rows.
 	rows, err := c.Shards(ctx, row)
 	if slices.ContainsFunc(rows, func(s ShardRow) bool { return s.State == ShardFilling }) {
-		return meta.Invalidf("stream %s is being copied from a snapshot: add shards when `varve stream undelete` has finished", row.Name)
+		return meta.Invalidf("stream %s is still being filled: add shards when `varve stream undelete` or `varve migrate promote` has finished", row.Name)
 	}
 	return err
 }

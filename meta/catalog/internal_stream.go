@@ -56,6 +56,7 @@ func (e Export) featuresOfNames() (missing []string) {
 		need(FeatureStreamOptions, s.Config.level() >= recoveryLevel)
 		need(FeatureTopicSettings, s.Config.followsKafka())
 		need(FeatureHTTP, s.Config.hasHTTPSettings())
+		need(FeatureMigration, s.Config.Migration != MigrationConfig{})
 	}
 	for _, t := range e.Tokens {
 		need(FeatureRecovery, len(t.SCRAM) > 0)

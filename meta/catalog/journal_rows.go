@@ -31,7 +31,7 @@ func BasesOf(s StreamShards, generation uint32) Bases {
 
 // journalRows returns the journal's rows for a stream, or nothing for an unfinished undelete.
 func journalRows(s StreamShards) []KeyValue {
-	if slices.ContainsFunc(s.Shards, func(row ShardRow) bool { return row.State == ShardFilling }) {
+	if slices.ContainsFunc(s.Shards, func(row ShardRow) bool { return row.State == ShardFilling && row.Copy == nil }) {
 		return nil
 	}
 	rows := append([]KeyValue{{Key: streamKey(s.Stream.Name), Value: EncodeStream(s.Stream)}}, basesOf(s)...)

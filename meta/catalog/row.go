@@ -50,7 +50,7 @@ type ShardState string
 // The forms of a shard row.
 const (
 	ShardCreated     ShardState = "created"     // no epoch was ever granted, no members
-	ShardFilling     ShardState = "filling"     // so too, and a snapshot's records are being copied below it
+	ShardFilling     ShardState = "filling"     // so too, and records of a snapshot or of Kafka are being copied below it
 	ShardServed      ShardState = "served"      // leader, boot and members
 	ShardHibernating ShardState = "hibernating" // no members: all of it is in the bucket
 )
@@ -85,6 +85,9 @@ type ShardRow struct {
 	// Hibernating:
 	End        meta.LSN    // last LSN of the epoch that was closed
 	NextExpiry meta.Micros // when retention by age wakes the shard; 0 means never
+
+	// Copy is set while the shard is filled from Kafka. It is shared and read-only.
+	Copy *ShardCopy
 
 	Moves    uint64   // how often the row was rewritten only to settle an unknown outcome
 	Revision Revision // of the last write; not stored

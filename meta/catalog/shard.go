@@ -34,6 +34,9 @@ func (s ShardRow) validate() error {
 	default:
 		return meta.Invalidf("shard %s: unknown state %q", s.ID, s.State)
 	}
+	if s.Copy != nil && s.State != ShardFilling {
+		return meta.Invalidf("shard %s is %s, but has the progress of a copy", s.ID, s.State)
+	}
 	if s.Lineage == 0 {
 		return meta.Invalidf("shard %s has no lineage", s.ID)
 	}

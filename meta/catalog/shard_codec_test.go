@@ -17,7 +17,7 @@ func FuzzScanShardAgreesWithTheGeneralDecoder(f *testing.F) {
 		return ok
 	}
 	m := memberWire{"b1", "00ff"}
-	full := shardWire{1, "a/b/1/2", ShardServed, 1, 2, &baseWire{3, 4, 5, 6}, 7, &m, 1<<64 - 1, []memberWire{m, m}, 8, 1<<63 - 1, 10}
+	full := shardWire{1, "a/b/1/2", ShardServed, 1, 2, &baseWire{3, 4, 5, 6}, 7, &m, 1<<64 - 1, []memberWire{m, m}, 8, 1<<63 - 1, 10, nil}
 	for _, w := range []shardWire{full, {Level: 1}, {Level: 1, Base: &baseWire{}}} {
 		value := encode(w)
 		if !check(f, value) {

@@ -113,6 +113,9 @@ func (c *Catalog) CheckCreate(ctx context.Context, want CreateStream) error {
 	if err := c.requireHTTPSettings(ctx, want.Config); err != nil {
 		return err
 	}
+	if err := c.requireMigration(ctx, want.Config); err != nil {
+		return err
+	}
 	return c.requireTopicSettings(ctx, want.Config)
 }
 
@@ -160,7 +163,7 @@ func (c *Catalog) createOnce(ctx context.Context, want CreateStream, request str
 		return StreamRow{}, err
 	}
 	cluster.Level = c.Level()
-	reserved, err := c.claimName(ctx, cluster, want.Name, replaced)
+	reserved, err := c.claimName(ctx, cluster, want, replaced)
 	if err != nil {
 		return StreamRow{}, err
 	}
@@ -194,12 +197,9 @@ func (c *Catalog) createOnce(ctx context.Context, want CreateStream, request str
 	if err != nil {
 		return StreamRow{}, err
 	}
-	ops, state := append([]Op{{Key: streamKey(row.Name), Value: EncodeStream(row)}}, firstDeadline(row, want.Deadline)...), ShardCreated
-	if want.Filling {
-		state = ShardFilling
-	}
+	ops := slices.Concat([]Op{{Key: streamKey(row.Name), Value: EncodeStream(row)}}, firstDeadline(row, want.Deadline), listMigration(row))
 	for n := range shards {
-		s := ShardRow{ID: row.Shard(n), State: state, Lineage: cluster.FirstLineage()}
+		s := newShard(row, n, cluster.FirstLineage(), want.Filling)
 		if place != nil && shards == 1 {
 			if s, err = place(s); err != nil {
 				return StreamRow{}, err
@@ -230,7 +230,7 @@ func (c *Catalog) createOnce(ctx context.Context, want CreateStream, request str
 
 // needsJournal reports whether a restore must know of a new stream before its first upload.
 func (c *Catalog) needsJournal(ctx context.Context, want CreateStream, row StreamRow) (bool, error) {
-	if want.Filling { // The manifests of a copy have its row.
+	if want.Filling && !row.Config.Migration.Copying() { // The manifests of an undelete have its row.
 		return false, nil
 	}
 	if want.Journaled || row.Shards > 1 || row.Config != (StreamConfig{}) {
@@ -241,9 +241,15 @@ func (c *Catalog) needsJournal(ctx context.Context, want CreateStream, row Strea
 }
 
 // claimName returns the part of a creation that checks that the name is free, or frees it.
-func (c *Catalog) claimName(ctx context.Context, cluster Cluster, n meta.StreamName, replaced StreamRow) (Transaction, error) {
+func (c *Catalog) claimName(ctx context.Context, cluster Cluster, want CreateStream, replaced StreamRow) (Transaction, error) {
+	n := want.Name
 	if replaced.Incarnation != 0 {
-		_, t, err := c.prepareDelete(ctx, replaced, func(*Deleted, meta.Micros) error { return nil })
+		_, t, err := c.prepareDelete(ctx, replaced, func(d *Deleted, _ meta.Micros) error {
+			if want.Config.Migration.Copying() {
+				return StreamShards{Stream: d.Stream, Shards: d.Shards}.CheckReplaceable()
+			}
+			return nil
+		})
 		if err == nil {
 			t.Then = deleteByPrefix(t.Then[1:], replaced)
 		}
@@ -347,6 +353,7 @@ func (c *Catalog) UpdateStream(ctx context.Context, n meta.StreamName, cfg Strea
 		cfg.CompactionChanged = cfg.CompactionChanged || row.Config.CompactionChanged
 		cfg.Feed = row.Config.Feed
 		cfg.Recovered = row.Config.Recovered
+		cfg.Migration = row.Config.Migration
 		if err == nil {
 			err = cmp.Or(cfg.validateFeed(), cfg.validateCompaction())
 		}

@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/catalog"
 )
 
 // fate is what becomes of an incarnation.
@@ -56,6 +57,8 @@ func (b *basis) fateOf(s *Stream, dead meta.Incarnation) fate {
 		return ignored
 	case b.opts.Goal == ToAdopt:
 		return restored
+	case s.unpromoted(s.recorded):
+		return discarded
 	case !captured && (s.wasLeftOut != nil && s.wasLeftOut.Discarded || s.recorded == nil && !s.complete()):
 		return discarded
 	case !b.includes(s.Name):
@@ -73,6 +76,13 @@ func (s *Stream) complete() bool {
 	return slices.ContainsFunc(s.Shards, func(sh *Shard) bool {
 		return sh.uploaded || len(sh.manifests) > 0 || sh.tail != nil || sh.marked
 	})
+}
+
+// unpromoted reports whether a stream is a copy from Kafka that lacks records or positions, going by one of its rows. The
+// row may be outdated, but only a shard of a promoted copy can have had a leader.
+func (s *Stream) unpromoted(row *catalog.StreamRow) bool {
+	led := slices.ContainsFunc(s.Shards, func(sh *Shard) bool { return sh.uploaded || sh.tail != nil })
+	return row != nil && row.Config.Migration.Copying() && !led
 }
 
 // settleNames discards all but one of the incarnations that want the same name, among the internal streams

@@ -98,6 +98,8 @@ func Adopt(
 		stream, planned := rows[l.Name]
 		if planned {
 			err = cat.Adopt(ctx, l, stream)
+		} else if row, _ := catalog.DecodeStream(l.Row); row.Config.Migration.Copying() {
+			err = meta.Invalidf("stream %s cannot be adopted, because it is an unfinished copy from Kafka: run `varve migrate copy` again", l.Name)
 		} else if !l.Name.Internal() {
 			err = meta.Errorf(meta.ErrNotFound, "stream %s cannot be adopted, because its name was deleted afterwards", l.Name)
 		}

@@ -80,6 +80,9 @@ func (p *Plan) add(s *Stream) {
 		p.Deleted = append(p.Deleted, own)
 	case s.Fate == reserved, s.Fate == discarded:
 		p.leaveOut(s)
+		if s.unpromoted(s.recorded) && s.wasLeftOut == nil && p.opts.Goal.restores() {
+			p.note("stream %s was being copied from Kafka and had not been promoted, so it is discarded; `varve migrate copy` copies it again", s.Name)
+		}
 	case s.Fate == restored && user:
 		if p.Streams++; s.late {
 			p.note("stream %s was created by a cluster that a restore had replaced, so the cluster of that restore lacks it; a backup export saves its records", s.Name)

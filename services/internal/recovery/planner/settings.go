@@ -27,6 +27,14 @@ func (p *Plan) chooseSettings(s *Stream) {
 		return
 	}
 	doubt := cmp.Or(p.chooseRow(s), p.doubtAbout(s))
+	if row := s.Row; s.unpromoted(&row) { // Only its manifests say so, because the journal is lost or it is to be adopted.
+		s.Fate, s.recorded = discarded, &row
+		s.Row = catalog.StreamRow{Incarnation: s.Incarnation}
+		return
+	}
+	if s.Row.Config.Migration.Copying() { // The promotion is proven, but its row is lost.
+		s.Row.Config.Migration = catalog.MigrationConfig{}
+	}
 	if p.Unconfirmed = cmp.Or(p.Unconfirmed, p.gap); s.Name.Internal() {
 		return
 	}
@@ -76,7 +84,7 @@ func defaultsOf(namespaces []catalog.NamespaceRow) map[string]catalog.StreamConf
 func keepsLess(a, b catalog.StreamConfig) bool {
 	tighter := func(x, y int64) bool { return x > 0 && (y == 0 || x < y) }
 	return tighter(int64(a.RetentionAge), int64(b.RetentionAge)) || tighter(a.RetentionBytes, b.RetentionBytes) ||
-		tighter(a.RetentionRecords, b.RetentionRecords) ||
+		tighter(a.RetentionRecords, b.RetentionRecords) || a.KafkaRules && !b.KafkaRules ||
 		a.Compact && (!b.Compact || a.CompactionLag < b.CompactionLag || a.DeleteRetention < b.DeleteRetention)
 }
 

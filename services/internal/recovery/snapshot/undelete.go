@@ -174,6 +174,7 @@ func (s *Service) createTarget(ctx context.Context, u Undelete, load func() (*or
 	}
 	config := o.Stream.Config
 	config.Closed = o.closed()
+	config.Migration = catalog.MigrationConfig{}
 	if s.opts.Catalog.Enabled(catalog.FeatureFeedSources) {
 		config.Feed.Origins = o.Stream.OriginsIn(u.As.Namespace)
 	}
