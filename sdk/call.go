@@ -17,9 +17,9 @@ import (
 type safety uint8
 
 const (
-	always  safety = iota // repeating changes nothing
-	certain               // only when the try before certainly was not applied
-	readOnly              // like always, and a failure has applied nothing
+	always   safety = iota // repeating changes nothing
+	certain                // only when the try before certainly was not applied
+	readOnly               // like always, and a failure has applied nothing
 )
 
 // call makes a unary call, again and again where that may help and cannot hurt,

@@ -67,6 +67,7 @@ type endpoint struct {
 
 	consumers  varvev1connect.ConsumerServiceClient
 	background varvev1connect.BackgroundServiceClient
+	migration  varvev1connect.MigrationServiceClient
 
 	mu     sync.Mutex
 	probed *probe // the newest one
@@ -115,6 +116,7 @@ func (c *Client) at(to target) *endpoint {
 	e.tables = varvev1connect.NewTableServiceClient(calls, to.base, o...)
 	e.health = varvev1connect.NewHealthServiceClient(calls, to.base, o...)
 	e.background = varvev1connect.NewBackgroundServiceClient(calls, to.base, o...)
+	e.migration = varvev1connect.NewMigrationServiceClient(routed{e, c.http.appends.Do}, to.base, o...)
 	e.backup = varvev1connect.NewBackupServiceClient(calls, to.base, o...)
 	e.recovery = varvev1connect.NewRecoveryServiceClient(calls, to.base, o...)
 	e.tokens = varvev1connect.NewTokenServiceClient(calls, to.base, o...)

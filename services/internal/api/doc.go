@@ -1,7 +1,7 @@
 // Package api has the steps that every operation of a broker takes, for all protocols.
 //
 // The operations are in the packages below this one: recordapi, streamapi, groupapi, queueapi, feedapi, tableapi,
-// transactionapi and adminapi. Package node builds them on one [Core], and package facade hands them to the
+// transactionapi, migrateapi and adminapi. Package node builds them on one [Core], and package facade hands them to the
 // protocols. A protocol decodes a request, calls one operation with a [Caller], and encodes the result. None of
 // these packages uses HTTP, Connect or protobuf types.
 //

@@ -27,6 +27,7 @@ type body struct {
 	s         *Server
 	enveloped bool
 	single    bool // a second message is one too many
+	large     bool // The limit is maxCopyMessage instead of maxMessage.
 	aside     *aside
 	failed    error
 
@@ -128,8 +129,8 @@ func (b *body) whole() bool {
 func (b *body) take(p []byte) error {
 	if !b.enveloped {
 		arrived := b.share.Held() - b.prepaid + int64(len(p))
-		if arrived > maxMessage {
-			return tooLarge()
+		if arrived > b.limit() {
+			return tooLarge(b.limit())
 		}
 		return b.bookPart(int64(len(p)), b.length-arrived)
 	}
@@ -175,8 +176,8 @@ func (b *body) header() error {
 	switch {
 	case b.head[0] != 0:
 		return meta.Invalidf("a message has flags %#x: compressed requests are not supported", b.head[0])
-	case size > maxMessage:
-		return tooLarge()
+	case size > b.limit():
+		return tooLarge(b.limit())
 	case b.single && b.messages > 0:
 		return meta.Invalidf("the request holds more than one message")
 	}
@@ -184,8 +185,16 @@ func (b *body) header() error {
 	return nil
 }
 
-func tooLarge() error {
-	return meta.Invalidf("the request has more than %d bytes: split it into smaller requests", maxMessage)
+// limit returns the size of the largest message.
+func (b *body) limit() int64 {
+	if b.large {
+		return maxCopyMessage
+	}
+	return maxMessage
+}
+
+func tooLarge(limit int64) error {
+	return meta.Invalidf("the request has more than %d bytes: split it into smaller requests", limit)
 }
 
 // book counts bytes against the memory of all requests in flight.
@@ -207,7 +216,7 @@ func (b *body) bookPart(n, remaining int64) error {
 	if b.prepaid > 0 || remaining <= 0 || arrived < requestStep || !pool.Crowded(limit) {
 		return b.book(n)
 	}
-	whole := min(2*min(arrived+remaining, maxMessage), limit*3/4) // Decoding takes as much again.
+	whole := min(2*min(arrived+remaining, b.limit()), limit*3/4) // Decoding takes as much again.
 	ahead := max(whole-arrived, 0)
 	if err := b.book(n + ahead); err != nil {
 		return err

@@ -153,6 +153,7 @@ func streamOut(s api.Stream) *varvev1.Stream {
 		CreateTime: timeOut(s.Created), Revision: uint64(s.Revision), ContentType: s.Config.ContentType, Closed: s.Config.Closed, Feed: feedOut(&s.Config),
 	}
 	out.Ttl, out.ExpireTime = expiryOut(s)
+	out.Copying = s.Config.Migration.Copying()
 	return out
 }
 

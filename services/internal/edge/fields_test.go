@@ -36,6 +36,7 @@ func unset(m protoreflect.Message, prefix string) (names []string) {
 		case f.Name() == "unsaved": // It is set only while the bucket is unreachable.
 		case f.Name() == "feed", f.Name() == "feeds", f.Name() == "cause", f.Name() == "setting": // Only feeds, their sources and a few errors have these.
 		case f.Name() == "copies_gone_time", f.Name() == "dead_letters_pending": // These need a feed too.
+		case f.Name() == "copying": // Only a copy of a Kafka topic has it, and checkCopying covers that.
 		case !m.Has(f) && oneof != nil && m.WhichOneof(oneof) != nil:
 		case !m.Has(f):
 			names = append(names, name)
@@ -199,6 +200,22 @@ func checkFields(t *testing.T, server string) {
 	_, err = client.Queues.ConfigureQueue(ctx, &varvev1.ConfigureQueueRequest{Stream: name, Group: "q"})
 	c.Must(err)
 	all.but("next_page_token")(client.Listings.ListQueueStreams(ctx, &varvev1.ListQueueStreamsRequest{Namespace: "logs"}))
+	checkCopying(t, client)
+}
+
+func checkCopying(t *testing.T, client *nodetest.Client) {
+	const name = "logs/copy"
+	copies := varvev1connect.NewMigrationServiceClient(client.HTTP2, client.URL)
+	if _, err := copies.BeginCopy(t.Context(), &varvev1.BeginCopyRequest{Stream: name, Source: "kafka", Shards: 1}); err != nil {
+		t.Fatal(err)
+	}
+	got, err := client.Catalog.GetStream(t.Context(), &varvev1.GetStreamRequest{Stream: name})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if !got.GetStream().GetCopying() {
+		t.Errorf("stream = %v, want one with copying set", got.GetStream())
+	}
 }
 
 func checkSessionFields(all fieldChecker, streams varvev1connect.StreamServiceClient, name string, shard uint32) {

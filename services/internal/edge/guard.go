@@ -188,6 +188,7 @@ func (s *Server) guard(next http.Handler) http.Handler {
 		c := &call{s: s, control: http.NewResponseController(w)}
 		c.caller = api.Caller{Principal: principalIn(r.Header), Call: &c.charges, NoForwarding: r.Header.Get(forwardedHeader) != ""}
 		c.body = &body{src: r.Body, length: r.ContentLength, s: s, enveloped: enveloped(r.Header), single: ours && sh.single}
+		c.body.large = strings.HasPrefix(r.URL.Path, "/"+varvev1connect.MigrationServiceName+"/")
 		if r.URL.Path == varvev1connect.StreamServiceAppendSessionProcedure && c.body.enveloped && protobuf(r.Header) {
 			c.body.aside = &aside{}
 		}

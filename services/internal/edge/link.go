@@ -140,7 +140,7 @@ func (t *trunk) open(number uint64) error {
 // batch reads a frame's payload, within the bounds of all that arrives.
 func (t *trunk) batch(size int) ([]byte, error) {
 	if size > maxMessage {
-		return nil, tooLarge()
+		return nil, tooLarge(maxMessage)
 	}
 	if !t.conn.Arrived() {
 		t.late.Reset(t.s.opts.Upload)

@@ -89,7 +89,7 @@ func New(o Options) *Server {
 
 var services = []string{
 	varvev1connect.GrowthServiceName, varvev1connect.FeedServiceName, varvev1connect.FeedPatternServiceName, varvev1connect.PrefixServiceName,
-	varvev1connect.ListingServiceName,
+	varvev1connect.ListingServiceName, varvev1connect.MigrationServiceName,
 	varvev1connect.ClosingServiceName, varvev1connect.WholeStreamServiceName,
 	varvev1connect.QuotaServiceName,
 	varvev1connect.ConsumerServiceName,
@@ -134,6 +134,7 @@ func (s *Server) Handler() http.Handler {
 	mount(varvev1connect.NewFeedPatternServiceHandler(&feedService{s}, options...))
 	mount(varvev1connect.NewPrefixServiceHandler(&prefixService{s}, options...))
 	mount(varvev1connect.NewListingServiceHandler(&listingService{s}, options...))
+	mount(varvev1connect.NewMigrationServiceHandler(&migrationService{s}, options...))
 	mount(varvev1connect.NewLoadPeerServiceHandler(&statsService{s}, options...))
 	mount(varvev1connect.NewFeedPeerServiceHandler(&feedService{s}, options...))
 	mount(varvev1connect.NewGrowthServiceHandler(&growthService{s}, options...))

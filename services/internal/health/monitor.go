@@ -150,6 +150,9 @@ func (m *Monitor) survey(ctx context.Context) (c Cluster, _ *evidence, _ error) 
 		}
 	}
 	e.replicas = min(m.opts.Broker.Condition().Replicas, usable)
+	if err := m.surveyCopies(ctx, &c); err != nil {
+		return c, nil, err
+	}
 	err = m.surveyBucket(ctx, &c, e)
 	return c, e, err
 }

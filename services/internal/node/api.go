@@ -12,6 +12,7 @@ import (
 	"github.com/varve-io/varve/services/internal/api/facade"
 	"github.com/varve-io/varve/services/internal/api/feedapi"
 	"github.com/varve-io/varve/services/internal/api/groupapi"
+	"github.com/varve-io/varve/services/internal/api/migrateapi"
 	"github.com/varve-io/varve/services/internal/api/queueapi"
 	"github.com/varve-io/varve/services/internal/api/recordapi"
 	"github.com/varve-io/varve/services/internal/api/streamapi"
@@ -83,6 +84,7 @@ func (s *server) buildFeatures(p *facade.Parts, o APIOptions) {
 	p.Groups.Connect(p.Queues, p.Transactions)
 	p.Tables = tableapi.New(p.Core, o.TableMemory)
 	p.Feeds = feedapi.New(p.Core)
+	p.Copies = migrateapi.New(p.Core, migrateapi.Options{Store: s.node.Broker.Store()})
 	p.Streams = streamapi.New(p.Core, streamapi.Options{Queues: p.Queues, Feeds: p.Feeds, Versioned: o.Versioned})
 	records := recordapi.Options{Transactions: p.Transactions, Feeds: p.Feeds}
 	if s.cfg.DirectReads {

@@ -229,7 +229,9 @@ type Stream struct {
 	// so a restore would use the earlier settings. The server goes on trying.
 	Unsaved bool `protobuf:"varint,12,opt,name=unsaved,proto3" json:"unsaved,omitempty"`
 	// It is set if the stream is a feed. See FeedService.
-	Feed          *Feed `protobuf:"bytes,13,opt,name=feed,proto3" json:"feed,omitempty"`
+	Feed *Feed `protobuf:"bytes,13,opt,name=feed,proto3" json:"feed,omitempty"`
+	// The stream is being copied from Kafka, and cannot be used until it is promoted. See MigrationService.
+	Copying       bool `protobuf:"varint,14,opt,name=copying,proto3" json:"copying,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -353,6 +355,13 @@ func (x *Stream) GetFeed() *Feed {
 		return x.Feed
 	}
 	return nil
+}
+
+func (x *Stream) GetCopying() bool {
+	if x != nil {
+		return x.Copying
+	}
+	return false
 }
 
 // What a feed copies. It cannot change.
@@ -1800,7 +1809,7 @@ const file_varve_v1_catalog_proto_rawDesc = "" +
 	"\x11_create_on_appendB\x11\n" +
 	"\x0f_create_on_readB\x11\n" +
 	"\x0f_default_shardsB\x17\n" +
-	"\x15_require_group_scopes\"\x80\x04\n" +
+	"\x15_require_group_scopes\"\x9a\x04\n" +
 	"\x06Stream\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12 \n" +
 	"\vincarnation\x18\x02 \x01(\x04R\vincarnation\x12\x16\n" +
@@ -1817,7 +1826,8 @@ const file_varve_v1_catalog_proto_rawDesc = "" +
 	"expireTime\x12\x16\n" +
 	"\x06closed\x18\v \x01(\bR\x06closed\x12\x18\n" +
 	"\aunsaved\x18\f \x01(\bR\aunsaved\x12\"\n" +
-	"\x04feed\x18\r \x01(\v2\x0e.varve.v1.FeedR\x04feed\"C\n" +
+	"\x04feed\x18\r \x01(\v2\x0e.varve.v1.FeedR\x04feed\x12\x18\n" +
+	"\acopying\x18\x0e \x01(\bR\acopying\"C\n" +
 	"\x04Feed\x12\x1a\n" +
 	"\bpatterns\x18\x01 \x03(\tR\bpatterns\x12\x1f\n" +
 	"\vomit_values\x18\x02 \x01(\bR\n" +

@@ -206,7 +206,7 @@ func (s Stats) figures(ctx context.Context, by api.Caller, streams []api.Stream,
 			case catalog.ShardCreated:
 				*to = ShardStats{HasOffsets: true, HasBytes: true}
 			case catalog.ShardFilling:
-				to.Unknown = "it is being copied from a snapshot"
+				*to = fillingStats(row)
 			case catalog.ShardHibernating:
 				hibernating, hibernatingTo = append(hibernating, row), append(hibernatingTo, to)
 			case catalog.ShardServed:
@@ -227,6 +227,19 @@ func (s Stats) figures(ctx context.Context, by api.Caller, streams []api.Stream,
 	eachBounded(ctx, len(hibernating), func(ctx context.Context, i int) { *hibernatingTo[i] = s.broker.HibernatingStats(ctx, hibernating[i]) })
 	_ = calls.Wait() // No call returns an error.
 	return out
+}
+
+// fillingStats returns the figures of a shard that is being filled.
+func fillingStats(row catalog.ShardRow) ShardStats {
+	c := row.Copy
+	if c == nil {
+		return ShardStats{Unknown: "it is being copied from a snapshot"}
+	}
+	st := ShardStats{First: c.Start, Next: c.Next, HasOffsets: true, Bytes: c.Bytes, HasBytes: true}
+	if c.Records > 0 {
+		st.LastAppend = c.Segment.LastTime
+	}
+	return st
 }
 
 // ask returns the figures of shards as their leader has them.

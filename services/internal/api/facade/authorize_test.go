@@ -13,6 +13,7 @@ import (
 	"github.com/varve-io/varve/services/internal/api/facade"
 	"github.com/varve-io/varve/services/internal/api/feedapi"
 	"github.com/varve-io/varve/services/internal/api/groupapi"
+	"github.com/varve-io/varve/services/internal/api/migrateapi"
 	"github.com/varve-io/varve/services/internal/api/queueapi"
 	"github.com/varve-io/varve/services/internal/api/recordapi"
 	"github.com/varve-io/varve/services/internal/api/streamapi"
@@ -45,6 +46,7 @@ func withOnly(a access.Authorizer) *facade.Service {
 		Feeds:        feedapi.New(core),
 		Tables:       tableapi.New(core, 0),
 		Transactions: transactionapi.New(core, transactionapi.Options{}),
+		Copies:       migrateapi.New(core, migrateapi.Options{}),
 		Admin:        adminapi.New(core, adminapi.Options{}),
 	})
 }
@@ -54,15 +56,15 @@ func withOnly(a access.Authorizer) *facade.Service {
 func TestEveryOperationAsksTheAuthorizerFirst(t *testing.T) {
 	rules := map[string]access.Action{}
 	for action, operations := range map[access.Action]string{
-		{Verb: access.Append, Namespace: "a", Stream: "b"}:   "Records.Append Records.AppendFound Records.CloseStream Records.OpenAppendSession Records.Submit Records.Produce",
+		{Verb: access.Append, Namespace: "a", Stream: "b"}:   "Records.Append Records.AppendFound Records.CloseStream Records.OpenAppendSession Records.Submit Records.Produce Copies.Begin Copies.Append Copies.Promote",
 		{Verb: access.Read, Namespace: "a", Stream: "b"}:     "Records.Read Records.ReadStream Records.FindOffset Records.ReadSession Records.CheckTail Records.LocateSegments Records.ReadSegment Tables.Execute Tables.List Tables.Watch",
 		{Verb: access.Consume, Namespace: "a", Stream: "b"}:  "Groups.CommitPositions Groups.ListPositions",
-		{Verb: access.Manage, Namespace: "a", Stream: "b"}:   "Records.Trim Records.Fence Feeds.Create Feeds.SetPatterns Streams.Create Streams.Update Streams.Grow Streams.Delete",
+		{Verb: access.Manage, Namespace: "a", Stream: "b"}:   "Copies.Stop Records.Trim Records.Fence Feeds.Create Feeds.SetPatterns Streams.Create Streams.Update Streams.Grow Streams.Delete",
 		{Verb: access.Describe, Namespace: "a", Stream: "b"}: "Feeds.Describe Streams.Get Streams.Locate Stats.Get",
 		{Verb: access.Cluster, Namespace: "a", Stream: "b"}:  "Shards.Abandon Shards.Move Shards.Repair",
 		{Verb: access.Monitor, Namespace: "a", Stream: "b"}:  "Shards.Describe",
 		{Verb: access.Manage, Namespace: "a"}:                "Namespaces.Create Namespaces.Update Namespaces.Delete",
-		{Verb: access.Describe, Namespace: "a"}:              "Quotas.Get Quotas.Limits Namespaces.Get Streams.List Streams.ListFlat Streams.LocateFlat Stats.List",
+		{Verb: access.Describe, Namespace: "a"}:              "Quotas.Get Quotas.Limits Namespaces.Get Streams.List Streams.ListFlat Streams.LocateFlat Stats.List Copies.Describe",
 		{Verb: access.Describe}:                              "Namespaces.List",
 		{Verb: access.Peer}:                                  "Snapshots.Capture Cluster.BrokerHealth Stats.Replicas Stats.Load Queues.BrokerActivity Queues.AnnouncePurges Feeds.StoreCopies Feeds.ShardMissed Feeds.BrokerLag Background.Own",
 		{Verb: access.Tokens}:                                "Tokens.Create Tokens.List Tokens.Enable",

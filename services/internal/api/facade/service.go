@@ -5,6 +5,7 @@ import (
 	"github.com/varve-io/varve/services/internal/api/adminapi"
 	"github.com/varve-io/varve/services/internal/api/feedapi"
 	"github.com/varve-io/varve/services/internal/api/groupapi"
+	"github.com/varve-io/varve/services/internal/api/migrateapi"
 	"github.com/varve-io/varve/services/internal/api/queueapi"
 	"github.com/varve-io/varve/services/internal/api/recordapi"
 	"github.com/varve-io/varve/services/internal/api/streamapi"
@@ -31,6 +32,7 @@ type Service struct {
 	Feeds        feedapi.Feeds
 	Tables       tableapi.Tables
 	Transactions transactionapi.Transactions
+	Copies       migrateapi.Copies
 
 	Cluster    adminapi.Cluster
 	Background adminapi.Background
@@ -57,6 +59,7 @@ type Parts struct {
 	Feeds        feedapi.Service
 	Tables       tableapi.Service
 	Transactions transactionapi.Service
+	Copies       migrateapi.Copies
 	Admin        adminapi.Service
 }
 
@@ -78,6 +81,7 @@ func New(p Parts) *Service {
 		Feeds:        feedapi.Feeds(p.Feeds),
 		Tables:       tableapi.Tables(p.Tables),
 		Transactions: transactionapi.Transactions(p.Transactions),
+		Copies:       p.Copies,
 
 		Cluster:    adminapi.Cluster(p.Admin),
 		Background: adminapi.Background(p.Admin),

@@ -34,7 +34,8 @@ const (
 	SignInRules        Kind = "sign_in_rules"
 	Delivery           Kind = "delivery" // Of one feed or push.
 	PushPaused         Kind = "push_paused"
-	Unknown            Kind = "unknown" // Reported by a broker that sends only texts.
+	CopyStopped        Kind = "copy_stopped" // Of a topic from Kafka.
+	Unknown            Kind = "unknown"      // Reported by a broker that sends only texts.
 )
 
 // Brokers and commands up to release 0.4.0 classify a problem by these markers, so the texts still begin with them.
@@ -64,6 +65,7 @@ var exceptions = map[Kind]struct {
 	SignIn:           {allowsRestart: true, marker: signInMarker},
 	SignInRules:      {allowsRestart: true, needsOperator: true, marker: signInMarker},
 	Delivery:         {allowsRestart: true, marker: deliveryMarker},
+	CopyStopped:      {allowsRestart: true, needsOperator: true},
 	PushPaused:       {allowsRestart: true, needsOperator: true, marker: deliveryMarker},
 }
 

@@ -10,6 +10,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/services/internal/api"
+	"github.com/varve-io/varve/services/internal/api/migrateapi"
 	"github.com/varve-io/varve/services/internal/security/access"
 	"github.com/varve-io/varve/services/internal/test/nodetest"
 )
@@ -86,6 +87,8 @@ func nameGroup(v reflect.Value, group string) {
 			field.Set(reflect.ValueOf(&group))
 		case name == "Streams" && field.Type() == reflect.TypeFor[[]string]():
 			field.Set(reflect.ValueOf([]string{"orders"}))
+		case field.Type() == reflect.TypeFor[[]migrateapi.End]():
+			field.Set(reflect.ValueOf([]migrateapi.End{{Positions: []migrateapi.Position{{Group: group}}}}))
 		default:
 			nameGroup(field, group)
 		}

@@ -3,7 +3,7 @@
 import { call, hasCode } from "../lib/api.js";
 import { fill, h } from "../lib/dom.js";
 import { href } from "../lib/router.js";
-import { button, empty, header, loading, tabs } from "../lib/ui.js";
+import { button, empty, header, loading, notice, tabs } from "../lib/ui.js";
 import { deleteStream } from "./streams/edit.js";
 import { feedCard } from "./streams/feed.js";
 import { folders } from "./streams/folders.js";
@@ -48,7 +48,8 @@ export default async function streams(page) {
   fill(page.root,
     header(stream, { parent, summary: line, actions: [related, button("Delete stream", () => deleteStream(stats), { kind: "danger" })] }),
     stats.stream.feed && feedCard(stats.stream, page.signal),
+    !!stats.stream.copying && notice("info", "This stream is being copied from Kafka. Its records can be read after ", h("code", {}, "varve migrate promote"), "."),
     view === "shards" ? [tabs(links, "Shards"), shards(page, stats, updated)]
     : view === "settings" ? [tabs(links, "Settings"), settings(page, stats.stream)]
-    : [tabs(links, "Records"), records(page, stats, updated)]);
+    : [tabs(links, "Records"), !stats.stream.copying && records(page, stats, updated)]);
 }

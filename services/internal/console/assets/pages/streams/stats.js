@@ -7,7 +7,8 @@ import { when } from "../../lib/ui.js";
 
 /** @typedef {Record<string, any>} Settings */
 /** @typedef {{name: string, incarnation: string, shards: number, settings?: Settings, effective?: Settings, createTime: string, revision: string,
- *   contentType?: string, ttl?: string, expireTime?: string, closed?: boolean, feed?: {patterns: string[], omitValues?: boolean}}} Stream */
+ *   contentType?: string, ttl?: string, expireTime?: string, closed?: boolean, copying?: boolean,
+ *   feed?: {patterns: string[], omitValues?: boolean}}} Stream */
 /** @typedef {{records?: string, bytes?: string, lastAppendTime?: string, unknownReason?: string}} Contents */
 /** @typedef {{shard?: number, contents: Contents, firstOffset?: string, nextOffset?: string, hibernating?: boolean}} ShardStats */
 /** @typedef {{stream: Stream, contents: Contents, shards: ShardStats[]}} Stats */
