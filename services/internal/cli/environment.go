@@ -26,6 +26,7 @@ var commandLineOnly = map[string][]string{
 	"varve stream undelete":    {"snapshot"},
 	"varve namespace create":   namespaceSettingFlags,
 	"varve namespace update":   namespaceSettingFlags,
+	"varve migrate promote":    {"still", "visible-groups-only"},
 	"varve group reset":        {"to"},
 	"varve queue push":         slices.Concat(pushSettingFlags, pushSecretFlags, []string{"remove"}),
 	"varve kv put":             {"ttl"},

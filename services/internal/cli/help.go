@@ -17,7 +17,7 @@ func groupCommands(root *cobra.Command) {
 	for _, group := range []struct{ task, commands string }{
 		{"Server", "dev server doctor probe cert token"},
 		{"Record", "append read tail consume trim fence kv"},
-		{"Stream", "stream ls rm namespace quota group queue transaction"},
+		{"Stream", "stream ls rm namespace quota group queue transaction migrate"},
 		{"Cluster", "top cluster shard feature clock bench"},
 		{"Backup and Recovery", "snapshot backup restore left-out fsck wal segment"},
 		{other, "context login logout version"},

@@ -108,7 +108,7 @@ func printNotRestored(out io.Writer, p *restore.Plan, chosen bool) error {
 		case p.Exact:
 			printLine(out, "not restored: %s, incarnation %d, which is not in the snapshot", l.Name, l.Incarnation)
 		default:
-			printLine(out, "not restored: %s, incarnation %d, which was discarded, replaced or only partly undeleted", l.Name, l.Incarnation)
+			printLine(out, "not restored: %s, incarnation %d, which was discarded or replaced, or only partly undeleted or copied", l.Name, l.Incarnation)
 		}
 	})
 	if reserved > 0 {

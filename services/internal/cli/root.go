@@ -73,7 +73,7 @@ object storage.`,
 		streamCommand(), appendCommand(), readCommand(), tailCommand(), consumeCommand(), trimCommand(), fenceCommand(),
 		groupCommand(), namespaceCommand(), shardCommand(), clusterCommand(), clockCommand(), featureCommand(), snapshotCommand(), transactionCommand(),
 		certCommand(), tokenCommand(), contextCommand(), loginCommand(), logoutCommand(), versionCommand(),
-		kvCommand(), leftOutCommand(),
+		kvCommand(), leftOutCommand(), migrateCommand(),
 		lsCommand(), rmCommand(), topCommand(),
 	)
 	root.AddCommand(serverCommands()...)

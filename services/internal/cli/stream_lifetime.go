@@ -65,6 +65,9 @@ func describeLifetime(w io.Writer, st *sdk.Stream) {
 	if st.GetClosed() {
 		field(w, "closed", "yes")
 	}
+	if st.GetCopying() {
+		field(w, "copying", "from Kafka; clients can use it after \"varve migrate promote\"")
+	}
 }
 
 func streamClose(r *remote) *cobra.Command {
