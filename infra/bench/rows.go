@@ -106,11 +106,12 @@ func selectRows(names []string) ([]row, error) {
 	if len(names) == 0 {
 		return targetRows, nil
 	}
-	all := slices.Concat(targetRows, streamRows, toolRows)
+	all := slices.Concat(targetRows, streamRows, migrationRows, toolRows)
+	sets := map[string][]row{"streams": streamRows, "migrate": migrationRows}
 	var selected []row
 	for _, name := range names {
-		if name == "streams" {
-			selected = append(selected, streamRows...)
+		if set, ok := sets[name]; ok {
+			selected = append(selected, set...)
 			continue
 		}
 		i := slices.IndexFunc(all, func(r row) bool { return r.name == name })

@@ -20,7 +20,7 @@ func readFile(t *testing.T, path string) string {
 // Without this test, only a run of a row would notice that its benchmark is gone.
 func TestEveryRowHasABenchmarkAndADescription(t *testing.T) {
 	sources, seen := map[string]string{}, map[string]bool{}
-	for _, r := range slices.Concat(targetRows, streamRows, toolRows) {
+	for _, r := range slices.Concat(targetRows, streamRows, migrationRows, toolRows) {
 		if seen[r.name] {
 			t.Errorf("two rows are named %s", r.name)
 		}
@@ -46,7 +46,7 @@ func TestEveryRowHasABenchmarkAndADescription(t *testing.T) {
 
 func TestThePageHasEveryTarget(t *testing.T) {
 	page := readFile(t, "../../services/docs/benchmarks.md")
-	for _, r := range slices.Concat(targetRows, streamRows) {
+	for _, r := range slices.Concat(targetRows, streamRows, migrationRows) {
 		_, rest, _ := strings.Cut(page, "\n| `"+r.name+"` | "+r.about+" |")
 		line, _, _ := strings.Cut(rest, "\n")
 		if !strings.Contains(line, " "+r.target.String()+" |") {

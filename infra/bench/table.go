@@ -65,6 +65,10 @@ func printList(out io.Writer) {
 	for _, r := range streamRows {
 		_, _ = fmt.Fprintf(out, "  %-22s %s (target %s)\n", r.name, r.about, r.target)
 	}
+	_, _ = fmt.Fprintln(out, "\nRows of a move from Kafka, which run only by name, or all as `migrate`:")
+	for _, r := range migrationRows {
+		_, _ = fmt.Fprintf(out, "  %-22s %s (target %s)\n", r.name, r.about, r.target)
+	}
 	_, _ = fmt.Fprintln(out, "\nTools, which run only by name:")
 	for _, r := range toolRows {
 		_, _ = fmt.Fprintf(out, "  %-22s %s\n", r.name, r.about)

@@ -43,7 +43,7 @@ func TestClusterTestsAreApartFromProductCode(t *testing.T) {
 // Test files inside a package change that package, so Go compiles everything again that the tests import and
 // that depends on it. Each binary with etcd takes several seconds to link.
 func TestTestsCompileAndLinkLittle(t *testing.T) {
-	const maxRecompiled, maxWithEtcd = 28, 17
+	const maxRecompiled, maxWithEtcd = 29, 17
 	command := exec.Command("go", "list", "-test", "-deps", "-f",
 		`{{.ImportPath}}|{{.ForTest}}|{{range .Deps}}{{if eq . "go.etcd.io/etcd/server/v3/embed"}}etcd{{end}}{{end}}`, "./...")
 	command.Dir = root(t)

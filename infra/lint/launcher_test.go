@@ -47,6 +47,7 @@ var launchRules = []launchRule{{
 		"infra/deploy/monitoring/prometheus_test.go": "Prometheus",
 		"loadtest/peers/servers.go":                  "other vendors' servers",
 		"loadtest/peers/kafka/programs_test.go":      "Java programs",
+		"loadtest/peers/kafka/migrate_test.go":       "the command that copies topics",
 		"loadtest/web/proxy_test.go":                 "nginx and HAProxy",
 		"loadtest/web/bench_servers_test.go":         "the servers that Varve is compared with",
 	},

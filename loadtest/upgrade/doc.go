@@ -27,6 +27,7 @@
 //	          has more than 64 shards
 //	transactions
 //	          the release's commands read only the committed records of this tree's transactions
+//	copied    the release's commands read a stream that was copied from Kafka, with its gaps
 //	python, typescript
 //	          the release's SDK works through an upgrade, and no exported name or parameter is gone
 //	flags     no command or flag is gone or changed

@@ -44,6 +44,7 @@ func allSteps() []step {
 		{name: "pages", run: checkPages, from: 4, to: 4, long: true},
 		{name: "commands", run: checkCommands},
 		{name: "transactions", run: checkTransactions},
+		{name: "copied", run: checkCopied},
 		{name: "shards", run: checkShards, to: 1},
 		{name: "python", run: checkPython, from: 3},
 		{name: "typescript", run: checkTypeScript, from: 3},

@@ -10,6 +10,8 @@ import (
 	"testing"
 
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/varve-io/varve/infra/server"
 )
 
 // differences has Varve's answer to each step of the script in which it differs from Apache Kafka.
@@ -49,26 +51,42 @@ func TestAgainstApacheKafka(t *testing.T) {
 }
 
 // startApacheKafka starts a broker that is its own controller, and returns its address.
-func startApacheKafka(t *testing.T) string {
+func startApacheKafka(t testing.TB) string { return newApacheKafka(t).address }
+
+// apacheKafka is a broker that can be killed and started again.
+type apacheKafka struct {
+	address, config string
+	process         *server.Process
+}
+
+// newApacheKafka starts a broker with further lines of configuration.
+func newApacheKafka(t testing.TB, lines ...string) *apacheKafka {
 	address, controller := freeAddress(t), freeAddress(t)
-	config := properties(t, "process.roles=broker,controller", "node.id=1", "log.dirs="+t.TempDir(),
-		"listeners=PLAINTEXT://"+address+",CONTROLLER://"+controller, "controller.listener.names=CONTROLLER", "controller.quorum.voters=1@"+controller,
+	config := properties(t, append([]string{
+		"process.roles=broker,controller", "node.id=1", "log.dirs=" + t.TempDir(),
+		"listeners=PLAINTEXT://" + address + ",CONTROLLER://" + controller, "controller.listener.names=CONTROLLER", "controller.quorum.voters=1@" + controller,
 		"offsets.topic.replication.factor=1", "offsets.topic.num.partitions=1", "group.initial.rebalance.delay.ms=0", "offsets.retention.check.interval.ms=86400000",
 		"transaction.state.log.replication.factor=1", "transaction.state.log.min.isr=1", "transaction.state.log.num.partitions=1",
 		"log.cleaner.dedupe.buffer.size=4194304",
-		"broker.session.timeout.ms=180000", "initial.broker.registration.timeout.ms=180000")
+		"broker.session.timeout.ms=180000", "initial.broker.registration.timeout.ms=180000",
+	}, lines...)...)
 	// This may download Kafka first, which must not count against the limit of the command.
 	format := javaArgs(t, "kafka.tools.StorageTool", "format", "--cluster-id", "dmFydmUtdGVzdC1rYWZrYQ", "--config", config)
 	output(t, exec.CommandContext(bounded(t), find(t, "java"), format...))
-	startJava(t, "kafka", func(ctx context.Context) bool {
-		conn, err := net.Dial("tcp", address)
+	k := &apacheKafka{address: address, config: config}
+	k.start(t)
+	return k
+}
+
+func (k *apacheKafka) start(t testing.TB) {
+	k.process = startJava(t, "kafka", func(ctx context.Context) bool {
+		conn, err := net.Dial("tcp", k.address)
 		if err != nil || conn.Close() != nil {
 			return false
 		}
-		cl, err := kgo.NewClient(kgo.SeedBrokers(address))
+		cl, err := kgo.NewClient(kgo.SeedBrokers(k.address))
 		check(t, err)
 		defer cl.Close()
 		return cl.Ping(ctx) == nil
-	}, "kafka.Kafka", config)
-	return address
+	}, "kafka.Kafka", k.config)
 }

@@ -68,7 +68,7 @@ func onEachCluster(t *testing.T, flags []string, test func(*testing.T, *cluster)
 var autoCreate = []string{"--auto-create"}
 
 // startCluster starts brokers with further flags. If these turn on TLS and tokens, root is the login of the root token.
-func startCluster(t *testing.T, size int, root *login, flags ...string) *cluster {
+func startCluster(t testing.TB, size int, root *login, flags ...string) *cluster {
 	t.Helper()
 	setting := launcher.Plain(varve, t.TempDir(), size, append([]string{launcher.SmallLogFiles}, flags...)...)
 	setting.KafkaNamespace = "default"
@@ -97,7 +97,7 @@ func startCluster(t *testing.T, size int, root *login, flags ...string) *cluster
 }
 
 // start starts all brokers, and waits until each tells Kafka clients about all of them.
-func (c *cluster) start(t *testing.T) {
+func (c *cluster) start(t testing.TB) {
 	t.Helper()
 	check(t, c.Start(t.Context()))
 	c.awaitMetadata(t, nil, func(r *kmsg.MetadataResponse) error {
@@ -114,7 +114,7 @@ func (c *cluster) awaitTopic(t *testing.T, name string, partitions int32) {
 	})
 }
 
-func (c *cluster) awaitMetadata(t *testing.T, topics []kmsg.MetadataRequestTopic, accept func(*kmsg.MetadataResponse) error) {
+func (c *cluster) awaitMetadata(t testing.TB, topics []kmsg.MetadataRequestTopic, accept func(*kmsg.MetadataResponse) error) {
 	t.Helper()
 	cl, err := franzClient(c.root, kgo.SeedBrokers(strings.Split(c.KafkaServers, ",")...))
 	check(t, err)
@@ -171,7 +171,7 @@ func cli[T any](t *testing.T, c *cluster, args ...string) []T {
 // stream returns the name of a topic's stream.
 func stream(topic string) string { return "default/" + topic }
 
-func freeAddress(t *testing.T) string {
+func freeAddress(t testing.TB) string {
 	t.Helper()
 	address, err := loopback.Hold()
 	check(t, err)
@@ -179,14 +179,14 @@ func freeAddress(t *testing.T) string {
 }
 
 // bounded returns a context that ends after waitLimit, or with the test.
-func bounded(t *testing.T) context.Context {
+func bounded(t testing.TB) context.Context {
 	ctx, cancel := context.WithTimeout(t.Context(), waitLimit)
 	t.Cleanup(cancel)
 	return ctx
 }
 
 // eventually calls try until it returns nil, and fails with its last error after waitLimit.
-func eventually(t *testing.T, try func() error) {
+func eventually(t testing.TB, try func() error) {
 	t.Helper()
 	deadline := time.Now().Add(waitLimit)
 	for err := try(); err != nil; err = try() {
@@ -197,7 +197,7 @@ func eventually(t *testing.T, try func() error) {
 	}
 }
 
-func check(t *testing.T, err error) {
+func check(t testing.TB, err error) {
 	t.Helper()
 	if err != nil {
 		t.Fatal(err)

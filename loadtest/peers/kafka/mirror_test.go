@@ -48,7 +48,7 @@ func TestMirrorMakerRecipe(t *testing.T) {
 	}
 }
 
-func startMirrorMaker(t *testing.T, from, to string) *server.Process {
+func startMirrorMaker(t testing.TB, from, to string) *server.Process {
 	manual, err := os.ReadFile("../../../services/docs/kafka.md")
 	check(t, err)
 	_, recipe, _ := strings.Cut(string(manual), "```properties\n")

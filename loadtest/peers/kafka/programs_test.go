@@ -21,7 +21,7 @@ import (
 )
 
 // testdata reads files of testdata, and returns them by their base names.
-func testdata(t *testing.T, names ...string) map[string][]byte {
+func testdata(t testing.TB, names ...string) map[string][]byte {
 	t.Helper()
 	files := map[string][]byte{}
 	for _, name := range names {
@@ -60,7 +60,7 @@ func javaDriver(t *testing.T) *exec.Cmd {
 
 // javaArgs returns the arguments of a JVM that starts quickly, and has Apache Kafka and the
 // programs of testdata on its class path.
-func javaArgs(t *testing.T, args ...string) []string {
+func javaArgs(t testing.TB, args ...string) []string {
 	t.Helper()
 	jars, err := apache.Jars(t.Context())
 	check(t, err)
@@ -73,7 +73,7 @@ func javaArgs(t *testing.T, args ...string) []string {
 }
 
 // startJava starts a JVM and waits until ready returns true. The JVM is killed when the test ends.
-func startJava(t *testing.T, name string, ready func(context.Context) bool, args ...string) *server.Process {
+func startJava(t testing.TB, name string, ready func(context.Context) bool, args ...string) *server.Process {
 	t.Helper()
 	p, err := server.Start(t.Context(), server.Options{
 		Binary: find(t, "java"), Args: javaArgs(t, args...), Log: logFile(t, name), Ready: waitLimit,
@@ -85,7 +85,7 @@ func startJava(t *testing.T, name string, ready func(context.Context) bool, args
 }
 
 // stopJava sends SIGTERM, and waits until the JVM has run its shutdown hooks.
-func stopJava(t *testing.T, p *server.Process) {
+func stopJava(t testing.TB, p *server.Process) {
 	t.Helper()
 	err := p.Stop(bounded(t))
 	if exit, ok := errors.AsType[*exec.ExitError](err); !ok || exit.ExitCode() != 128+int(syscall.SIGTERM) {
@@ -94,14 +94,14 @@ func stopJava(t *testing.T, p *server.Process) {
 }
 
 // properties writes lines to a new file, and returns its path.
-func properties(t *testing.T, lines ...string) string {
+func properties(t testing.TB, lines ...string) string {
 	t.Helper()
 	path := filepath.Join(t.TempDir(), "config.properties")
 	check(t, os.WriteFile(path, []byte(strings.Join(lines, "\n")), 0o600))
 	return path
 }
 
-func find(t *testing.T, program string) string {
+func find(t testing.TB, program string) string {
 	t.Helper()
 	path, err := apt.Find(program)
 	check(t, err)
@@ -109,7 +109,7 @@ func find(t *testing.T, program string) string {
 }
 
 // output runs a command that must succeed, and returns its standard output.
-func output(t *testing.T, command *exec.Cmd) []byte {
+func output(t testing.TB, command *exec.Cmd) []byte {
 	t.Helper()
 	var stderr bytes.Buffer
 	command.Stderr = &stderr
@@ -121,7 +121,7 @@ func output(t *testing.T, command *exec.Cmd) []byte {
 }
 
 // logFile returns the path for a log, whose end is printed if the test fails.
-func logFile(t *testing.T, name string) string {
+func logFile(t testing.TB, name string) string {
 	path := filepath.Join(t.TempDir(), name+".log")
 	t.Cleanup(func() {
 		if text, _ := os.ReadFile(path); t.Failed() && len(text) > 0 {

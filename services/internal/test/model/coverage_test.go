@@ -93,6 +93,7 @@ const (
 	pushedCopy           = "a copy in a feed was pushed"
 	refusedCall          = "the receiver refused a call above its concurrency"
 	timedOutCall         = "a call outlasted its timeout"
+	discardedCopy        = "a restore discarded an unfinished copy from Kafka"
 )
 
 // noteSituations records the situations that only metrics, the bucket and the receiver show.
@@ -125,7 +126,7 @@ func checkSituations(t *testing.T, reached map[string][]uint64) {
 	for _, situation := range []string{
 		foldedNames,
 		hibernatedEarly, spilledRanges, compactedRecords, restoredBusySnapshot, unknownOutcome, refusedCursor, abandonedRecords, restoredUnreached,
-		unconfirmedCopies, splitBatch, pushedCopy, refusedCall, timedOutCall,
+		unconfirmedCopies, splitBatch, pushedCopy, refusedCall, timedOutCall, discardedCopy,
 	} {
 		if len(reached[situation]) == 0 {
 			t.Errorf("no history reached this situation: %s", situation)

@@ -39,6 +39,7 @@ func features() [][]operation {
 		},
 		{{5, (*run).createFeed}, {4, (*run).useFeed}, {2, (*run).changePatterns}, {2, (*run).stallFeed}, {2, (*run).failOverFeed}},
 		{{1, (*run).configurePush}, {7, (*run).usePush}, {7, (*run).useFeedPush}},
+		{{5, (*run).moveTopic}},
 		{{12, (*run).transact}, {1, (*run).timeOutTransaction}},
 		{{12, (*run).writeKey}, {6, (*run).appendToTable}, {2, (*run).compactByKey}},
 		{

@@ -88,6 +88,7 @@ type fate struct {
 type shard struct {
 	records   []string // By offset, including the trimmed ones. Those of open and aborted transactions are empty.
 	start     uint64
+	copied    uint64 // The offsets below it are from Kafka. Their gaps are empty records, and count toward a lag.
 	fence     string
 	strict    bool
 	positions map[string]uint64 // By group.
@@ -264,7 +265,7 @@ func (sh *shard) live() []string { return sh.records[sh.start:] }
 // visible returns the offset after the last record that is neither open nor aborted.
 func (sh *shard) visible() uint64 {
 	end := sh.tail()
-	for end > sh.start && sh.records[end-1] == "" {
+	for end > max(sh.start, sh.copied) && sh.records[end-1] == "" {
 		end--
 	}
 	return end

@@ -1,0 +1,133 @@
+//go:build kafka && system
+
+package kafka
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"sync/atomic"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
+)
+
+// fill writes JSON records of about 1 KiB to a range of partitions, with lz4 in batches of 16 KiB as Java's producer makes them.
+// They compress to about half. It returns the number of records.
+func (s *side) fill(topic string, first, partitions int32, bytesEach int) (records int64) {
+	cl := s.client(kgo.ProducerBatchCompression(kgo.Lz4Compression()), kgo.ProducerBatchMaxBytes(16<<10), kgo.ProducerLinger(50*time.Millisecond))
+	defer cl.Close()
+	var failure atomic.Pointer[error]
+	random, payload := rand.NewChaCha8([32]byte{}), make([]byte, 200)
+	for i := range bytesEach >> 10 {
+		for p := range partitions {
+			_, _ = random.Read(payload) // It never fails.
+			value := fmt.Appendf(nil, `{"event": %d, "payload": "%x", "padding": "%0570d"}`, i, payload, p)
+			cl.Produce(s.t.Context(), &kgo.Record{Topic: topic, Partition: first + p, Value: value}, func(_ *kgo.Record, err error) {
+				if err != nil {
+					failure.Store(&err)
+				}
+			})
+			records++
+		}
+	}
+	check(s.t, cl.Flush(s.t.Context()))
+	if err := failure.Load(); err != nil {
+		s.t.Fatal(*err)
+	}
+	return records
+}
+
+// records returns the sum of a topic's end offsets, or 0 if there is no such topic.
+func (s *side) records(topic string) (n int64) {
+	ends, _ := s.ListEndOffsets(bounded(s.t), topic) // The caller asks again.
+	ends.Each(func(end kadm.ListedOffset) { n += max(end.Offset, 0) })
+	return n
+}
+
+func timed(work func()) float64 {
+	began := time.Now()
+	work()
+	return time.Since(began).Seconds()
+}
+
+// migrate-rate and migrate-bytes: 1.5 GiB of records in 12 partitions go to one broker. The time of the command includes its
+// start and the promotion. That of MirrorMaker, with the manual's file, begins when its first record has arrived.
+func BenchmarkMigration(b *testing.B) {
+	kafka := newApacheKafka(b)
+	m := newMigration(b, kafka, startCluster(b, 1, nil))
+	m.old.create("events", 12)
+	total := m.old.fill("events", 0, 12, 128<<20)
+	for b.Loop() {
+		own := timed(func() {
+			output(b, m.command("copy", "--once"))
+			output(b, m.command("promote", "events", "--still=0"))
+		})
+		check(b, equal("records in the copy", m.new.records("events"), total))
+		usage, err := m.cluster.sdk.GetQuota(b.Context(), "default")
+		check(b, err)
+		directories, err := m.old.DescribeAllLogDirs(b.Context(), nil)
+		check(b, err)
+		var original int64
+		directories[1].EachPartition(func(p kadm.DescribedLogDirPartition) {
+			if p.Topic == "events" {
+				original += p.Size
+			}
+		})
+		_, err = m.cluster.sdk.DeleteStream(b.Context(), "events", 0)
+		check(b, err)
+
+		mirror := startMirrorMaker(b, kafka.address, m.cluster.bootstrap)
+		var first int64
+		eventually(b, func() error {
+			first = m.new.records("events")
+			return equal("MirrorMaker has begun", first > 0, true)
+		})
+		other := timed(func() {
+			eventually(b, func() error { return equal("MirrorMaker is done", m.new.records("events") >= total, true) })
+		})
+		mirror.Kill()
+		b.Logf("%d records took %.1f s, and %d took %.1f s with MirrorMaker; %d bytes are stored for Kafka's %d", total, own, total-first, other, usage.GetStoredBytes(), original)
+		b.ReportMetric(float64(total)/own/(float64(total-first)/other), "figure")
+		b.ReportMetric(float64(usage.GetStoredBytes())/float64(original), "bytes")
+	}
+}
+
+// migrate-memory: the peak resident MiB of a copy of 1,000 partitions. Each has 128 KiB of records, and 16 have another 64 MiB,
+// so that all workers hold full segments.
+func BenchmarkMigrationMemory(b *testing.B) {
+	m := newMigration(b, newApacheKafka(b, "log.index.size.max.bytes=1048576"), startCluster(b, 1, nil))
+	for i := range 4 {
+		topic := fmt.Sprint("wide-", i)
+		m.old.create(topic, 250)
+		m.old.fill(topic, 0, 250, 128<<10)
+	}
+	m.old.fill("wide-0", 0, 16, 64<<20)
+	for b.Loop() {
+		command := m.command("copy", "--once")
+		b.Logf("%s", output(b, command))
+		b.ReportMetric(float64(command.ProcessState.SysUsage().(*syscall.Rusage).Maxrss>>10), "figure")
+	}
+}
+
+// migrate-pause: the time of a promotion of 100 partitions that hold 20 MiB of records each, against 2 MiB. Both have
+// 64 KiB more in each partition that are not copied yet.
+func BenchmarkMigrationPause(b *testing.B) {
+	m := newMigration(b, newApacheKafka(b, "log.index.size.max.bytes=1048576"), startCluster(b, 1, nil))
+	pause := func(topic string, bytesEach int) float64 {
+		m.old.create(topic, 100)
+		m.old.fill(topic, 0, 100, bytesEach)
+		output(b, m.command("copy", "--once", "--topics", topic))
+		total := m.old.records(topic) + m.old.fill(topic, 0, 100, 64<<10)
+		seconds := timed(func() { output(b, m.command("promote", topic)) })
+		eventually(b, func() error { return equal("records in "+topic, m.new.records(topic), total) })
+		return seconds
+	}
+	for b.Loop() {
+		short, long := pause("short", 2<<20), pause("long", 20<<20)
+		b.Logf("the promotions took %.2f s and %.2f s, of which 3 s are the wait for a still source", short, long)
+		b.ReportMetric(long/short, "figure")
+	}
+}
