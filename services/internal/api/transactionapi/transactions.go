@@ -78,7 +78,7 @@ func (s Transactions) authorizeID(ctx context.Context, by api.Caller, id string)
 }
 
 // authorizeProducer authorizes a request of a producer. The verb read with a group scope is not enough, because
-// no scope names transactional ids, and whoever takes an id fences its producer.
+// no scope names transactional ids, and a client that takes an id fences its producer.
 func (s Transactions) authorizeProducer(ctx context.Context, by api.Caller, producer TransactionProducer) (transaction.Caller, error) {
 	name, may, err := s.authorizeID(ctx, by, producer.Name)
 	if err != nil {

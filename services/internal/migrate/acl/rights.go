@@ -32,7 +32,7 @@ func verbs() []verb {
 		{name: verbRead, kind: topic, operations: []kmsg.ACLOperation{kmsg.ACLOperationRead}},
 		{
 			name: verbAppend, kind: topic, operations: []kmsg.ACLOperation{kmsg.ACLOperationWrite},
-			note: "The verb append also allows closing the stream, after which nobody can append to it.",
+			note: "The verb append also allows closing the stream, which ends all appends to it.",
 		},
 		{name: verbManage, kind: topic, operations: []kmsg.ACLOperation{
 			kmsg.ACLOperationCreate, kmsg.ACLOperationDelete, kmsg.ACLOperationAlter, kmsg.ACLOperationAlterConfigs,

@@ -71,7 +71,7 @@ func parse(data []byte) (Config, error) {
 	if err != nil {
 		return Config{}, err
 	}
-	// The login comes first, so that nobody converts a key store only to learn that Kerberos is refused.
+	// The login comes first, so that a user does not convert a key store only to learn that Kerberos is refused.
 	if useSASL {
 		config.login, err = loadLogin(file)
 		if err != nil {

@@ -66,7 +66,8 @@ func (c *Cluster) Survey(ctx context.Context, selected func(topic string) bool) 
 	}
 	slices.SortFunc(s.Topics, func(a, b Topic) int { return cmp.Compare(a.Name, b.Name) })
 	// Offsets only grow, so this order keeps Start <= Stable <= End.
-	const earliest, latest, uncommitted, committed = -2, -1, 0, 1
+	const earliest, latest = -2, -1
+	const uncommitted, committed = 0, 1
 	c.listOffsets(ctx, s.Topics, earliest, uncommitted, func(p *Partition, offset int64) { p.Start = offset })
 	c.listOffsets(ctx, s.Topics, latest, committed, func(p *Partition, offset int64) { p.Stable = max(offset, p.Start) })
 	c.listOffsets(ctx, s.Topics, latest, uncommitted, func(p *Partition, offset int64) { p.End = offset })
