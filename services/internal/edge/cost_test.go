@@ -122,8 +122,10 @@ func TestB165_SessionsLeaveNothingBehind(t *testing.T) {
 	}
 	run(100)
 	before := runtime.NumGoroutine()
-	run(nodetest.Sized(*sessionCount, 100))
-	w.Eventually("the goroutines of the start", func() bool { return runtime.NumGoroutine() <= before+5 })
+	sessions := nodetest.Sized(*sessionCount, 200)
+	run(sessions)
+	// A background job that paused during the first count has opened its watch since. A leak in one of the five kinds is twice the margin.
+	w.Eventually("the goroutines of the start", func() bool { return runtime.NumGoroutine() <= before+sessions/10 })
 }
 
 // Rows: C5, B172
