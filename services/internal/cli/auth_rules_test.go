@@ -306,6 +306,7 @@ func checkAuditLog(t *testing.T, s *tokenServer, rules map[string]string, secret
 			return regexp.MustCompile("/" + name + ` token=root\.\S+ (object=\S+ )?outcome=` + outcome).MatchString(log)
 		}
 		change := strings.HasSuffix(verb, "manage") || verb == "cluster" || verb == "tokens" && name != "ListTokens" && name != "GetToken"
+		change = change && name != "AppendCopy" // It appends records, and a long copy would flood the log.
 		if logged("(ok|failed)") != change && verb != "consume" && rule != anyToken {
 			t.Errorf("%s, which needs %s, has an audit line = %t", name, rule, !change)
 		}
