@@ -85,7 +85,7 @@ func (s *Service) addSegment(
 	if _, err := s.publish(ctx, stream, row); err != nil {
 		return err
 	}
-	ref, err := s.opts.Store.UploadFilled(ctx, segmentOf(row, offsets, entries))
+	ref, err := s.opts.Store.UploadFilled(ctx, segmentOf(row, offsets, entries, meta.MicrosOf(s.opts.Now())))
 	if err != nil {
 		return err
 	}
@@ -97,7 +97,7 @@ func (s *Service) addSegment(
 }
 
 // segmentOf gives entries their places in a shard. As in a log, each segment begins with the LSN of the previous mark.
-func segmentOf(row catalog.ShardRow, offsets tiering.OffsetRange, entries []entry.Entry) tiering.FilledSegment {
+func segmentOf(row catalog.ShardRow, offsets tiering.OffsetRange, entries []entry.Entry, now meta.Micros) tiering.FilledSegment {
 	previous := row.Copy.Segment
 	f := tiering.FilledSegment{Shard: row.ID, Lineage: row.Lineage, FirstLSN: max(previous.NextLSN, 1), Offsets: offsets, Entries: entries}
 	f.NextLSN = max(f.FirstLSN+meta.LSN(len(entries)), row.Copy.Mark) + 1
@@ -105,7 +105,8 @@ func segmentOf(row catalog.ShardRow, offsets tiering.OffsetRange, entries []entr
 		entries[i].Lineage = row.Lineage
 		entries[i].LSN = f.FirstLSN + 1 + meta.LSN(i)
 	}
-	f.FirstTime = max(previous.LastTime, 1)
+	// A range without records ends at the source's end, so it is new. With an older time, retention would remove it too soon.
+	f.FirstTime = max(previous.LastTime, now)
 	f.LastTime = f.FirstTime
 	if len(entries) > 0 {
 		f.FirstTime = entries[0].Time

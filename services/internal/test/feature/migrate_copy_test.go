@@ -358,3 +358,16 @@ func TestCheckRefusesBeforeAnythingIsWritten(t *testing.T) {
 		}
 	})
 }
+
+func TestARangeWithoutRecordsDoesNotExpireEarly(t *testing.T) {
+	runMove(t, nodetest.Options{}, func(t *testing.T, m *move) {
+		m.kafka.CreateTopic("orders", 1, "retention.ms", "86400000")
+		m.kafka.Produce("orders", 0, kafkasim.Batch{Records: m.records(3), Transaction: 1})
+		m.kafka.EndTransaction("orders", 1, false)
+		m.copy()
+		m.produce("orders", 0, 1)
+		m.promote("orders")
+		time.Sleep(time.Hour)
+		m.requireEqual("orders") // A later start would reset a consumer whose position is in the gap.
+	})
+}
