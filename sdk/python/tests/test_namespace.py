@@ -15,4 +15,4 @@ def test_a_namespace_can_require_group_scopes(client: varve.Client, address: str
     client.create_namespace(namespace, require_group_scopes=required)
     url = f"http://{address.removeprefix('http://')}/varve.v1.CatalogService/GetNamespace"
     with urlopen(Request(url, json.dumps({"namespace": namespace}).encode(), {"Content-Type": "application/json"})) as response:
-        assert json.load(response)["namespace"]["settings"]["requireGroupScopes"] == required
+        assert json.load(response)["namespace"]["settings"].get("requireGroupScopes", False) == required

@@ -136,14 +136,17 @@ func streamSettingsIn(m *varvev1.StreamSettings) (out *api.StreamSettings, err e
 }
 
 func namespaceOut(r streamapi.Namespace) *varvev1.Namespace {
-	return &varvev1.Namespace{
+	out := &varvev1.Namespace{
 		Name: r.Name, CreateTime: timeOut(r.Created), Revision: uint64(r.Revision),
 		Settings: &varvev1.NamespaceSettings{
 			CreateOnAppend: proto.Bool(r.Config.CreateOnAppend), CreateOnRead: proto.Bool(r.Config.CreateOnRead),
 			DefaultShards: proto.Uint32(r.Config.Shards), DefaultTtl: ttlOut(r.Config.DefaultTTL), Streams: settingsOut(r.Config.Defaults),
-			RequireGroupScopes: proto.Bool(r.Config.RequireGroupScopes),
 		},
 	}
+	if r.Config.RequireGroupScopes { // Otherwise the answer is that of earlier releases, and a rollback does not change it.
+		out.Settings.RequireGroupScopes = proto.Bool(true)
+	}
+	return out
 }
 
 func streamOut(s api.Stream) *varvev1.Stream {
