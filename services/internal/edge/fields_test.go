@@ -108,7 +108,7 @@ func checkFields(t *testing.T, server string) {
 		MaxRecordBytes: n(1 << 20), SegmentBytes: n(1 << 20), SegmentAge: durationpb.New(time.Hour), ProducersMax: n(100),
 		RetentionAge: durationpb.New(time.Hour), RetentionBytes: n(1 << 30), RetentionRecords: n(1000),
 	}
-	defaults := &varvev1.NamespaceSettings{Streams: limits, DefaultTtl: durationpb.New(24 * time.Hour)}
+	defaults := &varvev1.NamespaceSettings{Streams: limits, DefaultTtl: durationpb.New(24 * time.Hour), RequireGroupScopes: new(true)}
 	all.but()(catalogs.CreateNamespace(ctx, &varvev1.CreateNamespaceRequest{Namespace: "logs", Settings: defaults}))
 	all.but()(catalogs.UpdateNamespace(ctx, &varvev1.UpdateNamespaceRequest{Namespace: "logs"}))
 	all.but()(catalogs.GetNamespace(ctx, &varvev1.GetNamespaceRequest{Namespace: "logs"}))
