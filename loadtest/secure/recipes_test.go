@@ -48,7 +48,7 @@ func TestRecipesForSecretsAndBackups(t *testing.T) {
 	o.expect("varve cluster status", "format level 2")
 	o.usePackage(cluster.Binary(t))
 	o.follow("Upgrade")
-	o.expect("varve cluster status", "format level 5")
+	o.expect("varve cluster status", "format level 6")
 	o.follow("Renew the certificates")
 	o.shell("cp certs/ca.crt old.crt; cp root-token old.token")
 	o.follow("Rotate the CA")

@@ -74,6 +74,9 @@ const (
 	// before records, and gaps that a repair leaves in any stream. Format level 2 would restore old
 	// settings, and cannot read such a snapshot.
 	FeatureRecovery = "recovery"
+	// FeatureSafeDefaults allows the settings and the state on which some safe defaults rest. Format level 5 cannot
+	// read them.
+	FeatureSafeDefaults = "safe-defaults"
 	// FeatureSharedObjects allows the records of many shards in one object. Format level 1 cannot
 	// read the archive marks of such shards, and would restore them without those records.
 	FeatureSharedObjects = "shared-objects"
@@ -99,6 +102,9 @@ const migrationLevel uint16 = 5
 
 // pagesLevel is the format level of [FeaturePagedCatalog].
 const pagesLevel uint16 = 5
+
+// safeDefaultsLevel is the format level of [FeatureSafeDefaults].
+const safeDefaultsLevel uint16 = 6
 
 // KnownFeatures returns the features that this program implements, each with the format level
 // that it needs, for [Options.Features]. The caller may change the map.
@@ -134,5 +140,6 @@ func KnownFeatures() map[string]uint16 {
 		FeaturePushHeaders:     feedSourceLevel,
 		FeatureQueueFilters:    feedSourceLevel,
 		FeatureQueueIndex:      feedSourceLevel,
+		FeatureSafeDefaults:    safeDefaultsLevel,
 	}
 }

@@ -9,7 +9,7 @@ func TestFinalizeAllNamesTheBrokersThatAreDown(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 3, "--test-features", "merge=2,pack=2")
 	version, _, _ := strings.Cut(strings.TrimPrefix(good(t, "", "", "version"), "varve "), "\n")
-	has(t, good(t, c.all, "", "cluster", "status"), "format level 5", "versioned-peers", version)
+	has(t, good(t, c.all, "", "cluster", "status"), "format level 6", "versioned-peers", version)
 	for _, args := range [][]string{{"feature", "finalize"}, {"feature", "finalize", "--all", "merge"}} {
 		if r := varve(t, c.all, "", args...); r.code != 2 {
 			t.Errorf("varve %v: %+v, want exit code 2", args, r)
