@@ -29,9 +29,8 @@ func clusterCommand() *cobra.Command {
 }
 
 func clusterInherit(r *remote) *cobra.Command {
-	var yes bool
 	cmd := &cobra.Command{
-		Use:   "inherit --yes",
+		Use:   "inherit",
 		Short: "Allow a restored cluster to delete the objects of the original cluster",
 		Long: `Confirm that the cluster from which this one was restored is permanently shut down.
 
@@ -45,8 +44,8 @@ records, and the discarded streams in "varve left-out list". Reserved streams st
 		Example: "  varve cluster inherit --yes",
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			if !yes {
-				return usage("if the original cluster still runs, its readers may lose records: add --yes to confirm that it is permanently shut down")
+			if err := confirm(cmd, "unless the original cluster is permanently shut down, its readers may lose records"); err != nil {
+				return err
 			}
 			return r.call(cmd, func(c *sdk.Client) error {
 				if err := c.Inherit(cmd.Context()); err != nil {
@@ -57,8 +56,7 @@ records, and the discarded streams in "varve left-out list". Reserved streams st
 			})
 		},
 	}
-	cmd.Flags().BoolVar(&yes, "yes", false, "confirm that the original cluster is permanently shut down")
-	return cmd
+	return asksFirst(cmd)
 }
 
 func describeMissing(w io.Writer, missing []*varvev1.MissingCopy) {

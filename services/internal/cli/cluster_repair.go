@@ -127,9 +127,8 @@ func printRepairedItem(cmd *cobra.Command, r *remote, d *sdk.Damage, done *sdk.R
 }
 
 func clusterConfirmSettings(r *remote) *cobra.Command {
-	var yes bool
 	cmd := &cobra.Command{
-		Use:   "confirm-settings --yes",
+		Use:   "confirm-settings",
 		Short: "Let records expire again after a restore with uncertain settings",
 		Long: `Confirm that the retention of all streams and namespaces is what you want.
 
@@ -140,8 +139,8 @@ compaction, because an old limit could delete records that you had decided to ke
 		Example: "  varve cluster confirm-settings --yes",
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			if !yes {
-				return usage("records beyond each stream's retention will be deleted: check the settings, and add --yes")
+			if err := confirm(cmd, "the records beyond each stream's retention will be deleted, so check the settings first"); err != nil {
+				return err
 			}
 			return r.call(cmd, func(c *sdk.Client) error {
 				if err := c.ConfirmSettings(cmd.Context()); err != nil {
@@ -152,8 +151,7 @@ compaction, because an old limit could delete records that you had decided to ke
 			})
 		},
 	}
-	cmd.Flags().BoolVar(&yes, "yes", false, "confirm that the settings are correct")
-	return cmd
+	return asksFirst(cmd)
 }
 
 // warnUnsaved warns if a change of settings has not reached the bucket.

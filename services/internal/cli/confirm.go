@@ -12,16 +12,21 @@ import (
 
 // asksFirst gives --yes to a command that calls [confirm].
 func asksFirst(cmd *cobra.Command) *cobra.Command {
-	cmd.Flags().Bool("yes", false, "do not ask for confirmation on a terminal")
+	cmd.Flags().Bool("yes", false, "confirm without being asked; a script needs this, because only a terminal is asked")
 	return cmd
 }
 
-// confirm asks a question before a change that cannot be undone. Without a terminal, the answer is yes.
+// confirm asks before a change that cannot be undone. The text is a clause that says what the change would do, such as
+// "this deletes snapshot 1-42". Without a terminal nobody can answer, so only --yes confirms.
 func confirm(cmd *cobra.Command, format string, args ...any) error {
-	if flagValue(cmd, "yes") == "true" || !isTerminal(cmd.InOrStdin()) || !isTerminal(cmd.OutOrStdout()) || !isTerminal(cmd.ErrOrStderr()) {
+	if flagValue(cmd, "yes") == "true" {
 		return nil
 	}
-	_, _ = fmt.Fprintf(cmd.ErrOrStderr(), "%s? This cannot be undone. [y/N] ", escape(fmt.Sprintf(format, args...)))
+	effect := fmt.Sprintf(format, args...)
+	if !isTerminal(cmd.InOrStdin()) || !isTerminal(cmd.ErrOrStderr()) {
+		return usage("%s: add --yes to confirm", effect)
+	}
+	_, _ = fmt.Fprintf(cmd.ErrOrStderr(), "varve: %s. Continue? [y/N] ", escape(effect))
 	answers := make(chan string, 1)
 	go func() { // A read of the terminal cannot be interrupted, so after a signal this ends with the process.
 		line, _ := bufio.NewReader(cmd.InOrStdin()).ReadString('\n')

@@ -369,7 +369,7 @@ func groupDelete(r *remote) *cobra.Command {
 			if len(args) == 2 {
 				streams = qualifyStream(args[0])
 			}
-			if err := confirm(cmd, "Delete group %s and its positions in %s", args[len(args)-1], streams); err != nil {
+			if err := confirm(cmd, "this deletes group %s and its positions in %s", args[len(args)-1], streams); err != nil {
 				return err
 			}
 			return r.call(cmd, func(c *sdk.Client) (err error) {

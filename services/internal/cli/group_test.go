@@ -39,7 +39,7 @@ func TestGroupsGoOnWhereTheyWere(t *testing.T) {
 	group("f\n")
 	has(t, good(t, s.address, "", "group", "reset", "g/s", "indexer", "--to", "end"), "offset 6")
 	group("")
-	has(t, good(t, s.address, "", "group", "delete", "g/s", "indexer"), "deleted")
+	has(t, good(t, s.address, "", "group", "delete", "g/s", "indexer", "--yes"), "deleted")
 	group("f\n")
 
 	good(t, s.address, "", "stream", "create", "g/many", "--shards", "3")

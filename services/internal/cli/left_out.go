@@ -88,16 +88,15 @@ No record is copied. Each call lists the whole bucket, so name many streams at o
 }
 
 func leftOutPurge(r *remote) *cobra.Command {
-	var yes bool
 	cmd := &cobra.Command{
-		Use:         "purge [NAMESPACE/]STREAM|NAMESPACE/... --yes",
+		Use:         "purge [NAMESPACE/]STREAM|NAMESPACE/...",
 		Short:       "Delete left-out streams permanently, and free their names",
 		Example:     "  varve left-out purge logs/app --yes",
 		Args:        cobra.MinimumNArgs(1),
 		Annotations: ifInterrupted("some streams may be purged; check with \"varve left-out list\""),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			if !yes {
-				return usage("a purge deletes the streams' records, also from the snapshots: add --yes to confirm")
+			if err := confirm(cmd, "a purge deletes the streams' records, also from the snapshots"); err != nil {
+				return err
 			}
 			return r.call(cmd, func(c *sdk.Client) error {
 				n, err := c.PurgeLeftOut(cmd.Context(), selectedNames(args))
@@ -108,8 +107,7 @@ func leftOutPurge(r *remote) *cobra.Command {
 			})
 		},
 	}
-	cmd.Flags().BoolVar(&yes, "yes", false, "confirm that the records are to be deleted permanently")
-	return cmd
+	return asksFirst(cmd)
 }
 
 // selectedNames turns "NAMESPACE/" into a namespace, and any other argument into the full name of a stream.

@@ -12,7 +12,7 @@ import (
 )
 
 func memberAlone() *cobra.Command {
-	var yes, force bool
+	var force bool
 	cmd := &cobra.Command{
 		Use:   "alone DIRECTORY",
 		Short: "Recover the catalog from one member after the quorum is lost",
@@ -25,8 +25,8 @@ start it as usual, add new members, and run "varve cluster status" to find offli
 		Args:        cobra.ExactArgs(1),
 		Annotations: ifInterrupted("the catalog may not be recovered yet; run the command again"),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			if !yes {
-				return usage("catalog changes that only the other members have will be lost: add --yes to confirm that those members are permanently lost")
+			if err := confirm(cmd, "this gives up the other members for good, with the catalog changes that only they have"); err != nil {
+				return err
 			}
 			dir, err := pathArgument(cmd, args[0])
 			if err != nil {
@@ -43,7 +43,6 @@ start it as usual, add new members, and run "varve cluster status" to find offli
 			return err
 		},
 	}
-	cmd.Flags().BoolVar(&yes, "yes", false, "confirm that the other catalog members are permanently lost")
 	cmd.Flags().BoolVar(&force, "force", false, "count a member as lost although its address accepts connections, if it does not answer")
-	return cmd
+	return asksFirst(cmd)
 }

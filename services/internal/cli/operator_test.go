@@ -15,7 +15,7 @@ func TestInterruptedOperatorCommandsFail(t *testing.T) {
 	t.Parallel()
 	for i, command := range []string{
 		"snapshot create",
-		"snapshot delete 1-1",
+		"snapshot delete 1-1 --yes",
 		"cluster drain b1",
 		"cluster member remove b1",
 		"shard abandon --broker b1 --yes",

@@ -189,7 +189,7 @@ func TestMistakes(t *testing.T) {
 		{2, "--shard", []string{"group", "reset", "m/s", "g", "--to", "end", "--shard", "1"}},
 		{1, "out of range", []string{"group", "reset", "m/s", "g", "--to", "99"}},
 		{1, "has no position", []string{"group", "describe", "m/s", "g"}},
-		{1, "has no position", []string{"group", "delete", "m/s", "g"}},
+		{1, "has no position", []string{"group", "delete", "m/s", "g", "--yes"}},
 		{1, "a-z 0-9", []string{"read", "m/s", "--group", "a/b"}},
 		{2, "--timeout", []string{"stream", "list", "m", "--timeout", "-1s"}},
 		{2, "accepts 1 arg", []string{"cluster", "member", "add"}},
@@ -250,7 +250,7 @@ func TestJSONEverywhere(t *testing.T) {
 		{"stream", "create", "n/s", "--shards", "1"}, {"append", "n/s"}, {"append", "n/s", "--expected-offset", "1"},
 		{"stream", "list", "n"}, {"stream", "describe", "n/s"}, {"stream", "update", "n/s", "--producers-max", "7"},
 		{"read", "n/s"}, {"shard", "describe", "n/s"}, {"cluster", "status"}, {"cluster", "brokers"}, {"cluster", "drain", "broker-1", "--no-wait"}, {"cluster", "member", "list"}, {"fence", "n/s", "token"}, {"fence", "n/s", "--clear"}, {"trim", "n/s", "1"},
-		{"read", "n/s", "--group", "g"}, {"group", "list", "n/s"}, {"group", "describe", "n/s", "g"}, {"group", "reset", "n/s", "g", "--to", "start"}, {"group", "delete", "n/s", "g"},
+		{"read", "n/s", "--group", "g"}, {"group", "list", "n/s"}, {"group", "describe", "n/s", "g"}, {"group", "reset", "n/s", "g", "--to", "start"}, {"group", "delete", "n/s", "g", "--yes"},
 		{"stream", "delete", "n/s", "--yes"}, {"namespace", "delete", "n"},
 	} {
 		out := good(t, s.address, "x\n", append(args, "--json")...)

@@ -133,7 +133,7 @@ func queueSwitch(verb, short string, change func(*sdk.Queue, context.Context) er
 }
 
 func queueDelete() *cobra.Command {
-	f := &queueFlags{question: "Delete queue %s of %s and its dead letters"}
+	f := &queueFlags{question: "this deletes queue %s of %s and its dead letters"}
 	cmd := &cobra.Command{
 		Use:   "delete [NAMESPACE/]STREAM --group GROUP",
 		Short: "Delete a queue and its dead letters",

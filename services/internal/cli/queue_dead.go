@@ -109,7 +109,7 @@ func (f *queueFlags) printLetter(w io.Writer, l *sdk.DeadLetter) error {
 func deadResolve(verb, done, short string, some func(*sdk.Queue, context.Context, ...uint64) (int, error), all func(*sdk.Queue, context.Context) (int, error)) *cobra.Command {
 	f := &queueFlags{takesIDs: true}
 	if verb == "discard" {
-		f.question = "Discard all dead letters of queue %s of %s"
+		f.question = "this discards all dead letters of queue %s of %s"
 	}
 	cmd := &cobra.Command{
 		Use:   verb + " [NAMESPACE/]STREAM [ID...] --group GROUP",

@@ -92,7 +92,7 @@ with the steps that are left.`,
 					if o.DryRun {
 						return nil
 					}
-					return confirm(cmd, "Replace the owner of %s with a new cluster", o.From)
+					return confirm(cmd, "this replaces the owner of %s with a new cluster", o.From)
 				}
 			}
 			if o.Copy = into != "" && !o.DryRun; o.Copy {

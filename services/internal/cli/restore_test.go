@@ -170,7 +170,7 @@ func TestRestoreFromASnapshot(t *testing.T) {
 	if out := good(t, listen, "", "snapshot", "list"); !strings.Contains(out, "1-1") {
 		t.Error(out)
 	}
-	good(t, listen, "", "snapshot", "delete", "1-1")
+	good(t, listen, "", "snapshot", "delete", "1-1", "--yes")
 	if r := varve(t, "", "", "fsck", "--from", "dir://"+filepath.Join(dir, "objects")); !regexp.MustCompile(`(?m)^\d+ faults?$`).MatchString(r.out) {
 		t.Errorf("%+v", r)
 	}

@@ -142,7 +142,7 @@ func snapshotDelete(r *remote) *cobra.Command {
 		Example: "  varve snapshot delete 1-42",
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			if err := confirm(cmd, "Delete snapshot %s", args[0]); err != nil {
+			if err := confirm(cmd, "this deletes snapshot %s", args[0]); err != nil {
 				return err
 			}
 			return r.call(cmd, func(c *sdk.Client) error { return c.DeleteSnapshot(cmd.Context(), args[0]) })
@@ -152,7 +152,7 @@ func snapshotDelete(r *remote) *cobra.Command {
 
 func streamUndelete(r *remote) *cobra.Command {
 	var snapshot, as string
-	var replace, yes bool
+	var replace bool
 	cmd := &cobra.Command{
 		Use:   "undelete [NAMESPACE/]STREAM --snapshot ID",
 		Short: "Recover a stream from a snapshot",
@@ -168,8 +168,10 @@ delete and replace the existing stream with --replace.`,
 			if snapshot == "" {
 				return usage("--snapshot is missing: \"varve snapshot list\" shows the ids")
 			}
-			if replace && !yes {
-				return usage("--replace deletes the existing stream and its records: add --yes to confirm")
+			if replace {
+				if err := confirm(cmd, "--replace deletes the existing stream and its records"); err != nil {
+					return err
+				}
 			}
 			return r.calls(cmd, func(c *sdk.Client) error {
 				stream, as := qualifyStream(args[0]), qualifyStream(as)
@@ -201,7 +203,6 @@ delete and replace the existing stream with --replace.`,
 	}
 	cmd.Flags().StringVar(&snapshot, "snapshot", "", "id of the snapshot to recover the stream from")
 	cmd.Flags().StringVar(&as, "as", "", "name of the recovered stream, as [NAMESPACE/]STREAM (default: its original name)")
-	cmd.Flags().BoolVar(&replace, "replace", false, "delete an existing stream that has the recovered stream's name; needs --yes")
-	cmd.Flags().BoolVar(&yes, "yes", false, "confirm that --replace deletes the existing stream")
-	return reportInterruption(cmd)
+	cmd.Flags().BoolVar(&replace, "replace", false, "delete an existing stream that has the recovered stream's name")
+	return reportInterruption(asksFirst(cmd))
 }

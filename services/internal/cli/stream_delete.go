@@ -31,8 +31,8 @@ func rmCommand() *cobra.Command {
 
 type deleteFlags struct {
 	*remote
-	yes, purge, prefix, dryRun bool
-	incarnation                uint64
+	purge, prefix, dryRun bool
+	incarnation           uint64
 }
 
 func streamDelete(r *remote) *cobra.Command {
@@ -57,12 +57,11 @@ a slash, or it also matches app/users/adam. --purge then includes the names that
 		RunE:   f.run,
 	}
 	flags := cmd.Flags()
-	flags.BoolVar(&f.yes, "yes", false, "confirm the delete")
 	flags.BoolVar(&f.purge, "purge", false, "also delete, permanently, the records that snapshots keep; works on a stream that is already deleted")
 	flags.Uint64Var(&f.incarnation, "incarnation", 0, "delete the stream only if it has this incarnation, and not a later stream of the same name")
 	flags.BoolVar(&f.prefix, "prefix", false, "delete every stream whose name begins with the argument, which must include the namespace")
 	flags.BoolVar(&f.dryRun, "dry-run", false, "with --prefix, only list what would be deleted")
-	return cmd
+	return asksFirst(cmd)
 }
 
 func (f *deleteFlags) run(cmd *cobra.Command, args []string) error {
@@ -71,14 +70,28 @@ func (f *deleteFlags) run(cmd *cobra.Command, args []string) error {
 		return usage("--dry-run needs --prefix")
 	case f.prefix && cmd.Flags().Changed("incarnation"):
 		return usage("--incarnation names one stream, so it cannot be combined with --prefix")
-	case f.prefix && !f.yes && !f.dryRun:
-		return usage("this deletes every stream whose name begins with %s: add --dry-run to list them, or --yes to confirm", args[0])
-	case f.prefix:
+	}
+	if err := f.confirm(cmd, args[0]); err != nil {
+		return err
+	}
+	if f.prefix {
 		return f.calls(cmd, func(c *sdk.Client) error { return f.deleteAll(cmd, c, args[0]) })
-	case !f.yes:
-		return usage("deleting %s removes all its records, except those that snapshots keep: add --yes to confirm", args[0])
 	}
 	return f.call(cmd, func(c *sdk.Client) error { return f.deleteOne(cmd, c, args[0]) })
+}
+
+func (f *deleteFlags) confirm(cmd *cobra.Command, name string) error {
+	snapshots := "except those that snapshots keep"
+	if f.purge {
+		snapshots = "also those that snapshots keep"
+	}
+	switch {
+	case f.dryRun:
+		return nil
+	case f.prefix:
+		return confirm(cmd, "this deletes every stream whose name begins with %s (--dry-run lists them) and their records, %s", name, snapshots)
+	}
+	return confirm(cmd, "this deletes %s and all its records, %s", name, snapshots)
 }
 
 func (f *deleteFlags) deleteOne(cmd *cobra.Command, c *sdk.Client, name string) error {

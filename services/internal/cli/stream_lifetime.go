@@ -71,7 +71,6 @@ func describeLifetime(w io.Writer, st *sdk.Stream) {
 }
 
 func streamClose(r *remote) *cobra.Command {
-	var yes bool
 	var token string
 	var options sdk.CloseOptions
 	cmd := &cobra.Command{
@@ -83,8 +82,8 @@ cannot be opened again. If the command fails, some shards may be closed: repeat 
 		Example: "  varve stream close jobs/42 --yes",
 		PreRunE: loadFirst,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			if !yes {
-				return usage("closing %s cannot be undone: add --yes to confirm", args[0])
+			if err := confirm(cmd, "closing %s cannot be undone", args[0]); err != nil {
+				return err
 			}
 			if cmd.Flags().Changed("fence-token") {
 				options.FenceToken = &token
@@ -100,8 +99,7 @@ cannot be opened again. If the command fails, some shards may be closed: repeat 
 			})
 		},
 	}
-	cmd.Flags().BoolVar(&yes, "yes", false, "confirm the close")
 	cmd.Flags().StringVar(&token, "fence-token", "", "close only shards that have this fence token; a strict fence requires it")
 	cmd.Flags().Uint64Var(&options.Incarnation, "incarnation", 0, "close the stream only if it has this incarnation, and not a later stream of the same name")
-	return cmd
+	return asksFirst(cmd)
 }

@@ -166,7 +166,6 @@ func tokenDescribe(r *remote) *cobra.Command {
 }
 
 func tokenRevoke(r *remote) *cobra.Command {
-	var yes bool
 	cmd := &cobra.Command{
 		Use:   "revoke ID",
 		Short: "Revoke a token and all tokens issued under it",
@@ -176,8 +175,10 @@ func tokenRevoke(r *remote) *cobra.Command {
 		Args:        cobra.ExactArgs(1),
 		Annotations: ifInterrupted("the token may have been revoked; check with \"varve token list\""),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			if args[0] == "root" && !yes {
-				return usage("revoking the root token revokes every token of the cluster: add --yes to confirm, or replace only its secret with \"varve token root\"")
+			if args[0] == "root" {
+				if err := confirm(cmd, "this revokes every token of the cluster, while \"varve token root\" replaces only the secret of the root token"); err != nil {
+					return err
+				}
 			}
 			return r.call(cmd, func(c *sdk.Client) error {
 				done, err := c.RevokeToken(cmd.Context(), args[0])
@@ -194,8 +195,7 @@ func tokenRevoke(r *remote) *cobra.Command {
 			})
 		},
 	}
-	cmd.Flags().BoolVar(&yes, "yes", false, "confirm the revocation of the root token, and so of every token")
-	return cmd
+	return asksFirst(cmd)
 }
 
 func tokenEnable(r *remote) *cobra.Command {

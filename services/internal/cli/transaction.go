@@ -105,9 +105,9 @@ func transactionAbort(r *remote) *cobra.Command {
 		Example: "  varve transaction abort shop/billing-1",
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			question := "Abort the transaction of %s"
+			question := "this aborts the transaction of %s"
 			if remove {
-				question += " and delete the id"
+				question += " and deletes the id"
 			}
 			if err := confirm(cmd, question, args[0]); err != nil {
 				return err

@@ -49,7 +49,7 @@ an offset applies to each shard, and empties the shards that end before it.
 				return err
 			}
 			if before.Kind == unit.Latest || before.Kind == unit.FromEnd && before.N == 0 {
-				if err := confirm(cmd, "Delete all records of %s of %s", f.describe(), withNamespace(args[0])); err != nil {
+				if err := confirm(cmd, "this deletes all records of %s of %s", f.describe(), withNamespace(args[0])); err != nil {
 					return err
 				}
 			}
