@@ -59,18 +59,23 @@ type request[T any] func(context.Context, *clientv3.Client) (T, error)
 
 // send makes a request, and ends it with errSetAside some time after its route is withdrawn.
 func send[T any](ctx context.Context, r *route, grace time.Duration, f request[T]) (T, error) {
-	ctx, cancel := context.WithCancelCause(ctx)
-	defer cancel(nil)
+	sending, cancel := context.WithCancel(ctx)
+	defer cancel()
 	stop := context.AfterFunc(r.valid, func() {
-		pause(ctx, grace)
-		cancel(errSetAside)
+		pause(sending, grace)
+		cancel()
 	})
 	defer stop()
-	response, err := f(ctx, r.client)
+	response, err := f(sending, r.client)
 	if err == nil {
 		return response, nil
 	}
-	if errors.Is(context.Cause(ctx), errSetAside) {
+	// A watch makes requests inside its own. The withdrawal of the outer route ends their context,
+	// and says nothing about their routes.
+	if ctx.Err() != nil {
+		return response, err
+	}
+	if sending.Err() != nil {
 		return response, errSetAside
 	}
 	return response, err
@@ -86,6 +91,7 @@ func sendOnce[T any](ctx context.Context, s *Store, f request[T]) (response T, e
 }
 
 // ask makes a request that is safe to repeat, and moves it to another member if its member is set aside.
+// It does not repeat a request after ctx has ended.
 func ask[T any](ctx context.Context, s *Store, f request[T]) (response T, err error) {
 	for {
 		r, err := s.route(ctx)
@@ -95,6 +101,9 @@ func ask[T any](ctx context.Context, s *Store, f request[T]) (response T, err er
 		response, err = send(ctx, r, 0, f)
 		if !errors.Is(err, errSetAside) {
 			return response, err
+		}
+		if ctx.Err() != nil {
+			return response, ctx.Err()
 		}
 	}
 }
