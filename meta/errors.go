@@ -29,6 +29,10 @@ var (
 	ErrUnauthenticated = errors.New("unauthenticated")            // the caller is not known
 	ErrDenied          = errors.New("permission denied")          // the caller may not do this
 	ErrUnknownWriter   = errors.New("unknown producer")           // a sequence above 0 from a producer not in the table
+
+	// ErrUnconfirmed refuses a request that would destroy data, unless the caller repeats it with a confirmation.
+	// The message is one clause that says what would be lost, because clients show it in their question.
+	ErrUnconfirmed = errors.New("confirmation required")
 )
 
 // Invalidf makes an error that is an [ErrInvalid].

@@ -119,10 +119,11 @@ func (c *Client) Streams(ctx context.Context, namespace, prefix string) iter.Seq
 }
 
 // UpdateStream changes the settings that are not nil, 0 taking one away.
-// incarnation and revision, unless 0, must be the stream's.
+// incarnation and revision, unless 0, must be the stream's. The error is
+// [ErrUnconfirmed] if the new settings would delete records now.
 func (c *Client) UpdateStream(ctx context.Context, stream string, settings *StreamSettings, incarnation, revision uint64) (*Stream, error) {
 	r, err := call(ctx, c, "update "+stream, certain,
-		&varvev1.UpdateStreamRequest{Stream: fullName(stream), Settings: settings, Incarnation: optional(incarnation), Revision: optional(revision)},
+		&varvev1.UpdateStreamRequest{Stream: fullName(stream), Settings: settings, Incarnation: optional(incarnation), Revision: optional(revision), Confirm: isConfirmed(ctx)},
 		func(e *endpoint, ctx context.Context, r *varvev1.UpdateStreamRequest) (*varvev1.UpdateStreamResponse, error) {
 			return e.catalog.UpdateStream(ctx, r)
 		})
@@ -135,8 +136,7 @@ func (c *Client) UpdateStream(ctx context.Context, stream string, settings *Stre
 // Deleted says what a delete removed.
 type Deleted struct {
 	Incarnation uint64
-	// Safe is false when the stream is deleted, but not yet safe against a restore:
-	// the bucket was out of reach, and the server goes on trying.
+	// Safe says that the bucket records the delete. Only a broker of release 0.5.0 or earlier succeeds without that.
 	Safe bool
 	// OldVersionsKept is true after [Client.PurgeStream] if the bucket is known to keep
 	// deleted objects as old versions, which still hold the records.
@@ -147,12 +147,19 @@ type Deleted struct {
 	// DeadLettersPending says that the dead letters of those copies are hidden, and are still being erased.
 	DeadLettersPending bool
 
-	feeds string // The names are separated by spaces, because a slice would not be comparable.
+	feeds, copies string // The names are separated by spaces, because a slice would not be comparable.
 }
+
+// UndeletedCopies returns, after a purge, the streams that an undelete has made of the purged one under other names.
+// They keep their records until they are purged too.
+func (d Deleted) UndeletedCopies() []string { return strings.Fields(d.copies) }
 
 // DeleteStream deletes a stream with all its records. It is repeated after an
 // unknown outcome only when an incarnation is named, as the name may belong to
 // another stream by then.
+//
+// The delete takes effect at once, but the call and its repetitions fail with
+// [ErrUnavailable] until the bucket has recorded it.
 func (c *Client) DeleteStream(ctx context.Context, stream string, incarnation uint64) (Deleted, error) {
 	return c.deleteStream(ctx, stream, incarnation, false)
 }
@@ -175,11 +182,12 @@ func (c *Client) deleteStream(ctx context.Context, stream string, incarnation ui
 		})
 	var failed *Error
 	if incarnation != 0 && errors.As(err, &failed) && failed.Applied == AppliedUnknown && (failed.Is(ErrStreamDeleted) || failed.Is(ErrNotFound)) {
-		return Deleted{Incarnation: incarnation}, nil // an earlier try of this call did it
+		return Deleted{Incarnation: incarnation, Safe: true}, nil // an earlier try of this call did it
 	}
 	return Deleted{
 		Incarnation: r.GetIncarnation(), Safe: r.GetSafe(), OldVersionsKept: r.GetOldVersionsKept(),
 		feeds: strings.Join(r.GetFeeds(), " "), CopiesGoneTime: timeOrZero(r.GetCopiesGoneTime()), DeadLettersPending: r.GetDeadLettersPending(),
+		copies: strings.Join(r.GetUndeletedCopies(), " "),
 	}, err
 }
 
@@ -237,10 +245,10 @@ func (c *Client) Namespaces(ctx context.Context, prefix string) iter.Seq2[*Names
 }
 
 // UpdateNamespace changes the settings that are not nil. revision, unless 0, must be
-// the namespace's.
+// the namespace's. The error is [ErrUnconfirmed] if a new retention would delete records now.
 func (c *Client) UpdateNamespace(ctx context.Context, name string, settings *NamespaceSettings, revision uint64) (*Namespace, error) {
 	r, err := call(ctx, c, "update namespace "+name, certain,
-		&varvev1.UpdateNamespaceRequest{Namespace: name, Settings: settings, Revision: optional(revision)},
+		&varvev1.UpdateNamespaceRequest{Namespace: name, Settings: settings, Revision: optional(revision), Confirm: isConfirmed(ctx)},
 		func(e *endpoint, ctx context.Context, r *varvev1.UpdateNamespaceRequest) (*varvev1.UpdateNamespaceResponse, error) {
 			return e.catalog.UpdateNamespace(ctx, r)
 		})

@@ -157,7 +157,8 @@ func tailOf(r interface {
 }
 
 // Trim drops a shard's records below an offset and returns what the shard holds
-// then. An offset below the start changes nothing.
+// then. An offset below the start changes nothing. The error is [ErrUnconfirmed] if the
+// trim would remove unfinished jobs, or records that a feed has not copied.
 func (c *Client) Trim(ctx context.Context, s Shard, before uint64) (Tail, error) {
 	op := fmt.Sprintf("trim %s before offset %d", s, before)
 	safe := always
@@ -165,7 +166,7 @@ func (c *Client) Trim(ctx context.Context, s Shard, before uint64) (Tail, error)
 		safe = certain // the name may belong to another stream by then
 	}
 	r, err := call(ctx, c, op, safe,
-		&varvev1.TrimRequest{Stream: fullName(s.Stream), Incarnation: optional(s.Incarnation), Shard: s.Number, Before: before},
+		&varvev1.TrimRequest{Stream: fullName(s.Stream), Incarnation: optional(s.Incarnation), Shard: s.Number, Before: before, Confirm: isConfirmed(ctx)},
 		func(e *endpoint, ctx context.Context, r *varvev1.TrimRequest) (*varvev1.TrimResponse, error) {
 			return e.streams.Trim(ctx, r)
 		})
@@ -179,6 +180,7 @@ func (c *Client) Trim(ctx context.Context, s Shard, before uint64) (Tail, error)
 // away. With strict, appends that name no token are refused too. It returns the next
 // offset: what lies below was appended before the fence. A call whose outcome is not
 // known is not repeated, as that could undo somebody else's fence.
+// [Client.FenceStream] fences all shards.
 func (c *Client) Fence(ctx context.Context, s Shard, token string, strict bool) (uint64, error) {
 	r, err := call(ctx, c, "fence "+s.String(), certain,
 		&varvev1.FenceRequest{Stream: fullName(s.Stream), Incarnation: optional(s.Incarnation), Shard: s.Number, Token: token, Strict: strict},

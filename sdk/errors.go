@@ -40,6 +40,9 @@ var (
 	// ErrStreamClosed is for an append to a shard that was closed; see [Client.CloseStream].
 	ErrStreamClosed = errors.New("stream is closed")
 
+	// ErrUnconfirmed is for a call that would destroy what its message says, and has changed nothing; see [Confirmed].
+	ErrUnconfirmed = errors.New("confirmation required")
+
 	// ErrClosed is for calls after Close, and for what Close could not deliver.
 	ErrClosed = errors.New("client or producer is closed")
 	// ErrAborted is for an append that was given up because one before it failed;
@@ -61,6 +64,8 @@ func sentinelOf(r varvev1.Reason) error {
 		return ErrStreamDeleted
 	case varvev1.Reason_REASON_STREAM_CLOSED:
 		return ErrStreamClosed
+	case varvev1.Reason_REASON_CONFIRMATION_REQUIRED:
+		return ErrUnconfirmed
 	case varvev1.Reason_REASON_NOT_LEADER:
 		return ErrNotLeader
 	case varvev1.Reason_REASON_NO_QUORUM:

@@ -17,8 +17,9 @@ type DeleteStreamsOptions struct {
 	Progress func([]*varvev1.DeletedStream)
 }
 
-// DeleteStreams deletes all streams whose names begin with a prefix, such as "app/users/ada/". The prefix must have a
-// namespace and at least one more character. It needs the verb "manage" on every name with the prefix.
+// DeleteStreams deletes all streams whose names begin with a prefix, such as "app/users/ada/". The prefix has a
+// namespace and at least one more character, and ends in "/" or in a "*" that stands for any characters.
+// It needs the verb "manage" on every name with the prefix.
 //
 // With an error, the result has the pages that were finished, and more streams may be deleted. Repeat the call then.
 func (c *Client) DeleteStreams(ctx context.Context, prefix string, o DeleteStreamsOptions) (*varvev1.DeleteStreamsResponse, error) {
@@ -46,6 +47,7 @@ func addDeleted(all, page *varvev1.DeleteStreamsResponse) {
 	all.Safe = all.GetSafe() && page.GetSafe()
 	all.OldVersionsKept = all.GetOldVersionsKept() || page.GetOldVersionsKept()
 	all.DeadLettersPending = all.GetDeadLettersPending() || page.GetDeadLettersPending()
+	all.UndeletedCopies = slices.Compact(slices.Sorted(slices.Values(append(all.UndeletedCopies, page.GetUndeletedCopies()...))))
 	if len(page.GetFeeds()) == 0 {
 		return
 	}

@@ -194,7 +194,7 @@ func DecodeStream(b []byte) (StreamRow, error) {
 }
 
 func decodeStream(kv KeyValue) (StreamRow, error) {
-	w, err := decode(kv, feedSourceLevel, func(w *streamWire) uint16 { return w.Level })
+	w, err := decode(kv, safeDefaultsLevel, func(w *streamWire) uint16 { return w.Level })
 	if err != nil {
 		return StreamRow{}, err
 	}

@@ -115,6 +115,9 @@ func (c *Catalog) prepareDelete(ctx context.Context, row StreamRow, check delete
 	if row.Config.IsFeed() {
 		ops = append(ops, Op{Key: feedKey(row), Delete: true})
 	}
+	if row.Config.CopyOf != "" {
+		ops = append(ops, Op{Key: undeletedKey(row), Delete: true})
+	}
 	if row.Config.Migration != (MigrationConfig{}) {
 		ops = append(ops, Op{Key: migrationKey(row), Delete: true})
 	}

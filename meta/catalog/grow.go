@@ -117,7 +117,7 @@ func (c *Catalog) growOnce(ctx context.Context, row StreamRow, shards uint32) (S
 	for n := row.Shards; n < shards; n++ {
 		added = append(added, ShardRow{ID: row.Shard(n), State: ShardCreated, Lineage: cluster.FirstLineage()})
 	}
-	return c.addShards(ctx, row, added, Transaction{If: counted.If, Then: counted.Then})
+	return c.addShards(ctx, row, added, c.Enabled(FeatureSafeDefaults), Transaction{If: counted.If, Then: counted.Then})
 }
 
 // Regrow repeats a growth that the catalog has lost. Shards has a row for each shard of the grown stream, and
@@ -136,15 +136,19 @@ func (c *Catalog) Regrow(ctx context.Context, shards []ShardRow) error {
 		if int(row.Shards) >= len(shards) {
 			return row, nil
 		}
-		return c.addShards(ctx, row, shards[row.Shards:], Transaction{Then: forgetCounts(id.Stream.Namespace)})
+		return c.addShards(ctx, row, shards[row.Shards:], false, Transaction{Then: forgetCounts(id.Stream.Namespace)})
 	})
 	return err
 }
 
 // addShards commits the rows of a stream's next shards, together with the change of its namespace's counts.
-func (c *Catalog) addShards(ctx context.Context, row StreamRow, added []ShardRow, counted Transaction) (StreamRow, error) {
+func (c *Catalog) addShards(ctx context.Context, row StreamRow, added []ShardRow, inheritFence bool, counted Transaction) (StreamRow, error) {
 	next := row
 	next.Shards += uint32(len(added))
+	if inheritFence && row.Config.UnfencedFrom == 0 {
+		next.Config.UnfencedFrom = row.Shards
+		next.Updated = max(row.Updated+1, meta.MicrosOf(c.opt.Now()))
+	}
 	if row.Config.Compact {
 		next.Config.KeysMoved, next.Updated = true, max(row.Updated+1, meta.MicrosOf(c.opt.Now()))
 	}
@@ -162,6 +166,41 @@ func (c *Catalog) addShards(ctx context.Context, row StreamRow, added []ShardRow
 	}
 	next.Revision = r.Revision
 	return next, err
+}
+
+// NoteFenceInherited records that all shards of a row have inherited their fence; see [StreamConfig.UnfencedFrom].
+// It returns the current row, which may have gained further shards that have not.
+func (c *Catalog) NoteFenceInherited(ctx context.Context, fenced StreamRow) (StreamRow, error) {
+	return change(ctx, c, "record the fence of the added shards of stream "+fenced.Name.String(), func() (StreamRow, error) {
+		row, err := c.Stream(ctx, fenced.Name)
+		if err != nil {
+			return row, err
+		}
+		if row.Incarnation != fenced.Incarnation {
+			return row, meta.Errorf(meta.ErrDeleted, "stream %s: incarnation %d was deleted", row.Name, fenced.Incarnation)
+		}
+		if row.Config.UnfencedFrom == 0 || row.Config.UnfencedFrom >= fenced.Shards {
+			return row, nil
+		}
+		next := row
+		next.Config.UnfencedFrom = 0
+		if row.Shards > fenced.Shards {
+			next.Config.UnfencedFrom = fenced.Shards
+		}
+		next.Updated = max(row.Updated+1, meta.MicrosOf(c.opt.Now()))
+		r, err := c.commitJournaled(ctx, Transaction{
+			If:   unchanged(streamKey(row.Name), row.Revision, EncodeStream(row)),
+			Then: []Op{{Key: streamKey(row.Name), Value: EncodeStream(next)}},
+		})
+		if err != nil {
+			return row, err
+		}
+		if !r.Applied {
+			return row, errRaced
+		}
+		next.Revision = r.Revision
+		return next, nil
+	})
 }
 
 // FollowGrowth calls grown with the name of each stream that gains shards, until ctx ends. The zero

@@ -77,6 +77,7 @@ func (c *Catalog) Import(ctx context.Context, e Export) error {
 		for _, row := range shards[creation{s.Name, s.Incarnation}] {
 			ops = append(ops, rewrite(nil, &row, false)...)
 		}
+		ops = append(ops, indexUndeleted(s)...)
 		rows = append(rows, importGroup{ops: append(ops, indexFeed(s, true)...)})
 	}
 	return c.importAll(ctx, rows)

@@ -55,6 +55,7 @@ func (e Export) featuresOfNames() (missing []string) {
 		need(FeatureRecovery, s.Config.level() >= recoveryLevel)
 		need(FeatureStreamOptions, s.Config.level() >= recoveryLevel)
 		need(FeatureTopicSettings, s.Config.followsKafka())
+		need(FeatureSafeDefaults, s.Config.level() >= safeDefaultsLevel)
 		need(FeatureHTTP, s.Config.hasHTTPSettings())
 		need(FeatureMigration, s.Config.Migration != MigrationConfig{})
 	}

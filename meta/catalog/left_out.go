@@ -162,6 +162,7 @@ func (c *Catalog) addStream(ctx context.Context, t Transaction, s StreamShards) 
 	}
 	feeds, err := c.adoptForFeeds(ctx, s.Stream)
 	t.Then = append(t.Then, feeds...)
+	t.Then = append(t.Then, indexUndeleted(s.Stream)...)
 	t.If = append(t.If, unchanged(namespaceKey(ns.Name), ns.Revision, encodeNamespace(ns))...)
 	t.Then = append(t.Then, Op{Key: streamKey(s.Stream.Name), Value: EncodeStream(s.Stream)})
 	t.Then = append(t.Then, forgetCounts(ns.Name)...)

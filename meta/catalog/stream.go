@@ -197,7 +197,7 @@ func (c *Catalog) createOnce(ctx context.Context, want CreateStream, request str
 	if err != nil {
 		return StreamRow{}, err
 	}
-	ops := slices.Concat([]Op{{Key: streamKey(row.Name), Value: EncodeStream(row)}}, firstDeadline(row, want.Deadline), listMigration(row))
+	ops := slices.Concat([]Op{{Key: streamKey(row.Name), Value: EncodeStream(row)}}, firstDeadline(row, want.Deadline), listMigration(row), indexUndeleted(row))
 	for n := range shards {
 		s := newShard(row, n, cluster.FirstLineage(), want.Filling)
 		if place != nil && shards == 1 {
@@ -354,6 +354,8 @@ func (c *Catalog) UpdateStream(ctx context.Context, n meta.StreamName, cfg Strea
 		cfg.Feed = row.Config.Feed
 		cfg.Recovered = row.Config.Recovered
 		cfg.Migration = row.Config.Migration
+		cfg.UnfencedFrom = row.Config.UnfencedFrom
+		cfg.CopyOf = row.Config.CopyOf
 		if err == nil {
 			err = cmp.Or(cfg.validateFeed(), cfg.validateCompaction())
 		}

@@ -12,6 +12,7 @@ from varve.blocking import Client, Group, Producer, Queue, Reader, Stream, Table
 from varve.errors import (
     AlreadyExists,
     ConditionFailed,
+    ConfirmationRequired,
     DeadlineExceeded,
     Error,
     Fenced,
@@ -30,7 +31,8 @@ from varve.errors import (
 from varve.records import NewRecord, Position, Record
 
 __all__ = [
-    "AlreadyExists", "Change", "Client", "ConditionFailed", "DeadLetter", "DeadlineExceeded", "DeleteResult", "DeletedStream",
+    "AlreadyExists", "Change", "Client", "ConditionFailed", "ConfirmationRequired", "DeadLetter", "DeadlineExceeded",
+    "DeleteResult", "DeletedStream",
     "Entry", "Error", "FeedInfo", "Fenced", "FolderEntry", "Group", "InvalidArgument", "Job", "JobStatus", "ListedJob",
     "NewRecord", "NotFound", "OutOfRange", "OwnershipLost", "PermissionDenied", "Position", "Postpone", "Producer", "PurgeResult",
     "PushInfo", "Queue", "QueueActivity", "QueueInfo", "Reader", "Record", "Reject", "RetryAfter", "Rewound", "Source", "Stream",

@@ -41,6 +41,10 @@ class ConditionFailed(Error):
     """An expected offset, or a condition on a key, did not hold."""
 
 
+class ConfirmationRequired(Error):
+    """The call would destroy what the message says, and has changed nothing. Repeat it with `confirm=True` if you mean that."""
+
+
 class Fenced(Error):
     """Another writer has set its fence token."""
 
@@ -85,6 +89,7 @@ _CLASSES: dict[int, type[Error]] = {
     pb.REASON_CONDITION_FAILED: ConditionFailed,
     pb.REASON_KEY_EXISTS: ConditionFailed,
     pb.REASON_VERSION_MISMATCH: ConditionFailed,
+    pb.REASON_CONFIRMATION_REQUIRED: ConfirmationRequired,
     pb.REASON_FENCE_TOKEN: Fenced,
     pb.REASON_STREAM_CLOSED: StreamClosed,
     pb.REASON_UNKNOWN_MEMBER: OwnershipLost,

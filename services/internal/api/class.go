@@ -57,6 +57,7 @@ const (
 	ClassStaleReceipt                 // The lease that a queue's receipt names has ended.
 	ClassClosed                       // The shard is closed and takes no more records.
 	ClassWriterRefused                // The append's writer or stream sequence does not follow.
+	ClassUnconfirmed                  // The request would destroy data, and must be confirmed.
 
 	// NumClasses is the length of a table that is indexed by class.
 	NumClasses
@@ -95,6 +96,7 @@ var sentinels = []struct {
 	{meta.ErrDenied, ClassDenied, false},
 	{replica.ErrWrongMode, ClassGroupInUse, false},
 	{queue.ErrStaleReceipt, ClassStaleReceipt, false},
+	{meta.ErrUnconfirmed, ClassUnconfirmed, false},
 	{meta.ErrDeleted, ClassDeleted, false},
 	{meta.ErrNotFound, ClassNotFound, false},
 	{meta.ErrExists, ClassExists, false},

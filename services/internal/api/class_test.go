@@ -31,6 +31,7 @@ func TestClassify(t *testing.T) {
 		{err: &api.Failure{Class: api.ClassClosed}, class: api.ClassClosed},
 		{err: &api.Failure{Class: api.ClassWriterRefused}, class: api.ClassWriterRefused},
 		{err: meta.ErrUnauthenticated, class: api.ClassUnauthenticated},
+		{err: meta.ErrUnconfirmed, class: api.ClassUnconfirmed},
 		{err: meta.ErrDenied, class: api.ClassDenied},
 		{err: meta.ErrNotFound, class: api.ClassNotFound},
 		{err: errors.Join(meta.ErrNotFound, meta.ErrDeleted), class: api.ClassDeleted},

@@ -62,6 +62,7 @@ var wireClasses = [api.NumClasses]wireClass{
 	api.ClassCounterOverflow: {connect.CodeOutOfRange, varvev1.Reason_REASON_COUNTER_OVERFLOW},
 	api.ClassClosed:          {connect.CodeFailedPrecondition, varvev1.Reason_REASON_STREAM_CLOSED},
 	api.ClassWriterRefused:   {connect.CodeFailedPrecondition, varvev1.Reason_REASON_WRITER_REFUSED},
+	api.ClassUnconfirmed:     {connect.CodeFailedPrecondition, varvev1.Reason_REASON_CONFIRMATION_REQUIRED},
 }
 
 // wire turns an error into a Connect error with its detail.

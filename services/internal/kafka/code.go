@@ -126,6 +126,7 @@ var topicCodes = [api.NumClasses]int16{
 	api.ClassNotAssigned:     CodeIllegalGeneration,
 	api.ClassGroupInUse:      CodeNonEmptyGroup,
 	api.ClassClosed:          CodePolicyViolation,
+	api.ClassUnconfirmed:     CodePolicyViolation,
 }
 
 // refusal is an invalid request for which the protocol has a code of its own.

@@ -951,7 +951,9 @@ type UpdateNamespaceRequest struct {
 	// What to change.
 	Settings *NamespaceSettings `protobuf:"bytes,2,opt,name=settings,proto3" json:"settings,omitempty"`
 	// Only if this is still its revision.
-	Revision      *uint64 `protobuf:"varint,3,opt,name=revision,proto3,oneof" json:"revision,omitempty"`
+	Revision *uint64 `protobuf:"varint,3,opt,name=revision,proto3,oneof" json:"revision,omitempty"`
+	// Apply a shorter retention even if it deletes records now. Otherwise that fails with REASON_CONFIRMATION_REQUIRED.
+	Confirm       bool `protobuf:"varint,4,opt,name=confirm,proto3" json:"confirm,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1005,6 +1007,13 @@ func (x *UpdateNamespaceRequest) GetRevision() uint64 {
 		return *x.Revision
 	}
 	return 0
+}
+
+func (x *UpdateNamespaceRequest) GetConfirm() bool {
+	if x != nil {
+		return x.Confirm
+	}
+	return false
 }
 
 // The changed namespace.
@@ -1515,7 +1524,9 @@ type UpdateStreamRequest struct {
 	// What to change.
 	Settings *StreamSettings `protobuf:"bytes,3,opt,name=settings,proto3" json:"settings,omitempty"`
 	// Only if this is still its revision.
-	Revision      *uint64 `protobuf:"varint,4,opt,name=revision,proto3,oneof" json:"revision,omitempty"`
+	Revision *uint64 `protobuf:"varint,4,opt,name=revision,proto3,oneof" json:"revision,omitempty"`
+	// Apply the settings even if they delete records now. Otherwise that fails with REASON_CONFIRMATION_REQUIRED.
+	Confirm       bool `protobuf:"varint,5,opt,name=confirm,proto3" json:"confirm,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1576,6 +1587,13 @@ func (x *UpdateStreamRequest) GetRevision() uint64 {
 		return *x.Revision
 	}
 	return 0
+}
+
+func (x *UpdateStreamRequest) GetConfirm() bool {
+	if x != nil {
+		return x.Confirm
+	}
+	return false
 }
 
 // The changed stream.
@@ -1694,9 +1712,7 @@ type DeleteStreamResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The incarnation.
 	Incarnation uint64 `protobuf:"varint,1,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
-	// Whether its tombstone is in the bucket. If not, the stream is deleted, but not
-	// yet safe against a restore: the bucket was out of reach, and the server goes
-	// on trying.
+	// The bucket records the delete. Only a broker of release 0.5.0 or earlier answers with false.
 	Safe bool `protobuf:"varint,2,opt,name=safe,proto3" json:"safe,omitempty"`
 	// Set when `whole` was asked for and the bucket has, or once had, versioning: it keeps
 	// deleted objects as old versions until they are removed there. False also when the
@@ -1710,8 +1726,11 @@ type DeleteStreamResponse struct {
 	CopiesGoneTime *timestamppb.Timestamp `protobuf:"bytes,5,opt,name=copies_gone_time,json=copiesGoneTime,proto3" json:"copies_gone_time,omitempty"`
 	// The dead letters of those copies can no longer be read or redriven, but the server is still erasing them.
 	DeadLettersPending bool `protobuf:"varint,6,opt,name=dead_letters_pending,json=deadLettersPending,proto3" json:"dead_letters_pending,omitempty"`
-	unknownFields      protoimpl.UnknownFields
-	sizeCache          protoimpl.SizeCache
+	// After a purge, the streams that an undelete has made of this one under other names. They keep their records
+	// until they are purged too.
+	UndeletedCopies []string `protobuf:"bytes,10,rep,name=undeleted_copies,json=undeletedCopies,proto3" json:"undeleted_copies,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *DeleteStreamResponse) Reset() {
@@ -1784,6 +1803,13 @@ func (x *DeleteStreamResponse) GetDeadLettersPending() bool {
 		return x.DeadLettersPending
 	}
 	return false
+}
+
+func (x *DeleteStreamResponse) GetUndeletedCopies() []string {
+	if x != nil {
+		return x.UndeletedCopies
+	}
+	return nil
 }
 
 var File_varve_v1_catalog_proto protoreflect.FileDescriptor
@@ -1888,11 +1914,12 @@ const file_varve_v1_catalog_proto_rawDesc = "" +
 	"\n" +
 	"namespaces\x18\x01 \x03(\v2\x13.varve.v1.NamespaceR\n" +
 	"namespaces\x12&\n" +
-	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\"\x9d\x01\n" +
+	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\"\xb7\x01\n" +
 	"\x16UpdateNamespaceRequest\x12\x1c\n" +
 	"\tnamespace\x18\x01 \x01(\tR\tnamespace\x127\n" +
 	"\bsettings\x18\x02 \x01(\v2\x1b.varve.v1.NamespaceSettingsR\bsettings\x12\x1f\n" +
-	"\brevision\x18\x03 \x01(\x04H\x00R\brevision\x88\x01\x01B\v\n" +
+	"\brevision\x18\x03 \x01(\x04H\x00R\brevision\x88\x01\x01\x12\x18\n" +
+	"\aconfirm\x18\x04 \x01(\bR\aconfirmB\v\n" +
 	"\t_revision\"L\n" +
 	"\x17UpdateNamespaceResponse\x121\n" +
 	"\tnamespace\x18\x01 \x01(\v2\x13.varve.v1.NamespaceR\tnamespace\"6\n" +
@@ -1923,12 +1950,13 @@ const file_varve_v1_catalog_proto_rawDesc = "" +
 	"page_token\x18\x04 \x01(\tR\tpageToken\"i\n" +
 	"\x13ListStreamsResponse\x12*\n" +
 	"\astreams\x18\x01 \x03(\v2\x10.varve.v1.StreamR\astreams\x12&\n" +
-	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\"\xc8\x01\n" +
+	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\"\xe2\x01\n" +
 	"\x13UpdateStreamRequest\x12\x16\n" +
 	"\x06stream\x18\x01 \x01(\tR\x06stream\x12%\n" +
 	"\vincarnation\x18\x02 \x01(\x04H\x00R\vincarnation\x88\x01\x01\x124\n" +
 	"\bsettings\x18\x03 \x01(\v2\x18.varve.v1.StreamSettingsR\bsettings\x12\x1f\n" +
-	"\brevision\x18\x04 \x01(\x04H\x01R\brevision\x88\x01\x01B\x0e\n" +
+	"\brevision\x18\x04 \x01(\x04H\x01R\brevision\x88\x01\x01\x12\x18\n" +
+	"\aconfirm\x18\x05 \x01(\bR\aconfirmB\x0e\n" +
 	"\f_incarnationB\v\n" +
 	"\t_revision\"@\n" +
 	"\x14UpdateStreamResponse\x12(\n" +
@@ -1937,14 +1965,16 @@ const file_varve_v1_catalog_proto_rawDesc = "" +
 	"\x06stream\x18\x01 \x01(\tR\x06stream\x12%\n" +
 	"\vincarnation\x18\x02 \x01(\x04H\x00R\vincarnation\x88\x01\x01\x12\x14\n" +
 	"\x05whole\x18\x03 \x01(\bR\x05wholeB\x0e\n" +
-	"\f_incarnation\"\x86\x02\n" +
+	"\f_incarnation\"\xb1\x02\n" +
 	"\x14DeleteStreamResponse\x12 \n" +
 	"\vincarnation\x18\x01 \x01(\x04R\vincarnation\x12\x12\n" +
 	"\x04safe\x18\x02 \x01(\bR\x04safe\x12*\n" +
 	"\x11old_versions_kept\x18\x03 \x01(\bR\x0foldVersionsKept\x12\x14\n" +
 	"\x05feeds\x18\x04 \x03(\tR\x05feeds\x12D\n" +
 	"\x10copies_gone_time\x18\x05 \x01(\v2\x1a.google.protobuf.TimestampR\x0ecopiesGoneTime\x120\n" +
-	"\x14dead_letters_pending\x18\x06 \x01(\bR\x12deadLettersPending2\xbb\x06\n" +
+	"\x14dead_letters_pending\x18\x06 \x01(\bR\x12deadLettersPending\x12)\n" +
+	"\x10undeleted_copies\x18\n" +
+	" \x03(\tR\x0fundeletedCopies2\xbb\x06\n" +
 	"\x0eCatalogService\x12V\n" +
 	"\x0fCreateNamespace\x12 .varve.v1.CreateNamespaceRequest\x1a!.varve.v1.CreateNamespaceResponse\x12M\n" +
 	"\fGetNamespace\x12\x1d.varve.v1.GetNamespaceRequest\x1a\x1e.varve.v1.GetNamespaceResponse\x12S\n" +

@@ -204,6 +204,8 @@ const (
 	Reason_REASON_STREAM_CLOSED Reason = 60
 	// The append's writer or stream_seq does not follow what the shard has accepted.
 	Reason_REASON_WRITER_REFUSED Reason = 61
+	// The request would destroy what the message says, and nothing was applied. Repeat it with its field "confirm" set.
+	Reason_REASON_CONFIRMATION_REQUIRED Reason = 70
 )
 
 // Enum value maps for Reason.
@@ -242,41 +244,43 @@ var (
 		50: "REASON_STALE_RECEIPT",
 		60: "REASON_STREAM_CLOSED",
 		61: "REASON_WRITER_REFUSED",
+		70: "REASON_CONFIRMATION_REQUIRED",
 	}
 	Reason_value = map[string]int32{
-		"REASON_UNSPECIFIED":         0,
-		"REASON_INVALID_ARGUMENT":    1,
-		"REASON_NOT_FOUND":           2,
-		"REASON_ALREADY_EXISTS":      3,
-		"REASON_STREAM_DELETED":      4,
-		"REASON_NOT_LEADER":          5,
-		"REASON_NO_QUORUM":           6,
-		"REASON_OFFSET_OUT_OF_RANGE": 7,
-		"REASON_CONDITION_FAILED":    8,
-		"REASON_FENCE_TOKEN":         9,
-		"REASON_PRODUCER_FENCED":     10,
-		"REASON_SEQUENCE_GAP":        11,
-		"REASON_UNKNOWN_PRODUCER":    12,
-		"REASON_REWOUND":             13,
-		"REASON_THROTTLED":           14,
-		"REASON_RESOURCE_EXHAUSTED":  15,
-		"REASON_UNAVAILABLE":         16,
-		"REASON_CORRUPT":             17,
-		"REASON_CONFLICT":            18,
-		"REASON_PERMISSION_DENIED":   19,
-		"REASON_UNAUTHENTICATED":     20,
-		"REASON_INTERNAL":            21,
-		"REASON_KEY_NOT_FOUND":       40,
-		"REASON_KEY_EXISTS":          41,
-		"REASON_VERSION_MISMATCH":    42,
-		"REASON_NOT_A_COUNTER":       43,
-		"REASON_COUNTER_OVERFLOW":    44,
-		"REASON_UNKNOWN_MEMBER":      30,
-		"REASON_NOT_ASSIGNED":        31,
-		"REASON_GROUP_IN_USE":        32,
-		"REASON_STALE_RECEIPT":       50,
-		"REASON_STREAM_CLOSED":       60,
-		"REASON_WRITER_REFUSED":      61,
+		"REASON_UNSPECIFIED":           0,
+		"REASON_INVALID_ARGUMENT":      1,
+		"REASON_NOT_FOUND":             2,
+		"REASON_ALREADY_EXISTS":        3,
+		"REASON_STREAM_DELETED":        4,
+		"REASON_NOT_LEADER":            5,
+		"REASON_NO_QUORUM":             6,
+		"REASON_OFFSET_OUT_OF_RANGE":   7,
+		"REASON_CONDITION_FAILED":      8,
+		"REASON_FENCE_TOKEN":           9,
+		"REASON_PRODUCER_FENCED":       10,
+		"REASON_SEQUENCE_GAP":          11,
+		"REASON_UNKNOWN_PRODUCER":      12,
+		"REASON_REWOUND":               13,
+		"REASON_THROTTLED":             14,
+		"REASON_RESOURCE_EXHAUSTED":    15,
+		"REASON_UNAVAILABLE":           16,
+		"REASON_CORRUPT":               17,
+		"REASON_CONFLICT":              18,
+		"REASON_PERMISSION_DENIED":     19,
+		"REASON_UNAUTHENTICATED":       20,
+		"REASON_INTERNAL":              21,
+		"REASON_KEY_NOT_FOUND":         40,
+		"REASON_KEY_EXISTS":            41,
+		"REASON_VERSION_MISMATCH":      42,
+		"REASON_NOT_A_COUNTER":         43,
+		"REASON_COUNTER_OVERFLOW":      44,
+		"REASON_UNKNOWN_MEMBER":        30,
+		"REASON_NOT_ASSIGNED":          31,
+		"REASON_GROUP_IN_USE":          32,
+		"REASON_STALE_RECEIPT":         50,
+		"REASON_STREAM_CLOSED":         60,
+		"REASON_WRITER_REFUSED":        61,
+		"REASON_CONFIRMATION_REQUIRED": 70,
 	}
 )
 
@@ -1449,7 +1453,7 @@ const file_varve_v1_error_proto_rawDesc = "" +
 	"\x13APPLIED_UNSPECIFIED\x10\x00\x12\x0e\n" +
 	"\n" +
 	"APPLIED_NO\x10\x01\x12\x13\n" +
-	"\x0fAPPLIED_UNKNOWN\x10\x02*\xd7\x06\n" +
+	"\x0fAPPLIED_UNKNOWN\x10\x02*\xf9\x06\n" +
 	"\x06Reason\x12\x16\n" +
 	"\x12REASON_UNSPECIFIED\x10\x00\x12\x1b\n" +
 	"\x17REASON_INVALID_ARGUMENT\x10\x01\x12\x14\n" +
@@ -1484,7 +1488,8 @@ const file_varve_v1_error_proto_rawDesc = "" +
 	"\x13REASON_GROUP_IN_USE\x10 \x12\x18\n" +
 	"\x14REASON_STALE_RECEIPT\x102\x12\x18\n" +
 	"\x14REASON_STREAM_CLOSED\x10<\x12\x19\n" +
-	"\x15REASON_WRITER_REFUSED\x10=*\x94\x01\n" +
+	"\x15REASON_WRITER_REFUSED\x10=\x12 \n" +
+	"\x1cREASON_CONFIRMATION_REQUIRED\x10F*\x94\x01\n" +
 	"\n" +
 	"WriterRule\x12\x1b\n" +
 	"\x17WRITER_RULE_UNSPECIFIED\x10\x00\x12\x1b\n" +

@@ -25,7 +25,8 @@ const (
 // A request to delete streams.
 type DeleteStreamsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// "namespace/" and at least one character of the names, such as "app/users/ada/".
+	// "namespace/" and at least one character of the names. It ends in "/", as "app/users/ada/" does, or in a "*" that
+	// stands for any characters, as in "app/tmp-*".
 	Prefix string `protobuf:"bytes,1,opt,name=prefix,proto3" json:"prefix,omitempty"`
 	// Purge the streams, as `whole` does in DeleteStreamRequest. That includes the names that are deleted already.
 	Purge bool `protobuf:"varint,2,opt,name=purge,proto3" json:"purge,omitempty"`
@@ -102,7 +103,7 @@ type DeleteStreamsResponse struct {
 	Streams []*DeletedStream `protobuf:"bytes,1,rep,name=streams,proto3" json:"streams,omitempty"`
 	// It is empty after the last page.
 	NextPageToken string `protobuf:"bytes,2,opt,name=next_page_token,json=nextPageToken,proto3" json:"next_page_token,omitempty"`
-	// Whether the bucket records all of the deletes. It is true in a dry run.
+	// The bucket records all of the deletes. Only a broker of release 0.5.0 or earlier answers with false.
 	Safe bool `protobuf:"varint,3,opt,name=safe,proto3" json:"safe,omitempty"`
 	// Whether the bucket keeps old versions of the purged objects.
 	OldVersionsKept bool `protobuf:"varint,4,opt,name=old_versions_kept,json=oldVersionsKept,proto3" json:"old_versions_kept,omitempty"`
@@ -112,8 +113,10 @@ type DeleteStreamsResponse struct {
 	CopiesGoneTime *timestamppb.Timestamp `protobuf:"bytes,6,opt,name=copies_gone_time,json=copiesGoneTime,proto3" json:"copies_gone_time,omitempty"`
 	// The server is still erasing the dead letters of those copies.
 	DeadLettersPending bool `protobuf:"varint,7,opt,name=dead_letters_pending,json=deadLettersPending,proto3" json:"dead_letters_pending,omitempty"`
-	unknownFields      protoimpl.UnknownFields
-	sizeCache          protoimpl.SizeCache
+	// The streams outside the prefix that an undelete has made of the purged ones.
+	UndeletedCopies []string `protobuf:"bytes,10,rep,name=undeleted_copies,json=undeletedCopies,proto3" json:"undeleted_copies,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *DeleteStreamsResponse) Reset() {
@@ -193,6 +196,13 @@ func (x *DeleteStreamsResponse) GetDeadLettersPending() bool {
 		return x.DeadLettersPending
 	}
 	return false
+}
+
+func (x *DeleteStreamsResponse) GetUndeletedCopies() []string {
+	if x != nil {
+		return x.UndeletedCopies
+	}
+	return nil
 }
 
 // A stream that a call has deleted or purged.
@@ -444,7 +454,7 @@ const file_varve_v1_prefix_proto_rawDesc = "" +
 	"\x05purge\x18\x02 \x01(\bR\x05purge\x12\x17\n" +
 	"\adry_run\x18\x03 \x01(\bR\x06dryRun\x12\x1d\n" +
 	"\n" +
-	"page_token\x18\x04 \x01(\tR\tpageToken\"\xc0\x02\n" +
+	"page_token\x18\x04 \x01(\tR\tpageToken\"\xeb\x02\n" +
 	"\x15DeleteStreamsResponse\x121\n" +
 	"\astreams\x18\x01 \x03(\v2\x17.varve.v1.DeletedStreamR\astreams\x12&\n" +
 	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\x12\x12\n" +
@@ -452,7 +462,9 @@ const file_varve_v1_prefix_proto_rawDesc = "" +
 	"\x11old_versions_kept\x18\x04 \x01(\bR\x0foldVersionsKept\x12\x14\n" +
 	"\x05feeds\x18\x05 \x03(\tR\x05feeds\x12D\n" +
 	"\x10copies_gone_time\x18\x06 \x01(\v2\x1a.google.protobuf.TimestampR\x0ecopiesGoneTime\x120\n" +
-	"\x14dead_letters_pending\x18\a \x01(\bR\x12deadLettersPending\"l\n" +
+	"\x14dead_letters_pending\x18\a \x01(\bR\x12deadLettersPending\x12)\n" +
+	"\x10undeleted_copies\x18\n" +
+	" \x03(\tR\x0fundeletedCopies\"l\n" +
 	"\rDeletedStream\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12 \n" +
 	"\vincarnation\x18\x02 \x01(\x04R\vincarnation\x12%\n" +

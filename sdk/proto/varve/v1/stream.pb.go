@@ -1805,7 +1805,10 @@ type TrimRequest struct {
 	// The shard.
 	Shard uint32 `protobuf:"varint,3,opt,name=shard,proto3" json:"shard,omitempty"`
 	// The first offset to keep; at most the tail.
-	Before        uint64 `protobuf:"varint,4,opt,name=before,proto3" json:"before,omitempty"`
+	Before uint64 `protobuf:"varint,4,opt,name=before,proto3" json:"before,omitempty"`
+	// Trim even if that removes unfinished jobs, or records that a feed has not copied. Otherwise that fails with
+	// REASON_CONFIRMATION_REQUIRED.
+	Confirm       bool `protobuf:"varint,5,opt,name=confirm,proto3" json:"confirm,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1866,6 +1869,13 @@ func (x *TrimRequest) GetBefore() uint64 {
 		return x.Before
 	}
 	return 0
+}
+
+func (x *TrimRequest) GetConfirm() bool {
+	if x != nil {
+		return x.Confirm
+	}
+	return false
 }
 
 // What is left.
@@ -1971,9 +1981,16 @@ type FenceRequest struct {
 	// The token, at most 128 bytes. Empty takes the fence away.
 	Token string `protobuf:"bytes,4,opt,name=token,proto3" json:"token,omitempty"`
 	// Refuse appends that name no token, too.
-	Strict        bool `protobuf:"varint,5,opt,name=strict,proto3" json:"strict,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Strict bool `protobuf:"varint,5,opt,name=strict,proto3" json:"strict,omitempty"`
+	// Fence every shard, in place of the one that shard names. The response then describes shard 0. After an error, some
+	// shards may be fenced. Shards that are added later get the fence that all earlier ones have.
+	AllShards bool `protobuf:"varint,6,opt,name=all_shards,json=allShards,proto3" json:"all_shards,omitempty"`
+	// Only for brokers: change nothing, and return the fence in the response.
+	Inspect bool `protobuf:"varint,7,opt,name=inspect,proto3" json:"inspect,omitempty"`
+	// Only for brokers: leave the shard as it is if it has a fence.
+	OnlyIfUnfenced bool `protobuf:"varint,8,opt,name=only_if_unfenced,json=onlyIfUnfenced,proto3" json:"only_if_unfenced,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *FenceRequest) Reset() {
@@ -2041,6 +2058,27 @@ func (x *FenceRequest) GetStrict() bool {
 	return false
 }
 
+func (x *FenceRequest) GetAllShards() bool {
+	if x != nil {
+		return x.AllShards
+	}
+	return false
+}
+
+func (x *FenceRequest) GetInspect() bool {
+	if x != nil {
+		return x.Inspect
+	}
+	return false
+}
+
+func (x *FenceRequest) GetOnlyIfUnfenced() bool {
+	if x != nil {
+		return x.OnlyIfUnfenced
+	}
+	return false
+}
+
 // From where on the fence holds.
 type FenceResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -2049,7 +2087,13 @@ type FenceResponse struct {
 	// The stream's incarnation.
 	Incarnation uint64 `protobuf:"varint,2,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
 	// The shard's lineage.
-	Lineage       uint64 `protobuf:"varint,3,opt,name=lineage,proto3" json:"lineage,omitempty"`
+	Lineage uint64 `protobuf:"varint,3,opt,name=lineage,proto3" json:"lineage,omitempty"`
+	// With all_shards, the number of shards that were fenced. Brokers up to 0.5.0 fence one shard, and leave it 0.
+	FencedShards uint32 `protobuf:"varint,4,opt,name=fenced_shards,json=fencedShards,proto3" json:"fenced_shards,omitempty"`
+	// With inspect, the shard's token.
+	Token string `protobuf:"bytes,5,opt,name=token,proto3" json:"token,omitempty"`
+	// With inspect, whether the fence is strict.
+	Strict        bool `protobuf:"varint,6,opt,name=strict,proto3" json:"strict,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2103,6 +2147,27 @@ func (x *FenceResponse) GetLineage() uint64 {
 		return x.Lineage
 	}
 	return 0
+}
+
+func (x *FenceResponse) GetFencedShards() uint32 {
+	if x != nil {
+		return x.FencedShards
+	}
+	return 0
+}
+
+func (x *FenceResponse) GetToken() string {
+	if x != nil {
+		return x.Token
+	}
+	return ""
+}
+
+func (x *FenceResponse) GetStrict() bool {
+	if x != nil {
+		return x.Strict
+	}
+	return false
 }
 
 // A producer that names itself and numbers its requests, as in the Durable Streams protocol.
@@ -2348,12 +2413,13 @@ const file_varve_v1_stream_proto_rawDesc = "" +
 	"\alineage\x18\x05 \x01(\x04R\alineage\x12\x14\n" +
 	"\x05shard\x18\x06 \x01(\rR\x05shard\x12\x16\n" +
 	"\x06shards\x18\a \x01(\rR\x06shards\x12\x16\n" +
-	"\x06closed\x18\b \x01(\bR\x06closed\"\x8a\x01\n" +
+	"\x06closed\x18\b \x01(\bR\x06closed\"\xa4\x01\n" +
 	"\vTrimRequest\x12\x16\n" +
 	"\x06stream\x18\x01 \x01(\tR\x06stream\x12%\n" +
 	"\vincarnation\x18\x02 \x01(\x04H\x00R\vincarnation\x88\x01\x01\x12\x14\n" +
 	"\x05shard\x18\x03 \x01(\rR\x05shard\x12\x16\n" +
-	"\x06before\x18\x04 \x01(\x04R\x06beforeB\x0e\n" +
+	"\x06before\x18\x04 \x01(\x04R\x06before\x12\x18\n" +
+	"\aconfirm\x18\x05 \x01(\bR\aconfirmB\x0e\n" +
 	"\f_incarnation\"\xdf\x01\n" +
 	"\fTrimResponse\x12!\n" +
 	"\fstart_offset\x18\x01 \x01(\x04R\vstartOffset\x12\x12\n" +
@@ -2361,18 +2427,25 @@ const file_varve_v1_stream_proto_rawDesc = "" +
 	"\vincarnation\x18\x03 \x01(\x04R\vincarnation\x12\x18\n" +
 	"\alineage\x18\x04 \x01(\x04R\alineage\x12\x16\n" +
 	"\x06shards\x18\x05 \x01(\rR\x06shards\x12D\n" +
-	"\x10last_append_time\x18\x06 \x01(\v2\x1a.google.protobuf.TimestampR\x0elastAppendTime\"\xa1\x01\n" +
+	"\x10last_append_time\x18\x06 \x01(\v2\x1a.google.protobuf.TimestampR\x0elastAppendTime\"\x84\x02\n" +
 	"\fFenceRequest\x12\x16\n" +
 	"\x06stream\x18\x01 \x01(\tR\x06stream\x12%\n" +
 	"\vincarnation\x18\x02 \x01(\x04H\x00R\vincarnation\x88\x01\x01\x12\x14\n" +
 	"\x05shard\x18\x03 \x01(\rR\x05shard\x12\x14\n" +
 	"\x05token\x18\x04 \x01(\tR\x05token\x12\x16\n" +
-	"\x06strict\x18\x05 \x01(\bR\x06strictB\x0e\n" +
-	"\f_incarnation\"_\n" +
+	"\x06strict\x18\x05 \x01(\bR\x06strict\x12\x1d\n" +
+	"\n" +
+	"all_shards\x18\x06 \x01(\bR\tallShards\x12\x18\n" +
+	"\ainspect\x18\a \x01(\bR\ainspect\x12(\n" +
+	"\x10only_if_unfenced\x18\b \x01(\bR\x0eonlyIfUnfencedB\x0e\n" +
+	"\f_incarnation\"\xb2\x01\n" +
 	"\rFenceResponse\x12\x12\n" +
 	"\x04tail\x18\x01 \x01(\x04R\x04tail\x12 \n" +
 	"\vincarnation\x18\x02 \x01(\x04R\vincarnation\x12\x18\n" +
-	"\alineage\x18\x03 \x01(\x04R\alineage\"J\n" +
+	"\alineage\x18\x03 \x01(\x04R\alineage\x12#\n" +
+	"\rfenced_shards\x18\x04 \x01(\rR\ffencedShards\x12\x14\n" +
+	"\x05token\x18\x05 \x01(\tR\x05token\x12\x16\n" +
+	"\x06strict\x18\x06 \x01(\bR\x06strict\"J\n" +
 	"\x06Writer\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\fR\x02id\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\x12\x1a\n" +

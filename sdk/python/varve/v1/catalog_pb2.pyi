@@ -162,14 +162,16 @@ class ListNamespacesResponse(_message.Message):
     def __init__(self, namespaces: _Optional[_Iterable[_Union[Namespace, _Mapping]]] = ..., next_page_token: _Optional[str] = ...) -> None: ...
 
 class UpdateNamespaceRequest(_message.Message):
-    __slots__ = ("namespace", "settings", "revision")
+    __slots__ = ("namespace", "settings", "revision", "confirm")
     NAMESPACE_FIELD_NUMBER: _ClassVar[int]
     SETTINGS_FIELD_NUMBER: _ClassVar[int]
     REVISION_FIELD_NUMBER: _ClassVar[int]
+    CONFIRM_FIELD_NUMBER: _ClassVar[int]
     namespace: str
     settings: NamespaceSettings
     revision: int
-    def __init__(self, namespace: _Optional[str] = ..., settings: _Optional[_Union[NamespaceSettings, _Mapping]] = ..., revision: _Optional[int] = ...) -> None: ...
+    confirm: bool
+    def __init__(self, namespace: _Optional[str] = ..., settings: _Optional[_Union[NamespaceSettings, _Mapping]] = ..., revision: _Optional[int] = ..., confirm: bool = ...) -> None: ...
 
 class UpdateNamespaceResponse(_message.Message):
     __slots__ = ("namespace",)
@@ -244,16 +246,18 @@ class ListStreamsResponse(_message.Message):
     def __init__(self, streams: _Optional[_Iterable[_Union[Stream, _Mapping]]] = ..., next_page_token: _Optional[str] = ...) -> None: ...
 
 class UpdateStreamRequest(_message.Message):
-    __slots__ = ("stream", "incarnation", "settings", "revision")
+    __slots__ = ("stream", "incarnation", "settings", "revision", "confirm")
     STREAM_FIELD_NUMBER: _ClassVar[int]
     INCARNATION_FIELD_NUMBER: _ClassVar[int]
     SETTINGS_FIELD_NUMBER: _ClassVar[int]
     REVISION_FIELD_NUMBER: _ClassVar[int]
+    CONFIRM_FIELD_NUMBER: _ClassVar[int]
     stream: str
     incarnation: int
     settings: StreamSettings
     revision: int
-    def __init__(self, stream: _Optional[str] = ..., incarnation: _Optional[int] = ..., settings: _Optional[_Union[StreamSettings, _Mapping]] = ..., revision: _Optional[int] = ...) -> None: ...
+    confirm: bool
+    def __init__(self, stream: _Optional[str] = ..., incarnation: _Optional[int] = ..., settings: _Optional[_Union[StreamSettings, _Mapping]] = ..., revision: _Optional[int] = ..., confirm: bool = ...) -> None: ...
 
 class UpdateStreamResponse(_message.Message):
     __slots__ = ("stream",)
@@ -272,17 +276,19 @@ class DeleteStreamRequest(_message.Message):
     def __init__(self, stream: _Optional[str] = ..., incarnation: _Optional[int] = ..., whole: bool = ...) -> None: ...
 
 class DeleteStreamResponse(_message.Message):
-    __slots__ = ("incarnation", "safe", "old_versions_kept", "feeds", "copies_gone_time", "dead_letters_pending")
+    __slots__ = ("incarnation", "safe", "old_versions_kept", "feeds", "copies_gone_time", "dead_letters_pending", "undeleted_copies")
     INCARNATION_FIELD_NUMBER: _ClassVar[int]
     SAFE_FIELD_NUMBER: _ClassVar[int]
     OLD_VERSIONS_KEPT_FIELD_NUMBER: _ClassVar[int]
     FEEDS_FIELD_NUMBER: _ClassVar[int]
     COPIES_GONE_TIME_FIELD_NUMBER: _ClassVar[int]
     DEAD_LETTERS_PENDING_FIELD_NUMBER: _ClassVar[int]
+    UNDELETED_COPIES_FIELD_NUMBER: _ClassVar[int]
     incarnation: int
     safe: bool
     old_versions_kept: bool
     feeds: _containers.RepeatedScalarFieldContainer[str]
     copies_gone_time: _timestamp_pb2.Timestamp
     dead_letters_pending: bool
-    def __init__(self, incarnation: _Optional[int] = ..., safe: bool = ..., old_versions_kept: bool = ..., feeds: _Optional[_Iterable[str]] = ..., copies_gone_time: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., dead_letters_pending: bool = ...) -> None: ...
+    undeleted_copies: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, incarnation: _Optional[int] = ..., safe: bool = ..., old_versions_kept: bool = ..., feeds: _Optional[_Iterable[str]] = ..., copies_gone_time: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., dead_letters_pending: bool = ..., undeleted_copies: _Optional[_Iterable[str]] = ...) -> None: ...

@@ -55,6 +55,7 @@ class Reason(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     REASON_STALE_RECEIPT: _ClassVar[Reason]
     REASON_STREAM_CLOSED: _ClassVar[Reason]
     REASON_WRITER_REFUSED: _ClassVar[Reason]
+    REASON_CONFIRMATION_REQUIRED: _ClassVar[Reason]
 
 class WriterRule(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     __slots__ = ()
@@ -103,6 +104,7 @@ REASON_GROUP_IN_USE: Reason
 REASON_STALE_RECEIPT: Reason
 REASON_STREAM_CLOSED: Reason
 REASON_WRITER_REFUSED: Reason
+REASON_CONFIRMATION_REQUIRED: Reason
 WRITER_RULE_UNSPECIFIED: WriterRule
 WRITER_RULE_STALE_EPOCH: WriterRule
 WRITER_RULE_GAP: WriterRule

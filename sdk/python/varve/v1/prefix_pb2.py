@@ -26,7 +26,7 @@ from google.protobuf import timestamp_pb2 as google_dot_protobuf_dot_timestamp__
 from varve.v1 import catalog_pb2 as varve_dot_v1_dot_catalog__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x15varve/v1/prefix.proto\x12\x08varve.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x16varve/v1/catalog.proto\"Z\n\x14\x44\x65leteStreamsRequest\x12\x0e\n\x06prefix\x18\x01 \x01(\t\x12\r\n\x05purge\x18\x02 \x01(\x08\x12\x0f\n\x07\x64ry_run\x18\x03 \x01(\x08\x12\x12\n\npage_token\x18\x04 \x01(\t\"\xe6\x01\n\x15\x44\x65leteStreamsResponse\x12(\n\x07streams\x18\x01 \x03(\x0b\x32\x17.varve.v1.DeletedStream\x12\x17\n\x0fnext_page_token\x18\x02 \x01(\t\x12\x0c\n\x04safe\x18\x03 \x01(\x08\x12\x19\n\x11old_versions_kept\x18\x04 \x01(\x08\x12\r\n\x05\x66\x65\x65\x64s\x18\x05 \x03(\t\x12\x34\n\x10\x63opies_gone_time\x18\x06 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12\x1c\n\x14\x64\x65\x61\x64_letters_pending\x18\x07 \x01(\x08\"J\n\rDeletedStream\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x13\n\x0bincarnation\x18\x02 \x01(\x04\x12\x16\n\x0e\x64\x65leted_before\x18\x03 \x01(\x08\"J\n\x11ListFolderRequest\x12\x0e\n\x06prefix\x18\x01 \x01(\t\x12\x11\n\tpage_size\x18\x02 \x01(\r\x12\x12\n\npage_token\x18\x03 \x01(\t\"U\n\x12ListFolderResponse\x12&\n\x07\x65ntries\x18\x01 \x03(\x0b\x32\x15.varve.v1.FolderEntry\x12\x17\n\x0fnext_page_token\x18\x02 \x01(\t\"=\n\x0b\x46olderEntry\x12\x0c\n\x04name\x18\x01 \x01(\t\x12 \n\x06stream\x18\x02 \x01(\x0b\x32\x10.varve.v1.Stream2\xaa\x01\n\rPrefixService\x12P\n\rDeleteStreams\x12\x1e.varve.v1.DeleteStreamsRequest\x1a\x1f.varve.v1.DeleteStreamsResponse\x12G\n\nListFolder\x12\x1b.varve.v1.ListFolderRequest\x1a\x1c.varve.v1.ListFolderResponseB6Z4github.com/varve-io/varve/sdk/proto/varve/v1;varvev1b\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x15varve/v1/prefix.proto\x12\x08varve.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x16varve/v1/catalog.proto\"Z\n\x14\x44\x65leteStreamsRequest\x12\x0e\n\x06prefix\x18\x01 \x01(\t\x12\r\n\x05purge\x18\x02 \x01(\x08\x12\x0f\n\x07\x64ry_run\x18\x03 \x01(\x08\x12\x12\n\npage_token\x18\x04 \x01(\t\"\x80\x02\n\x15\x44\x65leteStreamsResponse\x12(\n\x07streams\x18\x01 \x03(\x0b\x32\x17.varve.v1.DeletedStream\x12\x17\n\x0fnext_page_token\x18\x02 \x01(\t\x12\x0c\n\x04safe\x18\x03 \x01(\x08\x12\x19\n\x11old_versions_kept\x18\x04 \x01(\x08\x12\r\n\x05\x66\x65\x65\x64s\x18\x05 \x03(\t\x12\x34\n\x10\x63opies_gone_time\x18\x06 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12\x1c\n\x14\x64\x65\x61\x64_letters_pending\x18\x07 \x01(\x08\x12\x18\n\x10undeleted_copies\x18\n \x03(\t\"J\n\rDeletedStream\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x13\n\x0bincarnation\x18\x02 \x01(\x04\x12\x16\n\x0e\x64\x65leted_before\x18\x03 \x01(\x08\"J\n\x11ListFolderRequest\x12\x0e\n\x06prefix\x18\x01 \x01(\t\x12\x11\n\tpage_size\x18\x02 \x01(\r\x12\x12\n\npage_token\x18\x03 \x01(\t\"U\n\x12ListFolderResponse\x12&\n\x07\x65ntries\x18\x01 \x03(\x0b\x32\x15.varve.v1.FolderEntry\x12\x17\n\x0fnext_page_token\x18\x02 \x01(\t\"=\n\x0b\x46olderEntry\x12\x0c\n\x04name\x18\x01 \x01(\t\x12 \n\x06stream\x18\x02 \x01(\x0b\x32\x10.varve.v1.Stream2\xaa\x01\n\rPrefixService\x12P\n\rDeleteStreams\x12\x1e.varve.v1.DeleteStreamsRequest\x1a\x1f.varve.v1.DeleteStreamsResponse\x12G\n\nListFolder\x12\x1b.varve.v1.ListFolderRequest\x1a\x1c.varve.v1.ListFolderResponseB6Z4github.com/varve-io/varve/sdk/proto/varve/v1;varvev1b\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -37,15 +37,15 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_DELETESTREAMSREQUEST']._serialized_start=92
   _globals['_DELETESTREAMSREQUEST']._serialized_end=182
   _globals['_DELETESTREAMSRESPONSE']._serialized_start=185
-  _globals['_DELETESTREAMSRESPONSE']._serialized_end=415
-  _globals['_DELETEDSTREAM']._serialized_start=417
-  _globals['_DELETEDSTREAM']._serialized_end=491
-  _globals['_LISTFOLDERREQUEST']._serialized_start=493
-  _globals['_LISTFOLDERREQUEST']._serialized_end=567
-  _globals['_LISTFOLDERRESPONSE']._serialized_start=569
-  _globals['_LISTFOLDERRESPONSE']._serialized_end=654
-  _globals['_FOLDERENTRY']._serialized_start=656
-  _globals['_FOLDERENTRY']._serialized_end=717
-  _globals['_PREFIXSERVICE']._serialized_start=720
-  _globals['_PREFIXSERVICE']._serialized_end=890
+  _globals['_DELETESTREAMSRESPONSE']._serialized_end=441
+  _globals['_DELETEDSTREAM']._serialized_start=443
+  _globals['_DELETEDSTREAM']._serialized_end=517
+  _globals['_LISTFOLDERREQUEST']._serialized_start=519
+  _globals['_LISTFOLDERREQUEST']._serialized_end=593
+  _globals['_LISTFOLDERRESPONSE']._serialized_start=595
+  _globals['_LISTFOLDERRESPONSE']._serialized_end=680
+  _globals['_FOLDERENTRY']._serialized_start=682
+  _globals['_FOLDERENTRY']._serialized_end=743
+  _globals['_PREFIXSERVICE']._serialized_start=746
+  _globals['_PREFIXSERVICE']._serialized_end=916
 # @@protoc_insertion_point(module_scope)

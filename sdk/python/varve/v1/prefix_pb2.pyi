@@ -20,7 +20,7 @@ class DeleteStreamsRequest(_message.Message):
     def __init__(self, prefix: _Optional[str] = ..., purge: bool = ..., dry_run: bool = ..., page_token: _Optional[str] = ...) -> None: ...
 
 class DeleteStreamsResponse(_message.Message):
-    __slots__ = ("streams", "next_page_token", "safe", "old_versions_kept", "feeds", "copies_gone_time", "dead_letters_pending")
+    __slots__ = ("streams", "next_page_token", "safe", "old_versions_kept", "feeds", "copies_gone_time", "dead_letters_pending", "undeleted_copies")
     STREAMS_FIELD_NUMBER: _ClassVar[int]
     NEXT_PAGE_TOKEN_FIELD_NUMBER: _ClassVar[int]
     SAFE_FIELD_NUMBER: _ClassVar[int]
@@ -28,6 +28,7 @@ class DeleteStreamsResponse(_message.Message):
     FEEDS_FIELD_NUMBER: _ClassVar[int]
     COPIES_GONE_TIME_FIELD_NUMBER: _ClassVar[int]
     DEAD_LETTERS_PENDING_FIELD_NUMBER: _ClassVar[int]
+    UNDELETED_COPIES_FIELD_NUMBER: _ClassVar[int]
     streams: _containers.RepeatedCompositeFieldContainer[DeletedStream]
     next_page_token: str
     safe: bool
@@ -35,7 +36,8 @@ class DeleteStreamsResponse(_message.Message):
     feeds: _containers.RepeatedScalarFieldContainer[str]
     copies_gone_time: _timestamp_pb2.Timestamp
     dead_letters_pending: bool
-    def __init__(self, streams: _Optional[_Iterable[_Union[DeletedStream, _Mapping]]] = ..., next_page_token: _Optional[str] = ..., safe: bool = ..., old_versions_kept: bool = ..., feeds: _Optional[_Iterable[str]] = ..., copies_gone_time: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., dead_letters_pending: bool = ...) -> None: ...
+    undeleted_copies: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, streams: _Optional[_Iterable[_Union[DeletedStream, _Mapping]]] = ..., next_page_token: _Optional[str] = ..., safe: bool = ..., old_versions_kept: bool = ..., feeds: _Optional[_Iterable[str]] = ..., copies_gone_time: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., dead_letters_pending: bool = ..., undeleted_copies: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class DeletedStream(_message.Message):
     __slots__ = ("name", "incarnation", "deleted_before")

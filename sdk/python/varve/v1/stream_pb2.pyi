@@ -308,16 +308,18 @@ class CheckTailResponse(_message.Message):
     def __init__(self, start_offset: _Optional[int] = ..., tail: _Optional[int] = ..., last_append_time: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., incarnation: _Optional[int] = ..., lineage: _Optional[int] = ..., shard: _Optional[int] = ..., shards: _Optional[int] = ..., closed: bool = ...) -> None: ...
 
 class TrimRequest(_message.Message):
-    __slots__ = ("stream", "incarnation", "shard", "before")
+    __slots__ = ("stream", "incarnation", "shard", "before", "confirm")
     STREAM_FIELD_NUMBER: _ClassVar[int]
     INCARNATION_FIELD_NUMBER: _ClassVar[int]
     SHARD_FIELD_NUMBER: _ClassVar[int]
     BEFORE_FIELD_NUMBER: _ClassVar[int]
+    CONFIRM_FIELD_NUMBER: _ClassVar[int]
     stream: str
     incarnation: int
     shard: int
     before: int
-    def __init__(self, stream: _Optional[str] = ..., incarnation: _Optional[int] = ..., shard: _Optional[int] = ..., before: _Optional[int] = ...) -> None: ...
+    confirm: bool
+    def __init__(self, stream: _Optional[str] = ..., incarnation: _Optional[int] = ..., shard: _Optional[int] = ..., before: _Optional[int] = ..., confirm: bool = ...) -> None: ...
 
 class TrimResponse(_message.Message):
     __slots__ = ("start_offset", "tail", "incarnation", "lineage", "shards", "last_append_time")
@@ -336,28 +338,40 @@ class TrimResponse(_message.Message):
     def __init__(self, start_offset: _Optional[int] = ..., tail: _Optional[int] = ..., incarnation: _Optional[int] = ..., lineage: _Optional[int] = ..., shards: _Optional[int] = ..., last_append_time: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ...) -> None: ...
 
 class FenceRequest(_message.Message):
-    __slots__ = ("stream", "incarnation", "shard", "token", "strict")
+    __slots__ = ("stream", "incarnation", "shard", "token", "strict", "all_shards", "inspect", "only_if_unfenced")
     STREAM_FIELD_NUMBER: _ClassVar[int]
     INCARNATION_FIELD_NUMBER: _ClassVar[int]
     SHARD_FIELD_NUMBER: _ClassVar[int]
     TOKEN_FIELD_NUMBER: _ClassVar[int]
     STRICT_FIELD_NUMBER: _ClassVar[int]
+    ALL_SHARDS_FIELD_NUMBER: _ClassVar[int]
+    INSPECT_FIELD_NUMBER: _ClassVar[int]
+    ONLY_IF_UNFENCED_FIELD_NUMBER: _ClassVar[int]
     stream: str
     incarnation: int
     shard: int
     token: str
     strict: bool
-    def __init__(self, stream: _Optional[str] = ..., incarnation: _Optional[int] = ..., shard: _Optional[int] = ..., token: _Optional[str] = ..., strict: bool = ...) -> None: ...
+    all_shards: bool
+    inspect: bool
+    only_if_unfenced: bool
+    def __init__(self, stream: _Optional[str] = ..., incarnation: _Optional[int] = ..., shard: _Optional[int] = ..., token: _Optional[str] = ..., strict: bool = ..., all_shards: bool = ..., inspect: bool = ..., only_if_unfenced: bool = ...) -> None: ...
 
 class FenceResponse(_message.Message):
-    __slots__ = ("tail", "incarnation", "lineage")
+    __slots__ = ("tail", "incarnation", "lineage", "fenced_shards", "token", "strict")
     TAIL_FIELD_NUMBER: _ClassVar[int]
     INCARNATION_FIELD_NUMBER: _ClassVar[int]
     LINEAGE_FIELD_NUMBER: _ClassVar[int]
+    FENCED_SHARDS_FIELD_NUMBER: _ClassVar[int]
+    TOKEN_FIELD_NUMBER: _ClassVar[int]
+    STRICT_FIELD_NUMBER: _ClassVar[int]
     tail: int
     incarnation: int
     lineage: int
-    def __init__(self, tail: _Optional[int] = ..., incarnation: _Optional[int] = ..., lineage: _Optional[int] = ...) -> None: ...
+    fenced_shards: int
+    token: str
+    strict: bool
+    def __init__(self, tail: _Optional[int] = ..., incarnation: _Optional[int] = ..., lineage: _Optional[int] = ..., fenced_shards: _Optional[int] = ..., token: _Optional[str] = ..., strict: bool = ...) -> None: ...
 
 class Writer(_message.Message):
     __slots__ = ("id", "epoch", "sequence")

@@ -89,7 +89,8 @@ type CatalogServiceClient interface {
 	ListStreams(context.Context, *v1.ListStreamsRequest) (*v1.ListStreamsResponse, error)
 	// UpdateStream changes settings.
 	UpdateStream(context.Context, *v1.UpdateStreamRequest) (*v1.UpdateStreamResponse, error)
-	// DeleteStream deletes an incarnation with all its records. It cannot be undone.
+	// DeleteStream deletes an incarnation with all its records. It cannot be undone. It takes effect at once, but
+	// fails with REASON_UNAVAILABLE, also when it is repeated, until the bucket has recorded it.
 	DeleteStream(context.Context, *v1.DeleteStreamRequest) (*v1.DeleteStreamResponse, error)
 }
 
@@ -295,7 +296,8 @@ type CatalogServiceHandler interface {
 	ListStreams(context.Context, *v1.ListStreamsRequest) (*v1.ListStreamsResponse, error)
 	// UpdateStream changes settings.
 	UpdateStream(context.Context, *v1.UpdateStreamRequest) (*v1.UpdateStreamResponse, error)
-	// DeleteStream deletes an incarnation with all its records. It cannot be undone.
+	// DeleteStream deletes an incarnation with all its records. It cannot be undone. It takes effect at once, but
+	// fails with REASON_UNAVAILABLE, also when it is repeated, until the bucket has recorded it.
 	DeleteStream(context.Context, *v1.DeleteStreamRequest) (*v1.DeleteStreamResponse, error)
 }
 

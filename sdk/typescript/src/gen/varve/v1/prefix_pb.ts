@@ -14,7 +14,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file varve/v1/prefix.proto.
  */
 export const file_varve_v1_prefix: GenFile = /*@__PURE__*/
-  fileDesc("ChV2YXJ2ZS92MS9wcmVmaXgucHJvdG8SCHZhcnZlLnYxIloKFERlbGV0ZVN0cmVhbXNSZXF1ZXN0Eg4KBnByZWZpeBgBIAEoCRINCgVwdXJnZRgCIAEoCBIPCgdkcnlfcnVuGAMgASgIEhIKCnBhZ2VfdG9rZW4YBCABKAki5gEKFURlbGV0ZVN0cmVhbXNSZXNwb25zZRIoCgdzdHJlYW1zGAEgAygLMhcudmFydmUudjEuRGVsZXRlZFN0cmVhbRIXCg9uZXh0X3BhZ2VfdG9rZW4YAiABKAkSDAoEc2FmZRgDIAEoCBIZChFvbGRfdmVyc2lvbnNfa2VwdBgEIAEoCBINCgVmZWVkcxgFIAMoCRI0ChBjb3BpZXNfZ29uZV90aW1lGAYgASgLMhouZ29vZ2xlLnByb3RvYnVmLlRpbWVzdGFtcBIcChRkZWFkX2xldHRlcnNfcGVuZGluZxgHIAEoCCJKCg1EZWxldGVkU3RyZWFtEgwKBG5hbWUYASABKAkSEwoLaW5jYXJuYXRpb24YAiABKAQSFgoOZGVsZXRlZF9iZWZvcmUYAyABKAgiSgoRTGlzdEZvbGRlclJlcXVlc3QSDgoGcHJlZml4GAEgASgJEhEKCXBhZ2Vfc2l6ZRgCIAEoDRISCgpwYWdlX3Rva2VuGAMgASgJIlUKEkxpc3RGb2xkZXJSZXNwb25zZRImCgdlbnRyaWVzGAEgAygLMhUudmFydmUudjEuRm9sZGVyRW50cnkSFwoPbmV4dF9wYWdlX3Rva2VuGAIgASgJIj0KC0ZvbGRlckVudHJ5EgwKBG5hbWUYASABKAkSIAoGc3RyZWFtGAIgASgLMhAudmFydmUudjEuU3RyZWFtMqoBCg1QcmVmaXhTZXJ2aWNlElAKDURlbGV0ZVN0cmVhbXMSHi52YXJ2ZS52MS5EZWxldGVTdHJlYW1zUmVxdWVzdBofLnZhcnZlLnYxLkRlbGV0ZVN0cmVhbXNSZXNwb25zZRJHCgpMaXN0Rm9sZGVyEhsudmFydmUudjEuTGlzdEZvbGRlclJlcXVlc3QaHC52YXJ2ZS52MS5MaXN0Rm9sZGVyUmVzcG9uc2VCNlo0Z2l0aHViLmNvbS92YXJ2ZS1pby92YXJ2ZS9zZGsvcHJvdG8vdmFydmUvdjE7dmFydmV2MWIGcHJvdG8z", [file_google_protobuf_timestamp, file_varve_v1_catalog]);
+  fileDesc("ChV2YXJ2ZS92MS9wcmVmaXgucHJvdG8SCHZhcnZlLnYxIloKFERlbGV0ZVN0cmVhbXNSZXF1ZXN0Eg4KBnByZWZpeBgBIAEoCRINCgVwdXJnZRgCIAEoCBIPCgdkcnlfcnVuGAMgASgIEhIKCnBhZ2VfdG9rZW4YBCABKAkigAIKFURlbGV0ZVN0cmVhbXNSZXNwb25zZRIoCgdzdHJlYW1zGAEgAygLMhcudmFydmUudjEuRGVsZXRlZFN0cmVhbRIXCg9uZXh0X3BhZ2VfdG9rZW4YAiABKAkSDAoEc2FmZRgDIAEoCBIZChFvbGRfdmVyc2lvbnNfa2VwdBgEIAEoCBINCgVmZWVkcxgFIAMoCRI0ChBjb3BpZXNfZ29uZV90aW1lGAYgASgLMhouZ29vZ2xlLnByb3RvYnVmLlRpbWVzdGFtcBIcChRkZWFkX2xldHRlcnNfcGVuZGluZxgHIAEoCBIYChB1bmRlbGV0ZWRfY29waWVzGAogAygJIkoKDURlbGV0ZWRTdHJlYW0SDAoEbmFtZRgBIAEoCRITCgtpbmNhcm5hdGlvbhgCIAEoBBIWCg5kZWxldGVkX2JlZm9yZRgDIAEoCCJKChFMaXN0Rm9sZGVyUmVxdWVzdBIOCgZwcmVmaXgYASABKAkSEQoJcGFnZV9zaXplGAIgASgNEhIKCnBhZ2VfdG9rZW4YAyABKAkiVQoSTGlzdEZvbGRlclJlc3BvbnNlEiYKB2VudHJpZXMYASADKAsyFS52YXJ2ZS52MS5Gb2xkZXJFbnRyeRIXCg9uZXh0X3BhZ2VfdG9rZW4YAiABKAkiPQoLRm9sZGVyRW50cnkSDAoEbmFtZRgBIAEoCRIgCgZzdHJlYW0YAiABKAsyEC52YXJ2ZS52MS5TdHJlYW0yqgEKDVByZWZpeFNlcnZpY2USUAoNRGVsZXRlU3RyZWFtcxIeLnZhcnZlLnYxLkRlbGV0ZVN0cmVhbXNSZXF1ZXN0Gh8udmFydmUudjEuRGVsZXRlU3RyZWFtc1Jlc3BvbnNlEkcKCkxpc3RGb2xkZXISGy52YXJ2ZS52MS5MaXN0Rm9sZGVyUmVxdWVzdBocLnZhcnZlLnYxLkxpc3RGb2xkZXJSZXNwb25zZUI2WjRnaXRodWIuY29tL3ZhcnZlLWlvL3ZhcnZlL3Nkay9wcm90by92YXJ2ZS92MTt2YXJ2ZXYxYgZwcm90bzM", [file_google_protobuf_timestamp, file_varve_v1_catalog]);
 
 /**
  * A request to delete streams.
@@ -23,7 +23,8 @@ export const file_varve_v1_prefix: GenFile = /*@__PURE__*/
  */
 export type DeleteStreamsRequest = Message<"varve.v1.DeleteStreamsRequest"> & {
   /**
-   * "namespace/" and at least one character of the names, such as "app/users/ada/".
+   * "namespace/" and at least one character of the names. It ends in "/", as "app/users/ada/" does, or in a "*" that
+   * stands for any characters, as in "app/tmp-*".
    *
    * @generated from field: string prefix = 1;
    */
@@ -79,7 +80,7 @@ export type DeleteStreamsResponse = Message<"varve.v1.DeleteStreamsResponse"> & 
   nextPageToken: string;
 
   /**
-   * Whether the bucket records all of the deletes. It is true in a dry run.
+   * The bucket records all of the deletes. Only a broker of release 0.5.0 or earlier answers with false.
    *
    * @generated from field: bool safe = 3;
    */
@@ -112,6 +113,13 @@ export type DeleteStreamsResponse = Message<"varve.v1.DeleteStreamsResponse"> & 
    * @generated from field: bool dead_letters_pending = 7;
    */
   deadLettersPending: boolean;
+
+  /**
+   * The streams outside the prefix that an undelete has made of the purged ones.
+   *
+   * @generated from field: repeated string undeleted_copies = 10;
+   */
+  undeletedCopies: string[];
 };
 
 /**
