@@ -47,6 +47,9 @@ type QueueSettings struct {
 	Filter string
 	// NoFilter removes the filter.
 	NoFilter bool
+	// ExpireJobs lets retention, compaction and the expiry of the stream remove unfinished jobs, dead letters and
+	// the push. KeepJobs restores the default, in which they wait for the queue.
+	ExpireJobs, KeepJobs bool
 }
 
 // Configure creates the queue or changes its settings. A zero field keeps its value. It returns
@@ -63,6 +66,7 @@ func (q *Queue) Configure(ctx context.Context, s QueueSettings) (QueueSettings, 
 		JobTimeout: settings.GetJobTimeout().AsDuration(), Ordered: settings.GetOrdered(),
 		RetryDelay: settings.GetRetryDelay().AsDuration(), MaxRetryDelay: settings.GetMaxRetryDelay().AsDuration(),
 		RateLimit: settings.GetRateLimit(), OutageGrace: settings.GetOutageGrace().AsDuration(), Filter: settings.GetFilter(),
+		ExpireJobs: settings.GetExpireJobs(),
 	}, err
 }
 
@@ -78,6 +82,12 @@ func (s QueueSettings) message(op string) (*varvev1.QueueSettings, error) {
 		return nil, invalidf(op, "both Ordered and Unordered are set")
 	} else if s.Ordered || s.Unordered {
 		settings.Ordered = &s.Ordered
+	}
+	if s.ExpireJobs && s.KeepJobs {
+		return nil, invalidf(op, "both ExpireJobs and KeepJobs are set")
+	}
+	if s.ExpireJobs || s.KeepJobs {
+		settings.ExpireJobs = &s.ExpireJobs
 	}
 	if s.Filter != "" && s.NoFilter {
 		return nil, invalidf(op, "both Filter and NoFilter are set")

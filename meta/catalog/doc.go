@@ -22,6 +22,7 @@
 //	grown                            the row of the stream that gained shards last
 //	lifetimes/NS/NAME/INCARNATION    when a stream with a TTL or a time of expiry is deleted, see Deadline
 //	deadlines/TIME/NS/NAME/INC       the same, in the order of time
+//	holds/NS/NAME/INC/SHARD          a queue or a feed that keeps records beyond their time, see Hold
 //	tombstones/NS/NAME               deleted through incarnation N; only goes up, until it is folded
 //	last-fold                        when old tombstones were last moved to the bucket, see Folded
 //	purges/NS/NAME/INCARNATION       a deleted incarnation that the bucket may still hold something of

@@ -43,6 +43,7 @@ type QueueOptions struct {
 	Policy          QueuePolicy // It needs the feature "queue-jobs".
 	Push            QueuePush
 	Filter          string // It needs the feature "queue-filters".
+	ExpireJobs      bool   // The queue does not hold back retention. It is flag 32, and needs the feature "safe-defaults".
 }
 
 func (o QueueOptions) flags() (flags uint32) {
@@ -60,6 +61,9 @@ func (o QueueOptions) flags() (flags uint32) {
 	}
 	if o.Filter != "" {
 		flags |= 16
+	}
+	if o.ExpireJobs {
+		flags |= 32
 	}
 	return flags
 }
@@ -86,6 +90,7 @@ func (s QueueSettings) AppendTo(b []byte) []byte {
 func (d *Decoder) QueueSettings() QueueSettings {
 	s := QueueSettings{LeaseMillis: d.U32(), MaxAttempts: d.U16(), MaxUnfinished: d.U32()}
 	o := QueueOptions{TimeoutMillis: s.LeaseMillis, Ordered: s.MaxUnfinished&1 != 0, Paused: s.MaxUnfinished&2 != 0}
+	o.ExpireJobs = s.MaxUnfinished&32 != 0
 	if s.MaxAttempts == Done && s.MaxUnfinished&4 != 0 {
 		o.Policy = d.queuePolicy()
 	}

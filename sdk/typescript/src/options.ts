@@ -29,6 +29,7 @@ export const known = {
   work: ["concurrency", "signal", "name"],
   queue: [
     "leaseMs", "maxAttempts", "maxUnfinished", "jobTimeoutMs", "ordered", "paused", "retryDelayMs", "maxRetryDelayMs", "rateLimit", "outageGraceMs", "filter",
+    "expireJobs",
   ],
   job: [...call, "source"],
   jobs: [...call, "key", "all"],

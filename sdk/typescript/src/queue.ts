@@ -40,6 +40,8 @@ export interface QueueSettings {
    * !NAME (absent). Percent-encode characters other than letters, digits and -_.:/@+. "" removes the filter.
    */
   filter?: string;
+  /** Lets retention, compaction and the expiry of the stream remove unfinished jobs. By default they wait for the queue. */
+  expireJobs?: boolean;
 }
 
 export interface JobCallOptions extends CallOptions {

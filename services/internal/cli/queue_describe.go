@@ -58,6 +58,9 @@ func (f *queueFlags) describe(cmd *cobra.Command, q *sdk.Queue, stream string) e
 		if s.GetFilter() != "" {
 			printLine(w, "filter\t%s", s.GetFilter())
 		}
+		if s.GetExpireJobs() {
+			printLine(w, "expire jobs\tyes; retention, compaction and the stream's expiry remove unfinished jobs")
+		}
 		describePolicy(w, d)
 		describePush(w, push)
 		for _, warning := range push.GetWarnings() {
@@ -72,6 +75,9 @@ func (f *queueFlags) describe(cmd *cobra.Command, q *sdk.Queue, stream string) e
 			printLine(w, "redriven\t%s", describeBacklog(d.GetRedriven()))
 		}
 		printLine(w, "dead letters\t%d", d.GetDeadLetters())
+		for _, hold := range d.GetHolds() {
+			printLine(w, "hold\t%s", hold)
+		}
 	})
 }
 

@@ -21,7 +21,7 @@ import (
 var (
 	pushSettingFlags = []string{
 		"url", "concurrency", "call-timeout", "header", "header-file", "no-headers", "content-type", "filter",
-		"lease", "max-attempts", "max-unfinished", "job-timeout", "ordered", "backoff", "max-backoff", "rate-limit", "outage-grace",
+		"lease", "max-attempts", "max-unfinished", "job-timeout", "ordered", "backoff", "max-backoff", "rate-limit", "outage-grace", "expire-jobs",
 	}
 	pushSecretFlags = []string{"secret-file", "rotate-secret", "overlap"}
 )

@@ -21,6 +21,7 @@ func bindQueueSettings(cmd *cobra.Command, s *sdk.QueueSettings) {
 	flags.IntVar(&s.MaxUnfinished, "max-unfinished", 0, "set the most records of a shard that are delivered and not finished, 1 to 100000 (10000 in a new queue)")
 	flags.DurationVar(&s.JobTimeout, "job-timeout", 0, "set the longest time for one attempt, 100ms to 7d; 0 removes the limit (none in a new queue)")
 	flags.BoolVar(&s.Ordered, "ordered", false, "run the jobs of each key one at a time and in order; --ordered=false turns this off")
+	flags.BoolVar(&s.ExpireJobs, "expire-jobs", false, "let retention, compaction and the stream's expiry remove unfinished jobs; --expire-jobs=false makes them wait, as in a new queue")
 	flags.DurationVar(&s.RetryDelay, "backoff", 0, "set the delay after a first failed attempt for all workers, 1ms to 7d; it doubles with each further one, and has jitter; 0 removes it (none in a new queue)")
 	flags.DurationVar(&s.MaxRetryDelay, "max-backoff", 0, "set the longest delay of --backoff, 1ms to 7d; 0 means 256 times --backoff, as in a new queue")
 	flags.Var((*jobRate)(&s.RateLimit), "rate-limit", "set the most deliveries to all workers together, such as 10/s, 100/m or a number for each second; 0 removes the limit (none in a new queue)")
@@ -42,6 +43,7 @@ func checkQueueSettings(cmd *cobra.Command, s *sdk.QueueSettings) error {
 		s.RateLimit = -1
 	}
 	s.NoFilter = cmd.Flags().Changed("filter") && s.Filter == ""
+	s.KeepJobs = cmd.Flags().Changed("expire-jobs") && !s.ExpireJobs
 	s.Unordered = cmd.Flags().Changed("ordered") && !s.Ordered
 	for i, positive := range []bool{s.Lease > 0, s.MaxAttempts > 0, s.MaxUnfinished > 0} {
 		if name := []string{"lease", "max-attempts", "max-unfinished"}[i]; cmd.Flags().Changed(name) && !positive {

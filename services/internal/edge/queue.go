@@ -135,6 +135,7 @@ func queueSettingsIn(m *varvev1.QueueSettings) (s queueapi.QueueSettings) {
 		Lease: m.GetLease().AsDuration(), MaxAttempts: m.GetMaxAttempts(), MaxUnfinished: m.GetMaxUnfinished(),
 		Ordered: switchIn(m.Ordered), Paused: switchIn(m.Paused), JobTimeout: settingIn(m.GetJobTimeout()),
 		RetryDelay: settingIn(m.GetRetryDelay()), MaxRetryDelay: settingIn(m.GetMaxRetryDelay()), OutageGrace: settingIn(m.GetOutageGrace()),
+		ExpireJobs: switchIn(m.ExpireJobs),
 	}
 	if m.Filter != nil {
 		s.Filter = cmp.Or(m.GetFilter(), queueapi.NoFilter)
@@ -185,6 +186,9 @@ func queueSettingsOut(s queueapi.QueueSettings) *varvev1.QueueSettings {
 	}
 	if s.Paused == queueapi.QueueOn {
 		m.Paused = new(true)
+	}
+	if s.ExpireJobs == queueapi.QueueOn {
+		m.ExpireJobs = new(true)
 	}
 	return m
 }

@@ -28,6 +28,8 @@ type Settings struct {
 	OutageGrace time.Duration
 	// Filter is the text of a [Filter]. In a request, [NoFilter] removes it.
 	Filter string
+	// ExpireJobs lets retention, compaction and the expiry of the stream remove what the queue has not finished.
+	ExpireJobs Switch
 }
 
 // NoFilter is no valid UTF-8, so no client can send it as a filter.
@@ -115,7 +117,7 @@ func (s Settings) over(base Settings) Settings {
 		JobTimeout: cmp.Or(s.JobTimeout, base.JobTimeout), Ordered: cmp.Or(s.Ordered, base.Ordered), Paused: cmp.Or(s.Paused, base.Paused),
 		RetryDelay: cmp.Or(s.RetryDelay, base.RetryDelay), MaxRetryDelay: cmp.Or(s.MaxRetryDelay, base.MaxRetryDelay),
 		RateLimit: cmp.Or(s.RateLimit, base.RateLimit), OutageGrace: cmp.Or(s.OutageGrace, base.OutageGrace),
-		Filter: cmp.Or(s.Filter, base.Filter),
+		Filter: cmp.Or(s.Filter, base.Filter), ExpireJobs: cmp.Or(s.ExpireJobs, base.ExpireJobs),
 	}
 }
 
@@ -132,6 +134,7 @@ func (s Settings) stored() entry.QueueSettings {
 		LeaseMillis: uint32(s.Lease.Milliseconds()), MaxAttempts: uint16(s.MaxAttempts), MaxUnfinished: s.MaxUnfinished,
 		Options: entry.QueueOptions{
 			TimeoutMillis: uint32(s.JobTimeout.Milliseconds()), Ordered: s.Ordered == On, Paused: s.Paused == On, Policy: p, Filter: s.filterText(),
+			ExpireJobs: s.ExpireJobs == On,
 		},
 	}
 }
@@ -142,7 +145,7 @@ func settingsOf(s entry.QueueSettings) Settings {
 		Lease: millis(s.LeaseMillis), MaxAttempts: uint32(s.MaxAttempts), MaxUnfinished: s.MaxUnfinished,
 		JobTimeout: millis(s.Options.TimeoutMillis), Ordered: switchOf(s.Options.Ordered), Paused: switchOf(s.Options.Paused),
 		RetryDelay: millis(p.RetryMillis), MaxRetryDelay: millis(p.MaxRetryMillis), RateLimit: p.Rate, OutageGrace: millis(p.OutageMillis),
-		Filter: s.Options.Filter,
+		Filter: s.Options.Filter, ExpireJobs: switchOf(s.Options.ExpireJobs),
 	}
 	if p.OutageMillis == entry.NoOutageGrace {
 		out.OutageGrace = None

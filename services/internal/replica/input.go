@@ -173,6 +173,8 @@ type Propose struct {
 	// Passive is for the driver. It does not count such a CheckTail as a use of the shard, and does
 	// not archive such a Trim ahead of time.
 	Passive bool
+	// KeepJobs ends a Trim at the shard's [JobHold] if that comes before Start.
+	KeepJobs bool
 	// Crowded refuses a Batch of a new producer and a Position of a new group, because the states of
 	// the broker's shards take too much of its log. A Relaxed producer replaces a silent one if it can.
 	Crowded bool

@@ -240,7 +240,10 @@ func (r *Replica) proposeFence(p *Propose) {
 }
 
 func (r *Replica) proposeTrim(p *Propose) {
-	t := r.d.tail
+	t, start := r.d.tail, p.Start
+	if p.KeepJobs {
+		start = min(start, r.d.JobHold().From)
+	}
 	switch err := r.token(p); {
 	case r.closed():
 		r.negative(p.ID, meta.Errorf(meta.ErrUnavailable, "shard %s: %w", r.shard, errClosed), false)
@@ -248,10 +251,10 @@ func (r *Replica) proposeTrim(p *Propose) {
 		r.negative(p.ID, err, false)
 	case p.Start > t.next:
 		r.negative(p.ID, &meta.OffsetOutOfRange{Asked: p.Start, Start: t.start, End: t.next}, false)
-	case p.Start <= t.start:
+	case start <= t.start:
 		r.unchanged(p.ID)
 	default:
-		r.command(p, entry.Trim, entry.TrimPayload{Start: p.Start}.Encode())
+		r.command(p, entry.Trim, entry.TrimPayload{Start: start}.Encode())
 	}
 }
 

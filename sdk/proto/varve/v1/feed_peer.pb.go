@@ -494,7 +494,9 @@ type GetFeedLagRequest struct {
 	Feed *FeedShard `protobuf:"bytes,1,opt,name=feed,proto3" json:"feed,omitempty"`
 	// The response has no lag, and waits until the sources of that shard have stored their positions. If the
 	// shard is a source, it waits until the feeds have its records.
-	Checkpoint    bool `protobuf:"varint,2,opt,name=checkpoint,proto3" json:"checkpoint,omitempty"`
+	Checkpoint bool `protobuf:"varint,2,opt,name=checkpoint,proto3" json:"checkpoint,omitempty"`
+	// If it is set, the lag is that of this source shard alone. The broker must lead it, unless it hibernates.
+	Source        *FeedShard `protobuf:"bytes,8,opt,name=source,proto3" json:"source,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -541,6 +543,13 @@ func (x *GetFeedLagRequest) GetCheckpoint() bool {
 		return x.Checkpoint
 	}
 	return false
+}
+
+func (x *GetFeedLagRequest) GetSource() *FeedShard {
+	if x != nil {
+		return x.Source
+	}
+	return nil
 }
 
 // The result of GetFeedLag.
@@ -629,12 +638,13 @@ const file_varve_v1_feed_peer_proto_rawDesc = "" +
 	"\x15GetFeedMissedResponse\x12,\n" +
 	"\x06missed\x18\x01 \x01(\v2\x14.varve.v1.FeedMissedR\x06missed\x129\n" +
 	"\n" +
-	"held_until\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\theldUntil\"\\\n" +
+	"held_until\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\theldUntil\"\x89\x01\n" +
 	"\x11GetFeedLagRequest\x12'\n" +
 	"\x04feed\x18\x01 \x01(\v2\x13.varve.v1.FeedShardR\x04feed\x12\x1e\n" +
 	"\n" +
 	"checkpoint\x18\x02 \x01(\bR\n" +
-	"checkpoint\"9\n" +
+	"checkpoint\x12+\n" +
+	"\x06source\x18\b \x01(\v2\x13.varve.v1.FeedShardR\x06source\"9\n" +
 	"\x12GetFeedLagResponse\x12#\n" +
 	"\x03lag\x18\x01 \x01(\v2\x11.varve.v1.FeedLagR\x03lag2\xf8\x01\n" +
 	"\x0fFeedPeerService\x12J\n" +
@@ -678,18 +688,19 @@ var file_varve_v1_feed_peer_proto_depIdxs = []int32{
 	9,  // 5: varve.v1.GetFeedMissedResponse.missed:type_name -> varve.v1.FeedMissed
 	8,  // 6: varve.v1.GetFeedMissedResponse.held_until:type_name -> google.protobuf.Timestamp
 	0,  // 7: varve.v1.GetFeedLagRequest.feed:type_name -> varve.v1.FeedShard
-	10, // 8: varve.v1.GetFeedLagResponse.lag:type_name -> varve.v1.FeedLag
-	1,  // 9: varve.v1.FeedPeerService.StoreCopies:input_type -> varve.v1.StoreCopiesRequest
-	4,  // 10: varve.v1.FeedPeerService.GetFeedMissed:input_type -> varve.v1.GetFeedMissedRequest
-	6,  // 11: varve.v1.FeedPeerService.GetFeedLag:input_type -> varve.v1.GetFeedLagRequest
-	3,  // 12: varve.v1.FeedPeerService.StoreCopies:output_type -> varve.v1.StoreCopiesResponse
-	5,  // 13: varve.v1.FeedPeerService.GetFeedMissed:output_type -> varve.v1.GetFeedMissedResponse
-	7,  // 14: varve.v1.FeedPeerService.GetFeedLag:output_type -> varve.v1.GetFeedLagResponse
-	12, // [12:15] is the sub-list for method output_type
-	9,  // [9:12] is the sub-list for method input_type
-	9,  // [9:9] is the sub-list for extension type_name
-	9,  // [9:9] is the sub-list for extension extendee
-	0,  // [0:9] is the sub-list for field type_name
+	0,  // 8: varve.v1.GetFeedLagRequest.source:type_name -> varve.v1.FeedShard
+	10, // 9: varve.v1.GetFeedLagResponse.lag:type_name -> varve.v1.FeedLag
+	1,  // 10: varve.v1.FeedPeerService.StoreCopies:input_type -> varve.v1.StoreCopiesRequest
+	4,  // 11: varve.v1.FeedPeerService.GetFeedMissed:input_type -> varve.v1.GetFeedMissedRequest
+	6,  // 12: varve.v1.FeedPeerService.GetFeedLag:input_type -> varve.v1.GetFeedLagRequest
+	3,  // 13: varve.v1.FeedPeerService.StoreCopies:output_type -> varve.v1.StoreCopiesResponse
+	5,  // 14: varve.v1.FeedPeerService.GetFeedMissed:output_type -> varve.v1.GetFeedMissedResponse
+	7,  // 15: varve.v1.FeedPeerService.GetFeedLag:output_type -> varve.v1.GetFeedLagResponse
+	13, // [13:16] is the sub-list for method output_type
+	10, // [10:13] is the sub-list for method input_type
+	10, // [10:10] is the sub-list for extension type_name
+	10, // [10:10] is the sub-list for extension extendee
+	0,  // [0:10] is the sub-list for field type_name
 }
 
 func init() { file_varve_v1_feed_peer_proto_init() }

@@ -902,7 +902,10 @@ type QueueSettings struct {
 	// separated by commas, that must all hold: NAME=VALUE, NAME!=VALUE, NAME (present) and !NAME (absent). A|B means
 	// either value. Characters other than letters, digits and -_.:/@+ are percent-encoded. "" removes the filter.
 	// It needs the feature "queue-filters". A server that ignores the field does not return it.
-	Filter        *string `protobuf:"bytes,11,opt,name=filter,proto3,oneof" json:"filter,omitempty"`
+	Filter *string `protobuf:"bytes,11,opt,name=filter,proto3,oneof" json:"filter,omitempty"`
+	// Lets retention, compaction and the expiry of the stream remove unfinished jobs, dead letters and the push.
+	// By default they wait for the queue. It needs the feature "safe-defaults".
+	ExpireJobs    *bool `protobuf:"varint,12,opt,name=expire_jobs,json=expireJobs,proto3,oneof" json:"expire_jobs,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1012,6 +1015,13 @@ func (x *QueueSettings) GetFilter() string {
 		return *x.Filter
 	}
 	return ""
+}
+
+func (x *QueueSettings) GetExpireJobs() bool {
+	if x != nil && x.ExpireJobs != nil {
+		return *x.ExpireJobs
+	}
+	return false
 }
 
 // A request to create or change a queue.
@@ -1215,7 +1225,9 @@ type DescribeQueueResponse struct {
 	// What the workers have done recently.
 	Activity *QueueActivity `protobuf:"bytes,7,opt,name=activity,proto3" json:"activity,omitempty"`
 	// The queue sends its jobs to a URL. See PushService.
-	HasPush       bool `protobuf:"varint,8,opt,name=has_push,json=hasPush,proto3" json:"has_push,omitempty"`
+	HasPush bool `protobuf:"varint,8,opt,name=has_push,json=hasPush,proto3" json:"has_push,omitempty"`
+	// Says in sentences what the queue keeps beyond the retention or the expiry of its stream.
+	Holds         []string `protobuf:"bytes,9,rep,name=holds,proto3" json:"holds,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1304,6 +1316,13 @@ func (x *DescribeQueueResponse) GetHasPush() bool {
 		return x.HasPush
 	}
 	return false
+}
+
+func (x *DescribeQueueResponse) GetHolds() []string {
+	if x != nil {
+		return x.Holds
+	}
+	return nil
 }
 
 // The workers of a queue, and their rates in about the last minute. Brokers keep this only in memory.
@@ -2269,7 +2288,7 @@ const file_varve_v1_queue_proto_rawDesc = "" +
 	"\breceipts\x18\x03 \x03(\tR\breceipts\x12\x16\n" +
 	"\x06reason\x18\x04 \x01(\tR\x06reason\"D\n" +
 	"\x0eRejectResponse\x122\n" +
-	"\arefused\x18\x01 \x03(\v2\x18.varve.v1.RefusedReceiptR\arefused\"\xb1\x04\n" +
+	"\arefused\x18\x01 \x03(\v2\x18.varve.v1.RefusedReceiptR\arefused\"\xe7\x04\n" +
 	"\rQueueSettings\x12/\n" +
 	"\x05lease\x18\x01 \x01(\v2\x19.google.protobuf.DurationR\x05lease\x12!\n" +
 	"\fmax_attempts\x18\x02 \x01(\rR\vmaxAttempts\x12%\n" +
@@ -2285,12 +2304,15 @@ const file_varve_v1_queue_proto_rawDesc = "" +
 	"rate_limit\x18\t \x01(\x01H\x02R\trateLimit\x88\x01\x01\x12<\n" +
 	"\foutage_grace\x18\n" +
 	" \x01(\v2\x19.google.protobuf.DurationR\voutageGrace\x12\x1b\n" +
-	"\x06filter\x18\v \x01(\tH\x03R\x06filter\x88\x01\x01B\n" +
+	"\x06filter\x18\v \x01(\tH\x03R\x06filter\x88\x01\x01\x12$\n" +
+	"\vexpire_jobs\x18\f \x01(\bH\x04R\n" +
+	"expireJobs\x88\x01\x01B\n" +
 	"\n" +
 	"\b_orderedB\t\n" +
 	"\a_pausedB\r\n" +
 	"\v_rate_limitB\t\n" +
-	"\a_filter\"\xb1\x01\n" +
+	"\a_filterB\x0e\n" +
+	"\f_expire_jobs\"\xb1\x01\n" +
 	"\x15ConfigureQueueRequest\x12\x16\n" +
 	"\x06stream\x18\x01 \x01(\tR\x06stream\x12%\n" +
 	"\vincarnation\x18\x02 \x01(\x04H\x00R\vincarnation\x88\x01\x01\x12\x14\n" +
@@ -2303,7 +2325,7 @@ const file_varve_v1_queue_proto_rawDesc = "" +
 	"\x06stream\x18\x01 \x01(\tR\x06stream\x12%\n" +
 	"\vincarnation\x18\x02 \x01(\x04H\x00R\vincarnation\x88\x01\x01\x12\x14\n" +
 	"\x05group\x18\x03 \x01(\tR\x05groupB\x0e\n" +
-	"\f_incarnation\"\xff\x02\n" +
+	"\f_incarnation\"\x95\x03\n" +
 	"\x15DescribeQueueResponse\x123\n" +
 	"\bsettings\x18\x01 \x01(\v2\x17.varve.v1.QueueSettingsR\bsettings\x12,\n" +
 	"\x06shards\x18\x02 \x03(\v2\x14.varve.v1.QueueShardR\x06shards\x120\n" +
@@ -2312,7 +2334,8 @@ const file_varve_v1_queue_proto_rawDesc = "" +
 	"\vincarnation\x18\x05 \x01(\x04R\vincarnation\x12<\n" +
 	"\foutage_grace\x18\x06 \x01(\v2\x19.google.protobuf.DurationR\voutageGrace\x123\n" +
 	"\bactivity\x18\a \x01(\v2\x17.varve.v1.QueueActivityR\bactivity\x12\x19\n" +
-	"\bhas_push\x18\b \x01(\bR\ahasPush\"\xcb\x01\n" +
+	"\bhas_push\x18\b \x01(\bR\ahasPush\x12\x14\n" +
+	"\x05holds\x18\t \x03(\tR\x05holds\"\xcb\x01\n" +
 	"\rQueueActivity\x12\x18\n" +
 	"\aworkers\x18\x01 \x01(\rR\aworkers\x12!\n" +
 	"\fworker_names\x18\x02 \x03(\tR\vworkerNames\x12%\n" +

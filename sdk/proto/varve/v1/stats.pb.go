@@ -186,7 +186,9 @@ type StreamStats struct {
 	// The sum over all shards. A figure is absent if it is unknown for any shard.
 	Contents *Contents `protobuf:"bytes,2,opt,name=contents,proto3" json:"contents,omitempty"`
 	// The shards in order; empty in a list.
-	Shards        []*ShardStats `protobuf:"bytes,3,rep,name=shards,proto3" json:"shards,omitempty"`
+	Shards []*ShardStats `protobuf:"bytes,3,rep,name=shards,proto3" json:"shards,omitempty"`
+	// Says in sentences which queues and feeds keep records or the stream beyond their retention or expiry; empty in a list.
+	Holds         []string `protobuf:"bytes,4,rep,name=holds,proto3" json:"holds,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -238,6 +240,13 @@ func (x *StreamStats) GetContents() *Contents {
 func (x *StreamStats) GetShards() []*ShardStats {
 	if x != nil {
 		return x.Shards
+	}
+	return nil
+}
+
+func (x *StreamStats) GetHolds() []string {
+	if x != nil {
+		return x.Holds
 	}
 	return nil
 }
@@ -927,11 +936,12 @@ const file_varve_v1_stats_proto_rawDesc = "" +
 	"nextOffset\x88\x01\x01\x12 \n" +
 	"\vhibernating\x18\x05 \x01(\bR\vhibernatingB\x0f\n" +
 	"\r_first_offsetB\x0e\n" +
-	"\f_next_offset\"\x95\x01\n" +
+	"\f_next_offset\"\xab\x01\n" +
 	"\vStreamStats\x12(\n" +
 	"\x06stream\x18\x01 \x01(\v2\x10.varve.v1.StreamR\x06stream\x12.\n" +
 	"\bcontents\x18\x02 \x01(\v2\x12.varve.v1.ContentsR\bcontents\x12,\n" +
-	"\x06shards\x18\x03 \x03(\v2\x14.varve.v1.ShardStatsR\x06shards\"/\n" +
+	"\x06shards\x18\x03 \x03(\v2\x14.varve.v1.ShardStatsR\x06shards\x12\x14\n" +
+	"\x05holds\x18\x04 \x03(\tR\x05holds\"/\n" +
 	"\x15GetStreamStatsRequest\x12\x16\n" +
 	"\x06stream\x18\x01 \x01(\tR\x06stream\"E\n" +
 	"\x16GetStreamStatsResponse\x12+\n" +

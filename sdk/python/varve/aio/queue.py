@@ -213,6 +213,7 @@ class Queue:
         rate_limit: float | None = None,
         outage_grace: Seconds | None = None,
         filter: str | None = None,
+        expire_jobs: bool | None = None,
     ) -> None:
         """Creates the queue, or changes the given settings for all its workers. 0 removes one of these:
 
@@ -224,8 +225,10 @@ class Queue:
         With a `filter` such as "role=user", only records whose headers match are delivered, and the others count as done.
         Its conditions are separated by commas, and must all hold: NAME=VALUE, NAME=A|B, NAME!=VALUE, NAME (present) and
         !NAME (absent). Percent-encode characters other than letters, digits and -_.:/@+. "" removes the filter.
+
+        Retention, compaction and the expiry of the stream wait for unfinished jobs, unless `expire_jobs` is true.
         """
-        switches: dict[str, Any] = {"ordered": ordered, "paused": paused}
+        switches: dict[str, Any] = {"ordered": ordered, "paused": paused, "expire_jobs": expire_jobs}
         settings = pb.QueueSettings(
             lease=to_duration(lease),
             max_attempts=max_attempts,

@@ -146,7 +146,7 @@ class RejectResponse(_message.Message):
     def __init__(self, refused: _Optional[_Iterable[_Union[RefusedReceipt, _Mapping]]] = ...) -> None: ...
 
 class QueueSettings(_message.Message):
-    __slots__ = ("lease", "max_attempts", "max_unfinished", "ordered", "paused", "job_timeout", "retry_delay", "max_retry_delay", "rate_limit", "outage_grace", "filter")
+    __slots__ = ("lease", "max_attempts", "max_unfinished", "ordered", "paused", "job_timeout", "retry_delay", "max_retry_delay", "rate_limit", "outage_grace", "filter", "expire_jobs")
     LEASE_FIELD_NUMBER: _ClassVar[int]
     MAX_ATTEMPTS_FIELD_NUMBER: _ClassVar[int]
     MAX_UNFINISHED_FIELD_NUMBER: _ClassVar[int]
@@ -158,6 +158,7 @@ class QueueSettings(_message.Message):
     RATE_LIMIT_FIELD_NUMBER: _ClassVar[int]
     OUTAGE_GRACE_FIELD_NUMBER: _ClassVar[int]
     FILTER_FIELD_NUMBER: _ClassVar[int]
+    EXPIRE_JOBS_FIELD_NUMBER: _ClassVar[int]
     lease: _duration_pb2.Duration
     max_attempts: int
     max_unfinished: int
@@ -169,7 +170,8 @@ class QueueSettings(_message.Message):
     rate_limit: float
     outage_grace: _duration_pb2.Duration
     filter: str
-    def __init__(self, lease: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., max_attempts: _Optional[int] = ..., max_unfinished: _Optional[int] = ..., ordered: bool = ..., paused: bool = ..., job_timeout: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., retry_delay: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., max_retry_delay: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., rate_limit: _Optional[float] = ..., outage_grace: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., filter: _Optional[str] = ...) -> None: ...
+    expire_jobs: bool
+    def __init__(self, lease: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., max_attempts: _Optional[int] = ..., max_unfinished: _Optional[int] = ..., ordered: bool = ..., paused: bool = ..., job_timeout: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., retry_delay: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., max_retry_delay: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., rate_limit: _Optional[float] = ..., outage_grace: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., filter: _Optional[str] = ..., expire_jobs: bool = ...) -> None: ...
 
 class ConfigureQueueRequest(_message.Message):
     __slots__ = ("stream", "incarnation", "group", "settings")
@@ -200,7 +202,7 @@ class DescribeQueueRequest(_message.Message):
     def __init__(self, stream: _Optional[str] = ..., incarnation: _Optional[int] = ..., group: _Optional[str] = ...) -> None: ...
 
 class DescribeQueueResponse(_message.Message):
-    __slots__ = ("settings", "shards", "redriven", "dead_letters", "incarnation", "outage_grace", "activity", "has_push")
+    __slots__ = ("settings", "shards", "redriven", "dead_letters", "incarnation", "outage_grace", "activity", "has_push", "holds")
     SETTINGS_FIELD_NUMBER: _ClassVar[int]
     SHARDS_FIELD_NUMBER: _ClassVar[int]
     REDRIVEN_FIELD_NUMBER: _ClassVar[int]
@@ -209,6 +211,7 @@ class DescribeQueueResponse(_message.Message):
     OUTAGE_GRACE_FIELD_NUMBER: _ClassVar[int]
     ACTIVITY_FIELD_NUMBER: _ClassVar[int]
     HAS_PUSH_FIELD_NUMBER: _ClassVar[int]
+    HOLDS_FIELD_NUMBER: _ClassVar[int]
     settings: QueueSettings
     shards: _containers.RepeatedCompositeFieldContainer[QueueShard]
     redriven: QueueShard
@@ -217,7 +220,8 @@ class DescribeQueueResponse(_message.Message):
     outage_grace: _duration_pb2.Duration
     activity: QueueActivity
     has_push: bool
-    def __init__(self, settings: _Optional[_Union[QueueSettings, _Mapping]] = ..., shards: _Optional[_Iterable[_Union[QueueShard, _Mapping]]] = ..., redriven: _Optional[_Union[QueueShard, _Mapping]] = ..., dead_letters: _Optional[int] = ..., incarnation: _Optional[int] = ..., outage_grace: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., activity: _Optional[_Union[QueueActivity, _Mapping]] = ..., has_push: bool = ...) -> None: ...
+    holds: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, settings: _Optional[_Union[QueueSettings, _Mapping]] = ..., shards: _Optional[_Iterable[_Union[QueueShard, _Mapping]]] = ..., redriven: _Optional[_Union[QueueShard, _Mapping]] = ..., dead_letters: _Optional[int] = ..., incarnation: _Optional[int] = ..., outage_grace: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., activity: _Optional[_Union[QueueActivity, _Mapping]] = ..., has_push: bool = ..., holds: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class QueueActivity(_message.Message):
     __slots__ = ("workers", "worker_names", "delivered_rate", "done_rate", "failed_rate", "partial")

@@ -245,6 +245,11 @@ func (s Queues) Configure(ctx context.Context, by api.Caller, r ConfigureQueueRe
 		if err := s.checkFilter(ctx, q, r.Settings); err != nil {
 			return err
 		}
+		if r.Settings.ExpireJobs == QueueOn {
+			if err := s.catalog.Require(ctx, catalog.FeatureSafeDefaults, "a queue whose jobs expire"); err != nil {
+				return err
+			}
+		}
 		if r.Settings.HasPolicy() {
 			if err := s.catalog.Require(ctx, catalog.FeatureQueueJobs, "a queue's back-off, rate limit or outage grace period"); err != nil {
 				return err

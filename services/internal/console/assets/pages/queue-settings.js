@@ -27,6 +27,7 @@ function settingsFields(settings = {}) {
     { name: "rateLimit", label: "Rate limit", half: true, placeholder: "none", value: String(settings.rateLimit ?? ""), parse: parseRate, hint: "Deliveries a second. 0 removes the limit." },
     { name: "outageGrace", label: "Outage grace period", half: true, value: exactDuration(settings.outageGrace), parse: parseDuration, hint: "How long to probe when all jobs fail. 0s turns that off." },
     { name: "ordered", label: "Order by key", type: "checkbox", value: Boolean(settings.ordered), hint: "The jobs of one key run one at a time and in order." },
+    { name: "expireJobs", label: "Let unfinished jobs expire", type: "checkbox", value: Boolean(settings.expireJobs), hint: "Otherwise retention, compaction and the stream's expiry wait for this queue." },
   ];
 }
 
@@ -49,8 +50,8 @@ export function createButton(stream) {
     ],
     advanced: [...settingsFields(), filterField()],
     action: "Create",
-    async submit({ stream, group, ordered, filter, ...settings }) {
-      await configure({ stream, group }, { ...settings, ordered: ordered || undefined, filter: filter || undefined });
+    async submit({ stream, group, ordered, expireJobs, filter, ...settings }) {
+      await configure({ stream, group }, { ...settings, ordered: ordered || undefined, expireJobs: expireJobs || undefined, filter: filter || undefined });
       go("queues", { stream, group });
     },
   }), { kind: "primary" });
@@ -61,9 +62,10 @@ export function editSettings(queue, current) {
   const fields = settingsFields(current).map((f) => ({ ...f, parse: (/** @type {string} */ text) => (text === f.value ? undefined : f.parse?.(text)) }));
   return formDialog({
     title: "Edit settings", intro: "The settings apply to all workers of the queue.", fields: [...fields, filterField(current.filter)], action: "Save",
-    submit: ({ ordered, filter = "", ...settings }) => configure(queue, {
+    submit: ({ ordered, expireJobs, filter = "", ...settings }) => configure(queue, {
       ...settings,
       ordered: ordered === Boolean(current.ordered) ? undefined : ordered,
+      expireJobs: expireJobs === Boolean(current.expireJobs) ? undefined : expireJobs,
       filter: filter === (current.filter ?? "") ? undefined : filter, // "" removes it.
     }),
   });
