@@ -16,5 +16,6 @@ func Releases() []Released {
 		{"b829839a91e43fad66d2f843679ddaa9396b11b9", 2}, // 0.2.0
 		{"034ccfe50d9743feb9a0c90f2f9e76f6cea9f5da", 3}, // 0.3.0
 		{"cf1d26c7368801215d03236642d60b01ee84cf0a", 4}, // 0.4.0
+		{"243b44628b074de9da7ec8b2c262fc1dc50b9f9c", 5}, // 0.5.0
 	}
 }

@@ -48,7 +48,7 @@ func checkBackup(ctx context.Context, b builds, dir string) error {
 	d.restored = true
 	restore := func(bucket string, checks ...string) error {
 		s.bucket, s.data = bucket, bucket+"-data"
-		err := cli{binary: b.head}.run(ctx, "restore --from", s.objects(), "--data", s.data).failure()
+		err := cli{binary: b.head}.run(ctx, "restore --yes --from", s.objects(), "--data", s.data).failure()
 		if err == nil {
 			err = s.serve(ctx, b.head, killed, func(c cli) error {
 				return errors.Join(c.all(ctx, "token enable --all", "clock confirm"), c.expectAll(ctx, checks...), d.verify(ctx, c))

@@ -14,6 +14,7 @@ import (
 type transcript struct {
 	commands surface // exit codes, JSON fields, routes and Kafka requests
 	metrics  string
+	upgraded bool // The commands are this tree's, so the script follows the changelog.
 }
 
 // checkCommands runs the script with the release alone, and compares that with the release's
@@ -61,6 +62,7 @@ func checkScriptIsComplete(b builds) error {
 		calls := strings.Contains(help, "--server string") && !strings.Contains(help, " Commands:\n")
 		// Play runs the first three, login needs an identity provider, and the others call no server.
 		offline := slices.Contains([]string{"fsck", "token root", "backup copy", "login", "cluster member alone", "context add", "cluster take-back"}, command)
+		offline = offline || strings.HasPrefix(command, "migrate ") // Play runs these too.
 		if calls && !offline && !slices.ContainsFunc(script(b.Level), func(line string) bool { return strings.Contains(line, command) }) {
 			missing = append(missing, command)
 		}
@@ -74,7 +76,7 @@ func checkScriptIsComplete(b builds) error {
 // play runs the script and the release's SDK against a new server, and then the commands that
 // read its files.
 func play(ctx context.Context, b builds, client, server, dir string) (transcript, error) {
-	t := transcript{commands: surface{}}
+	t := transcript{commands: surface{}, upgraded: client == b.head}
 	s, err := newSingle(b, dir)
 	if err != nil {
 		return t, err
@@ -108,6 +110,11 @@ func play(ctx context.Context, b builds, client, server, dir string) (transcript
 		}
 		if s.kafka != "" {
 			if err := errors.Join(t.recordKafka(ctx, s.kafka), t.record(ctx, c, "token root --data", s.data)); err != nil {
+				return err
+			}
+		}
+		if b.Level >= 5 {
+			if err := t.recordMigration(ctx, c, s.kafka); err != nil {
 				return err
 			}
 		}
@@ -155,6 +162,9 @@ func (t *transcript) record(ctx context.Context, c cli, line string, more ...str
 		return c.expect(ctx, line)
 	}
 	command, fails := strings.CutPrefix(line, "!")
+	if t.upgraded {
+		command = upgradeSteps(command)
+	}
 	r := c.run(ctx, command, append(more, "--json")...)
 	if fails && r.code == 0 {
 		return fmt.Errorf("%s succeeded, want a failure", r.command)

@@ -43,6 +43,9 @@ type dataset struct {
 	transaction    *running // The client that has a transaction open.
 	receipt        string
 	receiver       receiver
+	jobID          string
+
+	scoped, unscoped string // The secrets of tokens with and without a group scope.
 }
 
 // newDataset returns a dataset that is not written yet. kafka is a single broker's address, or empty in a cluster.

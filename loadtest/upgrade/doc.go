@@ -16,6 +16,7 @@
 //	          a stream whose tombstone the release has folded stays deleted, and this tree continues the file
 //	mixed-group
 //	          a Kafka group keeps its members of both protocols
+//	paged     this tree opens and restores streams whose rows the release has packed into pages
 //	golden    no golden file is gone or changed, although it may have moved
 //	rolling   three brokers are upgraded, rolled back and upgraded again under verified load; after
 //	          the finalization backup copies work, and a release of a lower format level is refused

@@ -21,7 +21,7 @@ func checkJournal(ctx context.Context, b builds, dir string) error {
 	restored := s
 	restored.bucket, restored.data = filepath.Join(dir, "restored-bucket"), filepath.Join(dir, "restored")
 	err = errors.Join(os.CopyFS(restored.bucket, os.DirFS(s.bucket)), settingsAreProven(ctx, b, restored.objects(), true),
-		cli{binary: b.head}.run(ctx, "restore --from", restored.objects(), "--data", restored.data).failure())
+		cli{binary: b.head}.run(ctx, "restore --yes --from", restored.objects(), "--data", restored.data).failure())
 	if err != nil {
 		return err
 	}

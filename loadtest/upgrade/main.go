@@ -39,6 +39,7 @@ func allSteps() []step {
 		{name: "timelines", run: checkTimelines, stored: true, from: 4, feature: "history"},
 		{name: "tombstones", run: checkTombstones, stored: true, from: 4, feature: "deleted-names"},
 		{name: "mixed-group", run: checkMixedGroup, stored: true, from: 4, feature: "mixed-groups"},
+		{name: "paged", run: checkPagedCatalog, stored: true, from: 5, feature: "paged-catalog"},
 		{name: "golden", run: checkGolden, stored: true},
 		{name: "rolling", run: checkRolling, feature: "versioned-peers"},
 		{name: "pages", run: checkPages, from: 4, to: 4, long: true},

@@ -96,7 +96,7 @@ func (p *paging) killDuringPacking(ctx context.Context) error {
 	var victim *cluster.Broker
 	for victim == nil {
 		for _, b := range p.Brokers {
-			if pagesWritten(ctx, b) >= somePages {
+			if pagesWritten(ctx, b.Options.Address) >= somePages {
 				victim = b
 			}
 		}
@@ -118,15 +118,15 @@ func (p *paging) killDuringPacking(ctx context.Context) error {
 		}
 		before, written = written, 0
 		for _, b := range p.Brokers {
-			written += pagesWritten(ctx, b)
+			written += pagesWritten(ctx, b.Options.Address)
 		}
 	}
 	return nil
 }
 
 // pagesWritten returns 0 if the broker does not answer.
-func pagesWritten(ctx context.Context, b *cluster.Broker) int {
-	request, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+b.Options.Address+"/metrics", nil)
+func pagesWritten(ctx context.Context, address string) int {
+	request, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+address+"/metrics", nil)
 	if err != nil {
 		return 0
 	}

@@ -229,7 +229,7 @@ func (s single) restoreCopy(ctx context.Context, binary, suffix string, flags ..
 	if err := os.CopyFS(restored.bucket, os.DirFS(s.bucket)); err != nil {
 		return restored, err
 	}
-	args := append([]string{"--from", restored.objects(), "--data", restored.data}, flags...)
+	args := append([]string{"--yes", "--from", restored.objects(), "--data", restored.data}, flags...)
 	return restored, cli{binary: binary}.run(ctx, "restore", args...).failure()
 }
 

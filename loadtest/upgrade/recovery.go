@@ -44,7 +44,7 @@ func checkSettings(ctx context.Context, b builds, dir string) error {
 
 	s.data = filepath.Join(dir, "restored")
 	const step = "varve cluster confirm-settings --yes"
-	r := cli{binary: b.head}.run(ctx, "restore --from", s.objects(), "--data", s.data)
+	r := cli{binary: b.head}.run(ctx, "restore --yes --from", s.objects(), "--data", s.data)
 	if r.code != 0 || !strings.Contains(r.out, unproven) || !strings.Contains(r.out, step) {
 		return fmt.Errorf("%s: exit code %d, want 0 with %q and %q\n%s%s", r.command, r.code, unproven, step, r.out, r.errOut)
 	}

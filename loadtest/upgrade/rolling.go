@@ -153,7 +153,7 @@ func (r *rolling) snapshotEmptyShards(ctx context.Context, objects string) error
 		head.all(ctx, "stream undelete load/empty --snapshot 1-2 --as load/second"),
 		head.run(ctx, "restore --dry-run --snapshot 1-2 --from", objects).failure(),
 		head.prints(ctx, "read load/first", "one"), head.prints(ctx, "read load/second", "one"),
-		head.all(ctx, "snapshot delete 1-1", "snapshot delete 1-2"))
+		head.all(ctx, "snapshot delete 1-1 --yes", "snapshot delete 1-2 --yes"))
 }
 
 // clockIsGuarded sets the clock of the only broker of its build wrong. It can notice that only by

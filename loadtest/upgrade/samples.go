@@ -23,6 +23,9 @@ func samples(level int) []sample {
 	if level >= 4 {
 		all = append(all, feedSample(), pushSample(), leaseSample(), jobSample(), defaultTTLSample())
 	}
+	if level >= 5 {
+		all = append(all, filterSample(), sourceSample(), pushHeaderSample(), copySample(), topicRuleSample(), groupScopeSample())
+	}
 	return all
 }
 

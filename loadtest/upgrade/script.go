@@ -5,7 +5,7 @@ import "slices"
 // script has every command of a release that calls a server, for a cluster of one broker. A line that
 // begins with "!" must fail. One with " -> " is not run with --json, but by [cli.expect].
 func script(level int) []string {
-	return slices.Concat([][]string{scriptOfLevel1(), scriptOfLevel2(), scriptOfLevel3(), scriptOfLevel4()}[:level]...)
+	return slices.Concat([][]string{scriptOfLevel1(), scriptOfLevel2(), scriptOfLevel3(), scriptOfLevel4(), scriptOfLevel5()}[:level]...)
 }
 
 func scriptOfLevel1() []string {
@@ -163,4 +163,34 @@ func scriptOfLevel4() []string {
 		"queue describe chats/all --group hook",
 		"queue push chats/all --group hook --remove",
 	}
+}
+
+func scriptOfLevel5() []string {
+	return []string{
+		"cluster jobs archive -> broker-1",
+		"stream update chats/all --feed room/* --feed support/*",
+		"a | append app/filtered --key k --header role=user",
+		"queue configure app/filtered --group q --filter role=user --backoff 1h",
+		"queue work app/filtered --group q --limit 1 --exec false",
+		"queue jobs app/filtered --group q --key k",
+		"queue retry app/filtered 0:0 --group q",
+		"queue push chats/all --group keyed --url http://127.0.0.1:1/unused --header X-Key:value --content-type text/csv",
+		"stream create app/users/ada/inbox",
+		"stream list app --folders",
+		"stream delete app/users/ada/ --prefix --dry-run",
+		"stream delete app/users/ada/ --prefix --purge --yes",
+		"namespace create teams --require-group-scopes",
+		"token create billing --scope read:teams --scope group:teams/billing-*",
+	}
+}
+
+// upgradeSteps returns a line of the script as the changelog tells users to write it for this tree's command.
+func upgradeSteps(line string) string {
+	switch line {
+	case "group delete app/s g", "group delete app/members", "queue delete app/jobs --group q", "snapshot delete 1-1":
+		return line + " --yes"
+	case "queue dead discard app/jobs --group q":
+		return line + " --all --yes"
+	}
+	return line
 }

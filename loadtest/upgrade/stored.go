@@ -310,7 +310,7 @@ func checkRestore(ctx context.Context, b builds, dir string) error {
 	if err := f.fsck(ctx, b); err != nil {
 		return err
 	}
-	if err := (cli{binary: b.head}).run(ctx, "restore --from", f.objects(), "--data", f.data).failure(); err != nil {
+	if err := (cli{binary: b.head}).run(ctx, "restore --yes --from", f.objects(), "--data", f.data).failure(); err != nil {
 		return err
 	}
 	return f.roundTrip(ctx, b, "revision")
