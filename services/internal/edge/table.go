@@ -37,7 +37,7 @@ func (s *tableService) GetKey(ctx context.Context, r *varvev1.GetKeyRequest) (*v
 
 func (s *tableService) PutKey(ctx context.Context, r *varvev1.PutKeyRequest) (*varvev1.PutKeyResponse, error) {
 	got, err := s.one(ctx, tableRefIn(r, r.Incarnation), &varvev1.KeyOperation{
-		Kind: varvev1.KeyOperationKind_KEY_OPERATION_KIND_PUT, Key: r.GetKey(), Value: r.GetValue(), Ttl: r.GetTtl(),
+		Kind: varvev1.KeyOperationKind_KEY_OPERATION_KIND_PUT, Key: r.GetKey(), Value: r.GetValue(), Ttl: r.GetTtl(), KeepTtl: r.GetKeepTtl(),
 		IfAbsent: r.GetIfAbsent(), IfVersion: r.IfVersion, RequestId: r.GetRequestId(),
 	})
 	return &varvev1.PutKeyResponse{Version: got.Version}, err
@@ -84,7 +84,7 @@ func (s *tableService) WatchKeys(ctx context.Context, r *varvev1.WatchKeysReques
 func keyOpIn(m *varvev1.KeyOperation) tableapi.KeyOp {
 	return tableapi.KeyOp{
 		Kind: tableapi.KeyOpKind(m.GetKind()), Key: m.GetKey(), Value: m.GetValue(), Delta: m.GetDelta(), TTL: m.GetTtl().AsDuration(),
-		IfAbsent: m.GetIfAbsent(), IfVersion: m.IfVersion, RequestID: m.GetRequestId(), Sequence: m.GetSequence(),
+		IfAbsent: m.GetIfAbsent(), IfVersion: m.IfVersion, RequestID: m.GetRequestId(), Sequence: m.GetSequence(), KeepTTL: m.GetKeepTtl(),
 	}
 }
 

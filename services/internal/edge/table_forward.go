@@ -56,7 +56,7 @@ func (f *forwarder) WatchKeys(ctx context.Context, r tableapi.WatchRequest) (tab
 func keyOpOut(op tableapi.KeyOp) *varvev1.KeyOperation {
 	return &varvev1.KeyOperation{
 		Kind: varvev1.KeyOperationKind(op.Kind), Key: op.Key, Value: op.Value, Delta: op.Delta, Ttl: ttlOut(op.TTL),
-		IfAbsent: op.IfAbsent, IfVersion: op.IfVersion, RequestId: op.RequestID, Sequence: op.Sequence,
+		IfAbsent: op.IfAbsent, IfVersion: op.IfVersion, RequestId: op.RequestID, Sequence: op.Sequence, KeepTtl: op.KeepTTL,
 	}
 }
 

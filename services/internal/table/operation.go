@@ -50,6 +50,8 @@ type Op struct {
 	Value []byte        // For a put. Nil is the empty value.
 	Delta int64         // For an add.
 	TTL   time.Duration // For a put, 0 means no expiry. For an add, it keeps the key's expiry.
+	// KeepTTL makes a put leave the expiry of an existing key as it is.
+	KeepTTL bool
 
 	IfAbsent  bool
 	IfVersion *string
@@ -104,6 +106,8 @@ func (op *Op) validate(c *Config) error {
 		return meta.Invalidf("the value has %d bytes: table %s takes at most %d", len(op.Value), c.ID.Stream, maxValue)
 	case len(op.Value) > 0 && op.Kind != Put, op.Delta != 0 && op.Kind != Add:
 		return meta.Invalidf("only a put takes a value, and only an add takes a delta")
+	case op.KeepTTL && op.Kind != Put:
+		return meta.Invalidf("only a put takes keep_ttl")
 	case op.Kind == Get && conditional:
 		return meta.Invalidf("a get takes no condition")
 	case (op.Kind == Get || op.Kind == Delete) && (op.TTL != 0 || op.IfAbsent):

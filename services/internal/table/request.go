@@ -52,6 +52,9 @@ func requestOf(op *Op) (r request) {
 	} else if op.IfVersion != nil {
 		fields = binary.LittleEndian.AppendUint64(fields, xxh3.HashString(*op.IfVersion))
 	}
+	if op.KeepTTL {
+		fields = append(fields, 2, 0) // No other combination of the optional fields has this length.
+	}
 	content := xxh3.Hash128(fields).Bytes()
 	base64.RawURLEncoding.Encode(r.content[:], content[:6])
 	r.sequence = op.Sequence

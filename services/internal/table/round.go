@@ -176,6 +176,9 @@ func (r *round) perform(ctx context.Context, op *Op, req *request) (a answer, er
 	switch op.Kind {
 	case Put:
 		value = append([]byte{}, op.Value...)
+		if op.KeepTTL && present {
+			ttl = old.remaining(r.now)
+		}
 	case Add:
 		if a.sum = op.Delta; present {
 			if a, err = r.sum(ctx, op, old); err != nil || a.refusal != nil {

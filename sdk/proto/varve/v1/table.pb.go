@@ -346,7 +346,9 @@ type PutKeyRequest struct {
 	IfVersion *string `protobuf:"bytes,7,opt,name=if_version,json=ifVersion,proto3,oneof" json:"if_version,omitempty"`
 	// Chosen by the caller, at most 128 bytes. For 10 minutes, the same request with the same id
 	// is not applied again and gets the first answer.
-	RequestId     string `protobuf:"bytes,8,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
+	RequestId string `protobuf:"bytes,8,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
+	// A key that exists keeps its expiry, or stays without one. The ttl then applies only to a new key.
+	KeepTtl       bool `protobuf:"varint,9,opt,name=keep_ttl,json=keepTtl,proto3" json:"keep_ttl,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -435,6 +437,13 @@ func (x *PutKeyRequest) GetRequestId() string {
 		return x.RequestId
 	}
 	return ""
+}
+
+func (x *PutKeyRequest) GetKeepTtl() bool {
+	if x != nil {
+		return x.KeepTtl
+	}
+	return false
 }
 
 // The result of a put.
@@ -796,7 +805,9 @@ type KeyOperation struct {
 	RequestId string `protobuf:"bytes,8,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
 	// Lets a caller use one request id for a series of writes, each with a higher sequence than the
 	// last. The shard remembers only the highest, and refuses lower ones.
-	Sequence      uint64 `protobuf:"varint,9,opt,name=sequence,proto3" json:"sequence,omitempty"`
+	Sequence uint64 `protobuf:"varint,9,opt,name=sequence,proto3" json:"sequence,omitempty"`
+	// Keeps the expiry of a key that exists. Only a put takes it.
+	KeepTtl       bool `protobuf:"varint,10,opt,name=keep_ttl,json=keepTtl,proto3" json:"keep_ttl,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -892,6 +903,13 @@ func (x *KeyOperation) GetSequence() uint64 {
 		return x.Sequence
 	}
 	return 0
+}
+
+func (x *KeyOperation) GetKeepTtl() bool {
+	if x != nil {
+		return x.KeepTtl
+	}
+	return false
 }
 
 // The outcome of one operation of a batch.
@@ -1487,7 +1505,7 @@ const file_varve_v1_table_proto_rawDesc = "" +
 	"\x03key\x18\x03 \x01(\fR\x03keyB\x0e\n" +
 	"\f_incarnation\"<\n" +
 	"\x0eGetKeyResponse\x12*\n" +
-	"\x05entry\x18\x01 \x01(\v2\x14.varve.v1.TableEntryR\x05entry\"\xa0\x02\n" +
+	"\x05entry\x18\x01 \x01(\v2\x14.varve.v1.TableEntryR\x05entry\"\xbb\x02\n" +
 	"\rPutKeyRequest\x12\x14\n" +
 	"\x05table\x18\x01 \x01(\tR\x05table\x12%\n" +
 	"\vincarnation\x18\x02 \x01(\x04H\x00R\vincarnation\x88\x01\x01\x12\x10\n" +
@@ -1498,7 +1516,8 @@ const file_varve_v1_table_proto_rawDesc = "" +
 	"\n" +
 	"if_version\x18\a \x01(\tH\x01R\tifVersion\x88\x01\x01\x12\x1d\n" +
 	"\n" +
-	"request_id\x18\b \x01(\tR\trequestIdB\x0e\n" +
+	"request_id\x18\b \x01(\tR\trequestId\x12\x19\n" +
+	"\bkeep_ttl\x18\t \x01(\bR\akeepTtlB\x0e\n" +
 	"\f_incarnationB\r\n" +
 	"\v_if_version\"*\n" +
 	"\x0ePutKeyResponse\x12\x18\n" +
@@ -1531,7 +1550,7 @@ const file_varve_v1_table_proto_rawDesc = "" +
 	"\x10AddToKeyResponse\x12\x15\n" +
 	"\x03sum\x18\x01 \x01(\x12H\x00R\x03sum\x88\x01\x01\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\tR\aversionB\x06\n" +
-	"\x04_sum\"\xb4\x02\n" +
+	"\x04_sum\"\xcf\x02\n" +
 	"\fKeyOperation\x12.\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x1a.varve.v1.KeyOperationKindR\x04kind\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\fR\x03key\x12\x14\n" +
@@ -1543,7 +1562,9 @@ const file_varve_v1_table_proto_rawDesc = "" +
 	"if_version\x18\a \x01(\tH\x00R\tifVersion\x88\x01\x01\x12\x1d\n" +
 	"\n" +
 	"request_id\x18\b \x01(\tR\trequestId\x12\x1a\n" +
-	"\bsequence\x18\t \x01(\x04R\bsequenceB\r\n" +
+	"\bsequence\x18\t \x01(\x04R\bsequence\x12\x19\n" +
+	"\bkeep_ttl\x18\n" +
+	" \x01(\bR\akeepTtlB\r\n" +
 	"\v_if_version\"\xa7\x01\n" +
 	"\tKeyResult\x12+\n" +
 	"\x05error\x18\x01 \x01(\v2\x15.varve.v1.ErrorDetailR\x05error\x12\x18\n" +

@@ -26,7 +26,7 @@ from google.protobuf import duration_pb2 as google_dot_protobuf_dot_duration__pb
 from varve.v1 import error_pb2 as varve_dot_v1_dot_error__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x14varve/v1/table.proto\x12\x08varve.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x14varve/v1/error.proto\"a\n\nTableEntry\x12\x0b\n\x03key\x18\x01 \x01(\x0c\x12\r\n\x05value\x18\x02 \x01(\x0c\x12\x0f\n\x07version\x18\x03 \x01(\t\x12&\n\x03ttl\x18\x04 \x01(\x0b\x32\x19.google.protobuf.Duration\"U\n\rGetKeyRequest\x12\r\n\x05table\x18\x01 \x01(\t\x12\x18\n\x0bincarnation\x18\x02 \x01(\x04H\x00\x88\x01\x01\x12\x0b\n\x03key\x18\x03 \x01(\x0c\x42\x0e\n\x0c_incarnation\"5\n\x0eGetKeyResponse\x12#\n\x05\x65ntry\x18\x01 \x01(\x0b\x32\x14.varve.v1.TableEntry\"\xdb\x01\n\rPutKeyRequest\x12\r\n\x05table\x18\x01 \x01(\t\x12\x18\n\x0bincarnation\x18\x02 \x01(\x04H\x00\x88\x01\x01\x12\x0b\n\x03key\x18\x03 \x01(\x0c\x12\r\n\x05value\x18\x04 \x01(\x0c\x12&\n\x03ttl\x18\x05 \x01(\x0b\x32\x19.google.protobuf.Duration\x12\x11\n\tif_absent\x18\x06 \x01(\x08\x12\x17\n\nif_version\x18\x07 \x01(\tH\x01\x88\x01\x01\x12\x12\n\nrequest_id\x18\x08 \x01(\tB\x0e\n\x0c_incarnationB\r\n\x0b_if_version\"!\n\x0ePutKeyResponse\x12\x0f\n\x07version\x18\x01 \x01(\t\"\x94\x01\n\x10\x44\x65leteKeyRequest\x12\r\n\x05table\x18\x01 \x01(\t\x12\x18\n\x0bincarnation\x18\x02 \x01(\x04H\x00\x88\x01\x01\x12\x0b\n\x03key\x18\x03 \x01(\x0c\x12\x17\n\nif_version\x18\x04 \x01(\tH\x01\x88\x01\x01\x12\x12\n\nrequest_id\x18\x05 \x01(\tB\x0e\n\x0c_incarnationB\r\n\x0b_if_version\"$\n\x11\x44\x65leteKeyResponse\x12\x0f\n\x07version\x18\x01 \x01(\t\"\xdd\x01\n\x0f\x41\x64\x64ToKeyRequest\x12\r\n\x05table\x18\x01 \x01(\t\x12\x18\n\x0bincarnation\x18\x02 \x01(\x04H\x00\x88\x01\x01\x12\x0b\n\x03key\x18\x03 \x01(\x0c\x12\r\n\x05\x64\x65lta\x18\x04 \x01(\x12\x12&\n\x03ttl\x18\x05 \x01(\x0b\x32\x19.google.protobuf.Duration\x12\x11\n\tif_absent\x18\x06 \x01(\x08\x12\x17\n\nif_version\x18\x07 \x01(\tH\x01\x88\x01\x01\x12\x12\n\nrequest_id\x18\x08 \x01(\tB\x0e\n\x0c_incarnationB\r\n\x0b_if_version\"=\n\x10\x41\x64\x64ToKeyResponse\x12\x10\n\x03sum\x18\x01 \x01(\x12H\x00\x88\x01\x01\x12\x0f\n\x07version\x18\x02 \x01(\tB\x06\n\x04_sum\"\xec\x01\n\x0cKeyOperation\x12(\n\x04kind\x18\x01 \x01(\x0e\x32\x1a.varve.v1.KeyOperationKind\x12\x0b\n\x03key\x18\x02 \x01(\x0c\x12\r\n\x05value\x18\x03 \x01(\x0c\x12\r\n\x05\x64\x65lta\x18\x04 \x01(\x12\x12&\n\x03ttl\x18\x05 \x01(\x0b\x32\x19.google.protobuf.Duration\x12\x11\n\tif_absent\x18\x06 \x01(\x08\x12\x17\n\nif_version\x18\x07 \x01(\tH\x00\x88\x01\x01\x12\x12\n\nrequest_id\x18\x08 \x01(\t\x12\x10\n\x08sequence\x18\t \x01(\x04\x42\r\n\x0b_if_version\"\x86\x01\n\tKeyResult\x12$\n\x05\x65rror\x18\x01 \x01(\x0b\x32\x15.varve.v1.ErrorDetail\x12\x0f\n\x07version\x18\x02 \x01(\t\x12\r\n\x05value\x18\x03 \x01(\x0c\x12&\n\x03ttl\x18\x04 \x01(\x0b\x32\x19.google.protobuf.Duration\x12\x0b\n\x03sum\x18\x05 \x01(\x12\"\x89\x01\n\x10\x42\x61tchKeysRequest\x12\r\n\x05table\x18\x01 \x01(\t\x12\x18\n\x0bincarnation\x18\x02 \x01(\x04H\x00\x88\x01\x01\x12*\n\noperations\x18\x03 \x03(\x0b\x32\x16.varve.v1.KeyOperation\x12\x10\n\x08redirect\x18\x04 \x01(\x08\x42\x0e\n\x0c_incarnation\"9\n\x11\x42\x61tchKeysResponse\x12$\n\x07results\x18\x01 \x03(\x0b\x32\x13.varve.v1.KeyResult\"\xb2\x01\n\x0fListKeysRequest\x12\r\n\x05table\x18\x01 \x01(\t\x12\x18\n\x0bincarnation\x18\x02 \x01(\x04H\x00\x88\x01\x01\x12\x0e\n\x06prefix\x18\x03 \x01(\x0c\x12\x11\n\tpage_size\x18\x04 \x01(\r\x12\x12\n\npage_token\x18\x05 \x01(\t\x12\x11\n\tkeys_only\x18\x06 \x01(\x08\x12\x12\n\x05shard\x18\x07 \x01(\rH\x01\x88\x01\x01\x42\x0e\n\x0c_incarnationB\x08\n\x06_shard\"R\n\x10ListKeysResponse\x12%\n\x07\x65ntries\x18\x01 \x03(\x0b\x32\x14.varve.v1.TableEntry\x12\x17\n\x0fnext_page_token\x18\x02 \x01(\t\"\xc9\x01\n\x10WatchKeysRequest\x12\r\n\x05table\x18\x01 \x01(\t\x12\x18\n\x0bincarnation\x18\x02 \x01(\x04H\x00\x88\x01\x01\x12\x0b\n\x03key\x18\x03 \x01(\x0c\x12\x0e\n\x06prefix\x18\x04 \x01(\x0c\x12\x0f\n\x07\x63urrent\x18\x05 \x01(\x08\x12\x15\n\rafter_version\x18\x06 \x01(\t\x12\x0e\n\x06\x63ursor\x18\x07 \x01(\t\x12\'\n\x04wait\x18\x08 \x01(\x0b\x32\x19.google.protobuf.DurationB\x0e\n\x0c_incarnation\"Y\n\nTableEvent\x12&\n\x04kind\x18\x01 \x01(\x0e\x32\x18.varve.v1.TableEventKind\x12#\n\x05\x65ntry\x18\x02 \x01(\x0b\x32\x14.varve.v1.TableEntry\"I\n\x11WatchKeysResponse\x12$\n\x06\x65vents\x18\x01 \x03(\x0b\x32\x14.varve.v1.TableEvent\x12\x0e\n\x06\x63ursor\x18\x02 \x01(\t*\xa9\x01\n\x10KeyOperationKind\x12\"\n\x1eKEY_OPERATION_KIND_UNSPECIFIED\x10\x00\x12\x1a\n\x16KEY_OPERATION_KIND_GET\x10\x01\x12\x1a\n\x16KEY_OPERATION_KIND_PUT\x10\x02\x12\x1d\n\x19KEY_OPERATION_KIND_DELETE\x10\x03\x12\x1a\n\x16KEY_OPERATION_KIND_ADD\x10\x04*\xa2\x01\n\x0eTableEventKind\x12 \n\x1cTABLE_EVENT_KIND_UNSPECIFIED\x10\x00\x12\x18\n\x14TABLE_EVENT_KIND_PUT\x10\x01\x12\x1b\n\x17TABLE_EVENT_KIND_DELETE\x10\x02\x12\x1a\n\x16TABLE_EVENT_KIND_RESET\x10\x03\x12\x1b\n\x17TABLE_EVENT_KIND_SYNCED\x10\x04\x32\xe0\x03\n\x0cTableService\x12;\n\x06GetKey\x12\x17.varve.v1.GetKeyRequest\x1a\x18.varve.v1.GetKeyResponse\x12;\n\x06PutKey\x12\x17.varve.v1.PutKeyRequest\x1a\x18.varve.v1.PutKeyResponse\x12\x44\n\tDeleteKey\x12\x1a.varve.v1.DeleteKeyRequest\x1a\x1b.varve.v1.DeleteKeyResponse\x12\x41\n\x08\x41\x64\x64ToKey\x12\x19.varve.v1.AddToKeyRequest\x1a\x1a.varve.v1.AddToKeyResponse\x12\x44\n\tBatchKeys\x12\x1a.varve.v1.BatchKeysRequest\x1a\x1b.varve.v1.BatchKeysResponse\x12\x41\n\x08ListKeys\x12\x19.varve.v1.ListKeysRequest\x1a\x1a.varve.v1.ListKeysResponse\x12\x44\n\tWatchKeys\x12\x1a.varve.v1.WatchKeysRequest\x1a\x1b.varve.v1.WatchKeysResponseB6Z4github.com/varve-io/varve/sdk/proto/varve/v1;varvev1b\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x14varve/v1/table.proto\x12\x08varve.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x14varve/v1/error.proto\"a\n\nTableEntry\x12\x0b\n\x03key\x18\x01 \x01(\x0c\x12\r\n\x05value\x18\x02 \x01(\x0c\x12\x0f\n\x07version\x18\x03 \x01(\t\x12&\n\x03ttl\x18\x04 \x01(\x0b\x32\x19.google.protobuf.Duration\"U\n\rGetKeyRequest\x12\r\n\x05table\x18\x01 \x01(\t\x12\x18\n\x0bincarnation\x18\x02 \x01(\x04H\x00\x88\x01\x01\x12\x0b\n\x03key\x18\x03 \x01(\x0c\x42\x0e\n\x0c_incarnation\"5\n\x0eGetKeyResponse\x12#\n\x05\x65ntry\x18\x01 \x01(\x0b\x32\x14.varve.v1.TableEntry\"\xed\x01\n\rPutKeyRequest\x12\r\n\x05table\x18\x01 \x01(\t\x12\x18\n\x0bincarnation\x18\x02 \x01(\x04H\x00\x88\x01\x01\x12\x0b\n\x03key\x18\x03 \x01(\x0c\x12\r\n\x05value\x18\x04 \x01(\x0c\x12&\n\x03ttl\x18\x05 \x01(\x0b\x32\x19.google.protobuf.Duration\x12\x11\n\tif_absent\x18\x06 \x01(\x08\x12\x17\n\nif_version\x18\x07 \x01(\tH\x01\x88\x01\x01\x12\x12\n\nrequest_id\x18\x08 \x01(\t\x12\x10\n\x08keep_ttl\x18\t \x01(\x08\x42\x0e\n\x0c_incarnationB\r\n\x0b_if_version\"!\n\x0ePutKeyResponse\x12\x0f\n\x07version\x18\x01 \x01(\t\"\x94\x01\n\x10\x44\x65leteKeyRequest\x12\r\n\x05table\x18\x01 \x01(\t\x12\x18\n\x0bincarnation\x18\x02 \x01(\x04H\x00\x88\x01\x01\x12\x0b\n\x03key\x18\x03 \x01(\x0c\x12\x17\n\nif_version\x18\x04 \x01(\tH\x01\x88\x01\x01\x12\x12\n\nrequest_id\x18\x05 \x01(\tB\x0e\n\x0c_incarnationB\r\n\x0b_if_version\"$\n\x11\x44\x65leteKeyResponse\x12\x0f\n\x07version\x18\x01 \x01(\t\"\xdd\x01\n\x0f\x41\x64\x64ToKeyRequest\x12\r\n\x05table\x18\x01 \x01(\t\x12\x18\n\x0bincarnation\x18\x02 \x01(\x04H\x00\x88\x01\x01\x12\x0b\n\x03key\x18\x03 \x01(\x0c\x12\r\n\x05\x64\x65lta\x18\x04 \x01(\x12\x12&\n\x03ttl\x18\x05 \x01(\x0b\x32\x19.google.protobuf.Duration\x12\x11\n\tif_absent\x18\x06 \x01(\x08\x12\x17\n\nif_version\x18\x07 \x01(\tH\x01\x88\x01\x01\x12\x12\n\nrequest_id\x18\x08 \x01(\tB\x0e\n\x0c_incarnationB\r\n\x0b_if_version\"=\n\x10\x41\x64\x64ToKeyResponse\x12\x10\n\x03sum\x18\x01 \x01(\x12H\x00\x88\x01\x01\x12\x0f\n\x07version\x18\x02 \x01(\tB\x06\n\x04_sum\"\xfe\x01\n\x0cKeyOperation\x12(\n\x04kind\x18\x01 \x01(\x0e\x32\x1a.varve.v1.KeyOperationKind\x12\x0b\n\x03key\x18\x02 \x01(\x0c\x12\r\n\x05value\x18\x03 \x01(\x0c\x12\r\n\x05\x64\x65lta\x18\x04 \x01(\x12\x12&\n\x03ttl\x18\x05 \x01(\x0b\x32\x19.google.protobuf.Duration\x12\x11\n\tif_absent\x18\x06 \x01(\x08\x12\x17\n\nif_version\x18\x07 \x01(\tH\x00\x88\x01\x01\x12\x12\n\nrequest_id\x18\x08 \x01(\t\x12\x10\n\x08sequence\x18\t \x01(\x04\x12\x10\n\x08keep_ttl\x18\n \x01(\x08\x42\r\n\x0b_if_version\"\x86\x01\n\tKeyResult\x12$\n\x05\x65rror\x18\x01 \x01(\x0b\x32\x15.varve.v1.ErrorDetail\x12\x0f\n\x07version\x18\x02 \x01(\t\x12\r\n\x05value\x18\x03 \x01(\x0c\x12&\n\x03ttl\x18\x04 \x01(\x0b\x32\x19.google.protobuf.Duration\x12\x0b\n\x03sum\x18\x05 \x01(\x12\"\x89\x01\n\x10\x42\x61tchKeysRequest\x12\r\n\x05table\x18\x01 \x01(\t\x12\x18\n\x0bincarnation\x18\x02 \x01(\x04H\x00\x88\x01\x01\x12*\n\noperations\x18\x03 \x03(\x0b\x32\x16.varve.v1.KeyOperation\x12\x10\n\x08redirect\x18\x04 \x01(\x08\x42\x0e\n\x0c_incarnation\"9\n\x11\x42\x61tchKeysResponse\x12$\n\x07results\x18\x01 \x03(\x0b\x32\x13.varve.v1.KeyResult\"\xb2\x01\n\x0fListKeysRequest\x12\r\n\x05table\x18\x01 \x01(\t\x12\x18\n\x0bincarnation\x18\x02 \x01(\x04H\x00\x88\x01\x01\x12\x0e\n\x06prefix\x18\x03 \x01(\x0c\x12\x11\n\tpage_size\x18\x04 \x01(\r\x12\x12\n\npage_token\x18\x05 \x01(\t\x12\x11\n\tkeys_only\x18\x06 \x01(\x08\x12\x12\n\x05shard\x18\x07 \x01(\rH\x01\x88\x01\x01\x42\x0e\n\x0c_incarnationB\x08\n\x06_shard\"R\n\x10ListKeysResponse\x12%\n\x07\x65ntries\x18\x01 \x03(\x0b\x32\x14.varve.v1.TableEntry\x12\x17\n\x0fnext_page_token\x18\x02 \x01(\t\"\xc9\x01\n\x10WatchKeysRequest\x12\r\n\x05table\x18\x01 \x01(\t\x12\x18\n\x0bincarnation\x18\x02 \x01(\x04H\x00\x88\x01\x01\x12\x0b\n\x03key\x18\x03 \x01(\x0c\x12\x0e\n\x06prefix\x18\x04 \x01(\x0c\x12\x0f\n\x07\x63urrent\x18\x05 \x01(\x08\x12\x15\n\rafter_version\x18\x06 \x01(\t\x12\x0e\n\x06\x63ursor\x18\x07 \x01(\t\x12\'\n\x04wait\x18\x08 \x01(\x0b\x32\x19.google.protobuf.DurationB\x0e\n\x0c_incarnation\"Y\n\nTableEvent\x12&\n\x04kind\x18\x01 \x01(\x0e\x32\x18.varve.v1.TableEventKind\x12#\n\x05\x65ntry\x18\x02 \x01(\x0b\x32\x14.varve.v1.TableEntry\"I\n\x11WatchKeysResponse\x12$\n\x06\x65vents\x18\x01 \x03(\x0b\x32\x14.varve.v1.TableEvent\x12\x0e\n\x06\x63ursor\x18\x02 \x01(\t*\xa9\x01\n\x10KeyOperationKind\x12\"\n\x1eKEY_OPERATION_KIND_UNSPECIFIED\x10\x00\x12\x1a\n\x16KEY_OPERATION_KIND_GET\x10\x01\x12\x1a\n\x16KEY_OPERATION_KIND_PUT\x10\x02\x12\x1d\n\x19KEY_OPERATION_KIND_DELETE\x10\x03\x12\x1a\n\x16KEY_OPERATION_KIND_ADD\x10\x04*\xa2\x01\n\x0eTableEventKind\x12 \n\x1cTABLE_EVENT_KIND_UNSPECIFIED\x10\x00\x12\x18\n\x14TABLE_EVENT_KIND_PUT\x10\x01\x12\x1b\n\x17TABLE_EVENT_KIND_DELETE\x10\x02\x12\x1a\n\x16TABLE_EVENT_KIND_RESET\x10\x03\x12\x1b\n\x17TABLE_EVENT_KIND_SYNCED\x10\x04\x32\xe0\x03\n\x0cTableService\x12;\n\x06GetKey\x12\x17.varve.v1.GetKeyRequest\x1a\x18.varve.v1.GetKeyResponse\x12;\n\x06PutKey\x12\x17.varve.v1.PutKeyRequest\x1a\x18.varve.v1.PutKeyResponse\x12\x44\n\tDeleteKey\x12\x1a.varve.v1.DeleteKeyRequest\x1a\x1b.varve.v1.DeleteKeyResponse\x12\x41\n\x08\x41\x64\x64ToKey\x12\x19.varve.v1.AddToKeyRequest\x1a\x1a.varve.v1.AddToKeyResponse\x12\x44\n\tBatchKeys\x12\x1a.varve.v1.BatchKeysRequest\x1a\x1b.varve.v1.BatchKeysResponse\x12\x41\n\x08ListKeys\x12\x19.varve.v1.ListKeysRequest\x1a\x1a.varve.v1.ListKeysResponse\x12\x44\n\tWatchKeys\x12\x1a.varve.v1.WatchKeysRequest\x1a\x1b.varve.v1.WatchKeysResponseB6Z4github.com/varve-io/varve/sdk/proto/varve/v1;varvev1b\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -34,10 +34,10 @@ _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'varve.v1.table_pb2', _globa
 if not _descriptor._USE_C_DESCRIPTORS:
   _globals['DESCRIPTOR']._loaded_options = None
   _globals['DESCRIPTOR']._serialized_options = b'Z4github.com/varve-io/varve/sdk/proto/varve/v1;varvev1'
-  _globals['_KEYOPERATIONKIND']._serialized_start=2273
-  _globals['_KEYOPERATIONKIND']._serialized_end=2442
-  _globals['_TABLEEVENTKIND']._serialized_start=2445
-  _globals['_TABLEEVENTKIND']._serialized_end=2607
+  _globals['_KEYOPERATIONKIND']._serialized_start=2309
+  _globals['_KEYOPERATIONKIND']._serialized_end=2478
+  _globals['_TABLEEVENTKIND']._serialized_start=2481
+  _globals['_TABLEEVENTKIND']._serialized_end=2643
   _globals['_TABLEENTRY']._serialized_start=88
   _globals['_TABLEENTRY']._serialized_end=185
   _globals['_GETKEYREQUEST']._serialized_start=187
@@ -45,35 +45,35 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_GETKEYRESPONSE']._serialized_start=274
   _globals['_GETKEYRESPONSE']._serialized_end=327
   _globals['_PUTKEYREQUEST']._serialized_start=330
-  _globals['_PUTKEYREQUEST']._serialized_end=549
-  _globals['_PUTKEYRESPONSE']._serialized_start=551
-  _globals['_PUTKEYRESPONSE']._serialized_end=584
-  _globals['_DELETEKEYREQUEST']._serialized_start=587
-  _globals['_DELETEKEYREQUEST']._serialized_end=735
-  _globals['_DELETEKEYRESPONSE']._serialized_start=737
-  _globals['_DELETEKEYRESPONSE']._serialized_end=773
-  _globals['_ADDTOKEYREQUEST']._serialized_start=776
-  _globals['_ADDTOKEYREQUEST']._serialized_end=997
-  _globals['_ADDTOKEYRESPONSE']._serialized_start=999
-  _globals['_ADDTOKEYRESPONSE']._serialized_end=1060
-  _globals['_KEYOPERATION']._serialized_start=1063
-  _globals['_KEYOPERATION']._serialized_end=1299
-  _globals['_KEYRESULT']._serialized_start=1302
-  _globals['_KEYRESULT']._serialized_end=1436
-  _globals['_BATCHKEYSREQUEST']._serialized_start=1439
-  _globals['_BATCHKEYSREQUEST']._serialized_end=1576
-  _globals['_BATCHKEYSRESPONSE']._serialized_start=1578
-  _globals['_BATCHKEYSRESPONSE']._serialized_end=1635
-  _globals['_LISTKEYSREQUEST']._serialized_start=1638
-  _globals['_LISTKEYSREQUEST']._serialized_end=1816
-  _globals['_LISTKEYSRESPONSE']._serialized_start=1818
-  _globals['_LISTKEYSRESPONSE']._serialized_end=1900
-  _globals['_WATCHKEYSREQUEST']._serialized_start=1903
-  _globals['_WATCHKEYSREQUEST']._serialized_end=2104
-  _globals['_TABLEEVENT']._serialized_start=2106
-  _globals['_TABLEEVENT']._serialized_end=2195
-  _globals['_WATCHKEYSRESPONSE']._serialized_start=2197
-  _globals['_WATCHKEYSRESPONSE']._serialized_end=2270
-  _globals['_TABLESERVICE']._serialized_start=2610
-  _globals['_TABLESERVICE']._serialized_end=3090
+  _globals['_PUTKEYREQUEST']._serialized_end=567
+  _globals['_PUTKEYRESPONSE']._serialized_start=569
+  _globals['_PUTKEYRESPONSE']._serialized_end=602
+  _globals['_DELETEKEYREQUEST']._serialized_start=605
+  _globals['_DELETEKEYREQUEST']._serialized_end=753
+  _globals['_DELETEKEYRESPONSE']._serialized_start=755
+  _globals['_DELETEKEYRESPONSE']._serialized_end=791
+  _globals['_ADDTOKEYREQUEST']._serialized_start=794
+  _globals['_ADDTOKEYREQUEST']._serialized_end=1015
+  _globals['_ADDTOKEYRESPONSE']._serialized_start=1017
+  _globals['_ADDTOKEYRESPONSE']._serialized_end=1078
+  _globals['_KEYOPERATION']._serialized_start=1081
+  _globals['_KEYOPERATION']._serialized_end=1335
+  _globals['_KEYRESULT']._serialized_start=1338
+  _globals['_KEYRESULT']._serialized_end=1472
+  _globals['_BATCHKEYSREQUEST']._serialized_start=1475
+  _globals['_BATCHKEYSREQUEST']._serialized_end=1612
+  _globals['_BATCHKEYSRESPONSE']._serialized_start=1614
+  _globals['_BATCHKEYSRESPONSE']._serialized_end=1671
+  _globals['_LISTKEYSREQUEST']._serialized_start=1674
+  _globals['_LISTKEYSREQUEST']._serialized_end=1852
+  _globals['_LISTKEYSRESPONSE']._serialized_start=1854
+  _globals['_LISTKEYSRESPONSE']._serialized_end=1936
+  _globals['_WATCHKEYSREQUEST']._serialized_start=1939
+  _globals['_WATCHKEYSREQUEST']._serialized_end=2140
+  _globals['_TABLEEVENT']._serialized_start=2142
+  _globals['_TABLEEVENT']._serialized_end=2231
+  _globals['_WATCHKEYSRESPONSE']._serialized_start=2233
+  _globals['_WATCHKEYSRESPONSE']._serialized_end=2306
+  _globals['_TABLESERVICE']._serialized_start=2646
+  _globals['_TABLESERVICE']._serialized_end=3126
 # @@protoc_insertion_point(module_scope)

@@ -63,7 +63,7 @@ class GetKeyResponse(_message.Message):
     def __init__(self, entry: _Optional[_Union[TableEntry, _Mapping]] = ...) -> None: ...
 
 class PutKeyRequest(_message.Message):
-    __slots__ = ("table", "incarnation", "key", "value", "ttl", "if_absent", "if_version", "request_id")
+    __slots__ = ("table", "incarnation", "key", "value", "ttl", "if_absent", "if_version", "request_id", "keep_ttl")
     TABLE_FIELD_NUMBER: _ClassVar[int]
     INCARNATION_FIELD_NUMBER: _ClassVar[int]
     KEY_FIELD_NUMBER: _ClassVar[int]
@@ -72,6 +72,7 @@ class PutKeyRequest(_message.Message):
     IF_ABSENT_FIELD_NUMBER: _ClassVar[int]
     IF_VERSION_FIELD_NUMBER: _ClassVar[int]
     REQUEST_ID_FIELD_NUMBER: _ClassVar[int]
+    KEEP_TTL_FIELD_NUMBER: _ClassVar[int]
     table: str
     incarnation: int
     key: bytes
@@ -80,7 +81,8 @@ class PutKeyRequest(_message.Message):
     if_absent: bool
     if_version: str
     request_id: str
-    def __init__(self, table: _Optional[str] = ..., incarnation: _Optional[int] = ..., key: _Optional[bytes] = ..., value: _Optional[bytes] = ..., ttl: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., if_absent: bool = ..., if_version: _Optional[str] = ..., request_id: _Optional[str] = ...) -> None: ...
+    keep_ttl: bool
+    def __init__(self, table: _Optional[str] = ..., incarnation: _Optional[int] = ..., key: _Optional[bytes] = ..., value: _Optional[bytes] = ..., ttl: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., if_absent: bool = ..., if_version: _Optional[str] = ..., request_id: _Optional[str] = ..., keep_ttl: bool = ...) -> None: ...
 
 class PutKeyResponse(_message.Message):
     __slots__ = ("version",)
@@ -137,7 +139,7 @@ class AddToKeyResponse(_message.Message):
     def __init__(self, sum: _Optional[int] = ..., version: _Optional[str] = ...) -> None: ...
 
 class KeyOperation(_message.Message):
-    __slots__ = ("kind", "key", "value", "delta", "ttl", "if_absent", "if_version", "request_id", "sequence")
+    __slots__ = ("kind", "key", "value", "delta", "ttl", "if_absent", "if_version", "request_id", "sequence", "keep_ttl")
     KIND_FIELD_NUMBER: _ClassVar[int]
     KEY_FIELD_NUMBER: _ClassVar[int]
     VALUE_FIELD_NUMBER: _ClassVar[int]
@@ -147,6 +149,7 @@ class KeyOperation(_message.Message):
     IF_VERSION_FIELD_NUMBER: _ClassVar[int]
     REQUEST_ID_FIELD_NUMBER: _ClassVar[int]
     SEQUENCE_FIELD_NUMBER: _ClassVar[int]
+    KEEP_TTL_FIELD_NUMBER: _ClassVar[int]
     kind: KeyOperationKind
     key: bytes
     value: bytes
@@ -156,7 +159,8 @@ class KeyOperation(_message.Message):
     if_version: str
     request_id: str
     sequence: int
-    def __init__(self, kind: _Optional[_Union[KeyOperationKind, str]] = ..., key: _Optional[bytes] = ..., value: _Optional[bytes] = ..., delta: _Optional[int] = ..., ttl: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., if_absent: bool = ..., if_version: _Optional[str] = ..., request_id: _Optional[str] = ..., sequence: _Optional[int] = ...) -> None: ...
+    keep_ttl: bool
+    def __init__(self, kind: _Optional[_Union[KeyOperationKind, str]] = ..., key: _Optional[bytes] = ..., value: _Optional[bytes] = ..., delta: _Optional[int] = ..., ttl: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., if_absent: bool = ..., if_version: _Optional[str] = ..., request_id: _Optional[str] = ..., sequence: _Optional[int] = ..., keep_ttl: bool = ...) -> None: ...
 
 class KeyResult(_message.Message):
     __slots__ = ("error", "version", "value", "ttl", "sum")

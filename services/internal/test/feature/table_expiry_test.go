@@ -5,7 +5,10 @@ import (
 	"testing"
 	"time"
 
+	"google.golang.org/protobuf/types/known/durationpb"
+
 	"github.com/varve-io/varve/sdk"
+	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
 	"github.com/varve-io/varve/services/internal/test/nodetest"
 )
 
@@ -53,5 +56,24 @@ func TestAClosedTableHidesItsExpiredKeysAndHibernates(t *testing.T) {
 		c.Must(err)
 		c.AwaitHibernation(c.Shard(tableName, 0))
 		kv.holds()
+	})
+}
+
+func TestAPutCanKeepTheExpiryOfAKey(t *testing.T) {
+	nodetest.Run(t, nodetest.Options{Brokers: 3}, func(t *testing.T, c *nodetest.Cluster) {
+		kv := createTable(t, c.Nodes[0].SDK(), sdk.CreateOptions{})
+		kv.put("expiring", "old", sdk.TTL(time.Minute))
+		kv.put("permanent", "old")
+		time.Sleep(50 * time.Second)
+		for i, key := range []string{"expiring", "permanent", "new"} { // At least two brokers forward the put.
+			request := &varvev1.PutKeyRequest{Table: tableName, Key: []byte(key), Value: []byte("v"), Ttl: durationpb.New(time.Minute), KeepTtl: true}
+			if _, err := c.Nodes[i].Client.Tables.PutKey(t.Context(), request); err != nil {
+				t.Fatal(err)
+			}
+		}
+		time.Sleep(11 * time.Second)
+		kv.holds("new=v", "permanent=v")
+		time.Sleep(time.Minute)
+		kv.holds("permanent=v")
 	})
 }
