@@ -63,16 +63,18 @@ suite("tokens", async (scenario) => {
     }
     await ui.open("tokens");
     await ui.text("You are signed in as root.narrow");
-    await ui.open("queues");
-    await ui.text("No queues");
+    for (const section of ["queues", "groups", "tables"]) {
+      await ui.open(section);
+      await ui.text(`No ${section} that your token may see`);
+    }
     await ui.open("streams");
     await ui.rows("Streams", ["Name"], [["access/open"]]);
 
     ui.expectFailure(401, "");
     await api("TokenService/RevokeToken", { id: "narrow" });
     await refused("unauthenticated", "TokenService/GetToken", {}, { token: secret });
-    await ui.click("Groups", "link");
-    await ui.heading("Sign in");
+    await ui.heading("Sign in"); // The list of streams makes no call of its own.
+    assert.ok(!(await ui.page.content()).includes("access/open"), "the page no longer holds the names of streams");
     await ui.text("The token is no longer valid");
   }, { token: secret });
 });

@@ -21,9 +21,14 @@ suite("failure", async (scenario) => {
     await ui.open("snapshots");
     await ui.role("table", "Snapshots").or(ui.page.getByText("No snapshots")).waitFor();
     ui.expectFailure("net::ERR_", "");
+    const other = await ui.page.context().newPage();
+    await other.goto(`${brokers[0].url}/#/overview`);
+    const health = other.getByRole("status", { name: "Health" });
+    await health.filter({ hasText: "Healthy" }).selectText();
     process.kill(victim.pid, "SIGKILL");
     await ui.text("The broker does not answer");
     await ui.role("button", "Try again").waitFor();
+    await health.filter({ hasText: /Degraded|Unhealthy/ }).or(other.getByRole("alert")).first().waitFor(); // The selection does not keep "Healthy".
   }, { broker: victim });
 
   await scenario("the other brokers show what is wrong and what to do", async (ui) => {

@@ -14,7 +14,7 @@ function hibernated(stream) {
 
 suite("idle cluster", async (scenario) => {
   await scenario("a new cluster asks for no token, and its pages say how to begin", async (ui) => {
-    for (const [section, text] of [["streams", "No streams yet"], ["groups", "No consumer groups"], ["queues", "No queues"],
+    for (const [section, text] of [["streams", "No streams yet"], ["groups", "No group has had members"], ["queues", "No queues"],
       ["tables", "No tables"], ["transactions", "No open transactions"], ["snapshots", "No snapshots"], ["tokens", "This cluster does not require tokens"]]) {
       await ui.open(section);
       await ui.text(text);

@@ -1,4 +1,5 @@
 import assert from "node:assert/strict";
+import { eventually } from "../cluster.mjs";
 import { api, base64, binary, createStream, createTable, hostile, refused, shownBidi } from "./data.js";
 import { suite } from "./driver.js";
 
@@ -68,7 +69,32 @@ suite("tables", async (scenario) => {
     ui.expectFailure(400, "PutKey");
     await ui.submit("Save");
     await ui.text("The key has changed");
+    await ui.text("Its value is now: newer");
     assert.equal((await get(table, "lines")).value, base64("newer"));
+    await ui.finish("Save", { Value: "merged", "The value is in base64": false });
+    assert.equal((await get(table, "lines")).value, base64("merged"));
+  });
+
+  await scenario("an edit keeps the deadline, and its repeat succeeds", async (ui) => {
+    const table = "tables/repeat";
+    await createTable(table, []);
+    await api("TableService/PutKey", { table, key: base64("k"), value: base64("old"), ttl: "3600s" });
+    await ui.open("tables", { stream: table });
+    await ui.click("Edit k");
+    await eventually(async () => assert.ok(parseFloat((await get(table, "k")).ttl) < 3598));
+    const before = parseFloat((await get(table, "k")).ttl);
+
+    ui.expectFailure("net::ERR_", "PutKey");
+    await ui.page.route("**/PutKey", async (route) => {
+      await api("TableService/PutKey", route.request().postDataJSON());
+      await route.abort();
+    }, { times: 1 });
+    await ui.submit("Save", { Value: "new" });
+    await ui.text("The broker does not answer");
+    await ui.finish("Save");
+    const after = await get(table, "k");
+    assert.equal(after.value, base64("new"));
+    assert.ok(parseFloat(after.ttl) <= before, `the key has ${after.ttl} left, and had ${before}s before the edit`);
   });
 
   await scenario("keys have pages and a search", async (ui) => {

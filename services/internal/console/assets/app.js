@@ -5,6 +5,7 @@ import { call, hasCode } from "./lib/api.js";
 import { provider, returnFromProvider, session, visitProvider } from "./lib/session.js";
 import { fill, h, svg } from "./lib/dom.js";
 import { field, InvalidField } from "./lib/form.js";
+import { learnRights, watchToken } from "./lib/rights.js";
 import { enter, href } from "./lib/router.js";
 import { button, describe, empty, failure, header, loading } from "./lib/ui.js";
 
@@ -54,7 +55,7 @@ async function show() {
     return;
   }
   try {
-    const module = await section.module();
+    const [module] = await Promise.all([section.module(), learnRights()]);
     signal.throwIfAborted();
     await module.default({ root, params, signal, reload: show });
   } catch (error) {
@@ -145,4 +146,4 @@ addEventListener("hashchange", () => {
   scrollTo(0, 0);
   void show();
 });
-void returnFromProvider().then(show, askForToken);
+void returnFromProvider().then(show, askForToken).then(watchToken);

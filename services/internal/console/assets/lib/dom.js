@@ -63,10 +63,11 @@ function build(element, attributes, children) {
 }
 
 /**
+ * Returns the nodes and texts of a child as a flat list.
  * @param {Child} child
  * @returns {(Node | string)[]}
  */
-function nodes(child) {
+export function nodes(child) {
   if (Array.isArray(child)) return child.flatMap(nodes);
   if (child == null || typeof child === "boolean") return [];
   return [child instanceof Node ? child : String(child)];

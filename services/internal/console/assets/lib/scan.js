@@ -37,11 +37,12 @@ const requestsPerStep = 100;
  */
 export function scannedTable({ params, signal }, scan) {
   const results = h("div", { class: "stack" });
+  const noMatch = empty(`No ${scan.label.toLowerCase()} match`, "The search matches the beginning of the stream's name, with or without its namespace.");
   let superseded = new AbortController();
   const start = (/** @type {string} */ prefix) => {
     superseded.abort();
     superseded = new AbortController();
-    fill(results, runScan(prefix, scan, AbortSignal.any([signal, superseded.signal])));
+    fill(results, runScan(prefix, { ...scan, none: prefix ? noMatch : scan.none }, AbortSignal.any([signal, superseded.signal])));
   };
   const first = params.get("prefix") ?? "";
   start(first);
@@ -52,12 +53,13 @@ export function scannedTable({ params, signal }, scan) {
 }
 
 /**
+ * Returns a table of what the streams with a prefix hold.
  * @template T
  * @param {string} prefix
  * @param {Scan<T>} scan
  * @param {AbortSignal} signal
  */
-function runScan(prefix, { label, columns, method, examine, batch, none }, signal) {
+export function runScan(prefix, { label, columns, method, examine, batch, none }, signal) {
   const found = h("div", { class: "stack", tabindex: -1 });
   const footer = h("div", { class: "stack" });
   /** @type {T[]} */
@@ -72,7 +74,7 @@ function runScan(prefix, { label, columns, method, examine, batch, none }, signa
       for (let i = 0; i < requestsPerStep && rows.length < maxRows && examined < maxStreams; i++) {
         const { done, value } = await batches.next();
         if (done) {
-          fill(footer, rows.length === 0 && (prefix ? empty(`No ${label.toLowerCase()} match`, "The search matches the beginning of the stream's name, with or without its namespace.") : none));
+          fill(footer, rows.length === 0 && none);
           return;
         }
         const more = (await Promise.all(value.map(examine))).flat();
@@ -128,7 +130,7 @@ async function* streamBatches(method, text, pageSize, signal) {
 }
 
 /** Yields every response of a list. @param {string} method @param {object} request @param {AbortSignal} signal */
-async function* pages(method, request, signal) {
+export async function* pages(method, request, signal) {
   let pageToken = "";
   do {
     const response = await call(method, { ...request, pageToken }, signal);

@@ -2,7 +2,7 @@
 // The parts that pages are made of.
 
 import { hasCode } from "./api.js";
-import { fill, h, uniqueId } from "./dom.js";
+import { fill, h, nodes, uniqueId } from "./dom.js";
 import { absent, ago, sentence, time } from "./format.js";
 
 /** @typedef {import("./dom.js").Child} Child */
@@ -130,9 +130,15 @@ export async function pause(ms, signal) {
   } while (document.hidden);
 }
 
+/** Returns the text of the statuses and alerts in an element. @param {Element} element */
+function verdicts(element) {
+  return Array.from(element.querySelectorAll("[role=status], [role=alert]"), (e) => e.textContent).join("\n");
+}
+
 /**
  * Returns an element that shows the result of render, or its progress or failure. With `every`, it
- * renders again that many milliseconds after each result, except while the user works inside it.
+ * renders again that many milliseconds after each result. While the user works inside it, it keeps
+ * its content and says how old that is, unless a status or an alert has changed.
  * @param {AbortSignal} signal
  * @param {() => Promise<Child>} render
  * @param {{every?: number}} [options]
@@ -142,6 +148,7 @@ export function load(signal, render, { every } = {}) {
   const element = h("div", { class: "stack" }, loading());
   let latest = 0;
   let denied = false;
+  let shownAt = new Date();
   const inUse = () => element.querySelector(":focus-visible, :active") || document.querySelector("dialog[open]") ||
     (getSelection()?.type === "Range" && element.contains(getSelection()?.anchorNode ?? null));
 
@@ -151,7 +158,15 @@ export function load(signal, render, { every } = {}) {
       denied = hasCode(error, "permission_denied", "unauthenticated");
       return failure(error, () => update());
     });
-    if (run !== latest || signal.aborted || (background && inUse())) return;
+    if (run !== latest || signal.aborted) return;
+    if (background && inUse()) {
+      const next = h("div", {}, nodes(content).map((node) => (typeof node === "string" ? node : node.cloneNode(true))));
+      if (next.textContent === element.textContent) return;
+      element.dataset.paused = `Updates are paused while you work here. This is from ${shownAt.toLocaleTimeString()}.`;
+      if (verdicts(next) === verdicts(element)) return;
+    }
+    delete element.dataset.paused;
+    shownAt = new Date();
     const scrolled = Array.from(element.querySelectorAll(".scroll"), (e) => e.scrollLeft);
     fill(element, content);
     element.querySelectorAll(".scroll").forEach((e, i) => scrolled[i] && e.scrollTo(scrolled[i], 0));

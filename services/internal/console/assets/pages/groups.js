@@ -7,7 +7,9 @@ import { fill, h } from "../lib/dom.js";
 import { confirmDialog } from "../lib/form.js";
 import { absent, count, duration, plural } from "../lib/format.js";
 import { namespaceOf, readersOf, total } from "../lib/progress.js";
+import { unlessHidden } from "../lib/rights.js";
 import { go, href, remember } from "../lib/router.js";
+import { pages, runScan } from "../lib/scan.js";
 import { pagedTable, table } from "../lib/table.js";
 import { badge, button, card, command, empty, figures, header, load, notice, toast, when } from "../lib/ui.js";
 import { resetGroup } from "./group-reset.js";
@@ -28,10 +30,18 @@ async function showAll({ root, params, signal }) {
   const first = params.get("namespace") ?? "";
   const { namespaces = [] } = await call("CatalogService/ListNamespaces", { pageSize: 1000 }, signal);
   const names = new Set(["", ...namespaces.map((/** @type {any} */ n) => n.name), first]);
-  const results = h("div", { class: "stack" }, groupList(first, signal));
+  const results = h("div", { class: "stack" });
+  let superseded = new AbortController();
+  const show = (/** @type {string} */ namespace) => {
+    superseded.abort();
+    superseded = new AbortController();
+    const until = AbortSignal.any([signal, superseded.signal]);
+    fill(results, groupList(namespace, until), card("Groups that have only positions", positionOnlyList(namespace, until)));
+  };
+  show(first);
   const filter = h("select", { "aria-label": "Namespace", onchange: ({ target: { value: namespace } }) => {
     remember("groups", { namespace });
-    fill(results, groupList(namespace, signal));
+    show(namespace);
   } }, [...names].map((name) => h("option", { value: name, selected: name === first }, name || "All namespaces")));
   fill(root,
     header("Groups", { summary: "A consumer group shares the shards of its streams among its members." }),
@@ -43,12 +53,54 @@ async function showAll({ root, params, signal }) {
 function groupList(namespace, signal) {
   return pagedTable(signal, {
     label: "Groups", columns: columns(null), every,
-    none: empty("No consumer groups", "The first member creates its group. Kafka consumers appear here too.", command("varve consume STREAM --group NAME")),
+    none: unlessHidden("groups", empty("No group has had members", "The first member creates its group. Kafka consumers appear here too.", command("varve consume STREAM --group NAME"))),
     async fetch(pageToken) {
       const { groups = [], nextPageToken } = await call("ConsumerService/ListGroups", { namespace, pageSize: 25, pageToken }, signal);
       return { rows: await describeAll(groups.map((/** @type {any} */ g) => g.name), null, signal), next: nextPageToken };
     },
   });
+}
+
+/**
+ * Lists the groups that have never had members, as after `varve read --group` or a move from Kafka. Only their
+ * streams know them.
+ * @param {string} namespace Empty for all.
+ * @param {AbortSignal} signal
+ */
+function positionOnlyList(namespace, signal) {
+  /** @type {Map<string, Promise<Set<string>>>} */
+  const listed = new Map();
+  /** @param {any} stream */
+  async function examine({ name: stream, shards }) {
+    const readers = await readersOf(stream, shards, "group", signal).catch((error) => {
+      if (!hasCode(error, "not_found", "permission_denied")) throw error;
+      return [];
+    });
+    if (readers.length === 0) return [];
+    const within = namespaceOf(stream);
+    if (!listed.has(within)) listed.set(within, listedGroups(within, signal));
+    const known = await listed.get(within);
+    const names = readers.map((reader) => `${within}/${reader}`).filter((name) => !known?.has(name));
+    return (await describeAll(names, stream, signal)).map((group) => ({ ...group, stream }));
+  }
+  return h("div", { class: "stack" }, runScan(namespace && `${namespace}/`, {
+    section: "groups", label: "Groups that have only positions", method: "CatalogService/ListStreams", batch: 5, examine,
+    none: unlessHidden("groups", empty("No such groups")),
+    columns: [
+      { title: "Group", cell: (g) => h("a", { href: href("groups", { group: g.name, stream: g.stream }) }, g.name) },
+      { title: "Stream", cell: (g) => streamLinks([g.stream]) },
+      { title: "Lag", numeric: true, cell: lag },
+    ],
+  }, signal));
+}
+
+/** Returns the names of the groups that have had members. @param {string} namespace @param {AbortSignal} signal */
+async function listedGroups(namespace, signal) {
+  const names = new Set();
+  for await (const { groups = [] } of pages("ConsumerService/ListGroups", { namespace }, signal)) {
+    for (const group of groups) names.add(group.name);
+  }
+  return names;
 }
 
 /** This list also has the groups that never had members. @param {Page} page @param {string} name */
@@ -60,7 +112,7 @@ async function showGroupsOfStream({ root, signal }, name) {
       const names = await readersOf(stream.name, stream.shards, "group", signal);
       const groups = await describeAll(names.map((n) => `${namespaceOf(stream.name)}/${n}`), stream.name, signal);
       return table("Groups", columns(stream.name), groups,
-        empty("No group has a position in this stream", command(`varve consume ${stream.name} --group NAME`)));
+        unlessHidden("groups", empty("No group has a position in this stream", command(`varve consume ${stream.name} --group NAME`))));
     }, { every }));
 }
 

@@ -6,6 +6,7 @@ import { fill, h } from "../lib/dom.js";
 import { confirmDialog } from "../lib/form.js";
 import { count } from "../lib/format.js";
 import { readersOf, total } from "../lib/progress.js";
+import { unlessHidden } from "../lib/rights.js";
 import { go, href } from "../lib/router.js";
 import { scannedTable } from "../lib/scan.js";
 import { table } from "../lib/table.js";
@@ -50,7 +51,7 @@ function showAll(page) {
     header("Queues", { summary: "A queue hands single records of a stream to any number of workers.", actions: createButton("") }),
     scannedTable(page, {
       section: "queues", label: "Queues", columns, method: "ListingService/ListQueueStreams", batch: 10,
-      none: empty("No queues", "Create one here, or start a worker, which creates its queue.", command("varve queue work STREAM --group NAME --exec COMMAND")),
+      none: unlessHidden("queues", empty("No queues", "Create one here, or start a worker, which creates its queue.", command("varve queue work STREAM --group NAME --exec COMMAND"))),
       // One stream that cannot be read must not hide the queues of the others.
       examine: (name) => queuesOf(name, page.signal).catch((error) =>
         (hasCode(error, "permission_denied", "not_found") ? [] : [{ stream: name, error: describe(error) }])),
@@ -63,7 +64,7 @@ async function showQueuesOfStream({ root, signal }, name) {
   fill(root,
     header(`Queues of ${stream}`, { parent: ["Queues", href("queues")], actions: createButton(stream) }),
     load(signal, async () => table("Queues", columns, await queuesOf(stream, signal),
-      empty("This stream has no queue", command(`varve queue work ${stream} --group NAME --exec COMMAND`))), { every }));
+      unlessHidden("queues", empty("This stream has no queue", command(`varve queue work ${stream} --group NAME --exec COMMAND`)))), { every }));
 }
 
 /** A queue has a position in every shard, so the first one is enough. @param {string} stream @param {AbortSignal} signal */

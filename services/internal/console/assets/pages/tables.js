@@ -1,11 +1,12 @@
 // @ts-check
 // Tables: the list, and the keys of one table.
 
-import { call } from "../lib/api.js";
-import { decode, encode, preview, text, view } from "../lib/bytes.js";
+import { ApiError, call, hasCode, requestId } from "../lib/api.js";
+import { decode, encode, preview, text, view, visible } from "../lib/bytes.js";
 import { fill, h } from "../lib/dom.js";
 import { confirmDialog, formDialog, search, showDialog } from "../lib/form.js";
 import { duration, parseCount, parseDuration, seconds, size } from "../lib/format.js";
+import { unlessHidden } from "../lib/rights.js";
 import { go, href, remember } from "../lib/router.js";
 import { scannedTable } from "../lib/scan.js";
 import { pagedTable } from "../lib/table.js";
@@ -15,6 +16,7 @@ import { button, command, empty, facts, header, toast, when } from "../lib/ui.js
 /** @typedef {import("../lib/form.js").Field} Field */
 /** @typedef {{table: string, incarnation: string}} Table The fields that name a table in a request. */
 /** @typedef {{key: string, value: string, version: string, ttl?: string}} Entry */
+/** @typedef {(method: string, request: object) => Promise<void>} Write */
 
 /** @param {Page} page */
 export default function (page) {
@@ -29,7 +31,7 @@ function showAll(page) {
     scannedTable(page, {
       section: "tables", label: "Tables", method: "CatalogService/ListStreams", batch: 500,
       examine: (stream) => (stream.effective?.compact ? [stream] : []),
-      none: empty("No tables", "Create one here, or on the command line.", command("varve kv create NAME")),
+      none: unlessHidden("tables", empty("No tables", "Create one here, or on the command line.", command("varve kv create NAME"))),
       columns: [
         { title: "Table", cell: (t) => h("a", { href: href("tables", { stream: t.name }) }, t.name) },
         { title: "Shards", numeric: true, cell: (t) => t.shards },
@@ -99,8 +101,8 @@ function keyList(table, prefix, signal) {
       { title: "Expires in", numeric: true, optional: true, cell: (e) => duration(e.ttl) },
       { title: "Actions", actions: true, cell: (e) => [
         rowButton("View", e, () => showEntry(e)),
-        rowButton("Edit", e, () => editKey(table, e)),
-        rowButton("Delete", e, () => deleteKey(table, e), "small danger"),
+        rowButton("Edit", e, () => editKey(conditionalWriter(table, e, list.refresh), e)),
+        rowButton("Delete", e, () => deleteKey(conditionalWriter(table, e, list.refresh), e), "small danger"),
       ] },
     ],
   });
@@ -149,51 +151,93 @@ async function lookUp(table) {
 
 /** @param {Table} table */
 function putKey(table) {
+  const write = writer();
   return formDialog({
     title: "Put key",
     fields: [keyField, { name: "value", label: "Value", type: "textarea" }, base64Field("The key and the value are in base64"), ttlField(),
       { name: "replace", label: "Replace the value if the key exists", type: "checkbox" }],
     action: "Put",
     async submit({ key, value, base64, ttl, replace }) {
-      await call("TableService/PutKey", { ...table, key: toBytes(key, base64), value: toBytes(value, base64), ttl, ifAbsent: !replace });
+      await write("TableService/PutKey", { ...table, key: toBytes(key, base64), value: toBytes(value, base64), ttl, ifAbsent: !replace });
       toast("Stored the key.");
     },
   });
 }
 
-/** @param {Table} table @param {Entry} entry */
-function editKey(table, entry) {
+/** @param {Write} write @param {Entry} entry */
+function editKey(write, entry) {
   const plain = text(entry.value);
   const binary = plain === undefined || plain.includes("\r"); // A text area changes carriage returns.
+  const shownTtl = entry.ttl && `${Math.ceil(seconds(entry.ttl))}s`;
   return formDialog({
     title: "Edit value", intro: preview(entry.key),
-    fields: [{ name: "value", label: "Value", type: "textarea", value: binary ? entry.value : plain }, base64Field("The value is in base64", binary),
-      ttlField(entry.ttl && `${Math.ceil(seconds(entry.ttl))}s`)],
+    fields: [{ name: "value", label: "Value", type: "textarea", value: binary ? entry.value : plain }, base64Field("The value is in base64", binary), ttlField(shownTtl)],
     action: "Save",
     async submit({ value, base64, ttl }) {
-      await callIfUnchanged("TableService/PutKey", { ...table, value: toBytes(value, base64), ttl }, entry);
+      await write("TableService/PutKey", { value: toBytes(value, base64), ttl, keepTtl: ttl === (shownTtl && parseDuration(shownTtl)) });
       toast("Stored the key.");
     },
   });
 }
 
-/** @param {Table} table @param {Entry} entry */
-function deleteKey(table, entry) {
+/** @param {Write} write @param {Entry} entry */
+function deleteKey(write, entry) {
   return confirmDialog({
     title: "Delete key", message: preview(entry.key), action: "Delete",
     async submit() {
-      await callIfUnchanged("TableService/DeleteKey", table, entry);
+      await write("TableService/DeleteKey", {});
       toast("Deleted the key.");
     },
   });
 }
 
-/** Writes a key unless it has changed since it was listed. @param {string} method @param {object} request @param {Entry} entry */
-async function callIfUnchanged(method, request, { key, version }) {
-  try {
-    await call(method, { ...request, key, ifVersion: version });
-  } catch (error) {
-    if (/** @type {any} */ (error).detail?.reason !== "REASON_VERSION_MISMATCH") throw error;
-    throw new Error("The key has changed since this page showed it, so nothing was written. Reload the page to see its current value.", { cause: error });
-  }
+/**
+ * Returns a function for the writes of one dialog. It repeats a write whose outcome is unknown under the same request id.
+ * @returns {Write}
+ */
+function writer() {
+  let last = { text: "", id: "" };
+  return async (method, request) => {
+    const text = JSON.stringify(request);
+    if (text !== last.text) last = { text, id: requestId() };
+    try {
+      await call(method, { ...request, requestId: last.id });
+    } catch (error) {
+      if (isRefusal(error)) last.text = ""; // The server would give the same answer to this id.
+      throw error;
+    }
+  };
+}
+
+/** Reports whether the key's state has made the server refuse a write. @param {unknown} error */
+function isRefusal(error) {
+  return error instanceof ApiError && ["REASON_KEY_EXISTS", "REASON_VERSION_MISMATCH"].includes(error.detail.reason);
+}
+
+/**
+ * Returns a function that writes a key unless it has changed since the user last saw it. After a conflict, its error
+ * shows the present value, and the next write applies to that.
+ * @param {Table} table
+ * @param {Entry} entry
+ * @param {() => unknown} changed Called after a conflict.
+ * @returns {Write}
+ */
+function conditionalWriter(table, { key, version }, changed) {
+  const write = writer();
+  return async (method, request) => {
+    try {
+      await write(method, { ...table, ...request, key, ifVersion: version });
+    } catch (error) {
+      if (!isRefusal(error)) throw error;
+      changed();
+      const found = await call("TableService/GetKey", { ...table, key }).catch((failed) => {
+        if (!hasCode(failed, "not_found")) throw failed;
+      });
+      if (!found) throw new Error("The key was deleted or has expired, so nothing was written.", { cause: error });
+      version = found.entry.version;
+      const value = text(found.entry.value ?? "") ?? `${found.entry.value} in base64`;
+      const shown = value.length > 500 ? `${value.slice(0, 500)}…` : value;
+      throw new Error(`The key has changed, so nothing was written. Repeat this to go ahead all the same. Its value is now: ${visible(shown)}`, { cause: error });
+    }
+  };
 }

@@ -6,6 +6,7 @@ import { visible } from "../lib/bytes.js";
 import { fill, h } from "../lib/dom.js";
 import { confirmDialog } from "../lib/form.js";
 import { absent, count, duration } from "../lib/format.js";
+import { unlessHidden } from "../lib/rights.js";
 import { href } from "../lib/router.js";
 import { table } from "../lib/table.js";
 import { badge, button, card, empty, facts, header, load, when } from "../lib/ui.js";
@@ -31,7 +32,7 @@ function showAll({ root, signal }) {
         { title: "State", cell: (t) => badge(t.state) },
         { title: "Began", cell: (t) => when(t.beginTime) },
         { title: "Shards", numeric: true, optional: true, cell: (t) => count(t.shardCount ?? 0) },
-      ], transactions, empty("No open transactions"));
+      ], transactions, unlessHidden("transactions", empty("No open transactions")));
     }, { every }));
 }
 

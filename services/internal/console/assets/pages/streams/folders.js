@@ -3,6 +3,7 @@
 
 import { call } from "../../lib/api.js";
 import { fill, h } from "../../lib/dom.js";
+import { unlessHidden } from "../../lib/rights.js";
 import { href } from "../../lib/router.js";
 import { pagedTable } from "../../lib/table.js";
 import { badge, button, empty, header } from "../../lib/ui.js";
@@ -50,6 +51,6 @@ export function folders({ root, params, signal }) {
         const page = await call("ListingService/ListFolderStats", { prefix, pageSize, pageToken }, signal);
         return { rows: page.entries, next: page.nextPageToken };
       },
-      none: empty("No streams here", "A slash in the name of a stream makes a folder, which exists while it has a stream."),
+      none: unlessHidden("streams", empty("No streams here", "A slash in the name of a stream makes a folder, which exists while it has a stream.")),
     }));
 }

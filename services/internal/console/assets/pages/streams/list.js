@@ -5,6 +5,7 @@ import { call } from "../../lib/api.js";
 import { fill, h } from "../../lib/dom.js";
 import { search } from "../../lib/form.js";
 import { count, duration, size } from "../../lib/format.js";
+import { unlessHidden } from "../../lib/rights.js";
 import { href, remember } from "../../lib/router.js";
 import { pagedTable } from "../../lib/table.js";
 import { badge, button, command, empty, header, tabs, when } from "../../lib/ui.js";
@@ -66,9 +67,9 @@ export function list({ root, params, signal }) {
         const page = await call("StatsService/ListStreamStats", { ...filter, pageSize, pageToken }, until);
         return { rows: page.streams, next: page.nextPageToken };
       },
-      none: contains
+      none: unlessHidden("streams", contains
         ? empty("No stream matches", "The search matches any part of namespace/name, or its beginning after a ^.")
-        : empty("No streams yet", "Create one here, or append to one from a terminal:", command("echo hello | varve append demo/first")),
+        : empty("No streams yet", "Create one here, or append to one from a terminal:", command("echo hello | varve append demo/first"))),
     }));
   }
 

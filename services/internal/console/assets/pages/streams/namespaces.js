@@ -4,6 +4,7 @@ import { call, requestId } from "../../lib/api.js";
 import { fill, h } from "../../lib/dom.js";
 import { confirmDialog, formDialog, search } from "../../lib/form.js";
 import { exactDuration, parseDuration } from "../../lib/format.js";
+import { unlessHidden } from "../../lib/rights.js";
 import { href, remember } from "../../lib/router.js";
 import { pagedTable } from "../../lib/table.js";
 import { button, empty, header, toast, when } from "../../lib/ui.js";
@@ -27,7 +28,7 @@ export function namespaces({ root, params, signal, reload }) {
     { title: "Group scopes", optional: true, cell: (n) => (n.settings?.requireGroupScopes ? "required" : "optional") },
     { title: "Created", optional: true, cell: (n) => when(n.createTime) },
     { title: "Actions", actions: true, cell: (n) => [
-      button("Edit", thenReload(() => edit(n)), { kind: "small", name: `Edit ${n.name}` }),
+      button("Edit", thenReload(async () => edit((await call("CatalogService/GetNamespace", { namespace: n.name })).namespace)), { kind: "small", name: `Edit ${n.name}` }),
       button("Delete", thenReload(() => remove(n)), { kind: "small danger", name: `Delete ${n.name}` })] },
   ];
 
@@ -41,7 +42,7 @@ export function namespaces({ root, params, signal, reload }) {
         const page = /^[a-z0-9._-]*$/.test(prefix) ? await call("CatalogService/ListNamespaces", { prefix, pageToken, pageSize: 25 }, signal) : {};
         return { rows: page.namespaces, next: page.nextPageToken };
       },
-      none: prefix ? empty("No namespace matches") : empty("No namespaces yet", "A namespace holds the streams of one team or application, and their default settings."),
+      none: unlessHidden("namespaces", prefix ? empty("No namespace matches") : empty("No namespaces yet", "A namespace holds the streams of one team or application, and their default settings.")),
     }));
   }
 

@@ -1,5 +1,6 @@
 // @ts-check
 
+import { call } from "../../lib/api.js";
 import { h } from "../../lib/dom.js";
 import { absent, duration, time } from "../../lib/format.js";
 import { href } from "../../lib/router.js";
@@ -11,6 +12,10 @@ import { describeSettings } from "./fields.js";
 /** @param {import("../../lib/router.js").Page} page @param {import("./stats.js").Stream} stream */
 export function settings({ reload }, stream) {
   const namespace = stream.name.split("/")[0];
+  async function edit() {
+    const current = await call("CatalogService/GetStream", { stream: stream.name }); // The page may be old.
+    if (await editStream({ ...current.stream, incarnation: stream.incarnation })) reload();
+  }
   return [
     card("Stream", facts([
       ["Namespace", h("a", { href: href("streams", { q: `^${namespace}/` }) }, namespace)],
@@ -28,6 +33,6 @@ export function settings({ reload }, stream) {
       { title: "Source", cell: (s) => (s.own ? badge("this stream", "info") : h("span", { class: "muted" }, "inherited")) },
       { title: "Meaning", optional: true, cell: (s) => h("span", { class: "muted" }, s.hint) },
     ], describeSettings(stream.settings, stream.effective)),
-    button("Edit settings", async () => (await editStream(stream)) && reload(), { kind: "small" })),
+    button("Edit settings", edit, { kind: "small" })),
   ];
 }
