@@ -57,6 +57,9 @@ func (s Server) MaxBatchLimit(ctx context.Context) (int64, error) {
 // ReplicationFactor returns the number of replicas that a new shard gets now.
 func (s Server) ReplicationFactor() int { return s.core.Broker.ReplicationFactor() }
 
+// ClusterSize returns the number of brokers. Those that are down count if the shards need them.
+func (s Server) ClusterSize() int { return s.core.Broker.Brokers() }
+
 // TransactionsEnabled reports whether the cluster has finalized the feature.
 func (s Server) TransactionsEnabled() bool {
 	return s.core.Catalog.Enabled(catalog.FeatureTransactions)

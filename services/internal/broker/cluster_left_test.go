@@ -154,14 +154,7 @@ func TestN4_ANewcomerThatNeverJoined(t *testing.T) {
 // The next change of members finds that out, and the one after it succeeds.
 func TestE23_ARowThatMovedMeanwhile(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := trio(t, servicetest.Options{})
-		alone, others := c.Nodes[0], c.Without(c.Nodes[0]).Nodes
-		for _, n := range others {
-			n.Kill()
-		}
-		brokertest.Await(t, 10*time.Second, "the other leases to end", func() bool {
-			return len(alone.Broker.Registry().All()) == 1
-		})
+		alone := servicetest.StartCluster(t, 1, servicetest.Options{}).Nodes[0]
 		id := alone.Create("logs/app")
 		alone.Append(id, "0")
 		row, err := alone.Catalog.Shard(t.Context(), id)
@@ -171,8 +164,10 @@ func TestE23_ARowThatMovedMeanwhile(t *testing.T) {
 		if err != nil || len(row.Members) != 1 {
 			t.Fatalf("%+v, %v", row, err)
 		}
-		for _, n := range others {
-			n.Restart(nil)
+		for _, name := range []meta.BrokerID{"b", "c"} {
+			other := alone.Options
+			other.ID, other.FS = name, nil
+			servicetest.Start(t, other)
 		}
 		brokertest.Await(t, 15*time.Second, "three members, at the second try", func() bool {
 			return len(state(t, alone, id).Members) == 3

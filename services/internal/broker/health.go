@@ -10,17 +10,13 @@ type Condition struct {
 	Stopping bool // the broker takes no new requests
 	CutOff   bool // the broker could not renew its lease in the catalog for as long as the lease lasts
 	LogFull  bool // the write-ahead log is so full that producers are slowed down
-	Replicas int  // how many replicas a shard should have if there are enough brokers
 	Shards   int  // how many shards have a replica on this broker
 }
 
 // Condition returns the state of the broker as a whole.
 func (b *Broker) Condition() Condition {
-	c := Condition{Stopping: b.closing.Load(), CutOff: b.registry.CutOff(), Replicas: 1, Shards: b.shards.len()}
+	c := Condition{Stopping: b.closing.Load(), CutOff: b.registry.CutOff(), Shards: b.shards.len()}
 	c.LogFull, _ = b.credit.Full()
-	if b.opts.Cluster != nil {
-		c.Replicas = b.opts.Cluster.Copies
-	}
 	return c
 }
 

@@ -358,6 +358,9 @@ func (s *shard) grant(ctx context.Context, row catalog.ShardRow, endTurn func())
 		case grant:
 			next, err = cat.Grant(ctx, row, leader, boot, nil)
 		case form:
+			if err := s.b.checkFirstMembers(row, members); err != nil {
+				return row, err
+			}
 			next, err = cat.Grant(ctx, row, leader, boot, members)
 		case succeed:
 			endTurn()

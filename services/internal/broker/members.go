@@ -39,6 +39,9 @@ func (b *Broker) Hold(ctx context.Context, id meta.ShardID, brokers []meta.Broke
 	if err != nil {
 		return nil, err
 	}
+	if err := b.checkShrink(row, len(brokers)); err != nil { // Refuse before any step of the move is made.
+		return nil, err
+	}
 	var members []meta.Member
 	for _, name := range brokers {
 		m, held := row.Member(name)
@@ -194,6 +197,9 @@ func (s *shard) changeMembers(ctx context.Context, t replica.Transaction) (repli
 		return nil, row
 	}
 	next := row
+	if err == nil {
+		err = s.b.checkShrink(row, len(t.Members))
+	}
 	if err == nil {
 		next, err = s.b.opts.Catalog.ChangeMembers(ctx, row, s.b.self, s.b.boot, t.Members, t.Committed)
 	}

@@ -22,6 +22,9 @@ func clusterDrain(r *remote) *cobra.Command {
 		Long: `Move a broker's shards to other brokers. Leadership moves at once, and replicas start to move
 after 30s. The command waits until the broker holds no replicas.
 
+Every shard keeps a majority of its replicas. A drain is refused if too few other brokers are in
+service for that. To shrink a cluster further, first restart its brokers with a lower --replicas.
+
 The broker stays in the draining state until it restarts or you run the command with --undo.`,
 		Example: `  varve cluster drain b2
   varve cluster drain b2 --undo`,
@@ -81,8 +84,9 @@ func (r *remote) awaitDrained(cmd *cobra.Command, c *sdk.Client, id string) (*sd
 		case others == 0:
 			return b, fmt.Errorf("there is no other broker to take the shards of %s: start one; %s keeps serving until then", id, id)
 		case b.GetLeads() == 0 && b.GetStuck() == b.GetHolds():
-			return b, fmt.Errorf("broker %s leads no shards and can be stopped temporarily, but %s cannot move, because every other broker has a replica of the same shard: "+
-				"start another broker and run the command again", id, replicas)
+			return b, fmt.Errorf("broker %s leads no shards, but %s cannot move, because every other running broker has a replica of the same shard: "+
+				"start another broker and run the command again, or restart the brokers with a lower --replicas; "+
+				"you can stop %s temporarily while \"varve cluster status --check\" passes", id, replicas, id)
 		}
 		job.Sleep(cmd.Context(), time.Second)
 		if err := context.Cause(cmd.Context()); err != nil {

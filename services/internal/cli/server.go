@@ -70,6 +70,7 @@ a failover; it is restarted after a few seconds.`,
 				defer os.RemoveAll(dir)
 				cfg.Data = filepath.Join(dir, "data")
 			}
+			_ = cmd.Flags().Set("development", "true") // As a flag, it also reaches the processes of --brokers.
 			cfg.AllowLocalPushes(cmd.Flags())
 			busy := offerKafka(cmd.Flags(), &cfg, devKafkaAddress, brokers)
 			kafka := cmp.Or(cfg.Kafka.Advertise, cfg.Kafka.Listen)

@@ -36,6 +36,8 @@ type Options struct {
 
 	// Copies is how many members a shard should have; 0 means 3.
 	Copies int
+	// MinCopies returns the number of members below which no shard is shrunk. If it is nil, that is 1.
+	MinCopies func() int
 	// ReplaceAfter is how long a broker may be gone before others take its place as a
 	// member; 0 means 5 minutes. A new controller counts from its election.
 	ReplaceAfter time.Duration
@@ -74,6 +76,9 @@ func (o Options) withDefaults() Options {
 	}
 	if o.Copies == 0 {
 		o.Copies = 3
+	}
+	if o.MinCopies == nil {
+		o.MinCopies = func() int { return 1 }
 	}
 	if o.ReplaceAfter == 0 {
 		o.ReplaceAfter = 5 * time.Minute

@@ -33,6 +33,7 @@
 //   - Who counts in a shard is its row's members with the storage ids that stand
 //     there, never who is registered. Grants copy them verbatim; only the shard's
 //     leader changes them.
+//   - No shard is shrunk below [Options.MinCopies] members. A drain waits instead.
 //   - Every transaction compares the election, the row that was read, and the
 //     registration of the boot that is to lead.
 //   - An unknown outcome is settled before the shard is looked at again.

@@ -78,10 +78,19 @@ func (t *term) planned(r *roll, row catalog.ShardRow) (members []meta.Member, ok
 		return rest, true
 	case found:
 		return with, true
-	case len(row.Members)%2 == 0:
-		return rest, true // an odd number bears the loss of as many
+	case mayShrink(len(row.Members), t.Copies, t.MinCopies()):
+		return rest, true
 	}
 	return row.Members, false
+}
+
+// mayShrink reports whether a shard may lose a member that no other broker can replace.
+func mayShrink(members, copies, minCopies int) bool {
+	if members > copies {
+		return true
+	}
+	// An even number of members tolerates no more failures than one fewer.
+	return members%2 == 0 && members > minCopies
 }
 
 // joining chooses a newcomer: the broker itself that came back as another copy, else

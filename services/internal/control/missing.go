@@ -28,10 +28,10 @@ func Absent(row catalog.ShardRow, brokers []catalog.BrokerRow) (missing []Missin
 	return missing
 }
 
-// Stuck reports whether nobody could take a broker's place in a shard: it has an odd
-// number of members, and every other broker that stays is one of them. Pure.
-func Stuck(row catalog.ShardRow, brokers []catalog.BrokerRow, of meta.BrokerID) bool {
-	return len(row.Members)%2 == 1 && !slices.ContainsFunc(brokers, func(b catalog.BrokerRow) bool {
+// Stuck reports whether a broker cannot leave a shard: the shard needs all its members, and every other
+// broker that stays is one of them. The numbers of copies are those of [Options]. Pure.
+func Stuck(row catalog.ShardRow, brokers []catalog.BrokerRow, of meta.BrokerID, copies, minCopies int) bool {
+	return !mayShrink(len(row.Members), copies, minCopies) && !slices.ContainsFunc(brokers, func(b catalog.BrokerRow) bool {
 		_, holds := row.Member(b.ID)
 		return b.ID != of && !b.Draining && !holds
 	})

@@ -30,7 +30,8 @@ func TestWhoIsMissing(t *testing.T) {
 		{"all gone", []catalog.BrokerRow{a, b, c}, nil, []string{"a: not registered", "b: not registered", "c: not registered"}, true},
 		{"a fourth may take it", []catalog.BrokerRow{a, b, c}, []catalog.BrokerRow{a, b, c, broker("e", 5)}, nil, false},
 		{"a fourth that drains may not", []catalog.BrokerRow{a, b, c}, []catalog.BrokerRow{a, b, c, draining}, nil, true},
-		{"two do with one", []catalog.BrokerRow{a, b}, []catalog.BrokerRow{a, b}, nil, false},
+		{"two are the fewest", []catalog.BrokerRow{a, b}, []catalog.BrokerRow{a, b}, nil, true},
+		{"four do with three", []catalog.BrokerRow{a, b, c, draining}, []catalog.BrokerRow{a, b, c, draining}, nil, false},
 		{"a lone copy", []catalog.BrokerRow{a}, []catalog.BrokerRow{a}, nil, true},
 	} {
 		row := catalog.ShardRow{State: catalog.ShardServed}
@@ -44,7 +45,7 @@ func TestWhoIsMissing(t *testing.T) {
 		}) {
 			t.Errorf("%s: missing %+v, want %q", test.name, missing, test.missing)
 		}
-		if stuck := control.Stuck(row, test.here, "a"); stuck != test.stuck {
+		if stuck := control.Stuck(row, test.here, "a", 3, 2); stuck != test.stuck {
 			t.Errorf("%s: a's place is stuck: %t", test.name, stuck)
 		}
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/services/internal/base/problem"
+	"github.com/varve-io/varve/services/internal/base/unit"
 	"github.com/varve-io/varve/services/internal/broker"
 	"github.com/varve-io/varve/services/internal/feed"
 	"github.com/varve-io/varve/services/internal/limit/fill"
@@ -124,7 +125,7 @@ func (m *Monitor) survey(ctx context.Context) (c Cluster, _ *evidence, _ error) 
 	}
 	e := &evidence{brokers: m.gather(ctx, registered), holders: holders}
 	c.addDemotions(m.opts.Broker.Fitness().Verdict(), registered)
-	usable := 0 // brokers that shards should have replicas on
+	listed := len(registered) // The brokers that the status names.
 	for _, b := range registered {
 		w := e.brokers[b.ID]
 		if w.err != nil {
@@ -139,17 +140,18 @@ func (m *Monitor) survey(ctx context.Context) (c Cluster, _ *evidence, _ error) 
 		c.ArchiveLag = max(c.ArchiveLag, w.report.ArchiveLag)
 		c.Log = sooner(c.Log, w.report.Log)
 		c.Rebalancing = cmp.Or(c.Rebalancing, w.report.Rebalancing)
-		if !b.Draining {
-			usable++
-		}
 	}
 	for _, id := range holders {
 		if _, ok := e.brokers[id]; !ok {
-			usable++
+			listed++
 			c.Problems = append(c.Problems, problem.New(problem.BrokerDown, "broker %s is down and still holds replicas", id).Of(string(id)))
 		}
 	}
-	e.replicas = min(m.opts.Broker.Condition().Replicas, usable)
+	e.replicas = m.opts.Broker.Replicas()
+	if listed < e.replicas {
+		c.Problems = append(c.Problems, problem.New(problem.TooFewBrokers, "each shard should have %d replicas and needs at least %d, but the cluster has %s: %s",
+			e.replicas, m.opts.Broker.MinReplicas(), unit.Count(len(registered), "running broker"), broker.TooFewBrokersAdvice))
+	}
 	if err := m.surveyCopies(ctx, &c); err != nil {
 		return c, nil, err
 	}

@@ -89,7 +89,7 @@ func TestCreateTopicsReportsTheRealReplicationFactor(t *testing.T) {
 			for i, tc := range []struct {
 				partitions, want int32
 				factor           int16
-			}{{-1, 5, -1}, {25, 25, 3}, {50, 50, 1}, {256, 256, 9}} {
+			}{{-1, 5, -1}, {25, 25, int16(brokers)}, {50, 50, 1}, {256, 256, 1}} {
 				topic := adminTopic(fmt.Sprint("Topic.", i), tc.partitions)
 				topic.ReplicationFactor = tc.factor
 				got, listed := adminCreate(c, topic), adminMetadata(c, topic.Topic)

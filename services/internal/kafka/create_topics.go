@@ -9,6 +9,7 @@ import (
 	"github.com/varve-io/varve/services/internal/api"
 	"github.com/varve-io/varve/services/internal/api/streamapi"
 	"github.com/varve-io/varve/services/internal/base/topicconfig"
+	"github.com/varve-io/varve/services/internal/base/unit"
 )
 
 func (s *Server) createTopics(ctx context.Context, c *call, r *kmsg.CreateTopicsRequest) kmsg.Response {
@@ -58,9 +59,29 @@ func (s *Server) createTopic(ctx context.Context, c *call, t *kmsg.CreateTopicsR
 	if err != nil {
 		return api.Stream{}, err
 	}
-	return s.api.Streams.CreateConfigured(ctx, c.caller, streamapi.CreateConfiguredRequest{
-		Name: ref.Name, Shards: partitions, Config: config, DryRun: dryRun,
+	// As in Kafka, a topic that exists is reported first, so that "create if missing" works with any factor.
+	tooMany := s.checkReplicas(t)
+	st, err := s.api.Streams.CreateConfigured(ctx, c.caller, streamapi.CreateConfiguredRequest{
+		Name: ref.Name, Shards: partitions, Config: config, DryRun: dryRun || tooMany != nil,
 	})
+	if err != nil {
+		return api.Stream{}, err
+	}
+	return st, tooMany
+}
+
+// checkReplicas refuses a topic that asks for more replicas than there are brokers.
+func (s *Server) checkReplicas(t *kmsg.CreateTopicsRequestTopic) error {
+	replicas := int(t.ReplicationFactor)
+	for _, a := range t.ReplicaAssignment {
+		replicas = max(replicas, len(a.Replicas))
+	}
+	brokers := s.api.ClusterSize()
+	if replicas <= brokers || s.opts.AnyReplicationFactor {
+		return nil
+	}
+	return refuse(CodeInvalidReplicationFactor, "topic %s asks for %d replicas, but the cluster has %s: add brokers, or use a replication factor of at most %d, or -1 for the default",
+		t.Topic, replicas, unit.Count(brokers, "broker"), brokers)
 }
 
 // requestedPartitions returns the number of partitions of a new topic, or 0 for the default. The

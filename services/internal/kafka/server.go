@@ -46,6 +46,9 @@ type Options struct {
 	MaxConnections func() int
 	// Buffers is the reusable memory for Produce requests and Fetch responses. It may be nil.
 	Buffers *batch.Pool
+	// AnyReplicationFactor lets a topic ask for more replicas than there are brokers, so that a program
+	// with the settings of production runs against a development server.
+	AnyReplicationFactor bool
 
 	Logger   *slog.Logger
 	Registry prometheus.Registerer // May be nil.

@@ -34,7 +34,7 @@ func (n *Node) clusterOptions(opened <-chan struct{}) *broker.Cluster {
 func (n *Node) runController(ctx context.Context, s *catalog.Session, ranking control.Ranking) error {
 	cfg := n.opts.Config
 	o := control.Options{
-		Catalog: n.Backend.Catalog, Session: s, Logger: n.opts.Logger, Copies: cfg.Copies,
+		Catalog: n.Backend.Catalog, Session: s, Logger: n.opts.Logger, Copies: cfg.Copies, MinCopies: n.Broker.MinReplicas,
 		Mover: n.opts.Transport.Mover, Fitness: ranking, DrainAfter: cfg.Test.DrainAfter, Now: n.opts.Now,
 		RebalanceRate: cfg.RebalanceRate, Unhealthy: n.opts.Transport.Unhealthy, Progress: n.progress, Census: n.Broker.Census(),
 	}

@@ -32,6 +32,7 @@ func (s *server) openKafka(service *facade.Service, advertised string) (string, 
 	s.kafka = kafka.New(tuned(s.node.opts.TuneKafka, kafka.Options{
 		Service: service, Host: host, Port: port, Namespace: s.cfg.Kafka.Namespace, Buffers: s.node.Broker.Buffers(),
 		MemoryLimit: account.Max(), Account: account, MaxConnections: s.ports.limit, Logger: s.log, Registry: s.node.Registry,
+		AnyReplicationFactor: s.cfg.Development,
 	}))
 	return net.JoinHostPort(host, strconv.Itoa(int(port))), nil
 }

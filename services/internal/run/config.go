@@ -19,6 +19,8 @@ type Config struct {
 	Data      string // data directory
 	Runtime   string // directory outside the data disk that a reboot empties; holds the witness of a running log
 	Ephemeral bool   // dev only: a data directory that is removed at the end
+	// Development is set for the brokers of "varve dev".
+	Development bool
 
 	Zone      string            // what fails together with this broker: a shard's copies lie in as many as there are
 	Advertise string            // address that clients and other brokers are told; empty: Listen

@@ -65,6 +65,8 @@ func (c *Config) bindServer(flags *pflag.FlagSet) {
 	BytesVar(flags, &c.MemoryLimit, "memory-limit", 0, "memory that the server may use, at least 128MiB; caches, request buffers and garbage collection are sized to fit (default: the limit of its container or systemd unit, or else the memory of the machine)")
 	flags.UintVar(&c.SharedBy, "memory-shared-by", 1, "")
 	_ = flags.MarkHidden("memory-shared-by") // "varve dev --brokers" sets it.
+	flags.BoolVar(&c.Development, "development", false, "")
+	_ = flags.MarkHidden("development") // "varve dev" sets it.
 	flags.DurationVar(&c.ShutdownTimeout, "shutdown-timeout", 30*time.Second, "longest time that a graceful shutdown may take")
 	flags.DurationVar(&c.ShutdownDelay, "shutdown-delay", 0, "how long to keep serving after SIGTERM while reporting not ready, before --shutdown-timeout begins; a second signal ends the delay")
 }

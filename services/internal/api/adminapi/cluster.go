@@ -149,6 +149,7 @@ func (s Cluster) countShards(ctx context.Context, brokers []Broker, registered [
 	if err != nil {
 		return err
 	}
+	replicas, minReplicas := s.broker.Replicas(), s.broker.MinReplicas()
 	for _, p := range placements {
 		row, shards := p.Row, uint64(p.Shards)
 		for i := range brokers {
@@ -160,7 +161,7 @@ func (s Cluster) countShards(ctx context.Context, brokers []Broker, registered [
 			if row.Leader.Broker == b.ID {
 				b.Counts.Leads += shards
 			}
-			if control.Stuck(row, registered, b.ID) {
+			if control.Stuck(row, registered, b.ID, replicas, minReplicas) {
 				b.Counts.Stuck += shards
 			}
 		}
@@ -172,6 +173,15 @@ func (s Cluster) countShards(ctx context.Context, brokers []Broker, registered [
 func (s Cluster) DrainBroker(ctx context.Context, by api.Caller, id meta.BrokerID, drain bool) (Broker, error) {
 	if err := s.core.AuthorizeCluster(ctx, by); err != nil {
 		return Broker{}, err
+	}
+	if drain {
+		registered, err := s.catalog.Brokers(ctx)
+		if err != nil {
+			return Broker{}, err
+		}
+		if err := s.broker.CheckDrain(id, registered); err != nil {
+			return Broker{}, err
+		}
 	}
 	row, err := s.catalog.Drain(ctx, id, drain)
 	if err != nil {

@@ -10,7 +10,8 @@ const (
 	BrokerDown         Kind = "broker_down"
 	BrokerUnresponsive Kind = "broker_unresponsive"
 	BrokerDemoted      Kind = "broker_demoted"
-	LinkCut            Kind = "link_cut" // Between two brokers.
+	TooFewBrokers      Kind = "too_few_brokers" // For the number of replicas.
+	LinkCut            Kind = "link_cut"        // Between two brokers.
 	LogFilling         Kind = "log_filling"
 	LogAlmostFull      Kind = "log_almost_full"
 	LogFull            Kind = "log_full"

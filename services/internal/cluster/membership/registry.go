@@ -65,8 +65,9 @@ type Registry struct {
 	applied  uint64        // the number of that read
 
 	mu      sync.Mutex
-	rows    []catalog.BrokerRow // replaced, never changed
-	changed chan struct{}       // closed when rows is replaced; nil while there is no watcher
+	rows    []catalog.BrokerRow    // replaced, never changed
+	changed chan struct{}          // closed when rows is replaced; nil while there is no watcher
+	started map[meta.BrokerID]bool // every broker that has ever started in the cluster
 }
 
 // New returns a registry that has not joined the cluster yet.
@@ -76,7 +77,7 @@ func New(opts Options) *Registry {
 	if opts.Measured == nil {
 		opts.Measured = func(time.Duration, error) {}
 	}
-	return &Registry{opts: opts}
+	return &Registry{opts: opts, started: map[meta.BrokerID]bool{}}
 }
 
 // Join registers the broker, reads the list of brokers, and starts the registry's goroutines
@@ -88,6 +89,9 @@ func (r *Registry) Join(ctx context.Context, group *run.Group) error {
 		session, err = r.register(ctx)
 		return err
 	}, catalog.ErrLease, meta.ErrConflict)
+	if err == nil {
+		err = r.readAbsent(ctx)
+	}
 	if err == nil {
 		err = r.Refresh(ctx)
 	}
@@ -105,6 +109,31 @@ func (r *Registry) All() []catalog.BrokerRow {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.rows
+}
+
+// EverStarted returns how many brokers have started in the cluster, including those that are down or were
+// removed. The catalog keeps their names, and a restore begins without any.
+func (r *Registry) EverStarted() int {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return len(r.started)
+}
+
+// readAbsent learns of the brokers that this one has never seen registered.
+func (r *Registry) readAbsent(ctx context.Context) error {
+	if r.EverStarted() >= catalog.MaxMembers { // More brokers give no shard more replicas.
+		return nil
+	}
+	absent, err := r.opts.Catalog.AbsentBrokers(ctx)
+	if err != nil {
+		return err
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for _, id := range absent {
+		r.started[id] = true
+	}
+	return nil
 }
 
 // Watch is [Registry.All] with a channel that is closed when the list has been read again.
@@ -173,6 +202,9 @@ func (r *Registry) replace(rows []catalog.BrokerRow) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.rows = rows
+	for _, row := range rows {
+		r.started[row.ID] = true
+	}
 	if r.changed != nil {
 		close(r.changed)
 		r.changed = nil
@@ -189,7 +221,7 @@ func (r *Registry) followBrokers(ctx context.Context) error {
 				return err
 			}
 			r.opts.Host.BrokersChanged() // Refresh does not call it, because the host then checks every shard.
-			return nil
+			return r.readAbsent(ctx)
 		},
 	}.Run(ctx)
 }

@@ -313,20 +313,17 @@ func TestRefusedPacksAreReportedAndRetried(t *testing.T) {
 // Rows: S14
 func TestS14_AShardWithoutAQuorumDelaysNoOther(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := servicetest.StartCluster(t, 1, brokertest.Slicing(servicetest.Options{Copies: 2}))
+		c := servicetest.StartCluster(t, 1, brokertest.Slicing(servicetest.Options{Copies: 1}))
 		n := c.Nodes[0]
-		alone := n.Create("logs/alone")
+		alone, stuck := n.Create("logs/alone"), n.Create("logs/stuck")
 		n.Append(alone, "0")
+		n.Append(stuck, "0")
 		other := n.Options
 		other.ID, other.FS = "b", nil
 		follower := servicetest.Start(t, other)
 		c.Nodes = append(c.Nodes, follower)
 		brokertest.AwaitBrokers(c)
-		stuck := n.Create("logs/stuck")
-		c.Append(stuck, "0")
-		c.Lead(n, stuck)
-		self, _ := n.Broker.Identity()
-		if err := n.Broker.Move(t.Context(), alone, []meta.Member{self}); err != nil {
+		if _, err := n.Broker.Hold(t.Context(), stuck, []meta.BrokerID{n.ID, follower.ID}); err != nil {
 			t.Fatal(err)
 		}
 		follower.Kill()
