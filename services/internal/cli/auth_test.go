@@ -68,7 +68,7 @@ func (s *tokenServer) issue(issuer, name, scopes string, ttl time.Duration) stri
 
 func (s *tokenServer) jwt(holder string, ttl time.Duration) string {
 	s.t.Helper()
-	issued, err := s.dial(holder).CreateJWT(s.t.Context(), nil, ttl)
+	issued, err := s.dial(holder).CreateJWT(s.t.Context(), []string{"all:*"}, ttl)
 	if err != nil {
 		s.t.Fatal(err)
 	}

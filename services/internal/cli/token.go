@@ -19,7 +19,7 @@ import (
 )
 
 const scopeHelp = `A scope is VERBS:TARGET. The verbs, separated by commas, are read, append, consume (groups and
-queues), manage (create, change, delete, trim and fence), tokens, cluster, monitor (the part of cluster
+queues), manage (create, change, close, delete, trim, fence), tokens, cluster, monitor (the part of cluster
 that changes nothing), and all. The target is:
 
   logs/app     this one stream
@@ -27,8 +27,10 @@ that changes nothing), and all. The target is:
   logs         the namespace logs and all its streams
   *            everything; the only target of cluster and monitor
 
-The scope group:logs/billing, or group:logs/billing-*, allows the groups and queues with such a name,
-and no others. A group also needs read or consume on its streams, and a queue needs consume.`
+The scope group:logs/billing, or group:logs/billing-*, allows the groups, queues and transactional ids
+with such a name, and no others, and closes them to other consumers. A group also needs read or consume
+on its streams, and a queue needs consume. Resetting, changing or deleting either needs its group
+scope, or manage on the stream.`
 
 func tokenCommand() *cobra.Command {
 	r := &remote{}
@@ -228,7 +230,7 @@ func tokenJWT(r *remote) *cobra.Command {
 	var scopes []string
 	var ttl time.Duration
 	cmd := &cobra.Command{
-		Use:   "jwt",
+		Use:   "jwt --scope VERBS:TARGET...",
 		Short: "Print a short-lived JWT for a browser or a job",
 		Long: `Print a signed JWT, which a client presents in place of a token. It takes no space in the catalog,
 cannot manage tokens, and stops working when your token is revoked.
@@ -237,6 +239,9 @@ cannot manage tokens, and stops working when your token is revoked.
 		Example: "  varve token jwt --scope read:logs/app --ttl 10m",
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
+			if len(scopes) == 0 {
+				return usage("--scope is missing: say what the JWT allows, as in --scope read:logs/app")
+			}
 			return r.call(cmd, func(c *sdk.Client) error {
 				if err := checkTTL(cmd, ttl); err != nil {
 					return err
@@ -249,7 +254,7 @@ cannot manage tokens, and stops working when your token is revoked.
 			})
 		},
 	}
-	cmd.Flags().StringArrayVar(&scopes, "scope", nil, "what the JWT allows, as VERBS:TARGET; repeat the flag for more scopes (default: what your token allows)")
+	cmd.Flags().StringArrayVar(&scopes, "scope", nil, "what the JWT allows, as VERBS:TARGET; repeat the flag for more scopes")
 	cmd.Flags().DurationVar(&ttl, "ttl", 0, "how long the JWT is valid, at most 1h (default: 15m)")
 	return cmd
 }

@@ -132,11 +132,11 @@ func TestAConnectionSeesOneNamespaceAndOnlyWhatItsTokenAllows(t *testing.T) {
 			w.Create(name, 1)
 		}
 		for scopes, want := range map[string][]string{
-			"read:*":                  {"shared"},
-			"read:shop":               {"orders", "orders-eu", "payments"},
-			"read:shop/orders":        {"orders"},
-			"read:shop/orders*":       {"orders", "orders-eu"},
-			"read:shop read:default/": {"shared"},
+			"read:*":                   {"shared"},
+			"read:shop":                {"orders", "orders-eu", "payments"},
+			"read:shop/orders":         {"orders"},
+			"read:shop/orders*":        {"orders", "orders-eu"},
+			"read:shop read:default/*": {"shared"},
 		} {
 			c := w.dial(w.Nodes[0])
 			c.login(w.token(strings.Fields(scopes)...))

@@ -221,7 +221,7 @@ func TestRevocationEndsSessionsOfAllDescendants(t *testing.T) {
 	withBrokers(t, func(t *testing.T, a, b *testBroker, root Principal) {
 		team := a.create(root, "team", "all:a", 0)
 		job := a.create(a.create(team, "ci", "all:a", 0), "job", "read:a", 0)
-		credentials := []Principal{team, job, a.jwt(job)}
+		credentials := []Principal{team, job, a.jwt(job, "read:a")}
 		var sessions []context.Context
 		for _, p := range credentials {
 			sessions = append(sessions, a.session(p), b.session(p))
@@ -270,7 +270,7 @@ func TestCutOffBroker(t *testing.T) {
 func TestJWT(t *testing.T) {
 	withBrokers(t, func(t *testing.T, a, b *testBroker, root Principal) {
 		ctx, holder := t.Context(), a.create(root, "web", "read,append,tokens:a", 0)
-		narrow, full := a.jwt(holder, "read:a/b"), a.jwt(holder)
+		narrow, full := a.jwt(holder, "read:a/b"), a.jwt(holder, "read,append,tokens:a")
 		succeeds(t, b.read(narrow))
 		fails(t, "an append", b.Authorize(ctx, narrow, action(Append, "a/b")), meta.ErrDenied)
 		fails(t, "managing tokens", b.Authorize(ctx, full, Action{Verb: Tokens}), meta.ErrDenied)
@@ -280,7 +280,7 @@ func TestJWT(t *testing.T) {
 		fails(t, "revoking its own token", err, meta.ErrDenied)
 		_, err = a.IssueJWT(ctx, holder, []string{"manage:a"}, nil)
 		fails(t, "a wider JWT", err, meta.ErrDenied)
-		_, err = a.IssueJWT(ctx, holder, nil, new(MaxJWTLifetime+time.Second))
+		_, err = a.IssueJWT(ctx, holder, []string{"read:a"}, new(MaxJWTLifetime+time.Second))
 		fails(t, "a JWT of more than an hour", err, meta.ErrInvalid)
 		if len(a.rows()) != 2 {
 			t.Errorf("the catalog has %d tokens, want 2", len(a.rows()))
@@ -302,7 +302,7 @@ func TestJWT(t *testing.T) {
 
 		// A JWT outlasts its broker, and the broker's own credentials do not.
 		time.Sleep(3 * keyLifetime)
-		issued, err := a.IssueJWT(ctx, holder, nil, new(MaxJWTLifetime))
+		issued, err := a.IssueJWT(ctx, holder, []string{"read:a"}, new(MaxJWTLifetime))
 		succeeds(t, err)
 		a.stop()
 		time.Sleep(MaxJWTLifetime - 2*time.Second)
@@ -456,7 +456,7 @@ func BenchmarkAuthorize(b *testing.B) {
 	a := openBroker(b, newStore(b))
 	succeeds(b, a.Bootstrap(b.Context(), a.dir, ""))
 	token := a.create(a.file(RootTokenFile), "job", "append:a", 0)
-	for name, p := range map[string]Principal{"token": token, "jwt": a.jwt(token)} {
+	for name, p := range map[string]Principal{"token": token, "jwt": a.jwt(token, "append:a")} {
 		b.Run(name, func(b *testing.B) {
 			b.ReportAllocs()
 			for b.Loop() {

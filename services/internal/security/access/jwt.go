@@ -40,8 +40,7 @@ type JWT struct {
 	Expires meta.Micros
 }
 
-// IssueJWT signs a JWT for the holder of a token. No scopes means all that a JWT can have, and a
-// nil lifetime selects the default.
+// IssueJWT signs a JWT for the holder of a token. A nil lifetime selects the default.
 func (a *Authority) IssueJWT(ctx context.Context, p Principal, texts []string, lifetime *time.Duration) (JWT, error) {
 	who, err := a.holder(ctx, p)
 	if err != nil {
@@ -94,11 +93,12 @@ func (s *state) parseJWT(text string, c jwt.Claims) error {
 // jwtScopes returns the scopes of a new JWT. It never has the verb tokens, because it has no row
 // under which a token could be issued.
 func (a *Authority) jwtScopes(who *identity, texts []string) (wanted scopes, err error) {
-	given := who.scopes
-	if len(texts) > 0 {
-		if given, err = parseScopes(texts); err != nil {
-			return nil, err
-		}
+	if len(texts) == 0 {
+		return nil, meta.Invalidf("a JWT needs at least one scope, such as read:logs/app")
+	}
+	given, err := parseScopes(texts)
+	if err != nil {
+		return nil, err
 	}
 	for _, s := range given {
 		if s.verbs &^= Tokens.bit(); s.verbs != 0 {

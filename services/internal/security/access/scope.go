@@ -93,8 +93,11 @@ func parseTarget(text string) (Target, error) {
 		return Target{Extent: WholeNamespace, Namespace: namespace}, err
 	}
 	prefix, starred := strings.CutSuffix(name, "*")
-	if starred || name == "" || strings.HasSuffix(name, "/") {
+	if starred {
 		return Target{StreamPrefix, namespace, prefix}, meta.ValidateNamePrefix("prefix", prefix)
+	}
+	if strings.HasSuffix(text, "/") { // A program may have appended a name that was empty.
+		return Target{}, meta.Invalidf("the name after the last / is empty: name a stream, or add * for all streams with this prefix")
 	}
 	_, err := meta.ParseStreamName(text)
 	return Target{OneStream, namespace, name}, err

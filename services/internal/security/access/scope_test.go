@@ -27,7 +27,6 @@ func TestAScopeGrantsNoMoreThanItSays(t *testing.T) {
 	objects := strings.Fields("a a/b a/bc a/b/c a/b/c/d a/c ab ab/b")
 	for target, want := range map[string]string{
 		"a/b":   "a/b",
-		"a/b/":  "a/b/c a/b/c/d",
 		"a/b/*": "a/b/c a/b/c/d",
 		"a/b*":  "a/b a/bc a/b/c a/b/c/d",
 		"a/*":   "a/b a/bc a/b/c a/b/c/d a/c",
@@ -54,7 +53,7 @@ func TestAScopeGrantsNoMoreThanItSays(t *testing.T) {
 func TestInvalidScopesAreRefused(t *testing.T) {
 	for _, text := range []string{
 		"", "read", "read:", ":a", "read,:a", "write:a", "describe:a", "peer:*", "self:*", "recover:*", "cluster:a", "read:A", "read:a*", "read:*/b",
-		"read:a/*/c", "read:a/b**", "read:a/../b", "read:a/b c", "read:/b", "read:" + meta.InternalNamespace, "read:a/" + strings.Repeat("x", 1<<20),
+		"read:a/", "read:a/b/", "read:a/*/c", "read:a/b**", "read:a/../b", "read:a/b c", "read:/b", "read:" + meta.InternalNamespace, "read:a/" + strings.Repeat("x", 1<<20),
 	} {
 		if _, err := parseScopes([]string{text}); !errors.Is(err, meta.ErrInvalid) || len(err.Error()) > 400 {
 			t.Errorf("parsing %.40q: error = %.500v, want a short invalid argument", text, err)

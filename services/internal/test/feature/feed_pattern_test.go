@@ -72,10 +72,10 @@ func TestChangeOfPatternsNeedsTheRightsOfACreation(t *testing.T) {
 				SetFeedPatterns(c.Context(), &varvev1.SetFeedPatternsRequest{Stream: feedStream, Patterns: patterns}))
 		}
 		nodetest.Refused(t, set("read:n", "mail/*"), varvev1.Reason_REASON_PERMISSION_DENIED)
-		nodetest.Refused(t, set("manage:n/all read:n/mail/", "mail/*", "chat/*"), varvev1.Reason_REASON_PERMISSION_DENIED)
-		nodetest.Refused(t, set("manage:n/all read:n/mail/", "mail*"), varvev1.Reason_REASON_PERMISSION_DENIED)
+		nodetest.Refused(t, set("manage:n/all read:n/mail/*", "mail/*", "chat/*"), varvev1.Reason_REASON_PERMISSION_DENIED)
+		nodetest.Refused(t, set("manage:n/all read:n/mail/*", "mail*"), varvev1.Reason_REASON_PERMISSION_DENIED)
 		nodetest.Refused(t, set("manage:n read:n", "a b"), varvev1.Reason_REASON_INVALID_ARGUMENT)
-		c.Must(set("manage:n/all read:n/mail/", "mail/*"))
+		c.Must(set("manage:n/all read:n/mail/*", "mail/*"))
 	})
 }
 

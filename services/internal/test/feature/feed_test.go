@@ -101,7 +101,7 @@ func TestFeedRefusesWhatWouldBreakIt(t *testing.T) {
 func TestFeedNeedsTheRightToReadAllThatItMatches(t *testing.T) {
 	nodetest.Run(t, nodetest.Options{Brokers: 1, Tokens: true}, func(t *testing.T, c *nodetest.Cluster) {
 		c.CreateNamespace("n")
-		token, err := c.Any().Client.Tokens.CreateToken(c.Context(), &varvev1.CreateTokenRequest{Scopes: []string{"manage:n/feeds/", "read:n/chat/", "read:n/one"}})
+		token, err := c.Any().Client.Tokens.CreateToken(c.Context(), &varvev1.CreateTokenRequest{Scopes: []string{"manage:n/feeds/*", "read:n/chat/*", "read:n/one"}})
 		c.Must(err)
 		for i, pattern := range []string{"chat/*", "chat/*/x", "one", "one*", "chat*", "*/chat/x", "*"} {
 			_, err := c.Any().ClientWith(token.GetSecret()).Feeds.CreateFeed(c.Context(), &varvev1.CreateFeedRequest{

@@ -95,13 +95,13 @@ func TestFoldersShowOnlyWhatATokenMayDescribe(t *testing.T) {
 			{[]string{"read:*"}, "ot", []string{"other/"}},
 			{[]string{"read:*"}, "n/", []string{"n/top", "n/u", "n/u/", "n/v/"}},
 			{[]string{"read:n"}, "n/u/ad", []string{"n/u/ada", "n/u/adam/", "n/u/ada/"}},
-			{[]string{"read:n/u/ada/"}, "", []string{"n/"}},
-			{[]string{"read:n/u/ada/"}, "n/u/", []string{"n/u/ada/"}},
-			{[]string{"read:n/u/ada/"}, "n/u/ada/", []string{"n/u/ada/1", "n/u/ada/2"}},
-			{[]string{"read:n/u/ada/"}, "n/u/bob/", nil},
+			{[]string{"read:n/u/ada/*"}, "", []string{"n/"}},
+			{[]string{"read:n/u/ada/*"}, "n/u/", []string{"n/u/ada/"}},
+			{[]string{"read:n/u/ada/*"}, "n/u/ada/", []string{"n/u/ada/1", "n/u/ada/2"}},
+			{[]string{"read:n/u/ada/*"}, "n/u/bob/", nil},
 			{[]string{"read:n/u/ada"}, "n/u/ada", []string{"n/u/ada"}},
-			{[]string{"read:n/u/eve/", "read:n/u/eve"}, "n/", nil},
-			{[]string{"read:n/v/1", "read:n/u/bob/1", "append:n/u/ada/", "read:other"}, "n/", []string{"n/u/", "n/v/"}},
+			{[]string{"read:n/u/eve/*", "read:n/u/eve"}, "n/", nil},
+			{[]string{"read:n/v/1", "read:n/u/bob/1", "append:n/u/ada/*", "read:other"}, "n/", []string{"n/u/", "n/v/"}},
 			{[]string{"read:n/u/ada", "append:n/u/ada*", "read:n/u/ada/2"}, "n/u/", []string{"n/u/ada", "n/u/adam/", "n/u/ada/"}},
 		} {
 			if got := listFolder(c, clientWithScopes(c, test.scopes...), test.prefix); !slices.Equal(got, test.want) {
@@ -157,7 +157,7 @@ func TestATokenListsOnlyTheQueuesThatItMayConsume(t *testing.T) {
 				{[]string{"consume:n"}, "a/", []string{"n/a/1", "n/a/2"}},
 				{[]string{"read:n"}, "", nil},
 				{[]string{"monitor", "consume:n/a/2"}, "", []string{"n/a/2"}},
-				{[]string{"consume:n/b", "consume:n/a/", "consume:n/a/1", "read:n/a", "consume:other"}, "", []string{"n/a/1", "n/a/2", "n/b"}},
+				{[]string{"consume:n/b", "consume:n/a/*", "consume:n/a/1", "read:n/a", "consume:other"}, "", []string{"n/a/1", "n/a/2", "n/b"}},
 			} {
 				if got := listQueueStreams(c, clientWithScopes(c, test.scopes...), test.prefix); !slices.Equal(got, test.want) {
 					t.Errorf("%s, %q lists %q as %q, want %q", state, test.scopes, test.prefix, got, test.want)

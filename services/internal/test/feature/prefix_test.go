@@ -67,7 +67,7 @@ func TestDeleteByPrefixRefusesWhatIsTooWide(t *testing.T) {
 	nodetest.Run(t, nodetest.Options{Brokers: 1, Tokens: true}, func(t *testing.T, c *nodetest.Cluster) {
 		c.Create("n/u/ada/1", 1)
 		c.Create("n/one", 1)
-		token, err := c.Any().Client.Tokens.CreateToken(c.Context(), &varvev1.CreateTokenRequest{Scopes: []string{"manage:n/u/ada/", "manage:n/one", "read:n"}})
+		token, err := c.Any().Client.Tokens.CreateToken(c.Context(), &varvev1.CreateTokenRequest{Scopes: []string{"manage:n/u/ada/*", "manage:n/one", "read:n"}})
 		c.Must(err)
 		client := c.Any().ClientWith(token.GetSecret())
 		remove := func(prefix string) error {

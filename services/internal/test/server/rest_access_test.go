@@ -70,7 +70,7 @@ func TestOnlyAReadOnlyJWTMayBeInTheURL(t *testing.T) {
 		a.want(201, "PUT s", "x", asText, bearer(w.root.Principal.Token()))
 		_, reader := w.token("read:default/s")
 		_, writer := w.token("read:default/s", "append:default/s")
-		for _, token := range []string{reader, w.jwt(writer), "nonsense"} {
+		for _, token := range []string{reader, w.jwt(writer, "read,append:default/s"), "nonsense"} {
 			if r := a.want(401, "GET s?token="+token, ""); strings.Contains(r.body, token) {
 				t.Errorf("the error %q repeats the token", r.body)
 			}
@@ -87,7 +87,7 @@ func TestRevocationEndsOnlyTheReadersOfThatToken(t *testing.T) {
 		a.want(201, "PUT s", "first", asText, root)
 		w.Lead(w.Nodes[1], w.shard("s"))
 		id, secret := w.token("read:default/s")
-		target := "s?offset=now&token=" + w.jwt(secret)
+		target := "s?offset=now&token=" + w.jwt(secret, "read:default/s")
 		revoked := a.follow(target) // It starts the feed.
 		revoked.event()
 		a.follow(target) // This client never reads.
