@@ -2,6 +2,7 @@ package api
 
 import (
 	"context"
+	"errors"
 
 	"github.com/varve-io/varve/meta"
 )
@@ -11,6 +12,15 @@ import (
 
 // HeldNames returns the names of the streams of which this broker has a shard. It does no I/O.
 func (s Server) HeldNames() []meta.StreamName { return s.core.Broker.HeldNames() }
+
+// NamespaceExists reports whether a namespace with a valid name exists.
+func (s Server) NamespaceExists(ctx context.Context, name string) (bool, error) {
+	_, err := s.core.Catalog.Namespace(ctx, name)
+	if errors.Is(err, meta.ErrNotFound) {
+		return false, nil
+	}
+	return err == nil, err
+}
 
 // EachFlatName visits the streams of a namespace that have no "/" in their names.
 func (s Server) EachFlatName(ctx context.Context, namespace string, visit func(meta.StreamName)) error {

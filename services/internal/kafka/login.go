@@ -3,6 +3,7 @@ package kafka
 import (
 	"context"
 	"crypto"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -61,7 +62,7 @@ func (c *conn) authorize(x *exchange) error {
 		return closef(reasonUnauthenticated, "the client sent %s without logging in: use SASL PLAIN with a token as the password, or OAUTHBEARER, or a certificate if the broker has --kafka-client-ca", x.route.key.Name())
 	}
 	if c.session == nil {
-		if err := c.logIn(access.Principal{}); err != nil {
+		if err := c.logIn(access.Principal{}, namespaceChoice{}); err != nil {
 			return closef(reasonUnauthenticated, "%v", err)
 		}
 	}
@@ -73,7 +74,7 @@ func (c *conn) authorize(x *exchange) error {
 
 // logIn admits a caller for as long as its credential is valid. The connection is closed then,
 // unless it has logged in again.
-func (c *conn) logIn(p access.Principal) error {
+func (c *conn) logIn(p access.Principal, choice namespaceChoice) error {
 	if p.ClaimsBroker() {
 		return meta.Errorf(meta.ErrUnauthenticated, "a broker's credential is not valid for Kafka clients: use a token")
 	}
@@ -81,7 +82,7 @@ func (c *conn) logIn(p access.Principal) error {
 	if err != nil {
 		return err
 	}
-	return c.beginSession(session, p, release)
+	return c.beginSession(session, p, choice, release)
 }
 
 func (c *conn) origin() access.Origin {
@@ -89,11 +90,10 @@ func (c *conn) origin() access.Origin {
 }
 
 // beginSession makes an admitted caller that of the connection. It calls release when that ends.
-func (c *conn) beginSession(session context.Context, p access.Principal, release func()) error {
-	visible, _, err := c.server.api.Authority().VisibleNamespaces(session, p)
-	namespace := chooseNamespace(visible, c.server.opts.Namespace)
+func (c *conn) beginSession(session context.Context, p access.Principal, choice namespaceChoice, release func()) error {
+	namespace, err := c.chooseNamespace(session, p, choice)
 	if err == nil && c.session != nil && namespace != c.login.namespace {
-		err = meta.Errorf(meta.ErrUnauthenticated, "the new token selects another namespace: open a new connection")
+		err = refuseNamespace("the new login selects another namespace: open a new connection")
 	}
 	if err != nil {
 		release()
@@ -119,15 +119,6 @@ func (c *conn) logOut() {
 	if c.login.release != nil {
 		c.login.release()
 	}
-}
-
-// chooseNamespace returns the server's namespace, unless a token has scopes only in others. Then it
-// returns the first of those by name.
-func chooseNamespace(visible []string, servers string) string {
-	if len(visible) == 0 || slices.Contains(visible, servers) {
-		return servers
-	}
-	return slices.Min(visible)
 }
 
 func (s *Server) saslHandshake(_ context.Context, c *call, r *kmsg.SASLHandshakeRequest) kmsg.Response {
@@ -175,11 +166,11 @@ func (s *Server) saslAuthenticate(ctx context.Context, c *call, r *kmsg.SASLAuth
 func (c *conn) authenticate(ctx context.Context, text string) (answer string, err error) {
 	hash, isSCRAM := scramHashes[c.login.mechanism]
 	if !isSCRAM {
-		token, err := tokenIn(c.login.mechanism, text)
+		token, choice, err := loginIn(c.login.mechanism, text)
 		if err != nil {
 			return "", err
 		}
-		return "", c.logIn(access.Bearer(token))
+		return "", c.logIn(access.Bearer(token), choice)
 	}
 	if c.login.scram == nil {
 		c.login.scram, answer, err = c.server.api.Authority().BeginSCRAM(hash, text)
@@ -189,27 +180,47 @@ func (c *conn) authenticate(ctx context.Context, text string) (answer string, er
 	if err != nil {
 		return "", err
 	}
-	if err := c.logIn(p); err != nil {
+	var choice namespaceChoice
+	if name := c.login.scram.Namespace; name != nil {
+		choice = namespaceChoice{name: *name, explicit: true}
+	}
+	err = c.logIn(p, choice)
+	if _, ok := errors.AsType[namespaceError](err); ok {
+		return "", err
+	}
+	if err != nil {
 		return "", fmt.Errorf("%w (SCRAM needs the token's id as the user, and a token that is newer than the feature stream-options)", err)
 	}
 	return answer, nil
 }
 
-// tokenIn returns the token of a client's first SASL message. Its errors do not quote the message.
-func tokenIn(mechanism, text string) (string, error) {
+// loginIn returns the token and the namespace of a client's first SASL message. Its errors do not quote the message.
+func loginIn(mechanism, text string) (token string, choice namespaceChoice, _ error) {
 	switch mechanism {
 	case mechanismPlain: // RFC 4616: the identity to act as, the user and the password.
 		if parts := strings.SplitN(text, "\x00", 4); len(parts) == 3 {
-			return parts[2], nil
+			return parts[2], choiceOfUser(parts[1]), nil
 		}
 	case mechanismOAuth: // RFC 7628: a header, and pairs of keys and values.
-		for pair := range strings.SplitSeq(text, "\x01") {
-			if scheme, token, _ := strings.Cut(pair, " "); strings.EqualFold(scheme, "auth=Bearer") {
-				return strings.TrimSpace(token), nil
+		header, pairs, _ := strings.Cut(text, "\x01")
+		if _, user, found := strings.Cut(header, ",a="); found {
+			choice = choiceOfUser(strings.TrimSuffix(user, ","))
+		}
+		hasToken := false
+		for pair := range strings.SplitSeq(pairs, "\x01") {
+			if name, found := strings.CutPrefix(pair, "namespace="); found {
+				choice = namespaceChoice{name: name, explicit: true}
+			}
+			if scheme, rest, _ := strings.Cut(pair, " "); strings.EqualFold(scheme, "auth=Bearer") {
+				token = strings.TrimSpace(rest)
+				hasToken = true
 			}
 		}
+		if hasToken {
+			return token, choice, nil
+		}
 	default:
-		return "", refuse(CodeIllegalSASLState, "SaslAuthenticate must follow SaslHandshake")
+		return "", choice, refuse(CodeIllegalSASLState, "SaslAuthenticate must follow SaslHandshake")
 	}
-	return "", refuse(CodeSASLAuthenticationFailed, "the message is not valid for SASL %s", mechanism)
+	return "", choice, refuse(CodeSASLAuthenticationFailed, "the message is not valid for SASL %s", mechanism)
 }

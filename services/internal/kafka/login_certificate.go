@@ -39,7 +39,7 @@ func (c *conn) logInByCertificate(frameSize int64) error {
 	}
 	session, p, release, err := authority.AdmitCertificate(c.ctx, chain, c.origin())
 	if err == nil {
-		err = c.beginSession(session, p, release)
+		err = c.beginSession(session, p, namespaceChoice{}, release)
 	}
 	if err != nil {
 		return closef(reasonUnauthenticated, "%v", err)

@@ -94,6 +94,9 @@ type SCRAM struct {
 	hash                       crypto.Hash
 	id, header, nonce, earlier string
 	clientNonce                string
+
+	// Namespace is the part of the user name before a "/", or nil if it has none.
+	Namespace *string
 }
 
 var errSCRAMMessage = meta.Errorf(meta.ErrUnauthenticated, "the message is not valid for SASL SCRAM")
@@ -109,10 +112,16 @@ func (a *Authority) BeginSCRAM(h crypto.Hash, message string) (_ *SCRAM, answer 
 	if !hasID || !hasNonce || fields[1] != "" && fields[1] != "a="+id {
 		return nil, "", errSCRAMMessage
 	}
+	var namespace *string
+	if before, after, found := strings.Cut(id, "/"); found {
+		namespace = &before
+		id = after
+	}
 	if id != rootID && !under(id, rootID) {
 		id = rootID + "." + id
 	}
 	s := &SCRAM{authority: a, hash: h, id: id, header: fields[0] + "," + fields[1] + ",", nonce: nonce + rand.Text(), clientNonce: nonce}
+	s.Namespace = namespace
 	answer = fmt.Sprintf("r=%s,s=%s,i=%d", s.nonce, base64.StdEncoding.EncodeToString(scramSalt(id)), scramIterations)
 	s.earlier = message[len(s.header):] + "," + answer + ","
 	return s, answer, nil
