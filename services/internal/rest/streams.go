@@ -42,7 +42,7 @@ func (c *creation) namesExpiry() bool { return c.ttl != 0 || c.expiresAt != 0 }
 // matchesExpiry reports whether a stream expires as the request asks. The namespace's default may have changed
 // since an earlier attempt.
 func (c *creation) matchesExpiry(st *api.Stream) bool {
-	inherited := st.Config.TTL == st.Namespace.DefaultTTL || strings.HasPrefix(st.Request, "http-") && strings.HasSuffix(st.Request, defaultExpiryMark)
+	inherited := st.Config.TTL == st.Namespace.DefaultTTL || strings.HasPrefix(st.Request, api.HTTPRequestPrefix) && strings.HasSuffix(st.Request, defaultExpiryMark)
 	return st.Config.ExpiresAt == c.expiresAt && (st.Config.TTL == c.ttl || inherited && !c.namesExpiry())
 }
 
@@ -63,7 +63,7 @@ func (x *exchange) create() error {
 		return err
 	}
 	sum := sha256.Sum256(body)
-	c.digest = fmt.Sprintf("http-%x-%t-", sum[:12], c.closed)
+	c.digest = fmt.Sprintf("%s%x-%t-", api.HTTPRequestPrefix, sum[:12], c.closed)
 	for attempt := 1; ; attempt++ {
 		if err = x.createNew(&c); err == nil || api.Classify(err).Class != api.ClassExists {
 			return err

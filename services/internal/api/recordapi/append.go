@@ -182,6 +182,11 @@ func (s Records) appendTo(ctx context.Context, by api.Caller, t *api.Target, r *
 			return AppendResult{}, err
 		}
 	}
+	if r.Close {
+		if err := s.authorizeClose(ctx, by, t); err != nil {
+			return AppendResult{}, err
+		}
+	}
 	id, err := chooseShard(t, r)
 	if err != nil {
 		return AppendResult{}, err

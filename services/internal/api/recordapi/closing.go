@@ -2,6 +2,7 @@ package recordapi
 
 import (
 	"context"
+	"strings"
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
@@ -50,6 +51,15 @@ func (s Records) CloseStream(ctx context.Context, by api.Caller, r CloseStreamRe
 			return st, t.Explain(err)
 		}
 	}
+}
+
+// authorizeClose guards the close of a shard, which ends the appends of all writers for ever. The protocol of streams
+// over HTTP makes it a part of an append, so the streams that it has created need no further right.
+func (s Records) authorizeClose(ctx context.Context, by api.Caller, t *api.Target) error {
+	if strings.HasPrefix(t.Request, api.HTTPRequestPrefix) {
+		return nil
+	}
+	return s.core.Authorize(ctx, by, access.Action{Verb: access.Manage, Namespace: t.Name.Namespace, Stream: t.Name.Name})
 }
 
 // noteClosed records in the catalog that an append has closed a stream's only shard. The append

@@ -2,6 +2,7 @@ package streamapi
 
 import (
 	"context"
+	"crypto/rand"
 	"errors"
 
 	"github.com/varve-io/varve/meta"
@@ -20,6 +21,7 @@ type LookupRequest struct {
 	Fresh  bool        // Do not use the broker's cache.
 	// Create, unless nil, allows a missing stream to be created, with one shard, if its namespace
 	// creates streams on this kind of use. It returns the content type, or an error for the caller.
+	// The stream counts as created over HTTP.
 	Create func() (contentType string, _ error)
 }
 
@@ -44,7 +46,7 @@ func (s Streams) Lookup(ctx context.Context, by api.Caller, r LookupRequest) (ap
 	if allowed := r.Verb == access.Append && ns.CreateOnAppend || r.Verb == access.Read && ns.CreateOnRead; !allowed {
 		return api.Stream{}, missing
 	}
-	create := catalog.CreateStream{Name: n, Shards: 1}
+	create := catalog.CreateStream{Name: n, Shards: 1, Request: api.HTTPRequestPrefix + rand.Text()}
 	if create.Config.ContentType, err = r.Create(); err != nil {
 		return api.Stream{}, err
 	}

@@ -30,10 +30,7 @@ func verbs() []verb {
 	const topic = kmsg.ACLResourceTypeTopic
 	return []verb{
 		{name: verbRead, kind: topic, operations: []kmsg.ACLOperation{kmsg.ACLOperationRead}},
-		{
-			name: verbAppend, kind: topic, operations: []kmsg.ACLOperation{kmsg.ACLOperationWrite},
-			note: "The verb append also allows closing the stream, which ends all appends to it.",
-		},
+		{name: verbAppend, kind: topic, operations: []kmsg.ACLOperation{kmsg.ACLOperationWrite}},
 		{name: verbManage, kind: topic, operations: []kmsg.ACLOperation{
 			kmsg.ACLOperationCreate, kmsg.ACLOperationDelete, kmsg.ACLOperationAlter, kmsg.ACLOperationAlterConfigs,
 		}},

@@ -121,9 +121,9 @@ func TestNotesSayOnceWhatElseAVerbAllows(t *testing.T) {
 	for rules, want := range map[string][]string{
 		"allow a read topic t":                           nil,
 		"allow a write topic t; deny a write topic *":    nil,
-		"allow a all topic t; allow b write topic u":     {"closing the stream"},
+		"allow a all topic t; allow b write topic u":     nil,
 		"allow a read group g; allow b read group h":     {"deleting the group"},
-		"allow a read group g; allow b write topic t...": {"closing the stream", "deleting the group"},
+		"allow a read group g; allow b write topic t...": {"deleting the group"},
 	} {
 		got := Translate(parseACLs(t, strings.Split(rules, ";")...), "n").Notes
 		if !slices.EqualFunc(got, want, strings.Contains) {
