@@ -13,6 +13,7 @@ import (
 	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
 	"github.com/varve-io/varve/services/internal/api/adminapi"
 	"github.com/varve-io/varve/services/internal/base/problem"
+	"github.com/varve-io/varve/services/internal/security/access"
 )
 
 // healthService answers HealthService.
@@ -81,10 +82,29 @@ func shardNameOut(id meta.ShardID) *varvev1.ShardName {
 	return &varvev1.ShardName{Stream: id.Stream.String(), Incarnation: uint64(id.Incarnation), Shard: id.Shard}
 }
 
-// readyz answers GET /readyz.
-func (s *Server) readyz(w http.ResponseWriter, _ *http.Request) {
+// readyz answers GET /readyz. It needs no token, but the warnings do, because they can name streams.
+func (s *Server) readyz(w http.ResponseWriter, r *http.Request) {
 	reasons, warnings := s.api.Monitor().Readiness()
+	if len(warnings) > 0 && !s.mayMonitor(r) {
+		warnings = []string{fmt.Sprintf("problems on this broker: %d; `varve cluster status` describes them", len(warnings))}
+	}
 	writeReadiness(w, reasons, warnings)
+}
+
+// mayMonitor reports whether a request that needs no token has the verb monitor.
+func (s *Server) mayMonitor(r *http.Request) bool {
+	authority, p := s.api.Authority(), principalIn(r.Header)
+	if !authority.Required() {
+		return true
+	}
+	if p.Token() == "" {
+		return false
+	}
+	may, err := authority.Rights(r.Context(), p)
+	if err != nil {
+		return false
+	}
+	return may(access.Action{Verb: access.Monitor})
 }
 
 // writeReadiness writes "ok" or the reasons for not being ready, and then the warnings, one on each line.

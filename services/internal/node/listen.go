@@ -117,7 +117,7 @@ func (p *ports) accept(group *run.Group, registry *prometheus.Registry, accounts
 	p.serve(group, p.listeners[0], startup, limit)
 	if len(p.listeners) > 1 {
 		mux := http.NewServeMux()
-		mux.Handle("GET /metrics", metrics)
+		mux.Handle("GET /metrics", edge.AdminMetrics(authority, registry))
 		mux.Handle("GET /healthz", probe.before(startup))
 		mux.Handle("GET /readyz", startup)
 		profiles := http.NewServeMux()
