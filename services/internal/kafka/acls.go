@@ -95,7 +95,12 @@ func groupACLs(target access.Target) []acl {
 		groups.pattern = kmsg.ACLResourcePatternTypePrefixed
 		groups.name = groupid.ID(target.Name)
 	}
-	return []acl{{groups, kmsg.ACLOperationRead}, {groups, kmsg.ACLOperationDescribe}, {groups, kmsg.ACLOperationDelete}}
+	ids := groups
+	ids.kind = kmsg.ACLResourceTypeTransactionalId
+	return []acl{
+		{groups, kmsg.ACLOperationRead}, {groups, kmsg.ACLOperationDescribe}, {groups, kmsg.ACLOperationDelete},
+		{ids, kmsg.ACLOperationWrite}, {ids, kmsg.ACLOperationDescribe},
+	}
 }
 
 func (a acl) matches(r *kmsg.DescribeACLsRequest) bool {

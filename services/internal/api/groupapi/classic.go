@@ -92,14 +92,14 @@ func (s Classic) requireFeatures(ctx context.Context, name GroupName) error {
 func (s Classic) guard(ctx context.Context, by api.Caller, name GroupName) group.Guard {
 	ctx = access.Continuing(ctx) // The authorizer then answers from memory.
 	return func(members []ClassicMember) error {
-		allowed, err := s.mayConsume(ctx, by, name.Namespace, "")
+		allowed, err := s.mayConsume(ctx, by, name, "")
 		if allowed || err != nil {
 			return err
 		}
 		streams, known := group.Subscriptions(members)
 		allowed = known && len(streams) > 0 || s.hasScopeFor(ctx, by, name)
 		for i := 0; allowed && i < len(streams); i++ {
-			allowed, err = s.mayConsume(ctx, by, name.Namespace, streams[i])
+			allowed, err = s.mayConsume(ctx, by, name, streams[i])
 		}
 		if allowed || err != nil {
 			return err

@@ -49,7 +49,7 @@ func (s Classic) resolvePositions(ctx context.Context, by api.Caller, name Group
 	}
 	streams, _ = api.InParallel(len(names), func(i int) (state group.StreamState, _ error) { // No call returns an error.
 		wanted := byStream[names[i]]
-		t, err := s.findPositions(ctx, by, name.Stream(names[i]), wanted, fresh)
+		t, err := s.findPositions(ctx, by, name, names[i], wanted, fresh)
 		for _, at := range wanted {
 			if at.Err = err; err == nil && at.excludes(&t) {
 				at.Err = &api.StreamDeleted{Stream: t.Name, Asked: at.Incarnation, Current: t.Incarnation}
@@ -64,11 +64,15 @@ func (s Classic) resolvePositions(ctx context.Context, by api.Caller, name Group
 	return slices.DeleteFunc(streams, func(s group.StreamState) bool { return s.Name == "" })
 }
 
-func (s Classic) findPositions(ctx context.Context, by api.Caller, name meta.StreamName, wanted []*ClassicPosition, fresh bool) (api.Target, error) {
+func (s Classic) findPositions(ctx context.Context, by api.Caller, of GroupName, stream string, wanted []*ClassicPosition, fresh bool) (api.Target, error) {
+	name := of.Stream(stream)
 	if err := name.Validate(); err != nil {
 		return api.Target{}, err
 	}
 	if err := s.core.Authorize(ctx, by, access.Action{Verb: access.Consume, Namespace: name.Namespace, Stream: name.Name}); err != nil {
+		return api.Target{}, err
+	}
+	if err := s.core.AuthorizeGroupOn(ctx, by, name, of.Group); err != nil {
 		return api.Target{}, err
 	}
 	ctx, cancel := context.WithTimeout(ctx, api.ShardCallTimeout)
@@ -158,6 +162,15 @@ func (s Classic) CommitIn(ctx context.Context, by api.Caller, caller ClassicCall
 
 func (s Classic) commit(ctx context.Context, by api.Caller, caller ClassicCaller, positions []ClassicPosition, join *transactionapi.JoinTransactionRequest, fresh bool) error {
 	streams := s.resolvePositions(ctx, by, caller.Group, positions, fresh)
+	if len(streams) > 0 && caller.Generation < 0 && join == nil {
+		reset, err := s.hasHadMembers(ctx, caller.Group)
+		if err != nil {
+			return err
+		}
+		if reset {
+			streams = s.keepOwned(ctx, by, caller.Group, streams, positions)
+		}
+	}
 	if len(streams) == 0 {
 		return nil
 	}
@@ -270,7 +283,7 @@ func (s Classic) allShards(ctx context.Context, by api.Caller, g *group.Group) (
 		return nil, err
 	}
 	targets, err := api.InParallel(len(names), func(i int) (api.Target, error) {
-		t, err := s.findPositions(ctx, by, g.Name.Stream(names[i]), nil, true)
+		t, err := s.findPositions(ctx, by, g.Name, names[i], nil, true)
 		if api.IsGone(err) {
 			return api.Target{}, nil
 		}
@@ -299,6 +312,7 @@ func (s Classic) DeletePositions(ctx context.Context, by api.Caller, name GroupN
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), api.CoordinatorTimeout)
 	defer cancel()
 	streams := s.resolvePositions(ctx, by, name, positions, true)
+	streams = s.keepOwned(ctx, by, name, streams, positions)
 	inUse := map[string]error{}
 	t, err := s.coordinator.TicketIf(ctx, name, func(g *group.Group) error {
 		if _, known := group.Subscriptions(g.ClassicMembers()); !known {

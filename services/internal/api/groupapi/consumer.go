@@ -113,6 +113,9 @@ func (c *state) authorizeGroup(ctx context.Context, by api.Caller, ref GroupRef)
 		if stream.Namespace != name.Namespace {
 			return name, nil, meta.Invalidf("group %s cannot read stream %s, which is in another namespace: use the group %s/%s", name, stream, stream.Namespace, name.Group)
 		}
+		if err := c.core.AuthorizeGroupOn(ctx, by, stream, name.Group); err != nil {
+			return name, nil, err
+		}
 		streams = append(streams, stream.Name)
 	}
 	return name, streams, nil

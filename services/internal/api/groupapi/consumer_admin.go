@@ -65,14 +65,21 @@ func classicMemberOf(g *group.Group, m *group.ClassicMember, streams []string) M
 	return out
 }
 
-// mayConsume reports whether the caller may consume a stream or, if the name is empty, the whole
+// mayConsume reports whether the caller may consume a stream in a group or, if the stream is empty, the whole
 // namespace. It charges no quota, so a namespace that is over its own cannot fail a list of all groups.
-func (c *state) mayConsume(ctx context.Context, by api.Caller, namespace, stream string) (bool, error) {
-	err := c.core.Authorize(ctx, by, access.Action{Verb: access.Consume, Namespace: namespace, Stream: stream})
+func (c *state) mayConsume(ctx context.Context, by api.Caller, name group.Name, stream string) (bool, error) {
+	err := c.core.Authorize(ctx, by, access.Action{Verb: access.Consume, Namespace: name.Namespace, Stream: stream})
 	if errors.Is(err, meta.ErrDenied) {
 		return false, nil
 	}
-	return err == nil, err
+	if err != nil {
+		return false, err
+	}
+	rights, err := c.core.Authority.GroupRights(ctx, by.Principal, name.Namespace)
+	if err != nil {
+		return false, err
+	}
+	return rights.MayUseOn(stream, name.Group), nil
 }
 
 // hasScopeFor reports whether a group scope of the caller includes a group.
@@ -89,13 +96,13 @@ func (c *state) consumable(ctx context.Context, by api.Caller, g *group.Group) (
 		return nil, false, nil
 	}
 	if g.Classic != nil {
-		if whole, err = c.mayConsume(ctx, by, g.Name.Namespace, ""); err != nil {
+		if whole, err = c.mayConsume(ctx, by, g.Name, ""); err != nil {
 			return nil, false, err
 		}
 	}
 	names := g.StreamNames()
 	for _, name := range names {
-		if ok, err := c.mayConsume(ctx, by, g.Name.Namespace, name); err != nil {
+		if ok, err := c.mayConsume(ctx, by, g.Name, name); err != nil {
 			return nil, false, err
 		} else if ok {
 			streams = append(streams, name)
@@ -200,6 +207,9 @@ func (s Consumers) Delete(ctx context.Context, by api.Caller, r GroupRef) (posit
 	}
 	shards := s.progressOfAll(ctx, by, sel.name, sel.targets)
 	if err := sel.requireExists(shards); err != nil {
+		return 0, err
+	}
+	if err := s.authorizeDelete(ctx, by, &sel); err != nil {
 		return 0, err
 	}
 	if len(r.Streams) == 0 { // The coordinator also knows the streams on which a queue has refused the group's commits.

@@ -240,13 +240,16 @@ func (s Consumers) StampCommits(ctx context.Context, by api.Caller, r StampReque
 
 // admitOutsideCommit refuses a commit without a member while members read the stream. Only a
 // position that a member has stamped is worth a call to the coordinator, so a group that never
-// had members does not depend on one.
+// had members does not depend on one. After members, such a commit is a reset, which only an owner may make.
 func (c *state) admitOutsideCommit(ctx context.Context, by api.Caller, id meta.ShardID, commit *broker.Commit) error {
 	if !c.catalog.Enabled(catalog.FeatureGroupState) {
 		return nil
 	}
 	stored, err := c.broker.Positions(ctx, id, commit.Group)
 	if err != nil || len(stored.Groups) == 0 || stored.Groups[0].Stamp == (Stamp{}) {
+		return err
+	}
+	if err := c.core.AuthorizeGroupOwner(ctx, by, id.Stream, commit.Group); err != nil {
 		return err
 	}
 	stamps, err := Consumers{c}.StampCommits(ctx, by.WithForwarding(), StampRequest{

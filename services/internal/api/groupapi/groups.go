@@ -62,7 +62,7 @@ func (s Groups) commitPositions(ctx context.Context, by api.Caller, r CommitRequ
 	if err != nil {
 		return nil, err
 	}
-	if err := s.core.AuthorizeGroup(ctx, by, t.Name.Namespace, r.Group); err != nil {
+	if err := s.core.AuthorizeGroupOn(ctx, by, t.Name, r.Group); err != nil {
 		return nil, err
 	}
 	var highest uint32
@@ -76,6 +76,11 @@ func (s Groups) commitPositions(ctx context.Context, by api.Caller, r CommitRequ
 		return nil, err
 	}
 	r.noteReset(ctx, t.Name)
+	if r.Rewind || slices.ContainsFunc(r.Commits, func(c Commit) bool { return c.Forget }) {
+		if err := s.core.AuthorizeGroupOwner(ctx, by, t.Name, r.Group); err != nil {
+			return nil, err
+		}
+	}
 	if len(r.Commits) > 1 {
 		defer s.wakeForCommits(ctx, t.StreamRow, r)()
 	}
@@ -236,11 +241,11 @@ func (s Groups) listPositions(ctx context.Context, by api.Caller, r PositionsReq
 		if err := meta.ValidateGroup(group); err != nil {
 			return nil, err
 		}
-		if err := s.core.AuthorizeGroup(ctx, by, t.Name.Namespace, group); err != nil {
+		if err := s.core.AuthorizeGroupOn(ctx, by, t.Name, group); err != nil {
 			return nil, err
 		}
 	}
-	usable, err := s.core.GroupFilter(ctx, by, t.Name.Namespace)
+	usable, err := s.core.GroupFilterOn(ctx, by, t.Name)
 	if err != nil {
 		return nil, err
 	}

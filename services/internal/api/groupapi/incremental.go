@@ -100,7 +100,7 @@ func (s Classic) requireConsumer(ctx context.Context, by api.Caller, name GroupN
 // subscribed returns the existing streams of a subscription, and renews their TTL.
 func (s Classic) subscribed(ctx context.Context, by api.Caller, name GroupName, names []string, changed bool) ([]group.StreamState, error) {
 	streams, err := api.InParallel(len(names), func(i int) (group.StreamState, error) {
-		t, err := s.findPositions(ctx, by, name.Stream(names[i]), nil, changed)
+		t, err := s.findPositions(ctx, by, name, names[i], nil, changed)
 		if err == nil {
 			err = s.core.Renew(ctx, &t)
 		}

@@ -56,6 +56,9 @@ func (s Queues) jobOfCopy(ctx context.Context, by api.Caller, r JobRequest) (job
 		if o.id.Stream, err = s.sourceOf(ctx, &row, r.Source, asked); err != nil {
 			return err
 		}
+		if err := s.authorizeJob(ctx, by, q, r.Op, o.id.Stream); err != nil {
+			return err
+		}
 		copied, err := o.findCopy(ctx)
 		if err != nil {
 			return err

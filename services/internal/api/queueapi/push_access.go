@@ -21,7 +21,26 @@ func (c Service) AuthorizeQueueDelete(ctx context.Context, by api.Caller, q queu
 	if err := c.core.AuthorizeQueue(ctx, by, q.Stream, q.Group); err != nil {
 		return err
 	}
+	if err := c.core.AuthorizeGroupOwner(ctx, by, q.Stream, q.Group); err != nil {
+		return err
+	}
 	return c.authorizePushIf(ctx, by, q, func(s QueueShard) bool { return s.Push.URL != "" })
+}
+
+// authorizeJob guards the cancellation and the retry of a job. Besides the queue's owners, they are open to those who
+// may append to the job's stream, so that an application can withdraw the jobs that it has submitted.
+func (c *state) authorizeJob(ctx context.Context, by api.Caller, q queue.Ref, op QueueOp, source meta.StreamName) error {
+	if op == LookUpJob {
+		return nil
+	}
+	may, err := c.core.Authority.Rights(ctx, by.Principal)
+	if err != nil {
+		return err
+	}
+	if may(access.Action{Verb: access.Append, Namespace: source.Namespace, Stream: source.Name}) {
+		return nil
+	}
+	return c.core.AuthorizeGroupOwner(ctx, by, q.Stream, q.Group)
 }
 
 // authorizeResume guards the end of a pause, which may be that of a restore.

@@ -78,7 +78,7 @@ func (s Transactions) authorizeID(ctx context.Context, by api.Caller, id string)
 }
 
 // authorizeProducer authorizes a request of a producer. The verb read with a group scope is not enough, because
-// no scope names transactional ids, and a client that takes an id fences its producer.
+// a client that takes an id fences its producer.
 func (s Transactions) authorizeProducer(ctx context.Context, by api.Caller, producer TransactionProducer) (transaction.Caller, error) {
 	name, may, err := s.authorizeID(ctx, by, producer.Name)
 	if err != nil {
@@ -86,6 +86,9 @@ func (s Transactions) authorizeProducer(ctx context.Context, by api.Caller, prod
 	}
 	if a := s.core.Authority; !a.AllowsSome(ctx, by.Principal, access.Append, name.Namespace) && !a.AllowsSome(ctx, by.Principal, access.Work, name.Namespace) {
 		return transaction.Caller{}, meta.Errorf(meta.ErrDenied, "a transaction needs a token that may append or consume in namespace %s", name.Namespace)
+	}
+	if err := s.core.AuthorizeTransactionalID(ctx, by, name.Namespace, name.ID); err != nil {
+		return transaction.Caller{}, err
 	}
 	return transaction.Caller{Name: name, Producer: producer.ProducerEpoch, Guard: guardOf(may, access.Append, access.Consume)}, s.requireTransactions(ctx)
 }

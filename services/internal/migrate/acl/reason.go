@@ -22,7 +22,7 @@ func (h rights) whyUntranslated(r rule) string {
 	case kmsg.ACLResourceTypeCluster:
 		return h.whyNotOnCluster(r)
 	case kmsg.ACLResourceTypeTransactionalId:
-		return "No scope names transactional ids. A token that may append in the namespace can use any of them."
+		return "Group scopes also cover transactional ids. If the token has any, add one for these ids, unless they begin with the name of its group and a hyphen."
 	}
 	return "Varve has no such resource."
 }

@@ -52,8 +52,9 @@ type Authority struct {
 	reading   chan struct{}             // Held while the state is compared or replaced.
 	writing   chan struct{}             // Held during a change, so that local changes do not conflict.
 
-	jwts  jwtCache
-	audit auditLog
+	jwts      jwtCache
+	audit     auditLog
+	ruleFiles []*ruleFile
 
 	mu    sync.Mutex
 	calls map[*call]*state // The calls in progress, each with the state that last allowed it.
@@ -90,6 +91,12 @@ func New(o Options) *Authority {
 	a.key = catalog.BrokerKey{
 		ID: digestOf(string(public)).String()[:16], Broker: o.Broker, Public: public,
 		PeerHash: digestOf(a.peerSecret).String(), RecoveryHash: digestOf(a.recoveryKey).String(),
+	}
+	if o.Providers != nil {
+		a.ruleFiles = append(a.ruleFiles, &ruleFile{RuleFile: o.Providers.Rules()})
+	}
+	if o.Certificates != nil {
+		a.ruleFiles = append(a.ruleFiles, &ruleFile{RuleFile: o.Certificates.Rules()})
 	}
 	for _, reason := range []string{reasonMissing, reasonInvalid, reasonExpired, reasonDisabled, reasonDenied, reasonCutOff} {
 		a.refusals.WithLabelValues(reason)

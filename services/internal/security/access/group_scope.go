@@ -118,6 +118,9 @@ func (a *Authority) denyGroup(who *identity, action Action) error {
 	if who.scopes.limitGroups() {
 		return a.denied("%s may use only the groups and queues of its group scopes: use a token with the scope group:%s", who, action.target())
 	}
+	if a.isReserved(action.Namespace, action.Stream) {
+		return a.denied("%s is not allowed to use %s, because a group scope reserves that name: choose another name, or use a token with the scope group:%[2]s or with manage on the stream", who, action.target())
+	}
 	return a.denied("%s has no group scope, which namespace %s requires: use a token with the scope group:%s", who, action.Namespace, action.target())
 }
 
@@ -127,6 +130,10 @@ type GroupRights struct {
 	namespace string
 	scopes    scopes
 	exempt    bool // The caller has every right without any scope.
+
+	// These are nil in the rights of a [Token], which support only HasScopeFor and Unrestricted.
+	authority *Authority
+	who       *identity
 }
 
 // GroupRights returns the rights of an admitted caller. A nil Authority allows every group.
@@ -138,7 +145,7 @@ func (a *Authority) GroupRights(ctx context.Context, p Principal, namespace stri
 	if err != nil {
 		return GroupRights{}, err
 	}
-	return GroupRights{namespace: namespace, scopes: who.scopes, exempt: who.kind == kindPeer}, nil
+	return GroupRights{namespace: namespace, scopes: who.scopes, exempt: who.kind == kindPeer, authority: a, who: who}, nil
 }
 
 // GroupRights returns the token's rights in a namespace.

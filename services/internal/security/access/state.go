@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/varve-io/varve/meta"
@@ -73,6 +74,9 @@ type state struct {
 	secrets  map[index]*identity  // All credentials except JWTs.
 	keys     map[string]ed25519.PublicKey
 	supplied []string
+
+	reserve  sync.Once // It fills in reserved at the first use.
+	reserved reservations
 }
 
 func newState(set catalog.TokenSet) *state {

@@ -37,6 +37,9 @@ func New(source *certs.Source, rulesPath string, checkScopes func([]string) erro
 // Run reloads the rules until ctx ends.
 func (v *Verifier) Run(ctx context.Context, logger *slog.Logger) { v.rules.Follow(ctx, logger) }
 
+// Rules returns the file of rules.
+func (v *Verifier) Rules() *oidc.RuleFile { return v.rules }
+
 // Problems says why the file of rules cannot be used, if that is so.
 func (v *Verifier) Problems() []problem.Problem { return v.rules.Problems() }
 

@@ -24,6 +24,7 @@ type RuleFile struct {
 	parse   func(text string) ([]Rule, error)
 	loaded  fileContent // After OpenRules, only Follow uses it.
 	rules   atomic.Pointer[[]Rule]
+	scopes  atomic.Pointer[[]string]
 	problem atomic.Pointer[string] // Nil while the rules are those of the file.
 }
 
@@ -54,11 +55,20 @@ func (f *RuleFile) load(content fileContent) error {
 		return errors.New(content.failure)
 	}
 	rules, err := f.parse(content.text)
-	if err == nil {
-		f.rules.Store(&rules)
+	if err != nil {
+		return err
 	}
-	return err
+	var scopes []string
+	for _, rule := range rules {
+		scopes = append(scopes, rule.Scopes...)
+	}
+	f.scopes.Store(&scopes)
+	f.rules.Store(&rules)
+	return nil
 }
+
+// Scopes returns the scopes of all rules. The pointer changes only when the rules do.
+func (f *RuleFile) Scopes() *[]string { return f.scopes.Load() }
 
 // Problems says why the file cannot be used, if that is so.
 func (f *RuleFile) Problems() []problem.Problem {

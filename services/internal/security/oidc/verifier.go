@@ -86,6 +86,9 @@ func (v *Verifier) Run(ctx context.Context) {
 	running.Wait()
 }
 
+// Rules returns the file of rules.
+func (v *Verifier) Rules() *RuleFile { return v.opts.Rules }
+
 // Problems lists the providers that cannot be reached, and a file of rules that cannot be used.
 func (v *Verifier) Problems() (list []problem.Problem) {
 	add := func(kind problem.Kind, text *string) {

@@ -189,6 +189,7 @@ func TestListsShowOnlyTheGroupsOfAToken(t *testing.T) {
 		unscoped := w.token("consume:default")
 		check(unscoped, "mine", "theirs")
 		check(w.token("consume:default", "group:default/mine"), "mine")
+		check(unscoped, "theirs")
 		w.require(true)
 		check(unscoped)
 		check(c.RootToken, "mine", "theirs")
@@ -208,7 +209,7 @@ func TestNoTokenOrJWTEscapesTheGroupScopesOfItsIssuer(t *testing.T) {
 		}
 		child, err := issuer.CreateToken(c.Context(), &varvev1.CreateTokenRequest{Scopes: []string{"consume:default", "group:default/team-a"}})
 		c.Must(err)
-		jwt, err := issuer.CreateJwt(c.Context(), &varvev1.CreateJwtRequest{})
+		jwt, err := issuer.CreateJwt(c.Context(), &varvev1.CreateJwtRequest{Scopes: []string{"all:default", "group:default/team-*"}})
 		c.Must(err)
 		for kind, token := range map[string]string{"token": child.GetSecret(), "JWT": jwt.GetJwt()} {
 			if own, other := w.mayCommit(c.Any(), token, "team-a"), w.mayCommit(c.Any(), token, "other"); !own || other {
@@ -293,7 +294,7 @@ func TestOnlyTheVerbConsumeChangesAQueue(t *testing.T) {
 		c.Must(commit(reader, "readers", forget))
 		c.Must(commit(reader, "readers", move))
 		c.Must(remove(reader, "readers"))
-		c.Must(commit(c.Any().ClientWith(w.token("consume:n/*")), "workers", move))
+		c.Must(commit(c.Any().ClientWith(w.token("consume:n/*", "group:n/*")), "workers", move))
 		c.Must(remove(c.Any().ClientWith(w.token("consume,manage:n/*", "group:n/workers")), "workers"))
 	})
 }
@@ -336,12 +337,12 @@ func TestAReaderWithAGroupScopeCannotFenceAProducer(t *testing.T) {
 			TransactionProducer: transactionapi.TransactionProducer{Name: "default/id"}, TransactionSettings: transactionapi.TransactionSettings{Timeout: time.Minute},
 		}
 		for scopes, want := range map[string]error{
-			"append:default/orders":                     nil,
-			"consume:default/orders":                    nil,
-			"consume:default/orders group:default/mine": nil,
-			"read:default/orders":                       meta.ErrDenied,
-			"read:default/orders group:default/mine":    meta.ErrDenied,
-			"read:* group:*":                            meta.ErrDenied,
+			"append:default/orders":                  nil,
+			"consume:default/orders":                 nil,
+			"consume:default/orders group:default/*": nil,
+			"read:default/orders":                    meta.ErrDenied,
+			"read:default/orders group:default/mine": meta.ErrDenied,
+			"read:* group:*":                         meta.ErrDenied,
 		} {
 			by := api.Caller{Principal: access.Bearer(w.token(strings.Fields(scopes)...))}
 			if _, err := c.Any().API.Transactions.Init(c.Context(), by, request); !errors.Is(err, want) {
@@ -355,7 +356,7 @@ func TestEveryBrokerFollowsTheRequirementOfGroupScopes(t *testing.T) {
 	nodetest.Run(t, nodetest.Options{Brokers: 3, Tokens: true}, func(t *testing.T, c *nodetest.Cluster) {
 		w := scopeWorld{c}
 		c.Create("default/orders", 1)
-		unscoped, scoped := w.token("consume:default"), w.token("consume:default", "group:default/g")
+		unscoped, scoped := w.token("consume:default"), w.token("consume:default", "group:default/*")
 		for _, required := range []bool{false, true, false} {
 			w.require(required)
 			c.Settle()
@@ -429,7 +430,7 @@ func TestGroupScopesSurviveARestore(t *testing.T) {
 				w = scopeWorld{next}
 				_, err = next.Any().Client.Tokens.EnableToken(next.Context(), &varvev1.EnableTokenRequest{Recursive: true})
 				next.Must(err)
-				got := []bool{w.mayCommit(next.Any(), scoped, "g"), w.mayCommit(next.Any(), scoped, "other"), w.mayCommit(next.Any(), unscoped, "g")}
+				got := []bool{w.mayCommit(next.Any(), scoped, "g"), w.mayCommit(next.Any(), scoped, "other"), w.mayCommit(next.Any(), unscoped, "other")}
 				if !slices.Equal(got, []bool{true, false, false}) {
 					t.Errorf("commits to the scope's group, to another, and without a scope are allowed = %v, want only the first", got)
 				}

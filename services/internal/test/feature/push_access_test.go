@@ -29,7 +29,7 @@ func TestPushIsNeitherResumedNorRemovedWithoutManage(t *testing.T) {
 		_, err := brokertest.Undelete(t, c.Any().Broker, snapshot, jobsStream, jobsStream, false)
 		w.ok(err)
 		c.Append(c.Shard(jobsStream, 0), "job")
-		token, err := c.Any().Client.Tokens.CreateToken(w.ctx, &varvev1.CreateTokenRequest{Scopes: []string{"consume:n"}})
+		token, err := c.Any().Client.Tokens.CreateToken(w.ctx, &varvev1.CreateTokenRequest{Scopes: []string{"consume:n", "group:n/workers"}})
 		w.ok(err)
 		resume := &varvev1.ConfigureQueueRequest{Stream: jobsStream, Group: "workers", Settings: &varvev1.QueueSettings{Paused: new(false)}}
 		remove := &varvev1.DeleteQueueRequest{Stream: jobsStream, Group: "workers"}
@@ -71,9 +71,9 @@ func TestPushGuardAllowsTheDeleteOfAGroupThatIsPartlyAQueue(t *testing.T) {
 	})
 }
 
-// consumerOn returns a client whose token has only the verb "consume".
+// consumerOn returns a client whose token owns the queue, and lacks the verb "manage".
 func (w *pushWorld) consumerOn(n *nodetest.Node) *nodetest.Client {
-	token, err := n.Client.Tokens.CreateToken(w.ctx, &varvev1.CreateTokenRequest{Scopes: []string{"consume:n"}})
+	token, err := n.Client.Tokens.CreateToken(w.ctx, &varvev1.CreateTokenRequest{Scopes: []string{"consume:n", "group:n/workers"}})
 	w.ok(err)
 	return n.ClientWith(token.GetSecret())
 }
