@@ -68,8 +68,8 @@ func (q *Queue) op(verb string) string {
 // A test can pass a Job literal to a handler. If it has no Receipt, its methods do nothing and succeed.
 type Job struct {
 	Record
-	// ID identifies the record in this queue. It stays the same in retries, and after a redrive, a reset or a
-	// restore, so store it with the result of work that must not be done twice. Servers up to 0.4.0 leave it empty.
+	// ID identifies the record in this queue. It stays the same in retries, and after a redrive, a reset, an
+	// undelete or a restore, so store it with the result of work that must not be done twice. Servers up to 0.4.0 leave it empty.
 	ID       string
 	Attempt  int           // 1 plus the number of failed attempts.
 	Redriven bool          // The record was a dead letter before.
@@ -92,11 +92,13 @@ func (q *Queue) Receive(ctx context.Context, limit int, wait time.Duration) ([]*
 	return q.receive(ctx, limit, wait, new(uint64))
 }
 
-// receive is Receive in one incarnation. If that is 0, receive sets it.
+// receive is Receive in one incarnation. If that is 0, receive sets it, and creates the queue if necessary.
 func (q *Queue) receive(ctx context.Context, limit int, wait time.Duration, incarnation *uint64) ([]*Job, error) {
 	for deadline := time.Now().Add(wait); ; {
-		r, err := call(ctx, q.client, q.op("receive from"), always,
-			&varvev1.ReceiveRequest{Stream: q.stream, Incarnation: optional(*incarnation), Group: q.group, MaxRecords: uint32(limit), Worker: q.worker},
+		request := &varvev1.ReceiveRequest{
+			Stream: q.stream, Incarnation: optional(*incarnation), Group: q.group, MaxRecords: uint32(limit), Worker: q.worker, MustExist: *incarnation != 0,
+		}
+		r, err := call(ctx, q.client, q.op("receive from"), always, request,
 			func(e *endpoint, ctx context.Context, r *varvev1.ReceiveRequest) (*varvev1.ReceiveResponse, error) {
 				r.Wait = e.pollWait(min(max(time.Until(deadline), 0), maxQueueWait))
 				return e.queues.Receive(ctx, r)

@@ -18,7 +18,7 @@ type QueueSettings struct {
 	// Lease is how long a worker may hold a job without extending it: 100 ms to 12 h, by default 30 s.
 	Lease time.Duration
 	// MaxAttempts is the number of failed attempts after which a record becomes a dead letter: 1 to
-	// 1000, by default 5. Setting it turns probing off, unless OutageGrace is set too.
+	// 1000, by default 10. With the default back-off, those last about an hour.
 	MaxAttempts int
 	// MaxUnfinished limits the records of a shard that were delivered and are not finished: 1 to
 	// 100,000, by default 10,000. At the limit, new records wait.
@@ -52,15 +52,24 @@ type QueueSettings struct {
 	ExpireJobs, KeepJobs bool
 }
 
-// Configure creates the queue or changes its settings. A zero field keeps its value. It returns
-// all settings.
+// Configure creates the queue or changes its settings for all workers. A zero field keeps its value. It returns
+// all settings. The start of a worker should use [Queue.Ensure] instead.
 func (q *Queue) Configure(ctx context.Context, s QueueSettings) (QueueSettings, error) {
-	op := q.op("configure")
+	return q.apply(ctx, q.op("configure"), s, varvev1.ConfigureMode_CONFIGURE_MODE_UNSPECIFIED)
+}
+
+// Ensure creates the queue with the given settings, and never changes a queue that exists. If that differs in a field
+// which is not zero, the error is [ErrExists] and names the setting. It returns all settings.
+func (q *Queue) Ensure(ctx context.Context, s QueueSettings) (QueueSettings, error) {
+	return q.apply(ctx, q.op("open"), s, varvev1.ConfigureMode_CONFIGURE_MODE_ENSURE)
+}
+
+func (q *Queue) apply(ctx context.Context, op string, s QueueSettings, mode varvev1.ConfigureMode) (QueueSettings, error) {
 	settings, err := s.message(op)
 	if err != nil {
 		return QueueSettings{}, err
 	}
-	settings, err = q.configure(ctx, op, settings)
+	settings, err = q.configure(ctx, op, settings, mode)
 	return QueueSettings{
 		Lease: settings.GetLease().AsDuration(), MaxAttempts: int(settings.GetMaxAttempts()), MaxUnfinished: int(settings.GetMaxUnfinished()),
 		JobTimeout: settings.GetJobTimeout().AsDuration(), Ordered: settings.GetOrdered(),
@@ -112,8 +121,8 @@ func removable(d time.Duration) *durationpb.Duration {
 	return durationpb.New(max(d, 0))
 }
 
-func (q *Queue) configure(ctx context.Context, op string, want *varvev1.QueueSettings) (*varvev1.QueueSettings, error) {
-	r, err := call(ctx, q.client, op, always, &varvev1.ConfigureQueueRequest{Stream: q.stream, Group: q.group, Settings: want},
+func (q *Queue) configure(ctx context.Context, op string, want *varvev1.QueueSettings, mode varvev1.ConfigureMode) (*varvev1.QueueSettings, error) {
+	r, err := call(ctx, q.client, op, always, &varvev1.ConfigureQueueRequest{Stream: q.stream, Group: q.group, Settings: want, Mode: mode},
 		func(e *endpoint, ctx context.Context, r *varvev1.ConfigureQueueRequest) (*varvev1.ConfigureQueueResponse, error) {
 			return e.queues.ConfigureQueue(ctx, r)
 		})
@@ -142,7 +151,7 @@ func (q *Queue) Resume(ctx context.Context) error { return q.setPaused(ctx, "res
 func (q *Queue) setPaused(ctx context.Context, verb string, paused bool) error {
 	_, err := q.Describe(ctx) // A misspelled name must not create a queue.
 	if err == nil {
-		_, err = q.configure(ctx, q.op(verb), &varvev1.QueueSettings{Paused: &paused})
+		_, err = q.configure(ctx, q.op(verb), &varvev1.QueueSettings{Paused: &paused}, varvev1.ConfigureMode_CONFIGURE_MODE_UNSPECIFIED)
 	}
 	return err
 }
@@ -167,8 +176,8 @@ func (q *Queue) Describe(ctx context.Context) (*varvev1.DescribeQueueResponse, e
 		})
 }
 
-// Delete deletes the queue and its dead letters. Stop its workers first: they would create it
-// again, and process the stream from its first record.
+// Delete deletes the queue and its dead letters. Its running workers end with [ErrNotFound]. A worker that
+// starts later creates a new queue, which begins at the stream's first record.
 func (q *Queue) Delete(ctx context.Context) error {
 	_, err := call(ctx, q.client, q.op("delete"), certain, &varvev1.DeleteQueueRequest{Stream: q.stream, Group: q.group},
 		func(e *endpoint, ctx context.Context, r *varvev1.DeleteQueueRequest) (*varvev1.DeleteQueueResponse, error) {

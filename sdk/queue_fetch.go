@@ -107,8 +107,11 @@ func (w *worker) fetch(ctx context.Context) error {
 
 // receive implements [WorkOptions.WaitForStream].
 func (w *worker) receive(ctx context.Context, limit int, wait time.Duration, incarnation *uint64) (jobs []*Job, err error) {
-	if !w.WaitForStream || *incarnation != 0 {
+	if *incarnation != 0 {
 		return w.queue.receive(ctx, limit, wait, incarnation)
+	}
+	if !w.WaitForStream { // The request does not wait, or it would create the queue again if that is deleted meanwhile.
+		return w.queue.receive(ctx, limit, 0, incarnation)
 	}
 	// The request does not wait, or a stream that is deleted meanwhile would look like one that never existed.
 	err = awaitStream(ctx, w.OnError, func() (err error) {

@@ -16,7 +16,7 @@ type WorkOptions struct {
 	// Concurrency is the number of jobs that are handled at once. The default is 1.
 	Concurrency int
 	// RetryDelay returns the delay after a failed attempt, numbered from 1. The default is the queue's
-	// back-off or, if it has none, 250 ms, doubled for each further attempt up to a minute.
+	// back-off or, if it has none, 250 ms, four times as long for each further attempt, up to 20 minutes.
 	RetryDelay func(attempt int) time.Duration
 	// Limit, if positive, makes Work return after it has handled that many jobs.
 	Limit int
@@ -86,7 +86,7 @@ func (v *verdict) Unwrap() error { return v.err }
 // The handler's context ends with ctx, after the job timeout, and if the job's lease is lost. When ctx ends, Work
 // waits for the running handlers, returns the jobs that were not finished without counting an
 // attempt, and returns nil. It retries while the cluster is unavailable. It returns an error if
-// the stream is deleted, the client is closed, or the queue cannot be used.
+// the stream or the queue is deleted, the client is closed, or the queue cannot be used.
 //
 // A lease that cannot be extended in time counts as lost. The job is then delivered again, even if its handler
 // returns nil. If the cluster was unavailable, that costs no attempt.

@@ -61,6 +61,9 @@ func (c StreamConfig) validateCompaction() error {
 
 // level returns the format level of a stream row with these settings.
 func (c StreamConfig) level() uint16 {
+	if c.Ancestors != (Ancestors{}) {
+		return safeDefaultsLevel
+	}
 	if c.UnfencedFrom != 0 || c.CopyOf != "" {
 		return safeDefaultsLevel
 	}

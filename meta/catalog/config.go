@@ -67,13 +67,15 @@ type StreamConfig struct {
 
 	Migration MigrationConfig `json:"migration,omitzero"`
 
-	// The two fields below need [FeatureSafeDefaults], and [Catalog.UpdateStream] keeps them.
+	// The fields below need [FeatureSafeDefaults], and [Catalog.UpdateStream] keeps them.
 
 	// UnfencedFrom, unless it is 0, is the first of the added shards that have yet to inherit the fence of the earlier
 	// ones. They take no append until then. [Catalog.Grow] sets it, and [Catalog.NoteFenceInherited] removes it.
 	UnfencedFrom uint32 `json:"unfenced_from,omitempty"`
 	// CopyOf has the other names, separated by spaces, that the records of an undeleted stream have had.
 	CopyOf string `json:"copy_of,omitempty"`
+	// Ancestors are set by an undelete. The ids of jobs depend on them.
+	Ancestors Ancestors `json:"ancestors,omitzero"`
 }
 
 // NamespaceConfig is a namespace's settings.

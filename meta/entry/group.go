@@ -44,6 +44,8 @@ type QueueOptions struct {
 	Push            QueuePush
 	Filter          string // It needs the feature "queue-filters".
 	ExpireJobs      bool   // The queue does not hold back retention. It is flag 32, and needs the feature "safe-defaults".
+	// PausedByUndelete gives the reason for Paused. It is flag 64, and needs the feature "safe-defaults".
+	PausedByUndelete bool
 }
 
 func (o QueueOptions) flags() (flags uint32) {
@@ -64,6 +66,9 @@ func (o QueueOptions) flags() (flags uint32) {
 	}
 	if o.ExpireJobs {
 		flags |= 32
+	}
+	if o.PausedByUndelete {
+		flags |= 64
 	}
 	return flags
 }
@@ -91,6 +96,7 @@ func (d *Decoder) QueueSettings() QueueSettings {
 	s := QueueSettings{LeaseMillis: d.U32(), MaxAttempts: d.U16(), MaxUnfinished: d.U32()}
 	o := QueueOptions{TimeoutMillis: s.LeaseMillis, Ordered: s.MaxUnfinished&1 != 0, Paused: s.MaxUnfinished&2 != 0}
 	o.ExpireJobs = s.MaxUnfinished&32 != 0
+	o.PausedByUndelete = s.MaxUnfinished&64 != 0
 	if s.MaxAttempts == Done && s.MaxUnfinished&4 != 0 {
 		o.Policy = d.queuePolicy()
 	}
@@ -132,6 +138,9 @@ type GroupPayload struct {
 	// Transacted is the offset up to which transactions have moved the position. It follows Ahead with flag 8,
 	// and needs the feature "transactions".
 	Transacted meta.Offset
+	// KeepsCancelled says that the reset of a queue leaves its cancelled jobs done. It is flag 16, and needs the
+	// feature "safe-defaults".
+	KeepsCancelled bool
 }
 
 // The flags of a [GroupPayload].
@@ -140,6 +149,7 @@ const (
 	groupHasSequence
 	groupHasAhead
 	groupHasTransacted
+	groupKeepsCancelled
 )
 
 func (p *GroupPayload) flags() (flags uint8) {
@@ -154,6 +164,9 @@ func (p *GroupPayload) flags() (flags uint8) {
 	}
 	if p.Transacted != 0 {
 		flags |= groupHasTransacted
+	}
+	if p.KeepsCancelled {
+		flags |= groupKeepsCancelled
 	}
 	return flags
 }
@@ -192,6 +205,7 @@ func (d *Decoder) GroupPayload() GroupPayload {
 		p.Transacted = meta.Offset(d.U64())
 	}
 	stamped, queue := p.Stamp != Stamp{}, p.Queue != QueueSettings{}
+	p.KeepsCancelled = queue && flags&groupKeepsCancelled != 0
 	if d.Err() == nil && (p.Offset > meta.MaxOffset || p.Unset && (!stamped || p.Offset != 0) || stamped && queue) {
 		d.Fail("the state of group %s is inconsistent", p.Group)
 	}

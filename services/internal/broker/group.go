@@ -62,6 +62,7 @@ type Positions struct {
 // for its lineage, the current one is returned with the error.
 func (b *Broker) Commit(ctx context.Context, id meta.ShardID, c Commit) (Positions, error) {
 	proposal := c.proposal()
+	proposal.KeepCancelled = c.Rewind && b.opts.Catalog.Enabled(catalog.FeatureSafeDefaults)
 	if proposal.Detail != nil {
 		if err := b.opts.Catalog.Require(ctx, catalog.FeatureGroupState, "a consumer group with members, or a queue,"); err != nil {
 			return Positions{}, err

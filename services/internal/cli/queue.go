@@ -35,6 +35,7 @@ type queueFlags struct {
 	lists    bool   // The action applies the timeout to each page.
 	takesJob bool   // The last argument is the position of a job.
 	source   string // The stream to which that position belongs, if it is not the queue's.
+	all      bool   // The command takes all dead letters.
 	question string // What to confirm, with the queue and its stream as arguments, unless there are ids.
 }
 
@@ -52,6 +53,9 @@ func (f *queueFlags) onQueue(cmd *cobra.Command, action func(ctx context.Context
 	}
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		args, err := f.takeGroup(cmd, args)
+		if err == nil && f.takesIDs {
+			err = f.checkSelection(args[1:])
+		}
 		if err == nil && f.question != "" && len(args) == 1 {
 			err = confirm(cmd, f.question, f.group, qualifyStream(args[0]))
 		}
@@ -96,8 +100,8 @@ func queueConfigure() *cobra.Command {
 		Use:   "configure [NAMESPACE/]STREAM --group GROUP",
 		Short: "Create a queue, or change its settings",
 		Long: `Create a queue, or change the settings that are given. A new queue begins at the stream's first
-record; "varve group reset" moves it. A worker also creates its queue, with the default settings.`,
-		Example:     "  varve queue configure jobs --group workers --lease 2m --max-attempts 10 --outage-grace 15m",
+record; "varve group reset" moves it. A worker also creates its queue, but never changes it.`,
+		Example:     "  varve queue configure jobs --group workers --lease 2m --max-attempts 20",
 		Args:        cobra.RangeArgs(1, 2),
 		Annotations: ifInterrupted("some shards may still have the old settings; run the command again"),
 	}
@@ -106,11 +110,9 @@ record; "varve group reset" moves it. A worker also creates its queue, with the 
 		if err := checkQueueSettings(cmd, &settings); err != nil {
 			return err
 		}
-		now, err := q.Configure(ctx, settings)
-		if err != nil {
+		if _, err := q.Configure(ctx, settings); err != nil {
 			return err
 		}
-		warnOfNoGrace(cmd, now.OutageGrace)
 		return f.describe(cmd, q, args[0])
 	})
 }
@@ -137,8 +139,8 @@ func queueDelete() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "delete [NAMESPACE/]STREAM --group GROUP",
 		Short: "Delete a queue and its dead letters",
-		Long: `Delete a queue and its dead letters. The stream's records stay. Stop the workers first: they
-would create the queue again, and process the stream from its first record.`,
+		Long: `Delete a queue and its dead letters. The stream's records stay. Running workers stop. A worker
+that starts later creates a new queue, which begins at the stream's first record.`,
 		Example:     "  varve queue delete jobs --group workers",
 		Args:        cobra.RangeArgs(1, 2),
 		Annotations: ifInterrupted("the queue may remain in some shards; run the command again"),

@@ -106,21 +106,34 @@ func (f *queueFlags) printLetter(w io.Writer, l *sdk.DeadLetter) error {
 	}{l.ID, l.Attempts, l.Reason, l.DeadTime, l.Omitted, whole})
 }
 
+// checkSelection keeps a list of ids that happens to be empty from selecting all dead letters for their destruction.
+func (f *queueFlags) checkSelection(ids []string) error {
+	if f.all && len(ids) > 0 {
+		return usage("give either the ids of dead letters or --all")
+	}
+	if !f.all && len(ids) == 0 && f.question != "" {
+		return usage("no dead letter is named: give ids from \"varve queue dead list\", or --all")
+	}
+	return nil
+}
+
 func deadResolve(verb, done, short string, some func(*sdk.Queue, context.Context, ...uint64) (int, error), all func(*sdk.Queue, context.Context) (int, error)) *cobra.Command {
 	f := &queueFlags{takesIDs: true}
+	selection := "Without ids, the command takes all of the queue's dead letters."
 	if verb == "discard" {
+		selection = "Give their ids, or --all."
 		f.question = "this discards all dead letters of queue %s of %s"
 	}
 	cmd := &cobra.Command{
 		Use:   verb + " [NAMESPACE/]STREAM [ID...] --group GROUP",
 		Short: short,
-		Long: short + `.
-Without ids, the command takes all of the queue's dead letters. If an id does not exist, nothing
-changes. Other groups of the stream are not affected.`,
-		Example:     fmt.Sprintf("  varve queue dead %s jobs --group workers\n  varve queue dead %[1]s jobs 3 17 --group workers", verb),
+		Long: short + ".\n" + selection + `
+If an id does not exist, nothing changes. Other groups of the stream are not affected.`,
+		Example:     fmt.Sprintf("  varve queue dead %s jobs --all --group workers\n  varve queue dead %[1]s jobs 3 17 --group workers", verb),
 		Args:        cobra.MinimumNArgs(1),
 		Annotations: ifInterrupted("some dead letters may have been " + done),
 	}
+	cmd.Flags().BoolVar(&f.all, "all", false, "take all of the queue's dead letters")
 	return f.onQueue(cmd, func(ctx context.Context, q *sdk.Queue, args []string) (err error) {
 		ids := make([]uint64, len(args)-1)
 		for i, arg := range args[1:] {

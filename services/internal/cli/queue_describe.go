@@ -61,6 +61,9 @@ func (f *queueFlags) describe(cmd *cobra.Command, q *sdk.Queue, stream string) e
 		if s.GetExpireJobs() {
 			printLine(w, "expire jobs\tyes; retention, compaction and the stream's expiry remove unfinished jobs")
 		}
+		if s.GetPausedByUndelete() {
+			printLine(w, "paused\tby an undelete; after `varve queue resume`, jobs that were finished after the snapshot run again")
+		}
 		describePolicy(w, d)
 		describePush(w, push)
 		for _, warning := range push.GetWarnings() {
@@ -103,6 +106,9 @@ func describeJobs(w io.Writer, q queueSummary) {
 		printLine(w, "probing\tall recent jobs have failed; no attempts count until one succeeds, or until %s", q.ProbingUntil.Local().Format(time.RFC3339))
 	}
 	printLine(w, "jobs\t%d ready, %d running, %d delayed, of which %d retrying", q.Ready, q.Leased, q.Delayed, q.Retrying)
+	if q.Blocked > 0 {
+		printLine(w, "blocked\t%d behind an earlier job with the same key", q.Blocked)
+	}
 	if q.Retrying > 0 {
 		printLine(w, "\t`varve queue jobs` lists them, with their errors and the jobs that wait for them")
 	}

@@ -41,7 +41,8 @@ func queuePush() *cobra.Command {
 		Use:   "push [NAMESPACE/]STREAM --group GROUP",
 		Short: "Send a queue's jobs to a URL, in place of workers",
 		Long: `Make the brokers send each job of a queue to a URL, or change the settings that are given. A
-new queue begins at the stream's first record. An answer with a 2xx status finishes the job.
+new queue begins at the stream's first record. An answer with a 2xx status finishes the job. With
+another URL than before, --filter must be the filter that the queue has.
 
 The brokers' --push-allow must list the host; "varve dev" allows loopback. Calls are signed by
 the Standard Webhooks specification, with a secret that is shown only once.
@@ -139,7 +140,6 @@ func (f *pushFlags) configure(cmd *cobra.Command, q *sdk.Queue, stream string) (
 	if r.GetSettings().GetPaused() {
 		warnf(cmd.ErrOrStderr(), "the queue is paused, so nothing is sent until you run `varve queue resume`")
 	}
-	warnOfNoGrace(cmd, r.GetSettings().GetOutageGrace().AsDuration())
 	for _, warning := range r.GetWarnings() {
 		warnf(cmd.ErrOrStderr(), "%s", warning)
 	}

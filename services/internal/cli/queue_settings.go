@@ -17,16 +17,16 @@ import (
 func bindQueueSettings(cmd *cobra.Command, s *sdk.QueueSettings) {
 	flags := cmd.Flags()
 	flags.DurationVar(&s.Lease, "lease", 0, "set how long the queue waits for a silent worker before it delivers the record again, 100ms to 12h (30s in a new queue)")
-	flags.IntVar(&s.MaxAttempts, "max-attempts", 0, "set the number of failed attempts after which a record becomes a dead letter, 1 to 1000 (5 in a new queue)")
+	flags.IntVar(&s.MaxAttempts, "max-attempts", 0, "set the number of failed attempts after which a record becomes a dead letter, 1 to 1000 (10 in a new queue, which last about an hour)")
 	flags.IntVar(&s.MaxUnfinished, "max-unfinished", 0, "set the most records of a shard that are delivered and not finished, 1 to 100000 (10000 in a new queue)")
 	flags.DurationVar(&s.JobTimeout, "job-timeout", 0, "set the longest time for one attempt, 100ms to 7d; 0 removes the limit (none in a new queue)")
 	flags.BoolVar(&s.Ordered, "ordered", false, "run the jobs of each key one at a time and in order; --ordered=false turns this off")
 	flags.BoolVar(&s.ExpireJobs, "expire-jobs", false, "let retention, compaction and the stream's expiry remove unfinished jobs; --expire-jobs=false makes them wait, as in a new queue")
-	flags.DurationVar(&s.RetryDelay, "backoff", 0, "set the delay after a first failed attempt for all workers, 1ms to 7d; it doubles with each further one, and has jitter; 0 removes it (none in a new queue)")
+	flags.DurationVar(&s.RetryDelay, "backoff", 0, "set the delay after a first failed attempt for all workers, 1ms to 7d; it doubles with each further one, and has jitter; 0 restores the default, which grows from 250ms to 20m")
 	flags.DurationVar(&s.MaxRetryDelay, "max-backoff", 0, "set the longest delay of --backoff, 1ms to 7d; 0 means 256 times --backoff, as in a new queue")
 	flags.Var((*jobRate)(&s.RateLimit), "rate-limit", "set the most deliveries to all workers together, such as 10/s, 100/m or a number for each second; 0 removes the limit (none in a new queue)")
 	flags.Var((*filterFlag)(&s.Filter), "filter", "deliver only the records whose headers match, such as role=user or 'role!=agent,!draft'; the others count as done; --filter '' removes it")
-	flags.DurationVar(&s.OutageGrace, "outage-grace", 0, "set for how long the queue only probes, and counts no attempts, when all jobs fail, 1s to 7d; 0 turns this off (15m unless --max-attempts was set)")
+	flags.DurationVar(&s.OutageGrace, "outage-grace", 0, "set for how long the queue only probes, and counts no attempts, when all jobs fail, 1s to 7d; 0 turns this off (15m in a new queue)")
 }
 
 // checkQueueSettings refuses a value that the server would take for "unchanged", and translates those
@@ -51,14 +51,6 @@ func checkQueueSettings(cmd *cobra.Command, s *sdk.QueueSettings) error {
 		}
 	}
 	return nil
-}
-
-// warnOfNoGrace says so if --max-attempts has left a queue without protection in outages. Grace is its setting afterwards.
-func warnOfNoGrace(cmd *cobra.Command, grace time.Duration) {
-	if cmd.Flags().Changed("max-attempts") && !cmd.Flags().Changed("outage-grace") && grace <= 0 {
-		warnf(cmd.ErrOrStderr(), "with --max-attempts, attempts count even while all jobs fail, so an outage can make them all dead letters: "+
-			"set --outage-grace 15m to prevent that, or --outage-grace 0 to accept it")
-	}
 }
 
 // jobRate is a number of jobs a second, and a flag's value.

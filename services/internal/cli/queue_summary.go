@@ -20,6 +20,7 @@ type queueSummary struct {
 
 	State           string         `json:"state"`
 	Ready           uint64         `json:"ready"`
+	Blocked         uint64         `json:"blocked,omitempty"`
 	Retrying        uint64         `json:"retrying"` // A part of Delayed.
 	Estimated       bool           `json:"estimated"`
 	OldestReadyTime time.Time      `json:"oldestReadyTime,omitzero"`
@@ -41,7 +42,8 @@ func summarizeQueue(stream, group string, d *varvev1.DescribeQueueResponse) queu
 	}
 	for _, s := range append(d.GetShards(), d.GetRedriven()) {
 		q.Backlog, q.Leased, q.Delayed = q.Backlog+s.GetBacklog(), q.Leased+s.GetLeased(), q.Delayed+s.GetDelayed()
-		q.Ready += s.GetBacklog() - min(s.GetBacklog(), s.GetLeased()+s.GetDelayed()+s.GetDying()) // An older server lacks the field.
+		q.Ready += s.GetBacklog() - min(s.GetBacklog(), s.GetLeased()+s.GetDelayed()+s.GetDying()+s.GetBlocked()) // An older server lacks the field.
+		q.Blocked += s.GetBlocked()
 		q.Retrying, q.Estimated = q.Retrying+s.GetRetrying(), q.Estimated || s.GetEstimated()
 		if t := s.GetOldestReadyTime(); t != nil && (q.OldestReadyTime.IsZero() || t.AsTime().Before(q.OldestReadyTime)) {
 			q.OldestReadyTime = t.AsTime()

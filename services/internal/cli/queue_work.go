@@ -41,7 +41,9 @@ func queueWork() *cobra.Command {
 		Use:   "work [NAMESPACE/]STREAM --group GROUP --exec COMMAND",
 		Short: "Run a command for each record of a queue",
 		Long: `Receive records from a queue and run a command for each. Start any number of workers to share
-the records, also those of one shard. The queue is created if it does not exist.
+the records, also those of one shard. If the queue does not exist, it is created with the given
+settings. A worker never changes a queue: it fails if a given setting differs. Use "varve queue
+configure" for a change.
 
 A record is acknowledged when the command exits 0. Otherwise the attempt has failed: the record is
 delivered again after a delay, and becomes a dead letter when it has no attempts left. The lease is
@@ -49,7 +51,7 @@ extended while the command runs. If it is lost, the command gets SIGTERM, and SI
 The worker runs until SIGINT or SIGTERM. It then waits for its commands and exits 0.
 
 When all jobs fail, the queue only probes for the time of --outage-grace, and the worker says so.
---wait outlasts that and all retries. It does not wait for delayed or postponed records.
+--wait outlasts that and all retries, by default an hour. It does not wait for delayed or postponed records.
 
 ` + execHelp + `
   VARVE_RECORD_ATTEMPT     1 plus the number of failed attempts
@@ -68,7 +70,7 @@ When all jobs fail, the queue only probes for the time of --outage-grace, and th
 	flags.IntVarP(&f.options.Limit, "limit", "n", 0, "stop after this many attempts; 0 means no limit")
 	flags.DurationVar(&f.options.Idle, "wait", 0, "stop when no record arrives for this long and no retry is pending; 0 waits without limit")
 	flags.IntVar(&f.options.Prefetch, "prefetch", 1000, "most records to lease before a command is free for them; the worker leases about 20ms of work ahead")
-	flags.DurationVar(&f.retryDelay, "retry-delay", 250*time.Millisecond, "delay after a record's first failed attempt, which replaces the queue's --backoff if it is given; it doubles with each further attempt, up to 256 times this value and at most 24h")
+	flags.DurationVar(&f.retryDelay, "retry-delay", 0, "delay after a record's first failed attempt, in place of the queue's back-off; it doubles with each further attempt, up to 256 times this value and at most 24h")
 	flags.IntVar(&f.rejectCode, "reject-code", 0, "exit code with which the command makes its record a dead letter at once; 0 means none")
 	flags.IntVar(&f.postponeCode, "postpone-code", 0, "exit code with which the command postpones its record, which costs no attempt; 0 means none")
 	flags.DurationVar(&f.postponeDelay, "postpone-delay", time.Minute, "time after which a postponed record is delivered again, up to 7d")
@@ -123,7 +125,7 @@ func (f *workFlags) run(cmd *cobra.Command, args []string) error {
 	}
 	return f.calls(cmd, func(c *sdk.Client) error {
 		q := c.Queue(stream, f.group)
-		if err := f.configure(cmd, q); err != nil {
+		if err := f.ensure(cmd, q); err != nil {
 			return err
 		}
 		script, err := shell.New(f.exec, cmd.OutOrStdout(), cmd.ErrOrStderr())
@@ -139,27 +141,23 @@ func (f *workFlags) run(cmd *cobra.Command, args []string) error {
 	})
 }
 
-// configure applies the settings, if there are any. A signal during the wait for the stream is no error.
-func (f *workFlags) configure(cmd *cobra.Command, q *sdk.Queue) error {
+// ensure creates the queue with the settings or compares them, if there are any. A signal during the wait for the stream is no error.
+func (f *workFlags) ensure(cmd *cobra.Command, q *sdk.Queue) error {
 	if f.settings == (sdk.QueueSettings{}) {
 		return nil
 	}
 	ctx := cmd.Context()
-	now, err := q.Configure(ctx, f.settings)
+	_, err := q.Ensure(ctx, f.settings)
 	if f.options.WaitForStream && isStreamMissing(err) {
 		f.options.OnError(fmt.Errorf("%w; waiting for the stream", err))
 	}
 	for f.options.WaitForStream && isStreamMissing(err) {
 		job.Sleep(ctx, streamPollInterval)
-		if now, err = q.Configure(ctx, f.settings); ctx.Err() != nil {
+		if _, err = q.Ensure(ctx, f.settings); ctx.Err() != nil {
 			return nil
 		}
 	}
-	if err != nil {
-		return err
-	}
-	warnOfNoGrace(cmd, now.OutageGrace)
-	return nil
+	return err
 }
 
 // noteRemaining tells the user of the jobs that --wait does not wait for.

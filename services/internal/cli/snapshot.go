@@ -157,7 +157,8 @@ func streamUndelete(r *remote) *cobra.Command {
 		Use:   "undelete [NAMESPACE/]STREAM --snapshot ID",
 		Short: "Recover a stream from a snapshot",
 		Long: `Recover a stream from a snapshot, with its records, offsets, producers and group positions.
-The result is a new stream. If a stream of that name exists, choose another name with --as, or
+Its queues are paused. The result is a new stream.
+If a stream of that name exists, choose another name with --as, or
 delete and replace the existing stream with --replace.`,
 		Example: `  varve stream undelete logs/app --snapshot 1-42
   varve stream undelete logs/app --snapshot 1-42 --as logs/app-recovered`,
@@ -194,6 +195,9 @@ delete and replace the existing stream with --replace.`,
 							err = r.print(cmd, is, func(w io.Writer) {
 								printLine(w, "recovered %s from snapshot %s, incarnation %d", cmp.Or(as, stream), snapshot, is.GetIncarnation())
 							})
+						}
+						if err == nil {
+							notePausedQueues(cmd, c, cmp.Or(as, stream))
 						}
 						return err
 					}

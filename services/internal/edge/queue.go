@@ -33,6 +33,7 @@ func queueRefIn(r queueRequest, incarnation *uint64) queueapi.QueueRef {
 func (s *queueService) Receive(ctx context.Context, r *varvev1.ReceiveRequest) (*varvev1.ReceiveResponse, error) {
 	got, err := s.api.Queues.Receive(ctx, callerOf(ctx), queueapi.ReceiveRequest{
 		QueueRef: queueRefIn(r, r.Incarnation), MaxRecords: r.GetMaxRecords(), Wait: r.GetWait().AsDuration(), Worker: r.GetWorker(),
+		MustExist: r.GetMustExist(),
 	})
 	return &varvev1.ReceiveResponse{Deliveries: deliveriesOut(got.Deliveries, got.Stream, r.GetGroup()), Incarnation: uint64(got.Incarnation)}, err
 }
@@ -84,7 +85,7 @@ func (s *queueService) Reject(ctx context.Context, r *varvev1.RejectRequest) (*v
 
 func (s *queueService) ConfigureQueue(ctx context.Context, r *varvev1.ConfigureQueueRequest) (*varvev1.ConfigureQueueResponse, error) {
 	settings, err := s.api.Queues.Configure(ctx, callerOf(ctx), queueapi.ConfigureQueueRequest{
-		QueueRef: queueRefIn(r, r.Incarnation), Settings: queueSettingsIn(r.GetSettings()),
+		QueueRef: queueRefIn(r, r.Incarnation), Settings: queueSettingsIn(r.GetSettings()), Mode: queueapi.ConfigureMode(r.GetMode()),
 	})
 	return &varvev1.ConfigureQueueResponse{Settings: queueSettingsOut(settings)}, err
 }
@@ -135,7 +136,7 @@ func queueSettingsIn(m *varvev1.QueueSettings) (s queueapi.QueueSettings) {
 		Lease: m.GetLease().AsDuration(), MaxAttempts: m.GetMaxAttempts(), MaxUnfinished: m.GetMaxUnfinished(),
 		Ordered: switchIn(m.Ordered), Paused: switchIn(m.Paused), JobTimeout: settingIn(m.GetJobTimeout()),
 		RetryDelay: settingIn(m.GetRetryDelay()), MaxRetryDelay: settingIn(m.GetMaxRetryDelay()), OutageGrace: settingIn(m.GetOutageGrace()),
-		ExpireJobs: switchIn(m.ExpireJobs),
+		ExpireJobs: switchIn(m.ExpireJobs), PausedByUndelete: m.GetPausedByUndelete(),
 	}
 	if m.Filter != nil {
 		s.Filter = cmp.Or(m.GetFilter(), queueapi.NoFilter)
@@ -170,7 +171,7 @@ func switchIn(on *bool) queueapi.QueueSwitch {
 func queueSettingsOut(s queueapi.QueueSettings) *varvev1.QueueSettings {
 	m := &varvev1.QueueSettings{
 		Lease: durationpb.New(s.Lease), MaxAttempts: s.MaxAttempts, MaxUnfinished: s.MaxUnfinished, JobTimeout: durationIfSet(s.JobTimeout),
-		RetryDelay: durationIfSet(s.RetryDelay), MaxRetryDelay: durationIfSet(s.MaxRetryDelay),
+		RetryDelay: durationIfSet(s.RetryDelay), MaxRetryDelay: durationIfSet(s.MaxRetryDelay), PausedByUndelete: s.PausedByUndelete,
 	}
 	if s.OutageGrace != 0 {
 		m.OutageGrace = durationpb.New(max(s.OutageGrace, 0))
@@ -205,6 +206,7 @@ func queueShardOut(s queueapi.QueueShard) *varvev1.QueueShard {
 		Shard: s.Shard, Position: uint64(s.Position), StartOffset: uint64(s.Start), Tail: uint64(s.Tail),
 		Backlog: s.Unfinished, Leased: s.Leased, Delayed: s.Delayed, Dying: s.Dying, Removed: s.Removed, AtLimit: s.AtLimit, LowOnSpace: s.LowOnSpace,
 		Ready: s.Ready(), OldestReadyTime: timeIfSet(s.OldestReady), Retrying: s.Retrying, Estimated: s.Estimated, ProbingUntil: timeIfSet(s.ProbingUntil),
+		Blocked: s.Blocked,
 	}
 	if s.Scheduled > 0 {
 		m.Scheduled, m.NextDueTime = s.Scheduled, timeOut(s.NextDue)

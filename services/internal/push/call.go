@@ -230,7 +230,7 @@ func credentials(user *url.Userinfo) string {
 }
 
 // backoff is the delay after an attempt in a queue that sets none. A single job does not make its queue probe, so its
-// five attempts must outlast an outage of some minutes.
+// attempts must outlast an outage. By default they last about an hour.
 func backoff(attempt uint16) time.Duration {
 	delays := [...]time.Duration{time.Second, 10 * time.Second, time.Minute, 10 * time.Minute}
 	d := delays[min(int(attempt), len(delays))-1]

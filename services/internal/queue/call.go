@@ -16,7 +16,7 @@ type Op uint8
 // The operations, with the fields of [Call] and [Reply] that they use. The numbers are sent
 // between brokers.
 const (
-	OpStatus        Op = iota + 1 // Returns Status, for which it reads the backlog for up to Wait. It wakes no shard.
+	OpStatus        Op = iota + 1 // Returns Status, for which it reads for up to Wait, and Next, the first offset that is not done. It wakes no shard.
 	OpCreate                      // Creates the queue with Settings, unless it exists.
 	OpConfigure                   // Creates the queue, or changes its Settings.
 	OpForget                      // Deletes the queue.

@@ -22,6 +22,7 @@ import (
 //   - A record is added to the schedule only if the cluster can store one.
 type delaySet struct {
 	policy entry.QueuePolicy
+	pushes bool   // The queue has a push, which has a default back-off of its own.
 	salt   uint64 // For the jitter of the back-off.
 
 	deadline  meta.Micros
@@ -46,7 +47,10 @@ func newDelaySet(stored entry.Schedule, salt uint64, mutations mutations) delayS
 }
 
 // configure applies the committed settings of the queue.
-func (d *delaySet) configure(settings entry.QueueSettings) { d.policy = settings.Options.Policy }
+func (d *delaySet) configure(settings entry.QueueSettings) {
+	d.policy = settings.Options.Policy
+	d.pushes = settings.Options.Push.URL != ""
+}
 
 // observe takes the clock of due times from the current state of the shard, and whether it can store a schedule.
 func (d *delaySet) observe(now meta.Micros, st *State) {
@@ -59,6 +63,9 @@ func (d *delaySet) dueClock(now meta.Micros) meta.Micros { return now + d.skew }
 
 // retryDelay returns how long a record waits after its current attempt has failed.
 func (d *delaySet) retryDelay(s *slot, settlement *Settlement) time.Duration {
+	if d.policy.RetryMillis == 0 && settlement.UseBackoff == On && !d.pushes {
+		return max(defaultBackoff(s.failures), settlement.Duration)
+	}
 	if d.policy.RetryMillis == 0 || settlement.UseBackoff == Off {
 		return settlement.Duration
 	}
@@ -66,6 +73,13 @@ func (d *delaySet) retryDelay(s *slot, settlement *Settlement) time.Duration {
 		return d.backoff(s)
 	}
 	return max(d.backoff(s), settlement.Duration)
+}
+
+// defaultBackoff returns the delay in a queue that sets none, for a record that had some failures before. The first
+// retries are quick, and those of the default number of attempts last about an hour.
+func defaultBackoff(failures uint16) time.Duration {
+	const first, longest = 250 * time.Millisecond, 20 * time.Minute
+	return min(first<<(2*min(failures, 7)), longest)
 }
 
 // backoff returns a delay that doubles with each failure. Its jitter is up to half of it, and depends only on the lease.

@@ -24,7 +24,8 @@ type ListedJob struct {
 	JobStatus
 }
 
-// JobCursor is where a list of jobs continues. The shard after the stream's last has the redriven jobs.
+// JobCursor is where a list of jobs continues. The shard after the stream's last has the redriven jobs, and the next
+// one the dead letters.
 type JobCursor struct {
 	Shard  uint32
 	Offset meta.Offset
@@ -63,7 +64,42 @@ func (s *Service) Jobs(ctx context.Context, q Ref, query JobQuery) (jobs []Liste
 			return jobs, &JobCursor{at.Shard, reply.Next}, nil
 		}
 	}
-	return jobs, nil, nil
+	if len(query.Key) == 0 {
+		return jobs, nil, nil
+	}
+	return s.appendDead(ctx, q, query, jobs, at)
+}
+
+// appendDead adds the dead letters of the query's key to a page of jobs, and returns the cursor as [Service.Jobs] does.
+func (s *Service) appendDead(ctx context.Context, q Ref, query JobQuery, jobs []ListedJob, at JobCursor) ([]ListedJob, *JobCursor, error) {
+	reserved, err := budget.Reserve(ctx, budget.Remote, ResponseMemory)
+	if err != nil {
+		return nil, nil, err
+	}
+	defer reserved.Keep(0)
+	space := pageBytes
+	for began := time.Now(); time.Since(began) < searchTime; {
+		letters, next, err := s.Letters(ctx, q, at.Offset, MaxRecords)
+		if err != nil {
+			return nil, nil, err
+		}
+		for _, letter := range letters {
+			if !query.selectsKey(&letter.Record) {
+				continue
+			}
+			if len(jobs) >= query.Limit || space <= 0 {
+				return jobs, &JobCursor{at.Shard, letter.ID}, nil
+			}
+			status := JobStatus{State: JobDead, Failures: letter.Attempts, Reason: letter.Reason, Letter: new(letter.ID)}
+			jobs = append(jobs, ListedJob{letter.Shard, meta.Offset(letter.Offset), query.Key, letter.AppendTime, status})
+			space -= len(query.Key)
+		}
+		if next == nil {
+			return jobs, nil, nil
+		}
+		at.Offset = *next
+	}
+	return jobs, &at, nil
 }
 
 func (s *Service) jobsOf(ctx context.Context, q Ref, at JobCursor, search Search, limit int) (Reply, error) {

@@ -108,18 +108,41 @@ func newMachine(now meta.Micros, st State, salt uint64, mutations mutations) *ma
 		m.enableJobs()
 	}
 	m.inherit(now, &st)
-	for i, r := range m.ahead { // Dead letters must not wait until a worker moves the cursor.
+	for _, r := range m.ahead {
 		m.storedEnd = max(m.storedEnd, r.Next)
-		if !isDying(r, q.Settings) {
+	}
+	m.buryStored(now)
+	return m
+}
+
+// buryStored makes the records from the cursor on dying if earlier terms have used up their attempts. Their dead
+// letters must not wait until a worker moves the cursor.
+func (m *machine) buryStored(now meta.Micros) {
+	for i, r := range m.ahead {
+		if !isDying(r, m.settings) {
 			continue
 		}
-		for offset := r.First; offset < r.Next; offset++ {
+		for offset := max(r.First, m.cursor); offset < r.Next; offset++ {
 			m.slots[offset] = &slot{offset: offset, failures: r.Failures}
 			m.place(now, m.slots[offset])
 		}
 		m.ahead[i].Failures = entry.Done
 	}
-	return m
+}
+
+// buryExhausted makes the waiting records dying that have no attempts left, after the queue has lowered their number.
+func (m *machine) buryExhausted(now meta.Micros) {
+	for _, s := range m.slots {
+		waits := s.state == delayed || s.state == parked || s.state == blocked || s.state == withheld
+		if !waits || s.failures < m.settings.MaxAttempts {
+			continue
+		}
+		if s.state == blocked {
+			m.order.withdraw(s)
+		}
+		m.place(now, s)
+	}
+	m.buryStored(now)
 }
 
 // applySettings makes committed settings take effect.
@@ -313,11 +336,15 @@ func (m *machine) committed(now meta.Micros) {
 			m.permits = permits{}
 			m.granted = 0
 		}
+		lowered := m.writing.settings.MaxAttempts < m.settings.MaxAttempts
 		m.applySettings(m.writing.settings)
 		ready := m.ready
 		m.ready = nil
 		for _, offset := range ready { // Some may have no attempts left now.
 			m.place(now, m.slots[offset])
+		}
+		if lowered {
+			m.buryExhausted(now)
 		}
 	}
 	for _, s := range m.writing.slots {

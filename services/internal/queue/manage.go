@@ -56,7 +56,7 @@ func (q Ref) sourceShards() []meta.ShardID {
 // are zero if the queue does not exist. If it exists, the errors of single shards are in the results.
 // The shards read their backlogs for up to the given time.
 func (s *Service) survey(ctx context.Context, q Ref, read time.Duration) ([]result, Settings, error) {
-	results := s.callAll(ctx, Call{Op: OpStatus, Queue: q, Wait: read}, q.sourceShards())
+	results := s.callAll(ctx, statusCall(q, read), q.sourceShards())
 	var settings Settings
 	for i := range results {
 		if r := &results[i]; r.ConsumerGroup {
@@ -73,6 +73,15 @@ func (s *Service) survey(ctx context.Context, q Ref, read time.Duration) ([]resu
 	return results, settings, nil
 }
 
+// statusCall returns the call for a status that reads the backlog for up to the given time.
+func statusCall(q Ref, read time.Duration) Call {
+	c := Call{Op: OpStatus, Queue: q, Wait: read}
+	if read > 0 {
+		c.Limit = blockedPages
+	}
+	return c
+}
+
 // existing is survey for a queue that must exist.
 func (s *Service) existing(ctx context.Context, q Ref) ([]result, Settings, error) {
 	results, settings, err := s.survey(ctx, q, 0)
@@ -84,55 +93,88 @@ func (s *Service) existing(ctx context.Context, q Ref) ([]result, Settings, erro
 
 // create creates the queue in the shards that lack it, and returns the shards that workers receive from.
 func (s *Service) create(ctx context.Context, q Ref) ([]meta.ShardID, error) {
+	return s.createUnless(ctx, q, false)
+}
+
+// createUnless is create. With mustExist, it fails if the queue has been deleted.
+func (s *Service) createUnless(ctx context.Context, q Ref, mustExist bool) ([]meta.ShardID, error) {
 	results, settings, err := s.survey(ctx, q, 0)
 	if err != nil {
 		return nil, err
 	}
-	redriven, err := s.createMissing(ctx, q, results, settings)
+	if mustExist && results[0].Missing { // A delete begins with the first shard.
+		return nil, meta.Errorf(meta.ErrNotFound, "%s was deleted: a new worker would create it again, and run all jobs of the stream", q)
+	}
+	redriven, _, err := s.createMissing(ctx, q, results, settings)
 	if redriven == (meta.ShardID{}) || isGone(err) {
 		return nil, err
 	}
 	return append(q.sourceShards(), redriven), nil // A shard that failed is created when it answers again.
 }
 
-// createMissing creates the queue in the shards of a survey that lack it, and in the redriven
-// shard. It returns that shard if the queue can be used, even if single shards have failed.
-func (s *Service) createMissing(ctx context.Context, q Ref, results []result, settings Settings) (meta.ShardID, error) {
-	var missing []meta.ShardID
+// createMissing creates the queue in the shards of a survey that lack it, and in the redriven shard. It returns that
+// shard if the queue can be used, even if single shards have failed. It also returns the settings that it has used,
+// which are those of another caller if that has created the queue first.
+func (s *Service) createMissing(ctx context.Context, q Ref, results []result, settings Settings) (meta.ShardID, Settings, error) {
+	var missing, made []meta.ShardID
 	for i := range results {
 		if results[i].Missing {
 			missing = append(missing, q.shard(uint32(i)))
 		}
 	}
 	c := Call{Op: OpCreate, Queue: q, Settings: settings, Push: newestPush(results)}
+	isNew := len(missing) == len(results)
+	if isNew {
+		first, err := s.createFirst(ctx, c)
+		if err != nil {
+			return meta.ShardID{}, settings, err
+		}
+		c.Settings, c.Push = first.Settings, first.Push
+		made, missing = append(made, missing[0]), missing[1:]
+	}
 	created := s.callAll(ctx, c, missing)
-	undo := func(why error) (meta.ShardID, error) {
-		var shards []meta.ShardID
+	undo := func(why error) (meta.ShardID, Settings, error) {
 		for i, r := range created {
 			if r.err == nil && !r.ConsumerGroup {
-				shards = append(shards, missing[i])
+				made = append(made, missing[i])
 			}
 		}
-		return meta.ShardID{}, errors.Join(why, firstError(s.callAll(ctx, Call{Op: OpForget, Queue: q}, shards)))
+		return meta.ShardID{}, settings, errors.Join(why, firstError(s.callAll(ctx, Call{Op: OpForget, Queue: q}, made)))
 	}
 	if slices.ContainsFunc(created, func(r result) bool { return r.ConsumerGroup }) {
 		// A consumer group has members but no position yet, which a survey does not show.
 		return undo(&replica.WrongMode{Group: q.Group})
 	}
-	if len(missing) == len(results) && !slices.ContainsFunc(created, func(r result) bool { return r.err == nil }) {
-		return meta.ShardID{}, firstError(created)
-	}
 	redriven, err := s.host.DeadLetters(ctx, q, true)
-	if notAdmitted(err) && len(missing) == len(results) {
+	if notAdmitted(err) && isNew {
 		return undo(err)
 	} else if err != nil {
-		return meta.ShardID{}, err
+		return meta.ShardID{}, settings, err
 	}
 	redriven.Shard = redrivenShard
 	if err = s.callAll(ctx, c, []meta.ShardID{redriven})[0].err; isGone(err) {
-		return meta.ShardID{}, errReopen
+		return meta.ShardID{}, settings, errReopen
 	}
-	return redriven, cmp.Or(firstError(created), err)
+	return redriven, c.Settings, cmp.Or(firstError(created), err)
+}
+
+// createFirst creates a new queue in its first shard, which decides between concurrent creations. It returns the
+// queue's status there.
+func (s *Service) createFirst(ctx context.Context, create Call) (ShardStatus, error) {
+	q := create.Queue
+	first := []meta.ShardID{q.shard(0)}
+	created := s.callAll(ctx, create, first)[0]
+	if created.err != nil {
+		return ShardStatus{}, created.err
+	}
+	if created.ConsumerGroup {
+		return ShardStatus{}, &replica.WrongMode{Group: q.Group}
+	}
+	held := s.callAll(ctx, Call{Op: OpStatus, Queue: q}, first)[0]
+	if held.Missing {
+		return ShardStatus{}, errReopen
+	}
+	return held.Status, held.err
 }
 
 // notAdmitted reports whether a limit has refused a creation, or has throttled it until the namespace is counted.
@@ -158,23 +200,22 @@ func (s *Service) Extend(ctx context.Context, id meta.ShardID, group string) err
 }
 
 // Configure creates a queue, or changes the settings that are not zero. It returns all settings before and after
-// the change, also if that may have reached only some shards. Jobs says that the cluster has the feature "queue-jobs".
-func (s *Service) Configure(ctx context.Context, q Ref, change Settings, jobs bool) (before, after Settings, _ error) {
+// the change, also if that may have reached only some shards.
+func (s *Service) Configure(ctx context.Context, q Ref, change Settings) (before, after Settings, _ error) {
+	change.PausedByUndelete = false
 	results, current, err := s.survey(ctx, q, 0)
 	if err = cmp.Or(err, firstError(results)); err != nil {
 		return before, after, err
-	}
-	if jobs && change.MaxAttempts == defaultAttempts && current.OutageGrace == 0 { // Any other number shows by itself that it was set.
-		change.OutageGrace = cmp.Or(change.OutageGrace, None)
 	}
 	settings := settingsOf(change.over(current).stored())
 	if err := settings.Validate(); err != nil {
 		return before, after, err
 	}
-	redriven, err := s.createMissing(ctx, q, results, settings)
+	redriven, created, err := s.createMissing(ctx, q, results, settings)
 	if err != nil {
 		return before, after, err
 	}
+	settings = settingsOf(change.over(created).stored()) // Another caller may have created the queue first.
 	shards := append(q.sourceShards(), redriven)
 	var differing []meta.ShardID
 	for i, r := range s.callAll(ctx, Call{Op: OpStatus, Queue: q}, shards) {
@@ -243,7 +284,7 @@ func (s *Service) internalStatus(ctx context.Context, q Ref, read time.Duration)
 		}
 		redriven := letters
 		redriven.Shard = redrivenShard
-		results := s.callAll(ctx, Call{Op: OpStatus, Queue: q, Wait: read}, []meta.ShardID{letters, redriven})
+		results := s.callAll(ctx, statusCall(q, read), []meta.ShardID{letters, redriven})
 		if err = firstError(results); !isGone(err) {
 			return letters, [...]ShardStatus{results[0].Status, results[1].Status}, err
 		}
@@ -266,9 +307,14 @@ func (s *Service) Delete(ctx context.Context, q Ref) error {
 	if err := s.host.DeleteDeadLetters(ctx, q); err != nil {
 		return err
 	}
-	if err := firstError(s.callAll(ctx, Call{Op: OpForget, Queue: q}, q.sourceShards())); err != nil {
-		return meta.Errorf(meta.ErrUnknown, "%s is partly deleted; try again: %v", q, err)
+	// A running worker stops when the first shard lacks the queue. Until then it creates what is missing.
+	shards := q.sourceShards()
+	for _, part := range [...][]meta.ShardID{shards[:1], shards[1:]} {
+		if err := firstError(s.callAll(ctx, Call{Op: OpForget, Queue: q}, part)); err != nil {
+			return meta.Errorf(meta.ErrUnknown, "%s is partly deleted; try again: %v", q, err)
+		}
 	}
+	_ = s.host.DeleteDeadLetters(ctx, q) // What such a worker has created is empty, and ends with the stream.
 	s.ArchiveDelete(ctx, q)
 	return nil
 }

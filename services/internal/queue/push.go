@@ -65,7 +65,7 @@ func (s *Service) ChangePush(ctx context.Context, q Ref, edit func(*Push) error)
 		if err = cmp.Or(err, firstError(results)); err != nil {
 			return Push{}, err
 		}
-		redriven, err := s.createMissing(ctx, q, results, settings)
+		redriven, _, err := s.createMissing(ctx, q, results, settings)
 		if err != nil {
 			return Push{}, err
 		}

@@ -49,13 +49,13 @@ const (
 var errReopen = meta.Errorf(meta.ErrUnavailable, "the queue is being created or deleted: try again")
 
 // Receive leases up to limit records from one shard of a queue, and creates the queue if it does
-// not exist. It waits up to wait for the first record. It returns no records and no error only if
+// not exist, unless mustExist is set. It waits up to wait for the first record. It returns no records and no error only if
 // every shard has said that it has none available.
-func (s *Service) Receive(ctx context.Context, q Ref, limit int, wait time.Duration) (out []Delivery, err error) {
+func (s *Service) Receive(ctx context.Context, q Ref, limit int, wait time.Duration, mustExist bool) (out []Delivery, err error) {
 	deadline := time.Now().Add(wait)
 	for range 2 {
 		var p *poller
-		if p, err = s.poller(ctx, q); err != nil {
+		if p, err = s.poller(ctx, q, mustExist); err != nil {
 			return nil, err
 		}
 		if out, err = s.receive(ctx, q, p, limit, deadline); !errors.Is(err, errReopen) {
@@ -70,10 +70,10 @@ func (s *Service) Receive(ctx context.Context, q Ref, limit int, wait time.Durat
 	return out, err
 }
 
-func (s *Service) poller(ctx context.Context, q Ref) (*poller, error) {
+func (s *Service) poller(ctx context.Context, q Ref, mustExist bool) (*poller, error) {
 	p, ok := s.pollers.Get(q)
 	if !ok {
-		shards, err := s.create(ctx, q)
+		shards, err := s.createUnless(ctx, q, mustExist)
 		if err != nil {
 			return nil, err
 		}

@@ -9,7 +9,7 @@ import (
 )
 
 const (
-	defaultAttempts  = 5
+	defaultAttempts  = 10 // With the default back-off, they last about an hour.
 	defaultGrace     = 15 * time.Minute
 	minRate, maxRate = 1.0 / (24 * 60 * 60), 1e6
 )
@@ -30,6 +30,8 @@ type Settings struct {
 	Filter string
 	// ExpireJobs lets retention, compaction and the expiry of the stream remove what the queue has not finished.
 	ExpireJobs Switch
+	// PausedByUndelete gives the reason for Paused. A request cannot set it, and removes it by setting Paused.
+	PausedByUndelete bool
 }
 
 // NoFilter is no valid UTF-8, so no client can send it as a filter.
@@ -76,7 +78,7 @@ func (s Settings) HasPolicy() bool { return s.stored().Options.Policy != entry.Q
 
 // Grace returns for how long a queue with these complete settings probes.
 func (s Settings) Grace() time.Duration {
-	if s.OutageGrace == 0 && s.MaxAttempts == defaultAttempts {
+	if s.OutageGrace == 0 {
 		return defaultGrace
 	}
 	return max(s.OutageGrace, 0)
@@ -118,6 +120,7 @@ func (s Settings) over(base Settings) Settings {
 		RetryDelay: cmp.Or(s.RetryDelay, base.RetryDelay), MaxRetryDelay: cmp.Or(s.MaxRetryDelay, base.MaxRetryDelay),
 		RateLimit: cmp.Or(s.RateLimit, base.RateLimit), OutageGrace: cmp.Or(s.OutageGrace, base.OutageGrace),
 		Filter: cmp.Or(s.Filter, base.Filter), ExpireJobs: cmp.Or(s.ExpireJobs, base.ExpireJobs),
+		PausedByUndelete: s.PausedByUndelete || base.PausedByUndelete && s.Paused == 0,
 	}
 }
 
@@ -134,7 +137,7 @@ func (s Settings) stored() entry.QueueSettings {
 		LeaseMillis: uint32(s.Lease.Milliseconds()), MaxAttempts: uint16(s.MaxAttempts), MaxUnfinished: s.MaxUnfinished,
 		Options: entry.QueueOptions{
 			TimeoutMillis: uint32(s.JobTimeout.Milliseconds()), Ordered: s.Ordered == On, Paused: s.Paused == On, Policy: p, Filter: s.filterText(),
-			ExpireJobs: s.ExpireJobs == On,
+			ExpireJobs: s.ExpireJobs == On, PausedByUndelete: s.PausedByUndelete,
 		},
 	}
 }
@@ -145,7 +148,7 @@ func settingsOf(s entry.QueueSettings) Settings {
 		Lease: millis(s.LeaseMillis), MaxAttempts: uint32(s.MaxAttempts), MaxUnfinished: s.MaxUnfinished,
 		JobTimeout: millis(s.Options.TimeoutMillis), Ordered: switchOf(s.Options.Ordered), Paused: switchOf(s.Options.Paused),
 		RetryDelay: millis(p.RetryMillis), MaxRetryDelay: millis(p.MaxRetryMillis), RateLimit: p.Rate, OutageGrace: millis(p.OutageMillis),
-		Filter: s.Options.Filter, ExpireJobs: switchOf(s.Options.ExpireJobs),
+		Filter: s.Options.Filter, ExpireJobs: switchOf(s.Options.ExpireJobs), PausedByUndelete: s.Options.PausedByUndelete,
 	}
 	if p.OutageMillis == entry.NoOutageGrace {
 		out.OutageGrace = None

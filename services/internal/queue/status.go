@@ -27,6 +27,7 @@ type ShardStatus struct {
 	NextDue      meta.Micros // None of those is due earlier.
 	OldestReady  meta.Micros // Since when the oldest of the ready records is ready, or 0.
 	Dying        uint64      // Records that wait to be stored as dead letters.
+	Blocked      uint64      // Records that wait for a started one with their key. Only a description counts them.
 	Removed      uint64      // Records that were trimmed or compacted before they were finished.
 	ProbingUntil meta.Micros // It is 0 unless the shard is probing.
 	AtLimit      bool        // New records wait because too many are unfinished.
@@ -37,9 +38,9 @@ type ShardStatus struct {
 	PausedByRestore bool // Settings.Paused does not include this.
 }
 
-// Ready returns the number of records that wait only for a worker or for their turn.
+// Ready returns the number of records that wait only for a worker, the rate limit or the end of a pause.
 func (s *ShardStatus) Ready() uint64 {
-	return s.Unfinished - min(s.Unfinished, s.Leased+s.Delayed+s.Dying)
+	return s.Unfinished - min(s.Unfinished, s.Leased+s.Delayed+s.Dying+s.Blocked)
 }
 
 func (s *ShardStatus) noteReady(since meta.Micros) {
@@ -68,7 +69,9 @@ func (s *Service) status(ctx context.Context, c *Call) (Reply, error) {
 	out.Shard, out.Position, out.Start, out.Tail = c.Shard.Shard, max(p.Offset, st.Start), st.Start, st.Tail
 	out.Unfinished = p.Unfinished(st.Start, st.Tail-st.Hidden)
 	q := cmp.Or(p.Queue, new(replica.Queue))
+	reply.Next = st.Start
 	if !reply.Missing {
+		reply.Next = st.nextUnfinished(0)
 		out.Settings, out.Removed = settingsOf(q.Settings), q.Removed+p.Unfinished(0, st.Start)
 		out.Push = q.Settings.Options.Push
 		out.PausedByRestore = PausedByRestore(out.Push, s.host.Cluster(), c.Shard, c.Queue.Group)
@@ -80,11 +83,15 @@ func (s *Service) status(ctx context.Context, c *Call) (Reply, error) {
 		return reply, nil
 	}
 	undelivered := t.countStored(q, held)
+	storedReady := out.OldestReady
 	out.AtLimit = out.AtLimit || !reply.Missing && out.Delayed+out.Dying >= uint64(out.Settings.MaxUnfinished)
 	ctx, cancel := context.WithTimeout(ctx, c.Wait)
 	defer cancel()
 	t.countUndelivered(ctx, undelivered)
 	t.countSpans(ctx, q)
+	if c.Limit > 0 {
+		s.countBlocked(ctx, c, &t, held, storedReady)
+	}
 	if c.Wait > 0 {
 		s.backlogs.keep(t.backlog)
 	}

@@ -147,6 +147,10 @@ func (r *Replica) proposePosition(p *Propose) {
 	}
 	held := r.d.position(p.Group)
 	want, err := r.wantedPosition(p, held)
+	keepsCancelled := resetKeepsCancellations(p, &held, &want)
+	if keepsCancelled {
+		want = want.withCancellationsOf(held.Queue, r.d.tail.next)
+	}
 	if err == nil && !p.Internal { // Those are few and small, and no client may keep them out.
 		err = r.admit(&held, &want)
 		if err == nil && p.Crowded && held.absent() && !want.absent() {
@@ -168,6 +172,7 @@ func (r *Replica) proposePosition(p *Propose) {
 		r.unchanged(p.ID)
 	case want.extended():
 		g := want.payload()
+		g.KeepsCancelled = keepsCancelled
 		r.command(p, entry.Group, g.AppendTo(nil))
 	default:
 		r.command(p, entry.Position, entry.PositionPayload{Group: p.Group, Forget: want.unset, Offset: want.Offset}.Encode())

@@ -178,6 +178,8 @@ type Propose struct {
 	// Crowded refuses a Batch of a new producer and a Position of a new group, because the states of
 	// the broker's shards take too much of its log. A Relaxed producer replaces a silent one if it can.
 	Crowded bool
+	// KeepCancelled makes a Position that resets a queue keep its cancellations. It needs the feature "safe-defaults".
+	KeepCancelled bool
 	// Internal says that the position is one of the brokers; see [entry.InternalGroup].
 	Internal bool
 	// SliceDue is [entry.ConfirmPayload.SliceDue] for a Confirm.

@@ -97,6 +97,9 @@ func (p Position) after(it *item, start meta.Offset) Position {
 		before := p.Queue
 		p = positionOf(it.cmd.state, it.lsn)
 		p.Queue = p.Queue.withLocksOf(before)
+		if it.cmd.state.KeepsCancelled {
+			p = p.withCancellationsOf(before, it.offset)
+		}
 	default:
 		p = Position{Group: it.cmd.group, Offset: it.cmd.start, unset: it.cmd.forget}
 	}

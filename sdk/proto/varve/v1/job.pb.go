@@ -653,7 +653,7 @@ type ListJobsRequest struct {
 	Incarnation *uint64 `protobuf:"varint,2,opt,name=incarnation,proto3,oneof" json:"incarnation,omitempty"`
 	// The queue's name.
 	Group string `protobuf:"bytes,3,opt,name=group,proto3" json:"group,omitempty"`
-	// If it is not empty, all unfinished jobs with this key are listed, and no others.
+	// If it is not empty, all unfinished jobs with this key are listed, then its dead letters, and no others.
 	Key []byte `protobuf:"bytes,4,opt,name=key,proto3" json:"key,omitempty"`
 	// Also list the jobs that wait only for a worker, or for the time in their header.
 	All bool `protobuf:"varint,5,opt,name=all,proto3" json:"all,omitempty"`

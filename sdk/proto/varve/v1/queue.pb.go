@@ -23,6 +23,59 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
+// What ConfigureQueue does to a queue that exists.
+type ConfigureMode int32
+
+const (
+	// It changes the given settings for all workers.
+	ConfigureMode_CONFIGURE_MODE_UNSPECIFIED ConfigureMode = 0
+	// It changes nothing, and fails with REASON_ALREADY_EXISTS if a given setting differs. This is for the start of a worker.
+	ConfigureMode_CONFIGURE_MODE_ENSURE ConfigureMode = 1
+	// It changes nothing, and fails with REASON_ALREADY_EXISTS.
+	ConfigureMode_CONFIGURE_MODE_CREATE ConfigureMode = 2
+)
+
+// Enum value maps for ConfigureMode.
+var (
+	ConfigureMode_name = map[int32]string{
+		0: "CONFIGURE_MODE_UNSPECIFIED",
+		1: "CONFIGURE_MODE_ENSURE",
+		2: "CONFIGURE_MODE_CREATE",
+	}
+	ConfigureMode_value = map[string]int32{
+		"CONFIGURE_MODE_UNSPECIFIED": 0,
+		"CONFIGURE_MODE_ENSURE":      1,
+		"CONFIGURE_MODE_CREATE":      2,
+	}
+)
+
+func (x ConfigureMode) Enum() *ConfigureMode {
+	p := new(ConfigureMode)
+	*p = x
+	return p
+}
+
+func (x ConfigureMode) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (ConfigureMode) Descriptor() protoreflect.EnumDescriptor {
+	return file_varve_v1_queue_proto_enumTypes[0].Descriptor()
+}
+
+func (ConfigureMode) Type() protoreflect.EnumType {
+	return &file_varve_v1_queue_proto_enumTypes[0]
+}
+
+func (x ConfigureMode) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use ConfigureMode.Descriptor instead.
+func (ConfigureMode) EnumDescriptor() ([]byte, []int) {
+	return file_varve_v1_queue_proto_rawDescGZIP(), []int{0}
+}
+
 // A request for records.
 type ReceiveRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -38,7 +91,10 @@ type ReceiveRequest struct {
 	// How long to wait for the first record, up to 60 s. The default is not to wait.
 	Wait *durationpb.Duration `protobuf:"bytes,5,opt,name=wait,proto3" json:"wait,omitempty"`
 	// Names the worker in DescribeQueue, in up to 128 bytes. The default is the caller's network address.
-	Worker        string `protobuf:"bytes,6,opt,name=worker,proto3" json:"worker,omitempty"`
+	Worker string `protobuf:"bytes,6,opt,name=worker,proto3" json:"worker,omitempty"`
+	// The call fails with REASON_NOT_FOUND instead of creating the queue. A worker sets it after its first response,
+	// so that it does not begin again at the first record when its queue is deleted.
+	MustExist     bool `protobuf:"varint,7,opt,name=must_exist,json=mustExist,proto3" json:"must_exist,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -113,6 +169,13 @@ func (x *ReceiveRequest) GetWorker() string {
 		return x.Worker
 	}
 	return ""
+}
+
+func (x *ReceiveRequest) GetMustExist() bool {
+	if x != nil {
+		return x.MustExist
+	}
+	return false
 }
 
 // The leased records.
@@ -483,8 +546,8 @@ type NackRequest struct {
 	// The records are delivered again after the delay, and the attempt does not count. It needs the feature
 	// "queue-jobs". Set release too, so that an older server refuses the request instead of counting an attempt.
 	Postpone bool `protobuf:"varint,7,opt,name=postpone,proto3" json:"postpone,omitempty"`
-	// Decides the delay if the queue has a retry_delay: true for the queue's back-off, false for this
-	// request's delay. If it is absent, the longer one applies.
+	// True for the queue's back-off, false for this request's delay. If it is absent, the longer one applies.
+	// In a queue without a retry_delay, true makes the delay at least the default back-off, and absent means false.
 	UseBackoff    *bool `protobuf:"varint,8,opt,name=use_backoff,json=useBackoff,proto3,oneof" json:"use_backoff,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -875,7 +938,7 @@ type QueueSettings struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// How long a worker may hold a record without extending the lease, 100 ms to 12 h. The default is 30 s.
 	Lease *durationpb.Duration `protobuf:"bytes,1,opt,name=lease,proto3" json:"lease,omitempty"`
-	// After this many failed attempts a record becomes a dead letter, 1 to 1000. The default is 5.
+	// After this many failed attempts a record becomes a dead letter, 1 to 1000. The default is 10.
 	MaxAttempts uint32 `protobuf:"varint,2,opt,name=max_attempts,json=maxAttempts,proto3" json:"max_attempts,omitempty"`
 	// The most records of a shard that were delivered and are not finished, 1 to 100,000. The default is 10,000.
 	MaxUnfinished uint32 `protobuf:"varint,3,opt,name=max_unfinished,json=maxUnfinished,proto3" json:"max_unfinished,omitempty"`
@@ -888,15 +951,16 @@ type QueueSettings struct {
 	// is extended. 0 removes the limit.
 	JobTimeout *durationpb.Duration `protobuf:"bytes,6,opt,name=job_timeout,json=jobTimeout,proto3" json:"job_timeout,omitempty"`
 	// The back-off after a first failed attempt, 1 ms to 7 days. It doubles with each further one, and up to
-	// half of it is added at random. 0 removes it, so that each worker chooses its delays.
+	// half of it is added at random. 0 restores the default: 250 ms, four times as long after each further
+	// attempt, and at most 20 minutes.
 	RetryDelay *durationpb.Duration `protobuf:"bytes,7,opt,name=retry_delay,json=retryDelay,proto3" json:"retry_delay,omitempty"`
 	// The longest back-off, 1 ms to 7 days. 0 restores the default, which is 256 times retry_delay.
 	MaxRetryDelay *durationpb.Duration `protobuf:"bytes,8,opt,name=max_retry_delay,json=maxRetryDelay,proto3" json:"max_retry_delay,omitempty"`
 	// The most deliveries a second of all shards together, from one a day to 1,000,000. 0 removes the limit.
 	RateLimit *float64 `protobuf:"fixed64,9,opt,name=rate_limit,json=rateLimit,proto3,oneof" json:"rate_limit,omitempty"`
 	// For how long the queue only probes, and counts no attempts, when five different jobs have failed and no
-	// later one has succeeded: 1 s to 7 days, or 0 for not at all. The default is 15 minutes, unless max_attempts
-	// was set. A response has the field only if it was set; see DescribeQueueResponse.outage_grace.
+	// later one has succeeded: 1 s to 7 days, or 0 for not at all. The default is 15 minutes.
+	// A response has the field only if it was set; see DescribeQueueResponse.outage_grace.
 	OutageGrace *durationpb.Duration `protobuf:"bytes,10,opt,name=outage_grace,json=outageGrace,proto3" json:"outage_grace,omitempty"`
 	// Only records whose headers match are delivered, and the others count as done. It has up to 16 conditions,
 	// separated by commas, that must all hold: NAME=VALUE, NAME!=VALUE, NAME (present) and !NAME (absent). A|B means
@@ -905,9 +969,11 @@ type QueueSettings struct {
 	Filter *string `protobuf:"bytes,11,opt,name=filter,proto3,oneof" json:"filter,omitempty"`
 	// Lets retention, compaction and the expiry of the stream remove unfinished jobs, dead letters and the push.
 	// By default they wait for the queue. It needs the feature "safe-defaults".
-	ExpireJobs    *bool `protobuf:"varint,12,opt,name=expire_jobs,json=expireJobs,proto3,oneof" json:"expire_jobs,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	ExpireJobs *bool `protobuf:"varint,12,opt,name=expire_jobs,json=expireJobs,proto3,oneof" json:"expire_jobs,omitempty"`
+	// An undelete has paused the queue, and it has been neither resumed nor paused since. It is ignored in a request.
+	PausedByUndelete bool `protobuf:"varint,13,opt,name=paused_by_undelete,json=pausedByUndelete,proto3" json:"paused_by_undelete,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *QueueSettings) Reset() {
@@ -1024,6 +1090,13 @@ func (x *QueueSettings) GetExpireJobs() bool {
 	return false
 }
 
+func (x *QueueSettings) GetPausedByUndelete() bool {
+	if x != nil {
+		return x.PausedByUndelete
+	}
+	return false
+}
+
 // A request to create or change a queue.
 type ConfigureQueueRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1034,7 +1107,9 @@ type ConfigureQueueRequest struct {
 	// The queue's name.
 	Group string `protobuf:"bytes,3,opt,name=group,proto3" json:"group,omitempty"`
 	// The settings to change.
-	Settings      *QueueSettings `protobuf:"bytes,4,opt,name=settings,proto3" json:"settings,omitempty"`
+	Settings *QueueSettings `protobuf:"bytes,4,opt,name=settings,proto3" json:"settings,omitempty"`
+	// What happens if the queue exists.
+	Mode          ConfigureMode `protobuf:"varint,5,opt,name=mode,proto3,enum=varve.v1.ConfigureMode" json:"mode,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1095,6 +1170,13 @@ func (x *ConfigureQueueRequest) GetSettings() *QueueSettings {
 		return x.Settings
 	}
 	return nil
+}
+
+func (x *ConfigureQueueRequest) GetMode() ConfigureMode {
+	if x != nil {
+		return x.Mode
+	}
+	return ConfigureMode_CONFIGURE_MODE_UNSPECIFIED
 }
 
 // The result of ConfigureQueue.
@@ -1446,8 +1528,8 @@ type QueueShard struct {
 	Scheduled uint64 `protobuf:"varint,12,opt,name=scheduled,proto3" json:"scheduled,omitempty"`
 	// None of the scheduled records is due before this time. It is absent if there are none.
 	NextDueTime *timestamppb.Timestamp `protobuf:"bytes,13,opt,name=next_due_time,json=nextDueTime,proto3" json:"next_due_time,omitempty"`
-	// The part of the backlog that is not leased, delayed or dying. It includes the records that wait for an
-	// earlier one of their key, for the rate limit, or for the end of a pause.
+	// The part of the backlog that is not leased, delayed, dying or blocked. It includes the records that wait for
+	// the rate limit, or for the end of a pause.
 	Ready uint64 `protobuf:"varint,14,opt,name=ready,proto3" json:"ready,omitempty"`
 	// Since when the oldest ready record has been ready. It is absent if there is none.
 	OldestReadyTime *timestamppb.Timestamp `protobuf:"bytes,15,opt,name=oldest_ready_time,json=oldestReadyTime,proto3" json:"oldest_ready_time,omitempty"`
@@ -1456,7 +1538,9 @@ type QueueShard struct {
 	// Not all of the backlog has been read, because it is long or the bucket is slow. The rest counts as ready.
 	Estimated bool `protobuf:"varint,17,opt,name=estimated,proto3" json:"estimated,omitempty"`
 	// The shard only probes until this time, or until a job succeeds. It is absent unless the shard is probing.
-	ProbingUntil  *timestamppb.Timestamp `protobuf:"bytes,18,opt,name=probing_until,json=probingUntil,proto3" json:"probing_until,omitempty"`
+	ProbingUntil *timestamppb.Timestamp `protobuf:"bytes,18,opt,name=probing_until,json=probingUntil,proto3" json:"probing_until,omitempty"`
+	// The part of the backlog that waits for a job with the same key which is running, retrying or postponed.
+	Blocked       uint64 `protobuf:"varint,19,opt,name=blocked,proto3" json:"blocked,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1615,6 +1699,13 @@ func (x *QueueShard) GetProbingUntil() *timestamppb.Timestamp {
 		return x.ProbingUntil
 	}
 	return nil
+}
+
+func (x *QueueShard) GetBlocked() uint64 {
+	if x != nil {
+		return x.Blocked
+	}
+	return 0
 }
 
 // A request to delete a queue.
@@ -2224,7 +2315,7 @@ var File_varve_v1_queue_proto protoreflect.FileDescriptor
 
 const file_varve_v1_queue_proto_rawDesc = "" +
 	"\n" +
-	"\x14varve/v1/queue.proto\x12\bvarve.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x14varve/v1/error.proto\x1a\x15varve/v1/record.proto\"\xdd\x01\n" +
+	"\x14varve/v1/queue.proto\x12\bvarve.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x14varve/v1/error.proto\x1a\x15varve/v1/record.proto\"\xfc\x01\n" +
 	"\x0eReceiveRequest\x12\x16\n" +
 	"\x06stream\x18\x01 \x01(\tR\x06stream\x12%\n" +
 	"\vincarnation\x18\x02 \x01(\x04H\x00R\vincarnation\x88\x01\x01\x12\x14\n" +
@@ -2232,7 +2323,9 @@ const file_varve_v1_queue_proto_rawDesc = "" +
 	"\vmax_records\x18\x04 \x01(\rR\n" +
 	"maxRecords\x12-\n" +
 	"\x04wait\x18\x05 \x01(\v2\x19.google.protobuf.DurationR\x04wait\x12\x16\n" +
-	"\x06worker\x18\x06 \x01(\tR\x06workerB\x0e\n" +
+	"\x06worker\x18\x06 \x01(\tR\x06worker\x12\x1d\n" +
+	"\n" +
+	"must_exist\x18\a \x01(\bR\tmustExistB\x0e\n" +
 	"\f_incarnation\"g\n" +
 	"\x0fReceiveResponse\x122\n" +
 	"\n" +
@@ -2288,7 +2381,7 @@ const file_varve_v1_queue_proto_rawDesc = "" +
 	"\breceipts\x18\x03 \x03(\tR\breceipts\x12\x16\n" +
 	"\x06reason\x18\x04 \x01(\tR\x06reason\"D\n" +
 	"\x0eRejectResponse\x122\n" +
-	"\arefused\x18\x01 \x03(\v2\x18.varve.v1.RefusedReceiptR\arefused\"\xe7\x04\n" +
+	"\arefused\x18\x01 \x03(\v2\x18.varve.v1.RefusedReceiptR\arefused\"\x95\x05\n" +
 	"\rQueueSettings\x12/\n" +
 	"\x05lease\x18\x01 \x01(\v2\x19.google.protobuf.DurationR\x05lease\x12!\n" +
 	"\fmax_attempts\x18\x02 \x01(\rR\vmaxAttempts\x12%\n" +
@@ -2306,18 +2399,20 @@ const file_varve_v1_queue_proto_rawDesc = "" +
 	" \x01(\v2\x19.google.protobuf.DurationR\voutageGrace\x12\x1b\n" +
 	"\x06filter\x18\v \x01(\tH\x03R\x06filter\x88\x01\x01\x12$\n" +
 	"\vexpire_jobs\x18\f \x01(\bH\x04R\n" +
-	"expireJobs\x88\x01\x01B\n" +
+	"expireJobs\x88\x01\x01\x12,\n" +
+	"\x12paused_by_undelete\x18\r \x01(\bR\x10pausedByUndeleteB\n" +
 	"\n" +
 	"\b_orderedB\t\n" +
 	"\a_pausedB\r\n" +
 	"\v_rate_limitB\t\n" +
 	"\a_filterB\x0e\n" +
-	"\f_expire_jobs\"\xb1\x01\n" +
+	"\f_expire_jobs\"\xde\x01\n" +
 	"\x15ConfigureQueueRequest\x12\x16\n" +
 	"\x06stream\x18\x01 \x01(\tR\x06stream\x12%\n" +
 	"\vincarnation\x18\x02 \x01(\x04H\x00R\vincarnation\x88\x01\x01\x12\x14\n" +
 	"\x05group\x18\x03 \x01(\tR\x05group\x123\n" +
-	"\bsettings\x18\x04 \x01(\v2\x17.varve.v1.QueueSettingsR\bsettingsB\x0e\n" +
+	"\bsettings\x18\x04 \x01(\v2\x17.varve.v1.QueueSettingsR\bsettings\x12+\n" +
+	"\x04mode\x18\x05 \x01(\x0e2\x17.varve.v1.ConfigureModeR\x04modeB\x0e\n" +
 	"\f_incarnation\"M\n" +
 	"\x16ConfigureQueueResponse\x123\n" +
 	"\bsettings\x18\x01 \x01(\v2\x17.varve.v1.QueueSettingsR\bsettings\"{\n" +
@@ -2343,7 +2438,7 @@ const file_varve_v1_queue_proto_rawDesc = "" +
 	"\tdone_rate\x18\x04 \x01(\x01R\bdoneRate\x12\x1f\n" +
 	"\vfailed_rate\x18\x05 \x01(\x01R\n" +
 	"failedRate\x12\x18\n" +
-	"\apartial\x18\x06 \x01(\bR\apartial\"\xe5\x04\n" +
+	"\apartial\x18\x06 \x01(\bR\apartial\"\xff\x04\n" +
 	"\n" +
 	"QueueShard\x12\x14\n" +
 	"\x05shard\x18\x01 \x01(\rR\x05shard\x12\x1a\n" +
@@ -2365,7 +2460,8 @@ const file_varve_v1_queue_proto_rawDesc = "" +
 	"\x11oldest_ready_time\x18\x0f \x01(\v2\x1a.google.protobuf.TimestampR\x0foldestReadyTime\x12\x1a\n" +
 	"\bretrying\x18\x10 \x01(\x04R\bretrying\x12\x1c\n" +
 	"\testimated\x18\x11 \x01(\bR\testimated\x12?\n" +
-	"\rprobing_until\x18\x12 \x01(\v2\x1a.google.protobuf.TimestampR\fprobingUntil\"y\n" +
+	"\rprobing_until\x18\x12 \x01(\v2\x1a.google.protobuf.TimestampR\fprobingUntil\x12\x18\n" +
+	"\ablocked\x18\x13 \x01(\x04R\ablocked\"y\n" +
 	"\x12DeleteQueueRequest\x12\x16\n" +
 	"\x06stream\x18\x01 \x01(\tR\x06stream\x12%\n" +
 	"\vincarnation\x18\x02 \x01(\x04H\x00R\vincarnation\x88\x01\x01\x12\x14\n" +
@@ -2412,7 +2508,11 @@ const file_varve_v1_queue_proto_rawDesc = "" +
 	"\x03all\x18\x05 \x01(\bR\x03allB\x0e\n" +
 	"\f_incarnation\"2\n" +
 	"\x1aDiscardDeadLettersResponse\x12\x14\n" +
-	"\x05count\x18\x01 \x01(\x04R\x05count2\xc0\x06\n" +
+	"\x05count\x18\x01 \x01(\x04R\x05count*e\n" +
+	"\rConfigureMode\x12\x1e\n" +
+	"\x1aCONFIGURE_MODE_UNSPECIFIED\x10\x00\x12\x19\n" +
+	"\x15CONFIGURE_MODE_ENSURE\x10\x01\x12\x19\n" +
+	"\x15CONFIGURE_MODE_CREATE\x10\x022\xc0\x06\n" +
 	"\fQueueService\x12>\n" +
 	"\aReceive\x12\x18.varve.v1.ReceiveRequest\x1a\x19.varve.v1.ReceiveResponse\x122\n" +
 	"\x03Ack\x12\x14.varve.v1.AckRequest\x1a\x15.varve.v1.AckResponse\x125\n" +
@@ -2438,99 +2538,102 @@ func file_varve_v1_queue_proto_rawDescGZIP() []byte {
 	return file_varve_v1_queue_proto_rawDescData
 }
 
+var file_varve_v1_queue_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
 var file_varve_v1_queue_proto_msgTypes = make([]protoimpl.MessageInfo, 28)
 var file_varve_v1_queue_proto_goTypes = []any{
-	(*ReceiveRequest)(nil),             // 0: varve.v1.ReceiveRequest
-	(*ReceiveResponse)(nil),            // 1: varve.v1.ReceiveResponse
-	(*Delivery)(nil),                   // 2: varve.v1.Delivery
-	(*RefusedReceipt)(nil),             // 3: varve.v1.RefusedReceipt
-	(*AckRequest)(nil),                 // 4: varve.v1.AckRequest
-	(*AckResponse)(nil),                // 5: varve.v1.AckResponse
-	(*NackRequest)(nil),                // 6: varve.v1.NackRequest
-	(*NackResponse)(nil),               // 7: varve.v1.NackResponse
-	(*ExtendRequest)(nil),              // 8: varve.v1.ExtendRequest
-	(*ExtendResponse)(nil),             // 9: varve.v1.ExtendResponse
-	(*RejectRequest)(nil),              // 10: varve.v1.RejectRequest
-	(*RejectResponse)(nil),             // 11: varve.v1.RejectResponse
-	(*QueueSettings)(nil),              // 12: varve.v1.QueueSettings
-	(*ConfigureQueueRequest)(nil),      // 13: varve.v1.ConfigureQueueRequest
-	(*ConfigureQueueResponse)(nil),     // 14: varve.v1.ConfigureQueueResponse
-	(*DescribeQueueRequest)(nil),       // 15: varve.v1.DescribeQueueRequest
-	(*DescribeQueueResponse)(nil),      // 16: varve.v1.DescribeQueueResponse
-	(*QueueActivity)(nil),              // 17: varve.v1.QueueActivity
-	(*QueueShard)(nil),                 // 18: varve.v1.QueueShard
-	(*DeleteQueueRequest)(nil),         // 19: varve.v1.DeleteQueueRequest
-	(*DeleteQueueResponse)(nil),        // 20: varve.v1.DeleteQueueResponse
-	(*DeadLetter)(nil),                 // 21: varve.v1.DeadLetter
-	(*ListDeadLettersRequest)(nil),     // 22: varve.v1.ListDeadLettersRequest
-	(*ListDeadLettersResponse)(nil),    // 23: varve.v1.ListDeadLettersResponse
-	(*RedriveDeadLettersRequest)(nil),  // 24: varve.v1.RedriveDeadLettersRequest
-	(*RedriveDeadLettersResponse)(nil), // 25: varve.v1.RedriveDeadLettersResponse
-	(*DiscardDeadLettersRequest)(nil),  // 26: varve.v1.DiscardDeadLettersRequest
-	(*DiscardDeadLettersResponse)(nil), // 27: varve.v1.DiscardDeadLettersResponse
-	(*durationpb.Duration)(nil),        // 28: google.protobuf.Duration
-	(*Record)(nil),                     // 29: varve.v1.Record
-	(*ErrorDetail)(nil),                // 30: varve.v1.ErrorDetail
-	(*timestamppb.Timestamp)(nil),      // 31: google.protobuf.Timestamp
+	(ConfigureMode)(0),                 // 0: varve.v1.ConfigureMode
+	(*ReceiveRequest)(nil),             // 1: varve.v1.ReceiveRequest
+	(*ReceiveResponse)(nil),            // 2: varve.v1.ReceiveResponse
+	(*Delivery)(nil),                   // 3: varve.v1.Delivery
+	(*RefusedReceipt)(nil),             // 4: varve.v1.RefusedReceipt
+	(*AckRequest)(nil),                 // 5: varve.v1.AckRequest
+	(*AckResponse)(nil),                // 6: varve.v1.AckResponse
+	(*NackRequest)(nil),                // 7: varve.v1.NackRequest
+	(*NackResponse)(nil),               // 8: varve.v1.NackResponse
+	(*ExtendRequest)(nil),              // 9: varve.v1.ExtendRequest
+	(*ExtendResponse)(nil),             // 10: varve.v1.ExtendResponse
+	(*RejectRequest)(nil),              // 11: varve.v1.RejectRequest
+	(*RejectResponse)(nil),             // 12: varve.v1.RejectResponse
+	(*QueueSettings)(nil),              // 13: varve.v1.QueueSettings
+	(*ConfigureQueueRequest)(nil),      // 14: varve.v1.ConfigureQueueRequest
+	(*ConfigureQueueResponse)(nil),     // 15: varve.v1.ConfigureQueueResponse
+	(*DescribeQueueRequest)(nil),       // 16: varve.v1.DescribeQueueRequest
+	(*DescribeQueueResponse)(nil),      // 17: varve.v1.DescribeQueueResponse
+	(*QueueActivity)(nil),              // 18: varve.v1.QueueActivity
+	(*QueueShard)(nil),                 // 19: varve.v1.QueueShard
+	(*DeleteQueueRequest)(nil),         // 20: varve.v1.DeleteQueueRequest
+	(*DeleteQueueResponse)(nil),        // 21: varve.v1.DeleteQueueResponse
+	(*DeadLetter)(nil),                 // 22: varve.v1.DeadLetter
+	(*ListDeadLettersRequest)(nil),     // 23: varve.v1.ListDeadLettersRequest
+	(*ListDeadLettersResponse)(nil),    // 24: varve.v1.ListDeadLettersResponse
+	(*RedriveDeadLettersRequest)(nil),  // 25: varve.v1.RedriveDeadLettersRequest
+	(*RedriveDeadLettersResponse)(nil), // 26: varve.v1.RedriveDeadLettersResponse
+	(*DiscardDeadLettersRequest)(nil),  // 27: varve.v1.DiscardDeadLettersRequest
+	(*DiscardDeadLettersResponse)(nil), // 28: varve.v1.DiscardDeadLettersResponse
+	(*durationpb.Duration)(nil),        // 29: google.protobuf.Duration
+	(*Record)(nil),                     // 30: varve.v1.Record
+	(*ErrorDetail)(nil),                // 31: varve.v1.ErrorDetail
+	(*timestamppb.Timestamp)(nil),      // 32: google.protobuf.Timestamp
 }
 var file_varve_v1_queue_proto_depIdxs = []int32{
-	28, // 0: varve.v1.ReceiveRequest.wait:type_name -> google.protobuf.Duration
-	2,  // 1: varve.v1.ReceiveResponse.deliveries:type_name -> varve.v1.Delivery
-	29, // 2: varve.v1.Delivery.record:type_name -> varve.v1.Record
-	28, // 3: varve.v1.Delivery.lease:type_name -> google.protobuf.Duration
-	28, // 4: varve.v1.Delivery.job_timeout:type_name -> google.protobuf.Duration
-	30, // 5: varve.v1.RefusedReceipt.error:type_name -> varve.v1.ErrorDetail
-	3,  // 6: varve.v1.AckResponse.refused:type_name -> varve.v1.RefusedReceipt
-	28, // 7: varve.v1.NackRequest.delay:type_name -> google.protobuf.Duration
-	3,  // 8: varve.v1.NackResponse.refused:type_name -> varve.v1.RefusedReceipt
-	28, // 9: varve.v1.ExtendRequest.lease:type_name -> google.protobuf.Duration
-	3,  // 10: varve.v1.ExtendResponse.refused:type_name -> varve.v1.RefusedReceipt
-	3,  // 11: varve.v1.RejectResponse.refused:type_name -> varve.v1.RefusedReceipt
-	28, // 12: varve.v1.QueueSettings.lease:type_name -> google.protobuf.Duration
-	28, // 13: varve.v1.QueueSettings.job_timeout:type_name -> google.protobuf.Duration
-	28, // 14: varve.v1.QueueSettings.retry_delay:type_name -> google.protobuf.Duration
-	28, // 15: varve.v1.QueueSettings.max_retry_delay:type_name -> google.protobuf.Duration
-	28, // 16: varve.v1.QueueSettings.outage_grace:type_name -> google.protobuf.Duration
-	12, // 17: varve.v1.ConfigureQueueRequest.settings:type_name -> varve.v1.QueueSettings
-	12, // 18: varve.v1.ConfigureQueueResponse.settings:type_name -> varve.v1.QueueSettings
-	12, // 19: varve.v1.DescribeQueueResponse.settings:type_name -> varve.v1.QueueSettings
-	18, // 20: varve.v1.DescribeQueueResponse.shards:type_name -> varve.v1.QueueShard
-	18, // 21: varve.v1.DescribeQueueResponse.redriven:type_name -> varve.v1.QueueShard
-	28, // 22: varve.v1.DescribeQueueResponse.outage_grace:type_name -> google.protobuf.Duration
-	17, // 23: varve.v1.DescribeQueueResponse.activity:type_name -> varve.v1.QueueActivity
-	31, // 24: varve.v1.QueueShard.next_due_time:type_name -> google.protobuf.Timestamp
-	31, // 25: varve.v1.QueueShard.oldest_ready_time:type_name -> google.protobuf.Timestamp
-	31, // 26: varve.v1.QueueShard.probing_until:type_name -> google.protobuf.Timestamp
-	29, // 27: varve.v1.DeadLetter.record:type_name -> varve.v1.Record
-	31, // 28: varve.v1.DeadLetter.dead_time:type_name -> google.protobuf.Timestamp
-	21, // 29: varve.v1.ListDeadLettersResponse.letters:type_name -> varve.v1.DeadLetter
-	0,  // 30: varve.v1.QueueService.Receive:input_type -> varve.v1.ReceiveRequest
-	4,  // 31: varve.v1.QueueService.Ack:input_type -> varve.v1.AckRequest
-	6,  // 32: varve.v1.QueueService.Nack:input_type -> varve.v1.NackRequest
-	8,  // 33: varve.v1.QueueService.Extend:input_type -> varve.v1.ExtendRequest
-	10, // 34: varve.v1.QueueService.Reject:input_type -> varve.v1.RejectRequest
-	13, // 35: varve.v1.QueueService.ConfigureQueue:input_type -> varve.v1.ConfigureQueueRequest
-	15, // 36: varve.v1.QueueService.DescribeQueue:input_type -> varve.v1.DescribeQueueRequest
-	19, // 37: varve.v1.QueueService.DeleteQueue:input_type -> varve.v1.DeleteQueueRequest
-	22, // 38: varve.v1.QueueService.ListDeadLetters:input_type -> varve.v1.ListDeadLettersRequest
-	24, // 39: varve.v1.QueueService.RedriveDeadLetters:input_type -> varve.v1.RedriveDeadLettersRequest
-	26, // 40: varve.v1.QueueService.DiscardDeadLetters:input_type -> varve.v1.DiscardDeadLettersRequest
-	1,  // 41: varve.v1.QueueService.Receive:output_type -> varve.v1.ReceiveResponse
-	5,  // 42: varve.v1.QueueService.Ack:output_type -> varve.v1.AckResponse
-	7,  // 43: varve.v1.QueueService.Nack:output_type -> varve.v1.NackResponse
-	9,  // 44: varve.v1.QueueService.Extend:output_type -> varve.v1.ExtendResponse
-	11, // 45: varve.v1.QueueService.Reject:output_type -> varve.v1.RejectResponse
-	14, // 46: varve.v1.QueueService.ConfigureQueue:output_type -> varve.v1.ConfigureQueueResponse
-	16, // 47: varve.v1.QueueService.DescribeQueue:output_type -> varve.v1.DescribeQueueResponse
-	20, // 48: varve.v1.QueueService.DeleteQueue:output_type -> varve.v1.DeleteQueueResponse
-	23, // 49: varve.v1.QueueService.ListDeadLetters:output_type -> varve.v1.ListDeadLettersResponse
-	25, // 50: varve.v1.QueueService.RedriveDeadLetters:output_type -> varve.v1.RedriveDeadLettersResponse
-	27, // 51: varve.v1.QueueService.DiscardDeadLetters:output_type -> varve.v1.DiscardDeadLettersResponse
-	41, // [41:52] is the sub-list for method output_type
-	30, // [30:41] is the sub-list for method input_type
-	30, // [30:30] is the sub-list for extension type_name
-	30, // [30:30] is the sub-list for extension extendee
-	0,  // [0:30] is the sub-list for field type_name
+	29, // 0: varve.v1.ReceiveRequest.wait:type_name -> google.protobuf.Duration
+	3,  // 1: varve.v1.ReceiveResponse.deliveries:type_name -> varve.v1.Delivery
+	30, // 2: varve.v1.Delivery.record:type_name -> varve.v1.Record
+	29, // 3: varve.v1.Delivery.lease:type_name -> google.protobuf.Duration
+	29, // 4: varve.v1.Delivery.job_timeout:type_name -> google.protobuf.Duration
+	31, // 5: varve.v1.RefusedReceipt.error:type_name -> varve.v1.ErrorDetail
+	4,  // 6: varve.v1.AckResponse.refused:type_name -> varve.v1.RefusedReceipt
+	29, // 7: varve.v1.NackRequest.delay:type_name -> google.protobuf.Duration
+	4,  // 8: varve.v1.NackResponse.refused:type_name -> varve.v1.RefusedReceipt
+	29, // 9: varve.v1.ExtendRequest.lease:type_name -> google.protobuf.Duration
+	4,  // 10: varve.v1.ExtendResponse.refused:type_name -> varve.v1.RefusedReceipt
+	4,  // 11: varve.v1.RejectResponse.refused:type_name -> varve.v1.RefusedReceipt
+	29, // 12: varve.v1.QueueSettings.lease:type_name -> google.protobuf.Duration
+	29, // 13: varve.v1.QueueSettings.job_timeout:type_name -> google.protobuf.Duration
+	29, // 14: varve.v1.QueueSettings.retry_delay:type_name -> google.protobuf.Duration
+	29, // 15: varve.v1.QueueSettings.max_retry_delay:type_name -> google.protobuf.Duration
+	29, // 16: varve.v1.QueueSettings.outage_grace:type_name -> google.protobuf.Duration
+	13, // 17: varve.v1.ConfigureQueueRequest.settings:type_name -> varve.v1.QueueSettings
+	0,  // 18: varve.v1.ConfigureQueueRequest.mode:type_name -> varve.v1.ConfigureMode
+	13, // 19: varve.v1.ConfigureQueueResponse.settings:type_name -> varve.v1.QueueSettings
+	13, // 20: varve.v1.DescribeQueueResponse.settings:type_name -> varve.v1.QueueSettings
+	19, // 21: varve.v1.DescribeQueueResponse.shards:type_name -> varve.v1.QueueShard
+	19, // 22: varve.v1.DescribeQueueResponse.redriven:type_name -> varve.v1.QueueShard
+	29, // 23: varve.v1.DescribeQueueResponse.outage_grace:type_name -> google.protobuf.Duration
+	18, // 24: varve.v1.DescribeQueueResponse.activity:type_name -> varve.v1.QueueActivity
+	32, // 25: varve.v1.QueueShard.next_due_time:type_name -> google.protobuf.Timestamp
+	32, // 26: varve.v1.QueueShard.oldest_ready_time:type_name -> google.protobuf.Timestamp
+	32, // 27: varve.v1.QueueShard.probing_until:type_name -> google.protobuf.Timestamp
+	30, // 28: varve.v1.DeadLetter.record:type_name -> varve.v1.Record
+	32, // 29: varve.v1.DeadLetter.dead_time:type_name -> google.protobuf.Timestamp
+	22, // 30: varve.v1.ListDeadLettersResponse.letters:type_name -> varve.v1.DeadLetter
+	1,  // 31: varve.v1.QueueService.Receive:input_type -> varve.v1.ReceiveRequest
+	5,  // 32: varve.v1.QueueService.Ack:input_type -> varve.v1.AckRequest
+	7,  // 33: varve.v1.QueueService.Nack:input_type -> varve.v1.NackRequest
+	9,  // 34: varve.v1.QueueService.Extend:input_type -> varve.v1.ExtendRequest
+	11, // 35: varve.v1.QueueService.Reject:input_type -> varve.v1.RejectRequest
+	14, // 36: varve.v1.QueueService.ConfigureQueue:input_type -> varve.v1.ConfigureQueueRequest
+	16, // 37: varve.v1.QueueService.DescribeQueue:input_type -> varve.v1.DescribeQueueRequest
+	20, // 38: varve.v1.QueueService.DeleteQueue:input_type -> varve.v1.DeleteQueueRequest
+	23, // 39: varve.v1.QueueService.ListDeadLetters:input_type -> varve.v1.ListDeadLettersRequest
+	25, // 40: varve.v1.QueueService.RedriveDeadLetters:input_type -> varve.v1.RedriveDeadLettersRequest
+	27, // 41: varve.v1.QueueService.DiscardDeadLetters:input_type -> varve.v1.DiscardDeadLettersRequest
+	2,  // 42: varve.v1.QueueService.Receive:output_type -> varve.v1.ReceiveResponse
+	6,  // 43: varve.v1.QueueService.Ack:output_type -> varve.v1.AckResponse
+	8,  // 44: varve.v1.QueueService.Nack:output_type -> varve.v1.NackResponse
+	10, // 45: varve.v1.QueueService.Extend:output_type -> varve.v1.ExtendResponse
+	12, // 46: varve.v1.QueueService.Reject:output_type -> varve.v1.RejectResponse
+	15, // 47: varve.v1.QueueService.ConfigureQueue:output_type -> varve.v1.ConfigureQueueResponse
+	17, // 48: varve.v1.QueueService.DescribeQueue:output_type -> varve.v1.DescribeQueueResponse
+	21, // 49: varve.v1.QueueService.DeleteQueue:output_type -> varve.v1.DeleteQueueResponse
+	24, // 50: varve.v1.QueueService.ListDeadLetters:output_type -> varve.v1.ListDeadLettersResponse
+	26, // 51: varve.v1.QueueService.RedriveDeadLetters:output_type -> varve.v1.RedriveDeadLettersResponse
+	28, // 52: varve.v1.QueueService.DiscardDeadLetters:output_type -> varve.v1.DiscardDeadLettersResponse
+	42, // [42:53] is the sub-list for method output_type
+	31, // [31:42] is the sub-list for method input_type
+	31, // [31:31] is the sub-list for extension type_name
+	31, // [31:31] is the sub-list for extension extendee
+	0,  // [0:31] is the sub-list for field type_name
 }
 
 func init() { file_varve_v1_queue_proto_init() }
@@ -2555,13 +2658,14 @@ func file_varve_v1_queue_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_varve_v1_queue_proto_rawDesc), len(file_varve_v1_queue_proto_rawDesc)),
-			NumEnums:      0,
+			NumEnums:      1,
 			NumMessages:   28,
 			NumExtensions: 0,
 			NumServices:   1,
 		},
 		GoTypes:           file_varve_v1_queue_proto_goTypes,
 		DependencyIndexes: file_varve_v1_queue_proto_depIdxs,
+		EnumInfos:         file_varve_v1_queue_proto_enumTypes,
 		MessageInfos:      file_varve_v1_queue_proto_msgTypes,
 	}.Build()
 	File_varve_v1_queue_proto = out.File

@@ -3,27 +3,39 @@ from google.protobuf import timestamp_pb2 as _timestamp_pb2
 from varve.v1 import error_pb2 as _error_pb2
 from varve.v1 import record_pb2 as _record_pb2
 from google.protobuf.internal import containers as _containers
+from google.protobuf.internal import enum_type_wrapper as _enum_type_wrapper
 from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
 from typing import ClassVar as _ClassVar, Iterable as _Iterable, Mapping as _Mapping, Optional as _Optional, Union as _Union
 
 DESCRIPTOR: _descriptor.FileDescriptor
 
+class ConfigureMode(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
+    __slots__ = ()
+    CONFIGURE_MODE_UNSPECIFIED: _ClassVar[ConfigureMode]
+    CONFIGURE_MODE_ENSURE: _ClassVar[ConfigureMode]
+    CONFIGURE_MODE_CREATE: _ClassVar[ConfigureMode]
+CONFIGURE_MODE_UNSPECIFIED: ConfigureMode
+CONFIGURE_MODE_ENSURE: ConfigureMode
+CONFIGURE_MODE_CREATE: ConfigureMode
+
 class ReceiveRequest(_message.Message):
-    __slots__ = ("stream", "incarnation", "group", "max_records", "wait", "worker")
+    __slots__ = ("stream", "incarnation", "group", "max_records", "wait", "worker", "must_exist")
     STREAM_FIELD_NUMBER: _ClassVar[int]
     INCARNATION_FIELD_NUMBER: _ClassVar[int]
     GROUP_FIELD_NUMBER: _ClassVar[int]
     MAX_RECORDS_FIELD_NUMBER: _ClassVar[int]
     WAIT_FIELD_NUMBER: _ClassVar[int]
     WORKER_FIELD_NUMBER: _ClassVar[int]
+    MUST_EXIST_FIELD_NUMBER: _ClassVar[int]
     stream: str
     incarnation: int
     group: str
     max_records: int
     wait: _duration_pb2.Duration
     worker: str
-    def __init__(self, stream: _Optional[str] = ..., incarnation: _Optional[int] = ..., group: _Optional[str] = ..., max_records: _Optional[int] = ..., wait: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., worker: _Optional[str] = ...) -> None: ...
+    must_exist: bool
+    def __init__(self, stream: _Optional[str] = ..., incarnation: _Optional[int] = ..., group: _Optional[str] = ..., max_records: _Optional[int] = ..., wait: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., worker: _Optional[str] = ..., must_exist: bool = ...) -> None: ...
 
 class ReceiveResponse(_message.Message):
     __slots__ = ("deliveries", "incarnation")
@@ -146,7 +158,7 @@ class RejectResponse(_message.Message):
     def __init__(self, refused: _Optional[_Iterable[_Union[RefusedReceipt, _Mapping]]] = ...) -> None: ...
 
 class QueueSettings(_message.Message):
-    __slots__ = ("lease", "max_attempts", "max_unfinished", "ordered", "paused", "job_timeout", "retry_delay", "max_retry_delay", "rate_limit", "outage_grace", "filter", "expire_jobs")
+    __slots__ = ("lease", "max_attempts", "max_unfinished", "ordered", "paused", "job_timeout", "retry_delay", "max_retry_delay", "rate_limit", "outage_grace", "filter", "expire_jobs", "paused_by_undelete")
     LEASE_FIELD_NUMBER: _ClassVar[int]
     MAX_ATTEMPTS_FIELD_NUMBER: _ClassVar[int]
     MAX_UNFINISHED_FIELD_NUMBER: _ClassVar[int]
@@ -159,6 +171,7 @@ class QueueSettings(_message.Message):
     OUTAGE_GRACE_FIELD_NUMBER: _ClassVar[int]
     FILTER_FIELD_NUMBER: _ClassVar[int]
     EXPIRE_JOBS_FIELD_NUMBER: _ClassVar[int]
+    PAUSED_BY_UNDELETE_FIELD_NUMBER: _ClassVar[int]
     lease: _duration_pb2.Duration
     max_attempts: int
     max_unfinished: int
@@ -171,19 +184,22 @@ class QueueSettings(_message.Message):
     outage_grace: _duration_pb2.Duration
     filter: str
     expire_jobs: bool
-    def __init__(self, lease: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., max_attempts: _Optional[int] = ..., max_unfinished: _Optional[int] = ..., ordered: bool = ..., paused: bool = ..., job_timeout: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., retry_delay: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., max_retry_delay: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., rate_limit: _Optional[float] = ..., outage_grace: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., filter: _Optional[str] = ..., expire_jobs: bool = ...) -> None: ...
+    paused_by_undelete: bool
+    def __init__(self, lease: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., max_attempts: _Optional[int] = ..., max_unfinished: _Optional[int] = ..., ordered: bool = ..., paused: bool = ..., job_timeout: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., retry_delay: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., max_retry_delay: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., rate_limit: _Optional[float] = ..., outage_grace: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., filter: _Optional[str] = ..., expire_jobs: bool = ..., paused_by_undelete: bool = ...) -> None: ...
 
 class ConfigureQueueRequest(_message.Message):
-    __slots__ = ("stream", "incarnation", "group", "settings")
+    __slots__ = ("stream", "incarnation", "group", "settings", "mode")
     STREAM_FIELD_NUMBER: _ClassVar[int]
     INCARNATION_FIELD_NUMBER: _ClassVar[int]
     GROUP_FIELD_NUMBER: _ClassVar[int]
     SETTINGS_FIELD_NUMBER: _ClassVar[int]
+    MODE_FIELD_NUMBER: _ClassVar[int]
     stream: str
     incarnation: int
     group: str
     settings: QueueSettings
-    def __init__(self, stream: _Optional[str] = ..., incarnation: _Optional[int] = ..., group: _Optional[str] = ..., settings: _Optional[_Union[QueueSettings, _Mapping]] = ...) -> None: ...
+    mode: ConfigureMode
+    def __init__(self, stream: _Optional[str] = ..., incarnation: _Optional[int] = ..., group: _Optional[str] = ..., settings: _Optional[_Union[QueueSettings, _Mapping]] = ..., mode: _Optional[_Union[ConfigureMode, str]] = ...) -> None: ...
 
 class ConfigureQueueResponse(_message.Message):
     __slots__ = ("settings",)
@@ -240,7 +256,7 @@ class QueueActivity(_message.Message):
     def __init__(self, workers: _Optional[int] = ..., worker_names: _Optional[_Iterable[str]] = ..., delivered_rate: _Optional[float] = ..., done_rate: _Optional[float] = ..., failed_rate: _Optional[float] = ..., partial: bool = ...) -> None: ...
 
 class QueueShard(_message.Message):
-    __slots__ = ("shard", "position", "start_offset", "tail", "backlog", "leased", "delayed", "dying", "removed", "at_limit", "low_on_space", "scheduled", "next_due_time", "ready", "oldest_ready_time", "retrying", "estimated", "probing_until")
+    __slots__ = ("shard", "position", "start_offset", "tail", "backlog", "leased", "delayed", "dying", "removed", "at_limit", "low_on_space", "scheduled", "next_due_time", "ready", "oldest_ready_time", "retrying", "estimated", "probing_until", "blocked")
     SHARD_FIELD_NUMBER: _ClassVar[int]
     POSITION_FIELD_NUMBER: _ClassVar[int]
     START_OFFSET_FIELD_NUMBER: _ClassVar[int]
@@ -259,6 +275,7 @@ class QueueShard(_message.Message):
     RETRYING_FIELD_NUMBER: _ClassVar[int]
     ESTIMATED_FIELD_NUMBER: _ClassVar[int]
     PROBING_UNTIL_FIELD_NUMBER: _ClassVar[int]
+    BLOCKED_FIELD_NUMBER: _ClassVar[int]
     shard: int
     position: int
     start_offset: int
@@ -277,7 +294,8 @@ class QueueShard(_message.Message):
     retrying: int
     estimated: bool
     probing_until: _timestamp_pb2.Timestamp
-    def __init__(self, shard: _Optional[int] = ..., position: _Optional[int] = ..., start_offset: _Optional[int] = ..., tail: _Optional[int] = ..., backlog: _Optional[int] = ..., leased: _Optional[int] = ..., delayed: _Optional[int] = ..., dying: _Optional[int] = ..., removed: _Optional[int] = ..., at_limit: bool = ..., low_on_space: bool = ..., scheduled: _Optional[int] = ..., next_due_time: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., ready: _Optional[int] = ..., oldest_ready_time: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., retrying: _Optional[int] = ..., estimated: bool = ..., probing_until: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ...) -> None: ...
+    blocked: int
+    def __init__(self, shard: _Optional[int] = ..., position: _Optional[int] = ..., start_offset: _Optional[int] = ..., tail: _Optional[int] = ..., backlog: _Optional[int] = ..., leased: _Optional[int] = ..., delayed: _Optional[int] = ..., dying: _Optional[int] = ..., removed: _Optional[int] = ..., at_limit: bool = ..., low_on_space: bool = ..., scheduled: _Optional[int] = ..., next_due_time: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., ready: _Optional[int] = ..., oldest_ready_time: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., retrying: _Optional[int] = ..., estimated: bool = ..., probing_until: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., blocked: _Optional[int] = ...) -> None: ...
 
 class DeleteQueueRequest(_message.Message):
     __slots__ = ("stream", "incarnation", "group")

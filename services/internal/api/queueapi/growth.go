@@ -18,7 +18,7 @@ const growthPoll = 500 * time.Millisecond
 var errGrown = errors.New("the stream may have gained shards")
 
 // receive is [queue.Service.Receive] that also waits for the shards that are added meanwhile.
-func (s Queues) receive(ctx context.Context, q queue.Ref, limit int, wait time.Duration) ([]Delivery, error) {
+func (s Queues) receive(ctx context.Context, q queue.Ref, limit int, wait time.Duration, mustExist bool) ([]Delivery, error) {
 	for deadline := time.Now().Add(wait); ; wait = max(time.Until(deadline), 0) {
 		st, err := s.broker.Streams().GetHeld(ctx, q.Stream, q.Incarnation)
 		if err != nil {
@@ -36,7 +36,7 @@ func (s Queues) receive(ctx context.Context, q queue.Ref, limit int, wait time.D
 				}
 			}
 		})
-		deliveries, err := s.queues.Receive(waiting, q, limit, wait)
+		deliveries, err := s.queues.Receive(waiting, q, limit, wait, mustExist)
 		watch.Stop()
 		cancel(nil)
 		if err == nil || !errors.Is(context.Cause(waiting), errGrown) {

@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/services/internal/feed"
 	"github.com/varve-io/varve/services/internal/queue"
 )
@@ -21,16 +22,17 @@ const (
 	idLength = len(idPrefix) + 2*idBytes
 )
 
-// setIDs sets the ids of jobs. Only a feed's records are known to be copies, because any producer can set their headers.
-func setIDs(q queue.Ref, isFeed bool, jobs []Delivery) {
-	if len(jobs) == 0 {
-		return
-	}
-	prefix := append(make([]byte, 0, 256), q.Stream.String()+"\x00"+q.Group+"\x00"...)
+// setIDs sets the ids of jobs in a stream with the given settings.
+func setIDs(q queue.Ref, config *catalog.StreamConfig, jobs []Delivery) {
+	ancestors := config.Ancestors.List()
+	buffer := make([]byte, 0, 256)
 	var ids strings.Builder // All ids share its memory.
 	ids.Grow(len(jobs) * idLength)
 	for i := range jobs {
-		sum := sha256.Sum256(appendIdentity(prefix, q, isFeed, &jobs[i].Record))
+		r := &jobs[i].Record
+		// Only a feed's records are known to be copies, because any producer can set their headers.
+		isCopy := config.IsFeed() && feed.HasIdentity(&r.Record)
+		sum := sha256.Sum256(appendIdentity(buffer, firstQueue(q, ancestors, isCopy, r), isCopy, r))
 		var text [2 * idBytes]byte
 		hex.Encode(text[:], sum[:idBytes])
 		ids.WriteString(idPrefix)
@@ -39,10 +41,24 @@ func setIDs(q queue.Ref, isFeed bool, jobs []Delivery) {
 	}
 }
 
-// appendIdentity appends what tells a record from all others of a stream's name. After a restore another record may
+// firstQueue returns the queue as it was named when a record was appended, before any undelete. An undeleted feed
+// copies some records again, so all copies count as records of the first feed.
+func firstQueue(q queue.Ref, ancestors []catalog.Ancestor, isCopy bool, r *queue.Record) queue.Ref {
+	for _, a := range ancestors {
+		if isCopy || r.AppendTime < a.Until {
+			return queue.Ref{Stream: a.Stream(), Incarnation: a.Incarnation, Group: q.Group}
+		}
+	}
+	return q
+}
+
+// appendIdentity appends what tells a job from all others. After a restore another record may
 // have the same offset, but has a later append time. The checksum covers a clock that is behind, which repeats append times.
-func appendIdentity(b []byte, q queue.Ref, isFeed bool, r *queue.Record) []byte {
-	if isFeed && feed.HasIdentity(&r.Record) {
+func appendIdentity(b []byte, q queue.Ref, isCopy bool, r *queue.Record) []byte {
+	b = append(append(b, q.Stream.Namespace...), '/')
+	b = append(append(b, q.Stream.Name...), 0)
+	b = append(append(b, q.Group...), 0)
+	if isCopy {
 		return feed.AppendIdentity(b, &r.Record)
 	}
 	content := crc32.Update(crc32.ChecksumIEEE(r.Key), crc32.IEEETable, r.Value)
@@ -55,9 +71,12 @@ func appendIdentity(b []byte, q queue.Ref, isFeed bool, r *queue.Record) []byte 
 
 // identify is setIDs for jobs that were just leased. If it fails, it has given them back.
 func (c *state) identify(ctx context.Context, q queue.Ref, jobs []Delivery) error {
-	isFeed, err := c.hasCopies(ctx, q, jobs)
+	if len(jobs) == 0 {
+		return nil
+	}
+	stream, err := c.broker.Streams().GetHeld(ctx, q.Stream, q.Incarnation)
 	if err == nil {
-		setIDs(q, isFeed, jobs)
+		setIDs(q, &stream.Config, jobs)
 		return nil
 	}
 	release := queue.Settlement{Action: queue.Release}
@@ -67,15 +86,4 @@ func (c *state) identify(ctx context.Context, q queue.Ref, jobs []Delivery) erro
 	q.Shards = meta.ShardLimit
 	c.queues.Settle(ctx, q, release) // If this fails too, the leases expire.
 	return err
-}
-
-// hasCopies reports whether some jobs are copies in a feed. Those of other streams rarely need a look at the catalog.
-func (c *state) hasCopies(ctx context.Context, q queue.Ref, jobs []Delivery) (bool, error) {
-	for i := range jobs {
-		if feed.HasIdentity(&jobs[i].Record.Record) {
-			stream, err := c.broker.Streams().GetHeld(ctx, q.Stream, q.Incarnation)
-			return stream.Config.IsFeed(), err
-		}
-	}
-	return false, nil
 }

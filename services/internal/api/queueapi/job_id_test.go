@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/sdk/batch"
 	"github.com/varve-io/varve/services/internal/queue"
 )
@@ -31,7 +32,11 @@ func TestJobIDsNeverChange(t *testing.T) {
 			copyWith("incarnation", "5", "shard", "1", "lineage", "8", "offset", "9"),
 			copyWith("incarnation", "5", "shard", "1", "lineage", "8", "offset", "9", "written", "7"),
 		}
-		setIDs(q, isFeed, jobs)
+		var config catalog.StreamConfig
+		if isFeed {
+			config.Feed.Patterns = "chat/*"
+		}
+		setIDs(q, &config, jobs)
 		for i, job := range jobs {
 			if job.ID != want[i] {
 				t.Errorf("with feed = %t, job %d has the id %s, want %s", isFeed, i, job.ID, want[i])

@@ -151,7 +151,7 @@ func (r *ConfigurePushRequest) edit(p *queue.Push) (err error) {
 	return cmp.Or(push.ValidateContentType(p.ContentType), push.CheckAuthorization(p))
 }
 
-// checkPush refuses a request before it has created or changed the queue.
+// checkPush refuses a request before it has changed the queue. It may create a queue that has a filter.
 func (s Queues) checkPush(ctx context.Context, q queue.Ref, r *ConfigurePushRequest) error {
 	if r.Push.URL != "" {
 		if err := s.pushes.CheckURL(ctx, r.Push.URL); err != nil {
@@ -162,6 +162,7 @@ func (s Queues) checkPush(ctx context.Context, q queue.Ref, r *ConfigurePushRequ
 	if err != nil && api.Classify(err).Class != api.ClassNotFound {
 		return err
 	}
+	isAnotherReceiver := r.Push.URL != "" && r.Push.URL != trial.URL
 	if err := r.edit(&trial); err != nil {
 		return err
 	}
@@ -170,7 +171,15 @@ func (s Queues) checkPush(ctx context.Context, q queue.Ref, r *ConfigurePushRequ
 			return err
 		}
 	}
-	return s.checkFilter(ctx, q, r.Settings)
+	if err := s.checkFilter(ctx, q, r.Settings); err != nil {
+		return err
+	}
+	if isAnotherReceiver && r.Settings.Filter != "" {
+		// As for a second worker, another filter would mark the jobs of the queue's earlier receivers as done.
+		_, err := s.ensure(ctx, q, QueueSettings{Filter: r.Settings.Filter}, false)
+		return err
+	}
+	return nil
 }
 
 // pushWarnings says that a push ends with its stream. The stream may have its TTL from its namespace, and unlike a
@@ -195,7 +204,7 @@ func (s Queues) ConfigurePush(ctx context.Context, by api.Caller, r ConfigurePus
 		if err := s.checkPush(ctx, q, &r); err != nil {
 			return err
 		}
-		old, settings, err := s.queues.Configure(ctx, q, r.Settings, true)
+		old, settings, err := s.queues.Configure(ctx, q, r.Settings)
 		if err != nil {
 			return err
 		}

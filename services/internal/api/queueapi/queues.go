@@ -111,6 +111,7 @@ type ReceiveRequest struct {
 	MaxRecords uint32 // The default is 1.
 	Wait       time.Duration
 	Worker     string // The default is the caller's network address.
+	MustExist  bool   // Fail instead of creating the queue.
 }
 
 // Received is the result of [Queues.Receive].
@@ -137,7 +138,7 @@ func (s Queues) Receive(ctx context.Context, by api.Caller, r ReceiveRequest) (o
 		}
 		out = Received{Stream: q.Stream, Incarnation: q.Incarnation}
 		out.Deliveries, err = s.tracker.receive(q, workerName(by, r.Worker), func() ([]Delivery, error) {
-			jobs, err := s.receive(ctx, q, int(max(r.MaxRecords, 1)), r.Wait)
+			jobs, err := s.receive(ctx, q, int(max(r.MaxRecords, 1)), r.Wait, r.MustExist)
 			if failure := s.identify(ctx, q, jobs); failure != nil {
 				return nil, failure
 			}
@@ -237,11 +238,30 @@ func (s Queues) Settle(ctx context.Context, by api.Caller, r SettleRequest) (out
 type ConfigureQueueRequest struct {
 	QueueRef
 	Settings QueueSettings
+	Mode     ConfigureMode
 }
 
-// Configure changes the settings that are not zero, and returns all settings.
+// ConfigureMode says what [Queues.Configure] does to a queue that exists.
+type ConfigureMode int32
+
+// The modes. The numbers are those of the API.
+const (
+	ConfigureChange ConfigureMode = iota // It changes the settings that are not zero.
+	ConfigureEnsure                      // It fails with a [queue.SettingsDiffer] if one of those differs.
+	ConfigureCreate                      // It fails.
+)
+
+func (r *ConfigureQueueRequest) validate() error {
+	if r.Mode < ConfigureChange || r.Mode > ConfigureCreate {
+		return meta.Invalidf("mode %d is not known to this broker: upgrade it", r.Mode)
+	}
+	return r.Settings.Validate()
+}
+
+// Configure creates a queue or treats it as the request's mode says, and returns all settings.
 func (s Queues) Configure(ctx context.Context, by api.Caller, r ConfigureQueueRequest) (out QueueSettings, err error) {
-	err = s.onQueue(ctx, by, r.QueueRef, r.Settings.Validate, func(q queue.Ref) (err error) {
+	r.Settings.PausedByUndelete = false
+	err = s.onQueue(ctx, by, r.QueueRef, r.validate, func(q queue.Ref) (err error) {
 		if err := s.checkFilter(ctx, q, r.Settings); err != nil {
 			return err
 		}
@@ -260,14 +280,18 @@ func (s Queues) Configure(ctx context.Context, by api.Caller, r ConfigureQueueRe
 				return err
 			}
 		}
+		if r.Mode != ConfigureChange {
+			out, err = s.ensure(ctx, q, r.Settings, r.Mode == ConfigureCreate)
+			return err
+		}
 		if r.Settings.Paused == QueueOff {
 			if err := s.authorizeResume(ctx, by, q); err != nil {
 				return err
 			}
 		}
 		var before QueueSettings
-		before, out, err = s.queues.Configure(ctx, q, r.Settings, s.catalog.Enabled(catalog.FeatureQueueJobs))
-		if before != out { // Every worker repeats its settings when it starts.
+		before, out, err = s.queues.Configure(ctx, q, r.Settings)
+		if before != out { // A program may repeat its settings whenever it starts.
 			noteQueue(ctx, q)
 			access.NoteSettings(ctx, before, out)
 			s.saveQueue(ctx, q, true)
@@ -278,6 +302,17 @@ func (s Queues) Configure(ctx context.Context, by api.Caller, r ConfigureQueueRe
 		return err
 	})
 	return out, err
+}
+
+// ensure is [queue.Service.Ensure] that also audits and archives a new queue.
+func (s Queues) ensure(ctx context.Context, q queue.Ref, settings QueueSettings, mustBeNew bool) (QueueSettings, error) {
+	held, isNew, err := s.queues.Ensure(ctx, q, settings, mustBeNew)
+	if isNew {
+		noteQueue(ctx, q)
+		access.NoteSettings(ctx, QueueSettings{}, held)
+		s.saveQueue(ctx, q, true)
+	}
+	return held, err
 }
 
 // checkFilter refuses a valid filter that the cluster cannot store, or that cannot work on the queue's stream.

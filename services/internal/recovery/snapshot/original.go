@@ -71,6 +71,9 @@ func (s *Service) loadManifests(ctx context.Context, rows catalog.StreamShards, 
 		if err == nil {
 			m.State, err = replica.DetachEncoded(m.State)
 		}
+		if err == nil && s.opts.Catalog.Enabled(catalog.FeatureQueueOptions) {
+			m.State, err = replica.PauseQueuesEncoded(m.State, s.opts.Catalog.Enabled(catalog.FeatureSafeDefaults))
+		}
 		if err != nil {
 			return err
 		}
@@ -131,6 +134,22 @@ func (o *original) queues() (groups []string, _ error) {
 	}
 	slices.Sort(groups)
 	return slices.Compact(groups), nil
+}
+
+// ancestors returns those of a copy that is made at a time.
+func (o *original) ancestors(now meta.Micros) (catalog.Ancestors, error) {
+	until := now // A dead letter may be of a record that is newer than the snapshot of its shard.
+	for _, m := range o.manifests {
+		if m == nil {
+			continue
+		}
+		state, err := replica.DecodeState(m.State)
+		if err != nil {
+			return catalog.Ancestors{}, err
+		}
+		until = max(until, state.LastTime()+1)
+	}
+	return o.Stream.Config.Ancestors.With(o.Stream, until), nil
 }
 
 // closed reports whether the copy is closed. A shard that the snapshot could not reach may lack its close.

@@ -36,7 +36,8 @@ type Undeleted struct {
 }
 
 // Undelete copies a stream out of a snapshot into a new incarnation, with the records, offsets,
-// producers, group positions and dead letters that the snapshot has. The copy runs in the background. Repeating
+// producers, group positions and dead letters that the snapshot has. Its queues are paused, because they may lack
+// the newest acknowledgements and cancellations. The copy runs in the background. Repeating
 // the call reports its progress, and resumes it if a broker's stop has interrupted it. A purged
 // incarnation is refused with [meta.ErrNotFound].
 func (s *Service) Undelete(ctx context.Context, u Undelete) (Undeleted, error) {
@@ -178,6 +179,12 @@ func (s *Service) createTarget(ctx context.Context, u Undelete, load func() (*or
 	if s.opts.Catalog.Enabled(catalog.FeatureFeedSources) {
 		config.Feed.Origins = o.Stream.OriginsIn(u.As.Namespace)
 	}
+	if s.opts.Catalog.Enabled(catalog.FeatureSafeDefaults) {
+		config.CopyOf = o.Stream.CopyOfAs(u.As)
+		if config.Ancestors, err = o.ancestors(meta.MicrosOf(time.Now())); err != nil {
+			return existing, err
+		}
+	}
 	if config.Recovered, err = s.recoveredOffsets(ctx, u.As, o); err != nil {
 		return existing, err
 	}
@@ -270,6 +277,11 @@ func (s *Service) publish(ctx context.Context, source catalog.StreamShards, targ
 		return err
 	}
 	hasFeed := slices.ContainsFunc(feeds, func(f catalog.StreamRow) bool { return f.Config.Feed.Matches(target.Name.Name) })
+	if target.Name.Internal() && s.opts.Catalog.Enabled(catalog.FeatureSafeDefaults) { // The dead letters of a queue.
+		if err := s.opts.Catalog.NoteUndeletedQueues(ctx); err != nil {
+			return err
+		}
+	}
 	for i, to := range shards {
 		if to.State != catalog.ShardFilling {
 			continue

@@ -359,7 +359,7 @@ export type ListJobsRequest = Message<"varve.v1.ListJobsRequest"> & {
   group: string;
 
   /**
-   * If it is not empty, all unfinished jobs with this key are listed, and no others.
+   * If it is not empty, all unfinished jobs with this key are listed, then its dead letters, and no others.
    *
    * @generated from field: bytes key = 4;
    */

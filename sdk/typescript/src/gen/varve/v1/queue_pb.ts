@@ -2,8 +2,8 @@
 // @generated from file varve/v1/queue.proto (package varve.v1, syntax proto3)
 /* eslint-disable */
 
-import type { GenFile, GenMessage, GenService } from "@bufbuild/protobuf/codegenv2";
-import { fileDesc, messageDesc, serviceDesc } from "@bufbuild/protobuf/codegenv2";
+import type { GenEnum, GenFile, GenMessage, GenService } from "@bufbuild/protobuf/codegenv2";
+import { enumDesc, fileDesc, messageDesc, serviceDesc } from "@bufbuild/protobuf/codegenv2";
 import type { Duration, Timestamp } from "@bufbuild/protobuf/wkt";
 import { file_google_protobuf_duration, file_google_protobuf_timestamp } from "@bufbuild/protobuf/wkt";
 import type { ErrorDetail } from "./error_pb.js";
@@ -16,7 +16,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file varve/v1/queue.proto.
  */
 export const file_varve_v1_queue: GenFile = /*@__PURE__*/
-  fileDesc("ChR2YXJ2ZS92MS9xdWV1ZS5wcm90bxIIdmFydmUudjEipwEKDlJlY2VpdmVSZXF1ZXN0Eg4KBnN0cmVhbRgBIAEoCRIYCgtpbmNhcm5hdGlvbhgCIAEoBEgAiAEBEg0KBWdyb3VwGAMgASgJEhMKC21heF9yZWNvcmRzGAQgASgNEicKBHdhaXQYBSABKAsyGS5nb29nbGUucHJvdG9idWYuRHVyYXRpb24SDgoGd29ya2VyGAYgASgJQg4KDF9pbmNhcm5hdGlvbiJOCg9SZWNlaXZlUmVzcG9uc2USJgoKZGVsaXZlcmllcxgBIAMoCzISLnZhcnZlLnYxLkRlbGl2ZXJ5EhMKC2luY2FybmF0aW9uGAIgASgEIuQBCghEZWxpdmVyeRIgCgZyZWNvcmQYASABKAsyEC52YXJ2ZS52MS5SZWNvcmQSDQoFc2hhcmQYAiABKA0SDwoHcmVjZWlwdBgDIAEoCRIPCgdhdHRlbXB0GAQgASgNEigKBWxlYXNlGAUgASgLMhkuZ29vZ2xlLnByb3RvYnVmLkR1cmF0aW9uEhAKCHJlZHJpdmVuGAYgASgIEg0KBWFsb25lGAcgASgIEi4KC2pvYl90aW1lb3V0GAggASgLMhkuZ29vZ2xlLnByb3RvYnVmLkR1cmF0aW9uEgoKAmlkGAkgASgJIkUKDlJlZnVzZWRSZWNlaXB0Eg0KBWluZGV4GAEgASgNEiQKBWVycm9yGAIgASgLMhUudmFydmUudjEuRXJyb3JEZXRhaWwiTQoKQWNrUmVxdWVzdBIOCgZzdHJlYW0YASABKAkSDQoFZ3JvdXAYAiABKAkSEAoIcmVjZWlwdHMYAyADKAkSDgoGd29ya2VyGAQgASgJIjgKC0Fja1Jlc3BvbnNlEikKB3JlZnVzZWQYASADKAsyGC52YXJ2ZS52MS5SZWZ1c2VkUmVjZWlwdCLFAQoLTmFja1JlcXVlc3QSDgoGc3RyZWFtGAEgASgJEg0KBWdyb3VwGAIgASgJEhAKCHJlY2VpcHRzGAMgAygJEigKBWRlbGF5GAQgASgLMhkuZ29vZ2xlLnByb3RvYnVmLkR1cmF0aW9uEg4KBnJlYXNvbhgFIAEoCRIPCgdyZWxlYXNlGAYgASgIEhAKCHBvc3Rwb25lGAcgASgIEhgKC3VzZV9iYWNrb2ZmGAggASgISACIAQFCDgoMX3VzZV9iYWNrb2ZmIjkKDE5hY2tSZXNwb25zZRIpCgdyZWZ1c2VkGAEgAygLMhgudmFydmUudjEuUmVmdXNlZFJlY2VpcHQiegoNRXh0ZW5kUmVxdWVzdBIOCgZzdHJlYW0YASABKAkSDQoFZ3JvdXAYAiABKAkSEAoIcmVjZWlwdHMYAyADKAkSKAoFbGVhc2UYBCABKAsyGS5nb29nbGUucHJvdG9idWYuRHVyYXRpb24SDgoGd29ya2VyGAUgASgJIjsKDkV4dGVuZFJlc3BvbnNlEikKB3JlZnVzZWQYASADKAsyGC52YXJ2ZS52MS5SZWZ1c2VkUmVjZWlwdCJQCg1SZWplY3RSZXF1ZXN0Eg4KBnN0cmVhbRgBIAEoCRINCgVncm91cBgCIAEoCRIQCghyZWNlaXB0cxgDIAMoCRIOCgZyZWFzb24YBCABKAkiOwoOUmVqZWN0UmVzcG9uc2USKQoHcmVmdXNlZBgBIAMoCzIYLnZhcnZlLnYxLlJlZnVzZWRSZWNlaXB0IuADCg1RdWV1ZVNldHRpbmdzEigKBWxlYXNlGAEgASgLMhkuZ29vZ2xlLnByb3RvYnVmLkR1cmF0aW9uEhQKDG1heF9hdHRlbXB0cxgCIAEoDRIWCg5tYXhfdW5maW5pc2hlZBgDIAEoDRIUCgdvcmRlcmVkGAQgASgISACIAQESEwoGcGF1c2VkGAUgASgISAGIAQESLgoLam9iX3RpbWVvdXQYBiABKAsyGS5nb29nbGUucHJvdG9idWYuRHVyYXRpb24SLgoLcmV0cnlfZGVsYXkYByABKAsyGS5nb29nbGUucHJvdG9idWYuRHVyYXRpb24SMgoPbWF4X3JldHJ5X2RlbGF5GAggASgLMhkuZ29vZ2xlLnByb3RvYnVmLkR1cmF0aW9uEhcKCnJhdGVfbGltaXQYCSABKAFIAogBARIvCgxvdXRhZ2VfZ3JhY2UYCiABKAsyGS5nb29nbGUucHJvdG9idWYuRHVyYXRpb24SEwoGZmlsdGVyGAsgASgJSAOIAQESGAoLZXhwaXJlX2pvYnMYDCABKAhIBIgBAUIKCghfb3JkZXJlZEIJCgdfcGF1c2VkQg0KC19yYXRlX2xpbWl0QgkKB19maWx0ZXJCDgoMX2V4cGlyZV9qb2JzIosBChVDb25maWd1cmVRdWV1ZVJlcXVlc3QSDgoGc3RyZWFtGAEgASgJEhgKC2luY2FybmF0aW9uGAIgASgESACIAQESDQoFZ3JvdXAYAyABKAkSKQoIc2V0dGluZ3MYBCABKAsyFy52YXJ2ZS52MS5RdWV1ZVNldHRpbmdzQg4KDF9pbmNhcm5hdGlvbiJDChZDb25maWd1cmVRdWV1ZVJlc3BvbnNlEikKCHNldHRpbmdzGAEgASgLMhcudmFydmUudjEuUXVldWVTZXR0aW5ncyJfChREZXNjcmliZVF1ZXVlUmVxdWVzdBIOCgZzdHJlYW0YASABKAkSGAoLaW5jYXJuYXRpb24YAiABKARIAIgBARINCgVncm91cBgDIAEoCUIOCgxfaW5jYXJuYXRpb24iuAIKFURlc2NyaWJlUXVldWVSZXNwb25zZRIpCghzZXR0aW5ncxgBIAEoCzIXLnZhcnZlLnYxLlF1ZXVlU2V0dGluZ3MSJAoGc2hhcmRzGAIgAygLMhQudmFydmUudjEuUXVldWVTaGFyZBImCghyZWRyaXZlbhgDIAEoCzIULnZhcnZlLnYxLlF1ZXVlU2hhcmQSFAoMZGVhZF9sZXR0ZXJzGAQgASgEEhMKC2luY2FybmF0aW9uGAUgASgEEi8KDG91dGFnZV9ncmFjZRgGIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbhIpCghhY3Rpdml0eRgHIAEoCzIXLnZhcnZlLnYxLlF1ZXVlQWN0aXZpdHkSEAoIaGFzX3B1c2gYCCABKAgSDQoFaG9sZHMYCSADKAkihwEKDVF1ZXVlQWN0aXZpdHkSDwoHd29ya2VycxgBIAEoDRIUCgx3b3JrZXJfbmFtZXMYAiADKAkSFgoOZGVsaXZlcmVkX3JhdGUYAyABKAESEQoJZG9uZV9yYXRlGAQgASgBEhMKC2ZhaWxlZF9yYXRlGAUgASgBEg8KB3BhcnRpYWwYBiABKAgirwMKClF1ZXVlU2hhcmQSDQoFc2hhcmQYASABKA0SEAoIcG9zaXRpb24YAiABKAQSFAoMc3RhcnRfb2Zmc2V0GAMgASgEEgwKBHRhaWwYBCABKAQSDwoHYmFja2xvZxgFIAEoBBIOCgZsZWFzZWQYBiABKAQSDwoHZGVsYXllZBgHIAEoBBINCgVkeWluZxgIIAEoBBIPCgdyZW1vdmVkGAkgASgEEhAKCGF0X2xpbWl0GAogASgIEhQKDGxvd19vbl9zcGFjZRgLIAEoCBIRCglzY2hlZHVsZWQYDCABKAQSMQoNbmV4dF9kdWVfdGltZRgNIAEoCzIaLmdvb2dsZS5wcm90b2J1Zi5UaW1lc3RhbXASDQoFcmVhZHkYDiABKAQSNQoRb2xkZXN0X3JlYWR5X3RpbWUYDyABKAsyGi5nb29nbGUucHJvdG9idWYuVGltZXN0YW1wEhAKCHJldHJ5aW5nGBAgASgEEhEKCWVzdGltYXRlZBgRIAEoCBIxCg1wcm9iaW5nX3VudGlsGBIgASgLMhouZ29vZ2xlLnByb3RvYnVmLlRpbWVzdGFtcCJdChJEZWxldGVRdWV1ZVJlcXVlc3QSDgoGc3RyZWFtGAEgASgJEhgKC2luY2FybmF0aW9uGAIgASgESACIAQESDQoFZ3JvdXAYAyABKAlCDgoMX2luY2FybmF0aW9uIhUKE0RlbGV0ZVF1ZXVlUmVzcG9uc2UiqwEKCkRlYWRMZXR0ZXISCgoCaWQYASABKAQSIAoGcmVjb3JkGAIgASgLMhAudmFydmUudjEuUmVjb3JkEg0KBXNoYXJkGAMgASgNEhAKCGF0dGVtcHRzGAQgASgNEg4KBnJlYXNvbhgFIAEoCRItCglkZWFkX3RpbWUYBiABKAsyGi5nb29nbGUucHJvdG9idWYuVGltZXN0YW1wEg8KB29taXR0ZWQYByABKAgihwEKFkxpc3REZWFkTGV0dGVyc1JlcXVlc3QSDgoGc3RyZWFtGAEgASgJEhgKC2luY2FybmF0aW9uGAIgASgESACIAQESDQoFZ3JvdXAYAyABKAkSDwoHZnJvbV9pZBgEIAEoBBITCgttYXhfbGV0dGVycxgFIAEoDUIOCgxfaW5jYXJuYXRpb24idwoXTGlzdERlYWRMZXR0ZXJzUmVzcG9uc2USJQoHbGV0dGVycxgBIAMoCzIULnZhcnZlLnYxLkRlYWRMZXR0ZXISFAoHbmV4dF9pZBgCIAEoBEgAiAEBEhMKC2luY2FybmF0aW9uGAMgASgEQgoKCF9uZXh0X2lkIn4KGVJlZHJpdmVEZWFkTGV0dGVyc1JlcXVlc3QSDgoGc3RyZWFtGAEgASgJEhgKC2luY2FybmF0aW9uGAIgASgESACIAQESDQoFZ3JvdXAYAyABKAkSCwoDaWRzGAQgAygEEgsKA2FsbBgFIAEoCEIOCgxfaW5jYXJuYXRpb24iKwoaUmVkcml2ZURlYWRMZXR0ZXJzUmVzcG9uc2USDQoFY291bnQYASABKAQifgoZRGlzY2FyZERlYWRMZXR0ZXJzUmVxdWVzdBIOCgZzdHJlYW0YASABKAkSGAoLaW5jYXJuYXRpb24YAiABKARIAIgBARINCgVncm91cBgDIAEoCRILCgNpZHMYBCADKAQSCwoDYWxsGAUgASgIQg4KDF9pbmNhcm5hdGlvbiIrChpEaXNjYXJkRGVhZExldHRlcnNSZXNwb25zZRINCgVjb3VudBgBIAEoBDLABgoMUXVldWVTZXJ2aWNlEj4KB1JlY2VpdmUSGC52YXJ2ZS52MS5SZWNlaXZlUmVxdWVzdBoZLnZhcnZlLnYxLlJlY2VpdmVSZXNwb25zZRIyCgNBY2sSFC52YXJ2ZS52MS5BY2tSZXF1ZXN0GhUudmFydmUudjEuQWNrUmVzcG9uc2USNQoETmFjaxIVLnZhcnZlLnYxLk5hY2tSZXF1ZXN0GhYudmFydmUudjEuTmFja1Jlc3BvbnNlEjsKBkV4dGVuZBIXLnZhcnZlLnYxLkV4dGVuZFJlcXVlc3QaGC52YXJ2ZS52MS5FeHRlbmRSZXNwb25zZRI7CgZSZWplY3QSFy52YXJ2ZS52MS5SZWplY3RSZXF1ZXN0GhgudmFydmUudjEuUmVqZWN0UmVzcG9uc2USUwoOQ29uZmlndXJlUXVldWUSHy52YXJ2ZS52MS5Db25maWd1cmVRdWV1ZVJlcXVlc3QaIC52YXJ2ZS52MS5Db25maWd1cmVRdWV1ZVJlc3BvbnNlElAKDURlc2NyaWJlUXVldWUSHi52YXJ2ZS52MS5EZXNjcmliZVF1ZXVlUmVxdWVzdBofLnZhcnZlLnYxLkRlc2NyaWJlUXVldWVSZXNwb25zZRJKCgtEZWxldGVRdWV1ZRIcLnZhcnZlLnYxLkRlbGV0ZVF1ZXVlUmVxdWVzdBodLnZhcnZlLnYxLkRlbGV0ZVF1ZXVlUmVzcG9uc2USVgoPTGlzdERlYWRMZXR0ZXJzEiAudmFydmUudjEuTGlzdERlYWRMZXR0ZXJzUmVxdWVzdBohLnZhcnZlLnYxLkxpc3REZWFkTGV0dGVyc1Jlc3BvbnNlEl8KElJlZHJpdmVEZWFkTGV0dGVycxIjLnZhcnZlLnYxLlJlZHJpdmVEZWFkTGV0dGVyc1JlcXVlc3QaJC52YXJ2ZS52MS5SZWRyaXZlRGVhZExldHRlcnNSZXNwb25zZRJfChJEaXNjYXJkRGVhZExldHRlcnMSIy52YXJ2ZS52MS5EaXNjYXJkRGVhZExldHRlcnNSZXF1ZXN0GiQudmFydmUudjEuRGlzY2FyZERlYWRMZXR0ZXJzUmVzcG9uc2VCNlo0Z2l0aHViLmNvbS92YXJ2ZS1pby92YXJ2ZS9zZGsvcHJvdG8vdmFydmUvdjE7dmFydmV2MWIGcHJvdG8z", [file_google_protobuf_duration, file_google_protobuf_timestamp, file_varve_v1_error, file_varve_v1_record]);
+  fileDesc("ChR2YXJ2ZS92MS9xdWV1ZS5wcm90bxIIdmFydmUudjEiuwEKDlJlY2VpdmVSZXF1ZXN0Eg4KBnN0cmVhbRgBIAEoCRIYCgtpbmNhcm5hdGlvbhgCIAEoBEgAiAEBEg0KBWdyb3VwGAMgASgJEhMKC21heF9yZWNvcmRzGAQgASgNEicKBHdhaXQYBSABKAsyGS5nb29nbGUucHJvdG9idWYuRHVyYXRpb24SDgoGd29ya2VyGAYgASgJEhIKCm11c3RfZXhpc3QYByABKAhCDgoMX2luY2FybmF0aW9uIk4KD1JlY2VpdmVSZXNwb25zZRImCgpkZWxpdmVyaWVzGAEgAygLMhIudmFydmUudjEuRGVsaXZlcnkSEwoLaW5jYXJuYXRpb24YAiABKAQi5AEKCERlbGl2ZXJ5EiAKBnJlY29yZBgBIAEoCzIQLnZhcnZlLnYxLlJlY29yZBINCgVzaGFyZBgCIAEoDRIPCgdyZWNlaXB0GAMgASgJEg8KB2F0dGVtcHQYBCABKA0SKAoFbGVhc2UYBSABKAsyGS5nb29nbGUucHJvdG9idWYuRHVyYXRpb24SEAoIcmVkcml2ZW4YBiABKAgSDQoFYWxvbmUYByABKAgSLgoLam9iX3RpbWVvdXQYCCABKAsyGS5nb29nbGUucHJvdG9idWYuRHVyYXRpb24SCgoCaWQYCSABKAkiRQoOUmVmdXNlZFJlY2VpcHQSDQoFaW5kZXgYASABKA0SJAoFZXJyb3IYAiABKAsyFS52YXJ2ZS52MS5FcnJvckRldGFpbCJNCgpBY2tSZXF1ZXN0Eg4KBnN0cmVhbRgBIAEoCRINCgVncm91cBgCIAEoCRIQCghyZWNlaXB0cxgDIAMoCRIOCgZ3b3JrZXIYBCABKAkiOAoLQWNrUmVzcG9uc2USKQoHcmVmdXNlZBgBIAMoCzIYLnZhcnZlLnYxLlJlZnVzZWRSZWNlaXB0IsUBCgtOYWNrUmVxdWVzdBIOCgZzdHJlYW0YASABKAkSDQoFZ3JvdXAYAiABKAkSEAoIcmVjZWlwdHMYAyADKAkSKAoFZGVsYXkYBCABKAsyGS5nb29nbGUucHJvdG9idWYuRHVyYXRpb24SDgoGcmVhc29uGAUgASgJEg8KB3JlbGVhc2UYBiABKAgSEAoIcG9zdHBvbmUYByABKAgSGAoLdXNlX2JhY2tvZmYYCCABKAhIAIgBAUIOCgxfdXNlX2JhY2tvZmYiOQoMTmFja1Jlc3BvbnNlEikKB3JlZnVzZWQYASADKAsyGC52YXJ2ZS52MS5SZWZ1c2VkUmVjZWlwdCJ6Cg1FeHRlbmRSZXF1ZXN0Eg4KBnN0cmVhbRgBIAEoCRINCgVncm91cBgCIAEoCRIQCghyZWNlaXB0cxgDIAMoCRIoCgVsZWFzZRgEIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbhIOCgZ3b3JrZXIYBSABKAkiOwoORXh0ZW5kUmVzcG9uc2USKQoHcmVmdXNlZBgBIAMoCzIYLnZhcnZlLnYxLlJlZnVzZWRSZWNlaXB0IlAKDVJlamVjdFJlcXVlc3QSDgoGc3RyZWFtGAEgASgJEg0KBWdyb3VwGAIgASgJEhAKCHJlY2VpcHRzGAMgAygJEg4KBnJlYXNvbhgEIAEoCSI7Cg5SZWplY3RSZXNwb25zZRIpCgdyZWZ1c2VkGAEgAygLMhgudmFydmUudjEuUmVmdXNlZFJlY2VpcHQi/AMKDVF1ZXVlU2V0dGluZ3MSKAoFbGVhc2UYASABKAsyGS5nb29nbGUucHJvdG9idWYuRHVyYXRpb24SFAoMbWF4X2F0dGVtcHRzGAIgASgNEhYKDm1heF91bmZpbmlzaGVkGAMgASgNEhQKB29yZGVyZWQYBCABKAhIAIgBARITCgZwYXVzZWQYBSABKAhIAYgBARIuCgtqb2JfdGltZW91dBgGIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbhIuCgtyZXRyeV9kZWxheRgHIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbhIyCg9tYXhfcmV0cnlfZGVsYXkYCCABKAsyGS5nb29nbGUucHJvdG9idWYuRHVyYXRpb24SFwoKcmF0ZV9saW1pdBgJIAEoAUgCiAEBEi8KDG91dGFnZV9ncmFjZRgKIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbhITCgZmaWx0ZXIYCyABKAlIA4gBARIYCgtleHBpcmVfam9icxgMIAEoCEgEiAEBEhoKEnBhdXNlZF9ieV91bmRlbGV0ZRgNIAEoCEIKCghfb3JkZXJlZEIJCgdfcGF1c2VkQg0KC19yYXRlX2xpbWl0QgkKB19maWx0ZXJCDgoMX2V4cGlyZV9qb2JzIrIBChVDb25maWd1cmVRdWV1ZVJlcXVlc3QSDgoGc3RyZWFtGAEgASgJEhgKC2luY2FybmF0aW9uGAIgASgESACIAQESDQoFZ3JvdXAYAyABKAkSKQoIc2V0dGluZ3MYBCABKAsyFy52YXJ2ZS52MS5RdWV1ZVNldHRpbmdzEiUKBG1vZGUYBSABKA4yFy52YXJ2ZS52MS5Db25maWd1cmVNb2RlQg4KDF9pbmNhcm5hdGlvbiJDChZDb25maWd1cmVRdWV1ZVJlc3BvbnNlEikKCHNldHRpbmdzGAEgASgLMhcudmFydmUudjEuUXVldWVTZXR0aW5ncyJfChREZXNjcmliZVF1ZXVlUmVxdWVzdBIOCgZzdHJlYW0YASABKAkSGAoLaW5jYXJuYXRpb24YAiABKARIAIgBARINCgVncm91cBgDIAEoCUIOCgxfaW5jYXJuYXRpb24iuAIKFURlc2NyaWJlUXVldWVSZXNwb25zZRIpCghzZXR0aW5ncxgBIAEoCzIXLnZhcnZlLnYxLlF1ZXVlU2V0dGluZ3MSJAoGc2hhcmRzGAIgAygLMhQudmFydmUudjEuUXVldWVTaGFyZBImCghyZWRyaXZlbhgDIAEoCzIULnZhcnZlLnYxLlF1ZXVlU2hhcmQSFAoMZGVhZF9sZXR0ZXJzGAQgASgEEhMKC2luY2FybmF0aW9uGAUgASgEEi8KDG91dGFnZV9ncmFjZRgGIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbhIpCghhY3Rpdml0eRgHIAEoCzIXLnZhcnZlLnYxLlF1ZXVlQWN0aXZpdHkSEAoIaGFzX3B1c2gYCCABKAgSDQoFaG9sZHMYCSADKAkihwEKDVF1ZXVlQWN0aXZpdHkSDwoHd29ya2VycxgBIAEoDRIUCgx3b3JrZXJfbmFtZXMYAiADKAkSFgoOZGVsaXZlcmVkX3JhdGUYAyABKAESEQoJZG9uZV9yYXRlGAQgASgBEhMKC2ZhaWxlZF9yYXRlGAUgASgBEg8KB3BhcnRpYWwYBiABKAgiwAMKClF1ZXVlU2hhcmQSDQoFc2hhcmQYASABKA0SEAoIcG9zaXRpb24YAiABKAQSFAoMc3RhcnRfb2Zmc2V0GAMgASgEEgwKBHRhaWwYBCABKAQSDwoHYmFja2xvZxgFIAEoBBIOCgZsZWFzZWQYBiABKAQSDwoHZGVsYXllZBgHIAEoBBINCgVkeWluZxgIIAEoBBIPCgdyZW1vdmVkGAkgASgEEhAKCGF0X2xpbWl0GAogASgIEhQKDGxvd19vbl9zcGFjZRgLIAEoCBIRCglzY2hlZHVsZWQYDCABKAQSMQoNbmV4dF9kdWVfdGltZRgNIAEoCzIaLmdvb2dsZS5wcm90b2J1Zi5UaW1lc3RhbXASDQoFcmVhZHkYDiABKAQSNQoRb2xkZXN0X3JlYWR5X3RpbWUYDyABKAsyGi5nb29nbGUucHJvdG9idWYuVGltZXN0YW1wEhAKCHJldHJ5aW5nGBAgASgEEhEKCWVzdGltYXRlZBgRIAEoCBIxCg1wcm9iaW5nX3VudGlsGBIgASgLMhouZ29vZ2xlLnByb3RvYnVmLlRpbWVzdGFtcBIPCgdibG9ja2VkGBMgASgEIl0KEkRlbGV0ZVF1ZXVlUmVxdWVzdBIOCgZzdHJlYW0YASABKAkSGAoLaW5jYXJuYXRpb24YAiABKARIAIgBARINCgVncm91cBgDIAEoCUIOCgxfaW5jYXJuYXRpb24iFQoTRGVsZXRlUXVldWVSZXNwb25zZSKrAQoKRGVhZExldHRlchIKCgJpZBgBIAEoBBIgCgZyZWNvcmQYAiABKAsyEC52YXJ2ZS52MS5SZWNvcmQSDQoFc2hhcmQYAyABKA0SEAoIYXR0ZW1wdHMYBCABKA0SDgoGcmVhc29uGAUgASgJEi0KCWRlYWRfdGltZRgGIAEoCzIaLmdvb2dsZS5wcm90b2J1Zi5UaW1lc3RhbXASDwoHb21pdHRlZBgHIAEoCCKHAQoWTGlzdERlYWRMZXR0ZXJzUmVxdWVzdBIOCgZzdHJlYW0YASABKAkSGAoLaW5jYXJuYXRpb24YAiABKARIAIgBARINCgVncm91cBgDIAEoCRIPCgdmcm9tX2lkGAQgASgEEhMKC21heF9sZXR0ZXJzGAUgASgNQg4KDF9pbmNhcm5hdGlvbiJ3ChdMaXN0RGVhZExldHRlcnNSZXNwb25zZRIlCgdsZXR0ZXJzGAEgAygLMhQudmFydmUudjEuRGVhZExldHRlchIUCgduZXh0X2lkGAIgASgESACIAQESEwoLaW5jYXJuYXRpb24YAyABKARCCgoIX25leHRfaWQifgoZUmVkcml2ZURlYWRMZXR0ZXJzUmVxdWVzdBIOCgZzdHJlYW0YASABKAkSGAoLaW5jYXJuYXRpb24YAiABKARIAIgBARINCgVncm91cBgDIAEoCRILCgNpZHMYBCADKAQSCwoDYWxsGAUgASgIQg4KDF9pbmNhcm5hdGlvbiIrChpSZWRyaXZlRGVhZExldHRlcnNSZXNwb25zZRINCgVjb3VudBgBIAEoBCJ+ChlEaXNjYXJkRGVhZExldHRlcnNSZXF1ZXN0Eg4KBnN0cmVhbRgBIAEoCRIYCgtpbmNhcm5hdGlvbhgCIAEoBEgAiAEBEg0KBWdyb3VwGAMgASgJEgsKA2lkcxgEIAMoBBILCgNhbGwYBSABKAhCDgoMX2luY2FybmF0aW9uIisKGkRpc2NhcmREZWFkTGV0dGVyc1Jlc3BvbnNlEg0KBWNvdW50GAEgASgEKmUKDUNvbmZpZ3VyZU1vZGUSHgoaQ09ORklHVVJFX01PREVfVU5TUEVDSUZJRUQQABIZChVDT05GSUdVUkVfTU9ERV9FTlNVUkUQARIZChVDT05GSUdVUkVfTU9ERV9DUkVBVEUQAjLABgoMUXVldWVTZXJ2aWNlEj4KB1JlY2VpdmUSGC52YXJ2ZS52MS5SZWNlaXZlUmVxdWVzdBoZLnZhcnZlLnYxLlJlY2VpdmVSZXNwb25zZRIyCgNBY2sSFC52YXJ2ZS52MS5BY2tSZXF1ZXN0GhUudmFydmUudjEuQWNrUmVzcG9uc2USNQoETmFjaxIVLnZhcnZlLnYxLk5hY2tSZXF1ZXN0GhYudmFydmUudjEuTmFja1Jlc3BvbnNlEjsKBkV4dGVuZBIXLnZhcnZlLnYxLkV4dGVuZFJlcXVlc3QaGC52YXJ2ZS52MS5FeHRlbmRSZXNwb25zZRI7CgZSZWplY3QSFy52YXJ2ZS52MS5SZWplY3RSZXF1ZXN0GhgudmFydmUudjEuUmVqZWN0UmVzcG9uc2USUwoOQ29uZmlndXJlUXVldWUSHy52YXJ2ZS52MS5Db25maWd1cmVRdWV1ZVJlcXVlc3QaIC52YXJ2ZS52MS5Db25maWd1cmVRdWV1ZVJlc3BvbnNlElAKDURlc2NyaWJlUXVldWUSHi52YXJ2ZS52MS5EZXNjcmliZVF1ZXVlUmVxdWVzdBofLnZhcnZlLnYxLkRlc2NyaWJlUXVldWVSZXNwb25zZRJKCgtEZWxldGVRdWV1ZRIcLnZhcnZlLnYxLkRlbGV0ZVF1ZXVlUmVxdWVzdBodLnZhcnZlLnYxLkRlbGV0ZVF1ZXVlUmVzcG9uc2USVgoPTGlzdERlYWRMZXR0ZXJzEiAudmFydmUudjEuTGlzdERlYWRMZXR0ZXJzUmVxdWVzdBohLnZhcnZlLnYxLkxpc3REZWFkTGV0dGVyc1Jlc3BvbnNlEl8KElJlZHJpdmVEZWFkTGV0dGVycxIjLnZhcnZlLnYxLlJlZHJpdmVEZWFkTGV0dGVyc1JlcXVlc3QaJC52YXJ2ZS52MS5SZWRyaXZlRGVhZExldHRlcnNSZXNwb25zZRJfChJEaXNjYXJkRGVhZExldHRlcnMSIy52YXJ2ZS52MS5EaXNjYXJkRGVhZExldHRlcnNSZXF1ZXN0GiQudmFydmUudjEuRGlzY2FyZERlYWRMZXR0ZXJzUmVzcG9uc2VCNlo0Z2l0aHViLmNvbS92YXJ2ZS1pby92YXJ2ZS9zZGsvcHJvdG8vdmFydmUvdjE7dmFydmV2MWIGcHJvdG8z", [file_google_protobuf_duration, file_google_protobuf_timestamp, file_varve_v1_error, file_varve_v1_record]);
 
 /**
  * A request for records.
@@ -66,6 +66,14 @@ export type ReceiveRequest = Message<"varve.v1.ReceiveRequest"> & {
    * @generated from field: string worker = 6;
    */
   worker: string;
+
+  /**
+   * The call fails with REASON_NOT_FOUND instead of creating the queue. A worker sets it after its first response,
+   * so that it does not begin again at the first record when its queue is deleted.
+   *
+   * @generated from field: bool must_exist = 7;
+   */
+  mustExist: boolean;
 };
 
 /**
@@ -331,8 +339,8 @@ export type NackRequest = Message<"varve.v1.NackRequest"> & {
   postpone: boolean;
 
   /**
-   * Decides the delay if the queue has a retry_delay: true for the queue's back-off, false for this
-   * request's delay. If it is absent, the longer one applies.
+   * True for the queue's back-off, false for this request's delay. If it is absent, the longer one applies.
+   * In a queue without a retry_delay, true makes the delay at least the default back-off, and absent means false.
    *
    * @generated from field: optional bool use_backoff = 8;
    */
@@ -515,7 +523,7 @@ export type QueueSettings = Message<"varve.v1.QueueSettings"> & {
   lease?: Duration;
 
   /**
-   * After this many failed attempts a record becomes a dead letter, 1 to 1000. The default is 5.
+   * After this many failed attempts a record becomes a dead letter, 1 to 1000. The default is 10.
    *
    * @generated from field: uint32 max_attempts = 2;
    */
@@ -553,7 +561,8 @@ export type QueueSettings = Message<"varve.v1.QueueSettings"> & {
 
   /**
    * The back-off after a first failed attempt, 1 ms to 7 days. It doubles with each further one, and up to
-   * half of it is added at random. 0 removes it, so that each worker chooses its delays.
+   * half of it is added at random. 0 restores the default: 250 ms, four times as long after each further
+   * attempt, and at most 20 minutes.
    *
    * @generated from field: google.protobuf.Duration retry_delay = 7;
    */
@@ -575,8 +584,8 @@ export type QueueSettings = Message<"varve.v1.QueueSettings"> & {
 
   /**
    * For how long the queue only probes, and counts no attempts, when five different jobs have failed and no
-   * later one has succeeded: 1 s to 7 days, or 0 for not at all. The default is 15 minutes, unless max_attempts
-   * was set. A response has the field only if it was set; see DescribeQueueResponse.outage_grace.
+   * later one has succeeded: 1 s to 7 days, or 0 for not at all. The default is 15 minutes.
+   * A response has the field only if it was set; see DescribeQueueResponse.outage_grace.
    *
    * @generated from field: google.protobuf.Duration outage_grace = 10;
    */
@@ -599,6 +608,13 @@ export type QueueSettings = Message<"varve.v1.QueueSettings"> & {
    * @generated from field: optional bool expire_jobs = 12;
    */
   expireJobs?: boolean;
+
+  /**
+   * An undelete has paused the queue, and it has been neither resumed nor paused since. It is ignored in a request.
+   *
+   * @generated from field: bool paused_by_undelete = 13;
+   */
+  pausedByUndelete: boolean;
 };
 
 /**
@@ -641,6 +657,13 @@ export type ConfigureQueueRequest = Message<"varve.v1.ConfigureQueueRequest"> & 
    * @generated from field: varve.v1.QueueSettings settings = 4;
    */
   settings?: QueueSettings;
+
+  /**
+   * What happens if the queue exists.
+   *
+   * @generated from field: varve.v1.ConfigureMode mode = 5;
+   */
+  mode: ConfigureMode;
 };
 
 /**
@@ -938,8 +961,8 @@ export type QueueShard = Message<"varve.v1.QueueShard"> & {
   nextDueTime?: Timestamp;
 
   /**
-   * The part of the backlog that is not leased, delayed or dying. It includes the records that wait for an
-   * earlier one of their key, for the rate limit, or for the end of a pause.
+   * The part of the backlog that is not leased, delayed, dying or blocked. It includes the records that wait for
+   * the rate limit, or for the end of a pause.
    *
    * @generated from field: uint64 ready = 14;
    */
@@ -972,6 +995,13 @@ export type QueueShard = Message<"varve.v1.QueueShard"> & {
    * @generated from field: google.protobuf.Timestamp probing_until = 18;
    */
   probingUntil?: Timestamp;
+
+  /**
+   * The part of the backlog that waits for a job with the same key which is running, retrying or postponed.
+   *
+   * @generated from field: uint64 blocked = 19;
+   */
+  blocked: bigint;
 };
 
 /**
@@ -1317,6 +1347,40 @@ export type DiscardDeadLettersResponse = Message<"varve.v1.DiscardDeadLettersRes
  */
 export const DiscardDeadLettersResponseSchema: GenMessage<DiscardDeadLettersResponse> = /*@__PURE__*/
   messageDesc(file_varve_v1_queue, 27);
+
+/**
+ * What ConfigureQueue does to a queue that exists.
+ *
+ * @generated from enum varve.v1.ConfigureMode
+ */
+export enum ConfigureMode {
+  /**
+   * It changes the given settings for all workers.
+   *
+   * @generated from enum value: CONFIGURE_MODE_UNSPECIFIED = 0;
+   */
+  UNSPECIFIED = 0,
+
+  /**
+   * It changes nothing, and fails with REASON_ALREADY_EXISTS if a given setting differs. This is for the start of a worker.
+   *
+   * @generated from enum value: CONFIGURE_MODE_ENSURE = 1;
+   */
+  ENSURE = 1,
+
+  /**
+   * It changes nothing, and fails with REASON_ALREADY_EXISTS.
+   *
+   * @generated from enum value: CONFIGURE_MODE_CREATE = 2;
+   */
+  CREATE = 2,
+}
+
+/**
+ * Describes the enum varve.v1.ConfigureMode.
+ */
+export const ConfigureModeSchema: GenEnum<ConfigureMode> = /*@__PURE__*/
+  enumDesc(file_varve_v1_queue, 0);
 
 /**
  * Work queues. A queue is a group that hands single records of a stream to any number of workers.
