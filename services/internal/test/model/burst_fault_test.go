@@ -5,7 +5,7 @@ import "time"
 // causeFaults lets some faults overlap, and may then restart each broker in turn.
 func (r *run) causeFaults(count int, rolling bool) {
 	var ends []func()
-	first := r.random.IntN(3)
+	first, brokers := r.anyBroker(), len(r.target.brokers())
 	kinds := []string{"kill", "cut the power of", "pause", "isolate", "link", "peers", "bucket", "catalog"}
 	if count == 1 { // With a second fault, these may rightly fail or leave a shard offline.
 		kinds = append(kinds, "stop", "replace the disk of", "blackout", "blackout")
@@ -23,12 +23,13 @@ func (r *run) causeFaults(count int, rolling bool) {
 			r.say("the catalog becomes unreachable")
 			ends = append(ends, r.target.catalogOutage())
 		case "link":
-			from, to := (first+1)%3, (first+2*r.random.IntN(2))%3 // A second fault then hits a leader whose follower lags.
+			from, to := (first+1)%brokers, (first+2*r.random.IntN(2))%brokers // A second fault then hits a leader whose follower lags.
 			r.say("cut the link from broker %c to %c", 'a'+from, 'a'+to)
 			ends = append(ends, r.target.cut(from, to))
 		case "peers":
 			r.say("cut broker %c off from the other brokers, but not from the catalog", 'a'+first)
-			for _, other := range []int{(first + 1) % 3, (first + 2) % 3} {
+			for distance := 1; distance < brokers; distance++ {
+				other := (first + distance) % brokers
 				ends = append(ends, r.target.cut(first, other), r.target.cut(other, first))
 			}
 		case "partial":
@@ -38,9 +39,9 @@ func (r *run) causeFaults(count int, rolling bool) {
 			r.say("cut the power of all brokers")
 			r.target.blackout(r.random.Uint64())
 		case "pause", "isolate":
-			ends = append(ends, r.hurt((first+i)%3, kind))
+			ends = append(ends, r.hurt((first+i)%brokers, kind))
 		default:
-			r.hurt((first+i)%3, kind)
+			r.hurt((first+i)%brokers, kind)
 		}
 	}
 	if count > 0 {
@@ -51,7 +52,7 @@ func (r *run) causeFaults(count int, rolling bool) {
 		end()
 	}
 	r.target.start()
-	for i := 0; rolling && i < 3; i++ {
+	for i := 0; rolling && i < brokers; i++ {
 		r.checkHealth()
 		r.pauseUpTo(time.Second)
 		r.hurt(i, "stop")()

@@ -70,14 +70,15 @@ func (c *client) trimLogs() {
 	}
 }
 
-// moveLeaders drains a broker for a moment. That is refused while the broker is down.
+// moveLeaders drains a broker for a moment. That is refused while the broker is down, or too few others are up.
 func (c *client) moveLeaders() {
 	id := oneOf(c.run, c.target.brokers()...).id
 	c.say("meanwhile, drain broker %s, and undo that", id)
 	for _, undo := range []bool{false, true} {
 		within(patience, func() {
-			if _, reason := try[v1.DrainBrokerResponse](c.run, &v1.DrainBrokerRequest{Broker: id, Undo: undo}, v1.Reason_REASON_NOT_FOUND); reason != accepted {
-				notYet("broker %s is not registered", id)
+			request := &v1.DrainBrokerRequest{Broker: id, Undo: undo}
+			if _, reason := try[v1.DrainBrokerResponse](c.run, request, v1.Reason_REASON_NOT_FOUND, v1.Reason_REASON_INVALID_ARGUMENT); reason != accepted {
+				notYet("the request {%v} is refused with %v", request, reason)
 			}
 		})
 		c.pauseUpTo(3 * time.Second)

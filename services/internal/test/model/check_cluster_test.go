@@ -20,8 +20,8 @@ func (r *run) checkHealth() {
 		for _, b := range r.target.brokers() {
 			b.get("/readyz")
 		}
-		if status := call[v1.ClusterStatusResponse](r, &v1.ClusterStatusRequest{}); len(status.GetBrokers()) != 3 {
-			notYet("the status is {%v}, want 3 brokers", status)
+		if status := call[v1.ClusterStatusResponse](r, &v1.ClusterStatusRequest{}); len(status.GetBrokers()) != len(r.target.brokers()) {
+			notYet("the status is {%v}, want %d brokers", status, len(r.target.brokers()))
 		}
 		health := call[v1.GetClusterHealthResponse](r, &v1.GetClusterHealthRequest{})
 		problems := slices.DeleteFunc(health.GetProblems(), func(problem string) bool {

@@ -11,6 +11,7 @@ import (
 
 // conditions are the configuration and the surroundings of a history's clusters.
 type conditions struct {
+	brokers     int
 	flags       []string
 	latency     *nodetest.Latency // Of the bucket. Nil means that of S3.
 	chunkRanges int               // So many aborted ranges are spilled at a time. Zero means the default.
@@ -25,14 +26,14 @@ type conditions struct {
 }
 
 // conditionsFor returns short timers, so that background jobs run between the steps, and some small
-// limits. One history in twenty in memory has only the defaults.
+// limits. One history in twenty in memory has only the defaults, and one in five has five brokers.
 func conditionsFor(seed uint64, realTime bool) conditions {
 	if seed%20 == 0 && !realTime {
-		return conditions{background: 3 * time.Hour}
+		return conditions{brokers: 3, background: 3 * time.Hour}
 	}
 	c := conditions{
 		flags:     []string{"--segment-age=3s", "--hibernate-after=6s", "--sweep-interval=1s", "--sweep-grace=5s"},
-		quickJobs: true, background: 5 * time.Minute, realTime: realTime,
+		quickJobs: true, background: 5 * time.Minute, realTime: realTime, brokers: 3,
 	}
 	r := &run{random: rand.New(rand.NewPCG(seed, 1))}
 	// With 400 bytes, a shard changes between packs and segments of its own.
@@ -40,6 +41,9 @@ func conditionsFor(seed uint64, realTime bool) conditions {
 	c.flags = append(c.flags, oneOf(r, nil, []string{"--cache-memory=4KiB", "--cache-disk=0"})...)
 	if realTime {
 		return c
+	}
+	if seed%5 == 3 {
+		c.brokers = 5
 	}
 	c.flags = append(c.flags, oneOf(r, nil, nil, []string{"--open-shards=4"})...)
 	c.flags = append(c.flags, oneOf(r, nil, []string{"--wal-file-size=2MiB"})...)
@@ -60,6 +64,6 @@ func conditionsFor(seed uint64, realTime bool) conditions {
 }
 
 func (c conditions) describeConditions() string {
-	return fmt.Sprintf("flags %v, bucket latency %+v, %d aborted ranges in a chunk, folds every %v, pages of %d bytes",
-		c.flags, c.latency, c.chunkRanges, c.foldEvery, c.paging.PageBytes)
+	return fmt.Sprintf("%d brokers, flags %v, bucket latency %+v, %d aborted ranges in a chunk, folds every %v, pages of %d bytes",
+		c.brokers, c.flags, c.latency, c.chunkRanges, c.foldEvery, c.paging.PageBytes)
 }

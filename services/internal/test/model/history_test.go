@@ -48,7 +48,7 @@ func features() [][]operation {
 		},
 		{{4, (*run).hurtBroker}, {2, (*run).outage}, {1, (*run).restartAll}, {1, (*run).produceThroughFault}, {2, (*run).sleepThroughFold}},
 		{{4, (*run).impairBroker}},
-		{{2, (*run).moveShard}, {1, (*run).drainBroker}, {1, (*run).repairSoundShard}, {1, (*run).confirm}},
+		{{2, (*run).moveShard}, {1, (*run).drainBroker}, {2, (*run).drainInOutage}, {1, (*run).repairSoundShard}, {1, (*run).confirm}},
 		{{3, (*run).takeSnapshot}, {1, (*run).deleteSnapshot}, {4, (*run).undelete}},
 		{
 			{1, (*run).restoreLatest}, {2, (*run).restoreSnapshot},

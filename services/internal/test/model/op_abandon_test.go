@@ -10,7 +10,7 @@ import (
 func (r *run) loseMajority() {
 	s := r.pick(isUnfenced)
 	m, inMemory := r.target.(memory) // Processes would lose their catalog too.
-	if s == nil || !inMemory {
+	if s == nil || !inMemory || !r.everyBrokerHoldsAll() {
 		return
 	}
 	r.heal()

@@ -38,7 +38,7 @@ func (r *run) endOutage() {
 // hurtBroker takes a broker away for the next few steps.
 func (r *run) hurtBroker() {
 	r.heal()
-	i := r.random.IntN(3)
+	i := r.anyBroker()
 	r.fault = &fault{broker: i, end: r.hurt(i, oneOf(r, "kill", "stop", "cut the power of", "pause", "isolate"))}
 }
 

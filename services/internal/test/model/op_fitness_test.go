@@ -16,7 +16,7 @@ func (r *run) impairBroker() {
 		return
 	}
 	r.heal()
-	i := r.random.IntN(3)
+	i := r.anyBroker()
 	f := oneOf(r, nodetest.PartialFaults()...)
 	end := r.beginFault(i, f)
 	r.fault = &fault{broker: i, mayLead: f.Part == "", end: func() {

@@ -52,7 +52,7 @@ func (r *run) sleepThroughFold() {
 		r.write(s, number, viaConnect, r.oneIn(2))
 	}
 	// A broker that keeps running learns of the deletes from its watch, and needs no lookup.
-	away := r.random.IntN(3)
+	away := r.anyBroker()
 	r.fault = &fault{broker: away, end: r.hurt(away, oneOf(r, "kill", "kill", "stop", "cut the power of", "cut the power of", "isolate"))}
 	for i, s := range gone {
 		if r.oneIn(2) {

@@ -11,7 +11,7 @@ func (r *run) restoreWithLogs() {
 	}
 	r.uncheckedSnapshot(false) // Only a snapshot has the streams without records or settings.
 	r.awaitDeletes()
-	lagging := r.random.IntN(3)
+	lagging := r.anyBroker()
 	if r.oneIn(3) {
 		r.fault = &fault{broker: lagging, end: r.hurt(lagging, "kill")}
 	}
@@ -19,11 +19,14 @@ func (r *run) restoreWithLogs() {
 	for range 5 {
 		oneOf(r, r.appendRecords, r.appendJobs, r.work, r.commitPosition, r.writeKey, r.trimShard, r.fenceShard, r.closeStream, transact, transact)()
 	}
-	o := restoration{logs: []int{0, 1, 2}, into: r.oneIn(3)}
+	o := restoration{into: r.oneIn(3)}
+	for i := range r.target.brokers() {
+		o.logs = append(o.logs, i)
+	}
 	number, _ := r.pickShard(s)
 	r.write(s, number, r.via(s.name, viaKafka, viaHTTP), false)
 	r.keepCursors(s)
-	if !r.oneIn(3) && m.replicasAgree() { // A record that only one of two logs has may be exported instead.
+	if !r.oneIn(3) && r.everyBrokerHoldsAll() && m.replicasAgree() { // A record that only one of two logs has may be exported instead.
 		o.logs = slices.Delete(o.logs, lagging, lagging+1)
 	}
 	r.fault = nil

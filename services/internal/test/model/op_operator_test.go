@@ -15,6 +15,10 @@ func (r *run) moveShard() {
 	}
 	r.heal()
 	number, _ := r.pickShard(s)
+	if !r.everyBrokerHoldsAll() {
+		r.moveToSpareBroker(s, number)
+		return
+	}
 	var all []string
 	for _, b := range r.target.brokers() {
 		all = append(all, b.id)

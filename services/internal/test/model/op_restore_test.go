@@ -17,7 +17,7 @@ func (r *run) restore(o restoration) {
 
 // replaceCluster restores a cluster that has been destroyed.
 func (r *run) replaceCluster(o restoration) {
-	o.brokers, o.acceptLoss = 3, r.oneIn(4) || o.acceptLoss
+	o.brokers, o.acceptLoss = r.brokers, r.oneIn(4) || o.acceptLoss
 	flags := o.flags()
 	for _, i := range o.logs {
 		flags = append(flags, "--logs="+r.target.brokers()[i].id)

@@ -27,7 +27,7 @@ func (u *incomplete) lacks(stream string, number int) bool {
 // or another restore, it undeletes a stream from that snapshot and restores it.
 func (r *run) useIncompleteSnapshot() {
 	s := r.pick(isUnfenced)
-	if _, inMemory := r.target.(memory); s == nil || !inMemory || r.full(s.namespace()) {
+	if _, inMemory := r.target.(memory); s == nil || !inMemory || !r.everyBrokerHoldsAll() || r.full(s.namespace()) {
 		return
 	}
 	earlier := r.uncheckedSnapshot(false)

@@ -164,12 +164,13 @@ func play(h history, c conditions, start func() target) *outcome {
 func (r *run) take(s step) bool {
 	before := len(r.log)
 	r.random, r.touched = rand.New(rand.NewPCG(s.seed, 0)), nil
-	r.entry = r.random.IntN(3)
+	r.entry = r.anyBroker()
 	check, heal := r.oneIn(3), r.oneIn(5)
 	s.do(r)
 	if len(r.log) == before {
 		return false
 	}
+	r.checkReplicaFloor()
 	// A check wakes shards and fills caches, so most steps go without one.
 	if s := r.touched; check && s != nil && r.streams[s.name] == s {
 		if r.fault == nil && r.oneIn(4) {

@@ -27,7 +27,7 @@ func playInMemory(t *testing.T, h history) (result *outcome) {
 	synctest.Test(t, func(t *testing.T) {
 		c := conditionsFor(h.seed, false)
 		o := nodetest.Options{
-			Brokers: 3, Zones: true, Flags: c.flags, Latency: c.latency, Tokens: c.tokens,
+			Brokers: c.brokers, Zones: true, Flags: c.flags, Latency: c.latency, Tokens: c.tokens,
 			Tune: func(_ *nodetest.Node, o *node.Options) {
 				o.TuneAPI = func(o *node.APIOptions) { o.ChunkRanges = c.chunkRanges }
 				o.TuneBroker = func(o *server.Options) {
