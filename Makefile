@@ -87,7 +87,7 @@ check:          # Check formatting, vet, linters, modules, generated code and im
 demo:           # Run the demonstration on real input.
 	go run ./loadtest/demo
 
-chaos:          # Inject faults into three brokers under load (deps).
+chaos:          # Inject faults into three and five brokers under load (deps).
 	go run ./loadtest/chaos
 
 disaster:       # Destroy a cluster and restore it from its bucket, and then from a backup copy (deps).

@@ -62,6 +62,8 @@ func newCluster(ctx context.Context, s cluster.Setting, l layout, o options) (*C
 	switch l {
 	case smallDisks:
 		s.RealDisks = true
+	case fiveBrokers:
+		s.Brokers, s.Members = 5, fiveMembers
 	case plainCluster:
 		s.Defaults, s.RealDisks, s.RealNetwork = true, true, true
 		// Expired records must leave the bucket during the run.

@@ -39,6 +39,11 @@
 //	cut-link       its link to one other broker is cut
 //	full-disk      another file fills its disk (this needs root)
 //
+// On five brokers, of which the last two have no catalog member, with three replicas of each shard:
+//
+//	member-pauses  two members are paused briefly, one after the other: the brokers without one still obey SIGTERM
+//	five-kill, five-pause, five-power, five-rolling  as the scenarios without the prefix
+//
 // The scenario overload runs only if -only names it. For the time of -overload, 512 appends and 512 creations
 // are always in flight, and no broker may be demoted.
 //

@@ -119,6 +119,8 @@ func run(ctx context.Context, s cluster.Setting, chosen []Scenario, o options, s
 // clusterName names the cluster on which a scenario runs.
 func clusterName(s Scenario) string {
 	switch {
+	case s.layout == fiveBrokers:
+		return "five"
 	case s.layout != sharedCluster:
 		return s.name
 	case s.periodic:

@@ -23,6 +23,7 @@ const (
 	ownCluster           // Each broker has its own proxy before the bucket.
 	smallDisks           // The disks are tmpfs, because the catalog's reserve needs fallocate. Mounting them needs root.
 	plainCluster         // The brokers have their default settings, real disks and a real network.
+	fiveBrokers          // Two of them have no catalog member, and a shard has three replicas.
 )
 
 func (s *Stage) denyBucket(victim int) (heal func() error, err error) {

@@ -62,7 +62,7 @@ func (c *Cluster) Run(ctx context.Context, s Scenario, seed uint64, beat time.Du
 		}
 		return r
 	}
-	kafka, err := c.startKafkaLoad(ctx, s.name, seed)
+	kafka, err := c.startKafkaLoad(ctx, s.workload(), seed)
 	if err != nil {
 		r.Err = err
 		return r
@@ -74,11 +74,11 @@ func (c *Cluster) Run(ctx context.Context, s Scenario, seed uint64, beat time.Du
 		return r
 	}
 	stage.load = load
-	finishGroup := startGroupLoad(ctx, load, s.name)
-	finishQueue := startQueueLoad(ctx, load, s.name)
-	finishJobs := startLongJobs(ctx, load, s.name)
-	finishBank := startBank(ctx, load, s.name)
-	finishTable := startTableLoad(ctx, load, s.name)
+	finishGroup := startGroupLoad(ctx, load, s.workload())
+	finishQueue := startQueueLoad(ctx, load, s.workload())
+	finishJobs := startLongJobs(ctx, load, s.workload())
+	finishBank := startBank(ctx, load, s.workload())
+	finishTable := startTableLoad(ctx, load, s.workload())
 	// A shard that is created while a broker is cut off has two replicas, and would not survive
 	// the scenarios that lose unsynced writes.
 	stopSmall := c.small.write(ctx, seed, !s.periodic)

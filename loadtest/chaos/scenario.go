@@ -71,6 +71,11 @@ var scenarios = []Scenario{
 	partialFault{"disk", (*Stage).slowDisk}.scenario("slow-disk", ownCluster),
 	partialFault{"network", (*Stage).cutLink}.scenario("cut-link", ownCluster),
 	partialFault{"disk", (*Stage).fillDisk}.scenario("full-disk", smallDisks),
+	onFive("member-pauses", (*Stage).pauseMembers),
+	onFive(fivePrefix+"kill", eachBroker((*Stage).kill)),
+	onFive(fivePrefix+"pause", eachBroker((*Stage).pause)),
+	onFive(fivePrefix+"power", eachBroker((*Stage).power)),
+	onFive(fivePrefix+"rolling", eachBroker((*Stage).restart)),
 	{name: "overload", brokers: 3, run: (*Stage).overload, layout: plainCluster, onRequest: true},
 }
 

@@ -81,6 +81,10 @@ type Setting struct {
 	// Growable gives the catalog its ports even with one broker, so that others can be added.
 	Growable bool
 
+	// Members, unless zero, is how many of the first brokers are members of the catalog. Shards then have the
+	// default number of replicas.
+	Members int
+
 	defaultReplicas bool // If false, every broker has a replica of every shard.
 }
 
@@ -119,8 +123,8 @@ func (c *Cluster) lay(ctx context.Context) error {
 	if err := os.MkdirAll(c.setting.Dir, 0o700); err != nil {
 		return err
 	}
-	for range c.Brokers {
-		if err := c.addPlace(true); err != nil {
+	for i := range c.Brokers {
+		if err := c.addPlace(c.setting.Members == 0 || i < c.setting.Members); err != nil {
 			return err
 		}
 	}
@@ -239,7 +243,7 @@ func (c *Cluster) args(i int) []string {
 		return args
 	}
 	args = append(args, "--advertise", places[i].public, "--zone", Name(i))
-	if !c.setting.defaultReplicas {
+	if !c.setting.defaultReplicas && c.setting.Members == 0 {
 		args = append(args, "--replicas", fmt.Sprint(c.setting.Brokers))
 	}
 	return append(args, c.catalogFlags(places[i])...)
