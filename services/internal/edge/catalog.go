@@ -39,7 +39,7 @@ func (s *catalogService) UpdateNamespace(ctx context.Context, r *varvev1.UpdateN
 		return nil, err
 	}
 	var unsaved bool
-	ns, err := s.api.Namespaces.Update(ctx, callerOf(ctx), streamapi.UpdateNamespaceRequest{Name: r.GetNamespace(), Settings: settings, Revision: r.Revision, Unsaved: &unsaved})
+	ns, err := s.api.Namespaces.Update(ctx, callerOf(ctx), streamapi.UpdateNamespaceRequest{Name: r.GetNamespace(), Settings: settings, Revision: r.Revision, Unsaved: &unsaved, Confirm: r.GetConfirm()})
 	out := namespaceOut(ns)
 	out.Unsaved = unsaved
 	return &varvev1.UpdateNamespaceResponse{Namespace: out}, err
@@ -80,7 +80,7 @@ func (s *catalogService) UpdateStream(ctx context.Context, r *varvev1.UpdateStre
 		return nil, err
 	}
 	var unsaved bool
-	st, err := s.api.Streams.Update(ctx, callerOf(ctx), streamapi.UpdateStreamRequest{Stream: streamRefIn(r, r.Incarnation), Settings: settings, Revision: r.Revision, Unsaved: &unsaved})
+	st, err := s.api.Streams.Update(ctx, callerOf(ctx), streamapi.UpdateStreamRequest{Stream: streamRefIn(r, r.Incarnation), Settings: settings, Revision: r.Revision, Unsaved: &unsaved, Confirm: r.GetConfirm()})
 	out := streamOut(st)
 	out.Unsaved = unsaved
 	return &varvev1.UpdateStreamResponse{Stream: out}, err

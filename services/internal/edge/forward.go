@@ -209,18 +209,19 @@ func (f *forwarder) CheckTail(ctx context.Context, r api.ShardRef) (recordapi.Sh
 }
 
 func (f *forwarder) Trim(ctx context.Context, r recordapi.TrimRequest) (recordapi.ShardEnds, error) {
-	m := &varvev1.TrimRequest{Shard: r.Shard, Before: uint64(r.Before)}
+	m := &varvev1.TrimRequest{Shard: r.Shard, Before: uint64(r.Before), Confirm: r.Confirm}
 	m.Stream, m.Incarnation = streamRefOut(r.Stream)
 	out, err := f.streams().Trim(ctx, m)
 	return endsIn(out, r.Shard), leaderErrorIn(err)
 }
 
 func (f *forwarder) Fence(ctx context.Context, r recordapi.FenceRequest) (recordapi.FenceResult, error) {
-	m := &varvev1.FenceRequest{Shard: r.Shard, Token: r.Token, Strict: r.Strict}
+	m := &varvev1.FenceRequest{Shard: r.Shard, Token: r.Token, Strict: r.Strict, Inspect: r.Inspect, OnlyIfUnfenced: r.OnlyIfUnfenced}
 	m.Stream, m.Incarnation = streamRefOut(r.Stream)
 	out, err := f.streams().Fence(ctx, m)
 	return recordapi.FenceResult{
 		Incarnation: meta.Incarnation(out.GetIncarnation()), Lineage: meta.Lineage(out.GetLineage()), Tail: meta.Offset(out.GetTail()),
+		Token: out.GetToken(), Strict: out.GetStrict(),
 	}, leaderErrorIn(err)
 }
 

@@ -16,8 +16,8 @@ func (s *prefixService) DeleteStreams(ctx context.Context, r *varvev1.DeleteStre
 		Prefix: r.GetPrefix(), Purge: r.GetPurge(), DryRun: r.GetDryRun(), PageToken: r.GetPageToken(),
 	})
 	return &varvev1.DeleteStreamsResponse{
-		Streams: each(d.Streams, deletedStreamOut), NextPageToken: d.NextPageToken, Safe: d.Safe, OldVersionsKept: d.OldVersionsKept,
-		Feeds: d.Feeds, CopiesGoneTime: timeIfSet(d.CopiesGone), DeadLettersPending: d.LettersPending,
+		Streams: each(d.Streams, deletedStreamOut), NextPageToken: d.NextPageToken, Safe: true, OldVersionsKept: d.OldVersionsKept,
+		Feeds: d.Feeds, CopiesGoneTime: timeIfSet(d.CopiesGone), DeadLettersPending: d.LettersPending, UndeletedCopies: d.Copies,
 	}, err
 }
 

@@ -96,7 +96,7 @@ func lastAppendOut(e recordapi.ShardEnds) *timestamppb.Timestamp {
 }
 
 func (s *streamService) Trim(ctx context.Context, r *varvev1.TrimRequest) (*varvev1.TrimResponse, error) {
-	e, err := s.api.Records.Trim(ctx, callerOf(ctx), recordapi.TrimRequest{ShardRef: shardRefIn(r, r.Incarnation), Before: meta.Offset(r.GetBefore())})
+	e, err := s.api.Records.Trim(ctx, callerOf(ctx), recordapi.TrimRequest{ShardRef: shardRefIn(r, r.Incarnation), Before: meta.Offset(r.GetBefore()), Confirm: r.GetConfirm()})
 	if err != nil {
 		return nil, err
 	}
@@ -107,9 +107,14 @@ func (s *streamService) Trim(ctx context.Context, r *varvev1.TrimRequest) (*varv
 }
 
 func (s *streamService) Fence(ctx context.Context, r *varvev1.FenceRequest) (*varvev1.FenceResponse, error) {
-	f, err := s.api.Records.Fence(ctx, callerOf(ctx), recordapi.FenceRequest{ShardRef: shardRefIn(r, r.Incarnation), Token: r.GetToken(), Strict: r.GetStrict()})
+	f, err := s.api.Records.Fence(ctx, callerOf(ctx), recordapi.FenceRequest{
+		ShardRef: shardRefIn(r, r.Incarnation), Token: r.GetToken(), Strict: r.GetStrict(),
+		AllShards: r.GetAllShards(), Inspect: r.GetInspect(), OnlyIfUnfenced: r.GetOnlyIfUnfenced(),
+	})
 	if err != nil {
 		return nil, err
 	}
-	return &varvev1.FenceResponse{Tail: uint64(f.Tail), Incarnation: uint64(f.Incarnation), Lineage: uint64(f.Lineage)}, nil
+	return &varvev1.FenceResponse{
+		Tail: uint64(f.Tail), Incarnation: uint64(f.Incarnation), Lineage: uint64(f.Lineage), FencedShards: f.Shards, Token: f.Token, Strict: f.Strict,
+	}, nil
 }

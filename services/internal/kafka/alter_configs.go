@@ -2,12 +2,15 @@ package kafka
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"maps"
 	"slices"
 	"strings"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/sdk/batch"
 	"github.com/varve-io/varve/services/internal/api"
 	"github.com/varve-io/varve/services/internal/api/streamapi"
@@ -91,14 +94,24 @@ func (s *Server) editResource(ctx context.Context, c *call, e *configEdit, dryRu
 	if names, _ := refuseRepeats(e.changes, func(ch configChange) string { return ch.name }); len(names) < len(e.changes) {
 		return refuse(CodeInvalidRequest, "the request names a config of topic %s more than once", e.name)
 	}
+	var current api.Stream
+	if e.replace {
+		if current, err = s.existingTopic(ctx, c, e.name); err != nil {
+			return err
+		}
+	}
 	change := func(config api.StreamConfig) (api.StreamConfig, error) {
-		config, err := e.apply(config)
+		config, err := s.applyKeepingRetention(e, current, config)
 		if err != nil {
 			return config, err
 		}
 		return s.fitBatchLimit(ctx, config)
 	}
-	_, err = s.api.Streams.Reconfigure(ctx, c.caller, streamapi.ReconfigureRequest{Stream: ref, Change: change, DryRun: dryRun})
+	// Kafka's clients cannot confirm, so a retention that they name applies as it does in Kafka.
+	_, err = s.api.Streams.Reconfigure(ctx, c.caller, streamapi.ReconfigureRequest{Stream: ref, Change: change, DryRun: dryRun, Confirm: e.namesRetention()})
+	if errors.Is(err, meta.ErrUnconfirmed) {
+		return fmt.Errorf("%w: name retention.ms or retention.bytes in the request to confirm", err)
+	}
 	return err
 }
 
@@ -137,7 +150,7 @@ func (e *configEdit) apply(c api.StreamConfig) (api.StreamConfig, error) {
 	if c.Table || c.Compact && !c.ConfiguredByKafka() && !c.CompactionChanged {
 		return c, refuse(CodeInvalidConfig, "compaction cannot be turned off for topic %s, which may be a table: keep compact in its cleanup.policy", e.name)
 	}
-	if !slices.ContainsFunc(e.changes, func(ch configChange) bool { return ch.name == topicconfig.CleanupPolicy }) {
+	if !e.names(topicconfig.CleanupPolicy) {
 		return c, refuse(CodeInvalidConfig, "the request would turn off the compaction of topic %s: name its cleanup.policy", e.name)
 	}
 	next.CompactionChanged, next.KeysMoved, next.IndexBytes = true, false, 0

@@ -1,6 +1,7 @@
 package kafka
 
 import (
+	"cmp"
 	"context"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -55,6 +56,9 @@ func (s *Server) deleteTopic(ctx context.Context, c *call, t *kmsg.DeleteTopicsR
 		st, err = s.topicByID(ctx, c, t.TopicID)
 	default:
 		st, err = s.existingTopic(ctx, c, *t.Topic)
+	}
+	if api.IsGone(err) { // An earlier request may have deleted it.
+		return cmp.Or(s.api.AwaitDeletes(ctx), err)
 	}
 	if err == nil {
 		_, err = s.api.Streams.Delete(ctx, c.caller, streamapi.DeleteStreamRequest{Stream: exactStream(st)})

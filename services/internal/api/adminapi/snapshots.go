@@ -161,10 +161,15 @@ func (s Snapshots) Undelete(ctx context.Context, by api.Caller, r UndeleteReques
 	if r.RequestID == "" || len(r.RequestID) > api.MaxRequestID {
 		return out, meta.Invalidf("an undelete needs a request id of 1 to %d bytes, the same in all of its calls", api.MaxRequestID)
 	}
-	if out, err = s.broker.Snapshots().Undelete(ctx, u); err == nil && out.Done {
-		s.broker.Journal().Save(ctx) // If that fails, the copy's manifests still describe it.
+	out, err = s.broker.Snapshots().Undelete(ctx, u)
+	if err != nil || !out.Done {
+		return out, err
 	}
-	return out, err
+	s.broker.Journal().Save(ctx) // If that fails, the copy's manifests still describe it.
+	if u.Replace && s.broker.SecureDeleted(ctx, u.As) != nil {
+		return out, api.Unrecorded("stream " + u.As.String() + " is replaced")
+	}
+	return out, nil
 }
 
 // ShardName names one incarnation of a shard.

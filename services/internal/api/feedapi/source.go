@@ -2,6 +2,7 @@ package feedapi
 
 import (
 	"context"
+	"iter"
 	"time"
 
 	"github.com/varve-io/varve/meta"
@@ -9,7 +10,7 @@ import (
 )
 
 // This file lets the feeds of a stream copy its last records before a client removes them. If that fails or takes
-// too long, the removal goes ahead, and the feeds count the records as missed.
+// too long, a delete or a confirmed trim goes ahead, and the feeds count the records as missed.
 
 // withFeedWait bounds a wait for feeds, and leaves the caller at least half of its time.
 func withFeedWait(ctx context.Context) (context.Context, context.CancelFunc) {
@@ -39,6 +40,11 @@ func (c Service) CopyBeforeDelete(ctx context.Context, n meta.StreamName, want m
 		return onFeedLeader(ctx, c.state, ids[i], func() (FeedLag, error) { return c.localLag(ctx, ids[i], true) },
 			func(leader Forwarder) (FeedLag, error) { return leader.FeedLag(ctx, ids[i], true) })
 	})
+}
+
+// FirstUncopied yields each feed of a source that this broker leads, with the first offset that the feed may lack.
+func (c Service) FirstUncopied(id meta.ShardID, stable meta.Offset) iter.Seq2[meta.StreamName, meta.Offset] {
+	return c.feeds.FirstUncopied(id, stable)
 }
 
 // BeforeTrim lets feeds copy the records of a source, and lets the sources of a feed note what they have copied.

@@ -34,6 +34,9 @@ func (s Records) admitAppend(ctx context.Context, a admission, charge func() err
 	if err := refuseFeed(st); err != nil {
 		return err
 	}
+	if err := s.awaitFence(ctx, a); err != nil {
+		return err
+	}
 	if limit := st.Effective.BatchLimit(); a.writer == kafkaWriter && len(a.batch) > limit {
 		return meta.Errorf(meta.ErrInvalid, "%w: it has %d bytes, and max.message.bytes of stream %s is %d", batch.ErrTooLarge, len(a.batch), st.Name, limit)
 	}

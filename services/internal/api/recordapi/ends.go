@@ -50,7 +50,8 @@ func (s Records) checkTail(ctx context.Context, by api.Caller, r api.ShardRef) (
 // TrimRequest deletes the records of a shard below an offset.
 type TrimRequest struct {
 	api.ShardRef
-	Before meta.Offset
+	Before  meta.Offset
+	Confirm bool // Trim even if that removes unfinished jobs, or records that a feed has not copied.
 }
 
 // Trim moves a shard's start forward.
@@ -67,45 +68,10 @@ func (s Records) Trim(ctx context.Context, by api.Caller, r TrimRequest) (out Sh
 	access.Note(ctx, "shard", id.Shard)
 	access.Note(ctx, "before", r.Before)
 	s.feeds.BeforeTrim(ctx, by, &t, id, r.Before)
-	ends, err := s.broker.Trim(ctx, id, r.Before)
+	ends, err := s.trimIfConfirmed(ctx, id, r)
 	if err == nil && r.Before > 0 {
 		s.core.SaveOccasional(ctx, id)
 	}
 	return api.OrForward(s.core, by, shardEnds(&t, id, ends), s.core.ExplainCommand(&t, err),
 		func(leader Forwarder) (ShardEnds, error) { return leader.Trim(ctx, r) })
-}
-
-// FenceRequest sets a shard's fence token.
-type FenceRequest struct {
-	api.ShardRef
-	Token  string
-	Strict bool // Also refuse appends that carry no token.
-}
-
-// FenceResult says where the shard ended when the fence token took effect.
-type FenceResult struct {
-	Incarnation meta.Incarnation
-	Lineage     meta.Lineage
-	Tail        meta.Offset
-}
-
-// Fence sets a shard's fence token.
-func (s Records) Fence(ctx context.Context, by api.Caller, r FenceRequest) (out FenceResult, err error) {
-	defer s.core.Complete(ctx, &err)
-	t, id, err := s.core.FindShard(ctx, by, access.Manage, r.ShardRef)
-	if err == nil {
-		err = refuseFeed(&t.Stream)
-	}
-	if err != nil {
-		return out, err
-	}
-	access.Note(ctx, "shard", id.Shard)
-	access.Note(ctx, "strict", r.Strict)
-	ends, err := s.broker.Fence(ctx, id, r.Token, r.Strict)
-	if err == nil {
-		s.core.SaveOccasional(ctx, id)
-	}
-	out = FenceResult{Incarnation: id.Incarnation, Lineage: ends.Lineage, Tail: ends.Tail}
-	return api.OrForward(s.core, by, out, s.core.ExplainCommand(&t, err),
-		func(leader Forwarder) (FenceResult, error) { return leader.Fence(ctx, r) })
 }

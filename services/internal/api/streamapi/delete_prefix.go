@@ -20,7 +20,7 @@ const deletePage, deletesAtOnce, dryRunPage = 100, 50, 1000
 
 // DeleteStreamsRequest deletes a page of the streams whose names begin with a prefix.
 type DeleteStreamsRequest struct {
-	Prefix    string // With the namespace.
+	Prefix    string // With the namespace. It ends in "/" or "*".
 	Purge     bool   // It includes the names that are deleted already.
 	DryRun    bool
 	PageToken string
@@ -37,19 +37,20 @@ type DeletedStream struct {
 type DeletedStreams struct {
 	Streams       []DeletedStream
 	NextPageToken string
-	Safe          bool
 	Remains
+	Copies []string // The streams outside the prefix that undeletes have made of the purged ones.
 }
 
 // parsePrefix refuses a prefix that is only a namespace, which is what a script passes if its variable is not set.
 func parsePrefix(text string) (meta.StreamName, error) {
+	text = strings.TrimSuffix(text, "*")
 	namespace, prefix, _ := strings.Cut(text, "/")
 	if prefix == "" {
 		return meta.StreamName{}, meta.Invalidf("a prefix needs a namespace and the beginning of a name, as in app/users/ada/")
 	}
 	_, whole := meta.ParseStreamName(text)
 	if _, continued := meta.ParseStreamName(text + "x"); whole != nil && continued != nil {
-		return meta.StreamName{}, meta.Invalidf("no stream can have that prefix, which takes no wildcards: %v", whole)
+		return meta.StreamName{}, meta.Invalidf("no stream can have that prefix, which takes a * only at its end: %v", whole)
 	}
 	return meta.StreamName{Namespace: namespace, Name: prefix}, nil
 }
@@ -64,10 +65,17 @@ func (s Streams) DeleteByPrefix(ctx context.Context, by api.Caller, r DeleteStre
 	if err := s.core.Authorize(ctx, by.Unthrottled(), access.Action{Verb: access.Manage, Namespace: prefix.Namespace, Stream: prefix.Name + "*"}); err != nil {
 		return out, err
 	}
+	if !strings.HasSuffix(r.Prefix, "/") && !strings.HasSuffix(r.Prefix, "*") { // Otherwise users/1 would include users/10.
+		return out, meta.Invalidf("prefix %s must end in / or *: write %[1]s/ for the streams below it, or %[1]s* for every name that begins like it", r.Prefix)
+	}
 	if out.Streams, out.NextPageToken, err = s.listForDelete(ctx, prefix, r); err != nil {
 		return DeletedStreams{}, err
 	}
-	out.Safe = true
+	if r.Purge {
+		if out.Copies, err = s.copiesOutside(ctx, prefix, out.Streams); err != nil {
+			return DeletedStreams{}, err
+		}
+	}
 	if r.DryRun {
 		access.OnlyReads(ctx)
 		if r.Purge {
@@ -75,18 +83,36 @@ func (s Streams) DeleteByPrefix(ctx context.Context, by api.Caller, r DeleteStre
 		}
 		return out, err
 	}
-	access.Changes(ctx, r.Prefix+"*")
+	access.Changes(ctx, prefix.String()+"*")
 	access.Note(ctx, "purge", r.Purge)
 	access.Note(ctx, "streams", len(out.Streams))
-	out.Safe, err = s.deleteAll(ctx, out.Streams, r.Purge)
-	if err == nil && r.Purge && len(out.Streams) > 0 {
-		out.Safe = s.broker.Journal().Save(ctx) && out.Safe
-		out.Remains, err = s.finishPurges(ctx, prefix.Namespace, sourcesAmong(out.Streams))
-	}
+	safe, err := s.deleteAll(ctx, out.Streams, r.Purge)
 	if err != nil {
 		return DeletedStreams{}, api.OutcomeUnknown(err)
 	}
+	// The last page of a repetition no longer lists what a failed call has deleted, but the journal has that too.
+	if r.Purge || out.NextPageToken == "" {
+		safe = s.broker.Journal().Save(ctx) && safe
+	}
+	if r.Purge && len(out.Streams) > 0 {
+		if out.Remains, err = s.finishPurges(ctx, prefix.Namespace, sourcesAmong(out.Streams)); err != nil {
+			return DeletedStreams{}, api.OutcomeUnknown(err)
+		}
+	}
+	if !safe {
+		return DeletedStreams{}, api.Unrecorded("streams with the prefix " + r.Prefix + " are deleted")
+	}
 	return out, nil
+}
+
+// copiesOutside names the undeleted copies of some streams, except those that the purge of their prefix includes.
+func (s Streams) copiesOutside(ctx context.Context, prefix meta.StreamName, streams []DeletedStream) ([]string, error) {
+	names := make([]meta.StreamName, len(streams))
+	for i, st := range streams {
+		names[i] = st.Stream
+	}
+	copies, err := s.undeletedCopies(ctx, names...)
+	return slices.DeleteFunc(copies, func(name string) bool { return strings.HasPrefix(name, prefix.String()) }), err
 }
 
 func sourcesAmong(streams []DeletedStream) (sources []meta.Tombstone) {

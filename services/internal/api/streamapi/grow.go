@@ -2,6 +2,7 @@ package streamapi
 
 import (
 	"context"
+	"time"
 
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/services/internal/api"
@@ -36,6 +37,25 @@ func (s Streams) Grow(ctx context.Context, by api.Caller, r GrowStreamRequest) (
 	}
 	if !r.DryRun {
 		defer s.core.Save(ctx, &err, nil)
+		row = s.inheritFence(ctx, row)
 	}
 	return s.core.Refresh(ctx, row)
+}
+
+// inheritTimeout bounds the time for which a growth waits for the leaders of the shards.
+const inheritTimeout = 10 * time.Second
+
+// inheritFence returns the newest row. A failure leaves the work to the first append to an added shard.
+func (s Streams) inheritFence(ctx context.Context, row catalog.StreamRow) catalog.StreamRow {
+	limit := inheritTimeout
+	if deadline, ok := ctx.Deadline(); ok { // The shards are added, and the client must still learn that.
+		limit = min(limit, time.Until(deadline)/2)
+	}
+	ctx, cancel := context.WithTimeout(ctx, limit)
+	defer cancel()
+	row, err := s.records.InheritFence(ctx, row)
+	if err != nil {
+		s.core.Logger.Info("added shards get the fence of shard 0 with their first append", "stream", row.Name.String(), "error", err)
+	}
+	return row
 }

@@ -2,6 +2,7 @@ package streamapi
 
 import (
 	"context"
+	"errors"
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
@@ -66,6 +67,7 @@ type UpdateNamespaceRequest struct {
 	Settings *api.NamespaceSettings
 	Revision *uint64 // If set, the update fails unless this is the current revision.
 	Unsaved  *bool   // Unless it is nil, it is set if the change has not reached the bucket.
+	Confirm  bool    // Apply a retention even if it deletes records now.
 }
 
 // Update changes the settings of a namespace.
@@ -90,6 +92,11 @@ func (s Namespaces) storeConfig(ctx context.Context, r UpdateNamespaceRequest) (
 	if err != nil {
 		return Namespace{}, err
 	}
+	if !r.Confirm {
+		if err := s.refuseLossyDefaults(ctx, row, config); err != nil {
+			return Namespace{}, err
+		}
+	}
 	if !config.Defaults.SameRetention(row.Config.Defaults) {
 		defer s.broker.RetentionChanged(row.Name)
 	}
@@ -98,12 +105,26 @@ func (s Namespaces) storeConfig(ctx context.Context, r UpdateNamespaceRequest) (
 	return s.catalog.UpdateNamespace(ctx, row.Name, config, row.Revision)
 }
 
-// Delete deletes a namespace that has no streams.
-func (s Namespaces) Delete(ctx context.Context, by api.Caller, name string) (err error) {
-	defer s.core.Save(ctx, &err, nil)
+// Delete deletes a namespace that has no streams. It and its repetitions fail until the bucket has recorded that.
+func (s Namespaces) Delete(ctx context.Context, by api.Caller, name string) error {
 	by = by.Unthrottled()
 	if err := s.core.AuthorizeNamespace(ctx, by, access.Manage, name); err != nil {
 		return err
 	}
-	return s.catalog.DeleteNamespace(ctx, name)
+	err := s.catalog.DeleteNamespace(ctx, name)
+	if err != nil && !errors.Is(err, meta.ErrNotFound) {
+		return err
+	}
+	key := meta.StreamName{Namespace: name}
+	if !s.broker.Journal().Save(ctx) {
+		if err == nil {
+			s.unrecorded.Put(key, 0)
+		}
+		return api.Unrecorded("namespace " + name + " is deleted")
+	}
+	if _, repeated := s.unrecorded.Get(key); repeated {
+		s.unrecorded.Delete(key)
+		return nil
+	}
+	return err
 }

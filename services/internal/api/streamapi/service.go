@@ -1,6 +1,7 @@
 package streamapi
 
 import (
+	"context"
 	"time"
 
 	"github.com/varve-io/varve/meta"
@@ -13,10 +14,23 @@ import (
 	"github.com/varve-io/varve/tiering/bucket"
 )
 
-// Options configure a [Service]. Queues and Feeds are required.
+// Records is what the operations on streams need of their shards. It authorizes nothing.
+type Records interface {
+	// InheritFence gives the added shards of a stream their fence, and returns the row that records it.
+	InheritFence(context.Context, catalog.StreamRow) (catalog.StreamRow, error)
+	// OffsetAt returns the first offset of a shard whose append time is not before a time, or its tail.
+	OffsetAt(context.Context, meta.ShardID, time.Time) (meta.Offset, error)
+}
+
+// Figures returns the figures of each shard of some streams, and wakes none. It authorizes nothing.
+type Figures func(context.Context, []api.Stream) ([][]broker.ShardStats, error)
+
+// Options configure a [Service]. All fields but Versioned are required.
 type Options struct {
-	Queues queueapi.Service
-	Feeds  feedapi.Service
+	Queues  queueapi.Service
+	Feeds   feedapi.Service
+	Records Records
+	Figures Figures
 	// Versioned is the bucket, if its store can keep old versions of objects.
 	Versioned bucket.Versioned
 }
@@ -27,7 +41,12 @@ type state struct {
 	catalog   *catalog.Catalog
 	queues    queueapi.Service
 	feeds     feedapi.Service
+	records   Records
+	figures   Figures
 	versioned bucket.Versioned
+	// unrecorded has the deletes that this broker has reported as not yet in the bucket, so that a repetition can succeed.
+	// A name without a stream stands for a namespace.
+	unrecorded *ttlcache.Cache[meta.StreamName, meta.Incarnation]
 	// folded saves each page of a purge from reading all folded tombstones.
 	folded *ttlcache.Cache[foldedPrefix, map[meta.StreamName]meta.Incarnation]
 }
@@ -39,6 +58,8 @@ type Service struct{ *state }
 func New(core *api.Core, o Options) Service {
 	return Service{&state{
 		core: core, broker: core.Broker, catalog: core.Catalog, queues: o.Queues, feeds: o.Feeds, versioned: o.Versioned,
-		folded: ttlcache.New[foldedPrefix, map[meta.StreamName]meta.Incarnation](time.Minute, 4),
+		records: o.Records, figures: o.Figures,
+		unrecorded: ttlcache.New[meta.StreamName, meta.Incarnation](24*time.Hour, 10_000),
+		folded:     ttlcache.New[foldedPrefix, map[meta.StreamName]meta.Incarnation](time.Minute, 4),
 	}}
 }

@@ -21,11 +21,12 @@ type UpdateStreamRequest struct {
 	Settings *api.StreamSettings
 	Revision *uint64 // If set, the update fails unless this is the current revision.
 	Unsaved  *bool   // Unless it is nil, it is set if the change has not reached the bucket.
+	Confirm  bool    // Apply the settings even if they delete records now.
 }
 
 // Update is [Streams.Reconfigure] for a change of single settings.
 func (s Streams) Update(ctx context.Context, by api.Caller, r UpdateStreamRequest) (api.Stream, error) {
-	return s.Reconfigure(ctx, by, ReconfigureRequest{Stream: r.Stream, Change: r.Settings.Apply, Revision: r.Revision, Unsaved: r.Unsaved})
+	return s.Reconfigure(ctx, by, ReconfigureRequest{Stream: r.Stream, Change: r.Settings.Apply, Revision: r.Revision, Unsaved: r.Unsaved, Confirm: r.Confirm})
 }
 
 // ReconfigureRequest replaces the configuration of a stream.
@@ -37,6 +38,7 @@ type ReconfigureRequest struct {
 	Revision *uint64 // If set, the request fails unless this is the current revision.
 	DryRun   bool    // Check the new configuration, and neither store nor return it.
 	Unsaved  *bool   // Unless it is nil, it is set if the change has not reached the bucket.
+	Confirm  bool    // Apply the configuration even if it deletes records now.
 }
 
 // Reconfigure replaces the configuration of a stream. Concurrent calls lose none of each other's changes.
@@ -82,10 +84,26 @@ func (s Streams) storeConfig(ctx context.Context, row catalog.StreamRow, r Recon
 	}
 	if r.DryRun {
 		access.Note(ctx, "dry_run", true)
-		return row, config.Validate()
+	}
+	if err := config.Validate(); err != nil {
+		return row, err
+	}
+	if !r.Confirm {
+		if err := s.refuseLossyConfig(ctx, row, config); err != nil {
+			return row, err
+		}
+	}
+	if r.DryRun {
+		return row, nil
 	}
 	access.NoteSettings(ctx, row.Config, config)
 	return s.catalog.UpdateStream(ctx, row.Name, config, row.Revision)
+}
+
+// effectiveOf returns the settings that would apply to a stream with another configuration of its own.
+func (s *state) effectiveOf(row catalog.StreamRow, config api.StreamConfig, ns catalog.NamespaceConfig) api.StreamConfig {
+	row.Config = config
+	return s.broker.Streams().Effective(row, ns).Effective
 }
 
 // repeatOnConflict runs an update again if another request came between its read and its write,

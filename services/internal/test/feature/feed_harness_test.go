@@ -94,6 +94,6 @@ func (w *feedWorld) stall() (resume func()) {
 }
 
 func (w *feedWorld) trim(id meta.ShardID, before uint64) {
-	_, err := w.Any().SDK().Trim(w.Context(), sdk.Shard{Stream: id.Stream.String()}, before)
+	_, err := w.Any().SDK().Trim(sdk.Confirmed(w.Context()), sdk.Shard{Stream: id.Stream.String()}, before)
 	w.Must(err)
 }

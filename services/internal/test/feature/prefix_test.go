@@ -76,7 +76,7 @@ func TestDeleteByPrefixRefusesWhatIsTooWide(t *testing.T) {
 		for _, prefix := range []string{"n/u/ada", "n/u/", "n/one"} {
 			nodetest.Refused(t, remove(prefix), varvev1.Reason_REASON_PERMISSION_DENIED)
 		}
-		for _, prefix := range []string{"", "n", "n/", "/u", "n/u/ada/*", "n/u/ada//"} {
+		for _, prefix := range []string{"", "n", "n/", "/u", "n/*", "n/u/*/1", "n/u/ada//", "n/u/ada/1"} {
 			nodetest.Refused(t, remove(prefix), varvev1.Reason_REASON_INVALID_ARGUMENT)
 		}
 		c.Must(remove("n/u/ada/"))

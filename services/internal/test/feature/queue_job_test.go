@@ -93,7 +93,7 @@ func TestFiguresAreTrueWithoutWorkers(t *testing.T) {
 		w.put(0, jobRecord("", "unseen", 6*time.Minute), jobRecord("", "unseen", time.Hour))
 		w.wantFigures("delayed 5")
 		w.AwaitHibernation(w.shard(0))
-		_, err := w.Any().Client.Streams.Trim(w.ctx, &varvev1.TrimRequest{Stream: jobsStream, Before: 1})
+		_, err := w.Any().Client.Streams.Trim(w.ctx, &varvev1.TrimRequest{Stream: jobsStream, Before: 1, Confirm: true})
 		w.ok(err)
 		w.wantFigures("delayed 4")
 		w.AwaitHibernation(w.shard(0))

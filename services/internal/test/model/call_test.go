@@ -96,6 +96,7 @@ func try[R, Q any](r *run, request *Q, refusals ...v1.Reason) (response *R, reas
 			response = answer
 		case detail != nil && slices.Contains(refusals, detail.GetReason()):
 			reason, err = detail.GetReason(), nil
+		case detail.GetReason() == v1.Reason_REASON_CONFIRMATION_REQUIRED && setConfirm(request): // The model means what it asks for.
 		case detail.GetApplied() != v1.Applied_APPLIED_NO:
 			r.uncertain = true
 		case !detail.GetRetryable() && detail.GetReason() != v1.Reason_REASON_CONFLICT:
@@ -104,6 +105,16 @@ func try[R, Q any](r *run, request *Q, refusals ...v1.Reason) (response *R, reas
 		return err
 	})
 	return response, reason
+}
+
+// setConfirm sets the field confirm of a request. It reports false if there is none, or if it was set already.
+func setConfirm(request any) bool {
+	field := reflect.ValueOf(request).Elem().FieldByName("Confirm")
+	if !field.IsValid() || field.Bool() {
+		return false
+	}
+	field.SetBool(true)
+	return true
 }
 
 // call is try for a request that must succeed.

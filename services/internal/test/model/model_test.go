@@ -208,7 +208,11 @@ func (s *stream) ordered() bool {
 
 func (s *stream) grow(shards int) {
 	for len(s.shards) < shards {
-		s.shards = append(s.shards, &shard{positions: map[string]uint64{}})
+		added := &shard{positions: map[string]uint64{}}
+		if len(s.shards) > 0 {
+			added.fence, added.strict = s.shards[0].fence, s.shards[0].strict
+		}
+		s.shards = append(s.shards, added)
 	}
 }
 

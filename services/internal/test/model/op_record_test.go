@@ -257,12 +257,8 @@ func (r *run) trimShard() {
 	number, sh := r.pickShard(s)
 	before, via := r.between(0, sh.tail()), r.via(s.name, viaKafka)
 	r.say("trim shard %d of %s before %d (%s)", number, s.name, before, via)
-	if via == viaKafka {
-		ask(r, &kmsg.DeleteRecordsRequest{Topics: []kmsg.DeleteRecordsRequestTopic{{
-			Topic: s.topic(), Partitions: []kmsg.DeleteRecordsRequestTopicPartition{{Partition: int32(number), Offset: int64(before)}},
-		}}}, func(a *kmsg.DeleteRecordsResponse) int16 { return a.Topics[0].Partitions[0].ErrorCode })
-	} else {
-		call[v1.TrimResponse](r, &v1.TrimRequest{Stream: s.name, Shard: number, Before: before})
+	if r.trimUnconfirmed(s, number, before, via) {
+		call[v1.TrimResponse](r, &v1.TrimRequest{Stream: s.name, Shard: number, Before: before, Confirm: true})
 	}
 	s.trim(number, before)
 }
@@ -275,6 +271,10 @@ func (r *run) fenceShard() {
 	number, sh := r.pickShard(s)
 	sh.fence = oneOf(r, "", "one", "two")
 	sh.strict = r.oneIn(2) && sh.fence != ""
+	if r.oneIn(3) {
+		r.fenceAll(s, sh.fence, sh.strict)
+		return
+	}
 	r.say("fence shard %d of %s with %q, strict: %t", number, s.name, sh.fence, sh.strict)
 	call[v1.FenceResponse](r, &v1.FenceRequest{Stream: s.name, Shard: number, Token: sh.fence, Strict: sh.strict})
 }

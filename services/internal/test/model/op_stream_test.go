@@ -265,7 +265,7 @@ func (r *run) deleteByPrefix() {
 	}
 	r.heal() // An attempt that a fault holds back would also delete later streams.
 	prefix := s.namespace() + "/" + s.topic()[:1]
-	request := &v1.DeleteStreamsRequest{Prefix: prefix, Purge: r.oneIn(2), DryRun: true}
+	request := &v1.DeleteStreamsRequest{Prefix: prefix + "*", Purge: r.oneIn(2), DryRun: true}
 	r.say("list the streams with the prefix %s for a delete, purge: %t", prefix, request.Purge)
 	r.checkDeleted(request, call[v1.DeleteStreamsResponse](r, request))
 	if r.oneIn(3) {
@@ -273,6 +273,7 @@ func (r *run) deleteByPrefix() {
 		return
 	}
 	r.say("delete them")
+	expect[v1.DeleteStreamsResponse](r, &v1.DeleteStreamsRequest{Prefix: prefix}, v1.Reason_REASON_INVALID_ARGUMENT)
 	request.DryRun = false
 	response := call[v1.DeleteStreamsResponse](r, request)
 	if r.attempts == 1 { // Otherwise an earlier attempt may have deleted some.
@@ -297,13 +298,14 @@ func (r *run) deleteByPrefix() {
 // checkDeleted compares the answer to a delete by prefix with the streams that existed before it.
 func (r *run) checkDeleted(request *v1.DeleteStreamsRequest, response *v1.DeleteStreamsResponse) {
 	got, want := map[string]uint64{}, map[string]uint64{}
-	for _, s := range r.list(request.GetPrefix()) {
+	prefix := strings.TrimSuffix(request.GetPrefix(), "*")
+	for _, s := range r.list(prefix) {
 		want[s.name] = s.incarnation
 	}
 	for _, s := range response.GetStreams() {
 		if !s.GetDeletedBefore() {
 			got[s.GetName()] = s.GetIncarnation()
-		} else if !request.GetPurge() || !strings.HasPrefix(s.GetName(), request.GetPrefix()) {
+		} else if !request.GetPurge() || !strings.HasPrefix(s.GetName(), prefix) {
 			fail("the delete {%v} includes the deleted stream %s", request, s.GetName())
 		}
 	}
