@@ -3,6 +3,7 @@ package meta
 import (
 	"crypto/sha256"
 	"encoding/hex"
+	"strings"
 )
 
 // DeadLetterStream returns the name of the internal stream that holds the dead letters of a group
@@ -15,4 +16,9 @@ func DeadLetterStream(source StreamName, incarnation Incarnation, group string) 
 // DeadLetterPrefix returns the prefix of the names that [DeadLetterStream] returns for an incarnation.
 func DeadLetterPrefix(source StreamName, incarnation Incarnation) string {
 	return InternalPrefixOf(source) + "dead/" + Hex(incarnation) + "/"
+}
+
+// HoldsDeadLetters reports whether the name looks like a result of [DeadLetterStream].
+func (n StreamName) HoldsDeadLetters() bool {
+	return n.Internal() && strings.Contains(n.Name, "/dead/")
 }

@@ -78,7 +78,7 @@ var rooms = []room{
 	{path: "services/internal/cluster/load", may: []string{"meta"}},
 	{path: "services/internal/cluster/clock", may: []string{"meta", "meta/catalog", "services/internal/run", "services/internal/cluster/streamcache"}},
 	{path: "services/internal/recovery/snapshot", may: []string{"meta/entry", "services/internal/transaction/participant", "tiering/pack", "tiering/pack/plan", "services/internal/replica", "meta", "meta/catalog", "tiering", "tiering/bucket", "services/internal/run"}, tests: belowBroker},
-	{path: "services/internal/storage/reader", may: []string{"services/internal/transaction/participant", "meta", "meta/entry", "meta/catalog", "wal", "sdk/batch", "tiering", "tiering/bucket", "services/internal/base/ttlcache"}, tests: belowBroker},
+	{path: "services/internal/storage/reader", may: []string{"services/internal/storage/compaction", "services/internal/transaction/participant", "meta", "meta/entry", "meta/catalog", "wal", "sdk/batch", "tiering", "tiering/bucket", "services/internal/base/ttlcache"}, tests: belowBroker},
 
 	{path: "services/internal/storage/tombstone", may: []string{"meta", "meta/catalog", "tiering", "tiering/bucket"}, tests: belowBroker},
 	{path: "services/internal/storage/ingest", may: []string{"meta", "meta/catalog", "meta/entry", "sdk/batch", "tiering", "services/internal/replica"}, tests: belowBroker},

@@ -94,9 +94,12 @@ func (c StreamConfig) validateFeed() error {
 	return err
 }
 
-// feedDefaults returns what a feed inherits. Copies outlive their sources, so it always inherits a retention.
+// feedDefaults returns what a feed inherits. Copies outlive their sources, so it always inherits a retention by
+// age. The limits by size are meant for one source, and would be too small for the copies of all.
 func feedDefaults(below StreamConfig) StreamConfig {
-	below.RetentionAge, below.RetentionBytes, below.RetentionRecords = feedRetention, 0, 0
+	below.RetentionAge = min(cmp.Or(below.RetentionAge, feedRetention), feedRetention)
+	below.RetentionBytes = 0
+	below.RetentionRecords = 0
 	return below
 }
 

@@ -30,7 +30,8 @@ type Compaction struct {
 	// Last is the offset after the last of those records, or 0.
 	Last meta.Offset
 	// Deletes says since when the null values below Clean have been the only records of their
-	// keys. It is ordered by offset.
+	// keys. It is ordered by offset. In a feed, it says when the last erasure of purged copies began, which needs
+	// the feature "safe-defaults".
 	Deletes []Deletes
 }
 

@@ -31,6 +31,7 @@ func newArchiver(b *Broker) *archive.Archiver {
 			return o.SharedBelow
 		},
 		Chunks:     b.cursors.Chunks,
+		Purges:     b.purges,
 		Recovered:  b.expiryClock.recovered.Load,
 		Backlogged: b.compactor.Backlogged, Uploaded: b.compactor.Uploaded,
 		Now: o.Now, Logger: o.Logger, Metrics: b.events.metrics, MergeUnlisted: o.Twins.MergeGone,

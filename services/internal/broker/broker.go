@@ -186,6 +186,7 @@ func (b *Broker) start(ctx context.Context, found *replay) error {
 	b.opts.Group.Go("watch", func(ctx context.Context) error { return b.watch.run(ctx, view) })
 	b.opts.Group.Go("storage", b.guard)
 	b.opts.Group.Go("erasure", b.eraser.Run)
+	b.opts.Group.Go("purged copies", b.runPurges)
 	b.repairs.Enable()
 	for _, s := range b.shards.unsorted() {
 		repairShard{s}.resumeRepair()

@@ -30,7 +30,11 @@ func (s *shard) stamp(kind replica.ProposeKind) meta.Micros {
 	if kind != replica.ProposeBatch && kind != replica.ProposePosition {
 		return s.now()
 	}
-	return s.b.wallClock.AppendTime(s.otherReplicas())
+	now := s.b.wallClock.AppendTime(s.otherReplicas())
+	if kind == replica.ProposeBatch {
+		return s.afterFeedsBegan(now)
+	}
+	return now
 }
 
 // otherReplicas returns the brokers that hold the shard's other replicas. s.mu is held.

@@ -5,6 +5,7 @@ import (
 	"github.com/varve-io/varve/services/internal/cluster/clock"
 	"github.com/varve-io/varve/services/internal/cluster/membership"
 	"github.com/varve-io/varve/services/internal/cluster/streamcache"
+	"github.com/varve-io/varve/services/internal/feed"
 	"github.com/varve-io/varve/services/internal/limit/credit"
 	"github.com/varve-io/varve/services/internal/recovery/journal"
 	"github.com/varve-io/varve/services/internal/recovery/scrub"
@@ -31,6 +32,7 @@ type components struct {
 	journal      *journal.Writer
 	tombstones   *tombstone.Writer
 	scrubber     *scrub.Scrubber
+	purges       *feed.Purges
 	cursors      *reader.Service
 	expiry       *expiry.Service
 	snapshots    *snapshot.Service
@@ -90,8 +92,10 @@ func (c *components) build(b *Broker) {
 	})
 	c.expiryClock.Guard = c.wallClock
 	c.expiryClock.held.Store(o.Store.Generation() > 1) // until the catalog has been read
+	c.purges = feed.NewPurges(o.Catalog, c.wallClock.LikelyTime)
 	c.cursors = reader.New(reader.Options{
 		Host: readerHost{b}, Log: b.log, Catalog: o.Catalog, Store: o.Store, Buffers: &b.buffers, Logger: o.Logger, Metrics: b.events.metrics,
+		Purges: b.purgesFor,
 	})
 	c.snapshots = snapshot.New(snapshot.Options{
 		Host: snapshotHost{b}, Group: o.Group, Catalog: o.Catalog, Store: o.Store, Logger: o.Logger,

@@ -24,7 +24,7 @@ const followerReportAfter = 2 * time.Second
 
 // NewFeeds returns the broker's part of all feeds. The caller runs it.
 func (b *Broker) NewFeeds(c feed.Cluster) *feed.Service {
-	s := feed.New(b.opts.Group.Context(), feedHost{b}, c, b.opts.Catalog, b.opts.Memory.Account(memory.Feeds), b.opts.Logger)
+	s := feed.New(b.opts.Group.Context(), feedHost{b}, c, b.opts.Catalog, b.purges, b.opts.Memory.Account(memory.Feeds), b.opts.Logger)
 	s.Twins = b.opts.Twins.FeedRules
 	b.feeds.Store(s)
 	return s
@@ -258,9 +258,15 @@ func (s feedShard) State(position string) (feed.State, error) {
 	v := s.durable.View()
 	st := feed.State{Lineage: s.durable.Lineage(), Start: s.seen.Start, Archived: v.Archived, LastTime: v.LastTime, Deleted: errors.Is(s.gone, meta.ErrDeleted)}
 	st.Inherited = s.inherited
-	st.Tail = max(s.durable.Transactions().Stable(s.seen.Offset), st.Start)
+	end, transactions := s.seen.Offset, s.durable.Transactions()
 	if s.epoch == 0 { // It may not know of the last commits.
-		st.Tail = max(s.durable.TransactionsAtEnd().Stable(v.Next), st.Start)
+		end, transactions = v.Next, s.durable.TransactionsAtEnd()
+	}
+	st.End = max(end, st.Start)
+	st.Tail = max(transactions.Stable(end), st.Start)
+	if visible := end - min(transactions.Hidden(), end); st.Deleted && visible > st.Tail {
+		st.Stranded = visible - st.Tail
+		st.Tail = visible
 	}
 	if position != "" {
 		for _, p := range s.durable.Positions(position) {

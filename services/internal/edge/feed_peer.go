@@ -86,6 +86,10 @@ func (f *forwarder) FeedMissed(ctx context.Context, id meta.ShardID) (feedapi.Sh
 }
 
 func (s *feedService) GetFeedLag(ctx context.Context, r *varvev1.GetFeedLagRequest) (*varvev1.GetFeedLagResponse, error) {
+	if r.GetAppendTime() {
+		latest, err := s.api.Feeds.LatestAppendTime(ctx, callerOf(ctx), feedShardIn(r.GetFeed()).Stream)
+		return &varvev1.GetFeedLagResponse{LatestAppendTime: timeIfSet(latest)}, err
+	}
 	lag, err := s.api.Feeds.BrokerLag(ctx, callerOf(ctx), feedShardIn(r.GetFeed()), r.GetCheckpoint())
 	return &varvev1.GetFeedLagResponse{Lag: feedLagOut(lag)}, err
 }
@@ -94,4 +98,10 @@ func (s *feedService) GetFeedLag(ctx context.Context, r *varvev1.GetFeedLagReque
 func (f *forwarder) FeedLag(ctx context.Context, id meta.ShardID, checkpoint bool) (feedapi.FeedLag, error) {
 	r, err := f.feeds().GetFeedLag(ctx, &varvev1.GetFeedLagRequest{Feed: feedShardOut(id), Checkpoint: checkpoint})
 	return feedLagIn(r.GetLag()), leaderErrorIn(err)
+}
+
+// LatestAppendTime implements feedapi.Forwarder.
+func (f *forwarder) LatestAppendTime(ctx context.Context, feed meta.StreamName) (meta.Micros, error) {
+	r, err := f.feeds().GetFeedLag(ctx, &varvev1.GetFeedLagRequest{Feed: feedShardOut(meta.ShardID{Stream: feed}), AppendTime: true})
+	return timeIn(r.GetLatestAppendTime()), err
 }

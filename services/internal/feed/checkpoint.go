@@ -16,6 +16,9 @@ const (
 	checkpointEvery = 30 * time.Second
 	// activeRounds is how many rounds pass between the checkpoints of a source that keeps getting records.
 	activeRounds = 2
+	// With a shorter retention, every round has one. Copies that are removed before their checkpoint are repeated
+	// after a failover.
+	shortRetention = 5 * time.Minute
 	// retireEvery is the time between two checkpoints for sources that are about to hibernate. These also have common moments.
 	retireEvery = 3 * time.Second
 	// hurriedSpacing is the least time between two checkpoints that a client waits for.
@@ -57,7 +60,7 @@ func nextMultiple(d time.Duration) time.Time {
 
 // checkpoint has the feed archived, and then lets the sources that are due store their positions.
 func (r *route) checkpoint(round bool) {
-	marks, unarchived := r.dueMarks(round)
+	marks, unarchived := r.dueMarks(round, round && r.expiresSoon())
 	var reply Reply
 	if unarchived {
 		var err error
@@ -78,8 +81,21 @@ func (r *route) checkpoint(round bool) {
 	}
 }
 
+// expiresSoon reports whether the feed's retention is short, or is not known.
+func (r *route) expiresSoon() bool {
+	ctx, cancel := context.WithTimeout(r.ctx, time.Second)
+	defer cancel()
+	limits, settle, err := r.cluster.Admit(ctx, r.id, 0)
+	if err != nil {
+		return true
+	}
+	settle(0)
+	return limits.Retention != 0 && limits.Retention < shortRetention
+}
+
 // dueMarks returns how far the sources have got that need a checkpoint, and whether any is beyond its position.
-func (r *route) dueMarks(round bool) (marks map[*source]mark, unarchived bool) {
+// With all, every source needs one.
+func (r *route) dueMarks(round, all bool) (marks map[*source]mark, unarchived bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	marks = map[*source]mark{}
@@ -88,7 +104,7 @@ func (r *route) dueMarks(round bool) (marks map[*source]mark, unarchived bool) {
 			src.rounds++
 			src.idle, src.active = src.idle || !src.active, false
 		}
-		if src.due || round && (src.idle || src.rounds >= activeRounds) {
+		if src.due || all || round && (src.idle || src.rounds >= activeRounds) {
 			marks[src], unarchived = src.copied, unarchived || src.copied.next > src.Next
 		}
 	}

@@ -30,6 +30,8 @@
 //   - F6: A source in a new lineage skips the records that its earlier lineages have copied, but only those that
 //     the lineages are proven to share; see [inquiry].
 //   - F7: A source's records from before it began to match are not copied, also if it has matched earlier.
+//     Their append times tell them apart, because a leader gives no later record an earlier one; see [Service.Began].
+//   - F8: No reader gets a copy from a stream in [Purges], and a sink appends none.
 //
 // # Locks
 //

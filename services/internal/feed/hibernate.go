@@ -109,7 +109,7 @@ func (f *feed) guessStart(id meta.ShardID, st *State) meta.Offset {
 	case f.precedes(id):
 		return 0
 	}
-	return st.Tail - 1
+	return st.Tail - max(st.Stranded, 1)
 }
 
 // note describes a source that is behind.

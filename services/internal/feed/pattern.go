@@ -37,7 +37,7 @@ func (f *feed) reconfigure(config catalog.FeedConfig) {
 
 // mayHaveGap reports whether the stored position of a source may precede records that must not be copied.
 func (t *task) mayHaveGap() bool {
-	return t.hadOtherPatterns() && t.src.Next < min(t.src.first, t.st.Tail)
+	return t.hadOtherPatterns() && t.src.Next < min(t.src.first, t.st.End)
 }
 
 // skipGap moves the position of a source past the records from before it began to match.
@@ -57,7 +57,7 @@ func (t *task) skipGap() error {
 		return err
 	}
 	src.gap = false
-	if at = min(at, known, t.st.Tail); at > src.copied.next {
+	if at = min(at, known, t.st.End); at > src.copied.next {
 		src.Next = at
 		src.progress = progressFrom(src.Position, true)
 		src.dated = false
@@ -73,4 +73,14 @@ func (f *feed) beganLater(source meta.StreamName) bool {
 // onlyGap reports whether all records of a source are from before it began to match.
 func (f *feed) onlyGap(id meta.ShardID, st *State) bool {
 	return f.beganLater(id.Stream) && st.LastTime < f.since(id.Stream)
+}
+
+// Began returns the latest time at which a feed has begun to copy a source, or 0. It does not block.
+func (s *Service) Began(source meta.StreamName) (latest meta.Micros) {
+	for _, f := range (*s.feeds.Load())[source.Namespace] {
+		if f.matches(source) {
+			latest = max(latest, f.since(source))
+		}
+	}
+	return latest
 }

@@ -1,7 +1,12 @@
 package feed
 
 import (
+	"cmp"
 	"context"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -12,29 +17,59 @@ import (
 	"github.com/varve-io/varve/services/internal/base/job"
 )
 
-// Purges is a broker's copy of the purges that the catalog records. It implements [queue.Feed], and is safe for
-// concurrent use. It reads nothing until it is first needed.
+// Purges is a broker's copy of the purges that the catalog records. It implements [queue.Feed] and [reader.Purges],
+// and is safe for concurrent use. It reads nothing until the broker knows of a feed.
 type Purges struct {
 	catalog *catalog.Catalog
-	used    atomic.Bool
-	wanted  chan struct{}
+	now     func() meta.Micros
+	use     func()
+	used    chan struct{} // Closed by use.
 	loaded  chan struct{} // Closed after the first read.
-	count   atomic.Int64  // Of through, so that most jobs need no lock.
+	version atomic.Uint64 // See [Purges.Version].
 
-	mu      sync.RWMutex
-	through map[string]meta.Incarnation // By "namespace/name", which is the key of a copy.
+	mu     sync.RWMutex
+	byName purgeList
+	added  uint64      // Counts the purges that were added.
+	latest meta.Micros // No purge was learned later.
+}
+
+// purgeList has the last purge of each "namespace/name", which is the key of a copy.
+type purgeList map[string]purge
+
+type purge struct {
+	through meta.Incarnation
+	learned meta.Micros // By this process. The catalog does not record the time of a purge.
+}
+
+func (l purgeList) hides(copied *batch.View) bool {
+	last, found := l[string(copied.Key)]
+	if !found {
+		return false
+	}
+	incarnation, _ := strconv.ParseUint(string(copied.Header(headerIncarnation)), 10, 64) // Only [copies.add] writes it.
+	return meta.Incarnation(incarnation) <= last.through
 }
 
 // NewPurges returns an empty list. The caller runs it.
-func NewPurges(cat *catalog.Catalog) *Purges {
-	return &Purges{catalog: cat, wanted: make(chan struct{}, 1), loaded: make(chan struct{}), through: map[string]meta.Incarnation{}}
+func NewPurges(cat *catalog.Catalog, now func() meta.Micros) *Purges {
+	p := &Purges{catalog: cat, now: now, used: make(chan struct{}), loaded: make(chan struct{}), byName: purgeList{}}
+	p.use = sync.OnceFunc(func() { close(p.used) })
+	return p
 }
 
-// Run follows the catalog from the first call of [Purges.Await] on, until ctx ends.
-func (p *Purges) Run(ctx context.Context) error {
+// AwaitUse waits until something needs the list. It reports false if ctx ends first.
+func (p *Purges) AwaitUse(ctx context.Context) bool {
 	select {
-	case <-p.wanted:
+	case <-p.used:
+		return true
 	case <-ctx.Done():
+		return false
+	}
+}
+
+// Run follows the catalog from the first use of the list on, until ctx ends.
+func (p *Purges) Run(ctx context.Context) error {
+	if !p.AwaitUse(ctx) {
 		return nil
 	}
 	var at catalog.Revision
@@ -60,8 +95,12 @@ func (p *Purges) Run(ctx context.Context) error {
 
 // Await returns when the list has been read.
 func (p *Purges) Await(ctx context.Context) error {
-	p.used.Store(true)
-	job.Notify(p.wanted)
+	p.use()
+	select {
+	case <-p.loaded:
+		return nil
+	default:
+	}
 	select {
 	case <-p.loaded:
 		return nil
@@ -72,20 +111,19 @@ func (p *Purges) Await(ctx context.Context) error {
 
 // Add records purges. Those that the catalog has forgotten stay true, so the order of calls does not matter.
 func (p *Purges) Add(purged ...meta.Tombstone) {
+	p.use()
+	now := p.now()
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for _, t := range purged {
 		name := t.Stream.String()
-		p.through[name] = max(p.through[name], t.Through)
-	}
-	p.count.Store(int64(len(p.through)))
-}
-
-// Announce is [Purges.Add] for purges that the watch is about to report. It drops them if nothing has needed the list,
-// because the first read then finds them.
-func (p *Purges) Announce(purged ...meta.Tombstone) {
-	if p.used.Load() {
-		p.Add(purged...)
+		if t.Through <= p.byName[name].through {
+			continue
+		}
+		p.byName[name] = purge{through: t.Through, learned: now}
+		p.latest = max(p.latest, now)
+		p.added++
+		p.version.Store(p.added)
 	}
 }
 
@@ -96,13 +134,32 @@ func (p *Purges) changed(t meta.Tombstone) {
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	delete(p.through, t.Stream.String())
-	p.count.Store(int64(len(p.through)))
+	delete(p.byName, t.Stream.String())
+	if len(p.byName) == 0 {
+		p.version.Store(0)
+	}
 }
 
-// Purged reports whether the source of a copy was purged.
+// Version is 0 while the list is empty. It changes whenever the list grows.
+func (p *Purges) Version() uint64 { return p.version.Load() }
+
+// Hides reports whether the source of an encoded copy was purged.
+func (p *Purges) Hides(copied *batch.View) bool {
+	p.mu.RLock()
+	defer p.mu.RUnlock()
+	return p.byName.hides(copied)
+}
+
+// Selector returns a [Purges.Hides] that later purges do not change.
+func (p *Purges) Selector() func(*batch.View) bool {
+	p.mu.RLock()
+	defer p.mu.RUnlock()
+	return maps.Clone(p.byName).hides
+}
+
+// Purged is [Purges.Hides] for a decoded copy.
 func (p *Purges) Purged(copied *batch.Record) bool {
-	if p.count.Load() == 0 {
+	if p.Version() == 0 {
 		return false
 	}
 	return p.has(string(copied.Key), meta.Incarnation(numberOf(copied, headerIncarnation)))
@@ -114,9 +171,73 @@ func (p *Purges) Check(copied *batch.Record) (purged func() bool) {
 	return func() bool { return p.has(source, incarnation) }
 }
 
+// CheckAll is [Purges.Check] for several copies. The function reports whether any of them is purged.
+func (p *Purges) CheckAll(copies []*batch.Record) (purged func() bool) {
+	oldest := map[string]meta.Incarnation{}
+	for _, copied := range copies {
+		incarnation := meta.Incarnation(numberOf(copied, headerIncarnation))
+		if known, found := oldest[string(copied.Key)]; !found || incarnation < known {
+			oldest[string(copied.Key)] = incarnation
+		}
+	}
+	return func() bool {
+		if p.Version() == 0 {
+			return false
+		}
+		for source, incarnation := range oldest {
+			if p.has(source, incarnation) {
+				return true
+			}
+		}
+		return false
+	}
+}
+
 func (p *Purges) has(source string, incarnation meta.Incarnation) bool {
 	p.mu.RLock()
 	defer p.mu.RUnlock()
-	through, found := p.through[source]
-	return found && incarnation <= through
+	last, found := p.byName[source]
+	return found && incarnation <= last.through
+}
+
+// FirstAfter returns the first time after another at which this broker learned of the purge of a stream that a feed
+// may have copied, or 0.
+func (p *Purges) FirstAfter(feed *catalog.StreamRow, after meta.Micros) (first meta.Micros) {
+	p.mu.RLock()
+	defer p.mu.RUnlock()
+	if p.latest <= after {
+		return 0
+	}
+	namespaces := feed.SourceNamespaces()
+	for source, last := range p.byName {
+		if last.learned <= after || last.learned > cmp.Or(first, last.learned) {
+			continue
+		}
+		namespace, name, _ := strings.Cut(source, "/")
+		if slices.Contains(namespaces, namespace) && feed.Config.Feed.MayHave(name) {
+			first = last.learned
+		}
+	}
+	return first
+}
+
+// withoutPurged takes the copies from purged sources out of a message, so that none arrives after their erasure.
+func (k *sink) withoutPurged(m *Message) error {
+	if k.purges.Version() == 0 {
+		return nil
+	}
+	parts, kept := slices.Clone(m.Parts), make([]bool, len(m.Parts))
+	for i := range parts {
+		kept[i] = !k.purges.has(parts[i].ID.Stream.String(), parts[i].ID.Incarnation)
+		if !kept[i] {
+			parts[i].Copies = 0
+		}
+	}
+	data, err := k.acceptedCopies(m, kept)
+	if err != nil {
+		return err
+	}
+	m.Parts = parts
+	m.Batch = data
+	return nil
 }

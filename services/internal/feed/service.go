@@ -32,6 +32,7 @@ type Service struct {
 	broker  Broker
 	cluster Cluster
 	catalog *catalog.Catalog
+	purges  *Purges
 	log     *slog.Logger
 	metrics *metrics
 	codec   batch.Codec
@@ -61,9 +62,9 @@ type feed struct {
 
 // New returns a service that works from [Service.Run] on, until running ends. The account is charged for
 // the copies that the broker has read and not had answered.
-func New(running context.Context, b Broker, c Cluster, cat *catalog.Catalog, copies *memory.Account, log *slog.Logger) *Service {
+func New(running context.Context, b Broker, c Cluster, cat *catalog.Catalog, purges *Purges, copies *memory.Account, log *slog.Logger) *Service {
 	s := &Service{
-		running: running, broker: b, cluster: c, catalog: cat, log: log, metrics: newMetrics(), turn: make(turn, 1),
+		running: running, broker: b, cluster: c, catalog: cat, purges: purges, log: log, metrics: newMetrics(), turn: make(turn, 1),
 		memory: copies, logReaders: make(turn, maxLogReaders), bucketReaders: make(turn, maxBucketReaders),
 	}
 	s.feeds.Store(&map[string][]*feed{})
@@ -90,6 +91,9 @@ func (s *Service) Refresh(ctx context.Context) error {
 	rows, err := s.catalog.Feeds(ctx, "")
 	if err != nil {
 		return err
+	}
+	if len(rows) > 0 {
+		s.purges.use() // Readers need the list also while the catalog is unreachable.
 	}
 	feeds, added := map[string][]*feed{}, map[string]bool{}
 	for _, row := range rows {

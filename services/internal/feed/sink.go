@@ -88,6 +88,9 @@ func (k *sink) accept(ctx context.Context, shard Shard, m *Message) (Reply, erro
 	if err != nil {
 		return Reply{}, err
 	}
+	if err := k.withoutPurged(m); err != nil {
+		return Reply{}, err
+	}
 	charged := len(m.Batch)
 	if len(m.Parts) == 0 && !m.Archive {
 		charged = k.refused

@@ -97,7 +97,7 @@ func (t *task) postponed(slow bool) bool {
 // begin chooses the first position of a source.
 func (t *task) begin() error {
 	src, st, known, again := t.src, &t.st, t.src.first, t.src.loaded
-	p := Position{Next: min(known, st.Tail), Floor: closed}
+	p := Position{Next: min(known, st.End), Floor: closed}
 	err := t.unlocked(readTimeout, func(ctx context.Context) error {
 		if err := t.removeOldPositions(ctx); err != nil || p.Next == 0 || st.LastTime < t.since(src.id.Stream) {
 			return err

@@ -61,11 +61,14 @@ const IndexUnknown = meta.MaxOffset
 type State struct {
 	Lineage     meta.Lineage
 	Start, Tail meta.Offset      // Tail is the stable offset.
+	End         meta.Offset      // It also follows the records that wait for an open transaction.
 	Archived    meta.Offset      // Earlier records may have left the log.
 	Inherited   meta.Offset      // Earlier records were appended in earlier lineages.
 	LastTime    meta.Micros      // No record is newer.
 	Stored      replica.Position // The internal position that was asked for. Its group is empty if there is none.
 	Deleted     bool
+	// Stranded counts the offsets of a deleted shard that waited for an open transaction. Tail includes them.
+	Stranded meta.Offset
 }
 
 // Shard is a replica during one leadership, or after its stream was deleted. It is comparable. Apart from

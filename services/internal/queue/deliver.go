@@ -197,6 +197,10 @@ func (l *lane) leaseFromPages(b *gathering) (pageRequest, error) {
 			return pageRequest{from: offset, bytes: l.readSize(offset)}, nil
 		}
 		letter, next := p.find(offset)
+		if letter == nil && l.readsFeed() {
+			l.skipPurgedGap(next)
+			continue
+		}
 		if letter == nil && m.atCursor() && p.skipAborted(offset) > offset {
 			m.passOver(min(p.skipAborted(offset), next))
 			continue

@@ -50,6 +50,7 @@ func (l *lane) scanNext(ctx context.Context) error {
 		return nil
 	}
 	s := l.machine.delays.schedule.beginScan(urgent, l.machine.start, l.machine.cancellations(&st))
+	s.onlyPurged = l.readsFeed() && urgent.first >= l.machine.start
 	l.mu.Unlock()
 	err := l.readSpan(ctx, s)
 	l.mu.Lock()

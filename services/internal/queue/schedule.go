@@ -201,6 +201,8 @@ func (c *schedule) toScan(by meta.Micros, start meta.Offset) (urgent *span) {
 // scan finds the waiting records of a span again. Its method does not touch the machine. A schedule has
 // at most one scan at a time.
 type scan struct {
+	onlyPurged bool // The records that are missing are a feed's copies from purged sources.
+
 	from, until meta.Offset
 	of, found   *span
 	released    entry.Due
@@ -229,7 +231,10 @@ func (c *schedule) endScan(s *scan, complete bool) {
 		return
 	}
 	if s.of.summary() != s.found.summary() {
-		c.edit().Removed += s.of.count - min(s.of.count, s.found.count)
+		change := c.edit()
+		if !s.onlyPurged {
+			change.Removed += s.of.count - min(s.of.count, s.found.count)
+		}
 	}
 	*s.of = *s.found
 	c.shrunk(s.of)

@@ -43,6 +43,17 @@ func (s *Service) Find(ctx context.Context, q Ref, id meta.ShardID, from meta.Of
 	return nil, nil
 }
 
+// HasOlder reports whether a shard retains an offset that was appended before a time, even if its record is hidden.
+func (s *Service) HasOlder(ctx context.Context, q Ref, id meta.ShardID, t meta.Micros) (bool, error) {
+	found, err := s.Find(ctx, q, id, 0, Search{Until: t})
+	return found != nil, err
+}
+
+// onlyAge reports whether a search is that of [Service.HasOlder].
+func (s *Search) onlyAge() bool {
+	return s.Until != 0 && s.Since == 0 && len(s.Key) == 0 && s.Filter == ""
+}
+
 // search implements [OpSearch]. Next is [meta.MaxOffset] if the search is over.
 func (s *Service) search(ctx context.Context, c *Call) (Reply, error) {
 	filter, err := ParseFilter(c.Search.Filter)
@@ -63,6 +74,9 @@ func (s *Service) search(ctx context.Context, c *Call) (Reply, error) {
 		if next, err = s.host.FindTime(ctx, c.Shard, c.Search.Since); err != nil {
 			return Reply{}, err
 		}
+	}
+	if c.From == 0 && c.Search.onlyAge() && next < end {
+		return s.searchAge(ctx, c, next)
 	}
 	size := 1 // Many searches end at their first record.
 	for began := time.Now(); next < end; size = min(size<<10, pageBytes) {
@@ -88,4 +102,18 @@ func (s *Service) search(ctx context.Context, c *Call) (Reply, error) {
 		}
 	}
 	return Reply{Next: meta.MaxOffset}, nil
+}
+
+// searchAge answers [Service.HasOlder] with an empty record at the shard's start, or with none.
+func (s *Service) searchAge(ctx context.Context, c *Call, start meta.Offset) (Reply, error) {
+	newer, err := s.host.FindTime(ctx, c.Shard, c.Search.Until)
+	if err != nil {
+		return Reply{}, err
+	}
+	if newer <= start {
+		return Reply{Next: meta.MaxOffset}, nil
+	}
+	oldest := Letter{ID: start}
+	oldest.Offset = int64(start)
+	return Reply{Letters: []Letter{oldest}}, nil
 }

@@ -33,6 +33,24 @@ const (
 
 func (l *lane) purged(r *Record) bool { return l.feed != nil && l.feed.Purged(&r.Record) }
 
+// readsFeed reports whether the lane's shard belongs to a feed, whose only gaps are the copies from purged sources.
+func (l *lane) readsFeed() bool { return l.feed != nil && !l.machine.internal }
+
+// skipPurgedGap marks the offset that peek has returned as done. The gap that has it ends at next. l.mu is held.
+func (l *lane) skipPurgedGap(next meta.Offset) {
+	skipped := l.service.metrics.skipped.WithLabelValues(skipPurged)
+	switch m := l.machine; {
+	case m.order.lacksKeys():
+		m.order.setKey(m.slots, 0)
+	case m.atCursor():
+		skipped.Add(float64(next - m.cursor))
+		m.passOver(next)
+	default:
+		skipped.Inc()
+		m.store(m.take(), entry.Done, 0)
+	}
+}
+
 // skipReason returns why a record must not be delivered, or "". l.mu is held.
 func (l *lane) skipReason(r *Record) string {
 	filter := l.machine.filter

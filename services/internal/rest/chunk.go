@@ -16,6 +16,7 @@ type source struct {
 	id     meta.ShardID
 	format format
 	sse    bool
+	feed   bool
 	// renewal is how often a reader must read to keep the stream from expiring.
 	renewal time.Duration
 }
@@ -35,6 +36,7 @@ type chunk struct {
 	closed   bool   // next is the end of a closed shard.
 
 	// These fields are for the chunks of a fanout.
+	purged   func() bool // Reports whether a purge has hidden some of the records since. It is nil except in a feed.
 	added    time.Time
 	taken    atomic.Bool // The charge for the fanout's read has covered a reader.
 	followed atomic.Bool // The fanout has a newer chunk.
@@ -43,8 +45,11 @@ type chunk struct {
 // empty reports whether a live reader would learn nothing from the chunk.
 func (c *chunk) empty() bool { return c.next.offset == c.from && !c.closed }
 
-// etag returns a tag that changes whenever the response for a URL does. Compaction changes only the
-// number of records.
+// outdated reports whether the chunk has records that no reader may get any more.
+func (c *chunk) outdated() bool { return c.purged != nil && c.purged() }
+
+// etag returns a tag that changes whenever the response for a URL does. Compaction and purges change
+// only the number of records.
 func (c *chunk) etag() string {
 	state := "more"
 	if c.closed {
@@ -90,6 +95,9 @@ func (s *Server) readChunk(ctx context.Context, by api.Caller, src source, r rec
 		}
 		records = append(records, page.Records...)
 		c.add(page)
+	}
+	if src.feed {
+		c.purged = s.api.Records.PurgeCheck(records)
 	}
 	c.nextText, c.data = c.next.String(), src.format.encode(src.id.Shard, records)
 	if body := c.data; src.sse {

@@ -253,7 +253,7 @@ func (f *fanout) offer(at meta.Offset) offer {
 	defer f.mu.RUnlock()
 	i := sort.Search(len(f.chunks), func(i int) bool { return f.chunks[i].from > at }) - 1
 	switch {
-	case i >= 0 && f.chunks[i].from == at:
+	case i >= 0 && f.chunks[i].from == at && !f.chunks[i].outdated():
 		return offer{chunk: f.chunks[i]}
 	case at >= f.next && f.err != nil:
 		return offer{err: f.err}

@@ -40,7 +40,7 @@ func (r *reader) open(offset string, live, sse bool) (c *chunk, err error) {
 		if err != nil {
 			return err
 		}
-		r.source = source{st.Shard(shard), formatOf(&st), sse, x.server.api.RenewalInterval(&st)}
+		r.source = source{st.Shard(shard), formatOf(&st), sse, st.Config.IsFeed(), x.server.api.RenewalInterval(&st)}
 		r.contentType = contentTypeOf(&st)
 		if x.query.format != 0 {
 			r.source.format, r.contentType = x.query.format, typeJSON

@@ -84,6 +84,9 @@ func (t *Totals) overdue(p *packUse) bool {
 		return t.in.Written == nil || int64(t.in.Now-t.in.Written(p.key)) >= age.Microseconds()
 	}
 	l := &t.in.Limits
+	if p.trimmedLetters && older(l.DeletedAge) {
+		return true
+	}
 	return p.damaged || 2*p.needed <= p.size || p.trimmed && older(l.TrimmedAge) ||
 		p.fate != Live && (p.needed < l.SliceBytes || older(l.DeletedAge))
 }

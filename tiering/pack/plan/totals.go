@@ -14,6 +14,7 @@ type packUse struct {
 	size, needed    int64
 	fate            Fate // the highest among its unneeded slices
 	trimmed         bool // it has records that are not needed
+	trimmedLetters  bool // some of those are dead letters, which a purge of a feed's source erases by a trim
 	full            bool // it has a slice of full size
 	movable         bool // it has a needed slice that can be copied
 	stuck           bool // it has one that cannot, so it stays even if it is rewritten
@@ -27,6 +28,7 @@ func (p *packUse) add(o *packUse) {
 	p.slices, p.indexed = p.slices+o.slices, p.indexed+o.indexed
 	p.size, p.needed, p.fate = p.size+o.size, p.needed+o.needed, max(p.fate, o.fate)
 	p.trimmed, p.full, p.damaged = p.trimmed || o.trimmed, p.full || o.full, p.damaged || o.damaged
+	p.trimmedLetters = p.trimmedLetters || o.trimmedLetters
 	p.movable, p.stuck = p.movable || o.movable, p.stuck || o.stuck
 	if o.sample > p.sample {
 		p.followers, p.sample = o.followers, o.sample

@@ -81,6 +81,7 @@ func (w *Window) count(l Limits) {
 		p.size += s.Size()
 		p.needed += s.neededBytes()
 		p.trimmed = p.trimmed || s.trimmedBytes() > 0
+		p.trimmedLetters = p.trimmedLetters || s.Shard.Stream.HoldsDeadLetters() && s.trimmedBytes() > 0
 		p.full = p.full || s.RecordBytes() >= l.SliceBytes
 		p.movable = p.movable || s.movable()
 		p.stuck = p.stuck || s.needed && !s.movable()

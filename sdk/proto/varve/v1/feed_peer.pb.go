@@ -495,6 +495,8 @@ type GetFeedLagRequest struct {
 	// The response has no lag, and waits until the sources of that shard have stored their positions. If the
 	// shard is a source, it waits until the feeds have its records.
 	Checkpoint bool `protobuf:"varint,2,opt,name=checkpoint,proto3" json:"checkpoint,omitempty"`
+	// The response has no lag, but the latest append time in the feed's namespace. The feed need not exist yet.
+	AppendTime bool `protobuf:"varint,3,opt,name=append_time,json=appendTime,proto3" json:"append_time,omitempty"`
 	// If it is set, the lag is that of this source shard alone. The broker must lead it, unless it hibernates.
 	Source        *FeedShard `protobuf:"bytes,8,opt,name=source,proto3" json:"source,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -545,6 +547,13 @@ func (x *GetFeedLagRequest) GetCheckpoint() bool {
 	return false
 }
 
+func (x *GetFeedLagRequest) GetAppendTime() bool {
+	if x != nil {
+		return x.AppendTime
+	}
+	return false
+}
+
 func (x *GetFeedLagRequest) GetSource() *FeedShard {
 	if x != nil {
 		return x.Source
@@ -556,9 +565,11 @@ func (x *GetFeedLagRequest) GetSource() *FeedShard {
 type GetFeedLagResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The lag.
-	Lag           *FeedLag `protobuf:"bytes,1,opt,name=lag,proto3" json:"lag,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Lag *FeedLag `protobuf:"bytes,1,opt,name=lag,proto3" json:"lag,omitempty"`
+	// No record that the broker has of the namespace was appended later. It is set only on request.
+	LatestAppendTime *timestamppb.Timestamp `protobuf:"bytes,2,opt,name=latest_append_time,json=latestAppendTime,proto3" json:"latest_append_time,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *GetFeedLagResponse) Reset() {
@@ -594,6 +605,13 @@ func (*GetFeedLagResponse) Descriptor() ([]byte, []int) {
 func (x *GetFeedLagResponse) GetLag() *FeedLag {
 	if x != nil {
 		return x.Lag
+	}
+	return nil
+}
+
+func (x *GetFeedLagResponse) GetLatestAppendTime() *timestamppb.Timestamp {
+	if x != nil {
+		return x.LatestAppendTime
 	}
 	return nil
 }
@@ -638,15 +656,18 @@ const file_varve_v1_feed_peer_proto_rawDesc = "" +
 	"\x15GetFeedMissedResponse\x12,\n" +
 	"\x06missed\x18\x01 \x01(\v2\x14.varve.v1.FeedMissedR\x06missed\x129\n" +
 	"\n" +
-	"held_until\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\theldUntil\"\x89\x01\n" +
+	"held_until\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\theldUntil\"\xaa\x01\n" +
 	"\x11GetFeedLagRequest\x12'\n" +
 	"\x04feed\x18\x01 \x01(\v2\x13.varve.v1.FeedShardR\x04feed\x12\x1e\n" +
 	"\n" +
 	"checkpoint\x18\x02 \x01(\bR\n" +
-	"checkpoint\x12+\n" +
-	"\x06source\x18\b \x01(\v2\x13.varve.v1.FeedShardR\x06source\"9\n" +
+	"checkpoint\x12\x1f\n" +
+	"\vappend_time\x18\x03 \x01(\bR\n" +
+	"appendTime\x12+\n" +
+	"\x06source\x18\b \x01(\v2\x13.varve.v1.FeedShardR\x06source\"\x83\x01\n" +
 	"\x12GetFeedLagResponse\x12#\n" +
-	"\x03lag\x18\x01 \x01(\v2\x11.varve.v1.FeedLagR\x03lag2\xf8\x01\n" +
+	"\x03lag\x18\x01 \x01(\v2\x11.varve.v1.FeedLagR\x03lag\x12H\n" +
+	"\x12latest_append_time\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x10latestAppendTime2\xf8\x01\n" +
 	"\x0fFeedPeerService\x12J\n" +
 	"\vStoreCopies\x12\x1c.varve.v1.StoreCopiesRequest\x1a\x1d.varve.v1.StoreCopiesResponse\x12P\n" +
 	"\rGetFeedMissed\x12\x1e.varve.v1.GetFeedMissedRequest\x1a\x1f.varve.v1.GetFeedMissedResponse\x12G\n" +
@@ -690,17 +711,18 @@ var file_varve_v1_feed_peer_proto_depIdxs = []int32{
 	0,  // 7: varve.v1.GetFeedLagRequest.feed:type_name -> varve.v1.FeedShard
 	0,  // 8: varve.v1.GetFeedLagRequest.source:type_name -> varve.v1.FeedShard
 	10, // 9: varve.v1.GetFeedLagResponse.lag:type_name -> varve.v1.FeedLag
-	1,  // 10: varve.v1.FeedPeerService.StoreCopies:input_type -> varve.v1.StoreCopiesRequest
-	4,  // 11: varve.v1.FeedPeerService.GetFeedMissed:input_type -> varve.v1.GetFeedMissedRequest
-	6,  // 12: varve.v1.FeedPeerService.GetFeedLag:input_type -> varve.v1.GetFeedLagRequest
-	3,  // 13: varve.v1.FeedPeerService.StoreCopies:output_type -> varve.v1.StoreCopiesResponse
-	5,  // 14: varve.v1.FeedPeerService.GetFeedMissed:output_type -> varve.v1.GetFeedMissedResponse
-	7,  // 15: varve.v1.FeedPeerService.GetFeedLag:output_type -> varve.v1.GetFeedLagResponse
-	13, // [13:16] is the sub-list for method output_type
-	10, // [10:13] is the sub-list for method input_type
-	10, // [10:10] is the sub-list for extension type_name
-	10, // [10:10] is the sub-list for extension extendee
-	0,  // [0:10] is the sub-list for field type_name
+	8,  // 10: varve.v1.GetFeedLagResponse.latest_append_time:type_name -> google.protobuf.Timestamp
+	1,  // 11: varve.v1.FeedPeerService.StoreCopies:input_type -> varve.v1.StoreCopiesRequest
+	4,  // 12: varve.v1.FeedPeerService.GetFeedMissed:input_type -> varve.v1.GetFeedMissedRequest
+	6,  // 13: varve.v1.FeedPeerService.GetFeedLag:input_type -> varve.v1.GetFeedLagRequest
+	3,  // 14: varve.v1.FeedPeerService.StoreCopies:output_type -> varve.v1.StoreCopiesResponse
+	5,  // 15: varve.v1.FeedPeerService.GetFeedMissed:output_type -> varve.v1.GetFeedMissedResponse
+	7,  // 16: varve.v1.FeedPeerService.GetFeedLag:output_type -> varve.v1.GetFeedLagResponse
+	14, // [14:17] is the sub-list for method output_type
+	11, // [11:14] is the sub-list for method input_type
+	11, // [11:11] is the sub-list for extension type_name
+	11, // [11:11] is the sub-list for extension extendee
+	0,  // [0:11] is the sub-list for field type_name
 }
 
 func init() { file_varve_v1_feed_peer_proto_init() }

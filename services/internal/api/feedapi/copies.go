@@ -12,8 +12,12 @@ import (
 
 // This file tells a purge where copies of its streams remain, and for how long.
 
-// retentionSlack is how late retention may run.
-const retentionSlack = time.Hour
+const (
+	// retentionSlack is how late retention may run.
+	retentionSlack = time.Hour
+	// erasedWithin is how long after a purge the bytes of its copies may stay in the feeds' shards.
+	erasedWithin = 24 * time.Hour
+)
 
 // FeedsWithCopies returns the feeds that may hold copies of the records of any of some names in a namespace.
 func (c Service) FeedsWithCopies(ctx context.Context, namespace string, names ...string) ([]catalog.StreamRow, error) {
@@ -23,9 +27,13 @@ func (c Service) FeedsWithCopies(ctx context.Context, namespace string, names ..
 	}), err
 }
 
-// CopiesGone returns the time by which retention has removed all that some feeds hold now, unless it is changed. The
-// result is 0 if one of them has no retention by age, or does not answer.
+// CopiesGone returns the time by which some feeds have erased the copies of a stream that is purged now. Until the
+// feature "safe-defaults" is finalized, only retention does so. The result is then 0 if a feed has no retention by
+// age, or does not answer.
 func (c Service) CopiesGone(ctx context.Context, feeds []catalog.StreamRow) (gone meta.Micros, _ error) {
+	if len(feeds) > 0 && c.catalog.Enabled(catalog.FeatureSafeDefaults) {
+		return c.broker.DueClock() + meta.Micros(erasedWithin.Microseconds()), nil
+	}
 	for _, listed := range feeds {
 		row, err := c.catalog.Stream(ctx, listed.Name)
 		if api.IsGone(err) {

@@ -59,7 +59,7 @@ func (s Feeds) Create(ctx context.Context, by api.Caller, r CreateFeedRequest) (
 	access.Changes(ctx, n.String())
 	access.Note(ctx, "patterns", config.Feed.Patterns)
 	access.Note(ctx, "omit_values", r.OmitValues)
-	config.Feed.OmitValues, config.Feed.Since = r.OmitValues, s.earliestNow()
+	config.Feed.OmitValues, config.Feed.Since = r.OmitValues, s.startTime(ctx, n)
 	row, err := s.core.CreateStream(ctx, catalog.CreateStream{Name: n, Shards: r.Shards, Config: config, Request: r.RequestID, Journaled: true, NoTTL: true}, false)
 	if err != nil {
 		return api.Stream{}, err

@@ -62,7 +62,7 @@ func (s Feeds) SetPatterns(ctx context.Context, by api.Caller, r SetPatternsRequ
 		removes := slices.ContainsFunc(row.Config.Feed.List(), func(p string) bool { return !slices.Contains(r.Patterns, p) })
 		change.CopiedTo = s.copiedTo(ctx, &row, removes)
 	}
-	change.Since = s.earliestNow()
+	change.Since = s.startTime(ctx, n)
 	if row, err = s.catalog.SetFeedPatterns(ctx, row, change); err != nil {
 		return api.Stream{}, api.NameDeleted(n, want, err)
 	}

@@ -19,6 +19,7 @@ type Forwarder interface {
 	StoreCopies(context.Context, FeedMessage) (FeedReply, error)
 	FeedMissed(context.Context, meta.ShardID) (ShardReport, error)
 	FeedLag(_ context.Context, _ meta.ShardID, checkpoint bool) (FeedLag, error)
+	LatestAppendTime(_ context.Context, feed meta.StreamName) (meta.Micros, error)
 }
 
 // StoreCopies handles another broker's message for a feed's shard that this broker leads.

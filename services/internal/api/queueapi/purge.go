@@ -15,13 +15,21 @@ import (
 
 // This file applies the purge of a source to the queues of its feeds.
 
-// A purge waits this long for the other brokers, and then for the erasure of dead letters.
-const announceWait, eraseWait = 3 * time.Second, 10 * time.Second
+const (
+	// announceWait is how long a purge waits for the other brokers. It outlasts the registration of one that has failed.
+	announceWait = 20 * time.Second
+	// One attempt to tell them may take announceAttempt, and is followed by announcePause.
+	announceAttempt, announcePause = 2 * time.Second, 250 * time.Millisecond
+	// eraseWait is how long a purge waits for the erasure of dead letters.
+	eraseWait = 10 * time.Second
+)
 
-// PurgeCopies makes the queues of some feeds skip the copies of sources whose purge the catalog has, and erases their
-// dead letters. It reports false if the erasure goes on in the background.
-func (c Service) PurgeCopies(ctx context.Context, purged []meta.Tombstone, feeds []catalog.StreamRow) (erased bool) {
-	c.announce(ctx, purged)
+// PurgeCopies hides the copies of sources whose purge the catalog has from all readers, and erases their dead letters
+// in some feeds. It reports false if the erasure goes on in the background.
+func (c Service) PurgeCopies(ctx context.Context, purged []meta.Tombstone, feeds []catalog.StreamRow) (erased bool, _ error) {
+	if err := c.announce(ctx, purged); err != nil {
+		return false, err
+	}
 	wait := eraseWait
 	if deadline, ok := ctx.Deadline(); ok {
 		wait = min(wait, time.Until(deadline)/2)
@@ -44,22 +52,42 @@ func (c Service) PurgeCopies(ctx context.Context, purged []meta.Tombstone, feeds
 		c.core.Logger.Warn("the dead letters of a purged stream are hidden, and are erased later", "error", err)
 		job.Notify(c.eraser.wake)
 	}
-	return err == nil
+	return err == nil, nil
 }
 
-// announce tells all brokers of purges. One that does not answer learns of them from its watch of the catalog.
-func (c *state) announce(ctx context.Context, purged []meta.Tombstone) {
-	c.purges.Announce(purged...)
+// announce tells all registered brokers of purges. Any other learns of them when it reaches the catalog again.
+func (c *state) announce(ctx context.Context, purged []meta.Tombstone) error {
+	c.purges.Add(purged...)
 	ctx, cancel := context.WithTimeout(ctx, announceWait)
 	defer cancel()
 	brokers := c.broker.Registry().All()
-	_, _ = api.InParallel(len(brokers), func(i int) (struct{}, error) {
-		if brokers[i].ID == c.core.Self().Broker {
-			return struct{}{}, nil
-		}
-		hop := c.core.HopTo(c.core.BrokerCaller(), brokers[i].ID)
-		return api.CallBroker(c.core, hop, func(to Forwarder) (struct{}, error) { return struct{}{}, to.AnnouncePurges(ctx, purged) })
+	_, err := api.InParallel(len(brokers), func(i int) (struct{}, error) {
+		return struct{}{}, c.announceTo(ctx, brokers[i].ID, purged)
 	})
+	return err
+}
+
+// announceTo tries until a broker has answered or is no longer registered, or ctx ends.
+func (c *state) announceTo(ctx context.Context, id meta.BrokerID, purged []meta.Tombstone) error {
+	if id == c.core.Self().Broker {
+		return nil
+	}
+	for {
+		attempt, cancel := context.WithTimeout(ctx, announceAttempt)
+		hop := c.core.HopTo(c.core.BrokerCaller(), id)
+		_, err := api.CallBroker(c.core, hop, func(to Forwarder) (struct{}, error) { return struct{}{}, to.AnnouncePurges(attempt, purged) })
+		cancel()
+		if err == nil {
+			return nil
+		}
+		if _, registered := c.broker.Registry().Find(id); !registered {
+			return nil
+		}
+		if c.core.Pause(ctx, announcePause) != nil {
+			return meta.Errorf(meta.ErrUnavailable, "the purge is recorded, but broker %s has not confirmed that it hides the copies in feeds: "+
+				"repeat the purge, and see `varve cluster status`: %v", id, err)
+		}
+	}
 }
 
 // AnnouncePurges takes the purges of another broker.
@@ -67,7 +95,7 @@ func (s Queues) AnnouncePurges(ctx context.Context, by api.Caller, purged []meta
 	if err := s.core.RequireBroker(ctx, by); err != nil {
 		return err
 	}
-	s.purges.Announce(purged...)
+	s.purges.Add(purged...)
 	return nil
 }
 

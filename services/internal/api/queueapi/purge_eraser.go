@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"time"
 
@@ -15,7 +16,8 @@ import (
 )
 
 // This file finishes the purges of sources in the background. It erases the dead letters that a purge has left or
-// that a restore has brought back, and lets the catalog forget a purge once the feeds have no copies from before it.
+// that a restore has brought back, wakes hibernating feeds for their erasure, and lets the catalog forget a purge once
+// the feeds have no records from before it.
 
 const (
 	// eraseEvery is the time between two passes, and eraseAgain that after a pass which has left something to do.
@@ -29,7 +31,9 @@ type eraser struct {
 	*state
 	wake  chan struct{}
 	clean map[queue.Ref]cleanLetters // As of the last pass.
-	more  bool                       // The last pass has left something to do.
+	// woken has the hibernating shards of feeds that were woken for the purges up to a revision.
+	woken map[meta.ShardID]catalog.Revision
+	more  bool // The last pass has left something to do.
 }
 
 // cleanLetters says that the letters of a queue up to an offset had none of the purges up to a revision.
@@ -38,7 +42,9 @@ type cleanLetters struct {
 	end    meta.Offset
 }
 
-func newEraser(c *state) *eraser { return &eraser{state: c, wake: make(chan struct{}, 1)} }
+func newEraser(c *state) *eraser {
+	return &eraser{state: c, wake: make(chan struct{}, 1), woken: map[meta.ShardID]catalog.Revision{}}
+}
 
 func (e *eraser) run(ctx context.Context) error {
 	return job.Periodic{
@@ -82,6 +88,9 @@ func (e *eraser) pass(ctx context.Context) error {
 			feeds[namespace] = append(feeds[namespace], row)
 		}
 	}
+	maps.DeleteFunc(e.woken, func(id meta.ShardID, _ catalog.Revision) bool {
+		return !slices.ContainsFunc(all, func(row catalog.StreamRow) bool { return row.Shard(id.Shard) == id })
+	})
 	e.more = false
 	clean := map[queue.Ref]cleanLetters{}
 	for namespace := range feeds {
@@ -113,11 +122,12 @@ func (e *eraser) finish(ctx context.Context, namespace string, feeds []catalog.S
 	}
 	// The copies are checked first, because until they are gone they can still become dead letters.
 	gone, unread := e.copiesGone(ctx, feeds, next)
+	unwoken := e.wakeFeeds(ctx, feeds, last)
 	erased, failed := e.eraseAll(ctx, feeds, last, clean)
 	e.more = e.more || !erased
 	// A later ClearedAt would make the cleared purges wait for later snapshots too, and so for ever.
 	forgotten := first > row.Cleared
-	if err = errors.Join(unread, failed); gone && erased && forgotten && err == nil {
+	if err = errors.Join(unread, unwoken, failed); gone && erased && forgotten && err == nil {
 		next = catalog.FeedPurges{Cleared: next.Pending, Revision: row.Revision}
 		if next.ClearedAt, err = e.catalog.Revision(ctx); err != nil {
 			return err
@@ -129,21 +139,51 @@ func (e *eraser) finish(ctx context.Context, namespace string, feeds []catalog.S
 	return errors.Join(err, e.catalog.SetFeedPurges(ctx, namespace, next))
 }
 
+// wakeFeeds wakes each hibernating shard of some feeds once for the purges up to a revision, so that it plans the
+// erasure of their copies. A shard that is awake does so by itself.
+func (e *eraser) wakeFeeds(ctx context.Context, feeds []catalog.StreamRow, purges catalog.Revision) error {
+	if !e.catalog.Enabled(catalog.FeatureSafeDefaults) {
+		return nil
+	}
+	for i := range feeds {
+		if e.purges.FirstAfter(&feeds[i], 0) == 0 {
+			continue
+		}
+		shards, err := e.catalog.Shards(ctx, feeds[i])
+		if api.IsGone(err) {
+			continue
+		}
+		if err != nil {
+			return err
+		}
+		for _, row := range shards {
+			if row.State != catalog.ShardHibernating || e.woken[row.ID] == purges {
+				continue
+			}
+			if err := e.catalog.ExpireAt(ctx, row, e.broker.DueClock()); err != nil {
+				return err
+			}
+			e.woken[row.ID] = purges
+		}
+	}
+	return nil
+}
+
 // copiesGone reports whether the feeds have no record that is as old as the pending purges, and their queues no
 // redriven copy of a purged source.
 func (e *eraser) copiesGone(ctx context.Context, feeds []catalog.StreamRow, row catalog.FeedPurges) (bool, error) {
-	old := queue.Search{Until: row.PendingAt + micros(lateCopies)}
-	if row.Pending == 0 || e.broker.DueClock() < old.Until {
+	lastCopy := row.PendingAt + micros(lateCopies)
+	if row.Pending == 0 || e.broker.DueClock() < lastCopy {
 		return false, nil
 	}
 	for i := range feeds {
 		for n := range feeds[i].Shards {
 			id := feeds[i].Shard(n)
-			found, err := e.queues.Find(ctx, anyQueue(id), id, 0, old)
+			found, err := e.queues.HasOlder(ctx, anyQueue(id), id, lastCopy)
 			if api.IsGone(err) {
 				break
 			}
-			if found != nil || err != nil {
+			if found || err != nil {
 				return false, err
 			}
 		}

@@ -61,7 +61,7 @@ type Service struct{ *state }
 func New(core *api.Core, o Options) Service {
 	s := &state{core: core, broker: core.Broker, catalog: core.Catalog, opts: o}
 	s.positioned = ttlcache.New[shardGroup, struct{}](time.Minute, 10_000)
-	s.purges = feed.NewPurges(core.Catalog)
+	s.purges = core.Broker.Purges()
 	s.eraser = newEraser(s)
 	s.listing = newListing(core)
 	s.pushes = newPushHost(s)
@@ -77,14 +77,14 @@ func (s Service) Leaders() api.Leaders { return s.queues }
 // Listing returns the operation that finds the streams with queues.
 func (s Service) Listing() Listing { return s.listing }
 
-// Run frees the memory of workers that have gone, follows the purges of sources and builds the index of queues, until ctx ends.
+// Run frees the memory of workers that have gone, finishes the purges of sources and builds the index of queues, until ctx ends.
 func (s Service) Run(ctx context.Context) error {
 	prune := func(context.Context) error {
 		s.tracker.prune()
 		return nil
 	}
 	pruning := job.Periodic{Name: job.Queues, Pass: prune, Delay: time.Minute, Every: time.Minute}
-	return job.RunAll(ctx, pruning.Run, s.purges.Run, s.eraser.run, s.listing.run)
+	return job.RunAll(ctx, pruning.Run, s.eraser.run, s.listing.run)
 }
 
 // StartPushes makes the broker push jobs, and returns the service for its stop.

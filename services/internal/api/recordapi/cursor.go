@@ -51,7 +51,7 @@ func (s Records) openCursorOnce(ctx context.Context, by api.Caller, r *ReadReque
 	if err != nil {
 		return nil, err
 	}
-	c := &cursor{state: s.state, caller: by, target: t, id: id, selection: newSelection(r), clamp: r.Clamp, gaps: r.AllowGaps && t.Config.EverCompacted()}
+	c := &cursor{state: s.state, caller: by, target: t, id: id, selection: newSelection(r), clamp: r.Clamp, gaps: r.AllowGaps && mayHaveGaps(&t.Config)}
 	c.ignoreClose, c.allowGaps, c.stopInGap = r.IgnoreClose, r.AllowGaps, r.StopInGap
 	c.reader = s.openNear(ctx, id, r)
 	switch origin := r.Start.Origin; {
@@ -72,6 +72,9 @@ func (s Records) openCursorOnce(ctx context.Context, by api.Caller, r *ReadReque
 	}
 	return c, nil
 }
+
+// mayHaveGaps reports whether compaction or a purge can remove records from the middle of a stream.
+func mayHaveGaps(c *api.StreamConfig) bool { return c.EverCompacted() || c.IsFeed() }
 
 // seek turns the request's start into an offset within the shard.
 func (c *cursor) seek(ctx context.Context, r *ReadRequest) error {
@@ -102,7 +105,7 @@ func (c *cursor) seek(ctx context.Context, r *ReadRequest) error {
 		if err != nil {
 			return err
 		}
-		if c.target.Config.EverCompacted() {
+		if mayHaveGaps(&c.target.Config) {
 			*from, err = c.reader.FindLast(ctx, uint64(count))
 			return err
 		}

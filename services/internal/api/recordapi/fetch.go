@@ -114,9 +114,11 @@ type fetch struct {
 // fetchSlot is the progress of one shard of a fetch.
 type fetchSlot struct {
 	shard   *fetchedShard
+	feed    reader.Purges // Nil unless the shard belongs to a feed.
 	next    meta.Offset
 	size    int    // Of the delivered batches.
 	changes uint64 // The shard's changes when it was last examined.
+	purges  uint64 // The version of feed before the first of those batches was read.
 	due     bool   // It must be examined even without a change.
 	checked bool   // The shard's head was found valid, and has not been used yet.
 	done    bool
@@ -332,6 +334,9 @@ func (c *fetch) serve(i int) {
 	}
 	slot.due = false
 	s.reader.ShowUncommitted(c.request.Uncommitted)
+	if slot.feed = s.reader.Purges(); slot.feed != nil && len(c.results[i].Batches) == 0 {
+		slot.purges = slot.feed.Version()
+	}
 	end := c.end(head)
 	if p := s.page; p != nil && (p.id != s.reader.ID() || p.from != slot.next || p.uncommitted != c.request.Uncommitted ||
 		p.err == nil && p.Lineage != head.Lineage) {
@@ -447,12 +452,20 @@ func (c *fetch) fail(i int, err error) {
 	c.slots[i].done, c.urgent = true, true
 }
 
+// purgedMeanwhile reports whether a feed's source was purged while the fetch waited with the shard's first batches.
+func (slot *fetchSlot) purgedMeanwhile() bool {
+	return slot.feed != nil && slot.feed.Version() != slot.purges
+}
+
 var errLocating = meta.Errorf(meta.ErrUnavailable, "the shard's leader is not known yet: try again")
 
 // conclude completes the results. If the caller's credential has ended, they carry only that.
 func (c *fetch) conclude(revoked error) {
 	for i, slot := range c.slots {
 		result := &c.results[i]
+		if len(result.Batches) > 0 && slot.purgedMeanwhile() {
+			*result = FetchedShard{} // The client's next fetch reads them again.
+		}
 		switch {
 		case revoked != nil:
 			*result = FetchedShard{Err: revoked}

@@ -49,6 +49,9 @@ type holdPage func() (bytes int, release func())
 func (c *fetch) deliverPage(i int, head reader.Head) {
 	slot := &c.slots[i]
 	s, page := slot.shard, slot.shard.page
+	if page.err == nil {
+		page.err = s.reader.HideNewlyPurged(&page.Page, slot.next)
+	}
 	if page.err != nil {
 		c.dropPage(s)
 		c.fail(i, page.err)

@@ -75,6 +75,9 @@ func (s Records) LocateSegments(ctx context.Context, by api.Caller, r LocateRequ
 	if s.presigner == nil || r.ThroughServer || s.limitsReads(t.Name.Namespace) {
 		return out, nil
 	}
+	if t.Config.IsFeed() { // A URL would still work after the purge of a source.
+		return out, nil
+	}
 	reading, cancel := context.WithTimeout(ctx, stateWait)
 	defer cancel()
 	urls, err := api.InParallel(len(out.Spans), func(i int) (string, error) {

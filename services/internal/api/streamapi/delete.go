@@ -30,7 +30,7 @@ type Deleted struct {
 type Remains struct {
 	OldVersionsKept bool        // The bucket keeps old versions of the purged objects.
 	Feeds           []string    // Those that may hold copies of the purged records.
-	CopiesGone      meta.Micros // When retention has removed those, or 0 if that is not known.
+	CopiesGone      meta.Micros // When the bytes of those have left the feeds, or 0 if that is not known.
 	LettersPending  bool        // Their dead letters are hidden, and are being erased.
 }
 
@@ -121,10 +121,12 @@ func (s Streams) foldedTombstone(ctx context.Context, n meta.StreamName) (meta.I
 // finishPurges applies recorded purges of one namespace to its feeds, and says what remains.
 func (s Streams) finishPurges(ctx context.Context, namespace string, sources []meta.Tombstone) (Remains, error) {
 	feeds, out, err := s.remainsOf(ctx, namespace, sources)
-	if len(feeds) > 0 {
-		out.LettersPending = !s.queues.PurgeCopies(ctx, sources, feeds)
+	if len(feeds) == 0 {
+		return out, err
 	}
-	return out, err
+	erased, unconfirmed := s.queues.PurgeCopies(ctx, sources, feeds)
+	out.LettersPending = !erased
+	return out, cmp.Or(err, unconfirmed)
 }
 
 // remainsOf changes nothing. It returns the feeds also if it cannot tell when their copies are gone.

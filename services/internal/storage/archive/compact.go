@@ -78,6 +78,10 @@ func (k compactionKey) String() string { return "shard " + k.t.shard.ID().String
 // The job is nil if nothing is archived, or if compaction has been turned off.
 func (t *Tracker) planCompaction(ctx context.Context, now meta.Micros) (*tiering.Manifest, *compaction.Job, error) {
 	st, opts := t.shard.Status(), &t.a.opts
+	if st.Config.IsFeed() {
+		job, err := t.planErasure(ctx)
+		return nil, job, err
+	}
 	m, err := t.ConfirmedManifest(ctx)
 	if err != nil || m == nil || !st.Config.Compact {
 		return nil, nil, err
@@ -181,10 +185,13 @@ func (t *Tracker) compactionDue(ctx context.Context) (now, due meta.Micros, err 
 // not fail the round, because new records can be archived whether or not old ones are compacted.
 func (r *round) scheduleCompaction(ctx context.Context) {
 	t := r.t
-	if s := t.snapshot(); !r.shard.Status().Config.Compact || s.compacting {
+	if s := t.snapshot(); !rewrites(r.shard.Status().Config) || s.compacting {
 		return
 	}
 	r.a.opts.Clock.NoteAging(r.id.Stream)
+	if r.shard.Status().Config.IsFeed() {
+		t.expireAfter(maxExpiryWait)
+	}
 	now, due, err := t.compactionDue(ctx)
 	switch {
 	case err != nil:
@@ -260,6 +267,9 @@ func (t *Tracker) runCompaction(ctx context.Context, keyBytes int, decoding chan
 	job.Commit = func(ctx context.Context, changes []compaction.Change) (*tiering.Manifest, error) {
 		return t.commitChanges(ctx, job.Epoch, changes)
 	}
+	if t.shard.Status().Config.IsFeed() {
+		return t.erase(ctx, job, now)
+	}
 	if err := job.Run(ctx, m); err != nil {
 		return fmt.Errorf("compact up to offset %d: %w", job.Plan.End, err)
 	}
@@ -323,12 +333,15 @@ func (t *Tracker) compactionRuns() bool {
 // wakeTime returns when a hibernating shard has to be woken for retention, compaction or the expiry of a key, or 0.
 func (r *round) wakeTime(ctx context.Context, m *tiering.Manifest, start meta.Offset) (meta.Micros, error) {
 	expiry, err := r.nextExpiry(ctx, m, start)
-	if err != nil || !r.shard.Status().Config.Compact {
+	if err != nil || !rewrites(r.shard.Status().Config) {
 		return expiry, err
 	}
 	_, due, err := r.t.compactionDue(ctx)
 	if err != nil {
 		return 0, err
+	}
+	if r.shard.Status().Config.IsFeed() {
+		return earlier(expiry, due), nil
 	}
 	key, err := r.shard.NextKeyExpiry(ctx)
 	if err != nil { // A table that cannot be read still hibernates, and tries again later.

@@ -91,7 +91,7 @@ func (r *round) markChange(ctx context.Context, q *commitRequest) error {
 		return errors.New("the shard no longer has a manifest")
 	}
 	stream, known := r.shard.StreamRow()
-	if !known || !stream.Config.Compact {
+	if !known || !rewrites(stream.Config) {
 		return errCompactionOff
 	}
 	p, needed := change.Mark(m)

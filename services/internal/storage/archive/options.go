@@ -19,11 +19,13 @@ import (
 	"github.com/varve-io/varve/wal"
 )
 
-// Options configure an [Archiver]. Hibernate, Recovered, SharedBelow, Backlogged, Uploaded and MergeUnlisted
+// Options configure an [Archiver]. Hibernate, Purges, Recovered, SharedBelow, Backlogged, Uploaded and MergeUnlisted
 // are optional.
 type Options struct {
 	// Chunks returns a function that loads the aborted ranges which have left a shard's state.
 	Chunks func(context.Context, meta.ShardID) func(participant.Chunk) (participant.Ranges, error)
+	// Purges lists the streams whose copies are erased from feeds.
+	Purges Purges
 	// Recovered reports whether the catalog was once recovered from one member.
 	Recovered func() bool
 

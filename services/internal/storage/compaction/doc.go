@@ -9,6 +9,7 @@
 //	commit   a mark for each new segment, and then one that moves the clean offset
 //
 // If compaction was turned on later, records may be in packs. The first job then only copies them into segments.
+// In a feed, [Job.Erase] uses the same steps to remove the copies from purged streams, and nothing else.
 // A repair that puts inputs back uses a [Deleter] to apply the null values that were removed since.
 //
 // # Invariants

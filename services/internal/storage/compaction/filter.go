@@ -15,6 +15,8 @@ type filter struct {
 	keyless meta.Offset // The records without a key are removed below it.
 	end     meta.Offset // The pass knows nothing about the records from here on.
 
+	purged func(*batch.View) bool // Unless it is nil, it selects the only records to remove; see [Job.Erase].
+
 	newest map[string]meta.Offset // For each key that has a record between the clean offset and end.
 	free   int                    // The memory that is left for newest, in bytes.
 }
@@ -43,6 +45,8 @@ func (f *filter) keeps(r *batch.View) bool {
 		return false
 	case offset >= f.end:
 		return true
+	case f.purged != nil:
+		return !f.purged(r)
 	case r.Key == nil:
 		return offset >= f.keyless
 	case f.newest[string(r.Key)] > offset:

@@ -93,7 +93,8 @@ func KeyBytesFor(m *tiering.Manifest, segments []meta.SegmentRef) int {
 // Run makes as many passes as the plan needs, beginning with the manifest that it was made for.
 func (j *Job) Run(ctx context.Context, m *tiering.Manifest) (err error) {
 	if len(m.Packed) > 0 {
-		return j.unpack(ctx, m)
+		_, err = j.unpack(ctx, m, meta.MaxOffset)
+		return err
 	}
 	for more := true; more; more = stateOf(m).Clean < j.Plan.End {
 		p := &pass{Job: j, manifest: m, state: stateOf(m), seed: maphash.MakeSeed()}

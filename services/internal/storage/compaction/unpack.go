@@ -10,27 +10,27 @@ import (
 	"github.com/varve-io/varve/tiering"
 )
 
-// unpack moves all records that a manifest has in packs into segments, oldest first. It removes none.
-func (j *Job) unpack(ctx context.Context, m *tiering.Manifest) error {
-	for len(m.Packed) > 0 {
+// unpack moves the records below an offset that a manifest has in packs into segments, oldest first. It removes none.
+func (j *Job) unpack(ctx context.Context, m *tiering.Manifest, below meta.Offset) (*tiering.Manifest, error) {
+	for len(m.Packed) > 0 && m.Packed[0].First < below {
 		out, inputs, err := j.Store.UploadUnpacked(ctx, m, j.Epoch, j.Policy.Retention)
 		if err != nil {
-			return err
+			return nil, err
 		}
 		if err := j.verifyCopy(ctx, m, &out); err != nil {
 			j.Store.GiveUp(out.Key)
-			return fmt.Errorf("verify segment %s, whose records stay in packs: %w", out.Key, err)
+			return nil, fmt.Errorf("verify segment %s, whose records stay in packs: %w", out.Key, err)
 		}
 		change := Change{State: stateOf(m), Output: &out, Inputs: inputs}
 		change.State.Goal = max(change.State.Goal, out.NextOffset)
 		if m, err = j.Commit(ctx, []Change{change}); err != nil {
-			return err
+			return nil, err
 		}
 		if len(m.Packed) > 0 && m.Packed[0].First < out.NextOffset {
-			return meta.Errorf(meta.ErrConflict, "the mark of segment %s had no effect", out.Key)
+			return nil, meta.Errorf(meta.ErrConflict, "the mark of segment %s had no effect", out.Key)
 		}
 	}
-	return nil
+	return m, nil
 }
 
 // verifyCopy compares a new segment with the records that a manifest has at the same offsets.

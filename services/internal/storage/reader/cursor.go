@@ -26,8 +26,8 @@ type Ends struct {
 	Unstable, Hidden meta.Offset
 }
 
-// Page is a run of committed batches of one shard. The records below Next that it lacks are aborted,
-// or compaction has removed them.
+// Page is a run of committed batches of one shard. The records below Next that it lacks are aborted
+// or purged, or compaction has removed them.
 type Page struct {
 	// Entries are whole batches, as stored. They are shared and must not be changed. The first
 	// one may begin below the requested offset.
@@ -36,7 +36,9 @@ type Page struct {
 	Ends                // the shard's committed ends
 	Cold    bool        // the page came from the archive
 
-	Aborted []tiering.OffsetRange // the batches that were left out, in order
+	Aborted []tiering.OffsetRange // the aborted batches and the purged copies that were left out, in order
+
+	filtered uint64 // the version of the purges whose copies were left out
 }
 
 // readAttempts bounds how often a read tries the sources, because an entry can move from one
@@ -59,6 +61,8 @@ type Cursor struct {
 	archive atomic.Pointer[tiering.Reader]
 	view    atomic.Pointer[view] // the shard as a detached cursor saw it last
 	start   meta.Offset          // see [Cursor.RaiseStart]
+
+	filter purgeFilter
 
 	uncommitted  bool // see [Passive.ShowUncommitted]
 	mayHibernate bool // see [Cursor.AllowHibernation]
@@ -123,6 +127,19 @@ func readArchive(ctx context.Context, archive *tiering.Reader, from meta.Offset,
 }
 
 func (c *Cursor) read(ctx context.Context, from meta.Offset, maxBytes int, run bool) (Page, error) {
+	if err := c.filter.load(ctx, c.service, c.id); err != nil {
+		return Page{}, err
+	}
+	p, err := c.readStored(ctx, from, maxBytes, run)
+	if err != nil {
+		return p, err
+	}
+	err = c.filter.apply(&c.service.codec, &p, from, run)
+	return p, err
+}
+
+// readStored is read without the filter for purged copies.
+func (c *Cursor) readStored(ctx context.Context, from meta.Offset, maxBytes int, run bool) (Page, error) {
 	if !c.attached.Load() {
 		p, done, err := c.readDetached(ctx, from, maxBytes, run)
 		if err != nil || done {
@@ -286,14 +303,20 @@ func (c *Cursor) closeArchive() {
 }
 
 // FindLast returns the offset from which the shard has its last n records, without counting the
-// offsets that compaction has removed. The offset is never below the shard's start.
+// offsets that compaction or a purge has removed. The offset is never below the shard's start.
 func (c *Cursor) FindLast(ctx context.Context, n uint64) (meta.Offset, error) {
 	if err := c.attach(ctx); err != nil {
 		return 0, err
 	}
+	if err := c.filter.load(ctx, c.service, c.id); err != nil {
+		return 0, err
+	}
 	st := c.shard.State()
+	if st.Err == nil && c.filter.version() != 0 {
+		return c.findLastCopies(ctx, n, st.Ends)
+	}
 	at := st.Tail - meta.Offset(min(n, uint64(st.Tail-st.Start)))
-	if st.Err != nil || at >= st.Archived {
+	if st.Err != nil || at >= st.Archived || c.filter.purges != nil { // A feed has gaps only while their purges are recorded.
 		return at, st.Err
 	}
 	archive, err := c.openArchive(ctx) // It keeps the segments from being deleted.

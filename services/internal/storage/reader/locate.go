@@ -17,6 +17,10 @@ func (s *Service) Locate(ctx context.Context, id meta.ShardID, from meta.Offset,
 	if err != nil || m == nil || from < max(ends.Start, m.StartOffset) {
 		return nil, ends.Ends, err
 	}
+	var filter purgeFilter
+	if err := filter.load(ctx, s, id); err != nil || filter.version() != 0 {
+		return nil, ends.Ends, err
+	}
 	spans, err := s.opts.Store.LocateAll(ctx, m, from, maxBytes)
 	if err != nil {
 		s.opts.Logger.Debug("locating archived records failed", "shard", id.String(), "offset", from, "error", err)
@@ -38,6 +42,13 @@ func (s *Service) Blocks(ctx context.Context, key tiering.SegmentKey, at, length
 	if m == nil {
 		return 0, nil, meta.Errorf(meta.ErrNotFound, "this broker serves no segments of shard %s: read the shard in a read session", key.Shard)
 	}
+	var filter purgeFilter
+	if err := filter.load(ctx, s, key.Shard); err != nil {
+		return 0, nil, err
+	}
+	if filter.version() != 0 {
+		return 0, nil, errBlocksHidden(key.Shard)
+	}
 	span, err := s.opts.Store.Stretch(ctx, m, key, at, length)
 	if err != nil {
 		return 0, nil, err
@@ -51,6 +62,10 @@ func (s *Service) Blocks(ctx context.Context, key tiering.SegmentKey, at, length
 	read := s.bytes.WithLabelValues("bucket")
 	return span.Segment.Size, func(yield func([]byte, error) bool) {
 		for part, err := range s.opts.Store.Blocks(ctx, span) {
+			if filter.version() != 0 {
+				yield(nil, errBlocksHidden(key.Shard))
+				return
+			}
 			read.Add(float64(len(part)))
 			if !yield(part, err) {
 				return

@@ -63,6 +63,7 @@ type Passive struct {
 	ask     AskLeader // See [Passive.AllowFollower].
 
 	uncommitted bool
+	filter      purgeFilter
 
 	// After a successful Locate, exactly one of these two is set.
 	leader *Cursor
@@ -108,10 +109,17 @@ func (p *Passive) Changes() uint64 { return p.changes.Load() }
 // another broker leads the shard.
 func (p *Passive) Locate(ctx context.Context) (Head, error) {
 	head, err := p.locate(ctx)
+	if err == nil {
+		err = p.filter.load(ctx, p.service, p.id)
+	}
 	if err != nil {
 		p.detach()
+		return head, err
 	}
-	return head, err
+	if p.leader != nil {
+		p.leader.filter = p.filter
+	}
+	return head, nil
 }
 
 func (p *Passive) locate(ctx context.Context) (Head, error) {
@@ -223,6 +231,9 @@ func (p *Passive) ReadLocal(from meta.Offset, maxBytes int) Page {
 			c.Release()
 		}
 		p.service.count(&page)
+		if p.HideNewlyPurged(&page, from) != nil { // Read reports the error.
+			c.Release()
+		}
 	}
 	return page
 }
@@ -276,6 +287,9 @@ func (p *Passive) readAsleep(ctx context.Context, from meta.Offset, maxBytes int
 		err = page.hide(from, stable, transactions, false, p.service.Chunks(ctx, p.id))
 	}
 	p.service.count(&page)
+	if err == nil {
+		err = p.HideNewlyPurged(&page, from)
+	}
 	return page, err
 }
 

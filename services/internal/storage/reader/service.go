@@ -20,7 +20,7 @@ import (
 // viewTimeout bounds the wait for the bucket before a cursor is opened on the leader instead.
 const viewTimeout = 2 * time.Second
 
-// Options configure a [Service]. Only Metrics is optional.
+// Options configure a [Service]. Only Metrics and Purges are optional.
 type Options struct {
 	Host    Host
 	Log     Log
@@ -29,6 +29,8 @@ type Options struct {
 	Buffers *batch.Pool // the log is read into these
 	Logger  *slog.Logger
 	Metrics prometheus.Registerer
+	// Purges returns the list of purged streams for a shard of a feed, and nil for any other.
+	Purges func(context.Context, meta.ShardID) (Purges, error)
 }
 
 // Service opens cursors on the shards that one broker can read. It is safe for concurrent use.
@@ -38,6 +40,7 @@ type Service struct {
 	starts         *ttlcache.Cache[shardBase, meta.Offset]
 	timeMaps       *ttlcache.Cache[shardLineage, timeMap]
 	chunks         *ttlcache.Cache[chunkKey, participant.Ranges]
+	codec          batch.Codec
 	watchers       watchers
 	remainders     remainders
 	bytes, records *prometheus.CounterVec
@@ -74,8 +77,9 @@ func (s *Service) Open(ctx context.Context, id meta.ShardID) (*Cursor, error) {
 }
 
 // OpenOn returns a cursor on a replica that leads. It starts no election, and its reads do not count as a use.
+// It is for the copying of feeds, and does not hide purged copies.
 func (s *Service) OpenOn(id meta.ShardID, shard Shard) *Cursor {
-	c := &Cursor{service: s, id: id, mayHibernate: true}
+	c := &Cursor{service: s, id: id, mayHibernate: true, filter: purgeFilter{known: true}}
 	c.attachTo(shard)
 	return c
 }

@@ -18,12 +18,20 @@ import (
 // every slice's row would take too long.
 const compactionChanged = `"compaction_changed":true`
 
-// dropUnpacked reduces to its header each slice whose records compaction by key has moved into a segment.
-// Otherwise replaced and deleted values would stay in the bucket.
+// feedConfig is in the row of a feed, whose records move when purged copies are erased.
+const feedConfig = `"feed":{`
+
+// mayBeUnpacked reports whether the encoded row is that of a stream whose records can move from packs into segments.
+func mayBeUnpacked(row []byte) bool {
+	return bytes.Contains(row, []byte(compactionChanged)) || bytes.Contains(row, []byte(feedConfig))
+}
+
+// dropUnpacked reduces to its header each slice whose records package compaction has moved into a segment.
+// Otherwise replaced, deleted and purged values would stay in the bucket.
 func (r *round) dropUnpacked(ctx context.Context, in *plan.Input) error {
 	changed := map[meta.ShardID][]*pack.Entry{}
 	eachEntry(in, func(e *pack.Entry) {
-		if bytes.Contains(e.Row, []byte(compactionChanged)) && in.Fate(e.Shard) == plan.Live {
+		if mayBeUnpacked(e.Row) && in.Fate(e.Shard) == plan.Live {
 			changed[e.Shard] = nil
 			r.deletes.noteMoved(e.Shard)
 		}

@@ -94,8 +94,8 @@ func TestNoQueueDeliversAPurgedSource(t *testing.T) {
 		w.wantCopies("retried", "waiting", "delayed", "other")
 		d, err := w.Leader(w.feed).Others()[0].SDK().PurgeStream(w.Context(), "n/chat/a", 0)
 		w.Must(err)
-		if left := time.Until(d.CopiesGoneTime); left < 7*24*time.Hour || left > 8*24*time.Hour || d.DeadLettersPending {
-			t.Errorf("the result is %+v, want the copies gone in 7 to 8 days", d)
+		if left := time.Until(d.CopiesGoneTime); left <= 0 || left > 24*time.Hour || d.DeadLettersPending {
+			t.Errorf("the result is %+v, want the copies gone within a day", d)
 		}
 		w.source("a", "successor")
 		w.Advance(15 * time.Second)
