@@ -13,8 +13,6 @@ const (
 	// maxStoreSkew is how far the object store's clock may differ before it refutes this one.
 	// It is the limit at which S3 refuses requests.
 	maxStoreSkew = 15 * time.Minute
-	// A clock that nothing verifies or refutes is accepted after as long as the gap, within these bounds.
-	minHold, maxHold = time.Hour, 24 * time.Hour
 )
 
 // instant is a time on the monotonic clock, counted from the creation of the guard. It is
@@ -46,7 +44,9 @@ func (r reading) continues(earlier reading) bool {
 // state is the evidence about the wall clock. It does no I/O.
 //
 //	verified --a jump, or a gap at the start--> doubted
-//	doubted  --the store, a verified broker or an operator agrees; the hold ends--> verified
+//	doubted  --the store, a verified broker or an operator agrees--> verified
+//
+// Time alone never ends a doubt: a long stop looks the same as a clock that is ahead by that much.
 type state struct {
 	anchor  reading // the last verified time; real time is at least this plus what has elapsed
 	doubted reading // when the present doubt began; zero while the clock is verified
@@ -74,10 +74,6 @@ func (c *state) verified(now reading) bool {
 	return c.doubted.at == 0 && now.continues(c.anchor)
 }
 
-func (c *state) hold() time.Duration {
-	return min(max(c.doubted.jumpSince(c.anchor).Abs(), minHold), maxHold)
-}
-
 // step judges the clock. Reported is the time that a verified broker wrote to the catalog
 // last, or 0. The clocks of other brokers prove nothing by themselves: all may be wrong together.
 func (c *state) step(now reading, reported meta.Micros) {
@@ -88,9 +84,7 @@ func (c *state) step(now reading, reported meta.Micros) {
 	case known && skew.Abs() <= Tolerance:
 		c.accept(now)
 		c.corroborated = true
-	case now.continues(c.anchor),
-		reported != 0 && now.continues(reading{reported, now.at}),
-		now.continues(c.doubted) && c.doubted.at.age(now.at) >= c.hold():
+	case now.continues(c.anchor), reported != 0 && now.continues(reading{reported, now.at}):
 		c.accept(now)
 	default:
 		c.doubt(now)
@@ -138,14 +132,11 @@ func (c *state) suspicion(now reading) error {
 	if c.refuted(now) {
 		return fmt.Errorf("expiry by age is suspended: the clock shows %s, %s the object store's; %s", shows, describeOffset(c.storeSkew), advice)
 	}
-	doubted := *c
-	doubted.doubt(now)
 	why := describeOffset(now.jumpSince(c.anchor)) + " the last verified time"
 	if c.anchor.wall <= 1 {
 		why = "and the cluster has no verified time to compare it with"
 	}
-	left := max(doubted.hold()-doubted.doubted.at.age(now.at), 0)
-	return fmt.Errorf("expiry by age is suspended: the clock shows %s, %s; %s; otherwise expiry resumes in %v", shows, why, advice, left.Round(time.Minute))
+	return fmt.Errorf("expiry by age is suspended: the clock shows %s, %s; %s", shows, why, advice)
 }
 
 func describeOffset(ahead time.Duration) string {

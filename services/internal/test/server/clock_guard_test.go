@@ -72,7 +72,6 @@ func TestExpiryResumesAfterALongStop(t *testing.T) {
 		resume  func(*servicetest.Cluster)
 	}{
 		"the store agrees": {brokers: 1, store: trueStoreTime},
-		"the hold ends":    {brokers: 1, resume: func(*servicetest.Cluster) { time.Sleep(time.Hour) }},
 		"an operator confirms one broker": {brokers: 3, resume: func(c *servicetest.Cluster) {
 			if _, err := c.Nodes[0].Broker.Clock().Confirm(c.T.Context()); err != nil {
 				c.T.Fatal(err)
@@ -124,7 +123,7 @@ func TestRunningBrokersVerifyOneThatWasStopped(t *testing.T) {
 	})
 }
 
-func TestTheStoreRefutesAClockBeyondTheHold(t *testing.T) {
+func TestTheStoreRefutesAClock(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		clock := &brokertest.SkewedClock{}
 		n := servicetest.Start(t, servicetest.Options{Now: clock.Now, StoreTime: trueStoreTime})
