@@ -23,6 +23,7 @@ func (c StreamConfig) compactedOver(below StreamConfig) (_, inherited StreamConf
 	if limit := c.MaxCompactionLag(); limit != 0 && c.CompactionLag == 0 {
 		c.CompactionLag = min(max(limit/2, time.Second), defaultCompactionLag)
 	}
+	c = c.withTableLag()
 	c.CompactionLag = cmp.Or(c.CompactionLag, defaultCompactionLag)
 	c.DeleteRetention = cmp.Or(c.DeleteRetention, defaultDeleteRetention)
 	c.IndexBytes = cmp.Or(c.IndexBytes, defaultIndexBytes)
@@ -64,7 +65,7 @@ func (c StreamConfig) level() uint16 {
 	if c.Ancestors != (Ancestors{}) {
 		return safeDefaultsLevel
 	}
-	if c.UnfencedFrom != 0 || c.CopyOf != "" {
+	if c.UnfencedFrom != 0 || c.CopyOf != "" || c.Growths != "" {
 		return safeDefaultsLevel
 	}
 	if c.Migration != (MigrationConfig{}) {

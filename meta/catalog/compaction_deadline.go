@@ -22,6 +22,22 @@ func (c StreamConfig) MaxCompactionLag() time.Duration {
 	return max(time.Duration(ms)*time.Millisecond, time.Second)
 }
 
+// withTableLag gives a table without a maximum compaction lag the default one. That is a day, unless
+// the table's own minimum needs more.
+func (c StreamConfig) withTableLag() StreamConfig {
+	if !c.Table || c.MaxCompactionLag() != 0 {
+		return c
+	}
+	limit := min(max(day, 2*c.CompactionLag), 100*365*day)
+	properties := c.Properties.Map()
+	properties[MaxCompactionLagProperty] = strconv.FormatInt(limit.Milliseconds(), 10)
+	c.Properties = NewProperties(properties)
+	return c
+}
+
+// HasCompactionDeadline reports whether a stream with these own settings has a maximum compaction lag.
+func (c StreamConfig) HasCompactionDeadline() bool { return c.Table || c.MaxCompactionLag() != 0 }
+
 // CompactionWindow returns the time between the two lags of effective settings, or 0 without a maximum. A segment
 // spans at most a quarter of it, and compaction begins at its middle. Its lower bound keeps equal lags from
 // causing a compaction for every append.

@@ -74,6 +74,8 @@ type StreamConfig struct {
 	UnfencedFrom uint32 `json:"unfenced_from,omitempty"`
 	// CopyOf has the other names, separated by spaces, that the records of an undeleted stream have had.
 	CopyOf string `json:"copy_of,omitempty"`
+	// Growths is set by [Catalog.Grow]. Read it with [StreamRow.Growths].
+	Growths EncodedGrowths `json:"growths,omitempty"`
 	// Ancestors are set by an undelete. The ids of jobs depend on them.
 	Ancestors Ancestors `json:"ancestors,omitzero"`
 }

@@ -120,6 +120,7 @@ func (c *Catalog) prepareDelete(ctx context.Context, row StreamRow, check delete
 	}
 	if row.Config.Migration != (MigrationConfig{}) {
 		ops = append(ops, Op{Key: migrationKey(row), Delete: true})
+		ops = append(ops, c.noteDeletedCopy(row)...)
 	}
 	for _, kv := range page.Items {
 		s, err := decodeShard(kv)

@@ -20,6 +20,7 @@
 //	queue-streams/NS/NAME, queue-index  the streams that have queues, and whether none is missing, see QueueIndex
 //	migrations/NS/NAME/INCARNATION   a copy from Kafka whose shards are not open yet, see Migrations
 //	queues-paused                    the time of the last undelete that paused a queue
+//	deleted-copies/NS/NAME           the last deleted copy from Kafka, and whether it was promoted
 //	grown                            the row of the stream that gained shards last
 //	lifetimes/NS/NAME/INCARNATION    when a stream with a TTL or a time of expiry is deleted, see Deadline
 //	deadlines/TIME/NS/NAME/INC       the same, in the order of time

@@ -89,6 +89,9 @@ func (c *Catalog) FinalizeFeature(ctx context.Context, name string) error {
 		if level > c.Level() {
 			ops = append(ops, Op{Key: keyLevel, Value: encodeNumber(uint64(level))})
 		}
+		if name == FeatureSafeDefaults {
+			ops = append(ops, noteRetentionOfTables())
+		}
 		r, err := c.commitJournaled(ctx, Transaction{If: append(guard, unchanged(featureKey(name), 0, nil)...), Then: ops})
 		if err == nil && !r.Applied {
 			err = errRaced

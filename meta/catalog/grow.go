@@ -1,6 +1,7 @@
 package catalog
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -142,11 +143,12 @@ func (c *Catalog) Regrow(ctx context.Context, shards []ShardRow) error {
 }
 
 // addShards commits the rows of a stream's next shards, together with the change of its namespace's counts.
-func (c *Catalog) addShards(ctx context.Context, row StreamRow, added []ShardRow, inheritFence bool, counted Transaction) (StreamRow, error) {
+func (c *Catalog) addShards(ctx context.Context, row StreamRow, added []ShardRow, safeDefaults bool, counted Transaction) (StreamRow, error) {
 	next := row
 	next.Shards += uint32(len(added))
-	if inheritFence && row.Config.UnfencedFrom == 0 {
-		next.Config.UnfencedFrom = row.Shards
+	if safeDefaults {
+		next.Config.UnfencedFrom = cmp.Or(row.Config.UnfencedFrom, row.Shards)
+		next.Config.Growths = row.Config.Growths.with(row.Shards, meta.MicrosOf(c.opt.Now())+1)
 		next.Updated = max(row.Updated+1, meta.MicrosOf(c.opt.Now()))
 	}
 	if row.Config.Compact {

@@ -15,7 +15,7 @@ const dirRetentions = "retentions/"
 func (c StreamConfig) SameRetention(o StreamConfig) bool {
 	return c.RetentionAge == o.RetentionAge && c.RetentionBytes == o.RetentionBytes && c.RetentionRecords == o.RetentionRecords &&
 		c.UnlimitedAge == o.UnlimitedAge && c.UnlimitedBytes == o.UnlimitedBytes && c.KafkaRules == o.KafkaRules &&
-		c.Compact == o.Compact && c.CompactionLag == o.CompactionLag && c.DeleteRetention == o.DeleteRetention &&
+		c.Compact == o.Compact && c.Table == o.Table && c.CompactionLag == o.CompactionLag && c.DeleteRetention == o.DeleteRetention &&
 		(!c.Compact || c.Properties == o.Properties)
 }
 
@@ -27,8 +27,14 @@ func (c *Catalog) noteRetention(scope string, before, after StreamConfig) []Op {
 	return []Op{{Key: dirRetentions + scope, Value: encodeNumber(uint64(recoveryLevel))}}
 }
 
+// noteRetentionOfTables returns the operation that has all tables woken. Those that went into hibernation
+// without a maximum compaction lag have no time to wake for it.
+func noteRetentionOfTables() Op {
+	return Op{Key: dirRetentions, Value: encodeNumber(uint64(safeDefaultsLevel))}
+}
+
 // ApplyRetentions calls apply for streams whose retention has changed, and forgets each change for
-// which that succeeds. A name without a stream stands for a namespace.
+// which that succeeds. A name without a stream stands for a namespace, and the zero name for all tables.
 func (c *Catalog) ApplyRetentions(ctx context.Context, apply func(context.Context, meta.StreamName) error) error {
 	items, _, failed := readAll(ctx, c.kv, dirRetentions)
 	for _, kv := range items {

@@ -356,6 +356,7 @@ func (c *Catalog) UpdateStream(ctx context.Context, n meta.StreamName, cfg Strea
 		cfg.Migration = row.Config.Migration
 		cfg.UnfencedFrom = row.Config.UnfencedFrom
 		cfg.CopyOf = row.Config.CopyOf
+		cfg.Growths = row.Config.Growths
 		cfg.Ancestors = row.Config.Ancestors
 		if err == nil {
 			err = cmp.Or(cfg.validateFeed(), cfg.validateCompaction())

@@ -45,7 +45,7 @@ func (d *Decoder) Writer() (w Writer) {
 
 // NotePayload is what an append changes besides the records.
 //
-//	u8 with batch | u8 close | 16 bytes writer | u64 epoch | u64 sequence | u16 length, stream sequence
+//	u8 flags: 1 with batch, 2 keep displaced | u8 close | 16 bytes writer | u64 epoch | u64 sequence | u16 length, stream sequence
 type NotePayload struct {
 	// WithBatch says that the note takes effect with the next entry if that is a batch, and otherwise
 	// never. The two are therefore atomic. A note without it takes effect by itself.
@@ -53,7 +53,14 @@ type NotePayload struct {
 	Close     bool // No batch follows, in any epoch.
 	Writer    Writer
 	StreamSeq string // Replaces the shard's stream sequence, unless it is empty.
+	// KeepDisplaced makes the shard remember the writer whose place in a full table this one takes. It needs format level 6.
+	KeepDisplaced bool
 }
+
+const (
+	noteWithBatch     = 1
+	noteKeepDisplaced = 2
+)
 
 // HasWriter reports whether the note names a writer.
 func (p *NotePayload) HasWriter() bool { return p.Writer.ID != WriterID{} }
@@ -65,7 +72,10 @@ func (p *NotePayload) Size() int { return 2 + WriterSize + 2 + len(p.StreamSeq) 
 func (p *NotePayload) AppendTo(b []byte) []byte {
 	var flags [2]byte
 	if p.WithBatch {
-		flags[0] = 1
+		flags[0] |= noteWithBatch
+	}
+	if p.KeepDisplaced {
+		flags[0] |= noteKeepDisplaced
 	}
 	if p.Close {
 		flags[1] = 1
@@ -75,7 +85,14 @@ func (p *NotePayload) AppendTo(b []byte) []byte {
 
 // NotePayload takes a [NotePayload].
 func (d *Decoder) NotePayload() *NotePayload {
-	return &NotePayload{WithBatch: d.Bool(), Close: d.Bool(), Writer: d.Writer(), StreamSeq: d.String16(MaxStreamSeq)}
+	flags := d.U8()
+	if flags&^(noteWithBatch|noteKeepDisplaced) != 0 {
+		d.Fail("the note has the unknown flags %#x", flags)
+	}
+	return &NotePayload{
+		WithBatch: flags&noteWithBatch != 0, KeepDisplaced: flags&noteKeepDisplaced != 0,
+		Close: d.Bool(), Writer: d.Writer(), StreamSeq: d.String16(MaxStreamSeq),
+	}
 }
 
 // DecodeNote reads the payload of a [Note] entry. Errors are meta.ErrCorrupt.

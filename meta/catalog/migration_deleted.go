@@ -1,0 +1,36 @@
+package catalog
+
+import (
+	"context"
+
+	"github.com/varve-io/varve/meta"
+)
+
+// dirDeletedCopies has a [deletedCopy] for each name of which a copy from Kafka was deleted. Unlike a tombstone,
+// it is never folded.
+const dirDeletedCopies = "deleted-copies/"
+
+// deletedCopy is the last deleted copy of a name.
+type deletedCopy struct {
+	Incarnation meta.Incarnation `json:"incarnation"`
+	Promoted    bool             `json:"promoted,omitempty"`
+}
+
+// noteDeletedCopy returns the operations that record the deletion of a copy.
+func (c *Catalog) noteDeletedCopy(row StreamRow) []Op {
+	if !c.Enabled(FeatureSafeDefaults) {
+		return nil
+	}
+	return []Op{putRow(dirDeletedCopies+row.Name.Escaped(), deletedCopy{row.Incarnation, row.Config.Migration.Promoted})}
+}
+
+// WasDeleted reports whether the last deleted stream of a name may have been a promoted copy. A tombstone does not say
+// what it stands for, so that holds for every stream except a copy that is known to have been unfinished.
+func (m Migrations) WasDeleted(ctx context.Context, name meta.StreamName) (bool, error) {
+	tombstone, err := m.c.Tombstone(ctx, name)
+	if err != nil {
+		return false, err
+	}
+	last, _, err := getRow[deletedCopy](ctx, m.c, dirDeletedCopies+name.Escaped())
+	return last.Promoted || tombstone.Through > last.Incarnation, err
+}
