@@ -127,12 +127,23 @@ func (b *Broker) RetentionChanged(namespace string) {
 	})
 }
 
-// expireHibernating makes the hibernating shards of a stream or a namespace due for their retention. It notifies
-// scheduled as it goes.
+// retentionHasChanged reports whether a change in a scope concerns one of its streams.
+func retentionHasChanged(scope meta.StreamName, st *Stream) bool {
+	switch {
+	case scope.Namespace == "":
+		return st.Config.Table
+	case scope.Name == "" && st.Config.Compact: // Such a stream inherits none.
+		return false
+	}
+	return archive.RemovesRecords(st.Effective)
+}
+
+// expireHibernating makes the hibernating shards of a stream, of a namespace or, with the zero scope, of all tables due
+// for their retention. It notifies scheduled as it goes.
 func (b *Broker) expireHibernating(ctx context.Context, scope meta.StreamName, scheduled chan<- struct{}) error {
 	shards, began := 0, b.opts.Now()
 	return b.streams.Each(ctx, scope, func(st *Stream) error {
-		if !archive.RemovesRecords(st.Effective) || scope.Name == "" && st.Config.Compact { // Such a stream inherits none.
+		if !retentionHasChanged(scope, st) {
 			return nil
 		}
 		rows, err := b.opts.Catalog.Shards(ctx, st.StreamRow)

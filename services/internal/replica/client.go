@@ -54,7 +54,7 @@ type table struct {
 	// evicted is the append time of the newest batch whose producer was evicted with [entry.EvictPayload.NoteTime], or 0.
 	evicted meta.Micros
 
-	writerList *[]writer // nil without writers, which bytes does not count
+	writerList *writerList // nil without writers, which bytes does not count
 }
 
 func (t *table) search(id int64) (int, bool) {
@@ -112,6 +112,8 @@ func (t *table) clone() table {
 		k.batches = slices.Clone(c.batches)
 		n.clients[i] = &k
 	}
-	n.setWriters(slices.Clone(t.writers()))
+	if list := t.writerList; list != nil {
+		n.writerList = &writerList{recent: slices.Clone(list.recent), earlier: slices.Clone(list.earlier)}
+	}
 	return n
 }

@@ -139,8 +139,9 @@
 // note is void. The two are therefore atomic wherever the log is cut, and a batch keeps its format.
 // A final close without records is a note that takes effect by itself.
 //
-// The state has the epoch and the last sequence of the 2048 writers that appended last. After the
-// final close, only batches are refused: trims, positions and marks go on.
+// The state has the epoch and the last sequence of the 2048 writers that appended last, and in a short
+// form those of the [earlierWriters] that they displaced. After the final close,
+// only batches are refused: trims, positions and marks go on.
 //
 // # Positions of groups
 //

@@ -223,6 +223,6 @@ func (d *Durable) View() View {
 		ArchivedEnd: d.state.archived, Archived: d.state.archivedOff, Droppable: d.first(), Marks: len(d.state.marks),
 		Producers: len(d.state.table.clients), Placed: max(d.state.table.placed, d.tail.told, d.tail.noted().closedAt, d.tail.transactions.Changed()),
 		Token: d.tail.token != "", Strict: d.tail.strict,
-		StateBytes: d.state.table.bytes + writerSize*len(d.state.table.writers()) + d.state.transactions.Bytes(),
+		StateBytes: d.state.table.bytes + writerSize*len(d.state.table.writers()) + len(d.state.table.earlierWriters()) + d.state.transactions.Bytes(),
 	}
 }

@@ -82,7 +82,7 @@ func (p *point) applyNotes(it *item) {
 func (it *item) ofWriter() bool { return it.note != nil && it.note.HasWriter() }
 
 const (
-	// maxWriters is the most writers that a shard remembers. They take at most 80 KiB of the space
+	// maxWriters is the most writers that a shard remembers in full. They take at most 80 KiB of the space
 	// that producers and groups leave in an archive mark.
 	maxWriters = 2048
 	writerSize = entry.WriterSize + 8
@@ -94,17 +94,26 @@ type writer struct {
 	lsn meta.LSN
 }
 
-// writers returns the table's writers, sorted by id.
+// writerList has the writers of a table. A writer is in at most one of its parts.
+type writerList struct {
+	recent  []writer // Sorted by id, and never empty.
+	earlier earlierWriters
+}
+
+// writers returns the table's recent writers, sorted by id.
 func (t *table) writers() []writer {
 	if t.writerList == nil {
 		return nil
 	}
-	return *t.writerList
+	return t.writerList.recent
 }
 
-func (t *table) setWriters(list []writer) {
-	if t.writerList = nil; len(list) > 0 {
-		t.writerList = new(list)
+// setWriters replaces both parts of the list. The earlier writers go with the last recent one: a salvage that
+// keeps no recent writer cannot tell which of their requests it has kept.
+func (t *table) setWriters(recent []writer, earlier earlierWriters) {
+	t.writerList = nil
+	if len(recent) > 0 {
+		t.writerList = &writerList{recent, earlier}
 	}
 }
 
@@ -112,20 +121,24 @@ func searchWriters(list []writer, id entry.WriterID) (int, bool) {
 	return slices.BinarySearchFunc(list, id, func(w writer, id entry.WriterID) int { return bytes.Compare(w.ID[:], id[:]) })
 }
 
-// storeWriter records a committed request. A full table forgets the writer that has been silent longest.
-func (t *table) storeWriter(w writer) {
+// storeWriter records a committed request. In a full table, it displaces the writer that has been silent longest.
+func (t *table) storeWriter(w writer, keepDisplaced bool) {
 	list := t.writers()
 	i, known := searchWriters(list, w.ID)
 	if known {
 		list[i] = w
 		return
 	}
+	earlier := t.earlierWriters().without(w.ID)
 	if list = slices.Insert(list, i, w); len(list) > maxWriters {
 		oldest := slices.MinFunc(list, func(a, b writer) int { return cmp.Compare(a.lsn, b.lsn) })
 		i, _ = searchWriters(list, oldest.ID)
 		list = slices.Delete(list, i, i+1)
+		if keepDisplaced {
+			earlier = earlier.with(oldest.Writer)
+		}
 	}
-	t.setWriters(list)
+	t.setWriters(list, earlier)
 }
 
 // lastRequest returns a writer's last request at the end of the log.
@@ -137,15 +150,24 @@ func (d *Durable) lastRequest(id entry.WriterID) (entry.Writer, bool) {
 	if i, known := searchWriters(list, id); known {
 		return list[i].Writer, true
 	}
-	return entry.Writer{}, false
+	last, _, size := d.state.table.earlierWriters().find(id)
+	return last, size > 0
 }
 
 // hasNotes reports whether the state needs the version withNotes.
 func (s *State) hasNotes() bool { return s.notes != nil || s.table.writerList != nil }
 
+// The flags with which the notes of a state begin.
+const (
+	hasWaitingNote    = 1
+	hasEarlierWriters = 2 // It needs format level 6. They follow the other writers, after their length as a u32.
+)
+
 func (s *State) appendNotes(b []byte) []byte {
 	le, n := binary.LittleEndian, s.noted()
-	if b = append(b, bit(n.waiting != nil)); n.waiting != nil {
+	earlier := s.table.earlierWriters()
+	b = append(b, hasWaitingNote*bit(n.waiting != nil)|hasEarlierWriters*bit(len(earlier) > 0))
+	if n.waiting != nil {
 		b = n.waiting.AppendTo(b)
 	}
 	b = entry.AppendString16(b, n.streamSeq)
@@ -154,12 +176,19 @@ func (s *State) appendNotes(b []byte) []byte {
 	for _, w := range s.table.writers() {
 		b = le.AppendUint64(w.AppendTo(b), uint64(w.lsn))
 	}
+	if len(earlier) > 0 {
+		b = append(le.AppendUint32(b, uint32(len(earlier))), earlier...)
+	}
 	return b
 }
 
 func (s *State) decodeNotes(d *entry.Decoder) {
 	var n notes
-	if d.Bool() {
+	flags := d.U8()
+	if flags&^(hasWaitingNote|hasEarlierWriters) != 0 {
+		d.Fail("the notes have the unknown flags %#x", flags)
+	}
+	if flags&hasWaitingNote != 0 {
 		n.waiting = d.NotePayload()
 	}
 	n.streamSeq, n.closedAt, n.closer = d.String16(entry.MaxStreamSeq), meta.LSN(d.U64()), d.Writer()
@@ -172,8 +201,15 @@ func (s *State) decodeNotes(d *entry.Decoder) {
 		}
 		list[i], before = w, w.ID
 	}
+	var earlier earlierWriters
+	if flags&hasEarlierWriters != 0 {
+		earlier = decodeEarlierWriters(d)
+	}
+	if len(earlier) > 0 && len(list) == 0 {
+		d.Fail("the state has earlier writers, but no recent one")
+	}
 	s.setNotes(n)
-	s.table.setWriters(list)
+	s.table.setWriters(list, earlier)
 	if !s.hasNotes() || n.closedAt > s.lsn || n.waiting != nil && !n.waiting.WithBatch {
 		d.Fail("the notes do not fit a log that ends at LSN %d", s.lsn)
 	}
@@ -192,5 +228,6 @@ func (s *State) salvageNotes(lsn meta.LSN, next meta.Offset) {
 		n.closedAt, n.closer = 0, entry.Writer{}
 	}
 	s.setNotes(n)
-	s.table.setWriters(slices.DeleteFunc(s.table.writers(), func(w writer) bool { return w.lsn > lsn || s.next < next }))
+	kept := slices.DeleteFunc(s.table.writers(), func(w writer) bool { return w.lsn > lsn || s.next < next })
+	s.table.setWriters(kept, s.table.earlierWriters())
 }

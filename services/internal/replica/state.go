@@ -143,8 +143,9 @@ func (s *State) apply(it *item) {
 		}
 	}
 	if it.ofWriter() {
-		s.table.storeWriter(writer{it.note.Writer, it.lsn})
+		s.table.storeWriter(writer{it.note.Writer, it.lsn}, it.note.KeepDisplaced)
 	}
+	s.table.fitEarlierWriters()
 	if step := max(s.expiry/sweeps, 1); before/step != s.age/step {
 		s.table.expire(s.age, s.expiry, s.transactions)
 	}

@@ -94,6 +94,7 @@ func (s Records) noteOf(ctx context.Context, r *AppendRequest) (*entry.NotePaylo
 		return nil, meta.Invalidf("the writer's id is empty: choose any name that identifies the producer")
 	case w != nil:
 		note.Writer = entry.Writer{ID: entry.NewWriterID(w.ID), Epoch: w.Epoch, Seq: w.Seq}
+		note.KeepDisplaced = s.catalog.Enabled(catalog.FeatureSafeDefaults)
 	}
 	return note, s.catalog.Require(ctx, catalog.FeatureHTTP, "closing a stream, or an append with a writer or a stream sequence")
 }

@@ -66,7 +66,7 @@ func (p *Plan) rowsOf(streams []*Stream) (all []catalog.StreamShards) {
 			if age > 0 && sh.Oldest > 0 {
 				row.NextExpiry = sh.Oldest + meta.Micros(age.Microseconds()) + 1
 			}
-			if row.State == catalog.ShardHibernating && s.Row.Config.MaxCompactionLag() != 0 {
+			if row.State == catalog.ShardHibernating && s.Row.Config.HasCompactionDeadline() {
 				row.NextExpiry = 1 // It is woken at once, and plans its compaction.
 			}
 			rows.Shards = append(rows.Shards, row)

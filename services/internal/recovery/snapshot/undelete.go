@@ -294,7 +294,7 @@ func (s *Service) publish(ctx context.Context, source catalog.StreamShards, targ
 		}
 		// A conflict means that another broker got the same request and has finished first.
 		filled, err := s.opts.Catalog.Filled(ctx, to, lineage, epoch, base)
-		if err == nil && (hasFeed || target.Config.MaxCompactionLag() != 0) {
+		if err == nil && (hasFeed || target.Config.HasCompactionDeadline()) {
 			err = s.opts.Catalog.ExpireAt(ctx, filled, 1) // It is woken at once, to copy to its feeds and to plan its compaction.
 		}
 		if err != nil && !errors.Is(err, meta.ErrConflict) {
