@@ -46,6 +46,8 @@ type Options struct {
 	Ping time.Duration
 	// ConnectTimeout bounds how long a session may take to open. Default 10 s.
 	ConnectTimeout time.Duration
+	// CloseTimeout bounds how long [Client.Close] waits for queued records to be stored. Default 10 s.
+	CloseTimeout time.Duration
 	// Heartbeat is how often the server is to show that a waiting read session
 	// lives, 1 s to 60 s; after three of them without a sign the session is made
 	// anew. Default 5 s.
@@ -80,6 +82,7 @@ func (o Options) withDefaults() Options {
 		{&o.MaxBackoff, 5 * time.Second},
 		{&o.Ping, 10 * time.Second},
 		{&o.ConnectTimeout, 10 * time.Second},
+		{&o.CloseTimeout, 10 * time.Second},
 		{&o.Heartbeat, 5 * time.Second},
 	} {
 		if *d.v <= 0 {
@@ -115,6 +118,7 @@ type Client struct {
 	closed    bool
 	endpoints map[target]*endpoint
 
+	lanes       runningLanes
 	losses      losses
 	transactors transactors
 }
@@ -155,13 +159,14 @@ func baseURL(s string) (string, error) {
 	return u.Scheme + "://" + u.Host, nil
 }
 
-// Close stops all producers and reads and waits for their goroutines. It does not wait for
-// the server: call [Producer.Close] first to deliver a producer's queued records.
+// Close flushes all producers, for at most [Options.CloseTimeout]. It then stops them and all reads,
+// and waits for their goroutines.
 //
 // If Close drops records that were not acknowledged, it returns an [ErrClosed] error that
 // says how many. It also returns the failure of a record that was appended without a
 // callback, unless [Producer.Flush] or [Producer.Close] has reported it.
 func (c *Client) Close() error {
+	c.flushProducers()
 	c.mu.Lock()
 	c.closed = true
 	c.mu.Unlock()

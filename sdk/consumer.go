@@ -31,6 +31,9 @@ type GroupOptions struct {
 	// Start says where to begin in a shard in which the group has no position: [FromStart], which
 	// is the default, [FromTail], [FromLast] or [FromTime].
 	Start ReadOption
+	// SkipTrimmed lets the member continue after records that a trim or the retention deleted before the group read
+	// them. OnError is told of those. Otherwise [Group.Records] yields an [ErrOffsetOutOfRange], and the shard waits.
+	SkipTrimmed bool
 	// ManualCommit turns automatic commits off. Call [Group.Commit] instead.
 	ManualCommit bool
 	// CommitInterval is the time between two automatic commits. The default is 1 s.
@@ -56,14 +59,15 @@ type GroupOptions struct {
 	// stream was deleted. Commits for them fail. If OnLost is nil, OnRevoked is called instead.
 	OnLost func(ctx context.Context, shards []Shard)
 	// OnError is told of problems that the member recovers from: a failed automatic commit, a shard
-	// that it cannot open yet, its own expiry ([ErrUnknownMember]), and records that were trimmed
-	// before the group read them ([ErrOffsetOutOfRange]). Unlike the other hooks it may run in any
+	// that it cannot open yet, its own expiry ([ErrUnknownMember]), and the records that
+	// SkipTrimmed has passed ([ErrOffsetOutOfRange]). Unlike the other hooks it may run in any
 	// goroutine, and it must not block.
 	OnError func(error)
 }
 
 // Group is one member of a consumer group. The members share the shards of their streams: each
-// shard has one owner at a time, and its records arrive in order and at least once.
+// shard has one owner at a time, and its records arrive in order and at least once. After a stream has
+// gained shards, the group finishes the older records of a key before it gets the newer ones.
 type Group struct {
 	client  *Client
 	name    string // With the namespace, like the streams.
@@ -127,7 +131,7 @@ func groupName(stream, name string) string {
 //
 // Failures of brokers and of the network are retried. If the member's session may have ended, it
 // yields nothing until the group has confirmed it, or joins again. An error about one stream or
-// shard, such as [ErrStreamDeleted] or [ErrCorrupt], does not end the iteration while there is
+// shard, such as [ErrStreamDeleted] or [ErrOffsetOutOfRange], does not end the iteration while there is
 // something else to read, so a caller may log it and continue. Any other error is the last value.
 func (g *Group) Records(ctx context.Context) iter.Seq2[GroupRecord, error] {
 	return func(yield func(GroupRecord, error) bool) {

@@ -29,6 +29,7 @@ const (
 func (m *member) run(ctx context.Context, yield func(GroupRecord, error) bool) error {
 	generation := m.assignment.GetGeneration()
 	m.tasks.Go(func() { m.keepAlive(generation) })
+	m.tasks.Go(m.keepReporting)
 	if !m.group.options.ManualCommit {
 		m.tasks.Go(m.keepCommitting)
 	}

@@ -48,6 +48,7 @@ type member struct {
 	attention atomic.Bool  // Something has changed since the last call of reconcile.
 	wake      chan struct{}
 	batches   chan shardBatch
+	ordered   chan struct{} // A shard has become ordered.
 
 	mu         sync.Mutex
 	assignment *varvev1.GroupMember  // The newest one.
@@ -60,6 +61,7 @@ func (g *Group) join(ctx context.Context, s *subscription) (*member, error) {
 	m := &member{
 		group: g, id: strings.ToLower(rand.Text()[:16]), joined: slices.Clone(s.streams), subscription: s, began: time.Now(),
 		wake: make(chan struct{}, 1), batches: make(chan shardBatch), shards: map[grant]*ownedShard{},
+		ordered: make(chan struct{}, 1),
 	}
 	var sent time.Duration
 	r, err := call(ctx, g.client, "join group "+g.name, always, &varvev1.JoinGroupRequest{
@@ -109,6 +111,7 @@ func (m *member) heartbeat(ctx context.Context, r *varvev1.HeartbeatRequest) (_ 
 	r.Group, r.Streams, r.Member = m.group.name, m.joined, m.id
 	out, err := call(ctx, m.group.client, "send a heartbeat to group "+m.group.name, always, r,
 		func(e *endpoint, ctx context.Context, r *varvev1.HeartbeatRequest) (*varvev1.HeartbeatResponse, error) {
+			r.Finished, _ = m.finished()
 			sent = time.Since(m.began)
 			return e.consumers.Heartbeat(ctx, r)
 		})

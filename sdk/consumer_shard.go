@@ -53,6 +53,7 @@ type ownedShard struct {
 	lineage   atomic.Uint64 // Of that record, or of a later one.
 	committed atomic.Uint64
 	rewound   atomic.Bool  // A transaction has failed, so a later commit would skip its records.
+	ordered   atomic.Bool  // The server may hold back records of its stream; see consumer_order.go.
 	busy      atomic.Int32 // The transactions that have asked for the shard since one last succeeded.
 }
 
@@ -166,10 +167,12 @@ func (s *ownedShard) reader(options ...ReadOption) *reader {
 	return &reader{client: s.member.group.client, o: o, shard: s.number}
 }
 
-// follow reads from a position for ever. It skips records that have been trimmed, and reports that.
+// follow reads from a position for ever. It fails at records that have been trimmed, or skips and reports them.
 func (s *ownedShard) follow(ctx context.Context, from Position) error {
 	for {
 		r := s.reader(FromPosition(from), Follow())
+		r.o.member = &varvev1.GroupReader{Group: s.member.group.name, Member: s.member.id}
+		r.ordered = s.noteOrdered
 		s.connect(ctx, r)
 		err := r.run(ctx)
 		if r.resolved {
@@ -180,7 +183,12 @@ func (s *ownedShard) follow(ctx context.Context, from Position) error {
 			return err
 		}
 		start, g := e.Detail.GetOffsetOutOfRange().GetStart(), s.member.group
-		e.Detail.Message = fmt.Sprintf("the records at offsets %d to %d were trimmed before group %s read them; it continues at offset %d", from.Offset, start-1, g.name, start)
+		e.Detail.Message = fmt.Sprintf("the records at offsets %d to %d were trimmed before group %s read them", from.Offset, start-1, g.name)
+		if !g.options.SkipTrimmed {
+			e.Detail.Message += "; to continue without them, use the option SkipTrimmed, or `varve consume --skip-trimmed`"
+			return e
+		}
+		e.Detail.Message += fmt.Sprintf("; it continues at offset %d", start)
 		g.options.OnError(e)
 		from.Offset = start
 	}

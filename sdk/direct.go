@@ -43,7 +43,7 @@ type direct struct {
 
 // far reports whether a page leaves enough to read for the question where it lies.
 func (r *reader) far(p *varvev1.ReadResponse) bool {
-	return !r.o.relayed && r.bytes >= max(r.direct.after, directAfter) && len(p.GetBatches()) > 0 &&
+	return !r.o.relayed && !p.GetOrdered() && r.bytes >= max(r.direct.after, directAfter) && len(p.GetBatches()) > 0 &&
 		(p.Tail == nil || p.GetTail() > p.GetNextOffset()) &&
 		(!r.o.counted || r.o.count > 2*r.count) && (r.o.bytes == 0 || r.o.bytes > 2*r.bytes)
 }

@@ -701,7 +701,7 @@ func (f *fake) ReadSession(ctx context.Context, request *varvev1.ReadSessionRequ
 func quick() Options {
 	return Options{
 		MinBackoff: time.Millisecond, MaxBackoff: 20 * time.Millisecond, Heartbeat: 50 * time.Millisecond,
-		ConnectTimeout: 5 * time.Second, Ping: 5 * time.Second,
+		ConnectTimeout: 5 * time.Second, Ping: 5 * time.Second, CloseTimeout: 100 * time.Millisecond,
 	}
 }
 

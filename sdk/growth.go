@@ -16,8 +16,8 @@ const maxShards = 256
 // nothing if the stream has that number already. An incarnation other than 0 restricts the call to
 // that incarnation. A compacted stream cannot grow.
 //
-// No record moves, but most keys hash to other shards afterwards, so the records of a key are not
-// ordered across the change. Running producers, reads, groups and queues begin to use the new shards.
+// No record moves, but most keys hash to other shards afterwards. A [Group] finishes the older records of
+// a key first. Running producers, reads, groups and queues begin to use the new shards.
 func (c *Client) GrowStream(ctx context.Context, stream string, shards uint32, incarnation uint64) (*Stream, error) {
 	r, err := call(ctx, c, "add shards to "+stream, always, &varvev1.GrowStreamRequest{Stream: fullName(stream), Incarnation: optional(incarnation), Shards: shards},
 		func(e *endpoint, ctx context.Context, r *varvev1.GrowStreamRequest) (*varvev1.GrowStreamResponse, error) {
@@ -58,6 +58,9 @@ func (p *Producer) checkLayout(l *lane, opened *varvev1.AppendSessionOpened) err
 
 // noteShards takes the number of shards from an answer in a lane's session.
 func (l *lane) noteShards(s *session, shards uint32) {
+	if l.p.silent.Load() {
+		l.p.silent.Store(false)
+	}
 	if shards <= s.opened.GetShards() {
 		return
 	}
@@ -72,9 +75,16 @@ func (p *Producer) addLanes(to *layout, shards uint32) {
 	for p.layout == to && !p.closed && len(p.lanes) < int(to.shards) {
 		l := newLane(p, uint32(len(p.lanes)), to)
 		p.done.Add(1)
-		if p.client.start(func() { defer p.done.Done(); l.run(p.ctx) }) {
+		p.client.lanes.add(l)
+		run := func() {
+			defer p.done.Done()
+			defer p.client.lanes.remove(l)
+			l.run(p.ctx)
+		}
+		if p.client.start(run) {
 			p.lanes, p.all = append(p.lanes, l), append(p.all, l)
 		} else {
+			p.client.lanes.remove(l)
 			p.done.Done()
 			p.closed = true // so is the client
 		}
@@ -91,6 +101,24 @@ func (p *Producer) recount(ctx context.Context, l *lane) {
 	if opened, err := p.ask(ctx, time.Now()); err == nil && p.checkLayout(l, opened) != nil {
 		p.forget(l)
 	}
+}
+
+// prepareForKey precedes a record whose key chooses one of the lanes. Before the first use of added shards, it waits for
+// the records that were divided among fewer, which could otherwise be stored after later ones of their keys.
+func (p *Producer) prepareForKey(ctx context.Context, lanes []*lane) error {
+	if p.silent.Load() && p.silent.Swap(false) {
+		p.recount(ctx, lanes[0])
+		return errRetired // The caller looks for the lanes again.
+	}
+	divided := int(p.divided.Load())
+	if divided == len(lanes) {
+		return nil
+	}
+	if err := flushLanes(ctx, lanes[:min(divided, len(lanes))]); err != nil {
+		return &Error{Op: p.op(), Applied: AppliedNo, Err: fmt.Errorf("stopped waiting for the records from before the stream gained shards: %w", p.explain(err))}
+	}
+	p.divided.Store(uint32(len(lanes)))
+	return nil
 }
 
 // forNewShard returns the options for a shard that the stream gained during the read. All of its

@@ -150,6 +150,7 @@ func (l *lane) pump(ctx context.Context, s *session, route *route) *Error {
 		}
 		left := l.p.o.IdleTimeout - time.Since(l.answered)
 		if l.empty() && (l.isRetired() || left <= 0) {
+			l.p.silent.Store(true)
 			return nil
 		}
 		idle.Reset(cmp.Or(max(left, 0), l.p.o.IdleTimeout))

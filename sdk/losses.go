@@ -55,7 +55,7 @@ func (s *losses) take() error {
 			count = "1 record"
 		}
 		e := &Error{Op: "close client", Applied: AppliedNo, Err: fmt.Errorf(
-			"dropped %s that the server had not acknowledged; call Producer.Close first to deliver queued records: %w", count, ErrClosed)}
+			"dropped %s that the server had not acknowledged in time; to wait longer, raise Options.CloseTimeout: %w", count, ErrClosed)}
 		if s.inDoubt {
 			e.Applied = AppliedUnknown
 		}

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"golang.org/x/sync/semaphore"
@@ -123,7 +124,7 @@ const (
 // that the caller does not know of. Appends after that start afresh.
 //
 // When the stream gains shards, the producer learns of it with an acknowledgement, and divides
-// later records among all shards.
+// later records among all shards. It stores them after the earlier records of their keys.
 type Producer struct {
 	client *Client
 	stream string
@@ -133,6 +134,9 @@ type Producer struct {
 	ctx    context.Context // ends when Close gives up, or with the client
 	cancel context.CancelCauseFunc
 	done   sync.WaitGroup // lanes
+
+	divided atomic.Uint32 // The number of lanes among which the last key was divided.
+	silent  atomic.Bool   // A session has ended for lack of records since the last answer, so the number may be old.
 
 	mu       sync.Mutex
 	closed   bool
@@ -202,6 +206,9 @@ func (p *Producer) AppendAsync(ctx context.Context, r Record, done func(Position
 	var since time.Time
 	for recounted := false; ; {
 		lanes, err := p.open(ctx, &since)
+		if err == nil && r.Key != nil && p.o.Partitioner == ByKey && p.o.Shard == nil {
+			err = p.prepareForKey(ctx, lanes)
+		}
 		var l *lane
 		if err == nil {
 			// Unless the number of shards was just asked for, the stream may have gained this one.
@@ -345,13 +352,8 @@ func (p *Producer) Flush(ctx context.Context) error {
 	p.mu.Lock()
 	lanes := append([]*lane(nil), p.all...)
 	p.mu.Unlock()
-	for _, l := range lanes {
-		l.flush()
-	}
-	for _, l := range lanes {
-		if err := l.flushed(ctx); err != nil {
-			return &Error{Op: p.op(), Err: fmt.Errorf("flush: %w", p.explain(err))}
-		}
+	if err := flushLanes(ctx, lanes); err != nil {
+		return &Error{Op: p.op(), Err: fmt.Errorf("flush: %w", p.explain(err))}
 	}
 	return p.client.losses.takeFailure(p)
 }

@@ -38,18 +38,19 @@ type reading struct {
 	clamp       bool
 	relayed     bool
 	reuse       bool
-	finite      bool // end after the last record of a closed shard
+	finite      bool                 // end after the last record of a closed shard
+	member      *varvev1.GroupReader // nil unless the read is that of a group
 	bad         error
 }
 
-// FromStart reads from the first record that there is.
+// FromStart reads from the first record that there is. This is the default.
 func FromStart() ReadOption {
 	return func(r *reading) {
 		r.from(func(q *varvev1.ReadRequest) { q.Start = &varvev1.ReadRequest_FromStart{FromStart: true} })
 	}
 }
 
-// FromTail reads what is appended from now on. This is the default. A shard that cannot be
+// FromTail reads what is appended from now on. A shard that cannot be
 // opened at once begins, when it can, where its tail was at the start of the read. A shard with an
 // open transaction begins at that transaction's first record.
 func FromTail() ReadOption {
@@ -165,7 +166,7 @@ func (r *reading) from(start func(*varvev1.ReadRequest)) {
 }
 
 // Read yields the records of a stream. Those of one shard arrive in order, and those of
-// different shards are interleaved. It starts at the tail and stops at the tail unless told otherwise.
+// different shards are interleaved. It starts at the first record and stops at the tail unless told otherwise.
 //
 // A read of all shards also reads those that the stream gains meanwhile.
 // It ends without an error after the last record of a closed stream.
@@ -182,10 +183,9 @@ func (c *Client) Read(ctx context.Context, stream string, options ...ReadOption)
 		for _, option := range options {
 			option(&o)
 		}
-		if o.positions != nil && o.start == nil {
+		if o.start == nil {
 			FromStart()(&o)
 		}
-		o.relative = o.relative || o.start == nil
 		if o.bad != nil {
 			yield(Record{}, o.bad)
 			return

@@ -78,7 +78,7 @@ func TestReadRanges(t *testing.T) {
 		from, to uint64
 	}{
 		"start":             {[]ReadOption{FromStart()}, 3, 100},
-		"tail by default":   {nil, 0, 0},
+		"start by default":  {nil, 3, 100},
 		"tail":              {[]ReadOption{FromTail()}, 0, 0},
 		"offset in a batch": {[]ReadOption{FromOffset(17)}, 17, 100},
 		"offset at a batch": {[]ReadOption{FromOffset(14)}, 14, 100},

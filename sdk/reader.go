@@ -30,6 +30,8 @@ type reader struct {
 	opened func(*varvev1.ReadResponse) error // on the first page, if not nil
 	// counted, if not nil, is given the stream's number of shards before each page is taken.
 	counted func(shards uint32) error
+	// ordered, if not nil, is given that field of each page.
+	ordered func(bool)
 	each    func(*Record) error
 	after   func() error // each batch, if not nil
 	// whole, if not nil, is given each uncompressed batch in place of its records.
@@ -119,6 +121,7 @@ func (r *reader) request() *varvev1.ReadSessionRequest {
 		Incarnation: optional(r.o.incarnation), Lineage: optional(r.o.lineage), Format: varvev1.Format_FORMAT_BATCHES, AllowGaps: true,
 		LargeBatches:   true,
 		StopWhenClosed: r.o.finite,
+		Reader:         r.o.member,
 	}
 	if r.incarnation != 0 {
 		q.Incarnation = &r.incarnation
@@ -258,6 +261,9 @@ func (r *reader) page(p *varvev1.ReadResponse) (done bool, err error) {
 	if p.GetIncarnation() != r.incarnation || p.GetLineage() != r.lineage {
 		return true, &Error{Op: r.op(), Applied: AppliedNo, Err: fmt.Errorf("%w: got records of incarnation %d, lineage %d; want incarnation %d, lineage %d",
 			ErrStreamDeleted, p.GetIncarnation(), p.GetLineage(), r.incarnation, r.lineage)}
+	}
+	if r.ordered != nil {
+		r.ordered(p.GetOrdered())
 	}
 	if r.counted != nil {
 		if err := r.counted(p.GetShards()); err != nil {

@@ -52,7 +52,7 @@ func TestReadOfChosenShardsAndPositions(t *testing.T) {
 		"mixed incarnations":          {options: []ReadOption{FromPositions(Position{Incarnation: 5}, Position{Shard: 1, Incarnation: 6})}, err: ErrInvalid},
 		"until an offset":             {options: []ReadOption{FromOffset(1), UntilOffset(3), InShard(2)}, want: "2.1 2.2"},
 		"follow until the tail":       {options: []ReadOption{FromOffset(3), UntilOffset(4), InShard(2), Follow()}, want: "2.3"},
-		"until before the start":      {options: []ReadOption{UntilOffset(2), InShard(2), Follow()}},
+		"until before the start":      {options: []ReadOption{FromTail(), UntilOffset(2), InShard(2), Follow()}},
 		"until in all shards":         {options: []ReadOption{FromStart(), UntilOffset(2)}, err: ErrInvalid},
 	} {
 		var got []string

@@ -372,7 +372,10 @@ type HeartbeatRequest struct {
 	Generation uint64 `protobuf:"varint,5,opt,name=generation,proto3" json:"generation,omitempty"`
 	// How long to delay the response while that generation is current. It is cut to a third
 	// of the session timeout, and to 30 s.
-	Wait          *durationpb.Duration `protobuf:"bytes,6,opt,name=wait,proto3" json:"wait,omitempty"`
+	Wait *durationpb.Duration `protobuf:"bytes,6,opt,name=wait,proto3" json:"wait,omitempty"`
+	// How far the member has processed the shards in which that is beyond its commit. Reads with a GroupReader then
+	// do not wait for the commit. It is not stored, so each heartbeat repeats it.
+	Finished      []*FinishedOffset `protobuf:"bytes,7,rep,name=finished,proto3" json:"finished,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -449,6 +452,68 @@ func (x *HeartbeatRequest) GetWait() *durationpb.Duration {
 	return nil
 }
 
+func (x *HeartbeatRequest) GetFinished() []*FinishedOffset {
+	if x != nil {
+		return x.Finished
+	}
+	return nil
+}
+
+// How far a member has processed one shard.
+type FinishedOffset struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The member's ownership of the shard.
+	Grant *ShardGrant `protobuf:"bytes,1,opt,name=grant,proto3" json:"grant,omitempty"`
+	// The offset after the last record that was processed.
+	Offset        uint64 `protobuf:"varint,2,opt,name=offset,proto3" json:"offset,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *FinishedOffset) Reset() {
+	*x = FinishedOffset{}
+	mi := &file_varve_v1_consumer_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *FinishedOffset) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*FinishedOffset) ProtoMessage() {}
+
+func (x *FinishedOffset) ProtoReflect() protoreflect.Message {
+	mi := &file_varve_v1_consumer_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use FinishedOffset.ProtoReflect.Descriptor instead.
+func (*FinishedOffset) Descriptor() ([]byte, []int) {
+	return file_varve_v1_consumer_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *FinishedOffset) GetGrant() *ShardGrant {
+	if x != nil {
+		return x.Grant
+	}
+	return nil
+}
+
+func (x *FinishedOffset) GetOffset() uint64 {
+	if x != nil {
+		return x.Offset
+	}
+	return 0
+}
+
 // The member's assignment.
 type HeartbeatResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -460,7 +525,7 @@ type HeartbeatResponse struct {
 
 func (x *HeartbeatResponse) Reset() {
 	*x = HeartbeatResponse{}
-	mi := &file_varve_v1_consumer_proto_msgTypes[5]
+	mi := &file_varve_v1_consumer_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -472,7 +537,7 @@ func (x *HeartbeatResponse) String() string {
 func (*HeartbeatResponse) ProtoMessage() {}
 
 func (x *HeartbeatResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_varve_v1_consumer_proto_msgTypes[5]
+	mi := &file_varve_v1_consumer_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -485,7 +550,7 @@ func (x *HeartbeatResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HeartbeatResponse.ProtoReflect.Descriptor instead.
 func (*HeartbeatResponse) Descriptor() ([]byte, []int) {
-	return file_varve_v1_consumer_proto_rawDescGZIP(), []int{5}
+	return file_varve_v1_consumer_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *HeartbeatResponse) GetMember() *GroupMember {
@@ -510,7 +575,7 @@ type LeaveGroupRequest struct {
 
 func (x *LeaveGroupRequest) Reset() {
 	*x = LeaveGroupRequest{}
-	mi := &file_varve_v1_consumer_proto_msgTypes[6]
+	mi := &file_varve_v1_consumer_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -522,7 +587,7 @@ func (x *LeaveGroupRequest) String() string {
 func (*LeaveGroupRequest) ProtoMessage() {}
 
 func (x *LeaveGroupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_varve_v1_consumer_proto_msgTypes[6]
+	mi := &file_varve_v1_consumer_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -535,7 +600,7 @@ func (x *LeaveGroupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaveGroupRequest.ProtoReflect.Descriptor instead.
 func (*LeaveGroupRequest) Descriptor() ([]byte, []int) {
-	return file_varve_v1_consumer_proto_rawDescGZIP(), []int{6}
+	return file_varve_v1_consumer_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *LeaveGroupRequest) GetGroup() string {
@@ -568,7 +633,7 @@ type LeaveGroupResponse struct {
 
 func (x *LeaveGroupResponse) Reset() {
 	*x = LeaveGroupResponse{}
-	mi := &file_varve_v1_consumer_proto_msgTypes[7]
+	mi := &file_varve_v1_consumer_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -580,7 +645,7 @@ func (x *LeaveGroupResponse) String() string {
 func (*LeaveGroupResponse) ProtoMessage() {}
 
 func (x *LeaveGroupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_varve_v1_consumer_proto_msgTypes[7]
+	mi := &file_varve_v1_consumer_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -593,7 +658,7 @@ func (x *LeaveGroupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaveGroupResponse.ProtoReflect.Descriptor instead.
 func (*LeaveGroupResponse) Descriptor() ([]byte, []int) {
-	return file_varve_v1_consumer_proto_rawDescGZIP(), []int{7}
+	return file_varve_v1_consumer_proto_rawDescGZIP(), []int{8}
 }
 
 // A member's progress in one stream.
@@ -619,7 +684,7 @@ type CommitShardsRequest struct {
 
 func (x *CommitShardsRequest) Reset() {
 	*x = CommitShardsRequest{}
-	mi := &file_varve_v1_consumer_proto_msgTypes[8]
+	mi := &file_varve_v1_consumer_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -631,7 +696,7 @@ func (x *CommitShardsRequest) String() string {
 func (*CommitShardsRequest) ProtoMessage() {}
 
 func (x *CommitShardsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_varve_v1_consumer_proto_msgTypes[8]
+	mi := &file_varve_v1_consumer_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -644,7 +709,7 @@ func (x *CommitShardsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommitShardsRequest.ProtoReflect.Descriptor instead.
 func (*CommitShardsRequest) Descriptor() ([]byte, []int) {
-	return file_varve_v1_consumer_proto_rawDescGZIP(), []int{8}
+	return file_varve_v1_consumer_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *CommitShardsRequest) GetGroup() string {
@@ -718,7 +783,7 @@ type ShardCommit struct {
 
 func (x *ShardCommit) Reset() {
 	*x = ShardCommit{}
-	mi := &file_varve_v1_consumer_proto_msgTypes[9]
+	mi := &file_varve_v1_consumer_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -730,7 +795,7 @@ func (x *ShardCommit) String() string {
 func (*ShardCommit) ProtoMessage() {}
 
 func (x *ShardCommit) ProtoReflect() protoreflect.Message {
-	mi := &file_varve_v1_consumer_proto_msgTypes[9]
+	mi := &file_varve_v1_consumer_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -743,7 +808,7 @@ func (x *ShardCommit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShardCommit.ProtoReflect.Descriptor instead.
 func (*ShardCommit) Descriptor() ([]byte, []int) {
-	return file_varve_v1_consumer_proto_rawDescGZIP(), []int{9}
+	return file_varve_v1_consumer_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *ShardCommit) GetShard() uint32 {
@@ -799,7 +864,7 @@ type CommitShardsResponse struct {
 
 func (x *CommitShardsResponse) Reset() {
 	*x = CommitShardsResponse{}
-	mi := &file_varve_v1_consumer_proto_msgTypes[10]
+	mi := &file_varve_v1_consumer_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -811,7 +876,7 @@ func (x *CommitShardsResponse) String() string {
 func (*CommitShardsResponse) ProtoMessage() {}
 
 func (x *CommitShardsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_varve_v1_consumer_proto_msgTypes[10]
+	mi := &file_varve_v1_consumer_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -824,7 +889,7 @@ func (x *CommitShardsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommitShardsResponse.ProtoReflect.Descriptor instead.
 func (*CommitShardsResponse) Descriptor() ([]byte, []int) {
-	return file_varve_v1_consumer_proto_rawDescGZIP(), []int{10}
+	return file_varve_v1_consumer_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *CommitShardsResponse) GetShards() []*ShardProgress {
@@ -867,13 +932,15 @@ type ShardProgress struct {
 	// So many offsets before the tail cannot be read until a transaction ends. A group that wants only new
 	// records starts before them.
 	UnstableAtTail uint64 `protobuf:"varint,14,opt,name=unstable_at_tail,json=unstableAtTail,proto3" json:"unstable_at_tail,omitempty"`
+	// Only in DescribeGroup: how far the shard's owner has processed it, if it has reported more than it has committed.
+	FinishedOffset *uint64 `protobuf:"varint,15,opt,name=finished_offset,json=finishedOffset,proto3,oneof" json:"finished_offset,omitempty"`
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
 
 func (x *ShardProgress) Reset() {
 	*x = ShardProgress{}
-	mi := &file_varve_v1_consumer_proto_msgTypes[11]
+	mi := &file_varve_v1_consumer_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -885,7 +952,7 @@ func (x *ShardProgress) String() string {
 func (*ShardProgress) ProtoMessage() {}
 
 func (x *ShardProgress) ProtoReflect() protoreflect.Message {
-	mi := &file_varve_v1_consumer_proto_msgTypes[11]
+	mi := &file_varve_v1_consumer_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -898,7 +965,7 @@ func (x *ShardProgress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShardProgress.ProtoReflect.Descriptor instead.
 func (*ShardProgress) Descriptor() ([]byte, []int) {
-	return file_varve_v1_consumer_proto_rawDescGZIP(), []int{11}
+	return file_varve_v1_consumer_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *ShardProgress) GetStream() string {
@@ -999,6 +1066,13 @@ func (x *ShardProgress) GetUnstableAtTail() uint64 {
 	return 0
 }
 
+func (x *ShardProgress) GetFinishedOffset() uint64 {
+	if x != nil && x.FinishedOffset != nil {
+		return *x.FinishedOffset
+	}
+	return 0
+}
+
 // Whose progress, and where.
 type GetProgressRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1016,7 +1090,7 @@ type GetProgressRequest struct {
 
 func (x *GetProgressRequest) Reset() {
 	*x = GetProgressRequest{}
-	mi := &file_varve_v1_consumer_proto_msgTypes[12]
+	mi := &file_varve_v1_consumer_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1028,7 +1102,7 @@ func (x *GetProgressRequest) String() string {
 func (*GetProgressRequest) ProtoMessage() {}
 
 func (x *GetProgressRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_varve_v1_consumer_proto_msgTypes[12]
+	mi := &file_varve_v1_consumer_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1041,7 +1115,7 @@ func (x *GetProgressRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetProgressRequest.ProtoReflect.Descriptor instead.
 func (*GetProgressRequest) Descriptor() ([]byte, []int) {
-	return file_varve_v1_consumer_proto_rawDescGZIP(), []int{12}
+	return file_varve_v1_consumer_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *GetProgressRequest) GetGroup() string {
@@ -1083,7 +1157,7 @@ type GetProgressResponse struct {
 
 func (x *GetProgressResponse) Reset() {
 	*x = GetProgressResponse{}
-	mi := &file_varve_v1_consumer_proto_msgTypes[13]
+	mi := &file_varve_v1_consumer_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1095,7 +1169,7 @@ func (x *GetProgressResponse) String() string {
 func (*GetProgressResponse) ProtoMessage() {}
 
 func (x *GetProgressResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_varve_v1_consumer_proto_msgTypes[13]
+	mi := &file_varve_v1_consumer_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1108,7 +1182,7 @@ func (x *GetProgressResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetProgressResponse.ProtoReflect.Descriptor instead.
 func (*GetProgressResponse) Descriptor() ([]byte, []int) {
-	return file_varve_v1_consumer_proto_rawDescGZIP(), []int{13}
+	return file_varve_v1_consumer_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *GetProgressResponse) GetShards() []*ShardProgress {
@@ -1132,7 +1206,7 @@ type DescribeGroupRequest struct {
 
 func (x *DescribeGroupRequest) Reset() {
 	*x = DescribeGroupRequest{}
-	mi := &file_varve_v1_consumer_proto_msgTypes[14]
+	mi := &file_varve_v1_consumer_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1144,7 +1218,7 @@ func (x *DescribeGroupRequest) String() string {
 func (*DescribeGroupRequest) ProtoMessage() {}
 
 func (x *DescribeGroupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_varve_v1_consumer_proto_msgTypes[14]
+	mi := &file_varve_v1_consumer_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1157,7 +1231,7 @@ func (x *DescribeGroupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeGroupRequest.ProtoReflect.Descriptor instead.
 func (*DescribeGroupRequest) Descriptor() ([]byte, []int) {
-	return file_varve_v1_consumer_proto_rawDescGZIP(), []int{14}
+	return file_varve_v1_consumer_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *DescribeGroupRequest) GetGroup() string {
@@ -1185,7 +1259,7 @@ type DescribeGroupResponse struct {
 
 func (x *DescribeGroupResponse) Reset() {
 	*x = DescribeGroupResponse{}
-	mi := &file_varve_v1_consumer_proto_msgTypes[15]
+	mi := &file_varve_v1_consumer_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1197,7 +1271,7 @@ func (x *DescribeGroupResponse) String() string {
 func (*DescribeGroupResponse) ProtoMessage() {}
 
 func (x *DescribeGroupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_varve_v1_consumer_proto_msgTypes[15]
+	mi := &file_varve_v1_consumer_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1210,7 +1284,7 @@ func (x *DescribeGroupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeGroupResponse.ProtoReflect.Descriptor instead.
 func (*DescribeGroupResponse) Descriptor() ([]byte, []int) {
-	return file_varve_v1_consumer_proto_rawDescGZIP(), []int{15}
+	return file_varve_v1_consumer_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *DescribeGroupResponse) GetGroup() *ConsumerGroup {
@@ -1239,7 +1313,7 @@ type ConsumerGroup struct {
 
 func (x *ConsumerGroup) Reset() {
 	*x = ConsumerGroup{}
-	mi := &file_varve_v1_consumer_proto_msgTypes[16]
+	mi := &file_varve_v1_consumer_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1251,7 +1325,7 @@ func (x *ConsumerGroup) String() string {
 func (*ConsumerGroup) ProtoMessage() {}
 
 func (x *ConsumerGroup) ProtoReflect() protoreflect.Message {
-	mi := &file_varve_v1_consumer_proto_msgTypes[16]
+	mi := &file_varve_v1_consumer_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1264,7 +1338,7 @@ func (x *ConsumerGroup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConsumerGroup.ProtoReflect.Descriptor instead.
 func (*ConsumerGroup) Descriptor() ([]byte, []int) {
-	return file_varve_v1_consumer_proto_rawDescGZIP(), []int{16}
+	return file_varve_v1_consumer_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *ConsumerGroup) GetName() string {
@@ -1319,7 +1393,7 @@ type ListGroupsRequest struct {
 
 func (x *ListGroupsRequest) Reset() {
 	*x = ListGroupsRequest{}
-	mi := &file_varve_v1_consumer_proto_msgTypes[17]
+	mi := &file_varve_v1_consumer_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1331,7 +1405,7 @@ func (x *ListGroupsRequest) String() string {
 func (*ListGroupsRequest) ProtoMessage() {}
 
 func (x *ListGroupsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_varve_v1_consumer_proto_msgTypes[17]
+	mi := &file_varve_v1_consumer_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1344,7 +1418,7 @@ func (x *ListGroupsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListGroupsRequest.ProtoReflect.Descriptor instead.
 func (*ListGroupsRequest) Descriptor() ([]byte, []int) {
-	return file_varve_v1_consumer_proto_rawDescGZIP(), []int{17}
+	return file_varve_v1_consumer_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *ListGroupsRequest) GetNamespace() string {
@@ -1388,7 +1462,7 @@ type ListGroupsResponse struct {
 
 func (x *ListGroupsResponse) Reset() {
 	*x = ListGroupsResponse{}
-	mi := &file_varve_v1_consumer_proto_msgTypes[18]
+	mi := &file_varve_v1_consumer_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1400,7 +1474,7 @@ func (x *ListGroupsResponse) String() string {
 func (*ListGroupsResponse) ProtoMessage() {}
 
 func (x *ListGroupsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_varve_v1_consumer_proto_msgTypes[18]
+	mi := &file_varve_v1_consumer_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1413,7 +1487,7 @@ func (x *ListGroupsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListGroupsResponse.ProtoReflect.Descriptor instead.
 func (*ListGroupsResponse) Descriptor() ([]byte, []int) {
-	return file_varve_v1_consumer_proto_rawDescGZIP(), []int{18}
+	return file_varve_v1_consumer_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *ListGroupsResponse) GetGroups() []*ConsumerGroup {
@@ -1443,7 +1517,7 @@ type DeleteGroupRequest struct {
 
 func (x *DeleteGroupRequest) Reset() {
 	*x = DeleteGroupRequest{}
-	mi := &file_varve_v1_consumer_proto_msgTypes[19]
+	mi := &file_varve_v1_consumer_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1455,7 +1529,7 @@ func (x *DeleteGroupRequest) String() string {
 func (*DeleteGroupRequest) ProtoMessage() {}
 
 func (x *DeleteGroupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_varve_v1_consumer_proto_msgTypes[19]
+	mi := &file_varve_v1_consumer_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1468,7 +1542,7 @@ func (x *DeleteGroupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteGroupRequest.ProtoReflect.Descriptor instead.
 func (*DeleteGroupRequest) Descriptor() ([]byte, []int) {
-	return file_varve_v1_consumer_proto_rawDescGZIP(), []int{19}
+	return file_varve_v1_consumer_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *DeleteGroupRequest) GetGroup() string {
@@ -1496,7 +1570,7 @@ type DeleteGroupResponse struct {
 
 func (x *DeleteGroupResponse) Reset() {
 	*x = DeleteGroupResponse{}
-	mi := &file_varve_v1_consumer_proto_msgTypes[20]
+	mi := &file_varve_v1_consumer_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1508,7 +1582,7 @@ func (x *DeleteGroupResponse) String() string {
 func (*DeleteGroupResponse) ProtoMessage() {}
 
 func (x *DeleteGroupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_varve_v1_consumer_proto_msgTypes[20]
+	mi := &file_varve_v1_consumer_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1521,7 +1595,7 @@ func (x *DeleteGroupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteGroupResponse.ProtoReflect.Descriptor instead.
 func (*DeleteGroupResponse) Descriptor() ([]byte, []int) {
-	return file_varve_v1_consumer_proto_rawDescGZIP(), []int{20}
+	return file_varve_v1_consumer_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *DeleteGroupResponse) GetPositions() uint32 {
@@ -1550,7 +1624,7 @@ type StampCommitsRequest struct {
 
 func (x *StampCommitsRequest) Reset() {
 	*x = StampCommitsRequest{}
-	mi := &file_varve_v1_consumer_proto_msgTypes[21]
+	mi := &file_varve_v1_consumer_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1562,7 +1636,7 @@ func (x *StampCommitsRequest) String() string {
 func (*StampCommitsRequest) ProtoMessage() {}
 
 func (x *StampCommitsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_varve_v1_consumer_proto_msgTypes[21]
+	mi := &file_varve_v1_consumer_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1575,7 +1649,7 @@ func (x *StampCommitsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StampCommitsRequest.ProtoReflect.Descriptor instead.
 func (*StampCommitsRequest) Descriptor() ([]byte, []int) {
-	return file_varve_v1_consumer_proto_rawDescGZIP(), []int{21}
+	return file_varve_v1_consumer_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *StampCommitsRequest) GetGroup() string {
@@ -1624,7 +1698,7 @@ type StampCommitsResponse struct {
 
 func (x *StampCommitsResponse) Reset() {
 	*x = StampCommitsResponse{}
-	mi := &file_varve_v1_consumer_proto_msgTypes[22]
+	mi := &file_varve_v1_consumer_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1636,7 +1710,7 @@ func (x *StampCommitsResponse) String() string {
 func (*StampCommitsResponse) ProtoMessage() {}
 
 func (x *StampCommitsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_varve_v1_consumer_proto_msgTypes[22]
+	mi := &file_varve_v1_consumer_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1649,7 +1723,7 @@ func (x *StampCommitsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StampCommitsResponse.ProtoReflect.Descriptor instead.
 func (*StampCommitsResponse) Descriptor() ([]byte, []int) {
-	return file_varve_v1_consumer_proto_rawDescGZIP(), []int{22}
+	return file_varve_v1_consumer_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *StampCommitsResponse) GetStamps() []*CommitStamp {
@@ -1672,7 +1746,7 @@ type CommitStamp struct {
 
 func (x *CommitStamp) Reset() {
 	*x = CommitStamp{}
-	mi := &file_varve_v1_consumer_proto_msgTypes[23]
+	mi := &file_varve_v1_consumer_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1684,7 +1758,7 @@ func (x *CommitStamp) String() string {
 func (*CommitStamp) ProtoMessage() {}
 
 func (x *CommitStamp) ProtoReflect() protoreflect.Message {
-	mi := &file_varve_v1_consumer_proto_msgTypes[23]
+	mi := &file_varve_v1_consumer_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1697,7 +1771,7 @@ func (x *CommitStamp) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommitStamp.ProtoReflect.Descriptor instead.
 func (*CommitStamp) Descriptor() ([]byte, []int) {
-	return file_varve_v1_consumer_proto_rawDescGZIP(), []int{23}
+	return file_varve_v1_consumer_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *CommitStamp) GetLineage() uint64 {
@@ -1747,7 +1821,7 @@ const file_varve_v1_consumer_proto_rawDesc = "" +
 	"\x05shard\x18\x02 \x01(\rR\x05shard\x12\x1e\n" +
 	"\n" +
 	"generation\x18\x03 \x01(\x04R\n" +
-	"generation\"\xdb\x01\n" +
+	"generation\"\x91\x02\n" +
 	"\x10HeartbeatRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x18\n" +
 	"\astreams\x18\x02 \x03(\tR\astreams\x12\x16\n" +
@@ -1756,7 +1830,11 @@ const file_varve_v1_consumer_proto_rawDesc = "" +
 	"\n" +
 	"generation\x18\x05 \x01(\x04R\n" +
 	"generation\x12-\n" +
-	"\x04wait\x18\x06 \x01(\v2\x19.google.protobuf.DurationR\x04wait\"B\n" +
+	"\x04wait\x18\x06 \x01(\v2\x19.google.protobuf.DurationR\x04wait\x124\n" +
+	"\bfinished\x18\a \x03(\v2\x18.varve.v1.FinishedOffsetR\bfinished\"T\n" +
+	"\x0eFinishedOffset\x12*\n" +
+	"\x05grant\x18\x01 \x01(\v2\x14.varve.v1.ShardGrantR\x05grant\x12\x16\n" +
+	"\x06offset\x18\x02 \x01(\x04R\x06offset\"B\n" +
 	"\x11HeartbeatResponse\x12-\n" +
 	"\x06member\x18\x01 \x01(\v2\x15.varve.v1.GroupMemberR\x06member\"[\n" +
 	"\x11LeaveGroupRequest\x12\x14\n" +
@@ -1784,7 +1862,7 @@ const file_varve_v1_consumer_proto_rawDesc = "" +
 	"\fleader_epoch\x18\x06 \x01(\rR\vleaderEpochB\t\n" +
 	"\a_offset\"G\n" +
 	"\x14CommitShardsResponse\x12/\n" +
-	"\x06shards\x18\x01 \x03(\v2\x17.varve.v1.ShardProgressR\x06shards\"\xbc\x03\n" +
+	"\x06shards\x18\x01 \x03(\v2\x17.varve.v1.ShardProgressR\x06shards\"\xfe\x03\n" +
 	"\rShardProgress\x12\x16\n" +
 	"\x06stream\x18\x01 \x01(\tR\x06stream\x12 \n" +
 	"\vincarnation\x18\x02 \x01(\x04R\vincarnation\x12\x14\n" +
@@ -1801,8 +1879,10 @@ const file_varve_v1_consumer_proto_rawDesc = "" +
 	"\fleader_epoch\x18\v \x01(\rR\vleaderEpoch\x12\x14\n" +
 	"\x05queue\x18\f \x01(\bR\x05queue\x12\x14\n" +
 	"\x05error\x18\r \x01(\tR\x05error\x12(\n" +
-	"\x10unstable_at_tail\x18\x0e \x01(\x04R\x0eunstableAtTailB\t\n" +
-	"\a_offset\"\x91\x01\n" +
+	"\x10unstable_at_tail\x18\x0e \x01(\x04R\x0eunstableAtTail\x12,\n" +
+	"\x0ffinished_offset\x18\x0f \x01(\x04H\x01R\x0efinishedOffset\x88\x01\x01B\t\n" +
+	"\a_offsetB\x12\n" +
+	"\x10_finished_offset\"\x91\x01\n" +
 	"\x12GetProgressRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x16\n" +
 	"\x06stream\x18\x02 \x01(\tR\x06stream\x12%\n" +
@@ -1878,80 +1958,83 @@ func file_varve_v1_consumer_proto_rawDescGZIP() []byte {
 	return file_varve_v1_consumer_proto_rawDescData
 }
 
-var file_varve_v1_consumer_proto_msgTypes = make([]protoimpl.MessageInfo, 24)
+var file_varve_v1_consumer_proto_msgTypes = make([]protoimpl.MessageInfo, 25)
 var file_varve_v1_consumer_proto_goTypes = []any{
 	(*JoinGroupRequest)(nil),      // 0: varve.v1.JoinGroupRequest
 	(*JoinGroupResponse)(nil),     // 1: varve.v1.JoinGroupResponse
 	(*GroupMember)(nil),           // 2: varve.v1.GroupMember
 	(*ShardGrant)(nil),            // 3: varve.v1.ShardGrant
 	(*HeartbeatRequest)(nil),      // 4: varve.v1.HeartbeatRequest
-	(*HeartbeatResponse)(nil),     // 5: varve.v1.HeartbeatResponse
-	(*LeaveGroupRequest)(nil),     // 6: varve.v1.LeaveGroupRequest
-	(*LeaveGroupResponse)(nil),    // 7: varve.v1.LeaveGroupResponse
-	(*CommitShardsRequest)(nil),   // 8: varve.v1.CommitShardsRequest
-	(*ShardCommit)(nil),           // 9: varve.v1.ShardCommit
-	(*CommitShardsResponse)(nil),  // 10: varve.v1.CommitShardsResponse
-	(*ShardProgress)(nil),         // 11: varve.v1.ShardProgress
-	(*GetProgressRequest)(nil),    // 12: varve.v1.GetProgressRequest
-	(*GetProgressResponse)(nil),   // 13: varve.v1.GetProgressResponse
-	(*DescribeGroupRequest)(nil),  // 14: varve.v1.DescribeGroupRequest
-	(*DescribeGroupResponse)(nil), // 15: varve.v1.DescribeGroupResponse
-	(*ConsumerGroup)(nil),         // 16: varve.v1.ConsumerGroup
-	(*ListGroupsRequest)(nil),     // 17: varve.v1.ListGroupsRequest
-	(*ListGroupsResponse)(nil),    // 18: varve.v1.ListGroupsResponse
-	(*DeleteGroupRequest)(nil),    // 19: varve.v1.DeleteGroupRequest
-	(*DeleteGroupResponse)(nil),   // 20: varve.v1.DeleteGroupResponse
-	(*StampCommitsRequest)(nil),   // 21: varve.v1.StampCommitsRequest
-	(*StampCommitsResponse)(nil),  // 22: varve.v1.StampCommitsResponse
-	(*CommitStamp)(nil),           // 23: varve.v1.CommitStamp
-	(*durationpb.Duration)(nil),   // 24: google.protobuf.Duration
-	(*TransactionProducer)(nil),   // 25: varve.v1.TransactionProducer
-	(*timestamppb.Timestamp)(nil), // 26: google.protobuf.Timestamp
+	(*FinishedOffset)(nil),        // 5: varve.v1.FinishedOffset
+	(*HeartbeatResponse)(nil),     // 6: varve.v1.HeartbeatResponse
+	(*LeaveGroupRequest)(nil),     // 7: varve.v1.LeaveGroupRequest
+	(*LeaveGroupResponse)(nil),    // 8: varve.v1.LeaveGroupResponse
+	(*CommitShardsRequest)(nil),   // 9: varve.v1.CommitShardsRequest
+	(*ShardCommit)(nil),           // 10: varve.v1.ShardCommit
+	(*CommitShardsResponse)(nil),  // 11: varve.v1.CommitShardsResponse
+	(*ShardProgress)(nil),         // 12: varve.v1.ShardProgress
+	(*GetProgressRequest)(nil),    // 13: varve.v1.GetProgressRequest
+	(*GetProgressResponse)(nil),   // 14: varve.v1.GetProgressResponse
+	(*DescribeGroupRequest)(nil),  // 15: varve.v1.DescribeGroupRequest
+	(*DescribeGroupResponse)(nil), // 16: varve.v1.DescribeGroupResponse
+	(*ConsumerGroup)(nil),         // 17: varve.v1.ConsumerGroup
+	(*ListGroupsRequest)(nil),     // 18: varve.v1.ListGroupsRequest
+	(*ListGroupsResponse)(nil),    // 19: varve.v1.ListGroupsResponse
+	(*DeleteGroupRequest)(nil),    // 20: varve.v1.DeleteGroupRequest
+	(*DeleteGroupResponse)(nil),   // 21: varve.v1.DeleteGroupResponse
+	(*StampCommitsRequest)(nil),   // 22: varve.v1.StampCommitsRequest
+	(*StampCommitsResponse)(nil),  // 23: varve.v1.StampCommitsResponse
+	(*CommitStamp)(nil),           // 24: varve.v1.CommitStamp
+	(*durationpb.Duration)(nil),   // 25: google.protobuf.Duration
+	(*TransactionProducer)(nil),   // 26: varve.v1.TransactionProducer
+	(*timestamppb.Timestamp)(nil), // 27: google.protobuf.Timestamp
 }
 var file_varve_v1_consumer_proto_depIdxs = []int32{
-	24, // 0: varve.v1.JoinGroupRequest.session_timeout:type_name -> google.protobuf.Duration
-	24, // 1: varve.v1.JoinGroupRequest.release_timeout:type_name -> google.protobuf.Duration
+	25, // 0: varve.v1.JoinGroupRequest.session_timeout:type_name -> google.protobuf.Duration
+	25, // 1: varve.v1.JoinGroupRequest.release_timeout:type_name -> google.protobuf.Duration
 	2,  // 2: varve.v1.JoinGroupResponse.member:type_name -> varve.v1.GroupMember
 	3,  // 3: varve.v1.GroupMember.assigned:type_name -> varve.v1.ShardGrant
 	3,  // 4: varve.v1.GroupMember.revoked:type_name -> varve.v1.ShardGrant
-	24, // 5: varve.v1.GroupMember.session_timeout:type_name -> google.protobuf.Duration
+	25, // 5: varve.v1.GroupMember.session_timeout:type_name -> google.protobuf.Duration
 	3,  // 6: varve.v1.HeartbeatRequest.released:type_name -> varve.v1.ShardGrant
-	24, // 7: varve.v1.HeartbeatRequest.wait:type_name -> google.protobuf.Duration
-	2,  // 8: varve.v1.HeartbeatResponse.member:type_name -> varve.v1.GroupMember
-	9,  // 9: varve.v1.CommitShardsRequest.commits:type_name -> varve.v1.ShardCommit
-	25, // 10: varve.v1.CommitShardsRequest.transaction:type_name -> varve.v1.TransactionProducer
-	11, // 11: varve.v1.CommitShardsResponse.shards:type_name -> varve.v1.ShardProgress
-	26, // 12: varve.v1.ShardProgress.commit_time:type_name -> google.protobuf.Timestamp
-	11, // 13: varve.v1.GetProgressResponse.shards:type_name -> varve.v1.ShardProgress
-	16, // 14: varve.v1.DescribeGroupResponse.group:type_name -> varve.v1.ConsumerGroup
-	2,  // 15: varve.v1.ConsumerGroup.members:type_name -> varve.v1.GroupMember
-	11, // 16: varve.v1.ConsumerGroup.shards:type_name -> varve.v1.ShardProgress
-	16, // 17: varve.v1.ListGroupsResponse.groups:type_name -> varve.v1.ConsumerGroup
-	3,  // 18: varve.v1.StampCommitsRequest.grants:type_name -> varve.v1.ShardGrant
-	23, // 19: varve.v1.StampCommitsResponse.stamps:type_name -> varve.v1.CommitStamp
-	0,  // 20: varve.v1.ConsumerService.JoinGroup:input_type -> varve.v1.JoinGroupRequest
-	4,  // 21: varve.v1.ConsumerService.Heartbeat:input_type -> varve.v1.HeartbeatRequest
-	6,  // 22: varve.v1.ConsumerService.LeaveGroup:input_type -> varve.v1.LeaveGroupRequest
-	8,  // 23: varve.v1.ConsumerService.CommitShards:input_type -> varve.v1.CommitShardsRequest
-	12, // 24: varve.v1.ConsumerService.GetProgress:input_type -> varve.v1.GetProgressRequest
-	14, // 25: varve.v1.ConsumerService.DescribeGroup:input_type -> varve.v1.DescribeGroupRequest
-	17, // 26: varve.v1.ConsumerService.ListGroups:input_type -> varve.v1.ListGroupsRequest
-	19, // 27: varve.v1.ConsumerService.DeleteGroup:input_type -> varve.v1.DeleteGroupRequest
-	21, // 28: varve.v1.ConsumerService.StampCommits:input_type -> varve.v1.StampCommitsRequest
-	1,  // 29: varve.v1.ConsumerService.JoinGroup:output_type -> varve.v1.JoinGroupResponse
-	5,  // 30: varve.v1.ConsumerService.Heartbeat:output_type -> varve.v1.HeartbeatResponse
-	7,  // 31: varve.v1.ConsumerService.LeaveGroup:output_type -> varve.v1.LeaveGroupResponse
-	10, // 32: varve.v1.ConsumerService.CommitShards:output_type -> varve.v1.CommitShardsResponse
-	13, // 33: varve.v1.ConsumerService.GetProgress:output_type -> varve.v1.GetProgressResponse
-	15, // 34: varve.v1.ConsumerService.DescribeGroup:output_type -> varve.v1.DescribeGroupResponse
-	18, // 35: varve.v1.ConsumerService.ListGroups:output_type -> varve.v1.ListGroupsResponse
-	20, // 36: varve.v1.ConsumerService.DeleteGroup:output_type -> varve.v1.DeleteGroupResponse
-	22, // 37: varve.v1.ConsumerService.StampCommits:output_type -> varve.v1.StampCommitsResponse
-	29, // [29:38] is the sub-list for method output_type
-	20, // [20:29] is the sub-list for method input_type
-	20, // [20:20] is the sub-list for extension type_name
-	20, // [20:20] is the sub-list for extension extendee
-	0,  // [0:20] is the sub-list for field type_name
+	25, // 7: varve.v1.HeartbeatRequest.wait:type_name -> google.protobuf.Duration
+	5,  // 8: varve.v1.HeartbeatRequest.finished:type_name -> varve.v1.FinishedOffset
+	3,  // 9: varve.v1.FinishedOffset.grant:type_name -> varve.v1.ShardGrant
+	2,  // 10: varve.v1.HeartbeatResponse.member:type_name -> varve.v1.GroupMember
+	10, // 11: varve.v1.CommitShardsRequest.commits:type_name -> varve.v1.ShardCommit
+	26, // 12: varve.v1.CommitShardsRequest.transaction:type_name -> varve.v1.TransactionProducer
+	12, // 13: varve.v1.CommitShardsResponse.shards:type_name -> varve.v1.ShardProgress
+	27, // 14: varve.v1.ShardProgress.commit_time:type_name -> google.protobuf.Timestamp
+	12, // 15: varve.v1.GetProgressResponse.shards:type_name -> varve.v1.ShardProgress
+	17, // 16: varve.v1.DescribeGroupResponse.group:type_name -> varve.v1.ConsumerGroup
+	2,  // 17: varve.v1.ConsumerGroup.members:type_name -> varve.v1.GroupMember
+	12, // 18: varve.v1.ConsumerGroup.shards:type_name -> varve.v1.ShardProgress
+	17, // 19: varve.v1.ListGroupsResponse.groups:type_name -> varve.v1.ConsumerGroup
+	3,  // 20: varve.v1.StampCommitsRequest.grants:type_name -> varve.v1.ShardGrant
+	24, // 21: varve.v1.StampCommitsResponse.stamps:type_name -> varve.v1.CommitStamp
+	0,  // 22: varve.v1.ConsumerService.JoinGroup:input_type -> varve.v1.JoinGroupRequest
+	4,  // 23: varve.v1.ConsumerService.Heartbeat:input_type -> varve.v1.HeartbeatRequest
+	7,  // 24: varve.v1.ConsumerService.LeaveGroup:input_type -> varve.v1.LeaveGroupRequest
+	9,  // 25: varve.v1.ConsumerService.CommitShards:input_type -> varve.v1.CommitShardsRequest
+	13, // 26: varve.v1.ConsumerService.GetProgress:input_type -> varve.v1.GetProgressRequest
+	15, // 27: varve.v1.ConsumerService.DescribeGroup:input_type -> varve.v1.DescribeGroupRequest
+	18, // 28: varve.v1.ConsumerService.ListGroups:input_type -> varve.v1.ListGroupsRequest
+	20, // 29: varve.v1.ConsumerService.DeleteGroup:input_type -> varve.v1.DeleteGroupRequest
+	22, // 30: varve.v1.ConsumerService.StampCommits:input_type -> varve.v1.StampCommitsRequest
+	1,  // 31: varve.v1.ConsumerService.JoinGroup:output_type -> varve.v1.JoinGroupResponse
+	6,  // 32: varve.v1.ConsumerService.Heartbeat:output_type -> varve.v1.HeartbeatResponse
+	8,  // 33: varve.v1.ConsumerService.LeaveGroup:output_type -> varve.v1.LeaveGroupResponse
+	11, // 34: varve.v1.ConsumerService.CommitShards:output_type -> varve.v1.CommitShardsResponse
+	14, // 35: varve.v1.ConsumerService.GetProgress:output_type -> varve.v1.GetProgressResponse
+	16, // 36: varve.v1.ConsumerService.DescribeGroup:output_type -> varve.v1.DescribeGroupResponse
+	19, // 37: varve.v1.ConsumerService.ListGroups:output_type -> varve.v1.ListGroupsResponse
+	21, // 38: varve.v1.ConsumerService.DeleteGroup:output_type -> varve.v1.DeleteGroupResponse
+	23, // 39: varve.v1.ConsumerService.StampCommits:output_type -> varve.v1.StampCommitsResponse
+	31, // [31:40] is the sub-list for method output_type
+	22, // [22:31] is the sub-list for method input_type
+	22, // [22:22] is the sub-list for extension type_name
+	22, // [22:22] is the sub-list for extension extendee
+	0,  // [0:22] is the sub-list for field type_name
 }
 
 func init() { file_varve_v1_consumer_proto_init() }
@@ -1960,18 +2043,18 @@ func file_varve_v1_consumer_proto_init() {
 		return
 	}
 	file_varve_v1_record_proto_init()
-	file_varve_v1_consumer_proto_msgTypes[8].OneofWrappers = []any{}
 	file_varve_v1_consumer_proto_msgTypes[9].OneofWrappers = []any{}
-	file_varve_v1_consumer_proto_msgTypes[11].OneofWrappers = []any{}
+	file_varve_v1_consumer_proto_msgTypes[10].OneofWrappers = []any{}
 	file_varve_v1_consumer_proto_msgTypes[12].OneofWrappers = []any{}
-	file_varve_v1_consumer_proto_msgTypes[17].OneofWrappers = []any{}
+	file_varve_v1_consumer_proto_msgTypes[13].OneofWrappers = []any{}
+	file_varve_v1_consumer_proto_msgTypes[18].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_varve_v1_consumer_proto_rawDesc), len(file_varve_v1_consumer_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   24,
+			NumMessages:   25,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -367,7 +367,10 @@ type BeginCopyRequest struct {
 	// Only check the request.
 	DryRun bool `protobuf:"varint,7,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
 	// Fail with NOT_FOUND unless the stream is a copy already, so that a command does not bring back what was deleted.
-	MustExist     bool `protobuf:"varint,8,opt,name=must_exist,json=mustExist,proto3" json:"must_exist,omitempty"`
+	MustExist bool `protobuf:"varint,8,opt,name=must_exist,json=mustExist,proto3" json:"must_exist,omitempty"`
+	// Fail with REASON_STREAM_DELETED instead of creating a stream whose name was deleted, unless the deleted stream
+	// was a copy that had not been promoted.
+	UnlessDeleted bool `protobuf:"varint,9,opt,name=unless_deleted,json=unlessDeleted,proto3" json:"unless_deleted,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -454,6 +457,13 @@ func (x *BeginCopyRequest) GetDryRun() bool {
 func (x *BeginCopyRequest) GetMustExist() bool {
 	if x != nil {
 		return x.MustExist
+	}
+	return false
+}
+
+func (x *BeginCopyRequest) GetUnlessDeleted() bool {
+	if x != nil {
+		return x.UnlessDeleted
 	}
 	return false
 }
@@ -1188,7 +1198,7 @@ const file_varve_v1_migration_proto_rawDesc = "" +
 	"\rcomplete_time\x18\x06 \x01(\v2\x1a.google.protobuf.TimestampR\fcompleteTime\"7\n" +
 	"\vTopicConfig\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value\"\x8f\x02\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value\"\xb6\x02\n" +
 	"\x10BeginCopyRequest\x12\x16\n" +
 	"\x06stream\x18\x01 \x01(\tR\x06stream\x12\x16\n" +
 	"\x06source\x18\x02 \x01(\tR\x06source\x12\x19\n" +
@@ -1198,7 +1208,8 @@ const file_varve_v1_migration_proto_rawDesc = "" +
 	"\x13restart_incarnation\x18\x06 \x01(\x04R\x12restartIncarnation\x12\x17\n" +
 	"\adry_run\x18\a \x01(\bR\x06dryRun\x12\x1d\n" +
 	"\n" +
-	"must_exist\x18\b \x01(\bR\tmustExist\"<\n" +
+	"must_exist\x18\b \x01(\bR\tmustExist\x12%\n" +
+	"\x0eunless_deleted\x18\t \x01(\bR\runlessDeleted\"<\n" +
 	"\x11BeginCopyResponse\x12'\n" +
 	"\x04copy\x18\x01 \x01(\v2\x13.varve.v1.TopicCopyR\x04copy\"\xc8\x02\n" +
 	"\x11AppendCopyRequest\x12\x16\n" +

@@ -745,7 +745,9 @@ type ReadRequest struct {
 	// committed records follow.
 	StopAtTransaction bool `protobuf:"varint,20,opt,name=stop_at_transaction,json=stopAtTransaction,proto3" json:"stop_at_transaction,omitempty"`
 	// A single read may return without records in a long run of aborted ones. Its next_offset is then above its offset.
-	StopInGap     bool `protobuf:"varint,21,opt,name=stop_in_gap,json=stopInGap,proto3" json:"stop_in_gap,omitempty"`
+	StopInGap bool `protobuf:"varint,21,opt,name=stop_in_gap,json=stopInGap,proto3" json:"stop_in_gap,omitempty"`
+	// The member of a consumer group for which this read is made.
+	Reader        *GroupReader `protobuf:"bytes,22,opt,name=reader,proto3" json:"reader,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -944,6 +946,13 @@ func (x *ReadRequest) GetStopInGap() bool {
 	return false
 }
 
+func (x *ReadRequest) GetReader() *GroupReader {
+	if x != nil {
+		return x.Reader
+	}
+	return nil
+}
+
 type isReadRequest_Start interface {
 	isReadRequest_Start()
 }
@@ -983,6 +992,62 @@ func (*ReadRequest_FromStart) isReadRequest_Start() {}
 
 func (*ReadRequest_FromTail) isReadRequest_Start() {}
 
+// A member of a consumer group that reads. If the stream has gained shards, the read waits before a record until the
+// group has finished the older records that may have the same key. The caller also needs the verb "consume".
+type GroupReader struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// "namespace/group".
+	Group string `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
+	// The member's id.
+	Member        string `protobuf:"bytes,2,opt,name=member,proto3" json:"member,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GroupReader) Reset() {
+	*x = GroupReader{}
+	mi := &file_varve_v1_stream_proto_msgTypes[7]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GroupReader) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GroupReader) ProtoMessage() {}
+
+func (x *GroupReader) ProtoReflect() protoreflect.Message {
+	mi := &file_varve_v1_stream_proto_msgTypes[7]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GroupReader.ProtoReflect.Descriptor instead.
+func (*GroupReader) Descriptor() ([]byte, []int) {
+	return file_varve_v1_stream_proto_rawDescGZIP(), []int{7}
+}
+
+func (x *GroupReader) GetGroup() string {
+	if x != nil {
+		return x.Group
+	}
+	return ""
+}
+
+func (x *GroupReader) GetMember() string {
+	if x != nil {
+		return x.Member
+	}
+	return ""
+}
+
 // A run of records. It has no gap unless "gaps" is set.
 type ReadResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1018,13 +1083,16 @@ type ReadResponse struct {
 	HiddenAtTail uint64 `protobuf:"varint,13,opt,name=hidden_at_tail,json=hiddenAtTail,proto3" json:"hidden_at_tail,omitempty"`
 	// So many offsets before the tail cannot be read until a transaction ends.
 	UnstableAtTail uint64 `protobuf:"varint,14,opt,name=unstable_at_tail,json=unstableAtTail,proto3" json:"unstable_at_tail,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// Records of this stream may have to wait for the group of the request's reader. The client must then not
+	// fetch them from the bucket, and should report what it has finished without delay.
+	Ordered       bool `protobuf:"varint,15,opt,name=ordered,proto3" json:"ordered,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ReadResponse) Reset() {
 	*x = ReadResponse{}
-	mi := &file_varve_v1_stream_proto_msgTypes[7]
+	mi := &file_varve_v1_stream_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1036,7 +1104,7 @@ func (x *ReadResponse) String() string {
 func (*ReadResponse) ProtoMessage() {}
 
 func (x *ReadResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_varve_v1_stream_proto_msgTypes[7]
+	mi := &file_varve_v1_stream_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1049,7 +1117,7 @@ func (x *ReadResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadResponse.ProtoReflect.Descriptor instead.
 func (*ReadResponse) Descriptor() ([]byte, []int) {
-	return file_varve_v1_stream_proto_rawDescGZIP(), []int{7}
+	return file_varve_v1_stream_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *ReadResponse) GetBatches() []*StoredBatch {
@@ -1150,6 +1218,13 @@ func (x *ReadResponse) GetUnstableAtTail() uint64 {
 	return 0
 }
 
+func (x *ReadResponse) GetOrdered() bool {
+	if x != nil {
+		return x.Ordered
+	}
+	return false
+}
+
 // Opens a reading session.
 type ReadSessionRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1172,7 +1247,7 @@ type ReadSessionRequest struct {
 
 func (x *ReadSessionRequest) Reset() {
 	*x = ReadSessionRequest{}
-	mi := &file_varve_v1_stream_proto_msgTypes[8]
+	mi := &file_varve_v1_stream_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1184,7 +1259,7 @@ func (x *ReadSessionRequest) String() string {
 func (*ReadSessionRequest) ProtoMessage() {}
 
 func (x *ReadSessionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_varve_v1_stream_proto_msgTypes[8]
+	mi := &file_varve_v1_stream_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1197,7 +1272,7 @@ func (x *ReadSessionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadSessionRequest.ProtoReflect.Descriptor instead.
 func (*ReadSessionRequest) Descriptor() ([]byte, []int) {
-	return file_varve_v1_stream_proto_rawDescGZIP(), []int{8}
+	return file_varve_v1_stream_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *ReadSessionRequest) GetRead() *ReadRequest {
@@ -1248,7 +1323,7 @@ type ReadSessionResponse struct {
 
 func (x *ReadSessionResponse) Reset() {
 	*x = ReadSessionResponse{}
-	mi := &file_varve_v1_stream_proto_msgTypes[9]
+	mi := &file_varve_v1_stream_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1260,7 +1335,7 @@ func (x *ReadSessionResponse) String() string {
 func (*ReadSessionResponse) ProtoMessage() {}
 
 func (x *ReadSessionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_varve_v1_stream_proto_msgTypes[9]
+	mi := &file_varve_v1_stream_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1273,7 +1348,7 @@ func (x *ReadSessionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadSessionResponse.ProtoReflect.Descriptor instead.
 func (*ReadSessionResponse) Descriptor() ([]byte, []int) {
-	return file_varve_v1_stream_proto_rawDescGZIP(), []int{9}
+	return file_varve_v1_stream_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *ReadSessionResponse) GetPage() *ReadResponse {
@@ -1314,7 +1389,7 @@ type LocateSegmentsRequest struct {
 
 func (x *LocateSegmentsRequest) Reset() {
 	*x = LocateSegmentsRequest{}
-	mi := &file_varve_v1_stream_proto_msgTypes[10]
+	mi := &file_varve_v1_stream_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1326,7 +1401,7 @@ func (x *LocateSegmentsRequest) String() string {
 func (*LocateSegmentsRequest) ProtoMessage() {}
 
 func (x *LocateSegmentsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_varve_v1_stream_proto_msgTypes[10]
+	mi := &file_varve_v1_stream_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1339,7 +1414,7 @@ func (x *LocateSegmentsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LocateSegmentsRequest.ProtoReflect.Descriptor instead.
 func (*LocateSegmentsRequest) Descriptor() ([]byte, []int) {
-	return file_varve_v1_stream_proto_rawDescGZIP(), []int{10}
+	return file_varve_v1_stream_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *LocateSegmentsRequest) GetStream() string {
@@ -1411,7 +1486,7 @@ type LocateSegmentsResponse struct {
 
 func (x *LocateSegmentsResponse) Reset() {
 	*x = LocateSegmentsResponse{}
-	mi := &file_varve_v1_stream_proto_msgTypes[11]
+	mi := &file_varve_v1_stream_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1423,7 +1498,7 @@ func (x *LocateSegmentsResponse) String() string {
 func (*LocateSegmentsResponse) ProtoMessage() {}
 
 func (x *LocateSegmentsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_varve_v1_stream_proto_msgTypes[11]
+	mi := &file_varve_v1_stream_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1436,7 +1511,7 @@ func (x *LocateSegmentsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LocateSegmentsResponse.ProtoReflect.Descriptor instead.
 func (*LocateSegmentsResponse) Descriptor() ([]byte, []int) {
-	return file_varve_v1_stream_proto_rawDescGZIP(), []int{11}
+	return file_varve_v1_stream_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *LocateSegmentsResponse) GetSpans() []*SegmentSpan {
@@ -1492,7 +1567,7 @@ type SegmentSpan struct {
 
 func (x *SegmentSpan) Reset() {
 	*x = SegmentSpan{}
-	mi := &file_varve_v1_stream_proto_msgTypes[12]
+	mi := &file_varve_v1_stream_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1504,7 +1579,7 @@ func (x *SegmentSpan) String() string {
 func (*SegmentSpan) ProtoMessage() {}
 
 func (x *SegmentSpan) ProtoReflect() protoreflect.Message {
-	mi := &file_varve_v1_stream_proto_msgTypes[12]
+	mi := &file_varve_v1_stream_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1517,7 +1592,7 @@ func (x *SegmentSpan) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SegmentSpan.ProtoReflect.Descriptor instead.
 func (*SegmentSpan) Descriptor() ([]byte, []int) {
-	return file_varve_v1_stream_proto_rawDescGZIP(), []int{12}
+	return file_varve_v1_stream_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *SegmentSpan) GetUrl() string {
@@ -1565,7 +1640,7 @@ type SegmentBlock struct {
 
 func (x *SegmentBlock) Reset() {
 	*x = SegmentBlock{}
-	mi := &file_varve_v1_stream_proto_msgTypes[13]
+	mi := &file_varve_v1_stream_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1577,7 +1652,7 @@ func (x *SegmentBlock) String() string {
 func (*SegmentBlock) ProtoMessage() {}
 
 func (x *SegmentBlock) ProtoReflect() protoreflect.Message {
-	mi := &file_varve_v1_stream_proto_msgTypes[13]
+	mi := &file_varve_v1_stream_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1590,7 +1665,7 @@ func (x *SegmentBlock) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SegmentBlock.ProtoReflect.Descriptor instead.
 func (*SegmentBlock) Descriptor() ([]byte, []int) {
-	return file_varve_v1_stream_proto_rawDescGZIP(), []int{13}
+	return file_varve_v1_stream_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *SegmentBlock) GetLength() uint32 {
@@ -1636,7 +1711,7 @@ type CheckTailRequest struct {
 
 func (x *CheckTailRequest) Reset() {
 	*x = CheckTailRequest{}
-	mi := &file_varve_v1_stream_proto_msgTypes[14]
+	mi := &file_varve_v1_stream_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1648,7 +1723,7 @@ func (x *CheckTailRequest) String() string {
 func (*CheckTailRequest) ProtoMessage() {}
 
 func (x *CheckTailRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_varve_v1_stream_proto_msgTypes[14]
+	mi := &file_varve_v1_stream_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1661,7 +1736,7 @@ func (x *CheckTailRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckTailRequest.ProtoReflect.Descriptor instead.
 func (*CheckTailRequest) Descriptor() ([]byte, []int) {
-	return file_varve_v1_stream_proto_rawDescGZIP(), []int{14}
+	return file_varve_v1_stream_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *CheckTailRequest) GetStream() string {
@@ -1711,7 +1786,7 @@ type CheckTailResponse struct {
 
 func (x *CheckTailResponse) Reset() {
 	*x = CheckTailResponse{}
-	mi := &file_varve_v1_stream_proto_msgTypes[15]
+	mi := &file_varve_v1_stream_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1723,7 +1798,7 @@ func (x *CheckTailResponse) String() string {
 func (*CheckTailResponse) ProtoMessage() {}
 
 func (x *CheckTailResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_varve_v1_stream_proto_msgTypes[15]
+	mi := &file_varve_v1_stream_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1736,7 +1811,7 @@ func (x *CheckTailResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckTailResponse.ProtoReflect.Descriptor instead.
 func (*CheckTailResponse) Descriptor() ([]byte, []int) {
-	return file_varve_v1_stream_proto_rawDescGZIP(), []int{15}
+	return file_varve_v1_stream_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *CheckTailResponse) GetStartOffset() uint64 {
@@ -1815,7 +1890,7 @@ type TrimRequest struct {
 
 func (x *TrimRequest) Reset() {
 	*x = TrimRequest{}
-	mi := &file_varve_v1_stream_proto_msgTypes[16]
+	mi := &file_varve_v1_stream_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1827,7 +1902,7 @@ func (x *TrimRequest) String() string {
 func (*TrimRequest) ProtoMessage() {}
 
 func (x *TrimRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_varve_v1_stream_proto_msgTypes[16]
+	mi := &file_varve_v1_stream_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1840,7 +1915,7 @@ func (x *TrimRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TrimRequest.ProtoReflect.Descriptor instead.
 func (*TrimRequest) Descriptor() ([]byte, []int) {
-	return file_varve_v1_stream_proto_rawDescGZIP(), []int{16}
+	return file_varve_v1_stream_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *TrimRequest) GetStream() string {
@@ -1899,7 +1974,7 @@ type TrimResponse struct {
 
 func (x *TrimResponse) Reset() {
 	*x = TrimResponse{}
-	mi := &file_varve_v1_stream_proto_msgTypes[17]
+	mi := &file_varve_v1_stream_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1911,7 +1986,7 @@ func (x *TrimResponse) String() string {
 func (*TrimResponse) ProtoMessage() {}
 
 func (x *TrimResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_varve_v1_stream_proto_msgTypes[17]
+	mi := &file_varve_v1_stream_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1924,7 +1999,7 @@ func (x *TrimResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TrimResponse.ProtoReflect.Descriptor instead.
 func (*TrimResponse) Descriptor() ([]byte, []int) {
-	return file_varve_v1_stream_proto_rawDescGZIP(), []int{17}
+	return file_varve_v1_stream_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *TrimResponse) GetStartOffset() uint64 {
@@ -1995,7 +2070,7 @@ type FenceRequest struct {
 
 func (x *FenceRequest) Reset() {
 	*x = FenceRequest{}
-	mi := &file_varve_v1_stream_proto_msgTypes[18]
+	mi := &file_varve_v1_stream_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2007,7 +2082,7 @@ func (x *FenceRequest) String() string {
 func (*FenceRequest) ProtoMessage() {}
 
 func (x *FenceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_varve_v1_stream_proto_msgTypes[18]
+	mi := &file_varve_v1_stream_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2020,7 +2095,7 @@ func (x *FenceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FenceRequest.ProtoReflect.Descriptor instead.
 func (*FenceRequest) Descriptor() ([]byte, []int) {
-	return file_varve_v1_stream_proto_rawDescGZIP(), []int{18}
+	return file_varve_v1_stream_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *FenceRequest) GetStream() string {
@@ -2100,7 +2175,7 @@ type FenceResponse struct {
 
 func (x *FenceResponse) Reset() {
 	*x = FenceResponse{}
-	mi := &file_varve_v1_stream_proto_msgTypes[19]
+	mi := &file_varve_v1_stream_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2112,7 +2187,7 @@ func (x *FenceResponse) String() string {
 func (*FenceResponse) ProtoMessage() {}
 
 func (x *FenceResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_varve_v1_stream_proto_msgTypes[19]
+	mi := &file_varve_v1_stream_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2125,7 +2200,7 @@ func (x *FenceResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FenceResponse.ProtoReflect.Descriptor instead.
 func (*FenceResponse) Descriptor() ([]byte, []int) {
-	return file_varve_v1_stream_proto_rawDescGZIP(), []int{19}
+	return file_varve_v1_stream_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *FenceResponse) GetTail() uint64 {
@@ -2185,7 +2260,7 @@ type Writer struct {
 
 func (x *Writer) Reset() {
 	*x = Writer{}
-	mi := &file_varve_v1_stream_proto_msgTypes[20]
+	mi := &file_varve_v1_stream_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2197,7 +2272,7 @@ func (x *Writer) String() string {
 func (*Writer) ProtoMessage() {}
 
 func (x *Writer) ProtoReflect() protoreflect.Message {
-	mi := &file_varve_v1_stream_proto_msgTypes[20]
+	mi := &file_varve_v1_stream_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2210,7 +2285,7 @@ func (x *Writer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Writer.ProtoReflect.Descriptor instead.
 func (*Writer) Descriptor() ([]byte, []int) {
-	return file_varve_v1_stream_proto_rawDescGZIP(), []int{20}
+	return file_varve_v1_stream_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *Writer) GetId() []byte {
@@ -2306,7 +2381,7 @@ const file_varve_v1_stream_proto_rawDesc = "" +
 	"\vincarnation\x18\x01 \x01(\x04R\vincarnation\x12\x18\n" +
 	"\alineage\x18\x02 \x01(\x04R\alineage\x12\x16\n" +
 	"\x06shards\x18\x03 \x01(\rR\x06shards\x12\"\n" +
-	"\rmax_in_flight\x18\x04 \x01(\rR\vmaxInFlight\"\xb2\x06\n" +
+	"\rmax_in_flight\x18\x04 \x01(\rR\vmaxInFlight\"\xe1\x06\n" +
 	"\vReadRequest\x12\x16\n" +
 	"\x06stream\x18\x01 \x01(\tR\x06stream\x12%\n" +
 	"\vincarnation\x18\x02 \x01(\x04H\x01R\vincarnation\x88\x01\x01\x12\x1d\n" +
@@ -2333,14 +2408,18 @@ const file_varve_v1_stream_proto_rawDesc = "" +
 	"\x10stop_when_closed\x18\x12 \x01(\bR\x0estopWhenClosed\x12#\n" +
 	"\rlarge_batches\x18\x13 \x01(\bR\flargeBatches\x12.\n" +
 	"\x13stop_at_transaction\x18\x14 \x01(\bR\x11stopAtTransaction\x12\x1e\n" +
-	"\vstop_in_gap\x18\x15 \x01(\bR\tstopInGapB\a\n" +
+	"\vstop_in_gap\x18\x15 \x01(\bR\tstopInGap\x12-\n" +
+	"\x06reader\x18\x16 \x01(\v2\x15.varve.v1.GroupReaderR\x06readerB\a\n" +
 	"\x05startB\x0e\n" +
 	"\f_incarnationB\n" +
 	"\n" +
 	"\b_lineageB\x0e\n" +
 	"\f_max_recordsB\f\n" +
 	"\n" +
-	"_max_bytes\"\xcf\x03\n" +
+	"_max_bytes\";\n" +
+	"\vGroupReader\x12\x14\n" +
+	"\x05group\x18\x01 \x01(\tR\x05group\x12\x16\n" +
+	"\x06member\x18\x02 \x01(\tR\x06member\"\xe9\x03\n" +
 	"\fReadResponse\x12/\n" +
 	"\abatches\x18\x01 \x03(\v2\x15.varve.v1.StoredBatchR\abatches\x12*\n" +
 	"\arecords\x18\x02 \x03(\v2\x10.varve.v1.RecordR\arecords\x12\x1f\n" +
@@ -2357,7 +2436,8 @@ const file_varve_v1_stream_proto_rawDesc = "" +
 	"\x04gaps\x18\v \x01(\bR\x04gaps\x12\x16\n" +
 	"\x06closed\x18\f \x01(\bR\x06closed\x12$\n" +
 	"\x0ehidden_at_tail\x18\r \x01(\x04R\fhiddenAtTail\x12(\n" +
-	"\x10unstable_at_tail\x18\x0e \x01(\x04R\x0eunstableAtTailB\a\n" +
+	"\x10unstable_at_tail\x18\x0e \x01(\x04R\x0eunstableAtTail\x12\x18\n" +
+	"\aordered\x18\x0f \x01(\bR\aorderedB\a\n" +
 	"\x05_tail\"\xbf\x01\n" +
 	"\x12ReadSessionRequest\x12)\n" +
 	"\x04read\x18\x01 \x01(\v2\x15.varve.v1.ReadRequestR\x04read\x127\n" +
@@ -2472,7 +2552,7 @@ func file_varve_v1_stream_proto_rawDescGZIP() []byte {
 	return file_varve_v1_stream_proto_rawDescData
 }
 
-var file_varve_v1_stream_proto_msgTypes = make([]protoimpl.MessageInfo, 21)
+var file_varve_v1_stream_proto_msgTypes = make([]protoimpl.MessageInfo, 22)
 var file_varve_v1_stream_proto_goTypes = []any{
 	(*AppendRequest)(nil),          // 0: varve.v1.AppendRequest
 	(*AppendResponse)(nil),         // 1: varve.v1.AppendResponse
@@ -2481,75 +2561,77 @@ var file_varve_v1_stream_proto_goTypes = []any{
 	(*AppendSessionResponse)(nil),  // 4: varve.v1.AppendSessionResponse
 	(*AppendSessionOpened)(nil),    // 5: varve.v1.AppendSessionOpened
 	(*ReadRequest)(nil),            // 6: varve.v1.ReadRequest
-	(*ReadResponse)(nil),           // 7: varve.v1.ReadResponse
-	(*ReadSessionRequest)(nil),     // 8: varve.v1.ReadSessionRequest
-	(*ReadSessionResponse)(nil),    // 9: varve.v1.ReadSessionResponse
-	(*LocateSegmentsRequest)(nil),  // 10: varve.v1.LocateSegmentsRequest
-	(*LocateSegmentsResponse)(nil), // 11: varve.v1.LocateSegmentsResponse
-	(*SegmentSpan)(nil),            // 12: varve.v1.SegmentSpan
-	(*SegmentBlock)(nil),           // 13: varve.v1.SegmentBlock
-	(*CheckTailRequest)(nil),       // 14: varve.v1.CheckTailRequest
-	(*CheckTailResponse)(nil),      // 15: varve.v1.CheckTailResponse
-	(*TrimRequest)(nil),            // 16: varve.v1.TrimRequest
-	(*TrimResponse)(nil),           // 17: varve.v1.TrimResponse
-	(*FenceRequest)(nil),           // 18: varve.v1.FenceRequest
-	(*FenceResponse)(nil),          // 19: varve.v1.FenceResponse
-	(*Writer)(nil),                 // 20: varve.v1.Writer
-	(*Record)(nil),                 // 21: varve.v1.Record
-	(Ack)(0),                       // 22: varve.v1.Ack
-	(*timestamppb.Timestamp)(nil),  // 23: google.protobuf.Timestamp
-	(*durationpb.Duration)(nil),    // 24: google.protobuf.Duration
-	(*ErrorDetail)(nil),            // 25: varve.v1.ErrorDetail
-	(Format)(0),                    // 26: varve.v1.Format
-	(*StoredBatch)(nil),            // 27: varve.v1.StoredBatch
+	(*GroupReader)(nil),            // 7: varve.v1.GroupReader
+	(*ReadResponse)(nil),           // 8: varve.v1.ReadResponse
+	(*ReadSessionRequest)(nil),     // 9: varve.v1.ReadSessionRequest
+	(*ReadSessionResponse)(nil),    // 10: varve.v1.ReadSessionResponse
+	(*LocateSegmentsRequest)(nil),  // 11: varve.v1.LocateSegmentsRequest
+	(*LocateSegmentsResponse)(nil), // 12: varve.v1.LocateSegmentsResponse
+	(*SegmentSpan)(nil),            // 13: varve.v1.SegmentSpan
+	(*SegmentBlock)(nil),           // 14: varve.v1.SegmentBlock
+	(*CheckTailRequest)(nil),       // 15: varve.v1.CheckTailRequest
+	(*CheckTailResponse)(nil),      // 16: varve.v1.CheckTailResponse
+	(*TrimRequest)(nil),            // 17: varve.v1.TrimRequest
+	(*TrimResponse)(nil),           // 18: varve.v1.TrimResponse
+	(*FenceRequest)(nil),           // 19: varve.v1.FenceRequest
+	(*FenceResponse)(nil),          // 20: varve.v1.FenceResponse
+	(*Writer)(nil),                 // 21: varve.v1.Writer
+	(*Record)(nil),                 // 22: varve.v1.Record
+	(Ack)(0),                       // 23: varve.v1.Ack
+	(*timestamppb.Timestamp)(nil),  // 24: google.protobuf.Timestamp
+	(*durationpb.Duration)(nil),    // 25: google.protobuf.Duration
+	(*ErrorDetail)(nil),            // 26: varve.v1.ErrorDetail
+	(Format)(0),                    // 27: varve.v1.Format
+	(*StoredBatch)(nil),            // 28: varve.v1.StoredBatch
 }
 var file_varve_v1_stream_proto_depIdxs = []int32{
-	21, // 0: varve.v1.AppendRequest.records:type_name -> varve.v1.Record
-	22, // 1: varve.v1.AppendRequest.ack:type_name -> varve.v1.Ack
-	20, // 2: varve.v1.AppendRequest.writer:type_name -> varve.v1.Writer
-	23, // 3: varve.v1.AppendRequest.not_before:type_name -> google.protobuf.Timestamp
-	23, // 4: varve.v1.AppendResponse.append_time:type_name -> google.protobuf.Timestamp
+	22, // 0: varve.v1.AppendRequest.records:type_name -> varve.v1.Record
+	23, // 1: varve.v1.AppendRequest.ack:type_name -> varve.v1.Ack
+	21, // 2: varve.v1.AppendRequest.writer:type_name -> varve.v1.Writer
+	24, // 3: varve.v1.AppendRequest.not_before:type_name -> google.protobuf.Timestamp
+	24, // 4: varve.v1.AppendResponse.append_time:type_name -> google.protobuf.Timestamp
 	3,  // 5: varve.v1.AppendSessionRequest.open:type_name -> varve.v1.AppendSessionOpen
-	22, // 6: varve.v1.AppendSessionOpen.ack:type_name -> varve.v1.Ack
-	24, // 7: varve.v1.AppendSessionOpen.max_wait:type_name -> google.protobuf.Duration
+	23, // 6: varve.v1.AppendSessionOpen.ack:type_name -> varve.v1.Ack
+	25, // 7: varve.v1.AppendSessionOpen.max_wait:type_name -> google.protobuf.Duration
 	5,  // 8: varve.v1.AppendSessionResponse.opened:type_name -> varve.v1.AppendSessionOpened
 	1,  // 9: varve.v1.AppendSessionResponse.result:type_name -> varve.v1.AppendResponse
-	25, // 10: varve.v1.AppendSessionResponse.error:type_name -> varve.v1.ErrorDetail
-	23, // 11: varve.v1.ReadRequest.time:type_name -> google.protobuf.Timestamp
-	23, // 12: varve.v1.ReadRequest.until:type_name -> google.protobuf.Timestamp
-	24, // 13: varve.v1.ReadRequest.wait:type_name -> google.protobuf.Duration
-	26, // 14: varve.v1.ReadRequest.format:type_name -> varve.v1.Format
-	27, // 15: varve.v1.ReadResponse.batches:type_name -> varve.v1.StoredBatch
-	21, // 16: varve.v1.ReadResponse.records:type_name -> varve.v1.Record
-	6,  // 17: varve.v1.ReadSessionRequest.read:type_name -> varve.v1.ReadRequest
-	24, // 18: varve.v1.ReadSessionRequest.heartbeat:type_name -> google.protobuf.Duration
-	7,  // 19: varve.v1.ReadSessionResponse.page:type_name -> varve.v1.ReadResponse
-	12, // 20: varve.v1.LocateSegmentsResponse.spans:type_name -> varve.v1.SegmentSpan
-	24, // 21: varve.v1.LocateSegmentsResponse.valid_for:type_name -> google.protobuf.Duration
-	13, // 22: varve.v1.SegmentSpan.blocks:type_name -> varve.v1.SegmentBlock
-	23, // 23: varve.v1.CheckTailResponse.last_append_time:type_name -> google.protobuf.Timestamp
-	23, // 24: varve.v1.TrimResponse.last_append_time:type_name -> google.protobuf.Timestamp
-	0,  // 25: varve.v1.StreamService.Append:input_type -> varve.v1.AppendRequest
-	2,  // 26: varve.v1.StreamService.AppendSession:input_type -> varve.v1.AppendSessionRequest
-	6,  // 27: varve.v1.StreamService.Read:input_type -> varve.v1.ReadRequest
-	8,  // 28: varve.v1.StreamService.ReadSession:input_type -> varve.v1.ReadSessionRequest
-	10, // 29: varve.v1.StreamService.LocateSegments:input_type -> varve.v1.LocateSegmentsRequest
-	14, // 30: varve.v1.StreamService.CheckTail:input_type -> varve.v1.CheckTailRequest
-	16, // 31: varve.v1.StreamService.Trim:input_type -> varve.v1.TrimRequest
-	18, // 32: varve.v1.StreamService.Fence:input_type -> varve.v1.FenceRequest
-	1,  // 33: varve.v1.StreamService.Append:output_type -> varve.v1.AppendResponse
-	4,  // 34: varve.v1.StreamService.AppendSession:output_type -> varve.v1.AppendSessionResponse
-	7,  // 35: varve.v1.StreamService.Read:output_type -> varve.v1.ReadResponse
-	9,  // 36: varve.v1.StreamService.ReadSession:output_type -> varve.v1.ReadSessionResponse
-	11, // 37: varve.v1.StreamService.LocateSegments:output_type -> varve.v1.LocateSegmentsResponse
-	15, // 38: varve.v1.StreamService.CheckTail:output_type -> varve.v1.CheckTailResponse
-	17, // 39: varve.v1.StreamService.Trim:output_type -> varve.v1.TrimResponse
-	19, // 40: varve.v1.StreamService.Fence:output_type -> varve.v1.FenceResponse
-	33, // [33:41] is the sub-list for method output_type
-	25, // [25:33] is the sub-list for method input_type
-	25, // [25:25] is the sub-list for extension type_name
-	25, // [25:25] is the sub-list for extension extendee
-	0,  // [0:25] is the sub-list for field type_name
+	26, // 10: varve.v1.AppendSessionResponse.error:type_name -> varve.v1.ErrorDetail
+	24, // 11: varve.v1.ReadRequest.time:type_name -> google.protobuf.Timestamp
+	24, // 12: varve.v1.ReadRequest.until:type_name -> google.protobuf.Timestamp
+	25, // 13: varve.v1.ReadRequest.wait:type_name -> google.protobuf.Duration
+	27, // 14: varve.v1.ReadRequest.format:type_name -> varve.v1.Format
+	7,  // 15: varve.v1.ReadRequest.reader:type_name -> varve.v1.GroupReader
+	28, // 16: varve.v1.ReadResponse.batches:type_name -> varve.v1.StoredBatch
+	22, // 17: varve.v1.ReadResponse.records:type_name -> varve.v1.Record
+	6,  // 18: varve.v1.ReadSessionRequest.read:type_name -> varve.v1.ReadRequest
+	25, // 19: varve.v1.ReadSessionRequest.heartbeat:type_name -> google.protobuf.Duration
+	8,  // 20: varve.v1.ReadSessionResponse.page:type_name -> varve.v1.ReadResponse
+	13, // 21: varve.v1.LocateSegmentsResponse.spans:type_name -> varve.v1.SegmentSpan
+	25, // 22: varve.v1.LocateSegmentsResponse.valid_for:type_name -> google.protobuf.Duration
+	14, // 23: varve.v1.SegmentSpan.blocks:type_name -> varve.v1.SegmentBlock
+	24, // 24: varve.v1.CheckTailResponse.last_append_time:type_name -> google.protobuf.Timestamp
+	24, // 25: varve.v1.TrimResponse.last_append_time:type_name -> google.protobuf.Timestamp
+	0,  // 26: varve.v1.StreamService.Append:input_type -> varve.v1.AppendRequest
+	2,  // 27: varve.v1.StreamService.AppendSession:input_type -> varve.v1.AppendSessionRequest
+	6,  // 28: varve.v1.StreamService.Read:input_type -> varve.v1.ReadRequest
+	9,  // 29: varve.v1.StreamService.ReadSession:input_type -> varve.v1.ReadSessionRequest
+	11, // 30: varve.v1.StreamService.LocateSegments:input_type -> varve.v1.LocateSegmentsRequest
+	15, // 31: varve.v1.StreamService.CheckTail:input_type -> varve.v1.CheckTailRequest
+	17, // 32: varve.v1.StreamService.Trim:input_type -> varve.v1.TrimRequest
+	19, // 33: varve.v1.StreamService.Fence:input_type -> varve.v1.FenceRequest
+	1,  // 34: varve.v1.StreamService.Append:output_type -> varve.v1.AppendResponse
+	4,  // 35: varve.v1.StreamService.AppendSession:output_type -> varve.v1.AppendSessionResponse
+	8,  // 36: varve.v1.StreamService.Read:output_type -> varve.v1.ReadResponse
+	10, // 37: varve.v1.StreamService.ReadSession:output_type -> varve.v1.ReadSessionResponse
+	12, // 38: varve.v1.StreamService.LocateSegments:output_type -> varve.v1.LocateSegmentsResponse
+	16, // 39: varve.v1.StreamService.CheckTail:output_type -> varve.v1.CheckTailResponse
+	18, // 40: varve.v1.StreamService.Trim:output_type -> varve.v1.TrimResponse
+	20, // 41: varve.v1.StreamService.Fence:output_type -> varve.v1.FenceResponse
+	34, // [34:42] is the sub-list for method output_type
+	26, // [26:34] is the sub-list for method input_type
+	26, // [26:26] is the sub-list for extension type_name
+	26, // [26:26] is the sub-list for extension extendee
+	0,  // [0:26] is the sub-list for field type_name
 }
 
 func init() { file_varve_v1_stream_proto_init() }
@@ -2574,18 +2656,18 @@ func file_varve_v1_stream_proto_init() {
 		(*ReadRequest_FromStart)(nil),
 		(*ReadRequest_FromTail)(nil),
 	}
-	file_varve_v1_stream_proto_msgTypes[7].OneofWrappers = []any{}
-	file_varve_v1_stream_proto_msgTypes[10].OneofWrappers = []any{}
-	file_varve_v1_stream_proto_msgTypes[14].OneofWrappers = []any{}
-	file_varve_v1_stream_proto_msgTypes[16].OneofWrappers = []any{}
-	file_varve_v1_stream_proto_msgTypes[18].OneofWrappers = []any{}
+	file_varve_v1_stream_proto_msgTypes[8].OneofWrappers = []any{}
+	file_varve_v1_stream_proto_msgTypes[11].OneofWrappers = []any{}
+	file_varve_v1_stream_proto_msgTypes[15].OneofWrappers = []any{}
+	file_varve_v1_stream_proto_msgTypes[17].OneofWrappers = []any{}
+	file_varve_v1_stream_proto_msgTypes[19].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_varve_v1_stream_proto_rawDesc), len(file_varve_v1_stream_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   21,
+			NumMessages:   22,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

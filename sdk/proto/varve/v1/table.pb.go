@@ -1005,7 +1005,9 @@ type BatchKeysRequest struct {
 	// response of 8 MiB fails with REASON_THROTTLED, and can be sent again at once.
 	Operations []*KeyOperation `protobuf:"bytes,3,rep,name=operations,proto3" json:"operations,omitempty"`
 	// Fail with REASON_NOT_LEADER instead of forwarding the request to the shard's leader.
-	Redirect      bool `protobuf:"varint,4,opt,name=redirect,proto3" json:"redirect,omitempty"`
+	Redirect bool `protobuf:"varint,4,opt,name=redirect,proto3" json:"redirect,omitempty"`
+	// For brokers, instead of operations: fail if this shard has a record whose key belongs to another.
+	CheckShard    *uint32 `protobuf:"varint,5,opt,name=check_shard,json=checkShard,proto3,oneof" json:"check_shard,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1066,6 +1068,13 @@ func (x *BatchKeysRequest) GetRedirect() bool {
 		return x.Redirect
 	}
 	return false
+}
+
+func (x *BatchKeysRequest) GetCheckShard() uint32 {
+	if x != nil && x.CheckShard != nil {
+		return *x.CheckShard
+	}
+	return 0
 }
 
 // The outcomes of a batch.
@@ -1571,15 +1580,18 @@ const file_varve_v1_table_proto_rawDesc = "" +
 	"\aversion\x18\x02 \x01(\tR\aversion\x12\x14\n" +
 	"\x05value\x18\x03 \x01(\fR\x05value\x12+\n" +
 	"\x03ttl\x18\x04 \x01(\v2\x19.google.protobuf.DurationR\x03ttl\x12\x10\n" +
-	"\x03sum\x18\x05 \x01(\x12R\x03sum\"\xb3\x01\n" +
+	"\x03sum\x18\x05 \x01(\x12R\x03sum\"\xe9\x01\n" +
 	"\x10BatchKeysRequest\x12\x14\n" +
 	"\x05table\x18\x01 \x01(\tR\x05table\x12%\n" +
 	"\vincarnation\x18\x02 \x01(\x04H\x00R\vincarnation\x88\x01\x01\x126\n" +
 	"\n" +
 	"operations\x18\x03 \x03(\v2\x16.varve.v1.KeyOperationR\n" +
 	"operations\x12\x1a\n" +
-	"\bredirect\x18\x04 \x01(\bR\bredirectB\x0e\n" +
-	"\f_incarnation\"B\n" +
+	"\bredirect\x18\x04 \x01(\bR\bredirect\x12$\n" +
+	"\vcheck_shard\x18\x05 \x01(\rH\x01R\n" +
+	"checkShard\x88\x01\x01B\x0e\n" +
+	"\f_incarnationB\x0e\n" +
+	"\f_check_shard\"B\n" +
 	"\x11BatchKeysResponse\x12-\n" +
 	"\aresults\x18\x01 \x03(\v2\x13.varve.v1.KeyResultR\aresults\"\xf4\x01\n" +
 	"\x0fListKeysRequest\x12\x14\n" +

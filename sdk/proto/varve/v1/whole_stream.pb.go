@@ -269,7 +269,9 @@ type FetchRequest struct {
 	// Only these shards. If it is empty, all.
 	Shards []uint32 `protobuf:"varint,6,rep,packed,name=shards,proto3" json:"shards,omitempty"`
 	// Skip records that were trimmed, instead of failing with REASON_OFFSET_OUT_OF_RANGE.
-	Clamp         bool `protobuf:"varint,7,opt,name=clamp,proto3" json:"clamp,omitempty"`
+	Clamp bool `protobuf:"varint,7,opt,name=clamp,proto3" json:"clamp,omitempty"`
+	// The member of a consumer group for which this read is made.
+	Reader        *GroupReader `protobuf:"bytes,8,opt,name=reader,proto3" json:"reader,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -364,6 +366,13 @@ func (x *FetchRequest) GetClamp() bool {
 		return x.Clamp
 	}
 	return false
+}
+
+func (x *FetchRequest) GetReader() *GroupReader {
+	if x != nil {
+		return x.Reader
+	}
+	return nil
 }
 
 type isFetchRequest_Start interface {
@@ -579,7 +588,7 @@ const file_varve_v1_whole_stream_proto_rawDesc = "" +
 	"\n" +
 	"generation\x18\x06 \x01(\rR\n" +
 	"generation\x12\x1a\n" +
-	"\bcompress\x18\a \x01(\bR\bcompress\"\xfb\x01\n" +
+	"\bcompress\x18\a \x01(\bR\bcompress\"\xaa\x02\n" +
 	"\fFetchRequest\x12\x16\n" +
 	"\x06stream\x18\x01 \x01(\tR\x06stream\x12\x18\n" +
 	"\x06cursor\x18\x02 \x01(\tH\x00R\x06cursor\x120\n" +
@@ -588,7 +597,8 @@ const file_varve_v1_whole_stream_proto_rawDesc = "" +
 	"beforeTail\x12-\n" +
 	"\x04wait\x18\x05 \x01(\v2\x19.google.protobuf.DurationR\x04wait\x12\x16\n" +
 	"\x06shards\x18\x06 \x03(\rR\x06shards\x12\x14\n" +
-	"\x05clamp\x18\a \x01(\bR\x05clampB\a\n" +
+	"\x05clamp\x18\a \x01(\bR\x05clamp\x12-\n" +
+	"\x06reader\x18\b \x01(\v2\x15.varve.v1.GroupReaderR\x06readerB\a\n" +
 	"\x05start\"\xbd\x01\n" +
 	"\rFetchResponse\x12,\n" +
 	"\x05pages\x18\x01 \x03(\v2\x16.varve.v1.ReadResponseR\x05pages\x12\x16\n" +
@@ -629,7 +639,8 @@ var file_varve_v1_whole_stream_proto_goTypes = []any{
 	(*durationpb.Duration)(nil),   // 7: google.protobuf.Duration
 	(*AppendResponse)(nil),        // 8: varve.v1.AppendResponse
 	(*timestamppb.Timestamp)(nil), // 9: google.protobuf.Timestamp
-	(*ReadResponse)(nil),          // 10: varve.v1.ReadResponse
+	(*GroupReader)(nil),           // 10: varve.v1.GroupReader
+	(*ReadResponse)(nil),          // 11: varve.v1.ReadResponse
 }
 var file_varve_v1_whole_stream_proto_depIdxs = []int32{
 	5,  // 0: varve.v1.ProduceRequest.records:type_name -> varve.v1.Record
@@ -638,17 +649,18 @@ var file_varve_v1_whole_stream_proto_depIdxs = []int32{
 	8,  // 3: varve.v1.ProduceResponse.results:type_name -> varve.v1.AppendResponse
 	9,  // 4: varve.v1.FetchRequest.time:type_name -> google.protobuf.Timestamp
 	7,  // 5: varve.v1.FetchRequest.wait:type_name -> google.protobuf.Duration
-	10, // 6: varve.v1.FetchResponse.pages:type_name -> varve.v1.ReadResponse
-	4,  // 7: varve.v1.FetchResponse.relayed:type_name -> varve.v1.RelayedShards
-	0,  // 8: varve.v1.WholeStreamService.Produce:input_type -> varve.v1.ProduceRequest
-	2,  // 9: varve.v1.WholeStreamService.Fetch:input_type -> varve.v1.FetchRequest
-	1,  // 10: varve.v1.WholeStreamService.Produce:output_type -> varve.v1.ProduceResponse
-	3,  // 11: varve.v1.WholeStreamService.Fetch:output_type -> varve.v1.FetchResponse
-	10, // [10:12] is the sub-list for method output_type
-	8,  // [8:10] is the sub-list for method input_type
-	8,  // [8:8] is the sub-list for extension type_name
-	8,  // [8:8] is the sub-list for extension extendee
-	0,  // [0:8] is the sub-list for field type_name
+	10, // 6: varve.v1.FetchRequest.reader:type_name -> varve.v1.GroupReader
+	11, // 7: varve.v1.FetchResponse.pages:type_name -> varve.v1.ReadResponse
+	4,  // 8: varve.v1.FetchResponse.relayed:type_name -> varve.v1.RelayedShards
+	0,  // 9: varve.v1.WholeStreamService.Produce:input_type -> varve.v1.ProduceRequest
+	2,  // 10: varve.v1.WholeStreamService.Fetch:input_type -> varve.v1.FetchRequest
+	1,  // 11: varve.v1.WholeStreamService.Produce:output_type -> varve.v1.ProduceResponse
+	3,  // 12: varve.v1.WholeStreamService.Fetch:output_type -> varve.v1.FetchResponse
+	11, // [11:13] is the sub-list for method output_type
+	9,  // [9:11] is the sub-list for method input_type
+	9,  // [9:9] is the sub-list for extension type_name
+	9,  // [9:9] is the sub-list for extension extendee
+	0,  // [0:9] is the sub-list for field type_name
 }
 
 func init() { file_varve_v1_whole_stream_proto_init() }

@@ -27,7 +27,7 @@ from google.protobuf import timestamp_pb2 as google_dot_protobuf_dot_timestamp__
 from varve.v1 import record_pb2 as varve_dot_v1_dot_record__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x17varve/v1/consumer.proto\x12\x08varve.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x15varve/v1/record.proto\"\xd0\x01\n\x10JoinGroupRequest\x12\r\n\x05group\x18\x01 \x01(\t\x12\x0f\n\x07streams\x18\x02 \x03(\t\x12\x0e\n\x06member\x18\x03 \x01(\t\x12\x0e\n\x06\x63lient\x18\x04 \x01(\t\x12\x32\n\x0fsession_timeout\x18\x05 \x01(\x0b\x32\x19.google.protobuf.Duration\x12\x32\n\x0frelease_timeout\x18\x06 \x01(\x0b\x32\x19.google.protobuf.Duration\x12\x14\n\x0cincarnations\x18\x07 \x03(\x04\":\n\x11JoinGroupResponse\x12%\n\x06member\x18\x01 \x01(\x0b\x32\x15.varve.v1.GroupMember\"\xff\x01\n\x0bGroupMember\x12\n\n\x02id\x18\x01 \x01(\t\x12\x0e\n\x06\x63lient\x18\x02 \x01(\t\x12\x12\n\ngeneration\x18\x03 \x01(\x04\x12\x0f\n\x07streams\x18\x04 \x03(\t\x12\x14\n\x0cincarnations\x18\x05 \x03(\x04\x12&\n\x08\x61ssigned\x18\x06 \x03(\x0b\x32\x14.varve.v1.ShardGrant\x12%\n\x07revoked\x18\x07 \x03(\x0b\x32\x14.varve.v1.ShardGrant\x12\x32\n\x0fsession_timeout\x18\x08 \x01(\x0b\x32\x19.google.protobuf.Duration\x12\x16\n\x0einitial_shards\x18\t \x03(\r\"?\n\nShardGrant\x12\x0e\n\x06stream\x18\x01 \x01(\t\x12\r\n\x05shard\x18\x02 \x01(\r\x12\x12\n\ngeneration\x18\x03 \x01(\x04\"\xa7\x01\n\x10HeartbeatRequest\x12\r\n\x05group\x18\x01 \x01(\t\x12\x0f\n\x07streams\x18\x02 \x03(\t\x12\x0e\n\x06member\x18\x03 \x01(\t\x12&\n\x08released\x18\x04 \x03(\x0b\x32\x14.varve.v1.ShardGrant\x12\x12\n\ngeneration\x18\x05 \x01(\x04\x12\'\n\x04wait\x18\x06 \x01(\x0b\x32\x19.google.protobuf.Duration\":\n\x11HeartbeatResponse\x12%\n\x06member\x18\x01 \x01(\x0b\x32\x15.varve.v1.GroupMember\"C\n\x11LeaveGroupRequest\x12\r\n\x05group\x18\x01 \x01(\t\x12\x0f\n\x07streams\x18\x02 \x03(\t\x12\x0e\n\x06member\x18\x03 \x01(\t\"\x14\n\x12LeaveGroupResponse\"\xda\x01\n\x13\x43ommitShardsRequest\x12\r\n\x05group\x18\x01 \x01(\t\x12\x0e\n\x06member\x18\x02 \x01(\t\x12\x0e\n\x06stream\x18\x03 \x01(\t\x12\x18\n\x0bincarnation\x18\x04 \x01(\x04H\x00\x88\x01\x01\x12&\n\x07\x63ommits\x18\x05 \x03(\x0b\x32\x15.varve.v1.ShardCommit\x12\x0e\n\x06rewind\x18\x06 \x01(\x08\x12\x32\n\x0btransaction\x18\x07 \x01(\x0b\x32\x1d.varve.v1.TransactionProducerB\x0e\n\x0c_incarnation\"\x89\x01\n\x0bShardCommit\x12\r\n\x05shard\x18\x01 \x01(\r\x12\x12\n\ngeneration\x18\x02 \x01(\x04\x12\x13\n\x06offset\x18\x03 \x01(\x04H\x00\x88\x01\x01\x12\x0f\n\x07lineage\x18\x04 \x01(\x04\x12\x10\n\x08metadata\x18\x05 \x01(\t\x12\x14\n\x0cleader_epoch\x18\x06 \x01(\rB\t\n\x07_offset\"?\n\x14\x43ommitShardsResponse\x12\'\n\x06shards\x18\x01 \x03(\x0b\x32\x17.varve.v1.ShardProgress\"\xb6\x02\n\rShardProgress\x12\x0e\n\x06stream\x18\x01 \x01(\t\x12\x13\n\x0bincarnation\x18\x02 \x01(\x04\x12\r\n\x05shard\x18\x03 \x01(\r\x12\x0f\n\x07lineage\x18\x04 \x01(\x04\x12\x13\n\x06offset\x18\x05 \x01(\x04H\x00\x88\x01\x01\x12/\n\x0b\x63ommit_time\x18\x06 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12\x14\n\x0cstart_offset\x18\x07 \x01(\x04\x12\x0c\n\x04tail\x18\x08 \x01(\x04\x12\x0b\n\x03lag\x18\t \x01(\x04\x12\x10\n\x08metadata\x18\n \x01(\t\x12\x14\n\x0cleader_epoch\x18\x0b \x01(\r\x12\r\n\x05queue\x18\x0c \x01(\x08\x12\r\n\x05\x65rror\x18\r \x01(\t\x12\x18\n\x10unstable_at_tail\x18\x0e \x01(\x04\x42\t\n\x07_offset\"m\n\x12GetProgressRequest\x12\r\n\x05group\x18\x01 \x01(\t\x12\x0e\n\x06stream\x18\x02 \x01(\t\x12\x18\n\x0bincarnation\x18\x03 \x01(\x04H\x00\x88\x01\x01\x12\x0e\n\x06shards\x18\x04 \x03(\rB\x0e\n\x0c_incarnation\">\n\x13GetProgressResponse\x12\'\n\x06shards\x18\x01 \x03(\x0b\x32\x17.varve.v1.ShardProgress\"6\n\x14\x44\x65scribeGroupRequest\x12\r\n\x05group\x18\x01 \x01(\t\x12\x0f\n\x07streams\x18\x02 \x03(\t\"?\n\x15\x44\x65scribeGroupResponse\x12&\n\x05group\x18\x01 \x01(\x0b\x32\x17.varve.v1.ConsumerGroup\"\x93\x01\n\rConsumerGroup\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x12\n\ngeneration\x18\x02 \x01(\x04\x12\x0f\n\x07streams\x18\x03 \x03(\t\x12&\n\x07members\x18\x04 \x03(\x0b\x32\x15.varve.v1.GroupMember\x12\'\n\x06shards\x18\x05 \x03(\x0b\x32\x17.varve.v1.ShardProgress\"s\n\x11ListGroupsRequest\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x11\n\tpage_size\x18\x02 \x01(\r\x12\x12\n\npage_token\x18\x03 \x01(\t\x12\x16\n\tpartition\x18\x04 \x01(\rH\x00\x88\x01\x01\x42\x0c\n\n_partition\"V\n\x12ListGroupsResponse\x12\'\n\x06groups\x18\x01 \x03(\x0b\x32\x17.varve.v1.ConsumerGroup\x12\x17\n\x0fnext_page_token\x18\x02 \x01(\t\"4\n\x12\x44\x65leteGroupRequest\x12\r\n\x05group\x18\x01 \x01(\t\x12\x0f\n\x07streams\x18\x02 \x03(\t\"(\n\x13\x44\x65leteGroupResponse\x12\x11\n\tpositions\x18\x01 \x01(\r\"\x7f\n\x13StampCommitsRequest\x12\r\n\x05group\x18\x01 \x01(\t\x12\x0e\n\x06member\x18\x02 \x01(\t\x12\x0e\n\x06stream\x18\x03 \x01(\t\x12\x13\n\x0bincarnation\x18\x04 \x01(\x04\x12$\n\x06grants\x18\x05 \x03(\x0b\x32\x14.varve.v1.ShardGrant\"=\n\x14StampCommitsResponse\x12%\n\x06stamps\x18\x01 \x03(\x0b\x32\x15.varve.v1.CommitStamp\"2\n\x0b\x43ommitStamp\x12\x0f\n\x07lineage\x18\x01 \x01(\x04\x12\x12\n\ngeneration\x18\x02 \x01(\x04\x32\xb7\x05\n\x0f\x43onsumerService\x12\x44\n\tJoinGroup\x12\x1a.varve.v1.JoinGroupRequest\x1a\x1b.varve.v1.JoinGroupResponse\x12\x44\n\tHeartbeat\x12\x1a.varve.v1.HeartbeatRequest\x1a\x1b.varve.v1.HeartbeatResponse\x12G\n\nLeaveGroup\x12\x1b.varve.v1.LeaveGroupRequest\x1a\x1c.varve.v1.LeaveGroupResponse\x12M\n\x0c\x43ommitShards\x12\x1d.varve.v1.CommitShardsRequest\x1a\x1e.varve.v1.CommitShardsResponse\x12J\n\x0bGetProgress\x12\x1c.varve.v1.GetProgressRequest\x1a\x1d.varve.v1.GetProgressResponse\x12P\n\rDescribeGroup\x12\x1e.varve.v1.DescribeGroupRequest\x1a\x1f.varve.v1.DescribeGroupResponse\x12G\n\nListGroups\x12\x1b.varve.v1.ListGroupsRequest\x1a\x1c.varve.v1.ListGroupsResponse\x12J\n\x0b\x44\x65leteGroup\x12\x1c.varve.v1.DeleteGroupRequest\x1a\x1d.varve.v1.DeleteGroupResponse\x12M\n\x0cStampCommits\x12\x1d.varve.v1.StampCommitsRequest\x1a\x1e.varve.v1.StampCommitsResponseB6Z4github.com/varve-io/varve/sdk/proto/varve/v1;varvev1b\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x17varve/v1/consumer.proto\x12\x08varve.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x15varve/v1/record.proto\"\xd0\x01\n\x10JoinGroupRequest\x12\r\n\x05group\x18\x01 \x01(\t\x12\x0f\n\x07streams\x18\x02 \x03(\t\x12\x0e\n\x06member\x18\x03 \x01(\t\x12\x0e\n\x06\x63lient\x18\x04 \x01(\t\x12\x32\n\x0fsession_timeout\x18\x05 \x01(\x0b\x32\x19.google.protobuf.Duration\x12\x32\n\x0frelease_timeout\x18\x06 \x01(\x0b\x32\x19.google.protobuf.Duration\x12\x14\n\x0cincarnations\x18\x07 \x03(\x04\":\n\x11JoinGroupResponse\x12%\n\x06member\x18\x01 \x01(\x0b\x32\x15.varve.v1.GroupMember\"\xff\x01\n\x0bGroupMember\x12\n\n\x02id\x18\x01 \x01(\t\x12\x0e\n\x06\x63lient\x18\x02 \x01(\t\x12\x12\n\ngeneration\x18\x03 \x01(\x04\x12\x0f\n\x07streams\x18\x04 \x03(\t\x12\x14\n\x0cincarnations\x18\x05 \x03(\x04\x12&\n\x08\x61ssigned\x18\x06 \x03(\x0b\x32\x14.varve.v1.ShardGrant\x12%\n\x07revoked\x18\x07 \x03(\x0b\x32\x14.varve.v1.ShardGrant\x12\x32\n\x0fsession_timeout\x18\x08 \x01(\x0b\x32\x19.google.protobuf.Duration\x12\x16\n\x0einitial_shards\x18\t \x03(\r\"?\n\nShardGrant\x12\x0e\n\x06stream\x18\x01 \x01(\t\x12\r\n\x05shard\x18\x02 \x01(\r\x12\x12\n\ngeneration\x18\x03 \x01(\x04\"\xd3\x01\n\x10HeartbeatRequest\x12\r\n\x05group\x18\x01 \x01(\t\x12\x0f\n\x07streams\x18\x02 \x03(\t\x12\x0e\n\x06member\x18\x03 \x01(\t\x12&\n\x08released\x18\x04 \x03(\x0b\x32\x14.varve.v1.ShardGrant\x12\x12\n\ngeneration\x18\x05 \x01(\x04\x12\'\n\x04wait\x18\x06 \x01(\x0b\x32\x19.google.protobuf.Duration\x12*\n\x08\x66inished\x18\x07 \x03(\x0b\x32\x18.varve.v1.FinishedOffset\"E\n\x0e\x46inishedOffset\x12#\n\x05grant\x18\x01 \x01(\x0b\x32\x14.varve.v1.ShardGrant\x12\x0e\n\x06offset\x18\x02 \x01(\x04\":\n\x11HeartbeatResponse\x12%\n\x06member\x18\x01 \x01(\x0b\x32\x15.varve.v1.GroupMember\"C\n\x11LeaveGroupRequest\x12\r\n\x05group\x18\x01 \x01(\t\x12\x0f\n\x07streams\x18\x02 \x03(\t\x12\x0e\n\x06member\x18\x03 \x01(\t\"\x14\n\x12LeaveGroupResponse\"\xda\x01\n\x13\x43ommitShardsRequest\x12\r\n\x05group\x18\x01 \x01(\t\x12\x0e\n\x06member\x18\x02 \x01(\t\x12\x0e\n\x06stream\x18\x03 \x01(\t\x12\x18\n\x0bincarnation\x18\x04 \x01(\x04H\x00\x88\x01\x01\x12&\n\x07\x63ommits\x18\x05 \x03(\x0b\x32\x15.varve.v1.ShardCommit\x12\x0e\n\x06rewind\x18\x06 \x01(\x08\x12\x32\n\x0btransaction\x18\x07 \x01(\x0b\x32\x1d.varve.v1.TransactionProducerB\x0e\n\x0c_incarnation\"\x89\x01\n\x0bShardCommit\x12\r\n\x05shard\x18\x01 \x01(\r\x12\x12\n\ngeneration\x18\x02 \x01(\x04\x12\x13\n\x06offset\x18\x03 \x01(\x04H\x00\x88\x01\x01\x12\x0f\n\x07lineage\x18\x04 \x01(\x04\x12\x10\n\x08metadata\x18\x05 \x01(\t\x12\x14\n\x0cleader_epoch\x18\x06 \x01(\rB\t\n\x07_offset\"?\n\x14\x43ommitShardsResponse\x12\'\n\x06shards\x18\x01 \x03(\x0b\x32\x17.varve.v1.ShardProgress\"\xe8\x02\n\rShardProgress\x12\x0e\n\x06stream\x18\x01 \x01(\t\x12\x13\n\x0bincarnation\x18\x02 \x01(\x04\x12\r\n\x05shard\x18\x03 \x01(\r\x12\x0f\n\x07lineage\x18\x04 \x01(\x04\x12\x13\n\x06offset\x18\x05 \x01(\x04H\x00\x88\x01\x01\x12/\n\x0b\x63ommit_time\x18\x06 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12\x14\n\x0cstart_offset\x18\x07 \x01(\x04\x12\x0c\n\x04tail\x18\x08 \x01(\x04\x12\x0b\n\x03lag\x18\t \x01(\x04\x12\x10\n\x08metadata\x18\n \x01(\t\x12\x14\n\x0cleader_epoch\x18\x0b \x01(\r\x12\r\n\x05queue\x18\x0c \x01(\x08\x12\r\n\x05\x65rror\x18\r \x01(\t\x12\x18\n\x10unstable_at_tail\x18\x0e \x01(\x04\x12\x1c\n\x0f\x66inished_offset\x18\x0f \x01(\x04H\x01\x88\x01\x01\x42\t\n\x07_offsetB\x12\n\x10_finished_offset\"m\n\x12GetProgressRequest\x12\r\n\x05group\x18\x01 \x01(\t\x12\x0e\n\x06stream\x18\x02 \x01(\t\x12\x18\n\x0bincarnation\x18\x03 \x01(\x04H\x00\x88\x01\x01\x12\x0e\n\x06shards\x18\x04 \x03(\rB\x0e\n\x0c_incarnation\">\n\x13GetProgressResponse\x12\'\n\x06shards\x18\x01 \x03(\x0b\x32\x17.varve.v1.ShardProgress\"6\n\x14\x44\x65scribeGroupRequest\x12\r\n\x05group\x18\x01 \x01(\t\x12\x0f\n\x07streams\x18\x02 \x03(\t\"?\n\x15\x44\x65scribeGroupResponse\x12&\n\x05group\x18\x01 \x01(\x0b\x32\x17.varve.v1.ConsumerGroup\"\x93\x01\n\rConsumerGroup\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x12\n\ngeneration\x18\x02 \x01(\x04\x12\x0f\n\x07streams\x18\x03 \x03(\t\x12&\n\x07members\x18\x04 \x03(\x0b\x32\x15.varve.v1.GroupMember\x12\'\n\x06shards\x18\x05 \x03(\x0b\x32\x17.varve.v1.ShardProgress\"s\n\x11ListGroupsRequest\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x11\n\tpage_size\x18\x02 \x01(\r\x12\x12\n\npage_token\x18\x03 \x01(\t\x12\x16\n\tpartition\x18\x04 \x01(\rH\x00\x88\x01\x01\x42\x0c\n\n_partition\"V\n\x12ListGroupsResponse\x12\'\n\x06groups\x18\x01 \x03(\x0b\x32\x17.varve.v1.ConsumerGroup\x12\x17\n\x0fnext_page_token\x18\x02 \x01(\t\"4\n\x12\x44\x65leteGroupRequest\x12\r\n\x05group\x18\x01 \x01(\t\x12\x0f\n\x07streams\x18\x02 \x03(\t\"(\n\x13\x44\x65leteGroupResponse\x12\x11\n\tpositions\x18\x01 \x01(\r\"\x7f\n\x13StampCommitsRequest\x12\r\n\x05group\x18\x01 \x01(\t\x12\x0e\n\x06member\x18\x02 \x01(\t\x12\x0e\n\x06stream\x18\x03 \x01(\t\x12\x13\n\x0bincarnation\x18\x04 \x01(\x04\x12$\n\x06grants\x18\x05 \x03(\x0b\x32\x14.varve.v1.ShardGrant\"=\n\x14StampCommitsResponse\x12%\n\x06stamps\x18\x01 \x03(\x0b\x32\x15.varve.v1.CommitStamp\"2\n\x0b\x43ommitStamp\x12\x0f\n\x07lineage\x18\x01 \x01(\x04\x12\x12\n\ngeneration\x18\x02 \x01(\x04\x32\xb7\x05\n\x0f\x43onsumerService\x12\x44\n\tJoinGroup\x12\x1a.varve.v1.JoinGroupRequest\x1a\x1b.varve.v1.JoinGroupResponse\x12\x44\n\tHeartbeat\x12\x1a.varve.v1.HeartbeatRequest\x1a\x1b.varve.v1.HeartbeatResponse\x12G\n\nLeaveGroup\x12\x1b.varve.v1.LeaveGroupRequest\x1a\x1c.varve.v1.LeaveGroupResponse\x12M\n\x0c\x43ommitShards\x12\x1d.varve.v1.CommitShardsRequest\x1a\x1e.varve.v1.CommitShardsResponse\x12J\n\x0bGetProgress\x12\x1c.varve.v1.GetProgressRequest\x1a\x1d.varve.v1.GetProgressResponse\x12P\n\rDescribeGroup\x12\x1e.varve.v1.DescribeGroupRequest\x1a\x1f.varve.v1.DescribeGroupResponse\x12G\n\nListGroups\x12\x1b.varve.v1.ListGroupsRequest\x1a\x1c.varve.v1.ListGroupsResponse\x12J\n\x0b\x44\x65leteGroup\x12\x1c.varve.v1.DeleteGroupRequest\x1a\x1d.varve.v1.DeleteGroupResponse\x12M\n\x0cStampCommits\x12\x1d.varve.v1.StampCommitsRequest\x1a\x1e.varve.v1.StampCommitsResponseB6Z4github.com/varve-io/varve/sdk/proto/varve/v1;varvev1b\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -44,45 +44,47 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_SHARDGRANT']._serialized_start=654
   _globals['_SHARDGRANT']._serialized_end=717
   _globals['_HEARTBEATREQUEST']._serialized_start=720
-  _globals['_HEARTBEATREQUEST']._serialized_end=887
-  _globals['_HEARTBEATRESPONSE']._serialized_start=889
-  _globals['_HEARTBEATRESPONSE']._serialized_end=947
-  _globals['_LEAVEGROUPREQUEST']._serialized_start=949
-  _globals['_LEAVEGROUPREQUEST']._serialized_end=1016
-  _globals['_LEAVEGROUPRESPONSE']._serialized_start=1018
-  _globals['_LEAVEGROUPRESPONSE']._serialized_end=1038
-  _globals['_COMMITSHARDSREQUEST']._serialized_start=1041
-  _globals['_COMMITSHARDSREQUEST']._serialized_end=1259
-  _globals['_SHARDCOMMIT']._serialized_start=1262
-  _globals['_SHARDCOMMIT']._serialized_end=1399
-  _globals['_COMMITSHARDSRESPONSE']._serialized_start=1401
-  _globals['_COMMITSHARDSRESPONSE']._serialized_end=1464
-  _globals['_SHARDPROGRESS']._serialized_start=1467
-  _globals['_SHARDPROGRESS']._serialized_end=1777
-  _globals['_GETPROGRESSREQUEST']._serialized_start=1779
-  _globals['_GETPROGRESSREQUEST']._serialized_end=1888
-  _globals['_GETPROGRESSRESPONSE']._serialized_start=1890
-  _globals['_GETPROGRESSRESPONSE']._serialized_end=1952
-  _globals['_DESCRIBEGROUPREQUEST']._serialized_start=1954
-  _globals['_DESCRIBEGROUPREQUEST']._serialized_end=2008
-  _globals['_DESCRIBEGROUPRESPONSE']._serialized_start=2010
-  _globals['_DESCRIBEGROUPRESPONSE']._serialized_end=2073
-  _globals['_CONSUMERGROUP']._serialized_start=2076
-  _globals['_CONSUMERGROUP']._serialized_end=2223
-  _globals['_LISTGROUPSREQUEST']._serialized_start=2225
-  _globals['_LISTGROUPSREQUEST']._serialized_end=2340
-  _globals['_LISTGROUPSRESPONSE']._serialized_start=2342
-  _globals['_LISTGROUPSRESPONSE']._serialized_end=2428
-  _globals['_DELETEGROUPREQUEST']._serialized_start=2430
-  _globals['_DELETEGROUPREQUEST']._serialized_end=2482
-  _globals['_DELETEGROUPRESPONSE']._serialized_start=2484
-  _globals['_DELETEGROUPRESPONSE']._serialized_end=2524
-  _globals['_STAMPCOMMITSREQUEST']._serialized_start=2526
-  _globals['_STAMPCOMMITSREQUEST']._serialized_end=2653
-  _globals['_STAMPCOMMITSRESPONSE']._serialized_start=2655
-  _globals['_STAMPCOMMITSRESPONSE']._serialized_end=2716
-  _globals['_COMMITSTAMP']._serialized_start=2718
-  _globals['_COMMITSTAMP']._serialized_end=2768
-  _globals['_CONSUMERSERVICE']._serialized_start=2771
-  _globals['_CONSUMERSERVICE']._serialized_end=3466
+  _globals['_HEARTBEATREQUEST']._serialized_end=931
+  _globals['_FINISHEDOFFSET']._serialized_start=933
+  _globals['_FINISHEDOFFSET']._serialized_end=1002
+  _globals['_HEARTBEATRESPONSE']._serialized_start=1004
+  _globals['_HEARTBEATRESPONSE']._serialized_end=1062
+  _globals['_LEAVEGROUPREQUEST']._serialized_start=1064
+  _globals['_LEAVEGROUPREQUEST']._serialized_end=1131
+  _globals['_LEAVEGROUPRESPONSE']._serialized_start=1133
+  _globals['_LEAVEGROUPRESPONSE']._serialized_end=1153
+  _globals['_COMMITSHARDSREQUEST']._serialized_start=1156
+  _globals['_COMMITSHARDSREQUEST']._serialized_end=1374
+  _globals['_SHARDCOMMIT']._serialized_start=1377
+  _globals['_SHARDCOMMIT']._serialized_end=1514
+  _globals['_COMMITSHARDSRESPONSE']._serialized_start=1516
+  _globals['_COMMITSHARDSRESPONSE']._serialized_end=1579
+  _globals['_SHARDPROGRESS']._serialized_start=1582
+  _globals['_SHARDPROGRESS']._serialized_end=1942
+  _globals['_GETPROGRESSREQUEST']._serialized_start=1944
+  _globals['_GETPROGRESSREQUEST']._serialized_end=2053
+  _globals['_GETPROGRESSRESPONSE']._serialized_start=2055
+  _globals['_GETPROGRESSRESPONSE']._serialized_end=2117
+  _globals['_DESCRIBEGROUPREQUEST']._serialized_start=2119
+  _globals['_DESCRIBEGROUPREQUEST']._serialized_end=2173
+  _globals['_DESCRIBEGROUPRESPONSE']._serialized_start=2175
+  _globals['_DESCRIBEGROUPRESPONSE']._serialized_end=2238
+  _globals['_CONSUMERGROUP']._serialized_start=2241
+  _globals['_CONSUMERGROUP']._serialized_end=2388
+  _globals['_LISTGROUPSREQUEST']._serialized_start=2390
+  _globals['_LISTGROUPSREQUEST']._serialized_end=2505
+  _globals['_LISTGROUPSRESPONSE']._serialized_start=2507
+  _globals['_LISTGROUPSRESPONSE']._serialized_end=2593
+  _globals['_DELETEGROUPREQUEST']._serialized_start=2595
+  _globals['_DELETEGROUPREQUEST']._serialized_end=2647
+  _globals['_DELETEGROUPRESPONSE']._serialized_start=2649
+  _globals['_DELETEGROUPRESPONSE']._serialized_end=2689
+  _globals['_STAMPCOMMITSREQUEST']._serialized_start=2691
+  _globals['_STAMPCOMMITSREQUEST']._serialized_end=2818
+  _globals['_STAMPCOMMITSRESPONSE']._serialized_start=2820
+  _globals['_STAMPCOMMITSRESPONSE']._serialized_end=2881
+  _globals['_COMMITSTAMP']._serialized_start=2883
+  _globals['_COMMITSTAMP']._serialized_end=2933
+  _globals['_CONSUMERSERVICE']._serialized_start=2936
+  _globals['_CONSUMERSERVICE']._serialized_end=3631
 # @@protoc_insertion_point(module_scope)

@@ -65,20 +65,30 @@ class ShardGrant(_message.Message):
     def __init__(self, stream: _Optional[str] = ..., shard: _Optional[int] = ..., generation: _Optional[int] = ...) -> None: ...
 
 class HeartbeatRequest(_message.Message):
-    __slots__ = ("group", "streams", "member", "released", "generation", "wait")
+    __slots__ = ("group", "streams", "member", "released", "generation", "wait", "finished")
     GROUP_FIELD_NUMBER: _ClassVar[int]
     STREAMS_FIELD_NUMBER: _ClassVar[int]
     MEMBER_FIELD_NUMBER: _ClassVar[int]
     RELEASED_FIELD_NUMBER: _ClassVar[int]
     GENERATION_FIELD_NUMBER: _ClassVar[int]
     WAIT_FIELD_NUMBER: _ClassVar[int]
+    FINISHED_FIELD_NUMBER: _ClassVar[int]
     group: str
     streams: _containers.RepeatedScalarFieldContainer[str]
     member: str
     released: _containers.RepeatedCompositeFieldContainer[ShardGrant]
     generation: int
     wait: _duration_pb2.Duration
-    def __init__(self, group: _Optional[str] = ..., streams: _Optional[_Iterable[str]] = ..., member: _Optional[str] = ..., released: _Optional[_Iterable[_Union[ShardGrant, _Mapping]]] = ..., generation: _Optional[int] = ..., wait: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ...) -> None: ...
+    finished: _containers.RepeatedCompositeFieldContainer[FinishedOffset]
+    def __init__(self, group: _Optional[str] = ..., streams: _Optional[_Iterable[str]] = ..., member: _Optional[str] = ..., released: _Optional[_Iterable[_Union[ShardGrant, _Mapping]]] = ..., generation: _Optional[int] = ..., wait: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., finished: _Optional[_Iterable[_Union[FinishedOffset, _Mapping]]] = ...) -> None: ...
+
+class FinishedOffset(_message.Message):
+    __slots__ = ("grant", "offset")
+    GRANT_FIELD_NUMBER: _ClassVar[int]
+    OFFSET_FIELD_NUMBER: _ClassVar[int]
+    grant: ShardGrant
+    offset: int
+    def __init__(self, grant: _Optional[_Union[ShardGrant, _Mapping]] = ..., offset: _Optional[int] = ...) -> None: ...
 
 class HeartbeatResponse(_message.Message):
     __slots__ = ("member",)
@@ -141,7 +151,7 @@ class CommitShardsResponse(_message.Message):
     def __init__(self, shards: _Optional[_Iterable[_Union[ShardProgress, _Mapping]]] = ...) -> None: ...
 
 class ShardProgress(_message.Message):
-    __slots__ = ("stream", "incarnation", "shard", "lineage", "offset", "commit_time", "start_offset", "tail", "lag", "metadata", "leader_epoch", "queue", "error", "unstable_at_tail")
+    __slots__ = ("stream", "incarnation", "shard", "lineage", "offset", "commit_time", "start_offset", "tail", "lag", "metadata", "leader_epoch", "queue", "error", "unstable_at_tail", "finished_offset")
     STREAM_FIELD_NUMBER: _ClassVar[int]
     INCARNATION_FIELD_NUMBER: _ClassVar[int]
     SHARD_FIELD_NUMBER: _ClassVar[int]
@@ -156,6 +166,7 @@ class ShardProgress(_message.Message):
     QUEUE_FIELD_NUMBER: _ClassVar[int]
     ERROR_FIELD_NUMBER: _ClassVar[int]
     UNSTABLE_AT_TAIL_FIELD_NUMBER: _ClassVar[int]
+    FINISHED_OFFSET_FIELD_NUMBER: _ClassVar[int]
     stream: str
     incarnation: int
     shard: int
@@ -170,7 +181,8 @@ class ShardProgress(_message.Message):
     queue: bool
     error: str
     unstable_at_tail: int
-    def __init__(self, stream: _Optional[str] = ..., incarnation: _Optional[int] = ..., shard: _Optional[int] = ..., lineage: _Optional[int] = ..., offset: _Optional[int] = ..., commit_time: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., start_offset: _Optional[int] = ..., tail: _Optional[int] = ..., lag: _Optional[int] = ..., metadata: _Optional[str] = ..., leader_epoch: _Optional[int] = ..., queue: bool = ..., error: _Optional[str] = ..., unstable_at_tail: _Optional[int] = ...) -> None: ...
+    finished_offset: int
+    def __init__(self, stream: _Optional[str] = ..., incarnation: _Optional[int] = ..., shard: _Optional[int] = ..., lineage: _Optional[int] = ..., offset: _Optional[int] = ..., commit_time: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., start_offset: _Optional[int] = ..., tail: _Optional[int] = ..., lag: _Optional[int] = ..., metadata: _Optional[str] = ..., leader_epoch: _Optional[int] = ..., queue: bool = ..., error: _Optional[str] = ..., unstable_at_tail: _Optional[int] = ..., finished_offset: _Optional[int] = ...) -> None: ...
 
 class GetProgressRequest(_message.Message):
     __slots__ = ("group", "stream", "incarnation", "shards")

@@ -122,7 +122,7 @@ class AppendSessionOpened(_message.Message):
     def __init__(self, incarnation: _Optional[int] = ..., lineage: _Optional[int] = ..., shards: _Optional[int] = ..., max_in_flight: _Optional[int] = ...) -> None: ...
 
 class ReadRequest(_message.Message):
-    __slots__ = ("stream", "incarnation", "lineage", "shard", "offset", "time", "before_tail", "from_start", "from_tail", "max_records", "max_bytes", "until", "wait", "follow", "clamp", "format", "allow_gaps", "stop_when_closed", "large_batches", "stop_at_transaction", "stop_in_gap")
+    __slots__ = ("stream", "incarnation", "lineage", "shard", "offset", "time", "before_tail", "from_start", "from_tail", "max_records", "max_bytes", "until", "wait", "follow", "clamp", "format", "allow_gaps", "stop_when_closed", "large_batches", "stop_at_transaction", "stop_in_gap", "reader")
     STREAM_FIELD_NUMBER: _ClassVar[int]
     INCARNATION_FIELD_NUMBER: _ClassVar[int]
     LINEAGE_FIELD_NUMBER: _ClassVar[int]
@@ -144,6 +144,7 @@ class ReadRequest(_message.Message):
     LARGE_BATCHES_FIELD_NUMBER: _ClassVar[int]
     STOP_AT_TRANSACTION_FIELD_NUMBER: _ClassVar[int]
     STOP_IN_GAP_FIELD_NUMBER: _ClassVar[int]
+    READER_FIELD_NUMBER: _ClassVar[int]
     stream: str
     incarnation: int
     lineage: int
@@ -165,10 +166,19 @@ class ReadRequest(_message.Message):
     large_batches: bool
     stop_at_transaction: bool
     stop_in_gap: bool
-    def __init__(self, stream: _Optional[str] = ..., incarnation: _Optional[int] = ..., lineage: _Optional[int] = ..., shard: _Optional[int] = ..., offset: _Optional[int] = ..., time: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., before_tail: _Optional[int] = ..., from_start: bool = ..., from_tail: bool = ..., max_records: _Optional[int] = ..., max_bytes: _Optional[int] = ..., until: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., wait: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., follow: bool = ..., clamp: bool = ..., format: _Optional[_Union[_record_pb2.Format, str]] = ..., allow_gaps: bool = ..., stop_when_closed: bool = ..., large_batches: bool = ..., stop_at_transaction: bool = ..., stop_in_gap: bool = ...) -> None: ...
+    reader: GroupReader
+    def __init__(self, stream: _Optional[str] = ..., incarnation: _Optional[int] = ..., lineage: _Optional[int] = ..., shard: _Optional[int] = ..., offset: _Optional[int] = ..., time: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., before_tail: _Optional[int] = ..., from_start: bool = ..., from_tail: bool = ..., max_records: _Optional[int] = ..., max_bytes: _Optional[int] = ..., until: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., wait: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., follow: bool = ..., clamp: bool = ..., format: _Optional[_Union[_record_pb2.Format, str]] = ..., allow_gaps: bool = ..., stop_when_closed: bool = ..., large_batches: bool = ..., stop_at_transaction: bool = ..., stop_in_gap: bool = ..., reader: _Optional[_Union[GroupReader, _Mapping]] = ...) -> None: ...
+
+class GroupReader(_message.Message):
+    __slots__ = ("group", "member")
+    GROUP_FIELD_NUMBER: _ClassVar[int]
+    MEMBER_FIELD_NUMBER: _ClassVar[int]
+    group: str
+    member: str
+    def __init__(self, group: _Optional[str] = ..., member: _Optional[str] = ...) -> None: ...
 
 class ReadResponse(_message.Message):
-    __slots__ = ("batches", "records", "next_offset", "start_offset", "tail", "incarnation", "lineage", "shard", "shards", "offset", "gaps", "closed", "hidden_at_tail", "unstable_at_tail")
+    __slots__ = ("batches", "records", "next_offset", "start_offset", "tail", "incarnation", "lineage", "shard", "shards", "offset", "gaps", "closed", "hidden_at_tail", "unstable_at_tail", "ordered")
     BATCHES_FIELD_NUMBER: _ClassVar[int]
     RECORDS_FIELD_NUMBER: _ClassVar[int]
     NEXT_OFFSET_FIELD_NUMBER: _ClassVar[int]
@@ -183,6 +193,7 @@ class ReadResponse(_message.Message):
     CLOSED_FIELD_NUMBER: _ClassVar[int]
     HIDDEN_AT_TAIL_FIELD_NUMBER: _ClassVar[int]
     UNSTABLE_AT_TAIL_FIELD_NUMBER: _ClassVar[int]
+    ORDERED_FIELD_NUMBER: _ClassVar[int]
     batches: _containers.RepeatedCompositeFieldContainer[_record_pb2.StoredBatch]
     records: _containers.RepeatedCompositeFieldContainer[_record_pb2.Record]
     next_offset: int
@@ -197,7 +208,8 @@ class ReadResponse(_message.Message):
     closed: bool
     hidden_at_tail: int
     unstable_at_tail: int
-    def __init__(self, batches: _Optional[_Iterable[_Union[_record_pb2.StoredBatch, _Mapping]]] = ..., records: _Optional[_Iterable[_Union[_record_pb2.Record, _Mapping]]] = ..., next_offset: _Optional[int] = ..., start_offset: _Optional[int] = ..., tail: _Optional[int] = ..., incarnation: _Optional[int] = ..., lineage: _Optional[int] = ..., shard: _Optional[int] = ..., shards: _Optional[int] = ..., offset: _Optional[int] = ..., gaps: bool = ..., closed: bool = ..., hidden_at_tail: _Optional[int] = ..., unstable_at_tail: _Optional[int] = ...) -> None: ...
+    ordered: bool
+    def __init__(self, batches: _Optional[_Iterable[_Union[_record_pb2.StoredBatch, _Mapping]]] = ..., records: _Optional[_Iterable[_Union[_record_pb2.Record, _Mapping]]] = ..., next_offset: _Optional[int] = ..., start_offset: _Optional[int] = ..., tail: _Optional[int] = ..., incarnation: _Optional[int] = ..., lineage: _Optional[int] = ..., shard: _Optional[int] = ..., shards: _Optional[int] = ..., offset: _Optional[int] = ..., gaps: bool = ..., closed: bool = ..., hidden_at_tail: _Optional[int] = ..., unstable_at_tail: _Optional[int] = ..., ordered: bool = ...) -> None: ...
 
 class ReadSessionRequest(_message.Message):
     __slots__ = ("read", "heartbeat", "max_shards", "zone", "stay")

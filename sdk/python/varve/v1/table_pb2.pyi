@@ -177,16 +177,18 @@ class KeyResult(_message.Message):
     def __init__(self, error: _Optional[_Union[_error_pb2.ErrorDetail, _Mapping]] = ..., version: _Optional[str] = ..., value: _Optional[bytes] = ..., ttl: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., sum: _Optional[int] = ...) -> None: ...
 
 class BatchKeysRequest(_message.Message):
-    __slots__ = ("table", "incarnation", "operations", "redirect")
+    __slots__ = ("table", "incarnation", "operations", "redirect", "check_shard")
     TABLE_FIELD_NUMBER: _ClassVar[int]
     INCARNATION_FIELD_NUMBER: _ClassVar[int]
     OPERATIONS_FIELD_NUMBER: _ClassVar[int]
     REDIRECT_FIELD_NUMBER: _ClassVar[int]
+    CHECK_SHARD_FIELD_NUMBER: _ClassVar[int]
     table: str
     incarnation: int
     operations: _containers.RepeatedCompositeFieldContainer[KeyOperation]
     redirect: bool
-    def __init__(self, table: _Optional[str] = ..., incarnation: _Optional[int] = ..., operations: _Optional[_Iterable[_Union[KeyOperation, _Mapping]]] = ..., redirect: bool = ...) -> None: ...
+    check_shard: int
+    def __init__(self, table: _Optional[str] = ..., incarnation: _Optional[int] = ..., operations: _Optional[_Iterable[_Union[KeyOperation, _Mapping]]] = ..., redirect: bool = ..., check_shard: _Optional[int] = ...) -> None: ...
 
 class BatchKeysResponse(_message.Message):
     __slots__ = ("results",)

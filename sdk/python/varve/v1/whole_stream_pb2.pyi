@@ -52,7 +52,7 @@ class ProduceResponse(_message.Message):
     def __init__(self, producer: _Optional[str] = ..., results: _Optional[_Iterable[_Union[_stream_pb2.AppendResponse, _Mapping]]] = ..., record_shards: _Optional[_Iterable[int]] = ..., incarnation: _Optional[int] = ..., shards: _Optional[int] = ..., generation: _Optional[int] = ..., compress: bool = ...) -> None: ...
 
 class FetchRequest(_message.Message):
-    __slots__ = ("stream", "cursor", "time", "before_tail", "wait", "shards", "clamp")
+    __slots__ = ("stream", "cursor", "time", "before_tail", "wait", "shards", "clamp", "reader")
     STREAM_FIELD_NUMBER: _ClassVar[int]
     CURSOR_FIELD_NUMBER: _ClassVar[int]
     TIME_FIELD_NUMBER: _ClassVar[int]
@@ -60,6 +60,7 @@ class FetchRequest(_message.Message):
     WAIT_FIELD_NUMBER: _ClassVar[int]
     SHARDS_FIELD_NUMBER: _ClassVar[int]
     CLAMP_FIELD_NUMBER: _ClassVar[int]
+    READER_FIELD_NUMBER: _ClassVar[int]
     stream: str
     cursor: str
     time: _timestamp_pb2.Timestamp
@@ -67,7 +68,8 @@ class FetchRequest(_message.Message):
     wait: _duration_pb2.Duration
     shards: _containers.RepeatedScalarFieldContainer[int]
     clamp: bool
-    def __init__(self, stream: _Optional[str] = ..., cursor: _Optional[str] = ..., time: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., before_tail: _Optional[int] = ..., wait: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., shards: _Optional[_Iterable[int]] = ..., clamp: bool = ...) -> None: ...
+    reader: _stream_pb2.GroupReader
+    def __init__(self, stream: _Optional[str] = ..., cursor: _Optional[str] = ..., time: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., before_tail: _Optional[int] = ..., wait: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., shards: _Optional[_Iterable[int]] = ..., clamp: bool = ..., reader: _Optional[_Union[_stream_pb2.GroupReader, _Mapping]] = ...) -> None: ...
 
 class FetchResponse(_message.Message):
     __slots__ = ("pages", "cursor", "caught_up", "closed", "relayed")

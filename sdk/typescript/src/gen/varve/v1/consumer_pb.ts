@@ -14,7 +14,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file varve/v1/consumer.proto.
  */
 export const file_varve_v1_consumer: GenFile = /*@__PURE__*/
-  fileDesc("Chd2YXJ2ZS92MS9jb25zdW1lci5wcm90bxIIdmFydmUudjEi0AEKEEpvaW5Hcm91cFJlcXVlc3QSDQoFZ3JvdXAYASABKAkSDwoHc3RyZWFtcxgCIAMoCRIOCgZtZW1iZXIYAyABKAkSDgoGY2xpZW50GAQgASgJEjIKD3Nlc3Npb25fdGltZW91dBgFIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbhIyCg9yZWxlYXNlX3RpbWVvdXQYBiABKAsyGS5nb29nbGUucHJvdG9idWYuRHVyYXRpb24SFAoMaW5jYXJuYXRpb25zGAcgAygEIjoKEUpvaW5Hcm91cFJlc3BvbnNlEiUKBm1lbWJlchgBIAEoCzIVLnZhcnZlLnYxLkdyb3VwTWVtYmVyIv8BCgtHcm91cE1lbWJlchIKCgJpZBgBIAEoCRIOCgZjbGllbnQYAiABKAkSEgoKZ2VuZXJhdGlvbhgDIAEoBBIPCgdzdHJlYW1zGAQgAygJEhQKDGluY2FybmF0aW9ucxgFIAMoBBImCghhc3NpZ25lZBgGIAMoCzIULnZhcnZlLnYxLlNoYXJkR3JhbnQSJQoHcmV2b2tlZBgHIAMoCzIULnZhcnZlLnYxLlNoYXJkR3JhbnQSMgoPc2Vzc2lvbl90aW1lb3V0GAggASgLMhkuZ29vZ2xlLnByb3RvYnVmLkR1cmF0aW9uEhYKDmluaXRpYWxfc2hhcmRzGAkgAygNIj8KClNoYXJkR3JhbnQSDgoGc3RyZWFtGAEgASgJEg0KBXNoYXJkGAIgASgNEhIKCmdlbmVyYXRpb24YAyABKAQipwEKEEhlYXJ0YmVhdFJlcXVlc3QSDQoFZ3JvdXAYASABKAkSDwoHc3RyZWFtcxgCIAMoCRIOCgZtZW1iZXIYAyABKAkSJgoIcmVsZWFzZWQYBCADKAsyFC52YXJ2ZS52MS5TaGFyZEdyYW50EhIKCmdlbmVyYXRpb24YBSABKAQSJwoEd2FpdBgGIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbiI6ChFIZWFydGJlYXRSZXNwb25zZRIlCgZtZW1iZXIYASABKAsyFS52YXJ2ZS52MS5Hcm91cE1lbWJlciJDChFMZWF2ZUdyb3VwUmVxdWVzdBINCgVncm91cBgBIAEoCRIPCgdzdHJlYW1zGAIgAygJEg4KBm1lbWJlchgDIAEoCSIUChJMZWF2ZUdyb3VwUmVzcG9uc2Ui2gEKE0NvbW1pdFNoYXJkc1JlcXVlc3QSDQoFZ3JvdXAYASABKAkSDgoGbWVtYmVyGAIgASgJEg4KBnN0cmVhbRgDIAEoCRIYCgtpbmNhcm5hdGlvbhgEIAEoBEgAiAEBEiYKB2NvbW1pdHMYBSADKAsyFS52YXJ2ZS52MS5TaGFyZENvbW1pdBIOCgZyZXdpbmQYBiABKAgSMgoLdHJhbnNhY3Rpb24YByABKAsyHS52YXJ2ZS52MS5UcmFuc2FjdGlvblByb2R1Y2VyQg4KDF9pbmNhcm5hdGlvbiKJAQoLU2hhcmRDb21taXQSDQoFc2hhcmQYASABKA0SEgoKZ2VuZXJhdGlvbhgCIAEoBBITCgZvZmZzZXQYAyABKARIAIgBARIPCgdsaW5lYWdlGAQgASgEEhAKCG1ldGFkYXRhGAUgASgJEhQKDGxlYWRlcl9lcG9jaBgGIAEoDUIJCgdfb2Zmc2V0Ij8KFENvbW1pdFNoYXJkc1Jlc3BvbnNlEicKBnNoYXJkcxgBIAMoCzIXLnZhcnZlLnYxLlNoYXJkUHJvZ3Jlc3MitgIKDVNoYXJkUHJvZ3Jlc3MSDgoGc3RyZWFtGAEgASgJEhMKC2luY2FybmF0aW9uGAIgASgEEg0KBXNoYXJkGAMgASgNEg8KB2xpbmVhZ2UYBCABKAQSEwoGb2Zmc2V0GAUgASgESACIAQESLwoLY29tbWl0X3RpbWUYBiABKAsyGi5nb29nbGUucHJvdG9idWYuVGltZXN0YW1wEhQKDHN0YXJ0X29mZnNldBgHIAEoBBIMCgR0YWlsGAggASgEEgsKA2xhZxgJIAEoBBIQCghtZXRhZGF0YRgKIAEoCRIUCgxsZWFkZXJfZXBvY2gYCyABKA0SDQoFcXVldWUYDCABKAgSDQoFZXJyb3IYDSABKAkSGAoQdW5zdGFibGVfYXRfdGFpbBgOIAEoBEIJCgdfb2Zmc2V0Im0KEkdldFByb2dyZXNzUmVxdWVzdBINCgVncm91cBgBIAEoCRIOCgZzdHJlYW0YAiABKAkSGAoLaW5jYXJuYXRpb24YAyABKARIAIgBARIOCgZzaGFyZHMYBCADKA1CDgoMX2luY2FybmF0aW9uIj4KE0dldFByb2dyZXNzUmVzcG9uc2USJwoGc2hhcmRzGAEgAygLMhcudmFydmUudjEuU2hhcmRQcm9ncmVzcyI2ChREZXNjcmliZUdyb3VwUmVxdWVzdBINCgVncm91cBgBIAEoCRIPCgdzdHJlYW1zGAIgAygJIj8KFURlc2NyaWJlR3JvdXBSZXNwb25zZRImCgVncm91cBgBIAEoCzIXLnZhcnZlLnYxLkNvbnN1bWVyR3JvdXAikwEKDUNvbnN1bWVyR3JvdXASDAoEbmFtZRgBIAEoCRISCgpnZW5lcmF0aW9uGAIgASgEEg8KB3N0cmVhbXMYAyADKAkSJgoHbWVtYmVycxgEIAMoCzIVLnZhcnZlLnYxLkdyb3VwTWVtYmVyEicKBnNoYXJkcxgFIAMoCzIXLnZhcnZlLnYxLlNoYXJkUHJvZ3Jlc3MicwoRTGlzdEdyb3Vwc1JlcXVlc3QSEQoJbmFtZXNwYWNlGAEgASgJEhEKCXBhZ2Vfc2l6ZRgCIAEoDRISCgpwYWdlX3Rva2VuGAMgASgJEhYKCXBhcnRpdGlvbhgEIAEoDUgAiAEBQgwKCl9wYXJ0aXRpb24iVgoSTGlzdEdyb3Vwc1Jlc3BvbnNlEicKBmdyb3VwcxgBIAMoCzIXLnZhcnZlLnYxLkNvbnN1bWVyR3JvdXASFwoPbmV4dF9wYWdlX3Rva2VuGAIgASgJIjQKEkRlbGV0ZUdyb3VwUmVxdWVzdBINCgVncm91cBgBIAEoCRIPCgdzdHJlYW1zGAIgAygJIigKE0RlbGV0ZUdyb3VwUmVzcG9uc2USEQoJcG9zaXRpb25zGAEgASgNIn8KE1N0YW1wQ29tbWl0c1JlcXVlc3QSDQoFZ3JvdXAYASABKAkSDgoGbWVtYmVyGAIgASgJEg4KBnN0cmVhbRgDIAEoCRITCgtpbmNhcm5hdGlvbhgEIAEoBBIkCgZncmFudHMYBSADKAsyFC52YXJ2ZS52MS5TaGFyZEdyYW50Ij0KFFN0YW1wQ29tbWl0c1Jlc3BvbnNlEiUKBnN0YW1wcxgBIAMoCzIVLnZhcnZlLnYxLkNvbW1pdFN0YW1wIjIKC0NvbW1pdFN0YW1wEg8KB2xpbmVhZ2UYASABKAQSEgoKZ2VuZXJhdGlvbhgCIAEoBDK3BQoPQ29uc3VtZXJTZXJ2aWNlEkQKCUpvaW5Hcm91cBIaLnZhcnZlLnYxLkpvaW5Hcm91cFJlcXVlc3QaGy52YXJ2ZS52MS5Kb2luR3JvdXBSZXNwb25zZRJECglIZWFydGJlYXQSGi52YXJ2ZS52MS5IZWFydGJlYXRSZXF1ZXN0GhsudmFydmUudjEuSGVhcnRiZWF0UmVzcG9uc2USRwoKTGVhdmVHcm91cBIbLnZhcnZlLnYxLkxlYXZlR3JvdXBSZXF1ZXN0GhwudmFydmUudjEuTGVhdmVHcm91cFJlc3BvbnNlEk0KDENvbW1pdFNoYXJkcxIdLnZhcnZlLnYxLkNvbW1pdFNoYXJkc1JlcXVlc3QaHi52YXJ2ZS52MS5Db21taXRTaGFyZHNSZXNwb25zZRJKCgtHZXRQcm9ncmVzcxIcLnZhcnZlLnYxLkdldFByb2dyZXNzUmVxdWVzdBodLnZhcnZlLnYxLkdldFByb2dyZXNzUmVzcG9uc2USUAoNRGVzY3JpYmVHcm91cBIeLnZhcnZlLnYxLkRlc2NyaWJlR3JvdXBSZXF1ZXN0Gh8udmFydmUudjEuRGVzY3JpYmVHcm91cFJlc3BvbnNlEkcKCkxpc3RHcm91cHMSGy52YXJ2ZS52MS5MaXN0R3JvdXBzUmVxdWVzdBocLnZhcnZlLnYxLkxpc3RHcm91cHNSZXNwb25zZRJKCgtEZWxldGVHcm91cBIcLnZhcnZlLnYxLkRlbGV0ZUdyb3VwUmVxdWVzdBodLnZhcnZlLnYxLkRlbGV0ZUdyb3VwUmVzcG9uc2USTQoMU3RhbXBDb21taXRzEh0udmFydmUudjEuU3RhbXBDb21taXRzUmVxdWVzdBoeLnZhcnZlLnYxLlN0YW1wQ29tbWl0c1Jlc3BvbnNlQjZaNGdpdGh1Yi5jb20vdmFydmUtaW8vdmFydmUvc2RrL3Byb3RvL3ZhcnZlL3YxO3ZhcnZldjFiBnByb3RvMw", [file_google_protobuf_duration, file_google_protobuf_timestamp, file_varve_v1_record]);
+  fileDesc("Chd2YXJ2ZS92MS9jb25zdW1lci5wcm90bxIIdmFydmUudjEi0AEKEEpvaW5Hcm91cFJlcXVlc3QSDQoFZ3JvdXAYASABKAkSDwoHc3RyZWFtcxgCIAMoCRIOCgZtZW1iZXIYAyABKAkSDgoGY2xpZW50GAQgASgJEjIKD3Nlc3Npb25fdGltZW91dBgFIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbhIyCg9yZWxlYXNlX3RpbWVvdXQYBiABKAsyGS5nb29nbGUucHJvdG9idWYuRHVyYXRpb24SFAoMaW5jYXJuYXRpb25zGAcgAygEIjoKEUpvaW5Hcm91cFJlc3BvbnNlEiUKBm1lbWJlchgBIAEoCzIVLnZhcnZlLnYxLkdyb3VwTWVtYmVyIv8BCgtHcm91cE1lbWJlchIKCgJpZBgBIAEoCRIOCgZjbGllbnQYAiABKAkSEgoKZ2VuZXJhdGlvbhgDIAEoBBIPCgdzdHJlYW1zGAQgAygJEhQKDGluY2FybmF0aW9ucxgFIAMoBBImCghhc3NpZ25lZBgGIAMoCzIULnZhcnZlLnYxLlNoYXJkR3JhbnQSJQoHcmV2b2tlZBgHIAMoCzIULnZhcnZlLnYxLlNoYXJkR3JhbnQSMgoPc2Vzc2lvbl90aW1lb3V0GAggASgLMhkuZ29vZ2xlLnByb3RvYnVmLkR1cmF0aW9uEhYKDmluaXRpYWxfc2hhcmRzGAkgAygNIj8KClNoYXJkR3JhbnQSDgoGc3RyZWFtGAEgASgJEg0KBXNoYXJkGAIgASgNEhIKCmdlbmVyYXRpb24YAyABKAQi0wEKEEhlYXJ0YmVhdFJlcXVlc3QSDQoFZ3JvdXAYASABKAkSDwoHc3RyZWFtcxgCIAMoCRIOCgZtZW1iZXIYAyABKAkSJgoIcmVsZWFzZWQYBCADKAsyFC52YXJ2ZS52MS5TaGFyZEdyYW50EhIKCmdlbmVyYXRpb24YBSABKAQSJwoEd2FpdBgGIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbhIqCghmaW5pc2hlZBgHIAMoCzIYLnZhcnZlLnYxLkZpbmlzaGVkT2Zmc2V0IkUKDkZpbmlzaGVkT2Zmc2V0EiMKBWdyYW50GAEgASgLMhQudmFydmUudjEuU2hhcmRHcmFudBIOCgZvZmZzZXQYAiABKAQiOgoRSGVhcnRiZWF0UmVzcG9uc2USJQoGbWVtYmVyGAEgASgLMhUudmFydmUudjEuR3JvdXBNZW1iZXIiQwoRTGVhdmVHcm91cFJlcXVlc3QSDQoFZ3JvdXAYASABKAkSDwoHc3RyZWFtcxgCIAMoCRIOCgZtZW1iZXIYAyABKAkiFAoSTGVhdmVHcm91cFJlc3BvbnNlItoBChNDb21taXRTaGFyZHNSZXF1ZXN0Eg0KBWdyb3VwGAEgASgJEg4KBm1lbWJlchgCIAEoCRIOCgZzdHJlYW0YAyABKAkSGAoLaW5jYXJuYXRpb24YBCABKARIAIgBARImCgdjb21taXRzGAUgAygLMhUudmFydmUudjEuU2hhcmRDb21taXQSDgoGcmV3aW5kGAYgASgIEjIKC3RyYW5zYWN0aW9uGAcgASgLMh0udmFydmUudjEuVHJhbnNhY3Rpb25Qcm9kdWNlckIOCgxfaW5jYXJuYXRpb24iiQEKC1NoYXJkQ29tbWl0Eg0KBXNoYXJkGAEgASgNEhIKCmdlbmVyYXRpb24YAiABKAQSEwoGb2Zmc2V0GAMgASgESACIAQESDwoHbGluZWFnZRgEIAEoBBIQCghtZXRhZGF0YRgFIAEoCRIUCgxsZWFkZXJfZXBvY2gYBiABKA1CCQoHX29mZnNldCI/ChRDb21taXRTaGFyZHNSZXNwb25zZRInCgZzaGFyZHMYASADKAsyFy52YXJ2ZS52MS5TaGFyZFByb2dyZXNzIugCCg1TaGFyZFByb2dyZXNzEg4KBnN0cmVhbRgBIAEoCRITCgtpbmNhcm5hdGlvbhgCIAEoBBINCgVzaGFyZBgDIAEoDRIPCgdsaW5lYWdlGAQgASgEEhMKBm9mZnNldBgFIAEoBEgAiAEBEi8KC2NvbW1pdF90aW1lGAYgASgLMhouZ29vZ2xlLnByb3RvYnVmLlRpbWVzdGFtcBIUCgxzdGFydF9vZmZzZXQYByABKAQSDAoEdGFpbBgIIAEoBBILCgNsYWcYCSABKAQSEAoIbWV0YWRhdGEYCiABKAkSFAoMbGVhZGVyX2Vwb2NoGAsgASgNEg0KBXF1ZXVlGAwgASgIEg0KBWVycm9yGA0gASgJEhgKEHVuc3RhYmxlX2F0X3RhaWwYDiABKAQSHAoPZmluaXNoZWRfb2Zmc2V0GA8gASgESAGIAQFCCQoHX29mZnNldEISChBfZmluaXNoZWRfb2Zmc2V0Im0KEkdldFByb2dyZXNzUmVxdWVzdBINCgVncm91cBgBIAEoCRIOCgZzdHJlYW0YAiABKAkSGAoLaW5jYXJuYXRpb24YAyABKARIAIgBARIOCgZzaGFyZHMYBCADKA1CDgoMX2luY2FybmF0aW9uIj4KE0dldFByb2dyZXNzUmVzcG9uc2USJwoGc2hhcmRzGAEgAygLMhcudmFydmUudjEuU2hhcmRQcm9ncmVzcyI2ChREZXNjcmliZUdyb3VwUmVxdWVzdBINCgVncm91cBgBIAEoCRIPCgdzdHJlYW1zGAIgAygJIj8KFURlc2NyaWJlR3JvdXBSZXNwb25zZRImCgVncm91cBgBIAEoCzIXLnZhcnZlLnYxLkNvbnN1bWVyR3JvdXAikwEKDUNvbnN1bWVyR3JvdXASDAoEbmFtZRgBIAEoCRISCgpnZW5lcmF0aW9uGAIgASgEEg8KB3N0cmVhbXMYAyADKAkSJgoHbWVtYmVycxgEIAMoCzIVLnZhcnZlLnYxLkdyb3VwTWVtYmVyEicKBnNoYXJkcxgFIAMoCzIXLnZhcnZlLnYxLlNoYXJkUHJvZ3Jlc3MicwoRTGlzdEdyb3Vwc1JlcXVlc3QSEQoJbmFtZXNwYWNlGAEgASgJEhEKCXBhZ2Vfc2l6ZRgCIAEoDRISCgpwYWdlX3Rva2VuGAMgASgJEhYKCXBhcnRpdGlvbhgEIAEoDUgAiAEBQgwKCl9wYXJ0aXRpb24iVgoSTGlzdEdyb3Vwc1Jlc3BvbnNlEicKBmdyb3VwcxgBIAMoCzIXLnZhcnZlLnYxLkNvbnN1bWVyR3JvdXASFwoPbmV4dF9wYWdlX3Rva2VuGAIgASgJIjQKEkRlbGV0ZUdyb3VwUmVxdWVzdBINCgVncm91cBgBIAEoCRIPCgdzdHJlYW1zGAIgAygJIigKE0RlbGV0ZUdyb3VwUmVzcG9uc2USEQoJcG9zaXRpb25zGAEgASgNIn8KE1N0YW1wQ29tbWl0c1JlcXVlc3QSDQoFZ3JvdXAYASABKAkSDgoGbWVtYmVyGAIgASgJEg4KBnN0cmVhbRgDIAEoCRITCgtpbmNhcm5hdGlvbhgEIAEoBBIkCgZncmFudHMYBSADKAsyFC52YXJ2ZS52MS5TaGFyZEdyYW50Ij0KFFN0YW1wQ29tbWl0c1Jlc3BvbnNlEiUKBnN0YW1wcxgBIAMoCzIVLnZhcnZlLnYxLkNvbW1pdFN0YW1wIjIKC0NvbW1pdFN0YW1wEg8KB2xpbmVhZ2UYASABKAQSEgoKZ2VuZXJhdGlvbhgCIAEoBDK3BQoPQ29uc3VtZXJTZXJ2aWNlEkQKCUpvaW5Hcm91cBIaLnZhcnZlLnYxLkpvaW5Hcm91cFJlcXVlc3QaGy52YXJ2ZS52MS5Kb2luR3JvdXBSZXNwb25zZRJECglIZWFydGJlYXQSGi52YXJ2ZS52MS5IZWFydGJlYXRSZXF1ZXN0GhsudmFydmUudjEuSGVhcnRiZWF0UmVzcG9uc2USRwoKTGVhdmVHcm91cBIbLnZhcnZlLnYxLkxlYXZlR3JvdXBSZXF1ZXN0GhwudmFydmUudjEuTGVhdmVHcm91cFJlc3BvbnNlEk0KDENvbW1pdFNoYXJkcxIdLnZhcnZlLnYxLkNvbW1pdFNoYXJkc1JlcXVlc3QaHi52YXJ2ZS52MS5Db21taXRTaGFyZHNSZXNwb25zZRJKCgtHZXRQcm9ncmVzcxIcLnZhcnZlLnYxLkdldFByb2dyZXNzUmVxdWVzdBodLnZhcnZlLnYxLkdldFByb2dyZXNzUmVzcG9uc2USUAoNRGVzY3JpYmVHcm91cBIeLnZhcnZlLnYxLkRlc2NyaWJlR3JvdXBSZXF1ZXN0Gh8udmFydmUudjEuRGVzY3JpYmVHcm91cFJlc3BvbnNlEkcKCkxpc3RHcm91cHMSGy52YXJ2ZS52MS5MaXN0R3JvdXBzUmVxdWVzdBocLnZhcnZlLnYxLkxpc3RHcm91cHNSZXNwb25zZRJKCgtEZWxldGVHcm91cBIcLnZhcnZlLnYxLkRlbGV0ZUdyb3VwUmVxdWVzdBodLnZhcnZlLnYxLkRlbGV0ZUdyb3VwUmVzcG9uc2USTQoMU3RhbXBDb21taXRzEh0udmFydmUudjEuU3RhbXBDb21taXRzUmVxdWVzdBoeLnZhcnZlLnYxLlN0YW1wQ29tbWl0c1Jlc3BvbnNlQjZaNGdpdGh1Yi5jb20vdmFydmUtaW8vdmFydmUvc2RrL3Byb3RvL3ZhcnZlL3YxO3ZhcnZldjFiBnByb3RvMw", [file_google_protobuf_duration, file_google_protobuf_timestamp, file_varve_v1_record]);
 
 /**
  * A new member.
@@ -266,6 +266,14 @@ export type HeartbeatRequest = Message<"varve.v1.HeartbeatRequest"> & {
    * @generated from field: google.protobuf.Duration wait = 6;
    */
   wait?: Duration;
+
+  /**
+   * How far the member has processed the shards in which that is beyond its commit. Reads with a GroupReader then
+   * do not wait for the commit. It is not stored, so each heartbeat repeats it.
+   *
+   * @generated from field: repeated varve.v1.FinishedOffset finished = 7;
+   */
+  finished: FinishedOffset[];
 };
 
 /**
@@ -274,6 +282,34 @@ export type HeartbeatRequest = Message<"varve.v1.HeartbeatRequest"> & {
  */
 export const HeartbeatRequestSchema: GenMessage<HeartbeatRequest> = /*@__PURE__*/
   messageDesc(file_varve_v1_consumer, 4);
+
+/**
+ * How far a member has processed one shard.
+ *
+ * @generated from message varve.v1.FinishedOffset
+ */
+export type FinishedOffset = Message<"varve.v1.FinishedOffset"> & {
+  /**
+   * The member's ownership of the shard.
+   *
+   * @generated from field: varve.v1.ShardGrant grant = 1;
+   */
+  grant?: ShardGrant;
+
+  /**
+   * The offset after the last record that was processed.
+   *
+   * @generated from field: uint64 offset = 2;
+   */
+  offset: bigint;
+};
+
+/**
+ * Describes the message varve.v1.FinishedOffset.
+ * Use `create(FinishedOffsetSchema)` to create a new message.
+ */
+export const FinishedOffsetSchema: GenMessage<FinishedOffset> = /*@__PURE__*/
+  messageDesc(file_varve_v1_consumer, 5);
 
 /**
  * The member's assignment.
@@ -294,7 +330,7 @@ export type HeartbeatResponse = Message<"varve.v1.HeartbeatResponse"> & {
  * Use `create(HeartbeatResponseSchema)` to create a new message.
  */
 export const HeartbeatResponseSchema: GenMessage<HeartbeatResponse> = /*@__PURE__*/
-  messageDesc(file_varve_v1_consumer, 5);
+  messageDesc(file_varve_v1_consumer, 6);
 
 /**
  * A member that stops.
@@ -329,7 +365,7 @@ export type LeaveGroupRequest = Message<"varve.v1.LeaveGroupRequest"> & {
  * Use `create(LeaveGroupRequestSchema)` to create a new message.
  */
 export const LeaveGroupRequestSchema: GenMessage<LeaveGroupRequest> = /*@__PURE__*/
-  messageDesc(file_varve_v1_consumer, 6);
+  messageDesc(file_varve_v1_consumer, 7);
 
 /**
  * The member is not in the group any more.
@@ -344,7 +380,7 @@ export type LeaveGroupResponse = Message<"varve.v1.LeaveGroupResponse"> & {
  * Use `create(LeaveGroupResponseSchema)` to create a new message.
  */
 export const LeaveGroupResponseSchema: GenMessage<LeaveGroupResponse> = /*@__PURE__*/
-  messageDesc(file_varve_v1_consumer, 7);
+  messageDesc(file_varve_v1_consumer, 8);
 
 /**
  * A member's progress in one stream.
@@ -407,7 +443,7 @@ export type CommitShardsRequest = Message<"varve.v1.CommitShardsRequest"> & {
  * Use `create(CommitShardsRequestSchema)` to create a new message.
  */
 export const CommitShardsRequestSchema: GenMessage<CommitShardsRequest> = /*@__PURE__*/
-  messageDesc(file_varve_v1_consumer, 8);
+  messageDesc(file_varve_v1_consumer, 9);
 
 /**
  * A member's progress in one shard.
@@ -464,7 +500,7 @@ export type ShardCommit = Message<"varve.v1.ShardCommit"> & {
  * Use `create(ShardCommitSchema)` to create a new message.
  */
 export const ShardCommitSchema: GenMessage<ShardCommit> = /*@__PURE__*/
-  messageDesc(file_varve_v1_consumer, 9);
+  messageDesc(file_varve_v1_consumer, 10);
 
 /**
  * The positions after the commit.
@@ -485,7 +521,7 @@ export type CommitShardsResponse = Message<"varve.v1.CommitShardsResponse"> & {
  * Use `create(CommitShardsResponseSchema)` to create a new message.
  */
 export const CommitShardsResponseSchema: GenMessage<CommitShardsResponse> = /*@__PURE__*/
-  messageDesc(file_varve_v1_consumer, 10);
+  messageDesc(file_varve_v1_consumer, 11);
 
 /**
  * How far a group has read one shard.
@@ -592,6 +628,13 @@ export type ShardProgress = Message<"varve.v1.ShardProgress"> & {
    * @generated from field: uint64 unstable_at_tail = 14;
    */
   unstableAtTail: bigint;
+
+  /**
+   * Only in DescribeGroup: how far the shard's owner has processed it, if it has reported more than it has committed.
+   *
+   * @generated from field: optional uint64 finished_offset = 15;
+   */
+  finishedOffset?: bigint;
 };
 
 /**
@@ -599,7 +642,7 @@ export type ShardProgress = Message<"varve.v1.ShardProgress"> & {
  * Use `create(ShardProgressSchema)` to create a new message.
  */
 export const ShardProgressSchema: GenMessage<ShardProgress> = /*@__PURE__*/
-  messageDesc(file_varve_v1_consumer, 11);
+  messageDesc(file_varve_v1_consumer, 12);
 
 /**
  * Whose progress, and where.
@@ -641,7 +684,7 @@ export type GetProgressRequest = Message<"varve.v1.GetProgressRequest"> & {
  * Use `create(GetProgressRequestSchema)` to create a new message.
  */
 export const GetProgressRequestSchema: GenMessage<GetProgressRequest> = /*@__PURE__*/
-  messageDesc(file_varve_v1_consumer, 12);
+  messageDesc(file_varve_v1_consumer, 13);
 
 /**
  * A group's progress in one stream.
@@ -662,7 +705,7 @@ export type GetProgressResponse = Message<"varve.v1.GetProgressResponse"> & {
  * Use `create(GetProgressResponseSchema)` to create a new message.
  */
 export const GetProgressResponseSchema: GenMessage<GetProgressResponse> = /*@__PURE__*/
-  messageDesc(file_varve_v1_consumer, 13);
+  messageDesc(file_varve_v1_consumer, 14);
 
 /**
  * Which group to describe.
@@ -691,7 +734,7 @@ export type DescribeGroupRequest = Message<"varve.v1.DescribeGroupRequest"> & {
  * Use `create(DescribeGroupRequestSchema)` to create a new message.
  */
 export const DescribeGroupRequestSchema: GenMessage<DescribeGroupRequest> = /*@__PURE__*/
-  messageDesc(file_varve_v1_consumer, 14);
+  messageDesc(file_varve_v1_consumer, 15);
 
 /**
  * The group.
@@ -712,7 +755,7 @@ export type DescribeGroupResponse = Message<"varve.v1.DescribeGroupResponse"> & 
  * Use `create(DescribeGroupResponseSchema)` to create a new message.
  */
 export const DescribeGroupResponseSchema: GenMessage<DescribeGroupResponse> = /*@__PURE__*/
-  messageDesc(file_varve_v1_consumer, 15);
+  messageDesc(file_varve_v1_consumer, 16);
 
 /**
  * A consumer group.
@@ -761,7 +804,7 @@ export type ConsumerGroup = Message<"varve.v1.ConsumerGroup"> & {
  * Use `create(ConsumerGroupSchema)` to create a new message.
  */
 export const ConsumerGroupSchema: GenMessage<ConsumerGroup> = /*@__PURE__*/
-  messageDesc(file_varve_v1_consumer, 16);
+  messageDesc(file_varve_v1_consumer, 17);
 
 /**
  * Which groups to list.
@@ -803,7 +846,7 @@ export type ListGroupsRequest = Message<"varve.v1.ListGroupsRequest"> & {
  * Use `create(ListGroupsRequestSchema)` to create a new message.
  */
 export const ListGroupsRequestSchema: GenMessage<ListGroupsRequest> = /*@__PURE__*/
-  messageDesc(file_varve_v1_consumer, 17);
+  messageDesc(file_varve_v1_consumer, 18);
 
 /**
  * One page of groups.
@@ -831,7 +874,7 @@ export type ListGroupsResponse = Message<"varve.v1.ListGroupsResponse"> & {
  * Use `create(ListGroupsResponseSchema)` to create a new message.
  */
 export const ListGroupsResponseSchema: GenMessage<ListGroupsResponse> = /*@__PURE__*/
-  messageDesc(file_varve_v1_consumer, 18);
+  messageDesc(file_varve_v1_consumer, 19);
 
 /**
  * Which group to delete.
@@ -859,7 +902,7 @@ export type DeleteGroupRequest = Message<"varve.v1.DeleteGroupRequest"> & {
  * Use `create(DeleteGroupRequestSchema)` to create a new message.
  */
 export const DeleteGroupRequestSchema: GenMessage<DeleteGroupRequest> = /*@__PURE__*/
-  messageDesc(file_varve_v1_consumer, 19);
+  messageDesc(file_varve_v1_consumer, 20);
 
 /**
  * What was deleted.
@@ -880,7 +923,7 @@ export type DeleteGroupResponse = Message<"varve.v1.DeleteGroupResponse"> & {
  * Use `create(DeleteGroupResponseSchema)` to create a new message.
  */
 export const DeleteGroupResponseSchema: GenMessage<DeleteGroupResponse> = /*@__PURE__*/
-  messageDesc(file_varve_v1_consumer, 20);
+  messageDesc(file_varve_v1_consumer, 21);
 
 /**
  * Commits to check.
@@ -929,7 +972,7 @@ export type StampCommitsRequest = Message<"varve.v1.StampCommitsRequest"> & {
  * Use `create(StampCommitsRequestSchema)` to create a new message.
  */
 export const StampCommitsRequestSchema: GenMessage<StampCommitsRequest> = /*@__PURE__*/
-  messageDesc(file_varve_v1_consumer, 21);
+  messageDesc(file_varve_v1_consumer, 22);
 
 /**
  * The stamps of commits that may be stored.
@@ -950,7 +993,7 @@ export type StampCommitsResponse = Message<"varve.v1.StampCommitsResponse"> & {
  * Use `create(StampCommitsResponseSchema)` to create a new message.
  */
 export const StampCommitsResponseSchema: GenMessage<StampCommitsResponse> = /*@__PURE__*/
-  messageDesc(file_varve_v1_consumer, 22);
+  messageDesc(file_varve_v1_consumer, 23);
 
 /**
  * Orders the commits of successive owners. A shard refuses a lower stamp than it holds.
@@ -978,7 +1021,7 @@ export type CommitStamp = Message<"varve.v1.CommitStamp"> & {
  * Use `create(CommitStampSchema)` to create a new message.
  */
 export const CommitStampSchema: GenMessage<CommitStamp> = /*@__PURE__*/
-  messageDesc(file_varve_v1_consumer, 23);
+  messageDesc(file_varve_v1_consumer, 24);
 
 /**
  * ConsumerService shares the shards of streams among the members of a consumer group.

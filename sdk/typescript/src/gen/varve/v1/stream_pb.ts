@@ -16,7 +16,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file varve/v1/stream.proto.
  */
 export const file_varve_v1_stream: GenFile = /*@__PURE__*/
-  fileDesc("ChV2YXJ2ZS92MS9zdHJlYW0ucHJvdG8SCHZhcnZlLnYxIr4DCg1BcHBlbmRSZXF1ZXN0Eg4KBnN0cmVhbRgBIAEoCRIYCgtpbmNhcm5hdGlvbhgCIAEoBEgAiAEBEhIKBXNoYXJkGAMgASgNSAGIAQESEgoFYmF0Y2gYBCABKAxIAogBARIhCgdyZWNvcmRzGAUgAygLMhAudmFydmUudjEuUmVjb3JkEhwKD2V4cGVjdGVkX29mZnNldBgGIAEoBEgDiAEBEhgKC2ZlbmNlX3Rva2VuGAcgASgJSASIAQESGgoDYWNrGAggASgOMg0udmFydmUudjEuQWNrEg0KBWNsb3NlGAkgASgIEiAKBndyaXRlchgKIAEoCzIQLnZhcnZlLnYxLldyaXRlchISCgpzdHJlYW1fc2VxGAsgASgMEg8KB3JlbGF4ZWQYDCABKAgSFgoOdHJhbnNhY3Rpb25faWQYDSABKAkSLgoKbm90X2JlZm9yZRgOIAEoCzIaLmdvb2dsZS5wcm90b2J1Zi5UaW1lc3RhbXBCDgoMX2luY2FybmF0aW9uQggKBl9zaGFyZEIICgZfYmF0Y2hCEgoQX2V4cGVjdGVkX29mZnNldEIOCgxfZmVuY2VfdG9rZW4ikwIKDkFwcGVuZFJlc3BvbnNlEhQKDGZpcnN0X29mZnNldBgBIAEoBBITCgtuZXh0X29mZnNldBgCIAEoBBIvCgthcHBlbmRfdGltZRgDIAEoCzIaLmdvb2dsZS5wcm90b2J1Zi5UaW1lc3RhbXASDAoEdGFpbBgEIAEoBBITCgtpbmNhcm5hdGlvbhgFIAEoBBIPCgdsaW5lYWdlGAYgASgEEg0KBXNoYXJkGAcgASgNEhEKCWR1cGxpY2F0ZRgIIAEoCBIWCg5vZmZzZXRfdW5rbm93bhgJIAEoCBIOCgZjbG9zZWQYCiABKAgSFwoPd3JpdGVyX3NlcXVlbmNlGAsgASgEEg4KBnNoYXJkcxgMIAEoDSKCAQoUQXBwZW5kU2Vzc2lvblJlcXVlc3QSKQoEb3BlbhgBIAEoCzIbLnZhcnZlLnYxLkFwcGVuZFNlc3Npb25PcGVuEg0KBWJhdGNoGAIgASgMEhwKD2V4cGVjdGVkX29mZnNldBgDIAEoBEgAiAEBQhIKEF9leHBlY3RlZF9vZmZzZXQi4wEKEUFwcGVuZFNlc3Npb25PcGVuEg4KBnN0cmVhbRgBIAEoCRIYCgtpbmNhcm5hdGlvbhgCIAEoBEgAiAEBEg0KBXNoYXJkGAMgASgNEhgKC2ZlbmNlX3Rva2VuGAQgASgJSAGIAQESGgoDYWNrGAUgASgOMg0udmFydmUudjEuQWNrEisKCG1heF93YWl0GAYgASgLMhkuZ29vZ2xlLnByb3RvYnVmLkR1cmF0aW9uEhIKCm1heF9zaGFyZHMYByABKA1CDgoMX2luY2FybmF0aW9uQg4KDF9mZW5jZV90b2tlbiK2AQoVQXBwZW5kU2Vzc2lvblJlc3BvbnNlEi8KBm9wZW5lZBgBIAEoCzIdLnZhcnZlLnYxLkFwcGVuZFNlc3Npb25PcGVuZWRIABIqCgZyZXN1bHQYAiABKAsyGC52YXJ2ZS52MS5BcHBlbmRSZXNwb25zZUgAEiYKBWVycm9yGAMgASgLMhUudmFydmUudjEuRXJyb3JEZXRhaWxIABIOCgZzaGFyZHMYBCABKA1CCAoGYW5zd2VyImIKE0FwcGVuZFNlc3Npb25PcGVuZWQSEwoLaW5jYXJuYXRpb24YASABKAQSDwoHbGluZWFnZRgCIAEoBBIOCgZzaGFyZHMYAyABKA0SFQoNbWF4X2luX2ZsaWdodBgEIAEoDSLdBAoLUmVhZFJlcXVlc3QSDgoGc3RyZWFtGAEgASgJEhgKC2luY2FybmF0aW9uGAIgASgESAGIAQESFAoHbGluZWFnZRgDIAEoBEgCiAEBEg0KBXNoYXJkGAQgASgNEhAKBm9mZnNldBgFIAEoBEgAEioKBHRpbWUYBiABKAsyGi5nb29nbGUucHJvdG9idWYuVGltZXN0YW1wSAASFQoLYmVmb3JlX3RhaWwYByABKARIABIUCgpmcm9tX3N0YXJ0GAggASgISAASEwoJZnJvbV90YWlsGAkgASgISAASGAoLbWF4X3JlY29yZHMYCiABKARIA4gBARIWCgltYXhfYnl0ZXMYCyABKARIBIgBARIpCgV1bnRpbBgMIAEoCzIaLmdvb2dsZS5wcm90b2J1Zi5UaW1lc3RhbXASJwoEd2FpdBgNIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbhIOCgZmb2xsb3cYDiABKAgSDQoFY2xhbXAYDyABKAgSIAoGZm9ybWF0GBAgASgOMhAudmFydmUudjEuRm9ybWF0EhIKCmFsbG93X2dhcHMYESABKAgSGAoQc3RvcF93aGVuX2Nsb3NlZBgSIAEoCBIVCg1sYXJnZV9iYXRjaGVzGBMgASgIEhsKE3N0b3BfYXRfdHJhbnNhY3Rpb24YFCABKAgSEwoLc3RvcF9pbl9nYXAYFSABKAhCBwoFc3RhcnRCDgoMX2luY2FybmF0aW9uQgoKCF9saW5lYWdlQg4KDF9tYXhfcmVjb3Jkc0IMCgpfbWF4X2J5dGVzIsUCCgxSZWFkUmVzcG9uc2USJgoHYmF0Y2hlcxgBIAMoCzIVLnZhcnZlLnYxLlN0b3JlZEJhdGNoEiEKB3JlY29yZHMYAiADKAsyEC52YXJ2ZS52MS5SZWNvcmQSEwoLbmV4dF9vZmZzZXQYAyABKAQSFAoMc3RhcnRfb2Zmc2V0GAQgASgEEhEKBHRhaWwYBSABKARIAIgBARITCgtpbmNhcm5hdGlvbhgGIAEoBBIPCgdsaW5lYWdlGAcgASgEEg0KBXNoYXJkGAggASgNEg4KBnNoYXJkcxgJIAEoDRIOCgZvZmZzZXQYCiABKAQSDAoEZ2FwcxgLIAEoCBIOCgZjbG9zZWQYDCABKAgSFgoOaGlkZGVuX2F0X3RhaWwYDSABKAQSGAoQdW5zdGFibGVfYXRfdGFpbBgOIAEoBEIHCgVfdGFpbCKXAQoSUmVhZFNlc3Npb25SZXF1ZXN0EiMKBHJlYWQYASABKAsyFS52YXJ2ZS52MS5SZWFkUmVxdWVzdBIsCgloZWFydGJlYXQYAiABKAsyGS5nb29nbGUucHJvdG9idWYuRHVyYXRpb24SEgoKbWF4X3NoYXJkcxgDIAEoDRIMCgR6b25lGAQgASgJEgwKBHN0YXkYBSABKAgiTgoTUmVhZFNlc3Npb25SZXNwb25zZRIkCgRwYWdlGAEgASgLMhYudmFydmUudjEuUmVhZFJlc3BvbnNlEhEKCWhlYXJ0YmVhdBgCIAEoCCK+AQoVTG9jYXRlU2VnbWVudHNSZXF1ZXN0Eg4KBnN0cmVhbRgBIAEoCRIYCgtpbmNhcm5hdGlvbhgCIAEoBEgAiAEBEhQKB2xpbmVhZ2UYAyABKARIAYgBARINCgVzaGFyZBgEIAEoDRIOCgZvZmZzZXQYBSABKAQSFgoOdGhyb3VnaF9zZXJ2ZXIYBiABKAgSEgoKYWxsb3dfZ2FwcxgHIAEoCEIOCgxfaW5jYXJuYXRpb25CCgoIX2xpbmVhZ2UipwEKFkxvY2F0ZVNlZ21lbnRzUmVzcG9uc2USJAoFc3BhbnMYASADKAsyFS52YXJ2ZS52MS5TZWdtZW50U3BhbhITCgtuZXh0X29mZnNldBgCIAEoBBIsCgl2YWxpZF9mb3IYAyABKAsyGS5nb29nbGUucHJvdG9idWYuRHVyYXRpb24SEwoLaW5jYXJuYXRpb24YBCABKAQSDwoHbGluZWFnZRgFIAEoBCJkCgtTZWdtZW50U3BhbhILCgN1cmwYASABKAkSEgoKZmlyc3RfYnl0ZRgCIAEoBBImCgZibG9ja3MYAyADKAsyFi52YXJ2ZS52MS5TZWdtZW50QmxvY2sSDAoEZ2FwcxgEIAEoCCJZCgxTZWdtZW50QmxvY2sSDgoGbGVuZ3RoGAEgASgNEg4KBmNyYzMyYxgCIAEoBxIUCgxmaXJzdF9vZmZzZXQYAyABKAQSEwoLbmV4dF9vZmZzZXQYBCABKAQiWwoQQ2hlY2tUYWlsUmVxdWVzdBIOCgZzdHJlYW0YASABKAkSGAoLaW5jYXJuYXRpb24YAiABKARIAIgBARINCgVzaGFyZBgDIAEoDUIOCgxfaW5jYXJuYXRpb24iwgEKEUNoZWNrVGFpbFJlc3BvbnNlEhQKDHN0YXJ0X29mZnNldBgBIAEoBBIMCgR0YWlsGAIgASgEEjQKEGxhc3RfYXBwZW5kX3RpbWUYAyABKAsyGi5nb29nbGUucHJvdG9idWYuVGltZXN0YW1wEhMKC2luY2FybmF0aW9uGAQgASgEEg8KB2xpbmVhZ2UYBSABKAQSDQoFc2hhcmQYBiABKA0SDgoGc2hhcmRzGAcgASgNEg4KBmNsb3NlZBgIIAEoCCJ3CgtUcmltUmVxdWVzdBIOCgZzdHJlYW0YASABKAkSGAoLaW5jYXJuYXRpb24YAiABKARIAIgBARINCgVzaGFyZBgDIAEoDRIOCgZiZWZvcmUYBCABKAQSDwoHY29uZmlybRgFIAEoCEIOCgxfaW5jYXJuYXRpb24ingEKDFRyaW1SZXNwb25zZRIUCgxzdGFydF9vZmZzZXQYASABKAQSDAoEdGFpbBgCIAEoBBITCgtpbmNhcm5hdGlvbhgDIAEoBBIPCgdsaW5lYWdlGAQgASgEEg4KBnNoYXJkcxgFIAEoDRI0ChBsYXN0X2FwcGVuZF90aW1lGAYgASgLMhouZ29vZ2xlLnByb3RvYnVmLlRpbWVzdGFtcCK1AQoMRmVuY2VSZXF1ZXN0Eg4KBnN0cmVhbRgBIAEoCRIYCgtpbmNhcm5hdGlvbhgCIAEoBEgAiAEBEg0KBXNoYXJkGAMgASgNEg0KBXRva2VuGAQgASgJEg4KBnN0cmljdBgFIAEoCBISCgphbGxfc2hhcmRzGAYgASgIEg8KB2luc3BlY3QYByABKAgSGAoQb25seV9pZl91bmZlbmNlZBgIIAEoCEIOCgxfaW5jYXJuYXRpb24ieQoNRmVuY2VSZXNwb25zZRIMCgR0YWlsGAEgASgEEhMKC2luY2FybmF0aW9uGAIgASgEEg8KB2xpbmVhZ2UYAyABKAQSFQoNZmVuY2VkX3NoYXJkcxgEIAEoDRINCgV0b2tlbhgFIAEoCRIOCgZzdHJpY3QYBiABKAgiNQoGV3JpdGVyEgoKAmlkGAEgASgMEg0KBWVwb2NoGAIgASgEEhAKCHNlcXVlbmNlGAMgASgEMrMECg1TdHJlYW1TZXJ2aWNlEjsKBkFwcGVuZBIXLnZhcnZlLnYxLkFwcGVuZFJlcXVlc3QaGC52YXJ2ZS52MS5BcHBlbmRSZXNwb25zZRJUCg1BcHBlbmRTZXNzaW9uEh4udmFydmUudjEuQXBwZW5kU2Vzc2lvblJlcXVlc3QaHy52YXJ2ZS52MS5BcHBlbmRTZXNzaW9uUmVzcG9uc2UoATABEjUKBFJlYWQSFS52YXJ2ZS52MS5SZWFkUmVxdWVzdBoWLnZhcnZlLnYxLlJlYWRSZXNwb25zZRJMCgtSZWFkU2Vzc2lvbhIcLnZhcnZlLnYxLlJlYWRTZXNzaW9uUmVxdWVzdBodLnZhcnZlLnYxLlJlYWRTZXNzaW9uUmVzcG9uc2UwARJTCg5Mb2NhdGVTZWdtZW50cxIfLnZhcnZlLnYxLkxvY2F0ZVNlZ21lbnRzUmVxdWVzdBogLnZhcnZlLnYxLkxvY2F0ZVNlZ21lbnRzUmVzcG9uc2USRAoJQ2hlY2tUYWlsEhoudmFydmUudjEuQ2hlY2tUYWlsUmVxdWVzdBobLnZhcnZlLnYxLkNoZWNrVGFpbFJlc3BvbnNlEjUKBFRyaW0SFS52YXJ2ZS52MS5UcmltUmVxdWVzdBoWLnZhcnZlLnYxLlRyaW1SZXNwb25zZRI4CgVGZW5jZRIWLnZhcnZlLnYxLkZlbmNlUmVxdWVzdBoXLnZhcnZlLnYxLkZlbmNlUmVzcG9uc2VCNlo0Z2l0aHViLmNvbS92YXJ2ZS1pby92YXJ2ZS9zZGsvcHJvdG8vdmFydmUvdjE7dmFydmV2MWIGcHJvdG8z", [file_google_protobuf_duration, file_google_protobuf_timestamp, file_varve_v1_error, file_varve_v1_record]);
+  fileDesc("ChV2YXJ2ZS92MS9zdHJlYW0ucHJvdG8SCHZhcnZlLnYxIr4DCg1BcHBlbmRSZXF1ZXN0Eg4KBnN0cmVhbRgBIAEoCRIYCgtpbmNhcm5hdGlvbhgCIAEoBEgAiAEBEhIKBXNoYXJkGAMgASgNSAGIAQESEgoFYmF0Y2gYBCABKAxIAogBARIhCgdyZWNvcmRzGAUgAygLMhAudmFydmUudjEuUmVjb3JkEhwKD2V4cGVjdGVkX29mZnNldBgGIAEoBEgDiAEBEhgKC2ZlbmNlX3Rva2VuGAcgASgJSASIAQESGgoDYWNrGAggASgOMg0udmFydmUudjEuQWNrEg0KBWNsb3NlGAkgASgIEiAKBndyaXRlchgKIAEoCzIQLnZhcnZlLnYxLldyaXRlchISCgpzdHJlYW1fc2VxGAsgASgMEg8KB3JlbGF4ZWQYDCABKAgSFgoOdHJhbnNhY3Rpb25faWQYDSABKAkSLgoKbm90X2JlZm9yZRgOIAEoCzIaLmdvb2dsZS5wcm90b2J1Zi5UaW1lc3RhbXBCDgoMX2luY2FybmF0aW9uQggKBl9zaGFyZEIICgZfYmF0Y2hCEgoQX2V4cGVjdGVkX29mZnNldEIOCgxfZmVuY2VfdG9rZW4ikwIKDkFwcGVuZFJlc3BvbnNlEhQKDGZpcnN0X29mZnNldBgBIAEoBBITCgtuZXh0X29mZnNldBgCIAEoBBIvCgthcHBlbmRfdGltZRgDIAEoCzIaLmdvb2dsZS5wcm90b2J1Zi5UaW1lc3RhbXASDAoEdGFpbBgEIAEoBBITCgtpbmNhcm5hdGlvbhgFIAEoBBIPCgdsaW5lYWdlGAYgASgEEg0KBXNoYXJkGAcgASgNEhEKCWR1cGxpY2F0ZRgIIAEoCBIWCg5vZmZzZXRfdW5rbm93bhgJIAEoCBIOCgZjbG9zZWQYCiABKAgSFwoPd3JpdGVyX3NlcXVlbmNlGAsgASgEEg4KBnNoYXJkcxgMIAEoDSKCAQoUQXBwZW5kU2Vzc2lvblJlcXVlc3QSKQoEb3BlbhgBIAEoCzIbLnZhcnZlLnYxLkFwcGVuZFNlc3Npb25PcGVuEg0KBWJhdGNoGAIgASgMEhwKD2V4cGVjdGVkX29mZnNldBgDIAEoBEgAiAEBQhIKEF9leHBlY3RlZF9vZmZzZXQi4wEKEUFwcGVuZFNlc3Npb25PcGVuEg4KBnN0cmVhbRgBIAEoCRIYCgtpbmNhcm5hdGlvbhgCIAEoBEgAiAEBEg0KBXNoYXJkGAMgASgNEhgKC2ZlbmNlX3Rva2VuGAQgASgJSAGIAQESGgoDYWNrGAUgASgOMg0udmFydmUudjEuQWNrEisKCG1heF93YWl0GAYgASgLMhkuZ29vZ2xlLnByb3RvYnVmLkR1cmF0aW9uEhIKCm1heF9zaGFyZHMYByABKA1CDgoMX2luY2FybmF0aW9uQg4KDF9mZW5jZV90b2tlbiK2AQoVQXBwZW5kU2Vzc2lvblJlc3BvbnNlEi8KBm9wZW5lZBgBIAEoCzIdLnZhcnZlLnYxLkFwcGVuZFNlc3Npb25PcGVuZWRIABIqCgZyZXN1bHQYAiABKAsyGC52YXJ2ZS52MS5BcHBlbmRSZXNwb25zZUgAEiYKBWVycm9yGAMgASgLMhUudmFydmUudjEuRXJyb3JEZXRhaWxIABIOCgZzaGFyZHMYBCABKA1CCAoGYW5zd2VyImIKE0FwcGVuZFNlc3Npb25PcGVuZWQSEwoLaW5jYXJuYXRpb24YASABKAQSDwoHbGluZWFnZRgCIAEoBBIOCgZzaGFyZHMYAyABKA0SFQoNbWF4X2luX2ZsaWdodBgEIAEoDSKEBQoLUmVhZFJlcXVlc3QSDgoGc3RyZWFtGAEgASgJEhgKC2luY2FybmF0aW9uGAIgASgESAGIAQESFAoHbGluZWFnZRgDIAEoBEgCiAEBEg0KBXNoYXJkGAQgASgNEhAKBm9mZnNldBgFIAEoBEgAEioKBHRpbWUYBiABKAsyGi5nb29nbGUucHJvdG9idWYuVGltZXN0YW1wSAASFQoLYmVmb3JlX3RhaWwYByABKARIABIUCgpmcm9tX3N0YXJ0GAggASgISAASEwoJZnJvbV90YWlsGAkgASgISAASGAoLbWF4X3JlY29yZHMYCiABKARIA4gBARIWCgltYXhfYnl0ZXMYCyABKARIBIgBARIpCgV1bnRpbBgMIAEoCzIaLmdvb2dsZS5wcm90b2J1Zi5UaW1lc3RhbXASJwoEd2FpdBgNIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbhIOCgZmb2xsb3cYDiABKAgSDQoFY2xhbXAYDyABKAgSIAoGZm9ybWF0GBAgASgOMhAudmFydmUudjEuRm9ybWF0EhIKCmFsbG93X2dhcHMYESABKAgSGAoQc3RvcF93aGVuX2Nsb3NlZBgSIAEoCBIVCg1sYXJnZV9iYXRjaGVzGBMgASgIEhsKE3N0b3BfYXRfdHJhbnNhY3Rpb24YFCABKAgSEwoLc3RvcF9pbl9nYXAYFSABKAgSJQoGcmVhZGVyGBYgASgLMhUudmFydmUudjEuR3JvdXBSZWFkZXJCBwoFc3RhcnRCDgoMX2luY2FybmF0aW9uQgoKCF9saW5lYWdlQg4KDF9tYXhfcmVjb3Jkc0IMCgpfbWF4X2J5dGVzIiwKC0dyb3VwUmVhZGVyEg0KBWdyb3VwGAEgASgJEg4KBm1lbWJlchgCIAEoCSLWAgoMUmVhZFJlc3BvbnNlEiYKB2JhdGNoZXMYASADKAsyFS52YXJ2ZS52MS5TdG9yZWRCYXRjaBIhCgdyZWNvcmRzGAIgAygLMhAudmFydmUudjEuUmVjb3JkEhMKC25leHRfb2Zmc2V0GAMgASgEEhQKDHN0YXJ0X29mZnNldBgEIAEoBBIRCgR0YWlsGAUgASgESACIAQESEwoLaW5jYXJuYXRpb24YBiABKAQSDwoHbGluZWFnZRgHIAEoBBINCgVzaGFyZBgIIAEoDRIOCgZzaGFyZHMYCSABKA0SDgoGb2Zmc2V0GAogASgEEgwKBGdhcHMYCyABKAgSDgoGY2xvc2VkGAwgASgIEhYKDmhpZGRlbl9hdF90YWlsGA0gASgEEhgKEHVuc3RhYmxlX2F0X3RhaWwYDiABKAQSDwoHb3JkZXJlZBgPIAEoCEIHCgVfdGFpbCKXAQoSUmVhZFNlc3Npb25SZXF1ZXN0EiMKBHJlYWQYASABKAsyFS52YXJ2ZS52MS5SZWFkUmVxdWVzdBIsCgloZWFydGJlYXQYAiABKAsyGS5nb29nbGUucHJvdG9idWYuRHVyYXRpb24SEgoKbWF4X3NoYXJkcxgDIAEoDRIMCgR6b25lGAQgASgJEgwKBHN0YXkYBSABKAgiTgoTUmVhZFNlc3Npb25SZXNwb25zZRIkCgRwYWdlGAEgASgLMhYudmFydmUudjEuUmVhZFJlc3BvbnNlEhEKCWhlYXJ0YmVhdBgCIAEoCCK+AQoVTG9jYXRlU2VnbWVudHNSZXF1ZXN0Eg4KBnN0cmVhbRgBIAEoCRIYCgtpbmNhcm5hdGlvbhgCIAEoBEgAiAEBEhQKB2xpbmVhZ2UYAyABKARIAYgBARINCgVzaGFyZBgEIAEoDRIOCgZvZmZzZXQYBSABKAQSFgoOdGhyb3VnaF9zZXJ2ZXIYBiABKAgSEgoKYWxsb3dfZ2FwcxgHIAEoCEIOCgxfaW5jYXJuYXRpb25CCgoIX2xpbmVhZ2UipwEKFkxvY2F0ZVNlZ21lbnRzUmVzcG9uc2USJAoFc3BhbnMYASADKAsyFS52YXJ2ZS52MS5TZWdtZW50U3BhbhITCgtuZXh0X29mZnNldBgCIAEoBBIsCgl2YWxpZF9mb3IYAyABKAsyGS5nb29nbGUucHJvdG9idWYuRHVyYXRpb24SEwoLaW5jYXJuYXRpb24YBCABKAQSDwoHbGluZWFnZRgFIAEoBCJkCgtTZWdtZW50U3BhbhILCgN1cmwYASABKAkSEgoKZmlyc3RfYnl0ZRgCIAEoBBImCgZibG9ja3MYAyADKAsyFi52YXJ2ZS52MS5TZWdtZW50QmxvY2sSDAoEZ2FwcxgEIAEoCCJZCgxTZWdtZW50QmxvY2sSDgoGbGVuZ3RoGAEgASgNEg4KBmNyYzMyYxgCIAEoBxIUCgxmaXJzdF9vZmZzZXQYAyABKAQSEwoLbmV4dF9vZmZzZXQYBCABKAQiWwoQQ2hlY2tUYWlsUmVxdWVzdBIOCgZzdHJlYW0YASABKAkSGAoLaW5jYXJuYXRpb24YAiABKARIAIgBARINCgVzaGFyZBgDIAEoDUIOCgxfaW5jYXJuYXRpb24iwgEKEUNoZWNrVGFpbFJlc3BvbnNlEhQKDHN0YXJ0X29mZnNldBgBIAEoBBIMCgR0YWlsGAIgASgEEjQKEGxhc3RfYXBwZW5kX3RpbWUYAyABKAsyGi5nb29nbGUucHJvdG9idWYuVGltZXN0YW1wEhMKC2luY2FybmF0aW9uGAQgASgEEg8KB2xpbmVhZ2UYBSABKAQSDQoFc2hhcmQYBiABKA0SDgoGc2hhcmRzGAcgASgNEg4KBmNsb3NlZBgIIAEoCCJ3CgtUcmltUmVxdWVzdBIOCgZzdHJlYW0YASABKAkSGAoLaW5jYXJuYXRpb24YAiABKARIAIgBARINCgVzaGFyZBgDIAEoDRIOCgZiZWZvcmUYBCABKAQSDwoHY29uZmlybRgFIAEoCEIOCgxfaW5jYXJuYXRpb24ingEKDFRyaW1SZXNwb25zZRIUCgxzdGFydF9vZmZzZXQYASABKAQSDAoEdGFpbBgCIAEoBBITCgtpbmNhcm5hdGlvbhgDIAEoBBIPCgdsaW5lYWdlGAQgASgEEg4KBnNoYXJkcxgFIAEoDRI0ChBsYXN0X2FwcGVuZF90aW1lGAYgASgLMhouZ29vZ2xlLnByb3RvYnVmLlRpbWVzdGFtcCK1AQoMRmVuY2VSZXF1ZXN0Eg4KBnN0cmVhbRgBIAEoCRIYCgtpbmNhcm5hdGlvbhgCIAEoBEgAiAEBEg0KBXNoYXJkGAMgASgNEg0KBXRva2VuGAQgASgJEg4KBnN0cmljdBgFIAEoCBISCgphbGxfc2hhcmRzGAYgASgIEg8KB2luc3BlY3QYByABKAgSGAoQb25seV9pZl91bmZlbmNlZBgIIAEoCEIOCgxfaW5jYXJuYXRpb24ieQoNRmVuY2VSZXNwb25zZRIMCgR0YWlsGAEgASgEEhMKC2luY2FybmF0aW9uGAIgASgEEg8KB2xpbmVhZ2UYAyABKAQSFQoNZmVuY2VkX3NoYXJkcxgEIAEoDRINCgV0b2tlbhgFIAEoCRIOCgZzdHJpY3QYBiABKAgiNQoGV3JpdGVyEgoKAmlkGAEgASgMEg0KBWVwb2NoGAIgASgEEhAKCHNlcXVlbmNlGAMgASgEMrMECg1TdHJlYW1TZXJ2aWNlEjsKBkFwcGVuZBIXLnZhcnZlLnYxLkFwcGVuZFJlcXVlc3QaGC52YXJ2ZS52MS5BcHBlbmRSZXNwb25zZRJUCg1BcHBlbmRTZXNzaW9uEh4udmFydmUudjEuQXBwZW5kU2Vzc2lvblJlcXVlc3QaHy52YXJ2ZS52MS5BcHBlbmRTZXNzaW9uUmVzcG9uc2UoATABEjUKBFJlYWQSFS52YXJ2ZS52MS5SZWFkUmVxdWVzdBoWLnZhcnZlLnYxLlJlYWRSZXNwb25zZRJMCgtSZWFkU2Vzc2lvbhIcLnZhcnZlLnYxLlJlYWRTZXNzaW9uUmVxdWVzdBodLnZhcnZlLnYxLlJlYWRTZXNzaW9uUmVzcG9uc2UwARJTCg5Mb2NhdGVTZWdtZW50cxIfLnZhcnZlLnYxLkxvY2F0ZVNlZ21lbnRzUmVxdWVzdBogLnZhcnZlLnYxLkxvY2F0ZVNlZ21lbnRzUmVzcG9uc2USRAoJQ2hlY2tUYWlsEhoudmFydmUudjEuQ2hlY2tUYWlsUmVxdWVzdBobLnZhcnZlLnYxLkNoZWNrVGFpbFJlc3BvbnNlEjUKBFRyaW0SFS52YXJ2ZS52MS5UcmltUmVxdWVzdBoWLnZhcnZlLnYxLlRyaW1SZXNwb25zZRI4CgVGZW5jZRIWLnZhcnZlLnYxLkZlbmNlUmVxdWVzdBoXLnZhcnZlLnYxLkZlbmNlUmVzcG9uc2VCNlo0Z2l0aHViLmNvbS92YXJ2ZS1pby92YXJ2ZS9zZGsvcHJvdG8vdmFydmUvdjE7dmFydmV2MWIGcHJvdG8z", [file_google_protobuf_duration, file_google_protobuf_timestamp, file_varve_v1_error, file_varve_v1_record]);
 
 /**
  * Records for one shard: either "batch" or "records".
@@ -604,6 +604,13 @@ export type ReadRequest = Message<"varve.v1.ReadRequest"> & {
    * @generated from field: bool stop_in_gap = 21;
    */
   stopInGap: boolean;
+
+  /**
+   * The member of a consumer group for which this read is made.
+   *
+   * @generated from field: varve.v1.GroupReader reader = 22;
+   */
+  reader?: GroupReader;
 };
 
 /**
@@ -612,6 +619,35 @@ export type ReadRequest = Message<"varve.v1.ReadRequest"> & {
  */
 export const ReadRequestSchema: GenMessage<ReadRequest> = /*@__PURE__*/
   messageDesc(file_varve_v1_stream, 6);
+
+/**
+ * A member of a consumer group that reads. If the stream has gained shards, the read waits before a record until the
+ * group has finished the older records that may have the same key. The caller also needs the verb "consume".
+ *
+ * @generated from message varve.v1.GroupReader
+ */
+export type GroupReader = Message<"varve.v1.GroupReader"> & {
+  /**
+   * "namespace/group".
+   *
+   * @generated from field: string group = 1;
+   */
+  group: string;
+
+  /**
+   * The member's id.
+   *
+   * @generated from field: string member = 2;
+   */
+  member: string;
+};
+
+/**
+ * Describes the message varve.v1.GroupReader.
+ * Use `create(GroupReaderSchema)` to create a new message.
+ */
+export const GroupReaderSchema: GenMessage<GroupReader> = /*@__PURE__*/
+  messageDesc(file_varve_v1_stream, 7);
 
 /**
  * A run of records. It has no gap unless "gaps" is set.
@@ -720,6 +756,14 @@ export type ReadResponse = Message<"varve.v1.ReadResponse"> & {
    * @generated from field: uint64 unstable_at_tail = 14;
    */
   unstableAtTail: bigint;
+
+  /**
+   * Records of this stream may have to wait for the group of the request's reader. The client must then not
+   * fetch them from the bucket, and should report what it has finished without delay.
+   *
+   * @generated from field: bool ordered = 15;
+   */
+  ordered: boolean;
 };
 
 /**
@@ -727,7 +771,7 @@ export type ReadResponse = Message<"varve.v1.ReadResponse"> & {
  * Use `create(ReadResponseSchema)` to create a new message.
  */
 export const ReadResponseSchema: GenMessage<ReadResponse> = /*@__PURE__*/
-  messageDesc(file_varve_v1_stream, 7);
+  messageDesc(file_varve_v1_stream, 8);
 
 /**
  * Opens a reading session.
@@ -779,7 +823,7 @@ export type ReadSessionRequest = Message<"varve.v1.ReadSessionRequest"> & {
  * Use `create(ReadSessionRequestSchema)` to create a new message.
  */
 export const ReadSessionRequestSchema: GenMessage<ReadSessionRequest> = /*@__PURE__*/
-  messageDesc(file_varve_v1_stream, 8);
+  messageDesc(file_varve_v1_stream, 9);
 
 /**
  * One page of a session.
@@ -807,7 +851,7 @@ export type ReadSessionResponse = Message<"varve.v1.ReadSessionResponse"> & {
  * Use `create(ReadSessionResponseSchema)` to create a new message.
  */
 export const ReadSessionResponseSchema: GenMessage<ReadSessionResponse> = /*@__PURE__*/
-  messageDesc(file_varve_v1_stream, 9);
+  messageDesc(file_varve_v1_stream, 10);
 
 /**
  * Asks where archived records lie.
@@ -871,7 +915,7 @@ export type LocateSegmentsRequest = Message<"varve.v1.LocateSegmentsRequest"> & 
  * Use `create(LocateSegmentsRequestSchema)` to create a new message.
  */
 export const LocateSegmentsRequestSchema: GenMessage<LocateSegmentsRequest> = /*@__PURE__*/
-  messageDesc(file_varve_v1_stream, 10);
+  messageDesc(file_varve_v1_stream, 11);
 
 /**
  * Where they lie.
@@ -921,7 +965,7 @@ export type LocateSegmentsResponse = Message<"varve.v1.LocateSegmentsResponse"> 
  * Use `create(LocateSegmentsResponseSchema)` to create a new message.
  */
 export const LocateSegmentsResponseSchema: GenMessage<LocateSegmentsResponse> = /*@__PURE__*/
-  messageDesc(file_varve_v1_stream, 11);
+  messageDesc(file_varve_v1_stream, 12);
 
 /**
  * Blocks of one segment that lie next to one another.
@@ -964,7 +1008,7 @@ export type SegmentSpan = Message<"varve.v1.SegmentSpan"> & {
  * Use `create(SegmentSpanSchema)` to create a new message.
  */
 export const SegmentSpanSchema: GenMessage<SegmentSpan> = /*@__PURE__*/
-  messageDesc(file_varve_v1_stream, 12);
+  messageDesc(file_varve_v1_stream, 13);
 
 /**
  * A run of stored entries: the unit of a range, and of checks.
@@ -1006,7 +1050,7 @@ export type SegmentBlock = Message<"varve.v1.SegmentBlock"> & {
  * Use `create(SegmentBlockSchema)` to create a new message.
  */
 export const SegmentBlockSchema: GenMessage<SegmentBlock> = /*@__PURE__*/
-  messageDesc(file_varve_v1_stream, 13);
+  messageDesc(file_varve_v1_stream, 14);
 
 /**
  * Asks for a shard's ends.
@@ -1041,7 +1085,7 @@ export type CheckTailRequest = Message<"varve.v1.CheckTailRequest"> & {
  * Use `create(CheckTailRequestSchema)` to create a new message.
  */
 export const CheckTailRequestSchema: GenMessage<CheckTailRequest> = /*@__PURE__*/
-  messageDesc(file_varve_v1_stream, 14);
+  messageDesc(file_varve_v1_stream, 15);
 
 /**
  * A shard's ends.
@@ -1112,7 +1156,7 @@ export type CheckTailResponse = Message<"varve.v1.CheckTailResponse"> & {
  * Use `create(CheckTailResponseSchema)` to create a new message.
  */
 export const CheckTailResponseSchema: GenMessage<CheckTailResponse> = /*@__PURE__*/
-  messageDesc(file_varve_v1_stream, 15);
+  messageDesc(file_varve_v1_stream, 16);
 
 /**
  * Drops a shard's records below an offset.
@@ -1162,7 +1206,7 @@ export type TrimRequest = Message<"varve.v1.TrimRequest"> & {
  * Use `create(TrimRequestSchema)` to create a new message.
  */
 export const TrimRequestSchema: GenMessage<TrimRequest> = /*@__PURE__*/
-  messageDesc(file_varve_v1_stream, 16);
+  messageDesc(file_varve_v1_stream, 17);
 
 /**
  * What is left.
@@ -1218,7 +1262,7 @@ export type TrimResponse = Message<"varve.v1.TrimResponse"> & {
  * Use `create(TrimResponseSchema)` to create a new message.
  */
 export const TrimResponseSchema: GenMessage<TrimResponse> = /*@__PURE__*/
-  messageDesc(file_varve_v1_stream, 17);
+  messageDesc(file_varve_v1_stream, 18);
 
 /**
  * Sets a shard's fence token.
@@ -1289,7 +1333,7 @@ export type FenceRequest = Message<"varve.v1.FenceRequest"> & {
  * Use `create(FenceRequestSchema)` to create a new message.
  */
 export const FenceRequestSchema: GenMessage<FenceRequest> = /*@__PURE__*/
-  messageDesc(file_varve_v1_stream, 18);
+  messageDesc(file_varve_v1_stream, 19);
 
 /**
  * From where on the fence holds.
@@ -1345,7 +1389,7 @@ export type FenceResponse = Message<"varve.v1.FenceResponse"> & {
  * Use `create(FenceResponseSchema)` to create a new message.
  */
 export const FenceResponseSchema: GenMessage<FenceResponse> = /*@__PURE__*/
-  messageDesc(file_varve_v1_stream, 19);
+  messageDesc(file_varve_v1_stream, 20);
 
 /**
  * A producer that names itself and numbers its requests, as in the Durable Streams protocol.
@@ -1380,7 +1424,7 @@ export type Writer = Message<"varve.v1.Writer"> & {
  * Use `create(WriterSchema)` to create a new message.
  */
 export const WriterSchema: GenMessage<Writer> = /*@__PURE__*/
-  messageDesc(file_varve_v1_stream, 20);
+  messageDesc(file_varve_v1_stream, 21);
 
 /**
  * StreamService appends to streams and reads them.
