@@ -72,6 +72,7 @@ a failover; it is restarted after a few seconds.`,
 			}
 			_ = cmd.Flags().Set("development", "true") // As a flag, it also reaches the processes of --brokers.
 			cfg.AllowLocalPushes(cmd.Flags())
+			run.AllowLocalPages(cmd.Flags())
 			busy := offerKafka(cmd.Flags(), &cfg, devKafkaAddress, brokers)
 			kafka := cmp.Or(cfg.Kafka.Advertise, cfg.Kafka.Listen)
 			ready := func(address string) {

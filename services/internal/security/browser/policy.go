@@ -98,7 +98,7 @@ func (p *Policy) Protect(port Port, next http.Handler) http.Handler {
 // refusal returns why a request is refused, or "".
 func (p *Policy) refusal(port Port, r *http.Request) string {
 	ownHost := ""
-	if port.Tokens { // Without tokens, a rebound page would pass as the server's own.
+	if port.Tokens || isLocalhost(hostName(r.Host)) { // Otherwise a rebound page would pass as the server's own.
 		ownHost = r.Host
 	}
 	given := r.Header["Origin"]

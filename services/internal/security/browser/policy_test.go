@@ -57,6 +57,24 @@ func TestOrigins(t *testing.T) {
 	}
 }
 
+func TestWithoutTokensOnlyAHostOnLoopbackHasAnOriginOfItsOwn(t *testing.T) {
+	for _, c := range []struct {
+		host, origin string
+		want         bool
+	}{
+		{"localhost:4400", "http://localhost:4400", true},
+		{"[::1]:4400", "http://[::1]:4400", true},
+		{"localhost:4400", "http://localhost:3000", false},
+		{"127.0.0.1:4400", "http://app.localhost:4400", false},
+		{"page.example:4400", "http://page.example:4400", false},
+	} {
+		_, passed := serve(t, browser.Options{Origins: []string{"self"}}, browser.Port{Loopback: true}, http.MethodPost, c.host, "Origin", c.origin)
+		if got := passed != nil; got != c.want {
+			t.Errorf("a request of %s to %s is allowed = %t, want %t", c.origin, c.host, got, c.want)
+		}
+	}
+}
+
 func TestHosts(t *testing.T) {
 	o := browser.Options{Hosts: []string{"proxy.example", "*.svc.example"}, Addresses: []string{"b1.example:4400", ""}}
 	loopback, network, language := browser.Port{Loopback: true}, browser.Port{}, []string{"Accept-Language", ""}

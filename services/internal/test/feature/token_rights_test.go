@@ -1,6 +1,7 @@
 package feature_test
 
 import (
+	"net"
 	"net/http"
 	"strings"
 	"testing"
@@ -145,6 +146,23 @@ func TestTheAdminPortShowsNamesOnlyToAMonitor(t *testing.T) {
 		c.Eventually("a monitor sees a warning", func() bool { return strings.Contains(get(monitor, "/readyz"), "unarchivable") })
 		if got := get("", "/readyz"); strings.Contains(got, "unarchivable") || !strings.Contains(got, "warning: problems on this broker") {
 			t.Errorf("/readyz without a token = %q, want only the number of warnings", got)
+		}
+	})
+}
+
+func TestAServerTrustsNoOtherPageOnLocalhost(t *testing.T) {
+	nodetest.Run(t, nodetest.Options{}, func(t *testing.T, c *nodetest.Cluster) {
+		host, _, err := net.SplitHostPort(c.Any().Address)
+		c.Must(err)
+		for origin, want := range map[string]int{
+			"http://" + c.Any().Address: http.StatusOK, "http://" + host + ":3000": http.StatusForbidden, "http://localhost:3000": http.StatusForbidden,
+		} {
+			header := http.Header{"Origin": {origin}, "Content-Type": {"application/json"}}
+			response, _, err := c.Any().Client.Do(c.Context(), "POST", "/varve.v1.CatalogService/ListNamespaces", header, []byte("{}"))
+			c.Must(err)
+			if response.StatusCode != want {
+				t.Errorf("a call from %s has status %d, want %d", origin, response.StatusCode, want)
+			}
 		}
 	})
 }
