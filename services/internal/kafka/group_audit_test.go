@@ -19,7 +19,7 @@ func TestChangesOfAGroupFromOutsideAreAudited(t *testing.T) {
 			}
 		}
 		w.createTopic("orders", 1)
-		token := w.token("read,consume:default")
+		token := w.token("read:default", "group:default/billing")
 		tool, member := w.groupClient("billing", token), w.groupClient("billing", token)
 		for offset := range int64(30) {
 			tool.commit("orders", 0, 100+offset)

@@ -52,6 +52,9 @@ func (s Queues) Job(ctx context.Context, by api.Caller, r JobRequest) (job JobSt
 		return s.jobOfCopy(ctx, by, r)
 	}
 	err = s.onQueue(ctx, by, r.QueueRef, nothingToValidate, func(q queue.Ref) (err error) {
+		if err := s.authorizeJob(ctx, by, q, r.Op, q.Stream); err != nil {
+			return err
+		}
 		job, err = s.jobAt(ctx, by, q, r)
 		return err
 	})

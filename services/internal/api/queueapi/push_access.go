@@ -1,7 +1,9 @@
 package queueapi
 
 import (
+	"cmp"
 	"context"
+	"errors"
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/services/internal/api"
@@ -25,6 +27,16 @@ func (c Service) AuthorizeQueueDelete(ctx context.Context, by api.Caller, q queu
 		return err
 	}
 	return c.authorizePushIf(ctx, by, q, func(s QueueShard) bool { return s.Push.URL != "" })
+}
+
+// configureAsConsumer lets a caller who does not own a queue create it, or repeat the settings that it has.
+func (s Queues) configureAsConsumer(ctx context.Context, by api.Caller, q queue.Ref, settings QueueSettings) (QueueSettings, error) {
+	held, err := s.ensure(ctx, q, settings, false)
+	if _, differs := errors.AsType[*queue.SettingsDiffer](err); differs {
+		noteQueue(ctx, q)
+		return held, cmp.Or(s.core.AuthorizeGroupOwner(ctx, by, q.Stream, q.Group), err)
+	}
+	return held, err
 }
 
 // authorizeJob guards the cancellation and the retry of a job. Besides the queue's owners, they are open to those who

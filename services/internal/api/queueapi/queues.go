@@ -289,6 +289,14 @@ func (s Queues) Configure(ctx context.Context, by api.Caller, r ConfigureQueueRe
 				return err
 			}
 		}
+		rights, err := s.core.Authority.GroupRights(ctx, by.Principal, q.Stream.Namespace)
+		if err != nil {
+			return err
+		}
+		if !rights.Owns(q.Stream.Name, q.Group) {
+			out, err = s.configureAsConsumer(ctx, by, q, r.Settings)
+			return err
+		}
 		var before QueueSettings
 		before, out, err = s.queues.Configure(ctx, q, r.Settings)
 		if before != out { // A program may repeat its settings whenever it starts.
@@ -420,8 +428,11 @@ func (s Queues) ResolveDeadLetters(ctx context.Context, by api.Caller, r Resolve
 		op = queue.OpDiscard
 	}
 	err = s.onQueue(ctx, by, r.QueueRef, validate, func(q queue.Ref) (err error) {
-		count, err = s.queues.Resolve(ctx, q, op, r.IDs)
 		noteQueue(ctx, q)
+		if err := s.core.AuthorizeGroupOwner(ctx, by, q.Stream, q.Group); err != nil {
+			return err
+		}
+		count, err = s.queues.Resolve(ctx, q, op, r.IDs)
 		access.Note(ctx, "dead_letters", count)
 		if count > 0 {
 			s.saveQueue(ctx, q, false)

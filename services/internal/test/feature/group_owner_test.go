@@ -46,9 +46,24 @@ func (w scopeWorld) changesOfAnother() []changeOfAnother {
 		request := &varvev1.CommitPositionsRequest{Stream: sharedStream, Group: group, Rewind: rewind, Commits: []*varvev1.PositionCommit{position}}
 		return func(c *nodetest.Client) error { return errorOf(c.Groups.CommitPositions(ctx, request)) }
 	}
+	configure := func(settings *varvev1.QueueSettings) func(*nodetest.Client) error {
+		request := &varvev1.ConfigureQueueRequest{Stream: sharedStream, Group: "workers", Settings: settings}
+		return func(c *nodetest.Client) error { return errorOf(c.Queues.ConfigureQueue(ctx, request)) }
+	}
 	end := &varvev1.PositionCommit{Position: &varvev1.PositionCommit_Offset{Offset: 1}}
 	forget := &varvev1.PositionCommit{Position: &varvev1.PositionCommit_Forget{Forget: true}}
 	return []changeOfAnother{
+		{"pausing the queue", configure(&varvev1.QueueSettings{Paused: new(true)})},
+		{"filtering the queue", configure(&varvev1.QueueSettings{Filter: new("kind=refund")})},
+		{"cancelling a job", func(c *nodetest.Client) error {
+			return errorOf(jobClientOf(c).CancelJob(ctx, &varvev1.CancelJobRequest{Stream: sharedStream, Group: "workers"}))
+		}},
+		{"redriving dead letters", func(c *nodetest.Client) error {
+			return errorOf(c.Queues.RedriveDeadLetters(ctx, &varvev1.RedriveDeadLettersRequest{Stream: sharedStream, Group: "workers", All: true}))
+		}},
+		{"discarding dead letters", func(c *nodetest.Client) error {
+			return errorOf(c.Queues.DiscardDeadLetters(ctx, &varvev1.DiscardDeadLettersRequest{Stream: sharedStream, Group: "workers", All: true}))
+		}},
 		{"resetting the queue", commit("workers", true, end)},
 		{"deleting the queue", func(c *nodetest.Client) error {
 			return errorOf(c.Queues.DeleteQueue(ctx, &varvev1.DeleteQueueRequest{Stream: sharedStream, Group: "workers"}))
