@@ -40,23 +40,61 @@ func (r *run) useGroupScopes() {
 	}
 	oneOf(r, r.restartAll, func() {}, func() {})()
 	user.entry++
-	user.checkGroups(s, func(group string) bool {
-		prefix, wild := strings.CutSuffix(pattern, "*")
-		return group == pattern || wild && strings.HasPrefix(group, prefix)
-	})
-	r.as(plain.GetSecret()).checkGroups(s, func(string) bool { return !required })
+	user.checkGroups(s, func(group string) bool { return namesGroup(pattern, group) })
+	reserved, consumer := root.reservedGroups(s.namespace()), r.as(plain.GetSecret())
+	consumer.checkGroups(s, func(group string) bool { return !required && !reserved(group) })
+	consumer.checkOwnsNoGroup(s)
 	for _, token := range []*v1.CreateTokenResponse{parent, plain} {
 		call[v1.RevokeTokenResponse](root, &v1.RevokeTokenRequest{Id: token.GetToken().GetId()})
 	}
 }
 
-// checkGroups tries some names as a queue and as a group. The requests name no existing incarnation, so they change nothing.
+func namesGroup(pattern, group string) bool {
+	prefix, wild := strings.CutSuffix(pattern, "*")
+	return group == pattern || wild && strings.HasPrefix(group, prefix)
+}
+
+// reservedGroups asks the cluster, because a restore may have brought back tokens that were revoked.
+func (r *run) reservedGroups(namespace string) func(group string) bool {
+	var patterns []string
+	for _, token := range call[v1.ListTokensResponse](r, &v1.ListTokensRequest{PageSize: 1000}).GetTokens() {
+		for _, scope := range token.GetScopes() {
+			if pattern, ok := strings.CutPrefix(scope, "group:"+namespace+"/"); ok && pattern != "*" {
+				patterns = append(patterns, pattern)
+			}
+		}
+	}
+	return func(group string) bool {
+		return slices.ContainsFunc(patterns, func(pattern string) bool { return namesGroup(pattern, group) })
+	}
+}
+
+// checkOwnsNoGroup expects the refusal of every change that needs the verb manage or a group scope.
+func (r *run) checkOwnsNoGroup(s *stream) {
+	const group = "other"
+	refusals, got := slices.Concat(streamGone, []v1.Reason{denied}), map[string]v1.Reason{}
+	start := []*v1.PositionCommit{{Position: &v1.PositionCommit_Offset{}}}
+	_, got["reset a group"] = try[v1.CommitPositionsResponse](r, &v1.CommitPositionsRequest{Stream: s.name, Group: group, Rewind: true, Commits: start}, refusals...)
+	_, got["delete a queue"] = try[v1.DeleteQueueResponse](r, &v1.DeleteQueueRequest{Stream: s.name, Group: group}, refusals...)
+	_, got["cancel a job"] = try[v1.CancelJobResponse](r, &v1.CancelJobRequest{Stream: s.name, Group: group}, refusals...)
+	_, got["discard dead letters"] = try[v1.DiscardDeadLettersResponse](r, &v1.DiscardDeadLettersRequest{Stream: s.name, Group: group, All: true}, refusals...)
+	for change, reason := range got {
+		if reason == accepted {
+			fail("a token with only the verb consume may %s on %s", change, s.name)
+		}
+	}
+}
+
+// checkGroups tries some names as a queue, as a group and as a transactional id. The requests name no existing incarnation
+// or producer, so they change nothing.
 func (r *run) checkGroups(s *stream, allowed func(group string) bool) {
 	none, refusals := new(uint64(1)), slices.Concat(streamGone, []v1.Reason{denied})
 	for _, group := range []string{"team-a", "team-ab", "other"} {
 		got := map[string]v1.Reason{}
 		_, got["queue"] = try[v1.ReceiveResponse](r, &v1.ReceiveRequest{Stream: s.name, Incarnation: none, Group: group}, refusals...)
 		_, got["group"] = try[v1.GetProgressResponse](r, &v1.GetProgressRequest{Stream: s.name, Incarnation: none, Group: s.namespace() + "/" + group}, refusals...)
+		producer := &v1.TransactionProducer{Id: s.namespace() + "/" + group}
+		_, got["transactional id"] = try[v1.EndTransactionResponse](r, &v1.EndTransactionRequest{Producer: producer}, denied, v1.Reason_REASON_PRODUCER_FENCED, v1.Reason_REASON_NOT_FOUND)
 		for kind, reason := range got {
 			if want := allowed(group); (reason != denied) != want {
 				fail("the token may use the %s %s on %s: %t, want %t", kind, group, s.name, !want, want)

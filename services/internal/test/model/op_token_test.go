@@ -47,6 +47,10 @@ func (r *run) useTokens() {
 		expect[v1.CreateTokenResponse](issuer, &v1.CreateTokenRequest{Scopes: []string{scope, more}}, denied)
 		expect[v1.CreateJwtResponse](issuer, &v1.CreateJwtRequest{Scopes: []string{more}}, denied)
 	}
+	for _, empty := range [][]string{nil, {verb + ":" + s.namespace() + "/"}} {
+		expect[v1.CreateTokenResponse](issuer, &v1.CreateTokenRequest{Scopes: empty}, v1.Reason_REASON_INVALID_ARGUMENT)
+		expect[v1.CreateJwtResponse](issuer, &v1.CreateJwtRequest{Scopes: empty}, v1.Reason_REASON_INVALID_ARGUMENT)
+	}
 	user := r.as(call[v1.CreateTokenResponse](issuer, &v1.CreateTokenRequest{Scopes: []string{scope}}).GetSecret())
 	if r.oneIn(2) {
 		user = r.as(call[v1.CreateJwtResponse](oneOf(r, issuer, user), &v1.CreateJwtRequest{Scopes: []string{scope}}).GetJwt())
