@@ -41,7 +41,7 @@ type CommitOptions struct {
 	// [ErrConditionFailed].
 	Expected *uint64
 	// Rewind takes the group back, too. Without it, a position before the group's changes
-	// nothing.
+	// nothing. A queue keeps its cancellations, and fails with [ErrUnconfirmed] if it may have forgotten some.
 	Rewind bool
 }
 
@@ -79,7 +79,8 @@ func (c *Client) ForgetPosition(ctx context.Context, s Shard, group string) erro
 
 func (c *Client) commit(ctx context.Context, stream, group string, safe safety, rewind bool, p *varvev1.PositionCommit, incarnation uint64) ([]GroupPosition, error) {
 	r, err := call(ctx, c, fmt.Sprintf("commit the position of group %s in %s shard %d", group, stream, p.GetShard()), safe,
-		&varvev1.CommitPositionsRequest{Stream: fullName(stream), Incarnation: optional(incarnation), Group: group, Rewind: rewind, Commits: []*varvev1.PositionCommit{p}},
+		&varvev1.CommitPositionsRequest{Stream: fullName(stream), Incarnation: optional(incarnation), Group: group, Rewind: rewind, Commits: []*varvev1.PositionCommit{p},
+			Confirm: isConfirmed(ctx)},
 		func(e *endpoint, ctx context.Context, r *varvev1.CommitPositionsRequest) (*varvev1.CommitPositionsResponse, error) {
 			return e.groups.CommitPositions(ctx, r)
 		})

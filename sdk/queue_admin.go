@@ -29,9 +29,9 @@ type QueueSettings struct {
 	// Ordered makes the queue run the jobs of each key one at a time and in order, also through retries.
 	// Unordered turns that off again. Either change ends all leases.
 	Ordered, Unordered bool
-	// RetryDelay is the back-off after a first failed attempt: 1 ms to 7 days, by default none. It doubles with
+	// RetryDelay is the back-off after a first failed attempt: 1 ms to 7 days. It doubles with
 	// each further one, and up to half of it is added at random. [RetryAfter], [Job.Nack] and
-	// [WorkOptions.RetryDelay] take precedence. A negative value removes it.
+	// [WorkOptions.RetryDelay] take precedence. A negative value restores the default; see [WorkOptions.RetryDelay].
 	RetryDelay time.Duration
 	// MaxRetryDelay is the longest back-off. A negative value restores the default, 256 times RetryDelay.
 	MaxRetryDelay time.Duration
@@ -127,13 +127,14 @@ func (q *Queue) configure(ctx context.Context, op string, want *varvev1.QueueSet
 			return e.queues.ConfigureQueue(ctx, r)
 		})
 	got := r.GetSettings()
+	changes := mode == varvev1.ConfigureMode_CONFIGURE_MODE_UNSPECIFIED // Otherwise the queue may have the grace period by default.
 	ignored := func(want, got *durationpb.Duration) bool { return want.AsDuration() > 0 && got == nil }
 	switch {
 	case err != nil:
 	case want.GetOrdered() && !got.GetOrdered(), want.GetPaused() && !got.GetPaused(), ignored(want.GetJobTimeout(), got.GetJobTimeout()):
 		err = invalidf(op, "the server knows no order, pause or job timeout: %s", upgradeAdvice)
 	case ignored(want.GetRetryDelay(), got.GetRetryDelay()), ignored(want.GetMaxRetryDelay(), got.GetMaxRetryDelay()),
-		ignored(want.GetOutageGrace(), got.GetOutageGrace()), want.GetRateLimit() > 0 && got.GetRateLimit() == 0:
+		changes && ignored(want.GetOutageGrace(), got.GetOutageGrace()), want.GetRateLimit() > 0 && got.GetRateLimit() == 0:
 		err = invalidf(op, "the server knows no back-off, rate limit or outage grace period: %s", upgradeAdvice)
 	case want.GetFilter() != "" && got.GetFilter() == "":
 		err = invalidf(op, "the server knows no filter, so the queue delivers every record: %s", upgradeAdvice)

@@ -32,12 +32,12 @@ func (a Ancestor) Stream() meta.StreamName {
 
 // Ancestors are the streams from which a stream was undeleted, oldest first. The value holds the JSON of that
 // list, because settings must be comparable.
-type Ancestors struct{ encoded string }
+type Ancestors string
 
 // List returns the ancestors, oldest first.
 func (a Ancestors) List() (list []Ancestor) {
-	if a.encoded != "" {
-		_ = json.Unmarshal([]byte(a.encoded), &list) // Only ancestorsOf has written it.
+	if a != "" {
+		_ = json.Unmarshal([]byte(a), &list) // Only ancestorsOf has written it.
 	}
 	return list
 }
@@ -50,10 +50,10 @@ func (a Ancestors) With(stream StreamRow, until meta.Micros) Ancestors {
 
 func ancestorsOf(list []Ancestor) Ancestors {
 	if len(list) == 0 {
-		return Ancestors{}
+		return ""
 	}
 	encoded, _ := json.Marshal(list) // The type has only strings and numbers.
-	return Ancestors{string(encoded)}
+	return Ancestors(encoded)
 }
 
 // MarshalJSON implements [json.Marshaler].

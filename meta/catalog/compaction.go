@@ -62,7 +62,7 @@ func (c StreamConfig) validateCompaction() error {
 
 // level returns the format level of a stream row with these settings.
 func (c StreamConfig) level() uint16 {
-	if c.Ancestors != (Ancestors{}) {
+	if c.Ancestors != "" {
 		return safeDefaultsLevel
 	}
 	if c.UnfencedFrom != 0 || c.CopyOf != "" || c.Growths != "" {

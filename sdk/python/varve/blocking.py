@@ -145,6 +145,7 @@ def _stop_signal(given: threading.Event | None) -> Iterator[threading.Event]:
 
 class Queue(Wrapper[aio.Queue]):
     configure = blocking(aio.Queue.configure)
+    ensure = blocking(aio.Queue.ensure)
     info = blocking(aio.Queue.info)
     status = blocking(aio.Queue.status)
     cancel = blocking(aio.Queue.cancel)

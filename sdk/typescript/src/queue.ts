@@ -1,7 +1,7 @@
 import { ignoring, VarveError } from "./errors.js";
 import { BacklogService, JobService, JobState } from "./gen/varve/v1/job_pb.js";
 import { PushService } from "./gen/varve/v1/push_pb.js";
-import { type Delivery, QueueService } from "./gen/varve/v1/queue_pb.js";
+import { ConfigureMode, type Delivery, QueueService } from "./gen/varve/v1/queue_pb.js";
 import { type Handler, Lease, type Names, release, splitReason } from "./lease.js";
 import { known } from "./options.js";
 import { jobFields, type JobPosition } from "./position.js";
@@ -32,7 +32,7 @@ export interface QueueSettings {
   maxRetryDelayMs?: number;
   /** The most jobs a second, for all workers together. 0 removes the limit. */
   rateLimit?: number;
-  /** For how long the queue only probes, and counts no attempts, while all jobs fail. The default is 15 minutes, unless `maxAttempts` was set. */
+  /** For how long the queue only probes, and counts no attempts, while all jobs fail. The default is 15 minutes. */
   outageGraceMs?: number;
   /**
    * With a filter such as "role=user", only records whose headers match are delivered, and the others count as done.
@@ -94,8 +94,10 @@ export class Queue {
     let incarnation: bigint | undefined;
     let wake = () => {};
     const receive = () => {
-      const request = { ...this.names, incarnation, worker, maxRecords: Math.min(concurrency - slots.size, 1000) };
-      return this.transport.poll(methods.receive, request, { waitMs: receiveWaitMs }, (r) => r.deliveries.length === 0);
+      // The first request does not wait, or it would create the queue again if that is deleted meanwhile.
+      const mustExist = incarnation !== undefined;
+      const request = { ...this.names, incarnation, mustExist, worker, maxRecords: Math.min(concurrency - slots.size, 1000) };
+      return this.transport.poll(methods.receive, request, { waitMs: mustExist ? receiveWaitMs : 0 }, (r) => r.deliveries.length === 0);
     };
     const start = (delivery: Delivery) => {
       const position = `${delivery.shard} ${delivery.record!.offset}`;
@@ -135,15 +137,30 @@ export class Queue {
   async configure(given: QueueSettings, options?: CallOptions): Promise<void> {
     this.transport.checkOptions("configure", given, known.queue);
     this.transport.checkOptions("configure", options, known.call);
+    await this.#apply(given, ConfigureMode.UNSPECIFIED, options);
+  }
+
+  /**
+   * Creates the queue with the given settings, and never changes a queue that exists. A worker calls this.
+   * If the queue differs in a given setting, it fails with the code "already_exists", and names the setting.
+   */
+  async ensure(given: QueueSettings, options?: CallOptions): Promise<void> {
+    this.transport.checkOptions("ensure", given, known.queue);
+    this.transport.checkOptions("ensure", options, known.call);
+    await this.#apply(given, ConfigureMode.ENSURE, options);
+  }
+
+  async #apply(given: QueueSettings, mode: ConfigureMode, options?: CallOptions): Promise<void> {
     const { retryDelayMs, maxRetryDelayMs, rateLimit, outageGraceMs } = given;
     const settings = {
       ...given, lease: toDuration(given.leaseMs), jobTimeout: toDuration(given.jobTimeoutMs),
       retryDelay: toDuration(retryDelayMs), maxRetryDelay: toDuration(maxRetryDelayMs), outageGrace: toDuration(outageGraceMs),
     };
-    const now = (await this.transport.call(methods.configureQueue, { ...this.names, settings }, "idempotent", options)).settings!;
+    const now = (await this.transport.call(methods.configureQueue, { ...this.names, settings, mode }, "idempotent", options)).settings!;
     const ignored = [
       retryDelayMs && !now.retryDelay && "retryDelayMs", maxRetryDelayMs && !now.maxRetryDelay && "maxRetryDelayMs",
-      rateLimit && !now.rateLimit && "rateLimit", settings.outageGrace && !now.outageGrace && "outageGraceMs",
+      rateLimit && !now.rateLimit && "rateLimit",
+      mode !== ConfigureMode.ENSURE && settings.outageGrace && !now.outageGrace && "outageGraceMs", // A queue may have it by default.
       given.filter && !now.filter && "filter",
     ].filter(Boolean);
     if (ignored.length > 0) throw new VarveError("unspecified", `the server has ignored ${ignored.join(", ")}: upgrade it`, { mayHaveApplied: true });

@@ -59,10 +59,12 @@ export interface QueueActivity {
   partial: boolean;
 }
 
-/** The numbers of a queue's jobs. The backlog includes the ready, running and delayed ones. */
+/** The numbers of a queue's jobs. The backlog includes the ready, blocked, running and delayed ones. */
 export interface QueueInfo {
   backlog: bigint;
   ready: bigint;
+  /** The jobs that wait for a started job with the same key. It is absent if there are none. */
+  blocked?: bigint;
   running: bigint;
   /** The same as `running`. */
   leased: bigint;
@@ -85,7 +87,8 @@ export interface QueueInfo {
 export function queueInfo({ shards, redriven, deadLetters, activity, settings }: DescribeQueueResponse): QueueInfo {
   const parts = shards.concat(redriven ?? []);
   const sum = (count: (s: QueueShard) => bigint) => parts.map(count).reduce((total, n) => (n > 0n ? total + n : total), 0n);
-  const ready = sum((s) => s.backlog - s.leased - s.delayed - s.dying); // A server up to 0.3.0 does not send it.
+  const ready = sum((s) => s.backlog - s.leased - s.delayed - s.dying - s.blocked); // A server up to 0.3.0 does not send it.
+  const blocked = sum((s) => s.blocked);
   const running = sum((s) => s.leased);
   const ages = parts.flatMap((s) => (s.oldestReadyTime ? Date.now() - timestampMs(s.oldestReadyTime) : []));
   return withJson({
@@ -94,6 +97,7 @@ export function queueInfo({ shards, redriven, deadLetters, activity, settings }:
     estimated: parts.some((s) => s.estimated) || ready !== sum((s) => s.ready),
     probing: parts.some((s) => s.probingUntil),
     activity,
+    ...(blocked > 0n && { blocked }),
     ...(settings?.filter && { filter: settings.filter }),
   });
 }

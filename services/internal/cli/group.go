@@ -279,7 +279,8 @@ func groupReset(r *remote) *cobra.Command {
 		Use:   "reset [[NAMESPACE/]STREAM] GROUP --to POSITION",
 		Short: "Move a group to another position",
 		Long: `Move a group to another position in all shards, or in the one that --shard names. This is
-refused while the group has members. Given a stream, a group that does not exist is created.`,
+refused while the group has members. Given a stream, a group that does not exist is created.
+A queue keeps its cancellations.`,
 		Example: `  varve group reset logs/app indexer --to earliest
   varve group reset logs/app indexer --to "1h ago"
   varve group reset logs/app indexer --shard 3 --to 1200`,
@@ -306,15 +307,14 @@ refused while the group has members. Given a stream, a group that does not exist
 				}
 				var moved []place
 				for i, stream := range streams {
-					stored := make([]sdk.GroupPosition, len(targets[i]))
-					var resets errgroup.Group // Each waits for the bucket.
-					for j, at := range targets[i] {
-						resets.Go(func() (err error) {
-							stored[j], err = c.CommitPosition(cmd.Context(), stream, group, at, sdk.CommitOptions{Rewind: true})
+					stored, err := resetShards(cmd.Context(), c, stream, group, targets[i])
+					if errors.Is(err, sdk.ErrUnconfirmed) {
+						if err := confirm(cmd, "this may run cancelled jobs of queue %s of %s, which has forgotten its oldest cancellations", group, stream); err != nil {
 							return err
-						})
+						}
+						stored, err = resetShards(sdk.Confirmed(cmd.Context()), c, stream, group, targets[i])
 					}
-					if err := resets.Wait(); err != nil {
+					if err != nil {
 						return err
 					}
 					for _, p := range stored {
@@ -329,7 +329,20 @@ refused while the group has members. Given a stream, a group that does not exist
 	}
 	cmd.Flags().StringVar(&to, "to", "", "new position of the group: earliest, latest, an offset, -N for N records before the end, or a time such as "+unit.TimeForms+"; a time without a zone is local")
 	cmd.Flags().IntVar(&shard, "shard", -1, "number of the only shard in which to move the group; without this flag, it moves in all shards")
-	return cmd
+	return asksFirst(cmd)
+}
+
+// resetShards moves a group in some shards of a stream at once, because each waits for the bucket.
+func resetShards(ctx context.Context, c *sdk.Client, stream, group string, targets []sdk.Position) ([]sdk.GroupPosition, error) {
+	stored := make([]sdk.GroupPosition, len(targets))
+	var resets errgroup.Group
+	for i, at := range targets {
+		resets.Go(func() (err error) {
+			stored[i], err = c.CommitPosition(ctx, stream, group, at, sdk.CommitOptions{Rewind: true})
+			return err
+		})
+	}
+	return stored, resets.Wait()
 }
 
 // resetTargets returns where a reset moves a group in each shard of a stream, or in that of --shard.

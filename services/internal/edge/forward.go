@@ -226,7 +226,7 @@ func (f *forwarder) Fence(ctx context.Context, r recordapi.FenceRequest) (record
 }
 
 func (f *forwarder) CommitPositions(ctx context.Context, r groupapi.CommitRequest) ([]groupapi.Position, error) {
-	m := &varvev1.CommitPositionsRequest{Group: r.Group, Rewind: r.Rewind, Commits: each(r.Commits, commitOut)}
+	m := &varvev1.CommitPositionsRequest{Group: r.Group, Rewind: r.Rewind, Commits: each(r.Commits, commitOut), Confirm: r.Confirm}
 	m.Stream, m.Incarnation = streamRefOut(r.Stream)
 	out, err := f.groups().CommitPositions(ctx, m)
 	return each(out.GetPositions(), positionIn), leaderErrorIn(err)

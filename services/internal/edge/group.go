@@ -14,6 +14,7 @@ type groupService struct{ *Server }
 func (s *groupService) CommitPositions(ctx context.Context, r *varvev1.CommitPositionsRequest) (*varvev1.CommitPositionsResponse, error) {
 	positions, err := s.api.Groups.CommitPositions(ctx, callerOf(ctx), groupapi.CommitRequest{
 		Stream: streamRefIn(r, r.Incarnation), Group: r.GetGroup(), Rewind: r.GetRewind(), Commits: each(r.GetCommits(), commitIn),
+		Confirm: r.GetConfirm(),
 	})
 	return &varvev1.CommitPositionsResponse{Positions: each(positions, positionOut)}, err
 }

@@ -206,7 +206,7 @@ func queueShardOut(s queueapi.QueueShard) *varvev1.QueueShard {
 		Shard: s.Shard, Position: uint64(s.Position), StartOffset: uint64(s.Start), Tail: uint64(s.Tail),
 		Backlog: s.Unfinished, Leased: s.Leased, Delayed: s.Delayed, Dying: s.Dying, Removed: s.Removed, AtLimit: s.AtLimit, LowOnSpace: s.LowOnSpace,
 		Ready: s.Ready(), OldestReadyTime: timeIfSet(s.OldestReady), Retrying: s.Retrying, Estimated: s.Estimated, ProbingUntil: timeIfSet(s.ProbingUntil),
-		Blocked: s.Blocked,
+		Blocked: s.Blocked, ForgotCancellations: s.ForgotCancellations,
 	}
 	if s.Scheduled > 0 {
 		m.Scheduled, m.NextDueTime = s.Scheduled, timeOut(s.NextDue)

@@ -167,6 +167,6 @@ func queueShardIn(m *varvev1.QueueShard, settings *varvev1.QueueSettings) queuea
 		Unfinished: m.GetBacklog(), Leased: m.GetLeased(), Delayed: m.GetDelayed(), Dying: m.GetDying(), Removed: m.GetRemoved(), AtLimit: m.GetAtLimit(),
 		LowOnSpace: m.GetLowOnSpace(), Scheduled: m.GetScheduled(), NextDue: timeIn(m.GetNextDueTime()),
 		OldestReady: timeIn(m.GetOldestReadyTime()), Retrying: m.GetRetrying(), Estimated: m.GetEstimated(), ProbingUntil: timeIn(m.GetProbingUntil()),
-		Blocked: m.GetBlocked(),
+		Blocked: m.GetBlocked(), ForgotCancellations: m.GetForgotCancellations(),
 	}
 }

@@ -34,6 +34,8 @@ type ShardStatus struct {
 	LowOnSpace   bool        // They would wait even with a higher Settings.MaxUnfinished; see [State.Crowded].
 	Estimated    bool        // Some records were not read, and count as ready.
 
+	ForgotCancellations bool // See [replica.Queue.MayHaveForgottenCancellations].
+
 	Push            Push
 	PausedByRestore bool // Settings.Paused does not include this.
 }
@@ -72,6 +74,7 @@ func (s *Service) status(ctx context.Context, c *Call) (Reply, error) {
 	reply.Next = st.Start
 	if !reply.Missing {
 		reply.Next = st.nextUnfinished(0)
+		out.ForgotCancellations = q.MayHaveForgottenCancellations()
 		out.Settings, out.Removed = settingsOf(q.Settings), q.Removed+p.Unfinished(0, st.Start)
 		out.Push = q.Settings.Options.Push
 		out.PausedByRestore = PausedByRestore(out.Push, s.host.Cluster(), c.Shard, c.Queue.Group)

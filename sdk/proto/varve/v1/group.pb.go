@@ -36,7 +36,10 @@ type CommitPositionsRequest struct {
 	Commits []*PositionCommit `protobuf:"bytes,4,rep,name=commits,proto3" json:"commits,omitempty"`
 	// Take positions back, too. Without it, an offset below the group's position
 	// changes nothing, so that a late commit does no harm.
-	Rewind        bool `protobuf:"varint,5,opt,name=rewind,proto3" json:"rewind,omitempty"`
+	Rewind bool `protobuf:"varint,5,opt,name=rewind,proto3" json:"rewind,omitempty"`
+	// Go ahead where the call would fail with REASON_CONFIRMATION_REQUIRED, because it takes a queue
+	// back over cancellations that it has forgotten.
+	Confirm       bool `protobuf:"varint,6,opt,name=confirm,proto3" json:"confirm,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -102,6 +105,13 @@ func (x *CommitPositionsRequest) GetCommits() []*PositionCommit {
 func (x *CommitPositionsRequest) GetRewind() bool {
 	if x != nil {
 		return x.Rewind
+	}
+	return false
+}
+
+func (x *CommitPositionsRequest) GetConfirm() bool {
+	if x != nil {
+		return x.Confirm
 	}
 	return false
 }
@@ -540,13 +550,14 @@ var File_varve_v1_group_proto protoreflect.FileDescriptor
 
 const file_varve_v1_group_proto_rawDesc = "" +
 	"\n" +
-	"\x14varve/v1/group.proto\x12\bvarve.v1\x1a\x1fgoogle/protobuf/timestamp.proto\"\xc9\x01\n" +
+	"\x14varve/v1/group.proto\x12\bvarve.v1\x1a\x1fgoogle/protobuf/timestamp.proto\"\xe3\x01\n" +
 	"\x16CommitPositionsRequest\x12\x16\n" +
 	"\x06stream\x18\x01 \x01(\tR\x06stream\x12%\n" +
 	"\vincarnation\x18\x02 \x01(\x04H\x00R\vincarnation\x88\x01\x01\x12\x14\n" +
 	"\x05group\x18\x03 \x01(\tR\x05group\x122\n" +
 	"\acommits\x18\x04 \x03(\v2\x18.varve.v1.PositionCommitR\acommits\x12\x16\n" +
-	"\x06rewind\x18\x05 \x01(\bR\x06rewindB\x0e\n" +
+	"\x06rewind\x18\x05 \x01(\bR\x06rewind\x12\x18\n" +
+	"\aconfirm\x18\x06 \x01(\bR\aconfirmB\x0e\n" +
 	"\f_incarnation\"\xbf\x01\n" +
 	"\x0ePositionCommit\x12\x14\n" +
 	"\x05shard\x18\x01 \x01(\rR\x05shard\x12\x18\n" +

@@ -1540,9 +1540,11 @@ type QueueShard struct {
 	// The shard only probes until this time, or until a job succeeds. It is absent unless the shard is probing.
 	ProbingUntil *timestamppb.Timestamp `protobuf:"bytes,18,opt,name=probing_until,json=probingUntil,proto3" json:"probing_until,omitempty"`
 	// The part of the backlog that waits for a job with the same key which is running, retrying or postponed.
-	Blocked       uint64 `protobuf:"varint,19,opt,name=blocked,proto3" json:"blocked,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Blocked uint64 `protobuf:"varint,19,opt,name=blocked,proto3" json:"blocked,omitempty"`
+	// The shard has had so many cancellations that it may have forgotten the oldest. A reset would run those jobs.
+	ForgotCancellations bool `protobuf:"varint,20,opt,name=forgot_cancellations,json=forgotCancellations,proto3" json:"forgot_cancellations,omitempty"`
+	unknownFields       protoimpl.UnknownFields
+	sizeCache           protoimpl.SizeCache
 }
 
 func (x *QueueShard) Reset() {
@@ -1706,6 +1708,13 @@ func (x *QueueShard) GetBlocked() uint64 {
 		return x.Blocked
 	}
 	return 0
+}
+
+func (x *QueueShard) GetForgotCancellations() bool {
+	if x != nil {
+		return x.ForgotCancellations
+	}
+	return false
 }
 
 // A request to delete a queue.
@@ -2438,7 +2447,7 @@ const file_varve_v1_queue_proto_rawDesc = "" +
 	"\tdone_rate\x18\x04 \x01(\x01R\bdoneRate\x12\x1f\n" +
 	"\vfailed_rate\x18\x05 \x01(\x01R\n" +
 	"failedRate\x12\x18\n" +
-	"\apartial\x18\x06 \x01(\bR\apartial\"\xff\x04\n" +
+	"\apartial\x18\x06 \x01(\bR\apartial\"\xb2\x05\n" +
 	"\n" +
 	"QueueShard\x12\x14\n" +
 	"\x05shard\x18\x01 \x01(\rR\x05shard\x12\x1a\n" +
@@ -2461,7 +2470,8 @@ const file_varve_v1_queue_proto_rawDesc = "" +
 	"\bretrying\x18\x10 \x01(\x04R\bretrying\x12\x1c\n" +
 	"\testimated\x18\x11 \x01(\bR\testimated\x12?\n" +
 	"\rprobing_until\x18\x12 \x01(\v2\x1a.google.protobuf.TimestampR\fprobingUntil\x12\x18\n" +
-	"\ablocked\x18\x13 \x01(\x04R\ablocked\"y\n" +
+	"\ablocked\x18\x13 \x01(\x04R\ablocked\x121\n" +
+	"\x14forgot_cancellations\x18\x14 \x01(\bR\x13forgotCancellations\"y\n" +
 	"\x12DeleteQueueRequest\x12\x16\n" +
 	"\x06stream\x18\x01 \x01(\tR\x06stream\x12%\n" +
 	"\vincarnation\x18\x02 \x01(\x04H\x00R\vincarnation\x88\x01\x01\x12\x14\n" +

@@ -166,7 +166,8 @@ class Queue:
     async def _receive(
         self, handler: Handler, concurrency: int, stop: asyncio.Event, running: set[asyncio.Task[None]], name: str
     ) -> None:
-        request = pb.ReceiveRequest(**self._names, wait=to_duration(_RECEIVE_WAIT), worker=name)
+        # The first request does not wait, or it would create the queue again if that is deleted meanwhile.
+        request = pb.ReceiveRequest(**self._names, worker=name)
         abandoned: set[asyncio.Task[None]] = set()
         warned = False
         while not stop.is_set():
@@ -191,6 +192,8 @@ class Queue:
                 await asyncio.sleep(STREAM_POLL)
                 continue
             request.incarnation = r.incarnation
+            request.must_exist = True
+            request.wait.FromTimedelta(timedelta(seconds=_RECEIVE_WAIT))
             for i, delivery in enumerate(r.deliveries):
                 lease = _Lease(self._transport, self._names, delivery, name, first=i == 0)
                 task = asyncio.create_task(lease.release() if stop.is_set() else lease.run(handler, set(running), abandoned))
@@ -220,7 +223,7 @@ class Queue:
         retry_delay: the back-off after a first failure. It doubles up to `max_retry_delay`, and has jitter.
         rate_limit: the most jobs a second, for all workers together.
         outage_grace: for how long the queue only probes, and counts no attempts, while all jobs fail.
-            The default is 15 minutes, unless `max_attempts` was set.
+            The default is 15 minutes.
 
         With a `filter` such as "role=user", only records whose headers match are delivered, and the others count as done.
         Its conditions are separated by commas, and must all hold: NAME=VALUE, NAME=A|B, NAME!=VALUE, NAME (present) and
@@ -241,11 +244,53 @@ class Queue:
             filter=filter,
             **switches,
         )
-        request = pb.ConfigureQueueRequest(**self._names, settings=settings)
+        await self._apply(settings, pb.CONFIGURE_MODE_UNSPECIFIED)
+
+    async def ensure(
+        self,
+        *,
+        lease: Seconds | None = None,
+        max_attempts: int | None = None,
+        max_unfinished: int | None = None,
+        job_timeout: Seconds | None = None,
+        ordered: bool | None = None,
+        retry_delay: Seconds | None = None,
+        max_retry_delay: Seconds | None = None,
+        rate_limit: float | None = None,
+        outage_grace: Seconds | None = None,
+        filter: str | None = None,
+        expire_jobs: bool | None = None,
+    ) -> None:
+        """Creates the queue with settings as in `configure`, and never changes a queue that exists. A worker calls this.
+
+        If the queue differs in a given setting, it raises `AlreadyExists`, which names the setting.
+        """
+        switches: dict[str, Any] = {"ordered": ordered, "expire_jobs": expire_jobs}
+        settings = pb.QueueSettings(
+            lease=to_duration(lease),
+            max_attempts=max_attempts,
+            max_unfinished=max_unfinished,
+            job_timeout=to_duration(job_timeout),
+            retry_delay=to_duration(retry_delay),
+            max_retry_delay=to_duration(max_retry_delay),
+            rate_limit=rate_limit,
+            outage_grace=to_duration(outage_grace),
+            filter=filter,
+            **switches,
+        )
+        await self._apply(settings, pb.CONFIGURE_MODE_ENSURE)
+
+    async def _apply(self, settings: pb.QueueSettings, mode: pb.ConfigureMode) -> None:
+        request = pb.ConfigureQueueRequest(**self._names, settings=settings, mode=mode)
         r = await self._transport.call("QueueService/ConfigureQueue", request, pb.ConfigureQueueResponse, "idempotent")
-        wanted: dict[str, object] = {"retry_delay": retry_delay, "max_retry_delay": max_retry_delay, "rate_limit": rate_limit}
-        wanted["outage_grace"] = outage_grace is not None  # Only this one is in the response if it is 0.
-        wanted["filter"] = filter
+        wanted: dict[str, object] = {
+            "retry_delay": settings.retry_delay.ToNanoseconds(),
+            "max_retry_delay": settings.max_retry_delay.ToNanoseconds(),
+            "rate_limit": settings.rate_limit,
+            # Only this one is in the response if it is 0. A queue that `ensure` has found may have it by default.
+            "outage_grace": mode != pb.CONFIGURE_MODE_ENSURE and settings.HasField("outage_grace"),
+            "filter": settings.filter,
+        }
         if ignored := [name for name, value in wanted.items() if value and not r.settings.HasField(name)]:
             raise errors.Error(f"the server has ignored {', '.join(ignored)}: upgrade it", may_have_applied=True)
 

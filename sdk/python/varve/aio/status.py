@@ -88,7 +88,7 @@ class QueueActivity:
 
 @dataclass(frozen=True)
 class QueueInfo:
-    """The numbers of a queue's jobs. The backlog includes the ready, leased and delayed ones. `==` compares the first four."""
+    """The numbers of a queue's jobs. The backlog includes the ready, blocked, leased and delayed ones. `==` compares the first four."""
 
     backlog: int
     leased: int
@@ -107,6 +107,8 @@ class QueueInfo:
     """It is None with a server up to 0.3.0."""
     filter: str = field(default="", compare=False)
     """The queue's filter, if it has one."""
+    blocked: int = field(default=0, compare=False)
+    """The jobs that wait for a started job with the same key."""
 
     @property
     def running(self) -> int:
@@ -116,7 +118,7 @@ class QueueInfo:
 
 def queue_info(r: queue_pb2.DescribeQueueResponse) -> QueueInfo:
     parts, a = [*r.shards, r.redriven], r.activity
-    ready = sum(max(0, s.backlog - s.leased - s.delayed - s.dying) for s in parts)  # A server up to 0.3.0 does not send it.
+    ready = sum(max(0, s.backlog - s.leased - s.delayed - s.dying - s.blocked) for s in parts)  # A server up to 0.3.0 does not send it.
     oldest = min((time for s in parts if (time := to_datetime(s.oldest_ready_time))), default=None)
     activity = QueueActivity(a.workers, tuple(a.worker_names), a.delivered_rate, a.done_rate, a.failed_rate, a.partial)
     return QueueInfo(
@@ -125,6 +127,7 @@ def queue_info(r: queue_pb2.DescribeQueueResponse) -> QueueInfo:
         delayed=sum(s.delayed for s in parts),
         dead_letters=r.dead_letters,
         ready=ready,
+        blocked=sum(s.blocked for s in parts),
         retrying=sum(s.retrying for s in parts),
         oldest_ready_age=max(timedelta(), datetime.now(timezone.utc) - oldest) if oldest else None,
         estimated=any(s.estimated for s in parts) or ready != sum(s.ready for s in parts),

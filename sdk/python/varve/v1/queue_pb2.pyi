@@ -256,7 +256,7 @@ class QueueActivity(_message.Message):
     def __init__(self, workers: _Optional[int] = ..., worker_names: _Optional[_Iterable[str]] = ..., delivered_rate: _Optional[float] = ..., done_rate: _Optional[float] = ..., failed_rate: _Optional[float] = ..., partial: bool = ...) -> None: ...
 
 class QueueShard(_message.Message):
-    __slots__ = ("shard", "position", "start_offset", "tail", "backlog", "leased", "delayed", "dying", "removed", "at_limit", "low_on_space", "scheduled", "next_due_time", "ready", "oldest_ready_time", "retrying", "estimated", "probing_until", "blocked")
+    __slots__ = ("shard", "position", "start_offset", "tail", "backlog", "leased", "delayed", "dying", "removed", "at_limit", "low_on_space", "scheduled", "next_due_time", "ready", "oldest_ready_time", "retrying", "estimated", "probing_until", "blocked", "forgot_cancellations")
     SHARD_FIELD_NUMBER: _ClassVar[int]
     POSITION_FIELD_NUMBER: _ClassVar[int]
     START_OFFSET_FIELD_NUMBER: _ClassVar[int]
@@ -276,6 +276,7 @@ class QueueShard(_message.Message):
     ESTIMATED_FIELD_NUMBER: _ClassVar[int]
     PROBING_UNTIL_FIELD_NUMBER: _ClassVar[int]
     BLOCKED_FIELD_NUMBER: _ClassVar[int]
+    FORGOT_CANCELLATIONS_FIELD_NUMBER: _ClassVar[int]
     shard: int
     position: int
     start_offset: int
@@ -295,7 +296,8 @@ class QueueShard(_message.Message):
     estimated: bool
     probing_until: _timestamp_pb2.Timestamp
     blocked: int
-    def __init__(self, shard: _Optional[int] = ..., position: _Optional[int] = ..., start_offset: _Optional[int] = ..., tail: _Optional[int] = ..., backlog: _Optional[int] = ..., leased: _Optional[int] = ..., delayed: _Optional[int] = ..., dying: _Optional[int] = ..., removed: _Optional[int] = ..., at_limit: bool = ..., low_on_space: bool = ..., scheduled: _Optional[int] = ..., next_due_time: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., ready: _Optional[int] = ..., oldest_ready_time: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., retrying: _Optional[int] = ..., estimated: bool = ..., probing_until: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., blocked: _Optional[int] = ...) -> None: ...
+    forgot_cancellations: bool
+    def __init__(self, shard: _Optional[int] = ..., position: _Optional[int] = ..., start_offset: _Optional[int] = ..., tail: _Optional[int] = ..., backlog: _Optional[int] = ..., leased: _Optional[int] = ..., delayed: _Optional[int] = ..., dying: _Optional[int] = ..., removed: _Optional[int] = ..., at_limit: bool = ..., low_on_space: bool = ..., scheduled: _Optional[int] = ..., next_due_time: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., ready: _Optional[int] = ..., oldest_ready_time: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., retrying: _Optional[int] = ..., estimated: bool = ..., probing_until: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., blocked: _Optional[int] = ..., forgot_cancellations: bool = ...) -> None: ...
 
 class DeleteQueueRequest(_message.Message):
     __slots__ = ("stream", "incarnation", "group")

@@ -23,6 +23,7 @@ type CommitRequest struct {
 	Group   string
 	Rewind  bool // Allow a position to move backwards. Otherwise such a commit changes nothing.
 	Commits []Commit
+	Confirm bool // Reset a queue even if that may run cancelled jobs.
 }
 
 // Commit changes a group's position in one shard. It sets either Offset or Forget.
@@ -198,6 +199,11 @@ func (s Groups) commit(ctx context.Context, by api.Caller, t *api.Target, r *Com
 	}
 	if r.Rewind || c.Forget {
 		if err := s.queues.AuthorizeReset(ctx, by, id, r.Group, c.Forget); err != nil {
+			return nil, s.core.ExplainCommand(t, err)
+		}
+	}
+	if r.Rewind && !c.Forget && !r.Confirm {
+		if err := s.queues.CheckReset(ctx, id, t.Shards, r.Group, commit.Offset); err != nil {
 			return nil, s.core.ExplainCommand(t, err)
 		}
 	}

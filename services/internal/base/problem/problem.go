@@ -35,6 +35,7 @@ const (
 	SignInRules        Kind = "sign_in_rules"
 	Delivery           Kind = "delivery" // Of one feed or push.
 	PushPaused         Kind = "push_paused"
+	QueuePaused        Kind = "queue_paused" // By an undelete.
 	CopyStopped        Kind = "copy_stopped" // Of a topic from Kafka.
 	Unknown            Kind = "unknown"      // Reported by a broker that sends only texts.
 )
@@ -67,6 +68,7 @@ var exceptions = map[Kind]struct {
 	SignInRules:      {allowsRestart: true, needsOperator: true, marker: signInMarker},
 	Delivery:         {allowsRestart: true, marker: deliveryMarker},
 	CopyStopped:      {allowsRestart: true, needsOperator: true},
+	QueuePaused:      {allowsRestart: true, needsOperator: true, marker: deliveryMarker},
 	PushPaused:       {allowsRestart: true, needsOperator: true, marker: deliveryMarker},
 }
 

@@ -76,7 +76,7 @@ func TestQuicklyFailingJobsDoNotThrottleSlowGoodOnes(t *testing.T) {
 		})
 		return good.Load()
 	}
-	if with, without := finished(sdk.QueueSettings{}), finished(sdk.QueueSettings{MaxAttempts: 5}); with < without*9/10 {
+	if with, without := finished(sdk.QueueSettings{}), finished(sdk.QueueSettings{OutageGrace: -1}); with < without*9/10 {
 		t.Errorf("%d good jobs finished with probing and %d without, want about as many", with, without)
 	}
 }

@@ -32,11 +32,12 @@ func TestAnOutageOfTheApplicationBuriesNoJobs(t *testing.T) {
 	}{
 		"one shard":           {shards: 1, jobs: 30},
 		"two jobs in a shard": {shards: 8, jobs: 16},
-		"three keys":          {shards: 1, jobs: 30, settings: &varvev1.QueueSettings{Ordered: new(true)}},
-		"a single job":        {shards: 1, jobs: 1, dead: 1},
-		"attempts were set":   {shards: 1, jobs: 30, dead: 30, settings: &varvev1.QueueSettings{MaxAttempts: 5}},
+		"three keys":          {shards: 1, jobs: 30, settings: &varvev1.QueueSettings{MaxAttempts: 4, Ordered: new(true)}},
+		"a single job":        {shards: 1, jobs: 1, dead: 1, settings: &varvev1.QueueSettings{MaxAttempts: 4}},
+		"attempts were set":   {shards: 1, jobs: 30, settings: &varvev1.QueueSettings{MaxAttempts: 3}},
+		"no grace":            {shards: 1, jobs: 30, dead: 30, settings: &varvev1.QueueSettings{MaxAttempts: 4, OutageGrace: durationpb.New(0)}},
 		"both were set":       {shards: 1, jobs: 30, settings: &varvev1.QueueSettings{MaxAttempts: 2, OutageGrace: durationpb.New(time.Hour)}},
-		"the grace ends":      {shards: 1, jobs: 30, dead: 30, settings: &varvev1.QueueSettings{OutageGrace: durationpb.New(30 * time.Second)}},
+		"the grace ends":      {shards: 1, jobs: 30, dead: 30, settings: &varvev1.QueueSettings{MaxAttempts: 4, OutageGrace: durationpb.New(30 * time.Second)}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			withQueue(t, uint32(c.shards), func(t *testing.T, w *queueWorld) {
@@ -62,7 +63,8 @@ func TestAnOutageOfTheApplicationBuriesNoJobs(t *testing.T) {
 func TestBadJobsAmongGoodOnesUseTheirAttempts(t *testing.T) {
 	withQueue(t, 1, func(t *testing.T, w *queueWorld) {
 		w.add(0, slices.Repeat([]string{"good", "bad", "good"}, 20)...)
-		calls := w.workFor(10*time.Second, func(j *sdk.Job) bool { return string(j.Value) == "bad" })
+		w.configure(sdk.QueueSettings{MaxAttempts: 5})
+		calls := w.workFor(30*time.Second, func(j *sdk.Job) bool { return string(j.Value) == "bad" })
 		if dead := len(w.letters()); dead != 20 || calls < 40+5*20 {
 			t.Errorf("%d calls left %d dead letters, want five attempts of each of the 20 bad jobs", calls, dead)
 		}

@@ -18,7 +18,7 @@ import { canCancel, confirmCancel, stateOf } from "./job.js";
 const pageSize = 25;
 
 /** @type {Record<string, import("../lib/ui.js").Tone>} */
-const tones = { running: "info", retrying: "bad", blocked: "warn" };
+const tones = { running: "info", retrying: "bad", blocked: "warn", dead: "bad" };
 
 const positionOf = (/** @type {Job} */ job) => `${job.shard}:${job.offset}`;
 
@@ -78,8 +78,8 @@ export function jobList({ params, signal }, queue, parts, changed) {
         return { rows: jobs.map((/** @type {any} */ job) => ({ shard: "0", offset: "0", ...job })), next: nextPageToken };
       },
       none: key
-        ? empty("This key has no unfinished jobs", "The key must match exactly. In a feed, it is the source's namespace/name.")
-        : empty("No job is running, retrying or postponed", "Search by key to see also the jobs that wait for a worker or for their delay."),
+        ? empty("This key has no unfinished jobs or dead letters", "The key must match exactly. In a feed, it is the source's namespace/name.")
+        : empty("No job is running, retrying or postponed", "Search by key to see also the jobs that wait for a worker or for their delay, and the dead letters."),
       every: 5000,
     });
     fill(results, list);

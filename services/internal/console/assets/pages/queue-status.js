@@ -61,11 +61,13 @@ export function progress(state, push) {
   const probing = times(parts, "probingUntil");
   const [removed, dying] = [total(parts, "removed"), total(parts, "dying")];
   const retries = total(parts, "retrying");
+  const blocked = total(parts, "blocked");
   const has = (/** @type {string} */ flag) => parts.some((/** @type {any} */ p) => p[flag]);
   /** @param {string} title @param {string} field @param {boolean} [optional] */
   const counter = (title, field, optional) => ({ title, numeric: true, optional, cell: (/** @type {any} */ s) => count(s[field] ?? 0) });
   return [
-    settings.paused && notice("warn", push ? "The queue is paused, so its URL is not called." : "The queue is paused, so workers get no records."),
+    settings.pausedByUndelete && notice("warn", "An undelete has paused the queue. If you resume it, the jobs that were finished or cancelled after the snapshot run again."),
+    settings.paused && !settings.pausedByUndelete && notice("warn", push ? "The queue is paused, so its URL is not called." : "The queue is paused, so workers get no records."),
     probing.length > 0 && notice("bad", "All recent jobs have failed, so the queue only probes. ",
       `It counts no attempts until a job succeeds, or until ${time(Math.max(...probing))}.`),
     retries > 0n && notice("warn", `${plural(retries, "job")} failed and will be retried. `,
@@ -76,6 +78,7 @@ export function progress(state, push) {
     figures([
       ["Backlog", count(total(parts, "backlog")), redriven?.backlog && `${count(redriven.backlog)} redriven`],
       ["Ready", count(total(parts, "ready")), [total(parts, "ready") > 0n && `oldest for ${oldestReady(state)}`, has("estimated") && " (some may be delayed)"]],
+      ...(blocked > 0n ? [/** @type {[string, string, string]} */ (["Blocked", count(blocked), "behind a job with the same key"])] : []),
       ["Running", count(total(parts, "leased"))],
       ["Retrying", count(retries)],
       ["Delayed", count(total(parts, "delayed") - retries)],
@@ -91,7 +94,7 @@ export function progress(state, push) {
       card("Settings", facts([
         ["Lease", duration(settings.lease)], ["Attempts", count(settings.maxAttempts)], ["Unfinished records per shard", count(settings.maxUnfinished)],
         ["Job timeout", settings.jobTimeout ? duration(settings.jobTimeout) : "none"], ["Order", settings.ordered ? "by key" : "none"],
-        ["Retry delay", settings.retryDelay ? duration(settings.retryDelay) : push ? "1s to 10m" : "set by workers"],
+        ["Retry delay", settings.retryDelay ? duration(settings.retryDelay) : push ? "1s to 10m" : "250ms to 20m"],
         settings.maxRetryDelay && ["Longest retry delay", duration(settings.maxRetryDelay)],
         ["Rate limit", settings.rateLimit ? `${compact(settings.rateLimit)}/s` : "none"], ["Outage grace period", outageGrace ? duration(outageGrace) : "none"],
         ["Filter", settings.filter ? h("code", {}, visible(settings.filter)) : "none"],
