@@ -55,6 +55,16 @@ func (c *Client) SetFeedPatterns(ctx context.Context, stream string, patterns []
 	return r.GetStream(), explainUnimplemented(err, op, "changing a feed's patterns")
 }
 
+// SetFeedPaused pauses or resumes a feed. A paused feed copies nothing, and catches up when it is resumed.
+func (c *Client) SetFeedPaused(ctx context.Context, stream string, paused bool) (*Stream, error) {
+	op := "pause or resume feed " + stream
+	r, err := call(ctx, c, op, always, &varvev1.SetFeedPatternsRequest{Stream: fullName(stream), Paused: &paused},
+		func(e *endpoint, ctx context.Context, r *varvev1.SetFeedPatternsRequest) (*varvev1.SetFeedPatternsResponse, error) {
+			return e.patterns.SetFeedPatterns(ctx, r)
+		})
+	return r.GetStream(), explainUnimplemented(err, op, "pausing a feed")
+}
+
 // DescribeFeed returns how far a feed is behind its sources, and what it has missed. It wakes no shard.
 func (c *Client) DescribeFeed(ctx context.Context, stream string) (*varvev1.DescribeFeedResponse, error) {
 	op := "describe feed " + stream

@@ -60,7 +60,7 @@ func (c *Client) Token(ctx context.Context, id string) (*Token, error) {
 }
 
 // RevokeToken revokes a token, all tokens issued under it, and their JWTs. Their sessions end
-// within five seconds.
+// within five seconds. The pushes and feeds that they have set up go on, and the result lists them.
 func (c *Client) RevokeToken(ctx context.Context, id string) (*RevokedTokens, error) {
 	return call(ctx, c, "revoke a token", certain, &varvev1.RevokeTokenRequest{Id: id},
 		func(e *endpoint, ctx context.Context, r *varvev1.RevokeTokenRequest) (*RevokedTokens, error) {
@@ -79,7 +79,7 @@ func (c *Client) EnableToken(ctx context.Context, id string, recursive bool) (in
 }
 
 // CreateJWT obtains a credential that takes no space in the catalog and ends with the client's
-// token. No scopes means those of the token. The ttl is at most an hour, and 0 means 15 minutes.
+// token. It needs at least one scope. The ttl is at most an hour, and 0 means 15 minutes.
 func (c *Client) CreateJWT(ctx context.Context, scopes []string, ttl time.Duration) (*IssuedJWT, error) {
 	return call(ctx, c, "create a JWT", always, &varvev1.CreateJwtRequest{Scopes: scopes, Ttl: optionalDuration(ttl)},
 		func(e *endpoint, ctx context.Context, r *varvev1.CreateJwtRequest) (*IssuedJWT, error) {

@@ -62,6 +62,9 @@ func (c StreamConfig) validateCompaction() error {
 
 // level returns the format level of a stream row with these settings.
 func (c StreamConfig) level() uint16 {
+	if c.Feed.Creator != "" || c.Feed.Paused {
+		return safeDefaultsLevel
+	}
 	if c.Ancestors != "" {
 		return safeDefaultsLevel
 	}

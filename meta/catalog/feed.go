@@ -38,6 +38,11 @@ type FeedConfig struct {
 	Truncated bool `json:"truncated,omitempty"`
 	// Origins has the other namespaces that an undeleted feed has been in, separated by spaces. It needs [FeatureFeedSources].
 	Origins string `json:"origins,omitempty"`
+
+	// Creator is the token that last set the patterns, if that is known. It needs [FeatureSafeDefaults].
+	Creator string `json:"creator,omitempty"`
+	// Paused makes the feed refuse copies, so that its sources wait. It needs [FeatureSafeDefaults].
+	Paused bool `json:"paused,omitempty"`
 }
 
 // IsFeed reports whether a stream with these settings is a feed.

@@ -54,6 +54,7 @@ func (f FeedConfig) MayHave(name string) bool {
 type PatternChange struct {
 	Patterns []string
 	Since    meta.Micros // A stream that begins to match is copied from this append time on.
+	Creator  string      // It replaces [FeedConfig.Creator] if the patterns change.
 	CopiedTo meta.Micros // The feed is known to have all records that were appended before this time.
 }
 
@@ -67,6 +68,7 @@ func (f FeedConfig) withPatterns(change PatternChange) (FeedConfig, error) {
 	}
 	f.Earlier = strconv.FormatInt(int64(change.Since), 10) + " " + f.Patterns + ";" + f.Earlier
 	f.Patterns = patterns
+	f.Creator = change.Creator
 	for len(f.Earlier) > maxEarlier {
 		cut := strings.LastIndexByte(f.Earlier[:len(f.Earlier)-1], ';') + 1
 		for until := range (FeedConfig{Earlier: f.Earlier[cut:]}).earlier() {
@@ -87,7 +89,22 @@ func (c *Catalog) SetFeedPatterns(ctx context.Context, feed StreamRow, to Patter
 	if err := c.Require(ctx, FeatureFeedSources, "changing the patterns of a feed"); err != nil {
 		return StreamRow{}, err
 	}
-	return update(ctx, c, "change the patterns of feed "+feed.Name.String(), func() (StreamRow, error) {
+	return c.changeFeed(ctx, "change the patterns of", feed, func(f FeedConfig) (FeedConfig, error) { return f.withPatterns(to) })
+}
+
+// PauseFeed pauses or resumes one incarnation of a feed. Its errors are those of [Catalog.SetFeedPatterns].
+func (c *Catalog) PauseFeed(ctx context.Context, feed StreamRow, paused bool) (StreamRow, error) {
+	if err := c.Require(ctx, FeatureSafeDefaults, "pausing a feed"); err != nil {
+		return StreamRow{}, err
+	}
+	return c.changeFeed(ctx, "pause or resume", feed, func(f FeedConfig) (FeedConfig, error) {
+		f.Paused = paused
+		return f, nil
+	})
+}
+
+func (c *Catalog) changeFeed(ctx context.Context, action string, feed StreamRow, edit func(FeedConfig) (FeedConfig, error)) (StreamRow, error) {
+	return update(ctx, c, action+" feed "+feed.Name.String(), func() (StreamRow, error) {
 		row, err := c.Stream(ctx, feed.Name)
 		if err != nil {
 			return row, err
@@ -98,7 +115,7 @@ func (c *Catalog) SetFeedPatterns(ctx context.Context, feed StreamRow, to Patter
 		if !row.Config.IsFeed() {
 			return row, meta.Invalidf("stream %s is not a feed: create one with `varve stream create --feed`", row.Name)
 		}
-		changed, err := row.Config.Feed.withPatterns(to)
+		changed, err := edit(row.Config.Feed)
 		if err != nil {
 			return row, err
 		}

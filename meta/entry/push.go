@@ -30,7 +30,12 @@ type QueuePush struct {
 	// The following fields need the feature "push-headers".
 	Headers     string // A line "Name: value\n" for each. The values are secrets.
 	ContentType string
+
+	Creator string // The token that last set the URL, if that is known. It needs the feature "safe-defaults".
 }
+
+// pushHasCreator begins a push that has a creator. Like pushHasHeaders, it is no valid start of a version.
+const pushHasCreator = "\x81\x00"
 
 // pushHasHeaders begins a push that has the fields of the feature "push-headers".
 const pushHasHeaders = "\x80\x00"
@@ -42,6 +47,9 @@ func (p QueuePush) String() string { return fmt.Sprint("push version ", p.Versio
 func (p QueuePush) AppendTo(b []byte) []byte {
 	if p == (QueuePush{}) {
 		return b
+	}
+	if p.Creator != "" {
+		b = AppendString16(append(b, pushHasCreator...), p.Creator)
 	}
 	if p.Headers != "" || p.ContentType != "" {
 		b = AppendString16(AppendString16(append(b, pushHasHeaders...), p.Headers), p.ContentType)
@@ -55,7 +63,14 @@ func (p QueuePush) AppendTo(b []byte) []byte {
 
 // QueuePush reads what [QueuePush.AppendTo] wrote for a push that is not zero.
 func (d *Decoder) QueuePush() QueuePush {
-	var headers, contentType string
+	var creator, headers, contentType string
+	if bytes.HasPrefix(d.buf, []byte(pushHasCreator)) {
+		d.Bytes(len(pushHasCreator))
+		creator = d.String16(math.MaxUint16)
+		if d.Err() == nil && creator == "" {
+			d.Fail("a push announces a creator, and has none")
+		}
+	}
 	if bytes.HasPrefix(d.buf, []byte(pushHasHeaders)) {
 		d.Bytes(len(pushHasHeaders))
 		headers, contentType = d.String16(math.MaxUint16), d.String16(math.MaxUint16)
@@ -64,7 +79,7 @@ func (d *Decoder) QueuePush() QueuePush {
 		}
 	}
 	p := QueuePush{
-		Headers: headers, ContentType: contentType,
+		Creator: creator, Headers: headers, ContentType: contentType,
 		Version: d.uvarint(math.MaxUint64), Created: meta.Micros(d.uvarint(math.MaxInt64)), OverlapEnd: meta.Micros(d.uvarint(math.MaxInt64)),
 		Concurrency: uint32(d.uvarint(math.MaxUint32)), TimeoutMillis: uint32(d.uvarint(math.MaxUint32)),
 		Cluster: meta.Lineage(d.uvarint(math.MaxUint64)), Incarnation: meta.Incarnation(d.uvarint(math.MaxUint64)),

@@ -16,3 +16,11 @@ func TestGoldenQueueWithAFilterAndHeaders(t *testing.T) {
 		t.Errorf("the settings are %#v (error %v), want %#v", got, d.Err(), want)
 	}
 }
+
+func TestGoldenPushWithACreator(t *testing.T) {
+	want := QueuePush{Version: 129, URL: "https://example.com", ContentType: "text/csv", Creator: "root.team"}
+	d := NewDecoder(golden.File(t, 6, "push-creator.hex", want.AppendTo(nil)))
+	if got := d.QueuePush(); got != want || d.Finish("push") != nil {
+		t.Errorf("the push is %#v (error %v), want %#v", got, d.Err(), want)
+	}
+}

@@ -31,7 +31,10 @@ type SetFeedPatternsRequest struct {
 	// If set, the call fails unless the feed has this incarnation.
 	Incarnation *uint64 `protobuf:"varint,2,opt,name=incarnation,proto3,oneof" json:"incarnation,omitempty"`
 	// All patterns that the feed is to have, 1 to 16.
-	Patterns      []string `protobuf:"bytes,3,rep,name=patterns,proto3" json:"patterns,omitempty"`
+	Patterns []string `protobuf:"bytes,3,rep,name=patterns,proto3" json:"patterns,omitempty"`
+	// If set, the call pauses or resumes the feed instead, and has no patterns. A paused feed copies nothing,
+	// and catches up when it is resumed.
+	Paused        *bool `protobuf:"varint,4,opt,name=paused,proto3,oneof" json:"paused,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -85,6 +88,13 @@ func (x *SetFeedPatternsRequest) GetPatterns() []string {
 		return x.Patterns
 	}
 	return nil
+}
+
+func (x *SetFeedPatternsRequest) GetPaused() bool {
+	if x != nil && x.Paused != nil {
+		return *x.Paused
+	}
+	return false
 }
 
 // The result of SetFeedPatterns.
@@ -317,7 +327,9 @@ type DescribeFeedResponse struct {
 	// What it could not copy.
 	Missed *FeedMissed `protobuf:"bytes,3,opt,name=missed,proto3" json:"missed,omitempty"`
 	// Some brokers or shards did not answer, so the figures may be too low.
-	Partial       bool `protobuf:"varint,4,opt,name=partial,proto3" json:"partial,omitempty"`
+	Partial bool `protobuf:"varint,4,opt,name=partial,proto3" json:"partial,omitempty"`
+	// The feed copies nothing until it is resumed.
+	Paused        bool `protobuf:"varint,5,opt,name=paused,proto3" json:"paused,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -376,6 +388,13 @@ func (x *DescribeFeedResponse) GetMissed() *FeedMissed {
 func (x *DescribeFeedResponse) GetPartial() bool {
 	if x != nil {
 		return x.Partial
+	}
+	return false
+}
+
+func (x *DescribeFeedResponse) GetPaused() bool {
+	if x != nil {
+		return x.Paused
 	}
 	return false
 }
@@ -539,12 +558,14 @@ var File_varve_v1_feed_proto protoreflect.FileDescriptor
 
 const file_varve_v1_feed_proto_rawDesc = "" +
 	"\n" +
-	"\x13varve/v1/feed.proto\x12\bvarve.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x16varve/v1/catalog.proto\"\x83\x01\n" +
+	"\x13varve/v1/feed.proto\x12\bvarve.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x16varve/v1/catalog.proto\"\xab\x01\n" +
 	"\x16SetFeedPatternsRequest\x12\x16\n" +
 	"\x06stream\x18\x01 \x01(\tR\x06stream\x12%\n" +
 	"\vincarnation\x18\x02 \x01(\x04H\x00R\vincarnation\x88\x01\x01\x12\x1a\n" +
-	"\bpatterns\x18\x03 \x03(\tR\bpatternsB\x0e\n" +
-	"\f_incarnation\"C\n" +
+	"\bpatterns\x18\x03 \x03(\tR\bpatterns\x12\x1b\n" +
+	"\x06paused\x18\x04 \x01(\bH\x01R\x06paused\x88\x01\x01B\x0e\n" +
+	"\f_incarnationB\t\n" +
+	"\a_paused\"C\n" +
 	"\x17SetFeedPatternsResponse\x12(\n" +
 	"\x06stream\x18\x01 \x01(\v2\x10.varve.v1.StreamR\x06stream\"\xbc\x01\n" +
 	"\x11CreateFeedRequest\x12\x16\n" +
@@ -557,12 +578,13 @@ const file_varve_v1_feed_proto_rawDesc = "" +
 	"\x12CreateFeedResponse\x12(\n" +
 	"\x06stream\x18\x01 \x01(\v2\x10.varve.v1.StreamR\x06stream\"-\n" +
 	"\x13DescribeFeedRequest\x12\x16\n" +
-	"\x06stream\x18\x01 \x01(\tR\x06stream\"\xad\x01\n" +
+	"\x06stream\x18\x01 \x01(\tR\x06stream\"\xc5\x01\n" +
 	"\x14DescribeFeedResponse\x12(\n" +
 	"\x06stream\x18\x01 \x01(\v2\x10.varve.v1.StreamR\x06stream\x12#\n" +
 	"\x03lag\x18\x02 \x01(\v2\x11.varve.v1.FeedLagR\x03lag\x12,\n" +
 	"\x06missed\x18\x03 \x01(\v2\x14.varve.v1.FeedMissedR\x06missed\x12\x18\n" +
-	"\apartial\x18\x04 \x01(\bR\apartial\"\xa0\x01\n" +
+	"\apartial\x18\x04 \x01(\bR\apartial\x12\x16\n" +
+	"\x06paused\x18\x05 \x01(\bR\x06paused\"\xa0\x01\n" +
 	"\aFeedLag\x12\x18\n" +
 	"\asources\x18\x01 \x01(\x04R\asources\x12\x18\n" +
 	"\arecords\x18\x02 \x01(\x04R\arecords\x12+\n" +

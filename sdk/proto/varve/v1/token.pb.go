@@ -487,9 +487,13 @@ type RevokeTokenResponse struct {
 	// The id of the token that was named.
 	Id string `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
 	// The number of revoked tokens, including that one.
-	Revoked       uint32 `protobuf:"varint,2,opt,name=revoked,proto3" json:"revoked,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Revoked uint32 `protobuf:"varint,2,opt,name=revoked,proto3" json:"revoked,omitempty"`
+	// The pushes and feeds that the revoked tokens have set up. They go on until they are paused or deleted.
+	Remaining []*RemainingWork `protobuf:"bytes,3,rep,name=remaining,proto3" json:"remaining,omitempty"`
+	// Not all pushes and feeds could be examined or listed.
+	RemainingIncomplete bool `protobuf:"varint,4,opt,name=remaining_incomplete,json=remainingIncomplete,proto3" json:"remaining_incomplete,omitempty"`
+	unknownFields       protoimpl.UnknownFields
+	sizeCache           protoimpl.SizeCache
 }
 
 func (x *RevokeTokenResponse) Reset() {
@@ -536,6 +540,85 @@ func (x *RevokeTokenResponse) GetRevoked() uint32 {
 	return 0
 }
 
+func (x *RevokeTokenResponse) GetRemaining() []*RemainingWork {
+	if x != nil {
+		return x.Remaining
+	}
+	return nil
+}
+
+func (x *RevokeTokenResponse) GetRemainingIncomplete() bool {
+	if x != nil {
+		return x.RemainingIncomplete
+	}
+	return false
+}
+
+// A push or a feed of a revoked token.
+type RemainingWork struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The feed, or the stream of the push.
+	Stream string `protobuf:"bytes,1,opt,name=stream,proto3" json:"stream,omitempty"`
+	// The queue of the push. It is empty for a feed.
+	Queue string `protobuf:"bytes,2,opt,name=queue,proto3" json:"queue,omitempty"`
+	// The revoked token that last set the push's URL or the feed's patterns. It is empty if that was
+	// not recorded, and the revoked tokens had the right to.
+	Creator       string `protobuf:"bytes,3,opt,name=creator,proto3" json:"creator,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RemainingWork) Reset() {
+	*x = RemainingWork{}
+	mi := &file_varve_v1_token_proto_msgTypes[9]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RemainingWork) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RemainingWork) ProtoMessage() {}
+
+func (x *RemainingWork) ProtoReflect() protoreflect.Message {
+	mi := &file_varve_v1_token_proto_msgTypes[9]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RemainingWork.ProtoReflect.Descriptor instead.
+func (*RemainingWork) Descriptor() ([]byte, []int) {
+	return file_varve_v1_token_proto_rawDescGZIP(), []int{9}
+}
+
+func (x *RemainingWork) GetStream() string {
+	if x != nil {
+		return x.Stream
+	}
+	return ""
+}
+
+func (x *RemainingWork) GetQueue() string {
+	if x != nil {
+		return x.Queue
+	}
+	return ""
+}
+
+func (x *RemainingWork) GetCreator() string {
+	if x != nil {
+		return x.Creator
+	}
+	return ""
+}
+
 // Names a token to enable.
 type EnableTokenRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -549,7 +632,7 @@ type EnableTokenRequest struct {
 
 func (x *EnableTokenRequest) Reset() {
 	*x = EnableTokenRequest{}
-	mi := &file_varve_v1_token_proto_msgTypes[9]
+	mi := &file_varve_v1_token_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -561,7 +644,7 @@ func (x *EnableTokenRequest) String() string {
 func (*EnableTokenRequest) ProtoMessage() {}
 
 func (x *EnableTokenRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_varve_v1_token_proto_msgTypes[9]
+	mi := &file_varve_v1_token_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -574,7 +657,7 @@ func (x *EnableTokenRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EnableTokenRequest.ProtoReflect.Descriptor instead.
 func (*EnableTokenRequest) Descriptor() ([]byte, []int) {
-	return file_varve_v1_token_proto_rawDescGZIP(), []int{9}
+	return file_varve_v1_token_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *EnableTokenRequest) GetId() string {
@@ -602,7 +685,7 @@ type EnableTokenResponse struct {
 
 func (x *EnableTokenResponse) Reset() {
 	*x = EnableTokenResponse{}
-	mi := &file_varve_v1_token_proto_msgTypes[10]
+	mi := &file_varve_v1_token_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -614,7 +697,7 @@ func (x *EnableTokenResponse) String() string {
 func (*EnableTokenResponse) ProtoMessage() {}
 
 func (x *EnableTokenResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_varve_v1_token_proto_msgTypes[10]
+	mi := &file_varve_v1_token_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -627,7 +710,7 @@ func (x *EnableTokenResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EnableTokenResponse.ProtoReflect.Descriptor instead.
 func (*EnableTokenResponse) Descriptor() ([]byte, []int) {
-	return file_varve_v1_token_proto_rawDescGZIP(), []int{10}
+	return file_varve_v1_token_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *EnableTokenResponse) GetEnabled() uint32 {
@@ -640,7 +723,7 @@ func (x *EnableTokenResponse) GetEnabled() uint32 {
 // Asks for a JWT.
 type CreateJwtRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Scopes within the caller's, without the verb "tokens". Empty means all such scopes.
+	// At least one scope, each within the caller's. The verb "tokens" is left out.
 	Scopes []string `protobuf:"bytes,1,rep,name=scopes,proto3" json:"scopes,omitempty"`
 	// How long the JWT is valid: 15 minutes by default, at most one hour.
 	Ttl           *durationpb.Duration `protobuf:"bytes,2,opt,name=ttl,proto3" json:"ttl,omitempty"`
@@ -650,7 +733,7 @@ type CreateJwtRequest struct {
 
 func (x *CreateJwtRequest) Reset() {
 	*x = CreateJwtRequest{}
-	mi := &file_varve_v1_token_proto_msgTypes[11]
+	mi := &file_varve_v1_token_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -662,7 +745,7 @@ func (x *CreateJwtRequest) String() string {
 func (*CreateJwtRequest) ProtoMessage() {}
 
 func (x *CreateJwtRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_varve_v1_token_proto_msgTypes[11]
+	mi := &file_varve_v1_token_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -675,7 +758,7 @@ func (x *CreateJwtRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateJwtRequest.ProtoReflect.Descriptor instead.
 func (*CreateJwtRequest) Descriptor() ([]byte, []int) {
-	return file_varve_v1_token_proto_rawDescGZIP(), []int{11}
+	return file_varve_v1_token_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *CreateJwtRequest) GetScopes() []string {
@@ -707,7 +790,7 @@ type CreateJwtResponse struct {
 
 func (x *CreateJwtResponse) Reset() {
 	*x = CreateJwtResponse{}
-	mi := &file_varve_v1_token_proto_msgTypes[12]
+	mi := &file_varve_v1_token_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -719,7 +802,7 @@ func (x *CreateJwtResponse) String() string {
 func (*CreateJwtResponse) ProtoMessage() {}
 
 func (x *CreateJwtResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_varve_v1_token_proto_msgTypes[12]
+	mi := &file_varve_v1_token_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -732,7 +815,7 @@ func (x *CreateJwtResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateJwtResponse.ProtoReflect.Descriptor instead.
 func (*CreateJwtResponse) Descriptor() ([]byte, []int) {
-	return file_varve_v1_token_proto_rawDescGZIP(), []int{12}
+	return file_varve_v1_token_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *CreateJwtResponse) GetJwt() string {
@@ -765,7 +848,7 @@ type ResetRootTokenRequest struct {
 
 func (x *ResetRootTokenRequest) Reset() {
 	*x = ResetRootTokenRequest{}
-	mi := &file_varve_v1_token_proto_msgTypes[13]
+	mi := &file_varve_v1_token_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -777,7 +860,7 @@ func (x *ResetRootTokenRequest) String() string {
 func (*ResetRootTokenRequest) ProtoMessage() {}
 
 func (x *ResetRootTokenRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_varve_v1_token_proto_msgTypes[13]
+	mi := &file_varve_v1_token_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -790,7 +873,7 @@ func (x *ResetRootTokenRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResetRootTokenRequest.ProtoReflect.Descriptor instead.
 func (*ResetRootTokenRequest) Descriptor() ([]byte, []int) {
-	return file_varve_v1_token_proto_rawDescGZIP(), []int{13}
+	return file_varve_v1_token_proto_rawDescGZIP(), []int{14}
 }
 
 // The new root token.
@@ -804,7 +887,7 @@ type ResetRootTokenResponse struct {
 
 func (x *ResetRootTokenResponse) Reset() {
 	*x = ResetRootTokenResponse{}
-	mi := &file_varve_v1_token_proto_msgTypes[14]
+	mi := &file_varve_v1_token_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -816,7 +899,7 @@ func (x *ResetRootTokenResponse) String() string {
 func (*ResetRootTokenResponse) ProtoMessage() {}
 
 func (x *ResetRootTokenResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_varve_v1_token_proto_msgTypes[14]
+	mi := &file_varve_v1_token_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -829,7 +912,7 @@ func (x *ResetRootTokenResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResetRootTokenResponse.ProtoReflect.Descriptor instead.
 func (*ResetRootTokenResponse) Descriptor() ([]byte, []int) {
-	return file_varve_v1_token_proto_rawDescGZIP(), []int{14}
+	return file_varve_v1_token_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *ResetRootTokenResponse) GetSecret() string {
@@ -872,10 +955,16 @@ const file_varve_v1_token_proto_rawDesc = "" +
 	"\x10GetTokenResponse\x12%\n" +
 	"\x05token\x18\x01 \x01(\v2\x0f.varve.v1.TokenR\x05token\"$\n" +
 	"\x12RevokeTokenRequest\x12\x0e\n" +
-	"\x02id\x18\x01 \x01(\tR\x02id\"?\n" +
+	"\x02id\x18\x01 \x01(\tR\x02id\"\xa9\x01\n" +
 	"\x13RevokeTokenResponse\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x18\n" +
-	"\arevoked\x18\x02 \x01(\rR\arevoked\"B\n" +
+	"\arevoked\x18\x02 \x01(\rR\arevoked\x125\n" +
+	"\tremaining\x18\x03 \x03(\v2\x17.varve.v1.RemainingWorkR\tremaining\x121\n" +
+	"\x14remaining_incomplete\x18\x04 \x01(\bR\x13remainingIncomplete\"W\n" +
+	"\rRemainingWork\x12\x16\n" +
+	"\x06stream\x18\x01 \x01(\tR\x06stream\x12\x14\n" +
+	"\x05queue\x18\x02 \x01(\tR\x05queue\x12\x18\n" +
+	"\acreator\x18\x03 \x01(\tR\acreator\"B\n" +
 	"\x12EnableTokenRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x1c\n" +
 	"\trecursive\x18\x02 \x01(\bR\trecursive\"/\n" +
@@ -914,7 +1003,7 @@ func file_varve_v1_token_proto_rawDescGZIP() []byte {
 	return file_varve_v1_token_proto_rawDescData
 }
 
-var file_varve_v1_token_proto_msgTypes = make([]protoimpl.MessageInfo, 15)
+var file_varve_v1_token_proto_msgTypes = make([]protoimpl.MessageInfo, 16)
 var file_varve_v1_token_proto_goTypes = []any{
 	(*Token)(nil),                  // 0: varve.v1.Token
 	(*CreateTokenRequest)(nil),     // 1: varve.v1.CreateTokenRequest
@@ -925,43 +1014,45 @@ var file_varve_v1_token_proto_goTypes = []any{
 	(*GetTokenResponse)(nil),       // 6: varve.v1.GetTokenResponse
 	(*RevokeTokenRequest)(nil),     // 7: varve.v1.RevokeTokenRequest
 	(*RevokeTokenResponse)(nil),    // 8: varve.v1.RevokeTokenResponse
-	(*EnableTokenRequest)(nil),     // 9: varve.v1.EnableTokenRequest
-	(*EnableTokenResponse)(nil),    // 10: varve.v1.EnableTokenResponse
-	(*CreateJwtRequest)(nil),       // 11: varve.v1.CreateJwtRequest
-	(*CreateJwtResponse)(nil),      // 12: varve.v1.CreateJwtResponse
-	(*ResetRootTokenRequest)(nil),  // 13: varve.v1.ResetRootTokenRequest
-	(*ResetRootTokenResponse)(nil), // 14: varve.v1.ResetRootTokenResponse
-	(*timestamppb.Timestamp)(nil),  // 15: google.protobuf.Timestamp
-	(*durationpb.Duration)(nil),    // 16: google.protobuf.Duration
+	(*RemainingWork)(nil),          // 9: varve.v1.RemainingWork
+	(*EnableTokenRequest)(nil),     // 10: varve.v1.EnableTokenRequest
+	(*EnableTokenResponse)(nil),    // 11: varve.v1.EnableTokenResponse
+	(*CreateJwtRequest)(nil),       // 12: varve.v1.CreateJwtRequest
+	(*CreateJwtResponse)(nil),      // 13: varve.v1.CreateJwtResponse
+	(*ResetRootTokenRequest)(nil),  // 14: varve.v1.ResetRootTokenRequest
+	(*ResetRootTokenResponse)(nil), // 15: varve.v1.ResetRootTokenResponse
+	(*timestamppb.Timestamp)(nil),  // 16: google.protobuf.Timestamp
+	(*durationpb.Duration)(nil),    // 17: google.protobuf.Duration
 }
 var file_varve_v1_token_proto_depIdxs = []int32{
-	15, // 0: varve.v1.Token.create_time:type_name -> google.protobuf.Timestamp
-	15, // 1: varve.v1.Token.expire_time:type_name -> google.protobuf.Timestamp
-	16, // 2: varve.v1.CreateTokenRequest.ttl:type_name -> google.protobuf.Duration
+	16, // 0: varve.v1.Token.create_time:type_name -> google.protobuf.Timestamp
+	16, // 1: varve.v1.Token.expire_time:type_name -> google.protobuf.Timestamp
+	17, // 2: varve.v1.CreateTokenRequest.ttl:type_name -> google.protobuf.Duration
 	0,  // 3: varve.v1.CreateTokenResponse.token:type_name -> varve.v1.Token
 	0,  // 4: varve.v1.ListTokensResponse.tokens:type_name -> varve.v1.Token
 	0,  // 5: varve.v1.GetTokenResponse.token:type_name -> varve.v1.Token
-	16, // 6: varve.v1.CreateJwtRequest.ttl:type_name -> google.protobuf.Duration
-	15, // 7: varve.v1.CreateJwtResponse.expire_time:type_name -> google.protobuf.Timestamp
-	1,  // 8: varve.v1.TokenService.CreateToken:input_type -> varve.v1.CreateTokenRequest
-	3,  // 9: varve.v1.TokenService.ListTokens:input_type -> varve.v1.ListTokensRequest
-	5,  // 10: varve.v1.TokenService.GetToken:input_type -> varve.v1.GetTokenRequest
-	7,  // 11: varve.v1.TokenService.RevokeToken:input_type -> varve.v1.RevokeTokenRequest
-	9,  // 12: varve.v1.TokenService.EnableToken:input_type -> varve.v1.EnableTokenRequest
-	11, // 13: varve.v1.TokenService.CreateJwt:input_type -> varve.v1.CreateJwtRequest
-	13, // 14: varve.v1.TokenService.ResetRootToken:input_type -> varve.v1.ResetRootTokenRequest
-	2,  // 15: varve.v1.TokenService.CreateToken:output_type -> varve.v1.CreateTokenResponse
-	4,  // 16: varve.v1.TokenService.ListTokens:output_type -> varve.v1.ListTokensResponse
-	6,  // 17: varve.v1.TokenService.GetToken:output_type -> varve.v1.GetTokenResponse
-	8,  // 18: varve.v1.TokenService.RevokeToken:output_type -> varve.v1.RevokeTokenResponse
-	10, // 19: varve.v1.TokenService.EnableToken:output_type -> varve.v1.EnableTokenResponse
-	12, // 20: varve.v1.TokenService.CreateJwt:output_type -> varve.v1.CreateJwtResponse
-	14, // 21: varve.v1.TokenService.ResetRootToken:output_type -> varve.v1.ResetRootTokenResponse
-	15, // [15:22] is the sub-list for method output_type
-	8,  // [8:15] is the sub-list for method input_type
-	8,  // [8:8] is the sub-list for extension type_name
-	8,  // [8:8] is the sub-list for extension extendee
-	0,  // [0:8] is the sub-list for field type_name
+	9,  // 6: varve.v1.RevokeTokenResponse.remaining:type_name -> varve.v1.RemainingWork
+	17, // 7: varve.v1.CreateJwtRequest.ttl:type_name -> google.protobuf.Duration
+	16, // 8: varve.v1.CreateJwtResponse.expire_time:type_name -> google.protobuf.Timestamp
+	1,  // 9: varve.v1.TokenService.CreateToken:input_type -> varve.v1.CreateTokenRequest
+	3,  // 10: varve.v1.TokenService.ListTokens:input_type -> varve.v1.ListTokensRequest
+	5,  // 11: varve.v1.TokenService.GetToken:input_type -> varve.v1.GetTokenRequest
+	7,  // 12: varve.v1.TokenService.RevokeToken:input_type -> varve.v1.RevokeTokenRequest
+	10, // 13: varve.v1.TokenService.EnableToken:input_type -> varve.v1.EnableTokenRequest
+	12, // 14: varve.v1.TokenService.CreateJwt:input_type -> varve.v1.CreateJwtRequest
+	14, // 15: varve.v1.TokenService.ResetRootToken:input_type -> varve.v1.ResetRootTokenRequest
+	2,  // 16: varve.v1.TokenService.CreateToken:output_type -> varve.v1.CreateTokenResponse
+	4,  // 17: varve.v1.TokenService.ListTokens:output_type -> varve.v1.ListTokensResponse
+	6,  // 18: varve.v1.TokenService.GetToken:output_type -> varve.v1.GetTokenResponse
+	8,  // 19: varve.v1.TokenService.RevokeToken:output_type -> varve.v1.RevokeTokenResponse
+	11, // 20: varve.v1.TokenService.EnableToken:output_type -> varve.v1.EnableTokenResponse
+	13, // 21: varve.v1.TokenService.CreateJwt:output_type -> varve.v1.CreateJwtResponse
+	15, // 22: varve.v1.TokenService.ResetRootToken:output_type -> varve.v1.ResetRootTokenResponse
+	16, // [16:23] is the sub-list for method output_type
+	9,  // [9:16] is the sub-list for method input_type
+	9,  // [9:9] is the sub-list for extension type_name
+	9,  // [9:9] is the sub-list for extension extendee
+	0,  // [0:9] is the sub-list for field type_name
 }
 
 func init() { file_varve_v1_token_proto_init() }
@@ -975,7 +1066,7 @@ func file_varve_v1_token_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_varve_v1_token_proto_rawDesc), len(file_varve_v1_token_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   15,
+			NumMessages:   16,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -9,14 +9,16 @@ from typing import ClassVar as _ClassVar, Iterable as _Iterable, Mapping as _Map
 DESCRIPTOR: _descriptor.FileDescriptor
 
 class SetFeedPatternsRequest(_message.Message):
-    __slots__ = ("stream", "incarnation", "patterns")
+    __slots__ = ("stream", "incarnation", "patterns", "paused")
     STREAM_FIELD_NUMBER: _ClassVar[int]
     INCARNATION_FIELD_NUMBER: _ClassVar[int]
     PATTERNS_FIELD_NUMBER: _ClassVar[int]
+    PAUSED_FIELD_NUMBER: _ClassVar[int]
     stream: str
     incarnation: int
     patterns: _containers.RepeatedScalarFieldContainer[str]
-    def __init__(self, stream: _Optional[str] = ..., incarnation: _Optional[int] = ..., patterns: _Optional[_Iterable[str]] = ...) -> None: ...
+    paused: bool
+    def __init__(self, stream: _Optional[str] = ..., incarnation: _Optional[int] = ..., patterns: _Optional[_Iterable[str]] = ..., paused: bool = ...) -> None: ...
 
 class SetFeedPatternsResponse(_message.Message):
     __slots__ = ("stream",)
@@ -51,16 +53,18 @@ class DescribeFeedRequest(_message.Message):
     def __init__(self, stream: _Optional[str] = ...) -> None: ...
 
 class DescribeFeedResponse(_message.Message):
-    __slots__ = ("stream", "lag", "missed", "partial")
+    __slots__ = ("stream", "lag", "missed", "partial", "paused")
     STREAM_FIELD_NUMBER: _ClassVar[int]
     LAG_FIELD_NUMBER: _ClassVar[int]
     MISSED_FIELD_NUMBER: _ClassVar[int]
     PARTIAL_FIELD_NUMBER: _ClassVar[int]
+    PAUSED_FIELD_NUMBER: _ClassVar[int]
     stream: _catalog_pb2.Stream
     lag: FeedLag
     missed: FeedMissed
     partial: bool
-    def __init__(self, stream: _Optional[_Union[_catalog_pb2.Stream, _Mapping]] = ..., lag: _Optional[_Union[FeedLag, _Mapping]] = ..., missed: _Optional[_Union[FeedMissed, _Mapping]] = ..., partial: bool = ...) -> None: ...
+    paused: bool
+    def __init__(self, stream: _Optional[_Union[_catalog_pb2.Stream, _Mapping]] = ..., lag: _Optional[_Union[FeedLag, _Mapping]] = ..., missed: _Optional[_Union[FeedMissed, _Mapping]] = ..., partial: bool = ..., paused: bool = ...) -> None: ...
 
 class FeedLag(_message.Message):
     __slots__ = ("sources", "records", "age", "error", "incomplete")

@@ -26,7 +26,7 @@ from google.protobuf import duration_pb2 as google_dot_protobuf_dot_duration__pb
 from google.protobuf import timestamp_pb2 as google_dot_protobuf_dot_timestamp__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x14varve/v1/token.proto\x12\x08varve.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\xa8\x01\n\x05Token\x12\n\n\x02id\x18\x01 \x01(\t\x12\x0e\n\x06scopes\x18\x02 \x03(\t\x12/\n\x0b\x63reate_time\x18\x03 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12/\n\x0b\x65xpire_time\x18\x04 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12\x10\n\x08\x64isabled\x18\x05 \x01(\x08\x12\x0f\n\x07\x65xpired\x18\x06 \x01(\x08\"Z\n\x12\x43reateTokenRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0e\n\x06scopes\x18\x02 \x03(\t\x12&\n\x03ttl\x18\x03 \x01(\x0b\x32\x19.google.protobuf.Duration\"E\n\x13\x43reateTokenResponse\x12\x1e\n\x05token\x18\x01 \x01(\x0b\x32\x0f.varve.v1.Token\x12\x0e\n\x06secret\x18\x02 \x01(\t\":\n\x11ListTokensRequest\x12\x11\n\tpage_size\x18\x01 \x01(\r\x12\x12\n\npage_token\x18\x02 \x01(\t\"N\n\x12ListTokensResponse\x12\x1f\n\x06tokens\x18\x01 \x03(\x0b\x32\x0f.varve.v1.Token\x12\x17\n\x0fnext_page_token\x18\x02 \x01(\t\"\x1d\n\x0fGetTokenRequest\x12\n\n\x02id\x18\x01 \x01(\t\"2\n\x10GetTokenResponse\x12\x1e\n\x05token\x18\x01 \x01(\x0b\x32\x0f.varve.v1.Token\" \n\x12RevokeTokenRequest\x12\n\n\x02id\x18\x01 \x01(\t\"2\n\x13RevokeTokenResponse\x12\n\n\x02id\x18\x01 \x01(\t\x12\x0f\n\x07revoked\x18\x02 \x01(\r\"3\n\x12\x45nableTokenRequest\x12\n\n\x02id\x18\x01 \x01(\t\x12\x11\n\trecursive\x18\x02 \x01(\x08\"&\n\x13\x45nableTokenResponse\x12\x0f\n\x07\x65nabled\x18\x01 \x01(\r\"J\n\x10\x43reateJwtRequest\x12\x0e\n\x06scopes\x18\x01 \x03(\t\x12&\n\x03ttl\x18\x02 \x01(\x0b\x32\x19.google.protobuf.Duration\"a\n\x11\x43reateJwtResponse\x12\x0b\n\x03jwt\x18\x01 \x01(\t\x12\x0e\n\x06scopes\x18\x02 \x03(\t\x12/\n\x0b\x65xpire_time\x18\x03 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\"\x17\n\x15ResetRootTokenRequest\"(\n\x16ResetRootTokenResponse\x12\x0e\n\x06secret\x18\x01 \x01(\t2\x99\x04\n\x0cTokenService\x12J\n\x0b\x43reateToken\x12\x1c.varve.v1.CreateTokenRequest\x1a\x1d.varve.v1.CreateTokenResponse\x12G\n\nListTokens\x12\x1b.varve.v1.ListTokensRequest\x1a\x1c.varve.v1.ListTokensResponse\x12\x41\n\x08GetToken\x12\x19.varve.v1.GetTokenRequest\x1a\x1a.varve.v1.GetTokenResponse\x12J\n\x0bRevokeToken\x12\x1c.varve.v1.RevokeTokenRequest\x1a\x1d.varve.v1.RevokeTokenResponse\x12J\n\x0b\x45nableToken\x12\x1c.varve.v1.EnableTokenRequest\x1a\x1d.varve.v1.EnableTokenResponse\x12\x44\n\tCreateJwt\x12\x1a.varve.v1.CreateJwtRequest\x1a\x1b.varve.v1.CreateJwtResponse\x12S\n\x0eResetRootToken\x12\x1f.varve.v1.ResetRootTokenRequest\x1a .varve.v1.ResetRootTokenResponseB6Z4github.com/varve-io/varve/sdk/proto/varve/v1;varvev1b\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x14varve/v1/token.proto\x12\x08varve.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\xa8\x01\n\x05Token\x12\n\n\x02id\x18\x01 \x01(\t\x12\x0e\n\x06scopes\x18\x02 \x03(\t\x12/\n\x0b\x63reate_time\x18\x03 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12/\n\x0b\x65xpire_time\x18\x04 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12\x10\n\x08\x64isabled\x18\x05 \x01(\x08\x12\x0f\n\x07\x65xpired\x18\x06 \x01(\x08\"Z\n\x12\x43reateTokenRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0e\n\x06scopes\x18\x02 \x03(\t\x12&\n\x03ttl\x18\x03 \x01(\x0b\x32\x19.google.protobuf.Duration\"E\n\x13\x43reateTokenResponse\x12\x1e\n\x05token\x18\x01 \x01(\x0b\x32\x0f.varve.v1.Token\x12\x0e\n\x06secret\x18\x02 \x01(\t\":\n\x11ListTokensRequest\x12\x11\n\tpage_size\x18\x01 \x01(\r\x12\x12\n\npage_token\x18\x02 \x01(\t\"N\n\x12ListTokensResponse\x12\x1f\n\x06tokens\x18\x01 \x03(\x0b\x32\x0f.varve.v1.Token\x12\x17\n\x0fnext_page_token\x18\x02 \x01(\t\"\x1d\n\x0fGetTokenRequest\x12\n\n\x02id\x18\x01 \x01(\t\"2\n\x10GetTokenResponse\x12\x1e\n\x05token\x18\x01 \x01(\x0b\x32\x0f.varve.v1.Token\" \n\x12RevokeTokenRequest\x12\n\n\x02id\x18\x01 \x01(\t\"|\n\x13RevokeTokenResponse\x12\n\n\x02id\x18\x01 \x01(\t\x12\x0f\n\x07revoked\x18\x02 \x01(\r\x12*\n\tremaining\x18\x03 \x03(\x0b\x32\x17.varve.v1.RemainingWork\x12\x1c\n\x14remaining_incomplete\x18\x04 \x01(\x08\"?\n\rRemainingWork\x12\x0e\n\x06stream\x18\x01 \x01(\t\x12\r\n\x05queue\x18\x02 \x01(\t\x12\x0f\n\x07\x63reator\x18\x03 \x01(\t\"3\n\x12\x45nableTokenRequest\x12\n\n\x02id\x18\x01 \x01(\t\x12\x11\n\trecursive\x18\x02 \x01(\x08\"&\n\x13\x45nableTokenResponse\x12\x0f\n\x07\x65nabled\x18\x01 \x01(\r\"J\n\x10\x43reateJwtRequest\x12\x0e\n\x06scopes\x18\x01 \x03(\t\x12&\n\x03ttl\x18\x02 \x01(\x0b\x32\x19.google.protobuf.Duration\"a\n\x11\x43reateJwtResponse\x12\x0b\n\x03jwt\x18\x01 \x01(\t\x12\x0e\n\x06scopes\x18\x02 \x03(\t\x12/\n\x0b\x65xpire_time\x18\x03 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\"\x17\n\x15ResetRootTokenRequest\"(\n\x16ResetRootTokenResponse\x12\x0e\n\x06secret\x18\x01 \x01(\t2\x99\x04\n\x0cTokenService\x12J\n\x0b\x43reateToken\x12\x1c.varve.v1.CreateTokenRequest\x1a\x1d.varve.v1.CreateTokenResponse\x12G\n\nListTokens\x12\x1b.varve.v1.ListTokensRequest\x1a\x1c.varve.v1.ListTokensResponse\x12\x41\n\x08GetToken\x12\x19.varve.v1.GetTokenRequest\x1a\x1a.varve.v1.GetTokenResponse\x12J\n\x0bRevokeToken\x12\x1c.varve.v1.RevokeTokenRequest\x1a\x1d.varve.v1.RevokeTokenResponse\x12J\n\x0b\x45nableToken\x12\x1c.varve.v1.EnableTokenRequest\x1a\x1d.varve.v1.EnableTokenResponse\x12\x44\n\tCreateJwt\x12\x1a.varve.v1.CreateJwtRequest\x1a\x1b.varve.v1.CreateJwtResponse\x12S\n\x0eResetRootToken\x12\x1f.varve.v1.ResetRootTokenRequest\x1a .varve.v1.ResetRootTokenResponseB6Z4github.com/varve-io/varve/sdk/proto/varve/v1;varvev1b\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -51,19 +51,21 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_REVOKETOKENREQUEST']._serialized_start=656
   _globals['_REVOKETOKENREQUEST']._serialized_end=688
   _globals['_REVOKETOKENRESPONSE']._serialized_start=690
-  _globals['_REVOKETOKENRESPONSE']._serialized_end=740
-  _globals['_ENABLETOKENREQUEST']._serialized_start=742
-  _globals['_ENABLETOKENREQUEST']._serialized_end=793
-  _globals['_ENABLETOKENRESPONSE']._serialized_start=795
-  _globals['_ENABLETOKENRESPONSE']._serialized_end=833
-  _globals['_CREATEJWTREQUEST']._serialized_start=835
-  _globals['_CREATEJWTREQUEST']._serialized_end=909
-  _globals['_CREATEJWTRESPONSE']._serialized_start=911
-  _globals['_CREATEJWTRESPONSE']._serialized_end=1008
-  _globals['_RESETROOTTOKENREQUEST']._serialized_start=1010
-  _globals['_RESETROOTTOKENREQUEST']._serialized_end=1033
-  _globals['_RESETROOTTOKENRESPONSE']._serialized_start=1035
-  _globals['_RESETROOTTOKENRESPONSE']._serialized_end=1075
-  _globals['_TOKENSERVICE']._serialized_start=1078
-  _globals['_TOKENSERVICE']._serialized_end=1615
+  _globals['_REVOKETOKENRESPONSE']._serialized_end=814
+  _globals['_REMAININGWORK']._serialized_start=816
+  _globals['_REMAININGWORK']._serialized_end=879
+  _globals['_ENABLETOKENREQUEST']._serialized_start=881
+  _globals['_ENABLETOKENREQUEST']._serialized_end=932
+  _globals['_ENABLETOKENRESPONSE']._serialized_start=934
+  _globals['_ENABLETOKENRESPONSE']._serialized_end=972
+  _globals['_CREATEJWTREQUEST']._serialized_start=974
+  _globals['_CREATEJWTREQUEST']._serialized_end=1048
+  _globals['_CREATEJWTRESPONSE']._serialized_start=1050
+  _globals['_CREATEJWTRESPONSE']._serialized_end=1147
+  _globals['_RESETROOTTOKENREQUEST']._serialized_start=1149
+  _globals['_RESETROOTTOKENREQUEST']._serialized_end=1172
+  _globals['_RESETROOTTOKENRESPONSE']._serialized_start=1174
+  _globals['_RESETROOTTOKENRESPONSE']._serialized_end=1214
+  _globals['_TOKENSERVICE']._serialized_start=1217
+  _globals['_TOKENSERVICE']._serialized_end=1754
 # @@protoc_insertion_point(module_scope)

@@ -76,12 +76,26 @@ class RevokeTokenRequest(_message.Message):
     def __init__(self, id: _Optional[str] = ...) -> None: ...
 
 class RevokeTokenResponse(_message.Message):
-    __slots__ = ("id", "revoked")
+    __slots__ = ("id", "revoked", "remaining", "remaining_incomplete")
     ID_FIELD_NUMBER: _ClassVar[int]
     REVOKED_FIELD_NUMBER: _ClassVar[int]
+    REMAINING_FIELD_NUMBER: _ClassVar[int]
+    REMAINING_INCOMPLETE_FIELD_NUMBER: _ClassVar[int]
     id: str
     revoked: int
-    def __init__(self, id: _Optional[str] = ..., revoked: _Optional[int] = ...) -> None: ...
+    remaining: _containers.RepeatedCompositeFieldContainer[RemainingWork]
+    remaining_incomplete: bool
+    def __init__(self, id: _Optional[str] = ..., revoked: _Optional[int] = ..., remaining: _Optional[_Iterable[_Union[RemainingWork, _Mapping]]] = ..., remaining_incomplete: bool = ...) -> None: ...
+
+class RemainingWork(_message.Message):
+    __slots__ = ("stream", "queue", "creator")
+    STREAM_FIELD_NUMBER: _ClassVar[int]
+    QUEUE_FIELD_NUMBER: _ClassVar[int]
+    CREATOR_FIELD_NUMBER: _ClassVar[int]
+    stream: str
+    queue: str
+    creator: str
+    def __init__(self, stream: _Optional[str] = ..., queue: _Optional[str] = ..., creator: _Optional[str] = ...) -> None: ...
 
 class EnableTokenRequest(_message.Message):
     __slots__ = ("id", "recursive")

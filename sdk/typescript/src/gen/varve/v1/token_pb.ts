@@ -12,7 +12,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file varve/v1/token.proto.
  */
 export const file_varve_v1_token: GenFile = /*@__PURE__*/
-  fileDesc("ChR2YXJ2ZS92MS90b2tlbi5wcm90bxIIdmFydmUudjEiqAEKBVRva2VuEgoKAmlkGAEgASgJEg4KBnNjb3BlcxgCIAMoCRIvCgtjcmVhdGVfdGltZRgDIAEoCzIaLmdvb2dsZS5wcm90b2J1Zi5UaW1lc3RhbXASLwoLZXhwaXJlX3RpbWUYBCABKAsyGi5nb29nbGUucHJvdG9idWYuVGltZXN0YW1wEhAKCGRpc2FibGVkGAUgASgIEg8KB2V4cGlyZWQYBiABKAgiWgoSQ3JlYXRlVG9rZW5SZXF1ZXN0EgwKBG5hbWUYASABKAkSDgoGc2NvcGVzGAIgAygJEiYKA3R0bBgDIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbiJFChNDcmVhdGVUb2tlblJlc3BvbnNlEh4KBXRva2VuGAEgASgLMg8udmFydmUudjEuVG9rZW4SDgoGc2VjcmV0GAIgASgJIjoKEUxpc3RUb2tlbnNSZXF1ZXN0EhEKCXBhZ2Vfc2l6ZRgBIAEoDRISCgpwYWdlX3Rva2VuGAIgASgJIk4KEkxpc3RUb2tlbnNSZXNwb25zZRIfCgZ0b2tlbnMYASADKAsyDy52YXJ2ZS52MS5Ub2tlbhIXCg9uZXh0X3BhZ2VfdG9rZW4YAiABKAkiHQoPR2V0VG9rZW5SZXF1ZXN0EgoKAmlkGAEgASgJIjIKEEdldFRva2VuUmVzcG9uc2USHgoFdG9rZW4YASABKAsyDy52YXJ2ZS52MS5Ub2tlbiIgChJSZXZva2VUb2tlblJlcXVlc3QSCgoCaWQYASABKAkiMgoTUmV2b2tlVG9rZW5SZXNwb25zZRIKCgJpZBgBIAEoCRIPCgdyZXZva2VkGAIgASgNIjMKEkVuYWJsZVRva2VuUmVxdWVzdBIKCgJpZBgBIAEoCRIRCglyZWN1cnNpdmUYAiABKAgiJgoTRW5hYmxlVG9rZW5SZXNwb25zZRIPCgdlbmFibGVkGAEgASgNIkoKEENyZWF0ZUp3dFJlcXVlc3QSDgoGc2NvcGVzGAEgAygJEiYKA3R0bBgCIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbiJhChFDcmVhdGVKd3RSZXNwb25zZRILCgNqd3QYASABKAkSDgoGc2NvcGVzGAIgAygJEi8KC2V4cGlyZV90aW1lGAMgASgLMhouZ29vZ2xlLnByb3RvYnVmLlRpbWVzdGFtcCIXChVSZXNldFJvb3RUb2tlblJlcXVlc3QiKAoWUmVzZXRSb290VG9rZW5SZXNwb25zZRIOCgZzZWNyZXQYASABKAkymQQKDFRva2VuU2VydmljZRJKCgtDcmVhdGVUb2tlbhIcLnZhcnZlLnYxLkNyZWF0ZVRva2VuUmVxdWVzdBodLnZhcnZlLnYxLkNyZWF0ZVRva2VuUmVzcG9uc2USRwoKTGlzdFRva2VucxIbLnZhcnZlLnYxLkxpc3RUb2tlbnNSZXF1ZXN0GhwudmFydmUudjEuTGlzdFRva2Vuc1Jlc3BvbnNlEkEKCEdldFRva2VuEhkudmFydmUudjEuR2V0VG9rZW5SZXF1ZXN0GhoudmFydmUudjEuR2V0VG9rZW5SZXNwb25zZRJKCgtSZXZva2VUb2tlbhIcLnZhcnZlLnYxLlJldm9rZVRva2VuUmVxdWVzdBodLnZhcnZlLnYxLlJldm9rZVRva2VuUmVzcG9uc2USSgoLRW5hYmxlVG9rZW4SHC52YXJ2ZS52MS5FbmFibGVUb2tlblJlcXVlc3QaHS52YXJ2ZS52MS5FbmFibGVUb2tlblJlc3BvbnNlEkQKCUNyZWF0ZUp3dBIaLnZhcnZlLnYxLkNyZWF0ZUp3dFJlcXVlc3QaGy52YXJ2ZS52MS5DcmVhdGVKd3RSZXNwb25zZRJTCg5SZXNldFJvb3RUb2tlbhIfLnZhcnZlLnYxLlJlc2V0Um9vdFRva2VuUmVxdWVzdBogLnZhcnZlLnYxLlJlc2V0Um9vdFRva2VuUmVzcG9uc2VCNlo0Z2l0aHViLmNvbS92YXJ2ZS1pby92YXJ2ZS9zZGsvcHJvdG8vdmFydmUvdjE7dmFydmV2MWIGcHJvdG8z", [file_google_protobuf_duration, file_google_protobuf_timestamp]);
+  fileDesc("ChR2YXJ2ZS92MS90b2tlbi5wcm90bxIIdmFydmUudjEiqAEKBVRva2VuEgoKAmlkGAEgASgJEg4KBnNjb3BlcxgCIAMoCRIvCgtjcmVhdGVfdGltZRgDIAEoCzIaLmdvb2dsZS5wcm90b2J1Zi5UaW1lc3RhbXASLwoLZXhwaXJlX3RpbWUYBCABKAsyGi5nb29nbGUucHJvdG9idWYuVGltZXN0YW1wEhAKCGRpc2FibGVkGAUgASgIEg8KB2V4cGlyZWQYBiABKAgiWgoSQ3JlYXRlVG9rZW5SZXF1ZXN0EgwKBG5hbWUYASABKAkSDgoGc2NvcGVzGAIgAygJEiYKA3R0bBgDIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbiJFChNDcmVhdGVUb2tlblJlc3BvbnNlEh4KBXRva2VuGAEgASgLMg8udmFydmUudjEuVG9rZW4SDgoGc2VjcmV0GAIgASgJIjoKEUxpc3RUb2tlbnNSZXF1ZXN0EhEKCXBhZ2Vfc2l6ZRgBIAEoDRISCgpwYWdlX3Rva2VuGAIgASgJIk4KEkxpc3RUb2tlbnNSZXNwb25zZRIfCgZ0b2tlbnMYASADKAsyDy52YXJ2ZS52MS5Ub2tlbhIXCg9uZXh0X3BhZ2VfdG9rZW4YAiABKAkiHQoPR2V0VG9rZW5SZXF1ZXN0EgoKAmlkGAEgASgJIjIKEEdldFRva2VuUmVzcG9uc2USHgoFdG9rZW4YASABKAsyDy52YXJ2ZS52MS5Ub2tlbiIgChJSZXZva2VUb2tlblJlcXVlc3QSCgoCaWQYASABKAkifAoTUmV2b2tlVG9rZW5SZXNwb25zZRIKCgJpZBgBIAEoCRIPCgdyZXZva2VkGAIgASgNEioKCXJlbWFpbmluZxgDIAMoCzIXLnZhcnZlLnYxLlJlbWFpbmluZ1dvcmsSHAoUcmVtYWluaW5nX2luY29tcGxldGUYBCABKAgiPwoNUmVtYWluaW5nV29yaxIOCgZzdHJlYW0YASABKAkSDQoFcXVldWUYAiABKAkSDwoHY3JlYXRvchgDIAEoCSIzChJFbmFibGVUb2tlblJlcXVlc3QSCgoCaWQYASABKAkSEQoJcmVjdXJzaXZlGAIgASgIIiYKE0VuYWJsZVRva2VuUmVzcG9uc2USDwoHZW5hYmxlZBgBIAEoDSJKChBDcmVhdGVKd3RSZXF1ZXN0Eg4KBnNjb3BlcxgBIAMoCRImCgN0dGwYAiABKAsyGS5nb29nbGUucHJvdG9idWYuRHVyYXRpb24iYQoRQ3JlYXRlSnd0UmVzcG9uc2USCwoDand0GAEgASgJEg4KBnNjb3BlcxgCIAMoCRIvCgtleHBpcmVfdGltZRgDIAEoCzIaLmdvb2dsZS5wcm90b2J1Zi5UaW1lc3RhbXAiFwoVUmVzZXRSb290VG9rZW5SZXF1ZXN0IigKFlJlc2V0Um9vdFRva2VuUmVzcG9uc2USDgoGc2VjcmV0GAEgASgJMpkECgxUb2tlblNlcnZpY2USSgoLQ3JlYXRlVG9rZW4SHC52YXJ2ZS52MS5DcmVhdGVUb2tlblJlcXVlc3QaHS52YXJ2ZS52MS5DcmVhdGVUb2tlblJlc3BvbnNlEkcKCkxpc3RUb2tlbnMSGy52YXJ2ZS52MS5MaXN0VG9rZW5zUmVxdWVzdBocLnZhcnZlLnYxLkxpc3RUb2tlbnNSZXNwb25zZRJBCghHZXRUb2tlbhIZLnZhcnZlLnYxLkdldFRva2VuUmVxdWVzdBoaLnZhcnZlLnYxLkdldFRva2VuUmVzcG9uc2USSgoLUmV2b2tlVG9rZW4SHC52YXJ2ZS52MS5SZXZva2VUb2tlblJlcXVlc3QaHS52YXJ2ZS52MS5SZXZva2VUb2tlblJlc3BvbnNlEkoKC0VuYWJsZVRva2VuEhwudmFydmUudjEuRW5hYmxlVG9rZW5SZXF1ZXN0Gh0udmFydmUudjEuRW5hYmxlVG9rZW5SZXNwb25zZRJECglDcmVhdGVKd3QSGi52YXJ2ZS52MS5DcmVhdGVKd3RSZXF1ZXN0GhsudmFydmUudjEuQ3JlYXRlSnd0UmVzcG9uc2USUwoOUmVzZXRSb290VG9rZW4SHy52YXJ2ZS52MS5SZXNldFJvb3RUb2tlblJlcXVlc3QaIC52YXJ2ZS52MS5SZXNldFJvb3RUb2tlblJlc3BvbnNlQjZaNGdpdGh1Yi5jb20vdmFydmUtaW8vdmFydmUvc2RrL3Byb3RvL3ZhcnZlL3YxO3ZhcnZldjFiBnByb3RvMw", [file_google_protobuf_duration, file_google_protobuf_timestamp]);
 
 /**
  * Describes a token. It never holds the secret.
@@ -271,6 +271,20 @@ export type RevokeTokenResponse = Message<"varve.v1.RevokeTokenResponse"> & {
    * @generated from field: uint32 revoked = 2;
    */
   revoked: number;
+
+  /**
+   * The pushes and feeds that the revoked tokens have set up. They go on until they are paused or deleted.
+   *
+   * @generated from field: repeated varve.v1.RemainingWork remaining = 3;
+   */
+  remaining: RemainingWork[];
+
+  /**
+   * Not all pushes and feeds could be examined or listed.
+   *
+   * @generated from field: bool remaining_incomplete = 4;
+   */
+  remainingIncomplete: boolean;
 };
 
 /**
@@ -279,6 +293,42 @@ export type RevokeTokenResponse = Message<"varve.v1.RevokeTokenResponse"> & {
  */
 export const RevokeTokenResponseSchema: GenMessage<RevokeTokenResponse> = /*@__PURE__*/
   messageDesc(file_varve_v1_token, 8);
+
+/**
+ * A push or a feed of a revoked token.
+ *
+ * @generated from message varve.v1.RemainingWork
+ */
+export type RemainingWork = Message<"varve.v1.RemainingWork"> & {
+  /**
+   * The feed, or the stream of the push.
+   *
+   * @generated from field: string stream = 1;
+   */
+  stream: string;
+
+  /**
+   * The queue of the push. It is empty for a feed.
+   *
+   * @generated from field: string queue = 2;
+   */
+  queue: string;
+
+  /**
+   * The revoked token that last set the push's URL or the feed's patterns. It is empty if that was
+   * not recorded, and the revoked tokens had the right to.
+   *
+   * @generated from field: string creator = 3;
+   */
+  creator: string;
+};
+
+/**
+ * Describes the message varve.v1.RemainingWork.
+ * Use `create(RemainingWorkSchema)` to create a new message.
+ */
+export const RemainingWorkSchema: GenMessage<RemainingWork> = /*@__PURE__*/
+  messageDesc(file_varve_v1_token, 9);
 
 /**
  * Names a token to enable.
@@ -306,7 +356,7 @@ export type EnableTokenRequest = Message<"varve.v1.EnableTokenRequest"> & {
  * Use `create(EnableTokenRequestSchema)` to create a new message.
  */
 export const EnableTokenRequestSchema: GenMessage<EnableTokenRequest> = /*@__PURE__*/
-  messageDesc(file_varve_v1_token, 9);
+  messageDesc(file_varve_v1_token, 10);
 
 /**
  * The result of enabling tokens.
@@ -327,7 +377,7 @@ export type EnableTokenResponse = Message<"varve.v1.EnableTokenResponse"> & {
  * Use `create(EnableTokenResponseSchema)` to create a new message.
  */
 export const EnableTokenResponseSchema: GenMessage<EnableTokenResponse> = /*@__PURE__*/
-  messageDesc(file_varve_v1_token, 10);
+  messageDesc(file_varve_v1_token, 11);
 
 /**
  * Asks for a JWT.
@@ -336,7 +386,7 @@ export const EnableTokenResponseSchema: GenMessage<EnableTokenResponse> = /*@__P
  */
 export type CreateJwtRequest = Message<"varve.v1.CreateJwtRequest"> & {
   /**
-   * Scopes within the caller's, without the verb "tokens". Empty means all such scopes.
+   * At least one scope, each within the caller's. The verb "tokens" is left out.
    *
    * @generated from field: repeated string scopes = 1;
    */
@@ -355,7 +405,7 @@ export type CreateJwtRequest = Message<"varve.v1.CreateJwtRequest"> & {
  * Use `create(CreateJwtRequestSchema)` to create a new message.
  */
 export const CreateJwtRequestSchema: GenMessage<CreateJwtRequest> = /*@__PURE__*/
-  messageDesc(file_varve_v1_token, 11);
+  messageDesc(file_varve_v1_token, 12);
 
 /**
  * A new JWT.
@@ -390,7 +440,7 @@ export type CreateJwtResponse = Message<"varve.v1.CreateJwtResponse"> & {
  * Use `create(CreateJwtResponseSchema)` to create a new message.
  */
 export const CreateJwtResponseSchema: GenMessage<CreateJwtResponse> = /*@__PURE__*/
-  messageDesc(file_varve_v1_token, 12);
+  messageDesc(file_varve_v1_token, 13);
 
 /**
  * Asks for a new root token.
@@ -405,7 +455,7 @@ export type ResetRootTokenRequest = Message<"varve.v1.ResetRootTokenRequest"> & 
  * Use `create(ResetRootTokenRequestSchema)` to create a new message.
  */
 export const ResetRootTokenRequestSchema: GenMessage<ResetRootTokenRequest> = /*@__PURE__*/
-  messageDesc(file_varve_v1_token, 13);
+  messageDesc(file_varve_v1_token, 14);
 
 /**
  * The new root token.
@@ -426,7 +476,7 @@ export type ResetRootTokenResponse = Message<"varve.v1.ResetRootTokenResponse"> 
  * Use `create(ResetRootTokenResponseSchema)` to create a new message.
  */
 export const ResetRootTokenResponseSchema: GenMessage<ResetRootTokenResponse> = /*@__PURE__*/
-  messageDesc(file_varve_v1_token, 14);
+  messageDesc(file_varve_v1_token, 15);
 
 /**
  * TokenService issues and revokes access tokens. A caller presents its own token in the header

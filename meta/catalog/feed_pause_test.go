@@ -1,0 +1,16 @@
+package catalog
+
+import (
+	"testing"
+
+	"github.com/varve-io/varve/infra/golden"
+	"github.com/varve-io/varve/meta"
+)
+
+func TestGoldenRowOfAPausedFeedWithACreator(t *testing.T) {
+	row := StreamRow{Name: meta.StreamName{Namespace: "app", Name: "s"}, Incarnation: 5, Shards: 2}
+	row.Config.Feed = FeedConfig{Patterns: "c*", Since: 10, Creator: "root.team", Paused: true}
+	if got, err := DecodeStream(golden.File(t, 6, "feed-paused.json", EncodeStream(row))); got != row || err != nil {
+		t.Errorf("the row is %+v (error %v), want %+v", got, err, row)
+	}
+}
