@@ -28,6 +28,8 @@ func TestConnect(t *testing.T) {
 		source, sink := filepath.Join(dir, "source.txt"), filepath.Join(dir, "sink.txt")
 		config := properties(t, "bootstrap.servers="+c.bootstrap, "group.id=connect", "listeners="+api, "plugin.discovery=service_load",
 			"config.storage.topic=connect-configs", "offset.storage.topic=connect-offsets", "status.storage.topic=connect-status",
+			// Connect asks for three replicas by default, which one broker refuses, as Kafka does.
+			"config.storage.replication.factor=-1", "offset.storage.replication.factor=-1", "status.storage.replication.factor=-1",
 			"key.converter=org.apache.kafka.connect.json.JsonConverter", "value.converter=org.apache.kafka.connect.json.JsonConverter",
 			"offset.flush.interval.ms=1000")
 		start := func() *server.Process {
