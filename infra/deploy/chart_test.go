@@ -42,7 +42,7 @@ func testVariants(t *testing.T, api *apiServer) {
 		"single":   `{"replicas": 1, "catalog": {"members": 1}, "insecure": true, "antiAffinity": "preferred", "zones": {"source": "none"}, "podDisruptionBudget": {"enabled": false}}`,
 		"issuer":   `{"tls": {"caSecretName": "cas", "certManager": {"enabled": true, "issuerRef": {"name": "company", "kind": "ClusterIssuer"}, "dnsNames": ["varve.example.com"]}}}`,
 		"everything": `{"replicas": 7, "catalog": {"members": 5}, "image": {"tag": "1.10", "pullSecrets": ["registry"]}, "auth": {"generate": true},
-			"tls": {"certManager": {"enabled": true}, "clientSecretName": "public"}, "serviceMonitor": {"enabled": true, "labels": {"release": "a"}},
+			"tls": {"certManager": {"enabled": true}, "clientSecretName": "public"}, "serviceMonitor": {"enabled": true, "tokenSecretName": "monitor", "labels": {"release": "a"}},
 			"config": {"wal-budget": "4GiB"}, "extraEnv": [{"name": "A", "value": "b"}], "extraVolumes": [{"name": "ca", "configMap": {"name": "ca"}}],
 			"extraVolumeMounts": [{"name": "ca", "mountPath": "/ca"}], "persistence": {"storageClass": "fast"}, "nodeSelector": {"disk": "ssd"},
 			"zones": {"source": "node", "whenUnsatisfiable": "DoNotSchedule"}, "tolerations": [{"operator": "Exists"}], "podLabels": {"a": "b"},

@@ -65,6 +65,6 @@ func TestHTTPClient(t *testing.T) {
 // TestHTTPEventSource follows streams in Chromium. The script kills one broker.
 func TestHTTPEventSource(t *testing.T) {
 	t.Parallel()
-	c := startCluster(t, clusterOptions{size: 3})
+	c := startCluster(t, clusterOptions{size: 3, flags: []string{"--allowed-origins=localhost"}})
 	run(t, newProject(t, "http").node(t, c, "eventsource.js"))
 }

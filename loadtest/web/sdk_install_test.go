@@ -166,11 +166,11 @@ func (s installedSDKs) manual(t *testing.T) {
 func (s installedSDKs) eventSource(t *testing.T) {
 	page, err := filepath.Abs("../../services/docs/http.md")
 	check(t, err)
-	run(t, s.node(t, startCluster(t, clusterOptions{size: 1, flags: []string{"--auto-create"}}), "eventsource.js", page))
+	run(t, s.node(t, startCluster(t, clusterOptions{size: 1, flags: []string{"--auto-create", "--allowed-origins=localhost"}}), "eventsource.js", page))
 }
 
 func (s installedSDKs) example(t *testing.T) {
-	c, address := startCluster(t, clusterOptions{size: 3, secure: true, flags: []string{"--push-allow=127.0.0.1"}}), freeAddress(t)
+	c, address := startCluster(t, clusterOptions{size: 3, secure: true, flags: []string{"--push-allow=127.0.0.1", "--allowed-origins=localhost"}}), freeAddress(t)
 	check(t, os.CopyFS(filepath.Join(s.dir, "jobs"), os.DirFS("../../sdk/example/jobs")))
 	s.bundle(t, "jobs/page.js")
 	env := []string{"VARVE_SERVER=" + c.urls(), "VARVE_CA=" + c.caFile, "VARVE_TOKEN=" + c.token, "TOKEN_SECONDS=5"}

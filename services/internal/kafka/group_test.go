@@ -245,7 +245,8 @@ func TestGroupsNeedConsumeOnTheTopicsOfAllMembers(t *testing.T) {
 		owner.wantCode("the member's heartbeat", owner.heartbeat(), kafka.CodeNone)
 
 		owner.leave()
-		outsider.wantDelete(kafka.CodeNone)
+		outsider.wantDelete(kafka.CodeGroupAuthorizationFailed)
+		w.groupClient("g", w.token("consume,manage:default/mine")).wantDelete(kafka.CodeNone)
 		owner.wantPositions("secret/0=1")
 
 		fresh, reader := w.groupClient("new", narrow), w.groupClient("new", w.token("read,append:default"))

@@ -29,7 +29,7 @@ type Kafka struct {
 func (k *Kafka) bind(flags *pflag.FlagSet) {
 	flags.StringVar(&k.Listen, "kafka-listen", "", "HOST:PORT on which to serve Kafka clients; set it on every broker (default: off, but \"varve dev\" on its default address uses 127.0.0.1:9092 if that is free)")
 	flags.StringVar(&k.Advertise, "kafka-advertise", "", "HOST:PORT at which Kafka clients reach this broker (default: --kafka-listen, with the host of --advertise if it listens on all addresses or on the host of --listen)")
-	flags.StringVar(&k.Namespace, "kafka-namespace", meta.DefaultNamespace, "namespace whose streams Kafka clients see as topics, unless their token has scopes only in another")
+	flags.StringVar(&k.Namespace, "kafka-namespace", meta.DefaultNamespace, "namespace whose streams Kafka clients see as topics, unless their login names another or has no scope in it")
 	flags.DurationVar(&k.GroupRetention, "kafka-group-retention", 7*24*time.Hour, "how long a Kafka group must be unused before it may be deleted, if another group needs its space; 0 keeps all")
 	flags.DurationVar(&k.MaxTransactionTimeout, "transaction-max-timeout", 15*time.Minute, "the longest timeout that a transaction may ask for; an open transaction holds back readers")
 	flags.StringVar(&k.ClientCA, "kafka-client-ca", "", "PEM file of the certificate authorities with whose certificates Kafka clients can log in, which must be unrelated to the brokers' CA; it is reloaded when it changes")

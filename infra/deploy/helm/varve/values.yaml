@@ -140,6 +140,11 @@ serviceMonitor:
   # This needs the Prometheus operator.
   enabled: false
   interval: 30s
+  # A Secret whose key "token" holds a token with the scope monitor. Without it, the metrics have pseudonyms in place
+  # of the names of namespaces, streams and groups.
+  tokenSecretName: ""
+  # The token is sent over TLS. The default trusts the brokers' CA; set this if you use tls.clientSecretName.
+  tlsConfig: {}
   labels: {}
 
 backup:

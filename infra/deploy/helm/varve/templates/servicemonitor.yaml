@@ -16,6 +16,22 @@ spec:
     - port: admin
       path: /metrics
       interval: {{ .Values.serviceMonitor.interval }}
+      {{- with .Values.serviceMonitor.tokenSecretName }}
+      authorization:
+        credentials: {name: {{ . | quote }}, key: token}
+      {{- if not $.Values.insecure }}
+      scheme: https
+      {{- if $.Values.serviceMonitor.tlsConfig }}
+      tlsConfig: {{- toYaml $.Values.serviceMonitor.tlsConfig | nindent 8 }}
+      {{- else }}
+      tlsConfig:
+        ca:
+          secret: {name: {{ $.Values.tls.caSecretName | default (include "varve.tlsSecret" $) | quote }}, key: ca.crt}
+        # All pods have one certificate, which names none of their addresses.
+        serverName: {{ include "varve.name" $ }}-0.{{ include "varve.domain" $ }}
+      {{- end }}
+      {{- end }}
+      {{- end }}
       # Varve's own "namespace" label must not be renamed.
       honorLabels: true
       relabelings:
