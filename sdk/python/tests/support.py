@@ -19,10 +19,10 @@ def until(holds: Callable[[], object]) -> None:
         time.sleep(0.05)
 
 
-def run(program: str, address: str, name: str, first: str = "") -> str:
-    """Runs a program that must exit with 0, and returns its standard error. `first` precedes the import of varve."""
+def run(program: str, address: str, name: str, first: str = "", status: int = 0) -> str:
+    """Runs a program that must exit with a status, and returns its standard error. `first` precedes the import of varve."""
     head = f"import asyncio, atexit, os, sys, threading\n{first}\nimport varve\naddress, name = sys.argv[1:]\n"
     command = [sys.executable, "-Wignore::DeprecationWarning", "-c", head + textwrap.dedent(program), address, name]
     result = subprocess.run(command, capture_output=True, text=True, timeout=120)
-    assert result.returncode == 0, result.stderr
+    assert result.returncode == status, result.stderr
     return result.stderr

@@ -31,8 +31,17 @@ def test_close_and_exit_give_up_in_an_outage(varve_server: Server, varve_client:
     with pytest.raises(varve.DeadlineExceeded), varve_client.with_timeout(0.2).stream("events").producer() as producer:
         producer.send("a")
     assert [record.value for record in producer.failed] == [b"a"]
-    said = run("varve.connect(address, timeout=0.2).stream(name).producer().send(1)", varve_server.address, "events")
+    said = run("varve.connect(address, timeout=0.2).stream(name).producer().send(1)", varve_server.address, "events", status=1)
     assert "default/events has dropped its last 1 records" in said
+    with pytest.raises(varve.DeadlineExceeded), varve.connect(varve_server.address, timeout=0.2) as client:
+        client.stream("events").producer().send(1)
+
+
+def test_exit_status_tells_of_a_failure_that_nobody_saw(address: str, name: str, stream: varve.Stream) -> None:
+    stream.fence("new")
+    program = "producer = varve.connect(address).stream(name).producer(fence_token='old')\nproducer.send(1)\n"
+    assert "were lost" in run(program, address, name, status=1)
+    run(program + "try: producer.flush()\nexcept varve.Fenced: pass", address, name)
 
 
 @pytest.mark.parametrize("cause", ["deadline", "end of the loop"])

@@ -63,6 +63,8 @@ class Fetcher:
         for leader, shards in ready:
             if shards := shards.intersection(request.shards or shards):
                 part = FetchRequest(stream=request.stream, cursor=request.cursor, shards=shards, clamp=request.clamp)
+                if request.HasField("reader"):
+                    part.reader.CopyFrom(request.reader)
                 task = asyncio.create_task(self._attempt(leader, part))
                 task.add_done_callback(ignore_result)  # The caller may stop reading.
                 self._running[task] = _Part(leader, shards)

@@ -61,18 +61,22 @@ class Loop:
     def close(self, last: Callable[[], Coroutine[Any, Any, None]]) -> None:
         async def end() -> None:
             await cancel(*asyncio.all_tasks() - {asyncio.current_task()})
-            await last()
-            await asyncio.get_running_loop().shutdown_asyncgens()
+            try:
+                await last()
+            finally:
+                await asyncio.get_running_loop().shutdown_asyncgens()
 
         check_fork()
         with self._lock:
             was_closed, self._closed = self._closed, True
         if was_closed or not self.loop:
             return
-        asyncio.run_coroutine_threadsafe(end(), self.loop).result()
+        failure = asyncio.run_coroutine_threadsafe(end(), self.loop).exception()
         self.loop.call_soon_threadsafe(self.loop.stop)
         self._thread.join()
         self.loop.close()
+        if failure:
+            raise failure
 
 
 class Wrapper(Generic[A]):

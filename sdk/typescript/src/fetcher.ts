@@ -15,7 +15,7 @@ const maxParts = 4;
 const splitMs = 1000;
 const attemptMs = 5000;
 
-type Request = Pick<FetchRequest, "stream" | "start" | "clamp"> & { shards?: number[] };
+type Request = Pick<FetchRequest, "stream" | "start" | "clamp"> & { shards?: number[]; reader?: { group: string; member: string } };
 
 /** Shards that have more records at one broker. Without a leader, that is one of the client's servers. */
 interface Part {

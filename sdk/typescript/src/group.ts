@@ -12,6 +12,8 @@ export interface GroupOptions {
   start?: "earliest" | "latest";
   /** With false, only `commit` stores positions. */
   autoCommit?: boolean;
+  /** Continue after records that were deleted before the group read them. Otherwise the loop throws "offset_out_of_range". */
+  skipTrimmed?: boolean;
   sessionTimeoutMs?: number;
   /** Ends the loop after its current record, without an error. */
   signal?: AbortSignal;
@@ -111,6 +113,9 @@ class Member {
         try {
           yield* this.#readAssignment(this.#round.signal);
         } catch (error) {
+          if (hasCode(error, "offset_out_of_range")) {
+            (error as Error).message += `; to let group ${this.names.group} continue without those records, set skipTrimmed`;
+          }
           if (!hasCode(error, "aborted")) throw error;
         } finally {
           this.#round.abort();
@@ -138,7 +143,9 @@ class Member {
       const places: Place[] = [];
       for (const { grant, done } of owned) places[grant.shard] = done;
       const cursor = formatCursor(this.#incarnation(stream), places);
-      return owned.length > 0 ? [new Reader(this.transport, stream, { ...options, cursor, follow: true }, owned.map((o) => o.grant.shard))] : [];
+      const reader = { group: this.names.group, member: this.names.member };
+      const member = { shards: owned.map((o) => o.grant.shard), clamp: this.options.skipTrimmed ?? false, reader };
+      return owned.length > 0 ? [new Reader(this.transport, stream, { ...options, cursor, follow: true }, member)] : [];
     });
     for await (const [stored, reader] of merge(readers)) {
       if (signal.aborted || performance.now() >= this.#validUntil) return;
@@ -163,7 +170,7 @@ class Member {
       for (const [i, { shard, lineage, offset, startOffset, tail, unstableAtTail }] of found.entries()) {
         const added = shard >= (state.initialShards[index] || Infinity);
         const first = this.options.start === "latest" && !added ? tail - unstableAtTail : startOffset;
-        this.#owned.set(keyOf(grants[i]), { grant: grants[i], done: { lineage, offset: offset ?? first }, committed: offset });
+        this.#owned.set(keyOf(grants[i]), { grant: grants[i], done: { lineage, offset: offset !== undefined && offset > tail ? tail : offset ?? first }, committed: offset });
       }
     }
     await this.#commit([...this.#owned.values()].filter((o) => o.committed === undefined), options);
@@ -182,7 +189,9 @@ class Member {
 
   /** A heartbeat gives up early, so that the next one reaches another broker in time. */
   async #heartbeat(waitMs: number, released: ShardGrant[], signal?: AbortSignal): Promise<void> {
-    const request = { ...this.names, released, generation: this.state.generation };
+    const uncommitted = [...this.#owned.values()].filter((o) => o.done.offset !== o.committed);
+    const finished = uncommitted.map(({ grant, done }) => ({ grant, offset: done.offset }));
+    const request = { ...this.names, released, finished, generation: this.state.generation };
     const [sent, timeoutMs] = [performance.now(), toMs(this.state.sessionTimeout) / 4];
     await this.transport.poll(ConsumerService.method.heartbeat, request, { signal, waitMs, timeoutMs }, (r) => r.member!.generation === request.generation)
       .then(({ member }) => this.#accept(member!, sent), ignoring("deadline_exceeded"));

@@ -25,7 +25,7 @@ export const known = {
   shard: [...call, "shard"],
   fence: [...call, "shard", "strict"],
   close: [...call, "fenceToken"],
-  group: ["start", "autoCommit", "sessionTimeoutMs", "signal"],
+  group: ["start", "autoCommit", "skipTrimmed", "sessionTimeoutMs", "signal"],
   work: ["concurrency", "signal", "name"],
   queue: [
     "leaseMs", "maxAttempts", "maxUnfinished", "jobTimeoutMs", "ordered", "paused", "retryDelayMs", "maxRetryDelayMs", "rateLimit", "outageGraceMs", "filter",

@@ -29,9 +29,17 @@ export function checkAppendOptions({ compression, incarnation }: AppendOptions):
 
 const batchBytes = 1_000_000; // nginx takes bodies of up to 1 MiB by default.
 const batchRecords = 16_000;
+/** After a silence of this length, a producer asks whether its stream has gained shards. */
+const recountAfterMs = 60_000;
 
 /** Sends records under one of the idle producers. After an unknown outcome, that producer is not used again. */
 export async function produce(transport: Transport, stream: string, batch: Batch, options: AppendOptions, binding: Binding): Promise<ProduceResponse> {
+  const last = binding.producers.at(-1);
+  if (last && Date.now() - last[1] > recountAfterMs) await send(transport, stream, new Batch(), options, binding);
+  return send(transport, stream, batch, options, binding);
+}
+
+async function send(transport: Transport, stream: string, batch: Batch, options: AppendOptions, binding: Binding): Promise<ProduceResponse> {
   const method = WholeStreamService.method.produce;
   const { producers: idle, shards } = binding;
   const { incarnation } = options;

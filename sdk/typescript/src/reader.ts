@@ -25,6 +25,13 @@ export interface ReadOptions extends CallOptions {
 
 type Response = Pick<Fetched, "cursor" | "pages" | "caughtUp" | "closed">;
 
+/** The fields that a member of a group adds to its requests. */
+interface MemberRead {
+  shards: number[];
+  clamp: boolean;
+  reader: { group: string; member: string };
+}
+
 /** The next record of a shard. */
 export interface Place {
   lineage: bigint;
@@ -58,8 +65,8 @@ export class Reader implements AsyncIterableIterator<StoredRecord> {
   #ahead?: Promise<Response>;
   #filling?: Promise<void>;
 
-  /** A member of a group names its shards, and skips trimmed records. */
-  constructor(private readonly transport: Transport, readonly stream: string, private readonly options: ReadOptions, private readonly shards?: number[]) {
+  /** Only a group passes `member`. */
+  constructor(private readonly transport: Transport, readonly stream: string, private readonly options: ReadOptions, private readonly member?: MemberRead) {
     this.#fetcher = new Fetcher(transport, options);
     this.#start = startOf(options);
     this.#left = options.limit ?? Infinity;
@@ -115,7 +122,7 @@ export class Reader implements AsyncIterableIterator<StoredRecord> {
 
   #fetch(waitMs: number): Promise<Response> {
     if (this.#start.case !== "cursor" && this.options.offset != null) return this.#readAt(BigInt(this.options.offset));
-    const request = { stream: this.stream, start: this.#start, shards: this.shards ?? this.#unfinished, clamp: Boolean(this.shards) };
+    const request = { stream: this.stream, start: this.#start, shards: this.#unfinished, clamp: false, ...this.member };
     return this.#fetcher.fetch(request, waitMs);
   }
 

@@ -8,7 +8,7 @@ from varve._transport import Authorities, Connection, Token, Transport, full_nam
 from varve.aio.folder import FolderEntry, list_folder
 from varve.aio.group import Group
 from varve.aio.prefix import DeleteResult, delete_streams
-from varve.aio.producer import finish_producers, leave_loop
+from varve.aio.producer import finish_producers, leave_loop, raise_unreported
 from varve.aio.queue import Queue
 from varve.aio.stream import Stream, StreamInfo
 from varve.aio.table import Table
@@ -64,17 +64,19 @@ class Client:
         start: Literal["earliest", "latest"] = "earliest",
         auto_commit: bool = True,
         session_timeout: Seconds | None = None,
+        skip_trimmed: bool = False,
     ) -> Group:
         """Returns a member of a group that reads one stream, or several of one namespace. It waits until they exist.
 
-        `start` applies to shards in which the group has no position.
+        `start` applies to shards in which the group has no position. If records were deleted before the group read them,
+        the loop raises `OutOfRange`, unless `skip_trimmed` is set.
         """
         if start not in ("earliest", "latest"):
             raise ValueError(f'start is {start!r}: use "earliest" or "latest"')
         streams = sorted({full_name(s) for s in ([stream] if isinstance(stream, str) else stream)})
         if len({s.split("/")[0] for s in streams}) != 1:
             raise ValueError(f"the streams are {streams}: give at least one, and all in the same namespace")
-        return Group(self._transport, streams, name, start == "latest", auto_commit, session_timeout)
+        return Group(self._transport, streams, name, start == "latest", auto_commit, session_timeout, skip_trimmed)
 
     async def streams(self, namespace: str = "default", prefix: str = "") -> AsyncIterator[StreamInfo]:
         request = pb.ListStreamsRequest(namespace=namespace, prefix=prefix, page_size=1000)
@@ -126,9 +128,10 @@ class Client:
         return (await self._transport.call("TokenService/CreateJwt", request, CreateJwtResponse, "reads")).jwt
 
     async def close(self) -> None:
-        """Flushes the producers, and closes the connections. Close groups first."""
+        """Flushes the producers, and closes the connections. It raises if records are dropped. Close groups first."""
         try:
             await finish_producers(self._transport.connection)
+            raise_unreported(self._transport.connection)
         finally:
             await self._transport.connection.close()
 

@@ -15,6 +15,7 @@ from varve._transport import POLL, STREAM_POLL, Transport, cancel, ignore_result
 from varve.aio.reader import Place, Reader, format_cursor
 from varve.records import Record, Seconds, to_duration, to_seconds
 from varve.v1 import consumer_pb2 as pb
+from varve.v1.stream_pb2 import GroupReader
 from varve.v1.whole_stream_pb2 import FetchRequest
 
 
@@ -39,10 +40,12 @@ class Group:
         latest: bool,
         auto_commit: bool,
         session_timeout: Seconds | None,
+        skip_trimmed: bool,
     ) -> None:
         self._transport, self._streams, self._latest, self._auto_commit = transport, streams, latest, auto_commit
         self._name = f"{streams[0].split('/')[0]}/{name}"
         self._session_timeout = session_timeout
+        self._skip_trimmed = skip_trimmed
         self._stopped = self._warned = False
         track(self)
 
@@ -143,7 +146,9 @@ class Group:
             self._reads = {}
             for stream, incarnation in self._incarnations.items():
                 places = {shard: owned.done for (name, shard), owned in self._owned.items() if name == stream}
-                request = FetchRequest(stream=stream, cursor=format_cursor(incarnation, places), shards=list(places), clamp=True)
+                request = FetchRequest(stream=stream, cursor=format_cursor(incarnation, places), shards=list(places))
+                request.clamp = self._skip_trimmed
+                request.reader.CopyFrom(GroupReader(group=self._name, member=self._member.id))
                 self._reader = Reader(self._transport, request, follow=True)
                 self._read(self._reader)
             await self._next_turn()
@@ -163,7 +168,13 @@ class Group:
     async def _next_turn(self) -> None:
         await asyncio.wait(self._reads.values(), return_when=asyncio.FIRST_COMPLETED)
         self._reader = next(reader for reader, task in self._reads.items() if task.done())
-        self._reads.pop(self._reader).result()
+        try:
+            self._reads.pop(self._reader).result()
+        except errors.OutOfRange as error:
+            if error.detail.offset_out_of_range.asked < error.detail.offset_out_of_range.start:
+                advice = "to continue without them, pass skip_trimmed=True"
+                error.args = (f"records were trimmed before group {self._name} read them; {advice}: {error}",)
+            raise
 
     async def _join(self) -> None:
         self._id = self._id or uuid4().hex
@@ -208,6 +219,8 @@ class Group:
     async def _heartbeat(self, wait: float, released: Iterable[pb.ShardGrant] = ()) -> None:
         request = pb.HeartbeatRequest(group=self._name, streams=self._streams, member=self._member.id, released=released)
         request.generation = self._member.generation
+        uncommitted = (o for o in self._owned.values() if o.done.offset != o.committed)
+        request.finished.extend(pb.FinishedOffset(grant=o.grant, offset=o.done.offset) for o in uncommitted)
         request.wait.FromMilliseconds(int(wait * 1000))
         transport, sent = self._transport.within(to_seconds(self._member.session_timeout) / 4), time.monotonic()
         with suppress(errors.DeadlineExceeded):  # The next one goes to another broker in time.
@@ -247,7 +260,7 @@ class Group:
                 added = grant.shard >= initial_shards.get(stream, 0) > 0
                 first = at.tail - at.unstable_at_tail if self._latest and not added else at.start_offset
                 committed = at.offset if at.HasField("offset") else None
-                place = Place(at.lineage, first if committed is None else committed)
+                place = Place(at.lineage, first if committed is None else min(committed, at.tail))
                 self._owned[stream, grant.shard] = _Owned(grant, place, committed)
         await self._commit(patient, [o for o in self._owned.values() if o.committed is None])
 

@@ -1,8 +1,10 @@
 """Idempotent appends."""
 
 import asyncio
+import logging
 import multiprocessing.util
 import os
+import sys
 import threading
 import time
 from collections import deque
@@ -20,8 +22,10 @@ from varve.v1.whole_stream_pb2 import ProduceRequest, ProduceResponse
 _BATCH_BYTES = 1_000_000  # nginx takes bodies of up to 1 MiB by default.
 _RECORD_OVERHEAD = 64
 _PAUSE = 0.25
+_RECOUNT_AFTER = 60  # After so many seconds of silence, a producer asks whether its stream has gained shards.
 
 _busy: set["Producer"] = set()  # Keeps the producers that have records from being garbage collected.
+_unreported: set["Producer"] = set()  # Those that have dropped records, and have not raised that to the program.
 
 
 class AppendOptions(TypedDict, total=False):
@@ -74,6 +78,9 @@ async def produce(transport: Transport, request: ProduceRequest, binding: Bindin
     A request that was passed before keeps its producer, and is therefore a retry.
     """
     method, idle, shards = "WholeStreamService/Produce", binding.producers, binding.shards
+    if not request.producer and idle and time.time() - idle[-1][1] > _RECOUNT_AFTER:
+        await produce(transport, ProduceRequest(stream=request.stream, producer=idle.pop()[0]), binding)
+        shards = binding.shards
     if request.producer:
         received = time.time()
     elif idle:
@@ -118,6 +125,7 @@ class Producer:
 
     def _reset(self) -> None:
         """A forked child begins without records, because its parent stores them."""
+        _unreported.discard(self)
         self._binding = Binding()
         self._task: asyncio.Task[None] | None = None
         self._task_lock = threading.Lock()  # Loops on several threads may share the producer. Only one of them sends.
@@ -138,6 +146,7 @@ class Producer:
     @property
     def failed(self) -> list[NewRecord]:
         """After a failure, the accepted records that were not acknowledged, in order. The first of them may be stored."""
+        _unreported.discard(self)
         fields = [*self._batch, *self._queue] if self._error else []
         records = (Record(ProduceRequest.FromString(field).records[0], 0) for field, _ in fields)
         return [NewRecord(r.value, r.key, r.headers) for r in records]
@@ -147,16 +156,19 @@ class Producer:
     ) -> None:
         """Queues a record, and then waits while the buffer is full."""
         if (needed := self._add(value, key, headers, delay, asyncio.get_running_loop())) > self._stored:
-            await self._await_stored(needed)
+            await self._await_for_caller(needed)
 
     async def flush(self) -> None:
         """Waits until the records that were sent so far are stored."""
-        await self._await_stored(self._accepted)
+        await self._await_for_caller(self._accepted)
 
     async def close(self) -> None:
         """Refuses further records, and flushes. If it raises, `failed` has the remaining records."""
         self._closed = True
-        await self._finish()
+        try:
+            await self._finish()
+        finally:
+            _unreported.discard(self)
 
     async def __aenter__(self) -> "Producer":
         return self
@@ -174,6 +186,7 @@ class Producer:
     ) -> int:
         """Returns how many bytes must be stored before the caller may go on."""
         if self._error or self._closed:
+            _unreported.discard(self)
             raise self._error or errors.Error("the producer is closed")
         if self._stalled and self._accepted - self._stored > self._max_buffered:
             loop.call_soon_threadsafe(self._start)
@@ -191,6 +204,13 @@ class Producer:
             _finish_at_exit(os.getpid())
             loop.call_soon_threadsafe(self._start)
         return end if multiprocessing.util.is_exiting() else end - self._max_buffered  # The last flush may be over.
+
+    async def _await_for_caller(self, end: int) -> None:
+        try:
+            await self._await_stored(end)
+        except errors.Error:
+            _unreported.discard(self)
+            raise
 
     async def _await_stored(self, end: int, give_up: bool = False) -> None:
         stored, since = self._stored, time.monotonic()
@@ -237,6 +257,7 @@ class Producer:
         self._error, count = error, len(self._batch) + len(self._queue)
         log.error("the producer of %s has dropped its last %d records: %s", self._template.stream, count, error)
         _busy.discard(self)
+        _unreported.add(self)
         self._wake()
 
     def _start(self) -> None:
@@ -298,6 +319,15 @@ async def finish_producers(connection: Connection | None = None) -> None:
     await asyncio.gather(*(p._finish() for p in _unfinished(connection)), return_exceptions=True)
 
 
+def raise_unreported(connection: Connection) -> None:
+    """Raises the failure of one of a client's producers, unless the program knows of it."""
+    failed = [p for p in _unreported.copy() if p._transport.connection is connection]
+    _unreported.difference_update(failed)
+    for producer in failed:
+        if producer._error:
+            raise producer._error
+
+
 async def leave_loop(connection: Connection) -> None:
     """Flushes the producers that use a loop which is ending. What remains is left to the next loop, or to the exit."""
     loop = asyncio.get_running_loop()
@@ -306,7 +336,7 @@ async def leave_loop(connection: Connection) -> None:
         return task if (task := producer._task) and task.get_loop() is loop else None
 
     producers = [p for p in _unfinished(connection) if own_task(p) or p._last_loop is loop]
-    for failure in await asyncio.gather(*(p.flush() for p in producers), return_exceptions=True):
+    for failure in await asyncio.gather(*(p._await_stored(p._accepted) for p in producers), return_exceptions=True):
         if failure:
             log.warning("an event loop has ended before its records were stored: %s", failure)
     await cancel(*map(own_task, producers))
@@ -323,5 +353,19 @@ def _finish_at_exit(process: int) -> None:
             loop.run_until_complete(loop.shutdown_asyncgens())
             loop.close()
 
-    # It runs from atexit, and also in the children of multiprocessing, which skip atexit.
+    # They run from atexit, and also in the children of multiprocessing, which skip atexit.
     multiprocessing.util.Finalize(None, finish, exitpriority=0)
+    multiprocessing.util.Finalize(None, _fail_if_records_are_lost, exitpriority=-1000)
+
+
+def _fail_if_records_are_lost() -> None:
+    """Ends the process with the status 1. An exit handler has no other way to change the status."""
+    if not _unreported:
+        return
+    with suppress(Exception):  # The program may have closed its output.
+        for producer in _unreported.copy():  # The log may go nowhere.
+            print(f"varve: exit status 1: records for {producer._template.stream} were lost: {producer._error}", file=sys.stderr)
+        logging.shutdown()
+        sys.stderr.flush()
+        sys.stdout.flush()
+    os._exit(1)

@@ -123,7 +123,7 @@ class Reader:
         try:
             response = await (ahead or self._fetch(POLL if self._follow and self._incarnation else 0))
         except DeadlineExceeded:
-            if not self._follow or not (self._incarnation or self._request.clamp):  # Only a group clamps.
+            if not self._follow or not (self._incarnation or self._request.HasField("reader")):
                 raise
             return True
         self._request.cursor = response.cursor
