@@ -90,7 +90,7 @@ func (s *catalogService) DeleteStream(ctx context.Context, r *varvev1.DeleteStre
 	d, err := s.api.Streams.Delete(ctx, callerOf(ctx), streamapi.DeleteStreamRequest{Stream: streamRefIn(r, r.Incarnation), Purge: r.GetWhole()})
 	return &varvev1.DeleteStreamResponse{
 		Incarnation: uint64(d.Incarnation), Safe: d.Safe, OldVersionsKept: d.OldVersionsKept,
-		Feeds: d.Feeds, CopiesGoneTime: timeIfSet(d.CopiesGone), DeadLettersPending: d.LettersPending,
+		Feeds: d.Feeds, CopiesGoneTime: timeIfSet(d.CopiesGone), DeadLettersPending: d.LettersPending, UndeletedCopies: d.Copies,
 	}, err
 }
 

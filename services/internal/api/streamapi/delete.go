@@ -22,8 +22,9 @@ type DeleteStreamRequest struct {
 // Deleted is the result of deleting a stream.
 type Deleted struct {
 	Incarnation meta.Incarnation
-	Safe        bool // The bucket records the deletion, so a restore cannot undo it.
+	Safe        bool // The bucket records the deletion, so a restore cannot undo it. [Streams.Delete] fails otherwise.
 	Remains
+	Copies []string // After a purge, the streams that undeletes have made of this one under other names.
 }
 
 // Remains says what a purge could not remove at once.
@@ -34,7 +35,7 @@ type Remains struct {
 	LettersPending  bool        // Their dead letters are hidden, and are being erased.
 }
 
-// Delete deletes a stream.
+// Delete deletes a stream at once. It and its repetitions fail until the bucket has recorded that.
 func (s Streams) Delete(ctx context.Context, by api.Caller, r DeleteStreamRequest) (_ Deleted, err error) {
 	by = by.Unthrottled()
 	defer s.core.Complete(ctx, &err)
@@ -44,7 +45,7 @@ func (s Streams) Delete(ctx context.Context, by api.Caller, r DeleteStreamReques
 		return Deleted{}, err
 	}
 	if !r.Purge {
-		return s.delete(ctx, n, want)
+		return s.deleteRecorded(ctx, n, want)
 	}
 	out, err := s.purge(ctx, n, want, func() (meta.Incarnation, error) { return s.foldedTombstone(ctx, n) })
 	if err != nil {
@@ -52,6 +53,12 @@ func (s Streams) Delete(ctx context.Context, by api.Caller, r DeleteStreamReques
 	}
 	out.Safe = s.broker.Journal().Save(ctx) && out.Safe
 	if out.Remains, err = s.finishPurges(ctx, n.Namespace, out.sources); err != nil {
+		return out.Deleted, api.OutcomeUnknown(err)
+	}
+	if !out.Safe {
+		return Deleted{}, api.Unrecorded("stream " + n.String() + " is purged")
+	}
+	if out.Copies, err = s.undeletedCopies(ctx, n); err != nil {
 		return out.Deleted, api.OutcomeUnknown(err)
 	}
 	return out.Deleted, nil
@@ -90,7 +97,9 @@ func (s Streams) purge(ctx context.Context, n meta.StreamName, want meta.Incarna
 		return purged{}, err
 	}
 	if absent != nil && !errors.Is(absent, meta.ErrDeleted) && tombstone.Through == 0 {
-		s.broker.Journal().Save(ctx)
+		if !s.broker.Journal().Save(ctx) {
+			return purged{}, api.Unrecorded("what snapshots keep of stream " + n.String() + " is purged")
+		}
 		return purged{}, api.NameDeleted(n, want, absent)
 	}
 	out := purged{Deleted: Deleted{Incarnation: cmp.Or(gone.Stream.Incarnation, want, tombstone.Through), Safe: safe || absent != nil}}

@@ -80,12 +80,11 @@ func TestRetentionBySizeAndCompactionLagAsk(t *testing.T) {
 }
 
 func TestRetentionOfNamespaceCountsTheStreamsThatInheritIt(t *testing.T) {
-	nodetest.Run(t, nodetest.Options{Brokers: 3}, func(t *testing.T, c *nodetest.Cluster) {
+	nodetest.Run(t, nodetest.Options{Brokers: 3, Flags: []string{"--hibernate-after=2m"}}, func(t *testing.T, c *nodetest.Cluster) {
 		ids := []meta.ShardID{c.Create("n/a", 1)[0], c.Create("n/b", 1)[0], c.Create("n/own", 1)[0]}
 		c.Create("n/empty", 1)
 		c.Must(updateWith(c, "n/own", retainFor(1000*time.Hour)))
 		c.Fill(ids, 3)
-		c.Advance(10 * time.Minute)
 		c.AwaitHibernation(ids...)
 
 		wantQuestion(t, updateDefaults(c, "n", retainFor(time.Minute)), "deletes 6 records of n/a and 1 other stream")

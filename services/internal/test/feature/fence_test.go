@@ -2,7 +2,6 @@ package feature_test
 
 import (
 	"testing"
-	"time"
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
@@ -34,11 +33,10 @@ func growInCatalog(c *nodetest.Cluster, id meta.ShardID, shards uint32) {
 }
 
 func TestFenceCoversAllShardsAndAddedOnes(t *testing.T) {
-	nodetest.Run(t, nodetest.Options{Brokers: 3, Tokens: true}, func(t *testing.T, c *nodetest.Cluster) {
+	nodetest.Run(t, nodetest.Options{Brokers: 3, Tokens: true, Flags: []string{"--hibernate-after=1m"}}, func(t *testing.T, c *nodetest.Cluster) {
 		ids := c.Create("default/s", 3)
 		c.Must(c.Any().SDK().FenceStream(c.Context(), "s", "writer", true))
 		wantFence(c, 3, "writer")
-		c.Advance(10 * time.Minute)
 		c.AwaitHibernation(ids...)
 		c.Grow("default/s", 6)
 		wantFence(c, 6, "writer")
