@@ -46,13 +46,11 @@ Without --yes, or with --dry-run, the command only shows what would be lost.`,
   varve shard abandon logs/app --shard 1 --broker b2 --broker b3 --yes`,
 		Args:        cobra.MaximumNArgs(1),
 		Annotations: ifInterrupted("some shards may still be offline; run the command again to continue"),
-		PreRun:      warnOfBrokerVariable,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			a.cmd, a.dryRun = cmd, dryRun || !yes
 			if len(args) == 1 {
 				return r.call(cmd, func(c *sdk.Client) error { return a.one(c, args[0]) })
 			}
-			// The environment is not loaded yet, so VARVE_SHARD and VARVE_LOST do not conflict with --broker.
 			if len(a.brokers) == 0 || len(a.lost) > 0 || cmd.Flags().Changed("shard") {
 				return usage("name a stream, or use --broker without --lost and --shard to abandon the replicas of every offline shard on a broker")
 			}
@@ -69,7 +67,7 @@ Without --yes, or with --dry-run, the command only shows what would be lost.`,
 
 // one abandons a shard that was named.
 func (a *abandon) one(c *sdk.Client, stream string) error {
-	s, err := selectedShard(a.cmd, c, stream, a.shard)
+	s, err := changedShard(a.cmd, c, stream, a.shard)
 	if err != nil {
 		return err
 	}

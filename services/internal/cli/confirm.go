@@ -10,6 +10,9 @@ import (
 	"github.com/spf13/cobra"
 )
 
+// errDeclined is the result of an answer other than yes.
+var errDeclined = errors.New("nothing was changed")
+
 // asksFirst gives --yes to a command that calls [confirm].
 func asksFirst(cmd *cobra.Command) *cobra.Command {
 	cmd.Flags().Bool("yes", false, "confirm without being asked; a script needs this, because only a terminal is asked")
@@ -37,7 +40,7 @@ func confirm(cmd *cobra.Command, format string, args ...any) error {
 		if answer == "y" || answer == "yes" {
 			return nil
 		}
-		return errors.New("nothing was changed")
+		return errDeclined
 	case <-cmd.Context().Done():
 		cmd.Annotations = ifInterrupted("nothing was changed")
 		return context.Cause(cmd.Context())

@@ -12,39 +12,49 @@ import (
 
 // commandLineOnly lists, by command, the flags that are never read from the environment. The key
 // "" applies to every command. An exported variable outlives the command that it was meant for, so
-// new flags that confirm or widen an irreversible action belong here. Flags that a release took
-// from the environment do not.
+// flags that confirm or widen an irreversible action, or that make a stream lose records, belong here.
 var commandLineOnly = map[string][]string{
-	"":                         {"yes", "force", "accept-loss", "all", "all-shards", "filter"},
-	"varve stream create":      {"compact", "ttl", "expires-at", "feed", "feed-values"},
-	"varve stream update":      {"shards", "feed", "retention-unlimited", "compaction-lag", "max-compaction-lag", "delete-retention"},
-	"varve stream delete":      {"prefix", "dry-run"},
-	"varve rm":                 {"prefix", "dry-run"},
-	"varve queue job":          {"source"},
-	"varve queue cancel":       {"source"},
-	"varve queue retry":        {"source"},
-	"varve stream undelete":    {"snapshot"},
-	"varve namespace create":   namespaceSettingFlags,
-	"varve namespace update":   namespaceSettingFlags,
-	"varve migrate promote":    {"still", "visible-groups-only"},
-	"varve group reset":        {"to"},
-	"varve queue push":         slices.Concat(pushSettingFlags, pushSecretFlags, []string{"remove"}),
-	"varve kv put":             {"ttl"},
-	"varve kv add":             {"ttl"},
-	"varve shard abandon":      {"dry-run"},
-	"varve cluster member add": {"broker"},
-	"varve transaction abort":  {"delete"},
+	"":                            {"yes", "force", "accept-loss", "all", "all-shards", "filter"},
+	"varve stream create":         slices.Concat(retentionFlags, []string{"compact", "ttl", "expires-at", "feed", "feed-values"}),
+	"varve kv create":             retentionFlags,
+	"varve stream delete":         {"prefix", "dry-run", "purge"},
+	"varve rm":                    {"prefix", "dry-run", "purge"},
+	"varve fence":                 {"clear"},
+	"varve queue job":             {"source"},
+	"varve queue cancel":          {"source"},
+	"varve queue retry":           {"source"},
+	"varve stream undelete":       {"snapshot", "replace"},
+	"varve migrate promote":       {"still", "visible-groups-only"},
+	"varve group reset":           {"to"},
+	"varve kv put":                {"ttl"},
+	"varve kv add":                {"ttl"},
+	"varve shard abandon":         {"dry-run", "broker", "lost", "shard"},
+	"varve cluster member add":    {"broker"},
+	"varve cluster member remove": {"running"},
+	"varve transaction abort":     {"delete"},
+	"varve fsck":                  {"repair"},
 }
 
-var namespaceSettingFlags = []string{
-	"create-on-append", "create-on-read", "default-shards", "default-ttl", "max-record-bytes", "segment-bytes", "segment-age", "producers-max",
-	"retention-age", "retention-bytes", "retention-records", "require-group-scopes",
+var retentionFlags = []string{"retention-age", "retention-bytes", "retention-records", "compaction-lag", "max-compaction-lag", "delete-retention"}
+
+// settingCommands change the settings of a stream, a queue or a namespace. They take only addressFlags from the
+// environment, so a new setting needs no entry.
+var settingCommands = []string{
+	"varve stream update", "varve namespace create", "varve namespace update", "varve quota set", "varve queue configure", "varve queue push",
 }
 
-// ignoresVariable reports whether a variable belongs to a flag in commandLineOnly.
+// addressFlags say where a command goes and how it prints, and not what it changes.
+var addressFlags = []string{"server", "context", "config", "ca", "token", "token-file", "timeout", "json", "group"}
+
+// ignoresVariable reports whether a variable belongs to a flag that the command takes only from the command line.
 func ignoresVariable(cmd *cobra.Command, variable string) bool {
-	flags := slices.Concat(commandLineOnly[""], commandLineOnly[cmd.CommandPath()])
-	return slices.ContainsFunc(flags, func(flag string) bool { return run.EnvName(flag) == variable })
+	among := func(flags []string) bool {
+		return slices.ContainsFunc(flags, func(flag string) bool { return run.EnvName(flag) == variable })
+	}
+	if slices.Contains(settingCommands, cmd.CommandPath()) {
+		return !among(addressFlags)
+	}
+	return among(commandLineOnly[""]) || among(commandLineOnly[cmd.CommandPath()])
 }
 
 // environment returns os.LookupEnv without the variables that the command ignores.
@@ -68,22 +78,3 @@ func warnOfIgnoredVariables(cmd *cobra.Command, _ []string) {
 
 // loadFirst is the PreRunE of a command that reads its flags before remote.call has loaded them.
 func loadFirst(cmd *cobra.Command, _ []string) error { return load(cmd, "") }
-
-// warnIfEnabledByVariable returns a PreRun that warns if the environment turns on a destructive
-// boolean flag. Effect says what the command does because of it.
-func warnIfEnabledByVariable(flag, effect string) func(*cobra.Command, []string) {
-	return func(cmd *cobra.Command, _ []string) {
-		variable := run.EnvName(flag)
-		if on, _ := run.ParseBool(os.Getenv(variable)); on && !cmd.Flags().Changed(flag) {
-			warnf(cmd.ErrOrStderr(), "%s is set and acts as --%s: %s", variable, flag, effect)
-		}
-	}
-}
-
-// warnOfBrokerVariable is the PreRun of "shard abandon". The variable may be meant for a server.
-func warnOfBrokerVariable(cmd *cobra.Command, args []string) {
-	variable := run.EnvName("broker")
-	if name := os.Getenv(variable); name != "" && len(args) == 1 && !cmd.Flags().Changed("broker") {
-		warnf(cmd.ErrOrStderr(), "%s is set and acts as --broker: a missing replica on broker %s counts as permanently lost", variable, name)
-	}
-}

@@ -43,30 +43,37 @@ func TestCommandLineOnlyFlagsIgnoreTheEnvironment(t *testing.T) {
 	}
 }
 
-func TestReleasedDestructiveFlagsComeFromTheEnvironmentWithAWarning(t *testing.T) {
-	for _, c := range []struct{ command, flag, value, want string }{
-		{"shard abandon", "broker", "b2", "[b2]"},
-		{"stream delete", "purge", "yes", "true"},
-		{"stream undelete", "replace", "on", "true"},
+func TestNoVariableChangesSettingsOrWidensADelete(t *testing.T) {
+	for _, c := range []struct{ command, flag, value string }{
+		{"shard abandon", "broker", "b2"},
+		{"shard abandon", "lost", "1a"},
+		{"stream delete", "purge", "yes"},
+		{"rm", "purge", "yes"},
+		{"stream undelete", "replace", "on"},
+		{"stream create", "retention-age", "1h"},
+		{"kv create", "retention-records", "1"},
+		{"stream update", "retention-age", "1h"},
+		{"stream update", "segment-age", "1h"},
+		{"namespace update", "retention-bytes", "1GiB"},
+		{"queue configure", "max-attempts", "1"},
+		{"queue push", "lease", "1s"},
+		{"quota set", "streams", "1"},
+		{"fence", "clear", "true"},
+		{"fsck", "repair", "true"},
+		{"cluster member remove", "running", "true"},
 	} {
-		t.Run(c.command, func(t *testing.T) {
-			variable := run.EnvName(c.flag)
+		t.Run(c.command+" --"+c.flag, func(t *testing.T) {
 			t.Setenv("VARVE_SERVER", defaultServer) // No saved context is read, and no command is run.
-			t.Setenv(variable, c.value)
-			var stderr strings.Builder
-			cmd, _, err := Root(strings.NewReader(""), io.Discard, &stderr).Find(strings.Fields(c.command))
+			t.Setenv(run.EnvName(c.flag), c.value)
+			cmd, _, err := Root(strings.NewReader(""), io.Discard, io.Discard).Find(strings.Fields(c.command))
 			if err != nil {
 				t.Fatal(err)
-			}
-			cmd.PreRun(cmd, []string{"logs/app"})
-			if !strings.Contains(stderr.String(), variable+" is set") {
-				t.Errorf("standard error = %q, want a warning that names %s", stderr.String(), variable)
 			}
 			if err := load(cmd, ""); err != nil {
 				t.Fatal(err)
 			}
-			if got := cmd.Flags().Lookup(c.flag).Value.String(); got != c.want {
-				t.Errorf("--%s = %s, want %s", c.flag, got, c.want)
+			if f := cmd.Flags().Lookup(c.flag); f.Changed {
+				t.Errorf("--%s = %s, want the variable to be ignored", c.flag, f.Value)
 			}
 		})
 	}

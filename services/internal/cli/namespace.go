@@ -48,7 +48,7 @@ func namespaceWrite(r *remote, verb string) *cobra.Command {
 			if changed("require-group-scopes") {
 				set.RequireGroupScopes = proto.Bool(requireGroupScopes)
 			}
-			return r.call(cmd, func(c *sdk.Client) error {
+			return r.callAsking(cmd, func(c *sdk.Client) error {
 				var ns *sdk.Namespace
 				var err error
 				if verb == "create" {
@@ -71,6 +71,9 @@ func namespaceWrite(r *remote, verb string) *cobra.Command {
 	f.DurationVar(&ttl, "default-ttl", 0, "TTL of new streams that have no expiry, compaction or unlimited retention of their own, such as 1d; 0 means none")
 	f.BoolVar(&requireGroupScopes, "require-group-scopes", false, "let a token use a group or a queue only if it has a group scope for it, or may manage the whole namespace")
 	s.bind(cmd, "server")
+	if verb == "update" {
+		return asksFirst(cmd)
+	}
 	return cmd
 }
 

@@ -82,6 +82,22 @@ func selectedShard(cmd *cobra.Command, c *sdk.Client, stream string, number uint
 	return shard, err
 }
 
+// changedShard is selectedShard for a command that changes the shard. It does not guess which one is meant.
+func changedShard(cmd *cobra.Command, c *sdk.Client, stream string, number uint32) (sdk.Shard, error) {
+	shard := sdk.Shard{Stream: qualifyStream(stream), Number: number}
+	if cmd.Flags().Changed("shard") {
+		return shard, nil
+	}
+	s, err := operatedStream(cmd.Context(), c, shard.Stream)
+	if err != nil {
+		return shard, err
+	}
+	if s.GetShards() > 1 {
+		return shard, usage("%s has %d shards: choose one with --shard", shard.Stream, s.GetShards())
+	}
+	return shard, nil
+}
+
 // operatedStream is GetStream for the commands that also work on internal streams. The server describes only the
 // shards of those, so the result has nothing but their number.
 func operatedStream(ctx context.Context, c *sdk.Client, name string) (*sdk.Stream, error) {

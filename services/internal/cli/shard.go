@@ -114,7 +114,7 @@ during the move. Archived records are not copied.`,
 				return usage("give --from, --to or both")
 			}
 			return r.call(cmd, func(c *sdk.Client) error {
-				s, err := selectedShard(cmd, c, args[0], shard)
+				s, err := changedShard(cmd, c, args[0], shard)
 				if err != nil {
 					return err
 				}

@@ -164,7 +164,6 @@ delete and replace the existing stream with --replace.`,
   varve stream undelete logs/app --snapshot 1-42 --as logs/app-recovered`,
 		Args:        cobra.ExactArgs(1),
 		Annotations: ifInterrupted("the stream may be incomplete; run the same command again to finish the recovery"),
-		PreRun:      warnIfEnabledByVariable("replace", "an existing stream of that name is deleted"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if snapshot == "" {
 				return usage("--snapshot is missing: \"varve snapshot list\" shows the ids")

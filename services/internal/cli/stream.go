@@ -91,6 +91,8 @@ func streamUpdate(r *remote) *cobra.Command {
 		Use: "update [NAMESPACE/]STREAM", Short: "Change a stream's settings, or add shards", Args: cobra.ExactArgs(1),
 		Long: `Change a stream's settings, or add shards.
 
+If a shorter retention would delete records now, the command says how many, and asks first.
+
 With --shards, no record moves, but most keys go to other shards afterwards. Shards cannot be
 removed, and a compacted stream cannot gain any.
 
@@ -99,7 +101,7 @@ by a new feed. The copies of one that no longer matches stay.`,
 		Example: "  varve stream update orders --retention-age 30d\n  varve stream update orders --shards 8\n" +
 			"  varve stream update app/all-chats --feed 'chat/*' --feed 'support/*'",
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return r.call(cmd, func(c *sdk.Client) error {
+			return r.callAsking(cmd, func(c *sdk.Client) error {
 				st, err := c.UpdateStream(cmd.Context(), args[0], s.message(cmd), 0, 0)
 				warnUnsaved(cmd, st.GetUnsaved())
 				if err == nil {
@@ -125,5 +127,5 @@ by a new feed. The copies of one that no longer matches stay.`,
 	s.bind(cmd, "namespace")
 	s.bindUnlimited(cmd)
 	s.bindCompaction(cmd)
-	return cmd
+	return asksFirst(cmd)
 }

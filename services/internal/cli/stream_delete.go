@@ -51,10 +51,12 @@ server is permitted to read the bucket's versioning state.
 Copies in feeds stay until their retention removes them. After --purge, no queue delivers them
 and their dead letters are erased. The command prints the date by which the copies are gone.
 
-With --prefix, the argument is the beginning of the names, such as app/users/ada/. End it with
-a slash, or it also matches app/users/adam. --purge then includes the names that are deleted already.`,
-		PreRun: warnIfEnabledByVariable("purge", "the records that snapshots keep are deleted too, permanently"),
-		RunE:   f.run,
+The delete takes effect at once. The command fails until the bucket has recorded it, so that no
+restore undoes a delete that has succeeded. It can be repeated.
+
+With --prefix, the argument is the beginning of the names. It ends in a slash, as in app/users/ada/,
+or in a *, as in 'app/tmp-*'. --purge then includes the names that are deleted already.`,
+		RunE: f.run,
 	}
 	flags := cmd.Flags()
 	flags.BoolVar(&f.purge, "purge", false, "also delete, permanently, the records that snapshots keep; works on a stream that is already deleted")
@@ -89,7 +91,7 @@ func (f *deleteFlags) confirm(cmd *cobra.Command, name string) error {
 	case f.dryRun:
 		return nil
 	case f.prefix:
-		return confirm(cmd, "this deletes every stream whose name begins with %s (--dry-run lists them) and their records, %s", name, snapshots)
+		return confirm(cmd, "this deletes every stream whose name begins with %s (--dry-run lists them) and their records, %s", strings.TrimSuffix(name, "*"), snapshots)
 	}
 	return confirm(cmd, "this deletes %s and all its records, %s", name, snapshots)
 }
@@ -105,6 +107,7 @@ func (f *deleteFlags) deleteOne(cmd *cobra.Command, c *sdk.Client, name string) 
 	}
 	m := &varvev1.DeleteStreamResponse{
 		Incarnation: d.Incarnation, Safe: d.Safe, OldVersionsKept: d.OldVersionsKept, Feeds: d.Feeds(), DeadLettersPending: d.DeadLettersPending,
+		UndeletedCopies: d.UndeletedCopies(),
 	}
 	if !d.CopiesGoneTime.IsZero() {
 		m.CopiesGoneTime = timestamppb.New(d.CopiesGoneTime)
@@ -172,11 +175,15 @@ type remains interface {
 	GetFeeds() []string
 	GetCopiesGoneTime() *timestamppb.Timestamp
 	GetDeadLettersPending() bool
+	GetUndeletedCopies() []string
 }
 
 func (f *deleteFlags) warnOfRemains(w io.Writer, r remains) {
 	if r.GetOldVersionsKept() {
 		warnf(w, oldVersionsWarning)
+	}
+	if copies := r.GetUndeletedCopies(); len(copies) > 0 {
+		warnf(w, "an undelete has copied the records to these streams, which keep them until you purge them too: %s", strings.Join(copies, ", "))
 	}
 	feeds := strings.Join(r.GetFeeds(), ", ")
 	switch gone := r.GetCopiesGoneTime(); {

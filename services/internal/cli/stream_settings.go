@@ -44,7 +44,7 @@ func (s *settings) bind(cmd *cobra.Command, inherited string) {
 	run.BytesVar(f, &s.segment, "segment-bytes", 0, "upload a shard's records when they reach this size, 1MiB to 4GiB"+zero)
 	f.DurationVar(&s.age, "segment-age", 0, "upload a shard's records at the latest this long after they were appended, 1s to 30d"+zero)
 	f.Uint64Var(&s.producers, "producers-max", 0, "number of idempotent producers that each shard remembers, 1 to 1000000"+zero)
-	f.DurationVar(&s.keepAge, "retention-age", 0, "delete records that are older than this, such as 7d, at least 1m"+zero)
+	f.DurationVar(&s.keepAge, "retention-age", 0, "delete records that are older than this, such as 7d or 180d; m means minutes, and the least is 1m"+zero)
 	run.BytesVar(f, &s.keepBytes, "retention-bytes", 0, "delete a shard's oldest records when it is larger than this, at least 1MiB"+zero)
 	f.Uint64Var(&s.keepRecords, "retention-records", 0, "delete a shard's oldest records when it has more than this many"+zero)
 }

@@ -23,16 +23,20 @@ func trimCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "trim [NAMESPACE/]STREAM OFFSET|TIME",
 		Short: "Delete the records before an offset or a time",
-		Long: `Delete the records of a shard that lie before an offset, or that were appended before a
+		Long: `Delete the records that lie before an offset, or that were appended before a
 time. "latest" deletes all records, and -N (after --) keeps the last N. The offsets of
 the remaining records do not change. A trim cannot be undone.
 
-The command acts on shard 0 unless --shard or --all-shards is set. With --all-shards,
-an offset applies to each shard, and empties the shards that end before it.
+A time and "latest" apply to all shards, unless --shard is set. If the stream has several
+shards, an offset and -N need --shard or --all-shards. With --all-shards, an offset
+applies to each shard, and empties the shards that end before it.
+
+The command asks first if it would delete unfinished jobs, or records that a feed has
+not copied.
 
 ` + timesHelp,
 		Example: `  varve trim logs/app 1200
-  varve trim logs/app '7d ago' --all-shards
+  varve trim logs/app '7d ago'
   varve trim logs/app --shard 2 -- -1000`,
 		Args: cobra.ExactArgs(2),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -48,12 +52,17 @@ an offset applies to each shard, and empties the shards that end before it.
 			if err := loadExclusive(cmd, [2]string{"shard", "all-shards"}); err != nil {
 				return err
 			}
-			if before.Kind == unit.Latest || before.Kind == unit.FromEnd && before.N == 0 {
-				if err := confirm(cmd, "this deletes all records of %s of %s", f.describe(), withNamespace(args[0])); err != nil {
+			everything := before.Kind == unit.Latest || before.Kind == unit.FromEnd && before.N == 0
+			if everything {
+				if err := confirm(cmd, "this deletes all records of %s", f.describe(cmd, withNamespace(args[0]))); err != nil {
 					return err
 				}
 			}
 			return f.apply(cmd, withNamespace(args[0]), func(ctx context.Context, c *sdk.Client, shards []sdk.Shard) (shardAction, error) {
+				perShard := before.Kind == unit.AtOffset || before.Kind == unit.FromEnd && !everything
+				if perShard && len(shards) > 1 && !f.all {
+					return nil, usage("%s has %d shards, each with its own offsets: choose one with --shard, or add --all-shards", shards[0].Stream, len(shards))
+				}
 				return planTrim(ctx, c, shards, before)
 			})
 		},
@@ -84,7 +93,7 @@ func planTrim(ctx context.Context, c *sdk.Client, shards []sdk.Shard, before uni
 	if end := slices.Max(offsets); before.Kind == unit.AtOffset && end < before.N {
 		return nil, fmt.Errorf("offset %d is out of range: the longest shard of %s ends at offset %d; to delete all records, write latest", before.N, shards[0].Stream, end)
 	}
-	return func(i int, s sdk.Shard) (shardResult, error) {
+	return func(ctx context.Context, i int, s sdk.Shard) (shardResult, error) {
 		t, err := c.Trim(ctx, s, offsets[i])
 		return shardResult{
 			text:   fmt.Sprintf("%s, first offset %d, next offset %d", unit.Count(t.Next-t.Start, "record"), t.Start, t.Next),
@@ -111,19 +120,19 @@ func trimOffset(ctx context.Context, c *sdk.Client, s sdk.Shard, tail sdk.Tail, 
 }
 
 func fenceCommand() *cobra.Command {
-	f := &shardSelection{}
+	f := &shardSelection{includeAdded: true}
 	var strict, remove bool
 	cmd := &cobra.Command{
 		Use:   "fence [NAMESPACE/]STREAM [TOKEN]",
-		Short: "Set or remove the fence token of a shard",
-		Long: `Set the fence token of a shard. From then on, the shard refuses appends that carry a
+		Short: "Set or remove the fence token of a stream",
+		Long: `Set the fence token of a stream. From then on, the stream refuses appends that carry a
 different token ("varve append --fence-token"), which shuts out a previous writer.
 Appends without a token are still accepted, unless --strict is set.
 
-The command acts on shard 0 unless --shard or --all-shards is set. Each shard is fenced
-separately, so a failure can leave some shards unchanged.`,
-		Example: `  varve fence shop/orders writer-2 --strict --all-shards
-  varve fence shop/orders --clear --all-shards`,
+The command acts on all shards unless --shard is set. Shards that are added later get the
+fence of shard 0. Each shard is fenced separately, so repeat the command after a failure.`,
+		Example: `  varve fence shop/orders writer-2 --strict
+  varve fence shop/orders --clear`,
 		Args: cobra.RangeArgs(1, 2),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			token := ""
@@ -136,8 +145,8 @@ separately, so a failure can leave some shards unchanged.`,
 			if remove == (token != "") {
 				return usage("give either a token to set the fence, or --clear to remove it")
 			}
-			return f.apply(cmd, withNamespace(args[0]), func(ctx context.Context, c *sdk.Client, _ []sdk.Shard) (shardAction, error) {
-				return func(_ int, s sdk.Shard) (shardResult, error) {
+			return f.apply(cmd, withNamespace(args[0]), func(_ context.Context, c *sdk.Client, _ []sdk.Shard) (shardAction, error) {
+				return func(ctx context.Context, _ int, s sdk.Shard) (shardResult, error) {
 					tail, err := c.Fence(ctx, s, token, strict)
 					what := "set"
 					if remove {
@@ -159,6 +168,8 @@ type shardSelection struct {
 	remote
 	shard uint32
 	all   bool
+	// includeAdded also changes the shards that the stream gains while the command runs.
+	includeAdded bool
 }
 
 // shardResult is the output for one shard, as text and as JSON.
@@ -168,30 +179,35 @@ type shardResult struct {
 }
 
 // shardAction changes the selected shard with the index i.
-type shardAction func(i int, s sdk.Shard) (shardResult, error)
+type shardAction func(ctx context.Context, i int, s sdk.Shard) (shardResult, error)
 
 // shardPlan prepares the change of the selected shards.
 type shardPlan func(ctx context.Context, c *sdk.Client, shards []sdk.Shard) (shardAction, error)
 
 func (f *shardSelection) flags(cmd *cobra.Command, verb string) {
 	f.bindCall(cmd)
-	cmd.Flags().Uint32Var(&f.shard, "shard", 0, verb+" this shard instead of shard 0")
+	cmd.Flags().Uint32Var(&f.shard, "shard", 0, verb+" only this shard")
 	cmd.Flags().BoolVar(&f.all, "all-shards", false, verb+" every shard of the stream")
 }
 
-func (f *shardSelection) describe() string {
-	if f.all {
-		return "every shard"
+// isOne reports whether the flags select a single shard.
+func (f *shardSelection) isOne(cmd *cobra.Command) bool {
+	return !f.all && cmd.Flags().Changed("shard")
+}
+
+func (f *shardSelection) describe(cmd *cobra.Command, stream string) string {
+	if f.isOne(cmd) {
+		return fmt.Sprintf("shard %d of %s", f.shard, stream)
 	}
-	return fmt.Sprint("shard ", f.shard)
+	return stream
 }
 
 // apply changes the selected shards at the same time, and prints a line for each that succeeded.
 func (f *shardSelection) apply(cmd *cobra.Command, stream string, plan shardPlan) error {
-	outer := cmd.Context()
-	err := f.call(cmd, func(c *sdk.Client) error {
-		ctx := cmd.Context()
-		shards, err := f.selected(ctx, c, stream)
+	err := f.calls(cmd, func(c *sdk.Client) error {
+		ctx, cancel := f.bounded(cmd.Context())
+		defer cancel()
+		shards, err := f.selected(ctx, cmd, c, stream)
 		if err != nil {
 			return err
 		}
@@ -199,11 +215,38 @@ func (f *shardSelection) apply(cmd *cobra.Command, stream string, plan shardPlan
 		if err != nil {
 			return err
 		}
+		for done := 0; done < len(shards); {
+			if err := f.change(cmd, shards[done:], action); err != nil {
+				return err
+			}
+			if !f.includeAdded {
+				return nil
+			}
+			done = len(shards)
+			if shards, err = f.selected(ctx, cmd, c, stream); err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+	if signal := signalOf(cmd.Context()); signal != nil && err != nil {
+		return interruptedBy(signal, "a shard that is not listed above may or may not have been changed")
+	}
+	return err
+}
+
+// change applies an action to shards. After a confirmation, it repeats the action on those for which the server asked.
+func (f *shardSelection) change(cmd *cobra.Command, shards []sdk.Shard, action shardAction) error {
+	changed := make([]bool, len(shards))
+	err := f.asking(cmd, func(ctx context.Context) error {
 		results := make([]*shardResult, len(shards))
-		err = forEachShard(shards, func(i int, s sdk.Shard) error {
-			result, err := action(i, s)
+		err := forEachShard(shards, func(i int, s sdk.Shard) error {
+			if changed[i] {
+				return nil
+			}
+			result, err := action(ctx, i, s)
 			if err == nil {
-				results[i] = &result
+				results[i], changed[i] = &result, true
 			}
 			return err
 		})
@@ -212,21 +255,16 @@ func (f *shardSelection) apply(cmd *cobra.Command, stream string, plan shardPlan
 				err = errors.Join(err, f.printResult(cmd, shards[i], result))
 			}
 		}
-		if err == nil && !f.all && !cmd.Flags().Changed("shard") {
-			if tail, err := c.CheckTail(ctx, shards[0]); err == nil && tail.Shards > 1 {
-				warnf(cmd.ErrOrStderr(), "%s has %d shards, and only shard 0 was changed: use --all-shards, or choose one with --shard", stream, tail.Shards)
-			}
-		}
 		return err
 	})
-	if signal := signalOf(outer); signal != nil && err != nil {
-		return interruptedBy(signal, "a shard that is not listed above may or may not have been changed")
+	if errors.Is(err, errDeclined) && slices.Contains(changed, true) {
+		return errors.New("only the shards that are listed above were changed")
 	}
 	return err
 }
 
-func (f *shardSelection) selected(ctx context.Context, c *sdk.Client, stream string) ([]sdk.Shard, error) {
-	if !f.all {
+func (f *shardSelection) selected(ctx context.Context, cmd *cobra.Command, c *sdk.Client, stream string) ([]sdk.Shard, error) {
+	if f.isOne(cmd) {
 		return []sdk.Shard{{Stream: stream, Number: f.shard}}, nil
 	}
 	return shardsOf(ctx, c, stream)
