@@ -56,6 +56,7 @@ def _merge(pages: list[DeleteStreamsResponse]) -> DeleteResult:
         old_versions_kept=any(page.old_versions_kept for page in pages),
         copies_gone_time=_copies_gone_time(pages),
         dead_letters_pending=any(page.dead_letters_pending for page in pages),
+        undeleted_copies=tuple(sorted({name for page in pages for name in page.undeleted_copies})),
     )
 
 

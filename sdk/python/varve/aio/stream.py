@@ -1,6 +1,7 @@
 """One stream."""
 
 from collections.abc import Iterable
+from contextlib import suppress
 from dataclasses import dataclass, field
 from datetime import datetime, timedelta
 from typing import Any, Literal, TypedDict
@@ -77,13 +78,15 @@ class PurgeResult:
     feeds: tuple[str, ...]
     """The feeds that may hold copies. Their queues no longer deliver those, but readers still get them."""
     safe: bool
-    """The bucket has the deletion, so a restore keeps it. Otherwise the server goes on trying."""
+    """The bucket has the deletion, so a restore keeps it. Only a server of release 0.5.0 or earlier succeeds without that."""
     old_versions_kept: bool
     """The bucket has versioning, and keeps deleted objects until they are removed there."""
     copies_gone_time: datetime | None = field(default=None, compare=False)
     """When retention has removed the copies. It is None if one of the feeds has no retention by age, or did not answer."""
     dead_letters_pending: bool = field(default=False, compare=False)
     """The dead letters of the copies can no longer be read, but the server is still erasing them."""
+    undeleted_copies: tuple[str, ...] = field(default=(), kw_only=True)
+    """The streams that an undelete has made of the purged one under other names. They keep their records until they are purged."""
 
 
 class Stream:
@@ -168,13 +171,26 @@ class Stream:
         request = stream_pb2.CheckTailRequest(stream=self.name, shard=shard)
         return (await self._transport.call("StreamService/CheckTail", request, stream_pb2.CheckTailResponse, "reads")).tail
 
-    async def fence(self, token: str, *, shard: int = 0, strict: bool = False) -> int:
-        """Refuses appends with another token, or with `strict` also without one. Returns the shard's tail."""
-        request = stream_pb2.FenceRequest(stream=self.name, shard=shard, token=token, strict=strict)
-        return (await self._transport.call("StreamService/Fence", request, stream_pb2.FenceResponse, "once")).tail
+    async def fence(self, token: str, *, shard: int | None = None, strict: bool = False) -> int:
+        """Refuses appends with another token, or with `strict` also without one.
 
-    async def trim(self, before: int, *, shard: int = 0) -> None:
-        request = stream_pb2.TrimRequest(stream=self.name, incarnation=await self._incarnation(), shard=shard, before=before)
+        It fences all shards unless `shard` is given, and returns the tail of that shard or else of shard 0.
+        """
+        request = stream_pb2.FenceRequest(stream=self.name, shard=shard, all_shards=shard is None, token=token, strict=strict)
+        response = await self._transport.call("StreamService/Fence", request, stream_pb2.FenceResponse, "once")
+        if shard is None and not response.fenced_shards and (await self.info()).shards > 1:
+            raise errors.Error("the server has fenced only shard 0: upgrade it, or fence each shard", may_have_applied=True)
+        return response.tail
+
+    async def trim(self, before: int, *, shard: int | None = None, confirm: bool = False) -> None:
+        """Deletes the records below an offset. It needs `shard` if the stream has several.
+
+        Without `confirm`, it raises `ConfirmationRequired` for unfinished jobs, and for records that a feed has not copied.
+        """
+        info = await self.info()
+        if shard is None and info.shards > 1:
+            raise errors.InvalidArgument(f"{self.name} has {info.shards} shards, each with its own offsets: choose one with shard")
+        request = stream_pb2.TrimRequest(stream=self.name, incarnation=info.incarnation, shard=shard, before=before, confirm=confirm)
         await self._transport.call("StreamService/Trim", request, stream_pb2.TrimResponse, "idempotent")
 
     async def create(
@@ -252,8 +268,9 @@ class Stream:
     async def info(self) -> StreamInfo:
         return StreamInfo.of(await self._get())
 
-    async def update(self, **settings: Unpack[Settings]) -> None:
-        request = pb.UpdateStreamRequest(stream=self.name, settings=_encode_settings(settings))
+    async def update(self, *, confirm: bool = False, **settings: Unpack[Settings]) -> None:
+        """Changes settings. Without `confirm`, it raises `ConfirmationRequired` if they would delete records now."""
+        request = pb.UpdateStreamRequest(stream=self.name, settings=_encode_settings(settings), confirm=confirm)
         response = await self._transport.call("CatalogService/UpdateStream", request, pb.UpdateStreamResponse, "once")
         _check_applied(settings, response.stream)
 
@@ -269,9 +286,14 @@ class Stream:
         await self._transport.call("ClosingService/CloseStream", request, closing_pb2.CloseStreamResponse, "idempotent")
 
     async def delete(self) -> None:
-        request = pb.DeleteStreamRequest(stream=self.name, incarnation=await self._incarnation())
+        """Deletes the stream at once. The call and its repetitions fail until the bucket has recorded that."""
+        request = pb.DeleteStreamRequest(stream=self.name)
+        with suppress(errors.NotFound):  # Only the delete itself tells whether the bucket has an earlier one.
+            request.incarnation = await self._incarnation()
         try:
-            await self._transport.call("CatalogService/DeleteStream", request, pb.DeleteStreamResponse, "idempotent")
+            await self._transport.call(
+                "CatalogService/DeleteStream", request, pb.DeleteStreamResponse, "idempotent" if request.incarnation else "once"
+            )
         except errors.NotFound as error:
             if not error.may_have_applied:
                 raise
@@ -291,6 +313,7 @@ class Stream:
             old_versions_kept=response.old_versions_kept,
             copies_gone_time=to_datetime(response.copies_gone_time),
             dead_letters_pending=response.dead_letters_pending,
+            undeleted_copies=tuple(response.undeleted_copies),
         )
 
     async def _get(self) -> pb.Stream:

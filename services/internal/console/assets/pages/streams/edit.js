@@ -2,12 +2,13 @@
 // The dialogs that create, change and delete a stream. Each names the incarnation that the user saw.
 
 import { call, requestId } from "../../lib/api.js";
+import { callAsking } from "../../lib/confirm.js";
 import { confirmDialog, formDialog, showDialog } from "../../lib/form.js";
 import { parseDuration, plural } from "../../lib/format.js";
 import { go } from "../../lib/router.js";
 import { toast } from "../../lib/ui.js";
 import { changedSettings, parseShards, settingFields } from "./fields.js";
-import { copiesInFeeds, oldVersionsWarning, unsafeWarning } from "./remains.js";
+import { copiesInFeeds, undeletedCopies, oldVersionsWarning, unsafeWarning } from "./remains.js";
 
 /** @typedef {import("./stats.js").Stream} Stream */
 
@@ -41,11 +42,11 @@ export function createStream(prefix) {
 export function editStream({ name, incarnation, revision, settings, effective }) {
   return formDialog({
     title: "Edit settings",
-    intro: "An empty field takes its value from the namespace or the server; a retention age or size of \"unlimited\" inherits none. A lower retention deletes records for good.",
+    intro: "An empty field takes its value from the namespace or the server; a retention age or size of \"unlimited\" inherits none.",
     fields: settingFields(settings, effective),
     action: "Save",
     async submit(values) {
-      await call("CatalogService/UpdateStream", { stream: name, incarnation, revision, settings: changedSettings(values, settings) });
+      await callAsking("CatalogService/UpdateStream", { stream: name, incarnation, revision, settings: changedSettings(values, settings) });
       toast("Saved the settings.");
     },
   });
@@ -75,7 +76,7 @@ export function deleteStream({ stream: { name, incarnation } }) {
       if (safe) toast(`Deleted ${name}.`);
       else toast(`Deleted ${name}. ${unsafeWarning}`, "warn");
       if (remains.oldVersionsKept) toast(oldVersionsWarning, "warn");
-      if (remains.feeds) await showCopies(remains);
+      if (remains.feeds || remains.undeletedCopies) await showCopies(remains);
       go("streams");
     },
   });
@@ -84,5 +85,5 @@ export function deleteStream({ stream: { name, incarnation } }) {
 /** @param {import("./remains.js").Remains} remains */
 function showCopies(remains) {
   document.querySelector("dialog")?.close("done");
-  return showDialog("Feeds may hold copies", copiesInFeeds(remains));
+  return showDialog(remains.undeletedCopies ? "Other streams hold copies" : "Feeds may hold copies", [undeletedCopies(remains), copiesInFeeds(remains)]);
 }

@@ -1,6 +1,7 @@
 // @ts-check
 
 import { call, requestId } from "../../lib/api.js";
+import { callAsking } from "../../lib/confirm.js";
 import { fill, h } from "../../lib/dom.js";
 import { confirmDialog, formDialog, search } from "../../lib/form.js";
 import { exactDuration, parseDuration } from "../../lib/format.js";
@@ -59,7 +60,7 @@ function edit(namespace) {
   const own = namespace?.settings ?? {};
   return formDialog({
     title: namespace ? `Edit ${namespace.name}` : "Create namespace",
-    intro: namespace && "The settings also apply to existing streams that have none of their own. A lower retention deletes records for good.",
+    intro: namespace && "The settings also apply to existing streams that have none of their own.",
     fields: [
       ...(namespace ? [] : [{ name: "name", label: "Name", required: true, hint: "Lower-case letters, digits, and . _ -" }]),
       { name: "defaultShards", label: "Default shards", placeholder: "1", value: String(own.defaultShards || ""), parse: parseShards },
@@ -74,7 +75,7 @@ function edit(namespace) {
     async submit(values) {
       const { name, createOnAppend, createOnRead, requireGroupScopes, defaultShards = 0, defaultTtl = "0s" } = values;
       const settings = { createOnAppend, createOnRead, requireGroupScopes, defaultShards, defaultTtl, streams: changedSettings(values, own.streams) };
-      if (namespace) await call("CatalogService/UpdateNamespace", { namespace: namespace.name, revision: namespace.revision, settings });
+      if (namespace) await callAsking("CatalogService/UpdateNamespace", { namespace: namespace.name, revision: namespace.revision, settings });
       else await call("CatalogService/CreateNamespace", { namespace: name.trim(), requestId: id, settings });
       toast(namespace ? "Saved the settings." : `Created ${name}.`);
     },

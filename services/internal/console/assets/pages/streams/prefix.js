@@ -6,7 +6,7 @@ import { fill, h } from "../../lib/dom.js";
 import { confirmDialog, formDialog, showDialog } from "../../lib/form.js";
 import { count, plural } from "../../lib/format.js";
 import { describe, notice } from "../../lib/ui.js";
-import { addRemains, copiesInFeeds, oldVersionsWarning, unsafeWarning } from "./remains.js";
+import { addRemains, copiesInFeeds, undeletedCopies, oldVersionsWarning, unsafeWarning } from "./remains.js";
 
 /** @typedef {{prefix: string, purge: boolean}} Selection */
 
@@ -69,7 +69,7 @@ async function dryRun(suggested) {
     intro: "The next step lists the streams, and deletes nothing.",
     fields: [
       { name: "prefix", label: "Prefix", required: true, value: suggested, placeholder: "app/users/ada/", parse: (text) => text.trim(),
-        hint: "The namespace and the beginning of the names. End it with a slash, or app/users/ada also matches app/users/adam." },
+        hint: "The namespace and the beginning of the names. It ends in a slash, or in a * that stands for any characters." },
       { name: "purge", label: "Purge", type: "checkbox", hint: "Also delete, permanently, the records that snapshots keep, including those of streams that are deleted already." },
     ],
     action: "List streams",
@@ -95,7 +95,7 @@ async function confirmAndDelete(selection, listed) {
   await confirmDialog({
     title: `${verb} ${plural(listed.count, "stream")}`,
     message: h("div", { class: "stack" },
-      h("p", {}, `This ${purge ? "purges" : "deletes"} every stream whose name begins with ${prefix}, including any that are created after this list was made. `,
+      h("p", {}, `This ${purge ? "purges" : "deletes"} every stream whose name begins with ${prefix.replace(/\*$/, "")}, including any that are created after this list was made. `,
         purge ? "No snapshot can bring them back." : "Only a snapshot that was taken earlier can bring them back. Copies in feeds stay."),
       names(listed),
       copiesInFeeds({ ...listed.remains, deadLettersPending: false }),
@@ -122,6 +122,7 @@ function showResult({ prefix, purge }, pass) {
     pass.count > 0 && names(pass),
     !pass.safe && notice("warn", unsafeWarning),
     pass.remains.oldVersionsKept && notice("warn", oldVersionsWarning),
+    undeletedCopies(pass.remains),
     copiesInFeeds(pass.remains),
   ]);
 }

@@ -7,7 +7,7 @@ import { notice } from "../../lib/ui.js";
 
 /**
  * The fields that DeleteStreamResponse and DeleteStreamsResponse share.
- * @typedef {{oldVersionsKept?: boolean, feeds?: string[], copiesGoneTime?: string, deadLettersPending?: boolean}} Remains
+ * @typedef {{oldVersionsKept?: boolean, feeds?: string[], copiesGoneTime?: string, deadLettersPending?: boolean, undeletedCopies?: string[]}} Remains
  */
 
 export const oldVersionsWarning = "The bucket keeps old versions of deleted objects, and these still hold the records.";
@@ -22,6 +22,7 @@ export function addRemains(a, b) {
     feeds: [...new Set([...a.feeds ?? [], ...b.feeds ?? []])].sort(),
     copiesGoneTime: known ? times.sort((x, y) => Date.parse(x) - Date.parse(y)).at(-1) : undefined,
     deadLettersPending: a.deadLettersPending || b.deadLettersPending,
+    undeletedCopies: [...new Set([...a.undeletedCopies ?? [], ...b.undeletedCopies ?? []])].sort(),
   };
 }
 
@@ -34,4 +35,11 @@ export function copiesInFeeds({ feeds = [], copiesGoneTime, deadLettersPending }
       h("div", { class: "lines" }, feeds.map((feed) => h("code", {}, feed)))),
     deadLettersPending && notice("warn", "The dead letters of the copies can no longer be read or redriven. The server is still erasing them."),
   ];
+}
+
+/** Names the streams that an undelete has made of the purged ones. @param {Remains} remains */
+export function undeletedCopies({ undeletedCopies: names = [] }) {
+  return names.length > 0 && notice("warn",
+    "An undelete has copied the records to these streams, which keep them until you purge them too.",
+    h("div", { class: "lines" }, names.map((name) => h("code", {}, name))));
 }
