@@ -23,7 +23,8 @@ var ErrStaleReceipt = errors.New("the lease has ended")
 var ErrJobTimeout = errors.New("the job timed out")
 
 // Delay returns the header of a record that queues deliver only some time after it was appended, up to a
-// year. Other readers see it at once. The append fails if the delay outlasts the stream's retention.
+// year. Other readers see it at once. The append fails if the delay outlasts the retention of a stream
+// that has no queue yet.
 func Delay(d time.Duration) Header {
 	return Header{Key: batch.DelayHeader, Value: []byte(max(d, 0).String())}
 }

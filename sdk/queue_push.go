@@ -43,7 +43,7 @@ type PushHeaders map[string]string
 //	secret := push.GetSecret() // The receiver needs this.
 //
 // The result has the secret only if this call has set it or was given it. If you lose it, rotate it.
-// Show its warnings to the user: one says that the push is deleted when its stream expires.
+// Show its warnings to the user.
 func (q *Queue) ConfigurePush(ctx context.Context, o PushOptions) (*varvev1.ConfigurePushResponse, error) {
 	op := q.op("configure the push of")
 	if o.Concurrency < 0 || o.Timeout < 0 {

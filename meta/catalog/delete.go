@@ -136,6 +136,7 @@ func (c *Catalog) prepareDelete(ctx context.Context, row StreamRow, check delete
 		var same []Compare
 		if deadline, same, err = c.readDeadline(ctx, row); err == nil {
 			guards, ops = append(guards, same...), append(ops, deadline.remove()...)
+			ops = append(ops, Op{Key: expiryHoldKey(row.Shard(0)), Delete: true})
 		} else if !isNotFound(err) { // If the stream is gone, the comparison of its row fails.
 			return Deleted{}, Transaction{}, err
 		}

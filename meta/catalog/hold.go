@@ -49,7 +49,7 @@ func (h Hold) String() string {
 	until := "its jobs are finished"
 	if h.Until != 0 {
 		what = fmt.Sprintf("stream %s beyond its expiry", h.Shard.Stream)
-		until = "it has no unfinished job and no dead letter"
+		until = "it has no unfinished job, no dead letter and no push"
 	}
 	if h.Feed != "" {
 		until = "it has copied the records"
@@ -72,10 +72,12 @@ type holdWire struct {
 
 func holdDir(r StreamRow) string { return dirHolds + strings.TrimPrefix(incarnationDir(r), dirShards) }
 
+func expiryHoldKey(first meta.ShardID) string { return dirHolds + first.Key() + expiryHoldSuffix }
+
 func (h Hold) put() Op {
 	key := dirHolds + h.Shard.Key()
 	if h.Until != 0 {
-		key += expiryHoldSuffix
+		key = expiryHoldKey(h.Shard)
 	}
 	return Op{Key: key, Value: encode(holdWire{safeDefaultsLevel, h.Queue, h.Feed, h.Until, h.Retention})}
 }

@@ -147,6 +147,7 @@ def test_no_error_shows_a_header_value(jobs: varve.Queue, receiver: Receiver, ca
 
 def test_warnings_are_logged(client: varve.Client, name: str, receiver: Receiver, caplog: pytest.LogCaptureFixture) -> None:
     client.stream(name).create(ttl=3600)
+    client.queue(name, "function").configure(expire_jobs=True)
     client.queue(name, "function").configure_push(receiver.url)
     (warning,) = client.queue(name, "function").push_info().warnings
     assert "expires" in warning

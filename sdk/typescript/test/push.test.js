@@ -133,6 +133,7 @@ test("the server's warnings are reported", async (t) => {
   const { client, source, url, warnings } = await pushFixture(t);
   await source.create({ ttlMs: 3_600_000 });
   const queue = client.queue(source.name, "function");
+  await queue.configure({ expireJobs: true });
   await queue.configurePush({ url });
   const [warning] = (await queue.pushInfo()).warnings;
   assert.match(warning, /expires/);

@@ -129,9 +129,6 @@ func (s archiveShard) Status() archive.Status {
 		View: s.durable.View(), Gone: s.gone, Number: s.number, Lineage: s.durable.Lineage(),
 		Row: s.row, Visible: s.seen, Readers: int(s.readers), Config: s.config(),
 	}
-	if st.Config.IsFeed() {
-		st.Hold = s.retentionHold()
-	}
 	st.ConfirmedMark, st.ConfirmedNext = s.durable.ConfirmedManifest()
 	return st
 }

@@ -9,7 +9,7 @@ import (
 
 func newExpiry(b *Broker) *expiry.Service {
 	return expiry.New(expiry.Options{
-		Catalog: b.opts.Catalog, Clock: &b.expiryClock, Logger: b.opts.Logger,
+		Catalog: b.opts.Catalog, Clock: &b.expiryClock, Logger: b.opts.Logger, Holder: b.holderOf,
 		Deleted: func(ctx context.Context, gone catalog.Deleted, awaited bool) {
 			if awaited || !b.opts.Catalog.Enabled(catalog.FeatureDeletedNames) {
 				b.completeDelete(ctx, gone)

@@ -13,7 +13,6 @@ import (
 	"github.com/varve-io/varve/services/internal/feed"
 	"github.com/varve-io/varve/services/internal/limit/memory"
 	"github.com/varve-io/varve/services/internal/replica"
-	"github.com/varve-io/varve/services/internal/storage/archive"
 	"github.com/varve-io/varve/services/internal/storage/reader"
 )
 
@@ -65,21 +64,7 @@ func (s *shard) leaveFeeds() {
 }
 
 func isSourcePosition(name string) bool {
-	return name != feed.MissedPosition && name != feed.HoldPosition
-}
-
-// retentionHold returns the hold of a feed's shard on the records that its queues have not finished. s.mu is held.
-func (s *shard) retentionHold() (hold archive.Hold) {
-	for _, p := range s.durable.Positions(feed.HoldPosition) {
-		hold.Until = feed.HeldUntil(p)
-	}
-	hold.From = meta.MaxOffset
-	for _, p := range s.durable.Positions("") {
-		if p.Queue != nil {
-			hold.From = min(hold.From, p.Offset)
-		}
-	}
-	return hold
+	return name != feed.MissedPosition
 }
 
 func (s archiveShard) FinishingFeeds() bool {

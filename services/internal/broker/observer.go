@@ -10,6 +10,7 @@ import (
 
 // Observer does the work of tables, queues and transactions that must not wait for a client.
 type Observer interface {
+	Holders
 	// MaintainTable runs in a goroutine of its own when this broker begins to lead a shard of a table.
 	MaintainTable(t *Term, st Stream, shard uint32)
 	// NextKeyExpiry returns when a shard of a table that is about to hibernate must wake, or 0.

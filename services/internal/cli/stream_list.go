@@ -284,6 +284,9 @@ func describeContents(w io.Writer, s *sdk.StreamStats) {
 	field(w, "records", "%s", recordsText(s.GetContents()))
 	field(w, "bytes", "%s", bytesText(s.GetContents()))
 	field(w, "last append", "%s", lastAppendText(s.GetContents()))
+	for _, hold := range s.GetHolds() {
+		field(w, "hold", "%s", escape(hold))
+	}
 	for _, shard := range s.GetShards() {
 		var parts []string
 		if first, next := shard.GetFirstOffset(), shard.GetNextOffset(); shard.NextOffset != nil {

@@ -43,7 +43,6 @@ func (f *forwarder) feeds() varvev1connect.FeedPeerServiceClient {
 
 func (s *feedService) StoreCopies(ctx context.Context, r *varvev1.StoreCopiesRequest) (*varvev1.StoreCopiesResponse, error) {
 	m := feedapi.FeedMessage{Feed: feedShardIn(r.GetFeed()), Parts: each(r.GetParts(), feedPartIn), Batch: r.GetBatch(), Archive: r.GetArchive()}
-	m.LatestDue = timeIn(r.GetLatestDueTime())
 	reply, err := s.api.Feeds.StoreCopies(ctx, callerOf(ctx), m)
 	return &varvev1.StoreCopiesResponse{
 		Lineage: uint64(reply.Lineage), Start: uint64(reply.Start), Tail: uint64(reply.Tail), MaxRecordBytes: uint32(reply.MaxValue),
@@ -54,7 +53,7 @@ func (s *feedService) StoreCopies(ctx context.Context, r *varvev1.StoreCopiesReq
 // StoreCopies implements feedapi.Forwarder.
 func (f *forwarder) StoreCopies(ctx context.Context, m feedapi.FeedMessage) (reply feedapi.FeedReply, _ error) {
 	r, err := f.feeds().StoreCopies(ctx, &varvev1.StoreCopiesRequest{
-		Feed: feedShardOut(m.Feed), Parts: each(m.Parts, feedPartOut), Batch: m.Batch, Archive: m.Archive, LatestDueTime: timeIfSet(m.LatestDue),
+		Feed: feedShardOut(m.Feed), Parts: each(m.Parts, feedPartOut), Batch: m.Batch, Archive: m.Archive,
 	})
 	if err != nil {
 		return reply, leaderErrorIn(err)
@@ -73,7 +72,7 @@ func (f *forwarder) StoreCopies(ctx context.Context, m feedapi.FeedMessage) (rep
 
 func (s *feedService) GetFeedMissed(ctx context.Context, r *varvev1.GetFeedMissedRequest) (*varvev1.GetFeedMissedResponse, error) {
 	report, err := s.api.Feeds.ShardMissed(ctx, callerOf(ctx), feedShardIn(r.GetFeed()))
-	return &varvev1.GetFeedMissedResponse{Missed: feedMissedOut(report.Missed), HeldUntil: timeIfSet(report.HeldUntil)}, err
+	return &varvev1.GetFeedMissedResponse{Missed: feedMissedOut(report.Missed)}, err
 }
 
 // FeedMissed implements feedapi.Forwarder.
@@ -82,13 +81,17 @@ func (f *forwarder) FeedMissed(ctx context.Context, id meta.ShardID) (feedapi.Sh
 	if err != nil {
 		return feedapi.ShardReport{}, leaderErrorIn(err)
 	}
-	return feedapi.ShardReport{Missed: feedMissedIn(r.GetMissed()), HeldUntil: timeIn(r.GetHeldUntil())}, nil
+	return feedapi.ShardReport{Missed: feedMissedIn(r.GetMissed())}, nil
 }
 
 func (s *feedService) GetFeedLag(ctx context.Context, r *varvev1.GetFeedLagRequest) (*varvev1.GetFeedLagResponse, error) {
 	if r.GetAppendTime() {
 		latest, err := s.api.Feeds.LatestAppendTime(ctx, callerOf(ctx), feedShardIn(r.GetFeed()).Stream)
 		return &varvev1.GetFeedLagResponse{LatestAppendTime: timeIfSet(latest)}, err
+	}
+	if source := r.GetSource(); source != nil {
+		lag, err := s.api.Feeds.SourceLag(ctx, callerOf(ctx), feedShardIn(r.GetFeed()), feedShardIn(source))
+		return &varvev1.GetFeedLagResponse{Lag: feedLagOut(lag)}, err
 	}
 	lag, err := s.api.Feeds.BrokerLag(ctx, callerOf(ctx), feedShardIn(r.GetFeed()), r.GetCheckpoint())
 	return &varvev1.GetFeedLagResponse{Lag: feedLagOut(lag)}, err
@@ -104,4 +107,10 @@ func (f *forwarder) FeedLag(ctx context.Context, id meta.ShardID, checkpoint boo
 func (f *forwarder) LatestAppendTime(ctx context.Context, feed meta.StreamName) (meta.Micros, error) {
 	r, err := f.feeds().GetFeedLag(ctx, &varvev1.GetFeedLagRequest{Feed: feedShardOut(meta.ShardID{Stream: feed}), AppendTime: true})
 	return timeIn(r.GetLatestAppendTime()), err
+}
+
+// SourceLag implements feedapi.Forwarder.
+func (f *forwarder) SourceLag(ctx context.Context, feed, source meta.ShardID) (feedapi.FeedLag, error) {
+	r, err := f.feeds().GetFeedLag(ctx, &varvev1.GetFeedLagRequest{Feed: feedShardOut(feed), Source: feedShardOut(source)})
+	return feedLagIn(r.GetLag()), leaderErrorIn(err)
 }

@@ -95,7 +95,7 @@ func (s *queueService) DescribeQueue(ctx context.Context, r *varvev1.DescribeQue
 	return &varvev1.DescribeQueueResponse{
 		Settings: queueSettingsOut(d.Settings), Shards: each(d.Shards, queueShardOut), Redriven: queueShardOut(d.Redriven),
 		DeadLetters: d.DeadLetters, Incarnation: uint64(d.Incarnation), OutageGrace: durationIfSet(d.OutageGrace), Activity: activityOut(d.Activity),
-		HasPush: len(d.Shards) > 0 && d.Shards[0].Push.URL != "",
+		HasPush: len(d.Shards) > 0 && d.Shards[0].Push.URL != "", Holds: d.Holds,
 	}, err
 }
 

@@ -47,7 +47,7 @@ func (s *queueService) CallQueueShard(ctx context.Context, r *varvev1.CallQueueS
 		Count: reply.Count, Next: uint64(reply.Next), Status: queueShardOut(reply.Status), Settings: queueSettingsOut(reply.Status.Settings),
 		Streak: streakOut(reply.Streak), Keys: reply.Keys, Wait: durationIfSet(reply.Wait), Job: jobOut(reply.Job),
 		Push: reply.Status.Push.AppendTo(nil), PausedByRestore: reply.Status.PausedByRestore, WrongWorker: reply.WrongWorker,
-		Jobs: each(reply.Jobs, listedJobOut),
+		Jobs: each(reply.Jobs, listedJobOut), Queues: reply.Queues,
 	}, err
 }
 
@@ -82,7 +82,7 @@ func (f *forwarder) CallQueueShard(ctx context.Context, c queueapi.QueueCall) (q
 		Stale: each(out.GetStale(), func(i uint32) int { return int(i) }), Letters: each(out.GetLetters(), deadLetterIn),
 		Count: out.GetCount(), Next: meta.Offset(out.GetNext()), Status: queueShardIn(out.GetStatus(), out.GetSettings()),
 		Streak: streakIn(out.GetStreak()), Keys: out.GetKeys(), Wait: out.GetWait().AsDuration(), Job: jobIn(out.GetJob()),
-		Jobs: each(out.GetJobs(), listedJobIn),
+		Jobs: each(out.GetJobs(), listedJobIn), Queues: out.GetQueues(),
 	}
 	reply.Status.Push, reply.Status.PausedByRestore = queueapi.DecodePush(out.GetPush()), out.GetPausedByRestore()
 	reply.Deliveries = slices.Grow(reply.Deliveries, len(out.GetDeliveries()))

@@ -30,6 +30,7 @@ func (s *statsService) GetStreamStats(ctx context.Context, r *varvev1.GetStreamS
 	}
 	out := streamStatsOut(st)
 	out.Shards = each(st.Shards, shardStatsOut)
+	out.Holds = st.Holds
 	for n, shard := range out.Shards {
 		shard.Shard = uint32(n)
 	}

@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/varve-io/varve/meta/catalog"
 )
 
 const (
@@ -68,6 +70,7 @@ func (m *Metrics) count(ctx context.Context) {
 	c, e, err := m.monitor.survey(ctx)
 	reuse := min(reusePerShard*time.Duration(m.monitor.opts.Broker.Condition().Shards), maxReuse)
 	if err == nil && m.healthy != nil && time.Since(m.counted) < reuse && e.unchangedSince(m.healthy) {
+		m.replaceHolds(c.Holds)
 		return
 	}
 	m.healthy = nil
@@ -82,6 +85,15 @@ func (m *Metrics) count(ctx context.Context) {
 	if m.last = &c; err != nil {
 		m.last = nil
 	}
+}
+
+// replaceHolds updates the part of the last count that does not depend on the health of the shards.
+func (m *Metrics) replaceHolds(holds []catalog.Hold) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	c := *m.last
+	c.Holds = holds
+	m.last = &c
 }
 
 // cluster asks for a new count and returns the newest one.
@@ -148,6 +160,7 @@ func (m *Metrics) Collect(out chan<- prometheus.Metric) {
 		gauge("shards_offline", "Shards of the cluster that have no quorum, no working leader or no space in the log.", float64(c.Offline))
 		gauge("shards_under_replicated", "Shards of the cluster that have fewer working replicas than they should.", float64(c.UnderReplicated))
 		gauge("shards_unarchivable", "Shards of the cluster that cannot be archived or have lost objects.", float64(c.Unarchivable))
+		collectHolds(out, c.Holds)
 	}
 
 	member, embedded := m.monitor.opts.CatalogMember()

@@ -95,9 +95,10 @@ type Cluster struct {
 	ArchiveLag time.Duration
 	Log        LogForecast // of the log that would be full first
 
-	Rebalancing Rebalancing // It is no problem, and does not make the cluster unhealthy.
-	Steps       []string    // These are left after a restore, and are no problems either.
-	Notices     []string    // Recent events, which are no problems.
+	Rebalancing Rebalancing    // It is no problem, and does not make the cluster unhealthy.
+	Steps       []string       // These are left after a restore, and are no problems either.
+	Notices     []string       // Recent events, which are no problems.
+	Holds       []catalog.Hold // The notices name the first of these.
 	Verified    catalog.Verified
 }
 
@@ -153,6 +154,9 @@ func (m *Monitor) survey(ctx context.Context) (c Cluster, _ *evidence, _ error) 
 			e.replicas, m.opts.Broker.MinReplicas(), unit.Count(len(registered), "running broker"), broker.TooFewBrokersAdvice))
 	}
 	if err := m.surveyCopies(ctx, &c); err != nil {
+		return c, nil, err
+	}
+	if err := m.surveyHolds(ctx, &c); err != nil {
 		return c, nil, err
 	}
 	err = m.surveyBucket(ctx, &c, e)

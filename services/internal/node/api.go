@@ -60,7 +60,7 @@ func (s *server) openAPI(peers facade.Peers) *facade.Service {
 	p.Admin = s.newAdmin(&p, o.Peers)
 
 	s.pushes = p.Queues.StartPushes()
-	n.Broker.Observe(observer{p.Tables, p.Queues, p.Transactions})
+	n.Broker.Observe(observer{p.Tables, p.Queues, p.Transactions, p.Feeds})
 	n.Group.Go("feeds", func(context.Context) error { return feeds.Run() })
 	n.Group.Go("groups", p.Groups.Run)
 	n.Group.Go("transactions", p.Transactions.Run)
@@ -139,6 +139,7 @@ type (
 	tables       = tableapi.Service
 	queues       = queueapi.Service
 	transactions = transactionapi.Service
+	sources      = feedapi.Service
 )
 
 // observer implements [broker.Observer].
@@ -146,4 +147,5 @@ type observer struct {
 	tables
 	queues
 	transactions
+	sources
 }

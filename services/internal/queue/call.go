@@ -42,6 +42,7 @@ const (
 	OpFindPurged                  // Reads letters from From up to Next. Count is the offset after the last purged one, or 0.
 	OpErase                       // Moves some letters between From and Until that were not purged, and returns Next.
 	OpShareStreak                 // Exchanges Streak with the shard's broker. It wakes no shard.
+	OpQueues                      // Returns the names of the shard's Queues. It wakes no shard.
 )
 
 // Internal reports whether the operation is only for the shards of a queue's internal stream.
@@ -92,6 +93,7 @@ type Reply struct {
 	Wait       time.Duration
 	Job        JobStatus
 	Jobs       []ListedJob
+	Queues     []string
 }
 
 // Serve runs a call on this broker. The error is a [meta.NotLeader] if another broker leads the shard.
@@ -100,6 +102,9 @@ func (s *Service) Serve(ctx context.Context, c Call) (Reply, error) {
 	switch c.Op {
 	case OpStatus:
 		return s.status(ctx, &c)
+	case OpQueues:
+		names, err := s.host.Queues(ctx, c.Shard)
+		return Reply{Queues: names}, err
 	case OpForget:
 		return Reply{}, s.host.Forget(ctx, c.Shard, group)
 	case OpShareStreak:

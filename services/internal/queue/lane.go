@@ -92,7 +92,7 @@ func (l *lane) refresh() (State, <-chan struct{}, error) {
 		l.service.metrics.removed.Add(float64(removed - l.removed))
 		if time.Since(l.warned) >= warnEvery {
 			l.warned = time.Now()
-			l.service.log.Warn("records were removed before a queue finished them; raise the stream's retention or compaction lag, or add workers",
+			l.service.log.Warn("records were removed before a queue finished them, by a trim, a maximum compaction lag, or because of --expire-jobs",
 				"stream", l.queue.Stream.String(), "shard", l.id.Shard, "group", l.queue.Group, "records", removed-l.removed, "total", removed)
 		}
 		l.removed = removed

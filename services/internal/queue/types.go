@@ -171,6 +171,8 @@ type Host interface {
 	Lead(ctx context.Context, id meta.ShardID) (Shard, error)
 	// Peek returns a group's state without its epoch and generation. It does not wake a hibernating shard.
 	Peek(ctx context.Context, id meta.ShardID, group string) (State, error)
+	// Queues returns the names of a shard's queues. It does not wake a hibernating shard.
+	Queues(ctx context.Context, id meta.ShardID) ([]string, error)
 	// Create makes a new group a queue, and does nothing if the group is a queue already. The error
 	// is a [replica.WrongMode] if it is a consumer group.
 	Create(ctx context.Context, id meta.ShardID, group string, s entry.QueueSettings) error

@@ -97,7 +97,7 @@ type StoreCopiesRequest struct {
 	Batch []byte `protobuf:"bytes,3,opt,name=batch,proto3" json:"batch,omitempty"`
 	// The response waits until the shard's records are in the bucket.
 	Archive bool `protobuf:"varint,4,opt,name=archive,proto3" json:"archive,omitempty"`
-	// When the last of the batch's delayed records is due, if it has any.
+	// Only release 0.5.0 uses it.
 	LatestDueTime *timestamppb.Timestamp `protobuf:"bytes,5,opt,name=latest_due_time,json=latestDueTime,proto3" json:"latest_due_time,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -437,7 +437,7 @@ type GetFeedMissedResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The counts.
 	Missed *FeedMissed `protobuf:"bytes,1,opt,name=missed,proto3" json:"missed,omitempty"`
-	// Until when the shard may keep records beyond its retention, for delayed jobs.
+	// Only release 0.5.0 uses it.
 	HeldUntil     *timestamppb.Timestamp `protobuf:"bytes,2,opt,name=held_until,json=heldUntil,proto3" json:"held_until,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -598,7 +598,9 @@ type CallQueueShardResponse struct {
 	// The queue has a push, so workers cannot receive from it.
 	WrongWorker bool `protobuf:"varint,17,opt,name=wrong_worker,json=wrongWorker,proto3" json:"wrong_worker,omitempty"`
 	// The unfinished jobs.
-	Jobs          []*ListedJob `protobuf:"bytes,18,rep,name=jobs,proto3" json:"jobs,omitempty"`
+	Jobs []*ListedJob `protobuf:"bytes,18,rep,name=jobs,proto3" json:"jobs,omitempty"`
+	// The names of the shard's queues.
+	Queues        []string `protobuf:"bytes,24,rep,name=queues,proto3" json:"queues,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -759,6 +761,13 @@ func (x *CallQueueShardResponse) GetJobs() []*ListedJob {
 	return nil
 }
 
+func (x *CallQueueShardResponse) GetQueues() []string {
+	if x != nil {
+		return x.Queues
+	}
+	return nil
+}
+
 var File_varve_v1_queue_peer_proto protoreflect.FileDescriptor
 
 const file_varve_v1_queue_peer_proto_rawDesc = "" +
@@ -810,7 +819,7 @@ const file_varve_v1_queue_peer_proto_rawDesc = "" +
 	"\rQueueKeyLocks\x12\x16\n" +
 	"\x06origin\x18\x01 \x01(\x04R\x06origin\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\x04R\aversion\x12\x12\n" +
-	"\x04keys\x18\x03 \x03(\x06R\x04keys\"\x9b\x05\n" +
+	"\x04keys\x18\x03 \x03(\x06R\x04keys\"\xb3\x05\n" +
 	"\x16CallQueueShardResponse\x12\x18\n" +
 	"\amissing\x18\x01 \x01(\bR\amissing\x12%\n" +
 	"\x0econsumer_group\x18\x02 \x01(\bR\rconsumerGroup\x12\x14\n" +
@@ -832,7 +841,8 @@ const file_varve_v1_queue_peer_proto_rawDesc = "" +
 	"\x04push\x18\x0f \x01(\fR\x04push\x12*\n" +
 	"\x11paused_by_restore\x18\x10 \x01(\bR\x0fpausedByRestore\x12!\n" +
 	"\fwrong_worker\x18\x11 \x01(\bR\vwrongWorker\x12'\n" +
-	"\x04jobs\x18\x12 \x03(\v2\x13.varve.v1.ListedJobR\x04jobs2g\n" +
+	"\x04jobs\x18\x12 \x03(\v2\x13.varve.v1.ListedJobR\x04jobs\x12\x16\n" +
+	"\x06queues\x18\x18 \x03(\tR\x06queues2g\n" +
 	"\x10QueuePeerService\x12S\n" +
 	"\x0eCallQueueShard\x12\x1f.varve.v1.CallQueueShardRequest\x1a .varve.v1.CallQueueShardResponse2g\n" +
 	"\x10PurgePeerService\x12S\n" +

@@ -40,6 +40,7 @@ type ShardStats = broker.ShardStats
 type StreamStats struct {
 	Stream api.Stream
 	Shards []ShardStats
+	Holds  []string // What queues and feeds keep beyond its time. A list leaves it out.
 }
 
 // Total sums the shards, so that Next minus First is the number of records. A figure that is
@@ -70,6 +71,9 @@ func (s Stats) Get(ctx context.Context, by api.Caller, name string) (StreamStats
 	out, err := s.collect(ctx, by, []api.Stream{st})
 	if err != nil {
 		return StreamStats{}, err
+	}
+	for _, hold := range s.broker.StreamHolds(ctx, &st) {
+		out[0].Holds = append(out[0].Holds, hold.String())
 	}
 	return out[0], nil
 }
@@ -200,7 +204,7 @@ func (s Stats) figures(ctx context.Context, by api.Caller, streams []api.Stream,
 	var hibernating []catalog.ShardRow
 	var hibernatingTo []*ShardStats
 	for i, st := range streams {
-		out[i] = StreamStats{st, unknownStats(int(st.Shards), "the stream was deleted")}
+		out[i] = StreamStats{Stream: st, Shards: unknownStats(int(st.Shards), "the stream was deleted")}
 		for _, row := range rows[i][:min(len(rows[i]), int(st.Shards))] { // The stream may have grown since it was read.
 			switch to := &out[i].Shards[row.ID.Shard]; row.State {
 			case catalog.ShardCreated:

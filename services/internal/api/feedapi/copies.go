@@ -29,7 +29,7 @@ func (c Service) FeedsWithCopies(ctx context.Context, namespace string, names ..
 
 // CopiesGone returns the time by which some feeds have erased the copies of a stream that is purged now. Until the
 // feature "safe-defaults" is finalized, only retention does so. The result is then 0 if a feed has no retention by
-// age, or does not answer.
+// age, or has a queue.
 func (c Service) CopiesGone(ctx context.Context, feeds []catalog.StreamRow) (gone meta.Micros, _ error) {
 	if len(feeds) > 0 && c.catalog.Enabled(catalog.FeatureSafeDefaults) {
 		return c.broker.DueClock() + meta.Micros(erasedWithin.Microseconds()), nil
@@ -52,13 +52,9 @@ func (c Service) CopiesGone(ctx context.Context, feeds []catalog.StreamRow) (gon
 		}
 		// Retention removes whole segments, and a merged one spans up to an eighth of the age.
 		last := c.broker.DueClock() + meta.Micros((age + max(age/8, st.Effective.SegmentAge)).Microseconds())
-		reports, unanswered := c.reports(ctx, &row)
-		if unanswered != nil { // A feed that is down must not make a purge fail.
-			c.core.Logger.Warn("cannot tell when a feed's copies are gone", "feed", row.Name.String(), "error", unanswered)
+		// Retention waits for a queue. If the catalog fails here, the purge must not.
+		if hasQueue, err := c.broker.HasQueue(ctx, &row); hasQueue || err != nil {
 			return 0, nil
-		}
-		for _, report := range reports {
-			last = max(last, report.HeldUntil)
 		}
 		gone = max(gone, last+meta.Micros(retentionSlack.Microseconds()))
 	}

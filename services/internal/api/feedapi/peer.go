@@ -19,6 +19,7 @@ type Forwarder interface {
 	StoreCopies(context.Context, FeedMessage) (FeedReply, error)
 	FeedMissed(context.Context, meta.ShardID) (ShardReport, error)
 	FeedLag(_ context.Context, _ meta.ShardID, checkpoint bool) (FeedLag, error)
+	SourceLag(_ context.Context, feed, source meta.ShardID) (FeedLag, error)
 	LatestAppendTime(_ context.Context, feed meta.StreamName) (meta.Micros, error)
 }
 
@@ -43,8 +44,7 @@ func (s Feeds) StoreCopies(ctx context.Context, by api.Caller, m FeedMessage) (_
 
 // ShardReport is what a feed's shard stores of itself.
 type ShardReport struct {
-	Missed    FeedMissed
-	HeldUntil meta.Micros // See [feed.HoldPosition].
+	Missed FeedMissed
 }
 
 // ShardMissed returns the report of a feed's shard to another broker.
@@ -63,11 +63,7 @@ func (c *state) reportOf(ctx context.Context, id meta.ShardID) (report ShardRepo
 	for _, p := range stored.Groups {
 		report.Missed = feed.MissedIn(p)
 	}
-	stored, err = c.broker.Positions(ctx, id, feed.HoldPosition)
-	for _, p := range stored.Groups {
-		report.HeldUntil = feed.HeldUntil(p)
-	}
-	return report, err
+	return report, nil
 }
 
 // reports asks all shards of a feed. With an error, the reports of some are zero.

@@ -18,7 +18,6 @@ type state struct {
 	feeds   *feed.Service
 	// feedLeaders saves a broker without a replica of a shard from reading the catalog for every call.
 	feedLeaders *ttlcache.Cache[meta.ShardID, *meta.NotLeader]
-	delayLimits *ttlcache.Cache[meta.ShardID, delayLimit] // By a feed's first shard.
 }
 
 // Service is what the server and other operations use of this package. Its methods authorize nothing unless they say so.
@@ -29,7 +28,6 @@ func New(core *api.Core) Service {
 	return Service{&state{
 		core: core, broker: core.Broker, catalog: core.Catalog,
 		feedLeaders: ttlcache.New[meta.ShardID, *meta.NotLeader](time.Second, 10_000),
-		delayLimits: ttlcache.New[meta.ShardID, delayLimit](24*time.Hour, 10_000),
 	}}
 }
 

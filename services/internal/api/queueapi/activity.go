@@ -35,6 +35,7 @@ type QueueActivity struct {
 type QueueDescription struct {
 	queue.Description
 	Activity QueueActivity
+	Holds    []string // What the queue keeps beyond the retention or the expiry of its stream.
 }
 
 func validateWorker(name string) error {

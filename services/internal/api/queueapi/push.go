@@ -171,6 +171,9 @@ func (s Queues) checkPush(ctx context.Context, q queue.Ref, r *ConfigurePushRequ
 			return err
 		}
 	}
+	if err := s.checkExpireJobs(ctx, r.Settings); err != nil {
+		return err
+	}
 	if err := s.checkFilter(ctx, q, r.Settings); err != nil {
 		return err
 	}
@@ -182,19 +185,18 @@ func (s Queues) checkPush(ctx context.Context, q queue.Ref, r *ConfigurePushRequ
 	return nil
 }
 
-// pushWarnings says that a push ends with its stream. The stream may have its TTL from its namespace, and unlike a
-// waiting worker, a push without jobs does not renew it.
+// pushWarnings says that a push ends with its stream, if its queue lets that expire.
 func (s Queues) pushWarnings(ctx context.Context, q queue.Ref) []string {
 	st, _ := s.broker.Streams().GetHeld(ctx, q.Stream, q.Incarnation) // The request has just read it.
 	when := st.Config.ExpiresAt.Time().UTC().Format(time.RFC3339)
 	if st.Config.TTL != 0 {
 		when = "after " + unit.Duration(st.Config.TTL) + " without a read or an append"
 	}
-	if !st.Config.Expires() {
+	if !st.Config.Expires() || !s.queues.LetsJobsExpire(ctx, q) {
 		return nil
 	}
 	return []string{"this push is deleted when its stream expires (" + when + "), and a later stream of that name has none: " +
-		"to keep it, use a stream that was created with --ttl 0"}
+		"to keep it, run `varve queue configure --expire-jobs=false`"}
 }
 
 // ConfigurePush creates the queue if it does not exist. It does not resume a push that a restore has paused.

@@ -265,10 +265,8 @@ func (s Queues) Configure(ctx context.Context, by api.Caller, r ConfigureQueueRe
 		if err := s.checkFilter(ctx, q, r.Settings); err != nil {
 			return err
 		}
-		if r.Settings.ExpireJobs == QueueOn {
-			if err := s.catalog.Require(ctx, catalog.FeatureSafeDefaults, "a queue whose jobs expire"); err != nil {
-				return err
-			}
+		if err := s.checkExpireJobs(ctx, r.Settings); err != nil {
+			return err
 		}
 		if r.Settings.HasPolicy() {
 			if err := s.catalog.Require(ctx, catalog.FeatureQueueJobs, "a queue's back-off, rate limit or outage grace period"); err != nil {
@@ -347,6 +345,7 @@ func (s Queues) Describe(ctx context.Context, by api.Caller, r QueueRef) (out Qu
 	err = s.onQueue(ctx, by, r, nothingToValidate, func(q queue.Ref) (err error) {
 		if out.Description, err = s.queues.Inspect(ctx, q); err == nil {
 			out.Activity = s.activity(ctx, q, &out.Description)
+			out.Holds = s.holdsOf(ctx, q)
 		}
 		if s.catalog.Enabled(catalog.FeatureQueueJobs) {
 			out.OutageGrace = out.Settings.Grace()

@@ -15,6 +15,7 @@ import (
 	"github.com/varve-io/varve/sdk/batch"
 	"github.com/varve-io/varve/services/internal/api"
 	"github.com/varve-io/varve/services/internal/base/unit"
+	"github.com/varve-io/varve/services/internal/broker"
 	"github.com/varve-io/varve/services/internal/queue"
 	"github.com/varve-io/varve/services/internal/table"
 )
@@ -99,7 +100,7 @@ func (s Records) checkEach(ctx context.Context, st *api.Stream, shard uint32, da
 		}
 		if info.Delayed && err == nil {
 			var delay time.Duration
-			if delay, err = checkDelay(st, r, now); delay > longest {
+			if delay, err = checkDelay(r, now); delay > longest {
 				longest, longestIndex = delay, index
 			}
 		}
@@ -126,30 +127,58 @@ func (s Records) checkEach(ctx context.Context, st *api.Stream, shard uint32, da
 	if longest == 0 {
 		return nil
 	}
-	err = s.feeds.CheckDelay(ctx, st.Name, longest, wait)
+	err = s.checkOutlasting(ctx, st, now, longest, wait)
 	if errors.Is(err, meta.ErrInvalid) {
 		return &InvalidRecords{[]InvalidRecord{{longestIndex, fmt.Errorf("record %d: %w", longestIndex, err)}}}
 	}
 	return err
 }
 
-// checkDelay returns the time until a record is due. It refuses a delay that is malformed, or after which the stream
-// may no longer have the record.
-func checkDelay(st *api.Stream, r *batch.View, now meta.Micros) (time.Duration, error) {
+// checkDelay returns the time until a record is due. It refuses a delay that is malformed or too long.
+func checkDelay(r *batch.View, now meta.Micros) (time.Duration, error) {
 	due, err := queue.DueTime(r.Header(batch.DelayHeader), r.Header(batch.DeliverAtHeader), now)
-	outlasts := func(d time.Duration) bool { return d != 0 && int64(due-now) >= d.Microseconds() }
-	switch c := &st.Effective; {
+	switch {
 	case err != nil:
 		return 0, err
 	case due <= now:
 		return 0, nil
-	case outlasts(queue.MaxSchedule):
+	case int64(due-now) >= queue.MaxSchedule.Microseconds():
 		return 0, meta.Invalidf("the record is due more than a year from now: use a shorter delay")
-	case outlasts(c.RetentionAge):
-		return 0, meta.Invalidf("the delay outlasts the retention of stream %s, which is %s: use a shorter delay, or raise --retention-age",
-			st.Name, unit.Duration(c.RetentionAge))
-	case outlasts(c.TTL), c.ExpiresAt != 0 && due >= c.ExpiresAt:
-		return 0, meta.Invalidf("stream %s may expire before the record is due: use a shorter delay, or a stream without an expiry", st.Name)
 	}
 	return time.Duration(due-now) * time.Microsecond, nil
+}
+
+// checkOutlasting refuses a delay after which the stream may no longer have the record. Retention and expiry wait for a
+// queue, so this concerns only a stream that has none yet.
+func (s Records) checkOutlasting(ctx context.Context, st *api.Stream, now meta.Micros, delay time.Duration, wait bool) error {
+	outlasts := func(d time.Duration) bool { return d != 0 && delay >= d }
+	var refusal error
+	switch c := &st.Effective; {
+	case outlasts(c.RetentionAge):
+		refusal = meta.Invalidf("the delay outlasts the retention of stream %s, which is %s, and no queue would keep the record: "+
+			"create the queue first with `varve queue configure`, use a shorter delay, or raise --retention-age", st.Name, unit.Duration(c.RetentionAge))
+	case outlasts(c.TTL), c.ExpiresAt != 0 && now+meta.Micros(delay.Microseconds()) >= c.ExpiresAt:
+		refusal = meta.Invalidf("stream %s may expire before the record is due, and no queue would keep it: "+
+			"create the queue first with `varve queue configure`, or use a shorter delay", st.Name)
+	default:
+		return nil
+	}
+	if _, known := s.queued.Get(st.Shard(0)); known {
+		return nil
+	}
+	if !wait {
+		return broker.ErrWouldWait
+	}
+	hasQueue, err := s.broker.HasQueue(ctx, &st.StreamRow)
+	if err != nil {
+		return err
+	}
+	if !hasQueue {
+		return refusal
+	}
+	if err := s.catalog.Require(ctx, catalog.FeatureSafeDefaults, "a delay that outlasts the stream's retention or expiry"); err != nil {
+		return err
+	}
+	s.queued.Put(st.Shard(0), struct{}{})
+	return nil
 }

@@ -43,6 +43,7 @@ type state struct {
 
 	secretSegments *ttlcache.Cache[string, bool]           // The results of mayHoldSecret, by key.
 	leaderless     *ttlcache.Cache[meta.ShardID, struct{}] // The shards for which confirmedStart has timed out lately.
+	queued         *ttlcache.Cache[meta.ShardID, struct{}] // The first shards of streams that lately had a queue.
 	inherited      *ttlcache.Cache[meta.ShardID, struct{}] // The last shard of each growth whose shards have their fence.
 }
 
@@ -55,6 +56,7 @@ func New(core *api.Core, o Options) Service {
 		core: core, broker: core.Broker, catalog: core.Catalog,
 		transactions: o.Transactions, feeds: o.Feeds, presigner: o.Presigner, codec: api.NewBatchCodec(core.Memory),
 		secretSegments: ttlcache.New[string, bool](time.Hour, 10_000),
+		queued:         ttlcache.New[meta.ShardID, struct{}](10*time.Second, 10_000),
 		leaderless:     ttlcache.New[meta.ShardID, struct{}](5*time.Second, 10_000),
 		inherited:      ttlcache.New[meta.ShardID, struct{}](time.Hour, 10_000),
 	}}

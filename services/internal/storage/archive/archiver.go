@@ -33,6 +33,7 @@ type Archiver struct {
 	losses     Losses
 	future     sync.Map // *Tracker to futureStamps; few shards have any, so they are not in the tracker
 	oldestRuns sync.Map // *Tracker to runCreateTime, for the shards under Kafka's rules
+	noted      sync.Map // *Tracker to the [catalog.Hold] that its leadership has last written, which is zero for none
 
 	wake      chan struct{}                 // wakes the scheduler
 	claimedAt atomic.Int64                  // wall time of the last successful check of the claim, in ns; 0 if none

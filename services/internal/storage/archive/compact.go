@@ -111,7 +111,7 @@ func (t *Tracker) planCompaction(ctx context.Context, now meta.Micros) (*tiering
 			Lag: st.Config.CompactionLag, DeleteRetention: st.Config.DeleteRetention + reader.ViewTTL,
 			SegmentBytes: st.Config.SegmentBytes, Retention: retentionOf(st.Config),
 			KeepLast: st.Config.ConfiguredByKafka() && !st.Config.Table, Window: st.Config.CompactionWindow(),
-			DropKeyless: st.Config.KafkaRules,
+			DropKeyless: st.Config.KafkaRules, Held: new(t.shard.Held().From),
 		},
 	}
 	if ratio, err := strconv.ParseFloat(st.Config.Properties.Map()["min.cleanable.dirty.ratio"], 64); err == nil {
@@ -255,6 +255,9 @@ func (t *Tracker) runCompaction(ctx context.Context, keyBytes int, decoding chan
 	now, suspended := t.a.opts.Clock.VerifiedTime()
 	if suspended != nil {
 		return nil
+	}
+	if err := t.shard.CompleteHolders(ctx); err != nil {
+		return fmt.Errorf("finding the queues and feeds that need the records: %w", err)
 	}
 	m, job, err := t.planCompaction(ctx, now)
 	if job == nil || job.Plan.Due == 0 || job.Plan.Due > now {

@@ -204,6 +204,10 @@ func (h *fakeHost) ReadStream(context.Context, meta.StreamName) (catalog.StreamR
 
 func (*fakeShard) NextKeyExpiry(context.Context) (meta.Micros, error) { return 0, nil }
 
+func (*fakeShard) Held() Held { return Held{From: meta.MaxOffset} }
+
+func (*fakeShard) CompleteHolders(context.Context) error { return nil }
+
 func (*fakeShard) FinishingFeeds() bool { return false }
 
 func (*fakeShard) FeedBacklog(context.Context) ([]catalog.FeedBacklog, error) { return nil, nil }

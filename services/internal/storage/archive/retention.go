@@ -8,14 +8,13 @@ import (
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/services/internal/cluster/clock"
-	"github.com/varve-io/varve/services/internal/replica"
 	"github.com/varve-io/varve/tiering"
 )
 
 // Retention removes whole segments and slices, oldest first:
 //
 //	a new manifest, a new leader, or the timer of the oldest segment
-//	  -> find the segments beyond the stream's retention -> append a trim
+//	  -> find the segments beyond the stream's retention -> append a trim, as far as nothing holds them (hold.go)
 //	  -> the next manifest omits them -> they are deleted once no reader needs them
 //
 // A hibernating shard has its timer in the catalog, and is woken when that runs out.
@@ -30,16 +29,6 @@ const (
 	AtOnce meta.Micros = 1
 )
 
-// Hold keeps retention by age from removing the records from an offset on, until a time.
-type Hold struct {
-	From  meta.Offset
-	Until meta.Micros
-}
-
-func (h Hold) keeps(offset meta.Offset, now meta.Micros) bool {
-	return offset >= h.From && now < h.Until
-}
-
 func retentionOf(c catalog.StreamConfig) tiering.Retention {
 	return tiering.Retention{Age: c.RetentionAge, Bytes: uint64(c.RetentionBytes), Records: uint64(c.RetentionRecords)}
 }
@@ -52,7 +41,7 @@ func sameLimits(a, b catalog.StreamConfig) bool {
 func retains(c catalog.StreamConfig) bool { return retentionOf(c) != tiering.Retention{} }
 
 // RemovesRecords reports whether a stream's shards have work that becomes due with time alone.
-func RemovesRecords(c catalog.StreamConfig) bool { return retains(c) || c.Compact }
+func RemovesRecords(c catalog.StreamConfig) bool { return retains(c) || rewrites(c) }
 
 // ExpireAll makes every shard that has a retention timer due now.
 func (a *Archiver) ExpireAll() { a.expireUntil(a.clock.now() + moment(maxExpiryWait)) }
@@ -114,6 +103,7 @@ func (r *round) applyRetention(ctx context.Context) {
 
 // trimExpired trims the records beyond the stream's retention and sets the next timer.
 func (r *round) trimExpired(ctx context.Context) error {
+	r.hold = Held{}
 	r.t.setFlags(flagExpire, false) // Settings that change after this set the flag again.
 	st := r.shard.Status()
 	if !retains(st.Config) {
@@ -143,24 +133,23 @@ func (r *round) trimExpired(ctx context.Context) error {
 		}
 		to = max(to, r.t.expiredByObservation(m.NextOffset, last, keep.Age, now))
 	}
-	if to > 0 && st.Hold.keeps(to-1, now) {
-		keep := tiering.Retention{Bytes: keep.Bytes, Records: keep.Records}
-		if to, err = r.retained(ctx, m, &st.Config, keep, start, now); err != nil {
-			return err
-		}
-		to = max(to, st.Hold.From)
-	}
+	before := start
 	if to > start {
 		if r.suspended(ctx) || !r.confirmSettings(ctx) || !sameLimits(r.shard.Status().Config, st.Config) {
 			return nil // Each has arranged another round.
 		}
-		// A trim of slices alone waits for the shard's next pack. Each would cost an upload otherwise.
-		trim := &replica.Propose{Kind: replica.ProposeTrim, Start: to, Passive: r.shared && !trimsSegment(m, to)}
-		if _, err := r.shard.Propose(ctx, trim, trimBytes); err != nil {
+		if start, err = r.trimUnheld(ctx, m, start, to); err != nil {
 			return err
 		}
 	}
-	next, err := r.nextExpiry(ctx, m, max(to, start))
+	if suspended == nil || st.Config.RetentionAge == 0 {
+		r.noteHold(ctx, st.Config, start > before)
+	}
+	if r.isHeld() {
+		r.t.expireAfter(holdRecheck)
+		return nil
+	}
+	next, err := r.nextExpiry(ctx, m, start)
 	if err == nil && next > 0 && keep.Age > 0 {
 		wait := min(next-now, meta.Micros(keep.Age.Microseconds())+1)
 		r.t.expireAfter(max(time.Duration(wait)*time.Microsecond, time.Second))
@@ -170,20 +159,18 @@ func (r *round) trimExpired(ctx context.Context) error {
 
 // nextExpiry returns when the oldest segment or slice with records from an offset on expires, or 0 for never.
 func (r *round) nextExpiry(ctx context.Context, m *tiering.Manifest, from meta.Offset) (meta.Micros, error) {
+	if r.isHeld() {
+		return r.heldWakeTime(), nil
+	}
 	st, now := r.shard.Status(), meta.MicrosOf(r.a.opts.Now())
-	age := st.Config.RetentionAge
-	if age == 0 {
+	if st.Config.RetentionAge == 0 {
 		return 0, nil
 	}
 	for ref, err := range r.a.opts.Store.Runs(ctx, m, from) {
 		if err != nil {
 			return 0, err
 		}
-		expiry, err := r.expiryOf(ctx, m, &st.Config, &ref, now)
-		if st.Hold.keeps(ref.NextOffset-1, now) { // The hold may move on before it ends.
-			expiry = max(expiry, min(st.Hold.Until, now+meta.Micros(min(age, maxExpiryWait).Microseconds())))
-		}
-		return expiry, err
+		return r.expiryOf(ctx, m, &st.Config, &ref, now)
 	}
 	return 0, nil
 }

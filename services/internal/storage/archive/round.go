@@ -27,6 +27,7 @@ type round struct {
 	skipTail   bool // the tail is empty, or it is not due and waits for the pack of the others
 	closeFirst bool // the tail of a shard that hibernates goes into one slice with the closing entry
 	delayed    bool // records wait to be removed, because the settings could not be confirmed
+	hold       Held // zero unless retention has left expired records to a queue or a feed
 
 	sliceState
 }

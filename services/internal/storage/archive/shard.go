@@ -37,6 +37,11 @@ type Shard interface {
 	// Resign ends the replica's leadership.
 	Resign(reason error)
 
+	// Held returns the first record that a queue or a feed needs, as far as the shard knows them. It does no I/O.
+	Held() Held
+	// CompleteHolders makes the shard know all its queues and feeds. It precedes every removal of records.
+	CompleteHolders(ctx context.Context) error
+
 	// Idle reports whether no client has used the shard since the previous call, no reader
 	// waits for it, and no other broker leads it.
 	Idle() bool
@@ -63,7 +68,6 @@ type Status struct {
 	Readers int               // how many wait for new records
 
 	Config catalog.StreamConfig // the settings in effect
-	Hold   Hold
 
 	ConfirmedMark meta.LSN    // the mark whose manifest the log relies on, or 0
 	ConfirmedNext meta.Offset // the offset at which that manifest ends

@@ -123,6 +123,7 @@ func (t *Tracker) RoleChanged(st *replica.Status) {
 	if t.set(flagServing, st.Serving && !t.has(flagEnded)); !st.Serving {
 		t.stopCompactionLocked()
 		t.set(flagEarly, false)
+		t.a.noted.Delete(t)
 		t.dischargeLocked()
 	}
 }
@@ -134,6 +135,7 @@ func (t *Tracker) Configured(before, now catalog.StreamConfig) {
 	t.read = t.a.clock.now()
 	t.set(flagRetains, RemovesRecords(now))
 	if !now.SameRetention(before) && t.has(flagServing) {
+		t.a.noted.Delete(t) // Status removes the notes of another retention.
 		t.expireLocked()
 	}
 }
@@ -147,6 +149,7 @@ func (t *Tracker) End() {
 	t.set(flagServing, false)
 	t.a.future.Delete(t)
 	t.a.oldestRuns.Delete(t)
+	t.a.noted.Delete(t)
 	t.dischargeLocked()
 	if t.round != nil && t.round.cancel != nil {
 		t.round.cancel()

@@ -24,7 +24,13 @@ type Policy struct {
 	Window time.Duration
 	// DirtyRatio, unless it is nil, is a share of new bytes that makes a job due.
 	DirtyRatio *float64
+	// Held, unless it is nil, is the offset from which on a queue or a feed needs the records. They are not compacted,
+	// unless the Window asks for it: that is a promise to erase them.
+	Held *meta.Offset
 }
+
+// holds reports whether some of the records below an offset are needed.
+func (p *Policy) holds(next meta.Offset) bool { return p.Held != nil && next > *p.Held }
 
 // Plan is what compaction has to do for a shard at one instant.
 type Plan struct {
@@ -75,6 +81,13 @@ func NewPlan(m *tiering.Manifest, segments []meta.SegmentRef, policy Policy, now
 		if s.NextOffset <= old {
 			ripe = min(ripe, now)
 		}
+		windowDue := max(ripe, s.FirstTime+meta.Micros((policy.Lag+policy.Window/2).Microseconds()))
+		if policy.holds(s.NextOffset) && policy.Window == 0 {
+			break
+		}
+		if policy.holds(s.NextOffset) && s.NextOffset > old {
+			ripe = windowDue
+		}
 		if ripe <= now {
 			p.End = s.NextOffset
 		}
@@ -84,7 +97,7 @@ func NewPlan(m *tiering.Manifest, segments []meta.SegmentRef, policy Policy, now
 		if policy.Window > 0 && s.NextOffset <= old {
 			dueAt(ripe)
 		} else if policy.Window > 0 {
-			dueAt(max(ripe, s.FirstTime+meta.Micros((policy.Lag+policy.Window/2).Microseconds())))
+			dueAt(windowDue)
 		}
 		dirty += s.Size
 		overRatio := policy.DirtyRatio != nil && float64(dirty) >= *policy.DirtyRatio*float64(clean+dirty)
@@ -96,6 +109,9 @@ func NewPlan(m *tiering.Manifest, segments []meta.SegmentRef, policy Policy, now
 	}
 	p.Goal = max(p.Goal, p.End)
 	for _, d := range state.Deletes {
+		if policy.holds(d.Below) { // A null value is a job too, and has nothing left to erase.
+			break
+		}
 		at := d.Since + meta.Micros(policy.DeleteRetention.Microseconds()) + 1
 		if dueAt(at); at > now {
 			break

@@ -1,7 +1,7 @@
 // Package expiry deletes the streams whose TTL or time of expiry has passed.
 //
 // The catalog has one deadline for each such stream, and an index of them by time. Nothing here
-// involves a shard, so a stream expires while it hibernates.
+// wakes a shard, so a stream expires while it hibernates.
 //
 //   - A request calls [Service.Use] or [Service.Check]. Either deletes a stream that is past its
 //     deadline, so no request sees an expired stream.
@@ -17,6 +17,7 @@
 //     it or learns of it.
 //   - An append is accepted only while the recorded deadline is at least the TTL ahead; see
 //     [Service.CheckAppend]. A read is served also if its use cannot be recorded.
+//   - A stream is deleted only if [Options.Holder] has answered, after the deadline, that no queue or feed needs it.
 //   - A stream is deleted only by a verified clock. A TTL must have ended by the slowest broker's clock too.
 //   - After a broker has seen an outage of the catalog or a step of its clock, it ends no TTL until
 //     the brokers have had time to record their uses.

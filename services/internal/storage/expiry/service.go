@@ -43,6 +43,8 @@ type Options struct {
 	Logger  *slog.Logger
 	// Deleted completes the delete of an expired stream after the catalog has recorded it. Awaited says that a client waits.
 	Deleted func(ctx context.Context, gone catalog.Deleted, awaited bool)
+	// Holder returns a queue or a feed that needs a stream whose deadline has passed, or the zero value.
+	Holder func(context.Context, *catalog.StreamRow) (catalog.Holder, error)
 	// Rank returns this broker's position among the running brokers, from 0.
 	Rank func() int
 	// Purging returns how many deleted streams wait for their objects to be removed.
@@ -67,7 +69,7 @@ type incarnation struct {
 
 func keyOf(row *catalog.StreamRow) incarnation { return incarnation{row.Name, row.Incarnation} }
 
-// knowledge is what this broker knows about a stream with a TTL.
+// knowledge is what this broker knows about a stream with a TTL, or about one that is past its time of expiry.
 type knowledge struct {
 	deadline meta.Micros // The catalog has this one or a later one.
 	retryAt  time.Time   // After a failure, requests do not ask the catalog before this time.
@@ -109,8 +111,12 @@ func (s *Service) Due(row *catalog.StreamRow) bool { return row.Config.Expires()
 
 func (s *Service) due(row *catalog.StreamRow, use bool) bool {
 	now, ttl := s.opts.Clock.AppendTime(nil), row.Config.TTL
+	if ttl == 0 && now < row.Config.ExpiresAt {
+		return false
+	}
 	if ttl == 0 {
-		return now >= row.Config.ExpiresAt
+		k, _ := s.known.Get(keyOf(row))
+		return k.deadline <= now && !time.Now().Before(k.retryAt)
 	}
 	get := s.known.Get
 	if use {
@@ -142,8 +148,8 @@ func (s *Service) CheckAppend(row *catalog.StreamRow) error {
 	return meta.Errorf(meta.ErrUnavailable, "the TTL of stream %s cannot be renewed, because this broker does not reach the catalog: try again", row.Name)
 }
 
-// Check deletes a stream if it has expired. Its only error is a meta.ErrDeleted. While the catalog
-// fails, a stream with a TTL counts as alive.
+// Check deletes a stream if it has expired. The error is then a meta.ErrDeleted. While the catalog fails, a
+// stream with a TTL counts as alive, and one that is past its time of expiry is a meta.ErrUnavailable.
 func (s *Service) Check(ctx context.Context, row *catalog.StreamRow) error {
 	return s.admit(ctx, row, false)
 }
@@ -155,7 +161,7 @@ func (s *Service) admit(ctx context.Context, row *catalog.StreamRow, use bool) e
 	// A client that hangs up must not make the catalog look unavailable to others.
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), catalogTimeout)
 	defer cancel()
-	if err := s.settle(ctx, row, use, true); errors.Is(err, meta.ErrDeleted) {
+	if err := s.settle(ctx, row, use, true); errors.Is(err, meta.ErrDeleted) || errors.Is(err, errUndecided) {
 		return err
 	} else if err != nil {
 		s.opts.Logger.Debug("reading or renewing the deadline of a stream failed", "stream", row.Name.String(), "error", err)
@@ -170,10 +176,9 @@ func (s *Service) settle(ctx context.Context, row *catalog.StreamRow, use, await
 	if row.Config.TTL != 0 {
 		needed := func() bool { return s.missed.has(keyOf(row)) || s.due(row, use) }
 		s.turns.do(ctx, keyOf(row), needed, func() { gone, err = s.settleTTL(ctx, row, use) })
-	} else if now, doubt := s.opts.Clock.VerifiedTime(); doubt == nil && now >= row.Config.ExpiresAt {
-		if gone, err = s.expire(ctx, row, now); err != nil {
-			return errExpired(row) // Nothing can postpone this deadline. Run repeats a failed delete.
-		}
+	} else {
+		needed := func() bool { return s.due(row, use) }
+		s.turns.do(ctx, keyOf(row), needed, func() { gone, err = s.settleTime(ctx, row) })
 	}
 	if gone == nil {
 		return err
@@ -221,14 +226,19 @@ func (s *Service) renewOrExpire(ctx context.Context, row *catalog.StreamRow, use
 	verified, doubt := s.hold.verifiedTime(s.opts.Clock)
 	verified -= micros(s.opts.Clock.Lead()) // The deadline may be from the broker with the slowest clock.
 	if doubt == nil && deadline != 0 && !missed && verified >= deadline {
-		if left := s.hold.left(life); left == 0 {
+		if left := s.hold.left(life); left > 0 {
+			if !use {
+				life = left // The other brokers may not know of the hold.
+			}
+		} else if r := s.findReprieve(ctx, row, life); r == nil {
 			gone, err := s.expire(ctx, row, verified)
 			if !errors.Is(err, meta.ErrConflict) {
 				return 0, gone, err
 			}
 			// Another broker has just renewed the stream, or an undelete is filling it.
 		} else if !use {
-			life = left // The other brokers may not know of the hold.
+			deadline, err = s.grant(ctx, row, r)
+			return deadline, nil, err
 		}
 		renew = true
 	}

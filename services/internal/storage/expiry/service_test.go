@@ -93,6 +93,7 @@ func (w *world) broker(rank int) *Service {
 	return New(Options{
 		Catalog: w.catalog, Clock: w, Logger: slog.New(slog.DiscardHandler),
 		Deleted: func(context.Context, catalog.Deleted, bool) { w.deleted.Add(1) }, Rank: func() int { return rank },
+		Holder:  func(context.Context, *catalog.StreamRow) (catalog.Holder, error) { return catalog.Holder{}, nil },
 		Purging: func() int { return int(w.purging.Load()) },
 	})
 }

@@ -54,22 +54,14 @@ func TestCopyIsDueWhenItsOriginalIs(t *testing.T) {
 	})
 }
 
-func TestDelayMustNotOutlastAFeedWithAQueue(t *testing.T) {
-	const day = 24 * time.Hour
+func TestDelayMayOutlastTheRetentionOfAFeed(t *testing.T) {
 	withFeed(t, func(t *testing.T, w *feedWorld) {
+		w.setRetention(5 * time.Minute)
 		w.Create("n/chat/a", 1)
-		w.Create("n/other", 1)
-		w.Must(errorOf(w.appendWith("n/chat/a", sdk.Delay(14*day)))) // The feed has no queue.
-		w.queue(feedStream)
-		w.Advance(10 * time.Second)
-		w.Must(errorOf(w.appendWith("n/chat/a", sdk.Delay(6*day))))
-		w.Must(errorOf(w.appendWith("n/other", sdk.Delay(14*day))))
-		if _, err := w.appendWith("n/chat/a", sdk.Delay(14*day)); err == nil || !strings.Contains(err.Error(), "retention of feed n/all") {
-			t.Fatalf("the append's error is %v, want one that names the feed's retention", err)
-		}
-		settings := &varvev1.StreamSettings{RetentionAge: durationpb.New(15 * day)}
-		w.Must(errorOf(w.Any().Client.Catalog.UpdateStream(w.Context(), &varvev1.UpdateStreamRequest{Stream: feedStream, Settings: settings})))
-		w.Eventually("the delay is accepted", func() bool { return errorOf(w.appendWith("n/chat/a", sdk.Delay(14*day))) == nil })
+		q := w.queue(feedStream)
+		w.Must(errorOf(w.appendWith("n/chat/a", sdk.Delay(15*time.Minute))))
+		w.Advance(16 * time.Minute)
+		w.drain(q, "job")
 	})
 }
 
@@ -201,11 +193,7 @@ func TestRetentionKeepsADelayedCopyThatIsOlderThanTheQueue(t *testing.T) {
 		w.Create("n/chat/a", 1)
 		w.remind("n/chat/a", "remind", 40*time.Minute)
 		w.wantCopies("remind")
-		q, appended := w.queue(feedStream), time.Now()
-		d, err := w.Any().SDK().PurgeStream(w.Context(), w.source("b", "private").Stream.String(), 0)
-		if w.Must(err); d.CopiesGoneTime.Before(appended.Add(2 * time.Hour)) {
-			t.Errorf("the copies are said to be gone by %v, which ignores the hold", d.CopiesGoneTime)
-		}
+		q := w.queue(feedStream)
 		w.Advance(30 * time.Minute)
 		w.drain(q)
 		w.Advance(11 * time.Minute)

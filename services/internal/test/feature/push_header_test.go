@@ -102,12 +102,13 @@ func TestPushSendsItsOwnHeadersAndNeverShowsThem(t *testing.T) {
 	})
 }
 
-func TestPushWarnsThatItsStreamExpires(t *testing.T) {
+func TestPushWarnsIfItLetsItsStreamExpire(t *testing.T) {
 	withPush(t, 1, func(t *testing.T, w *pushWorld) {
 		w.ok(errorOf(w.client.UpdateNamespace(w.ctx, "n", &sdk.NamespaceSettings{DefaultTtl: durationpb.New(time.Hour)}, 0)))
 		w.Create("n/session", 1)
 		for stream, want := range map[string]int{jobsStream: 0, "n/session": 1} {
 			q := w.client.Queue(stream, "workers")
+			w.ok(errorOf(q.Configure(w.ctx, sdk.QueueSettings{ExpireJobs: true})))
 			configured, err := q.ConfigurePush(w.ctx, sdk.PushOptions{URL: "http://" + receiverAddress})
 			w.ok(err)
 			described, err := q.DescribePush(w.ctx)

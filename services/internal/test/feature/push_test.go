@@ -383,7 +383,8 @@ func TestPushRenewsTheTTLUntilItsJobsAreDone(t *testing.T) {
 		w.called("late", 1)
 		w.answer(nil)
 		w.called("late", 2)
-		w.Eventually("the stream expires", func() bool { return len(w.internalStreams()) == 0 })
+		w.ok(errorOf(w.Configure(w.ctx, sdk.QueueSettings{ExpireJobs: true}))) // The push would keep the stream.
+		w.Within(2*time.Minute, "the stream expires", func() bool { return len(w.internalStreams()) == 0 })
 	})
 }
 

@@ -45,7 +45,7 @@ func TestFeedMutationsAreCaught(t *testing.T) {
 
 // Rows: F2, F3, F4
 func TestStalledFeedAccountsForEveryRecord(t *testing.T) {
-	for _, event := range []string{"quota", "compaction", "expiry"} {
+	for _, event := range []string{"quota", "compaction", "expiry", "retention"} {
 		t.Run(event, func(t *testing.T) { mustPass(t, directed(func(r *run) { r.stallFeedDuring(event) })) })
 	}
 }

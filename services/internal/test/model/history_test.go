@@ -44,7 +44,7 @@ func features() [][]operation {
 		{{12, (*run).writeKey}, {6, (*run).appendToTable}, {2, (*run).compactByKey}},
 		{
 			{4, (*run).idle}, {4, (*run).hibernate}, {2, (*run).applyRetention}, {2, (*run).expireStream}, {1, (*run).retainBytes},
-			{1, (*run).evictProducers},
+			{1, (*run).evictProducers}, {2, (*run).holdJobs},
 		},
 		{{4, (*run).hurtBroker}, {2, (*run).outage}, {1, (*run).restartAll}, {1, (*run).produceThroughFault}, {2, (*run).sleepThroughFold}},
 		{{4, (*run).impairBroker}},

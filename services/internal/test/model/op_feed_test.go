@@ -129,7 +129,7 @@ const stalledPrefix = "stalled/feed-"
 
 func (r *run) stallFeed() {
 	if !r.realTime && r.quickJobs {
-		r.stallFeedDuring(oneOf(r, "restart", "hibernation", "restore", "quota", "trim", "compaction", "delete", "expiry"))
+		r.stallFeedDuring(oneOf(r, "restart", "hibernation", "restore", "quota", "trim", "compaction", "delete", "expiry", "retention"))
 	}
 }
 
@@ -149,7 +149,7 @@ func (r *run) stallFeedDuring(event string) {
 	const writes = 4
 	for i := range writes {
 		w := r.newWrite(0, viaConnect, 1)
-		w.key, w.archive = []byte("k1"), s.table
+		w.key, w.archive = []byte("k1"), s.table || event == "retention"
 		r.apply(s, w)
 		if i == 0 {
 			r.checkFeed(f)
@@ -196,7 +196,9 @@ func (r *run) meetBacklog(event string, s, f *stream) (overtaken bool) {
 	case "delete":
 		r.delete(s, viaConnect)
 	case "expiry":
-		r.awaitExpiry(s)
+		r.outlastTTL(s, f)
+	case "retention":
+		r.outlastRetention(s, 1)
 	}
-	return s.table || s.fate.deleted || s.shards[0].start > 0
+	return event == "trim" || event == "delete"
 }

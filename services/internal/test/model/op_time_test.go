@@ -90,7 +90,7 @@ func (r *run) applyRetention() {
 	// A limit on records need not remove any, because it removes only whole objects.
 	if byAge {
 		for _, s := range affected {
-			r.awaitEmpty(s)
+			r.awaitRetention(s)
 		}
 	}
 	if inherited {
@@ -105,6 +105,7 @@ func (r *run) applyRetention() {
 			if start > sh.start && start+limit.retentionRecords > sh.tail() {
 				fail("retention has moved the start of shard %d of %s to %d of %d", number, s.name, start, sh.tail())
 			}
+			r.checkJobsKept(s, number, start)
 			if r.realTime && sh.tail() > limit.retentionRecords { // A broker that stalls may still trim this far.
 				start = sh.tail() - limit.retentionRecords
 				call[v1.TrimResponse](r, &v1.TrimRequest{Stream: s.name, Shard: uint32(number), Before: start})
