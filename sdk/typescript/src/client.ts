@@ -64,6 +64,7 @@ export class Client {
   /**
    * Deletes all streams whose names begin with a prefix. After an error, repeat the call to delete the rest.
    * The prefix has a namespace and at least one more character, such as "app/users/ada/". "default/" is not implied.
+   * It ends in "/", or in a "*" that stands for any characters.
    */
   async deleteStreams(prefix: string, options: DeleteStreamsOptions = {}): Promise<DeleteResult> {
     this.transport.checkOptions("deleteStreams", options, known.deleteStreams);

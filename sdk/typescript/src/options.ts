@@ -23,6 +23,8 @@ export const known = {
   read: [...call, "cursor", "offset", "last", "start", "follow", "shard", "limit"],
   page: [...call, "shard", "before", "limit"],
   shard: [...call, "shard"],
+  trim: [...call, "shard", "confirm"],
+  update: [...call, "confirm"],
   fence: [...call, "shard", "strict"],
   close: [...call, "fenceToken"],
   group: ["start", "autoCommit", "skipTrimmed", "sessionTimeoutMs", "signal"],

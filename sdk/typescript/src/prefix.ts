@@ -57,6 +57,7 @@ export async function deleteStreams(transport: Transport, prefix: string, option
 }
 
 function merge(pages: DeleteStreamsResponse[]): DeleteResult {
+  const undeletedCopies = [...new Set(pages.flatMap((page) => page.undeletedCopies))].sort();
   return withJson({
     streams: pages.flatMap((page) => page.streams).map(({ name, incarnation, deletedBefore }) => ({ name, incarnation, deletedBefore })),
     feeds: [...new Set(pages.flatMap((page) => page.feeds))].sort(),
@@ -64,6 +65,7 @@ function merge(pages: DeleteStreamsResponse[]): DeleteResult {
     oldVersionsKept: pages.some((page) => page.oldVersionsKept),
     copiesGoneTime: copiesGoneTime(pages),
     deadLettersPending: pages.some((page) => page.deadLettersPending),
+    ...(undeletedCopies.length > 0 && { undeletedCopies }),
   });
 }
 

@@ -1,6 +1,6 @@
 import { timestampDate } from "@bufbuild/protobuf/wkt";
 import { Batch, prepare } from "./batch.js";
-import { hasCode, VarveError } from "./errors.js";
+import { hasCode, ignoring, VarveError } from "./errors.js";
 import { type FeedInfo, feedInfo } from "./feed.js";
 import { CatalogService, type Stream as StreamInfo } from "./gen/varve/v1/catalog_pb.js";
 import { ClosingService } from "./gen/varve/v1/closing_pb.js";
@@ -52,7 +52,7 @@ export interface FeedOptions extends CallOptions, Settings {
 export interface PurgeResult {
   /** The feeds that may hold copies. Their queues no longer deliver those, but readers still get them. */
   feeds: string[];
-  /** The bucket has the deletion, so a restore keeps it. Otherwise the server goes on trying. */
+  /** The bucket has the deletion, so a restore keeps it. Only a server of release 0.5.0 or earlier succeeds without that. */
   safe: boolean;
   /** The bucket has versioning, and keeps deleted objects until they are removed there. */
   oldVersionsKept: boolean;
@@ -60,9 +60,14 @@ export interface PurgeResult {
   copiesGoneTime?: Date;
   /** The dead letters of the copies can no longer be read, but the server is still erasing them. */
   deadLettersPending?: boolean;
+  /** The streams that an undelete has made of the purged one under other names, if any. They keep their records until they are purged. */
+  undeletedCopies?: string[];
 }
 
 type ShardOptions = CallOptions & { shard?: number };
+
+/** Without `confirm`, a call that would lose data fails with "confirmation_required", and says what would be lost. */
+type Confirmable = { confirm?: boolean };
 
 function encodeSettings(s: Settings) {
   return { ...s, retentionAge: toDuration(s.retentionAgeMs), segmentAge: toDuration(s.segmentAgeMs), maxCompactionLag: toDuration(s.maxCompactionLagMs) };
@@ -145,16 +150,33 @@ export class Stream {
     return (await this.transport.call(StreamService.method.checkTail, { stream: this.name, shard: options.shard }, "reads", options)).tail;
   }
 
-  /** Refuses appends with another token, or with `strict` also without one. Returns the shard's tail. */
+  /**
+   * Refuses appends with another token, or with `strict` also without one.
+   * It fences all shards unless `shard` is given, and returns the tail of that shard or else of shard 0.
+   */
   async fence(token: string, options: ShardOptions & { strict?: boolean } = {}): Promise<bigint> {
     this.transport.checkOptions("fence", options, known.fence);
-    const request = { stream: this.name, token, shard: options.shard, strict: options.strict };
-    return (await this.transport.call(StreamService.method.fence, request, "once", options)).tail;
+    const allShards = options.shard === undefined;
+    const request = { stream: this.name, token, shard: options.shard, allShards, strict: options.strict };
+    const { tail, fencedShards } = await this.transport.call(StreamService.method.fence, request, "once", options);
+    if (allShards && !fencedShards && (await describe(this.transport, this.name, options)).shards > 1) {
+      throw new VarveError("unspecified", "the server has fenced only shard 0: upgrade it, or fence each shard", { mayHaveApplied: true });
+    }
+    return tail;
   }
 
-  async trim(before: bigint, options: ShardOptions = {}): Promise<void> {
-    this.transport.checkOptions("trim", options, known.shard);
-    await this.transport.call(StreamService.method.trim, { ...await this.#exact(options), shard: options.shard, before }, "idempotent", options);
+  /**
+   * Deletes the records below an offset. It needs `shard` if the stream has several.
+   * Unfinished jobs, and records that a feed has not copied, need `confirm`.
+   */
+  async trim(before: bigint, options: ShardOptions & Confirmable = {}): Promise<void> {
+    this.transport.checkOptions("trim", options, known.trim);
+    const { shard, confirm } = options;
+    const { incarnation, shards } = await describe(this.transport, this.name, options);
+    if (shard === undefined && shards > 1) {
+      throw new VarveError("invalid_argument", `${this.name} has ${shards} shards, each with its own offsets: choose one with shard`);
+    }
+    await this.transport.call(StreamService.method.trim, { stream: this.name, incarnation, shard, before, confirm }, "idempotent", options);
   }
 
   async create(options: CreateOptions & Settings = {}): Promise<StreamInfo> {
@@ -208,10 +230,12 @@ export class Stream {
     return describe(this.transport, this.name, options);
   }
 
-  async update(settings: Settings, options?: CallOptions): Promise<void> {
+  /** Changes settings. They need `confirm` if they would delete records now. */
+  async update(settings: Settings, options?: CallOptions & Confirmable): Promise<void> {
     this.transport.checkOptions("update", settings, known.settings);
-    this.transport.checkOptions("update", options, known.call);
-    const { stream } = await this.transport.call(CatalogService.method.updateStream, { stream: this.name, settings: encodeSettings(settings) }, "once", options);
+    this.transport.checkOptions("update", options, known.update);
+    const request = { stream: this.name, settings: encodeSettings(settings), confirm: options?.confirm };
+    const { stream } = await this.transport.call(CatalogService.method.updateStream, request, "once", options);
     checkApplied(settings, stream);
   }
 
@@ -228,9 +252,12 @@ export class Stream {
     await this.transport.call(ClosingService.method.closeStream, { ...await this.#exact(options), fenceToken: options.fenceToken }, "idempotent", options);
   }
 
+  /** Deletes the stream at once. The call and its repetitions fail until the bucket has recorded that. */
   async delete(options?: CallOptions): Promise<void> {
     this.transport.checkOptions("delete", options, known.call);
-    await this.transport.call(CatalogService.method.deleteStream, await this.#exact(options), "idempotent", options).catch((error: VarveError) => {
+    // If the stream is gone, only the delete itself tells whether the bucket has an earlier one.
+    const exact = await this.#exact(options).catch(ignoring("not_found", "stream_deleted"));
+    await this.transport.call(CatalogService.method.deleteStream, exact ?? { stream: this.name }, exact ? "idempotent" : "once", options).catch((error: VarveError) => {
       if (!error.mayHaveApplied || !hasCode(error, "not_found", "stream_deleted")) throw error;
     });
     this.transport.forget(this.name);
@@ -244,8 +271,11 @@ export class Stream {
     this.transport.checkOptions("purge", options, known.call);
     const response = await this.transport.call(CatalogService.method.deleteStream, { stream: this.name, whole: true }, "once", options);
     this.transport.forget(this.name);
-    const { feeds, safe, oldVersionsKept, copiesGoneTime, deadLettersPending } = response;
-    return { feeds, safe, oldVersionsKept, copiesGoneTime: copiesGoneTime && timestampDate(copiesGoneTime), deadLettersPending };
+    const { feeds, safe, oldVersionsKept, copiesGoneTime, deadLettersPending, undeletedCopies } = response;
+    return {
+      feeds, safe, oldVersionsKept, copiesGoneTime: copiesGoneTime && timestampDate(copiesGoneTime), deadLettersPending,
+      ...(undeletedCopies.length > 0 && { undeletedCopies }),
+    };
   }
 
   /** Keeps the retry of a change from reaching a later stream of the same name. */

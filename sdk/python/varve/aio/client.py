@@ -99,6 +99,7 @@ class Client:
         """Deletes all streams whose names begin with a prefix. After an error, repeat the call to delete the rest.
 
         prefix: a namespace and at least one more character, such as "app/users/ada/". "default/" is not implied.
+            It ends in "/", or in a "*" that stands for any characters.
         purge: purges the streams as `Stream.purge` does, and also the names that are deleted already.
         dry_run: only returns what the call would delete.
         """
