@@ -41,7 +41,7 @@ func startQueueLoad(ctx context.Context, l *Load, scenario string) (finish func(
 	q := &queueLoad{stream: namespace + "/" + scenario + "/queue", admin: l.client()}
 	_, err := q.admin.CreateStream(ctx, q.stream, sdk.CreateOptions{Shards: queueShards})
 	if err == nil {
-		_, err = q.through(q.admin).Configure(ctx, sdk.QueueSettings{Lease: queueLease, MaxAttempts: queueAttempts})
+		_, err = q.through(q.admin).Configure(ctx, sdk.QueueSettings{Lease: queueLease, MaxAttempts: queueAttempts, OutageGrace: -1})
 	}
 	if err != nil {
 		return func(context.Context) error { return err }

@@ -1,7 +1,9 @@
 """The unfinished jobs of a queue, and its filter."""
 
 import asyncio
+import json
 import threading
+import urllib.request
 from collections.abc import Callable
 from typing import Any
 
@@ -111,6 +113,29 @@ def test_a_filter_is_set_and_removed(client: varve.Client, name: str, stream: va
     stream.append("bot", headers={"role": "bot"})
     work_until(queue, lambda job: handled.append(job.text), lambda: queue.info().backlog == 0)
     assert handled == ["user", "bot"]
+
+
+def test_ensure_never_changes_a_queue(client: varve.Client, name: str, stream: varve.Stream) -> None:
+    queue = client.queue(name, "w")
+    queue.ensure(filter="role=user")
+    queue.ensure(filter="role=user", outage_grace=900)
+    with pytest.raises(varve.AlreadyExists, match="varve queue configure"):
+        queue.ensure(filter="role=bot")
+    assert queue.info().filter == "role=user"
+
+
+def test_a_worker_ends_when_its_queue_is_deleted(client: varve.Client, name: str, stream: varve.Stream, address: str) -> None:
+    def delete_queue(job: varve.Job) -> None:
+        handled.append(job.text)
+        body = json.dumps({"stream": name, "group": "w"}).encode()
+        url = f"http://{address.removeprefix('http://')}/varve.v1.QueueService/DeleteQueue"
+        urllib.request.urlopen(urllib.request.Request(url, body, {"Content-Type": "application/json"})).close()
+
+    handled: list[str] = []
+    stream.append("job")
+    with pytest.raises(varve.NotFound):
+        client.queue(name, "w").work(delete_queue)
+    assert handled == ["job"]
 
 
 def test_an_ignored_filter_is_an_error(

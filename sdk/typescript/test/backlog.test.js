@@ -96,6 +96,15 @@ test("a filter is set and removed", async (t) => {
   assert.deepEqual([handled, warnings], [["user", "bot"], []]);
 });
 
+test("ensure never changes a queue", async () => {
+  const { stream, queue } = fixture();
+  await stream.create();
+  await queue.ensure({ filter: "role=user" });
+  await queue.ensure({ filter: "role=user", outageGraceMs: 900_000 });
+  await assert.rejects(queue.ensure({ filter: "role=bot" }), { code: "already_exists", message: /varve queue configure/ });
+  assert.equal((await queue.info()).filter, "role=user");
+});
+
 test("an ignored filter is an error", async () => {
   const { input } = QueueService.method.configureQueue;
   const withoutSettings = (body) => toBinary(input, { ...fromBinary(input, body), settings: undefined });

@@ -17,6 +17,7 @@ const crowdedLimit = 100
 // peek returns the offset that is to be delivered next. The caller reads its record and calls admit, or
 // skip if there is none.
 func (m *machine) peek(now meta.Micros, tail meta.Offset) (meta.Offset, bool) {
+	tail = m.cursorEnd(now, tail)
 	for { // A step that changes what can be delivered starts the search again.
 		if offset, found := m.order.nextUnkeyed(m.slots, m.start); found {
 			return offset, true

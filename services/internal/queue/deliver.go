@@ -40,7 +40,8 @@ type gathering struct {
 	deliveries   []Delivery
 	limit, space int
 	forPush      bool
-	ticket       ticket // Of the entry with the last lease, or 0 if that is not stored.
+	growths      []Growth // Only in a source shard of an ordered queue.
+	ticket       ticket   // Of the entry with the last lease, or 0 if that is not stored.
 }
 
 // take implements [OpTake].
@@ -64,7 +65,10 @@ func (l *lane) take(ctx context.Context, limit int, forPush bool) ([]Delivery, e
 }
 
 // gather leases the records of a take, and reads those that are in no page.
-func (l *lane) gather(ctx context.Context, b *gathering) error {
+func (l *lane) gather(ctx context.Context, b *gathering) (err error) {
+	if b.growths, err = l.growths(ctx); err != nil {
+		return err
+	}
 	if err := l.takeTurn(ctx); err != nil {
 		return err
 	}
@@ -75,6 +79,8 @@ func (l *lane) gather(ctx context.Context, b *gathering) error {
 		switch {
 		case need.permits > 0 && len(b.deliveries) == 0:
 			err = l.askPermits(ctx, need.permits)
+		case need.older != precondition{} && len(b.deliveries) == 0:
+			err = l.checkPrecondition(ctx, need.older)
 		case need.bytes == 0 || len(b.deliveries) > 0 && time.Since(began) > gatherTime:
 			return err
 		default:
@@ -157,10 +163,11 @@ func (l *lane) dropPages() {
 	}
 }
 
-// pageRequest asks for the read of a page, unless bytes is 0, or for permits.
+// pageRequest asks for the read of a page, unless bytes is 0, for permits, or for a look at other shards.
 type pageRequest struct {
 	from           meta.Offset
 	bytes, permits int
+	older          precondition
 }
 
 // readSize returns how much to read from the offset that peek has returned. l.mu is held.
@@ -211,6 +218,9 @@ func (l *lane) leaseFromPages(b *gathering) (pageRequest, error) {
 			}
 			m.skip(next)
 			continue
+		}
+		if older := l.unmetPrecondition(b.growths, &letter.Record); older != (precondition{}) {
+			return pageRequest{older: older}, nil
 		}
 		if l.skipAtCursor(&letter.Record) || !l.admit(now, &letter.Record) || l.skipAdmitted(&letter.Record) {
 			passed = m.atCursor()
@@ -280,6 +290,8 @@ func (l *lane) wait(ctx context.Context, limit time.Duration) (ready bool, _ err
 			_, ready = m.peek(now, st.Tail)
 			if at := m.notBefore(now); at > now {
 				due = time.After(time.Duration(min(at-now, micros(MaxWait))) * time.Microsecond)
+			} else if m.cursorPause > now {
+				due = time.After(time.Duration(m.cursorPause-now) * time.Microsecond)
 			} else if untilDue := m.delays.untilNextDue(now); untilDue > 0 {
 				due = time.After(time.Duration(min(untilDue, micros(MaxWait))) * time.Microsecond)
 			}

@@ -46,6 +46,8 @@
 // their append times, or of their due times if those are later. Nothing of this is stored: a new machine reads
 // the leased records and then the other unfinished ones, and so finds the same.
 //
+// After a stream has gained shards, a key may have older records in another one; see [precondition].
+//
 // Redriven records are in another shard. A record is withheld while that other shard has its key; see [locker].
 //
 // # Delayed records

@@ -60,6 +60,8 @@ type machine struct {
 	ready     []meta.Offset // The available slots, sorted.
 	dying     []meta.Offset // The dying slots, sorted.
 
+	cursorPause meta.Micros // Until then, the cursor waits for other shards; see [precondition].
+
 	leases leaseSet
 	order  keyOrder
 	locks  keyLocks

@@ -37,7 +37,7 @@ func TestQueueThatAQuotaHasNotAdmittedDoesNotRemain(t *testing.T) {
 	} {
 		host := &refusingHost{refusal: refusal}
 		q := Ref{Stream: meta.StreamName{Namespace: "logs", Name: "jobs"}, Incarnation: 1, Shards: 1, Group: "workers"}
-		_, _, err := (&Service{host: host}).Configure(t.Context(), q, Settings{}, false)
+		_, _, err := (&Service{host: host}).Configure(t.Context(), q, Settings{})
 		if !errors.Is(err, refusal) {
 			t.Errorf("error of Configure = %v, want %v", err, refusal)
 		}

@@ -34,6 +34,7 @@ type Service struct {
 	streaks   *ttlcache.Cache[Ref, Streak]
 	exchanged *ttlcache.Cache[Ref, struct{}] // The queues whose streaks were just exchanged.
 	reasons   *ttlcache.Cache[failureKey, string]
+	met       *ttlcache.Cache[metKey, meta.Micros] // Up to which time the preconditions of lanes are met.
 }
 
 type laneKey struct {
@@ -49,6 +50,7 @@ func New(draining context.Context, host Host, limit int64, account *memory.Accou
 		lanes: map[laneKey]*lane{}, pollers: ttlcache.New[Ref, *poller](time.Minute, 10_000),
 		streaks: ttlcache.New[Ref, Streak](time.Minute, 10_000), backlogs: backlogs{all: map[backlogKey]*backlog{}},
 		exchanged: ttlcache.New[Ref, struct{}](exchangeEvery, 10_000), reasons: ttlcache.New[failureKey, string](reasonAge, keptReasons),
+		met: ttlcache.New[metKey, meta.Micros](time.Hour, 10_000),
 	}
 }
 

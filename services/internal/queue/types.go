@@ -194,6 +194,8 @@ type Host interface {
 	// stream is a [meta.ErrNotFound].
 	DeadLetters(ctx context.Context, q Ref, create bool) (meta.ShardID, error)
 	DeleteDeadLetters(ctx context.Context, q Ref) error
+	// Growths returns the additions of shards to the stream of a shard, oldest first.
+	Growths(ctx context.Context, id meta.ShardID) ([]Growth, error)
 	// Feed returns nil unless a queue's stream is a feed.
 	Feed(ctx context.Context, q Ref) (Feed, error)
 	// Charge counts bytes toward what a queue's namespace stores, and fails if that exceeds its quota.

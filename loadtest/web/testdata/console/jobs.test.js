@@ -17,6 +17,8 @@ suite("unfinished jobs", async (scenario) => {
     await ui.rows("Queues", ["Retrying", "State"], [["1", "retrying"]]);
     await ui.open("queues", queue);
     await ui.text("Later jobs with the same key are blocked.");
+    await ui.fact("Ready", "0");
+    await ui.fact("Blocked", "2");
     await ui.rows(label, ["Key", "Position", "State", "Failures", "Last error"], [
       [key, "0:0", "retrying", "1", hostile.quotes], ["bob", "0:1", "running", "0", "–"], ["eve", "0:2", "running", "0", "–"],
       [key, "0:3", "blocked", "0", "–"], [key, "0:4", "blocked", "0", "–"],

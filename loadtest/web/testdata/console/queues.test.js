@@ -100,6 +100,9 @@ suite("queues", async (scenario) => {
     await ui.click("Edit settings");
     await ui.finish("Save", { "Rate limit": "0" });
     await ui.fact("Rate limit", "none");
+    await ui.click("Edit settings");
+    await ui.finish("Save", { "Retry delay": "", "Outage grace period": "" });
+    for (const fact of [["Retry delay", "250ms to 20m"], ["Longest retry delay", "1m"], ["Outage grace period", "15m"]]) await ui.fact(...fact);
   });
 
   await scenario("a filter is set, refused, kept and removed", async (ui) => {
@@ -125,6 +128,13 @@ suite("queues", async (scenario) => {
     await ui.click("Edit settings");
     await ui.finish("Save", { Filter: "" });
     await ui.fact("Filter", "none");
+
+    await ui.open("queues", { stream: queue.stream });
+    await ui.click("Create queue");
+    ui.expectFailure(409, "ConfigureQueue");
+    await ui.submit("Create", { Name: queue.group });
+    await ui.text("exists already");
+    await ui.finish("Cancel");
   });
 
   await scenario("dead letters have pages, and are discarded together", async (ui) => {

@@ -3,6 +3,7 @@ package queueapi
 import (
 	"context"
 	"errors"
+	"fmt"
 	"time"
 
 	"github.com/varve-io/varve/meta"
@@ -71,8 +72,8 @@ func (c Service) ExtendQueue(ctx context.Context, id meta.ShardID, group string)
 	return c.queues.Extend(ctx, id, group)
 }
 
-// RefuseOrderedQueues fails if a stream that is to gain shards has an ordered queue. Most keys would move
-// to other shards, where their later jobs could overtake the earlier ones.
+// RefuseOrderedQueues fails if a stream that is to gain shards has an ordered queue, and keys would move between its
+// old shards. Those go on delivering until they hear of the growth, whereas an added shard waits from the start.
 func (c Service) RefuseOrderedQueues(ctx context.Context, name meta.StreamName, shards uint32) error {
 	if !c.catalog.Enabled(catalog.FeatureQueueOptions) {
 		return nil
@@ -80,6 +81,10 @@ func (c Service) RefuseOrderedQueues(ctx context.Context, name meta.StreamName, 
 	row, err := c.catalog.Stream(ctx, name)
 	if err != nil || shards <= row.Shards {
 		return err
+	}
+	keepsOrder := c.catalog.Enabled(catalog.FeatureSafeDefaults)
+	if keepsOrder && shards%row.Shards == 0 {
+		return nil
 	}
 	// Only a stream with queues depends on its first shard.
 	letters, _, err := c.catalog.Streams(ctx, meta.InternalNamespace, meta.DeadLetterPrefix(name, row.Incarnation), "", 1)
@@ -91,8 +96,11 @@ func (c Service) RefuseOrderedQueues(ctx context.Context, name meta.StreamName, 
 		q := queue.Ref{Stream: name, Incarnation: row.Incarnation, Shards: 1, Group: queues[i]}
 		var d queue.Description
 		if d, err = c.queues.Inspect(ctx, q); d.Settings.Ordered == queue.On {
-			return meta.Invalidf("%s is ordered, and new shards would move its keys: let it finish its jobs, "+
-				"and turn the order off meanwhile with `varve queue configure --ordered=false`", q)
+			advice := fmt.Sprintf("ask for a multiple of %d shards", row.Shards)
+			if !keepsOrder {
+				advice = "upgrade every broker, run `varve feature finalize --all`, and " + advice
+			}
+			return meta.Invalidf("%s is ordered, and %d shards would let later jobs of a key overtake earlier ones: %s", q, shards, advice)
 		}
 	}
 	if err != nil {

@@ -133,6 +133,23 @@ func (h *queueHost) FindTime(ctx context.Context, id meta.ShardID, at meta.Micro
 	return cursor.FindTime(ctx, at)
 }
 
+func (h *queueHost) Growths(ctx context.Context, id meta.ShardID) (list []queue.Growth, _ error) {
+	st, err := h.broker.Streams().GetHeld(ctx, id.Stream, id.Incarnation)
+	if err != nil {
+		return nil, err
+	}
+	row := st.StreamRow
+	if id.Shard >= row.Shards { // The cached row is older than the shard.
+		if row, err = h.catalog.Stream(ctx, id.Stream); err != nil {
+			return nil, err
+		}
+	}
+	for _, g := range row.Growths() {
+		list = append(list, queue.Growth{Time: g.Time, Settled: g.Time + micros(catalog.LateProducers), Before: g.Shards, After: g.Grown})
+	}
+	return list, nil
+}
+
 func (h *queueHost) Feed(ctx context.Context, q queue.Ref) (queue.Feed, error) {
 	st, err := h.broker.Streams().GetHeld(ctx, q.Stream, q.Incarnation)
 	if err != nil {

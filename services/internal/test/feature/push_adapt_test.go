@@ -192,11 +192,11 @@ func TestPushCallsABadJobOnlyOnceForEachAttempt(t *testing.T) {
 		w.answer(func(out http.ResponseWriter, _ pushCall) { out.WriteHeader(http.StatusInternalServerError) })
 		w.add(0, "bad")
 		w.push(nil)
-		w.Within(20*time.Minute, "the job becomes a dead letter", func() bool {
+		w.Within(90*time.Minute, "the job becomes a dead letter", func() bool {
 			time.Sleep(10 * time.Second)
 			return len(w.letters()) > 0
 		})
-		w.wantCalls("bad", 5)
+		w.wantCalls("bad", 10)
 	})
 }
 

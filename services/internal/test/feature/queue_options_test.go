@@ -29,10 +29,11 @@ func TestAnOrderedQueueKeepsAKeyThroughRetriesAndFailover(t *testing.T) {
 		time.Sleep(20 * time.Second)
 		w.ok(w.expect("a1#2")[0].Reject(w.ctx, ""))
 		w.expect("a2#1")
-		_, err := w.client.GrowStream(w.ctx, jobsStream, 2, 0)
+		w.Grow(jobsStream, 2)
+		_, err := w.client.GrowStream(w.ctx, jobsStream, 3, 0)
 		w.is(err, sdk.ErrInvalid)
 		w.configure(sdk.QueueSettings{Unordered: true})
-		w.Grow(jobsStream, 2)
+		w.Grow(jobsStream, 3)
 		w.expect("a2#1 a3#1")
 	})
 }

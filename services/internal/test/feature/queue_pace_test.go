@@ -92,7 +92,9 @@ func TestARateLimitHoldsForAllShardsTogether(t *testing.T) {
 
 func TestABackOffGrowsAndHasJitter(t *testing.T) {
 	withQueue(t, 1, func(t *testing.T, w *queueWorld) {
-		w.set(&varvev1.QueueSettings{MaxAttempts: 9, RetryDelay: durationpb.New(10 * time.Second), MaxRetryDelay: durationpb.New(45 * time.Second)})
+		w.set(&varvev1.QueueSettings{
+			RetryDelay: durationpb.New(10 * time.Second), MaxRetryDelay: durationpb.New(45 * time.Second), OutageGrace: durationpb.New(0), // All jobs fail.
+		})
 		w.add(0, slices.Repeat([]string{"job"}, 20)...)
 		for _, least := range []time.Duration{10 * time.Second, 20 * time.Second, 30 * time.Second, 30 * time.Second} {
 			jobs, err := w.Receive(w.ctx, 20, 0)

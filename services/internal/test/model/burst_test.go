@@ -164,12 +164,12 @@ func (r *run) prepareBurst() *burst {
 	if b.table != nil {
 		r.awaitKeyExpiry(b.table)
 	}
-	s, q := b.logs[0], &queue{maxAttempts: 3, ordered: r.oneIn(2)}
+	s, q := b.logs[0], &queue{maxAttempts: 3, ordered: r.oneIn(2), ids: new(jobIDs)}
 	if s.queues[b.queue] != nil {
 		r.dropQueue(s, b.queue)
 	}
 	call[v1.ConfigureQueueResponse](r, &v1.ConfigureQueueRequest{
-		Stream: s.name, Group: b.queue, Settings: &v1.QueueSettings{MaxAttempts: q.maxAttempts, Lease: durationpb.New(time.Hour), Ordered: &q.ordered},
+		Stream: s.name, Group: b.queue, Settings: &v1.QueueSettings{MaxAttempts: q.maxAttempts, Lease: durationpb.New(time.Hour), Ordered: &q.ordered, OutageGrace: noGrace},
 	})
 	s.queues[b.queue] = q
 	for _, at := range r.deletedAt {

@@ -101,6 +101,8 @@ type queue struct {
 	jobs            []job    // All that are not finished.
 	burying         bool     // A snapshot may have caught jobs on their way to the dead letters, where a restored cluster takes them.
 	dead            []string // The values of the dead letters.
+	cancelled       []string // The values of the cancelled jobs, which no reset brings back.
+	ids             *jobIDs  // Snapshots and undeleted copies share them.
 }
 
 type job struct {
@@ -165,6 +167,7 @@ func (s *stream) clone() *stream {
 	for name, original := range s.queues {
 		q := *original
 		q.jobs, q.dead = slices.Clone(q.jobs), slices.Clone(q.dead)
+		q.cancelled = slices.Clone(q.cancelled)
 		c.queues[name] = &q
 	}
 	return &c

@@ -94,6 +94,9 @@ func (r *run) cancelJob() {
 		fail("job %s was {%v}, and is %v after its cancellation", value, before, after)
 	}
 	q.jobs = slices.DeleteFunc(q.jobs, func(j job) bool { return j.value == value })
+	if after == v1.JobState_JOB_STATE_CANCELLED {
+		q.cancelled = append(q.cancelled, value)
+	}
 }
 
 // retryJob lists the jobs of a queue, postpones one for longer than the history lasts, and ends that wait.
@@ -219,7 +222,7 @@ func (r *run) failAllJobs() {
 		}
 		settle("nack", 2*count)
 		oneOf(r, r.restartEach, r.restartAll, func() {})()
-		settle("nack", 3*count)
+		settle("nack", 9*count)
 		settle("ack", count)
 	})
 }

@@ -163,7 +163,7 @@ func (r *run) expireLeases() {
 	r.onScratch("let the leases of a job expire", nil, func(s *stream) {
 		timeout := oneOf(r, 0, 2*lease)
 		call[v1.ConfigureQueueResponse](r, &v1.ConfigureQueueRequest{Stream: s.name, Group: name, Settings: &v1.QueueSettings{
-			Lease: durationpb.New(lease), MaxAttempts: 2, MaxUnfinished: 1, JobTimeout: durationpb.New(timeout),
+			Lease: durationpb.New(lease), MaxAttempts: 2, OutageGrace: noGrace, MaxUnfinished: 1, JobTimeout: durationpb.New(timeout),
 		}})
 		w := r.newWrite(0, viaConnect, 2)
 		r.apply(s, w)

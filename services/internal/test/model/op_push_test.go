@@ -81,7 +81,7 @@ func (r *run) startPush(s *stream, p push, timeout time.Duration) {
 		Stream: s.name, Group: pushGroup, Secret: r.newSecret(&s.push),
 		Push: &v1.PushSettings{Url: fmt.Sprint("http://", receiverAddress, s.push.path, "?timeout=", timeout), Timeout: durationpb.New(timeout)},
 		Settings: &v1.QueueSettings{
-			Ordered: &p.ordered, Filter: new(string(p.filter)), MaxAttempts: 1000, Lease: durationpb.New(timeout + 3*time.Second),
+			Ordered: &p.ordered, Filter: new(string(p.filter)), MaxAttempts: 1000, OutageGrace: noGrace, Lease: durationpb.New(timeout + 3*time.Second),
 			RetryDelay: durationpb.New(100 * time.Millisecond), MaxRetryDelay: durationpb.New(5 * time.Second),
 		},
 	}

@@ -26,10 +26,11 @@ func (r *run) configureQueue() {
 	attempts := oneOf[uint32](r, 1, 2, 3)
 	if q := s.queues[name]; q != nil {
 		attempts = q.maxAttempts + 1
+		r.startWorkerWith(s, name, attempts)
 	}
 	r.say("configure queue %s of %s with %d attempts", name, s.name, attempts)
 	request := &v1.ConfigureQueueRequest{
-		Stream: s.name, Group: name, Settings: &v1.QueueSettings{MaxAttempts: attempts, Lease: durationpb.New(time.Hour)},
+		Stream: s.name, Group: name, Settings: &v1.QueueSettings{MaxAttempts: attempts, Lease: durationpb.New(time.Hour), OutageGrace: noGrace},
 	}
 	if s.queues[name] == nil {
 		request.Settings.Ordered = new(r.oneIn(3))
@@ -40,7 +41,7 @@ func (r *run) configureQueue() {
 	}
 	call[v1.ConfigureQueueResponse](r, request)
 	if s.queues[name] == nil {
-		s.queues[name] = &queue{ordered: request.Settings.GetOrdered()}
+		s.queues[name] = &queue{ordered: request.Settings.GetOrdered(), ids: new(jobIDs)}
 		for _, sh := range s.shards {
 			s.queues[name].add(sh.live())
 		}
@@ -140,6 +141,7 @@ func (q *queue) lease(d *v1.Delivery) job {
 		fail("the queue delivers %+v, want one of %+v", got, q.jobs)
 	}
 	q.jobs = slices.Delete(q.jobs, i, i+1)
+	q.ids.check(d)
 	return got
 }
 
@@ -269,7 +271,7 @@ func (r *run) resetQueue() {
 		}
 		r.commit(s, name, uint32(number), offset, true)
 		q.remove(sh.records)
-		q.add(sh.records[offset:])
+		q.add(q.withoutCancelled(sh.records[offset:]))
 	}
 }
 

@@ -175,6 +175,7 @@ func (r *run) addUndeleted(s *stream) {
 		s.recovered = slices.ContainsFunc(r.list(s.namespace()+"/"), isFeed)
 	}
 	r.add(s)
+	r.resumeUndeletedQueues(s)
 }
 
 func (r *run) awaitUndelete(request *v1.UndeleteStreamRequest) {

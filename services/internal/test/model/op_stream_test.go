@@ -146,7 +146,7 @@ func mayGrow(s *stream) bool { return isOpen(s) && len(s.shards) < 6 }
 
 func (r *run) grow(s *stream, shards int, via protocol) {
 	r.say("grow %s to %d shards (%s)", s.name, shards, via)
-	if s.ordered() {
+	if s.ordered() && shards%len(s.shards) != 0 {
 		expect[v1.GrowStreamResponse](r, &v1.GrowStreamRequest{Stream: s.name, Shards: uint32(shards)}, v1.Reason_REASON_INVALID_ARGUMENT)
 		return
 	}
