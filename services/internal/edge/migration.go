@@ -41,6 +41,7 @@ func (s *migrationService) BeginCopy(ctx context.Context, r *varvev1.BeginCopyRe
 	c, err := s.api.Copies.Begin(ctx, callerOf(ctx), migrateapi.BeginRequest{
 		Stream: r.GetStream(), Source: r.GetSource(), TopicID: r.GetTopicId(), Shards: r.GetShards(), Configs: configs,
 		Restart: meta.Incarnation(r.GetRestartIncarnation()), DryRun: r.GetDryRun(), MustExist: r.GetMustExist(),
+		UnlessDeleted: r.GetUnlessDeleted(),
 	})
 	return &varvev1.BeginCopyResponse{Copy: copyOut(c)}, err
 }

@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
+	"slices"
 	"time"
 
 	"github.com/varve-io/varve/meta"
@@ -72,8 +74,11 @@ func (m *Mover) Check(ctx context.Context) (*Report, error) {
 	for _, t := range topics {
 		names = append(names, t.Name)
 	}
-	if err := m.opts.Topics.requireMatches(names); err != nil {
+	if err := m.opts.Topics.requireMatches(slices.AppendSeq(names, maps.Keys(m.leftOut))); err != nil {
 		return nil, err
+	}
+	if len(topics) == 0 {
+		return &Report{}, nil
 	}
 	r := &Report{Source: topics[0].cluster, Topics: make([]TopicCheck, len(topics))}
 	m.readConfigs(ctx, topics)

@@ -99,6 +99,7 @@ type Mover struct {
 	target    sdk.Migration
 	converter *convert.Converter
 	topics    map[string]*topic // Those of the last survey.
+	leftOut   map[string]bool   // The selected topics whose streams were deleted.
 
 	records, bytes, offsets atomic.Int64
 	stalled                 atomic.Int64 // The number of writes that have stalled, and still wait.
@@ -111,7 +112,7 @@ func New(o Options) *Mover {
 	if o.Warn == nil {
 		o.Warn = func(string) {}
 	}
-	return &Mover{opts: o, target: o.Target.Migration(), converter: convert.New(), topics: map[string]*topic{}}
+	return &Mover{opts: o, target: o.Target.Migration(), converter: convert.New(), topics: map[string]*topic{}, leftOut: map[string]bool{}}
 }
 
 // Totals is what a mover has stored so far.

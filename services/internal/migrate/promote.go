@@ -111,7 +111,7 @@ func (m *Mover) checkPromotable(ctx context.Context) (others []string, _ error) 
 			return nil, fmt.Errorf("the source does not show topic %s, so its copy cannot be proven to be complete", name)
 		}
 	}
-	return others, m.opts.Topics.requireMatches(names)
+	return others, m.opts.Topics.requireMatches(slices.AppendSeq(names, maps.Keys(m.leftOut)))
 }
 
 // promotion is one call of [Mover.Promote].

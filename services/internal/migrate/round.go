@@ -44,7 +44,7 @@ func (m *Mover) round(ctx context.Context, drain bool) (topics []*topic, more bo
 
 // survey brings the mover's topics up to date with the source, and returns them.
 func (m *Mover) survey(ctx context.Context) ([]*topic, error) {
-	s, err := m.opts.Source.Survey(ctx, m.opts.Topics.Has)
+	s, err := m.opts.Source.Survey(ctx, m.selects)
 	if err != nil {
 		return nil, err
 	}
@@ -64,7 +64,7 @@ func (m *Mover) survey(ctx context.Context) ([]*topic, error) {
 			m.warnf("topic %s has disappeared from the source; its copy stays as it is", name)
 		}
 	}
-	return topics, nil
+	return m.leaveOutDeleted(ctx, topics), nil
 }
 
 // readConfigs sets the configs of topics, or else their errors.

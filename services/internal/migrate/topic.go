@@ -141,6 +141,7 @@ func (t *topic) needsRefresh() bool {
 
 func (m *Mover) beginRequest(t *topic) *varvev1.BeginCopyRequest {
 	r := &varvev1.BeginCopyRequest{Stream: m.streamOf(t.Name), Source: t.cluster, TopicId: t.IDText(), Shards: uint32(len(t.Partitions))}
+	r.UnlessDeleted = t.copy == nil && !m.opts.Topics.names(t.Name)
 	for _, name := range slices.Sorted(maps.Keys(t.configs)) {
 		r.Configs = append(r.Configs, &varvev1.TopicConfig{Name: name, Value: t.configs[name]})
 	}

@@ -25,6 +25,8 @@ type BeginRequest struct {
 	DryRun  bool
 	// MustExist refuses to begin a copy unless the stream is one already.
 	MustExist bool
+	// UnlessDeleted refuses to begin a copy that may bring back a promoted one which was deleted.
+	UnlessDeleted bool
 }
 
 // want returns the stream that a new copy is.
@@ -65,6 +67,11 @@ func (s Copies) Begin(ctx context.Context, by api.Caller, r BeginRequest) (Copy,
 	if r.MustExist && (absent || err == nil && !isCopy(existing.Stream)) {
 		return Copy{}, meta.Errorf(meta.ErrNotFound, "the copy %s was deleted, or discarded by a restore: to copy it again, start `varve migrate copy` again", name)
 	}
+	if r.UnlessDeleted && (absent || err == nil && !isCopy(existing.Stream)) {
+		if err := s.refuseDeleted(ctx, name); err != nil {
+			return Copy{}, err
+		}
+	}
 	if absent {
 		return s.create(ctx, want, r.DryRun)
 	}
@@ -79,6 +86,18 @@ func (s Copies) Begin(ctx context.Context, by api.Caller, r BeginRequest) (Copy,
 		return s.create(ctx, want, r.DryRun)
 	}
 	return s.follow(ctx, Copy{existing}, want, r.DryRun)
+}
+
+// refuseDeleted implements [BeginRequest.UnlessDeleted].
+func (s Copies) refuseDeleted(ctx context.Context, name meta.StreamName) error {
+	deleted, err := s.migrations.WasDeleted(ctx, name)
+	if err != nil {
+		return err
+	}
+	if deleted {
+		return meta.Errorf(meta.ErrDeleted, "stream %s was deleted", name)
+	}
+	return nil
 }
 
 // authorizeCopy authorizes an operation that decides which records a stream has.

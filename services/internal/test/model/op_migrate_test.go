@@ -95,7 +95,8 @@ func (m *move) command(limit time.Duration, segmentBytes int, do func(context.Co
 	defer func() { _ = client.Close() }()
 	ctx, cancel := context.WithTimeout(context.Background(), limit)
 	defer cancel()
-	do(ctx, migrate.New(migrate.Options{Source: m.kafka, Target: client, Namespace: "default", SegmentBytes: segmentBytes}))
+	named := migrate.Selection{Include: []string{m.topic}} // An earlier stream may have had the name.
+	do(ctx, migrate.New(migrate.Options{Source: m.kafka, Target: client, Namespace: "default", Topics: named, SegmentBytes: segmentBytes}))
 }
 
 // copySome lets one or two commands copy at once. Each may be killed.
