@@ -44,6 +44,7 @@ func (s *consumerService) Heartbeat(ctx context.Context, r *varvev1.HeartbeatReq
 	}
 	member, err := s.api.Consumers.Heartbeat(ctx, callerOf(ctx), groupapi.HeartbeatRequest{
 		MemberRef: memberRefIn(r), Released: each(r.GetReleased(), grantIn), Generation: r.GetGeneration(), Wait: wait,
+		Finished: each(r.GetFinished(), finishedIn),
 	})
 	return &varvev1.HeartbeatResponse{Member: groupMemberOut(member)}, err
 }

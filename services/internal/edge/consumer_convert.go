@@ -6,6 +6,7 @@ import (
 	"github.com/varve-io/varve/meta"
 	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
 	"github.com/varve-io/varve/services/internal/api/groupapi"
+	"github.com/varve-io/varve/services/internal/api/recordapi"
 )
 
 func memberRefIn(r interface {
@@ -30,6 +31,18 @@ func grantIn(m *varvev1.ShardGrant) groupapi.Grant {
 
 func grantOut(g groupapi.Grant) *varvev1.ShardGrant {
 	return &varvev1.ShardGrant{Stream: g.Stream, Shard: g.Shard, Generation: g.Generation}
+}
+
+func finishedIn(m *varvev1.FinishedOffset) groupapi.Finished {
+	return groupapi.Finished{Grant: grantIn(m.GetGrant()), Offset: meta.Offset(m.GetOffset())}
+}
+
+func finishedOut(f groupapi.Finished) *varvev1.FinishedOffset {
+	return &varvev1.FinishedOffset{Grant: grantOut(f.Grant), Offset: uint64(f.Offset)}
+}
+
+func groupReaderIn(m *varvev1.GroupReader) recordapi.GroupReader {
+	return recordapi.GroupReader{Group: m.GetGroup(), Member: m.GetMember()}
 }
 
 func groupMemberIn(m *varvev1.GroupMember) groupapi.Member {
@@ -66,7 +79,7 @@ func progressIn(m *varvev1.ShardProgress) groupapi.Progress {
 		Stream: m.GetStream(), Incarnation: meta.Incarnation(m.GetIncarnation()), Shard: m.GetShard(), Lineage: meta.Lineage(m.GetLineage()),
 		Offset: (*meta.Offset)(m.Offset), CommitTime: timeIn(m.GetCommitTime()), Start: meta.Offset(m.GetStartOffset()), Tail: meta.Offset(m.GetTail()),
 		Lag: m.GetLag(), Metadata: m.GetMetadata(), LeaderEpoch: m.GetLeaderEpoch(), Queue: m.GetQueue(), Unknown: m.GetError(),
-		Unstable: meta.Offset(m.GetUnstableAtTail()),
+		Unstable: meta.Offset(m.GetUnstableAtTail()), Finished: (*meta.Offset)(m.FinishedOffset),
 	}
 }
 
@@ -74,7 +87,7 @@ func progressOut(p groupapi.Progress) *varvev1.ShardProgress {
 	m := &varvev1.ShardProgress{
 		Stream: p.Stream, Incarnation: uint64(p.Incarnation), Shard: p.Shard, Lineage: uint64(p.Lineage),
 		Offset: (*uint64)(p.Offset), StartOffset: uint64(p.Start), Tail: uint64(p.Tail), UnstableAtTail: uint64(p.Unstable),
-		Lag: p.Lag, Metadata: p.Metadata, LeaderEpoch: p.LeaderEpoch, Queue: p.Queue, Error: p.Unknown,
+		Lag: p.Lag, Metadata: p.Metadata, LeaderEpoch: p.LeaderEpoch, Queue: p.Queue, Error: p.Unknown, FinishedOffset: (*uint64)(p.Finished),
 	}
 	if p.Offset != nil {
 		m.CommitTime = timeOut(p.CommitTime)

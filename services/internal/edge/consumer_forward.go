@@ -28,6 +28,7 @@ func (f *forwarder) JoinGroup(ctx context.Context, r groupapi.JoinRequest) (grou
 func (f *forwarder) Heartbeat(ctx context.Context, r groupapi.HeartbeatRequest) (groupapi.Member, error) {
 	out, err := f.consumers().Heartbeat(ctx, &varvev1.HeartbeatRequest{
 		Group: r.Group, Streams: r.Streams, Member: r.Member, Released: each(r.Released, grantOut), Generation: r.Generation, Wait: durationpb.New(r.Wait),
+		Finished: each(r.Finished, finishedOut),
 	})
 	return groupMemberIn(out.GetMember()), leaderErrorIn(err)
 }

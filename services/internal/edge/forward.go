@@ -145,6 +145,9 @@ func readRequestOut(r recordapi.ReadRequest) *varvev1.ReadRequest {
 		StopInGap: r.StopInGap,
 	}
 	m.Stream, m.Incarnation = streamRefOut(r.Stream)
+	if r.Reader != (recordapi.GroupReader{}) {
+		m.Reader = &varvev1.GroupReader{Group: r.Reader.Group, Member: r.Reader.Member}
+	}
 	if r.Batches {
 		m.Format = varvev1.Format_FORMAT_BATCHES
 	}
@@ -168,7 +171,7 @@ func readRequestOut(r recordapi.ReadRequest) *varvev1.ReadRequest {
 func pageIn(m *varvev1.ReadResponse) *recordapi.Page {
 	return &recordapi.Page{
 		Incarnation: meta.Incarnation(m.GetIncarnation()), Lineage: meta.Lineage(m.GetLineage()), Shard: m.GetShard(), Shards: m.GetShards(),
-		Offset: meta.Offset(m.GetOffset()), Next: meta.Offset(m.GetNextOffset()), Gaps: m.GetGaps(),
+		Offset: meta.Offset(m.GetOffset()), Next: meta.Offset(m.GetNextOffset()), Gaps: m.GetGaps(), Ordered: m.GetOrdered(),
 		Hidden: meta.Offset(m.GetHiddenAtTail()), Unstable: meta.Offset(m.GetUnstableAtTail()),
 		Start: meta.Offset(m.GetStartOffset()), Tail: meta.Offset(m.GetTail()), TailKnown: m.Tail != nil, Closed: m.GetClosed(),
 		Batches: each(m.GetBatches(), func(b *varvev1.StoredBatch) recordapi.StoredBatch {

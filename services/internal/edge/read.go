@@ -62,7 +62,7 @@ func readRequestIn(r *varvev1.ReadRequest) (recordapi.ReadRequest, error) {
 	out := recordapi.ReadRequest{
 		ShardRef: shardRefIn(r, r.Incarnation), Lineage: (*meta.Lineage)(r.Lineage), Clamp: r.GetClamp(),
 		MaxRecords: r.MaxRecords, MaxBytes: r.MaxBytes, Follow: r.GetFollow(), AllowGaps: r.GetAllowGaps(), IgnoreClose: !r.GetStopWhenClosed(),
-		StopAtTransaction: r.GetStopAtTransaction(), StopInGap: r.GetStopInGap(),
+		StopAtTransaction: r.GetStopAtTransaction(), StopInGap: r.GetStopInGap(), Reader: groupReaderIn(r.GetReader()),
 	}
 	switch r.GetFormat() {
 	case varvev1.Format_FORMAT_UNSPECIFIED, varvev1.Format_FORMAT_RECORDS:
@@ -102,7 +102,7 @@ func readRequestIn(r *varvev1.ReadRequest) (recordapi.ReadRequest, error) {
 func pageOut(p *recordapi.Page) *varvev1.ReadResponse {
 	out := &varvev1.ReadResponse{
 		Offset: uint64(p.Offset), NextOffset: uint64(p.Next), StartOffset: uint64(p.Start), Gaps: p.Gaps, Closed: p.Closed,
-		HiddenAtTail: uint64(p.Hidden), UnstableAtTail: uint64(p.Unstable),
+		HiddenAtTail: uint64(p.Hidden), UnstableAtTail: uint64(p.Unstable), Ordered: p.Ordered,
 		Incarnation: uint64(p.Incarnation), Lineage: uint64(p.Lineage), Shard: p.Shard, Shards: p.Shards,
 	}
 	if p.TailKnown {

@@ -60,7 +60,7 @@ func (s *tableService) AddToKey(ctx context.Context, r *varvev1.AddToKeyRequest)
 
 func (s *tableService) BatchKeys(ctx context.Context, r *varvev1.BatchKeysRequest) (*varvev1.BatchKeysResponse, error) {
 	results, err := s.api.Tables.Execute(ctx, callerOf(ctx), tableapi.KeysRequest{
-		Table: tableRefIn(r, r.Incarnation), Ops: each(r.GetOperations(), keyOpIn), Redirect: r.GetRedirect(),
+		Table: tableRefIn(r, r.Incarnation), Ops: each(r.GetOperations(), keyOpIn), Redirect: r.GetRedirect(), CheckShard: r.CheckShard,
 	})
 	return &varvev1.BatchKeysResponse{Results: each(results, keyResultOut)}, err
 }

@@ -20,7 +20,7 @@ func (f *forwarder) tables() varvev1connect.TableServiceClient {
 }
 
 func (f *forwarder) ExecuteKeys(ctx context.Context, r tableapi.KeysRequest) ([]tableapi.KeyResult, error) {
-	m := &varvev1.BatchKeysRequest{Operations: each(r.Ops, keyOpOut)}
+	m := &varvev1.BatchKeysRequest{Operations: each(r.Ops, keyOpOut), CheckShard: r.CheckShard}
 	m.Table, m.Incarnation = streamRefOut(r.Table)
 	done := func(_ proto.Message, err error) error { return leaderErrorIn(err) }
 	if r.OnlyGets() {

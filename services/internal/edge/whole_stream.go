@@ -59,6 +59,7 @@ func (s *wholeStreamService) Fetch(ctx context.Context, r *varvev1.FetchRequest)
 	}
 	out, err := s.api.Records.ReadStream(ctx, callerOf(ctx), recordapi.StreamReadRequest{
 		Stream: r.GetStream(), Cursor: r.GetCursor(), Start: start, Shards: r.GetShards(), Wait: r.GetWait().AsDuration(), Clamp: r.GetClamp(),
+		Reader: groupReaderIn(r.GetReader()),
 	})
 	if err != nil {
 		return nil, err

@@ -152,6 +152,7 @@ func (c *Coordinator) Join(ctx context.Context, j Join) (Assignment, error) {
 type Heartbeat struct {
 	Caller
 	Released []Grant // The shards that the member has stopped processing.
+	Finished []Finished
 	// The answer is delayed for up to Wait while the member's assignment has this generation.
 	// Wait is cut to a third of the session timeout.
 	Generation uint64
@@ -162,7 +163,13 @@ type Heartbeat struct {
 // shards until one session timeout after it sent the request.
 func (c *Coordinator) Heartbeat(ctx context.Context, h Heartbeat) (Assignment, error) {
 	p, began := c.partition(h.Group), c.now()
-	g, err := p.step(ctx, h.Group, false, func(m *machine) (*Group, error) { return m.heartbeat(c.now(), h.Caller, h.Released) })
+	g, err := p.step(ctx, h.Group, false, func(m *machine) (*Group, error) {
+		next, err := m.heartbeat(c.now(), h.Caller, h.Released)
+		if err == nil {
+			m.noteFinished(h.Caller, h.Finished)
+		}
+		return next, err
+	})
 	if err != nil {
 		return Assignment{}, err
 	}

@@ -70,6 +70,8 @@ type timers struct {
 	epoch          int32     // Of its last request.
 	joined         int32     // The epoch that answered its repeated join. In it, the member owns no recalled shard.
 	lookBy         time.Time // Until then, grants wait for its next heartbeat, which may find a new stream.
+
+	finished map[Grant]meta.Offset // What a native member has reported; see [Finished].
 }
 
 func newMachine(lineage meta.Lineage, start meta.Offset, mutation mutation) *machine {

@@ -85,7 +85,7 @@ func (s *server) buildFeatures(p *facade.Parts, o APIOptions) {
 	p.Tables = tableapi.New(p.Core, o.TableMemory)
 	p.Feeds = feedapi.New(p.Core)
 	p.Copies = migrateapi.New(p.Core, migrateapi.Options{Store: s.node.Broker.Store()})
-	records := recordapi.Options{Transactions: p.Transactions, Feeds: p.Feeds}
+	records := recordapi.Options{Transactions: p.Transactions, Feeds: p.Feeds, Unfinished: p.Groups.Unfinished}
 	if s.cfg.DirectReads {
 		records.Presigner = s.node.Backend.Bucket.Presigner
 	}
@@ -93,7 +93,7 @@ func (s *server) buildFeatures(p *facade.Parts, o APIOptions) {
 	figures := func(ctx context.Context, streams []api.Stream) ([][]adminapi.ShardStats, error) {
 		return p.Admin.ShardFigures(ctx, streams) // It is built later.
 	}
-	p.Streams = streamapi.New(p.Core, streamapi.Options{Queues: p.Queues, Feeds: p.Feeds, Records: p.Records, Figures: figures, Versioned: o.Versioned})
+	p.Streams = streamapi.New(p.Core, streamapi.Options{Queues: p.Queues, Feeds: p.Feeds, Records: p.Records, Figures: figures, CheckTable: p.Tables.CheckTable, Versioned: o.Versioned})
 }
 
 func (s *server) newAdmin(p *facade.Parts, peers facade.Peers) adminapi.Service {

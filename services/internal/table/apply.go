@@ -98,6 +98,9 @@ func (a *applier) record(r *batch.View) {
 	switch {
 	case !a.shard.holds(r.Key):
 		a.service.metrics.ignored.Inc()
+		if len(r.Key) > 0 && len(r.Key) <= MaxKey {
+			a.afterMisplaced = offset + 1
+		}
 		return
 	case r.Value == nil:
 		a.index.delete(r.Key)

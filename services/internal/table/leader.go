@@ -52,6 +52,8 @@ type state struct {
 	start   meta.Offset // The shard's first offset.
 	// lostBelow is the first offset after the last trim that may have removed keys.
 	lostBelow meta.Offset
+	// afterMisplaced is the offset after the last record whose key belongs to another shard, or 0.
+	afterMisplaced meta.Offset
 
 	built   bool    // The index has reached the end of the log at some time.
 	current instant // When it last had, or else when the build began.

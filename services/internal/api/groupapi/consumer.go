@@ -198,6 +198,7 @@ func (s Consumers) refuseQueues(ctx context.Context, by api.Caller, name group.N
 type HeartbeatRequest struct {
 	MemberRef
 	Released []Grant
+	Finished []Finished
 	// The answer is delayed for up to Wait while the member's assignment has this generation.
 	Generation uint64
 	Wait       time.Duration
@@ -215,6 +216,9 @@ func (s Consumers) Heartbeat(ctx context.Context, by api.Caller, r HeartbeatRequ
 		return out, meta.Invalidf("wait %s is negative", r.Wait)
 	}
 	beat := group.Heartbeat{Caller: caller, Generation: r.Generation, Wait: min(r.Wait, maxHeartbeatWait)}
+	if beat.Finished, err = finishedIn(caller.Group.Namespace, r.Finished); err != nil {
+		return out, err
+	}
 	for _, g := range r.Released {
 		stream, err := meta.ParseStreamName(g.Stream)
 		if err != nil {

@@ -174,6 +174,7 @@ func (s Consumers) Describe(ctx context.Context, by api.Caller, r GroupRef) (out
 	}
 	out = viewOf(sel.name, sel.group, sel.streams, sel.whole)
 	out.Shards = s.progressOfAll(ctx, by, sel.name, sel.targets)
+	s.addFinished(ctx, sel.group, out.Shards)
 	return out, sel.requireExists(out.Shards)
 }
 

@@ -39,6 +39,8 @@ type Progress struct {
 	Metadata    string
 	LeaderEpoch uint32
 	Queue       bool
+	// Finished is set only in a description, if the shard's owner has reported that it is beyond Offset.
+	Finished *meta.Offset
 	// Unknown is set only in a description. It says why the shard could not be read.
 	Unknown string
 }

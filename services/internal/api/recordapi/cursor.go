@@ -31,6 +31,8 @@ type cursor struct {
 	allowGaps   bool
 	ignoreClose bool // See [ReadRequest.IgnoreClose].
 	stopInGap   bool // See [ReadRequest.StopInGap].
+
+	order keyOrder
 }
 
 // openCursor authorizes and validates a read and finds its start. The caller closes the reader.
@@ -53,6 +55,7 @@ func (s Records) openCursorOnce(ctx context.Context, by api.Caller, r *ReadReque
 	}
 	c := &cursor{state: s.state, caller: by, target: t, id: id, selection: newSelection(r), clamp: r.Clamp, gaps: r.AllowGaps && mayHaveGaps(&t.Config)}
 	c.ignoreClose, c.allowGaps, c.stopInGap = r.IgnoreClose, r.AllowGaps, r.StopInGap
+	c.orderFor(r.Reader)
 	c.reader = s.openNear(ctx, id, r)
 	switch origin := r.Start.Origin; {
 	case c.reader != nil:
@@ -185,7 +188,7 @@ func (c *cursor) empty() (*Page, error) {
 func (c *cursor) newPage(e broker.Ends) *Page {
 	page := &Page{
 		Incarnation: c.id.Incarnation, Lineage: e.Lineage, Shard: c.id.Shard, Shards: c.target.Shards,
-		Offset: c.selection.from, Next: c.selection.from, Start: e.Start, Gaps: c.gaps,
+		Offset: c.selection.from, Next: c.selection.from, Start: e.Start, Gaps: c.gaps, Ordered: c.ordered(),
 	}
 	if !e.Open {
 		page.Tail, page.TailKnown, page.Closed, page.Hidden, page.Unstable = e.Tail, true, e.Closed, e.Hidden, e.Unstable
@@ -256,10 +259,14 @@ func (c *cursor) next(ctx context.Context) (page *Page, done bool, err error) {
 	if err != nil {
 		return nil, false, err
 	}
+	allowed, err := c.inKeyOrder(ctx, stored.Entries)
+	if err != nil {
+		return nil, false, err
+	}
 	c.relative = false
 	c.gaps = c.gaps || c.allowGaps && len(stored.Aborted) > 0
 	page = c.newPage(stored.Ends)
-	done, err = sel.take(c.codec, stored.Entries, page)
+	done, err = sel.take(c.codec, allowed, page)
 	if n := len(stored.Entries); err == nil && (n == 0 || sel.from == reader.NextOffset(stored.Entries[n-1])) {
 		sel.from, page.Next = stored.Next, stored.Next // A gap may follow the last batch.
 	}
@@ -273,6 +280,9 @@ func (c *cursor) wait(ctx context.Context, limit time.Duration) (woken bool, err
 	wait := c.reader.WaitOrClosed
 	if c.ignoreClose {
 		wait = c.reader.Wait
+	}
+	if c.order.held != 0 {
+		wait = c.awaitKeyOrder
 	}
 	for ; limit > 0 && !woken && ctx.Err() == nil; limit -= c.broker.Expiry().Interval(&c.target.StreamRow) {
 		if err := c.core.Renew(ctx, &c.target); err != nil {

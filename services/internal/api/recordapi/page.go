@@ -27,6 +27,8 @@ type Page struct {
 	Unstable    meta.Offset // So many cannot be read until a transaction ends.
 	Closed      bool        // The shard is closed, and Tail is final.
 
+	Ordered bool // Records of the stream may have to wait for the group of the request's [GroupReader].
+
 	Batches []StoredBatch // Set if the request asked for batches. The first may begin below Offset.
 	Records []Record      // Set otherwise.
 

@@ -68,6 +68,8 @@ type ReadRequest struct {
 	StopInGap bool
 	// Zone is the client's zone, in which a follower may serve it.
 	Zone string
+	// Reader makes the read wait before a record until that group has finished the older ones of its key.
+	Reader GroupReader
 
 	pageSize int // The stored size of a single read's page, if that is above pageBytes. It is not forwarded.
 }

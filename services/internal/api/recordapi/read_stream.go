@@ -31,6 +31,7 @@ type StreamReadRequest struct {
 	Shards []uint32 // Empty means all.
 	Wait   time.Duration
 	Clamp  bool
+	Reader GroupReader
 }
 
 // StreamPage is the next records of a stream.
@@ -224,6 +225,7 @@ func (r *streamRead) available(ctx context.Context, shards []uint32) error {
 func (r *streamRead) shard(ctx context.Context, n uint32, wait time.Duration) error {
 	request := ReadRequest{ShardRef: api.ShardRef{Stream: r.target.Ref(), Shard: n}, Start: r.request.Start, AllowGaps: true, Clamp: r.request.Clamp, Wait: wait}
 	request.pageSize = r.pageSize
+	request.Reader = r.request.Reader
 	request.StopAtTransaction, request.StopInGap = true, true // One shard must not hold back the others.
 	r.mu.Lock()
 	at, full := r.cursor.shards[n], r.size >= streamPageBytes

@@ -28,6 +28,8 @@ type Forwarder interface {
 type Options struct {
 	Transactions transactionapi.Service
 	Feeds        feedapi.Service
+	// Unfinished is needed by reads with a [GroupReader].
+	Unfinished UnfinishedFunc
 	// Presigner lets clients fetch archived records from the bucket. If it is nil, they fetch them from this broker.
 	Presigner bucket.Presigner
 }
@@ -38,9 +40,11 @@ type state struct {
 	catalog      *catalog.Catalog
 	transactions transactionapi.Service
 	feeds        feedapi.Service
+	unfinished   UnfinishedFunc
 	presigner    bucket.Presigner
 	codec        *api.BatchCodec
 
+	barriers       *ttlcache.Cache[barrierKey, *barrier]
 	secretSegments *ttlcache.Cache[string, bool]           // The results of mayHoldSecret, by key.
 	leaderless     *ttlcache.Cache[meta.ShardID, struct{}] // The shards for which confirmedStart has timed out lately.
 	queued         *ttlcache.Cache[meta.ShardID, struct{}] // The first shards of streams that lately had a queue.
@@ -55,6 +59,8 @@ func New(core *api.Core, o Options) Service {
 	return Service{&state{
 		core: core, broker: core.Broker, catalog: core.Catalog,
 		transactions: o.Transactions, feeds: o.Feeds, presigner: o.Presigner, codec: api.NewBatchCodec(core.Memory),
+		unfinished:     o.Unfinished,
+		barriers:       ttlcache.New[barrierKey, *barrier](keepBarriers, maxBarriers),
 		secretSegments: ttlcache.New[string, bool](time.Hour, 10_000),
 		queued:         ttlcache.New[meta.ShardID, struct{}](10*time.Second, 10_000),
 		leaderless:     ttlcache.New[meta.ShardID, struct{}](5*time.Second, 10_000),

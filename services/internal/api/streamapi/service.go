@@ -31,6 +31,8 @@ type Options struct {
 	Feeds   feedapi.Service
 	Records Records
 	Figures Figures
+	// CheckTable fails if a compacted stream has records that it would ignore as a table.
+	CheckTable func(context.Context, api.Caller, catalog.StreamRow) error
 	// Versioned is the bucket, if its store can keep old versions of objects.
 	Versioned bucket.Versioned
 }
@@ -47,6 +49,8 @@ type state struct {
 	// unrecorded has the deletes that this broker has reported as not yet in the bucket, so that a repetition can succeed.
 	// A name without a stream stands for a namespace.
 	unrecorded *ttlcache.Cache[meta.StreamName, meta.Incarnation]
+
+	checkTable func(context.Context, api.Caller, catalog.StreamRow) error
 	// folded saves each page of a purge from reading all folded tombstones.
 	folded *ttlcache.Cache[foldedPrefix, map[meta.StreamName]meta.Incarnation]
 }
@@ -57,7 +61,8 @@ type Service struct{ *state }
 // New returns a service. It starts no goroutine.
 func New(core *api.Core, o Options) Service {
 	return Service{&state{
-		core: core, broker: core.Broker, catalog: core.Catalog, queues: o.Queues, feeds: o.Feeds, versioned: o.Versioned,
+		checkTable: o.CheckTable,
+		core:       core, broker: core.Broker, catalog: core.Catalog, queues: o.Queues, feeds: o.Feeds, versioned: o.Versioned,
 		records: o.Records, figures: o.Figures,
 		unrecorded: ttlcache.New[meta.StreamName, meta.Incarnation](24*time.Hour, 10_000),
 		folded:     ttlcache.New[foldedPrefix, map[meta.StreamName]meta.Incarnation](time.Minute, 4),

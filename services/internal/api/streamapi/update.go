@@ -57,7 +57,7 @@ func (s Streams) Reconfigure(ctx context.Context, by api.Caller, r ReconfigureRe
 		if want != row.Incarnation {
 			return row, &api.StreamDeleted{Stream: n, Asked: want, Current: row.Incarnation}
 		}
-		row, err = s.storeConfig(ctx, row, r)
+		row, err = s.storeConfig(ctx, by, row, r)
 		return row, api.NameDeleted(n, want, err)
 	})
 	if err != nil || r.DryRun {
@@ -74,7 +74,7 @@ func (s Streams) Reconfigure(ctx context.Context, by api.Caller, r ReconfigureRe
 }
 
 // storeConfig changes and writes the row of a stream, unless another request has changed it.
-func (s Streams) storeConfig(ctx context.Context, row catalog.StreamRow, r ReconfigureRequest) (catalog.StreamRow, error) {
+func (s Streams) storeConfig(ctx context.Context, by api.Caller, row catalog.StreamRow, r ReconfigureRequest) (catalog.StreamRow, error) {
 	if r.Revision != nil && catalog.Revision(*r.Revision) != row.Revision {
 		return row, meta.Errorf(meta.ErrConflict, "stream %s is at revision %d, not %d: read it again", row.Name, row.Revision, *r.Revision)
 	}
@@ -90,6 +90,11 @@ func (s Streams) storeConfig(ctx context.Context, row catalog.StreamRow, r Recon
 	}
 	if !r.Confirm {
 		if err := s.refuseLossyConfig(ctx, row, config); err != nil {
+			return row, err
+		}
+	}
+	if config.Table && !row.Config.Table {
+		if err := s.checkTable(ctx, by, row); err != nil {
 			return row, err
 		}
 	}

@@ -63,6 +63,9 @@ func (s Tables) List(ctx context.Context, by api.Caller, r ListKeysRequest) (_ K
 		if err := s.core.AdmitOut(ctx, by, n.Namespace); err != nil {
 			return KeyPage{}, err
 		}
+		if err := s.checkPlacement(ctx, by, t); err != nil {
+			return KeyPage{}, err
+		}
 		keys := table.Range{Prefix: r.Prefix, After: after, Limit: size, MaxBytes: keyPageBytes / int(t.Shards), KeysOnly: r.KeysOnly}
 		if r.Shard != nil {
 			return s.listShard(ctx, by, t, *r.Shard, keys)

@@ -59,6 +59,8 @@ type KeysRequest struct {
 	Ops   []KeyOp
 	// Redirect makes the request fail with [api.ClassNotLeader] instead of being forwarded.
 	Redirect bool
+	// CheckShard, instead of Ops, fails if that shard has a record whose key belongs to another.
+	CheckShard *uint32
 }
 
 // OnlyGets reports whether the request changes nothing.
@@ -72,6 +74,9 @@ func (r *KeysRequest) only(kind table.Kind) bool {
 // append. An add needs both, because it returns the counter.
 func (s Tables) Execute(ctx context.Context, by api.Caller, r KeysRequest) (results []KeyResult, err error) {
 	defer s.core.Complete(ctx, &err)
+	if r.CheckShard != nil {
+		return s.executeCheck(ctx, by, r)
+	}
 	verb := access.Append
 	if r.OnlyGets() {
 		verb = access.Read
@@ -86,11 +91,15 @@ func (s Tables) Execute(ctx context.Context, by api.Caller, r KeysRequest) (resu
 	if len(r.Ops) == 0 || len(r.Ops) > maxKeyOps {
 		return nil, meta.Invalidf("the batch has %d operations: use 1 to %d", len(r.Ops), maxKeyOps)
 	}
+	checker := by
 	if r.Redirect {
 		by = by.WithoutForwarding()
 	}
 	return onTable(ctx, s, by, n, want, func(t *api.Target) ([]KeyResult, error) {
 		if err := s.admitKeys(ctx, by, n.Namespace, &r); err != nil {
+			return nil, err
+		}
+		if err := s.checkPlacement(ctx, checker, t); err != nil {
 			return nil, err
 		}
 		var results []KeyResult

@@ -171,6 +171,9 @@ func (s Tables) Watch(ctx context.Context, by api.Caller, r WatchRequest) (_ Wat
 		if err != nil {
 			return WatchPage{}, err
 		}
+		if err := s.checkPlacement(watching, by, t); err != nil {
+			return WatchPage{}, err
+		}
 		w := watcher{s, by, t, &r, &c}
 		events, err := w.next(watching)
 		return WatchPage{events, c.String()}, err

@@ -201,7 +201,7 @@ func TestGroupStartsOnceAndReportsTrimmedRecords(t *testing.T) {
 		jobs, client := c.Create("n/jobs", 1), c.SDK(sdk.Options{})
 		c.Fill(jobs, 10)
 		run := func() *worker {
-			w := startWorker(t, client, "n/jobs", sdk.GroupOptions{Start: sdk.FromTail()}, nil)
+			w := startWorker(t, client, "n/jobs", sdk.GroupOptions{Start: sdk.FromTail(), SkipTrimmed: true}, nil)
 			c.Settle()
 			w.stop()
 			return w

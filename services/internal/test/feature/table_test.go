@@ -156,11 +156,6 @@ func TestATableSeesPlainAppendsAndTrims(t *testing.T) {
 	nodetest.Run(t, nodetest.Options{}, func(t *testing.T, c *nodetest.Cluster) {
 		client := c.SDK(sdk.Options{})
 		kv := createTable(t, client, sdk.CreateOptions{Shards: 2})
-		_, err := c.Any().Client.Catalog.UpdateStream(t.Context(), &varvev1.UpdateStreamRequest{
-			Stream: tableName, Settings: &varvev1.StreamSettings{Table: new(false)}, // It then accepts a record in the wrong shard.
-		})
-		c.Must(err)
-		c.Settle()
 		home := batch.ShardOf([]byte("k"), 2)
 		appendTo := func(shard uint32, value []byte) {
 			t.Helper()
@@ -170,7 +165,6 @@ func TestATableSeesPlainAppendsAndTrims(t *testing.T) {
 		}
 		expect := kv.watch(sdk.WatchOptions{})
 		appendTo(home, []byte("41"))
-		appendTo(1-home, []byte("in the wrong shard"))
 		kv.add("k", 1, 42)
 		kv.holds("k=42")
 		appendTo(home, nil)
