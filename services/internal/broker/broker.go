@@ -45,6 +45,7 @@ type Broker struct {
 	placer      placer
 	connections connections
 	evictor     evictor
+	departures  departures
 	wakes       *job.Queue
 	pushes      pushWatch
 	memory      memoryGuard
@@ -53,6 +54,7 @@ type Broker struct {
 	observer    atomic.Pointer[Observer]
 	feeds       atomic.Pointer[feed.Service]
 	lateMarkers atomic.Int64 // See admitMarker.
+	lastCommit  atomic.Int64 // See [Horizon.LastCommit].
 
 	writes  sync.Pool     // of *queued
 	scratch sync.Pool     // of *replica.Scratch

@@ -332,8 +332,15 @@ func (s *shard) proposeLocked(p *replica.Propose, pool *batch.Pool, shared *batc
 		done(replica.Answer{Err: err})
 		return
 	}
+	if err := s.refuseDeparting(p); err != nil {
+		done(replica.Answer{Err: err})
+		return
+	}
 	s.next++
 	p.ID, p.Now = s.next, s.stamp(p.Kind)
+	if movesPosition(p.Kind) && !p.Internal {
+		s.b.lastCommit.Store(int64(p.Now))
+	}
 	s.wait.add(p.ID, done)
 	s.rules.note(p)
 	p.Producers, p.Crowded = int(s.config().ProducersMax), s.b.archiver.StatesCrowded(s.id.Stream)

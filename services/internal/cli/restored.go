@@ -87,8 +87,8 @@ func printReach(out io.Writer, p *restore.Plan, from string, hasLogs bool) {
 		printLine(out, "the newest archived record was appended at %s, %s ago", at.Format(time.RFC3339), max(0, time.Since(at)).Round(time.Second))
 	}
 	if !p.Exact {
-		printLine(out, "note: the bucket lacks the records that were not archived yet, even after a clean stop; "+
-			"a snapshot archives them, and a restore with --logs takes them from stopped brokers")
+		printLine(out, "note: unless the cluster was stopped cleanly, the bucket lacks the records that were not archived yet; "+
+			"a restore with --logs takes them from stopped brokers")
 	}
 }
 

@@ -45,6 +45,8 @@ type server struct {
 	kafka  *kafka.Server // nil without --kafka-listen
 	calls  atomic.Int64  // client requests in progress
 
+	stopping atomic.Bool // other brokers must not count on this one
+
 	pushOptions push.Options
 	pushes      *push.Service // set when the edge opens
 
@@ -186,6 +188,7 @@ func (s *server) openEdge() *facade.Service {
 	}))
 	s.monitor.Store(service.Monitor())
 	n.Group.Go("demotion", s.releaseClients)
+	n.Group.Go("horizon", s.advanceHorizon)
 	metrics := health.NewMetrics(service.Monitor())
 	n.Group.Go("health", metrics.Run)
 	n.Registry.MustRegister(metrics)
@@ -199,6 +202,7 @@ func (s *server) handler() http.Handler {
 	if s.node.certs.Mutual() || !s.cfg.TLS.Enabled() {
 		mux.Handle(s.brokersOnly(s.peers.Service()))
 		mux.Handle(s.brokersOnly("GET "+probePath, http.HandlerFunc(s.answerProbe)))
+		mux.Handle(s.brokersOnly("POST "+archivePath, http.HandlerFunc(s.answerArchive)))
 	}
 	console.Register(mux)
 	s.node.opts.providers.Register(mux, s.node.Authority.SignIns())
@@ -257,8 +261,8 @@ func (s *server) wait(ctx context.Context) error {
 	}
 }
 
-// stop stops gracefully. Clients may take half of the shutdown timeout; the rest is for the
-// hand-over and the log.
+// stop stops gracefully. Archiving may take three quarters of the shutdown timeout, and clients half of it.
+// Each step leaves time for the log.
 func (s *server) stop() error {
 	ctx, cancel := context.WithTimeout(context.Background(), s.cfg.ShutdownTimeout)
 	defer cancel()
@@ -267,10 +271,18 @@ func (s *server) stop() error {
 		etcd.PrepareClose()
 	}
 	s.pushes.Stop(s.cfg.ShutdownTimeout / 8)
-	s.handOver(ctx, s.node.Broker.HandOver)
-	s.drain(s.cfg.ShutdownTimeout / 2)
+	deadline, _ := ctx.Deadline()
+	archiving, endArchiving := context.WithDeadline(ctx, deadline.Add(-s.cfg.ShutdownTimeout/4))
+	defer endArchiving()
+	whole, unarchived := s.archiveBeforeStop(archiving)
+	if !whole {
+		handing, endHanding := context.WithTimeout(ctx, time.Until(deadline)/3)
+		defer endHanding()
+		s.handOver(handing, s.node.Broker.HandOver)
+	}
+	s.drain(min(s.cfg.ShutdownTimeout/2, time.Until(deadline)*2/3))
 	err := s.node.Stop(ctx)
-	return errors.Join(s.node.Group.Wait(), err)
+	return errors.Join(s.node.Group.Wait(), err, unarchived)
 }
 
 // handOver calls pass with at most a quarter of the shutdown timeout. Without a catalog, pass

@@ -88,6 +88,8 @@ func (r *restorer) checkSource(ctx context.Context, store *tiering.Store, locati
 			return err
 		}
 	}
-	r.planning.Tails = r.old.tails(cmp.Or(r.LogReplicas, int(j.Replicas), assumedReplicas))
+	r.planning.Logs = len(r.old.logs)
+	r.planning.Replicas = cmp.Or(r.LogReplicas, int(j.Replicas), assumedReplicas)
+	r.planning.Tails = r.old.tails(r.planning.Replicas)
 	return nil
 }

@@ -28,6 +28,7 @@ const (
 	Fitness         Name = "fitness"
 	Groups          Name = "groups"
 	Heartbeat       Name = "heartbeat"
+	Horizon         Name = "horizon"
 	Housekeeping    Name = "housekeeping"
 	Journal         Name = "journal"
 	Kafka           Name = "kafka"

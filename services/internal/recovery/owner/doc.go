@@ -2,6 +2,7 @@
 // the cluster runs, and undoes a restore whose cluster has never served. Its objects exist from format level 4 on:
 //
 //	owners/<broker, in hex>.alive              the time at which a running broker last wrote it
+//	owners/<generation>-all.archived           the time before which all shards are archived; see [Archived]
 //	owners/<generation>-<cluster>.pending      the restored cluster has not served
 //	owners/<generation>-<cluster>.blocked      it must not start, and its restore must not write
 //	owners/<generation>-<cluster>.withdrawn    its objects may be deleted

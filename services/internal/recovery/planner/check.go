@@ -46,7 +46,7 @@ func (p *Plan) check(ctx context.Context, streams []*Stream) error {
 		return err
 	}
 	if err := forEach(ctx, parallel, shards, func(ctx context.Context, sh *Shard) error {
-		for _, step := range []func(context.Context, *Shard) error{c.readNewest, c.findTrimmed, c.findTorn, c.findBeyond} {
+		for _, step := range []func(context.Context, *Shard) error{c.readNewest, c.findTrimmed, c.findTorn, c.setBack, c.findBeyond} {
 			if err := step(ctx, sh); err != nil {
 				return fmt.Errorf("stream %s: %w", sh.Of.Stream, err)
 			}

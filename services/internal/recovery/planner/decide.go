@@ -8,6 +8,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/services/internal/recovery/owner"
 	"github.com/varve-io/varve/tiering"
 	"github.com/varve-io/varve/tiering/pack"
 )
@@ -25,8 +26,9 @@ type basis struct {
 	// served is the highest generation of which more than an interrupted restore is known, and uploaded the
 	// highest that has stored a segment or a slice.
 	served, uploaded uint32
-	logs             uint32           // the generation of the surviving logs, or 0
-	snapshotFloor    meta.Incarnation // of the snapshot's cluster
+	logs             uint32                    // the generation of the surviving logs, or 0
+	snapshotFloor    meta.Incarnation          // of the snapshot's cluster
+	archived         map[uint32]owner.Archived // by generation
 	dead, purged     map[meta.StreamName]meta.Incarnation
 }
 

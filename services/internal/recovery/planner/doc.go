@@ -10,6 +10,7 @@
 //  3. The check asks whether the objects of each mark exist. If they do not, or if later segments exist, it
 //     puts the shard together from what is left. Then it chooses the stream's settings. A deep check first reads
 //     the slices of the whole batch in the order of the packs, and examines only the shards that fail.
+//     Unless the plan returns to a snapshot, it also sets groups and queues back; see positions.go.
 //  4. The application imports the rows, writes the changed manifests and the cuts, or copies the objects.
 //
 // [Read] does the first three and writes nothing to the bucket.
@@ -18,6 +19,7 @@
 //
 //   - No object of an earlier cluster is changed or deleted.
 //   - Damage to one shard's objects is a loss of that shard, and never an error of the plan.
+//   - No group or queue is ahead of the time before which all shards were archived, or a notice names it.
 //   - What an earlier restore discarded does not return by itself. It is reported, and can be exported.
 //   - An object counts as lost only if a request for its key fails, and a later inventory still needs it.
 //   - Memory grows with the damage, the packs and the recent deletes, but not with the streams or the folded tombstones.

@@ -107,6 +107,8 @@ func (b *basis) learn(s *Stream, f *fact) error {
 		b.learnCaptured(s, f.Captured)
 	case f.Progress != nil && b.Exact:
 		sh.progress = f.Progress
+	case f.Progress != nil:
+		sh.capturedProgress = f.Progress
 	case f.Unreached:
 		sh.unreached = true
 	case f.Archived:

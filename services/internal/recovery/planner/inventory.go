@@ -31,6 +31,8 @@ type inventory struct {
 	only   map[meta.StreamName]bool // If it is not empty, other streams are skipped.
 	void   []bool                   // by [fact.Reading]
 	names  nameFilter               // of the streams that have facts
+
+	coordinator []*fact // of the log of transactions, which is read before all batches
 }
 
 func newInventory(p *Plan) *inventory {
@@ -49,7 +51,7 @@ func (in *inventory) close() {
 func (in *inventory) take(ctx context.Context) error {
 	// A running cluster stores all that a row names before the row, and all that a manifest names before the manifest.
 	for _, step := range []func(context.Context) error{
-		in.readJournal, in.listObjects, in.scanPacks, in.readRows, in.addGiven, in.readTombstones, in.findArchived, in.findOwners,
+		in.readArchived, in.readJournal, in.listObjects, in.scanPacks, in.readRows, in.addGiven, in.readTombstones, in.findArchived, in.findOwners,
 	} {
 		if err := step(ctx); err != nil {
 			return err
@@ -73,7 +75,10 @@ func (in *inventory) beginReading() int {
 func (in *inventory) found(f fact) {
 	f.Family = f.Of.Stream
 	in.names.add(f.Of.Stream)
-	in.transactions = in.transactions || f.Family == meta.InternalStream(transaction.LogName)
+	if f.Family == meta.InternalStream(transaction.LogName) {
+		in.transactions = true
+		in.coordinator = append(in.coordinator, new(f))
+	}
 	size := 0
 	if f.Progress != nil {
 		size = len(f.Progress.State)

@@ -56,6 +56,8 @@ type Options struct {
 	Expected map[meta.ShardID]catalog.Base
 	// Tails are the ends of one cluster's surviving logs.
 	Tails []Tail
+	// Logs is how many logs have survived, and Replicas how many replicas a shard had.
+	Logs, Replicas int
 	// Known, unless it is nil, is an earlier plan of the same bucket, which saves requests.
 	Known *Plan
 	// Scratch is the directory for temporary files. The default is the system's.
@@ -88,6 +90,10 @@ type Plan struct {
 	transactions bool // The cluster has had transactions.
 	tails        map[meta.ShardID]*Tail
 	doubted      map[meta.ShardID]error // A copy has met damage in these shards since their check.
+
+	commits        map[meta.ShardID]commits
+	superseded     map[meta.ShardID][]pack.Entry // See [Plan.supersededSlices].
+	supersededTurn chan struct{}                 // Its token guards superseded.
 }
 
 const (
@@ -104,6 +110,7 @@ var errChanging = meta.Errorf(meta.ErrUnavailable, "the bucket changes faster th
 func Read(ctx context.Context, store *tiering.Store, o Options) (*Plan, error) {
 	for round := 1; ; round++ {
 		p := &Plan{basis: basis{opts: o}, source: tiering.NewSalvager(store).Store(), bulk: store, streams: spool.New(o.Scratch, (*Stream).compare)}
+		p.supersededTurn = make(chan struct{}, 1)
 		err := p.read(ctx)
 		if round > 1 {
 			o.Known.Close()
@@ -158,6 +165,9 @@ func (p *Plan) read(ctx context.Context) error {
 		return err
 	}
 	p.beginReport()
+	if err := p.readCommits(ctx, slices.DeleteFunc(in.coordinator, func(f *fact) bool { return in.void[f.Reading] })); err != nil {
+		return err
+	}
 	if err := in.batches(func(facts []*fact) error {
 		streams, err := p.decide(facts)
 		if err == nil {
@@ -170,6 +180,7 @@ func (p *Plan) read(ctx context.Context) error {
 	}); err != nil {
 		return err
 	}
+	p.commits, p.superseded = nil, nil
 	p.endReport()
 	return nil
 }

@@ -42,6 +42,7 @@ type Report struct {
 
 	dropped                []meta.Tombstone // of the snapshot's deleted streams
 	torn, beyond, unproven int              // how many shards have such a notice
+	repeating, skipping    int              // how many positions have
 }
 
 // noticesShown is how many shards are named in the notices of a kind that every shard may have.
@@ -120,6 +121,7 @@ func (p *Plan) reportShard(sh *Shard) {
 	}
 	p.reportUnreached(sh)
 	p.reportDamage(sh)
+	p.reportGroups(sh)
 	if s.Name.Internal() {
 		return
 	}
@@ -169,6 +171,7 @@ func (p *Plan) endReport() {
 	if p.opts.Goal.restores() && !p.Exact && !p.Journal.HasTokens() {
 		p.note("only tokens that are in the newest snapshot return, because the bucket has no journal of format level 4")
 	}
+	p.endGroupReport()
 	p.reportTorn()
 }
 

@@ -46,6 +46,7 @@ type Shard struct {
 	Changed  *tiering.Manifest
 	FromLogs uint64 // how many records come from surviving logs
 	Beyond   []Beyond
+	Groups   []SetBack
 
 	Read       bool   // Every record has been read.
 	Plain      bool   // Its state is known to have no transactions.
@@ -66,6 +67,8 @@ type Shard struct {
 	progress    *catalog.Progress
 	tail        *Tail
 	known       *soundShard
+	// capturedProgress is the progress in the snapshot, if the plan does not return to that.
+	capturedProgress *catalog.Progress
 
 	current  meta.Timeline // that of the last cluster
 	diverged bool          // That timeline is not proven to have the snapshot's records.

@@ -1,0 +1,189 @@
+package planner
+
+import (
+	"bytes"
+	"context"
+	"slices"
+	"strings"
+
+	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/services/internal/base/unit"
+	"github.com/varve-io/varve/services/internal/recovery/owner"
+	"github.com/varve-io/varve/services/internal/replica"
+)
+
+// Shards are archived at different moments, so the bucket may have a position and lack the output that its consumer
+// wrote before the commit. This file sets each group and queue back to a position that was committed before the
+// horizon, which is a time before which the bucket has everything of all shards.
+//
+// The brokers' own positions stay. Those of feeds cover only archived copies.
+
+// setsBack reports whether the plan has to set positions back. A snapshot has its own.
+func (b *basis) setsBack() bool {
+	return !b.Exact && (b.opts.Goal.restores() || b.opts.Goal == ToAdopt)
+}
+
+// readArchived must precede the listings, because a running cluster goes on to archive more.
+func (in *inventory) readArchived(ctx context.Context) (err error) {
+	if in.opts.Snapshot == "" && in.setsBack() {
+		in.archived, err = owner.ReadArchived(ctx, in.source.Bucket())
+	}
+	return err
+}
+
+// horizon returns that of a generation, or 0 if none is known.
+func (b *basis) horizon(generation uint32) meta.Micros {
+	horizon := b.archived[generation].Before
+	for _, s := range b.Snapshots {
+		if s.ID.Generation == generation && len(s.Missing) == 0 {
+			horizon = max(horizon, s.Created)
+		}
+	}
+	for _, c := range b.Claims {
+		// Such a cluster records its horizon soon after its first commit, so its beginning is not long ago.
+		if c.Generation == generation && c.Level >= catalog.KnownFeatures()[catalog.FeatureSafeDefaults] {
+			horizon = max(horizon, 1)
+		}
+	}
+	return horizon
+}
+
+// logsAreComplete reports whether every quorum of the old cluster included a broker whose log has survived.
+func (b *basis) logsAreComplete() bool {
+	if b.opts.Logs == 0 || b.SupersedesLogs() {
+		return false
+	}
+	brokers := max(b.archived[b.logs].Brokers, b.opts.Replicas)
+	return brokers-b.opts.Logs <= (b.opts.Replicas-1)/2
+}
+
+// settled reports whether a shard's newest positions are known to be safe without a look at its state.
+func (b *basis) settled(sh *Shard) bool {
+	s, generation := sh.stream, sh.Lineage.Generation()
+	switch {
+	case sh.Mark == 0, b.logsAreComplete():
+		return true
+	case sh.tail != nil:
+		return false
+	case generation != b.served && s.wasLeftOut == nil && !s.late && !sh.resumed: // An earlier restore has set them back.
+		return true
+	case !sh.uploaded: // No leader has changed what a restore, an undelete or a migration has stored.
+		return true
+	case s.bases.Generation == generation && sh.Chosen == markOf(s.bases.ByShard[sh.Of.Shard]):
+		return true
+	case b.hasSnapshotPositions(sh) && sh.Chosen == markOf(*sh.Captured) && sh.capturedProgress == nil:
+		return true
+	}
+	return false
+}
+
+// hasSnapshotPositions reports whether the plan's snapshot has positions of a shard that precede all of its records.
+func (b *basis) hasSnapshotPositions(sh *Shard) bool {
+	s := b.Snapshot
+	return sh.Captured != nil && s.ID.Generation == sh.Lineage.Generation() && len(s.Missing) == 0 && slices.Contains(s.Features, catalog.FeatureRecovery)
+}
+
+// setBack is the step of the check that sets a shard's groups and queues back.
+func (c *checker) setBack(ctx context.Context, sh *Shard) error {
+	if !c.setsBack() || !hasConsumers(sh.Of) || c.settled(sh) {
+		return nil
+	}
+	m, err := sh.manifest(ctx, c.store)
+	var state *replica.State
+	if err == nil {
+		state, err = replica.DecodeState(m.State)
+	}
+	if damaged(err) { // The plan has that loss already.
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	horizon := c.horizon(sh.Lineage.Generation())
+	if state.LastTime() < horizon && len(state.Transactions().Open()) == 0 {
+		sh.torn = false
+		return nil
+	}
+	before := state.Encode()
+	if err := c.setGroupsBack(ctx, sh, state, horizon); err != nil {
+		return err
+	}
+	if after := state.Encode(); !bytes.Equal(before, after) {
+		changed := *m
+		changed.State = after
+		sh.Changed = &changed
+	}
+	return nil
+}
+
+// hasConsumers reports whether clients commit positions in a shard. Of the internal ones, that is the shard with a
+// queue's redriven jobs. A dead letter counts as redriven only after its copy has been archived there.
+func hasConsumers(id meta.ShardID) bool {
+	const redrivenShard = 1
+	return !id.Stream.Internal() || id.Shard == redrivenShard && strings.HasPrefix(id.Stream.Name, ownerPrefix(id.Stream)+"dead/")
+}
+
+func (c *checker) setGroupsBack(ctx context.Context, sh *Shard, state *replica.State, horizon meta.Micros) error {
+	commits := c.commits[sh.Of]
+	if commits.doubtful && horizon != 0 {
+		state.DropPendingPositions()
+	}
+	past := &pastStates{checker: c, shard: sh, horizon: horizon}
+	for _, now := range state.Positions("") {
+		var floor meta.Offset
+		if commits.areWhole(state.Transactions()) {
+			floor = now.Transacted()
+		}
+		if now.Time < horizon || floor != 0 && floor == now.Offset {
+			continue
+		}
+		if horizon == 0 {
+			sh.Groups = append(sh.Groups, SetBack{Group: now.Group, From: now.Offset, To: now.Offset, MaySkip: true})
+			continue
+		}
+		earlier, err := past.position(ctx, now.Group)
+		if err != nil {
+			return err
+		}
+		complete := state.SetBack(now.Group, earlier, floor)
+		if to := state.Positions(now.Group)[0].Offset; to < now.Offset || !complete {
+			sh.Groups = append(sh.Groups, SetBack{Group: now.Group, From: now.Offset, To: to, MaySkip: !complete})
+		}
+	}
+	return nil
+}
+
+// SetBack describes a group or queue whose newest position may be ahead of its output.
+type SetBack struct {
+	Group    string
+	From, To meta.Offset
+	// MaySkip says that it could not be set back far enough.
+	MaySkip bool
+}
+
+func (p *Plan) reportGroups(sh *Shard) {
+	where := "shard " + sh.Of.String()
+	if sh.Of.Stream.Internal() {
+		where = "its redriven jobs"
+	}
+	for _, g := range sh.Groups {
+		if g.MaySkip {
+			if p.skipping++; p.skipping <= noticesShown {
+				p.note("group %s may skip records of %s below offset %d: it may have committed them although its output is lost, "+
+					"and no earlier position covers them; check its output, and use `varve group reset` if some is missing", g.Group, where, g.From)
+			}
+		} else if p.repeating++; p.repeating <= noticesShown {
+			p.note("group %s returns from offset %d to %d in %s, because the output of its later work may be lost", g.Group, g.From, g.To, where)
+		}
+	}
+}
+
+func (p *Plan) endGroupReport() {
+	if more := p.skipping - noticesShown; more > 0 {
+		p.note("%s may skip records in the same way", unit.Count(more, "more position"))
+	}
+	if more := p.repeating - noticesShown; more > 0 {
+		p.note("the restore sets back %s in the same way", unit.Count(more, "more position"))
+	}
+}

@@ -1,0 +1,205 @@
+package recovery
+
+import (
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/services/internal/restore"
+	"github.com/varve-io/varve/services/internal/test/nodetest"
+)
+
+// billing is a consumer that writes an invoice for each order, and then commits.
+type billing struct {
+	*nodetest.Cluster
+	orders, invoices meta.ShardID
+	next             uint64
+}
+
+func newBilling(c *nodetest.Cluster) *billing {
+	return &billing{Cluster: c, orders: c.Create("shop/orders", 1)[0], invoices: c.Create("shop/invoices", 1)[0]}
+}
+
+func (b *billing) process(n int) {
+	for range n {
+		b.Append(b.orders, "order")
+		b.Append(b.invoices, "invoice")
+		b.next++
+		b.Commit(b.orders, "billing", b.next)
+	}
+}
+
+// crashAndRestore continues with a cluster that is restored in place, and returns the notices.
+func (b *billing) crashAndRestore() string {
+	b.Kill()
+	next, result := b.Restored(b.Bucket, restore.Options{})
+	defer result.Close()
+	b.Cluster = next
+	return strings.Join(result.Notices, "\n")
+}
+
+func (b *billing) want(t *testing.T, position uint64) {
+	t.Helper()
+	got, invoices := b.Position(b.orders, "billing"), len(b.Read(b.invoices, 0))
+	if got != position || got > uint64(invoices) {
+		t.Fatalf("the group is at offset %d with %d invoices, want it at %d and not ahead of them", got, invoices, position)
+	}
+}
+
+func TestRestoreSetsGroupsBackToWhatIsArchived(t *testing.T) {
+	for _, test := range []struct {
+		name    string
+		brokers int
+		settle  func(*billing)
+		want    uint64
+	}{
+		{"in a new cluster", 1, func(*billing) {}, 0},
+		{"to a snapshot", 1, func(b *billing) { b.Snapshot() }, 3},
+		{"to the last upload", 1, func(b *billing) { b.Advance(11 * time.Minute) }, 3},
+		{"of three brokers", 3, func(b *billing) { b.Advance(11 * time.Minute) }, 3},
+		{"after hibernation", 1, func(b *billing) { b.AwaitHibernation(b.orders, b.invoices) }, 3},
+	} {
+		t.Run(test.name, func(t *testing.T) {
+			nodetest.Run(t, nodetest.Options{Brokers: test.brokers}, func(t *testing.T, c *nodetest.Cluster) {
+				b := newBilling(c)
+				b.process(3)
+				test.settle(b)
+				b.process(4)
+				b.Archive(b.orders, "the upload has the position")
+				b.Advance(time.Minute)
+				if notices := b.crashAndRestore(); !strings.Contains(notices, "group billing returns from offset 7") {
+					t.Errorf("the notices are %q, want the group named", notices)
+				}
+				b.want(t, test.want)
+				if got := len(b.Read(b.orders, 0)); got != 8 {
+					t.Errorf("%d orders are restored, want all 8", got)
+				}
+
+				b.Archive(b.orders, "a second restore changes nothing")
+				b.crashAndRestore()
+				b.want(t, test.want)
+			})
+		})
+	}
+}
+
+// In steady work the compactor drops superseded states, and the restore must still find a recent one.
+func TestRestoreRepeatsOnlyRecentWork(t *testing.T) {
+	for _, minutes := range []int{41, 45, 49} {
+		nodetest.Run(t, nodetest.Options{}, func(t *testing.T, c *nodetest.Cluster) {
+			b := newBilling(c)
+			for range minutes {
+				b.process(1)
+				b.Archive(b.orders, "the input is archived often")
+				b.Advance(time.Minute)
+			}
+			b.crashAndRestore()
+			got, invoices := b.Position(b.orders, "billing"), uint64(len(b.Read(b.invoices, 0)))
+			if got > invoices || got+12 < b.next {
+				t.Errorf("after %d minutes the group is at offset %d with %d invoices, want at most 12 repeated and none skipped", minutes, got, invoices)
+			}
+		})
+	}
+}
+
+func TestRestoreWithAllLogsKeepsPositions(t *testing.T) {
+	nodetest.Run(t, nodetest.Options{Brokers: 3}, func(t *testing.T, c *nodetest.Cluster) {
+		b := newBilling(c)
+		b.process(5)
+		c.Settle()
+		c.Kill()
+		next, result := c.Restored(c.Bucket, restore.Options{Logs: []restore.LogDir{c.Nodes[0].LogDir(), c.Nodes[2].LogDir()}})
+		defer result.Close()
+		b.Cluster = next
+		b.want(t, 5)
+	})
+}
+
+func TestCleanStopLeavesEverythingInTheBucket(t *testing.T) {
+	inTurn := func(c *nodetest.Cluster) {
+		for _, n := range c.Nodes {
+			c.Must(n.Stop())
+		}
+	}
+	together := func(c *nodetest.Cluster) {
+		results := make(chan error)
+		for _, n := range c.Nodes {
+			go func() { results <- n.Stop() }()
+		}
+		for range c.Nodes {
+			if err := <-results; err != nil {
+				c.T.Error(err)
+			}
+		}
+	}
+	for _, test := range []struct {
+		name    string
+		brokers int
+		stop    func(*nodetest.Cluster)
+	}{{"one broker", 1, inTurn}, {"three in turn", 3, inTurn}, {"three together", 3, together}, {"five together", 5, together}} {
+		t.Run(test.name, func(t *testing.T) {
+			nodetest.Run(t, nodetest.Options{Brokers: test.brokers}, func(t *testing.T, c *nodetest.Cluster) {
+				b := newBilling(c)
+				many := c.Create("shop/many", 20)
+				c.Fill(many, 1)
+				b.process(5)
+				test.stop(c)
+				if notices := b.crashAndRestore(); strings.Contains(notices, "billing") {
+					t.Errorf("the notices are %q, want no group set back", notices)
+				}
+				b.want(t, 5)
+				for _, id := range many {
+					if got := b.Read(id, 0); len(got) != 1 {
+						t.Errorf("shard %s has %q, want its record", id, got)
+					}
+				}
+			})
+		})
+	}
+}
+
+func TestRollingRestartArchivesNothing(t *testing.T) {
+	nodetest.Run(t, nodetest.Options{Brokers: 3}, func(t *testing.T, c *nodetest.Cluster) {
+		newBilling(c).process(2)
+		for _, n := range slices.Concat(c.Nodes, c.Nodes) {
+			c.Must(n.Stop())
+			n.Start()
+			c.Settle()
+		}
+		if keys := slices.Concat(c.Keys("packs/0000000000000001/uploaded/"), c.Keys("streams/")); len(keys) > 0 {
+			t.Errorf("the restarts have uploaded %q, want nothing", keys)
+		}
+	})
+}
+
+func TestStopNamesWhatItCannotArchive(t *testing.T) {
+	for name, fault := range map[string]func(*nodetest.Cluster) (end func()){
+		"without the bucket": func(c *nodetest.Cluster) func() {
+			c.Must(c.Nodes[1].Stop())
+			return c.BucketOutage()
+		},
+		"without a quorum": func(c *nodetest.Cluster) func() {
+			c.Nodes[1].Kill()
+			c.Nodes[2].Kill()
+			return func() {}
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			nodetest.Run(t, nodetest.Options{Brokers: 3}, func(t *testing.T, c *nodetest.Cluster) {
+				id := c.Create("shop/orders", 1)[0]
+				c.Append(id, "order")
+				c.Settle()
+				end := fault(c)
+				if err := c.Nodes[0].Stop(); err == nil || !strings.Contains(err.Error(), "shop/orders shard 0") {
+					t.Fatalf("the stop returned %v, want an error that names the shard", err)
+				}
+				end()
+				c.Start()
+				c.Append(id, "after the start")
+				c.Holds(id, "order", "after the start")
+			})
+		})
+	}
+}
