@@ -79,7 +79,7 @@ func TestRestore(t *testing.T) {
 	}
 	old.Kill()
 
-	if out := varve("", "restore", "--from", objects, "--data", filepath.Join(dir, "new")); strings.Contains(out, "app/old") {
+	if out := varve("", "restore", "--yes", "--from", objects, "--data", filepath.Join(dir, "new")); strings.Contains(out, "app/old") {
 		t.Errorf("a deleted stream was restored:\n%s", out)
 	}
 	serve("new")

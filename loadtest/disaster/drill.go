@@ -78,7 +78,7 @@ var takeBackAdvice = regexp.MustCompile("`varve (cluster take-back [^`]+)`")
 func (p *Play) takeBack(ctx context.Context, live *Side, objects string) error {
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Minute)
 	defer cancel()
-	_, log, err := p.run(ctx, live, "restore", "--from", objects, "--data", filepath.Join(p.Dir, "mistake"))
+	_, log, err := p.run(ctx, live, "restore", "--from", objects, "--data", filepath.Join(p.Dir, "mistake"), "--yes")
 	if err == nil && !strings.Contains(log, "seems to be alive") {
 		err = fmt.Errorf("a restore of a live cluster's bucket gave no warning: %s", log)
 	}

@@ -68,7 +68,7 @@ func (p *Play) restore(ctx context.Context, c *Side, more ...string) (*Restored,
 		b.Start() // they wait for the restore
 	}
 	begin := time.Now()
-	out, log, err := p.varve(ctx, c, "restore", append(more, "--json")...)
+	out, log, err := p.varve(ctx, c, "restore", append(more, "--json", "--yes")...)
 	if err != nil {
 		return nil, err
 	}

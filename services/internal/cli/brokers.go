@@ -3,6 +3,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"fmt"
@@ -76,6 +77,7 @@ func (l *local) run(ctx context.Context, ready func()) error {
 	defer fail(nil)
 	var all sync.WaitGroup
 	var served atomic.Bool
+	stopErrors := make([]error, l.size)
 	for i := range l.size {
 		all.Go(func() {
 			for ctx.Err() == nil {
@@ -90,6 +92,9 @@ func (l *local) run(ctx context.Context, ready func()) error {
 				}
 				if ctx.Err() == nil && !served.Load() && one.ProcessState.ExitCode() > 0 {
 					fail(fmt.Errorf("%s did not start (%w): its error is above", l.name(i), err))
+				}
+				if ctx.Err() != nil && served.Load() && one.ProcessState.ExitCode() == 1 {
+					stopErrors[i] = fmt.Errorf("%s did not stop cleanly: its error is above", l.name(i))
 				}
 				if ctx.Err() == nil {
 					printLine(l.cmd.ErrOrStderr(), "%s exited (%v); restarting it in %s", l.name(i), one.ProcessState, unit.Duration(restartDelay))
@@ -108,7 +113,7 @@ func (l *local) run(ctx context.Context, ready func()) error {
 		ready()
 	}
 	all.Wait()
-	return context.Cause(ctx)
+	return cmp.Or(cmp.Or(stopErrors...), context.Cause(ctx))
 }
 
 // answers reports whether the server at an address has started.

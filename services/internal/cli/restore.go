@@ -32,13 +32,14 @@ Give the same flags or --config file as for "varve server", and start the server
 has finished. If the catalog has several members, start the other members' brokers first, with
 --await-restore. Without that flag, they would create a new cluster in the empty bucket of --into.
 
-Each stream gets its newest settings and all its archived records. Tokens return, but are
+Each stream gets its newest settings and all its archived records. Groups and queues return to a
+moment up to which all streams were archived, so they may repeat work. Tokens return, but are
 disabled. With --snapshot, everything returns to the state of that snapshot, except that streams
 deleted since then stay deleted. "varve stream undelete" can bring them back afterwards.
 
 The new cluster takes over the bucket. If the old cluster still runs, it stops archiving and
-deleting objects, and cannot start again. The restore warns if it seems to run, and asks on a
-terminal. Until the new cluster starts, "varve cluster take-back" undoes the restore. For a drill,
+deleting objects, and cannot start again. The restore therefore asks first, unless that cluster
+has shut down. Until the new one starts, "varve cluster take-back" undoes the restore. For a drill,
 use --into: the objects are copied to another bucket, and the old cluster is not affected.
 
 Acknowledged records that had not been archived are lost, unless data directories of the old

@@ -12,6 +12,7 @@ import (
 	"github.com/varve-io/varve/services/internal/base/job"
 	"github.com/varve-io/varve/services/internal/base/unit"
 	"github.com/varve-io/varve/services/internal/broker"
+	"github.com/varve-io/varve/services/internal/recovery/owner"
 )
 
 // A shard can be archived only while it has a quorum. So a broker whose stop takes the quorum of some shards, or
@@ -144,6 +145,7 @@ func (s *server) writeFinalNotes(ctx context.Context, present []catalog.BrokerRo
 	}
 	ctx, cancel = context.WithTimeout(ctx, finalNotesTimeout)
 	defer cancel()
+	defer func() { _ = owner.ForgetFailed(ctx, s.node.Backend.Store.Bucket()) }() // After a failure, a restore asks for confirmation.
 	h := s.surveyHorizon(ctx, present)
 	if h.lastCommit == 0 {
 		return

@@ -37,12 +37,14 @@ func (r *restorer) checkOwner(ctx context.Context) error {
 func (r *restorer) ownerWarning(ctx context.Context) (string, error) {
 	const effect = "A restore takes the bucket over, after which that cluster cannot archive or start"
 	b := r.source.Bucket()
-	switch last, err := owner.LastAlive(ctx, b); {
+	switch running, err := owner.ReadRunning(ctx, b); {
 	case err != nil:
 		return "", err
-	case !last.IsZero():
+	case running.SeemsAlive():
 		return fmt.Sprintf("the cluster that owns %s seems to be alive: a broker was running %s ago, and has not shut down. %s",
-			b.Location(), unit.Duration(max(time.Second, time.Since(last).Round(time.Second))), effect), nil
+			b.Location(), unit.Duration(max(time.Second, time.Since(running.Last).Round(time.Second))), effect), nil
+	case running.Brokers > 0:
+		return fmt.Sprintf("the cluster that owns %s has not shut down: it has failed, or runs without access to the bucket. %s", b.Location(), effect), nil
 	}
 	claims, err := r.source.Claims(ctx)
 	if err != nil {

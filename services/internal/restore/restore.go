@@ -50,6 +50,8 @@ type Options struct {
 	// and the bucket that From names. The caller closes them.
 	KV                   catalog.KV
 	Bucket, SourceBucket bucket.Bucket
+	// SurvivingBucket, if set, replaces the bucket from which a backup copy says that it was made.
+	SurvivingBucket bucket.Bucket
 
 	// Confirm, if set, is told why the bucket may be in use, before it is taken over. An error ends the restore.
 	Confirm func(warning string) error
@@ -143,6 +145,11 @@ func Run(ctx context.Context, o Options) (_ *Result, err error) {
 	if err := r.checkOwner(ctx); err != nil {
 		return nil, err
 	}
+	closeSurvivor, err := r.openSurvivor(ctx)
+	if err != nil {
+		return nil, err
+	}
+	defer closeSurvivor()
 	if !o.DryRun {
 		return r.restore(ctx)
 	}

@@ -62,6 +62,7 @@ func Copy(ctx context.Context, o CopyOptions) (*Copied, error) {
 	}
 	defer func() { _ = from.Close() }()
 	r := &copyRun{CopyOptions: o, from: from}
+	r.source = o.From.Location()
 	owner, err := r.identify(ctx)
 	if err != nil {
 		return nil, err

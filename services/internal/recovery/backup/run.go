@@ -21,6 +21,7 @@ const fenceWindow = 10 * time.Second
 
 // runNote is the content of copies/<number>.
 type runNote struct {
+	planner.CopySource
 	Running bool `json:"running"`
 	// Run tells apart two runs that have stored the same number. Only its writer compares it.
 	Run string `json:"run,omitempty"`
@@ -33,6 +34,7 @@ type runNote struct {
 // fence lets only the newest run change what a target's snapshot needs.
 type fence struct {
 	to     *tiering.Store
+	source string // the location of the bucket that is copied
 	number uint64
 	note   runNote // the newest
 
@@ -60,12 +62,13 @@ func (f *fence) begin(ctx context.Context, target bucket.Bucket) (err error) {
 		return err
 	}
 	if f.number > 0 {
-		data, _, err := f.to.Bucket().Load(ctx, runKey(f.number), 1<<10)
+		data, _, err := f.to.Bucket().Load(ctx, runKey(f.number), planner.MaxCopyNote)
 		if err != nil || json.Unmarshal(data, &f.note) != nil {
 			f.note = runNote{Running: true, Corrupt: true}
 		}
 	}
 	running := f.note.Running
+	f.note.Source = cmp.Or(f.source, f.note.Source)
 	f.note.Running, f.note.Run = true, rand.Text()
 	if err := f.advance(ctx); err != nil {
 		return err
@@ -96,7 +99,7 @@ func (f *fence) checkNote(ctx context.Context) error {
 		return nil
 	}
 	var stored runNote
-	data, _, err := f.to.Bucket().Load(ctx, runKey(f.number), 1<<10)
+	data, _, err := f.to.Bucket().Load(ctx, runKey(f.number), planner.MaxCopyNote)
 	if err == nil {
 		err = json.Unmarshal(data, &stored)
 	}

@@ -14,16 +14,32 @@ import (
 	"github.com/varve-io/varve/tiering"
 )
 
-// commits is what the archived log of the coordinator says about the transactions that commit positions in a shard.
+// commits is what the archived log of the coordinator says. Its zero value knows of no transaction.
 type commits struct {
-	newest   entry.Stamp // the last decision
-	doubtful bool        // One of them may have lost its output.
+	// newest is the coordinator's last stamp in each namespace. The log has every decision up to it.
+	newest map[string]entry.Stamp
+	// doubtful has the streams in which a transaction that may have lost its output may have committed positions.
+	doubtful map[meta.StreamName]bool
 }
 
-// areWhole reports whether all transactions that have committed in a shard are known to have their output in the bucket.
-// To set their positions back would make an exactly-once pipeline write that output twice.
-func (c commits) areWhole(t *participant.State) bool {
-	return !c.doubtful && c.newest != entry.Stamp{} && t.LastCommit().Compare(c.newest) <= 0
+// areWhole reports whether the transactions that have committed positions in a shard are known to have their output
+// in the bucket. To set those positions back would make an exactly-once pipeline write that output twice.
+func (c commits) areWhole(stream meta.StreamName, t *participant.State) bool {
+	newest, known := c.newest[stream.Namespace]
+	return known && !c.doubtful[stream] && t.LastCommit().Compare(newest) <= 0
+}
+
+func (c commits) add(s *transaction.State, doubtful bool) {
+	for _, stamp := range []entry.Stamp{s.Last.Number, s.Last.Decided} {
+		if stamp.Compare(c.newest[s.Namespace]) > 0 {
+			c.newest[s.Namespace] = stamp
+		}
+	}
+	for _, p := range s.Guarded() {
+		if doubtful && p.Consumes {
+			c.doubtful[p.In(s.Namespace).Stream] = true
+		}
+	}
 }
 
 // readCommits reads the log of the coordinator, and names the transactional ids whose commits may be torn.
@@ -38,22 +54,27 @@ func (p *Plan) readCommits(ctx context.Context, facts []*fact) error {
 	shards := p.candidates(streams)
 	v := salvager(p.source, p.Packs, entriesOf(shards))
 	defer v.Close()
-	p.commits = map[meta.ShardID]commits{}
+	p.commits = commits{newest: map[string]entry.Stamp{}, doubtful: map[meta.StreamName]bool{}}
 	torn := map[string]bool{}
+	seen := map[transaction.Name]bool{}
 	for _, sh := range shards {
 		if sh.Chosen.IsZero() {
 			continue
 		}
-		generation := sh.Chosen.Lineage.Generation()
-		horizon := p.horizon(generation)
-		err := eachCommit(ctx, v.Store(), sh, func(s *transaction.State) {
-			inherited := meta.Lineage(s.Last.Decided.Lineage).Generation() < p.served // An earlier restore has dealt with it.
+		horizon := p.horizon(sh.Chosen.Lineage.Generation())
+		err := eachState(ctx, v.Store(), sh, func(s *transaction.State) {
+			inherited := meta.Lineage(s.Last.Number.Lineage).Generation() < p.served // An earlier restore has dealt with it.
 			doubtful := !s.Last.Archive && s.Used >= horizon && !inherited
-			if doubtful && len(s.Last.Participants) > 1 {
+			if doubtful && s.Last.Commits() && len(s.Last.Participants) > 1 {
 				torn[s.String()] = true
 			}
-			p.addCommit(s, doubtful)
+			// The first state of an id stands for its earlier commits, which the log may have dropped.
+			p.commits.add(s, doubtful && (s.Last.Commits() || !seen[s.Name]))
+			seen[s.Name] = true
 		})
+		if err != nil { // What is missing may be doubtful.
+			clear(p.commits.newest)
+		}
 		if err != nil && !unreadable(err) { // The check reports the loss.
 			return err
 		}
@@ -65,23 +86,8 @@ func (p *Plan) readCommits(ctx context.Context, facts []*fact) error {
 	return nil
 }
 
-func (p *Plan) addCommit(s *transaction.State, doubtful bool) {
-	for _, part := range s.Last.Participants {
-		if !part.Consumes {
-			continue
-		}
-		id := part.In(s.Namespace)
-		c := p.commits[id]
-		c.doubtful = c.doubtful || doubtful
-		if s.Last.Decided.Compare(c.newest) > 0 {
-			c.newest = s.Last.Decided
-		}
-		p.commits[id] = c
-	}
-}
-
-// eachCommit passes on the states with a committed transaction in one shard of the coordinator's log, oldest first.
-func eachCommit(ctx context.Context, store *tiering.Store, sh *Shard, visit func(*transaction.State)) error {
+// eachState passes on the states of the ids in one shard of the coordinator's log, oldest first.
+func eachState(ctx context.Context, store *tiering.Store, sh *Shard, visit func(*transaction.State)) error {
 	m, err := store.LoadManifest(ctx, sh.Of, sh.Chosen)
 	if err != nil {
 		return err
@@ -94,7 +100,7 @@ func eachCommit(ctx context.Context, store *tiering.Store, sh *Shard, visit func
 		for r, err := range codec.Records(e.Payload) {
 			var state *transaction.State
 			if err == nil {
-				state, err = transaction.CommitIn(r.Value)
+				state, err = transaction.StateIn(r.Value)
 			}
 			if err != nil {
 				return meta.Errorf(meta.ErrCorrupt, "shard %s at offset %d: %w", sh.Of, e.Offset, err)

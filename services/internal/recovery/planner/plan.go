@@ -58,6 +58,8 @@ type Options struct {
 	Tails []Tail
 	// Logs is how many logs have survived, and Replicas how many replicas a shard had.
 	Logs, Replicas int
+	// Survivor, unless it is nil, has the deletes and purges that a backup copy lacks.
+	Survivor *Survivor
 	// Known, unless it is nil, is an earlier plan of the same bucket, which saves requests.
 	Known *Plan
 	// Scratch is the directory for temporary files. The default is the system's.
@@ -91,7 +93,7 @@ type Plan struct {
 	tails        map[meta.ShardID]*Tail
 	doubted      map[meta.ShardID]error // A copy has met damage in these shards since their check.
 
-	commits        map[meta.ShardID]commits
+	commits        commits
 	superseded     map[meta.ShardID][]pack.Entry // See [Plan.supersededSlices].
 	supersededTurn chan struct{}                 // Its token guards superseded.
 }
@@ -180,7 +182,7 @@ func (p *Plan) read(ctx context.Context) error {
 	}); err != nil {
 		return err
 	}
-	p.commits, p.superseded = nil, nil
+	p.commits, p.superseded = commits{}, nil
 	p.endReport()
 	return nil
 }

@@ -125,14 +125,13 @@ func hasConsumers(id meta.ShardID) bool {
 }
 
 func (c *checker) setGroupsBack(ctx context.Context, sh *Shard, state *replica.State, horizon meta.Micros) error {
-	commits := c.commits[sh.Of]
-	if commits.doubtful && horizon != 0 {
+	if c.commits.doubtful[sh.Of.Stream] && horizon != 0 {
 		state.DropPendingPositions()
 	}
 	past := &pastStates{checker: c, shard: sh, horizon: horizon}
 	for _, now := range state.Positions("") {
 		var floor meta.Offset
-		if commits.areWhole(state.Transactions()) {
+		if c.commits.areWhole(sh.Of.Stream, state.Transactions()) {
 			floor = now.Transacted()
 		}
 		if now.Time < horizon || floor != 0 && floor == now.Offset {

@@ -171,6 +171,7 @@ func (p *Plan) endReport() {
 	if p.opts.Goal.restores() && !p.Exact && !p.Journal.HasTokens() {
 		p.note("only tokens that are in the newest snapshot return, because the bucket has no journal of format level 4")
 	}
+	p.reportSurvivor()
 	p.endGroupReport()
 	p.reportTorn()
 }

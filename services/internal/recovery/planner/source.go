@@ -18,6 +18,14 @@ import (
 // CopyFolder exists only in the target of a backup copy.
 const CopyFolder = "copies/"
 
+// MaxCopyNote bounds an object in [CopyFolder], in bytes.
+const MaxCopyNote = 16 << 10
+
+// CopySource is the part of such an object that a restore reads.
+type CopySource struct {
+	Source string `json:"source,omitempty"` // the URL of the cluster's own bucket
+}
+
 // CopyID returns the id under which the backup copies of a cluster claim their buckets. No broker has it.
 func CopyID(cluster meta.ClusterID) (id meta.ClusterID) {
 	sum := sha256.Sum256([]byte("varve backup copy " + cluster.String()))

@@ -48,6 +48,11 @@ func (in *inventory) readTombstones(ctx context.Context) error {
 			all = append(all, t)
 		}
 	}
+	erased, err := in.readSurvivor(ctx)
+	if err != nil {
+		return err
+	}
+	all = append(all, erased.deleted...)
 	in.dead = map[meta.StreamName]meta.Incarnation{}
 	in.folded.open, in.folded.Floor = map[tiering.TombstoneFile]*tiering.TombstoneSet{}, max(in.settings.Folded.Floor, in.Journal.Folded.Floor)
 	newest := in.Journal.Folded.File
@@ -65,7 +70,7 @@ func (in *inventory) readTombstones(ctx context.Context) error {
 		in.lose("%s", f.Loss())
 		in.folded.lost, in.folded.Floor = true, max(in.folded.Floor, f.Through+1)
 	}
-	in.Deleted, in.Purged = sortTombstones(all), slices.Concat(in.settings.Purged, in.Journal.Purged)
+	in.Deleted, in.Purged = sortTombstones(all), slices.Concat(in.settings.Purged, in.Journal.Purged, erased.purged)
 	in.purged, in.settings.Cluster.Floor = throughOf(in.Purged), max(in.settings.Cluster.Floor, in.folded.Floor)
 	for _, t := range in.Deleted {
 		in.dead[t.Stream], in.settings.Cluster.Floor = max(in.dead[t.Stream], t.Through), max(in.settings.Cluster.Floor, t.Through+1)

@@ -11,6 +11,9 @@ import (
 func (r *run) restore(o restoration) {
 	r.heal()
 	r.awaitDeletes()
+	if o.stopped {
+		r.stopAll()
+	}
 	r.target.destroy()
 	r.replaceCluster(o)
 }
@@ -210,7 +213,7 @@ func (r *run) restoreWithoutSnapshot() {
 	r.snapshot() // It archives everything.
 	r.dropAllSnapshots()
 	call[v1.ConfirmSettingsResponse](r, &v1.ConfirmSettingsRequest{}) // It waits for the journal.
-	o := restoration{into: r.oneIn(4)}
+	o := restoration{into: r.oneIn(4), stopped: true}                 // Without a snapshot, only that proves at once that the positions are safe.
 	if r.oneIn(3) {
 		r.restore(o)
 	}

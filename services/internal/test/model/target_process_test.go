@@ -175,6 +175,9 @@ func (p *processes) restore(o restoration) target {
 		url = p.newURL()
 		flags = append(flags, "--into="+url)
 	}
+	if !o.into && !o.stopped {
+		flags = append(flags, "--yes") // The brokers were killed, or the bucket is a copy.
+	}
 	next := p.newCluster(o.brokers, url)
 	if o.dryRun {
 		_, _, err := next.c.Brokers[0].Restore(p.t.Context(), flags...)

@@ -48,6 +48,7 @@ type restoration struct {
 	brokers                  int
 	snapshot, include        string
 	into, acceptLoss, dryRun bool
+	stopped                  bool  // The brokers stop cleanly before their disks are lost.
 	fromCopy                 bool  // Restore from the second bucket.
 	logs                     []int // The brokers whose logs are added. Only the target in memory keeps them.
 }

@@ -221,7 +221,7 @@ func TestABrokerSeemsAliveWhileItsHeartbeatRuns(t *testing.T) {
 		go owner.Heartbeat(t.Context(), b, "b1", func() bool { return time.Now().Before(end) })
 		for _, want := range []bool{true, false} {
 			time.Sleep(40 * time.Minute)
-			if last, err := owner.LastAlive(t.Context(), b); err != nil || last.IsZero() == want {
+			if last, err := owner.ReadRunning(t.Context(), b); err != nil || last.SeemsAlive() != want {
 				t.Errorf("the last heartbeat is %v, %v; want alive = %t", last, err, want)
 			}
 		}

@@ -1,4 +1,4 @@
-package recovery
+package recovery_test
 
 import (
 	"slices"
@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/services/internal/base/job"
 	"github.com/varve-io/varve/services/internal/restore"
 	"github.com/varve-io/varve/services/internal/test/nodetest"
 )
@@ -56,10 +57,17 @@ func TestRestoreSetsGroupsBackToWhatIsArchived(t *testing.T) {
 		want    uint64
 	}{
 		{"in a new cluster", 1, func(*billing) {}, 0},
-		{"to a snapshot", 1, func(b *billing) { b.Snapshot() }, 3},
+		{"to a snapshot", 1, func(b *billing) {
+			b.PauseJob(job.Horizon)
+			b.Snapshot()
+			b.Archive(b.invoices, "an upload that the snapshot has asked for")
+		}, 3},
 		{"to the last upload", 1, func(b *billing) { b.Advance(11 * time.Minute) }, 3},
 		{"of three brokers", 3, func(b *billing) { b.Advance(11 * time.Minute) }, 3},
-		{"after hibernation", 1, func(b *billing) { b.AwaitHibernation(b.orders, b.invoices) }, 3},
+		{"after hibernation", 1, func(b *billing) {
+			b.Advance(2 * time.Hour)
+			b.AwaitHibernation(b.orders, b.invoices)
+		}, 3},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			nodetest.Run(t, nodetest.Options{Brokers: test.brokers}, func(t *testing.T, c *nodetest.Cluster) {

@@ -1,0 +1,100 @@
+package planner
+
+import (
+	"context"
+	"slices"
+	"strings"
+
+	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/services/internal/recovery/journal"
+	"github.com/varve-io/varve/tiering"
+)
+
+// A backup copy knows nothing after its snapshot. If the bucket from which it was made has survived, that
+// knows the later deletes and purges.
+
+// Survivor is the bucket from which a backup copy was made.
+type Survivor struct {
+	Store *tiering.Store
+	// OnlyPurges lets the streams return that were deleted without a purge.
+	OnlyPurges bool
+}
+
+// erasures are the tombstones of a [Survivor] for the names that the copy has.
+type erasures struct{ deleted, purged []meta.Tombstone }
+
+// readSurvivor returns nothing if the plan has no survivor, or if that cannot be read. A notice then says so.
+func (in *inventory) readSurvivor(ctx context.Context) (erasures, error) {
+	s := in.opts.Survivor
+	if s == nil || !in.IsCopy() {
+		return erasures{}, nil
+	}
+	found, err := in.readErasures(ctx, s.Store)
+	if err != nil {
+		in.note("%s", UnknownErasures(s.Store.Bucket().Location(), err))
+		return erasures{}, context.Cause(ctx)
+	}
+	if s.OnlyPurges {
+		found.deleted = nil
+	}
+	found.deleted = append(found.deleted, found.purged...)
+	return found, nil
+}
+
+// UnknownErasures is the notice for a survivor that cannot be read.
+func UnknownErasures(location string, cause error) string {
+	return "streams that were deleted or purged after the backup return, because the cluster's own bucket " + location +
+		" cannot be read (" + cause.Error() + "); delete or purge them again"
+}
+
+func (in *inventory) readErasures(ctx context.Context, store *tiering.Store) (found erasures, _ error) {
+	add := func(list *[]meta.Tombstone, tombstones ...meta.Tombstone) {
+		for _, t := range tombstones {
+			if in.names.mayHave(t.Stream) {
+				*list = append(*list, t)
+			}
+		}
+	}
+	j, err := journal.Scan(ctx, journal.In(store.Bucket()), journal.AllGenerations, in.opts.Scratch, func(*catalog.Journal) {})
+	if err != nil {
+		return found, err
+	}
+	add(&found.deleted, j.Tombstones...)
+	add(&found.purged, j.Purged...)
+	for t, err := range tiering.SingleTombstones(ctx, store) {
+		if err != nil {
+			return found, err
+		}
+		add(&found.deleted, t)
+	}
+	lost, err := tiering.TombstoneScan{Newest: j.Folded.File, Visit: func(set *tiering.TombstoneSet) error {
+		add(&found.deleted, set.Tombstones...)
+		return nil
+	}}.Run(ctx, store)
+	if err == nil && (len(lost) > 0 || j.Doubt != "") {
+		in.note("the cluster's own bucket %s is damaged, so streams that were deleted or purged after the backup may return", store.Bucket().Location())
+	}
+	return found, err
+}
+
+// reportSurvivor names the streams of a copy that the plan leaves out.
+func (p *Plan) reportSurvivor() {
+	const shown = 20
+	if p.opts.Survivor == nil || !p.IsCopy() {
+		return
+	}
+	var names []string
+	for _, t := range p.dropped {
+		if !t.Stream.Internal() && p.includes(t.Stream) {
+			names = append(names, t.Stream.String())
+		}
+	}
+	if len(names) > shown {
+		names = append(slices.Clip(names[:shown]), "and others")
+	}
+	if len(names) > 0 {
+		p.note("these streams were deleted or purged after the backup, and are not restored: %s; "+
+			"a restore with --include returns those that it selects, unless they were purged", strings.Join(names, ", "))
+	}
+}
