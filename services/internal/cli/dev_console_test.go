@@ -26,3 +26,11 @@ func TestDevServesTheConsoleWithoutATokenAndItsDataOnlyWithOne(t *testing.T) {
 		t.Errorf("a call of the console without a token: %s, want 401", r.Status)
 	}
 }
+
+func TestDevTrustsPagesOnLocalhost(t *testing.T) {
+	t.Parallel()
+	s := dev(t, "--data", t.TempDir())
+	if r, text := request(t, "GET", "http://"+s.address+"/healthz", nil, "Origin", "http://localhost:3000"); r.StatusCode != http.StatusOK {
+		t.Errorf("a request of a page on localhost: %s %q, want 200", r.Status, text)
+	}
+}

@@ -87,6 +87,7 @@ func streamUpdate(r *remote) *cobra.Command {
 	var s settings
 	var shards uint32
 	var patterns []string
+	var paused bool
 	cmd := &cobra.Command{
 		Use: "update [NAMESPACE/]STREAM", Short: "Change a stream's settings, or add shards", Args: cobra.ExactArgs(1),
 		Long: `Change a stream's settings, or add shards.
@@ -111,6 +112,9 @@ by a new feed. The copies of one that no longer matches stay.`,
 					st, err = c.SetFeedPatterns(cmd.Context(), args[0], patterns)
 					warnOfNamespaceInPattern(cmd, st)
 				}
+				if err == nil && cmd.Flags().Changed("feed-paused") {
+					st, err = c.SetFeedPaused(cmd.Context(), args[0], paused)
+				}
 				// The shards come last, because they cannot be taken back if a setting is refused.
 				if err == nil && cmd.Flags().Changed("shards") {
 					st, err = c.GrowStream(cmd.Context(), args[0], shards, st.GetIncarnation())
@@ -123,6 +127,7 @@ by a new feed. The copies of one that no longer matches stay.`,
 		},
 	}
 	cmd.Flags().Uint32Var(&shards, "shards", 0, "add shards until the stream has this number, at most 256")
+	cmd.Flags().BoolVar(&paused, "feed-paused", false, "make a feed stop copying; with --feed-paused=false it catches up")
 	cmd.Flags().StringArrayVar(&patterns, "feed", nil, "make a feed copy the streams that match this `pattern`, in place of its present ones; can be repeated")
 	s.bind(cmd, "namespace")
 	s.bindUnlimited(cmd)

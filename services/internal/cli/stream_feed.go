@@ -100,7 +100,9 @@ func describeFeed(w io.Writer, d *varvev1.DescribeFeedResponse) {
 			unit.Count(m.GetDeleted(), "record"), m.GetRemoved(), m.GetLastSource(), m.GetLastTime().AsTime().Format(time.RFC3339))
 	}
 	printLine(w, "lag\t%s", lag)
-	if why := d.GetLag().GetError(); why != "" {
+	if d.GetPaused() {
+		printLine(w, "paused\tyes; resume it with: varve stream update %s --feed-paused=false", d.GetStream().GetName())
+	} else if why := d.GetLag().GetError(); why != "" {
 		printLine(w, "copying fails\t%s", why)
 	}
 	printLine(w, "missed\t%s", missed)

@@ -168,12 +168,16 @@ func tokenDescribe(r *remote) *cobra.Command {
 }
 
 func tokenRevoke(r *remote) *cobra.Command {
+	var pause bool
 	cmd := &cobra.Command{
 		Use:   "revoke ID",
 		Short: "Revoke a token and all tokens issued under it",
 		Long: `Revoke a token, all tokens issued under it, and their JWTs. Their open sessions end within
-5 seconds. To replace only the root token's secret, use "varve token root".`,
-		Example:     "  varve token revoke shipper",
+5 seconds. To replace only the root token's secret, use "varve token root".
+
+The pushes and feeds that these tokens have set up go on. The command lists them, and on a terminal
+offers to pause them.`,
+		Example:     "  varve token revoke shipper\n  varve token revoke stolen --pause",
 		Args:        cobra.ExactArgs(1),
 		Annotations: ifInterrupted("the token may have been revoked; check with \"varve token list\""),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -182,21 +186,29 @@ func tokenRevoke(r *remote) *cobra.Command {
 					return err
 				}
 			}
-			return r.call(cmd, func(c *sdk.Client) error {
-				done, err := c.RevokeToken(cmd.Context(), args[0])
+			return r.calls(cmd, func(c *sdk.Client) error {
+				ctx, cancel := r.bounded(cmd.Context())
+				defer cancel()
+				done, err := c.RevokeToken(ctx, args[0])
 				if err != nil {
 					return err
 				}
-				return r.print(cmd, done, func(w io.Writer) {
+				err = r.print(cmd, done, func(w io.Writer) {
 					if done.GetRevoked() > 1 {
 						printLine(w, "revoked token %s and %s under it", done.GetId(), unit.Count(done.GetRevoked()-1, "token"))
 					} else {
 						printLine(w, "revoked token %s", done.GetId())
 					}
+					printRemainingWork(w, done)
 				})
+				if err != nil {
+					return err
+				}
+				return r.offerToPause(cmd, c, done, pause)
 			})
 		},
 	}
+	cmd.Flags().BoolVar(&pause, "pause", false, "also pause the pushes and feeds that the revoked tokens have set up")
 	return asksFirst(cmd)
 }
 

@@ -25,11 +25,13 @@ func (s *feedService) CreateFeed(ctx context.Context, r *varvev1.CreateFeedReque
 
 func (s *feedService) DescribeFeed(ctx context.Context, r *varvev1.DescribeFeedRequest) (*varvev1.DescribeFeedResponse, error) {
 	d, err := s.api.Feeds.Describe(ctx, callerOf(ctx), r.GetStream())
-	return &varvev1.DescribeFeedResponse{Stream: streamOut(d.Stream), Lag: feedLagOut(d.Lag), Missed: feedMissedOut(d.Missed), Partial: d.Partial}, err
+	return &varvev1.DescribeFeedResponse{
+		Stream: streamOut(d.Stream), Lag: feedLagOut(d.Lag), Missed: feedMissedOut(d.Missed), Partial: d.Partial, Paused: d.Stream.Config.Feed.Paused,
+	}, err
 }
 
 func (s *feedService) SetFeedPatterns(ctx context.Context, r *varvev1.SetFeedPatternsRequest) (*varvev1.SetFeedPatternsResponse, error) {
-	st, err := s.api.Feeds.SetPatterns(ctx, callerOf(ctx), feedapi.SetPatternsRequest{Stream: streamRefIn(r, r.Incarnation), Patterns: r.GetPatterns()})
+	st, err := s.api.Feeds.SetPatterns(ctx, callerOf(ctx), feedapi.SetPatternsRequest{Stream: streamRefIn(r, r.Incarnation), Patterns: r.GetPatterns(), Paused: r.Paused})
 	return &varvev1.SetFeedPatternsResponse{Stream: streamOut(st)}, err
 }
 

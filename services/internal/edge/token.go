@@ -30,8 +30,12 @@ func (s *tokenService) GetToken(ctx context.Context, r *varvev1.GetTokenRequest)
 }
 
 func (s *tokenService) RevokeToken(ctx context.Context, r *varvev1.RevokeTokenRequest) (*varvev1.RevokeTokenResponse, error) {
-	id, revoked, err := s.api.Tokens.Revoke(ctx, callerOf(ctx), r.GetId())
-	return &varvev1.RevokeTokenResponse{Id: id, Revoked: uint32(revoked)}, err
+	revoked, err := s.api.Tokens.Revoke(ctx, callerOf(ctx), r.GetId())
+	out := &varvev1.RevokeTokenResponse{Id: revoked.ID, Revoked: uint32(revoked.Count), RemainingIncomplete: revoked.Incomplete}
+	for _, w := range revoked.Remaining {
+		out.Remaining = append(out.Remaining, &varvev1.RemainingWork{Stream: w.Stream.String(), Queue: w.Queue, Creator: w.Creator})
+	}
+	return out, err
 }
 
 func (s *tokenService) EnableToken(ctx context.Context, r *varvev1.EnableTokenRequest) (*varvev1.EnableTokenResponse, error) {

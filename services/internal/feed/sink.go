@@ -57,6 +57,9 @@ func (s *Service) Receive(ctx context.Context, m Message) (Reply, error) {
 	if err != nil {
 		return Reply{}, err
 	}
+	if f.config.Load().Paused { // The sources wait and try again, as in an outage of the feed.
+		return Reply{}, meta.Errorf(meta.ErrUnavailable, "feed %s is paused: resume it with `varve stream update %[1]s --feed-paused=false`", m.Feed.Stream)
+	}
 	shard, err := s.broker.Lead(ctx, m.Feed)
 	if err != nil {
 		return Reply{}, err

@@ -116,7 +116,7 @@ func TestTheEndOfATokenClosesItsConnections(t *testing.T) {
 		id, revoked := connect(time.Hour)
 		_, expiring := connect(time.Minute)
 		_, lasting := connect(time.Hour)
-		if _, _, err := tokens.Revoke(t.Context(), w.root, id); err != nil {
+		if _, err := tokens.Revoke(t.Context(), w.root, id); err != nil {
 			t.Fatal(err)
 		}
 		revoked.wantClosed()

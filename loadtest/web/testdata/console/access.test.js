@@ -54,6 +54,18 @@ suite("tokens", async (scenario) => {
     await refused("unauthenticated", "TokenService/GetToken", {}, { token });
   }, { permissions: ["clipboard-read", "clipboard-write"] });
 
+  await scenario("a revocation names the token's feed, and offers to pause it", async (ui) => {
+    const issued = await api("TokenService/CreateToken", { name: "stolen", scopes: ["all:access"] });
+    await api("FeedService/CreateFeed", { stream: "access/leak", feed: { patterns: ["nothing/*"] } }, { token: issued.secret });
+    await ui.open("tokens");
+    await ui.click("Revoke root.stolen");
+    await ui.submit("Revoke");
+    await ui.click("Pause feed access/leak");
+    await ui.role("button", "Pause feed access/leak").waitFor({ state: "detached" });
+    assert.ok((await api("FeedService/DescribeFeed", { stream: "access/leak" })).paused);
+    await api("CatalogService/DeleteStream", { stream: "access/leak" });
+  });
+
   const { secret } = await api("TokenService/CreateToken", { name: "narrow", scopes: ["read:access/open"] });
   await scenario("a narrow token sees only its own, and is asked for again once it is revoked", async (ui) => {
     ui.expectFailure(403, "");

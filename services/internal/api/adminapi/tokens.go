@@ -56,13 +56,18 @@ func (s Tokens) Get(ctx context.Context, by api.Caller, id string) (access.Token
 	return s.core.Authority.Get(ctx, by.Principal, id)
 }
 
-// Revoke revokes a token and those issued under it. Any token may revoke itself.
-func (s Tokens) Revoke(ctx context.Context, by api.Caller, id string) (fullID string, revoked int, err error) {
+// Revoke revokes a token and those issued under it. Any token may revoke itself. The result names the
+// pushes and feeds that they have set up.
+func (s Tokens) Revoke(ctx context.Context, by api.Caller, id string) (_ Revocation, err error) {
 	if err := s.authorizeVerb(ctx, by, access.Self); err != nil {
-		return "", 0, err
+		return Revocation{}, err
 	}
 	defer s.core.Save(ctx, &err, nil)
-	return s.core.Authority.Revoke(ctx, by.Principal, id)
+	revoked, err := s.core.Authority.Revoke(ctx, by.Principal, id)
+	if err != nil {
+		return Revocation{}, err
+	}
+	return s.withRemainingWork(ctx, revoked), nil
 }
 
 // Enable enables restored tokens and returns their number.

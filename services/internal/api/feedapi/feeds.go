@@ -56,6 +56,10 @@ func (s Feeds) Create(ctx context.Context, by api.Caller, r CreateFeedRequest) (
 	if err != nil {
 		return api.Stream{}, err
 	}
+	config.Feed.Creator, err = s.core.Creator(ctx, by)
+	if err != nil {
+		return api.Stream{}, err
+	}
 	access.Changes(ctx, n.String())
 	access.Note(ctx, "patterns", config.Feed.Patterns)
 	access.Note(ctx, "omit_values", r.OmitValues)

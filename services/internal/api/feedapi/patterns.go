@@ -35,6 +35,7 @@ func (c *state) earliestNow() meta.Micros {
 type SetPatternsRequest struct {
 	Stream   api.StreamRef
 	Patterns []string
+	Paused   *bool // Unless it is nil, the request pauses or resumes the feed instead, and has no patterns.
 }
 
 // SetPatterns replaces the patterns of a feed.
@@ -44,7 +45,12 @@ func (s Feeds) SetPatterns(ctx context.Context, by api.Caller, r SetPatternsRequ
 	if err != nil {
 		return api.Stream{}, err
 	}
-	patterns, err := s.authorizePatterns(ctx, by, n.Namespace, r.Patterns)
+	var patterns string
+	if r.Paused == nil {
+		patterns, err = s.authorizePatterns(ctx, by, n.Namespace, r.Patterns)
+	} else if len(r.Patterns) > 0 {
+		err = meta.Invalidf("one request cannot both set the patterns of feed %s and pause or resume it: make two", n)
+	}
 	if err != nil {
 		return api.Stream{}, err
 	}
@@ -56,8 +62,15 @@ func (s Feeds) SetPatterns(ctx context.Context, by api.Caller, r SetPatternsRequ
 		return api.Stream{}, &api.StreamDeleted{Stream: n, Asked: want, Current: row.Incarnation}
 	}
 	access.Changes(ctx, n.String())
+	if r.Paused != nil {
+		return s.setPaused(ctx, by, row, *r.Paused)
+	}
 	access.Note(ctx, "patterns", patterns)
 	change := catalog.PatternChange{Patterns: r.Patterns}
+	change.Creator, err = s.core.Creator(ctx, by)
+	if err != nil {
+		return api.Stream{}, err
+	}
 	if row.Config.IsFeed() {
 		removes := slices.ContainsFunc(row.Config.Feed.List(), func(p string) bool { return !slices.Contains(r.Patterns, p) })
 		change.CopiedTo = s.copiedTo(ctx, &row, removes)

@@ -206,6 +206,10 @@ func (s Queues) ConfigurePush(ctx context.Context, by api.Caller, r ConfigurePus
 		if err := s.checkPush(ctx, q, &r); err != nil {
 			return err
 		}
+		creator, err := s.core.Creator(ctx, by)
+		if err != nil {
+			return err
+		}
 		old, settings, err := s.queues.Configure(ctx, q, r.Settings)
 		if err != nil {
 			return err
@@ -216,6 +220,9 @@ func (s Queues) ConfigurePush(ctx context.Context, by api.Caller, r ConfigurePus
 			if to.URL == "" {
 				to.Secret, to.Created = secret, meta.MicrosOf(time.Now())
 				s.activate(to, q)
+			}
+			if r.Push.URL != "" && r.Push.URL != to.URL {
+				to.Creator = creator
 			}
 			return r.edit(to)
 		})

@@ -119,9 +119,9 @@ func (b *testBroker) jwt(holder Principal, scopes ...string) Principal {
 
 func (b *testBroker) revoke(caller Principal, id string) int {
 	b.t.Helper()
-	_, n, err := b.Revoke(b.t.Context(), caller, id)
+	revoked, err := b.Revoke(b.t.Context(), caller, id)
 	succeeds(b.t, err)
-	return n
+	return revoked.Count
 }
 
 // read authorizes a read of stream a/b.
@@ -200,7 +200,7 @@ func TestATokenManagesOnlyItsOwnTree(t *testing.T) {
 		_, absent := a.Get(t.Context(), one, "root.none")
 		for _, id := range []string{"root", "root.one2", "root.one2.job", "one2", NewSecret()} {
 			_, getErr := a.Get(t.Context(), one, id)
-			_, _, revokeErr := a.Revoke(t.Context(), one, id)
+			_, revokeErr := a.Revoke(t.Context(), one, id)
 			_, enableErr := a.Enable(t.Context(), one, id, true)
 			for _, err := range []error{getErr, revokeErr, enableErr} {
 				if !errors.Is(err, meta.ErrNotFound) || err.Error() != absent.Error() {
@@ -276,7 +276,7 @@ func TestJWT(t *testing.T) {
 		fails(t, "managing tokens", b.Authorize(ctx, full, Action{Verb: Tokens}), meta.ErrDenied)
 		_, err := a.IssueJWT(ctx, full, nil, nil)
 		fails(t, "a JWT for a JWT", err, meta.ErrDenied)
-		_, _, err = a.Revoke(ctx, full, "root.web")
+		_, err = a.Revoke(ctx, full, "root.web")
 		fails(t, "revoking its own token", err, meta.ErrDenied)
 		_, err = a.IssueJWT(ctx, holder, []string{"manage:a"}, nil)
 		fails(t, "a wider JWT", err, meta.ErrDenied)

@@ -264,17 +264,17 @@ func (a *Authority) List(ctx context.Context, p Principal, after string, limit i
 	return page, next, nil
 }
 
-// Revoke deletes the caller's token or one under it, with all its descendants. It returns the
-// token's full id and the number of deleted tokens.
-func (a *Authority) Revoke(ctx context.Context, p Principal, id string) (fullID string, revoked int, err error) {
+// Revoke deletes the caller's token or one under it, with all its descendants.
+func (a *Authority) Revoke(ctx context.Context, p Principal, id string) (Revocation, error) {
 	caller, err := a.holder(ctx, p)
 	if err != nil {
-		return "", 0, err
+		return Revocation{}, err
 	}
 	if id == "" {
-		return "", 0, meta.Invalidf("no token is named: give the id of the token to revoke")
+		return Revocation{}, meta.Invalidf("no token is named: give the id of the token to revoke")
 	}
 	var target *identity
+	revoked := 0
 	// A caller who revokes its own token must not interrupt the deletion of the descendants.
 	err = a.change(context.WithoutCancel(ctx), func(s *state) (_ *catalog.TokenChange, err error) {
 		if target == nil {
@@ -294,9 +294,9 @@ func (a *Authority) Revoke(ctx context.Context, p Principal, id string) (fullID 
 		}
 	})
 	if err != nil {
-		return "", 0, err
+		return Revocation{}, err
 	}
-	return target.id, revoked, nil
+	return Revocation{ID: target.id, Count: revoked, scopes: target.scopes}, nil
 }
 
 // Enable enables a restored token, with recursive also its descendants. It returns the number of

@@ -27,6 +27,8 @@ func withoutOneGroup() map[string]string {
 		"Classic.List":           filtered,
 		"Transactions.Describe":  filtered,
 		"Classic.Locate":         "a coordinator follows from the hash of a name, whether the group exists or not",
+		"Tokens.Revoke":          "it names only pushes that the revoked tokens, and so the caller, may manage",
+		"Cluster.Health":         "the verb monitor shows the names of all groups",
 		"QueueListing.Streams":   noNames,
 		"Transactions.Join":      "it adds shards to a transaction, and the commit of a position names the group",
 		"Transactions.List":      noNames,

@@ -97,7 +97,7 @@ func TestRevocationEndsOnlyTheReadersOfThatToken(t *testing.T) {
 		revoked.wantData(value)
 		other.wantData(value)
 
-		_, _, err := a.node.API.Tokens.Revoke(t.Context(), w.root, id)
+		_, err := a.node.API.Tokens.Revoke(t.Context(), w.root, id)
 		check(t, err)
 		// The broker checks credentials twice a second, and a stalled client gets one more second.
 		w.Within(2*time.Second, "one reader is left", func() bool { return a.metric("varve_http_live_readers", "") == 1 })

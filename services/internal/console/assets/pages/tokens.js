@@ -4,10 +4,10 @@
 import { call } from "../lib/api.js";
 import { session } from "../lib/session.js";
 import { fill, h } from "../lib/dom.js";
-import { confirmDialog, formDialog, showSecret } from "../lib/form.js";
+import { confirmDialog, formDialog, showDialog, showSecret } from "../lib/form.js";
 import { parseDuration, plural } from "../lib/format.js";
 import { pagedTable } from "../lib/table.js";
-import { badge, button, command, empty, header, toast, when } from "../lib/ui.js";
+import { badge, button, command, empty, header, notice, toast, when } from "../lib/ui.js";
 
 const summary = "A token allows verbs on namespaces or streams. You see your own token and those issued under it.";
 
@@ -39,18 +39,23 @@ export default async function ({ root, signal, reload }) {
     await list.refresh();
   }
 
-  const revoke = (/** @type {string} */ id) => confirmDialog({
-    title: `Revoke ${id}`,
-    message: `The token and all tokens issued under it stop working within 5 seconds. This cannot be undone.${id === own ? " It is your own token, so you will be signed out." : ""}`,
-    action: "Revoke",
-    async submit() {
-      const { revoked } = await call("TokenService/RevokeToken", { id });
-      toast(`Revoked ${plural(revoked, "token")}.`);
-      if (id !== own) return list.refresh();
-      session.signOut();
-      reload();
-    },
-  });
+  async function revoke(/** @type {string} */ id) {
+    /** @type {any} */
+    let result;
+    await confirmDialog({
+      title: `Revoke ${id}`,
+      message: `The token and all tokens issued under it stop working within 5 seconds. This cannot be undone.${id === own ? " It is your own token, so you will be signed out." : ""}`,
+      action: "Revoke",
+      async submit() {
+        result = await call("TokenService/RevokeToken", { id });
+        toast(`Revoked ${plural(result.revoked, "token")}.`);
+        if (id !== own) return list.refresh();
+        session.signOut();
+        reload();
+      },
+    });
+    if (result?.remaining || result?.remainingIncomplete) await showRemaining(result, id !== own);
+  }
 
   /** @type {ReturnType<typeof pagedTable>} */
   const list = pagedTable(signal, {
@@ -75,6 +80,33 @@ export default async function ({ root, signal, reload }) {
   fill(root, header("Tokens", { summary, actions: button("Create token", create, { kind: "primary" }) }), list);
 }
 
+/** @typedef {{stream: string, queue?: string, creator?: string}} Work A varve.v1.RemainingWork. */
+
+/**
+ * Lists the pushes and feeds of revoked tokens, and offers to pause each.
+ * @param {{remaining?: Work[], remainingIncomplete?: boolean}} revocation
+ * @param {boolean} signedIn
+ */
+function showRemaining({ remaining = [], remainingIncomplete }, signedIn) {
+  return showDialog("Pushes and feeds go on", [
+    h("p", {}, "A revocation does not stop the pushes and feeds that a token has set up. Pause those that you do not trust."),
+    remaining.map((work) => remainingRow(work, signedIn)),
+    remainingIncomplete && notice("warn", "Not all pushes and feeds could be examined. The audit log shows who has set up each."),
+  ]);
+}
+
+/** @param {Work} work @param {boolean} signedIn */
+function remainingRow({ stream, queue, creator }, signedIn) {
+  const name = queue ? `push ${queue} on ${stream}` : `feed ${stream}`;
+  const action = h("span", {}, signedIn && button("Pause", async () => {
+    if (queue) await call("QueueService/ConfigureQueue", { stream, group: queue, settings: { paused: true } });
+    else await call("FeedPatternService/SetFeedPatterns", { stream, paused: true });
+    fill(action, badge("paused", "warn"));
+  }, { kind: "small", name: `Pause ${name}` }));
+  const origin = creator ? `set up by ${creator}` : "its creator was not recorded";
+  return h("div", { class: "badges" }, h("code", {}, name), h("span", { class: "muted" }, origin), action);
+}
+
 /** Returns the varve.v1.CreateTokenResponse, or undefined if the user cancels. */
 function createToken() {
   /** @type {any} */
@@ -87,7 +119,7 @@ function createToken() {
       { name: "ttl", label: "Expires in", half: true, placeholder: "90d", parse: parseDuration, hint: "If it is empty, the token expires with yours." },
       { name: "scopes", label: "Scopes", type: "textarea", required: true, placeholder: "read,append:logs/app\nconsume:jobs/*", parse: (text) => text.trim().split(/\s+/),
         hint: "One VERBS:TARGET on each line. The verbs are read, append, consume, manage, tokens, cluster, monitor and all. A target is a namespace, a stream, a prefix with *, or * alone. " +
-          "With group:NAMESPACE/NAME or group:NAMESPACE/PREFIX*, the token can use only those groups and queues." },
+          "With group:NAMESPACE/NAME or group:NAMESPACE/PREFIX*, the token can use only those groups, queues and transactional ids, and other consumers cannot." },
     ],
     action: "Create",
     submit: (values) => (request = call("TokenService/CreateToken", values)),

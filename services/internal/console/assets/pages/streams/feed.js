@@ -86,11 +86,17 @@ function missedText({ deleted, removed }, incomplete) {
 /** @param {Stream} stream @param {AbortSignal} signal */
 export function feedCard(stream, signal) {
   let feed = stream.feed;
+  /** @returns {Promise<void>} */
+  async function resume() {
+    await call("FeedPatternService/SetFeedPatterns", { stream: stream.name, incarnation: stream.incarnation, paused: false });
+    await body.refresh();
+  }
   const body = load(signal, async () => {
-    const { stream: latest, lag = {}, missed = {}, partial } = await call("FeedService/DescribeFeed", { stream: stream.name }, signal);
+    const { stream: latest, lag = {}, missed = {}, partial, paused } = await call("FeedService/DescribeFeed", { stream: stream.name }, signal);
     feed = latest?.feed ?? feed;
     return [
-      lag.error && notice("bad", `Copying fails: ${lag.error}`),
+      paused && notice("warn", "The feed is paused, so it copies nothing. ", button("Resume", resume, { kind: "small" })),
+      !paused && lag.error && notice("bad", `Copying fails: ${lag.error}`),
       facts([
         ["Sources", h("div", { class: "lines" }, feed?.patterns.map((p) => h("code", {}, namespaceOf(stream) + p)))],
         ["Values", feed?.omitValues ? "left out" : "copied"],
