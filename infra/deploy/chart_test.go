@@ -48,7 +48,7 @@ func testVariants(t *testing.T, api *apiServer) {
 			"zones": {"source": "node", "whenUnsatisfiable": "DoNotSchedule"}, "tolerations": [{"operator": "Exists"}], "podLabels": {"a": "b"},
 			"nodeAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": {"nodeSelectorTerms": [{"matchExpressions": [{"key": "a", "operator": "Exists"}]}]}},
 			"backup": {"server": "varve.example.com:443", "credentialsSecret": "copy", "tokenSecretName": "backup"}, "maintenance": {"brokers": ["varve-6"]},
-			"restore": {"from": "s3://old", "snapshot": "1-42", "include": ["a", "b/c"], "acceptLoss": true, "deep": true},
+			"restore": {"from": "s3://old", "snapshot": "1-42", "include": ["a", "b/c"], "acceptLoss": true, "deep": true, "confirm": true},
 			"kafka": {"enabled": true, "advertise": "$(POD_NAME).example.com:443"},
 			"networkPolicy": {"enabled": true, "clients": [{"ipBlock": {"cidr": "10.0.0.0/8"}}]}, "catchUpSeconds": 0,
 			"podAnnotations": {"a": "b"}, "service": {"type": "LoadBalancer", "annotations": {"a": "b"}}, "serviceAccount": {"name": "other", "annotations": {"a": "b"}}}`,

@@ -84,7 +84,7 @@ func TestKubelet(t *testing.T) {
 
 	t.Log("A restore into a running cluster fails, and leaves it its bucket.")
 	o.run("helm upgrade varve ./chart -f values.yaml --set restore.enabled=true")
-	command{"kubectl"}.await(t, "the catalog already belongs to cluster", "logs", "-l", "app.kubernetes.io/name=varve-restore")
+	command{"kubectl"}.await(t, "add --yes to confirm", "logs", "-l", "app.kubernetes.io/name=varve-restore")
 	copied.extend(t, varve)
 	varve.run(t, "snapshot", "create")
 

@@ -76,7 +76,7 @@ func (s *Stage) restore(ctx context.Context) error {
 			return err
 		}
 	}
-	_, err := s.Restore(ctx, "--yes")
+	_, err := s.Restore(ctx)
 	return err
 }
 

@@ -49,7 +49,7 @@ func (c *Cluster) Restore(ctx context.Context, flags ...string) (string, error) 
 		b.Start()
 		b.Options.Args = args
 	}
-	out, _, err := c.Brokers[0].Restore(ctx, flags...)
+	out, _, err := c.Brokers[0].Restore(ctx, append([]string{"--yes"}, flags...)...) // Killed brokers have recorded no shutdown.
 	if err != nil {
 		c.Kill()
 		return out, err

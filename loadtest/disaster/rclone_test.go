@@ -48,7 +48,7 @@ func TestRestoreFromRcloneSyncOfALiveBucket(t *testing.T) {
 			held := recordsInCopy(ctx, t, s)
 
 			c, client := brokerOn(t, s, syncedBucket)
-			out, err := c.Restore(ctx, "--accept-loss", "--yes") // The metadata may name records that were never copied.
+			out, err := c.Restore(ctx, "--accept-loss") // The metadata may name records that were never copied.
 			must(t, err)
 			repaired, _, err := c.Brokers[0].Command(ctx, "cluster", "repair", "--yes", "--server", c.Servers)
 			must(t, err)

@@ -62,7 +62,7 @@ func recoveryPeaks(b *testing.B, streams int) map[string]float64 {
 	return map[string]float64{
 		"verify": peakOf(b, streams, "backup", "verify", "--from", url),
 		"copy":   peakOf(b, streams, "backup", "copy", "--from", url, "--snapshot=1-1", "--to", url+"-copy"),
-		"restore": peakOf(b, streams, "restore", "--objects", url, "--broker=restorer", "--listen", ports[3],
+		"restore": peakOf(b, streams, "restore", "--yes", "--objects", url, "--broker=restorer", "--listen", ports[3],
 			"--data", filepath.Join(work, "restorer"), "--catalog-endpoints=http://"+ports[2]),
 	}
 }

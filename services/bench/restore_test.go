@@ -60,7 +60,7 @@ func (o *objects) restore(b *testing.B) time.Duration {
 	path := launcher.Binary(b)
 	dir, objects := b.TempDir(), o.URL(bucketName, "")
 	start := time.Now()
-	run := exec.CommandContext(b.Context(), path, "restore", "--objects", objects, "--data", filepath.Join(dir, "data"), "--json")
+	run := exec.CommandContext(b.Context(), path, "restore", "--yes", "--objects", objects, "--data", filepath.Join(dir, "data"), "--json")
 	run.Env = append(os.Environ(), o.Env()...)
 	var log bytes.Buffer
 	run.Stderr = &log

@@ -137,7 +137,7 @@ func BenchmarkSharedRestore(b *testing.B) {
 		o.front.Disturb(front.Trouble{Delay: storeDelay})
 		path := launcher.Binary(b)
 		dir, began := b.TempDir(), time.Now()
-		restore := exec.CommandContext(b.Context(), path, "restore", "--objects", o.url, "--data", filepath.Join(dir, "data"))
+		restore := exec.CommandContext(b.Context(), path, "restore", "--yes", "--objects", o.url, "--data", filepath.Join(dir, "data"))
 		restore.Env = append(os.Environ(), o.Env()...)
 		if out, err := restore.CombinedOutput(); err != nil {
 			b.Fatalf("%v\n%s", err, out)

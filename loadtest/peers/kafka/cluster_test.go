@@ -148,7 +148,7 @@ func (c *cluster) snapshot(t *testing.T) string {
 func (c *cluster) restore(t *testing.T, snapshot string) {
 	t.Helper()
 	check(t, c.Wipe())
-	_, _, err := c.Brokers[0].Restore(bounded(t), "--snapshot", snapshot)
+	_, _, err := c.Brokers[0].Restore(bounded(t), "--snapshot", snapshot, "--yes")
 	check(t, err)
 	c.start(t)
 }

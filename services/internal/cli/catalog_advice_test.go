@@ -38,7 +38,7 @@ func followRestoreAdvice(t *testing.T, data, records string) {
 	t.Helper()
 	has(t, varve(t, "", "", serverArgs(data)...).err, "`varve restore`", "--logs")
 	flags := []string{"--data", filepath.Join(t.TempDir(), "new"), "--objects", "dir://" + filepath.Join(data, "objects")}
-	good(t, "", "", append([]string{"restore", "--logs", data}, flags...)...)
+	good(t, "", "", append([]string{"restore", "--yes", "--logs", data}, flags...)...)
 	s := dev(t, flags...)
 	wantRecords(t, s, "a/b", records)
 	s.stop()

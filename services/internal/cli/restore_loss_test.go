@@ -37,7 +37,7 @@ func TestRestoreWithAMissingPack(t *testing.T) {
 		}
 	}
 
-	args := []string{"restore", "--from", objects, "--data", filepath.Join(dir, "new")}
+	args := []string{"restore", "--yes", "--from", objects, "--data", filepath.Join(dir, "new")}
 	if r := varve(t, "", "", append(args, "--dry-run")...); r.code != 1 || !strings.Contains(r.err, "offsets 0 to 0") || !strings.Contains(r.err, "--accept-loss") {
 		t.Fatalf("restore = %+v, want a refusal that names the gap and the flag", r)
 	}

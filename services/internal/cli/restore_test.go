@@ -27,7 +27,7 @@ func TestRestore(t *testing.T) {
 			"--auto-create", "--wal-budget", "64MiB", "--segment-age", "1s").up()
 	}
 	restore := func(data string, more ...string) result {
-		return varve(t, "", "", append([]string{"restore", "--from", "dir://" + filepath.Join(dir, "objects"), "--data", filepath.Join(dir, data)}, more...)...)
+		return varve(t, "", "", append([]string{"restore", "--yes", "--from", "dir://" + filepath.Join(dir, "objects"), "--data", filepath.Join(dir, data)}, more...)...)
 	}
 
 	s := serve("old")
@@ -90,7 +90,7 @@ func TestRestoreFromASnapshot(t *testing.T) {
 	}
 	restore := func(data string, more ...string) string {
 		t.Helper()
-		r := varve(t, "", "", append([]string{"restore", "--from", "dir://" + filepath.Join(dir, "objects"), "--data", filepath.Join(dir, data)}, more...)...)
+		r := varve(t, "", "", append([]string{"restore", "--yes", "--from", "dir://" + filepath.Join(dir, "objects"), "--data", filepath.Join(dir, data)}, more...)...)
 		if r.code != 0 {
 			t.Fatalf("%+v", r)
 		}
@@ -186,7 +186,7 @@ func TestRestoreThreeBrokers(t *testing.T) {
 	c.servers[1].Start()
 	c.servers[2].Start()
 	c.servers[1].says("waiting for `varve restore`")
-	if out, _, err := c.servers[0].Restore(t.Context()); err != nil || !restoresRecords(out, 2) {
+	if out, _, err := c.servers[0].Restore(t.Context(), "--yes"); err != nil || !restoresRecords(out, 2) {
 		t.Fatalf("restore = %q, %v, want a shard with 2 records", out, err)
 	}
 	c.restart(0)
@@ -222,7 +222,7 @@ func TestU2_RestoreIsTakenUpAgain(t *testing.T) {
 	good(t, listen, "", "snapshot", "create")
 	s.Kill()
 
-	args := []string{"restore", "--from", objects, "--data", filepath.Join(dir, "new")}
+	args := []string{"restore", "--yes", "--from", objects, "--data", filepath.Join(dir, "new")}
 	if r := varve(t, "", "", args...); r.code == 0 || !strings.Contains(r.err, "feature zip") {
 		t.Errorf("by an older release: %+v", r)
 	}
@@ -265,7 +265,7 @@ func TestRestoreAfterARestoredSnapshot(t *testing.T) {
 	}
 	restore := func(data string, more ...string) {
 		t.Helper()
-		if r := varve(t, "", "", append([]string{"restore", "--from", "dir://" + objects, "--data", filepath.Join(dir, data)}, more...)...); r.code != 0 {
+		if r := varve(t, "", "", append([]string{"restore", "--yes", "--from", "dir://" + objects, "--data", filepath.Join(dir, data)}, more...)...); r.code != 0 {
 			t.Fatalf("%+v", r)
 		}
 	}

@@ -173,6 +173,8 @@ restore:
   # A backup copy or another cluster's bucket, which is copied into objects.url.
   # Without it, the new cluster takes objects.url over from the old one.
   from: ""
+  # Take objects.url over although its cluster has not shut down. Make sure first that none of its brokers runs.
+  confirm: false
   # These are the flags of `varve restore`. After a dry run, the brokers keep waiting.
   dryRun: false
   snapshot: ""

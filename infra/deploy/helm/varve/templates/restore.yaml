@@ -28,6 +28,9 @@
         {{- range $restore.include }}
         - {{ printf "--include=%s" . | quote }}
         {{- end }}
+        {{- if $restore.confirm }}
+        - --yes
+        {{- end }}
         {{- range list "dryRun" "acceptLoss" "deep" }}
         {{- if get $restore . }}
         - --{{ kebabcase . }}
