@@ -68,7 +68,7 @@ func (c StreamConfig) level() uint16 {
 	if c.Ancestors != "" {
 		return safeDefaultsLevel
 	}
-	if c.UnfencedFrom != 0 || c.CopyOf != "" || c.Growths != "" {
+	if c.UnfencedFrom != 0 || c.Growths != "" {
 		return safeDefaultsLevel
 	}
 	if c.Migration != (MigrationConfig{}) {

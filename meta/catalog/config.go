@@ -72,8 +72,6 @@ type StreamConfig struct {
 	// UnfencedFrom, unless it is 0, is the first of the added shards that have yet to inherit the fence of the earlier
 	// ones. They take no append until then. [Catalog.Grow] sets it, and [Catalog.NoteFenceInherited] removes it.
 	UnfencedFrom uint32 `json:"unfenced_from,omitempty"`
-	// CopyOf has the other names, separated by spaces, that the records of an undeleted stream have had.
-	CopyOf string `json:"copy_of,omitempty"`
 	// Growths is set by [Catalog.Grow]. Read it with [StreamRow.Growths].
 	Growths EncodedGrowths `json:"growths,omitempty"`
 	// Ancestors are set by an undelete. The ids of jobs depend on them.

@@ -115,7 +115,7 @@ func (c *Catalog) prepareDelete(ctx context.Context, row StreamRow, check delete
 	if row.Config.IsFeed() {
 		ops = append(ops, Op{Key: feedKey(row), Delete: true})
 	}
-	if row.Config.CopyOf != "" {
+	if row.isUndeletedCopy() {
 		ops = append(ops, Op{Key: undeletedKey(row), Delete: true})
 	}
 	if row.Config.Migration != (MigrationConfig{}) {

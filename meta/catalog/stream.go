@@ -355,7 +355,6 @@ func (c *Catalog) UpdateStream(ctx context.Context, n meta.StreamName, cfg Strea
 		cfg.Recovered = row.Config.Recovered
 		cfg.Migration = row.Config.Migration
 		cfg.UnfencedFrom = row.Config.UnfencedFrom
-		cfg.CopyOf = row.Config.CopyOf
 		cfg.Growths = row.Config.Growths
 		cfg.Ancestors = row.Config.Ancestors
 		if err == nil {

@@ -3,17 +3,12 @@ package catalog
 import (
 	"context"
 	"slices"
-	"strings"
 
 	"github.com/varve-io/varve/meta"
 )
 
-const (
-	// dirUndeleted has the row of each stream with [StreamConfig.CopyOf] again, as it was at its creation.
-	dirUndeleted = "undeleted/"
-	// maxCopyOf bounds the names in [StreamConfig.CopyOf], because every manifest repeats the row.
-	maxCopyOf = 8
-)
+// dirUndeleted has the row of each stream that was undeleted from one with another name, as it was at its creation.
+const dirUndeleted = "undeleted/"
 
 func undeletedKey(row StreamRow) string {
 	return dirUndeleted + row.Name.Escaped() + "/" + meta.Hex(row.Incarnation)
@@ -21,18 +16,15 @@ func undeletedKey(row StreamRow) string {
 
 // indexUndeleted returns the operations that list a stream if it is a copy of one with another name.
 func indexUndeleted(row StreamRow) []Op {
-	if row.Config.CopyOf == "" {
+	if !row.isUndeletedCopy() {
 		return nil
 	}
 	return []Op{{Key: undeletedKey(row), Value: EncodeStream(row)}}
 }
 
-// CopyOfAs returns [StreamConfig.CopyOf] for an undelete of this stream under a name. Of a long chain of copies, it
-// keeps the first names and the last one.
-func (r StreamRow) CopyOfAs(as meta.StreamName) string {
-	names := strings.Fields(r.Config.CopyOf)
-	names = append(names[:min(len(names), maxCopyOf-1)], r.Name.String())
-	return strings.Join(slices.DeleteFunc(names, func(name string) bool { return name == as.String() }), " ")
+// isUndeletedCopy reports whether a stream has records that it got from a stream with another name.
+func (r StreamRow) isUndeletedCopy() bool {
+	return slices.ContainsFunc(r.Config.Ancestors.List(), func(a Ancestor) bool { return a.Stream() != r.Name })
 }
 
 // UndeletedCopies returns the streams that undeletes have made of streams with any of some names, under other names.
@@ -47,8 +39,8 @@ func (c *Catalog) UndeletedCopies(ctx context.Context, originals []meta.StreamNa
 		if err != nil {
 			return nil, corrupt(kv, err)
 		}
-		names := strings.Fields(row.Config.CopyOf)
-		if slices.ContainsFunc(originals, func(n meta.StreamName) bool { return slices.Contains(names, n.String()) }) {
+		isOriginal := func(a Ancestor) bool { return a.Stream() != row.Name && slices.Contains(originals, a.Stream()) }
+		if slices.ContainsFunc(row.Config.Ancestors.List(), isOriginal) {
 			copies = append(copies, row.Name)
 		}
 	}

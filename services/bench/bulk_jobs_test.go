@@ -132,7 +132,7 @@ func BenchmarkJobCompaction(b *testing.B) {
 		}
 		time.Sleep(time.Second) // The first job must find all records older than the lag.
 		return func() float64 {
-			r.must(r.client.UpdateStream(b.Context(), stream, lag(time.Second), 0, 0))
+			r.must(r.client.UpdateStream(sdk.Confirmed(b.Context()), stream, lag(time.Second), 0, 0))
 			r.await("varve_compaction_runs_total", 1)
 			return float64(*jobSize) / r.sinceFirstRead()
 		}

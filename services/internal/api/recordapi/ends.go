@@ -68,7 +68,7 @@ func (s Records) Trim(ctx context.Context, by api.Caller, r TrimRequest) (out Sh
 	access.Note(ctx, "shard", id.Shard)
 	access.Note(ctx, "before", r.Before)
 	s.feeds.BeforeTrim(ctx, by, &t, id, r.Before)
-	ends, err := s.trimIfConfirmed(ctx, id, r)
+	ends, err := s.trimIfConfirmed(ctx, &t, id, r)
 	if err == nil && r.Before > 0 {
 		s.core.SaveOccasional(ctx, id)
 	}

@@ -6,14 +6,15 @@ import (
 	"strings"
 
 	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/services/internal/api"
 	"github.com/varve-io/varve/services/internal/base/unit"
 	"github.com/varve-io/varve/services/internal/broker"
 )
 
 // trimIfConfirmed trims a shard, unless that loses accepted work and the caller has not confirmed it.
-func (s Records) trimIfConfirmed(ctx context.Context, id meta.ShardID, r TrimRequest) (broker.Ends, error) {
+func (s Records) trimIfConfirmed(ctx context.Context, t *api.Target, id meta.ShardID, r TrimRequest) (broker.Ends, error) {
 	if !r.Confirm {
-		if err := s.refuseLossyTrim(ctx, id, r.Before); err != nil {
+		if err := s.refuseLossyTrim(ctx, t, id, r.Before); err != nil {
 			return broker.Ends{}, err
 		}
 	}
@@ -21,9 +22,17 @@ func (s Records) trimIfConfirmed(ctx context.Context, id meta.ShardID, r TrimReq
 }
 
 // refuseLossyTrim returns [meta.ErrUnconfirmed] if a queue or a feed still needs records below an offset.
-func (s Records) refuseLossyTrim(ctx context.Context, id meta.ShardID, before meta.Offset) error {
+func (s Records) refuseLossyTrim(ctx context.Context, t *api.Target, id meta.ShardID, before meta.Offset) error {
 	if before == 0 {
 		return nil
+	}
+	if t.Shards > 1 { // A queue may not have reached this shard yet.
+		if _, err := s.broker.Lead(ctx, id); err != nil {
+			return err
+		}
+		if err := s.broker.CompleteHolders(ctx, id); err != nil {
+			return meta.Errorf(meta.ErrUnconfirmed, "a trim of shard %d of stream %s may delete unfinished jobs, which cannot be counted (%v)", id.Shard, id.Stream, err)
+		}
 	}
 	shard, err := s.broker.Positions(ctx, id, "")
 	if err != nil {

@@ -180,7 +180,6 @@ func (s *Service) createTarget(ctx context.Context, u Undelete, load func() (*or
 		config.Feed.Origins = o.Stream.OriginsIn(u.As.Namespace)
 	}
 	if s.opts.Catalog.Enabled(catalog.FeatureSafeDefaults) {
-		config.CopyOf = o.Stream.CopyOfAs(u.As)
 		if config.Ancestors, err = o.ancestors(meta.MicrosOf(time.Now())); err != nil {
 			return existing, err
 		}

@@ -141,6 +141,11 @@ func TestTrimOfUnfinishedJobsAsks(t *testing.T) {
 			w.ok(errorOf(n.Client.Streams.Trim(w.ctx, &varvev1.TrimRequest{Stream: jobsStream, Before: 3, Confirm: true})))
 		}
 		w.expect("d#1")
+
+		// No worker has brought the queue to the added shard.
+		w.Append(w.Grow(jobsStream, 2)[1], "e")
+		_, err := w.Any().Client.Streams.Trim(w.ctx, &varvev1.TrimRequest{Stream: jobsStream, Shard: 1, Before: 1})
+		wantQuestion(t, err, "deletes 1 unfinished job of queue workers")
 	})
 }
 

@@ -160,8 +160,8 @@ func TestDeadLettersOfAPurgeAreErasedAfterAnOutageAndARestore(t *testing.T) {
 		w.source("c", "unarchived")
 		w.bury(1)
 		w.Must(errorOf(w.Any().SDK().Queue(feedStream, "workers").Discard(w.Context(), 2)))
-		if d := w.purge("n/chat/a"); !d.DeadLettersPending {
-			t.Error("the purge says that the letters are erased, although the bucket is down")
+		if _, err := w.Any().SDK().PurgeStream(w.Context(), "n/chat/a", 0); err == nil {
+			t.Error("the purge succeeds, although the bucket is down")
 		}
 		end()
 		erased()

@@ -52,7 +52,7 @@ func features() [][]operation {
 		{{3, (*run).takeSnapshot}, {1, (*run).deleteSnapshot}, {4, (*run).undelete}},
 		{
 			{1, (*run).restoreLatest}, {2, (*run).restoreSnapshot},
-			{1, (*run).restorePart}, {1, (*run).restoreWithoutSnapshot},
+			{2, (*run).eraseAndLoseCluster}, {1, (*run).restorePart}, {1, (*run).restoreWithoutSnapshot},
 			{2, (*run).copyBackup}, {1, (*run).damageDerivable}, {1, (*run).damageRecord},
 			{1, (*run).loseMajority}, {1, (*run).restoreWithLogs}, {1, (*run).useIncompleteSnapshot},
 		},

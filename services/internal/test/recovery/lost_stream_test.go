@@ -123,7 +123,7 @@ func TestALostRetentionDeletesNothingUntilItIsConfirmed(t *testing.T) {
 	nodetest.Run(t, nodetest.Options{}, func(t *testing.T, c *nodetest.Cluster) {
 		id := c.Create("app/s", 1)[0]
 		keep := func(records uint64) {
-			update := &v1.UpdateStreamRequest{Stream: "app/s", Settings: &v1.StreamSettings{RetentionRecords: &records}}
+			update := &v1.UpdateStreamRequest{Stream: "app/s", Settings: &v1.StreamSettings{RetentionRecords: &records}, Confirm: true}
 			_, err := c.Any().Client.Catalog.UpdateStream(c.Context(), update)
 			c.Must(err)
 		}

@@ -22,7 +22,7 @@ func quick() nodetest.Options {
 }
 
 func retain(c *nodetest.Cluster, id meta.ShardID, records uint64) {
-	_, err := c.Any().SDK().UpdateStream(c.Context(), id.Stream.String(), &sdk.StreamSettings{RetentionRecords: &records}, 0, 0)
+	_, err := c.Any().SDK().UpdateStream(sdk.Confirmed(c.Context()), id.Stream.String(), &sdk.StreamSettings{RetentionRecords: &records}, 0, 0)
 	c.Must(err)
 }
 

@@ -47,6 +47,7 @@ func TestANewRetentionReachesShardsThatNoClientUses(t *testing.T) {
 				resume := c.PauseJob(job.Housekeeping)
 				_, err := c.Any().Client.Catalog.UpdateNamespace(t.Context(), &varvev1.UpdateNamespaceRequest{
 					Namespace: "n", Settings: &varvev1.NamespaceSettings{Streams: &varvev1.StreamSettings{RetentionAge: durationpb.New(time.Minute)}},
+					Confirm: true,
 				})
 				c.Must(err)
 				if x.restart {

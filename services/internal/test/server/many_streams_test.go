@@ -52,6 +52,7 @@ func setRetentionAge(c *nodetest.Cluster, namespace string, age time.Duration) {
 	c.T.Helper()
 	_, err := c.Any().Client.Catalog.UpdateNamespace(c.T.Context(), &varvev1.UpdateNamespaceRequest{
 		Namespace: namespace, Settings: &varvev1.NamespaceSettings{Streams: &varvev1.StreamSettings{RetentionAge: durationpb.New(age)}},
+		Confirm: true,
 	})
 	c.Must(err)
 }

@@ -61,7 +61,7 @@ func (c jobCluster) create(shards int, settings *sdk.StreamSettings) []meta.Shar
 }
 
 func (c jobCluster) update(settings *sdk.StreamSettings) {
-	_, err := c.Any().SDK().UpdateStream(c.Context(), "a/b", settings, 0, 0)
+	_, err := c.Any().SDK().UpdateStream(sdk.Confirmed(c.Context()), "a/b", settings, 0, 0)
 	c.Must(err)
 }
 
