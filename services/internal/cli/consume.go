@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/varve-io/varve/sdk"
@@ -16,10 +17,13 @@ const (
 	commitGrace    = 5 * time.Second // for the commits at the end of a read, also after a signal
 )
 
+const skipTrimmedHelp = "continue after records that were deleted before the group read them, instead of failing"
+
 // committer commits a group's position in one shard, never ahead of the written output.
 type committer struct {
 	*recordReader
-	committed uint64 // the group's offset
+	committed uint64        // the group's offset
+	takenTo   atomic.Uint64 // the offset up to which the output is known to be taken
 }
 
 // consume prints records from the group's position, or from --from if the group has none.
@@ -55,6 +59,9 @@ func (r *recordReader) consume(ctx context.Context) error {
 			if n == 1 {
 				gone = "1 record is gone"
 			}
+			if !f.skipTrimmed {
+				return fmt.Errorf("%s that group %s had not read: add --skip-trimmed to continue at offset %d", gone, f.group, from.Offset)
+			}
 			r.meter.warnf("%s that group %s had not read; it continues at offset %d", gone, f.group, from.Offset)
 		}
 	}
@@ -84,7 +91,14 @@ func (g *committer) read(ctx context.Context, options []sdk.ReadOption) error {
 				return
 			}
 			_ = g.out.flush() // The read returns the same error.
-			if err := g.commit(committing); err != nil && reading.Err() == nil {
+			next, err := g.taken(reading)
+			if errors.Is(err, errNotTaken) && g.watched.closed() {
+				stop(err)
+			}
+			if err != nil {
+				continue
+			}
+			if err := g.commit(committing, next); err != nil && reading.Err() == nil {
 				g.commitErr = err
 				stop(err)
 			}
@@ -93,20 +107,38 @@ func (g *committer) read(ctx context.Context, options []sdk.ReadOption) error {
 	err := g.out.copy(g.name, g.client.Read(reading, g.name, options...))
 	stop(nil)
 	_ = g.out.flush() // Closing the output returns the same error.
+	waiting, cancel := withGrace(ctx, commitGrace)
+	defer cancel(nil)
+	next, notTaken := g.taken(waiting)
 	defer time.AfterFunc(commitGrace, func() { giveUp(context.DeadlineExceeded) }).Stop()
 	commits.Wait()
 	if g.commitErr != nil {
 		return g.commitErr
 	}
-	if g.commitErr = g.commit(committing); g.commitErr != nil && errors.Is(err, errLimitReached) {
+	if notTaken != nil {
+		return errNotTaken
+	}
+	if g.commitErr = g.commit(committing, next); g.commitErr != nil && errors.Is(err, errLimitReached) {
 		return g.commitErr
 	}
 	return errors.Join(err, g.commitErr)
 }
 
-// commit stores the position after the last record that was written.
-func (g *committer) commit(ctx context.Context) error {
+// taken returns the position after the last record that was written, once the next program has taken it.
+func (g *committer) taken(ctx context.Context) (sdk.Position, error) {
 	next := g.out.state().last
+	if next.Offset == g.takenTo.Load() {
+		return next, nil
+	}
+	if err := g.watched.awaitTaken(ctx); err != nil {
+		return sdk.Position{}, err
+	}
+	g.takenTo.Store(next.Offset)
+	return next, nil
+}
+
+// commit stores a position.
+func (g *committer) commit(ctx context.Context, next sdk.Position) error {
 	if next.Offset <= g.committed {
 		return nil
 	}

@@ -37,7 +37,7 @@ member. Run the command several times to share the work: each shard has one owne
 time, so a stream needs at least as many shards as there are members. The command runs
 until SIGINT or SIGTERM. It then finishes its record, commits, leaves the group and exits 0.
 
-Without --exec, records are printed as by "varve read", and committed once they are written.
+Without --exec, records are printed as by "varve read", and committed as by its --group.
 
 With --exec, a record is committed when the command exits 0. If the command fails, the
 record is not committed and varve exits 1, so the shard's next owner gets the same record.
@@ -57,6 +57,7 @@ record is not committed and varve exits 1, so the shard's next owner gets the sa
 	flags.DurationVar(&f.waitForRecords, "wait", 0, "stop when no record arrives for this long (a member that never gets a shard waits one session timeout longer); 0 waits without limit")
 	flags.DurationVar(&f.session, "session-timeout", 15*time.Second, "how long the group waits for this member after a crash, before it gives the member's shards to others")
 	flags.DurationVar(&f.release, "release-timeout", 5*time.Minute, "how long the group waits for this member's current record when a shard has to move; set it above the longest run of --exec")
+	flags.BoolVar(&f.skipTrimmed, "skip-trimmed", false, skipTrimmedHelp)
 	flags.BoolVar(&f.waitForStream, "wait-for-stream", false, "if a stream does not exist, wait until it is created")
 	bindFormat(cmd, &f.format, "format of the output: lines, ndjson, json (keys and values in base64) or raw")
 	flags.StringVar(&f.template, "template", "", "print each record with this Go template, such as '{{.Shard}} {{.Offset}} {{.Value}}'")
@@ -110,9 +111,14 @@ func (f *consumeFlags) run(cmd *cobra.Command, streams []string) error {
 		printLine(cmd.ErrOrStderr(), "varve: %s", err.Error())
 	}
 	return f.calls(cmd, func(c *sdk.Client) error {
+		taken := &takenCommitter{out: watchOutput(cmd.OutOrStdout(), f.limit)}
+		piped := f.exec == "" && taken.out.pipe != nil
 		group := c.Group(streams[0], f.group, sdk.GroupOptions{
-			MoreStreams: streams[1:], Start: start, ManualCommit: f.exec != "", SessionTimeout: f.session, ReleaseTimeout: f.release, OnError: warn,
+			MoreStreams: streams[1:], Start: start, ManualCommit: f.exec != "" || piped, SessionTimeout: f.session, ReleaseTimeout: f.release, OnError: warn,
 			WaitForStream: f.waitForStream, OnAssigned: func(context.Context, []sdk.Shard) { f.awaitRecord() },
+			SkipTrimmed: f.skipTrimmed,
+			OnRevoked:   func(ctx context.Context, _ []sdk.Shard) { taken.commitNow(ctx, warn) },
+			OnLost:      func(context.Context, []sdk.Shard) {},
 		})
 		if f.exec != "" {
 			script, err := shell.New(f.exec, cmd.OutOrStdout(), cmd.ErrOrStderr())
@@ -122,13 +128,27 @@ func (f *consumeFlags) run(cmd *cobra.Command, streams []string) error {
 			defer script.Close()
 			return f.each(cmd.Context(), group, func(r *sdk.GroupRecord) error { return f.execute(cmd.Context(), script, group, r, warn) })
 		}
-		out := newRecordOutput(cmd.Context(), cmd.OutOrStdout(), encoder, -1, false)
+		taken.group = group
+		ctx, stop := context.WithCancelCause(cmd.Context())
+		var commits sync.WaitGroup
+		defer commits.Wait()
+		defer stop(nil)
+		if piped {
+			commits.Go(func() { stop(taken.run(ctx, warn)) })
+		}
+		out := newRecordOutput(cmd.Context(), taken.out, encoder, -1, false)
 		defer func() { _ = out.close() }() // Every record is flushed, and has reported its error.
-		return f.each(cmd.Context(), group, func(r *sdk.GroupRecord) error {
+		return f.each(ctx, group, func(r *sdk.GroupRecord) error {
 			if err := out.print(r.Stream, "", &r.Record); err != nil {
 				return err
 			}
-			return out.flush() // The record counts as processed when this function returns.
+			if err := out.flush(); err != nil { // The record counts as processed when this function returns.
+				return err
+			}
+			if piped {
+				taken.note(r)
+			}
+			return nil
 		})
 	})
 }

@@ -29,7 +29,10 @@ func TestGroupsGoOnWhereTheyWere(t *testing.T) {
 	has(t, good(t, s.address, "", "group", "describe", "g/s", "indexer"), "shard 0", "offset 3", "3 behind")
 	good(t, s.address, "", "trim", "g/s", "5")
 	has(t, good(t, s.address, "", "group", "list", "g/s"), "indexer", "1 behind", "2 trimmed")
-	r := varve(t, s.address, "", "read", "g/s", "--group", "indexer")
+	if r := varve(t, s.address, "", "read", "g/s", "--group", "indexer"); r.code != 1 || r.out != "" || !strings.Contains(r.err, "--skip-trimmed") {
+		t.Errorf("read after a trim = %+v, want exit code 1, no records and the advice --skip-trimmed", r)
+	}
+	r := varve(t, s.address, "", "read", "g/s", "--group", "indexer", "--skip-trimmed")
 	has(t, r.err, "2 records are gone", "offset 5")
 	if r.out != "f\n" {
 		t.Errorf("%+v", r)

@@ -25,6 +25,7 @@ type readFlags struct {
 	limit, last              int64
 	follow, clamp, quiet     bool
 	noCommit, waitForStream  bool
+	skipTrimmed              bool
 	waitForRecords, patience time.Duration
 	shard                    int
 }
@@ -56,9 +57,8 @@ func readCommand() *cobra.Command {
 of each shard are printed in order. Without --follow, SIGINT or SIGTERM gives the exit
 code 130 or 143, and the command says how many records it printed.
 
---group commits every record that was written to standard output, whether or not the
-next program has used it: "varve read --group g | head -3" may commit thousands of
-records. Use --limit 3 to consume three records, or --no-commit to only look at them.
+--group commits the records that it has printed. In a pipe, it commits them once the next
+program has read them and goes on reading. Use -n to take a number of records.
 
 ` + readHelp,
 		Example: `  varve read logs/app --from '1h ago' -n 100
@@ -71,7 +71,8 @@ records. Use --limit 3 to consume three records, or --no-commit to only look at 
 	}
 	f.flags(cmd, "start", "n", 30*time.Second)
 	flags := cmd.Flags()
-	flags.StringVar(&f.group, "group", "", "start at this group's position (at --from if it has none), and commit every record that is written to standard output")
+	flags.StringVar(&f.group, "group", "", "start at this group's position (at --from if it has none), and commit the records that are printed")
+	flags.BoolVar(&f.skipTrimmed, "skip-trimmed", false, skipTrimmedHelp)
 	flags.BoolVar(&f.backwards, "backwards", false, "print the last --limit records of one shard, newest first; for the next page, pass the last printed offset as --until")
 	flags.BoolVar(&f.noCommit, "no-commit", false, "start at the position of --group, but do not change it")
 	flags.BoolVarP(&f.follow, "follow", "f", false, "keep printing new records until interrupted, or until the stream is closed")
@@ -140,7 +141,8 @@ func (f *readFlags) run(cmd *cobra.Command, name string) error {
 	}
 	ctx := cmd.Context()
 	r.meter = newMeter(cmd.ErrOrStderr(), "read", f.quiet)
-	r.out = newRecordOutput(ctx, stdout, encoder, f.limit, f.follow || f.waitForRecords > 0)
+	r.watched = watchOutput(stdout, f.limit)
+	r.out = newRecordOutput(ctx, r.watched, encoder, f.limit, f.follow || f.waitForRecords > 0)
 	if r.isPrefix && encoder.Terminal && encoder.Format == record.Lines && encoder.Template == nil {
 		r.out.labels = new(colors(stdout))
 	}
@@ -245,6 +247,7 @@ type recordReader struct {
 
 	client    *sdk.Client
 	out       *recordOutput
+	watched   *watchedOutput // what out writes to
 	meter     *meter
 	commitErr error // of the last commit of a group
 }

@@ -53,7 +53,7 @@ func (s *settings) bind(cmd *cobra.Command, inherited string) {
 func (s *settings) bindCompaction(cmd *cobra.Command) {
 	f := cmd.Flags()
 	f.DurationVar(&s.lag, "compaction-lag", 0, "compaction keeps all records that are younger than this, at least 1s; 0 uses 10m, or half of --max-compaction-lag if that is less")
-	f.DurationVar(&s.maxLag, "max-compaction-lag", 0, "remove a value at the latest this long after it was replaced or deleted, at least 1s; 0 means no limit")
+	f.DurationVar(&s.maxLag, "max-compaction-lag", 0, "remove a value at the latest this long after it was replaced or deleted, at least 1s; 0 means a day for a table, and otherwise no limit")
 	f.DurationVar(&s.deleteRetention, "delete-retention", 0, "compaction keeps a null value this long after it removed the key's older values, at least 1s; 0 uses 1d")
 	run.BytesVar(f, &s.indexBytes, "index-bytes", 0, "memory for the keys of each shard of a table, 1KiB to 1GiB; 0 uses 256MiB")
 }
