@@ -71,7 +71,7 @@ func (r *round) markCompaction(ctx context.Context) {
 		return
 	}
 	defer close(q.done)
-	q.manifest, q.err = r.t.ConfirmedManifest(ctx)
+	q.manifest, q.err = r.manifestToChange(ctx)
 	if !r.confirmSettings(ctx) {
 		q.err = errCompactionOff
 	}
@@ -81,6 +81,22 @@ func (r *round) markCompaction(ctx context.Context) {
 		}
 	}
 	q.giveUp(r.a.opts.Store)
+}
+
+// manifestToChange returns a manifest that a compaction mark can follow. The log of a woken shard begins after the
+// end of its manifest until it has archived again, which a small tail otherwise waits for.
+func (r *round) manifestToChange(ctx context.Context) (*tiering.Manifest, error) {
+	m, err := r.t.ConfirmedManifest(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if m == nil || m.ArchivedEnd >= r.shard.Status().ArchivedEnd {
+		return m, nil
+	}
+	if err := r.archive(ctx); err != nil {
+		return nil, err
+	}
+	return r.t.ConfirmedManifest(ctx)
 }
 
 // markChange applies the first change of a request. It removes the change from the request unless
