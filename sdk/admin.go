@@ -141,8 +141,8 @@ type Deleted struct {
 	// OldVersionsKept is true after [Client.PurgeStream] if the bucket is known to keep
 	// deleted objects as old versions, which still hold the records.
 	OldVersionsKept bool
-	// CopiesGoneTime is, after a purge, the time by which retention has removed the copies in [Deleted.Feeds].
-	// It is zero if one of them has no retention by age, or has not answered.
+	// CopiesGoneTime is, after a purge, the time by which the copies are erased from [Deleted.Feeds].
+	// It may be zero until the feature "safe-defaults" is finalized.
 	CopiesGoneTime time.Time
 	// DeadLettersPending says that the dead letters of those copies are hidden, and are still being erased.
 	DeadLettersPending bool

@@ -14,7 +14,8 @@ import (
 type FeedOptions struct {
 	// Shards is the number of shards, which cannot change. The default is that of the namespace.
 	Shards uint32
-	// Settings may be nil. Without a retention age of its own, a feed keeps its records for 7 days.
+	// Settings may be nil. Without a retention age of its own, a feed keeps its records for 7 days, or for
+	// its namespace's shorter time.
 	Settings *StreamSettings
 	// OmitValues leaves out the values and headers, so that a copy has only what [Record.Source] returns.
 	OmitValues bool
@@ -83,8 +84,8 @@ func explainUnimplemented(err error, op, feature string) error {
 	return err
 }
 
-// Feeds returns, after [Client.PurgeStream], the feeds that may hold copies of the stream's records. Their queues
-// no longer deliver those copies, but readers get them until [Deleted.CopiesGoneTime].
+// Feeds returns, after [Client.PurgeStream], the feeds that may hold copies of the stream's records. No reader
+// gets those any more, and they are erased by [Deleted.CopiesGoneTime].
 func (d Deleted) Feeds() []string { return strings.Fields(d.feeds) }
 
 // FeedSource describes the original of a record in a feed.

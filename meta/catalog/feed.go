@@ -48,6 +48,9 @@ type FeedConfig struct {
 // IsFeed reports whether a stream with these settings is a feed.
 func (c StreamConfig) IsFeed() bool { return c.Feed.Patterns != "" }
 
+// MayHaveGaps reports whether compaction or a purge can have removed records from the middle of the stream.
+func (c StreamConfig) MayHaveGaps() bool { return c.EverCompacted() || c.IsFeed() }
+
 // JoinFeedPatterns validates patterns, and returns them as [FeedConfig.Patterns].
 func JoinFeedPatterns(patterns []string) (string, error) {
 	if len(patterns) == 0 || len(patterns) > maxFeedPatterns {

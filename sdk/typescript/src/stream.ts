@@ -50,13 +50,13 @@ export interface FeedOptions extends CallOptions, Settings {
 
 /** Where the records of a purged stream may remain. */
 export interface PurgeResult {
-  /** The feeds that may hold copies. Their queues no longer deliver those, but readers still get them. */
+  /** The feeds that may hold copies. No reader gets those any more. */
   feeds: string[];
   /** The bucket has the deletion, so a restore keeps it. Only a server of release 0.5.0 or earlier succeeds without that. */
   safe: boolean;
   /** The bucket has versioning, and keeps deleted objects until they are removed there. */
   oldVersionsKept: boolean;
-  /** When retention has removed the copies. It is absent if one of the feeds has no retention by age, or did not answer. */
+  /** When the copies are erased. It may be absent until the feature safe-defaults is finalized. */
   copiesGoneTime?: Date;
   /** The dead letters of the copies can no longer be read, but the server is still erasing them. */
   deadLettersPending?: boolean;

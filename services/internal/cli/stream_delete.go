@@ -48,8 +48,8 @@ minute on every running broker, and within a minute of its start on one that was
 A bucket with versioning keeps deleted objects as old versions; --purge warns of that if the
 server is permitted to read the bucket's versioning state.
 
-Copies in feeds stay until their retention removes them. After --purge, no queue delivers them
-and their dead letters are erased. The command prints the date by which the copies are gone.
+Copies in feeds stay until their retention removes them. After --purge, no reader gets them, and
+they are erased within a day. Earlier snapshots keep their bytes, but never show them again.
 
 The delete takes effect at once. The command fails until the bucket has recorded it, so that no
 restore undoes a delete that has succeeded. It can be repeated.
@@ -190,10 +190,11 @@ func (f *deleteFlags) warnOfRemains(w io.Writer, r remains) {
 	case feeds == "":
 		return
 	case gone != nil:
-		warnf(w, "copies of the records may remain in these feeds, and are gone by %s: %s", gone.AsTime().Local().Format(time.RFC3339), feeds)
+		warnf(w, "after a purge no reader gets the copies in these feeds, and they are erased by %s: %s", gone.AsTime().Local().Format(time.RFC3339), feeds)
 	default:
-		warnf(w, "copies of the records may remain in these feeds, until their retention or a trim removes them: %s", feeds)
+		warnf(w, "after a purge no reader gets the copies in these feeds, and they are erased once the feature safe-defaults is finalized: %s", feeds)
 	}
+	warnf(w, "earlier snapshots keep the bytes of those copies until they are deleted, but no undelete or restore shows them")
 	if r.GetDeadLettersPending() {
 		warnf(w, "their dead letters are hidden, and the server is still erasing them; that needs the bucket and the feature feed-sources, and a redriven letter waits until its queue runs")
 	}

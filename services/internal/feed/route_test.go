@@ -26,7 +26,7 @@ func (a answeringFeed) Send(context.Context, Message) (Reply, error) { return Re
 func TestRouteRecoversWithoutAParkedSource(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		host := answeringFeed{end: End{Lineage: 2, Tail: 5}}
-		r := &New(t.Context(), host, host, nil, nil, slog.Default()).newFeed(catalog.StreamRow{Shards: 1}).routes[0]
+		r := &New(t.Context(), host, host, nil, nil, nil, slog.Default()).newFeed(catalog.StreamRow{Shards: 1}).routes[0]
 		r.mu.Lock()
 		r.sources = map[meta.ShardID]*source{{}: {state: waiting}}
 		r.heard(End{}, errChanged)

@@ -31,7 +31,7 @@ suite("feeds and push", async (scenario) => {
     await ui.submit("Delete", { "Type the name to confirm": source, Purge: true });
     await ui.heading("Feeds may hold copies");
     await ui.text(stream);
-    await ui.text(/no longer deliver the copies, but readers see them until \d{4}-/);
+    await ui.text(/no reader gets the copies in these feeds, and they are erased by \d{4}-/);
     await ui.finish("Close");
     await ui.heading("Streams");
 

@@ -34,7 +34,7 @@ suite("delete by prefix", async (scenario) => {
     assert.equal(await shownNames(ui), `${prefix}chat\n${prefix}mail\n${prefix}old (deleted before)`);
     await ui.submit("Purge", { [typed]: prefix });
     await ui.heading("Purged 3 streams");
-    await ui.text(/readers see them until \d{4}-.*prefix\/all/);
+    await ui.text(/they are erased by \d{4}-.*prefix\/all/);
     await ui.finish("Close");
     await ui.rows("Streams", ["Name"], [["prefix/users/adam"]]);
     await refused("not_found", "CatalogService/GetStream", { stream: `${prefix}chat` });
@@ -69,13 +69,13 @@ suite("delete by prefix", async (scenario) => {
     await ui.submit("Purge");
     await ui.heading("Purged 2 streams");
     assert.deepEqual(deletes, ["", "a", "b", "b"]);
-    for (const text of [/until 2031-01-02 00:00:00.prefix\/xprefix\/y/, "The server is still erasing them.", "a restore could still undo the delete"]) await ui.text(text);
+    for (const text of [/by 2031-01-02 00:00:00.prefix\/xprefix\/y/, "The server is still erasing them.", "a restore could still undo the delete"]) await ui.text(text);
     await ui.finish("Close");
 
     failing = true;
     delete pages.b.copiesGoneTime;
     await purgeUntilFailure();
-    await ui.text("until retention or a trim removes them");
+    await ui.text("once the feature safe-defaults is finalized");
     await ui.submit("Cancel");
     await ui.heading("Purged 1 stream");
     await ui.text("Delete by prefix again to finish.");

@@ -1718,11 +1718,9 @@ type DeleteStreamResponse struct {
 	// deleted objects as old versions until they are removed there. False also when the
 	// server is not permitted to read the bucket's versioning state.
 	OldVersionsKept bool `protobuf:"varint,3,opt,name=old_versions_kept,json=oldVersionsKept,proto3" json:"old_versions_kept,omitempty"`
-	// After a purge, the feeds that may hold copies of the stream's records. Their queues no longer deliver those
-	// copies, but readers still get them.
+	// After a purge, the feeds that may hold copies of the stream's records. No reader gets those any more.
 	Feeds []string `protobuf:"bytes,4,rep,name=feeds,proto3" json:"feeds,omitempty"`
-	// The time by which retention has removed those copies. It is absent if one of the feeds has no retention by age,
-	// or does not answer.
+	// The time by which the feeds have erased those copies. It may be absent until the feature "safe-defaults" is finalized.
 	CopiesGoneTime *timestamppb.Timestamp `protobuf:"bytes,5,opt,name=copies_gone_time,json=copiesGoneTime,proto3" json:"copies_gone_time,omitempty"`
 	// The dead letters of those copies can no longer be read or redriven, but the server is still erasing them.
 	DeadLettersPending bool `protobuf:"varint,6,opt,name=dead_letters_pending,json=deadLettersPending,proto3" json:"dead_letters_pending,omitempty"`

@@ -152,7 +152,7 @@ type CreateFeedRequest struct {
 	RequestId string `protobuf:"bytes,2,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
 	// The number of shards, which cannot change. The default is that of the namespace.
 	Shards uint32 `protobuf:"varint,3,opt,name=shards,proto3" json:"shards,omitempty"`
-	// Without a retention of its own, a feed keeps its records for 7 days.
+	// Without a retention of its own, a feed keeps its records for 7 days, or for its namespace's shorter time.
 	Settings *StreamSettings `protobuf:"bytes,4,opt,name=settings,proto3" json:"settings,omitempty"`
 	// What the feed copies.
 	Feed          *Feed `protobuf:"bytes,5,opt,name=feed,proto3" json:"feed,omitempty"`

@@ -109,7 +109,7 @@ type DeleteStreamsResponse struct {
 	OldVersionsKept bool `protobuf:"varint,4,opt,name=old_versions_kept,json=oldVersionsKept,proto3" json:"old_versions_kept,omitempty"`
 	// The feeds that may hold copies of the purged records.
 	Feeds []string `protobuf:"bytes,5,rep,name=feeds,proto3" json:"feeds,omitempty"`
-	// The time by which retention has removed those copies, if that is known.
+	// The time by which the feeds have erased those copies, if that is known.
 	CopiesGoneTime *timestamppb.Timestamp `protobuf:"bytes,6,opt,name=copies_gone_time,json=copiesGoneTime,proto3" json:"copies_gone_time,omitempty"`
 	// The server is still erasing the dead letters of those copies.
 	DeadLettersPending bool `protobuf:"varint,7,opt,name=dead_letters_pending,json=deadLettersPending,proto3" json:"dead_letters_pending,omitempty"`

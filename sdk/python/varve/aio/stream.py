@@ -76,13 +76,13 @@ class PurgeResult:
     """Where the records of a purged stream may remain. `==` ignores `copies_gone_time` and `dead_letters_pending`."""
 
     feeds: tuple[str, ...]
-    """The feeds that may hold copies. Their queues no longer deliver those, but readers still get them."""
+    """The feeds that may hold copies. No reader gets those any more."""
     safe: bool
     """The bucket has the deletion, so a restore keeps it. Only a server of release 0.5.0 or earlier succeeds without that."""
     old_versions_kept: bool
     """The bucket has versioning, and keeps deleted objects until they are removed there."""
     copies_gone_time: datetime | None = field(default=None, compare=False)
-    """When retention has removed the copies. It is None if one of the feeds has no retention by age, or did not answer."""
+    """When the copies are erased. It may be None until the feature safe-defaults is finalized."""
     dead_letters_pending: bool = field(default=False, compare=False)
     """The dead letters of the copies can no longer be read, but the server is still erasing them."""
     undeleted_copies: tuple[str, ...] = field(default=(), kw_only=True)

@@ -295,7 +295,7 @@ func (s Consumers) progress(ctx context.Context, by api.Caller, name group.Name,
 	id := t.Shard(shard)
 	stored, err := s.broker.Positions(ctx, id, name.Group)
 	progress := progressOf(id, stored)
-	if t.Config.EverCompacted() && progress.Lag > 0 && len(stored.Groups) > 0 {
+	if t.Config.MayHaveGaps() && progress.Lag > 0 && len(stored.Groups) > 0 {
 		progress.Lag -= s.core.CompactedLag(ctx, id, &stored.Groups[0], stored.Start, stored.With(stored.Transactions).Visible())
 	}
 	if progress.Queue {

@@ -91,7 +91,7 @@ func (c *state) loadRows(ctx context.Context, name meta.StreamName, b streamBack
 	} else if err != nil {
 		return b, err
 	}
-	next := streamBacklog{readings: b.readings, compacted: row.Config.EverCompacted(), internal: map[meta.StreamName][]catalog.ShardRow{}}
+	next := streamBacklog{readings: b.readings, compacted: row.Config.MayHaveGaps(), internal: map[meta.StreamName][]catalog.ShardRow{}}
 	next.shards, err = c.catalog.Shards(ctx, row)
 	listErr := c.core.EachStream(ctx, meta.InternalNamespace, meta.DeadLetterPrefix(name, row.Incarnation), func(row catalog.StreamRow) {
 		if err == nil && row.Shards == queue.InternalShards {

@@ -53,7 +53,7 @@ func (s Records) openCursorOnce(ctx context.Context, by api.Caller, r *ReadReque
 	if err != nil {
 		return nil, err
 	}
-	c := &cursor{state: s.state, caller: by, target: t, id: id, selection: newSelection(r), clamp: r.Clamp, gaps: r.AllowGaps && mayHaveGaps(&t.Config)}
+	c := &cursor{state: s.state, caller: by, target: t, id: id, selection: newSelection(r), clamp: r.Clamp, gaps: r.AllowGaps && t.Config.MayHaveGaps()}
 	c.ignoreClose, c.allowGaps, c.stopInGap = r.IgnoreClose, r.AllowGaps, r.StopInGap
 	c.orderFor(r.Reader)
 	c.reader = s.openNear(ctx, id, r)
@@ -75,9 +75,6 @@ func (s Records) openCursorOnce(ctx context.Context, by api.Caller, r *ReadReque
 	}
 	return c, nil
 }
-
-// mayHaveGaps reports whether compaction or a purge can remove records from the middle of a stream.
-func mayHaveGaps(c *api.StreamConfig) bool { return c.EverCompacted() || c.IsFeed() }
 
 // seek turns the request's start into an offset within the shard.
 func (c *cursor) seek(ctx context.Context, r *ReadRequest) error {
@@ -108,7 +105,7 @@ func (c *cursor) seek(ctx context.Context, r *ReadRequest) error {
 		if err != nil {
 			return err
 		}
-		if mayHaveGaps(&c.target.Config) {
+		if c.target.Config.MayHaveGaps() {
 			*from, err = c.reader.FindLast(ctx, uint64(count))
 			return err
 		}

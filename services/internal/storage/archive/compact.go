@@ -54,6 +54,10 @@ type compactState struct {
 	future futureStamps
 	old    meta.Offset // The records below it are older than the lag by observation.
 	awake  moment      // Until then the shard does not hibernate, which would lose the observation.
+
+	// For a feed, the epoch in which this broker leads it, and since when; see [round.awaitsSources].
+	ledEpoch meta.Epoch
+	ledSince moment
 }
 
 // compactQueue holds the shards that wait for a compactor.

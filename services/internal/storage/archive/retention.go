@@ -106,7 +106,7 @@ func (r *round) trimExpired(ctx context.Context) error {
 	r.hold = Held{}
 	r.t.setFlags(flagExpire, false) // Settings that change after this set the flag again.
 	st := r.shard.Status()
-	if !retains(st.Config) {
+	if !retains(st.Config) || r.awaitsSources() {
 		return nil
 	}
 	keep, start := retentionOf(st.Config), st.Visible.Start

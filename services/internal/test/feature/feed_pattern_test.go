@@ -13,9 +13,6 @@ import (
 	"github.com/varve-io/varve/services/internal/test/nodetest"
 )
 
-// beyondMargin is longer than the time for which a new pattern also copies earlier records.
-const beyondMargin = 150 * time.Second
-
 func (w *feedWorld) setPatterns(patterns ...string) {
 	w.T.Helper()
 	w.Must(errorOf(w.Any().SDK().SetFeedPatterns(w.Context(), feedStream, patterns)))
@@ -25,7 +22,6 @@ func TestFeedFollowsItsPatterns(t *testing.T) {
 	withFeed(t, func(t *testing.T, w *feedWorld) {
 		chat, mail := w.source("a", "chat 1"), w.Create("n/mail/a", 1)[0]
 		w.Append(mail, "history")
-		w.Advance(beyondMargin)
 		w.Append(chat, "chat 2")
 		w.setPatterns("mail/*")
 		w.Append(chat, "gap")
@@ -35,7 +31,6 @@ func TestFeedFollowsItsPatterns(t *testing.T) {
 			t.Errorf("a purge names the feeds %v, want the one that had the pattern", d.Feeds())
 		}
 
-		w.Advance(beyondMargin)
 		w.setPatterns("mail/*", "chat/*")
 		w.Append(chat, "chat 3")
 		w.wantCopies("chat 1", "chat 2", "mail 1", "chat 3")
@@ -53,9 +48,8 @@ func TestSourceThatMatchesAllAlongLosesNothingToAChange(t *testing.T) {
 	withFeed(t, func(t *testing.T, w *feedWorld) {
 		resume, id := w.stall(), w.source("a", "one")
 		w.AwaitHibernation(id)
-		w.Advance(beyondMargin)
 		w.setPatterns("c*")
-		w.Advance(beyondMargin)
+		w.Advance(time.Minute)
 		resume()
 		w.wantCopies("one")
 	}, "--hibernate-after=5s")

@@ -162,11 +162,11 @@ func TestNoReaderGetsTheCopiesOfAPurgedSource(t *testing.T) {
 		w.AwaitHibernation(w.feed)
 		w.wantOnly(others)
 
-		w.Delete(w.feed)
-		w.Must(errorOf(w.Any().SDK().UndeleteStream(w.Context(), &sdk.Undelete{Stream: feedStream, Snapshot: snapshot, RequestId: "1"})))
-		w.wantOnly(others)
 		w.Kill()
 		w.Cluster, _ = w.Restored(w.Bucket, restore.Options{Snapshot: snapshot})
+		w.wantOnly(others)
+		w.Delete(w.feed)
+		w.Must(errorOf(w.Any().SDK().UndeleteStream(w.Context(), &sdk.Undelete{Stream: feedStream, Snapshot: snapshot, RequestId: "1"})))
 		w.wantOnly(others)
 	})
 }

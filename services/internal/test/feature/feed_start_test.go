@@ -7,14 +7,17 @@ import (
 	"testing"
 	"time"
 
+	"google.golang.org/protobuf/types/known/durationpb"
+
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/sdk"
 	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
+	"github.com/varve-io/varve/services/internal/base/job"
 	"github.com/varve-io/varve/services/internal/node"
 	"github.com/varve-io/varve/services/internal/test/nodetest"
 )
 
-// This file checks where a feed begins, and what it does with records behind an open transaction.
+// This file checks where a feed begins, what it does with records behind an open transaction, and what it retains.
 
 func TestFeedAndPatternBeginExactly(t *testing.T) {
 	var brokers atomic.Int64
@@ -119,4 +122,36 @@ func (w *feedWorld) setNamespaceRetention(age time.Duration) {
 	ns.Config.Defaults.RetentionAge = age
 	w.Must(errorOf(w.Any().Catalog.UpdateNamespace(w.Context(), "n", ns.Config, 0)))
 	w.Advance(10 * time.Second)
+}
+
+func TestShortRetentionRepeatsNoCopyAfterAnOutage(t *testing.T) {
+	nodetest.Run(t, nodetest.Options{Brokers: 1}, func(t *testing.T, c *nodetest.Cluster) {
+		w := newFeedWorld(c)
+		w.setNamespaceRetention(time.Minute)
+		settings := &varvev1.StreamSettings{RetentionAge: durationpb.New(time.Hour)}
+		id := w.CreateWith(&varvev1.CreateStreamRequest{Stream: "n/chat/a", Settings: settings})[0]
+		const records = 40
+		for range records {
+			w.Append(id, "value")
+			w.Advance(5 * time.Second)
+		}
+		w.Must(w.Any().Broker.Archive(w.Context(), w.feed))
+		resume := w.PauseJob(job.Wake) // The feed gets its leader before the source does.
+		w.Kill()
+		time.Sleep(5 * time.Minute)
+		w.Start()
+		tail := func() uint64 {
+			ends, err := w.Any().Client.Streams.CheckTail(w.Context(), &varvev1.CheckTailRequest{Stream: feedStream})
+			w.Must(err)
+			return ends.GetTail()
+		}
+		tail()
+		w.Advance(20 * time.Second)
+		resume()
+		w.Append(id, "last")
+		w.Advance(time.Minute)
+		if got := tail(); got != records+1 {
+			t.Errorf("the feed has made %d copies, want %d", got, records+1)
+		}
+	})
 }

@@ -49,7 +49,7 @@ func TestFeedCopiesNameTheirOrigin(t *testing.T) {
 			t.Errorf("the purge names the feeds %q, want both", purged.GetFeeds())
 		}
 		w.wantMissed(0, 0)
-		w.wantCopies("v", "")
+		w.wantCopies()
 	})
 }
 

@@ -71,6 +71,9 @@ func (r *run) readCopies(f *stream) map[origin][]feedCopy {
 			if c.era == len(r.rewinds) && !r.mayCopy(f, c) {
 				fail("the feed %s has the copy %+v from a time when its source did not match; its changes are %+v", f.name, c, f.changes)
 			}
+			if _, purged := r.purgedAt(c.origin); purged && r.fault == nil { // A broker that was cut off catches up.
+				notYet("the feed %s shows the copy %+v from a purged source", f.name, c)
+			}
 			in := sequence{c.origin, c.lineage, c.era}
 			if earlier, ok := last[in]; ok && earlier.Offset >= c.Offset {
 				fail("the feed %s repeats or reorders copies: it has %+v after %+v", f.name, c, earlier)
@@ -82,10 +85,7 @@ func (r *run) readCopies(f *stream) map[origin][]feedCopy {
 	return copies
 }
 
-// copiedHistory is how old the records may be that a feed copies of a new source.
-const copiedHistory = 2*time.Minute + time.Second
-
-// mayCopy reports whether a source matched when a record was appended, or began to match soon afterwards.
+// mayCopy reports whether a source may have matched when a record was appended.
 func (r *run) mayCopy(f *stream, c feedCopy) bool {
 	answered := r.writeOf(c.Value).answered
 	if answered.IsZero() {
@@ -98,7 +98,7 @@ func (r *run) mayCopy(f *stream, c feedCopy) bool {
 		if f.matches(change.former, c.name) {
 			return true
 		}
-		if change.began.Sub(answered) > copiedHistory {
+		if !answered.After(change.began) {
 			return false
 		}
 	}

@@ -135,7 +135,7 @@ func TestFeedSkipsTheRecordsOfARemovedSource(t *testing.T) {
 	mustPass(t, directed(func(r *run) {
 		s, f := r.pushedFeed(push{}, 2*time.Second)
 		r.write(s, 0, viaConnect, false)
-		for _, absence := range []time.Duration{0, copiedHistory + time.Second} {
+		for _, absence := range []time.Duration{0, 10 * time.Second} {
 			r.setPatterns(f, []string{"none"})
 			r.write(s, 0, viaConnect, false)
 			time.Sleep(absence)

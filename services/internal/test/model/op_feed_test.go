@@ -29,6 +29,7 @@ func (r *run) createFeed() {
 
 func (r *run) addFeed(f *stream) {
 	r.say("create the feed %v: {%v}", f, f.feed)
+	f.changes = []patternChange{{serial: r.serial.Load(), began: time.Now()}} // Nothing has matched before.
 	call[v1.CreateFeedResponse](r, &v1.CreateFeedRequest{Stream: f.name, Shards: uint32(len(f.shards)), Feed: f.feed, RequestId: r.unique("id-")})
 	f.since = r.serial.Load()
 	r.add(f)
@@ -36,7 +37,7 @@ func (r *run) addFeed(f *stream) {
 
 func (r *run) useFeed() {
 	if f := r.pickAny(isFeed); f != nil {
-		oneOf(r, r.writeForFeed, r.writeForFeed, r.writeForFeed, r.trimFeed, r.deleteFeed)(f)
+		oneOf(r, r.writeForFeed, r.writeForFeed, r.writeForFeed, r.trimFeed, r.deleteFeed, r.purgeUnderReaders, r.purgeUnderReaders)(f)
 	}
 }
 
@@ -96,7 +97,7 @@ func (r *run) changePatterns() {
 		if f.copies(s.name) {
 			patterns = []string{oneOf(r, "c", "D*", "none")}
 		} else {
-			time.Sleep(oneOf(r, 0, time.Second, 10*time.Second, copiedHistory+time.Second))
+			time.Sleep(oneOf(r, 0, time.Second, 10*time.Second))
 		}
 		r.setPatterns(f, patterns)
 	}

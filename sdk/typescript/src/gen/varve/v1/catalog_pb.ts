@@ -1005,16 +1005,14 @@ export type DeleteStreamResponse = Message<"varve.v1.DeleteStreamResponse"> & {
   oldVersionsKept: boolean;
 
   /**
-   * After a purge, the feeds that may hold copies of the stream's records. Their queues no longer deliver those
-   * copies, but readers still get them.
+   * After a purge, the feeds that may hold copies of the stream's records. No reader gets those any more.
    *
    * @generated from field: repeated string feeds = 4;
    */
   feeds: string[];
 
   /**
-   * The time by which retention has removed those copies. It is absent if one of the feeds has no retention by age,
-   * or does not answer.
+   * The time by which the feeds have erased those copies. It may be absent until the feature "safe-defaults" is finalized.
    *
    * @generated from field: google.protobuf.Timestamp copies_gone_time = 5;
    */

@@ -108,7 +108,7 @@ export type CreateFeedRequest = Message<"varve.v1.CreateFeedRequest"> & {
   shards: number;
 
   /**
-   * Without a retention of its own, a feed keeps its records for 7 days.
+   * Without a retention of its own, a feed keeps its records for 7 days, or for its namespace's shorter time.
    *
    * @generated from field: varve.v1.StreamSettings settings = 4;
    */

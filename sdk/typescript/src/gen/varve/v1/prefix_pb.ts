@@ -101,7 +101,7 @@ export type DeleteStreamsResponse = Message<"varve.v1.DeleteStreamsResponse"> & 
   feeds: string[];
 
   /**
-   * The time by which retention has removed those copies, if that is known.
+   * The time by which the feeds have erased those copies, if that is known.
    *
    * @generated from field: google.protobuf.Timestamp copies_gone_time = 6;
    */

@@ -26,12 +26,13 @@ export function addRemains(a, b) {
   };
 }
 
-/** Says which feeds may hold copies, and until when. @param {Remains} remains */
+/** Says which feeds may hold copies, and when they are erased. @param {Remains} remains */
 export function copiesInFeeds({ feeds = [], copiesGoneTime, deadLettersPending }) {
-  const until = copiesGoneTime ? `until ${time(copiesGoneTime)}` : "until retention or a trim removes them";
+  const when = copiesGoneTime ? `by ${time(copiesGoneTime)}` : "once the feature safe-defaults is finalized";
   return feeds.length > 0 && [
     notice("warn",
-      `These feeds may hold copies of the records. After a purge their queues no longer deliver the copies, but readers see them ${until}.`,
+      "Earlier snapshots keep the bytes of copies in feeds until they are deleted. " +
+        `After a purge no reader gets the copies in these feeds, and they are erased ${when}.`,
       h("div", { class: "lines" }, feeds.map((feed) => h("code", {}, feed)))),
     deadLettersPending && notice("warn", "The dead letters of the copies can no longer be read or redriven. The server is still erasing them."),
   ];
