@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/varve-io/varve/loadtest/cluster"
-	"github.com/varve-io/varve/meta/catalog"
 )
 
 // pagedStreams is enough for several pages. One of them has a record, and one is deleted.
@@ -77,5 +76,5 @@ func (s single) awaitPages(ctx context.Context) error {
 			return fmt.Errorf("waiting for the pages of the streams: %w", err)
 		}
 	}
-	return cluster.Sleep(ctx, 2*catalog.PagerInterval) // The last rows may belong to the next round.
+	return cluster.Sleep(ctx, 10*time.Second) // The last rows may belong to the next round, which is 5 seconds later.
 }
