@@ -56,7 +56,7 @@ type Departure struct {
 	// Present are the brokers that run, and Staying those of them that are not stopping.
 	Present []meta.BrokerID `json:"present"`
 	Staying []meta.BrokerID `json:"staying"`
-	// All says that the whole cluster stops. Otherwise only the shards that lose their quorum are concerned.
+	// All says that every shard is concerned. Otherwise only those are that lose their quorum.
 	All bool `json:"all"`
 	// For bounds how long those shards refuse changes.
 	For time.Duration `json:"for"`

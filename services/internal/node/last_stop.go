@@ -32,7 +32,7 @@ const (
 )
 
 // archiveBeforeStop returns an error if the stop leaves acknowledged changes that no remaining broker can archive.
-// Whole reports whether the whole cluster stops.
+// Whole reports whether too few brokers stay for a hand-over to be of use.
 func (s *server) archiveBeforeStop(ctx context.Context) (whole bool, _ error) {
 	s.stopping.Store(true)
 	d, present, needed := s.planDeparture(ctx)
@@ -41,14 +41,16 @@ func (s *server) archiveBeforeStop(ctx context.Context) (whole bool, _ error) {
 	}
 	s.edge.AnnounceStop()
 	left := s.awaitArchive(ctx, d, present)
+	neighbors, _ := s.node.Broker.Neighbors(nil)
+	known := max(len(neighbors), len(s.node.Broker.Registry().All()))
+	whole = d.All && 2*len(d.Staying) <= known
 	if left.Missing > 0 {
-		return d.All, errUnarchived(left)
+		return whole, errUnarchived(left)
 	}
-	known, _ := s.node.Broker.Neighbors(nil)
-	if d.All && 2*len(present) > max(len(known), len(s.node.Broker.Registry().All())) { // Otherwise the catalog may not answer.
+	if d.All && 2*len(present) > known { // Otherwise the catalog may not answer.
 		s.writeFinalNotes(ctx, present)
 	}
-	return d.All, nil
+	return whole, nil
 }
 
 // planDeparture finds out which brokers run, and whether anything has to be archived.
@@ -69,7 +71,9 @@ func (s *server) planDeparture(ctx context.Context) (d broker.Departure, present
 			known = append(known, row.ID)
 		}
 	}
-	d.All = 2*len(d.Staying) <= len(known) || s.takesCatalogQuorum(ctx, known, d.Staying)
+	// Once replicated shards are offline, no later stop can prove that everything is archived.
+	takesReplicated := losesQuorum && len(known)-len(d.Staying) > 1
+	d.All = takesReplicated || 2*len(d.Staying) <= len(known) || s.takesCatalogQuorum(ctx, known, d.Staying)
 	return d, present, d.All || losesQuorum
 }
 

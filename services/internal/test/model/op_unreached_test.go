@@ -58,7 +58,7 @@ func (r *run) useIncompleteSnapshot() {
 			r.restore(restoration{snapshot: earlier})
 			r.returnTo(r.snapshots[earlier])
 		} else {
-			r.restore(restoration{})
+			r.restore(restoration{stopped: true})
 		}
 		if !r.oneIn(3) {
 			r.advance(r.streams[u.name])

@@ -146,7 +146,7 @@ func TestCleanStopLeavesEverythingInTheBucket(t *testing.T) {
 		name    string
 		brokers int
 		stop    func(*nodetest.Cluster)
-	}{{"one broker", 1, inTurn}, {"three in turn", 3, inTurn}, {"three together", 3, together}, {"five together", 5, together}} {
+	}{{"one broker", 1, inTurn}, {"three in turn", 3, inTurn}, {"three together", 3, together}, {"five in turn", 5, inTurn}, {"five together", 5, together}} {
 		t.Run(test.name, func(t *testing.T) {
 			nodetest.Run(t, nodetest.Options{Brokers: test.brokers}, func(t *testing.T, c *nodetest.Cluster) {
 				b := newBilling(c)
