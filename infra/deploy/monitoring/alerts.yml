@@ -311,7 +311,7 @@ groups:
         expr: sum by (job, cause) (increase(varve_feed_missed_records_total{cause="removed"}[10m])) > 0
         labels: {severity: warning}
         annotations:
-          summary: Retention, compaction or a trim has removed records before a feed copied them.
+          summary: A trim or a maximum compaction lag has removed records before a feed copied them.
           runbook_url: https://github.com/varve-io/varve/blob/main/infra/docs/runbook.md#varvefeedmissingrecords
       - alert: VarvePushFailing
         expr: max by (job) (varve_push_failing_queues) > 0

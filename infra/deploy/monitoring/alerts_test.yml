@@ -930,7 +930,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: varve, cause: removed}
             exp_annotations:
-              summary: Retention, compaction or a trim has removed records before a feed copied them.
+              summary: A trim or a maximum compaction lag has removed records before a feed copied them.
               runbook_url: https://github.com/varve-io/varve/blob/main/infra/docs/runbook.md#varvefeedmissingrecords
   - name: VarveFeedMissingRecords does not fire for deleted sources
     interval: 1m

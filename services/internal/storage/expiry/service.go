@@ -115,7 +115,7 @@ func (s *Service) due(row *catalog.StreamRow, use bool) bool {
 		return false
 	}
 	if ttl == 0 {
-		k, _ := s.known.Get(keyOf(row))
+		k, _ := s.known.Keep(keyOf(row)) // During an outage, only the cache says that the stream is held.
 		return k.deadline <= now && !time.Now().Before(k.retryAt)
 	}
 	get := s.known.Get
