@@ -30,6 +30,7 @@ func features() [][]operation {
 		},
 		{{2, (*run).configureNamespace}, {1, (*run).deleteNamespace}, {1, (*run).setQuota}, {1, (*run).exhaustTenant}, {1, (*run).exceedQuotas}},
 		{{3, (*run).useTokens}},
+		{{3, (*run).consumeAcrossGrowth}, {1, (*run).consumeAfterTrim}, {1, (*run).rarelyDisplaceWriters}, {1, (*run).misplaceKey}},
 		{{2, (*run).rebalance}, {2, (*run).rebalanceTopic}},
 		{{5, (*run).commitPosition}, {2, (*run).forgetPosition}, {4, (*run).consume}, {3, (*run).deleteGroup}},
 		{
