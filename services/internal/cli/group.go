@@ -294,7 +294,7 @@ A queue keeps its cancellations.`,
 			if err != nil {
 				return err
 			}
-			return r.call(cmd, func(c *sdk.Client) error {
+			return r.callAsking(cmd, func(c *sdk.Client) error {
 				streams, group, err := streamsToReset(cmd.Context(), c, args)
 				if err != nil {
 					return err
@@ -308,12 +308,6 @@ A queue keeps its cancellations.`,
 				var moved []place
 				for i, stream := range streams {
 					stored, err := resetShards(cmd.Context(), c, stream, group, targets[i])
-					if errors.Is(err, sdk.ErrUnconfirmed) {
-						if err := confirm(cmd, "this may run cancelled jobs of queue %s of %s, which has forgotten its oldest cancellations", group, stream); err != nil {
-							return err
-						}
-						stored, err = resetShards(sdk.Confirmed(cmd.Context()), c, stream, group, targets[i])
-					}
 					if err != nil {
 						return err
 					}

@@ -239,6 +239,14 @@ func (s Consumers) Delete(ctx context.Context, by api.Caller, r GroupRef) (posit
 		if err := s.core.DeleteDeadLetters(ctx, q.Stream, q.Incarnation, q.Group); err != nil {
 			return 0, api.OutcomeUnknown(err)
 		}
+		// A running worker stops when the first shard lacks the queue. Until then it creates what is missing.
+		first := CommitRequest{
+			Stream: api.StreamRef{Name: q.Stream.String(), Incarnation: &q.Incarnation}, Group: q.Group, Commits: []Commit{{Forget: true}},
+		}
+		if _, err := Groups(s).commitPositions(ctx, by.WithForwarding(), first, false); err != nil {
+			return 0, api.OutcomeUnknown(err)
+		}
+		_ = s.core.DeleteDeadLetters(ctx, q.Stream, q.Incarnation, q.Group) // What such a worker has created is empty.
 	}
 	// A shard without a position may still hold a stamp. One that holds neither stays asleep.
 	_, err = api.InParallel(len(shards), func(i int) ([]Position, error) {

@@ -90,6 +90,15 @@ func TestAnotherReceiverCannotChangeTheFilter(t *testing.T) {
 }
 
 func TestARunningWorkerDoesNotBringBackItsDeletedQueue(t *testing.T) {
+	t.Run("queue delete", func(t *testing.T) {
+		deleteUnderAWorker(t, func(w *queueWorld) error { return w.Queue.Delete(w.ctx) })
+	})
+	t.Run("group delete", func(t *testing.T) {
+		deleteUnderAWorker(t, func(w *queueWorld) error { return errorOf(w.client.DeleteGroup(w.ctx, "n/workers", jobsStream)) })
+	})
+}
+
+func deleteUnderAWorker(t *testing.T, remove func(*queueWorld) error) {
 	withQueue(t, 3, func(t *testing.T, w *queueWorld) {
 		w.add(0, "a")
 		w.add(2, "b")
@@ -101,7 +110,7 @@ func TestARunningWorkerDoesNotBringBackItsDeletedQueue(t *testing.T) {
 			})
 		}()
 		w.Eventually("both jobs are done", func() bool { return len(ran) == 2 && w.figures() == "" })
-		w.ok(w.Queue.Delete(w.ctx))
+		w.ok(remove(w))
 		w.Eventually("the worker ends", func() bool { return len(ended) > 0 })
 		if err := <-ended; !errors.Is(err, sdk.ErrNotFound) || len(ran) != 2 {
 			t.Errorf("the worker ended with %v after %d jobs, want that its queue is not found, after 2", err, len(ran))

@@ -2,6 +2,7 @@
 // Moves a group to another position in one stream.
 
 import { call } from "../lib/api.js";
+import { callAsking } from "../lib/confirm.js";
 import { formDialog } from "../lib/form.js";
 import { count, parseCount } from "../lib/format.js";
 import { seek } from "./streams/reader.js";
@@ -23,13 +24,12 @@ export function resetGroup(group, streams) {
       { name: "time", label: "Time", type: "datetime-local", half: true, parse: (t) => new Date(t).toISOString() },
       { name: "offset", label: "Offset", half: true, parse: parseCount },
     ],
-    advanced: [{ name: "confirm", label: "Allow cancelled jobs to run", type: "checkbox", hint: "Needed if a queue has forgotten its oldest cancellations." }],
     async submit(values) {
       const { stats } = await call("StatsService/GetStreamStats", { stream: values.stream }, signal);
       const commits = [...await targets(stats, values, signal)].map(([shard, offset]) => ({ shard, offset: String(offset) }));
       signal.throwIfAborted();
       const { name, incarnation } = stats.stream;
-      await call("GroupService/CommitPositions", { stream: name, incarnation, group: group.slice(group.indexOf("/") + 1), rewind: true, commits, confirm: values.confirm });
+      await callAsking("GroupService/CommitPositions", { stream: name, incarnation, group: group.slice(group.indexOf("/") + 1), rewind: true, commits });
     },
   }).finally(() => closed.abort(new Error("The reset was cancelled.")));
 }

@@ -122,7 +122,7 @@ async function showQueue(page, name) {
 async function deleteQueue(queue) {
   const deleted = await confirmDialog({
     title: "Delete queue",
-    message: "This deletes the queue's progress and its dead letters. The records stay. Stop the workers first, or they create the queue again.",
+    message: "This deletes the queue's progress and its dead letters. The records stay. Running workers stop, and a later one creates a new queue.",
     action: "Delete", typed: queue.group,
     submit: () => call("QueueService/DeleteQueue", queue),
   });
