@@ -34,6 +34,7 @@ func unset(m protoreflect.Message, prefix string) (names []string) {
 		case f.Name() == "max_batch_bytes", f.Name() == "table", f.Name() == "ack_archive": // Package kafka takes these through every protocol.
 		case slices.Contains(compactionSettings, f.Name()), slices.Contains(lifetimeFields, f.Name()):
 		case f.Name() == "ordered" && m.Descriptor().Name() == "ReadResponse", f.Name() == "finished_offset": // These need a group and added shards.
+		case f.Name() == "undeleted_copies": // Only the purge of a stream that was undeleted under another name has it.
 		case f.Name() == "unsaved": // It is set only while the bucket is unreachable.
 		case f.Name() == "feed", f.Name() == "feeds", f.Name() == "cause", f.Name() == "setting": // Only feeds, their sources and a few errors have these.
 		case f.Name() == "copies_gone_time", f.Name() == "dead_letters_pending": // These need a feed too.
@@ -147,7 +148,7 @@ func checkFields(t *testing.T, server string) {
 	}
 	for range 2 { // the second changes nothing
 		all.but()(streams.Trim(ctx, &varvev1.TrimRequest{Stream: name, Shard: shard, Before: 2}))
-		all.but()(streams.Fence(ctx, &varvev1.FenceRequest{Stream: name, Shard: shard, Token: "t"}))
+		all.but("fenced_shards", "token", "strict")(streams.Fence(ctx, &varvev1.FenceRequest{Stream: name, Shard: shard, Token: "t"}))
 		all.but("positions.queue_backlog", "positions.beyond_tail", "positions.hidden_at_tail")(groups.CommitPositions(ctx, &varvev1.CommitPositionsRequest{Stream: name, Group: "g", Commits: []*varvev1.PositionCommit{
 			{Shard: shard, Position: &varvev1.PositionCommit_Offset{Offset: 1}},
 		}}))

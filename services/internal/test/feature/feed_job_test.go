@@ -176,7 +176,7 @@ func TestPositionOfASourceNamesNoOtherJob(t *testing.T) {
 func (w *feedWorld) setRetention(age time.Duration) {
 	w.T.Helper()
 	settings := &varvev1.StreamSettings{RetentionAge: durationpb.New(age)}
-	w.Must(errorOf(w.Any().Client.Catalog.UpdateStream(w.Context(), &varvev1.UpdateStreamRequest{Stream: feedStream, Settings: settings})))
+	w.Must(errorOf(w.Any().Client.Catalog.UpdateStream(w.Context(), &varvev1.UpdateStreamRequest{Stream: feedStream, Settings: settings, Confirm: true})))
 	w.Advance(10 * time.Second)
 }
 
