@@ -3,8 +3,8 @@ import pytest
 import varve
 
 
-def test_a_loss_needs_a_confirmation(client: varve.Client, stream: varve.Stream) -> None:
-    client.queue(stream.name, "workers").configure(max_attempts=3)
+def test_a_loss_needs_a_confirmation(client: varve.Client, name: str, stream: varve.Stream) -> None:
+    client.queue(name, "workers").configure(max_attempts=3)
     for value in range(3):
         stream.append(value)
     with pytest.raises(varve.ConfirmationRequired, match="2 unfinished jobs"):

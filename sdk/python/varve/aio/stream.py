@@ -86,7 +86,7 @@ class PurgeResult:
     dead_letters_pending: bool = field(default=False, compare=False)
     """The dead letters of the copies can no longer be read, but the server is still erasing them."""
     undeleted_copies: tuple[str, ...] = field(default=(), kw_only=True)
-    """The streams that an undelete has made of the purged one under other names. They keep their records until they are purged."""
+    """The streams that an undelete has made of the purged one under other names. They keep their records."""
 
 
 class Stream:
@@ -189,8 +189,10 @@ class Stream:
         """
         info = await self.info()
         if shard is None and info.shards > 1:
-            raise errors.InvalidArgument(f"{self.name} has {info.shards} shards, each with its own offsets: choose one with shard")
-        request = stream_pb2.TrimRequest(stream=self.name, incarnation=info.incarnation, shard=shard, before=before, confirm=confirm)
+            raise errors.InvalidArgument(f"{self.name} has {info.shards} shards, each with its own offsets: set shard")
+        request = stream_pb2.TrimRequest(
+            stream=self.name, incarnation=info.incarnation, shard=shard, before=before, confirm=confirm
+        )
         await self._transport.call("StreamService/Trim", request, stream_pb2.TrimResponse, "idempotent")
 
     async def create(
