@@ -48,7 +48,9 @@ func (r *round) trimUnheld(ctx context.Context, m *tiering.Manifest, start, to m
 		return start, nil
 	}
 	// A trim of slices alone waits for the shard's next pack. Each would cost an upload otherwise.
-	trim := &replica.Propose{Kind: replica.ProposeTrim, Start: to, KeepJobs: true, Passive: r.shared && !trimsSegment(m, to)}
+	// So does a trim up to a hold: the round of its upload would trim again, for as long as the holder makes progress.
+	passive := r.isHeld() || r.shared && !trimsSegment(m, to)
+	trim := &replica.Propose{Kind: replica.ProposeTrim, Start: to, KeepJobs: true, Passive: passive}
 	_, err := r.shard.Propose(ctx, trim, trimBytes)
 	return to, err
 }
