@@ -29,8 +29,11 @@ func (c Service) FeedsWithCopies(ctx context.Context, namespace string, names ..
 
 // CopiesGone returns the time by which some feeds have erased the copies of a stream that is purged now. Until the
 // feature "safe-defaults" is finalized, only retention does so. The result is then 0 if a feed has no retention by
-// age, or has a queue.
+// age, or has a queue. It is also 0 while the clock is in doubt, because both then wait for an operator.
 func (c Service) CopiesGone(ctx context.Context, feeds []catalog.StreamRow) (gone meta.Micros, _ error) {
+	if _, verified := c.broker.Clock().EarliestTime(); !verified {
+		return 0, nil
+	}
 	if len(feeds) > 0 && c.catalog.Enabled(catalog.FeatureSafeDefaults) {
 		return c.broker.DueClock() + meta.Micros(erasedWithin.Microseconds()), nil
 	}
