@@ -64,7 +64,7 @@ func (s *shard) leaveFeeds() {
 }
 
 func isSourcePosition(name string) bool {
-	return name != feed.MissedPosition
+	return name != feed.MissedPosition && name != feed.HoldPosition
 }
 
 func (s archiveShard) FinishingFeeds() bool {

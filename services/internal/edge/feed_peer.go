@@ -43,6 +43,7 @@ func (f *forwarder) feeds() varvev1connect.FeedPeerServiceClient {
 
 func (s *feedService) StoreCopies(ctx context.Context, r *varvev1.StoreCopiesRequest) (*varvev1.StoreCopiesResponse, error) {
 	m := feedapi.FeedMessage{Feed: feedShardIn(r.GetFeed()), Parts: each(r.GetParts(), feedPartIn), Batch: r.GetBatch(), Archive: r.GetArchive()}
+	m.LatestDue = timeIn(r.GetLatestDueTime())
 	reply, err := s.api.Feeds.StoreCopies(ctx, callerOf(ctx), m)
 	return &varvev1.StoreCopiesResponse{
 		Lineage: uint64(reply.Lineage), Start: uint64(reply.Start), Tail: uint64(reply.Tail), MaxRecordBytes: uint32(reply.MaxValue),
@@ -53,7 +54,7 @@ func (s *feedService) StoreCopies(ctx context.Context, r *varvev1.StoreCopiesReq
 // StoreCopies implements feedapi.Forwarder.
 func (f *forwarder) StoreCopies(ctx context.Context, m feedapi.FeedMessage) (reply feedapi.FeedReply, _ error) {
 	r, err := f.feeds().StoreCopies(ctx, &varvev1.StoreCopiesRequest{
-		Feed: feedShardOut(m.Feed), Parts: each(m.Parts, feedPartOut), Batch: m.Batch, Archive: m.Archive,
+		Feed: feedShardOut(m.Feed), Parts: each(m.Parts, feedPartOut), Batch: m.Batch, Archive: m.Archive, LatestDueTime: timeIfSet(m.LatestDue),
 	})
 	if err != nil {
 		return reply, leaderErrorIn(err)

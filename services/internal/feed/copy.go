@@ -50,6 +50,7 @@ type copies struct {
 	records []batch.Record
 	bytes   int
 	last    meta.Micros // The append time of the last batch that was looked at.
+	due     meta.Micros // The latest due time of the records.
 
 	omitValues bool
 	maxValue   int
@@ -157,6 +158,7 @@ func (c *copies) add(at meta.Offset, r *batch.Record, tooLarge bool) bool {
 	}
 	if due := queue.DueTimeOf(r.Headers, c.last); due != 0 {
 		out.Headers = withDueTime(out.Headers, due)
+		c.due = max(c.due, due)
 	}
 	c.records, c.bytes, c.Next = append(c.records, out), c.bytes+size, at+1
 	return true

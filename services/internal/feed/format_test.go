@@ -56,11 +56,10 @@ func TestGoldenIdentity(t *testing.T) {
 	}
 }
 
-// Release 0.5.0 stored this position in a feed's shard. Nothing reads it any more, but the shard must still open.
 func TestGoldenHold(t *testing.T) {
-	const name, until = "~hold", 1_800_000_000_000_000
-	stored := golden.File(t, 5, "hold.hex", appendNumbers([]byte(name), until))
-	if err := entry.ValidateStoredGroup(string(stored[:len(name)])); err != nil {
-		t.Errorf("the position is refused: %v", err)
+	const until = 1_800_000_000_000_000
+	stored := golden.File(t, 5, "hold.hex", appendNumbers([]byte(HoldPosition), until))
+	if got := HeldUntil(replica.Position{Metadata: string(stored[len(HoldPosition):])}); got != until {
+		t.Errorf("the hold ends at %d, want %d", got, meta.Micros(until))
 	}
 }

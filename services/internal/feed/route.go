@@ -106,6 +106,7 @@ func (r *route) sendParts(parts []*outgoing, size int) (_ Reply, err error) {
 	b.Grow(size)
 	for i, o := range parts {
 		m.Parts[i], count = o.Part, count+o.Copies
+		m.LatestDue = max(m.LatestDue, o.due)
 		for n := 0; n < len(o.records) && err == nil; n++ {
 			err = b.Add(&o.records[n])
 		}

@@ -111,6 +111,9 @@ func (k *sink) accept(ctx context.Context, shard Shard, m *Message) (Reply, erro
 		job.Notify(t.scan)
 	}
 	data, err := k.acceptedCopies(m, accepted)
+	if err == nil && len(data) > 0 {
+		err = k.extendHold(ctx, m.LatestDue, limits.Retention)
+	}
 	if err == nil {
 		err = k.write(ctx, data, at, missed, st.Stored.Metadata)
 	}

@@ -35,6 +35,8 @@ type Message struct {
 	Parts   []Part
 	Batch   []byte // The copies of all parts.
 	Archive bool   // The reply waits until the shard is archived up to its tail.
+	// LatestDue is when the last of the delayed copies is due, or 0.
+	LatestDue meta.Micros
 }
 
 // End describes a feed's shard. The zero value means that nothing is known.
