@@ -2,6 +2,8 @@
 
 import asyncio
 import itertools
+import os
+import subprocess
 import threading
 from concurrent.futures import ThreadPoolExecutor
 
@@ -128,3 +130,30 @@ def test_members_share_several_streams(client: varve.Client, name: str) -> None:
         groups[1].stop()
         second.result(60)
     assert sorted(got[0] + got[1]) == list(range(count))
+
+
+def test_group_fails_at_trimmed_records(client: varve.Client, name: str, stream: varve.Stream) -> None:
+    stream.append_many([0, 1, 2])
+    with client.group(name, name) as group:
+        next(iter(group))
+    stream.trim(2)
+    with pytest.raises(varve.OutOfRange, match="skip_trimmed"), client.group(name, name) as group:
+        next(iter(group))
+    with client.group(name, name, skip_trimmed=True) as group:
+        assert next(iter(group)).offset == 2
+
+
+def test_group_keeps_keys_in_order_across_added_shards(client: varve.Client, name: str, address: str) -> None:
+    stream = client.stream(name)
+    stream.create(shards=2)
+    for number in range(4):
+        if number == 2:
+            program = os.environ.get("VARVE_BINARY") or "varve"
+            command = [program, "stream", "update", name, "--shards", "3", "--server", address]
+            subprocess.run(command, env={"PATH": os.environ["PATH"]}, check=True, timeout=120)
+        stream.append_many([varve.NewRecord(number, f"key-{key}") for key in range(20)])
+    numbers: dict[bytes | None, list[int]] = {}
+    with client.group(name, name, auto_commit=False) as group:
+        for _, record in zip(range(80), group, strict=False):
+            numbers.setdefault(record.key, []).append(record.json())
+    assert list(numbers.values()) == [[0, 1, 2, 3]] * 20

@@ -153,3 +153,15 @@ test("the maximum compaction lag is set, changed and removed", async () => {
     assert.equal((await stream.info()).effective.maxCompactionLag?.seconds ?? 0n, BigInt(seconds));
   }
 });
+
+test("a group fails at trimmed records, unless it may skip them", async () => {
+  const { client, stream } = fixture();
+  for (const value of range(3)) await stream.append(value);
+  const first = async (options) => {
+    for await (const record of client.group(stream.name, "behind", options)) return record.offset;
+  };
+  assert.equal(await first(), 0n);
+  await stream.trim(2n);
+  await assert.rejects(first(), { code: "offset_out_of_range", message: /skipTrimmed/ });
+  assert.equal(await first({ skipTrimmed: true }), 2n);
+});

@@ -229,7 +229,9 @@ func TestCreatePartitions(t *testing.T) {
 				t.Errorf("%+v: code %d (%s), %d partitions afterwards", tc, got.ErrorCode, adminText(got.ErrorMessage), after)
 			}
 		}
-		if got := adminMustStream(w, "t").Config; got != config {
+		got := adminMustStream(w, "t").Config
+		got.Growths = ""
+		if got != config {
 			t.Errorf("settings after growing = %+v, want %+v", got, config)
 		}
 	})

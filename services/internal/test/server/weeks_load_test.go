@@ -194,7 +194,7 @@ func (u dailyUser) transact(stream, id string) {
 }
 
 func (u dailyUser) consume(stream string) {
-	group := u.client.Group(stream, u.name)
+	group := u.client.Group(stream, u.name, sdk.GroupOptions{SkipTrimmed: true})
 	for record, err := range group.Records(u.ctx) {
 		u.Must(err)
 		if string(record.Value) == u.name {
