@@ -133,13 +133,13 @@ def test_members_share_several_streams(client: varve.Client, name: str) -> None:
 
 
 def test_group_fails_at_trimmed_records(client: varve.Client, name: str, stream: varve.Stream) -> None:
-    stream.append_many([0, 1, 2])
-    with client.group(name, name) as group:
+    stream.append_many([varve.NewRecord(number) for number in range(3)])
+    with client.group(name, "readers") as group:
         next(iter(group))
     stream.trim(2)
-    with pytest.raises(varve.OutOfRange, match="skip_trimmed"), client.group(name, name) as group:
+    with pytest.raises(varve.OutOfRange, match="skip_trimmed"), client.group(name, "readers") as group:
         next(iter(group))
-    with client.group(name, name, skip_trimmed=True) as group:
+    with client.group(name, "readers", skip_trimmed=True) as group:
         assert next(iter(group)).offset == 2
 
 
@@ -153,7 +153,7 @@ def test_group_keeps_keys_in_order_across_added_shards(client: varve.Client, nam
             subprocess.run(command, env={"PATH": os.environ["PATH"]}, check=True, timeout=120)
         stream.append_many([varve.NewRecord(number, f"key-{key}") for key in range(20)])
     numbers: dict[bytes | None, list[int]] = {}
-    with client.group(name, name, auto_commit=False) as group:
+    with client.group(name, "readers", auto_commit=False) as group:
         for _, record in zip(range(80), group, strict=False):
             numbers.setdefault(record.key, []).append(record.json())
     assert list(numbers.values()) == [[0, 1, 2, 3]] * 20
