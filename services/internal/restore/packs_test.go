@@ -30,6 +30,7 @@ type variety struct {
 
 	mixedValues []string
 	numbered    broker.Append
+	setBack     bool // Nothing proves that all shards were archived after the group's commit.
 }
 
 func writeVariety(t *testing.T, n *servicetest.Node) *variety {
@@ -69,9 +70,12 @@ func (v *variety) check(t *testing.T, n *servicetest.Node) {
 	wantRecords(t, n, v.trimmed, 4, "t4")
 	wantRecords(t, n, v.recreated, 0, "second incarnation")
 	wantNoStream(t, n, v.deleted.Stream)
-	one := meta.Offset(1)
-	if _, err := n.Broker.Commit(t.Context(), v.small, broker.Commit{Group: "readers", Offset: 1, Expected: &one}); err != nil {
-		t.Errorf("the group is not at offset 1: %v", err)
+	want := meta.Offset(1)
+	if v.setBack {
+		want = 0
+	}
+	if _, err := n.Broker.Commit(t.Context(), v.small, broker.Commit{Group: "readers", Offset: want, Expected: &want}); err != nil {
+		t.Errorf("the group is not at offset %d: %v", want, err)
 	}
 }
 
@@ -88,6 +92,7 @@ func TestRestoreOfPacks(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				old := start(t, servicetest.World{})
 				v := writeVariety(t, old)
+				v.setBack = !c.snapshot
 				if c.snapshot {
 					takeSnapshot(t, old)
 				}

@@ -11,6 +11,8 @@ import (
 	"github.com/varve-io/varve/services/internal/base/unit"
 	"github.com/varve-io/varve/services/internal/recovery/owner"
 	"github.com/varve-io/varve/services/internal/replica"
+	"github.com/varve-io/varve/tiering/pack"
+	"github.com/varve-io/varve/tiering/pack/plan"
 )
 
 // Shards are archived at different moments, so the bucket may have a position and lack the output that its consumer
@@ -75,7 +77,19 @@ func (b *basis) settled(sh *Shard) bool {
 	case b.hasSnapshotPositions(sh) && sh.Chosen == markOf(*sh.Captured) && sh.capturedProgress == nil:
 		return true
 	}
-	return false
+	slice := plan.State(sh.Entries, pack.MarkID(sh.Chosen))
+	if slice == nil || sh.Changed != nil || sh.torn {
+		return false
+	}
+	uploadedEarlier := slice.Pack.Kind == pack.Uploaded && meta.Micros(slice.Pack.Number) < b.horizon(generation)
+	return uploadedEarlier || int(slice.StateLen) < leastStateWithGroup()
+}
+
+// leastStateWithGroup returns a size in bytes below which an encoded state has no position. Many small shards have
+// none, and each read of a state costs a request.
+func leastStateWithGroup() int {
+	const leastPositions = 8 + 4 + 2 + 1 + 8 + 8 // an LSN and a count, and then a name, an offset and a time
+	return len(replica.SalvageState(nil, 1, 1, 0, 0).Encode()) + leastPositions
 }
 
 // hasSnapshotPositions reports whether the plan's snapshot has positions of a shard that precede all of its records.
