@@ -54,6 +54,7 @@ func features() [][]operation {
 		{
 			{1, (*run).restoreLatest}, {2, (*run).restoreSnapshot},
 			{2, (*run).eraseAndLoseCluster}, {1, (*run).restorePart}, {1, (*run).restoreWithoutSnapshot},
+			{1, (*run).restoreAfterCleanStop}, {2, (*run).restoreBehindConsumers},
 			{2, (*run).copyBackup}, {1, (*run).damageDerivable}, {1, (*run).damageRecord},
 			{1, (*run).loseMajority}, {1, (*run).restoreWithLogs}, {1, (*run).useIncompleteSnapshot},
 		},
