@@ -38,6 +38,19 @@ func (r *run) purgeUnderReaders(f *stream) {
 	}
 }
 
+// expireCopies checks that the feeds of a namespace have inherited its short retention, which may remove all their copies.
+func (r *run) expireCopies(namespace string, age time.Duration) {
+	for _, f := range r.list(namespace + "/") {
+		if !isFeed(f) {
+			continue
+		}
+		if got := r.describeFeed(f).GetStream().GetEffective().GetRetentionAge().AsDuration(); got != age {
+			fail("the feed %s has the retention %v, want that of its namespace, %v", f.name, got, age)
+		}
+		f.since = r.serial.Load()
+	}
+}
+
 // failIfPurged checks a copy that a reader has got.
 func (r *run) failIfPurged(reader string, f *stream, c feedCopy) {
 	if at, purged := r.purgedAt(c.origin); purged {
@@ -172,5 +185,26 @@ func TestPurgedSourceStaysHiddenInARestoredFeed(t *testing.T) {
 		r.purge(s.name)
 		r.restoreTo(id)
 		r.checkFeedReaders(r.streams[f.name])
+	}))
+}
+
+func TestPurgesAndRetentionInAFeedWithAPush(t *testing.T) {
+	mustPass(t, directed(func(r *run) {
+		_, f := r.pushedFeed(push{}, 2*time.Second)
+		for range 4 {
+			r.writeJobs(r.createIn("default", false), 0, 2, "", 0)
+			r.purgeUnderReaders(r.streams[f.name])
+		}
+		r.setNamespace("default", namespace{defaults: settings{retentionAge: time.Minute}})
+		time.Sleep(3 * time.Minute)
+		r.expireCopies("default", time.Minute)
+		r.setNamespace("default", namespace{})
+		time.Sleep(settingsDelay)
+		for _, s := range slices.DeleteFunc(r.list("default/"), isFeed) {
+			for number := range uint32(len(s.shards)) {
+				s.trim(number, r.ends(s, number).GetStartOffset())
+			}
+		}
+		r.checkAll()
 	}))
 }

@@ -93,6 +93,9 @@ func (r *run) applyRetention() {
 			r.awaitRetention(s)
 		}
 	}
+	if inherited && byAge {
+		r.expireCopies(s.namespace(), limit.retentionAge)
+	}
 	if inherited {
 		r.setNamespace(s.namespace(), shared)
 	} else {
