@@ -162,12 +162,15 @@ func (s Classic) CommitIn(ctx context.Context, by api.Caller, caller ClassicCall
 
 func (s Classic) commit(ctx context.Context, by api.Caller, caller ClassicCaller, positions []ClassicPosition, join *transactionapi.JoinTransactionRequest, fresh bool) error {
 	streams := s.resolvePositions(ctx, by, caller.Group, positions, fresh)
-	if len(streams) > 0 && caller.Generation < 0 && join == nil {
-		reset, err := s.hasHadMembers(ctx, caller.Group)
+	if caller.Generation < 0 {
+		reset, err := s.resetByOutsider(ctx, by, caller.Group, streams, join != nil)
 		if err != nil {
 			return err
 		}
-		if reset {
+		if len(reset) > 0 && join != nil { // A transaction must not go on with only some of its positions.
+			return s.core.AuthorizeGroupOwner(ctx, by, caller.Group.Stream(reset[0].Name), caller.Group.Group)
+		}
+		if len(reset) > 0 {
 			streams = s.keepOwned(ctx, by, caller.Group, streams, positions)
 		}
 	}

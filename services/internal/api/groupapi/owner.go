@@ -24,17 +24,35 @@ func (s Consumers) authorizeDelete(ctx context.Context, by api.Caller, sel *grou
 	return nil
 }
 
-// hasHadMembers reports whether a commit from outside a group is a reset. In a group that never had members, it is the
-// ordinary commit of a consumer that assigns itself partitions.
-func (s Classic) hasHadMembers(ctx context.Context, name GroupName) (bool, error) {
+// resetByOutsider returns the streams on which a commit that names no member would reset a group that the caller does not own.
+func (s Classic) resetByOutsider(ctx context.Context, by api.Caller, name GroupName, streams []group.StreamState, transactional bool) ([]group.StreamState, error) {
+	rights, err := s.core.Authority.GroupRights(ctx, by.Principal, name.Namespace)
+	if err != nil {
+		return nil, err
+	}
+	reset := slices.DeleteFunc(slices.Clone(streams), func(stream group.StreamState) bool { return rights.Owns(stream.Name, name.Group) })
+	if len(reset) == 0 {
+		return nil, nil
+	}
 	g, err := s.coordinator.View(ctx, name)
 	if err != nil {
-		return false, err
+		return nil, err
 	}
+	if !hasHadMembers(g) { // This is the ordinary commit of a consumer that assigns itself partitions.
+		return nil, nil
+	}
+	if transactional { // The producers of some clients do not name the member for which they commit.
+		reset = slices.DeleteFunc(reset, func(stream group.StreamState) bool { return g.RequireIdle(stream.Name) != nil })
+	}
+	return reset, nil
+}
+
+// hasHadMembers accepts nil for a group that does not exist.
+func hasHadMembers(g *group.Group) bool {
 	if g == nil {
-		return false, nil
+		return false
 	}
-	return g.Classic == nil || g.Classic.Type != "", nil
+	return g.Classic == nil || g.Classic.Type != ""
 }
 
 // keepOwned returns the streams on which the caller owns a group, and refuses the positions in the others.

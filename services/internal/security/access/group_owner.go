@@ -139,6 +139,9 @@ func (a *Authority) AuthorizeOwner(ctx context.Context, p Principal, stream meta
 		rights.who, group, stream.Namespace, needed.target())
 }
 
+// connectLeaderPrefix and the group of Kafka Connect's workers form the transactional id of their leader.
+const connectLeaderPrefix = "connect-cluster-"
+
 // mayUseTransactionalID applies the rules for the names of groups to an id. Kafka Streams and Kafka Connect derive their
 // ids from the name of their group, so a scope for a group also allows those, unless they are reserved.
 func (r GroupRights) mayUseTransactionalID(id string, required bool) bool {
@@ -152,7 +155,9 @@ func (r GroupRights) mayUseTransactionalID(id string, required bool) bool {
 	derived := slices.ContainsFunc(r.scopes, func(s scope) bool {
 		return s.isGroup() && s.target.Namespace == r.namespace && strings.HasPrefix(id, groupid.ID(s.target.Name)+"-")
 	})
-	return derived || r.Unrestricted(required)
+	workers, isLeader := strings.CutPrefix(id, connectLeaderPrefix)
+	leadsOwnWorkers := isLeader && r.HasScopeFor(groupid.Name(workers))
+	return derived || leadsOwnWorkers || r.Unrestricted(required)
 }
 
 // AuthorizeTransactionalID lets a caller act as the producer of a valid id, given whether the namespace requires group scopes.
