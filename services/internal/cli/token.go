@@ -225,6 +225,9 @@ after it was taken, so check "varve token list" first. A token works only if its
 			if len(args) == 0 && !all {
 				return usage("give the id of a token, or --all")
 			}
+			if len(args) == 1 && args[0] == "" { // With --all, an unset variable would enable every token.
+				return usage("the id is empty: name a token, or leave the id out and pass --all to enable all tokens under your own")
+			}
 			return r.call(cmd, func(c *sdk.Client) error {
 				n, err := c.EnableToken(cmd.Context(), strings.Join(args, ""), all)
 				if err != nil {
