@@ -64,9 +64,9 @@ func (s Service) Unfinished(ctx context.Context, by api.Caller, groupName string
 		switch {
 		case p.Unknown != "":
 		case p.Finished != nil:
-			offsets[p.Shard] = *p.Finished
+			offsets[p.Shard] = max(*p.Finished, p.Start)
 		case p.Offset != nil:
-			offsets[p.Shard] = *p.Offset
+			offsets[p.Shard] = max(*p.Offset, p.Start)
 		default:
 			offsets[p.Shard] = p.Start
 		}

@@ -144,8 +144,10 @@ func (h *queueHost) Growths(ctx context.Context, id meta.ShardID) (list []queue.
 			return nil, err
 		}
 	}
+	var at meta.Micros
 	for _, g := range row.Growths() {
-		list = append(list, queue.Growth{Time: g.Time, Settled: g.Time + micros(catalog.LateProducers), Before: g.Shards, After: g.Grown})
+		at = max(at, g.Time) // If a slow clock has dated the later growth, two shards would wait for each other.
+		list = append(list, queue.Growth{Time: at, Settled: at + micros(catalog.LateProducers), Before: g.Shards, After: g.Grown})
 	}
 	return list, nil
 }

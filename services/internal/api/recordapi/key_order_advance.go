@@ -107,31 +107,32 @@ func (c *cursor) findBarrier(ctx context.Context, b *barrier, now meta.Micros) (
 // searchOldShard reads on in an old shard, up to the first unfinished record that has to come first.
 func (c *cursor) searchOldShard(ctx context.Context, b *barrier, shard uint32, now meta.Micros) error {
 	old := &b.shards[shard]
+	// The last finished record has a time even if an open transaction hides all after it. Its page may end with it.
+	start := max(old.searched, 1) - 1
 	for range pagesPerAttempt {
 		if old.searched < old.late {
 			return nil
 		}
-		more, err := c.searchPage(ctx, b, shard, now)
+		more, err := c.searchPage(ctx, b, shard, start, now)
 		if err != nil {
 			return err
 		}
 		if !more {
 			return nil
 		}
+		start = old.searched
 	}
 	return nil
 }
 
 // searchPage is one step of [cursor.searchOldShard]. It reports whether another one may get further.
-func (c *cursor) searchPage(ctx context.Context, b *barrier, shard uint32, now meta.Micros) (more bool, _ error) {
+func (c *cursor) searchPage(ctx context.Context, b *barrier, shard uint32, start meta.Offset, now meta.Micros) (more bool, _ error) {
 	old := &b.shards[shard]
 	ctx, response := c.core.Server().BeginResponse(ctx)
 	defer response.Release()
-	// The last finished record has a time even if an open transaction hides all after it.
 	from := old.searched
-	previous := max(from, 1) - 1
 	request := ReadRequest{
-		ShardRef: api.ShardRef{Stream: c.target.Ref(), Shard: shard}, Start: Start{Origin: FromOffset, Offset: previous},
+		ShardRef: api.ShardRef{Stream: c.target.Ref(), Shard: shard}, Start: Start{Origin: FromOffset, Offset: start},
 		Clamp: true, Batches: true, LargeBatches: true, AllowGaps: true, StopAtTransaction: true, StopInGap: true,
 	}
 	if old.clearTo == 0 { // The next record shows whether older ones are unfinished.
@@ -166,7 +167,7 @@ func (c *cursor) searchPage(ctx context.Context, b *barrier, shard uint32, now m
 		old.clearTo = max(old.clearTo, now, b.growth.Time+1)
 		return false, nil
 	}
-	return old.searched > from, nil
+	return page.Next > start, nil
 }
 
 // lastLateRecord returns the offset after the last record of a batch whose key has left its shard in the growth, or 0.
