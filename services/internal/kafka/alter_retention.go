@@ -3,6 +3,8 @@ package kafka
 import (
 	"slices"
 
+	"github.com/twmb/franz-go/pkg/kmsg"
+
 	"github.com/varve-io/varve/services/internal/api"
 	"github.com/varve-io/varve/services/internal/base/topicconfig"
 )
@@ -39,8 +41,21 @@ func (e *configEdit) names(config string) bool {
 	return slices.ContainsFunc(e.changes, func(ch configChange) bool { return ch.name == config })
 }
 
+// mayTurnOnDeletion reports whether the edit may add "delete" to the cleanup policy, which is also its default.
+func (e *configEdit) mayTurnOnDeletion() bool {
+	return slices.ContainsFunc(e.changes, func(ch configChange) bool {
+		if ch.name != topicconfig.CleanupPolicy || ch.op == kmsg.IncrementalAlterConfigOpSubtract {
+			return false
+		}
+		return ch.value == nil || ch.op == kmsg.IncrementalAlterConfigOpDelete || slices.Contains(topicconfig.SplitList(*ch.value), "delete")
+	})
+}
+
 // namesRetention reports whether the edit sets or deletes a config that decides how long records stay.
 func (e *configEdit) namesRetention() bool {
+	if e.mayTurnOnDeletion() { // The settings of compaction say nothing about the retention that then applies.
+		return e.names("retention.ms") || e.names("retention.bytes")
+	}
 	if e.names(topicconfig.KafkaRules) || e.names("max.compaction.lag.ms") {
 		return true
 	}
