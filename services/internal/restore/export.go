@@ -16,6 +16,7 @@ import (
 	"github.com/varve-io/varve/meta/entry"
 	"github.com/varve-io/varve/sdk"
 	"github.com/varve-io/varve/sdk/batch"
+	"github.com/varve-io/varve/services/internal/feed"
 	"github.com/varve-io/varve/services/internal/record"
 	"github.com/varve-io/varve/services/internal/recovery/planner"
 	"github.com/varve-io/varve/services/internal/replica"
@@ -36,6 +37,23 @@ type exporter struct {
 	*Plan
 	files  map[string]io.Writer
 	counts map[string]uint64
+	feeds  map[meta.ShardID]bool // By their shard 0.
+	purges *feed.Purges
+}
+
+func newExporter(plan *Plan) (*exporter, error) {
+	x := &exporter{Plan: plan, files: map[string]io.Writer{}, counts: map[string]uint64{}, feeds: map[meta.ShardID]bool{}}
+	x.purges = feed.NewPurges(nil, func() meta.Micros { return 0 }) // It is never run, so it needs no catalog.
+	x.purges.Add(plan.Purged...)
+	return x, plan.EachFeed(func(name meta.StreamName, incarnation meta.Incarnation) {
+		x.feeds[meta.ShardID{Stream: name, Incarnation: incarnation}] = true
+	})
+}
+
+// isPurgedCopy reports whether a record of a shard is a feed's copy from a purged stream.
+func (x *exporter) isPurgedCopy(id meta.ShardID, r *batch.Record) bool {
+	id.Shard = 0
+	return x.feeds[id] && x.purges.Purged(r)
 }
 
 // export counts the records that the logs and the bucket have beyond the plan, and writes them unless this is a dry run.
@@ -43,7 +61,10 @@ func (r *restorer) export(ctx context.Context, res *Result) (err error) {
 	if len(r.old.logs) == 0 && !r.Export {
 		return nil
 	}
-	x := &exporter{res.Plan, map[string]io.Writer{}, map[string]uint64{}}
+	x, err := newExporter(res.Plan)
+	if err != nil {
+		return err
+	}
 	for _, base := range []string{ExportFile, UndecidedFile} {
 		if x.files[base] = io.Discard; r.DryRun && !r.Export {
 			continue
@@ -197,6 +218,10 @@ func (x *exporter) write(id meta.ShardID, e *entry.Entry, from meta.Offset, t *p
 	for r, err := range codec.Records(e.Payload) {
 		offset := e.Offset + meta.Offset(r.Offset-info.BaseOffset)
 		if err == nil && offset < from {
+			continue
+		}
+		if err == nil && x.isPurgedCopy(id, &r) {
+			from = offset + 1
 			continue
 		}
 		if err == nil {
