@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/varve-io/varve/meta"
@@ -43,8 +44,16 @@ func (r *restorer) openSurvivor(ctx context.Context) (done func(), _ error) {
 		r.old.notices = append(r.old.notices, planner.UnknownErasures(location, err))
 		return done, context.Cause(ctx)
 	}
-	r.planning.Survivor = &planner.Survivor{Store: store, OnlyPurges: len(r.Include) > 0}
+	r.planning.Survivor = &planner.Survivor{Store: store, OnlyPurges: len(r.Include) > 0, Named: r.names}
 	return closeStore, nil
+}
+
+// names reports whether --include has a stream or its owner by name, and not only its namespace.
+func (r *restorer) names(name meta.StreamName) bool {
+	return slices.ContainsFunc(r.Include, func(i string) bool {
+		namespace, stream, isStream := strings.Cut(i, "/")
+		return isStream && (i == name.String() || name.BelongsTo(meta.StreamName{Namespace: namespace, Name: stream}))
+	})
 }
 
 // hasServed reports whether a restore has made a backup copy the bucket of a cluster. An interrupted one has only claimed it.

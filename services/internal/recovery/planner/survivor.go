@@ -17,8 +17,10 @@ import (
 // Survivor is the bucket from which a backup copy was made.
 type Survivor struct {
 	Store *tiering.Store
-	// OnlyPurges lets the streams return that were deleted without a purge.
+	// OnlyPurges lets the streams return that were deleted without a purge. If the bucket may have forgotten a purge,
+	// only those do for which Named is true.
 	OnlyPurges bool
+	Named      func(meta.StreamName) bool
 }
 
 // erasures are the tombstones of a [Survivor] for the names that the copy has.
@@ -36,10 +38,21 @@ func (in *inventory) readSurvivor(ctx context.Context) (erasures, error) {
 		return erasures{}, context.Cause(ctx)
 	}
 	if s.OnlyPurges {
-		found.deleted = nil
+		certain := in.knowsAllPurges(ctx, s.Store)
+		found.deleted = slices.DeleteFunc(found.deleted, func(t meta.Tombstone) bool { return certain || s.Named(t.Stream) })
 	}
 	found.deleted = append(found.deleted, found.purged...)
 	return found, nil
+}
+
+// knowsAllPurges reports whether a survivor has every purge after the copy's snapshot. A cluster remembers a purge
+// for as long as it has an older snapshot.
+func (in *inventory) knowsAllPurges(ctx context.Context, store *tiering.Store) bool {
+	snapshots, err := store.Snapshots(ctx)
+	if err != nil || in.Snapshot == nil {
+		return false
+	}
+	return slices.ContainsFunc(snapshots, func(s *tiering.Snapshot) bool { return s.Created <= in.Snapshot.Created })
 }
 
 // UnknownErasures is the notice for a survivor that cannot be read.
@@ -95,6 +108,6 @@ func (p *Plan) reportSurvivor() {
 	}
 	if len(names) > 0 {
 		p.note("these streams were deleted or purged after the backup, and are not restored: %s; "+
-			"a restore with --include returns those that it selects, unless they were purged", strings.Join(names, ", "))
+			"a restore with --include NAMESPACE/STREAM returns one, unless that bucket still knows that it was purged", strings.Join(names, ", "))
 	}
 }

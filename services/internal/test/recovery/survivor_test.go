@@ -9,6 +9,7 @@ import (
 	"github.com/varve-io/varve/meta"
 	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
 	"github.com/varve-io/varve/services/internal/recovery/backup"
+	"github.com/varve-io/varve/services/internal/recovery/journal"
 	"github.com/varve-io/varve/services/internal/recovery/owner"
 	"github.com/varve-io/varve/services/internal/restore"
 	"github.com/varve-io/varve/services/internal/test/nodetest"
@@ -20,6 +21,7 @@ func TestARestoreFromACopyAppliesLaterPurges(t *testing.T) {
 	withCopy(t, func(t *testing.T, c copied) {
 		kept := c.Create("t/kept", 1)[0]
 		c.Append(kept, "kept")
+		c.Snapshot() // The cluster remembers a purge while it has an older snapshot.
 		c.mustCopy(backup.CopyOptions{})
 		c.Delete(c.small)
 		_, err := c.Any().Client.Catalog.DeleteStream(c.Context(), &varvev1.DeleteStreamRequest{Stream: "t/big", Whole: true})
@@ -48,6 +50,33 @@ func TestARestoreFromACopyAppliesLaterPurges(t *testing.T) {
 			}
 			result.Close()
 			next.Kill()
+		}
+	})
+}
+
+func TestARestoreOfANamespaceFromACopyLeavesOutAForgottenPurge(t *testing.T) {
+	withCopy(t, func(t *testing.T, c copied) {
+		kept := c.Create("t/kept", 1)[0]
+		c.Append(kept, "kept")
+		c.mustCopy(backup.CopyOptions{})
+		c.Delete(c.small)
+		_, err := c.Any().Client.Catalog.DeleteStream(c.Context(), &varvev1.DeleteStreamRequest{Stream: "t/big", Whole: true})
+		c.Must(err)
+		c.Within(2*time.Hour, "the purge is forgotten", func() bool {
+			c.Advance(10 * time.Minute)
+			c.Must(c.Any().Catalog.ForgetPurged(c.Context()))
+			through, err := c.Any().Catalog.PurgedThrough(c.Context(), c.big.Stream)
+			return err == nil && through == 0
+		})
+		c.Must(journal.Checkpoint(c.Context(), c.Any().Catalog, c.Any().Store))
+		c.Kill()
+		options := restore.Options{SourceBucket: c.target, SurvivingBucket: c.Bucket, Include: []string{"t", "t/small"}}
+		next, result := c.Restored(mem.New("new"), options)
+		defer result.Close()
+		next.Holds(kept, "kept")
+		next.Holds(c.small, "first small")
+		if _, err := next.Any().Catalog.Stream(next.Context(), c.big.Stream); !errors.Is(err, meta.ErrNotFound) {
+			t.Errorf("looking up the purged stream returns %v, want it not found", err)
 		}
 	})
 }
