@@ -102,6 +102,7 @@ func (held Position) commit(p *Propose, start, next meta.Offset) (Position, erro
 		want = Position{Group: p.Group, Offset: max(p.Start, start), Queue: Queue{Settings: d.Queue}.measured()}
 	case held.Queue != nil: // A reset forgets what was processed.
 		want.Offset, want.Queue = max(p.Start, start), Queue{Settings: held.Queue.Settings}.measured()
+		want.noteReset()
 	}
 	timeless := held
 	timeless.Time = 0

@@ -3,6 +3,7 @@ package replica
 import (
 	"cmp"
 	"slices"
+	"strconv"
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/entry"
@@ -11,7 +12,25 @@ import (
 // Transacted returns the offset up to which transactions have moved the position.
 func (p *Position) Transacted() meta.Offset { return min(p.transacted, p.Offset) }
 
+// noteReset stores the offset of a queue's reset in its metadata, for which clients have no use.
+func (p *Position) noteReset() { p.Metadata = strconv.FormatUint(uint64(p.Offset), 10) }
+
+// lastReset returns the offset to which a queue was last reset. Releases up to 0.5.0 do not store it.
+func (p *Position) lastReset() (_ meta.Offset, known bool) {
+	offset, err := strconv.ParseUint(p.Metadata, 10, 64)
+	return meta.Offset(offset), err == nil && p.Queue != nil
+}
+
+// ClientMetadata returns the metadata that a client has committed with the position.
+func (p *Position) ClientMetadata() string {
+	if p.Queue != nil {
+		return ""
+	}
+	return p.Metadata
+}
+
 // SetBack returns the progress of a group or queue to an earlier position, or to the start of the shard if that is nil.
+// A queue goes no further back than its last reset.
 // Unlike [State.Rewind], it keeps the group with its settings and cancellations, and goes no further back than floor.
 //
 // Complete is false if some of the work since then will not be repeated, because its records are
@@ -28,7 +47,13 @@ func (s *State) SetBack(group string, earlier *Position, floor meta.Offset) (com
 		was = *earlier
 		complete = was.Offset >= s.start || was.Offset >= now.Offset
 	}
-	if earlier != nil && now.resetSince(earlier) {
+	switch reset, known := now.lastReset(); {
+	case known && earlier == nil:
+		was.Offset = reset
+	case known && now.resetSince(earlier):
+		was = Position{Offset: reset}
+		complete = s.start <= reset && reset <= earlier.Offset
+	case earlier != nil && now.resetSince(earlier):
 		was = Position{Offset: min(was.Offset, now.Offset)}
 		complete = was.Offset <= s.start
 	}
@@ -41,7 +66,7 @@ func (s *State) SetBack(group string, earlier *Position, floor meta.Offset) (com
 		next.transacted = min(now.transacted, next.Offset)
 		next.Metadata, next.LeaderEpoch = "", 0
 		if next.Offset == was.Offset {
-			next.Metadata, next.LeaderEpoch = was.Metadata, was.LeaderEpoch
+			next.Metadata, next.LeaderEpoch = was.ClientMetadata(), was.LeaderEpoch
 		}
 	}
 	s.table.positions[i] = next
@@ -71,10 +96,7 @@ func (p Position) withProgressOf(earlier *Queue, end meta.Offset) Position {
 	if q.Jobs.Incarnation != 0 { // Jobs without one are not encoded.
 		q.Jobs.Holds = replaceHolds(earlier.Jobs.Holds, nil, p.Offset, end)
 	}
-	known := map[entry.Due]bool{}
-	for _, d := range earlier.Jobs.Cancelled {
-		known[d] = true
-	}
+	known := dueSet(earlier.Jobs.Cancelled)
 	var cancelled []entry.Range
 	for _, d := range q.Jobs.Cancelled {
 		if !known[d] {
@@ -82,9 +104,35 @@ func (p Position) withProgressOf(earlier *Queue, end meta.Offset) Position {
 			uncount(&q.Schedule, d)
 		}
 	}
+	// The queue has forgotten the cancelled jobs that have come due since, and the earlier schedule would find them.
+	if listed := dueSet(q.Jobs.Cancelled); q.Jobs.Incarnation != 0 {
+		forgotten := slices.DeleteFunc(slices.Clone(earlier.Jobs.Cancelled), func(d entry.Due) bool { return listed[d] })
+		q.Jobs.Cancelled = append(forgotten, q.Jobs.Cancelled...)
+	}
 	slices.SortFunc(cancelled, func(a, b entry.Range) int { return cmp.Compare(a.First, b.First) })
 	p.Queue = &q
 	return p.WithProgress(&entry.QueuePayload{Ranges: slices.Compact(cancelled)}, p.Offset, end, p.Time)
+}
+
+func dueSet(list []entry.Due) map[entry.Due]bool {
+	set := make(map[entry.Due]bool, len(list))
+	for _, d := range list {
+		set[d] = true
+	}
+	return set
+}
+
+// MayHaveForgottenSince reports whether a queue has had as many cancellations as a shard keeps after an earlier
+// position, which may be nil.
+func (p *Position) MayHaveForgottenSince(earlier *Position) bool {
+	if p.Queue == nil || !p.Queue.MayHaveForgottenCancellations() {
+		return false
+	}
+	if earlier == nil || earlier.Queue == nil {
+		return true
+	}
+	cancelled := p.Queue.Jobs.Cancelled
+	return !slices.Contains(earlier.Queue.Jobs.Cancelled, cancelled[len(cancelled)-recentCancellations])
 }
 
 // uncount takes a cancelled record out of the count of its span. The next scan would otherwise report it as trimmed.

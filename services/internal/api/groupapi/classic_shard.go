@@ -57,7 +57,7 @@ func (s Classic) callLocal(ctx context.Context, c GroupShardCall) (out StoredPos
 	}
 	if len(stored.Groups) > 0 {
 		g := &stored.Groups[0]
-		out = StoredPosition{Offset: new(g.Committed()), Metadata: g.Metadata, LeaderEpoch: g.LeaderEpoch}
+		out = StoredPosition{Offset: new(g.Committed()), Metadata: g.ClientMetadata(), LeaderEpoch: g.LeaderEpoch}
 	}
 	out.Pending = stored.Transactions.Pending(c.Group)
 	return out, api.NameDeleted(c.Shard.Stream, c.Shard.Incarnation, err)

@@ -54,7 +54,7 @@ func progressOf(id meta.ShardID, stored broker.Positions) Progress {
 	}
 	if len(stored.Groups) > 0 {
 		g := &stored.Groups[0]
-		out.Offset, out.CommitTime, out.Metadata, out.LeaderEpoch = &g.Offset, g.Time, g.Metadata, g.LeaderEpoch
+		out.Offset, out.CommitTime, out.Metadata, out.LeaderEpoch = &g.Offset, g.Time, g.ClientMetadata(), g.LeaderEpoch
 		out.Lag, out.Queue = g.Unfinished(stored.Start, visible), g.Queue != nil
 	}
 	return out

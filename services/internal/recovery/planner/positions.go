@@ -160,8 +160,15 @@ func (c *checker) setGroupsBack(ctx context.Context, sh *Shard, state *replica.S
 			return err
 		}
 		complete := state.SetBack(now.Group, earlier, floor)
-		if to := state.Positions(now.Group)[0].Offset; to < now.Offset || !complete {
-			sh.Groups = append(sh.Groups, SetBack{Group: now.Group, From: now.Offset, To: to, MaySkip: !complete})
+		if earlier == nil && sh.Of.Stream.Internal() && state.StartOffset() > 0 { // Redriven jobs are trimmed once they are finished.
+			complete = false
+		}
+		g := SetBack{
+			Group: now.Group, From: now.Offset, To: state.Positions(now.Group)[0].Offset,
+			MaySkip: !complete, MayRunCancelled: now.MayHaveForgottenSince(earlier),
+		}
+		if g.To < g.From || g.MaySkip || g.MayRunCancelled {
+			sh.Groups = append(sh.Groups, g)
 		}
 	}
 	return nil
@@ -173,6 +180,8 @@ type SetBack struct {
 	From, To meta.Offset
 	// MaySkip says that it could not be set back far enough.
 	MaySkip bool
+	// MayRunCancelled says that the queue no longer knows all of its cancellations since then.
+	MayRunCancelled bool
 }
 
 func (p *Plan) reportGroups(sh *Shard) {
@@ -181,6 +190,10 @@ func (p *Plan) reportGroups(sh *Shard) {
 		where = "its redriven jobs"
 	}
 	for _, g := range sh.Groups {
+		if g.MayRunCancelled {
+			p.note("queue %s may run cancelled jobs of %s from offset %d on, because a shard remembers only its last 1,000 cancellations; "+
+				"cancel them again before its workers start", g.Group, where, g.To)
+		}
 		if g.MaySkip {
 			if p.skipping++; p.skipping <= noticesShown {
 				p.note("group %s may skip records of %s below offset %d: it may have committed them although its output is lost, "+
