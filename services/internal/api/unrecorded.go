@@ -10,7 +10,8 @@ import (
 // clause such as "stream app/orders is deleted".
 func Unrecorded(done string) error {
 	return OutcomeUnknown(meta.Errorf(meta.ErrUnavailable,
-		"%s, but the bucket has not recorded that yet, so a restore could undo it: repeat the request when the bucket is reachable", done))
+		"%s, but the bucket has not recorded that yet, so a restore could undo it: repeat the request when the bucket is reachable; "+
+			"`varve cluster status` says what is wrong with it", done))
 }
 
 // AwaitDeletes fails unless the bucket has recorded all earlier deletes. A protocol calls it before it answers the

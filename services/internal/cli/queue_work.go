@@ -21,6 +21,8 @@ import (
 // maxConcurrency bounds the number of commands that one worker runs at once.
 const maxConcurrency = 1000
 
+var errOutputClosed = errors.New("the next program has stopped reading, so the worker stops: use -n to run a number of jobs")
+
 type workFlags struct {
 	queueFlags
 	settings   sdk.QueueSettings
@@ -133,7 +135,19 @@ func (f *workFlags) run(cmd *cobra.Command, args []string) error {
 			return err
 		}
 		defer script.Close()
-		err = q.Work(cmd.Context(), func(ctx context.Context, j *sdk.Job) error { return f.execute(ctx, cmd, script, stream, j) }, f.options)
+		working, stop := context.WithCancelCause(cmd.Context())
+		defer stop(nil)
+		out := watchOutput(cmd.OutOrStdout(), -1)
+		err = q.Work(working, func(ctx context.Context, j *sdk.Job) error {
+			failure := f.execute(ctx, cmd, script, stream, j)
+			if failure != nil && out.pipe != nil && out.closed() {
+				stop(errOutputClosed) // Every further job would fail too. Work does not count this attempt.
+			}
+			return failure
+		}, f.options)
+		if errors.Is(context.Cause(working), errOutputClosed) {
+			return errOutputClosed
+		}
 		if err == nil && f.options.Idle > 0 && f.options.Limit == 0 {
 			noteRemaining(cmd, q)
 		}

@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
 	"github.com/varve-io/varve/services/internal/run"
 )
@@ -65,6 +66,9 @@ object storage.`,
 	root.SetOut(out)
 	root.SetErr(errs)
 	root.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error {
+		if unknown, ok := errors.AsType[*pflag.NotExistError](err); ok && strings.ContainsAny(unknown.GetSpecifiedShortnames(), "0123456789") {
+			return usage("%w; write -- before a negative number, or see %s --help", err, cmd.CommandPath())
+		}
 		return usage("%w; see %s --help", run.ExplainFlagError(err), cmd.CommandPath())
 	})
 	root.AddCommand(

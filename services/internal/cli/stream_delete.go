@@ -72,6 +72,8 @@ func (f *deleteFlags) run(cmd *cobra.Command, args []string) error {
 		return usage("--dry-run needs --prefix")
 	case f.prefix && cmd.Flags().Changed("incarnation"):
 		return usage("--incarnation names one stream, so it cannot be combined with --prefix")
+	case !f.prefix && (strings.HasSuffix(args[0], "/") || strings.HasSuffix(args[0], "*")):
+		return usage("%q is not the name of a stream: add --prefix to delete the streams that begin with it", args[0])
 	}
 	if err := f.confirm(cmd, args[0]); err != nil {
 		return err
@@ -137,9 +139,12 @@ func (f *deleteFlags) deleteAll(cmd *cobra.Command, c *sdk.Client, prefix string
 	d, err := c.DeleteStreams(ctx, prefix, o)
 	if err != nil {
 		if !f.dryRun && sdk.AppliedOf(err) != sdk.AppliedNo {
-			warnf(cmd.ErrOrStderr(), "more streams may be deleted than were listed: run the command again")
+			warnf(cmd.ErrOrStderr(), "more streams may be deleted than were listed: run the command again, and see `varve cluster status` if it keeps failing")
 		}
 		return err
+	}
+	if len(d.GetStreams()) == 0 {
+		warnf(cmd.ErrOrStderr(), "no stream is left that begins with %s: if you expected some, check the prefix", prefix)
 	}
 	f.warnOfRemains(cmd.ErrOrStderr(), d)
 	return f.print(cmd, d, func(w io.Writer) {
@@ -192,7 +197,7 @@ func (f *deleteFlags) warnOfRemains(w io.Writer, r remains) {
 	case gone != nil:
 		warnf(w, "after a purge no reader gets the copies in these feeds, and they are erased by %s: %s", gone.AsTime().Local().Format(time.RFC3339), feeds)
 	default:
-		warnf(w, "after a purge no reader gets the copies in these feeds, and they are erased once the feature safe-defaults is finalized: %s", feeds)
+		warnf(w, "after a purge no reader gets the copies in these feeds, and they are erased once the clock is verified and the feature safe-defaults is finalized: %s", feeds)
 	}
 	warnf(w, "earlier snapshots keep the bytes of those copies until they are deleted, but no undelete or restore shows them")
 	if r.GetDeadLettersPending() {

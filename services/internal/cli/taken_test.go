@@ -45,3 +45,17 @@ func TestConsumeFailsAtTrimmedRecords(t *testing.T) {
 		t.Errorf("consume --skip-trimmed = %+v, want the record c", r)
 	}
 }
+
+func TestAWorkerStopsWhenItsPipeIsClosed(t *testing.T) {
+	t.Parallel()
+	s := dev(t, "--ephemeral")
+	good(t, s.address, strings.Repeat("job\n", 1000), "append", "p/s")
+	pipeline := "VARVE_SERVER=" + s.address + " " + binary + " queue work p/s --group q --max-attempts 1 --outage-grace 0 --wait 2s --exec 'cat; echo' | head -3"
+	out, err := exec.Command("sh", "-c", pipeline).CombinedOutput()
+	if err != nil || !strings.Contains(string(out), "the worker stops") {
+		t.Fatalf("%s: %v, want a worker that stops; output: %.500s", pipeline, err, out)
+	}
+	if letters := good(t, s.address, "", "queue", "dead", "list", "p/s", "--group", "q"); strings.Contains(letters, "job") {
+		t.Errorf("the closed pipe made dead letters: %.500s", letters)
+	}
+}

@@ -49,7 +49,7 @@ not copied.
 			case before.Kind == unit.AtTime && time.Until(before.Time) > clockTolerance:
 				return usage("%q is in the future: to delete all records, write latest", args[1])
 			}
-			if err := loadExclusive(cmd, [2]string{"shard", "all-shards"}); err != nil {
+			if err := f.load(cmd); err != nil {
 				return err
 			}
 			everything := before.Kind == unit.Latest || before.Kind == unit.FromEnd && before.N == 0
@@ -139,7 +139,7 @@ fence of shard 0. Each shard is fenced separately, so repeat the command after a
 			if len(args) == 2 {
 				token = args[1]
 			}
-			if err := loadExclusive(cmd, [2]string{"clear", "strict"}, [2]string{"shard", "all-shards"}); err != nil {
+			if err := f.load(cmd, [2]string{"clear", "strict"}); err != nil {
 				return err
 			}
 			if remove == (token != "") {
@@ -188,6 +188,19 @@ func (f *shardSelection) flags(cmd *cobra.Command, verb string) {
 	f.bindCall(cmd)
 	cmd.Flags().Uint32Var(&f.shard, "shard", 0, verb+" only this shard")
 	cmd.Flags().BoolVar(&f.all, "all-shards", false, verb+" every shard of the stream")
+}
+
+// load reads the environment. A variable that selects a shard is refused: to follow it would leave out the other
+// shards, and to ignore it would change them.
+func (f *shardSelection) load(cmd *cobra.Command, exclusive ...[2]string) error {
+	chosen := cmd.Flags().Changed("shard")
+	if err := loadExclusive(cmd, append(exclusive, [2]string{"shard", "all-shards"})...); err != nil {
+		return err
+	}
+	if f.isOne(cmd) && !chosen {
+		return usage("VARVE_SHARD selects shard %d: give --shard or --all-shards on the command line", f.shard)
+	}
+	return nil
 }
 
 // isOne reports whether the flags select a single shard.

@@ -75,7 +75,7 @@ suite("delete by prefix", async (scenario) => {
     failing = true;
     delete pages.b.copiesGoneTime;
     await purgeUntilFailure();
-    await ui.text("once the feature safe-defaults is finalized");
+    await ui.text("and the feature safe-defaults is finalized");
     await ui.submit("Cancel");
     await ui.heading("Purged 1 stream");
     await ui.text("Delete by prefix again to finish.");

@@ -28,7 +28,7 @@ export function addRemains(a, b) {
 
 /** Says which feeds may hold copies, and when they are erased. @param {Remains} remains */
 export function copiesInFeeds({ feeds = [], copiesGoneTime, deadLettersPending }) {
-  const when = copiesGoneTime ? `by ${time(copiesGoneTime)}` : "once the feature safe-defaults is finalized";
+  const when = copiesGoneTime ? `by ${time(copiesGoneTime)}` : "once the clock is verified and the feature safe-defaults is finalized";
   return feeds.length > 0 && [
     notice("warn",
       "Earlier snapshots keep the bytes of copies in feeds until they are deleted. " +
