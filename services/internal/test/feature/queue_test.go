@@ -127,7 +127,7 @@ func TestQueueLimitAndTrimmedRecords(t *testing.T) {
 		w.ok(jobs[1].Ack(w.ctx))
 		w.ok(w.expect("c#1")[0].Ack(w.ctx))
 		w.ok(jobs[0].Nack(w.ctx, time.Hour, ""))
-		_, err := w.client.Trim(w.ctx, sdk.Shard{Stream: jobsStream}, 5)
+		_, err := w.client.Trim(sdk.Confirmed(w.ctx), sdk.Shard{Stream: jobsStream}, 5)
 		w.ok(err)
 		for _, want := range []string{"f#1", ""} {
 			if s := w.describe().GetShards()[0]; s.GetRemoved() != 3 || s.GetPosition() < 5 {

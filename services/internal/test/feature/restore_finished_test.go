@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/sdk"
 	"github.com/varve-io/varve/services/internal/restore"
 )
@@ -87,21 +88,19 @@ func TestARestoreRepeatsTheJobsSinceAResetToAnEarlierOffset(t *testing.T) {
 	})
 }
 
-func TestARestoreRepeatsOrNamesARedrivenJob(t *testing.T) {
+func TestARestoreNamesRedrivenJobsThatItCannotRepeat(t *testing.T) {
 	withQueue(t, 1, func(t *testing.T, w *queueWorld) {
+		w.Append(w.Create("n/output", 1)[0], "this is never archived")
 		w.add(0, "job")
 		w.ok(w.expect("job#1")[0].Reject(w.ctx, "broken"))
-		w.Advance(11 * time.Minute)
 		w.ok(errorOf(w.RedriveAll(w.ctx)))
-		job := w.await("job#1")
-		w.Append(w.Create("n/output", 1)[0], "this is never archived")
-		w.ok(job.Ack(w.ctx))
+		w.ok(w.await("job#1").Ack(w.ctx))
 		w.Advance(time.Minute)
-		notices := w.crashAndRestore()
-		jobs, err := w.Receive(w.ctx, 1, time.Second)
-		w.ok(err)
-		if len(jobs)+len(w.letters()) == 0 && !strings.Contains(notices, "may skip records of its redriven jobs") {
-			t.Errorf("the job is gone, and the notices are %q", notices)
+		letters := w.internalStreams()[0]
+		redriven := meta.ShardID{Stream: letters.Name, Incarnation: letters.Incarnation, Shard: 1}
+		w.Must(w.Leader(redriven).Broker.Archive(w.ctx, redriven))
+		if notices := w.crashAndRestore(); !strings.Contains(notices, "may skip records of its redriven jobs") {
+			t.Errorf("the notices are %q, want the redriven jobs named", notices)
 		}
 	})
 }
