@@ -19,7 +19,7 @@
 //     [Service.CheckAppend]. A read is served also if its use cannot be recorded.
 //   - A stream is deleted only if [Options.Holder] has answered, after the deadline, that no queue or feed needs it.
 //   - A stream is deleted only by a verified clock. A TTL must have ended by the slowest broker's clock too.
-//   - After a broker has seen an outage of the catalog or a step of its clock, it ends no TTL until
+//   - After a broker has started, or seen an outage of the catalog or a step of its clock, it ends no TTL until
 //     the brokers have had time to record their uses.
 //
 // # Locks

@@ -14,8 +14,8 @@ const (
 	minStep = 250 * time.Millisecond
 )
 
-// hold keeps TTLs from ending after an event that makes streams in use look unused: an outage of the
-// catalog, or a forward step of the wall clock. The brokers record their uses meanwhile.
+// hold keeps TTLs from ending after an event that makes streams in use look unused: a stop of the
+// cluster, an outage of the catalog, or a forward step of the wall clock. The brokers record their uses meanwhile.
 type hold struct {
 	mu      sync.Mutex
 	failing bool      // The last call to the catalog failed.
@@ -45,7 +45,8 @@ func (h *hold) verifiedTime(c Clock) (meta.Micros, error) {
 	if doubt != nil {
 		return 0, doubt
 	}
-	if h.wall != 0 && now-h.wall > micros(time.Since(h.read)+minStep) {
+	isFirst := h.wall == 0 // All brokers may have been stopped until now.
+	if isFirst || now-h.wall > micros(time.Since(h.read)+minStep) {
 		h.began = before
 	}
 	h.wall, h.read = now, before

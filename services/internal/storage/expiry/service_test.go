@@ -238,6 +238,23 @@ func TestAStreamInUseOutlivesAnOutageOfTheCatalog(t *testing.T) {
 	})
 }
 
+func TestAStreamInUseOutlivesAStopOfAllBrokers(t *testing.T) {
+	inWorld(t, func(t *testing.T, w *world) {
+		used, unused := w.create("used", catalog.StreamConfig{TTL: time.Hour}), w.create("unused", catalog.StreamConfig{TTL: time.Hour})
+		stopped := w.broker(0)
+		if err := errors.Join(stopped.Use(t.Context(), used), stopped.Use(t.Context(), unused)); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(2 * time.Hour)
+		restarted := w.running(0)
+		w.wantDeleted(time.Minute, 0)
+		if err := restarted.Use(t.Context(), used); err != nil {
+			t.Fatalf("a use after the restart = %v, want the stream alive", err)
+		}
+		w.wantDeleted(maxHold, 1)
+	})
+}
+
 // The clock guard accepts a small step at once, and a large one if the object store agrees.
 func TestAStreamInUseOutlivesAStepOfAVerifiedClock(t *testing.T) {
 	inWorld(t, func(t *testing.T, w *world) {
