@@ -334,6 +334,12 @@ groups:
         annotations:
           summary: Queue {{ $labels.namespace }}/{{ $labels.group }} has dead letters.
           runbook_url: https://github.com/varve-io/varve/blob/main/infra/docs/runbook.md#varvequeuedeadletters
+      - alert: VarveGroupAtLimit
+        expr: sum by (job) (increase(varve_group_limited_heartbeats_total[10m])) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: A consumer group has reached a limit, so some of its streams or shards are not read.
+          runbook_url: https://github.com/varve-io/varve/blob/main/infra/docs/runbook.md#varvegroupatlimit
       - alert: VarveGroupLagging
         expr: |-
           sum by (job, namespace, group) (varve_group_lag_records) > 10000

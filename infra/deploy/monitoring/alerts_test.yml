@@ -900,6 +900,26 @@ tests:
       - alertname: VarveQueueProbing
         eval_time: 40m
         exp_alerts: []
+  - name: VarveGroupAtLimit fires
+    interval: 1m
+    input_series:
+      - {series: 'varve_group_limited_heartbeats_total{job="varve",instance="b1"}', values: 0x36 20+20x20}
+    alert_rule_test:
+      - alertname: VarveGroupAtLimit
+        eval_time: 40m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: varve}
+            exp_annotations:
+              summary: A consumer group has reached a limit, so some of its streams or shards are not read.
+              runbook_url: https://github.com/varve-io/varve/blob/main/infra/docs/runbook.md#varvegroupatlimit
+  - name: VarveGroupAtLimit does not fire after the group has been divided
+    interval: 1m
+    input_series:
+      - {series: 'varve_group_limited_heartbeats_total{job="varve",instance="b1"}', values: 0+20x10 200x45}
+    alert_rule_test:
+      - alertname: VarveGroupAtLimit
+        eval_time: 40m
+        exp_alerts: []
   - name: VarveFeedBehind fires
     interval: 1m
     input_series:
