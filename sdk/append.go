@@ -97,6 +97,9 @@ func (c *Client) encode(ctx context.Context, op string, request *varvev1.AppendR
 		if err != nil {
 			return err
 		}
+		if o.ExpectedOffset != nil && s.GetGrown() {
+			return invalidf(op, "the stream has gained shards, so a key may have moved: an append with an expected offset must name its shard")
+		}
 		n := int(max(1, s.GetShards()))
 		shard := shardOf(&records[0], n)
 		for i := range records {

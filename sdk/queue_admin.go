@@ -27,7 +27,7 @@ type QueueSettings struct {
 	// value removes the limit.
 	JobTimeout time.Duration
 	// Ordered makes the queue run the jobs of each key one at a time and in order, also through retries.
-	// Unordered turns that off again. Either change ends all leases.
+	// Unordered turns that off again. Either change ends all leases, so it needs [Confirmed] while jobs run.
 	Ordered, Unordered bool
 	// RetryDelay is the back-off after a first failed attempt: 1 ms to 7 days. It doubles with
 	// each further one, and up to half of it is added at random. [RetryAfter], [Job.Nack] and
@@ -44,6 +44,7 @@ type QueueSettings struct {
 	// Filter makes the queue deliver only the records whose headers match, such as "role=user". The others count
 	// as done. Conditions are separated by commas, and must all hold: NAME=VALUE, NAME=A|B, NAME!=VALUE, NAME
 	// (present) and !NAME (absent). Characters other than letters, digits and -_.:/@+ are percent-encoded.
+	// A new filter needs [Confirmed] while jobs are unfinished.
 	Filter string
 	// NoFilter removes the filter.
 	NoFilter bool
@@ -122,7 +123,8 @@ func removable(d time.Duration) *durationpb.Duration {
 }
 
 func (q *Queue) configure(ctx context.Context, op string, want *varvev1.QueueSettings, mode varvev1.ConfigureMode) (*varvev1.QueueSettings, error) {
-	r, err := call(ctx, q.client, op, always, &varvev1.ConfigureQueueRequest{Stream: q.stream, Group: q.group, Settings: want, Mode: mode},
+	request := &varvev1.ConfigureQueueRequest{Stream: q.stream, Group: q.group, Settings: want, Mode: mode, Confirm: isConfirmed(ctx)}
+	r, err := call(ctx, q.client, op, always, request,
 		func(e *endpoint, ctx context.Context, r *varvev1.ConfigureQueueRequest) (*varvev1.ConfigureQueueResponse, error) {
 			return e.queues.ConfigureQueue(ctx, r)
 		})

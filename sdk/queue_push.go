@@ -54,7 +54,7 @@ func (q *Queue) ConfigurePush(ctx context.Context, o PushOptions) (*varvev1.Conf
 		return nil, err
 	}
 	request := &varvev1.ConfigurePushRequest{
-		Stream: q.stream, Group: q.group, Settings: settings, Secret: cmp.Or(o.Secret, newPushSecret()),
+		Stream: q.stream, Group: q.group, Settings: settings, Secret: cmp.Or(o.Secret, newPushSecret()), Confirm: isConfirmed(ctx),
 		Push: &varvev1.PushSettings{Url: o.URL, Concurrency: uint32(min(o.Concurrency, math.MaxInt32)), Timeout: removable(o.Timeout)},
 	}
 	if o.ContentType != "" && o.DetectContentType {

@@ -42,6 +42,8 @@ export const known = {
   watch: [...call, "current"],
 } as const;
 
+export type Confirmable = { confirm?: boolean };
+
 /** A call does not compile if its list lacks one of the options that its type has. */
 export type OptionCheck = <T extends object, Name extends string>(
   method: string, given: T | undefined, names: readonly Name[] & ([keyof T] extends [Name] ? unknown : never),

@@ -1,6 +1,6 @@
 import { jsonFields } from "./json.js";
 import { fullName } from "./names.js";
-import type { Position } from "./records.js";
+import { type Position, StoredRecord } from "./records.js";
 
 /** What an append returned, also after a round trip through JSON. */
 export type JobPosition = { [Name in keyof Position]: bigint | number | string };
@@ -31,4 +31,11 @@ export function jobFields(position: JobPosition, source?: string): Position & { 
   // A server that ignores the source would take it for a position in the feed.
   if (!fields.incarnation) throw new TypeError("a position in a source needs its incarnation: pass what append returned, or its parsed JSON");
   return { ...fields, source: fullName(source) };
+}
+
+/** Is `jobFields` for a call that changes the job. It refuses a copy that could name a job of a recreated or restored stream. */
+export function exactJobFields(position: JobPosition, source?: string): Position & { source?: string } {
+  const fields = jobFields(position, source);
+  if (fields.incarnation || position instanceof StoredRecord) return fields;
+  throw new TypeError("the position has no incarnation: pass what append returned, or its parsed JSON, and not a copy made with ... or structuredClone");
 }

@@ -3,8 +3,8 @@ import { BacklogService, JobService, JobState } from "./gen/varve/v1/job_pb.js";
 import { PushService } from "./gen/varve/v1/push_pb.js";
 import { ConfigureMode, type Delivery, QueueService } from "./gen/varve/v1/queue_pb.js";
 import { type Handler, Lease, type Names, release, splitReason } from "./lease.js";
-import { known } from "./options.js";
-import { jobFields, type JobPosition } from "./position.js";
+import { type Confirmable, known } from "./options.js";
+import { exactJobFields, jobFields, type JobPosition } from "./position.js";
 import { chooseSecret, ignoredPushSettings, pushHeaders, type PushInfo, pushInfo, type PushSettings } from "./push.js";
 import { type Key, StoredRecord, toBytes, toDuration, toMs } from "./records.js";
 import { useStandby } from "./standby.js";
@@ -133,10 +133,13 @@ export class Queue {
     }
   }
 
-  /** Creates the queue, or changes the given settings for all its workers. */
-  async configure(given: QueueSettings, options?: CallOptions): Promise<void> {
+  /**
+   * Creates the queue, or changes the given settings for all its workers.
+   * A new filter needs `confirm` while jobs are unfinished, and so does a change of `ordered` while jobs are running.
+   */
+  async configure(given: QueueSettings, options?: CallOptions & Confirmable): Promise<void> {
     this.transport.checkOptions("configure", given, known.queue);
-    this.transport.checkOptions("configure", options, known.call);
+    this.transport.checkOptions("configure", options, known.update);
     await this.#apply(given, ConfigureMode.UNSPECIFIED, options);
   }
 
@@ -150,13 +153,14 @@ export class Queue {
     await this.#apply(given, ConfigureMode.ENSURE, options);
   }
 
-  async #apply(given: QueueSettings, mode: ConfigureMode, options?: CallOptions): Promise<void> {
+  async #apply(given: QueueSettings, mode: ConfigureMode, options?: CallOptions & Confirmable): Promise<void> {
     const { retryDelayMs, maxRetryDelayMs, rateLimit, outageGraceMs } = given;
     const settings = {
       ...given, lease: toDuration(given.leaseMs), jobTimeout: toDuration(given.jobTimeoutMs),
       retryDelay: toDuration(retryDelayMs), maxRetryDelay: toDuration(maxRetryDelayMs), outageGrace: toDuration(outageGraceMs),
     };
-    const now = (await this.transport.call(methods.configureQueue, { ...this.names, settings, mode }, "idempotent", options)).settings!;
+    const request = { ...this.names, settings, mode, confirm: options?.confirm };
+    const now = (await this.transport.call(methods.configureQueue, request, "idempotent", options)).settings!;
     const ignored = [
       retryDelayMs && !now.retryDelay && "retryDelayMs", maxRetryDelayMs && !now.maxRetryDelay && "maxRetryDelayMs",
       rateLimit && !now.rateLimit && "rateLimit",
@@ -181,7 +185,7 @@ export class Queue {
   /** Cancels a job that is waiting, delayed or retrying. Returns false if it is too late for that. */
   async cancel(position: JobPosition, options?: JobCallOptions): Promise<boolean> {
     this.transport.checkOptions("cancel", options, known.job);
-    const request = { ...this.names, ...jobFields(position, options?.source) };
+    const request = { ...this.names, ...exactJobFields(position, options?.source) };
     const { job } = await this.transport.call(JobService.method.cancelJob, request, "idempotent", options);
     return job?.state === JobState.CANCELLED;
   }
@@ -192,7 +196,7 @@ export class Queue {
    */
   async retryNow(position: JobPosition, options?: JobCallOptions): Promise<JobStatus> {
     this.transport.checkOptions("retryNow", options, known.job);
-    const request = { ...this.names, ...jobFields(position, options?.source) };
+    const request = { ...this.names, ...exactJobFields(position, options?.source) };
     return jobStatus((await this.transport.call(BacklogService.method.retryJob, request, "idempotent", options)).job!);
   }
 
@@ -245,13 +249,13 @@ export class Queue {
    * Returns the secret that signs the calls, or nothing if the push exists already and `secret` is not given.
    * It passes the server's warnings to `onWarning`, and `pushInfo` also returns them.
    */
-  async configurePush(given: PushSettings, options?: CallOptions): Promise<string | undefined> {
+  async configurePush(given: PushSettings, options?: CallOptions & Confirmable): Promise<string | undefined> {
     if (typeof given !== "object") throw new TypeError("configurePush needs an object, such as { url }");
     this.transport.checkOptions("configurePush", given, known.push);
-    this.transport.checkOptions("configurePush", options, known.call);
+    this.transport.checkOptions("configurePush", options, known.update);
     const push = { url: given.url, concurrency: given.concurrency, timeout: toDuration(given.callTimeoutMs), contentType: given.contentType };
     const settings = { ordered: given.ordered, filter: given.filter };
-    const request = { ...this.names, push, settings, secret: chooseSecret(given.secret), headers: pushHeaders(given.headers) };
+    const request = { ...this.names, push, settings, secret: chooseSecret(given.secret), headers: pushHeaders(given.headers), confirm: options?.confirm };
     const response = await this.transport.call(PushService.method.configurePush, request, "idempotent", options);
     const { secret, warnings } = response;
     for (const warning of warnings) this.transport.warn(`queue ${this.names.group} of ${this.names.stream}: ${warning}`, new VarveError("unspecified", warning));

@@ -8,7 +8,7 @@ import { FeedPatternService, FeedService } from "./gen/varve/v1/feed_pb.js";
 import { GrowthService } from "./gen/varve/v1/growth_pb.js";
 import { StreamService } from "./gen/varve/v1/stream_pb.js";
 import { withJson } from "./json.js";
-import { known } from "./options.js";
+import { type Confirmable, known } from "./options.js";
 import { newPosition } from "./position.js";
 import { type AppendOptions, checkAppendOptions, produce, Producer } from "./producer.js";
 import { Reader, type ReadOptions } from "./reader.js";
@@ -67,7 +67,6 @@ export interface PurgeResult {
 type ShardOptions = CallOptions & { shard?: number };
 
 /** Without `confirm`, a call that would lose data fails with "confirmation_required", and says what would be lost. */
-type Confirmable = { confirm?: boolean };
 
 function encodeSettings(s: Settings) {
   return { ...s, retentionAge: toDuration(s.retentionAgeMs), segmentAge: toDuration(s.segmentAgeMs), maxCompactionLag: toDuration(s.maxCompactionLagMs) };
@@ -144,10 +143,14 @@ export class Stream {
     return readBackwards(this.transport, this.name, options);
   }
 
-  /** Returns the offset that the shard's next record will get. */
+  /** Returns the offset that the shard's next record will get. It needs `shard` if the stream has several. */
   async tail(options: ShardOptions = {}): Promise<bigint> {
     this.transport.checkOptions("tail", options, known.shard);
-    return (await this.transport.call(StreamService.method.checkTail, { stream: this.name, shard: options.shard }, "reads", options)).tail;
+    const { tail, shards } = await this.transport.call(StreamService.method.checkTail, { stream: this.name, shard: options.shard }, "reads", options);
+    if (options.shard === undefined && shards > 1) {
+      throw new VarveError("invalid_argument", `${this.name} has ${shards} shards, each with its own offsets: choose one with shard`);
+    }
+    return tail;
   }
 
   /**

@@ -27,7 +27,11 @@ test("a status is valid JSON, and bad arguments are refused", async () => {
   for (const bad of [undefined, 0n, {}, JSON.stringify(position), { shard: 0, offset: "" }, { shard: 0, offset: -1 }, { shard: 0, offset: 2 ** 60 }]) {
     await assert.rejects(queue.cancel(bad), /what append returned/);
   }
-  await assert.rejects(queue.cancel({ ...position, lineage: position.lineage + 1n }), { code: "rewound" });
+  for (const copy of [{ ...position }, structuredClone(position)]) {
+    await assert.rejects(queue.cancel(copy), /no incarnation/);
+    await assert.rejects(queue.retryNow(copy), /no incarnation/);
+  }
+  await assert.rejects(queue.cancel({ ...position.toJSON(), lineage: position.lineage + 1n }), { code: "rewound" });
   assert.throws(() => new Postpone(), /7 days/);
   assert.throws(() => stream.producer({ compression: "gzip" }), /zstd/);
 });

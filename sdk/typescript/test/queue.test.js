@@ -39,7 +39,7 @@ test("the attempts of a hanging job without a timeout share one slot", async (t)
   t.after(() => hanging.forEach((resolve) => resolve()));
   work(t, queue, (job) => (job.text() === "hang" ? new Promise((resolve) => hanging.push(resolve)) : (ran = true)), 2);
   await until(() => hanging.length === 1);
-  await queue.configure({ ordered: true }); // This ends all leases.
+  await queue.configure({ ordered: true }, { confirm: true }); // This ends all leases.
   await until(() => hanging.length === 2);
   await stream.append("good");
   await until(() => ran);

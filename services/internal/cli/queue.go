@@ -33,6 +33,7 @@ type queueFlags struct {
 	group    string
 	takesIDs bool   // Arguments after the queue are numbers.
 	lists    bool   // The action applies the timeout to each page.
+	mayAsk   bool   // The server may want a confirmation, and the action then runs again.
 	takesJob bool   // The last argument is the position of a job.
 	source   string // The stream to which that position belongs, if it is not the queue's.
 	all      bool   // The command takes all dead letters.
@@ -48,7 +49,7 @@ func (f *queueFlags) bindGroup(cmd *cobra.Command) {
 func (f *queueFlags) onQueue(cmd *cobra.Command, action func(ctx context.Context, q *sdk.Queue, args []string) error) *cobra.Command {
 	f.bindCall(cmd)
 	f.bindGroup(cmd)
-	if f.question != "" {
+	if f.question != "" || f.mayAsk {
 		asksFirst(cmd)
 	}
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
@@ -65,6 +66,9 @@ func (f *queueFlags) onQueue(cmd *cobra.Command, action func(ctx context.Context
 		run := f.call
 		if f.lists {
 			run = f.calls
+		}
+		if f.mayAsk {
+			run = f.callAsking
 		}
 		return run(cmd, func(c *sdk.Client) error {
 			return action(cmd.Context(), c.Queue(args[0], f.group), args)
@@ -95,7 +99,7 @@ func (f *queueFlags) takeGroup(cmd *cobra.Command, args []string) ([]string, err
 }
 
 func queueConfigure() *cobra.Command {
-	f, settings := &queueFlags{}, sdk.QueueSettings{}
+	f, settings := &queueFlags{mayAsk: true}, sdk.QueueSettings{}
 	cmd := &cobra.Command{
 		Use:   "configure [NAMESPACE/]STREAM --group GROUP",
 		Short: "Create a queue, or change its settings",
@@ -104,12 +108,10 @@ record; "varve group reset" moves it. A worker also creates its queue, but never
 		Example:     "  varve queue configure jobs --group workers --lease 2m --max-attempts 20",
 		Args:        cobra.RangeArgs(1, 2),
 		Annotations: ifInterrupted("some shards may still have the old settings; run the command again"),
+		PreRunE:     func(cmd *cobra.Command, _ []string) error { return checkQueueSettings(cmd, &settings) },
 	}
 	bindQueueSettings(cmd, &settings)
 	return f.onQueue(cmd, func(ctx context.Context, q *sdk.Queue, args []string) error {
-		if err := checkQueueSettings(cmd, &settings); err != nil {
-			return err
-		}
 		if _, err := q.Configure(ctx, settings); err != nil {
 			return err
 		}

@@ -36,7 +36,7 @@ type pushFlags struct {
 }
 
 func queuePush() *cobra.Command {
-	f := &pushFlags{}
+	f := &pushFlags{queueFlags: queueFlags{mayAsk: true}}
 	cmd := &cobra.Command{
 		Use:   "push [NAMESPACE/]STREAM --group GROUP",
 		Short: "Send a queue's jobs to a URL, in place of workers",
@@ -111,7 +111,7 @@ func (f *pushFlags) check(cmd *cobra.Command, _ []string) error {
 }
 
 func (f *pushFlags) readSecret() error {
-	if f.secretFile == "" {
+	if f.secretFile == "" || f.options.Secret != "" { // The file may be a pipe, which can be read only once.
 		return nil
 	}
 	var data []byte
@@ -130,8 +130,10 @@ func (f *pushFlags) readSecret() error {
 }
 
 func (f *pushFlags) configure(cmd *cobra.Command, q *sdk.Queue, stream string) (err error) {
-	if f.options.Headers, err = f.headers.read(cmd.Flags()); err != nil {
-		return err
+	if f.options.Headers == nil { // They are read only once, as the secret is.
+		if f.options.Headers, err = f.headers.read(cmd.Flags()); err != nil {
+			return err
+		}
 	}
 	r, err := q.ConfigurePush(cmd.Context(), f.options)
 	if err != nil {

@@ -157,6 +157,7 @@ func streamOut(s api.Stream) *varvev1.Stream {
 	}
 	out.Ttl, out.ExpireTime = expiryOut(s)
 	out.Copying = s.Config.Migration.Copying()
+	out.Grown = s.Config.Growths != ""
 	return out
 }
 

@@ -13,7 +13,7 @@ import (
 func (s *queueService) ConfigurePush(ctx context.Context, r *varvev1.ConfigurePushRequest) (*varvev1.ConfigurePushResponse, error) {
 	p := r.GetPush()
 	request := queueapi.ConfigurePushRequest{
-		QueueRef: queueRefIn(r, r.Incarnation), Settings: queueSettingsIn(r.GetSettings()), Secret: r.GetSecret(),
+		QueueRef: queueRefIn(r, r.Incarnation), Settings: queueSettingsIn(r.GetSettings()), Secret: r.GetSecret(), Confirm: r.GetConfirm(),
 		Push: queueapi.PushSettings{URL: p.GetUrl(), Concurrency: p.GetConcurrency(), Timeout: p.GetTimeout().AsDuration()},
 	}
 	if p != nil {

@@ -86,6 +86,7 @@ func (s *queueService) Reject(ctx context.Context, r *varvev1.RejectRequest) (*v
 func (s *queueService) ConfigureQueue(ctx context.Context, r *varvev1.ConfigureQueueRequest) (*varvev1.ConfigureQueueResponse, error) {
 	settings, err := s.api.Queues.Configure(ctx, callerOf(ctx), queueapi.ConfigureQueueRequest{
 		QueueRef: queueRefIn(r, r.Incarnation), Settings: queueSettingsIn(r.GetSettings()), Mode: queueapi.ConfigureMode(r.GetMode()),
+		Confirm: r.GetConfirm(),
 	})
 	return &varvev1.ConfigureQueueResponse{Settings: queueSettingsOut(settings)}, err
 }

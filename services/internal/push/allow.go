@@ -139,12 +139,11 @@ func (a *Allowlist) admitsAddress(addr netip.Addr, port uint16, named bool) bool
 	})
 }
 
-// Redact returns a URL without its user and its query.
+// Redact returns a URL with only its scheme and host. Each other part may hold a credential.
 func Redact(text string) string {
 	u, err := url.Parse(text)
 	if err != nil {
 		return ""
 	}
-	u.User, u.RawQuery = nil, ""
-	return u.String()
+	return (&url.URL{Scheme: u.Scheme, Host: u.Host}).String()
 }

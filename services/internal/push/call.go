@@ -249,11 +249,19 @@ func retryAfter(answer *http.Response, now time.Time) (wait time.Duration, ok bo
 	return min(max(wait, time.Second), maxRetryAfter), answer.StatusCode == http.StatusTooManyRequests || answer.StatusCode == http.StatusServiceUnavailable
 }
 
+// minPathToken is the length from which one segment of a path is taken for a token, and not for a word.
+const minPathToken = 16
+
 // excerpt returns the start of a target's text as one printable line. Error pages often quote the request, so it
 // removes what is confidential.
 func excerpt(text string, p *queue.Push, u *url.URL) string {
 	password, _ := u.User.Password()
-	hidden := []string{p.Secret, p.Previous, u.RawQuery, credentials(u.User), password, u.User.Username()}
+	hidden := []string{p.Secret, p.Previous, u.RawQuery, credentials(u.User), password, u.User.Username(), u.Path, u.EscapedPath()}
+	for segment := range strings.SplitSeq(u.Path, "/") {
+		if len(segment) >= minPathToken {
+			hidden = append(hidden, segment)
+		}
+	}
 	for pair := range strings.SplitSeq(u.RawQuery, "&") {
 		value := pair[strings.IndexByte(pair, '=')+1:] // A token may have no name.
 		decoded, _ := url.QueryUnescape(value)

@@ -9,7 +9,7 @@
 //   - A job loses an attempt only through its target, and never through this broker's list or its stop.
 //   - If the receiver may still be working on a call, its job and its key are held until the call's timeout. After a
 //     crash the lease does that, because the queue makes it longer than the timeout.
-//   - No error, dead letter or log line has a secret, or the query or the user of a URL.
+//   - No error, dead letter or log line has a secret, or the user, the path or the query of a URL.
 //   - The jobs that workers hold, and so their connections, are bounded for the broker; see [Service.reserve].
 //
 // Service.mu is the only lock, and nothing is called while it is held.

@@ -151,3 +151,11 @@ func TestExcerptHidesAWholeToken(t *testing.T) {
 		}
 	}
 }
+
+func TestExcerptHidesThePath(t *testing.T) {
+	target := &url.URL{Path: "/hooks/T0/s3cret-0123456789"}
+	got := excerpt("no /hooks/T0/s3cret-0123456789 in hooks: unknown s3cret-0123456789", &queue.Push{}, target)
+	if want := "no *** in hooks: unknown ***"; got != want {
+		t.Errorf("the excerpt is %q, want %q", got, want)
+	}
+}

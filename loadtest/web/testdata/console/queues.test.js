@@ -121,7 +121,7 @@ suite("queues", async (scenario) => {
     await ui.submit("Save", { Filter: hostile.markup });
     await ui.text(message.split("invalid_argument: ")[1]);
     await ui.checkMarkup();
-    await api("QueueService/ConfigureQueue", { ...queue, settings: { filter: "!draft" } }); // The open form must not undo this.
+    await api("QueueService/ConfigureQueue", { ...queue, settings: { filter: "!draft" }, confirm: true }); // The open form must not undo this.
     await ui.finish("Save", { Filter: "role=user", Lease: "2m" });
     await ui.fact("Filter", "!draft");
 

@@ -231,7 +231,9 @@ type Stream struct {
 	// It is set if the stream is a feed. See FeedService.
 	Feed *Feed `protobuf:"bytes,13,opt,name=feed,proto3" json:"feed,omitempty"`
 	// The stream is being copied from Kafka, and cannot be used until it is promoted. See MigrationService.
-	Copying       bool `protobuf:"varint,14,opt,name=copying,proto3" json:"copying,omitempty"`
+	Copying bool `protobuf:"varint,14,opt,name=copying,proto3" json:"copying,omitempty"`
+	// Shards were added, so an append with an expected offset must name its shard.
+	Grown         bool `protobuf:"varint,15,opt,name=grown,proto3" json:"grown,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -360,6 +362,13 @@ func (x *Stream) GetFeed() *Feed {
 func (x *Stream) GetCopying() bool {
 	if x != nil {
 		return x.Copying
+	}
+	return false
+}
+
+func (x *Stream) GetGrown() bool {
+	if x != nil {
+		return x.Grown
 	}
 	return false
 }
@@ -1833,7 +1842,7 @@ const file_varve_v1_catalog_proto_rawDesc = "" +
 	"\x11_create_on_appendB\x11\n" +
 	"\x0f_create_on_readB\x11\n" +
 	"\x0f_default_shardsB\x17\n" +
-	"\x15_require_group_scopes\"\x9a\x04\n" +
+	"\x15_require_group_scopes\"\xb0\x04\n" +
 	"\x06Stream\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12 \n" +
 	"\vincarnation\x18\x02 \x01(\x04R\vincarnation\x12\x16\n" +
@@ -1851,7 +1860,8 @@ const file_varve_v1_catalog_proto_rawDesc = "" +
 	"\x06closed\x18\v \x01(\bR\x06closed\x12\x18\n" +
 	"\aunsaved\x18\f \x01(\bR\aunsaved\x12\"\n" +
 	"\x04feed\x18\r \x01(\v2\x0e.varve.v1.FeedR\x04feed\x12\x18\n" +
-	"\acopying\x18\x0e \x01(\bR\acopying\"C\n" +
+	"\acopying\x18\x0e \x01(\bR\acopying\x12\x14\n" +
+	"\x05grown\x18\x0f \x01(\bR\x05grown\"C\n" +
 	"\x04Feed\x12\x1a\n" +
 	"\bpatterns\x18\x01 \x03(\tR\bpatterns\x12\x1f\n" +
 	"\vomit_values\x18\x02 \x01(\bR\n" +

@@ -170,7 +170,9 @@ type ConfigurePushRequest struct {
 	Secret string `protobuf:"bytes,6,opt,name=secret,proto3" json:"secret,omitempty"`
 	// If it is present, it replaces all of the push's own headers. A push that has some needs it again when its URL
 	// gets another scheme, host or port. It needs the feature "push-headers".
-	Headers       *PushHeaders `protobuf:"bytes,7,opt,name=headers,proto3" json:"headers,omitempty"`
+	Headers *PushHeaders `protobuf:"bytes,7,opt,name=headers,proto3" json:"headers,omitempty"`
+	// As in ConfigureQueueRequest.
+	Confirm       bool `protobuf:"varint,8,opt,name=confirm,proto3" json:"confirm,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -252,6 +254,13 @@ func (x *ConfigurePushRequest) GetHeaders() *PushHeaders {
 		return x.Headers
 	}
 	return nil
+}
+
+func (x *ConfigurePushRequest) GetConfirm() bool {
+	if x != nil {
+		return x.Confirm
+	}
+	return false
 }
 
 // The result of ConfigurePush.
@@ -736,7 +745,7 @@ const file_varve_v1_push_proto_rawDesc = "" +
 	"\x06values\x18\x01 \x03(\v2!.varve.v1.PushHeaders.ValuesEntryR\x06values\x1a9\n" +
 	"\vValuesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xa5\x02\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xbf\x02\n" +
 	"\x14ConfigurePushRequest\x12\x16\n" +
 	"\x06stream\x18\x01 \x01(\tR\x06stream\x12%\n" +
 	"\vincarnation\x18\x02 \x01(\x04H\x00R\vincarnation\x88\x01\x01\x12\x14\n" +
@@ -744,7 +753,8 @@ const file_varve_v1_push_proto_rawDesc = "" +
 	"\x04push\x18\x04 \x01(\v2\x16.varve.v1.PushSettingsR\x04push\x123\n" +
 	"\bsettings\x18\x05 \x01(\v2\x17.varve.v1.QueueSettingsR\bsettings\x12\x16\n" +
 	"\x06secret\x18\x06 \x01(\tR\x06secret\x12/\n" +
-	"\aheaders\x18\a \x01(\v2\x15.varve.v1.PushHeadersR\aheadersB\x0e\n" +
+	"\aheaders\x18\a \x01(\v2\x15.varve.v1.PushHeadersR\aheaders\x12\x18\n" +
+	"\aconfirm\x18\b \x01(\bR\aconfirmB\x0e\n" +
 	"\f_incarnation\"\xac\x01\n" +
 	"\x15ConfigurePushResponse\x12*\n" +
 	"\x04push\x18\x01 \x01(\v2\x16.varve.v1.PushSettingsR\x04push\x123\n" +

@@ -1109,7 +1109,10 @@ type ConfigureQueueRequest struct {
 	// The settings to change.
 	Settings *QueueSettings `protobuf:"bytes,4,opt,name=settings,proto3" json:"settings,omitempty"`
 	// What happens if the queue exists.
-	Mode          ConfigureMode `protobuf:"varint,5,opt,name=mode,proto3,enum=varve.v1.ConfigureMode" json:"mode,omitempty"`
+	Mode ConfigureMode `protobuf:"varint,5,opt,name=mode,proto3,enum=varve.v1.ConfigureMode" json:"mode,omitempty"`
+	// Change the filter although jobs are unfinished, or the order although jobs are running. Otherwise that fails with
+	// REASON_CONFIRMATION_REQUIRED.
+	Confirm       bool `protobuf:"varint,6,opt,name=confirm,proto3" json:"confirm,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1177,6 +1180,13 @@ func (x *ConfigureQueueRequest) GetMode() ConfigureMode {
 		return x.Mode
 	}
 	return ConfigureMode_CONFIGURE_MODE_UNSPECIFIED
+}
+
+func (x *ConfigureQueueRequest) GetConfirm() bool {
+	if x != nil {
+		return x.Confirm
+	}
+	return false
 }
 
 // The result of ConfigureQueue.
@@ -2415,13 +2425,14 @@ const file_varve_v1_queue_proto_rawDesc = "" +
 	"\a_pausedB\r\n" +
 	"\v_rate_limitB\t\n" +
 	"\a_filterB\x0e\n" +
-	"\f_expire_jobs\"\xde\x01\n" +
+	"\f_expire_jobs\"\xf8\x01\n" +
 	"\x15ConfigureQueueRequest\x12\x16\n" +
 	"\x06stream\x18\x01 \x01(\tR\x06stream\x12%\n" +
 	"\vincarnation\x18\x02 \x01(\x04H\x00R\vincarnation\x88\x01\x01\x12\x14\n" +
 	"\x05group\x18\x03 \x01(\tR\x05group\x123\n" +
 	"\bsettings\x18\x04 \x01(\v2\x17.varve.v1.QueueSettingsR\bsettings\x12+\n" +
-	"\x04mode\x18\x05 \x01(\x0e2\x17.varve.v1.ConfigureModeR\x04modeB\x0e\n" +
+	"\x04mode\x18\x05 \x01(\x0e2\x17.varve.v1.ConfigureModeR\x04mode\x12\x18\n" +
+	"\aconfirm\x18\x06 \x01(\bR\aconfirmB\x0e\n" +
 	"\f_incarnation\"M\n" +
 	"\x16ConfigureQueueResponse\x123\n" +
 	"\bsettings\x18\x01 \x01(\v2\x17.varve.v1.QueueSettingsR\bsettings\"{\n" +

@@ -43,7 +43,7 @@ type ProduceRequest struct {
 	// ACK_QUORUM or ACK_ARCHIVE.
 	Ack Ack `protobuf:"varint,8,opt,name=ack,proto3,enum=varve.v1.Ack" json:"ack,omitempty"`
 	// The time from the response that had this producer to the first attempt of this call. A retry must not raise it.
-	// It lets a producer continue that a shard has forgotten while it was idle. Without it, repeat a call for at most 10 minutes.
+	// It lets a producer continue that a shard has forgotten while it was idle. Without it, that fails with REASON_UNKNOWN_PRODUCER.
 	Idle *durationpb.Duration `protobuf:"bytes,9,opt,name=idle,proto3" json:"idle,omitempty"`
 	// The broker compresses each shard's records with zstd before it replicates and stores them, unless that saves nothing.
 	Compress      bool `protobuf:"varint,10,opt,name=compress,proto3" json:"compress,omitempty"`

@@ -217,6 +217,7 @@ class Queue:
         outage_grace: Seconds | None = None,
         filter: str | None = None,
         expire_jobs: bool | None = None,
+        confirm: bool = False,
     ) -> None:
         """Creates the queue, or changes the given settings for all its workers. 0 removes one of these:
 
@@ -230,6 +231,9 @@ class Queue:
         !NAME (absent). Percent-encode characters other than letters, digits and -_.:/@+. "" removes the filter.
 
         Retention, compaction and the expiry of the stream wait for unfinished jobs, unless `expire_jobs` is true.
+
+        Without `confirm`, it raises `ConfirmationRequired` for a new filter while jobs are unfinished, and for a change
+        of `ordered` while jobs are running.
         """
         switches: dict[str, Any] = {"ordered": ordered, "paused": paused, "expire_jobs": expire_jobs}
         settings = pb.QueueSettings(
@@ -244,7 +248,7 @@ class Queue:
             filter=filter,
             **switches,
         )
-        await self._apply(settings, pb.CONFIGURE_MODE_UNSPECIFIED)
+        await self._apply(settings, pb.CONFIGURE_MODE_UNSPECIFIED, confirm)
 
     async def ensure(
         self,
@@ -280,8 +284,8 @@ class Queue:
         )
         await self._apply(settings, pb.CONFIGURE_MODE_ENSURE)
 
-    async def _apply(self, settings: pb.QueueSettings, mode: pb.ConfigureMode) -> None:
-        request = pb.ConfigureQueueRequest(**self._names, settings=settings, mode=mode)
+    async def _apply(self, settings: pb.QueueSettings, mode: pb.ConfigureMode, confirm: bool = False) -> None:
+        request = pb.ConfigureQueueRequest(**self._names, settings=settings, mode=mode, confirm=confirm)
         r = await self._transport.call("QueueService/ConfigureQueue", request, pb.ConfigureQueueResponse, "idempotent")
         wanted: dict[str, object] = {
             "retry_delay": settings.retry_delay.ToNanoseconds(),
@@ -376,6 +380,7 @@ class Queue:
         filter: str | None = None,
         headers: Mapping[str, str] | None = None,
         content_type: str | None = None,
+        confirm: bool = False,
     ) -> str | None:
         """Makes the brokers send each job to a URL, or changes the given settings. It creates the queue.
 
@@ -384,7 +389,7 @@ class Queue:
 
         concurrency: the most calls at once of each shard.
         secret: "whsec_" and 24 to 64 bytes in base64. The default is a random one.
-        filter: as in `configure`.
+        filter, confirm: as in `configure`.
         headers: replaces all headers that go with every call, and {} removes them. Their values are never returned.
             A push that has some needs them again when its URL gets another scheme, host or port.
         content_type: that of every call. "" restores the default, which is to choose one from each value.
@@ -398,6 +403,7 @@ class Queue:
             settings=pb.QueueSettings(**given),
             secret=choose_secret(secret),
             headers=push_headers(headers),
+            confirm=confirm,
         )
         r = await self._transport.call("PushService/ConfigurePush", request, push_pb2.ConfigurePushResponse, "idempotent")
         for warning in r.warnings:

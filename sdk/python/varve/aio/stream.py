@@ -166,10 +166,13 @@ class Stream:
         _check_counts(before=before, limit=limit)
         return await read_backwards(self._transport, self.name, shard, before, limit)
 
-    async def tail(self, shard: int = 0) -> int:
-        """Returns the offset that the shard's next record will get."""
+    async def tail(self, shard: int | None = None) -> int:
+        """Returns the offset that the shard's next record will get. It needs `shard` if the stream has several."""
         request = stream_pb2.CheckTailRequest(stream=self.name, shard=shard)
-        return (await self._transport.call("StreamService/CheckTail", request, stream_pb2.CheckTailResponse, "reads")).tail
+        response = await self._transport.call("StreamService/CheckTail", request, stream_pb2.CheckTailResponse, "reads")
+        if shard is None and response.shards > 1:
+            raise errors.InvalidArgument(f"{self.name} has {response.shards} shards, each with its own offsets: set shard")
+        return response.tail
 
     async def fence(self, token: str, *, shard: int | None = None, strict: bool = False) -> int:
         """Refuses appends with another token, or with `strict` also without one.

@@ -38,7 +38,7 @@ class NamespaceSettings(_message.Message):
     def __init__(self, create_on_append: bool = ..., create_on_read: bool = ..., default_shards: _Optional[int] = ..., streams: _Optional[_Union[StreamSettings, _Mapping]] = ..., default_ttl: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., require_group_scopes: bool = ...) -> None: ...
 
 class Stream(_message.Message):
-    __slots__ = ("name", "incarnation", "shards", "settings", "effective", "create_time", "revision", "content_type", "ttl", "expire_time", "closed", "unsaved", "feed", "copying")
+    __slots__ = ("name", "incarnation", "shards", "settings", "effective", "create_time", "revision", "content_type", "ttl", "expire_time", "closed", "unsaved", "feed", "copying", "grown")
     NAME_FIELD_NUMBER: _ClassVar[int]
     INCARNATION_FIELD_NUMBER: _ClassVar[int]
     SHARDS_FIELD_NUMBER: _ClassVar[int]
@@ -53,6 +53,7 @@ class Stream(_message.Message):
     UNSAVED_FIELD_NUMBER: _ClassVar[int]
     FEED_FIELD_NUMBER: _ClassVar[int]
     COPYING_FIELD_NUMBER: _ClassVar[int]
+    GROWN_FIELD_NUMBER: _ClassVar[int]
     name: str
     incarnation: int
     shards: int
@@ -67,7 +68,8 @@ class Stream(_message.Message):
     unsaved: bool
     feed: Feed
     copying: bool
-    def __init__(self, name: _Optional[str] = ..., incarnation: _Optional[int] = ..., shards: _Optional[int] = ..., settings: _Optional[_Union[StreamSettings, _Mapping]] = ..., effective: _Optional[_Union[StreamSettings, _Mapping]] = ..., create_time: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., revision: _Optional[int] = ..., content_type: _Optional[str] = ..., ttl: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., expire_time: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., closed: bool = ..., unsaved: bool = ..., feed: _Optional[_Union[Feed, _Mapping]] = ..., copying: bool = ...) -> None: ...
+    grown: bool
+    def __init__(self, name: _Optional[str] = ..., incarnation: _Optional[int] = ..., shards: _Optional[int] = ..., settings: _Optional[_Union[StreamSettings, _Mapping]] = ..., effective: _Optional[_Union[StreamSettings, _Mapping]] = ..., create_time: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., revision: _Optional[int] = ..., content_type: _Optional[str] = ..., ttl: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., expire_time: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., closed: bool = ..., unsaved: bool = ..., feed: _Optional[_Union[Feed, _Mapping]] = ..., copying: bool = ..., grown: bool = ...) -> None: ...
 
 class Feed(_message.Message):
     __slots__ = ("patterns", "omit_values")

@@ -27,7 +27,7 @@ from google.protobuf import timestamp_pb2 as google_dot_protobuf_dot_timestamp__
 from varve.v1 import queue_pb2 as varve_dot_v1_dot_queue__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x13varve/v1/push.proto\x12\x08varve.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x14varve/v1/queue.proto\"\x9e\x01\n\x0cPushSettings\x12\x0b\n\x03url\x18\x01 \x01(\t\x12\x13\n\x0b\x63oncurrency\x18\x02 \x01(\r\x12*\n\x07timeout\x18\x03 \x01(\x0b\x32\x19.google.protobuf.Duration\x12\x19\n\x0c\x63ontent_type\x18\x04 \x01(\tH\x00\x88\x01\x01\x12\x14\n\x0cheader_names\x18\x05 \x03(\tB\x0f\n\r_content_type\"o\n\x0bPushHeaders\x12\x31\n\x06values\x18\x01 \x03(\x0b\x32!.varve.v1.PushHeaders.ValuesEntry\x1a-\n\x0bValuesEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\"\xe8\x01\n\x14\x43onfigurePushRequest\x12\x0e\n\x06stream\x18\x01 \x01(\t\x12\x18\n\x0bincarnation\x18\x02 \x01(\x04H\x00\x88\x01\x01\x12\r\n\x05group\x18\x03 \x01(\t\x12$\n\x04push\x18\x04 \x01(\x0b\x32\x16.varve.v1.PushSettings\x12)\n\x08settings\x18\x05 \x01(\x0b\x32\x17.varve.v1.QueueSettings\x12\x0e\n\x06secret\x18\x06 \x01(\t\x12&\n\x07headers\x18\x07 \x01(\x0b\x32\x15.varve.v1.PushHeadersB\x0e\n\x0c_incarnation\"\x8a\x01\n\x15\x43onfigurePushResponse\x12$\n\x04push\x18\x01 \x01(\x0b\x32\x16.varve.v1.PushSettings\x12)\n\x08settings\x18\x02 \x01(\x0b\x32\x17.varve.v1.QueueSettings\x12\x0e\n\x06secret\x18\x03 \x01(\t\x12\x10\n\x08warnings\x18\x04 \x03(\t\"\x9e\x01\n\x17RotatePushSecretRequest\x12\x0e\n\x06stream\x18\x01 \x01(\t\x12\x18\n\x0bincarnation\x18\x02 \x01(\x04H\x00\x88\x01\x01\x12\r\n\x05group\x18\x03 \x01(\t\x12*\n\x07overlap\x18\x04 \x01(\x0b\x32\x19.google.protobuf.Duration\x12\x0e\n\x06secret\x18\x05 \x01(\tB\x0e\n\x0c_incarnation\"*\n\x18RotatePushSecretResponse\x12\x0e\n\x06secret\x18\x01 \x01(\t\"^\n\x13\x44\x65scribePushRequest\x12\x0e\n\x06stream\x18\x01 \x01(\t\x12\x18\n\x0bincarnation\x18\x02 \x01(\x04H\x00\x88\x01\x01\x12\r\n\x05group\x18\x03 \x01(\tB\x0e\n\x0c_incarnation\"\x9f\x02\n\x14\x44\x65scribePushResponse\x12$\n\x04push\x18\x01 \x01(\x0b\x32\x16.varve.v1.PushSettings\x12\x19\n\x11paused_by_restore\x18\x02 \x01(\x08\x12\x34\n\x10overlap_end_time\x18\x03 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12\x12\n\nlast_error\x18\x04 \x01(\t\x12\x33\n\x0flast_error_time\x18\x05 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12\x35\n\x11last_success_time\x18\x06 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12\x10\n\x08warnings\x18\x07 \x03(\t\"\\\n\x11\x44\x65letePushRequest\x12\x0e\n\x06stream\x18\x01 \x01(\t\x12\x18\n\x0bincarnation\x18\x02 \x01(\x04H\x00\x88\x01\x01\x12\r\n\x05group\x18\x03 \x01(\tB\x0e\n\x0c_incarnation\"\x14\n\x12\x44\x65letePushResponse2\xd2\x02\n\x0bPushService\x12P\n\rConfigurePush\x12\x1e.varve.v1.ConfigurePushRequest\x1a\x1f.varve.v1.ConfigurePushResponse\x12Y\n\x10RotatePushSecret\x12!.varve.v1.RotatePushSecretRequest\x1a\".varve.v1.RotatePushSecretResponse\x12M\n\x0c\x44\x65scribePush\x12\x1d.varve.v1.DescribePushRequest\x1a\x1e.varve.v1.DescribePushResponse\x12G\n\nDeletePush\x12\x1b.varve.v1.DeletePushRequest\x1a\x1c.varve.v1.DeletePushResponseB6Z4github.com/varve-io/varve/sdk/proto/varve/v1;varvev1b\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x13varve/v1/push.proto\x12\x08varve.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x14varve/v1/queue.proto\"\x9e\x01\n\x0cPushSettings\x12\x0b\n\x03url\x18\x01 \x01(\t\x12\x13\n\x0b\x63oncurrency\x18\x02 \x01(\r\x12*\n\x07timeout\x18\x03 \x01(\x0b\x32\x19.google.protobuf.Duration\x12\x19\n\x0c\x63ontent_type\x18\x04 \x01(\tH\x00\x88\x01\x01\x12\x14\n\x0cheader_names\x18\x05 \x03(\tB\x0f\n\r_content_type\"o\n\x0bPushHeaders\x12\x31\n\x06values\x18\x01 \x03(\x0b\x32!.varve.v1.PushHeaders.ValuesEntry\x1a-\n\x0bValuesEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\"\xf9\x01\n\x14\x43onfigurePushRequest\x12\x0e\n\x06stream\x18\x01 \x01(\t\x12\x18\n\x0bincarnation\x18\x02 \x01(\x04H\x00\x88\x01\x01\x12\r\n\x05group\x18\x03 \x01(\t\x12$\n\x04push\x18\x04 \x01(\x0b\x32\x16.varve.v1.PushSettings\x12)\n\x08settings\x18\x05 \x01(\x0b\x32\x17.varve.v1.QueueSettings\x12\x0e\n\x06secret\x18\x06 \x01(\t\x12&\n\x07headers\x18\x07 \x01(\x0b\x32\x15.varve.v1.PushHeaders\x12\x0f\n\x07\x63onfirm\x18\x08 \x01(\x08\x42\x0e\n\x0c_incarnation\"\x8a\x01\n\x15\x43onfigurePushResponse\x12$\n\x04push\x18\x01 \x01(\x0b\x32\x16.varve.v1.PushSettings\x12)\n\x08settings\x18\x02 \x01(\x0b\x32\x17.varve.v1.QueueSettings\x12\x0e\n\x06secret\x18\x03 \x01(\t\x12\x10\n\x08warnings\x18\x04 \x03(\t\"\x9e\x01\n\x17RotatePushSecretRequest\x12\x0e\n\x06stream\x18\x01 \x01(\t\x12\x18\n\x0bincarnation\x18\x02 \x01(\x04H\x00\x88\x01\x01\x12\r\n\x05group\x18\x03 \x01(\t\x12*\n\x07overlap\x18\x04 \x01(\x0b\x32\x19.google.protobuf.Duration\x12\x0e\n\x06secret\x18\x05 \x01(\tB\x0e\n\x0c_incarnation\"*\n\x18RotatePushSecretResponse\x12\x0e\n\x06secret\x18\x01 \x01(\t\"^\n\x13\x44\x65scribePushRequest\x12\x0e\n\x06stream\x18\x01 \x01(\t\x12\x18\n\x0bincarnation\x18\x02 \x01(\x04H\x00\x88\x01\x01\x12\r\n\x05group\x18\x03 \x01(\tB\x0e\n\x0c_incarnation\"\x9f\x02\n\x14\x44\x65scribePushResponse\x12$\n\x04push\x18\x01 \x01(\x0b\x32\x16.varve.v1.PushSettings\x12\x19\n\x11paused_by_restore\x18\x02 \x01(\x08\x12\x34\n\x10overlap_end_time\x18\x03 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12\x12\n\nlast_error\x18\x04 \x01(\t\x12\x33\n\x0flast_error_time\x18\x05 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12\x35\n\x11last_success_time\x18\x06 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12\x10\n\x08warnings\x18\x07 \x03(\t\"\\\n\x11\x44\x65letePushRequest\x12\x0e\n\x06stream\x18\x01 \x01(\t\x12\x18\n\x0bincarnation\x18\x02 \x01(\x04H\x00\x88\x01\x01\x12\r\n\x05group\x18\x03 \x01(\tB\x0e\n\x0c_incarnation\"\x14\n\x12\x44\x65letePushResponse2\xd2\x02\n\x0bPushService\x12P\n\rConfigurePush\x12\x1e.varve.v1.ConfigurePushRequest\x1a\x1f.varve.v1.ConfigurePushResponse\x12Y\n\x10RotatePushSecret\x12!.varve.v1.RotatePushSecretRequest\x1a\".varve.v1.RotatePushSecretResponse\x12M\n\x0c\x44\x65scribePush\x12\x1d.varve.v1.DescribePushRequest\x1a\x1e.varve.v1.DescribePushResponse\x12G\n\nDeletePush\x12\x1b.varve.v1.DeletePushRequest\x1a\x1c.varve.v1.DeletePushResponseB6Z4github.com/varve-io/varve/sdk/proto/varve/v1;varvev1b\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -44,21 +44,21 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_PUSHHEADERS_VALUESENTRY']._serialized_start=347
   _globals['_PUSHHEADERS_VALUESENTRY']._serialized_end=392
   _globals['_CONFIGUREPUSHREQUEST']._serialized_start=395
-  _globals['_CONFIGUREPUSHREQUEST']._serialized_end=627
-  _globals['_CONFIGUREPUSHRESPONSE']._serialized_start=630
-  _globals['_CONFIGUREPUSHRESPONSE']._serialized_end=768
-  _globals['_ROTATEPUSHSECRETREQUEST']._serialized_start=771
-  _globals['_ROTATEPUSHSECRETREQUEST']._serialized_end=929
-  _globals['_ROTATEPUSHSECRETRESPONSE']._serialized_start=931
-  _globals['_ROTATEPUSHSECRETRESPONSE']._serialized_end=973
-  _globals['_DESCRIBEPUSHREQUEST']._serialized_start=975
-  _globals['_DESCRIBEPUSHREQUEST']._serialized_end=1069
-  _globals['_DESCRIBEPUSHRESPONSE']._serialized_start=1072
-  _globals['_DESCRIBEPUSHRESPONSE']._serialized_end=1359
-  _globals['_DELETEPUSHREQUEST']._serialized_start=1361
-  _globals['_DELETEPUSHREQUEST']._serialized_end=1453
-  _globals['_DELETEPUSHRESPONSE']._serialized_start=1455
-  _globals['_DELETEPUSHRESPONSE']._serialized_end=1475
-  _globals['_PUSHSERVICE']._serialized_start=1478
-  _globals['_PUSHSERVICE']._serialized_end=1816
+  _globals['_CONFIGUREPUSHREQUEST']._serialized_end=644
+  _globals['_CONFIGUREPUSHRESPONSE']._serialized_start=647
+  _globals['_CONFIGUREPUSHRESPONSE']._serialized_end=785
+  _globals['_ROTATEPUSHSECRETREQUEST']._serialized_start=788
+  _globals['_ROTATEPUSHSECRETREQUEST']._serialized_end=946
+  _globals['_ROTATEPUSHSECRETRESPONSE']._serialized_start=948
+  _globals['_ROTATEPUSHSECRETRESPONSE']._serialized_end=990
+  _globals['_DESCRIBEPUSHREQUEST']._serialized_start=992
+  _globals['_DESCRIBEPUSHREQUEST']._serialized_end=1086
+  _globals['_DESCRIBEPUSHRESPONSE']._serialized_start=1089
+  _globals['_DESCRIBEPUSHRESPONSE']._serialized_end=1376
+  _globals['_DELETEPUSHREQUEST']._serialized_start=1378
+  _globals['_DELETEPUSHREQUEST']._serialized_end=1470
+  _globals['_DELETEPUSHRESPONSE']._serialized_start=1472
+  _globals['_DELETEPUSHRESPONSE']._serialized_end=1492
+  _globals['_PUSHSERVICE']._serialized_start=1495
+  _globals['_PUSHSERVICE']._serialized_end=1833
 # @@protoc_insertion_point(module_scope)

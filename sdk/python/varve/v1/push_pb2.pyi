@@ -36,7 +36,7 @@ class PushHeaders(_message.Message):
     def __init__(self, values: _Optional[_Mapping[str, str]] = ...) -> None: ...
 
 class ConfigurePushRequest(_message.Message):
-    __slots__ = ("stream", "incarnation", "group", "push", "settings", "secret", "headers")
+    __slots__ = ("stream", "incarnation", "group", "push", "settings", "secret", "headers", "confirm")
     STREAM_FIELD_NUMBER: _ClassVar[int]
     INCARNATION_FIELD_NUMBER: _ClassVar[int]
     GROUP_FIELD_NUMBER: _ClassVar[int]
@@ -44,6 +44,7 @@ class ConfigurePushRequest(_message.Message):
     SETTINGS_FIELD_NUMBER: _ClassVar[int]
     SECRET_FIELD_NUMBER: _ClassVar[int]
     HEADERS_FIELD_NUMBER: _ClassVar[int]
+    CONFIRM_FIELD_NUMBER: _ClassVar[int]
     stream: str
     incarnation: int
     group: str
@@ -51,7 +52,8 @@ class ConfigurePushRequest(_message.Message):
     settings: _queue_pb2.QueueSettings
     secret: str
     headers: PushHeaders
-    def __init__(self, stream: _Optional[str] = ..., incarnation: _Optional[int] = ..., group: _Optional[str] = ..., push: _Optional[_Union[PushSettings, _Mapping]] = ..., settings: _Optional[_Union[_queue_pb2.QueueSettings, _Mapping]] = ..., secret: _Optional[str] = ..., headers: _Optional[_Union[PushHeaders, _Mapping]] = ...) -> None: ...
+    confirm: bool
+    def __init__(self, stream: _Optional[str] = ..., incarnation: _Optional[int] = ..., group: _Optional[str] = ..., push: _Optional[_Union[PushSettings, _Mapping]] = ..., settings: _Optional[_Union[_queue_pb2.QueueSettings, _Mapping]] = ..., secret: _Optional[str] = ..., headers: _Optional[_Union[PushHeaders, _Mapping]] = ..., confirm: bool = ...) -> None: ...
 
 class ConfigurePushResponse(_message.Message):
     __slots__ = ("push", "settings", "secret", "warnings")

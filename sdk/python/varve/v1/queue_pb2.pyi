@@ -188,18 +188,20 @@ class QueueSettings(_message.Message):
     def __init__(self, lease: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., max_attempts: _Optional[int] = ..., max_unfinished: _Optional[int] = ..., ordered: bool = ..., paused: bool = ..., job_timeout: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., retry_delay: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., max_retry_delay: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., rate_limit: _Optional[float] = ..., outage_grace: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., filter: _Optional[str] = ..., expire_jobs: bool = ..., paused_by_undelete: bool = ...) -> None: ...
 
 class ConfigureQueueRequest(_message.Message):
-    __slots__ = ("stream", "incarnation", "group", "settings", "mode")
+    __slots__ = ("stream", "incarnation", "group", "settings", "mode", "confirm")
     STREAM_FIELD_NUMBER: _ClassVar[int]
     INCARNATION_FIELD_NUMBER: _ClassVar[int]
     GROUP_FIELD_NUMBER: _ClassVar[int]
     SETTINGS_FIELD_NUMBER: _ClassVar[int]
     MODE_FIELD_NUMBER: _ClassVar[int]
+    CONFIRM_FIELD_NUMBER: _ClassVar[int]
     stream: str
     incarnation: int
     group: str
     settings: QueueSettings
     mode: ConfigureMode
-    def __init__(self, stream: _Optional[str] = ..., incarnation: _Optional[int] = ..., group: _Optional[str] = ..., settings: _Optional[_Union[QueueSettings, _Mapping]] = ..., mode: _Optional[_Union[ConfigureMode, str]] = ...) -> None: ...
+    confirm: bool
+    def __init__(self, stream: _Optional[str] = ..., incarnation: _Optional[int] = ..., group: _Optional[str] = ..., settings: _Optional[_Union[QueueSettings, _Mapping]] = ..., mode: _Optional[_Union[ConfigureMode, str]] = ..., confirm: bool = ...) -> None: ...
 
 class ConfigureQueueResponse(_message.Message):
     __slots__ = ("settings",)

@@ -116,6 +116,7 @@ type ConfigurePushRequest struct {
 	Push     PushSettings
 	Settings QueueSettings
 	Secret   string // For a push that has none. The default is a random one.
+	Confirm  bool   // See [queue.Service.RefuseLossyChange].
 	// Unless they are nil, these replace the push's content type and all of its headers.
 	ContentType *string
 	Headers     map[string]string
@@ -179,10 +180,14 @@ func (s Queues) checkPush(ctx context.Context, q queue.Ref, r *ConfigurePushRequ
 	}
 	if isAnotherReceiver && r.Settings.Filter != "" {
 		// As for a second worker, another filter would mark the jobs of the queue's earlier receivers as done.
-		_, err := s.ensure(ctx, q, QueueSettings{Filter: r.Settings.Filter}, false)
-		return err
+		if _, err := s.ensure(ctx, q, QueueSettings{Filter: r.Settings.Filter}, false); err != nil {
+			return err
+		}
 	}
-	return nil
+	if r.Confirm {
+		return nil
+	}
+	return s.queues.RefuseLossyChange(ctx, q, r.Settings)
 }
 
 // pushWarnings says that a push ends with its stream, if its queue lets that expire.
@@ -226,6 +231,9 @@ func (s Queues) ConfigurePush(ctx context.Context, by api.Caller, r ConfigurePus
 			}
 			return r.edit(to)
 		})
+		if err == nil && after.URL != before.URL { // The settings below show only its host.
+			access.Note(ctx, "url", "changed")
+		}
 		if err == nil && after.Headers != before.Headers {
 			access.Note(ctx, "headers", "changed")
 		}
@@ -319,7 +327,7 @@ type PushDescription struct {
 	Warnings        []string
 }
 
-// DescribePush wakes no shard. The URL has its user and query only for a caller who could set them.
+// DescribePush wakes no shard. The URL has its user, path and query only for a caller who could set them.
 func (s Queues) DescribePush(ctx context.Context, by api.Caller, r QueueRef) (out PushDescription, err error) {
 	by = by.AsLookup()
 	err = s.onQueue(ctx, by, r, nothingToValidate, func(q queue.Ref) error {

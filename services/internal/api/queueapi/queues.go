@@ -239,6 +239,7 @@ type ConfigureQueueRequest struct {
 	QueueRef
 	Settings QueueSettings
 	Mode     ConfigureMode
+	Confirm  bool // See [queue.Service.RefuseLossyChange].
 }
 
 // ConfigureMode says what [Queues.Configure] does to a queue that exists.
@@ -294,6 +295,11 @@ func (s Queues) Configure(ctx context.Context, by api.Caller, r ConfigureQueueRe
 		if !rights.Owns(q.Stream.Name, q.Group) {
 			out, err = s.configureAsConsumer(ctx, by, q, r.Settings)
 			return err
+		}
+		if !r.Confirm {
+			if err := s.queues.RefuseLossyChange(ctx, q, r.Settings); err != nil {
+				return err
+			}
 		}
 		var before QueueSettings
 		before, out, err = s.queues.Configure(ctx, q, r.Settings)

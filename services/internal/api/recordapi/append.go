@@ -301,6 +301,17 @@ func (s Records) encode(t *api.Target, records []batch.Record, compression batch
 	return s.codec.Encode(records, compression, producer)
 }
 
+// keysHaveMoved reports whether a division among that many shards differs from the stream's first one. An expected
+// offset may then have been read in another shard than the one of its key.
+func keysHaveMoved(t *api.Target, shards uint32) bool {
+	growths := t.Growths()
+	return len(growths) > 0 && shards > growths[0].Shards
+}
+
+func errOffsetNeedsShard(t *api.Target) error {
+	return meta.Invalidf("stream %s has gained shards, so a key may have moved: an append with an expected offset must name its shard", t.Name)
+}
+
 // chooseShard returns the shard that a request names, or else the one that its keys hash to.
 func chooseShard(t *api.Target, r *AppendRequest) (meta.ShardID, error) {
 	switch {
@@ -310,6 +321,8 @@ func chooseShard(t *api.Target, r *AppendRequest) (meta.ShardID, error) {
 		return t.CheckShard(0)
 	case r.Close || r.Writer != nil || r.StreamSeq != "":
 		return meta.ShardID{}, meta.Invalidf("stream %s has %d shards: an append that closes, or has a writer or a stream sequence, must name its shard", t.Name, t.Shards)
+	case r.ExpectedOffset != nil && keysHaveMoved(t, t.Shards):
+		return meta.ShardID{}, errOffsetNeedsShard(t)
 	case r.Batch != nil:
 		return meta.ShardID{}, meta.Invalidf("stream %s has %d shards: an encoded batch must name its shard", t.Name, t.Shards)
 	}

@@ -22,10 +22,6 @@ import (
 // clockDrift is the part of a duration, as a divisor, by which a client's clock may run fast.
 const clockDrift = 10_000
 
-// assumedRetries is for how long a caller that states no idle time may repeat a request. Without a bound, the SDKs up
-// to 0.3.0 would fail after every long pause.
-const assumedRetries = 10 * time.Minute
-
 // ProduceRequest appends records to the shards of their keys. The operation may modify Records.
 type ProduceRequest struct {
 	Stream         api.StreamRef
@@ -128,18 +124,21 @@ func (p *producerState) divide(r *ProduceRequest) (shards []uint32, parts [][]ba
 }
 
 // Produce stores records exactly once, however often the request is repeated. If a shard can no longer tell
-// whether it has them, the request fails with [api.ClassUnknownProducer]; but see assumedRetries.
+// whether it has them, the request fails with [api.ClassUnknownProducer].
 func (s Records) Produce(ctx context.Context, by api.Caller, r ProduceRequest) (out Produced, err error) {
 	defer s.core.Complete(ctx, &err)
 	t, producer, err := s.findProducer(ctx, by, &r)
 	if err != nil {
 		return out, err
 	}
+	if r.ExpectedOffset != nil && r.Shard == nil && keysHaveMoved(&t, uint32(len(producer.sequences))) {
+		return out, errOffsetNeedsShard(&t)
+	}
 	shards, parts, err := producer.divide(&r)
 	if err != nil {
 		return out, err
 	}
-	producer.notBefore = s.firstAttempt(producer.notBefore, r.Idle)
+	producer.notBefore = firstAttempt(producer.notBefore, r.Idle)
 	compression := batch.None
 	if r.Compress {
 		compression = batch.Zstd
@@ -182,12 +181,9 @@ func (s Records) Produce(ctx context.Context, by api.Caller, r ProduceRequest) (
 }
 
 // firstAttempt returns a time before which a request was not sent, given when its producer was returned, or 0.
-func (s Records) firstAttempt(returned meta.Micros, idle *time.Duration) meta.Micros {
-	switch {
-	case returned == 0:
-		return 0
-	case idle == nil:
-		return max(returned, s.broker.Clock().AppendTime(nil)-meta.Micros(assumedRetries.Microseconds()))
+func firstAttempt(returned meta.Micros, idle *time.Duration) meta.Micros {
+	if returned == 0 || idle == nil {
+		return returned
 	}
 	return returned + meta.Micros(max(*idle-*idle/clockDrift, 0).Microseconds())
 }
@@ -199,7 +195,7 @@ func explainForgotten(stream meta.StreamName, err error) error {
 		return err
 	}
 	f.Message = fmt.Sprintf("stream %s has forgotten this producer, and cannot tell whether an earlier attempt stored the records: "+
-		"check that, and continue with a new producer; if this happens often, upgrade the SDK or raise --producers-max", stream)
+		"check that, and continue with a new producer; if this happens often, set the field idle, as the SDKs do, or raise --producers-max", stream)
 	return &f
 }
 

@@ -47,7 +47,7 @@ func (w scopeWorld) changesOfAnother() []changeOfAnother {
 		return func(c *nodetest.Client) error { return errorOf(c.Groups.CommitPositions(ctx, request)) }
 	}
 	configure := func(settings *varvev1.QueueSettings) func(*nodetest.Client) error {
-		request := &varvev1.ConfigureQueueRequest{Stream: sharedStream, Group: "workers", Settings: settings}
+		request := &varvev1.ConfigureQueueRequest{Stream: sharedStream, Group: "workers", Settings: settings, Confirm: true}
 		return func(c *nodetest.Client) error { return errorOf(c.Queues.ConfigureQueue(ctx, request)) }
 	}
 	end := &varvev1.PositionCommit{Position: &varvev1.PositionCommit_Offset{Offset: 1}}

@@ -84,8 +84,8 @@ func TestPushRefusesBadRequestsAndAuditsNoSecret(t *testing.T) {
 		w.ok(c.Any().Stop())
 		data, err := os.ReadFile(file)
 		w.ok(err)
-		if log := string(data); !strings.Contains(log, "/hook") || strings.Contains(log, "hidden") || strings.Contains(log, "whsec") || strings.Contains(log, "DescribePush") {
-			t.Errorf("the audit log is %s, want only changes, with the URL and no secret", log)
+		if log := string(data); !strings.Contains(log, receiverAddress) || strings.Contains(log, "/hook") || strings.Contains(log, "hidden") || strings.Contains(log, "whsec") || strings.Contains(log, "DescribePush") {
+			t.Errorf("the audit log is %s, want only changes, with the host and no path or secret", log)
 		}
 	})
 }
@@ -134,7 +134,7 @@ func TestPushJudgesAnswers(t *testing.T) {
 			reasons[string(l.Value)] = l.Reason
 		}
 		want := map[string]string{
-			"hang": "no answer within 30s", "redirect": "HTTP 307", "echo": "HTTP 404: no /hook?***", "upgrade": "HTTP 101",
+			"hang": "no answer within 30s", "redirect": "HTTP 307", "echo": "HTTP 404: no ***?***", "upgrade": "HTTP 101",
 			"endless": "HTTP 200, but the answer did not end within 30s",
 		}
 		if last := w.describePush().GetLastError(); !maps.Equal(reasons, want) || !strings.HasSuffix(last, "within 30s") {

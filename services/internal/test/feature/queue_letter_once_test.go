@@ -55,7 +55,7 @@ func TestADeposedLeaderStoresNoDeadLetter(t *testing.T) {
 func TestAnInterruptedDeadLetterIsNotStoredAgain(t *testing.T) {
 	for name, interrupt := range map[string]func(*queueWorld){
 		"a new leader":      (*queueWorld).moveLeader,
-		"a change of order": func(w *queueWorld) { w.configure(sdk.QueueSettings{Ordered: true}) },
+		"a change of order": func(w *queueWorld) { w.configureConfirmed(sdk.QueueSettings{Ordered: true}) },
 		"a long outage":     func(*queueWorld) { time.Sleep(11 * time.Minute) },
 	} {
 		t.Run(name, func(t *testing.T) {

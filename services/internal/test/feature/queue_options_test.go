@@ -32,7 +32,7 @@ func TestAnOrderedQueueKeepsAKeyThroughRetriesAndFailover(t *testing.T) {
 		w.Grow(jobsStream, 2)
 		_, err := w.client.GrowStream(w.ctx, jobsStream, 3, 0)
 		w.is(err, sdk.ErrInvalid)
-		w.configure(sdk.QueueSettings{Unordered: true})
+		w.configureConfirmed(sdk.QueueSettings{Unordered: true})
 		w.Grow(jobsStream, 3)
 		w.expect("a2#1 a3#1")
 	})

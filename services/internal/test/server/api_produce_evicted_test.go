@@ -52,19 +52,17 @@ func TestProduceRefusesARetryOfAnEvictedProducer(t *testing.T) {
 	})
 }
 
-func TestAProducerThatStatesNoIdleTimeContinuesAfterALongPause(t *testing.T) {
+func TestALateRepeatWithoutAnIdleTimeIsNotStoredTwice(t *testing.T) {
 	nodetest.Run(t, nodetest.Options{}, func(t *testing.T, c *nodetest.Cluster) {
 		c.CreateWith(&varvev1.CreateStreamRequest{Stream: "n/s", Settings: &varvev1.StreamSettings{ProducersMax: new(uint64(2))}})
-		paused := keyedRequest(c, 1, 1)
+		repeated := keyedRequest(c, 1, 1)
+		mustProduce(c, repeated)
 		for range 4 {
 			time.Sleep(time.Second)
 			mustProduce(c, keyedRequest(c, 1, 1))
 		}
 		c.Advance(11 * time.Minute)
-		paused.Idle = durationpb.New(0)
-		_, err := c.Any().Client.Whole.Produce(t.Context(), paused)
+		_, err := c.Any().Client.Whole.Produce(t.Context(), repeated)
 		wantFailure(t, err, varvev1.Reason_REASON_UNKNOWN_PRODUCER, varvev1.Applied_APPLIED_UNKNOWN)
-		paused.Idle = nil
-		mustProduce(c, paused)
 	})
 }

@@ -1,7 +1,7 @@
 // @ts-check
 // The dialogs that create a queue and change its settings.
 
-import { call } from "../lib/api.js";
+import { callAsking } from "../lib/confirm.js";
 import { formDialog } from "../lib/form.js";
 import { exactDuration, parseCount, parseDuration } from "../lib/format.js";
 import { go } from "../lib/router.js";
@@ -83,6 +83,6 @@ export function editSettings(queue, current) {
 
 /** @param {Queue} queue @param {Record<string, unknown>} settings @param {string} [mode] */
 async function configure(queue, settings, mode) {
-  const response = await call("QueueService/ConfigureQueue", { ...queue, settings, mode });
+  const response = await callAsking("QueueService/ConfigureQueue", { ...queue, settings, mode });
   if (settings.filter && !response.settings.filter) throw new Error("The broker has ignored the filter, so the queue delivers all records. Upgrade the brokers.");
 }

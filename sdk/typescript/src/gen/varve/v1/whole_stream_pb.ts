@@ -82,7 +82,7 @@ export type ProduceRequest = Message<"varve.v1.ProduceRequest"> & {
 
   /**
    * The time from the response that had this producer to the first attempt of this call. A retry must not raise it.
-   * It lets a producer continue that a shard has forgotten while it was idle. Without it, repeat a call for at most 10 minutes.
+   * It lets a producer continue that a shard has forgotten while it was idle. Without it, that fails with REASON_UNKNOWN_PRODUCER.
    *
    * @generated from field: google.protobuf.Duration idle = 9;
    */
