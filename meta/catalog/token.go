@@ -17,6 +17,8 @@ type TokenRow struct {
 
 	// SCRAM has the stored key and the server key of RFC 5802 for SHA-256, and then for SHA-512. It needs [FeatureStreamOptions].
 	SCRAM []byte `json:"scram,omitempty"`
+	// Replaced has the hashes of the root token's earlier secrets, so that a restored cluster refuses them too. It needs [FeatureSafeDefaults].
+	Replaced []string `json:"replaced,omitempty"`
 }
 
 type tokenWire struct {
@@ -25,6 +27,9 @@ type tokenWire struct {
 }
 
 func encodeToken(t TokenRow) []byte {
+	if len(t.Replaced) > 0 {
+		return encode(tokenWire{safeDefaultsLevel, t})
+	}
 	if t.hasGroupScope() {
 		return encode(tokenWire{migrationLevel, t})
 	}
@@ -35,7 +40,7 @@ func encodeToken(t TokenRow) []byte {
 }
 
 func decodeToken(kv KeyValue) (TokenRow, error) {
-	w, err := decode(kv, migrationLevel, func(w *tokenWire) uint16 { return w.Level })
+	w, err := decode(kv, safeDefaultsLevel, func(w *tokenWire) uint16 { return w.Level })
 	if err == nil && tokenKey(w.ID) != kv.Key {
 		err = misplaced(kv, "token "+w.ID)
 	}

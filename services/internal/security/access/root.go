@@ -24,10 +24,31 @@ func (a *Authority) planRoot(s *state, secret string) *catalog.TokenChange {
 		return deletion(orphans)
 	}
 	everything := Target{Extent: Everything}
-	return &catalog.TokenChange{Put: []catalog.TokenRow{{
+	row := catalog.TokenRow{
 		ID: rootID, Hash: digestOf(secret).String(), Scopes: scopes{{allVerbs(everything), everything}}.strings(), Created: meta.MicrosOf(a.opts.Now()),
 		SCRAM: a.scramKeys(rootID, secret),
-	}}}
+	}
+	if a.catalog.Enabled(catalog.FeatureSafeDefaults) {
+		row.Replaced = slices.DeleteFunc(s.rootHashes(), func(hash string) bool { return hash == row.Hash })
+	}
+	return &catalog.TokenChange{Put: []catalog.TokenRow{row}}
+}
+
+// rootHashes returns the hashes of all known secrets of the root token, the present one and earlier ones.
+func (s *state) rootHashes() []string {
+	hashes := slices.Clone(s.supplied)
+	if root := s.tokens[rootID]; root != nil {
+		hashes = append(hashes, root.row.Hash)
+		hashes = append(hashes, root.row.Replaced...)
+	}
+	slices.Sort(hashes)
+	return slices.Compact(hashes)
+}
+
+// wasReplaced reports whether the root token had that secret earlier. Unlike state.supplied, a restore keeps this.
+func (s *state) wasReplaced(d digest) bool {
+	root := s.tokens[rootID]
+	return root != nil && slices.Contains(root.row.Replaced, d.String())
 }
 
 // hasRoot reports whether the cluster has a root token that works.
@@ -68,7 +89,7 @@ func (a *Authority) Bootstrap(ctx context.Context, dir, supplied string) error {
 func (a *Authority) installRoot(ctx context.Context, secret string) error {
 	d := digestOf(secret)
 	err := a.change(ctx, func(s *state) (*catalog.TokenChange, error) {
-		if slices.Contains(s.supplied, d.String()) {
+		if slices.Contains(s.supplied, d.String()) || s.wasReplaced(d) {
 			return nil, nil
 		}
 		if other := s.find(d); other != nil && other != s.tokens[rootID] {
