@@ -1,6 +1,7 @@
 package feedapi
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"time"
@@ -72,8 +73,10 @@ func (s Feeds) SetPatterns(ctx context.Context, by api.Caller, r SetPatternsRequ
 		return api.Stream{}, err
 	}
 	if row.Config.IsFeed() {
-		removes := slices.ContainsFunc(row.Config.Feed.List(), func(p string) bool { return !slices.Contains(r.Patterns, p) })
-		change.CopiedTo = s.copiedTo(ctx, &row, removes)
+		if err := s.awaitRemovedSources(ctx, &row, patterns); err != nil {
+			return api.Stream{}, err
+		}
+		change.CopiedTo = s.copiedTo(ctx, &row)
 	}
 	change.Since = s.startTime(ctx, n)
 	if row, err = s.catalog.SetFeedPatterns(ctx, row, change); err != nil {
@@ -84,22 +87,61 @@ func (s Feeds) SetPatterns(ctx context.Context, by api.Caller, r SetPatternsRequ
 	return s.core.Refresh(ctx, row)
 }
 
-// copiedTo returns a time before which the feed has all records, or 0 if that is not known. With wait, it first gives
-// the feed a while to copy those that were appended before the call.
-func (c *state) copiedTo(ctx context.Context, row *catalog.StreamRow, wait bool) meta.Micros {
+// awaitRemovedSources fails unless new patterns keep all sources, or the feed soon has all records from before the
+// call. It would otherwise neither copy nor count the last records of the sources that it loses.
+func (c *state) awaitRemovedSources(ctx context.Context, row *catalog.StreamRow, patterns string) error {
+	// A "*" of an old pattern can only be matched by a "*" of a new one, which then matches all the same names.
+	next := catalog.FeedConfig{Patterns: patterns}
+	if !slices.ContainsFunc(row.Config.Feed.List(), func(old string) bool { return !next.Matches(old) }) {
+		return nil
+	}
+	if c.catchesUp(ctx, row) {
+		return nil
+	}
+	if row.Config.Feed.Paused {
+		return meta.Invalidf("feed %s is paused, so removing a pattern could drop records that it has not copied: "+
+			"resume it first with `varve stream update %[1]s --feed-paused=false`, or delete it if they must not be copied", row.Name)
+	}
+	return meta.Errorf(meta.ErrUnavailable, "feed %s is behind, so removing a pattern could drop records that it has not copied: "+
+		"try again when `varve stream describe %[1]s` shows no lag", row.Name)
+}
+
+// catchesUp waits a while for a feed, and reports whether it has all records that were appended before the call.
+func (c *state) catchesUp(ctx context.Context, row *catalog.StreamRow) bool {
 	ctx, cancel := withFeedWait(ctx)
 	defer cancel()
-	for began := time.Now(); ; {
-		lag, unread := c.feeds.HibernatingLag(ctx, row)
-		awake, unanswered := c.askForLag(ctx, row.Shard(0), false)
-		lag.Add(awake)
-		caughtUp := lag.Sources == 0 || lag.Age < time.Since(began)
-		if wait && !caughtUp && c.core.Pause(ctx, lagPoll) == nil {
-			continue
+	began := time.Now()
+	for {
+		waited := time.Since(began)
+		lag, known := c.wholeLag(ctx, row)
+		// Records behind an open transaction have no age, and show only as an error.
+		onlyNewer := lag.Error == "" && lag.Age < waited
+		if known && (lag.Sources == 0 || onlyNewer) {
+			return true
 		}
-		if unread != nil || unanswered != nil || lag.Incomplete {
-			return 0
+		if c.core.Pause(ctx, lagPoll) != nil {
+			return false
 		}
-		return c.earliestNow() - meta.Micros(lag.Age.Microseconds())
 	}
+}
+
+// copiedTo returns a time before which the feed has all records, or 0 if that is not known.
+func (c *state) copiedTo(ctx context.Context, row *catalog.StreamRow) meta.Micros {
+	ctx, cancel := withFeedWait(ctx)
+	defer cancel()
+	lag, known := c.wholeLag(ctx, row)
+	if !known {
+		return 0
+	}
+	return c.earliestNow() - meta.Micros(lag.Age.Microseconds())
+}
+
+// wholeLag returns the lag of a feed, and whether it includes every source.
+func (c *state) wholeLag(ctx context.Context, row *catalog.StreamRow) (_ FeedLag, known bool) {
+	lag, unread := c.feeds.HibernatingLag(ctx, row)
+	awake, unanswered := c.askForLag(ctx, row.Shard(0), false)
+	lag.Add(awake)
+	down, unlisted := c.lagOfDownBrokers(ctx, row)
+	lag.Add(down)
+	return lag, cmp.Or(unread, unanswered, unlisted) == nil && !lag.Incomplete
 }
