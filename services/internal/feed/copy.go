@@ -128,7 +128,7 @@ func (c *copies) add(at meta.Offset, r *batch.Record, tooLarge bool) bool {
 	case c.omitValues:
 		omitted = "setting"
 	case tooLarge || len(r.Value) > c.maxValue || size+content > maxCopy:
-		omitted = "size"
+		omitted = queue.OmittedForSize
 	default:
 		size += content
 	}

@@ -230,8 +230,8 @@ func (l *lane) leaseFromPages(b *gathering) (pageRequest, error) {
 			return pageRequest{permits: min(limit, m.candidates(st.Tail))}, nil
 		}
 		r := m.lease(now)
-		if letter.HeadersDropped {
-			m.settle(now, r, &Settlement{Action: Reject, Reason: "the record has too many headers to be delivered; its dead letter has none"})
+		if reason := l.rejectReason(&letter.Record); reason != "" {
+			m.settle(now, r, &Settlement{Action: Reject, Reason: reason})
 			continue
 		}
 		r.Incarnation, r.Shard, r.Redriven = l.queue.Incarnation, l.id.Shard, l.id.Stream.Internal()

@@ -18,6 +18,9 @@ const (
 	RecoveredHeader = SourcePrefix + "recovered" // An undelete has brought the original back.
 )
 
+// OmittedForSize is the value of [OmittedHeader] if the original was too large for the feed.
+const OmittedForSize = "size"
+
 // Feed is what a lane knows of its stream if that is a feed. Its method does not block.
 type Feed interface {
 	// Purged reports whether the source of a copy was purged.
@@ -61,7 +64,7 @@ func (l *lane) skipReason(r *Record) string {
 		return ""
 	case l.feed != nil && hasHeader(r, RecoveredHeader) && !filter.requires(RecoveredHeader):
 		return skipRecovered
-	case r.HeadersDropped: // It cannot be judged, and becomes a dead letter.
+	case l.rejectReason(r) != "": // It cannot be judged, and becomes a dead letter.
 		return ""
 	case len(filter) > 0 && l.feed != nil && hasHeader(r, OmittedHeader):
 		filter = filter.onSource()
@@ -70,6 +73,21 @@ func (l *lane) skipReason(r *Record) string {
 		return skipFiltered
 	}
 	return ""
+}
+
+// rejectReason returns why a record becomes a dead letter in place of being delivered, or "". l.mu is held.
+func (l *lane) rejectReason(r *Record) string {
+	if r.HeadersDropped {
+		return "the record has too many headers to be delivered; its dead letter has none"
+	}
+	if l.readsFeed() && slices.ContainsFunc(r.Headers, isOmittedForSize) {
+		return "the record was too large for the feed, so its copy has no value; read it from its source"
+	}
+	return ""
+}
+
+func isOmittedForSize(h batch.Header) bool {
+	return h.Key == OmittedHeader && string(h.Value) == OmittedForSize
 }
 
 func hasHeader(r *Record, name string) bool {
