@@ -47,6 +47,10 @@ func (s Streams) Delete(ctx context.Context, by api.Caller, r DeleteStreamReques
 	if !r.Purge {
 		return s.deleteRecorded(ctx, n, want)
 	}
+	unknown, err := s.coverLostSource(ctx, n, want)
+	if err != nil {
+		return Deleted{}, err
+	}
 	out, err := s.purge(ctx, n, want, func() (meta.Incarnation, error) { return s.foldedTombstone(ctx, n) })
 	if err != nil {
 		return Deleted{}, err
@@ -57,6 +61,9 @@ func (s Streams) Delete(ctx context.Context, by api.Caller, r DeleteStreamReques
 	}
 	if !out.Safe {
 		return Deleted{}, api.Unrecorded("stream " + n.String() + " is purged")
+	}
+	if unknown { // The name may be mistyped, so the caller must not take this for the purge of a stream.
+		return Deleted{}, meta.Errorf(meta.ErrNotFound, "stream %s does not exist: check the name; if a restore has lost it, its copies in feeds are now purged", n)
 	}
 	if out.Copies, err = s.undeletedCopies(ctx, n); err != nil {
 		return out.Deleted, api.OutcomeUnknown(err)
