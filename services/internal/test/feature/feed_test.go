@@ -21,6 +21,7 @@ func TestFeedCopiesNameTheirOrigin(t *testing.T) {
 	withFeed(t, func(t *testing.T, w *feedWorld) {
 		w.Must(w.createFeed("n/chat/bare", &varvev1.Feed{Patterns: []string{"c*/*"}, OmitValues: true}))
 		w.Append(w.Create("n/other", 1)[0], "no source")
+		w.limitValues(1 << 20)
 		id := w.CreateWith(&varvev1.CreateStreamRequest{Stream: "n/chat/a", Shards: 2, Settings: &varvev1.StreamSettings{MaxRecordBytes: new(uint64(4 << 20))}})[1]
 		headers := []batch.Header{{Key: "own", Value: []byte("1")}, {Key: "Varve-Source-Offset", Value: []byte("99")}}
 		at := w.AppendBatch(id, nodetest.Encode(t, batch.Zstd, batch.Record{Key: []byte("k"), Value: []byte("v"), Headers: headers}, batch.Record{Value: make([]byte, 2<<20)}))

@@ -60,11 +60,13 @@ func TestFilterOnCopiesWithoutHeaders(t *testing.T) {
 		if _, err := w.Any().SDK().Queue("n/bare", "workers").Configure(w.Context(), users); !errors.Is(err, sdk.ErrInvalid) {
 			t.Errorf("a filter on a feed without values returns %v, want %v", err, sdk.ErrInvalid)
 		}
+		w.limitValues(1 << 20)
 		q := w.queue(feedStream)
 		w.Must(errorOf(q.Configure(w.Context(), users)))
 		w.CreateWith(&varvev1.CreateStreamRequest{Stream: "n/chat/a", Settings: &varvev1.StreamSettings{MaxRecordBytes: new(uint64(4 << 20))}})
 		records := []sdk.Record{roleRecord("agent", "reply", 0), roleRecord("user", strings.Repeat("x", 2<<20), 0), roleRecord("user", "small", 0)}
 		w.Must(errorOf(w.Any().SDK().Append(w.Context(), "n/chat/a", records)))
-		w.drain(q, "", "small") // The copy of the large record has lost its headers.
+		w.drain(q, "small")
+		w.wantLetters("") // The copy of the large record has lost its headers, so the filter cannot judge it.
 	})
 }
