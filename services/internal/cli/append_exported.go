@@ -15,9 +15,9 @@ import (
 // another, so only one has a producer at a time.
 type exportRouter struct {
 	*appender
-	client   *sdk.Client
-	abort    context.CancelCauseFunc
-	internal map[meta.StreamName]bool // the streams that were skipped
+	client  *sdk.Client
+	abort   context.CancelCauseFunc
+	skipped map[meta.StreamName]bool // the streams of which the user has been warned
 
 	name     meta.StreamName // of the latest line
 	current  *sdk.Stream     // nil if that stream does not exist
@@ -29,7 +29,7 @@ type exportRouter struct {
 func (a *appender) appendExported(ctx context.Context, c *sdk.Client) error {
 	work, abort := withGrace(ctx, acknowledgeGrace)
 	defer abort(nil)
-	x := exportRouter{appender: a, client: c, internal: map[meta.StreamName]bool{}, abort: abort}
+	x := exportRouter{appender: a, client: c, skipped: map[meta.StreamName]bool{}, abort: abort}
 	err := a.input.feed(ctx, work, new(valueLimit), func(r *sdk.Record) error { return x.send(work, r) })
 	return cmp.Or(err, x.flush(work))
 }
@@ -41,16 +41,16 @@ func (x *exportRouter) send(ctx context.Context, r *sdk.Record) error {
 	case err != nil:
 		return in.invalid(err)
 	case name.Internal():
-		if !x.internal[name] {
-			in.meter.warnf("skipped the lines of the internal stream %s, to which only the cluster can append", name)
-		}
-		x.internal[name] = true
-		in.taken--
+		x.skip(name, "skipped the lines of the internal stream %s, to which only the cluster can append")
 		return nil
 	case name != x.name:
 		if err := x.open(ctx, name); err != nil {
 			return err
 		}
+	}
+	if x.current.GetFeed() != nil {
+		x.skip(name, "skipped the lines of the feed %s, which copies the records that are appended to its sources")
+		return nil
 	}
 	if err := x.check(ctx, r); err != nil {
 		return in.invalid(err)
@@ -65,6 +65,15 @@ func (x *exportRouter) send(ctx context.Context, r *sdk.Record) error {
 		return in.invalid(errors.New(e.Detail.GetMessage()))
 	}
 	return err
+}
+
+// skip leaves out a line, with one warning for each stream.
+func (x *exportRouter) skip(name meta.StreamName, warning string) {
+	if !x.skipped[name] {
+		x.input.meter.warnf(warning, name)
+	}
+	x.skipped[name] = true
+	x.input.taken--
 }
 
 // check returns the reason why the current stream must not get a record.

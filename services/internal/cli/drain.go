@@ -85,8 +85,8 @@ func (r *remote) awaitDrained(cmd *cobra.Command, c *sdk.Client, id string) (*sd
 			return b, fmt.Errorf("there is no other broker to take the shards of %s: start one; %s keeps serving until then", id, id)
 		case b.GetLeads() == 0 && b.GetStuck() == b.GetHolds():
 			return b, fmt.Errorf("broker %s leads no shards, but %s cannot move, because every other running broker has a replica of the same shard: "+
-				"start another broker and run the command again, or restart the brokers with a lower --replicas; "+
-				"you can stop %s temporarily while \"varve cluster status --check\" passes", id, replicas, id)
+				"start another broker, or one that is down, and run the command again, or restart the brokers with a lower --replicas; "+
+				"%s keeps draining unless you add --undo, and you can stop it temporarily while \"varve cluster status --check\" passes", id, replicas, id)
 		}
 		job.Sleep(cmd.Context(), time.Second)
 		if err := context.Cause(cmd.Context()); err != nil {
