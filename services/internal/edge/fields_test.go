@@ -35,6 +35,7 @@ func unset(m protoreflect.Message, prefix string) (names []string) {
 		case slices.Contains(compactionSettings, f.Name()), slices.Contains(lifetimeFields, f.Name()):
 		case f.Name() == "ordered" && m.Descriptor().Name() == "ReadResponse", f.Name() == "finished_offset": // These need a group and added shards.
 		case f.Name() == "undeleted_copies": // Only the purge of a stream that was undeleted under another name has it.
+		case f.Name() == "holds": // Only a queue or a feed that is behind the retention has it.
 		case f.Name() == "grown": // Only a stream that has gained shards has it.
 		case f.Name() == "unsaved": // It is set only while the bucket is unreachable.
 		case f.Name() == "feed", f.Name() == "feeds", f.Name() == "cause", f.Name() == "setting": // Only feeds, their sources and a few errors have these.
