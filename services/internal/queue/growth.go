@@ -2,9 +2,11 @@ package queue
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/entry"
 )
 
 // This file keeps the order of keys in a stream that has gained shards. A key may then have its older records in
@@ -14,6 +16,9 @@ import (
 
 // growthPause is the time between two looks at the other shards.
 const growthPause = 250 * time.Millisecond
+
+// growthLookBack is how many offsets below the cursor are searched for a record that has met a precondition.
+const growthLookBack = 64
 
 // Growth is one addition of shards to a stream.
 type Growth struct {
@@ -79,6 +84,9 @@ func (l *lane) unmetPrecondition(growths []Growth, r *Record) precondition {
 // checkPrecondition looks at the other shards. If one of them is behind or does not answer, the cursor pauses.
 func (l *lane) checkPrecondition(ctx context.Context, p precondition) error {
 	finished, err := l.finishedBefore(ctx, p)
+	if finished == 0 && l.hasPassed(ctx, p) {
+		finished, err = p.before, nil
+	}
 	l.mu.Lock()
 	defer l.unlock()
 	if err == nil && finished >= p.before {
@@ -89,7 +97,50 @@ func (l *lane) checkPrecondition(ctx context.Context, p precondition) error {
 	return err
 }
 
-// finishedBefore returns an append time before which the other shards of a precondition have no unfinished record.
+// hasPassed reports whether the lane's own cursor shows that a precondition was met earlier, perhaps under another
+// leader. A shard that is offline or has an open transaction then does not stop the others because of a growth long ago.
+func (l *lane) hasPassed(ctx context.Context, p precondition) bool {
+	growths, err := l.growths(ctx)
+	if err != nil {
+		return false
+	}
+	from, end, cancelled := l.lastPassed()
+	for from < end {
+		page, err := l.service.read(ctx, l.queue, l.id, from, pageBytes)
+		if err != nil {
+			return false
+		}
+		for _, r := range page.letters {
+			isThis := func(d entry.Due) bool { return d.Offset == r.ID }
+			if r.ID >= end || len(r.Key) == 0 || slices.ContainsFunc(cancelled, isThis) { // It has not waited.
+				continue
+			}
+			if met := preconditionOf(growths, l.id.Shard, r.AppendTime); met.shards == p.shards && met.before >= p.before {
+				return true
+			}
+		}
+		from = page.next
+	}
+	return false
+}
+
+// lastPassed returns the last offsets below the cursor, and the cancellations. The range is empty if those may be incomplete.
+func (l *lane) lastPassed() (from, end meta.Offset, cancelled []entry.Due) {
+	l.mu.Lock()
+	defer l.unlock()
+	st, _, err := l.refresh()
+	if err != nil {
+		return 0, 0, nil
+	}
+	if st.Position.Queue.MayHaveForgottenCancellations() {
+		return 0, 0, nil
+	}
+	end = l.machine.cursor
+	return max(st.Start, end-min(end, growthLookBack)), end, l.machine.cancellations(&st)
+}
+
+// finishedBefore returns an append time before which the other shards of a precondition have no unfinished record,
+// or 0 if it cannot tell.
 // Records that wait for their due time do not count, because they have not joined their keys.
 func (l *lane) finishedBefore(ctx context.Context, p precondition) (meta.Micros, error) {
 	ctx, cancel := context.WithTimeout(ctx, shardTimeout/2)
