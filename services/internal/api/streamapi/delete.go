@@ -68,6 +68,9 @@ func (s Streams) Delete(ctx context.Context, by api.Caller, r DeleteStreamReques
 	if out.Copies, err = s.undeletedCopies(ctx, n); err != nil {
 		return out.Deleted, api.OutcomeUnknown(err)
 	}
+	if err := s.keepVisible(ctx, by, &out.Feeds, &out.Copies); err != nil {
+		return Deleted{}, api.OutcomeUnknown(err)
+	}
 	return out.Deleted, nil
 }
 

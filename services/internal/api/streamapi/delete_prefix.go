@@ -81,6 +81,10 @@ func (s Streams) DeleteByPrefix(ctx context.Context, by api.Caller, r DeleteStre
 		if r.Purge {
 			_, out.Remains, err = s.remainsOf(ctx, prefix.Namespace, sourcesAmong(out.Streams))
 		}
+		if err != nil {
+			return DeletedStreams{}, err
+		}
+		err = s.keepVisible(ctx, by, &out.Feeds, &out.Copies)
 		return out, err
 	}
 	access.Changes(ctx, prefix.String()+"*")
@@ -101,6 +105,9 @@ func (s Streams) DeleteByPrefix(ctx context.Context, by api.Caller, r DeleteStre
 	}
 	if !safe {
 		return DeletedStreams{}, api.Unrecorded("streams with the prefix " + r.Prefix + " are deleted")
+	}
+	if err := s.keepVisible(ctx, by, &out.Feeds, &out.Copies); err != nil {
+		return DeletedStreams{}, api.OutcomeUnknown(err)
 	}
 	return out, nil
 }
