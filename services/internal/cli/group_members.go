@@ -33,6 +33,8 @@ type groupSummary struct {
 	Members int      `json:"members"`
 	Streams []string `json:"streams"`
 	Behind  uint64   `json:"behind"`
+	// Trimmed is the number of records that were trimmed before the group read them. They are missing from Behind.
+	Trimmed uint64 `json:"trimmed,omitempty"`
 	// Unknown is the number of shards that could not be read, and are missing from Behind.
 	Unknown int `json:"unknown_shards,omitempty"`
 }
@@ -43,15 +45,28 @@ func summarizeGroup(g *varvev1.ConsumerGroup) groupSummary {
 		if s.Behind += shard.GetLag(); shard.GetError() != "" {
 			s.Unknown++
 		}
+		s.Trimmed += trimmedUnread(shard)
 	}
 	return s
 }
 
-func (s groupSummary) lag() string {
-	if s.Unknown > 0 {
-		return fmt.Sprintf("at least %d (%s unknown)", s.Behind, unit.Count(s.Unknown, "shard"))
+// trimmedUnread returns how many records of a shard were trimmed before a group read them.
+func trimmedUnread(p *varvev1.ShardProgress) uint64 {
+	if p.Offset == nil || p.GetQueue() {
+		return 0
 	}
-	return fmt.Sprint(s.Behind)
+	return p.GetStartOffset() - min(p.GetOffset(), p.GetStartOffset())
+}
+
+func (s groupSummary) lag() string {
+	text := fmt.Sprint(s.Behind)
+	if s.Unknown > 0 {
+		text = fmt.Sprintf("at least %d (%s unknown)", s.Behind, unit.Count(s.Unknown, "shard"))
+	}
+	if s.Trimmed > 0 {
+		text += fmt.Sprintf(" (%d trimmed before the group read them)", s.Trimmed)
+	}
+	return text
 }
 
 // listAllGroups prints the groups of a namespace, or of all.
