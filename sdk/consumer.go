@@ -34,7 +34,8 @@ type GroupOptions struct {
 	// SkipTrimmed lets the member continue after records that a trim or the retention deleted before the group read
 	// them. OnError is told of those. Otherwise [Group.Records] yields an [ErrOffsetOutOfRange], and the shard waits.
 	SkipTrimmed bool
-	// ManualCommit turns automatic commits off. Call [Group.Commit] instead.
+	// ManualCommit turns automatic commits off. Call [Group.Commit] instead. Once you have committed all records of a
+	// shard, the member still moves the position past the aborted or purged records that follow them.
 	ManualCommit bool
 	// CommitInterval is the time between two automatic commits. The default is 1 s.
 	CommitInterval time.Duration

@@ -30,9 +30,7 @@ func (m *member) run(ctx context.Context, yield func(GroupRecord, error) bool) e
 	generation := m.assignment.GetGeneration()
 	m.tasks.Go(func() { m.keepAlive(generation) })
 	m.tasks.Go(m.keepReporting)
-	if !m.group.options.ManualCommit {
-		m.tasks.Go(m.keepCommitting)
-	}
+	m.tasks.Go(m.keepCommitting)
 	defer m.close()
 	defer context.AfterFunc(ctx, m.notify)()
 	m.notify()
@@ -106,6 +104,9 @@ func (m *member) deliver(ctx context.Context, b shardBatch, yield func(GroupReco
 	})
 	if stopped(err) != nil {
 		s.fail(err)
+	}
+	if err == nil && s.state == delivering {
+		s.passGap(b.end, b.lineage)
 	}
 	return ended
 }
@@ -197,6 +198,7 @@ func (m *member) plan(a *varvev1.GroupMember) (c changes) {
 		case errors.Is(s.failure, ErrStreamDeleted):
 			c.lost, c.failed = s.giveUp(c.lost), append(c.failed, s)
 			s.processed.Store(0) // There is nothing to commit to.
+			s.gap.Store(nil)
 		case s.failure != nil && !errors.Is(s.failure, ErrTransactionAborted):
 			c.revoked, c.failed = s.giveUp(c.revoked), append(c.failed, s)
 		case isRevoked, s.failure != nil: // The next grant starts at the stored position.

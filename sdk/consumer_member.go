@@ -165,11 +165,16 @@ func (m *member) keepCommitting() {
 	}
 }
 
-// commitProcessed commits the shards that have processed records since their last commit.
+// commitProcessed commits the shards that have processed records since their last commit. With manual commits, it
+// only commits gaps.
 func (m *member) commitProcessed(shards []*ownedShard) error {
 	var commits []shardCommit
 	for _, s := range shards {
-		if offset := s.processed.Load(); offset > s.committed.Load() && !m.group.options.ManualCommit {
+		if m.group.options.ManualCommit {
+			if g := s.committableGap(); g != nil {
+				commits = append(commits, shardCommit{s, g.end, g.lineage})
+			}
+		} else if offset := s.processed.Load(); offset > s.committed.Load() {
 			commits = append(commits, shardCommit{s, offset, s.lineage.Load()})
 		}
 	}

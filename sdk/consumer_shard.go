@@ -49,18 +49,21 @@ type ownedShard struct {
 	open    bool
 	failure error // Why reading has stopped.
 
-	processed atomic.Uint64 // The offset after the last record that the caller has finished.
+	processed atomic.Uint64 // The offset after the last record that the caller has finished, or after the gap that follows it.
 	lineage   atomic.Uint64 // Of that record, or of a later one.
 	committed atomic.Uint64
 	rewound   atomic.Bool  // A transaction has failed, so a later commit would skip its records.
 	ordered   atomic.Bool  // The server may hold back records of its stream; see consumer_order.go.
 	busy      atomic.Int32 // The transactions that have asked for the shard since one last succeeded.
+
+	gap atomic.Pointer[gap] // The latest one, or nil.
 }
 
-// shardBatch is the records of one stored batch.
+// shardBatch is the records of one stored batch, or no records if it only stands for a gap.
 type shardBatch struct {
 	shard   *ownedShard
 	lineage uint64
+	end     uint64                               // The offset at which the read continues.
 	records func(each func(*Record) error) error // Stops at the first error, and returns it.
 }
 
@@ -191,32 +194,45 @@ func (s *ownedShard) follow(ctx context.Context, from Position) error {
 		e.Detail.Message += fmt.Sprintf("; it continues at offset %d", start)
 		g.options.OnError(e)
 		from.Offset = start
+		if err := s.pass(ctx, shardBatch{s, from.Lineage, start, noRecords}); err != nil { // No record may follow.
+			return err
+		}
 	}
 }
+
+// pass gives a batch to the member. It returns errStop if ctx ends first.
+func (s *ownedShard) pass(ctx context.Context, b shardBatch) error {
+	select {
+	case <-s.announced:
+	case <-ctx.Done():
+		return errStop
+	}
+	return sendOrStop(ctx, s.member.batches, b)
+}
+
+func noRecords(func(*Record) error) error { return nil }
 
 // connect makes a reader pass its batches to the member. A compressed batch is decoded here, in
 // parallel with other shards. Any other is decoded as it is delivered, which saves a copy.
 func (s *ownedShard) connect(ctx context.Context, r *reader) {
-	pass := func(records func(each func(*Record) error) error) error {
-		select {
-		case <-s.announced:
-		case <-ctx.Done():
-			return errStop
-		}
-		select {
-		case s.member.batches <- shardBatch{s, r.lineage, records}:
-			return nil
-		case <-ctx.Done():
-			return errStop
-		}
+	var passed uint64 // The end of the last batch.
+	pass := func(end uint64, records func(each func(*Record) error) error) error {
+		passed = end
+		return s.pass(ctx, shardBatch{s, r.lineage, end, records})
 	}
 	r.whole = func(info batch.Info, at time.Time, data []byte) error {
 		decoder := &reader{client: r.client, o: r.o, shard: r.shard, incarnation: r.incarnation, lineage: r.lineage, next: r.next}
-		return pass(func(each func(*Record) error) error {
+		return pass(uint64(info.NextOffset()), func(each func(*Record) error) error {
 			decoder.each = each
 			_, err := decoder.records(&info, at, data)
 			return err
 		})
+	}
+	r.progressed = func() error {
+		if r.next <= passed {
+			return nil
+		}
+		return pass(r.next, noRecords)
 	}
 	var decoded []Record
 	r.each = func(record *Record) error {
@@ -226,7 +242,7 @@ func (s *ownedShard) connect(ctx context.Context, r *reader) {
 	r.after = func() error {
 		records := decoded
 		decoded = make([]Record, 0, len(records))
-		return pass(func(each func(*Record) error) (err error) {
+		return pass(r.next, func(each func(*Record) error) (err error) {
 			for i := 0; i < len(records) && err == nil; i++ {
 				err = each(&records[i])
 			}

@@ -40,6 +40,7 @@ type reading struct {
 	reuse       bool
 	finite      bool                 // end after the last record of a closed shard
 	member      *varvev1.GroupReader // nil unless the read is that of a group
+	progress    func(Position)
 	bad         error
 }
 
@@ -157,6 +158,11 @@ func Relayed() ReadOption { return func(r *reading) { r.relayed = true } }
 // Reuse lets the client reuse a record's memory as soon as the next record is requested, so
 // that a long read allocates little. Copy any record that you keep.
 func Reuse() ReadOption { return func(r *reading) { r.reuse = true } }
+
+// OnProgress calls f from time to time with the position at which the read continues, once every record before it
+// has been yielded. Unlike [Record.NextPosition], it also passes aborted and purged records at the end of the shard.
+// It needs one [InShard] or [FromPosition]. f runs in the goroutine that ranges over the records.
+func OnProgress(f func(next Position)) ReadOption { return func(r *reading) { r.progress = f } }
 
 func (r *reading) from(start func(*varvev1.ReadRequest)) {
 	if r.start != nil {

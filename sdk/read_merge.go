@@ -29,11 +29,20 @@ func (m *merge) run() error {
 	if err := m.checkOffsets(chosen); err != nil {
 		return err
 	}
+	if m.o.progress != nil && len(chosen) != 1 {
+		return invalidf("read "+m.o.stream, "OnProgress needs a read of one shard: choose it with InShard")
+	}
 	first := m.reader(0)
 	if len(chosen) > 0 {
 		first = m.reader(chosen[0])
 	}
 	first.each = m.one
+	if m.o.progress != nil {
+		first.progressed = func() error {
+			m.o.progress(Position{Shard: first.shard, Offset: first.next, Incarnation: first.incarnation, Lineage: first.lineage})
+			return nil
+		}
+	}
 	if len(chosen) == 1 {
 		return stopped(first.run(m.ctx))
 	}

@@ -34,12 +34,15 @@ type reader struct {
 	ordered func(bool)
 	each    func(*Record) error
 	after   func() error // each batch, if not nil
+	// progressed, if not nil, is called after a page if next has moved.
+	progressed func() error
 	// whole, if not nil, is given each uncompressed batch in place of its records.
 	whole func(info batch.Info, at time.Time, data []byte) error
 
 	resolved    bool // by a first page
 	next        uint64
-	resumed     bool // the next page is the first of a session that named next and lineage
+	reported    uint64 // next at the start, or at the last call of progressed
+	resumed     bool   // the next page is the first of a session that named next and lineage
 	incarnation uint64
 	lineage     uint64
 	count       uint64  // records so far
@@ -287,6 +290,12 @@ func (r *reader) page(p *varvev1.ReadResponse) (done bool, err error) {
 	}
 	// Batches that were asked for may have no record for us; commands take no offset.
 	r.next = max(r.next, p.GetNextOffset())
+	if r.progressed != nil && r.next > r.reported {
+		r.reported = r.next
+		if err := r.progressed(); err != nil {
+			return true, err
+		}
+	}
 	if until := r.o.untilOffset; until != nil && *until <= p.GetTail() && *until > p.GetTail()-p.GetUnstableAtTail() {
 		r.heldBack = true
 	}
@@ -304,6 +313,7 @@ func (r *reader) atEnd(offset uint64) bool {
 // bind ties the reader to a page's incarnation and lineage, and to an offset.
 func (r *reader) bind(p *varvev1.ReadResponse, next uint64) error {
 	r.incarnation, r.lineage, r.next, r.resolved = p.GetIncarnation(), p.GetLineage(), next, true
+	r.reported = next
 	r.o.clock.touch()
 	if r.opened != nil {
 		return r.opened(p)

@@ -10,7 +10,7 @@ import { type CallOptions, pollMs, randomId, type Transport } from "./transport.
 export interface GroupOptions {
   /** Where to begin in a shard in which the group has no position. The default is "earliest". */
   start?: "earliest" | "latest";
-  /** With false, only `commit` stores positions. */
+  /** With false, only `commit` moves the position past a record. */
   autoCommit?: boolean;
   /** Continue after records that were deleted before the group read them. Otherwise the loop throws "offset_out_of_range". */
   skipTrimmed?: boolean;
@@ -26,14 +26,27 @@ export interface GroupRecord extends StoredRecord {
 
 interface Owned {
   grant: ShardGrant;
-  /** After the last record whose loop body has finished. */
+  /** After the last record whose loop body has finished, and after any gap that follows it. */
   done: Place;
+  /** The offset after that record. */
+  recordEnd?: bigint;
   committed?: bigint;
 }
 
 const lost = ["unknown_member", "not_assigned"] as const;
 const keyOf = ({ stream, shard }: { stream: string; shard: number }) => `${shard} ${stream}`;
 const among = (grants: ShardGrant[], { grant }: Owned) => grants.some((g) => keyOf(g) === keyOf(grant) && g.generation === grant.generation);
+
+/** Reports whether only offsets without records lie between the committed position and `done`. */
+const isAfterGap = ({ done, recordEnd = 0n, committed }: Owned) => committed !== undefined && recordEnd <= committed && committed < done.offset;
+
+/** Passes aborted and purged records, so that their trim is no loss. Every record that the reader has returned must be finished. */
+function passGaps(shards: Owned[], reader: Reader): void {
+  for (const owned of shards) {
+    const place = reader.places[owned.grant.shard];
+    if (place && place.offset > owned.done.offset) owned.done = { ...place };
+  }
+}
 
 /**
  * Iterates over the records of the shards that this member owns, at least once. It commits and leaves when the loop ends.
@@ -145,15 +158,22 @@ class Member {
       const cursor = formatCursor(this.#incarnation(stream), places);
       const reader = { group: this.names.group, member: this.names.member };
       const member = { shards: owned.map((o) => o.grant.shard), clamp: this.options.skipTrimmed ?? false, reader };
-      return owned.length > 0 ? [new Reader(this.transport, stream, { ...options, cursor, follow: true }, member)] : [];
+      if (owned.length === 0) return [];
+      const source = new Reader(this.transport, stream, { ...options, cursor, follow: true }, member);
+      source.onDrained = () => passGaps(owned, source);
+      return [source];
     });
     for await (const [stored, reader] of merge(readers)) {
       if (signal.aborted || performance.now() >= this.#validUntil) return;
       const record = Object.assign(stored, { stream: reader.stream });
       const [owned, after] = [this.#owned.get(keyOf(record))!, { ...reader.places[record.shard]! }];
-      this.#finishCurrent = () => (owned.done = after);
+      this.#finishCurrent = () => {
+        owned.recordEnd = record.offset + 1n;
+        owned.done = after;
+      };
       yield record;
       this.#finishCurrent();
+      this.#finishCurrent = undefined;
     }
     await sleep(Infinity, signal);
   }
@@ -215,7 +235,7 @@ class Member {
   }
 
   #autoCommit(shards: Owned[], options: CallOptions): Promise<void> {
-    return this.#commit(this.options.autoCommit === false ? [] : shards, options);
+    return this.#commit(this.options.autoCommit === false ? shards.filter(isAfterGap) : shards, options);
   }
 
   async #commit(shards: Owned[], options: CallOptions): Promise<void> {
@@ -223,8 +243,12 @@ class Member {
     const results = await Promise.allSettled(this.names.streams.map(async (stream) => {
       const due = shards.filter((o) => o.grant.stream === stream && o.done.offset !== o.committed);
       const commits = due.map(({ grant: { shard, generation }, done }) => ({ shard, generation, ...done }));
+      const before = due.map((owned) => owned.committed);
       await this.#send(stream, commits, options);
-      due.forEach((owned, i) => (owned.committed = commits[i].offset));
+      due.forEach((owned, i) => {
+        const overtaken = owned.committed !== before[i] && owned.committed! > commits[i].offset;
+        if (!overtaken) owned.committed = commits[i].offset;
+      });
     }));
     for (const result of results) if (result.status === "rejected") throw result.reason;
   }

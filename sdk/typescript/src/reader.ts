@@ -52,6 +52,8 @@ function startOf({ cursor, last, start = "earliest" }: ReadOptions): FetchReques
 export class Reader implements AsyncIterableIterator<StoredRecord> {
   /** By shard. */
   places: (Place | undefined)[] = [];
+  /** Only a group sets it. It is called when the next record is asked for and all that were fetched have been returned. */
+  onDrained?: () => void;
   readonly #fetcher: Fetcher;
   #start: FetchRequest["start"];
   #incarnation = 0n;
@@ -94,6 +96,7 @@ export class Reader implements AsyncIterableIterator<StoredRecord> {
       if (this.#left < 1) return { done: true, value: undefined };
       const page = this.#pages.at(-1);
       if (page) return { value: this.#take(page) };
+      this.onDrained?.();
       if (this.#ended) return { done: true, value: undefined };
       await this.#fillOnce();
     }

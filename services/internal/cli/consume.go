@@ -22,8 +22,8 @@ const skipTrimmedHelp = "continue after records that were deleted before the gro
 // committer commits a group's position in one shard, never ahead of the written output.
 type committer struct {
 	*recordReader
-	committed uint64        // the group's offset
-	takenTo   atomic.Uint64 // the offset up to which the output is known to be taken
+	committed    uint64        // the group's offset
+	takenRecords atomic.Uint64 // the number of records that are known to be taken
 }
 
 // consume prints records from the group's position, or from --from if the group has none.
@@ -63,13 +63,14 @@ func (r *recordReader) consume(ctx context.Context) error {
 				return fmt.Errorf("%s that group %s had not read: add --skip-trimmed to continue at offset %d", gone, f.group, from.Offset)
 			}
 			r.meter.warnf("%s that group %s had not read; it continues at offset %d", gone, f.group, from.Offset)
+			r.out.advance(from) // No record may follow.
 		}
 	}
 	options := append(r.options(), sdk.InShard(shard.Number), sdk.InIncarnation(shard.Incarnation), start)
 	if f.noCommit {
 		return r.out.copy(r.name, r.client.Read(ctx, r.name, options...))
 	}
-	return g.read(ctx, options)
+	return g.read(ctx, append(options, sdk.OnProgress(r.out.advance)))
 }
 
 // read prints records, and commits at intervals and at the end.
@@ -126,15 +127,15 @@ func (g *committer) read(ctx context.Context, options []sdk.ReadOption) error {
 
 // taken returns the position after the last record that was written, once the next program has taken it.
 func (g *committer) taken(ctx context.Context) (sdk.Position, error) {
-	next := g.out.state().last
-	if next.Offset == g.takenTo.Load() {
-		return next, nil
+	written := g.out.state()
+	if written.records == g.takenRecords.Load() {
+		return written.last, nil
 	}
 	if err := g.watched.awaitTaken(ctx); err != nil {
 		return sdk.Position{}, err
 	}
-	g.takenTo.Store(next.Offset)
-	return next, nil
+	g.takenRecords.Store(written.records)
+	return written.last, nil
 }
 
 // commit stores a position.

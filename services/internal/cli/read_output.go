@@ -31,7 +31,7 @@ var errLimitReached = errors.New("the limit is reached")
 // printed says which records have been printed.
 type printed struct {
 	transferred
-	last sdk.Position // after the last record
+	last sdk.Position // after the last record, and after any aborted or purged ones that follow it
 	next []uint64     // by shard, the offset after its last record; 0 if it had none
 }
 
@@ -122,6 +122,13 @@ func (o *recordOutput) print(stream, label string, r *sdk.Record) error {
 		return o.flushLocked()
 	}
 	return nil
+}
+
+// advance notes that every record before a position has been printed.
+func (o *recordOutput) advance(next sdk.Position) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	o.buffered.last = next
 }
 
 func (o *recordOutput) flush() error {

@@ -22,8 +22,16 @@ from varve.v1.whole_stream_pb2 import FetchRequest
 @dataclass
 class _Owned:
     grant: pb.ShardGrant
-    done: Place  # After the last record whose loop body has finished.
+    done: Place  # After the last record whose loop body has finished, and after any gap that follows it.
     committed: int | None
+    record_end: int = 0  # The offset after that record. It is set before `done`, perhaps by another thread.
+
+    def due(self, gaps_only: bool) -> Place | None:
+        """Returns the position to commit. With `gaps_only`, it passes no record that the caller has not committed."""
+        done = self.done
+        if not gaps_only:
+            return done if done.offset != self.committed else None
+        return done if self.committed is not None and self.record_end <= self.committed < done.offset else None
 
 
 class Group:
@@ -78,8 +86,7 @@ class Group:
         self.stop()
         try:
             with suppress(errors.OwnershipLost, errors.NotFound):
-                if self._auto_commit:
-                    await self._commit(self._transport, self._owned.values())
+                await self._commit(self._transport, self._owned.values(), gaps_only=not self._auto_commit)
         finally:
             await self._leave()
 
@@ -103,8 +110,16 @@ class Group:
     def _finish_current(self) -> None:
         if self._current and self._reader:
             stream, shard = self._current.stream, self._current.shard
+            self._owned[stream, shard].record_end = self._current.offset + 1
             self._owned[stream, shard].done = copy.copy(self._reader._places[shard])
         self._current = None
+
+    def _pass_gaps(self, reader: Reader) -> None:
+        """Passes aborted and purged records, so that their trim is no loss. Every returned record must be finished."""
+        for shard in reader._shards:
+            owned, place = self._owned[reader._request.stream, shard], reader._places.get(shard)
+            if place and place.offset > owned.done.offset:
+                owned.done = copy.copy(place)
 
     def _take(self) -> Record | None:
         self._finish_current()
@@ -153,6 +168,7 @@ class Group:
                 self._read(self._reader)
             await self._next_turn()
         else:
+            self._pass_gaps(self._reader)
             self._read(self._reader)
             await self._next_turn()
 
@@ -236,11 +252,11 @@ class Group:
             self._changed.set()
 
     async def _keep_committing(self) -> None:
-        while self._auto_commit:
+        while True:
             await asyncio.sleep(1)
             try:
                 with suppress(errors.OwnershipLost):
-                    await self._commit(self._transport, self._owned.values())
+                    await self._commit(self._transport, self._owned.values(), gaps_only=not self._auto_commit)
             except errors.Error as error:
                 log.warning("a commit of %s failed: %s", self._name, error)
 
@@ -264,25 +280,26 @@ class Group:
                 self._owned[stream, grant.shard] = _Owned(grant, place, committed)
         await self._commit(patient, [o for o in self._owned.values() if o.committed is None])
 
-    async def _commit(self, transport: Transport, shards: Iterable[_Owned]) -> None:
+    async def _commit(self, transport: Transport, shards: Iterable[_Owned], gaps_only: bool = False) -> None:
         """A stream that fails does not hold up the commits of the others."""
         streams: dict[str, list[_Owned]] = {}
         for owned in shards:
             streams.setdefault(owned.grant.stream, []).append(owned)
-        commits = (self._commit_stream(transport, *item) for item in streams.items())
+        commits = (self._commit_stream(transport, stream, owned, gaps_only) for stream, owned in streams.items())
         for failure in await asyncio.gather(*commits, return_exceptions=True):
             if failure:
                 raise failure
 
-    async def _commit_stream(self, transport: Transport, stream: str, shards: list[_Owned]) -> None:
-        due = [(o, o.done) for o in shards if o.done.offset != o.committed]
+    async def _commit_stream(self, transport: Transport, stream: str, shards: list[_Owned], gaps_only: bool) -> None:
+        due = [(o, at) for o in shards if (at := o.due(gaps_only))]
         commits = [
             pb.ShardCommit(shard=o.grant.shard, generation=o.grant.generation, offset=at.offset, lineage=at.lineage)
             for o, at in due
         ]
         await self._send(transport, stream, commits)
         for owned, at in due:
-            owned.committed = at.offset
+            if not gaps_only or at.offset > (owned.committed or 0):  # The caller may have committed more meanwhile.
+                owned.committed = at.offset
 
     async def _send(self, transport: Transport, stream: str, commits: list[pb.ShardCommit]) -> list[pb.ShardProgress]:
         if not commits:
