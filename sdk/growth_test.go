@@ -65,11 +65,13 @@ func TestAProducerLeavesAShardThatTheStreamHasLost(t *testing.T) {
 			}
 			time.Sleep(10 * time.Second) // The session ends.
 			shrink(f, s)
-			if _, err := p.Append(ctx, r); !errors.Is(err, ErrInvalid) || AppliedOf(err) != AppliedNo {
-				t.Fatalf("first append to the %s stream: error = %v, want ErrInvalid and no doubt", what, err)
+			if what == "restored" { // After a silence the producer counts the shards again, but expects no fewer in one incarnation.
+				if _, err := p.Append(ctx, r); !errors.Is(err, ErrInvalid) || AppliedOf(err) != AppliedNo {
+					t.Fatalf("first append to the %s stream: error = %v, want ErrInvalid and no doubt", what, err)
+				}
 			}
 			if at, err := p.Append(ctx, r); err != nil || at.Shard != 0 {
-				t.Errorf("second append to the %s stream = shard %d, error %v, want shard 0", what, at.Shard, err)
+				t.Errorf("append to the %s stream = shard %d, error %v, want shard 0", what, at.Shard, err)
 			}
 		})
 	}

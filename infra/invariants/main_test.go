@@ -16,7 +16,7 @@ func TestRowsAreComplete(t *testing.T) {
 	for _, r := range rows {
 		counts[r.id[0]]++
 	}
-	for letter, want := range map[byte]int{'N': 13, 'D': 13, 'E': 35, 'W': 13, 'T': 14, 'U': 3, 'C': 9} {
+	for letter, want := range map[byte]int{'N': 13, 'D': 14, 'E': 35, 'W': 13, 'T': 14, 'U': 3, 'C': 9} {
 		if counts[letter] != want {
 			t.Errorf("%c has %d rows, want %d", letter, counts[letter], want)
 		}

@@ -173,10 +173,8 @@ func TestRetentionGoesOnAfterARestore(t *testing.T) {
 			}
 			return m.StartOffset
 		}
-		if testing.Short() { // Otherwise the new cluster doubts its clock for a day.
-			if _, err := n.Broker.Clock().Confirm(t.Context()); err != nil {
-				t.Fatal(err)
-			}
+		if _, err := n.Broker.Clock().Confirm(t.Context()); err != nil { // A bucket in memory has no clock.
+			t.Fatal(err)
 		}
 		time.Sleep(age - time.Hour)
 		if got := start(); got != 0 {

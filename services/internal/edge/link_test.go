@@ -2,6 +2,7 @@ package edge_test
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net"
 	"net/http"
@@ -353,8 +354,8 @@ func TestDrainAnswersWhatALinkHasTaken(t *testing.T) {
 		l.stored(2, 0)
 		l.ended(2, varvev1.Reason_REASON_UNAVAILABLE)
 		l.cut()
-		if err := <-down; err != nil {
-			t.Error(err)
+		if err := <-down; !errors.Is(err, meta.ErrUnavailable) {
+			t.Errorf("stop = %v, want it to report the shard that the stalled bucket kept it from archiving", err)
 		}
 	})
 }

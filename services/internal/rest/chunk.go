@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/sdk/batch"
 	"github.com/varve-io/varve/services/internal/api"
 	"github.com/varve-io/varve/services/internal/api/recordapi"
 )
@@ -97,7 +98,11 @@ func (s *Server) readChunk(ctx context.Context, by api.Caller, src source, r rec
 		c.add(page)
 	}
 	if src.feed {
-		c.purged = s.api.Records.PurgeCheck(records)
+		copies := make([]*batch.Record, len(records))
+		for i := range records {
+			copies[i] = &records[i].Record
+		}
+		c.purged = s.api.PurgeCheck(copies)
 	}
 	c.nextText, c.data = c.next.String(), src.format.encode(src.id.Shard, records)
 	if body := c.data; src.sse {

@@ -47,7 +47,9 @@ func TestRestoreAndUndeleteKeepWritersClosingAndTheTTL(t *testing.T) {
 			if _, err := send(closed, entry.NotePayload{}, "b"); !errors.As(err, new(*meta.StreamClosed)) {
 				t.Errorf("%s: an append = %v, want the stream closed", when, err)
 			}
-			if row, err := n.Catalog.Stream(t.Context(), open.Stream); err != nil || row.Config != config {
+			row, err := n.Catalog.Stream(t.Context(), open.Stream)
+			row.Config.Ancestors = "" // An undelete adds them.
+			if err != nil || row.Config != config {
 				t.Errorf("%s: settings = %+v, %v, want %+v", when, row.Config, err, config)
 			}
 		}

@@ -160,7 +160,7 @@ func (h *queueHost) Feed(ctx context.Context, q queue.Ref) (queue.Feed, error) {
 	if !st.Config.IsFeed() {
 		return nil, nil
 	}
-	return h.purges, h.purges.Await(ctx)
+	return h.broker.Purges(), h.broker.Purges().Await(ctx)
 }
 
 // decode appends the records of a batch from an offset on while there is space. It returns the

@@ -57,7 +57,7 @@ func (c Service) PurgeCopies(ctx context.Context, purged []meta.Tombstone, feeds
 
 // announce tells all registered brokers of purges. Any other learns of them when it reaches the catalog again.
 func (c *state) announce(ctx context.Context, purged []meta.Tombstone) error {
-	c.purges.Add(purged...)
+	c.broker.Purges().Add(purged...)
 	ctx, cancel := context.WithTimeout(ctx, announceWait)
 	defer cancel()
 	brokers := c.broker.Registry().All()
@@ -95,7 +95,7 @@ func (s Queues) AnnouncePurges(ctx context.Context, by api.Caller, purged []meta
 	if err := s.core.RequireBroker(ctx, by); err != nil {
 		return err
 	}
-	s.purges.Add(purged...)
+	s.broker.Purges().Add(purged...)
 	return nil
 }
 

@@ -146,7 +146,7 @@ func (e *eraser) wakeFeeds(ctx context.Context, feeds []catalog.StreamRow, purge
 		return nil
 	}
 	for i := range feeds {
-		if e.purges.FirstAfter(&feeds[i], 0) == 0 {
+		if e.broker.Purges().FirstAfter(&feeds[i], 0) == 0 {
 			continue
 		}
 		shards, err := e.catalog.Shards(ctx, feeds[i])

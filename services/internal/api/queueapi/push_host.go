@@ -68,7 +68,7 @@ func (h *pushHost) Take(ctx context.Context, q queue.Ref, id meta.ShardID, limit
 	for i := range deliveries {
 		jobs[i].Delivery = deliveries[i]
 		if feed != nil {
-			jobs[i].Purged = h.purges.Check(&deliveries[i].Record.Record)
+			jobs[i].Purged = h.broker.Purges().Check(&deliveries[i].Record.Record)
 		}
 	}
 	return jobs, err

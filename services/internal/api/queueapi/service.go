@@ -13,7 +13,6 @@ import (
 	"github.com/varve-io/varve/services/internal/base/problem"
 	"github.com/varve-io/varve/services/internal/base/ttlcache"
 	"github.com/varve-io/varve/services/internal/broker"
-	"github.com/varve-io/varve/services/internal/feed"
 	"github.com/varve-io/varve/services/internal/limit/fill"
 	"github.com/varve-io/varve/services/internal/limit/memory"
 	"github.com/varve-io/varve/services/internal/limit/share"
@@ -48,7 +47,6 @@ type state struct {
 	pushes     *pushHost
 	backlogs   *backlogMetrics
 	tracker    workerTracker
-	purges     *feed.Purges
 	eraser     *eraser
 	listing    Listing
 	positioned *ttlcache.Cache[shardGroup, struct{}] // The groups for which ExtendQueue has nothing to do.
@@ -61,7 +59,6 @@ type Service struct{ *state }
 func New(core *api.Core, o Options) Service {
 	s := &state{core: core, broker: core.Broker, catalog: core.Catalog, opts: o}
 	s.positioned = ttlcache.New[shardGroup, struct{}](time.Minute, 10_000)
-	s.purges = core.Broker.Purges()
 	s.eraser = newEraser(s)
 	s.listing = newListing(core)
 	s.pushes = newPushHost(s)

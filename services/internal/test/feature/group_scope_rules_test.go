@@ -20,12 +20,16 @@ func withoutOneGroup() map[string]string {
 	const (
 		filtered = "TestListsShowOnlyTheGroupsOfAToken checks its result"
 		brokers  = "only brokers may call it"
+		ordering = "it only delays records, and describes the group with the caller's rights for that"
 		noNames  = "its result has no name of a group"
 	)
 	return map[string]string{
 		"Consumers.List":         filtered,
 		"Classic.List":           filtered,
 		"Transactions.Describe":  filtered,
+		"Records.Read":           ordering,
+		"Records.ReadSession":    ordering,
+		"Records.ReadStream":     ordering,
 		"Classic.Locate":         "a coordinator follows from the hash of a name, whether the group exists or not",
 		"Tokens.Revoke":          "it names only pushes that the revoked tokens, and so the caller, may manage",
 		"Cluster.Health":         "the verb monitor shows the names of all groups",

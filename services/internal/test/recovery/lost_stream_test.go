@@ -35,6 +35,7 @@ func TestARecoveryRepeatsALostGrowth(t *testing.T) {
 		added := c.Grow("app/s", 3)[1]
 		c.Archive(added, "a", "b")
 		c.AwaitHibernation(added)
+		c.AwaitHibernation(first) // The growth has woken it, to read its fence.
 		stopBrokers(c)
 		recoverFromOneMember(c, old)
 		var starts sync.WaitGroup // All brokers compare the catalog with the bucket at once.
@@ -46,7 +47,8 @@ func TestARecoveryRepeatsALostGrowth(t *testing.T) {
 			})
 		}
 		starts.Wait()
-		awaitOffline(c, 2)
+		awaitOffline(c, 3)
+		abandonStopped(c, c.Any(), first)
 		abandonStopped(c, c.Any(), added)
 		abandonStopped(c, c.Any(), c.Shard("app/s", 2))
 		c.Holds(first, "first")
@@ -104,7 +106,10 @@ func TestALaterIncarnationProvesALostDelete(t *testing.T) {
 		c.Archive(deleted, "secret")
 		old := copyVolumes(c)
 		end := c.Nodes[0].Faults.Inject(fault.Fault{Op: fault.Put, Key: "tombstones/", Times: -1, Before: bucket.ErrUnavailable})
-		c.Delete(deleted)
+		_, err := c.Any().Client.Catalog.DeleteStream(c.Context(), &v1.DeleteStreamRequest{Stream: "app/s"})
+		if nodetest.Detail(err).GetReason() != v1.Reason_REASON_UNAVAILABLE {
+			t.Fatalf("a delete that the bucket lacks: %v, want it unavailable", err)
+		}
 		successor := c.Create("app/s", 1)[0]
 		c.Archive(successor, "new")
 		c.Kill()

@@ -56,7 +56,7 @@ func interruptible() nodetest.Options {
 type update func(context.Context, *facade.Service, api.StreamSettings, *uint64) (api.StreamConfig, uint64, error)
 
 func updateStream(ctx context.Context, s *facade.Service, to api.StreamSettings, at *uint64) (api.StreamConfig, uint64, error) {
-	request := streamapi.UpdateStreamRequest{Stream: api.StreamRef{Name: "a/b"}, Settings: &to, Revision: at}
+	request := streamapi.UpdateStreamRequest{Stream: api.StreamRef{Name: "a/b"}, Settings: &to, Revision: at, Confirm: true}
 	st, err := s.Streams.Update(ctx, api.Caller{}, request)
 	return st.Config, uint64(st.Revision), err
 }
