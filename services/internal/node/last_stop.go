@@ -71,10 +71,44 @@ func (s *server) planDeparture(ctx context.Context) (d broker.Departure, present
 			known = append(known, row.ID)
 		}
 	}
+	if 2*len(d.Staying) > len(known) {
+		var losesPlaced bool
+		known, losesPlaced = s.addPlacements(ctx, d, known)
+		losesQuorum = losesQuorum || losesPlaced
+	}
 	// Once replicated shards are offline, no later stop can prove that everything is archived.
 	takesReplicated := losesQuorum && len(known)-len(d.Staying) > 1
 	d.All = takesReplicated || 2*len(d.Staying) <= len(known) || s.takesCatalogQuorum(ctx, known, d.Staying)
 	return d, present, d.All || losesQuorum
+}
+
+// addPlacements asks the catalog, because a broker knows the members of only those shards that it has led. It adds
+// their brokers to known, and reports whether one of this broker's shards lacks a quorum among those that stay.
+func (s *server) addPlacements(ctx context.Context, d broker.Departure, known []meta.BrokerID) (_ []meta.BrokerID, losesQuorum bool) {
+	ctx, cancel := context.WithTimeout(ctx, min(departureAskTimeout, s.cfg.ShutdownTimeout/8))
+	defer cancel()
+	placements, err := s.node.Broker.Census().Placements(ctx)
+	if err != nil {
+		return known, false // The shards that this broker has led must do.
+	}
+	for _, p := range placements {
+		if !slices.Contains(p.Row.Members, d.Broker) {
+			continue
+		}
+		staying := 0
+		for _, m := range p.Row.Members {
+			if slices.Contains(d.Staying, m.Broker) {
+				staying++
+			}
+			if !slices.Contains(known, m.Broker) {
+				known = append(known, m.Broker)
+			}
+		}
+		if 2*staying <= len(p.Row.Members) {
+			losesQuorum = true
+		}
+	}
+	return known, losesQuorum
 }
 
 // takesCatalogQuorum reports whether the catalog stops with this broker.
