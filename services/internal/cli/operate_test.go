@@ -131,7 +131,7 @@ func TestMembersOfTheCatalogComeAndGo(t *testing.T) {
 // refused from then on, and says why.
 func TestU1_AnOlderBrokerIsRefusedAfterAFinalize(t *testing.T) {
 	t.Parallel()
-	c := startCluster(t, 1, "--test-features", "merge=1,pack=6")
+	c := startCluster(t, 1, "--test-features", "merge=1,pack=7", "--replicas", "1")
 	c.added(c.AddBroker(t.Context())).up()
 	has(t, good(t, c.all, "", "feature", "list"), "not finalized: not supported by broker-2")
 	refuses(t, c.all, "merge is missing on broker-2", "feature", "finalize", "merge")
@@ -148,7 +148,7 @@ func TestU1_AnOlderBrokerIsRefusedAfterAFinalize(t *testing.T) {
 	good(t, c.servers[0].address, "a line\n", "append", "logs/app")
 
 	good(t, c.all, "", "feature", "finalize", "pack")
-	refused("the catalog is written by format level 6, this program knows levels up to 5")
+	refused("the catalog is written by format level 7, this program knows levels up to 6")
 }
 
 // Rows: D13. Two of three copies are lost, and with them a record that only they had: the
@@ -265,7 +265,7 @@ func TestD13_ARottenCopyIsSeen(t *testing.T) {
 	s := dev(t, "--data", data)
 	good(t, s.address, "a rotten record\n", "append", "logs/app")
 	good(t, s.address, "well\n", "append", "logs/other")
-	s.stop()
+	s.Kill() // A clean stop would archive the record.
 	files, err := filepath.Glob(filepath.Join(data, "wal", "*"))
 	if err != nil {
 		t.Fatal(err)
