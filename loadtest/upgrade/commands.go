@@ -177,8 +177,8 @@ func (t *transcript) record(ctx context.Context, c cli, line string, more ...str
 	}
 	t.commands[line+": the exit code"] = fmt.Sprint(r.code)
 	for path, kind := range fields {
-		// Bench warns, and doctor gives advice, only on a busy machine.
-		if !strings.HasPrefix(path, "[].warnings") && path != "[].findings[].advice" {
+		// Bench warns, and doctor gives advice, only on a busy machine. There, a worker may also have been forgotten.
+		if !strings.HasPrefix(path, "[].warnings") && path != "[].findings[].advice" && !strings.HasPrefix(path, "[].activity.worker") {
 			t.commands[line+": field "+path] = kind
 		}
 	}

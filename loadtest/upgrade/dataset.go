@@ -96,6 +96,9 @@ func (d *dataset) compareViews(ctx context.Context, c cli, s sample) error {
 	if d.restored {
 		ignored = append(ignored, "revision", "lineage", "version") // The version of a key includes the lineage.
 	}
+	if d.namespace == upgradedNamespace && c.binary == d.release.old { // The release has no default for these.
+		ignored = append(ignored, "outageGrace", "maxCompactionLag")
+	}
 	for _, line := range s.views {
 		r := c.view(ctx, d.expand(line)+" --json")
 		if err := r.failure(); err != nil {

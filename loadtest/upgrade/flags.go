@@ -22,7 +22,19 @@ func checkFlags(_ context.Context, b builds, _ string) error {
 	if _, ok := old["varve stream create --shards"]; !ok {
 		return fmt.Errorf("the release's help was not understood: it yields %d commands and flags", len(old))
 	}
+	for name, was := range old {
+		_, flag, _ := strings.Cut(name, " --")
+		if change, ok := changedDefaults[flag]; ok {
+			old[name] = strings.Replace(was, strconv.Quote(change.from), strconv.Quote(change.to), 1)
+		}
+	}
 	return old.keptBy(head)
+}
+
+// changedDefaults are the flags whose new default the changelog announces.
+var changedDefaults = map[string]struct{ from, to string }{
+	"allowed-origins": {"[localhost,self]", "[self]"},
+	"retry-delay":     {"250ms", "0s"}, // The broker applies the back-off.
 }
 
 func flagsOf(texts map[string]string, err error) (surface, error) {

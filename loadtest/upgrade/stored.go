@@ -200,6 +200,9 @@ func (f *fixture) verify(ctx context.Context, c cli, ignored ...string) error {
 	return errors.Join(errs...)
 }
 
+// upgradedNamespace holds the dataset that this tree writes before a rollback.
+const upgradedNamespace = "upgraded"
+
 // takeOverDatasets checks the release's datasets at this tree's first start. After an upgrade it
 // adds one, for the release to read.
 func (f *fixture) takeOverDatasets(ctx context.Context, b builds, c cli) error {
@@ -211,7 +214,7 @@ func (f *fixture) takeOverDatasets(ctx context.Context, b builds, c cli) error {
 	if err := together(f.datasets, func(d *dataset) error { return d.verify(ctx, c) }); err != nil || f.restored || b.noRollback {
 		return err
 	}
-	return f.addDataset(ctx, b, c, "upgraded")
+	return f.addDataset(ctx, b, c, upgradedNamespace)
 }
 
 // roundTrip runs this tree and then the release on the fixture. Both must show all of it, and
