@@ -28,6 +28,15 @@ const (
 var errNotTaken = errors.New("the next program has stopped reading, so the last records are not committed: " +
 	"use -n to take a number of records")
 
+// pipeState returns how many bytes wait in a pipe, as far as the system tells, and whether its reader has closed it.
+var pipeState = func(pipe *os.File) (unread int64, closed bool) {
+	if info, err := pipe.Stat(); err == nil {
+		unread = info.Size()
+	}
+	_, err := pipe.Write(nil)
+	return unread, err != nil
+}
+
 // watchedOutput is standard output. If that is a pipe, it can tell what the next program has taken.
 type watchedOutput struct {
 	io.Writer

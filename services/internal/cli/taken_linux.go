@@ -1,8 +1,25 @@
 package cli
 
-import "golang.org/x/sys/unix"
+import (
+	"os"
 
-func unreadBytes(pipe int) int64 {
-	n, _ := unix.IoctlGetUint32(pipe, unix.TIOCINQ) // It does not fail for a pipe.
-	return int64(n)
+	"golang.org/x/sys/unix"
+)
+
+// Linux reports no size for a pipe, and accepts an empty write to a closed one.
+func init() { pipeState = pollPipe }
+
+func pollPipe(pipe *os.File) (unread int64, closed bool) {
+	conn, err := pipe.SyscallConn()
+	if err != nil {
+		return 0, true
+	}
+	err = conn.Control(func(fd uintptr) {
+		n, _ := unix.IoctlGetUint32(int(fd), unix.TIOCINQ) // It does not fail for a pipe.
+		unread = int64(n)
+		polled := []unix.PollFd{{Fd: int32(fd), Events: unix.POLLOUT}}
+		_, _ = unix.Poll(polled, 0) // After an interruption, the next look tells.
+		closed = polled[0].Revents&(unix.POLLERR|unix.POLLHUP) != 0
+	})
+	return unread, closed || err != nil
 }
