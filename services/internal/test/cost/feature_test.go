@@ -113,6 +113,8 @@ func feedCopy(w *world) {
 	source := w.createStream()
 	_, err := w.client.CreateFeed(w.ctx, feed, []string{topic})
 	w.Must(err)
+	w.Append(source, value) // The first copy forms the feed's shard.
+	w.Settle()
 	w.Lead(w.Nodes[1], w.Shard(feed, 0))
 	w.Settle()
 	send := throughKafka(w, w.Leader(source), 1)

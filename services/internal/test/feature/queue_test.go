@@ -197,7 +197,7 @@ func TestDeadLetters(t *testing.T) {
 // Rows: Q4, Q5
 func TestLargestRecordAndManyLetters(t *testing.T) {
 	withQueue(t, 1, func(t *testing.T, w *queueWorld) {
-		w.configure(sdk.QueueSettings{MaxAttempts: 1})
+		w.configure(sdk.QueueSettings{MaxAttempts: 1, OutageGrace: -1})
 		n := nodetest.Sized(2501, 101)
 		large := make([]byte, 4<<20-80)
 		_, _ = rand.NewChaCha8([32]byte{}).Read(large)
