@@ -219,6 +219,10 @@ func (m *move) promote() {
 	}
 	ask(m.run, &kmsg.AlterConfigsRequest{Version: 1, Resources: []kmsg.AlterConfigsRequestResource{reset}},
 		func(a *kmsg.AlterConfigsResponse) int16 { return a.Resources[0].ErrorCode })
+	// AlterConfigs keeps the topic's unlimited retention if the namespace's is shorter.
+	inherited := settings{}.proto()
+	inherited.RetentionBytes = new(uint64)
+	call[v1.UpdateStreamResponse](m.run, &v1.UpdateStreamRequest{Stream: m.name, Settings: inherited})
 	m.add(s)
 	m.spread(s)
 }
