@@ -28,15 +28,6 @@ const (
 var errNotTaken = errors.New("the next program has stopped reading, so the last records are not committed: " +
 	"use -n to take a number of records")
 
-// pipeState returns how many bytes wait in a pipe, as far as the system tells, and whether its reader has closed it.
-var pipeState = func(pipe *os.File) (unread int64, closed bool) {
-	if info, err := pipe.Stat(); err == nil {
-		unread = info.Size()
-	}
-	_, err := pipe.Write(nil)
-	return unread, err != nil
-}
-
 // watchedOutput is standard output. If that is a pipe, it can tell what the next program has taken.
 type watchedOutput struct {
 	io.Writer
@@ -63,9 +54,26 @@ func (w *watchedOutput) Write(data []byte) (int, error) {
 	return n, err
 }
 
+// pipePoller is implemented on the systems that need calls of their own for [watchedOutput.pipeState].
+type pipePoller interface {
+	pollPipe() (unread int64, closed bool)
+}
+
+// pipeState returns how many bytes wait in the pipe, as far as the system tells, and whether its reader has closed it.
+func (w *watchedOutput) pipeState() (unread int64, closed bool) {
+	if poller, ok := any(w).(pipePoller); ok {
+		return poller.pollPipe()
+	}
+	if info, err := w.pipe.Stat(); err == nil {
+		unread = info.Size()
+	}
+	_, err := w.pipe.Write(nil)
+	return unread, err != nil
+}
+
 // closed reports whether the next program has closed the pipe.
 func (w *watchedOutput) closed() bool {
-	_, closed := pipeState(w.pipe)
+	_, closed := w.pipeState()
 	return closed
 }
 
@@ -78,7 +86,7 @@ func (w *watchedOutput) awaitTaken(ctx context.Context) error {
 	read, readAt := int64(-1), time.Now()
 	for ctx.Err() == nil {
 		written := w.written.Load() // This comes first, so that a concurrent write can only lower the difference.
-		unread, closed := pipeState(w.pipe)
+		unread, closed := w.pipeState()
 		if read < wanted && written-unread > read {
 			read = written - unread
 			readAt = time.Now()

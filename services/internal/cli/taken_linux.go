@@ -1,16 +1,10 @@
 package cli
 
-import (
-	"os"
+import "golang.org/x/sys/unix"
 
-	"golang.org/x/sys/unix"
-)
-
-// Linux reports no size for a pipe, and accepts an empty write to a closed one.
-func init() { pipeState = pollPipe }
-
-func pollPipe(pipe *os.File) (unread int64, closed bool) {
-	conn, err := pipe.SyscallConn()
+// pollPipe implements [pipePoller]. Linux reports no size for a pipe, and accepts an empty write to a closed one.
+func (w *watchedOutput) pollPipe() (unread int64, closed bool) {
+	conn, err := w.pipe.SyscallConn()
 	if err != nil {
 		return 0, true
 	}
