@@ -27,7 +27,7 @@ test("a status is valid JSON, and bad arguments are refused", async () => {
   for (const bad of [undefined, 0n, {}, JSON.stringify(position), { shard: 0, offset: "" }, { shard: 0, offset: -1 }, { shard: 0, offset: 2 ** 60 }]) {
     await assert.rejects(queue.cancel(bad), /what append returned/);
   }
-  for (const copy of [{ ...position }, structuredClone(position)]) {
+  for (const copy of [{ ...position }, globalThis.structuredClone(position)]) {
     await assert.rejects(queue.cancel(copy), /no incarnation/);
     await assert.rejects(queue.retryNow(copy), /no incarnation/);
   }

@@ -88,7 +88,10 @@ class QueueActivity:
 
 @dataclass(frozen=True)
 class QueueInfo:
-    """The numbers of a queue's jobs. The backlog includes the ready, blocked, leased and delayed ones. `==` compares the first four."""
+    """The numbers of a queue's jobs. The backlog includes the ready, blocked, leased and delayed ones.
+
+    `==` compares the first four.
+    """
 
     backlog: int
     leased: int
@@ -118,7 +121,8 @@ class QueueInfo:
 
 def queue_info(r: queue_pb2.DescribeQueueResponse) -> QueueInfo:
     parts, a = [*r.shards, r.redriven], r.activity
-    ready = sum(max(0, s.backlog - s.leased - s.delayed - s.dying - s.blocked) for s in parts)  # A server up to 0.3.0 does not send it.
+    # A server up to 0.3.0 does not send it.
+    ready = sum(max(0, s.backlog - s.leased - s.delayed - s.dying - s.blocked) for s in parts)
     oldest = min((time for s in parts if (time := to_datetime(s.oldest_ready_time))), default=None)
     activity = QueueActivity(a.workers, tuple(a.worker_names), a.delivered_rate, a.done_rate, a.failed_rate, a.partial)
     return QueueInfo(
