@@ -94,7 +94,7 @@ suite("feeds and push", async (scenario) => {
     }
 
     await createStream(queue.stream, { ttl: "86400s" });
-    await api("QueueService/ConfigureQueue", queue);
+    await api("QueueService/ConfigureQueue", { ...queue, settings: { expireJobs: true } });
     await ui.open("queues", queue);
     await ui.click("Set up push");
     await ui.submit("Save", { URL: `http://127.0.0.1:${receiver.address().port}/hook`, Headers: "X-Team: a\nsecret" });

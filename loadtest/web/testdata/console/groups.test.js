@@ -35,17 +35,17 @@ suite("groups", async (scenario) => {
   });
 
   await scenario("a group that never had members is listed too", async (ui) => {
-    await createStream("groups/audit", { records: ["a", "b", "c"] });
-    await api("GroupService/CommitPositions", { stream: "groups/audit", group: "script", commits: [{ offset: 1 }] });
+    await createStream("groups/ledger", { records: ["a", "b", "c"] });
+    await api("GroupService/CommitPositions", { stream: "groups/ledger", group: "script", commits: [{ offset: 1 }] });
     await ui.open("groups", { namespace: "groups" });
-    await ui.rows("Groups that have only positions", ["Group", "Stream", "Lag"], [["groups/script", "groups/audit", "2"]]);
+    await ui.rows("Groups that have only positions", ["Group", "Stream", "Lag"], [["groups/script", "groups/ledger", "2"]]);
   });
 
   await scenario("a panel says that it is paused while its text is selected", async (ui) => {
-    await ui.open("groups", { group: "groups/script", stream: "groups/audit" });
+    await ui.open("groups", { group: "groups/script", stream: "groups/ledger" });
     await ui.fact("Lag", "2");
     await ui.role("heading", "Positions").selectText();
-    await append("groups/audit", ["d"]);
+    await append("groups/ledger", ["d"]);
     await ui.page.locator("[data-paused]").waitFor();
     await ui.page.evaluate(() => getSelection().removeAllRanges());
     await ui.fact("Lag", "3");
