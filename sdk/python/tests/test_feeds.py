@@ -81,9 +81,9 @@ def test_a_copy_says_that_it_was_recovered() -> None:
             command = [os.environ.get("VARVE_BINARY") or "varve", *args, "--json", "--server", server.address]
             return subprocess.check_output(command, env={"PATH": os.environ["PATH"]}, text=True, timeout=120)
 
+        client.stream("feed").create_feed("recovered")
         client.stream("original").append(1)
         snapshot = json.loads(cli("snapshot", "create"))
-        client.stream("feed").create_feed("recovered")
         cli("stream", "undelete", "original", "--as", "recovered", "--snapshot", snapshot["id"])
         client.stream("recovered").append(2)
         assert [varve.source_of(copy).recovered for copy in client.stream("feed").read(follow=True, limit=2)] == [True, False]

@@ -69,9 +69,9 @@ test("a copy says that it was recovered", async () => {
   const { stream, source, pattern } = feedFixture();
   const cli = (...args) => promisify(execFile)(env.VARVE_BINARY || "varve", [...args, "--json", "--server", server.address], { env: { PATH: env.PATH } });
   const original = fixture().stream;
+  await stream.createFeed(pattern);
   await original.append(1);
   const snapshot = JSON.parse((await cli("snapshot", "create")).stdout);
-  await stream.createFeed(pattern);
   await cli("stream", "undelete", original.name, "--as", source.name, "--snapshot", snapshot.id);
   await source.append(2);
   assert.deepEqual((await all(stream.read({ follow: true, limit: 2 }))).map((copy) => sourceOf(copy).recovered), [true, undefined]);
