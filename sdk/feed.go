@@ -46,10 +46,12 @@ func (c *Client) CreateFeed(ctx context.Context, stream string, patterns []strin
 }
 
 // SetFeedPatterns replaces all patterns of a feed. A stream that begins to match is copied from now on, as by a new
-// feed. The copies of one that no longer matches stay.
+// feed. The copies of one that no longer matches stay. The error is [ErrUnconfirmed] if a pattern would be removed
+// from a feed that is behind.
 func (c *Client) SetFeedPatterns(ctx context.Context, stream string, patterns []string) (*Stream, error) {
 	op := "change the patterns of feed " + stream
-	r, err := call(ctx, c, op, always, &varvev1.SetFeedPatternsRequest{Stream: fullName(stream), Patterns: patterns},
+	request := &varvev1.SetFeedPatternsRequest{Stream: fullName(stream), Patterns: patterns, Confirm: isConfirmed(ctx)}
+	r, err := call(ctx, c, op, always, request,
 		func(e *endpoint, ctx context.Context, r *varvev1.SetFeedPatternsRequest) (*varvev1.SetFeedPatternsResponse, error) {
 			return e.patterns.SetFeedPatterns(ctx, r)
 		})

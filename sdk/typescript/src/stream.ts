@@ -216,10 +216,13 @@ export class Stream {
     }
   }
 
-  /** Replaces all patterns of the feed. A stream that begins to match is copied from now on. The copies of one that no longer matches stay. */
-  async setFeedPatterns(patterns: string | readonly string[], options?: CallOptions): Promise<StreamInfo> {
-    this.transport.checkOptions("setFeedPatterns", options, known.call);
-    const request = { patterns: patternList("setFeedPatterns", patterns), ...await this.#exact(options) };
+  /**
+   * Replaces all patterns of the feed. A stream that begins to match is copied from now on. The copies of one that no longer matches stay.
+   * Removing a pattern from a feed that is behind needs `confirm`.
+   */
+  async setFeedPatterns(patterns: string | readonly string[], options?: CallOptions & Confirmable): Promise<StreamInfo> {
+    this.transport.checkOptions("setFeedPatterns", options, known.update);
+    const request = { patterns: patternList("setFeedPatterns", patterns), confirm: options?.confirm, ...await this.#exact(options) };
     return withJson((await this.transport.call(FeedPatternService.method.setFeedPatterns, request, "idempotent", options)).stream!);
   }
 

@@ -34,7 +34,10 @@ type SetFeedPatternsRequest struct {
 	Patterns []string `protobuf:"bytes,3,rep,name=patterns,proto3" json:"patterns,omitempty"`
 	// If set, the call pauses or resumes the feed instead, and has no patterns. A paused feed copies nothing,
 	// and catches up when it is resumed.
-	Paused        *bool `protobuf:"varint,4,opt,name=paused,proto3,oneof" json:"paused,omitempty"`
+	Paused *bool `protobuf:"varint,4,opt,name=paused,proto3,oneof" json:"paused,omitempty"`
+	// Remove a pattern although the feed is behind, and so give up the records of its streams that are not copied yet.
+	// Otherwise that fails with REASON_CONFIRMATION_REQUIRED.
+	Confirm       bool `protobuf:"varint,5,opt,name=confirm,proto3" json:"confirm,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -93,6 +96,13 @@ func (x *SetFeedPatternsRequest) GetPatterns() []string {
 func (x *SetFeedPatternsRequest) GetPaused() bool {
 	if x != nil && x.Paused != nil {
 		return *x.Paused
+	}
+	return false
+}
+
+func (x *SetFeedPatternsRequest) GetConfirm() bool {
+	if x != nil {
+		return x.Confirm
 	}
 	return false
 }
@@ -558,12 +568,13 @@ var File_varve_v1_feed_proto protoreflect.FileDescriptor
 
 const file_varve_v1_feed_proto_rawDesc = "" +
 	"\n" +
-	"\x13varve/v1/feed.proto\x12\bvarve.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x16varve/v1/catalog.proto\"\xab\x01\n" +
+	"\x13varve/v1/feed.proto\x12\bvarve.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x16varve/v1/catalog.proto\"\xc5\x01\n" +
 	"\x16SetFeedPatternsRequest\x12\x16\n" +
 	"\x06stream\x18\x01 \x01(\tR\x06stream\x12%\n" +
 	"\vincarnation\x18\x02 \x01(\x04H\x00R\vincarnation\x88\x01\x01\x12\x1a\n" +
 	"\bpatterns\x18\x03 \x03(\tR\bpatterns\x12\x1b\n" +
-	"\x06paused\x18\x04 \x01(\bH\x01R\x06paused\x88\x01\x01B\x0e\n" +
+	"\x06paused\x18\x04 \x01(\bH\x01R\x06paused\x88\x01\x01\x12\x18\n" +
+	"\aconfirm\x18\x05 \x01(\bR\aconfirmB\x0e\n" +
 	"\f_incarnationB\t\n" +
 	"\a_paused\"C\n" +
 	"\x17SetFeedPatternsResponse\x12(\n" +

@@ -254,13 +254,16 @@ class Stream:
             return StreamInfo.of(stream)
         return StreamInfo.of(response.stream)
 
-    async def set_feed_patterns(self, patterns: str | Iterable[str]) -> StreamInfo:
+    async def set_feed_patterns(self, patterns: str | Iterable[str], *, confirm: bool = False) -> StreamInfo:
         """Replaces all patterns of the feed.
 
         A stream that begins to match is copied from now on. The copies of one that no longer matches stay.
+        Without `confirm`, it raises `ConfirmationRequired` if a pattern would be removed from a feed that is behind.
         """
         patterns = [patterns] if isinstance(patterns, str) else patterns
-        request = feed_pb2.SetFeedPatternsRequest(stream=self.name, incarnation=await self._incarnation(), patterns=patterns)
+        request = feed_pb2.SetFeedPatternsRequest(
+            stream=self.name, incarnation=await self._incarnation(), patterns=patterns, confirm=confirm
+        )
         r = await self._transport.call(
             "FeedPatternService/SetFeedPatterns", request, feed_pb2.SetFeedPatternsResponse, "idempotent"
         )

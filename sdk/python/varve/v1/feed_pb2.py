@@ -27,7 +27,7 @@ from google.protobuf import timestamp_pb2 as google_dot_protobuf_dot_timestamp__
 from varve.v1 import catalog_pb2 as varve_dot_v1_dot_catalog__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x13varve/v1/feed.proto\x12\x08varve.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x16varve/v1/catalog.proto\"\x84\x01\n\x16SetFeedPatternsRequest\x12\x0e\n\x06stream\x18\x01 \x01(\t\x12\x18\n\x0bincarnation\x18\x02 \x01(\x04H\x00\x88\x01\x01\x12\x10\n\x08patterns\x18\x03 \x03(\t\x12\x13\n\x06paused\x18\x04 \x01(\x08H\x01\x88\x01\x01\x42\x0e\n\x0c_incarnationB\t\n\x07_paused\";\n\x17SetFeedPatternsResponse\x12 \n\x06stream\x18\x01 \x01(\x0b\x32\x10.varve.v1.Stream\"\x91\x01\n\x11\x43reateFeedRequest\x12\x0e\n\x06stream\x18\x01 \x01(\t\x12\x12\n\nrequest_id\x18\x02 \x01(\t\x12\x0e\n\x06shards\x18\x03 \x01(\r\x12*\n\x08settings\x18\x04 \x01(\x0b\x32\x18.varve.v1.StreamSettings\x12\x1c\n\x04\x66\x65\x65\x64\x18\x05 \x01(\x0b\x32\x0e.varve.v1.Feed\"6\n\x12\x43reateFeedResponse\x12 \n\x06stream\x18\x01 \x01(\x0b\x32\x10.varve.v1.Stream\"%\n\x13\x44\x65scribeFeedRequest\x12\x0e\n\x06stream\x18\x01 \x01(\t\"\x9f\x01\n\x14\x44\x65scribeFeedResponse\x12 \n\x06stream\x18\x01 \x01(\x0b\x32\x10.varve.v1.Stream\x12\x1e\n\x03lag\x18\x02 \x01(\x0b\x32\x11.varve.v1.FeedLag\x12$\n\x06missed\x18\x03 \x01(\x0b\x32\x14.varve.v1.FeedMissed\x12\x0f\n\x07partial\x18\x04 \x01(\x08\x12\x0e\n\x06paused\x18\x05 \x01(\x08\"v\n\x07\x46\x65\x65\x64Lag\x12\x0f\n\x07sources\x18\x01 \x01(\x04\x12\x0f\n\x07records\x18\x02 \x01(\x04\x12&\n\x03\x61ge\x18\x03 \x01(\x0b\x32\x19.google.protobuf.Duration\x12\r\n\x05\x65rror\x18\x04 \x01(\t\x12\x12\n\nincomplete\x18\x05 \x01(\x08\"r\n\nFeedMissed\x12\x0f\n\x07\x64\x65leted\x18\x01 \x01(\x04\x12\x0f\n\x07removed\x18\x02 \x01(\x04\x12-\n\tlast_time\x18\x03 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12\x13\n\x0blast_source\x18\x04 \x01(\t2\xa5\x01\n\x0b\x46\x65\x65\x64Service\x12G\n\nCreateFeed\x12\x1b.varve.v1.CreateFeedRequest\x1a\x1c.varve.v1.CreateFeedResponse\x12M\n\x0c\x44\x65scribeFeed\x12\x1d.varve.v1.DescribeFeedRequest\x1a\x1e.varve.v1.DescribeFeedResponse2l\n\x12\x46\x65\x65\x64PatternService\x12V\n\x0fSetFeedPatterns\x12 .varve.v1.SetFeedPatternsRequest\x1a!.varve.v1.SetFeedPatternsResponseB6Z4github.com/varve-io/varve/sdk/proto/varve/v1;varvev1b\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x13varve/v1/feed.proto\x12\x08varve.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x16varve/v1/catalog.proto\"\x95\x01\n\x16SetFeedPatternsRequest\x12\x0e\n\x06stream\x18\x01 \x01(\t\x12\x18\n\x0bincarnation\x18\x02 \x01(\x04H\x00\x88\x01\x01\x12\x10\n\x08patterns\x18\x03 \x03(\t\x12\x13\n\x06paused\x18\x04 \x01(\x08H\x01\x88\x01\x01\x12\x0f\n\x07\x63onfirm\x18\x05 \x01(\x08\x42\x0e\n\x0c_incarnationB\t\n\x07_paused\";\n\x17SetFeedPatternsResponse\x12 \n\x06stream\x18\x01 \x01(\x0b\x32\x10.varve.v1.Stream\"\x91\x01\n\x11\x43reateFeedRequest\x12\x0e\n\x06stream\x18\x01 \x01(\t\x12\x12\n\nrequest_id\x18\x02 \x01(\t\x12\x0e\n\x06shards\x18\x03 \x01(\r\x12*\n\x08settings\x18\x04 \x01(\x0b\x32\x18.varve.v1.StreamSettings\x12\x1c\n\x04\x66\x65\x65\x64\x18\x05 \x01(\x0b\x32\x0e.varve.v1.Feed\"6\n\x12\x43reateFeedResponse\x12 \n\x06stream\x18\x01 \x01(\x0b\x32\x10.varve.v1.Stream\"%\n\x13\x44\x65scribeFeedRequest\x12\x0e\n\x06stream\x18\x01 \x01(\t\"\x9f\x01\n\x14\x44\x65scribeFeedResponse\x12 \n\x06stream\x18\x01 \x01(\x0b\x32\x10.varve.v1.Stream\x12\x1e\n\x03lag\x18\x02 \x01(\x0b\x32\x11.varve.v1.FeedLag\x12$\n\x06missed\x18\x03 \x01(\x0b\x32\x14.varve.v1.FeedMissed\x12\x0f\n\x07partial\x18\x04 \x01(\x08\x12\x0e\n\x06paused\x18\x05 \x01(\x08\"v\n\x07\x46\x65\x65\x64Lag\x12\x0f\n\x07sources\x18\x01 \x01(\x04\x12\x0f\n\x07records\x18\x02 \x01(\x04\x12&\n\x03\x61ge\x18\x03 \x01(\x0b\x32\x19.google.protobuf.Duration\x12\r\n\x05\x65rror\x18\x04 \x01(\t\x12\x12\n\nincomplete\x18\x05 \x01(\x08\"r\n\nFeedMissed\x12\x0f\n\x07\x64\x65leted\x18\x01 \x01(\x04\x12\x0f\n\x07removed\x18\x02 \x01(\x04\x12-\n\tlast_time\x18\x03 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12\x13\n\x0blast_source\x18\x04 \x01(\t2\xa5\x01\n\x0b\x46\x65\x65\x64Service\x12G\n\nCreateFeed\x12\x1b.varve.v1.CreateFeedRequest\x1a\x1c.varve.v1.CreateFeedResponse\x12M\n\x0c\x44\x65scribeFeed\x12\x1d.varve.v1.DescribeFeedRequest\x1a\x1e.varve.v1.DescribeFeedResponse2l\n\x12\x46\x65\x65\x64PatternService\x12V\n\x0fSetFeedPatterns\x12 .varve.v1.SetFeedPatternsRequest\x1a!.varve.v1.SetFeedPatternsResponseB6Z4github.com/varve-io/varve/sdk/proto/varve/v1;varvev1b\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -36,23 +36,23 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['DESCRIPTOR']._loaded_options = None
   _globals['DESCRIPTOR']._serialized_options = b'Z4github.com/varve-io/varve/sdk/proto/varve/v1;varvev1'
   _globals['_SETFEEDPATTERNSREQUEST']._serialized_start=123
-  _globals['_SETFEEDPATTERNSREQUEST']._serialized_end=255
-  _globals['_SETFEEDPATTERNSRESPONSE']._serialized_start=257
-  _globals['_SETFEEDPATTERNSRESPONSE']._serialized_end=316
-  _globals['_CREATEFEEDREQUEST']._serialized_start=319
-  _globals['_CREATEFEEDREQUEST']._serialized_end=464
-  _globals['_CREATEFEEDRESPONSE']._serialized_start=466
-  _globals['_CREATEFEEDRESPONSE']._serialized_end=520
-  _globals['_DESCRIBEFEEDREQUEST']._serialized_start=522
-  _globals['_DESCRIBEFEEDREQUEST']._serialized_end=559
-  _globals['_DESCRIBEFEEDRESPONSE']._serialized_start=562
-  _globals['_DESCRIBEFEEDRESPONSE']._serialized_end=721
-  _globals['_FEEDLAG']._serialized_start=723
-  _globals['_FEEDLAG']._serialized_end=841
-  _globals['_FEEDMISSED']._serialized_start=843
-  _globals['_FEEDMISSED']._serialized_end=957
-  _globals['_FEEDSERVICE']._serialized_start=960
-  _globals['_FEEDSERVICE']._serialized_end=1125
-  _globals['_FEEDPATTERNSERVICE']._serialized_start=1127
-  _globals['_FEEDPATTERNSERVICE']._serialized_end=1235
+  _globals['_SETFEEDPATTERNSREQUEST']._serialized_end=272
+  _globals['_SETFEEDPATTERNSRESPONSE']._serialized_start=274
+  _globals['_SETFEEDPATTERNSRESPONSE']._serialized_end=333
+  _globals['_CREATEFEEDREQUEST']._serialized_start=336
+  _globals['_CREATEFEEDREQUEST']._serialized_end=481
+  _globals['_CREATEFEEDRESPONSE']._serialized_start=483
+  _globals['_CREATEFEEDRESPONSE']._serialized_end=537
+  _globals['_DESCRIBEFEEDREQUEST']._serialized_start=539
+  _globals['_DESCRIBEFEEDREQUEST']._serialized_end=576
+  _globals['_DESCRIBEFEEDRESPONSE']._serialized_start=579
+  _globals['_DESCRIBEFEEDRESPONSE']._serialized_end=738
+  _globals['_FEEDLAG']._serialized_start=740
+  _globals['_FEEDLAG']._serialized_end=858
+  _globals['_FEEDMISSED']._serialized_start=860
+  _globals['_FEEDMISSED']._serialized_end=974
+  _globals['_FEEDSERVICE']._serialized_start=977
+  _globals['_FEEDSERVICE']._serialized_end=1142
+  _globals['_FEEDPATTERNSERVICE']._serialized_start=1144
+  _globals['_FEEDPATTERNSERVICE']._serialized_end=1252
 # @@protoc_insertion_point(module_scope)

@@ -9,16 +9,18 @@ from typing import ClassVar as _ClassVar, Iterable as _Iterable, Mapping as _Map
 DESCRIPTOR: _descriptor.FileDescriptor
 
 class SetFeedPatternsRequest(_message.Message):
-    __slots__ = ("stream", "incarnation", "patterns", "paused")
+    __slots__ = ("stream", "incarnation", "patterns", "paused", "confirm")
     STREAM_FIELD_NUMBER: _ClassVar[int]
     INCARNATION_FIELD_NUMBER: _ClassVar[int]
     PATTERNS_FIELD_NUMBER: _ClassVar[int]
     PAUSED_FIELD_NUMBER: _ClassVar[int]
+    CONFIRM_FIELD_NUMBER: _ClassVar[int]
     stream: str
     incarnation: int
     patterns: _containers.RepeatedScalarFieldContainer[str]
     paused: bool
-    def __init__(self, stream: _Optional[str] = ..., incarnation: _Optional[int] = ..., patterns: _Optional[_Iterable[str]] = ..., paused: bool = ...) -> None: ...
+    confirm: bool
+    def __init__(self, stream: _Optional[str] = ..., incarnation: _Optional[int] = ..., patterns: _Optional[_Iterable[str]] = ..., paused: bool = ..., confirm: bool = ...) -> None: ...
 
 class SetFeedPatternsResponse(_message.Message):
     __slots__ = ("stream",)
