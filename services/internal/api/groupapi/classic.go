@@ -181,6 +181,9 @@ func (s Classic) Join(ctx context.Context, by api.Caller, r ClassicJoin) (Joined
 			return Joined{}, err
 		}
 	}
+	if err := s.authorizeJoin(ctx, by, r.Group); err != nil {
+		return Joined{}, err
+	}
 	r.Guard = s.guard(ctx, by, r.Group)
 	ctx, done := s.untilDrained(ctx)
 	defer done()

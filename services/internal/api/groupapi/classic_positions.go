@@ -177,6 +177,9 @@ func (s Classic) commit(ctx context.Context, by api.Caller, caller ClassicCaller
 	if len(streams) == 0 {
 		return nil
 	}
+	if err := s.authorizeCommit(ctx, by, caller.Group, streams); err != nil {
+		return err
+	}
 	r := group.ClassicCommit{ClassicCaller: caller, Streams: streams, Transactional: join != nil}
 	for i := range positions {
 		if at := &positions[i]; at.Err == nil {

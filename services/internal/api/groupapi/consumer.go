@@ -177,7 +177,12 @@ func (s Consumers) Join(ctx context.Context, by api.Caller, r JoinRequest) (out 
 			return out, err
 		}
 	}
-	a, err := withGroupMemory(ctx, s.state, caller.Group, func() (group.Assignment, error) { return s.coordinator.Join(ctx, join) })
+	a, err := withGroupMemory(ctx, s.state, caller.Group, func() (group.Assignment, error) {
+		if err := s.authorizeJoin(ctx, by, caller.Group); err != nil {
+			return group.Assignment{}, err
+		}
+		return s.coordinator.Join(ctx, join)
+	})
 	return api.OrForward(s.core, by, memberOf(caller.Group, a, anyStream), err, func(to Forwarder) (Member, error) { return to.JoinGroup(ctx, r) })
 }
 

@@ -57,6 +57,11 @@ func (s Classic) Beat(ctx context.Context, by api.Caller, r Beat) (BeatResult, e
 	if err != nil {
 		return BeatResult{}, err
 	}
+	if r.Epoch == group.EpochJoin {
+		if err := s.authorizeJoin(ctx, by, r.Group); err != nil {
+			return BeatResult{}, err
+		}
+	}
 	r.Guard = s.memberGuard(ctx, by, r.Group)
 	if !s.catalog.Enabled(catalog.FeatureMixedGroups) {
 		r.Claims = nil

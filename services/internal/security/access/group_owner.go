@@ -116,9 +116,26 @@ func (r GroupRights) MayName(group string, required bool) bool {
 	return r.managesSomeStream() || !r.authority.isReserved(r.namespace, group)
 }
 
-// MayUseOn reports whether a caller who may name a group may also use it on a stream.
+// MayUseOn reports whether a caller who may name a group may also use it on a stream or, for "", on all streams.
 func (r GroupRights) MayUseOn(stream, group string) bool {
 	return r.Owns(stream, group) || !r.authority.isReserved(r.namespace, group)
+}
+
+// AuthorizeReservedGroup lets a caller without a scope for a reserved group join it, or add a stream to it. The caller
+// must manage all streams that the group has. A group without streams is left to those who have reserved it.
+func (a *Authority) AuthorizeReservedGroup(ctx context.Context, p Principal, namespace, group string, streams []string) error {
+	rights, err := a.GroupRights(ctx, p, namespace)
+	if err != nil {
+		return err
+	}
+	notOwned := func(stream string) bool { return !rights.Owns(stream, group) }
+	if len(streams) > 0 && !slices.ContainsFunc(streams, notOwned) {
+		return nil
+	}
+	needed := Action{Verb: Group, Namespace: namespace, Stream: group}
+	callOf(ctx, p).edit(func(e *auditEntry) { e.refused = &needed })
+	return a.denied("%s is not allowed to join %s, because a group scope reserves that name: choose another name, or use a token with the scope group:%[2]s, "+
+		"with manage on the namespace or, once the group has streams, with manage on all of them", rights.who, needed.target())
 }
 
 // AuthorizeOwner refuses a caller who does not own a group on a stream; see [GroupRights.Owns]. The stream must be valid.

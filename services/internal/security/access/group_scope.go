@@ -119,7 +119,7 @@ func (a *Authority) denyGroup(who *identity, action Action) error {
 		return a.denied("%s may use only the groups and queues of its group scopes: use a token with the scope group:%s", who, action.target())
 	}
 	if a.isReserved(action.Namespace, action.Stream) {
-		return a.denied("%s is not allowed to use %s, because a group scope reserves that name: choose another name, or use a token with the scope group:%[2]s or with manage on the stream", who, action.target())
+		return a.denied("%s is not allowed to use %s, because a group scope reserves that name: choose another name, or use a token with the scope group:%[2]s or with manage on the namespace", who, action.target())
 	}
 	return a.denied("%s has no group scope, which namespace %s requires: use a token with the scope group:%s", who, action.Namespace, action.target())
 }

@@ -21,9 +21,14 @@ import (
 
 const sharedStream = "default/orders"
 
-// clientWith returns a client with a new token. The scopes are separated by spaces.
+// tokenWith returns a new token. The scopes are separated by spaces.
+func (w scopeWorld) tokenWith(scopes string) string {
+	return w.token(strings.Fields(scopes)...)
+}
+
+// clientWith returns a client with a new token.
 func (w scopeWorld) clientWith(scopes string) *nodetest.Client {
-	return w.Any().ClientWith(w.token(strings.Fields(scopes)...))
+	return w.Any().ClientWith(w.tokenWith(scopes))
 }
 
 func jobClientOf(c *nodetest.Client) varvev1connect.JobServiceClient {
@@ -188,6 +193,7 @@ func TestAGroupScopeReservesItsNames(t *testing.T) {
 			conn := w.kafkaAs(token)
 			classic := w.joinKafka(conn, name+"-classic", "orders")
 			askKafka[*kmsg.LeaveGroupResponse](w, conn, &kmsg.LeaveGroupRequest{Group: name + "-classic", MemberID: classic.MemberID})
+			w.commitKafka(conn, name+"-classic") // The group keeps only the streams in which it has a position.
 			for call, got := range map[string]bool{
 				"receive": received == nil, "join": joined == nil, "commit": w.mayCommit(c.Any(), token, name),
 				"join with Kafka": classic.ErrorCode == 0, "commit with Kafka": w.commitKafka(conn, name+" assigned") == 0,
@@ -201,8 +207,8 @@ func TestAGroupScopeReservesItsNames(t *testing.T) {
 		check(plain, "reports", true)
 		check(plain, "billing", false)
 		check(w.token("read,consume:default", "manage:default/reports"), "billing", false)
-		check(w.token("consume,manage:"+sharedStream), "billing", true)
 		check(billing.GetSecret(), "billing", true)
+		check(w.token("consume,manage:"+sharedStream), "billing", true)
 		c.Must(errorOf(c.Any().Client.Tokens.RevokeToken(c.Context(), &varvev1.RevokeTokenRequest{Id: billing.GetToken().GetId()})))
 		check(plain, "billing", true)
 	})
