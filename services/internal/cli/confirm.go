@@ -13,14 +13,14 @@ import (
 // errDeclined is the result of an answer other than yes.
 var errDeclined = errors.New("nothing was changed")
 
-// asksFirst gives --yes to a command that calls [confirm].
+// asksFirst adds the flag --yes to a command that calls [confirm].
 func asksFirst(cmd *cobra.Command) *cobra.Command {
 	cmd.Flags().Bool("yes", false, "confirm without being asked; a script needs this, because only a terminal is asked")
 	return cmd
 }
 
-// confirm asks before a change that cannot be undone. The text is a clause that says what the change would do, such as
-// "this deletes snapshot 1-42". Without a terminal nobody can answer, so only --yes confirms.
+// confirm asks for confirmation before a change that cannot be undone. The text is a clause that says what the change would do, such as
+// "this deletes snapshot 1-42". Without a terminal the question cannot be answered, so only --yes confirms.
 func confirm(cmd *cobra.Command, format string, args ...any) error {
 	if flagValue(cmd, "yes") == "true" {
 		return nil
@@ -31,7 +31,7 @@ func confirm(cmd *cobra.Command, format string, args ...any) error {
 	}
 	_, _ = fmt.Fprintf(cmd.ErrOrStderr(), "varve: %s. Continue? [y/N] ", escape(effect))
 	answers := make(chan string, 1)
-	go func() { // A read of the terminal cannot be interrupted, so after a signal this ends with the process.
+	go func() { // A read of the terminal cannot be interrupted, so after a signal this goroutine runs until the process exits.
 		line, _ := bufio.NewReader(cmd.InOrStdin()).ReadString('\n')
 		answers <- strings.ToLower(strings.TrimSpace(line))
 	}()

@@ -11,20 +11,23 @@ import (
 	"github.com/varve-io/varve/tiering"
 )
 
-// A backup copy knows nothing after its snapshot. If the bucket from which it was made has survived, that
-// knows the later deletes and purges.
+// A backup copy has no changes that were made after its snapshot. If the cluster's own bucket still exists, this file
+// reads the later deletes and purges from there.
 
 // Survivor is the bucket from which a backup copy was made.
 type Survivor struct {
 	Store *tiering.Store
-	// OnlyPurges lets the streams return that were deleted without a purge. If the bucket may have forgotten a purge,
-	// only those do for which Named is true.
+	// OnlyPurges restores the streams that were deleted without a purge. If the bucket may no longer have the record
+	// of a purge, it restores only the deleted streams for which Named is true.
 	OnlyPurges bool
 	Named      func(meta.StreamName) bool
 }
 
 // erasures are the tombstones of a [Survivor] for the names that the copy has.
-type erasures struct{ deleted, purged []meta.Tombstone }
+type erasures struct {
+	deleted []meta.Tombstone
+	purged  []meta.Tombstone
+}
 
 // readSurvivor returns nothing if the plan has no survivor, or if that cannot be read. A notice then says so.
 func (in *inventory) readSurvivor(ctx context.Context) (erasures, error) {
@@ -38,8 +41,12 @@ func (in *inventory) readSurvivor(ctx context.Context) (erasures, error) {
 		return erasures{}, context.Cause(ctx)
 	}
 	if s.OnlyPurges {
-		certain := in.knowsAllPurges(ctx, s.Store)
-		found.deleted = slices.DeleteFunc(found.deleted, func(t meta.Tombstone) bool { return certain || s.Named(t.Stream) })
+		if in.knowsAllPurges(ctx, s.Store) {
+			found.deleted = nil
+		} else {
+			isNamed := func(t meta.Tombstone) bool { return s.Named(t.Stream) }
+			found.deleted = slices.DeleteFunc(found.deleted, isNamed)
+		}
 	}
 	found.deleted = append(found.deleted, found.purged...)
 	return found, nil
@@ -48,8 +55,11 @@ func (in *inventory) readSurvivor(ctx context.Context) (erasures, error) {
 // knowsAllPurges reports whether a survivor has every purge after the copy's snapshot. A cluster remembers a purge
 // for as long as it has an older snapshot.
 func (in *inventory) knowsAllPurges(ctx context.Context, store *tiering.Store) bool {
+	if in.Snapshot == nil {
+		return false
+	}
 	snapshots, err := store.Snapshots(ctx)
-	if err != nil || in.Snapshot == nil {
+	if err != nil {
 		return false
 	}
 	return slices.ContainsFunc(snapshots, func(s *tiering.Snapshot) bool { return s.Created <= in.Snapshot.Created })
@@ -81,14 +91,22 @@ func (in *inventory) readErasures(ctx context.Context, store *tiering.Store) (fo
 		}
 		add(&found.deleted, t)
 	}
-	lost, err := tiering.TombstoneScan{Newest: j.Folded.File, Visit: func(set *tiering.TombstoneSet) error {
-		add(&found.deleted, set.Tombstones...)
-		return nil
-	}}.Run(ctx, store)
-	if err == nil && (len(lost) > 0 || j.Doubt != "") {
+	scan := tiering.TombstoneScan{
+		Newest: j.Folded.File,
+		Visit: func(set *tiering.TombstoneSet) error {
+			add(&found.deleted, set.Tombstones...)
+			return nil
+		},
+	}
+	lost, err := scan.Run(ctx, store)
+	if err != nil {
+		return found, err
+	}
+	damaged := len(lost) > 0 || j.Doubt != ""
+	if damaged {
 		in.note("the cluster's own bucket %s is damaged, so streams that were deleted or purged after the backup may return", store.Bucket().Location())
 	}
-	return found, err
+	return found, nil
 }
 
 // reportSurvivor names the streams of a copy that the plan leaves out.
@@ -103,11 +121,12 @@ func (p *Plan) reportSurvivor() {
 			names = append(names, t.Stream.String())
 		}
 	}
+	if len(names) == 0 {
+		return
+	}
 	if len(names) > shown {
 		names = append(slices.Clip(names[:shown]), "and others")
 	}
-	if len(names) > 0 {
-		p.note("these streams were deleted or purged after the backup, and are not restored: %s; "+
-			"a restore with --include NAMESPACE/STREAM returns one, unless that bucket still knows that it was purged", strings.Join(names, ", "))
-	}
+	p.note("these streams were deleted or purged after the backup, and are not restored: %s; "+
+		"a restore with --include NAMESPACE/STREAM returns one, unless the cluster's own bucket still records its purge", strings.Join(names, ", "))
 }

@@ -180,7 +180,9 @@ func (s *Service) createTarget(ctx context.Context, u Undelete, load func() (*or
 		config.Feed.Origins = o.Stream.OriginsIn(u.As.Namespace)
 	}
 	if s.opts.Catalog.Enabled(catalog.FeatureSafeDefaults) {
-		if config.Ancestors, err = o.ancestors(meta.MicrosOf(time.Now())); err != nil {
+		now := meta.MicrosOf(time.Now())
+		config.Ancestors, err = o.ancestors(now)
+		if err != nil {
 			return existing, err
 		}
 	}
@@ -276,7 +278,10 @@ func (s *Service) publish(ctx context.Context, source catalog.StreamShards, targ
 		return err
 	}
 	hasFeed := slices.ContainsFunc(feeds, func(f catalog.StreamRow) bool { return f.Config.Feed.Matches(target.Name.Name) })
-	if target.Name.Internal() && s.opts.Catalog.Enabled(catalog.FeatureSafeDefaults) { // The dead letters of a queue.
+	// A shard must wake to copy its records to the feeds, and to plan its compaction.
+	wakeAtOnce := hasFeed || target.Config.HasCompactionDeadline()
+	holdsDeadLetters := target.Name.Internal()
+	if holdsDeadLetters && s.opts.Catalog.Enabled(catalog.FeatureSafeDefaults) {
 		if err := s.opts.Catalog.NoteUndeletedQueues(ctx); err != nil {
 			return err
 		}
@@ -291,12 +296,21 @@ func (s *Service) publish(ctx context.Context, source catalog.StreamShards, targ
 			// The copy stays in the manifest's lineage, so its own marks must come after that one.
 			base.Through = max(base.Through, base.Mark)
 		}
-		// A conflict means that another broker got the same request and has finished first.
 		filled, err := s.opts.Catalog.Filled(ctx, to, lineage, epoch, base)
-		if err == nil && (hasFeed || target.Config.HasCompactionDeadline()) {
-			err = s.opts.Catalog.ExpireAt(ctx, filled, 1) // It is woken at once, to copy to its feeds and to plan its compaction.
+		if errors.Is(err, meta.ErrConflict) {
+			continue // Another broker got the same request and has finished first.
 		}
-		if err != nil && !errors.Is(err, meta.ErrConflict) {
+		if err != nil {
+			return err
+		}
+		if !wakeAtOnce {
+			continue
+		}
+		err = s.opts.Catalog.ExpireAt(ctx, filled, 1)
+		if errors.Is(err, meta.ErrConflict) {
+			continue // The shard's row has changed since it was filled.
+		}
+		if err != nil {
 			return err
 		}
 	}
