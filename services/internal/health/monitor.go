@@ -159,6 +159,9 @@ func (m *Monitor) survey(ctx context.Context) (c Cluster, _ *evidence, _ error) 
 	if err := m.surveyHolds(ctx, &c); err != nil {
 		return c, nil, err
 	}
+	if err := m.surveyInherit(ctx, &c, e); err != nil {
+		return c, nil, err
+	}
 	err = m.surveyBucket(ctx, &c, e)
 	return c, e, err
 }

@@ -176,7 +176,7 @@ func (t *tracker) reportPurges() {
 	why := "the compactor has not rewritten them yet"
 	switch {
 	case t.why.foreign:
-		why = "they belong to the cluster from which this one was restored: run `varve cluster inherit` once that cluster is gone for good"
+		why = "they belong to the cluster from which this one was restored: run `varve cluster inherit --yes` once that cluster is permanently shut down"
 	case t.why.damaged:
 		why = "one of them has a damaged slice of another stream: put the pack back, or see what `varve cluster repair` would give up"
 	case len(t.unread) > 0 && !t.why.waiting:
