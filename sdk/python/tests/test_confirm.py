@@ -25,6 +25,8 @@ def test_no_call_guesses_a_shard(client: varve.Client, name: str) -> None:
         stream.tail()
     assert stream.tail(0) == 0
     stream.fence("writer", strict=True)
+    with pytest.raises(TypeError, match="remove the fence"):
+        stream.fence(None)  # type: ignore[arg-type]
     with pytest.raises(varve.Fenced):
         stream.append("late", shard=1)
 

@@ -155,10 +155,11 @@ export class Stream {
 
   /**
    * Refuses appends with another token, or with `strict` also without one.
-   * It fences all shards unless `shard` is given, and returns the tail of that shard or else of shard 0.
+   * It fences all shards unless `shard` is given, and returns the tail of that shard or else of shard 0. The token "" removes the fence.
    */
   async fence(token: string, options: ShardOptions & { strict?: boolean } = {}): Promise<bigint> {
     this.transport.checkOptions("fence", options, known.fence);
+    if (typeof token !== "string") throw new TypeError('fence needs a token, or "" to remove the fence');
     const allShards = options.shard === undefined;
     const request = { stream: this.name, token, shard: options.shard, allShards, strict: options.strict };
     const { tail, fencedShards } = await this.transport.call(StreamService.method.fence, request, "once", options);

@@ -21,6 +21,7 @@ test("no call guesses a shard", async () => {
   await assert.rejects(stream.tail(), { code: "invalid_argument", message: /2 shards/ });
   assert.equal(await stream.tail({ shard: 0 }), 0n);
   await stream.fence("writer", { strict: true });
+  await assert.rejects(stream.fence(undefined), TypeError);
   await assert.rejects(stream.append("late", { shard: 1 }), { code: "fence_token" });
 });
 

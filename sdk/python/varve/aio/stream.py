@@ -178,7 +178,10 @@ class Stream:
         """Refuses appends with another token, or with `strict` also without one.
 
         It fences all shards unless `shard` is given, and returns the tail of that shard or else of shard 0.
+        The token "" removes the fence.
         """
+        if not isinstance(token, str):
+            raise TypeError(f'the token is {token!r}: pass a text, or "" to remove the fence')
         request = stream_pb2.FenceRequest(stream=self.name, shard=shard, all_shards=shard is None, token=token, strict=strict)
         response = await self._transport.call("StreamService/Fence", request, stream_pb2.FenceResponse, "once")
         if shard is None and not response.fenced_shards and (await self.info()).shards > 1:
