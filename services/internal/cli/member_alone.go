@@ -25,7 +25,7 @@ start it as usual, add new members, and run "varve cluster status" to find offli
 		Args:        cobra.ExactArgs(1),
 		Annotations: ifInterrupted("the catalog may not be recovered yet; run the command again"),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			if err := confirm(cmd, "this gives up the other members for good, with the catalog changes that only they have"); err != nil {
+			if err := confirm(cmd, "this gives up the other members permanently, with the catalog changes that only they have"); err != nil {
 				return err
 			}
 			dir, err := pathArgument(cmd, args[0])

@@ -173,7 +173,7 @@ restore:
   # A backup copy or another cluster's bucket, which is copied into objects.url.
   # Without it, the new cluster takes objects.url over from the old one.
   from: ""
-  # Take objects.url over although its cluster has not shut down. Make sure first that none of its brokers runs.
+  # Confirms that the brokers of the old cluster are gone, if they have not shut down cleanly.
   confirm: false
   # These are the flags of `varve restore`. After a dry run, the brokers keep waiting.
   dryRun: false

@@ -53,7 +53,7 @@ func (s Records) CloseStream(ctx context.Context, by api.Caller, r CloseStreamRe
 	}
 }
 
-// authorizeClose guards the close of a shard, which ends the appends of all writers for ever. The protocol of streams
+// authorizeClose guards the close of a shard, which permanently ends the appends of all writers. The protocol of streams
 // over HTTP makes it a part of an append, so the streams that it has created need no further right.
 func (s Records) authorizeClose(ctx context.Context, by api.Caller, t *api.Target) error {
 	if strings.HasPrefix(t.Request, api.HTTPRequestPrefix) {
