@@ -123,14 +123,44 @@ func (s Backup) Adopt(ctx context.Context, by api.Caller, names []string, accept
 	return len(withoutInternal(streams)), losses, err
 }
 
-// Purge deletes left-out streams, and returns how many.
-func (s Backup) Purge(ctx context.Context, by api.Caller, names []string) (_ int, err error) {
+// Purge deletes left-out streams, and returns how many. It and its repetitions fail until the bucket has recorded that.
+func (s Backup) Purge(ctx context.Context, by api.Caller, names []string) (int, error) {
 	if err := s.authorizeSelection(ctx, by, names); err != nil {
 		return 0, err
 	}
-	defer s.core.Save(ctx, &err, nil)
 	streams, err := planner.Purge(ctx, s.catalog, names)
-	return len(withoutInternal(streams)), err
+	if err != nil && !errors.Is(err, meta.ErrNotFound) {
+		return 0, err
+	}
+	streams = withoutInternal(streams)
+	unconfirmed := s.hideCopies(ctx, streams)
+	if !s.broker.Journal().Save(ctx) {
+		return 0, api.Unrecorded("the left-out streams that matched are purged")
+	}
+	if unconfirmed != nil {
+		return 0, api.OutcomeUnknown(unconfirmed)
+	}
+	return len(streams), err
+}
+
+// hideCopies returns once no broker serves the copies that feeds have of purged streams.
+func (s Backup) hideCopies(ctx context.Context, purged []LeftOut) error {
+	if len(purged) == 0 {
+		return nil
+	}
+	feeds, err := s.catalog.Feeds(ctx, "")
+	if err != nil {
+		return err
+	}
+	if len(feeds) == 0 {
+		return nil
+	}
+	sources := make([]meta.Tombstone, len(purged))
+	for i, l := range purged {
+		sources[i] = meta.Tombstone{Stream: l.Name, Through: l.Incarnation}
+	}
+	_, err = s.opts.Queues.PurgeCopies(ctx, sources, feeds)
+	return err
 }
 
 func (s Backup) authorizeSelection(ctx context.Context, by api.Caller, names []string) error {

@@ -47,6 +47,9 @@ func (s Streams) Delete(ctx context.Context, by api.Caller, r DeleteStreamReques
 	if !r.Purge {
 		return s.deleteRecorded(ctx, n, want)
 	}
+	if err := s.purgeLeftOutName(ctx, n, want); err != nil {
+		return Deleted{}, err
+	}
 	unknown, err := s.coverLostSource(ctx, n, want)
 	if err != nil {
 		return Deleted{}, err

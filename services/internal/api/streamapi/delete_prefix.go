@@ -11,6 +11,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/services/internal/api"
 	"github.com/varve-io/varve/services/internal/security/access"
 )
@@ -31,6 +32,7 @@ type DeletedStream struct {
 	meta.Tombstone
 	DeletedBefore bool
 	isFeed        bool
+	leftOut       []catalog.LeftOut // The incarnations that a restore has left out. Only a purge has them.
 }
 
 // DeletedStreams is the result for one page.
@@ -90,6 +92,9 @@ func (s Streams) DeleteByPrefix(ctx context.Context, by api.Caller, r DeleteStre
 	access.Changes(ctx, prefix.String()+"*")
 	access.Note(ctx, "purge", r.Purge)
 	access.Note(ctx, "streams", len(out.Streams))
+	if err := s.purgeLeftOutAmong(ctx, out.Streams); err != nil {
+		return DeletedStreams{}, api.OutcomeUnknown(err)
+	}
 	safe, err := s.deleteAll(ctx, out.Streams, r.Purge)
 	if err != nil {
 		return DeletedStreams{}, api.OutcomeUnknown(err)
@@ -183,6 +188,11 @@ func (s Streams) listForDelete(ctx context.Context, prefix meta.StreamName, r De
 	}
 	for _, row := range rows {
 		found[row.Name] = DeletedStream{Tombstone: meta.Tombstone{Stream: row.Name, Through: row.Incarnation}, isFeed: row.Config.IsFeed()}
+	}
+	if r.Purge {
+		if err := s.addLeftOut(ctx, found, prefix, r.PageToken); err != nil {
+			return nil, "", err
+		}
 	}
 	if len(found) == 0 && r.PageToken == "" { // The names of a deleted namespace can be purged, but this may be a mistake.
 		return nil, "", noNamespace

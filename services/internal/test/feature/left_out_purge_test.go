@@ -1,0 +1,103 @@
+package feature_test
+
+import (
+	"errors"
+	"slices"
+	"testing"
+
+	"github.com/varve-io/varve/sdk"
+	"github.com/varve-io/varve/services/internal/restore"
+	"github.com/varve-io/varve/tiering/bucket/fault"
+)
+
+// These tests check that a purge also holds for the streams that a restore has left out.
+
+// leaveOut creates sources whose only record is their name, and restores nothing but their feed.
+func (w *feedWorld) leaveOut(names ...string) {
+	w.T.Helper()
+	for i, name := range names {
+		w.source(name, name)
+		w.wantCopies(names[:i+1]...)
+	}
+	w.Snapshot()
+	w.Kill()
+	w.Cluster, _ = w.Restored(w.Bucket, restore.Options{Include: []string{feedStream}})
+	w.wantCopies(names...)
+}
+
+func (w *feedWorld) wantLeftOut(want ...string) {
+	w.T.Helper()
+	var got []string
+	for s, err := range w.Any().SDK().LeftOut(w.Context()) {
+		w.Must(err)
+		got = append(got, s.GetName())
+	}
+	if !slices.Equal(got, want) {
+		w.T.Errorf("the left-out streams are %q, want %q", got, want)
+	}
+}
+
+// wantCopiesNow does not wait, so no broker can learn of a purge meanwhile.
+func (w *feedWorld) wantCopiesNow(want ...string) {
+	w.T.Helper()
+	if got := w.Read(w.feed, 0); !slices.Equal(got, want) {
+		w.T.Errorf("the feed has %q, want %q", got, want)
+	}
+}
+
+func TestAPurgeByNameOrPrefixIncludesLeftOutStreams(t *testing.T) {
+	withFeed(t, func(t *testing.T, w *feedWorld) {
+		w.leaveOut("ada/1", "ada/2", "bob", "eve")
+		client := w.Any().SDK()
+		for _, dryRun := range []bool{true, false} {
+			w.wantLeftOut("n/chat/ada/1", "n/chat/ada/2", "n/chat/bob", "n/chat/eve")
+			purged, err := client.DeleteStreams(w.Context(), "n/chat/ada/", sdk.DeleteStreamsOptions{Purge: true, DryRun: dryRun})
+			w.Must(err)
+			if got := len(purged.GetStreams()); got != 2 {
+				t.Errorf("the purge by prefix with dry run = %t names %d streams, want 2", dryRun, got)
+			}
+		}
+		w.wantCopiesNow("bob", "eve")
+		w.purge("n/chat/bob")
+		w.wantCopiesNow("eve")
+		w.wantLeftOut("n/chat/eve")
+	})
+}
+
+func TestAPurgeIncludesALaterStreamOfItsNameThatARestoreHasDiscarded(t *testing.T) {
+	withFeed(t, func(_ *testing.T, w *feedWorld) {
+		first := w.source("a", "first")
+		snapshot := w.Snapshot()
+		w.Cluster.Delete(first)
+		w.source("a", "second")
+		w.Snapshot()
+		w.Kill()
+		w.Cluster, _ = w.Restored(w.Bucket, restore.Options{Snapshot: snapshot})
+		w.wantLeftOut("n/chat/a")
+		w.purge("n/chat/a")
+		w.wantLeftOut()
+	})
+}
+
+func TestThePurgeOfALeftOutStreamHidesItsCopiesAtOnce(t *testing.T) {
+	withFeed(t, func(_ *testing.T, w *feedWorld) {
+		w.leaveOut("ada", "bob")
+		w.Must(errorOf(w.Any().SDK().PurgeLeftOut(w.Context(), []string{"n/chat/ada"})))
+		w.wantCopiesNow("bob")
+	})
+}
+
+func TestThePurgeOfALeftOutStreamWaitsForTheBucket(t *testing.T) {
+	withFeed(t, func(t *testing.T, w *feedWorld) {
+		w.leaveOut("ada")
+		for _, n := range w.Running() {
+			n.Faults.Inject(fault.Fault{Op: fault.Put, Times: -1})
+		}
+		for range 2 { // The repetition no longer finds the stream, which a caller would take for a success.
+			_, err := w.Any().SDK().PurgeLeftOut(w.Context(), []string{"n/chat/ada"})
+			if !errors.Is(err, sdk.ErrUnavailable) {
+				t.Fatalf("a purge while the bucket is down = %v, want %v", err, sdk.ErrUnavailable)
+			}
+		}
+	})
+}
