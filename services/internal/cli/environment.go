@@ -14,7 +14,7 @@ import (
 // "" applies to every command. An exported variable outlives the command that it was meant for, so
 // flags that confirm or widen an irreversible action, or that make a stream lose records, belong here.
 var commandLineOnly = map[string][]string{
-	"":                            {"yes", "force", "accept-loss", "all", "all-shards", "filter"},
+	"":                            {"yes", "force", "accept-loss", "all", "all-shards", "filter", "expire-jobs"},
 	"varve stream create":         slices.Concat(retentionFlags, []string{"compact", "ttl", "expires-at", "feed", "feed-values"}),
 	"varve kv create":             retentionFlags,
 	"varve stream delete":         {"prefix", "dry-run", "purge"},

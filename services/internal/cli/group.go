@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -280,7 +281,8 @@ func groupReset(r *remote) *cobra.Command {
 		Short: "Move a group to another position",
 		Long: `Move a group to another position in all shards, or in the one that --shard names. This is
 refused while the group has members. Given a stream, a group that does not exist is created.
-A queue keeps its cancellations.`,
+An offset needs --shard if there are several. A queue keeps its cancellations, and asks first
+if it would repeat some jobs and skip earlier ones that are unfinished.`,
 		Example: `  varve group reset logs/app indexer --to earliest
   varve group reset logs/app indexer --to "1h ago"
   varve group reset logs/app indexer --shard 3 --to 1200`,
@@ -294,7 +296,11 @@ A queue keeps its cancellations.`,
 			if err != nil {
 				return err
 			}
-			return r.callAsking(cmd, func(c *sdk.Client) error {
+			if err := loadReset(cmd); err != nil {
+				return err
+			}
+			anyMoved := false
+			err = r.callAsking(cmd, func(c *sdk.Client) error {
 				streams, group, err := streamsToReset(cmd.Context(), c, args)
 				if err != nil {
 					return err
@@ -305,9 +311,13 @@ A queue keeps its cancellations.`,
 						return err
 					}
 				}
+				if n := len(slices.Concat(targets...)); n > 1 && isOffsetOfOneShard(to) {
+					return usage("this would move the group in %d shards, each with its own offsets: give a stream and --shard", n)
+				}
 				var moved []place
 				for i, stream := range streams {
 					stored, err := resetShards(cmd.Context(), c, stream, group, targets[i])
+					anyMoved = anyMoved || slices.ContainsFunc(stored, func(p sdk.GroupPosition) bool { return !p.Committed.IsZero() })
 					if err != nil {
 						return err
 					}
@@ -319,6 +329,10 @@ A queue keeps its cancellations.`,
 				}
 				return r.places(cmd, moved)
 			})
+			if errors.Is(err, errDeclined) && anyMoved {
+				return errors.New("the group has moved only in the shards that needed no confirmation")
+			}
+			return err
 		},
 	}
 	cmd.Flags().StringVar(&to, "to", "", "new position of the group: earliest, latest, an offset, -N for N records before the end, or a time such as "+unit.TimeForms+"; a time without a zone is local")
@@ -326,17 +340,41 @@ A queue keeps its cancellations.`,
 	return asksFirst(cmd)
 }
 
-// resetShards moves a group in some shards of a stream at once, because each waits for the bucket.
+// loadReset reads the environment. It refuses a variable that selects a shard, as [shardSelection.load] does.
+func loadReset(cmd *cobra.Command) error {
+	chosen := cmd.Flags().Changed("shard")
+	if err := load(cmd, ""); err != nil {
+		return err
+	}
+	if cmd.Flags().Changed("shard") && !chosen {
+		return usage("VARVE_SHARD selects shard %s: give --shard on the command line, or unset the variable", flagValue(cmd, "shard"))
+	}
+	return nil
+}
+
+// isOffsetOfOneShard reports whether a position is an offset other than 0, which means the same in every shard.
+func isOffsetOfOneShard(position string) bool {
+	p, err := unit.ParsePosition(position, time.Now())
+	return err == nil && p.Kind == unit.AtOffset && p.N > 0
+}
+
+// resetShards moves a group in some shards of a stream at once, because each waits for the bucket. If shards only want a
+// confirmation, the error has the questions of all of them.
 func resetShards(ctx context.Context, c *sdk.Client, stream, group string, targets []sdk.Position) ([]sdk.GroupPosition, error) {
 	stored := make([]sdk.GroupPosition, len(targets))
-	var resets errgroup.Group
+	errs := make([]error, len(targets))
+	var resets sync.WaitGroup
 	for i, at := range targets {
-		resets.Go(func() (err error) {
-			stored[i], err = c.CommitPosition(ctx, stream, group, at, sdk.CommitOptions{Rewind: true})
-			return err
-		})
+		resets.Go(func() { stored[i], errs[i] = c.CommitPosition(ctx, stream, group, at, sdk.CommitOptions{Rewind: true}) })
 	}
-	return stored, resets.Wait()
+	resets.Wait()
+	for _, err := range errs {
+		if err != nil && !errors.Is(err, sdk.ErrUnconfirmed) {
+			return stored, err
+		}
+	}
+	sameQuestion := func(a, b error) bool { return detailOf(a).GetMessage() == detailOf(b).GetMessage() }
+	return stored, errors.Join(slices.CompactFunc(errs, sameQuestion)...)
 }
 
 // resetTargets returns where a reset moves a group in each shard of a stream, or in that of --shard.
@@ -374,7 +412,7 @@ func groupDelete(r *remote) *cobra.Command {
 		RunE: func(cmd *cobra.Command, args []string) error {
 			streams := "all of its streams"
 			if len(args) == 2 {
-				streams = qualifyStream(args[0])
+				streams = qualifyStream(args[0]) + ", and its dead letters if it is a queue"
 			}
 			if err := confirm(cmd, "this deletes group %s and its positions in %s", args[len(args)-1], streams); err != nil {
 				return err
@@ -409,6 +447,9 @@ func deleteGroupIn(ctx context.Context, c *sdk.Client, stream, group string) (sh
 	all, err := positions(ctx, c, stream, group)
 	if err != nil {
 		return 0, err
+	}
+	if slices.ContainsFunc(all, func(p sdk.GroupPosition) bool { return p.Queue }) { // Its dead letters must go too.
+		return len(all), c.Queue(stream, group).Delete(ctx)
 	}
 	forgotten, err := mapShards(ctx, all, func(ctx context.Context, p sdk.GroupPosition) (struct{}, error) {
 		return struct{}{}, c.ForgetPosition(ctx, sdk.Shard{Stream: stream, Number: p.Next.Shard, Incarnation: p.Next.Incarnation}, group)

@@ -89,13 +89,17 @@ No record is copied. Each call lists the whole bucket, so name many streams at o
 
 func leftOutPurge(r *remote) *cobra.Command {
 	cmd := &cobra.Command{
-		Use:         "purge [NAMESPACE/]STREAM|NAMESPACE/...",
+		Use:         "purge [NAMESPACE/]STREAM|NAMESPACE/*...",
 		Short:       "Delete left-out streams permanently, and free their names",
 		Example:     "  varve left-out purge logs/app --yes",
 		Args:        cobra.MinimumNArgs(1),
 		Annotations: ifInterrupted("some streams may be purged; check with \"varve left-out list\""),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			if err := confirm(cmd, "a purge deletes the streams' records, also from the snapshots"); err != nil {
+			selection, err := describePurge(args)
+			if err != nil {
+				return err
+			}
+			if err := confirm(cmd, "this deletes the records of %s, also from the snapshots", selection); err != nil {
 				return err
 			}
 			return r.call(cmd, func(c *sdk.Client) error {
@@ -110,11 +114,28 @@ func leftOutPurge(r *remote) *cobra.Command {
 	return asksFirst(cmd)
 }
 
-// selectedNames turns "NAMESPACE/" into a namespace, and any other argument into the full name of a stream.
+// describePurge names what the arguments select. It refuses "NAMESPACE/", which a script passes if its variable is not set.
+func describePurge(args []string) (string, error) {
+	texts := make([]string, len(args))
+	for i, arg := range args {
+		namespace, name, hasSlash := strings.Cut(arg, "/")
+		switch {
+		case hasSlash && name == "":
+			return "", usage("the name after %s is empty: name a stream, or write '%[1]s*' for all left-out streams of the namespace", arg)
+		case name == "*":
+			texts[i] = "every left-out stream of " + namespace
+		default:
+			texts[i] = qualifyStream(arg)
+		}
+	}
+	return strings.Join(texts, ", "), nil
+}
+
+// selectedNames turns "NAMESPACE/" and "NAMESPACE/*" into a namespace, and any other argument into the full name of a stream.
 func selectedNames(args []string) (names []string) {
 	for _, arg := range args {
 		name, rest, hasSlash := strings.Cut(arg, "/")
-		if !hasSlash || rest != "" {
+		if !hasSlash || rest != "" && rest != "*" {
 			name = qualifyStream(arg)
 		}
 		names = append(names, name)

@@ -168,8 +168,14 @@ delete and replace the existing stream with --replace.`,
 			if snapshot == "" {
 				return usage("--snapshot is missing: \"varve snapshot list\" shows the ids")
 			}
+			if cmd.Flags().Changed("as") && as == "" {
+				return usage("--as is empty: give a name, or leave the flag out to use the original one")
+			}
+			if err := load(cmd, ""); err != nil {
+				return err
+			}
 			if replace {
-				if err := confirm(cmd, "--replace deletes the existing stream and its records"); err != nil {
+				if err := confirm(cmd, "--replace deletes the existing stream %s and its records", qualifyStream(cmp.Or(as, args[0]))); err != nil {
 					return err
 				}
 			}
