@@ -65,6 +65,11 @@ func (r *restorer) ownerWarning(ctx context.Context) (string, error) {
 // owner can still arrive.
 func (r *restorer) claim(ctx context.Context, cluster catalog.Cluster) error {
 	t := r.target
+	if !r.Copy && !r.planning.Resumed {
+		if err := r.rehearse(ctx); err != nil {
+			return err
+		}
+	}
 	if !r.Copy && owner.Recorded(cluster.Level) {
 		if err := t.Bucket.Guard(ctx, cluster); err != nil {
 			return err
@@ -90,8 +95,6 @@ func (r *restorer) claim(ctx context.Context, cluster catalog.Cluster) error {
 		return err
 	}
 	r.Logger.Info("the bucket is claimed; waiting for deletes that the previous cluster may have started", "wait", claimed.Wait)
-	began := time.Now()
-	r.planEarly(ctx)
-	job.Sleep(ctx, claimed.Wait-time.Since(began))
+	job.Sleep(ctx, claimed.Wait)
 	return context.Cause(ctx)
 }

@@ -113,7 +113,6 @@ type restorer struct {
 	matched  map[string]bool
 	planning planner.Options
 	level    uint16 // the old cluster's format level, which the new one keeps
-	packed   bool   // From has shared objects.
 	used     uint32 // the highest generation that the objects in From are known to have
 }
 
@@ -171,6 +170,7 @@ func (r *restorer) restore(ctx context.Context) (_ *Result, err error) {
 	if r.planning.Resumed, err = t.Catalog.RestoreWrote(ctx); err != nil {
 		return nil, err
 	}
+	defer r.closeRehearsal()
 	if err := r.claim(ctx, cluster); err != nil {
 		return nil, err
 	}
@@ -217,9 +217,7 @@ func (r *restorer) planAndCopy(ctx context.Context) (*Plan, *planner.Copied, err
 
 func (r *restorer) plan(ctx context.Context, store *tiering.Store) (*Plan, error) {
 	plan, err := planner.Read(ctx, store, r.planning)
-	if known := r.planning.Known; known != nil {
-		known.Close()
-	}
+	r.closeRehearsal()
 	if err != nil {
 		return nil, err
 	}
@@ -246,13 +244,23 @@ func (r *restorer) accept(p *Plan) error {
 	return p.LossError("archived data is missing from the bucket: put the objects back and run the command again, or add --accept-loss to restore what is left")
 }
 
-// planEarly uses the wait after a claim, since most manifests will be the same afterwards. It ignores an error,
-// which the later plan reports. That plan would read all packs again, so a bucket with packs gains nothing.
-func (r *restorer) planEarly(ctx context.Context) {
-	if r.Copy || r.packed {
-		return
+// rehearse finds the reasons to refuse a restore in place while the bucket still has its owner. The plan must be made
+// again after the claim, because that owner may still write and delete, but most manifests will be the same.
+func (r *restorer) rehearse(ctx context.Context) error {
+	o := r.planning
+	o.Goal = planner.ToVerify
+	plan, err := planner.Read(ctx, r.source, o)
+	if err != nil {
+		return err
 	}
-	early := r.planning
-	early.Goal = planner.ToScrub // It reads only what the later plan can use.
-	r.planning.Known, _ = planner.Read(ctx, r.target.Store, early)
+	r.planning.Known = plan
+	return r.accept(plan)
+}
+
+// closeRehearsal frees the plan that rehearse has made.
+func (r *restorer) closeRehearsal() {
+	if known := r.planning.Known; known != nil {
+		known.Close()
+		r.planning.Known = nil
+	}
 }

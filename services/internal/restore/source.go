@@ -52,7 +52,7 @@ func (r *restorer) checkSource(ctx context.Context, store *tiering.Store, locati
 	}
 	// The new cluster's generation must be higher, even if a listing omits the claims.
 	r.level, r.used = source.Level, max(packed, source.Journal.Generation)
-	if r.packed = packed > 0; r.packed {
+	if packed > 0 {
 		r.level = max(r.level, tiering.MarkerLevel)
 	}
 	for _, s := range source.Snapshots {
