@@ -125,6 +125,8 @@ func (l *lane) hasPassed(ctx context.Context, p precondition) bool {
 }
 
 // lastPassed returns the last offsets below the cursor, and the cancellations. The range is empty if those may be incomplete.
+// It leaves out the offsets at which a reset or a restore has placed the cursor, because the other shards may have been
+// placed before older records.
 func (l *lane) lastPassed() (from, end meta.Offset, cancelled []entry.Due) {
 	l.mu.Lock()
 	defer l.unlock()
@@ -136,7 +138,8 @@ func (l *lane) lastPassed() (from, end meta.Offset, cancelled []entry.Due) {
 		return 0, 0, nil
 	}
 	end = l.machine.cursor
-	return max(st.Start, end-min(end, growthLookBack)), end, l.machine.cancellations(&st)
+	reset, _ := st.Position.LastReset()
+	return max(st.Start, st.Inherited, reset, end-min(end, growthLookBack)), end, l.machine.cancellations(&st)
 }
 
 // finishedBefore returns an append time before which the other shards of a precondition have no unfinished record,
