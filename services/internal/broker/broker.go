@@ -55,6 +55,7 @@ type Broker struct {
 	feeds       atomic.Pointer[feed.Service]
 	lateMarkers atomic.Int64 // See admitMarker.
 	lastCommit  atomic.Int64 // See [Horizon.LastCommit].
+	recorded    atomic.Pointer[RecordedHorizon]
 
 	writes  sync.Pool     // of *queued
 	scratch sync.Pool     // of *replica.Scratch

@@ -17,6 +17,7 @@ func newCollector(b *Broker) *gc.Collector {
 	return gc.New(gc.Options{
 		Host: gcHost{b}, Catalog: o.Catalog, Store: o.Store, Broker: b.self.Broker, Boot: b.boot,
 		Interval: o.Purge, Now: o.Now, Logger: o.Logger, Metrics: o.Metrics, DeleteDependents: b.deleteDeadLetters, PurgePacks: b.compactor.Purge,
+		KeepStates: b.shardRestoreWindow,
 	})
 }
 

@@ -18,7 +18,7 @@ func newCompactor(b *Broker) *repack.Compactor {
 	o, host := &b.opts, compactorHost{b}
 	return repack.New(repack.Options{
 		Catalog: o.Catalog, Store: o.Store, Elected: host.elected, Pins: host.pins, Interval: collectionsPerCompaction * o.Purge,
-		Now: o.Now, Logger: o.Logger, Defaults: o.Defaults, Metrics: o.Metrics,
+		Now: o.Now, Logger: o.Logger, Defaults: o.Defaults, Metrics: o.Metrics, KeepStates: b.clusterRestoreWindow,
 	})
 }
 

@@ -32,6 +32,11 @@ const (
 )
 
 type archiveRequest struct {
+	// Recorded tells what the bucket has, so that the broker keeps what a restore needs.
+	Recorded *broker.RecordedHorizon `json:"recorded,omitempty"`
+	// QuorumsOf asks what a stop would do to the shards that the broker leads.
+	QuorumsOf *broker.Departure `json:"quorums_of,omitempty"`
+
 	Horizon   bool              `json:"horizon,omitempty"`
 	Departure *broker.Departure `json:"departure,omitempty"`
 }
@@ -41,6 +46,7 @@ type archiveAnswer struct {
 	Stopping  bool             `json:"stopping"`
 	Horizon   broker.Horizon   `json:"horizon"`
 	Remainder broker.Remainder `json:"remainder"`
+	Quorums   *broker.Quorums  `json:"quorums,omitempty"`
 
 	row     catalog.BrokerRow
 	earlier bool // The broker runs an earlier release, so the other fields are not set.
@@ -50,6 +56,13 @@ func (s *server) archiveAnswer(q archiveRequest) archiveAnswer {
 	b := s.node.Broker
 	a := archiveAnswer{Stopping: s.stopping.Load()}
 	a.Member, _ = b.Identity()
+	if q.Recorded != nil {
+		b.NoteHorizon(*q.Recorded)
+	}
+	if q.QuorumsOf != nil {
+		quorums := b.LedQuorums(*q.QuorumsOf)
+		a.Quorums = &quorums
+	}
 	if q.Horizon {
 		a.Horizon = b.Horizon()
 	}
@@ -140,9 +153,9 @@ type horizonSurvey struct {
 	lastCommit meta.Micros
 }
 
-func (s *server) surveyHorizon(ctx context.Context, brokers []catalog.BrokerRow) (h horizonSurvey) {
+func (s *server) surveyHorizon(ctx context.Context, brokers []catalog.BrokerRow, recorded *broker.RecordedHorizon) (h horizonSurvey) {
 	began := time.Now()
-	answers := s.askArchives(ctx, horizonTimeout, brokers, archiveRequest{Horizon: true})
+	answers := s.askArchives(ctx, horizonTimeout, brokers, archiveRequest{Horizon: true, Recorded: recorded})
 	answers = slices.DeleteFunc(answers, func(a archiveAnswer) bool { return a.earlier })
 	earliest := answers[0].Horizon.Now
 	h.before = answers[0].Horizon.Before
@@ -201,11 +214,12 @@ func (s *server) advanceHorizon(ctx context.Context) error {
 			if slices.ContainsFunc(brokers, func(b catalog.BrokerRow) bool { return b.ID < self.Broker }) {
 				return nil
 			}
-			h := s.surveyHorizon(ctx, brokers)
+			h := s.surveyHorizon(ctx, brokers, &broker.RecordedHorizon{Before: recorded, LastCommit: lastCommit})
 			lastCommit = max(lastCommit, h.lastCommit)
 			if lastCommit == 0 || lastCommit < recorded || h.before <= recorded {
 				return nil
 			}
+			defer job.Begin(ctx, job.Horizon)()
 			if s.recordHorizon(ctx, h) {
 				recorded = h.before
 			}

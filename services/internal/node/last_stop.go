@@ -35,9 +35,9 @@ const (
 // Whole reports whether too few brokers stay for a hand-over to be of use.
 func (s *server) archiveBeforeStop(ctx context.Context) (whole bool, _ error) {
 	s.stopping.Store(true)
-	d, present, needed := s.planDeparture(ctx)
+	d, present, needed, doubt := s.planDeparture(ctx)
 	if !needed {
-		return false, nil
+		return false, doubt
 	}
 	s.edge.AnnounceStop()
 	left := s.awaitArchive(ctx, d, present)
@@ -50,11 +50,15 @@ func (s *server) archiveBeforeStop(ctx context.Context) (whole bool, _ error) {
 	if d.All && 2*len(present) > known { // Otherwise the catalog may not answer.
 		s.writeFinalNotes(ctx, present)
 	}
-	return whole, nil
+	if d.All {
+		return whole, nil
+	}
+	return whole, doubt
 }
 
-// planDeparture finds out which brokers run, and whether anything has to be archived.
-func (s *server) planDeparture(ctx context.Context) (d broker.Departure, present []catalog.BrokerRow, needed bool) {
+// planDeparture finds out which brokers run, and whether anything has to be archived. Doubt names the
+// unarchived shards of which it cannot tell that.
+func (s *server) planDeparture(ctx context.Context) (d broker.Departure, present []catalog.BrokerRow, needed bool, doubt error) {
 	b := s.node.Broker
 	d.Broker, d.Boot = b.Identity()
 	registered := b.Registry().All()
@@ -65,50 +69,73 @@ func (s *server) planDeparture(ctx context.Context) (d broker.Departure, present
 			d.Staying = append(d.Staying, a.row.ID)
 		}
 	}
-	known, losesQuorum := b.Neighbors(d.Staying)
+	var quorums broker.Quorums
+	quorums.Brokers, quorums.Lost = b.Neighbors(d.Staying)
 	for _, row := range registered {
-		if !slices.Contains(known, row.ID) {
-			known = append(known, row.ID)
+		if !slices.Contains(quorums.Brokers, row.ID) {
+			quorums.Brokers = append(quorums.Brokers, row.ID)
 		}
 	}
-	if 2*len(d.Staying) > len(known) {
-		var losesPlaced bool
-		known, losesPlaced = s.addPlacements(ctx, d, known)
-		losesQuorum = losesQuorum || losesPlaced
+	if 2*len(d.Staying) > len(quorums.Brokers) {
+		doubt = s.addQuorums(ctx, d, present, &quorums)
 	}
+	known := quorums.Brokers
 	// Once replicated shards are offline, no later stop can prove that everything is archived.
-	takesReplicated := losesQuorum && len(known)-len(d.Staying) > 1
-	d.All = takesReplicated || 2*len(d.Staying) <= len(known) || s.takesCatalogQuorum(ctx, known, d.Staying)
-	return d, present, d.All || losesQuorum
+	d.All = quorums.LosesReplicated(d) || 2*len(d.Staying) <= len(known) || s.takesCatalogQuorum(ctx, known, d.Staying)
+	return d, present, d.All || quorums.Lost, doubt
 }
 
-// addPlacements asks the catalog, because a broker knows the members of only those shards that it has led. It adds
-// their brokers to known, and reports whether one of this broker's shards lacks a quorum among those that stay.
-func (s *server) addPlacements(ctx context.Context, d broker.Departure, known []meta.BrokerID) (_ []meta.BrokerID, losesQuorum bool) {
-	ctx, cancel := context.WithTimeout(ctx, min(departureAskTimeout, s.cfg.ShutdownTimeout/8))
+// addQuorums adds what a stop does to all shards of this broker, which knows the members of only those that it has led.
+// The catalog knows them all, but it may be unreachable, or have too many shards to count in time. The leaders of the
+// unarchived shards are asked then. Only if that leaves some in doubt does the stop wait for the catalog.
+func (s *server) addQuorums(ctx context.Context, d broker.Departure, present []catalog.BrokerRow, quorums *broker.Quorums) error {
+	brief := min(departureAskTimeout, s.cfg.ShutdownTimeout/8)
+	if s.addPlacements(ctx, brief, d, quorums) == nil {
+		return nil
+	}
+	var leaders []meta.BrokerID
+	for _, a := range s.askArchives(ctx, brief, present, archiveRequest{QuorumsOf: &d}) {
+		if a.Quorums == nil {
+			continue
+		}
+		quorums.Merge(*a.Quorums)
+		if !a.Quorums.Incomplete {
+			leaders = append(leaders, a.row.ID)
+		}
+	}
+	if quorums.LosesReplicated(d) { // Everything is archived then.
+		return nil
+	}
+	count, shards := s.node.Broker.UnarchivedWithout(leaders)
+	if count == 0 {
+		return nil
+	}
+	if err := s.addPlacements(ctx, s.cfg.ShutdownTimeout/4, d, quorums); err != nil {
+		return meta.Errorf(meta.ErrUnavailable, "the broker has stopped, but cannot tell whether the remaining brokers can archive %s, "+
+			"because neither their leaders nor the catalog answered (%v). %s", describeShards(count, shards), err, keepDirectories)
+	}
+	return nil
+}
+
+// addPlacements is addQuorums with the catalog alone.
+func (s *server) addPlacements(ctx context.Context, timeout time.Duration, d broker.Departure, quorums *broker.Quorums) error {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	placements, err := s.node.Broker.Census().Placements(ctx)
 	if err != nil {
-		return known, false // The shards that this broker has led must do.
+		return err
 	}
 	for _, p := range placements {
 		if !slices.Contains(p.Row.Members, d.Broker) {
 			continue
 		}
-		staying := 0
+		var members []meta.BrokerID
 		for _, m := range p.Row.Members {
-			if slices.Contains(d.Staying, m.Broker) {
-				staying++
-			}
-			if !slices.Contains(known, m.Broker) {
-				known = append(known, m.Broker)
-			}
+			members = append(members, m.Broker)
 		}
-		if 2*staying <= len(p.Row.Members) {
-			losesQuorum = true
-		}
+		quorums.Add(members, d)
 	}
-	return known, losesQuorum
+	return nil
 }
 
 // takesCatalogQuorum reports whether the catalog stops with this broker.
@@ -184,7 +211,7 @@ func (s *server) writeFinalNotes(ctx context.Context, present []catalog.BrokerRo
 	ctx, cancel = context.WithTimeout(ctx, finalNotesTimeout)
 	defer cancel()
 	defer func() { _ = owner.ForgetFailed(ctx, s.node.Backend.Store.Bucket()) }() // After a failure, a restore asks for confirmation.
-	h := s.surveyHorizon(ctx, present)
+	h := s.surveyHorizon(ctx, present, nil)
 	if h.lastCommit == 0 {
 		return
 	}
@@ -194,27 +221,33 @@ func (s *server) writeFinalNotes(ctx context.Context, present []catalog.BrokerRo
 			break
 		}
 		job.Sleep(ctx, margin)
-		h = s.surveyHorizon(ctx, present)
+		h = s.surveyHorizon(ctx, present, nil)
 	}
 	s.recordHorizon(ctx, h)
 }
 
+const keepDirectories = "They are safe in the data directories: keep those, and start the brokers again or give them to `varve restore --logs`"
+
 func errUnarchived(left broker.Remainder) error {
-	slices.SortFunc(left.Shards, meta.ShardID.Compare)
-	shards := slices.Compact(left.Shards)
-	var names []string
-	for _, id := range shards[:min(len(shards), missingShown)] {
-		names = append(names, fmt.Sprintf("%s shard %d", id.Stream, id.Shard))
-	}
-	count := max(left.Missing, len(shards))
-	if count > len(names) {
-		names = append(names, "and others")
-	}
 	cause := "the bucket or the other brokers failed, or --shutdown-timeout was too short"
 	if left.Waiting == 0 {
 		cause = "too few brokers were running"
 	}
-	return meta.Errorf(meta.ErrUnavailable, "the broker has stopped, but the bucket lacks the newest records or positions of %s (%s), because %s. "+
-		"They are safe in the data directories: keep those, and start the brokers again or give them to `varve restore --logs`",
-		unit.Count(count, "shard"), strings.Join(names, ", "), cause)
+	return meta.Errorf(meta.ErrUnavailable, "the broker has stopped, but the bucket lacks %s, because %s. %s",
+		describeShards(left.Missing, left.Shards), cause, keepDirectories)
+}
+
+// describeShards names the first of some unarchived shards. The list may be incomplete, and may have duplicates.
+func describeShards(count int, shards []meta.ShardID) string {
+	slices.SortFunc(shards, meta.ShardID.Compare)
+	shards = slices.Compact(shards)
+	var names []string
+	for _, id := range shards[:min(len(shards), missingShown)] {
+		names = append(names, fmt.Sprintf("%s shard %d", id.Stream, id.Shard))
+	}
+	count = max(count, len(shards))
+	if count > len(names) {
+		names = append(names, "and others")
+	}
+	return fmt.Sprintf("the newest records or positions of %s (%s)", unit.Count(count, "shard"), strings.Join(names, ", "))
 }

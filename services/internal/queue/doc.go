@@ -67,6 +67,7 @@
 // dead letters, and its queue state says which of them were redriven or discarded. Shard 1 holds
 // the redriven records, and workers receive from it as from a shard of the source. A record always
 // is appended to its next place, and archived there, before it is marked done in the previous one.
+// Finished redriven records stay while a restore may have to repeat them; see [trimmer].
 // A lane confirms its term before it appends letters, and first looks for those that may exist; see [letterSearch].
 //
 // # Skipped records

@@ -52,7 +52,8 @@ func (s *Service) EraseLetters(ctx context.Context, q Ref) (found bool, _ error)
 	}
 }
 
-// HasPurgedRedriven reports whether a redriven job of a purged source has yet to be skipped.
+// HasPurgedRedriven reports whether a redriven job of a purged source is still stored. It first trims the finished
+// ones, which would otherwise be kept for a restore.
 func (s *Service) HasPurgedRedriven(ctx context.Context, q Ref) (bool, error) {
 	id, status, err := s.internalStatus(ctx, q, 0)
 	if err != nil {
@@ -60,7 +61,14 @@ func (s *Service) HasPurgedRedriven(ctx context.Context, q Ref) (bool, error) {
 	}
 	id.Shard = redrivenShard
 	end, err := s.purgedEnd(ctx, q, id, status[redrivenShard])
-	return end > status[redrivenShard].Position, err
+	if end == 0 || err != nil {
+		return false, err
+	}
+	if _, err := s.host.Route(ctx, Call{Op: OpErase, Queue: q, Shard: id}); err != nil { // With an empty range, it only trims.
+		return true, err
+	}
+	_, status, err = s.internalStatus(ctx, q, 0)
+	return end > status[redrivenShard].Start, err
 }
 
 // purgedEnd returns the offset after the last letter of a purged source in the shard, or 0.

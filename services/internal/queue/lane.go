@@ -59,6 +59,8 @@ type lane struct {
 	counted   int64 // What the lane has added to the service's memory.
 	overQuota bool  // The namespace's quota has refused the last dead letters.
 
+	purgedBelow meta.Offset // The lane has skipped no copy of a purged source from here on.
+
 	waited   time.Duration // How much of letterWait the current series of answers has used.
 	lastWait time.Time     // When the last of those waits ended.
 }
@@ -193,7 +195,7 @@ func (l *lane) run(ctx context.Context) {
 	helpers.Go(func() { l.service.host.KeepInUse(ctx, l.queue, l.hasLeases) })
 	helpers.Go(func() { l.scanSpans(ctx) })
 	if l.id.Stream.Internal() {
-		trims := job.Periodic{Name: job.DeadLetters, Pass: l.trimFinished, Delay: trimEvery, Every: trimEvery}
+		trims := job.Periodic{Name: job.DeadLetters, Pass: (&trimmer{lane: l}).trim, Delay: trimEvery, Every: trimEvery}
 		helpers.Go(func() { _ = trims.Run(ctx) }) // No pass ends the job.
 	}
 	if m := l.machine; m.ordered && !m.internal {
@@ -250,7 +252,8 @@ var errStopping = meta.Errorf(meta.ErrUnavailable, "the broker is stopping: try 
 func (l *lane) step(ctx context.Context, dying chan struct{}) (time.Duration, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if _, _, err := l.refresh(); err != nil {
+	st, _, err := l.refresh()
+	if err != nil {
 		return 0, err
 	}
 	m := l.machine
@@ -293,6 +296,9 @@ func (l *lane) step(ctx context.Context, dying chan struct{}) (time.Duration, er
 	keep := linger
 	if len(m.dying) > 0 {
 		keep = lingerDying
+	}
+	if l.holdsRedriven() && st.Position.Offset > st.Start {
+		keep = lingerUntrimmed
 	}
 	if l.users > 0 || m.leases.count > 0 || m.granted > l.now() || m.permits.count > 0 && m.permits.until > l.now() {
 		l.used = time.Now()

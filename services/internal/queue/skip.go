@@ -103,6 +103,14 @@ func (f Filter) onSource() Filter {
 	return slices.DeleteFunc(slices.Clone(f), func(c condition) bool { return !strings.HasPrefix(c.name, SourcePrefix) })
 }
 
+// noteSkipped counts a record that is at the cursor or below it. l.mu is held.
+func (l *lane) noteSkipped(reason string) {
+	l.service.metrics.skipped.WithLabelValues(reason).Inc()
+	if reason == skipPurged {
+		l.purgedBelow = l.machine.cursor + 1
+	}
+}
+
 // skipAtCursor marks the record that peek has returned as done if it is skipped and needs no slot, so that it waits
 // for no key. A delayed record is skipped only when it is due, because a scan of the schedule would find it again.
 // l.mu is held.
@@ -115,7 +123,7 @@ func (l *lane) skipAtCursor(r *Record) bool {
 	if reason == "" || r.due() != 0 {
 		return false
 	}
-	l.service.metrics.skipped.WithLabelValues(reason).Inc()
+	l.noteSkipped(reason)
 	m.passOver(m.cursor + 1)
 	return true
 }
@@ -126,7 +134,7 @@ func (l *lane) skipAdmitted(r *Record) bool {
 	if reason == "" {
 		return false
 	}
-	l.service.metrics.skipped.WithLabelValues(reason).Inc()
+	l.noteSkipped(reason)
 	l.machine.store(l.machine.take(), entry.Done, 0)
 	return true
 }

@@ -187,6 +187,8 @@ type Host interface {
 	// Archive returns when the records that were committed before the call are in the bucket.
 	Archive(ctx context.Context, id meta.ShardID) error
 	Trim(ctx context.Context, id meta.ShardID, before meta.Offset) error
+	// MayRepeat reports whether a restore may set a queue back to before a time. That ends after a while in any case.
+	MayRepeat(at meta.Micros) bool
 
 	// Route runs [Service.Serve] on the leader of the call's shard. An error that says that the
 	// shard's stream is gone matches [meta.ErrNotFound] or [meta.ErrDeleted].

@@ -96,6 +96,8 @@ func (h *queueHost) Trim(ctx context.Context, id meta.ShardID, before meta.Offse
 	return err
 }
 
+func (h *queueHost) MayRepeat(at meta.Micros) bool { return h.broker.MayRepeat(at) }
+
 func (h *queueHost) Read(ctx context.Context, id meta.ShardID, from meta.Offset, maxBytes int) (out queue.Records, _ error) {
 	cursor, err := h.broker.Reads().OpenAt(ctx, id, from) // A status must not wake the shard.
 	if err != nil {

@@ -160,7 +160,7 @@ func (c *checker) setGroupsBack(ctx context.Context, sh *Shard, state *replica.S
 			return err
 		}
 		complete := state.SetBack(now.Group, earlier, floor)
-		if earlier == nil && sh.Of.Stream.Internal() && state.StartOffset() > 0 { // Redriven jobs are trimmed once they are finished.
+		if earlier == nil && sh.Of.Stream.Internal() && state.StartOffset() > 0 { // It is not known when the trimmed ones were finished.
 			complete = false
 		}
 		g := SetBack{

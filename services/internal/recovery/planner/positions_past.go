@@ -13,7 +13,7 @@ import (
 )
 
 // pastStates finds the earlier positions of one shard. Garbage collection and the compactor keep a superseded
-// state for their grace, which by default is about as long as the horizon lags. Snapshots keep older ones.
+// state until the horizon has passed it, unless that takes too long. Snapshots keep older ones.
 type pastStates struct {
 	*checker
 	shard   *Shard

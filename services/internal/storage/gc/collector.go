@@ -63,6 +63,8 @@ type Options struct {
 	DeleteDependents func(context.Context, meta.StreamName, meta.Incarnation) error
 	// PurgePacks, if set, hands a purge to the compactor, which removes the incarnation's slices.
 	PurgePacks func(context.Context, catalog.Purge) error
+	// KeepStates, if set, returns how long ago a shard's manifest may have been superseded for a restore to still need it.
+	KeepStates func(meta.ShardID) time.Duration
 }
 
 const (

@@ -45,13 +45,37 @@ func (c *Collector) deleteDue(ctx context.Context) error {
 		if len(batches) == 0 {
 			return nil
 		}
+		kept := c.keepStates(batches)
 		deleted, err := c.deletePass(ctx, batches)
 		more = more || slices.ContainsFunc(batches, func(b *batch) bool { return b.unfinished })
-		if !more || deleted == 0 {
+		if !more || deleted+kept == 0 {
 			return err
 		}
 		_ = c.report.failed(ctx, opDelete, err)
 	}
+}
+
+// keepStates leaves the manifests that a restore may need to the next round, and returns their number.
+func (c *Collector) keepStates(batches []*batch) (count int) {
+	if c.opts.KeepStates == nil {
+		return 0
+	}
+	now := time.Now()
+	for _, b := range batches {
+		window := c.opts.KeepStates(b.shard)
+		var kept, rest []item
+		for _, it := range b.items {
+			if it.Kind == tiering.GarbageManifest && now.Sub(it.found) < window {
+				kept = append(kept, it)
+			} else {
+				rest = append(rest, it)
+			}
+		}
+		b.items = rest
+		c.queue.delay(b.shard, kept, now.Add(c.opts.Interval/2))
+		count += len(kept)
+	}
+	return count
 }
 
 // deletePass checks batches and deletes what passes the checks: first segments and index

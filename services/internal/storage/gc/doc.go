@@ -41,7 +41,8 @@
 //   - A shard's objects are deleted only if its row still has the lineage and epoch in which they
 //     were proven to be garbage, or if this broker has led every epoch since.
 //   - A repair can name garbage again, so it ends all proofs about its shard ([Collector.Suspend]).
-//   - The newest two manifests stay. An older one stays until the objects it retired are gone.
+//   - The newest two manifests stay. An older one stays until the objects it retired are gone,
+//     and while a restore may set groups back to its state ([Options.KeepStates]).
 //
 // # Locks
 //

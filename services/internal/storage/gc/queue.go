@@ -51,8 +51,9 @@ type work struct {
 // item is a queued object.
 type item struct {
 	tiering.Garbage
-	due time.Time
-	seq uint64
+	found time.Time // when it was first queued
+	due   time.Time
+	seq   uint64
 }
 
 // scanRequest is the wish to list a shard's objects.
@@ -167,8 +168,9 @@ func (q *queue) insert(id meta.ShardID, t Term, found tiering.Findings, now time
 	}
 	for _, g := range found.Garbage {
 		q.seq++
-		it := item{Garbage: g, due: now, seq: q.seq}
+		it := item{Garbage: g, found: now, due: now, seq: q.seq}
 		if old, ok := w.items[g.Key]; ok {
+			it.found = old.found
 			it.due, it.Manifest = old.due, cmp.Or(g.Manifest, old.Manifest)
 		} else if g.NeedsGrace() {
 			it.due = now.Add(q.grace)
@@ -208,6 +210,22 @@ func (q *queue) postpone(id meta.ShardID, until time.Time) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.of(id).retry = until
+}
+
+// delay keeps some items from being due before a time.
+func (q *queue) delay(id meta.ShardID, items []item, until time.Time) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	w := q.shards[id]
+	if w == nil {
+		return
+	}
+	for _, it := range items {
+		if queued, ok := w.items[it.Key]; ok {
+			queued.due = until
+			w.items[it.Key] = queued
+		}
+	}
 }
 
 // unneeded filters a batch's manifests down to those that no queued object and no pending

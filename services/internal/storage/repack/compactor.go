@@ -36,6 +36,8 @@ type Options struct {
 	Defaults catalog.StreamConfig // the server's settings for streams
 	Limits   plan.Limits
 	Metrics  prometheus.Registerer
+	// KeepStates, if set, returns how long ago a pack may have been replaced for a restore to still need its states.
+	KeepStates func() time.Duration
 }
 
 // ErrWait says that the snapshots cannot be read for an ordinary reason that will pass.

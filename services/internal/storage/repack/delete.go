@@ -34,8 +34,9 @@ type deletes struct {
 
 // pending is a root that waits for its grace.
 type pending struct {
-	root *pack.Root // without its parts and packs
-	due  time.Time
+	root   *pack.Root // without its parts and packs
+	due    time.Time
+	queued time.Time
 }
 
 // retain forgets the deleted objects that a new root no longer lists.
@@ -70,7 +71,8 @@ func (r *round) scheduleDeletes(audit bool) {
 	queued := len(d.queue) > 0 && d.queue[len(d.queue)-1].root.Number == r.root.Number
 	if !queued && (redo || d.done < r.root.Number) {
 		root := &pack.Root{Generation: r.root.Generation, Number: r.root.Number, Delete: r.root.Delete}
-		d.queue = append(d.queue, pending{root, time.Now().Add(r.opts.Store.RootGrace())})
+		now := time.Now()
+		d.queue = append(d.queue, pending{root: root, due: now.Add(r.opts.Store.RootGrace()), queued: now})
 	}
 }
 
@@ -81,6 +83,7 @@ func (c *Compactor) reclaim(ctx context.Context) time.Time {
 	}
 	defer c.endTurn()
 	d := &c.deletes
+	c.keepStates()
 	for len(d.queue) > 1 && !time.Now().Before(d.queue[1].due) {
 		d.queue = d.queue[1:] // A root repeats what its predecessor has not deleted.
 	}
@@ -110,6 +113,21 @@ func (c *Compactor) reclaim(ctx context.Context) time.Time {
 		return time.Time{}
 	}
 	return d.queue[0].due
+}
+
+// keepStates postpones the due deletions whose packs a restore may need.
+func (c *Compactor) keepStates() {
+	if c.opts.KeepStates == nil {
+		return
+	}
+	now := time.Now()
+	window := c.opts.KeepStates()
+	for i := range c.deletes.queue {
+		p := &c.deletes.queue[i]
+		if !now.Before(p.due) && now.Sub(p.queued) < window {
+			p.due = now.Add(c.opts.Interval / pollsPerRound)
+		}
+	}
 }
 
 // deleteUnder deletes what a published root makes garbage, in the order of [plan.Deletions].

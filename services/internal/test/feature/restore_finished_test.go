@@ -6,7 +6,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/sdk"
 	"github.com/varve-io/varve/services/internal/restore"
 )
@@ -85,22 +84,5 @@ func TestARestoreRepeatsTheJobsSinceAResetToAnEarlierOffset(t *testing.T) {
 		w.finish("b#1 c#1")
 		w.crashAndRestore()
 		w.finish("b#1 c#1")
-	})
-}
-
-func TestARestoreNamesRedrivenJobsThatItCannotRepeat(t *testing.T) {
-	withQueue(t, 1, func(t *testing.T, w *queueWorld) {
-		w.Append(w.Create("n/output", 1)[0], "this is never archived")
-		w.add(0, "job")
-		w.ok(w.expect("job#1")[0].Reject(w.ctx, "broken"))
-		w.ok(errorOf(w.RedriveAll(w.ctx)))
-		w.ok(w.await("job#1").Ack(w.ctx))
-		w.Advance(time.Minute)
-		letters := w.internalStreams()[0]
-		redriven := meta.ShardID{Stream: letters.Name, Incarnation: letters.Incarnation, Shard: 1}
-		w.Must(w.Leader(redriven).Broker.Archive(w.ctx, redriven))
-		if notices := w.crashAndRestore(); !strings.Contains(notices, "may skip records of its redriven jobs") {
-			t.Errorf("the notices are %q, want the redriven jobs named", notices)
-		}
 	})
 }
