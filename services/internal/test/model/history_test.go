@@ -30,15 +30,22 @@ func features() [][]operation {
 		},
 		{{2, (*run).configureNamespace}, {1, (*run).deleteNamespace}, {1, (*run).setQuota}, {1, (*run).exhaustTenant}, {1, (*run).exceedQuotas}},
 		{{3, (*run).useTokens}},
-		{{3, (*run).consumeAcrossGrowth}, {1, (*run).consumeAfterTrim}, {1, (*run).rarelyDisplaceWriters}, {1, (*run).misplaceKey}},
+		{
+			{3, (*run).consumeAcrossGrowth}, {3, (*run).workAcrossGrowth}, {1, (*run).consumeAfterTrim},
+			{1, (*run).rarelyDisplaceWriters}, {1, (*run).misplaceKey},
+		},
 		{{2, (*run).rebalance}, {2, (*run).rebalanceTopic}},
 		{{5, (*run).commitPosition}, {2, (*run).forgetPosition}, {4, (*run).consume}, {3, (*run).deleteGroup}},
 		{
 			{4, (*run).configureQueue}, {14, (*run).work}, {4, (*run).handleDeadLetters},
 			{3, (*run).resetQueue}, {1, (*run).deleteQueue}, {9, (*run).appendJobs}, {3, (*run).switchQueue}, {2, (*run).expireLeases},
 			{8, (*run).cancelJob}, {2, (*run).paceQueue}, {1, (*run).failAllJobs}, {3, (*run).retryJob},
+			{2, (*run).refuseNewFilter}, {2, (*run).changeBusyQueue},
 		},
-		{{5, (*run).createFeed}, {4, (*run).useFeed}, {2, (*run).changePatterns}, {2, (*run).stallFeed}, {2, (*run).failOverFeed}},
+		{
+			{5, (*run).createFeed}, {4, (*run).useFeed}, {2, (*run).changePatterns}, {2, (*run).stallFeed}, {2, (*run).failOverFeed},
+			{2, (*run).pauseFeed}, {1, (*run).pauseFeedThroughEvent},
+		},
 		{{1, (*run).configurePush}, {7, (*run).usePush}, {7, (*run).useFeedPush}},
 		{{5, (*run).moveTopic}},
 		{{12, (*run).transact}, {1, (*run).timeOutTransaction}},
@@ -54,7 +61,7 @@ func features() [][]operation {
 		{
 			{1, (*run).restoreLatest}, {2, (*run).restoreSnapshot},
 			{2, (*run).eraseAndLoseCluster}, {1, (*run).restorePart}, {1, (*run).restoreWithoutSnapshot},
-			{1, (*run).restoreAfterCleanStop}, {2, (*run).restoreBehindConsumers},
+			{1, (*run).restoreAfterCleanStop}, {2, (*run).restoreBehindConsumers}, {2, (*run).restoreBehindWorkers},
 			{2, (*run).copyBackup}, {1, (*run).damageDerivable}, {1, (*run).damageRecord},
 			{1, (*run).loseMajority}, {1, (*run).restoreWithLogs}, {1, (*run).useIncompleteSnapshot},
 		},
@@ -70,6 +77,7 @@ type history struct {
 	seed  uint64
 	steps []step
 	twins feed.Twins // Only the target in memory has them.
+	flags []string   // Further flags of the brokers in memory.
 }
 
 // burstEvery is the number of steps from one burst to the next.

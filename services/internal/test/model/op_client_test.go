@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
-	"strconv"
 	"testing"
 	"time"
 
@@ -43,31 +42,14 @@ func (r *run) consumeAcrossGrowth() {
 		if r.oneIn(3) {
 			r.restartAll()
 		}
-		checkKeyOrder(client.Group(s.name, "ordered", sdk.GroupOptions{ManualCommit: r.oneIn(2)}), keys, rounds)
+		var members []*sdk.Group
+		options := sdk.GroupOptions{ManualCommit: r.oneIn(2)}
+		for range r.between(1, 3) {
+			members = append(members, client.Group(s.name, "ordered", options))
+		}
+		r.say("read %s with %d members, manual commits: %t", s.name, len(members), options.ManualCommit)
+		checkKeyOrder(members, keys, rounds)
 	})
-}
-
-// checkKeyOrder allows a record to be delivered again, but not before all earlier ones of its key.
-func checkKeyOrder(group *sdk.Group, keys, rounds int) {
-	ctx, cancel := context.WithTimeout(context.Background(), 3*patience)
-	defer cancel()
-	next, missing := map[string]int{}, keys*rounds
-	for x, err := range group.Records(ctx) {
-		if err != nil {
-			fail("the group lacks %d records: %v", missing, err)
-		}
-		round, _ := strconv.Atoi(string(x.Value))
-		switch want := next[string(x.Key)]; {
-		case round > want:
-			fail("the group gets record %d of key %s from shard %d before record %d", round, x.Key, x.Shard, want)
-		case round == want:
-			next[string(x.Key)]++
-			missing--
-		}
-		if missing == 0 {
-			return
-		}
-	}
 }
 
 // consumeAfterTrim checks that a group passes trimmed records only if it may.

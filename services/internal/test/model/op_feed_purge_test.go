@@ -196,10 +196,11 @@ func TestPurgesAndRetentionInAFeedWithAPush(t *testing.T) {
 			r.purgeUnderReaders(r.streams[f.name])
 		}
 		r.setNamespace("default", namespace{defaults: settings{retentionAge: time.Minute}})
-		time.Sleep(3 * time.Minute)
+		for _, s := range r.list("default/") {
+			r.awaitRetention(s)
+		}
 		r.expireCopies("default", time.Minute)
 		r.setNamespace("default", namespace{})
-		time.Sleep(settingsDelay)
 		for _, s := range slices.DeleteFunc(r.list("default/"), isFeed) {
 			for number := range uint32(len(s.shards)) {
 				s.trim(number, r.ends(s, number).GetStartOffset())

@@ -134,8 +134,15 @@ func (r *run) stallFeed() {
 	}
 }
 
-// stallFeedDuring lets an event meet a source that is behind. Each record must then be copied, or counted as missed.
 func (r *run) stallFeedDuring(event string) {
+	r.stopFeedDuring(event, func(f *stream, stopped bool) {
+		r.say("make %s refuse copies: %t", f.name, stopped)
+		r.target.(memory).refuseCopies(f, stopped)
+	})
+}
+
+// stopFeedDuring lets an event meet a source that is behind. Each record must then be copied, or counted as missed.
+func (r *run) stopFeedDuring(event string, setStopped func(f *stream, stopped bool)) {
 	r.heal()
 	r.ensureNamespace(namespaceOf(stalledPrefix))
 	s, f := newStream(r.unique("stalled/source-"), 1), newStream(r.unique(stalledPrefix), 1)
@@ -154,14 +161,16 @@ func (r *run) stallFeedDuring(event string) {
 		r.apply(s, w)
 		if i == 0 {
 			r.checkFeed(f)
-			r.say("make %s refuse copies during a %s", f.name, event)
-			r.target.(memory).refuseCopies(f, true)
+			setStopped(f, true)
 		}
 	}
 	r.awaitLag(f, func(lag *v1.FeedLag) bool { return lag.GetRecords() >= writes-1 && lag.GetAge().AsDuration() > 0 })
+	r.say("let the backlog of %s meet a %s", f.name, event)
 	overtaken := r.meetBacklog(event, s, f)
-	r.say("let %s take copies again", f.name)
-	r.target.(memory).refuseCopies(f, false)
+	setStopped(f, false)
+	if event == "expiry" {
+		r.awaitExpiry(s)
+	}
 	r.checkFeed(f)
 	r.checkMissed(f, writes, overtaken)
 	r.purge(f.name) // Snapshots have its fence.
@@ -199,7 +208,7 @@ func (r *run) meetBacklog(event string, s, f *stream) (overtaken bool) {
 	case "expiry":
 		r.outlastTTL(s, f)
 	case "retention":
-		r.outlastRetention(s, 1)
+		r.outlastRetention(s, 0, 1)
 	}
 	return event == "trim" || event == "delete"
 }

@@ -17,8 +17,6 @@ import (
 const (
 	heldQueue = "held"
 	heldLife  = 20 * time.Second
-	// pastEveryLimit outlasts heldLife and the shortest retention.
-	pastEveryLimit = 80 * time.Second
 )
 
 func (r *run) holdJobs() {
@@ -49,7 +47,11 @@ func (r *run) holdJobsBeyond(limit string) {
 	call[v1.ConfigureQueueResponse](r, &v1.ConfigureQueueRequest{Stream: s.name, Group: heldQueue})
 	jobs := r.appendHeldJobs(s)
 	r.disturb(s)
-	time.Sleep(pastEveryLimit)
+	if request.GetSettings() == nil {
+		r.awaitWitnessExpiry(heldLife)
+	} else {
+		r.awaitWitnessRetention(request.GetSettings())
+	}
 	r.awaitHoldNote(s)
 	rejected := r.finishHeldJobs(s, jobs)
 	if request.GetSettings() == nil {
@@ -64,6 +66,27 @@ func (r *run) holdJobsBeyond(limit string) {
 		}
 	})
 	call[v1.DeleteStreamResponse](r, &v1.DeleteStreamRequest{Stream: s.name, Whole: true})
+}
+
+// awaitWitnessExpiry waits until a new stream with a TTL has expired. Every stream with that TTL that was last
+// used before would be gone too, unless something holds it. The wait neither uses nor wakes those streams.
+func (r *run) awaitWitnessExpiry(ttl time.Duration) {
+	r.awaitExpiry(r.createScratch("wait until it expires", &v1.CreateStreamRequest{Ttl: durationpb.New(ttl)}))
+}
+
+// awaitWitnessRetention is awaitWitnessExpiry for a retention by age, or of one record.
+func (r *run) awaitWitnessRetention(limit *v1.StreamSettings) {
+	s := r.createScratch("wait until its retention removes a record", &v1.CreateStreamRequest{Settings: limit})
+	for range 2 {
+		r.write(s, 0, viaConnect, true)
+	}
+	within(r.background, func() {
+		shards := call[v1.GetStreamStatsResponse](r, &v1.GetStreamStatsRequest{Stream: s.name}).GetStats().GetShards()
+		if len(shards) == 0 || shards[0].GetFirstOffset() == 0 {
+			notYet("retention removes no record of %s, which nothing holds", s.name)
+		}
+	})
+	r.dropScratch(s)
 }
 
 // appendHeldJobs may put the jobs into a new shard, which the queue has not reached.
@@ -120,7 +143,7 @@ func (r *run) finishHeldJobs(s *stream, jobs []string) (rejected string) {
 
 // expireAfterLetter checks that a dead letter keeps its stream, and so does a push without jobs.
 func (r *run) expireAfterLetter(s *stream, rejected string) {
-	time.Sleep(pastEveryLimit)
+	r.awaitWitnessExpiry(heldLife)
 	if letters := letterValues(r.deadLetters(s, heldQueue)); !slices.Equal(letters, []string{rejected}) {
 		fail("the dead letters of the expired stream %s are %v, want %s", s.name, letters, rejected)
 	}
@@ -130,7 +153,7 @@ func (r *run) expireAfterLetter(s *stream, rejected string) {
 	}
 	try[v1.DiscardDeadLettersResponse](r, &v1.DiscardDeadLettersRequest{Stream: s.name, Group: heldQueue, All: true}, streamGone...)
 	if r.pushes {
-		time.Sleep(pastEveryLimit)
+		r.awaitWitnessExpiry(heldLife)
 		optOut := &v1.QueueSettings{ExpireJobs: new(true)}
 		call[v1.DescribePushResponse](r, &v1.DescribePushRequest{Stream: s.name, Group: heldQueue})
 		try[v1.ConfigureQueueResponse](r, &v1.ConfigureQueueRequest{Stream: s.name, Group: heldQueue, Settings: optOut}, streamGone...)
@@ -184,28 +207,29 @@ func (r *run) checkJobsKept(s *stream, number int, start uint64) {
 }
 
 // outlastRetention gives the source of a stalled feed a retention for a while, which must leave the uncopied records.
-func (r *run) outlastRetention(s *stream, copied uint64) {
-	own := s.settings
-	r.setStream(s, settings{retentionAge: time.Minute})
-	time.Sleep(pastEveryLimit)
+func (r *run) outlastRetention(s *stream, stalled uint32, copied uint64) {
+	own, limit := s.settings, settings{retentionAge: time.Minute}
+	r.setStream(s, limit)
+	r.awaitWitnessRetention(limit.proto())
 	r.setStream(s, own)
-	time.Sleep(settingsDelay)
-	start := r.ends(s, 0).GetStartOffset()
-	if start > copied {
-		fail("retention has moved the start of %s to %d, although its feed has copied only %d records", s.name, start, copied)
+	time.Sleep(settingsDelay) // No call shows that the last pass with the former limit has ended.
+	for number := range uint32(len(s.shards)) {
+		start := r.ends(s, number).GetStartOffset()
+		if number == stalled && start > copied {
+			fail("retention has moved the start of %s to %d, although its feed has copied only %d records", s.name, start, copied)
+		}
+		r.checkJobsKept(s, int(number), start)
+		s.trim(number, start)
 	}
-	s.trim(0, start)
 }
 
-// outlastTTL lets the TTL of a stalled feed's source pass. The source must expire only after the feed has resumed.
+// outlastTTL lets the TTL of a stalled feed's source pass. The feed must keep the source.
 func (r *run) outlastTTL(s, f *stream) {
-	time.Sleep(pastEveryLimit)
+	r.awaitWitnessExpiry(s.ttl)
 	within(r.background, func() {
 		holds := call[v1.GetStreamStatsResponse](r, &v1.GetStreamStatsRequest{Stream: s.name}).GetStats().GetHolds()
 		if !strings.Contains(strings.Join(holds, "\n"), f.name) {
 			notYet("the expired source %s has the holds %q, want one of %s", s.name, holds, f.name)
 		}
 	})
-	r.target.(memory).refuseCopies(f, false)
-	r.awaitExpiry(s)
 }

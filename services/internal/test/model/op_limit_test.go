@@ -18,12 +18,9 @@ func (r *run) onScratch(what string, settings *v1.StreamSettings, do func(*strea
 		return
 	}
 	r.heal()
-	r.ensureNamespace("scratch")
-	s := newStream(r.unique("scratch/s"), 1)
-	r.say("create %s, and %s", s.name, what)
-	s.incarnation = call[v1.CreateStreamResponse](r, &v1.CreateStreamRequest{Stream: s.name, Settings: settings}).GetStream().GetIncarnation()
+	s := r.createScratch(what, &v1.CreateStreamRequest{Settings: settings})
 	do(s)
-	call[v1.DeleteStreamResponse](r, &v1.DeleteStreamRequest{Stream: s.name, Whole: true})
+	r.dropScratch(s)
 }
 
 // retainBytes fills several blocks and pages, and then sets a limit on bytes.

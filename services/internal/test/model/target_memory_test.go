@@ -26,6 +26,7 @@ import (
 func playInMemory(t *testing.T, h history) (result *outcome) {
 	synctest.Test(t, func(t *testing.T) {
 		c := conditionsFor(h.seed, false)
+		c.flags = append(c.flags, h.flags...)
 		o := nodetest.Options{
 			Brokers: c.brokers, Zones: true, Flags: c.flags, Latency: c.latency, Tokens: c.tokens,
 			Tune: func(_ *nodetest.Node, o *node.Options) {
