@@ -160,6 +160,11 @@ func (c *Catalog) addStream(ctx context.Context, t Transaction, s StreamShards) 
 	if err != nil {
 		return t, err
 	}
+	purges, err := c.keepPurgesFor(ctx, StreamRow{}, s.Stream)
+	if err != nil {
+		return t, err
+	}
+	t.Then = append(t.Then, purges.Then...)
 	feeds, err := c.adoptForFeeds(ctx, s.Stream)
 	t.Then = append(t.Then, feeds...)
 	t.Then = append(t.Then, indexUndeleted(s.Stream)...)

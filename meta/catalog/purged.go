@@ -94,6 +94,14 @@ func (c *Catalog) ForgetPurged(ctx context.Context) error {
 
 // forgetPurged judges some records by the snapshots and feeds, which it reads after them.
 func (c *Catalog) forgetPurged(ctx context.Context, records []KeyValue) error {
+	// A left-out stream may be a feed with copies. These are read first, because an adoption turns one into a feed.
+	reserved, discarded, err := c.HasLeftOut(ctx)
+	if err != nil {
+		return err
+	}
+	if reserved || discarded {
+		return nil
+	}
 	// A snapshot that is deleted during this call may just have given a feed back.
 	earlier, _, err := readAll(ctx, c.kv, dirSnapshots)
 	if err != nil {

@@ -4,8 +4,10 @@ import (
 	"errors"
 	"slices"
 	"testing"
+	"time"
 
 	"github.com/varve-io/varve/sdk"
+	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
 	"github.com/varve-io/varve/services/internal/restore"
 	"github.com/varve-io/varve/tiering/bucket/fault"
 )
@@ -100,4 +102,35 @@ func TestThePurgeOfALeftOutStreamWaitsForTheBucket(t *testing.T) {
 			}
 		}
 	})
+}
+
+func TestAnAdoptedFeedHasNoCopyOfASourceThatWasPurgedMeanwhile(t *testing.T) {
+	for name, anotherFeed := range map[string]bool{"alone": false, "beside another feed": true} {
+		t.Run(name, func(t *testing.T) {
+			withFeed(t, func(_ *testing.T, w *feedWorld) {
+				w.source("ada", "ada")
+				w.wantCopies("ada")
+				w.source("bob", "bob")
+				w.wantCopies("ada", "bob")
+				snapshot := w.Snapshot()
+				w.Must(w.Any().SDK().DeleteSnapshot(w.Context(), snapshot)) // Its records stay archived.
+				w.Advance(time.Minute)
+				w.Kill()
+				w.Cluster, _ = w.Restored(w.Bucket, restore.Options{Include: []string{"n/chat/ada", "n/chat/bob"}})
+				if anotherFeed {
+					w.Must(w.createFeed("n/other", &varvev1.Feed{Patterns: []string{"mail/*"}}))
+				}
+				w.Must(w.Any().SDK().Inherit(w.Context()))
+				w.purge("n/chat/ada")
+				w.Advance(3 * time.Hour) // This is long enough to forget a purge that nothing needs.
+				w.Must(w.Any().Catalog.ForgetPurged(w.Context()))
+
+				w.Must(errorOf(w.Any().SDK().AdoptLeftOut(w.Context(), []string{feedStream}, false)))
+				w.Must(w.Any().Catalog.ForgetPurged(w.Context()))
+				w.Kill()
+				w.Start()
+				w.wantCopies("bob")
+			})
+		})
+	}
 }
