@@ -417,7 +417,7 @@ func TestRestoreWithoutPacksWritesOnlyItsClaim(t *testing.T) {
 	})
 }
 
-func TestRestoreReadsEachPackOnceAndNoSlice(t *testing.T) {
+func TestEachPlanOfARestoreReadsEachPackOnceAndNoSlice(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		old := start(t, servicetest.World{})
 		var ids []meta.ShardID
@@ -443,9 +443,9 @@ func TestRestoreReadsEachPackOnceAndNoSlice(t *testing.T) {
 		if err != nil || plan.Streams != len(ids) {
 			t.Fatalf("restore: %+v, %v", plan, err)
 		}
-		// The root, the part and the directory of each waiting pack.
-		if want := 2 + len(brokertest.ObjectsHolding(t, old.Bucket, "waiting")); len(gets) != want || want > 10 {
-			t.Errorf("GETs = %d, want %d and at most 10", len(gets), want)
+		// The root, the part and the directory of each waiting pack, before the claim and after it.
+		if want := 2 * (2 + len(brokertest.ObjectsHolding(t, old.Bucket, "waiting"))); len(gets) != want || want > 20 {
+			t.Errorf("GETs = %d, want %d and at most 20", len(gets), want)
 		}
 		if s := firstShard(t, plan); s.NextOffset != 2 || s.Bytes == 0 || s.Oldest == 0 {
 			t.Errorf("shard = %+v, want 2 records with their size and age", s)

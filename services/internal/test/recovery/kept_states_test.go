@@ -49,10 +49,13 @@ func TestRestoreFindsAStateInReplacedPacksWhileTheHorizonLags(t *testing.T) {
 		b.process(3)
 		b.Advance(11 * time.Minute)
 		b.PauseJob(job.Horizon)
-		for range 20 {
+		for range 70 {
 			b.process(1)
-			b.Archive(b.orders, "the input is archived often")
-			b.Advance(2 * time.Minute)
+			b.Archive(b.orders, "enough packs for the compactor to join")
+		}
+		b.Advance(45 * time.Minute)
+		if len(c.Keys("packs/0000000000000001/rewritten/")) == 0 {
+			t.Fatal("the compactor has rewritten nothing, want the packs replaced")
 		}
 		b.crashAndRestore()
 		b.want(t, 3)

@@ -57,7 +57,6 @@ func TestAStopWithoutTheCatalogThatKeepsAllQuorumsArchivesNothing(t *testing.T) 
 func TestAStopSaysThatItCannotTellWithoutTheCatalogAndTheLeader(t *testing.T) {
 	withUnarchivedShard(t, func(t *testing.T, _ *nodetest.Cluster, leader *nodetest.Node, followers []*nodetest.Node) {
 		followers[0].CutCatalog()
-		followers[1].Kill()
 		leader.Kill()
 		if err := followers[0].Stop(); err == nil || !strings.Contains(err.Error(), "shop/orders shard 0") {
 			t.Fatalf("the stop returned %v, want an error that names the shard", err)
