@@ -10,6 +10,7 @@ import (
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/meta/entry"
 	"github.com/varve-io/varve/sdk/batch"
+	"github.com/varve-io/varve/services/internal/queue"
 	"github.com/varve-io/varve/services/internal/replica"
 	"github.com/varve-io/varve/services/internal/storage/archive"
 	"github.com/varve-io/varve/services/internal/transaction/participant"
@@ -138,7 +139,7 @@ func (f *Failure) Unwrap() error { return f.Err }
 // Append itself waits for leadership and for room in the log, until ctx's
 // deadline. If it returns an error, nothing was applied and done is not called.
 func (b *Broker) Append(ctx context.Context, id meta.ShardID, a Append, done func(Result, error)) error {
-	if err := b.checkBatchSize(int64(len(a.Batch))); err != nil {
+	if err := b.checkBatchSize(id, int64(len(a.Batch))); err != nil {
 		return err
 	}
 	size, level, began := len(a.Batch), a.Level, b.events.latency.now()
@@ -186,11 +187,15 @@ func (b *Broker) Append(ctx context.Context, id meta.ShardID, a Append, done fun
 }
 
 // checkBatchSize refuses a batch that some broker's log may never have space for. It would block its shard.
-func (b *Broker) checkBatchSize(size int64) error {
-	if size <= batch.MaxBatch {
+func (b *Broker) checkBatchSize(id meta.ShardID, size int64) error {
+	always := int64(batch.MaxBatch)
+	if id.Stream.Internal() { // Every log takes [entry.MaxPayload], which is larger still.
+		always += queue.LetterOverhead
+	}
+	if size <= always {
 		return nil
 	}
-	if limit := max(batch.MaxBatch, b.credit.LargestWrite()-1<<10); size > limit {
+	if limit := max(always, b.credit.LargestWrite()-1<<10); size > limit {
 		return meta.Errorf(meta.ErrInvalid, "%w: it has %d bytes, and the smallest log takes %d: "+
 			"give every broker a --wal-budget of at least 512MiB and the default --wal-file-size",
 			batch.ErrTooLarge, size, limit)

@@ -188,7 +188,7 @@ func (s *Server) guard(next http.Handler) http.Handler {
 		c := &call{s: s, control: http.NewResponseController(w)}
 		c.caller = api.Caller{Principal: principalIn(r.Header), Call: &c.charges, NoForwarding: r.Header.Get(forwardedHeader) != ""}
 		c.body = &body{src: r.Body, length: r.ContentLength, s: s, enveloped: enveloped(r.Header), single: ours && sh.single}
-		c.body.large = strings.HasPrefix(r.URL.Path, "/"+varvev1connect.MigrationServiceName+"/")
+		c.body.large = carriesLargeBatches(r.URL.Path)
 		if r.URL.Path == varvev1connect.StreamServiceAppendSessionProcedure && c.body.enveloped && protobuf(r.Header) {
 			c.body.aside = &aside{}
 		}
@@ -254,4 +254,9 @@ func headers(h http.Header) error {
 		}
 	}
 	return nil
+}
+
+// carriesLargeBatches reports whether a request may have the largest batch of a Kafka client, as a copy or as a dead letter.
+func carriesLargeBatches(path string) bool {
+	return path == varvev1connect.QueuePeerServiceCallQueueShardProcedure || strings.HasPrefix(path, "/"+varvev1connect.MigrationServiceName+"/")
 }

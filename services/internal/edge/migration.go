@@ -13,7 +13,7 @@ import (
 	"github.com/varve-io/varve/services/internal/api/migrateapi"
 )
 
-// maxCopyMessage bounds a request of MigrationService. It fits the largest batch of a Kafka client in base64.
+// maxCopyMessage bounds a request that [carriesLargeBatches]. It fits the largest batch of a Kafka client in base64.
 const maxCopyMessage = 24 << 20
 
 // migrationService serves MigrationService.

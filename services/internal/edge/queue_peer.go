@@ -10,6 +10,7 @@ import (
 	"github.com/varve-io/varve/sdk/batch"
 	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
 	"github.com/varve-io/varve/sdk/proto/varve/v1/varvev1connect"
+	"github.com/varve-io/varve/services/internal/api"
 	"github.com/varve-io/varve/services/internal/api/queueapi"
 	"github.com/varve-io/varve/services/internal/peer"
 )
@@ -52,6 +53,15 @@ func (s *queueService) CallQueueShard(ctx context.Context, r *varvev1.CallQueueS
 }
 
 // CallQueueShard implements queueapi.Forwarder.
+// queueErrorIn is [leaderErrorIn] that keeps the kind of a refused append. Dead letters are refused only for their size.
+func queueErrorIn(c *queueapi.QueueCall, err error) error {
+	err = leaderErrorIn(err)
+	if len(c.Batch) > batch.MaxBatch && api.Classify(err).Class == api.ClassInvalid {
+		return meta.Errorf(batch.ErrTooLarge, "%w", err)
+	}
+	return err
+}
+
 func (f *forwarder) CallQueueShard(ctx context.Context, c queueapi.QueueCall) (queueapi.QueueReply, error) {
 	q, how := &c.Queue, &c.Settlement
 	m := &varvev1.CallQueueShardRequest{
@@ -75,7 +85,7 @@ func (f *forwarder) CallQueueShard(ctx context.Context, c queueapi.QueueCall) (q
 	}
 	out, err := varvev1connect.NewQueuePeerServiceClient(f, peer.BaseURL, noGzip()).CallQueueShard(ctx, m)
 	if err != nil {
-		return queueapi.QueueReply{}, leaderErrorIn(err)
+		return queueapi.QueueReply{}, queueErrorIn(&c, err)
 	}
 	reply := queueapi.QueueReply{
 		Missing: out.GetMissing(), ConsumerGroup: out.GetConsumerGroup(), Ready: out.GetReady(), WrongWorker: out.GetWrongWorker(),

@@ -5,11 +5,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"time"
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/entry"
+	"github.com/varve-io/varve/sdk/batch"
 	"github.com/varve-io/varve/services/internal/base/job"
 	"github.com/varve-io/varve/services/internal/replica"
 )
@@ -22,6 +24,8 @@ const (
 	retryLetters = 500 * time.Millisecond
 	// trimEvery is how often the finished records of the redriven shard are trimmed.
 	trimEvery = 5 * time.Second
+	// retryOversized is how long the other dying records go ahead of one whose letter was too large.
+	retryOversized = time.Minute
 )
 
 // storeLetters moves the dying records to the dead-letter stream whenever it is woken, until the lane ends.
@@ -32,10 +36,11 @@ func (l *lane) storeLetters(ctx context.Context, wake chan struct{}) {
 		search.suspect()
 	}
 	l.mu.Unlock()
+	oversized := oversizedLetters{}
 	var appended appendedLetters // They are kept after a failure, so that a retry does not repeat them.
 	store := func(ctx context.Context) (err error) {
 		if len(appended.offsets) == 0 {
-			appended, err = l.appendSomeLetters(ctx, search)
+			appended, err = l.appendSomeLetters(ctx, search, oversized)
 		}
 		if len(appended.offsets) > 0 {
 			err = l.markDead(ctx, &appended)
@@ -57,20 +62,35 @@ type appendedLetters struct {
 	removed uint64 // How many of them compaction has removed.
 }
 
-// appendSomeLetters appends about a page of dying records to the dead-letter stream.
-func (l *lane) appendSomeLetters(ctx context.Context, search *letterSearch) (out appendedLetters, err error) {
-	ctx, cancel := context.WithTimeout(ctx, storeTimeout)
-	defer cancel()
+// oversizedLetters has the time of the next attempt for each dying record whose letter exceeds the largest batch that
+// the logs take. Such a record stays unfinished, so retention keeps it.
+type oversizedLetters map[meta.Offset]time.Time
+
+// nextDying returns the dying records whose letters are to be stored now.
+func (l *lane) nextDying(oversized oversizedLetters) (dying []slot) {
+	maps.DeleteFunc(oversized, func(_ meta.Offset, retry time.Time) bool { return time.Now().After(retry) })
 	l.mu.Lock()
-	var dying []slot
+	defer l.mu.Unlock()
 	most := MaxRecords
 	if l.overQuota { // A single letter may still fit.
 		most = 1
 	}
-	for _, offset := range l.machine.dying[:min(len(l.machine.dying), most)] {
-		dying = append(dying, *l.machine.slots[offset])
+	for _, offset := range l.machine.dying {
+		if len(dying) == most {
+			break
+		}
+		if _, waits := oversized[offset]; !waits {
+			dying = append(dying, *l.machine.slots[offset])
+		}
 	}
-	l.mu.Unlock()
+	return dying
+}
+
+// appendSomeLetters appends about a page of dying records to the dead-letter stream.
+func (l *lane) appendSomeLetters(ctx context.Context, search *letterSearch, oversized oversizedLetters) (out appendedLetters, err error) {
+	ctx, cancel := context.WithTimeout(ctx, storeTimeout)
+	defer cancel()
+	dying := l.nextDying(oversized)
 	var letters []Letter
 	var p page
 	var removed uint64
@@ -88,6 +108,10 @@ func (l *lane) appendSomeLetters(ctx context.Context, search *letterSearch) (out
 		if found, _ := p.find(s.offset); found == nil {
 			removed++
 		} else if !l.purged(&found.Record) {
+			if i > 0 && found.Size() > pageBytes { // A large letter goes alone, so that its refusal concerns no other.
+				dying = dying[:i]
+				break
+			}
 			letter := *found
 			letter.Attempts, letter.Reason = s.failures&^rejected, s.explain()
 			letters, space = append(letters, letter), space-letter.Size()
@@ -112,7 +136,13 @@ func (l *lane) appendSomeLetters(ctx context.Context, search *letterSearch) (out
 		refund()
 		return out, err
 	}
-	if out.shard, err = l.service.appendLetters(ctx, l.queue, lettersShard, letters); err != nil {
+	out.shard, err = l.service.appendLetters(ctx, l.queue, lettersShard, letters)
+	if errors.Is(err, batch.ErrTooLarge) {
+		refund()
+		oversized[dying[0].offset] = time.Now().Add(retryOversized)
+		return out, fmt.Errorf("the job at offset %d of shard %d stays unfinished: %w", dying[0].offset, l.id.Shard, err)
+	}
+	if err != nil {
 		search.suspect()
 		refund()
 		return out, err

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"math/rand/v2"
 	"reflect"
+	"strings"
 	"testing"
 
 	"github.com/varve-io/varve/infra/golden"
@@ -54,19 +55,16 @@ func TestMovedLetterKeepsItsTime(t *testing.T) {
 
 // Rows: Q4
 func TestEveryRecordCanBecomeALetter(t *testing.T) {
-	zeros, noise := make([]byte, batch.MaxBatch), make([]byte, batch.MaxBatch-80)
+	zeros, noise := make([]byte, batch.MaxBatch), make([]byte, batch.MaxRaw-LetterOverhead)
 	_, _ = rand.NewChaCha8([32]byte{}).Read(noise)
-	for _, c := range []struct {
-		value   []byte
-		omitted bool
-	}{{zeros, false}, {noise[:len(noise)-4096], false}, {noise, true}} {
-		l := Letter{Record: Record{Record: batch.Record{Value: c.value, Offset: 9}}, Reason: "a reason"}
+	for _, value := range [][]byte{zeros, noise[:batch.MaxBatch-4096], noise[:batch.MaxBatch-80], noise} {
+		l := Letter{Record: Record{Record: batch.Record{Value: value, Offset: 9}}, Reason: strings.Repeat("r", MaxReason)}
 		data, n, err := encodeLetters(new(batch.Codec), []Letter{l, l})
 		if err != nil || n != 1 {
-			t.Fatalf("a value of %d bytes: encoded %d letters, %v", len(c.value), n, err)
+			t.Fatalf("a value of %d bytes: encoded %d letters, %v", len(value), n, err)
 		}
-		if got := firstLetter(t, data); got.Omitted != c.omitted || got.Offset != 9 || !c.omitted && len(got.Value) != len(c.value) {
-			t.Errorf("a value of %d bytes comes back with %d bytes, omitted %t", len(c.value), len(got.Value), got.Omitted)
+		if got := firstLetter(t, data); got.Omitted || got.Offset != 9 || len(got.Value) != len(value) {
+			t.Errorf("a value of %d bytes comes back with %d bytes, omitted %t", len(value), len(got.Value), got.Omitted)
 		}
 	}
 }

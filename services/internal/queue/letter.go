@@ -18,9 +18,9 @@ type Letter struct {
 	Attempts uint16
 	Reason   string
 	Time     meta.Micros // When the letter was stored.
-	// Omitted says that key, value and headers are missing. A record that is within a few bytes of
-	// the largest batch does not fit into a letter. It is read from the source when it is needed, so
-	// Omitted stays set only if the source no longer has it.
+	// Omitted says that key, value and headers are missing. Releases up to 0.5.0 stored only a reference
+	// to a record of about 4 MiB or more. It is read from the source when it is needed, so Omitted stays
+	// set only if the source no longer has it.
 	Omitted bool
 
 	moved bool // It is being appended to its shard again, and keeps its Time.
@@ -35,6 +35,9 @@ const (
 	letterHeader                      = "varve-dead-letter"
 	letterVersion, movedLetterVersion = 1, 2
 )
+
+// LetterOverhead bounds the bytes that a letter adds to its record.
+const LetterOverhead = MaxReason + 1<<10
 
 func (l *Letter) record() batch.Record {
 	le, r := binary.LittleEndian, l.Record.Record
@@ -86,15 +89,19 @@ func encodeLetters(codec *batch.Codec, letters []Letter) ([]byte, int, error) {
 	data, err := codec.Encode(records, batch.None, batch.NoProducer())
 	if errors.Is(err, batch.ErrInvalid) { // The batch is too large, or its create times are too far apart.
 		records = records[:1]
-		data, err = codec.Encode(records, batch.Zstd, batch.NoProducer())
-	}
-	if errors.Is(err, batch.ErrInvalid) {
-		reference := letters[0]
-		reference.Omitted = true
-		data, err = codec.Encode([]batch.Record{reference.record()}, batch.None, batch.NoProducer())
+		data, err = encodeAlone(codec, &records[0])
 	}
 	if err != nil {
 		return nil, 0, fmt.Errorf("encoding dead letters: %w", err)
 	}
 	return data, len(records), nil
+}
+
+// encodeAlone encodes one letter. The batch may exceed [batch.MaxBatch], because a letter is larger than its record.
+func encodeAlone(codec *batch.Codec, r *batch.Record) ([]byte, error) {
+	var b batch.Builder
+	if err := b.Add(r); err != nil {
+		return nil, err
+	}
+	return codec.SealLarge(&b, batch.Zstd, batch.NoProducer())
 }
