@@ -33,6 +33,8 @@ type Holders interface {
 	AdoptQueues(ctx context.Context, stream queue.Ref, id meta.ShardID, internal []meta.StreamName) error
 	// HoldingQueue returns a queue that keeps a stream from expiring, or "".
 	HoldingQueue(ctx context.Context, stream queue.Ref) (string, error)
+	// KeepsJobs reports whether a stream has a queue that does not let its jobs expire.
+	KeepsJobs(ctx context.Context, stream queue.Ref) (bool, error)
 	// LacksRecords reports whether a feed has yet to copy records of a source.
 	LacksRecords(ctx context.Context, feed, source *catalog.StreamRow) (bool, error)
 }
@@ -147,6 +149,15 @@ func (b *Broker) queueStreams(ctx context.Context, row *catalog.StreamRow) (name
 func (b *Broker) HasQueue(ctx context.Context, row *catalog.StreamRow) (bool, error) {
 	names, err := b.queueStreams(ctx, row)
 	return len(names) > 0, err
+}
+
+// KeepsJobs reports whether a stream has a queue for which retention and expiry wait.
+func (b *Broker) KeepsJobs(ctx context.Context, row *catalog.StreamRow) (bool, error) {
+	observer := b.observer.Load()
+	if observer == nil {
+		return false, errStarting
+	}
+	return (*observer).KeepsJobs(ctx, queue.Ref{Stream: row.Name, Incarnation: row.Incarnation, Shards: row.Shards})
 }
 
 // feedsCopying returns the feeds whose patterns match a stream.

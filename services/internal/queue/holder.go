@@ -99,3 +99,22 @@ func (s *Service) LetsJobsExpire(ctx context.Context, q Ref) bool {
 	first := s.callAll(ctx, Call{Op: OpStatus, Queue: q}, []meta.ShardID{q.shard(0)})[0]
 	return first.Status.Settings.ExpireJobs == On
 }
+
+// KeepsJobs reports whether a stream has a queue for which retention and expiry wait. It wakes no shard.
+func (s *Service) KeepsJobs(ctx context.Context, stream Ref) (bool, error) {
+	names, unanswered := s.names(ctx, stream)
+	for _, name := range names {
+		q := stream
+		q.Group = name
+		results := s.callAll(ctx, Call{Op: OpStatus, Queue: q}, q.sourceShards())
+		settings := firstSettings(results)
+		if settings == (Settings{}) { // The queue was deleted, unless a shard has failed.
+			unanswered = cmp.Or(unanswered, firstError(results))
+			continue
+		}
+		if settings.ExpireJobs != On {
+			return true, nil
+		}
+	}
+	return false, unanswered
+}

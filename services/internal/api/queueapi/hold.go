@@ -20,6 +20,11 @@ func (c Service) HoldingQueue(ctx context.Context, stream queue.Ref) (string, er
 	return c.queues.Holder(ctx, stream)
 }
 
+// KeepsJobs is that of [broker.Holders].
+func (c Service) KeepsJobs(ctx context.Context, stream queue.Ref) (bool, error) {
+	return c.queues.KeepsJobs(ctx, stream)
+}
+
 func (h *queueHost) Queues(ctx context.Context, id meta.ShardID) (names []string, _ error) {
 	stored, err := h.broker.Positions(ctx, id, "")
 	for i := range stored.Groups {

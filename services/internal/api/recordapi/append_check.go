@@ -149,17 +149,17 @@ func checkDelay(r *batch.View, now meta.Micros) (time.Duration, error) {
 }
 
 // checkOutlasting refuses a delay after which the stream may no longer have the record. Retention and expiry wait for a
-// queue, so this concerns only a stream that has none yet.
+// queue, so this concerns only a stream that has none yet, or whose queues all let their jobs expire.
 func (s Records) checkOutlasting(ctx context.Context, st *api.Stream, now meta.Micros, delay time.Duration, wait bool) error {
 	outlasts := func(d time.Duration) bool { return d != 0 && delay >= d }
-	var refusal error
+	var problem, otherwise string
 	switch c := &st.Effective; {
 	case outlasts(c.RetentionAge):
-		refusal = meta.Invalidf("the delay outlasts the retention of stream %s, which is %s, and no queue would keep the record: "+
-			"create the queue first with `varve queue configure`, use a shorter delay, or raise --retention-age", st.Name, unit.Duration(c.RetentionAge))
+		problem = fmt.Sprintf("the delay outlasts the retention of stream %s, which is %s", st.Name, unit.Duration(c.RetentionAge))
+		otherwise = "use a shorter delay, or raise --retention-age"
 	case outlasts(c.TTL), c.ExpiresAt != 0 && now+meta.Micros(delay.Microseconds()) >= c.ExpiresAt:
-		refusal = meta.Invalidf("stream %s may expire before the record is due, and no queue would keep it: "+
-			"create the queue first with `varve queue configure`, or use a shorter delay", st.Name)
+		problem = fmt.Sprintf("stream %s may expire before the record is due", st.Name)
+		otherwise = "or use a shorter delay"
 	default:
 		return nil
 	}
@@ -174,10 +174,17 @@ func (s Records) checkOutlasting(ctx context.Context, st *api.Stream, now meta.M
 		return err
 	}
 	if !hasQueue {
-		return refusal
+		return meta.Invalidf("%s, and no queue would keep the record: create the queue first with `varve queue configure`, %s", problem, otherwise)
 	}
 	if err := s.catalog.Require(ctx, catalog.FeatureSafeDefaults, "a delay that outlasts the stream's retention or expiry"); err != nil {
 		return err
+	}
+	keeps, err := s.broker.KeepsJobs(ctx, &st.StreamRow)
+	if err != nil {
+		return err
+	}
+	if !keeps {
+		return meta.Invalidf("%s, and every queue of the stream lets its jobs expire: run `varve queue configure --expire-jobs=false`, %s", problem, otherwise)
 	}
 	s.queued.Put(st.Shard(0), struct{}{})
 	return nil

@@ -47,7 +47,7 @@ type state struct {
 	barriers       *ttlcache.Cache[barrierKey, *barrier]
 	secretSegments *ttlcache.Cache[string, bool]           // The results of mayHoldSecret, by key.
 	leaderless     *ttlcache.Cache[meta.ShardID, struct{}] // The shards for which confirmedStart has timed out lately.
-	queued         *ttlcache.Cache[meta.ShardID, struct{}] // The first shards of streams that lately had a queue.
+	queued         *ttlcache.Cache[meta.ShardID, struct{}] // The first shards of streams that lately had a queue which keeps its jobs.
 	inherited      *ttlcache.Cache[meta.ShardID, struct{}] // The last shard of each growth whose shards have their fence.
 }
 
