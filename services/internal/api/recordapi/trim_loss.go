@@ -18,6 +18,9 @@ func (s Records) trimIfConfirmed(ctx context.Context, t *api.Target, id meta.Sha
 			return broker.Ends{}, err
 		}
 	}
+	if err := s.broker.PassGaps(ctx, id, r.Before); err != nil {
+		return broker.Ends{}, err
+	}
 	return s.broker.Trim(ctx, id, r.Before)
 }
 

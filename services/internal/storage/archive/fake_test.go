@@ -208,6 +208,8 @@ func (*fakeShard) Held() Held { return Held{From: meta.MaxOffset} }
 
 func (*fakeShard) CompleteHolders(context.Context) error { return nil }
 
+func (*fakeShard) PassGaps(context.Context, meta.Offset) error { return nil }
+
 func (*fakeShard) FinishingFeeds() bool { return false }
 
 func (*fakeShard) FeedBacklog(context.Context) ([]catalog.FeedBacklog, error) { return nil, nil }

@@ -47,6 +47,9 @@ func (r *round) trimUnheld(ctx context.Context, m *tiering.Manifest, start, to m
 	if to <= start {
 		return start, nil
 	}
+	if err := r.shard.PassGaps(ctx, to); err != nil {
+		return start, err
+	}
 	// A trim of slices alone waits for the shard's next pack. Each would cost an upload otherwise.
 	// So does a trim up to a hold: the round of its upload would trim again, for as long as the holder makes progress.
 	passive := r.isHeld() || r.shared && !trimsSegment(m, to)

@@ -41,6 +41,8 @@ type Shard interface {
 	Held() Held
 	// CompleteHolders makes the shard know all its queues and feeds. It precedes every removal of records.
 	CompleteHolders(ctx context.Context) error
+	// PassGaps moves the consumer groups over the offsets without readable records that a trim is about to remove.
+	PassGaps(ctx context.Context, before meta.Offset) error
 
 	// Idle reports whether no client has used the shard since the previous call, no reader
 	// waits for it, and no other broker leads it.

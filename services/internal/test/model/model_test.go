@@ -228,9 +228,23 @@ func (s *stream) append(number uint32, values ...string) {
 
 func (s *stream) trim(number uint32, before uint64) {
 	sh := s.shards[number]
+	sh.passGaps(before)
 	sh.start = max(sh.start, before)
 	for _, q := range s.queues {
 		q.remove(sh.records[:sh.start])
+	}
+}
+
+// passGaps moves the groups over the offsets without a record that a trim is about to remove.
+func (sh *shard) passGaps(before uint64) {
+	for group, offset := range sh.positions {
+		if offset < sh.start {
+			continue
+		}
+		for offset < min(before, sh.tail()) && sh.records[offset] == "" {
+			offset++
+		}
+		sh.positions[group] = offset
 	}
 }
 
