@@ -108,6 +108,7 @@ func feedDefaults(below StreamConfig) StreamConfig {
 	below.RetentionAge = min(cmp.Or(below.RetentionAge, feedRetention), feedRetention)
 	below.RetentionBytes = 0
 	below.RetentionRecords = 0
+	below.MaxRecordBytes = largeBatch // The sources have accepted the values under their own limits.
 	return below
 }
 

@@ -149,8 +149,7 @@ func (c feedCluster) Admit(ctx context.Context, id meta.ShardID, bytes int) (lim
 	if err != nil {
 		return limits, nil, err
 	}
-	// A feed inherits no limit on values, because its sources have accepted them under their own limits.
-	limits = feed.Limits{MaxValue: int(cmp.Or(st.Config.MaxRecordBytes, batch.MaxBatch)), Retention: st.Effective.RetentionAge}
+	limits = feed.Limits{MaxValue: int(st.Effective.MaxRecordBytes), Retention: st.Effective.RetentionAge}
 	settle = func(int) {}
 	if st.Config.Expires() {
 		if err := c.core.RenewToAppend(ctx, &api.Target{Stream: st}, id); err != nil {
