@@ -2,6 +2,8 @@ package cli
 
 import (
 	"cmp"
+	"context"
+	"errors"
 	"io"
 	"time"
 
@@ -98,26 +100,41 @@ With --shards, no record moves, but most keys go to other shards afterwards. Sha
 removed, and a compacted stream cannot gain any.
 
 --feed replaces all patterns of a feed. A stream that begins to match is copied from now on, as
-by a new feed. The copies of one that no longer matches stay.`,
+by a new feed. The copies of one that no longer matches stay. The command asks before it removes
+a pattern from a feed that is behind.`,
 		Example: "  varve stream update orders --retention-age 30d\n  varve stream update orders --shards 8\n" +
 			"  varve stream update app/all-chats --feed 'chat/*' --feed 'support/*'",
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return r.callAsking(cmd, func(c *sdk.Client) error {
-				st, err := c.UpdateStream(cmd.Context(), args[0], s.message(cmd), 0, 0)
+			return r.calls(cmd, func(c *sdk.Client) error {
+				var st *sdk.Stream
+				// Each change has its own question, so that one answer confirms only the loss that it was told of.
+				change := func(do func(context.Context) (*sdk.Stream, error)) error {
+					return r.asking(cmd, func(ctx context.Context) (err error) {
+						st, err = do(ctx)
+						return err
+					})
+				}
+				err := change(func(ctx context.Context) (*sdk.Stream, error) {
+					return c.UpdateStream(ctx, args[0], s.message(cmd), 0, 0)
+				})
 				warnUnsaved(cmd, st.GetUnsaved())
 				if err == nil {
 					err = s.checkUnlimited(st)
 				}
 				if err == nil && patterns != nil {
-					st, err = c.SetFeedPatterns(cmd.Context(), args[0], patterns)
+					err = change(func(ctx context.Context) (*sdk.Stream, error) { return c.SetFeedPatterns(ctx, args[0], patterns) })
 					warnOfNamespaceInPattern(cmd, st)
 				}
+				if errors.Is(err, errDeclined) && patterns != nil {
+					return errors.New("the patterns were not changed")
+				}
 				if err == nil && cmd.Flags().Changed("feed-paused") {
-					st, err = c.SetFeedPaused(cmd.Context(), args[0], paused)
+					err = change(func(ctx context.Context) (*sdk.Stream, error) { return c.SetFeedPaused(ctx, args[0], paused) })
 				}
 				// The shards come last, because they cannot be taken back if a setting is refused.
 				if err == nil && cmd.Flags().Changed("shards") {
-					st, err = c.GrowStream(cmd.Context(), args[0], shards, st.GetIncarnation())
+					incarnation := st.GetIncarnation()
+					err = change(func(ctx context.Context) (*sdk.Stream, error) { return c.GrowStream(ctx, args[0], shards, incarnation) })
 				}
 				if err != nil {
 					return withFlagNames(err)

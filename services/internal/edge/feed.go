@@ -31,7 +31,9 @@ func (s *feedService) DescribeFeed(ctx context.Context, r *varvev1.DescribeFeedR
 }
 
 func (s *feedService) SetFeedPatterns(ctx context.Context, r *varvev1.SetFeedPatternsRequest) (*varvev1.SetFeedPatternsResponse, error) {
-	st, err := s.api.Feeds.SetPatterns(ctx, callerOf(ctx), feedapi.SetPatternsRequest{Stream: streamRefIn(r, r.Incarnation), Patterns: r.GetPatterns(), Paused: r.Paused})
+	st, err := s.api.Feeds.SetPatterns(ctx, callerOf(ctx), feedapi.SetPatternsRequest{
+		Stream: streamRefIn(r, r.Incarnation), Patterns: r.GetPatterns(), Paused: r.Paused, Confirm: r.GetConfirm(),
+	})
 	return &varvev1.SetFeedPatternsResponse{Stream: streamOut(st)}, err
 }
 

@@ -9,6 +9,7 @@ import (
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/services/internal/api"
+	"github.com/varve-io/varve/services/internal/base/unit"
 	"github.com/varve-io/varve/services/internal/cluster/clock"
 	"github.com/varve-io/varve/services/internal/security/access"
 )
@@ -37,6 +38,7 @@ type SetPatternsRequest struct {
 	Stream   api.StreamRef
 	Patterns []string
 	Paused   *bool // Unless it is nil, the request pauses or resumes the feed instead, and has no patterns.
+	Confirm  bool  // Remove a pattern although the feed is behind.
 }
 
 // SetPatterns replaces the patterns of a feed.
@@ -73,7 +75,7 @@ func (s Feeds) SetPatterns(ctx context.Context, by api.Caller, r SetPatternsRequ
 		return api.Stream{}, err
 	}
 	if row.Config.IsFeed() {
-		if err := s.awaitRemovedSources(ctx, &row, patterns); err != nil {
+		if err := s.awaitRemovedSources(ctx, &row, patterns, r.Confirm); err != nil {
 			return api.Stream{}, err
 		}
 		change.CopiedTo = s.copiedTo(ctx, &row)
@@ -88,26 +90,32 @@ func (s Feeds) SetPatterns(ctx context.Context, by api.Caller, r SetPatternsRequ
 }
 
 // awaitRemovedSources fails unless new patterns keep all sources, or the feed soon has all records from before the
-// call. It would otherwise neither copy nor count the last records of the sources that it loses.
-func (c *state) awaitRemovedSources(ctx context.Context, row *catalog.StreamRow, patterns string) error {
+// call. It would otherwise neither copy nor count the last records of the sources that it loses. A caller who has
+// confirmed that loss waits too, so that the feed copies what it can.
+func (c *state) awaitRemovedSources(ctx context.Context, row *catalog.StreamRow, patterns string, confirmed bool) error {
 	// A "*" of an old pattern can only be matched by a "*" of a new one, which then matches all the same names.
 	next := catalog.FeedConfig{Patterns: patterns}
 	if !slices.ContainsFunc(row.Config.Feed.List(), func(old string) bool { return !next.Matches(old) }) {
 		return nil
 	}
-	if c.catchesUp(ctx, row) {
+	lag, caughtUp := c.catchesUp(ctx, row)
+	if caughtUp || confirmed {
 		return nil
 	}
+	state := "is behind"
 	if row.Config.Feed.Paused {
-		return meta.Invalidf("feed %s is paused, so removing a pattern could drop records that it has not copied: "+
-			"resume it first with `varve stream update %[1]s --feed-paused=false`, or delete it if they must not be copied", row.Name)
+		state = "is paused and behind"
 	}
-	return meta.Errorf(meta.ErrUnavailable, "feed %s is behind, so removing a pattern could drop records that it has not copied: "+
-		"try again when `varve stream describe %[1]s` shows no lag", row.Name)
+	if lag.Records > 0 {
+		state += " by " + unit.Count(lag.Records, "record")
+	}
+	return meta.Errorf(meta.ErrUnconfirmed, "feed %s %s: unless it catches up first, removing a pattern gives up the uncopied records "+
+		"of the streams that no longer match, and they are not counted as missed", row.Name, state)
 }
 
-// catchesUp waits a while for a feed, and reports whether it has all records that were appended before the call.
-func (c *state) catchesUp(ctx context.Context, row *catalog.StreamRow) bool {
+// catchesUp waits a while for a feed, and reports whether it has all records that were appended before the call. If
+// not, it returns the last lag that it has seen.
+func (c *state) catchesUp(ctx context.Context, row *catalog.StreamRow) (last FeedLag, caughtUp bool) {
 	ctx, cancel := withFeedWait(ctx)
 	defer cancel()
 	began := time.Now()
@@ -117,10 +125,13 @@ func (c *state) catchesUp(ctx context.Context, row *catalog.StreamRow) bool {
 		// Records behind an open transaction have no age, and show only as an error.
 		onlyNewer := lag.Error == "" && lag.Age < waited
 		if known && (lag.Sources == 0 || onlyNewer) {
-			return true
+			return FeedLag{}, true
+		}
+		if known {
+			last = lag
 		}
 		if c.core.Pause(ctx, lagPoll) != nil {
-			return false
+			return last, false
 		}
 	}
 }

@@ -1,6 +1,7 @@
 package feature_test
 
 import (
+	"errors"
 	"slices"
 	"strings"
 	"testing"
@@ -30,8 +31,9 @@ func (w *feedWorld) tryPatterns(patterns ...string) error {
 		SetFeedPatterns(w.Context(), &varvev1.SetFeedPatternsRequest{Stream: feedStream, Patterns: patterns}))
 }
 
-func (w *feedWorld) wantPatternKept(err error, reason varvev1.Reason) {
+func (w *feedWorld) wantPatternKept(err error) {
 	w.T.Helper()
+	const reason = varvev1.Reason_REASON_CONFIRMATION_REQUIRED
 	if got := nodetest.Detail(err).GetReason(); got != reason {
 		w.T.Fatalf("removing a pattern = %v with the reason %v, want %v", err, got, reason)
 	}
@@ -44,17 +46,35 @@ func TestPatternOfAFeedThatIsBehindIsNotRemoved(t *testing.T) {
 	withFeed(t, func(t *testing.T, w *feedWorld) {
 		resume := w.stall()
 		id := w.source("a", "stalled")
-		w.wantPatternKept(w.tryPatterns("mail/*"), varvev1.Reason_REASON_UNAVAILABLE)
+		w.wantPatternKept(w.tryPatterns("mail/*"))
 		w.Must(w.tryPatterns("chat/*", "mail/*"))
 		resume()
 		w.wantCopies("stalled")
 
 		w.Must(errorOf(w.Any().SDK().SetFeedPaused(w.Context(), feedStream, true)))
 		w.Append(id, "paused")
-		w.wantPatternKept(w.tryPatterns("mail/*"), varvev1.Reason_REASON_INVALID_ARGUMENT)
+		w.wantPatternKept(w.tryPatterns("mail/*"))
 		w.Must(errorOf(w.Any().SDK().SetFeedPaused(w.Context(), feedStream, false)))
 		w.setPatterns("mail/*")
 		w.wantCopies("stalled", "paused")
+	})
+}
+
+func TestConfirmedRemovalOfAPatternGivesUpItsRecords(t *testing.T) {
+	withFeed(t, func(t *testing.T, w *feedWorld) {
+		client := w.Any().SDK()
+		w.setPatterns("chat/*", "mail/*")
+		w.Must(errorOf(client.SetFeedPaused(w.Context(), feedStream, true)))
+		id := w.CreateWith(&varvev1.CreateStreamRequest{Stream: "n/chat/a", Settings: forAMinute()})[0]
+		w.Archive(id, "given up")
+		w.Append(w.Create("n/mail/a", 1)[0], "kept")
+		if _, err := client.SetFeedPatterns(w.Context(), feedStream, []string{"mail/*"}); !errors.Is(err, sdk.ErrUnconfirmed) {
+			t.Fatalf("removing a pattern = %v, want %v", err, sdk.ErrUnconfirmed)
+		}
+		w.Must(errorOf(client.SetFeedPatterns(sdk.Confirmed(w.Context()), feedStream, []string{"mail/*"})))
+		w.Must(errorOf(client.SetFeedPaused(w.Context(), feedStream, false)))
+		awaitFirstOffset(w.Cluster, id, 1) // The feed no longer holds the record.
+		w.wantCopies("kept")
 	})
 }
 
@@ -65,7 +85,7 @@ func TestPatternIsNotRemovedWhileATransactionHoldsRecordsBack(t *testing.T) {
 			w.Must(tx.Append(w.Context(), "n/chat/a", sdk.Record{Value: []byte("open")}))
 			w.wantCopies("one")
 			w.Append(id, "behind")
-			w.wantPatternKept(w.tryPatterns("mail/*"), varvev1.Reason_REASON_UNAVAILABLE)
+			w.wantPatternKept(w.tryPatterns("mail/*"))
 			return nil
 		}))
 		w.setPatterns("mail/*")
@@ -77,6 +97,9 @@ func TestFeedCopiesTheValuesThatItsSourcesAccept(t *testing.T) {
 	withFeed(t, func(t *testing.T, w *feedWorld) {
 		settings := &varvev1.StreamSettings{MaxRecordBytes: new(uint64(4 << 20))}
 		id := w.CreateWith(&varvev1.CreateStreamRequest{Stream: "n/chat/a", Settings: settings})[0]
+		if got := w.describe().GetStream().GetEffective().GetMaxRecordBytes(); got != 4<<20 {
+			t.Errorf("the feed is described with a limit of %d bytes on values, want 4 MiB", got)
+		}
 		large := strings.Repeat("x", 2<<20)
 		w.Append(id, large)
 		if got := w.awaitCopies(1)[0]; got != large {

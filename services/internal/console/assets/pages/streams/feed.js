@@ -2,6 +2,7 @@
 // Creates a feed, changes its patterns, and shows how far it is behind its sources.
 
 import { call, requestId } from "../../lib/api.js";
+import { callAsking } from "../../lib/confirm.js";
 import { h } from "../../lib/dom.js";
 import { formDialog } from "../../lib/form.js";
 import { count, duration, plural, seconds } from "../../lib/format.js";
@@ -51,7 +52,7 @@ function editPatterns({ name, incarnation, feed }) {
     fields: [{ ...patternsField, value: feed?.patterns.join(" ") }],
     action: "Save",
     async submit({ patterns }) {
-      const { stream } = await call("FeedPatternService/SetFeedPatterns", { stream: name, incarnation, patterns });
+      const { stream } = await callAsking("FeedPatternService/SetFeedPatterns", { stream: name, incarnation, patterns });
       reportSaved(stream, "Saved the patterns.");
     },
   });
