@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"context"
 	"io"
 	"strings"
 	"time"
@@ -40,7 +41,7 @@ func streamDelete(r *remote) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "delete [NAMESPACE/]STREAM", Short: "Delete a stream and all its records", Args: cobra.ExactArgs(1),
 		Example: "  varve stream delete orders --yes\n  varve stream delete app/users/ada/ --prefix --purge --dry-run",
-		Long: `Delete a stream and all its records.
+		Long: `Delete a stream and all its records, with the unfinished jobs and dead letters of its queues.
 
 Its objects are deleted from the bucket in the background, except those that snapshots keep.
 With --purge those are deleted too. The records are erased from the brokers' disks within a
@@ -75,27 +76,34 @@ func (f *deleteFlags) run(cmd *cobra.Command, args []string) error {
 	case !f.prefix && (strings.HasSuffix(args[0], "/") || strings.HasSuffix(args[0], "*")):
 		return usage("%q is not the name of a stream: add --prefix to delete the streams that begin with it", args[0])
 	}
-	if err := f.confirm(cmd, args[0]); err != nil {
-		return err
-	}
-	if f.prefix {
-		return f.calls(cmd, func(c *sdk.Client) error { return f.deleteAll(cmd, c, args[0]) })
-	}
-	return f.call(cmd, func(c *sdk.Client) error { return f.deleteOne(cmd, c, args[0]) })
+	return f.calls(cmd, func(c *sdk.Client) error {
+		if err := f.confirm(cmd, c, args[0]); err != nil {
+			return err
+		}
+		if f.prefix {
+			return f.deleteAll(cmd, c, args[0])
+		}
+		return f.deleteOne(cmd, c, args[0])
+	})
 }
 
-func (f *deleteFlags) confirm(cmd *cobra.Command, name string) error {
+func (f *deleteFlags) confirm(cmd *cobra.Command, c *sdk.Client, name string) error {
+	if f.dryRun || flagValue(cmd, "yes") == "true" {
+		return nil
+	}
 	snapshots := "except those that snapshots keep"
 	if f.purge {
 		snapshots = "also those that snapshots keep"
 	}
-	switch {
-	case f.dryRun:
-		return nil
-	case f.prefix:
-		return confirm(cmd, "this deletes every stream whose name begins with %s (--dry-run lists them) and their records, %s", strings.TrimSuffix(name, "*"), snapshots)
+	if f.prefix {
+		prefix := strings.TrimSuffix(name, "*")
+		jobs := lostJobs(cmd.Context(), func(ctx context.Context, l *queueLoss) error { return l.addPrefix(ctx, f.remote, c, prefix) })
+		return confirm(cmd, "this deletes every stream whose name begins with %s (--dry-run lists them) and their records, %s%s", prefix, snapshots, jobs)
 	}
-	return confirm(cmd, "this deletes %s and all its records, %s", name, snapshots)
+	jobs := lostJobs(cmd.Context(), func(ctx context.Context, l *queueLoss) error {
+		return l.addStream(ctx, f.remote, c, qualifyStream(name))
+	})
+	return confirm(cmd, "this deletes %s and all its records, %s%s", name, snapshots, jobs)
 }
 
 func (f *deleteFlags) deleteOne(cmd *cobra.Command, c *sdk.Client, name string) error {
@@ -103,7 +111,9 @@ func (f *deleteFlags) deleteOne(cmd *cobra.Command, c *sdk.Client, name string) 
 	if f.purge {
 		do = c.PurgeStream
 	}
-	d, err := do(cmd.Context(), name, f.incarnation)
+	ctx, cancel := f.bounded(cmd.Context())
+	defer cancel()
+	d, err := do(ctx, name, f.incarnation)
 	if err != nil {
 		return err
 	}

@@ -31,8 +31,8 @@ A time and "latest" apply to all shards, unless --shard is set. If the stream ha
 shards, an offset and -N need --shard or --all-shards. With --all-shards, an offset
 applies to each shard, and empties the shards that end before it.
 
-The command asks first if it would delete unfinished jobs, or records that a feed has
-not copied.
+The command asks first if it would delete all records, unfinished jobs, or records that
+a feed has not copied.
 
 ` + timesHelp,
 		Example: `  varve trim logs/app 1200
@@ -53,17 +53,19 @@ not copied.
 				return err
 			}
 			everything := before.Kind == unit.Latest || before.Kind == unit.FromEnd && before.N == 0
-			if everything {
-				if err := confirm(cmd, "this deletes all records of %s", f.describe(cmd, withNamespace(args[0]))); err != nil {
-					return err
-				}
-			}
 			return f.apply(cmd, withNamespace(args[0]), func(ctx context.Context, c *sdk.Client, shards []sdk.Shard) (shardAction, error) {
 				perShard := before.Kind == unit.AtOffset || before.Kind == unit.FromEnd && !everything
 				if perShard && len(shards) > 1 && !f.all {
 					return nil, usage("%s has %d shards, each with its own offsets: choose one with --shard, or add --all-shards", shards[0].Stream, len(shards))
 				}
-				return planTrim(ctx, c, shards, before)
+				plan, err := planTrim(ctx, c, shards, before)
+				if err != nil {
+					return nil, err
+				}
+				if everything || plan.removesAll() {
+					err = f.confirmEmptying(cmd, c, shards)
+				}
+				return plan.action(c), err
 			})
 		},
 	}
@@ -71,19 +73,36 @@ not copied.
 	return asksFirst(cmd)
 }
 
+// confirmEmptying asks before a trim that leaves no record in the selected shards.
+func (f *shardSelection) confirmEmptying(cmd *cobra.Command, c *sdk.Client, shards []sdk.Shard) error {
+	if flagValue(cmd, "yes") == "true" {
+		return nil
+	}
+	jobs := lostJobs(cmd.Context(), func(ctx context.Context, l *queueLoss) error { return l.addShards(ctx, c, shards) })
+	return confirm(cmd, "this deletes all records of %s%s", f.describe(cmd, shards[0].Stream), jobs)
+}
+
+// trimPlan has the present ends of each selected shard, and the offset before which it is to be trimmed.
+type trimPlan struct {
+	tails   []sdk.Tail
+	offsets []uint64
+}
+
 // planTrim finds the offset of every shard before any shard is trimmed.
-func planTrim(ctx context.Context, c *sdk.Client, shards []sdk.Shard, before unit.Position) (shardAction, error) {
+func planTrim(ctx context.Context, c *sdk.Client, shards []sdk.Shard, before unit.Position) (*trimPlan, error) {
+	tails := make([]sdk.Tail, len(shards))
 	offsets := make([]uint64, len(shards))
 	err := forEachShard(shards, func(i int, s sdk.Shard) error {
-		if before.Kind == unit.AtOffset && len(shards) == 1 {
-			offsets[i] = before.N
-			return nil
-		}
 		tail, err := c.CheckTail(ctx, s)
 		if err != nil {
 			return err
 		}
 		shards[i].Incarnation = tail.Incarnation // The offset means nothing in a recreated stream.
+		tails[i] = tail
+		if before.Kind == unit.AtOffset && len(shards) == 1 { // The server refuses an offset beyond the tail.
+			offsets[i] = before.N
+			return nil
+		}
 		offsets[i], err = trimOffset(ctx, c, shards[i], tail, before)
 		return err
 	})
@@ -93,13 +112,27 @@ func planTrim(ctx context.Context, c *sdk.Client, shards []sdk.Shard, before uni
 	if end := slices.Max(offsets); before.Kind == unit.AtOffset && end < before.N {
 		return nil, fmt.Errorf("offset %d is out of range: the longest shard of %s ends at offset %d; to delete all records, write latest", before.N, shards[0].Stream, end)
 	}
+	return &trimPlan{tails, offsets}, nil
+}
+
+// removesAll reports whether the shards have records, and would keep none.
+func (p *trimPlan) removesAll() bool {
+	for i, tail := range p.tails {
+		if p.offsets[i] != tail.Next && tail.Start < tail.Next {
+			return false
+		}
+	}
+	return slices.ContainsFunc(p.tails, func(tail sdk.Tail) bool { return tail.Start < tail.Next })
+}
+
+func (p *trimPlan) action(c *sdk.Client) shardAction {
 	return func(ctx context.Context, i int, s sdk.Shard) (shardResult, error) {
-		t, err := c.Trim(ctx, s, offsets[i])
+		t, err := c.Trim(ctx, s, p.offsets[i])
 		return shardResult{
 			text:   fmt.Sprintf("%s, first offset %d, next offset %d", unit.Count(t.Next-t.Start, "record"), t.Start, t.Next),
 			fields: map[string]uint64{"start": t.Start, "tail": t.Next},
 		}, err
-	}, nil
+	}
 }
 
 // trimOffset returns the offset of a position in a shard, which is at most the given tail.

@@ -67,7 +67,8 @@ export function addShards({ name, incarnation, shards }) {
 export function deleteStream({ stream: { name, incarnation } }) {
   return confirmDialog({
     title: "Delete stream",
-    message: `This deletes ${name} with all its records. Only a snapshot that was taken earlier can bring it back. Copies in feeds stay.`,
+    message: `This deletes ${name} with all its records, and the unfinished jobs and dead letters of its queues. `
+      + "Only a snapshot that was taken earlier can bring it back. Copies in feeds stay.",
     typed: name,
     choices: [{ name: "whole", label: "Purge", type: "checkbox", hint: "Also delete, permanently, the records that snapshots keep." }],
     action: "Delete",

@@ -96,6 +96,7 @@ async function confirmAndDelete(selection, listed) {
     title: `${verb} ${plural(listed.count, "stream")}`,
     message: h("div", { class: "stack" },
       h("p", {}, `This ${purge ? "purges" : "deletes"} every stream whose name begins with ${prefix.replace(/\*$/, "")}, including any that are created after this list was made. `,
+        "The unfinished jobs and dead letters of their queues are lost. ",
         purge ? "No snapshot can bring them back." : "Only a snapshot that was taken earlier can bring them back. Copies in feeds stay."),
       names(listed),
       copiesInFeeds({ ...listed.remains, deadLettersPending: false }),
