@@ -46,8 +46,12 @@ func TestRestoreFindsTheStateOfABusyShardAtTheHorizon(t *testing.T) {
 func TestRestoreFindsAStateInReplacedPacksWhileTheHorizonLags(t *testing.T) {
 	nodetest.Run(t, nodetest.Options{}, func(t *testing.T, c *nodetest.Cluster) {
 		b := newBilling(c)
-		b.process(3)
-		b.Advance(11 * time.Minute)
+		for range 3 { // The compactor joins only packs of a similar size.
+			b.process(1)
+			b.Archive(b.orders, "as much as the later packs have")
+		}
+		b.Archive(b.invoices, "the horizon passes the commits")
+		b.Advance(2 * time.Minute)
 		b.PauseJob(job.Horizon)
 		for range 70 {
 			b.process(1)
