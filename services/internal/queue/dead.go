@@ -22,8 +22,6 @@ import (
 const (
 	// retryLetters is the pause after a failure to store dead letters.
 	retryLetters = 500 * time.Millisecond
-	// trimEvery is how often the finished records of the redriven shard are trimmed.
-	trimEvery = 5 * time.Second
 	// retryOversized is how long the other dying records go ahead of one whose letter was too large.
 	retryOversized = time.Minute
 )
@@ -225,24 +223,6 @@ func (s *Service) archiveLetters(ctx context.Context, q Ref, id meta.ShardID) er
 	defer cancel()
 	_, err := s.host.Route(ctx, Call{Op: OpArchive, Queue: q, Shard: id})
 	return err
-}
-
-// trimFinished deletes the records of an internal shard that lie below the queue's position.
-func (l *lane) trimFinished(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, storeTimeout)
-	defer cancel()
-	st, _, ended := l.shard.State(l.queue.Group)
-	if ended != nil {
-		return job.ErrAgain // The lane is about to end.
-	}
-	if st.Position.Offset <= st.Start {
-		return nil
-	}
-	if err := l.service.host.Trim(ctx, l.id, st.Position.Offset); err != nil {
-		l.service.metrics.failedStores.Inc()
-		return fmt.Errorf("trimming the finished letters of %s: %w", l.queue, err)
-	}
-	return nil
 }
 
 // nextUnfinished returns the first offset from an offset on that is not done.

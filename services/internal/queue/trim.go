@@ -10,6 +10,8 @@ import (
 )
 
 const (
+	// trimEvery is how often the finished records of an internal shard are trimmed.
+	trimEvery = 5 * time.Second
 	// lingerUntrimmed replaces linger while finished redriven jobs wait for their trim. The next lane tries again.
 	lingerUntrimmed = 2 * time.Hour
 )
