@@ -151,7 +151,7 @@ type Deleted struct {
 }
 
 // UndeletedCopies returns, after a purge, the streams that an undelete has made of the purged one under other names.
-// They keep their records until they are purged too.
+// They keep their records until they are purged too. For each that the token may not list, an entry begins with "?".
 func (d Deleted) UndeletedCopies() []string { return strings.Fields(d.copies) }
 
 // DeleteStream deletes a stream with all its records. It is repeated after an

@@ -60,7 +60,10 @@ export interface PurgeResult {
   copiesGoneTime?: Date;
   /** The dead letters of the copies can no longer be read, but the server is still erasing them. */
   deadLettersPending?: boolean;
-  /** The streams that an undelete has made of the purged one under other names, if any. They keep their records until they are purged. */
+  /**
+   * The streams that an undelete has made of the purged one under other names, if any. They keep their records until they are purged.
+   * For each that the token may not list, an entry begins with "?".
+   */
   undeletedCopies?: string[];
 }
 

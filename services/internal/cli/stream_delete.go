@@ -193,13 +193,28 @@ type remains interface {
 	GetUndeletedCopies() []string
 }
 
+// warnOfUndeletedCopies names the copies, and counts those for which the server has sent a placeholder.
+func warnOfUndeletedCopies(w io.Writer, copies []string) {
+	var named []string
+	for _, name := range copies {
+		if !strings.HasPrefix(name, "?") {
+			named = append(named, name)
+		}
+	}
+	if len(named) > 0 {
+		warnf(w, "an undelete has copied the records to these streams, which keep them until you purge them too: %s", strings.Join(named, ", "))
+	}
+	if hidden := len(copies) - len(named); hidden > 0 {
+		warnf(w, "an undelete has copied the records to %s that your token may not list, and they stay there: to get the names, repeat the purge with a token that may list all streams",
+			unit.Count(hidden, "stream"))
+	}
+}
+
 func (f *deleteFlags) warnOfRemains(w io.Writer, r remains) {
 	if r.GetOldVersionsKept() {
 		warnf(w, oldVersionsWarning)
 	}
-	if copies := r.GetUndeletedCopies(); len(copies) > 0 {
-		warnf(w, "an undelete has copied the records to these streams, which keep them until you purge them too: %s", strings.Join(copies, ", "))
-	}
+	warnOfUndeletedCopies(w, r.GetUndeletedCopies())
 	feeds := strings.Join(r.GetFeeds(), ", ")
 	switch gone := r.GetCopiesGoneTime(); {
 	case feeds == "":

@@ -86,7 +86,10 @@ class PurgeResult:
     dead_letters_pending: bool = field(default=False, compare=False)
     """The dead letters of the copies can no longer be read, but the server is still erasing them."""
     undeleted_copies: tuple[str, ...] = field(default=(), kw_only=True)
-    """The streams that an undelete has made of the purged one under other names. They keep their records."""
+    """The streams that an undelete has made of the purged one under other names. They keep their records.
+
+    For each that the token may not list, an entry begins with "?".
+    """
 
 
 class Stream:

@@ -2,7 +2,7 @@
 // What a purge cannot remove at once.
 
 import { h } from "../../lib/dom.js";
-import { time } from "../../lib/format.js";
+import { plural, time } from "../../lib/format.js";
 import { notice } from "../../lib/ui.js";
 
 /**
@@ -38,9 +38,16 @@ export function copiesInFeeds({ feeds = [], copiesGoneTime, deadLettersPending }
   ];
 }
 
-/** Names the streams that an undelete has made of the purged ones. @param {Remains} remains */
-export function undeletedCopies({ undeletedCopies: names = [] }) {
-  return names.length > 0 && notice("warn",
-    "An undelete has copied the records to these streams, which keep them until you purge them too.",
-    h("div", { class: "lines" }, names.map((name) => h("code", {}, name))));
+/** Names the streams that an undelete has made of the purged ones, and counts those that the token may not list. @param {Remains} remains */
+export function undeletedCopies({ undeletedCopies: copies = [] }) {
+  const names = copies.filter((name) => !name.startsWith("?"));
+  const hidden = copies.length - names.length;
+  return [
+    names.length > 0 && notice("warn",
+      "An undelete has copied the records to these streams, which keep them until you purge them too.",
+      h("div", { class: "lines" }, names.map((name) => h("code", {}, name)))),
+    hidden > 0 && notice("warn",
+      `An undelete has copied the records to ${plural(hidden, "stream")} that your token may not list, and they stay there. `,
+      "To get the names, repeat the purge with a token that may list all streams."),
+  ];
 }
