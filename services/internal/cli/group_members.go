@@ -143,6 +143,9 @@ func shardOwners(g *varvev1.ConsumerGroup) map[shardKey]shardOwner {
 // describeWholeGroup prints a group's members, and its progress in every shard.
 func (r *remote) describeWholeGroup(cmd *cobra.Command, c *sdk.Client, name string) error {
 	g, err := c.DescribeGroup(cmd.Context(), name)
+	if errors.Is(err, sdk.ErrNotFound) {
+		return suggestOtherGroups(cmd.Context(), c, name, err)
+	}
 	if err != nil {
 		return err
 	}

@@ -79,6 +79,7 @@ cannot allow more or last longer than yours, and yours needs the verb tokens on 
 				if err != nil {
 					return err
 				}
+				warnOfUnknownNamespaces(cmd, c, scopes)
 				return r.print(cmd, issued, func(w io.Writer) {
 					printLine(cmd.ErrOrStderr(), "created token %s, which %s; its secret is shown only this once", issued.GetToken().GetId(), tokenExpiry(issued.GetToken()))
 					printLine(w, "%s", issued.GetSecret())
@@ -265,6 +266,7 @@ cannot manage tokens, and stops working when your token is revoked.
 				if err != nil {
 					return err
 				}
+				warnOfUnknownNamespaces(cmd, c, scopes)
 				return r.print(cmd, issued, func(w io.Writer) { printLine(w, "%s", issued.GetJwt()) })
 			})
 		},
