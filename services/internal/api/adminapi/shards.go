@@ -159,10 +159,28 @@ func (c *state) abandonShard(ctx context.Context, id meta.ShardID, lost []meta.S
 			return out, err
 		}
 		if err := c.opts.Transactions.AbortOpen(ctx, id); err != nil {
-			return out, meta.Errorf(meta.ErrConflict, "the open transactions of shard %s cannot be aborted: recover or abandon shard %s first: %v",
-				id, c.opts.Transactions.Log().Shard(transaction.PartitionOf(id.Stream.Namespace)), err)
+			return out, c.explainFailedAbort(ctx, id, err)
 		}
 	}
 	out.Abandoned, err = c.broker.Abandon(ctx, id, lost, dryRun)
 	return out, err
+}
+
+// explainFailedAbort says how to make the coordinator of a shard's open transactions available.
+func (c *state) explainFailedAbort(ctx context.Context, id meta.ShardID, cause error) error {
+	coordinator := c.opts.Transactions.Log().Shard(transaction.PartitionOf(id.Stream.Namespace))
+	if c.waitsForBrokers(ctx, coordinator) {
+		return meta.Errorf(meta.ErrConflict, "the open transactions of shard %s cannot be aborted, because shard %s hibernates and needs %d brokers to wake: "+
+			"start another broker, which may have an empty disk, and abandon again", id, coordinator, c.broker.MinReplicas())
+	}
+	return meta.Errorf(meta.ErrConflict, "the open transactions of shard %s cannot be aborted: recover or abandon shard %s first: %v", id, coordinator, cause)
+}
+
+// waitsForBrokers reports whether a shard is known to have no replicas, and too few brokers run to give it any.
+func (c *state) waitsForBrokers(ctx context.Context, id meta.ShardID) bool {
+	row, err := c.catalog.Shard(ctx, id)
+	if err != nil {
+		return false
+	}
+	return row.State != catalog.ShardServed && len(c.broker.Registry().All()) < c.broker.MinReplicas()
 }

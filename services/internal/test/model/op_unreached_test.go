@@ -48,7 +48,7 @@ func (r *run) useIncompleteSnapshot() {
 		r.target.start()
 		r.checkHealth()
 	} else {
-		r.abandon(survivor, s, u.safe)
+		r.abandon(survivor, s, u.safe, false)
 	}
 	r.write(s, number, viaConnect, true)
 	r.advance(s)
