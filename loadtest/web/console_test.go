@@ -33,7 +33,7 @@ func TestConsolePages(t *testing.T) {
 	joinKafkaGroup(t, c, "kafka-readers", "topic", "<img src=x onerror=alert(1)>")
 
 	t.Run("namespace", func(t *testing.T) {
-		for _, script := range []string{"streams", "records", "groups", "queues", "jobs", "feeds", "prefix", "tables", "access", "keyboard", "driver", "background"} {
+		for _, script := range []string{"streams", "records", "groups", "queues", "jobs", "feeds", "notices", "prefix", "tables", "access", "keyboard", "driver", "background"} {
 			t.Run(script, func(t *testing.T) {
 				t.Parallel()
 				run(t, p.node(t, c, script+".test.js"))

@@ -7,6 +7,7 @@ import { absent, compact, count, duration, plural, time } from "../lib/format.js
 import { total } from "../lib/progress.js";
 import { table } from "../lib/table.js";
 import { badge, card, facts, figures, notice } from "../lib/ui.js";
+import { holdNotices } from "./streams/stats.js";
 
 /** Returns a timestamp of the parts that have it, in milliseconds. @param {any[]} parts @param {string} field */
 function times(parts, field) {
@@ -75,6 +76,7 @@ export function progress(state, push) {
     has("atLimit") && notice("warn", "New records wait, because too many are unfinished. ",
       has("lowOnSpace") ? "A shard has little space left for its groups and queues: delete those that are unused." : "Add workers, or raise the limit in the settings."),
     removed > 0n && notice("warn", `Retention, compaction or a trim removed ${plural(removed, "unfinished record")}.`),
+    holdNotices(state),
     figures([
       ["Backlog", count(total(parts, "backlog")), redriven?.backlog && `${count(redriven.backlog)} redriven`],
       ["Ready", count(total(parts, "ready")), [total(parts, "ready") > 0n && `oldest for ${oldestReady(state)}`, has("estimated") && " (some may be delayed)"]],

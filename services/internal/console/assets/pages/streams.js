@@ -12,7 +12,7 @@ import { namespaces } from "./streams/namespaces.js";
 import { records } from "./streams/records.js";
 import { settings } from "./streams/settings.js";
 import { shards } from "./streams/shards.js";
-import { summary } from "./streams/stats.js";
+import { holdNotices, summary } from "./streams/stats.js";
 
 /** @param {import("../lib/router.js").Page} page */
 export default async function streams(page) {
@@ -34,7 +34,11 @@ export default async function streams(page) {
   }
   const stream = stats.stream.name;
   const line = h("span", {}, summary(stats));
-  const updated = (/** @type {typeof stats} */ latest) => fill(line, summary(latest));
+  const holds = h("div", { class: "stack" }, holdNotices(stats));
+  const updated = (/** @type {typeof stats} */ latest) => {
+    fill(line, summary(latest));
+    fill(holds, holdNotices(latest));
+  };
   /** @type {[string, string][]} */
   const links = [
     ["Records", href("streams", { stream })],
@@ -47,6 +51,7 @@ export default async function streams(page) {
     stats.stream.effective?.compact && h("a", { href: href("tables", { stream }) }, "View keys"));
   fill(page.root,
     header(stream, { parent, summary: line, actions: [related, button("Delete stream", () => deleteStream(stats), { kind: "danger" })] }),
+    holds,
     stats.stream.feed && feedCard(stats.stream, page.signal),
     !!stats.stream.copying && notice("info", "This stream is being copied from Kafka. Its records can be read after ", h("code", {}, "varve migrate promote"), "."),
     view === "shards" ? [tabs(links, "Shards"), shards(page, stats, updated)]
