@@ -52,7 +52,6 @@ func (s *queueService) CallQueueShard(ctx context.Context, r *varvev1.CallQueueS
 	}, err
 }
 
-// CallQueueShard implements queueapi.Forwarder.
 // queueErrorIn is [leaderErrorIn] that keeps the kind of a refused append. Dead letters are refused only for their size.
 func queueErrorIn(c *queueapi.QueueCall, err error) error {
 	err = leaderErrorIn(err)
@@ -62,6 +61,7 @@ func queueErrorIn(c *queueapi.QueueCall, err error) error {
 	return err
 }
 
+// CallQueueShard implements queueapi.Forwarder.
 func (f *forwarder) CallQueueShard(ctx context.Context, c queueapi.QueueCall) (queueapi.QueueReply, error) {
 	q, how := &c.Queue, &c.Settlement
 	m := &varvev1.CallQueueShardRequest{
