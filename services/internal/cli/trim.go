@@ -31,8 +31,8 @@ A time and "latest" apply to all shards, unless --shard is set. If the stream ha
 shards, an offset and -N need --shard or --all-shards. With --all-shards, an offset
 applies to each shard, and empties the shards that end before it.
 
-The command asks first if it would delete all records, unfinished jobs, or records that
-a feed has not copied.
+The command asks first for "latest" and "now", and if it would delete unfinished jobs or
+records that a feed has not copied.
 
 ` + timesHelp,
 		Example: `  varve trim logs/app 1200
@@ -40,7 +40,8 @@ a feed has not copied.
   varve trim logs/app --shard 2 -- -1000`,
 		Args: cobra.ExactArgs(2),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			before, err := unit.ParsePosition(args[1], time.Now())
+			now := time.Now()
+			before, err := unit.ParsePosition(args[1], now)
 			switch {
 			case err != nil:
 				return usage("%w", err)
@@ -52,25 +53,40 @@ a feed has not copied.
 			if err := f.load(cmd); err != nil {
 				return err
 			}
-			everything := before.Kind == unit.Latest || before.Kind == unit.FromEnd && before.N == 0
+			everything := meansAllRecords(before, now)
 			return f.apply(cmd, withNamespace(args[0]), func(ctx context.Context, c *sdk.Client, shards []sdk.Shard) (shardAction, error) {
 				perShard := before.Kind == unit.AtOffset || before.Kind == unit.FromEnd && !everything
 				if perShard && len(shards) > 1 && !f.all {
 					return nil, usage("%s has %d shards, each with its own offsets: choose one with --shard, or add --all-shards", shards[0].Stream, len(shards))
 				}
-				plan, err := planTrim(ctx, c, shards, before)
+				action, err := planTrim(ctx, c, shards, before)
 				if err != nil {
 					return nil, err
 				}
-				if everything || plan.removesAll() {
+				if everything {
 					err = f.confirmEmptying(cmd, c, shards)
 				}
-				return plan.action(c), err
+				return action, err
 			})
 		},
 	}
 	f.flags(cmd, "trim")
 	return asksFirst(cmd)
+}
+
+// meansAllRecords reports whether a position is the end of a shard, whatever the shard holds. An offset or a past time
+// is not, although it may leave no record: a script that trims what it has processed must not fail when it has caught up.
+func meansAllRecords(p unit.Position, now time.Time) bool {
+	switch p.Kind {
+	case unit.Latest:
+		return true
+	case unit.FromEnd:
+		return p.N == 0
+	case unit.AtTime:
+		return !p.Time.Before(now)
+	default:
+		return false
+	}
 }
 
 // confirmEmptying asks before a trim that leaves no record in the selected shards.
@@ -82,27 +98,19 @@ func (f *shardSelection) confirmEmptying(cmd *cobra.Command, c *sdk.Client, shar
 	return confirm(cmd, "this deletes all records of %s%s", f.describe(cmd, shards[0].Stream), jobs)
 }
 
-// trimPlan has the present ends of each selected shard, and the offset before which it is to be trimmed.
-type trimPlan struct {
-	tails   []sdk.Tail
-	offsets []uint64
-}
-
 // planTrim finds the offset of every shard before any shard is trimmed.
-func planTrim(ctx context.Context, c *sdk.Client, shards []sdk.Shard, before unit.Position) (*trimPlan, error) {
-	tails := make([]sdk.Tail, len(shards))
+func planTrim(ctx context.Context, c *sdk.Client, shards []sdk.Shard, before unit.Position) (shardAction, error) {
 	offsets := make([]uint64, len(shards))
 	err := forEachShard(shards, func(i int, s sdk.Shard) error {
+		if before.Kind == unit.AtOffset && len(shards) == 1 {
+			offsets[i] = before.N
+			return nil
+		}
 		tail, err := c.CheckTail(ctx, s)
 		if err != nil {
 			return err
 		}
 		shards[i].Incarnation = tail.Incarnation // The offset means nothing in a recreated stream.
-		tails[i] = tail
-		if before.Kind == unit.AtOffset && len(shards) == 1 { // The server refuses an offset beyond the tail.
-			offsets[i] = before.N
-			return nil
-		}
 		offsets[i], err = trimOffset(ctx, c, shards[i], tail, before)
 		return err
 	})
@@ -112,27 +120,13 @@ func planTrim(ctx context.Context, c *sdk.Client, shards []sdk.Shard, before uni
 	if end := slices.Max(offsets); before.Kind == unit.AtOffset && end < before.N {
 		return nil, fmt.Errorf("offset %d is out of range: the longest shard of %s ends at offset %d; to delete all records, write latest", before.N, shards[0].Stream, end)
 	}
-	return &trimPlan{tails, offsets}, nil
-}
-
-// removesAll reports whether the shards have records, and would keep none.
-func (p *trimPlan) removesAll() bool {
-	for i, tail := range p.tails {
-		if p.offsets[i] != tail.Next && tail.Start < tail.Next {
-			return false
-		}
-	}
-	return slices.ContainsFunc(p.tails, func(tail sdk.Tail) bool { return tail.Start < tail.Next })
-}
-
-func (p *trimPlan) action(c *sdk.Client) shardAction {
 	return func(ctx context.Context, i int, s sdk.Shard) (shardResult, error) {
-		t, err := c.Trim(ctx, s, p.offsets[i])
+		t, err := c.Trim(ctx, s, offsets[i])
 		return shardResult{
 			text:   fmt.Sprintf("%s, first offset %d, next offset %d", unit.Count(t.Next-t.Start, "record"), t.Start, t.Next),
 			fields: map[string]uint64{"start": t.Start, "tail": t.Next},
 		}, err
-	}
+	}, nil
 }
 
 // trimOffset returns the offset of a position in a shard, which is at most the given tail.
