@@ -3,11 +3,13 @@ package backend
 import (
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"time"
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/services/internal/recovery/outdated"
 	"github.com/varve-io/varve/tiering/pack"
 )
 
@@ -16,9 +18,35 @@ import (
 func (c *claim) adopt(ctx context.Context, cat *catalog.Catalog) error {
 	ctx, cancel := context.WithTimeout(ctx, startWait)
 	defer cancel()
-	if err := c.compare(ctx); err != nil {
+	if err := c.compare(ctx); err != nil && !errors.Is(err, outdated.ErrBucket) {
 		return err
 	}
+	if err := c.continueIn(ctx, cat); err != nil {
+		return err
+	}
+	return c.write(ctx)
+}
+
+// adoptOutdated makes an outdated copy the cluster's bucket if --adopt-bucket has the right code. Otherwise it
+// returns the refusal with that code.
+func (c *claim) adoptOutdated(ctx context.Context, state catalog.BucketState, refusal error) error {
+	code := adoptionCode(c.bucket.Location(), c.cluster, state)
+	if c.opts.Config.AdoptBucket != code {
+		return fmt.Errorf("%w. Only if the missing objects are lost for good, start once with --adopt-bucket %s; "+
+			"archived records that are not in this bucket then stay unreadable", refusal, code)
+	}
+	c.bucket.alarms.Inc()
+	c.opts.Logger.Error("alarm: adopting an outdated copy of the bucket; archived records that it does not hold cannot be read", "objects", c.bucket.Location())
+	ctx, cancel := context.WithTimeout(ctx, startWait)
+	defer cancel()
+	if err := c.continueIn(ctx, c.catalog); err != nil {
+		return fmt.Errorf("adopting bucket %s: %w", c.bucket.Location(), err)
+	}
+	return nil
+}
+
+// continueIn writes what an adopted bucket needs, so that the other brokers and later starts accept it.
+func (c *claim) continueIn(ctx context.Context, cat *catalog.Catalog) error {
 	c.bucket.Admit()
 	err := c.adoptPacks(ctx, cat)
 	for errors.Is(err, meta.ErrConflict) && ctx.Err() == nil { // Other brokers may be adopting it too.
@@ -28,7 +56,11 @@ func (c *claim) adopt(ctx context.Context, cat *catalog.Catalog) error {
 	if err != nil {
 		return err
 	}
-	return c.write(ctx)
+	if err := outdated.AcceptBucket(ctx, cat, c.store); err != nil {
+		return err
+	}
+	c.uses.accept()
+	return nil
 }
 
 // adoptPacks gives the bucket of a cluster that has written packs a root and its level marker. The

@@ -68,6 +68,8 @@ type Backend struct {
 	// joined is Catalog for the Store. It is allocated separately, so that a Store does not keep the
 	// whole server in memory.
 	joined *atomic.Pointer[catalog.Catalog]
+	// revision is the newest one that the catalog has answered with. It is allocated separately too.
+	revision *atomic.Int64
 }
 
 // New returns a backend that has opened nothing yet.
@@ -78,7 +80,7 @@ func New(o Options) *Backend {
 	if o.Step == nil {
 		o.Step = func(string) {}
 	}
-	return &Backend{joined: new(atomic.Pointer[catalog.Catalog]), KV: o.KV, opts: o}
+	return &Backend{joined: new(atomic.Pointer[catalog.Catalog]), revision: new(atomic.Int64), KV: o.KV, opts: o}
 }
 
 // Open opens the catalog and the bucket and joins their cluster, or creates one if both are
@@ -171,7 +173,7 @@ func (b *Backend) OpenCatalog(ctx context.Context) (*catalog.Catalog, error) {
 	if b.opts.TuneCatalog != nil {
 		b.opts.TuneCatalog(&o)
 	}
-	return catalog.Open(ctx, startKV{b.KV}, o)
+	return catalog.Open(ctx, startKV{b.KV, b.revision}, o)
 }
 
 // Features returns the features that this program implements, each with its format level.

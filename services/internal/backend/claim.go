@@ -34,6 +34,7 @@ type claim struct {
 	store   *tiering.Store
 	cluster catalog.Cluster
 	catalog *catalog.Catalog
+	uses    *useRecorder // It is set before [claim.attach].
 }
 
 // establish finds or writes the claim of a cluster that has never used its bucket.
@@ -99,6 +100,12 @@ func (c *claim) attach(ctx context.Context, cat *catalog.Catalog, state catalog.
 			}
 		}
 	}
+	if errors.Is(err, outdated.ErrBucket) {
+		if err := c.adoptOutdated(ctx, state, err); err != nil {
+			return err
+		}
+		err = nil
+	}
 	switch {
 	case err == nil:
 	case permanent(err) || ctx.Err() != nil:
@@ -118,7 +125,7 @@ func (c *claim) attach(ctx context.Context, cat *catalog.Catalog, state catalog.
 	return nil
 }
 
-// verify opens the gate if the bucket holds the cluster's claim and, the first time, nothing newer than the catalog.
+// verify opens the gate if the bucket holds the cluster's claim and, the first time, is neither newer nor older than the catalog.
 func (c *claim) verify(ctx context.Context) error {
 	_, err := c.store.FindClaim(ctx, c.cluster.Generation)
 	if err == nil && c.bucket.gate.unverified.Load() {
@@ -128,13 +135,21 @@ func (c *claim) verify(ctx context.Context) error {
 		c.bucket.claimErr.Store(&err)
 		return err
 	}
+	c.uses.accept()
 	c.bucket.Admit()
 	return nil
 }
 
-// compare fails if the catalog is older than the bucket. It reads past the gate.
+// compare fails if the catalog is older than the bucket, or the bucket than the catalog. It reads past the gate.
 func (c *claim) compare(ctx context.Context) error {
-	return outdated.CheckBucket(ctx, c.catalog, c.bucket.meter, c.cluster.Generation)
+	if err := outdated.CheckBucket(ctx, c.catalog, c.bucket.meter, c.cluster.Generation); err != nil {
+		return err
+	}
+	last, moved := c.uses.moved()
+	if !moved {
+		return nil
+	}
+	return outdated.CheckMoved(ctx, c.catalog, c.bucket.meter, c.cluster.Generation, last)
 }
 
 // watch looks for the claim whenever the gate is closed. It stops the server if a bucket
@@ -205,12 +220,17 @@ func permanent(err error) bool {
 	return errors.Is(err, meta.ErrForeign) || errors.Is(err, meta.ErrCorrupt) || errors.Is(err, meta.ErrInvalid)
 }
 
-// refuseUnclaimed returns the error for a bucket that lacks the cluster's claim, or nil if
-// --adopt-bucket has the code from that error. The code changes when a broker registers, so a
-// flag that stays in a configuration file does not accept the next mistake.
-func refuseUnclaimed(adopt, location string, cluster catalog.Cluster, state catalog.BucketState) error {
+// adoptionCode returns the value of --adopt-bucket that accepts a refused bucket. The code changes when a
+// broker registers, so a flag that stays in a configuration file does not accept the next mistake.
+func adoptionCode(location string, cluster catalog.Cluster, state catalog.BucketState) string {
 	digest := sha256.Sum256(fmt.Appendf(nil, "%s %d %s", cluster.ID, state.Registrations, location))
-	code := fmt.Sprintf("%x", digest[:4])
+	return fmt.Sprintf("%x", digest[:4])
+}
+
+// refuseUnclaimed returns the error for a bucket that lacks the cluster's claim, or nil if
+// --adopt-bucket has the code from that error.
+func refuseUnclaimed(adopt, location string, cluster catalog.Cluster, state catalog.BucketState) error {
+	code := adoptionCode(location, cluster, state)
 	if adopt == code {
 		return nil
 	}

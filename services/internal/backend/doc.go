@@ -3,10 +3,10 @@
 // restore both begin here.
 //
 // A cluster recognizes its bucket by its claim, not by the URL. So a bucket may be reached under
-// another URL or be copied whole, and a mistyped, unmounted or emptied one is refused. One broker
+// another URL or be copied whole, and a mistyped, unmounted, emptied or outdated one is refused. One broker
 // writes the claim, once, when the cluster is created.
 //
 // Nothing but a claim is written to or deleted from a bucket until the claim has been found in
 // it and the catalog has been compared with it, or after the claim was lost. The exception is a bucket that an operator adopts: it gets a root
-// of the packs before the claim. The package has no locks.
+// of the packs before the claim. The only lock is a leaf, around the file of the last upload.
 package backend

@@ -95,6 +95,8 @@ func (b *Backend) joinOnce(ctx context.Context) (waitingFor string, err error) {
 	} else if err != nil {
 		return "waiting for the bucket, which the first start of a restored cluster needs", err
 	}
+	c.uses = newUseRecorder(b.Bucket.gate.Bucket, b.opts.Config.Data, cluster.ID, b.revision)
+	b.Bucket.gate.Bucket = c.uses
 	return "", c.attach(ctx, cat, state)
 }
 
@@ -146,7 +148,7 @@ func (b *Backend) createCluster(ctx context.Context) error {
 		// features. Otherwise it would be refused, and the catalog might lose its majority.
 		job.Sleep(ctx, time.Second)
 	}
-	got, err := catalog.InitializeWithFeatures(ctx, startKV{b.KV}, want, catalog.KnownFeatures())
+	got, err := catalog.InitializeWithFeatures(ctx, startKV{b.KV, b.revision}, want, catalog.KnownFeatures())
 	if err != nil || got.ID != want.ID {
 		return errors.Join(err, store.Close())
 	}

@@ -3,6 +3,7 @@ package backend
 import (
 	"context"
 	"errors"
+	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -26,13 +27,23 @@ func (b *Backend) Starting(ctx context.Context, open func(context.Context) error
 }
 
 // startKV repeats the calls that have the context of [Backend.Starting], and passes all others on.
-type startKV struct{ catalog.KV }
+type startKV struct {
+	catalog.KV
+	seen *atomic.Int64 // the newest revision in any answer
+}
+
+func (k startKV) see(revision catalog.Revision) {
+	if seen := k.seen.Load(); int64(revision) > seen {
+		k.seen.CompareAndSwap(seen, int64(revision)) // After a race it is lower than it could be, which is safe.
+	}
+}
 
 func (k startKV) Get(ctx context.Context, key string) (kv catalog.KeyValue, found bool, at catalog.Revision, err error) {
 	err = run.RetryAtStart(ctx, func() error {
 		kv, found, at, err = k.KV.Get(ctx, key)
 		return err
 	})
+	k.see(at)
 	return kv, found, at, err
 }
 
@@ -41,6 +52,7 @@ func (k startKV) Range(ctx context.Context, r catalog.RangeRequest) (page catalo
 		page, err = k.KV.Range(ctx, r)
 		return err
 	})
+	k.see(page.Revision)
 	return page, err
 }
 
@@ -71,5 +83,6 @@ func (k startKV) Commit(ctx context.Context, t catalog.Transaction) (result cata
 	if err != nil && unknown != nil { // Any other error would promise that nothing was applied.
 		err = unknown
 	}
+	k.see(result.Revision)
 	return result, err
 }

@@ -82,7 +82,7 @@ func (c *Config) bindWAL(flags *pflag.FlagSet) {
 func (c *Config) bindArchive(flags *pflag.FlagSet) {
 	flags.StringVar(&c.Objects, "objects", "", "bucket for archived records: s3://BUCKET[/PREFIX][?endpoint=URL&region=NAME] or dir:///PATH (default: the directory \"objects\" in --data)")
 	flags.BoolVar(&c.AwaitRestore, "await-restore", false, "if the catalog is empty, wait for \"varve restore\" on another broker instead of creating a new cluster")
-	flags.StringVar(&c.AdoptBucket, "adopt-bucket", "", "use a bucket that lacks this cluster's claim; the value is the one-time code from the start-up error")
+	flags.StringVar(&c.AdoptBucket, "adopt-bucket", "", "use a bucket that lacks this cluster's claim or its newest objects; the value is the one-time code from the start-up error")
 	BytesVar(flags, &c.SegmentSize, "segment-size", 64<<20, "upload a shard's records as one segment when they reach this size, unless the stream sets its own")
 	flags.DurationVar(&c.SegmentAge, "segment-age", 10*time.Minute, "upload a shard's records at the latest this long after they were appended, unless the stream sets its own")
 	BytesVar(flags, &c.SharedBelow, "shared-below", maxSharedBelow, "upload a shard's records in an object shared with other shards if they are smaller than this, at most 8MiB; 0 gives every upload its own segment")

@@ -6,7 +6,7 @@
 //
 // An entry has the rows that changed between two revisions of the catalog. A checkpoint is an entry that
 // begins at revision 0. An entry without rows shows only how far the catalog has got, so that an older
-// copy of the catalog can be recognized; see [Ahead]. An entry consists of parts, and each part is stored twice:
+// copy of the catalog can be recognized; see [Compare]. An entry consists of parts, and each part is stored twice:
 //
 //	journal/<generation>-<revision>-<after>-<part>.a
 //	journal/<generation>-<revision>-<after>-<part>.b

@@ -17,7 +17,7 @@ import (
 const (
 	// stopTimeout is how long the bucket can delay a broker's shutdown.
 	stopTimeout = time.Second
-	// maxCompared bounds the entries that [Ahead] reads.
+	// maxCompared bounds the entries that [Compare] reads.
 	maxCompared = 8
 )
 
@@ -89,22 +89,51 @@ func (w *Writer) extend(ctx context.Context, reach catalog.Revision) error {
 	return w.opts.Catalog.ExtendJournal(ctx, reach, putEntry(ctx, w.opts.Store))
 }
 
-// Ahead returns the key of an intact part of an entry that this catalog cannot have written, or "" if there is none.
+// Comparison says how the journal in a bucket differs from the catalog's head. At most one field is set.
+type Comparison struct {
+	// Ahead is the key of an intact part of an entry that this catalog cannot have written.
+	Ahead string
+	// Behind says that the journal ends before the head, and Absent that the generation has no entries at all.
+	Behind, Absent bool
+}
+
+// Compare compares the journal in a bucket with the catalog.
+//
+// The head moves only after its entry is stored, and an entry is deleted only after a later one is. So the
+// cluster's own bucket always has an entry that reaches the head.
+func Compare(ctx context.Context, cat *catalog.Catalog, b bucket.Bucket, generation uint32) (Comparison, error) {
+	head, _, err := cat.JournalHead(ctx)
+	if err != nil {
+		return Comparison{}, err
+	}
+	reaching, err := entriesAfter(ctx, b, generation, max(head.Revision-1, 0))
+	if err != nil {
+		return Comparison{}, err
+	}
+	if len(reaching) == 0 && head.Checkpoint != 0 {
+		all, err := KeysAfter(ctx, b, generation, 0)
+		if err != nil {
+			return Comparison{}, err
+		}
+		return Comparison{Behind: len(all) > 0, Absent: len(all) == 0}, nil
+	}
+	later := slices.DeleteFunc(reaching, func(id entryID) bool { return id.revision <= head.Revision })
+	key, err := ahead(ctx, cat, b, later)
+	return Comparison{Ahead: key}, err
+}
+
+// ahead returns the key of an intact part of one of the entries that this catalog cannot have written, or "".
 //
 // An entry ends at a revision that its writer had read, and begins at a head that its writer had read.
 // Neither ever goes back, so an entry beyond either comes from a later state of the catalog. The head is
 // the stronger proof: it moves only with the journal, whereas the revision moves whenever brokers run.
-func Ahead(ctx context.Context, cat *catalog.Catalog, b bucket.Bucket, generation uint32) (string, error) {
-	head, _, err := cat.JournalHead(ctx)
-	if err != nil {
-		return "", err
-	}
-	later, err := entriesAfter(ctx, b, generation, head.Revision)
-	if err != nil || len(later) == 0 {
-		return "", err
+func ahead(ctx context.Context, cat *catalog.Catalog, b bucket.Bucket, later []entryID) (string, error) {
+	if len(later) == 0 {
+		return "", nil
 	}
 	// Other brokers may have written the listed entries just now, so the catalog is read after the listing.
-	if head, _, err = cat.JournalHead(ctx); err != nil {
+	head, _, err := cat.JournalHead(ctx)
+	if err != nil {
 		return "", err
 	}
 	revision, err := cat.Revision(ctx)

@@ -15,8 +15,9 @@ import (
 	"github.com/varve-io/varve/tiering/pack"
 )
 
-// CheckBucket returns an [ErrCatalog] if the bucket proves that the catalog is outdated. After
-// another error nothing is known, and the caller must try again before it uses the bucket.
+// CheckBucket returns an [ErrCatalog] if the bucket proves that the catalog is outdated, and an [ErrBucket] if
+// its journal ends before the catalog's head.
+// After another error nothing is known, and the caller must try again before it uses the bucket.
 func CheckBucket(ctx context.Context, cat *catalog.Catalog, b bucket.Bucket, generation uint32) error {
 	setback, err := readSetback(ctx, cat)
 	if setback.Object != "" && isGone(ctx, b, setback.Object) {
@@ -31,10 +32,11 @@ func CheckBucket(ctx context.Context, cat *catalog.Catalog, b bucket.Bucket, gen
 	if setback.Unchecked {
 		return nil // CheckLog compares the catalog with the whole bucket.
 	}
-	var entry, root string
+	var entries journal.Comparison
+	var root string
 	var reads errgroup.Group
 	reads.Go(func() (err error) {
-		entry, err = journal.Ahead(ctx, cat, b, generation)
+		entries, err = journal.Compare(ctx, cat, b, generation)
 		return unlessUnreadable(err)
 	})
 	if setback.Recovered == 0 {
@@ -44,11 +46,14 @@ func CheckBucket(ctx context.Context, cat *catalog.Catalog, b bucket.Bucket, gen
 		})
 	}
 	err = reads.Wait()
-	if entry != "" {
-		return condemn(ctx, cat, "the bucket has the later journal entry "+entry, entry)
+	if entries.Ahead != "" {
+		return condemn(ctx, cat, "the bucket has the later journal entry "+entries.Ahead, entries.Ahead)
 	}
 	if root != "" {
 		return condemn(ctx, cat, "the bucket has the later index of packs "+root, root)
+	}
+	if entries.Behind {
+		return refuseCopy(b, "the newest entries in "+journal.Folder)
 	}
 	return err
 }

@@ -16,10 +16,13 @@
 // snapshots get their rows back, and nothing expires until the operator confirms the settings. Only the journal
 // can then prove a further setback, because the logs and the roots may stay ahead of the catalog.
 //
+// The package also recognizes a copy of the bucket that is older than the catalog; see [ErrBucket]. That stops only
+// the broker that was given the copy, and nothing is stored.
+//
 // # Invariants
 //
 //   - The catalog is read linearizably, and after the proof. The progress of other brokers is thus never a proof.
-//   - A missing, damaged or refused object proves nothing.
+//   - A missing, damaged or refused object proves nothing about the catalog.
 //   - A shard that the catalog does not know proves nothing. Its replica is kept and reported.
 //
 // The package has no locks.

@@ -112,7 +112,7 @@ func (r *run) restartAll() {
 	r.heal()
 	how := oneOf(r, "kill", "cut the power of")
 	if !r.realTime && r.oneIn(4) {
-		r.offerOlderCatalog()
+		oneOf(r, r.offerOlderCatalog, r.offerOlderBucket)()
 	}
 	r.say("%s all brokers, and start them", how)
 	for i := range r.target.brokers() {
