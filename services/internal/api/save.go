@@ -37,6 +37,13 @@ func (c *Core) SaveShards(ctx context.Context, ids ...meta.ShardID) {
 	})
 }
 
+// SaveLedShard archives what a shard that this broker leads has committed, and reports whether the bucket has that in time.
+func (c *Core) SaveLedShard(ctx context.Context, id meta.ShardID) bool {
+	ctx, cancel := journal.WithSaveTimeout(ctx)
+	defer cancel()
+	return c.Broker.Archive(ctx, id) == nil
+}
+
 // SaveOccasional is SaveShards for a change that an application may also make all the time.
 func (c *Core) SaveOccasional(ctx context.Context, ids ...meta.ShardID) {
 	c.SaveShards(ctx, slices.DeleteFunc(ids, func(id meta.ShardID) bool { return !c.IsOccasional(id) })...)

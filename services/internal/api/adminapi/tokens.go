@@ -2,6 +2,8 @@ package adminapi
 
 import (
 	"context"
+	"errors"
+	"strings"
 	"time"
 
 	"github.com/varve-io/varve/meta"
@@ -57,17 +59,41 @@ func (s Tokens) Get(ctx context.Context, by api.Caller, id string) (access.Token
 }
 
 // Revoke revokes a token and those issued under it. Any token may revoke itself. The result names the
-// pushes and feeds that they have set up.
+// pushes and feeds that they have set up. A revocation applies at once, but it and its repetitions fail until the
+// bucket has recorded it.
 func (s Tokens) Revoke(ctx context.Context, by api.Caller, id string) (_ Revocation, err error) {
 	if err := s.authorizeVerb(ctx, by, access.Self); err != nil {
 		return Revocation{}, err
 	}
-	defer s.core.Save(ctx, &err, nil)
 	revoked, err := s.core.Authority.Revoke(ctx, by.Principal, id)
+	if errors.Is(err, meta.ErrNotFound) && !s.broker.Journal().Save(ctx) {
+		return Revocation{}, api.Unrecorded("the token does not exist, and may have been revoked")
+	}
 	if err != nil {
 		return Revocation{}, err
 	}
-	return s.withRemainingWork(ctx, revoked), nil
+	saved := s.broker.Journal().Save(ctx)
+	out := s.withRemainingWork(ctx, revoked)
+	if !saved {
+		return Revocation{}, api.Unrecorded(out.describe())
+	}
+	return out, nil
+}
+
+// describe also names the remaining work, because a repetition of the request no longer finds the token.
+func (r Revocation) describe() string {
+	var names []string
+	for _, work := range r.Remaining {
+		if work.Queue == "" {
+			names = append(names, "feed "+work.Stream.String())
+		} else {
+			names = append(names, "push "+work.Queue+" of "+work.Stream.String())
+		}
+	}
+	if len(names) == 0 {
+		return "token " + r.ID + " is revoked"
+	}
+	return "token " + r.ID + " is revoked (these go on until you pause them: " + strings.Join(names, ", ") + ")"
 }
 
 // Enable enables restored tokens and returns their number.

@@ -70,7 +70,7 @@ func (s Records) Trim(ctx context.Context, by api.Caller, r TrimRequest) (out Sh
 	s.feeds.BeforeTrim(ctx, by, &t, id, r.Before)
 	ends, err := s.trimIfConfirmed(ctx, &t, id, r)
 	if err == nil && r.Before > 0 {
-		s.core.SaveOccasional(ctx, id)
+		err = s.saveTrim(ctx, id, r)
 	}
 	return api.OrForward(s.core, by, shardEnds(&t, id, ends), s.core.ExplainCommand(&t, err),
 		func(leader Forwarder) (ShardEnds, error) { return leader.Trim(ctx, r) })

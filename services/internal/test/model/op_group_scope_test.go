@@ -45,7 +45,8 @@ func (r *run) useGroupScopes() {
 	consumer.checkGroups(s, func(group string) bool { return !required && !reserved(group) })
 	consumer.checkOwnsNoGroup(s)
 	for _, token := range []*v1.CreateTokenResponse{parent, plain} {
-		call[v1.RevokeTokenResponse](root, &v1.RevokeTokenRequest{Id: token.GetToken().GetId()})
+		// In an outage of the bucket the first attempt fails, and its repetition finds no token.
+		try[v1.RevokeTokenResponse](root, &v1.RevokeTokenRequest{Id: token.GetToken().GetId()}, v1.Reason_REASON_NOT_FOUND)
 	}
 }
 

@@ -64,7 +64,8 @@ func (r *run) useTokens() {
 			})
 		})()
 		call[v1.GetStreamResponse](user, &v1.GetStreamRequest{Stream: s.name})
-		call[v1.RevokeTokenResponse](root, &v1.RevokeTokenRequest{Id: parent.GetToken().GetId()})
+		// In an outage of the bucket the first attempt fails, and its repetition finds no token.
+		try[v1.RevokeTokenResponse](root, &v1.RevokeTokenRequest{Id: parent.GetToken().GetId()}, v1.Reason_REASON_NOT_FOUND)
 		earliest, latest = time.Now(), time.Now().Add(revocation)
 	}
 	lasts("the token's life", earliest.Truncate(time.Second), latest, func() bool {
