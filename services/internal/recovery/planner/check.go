@@ -166,7 +166,11 @@ func (c *checker) describe(ctx context.Context, sh *Shard) (sound bool, _ error)
 	if err == nil {
 		for ref, failed := range c.store.Segments(ctx, m, m.StartOffset) {
 			sound, err = sound && sh.sizes[ref.Key] == ref.Size, failed
+			if sound && failed == nil && c.opts.Pieces != nil {
+				c.opts.Pieces(tiering.Piece{Shard: sh.Of, Segment: &ref})
+			}
 		}
+		c.offerSlices(sh, m.StartOffset)
 	}
 	if err == nil && sound && sh.Read {
 		if sound = c.soundSlices[sh.Of]; sound {
@@ -177,6 +181,18 @@ func (c *checker) describe(ctx context.Context, sh *Shard) (sound bool, _ error)
 		return false, nil
 	}
 	return sound, err
+}
+
+// offerSlices passes copies to [Options.Pieces], which may keep them beyond the batch.
+func (c *checker) offerSlices(sh *Shard, start meta.Offset) {
+	if c.opts.Pieces == nil {
+		return
+	}
+	for _, e := range sh.Entries {
+		if e.RecordBytes() > 0 && e.NextOffset > start {
+			c.opts.Pieces(tiering.Piece{Shard: sh.Of, Slice: &e})
+		}
+	}
 }
 
 func (c *checker) describeMark(ctx context.Context, sh *Shard, mark tiering.ManifestID) (*tiering.Manifest, error) {

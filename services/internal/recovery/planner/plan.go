@@ -52,6 +52,8 @@ type Options struct {
 	AcceptLoss bool
 	// Deep, unless it is nil, selects the shards of which every record is read.
 	Deep func(meta.ShardID) bool
+	// Pieces, unless it is nil, is told of the segments and slices with the plan's records. Calls may be concurrent.
+	Pieces func(tiering.Piece)
 	// Expected has marks that shards are known to have had.
 	Expected map[meta.ShardID]catalog.Base
 	// Tails are the ends of one cluster's surviving logs.

@@ -9,8 +9,8 @@
 //	the journal, a snapshot's descriptor
 //	a part of a snapshot                   it cannot be derived, so the snapshot is marked as lost
 //
-// The controller also plans a restore of every snapshot. That reads no record, but meets every object that
-// is missing or truncated. It also deletes the streams that a restore has discarded, and what failed snapshots leave.
+// The controller also plans a restore of every snapshot. That meets every object that is missing or truncated, and
+// reads a rotating share of the records. It also deletes the streams that a restore has discarded, and what failed snapshots leave.
 //
-// The package gives nothing up unless an operator has marked it so. It has no locks.
+// The package gives nothing up unless an operator has marked it so. Its only lock is the leaf lock of a share.
 package scrub

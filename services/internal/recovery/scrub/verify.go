@@ -69,7 +69,7 @@ func (s *Scrubber) checkCluster(ctx context.Context) error {
 		s.checked = time.Now()
 	}
 	if next >= 0 {
-		err = s.verify(ctx, kept[next])
+		err = s.verify(ctx, kept[next], newShare(all, next, last))
 	}
 	if len(failed) > 0 { // Only a failed snapshot leaves an orphan, but it may do so much later.
 		err = errors.Join(err, s.opts.Snapshots.RemoveOrphans(ctx))
@@ -95,10 +95,10 @@ func keeps(kept []catalog.SnapshotRow, d catalog.Damage) bool {
 	return tombstones || slices.ContainsFunc(kept, func(row catalog.SnapshotRow) bool { return snapshot.Folder(row.ID) == d.Object })
 }
 
-// verify plans a restore of a snapshot, and records the result.
-func (s *Scrubber) verify(ctx context.Context, row catalog.SnapshotRow) error {
+// verify plans a restore of a snapshot, reads a share of its records, and records the result.
+func (s *Scrubber) verify(ctx context.Context, row catalog.SnapshotRow, due *share) error {
 	cat, loss := s.opts.Catalog, ""
-	losses, err := s.plan(ctx, planner.Options{Snapshot: row.ID.Key()})
+	losses, err := s.plan(ctx, planner.Options{Snapshot: row.ID.Key(), Pieces: due.offer})
 	if now, listErr := cat.Snapshots(ctx); !slices.Contains(now, row) {
 		return listErr
 	}
@@ -110,6 +110,7 @@ func (s *Scrubber) verify(ctx context.Context, row catalog.SnapshotRow) error {
 	case len(losses) > 0:
 		loss = fmt.Sprintf("%s (1 of %d losses)", losses[0], len(losses))
 	}
+	s.readShare(ctx, due)
 	if noted, err := cat.NoteSnapshotChecked(ctx, row, loss); err != nil || !noted {
 		return err
 	}
