@@ -80,7 +80,7 @@ func (c *components) build(b *Broker) {
 	})
 	c.registry = membership.New(membership.Options{
 		Host: membershipHost{b}, Catalog: o.Catalog, Logger: o.Logger, Cluster: o.Log.Cluster, Dir: o.Log.Dir, Measured: cluster.Fitness.RecordCatalog, Duty: cluster.Duty,
-		Lease: cluster.Lease,
+		Lease: cluster.Lease, Replicas: cluster.Copies,
 		Self: catalog.BrokerRow{
 			ID: b.self.Broker, Addresses: o.Addresses, Storage: id.Storage, Start: id.StartCount, Boot: id.Boot,
 			Zone: cluster.Zone, Version: o.Version, Capacity: o.Log.Budget,

@@ -53,7 +53,7 @@ func (p *placer) passToFitter(ctx context.Context, id meta.ShardID) (meta.Broker
 
 // Replaceable reports whether other brokers can serve every request that this one can, and should.
 func (b *Broker) Replaceable() bool {
-	return b.Fitness().Sidelined() && b.opts.Cluster.Copies > 1 && b.leading.Load() == 0
+	return b.Fitness().Sidelined() && b.ConfiguredReplicas() > 1 && b.leading.Load() == 0
 }
 
 // LogLacksDisk reports whether the log takes no append because the disk keeps it far below its

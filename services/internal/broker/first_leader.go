@@ -19,7 +19,7 @@ func (p *placer) firstEpoch(row catalog.ShardRow) (catalog.ShardRow, error) {
 		return row, nil
 	}
 	_, leader, members := p.place(row)
-	if len(members) < max(b.opts.Cluster.Copies, 2) {
+	if len(members) < max(b.ConfiguredReplicas(), 2) {
 		return row, nil
 	}
 	// Leading it here saves forwarding the record. That ends a tenth above this broker's share.
@@ -49,7 +49,7 @@ func (p *placer) streamRows(ctx context.Context, id meta.ShardID) ([]catalog.Sha
 func (p *placer) firstMembers(id meta.ShardID, stream []catalog.ShardRow, brokers []catalog.BrokerRow) []meta.Member {
 	c := p.b.opts.Cluster
 	if len(stream) < 2 || c.PlaceAmong == nil {
-		return c.Place(id, brokers, c.Copies)
+		return c.Place(id, brokers, p.b.ConfiguredReplicas())
 	}
-	return c.PlaceAmong(id, stream, brokers, c.Copies)
+	return c.PlaceAmong(id, stream, brokers, p.b.ConfiguredReplicas())
 }

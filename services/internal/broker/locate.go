@@ -29,5 +29,5 @@ func (b *Broker) ReplicationFactor() int {
 	if b.opts.Cluster == nil {
 		return 1
 	}
-	return max(min(b.opts.Cluster.Copies, len(b.registry.All())), 1)
+	return max(min(b.ConfiguredReplicas(), len(b.registry.All())), 1)
 }

@@ -107,7 +107,7 @@ func (s *shard) lacks() bool {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return int(s.row.Members) < min(s.b.opts.Cluster.Copies, len(s.b.registry.All()))
+	return int(s.row.Members) < min(s.b.ConfiguredReplicas(), len(s.b.registry.All()))
 }
 
 // widenAgain is the time after which a shard that could not be given a member is tried again.

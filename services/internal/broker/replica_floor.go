@@ -16,13 +16,25 @@ import (
 // TooFewBrokersAdvice says what to do in a cluster that has fewer brokers than replicas.
 const TooFewBrokersAdvice = "start more brokers or, to shrink the cluster permanently, restart its brokers with a lower --replicas"
 
+// ConfiguredReplicas returns the highest --replicas among the brokers, which all of them apply.
+func (b *Broker) ConfiguredReplicas() int { return b.registry.Replicas() }
+
+// ReplicasNotice says that this broker's --replicas does not apply, or is empty.
+func (b *Broker) ReplicasNotice() string {
+	if b.opts.Cluster == nil || b.opts.Cluster.Copies == b.ConfiguredReplicas() {
+		return ""
+	}
+	return fmt.Sprintf("its --replicas %d does not apply, because another broker has %d: restart the brokers with the same value",
+		b.opts.Cluster.Copies, b.ConfiguredReplicas())
+}
+
 // Replicas returns how many replicas each shard should have. That is --replicas, unless the cluster has never
 // had so many brokers. A broker that is down or was removed does not lower it.
 func (b *Broker) Replicas() int {
 	if b.opts.Cluster == nil {
 		return 1
 	}
-	return max(min(b.opts.Cluster.Copies, b.registry.EverStarted()), 1)
+	return max(min(b.ConfiguredReplicas(), b.registry.EverStarted()), 1)
 }
 
 // MinReplicas returns a majority of [Broker.Replicas].

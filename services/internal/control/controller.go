@@ -36,6 +36,8 @@ type Options struct {
 
 	// Copies is how many members a shard should have; 0 means 3.
 	Copies int
+	// CurrentCopies, unless it is nil, replaces Copies by a number that may change.
+	CurrentCopies func() int
 	// MinCopies returns the number of members below which no shard is shrunk. If it is nil, that is 1.
 	MinCopies func() int
 	// ReplaceAfter is how long a broker may be gone before others take its place as a
@@ -76,6 +78,9 @@ func (o Options) withDefaults() Options {
 	}
 	if o.Copies == 0 {
 		o.Copies = 3
+	}
+	if o.CurrentCopies == nil {
+		o.CurrentCopies = func() int { return o.Copies }
 	}
 	if o.MinCopies == nil {
 		o.MinCopies = func() int { return 1 }

@@ -64,7 +64,8 @@ func (t *term) planned(r *roll, row catalog.ShardRow) (members []meta.Member, ok
 	rest := slices.DeleteFunc(slices.Clone(row.Members), func(m meta.Member) bool { return leaves && m == out })
 	in, found := t.joining(r, row.ID, rest, out)
 	with := sorted(append(rest, in))
-	few := len(row.Members) < min(t.Copies, catalog.MaxMembers)
+	copies := t.CurrentCopies()
+	few := len(row.Members) < min(copies, catalog.MaxMembers)
 	switch {
 	case !leaves && few && found:
 		return with, true
@@ -74,11 +75,11 @@ func (t *term) planned(r *roll, row catalog.ShardRow) (members []meta.Member, ok
 		return sorted(append(slices.Clone(row.Members), in)), true // who leads can't leave before another can lead
 	case out == row.Leader:
 		return row.Members, false
-	case len(row.Members) > t.Copies:
+	case len(row.Members) > copies:
 		return rest, true
 	case found:
 		return with, true
-	case mayShrink(len(row.Members), t.Copies, t.MinCopies()):
+	case mayShrink(len(row.Members), copies, t.MinCopies()):
 		return rest, true
 	}
 	return row.Members, false

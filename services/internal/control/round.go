@@ -252,7 +252,7 @@ func (r *round) inOrder(ctx context.Context, id meta.BrokerID) bool {
 		}
 		_, holds := p.Row.Member(id)
 		_, leaves := r.leaving(r.roll, p.Row)
-		return holds && (len(p.Row.Members) < r.Copies || leaves)
+		return holds && (len(p.Row.Members) < r.CurrentCopies() || leaves)
 	})
 }
 

@@ -44,6 +44,9 @@ type Options struct {
 	Cluster meta.ClusterID // the cluster to which the data directory belongs
 	Dir     string         // the data directory, for error messages
 
+	// Replicas is the broker's --replicas.
+	Replicas int
+
 	// Lease is how long the registration lasts without a renewal. Zero means [run.DefaultLease].
 	Lease time.Duration
 
@@ -64,6 +67,9 @@ type Registry struct {
 	applying sync.Mutex    // held while the result of a read takes effect
 	applied  uint64        // the number of that read
 
+	settings     replicaSettings // of the brokers seen so far; guarded by applying
+	mostReplicas atomic.Int64    // the highest of them
+
 	mu      sync.Mutex
 	rows    []catalog.BrokerRow    // replaced, never changed
 	changed chan struct{}          // closed when rows is replaced; nil while there is no watcher
@@ -77,12 +83,16 @@ func New(opts Options) *Registry {
 	if opts.Measured == nil {
 		opts.Measured = func(time.Duration, error) {}
 	}
-	return &Registry{opts: opts, started: map[meta.BrokerID]bool{}}
+	return &Registry{opts: opts, started: map[meta.BrokerID]bool{}, settings: replicaSettings{}}
 }
 
 // Join registers the broker, reads the list of brokers, and starts the registry's goroutines
 // in group. The context bounds only the call.
 func (r *Registry) Join(ctx context.Context, group *run.Group) error {
+	setting := catalog.ReplicaSetting{Boot: r.opts.Self.Boot, Replicas: r.opts.Replicas}
+	if err := r.opts.Catalog.NoteReplicaSetting(ctx, r.opts.Self.ID, setting); err != nil {
+		return fmt.Errorf("registering the broker: %w", err)
+	}
 	var session *catalog.Session
 	// A long election can use up the new lease, and the time for races with other starting brokers.
 	err := run.RetryAtStart(ctx, func() (err error) {
@@ -178,12 +188,17 @@ func (r *Registry) Refresh(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	settings, err := r.readSettings(ctx, rows)
+	if err != nil {
+		return err
+	}
 	r.applying.Lock()
 	defer r.applying.Unlock()
 	if read < r.applied {
 		return nil
 	}
 	r.applied = read
+	r.applySettings(settings)
 	r.replace(rows)
 	addresses := make(map[meta.BrokerID]string, len(rows))
 	for _, row := range rows {
