@@ -58,6 +58,20 @@ func (c *heldClock) noteRecovered() {
 
 var errUnconfirmed = errors.New("expiry is suspended until `varve cluster confirm-settings` is run")
 
+func (c *heldClock) Ages() (clock.Ages, error) {
+	if c.held.Load() {
+		return clock.Ages{}, errUnconfirmed
+	}
+	return c.Guard.Ages()
+}
+
+func (c *heldClock) TimeForAge(age time.Duration) (meta.Micros, error) {
+	if c.held.Load() {
+		return 0, errUnconfirmed
+	}
+	return c.Guard.TimeForAge(age)
+}
+
 func (c *heldClock) VerifiedTime() (meta.Micros, error) {
 	if c.held.Load() {
 		return 0, errUnconfirmed

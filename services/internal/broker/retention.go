@@ -61,7 +61,7 @@ func (b *Broker) runRetention(ctx context.Context) error {
 // wakeExpired queues the shards that are due, and returns their number.
 func (b *Broker) wakeExpired(ctx context.Context) (due int, _ error) {
 	for after := ""; ; {
-		now, suspended := b.expiryClock.VerifiedTime()
+		now, suspended := b.expiryClock.TimeForAge(0) // A shard that wakes too early hibernates again.
 		if suspended != nil {
 			return due, nil
 		}

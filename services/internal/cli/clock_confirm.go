@@ -22,9 +22,10 @@ func clockCommand() *cobra.Command {
 		Use:   "confirm",
 		Short: "Confirm that a broker's clock is correct",
 		Long: `Confirm that the clock of the broker at --server is correct. Retention by age resumes on that
-broker, and on every broker whose clock agrees with it.
+broker, and on every broker whose clock agrees with it. On a single broker with a directory as its
+bucket, the time for which it was stopped then counts toward retention too.
 
-Check the time first: "varve cluster status" shows it while retention is suspended. If the
+Check the time first: "varve cluster status" shows it while the clock is in doubt. If the
 clock is ahead, records are deleted too early and cannot be recovered.`,
 		Example: "  varve clock confirm --server 10.0.0.1:4400",
 		Args:    cobra.NoArgs,

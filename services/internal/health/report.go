@@ -75,6 +75,12 @@ func (m *Monitor) Report() Report {
 			r.Problems = append(r.Problems, problem.New(problem.Delivery, "%s", text))
 		}
 	}
+	if err := m.clockDoubt(); err != nil && !b.Clock().NeedsOperator() {
+		r.Notices = append(r.Notices, err.Error())
+	}
+	if text := b.ReplicasNotice(); text != "" {
+		r.Notices = append(r.Notices, text)
+	}
 	if m.opts.Pushes != nil {
 		r.Problems = append(r.Problems, m.opts.Pushes()...)
 	}
@@ -106,6 +112,14 @@ func (m *Monitor) Report() Report {
 	return r
 }
 
+// clockDoubt returns why the clock is in doubt, if any stream depends on it.
+func (m *Monitor) clockDoubt() error {
+	if !m.opts.Broker.Clock().ExpiresByAge() {
+		return nil
+	}
+	return m.opts.Broker.Clock().ExpirySuspended()
+}
+
 // problems lists what is wrong with the broker as a whole while it still serves.
 func (m *Monitor) problems() []problem.Problem {
 	var list []problem.Problem
@@ -113,7 +127,7 @@ func (m *Monitor) problems() []problem.Problem {
 	if p, ok := m.logProblem(); ok {
 		list = append(list, p)
 	}
-	if err := m.opts.Broker.Clock().ExpirySuspended(); err != nil && m.opts.Broker.Clock().ExpiresByAge() {
+	if err := m.clockDoubt(); err != nil && m.opts.Broker.Clock().NeedsOperator() {
 		add(problem.Clock, err.Error())
 	}
 	if text := m.opts.Broker.MemoryProblem(); text != "" {

@@ -34,7 +34,7 @@ func (n *Node) clusterOptions(opened <-chan struct{}) *broker.Cluster {
 func (n *Node) runController(ctx context.Context, s *catalog.Session, ranking control.Ranking) error {
 	cfg := n.opts.Config
 	o := control.Options{
-		Catalog: n.Backend.Catalog, Session: s, Logger: n.opts.Logger, Copies: cfg.Copies, MinCopies: n.Broker.MinReplicas,
+		Catalog: n.Backend.Catalog, Session: s, Logger: n.opts.Logger, CurrentCopies: n.Broker.ConfiguredReplicas, MinCopies: n.Broker.MinReplicas,
 		Mover: n.opts.Transport.Mover, Fitness: ranking, DrainAfter: cfg.Test.DrainAfter, Now: n.opts.Now,
 		RebalanceRate: cfg.RebalanceRate, Unhealthy: n.opts.Transport.Unhealthy, Progress: n.progress, Census: n.Broker.Census(),
 	}
@@ -50,9 +50,24 @@ func (n *Node) runController(ctx context.Context, s *catalog.Session, ranking co
 // takeSnapshot starts a scheduled snapshot.
 func (n *Node) takeSnapshot(ctx context.Context) error {
 	// A jump of the clock makes a snapshot look due, and that would push out the oldest one early.
-	if since, doubted := n.Broker.Clock().DoubtedFor(); doubted && since < n.opts.Config.SnapshotEvery {
+	since, doubted := n.Broker.Clock().DoubtedFor()
+	if doubted && since < n.opts.Config.SnapshotEvery && !n.isSnapshotDueByRunningTime(ctx) {
 		return nil
 	}
 	_, err := n.Broker.Snapshots().Take(ctx, true)
 	return err
+}
+
+// isSnapshotDueByRunningTime lets a broker that is stopped every day take snapshots.
+func (n *Node) isSnapshotDueByRunningTime(ctx context.Context) bool {
+	every := n.opts.Config.SnapshotEvery
+	now, doubt := n.Broker.Clock().TimeForAge(every)
+	if doubt != nil {
+		return false
+	}
+	rows, err := n.Backend.Catalog.Snapshots(ctx)
+	if err != nil {
+		return false
+	}
+	return len(rows) == 0 || now.Time().Sub(rows[len(rows)-1].Created.Time()) >= every
 }

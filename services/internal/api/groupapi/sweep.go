@@ -22,7 +22,7 @@ func (c *state) sweepGroups(ctx context.Context) error {
 			last = now
 		}
 		var since meta.Micros
-		if now, doubt := c.broker.Clock().VerifiedTime(); doubt == nil && c.opts.GroupRetention > 0 {
+		if now, doubt := c.broker.Clock().TimeForAge(c.opts.GroupRetention); doubt == nil && c.opts.GroupRetention > 0 {
 			since = now - meta.Micros(c.opts.GroupRetention.Microseconds())
 		}
 		if err := sweep(ctx, since); err != nil {

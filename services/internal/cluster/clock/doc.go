@@ -5,6 +5,7 @@
 // A [Guard] therefore compares the clock with the last verified time in the catalog, with the
 // object store's clock and with the clocks of the other brokers. While the clock is in doubt,
 // expiry by age is suspended and new records get the best available estimate of the time.
+// A broker that has no other clock to compare with deletes by the time for which it has run (ages.go).
 //
 // The decisions are in state.go, which does no I/O. The guard's goroutine gathers the evidence
 // (guard.go) and reports a verified time to the catalog (report.go).

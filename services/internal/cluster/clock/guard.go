@@ -103,6 +103,9 @@ func (g *Guard) Start(ctx context.Context, group *run.Group) error {
 		c.anchor = reading{known, now.at}
 		c.step(now, 0)
 	})
+	if err := g.resumeSteps(ctx, now, reported); err != nil {
+		return fmt.Errorf("reading the steps of the clock: %w", err)
+	}
 	// Records that are appended under a wrong clock must not verify it at the next start.
 	if anchor := g.state.Load().anchor.wall; anchor != reported {
 		if err := cat.NoteVerifiedTime(ctx, anchor); err != nil {
@@ -111,9 +114,9 @@ func (g *Guard) Start(ctx context.Context, group *run.Group) error {
 	}
 	if g.opts.Metrics != nil {
 		g.opts.Metrics.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
-			Name: "varve_expiry_suspended", Help: "1 while this broker expires no records by age because its clock is not verified.",
+			Name: "varve_expiry_suspended", Help: "1 while an unverified clock holds up this broker's expiry by age, and an operator should check it.",
 		}, func() float64 {
-			if g.ExpirySuspended() != nil {
+			if g.NeedsOperator() {
 				return 1
 			}
 			return 0
@@ -123,15 +126,32 @@ func (g *Guard) Start(ctx context.Context, group *run.Group) error {
 	return nil
 }
 
+// resumeSteps continues the steps that the last process has noted together with a time.
+func (g *Guard) resumeSteps(ctx context.Context, now reading, reported meta.Micros) error {
+	if g.opts.StoreTime != nil || g.state.Load().verified(now) {
+		return nil
+	}
+	noted, err := g.opts.Catalog.ClockSteps(ctx, reported)
+	if err != nil {
+		return err
+	}
+	g.change(func(c *state) {
+		c.steps = noted
+		g.noteSteps(c, now)
+	})
+	return nil
+}
+
 // run keeps the state current and reports a verified clock to the catalog.
 func (g *Guard) run(ctx context.Context) error {
 	reported, suspended := g.newReport(), false
+	counting := len(g.state.Load().steps) > 0
 	pass := func(ctx context.Context) error {
 		g.check(ctx)
 		why := g.ExpirySuspended()
 		switch {
 		case why != nil && !suspended:
-			g.opts.Logger.Warn(why.Error())
+			g.logDoubt(why)
 			g.aging.checked = 0
 		case why == nil && suspended:
 			g.opts.Logger.Info("the clock is accepted, and expiry by age resumes")
@@ -139,6 +159,11 @@ func (g *Guard) run(ctx context.Context) error {
 			reported.at = 0
 		}
 		suspended = why != nil
+		wasCounting := counting
+		counting = len(g.state.Load().steps) > 0
+		if counting && !wasCounting {
+			g.opts.Host.ExpiryResumed() // Some work may have met the doubt before its step was noted.
+		}
 		if now := g.newReport(); reported.due(now, g.ExpiresByAge()) && g.Report(ctx) {
 			reported = now
 		}
@@ -146,6 +171,14 @@ func (g *Guard) run(ctx context.Context) error {
 		return nil
 	}
 	return job.Periodic{Name: job.Clock, Pass: pass, Every: checkEvery}.Run(ctx)
+}
+
+func (g *Guard) logDoubt(why error) {
+	if g.NeedsOperator() {
+		g.opts.Logger.Warn(why.Error())
+		return
+	}
+	g.opts.Logger.Info(why.Error())
 }
 
 // check gathers the evidence that the state needs, and judges the clock.
@@ -163,6 +196,7 @@ func (g *Guard) check(ctx context.Context) {
 	g.change(func(c *state) {
 		now := g.read()
 		c.step(now, reported)
+		g.noteSteps(c, now)
 		if c.verified(now) && !c.corroborated {
 			c.corroborated = g.peers.agrees(now, g.otherBrokers())
 		}
@@ -183,7 +217,7 @@ func (g *Guard) compareWithStore(ctx context.Context) {
 	})
 }
 
-// VerifiedTime returns the time by which records may expire, or the reason why none may.
+// VerifiedTime returns the time, or the reason why the clock is in doubt. [Guard.Ages] may still have a time then.
 func (g *Guard) VerifiedTime() (meta.Micros, error) {
 	c, now := g.state.Load(), g.read()
 	if ahead := g.peers.outlier(now, g.otherBrokers()); ahead != 0 {
@@ -195,8 +229,7 @@ func (g *Guard) VerifiedTime() (meta.Micros, error) {
 	return now.wall, nil
 }
 
-// ExpirySuspended returns the reason why this broker expires no records by age, or nil
-// if it does.
+// ExpirySuspended returns the reason why this broker expires records by age late or not at all, or nil.
 func (g *Guard) ExpirySuspended() error {
 	_, err := g.VerifiedTime()
 	return err

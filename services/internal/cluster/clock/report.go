@@ -36,14 +36,17 @@ func (r report) due(now report, aging bool) bool {
 	return r.at == 0 || started || r.at.age(now.at) >= reportEvery && (aging || now.logged != r.logged)
 }
 
-// Report writes the time to the catalog if the clock is verified, and reports whether it has.
+// Report writes the time to the catalog if the clock is verified or has steps, and reports whether it has.
 // It logs no failure, because the broker logs an outage of the catalog itself.
 func (g *Guard) Report(ctx context.Context) bool {
 	c, now := g.state.Load(), g.read()
+	ctx, cancel := context.WithTimeout(ctx, checkEvery)
+	defer cancel()
+	if len(c.steps) > 0 && c.anchor.wall > 1 {
+		return g.opts.Catalog.NoteClockSteps(ctx, c.anchor.advance(now.at), c.steps) == nil
+	}
 	if !c.verified(now) || !c.corroborated && g.ExpirySuspended() != nil {
 		return false
 	}
-	ctx, cancel := context.WithTimeout(ctx, checkEvery)
-	defer cancel()
 	return g.opts.Catalog.NoteVerifiedTime(ctx, now.wall) == nil
 }

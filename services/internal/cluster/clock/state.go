@@ -51,6 +51,8 @@ type state struct {
 	anchor  reading // the last verified time; real time is at least this plus what has elapsed
 	doubted reading // when the present doubt began; zero while the clock is verified
 
+	steps steps // how far the clock has moved ahead of the anchor, while that doubt does not suspend deleting by age
+
 	compared  reading       // when the store was asked; zero: never
 	storeSkew time.Duration // how far this clock was ahead of the store's then
 
@@ -99,6 +101,7 @@ func (c *state) accept(now reading) {
 		c.corroborated, c.confirmed = false, false
 	}
 	c.anchor, c.doubted = now, reading{}
+	c.steps = nil
 }
 
 func (c *state) doubt(now reading) {
@@ -135,6 +138,10 @@ func (c *state) suspicion(now reading) error {
 	why := describeOffset(now.jumpSince(c.anchor)) + " the last verified time"
 	if c.anchor.wall <= 1 {
 		why = "and the cluster has no verified time to compare it with"
+	}
+	if len(c.steps) > 0 {
+		return fmt.Errorf("expiry by age may be late, because it counts only the time for which the server has run: the clock shows %s, %s; "+
+			"if it is right, `varve clock confirm` makes the rest count too", shows, why)
 	}
 	return fmt.Errorf("expiry by age is suspended: the clock shows %s, %s; %s", shows, why, advice)
 }

@@ -80,7 +80,7 @@ func (k compactionKey) String() string { return "shard " + k.t.shard.ID().String
 
 // planCompaction returns the shard's manifest and a job for it, whose plan may not be due yet.
 // The job is nil if nothing is archived, or if compaction has been turned off.
-func (t *Tracker) planCompaction(ctx context.Context, now meta.Micros) (*tiering.Manifest, *compaction.Job, error) {
+func (t *Tracker) planCompaction(ctx context.Context, ages clock.Ages) (*tiering.Manifest, *compaction.Job, error) {
 	st, opts := t.shard.Status(), &t.a.opts
 	if st.Config.IsFeed() {
 		job, err := t.planErasure(ctx)
@@ -94,6 +94,7 @@ func (t *Tracker) planCompaction(ctx context.Context, now meta.Micros) (*tiering
 	if err != nil {
 		return nil, nil, err
 	}
+	now := ages.Now
 	// A restore may abort any transaction whose end is not archived.
 	transactions, err := replica.DecodeTransactions(m.State)
 	if err != nil {
@@ -104,7 +105,7 @@ func (t *Tracker) planCompaction(ctx context.Context, now meta.Micros) (*tiering
 	// Two large jobs fit at a time. A job with more keys than that makes more passes.
 	keyBytes := min(int64(compaction.KeyBytesFor(m, segments)), opts.KeyMemory.Max()/2)
 	job := &compaction.Job{
-		Store: opts.Store, Codec: &t.a.compactions.codec, Compressor: &t.a.compactions.compressor, Epoch: st.Row.Epoch, Now: opts.Clock.VerifiedTime,
+		Store: opts.Store, Codec: &t.a.compactions.codec, Compressor: &t.a.compactions.compressor, Epoch: st.Row.Epoch, Now: t.a.wallTime,
 		KeyBytes:     int(keyBytes),
 		LargeBatches: opts.Catalog.Enabled(catalog.FeatureStreamOptions),
 		Aborted: func(ctx context.Context, first, next meta.Offset) (participant.Ranges, error) {
@@ -130,6 +131,7 @@ func (t *Tracker) planCompaction(ctx context.Context, now meta.Micros) (*tiering
 	again := c.observe(segments, job.Policy.Lag, now, t.a.clock.now())
 	old := c.old
 	t.mu.Unlock()
+	extendAges(&job.Policy, ages)
 	job.Plan = compaction.NewPlan(m, segments, job.Policy, now, old)
 	if at := now + meta.Micros(again.Microseconds()) + 1; again > 0 && at < job.Plan.Due {
 		job.Plan.Due = at
@@ -165,11 +167,12 @@ func (c *compactState) observe(segments []meta.SegmentRef, lag time.Duration, no
 // compactionDue returns the time and when the shard's next job is due, which is 0 for never.
 // While the clock is in doubt, no job is due and the time is that of the wall clock.
 func (t *Tracker) compactionDue(ctx context.Context) (now, due meta.Micros, err error) {
-	now, suspended := t.a.opts.Clock.VerifiedTime()
+	ages, suspended := t.compactionClock()
 	if suspended != nil {
-		now = meta.MicrosOf(t.a.opts.Now())
+		ages.Now = meta.MicrosOf(t.a.opts.Now())
 	}
-	_, job, err := t.planCompaction(ctx, now)
+	now = ages.Now
+	_, job, err := t.planCompaction(ctx, ages)
 	if job == nil || job.Plan.Due == 0 {
 		return now, 0, err
 	}
@@ -256,14 +259,15 @@ func (t *Tracker) runCompaction(ctx context.Context, keyBytes int, decoding chan
 	if !allowed {
 		return nil
 	}
-	now, suspended := t.a.opts.Clock.VerifiedTime()
+	ages, suspended := t.compactionClock()
 	if suspended != nil {
 		return nil
 	}
+	now := ages.Now
 	if err := t.shard.CompleteHolders(ctx); err != nil {
 		return fmt.Errorf("finding the queues and feeds that need the records: %w", err)
 	}
-	m, job, err := t.planCompaction(ctx, now)
+	m, job, err := t.planCompaction(ctx, ages)
 	if job == nil || job.Plan.Due == 0 || job.Plan.Due > now {
 		return err
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/meta/entry"
 	"github.com/varve-io/varve/sdk/batch"
+	"github.com/varve-io/varve/services/internal/cluster/clock"
 	"github.com/varve-io/varve/services/internal/limit/memory"
 	"github.com/varve-io/varve/services/internal/run"
 	"github.com/varve-io/varve/services/internal/storage/gc"
@@ -103,7 +104,9 @@ type Log interface {
 
 // Clock tells retention whether the wall clock can be trusted.
 type Clock interface {
-	// VerifiedTime returns the time by which records may expire, or why none may.
+	// Ages returns the clock by which records may expire, or why none may.
+	Ages() (clock.Ages, error)
+	// VerifiedTime returns the time, or why the clock is in doubt.
 	VerifiedTime() (meta.Micros, error)
 	// NoteAging records that a stream has a retention by age.
 	NoteAging(name meta.StreamName)

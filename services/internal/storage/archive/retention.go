@@ -117,12 +117,13 @@ func (r *round) trimExpired(ctx context.Context) error {
 	if err != nil || m == nil {
 		return err
 	}
-	now, suspended := r.a.opts.Clock.VerifiedTime()
+	ages, suspended := r.a.opts.Clock.Ages()
+	now := ages.Now
 	if suspended != nil && keep.Age > 0 {
 		keep.Age = 0
 		r.t.expireAfter(maxExpiryWait) // ExpireAll ends the wait when the clock is verified.
 	}
-	to, err := r.retained(ctx, m, &st.Config, keep, start, now)
+	to, err := r.retained(ctx, m, &st.Config, keep, start, now-uncounted(ages, &st.Config))
 	if err != nil {
 		return err
 	}
@@ -170,9 +171,29 @@ func (r *round) nextExpiry(ctx context.Context, m *tiering.Manifest, from meta.O
 		if err != nil {
 			return 0, err
 		}
-		return r.expiryOf(ctx, m, &st.Config, &ref, now)
+		expiry, err := r.expiryOf(ctx, m, &st.Config, &ref, now)
+		return r.postponed(expiry, now, &st.Config), err
 	}
 	return 0, nil
+}
+
+// uncounted returns how much of the wall clock's time does not count toward a retention by age.
+func uncounted(ages clock.Ages, c *catalog.StreamConfig) meta.Micros {
+	age := c.RetentionAge
+	if c.KafkaRules { // The timestamps are from the clocks of producers.
+		age = clock.Forever
+	}
+	return meta.Micros(ages.Uncounted(age).Microseconds())
+}
+
+// postponed returns when to look again at records that have expired only by time that does not count.
+func (r *round) postponed(expiry, now meta.Micros, c *catalog.StreamConfig) meta.Micros {
+	ages, _ := r.a.opts.Clock.Ages() // After an error, all time counts.
+	late := uncounted(ages, c)
+	if late == 0 || expiry > now {
+		return expiry
+	}
+	return min(expiry+late, now+meta.Micros(min(c.RetentionAge, maxExpiryWait).Microseconds()))
 }
 
 // lastAppend returns the append time of the newest archived record, or 0 if all are trimmed.

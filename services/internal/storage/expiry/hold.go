@@ -36,12 +36,12 @@ func (h *hold) noteCatalog(answered bool) {
 	h.failing = !answered
 }
 
-// verifiedTime is [Clock.VerifiedTime], and notices a step since the last call.
+// verifiedTime returns the wall clock's time if deadlines may end, and notices a step since the last call.
 func (h *hold) verifiedTime(c Clock) (meta.Micros, error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	before := time.Now()
-	now, doubt := c.VerifiedTime()
+	now, doubt := c.TimeForAge(0)
 	if doubt != nil {
 		return 0, doubt
 	}

@@ -3,6 +3,7 @@ package expiry
 import (
 	"context"
 	"errors"
+	"math"
 	"time"
 
 	"github.com/varve-io/varve/meta"
@@ -91,7 +92,7 @@ var errUndecided = meta.Errorf(meta.ErrUnavailable, "the stream may have expired
 
 // keepOrExpire returns the deadline of a stream with a time of expiry, or else the stream that it has deleted.
 func (s *Service) keepOrExpire(ctx context.Context, row *catalog.StreamRow) (meta.Micros, *catalog.Deleted, error) {
-	now, doubt := s.opts.Clock.VerifiedTime()
+	now, doubt := s.opts.Clock.TimeForAge(math.MaxInt64) // The time of expiry is from a client's clock.
 	if doubt != nil || now < row.Config.ExpiresAt {
 		return row.Config.ExpiresAt, nil, nil
 	}

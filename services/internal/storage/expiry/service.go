@@ -28,8 +28,8 @@ const (
 type Clock interface {
 	// AppendTime returns the best estimate of the time.
 	AppendTime([]meta.BrokerID) meta.Micros
-	// VerifiedTime returns the time, or the reason why the clock is in doubt.
-	VerifiedTime() (meta.Micros, error)
+	// TimeForAge returns the time for a deadline that lies age after a reading of the clock, or why none may end.
+	TimeForAge(age time.Duration) (meta.Micros, error)
 	// Lead returns how far this clock is ahead of the slowest of the other brokers' clocks.
 	Lead() time.Duration
 	// NoteAging says that a clock in doubt would hold up the expiry of a stream.
@@ -224,6 +224,11 @@ func (s *Service) renewOrExpire(ctx context.Context, row *catalog.StreamRow, use
 	life, now := ttl+margin(ttl), s.opts.Clock.AppendTime(nil)
 	renew := deadline == 0 || missed || use && deadline <= now+micros(ttl+margin(ttl)/2)
 	verified, doubt := s.hold.verifiedTime(s.opts.Clock)
+	if doubt == nil {
+		var counted meta.Micros
+		counted, doubt = s.opts.Clock.TimeForAge(life)
+		verified = min(verified, counted)
+	}
 	verified -= micros(s.opts.Clock.Lead()) // The deadline may be from the broker with the slowest clock.
 	if doubt == nil && deadline != 0 && !missed && verified >= deadline {
 		if left := s.hold.left(life); left > 0 {

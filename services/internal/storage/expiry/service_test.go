@@ -65,7 +65,7 @@ func (w *world) AppendTime([]meta.BrokerID) meta.Micros {
 func (w *world) NoteAging(meta.StreamName) {}
 func (w *world) Lead() time.Duration       { return 0 }
 
-func (w *world) VerifiedTime() (meta.Micros, error) {
+func (w *world) TimeForAge(time.Duration) (meta.Micros, error) {
 	if w.doubted.Load() {
 		return 0, errors.New("the clock has jumped")
 	}
