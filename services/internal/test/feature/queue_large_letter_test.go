@@ -92,8 +92,9 @@ func TestLargeDeadLetterOutlastsTheRetention(t *testing.T) {
 	}
 }
 
+// Each size is just below the largest batch that a log with this budget takes.
 func TestJobThatFitsNoDeadLetterStaysInItsStream(t *testing.T) {
-	for walBudget, size := range map[string]int{"1GiB": batch.MaxRaw - 200} {
+	for walBudget, size := range map[string]int{"1GiB": batch.MaxRaw - 200, "192MiB": 8<<20 - 8<<10 - 1200} {
 		t.Run(walBudget, func(t *testing.T) {
 			withLargeJob(t, walBudget, incompressible(size), func(w *queueWorld) {
 				w.Eventually("the later job becomes a dead letter", func() bool { return len(w.letters()) == 1 })

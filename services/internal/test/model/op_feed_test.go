@@ -117,7 +117,14 @@ func (r *run) setPatterns(f *stream, patterns []string) {
 	r.heal() // A broker that is cut off would go on with the former patterns.
 	r.say("set the patterns of %s to %q", f.name, patterns)
 	change := patternChange{former: f.feed.GetPatterns(), serial: r.serial.Load(), began: time.Now()}
-	got := call[v1.SetFeedPatternsResponse](r, &v1.SetFeedPatternsRequest{Stream: f.name, Incarnation: &f.incarnation, Patterns: patterns})
+	request := &v1.SetFeedPatternsRequest{Stream: f.name, Incarnation: &f.incarnation, Patterns: patterns}
+	var got *v1.SetFeedPatternsResponse
+	within(patience, func() { // A confirmation would give up records that the checks expect.
+		got, _ = try[v1.SetFeedPatternsResponse](r, request, v1.Reason_REASON_CONFIRMATION_REQUIRED)
+		if got == nil {
+			notYet("feed %s is too far behind to lose a pattern", f.name)
+		}
+	})
 	if !slices.Equal(slices.Sorted(slices.Values(got.GetStream().GetFeed().GetPatterns())), slices.Sorted(slices.Values(patterns))) {
 		fail("the feed is {%v} after the change, want the patterns %q", got.GetStream(), patterns)
 	}
