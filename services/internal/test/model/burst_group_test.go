@@ -70,7 +70,7 @@ func (c *client) process(g group, p place, grant *v1.ShardGrant) {
 	request, position := g.commit(c.member.id, grant), p.position(g.name)
 	var from uint64
 	during := c.b.timed(func() { from = call[v1.CommitShardsResponse](c.run, request).GetShards()[0].GetOffset() })
-	c.saw(position, during, from)
+	c.sawPosition(c.b, p, g.name, during, from)
 	tail := c.checkTail(p)
 	if from >= tail {
 		return
@@ -110,7 +110,7 @@ func (c *client) movePosition() {
 	c.entry++
 	var offset uint64
 	during := c.b.timed(func() { offset = c.positionOf(p, c.b.readers) })
-	c.saw(position, during, offset)
+	c.sawPosition(c.b, p, c.b.readers, during, offset)
 }
 
 // positionOf returns 0 if the group has no position.

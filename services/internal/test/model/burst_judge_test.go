@@ -53,6 +53,7 @@ type verdict struct {
 // judge checks a burst and updates the model. If snapshots were taken, it keeps one and returns its id.
 func (b *burst) judge(r *run) (snapshot string) {
 	v := &verdict{b: b, before: r.model, byValue: map[string]*appended{}, logs: map[place][]string{}}
+	b.verdict = v
 	for _, c := range b.clients {
 		v.merge(c.observations)
 	}
@@ -115,6 +116,7 @@ func (v *verdict) observe(r *run, during span, checkLog func(page)) *model {
 			checkLog(whole)
 			s.append(p.number, whole.values()[sh.tail():]...)
 			s.trim(p.number, whole.from)
+			v.observeIdleGroups(r, p, sh, during)
 			v.observePositions(r, p, sh, during)
 		}
 	}
@@ -134,7 +136,7 @@ func (v *verdict) observe(r *run, during span, checkLog func(page)) *model {
 func (v *verdict) observePositions(r *run, p place, sh *shard, during span) {
 	for _, group := range []string{v.b.members, v.b.readers} {
 		offset := r.positionOf(p, group)
-		v.saw(p.position(group), during, offset)
+		v.sawPosition(v.b, p, group, during, offset)
 		if offset > sh.tail() {
 			fail("%s is %d, beyond the tail %d", p.position(group), offset, sh.tail())
 		}
@@ -278,6 +280,9 @@ func (v *verdict) checkAtomic(r *run, m *model, during span) {
 		}
 	}
 	for _, done := range v.progress {
+		if v.mayPass(done.place, during, done.offset-1, done.offset) { // The position does not prove the commit.
+			continue
+		}
 		reached := shardAt(done.place).positions[v.b.members] >= done.offset
 		if done.decision != nil {
 			add(done.decision, reached, done.position(v.b.members))

@@ -48,6 +48,7 @@ type burst struct {
 	over    atomic.Bool
 	clients []*client
 	running sync.WaitGroup
+	verdict *verdict // It is set when the clients have ended.
 }
 
 func (b *burst) now() moment { return moment(b.clock.Add(1)) }

@@ -249,7 +249,12 @@ func (r *run) appendConditionally() {
 	expect[v1.AppendResponse](r, request, v1.Reason_REASON_CONDITION_FAILED)
 }
 
-func (r *run) trimShard() {
+func (r *run) trimShard() { r.trimSomeShard(r.fault != nil || r.realTime) }
+
+func (r *run) trimBesideTransaction() { r.trimSomeShard(true) }
+
+// trimSomeShard is told whether the trim may leave groups before a gap; see [run.trimUnsure].
+func (r *run) trimSomeShard(unsure bool) {
 	s := r.pick(isLog)
 	if s == nil {
 		return
@@ -260,7 +265,11 @@ func (r *run) trimShard() {
 	if r.trimUnconfirmed(s, number, before, via) {
 		call[v1.TrimResponse](r, &v1.TrimRequest{Stream: s.name, Shard: number, Before: before, Confirm: true})
 	}
-	s.trim(number, before)
+	if unsure {
+		r.trimUnsure(s, number, before)
+	} else {
+		s.trim(number, before)
+	}
 }
 
 func (r *run) fenceShard() {

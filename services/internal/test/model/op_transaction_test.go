@@ -42,7 +42,7 @@ func (r *run) transact() {
 	}
 	if r.oneIn(2) {
 		oneOf(r, r.hurtBroker, r.restartAll, r.outage, r.moveShard, r.drainBroker, r.idle, r.takeSnapshot, r.takeSnapshot,
-			r.growStream, r.trimShard, r.fenceShard, r.deleteStream, r.configureQueue, r.compactForAWhile, r.readAll)()
+			r.growStream, r.trimBesideTransaction, r.fenceShard, r.deleteStream, r.configureQueue, r.compactForAWhile, r.readAll)()
 	}
 	if t.via == viaKafka {
 		r.commitIn(t)

@@ -1,6 +1,7 @@
 package model
 
 import (
+	"maps"
 	"slices"
 
 	v1 "github.com/varve-io/varve/sdk/proto/varve/v1"
@@ -156,7 +157,9 @@ func (r *run) restoreIncomplete(u *incomplete) {
 			case !u.lacks(s.name, number):
 			case continues && !reported:
 				s.append(uint32(number), newest.records[sh.tail():]...)
+				positions := maps.Clone(sh.positions) // They stay those of the snapshot, where the trim has not moved them.
 				s.trim(uint32(number), newest.start)
+				sh.positions = positions
 				sh.last = newest.last
 				r.called[restoredUnreached] = true
 			case !reported || continues && !unknown:
