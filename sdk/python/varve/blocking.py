@@ -15,7 +15,7 @@ from varve._loop import Loop, Wrapper, blocking, iterating, wrapping
 from varve._threads import JobThreads
 from varve._transport import Authorities, Token, cancel, ignore_result
 from varve.aio.producer import AppendOptions
-from varve.aio.queue import Job
+from varve.aio.queue import Job, check_handler, check_result
 from varve.records import Headers, Key, NewRecord, Position, Record, Seconds, Serializer
 
 
@@ -167,11 +167,16 @@ class Queue(Wrapper[aio.Queue]):
         A job is done when its handler returns, and is retried with a growing delay if it raises. After `stop` is set,
         the running jobs finish. Without `stop`, SIGINT and SIGTERM do the same to a worker on the main thread.
         """
+        check_handler(handler)
+        if inspect.iscoroutinefunction(handler):
+            raise TypeError("the handler is asynchronous: use varve.aio")
 
         def run(job: Job) -> None:
             try:
-                if inspect.isawaitable(handler(job)):
+                result = handler(job)
+                if inspect.isawaitable(result):
                     raise TypeError("the handler is asynchronous: use varve.aio")
+                check_result(result)
             except (SystemExit, KeyboardInterrupt, StopIteration) as error:  # The event loop cannot carry these.
                 raise RuntimeError(f"the handler raised {error!r}") from error
 

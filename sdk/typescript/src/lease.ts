@@ -39,6 +39,22 @@ export interface Job extends StoredRecord {
 export type Handler = (job: Job) => unknown;
 export type Names = { stream: string; group: string };
 
+const kindOf = (value: unknown) => Object.prototype.toString.call(value).slice("[object ".length, -1);
+
+/** Refuses a function whose body does not run when it is called. */
+export function checkHandler(handler: Handler): void {
+  if (["GeneratorFunction", "AsyncGeneratorFunction"].includes(kindOf(handler))) {
+    throw new TypeError("the handler is a generator function, so it would never run: remove its * and its yield");
+  }
+}
+
+/** Fails a job whose handler has returned its work instead of doing it. */
+function checkResult(result: unknown): void {
+  if (["Generator", "AsyncGenerator"].includes(kindOf(result))) {
+    throw new TypeError("the handler returned a generator, which has not run: iterate over it in the handler");
+  }
+}
+
 const methods = QueueService.method;
 const aloneWaitMs = 60_000;
 /** How long a handler keeps its slot after the job's timeout. */
@@ -99,7 +115,7 @@ export class Lease {
     const { signal } = scope(toMs(jobTimeout) || Infinity, held.signal);
     const late = sleep(Infinity, signal).then(() => ({ error: new Error(`the job took more than ${toMs(jobTimeout)} ms`) }));
     const job = Object.assign(new StoredRecord(record!, shard, record!), { attempt, signal }, id ? { id } : {});
-    const handled = new Promise((resolve) => resolve(handler(job))).then(() => undefined, (error: unknown) => ({ error }));
+    const handled = new Promise((resolve) => resolve(handler(job))).then(checkResult).then(() => undefined, (error: unknown) => ({ error }));
     const failure = await Promise.race([late, handled]);
     const lost = held.signal.aborted;
     held.abort();

@@ -2,7 +2,7 @@ import { ignoring, VarveError } from "./errors.js";
 import { BacklogService, JobService, JobState } from "./gen/varve/v1/job_pb.js";
 import { PushService } from "./gen/varve/v1/push_pb.js";
 import { ConfigureMode, type Delivery, QueueService } from "./gen/varve/v1/queue_pb.js";
-import { type Handler, Lease, type Names, release, splitReason } from "./lease.js";
+import { checkHandler, type Handler, Lease, type Names, release, splitReason } from "./lease.js";
 import { type Confirmable, known } from "./options.js";
 import { exactJobFields, jobFields, type JobPosition } from "./position.js";
 import { chooseSecret, ignoredPushSettings, pushHeaders, type PushInfo, pushInfo, type PushSettings } from "./push.js";
@@ -85,6 +85,7 @@ export class Queue {
    */
   async work(handler: Handler, options: { concurrency?: number; signal?: AbortSignal; name?: string } = {}): Promise<void> {
     this.transport.checkOptions("work", options, known.work);
+    checkHandler(handler);
     const { concurrency = 1, signal, name: worker = workerName() } = options;
     if (toBytes(worker).length > 128) throw new RangeError("the worker's name must have at most 128 bytes");
     if (!(concurrency >= 1)) throw new RangeError("concurrency must be at least 1");

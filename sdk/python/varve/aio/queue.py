@@ -155,6 +155,21 @@ def _encode_settings(settings: Settings, paused: bool | None = None) -> pb.Queue
 Handler = Callable[[Job], Awaitable[object]]
 
 
+def check_handler(handler: Callable[[Job], object]) -> None:
+    """Refuses a function whose body does not run when it is called."""
+    if inspect.isgeneratorfunction(handler) or inspect.isasyncgenfunction(handler):
+        raise TypeError("the handler is a generator function, so it would never run: remove its yield")
+
+
+def check_result(result: object) -> None:
+    """Fails a job whose handler has returned its work instead of doing it."""
+    if inspect.isgenerator(result) or inspect.isasyncgen(result):
+        raise TypeError("the handler returned a generator, which has not run: iterate over it in the handler")
+    if inspect.iscoroutine(result):
+        result.close()
+        raise TypeError("the handler returned a coroutine, which has not run: await it in the handler")
+
+
 class Queue:
     """Hands the records of a stream to workers, each at least once. Append to the stream to add a job."""
 
@@ -173,6 +188,7 @@ class Queue:
 
         `name` identifies the worker in `info` and the console. The default has the host, the process id and a counter.
         """
+        check_handler(handler)
         if concurrency < 1:
             raise ValueError("concurrency must be at least 1")
         if len(name.encode()) > 128:
@@ -425,7 +441,8 @@ class _Lease:
             if time.monotonic() > self._start_by:
                 raise _Unstarted
             if inspect.isawaitable(result := handler(self._job)):
-                await result
+                result = await result
+            check_result(result)
 
         held, handled = asyncio.create_task(self._hold()), None
         try:
