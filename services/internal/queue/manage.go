@@ -315,19 +315,12 @@ func (s *Service) Delete(ctx context.Context, q Ref) error {
 		}
 	}
 	_ = s.host.DeleteDeadLetters(ctx, q) // What such a worker has created is empty, and ends with the stream.
-	s.ArchiveDelete(ctx, q)
 	return nil
 }
 
-// archiveWait is how long the delete of a queue waits for the bucket.
-const archiveWait = 5 * time.Second
-
-// ArchiveDelete has the delete of a queue archived at once, as that of its dead letters is. A restore would
-// otherwise bring the queue back without them. During an outage, both reach the bucket when it returns.
-func (s *Service) ArchiveDelete(ctx context.Context, q Ref) {
-	ctx, cancel := context.WithTimeout(ctx, archiveWait)
-	defer cancel()
-	s.Archive(ctx, q, q.sourceShards()...)
+// RequireArchived is [Service.Archive] that fails unless all of the shards are archived.
+func (s *Service) RequireArchived(ctx context.Context, q Ref, shards ...meta.ShardID) error {
+	return firstError(s.callAll(ctx, Call{Op: OpArchive, Queue: q}, shards))
 }
 
 // Archive waits until shards of a queue's stream, or of its internal stream, are archived. It ignores failures.

@@ -86,18 +86,23 @@ func (s Snapshots) Get(ctx context.Context, by api.Caller, id string) (Snapshot,
 	return row, err
 }
 
-// Delete deletes a snapshot.
+// Delete deletes a snapshot, and fails until a restore can no longer find it in the bucket.
 func (s Snapshots) Delete(ctx context.Context, by api.Caller, id string) error {
 	row, err := s.find(ctx, by, access.Cluster, id)
 	if err != nil {
 		return err
 	}
-	if err := s.broker.Snapshots().Drop(ctx, row.SnapshotRow); err != nil || row.State != catalog.SnapshotKept {
+	if err := s.broker.Snapshots().Drop(ctx, row.SnapshotRow); err != nil {
 		return err
+	}
+	if row.State != catalog.SnapshotKept && row.State != catalog.SnapshotLeaving {
+		return nil
 	}
 	ctx, cancel := journal.WithSaveTimeout(ctx)
 	defer cancel()
-	_ = s.broker.Store().HideSnapshot(ctx, row.ID) // A restore must not find it. The removal in the background repeats this.
+	if err := s.broker.Store().HideSnapshot(ctx, row.ID); err != nil { // The removal in the background repeats this.
+		return api.Unrecorded("snapshot " + row.ID.String() + " is deleted")
+	}
 	return nil
 }
 

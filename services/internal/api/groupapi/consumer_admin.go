@@ -208,7 +208,7 @@ func (s Consumers) Delete(ctx context.Context, by api.Caller, r GroupRef) (posit
 	}
 	shards := s.progressOfAll(ctx, by, sel.name, sel.targets)
 	if err := sel.requireExists(shards); err != nil {
-		return 0, err
+		return 0, cmp.Or(s.awaitEarlierQueueDeletes(ctx, r, &sel), err)
 	}
 	if err := s.authorizeDelete(ctx, by, &sel); err != nil {
 		return 0, err
@@ -265,7 +265,26 @@ func (s Consumers) Delete(ctx context.Context, by api.Caller, r GroupRef) (posit
 	if err != nil {
 		return 0, api.OutcomeUnknown(err)
 	}
+	for _, q := range queues {
+		if err := s.queues.AwaitQueueDelete(ctx, q); err != nil {
+			return 0, err
+		}
+	}
 	return positions, nil
+}
+
+// awaitEarlierQueueDeletes precedes the answer "not found", because the request may repeat the delete of a queue.
+func (s Consumers) awaitEarlierQueueDeletes(ctx context.Context, r GroupRef, sel *groupSelection) error {
+	if len(r.Streams) == 0 {
+		return nil
+	}
+	for _, t := range sel.targets {
+		q := queue.Ref{Stream: t.Name, Incarnation: t.Incarnation, Shards: t.Shards, Group: sel.name.Group}
+		if err := s.queues.AwaitQueueDelete(ctx, q); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // saveGroup archives a group's streams, and its shard of the coordinators' log.

@@ -361,7 +361,7 @@ func (s Queues) Describe(ctx context.Context, by api.Caller, r QueueRef) (out Qu
 	return out, err
 }
 
-// Delete deletes a queue and its dead letters.
+// Delete deletes a queue and its dead letters, and fails until the bucket has recorded that.
 func (s Queues) Delete(ctx context.Context, by api.Caller, r QueueRef) error {
 	by = by.Unthrottled()
 	return s.onQueue(ctx, by, r, nothingToValidate, func(q queue.Ref) error {
@@ -369,7 +369,11 @@ func (s Queues) Delete(ctx context.Context, by api.Caller, r QueueRef) error {
 		if err := Service(s).AuthorizeQueueDelete(ctx, by, q); err != nil {
 			return err
 		}
-		return s.queues.Delete(ctx, q)
+		err := s.queues.Delete(ctx, q)
+		if !isDoneOrAbsent(err) {
+			return err
+		}
+		return cmp.Or(Service(s).AwaitQueueDelete(ctx, q), err)
 	})
 }
 
@@ -419,7 +423,8 @@ type ResolveRequest struct {
 	All     bool
 }
 
-// ResolveDeadLetters redrives or discards dead letters, and returns their number.
+// ResolveDeadLetters redrives or discards dead letters, and returns their number. A discard fails until the
+// bucket has recorded it.
 func (s Queues) ResolveDeadLetters(ctx context.Context, by api.Caller, r ResolveRequest) (count uint64, err error) {
 	validate := func() error {
 		if r.All == (len(r.IDs) > 0) {
@@ -439,6 +444,9 @@ func (s Queues) ResolveDeadLetters(ctx context.Context, by api.Caller, r Resolve
 		}
 		count, err = s.queues.Resolve(ctx, q, op, r.IDs)
 		access.Note(ctx, "dead_letters", count)
+		if r.Discard && isDoneOrAbsent(err) {
+			return cmp.Or(s.awaitDiscard(ctx, q), err)
+		}
 		if count > 0 {
 			s.saveQueue(ctx, q, false)
 		}
