@@ -48,6 +48,12 @@ func applyContext(cmd *cobra.Command, useCurrent bool) error {
 		return nil
 	}
 	name := strings.TrimSpace(named.Value.String())
+	if name == "" && named.Changed && !useCurrent { // A script with an unset variable must not reach another cluster.
+		return usage(`--context is empty: name a context from "varve context list", or omit the flag`)
+	}
+	if name == "" { // An empty VARVE_CONTEXT is allowed, also if the command loads its flags again.
+		named.Changed = false
+	}
 	// A command that contacts no server by default does not begin to because a context is selected.
 	if name == "" && (!useCurrent || server.DefValue == "") {
 		return nil
