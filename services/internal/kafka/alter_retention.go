@@ -31,6 +31,9 @@ func retentionConfigs() []retentionConfig {
 		{"retention.ms", byAge},
 		{"retention.bytes", bySize},
 		{"min.compaction.lag.ms", func(next, now api.StreamConfig) bool { return next.Compact && next.CompactionLag < now.CompactionLag }},
+		{"max.compaction.lag.ms", func(next, now api.StreamConfig) bool {
+			return api.Tighter(next.MaxCompactionLag(), now.MaxCompactionLag())
+		}},
 		{"delete.retention.ms", func(next, now api.StreamConfig) bool {
 			return next.Compact && next.DeleteRetention < now.DeleteRetention
 		}},
@@ -56,7 +59,7 @@ func (e *configEdit) namesRetention() bool {
 	if e.mayTurnOnDeletion() { // The settings of compaction say nothing about the retention that then applies.
 		return e.names("retention.ms") || e.names("retention.bytes")
 	}
-	if e.names(topicconfig.KafkaRules) || e.names("max.compaction.lag.ms") {
+	if e.names(topicconfig.KafkaRules) {
 		return true
 	}
 	return slices.ContainsFunc(retentionConfigs(), func(r retentionConfig) bool { return e.names(r.name) })

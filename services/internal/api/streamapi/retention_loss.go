@@ -1,6 +1,7 @@
 package streamapi
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -82,13 +83,18 @@ func (s *state) refuseLossyConfig(ctx context.Context, row catalog.StreamRow, co
 		return err
 	}
 	change := tightening{s.broker.Streams().Effective(row, ns.Config), s.effectiveOf(row, config, ns.Config)}
-	if !keepsLess(change.next, change.stream.Effective) {
-		return nil
-	}
 	ctx, cancel := withCountTimeout(ctx)
 	defer cancel()
-	lost := s.countLoss(ctx, []tightening{change})
-	return lost.refusal("stream " + row.Name.String())
+	var lost loss
+	if keepsLess(change.next, change.stream.Effective) {
+		lost = s.countLoss(ctx, []tightening{change})
+	}
+	forRecords := lost.refusal("stream " + row.Name.String())
+	forWork := s.refuseLossyDeadline(ctx, &change)
+	if forRecords != nil && forWork != nil { // One confirmation covers both.
+		return meta.Errorf(meta.ErrUnconfirmed, "%v, and %v", forRecords, forWork)
+	}
+	return cmp.Or(forRecords, forWork)
 }
 
 // refuseLossyDefaults is refuseLossyConfig for the streams that inherit from a namespace.
