@@ -159,7 +159,9 @@ func TestDeadLettersOfAPurgeAreErasedAfterAnOutageAndARestore(t *testing.T) {
 		end := w.BucketOutage()
 		w.source("c", "unarchived")
 		w.bury(1)
-		w.Must(errorOf(w.Any().SDK().Queue(feedStream, "workers").Discard(w.Context(), 2)))
+		if _, err := w.Any().SDK().Queue(feedStream, "workers").Discard(w.Context(), 2); err == nil {
+			t.Error("the discard succeeds, although the bucket is down")
+		}
 		if _, err := w.Any().SDK().PurgeStream(w.Context(), "n/chat/a", 0); err == nil {
 			t.Error("the purge succeeds, although the bucket is down")
 		}
