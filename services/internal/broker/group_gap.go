@@ -55,7 +55,7 @@ func (b *Broker) passGap(ctx context.Context, id meta.ShardID, p *replica.Positi
 		return nil
 	}
 	// The leader epoch is left out, because it belongs to the old offset.
-	_, err = b.Commit(ctx, id, Commit{Group: p.Group, Offset: end, Expected: &p.Offset, Metadata: p.Metadata})
+	_, err = b.Commit(ctx, id, Commit{Group: p.Group, Offset: end, Expected: &p.Offset, Metadata: p.MetadataAfterGap()})
 	return err
 }
 

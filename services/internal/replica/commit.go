@@ -109,7 +109,7 @@ func (held Position) commit(p *Propose, start, next meta.Offset) (Position, erro
 	switch {
 	case want == timeless:
 		return held, nil // The commit was sent twice.
-	case p.ExpectedOffset != nil && *p.ExpectedOffset != at:
+	case p.ExpectedOffset != nil && *p.ExpectedOffset != at && !held.wasAtBeforeGap(*p.ExpectedOffset):
 		return held, meta.Errorf(meta.ErrConflict, "group %s was moved by another client: %w", p.Group, &meta.ConditionFailed{Expected: *p.ExpectedOffset, Actual: at})
 	case !p.Forget && !p.Rewind && p.Start < at:
 		return held, nil // A late commit never moves a group backwards.

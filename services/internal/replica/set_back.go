@@ -26,6 +26,9 @@ func (p *Position) ClientMetadata() string {
 	if p.Queue != nil {
 		return ""
 	}
+	if _, moved := p.gapStart(); moved {
+		return ""
+	}
 	return p.Metadata
 }
 

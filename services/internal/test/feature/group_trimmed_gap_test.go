@@ -121,3 +121,36 @@ func TestStoppedGroupLearnsOfALossAmongAbortedRecords(t *testing.T) {
 		})
 	})
 }
+
+func TestATrimOverAGapDoesNotFailTheNextConditionalCommit(t *testing.T) {
+	nodetest.Run(t, nodetest.Options{Brokers: 1}, func(t *testing.T, c *nodetest.Cluster) {
+		w := &feedWorld{Cluster: c}
+		id := c.Create(heldStream, 1)[0]
+		commit := func(expected, next uint64) error {
+			return errorOf(c.Any().SDK().CommitPosition(c.Context(), heldStream, "reader", sdk.Position{Offset: next}, sdk.CommitOptions{Expected: &expected}))
+		}
+		wantConflict := func(expected, next uint64) {
+			t.Helper()
+			if err := commit(expected, next); !errors.Is(err, sdk.ErrConditionFailed) {
+				t.Fatalf("the commit that expects offset %d returns %v, want %v", expected, err, sdk.ErrConditionFailed)
+			}
+		}
+		c.Append(id, "read")
+		c.Must(commit(0, 1))
+		appendAborted(c, heldStream)
+		appendAborted(c, heldStream)
+		c.Append(id, "next")
+		c.Append(id, "last")
+		w.trim(id, 2)
+		w.trim(id, 3)
+		stored, err := c.Any().Broker.Positions(c.Context(), id, "reader")
+		c.Must(err)
+		if p := stored.Groups[0]; p.Offset != 3 || p.ClientMetadata() != "" {
+			t.Fatalf("the group is at offset %d with the metadata %q, want 3 and none", p.Offset, p.ClientMetadata())
+		}
+		wantConflict(0, 4)
+		c.Must(commit(1, 4))
+		w.trim(id, 4)
+		wantConflict(1, 5) // A second reader still notices the first.
+	})
+}
