@@ -64,6 +64,9 @@ func (s *Service) HasPurgedRedriven(ctx context.Context, q Ref) (bool, error) {
 	if end == 0 || err != nil {
 		return false, err
 	}
+	if status[redrivenShard].Position == status[redrivenShard].Start { // Nothing can be trimmed, so the shard need not wake.
+		return true, nil
+	}
 	if _, err := s.host.Route(ctx, Call{Op: OpErase, Queue: q, Shard: id}); err != nil { // With an empty range, it only trims.
 		return true, err
 	}

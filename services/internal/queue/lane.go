@@ -297,7 +297,7 @@ func (l *lane) step(ctx context.Context, dying chan struct{}) (time.Duration, er
 	if len(m.dying) > 0 {
 		keep = lingerDying
 	}
-	if l.holdsRedriven() && st.Position.Offset > st.Start {
+	if awaitsTrim(l.id, &st) {
 		keep = lingerUntrimmed
 	}
 	if l.users > 0 || m.leases.count > 0 || m.granted > l.now() || m.permits.count > 0 && m.permits.until > l.now() {

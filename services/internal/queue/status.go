@@ -65,7 +65,7 @@ func (s *Service) status(ctx context.Context, c *Call) (Reply, error) {
 	out, held := t.out, st.leases()
 	if l := s.find(c.Shard, c.Queue.Group); l != nil && !reply.Missing {
 		held = l.observe(&st, out)
-	} else if NeedsLane(&st) {
+	} else if NeedsLane(&st) || awaitsTrim(c.Shard, &st) {
 		s.Resume(c.Queue, c.Shard)
 	}
 	out.Shard, out.Position, out.Start, out.Tail = c.Shard.Shard, max(p.Offset, st.Start), st.Start, st.Tail

@@ -30,7 +30,12 @@ type trimmer struct {
 	settled  meta.Offset // a position below which no restore goes
 }
 
-func (l *lane) holdsRedriven() bool { return l.id.Stream.Internal() && l.id.Shard == redrivenShard }
+func holdsRedriven(id meta.ShardID) bool { return id.Stream.Internal() && id.Shard == redrivenShard }
+
+// awaitsTrim reports whether a shard has finished redriven jobs. Only a lane trims them.
+func awaitsTrim(id meta.ShardID, st *State) bool {
+	return holdsRedriven(id) && st.Position.Offset > st.Start
+}
 
 // trim is the pass of the trimmer's job.
 func (t *trimmer) trim(ctx context.Context) error {
@@ -42,7 +47,7 @@ func (t *trimmer) trim(ctx context.Context) error {
 		return job.ErrAgain // The lane is about to end.
 	}
 	end := st.Position.Offset
-	if l.holdsRedriven() {
+	if holdsRedriven(l.id) {
 		l.mu.Lock()
 		purgedBelow := l.purgedBelow
 		l.mu.Unlock()

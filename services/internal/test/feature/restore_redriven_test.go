@@ -105,3 +105,32 @@ func TestAPurgeErasesARedrivenJobThatIsKeptForARestore(t *testing.T) {
 		})
 	}
 }
+
+func TestADescriptionHasRedrivenJobsTrimmedAfterAChangeOfLeader(t *testing.T) {
+	withQueue(t, 1, func(t *testing.T, w *queueWorld) {
+		redriven := w.finishRedriven("job")
+		w.Advance(time.Minute) // The waits of the last receive end.
+		w.Lead(w.Leader(redriven).Others()[0], redriven)
+		w.describe()
+		w.Within(15*time.Minute, "the job is trimmed", func() bool { return w.startOf(redriven) == 1 })
+	})
+}
+
+func TestThePurgeOfAnUnfinishedRedrivenJobLetsItsShardHibernate(t *testing.T) {
+	withFeed(t, func(t *testing.T, w *feedWorld) {
+		q := w.queue(feedStream)
+		w.source("a", "private")
+		w.bury(1)
+		w.Advance(time.Minute) // The waits of the last receive end.
+		w.Must(errorOf(q.RedriveAll(w.Context())))
+		row, err := w.Any().Catalog.Stream(w.Context(), meta.DeadLetterStream(w.feed.Stream, w.feed.Incarnation, "workers"))
+		w.Must(err)
+		w.AwaitHibernation(row.Shard(1))
+		if !w.purge("n/chat/a").DeadLettersPending {
+			t.Error("the purge says that the unfinished job is erased")
+		}
+		if !w.Hibernates(row.Shard(1)) {
+			t.Error("the purge has woken the shard, in which it can trim nothing")
+		}
+	}, "--hibernate-after=1m")
+}
