@@ -51,6 +51,20 @@ func (c *Catalog) LeftOut(ctx context.Context) ([]LeftOut, error) {
 	return listRows(ctx, c, dirLeftOut, decodeLeftOut)
 }
 
+// LeftOutWithPrefix is [Catalog.LeftOut] for the names that begin with a prefix. A restore may have left out millions of others.
+func (c *Catalog) LeftOutWithPrefix(ctx context.Context, prefix meta.StreamName) ([]LeftOut, error) {
+	first, _, err := c.list(ctx, dirLeftOut, "", "", 1) // Most clusters have none, and need only this read.
+	if len(first) == 0 {
+		return nil, err
+	}
+	discarded, err := listRows(ctx, c, dirDiscarded+prefix.Escaped(), decodeLeftOut)
+	if err != nil {
+		return nil, err
+	}
+	reserved, err := listRows(ctx, c, dirReserved+prefix.Escaped(), decodeLeftOut)
+	return append(discarded, reserved...), err
+}
+
 // LeftOutPage is [Catalog.LeftOut] for one page. Next is the cursor of the following page, and "" at the end.
 func (c *Catalog) LeftOutPage(ctx context.Context, after string, limit int) (rows []LeftOut, next string, err error) {
 	items, more, err := c.list(ctx, dirLeftOut, "", after, limit)

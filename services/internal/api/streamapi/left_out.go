@@ -3,7 +3,6 @@ package streamapi
 import (
 	"context"
 	"slices"
-	"strings"
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
@@ -13,18 +12,12 @@ import (
 
 // This file lets a purge reach the streams that a restore has left out. An adoption would otherwise bring them back.
 
-// leftOutWithPrefix returns the left-out streams whose names begin with a prefix.
-func (s Streams) leftOutWithPrefix(ctx context.Context, prefix meta.StreamName) ([]catalog.LeftOut, error) {
-	all, err := s.catalog.LeftOut(ctx)
-	return slices.DeleteFunc(all, func(l catalog.LeftOut) bool { return !strings.HasPrefix(l.Name.String(), prefix.String()) }), err
-}
-
 // purgeLeftOutName is purgeLeftOut for the purge of one name. One that names an incarnation must reach no other.
 func (s Streams) purgeLeftOutName(ctx context.Context, n meta.StreamName, want meta.Incarnation) error {
 	if want != 0 {
 		return nil
 	}
-	leftOut, err := s.leftOutWithPrefix(ctx, n)
+	leftOut, err := s.catalog.LeftOutWithPrefix(ctx, n)
 	if err != nil {
 		return err
 	}
@@ -70,7 +63,7 @@ func (s Streams) deleteEarlier(ctx context.Context, l catalog.LeftOut) error {
 
 // addLeftOut adds the left-out streams of a prefix that follow a name to the streams of a purge.
 func (s Streams) addLeftOut(ctx context.Context, found map[meta.StreamName]DeletedStream, prefix meta.StreamName, after string) error {
-	leftOut, err := s.leftOutWithPrefix(ctx, prefix)
+	leftOut, err := s.catalog.LeftOutWithPrefix(ctx, prefix)
 	first := meta.StreamName{Namespace: prefix.Namespace, Name: after}.Escaped()
 	for _, l := range leftOut {
 		if l.Name.Escaped() <= first {

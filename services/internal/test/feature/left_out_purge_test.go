@@ -3,6 +3,7 @@ package feature_test
 import (
 	"errors"
 	"slices"
+	"strconv"
 	"testing"
 	"time"
 
@@ -133,4 +134,20 @@ func TestAnAdoptedFeedHasNoCopyOfASourceThatWasPurgedMeanwhile(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestAPurgeDoesNotReadTheLeftOutStreamsOfOtherNames(t *testing.T) {
+	withFeed(t, func(t *testing.T, w *feedWorld) {
+		var names []string
+		for i := range 40 {
+			names = append(names, "old/"+strconv.Itoa(i))
+		}
+		w.leaveOut(names...)
+		w.Create("n/other", 1)
+		before := w.KV.RowsRead("recovery")
+		w.purge("n/other")
+		if rows := w.KV.RowsRead("recovery") - before; rows >= len(names) {
+			t.Errorf("the purge reads %d rows, want fewer than the %d left-out streams", rows, len(names))
+		}
+	})
 }
