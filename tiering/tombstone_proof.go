@@ -2,12 +2,16 @@ package tiering
 
 import (
 	"context"
+	"time"
 
 	"github.com/varve-io/varve/meta"
 )
 
 // maxProofs bounds how many secured tombstones a store remembers.
 const maxProofs = 4096
+
+// proofWait is how long a call waits for the attempt of another, before it makes its own.
+const proofWait = time.Second
 
 // tombstoneProof is an attempt to get a tombstone into the bucket.
 type tombstoneProof struct {
@@ -17,7 +21,7 @@ type tombstoneProof struct {
 
 // SecureTombstone returns nil once a tombstone is known to be in the bucket. Fresh says that
 // it is probably not there yet, so that it is written without looking first. Concurrent calls
-// share one attempt, and the next [Store.SweepIncarnation] need not read the tombstone again.
+// share one attempt if that is quick, and the next [Store.SweepIncarnation] need not read the tombstone again.
 func (s *Store) SecureTombstone(ctx context.Context, t meta.Tombstone, fresh bool) error {
 	s.mu.Lock()
 	p, running := s.proofs[t]
@@ -33,12 +37,10 @@ func (s *Store) SecureTombstone(ctx context.Context, t meta.Tombstone, fresh boo
 	}
 	s.mu.Unlock()
 	if running {
-		select {
-		case <-p.done:
-			return p.err
-		case <-ctx.Done():
-			return meta.Errorf(meta.ErrUnavailable, "wait for the tombstone of %s: %w", t.Stream, context.Cause(ctx))
+		if p.succeedsSoon(ctx) {
+			return nil
 		}
+		return s.PutTombstone(ctx, t)
 	}
 	defer close(p.done)
 	if fresh || s.readTombstone(ctx, t) != nil {
@@ -50,6 +52,19 @@ func (s *Store) SecureTombstone(ctx context.Context, t meta.Tombstone, fresh boo
 		s.mu.Unlock()
 	}
 	return p.err
+}
+
+// succeedsSoon waits for the attempt of another call. That may have begun in an outage which is over now, and
+// be in a long pause or at the end of its time.
+func (p *tombstoneProof) succeedsSoon(ctx context.Context) bool {
+	select {
+	case <-p.done:
+		return p.err == nil
+	case <-time.After(proofWait):
+		return false
+	case <-ctx.Done():
+		return false
+	}
 }
 
 // takeProof reports whether [Store.SecureTombstone] succeeded since the last call.

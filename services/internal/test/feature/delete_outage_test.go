@@ -1,13 +1,16 @@
 package feature_test
 
 import (
+	"context"
 	"errors"
 	"net/http"
 	"slices"
 	"testing"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/sdk"
 	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
 	"github.com/varve-io/varve/services/internal/base/job"
@@ -78,6 +81,25 @@ func TestDeleteSucceedsOnlyOnceTheBucketHasIt(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestADeleteDoesNotShareTheFailureOfAnEarlierAttempt(t *testing.T) {
+	nodetest.Run(t, nodetest.Options{Brokers: 1}, func(t *testing.T, c *nodetest.Cluster) {
+		id := c.Create("n/s", 1)[0]
+		n := c.Any()
+		end := c.BucketOutage()
+		background, cancel := context.WithCancel(t.Context())
+		defer cancel()
+		go func() { // This is what a purge does, with pauses that grow to 30 seconds.
+			_ = n.Broker.Store().SecureTombstone(background, meta.Tombstone{Stream: id.Stream, Through: id.Incarnation}, false)
+		}()
+		c.Advance(2 * time.Minute)
+		end()
+		defer time.AfterFunc(2*time.Second, cancel).Stop()
+		if _, err := n.Client.Catalog.DeleteStream(c.Context(), &varvev1.DeleteStreamRequest{Stream: "n/s"}); err != nil {
+			t.Errorf("the delete fails after the outage has ended: %v", err)
+		}
+	})
 }
 
 func TestRepeatedDeleteSucceedsAfterAnOutage(t *testing.T) {
