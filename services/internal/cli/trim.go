@@ -59,7 +59,7 @@ records that a feed has not copied.
 				if perShard && len(shards) > 1 && !f.all {
 					return nil, usage("%s has %d shards, each with its own offsets: choose one with --shard, or add --all-shards", shards[0].Stream, len(shards))
 				}
-				action, err := planTrim(ctx, c, shards, before)
+				action, err := planTrim(ctx, c, shards, before, everything)
 				if err != nil {
 					return nil, err
 				}
@@ -99,7 +99,7 @@ func (f *shardSelection) confirmEmptying(cmd *cobra.Command, c *sdk.Client, shar
 }
 
 // planTrim finds the offset of every shard before any shard is trimmed.
-func planTrim(ctx context.Context, c *sdk.Client, shards []sdk.Shard, before unit.Position) (shardAction, error) {
+func planTrim(ctx context.Context, c *sdk.Client, shards []sdk.Shard, before unit.Position, everything bool) (shardAction, error) {
 	offsets := make([]uint64, len(shards))
 	err := forEachShard(shards, func(i int, s sdk.Shard) error {
 		if before.Kind == unit.AtOffset && len(shards) == 1 {
@@ -122,6 +122,9 @@ func planTrim(ctx context.Context, c *sdk.Client, shards []sdk.Shard, before uni
 	}
 	return func(ctx context.Context, i int, s sdk.Shard) (shardResult, error) {
 		t, err := c.Trim(ctx, s, offsets[i])
+		if err == nil && everything { // Only a confirmed trim waits for the bucket, and only the first one can name losses.
+			t, err = c.Trim(sdk.Confirmed(ctx), s, offsets[i])
+		}
 		return shardResult{
 			text:   fmt.Sprintf("%s, first offset %d, next offset %d", unit.Count(t.Next-t.Start, "record"), t.Start, t.Next),
 			fields: map[string]uint64{"start": t.Start, "tail": t.Next},

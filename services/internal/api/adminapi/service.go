@@ -3,6 +3,7 @@ package adminapi
 import (
 	"context"
 	"sync"
+	"time"
 
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/services/internal/api"
@@ -11,8 +12,10 @@ import (
 	"github.com/varve-io/varve/services/internal/api/tableapi"
 	"github.com/varve-io/varve/services/internal/api/transactionapi"
 	"github.com/varve-io/varve/services/internal/base/job"
+	"github.com/varve-io/varve/services/internal/base/ttlcache"
 	"github.com/varve-io/varve/services/internal/broker"
 	"github.com/varve-io/varve/services/internal/health"
+	"github.com/varve-io/varve/services/internal/security/access"
 )
 
 // Peers makes this broker's calls to other brokers about themselves.
@@ -58,6 +61,9 @@ type state struct {
 
 	quotaReports chan struct{} // Holds one element for each call of [Quotas.Get] that is measuring.
 	stateScan    sync.Mutex    // One such call at a time looks at all shards of the broker.
+
+	// unrecorded has the revocations that this broker has reported as not yet in the bucket, so that a repetition can succeed.
+	unrecorded *ttlcache.Cache[revokeRequest, access.Revocation]
 }
 
 // Service converts to each group of operations of this package, such as [Cluster].
@@ -68,5 +74,6 @@ func New(core *api.Core, o Options) Service {
 	return Service{&state{
 		core: core, broker: core.Broker, catalog: core.Catalog, opts: o,
 		quotaReports: make(chan struct{}, 4),
+		unrecorded:   ttlcache.New[revokeRequest, access.Revocation](24*time.Hour, 1000),
 	}}
 }

@@ -2,6 +2,7 @@ package adminapi
 
 import (
 	"context"
+	"crypto/sha256"
 	"errors"
 	"strings"
 	"time"
@@ -66,6 +67,10 @@ func (s Tokens) Revoke(ctx context.Context, by api.Caller, id string) (_ Revocat
 		return Revocation{}, err
 	}
 	revoked, err := s.core.Authority.Revoke(ctx, by.Principal, id)
+	request := revokeRequest{caller: sha256.Sum256([]byte(by.Principal.Token())), id: id}
+	if earlier, failedBefore := s.unrecorded.Get(request); failedBefore && errors.Is(err, meta.ErrNotFound) {
+		revoked, err = earlier, nil
+	}
 	if errors.Is(err, meta.ErrNotFound) && !s.broker.Journal().Save(ctx) {
 		return Revocation{}, api.Unrecorded("the token does not exist, and may have been revoked")
 	}
@@ -75,12 +80,20 @@ func (s Tokens) Revoke(ctx context.Context, by api.Caller, id string) (_ Revocat
 	saved := s.broker.Journal().Save(ctx)
 	out := s.withRemainingWork(ctx, revoked)
 	if !saved {
+		s.unrecorded.Put(request, revoked)
 		return Revocation{}, api.Unrecorded(out.describe())
 	}
+	s.unrecorded.Delete(request)
 	return out, nil
 }
 
-// describe also names the remaining work, because a repetition of the request no longer finds the token.
+// revokeRequest is the same for the repetitions of a request. It has a digest of the caller's secret.
+type revokeRequest struct {
+	caller [sha256.Size]byte
+	id     string
+}
+
+// describe also names the remaining work, because a repetition at another broker no longer finds the token.
 func (r Revocation) describe() string {
 	var names []string
 	for _, work := range r.Remaining {

@@ -49,6 +49,7 @@ type state struct {
 	leaderless     *ttlcache.Cache[meta.ShardID, struct{}] // The shards for which confirmedStart has timed out lately.
 	queued         *ttlcache.Cache[meta.ShardID, struct{}] // The first shards of streams that lately had a queue which keeps its jobs.
 	inherited      *ttlcache.Cache[meta.ShardID, struct{}] // The last shard of each growth whose shards have their fence.
+	unrecorded     *ttlcache.Cache[meta.ShardID, struct{}] // The shards with a confirmed trim that the bucket may lack.
 }
 
 // Service gives out the operations on records.
@@ -65,5 +66,6 @@ func New(core *api.Core, o Options) Service {
 		queued:         ttlcache.New[meta.ShardID, struct{}](10*time.Second, 10_000),
 		leaderless:     ttlcache.New[meta.ShardID, struct{}](5*time.Second, 10_000),
 		inherited:      ttlcache.New[meta.ShardID, struct{}](time.Hour, 10_000),
+		unrecorded:     ttlcache.New[meta.ShardID, struct{}](24*time.Hour, 10_000),
 	}}
 }

@@ -31,6 +31,9 @@ func TestAConfirmedTrimSucceedsOnlyOnceTheBucketHasIt(t *testing.T) {
 			status, answer := trim(confirmed)
 			wantUnrecorded(t, status, answer)
 		}
+		// The command line repeats a trim without the confirmation, because the server has nothing left to ask.
+		status, answer := trim(`{"stream": "app/orders", "before": 2}`)
+		wantUnrecorded(t, status, answer)
 		end()
 		c.Eventually("the repeated trim succeeds", func() bool {
 			status, _ := trim(confirmed)
@@ -56,9 +59,11 @@ func TestARevocationSucceedsOnlyOnceTheBucketHasIt(t *testing.T) {
 			wantUnrecorded(t, status, answer)
 		}
 		end()
-		c.Eventually("the repetition finds no token", func() bool {
-			status, _ := revoke()
-			return status == http.StatusNotFound
-		})
+		if status, answer := revoke(); status != http.StatusOK || !strings.Contains(answer, "root.app") {
+			t.Errorf("the answer to the repetition is %d %s, want the result of the revocation", status, answer)
+		}
+		if status, answer := revoke(); status != http.StatusNotFound {
+			t.Errorf("the answer after a success is %d %s, want that the token is not found", status, answer)
+		}
 	})
 }
