@@ -24,8 +24,9 @@ func (b *Broker) ReplicasNotice() string {
 	if b.opts.Cluster == nil || b.opts.Cluster.Copies == b.ConfiguredReplicas() {
 		return ""
 	}
-	return fmt.Sprintf("its --replicas %d does not apply, because another broker has %d: restart the brokers with the same value",
-		b.opts.Cluster.Copies, b.ConfiguredReplicas())
+	return fmt.Sprintf("its --replicas %d does not apply, because broker %s was last started with %d: "+
+		"restart the brokers with the same value or, if that broker is gone for good, restart this one",
+		b.opts.Cluster.Copies, b.registry.ReplicasSource(), b.ConfiguredReplicas())
 }
 
 // Replicas returns how many replicas each shard should have. That is --replicas, unless the cluster has never

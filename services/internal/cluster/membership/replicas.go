@@ -13,6 +13,18 @@ import (
 // with a lower value weakens no shard. A broker that is down counts until it returns with another value.
 func (r *Registry) Replicas() int { return max(r.opts.Replicas, int(r.mostReplicas.Load())) }
 
+// ReplicasSource returns the first broker by name that has the value of [Registry.Replicas]. It may be down.
+func (r *Registry) ReplicasSource() meta.BrokerID {
+	r.applying.Lock()
+	defer r.applying.Unlock()
+	for _, id := range slices.Sorted(maps.Keys(r.settings)) {
+		if r.settings[id].Replicas >= r.Replicas() {
+			return id
+		}
+	}
+	return r.opts.Self.ID
+}
+
 type replicaSettings map[meta.BrokerID]catalog.ReplicaSetting
 
 // readSettings returns the settings of the registered brokers, or none if all of them are known.

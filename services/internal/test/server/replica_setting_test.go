@@ -34,6 +34,9 @@ func TestOneBrokerWithFewerReplicasWeakensNoShard(t *testing.T) {
 			c.Must(n.Stop())
 		}
 		c.Advance(time.Minute)
+		if notice := mistaken.Broker.ReplicasNotice(); !strings.Contains(notice, "broker b was last started with 3") {
+			t.Errorf("the notice is %q, want one that names the stopped broker b", notice)
+		}
 		if got := mistaken.Broker.MinReplicas(); got != 2 {
 			t.Errorf("the least number of replicas is %d while the other brokers are down, want 2", got)
 		}
