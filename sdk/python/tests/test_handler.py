@@ -20,7 +20,9 @@ async def coroutine(job: varve.Job) -> None:
     pass
 
 
-def test_a_worker_refuses_a_handler_that_would_not_run(client: varve.Client, address: str, name: str, stream: varve.Stream) -> None:
+def test_a_worker_refuses_a_handler_that_would_not_run(
+    client: varve.Client, address: str, name: str, stream: varve.Stream
+) -> None:
     stopped = threading.Event()
     stopped.set()
     for handler in (generator, async_generator, coroutine):

@@ -440,7 +440,8 @@ class _Lease:
         async def handle() -> None:
             if time.monotonic() > self._start_by:
                 raise _Unstarted
-            if inspect.isawaitable(result := handler(self._job)):
+            result: object = handler(self._job)
+            if inspect.isawaitable(result):
                 result = await result
             check_result(result)
 
