@@ -43,7 +43,10 @@ func TestTheDeleteOfDeadLettersWaitsForTheBucket(t *testing.T) {
 			withQueue(t, 2, func(t *testing.T, w *queueWorld) {
 				w.add(0, "secret")
 				w.ok(w.expect("secret#1")[0].Reject(w.ctx, "bad"))
+				quiet := w.Create("n/quiet", 1)[0]
 				w.Snapshot()
+				w.Append(quiet, "unarchived") // A restore may then take the queues from an earlier moment.
+				w.Advance(5 * time.Second)
 				w.repeatThroughOutage(func() error { return remove(w) })
 
 				w.Kill()
