@@ -5,11 +5,12 @@ import (
 	"time"
 
 	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/services/internal/replica"
 )
 
-// This file keeps a trim from looking like a loss to a group that has missed nothing. Once records are trimmed, nobody
-// can tell that they were aborted, purged or compacted, so the groups pass such offsets just before.
+// This file keeps a trim from looking like a loss to a group that has missed nothing. Once records are trimmed, no
+// reader can tell that they were aborted, purged or compacted, so the groups pass such offsets just before.
 
 // passGapsTimeout bounds the reads for which a trim waits.
 const passGapsTimeout = 3 * time.Second
@@ -22,6 +23,9 @@ func (s archiveShard) PassGaps(ctx context.Context, before meta.Offset) error {
 // reader gets a record, at most to that offset. A group stays where it is if they cannot be read.
 func (b *Broker) PassGaps(ctx context.Context, id meta.ShardID, before meta.Offset) error {
 	if id.Stream.Internal() {
+		return nil
+	}
+	if !b.opts.Catalog.Enabled(catalog.FeatureSafeDefaults) { // Release 0.5.0 would show the note of the move to clients.
 		return nil
 	}
 	stored, err := b.Positions(ctx, id, "")
