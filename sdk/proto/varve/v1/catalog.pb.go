@@ -1734,7 +1734,7 @@ type DeleteStreamResponse struct {
 	// The dead letters of those copies can no longer be read or redriven, but the server is still erasing them.
 	DeadLettersPending bool `protobuf:"varint,6,opt,name=dead_letters_pending,json=deadLettersPending,proto3" json:"dead_letters_pending,omitempty"`
 	// After a purge, the streams that an undelete has made of this one under other names. They keep their records
-	// until they are purged too.
+	// until they are purged too. For each one that the caller may not list, an entry begins with "?".
 	UndeletedCopies []string `protobuf:"bytes,10,rep,name=undeleted_copies,json=undeletedCopies,proto3" json:"undeleted_copies,omitempty"`
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache

@@ -113,7 +113,8 @@ type DeleteStreamsResponse struct {
 	CopiesGoneTime *timestamppb.Timestamp `protobuf:"bytes,6,opt,name=copies_gone_time,json=copiesGoneTime,proto3" json:"copies_gone_time,omitempty"`
 	// The server is still erasing the dead letters of those copies.
 	DeadLettersPending bool `protobuf:"varint,7,opt,name=dead_letters_pending,json=deadLettersPending,proto3" json:"dead_letters_pending,omitempty"`
-	// The streams outside the prefix that an undelete has made of the purged ones.
+	// The streams outside the prefix that an undelete has made of the purged ones. For each one that the caller may not
+	// list, an entry begins with "?".
 	UndeletedCopies []string `protobuf:"bytes,10,rep,name=undeleted_copies,json=undeletedCopies,proto3" json:"undeleted_copies,omitempty"`
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache

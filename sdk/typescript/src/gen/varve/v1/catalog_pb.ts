@@ -1034,7 +1034,7 @@ export type DeleteStreamResponse = Message<"varve.v1.DeleteStreamResponse"> & {
 
   /**
    * After a purge, the streams that an undelete has made of this one under other names. They keep their records
-   * until they are purged too.
+   * until they are purged too. For each one that the caller may not list, an entry begins with "?".
    *
    * @generated from field: repeated string undeleted_copies = 10;
    */

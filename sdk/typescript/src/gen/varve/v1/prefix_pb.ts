@@ -115,7 +115,8 @@ export type DeleteStreamsResponse = Message<"varve.v1.DeleteStreamsResponse"> & 
   deadLettersPending: boolean;
 
   /**
-   * The streams outside the prefix that an undelete has made of the purged ones.
+   * The streams outside the prefix that an undelete has made of the purged ones. For each one that the caller may not
+   * list, an entry begins with "?".
    *
    * @generated from field: repeated string undeleted_copies = 10;
    */
