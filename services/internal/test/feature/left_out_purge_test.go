@@ -71,7 +71,7 @@ func TestAPurgeIncludesALaterStreamOfItsNameThatARestoreHasDiscarded(t *testing.
 	withFeed(t, func(_ *testing.T, w *feedWorld) {
 		first := w.source("a", "first")
 		snapshot := w.Snapshot()
-		w.Cluster.Delete(first)
+		w.Delete(first)
 		w.source("a", "second")
 		w.Snapshot()
 		w.Kill()
