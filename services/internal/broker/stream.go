@@ -33,6 +33,27 @@ func (b *Broker) Delete(ctx context.Context, n meta.StreamName, incarnation meta
 	return gone, b.completeDelete(ctx, gone), nil
 }
 
+// Purge is [Broker.Delete] and [Broker.PurgeWhole]. A deleted stream looks erased, so the purge is recorded before the
+// wait for the bucket, and also if the caller has given up.
+func (b *Broker) Purge(ctx context.Context, n meta.StreamName, incarnation meta.Incarnation) (gone catalog.Deleted, safe bool, err error) {
+	gone, err = b.opts.Catalog.Delete(ctx, n, incarnation)
+	if err != nil {
+		return gone, false, err
+	}
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), purgeTimeout)
+	defer cancel()
+	defer b.purgeSoon()
+	err = b.opts.Catalog.PurgeWhole(ctx, n)
+	safe = b.completeDelete(ctx, gone)
+	if err != nil {
+		return gone, safe, err
+	}
+	return gone, safe, b.purgeDeadLetters(ctx, n)
+}
+
+// purgeTimeout bounds a purge after its delete. In an outage of the bucket, each queue takes a tombstoneTimeout of it.
+const purgeTimeout = 2 * time.Minute
+
 // completeDelete does the rest of a delete that the catalog has recorded.
 func (b *Broker) completeDelete(ctx context.Context, gone catalog.Deleted) (safe bool) {
 	n := gone.Stream.Name

@@ -95,31 +95,37 @@ type purged struct {
 // purge deletes a stream unless that was done before, and records the purge of its name. If the catalog has no
 // tombstone of the name, folded returns the one in the bucket, or 0.
 func (s Streams) purge(ctx context.Context, n meta.StreamName, want meta.Incarnation, folded func() (meta.Incarnation, error)) (purged, error) {
-	gone, safe, absent := s.broker.Delete(ctx, n, want)
-	if absent != nil && !errors.Is(absent, meta.ErrNotFound) && !errors.Is(absent, meta.ErrDeleted) {
-		return purged{}, absent
+	gone, safe, err := s.broker.Purge(ctx, n, want)
+	if api.IsGone(err) {
+		return s.purgeDeleted(ctx, n, want, folded, err)
 	}
-	tombstone := gone.Tombstone
-	if absent != nil {
-		var err error
-		if tombstone, err = s.unfold(ctx, n, folded); err != nil {
-			return purged{}, err
-		}
+	if err != nil {
+		return purged{}, err
+	}
+	out := purged{Deleted: Deleted{Incarnation: gone.Stream.Incarnation, Safe: safe}}
+	if !gone.Stream.Config.IsFeed() {
+		out.sources = []meta.Tombstone{gone.Tombstone}
+	}
+	return out, nil
+}
+
+// purgeDeleted is purge for a stream that does not exist. Absent is the error that has said so.
+func (s Streams) purgeDeleted(ctx context.Context, n meta.StreamName, want meta.Incarnation, folded func() (meta.Incarnation, error), absent error) (purged, error) {
+	tombstone, err := s.unfold(ctx, n, folded)
+	if err != nil {
+		return purged{}, err
 	}
 	if err := s.broker.PurgeWhole(ctx, n); err != nil { // A snapshot may keep the dead letters even of a folded name.
 		return purged{}, err
 	}
-	if absent != nil && !errors.Is(absent, meta.ErrDeleted) && tombstone.Through == 0 {
+	if !errors.Is(absent, meta.ErrDeleted) && tombstone.Through == 0 {
 		if !s.broker.Journal().Save(ctx) {
 			return purged{}, api.Unrecorded("what snapshots keep of stream " + n.String() + " is purged")
 		}
 		return purged{}, api.NameDeleted(n, want, absent)
 	}
-	out := purged{Deleted: Deleted{Incarnation: cmp.Or(gone.Stream.Incarnation, want, tombstone.Through), Safe: safe || absent != nil}}
-	if !gone.Stream.Config.IsFeed() {
-		out.sources = []meta.Tombstone{tombstone}
-	}
-	return out, nil
+	deleted := Deleted{Incarnation: cmp.Or(want, tombstone.Through), Safe: true}
+	return purged{Deleted: deleted, sources: []meta.Tombstone{tombstone}}, nil
 }
 
 // unfold returns the tombstone of a name. It puts a folded one back into the catalog, because a purge records it from there.
