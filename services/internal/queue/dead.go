@@ -138,6 +138,7 @@ func (l *lane) appendSomeLetters(ctx context.Context, search *letterSearch, over
 	if errors.Is(err, batch.ErrTooLarge) {
 		refund()
 		oversized[dying[0].offset] = time.Now().Add(retryOversized)
+		l.noteTooLarge(dying[0].offset)
 		return out, fmt.Errorf("the job at offset %d of shard %d stays unfinished: %w", dying[0].offset, l.id.Shard, err)
 	}
 	if err != nil {
@@ -151,6 +152,15 @@ func (l *lane) appendSomeLetters(ctx context.Context, search *letterSearch, over
 		out.offsets = append(out.offsets, dying[i].offset)
 	}
 	return out, nil
+}
+
+// noteTooLarge makes the status of a dying record say that it fits no dead letter.
+func (l *lane) noteTooLarge(offset meta.Offset) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if s := l.machine.slots.inState(offset, dying); s != nil {
+		s.tooLarge = true
+	}
 }
 
 // charge counts new dead letters toward the quota of their namespace. If it refuses them, their records
@@ -201,16 +211,30 @@ func (s *Service) appendLetters(ctx context.Context, q Ref, shard uint32, letter
 		if id, err = s.host.DeadLetters(ctx, q, true); err != nil {
 			return id, err
 		}
-		data, n, err := encodeLetters(&s.codec, letters)
+		id.Shard = shard
+		n, err := s.appendBatch(ctx, q, id, letters)
+		if errors.Is(err, batch.ErrTooLarge) && letters[0].referenced {
+			// It remains a reference, so that it does not hold up the other letters.
+			reference := letters[0]
+			reference.Omitted = true
+			n, err = s.appendBatch(ctx, q, id, []Letter{reference})
+		}
 		if err != nil {
 			return id, err
 		}
-		id.Shard, letters = shard, letters[n:]
-		if _, err := s.host.Route(ctx, Call{Op: OpAppend, Queue: q, Shard: id, Batch: data}); err != nil {
-			return id, err
-		}
+		letters = letters[n:]
 	}
 	return id, nil
+}
+
+// appendBatch appends as many of the letters as suit one batch, and returns their number.
+func (s *Service) appendBatch(ctx context.Context, q Ref, id meta.ShardID, letters []Letter) (int, error) {
+	data, n, err := encodeLetters(&s.codec, letters)
+	if err != nil {
+		return 0, err
+	}
+	_, err = s.host.Route(ctx, Call{Op: OpAppend, Queue: q, Shard: id, Batch: data})
+	return n, err
 }
 
 // archiveLetters waits until the letters of an internal shard are in the bucket. Shards are archived

@@ -23,10 +23,12 @@ const (
 	JobDead
 	JobCancelled
 	JobRemoved
-	JobBlocked // Only a list of jobs tells this from JobWaiting.
+	JobBlocked // The job waits for its key, which only a list tells from JobWaiting, or is too large for a dead letter.
 )
 
-func (s JobState) cancellable() bool { return s == JobWaiting || s == JobDelayed || s == JobRetrying }
+func (s JobState) cancellable() bool {
+	return s == JobWaiting || s == JobDelayed || s == JobRetrying || s == JobBlocked
+}
 
 // JobStatus describes one job.
 type JobStatus struct {
@@ -78,6 +80,9 @@ func (m *machine) describe(now meta.Micros, st *State, d entry.Due) JobStatus {
 		return JobStatus{State: JobDone}
 	case s != nil && s.state == leased:
 		job.State, job.Started = JobRunning, grantTime(s.lease.serial)
+	case s != nil && s.state == dying && s.tooLarge:
+		job.State = JobBlocked
+		job.Reason = "the job is too large for a dead letter, and stays unfinished until you cancel it: " + s.explain()
 	case r.Failures >= m.settings.MaxAttempts || s != nil && s.state == dying:
 		job.State = JobDead
 	case r.RetryAt > now && retries(r, postponed, hold.Failed):
@@ -115,6 +120,8 @@ func (m *machine) noteCancelled(d entry.Due) {
 func (m *machine) cancel(now meta.Micros, d entry.Due) {
 	m.noteCancelled(d)
 	switch s := m.slots[d.Offset]; {
+	case s != nil && s.state == dying:
+		m.letterStored(d.Offset)
 	case s != nil:
 		if s.state == blocked {
 			m.order.withdraw(s)

@@ -23,7 +23,8 @@ type Letter struct {
 	// set only if the source no longer has it.
 	Omitted bool
 
-	moved bool // It is being appended to its shard again, and keeps its Time.
+	moved      bool // It is being appended to its shard again, and keeps its Time.
+	referenced bool // It is stored as a reference, and its record was read from the source.
 }
 
 // A letter is stored as the original record with one more header, which is always the last.

@@ -300,7 +300,7 @@ func (m *machine) configure(s entry.QueueSettings) ticket {
 	return m.ticket()
 }
 
-// letterStored says that a dying record is in the dead-letter stream, or no longer in the shard.
+// letterStored says that a dying record is in the dead-letter stream, is no longer in the shard, or was cancelled.
 func (m *machine) letterStored(offset meta.Offset) {
 	if i, ok := slices.BinarySearch(m.dying, offset); ok {
 		m.dying = slices.Delete(m.dying, i, i+1)

@@ -109,6 +109,7 @@ func (s *Service) readOmitted(ctx context.Context, q Ref, l *Letter) error {
 	reply, err := s.host.Route(ctx, Call{Op: OpFetch, Queue: q, Shard: q.shard(l.Shard), From: meta.Offset(l.Offset)})
 	if err == nil && len(reply.Letters) == 1 && reply.Letters[0].AppendTime == l.AppendTime {
 		l.Record, l.Omitted = reply.Letters[0].Record, false
+		l.referenced = true
 	}
 	return err
 }

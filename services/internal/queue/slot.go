@@ -26,6 +26,7 @@ type slot struct {
 	failures uint16      // As in [entry.Range].
 	expiries uint16      // How many of the newest failures are known to be expired leases.
 	reported bool        // The newest failure is known to be a worker's report.
+	tooLarge bool        // The record is dying, and its dead letter was refused because of its size.
 	until    meta.Micros // The end of the lease or of the delay.
 	reason   string      // Of the newest failure. It is not stored before the record is a dead letter.
 	recorded ticket      // Of the last entry with the slot's hold.

@@ -2,6 +2,7 @@ package feature_test
 
 import (
 	"bytes"
+	"encoding/binary"
 	"math/rand/v2"
 	"strconv"
 	"strings"
@@ -10,8 +11,11 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/varve-io/varve/meta/entry"
 	"github.com/varve-io/varve/sdk"
 	"github.com/varve-io/varve/sdk/batch"
+	"github.com/varve-io/varve/services/internal/broker"
+	"github.com/varve-io/varve/services/internal/test/nodetest"
 )
 
 // This file checks that retention takes no job whose dead letter exceeds the largest batch.
@@ -103,6 +107,59 @@ func TestJobThatFitsNoDeadLetterStaysInItsStream(t *testing.T) {
 					w.T.Errorf("the first offset is %d, want retention to keep the job at offset 1", got)
 				}
 				wantHolder(w.Cluster, w.shard(0), "queue workers")
+
+				job := w.wantJobs(sdk.JobsOptions{}, "0:1  blocked")[0]
+				if !strings.Contains(job.Reason, "too large for a dead letter") {
+					w.T.Errorf("the job's reason is %q, want that it is too large", job.Reason)
+				}
+				status, err := w.Cancel(w.ctx, job.Position)
+				w.ok(err)
+				if status.State != sdk.JobCancelled {
+					w.T.Fatalf("the job is %s after its cancellation, want it cancelled", status.State)
+				}
+				awaitFirstOffset(w.Cluster, w.shard(0), 3)
+			})
+		})
+	}
+}
+
+// addReferenceLetter stores the dead letter that release 0.5.0 wrote for a large record of the first shard.
+func (w *queueWorld) addReferenceLetter(offset uint64) {
+	w.T.Helper()
+	var appended time.Time
+	for r, err := range w.client.Read(w.ctx, jobsStream, sdk.FromStart()) {
+		w.ok(err)
+		if r.Offset == offset {
+			appended = r.AppendTime
+			break
+		}
+	}
+	le := binary.LittleEndian
+	header := le.AppendUint32([]byte{1, 1}, 0)
+	header = le.AppendUint64(header, offset)
+	header = le.AppendUint64(header, uint64(appended.UnixMicro()))
+	header = entry.AppendString16(le.AppendUint16(header, 1), strings.Repeat("because ", 100))
+	data := nodetest.Encode(w.T, batch.None, batch.Record{Headers: []batch.Header{{Key: "varve-dead-letter", Value: header}}})
+
+	id, answered := w.internalStreams()[0].Shard(0), make(chan error, 1)
+	w.ok(w.Leader(id).Broker.Append(w.ctx, id, broker.Append{Batch: data}, func(_ broker.Result, err error) { answered <- err }))
+	w.ok(<-answered)
+}
+
+func TestLetterThatOnlyRefersToItsRecordIsRedrivenWithTheOthers(t *testing.T) {
+	for walBudget, size := range map[string]int{"1GiB": batch.MaxRaw - 200, "192MiB": 8<<20 - 8<<10 - 1200} {
+		t.Run(walBudget, func(t *testing.T) {
+			withLargeJob(t, walBudget, incompressible(size), func(w *queueWorld) {
+				w.Eventually("the later job becomes a dead letter", func() bool { return len(w.letters()) == 1 })
+				w.addReferenceLetter(1)
+				w.ok(errorOf(w.RedriveAll(w.ctx)))
+				for _, want := range []int{len("small"), size} {
+					jobs, err := w.Receive(w.ctx, 1, time.Minute)
+					w.ok(err)
+					if len(jobs) != 1 || len(jobs[0].Value) != want {
+						w.T.Fatalf("the redrive gives %d jobs, want one of %d bytes", len(jobs), want)
+					}
+				}
 			})
 		})
 	}
