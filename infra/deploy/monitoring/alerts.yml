@@ -291,7 +291,7 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: A job in queue {{ $labels.group }} of {{ $labels.namespace }}/{{ $labels.stream }} has been ready for over 10 minutes.
+          summary: A job in queue {{ $labels.group }} of {{ $labels.namespace }}/{{ $labels.stream }} has been ready or blocked for over 10 minutes.
           runbook_url: https://github.com/varve-io/varve/blob/main/infra/docs/runbook.md#varvequeuejobswaiting
       - alert: VarveQueueProbing
         expr: max by (job, namespace, stream, group) (varve_queue_probing) == 1

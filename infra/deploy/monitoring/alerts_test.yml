@@ -860,7 +860,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: varve, namespace: shop, stream: jobs, group: mail}
             exp_annotations:
-              summary: A job in queue mail of shop/jobs has been ready for over 10 minutes.
+              summary: A job in queue mail of shop/jobs has been ready or blocked for over 10 minutes.
               runbook_url: https://github.com/varve-io/varve/blob/main/infra/docs/runbook.md#varvequeuejobswaiting
   - name: VarveQueueJobsWaiting does not fire for a paused queue
     interval: 1m

@@ -34,6 +34,7 @@ type stretch struct {
 type summary struct {
 	first, next meta.Offset
 	stretches   []stretch
+	keys        []uint64 // The hash of the key of each record in the stretches. Only a keyed backlog has them.
 	readyBytes  int
 	expires     meta.Micros
 }
@@ -62,6 +63,16 @@ func summarize(from meta.Offset, records Records, now meta.Micros, internal bool
 	return s
 }
 
+// addKeys keeps the keys of the records. Those of delayed records take memory too, so all count toward the limit.
+func (s *summary) addKeys(records []Record) {
+	s.keys = make([]uint64, len(records))
+	s.readyBytes = 0
+	for i := range records {
+		s.keys[i] = records[i].keyHash()
+		s.readyBytes += records[i].Size()
+	}
+}
+
 // backlog reads the backlog of a queue in one shard for one status.
 type backlog struct {
 	backlogKey
@@ -70,7 +81,7 @@ type backlog struct {
 	summaries []*summary // Sorted, and not overlapping.
 	used      map[*summary]bool
 
-	readyBytes, stretches int // Of the used summaries.
+	readyBytes, stretches, keys int // Of the used summaries.
 }
 
 // visit passes the stretches between two offsets to a function. It returns the offset at which it has stopped.
@@ -106,11 +117,16 @@ func (t *backlog) summaryAt(ctx context.Context, at, end meta.Offset) *summary {
 			records.Next = t.summaries[i].first
 			records.List = slices.DeleteFunc(records.List, func(r Record) bool { return meta.Offset(r.Offset) >= records.Next })
 		}
-		t.summaries = slices.Insert(t.summaries, i, summarize(at, records, t.now, t.shard.Stream.Internal()))
+		read := summarize(at, records, t.now, t.shard.Stream.Internal())
+		if t.keyed {
+			read.addKeys(records.List)
+		}
+		t.summaries = slices.Insert(t.summaries, i, read)
 	}
 	s := t.summaries[i]
 	if !t.used[s] {
 		t.used[s], t.readyBytes, t.stretches = true, t.readyBytes+s.readyBytes, t.stretches+cap(s.stretches)
+		t.keys += len(s.keys)
 	}
 	return s
 }
@@ -119,12 +135,13 @@ func (t *backlog) bytes() int {
 	if t == nil {
 		return 0
 	}
-	return 512 + 96*len(t.summaries) + 32*t.stretches
+	return 512 + 120*len(t.summaries) + 32*t.stretches + 8*t.keys
 }
 
 type backlogKey struct {
 	laneKey
 	lineage meta.Lineage
+	keyed   bool // The summaries have the keys, for a count of blocked jobs.
 }
 
 // backlogs holds the summaries that the last status of each queue has used.
@@ -135,8 +152,8 @@ type backlogs struct {
 	pruned time.Time
 }
 
-func (c *backlogs) open(host Host, id meta.ShardID, st *State) *backlog {
-	t := &backlog{backlogKey: backlogKey{laneKey{id, st.Position.Group}, st.Lineage}, host: host, now: st.Now, used: map[*summary]bool{}}
+func (c *backlogs) open(host Host, id meta.ShardID, st *State, keyed bool) *backlog {
+	t := &backlog{backlogKey: backlogKey{laneKey{id, st.Position.Group}, st.Lineage, keyed}, host: host, now: st.Now, used: map[*summary]bool{}}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if last := c.all[t.backlogKey]; last != nil {

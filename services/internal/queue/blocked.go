@@ -7,10 +7,11 @@ import (
 	"github.com/varve-io/varve/meta/entry"
 )
 
-// This file counts the jobs of an ordered queue that wait for their key. Only the records have the keys, so it reads them.
+// This file counts the jobs of an ordered queue that wait for their key. Only the records have the keys, so it reads them,
+// and keeps their summaries for the next count.
 
-// blockedPages is how many pages of a shard a description reads for that.
-const blockedPages = 8
+// CountBlocked is the Limit of an [OpStatus] that counts the blocked jobs. Without a limit, they count as ready.
+const CountBlocked = 1
 
 // blockedCount is the state of one count. As in a list of jobs, a job is blocked if an earlier one with its key has started.
 type blockedCount struct {
@@ -22,7 +23,7 @@ type blockedCount struct {
 	oldestReady meta.Micros // Of the jobs that have not started and are not blocked.
 }
 
-// countBlocked moves the blocked jobs of a status out of the ready ones. It reads up to c.Limit pages.
+// countBlocked moves the blocked jobs of a status out of the ready ones.
 // storedReady is since when the oldest job with an earlier attempt is ready, or 0.
 func (s *Service) countBlocked(ctx context.Context, c *Call, t *tally, leases []entry.Range, storedReady meta.Micros) {
 	out := t.out
@@ -38,17 +39,15 @@ func (s *Service) countBlocked(ctx context.Context, c *Call, t *tally, leases []
 	}
 	end := t.st.Tail - max(t.st.Hidden, t.st.Unstable)
 	next := t.st.nextUnfinished(0)
-	for pages := 0; next < end && pages < c.Limit; pages++ {
-		p, err := s.read(ctx, c.Queue, c.Shard, next, pageBytes)
-		if err != nil {
+	keyed := s.backlogs.open(s.host, c.Shard, t.st, true)
+	defer s.backlogs.keep(keyed)
+	for next < end {
+		records := keyed.summaryAt(ctx, next, end)
+		if records == nil {
 			break
 		}
-		for i := range p.letters {
-			if letter := &p.letters[i]; letter.ID < end && t.st.nextUnfinished(letter.ID) == letter.ID {
-				count.add(letter, c.Shard.Stream.Internal())
-			}
-		}
-		next = t.st.nextUnfinished(p.next)
+		count.addSummary(records, end)
+		next = t.st.nextUnfinished(records.next)
 	}
 	if next < end {
 		out.Estimated = true
@@ -59,21 +58,30 @@ func (s *Service) countBlocked(ctx context.Context, c *Call, t *tally, leases []
 	}
 }
 
-// add takes the next unfinished record.
-func (b *blockedCount) add(letter *Letter, redriven bool) {
-	key := letter.keyHash()
+// addSummary takes the unfinished records of a summary that are below an offset.
+func (b *blockedCount) addSummary(records *summary, end meta.Offset) {
+	keys := records.keys
+	for _, s := range records.stretches {
+		for offset := s.first; offset < min(s.next, end); offset++ {
+			if b.st.nextUnfinished(offset) == offset {
+				b.add(offset, keys[offset-s.first], s)
+			}
+		}
+		keys = keys[s.next-s.first:]
+	}
+}
+
+// add takes the next unfinished record, which is part of a stretch.
+func (b *blockedCount) add(offset meta.Offset, key uint64, s stretch) {
 	for _, ranges := range [...][]entry.Range{b.leases, b.holds, b.st.Position.Queue.Ranges} {
-		if rangeAt(ranges, letter.ID).Failures != 0 {
+		if rangeAt(ranges, offset).Failures != 0 {
 			b.keys[key] = true
 			return
 		}
 	}
-	readySince := max(letter.due(), letter.AppendTime)
-	if redriven {
-		readySince = letter.Time
-	}
+	readySince := max(s.due, s.appended)
 	switch {
-	case !redriven && letter.due() > b.st.Now:
+	case s.due > b.st.Now:
 	case key != 0 && b.keys[key]:
 		b.out.Blocked++
 	case b.oldestReady == 0 || readySince < b.oldestReady:

@@ -77,7 +77,7 @@ func (s *Service) survey(ctx context.Context, q Ref, read time.Duration) ([]resu
 func statusCall(q Ref, read time.Duration) Call {
 	c := Call{Op: OpStatus, Queue: q, Wait: read}
 	if read > 0 {
-		c.Limit = blockedPages
+		c.Limit = CountBlocked
 	}
 	return c
 }

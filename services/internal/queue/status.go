@@ -27,7 +27,7 @@ type ShardStatus struct {
 	NextDue      meta.Micros // None of those is due earlier.
 	OldestReady  meta.Micros // Since when the oldest of the ready records is ready, or 0.
 	Dying        uint64      // Records that wait to be stored as dead letters.
-	Blocked      uint64      // Records that wait for a started one with their key. Only a description counts them.
+	Blocked      uint64      // Records that wait for a started one with their key. See [CountBlocked].
 	Removed      uint64      // Records that were trimmed or compacted before they were finished.
 	ProbingUntil meta.Micros // It is 0 unless the shard is probing.
 	AtLimit      bool        // New records wait because too many are unfinished.
@@ -61,7 +61,7 @@ func (s *Service) status(ctx context.Context, c *Call) (Reply, error) {
 	}
 	p := &st.Position
 	reply := Reply{Missing: p.Queue == nil, ConsumerGroup: p.Queue == nil && p.Group != ""}
-	t := tally{st: &st, out: &reply.Status, now: meta.MicrosOf(time.Now()), backlog: s.backlogs.open(s.host, c.Shard, &st)}
+	t := tally{st: &st, out: &reply.Status, now: meta.MicrosOf(time.Now()), backlog: s.backlogs.open(s.host, c.Shard, &st, false)}
 	out, held := t.out, st.leases()
 	if l := s.find(c.Shard, c.Queue.Group); l != nil && !reply.Missing {
 		held = l.observe(&st, out)

@@ -166,10 +166,9 @@ func (m *measurement) read(ctx context.Context, row *catalog.ShardRow, group str
 	groups, err := m.readGroups(ctx, row, group, &r)
 	first := m.last.shards[0].ID
 	for i := 0; i < len(groups) && err == nil; i++ {
-		var reply queue.Reply
+		var st queue.ShardStatus
 		q := queue.Ref{Stream: first.Stream, Incarnation: first.Incarnation, Group: groups[i]}
-		reply, err = m.queueHost.Route(ctx, queue.Call{Op: queue.OpStatus, Queue: q, Shard: row.ID, Wait: measureRead})
-		st := reply.Status
+		st, err = m.status(ctx, q, row.ID)
 		r.queues[q.Group] = st
 		r.endsAt(st.NextDue, 0)
 		r.endsAt(st.ProbingUntil, 0)
@@ -185,6 +184,23 @@ func (m *measurement) read(ctx context.Context, row *catalog.ShardRow, group str
 		return last, err
 	}
 	return r, nil
+}
+
+// status returns the status of a queue in one shard. Unlike in a description, its OldestReady includes the blocked
+// jobs, so that an alert on their age also fires for a key that is stuck.
+func (m *measurement) status(ctx context.Context, q queue.Ref, id meta.ShardID) (queue.ShardStatus, error) {
+	call := queue.Call{Op: queue.OpStatus, Queue: q, Shard: id, Wait: measureRead}
+	plain, err := m.queueHost.Route(ctx, call)
+	if err != nil {
+		return queue.ShardStatus{}, err
+	}
+	if plain.Status.Settings.Ordered != queue.On || plain.Status.Ready() == 0 {
+		return plain.Status, nil
+	}
+	call.Limit = queue.CountBlocked
+	counted, err := m.queueHost.Route(ctx, call)
+	counted.Status.OldestReady = plain.Status.OldestReady
+	return counted.Status, err
 }
 
 // readGroups returns the queues of a shard. It adds to r what only the positions show.

@@ -30,6 +30,7 @@ type queueGauges [probingGauge + 1]float64
 
 const (
 	readyGauge = iota
+	blockedGauge
 	runningGauge
 	retryingGauge
 	delayedGauge
@@ -41,6 +42,7 @@ const (
 func gaugesOf(st *queue.ShardStatus, now meta.Micros) queueGauges {
 	g := queueGauges{
 		readyGauge: float64(st.Ready()), runningGauge: float64(st.Leased), retryingGauge: float64(st.Retrying), delayedGauge: float64(st.Delayed - st.Retrying),
+		blockedGauge: float64(st.Blocked),
 	}
 	if st.OldestReady != 0 && st.OldestReady < now {
 		g[oldestReadyGauge] = float64(now-st.OldestReady) / 1e6
@@ -82,11 +84,12 @@ func newBacklogMetrics(c *state) *backlogMetrics {
 		restored: prometheus.NewDesc("varve_push_paused_by_restore_queues",
 			"Pushes that a restore or an undelete has paused, in the shards that this broker reports.", nil, nil),
 		queue: [...]*prometheus.Desc{
-			readyGauge:       ofQueue("varve_queue_ready_jobs", "Jobs that wait for a worker or for their turn. Add up all brokers."),
+			readyGauge:       ofQueue("varve_queue_ready_jobs", "Jobs that wait for a worker. Add up all brokers."),
+			blockedGauge:     ofQueue("varve_queue_blocked_jobs", "Jobs that wait for a started job with the same key. Add up all brokers."),
 			runningGauge:     ofQueue("varve_queue_running_jobs", "Jobs that workers hold. Add up all brokers."),
 			retryingGauge:    ofQueue("varve_queue_retrying_jobs", "Jobs that wait after a failed attempt. Add up all brokers."),
 			delayedGauge:     ofQueue("varve_queue_delayed_jobs", "Jobs that are not due yet and have not failed. Add up all brokers."),
-			oldestReadyGauge: ofQueue("varve_queue_oldest_ready_seconds", "How long the oldest ready job has been ready, or 0. Take the maximum of all brokers."),
+			oldestReadyGauge: ofQueue("varve_queue_oldest_ready_seconds", "How long the oldest ready or blocked job has waited, or 0. Take the maximum of all brokers."),
 			pausedGauge:      ofQueue("varve_queue_paused", "1 if the queue is paused. Take the maximum of all brokers."),
 			probingGauge:     ofQueue("varve_queue_probing", "1 if the queue only probes, because all of its jobs fail. Take the maximum of all brokers."),
 		},
@@ -155,7 +158,7 @@ func foldQueues(queues map[queueLabels]queueGauges) {
 	}
 	work := func(l queueLabels) float64 {
 		g := queues[l]
-		return g[readyGauge] + g[runningGauge] + g[retryingGauge]
+		return g[readyGauge] + g[blockedGauge] + g[runningGauge] + g[retryingGauge]
 	}
 	names := slices.SortedFunc(maps.Keys(queues), func(a, b queueLabels) int { return cmp.Or(cmp.Compare(work(b), work(a)), slices.Compare(a[:], b[:])) })
 	var rest queueGauges

@@ -33,7 +33,7 @@ func (w *queueWorld) awaitGauges(want string) {
 	for range 20 {
 		sums := w.scrapeAll()
 		got = nil
-		for _, name := range strings.Fields("queue_ready_jobs queue_running_jobs queue_retrying_jobs queue_delayed_jobs queue_paused " +
+		for _, name := range strings.Fields("queue_ready_jobs queue_blocked_jobs queue_running_jobs queue_retrying_jobs queue_delayed_jobs queue_paused " +
 			"queue_dead_letter_records group_lag_records backlog_stale_streams") {
 			if v := sums["varve_"+name]; v != 0 {
 				got = append(got, fmt.Sprintf("%s=%v", strings.Split(name, "_")[1], v))
@@ -118,6 +118,29 @@ func TestQueueGaugesStayTrueWithoutWorkers(t *testing.T) {
 		w.awaitGauges("ready=5 dead=2 lag=5")
 		w.ok(w.Queue.Delete(w.ctx))
 		w.awaitGauges("")
+	}, hibernateSoon)
+}
+
+func TestGaugesTellBlockedJobsFromReadyOnes(t *testing.T) {
+	withQueue(t, 1, func(t *testing.T, w *queueWorld) {
+		w.configure(sdk.QueueSettings{Ordered: true})
+		w.put(0, jobRecord("ada", "a1", 0), jobRecord("ada", "a2", 0), jobRecord("ada", "a3", 0))
+		w.awaitGauges("ready=3 lag=3")
+		jobs, err := w.Receive(w.ctx, 1, time.Second)
+		w.ok(err)
+		w.ok(jobs[0].Nack(w.ctx, time.Hour, "no"))
+		w.awaitGauges("blocked=2 retrying=1 lag=3")
+
+		stillHibernating := w.hibernateWhileScraped(w.shard(0))
+		w.Advance(15 * time.Minute)
+		w.awaitGauges("blocked=2 retrying=1 lag=3")
+		if age := w.scrapeAll()[`varve_queue_oldest_ready_seconds{group="workers",namespace="n",stream="jobs"}`]; age < 900 {
+			t.Errorf("the age for the alert is %v seconds, want the 15 minutes for which the jobs are blocked", age)
+		}
+		stillHibernating()
+
+		w.put(0, jobRecord("bob", "b1", 0), jobRecord("ada", "a4", 0))
+		w.awaitGauges("ready=1 blocked=3 retrying=1 lag=5")
 	}, hibernateSoon)
 }
 
