@@ -187,30 +187,35 @@ offers to pause them.`,
 					return err
 				}
 			}
-			return r.calls(cmd, func(c *sdk.Client) error {
-				ctx, cancel := r.bounded(cmd.Context())
-				defer cancel()
-				done, err := c.RevokeToken(ctx, args[0])
-				if err != nil {
-					return err
-				}
-				err = r.print(cmd, done, func(w io.Writer) {
-					if done.GetRevoked() > 1 {
-						printLine(w, "revoked token %s and %s under it", done.GetId(), unit.Count(done.GetRevoked()-1, "token"))
-					} else {
-						printLine(w, "revoked token %s", done.GetId())
-					}
-					printRemainingWork(w, done)
-				})
-				if err != nil {
-					return err
-				}
-				return r.offerToPause(cmd, c, done, pause)
-			})
+			return r.calls(cmd, func(c *sdk.Client) error { return r.revokeToken(cmd, c, args[0], pause) })
 		},
 	}
 	cmd.Flags().BoolVar(&pause, "pause", false, "also pause the pushes and feeds that the revoked tokens have set up")
 	return asksFirst(cmd)
+}
+
+func (r *remote) revokeToken(cmd *cobra.Command, c *sdk.Client, id string, pause bool) error {
+	ctx, cancel := r.bounded(cmd.Context())
+	defer cancel()
+	done, err := c.RevokeToken(ctx, id)
+	if applied := appliedRevocation(err); applied != nil {
+		return errors.Join(err, r.offerToPause(cmd, c, applied, pause))
+	}
+	if err != nil {
+		return err
+	}
+	err = r.print(cmd, done, func(w io.Writer) {
+		if done.GetRevoked() > 1 {
+			printLine(w, "revoked token %s and %s under it", done.GetId(), unit.Count(done.GetRevoked()-1, "token"))
+		} else {
+			printLine(w, "revoked token %s", done.GetId())
+		}
+		printRemainingWork(w, done)
+	})
+	if err != nil {
+		return err
+	}
+	return r.offerToPause(cmd, c, done, pause)
 }
 
 func tokenEnable(r *remote) *cobra.Command {

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 
+	"connectrpc.com/connect"
 	"github.com/spf13/cobra"
 
 	"github.com/varve-io/varve/sdk"
@@ -39,6 +40,21 @@ func printRemainingWork(out io.Writer, revoked *sdk.RevokedTokens) {
 	if revoked.GetRemainingIncomplete() {
 		printLine(out, "not all pushes and feeds could be examined; the audit log shows who has set up each")
 	}
+}
+
+// appliedRevocation returns the result in the error of a revocation that the bucket has not recorded yet, or nil.
+func appliedRevocation(err error) *sdk.RevokedTokens {
+	failure, ok := errors.AsType[*connect.Error](err)
+	if !ok {
+		return nil
+	}
+	for _, detail := range failure.Details() {
+		value, _ := detail.Value() // It is nil for a type that this release does not know.
+		if revoked, ok := value.(*sdk.RevokedTokens); ok {
+			return revoked
+		}
+	}
+	return nil
 }
 
 // offerToPause pauses the work that revoked tokens are known to have set up, with --pause or if the user agrees.

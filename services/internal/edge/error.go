@@ -65,6 +65,14 @@ var wireClasses = [api.NumClasses]wireClass{
 	api.ClassUnconfirmed:     {connect.CodeFailedPrecondition, varvev1.Reason_REASON_CONFIRMATION_REQUIRED},
 }
 
+// errorWithResult is the error of a call that has taken effect. Its response is sent as a second detail.
+type errorWithResult struct {
+	error
+	response proto.Message
+}
+
+func (e *errorWithResult) Unwrap() error { return e.error }
+
 // wire turns an error into a Connect error with its detail.
 func wire(err error) error {
 	if err == nil {
@@ -74,6 +82,11 @@ func wire(err error) error {
 	out := connect.NewError(code, errors.New(d.Message))
 	if more, err := connect.NewErrorDetail(d); err == nil {
 		out.AddDetail(more)
+	}
+	if applied, ok := errors.AsType[*errorWithResult](err); ok {
+		if more, err := connect.NewErrorDetail(applied.response); err == nil {
+			out.AddDetail(more)
+		}
 	}
 	setRetryAfter(out.Meta(), d)
 	return out

@@ -35,6 +35,9 @@ func (s *tokenService) RevokeToken(ctx context.Context, r *varvev1.RevokeTokenRe
 	for _, w := range revoked.Remaining {
 		out.Remaining = append(out.Remaining, &varvev1.RemainingWork{Stream: w.Stream.String(), Queue: w.Queue, Creator: w.Creator})
 	}
+	if err != nil && len(out.Remaining) > 0 {
+		return nil, &errorWithResult{err, out}
+	}
 	return out, err
 }
 

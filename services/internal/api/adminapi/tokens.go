@@ -61,7 +61,7 @@ func (s Tokens) Get(ctx context.Context, by api.Caller, id string) (access.Token
 
 // Revoke revokes a token and those issued under it. Any token may revoke itself. The result names the
 // pushes and feeds that they have set up. A revocation applies at once, but it and its repetitions fail until the
-// bucket has recorded it.
+// bucket has recorded it. The result comes with that error too, so that the caller can pause the work meanwhile.
 func (s Tokens) Revoke(ctx context.Context, by api.Caller, id string) (_ Revocation, err error) {
 	if err := s.authorizeVerb(ctx, by, access.Self); err != nil {
 		return Revocation{}, err
@@ -81,7 +81,7 @@ func (s Tokens) Revoke(ctx context.Context, by api.Caller, id string) (_ Revocat
 	out := s.withRemainingWork(ctx, revoked)
 	if !saved {
 		s.unrecorded.Put(request, revoked)
-		return Revocation{}, api.Unrecorded(out.describe())
+		return out, api.Unrecorded(out.describe())
 	}
 	s.unrecorded.Delete(request)
 	return out, nil
@@ -106,7 +106,7 @@ func (r Revocation) describe() string {
 	if len(names) == 0 {
 		return "token " + r.ID + " is revoked"
 	}
-	return "token " + r.ID + " is revoked (these go on until you pause them: " + strings.Join(names, ", ") + ")"
+	return "token " + r.ID + " is revoked (these go on unless they are paused: " + strings.Join(names, ", ") + ")"
 }
 
 // Enable enables restored tokens and returns their number.
