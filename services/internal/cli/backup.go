@@ -82,7 +82,7 @@ the others. It reads no records, so only --deep finds a flipped bit in those.`,
 				err = printJSON(cmd.OutOrStdout(), sum)
 			} else {
 				sum.print(cmd.OutOrStdout())
-				printReach(cmd.OutOrStdout(), res.Plan, o.From, false)
+				printReach(cmd.OutOrStdout(), res, o.From, false)
 				printVerdict(cmd.OutOrStdout(), sum, o.Deep)
 			}
 			if err == nil && len(sum.Losses) > 0 {

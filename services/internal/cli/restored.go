@@ -74,7 +74,7 @@ func printRestored(out io.Writer, p *restore.Plan, chosen bool) error {
 }
 
 // printReach prints how recent a plan is, and how to get the records that it lacks.
-func printReach(out io.Writer, p *restore.Plan, from string, hasLogs bool) {
+func printReach(out io.Writer, p *restore.Result, from string, hasLogs bool) {
 	if p.Beyond > 0 {
 		printLine(out, "note: earlier restores or abandons left up to %s behind; save them with `varve backup export --from %s --to unrestored`",
 			unit.Count(p.Beyond, "archived record"), shellWord(from))
@@ -86,10 +86,15 @@ func printReach(out io.Writer, p *restore.Plan, from string, hasLogs bool) {
 		at := p.LastAppend.Time()
 		printLine(out, "the newest archived record was appended at %s, %s ago", at.Format(time.RFC3339), max(0, time.Since(at)).Round(time.Second))
 	}
-	if !p.Exact {
-		printLine(out, "note: unless the cluster was stopped cleanly, the bucket lacks the records that were not archived yet; "+
-			"a restore with --logs takes them from stopped brokers")
+	if p.Exact {
+		return
 	}
+	if p.ShutDown { // A broker can record neither a failed upload nor a later start without the bucket.
+		printLine(out, "the cluster has shut down; the bucket has all records if its brokers exited with 0 and have not run since")
+		return
+	}
+	printLine(out, "note: the bucket shows no clean stop, so it lacks any records that were not archived yet; "+
+		"a restore with --logs takes them from stopped brokers")
 }
 
 // printNotRestored prints the streams and records that the restore left out.
@@ -142,7 +147,7 @@ func printRemainder(out io.Writer, r *restore.Result, o *restore.Options) {
 	if len(o.Logs) > 0 {
 		printLine(out, "from the logs: %s restored, %d exported", unit.Count(r.FromLogs, "record"), r.Exported)
 	}
-	printReach(out, r.Plan, o.From, len(o.Logs) > 0)
+	printReach(out, r, o.From, len(o.Logs) > 0)
 	if o.DryRun {
 		return
 	}

@@ -15,20 +15,24 @@ import (
 	"github.com/varve-io/varve/tiering"
 )
 
-// checkOwner runs before a restore in place creates anything. It skips the generations that were taken back, and
-// asks for confirmation if the bucket may be in use.
+// checkOwner finds out whether the old cluster has shut down, before anything is created. For a restore in place, it
+// skips the generations that were taken back, and asks for confirmation if the bucket may be in use.
 func (r *restorer) checkOwner(ctx context.Context) error {
+	warning, err := r.ownerWarning(ctx)
+	if err != nil {
+		return err
+	}
+	r.shutDown = warning == ""
 	if r.Copy || r.DryRun && r.Confirm == nil {
 		return nil
 	}
 	withdrawn, err := owner.LastWithdrawn(ctx, r.source.Bucket())
 	r.used = max(r.used, withdrawn)
-	if err != nil || r.Confirm == nil {
+	if err != nil {
 		return err
 	}
-	warning, err := r.ownerWarning(ctx)
-	if err != nil || warning == "" {
-		return err
+	if r.Confirm == nil || r.shutDown {
+		return nil
 	}
 	return r.Confirm(warning)
 }

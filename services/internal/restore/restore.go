@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"slices"
 	"strings"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -78,6 +79,8 @@ type Result struct {
 	Matched map[string]bool
 	// Exported counts the records in [ExportFile].
 	Exported uint64
+	// ShutDown says that the bucket shows that all brokers of the old cluster have shut down.
+	ShutDown bool
 }
 
 // includes reports whether a stream is to be restored.
@@ -114,6 +117,7 @@ type restorer struct {
 	planning planner.Options
 	level    uint16 // the old cluster's format level, which the new one keeps
 	used     uint32 // the highest generation that the objects in From are known to have
+	shutDown bool   // see [Result.ShutDown]
 }
 
 // Run restores into the catalog that o.Config names.
@@ -156,7 +160,7 @@ func Run(ctx context.Context, o Options) (_ *Result, err error) {
 	if err != nil {
 		return nil, err
 	}
-	res := &Result{Plan: plan, Matched: r.matched}
+	res := &Result{Plan: plan, Matched: r.matched, ShutDown: r.shutDown}
 	return res, r.export(ctx, res)
 }
 
@@ -186,7 +190,7 @@ func (r *restorer) restore(ctx context.Context) (_ *Result, err error) {
 			plan.Close()
 		}
 	}()
-	res := &Result{Plan: plan, Matched: r.matched}
+	res := &Result{Plan: plan, Matched: r.matched, ShutDown: r.shutDown}
 	if err := r.export(ctx, res); err != nil {
 		return nil, err
 	}
@@ -196,6 +200,7 @@ func (r *restorer) restore(ctx context.Context) (_ *Result, err error) {
 	if res.Steps, err = planner.Steps(ctx, t.Catalog); err != nil {
 		return nil, err
 	}
+	res.Steps = slices.Concat(r.repeatSteps(), plan.GroupSteps(), res.Steps)
 	if plan.Snapshot == nil && plan.Journal.Generation == 0 {
 		r.Logger.Info("the bucket has no snapshot: namespaces have the default settings, and streams without archived records were not restored")
 	}
@@ -204,6 +209,15 @@ func (r *restorer) restore(ctx context.Context) (_ *Result, err error) {
 	}
 	r.Logger.Info("restored", "streams", plan.Streams, "deleted names", plan.DeletedStreams, "cluster", cluster.ID.String())
 	return res, nil
+}
+
+// repeatSteps names the changes that the old cluster may have applied without the bucket. The logs do not hold them.
+func (r *restorer) repeatSteps() []string {
+	if r.shutDown {
+		return nil
+	}
+	return []string{"repeat the deletes, purges and token revocations that had failed or had warned of a restore, before clients connect; " +
+		"a restore undoes those that the bucket had not recorded, even with --logs"}
 }
 
 // planAndCopy returns the plan once the new cluster's bucket has all of its objects, and the copy if there is one.

@@ -165,7 +165,7 @@ func (c *checker) setGroupsBack(ctx context.Context, sh *Shard, state *replica.S
 		}
 		g := SetBack{
 			Group: now.Group, From: now.Offset, To: state.Positions(now.Group)[0].Offset,
-			MaySkip: !complete, MayRunCancelled: now.MayHaveForgottenSince(earlier),
+			MaySkip: !complete, Removed: !complete && state.StartOffset() > 0, MayRunCancelled: now.MayHaveForgottenSince(earlier),
 		}
 		if g.To < g.From || g.MaySkip || g.MayRunCancelled {
 			sh.Groups = append(sh.Groups, g)
@@ -180,6 +180,8 @@ type SetBack struct {
 	From, To meta.Offset
 	// MaySkip says that it could not be set back far enough.
 	MaySkip bool
+	// Removed says that the records that it would have to repeat may be trimmed, so that no reset reaches them.
+	Removed bool
 	// MayRunCancelled says that the queue no longer knows all of its cancellations since then.
 	MayRunCancelled bool
 }
@@ -195,14 +197,40 @@ func (p *Plan) reportGroups(sh *Shard) {
 				"cancel them again before its workers start", g.Group, where, g.To)
 		}
 		if g.MaySkip {
-			if p.skipping++; p.skipping <= noticesShown {
-				p.note("group %s may skip records of %s below offset %d: it may have committed them although its output is lost, "+
-					"and no earlier position covers them; check its output, and use `varve group reset` if some is missing", g.Group, where, g.From)
-			}
+			p.reportSkipping(g, where)
 		} else if p.repeating++; p.repeating <= noticesShown {
 			p.note("group %s returns from offset %d to %d in %s, because the output of its later work may be lost", g.Group, g.From, g.To, where)
 		}
 	}
+}
+
+func (p *Plan) reportSkipping(g SetBack, where string) {
+	cause := "no earlier position covers them"
+	if g.Removed {
+		cause = "retention or a trim has removed records there"
+		p.skipsRemoved = true
+	} else {
+		p.skipsKept = true
+	}
+	p.skipping++
+	if p.skipping <= noticesShown {
+		p.note("group %s may skip records of %s below offset %d: it may have committed them although its output is lost, and %s",
+			g.Group, where, g.From, cause)
+	}
+}
+
+// GroupSteps returns what an operator has to do about the groups that may skip records.
+func (p *Plan) GroupSteps() (steps []string) {
+	if p.skipsKept {
+		steps = append(steps, "check the output of the groups that may skip records because no earlier position covers them, "+
+			"and use `varve group reset NAMESPACE/STREAM GROUP --to POSITION` if some is missing")
+	}
+	if p.skipsRemoved {
+		steps = append(steps, "check the output of the groups that may skip records because of retention or a trim. A reset cannot bring removed records back. "+
+			"If the old brokers' data directories have survived, `varve backup export --from BUCKET --logs DIRECTORY --to unrestored` saves the missing output. "+
+			"To prevent this, keep records for at least twice the longest --segment-age of any stream")
+	}
+	return steps
 }
 
 func (p *Plan) endGroupReport() {

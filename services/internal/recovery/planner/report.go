@@ -43,6 +43,9 @@ type Report struct {
 	dropped                []meta.Tombstone // of the snapshot's deleted streams
 	torn, beyond, unproven int              // how many shards have such a notice
 	repeating, skipping    int              // how many positions have
+
+	// skipsRemoved and skipsKept say that some position may skip records that are trimmed, or that still exist.
+	skipsRemoved, skipsKept bool
 }
 
 // noticesShown is how many shards are named in the notices of a kind that every shard may have.

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/varve-io/varve/sdk"
+	"github.com/varve-io/varve/services/internal/restore"
 	"github.com/varve-io/varve/services/internal/test/nodetest"
 )
 
@@ -18,8 +19,15 @@ func TestRestoreNamesAGroupThatItCannotSetBack(t *testing.T) {
 		_, err := b.SDK(sdk.Options{}).Trim(b.Context(), sdk.Shard{Stream: "shop/orders"}, 7)
 		b.Must(err)
 		b.Archive(b.orders, "the upload has the position and the trim")
-		if notices := b.crashAndRestore(); !strings.Contains(notices, "group billing may skip records") {
+		b.Kill()
+		_, result := b.Restored(b.Bucket, restore.Options{})
+		defer result.Close()
+		notices, steps := strings.Join(result.Notices, "\n"), strings.Join(result.Steps, "\n")
+		if !strings.Contains(notices, "group billing may skip records") {
 			t.Errorf("the notices are %q, want that the group may skip records", notices)
+		}
+		if !strings.Contains(steps, "--logs DIRECTORY") || strings.Contains(notices+steps, "varve group reset") {
+			t.Errorf("the steps are %q after the notices %q, want an export from the logs and no reset", steps, notices)
 		}
 	})
 }
