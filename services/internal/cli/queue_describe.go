@@ -62,10 +62,10 @@ func (f *queueFlags) describe(cmd *cobra.Command, q *sdk.Queue, stream string) e
 			printLine(w, "expire jobs\tyes; retention, compaction and the stream's expiry remove unfinished jobs")
 		}
 		if s.GetPausedByUndelete() {
-			printLine(w, "paused\tby an undelete; after `varve queue resume`, jobs that were finished after the snapshot run again")
+			printLine(w, "paused\tby an undelete; after `varve queue resume %s`, jobs that were finished after the snapshot run again", queueArguments(stream, f.group))
 		}
 		describePolicy(w, d)
-		describePush(w, push)
+		describePush(w, push, queueArguments(stream, f.group))
 		for _, warning := range push.GetWarnings() {
 			printLine(w, "warning\t%s", warning)
 		}

@@ -140,7 +140,7 @@ func (f *pushFlags) configure(cmd *cobra.Command, q *sdk.Queue, stream string) (
 		return err
 	}
 	if r.GetSettings().GetPaused() {
-		warnf(cmd.ErrOrStderr(), "the queue is paused, so nothing is sent until you run `varve queue resume`")
+		warnf(cmd.ErrOrStderr(), "the queue is paused, so nothing is sent until you run `varve queue resume %s`", queueArguments(stream, f.group))
 	}
 	for _, warning := range r.GetWarnings() {
 		warnf(cmd.ErrOrStderr(), "%s", warning)
@@ -148,7 +148,7 @@ func (f *pushFlags) configure(cmd *cobra.Command, q *sdk.Queue, stream string) (
 	r.Secret = f.shown(r.GetSecret())
 	return f.print(cmd, r, func(w io.Writer) {
 		printLine(w, "queue\t%s on %s", f.group, qualifyStream(stream))
-		describePush(w, &varvev1.DescribePushResponse{Push: r.GetPush()})
+		describePush(w, &varvev1.DescribePushResponse{Push: r.GetPush()}, queueArguments(stream, f.group))
 		if filter := r.GetSettings().GetFilter(); filter != "" {
 			printLine(w, "filter\t%s", filter)
 		}
@@ -189,7 +189,7 @@ func describeSecret(w io.Writer, secret string) {
 	}
 }
 
-func describePush(w io.Writer, d *varvev1.DescribePushResponse) {
+func describePush(w io.Writer, d *varvev1.DescribePushResponse, arguments string) {
 	p := d.GetPush()
 	if p == nil {
 		return
@@ -203,7 +203,7 @@ func describePush(w io.Writer, d *varvev1.DescribePushResponse) {
 		printLine(w, "content type\t%s", p.GetContentType())
 	}
 	if d.GetPausedByRestore() {
-		printLine(w, "paused\tby a restore or an undelete; run `varve queue resume` to call the URL from this cluster")
+		printLine(w, "paused\tby a restore or an undelete; run `varve queue resume %s` to call the URL from this cluster", arguments)
 	}
 	if t := d.GetOverlapEndTime(); t != nil {
 		printLine(w, "previous secret\talso signs until %s", t.AsTime().Local().Format(time.RFC3339))

@@ -80,16 +80,25 @@ func (h *pushHost) problems() (list []problem.Problem) {
 	}
 	if paused := survey.restoredPushes(); len(paused) > 0 {
 		list = append(list, problem.New(problem.PushPaused, "a restore or an undelete has paused the push of %s: "+
-			"run `varve queue resume` to call its URL from here, or `varve queue pause` to leave it paused", nameSome(paused)))
+			"run `varve queue resume %[2]s` to call its URL from here, or `varve queue pause %[2]s` to leave it paused", nameSome(paused), queueArguments(paused)))
 	}
 	if paused := survey.undeletedQueues(); len(paused) > 0 {
-		list = append(list, problem.New(problem.QueuePaused, "an undelete has paused %s: run `varve queue resume`, which repeats the jobs that "+
-			"were finished or cancelled after the snapshot, or `varve queue pause` to leave it paused", nameSome(paused)))
+		list = append(list, problem.New(problem.QueuePaused, "an undelete has paused %s: run `varve queue resume %[2]s`, which repeats the jobs that "+
+			"were finished or cancelled after the snapshot, or `varve queue pause %[2]s` to leave it paused", nameSome(paused), queueArguments(paused)))
 	}
 	if failing := h.Failing(); len(failing) > 0 {
-		list = append(list, problem.New(problem.Delivery, "all calls fail for the push of %s: `varve queue describe` shows the last error", nameSome(failing)))
+		list = append(list, problem.New(problem.Delivery, "all calls fail for the push of %s: `varve queue describe %s` shows the last error",
+			nameSome(failing), queueArguments(failing)))
 	}
 	return list
+}
+
+// queueArguments returns what a command needs to name the only queue, or placeholders if there are several.
+func queueArguments(queues []queue.Ref) string {
+	if len(queues) != 1 {
+		return "NAMESPACE/STREAM --group GROUP"
+	}
+	return fmt.Sprintf("%s --group %s", queues[0].Stream, queues[0].Group)
 }
 
 func nameSome(queues []queue.Ref) string {

@@ -129,7 +129,8 @@ func TestUndeletedQueuesArePaused(t *testing.T) {
 		awaitProblem := func(shown bool) {
 			t.Helper()
 			w.Within(10*time.Second, "the status is right about the paused queue", func() bool {
-				return strings.Contains(w.Health().String(), "an undelete has paused queue workers") == shown
+				return strings.Contains(w.Health().String(), "an undelete has paused queue workers on stream "+jobsStream+
+					": run `varve queue resume "+jobsStream+" --group workers`") == shown
 			})
 		}
 		w.configure(sdk.QueueSettings{})
