@@ -112,6 +112,8 @@ func (c *claim) attach(ctx context.Context, cat *catalog.Catalog, state catalog.
 		return err
 	case errors.Is(err, bucket.ErrRefused):
 		c.opts.Logger.Error("the object store refuses requests: starting without the bucket; nothing is archived or deleted until that is corrected", "objects", c.bucket.Location(), "error", err)
+	case isCatalogFailure(err):
+		c.opts.Logger.Warn("the catalog did not answer, so the bucket has not been compared with it: starting from the log alone; nothing is archived or deleted until the catalog answers", "error", err)
 	default:
 		c.opts.Logger.Warn("the bucket is unreachable: starting from the log alone; nothing is archived or deleted until the bucket is reachable", "objects", c.bucket.Location(), "error", err)
 	}
@@ -129,7 +131,9 @@ func (c *claim) attach(ctx context.Context, cat *catalog.Catalog, state catalog.
 func (c *claim) verify(ctx context.Context) error {
 	_, err := c.store.FindClaim(ctx, c.cluster.Generation)
 	if err == nil && c.bucket.gate.unverified.Load() {
-		err = c.compare(ctx)
+		if err = c.compare(ctx); err != nil {
+			err = comparisonError{err}
+		}
 	}
 	if err != nil {
 		c.bucket.claimErr.Store(&err)
@@ -138,6 +142,18 @@ func (c *claim) verify(ctx context.Context) error {
 	c.uses.accept()
 	c.bucket.Admit()
 	return nil
+}
+
+// comparisonError is a failure of [claim.compare], which reads both the bucket and the catalog.
+type comparisonError struct{ error }
+
+func (e comparisonError) Unwrap() error { return e.error }
+
+// isCatalogFailure reports whether [claim.verify] has failed because of the catalog, and not of the bucket.
+func isCatalogFailure(err error) bool {
+	_, inComparison := errors.AsType[comparisonError](err)
+	_, ofBucket := errors.AsType[*bucket.Error](err)
+	return inComparison && !ofBucket
 }
 
 // compare fails if the catalog is older than the bucket, or the bucket than the catalog. It reads past the gate.

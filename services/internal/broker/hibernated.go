@@ -9,6 +9,7 @@ import (
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/services/internal/base/ttlcache"
 	"github.com/varve-io/varve/services/internal/replica"
+	"github.com/varve-io/varve/tiering"
 )
 
 // hibernatedStates caches the states of hibernating shards. The key includes the revision of the
@@ -40,7 +41,7 @@ func (b *Broker) hibernatedState(ctx context.Context, id meta.ShardID) (*replica
 	if row.Base.IsZero() {
 		state = &replica.State{}
 	} else if !cached {
-		base, err := b.archiver.Base(ctx, row)
+		base, err := b.readBase(ctx, row)
 		if err == nil {
 			state, err = replica.DecodeState(base.State)
 		}
@@ -65,4 +66,20 @@ func (s *shard) mayHibernate() bool {
 		return false
 	}
 	return !s.serving.Load() && !s.b.registry.CutOff()
+}
+
+// basePatience is shorter than the usual timeouts of clients, so that they learn why a shard does not wake.
+const basePatience = 10 * time.Second
+
+// readBase reads the archived state from which a shard continues.
+func (b *Broker) readBase(ctx context.Context, row catalog.ShardRow) (*replica.Base, error) {
+	reading, cancel := tiering.WithPatience(ctx, basePatience)
+	defer cancel()
+	base, err := b.archiver.Base(reading, row)
+	gaveUp := reading.Err() != nil && ctx.Err() == nil
+	if err != nil && gaveUp {
+		// The cause is not wrapped, because its deadline is not the caller's.
+		return nil, meta.Errorf(meta.ErrUnavailable, "the state of shard %s is in the bucket, which does not answer: try again when the bucket is reachable (%v)", row.ID, err)
+	}
+	return base, err
 }

@@ -434,7 +434,7 @@ func (s *shard) assignment(ctx context.Context, row catalog.ShardRow) (*replica.
 			a.Reform = &replica.Reform{From: st.Lineage, Epoch: vector.EpochAt(st.Last), LSN: st.Last}
 		}
 	case !row.Base.IsZero() && (begins || st.Last <= row.Base.Through):
-		base, err := s.b.archiver.Base(ctx, row)
+		base, err := s.b.readBase(ctx, row)
 		if err != nil {
 			return nil, err
 		}

@@ -153,6 +153,7 @@ func (m *Monitor) survey(ctx context.Context) (c Cluster, _ *evidence, _ error) 
 		c.Problems = append(c.Problems, problem.New(problem.TooFewBrokers, "each shard should have %d replicas and needs at least %d, but the cluster has %s: %s",
 			e.replicas, m.opts.Broker.MinReplicas(), unit.Count(len(registered), "running broker"), broker.TooFewBrokersAdvice))
 	}
+	m.surveyClocks(&c, e)
 	if err := m.surveyCopies(ctx, &c); err != nil {
 		return c, nil, err
 	}

@@ -281,3 +281,6 @@ func (g *Guard) CommandTime(replicas []meta.BrokerID) meta.Micros {
 	}
 	return now.wall
 }
+
+// HasStoreTime reports whether the object store has a clock that can verify this broker's.
+func (g *Guard) HasStoreTime() bool { return g.opts.StoreTime != nil }
