@@ -12,11 +12,10 @@ import traceback
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Mapping
 from contextlib import suppress
 from datetime import timedelta
-from typing import Any, Literal, TypedDict
+from typing import Any, Literal
 
 from google.protobuf.empty_pb2 import Empty
 from google.protobuf.message import Message
-from typing_extensions import Unpack
 
 from varve import errors
 from varve._transport import STREAM_POLL, Transport, cancel, full_name, ignore_result, log
@@ -127,31 +126,6 @@ def _describe(failure: BaseException) -> str:
     return text
 
 
-class Settings(TypedDict, total=False):
-    """The settings of a queue, which `Queue.configure` explains. None is the same as leaving one out."""
-
-    lease: Seconds | None
-    max_attempts: int | None
-    max_unfinished: int | None
-    job_timeout: Seconds | None
-    ordered: bool | None
-    retry_delay: Seconds | None
-    max_retry_delay: Seconds | None
-    rate_limit: float | None
-    outage_grace: Seconds | None
-    filter: str | None
-    expire_jobs: bool | None
-
-
-def _encode_settings(settings: Settings, paused: bool | None = None) -> pb.QueueSettings:
-    if unknown := settings.keys() - Settings.__annotations__.keys():
-        raise TypeError(f"unexpected keyword argument {min(unknown)!r}: the settings are {', '.join(Settings.__annotations__)}")
-    fields: dict[str, Any] = {**settings, "paused": paused}
-    for name in ("lease", "job_timeout", "retry_delay", "max_retry_delay", "outage_grace"):
-        fields[name] = to_duration(fields.get(name))
-    return pb.QueueSettings(**fields)
-
-
 Handler = Callable[[Job], Awaitable[object]]
 
 
@@ -244,7 +218,23 @@ class Queue:
                 if delivery.alone:
                     await asyncio.wait([task])
 
-    async def configure(self, *, paused: bool | None = None, confirm: bool = False, **settings: Unpack[Settings]) -> None:
+    async def configure(
+        self,
+        *,
+        lease: Seconds | None = None,
+        max_attempts: int | None = None,
+        max_unfinished: int | None = None,
+        job_timeout: Seconds | None = None,
+        ordered: bool | None = None,
+        paused: bool | None = None,
+        retry_delay: Seconds | None = None,
+        max_retry_delay: Seconds | None = None,
+        rate_limit: float | None = None,
+        outage_grace: Seconds | None = None,
+        filter: str | None = None,
+        expire_jobs: bool | None = None,
+        confirm: bool = False,
+    ) -> None:
         """Creates the queue, or changes the given settings for all its workers. 0 removes one of these:
 
         retry_delay: the back-off after a first failure. It doubles up to `max_retry_delay`, and has jitter.
@@ -261,14 +251,54 @@ class Queue:
         Without `confirm`, it raises `ConfirmationRequired` for a new filter while jobs are unfinished, and for a change
         of `ordered` while jobs are running.
         """
-        await self._apply(_encode_settings(settings, paused), pb.CONFIGURE_MODE_UNSPECIFIED, confirm)
+        switches: dict[str, Any] = {"ordered": ordered, "paused": paused, "expire_jobs": expire_jobs}
+        settings = pb.QueueSettings(
+            lease=to_duration(lease),
+            max_attempts=max_attempts,
+            max_unfinished=max_unfinished,
+            job_timeout=to_duration(job_timeout),
+            retry_delay=to_duration(retry_delay),
+            max_retry_delay=to_duration(max_retry_delay),
+            rate_limit=rate_limit,
+            outage_grace=to_duration(outage_grace),
+            filter=filter,
+            **switches,
+        )
+        await self._apply(settings, pb.CONFIGURE_MODE_UNSPECIFIED, confirm)
 
-    async def ensure(self, **settings: Unpack[Settings]) -> None:
+    async def ensure(
+        self,
+        *,
+        lease: Seconds | None = None,
+        max_attempts: int | None = None,
+        max_unfinished: int | None = None,
+        job_timeout: Seconds | None = None,
+        ordered: bool | None = None,
+        retry_delay: Seconds | None = None,
+        max_retry_delay: Seconds | None = None,
+        rate_limit: float | None = None,
+        outage_grace: Seconds | None = None,
+        filter: str | None = None,
+        expire_jobs: bool | None = None,
+    ) -> None:
         """Creates the queue with settings as in `configure`, and never changes a queue that exists. A worker calls this.
 
         If the queue differs in a given setting, it raises `AlreadyExists`, which names the setting.
         """
-        await self._apply(_encode_settings(settings), pb.CONFIGURE_MODE_ENSURE)
+        switches: dict[str, Any] = {"ordered": ordered, "expire_jobs": expire_jobs}
+        settings = pb.QueueSettings(
+            lease=to_duration(lease),
+            max_attempts=max_attempts,
+            max_unfinished=max_unfinished,
+            job_timeout=to_duration(job_timeout),
+            retry_delay=to_duration(retry_delay),
+            max_retry_delay=to_duration(max_retry_delay),
+            rate_limit=rate_limit,
+            outage_grace=to_duration(outage_grace),
+            filter=filter,
+            **switches,
+        )
+        await self._apply(settings, pb.CONFIGURE_MODE_ENSURE)
 
     async def _apply(self, settings: pb.QueueSettings, mode: pb.ConfigureMode, confirm: bool = False) -> None:
         request = pb.ConfigureQueueRequest(**self._names, settings=settings, mode=mode, confirm=confirm)
