@@ -54,8 +54,12 @@ func progressOf(id meta.ShardID, stored broker.Positions) Progress {
 	}
 	if len(stored.Groups) > 0 {
 		g := &stored.Groups[0]
-		out.Offset, out.CommitTime, out.Metadata, out.LeaderEpoch = &g.Offset, g.Time, g.ClientMetadata(), g.LeaderEpoch
-		out.Lag, out.Queue = g.Unfinished(stored.Start, visible), g.Queue != nil
+		out.Offset = &g.Offset
+		out.CommitTime = g.Time
+		out.Metadata = g.ClientMetadata()
+		out.LeaderEpoch = g.LeaderEpoch
+		out.Lag = g.Unfinished(stored.Start, visible)
+		out.Queue = g.Queue != nil
 	}
 	return out
 }
@@ -295,8 +299,10 @@ func (s Consumers) progress(ctx context.Context, by api.Caller, name group.Name,
 	id := t.Shard(shard)
 	stored, err := s.broker.Positions(ctx, id, name.Group)
 	progress := progressOf(id, stored)
-	if t.Config.MayHaveGaps() && progress.Lag > 0 && len(stored.Groups) > 0 {
-		progress.Lag -= s.core.CompactedLag(ctx, id, &stored.Groups[0], stored.Start, stored.With(stored.Transactions).Visible())
+	isBehind := progress.Offset != nil && progress.Lag > 0
+	if isBehind && t.Config.MayHaveGaps() {
+		visible := stored.With(stored.Transactions).Visible()
+		progress.Lag -= s.core.CompactedLag(ctx, id, &stored.Groups[0], stored.Start, visible)
 	}
 	if progress.Queue {
 		redriven, err := s.queues.RedrivenLag(ctx, id, name.Group)
