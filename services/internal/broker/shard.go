@@ -59,6 +59,7 @@ type shard struct {
 	asked   bool     // a client used it since it was looked at last
 	evicted bool     // it is to hibernate early
 	closed  bool     // the shard takes no more records, so seen.Offset is final
+	erased  bool     // nothing was dropped from the log since logMayHaveOldValues looked
 	surplus bool     // the log holds entries beyond the state's end; see beforeRecord
 	rules   ruleSet  // for producers
 	held    moment   // since when
@@ -286,6 +287,7 @@ func (s *shard) committed(c replica.Committed) {
 	}
 	if below := s.b.droppable(s, c); below > 1 && below != s.start && s.number != 0 {
 		s.start = s.b.log.Drop(s.number, below)
+		s.erased = false
 		s.b.upkeep.Dropped()
 	}
 }
