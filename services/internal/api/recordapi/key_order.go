@@ -22,6 +22,7 @@ import (
 //
 // A record waits only for earlier ones, or for one of the same time in a lower shard, so the waits form no cycle.
 // Barriers are not stored. Each broker keeps its own for each member, so none outlasts a reset of the group.
+// That memory is the only proof that a growth was passed. A position is none, because a reset or a restore can place it.
 
 const (
 	// barrierPoll is the time between two attempts to move a barrier. It grows up to maxBarrierPoll while they fail.
@@ -94,6 +95,8 @@ func (b *barrier) removed() bool { return b.limit(b.growth.Shards) == noBarrier 
 type keyOrder struct {
 	reader   GroupReader
 	count    shardCount
+	all      []*barrier  // One for each growth.
+	kept     time.Time   // When their time in the broker's cache last began.
 	barriers []*barrier  // Those that are not removed, oldest first.
 	held     meta.Micros // The append time of the next record if that has to wait, or 0.
 }
@@ -107,7 +110,7 @@ func (c *cursor) orderFor(reader GroupReader) {
 }
 
 func (c *cursor) findBarriers() {
-	var standing []*barrier
+	var all, standing []*barrier
 	for _, growth := range c.order.count.stream.Growths() {
 		key := barrierKey{c.order.reader, c.id.Stream, c.id.Incarnation, growth}
 		b, ok := c.barriers.Keep(key)
@@ -115,11 +118,25 @@ func (c *cursor) findBarriers() {
 			b = &barrier{barrierKey: key}
 			c.barriers.Put(key, b)
 		}
+		all = append(all, b)
 		if !b.removed() {
 			standing = append(standing, b)
 		}
 	}
+	c.order.all = all
+	c.order.kept = time.Now()
 	c.order.barriers = standing
+}
+
+// rememberBarriers keeps the barriers of a long session for the member's next read, which then needs no old shard.
+func (c *cursor) rememberBarriers() {
+	if len(c.order.all) == 0 || time.Since(c.order.kept) < keepBarriers/10 {
+		return
+	}
+	for _, b := range c.order.all {
+		c.barriers.Put(b.barrierKey, b)
+	}
+	c.order.kept = time.Now()
 }
 
 // ordered reports whether records of the stream may have to wait for the cursor's group.
@@ -130,6 +147,7 @@ func (c *cursor) ordered() bool {
 // inKeyOrder returns the entries up to the first one that has to wait.
 func (c *cursor) inKeyOrder(ctx context.Context, entries []entry.Entry) ([]entry.Entry, error) {
 	c.order.held = 0
+	c.rememberBarriers()
 	if c.order.reader == (GroupReader{}) || len(entries) == 0 {
 		return entries, nil
 	}

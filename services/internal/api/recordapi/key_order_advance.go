@@ -44,9 +44,6 @@ func (c *cursor) advance(ctx context.Context, b *barrier, seen meta.Micros) erro
 	if errors.Is(err, meta.ErrDenied) || errors.Is(err, meta.ErrInvalid) {
 		return err
 	}
-	if to == 0 && c.hasPassed(ctx, b) {
-		to = noBarrier
-	}
 	b.attempted = time.Now()
 	if b.raise(to) {
 		b.pause = 0
@@ -54,17 +51,6 @@ func (c *cursor) advance(ctx context.Context, b *barrier, seen meta.Micros) erro
 		b.pause = min(b.pause+barrierPoll, maxBarrierPoll)
 	}
 	return nil
-}
-
-// hasPassed reports whether the cursor's own position shows that the group has passed a barrier earlier. A shard that
-// is offline then does not stop the others because of a growth long ago.
-func (c *cursor) hasPassed(ctx context.Context, b *barrier) bool {
-	first, err := c.reader.FindTime(ctx, lateUntil(b.growth))
-	if err != nil {
-		return false
-	}
-	ends, err := c.reader.Ends()
-	return err == nil && max(first, ends.Start) < c.selection.from
 }
 
 func lateUntil(g catalog.Growth) meta.Micros {

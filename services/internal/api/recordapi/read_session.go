@@ -150,6 +150,7 @@ func (s *readSession) run(ctx context.Context) error {
 }
 
 func (s *readSession) heartbeat() error {
+	s.rememberBarriers()
 	page, err := s.empty()
 	if err != nil {
 		return err
