@@ -72,7 +72,6 @@ func (s *queueShard) State(group string) (queue.State, <-chan struct{}, error) {
 	}
 	v := s.durable.View()
 	st := queue.State{Term: queue.Term{Incarnation: s.id.Incarnation, Lineage: s.durable.Lineage(), Epoch: v.LastEpoch}, Start: v.StartOffset, Tail: max(s.durable.Transactions().Stable(v.Committed), v.StartOffset)}
-	st.Inherited = s.inherited
 	st.Crowded = s.durable.GroupsCrowded() || s.b.archiver.StatesCrowded(s.id.Stream)
 	st.Schedules, st.Now = s.b.opts.Catalog.Enabled(catalog.FeatureQueueOptions), s.stamp(replica.ProposeBatch)
 	st.Jobs = s.b.opts.Catalog.Enabled(catalog.FeatureQueueJobs)

@@ -2,23 +2,20 @@ package queue
 
 import (
 	"context"
-	"slices"
 	"time"
 
 	"github.com/varve-io/varve/meta"
-	"github.com/varve-io/varve/meta/entry"
 )
 
 // This file keeps the order of keys in a stream that has gained shards. A key may then have its older records in
 // another shard, so the cursor of an ordered queue waits until the older records of those shards are finished.
 //
 // A record only waits for records with an earlier append time, so two shards never wait for each other.
+// The cursor is no proof that a growth was passed: a reset or a restore can place it, and it also moves while the queue
+// is not ordered. A new leader therefore looks at the other shards again.
 
 // growthPause is the time between two looks at the other shards.
 const growthPause = 250 * time.Millisecond
-
-// growthLookBack is how many offsets below the cursor are searched for a record that has met a precondition.
-const growthLookBack = 64
 
 // Growth is one addition of shards to a stream.
 type Growth struct {
@@ -84,9 +81,6 @@ func (l *lane) unmetPrecondition(growths []Growth, r *Record) precondition {
 // checkPrecondition looks at the other shards. If one of them is behind or does not answer, the cursor pauses.
 func (l *lane) checkPrecondition(ctx context.Context, p precondition) error {
 	finished, err := l.finishedBefore(ctx, p)
-	if finished == 0 && l.hasPassed(ctx, p) {
-		finished, err = p.before, nil
-	}
 	l.mu.Lock()
 	defer l.unlock()
 	if err == nil && finished >= p.before {
@@ -95,51 +89,6 @@ func (l *lane) checkPrecondition(ctx context.Context, p precondition) error {
 	}
 	l.machine.pauseCursor(l.now() + micros(growthPause))
 	return err
-}
-
-// hasPassed reports whether the lane's own cursor shows that a precondition was met earlier, perhaps under another
-// leader. A shard that is offline or has an open transaction then does not stop the others because of a growth long ago.
-func (l *lane) hasPassed(ctx context.Context, p precondition) bool {
-	growths, err := l.growths(ctx)
-	if err != nil {
-		return false
-	}
-	from, end, cancelled := l.lastPassed()
-	for from < end {
-		page, err := l.service.read(ctx, l.queue, l.id, from, pageBytes)
-		if err != nil {
-			return false
-		}
-		for _, r := range page.letters {
-			isThis := func(d entry.Due) bool { return d.Offset == r.ID }
-			if r.ID >= end || len(r.Key) == 0 || slices.ContainsFunc(cancelled, isThis) { // It has not waited.
-				continue
-			}
-			if met := preconditionOf(growths, l.id.Shard, r.AppendTime); met.shards == p.shards && met.before >= p.before {
-				return true
-			}
-		}
-		from = page.next
-	}
-	return false
-}
-
-// lastPassed returns the last offsets below the cursor, and the cancellations. The range is empty if those may be incomplete.
-// It leaves out the offsets at which a reset or a restore has placed the cursor, because the other shards may have been
-// placed before older records.
-func (l *lane) lastPassed() (from, end meta.Offset, cancelled []entry.Due) {
-	l.mu.Lock()
-	defer l.unlock()
-	st, _, err := l.refresh()
-	if err != nil {
-		return 0, 0, nil
-	}
-	if st.Position.Queue.MayHaveForgottenCancellations() {
-		return 0, 0, nil
-	}
-	end = l.machine.cursor
-	reset, _ := st.Position.LastReset()
-	return max(st.Start, st.Inherited, reset, end-min(end, growthLookBack)), end, l.machine.cancellations(&st)
 }
 
 // finishedBefore returns an append time before which the other shards of a precondition have no unfinished record,

@@ -131,7 +131,6 @@ type State struct {
 	Term
 	Position    replica.Position // The zero value if the group has no position.
 	Start, Tail meta.Offset
-	Inherited   meta.Offset // The records below it are older than the last restore. Only [Shard.State] sets it.
 	Hidden      meta.Offset // So many offsets before Tail hold only open or aborted records. Only [Host.Peek] sets it.
 	Unstable    meta.Offset // So many offsets before Tail cannot be read before a transaction ends. Likewise.
 	Crowded     bool        // The shard has little space left for the state of its groups.

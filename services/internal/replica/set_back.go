@@ -15,8 +15,8 @@ func (p *Position) Transacted() meta.Offset { return min(p.transacted, p.Offset)
 // noteReset stores the offset of a queue's reset in its metadata, for which clients have no use.
 func (p *Position) noteReset() { p.Metadata = strconv.FormatUint(uint64(p.Offset), 10) }
 
-// LastReset returns the offset to which a queue was last reset. Releases up to 0.5.0 do not store it.
-func (p *Position) LastReset() (_ meta.Offset, known bool) {
+// lastReset returns the offset to which a queue was last reset. Releases up to 0.5.0 do not store it.
+func (p *Position) lastReset() (_ meta.Offset, known bool) {
 	offset, err := strconv.ParseUint(p.Metadata, 10, 64)
 	return meta.Offset(offset), err == nil && p.Queue != nil
 }
@@ -50,7 +50,7 @@ func (s *State) SetBack(group string, earlier *Position, floor meta.Offset) (com
 		was = *earlier
 		complete = was.Offset >= s.start || was.Offset >= now.Offset
 	}
-	switch reset, known := now.LastReset(); {
+	switch reset, known := now.lastReset(); {
 	case known && earlier == nil:
 		was.Offset = reset
 	case known && now.resetSince(earlier):

@@ -23,7 +23,25 @@ func (w *queueWorld) whileOpenInFirstShard(f func()) {
 	}, sdk.TransactOptions{Timeout: 10 * time.Minute}))
 }
 
-func TestANewLeaderOfAnOrderedQueueDoesNotWaitForAGrowthThatItHasPassed(t *testing.T) {
+func TestAQueueThatBecomesOrderedHasNotPassedAGrowth(t *testing.T) {
+	withQueue(t, 1, func(_ *testing.T, w *queueWorld) {
+		w.configure(sdk.QueueSettings{})
+		w.whileOpenInFirstShard(func() {
+			w.Advance(time.Second)
+			w.Grow(jobsStream, 2)
+			w.Advance(130 * time.Second)
+			w.put(1, jobRecord("a", "unordered", 0))
+			w.ok(w.await("unordered#1").Ack(w.ctx))
+			w.configure(sdk.QueueSettings{Ordered: true})
+			w.put(1, jobRecord("a", "newer", 0))
+			w.expectNoJobs()
+		})
+		w.ok(w.await("open#1").Ack(w.ctx))
+		w.await("newer#1")
+	})
+}
+
+func TestALeaderOfAnOrderedQueueRemembersThatItHasPassedAGrowth(t *testing.T) {
 	withQueue(t, 1, func(_ *testing.T, w *queueWorld) {
 		w.configure(sdk.QueueSettings{Ordered: true})
 		w.Grow(jobsStream, 2)
@@ -31,7 +49,6 @@ func TestANewLeaderOfAnOrderedQueueDoesNotWaitForAGrowthThatItHasPassed(t *testi
 		w.put(1, jobRecord("a", "1", 0))
 		w.ok(w.await("1#1").Ack(w.ctx))
 		w.whileOpenInFirstShard(func() {
-			w.restartLeader(1)
 			w.put(1, jobRecord("a", "2", 0))
 			w.await("2#1")
 		})
