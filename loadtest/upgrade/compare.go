@@ -67,11 +67,12 @@ func walkJSON(text string, index func(int) string, visit func(path string, v any
 	}
 }
 
-// jsonFields returns the type of each field in a command's output. A null has no type.
+// jsonFields returns the type of each field in a command's output. A null has no type. The forecast of a full log is left
+// out, because a status has it only if the log has grown lately, which depends on the speed of the machine.
 func jsonFields(text string) (surface, error) {
 	s := surface{}
 	return s, walkJSON(text, func(int) string { return "[]" }, func(path string, v any) {
-		if v != nil {
+		if v != nil && !strings.Contains(path, ".logForecast") {
 			s[path] = fmt.Sprintf("%T", v)
 		}
 	})
