@@ -62,14 +62,18 @@ func (b *Broker) shardRestoreWindow(id meta.ShardID) time.Duration {
 	if s == nil { // It may hibernate.
 		return b.clusterRestoreWindow()
 	}
+	return b.restoreWindow(s.lastPositionChange())
+}
+
+// lastPositionChange returns when a group or a queue of the shard has last committed, or 0.
+func (s *shard) lastPositionChange() (last meta.Micros) {
 	s.mu.Lock()
 	positions := s.durable.Positions("")
 	s.mu.Unlock()
-	var lastCommit meta.Micros
 	for i := range positions {
-		lastCommit = max(lastCommit, positions[i].Time)
+		last = max(last, positions[i].Time)
 	}
-	return b.restoreWindow(lastCommit)
+	return last
 }
 
 // MayRepeat reports whether a restore may undo the change of a position at the given time, and what it needs for that
