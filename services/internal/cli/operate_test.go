@@ -132,7 +132,9 @@ func TestMembersOfTheCatalogComeAndGo(t *testing.T) {
 func TestU1_AnOlderBrokerIsRefusedAfterAFinalize(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 1, "--test-features", "merge=1,pack=7", "--replicas", "1")
-	c.added(c.AddBroker(t.Context())).up()
+	older := c.added(c.AddBroker(t.Context()))
+	older.AddFlags("--replicas", "1") // All brokers apply the highest value.
+	older.up()
 	has(t, good(t, c.all, "", "feature", "list"), "not finalized: not supported by broker-2")
 	refuses(t, c.all, "merge is missing on broker-2", "feature", "finalize", "merge")
 	refuses(t, c.all, "no broker implements a feature \"mrege\"", "feature", "finalize", "mrege")
