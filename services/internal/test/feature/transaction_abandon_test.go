@@ -18,13 +18,16 @@ func TestAnAbandonAsksForABrokerIfItsCoordinatorHibernates(t *testing.T) {
 		end := w.begin(patient, "x", "n/a")
 		w.Append(a, "1")
 		w.Advance(time.Second)
+		w.Lead(w.Nodes[1], a) // A leader that survives can recover the shard without an abandon.
+		w.Advance(time.Second)
 		request := &v1.AbandonShardRequest{Stream: "n/a"}
 		for _, n := range w.Nodes[1:] {
 			self, _ := n.Broker.Identity()
 			request.Lost = append(request.Lost, self.Storage.String())
 			n.Kill()
 		}
-		w.Advance(time.Minute)
+		// The leases of the killed brokers end. The cluster may not settle: an upload that has begun waits for a quorum.
+		time.Sleep(time.Minute)
 		log := w.log()
 		_, err := w.Any().Client.Cluster.AbandonShard(w.Context(), &v1.AbandonShardRequest{Stream: log.Stream.String(), Shard: log.Shard, Lost: request.Lost})
 		w.Must(err)
