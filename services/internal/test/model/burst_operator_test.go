@@ -85,6 +85,14 @@ func (c *client) moveLeaders() {
 	}
 }
 
+// undoDrains follows moveLeaders once the faults have ended. A drain can outlast its undo: a fault may have held back
+// one of its attempts, or a broker may have registered again before it had learned of the undo.
+func (r *run) undoDrains() {
+	for _, b := range r.target.brokers() {
+		call[v1.DrainBrokerResponse](r, &v1.DrainBrokerRequest{Broker: b.id, Undo: true})
+	}
+}
+
 // addShard grows a stream, and lets the clients use the new shard.
 func (c *client) addShard() {
 	s := oneOf(c.run, c.b.logs...)

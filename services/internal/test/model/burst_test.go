@@ -127,6 +127,9 @@ func (r *run) runBurst(b *burst) string {
 	r.say("check what the clients have seen")
 	r.checkHealth()
 	time.Sleep(time.Second) // Requests that a fault has held back arrive.
+	if strings.Contains(task, "drain") {
+		r.undoDrains()
+	}
 	for _, c := range b.clients {
 		c.leaveForGood()
 	}
