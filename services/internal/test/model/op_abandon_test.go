@@ -45,7 +45,7 @@ func (r *run) loseMajority() {
 	r.hurtOthers(survivor, "replace the disk of")
 	rejoin()
 	r.fault = nil
-	r.abandon(survivor, s, safe, open != nil)
+	r.abandon(survivor, s, safe)
 	if open != nil { // Its producer is unknown if the coordinator's shard was abandoned too.
 		commit := &v1.EndTransactionRequest{Producer: open.producer, Commit: true}
 		if _, reason := try[v1.EndTransactionResponse](r, commit, v1.Reason_REASON_PRODUCER_FENCED, v1.Reason_REASON_NOT_FOUND); reason == accepted {
@@ -69,7 +69,7 @@ func (r *run) hurtOthers(survivor int, how string) {
 
 // abandon does what "varve shard abandon --broker" does for two brokers, and starts them with their new disks.
 // Only one stream may lose records, and none below the safe offsets of its shards.
-func (r *run) abandon(survivor int, s *stream, safe []uint64, hasOpenTransaction bool) {
+func (r *run) abandon(survivor int, s *stream, safe []uint64) {
 	within(patience, func() {
 		if brokers := call[v1.ClusterStatusResponse](r, &v1.ClusterStatusRequest{}).GetBrokers(); len(brokers) != 1 {
 			notYet("the status shows the brokers %v, want only the survivor", brokers)
@@ -90,7 +90,7 @@ func (r *run) abandon(survivor int, s *stream, safe []uint64, hasOpenTransaction
 	within(patience, func() {
 		waiting := call[v1.ListWaitingShardsResponse](r, request).GetShards()
 		for _, w := range waiting {
-			if done := r.abandonShard(w, hasOpenTransaction); done != nil && w.GetStream() == s.name && w.GetIncarnation() == s.incarnation {
+			if done := r.abandonShard(w); done != nil && w.GetStream() == s.name && w.GetIncarnation() == s.incarnation {
 				reported[w.GetShard()] = done.GetNextOffset()
 			}
 		}
@@ -115,15 +115,15 @@ func (r *run) abandon(survivor int, s *stream, safe []uint64, hasOpenTransaction
 }
 
 // abandonShard returns nil if it is refused, as it is if the shard no longer waits.
-func (r *run) abandonShard(w *v1.WaitingShard, hasOpenTransaction bool) *v1.AbandonShardResponse {
+func (r *run) abandonShard(w *v1.WaitingShard) *v1.AbandonShardResponse {
 	request := &v1.AbandonShardRequest{Stream: w.GetStream(), Incarnation: &w.Incarnation, Shard: w.GetShard()}
 	for _, replica := range w.GetMissing() {
 		request.Lost = append(request.Lost, replica.GetMember().GetStorage())
 	}
 	done, reason := try[v1.AbandonShardResponse](r, request,
 		v1.Reason_REASON_INVALID_ARGUMENT, v1.Reason_REASON_NOT_FOUND, v1.Reason_REASON_STREAM_DELETED, v1.Reason_REASON_CONFLICT)
-	if reason == v1.Reason_REASON_CONFLICT && hasOpenTransaction { // Its coordinator may hibernate, and then needs a second broker.
-		r.say("start the brokers with their new disks, so that the open transaction can be aborted")
+	if reason == v1.Reason_REASON_CONFLICT { // The coordinator of its transactions may hibernate, and then needs a second broker.
+		r.say("start the brokers with their new disks, so that the coordinator can wake")
 		r.target.start()
 	}
 	return done

@@ -49,7 +49,7 @@ func (r *run) useIncompleteSnapshot() {
 		r.target.start()
 		r.checkHealth()
 	} else {
-		r.abandon(survivor, s, u.safe, false)
+		r.abandon(survivor, s, u.safe)
 	}
 	r.write(s, number, viaConnect, true)
 	r.advance(s)
