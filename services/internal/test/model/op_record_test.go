@@ -180,6 +180,19 @@ func (r *run) write(s *stream, number uint32, via protocol, archive bool) {
 	r.apply(s, w)
 }
 
+// isArchived reports whether the bucket has a write that the model has not appended yet.
+func (r *run) isArchived(s *stream, w *write) bool {
+	if r.objectWith(w.values[0]) != "" {
+		return true
+	}
+	if w.via != viaKafka {
+		return false
+	}
+	// The topic may have compressed the batch, so that a search cannot find its text.
+	end := s.shards[w.shard].tail() + uint64(len(w.values))
+	return r.describeShard(s, w.shard).GetArchive().GetNextOffset() >= end
+}
+
 func (r *run) apply(s *stream, w *write) {
 	r.say("append to %s: %v", s.name, w)
 	sh := s.shards[w.shard]
@@ -191,7 +204,7 @@ func (r *run) apply(s *stream, w *write) {
 		if w.offset != check.Anywhere && w.offset != sh.tail() {
 			fail("the append is acknowledged at offset %d, want %d", w.offset, sh.tail())
 		}
-		if (w.archive || s.settings.ackArchive && r.fault == nil) && !r.realTime && r.objectWith(w.values[0]) == "" {
+		if (w.archive || s.settings.ackArchive && r.fault == nil) && !r.realTime && !r.isArchived(s, w) {
 			fail("%s is acknowledged as archived, but is not in the bucket", w.values[0])
 		}
 		s.append(w.shard, w.values...)
