@@ -13,7 +13,7 @@ func TestVerificationFindsACorruptRecordWithinAMonth(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			var skipped atomic.Int64
 			nodetest.Run(t, nodetest.Options{Flags: flags, Tune: nodetest.SkippedTime(&skipped)}, func(t *testing.T, c *nodetest.Cluster) {
-				const value = "a record that nobody reads"
+				const value = "a record that is never read"
 				id := c.Create("app/orders", 1)[0]
 				c.Archive(id, value)
 				c.Within(2*time.Hour, "the shard hibernates", func() bool {
