@@ -26,22 +26,22 @@ run:            # Start a server on this machine and show a short tour.
 	@go build -o bin/tour ./loadtest/tour && exec bin/tour
 
 deps:           # Install the programs that tests need, such as a C compiler, FUSE and podman, if they are missing.
-	go run ./infra/deps $(PROGRAMS)
+	go run ./infra/ci/deps $(PROGRAMS)
 
 test:           # Run every test that needs only Go. Pass flags in ARGS, such as -shuffle.
-	go run ./infra/testrun $(ARGS)
+	go run ./infra/ci/testrun $(ARGS)
 
 test-all:       # Run make deps, and then every check and every test target in full (root).
 	.ci/run all
 
 test-minio:     # Run the tests that need MinIO. It is built from source unless make deps has installed it.
-	go run ./infra/testrun -tags=minio $(ARGS)
+	go run ./infra/ci/testrun -tags=minio $(ARGS)
 
 test-versity:   # Build the Versity S3 Gateway, and run the object store tests on it.
-	go run ./infra/testrun -tags=minio,versity -run=Versity $(ARGS) ./infra/store ./tiering/bucket/s3
+	go run ./infra/ci/testrun -tags=minio,versity -run=Versity $(ARGS) ./infra/store ./tiering/bucket/s3
 
 test-race:      # Run every package with goroutines under the race detector, at reduced sizes (deps).
-	go run ./infra/testrun -race $(ARGS)
+	go run ./infra/ci/testrun -race $(ARGS)
 
 test-model:     # Check random histories against a model, in memory and on three processes. Pass flags in ARGS.
 	go test -vet=off ./services/internal/test/model -count=1 -timeout=10h -v -seeds=50 -process-seeds=1 -process-steps=20 $(ARGS)
@@ -50,39 +50,39 @@ test-cost:      # Compare the work of the main operations with a committed table
 	go test -vet=off -tags=cost -count=1 ./services/internal/test/cost $(ARGS)
 
 test-short:     # Run the tests of the quick packages, at reduced sizes.
-	go run ./infra/testrun -short $(ARGS)
+	go run ./infra/ci/testrun -short $(ARGS)
 
 test-system:    # Run the tests that need FUSE, strace or other programs (deps).
-	go run ./infra/testrun -system -jobs 2 $(ARGS)
+	go run ./infra/ci/testrun -system -jobs 2 $(ARGS)
 
 test-upgrade:   # Check this tree against every release: stored data, rolling upgrade, clients and APIs.
 	go run ./loadtest/upgrade $(ARGS)
 
 test-seaweedfs: # Run the object store tests and a restore on SeaweedFS (deps).
-	go test -vet=off -tags=seaweedfs -count=1 -timeout=20m ./infra/seaweedfs
+	go test -vet=off -tags=seaweedfs -count=1 -timeout=20m ./infra/store/seaweedfs
 
 test-deploy:    # Run the Debian package, the image, the compose file and the Helm chart (deps, root).
 	go test -vet=off -tags=deploy,system -count=1 -timeout=30m ./infra/deploy
 
 test-console:   # Drive the web console in Chromium against three brokers, and lint all JavaScript (deps).
-	go test -vet=off -tags=web,system -count=1 -parallel=4 -timeout=40m -run='^Test(Console|Lint)' ./loadtest/web
+	go test -vet=off -tags=web,system -count=1 -parallel=4 -timeout=40m -run='^Test(Console|Lint)' ./loadtest/system/web
 
 test-kafka:     # Run real Kafka clients, Kafka Connect and Kafka Streams against the binary (deps).
 	go -C loadtest/peers test -vet=off -tags=kafka,system -count=1 -parallel=8 -timeout=40m ./kafka
 
 test-http:      # Run the Durable Streams conformance suite, its client and Chromium against the binary (deps).
-	go test -vet=off -tags=web,system -count=1 -parallel=4 -timeout=40m -run='^TestHTTP' ./loadtest/web
+	go test -vet=off -tags=web,system -count=1 -parallel=4 -timeout=40m -run='^TestHTTP' ./loadtest/system/web
 
 test-sdks:      # Lint, build and install the Python and TypeScript SDKs, and run all SDKs through faults and proxies (deps).
-	go test -vet=off -tags=web,system -count=1 -parallel=6 -timeout=40m -run='^TestSDK' ./loadtest/web
+	go test -vet=off -tags=web,system -count=1 -parallel=6 -timeout=40m -run='^TestSDK' ./loadtest/system/web
 
 test-clients:   # Run a sample of test-kafka and test-sdks, and lint the SDKs and all JavaScript (deps).
 	go -C loadtest/peers test -vet=off -tags=kafka,system -count=1 -parallel=4 -run='^TestClients$$/^(librdkafka|franz-go|kafkajs)$$/three' ./kafka
-	go test -vet=off -tags=web,system -count=1 -parallel=6 -run='^TestSDKs$$/^secured$$' ./loadtest/web
-	go test -vet=off -tags=web,system -count=1 -run='^Test(SDKSources|Lint|ConsoleTypes)' ./loadtest/web
+	go test -vet=off -tags=web,system -count=1 -parallel=6 -run='^TestSDKs$$/^secured$$' ./loadtest/system/web
+	go test -vet=off -tags=web,system -count=1 -run='^Test(SDKSources|Lint|ConsoleTypes)' ./loadtest/system/web
 
 check:          # Check formatting, vet, linters, modules, generated code and import rules (deps).
-	go run ./infra/check $(ARGS)
+	go run ./infra/ci/check $(ARGS)
 
 demo:           # Run the demonstration on real input.
 	go run ./loadtest/demo
@@ -91,7 +91,7 @@ chaos:          # Inject faults into three and five brokers under load (deps).
 	go run ./loadtest/chaos
 
 disaster:       # Destroy a cluster and restore it from its bucket, and then from a backup copy (deps).
-	go run ./loadtest/disaster
+	go run ./loadtest/chaos/disaster
 
 explore:        # Check every order of events among a few replicas of a shard.
 	go test -vet=off -count=1 -timeout=2h -v -run='^TestExplore' ./services/internal/replica/explore -reach=1
@@ -106,7 +106,7 @@ stack-down:
 	go run ./infra/stack down
 
 invariants:     # List the invariants and run the tests that cover them (deps).
-	go run ./infra/invariants
+	go run ./infra/ci/invariants
 
 bench:          # Run the benchmarks and compare each result with its target (deps).
 	@go run ./infra/bench
@@ -114,16 +114,16 @@ bench:          # Run the benchmarks and compare each result with its target (de
 race: compare
 
 compare:        # Compare Varve with Apache Kafka and NATS JetStream. Installs strace, Java and Maven. Pass flags in ARGS.
-	@go run ./infra/deps strace jdk maven
+	@go run ./infra/ci/deps strace jdk maven
 	@go -C loadtest/peers build -o ../../bin/race ./race && exec bin/race $(ARGS)
 
 race-all:       # Compare also with Redis and RabbitMQ, in every workload. Installs both.
-	@go run ./infra/deps strace jdk maven redis rabbitmq
+	@go run ./infra/ci/deps strace jdk maven redis rabbitmq
 	@go -C loadtest/peers build -o ../../bin/race ./race && exec bin/race -all $(ARGS)
 
 soak:           # Run fuzzing, the long forms of tests, and every test many times (deps, root). Installs Redis, RabbitMQ and containerd.
-	@go run ./infra/deps redis rabbitmq kubectl containerd cni busybox
-	go run ./infra/soak $(ARGS)
+	@go run ./infra/ci/deps redis rabbitmq kubectl containerd cni busybox
+	go run ./infra/ci/soak $(ARGS)
 
 clean: stack-down
 	rm -rf bin .stack varve-data

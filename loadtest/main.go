@@ -12,9 +12,9 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/varve-io/varve/loadtest/command"
-	"github.com/varve-io/varve/loadtest/local"
-	"github.com/varve-io/varve/loadtest/workload"
+	"github.com/varve-io/varve/loadtest/runner/command"
+	"github.com/varve-io/varve/loadtest/runner/local"
+	"github.com/varve-io/varve/loadtest/runner/workload"
 )
 
 func main() {

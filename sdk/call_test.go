@@ -9,7 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/varve-io/varve/infra/loopback"
+	"github.com/varve-io/varve/infra/testkit/loopback"
 	"github.com/varve-io/varve/sdk/batch"
 	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
 )

@@ -17,7 +17,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
-	"github.com/varve-io/varve/infra/loopback"
+	"github.com/varve-io/varve/infra/testkit/loopback"
 	"github.com/varve-io/varve/sdk/batch"
 	"github.com/varve-io/varve/sdk/link"
 	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"

@@ -4,7 +4,7 @@ import (
 	"log"
 	"testing"
 
-	"github.com/varve-io/varve/infra/leak"
+	"github.com/varve-io/varve/infra/testkit/leak"
 )
 
 // No goroutine of the package outlives its owner (row C5's client side).

@@ -8,8 +8,8 @@ import (
 	"regexp"
 	"strings"
 
-	"github.com/varve-io/varve/infra/loopback"
-	"github.com/varve-io/varve/infra/server"
+	"github.com/varve-io/varve/infra/testkit/loopback"
+	"github.com/varve-io/varve/infra/testkit/server"
 )
 
 // withExampleServer calls run. If an example is selected, VARVE_SERVER names an empty server meanwhile.

@@ -14,8 +14,8 @@ import (
 
 	miniogo "github.com/minio/minio-go/v7"
 
-	"github.com/varve-io/varve/infra/loopback"
-	"github.com/varve-io/varve/infra/minio"
+	"github.com/varve-io/varve/infra/store/minio"
+	"github.com/varve-io/varve/infra/testkit/loopback"
 	launch "github.com/varve-io/varve/loadtest/cluster"
 	"github.com/varve-io/varve/tiering/pack"
 )

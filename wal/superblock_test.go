@@ -9,7 +9,7 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/varve-io/varve/infra/golden"
+	"github.com/varve-io/varve/infra/testkit/golden"
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/wal/vfs"
 	"pgregory.net/rapid"

@@ -28,7 +28,7 @@ type benchPackage struct {
 
 var (
 	serverPackage = benchPackage{dir: "services/bench", hasPairs: true}
-	webPackage    = benchPackage{dir: "loadtest/web", tags: "web,system", hasPairs: true}
+	webPackage    = benchPackage{dir: "loadtest/system/web", tags: "web,system", hasPairs: true}
 	racePackage   = benchPackage{dir: "loadtest/peers/race", hasPairs: true}
 	brokerPackage = benchPackage{dir: "services/internal/broker"}
 )

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/varve-io/varve/infra/conda"
+	"github.com/varve-io/varve/infra/testkit/conda"
 )
 
 // The unchanged compose file runs with docker-compose, on podman's Docker API.

@@ -16,7 +16,7 @@ import (
 
 	"golang.org/x/net/dns/dnsmessage"
 
-	"github.com/varve-io/varve/infra/conda"
+	"github.com/varve-io/varve/infra/testkit/conda"
 )
 
 const (

@@ -19,7 +19,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/varve-io/varve/infra/conda"
+	"github.com/varve-io/varve/infra/testkit/conda"
 	"github.com/varve-io/varve/meta/etcdkv"
 )
 

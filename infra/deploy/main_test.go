@@ -18,9 +18,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/varve-io/varve/infra/apt"
-	"github.com/varve-io/varve/infra/conda"
 	"github.com/varve-io/varve/infra/deploy"
+	"github.com/varve-io/varve/infra/testkit/apt"
+	"github.com/varve-io/varve/infra/testkit/conda"
 )
 
 const (

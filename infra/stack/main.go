@@ -10,8 +10,8 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/varve-io/varve/infra/minio"
-	"github.com/varve-io/varve/infra/server"
+	"github.com/varve-io/varve/infra/store/minio"
+	"github.com/varve-io/varve/infra/testkit/server"
 	"github.com/varve-io/varve/loadtest/cluster"
 )
 

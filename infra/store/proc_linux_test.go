@@ -9,7 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/varve-io/varve/infra/minio"
+	"github.com/varve-io/varve/infra/store/minio"
 )
 
 func TestPauseReturnsWhenEveryThreadHasStopped(t *testing.T) {

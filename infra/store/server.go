@@ -19,7 +19,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/varve-io/varve/infra/loopback"
+	"github.com/varve-io/varve/infra/testkit/loopback"
 )
 
 // Options says how a server runs.

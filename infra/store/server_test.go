@@ -15,8 +15,8 @@ import (
 
 	miniogo "github.com/minio/minio-go/v7"
 
-	"github.com/varve-io/varve/infra/minio"
 	"github.com/varve-io/varve/infra/store"
+	"github.com/varve-io/varve/infra/store/minio"
 )
 
 func TestMinIO(t *testing.T) { testServer(t, minio.Program()) }

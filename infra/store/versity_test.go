@@ -5,7 +5,7 @@ package store_test
 import (
 	"testing"
 
-	"github.com/varve-io/varve/infra/versity"
+	"github.com/varve-io/varve/infra/store/versity"
 )
 
 func TestVersity(t *testing.T) { testServer(t, versity.Program()) }

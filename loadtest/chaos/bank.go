@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/varve-io/varve/loadtest/internal/bank"
+	"github.com/varve-io/varve/loadtest/check/bank"
 )
 
 // startBank starts a scenario's transactions. The returned function stops them and returns the violations.

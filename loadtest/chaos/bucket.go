@@ -8,9 +8,9 @@ import (
 
 	"google.golang.org/protobuf/types/known/durationpb"
 
-	"github.com/varve-io/varve/infra/front"
+	"github.com/varve-io/varve/infra/testkit/front"
 	"github.com/varve-io/varve/loadtest/cluster"
-	"github.com/varve-io/varve/loadtest/fault"
+	"github.com/varve-io/varve/loadtest/cluster/fault"
 	"github.com/varve-io/varve/sdk"
 )
 

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/varve-io/varve/infra/disk"
+	"github.com/varve-io/varve/infra/testkit/disk"
 	"github.com/varve-io/varve/loadtest/cluster"
 	"github.com/varve-io/varve/sdk"
 	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"

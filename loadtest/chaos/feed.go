@@ -13,7 +13,7 @@ import (
 
 	"github.com/varve-io/varve/loadtest/check"
 	"github.com/varve-io/varve/loadtest/cluster"
-	"github.com/varve-io/varve/loadtest/fault"
+	"github.com/varve-io/varve/loadtest/cluster/fault"
 	"github.com/varve-io/varve/sdk"
 	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
 	"github.com/varve-io/varve/sdk/proto/varve/v1/varvev1connect"

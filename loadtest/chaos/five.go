@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/varve-io/varve/loadtest/cluster"
-	"github.com/varve-io/varve/loadtest/fault"
+	"github.com/varve-io/varve/loadtest/cluster/fault"
 )
 
 const (

@@ -13,8 +13,8 @@ import (
 	"slices"
 
 	"github.com/varve-io/varve/loadtest/check"
+	"github.com/varve-io/varve/loadtest/check/kafkacheck"
 	"github.com/varve-io/varve/loadtest/cluster"
-	"github.com/varve-io/varve/loadtest/internal/kafkacheck"
 	"github.com/varve-io/varve/sdk"
 )
 

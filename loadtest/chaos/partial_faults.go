@@ -10,7 +10,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/varve-io/varve/infra/front"
+	"github.com/varve-io/varve/infra/testkit/front"
 	"github.com/varve-io/varve/loadtest/cluster"
 )
 

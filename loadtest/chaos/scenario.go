@@ -9,10 +9,10 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/varve-io/varve/infra/disk"
+	"github.com/varve-io/varve/infra/testkit/disk"
 	"github.com/varve-io/varve/loadtest/check"
 	"github.com/varve-io/varve/loadtest/cluster"
-	"github.com/varve-io/varve/loadtest/fault"
+	"github.com/varve-io/varve/loadtest/cluster/fault"
 )
 
 // Stage is what a scenario happens on.

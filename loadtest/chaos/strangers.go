@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/varve-io/varve/infra/disk"
+	"github.com/varve-io/varve/infra/testkit/disk"
 	"github.com/varve-io/varve/loadtest/check"
 	"github.com/varve-io/varve/loadtest/cluster"
 	"github.com/varve-io/varve/sdk"

@@ -9,8 +9,8 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/varve-io/varve/infra/disk"
-	"github.com/varve-io/varve/infra/server"
+	"github.com/varve-io/varve/infra/testkit/disk"
+	"github.com/varve-io/varve/infra/testkit/server"
 )
 
 // Broker is one broker, its disk, and the service manager that starts it again when it

@@ -10,9 +10,9 @@ import (
 	"strings"
 	"time"
 
-	"github.com/varve-io/varve/infra/disk"
-	"github.com/varve-io/varve/infra/loopback"
-	"github.com/varve-io/varve/infra/server"
+	"github.com/varve-io/varve/infra/testkit/disk"
+	"github.com/varve-io/varve/infra/testkit/loopback"
+	"github.com/varve-io/varve/infra/testkit/server"
 )
 
 // Programs are the binaries that a cluster runs.

@@ -7,7 +7,7 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/varve-io/varve/infra/server"
+	"github.com/varve-io/varve/infra/testkit/server"
 	"github.com/varve-io/varve/sdk"
 )
 

@@ -8,7 +8,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/varve-io/varve/infra/loopback"
+	"github.com/varve-io/varve/infra/testkit/loopback"
 )
 
 // client is who dials when it is no broker.

@@ -10,10 +10,10 @@ import (
 	"strings"
 	"time"
 
-	"github.com/varve-io/varve/infra/loopback"
-	"github.com/varve-io/varve/infra/server"
+	"github.com/varve-io/varve/infra/testkit/loopback"
+	"github.com/varve-io/varve/infra/testkit/server"
 	"github.com/varve-io/varve/loadtest/cluster"
-	"github.com/varve-io/varve/loadtest/report"
+	"github.com/varve-io/varve/loadtest/runner/report"
 )
 
 const damageStream = namespace + "/damage"

@@ -10,7 +10,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/varve-io/varve/loadtest/report"
+	"github.com/varve-io/varve/loadtest/runner/report"
 )
 
 const corpusStream = namespace + "/corpus"

@@ -9,7 +9,7 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/varve-io/varve/infra/server"
+	"github.com/varve-io/varve/infra/testkit/server"
 )
 
 func TestHurtChangesOneWrittenPlace(t *testing.T) {

@@ -13,7 +13,7 @@ import (
 	"connectrpc.com/connect"
 	"golang.org/x/sync/errgroup"
 
-	"github.com/varve-io/varve/loadtest/report"
+	"github.com/varve-io/varve/loadtest/runner/report"
 	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
 )
 

@@ -16,11 +16,11 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/varve-io/varve/infra/loopback"
-	"github.com/varve-io/varve/infra/minio"
-	"github.com/varve-io/varve/infra/server"
+	"github.com/varve-io/varve/infra/store/minio"
+	"github.com/varve-io/varve/infra/testkit/loopback"
+	"github.com/varve-io/varve/infra/testkit/server"
 	"github.com/varve-io/varve/loadtest/cluster"
-	"github.com/varve-io/varve/loadtest/report"
+	"github.com/varve-io/varve/loadtest/runner/report"
 	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
 	"github.com/varve-io/varve/sdk/proto/varve/v1/varvev1connect"
 )

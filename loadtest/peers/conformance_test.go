@@ -13,14 +13,14 @@ import (
 	"testing"
 	"time"
 
-	"github.com/varve-io/varve/loadtest/driver"
 	"github.com/varve-io/varve/loadtest/peers"
 	"github.com/varve-io/varve/loadtest/peers/internal/apache"
 	"github.com/varve-io/varve/loadtest/peers/nats"
 	"github.com/varve-io/varve/loadtest/peers/rabbitmq"
 	"github.com/varve-io/varve/loadtest/peers/redis"
 	"github.com/varve-io/varve/loadtest/runner"
-	"github.com/varve-io/varve/loadtest/workload"
+	"github.com/varve-io/varve/loadtest/runner/driver"
+	"github.com/varve-io/varve/loadtest/runner/workload"
 )
 
 type starter func(context.Context, peers.Options) (driver.System, error)

@@ -7,7 +7,7 @@ import (
 	"fmt"
 	"sync"
 
-	"github.com/varve-io/varve/loadtest/driver"
+	"github.com/varve-io/varve/loadtest/runner/driver"
 )
 
 // Supported refuses, with [errors.ErrUnsupported], what no peer's driver does.

@@ -4,7 +4,7 @@ import (
 	"context"
 	"sync"
 
-	"github.com/varve-io/varve/loadtest/driver"
+	"github.com/varve-io/varve/loadtest/runner/driver"
 )
 
 // Read makes a [driver.Client]'s Read of a library that calls back from its own goroutines,

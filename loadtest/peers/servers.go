@@ -12,9 +12,9 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/varve-io/varve/infra/loopback"
-	"github.com/varve-io/varve/infra/server"
-	"github.com/varve-io/varve/loadtest/driver"
+	"github.com/varve-io/varve/infra/testkit/loopback"
+	"github.com/varve-io/varve/infra/testkit/server"
+	"github.com/varve-io/varve/loadtest/runner/driver"
 )
 
 // Options say how a peer's servers are run.

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/varve-io/varve/loadtest/check"
-	"github.com/varve-io/varve/loadtest/driver"
+	"github.com/varve-io/varve/loadtest/runner/driver"
 )
 
 // contest is a stream beside those of the loads, for which two clients compete with

@@ -9,9 +9,9 @@ import (
 	"sync"
 	"time"
 
-	"github.com/varve-io/varve/loadtest/driver"
-	"github.com/varve-io/varve/loadtest/verify"
-	"github.com/varve-io/varve/loadtest/workload"
+	"github.com/varve-io/varve/loadtest/runner/driver"
+	"github.com/varve-io/varve/loadtest/runner/verify"
+	"github.com/varve-io/varve/loadtest/runner/workload"
 )
 
 // fake is a system in memory. It is honest but for the hooks that are set.

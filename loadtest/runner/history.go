@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/varve-io/varve/loadtest/check"
-	"github.com/varve-io/varve/loadtest/driver"
-	"github.com/varve-io/varve/loadtest/verify"
+	"github.com/varve-io/varve/loadtest/runner/driver"
+	"github.com/varve-io/varve/loadtest/runner/verify"
 )
 
 // history is every operation on one stream. A nil one notes nothing. A record stands in it as

@@ -9,8 +9,8 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
-	"github.com/varve-io/varve/loadtest/driver"
-	"github.com/varve-io/varve/loadtest/verify"
+	"github.com/varve-io/varve/loadtest/runner/driver"
+	"github.com/varve-io/varve/loadtest/runner/verify"
 )
 
 const thousand = "loads: [{producers: 1, records: 1000, size: 64, in_flight: 100}]"

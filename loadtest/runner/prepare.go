@@ -5,7 +5,7 @@ import (
 	"context"
 	"fmt"
 
-	"github.com/varve-io/varve/loadtest/verify"
+	"github.com/varve-io/varve/loadtest/runner/verify"
 )
 
 func (r *run) createStreams(ctx context.Context) error {

@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/varve-io/varve/loadtest/driver"
-	"github.com/varve-io/varve/loadtest/verify"
+	"github.com/varve-io/varve/loadtest/runner/driver"
+	"github.com/varve-io/varve/loadtest/runner/verify"
 )
 
 // producer sends the records of one ledger.

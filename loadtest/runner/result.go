@@ -4,10 +4,10 @@ import (
 	"time"
 
 	"github.com/varve-io/varve/loadtest/check"
-	"github.com/varve-io/varve/loadtest/driver"
-	"github.com/varve-io/varve/loadtest/usage"
-	"github.com/varve-io/varve/loadtest/verify"
-	"github.com/varve-io/varve/loadtest/workload"
+	"github.com/varve-io/varve/loadtest/runner/driver"
+	"github.com/varve-io/varve/loadtest/runner/usage"
+	"github.com/varve-io/varve/loadtest/runner/verify"
+	"github.com/varve-io/varve/loadtest/runner/workload"
 )
 
 // Result is what came of a run. Figures cover the measured part; the verdict covers every

@@ -10,9 +10,9 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/varve-io/varve/loadtest/driver"
-	"github.com/varve-io/varve/loadtest/verify"
-	"github.com/varve-io/varve/loadtest/workload"
+	"github.com/varve-io/varve/loadtest/runner/driver"
+	"github.com/varve-io/varve/loadtest/runner/verify"
+	"github.com/varve-io/varve/loadtest/runner/workload"
 )
 
 // Options are what a caller adds to a workload. The zero value is good.

@@ -8,9 +8,9 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/varve-io/varve/infra/leak"
-	"github.com/varve-io/varve/loadtest/driver"
-	"github.com/varve-io/varve/loadtest/workload"
+	"github.com/varve-io/varve/infra/testkit/leak"
+	"github.com/varve-io/varve/loadtest/runner/driver"
+	"github.com/varve-io/varve/loadtest/runner/workload"
 	"github.com/varve-io/varve/sdk/batch"
 )
 

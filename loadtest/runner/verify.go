@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/varve-io/varve/loadtest/driver"
+	"github.com/varve-io/varve/loadtest/runner/driver"
 )
 
 // verify reads every stream back, and judges what the consumers saw.

@@ -15,7 +15,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/varve-io/varve/infra/gotest"
+	"github.com/varve-io/varve/infra/testkit/gotest"
 	"github.com/varve-io/varve/loadtest/cluster"
 )
 

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/varve-io/varve/infra/gotest"
+	"github.com/varve-io/varve/infra/testkit/gotest"
 )
 
 func TestFlagsSelectChecks(t *testing.T) {

@@ -13,7 +13,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/varve-io/varve/infra/loopback"
+	"github.com/varve-io/varve/infra/testkit/loopback"
 	"github.com/varve-io/varve/loadtest/cluster"
 )
 

@@ -10,8 +10,8 @@ import (
 	"path/filepath"
 	"sync"
 
-	"github.com/varve-io/varve/infra/gotest"
-	"github.com/varve-io/varve/infra/server"
+	"github.com/varve-io/varve/infra/testkit/gotest"
+	"github.com/varve-io/varve/infra/testkit/server"
 )
 
 // tree is what the checks need of this tree. The functions do their work once for all releases.

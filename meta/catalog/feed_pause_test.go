@@ -3,7 +3,7 @@ package catalog
 import (
 	"testing"
 
-	"github.com/varve-io/varve/infra/golden"
+	"github.com/varve-io/varve/infra/testkit/golden"
 	"github.com/varve-io/varve/meta"
 )
 

@@ -5,7 +5,7 @@ import (
 	"reflect"
 	"testing"
 
-	"github.com/varve-io/varve/infra/golden"
+	"github.com/varve-io/varve/infra/testkit/golden"
 )
 
 func TestGoldenTokenWithAGroupScope(t *testing.T) {

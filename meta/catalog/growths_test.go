@@ -4,7 +4,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/varve-io/varve/infra/golden"
+	"github.com/varve-io/varve/infra/testkit/golden"
 	"github.com/varve-io/varve/meta"
 )
 

@@ -4,7 +4,7 @@ import (
 	"bytes"
 	"testing"
 
-	"github.com/varve-io/varve/infra/golden"
+	"github.com/varve-io/varve/infra/testkit/golden"
 )
 
 var sampleKafkaBroker = KafkaBroker{Number: 2, Broker: "broker-2", Boot: 77, Host: "10.0.0.2", Port: 9092}

@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/varve-io/varve/infra/golden"
+	"github.com/varve-io/varve/infra/testkit/golden"
 )
 
 func TestGoldenNamespaceWithADefaultTTL(t *testing.T) {

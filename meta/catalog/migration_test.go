@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/varve-io/varve/infra/golden"
+	"github.com/varve-io/varve/infra/testkit/golden"
 	"github.com/varve-io/varve/meta"
 )
 

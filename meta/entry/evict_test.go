@@ -4,7 +4,7 @@ import (
 	"bytes"
 	"testing"
 
-	"github.com/varve-io/varve/infra/golden"
+	"github.com/varve-io/varve/infra/testkit/golden"
 )
 
 func TestEvictionMatchesItsGoldenFile(t *testing.T) {

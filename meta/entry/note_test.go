@@ -4,7 +4,7 @@ import (
 	"bytes"
 	"testing"
 
-	"github.com/varve-io/varve/infra/golden"
+	"github.com/varve-io/varve/infra/testkit/golden"
 )
 
 var sampleNote = NotePayload{WithBatch: true, Close: true, Writer: Writer{NewWriterID("orders"), 1<<53 - 1, 7}, StreamSeq: "0042"}

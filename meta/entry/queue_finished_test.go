@@ -3,7 +3,7 @@ package entry
 import (
 	"testing"
 
-	"github.com/varve-io/varve/infra/golden"
+	"github.com/varve-io/varve/infra/testkit/golden"
 )
 
 func TestGoldenResetOfAnUndeletedQueue(t *testing.T) {

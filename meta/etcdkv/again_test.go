@@ -11,7 +11,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/varve-io/varve/infra/disk"
+	"github.com/varve-io/varve/infra/testkit/disk"
 )
 
 // Rows: E3. An fsync fails and leaves the log's end in memory alone, clean and readable. The

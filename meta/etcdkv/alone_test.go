@@ -5,7 +5,7 @@ import (
 	"net"
 	"testing"
 
-	"github.com/varve-io/varve/infra/loopback"
+	"github.com/varve-io/varve/infra/testkit/loopback"
 	"github.com/varve-io/varve/meta"
 )
 

@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/varve-io/varve/infra/loopback"
+	"github.com/varve-io/varve/infra/testkit/loopback"
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/meta/catalog/kvtest"

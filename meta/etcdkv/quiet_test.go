@@ -11,7 +11,7 @@ import (
 
 	"go.uber.org/goleak"
 
-	"github.com/varve-io/varve/infra/leak"
+	"github.com/varve-io/varve/infra/testkit/leak"
 	"github.com/varve-io/varve/meta/etcdkv"
 )
 

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/varve-io/varve/infra/middlebox"
+	"github.com/varve-io/varve/infra/testkit/middlebox"
 	"github.com/varve-io/varve/meta/etcdkv"
 )
 

@@ -12,7 +12,7 @@ import (
 
 	"go.etcd.io/etcd/server/v3/etcdserver/api/rafthttp"
 
-	"github.com/varve-io/varve/infra/middlebox"
+	"github.com/varve-io/varve/infra/testkit/middlebox"
 )
 
 func TestTheSenderOfACopyGivesUpOnlyOnSilence(t *testing.T) {

@@ -4,7 +4,7 @@ import (
 	"bytes"
 	"testing"
 
-	"github.com/varve-io/varve/infra/golden"
+	"github.com/varve-io/varve/infra/testkit/golden"
 )
 
 // The bytes of level 1, for ever. Compressed batches are golden for reading only:

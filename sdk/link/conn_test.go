@@ -15,7 +15,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/varve-io/varve/infra/leak"
+	"github.com/varve-io/varve/infra/testkit/leak"
 )
 
 func TestMain(m *testing.M) { leak.Main(m) }

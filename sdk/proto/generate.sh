@@ -8,7 +8,7 @@
 #   generate.sh breaking [REF]   compare with the files as of a git reference (default main)
 set -eu
 cd "$(dirname "$0")/../.."
-program=$(go run ./infra/deps -find-buf)
+program=$(go run ./infra/ci/deps -find-buf)
 [ -n "$program" ] || program=$(go tool -modfile=sdk/proto/tools.mod -n buf)
 buf() { command "$program" "$@"; }
 case "${1:-generate}" in

@@ -12,7 +12,7 @@ import (
 	miniogo "github.com/minio/minio-go/v7"
 	"golang.org/x/sync/errgroup"
 
-	"github.com/varve-io/varve/infra/conda"
+	"github.com/varve-io/varve/infra/testkit/conda"
 	launcher "github.com/varve-io/varve/loadtest/cluster"
 	"github.com/varve-io/varve/sdk"
 )

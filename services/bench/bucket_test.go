@@ -9,8 +9,8 @@ import (
 	miniogo "github.com/minio/minio-go/v7"
 	"golang.org/x/sync/errgroup"
 
-	"github.com/varve-io/varve/infra/front"
-	"github.com/varve-io/varve/infra/minio"
+	"github.com/varve-io/varve/infra/store/minio"
+	"github.com/varve-io/varve/infra/testkit/front"
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/meta/entry"

@@ -11,7 +11,7 @@ import (
 	"golang.org/x/sync/errgroup"
 	"google.golang.org/protobuf/types/known/durationpb"
 
-	"github.com/varve-io/varve/infra/front"
+	"github.com/varve-io/varve/infra/testkit/front"
 	"github.com/varve-io/varve/sdk"
 )
 

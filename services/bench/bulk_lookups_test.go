@@ -9,7 +9,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/varve-io/varve/infra/front"
+	"github.com/varve-io/varve/infra/testkit/front"
 	"github.com/varve-io/varve/sdk"
 )
 

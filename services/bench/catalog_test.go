@@ -13,8 +13,8 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/varve-io/varve/infra/gotest"
-	"github.com/varve-io/varve/infra/server"
+	"github.com/varve-io/varve/infra/testkit/gotest"
+	"github.com/varve-io/varve/infra/testkit/server"
 	launcher "github.com/varve-io/varve/loadtest/cluster"
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"

@@ -10,7 +10,7 @@ import (
 	miniogo "github.com/minio/minio-go/v7"
 	"golang.org/x/sync/errgroup"
 
-	"github.com/varve-io/varve/infra/minio"
+	"github.com/varve-io/varve/infra/store/minio"
 	"github.com/varve-io/varve/sdk"
 )
 

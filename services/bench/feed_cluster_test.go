@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/varve-io/varve/infra/loopback"
+	"github.com/varve-io/varve/infra/testkit/loopback"
 	launcher "github.com/varve-io/varve/loadtest/cluster"
 	"github.com/varve-io/varve/sdk"
 	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"

@@ -18,7 +18,7 @@ import (
 	miniogo "github.com/minio/minio-go/v7"
 	"github.com/minio/minio-go/v7/pkg/credentials"
 
-	"github.com/varve-io/varve/infra/minio"
+	"github.com/varve-io/varve/infra/store/minio"
 	"github.com/varve-io/varve/sdk"
 )
 

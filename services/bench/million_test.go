@@ -20,8 +20,8 @@ import (
 	"github.com/prometheus/common/model"
 	"github.com/prometheus/procfs"
 
-	"github.com/varve-io/varve/infra/minio"
 	"github.com/varve-io/varve/infra/store"
+	"github.com/varve-io/varve/infra/store/minio"
 	launcher "github.com/varve-io/varve/loadtest/cluster"
 	"github.com/varve-io/varve/sdk"
 )

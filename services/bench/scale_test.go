@@ -15,8 +15,8 @@ import (
 
 	"github.com/prometheus/procfs"
 
-	"github.com/varve-io/varve/infra/gotest"
-	"github.com/varve-io/varve/infra/server"
+	"github.com/varve-io/varve/infra/testkit/gotest"
+	"github.com/varve-io/varve/infra/testkit/server"
 	launcher "github.com/varve-io/varve/loadtest/cluster"
 )
 

@@ -11,7 +11,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/varve-io/varve/infra/loopback"
+	"github.com/varve-io/varve/infra/testkit/loopback"
 	launcher "github.com/varve-io/varve/loadtest/cluster"
 	"github.com/varve-io/varve/sdk"
 )

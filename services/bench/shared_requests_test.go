@@ -11,7 +11,7 @@ import (
 
 	miniogo "github.com/minio/minio-go/v7"
 
-	"github.com/varve-io/varve/infra/front"
+	"github.com/varve-io/varve/infra/testkit/front"
 	launcher "github.com/varve-io/varve/loadtest/cluster"
 	"github.com/varve-io/varve/sdk"
 	"github.com/varve-io/varve/services/internal/node"

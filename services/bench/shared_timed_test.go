@@ -11,7 +11,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/varve-io/varve/infra/bench/pairs"
-	"github.com/varve-io/varve/infra/front"
+	"github.com/varve-io/varve/infra/testkit/front"
 	"github.com/varve-io/varve/sdk"
 	"github.com/varve-io/varve/services/internal/node"
 	"github.com/varve-io/varve/tiering/bucket"

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/varve-io/varve/infra/bench/pairs"
-	"github.com/varve-io/varve/infra/front"
+	"github.com/varve-io/varve/infra/testkit/front"
 	"github.com/varve-io/varve/sdk"
 )
 

@@ -11,7 +11,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
-	"github.com/varve-io/varve/infra/golden"
+	"github.com/varve-io/varve/infra/testkit/golden"
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/entry"
 )

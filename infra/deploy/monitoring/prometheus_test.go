@@ -21,9 +21,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/varve-io/varve/infra/apt"
-	"github.com/varve-io/varve/infra/loopback"
-	"github.com/varve-io/varve/infra/server"
+	"github.com/varve-io/varve/infra/testkit/apt"
+	"github.com/varve-io/varve/infra/testkit/loopback"
+	"github.com/varve-io/varve/infra/testkit/server"
 	"github.com/varve-io/varve/loadtest/cluster"
 )
 

@@ -11,7 +11,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"github.com/varve-io/varve/infra/server"
+	"github.com/varve-io/varve/infra/testkit/server"
 )
 
 // differences has Varve's answer to each step of the script in which it differs from Apache Kafka.

@@ -16,7 +16,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/varve-io/varve/infra/server"
+	"github.com/varve-io/varve/infra/testkit/server"
 )
 
 // TestConnect copies a file through a source and a sink connector in distributed mode. After the

@@ -15,7 +15,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"github.com/varve-io/varve/infra/server"
+	"github.com/varve-io/varve/infra/testkit/server"
 )
 
 // migration runs "varve migrate" between Apache Kafka and a cluster.

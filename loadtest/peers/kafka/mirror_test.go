@@ -13,7 +13,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"github.com/varve-io/varve/infra/server"
+	"github.com/varve-io/varve/infra/testkit/server"
 )
 
 // TestMirrorMakerRecipe moves a topic and a group from Apache Kafka with the manual's file, while a producer

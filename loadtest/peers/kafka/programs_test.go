@@ -14,8 +14,8 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/varve-io/varve/infra/apt"
-	"github.com/varve-io/varve/infra/server"
+	"github.com/varve-io/varve/infra/testkit/apt"
+	"github.com/varve-io/varve/infra/testkit/server"
 	"github.com/varve-io/varve/loadtest/peers/internal/apache"
 	"github.com/varve-io/varve/loadtest/peers/internal/cache"
 )

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/varve-io/varve/loadtest/check"
-	"github.com/varve-io/varve/loadtest/internal/kafkacheck"
+	"github.com/varve-io/varve/loadtest/check/kafkacheck"
 	"github.com/varve-io/varve/loadtest/peers/internal/apache"
 	"github.com/varve-io/varve/loadtest/peers/internal/cache"
 )

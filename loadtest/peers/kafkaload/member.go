@@ -15,7 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/varve-io/varve/loadtest/internal/kafkacheck"
+	"github.com/varve-io/varve/loadtest/check/kafkacheck"
 )
 
 // session is the shortest that brokers allow, so that members can expire during a fault.

@@ -7,7 +7,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/varve-io/varve/loadtest/internal/kafkacheck"
+	"github.com/varve-io/varve/loadtest/check/kafkacheck"
 )
 
 // monitor asks one broker for the group's positions until ctx ends, whether or not that broker is

@@ -8,7 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/varve-io/varve/loadtest/check"
-	"github.com/varve-io/varve/loadtest/internal/kafkacheck"
+	"github.com/varve-io/varve/loadtest/check/kafkacheck"
 )
 
 // recorder collects the history. It is safe for concurrent use.

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/varve-io/varve/infra/store"
-	"github.com/varve-io/varve/loadtest/driver"
+	"github.com/varve-io/varve/loadtest/runner/driver"
 )
 
 // Bench returns the messages a second that `nats bench js pub` gets with so many clients

@@ -8,8 +8,8 @@ import (
 
 	"github.com/synadia-io/orbit.go/jetstreamext"
 
-	"github.com/varve-io/varve/loadtest/driver"
 	"github.com/varve-io/varve/loadtest/peers"
+	"github.com/varve-io/varve/loadtest/runner/driver"
 )
 
 // lull is how long a fast batch stays open without a new record.

@@ -8,8 +8,8 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 	"github.com/synadia-io/orbit.go/jetstreamext"
 
-	"github.com/varve-io/varve/loadtest/driver"
 	"github.com/varve-io/varve/loadtest/peers"
+	"github.com/varve-io/varve/loadtest/runner/driver"
 )
 
 // batchSize is the default of `nats bench`: messages in an atomic batch, and between two

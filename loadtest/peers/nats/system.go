@@ -9,10 +9,10 @@ import (
 
 	"github.com/nats-io/nats.go"
 
-	"github.com/varve-io/varve/infra/server"
 	"github.com/varve-io/varve/infra/store"
-	"github.com/varve-io/varve/loadtest/driver"
+	"github.com/varve-io/varve/infra/testkit/server"
 	"github.com/varve-io/varve/loadtest/peers"
+	"github.com/varve-io/varve/loadtest/runner/driver"
 )
 
 const serverVersion = "v2.15.3"

@@ -10,10 +10,10 @@ import (
 	"regexp"
 	"strings"
 
-	"github.com/varve-io/varve/infra/apt"
-	"github.com/varve-io/varve/infra/server"
-	"github.com/varve-io/varve/loadtest/driver"
+	"github.com/varve-io/varve/infra/testkit/apt"
+	"github.com/varve-io/varve/infra/testkit/server"
 	"github.com/varve-io/varve/loadtest/peers"
+	"github.com/varve-io/varve/loadtest/runner/driver"
 )
 
 // debianScript starts the server as the calling user; the one in PATH changes to another.

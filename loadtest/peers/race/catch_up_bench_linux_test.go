@@ -16,8 +16,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/varve-io/varve/loadtest/cluster"
-	"github.com/varve-io/varve/loadtest/driver"
 	"github.com/varve-io/varve/loadtest/peers/internal/franz"
+	"github.com/varve-io/varve/loadtest/runner/driver"
 	"github.com/varve-io/varve/meta/crc"
 )
 

@@ -5,14 +5,14 @@ import (
 	"fmt"
 
 	"github.com/varve-io/varve/loadtest/cluster"
-	"github.com/varve-io/varve/loadtest/driver"
-	"github.com/varve-io/varve/loadtest/local"
 	"github.com/varve-io/varve/loadtest/peers"
 	"github.com/varve-io/varve/loadtest/peers/internal/apache"
 	"github.com/varve-io/varve/loadtest/peers/nats"
 	"github.com/varve-io/varve/loadtest/peers/rabbitmq"
 	"github.com/varve-io/varve/loadtest/peers/redis"
-	"github.com/varve-io/varve/loadtest/workload"
+	"github.com/varve-io/varve/loadtest/runner/driver"
+	"github.com/varve-io/varve/loadtest/runner/local"
+	"github.com/varve-io/varve/loadtest/runner/workload"
 )
 
 // entrant is a system with its settings.

@@ -9,10 +9,10 @@ import (
 	"os/exec"
 	"path/filepath"
 
-	"github.com/varve-io/varve/infra/server"
+	"github.com/varve-io/varve/infra/testkit/server"
 	"github.com/varve-io/varve/loadtest/cluster"
-	"github.com/varve-io/varve/loadtest/driver"
-	"github.com/varve-io/varve/loadtest/usage"
+	"github.com/varve-io/varve/loadtest/runner/driver"
+	"github.com/varve-io/varve/loadtest/runner/usage"
 )
 
 // idleMemory is what new nodes without streams hold; for Varve, less a bare etcd for each.
@@ -45,7 +45,7 @@ func (r *race) settled(ctx context.Context, processes ...driver.Process) (sum fl
 }
 
 func (r *race) bareEtcd(ctx context.Context) (_ float64, err error) {
-	binary, err := server.BuildStatic(ctx, "./infra/bareetcd", filepath.Dir(r.home))
+	binary, err := server.BuildStatic(ctx, "./infra/testkit/bareetcd", filepath.Dir(r.home))
 	if err != nil {
 		return 0, err
 	}

@@ -12,10 +12,10 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/varve-io/varve/loadtest/cluster"
-	"github.com/varve-io/varve/loadtest/driver"
 	"github.com/varve-io/varve/loadtest/peers"
 	"github.com/varve-io/varve/loadtest/peers/internal/apache"
 	"github.com/varve-io/varve/loadtest/peers/internal/franz"
+	"github.com/varve-io/varve/loadtest/runner/driver"
 )
 
 // BenchmarkIdleConsumer gives the row kafka-idle: the processor time of three brokers while

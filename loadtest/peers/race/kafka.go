@@ -9,11 +9,11 @@ import (
 	"time"
 
 	"github.com/varve-io/varve/loadtest/cluster"
-	"github.com/varve-io/varve/loadtest/driver"
-	"github.com/varve-io/varve/loadtest/local"
 	"github.com/varve-io/varve/loadtest/peers/internal/apache"
 	"github.com/varve-io/varve/loadtest/peers/internal/franz"
 	"github.com/varve-io/varve/loadtest/runner"
+	"github.com/varve-io/varve/loadtest/runner/driver"
+	"github.com/varve-io/varve/loadtest/runner/local"
 )
 
 // varveThroughKafka is a Varve cluster whose clients use the Kafka protocol.

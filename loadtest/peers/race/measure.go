@@ -7,11 +7,11 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/varve-io/varve/loadtest/driver"
 	"github.com/varve-io/varve/loadtest/peers/nats"
 	"github.com/varve-io/varve/loadtest/runner"
-	"github.com/varve-io/varve/loadtest/usage"
-	"github.com/varve-io/varve/loadtest/workload"
+	"github.com/varve-io/varve/loadtest/runner/driver"
+	"github.com/varve-io/varve/loadtest/runner/usage"
+	"github.com/varve-io/varve/loadtest/runner/workload"
 )
 
 // runLimit bounds what a run does besides its timed part: creating streams, restarts, reading back.

@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/varve-io/varve/loadtest/cluster"
-	"github.com/varve-io/varve/loadtest/driver"
 	"github.com/varve-io/varve/loadtest/peers/internal/ordinary"
+	"github.com/varve-io/varve/loadtest/runner/driver"
 )
 
 const (

@@ -5,7 +5,7 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/varve-io/varve/loadtest/workload"
+	"github.com/varve-io/varve/loadtest/runner/workload"
 )
 
 // measureOrdinary runs an entry of an ordinary trial once. The servers of ordinarySustained keep

@@ -4,8 +4,8 @@ import (
 	"context"
 	"time"
 
-	"github.com/varve-io/varve/loadtest/driver"
-	"github.com/varve-io/varve/loadtest/usage"
+	"github.com/varve-io/varve/loadtest/runner/driver"
+	"github.com/varve-io/varve/loadtest/runner/usage"
 )
 
 // timing is what a step of a run took.

@@ -13,13 +13,13 @@ import (
 	"strings"
 	"time"
 
-	"github.com/varve-io/varve/infra/server"
+	"github.com/varve-io/varve/infra/testkit/server"
 	"github.com/varve-io/varve/loadtest/cluster"
-	"github.com/varve-io/varve/loadtest/driver"
-	"github.com/varve-io/varve/loadtest/fsynctrace"
 	"github.com/varve-io/varve/loadtest/peers/internal/apache"
-	"github.com/varve-io/varve/loadtest/report"
 	"github.com/varve-io/varve/loadtest/runner"
+	"github.com/varve-io/varve/loadtest/runner/driver"
+	"github.com/varve-io/varve/loadtest/runner/report"
+	"github.com/varve-io/varve/loadtest/system/fsynctrace"
 )
 
 // race is one invocation: its flags, its directory, and what it has measured.

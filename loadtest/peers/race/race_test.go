@@ -14,9 +14,9 @@ import (
 
 	"github.com/nats-io/nats.go/jetstream"
 
-	"github.com/varve-io/varve/loadtest/driver"
 	"github.com/varve-io/varve/loadtest/runner"
-	"github.com/varve-io/varve/loadtest/usage"
+	"github.com/varve-io/varve/loadtest/runner/driver"
+	"github.com/varve-io/varve/loadtest/runner/usage"
 )
 
 func TestTheBareDiskWritesEveryCopyAndLeavesNothing(t *testing.T) {

@@ -5,7 +5,7 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/varve-io/varve/loadtest/report"
+	"github.com/varve-io/varve/loadtest/runner/report"
 )
 
 // results are what each entry has measured so far.

@@ -13,7 +13,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/varve-io/varve/infra/bench/pairs"
-	"github.com/varve-io/varve/infra/server"
+	"github.com/varve-io/varve/infra/testkit/server"
 	"github.com/varve-io/varve/loadtest/cluster"
 	"github.com/varve-io/varve/loadtest/peers"
 	"github.com/varve-io/varve/loadtest/peers/nats"

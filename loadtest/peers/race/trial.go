@@ -4,7 +4,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/varve-io/varve/loadtest/workload"
+	"github.com/varve-io/varve/loadtest/runner/workload"
 )
 
 // trial names a workload. It is the same for every entrant.

@@ -8,11 +8,11 @@ import (
 	"time"
 
 	"github.com/varve-io/varve/loadtest/cluster"
-	"github.com/varve-io/varve/loadtest/driver"
 	"github.com/varve-io/varve/loadtest/peers"
 	"github.com/varve-io/varve/loadtest/peers/internal/apache"
 	"github.com/varve-io/varve/loadtest/runner"
-	"github.com/varve-io/varve/loadtest/workload"
+	"github.com/varve-io/varve/loadtest/runner/driver"
+	"github.com/varve-io/varve/loadtest/runner/workload"
 )
 
 // warmKafka is one run's use of the Kafka cluster that many runs share, because three JVMs need

@@ -8,10 +8,10 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
-	"github.com/varve-io/varve/infra/apt"
-	"github.com/varve-io/varve/infra/server"
-	"github.com/varve-io/varve/loadtest/driver"
+	"github.com/varve-io/varve/infra/testkit/apt"
+	"github.com/varve-io/varve/infra/testkit/server"
 	"github.com/varve-io/varve/loadtest/peers"
+	"github.com/varve-io/varve/loadtest/runner/driver"
 )
 
 // System is a [driver.System] of Redis servers.

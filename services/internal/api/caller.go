@@ -4,7 +4,7 @@ import (
 	"errors"
 
 	"github.com/varve-io/varve/meta"
-	"github.com/varve-io/varve/services/internal/limit/quota"
+	"github.com/varve-io/varve/services/internal/base/limit/quota"
 	"github.com/varve-io/varve/services/internal/security/access"
 )
 

@@ -9,10 +9,10 @@ import (
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/sdk/batch"
 	"github.com/varve-io/varve/services/internal/broker"
-	"github.com/varve-io/varve/services/internal/group"
-	"github.com/varve-io/varve/services/internal/queue"
+	"github.com/varve-io/varve/services/internal/feature/group"
+	"github.com/varve-io/varve/services/internal/feature/queue"
+	"github.com/varve-io/varve/services/internal/feature/transaction"
 	"github.com/varve-io/varve/services/internal/replica"
-	"github.com/varve-io/varve/services/internal/transaction"
 	"github.com/varve-io/varve/tiering"
 )
 

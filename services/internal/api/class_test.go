@@ -12,7 +12,7 @@ import (
 	"github.com/varve-io/varve/sdk/batch"
 	"github.com/varve-io/varve/services/internal/api"
 	"github.com/varve-io/varve/services/internal/broker"
-	"github.com/varve-io/varve/services/internal/group"
+	"github.com/varve-io/varve/services/internal/feature/group"
 	"github.com/varve-io/varve/tiering"
 )
 

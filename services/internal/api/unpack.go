@@ -6,8 +6,8 @@ import (
 	"runtime"
 
 	"github.com/varve-io/varve/sdk/batch"
+	"github.com/varve-io/varve/services/internal/base/limit/memory"
 	"github.com/varve-io/varve/services/internal/base/recompress"
-	"github.com/varve-io/varve/services/internal/limit/memory"
 )
 
 // BatchCodec is a codec that bounds how many batches are decompressed at once. A batch of a few

@@ -10,10 +10,10 @@ import (
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/meta/entry"
 	"github.com/varve-io/varve/sdk/batch"
-	"github.com/varve-io/varve/services/internal/queue"
+	"github.com/varve-io/varve/services/internal/feature/queue"
 	"github.com/varve-io/varve/services/internal/replica"
+	"github.com/varve-io/varve/services/internal/replica/participant"
 	"github.com/varve-io/varve/services/internal/storage/archive"
-	"github.com/varve-io/varve/services/internal/transaction/participant"
 )
 
 // Append is one batch for the end of a shard.

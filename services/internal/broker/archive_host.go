@@ -7,7 +7,7 @@ import (
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/meta/entry"
-	"github.com/varve-io/varve/services/internal/limit/memory"
+	"github.com/varve-io/varve/services/internal/base/limit/memory"
 	"github.com/varve-io/varve/services/internal/replica"
 	"github.com/varve-io/varve/services/internal/storage/archive"
 	"github.com/varve-io/varve/services/internal/storage/gc"

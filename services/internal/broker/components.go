@@ -2,11 +2,11 @@ package broker
 
 import (
 	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/services/internal/base/limit/credit"
 	"github.com/varve-io/varve/services/internal/cluster/clock"
 	"github.com/varve-io/varve/services/internal/cluster/membership"
 	"github.com/varve-io/varve/services/internal/cluster/streamcache"
-	"github.com/varve-io/varve/services/internal/feed"
-	"github.com/varve-io/varve/services/internal/limit/credit"
+	"github.com/varve-io/varve/services/internal/feature/feed"
 	"github.com/varve-io/varve/services/internal/recovery/journal"
 	"github.com/varve-io/varve/services/internal/recovery/scrub"
 	"github.com/varve-io/varve/services/internal/recovery/snapshot"

@@ -5,7 +5,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
-	"github.com/varve-io/varve/services/internal/peer"
+	"github.com/varve-io/varve/services/internal/cluster/peer"
 )
 
 // noticeInterval is how often a broker repeats its notice of free space and time.

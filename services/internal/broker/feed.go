@@ -10,8 +10,8 @@ import (
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/services/internal/base/job"
-	"github.com/varve-io/varve/services/internal/feed"
-	"github.com/varve-io/varve/services/internal/limit/memory"
+	"github.com/varve-io/varve/services/internal/base/limit/memory"
+	"github.com/varve-io/varve/services/internal/feature/feed"
 	"github.com/varve-io/varve/services/internal/replica"
 	"github.com/varve-io/varve/services/internal/storage/reader"
 )

@@ -2,7 +2,7 @@ package broker
 
 import (
 	"github.com/varve-io/varve/meta"
-	"github.com/varve-io/varve/services/internal/limit/fill"
+	"github.com/varve-io/varve/services/internal/base/limit/fill"
 	"github.com/varve-io/varve/services/internal/replica"
 )
 

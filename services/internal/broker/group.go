@@ -7,7 +7,7 @@ import (
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/meta/entry"
 	"github.com/varve-io/varve/services/internal/replica"
-	"github.com/varve-io/varve/services/internal/transaction/participant"
+	"github.com/varve-io/varve/services/internal/replica/participant"
 )
 
 // Commit says how far a group has read a shard.

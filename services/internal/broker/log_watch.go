@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/varve-io/varve/services/internal/base/job"
-	"github.com/varve-io/varve/services/internal/limit/credit"
+	"github.com/varve-io/varve/services/internal/base/limit/credit"
 )
 
 const (

@@ -12,7 +12,7 @@ import (
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/services/internal/base/job"
-	"github.com/varve-io/varve/services/internal/limit/memory"
+	"github.com/varve-io/varve/services/internal/base/limit/memory"
 )
 
 // These are percentages of the heap's limit. New streams are refused first, because their rows stay in

@@ -4,7 +4,7 @@ import (
 	"context"
 
 	"github.com/varve-io/varve/meta"
-	"github.com/varve-io/varve/services/internal/queue"
+	"github.com/varve-io/varve/services/internal/feature/queue"
 	"github.com/varve-io/varve/services/internal/recovery/snapshot"
 )
 

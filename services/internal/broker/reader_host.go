@@ -7,8 +7,8 @@ import (
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/meta/entry"
 	"github.com/varve-io/varve/services/internal/replica"
+	"github.com/varve-io/varve/services/internal/replica/participant"
 	"github.com/varve-io/varve/services/internal/storage/reader"
-	"github.com/varve-io/varve/services/internal/transaction/participant"
 	"github.com/varve-io/varve/tiering"
 	"github.com/varve-io/varve/wal"
 )

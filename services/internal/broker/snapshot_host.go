@@ -7,8 +7,8 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/services/internal/feature/transaction"
 	"github.com/varve-io/varve/services/internal/recovery/snapshot"
-	"github.com/varve-io/varve/services/internal/transaction"
 	"github.com/varve-io/varve/tiering"
 )
 

@@ -8,9 +8,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/varve-io/varve/sdk"
+	"github.com/varve-io/varve/services/internal/base/record"
+	"github.com/varve-io/varve/services/internal/base/run"
 	"github.com/varve-io/varve/services/internal/base/unit"
-	"github.com/varve-io/varve/services/internal/record"
-	"github.com/varve-io/varve/services/internal/run"
 )
 
 type appendFlags struct {

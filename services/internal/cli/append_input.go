@@ -14,8 +14,8 @@ import (
 	"github.com/varve-io/varve/sdk"
 	"github.com/varve-io/varve/sdk/batch"
 	"github.com/varve-io/varve/services/internal/base/job"
+	"github.com/varve-io/varve/services/internal/base/record"
 	"github.com/varve-io/varve/services/internal/base/unit"
-	"github.com/varve-io/varve/services/internal/record"
 )
 
 // maxSkipWarnings bounds the warnings about single lines that --skip-invalid prints.

@@ -15,9 +15,9 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/sdk"
+	"github.com/varve-io/varve/services/internal/base/run"
 	"github.com/varve-io/varve/services/internal/base/unit"
 	"github.com/varve-io/varve/services/internal/recovery/backup"
-	"github.com/varve-io/varve/services/internal/run"
 	"github.com/varve-io/varve/tiering/bucket"
 	"github.com/varve-io/varve/tiering/bucket/s3"
 )

@@ -7,9 +7,9 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/varve-io/varve/loadtest/command"
-	"github.com/varve-io/varve/loadtest/driver/varve"
-	"github.com/varve-io/varve/services/internal/run"
+	"github.com/varve-io/varve/loadtest/runner/command"
+	"github.com/varve-io/varve/loadtest/runner/driver/varve"
+	"github.com/varve-io/varve/services/internal/base/run"
 )
 
 func benchCommand() *cobra.Command {

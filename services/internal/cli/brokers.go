@@ -23,8 +23,8 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/varve-io/varve/services/internal/base/job"
+	"github.com/varve-io/varve/services/internal/base/run"
 	"github.com/varve-io/varve/services/internal/base/unit"
-	"github.com/varve-io/varve/services/internal/run"
 )
 
 // local is a cluster of several brokers on this machine, each a process of its own, so

@@ -15,8 +15,8 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/varve-io/varve/sdk"
+	"github.com/varve-io/varve/services/internal/base/run"
 	"github.com/varve-io/varve/services/internal/base/unit"
-	"github.com/varve-io/varve/services/internal/run"
 )
 
 // defaultServer is where a server listens unless it is told otherwise.

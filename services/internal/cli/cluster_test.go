@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"testing"
 
-	"github.com/varve-io/varve/infra/loopback"
+	"github.com/varve-io/varve/infra/testkit/loopback"
 	launcher "github.com/varve-io/varve/loadtest/cluster"
 )
 

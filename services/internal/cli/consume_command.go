@@ -11,8 +11,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/varve-io/varve/sdk"
+	"github.com/varve-io/varve/services/internal/base/run"
 	"github.com/varve-io/varve/services/internal/cli/shell"
-	"github.com/varve-io/varve/services/internal/run"
 )
 
 // consumeFlags are those of read that select and print records, and those of a member.

@@ -13,8 +13,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/varve-io/varve/sdk"
+	"github.com/varve-io/varve/services/internal/base/run"
 	"github.com/varve-io/varve/services/internal/cli/profile"
-	"github.com/varve-io/varve/services/internal/run"
 )
 
 // contextAnnotation holds, on the flag --server, the name of the context that supplied its value.

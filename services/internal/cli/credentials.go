@@ -14,8 +14,8 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/varve-io/varve/sdk"
+	"github.com/varve-io/varve/services/internal/base/run"
 	"github.com/varve-io/varve/services/internal/cli/profile"
-	"github.com/varve-io/varve/services/internal/run"
 )
 
 // bindCredentials adds the flags with which a client and a server recognize each other. Their

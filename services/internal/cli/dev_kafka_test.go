@@ -10,7 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/varve-io/varve/services/internal/run"
+	"github.com/varve-io/varve/services/internal/base/run"
 )
 
 func parsedServerFlags(t *testing.T, args string) (*cobra.Command, *run.Config) {

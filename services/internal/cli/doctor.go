@@ -12,9 +12,9 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/varve-io/varve/services/internal/base/run"
 	"github.com/varve-io/varve/services/internal/base/unit"
 	"github.com/varve-io/varve/services/internal/cli/doctor"
-	"github.com/varve-io/varve/services/internal/run"
 )
 
 func doctorCommand() *cobra.Command {

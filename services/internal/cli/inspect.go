@@ -15,9 +15,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/varve-io/varve/meta"
-	"github.com/varve-io/varve/services/internal/backend"
+	"github.com/varve-io/varve/services/internal/base/run"
 	"github.com/varve-io/varve/services/internal/base/unit"
-	"github.com/varve-io/varve/services/internal/run"
+	"github.com/varve-io/varve/services/internal/node/backend"
 	"github.com/varve-io/varve/tiering/segment"
 	"github.com/varve-io/varve/wal"
 	"github.com/varve-io/varve/wal/vfs"

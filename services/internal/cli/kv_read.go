@@ -11,7 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/varve-io/varve/sdk"
-	"github.com/varve-io/varve/services/internal/run"
+	"github.com/varve-io/varve/services/internal/base/run"
 )
 
 // keyJSON is the JSON form of a key. Bytes that are not UTF-8 appear in base64.

@@ -15,7 +15,7 @@ import (
 	"testing"
 	"time"
 
-	build "github.com/varve-io/varve/infra/server"
+	build "github.com/varve-io/varve/infra/testkit/server"
 )
 
 // patience bounds every wait; only a failing test comes near it.

@@ -10,10 +10,10 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/sdk"
-	"github.com/varve-io/varve/services/internal/migrate"
-	"github.com/varve-io/varve/services/internal/migrate/clientconfig"
-	"github.com/varve-io/varve/services/internal/migrate/source"
-	"github.com/varve-io/varve/services/internal/run"
+	"github.com/varve-io/varve/services/internal/base/run"
+	"github.com/varve-io/varve/services/internal/cli/migrate"
+	"github.com/varve-io/varve/services/internal/cli/migrate/clientconfig"
+	"github.com/varve-io/varve/services/internal/cli/migrate/source"
 )
 
 // migration holds the flags that all commands of a move from Kafka share.

@@ -11,7 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/varve-io/varve/services/internal/base/unit"
-	"github.com/varve-io/varve/services/internal/migrate"
+	"github.com/varve-io/varve/services/internal/cli/migrate"
 )
 
 var errCopyRefused = errors.New("nothing can be copied until the refusals are resolved; --exclude leaves a topic out")

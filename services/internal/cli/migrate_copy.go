@@ -12,7 +12,7 @@ import (
 
 	"github.com/varve-io/varve/services/internal/base/job"
 	"github.com/varve-io/varve/services/internal/base/unit"
-	"github.com/varve-io/varve/services/internal/migrate"
+	"github.com/varve-io/varve/services/internal/cli/migrate"
 )
 
 const (

@@ -10,7 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/varve-io/varve/services/internal/base/unit"
-	"github.com/varve-io/varve/services/internal/migrate"
+	"github.com/varve-io/varve/services/internal/cli/migrate"
 )
 
 func (m *migration) promoteCommand() *cobra.Command {

@@ -4,8 +4,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/varve-io/varve/services/internal/migrate"
-	"github.com/varve-io/varve/services/internal/migrate/acl"
+	"github.com/varve-io/varve/services/internal/cli/migrate"
+	"github.com/varve-io/varve/services/internal/cli/migrate/acl"
 )
 
 func TestNotesOnScopesArePrintedOnce(t *testing.T) {

@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"github.com/varve-io/varve/sdk"
-	"github.com/varve-io/varve/services/internal/record"
+	"github.com/varve-io/varve/services/internal/base/record"
 )
 
 const (

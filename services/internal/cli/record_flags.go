@@ -12,8 +12,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/services/internal/base/run"
 	"github.com/varve-io/varve/services/internal/base/unit"
-	"github.com/varve-io/varve/services/internal/run"
 )
 
 // signalDelay is how long after the end of a pipe the signal that caused it may still arrive.

@@ -14,8 +14,8 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"github.com/varve-io/varve/services/internal/base/run"
 	"github.com/varve-io/varve/services/internal/cli"
-	"github.com/varve-io/varve/services/internal/run"
 )
 
 var updateReference = flag.Bool("update", false, "rewrite the reference pages in services/docs")

@@ -12,8 +12,8 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
-	"github.com/varve-io/varve/services/internal/restore"
-	"github.com/varve-io/varve/services/internal/run"
+	"github.com/varve-io/varve/services/internal/base/run"
+	"github.com/varve-io/varve/services/internal/node/restore"
 )
 
 func restoreCommand() *cobra.Command {

@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/varve-io/varve/infra/loopback"
+	"github.com/varve-io/varve/infra/testkit/loopback"
 )
 
 // Rows: T8, T9, N2, N4. All machines are gone: another cluster goes on from the bucket.

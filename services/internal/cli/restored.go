@@ -11,8 +11,8 @@ import (
 
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/services/internal/base/unit"
+	"github.com/varve-io/varve/services/internal/node/restore"
 	"github.com/varve-io/varve/services/internal/recovery/planner"
-	"github.com/varve-io/varve/services/internal/restore"
 )
 
 // printRestoredJSON prints one line for each restored shard.

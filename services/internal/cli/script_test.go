@@ -13,7 +13,7 @@ import (
 
 	"github.com/rogpeppe/go-internal/testscript"
 
-	"github.com/varve-io/varve/infra/loopback"
+	"github.com/varve-io/varve/infra/testkit/loopback"
 )
 
 // TestScript runs the scripts in testdata/script with the real binary. The script language is

@@ -11,8 +11,8 @@ import (
 	"github.com/spf13/cobra"
 	"golang.org/x/sys/unix"
 
+	"github.com/varve-io/varve/services/internal/base/run"
 	"github.com/varve-io/varve/services/internal/node"
-	"github.com/varve-io/varve/services/internal/run"
 )
 
 // configHelp is the help of --config.

@@ -14,8 +14,8 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"github.com/varve-io/varve/infra/loopback"
-	"github.com/varve-io/varve/infra/minio"
+	"github.com/varve-io/varve/infra/store/minio"
+	"github.com/varve-io/varve/infra/testkit/loopback"
 )
 
 // storeRefusal makes a store answer some requests with an error.

@@ -7,8 +7,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/services/internal/base/run"
 	"github.com/varve-io/varve/services/internal/recovery/owner"
-	"github.com/varve-io/varve/services/internal/run"
 	"github.com/varve-io/varve/tiering/bucket/s3"
 )
 

@@ -9,7 +9,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"github.com/varve-io/varve/services/internal/run"
+	"github.com/varve-io/varve/services/internal/base/run"
 )
 
 // warnOfUnusedFlags names the flags on the command line of a recovery command that have no effect. It runs before

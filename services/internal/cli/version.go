@@ -12,7 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/varve-io/varve/meta/catalog"
-	"github.com/varve-io/varve/services/internal/peer"
+	"github.com/varve-io/varve/services/internal/cluster/peer"
 )
 
 // commit is set by the linker to the hash of the checkout, with "-dirty" appended if it was modified.

@@ -10,8 +10,8 @@ import (
 	"os"
 
 	"github.com/varve-io/varve/meta"
-	"github.com/varve-io/varve/services/internal/edge"
-	"github.com/varve-io/varve/services/internal/run"
+	"github.com/varve-io/varve/services/internal/base/run"
+	"github.com/varve-io/varve/services/internal/protocol/connect"
 	"github.com/varve-io/varve/services/internal/security/access"
 	"github.com/varve-io/varve/services/internal/security/certs"
 	"github.com/varve-io/varve/services/internal/security/clientcert"
@@ -93,7 +93,7 @@ func (n *Node) openAccess(ctx context.Context) error {
 
 // brokersOnly makes the handler of a path refuse every credential except a broker's.
 func (s *server) brokersOnly(path string, h http.Handler) (string, http.Handler) {
-	return path, edge.Require(s.node.Authority, access.Peer, h)
+	return path, connect.Require(s.node.Authority, access.Peer, h)
 }
 
 // peerCredential returns what this broker presents to other brokers in its own calls.

@@ -8,9 +8,9 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/services/internal/base/run"
 	"github.com/varve-io/varve/services/internal/broker"
 	"github.com/varve-io/varve/services/internal/cluster/fitness"
-	"github.com/varve-io/varve/services/internal/run"
 	"github.com/varve-io/varve/wal"
 )
 

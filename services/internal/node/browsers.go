@@ -4,8 +4,8 @@ import (
 	"net"
 	"net/http"
 
-	"github.com/varve-io/varve/services/internal/rest"
-	"github.com/varve-io/varve/services/internal/run"
+	"github.com/varve-io/varve/services/internal/base/run"
+	varvehttp "github.com/varve-io/varve/services/internal/protocol/http"
 	"github.com/varve-io/varve/services/internal/security/browser"
 )
 
@@ -13,7 +13,7 @@ import (
 func browserPolicy(cfg *run.Config) (*browser.Policy, error) {
 	policy, err := browser.New(browser.Options{
 		Origins: cfg.Browsers.AllowedOrigins, Hosts: cfg.Browsers.AllowedHosts, Addresses: []string{cfg.Listen, cfg.Admin, cfg.Advertise},
-		Exposed: rest.ResponseHeaders(),
+		Exposed: varvehttp.ResponseHeaders(),
 	})
 	if err != nil {
 		return nil, &run.UsageError{Err: err}

@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/varve-io/varve/sdk/proto/varve/v1/varvev1connect"
-	"github.com/varve-io/varve/services/internal/edge"
-	"github.com/varve-io/varve/services/internal/run"
+	"github.com/varve-io/varve/services/internal/base/run"
+	"github.com/varve-io/varve/services/internal/protocol/connect"
 	"github.com/varve-io/varve/services/internal/security/access"
 	"github.com/varve-io/varve/services/internal/security/certs"
 )
@@ -45,7 +45,7 @@ func TestBrokerCallsNeedACertificate(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			server := edge.HTTP(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}), slog.New(slog.DiscardHandler))
+			server := connect.HTTP(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}), slog.New(slog.DiscardHandler))
 			identifyCallers(server, source, false, c.tokens)
 			conn, _ := net.Pipe()
 			r, w := httptest.NewRequestWithContext(server.ConnContext(t.Context(), conn), http.MethodPost, c.path, nil), httptest.NewRecorder()
@@ -69,7 +69,7 @@ func TestAServerBehindAProxyTakesNoRequestForForwarded(t *testing.T) {
 	group := run.NewGroup(t.Context())
 	defer func() { p.close(); group.Stop(); _ = group.Wait() }()
 	echo := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { w.Header()["Seen"] = r.Header["Varve-Forwarded"] })
-	p.serve(group, p.listeners[0], echo, edge.NewConnLimit(func() int { return 10 }, nil))
+	p.serve(group, p.listeners[0], echo, connect.NewConnLimit(func() int { return 10 }, nil))
 	r, err := http.NewRequestWithContext(t.Context(), http.MethodGet, "http://"+p.address(), nil)
 	if err != nil {
 		t.Fatal(err)

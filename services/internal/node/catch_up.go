@@ -8,7 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/varve-io/varve/services/internal/health"
+	"github.com/varve-io/varve/services/internal/api/health"
 )
 
 // catchUpTimeout bounds one look at the other brokers.

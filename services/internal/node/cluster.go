@@ -5,8 +5,8 @@ import (
 
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/services/internal/broker"
-	"github.com/varve-io/varve/services/internal/control"
-	"github.com/varve-io/varve/services/internal/peer"
+	"github.com/varve-io/varve/services/internal/cluster/control"
+	"github.com/varve-io/varve/services/internal/cluster/peer"
 )
 
 // clusterOptions says how the broker works with other brokers. The controller starts once opened

@@ -3,7 +3,7 @@ package node
 import (
 	"github.com/spf13/pflag"
 
-	"github.com/varve-io/varve/services/internal/run"
+	"github.com/varve-io/varve/services/internal/base/run"
 )
 
 // DefaultConfig returns the configuration of a server that was given no flags.

@@ -9,8 +9,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/varve-io/varve/services/internal/edge"
-	"github.com/varve-io/varve/services/internal/run"
+	"github.com/varve-io/varve/services/internal/base/run"
+	"github.com/varve-io/varve/services/internal/protocol/connect"
 )
 
 const (
@@ -31,7 +31,7 @@ func clientConns(cfg *run.Config, openFiles int) int {
 	if cfg.Kafka.Listen != "" {
 		left /= 2 // The Kafka listener allows as many again.
 	}
-	return max(left-edge.SpareConns(left), minClientConns)
+	return max(left-connect.SpareConns(left), minClientConns)
 }
 
 // clientLimit returns the current limit on client connections. It follows the limit on open

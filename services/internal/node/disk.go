@@ -5,7 +5,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/varve-io/varve/services/internal/limit/fill"
+	"github.com/varve-io/varve/services/internal/base/limit/fill"
 	"github.com/varve-io/varve/wal/vfs"
 )
 

@@ -6,7 +6,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/varve-io/varve/services/internal/run"
+	"github.com/varve-io/varve/services/internal/base/run"
 )
 
 func TestStuckHandOverLeavesTimeToCloseTheLog(t *testing.T) {

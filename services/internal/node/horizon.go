@@ -15,7 +15,7 @@ import (
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/services/internal/base/job"
 	"github.com/varve-io/varve/services/internal/broker"
-	"github.com/varve-io/varve/services/internal/peer"
+	"github.com/varve-io/varve/services/internal/cluster/peer"
 	"github.com/varve-io/varve/services/internal/recovery/owner"
 )
 

@@ -7,8 +7,8 @@ import (
 	"strconv"
 
 	"github.com/varve-io/varve/services/internal/api/facade"
-	"github.com/varve-io/varve/services/internal/kafka"
-	"github.com/varve-io/varve/services/internal/limit/memory"
+	"github.com/varve-io/varve/services/internal/base/limit/memory"
+	"github.com/varve-io/varve/services/internal/protocol/kafka"
 	"github.com/varve-io/varve/services/internal/security/certs"
 )
 

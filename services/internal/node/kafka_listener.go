@@ -8,7 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/varve-io/varve/services/internal/kafka"
+	"github.com/varve-io/varve/services/internal/protocol/kafka"
 )
 
 // withIPv6Loopback returns l, and for 127.0.0.1 also a listener on the same port of ::1 if that is

@@ -18,8 +18,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"go.uber.org/goleak"
 
-	"github.com/varve-io/varve/infra/leak"
-	"github.com/varve-io/varve/services/internal/run"
+	"github.com/varve-io/varve/infra/testkit/leak"
+	"github.com/varve-io/varve/services/internal/base/run"
 	"github.com/varve-io/varve/services/internal/security/certs"
 )
 

@@ -13,10 +13,10 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 	"golang.org/x/sys/unix"
 
-	"github.com/varve-io/varve/services/internal/edge"
-	"github.com/varve-io/varve/services/internal/limit/memory"
-	"github.com/varve-io/varve/services/internal/rest"
-	"github.com/varve-io/varve/services/internal/run"
+	"github.com/varve-io/varve/services/internal/base/limit/memory"
+	"github.com/varve-io/varve/services/internal/base/run"
+	"github.com/varve-io/varve/services/internal/protocol/connect"
+	varvehttp "github.com/varve-io/varve/services/internal/protocol/http"
 	"github.com/varve-io/varve/services/internal/security/access"
 	"github.com/varve-io/varve/services/internal/security/browser"
 	"github.com/varve-io/varve/services/internal/security/certs"
@@ -25,14 +25,14 @@ import (
 // ports are a server's listeners: the public one, and those of --admin-listen and --kafka-listen
 // if they are set.
 type ports struct {
-	clients *edge.ConnLimit // Those of the public listener.
+	clients *connect.ConnLimit // Those of the public listener.
 
 	cfg       *run.Config
 	certs     *certs.Source // nil without TLS
 	logger    *slog.Logger
 	browsers  *browser.Policy
 	listeners []net.Listener
-	servers   []*edge.HTTPServer
+	servers   []*connect.HTTPServer
 	kafka     *kafkaPort // nil without --kafka-listen
 	limit     func() int // The connections that the public listener allows, and as many for Kafka.
 }
@@ -105,19 +105,19 @@ func listenAdvice(err error) string {
 // accept begins to answer on the listeners, before the rest of the server is open: requests
 // on the first, and health checks, metrics and profiles on the second.
 // It returns the handler of the first.
-func (p *ports) accept(group *run.Group, registry *prometheus.Registry, accounts *memory.Controller, authority *access.Authority, probe *catchUp) *edge.Startup {
+func (p *ports) accept(group *run.Group, registry *prometheus.Registry, accounts *memory.Controller, authority *access.Authority, probe *catchUp) *connect.Startup {
 	metrics := promhttp.HandlerFor(registry, promhttp.HandlerOpts{})
-	startup := edge.NewStartup(edge.Require(authority, access.Monitor, metrics))
+	startup := connect.NewStartup(connect.Require(authority, access.Monitor, metrics))
 	byFiles := clientLimit(p.cfg, p.logger)
 	p.limit = func() int { return min(byFiles(), accounts.Connections()) }
-	limit := edge.NewConnLimit(byFiles, registry)
+	limit := connect.NewConnLimit(byFiles, registry)
 	limit.ByMemory = accounts.Connections
 	p.clients = limit
-	startup.Refuse, limit.Refuse = rest.Refuse, rest.Refuse
+	startup.Refuse, limit.Refuse = varvehttp.Refuse, varvehttp.Refuse
 	p.serve(group, p.listeners[0], startup, limit)
 	if len(p.listeners) > 1 {
 		mux := http.NewServeMux()
-		mux.Handle("GET /metrics", edge.AdminMetrics(authority, registry))
+		mux.Handle("GET /metrics", connect.AdminMetrics(authority, registry))
 		mux.Handle("GET /healthz", probe.before(startup))
 		mux.Handle("GET /readyz", startup)
 		profiles := http.NewServeMux()
@@ -126,18 +126,18 @@ func (p *ports) accept(group *run.Group, registry *prometheus.Registry, accounts
 		profiles.HandleFunc("/debug/pprof/profile", pprof.Profile)
 		profiles.HandleFunc("/debug/pprof/symbol", pprof.Symbol)
 		profiles.HandleFunc("/debug/pprof/trace", pprof.Trace)
-		guarded := edge.RequireAudited(authority, access.Cluster, profiles)
+		guarded := connect.RequireAudited(authority, access.Cluster, profiles)
 		if !p.cfg.Insecure {
 			guarded = loopbackOnly(guarded)
 		}
 		mux.Handle("/debug/pprof/", guarded)
-		p.serve(group, p.listeners[1], mux, edge.NewConnLimit(func() int { return adminConns }, nil))
+		p.serve(group, p.listeners[1], mux, connect.NewConnLimit(func() int { return adminConns }, nil))
 	}
 	return startup
 }
 
-func (p *ports) serve(group *run.Group, l net.Listener, h http.Handler, limit *edge.ConnLimit) {
-	server := edge.HTTP(p.protect(l, h), p.logger)
+func (p *ports) serve(group *run.Group, l net.Listener, h http.Handler, limit *connect.ConnLimit) {
+	server := connect.HTTP(p.protect(l, h), p.logger)
 	server.FitBuffers(p.cfg.MemoryTable().Rows[memory.Requests].Max)
 	unwrapConns(server)
 	l = limit.Apply(server, l)

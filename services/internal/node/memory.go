@@ -3,7 +3,7 @@ package node
 import (
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/varve-io/varve/services/internal/limit/memory"
+	"github.com/varve-io/varve/services/internal/base/limit/memory"
 )
 
 // newMemory returns the controller of the node's memory, and registers the metrics of its accounts.

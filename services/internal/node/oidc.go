@@ -9,7 +9,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/varve-io/varve/services/internal/run"
+	"github.com/varve-io/varve/services/internal/base/run"
 	"github.com/varve-io/varve/services/internal/security/access"
 	"github.com/varve-io/varve/services/internal/security/oidc"
 )

@@ -9,9 +9,9 @@ import (
 	"github.com/varve-io/varve/services/internal/api/adminapi"
 	"github.com/varve-io/varve/services/internal/api/facade"
 	"github.com/varve-io/varve/services/internal/base/job"
-	"github.com/varve-io/varve/services/internal/edge"
-	"github.com/varve-io/varve/services/internal/kafka"
-	"github.com/varve-io/varve/services/internal/rest"
+	"github.com/varve-io/varve/services/internal/protocol/connect"
+	varvehttp "github.com/varve-io/varve/services/internal/protocol/http"
+	"github.com/varve-io/varve/services/internal/protocol/kafka"
 )
 
 // CatalogStore is what [Serve] needs of the catalog's store. [etcdkv.Store] documents the methods.
@@ -28,8 +28,8 @@ type CatalogStore interface {
 type Parts struct {
 	Node  *Node
 	API   *facade.Service
-	Edge  *edge.Server
-	REST  *rest.Server
+	Edge  *connect.Server
+	REST  *varvehttp.Server
 	Kafka *kafka.Server // Nil without --kafka-listen.
 }
 
@@ -40,8 +40,8 @@ type Hooks struct {
 
 	// These may change options for which the configuration has no setting.
 	TuneAPI   func(*APIOptions)
-	TuneEdge  func(*edge.Options)
-	TuneREST  func(*rest.Options)
+	TuneEdge  func(*connect.Options)
+	TuneREST  func(*varvehttp.Options)
 	TuneKafka func(*kafka.Options)
 
 	// WrapHandler wraps the handler of the public listener.

@@ -13,7 +13,7 @@ import (
 
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/services/internal/cluster/fitness"
-	"github.com/varve-io/varve/services/internal/peer"
+	"github.com/varve-io/varve/services/internal/cluster/peer"
 )
 
 // probePath answers with the broker's [fitness.Report]. Releases up to 0.4.0 answer 404, which still

@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"github.com/varve-io/varve/meta/catalog"
-	"github.com/varve-io/varve/services/internal/peer"
+	"github.com/varve-io/varve/services/internal/cluster/peer"
 )
 
 func TestProbe(t *testing.T) {

@@ -3,8 +3,8 @@ package node
 import (
 	"golang.org/x/sys/unix"
 
-	"github.com/varve-io/varve/services/internal/limit/memory"
-	"github.com/varve-io/varve/services/internal/push"
+	"github.com/varve-io/varve/services/internal/base/limit/memory"
+	"github.com/varve-io/varve/services/internal/feature/push"
 )
 
 // pushOptions fits pushes, with their reserve, into their row of the memory and an eighth of the open files.

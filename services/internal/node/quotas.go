@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"github.com/varve-io/varve/services/internal/limit/quota"
+	"github.com/varve-io/varve/services/internal/base/limit/quota"
 )
 
 // quotaLoadWait is how long a start waits for the quotas before it serves without them.

@@ -4,8 +4,8 @@ import (
 	"context"
 
 	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/services/internal/api/health"
 	"github.com/varve-io/varve/services/internal/cluster/load"
-	"github.com/varve-io/varve/services/internal/health"
 )
 
 // rebalancing returns the work that this broker has left as the controller.

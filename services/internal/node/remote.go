@@ -16,7 +16,7 @@ import (
 	"github.com/varve-io/varve/sdk/proto/varve/v1/varvev1connect"
 	"github.com/varve-io/varve/services/internal/base/job"
 	"github.com/varve-io/varve/services/internal/broker"
-	"github.com/varve-io/varve/services/internal/peer"
+	"github.com/varve-io/varve/services/internal/cluster/peer"
 	"github.com/varve-io/varve/services/internal/replica"
 )
 

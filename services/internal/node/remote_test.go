@@ -13,13 +13,13 @@ import (
 	"connectrpc.com/connect"
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/varve-io/varve/infra/loopback"
+	"github.com/varve-io/varve/infra/testkit/loopback"
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
 	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
 	"github.com/varve-io/varve/services/internal/api"
-	"github.com/varve-io/varve/services/internal/edge"
-	"github.com/varve-io/varve/services/internal/peer"
+	"github.com/varve-io/varve/services/internal/cluster/peer"
+	varveconnect "github.com/varve-io/varve/services/internal/protocol/connect"
 )
 
 // fakeBrokers answers every address on an in-memory network. It fails the first requests with the
@@ -65,7 +65,7 @@ func (f *fakeBrokers) serve(t *testing.T) *peer.Dialer {
 
 // callBroker makes the call of the given name.
 func callBroker(ctx context.Context, r *remote, name string, to catalog.BrokerRow) (err error) {
-	peers, id := edge.NewPeers(r.dialer), meta.ShardID{Incarnation: 1}
+	peers, id := varveconnect.NewPeers(r.dialer), meta.ShardID{Incarnation: 1}
 	switch name {
 	case "survey":
 		_, err = r.survey(ctx, to, id)

@@ -12,17 +12,17 @@ import (
 
 	"github.com/varve-io/varve/meta/etcdkv"
 	"github.com/varve-io/varve/services/internal/api/facade"
-	"github.com/varve-io/varve/services/internal/backend"
+	"github.com/varve-io/varve/services/internal/api/health"
+	"github.com/varve-io/varve/services/internal/base/limit/memory"
+	"github.com/varve-io/varve/services/internal/base/run"
 	"github.com/varve-io/varve/services/internal/broker"
-	"github.com/varve-io/varve/services/internal/console"
-	"github.com/varve-io/varve/services/internal/edge"
-	"github.com/varve-io/varve/services/internal/health"
-	"github.com/varve-io/varve/services/internal/kafka"
-	"github.com/varve-io/varve/services/internal/limit/memory"
-	"github.com/varve-io/varve/services/internal/peer"
-	"github.com/varve-io/varve/services/internal/push"
-	"github.com/varve-io/varve/services/internal/rest"
-	"github.com/varve-io/varve/services/internal/run"
+	"github.com/varve-io/varve/services/internal/cluster/peer"
+	"github.com/varve-io/varve/services/internal/feature/push"
+	"github.com/varve-io/varve/services/internal/node/backend"
+	"github.com/varve-io/varve/services/internal/protocol/connect"
+	"github.com/varve-io/varve/services/internal/protocol/console"
+	varvehttp "github.com/varve-io/varve/services/internal/protocol/http"
+	"github.com/varve-io/varve/services/internal/protocol/kafka"
 )
 
 const (
@@ -40,8 +40,8 @@ type server struct {
 	ports  *ports
 	remote *remote
 	peers  *peer.Node // set when the broker opens
-	edge   *edge.Server
-	rest   *rest.Server
+	edge   *connect.Server
+	rest   *varvehttp.Server
 	kafka  *kafka.Server // nil without --kafka-listen
 	calls  atomic.Int64  // client requests in progress
 
@@ -126,7 +126,7 @@ func serve(ctx context.Context, o Options, ready func(address string)) (err erro
 	if err != nil {
 		return err
 	}
-	startup.Finish(edge.Traced(tracer, handler))
+	startup.Finish(connect.Traced(tracer, handler))
 	s.log.Info("serving", "address", s.ports.address(), "data", s.cfg.Data, "objects", s.node.Backend.Bucket.Location())
 	ready(s.ports.address())
 	return s.wait(ctx)
@@ -169,20 +169,20 @@ func (s *server) transport() *Transport {
 			s.peers = peer.New(peer.Options{Self: self, Handler: h, Group: group, Logger: s.log, Dialer: s.remote.dialer})
 			return s.peers
 		},
-		Load: edge.NewPeers(s.remote.dialer).Load,
+		Load: connect.NewPeers(s.remote.dialer).Load,
 	}
 }
 
 // openEdge builds the client protocols and the health metrics on the open node.
 func (s *server) openEdge() *facade.Service {
 	n := s.node
-	peers := edge.NewPeers(s.remote.dialer)
+	peers := connect.NewPeers(s.remote.dialer)
 	service := s.openAPI(peers)
 	requests := n.Memory.Account(memory.Requests).Max()
-	s.edge = edge.New(tuned(n.opts.TuneEdge, edge.Options{
+	s.edge = connect.New(tuned(n.opts.TuneEdge, connect.Options{
 		Service: service, Peers: peers, Logger: s.log, Registry: n.Registry, Arriving: requests, Memory: n.Memory,
 	}))
-	s.rest = rest.New(tuned(n.opts.TuneREST, rest.Options{
+	s.rest = varvehttp.New(tuned(n.opts.TuneREST, varvehttp.Options{
 		Service: service, Logger: s.log, Registry: n.Registry, Memory: s.edge.Memory(), MemoryLimit: requests,
 		Detour: s.edge.Detour,
 	}))
@@ -219,7 +219,7 @@ func (s *server) handler() http.Handler {
 // redirect a name such as "a//b" to another stream.
 func (s *server) withStreams(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if !rest.Serves(r) {
+		if !varvehttp.Serves(r) {
 			next.ServeHTTP(w, r)
 			return
 		}

@@ -10,9 +10,9 @@ import (
 
 	"go.uber.org/goleak"
 
-	"github.com/varve-io/varve/infra/leak"
+	"github.com/varve-io/varve/infra/testkit/leak"
 	"github.com/varve-io/varve/sdk"
-	"github.com/varve-io/varve/services/internal/run"
+	"github.com/varve-io/varve/services/internal/base/run"
 	"github.com/varve-io/varve/wal/vfs"
 )
 

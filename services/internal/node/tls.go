@@ -6,8 +6,8 @@ import (
 	"net/http"
 	"strings"
 
-	"github.com/varve-io/varve/services/internal/edge"
-	"github.com/varve-io/varve/services/internal/peer"
+	"github.com/varve-io/varve/services/internal/cluster/peer"
+	"github.com/varve-io/varve/services/internal/protocol/connect"
 	"github.com/varve-io/varve/services/internal/security/certs"
 )
 
@@ -17,7 +17,7 @@ type connKey struct{}
 // the request. Only brokers may use the peer service, present a broker's credential or mark a
 // request as forwarded. Where tokens are required, the other calls of brokers need that credential;
 // elsewhere they are refused here.
-func identifyCallers(server *edge.HTTPServer, source *certs.Source, requireTLS, requireTokens bool) {
+func identifyCallers(server *connect.HTTPServer, source *certs.Source, requireTLS, requireTokens bool) {
 	server.Protocols.SetHTTP2(true)
 	connContext, next := server.ConnContext, server.Handler
 	server.ConnContext = func(ctx context.Context, conn net.Conn) context.Context {
@@ -29,25 +29,25 @@ func identifyCallers(server *edge.HTTPServer, source *certs.Source, requireTLS, 
 			source.CountPlaintext()
 		}
 		if !from.TLS && requireTLS {
-			edge.RefusePlaintext(w, r)
+			connect.RefusePlaintext(w, r)
 			return
 		}
 		if err := source.Admit(from, ""); err != nil {
-			if edge.ActsAsBroker(r) || !requireTokens && edge.IsBrokerCall(r.URL.Path) {
+			if connect.ActsAsBroker(r) || !requireTokens && connect.IsBrokerCall(r.URL.Path) {
 				http.Error(w, err.Error(), http.StatusForbidden)
 				return
 			}
-			edge.DropBrokerHeaders(r.Header)
+			connect.DropBrokerHeaders(r.Header)
 		}
 		next.ServeHTTP(w, r.WithContext(peer.WithCaller(r, source, from)))
 	})
 }
 
 // onlyClients makes a server that has no other brokers treat no request as forwarded.
-func onlyClients(server *edge.HTTPServer) {
+func onlyClients(server *connect.HTTPServer) {
 	next := server.Handler
 	server.Handler = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		edge.DropBrokerHeaders(r.Header)
+		connect.DropBrokerHeaders(r.Header)
 		next.ServeHTTP(w, r)
 	})
 }
@@ -57,7 +57,7 @@ func isMonitoring(path string) bool {
 }
 
 // unwrapConns gives a server's connection hook the socket that lies under TLS.
-func unwrapConns(server *edge.HTTPServer) {
+func unwrapConns(server *connect.HTTPServer) {
 	connContext := server.ConnContext
 	server.ConnContext = func(ctx context.Context, conn net.Conn) context.Context {
 		for {

@@ -15,10 +15,10 @@ import (
 
 	"go.uber.org/goleak"
 
-	"github.com/varve-io/varve/infra/leak"
-	"github.com/varve-io/varve/infra/loopback"
+	"github.com/varve-io/varve/infra/testkit/leak"
+	"github.com/varve-io/varve/infra/testkit/loopback"
 	"github.com/varve-io/varve/sdk"
-	"github.com/varve-io/varve/services/internal/run"
+	"github.com/varve-io/varve/services/internal/base/run"
 	"github.com/varve-io/varve/services/internal/security/certs"
 )
 

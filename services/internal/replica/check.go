@@ -5,7 +5,7 @@ import (
 	"fmt"
 
 	"github.com/varve-io/varve/meta"
-	"github.com/varve-io/varve/services/internal/transaction/participant"
+	"github.com/varve-io/varve/services/internal/replica/participant"
 )
 
 // verdict is what the client table says of a batch, at the end of the log.

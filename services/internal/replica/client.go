@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"github.com/varve-io/varve/meta"
-	"github.com/varve-io/varve/services/internal/transaction/participant"
+	"github.com/varve-io/varve/services/internal/replica/participant"
 )
 
 // window is how many batches are remembered of each producer: as many as a

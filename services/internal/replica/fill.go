@@ -2,7 +2,7 @@ package replica
 
 import (
 	"github.com/varve-io/varve/meta"
-	"github.com/varve-io/varve/services/internal/limit/fill"
+	"github.com/varve-io/varve/services/internal/base/limit/fill"
 )
 
 // Survey adds what the shard uses of the default limits, and of a limit on the number of producers.

@@ -4,7 +4,7 @@ import (
 	"testing"
 
 	"github.com/varve-io/varve/meta"
-	"github.com/varve-io/varve/services/internal/limit/fill"
+	"github.com/varve-io/varve/services/internal/base/limit/fill"
 )
 
 func TestSurveyLeavesOutProducersThatMakeRoom(t *testing.T) {

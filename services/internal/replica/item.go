@@ -3,7 +3,7 @@ package replica
 import (
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/entry"
-	"github.com/varve-io/varve/services/internal/transaction/participant"
+	"github.com/varve-io/varve/services/internal/replica/participant"
 )
 
 // item is what the fold needs of an entry: what lies above the commit mark is

@@ -3,7 +3,7 @@ package replica
 import (
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/entry"
-	"github.com/varve-io/varve/services/internal/transaction/participant"
+	"github.com/varve-io/varve/services/internal/replica/participant"
 )
 
 // propose takes one proposal. Every one is answered exactly once.

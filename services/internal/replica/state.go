@@ -5,7 +5,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/entry"
-	"github.com/varve-io/varve/services/internal/transaction/participant"
+	"github.com/varve-io/varve/services/internal/replica/participant"
 )
 
 // maxStep is the most that one step between two append times adds to the log

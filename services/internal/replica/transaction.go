@@ -6,7 +6,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/entry"
-	"github.com/varve-io/varve/services/internal/transaction/participant"
+	"github.com/varve-io/varve/services/internal/replica/participant"
 )
 
 // This file has what a state says of transactions. propose_transaction.go decides which entries are appended.

@@ -9,7 +9,7 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"github.com/varve-io/varve/infra/minio"
+	"github.com/varve-io/varve/infra/store/minio"
 	"github.com/varve-io/varve/tiering/bucket"
 	"github.com/varve-io/varve/tiering/bucket/buckettest"
 )

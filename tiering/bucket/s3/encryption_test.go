@@ -13,8 +13,8 @@ import (
 	"github.com/aws/aws-sdk-go-v2/aws"
 	"github.com/aws/aws-sdk-go-v2/service/s3"
 
-	"github.com/varve-io/varve/infra/minio"
 	"github.com/varve-io/varve/infra/store"
+	"github.com/varve-io/varve/infra/store/minio"
 	"github.com/varve-io/varve/tiering/bucket"
 	"github.com/varve-io/varve/tiering/bucket/buckettest"
 )

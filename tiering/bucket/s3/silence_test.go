@@ -12,7 +12,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/varve-io/varve/infra/middlebox"
+	"github.com/varve-io/varve/infra/testkit/middlebox"
 	"github.com/varve-io/varve/tiering/bucket"
 	"github.com/varve-io/varve/tiering/internal/stall"
 )

@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"github.com/varve-io/varve/infra/store"
-	"github.com/varve-io/varve/infra/versity"
+	"github.com/varve-io/varve/infra/store/versity"
 	"github.com/varve-io/varve/tiering/bucket"
 	"github.com/varve-io/varve/tiering/bucket/buckettest"
 )

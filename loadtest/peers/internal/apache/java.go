@@ -9,7 +9,7 @@ import (
 	"regexp"
 	"slices"
 
-	"github.com/varve-io/varve/infra/apt"
+	"github.com/varve-io/varve/infra/testkit/apt"
 	"github.com/varve-io/varve/loadtest/peers/internal/cache"
 )
 

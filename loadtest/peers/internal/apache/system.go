@@ -12,10 +12,10 @@ import (
 	"github.com/cenkalti/backoff/v5"
 	"golang.org/x/sync/errgroup"
 
-	"github.com/varve-io/varve/infra/server"
-	"github.com/varve-io/varve/loadtest/driver"
+	"github.com/varve-io/varve/infra/testkit/server"
 	"github.com/varve-io/varve/loadtest/peers"
 	"github.com/varve-io/varve/loadtest/peers/internal/franz"
+	"github.com/varve-io/varve/loadtest/runner/driver"
 )
 
 const configFile = "server.properties"

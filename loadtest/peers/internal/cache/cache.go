@@ -11,7 +11,7 @@ import (
 
 	"github.com/cenkalti/backoff/v5"
 
-	"github.com/varve-io/varve/infra/apt"
+	"github.com/varve-io/varve/infra/testkit/apt"
 )
 
 // installing makes parallel tests wait for one installation instead of repeating it.

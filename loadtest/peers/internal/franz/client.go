@@ -13,7 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/varve-io/varve/loadtest/driver"
+	"github.com/varve-io/varve/loadtest/runner/driver"
 )
 
 type client struct {

@@ -11,7 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/varve-io/varve/loadtest/driver"
+	"github.com/varve-io/varve/loadtest/runner/driver"
 )
 
 // CreateWritten creates a topic, and returns when its first partition has acknowledged a record. It sends

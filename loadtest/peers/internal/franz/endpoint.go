@@ -9,8 +9,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"github.com/varve-io/varve/loadtest/driver"
 	"github.com/varve-io/varve/loadtest/peers"
+	"github.com/varve-io/varve/loadtest/runner/driver"
 )
 
 // Endpoint says how clients reach a cluster.

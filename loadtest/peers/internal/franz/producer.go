@@ -6,8 +6,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"github.com/varve-io/varve/loadtest/driver"
 	"github.com/varve-io/varve/loadtest/peers"
+	"github.com/varve-io/varve/loadtest/runner/driver"
 )
 
 type producer struct {

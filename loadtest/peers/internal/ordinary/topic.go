@@ -9,8 +9,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"github.com/varve-io/varve/loadtest/driver"
 	"github.com/varve-io/varve/loadtest/peers/internal/franz"
+	"github.com/varve-io/varve/loadtest/runner/driver"
 )
 
 // Topic is a topic with a replica on every broker, and what it has acknowledged.

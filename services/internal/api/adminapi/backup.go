@@ -11,7 +11,7 @@ import (
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/services/internal/api"
-	"github.com/varve-io/varve/services/internal/health"
+	"github.com/varve-io/varve/services/internal/api/health"
 	"github.com/varve-io/varve/services/internal/recovery/planner"
 	"github.com/varve-io/varve/services/internal/security/access"
 	"github.com/varve-io/varve/services/internal/storage/archive"

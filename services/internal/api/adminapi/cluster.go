@@ -9,8 +9,8 @@ import (
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/services/internal/api"
+	"github.com/varve-io/varve/services/internal/cluster/control"
 	"github.com/varve-io/varve/services/internal/cluster/fitness"
-	"github.com/varve-io/varve/services/internal/control"
 	"github.com/varve-io/varve/services/internal/recovery/planner"
 	"github.com/varve-io/varve/services/internal/security/access"
 )

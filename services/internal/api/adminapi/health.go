@@ -6,7 +6,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/services/internal/api"
-	"github.com/varve-io/varve/services/internal/health"
+	"github.com/varve-io/varve/services/internal/api/health"
 )
 
 type (

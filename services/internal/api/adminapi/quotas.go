@@ -9,8 +9,8 @@ import (
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/services/internal/api"
-	"github.com/varve-io/varve/services/internal/limit/quota"
-	"github.com/varve-io/varve/services/internal/limit/share"
+	"github.com/varve-io/varve/services/internal/base/limit/quota"
+	"github.com/varve-io/varve/services/internal/base/limit/share"
 	"github.com/varve-io/varve/services/internal/security/access"
 )
 

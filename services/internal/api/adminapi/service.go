@@ -8,13 +8,13 @@ import (
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/services/internal/api"
 	"github.com/varve-io/varve/services/internal/api/groupapi"
+	"github.com/varve-io/varve/services/internal/api/health"
 	"github.com/varve-io/varve/services/internal/api/queueapi"
 	"github.com/varve-io/varve/services/internal/api/tableapi"
 	"github.com/varve-io/varve/services/internal/api/transactionapi"
 	"github.com/varve-io/varve/services/internal/base/job"
 	"github.com/varve-io/varve/services/internal/base/ttlcache"
 	"github.com/varve-io/varve/services/internal/broker"
-	"github.com/varve-io/varve/services/internal/health"
 	"github.com/varve-io/varve/services/internal/security/access"
 )
 

@@ -7,10 +7,10 @@ import (
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/services/internal/api"
 	"github.com/varve-io/varve/services/internal/broker"
-	"github.com/varve-io/varve/services/internal/control"
+	"github.com/varve-io/varve/services/internal/cluster/control"
+	"github.com/varve-io/varve/services/internal/feature/transaction"
 	"github.com/varve-io/varve/services/internal/security/access"
 	"github.com/varve-io/varve/services/internal/storage/archive"
-	"github.com/varve-io/varve/services/internal/transaction"
 	"github.com/varve-io/varve/tiering"
 )
 

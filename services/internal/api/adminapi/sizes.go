@@ -7,7 +7,7 @@ import (
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/services/internal/api"
-	"github.com/varve-io/varve/services/internal/limit/quota"
+	"github.com/varve-io/varve/services/internal/base/limit/quota"
 )
 
 // StreamSizes implements [quota.Sizes]. It authorizes nothing.

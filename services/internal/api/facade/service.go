@@ -5,13 +5,13 @@ import (
 	"github.com/varve-io/varve/services/internal/api/adminapi"
 	"github.com/varve-io/varve/services/internal/api/feedapi"
 	"github.com/varve-io/varve/services/internal/api/groupapi"
+	"github.com/varve-io/varve/services/internal/api/health"
 	"github.com/varve-io/varve/services/internal/api/migrateapi"
 	"github.com/varve-io/varve/services/internal/api/queueapi"
 	"github.com/varve-io/varve/services/internal/api/recordapi"
 	"github.com/varve-io/varve/services/internal/api/streamapi"
 	"github.com/varve-io/varve/services/internal/api/tableapi"
 	"github.com/varve-io/varve/services/internal/api/transactionapi"
-	"github.com/varve-io/varve/services/internal/health"
 )
 
 // Service is the API of one broker. It is safe for concurrent use.

@@ -8,7 +8,7 @@ import (
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/services/internal/api"
-	"github.com/varve-io/varve/services/internal/feed"
+	"github.com/varve-io/varve/services/internal/feature/feed"
 	"github.com/varve-io/varve/services/internal/security/access"
 )
 

@@ -9,7 +9,7 @@ import (
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/sdk/batch"
 	"github.com/varve-io/varve/services/internal/api"
-	"github.com/varve-io/varve/services/internal/feed"
+	"github.com/varve-io/varve/services/internal/feature/feed"
 )
 
 // This file has the calls that brokers make on each other for feeds.

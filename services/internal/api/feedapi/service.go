@@ -8,7 +8,7 @@ import (
 	"github.com/varve-io/varve/services/internal/api"
 	"github.com/varve-io/varve/services/internal/base/ttlcache"
 	"github.com/varve-io/varve/services/internal/broker"
-	"github.com/varve-io/varve/services/internal/feed"
+	"github.com/varve-io/varve/services/internal/feature/feed"
 )
 
 type state struct {

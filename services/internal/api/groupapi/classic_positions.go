@@ -10,7 +10,7 @@ import (
 	"github.com/varve-io/varve/meta/entry"
 	"github.com/varve-io/varve/services/internal/api"
 	"github.com/varve-io/varve/services/internal/api/transactionapi"
-	"github.com/varve-io/varve/services/internal/group"
+	"github.com/varve-io/varve/services/internal/feature/group"
 	"github.com/varve-io/varve/services/internal/security/access"
 )
 

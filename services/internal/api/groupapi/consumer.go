@@ -11,7 +11,7 @@ import (
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/meta/entry"
 	"github.com/varve-io/varve/services/internal/api"
-	"github.com/varve-io/varve/services/internal/group"
+	"github.com/varve-io/varve/services/internal/feature/group"
 	"github.com/varve-io/varve/services/internal/security/access"
 )
 

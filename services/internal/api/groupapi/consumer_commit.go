@@ -13,7 +13,7 @@ import (
 	"github.com/varve-io/varve/services/internal/api"
 	"github.com/varve-io/varve/services/internal/api/transactionapi"
 	"github.com/varve-io/varve/services/internal/broker"
-	"github.com/varve-io/varve/services/internal/group"
+	"github.com/varve-io/varve/services/internal/feature/group"
 	"github.com/varve-io/varve/services/internal/replica"
 	"github.com/varve-io/varve/services/internal/security/access"
 )

@@ -5,7 +5,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/services/internal/api"
-	"github.com/varve-io/varve/services/internal/group"
+	"github.com/varve-io/varve/services/internal/feature/group"
 )
 
 // Finished is how far a member has processed a shard that it owns.

@@ -10,8 +10,8 @@ import (
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/services/internal/api"
 	"github.com/varve-io/varve/services/internal/broker"
+	"github.com/varve-io/varve/services/internal/replica/participant"
 	"github.com/varve-io/varve/services/internal/security/access"
-	"github.com/varve-io/varve/services/internal/transaction/participant"
 )
 
 // Groups holds the operations on the positions of consumer groups.

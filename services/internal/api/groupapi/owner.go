@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"github.com/varve-io/varve/services/internal/api"
-	"github.com/varve-io/varve/services/internal/group"
+	"github.com/varve-io/varve/services/internal/feature/group"
 )
 
 // This file guards the changes that only an owner of a group may make; see [api.Core.AuthorizeGroupOwner].

@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"github.com/varve-io/varve/services/internal/api"
-	"github.com/varve-io/varve/services/internal/group"
+	"github.com/varve-io/varve/services/internal/feature/group"
 )
 
 // This file keeps the managers of other streams out of a reserved group. Each member causes rebalances, chooses the

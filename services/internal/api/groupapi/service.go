@@ -13,12 +13,12 @@ import (
 	"github.com/varve-io/varve/services/internal/api/internallog"
 	"github.com/varve-io/varve/services/internal/api/queueapi"
 	"github.com/varve-io/varve/services/internal/api/transactionapi"
+	"github.com/varve-io/varve/services/internal/base/limit/fill"
+	"github.com/varve-io/varve/services/internal/base/limit/memory"
+	"github.com/varve-io/varve/services/internal/base/limit/share"
 	"github.com/varve-io/varve/services/internal/base/ttlcache"
 	"github.com/varve-io/varve/services/internal/broker"
-	"github.com/varve-io/varve/services/internal/group"
-	"github.com/varve-io/varve/services/internal/limit/fill"
-	"github.com/varve-io/varve/services/internal/limit/memory"
-	"github.com/varve-io/varve/services/internal/limit/share"
+	"github.com/varve-io/varve/services/internal/feature/group"
 )
 
 // Options configure a [Service]. The zero value is ready.

@@ -8,8 +8,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/varve-io/varve/meta"
-	"github.com/varve-io/varve/services/internal/group"
-	"github.com/varve-io/varve/services/internal/queue"
+	"github.com/varve-io/varve/services/internal/feature/group"
+	"github.com/varve-io/varve/services/internal/feature/queue"
 	"github.com/varve-io/varve/services/internal/replica"
 )
 

@@ -5,7 +5,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
-	"github.com/varve-io/varve/services/internal/queue"
+	"github.com/varve-io/varve/services/internal/feature/queue"
 )
 
 // QueueBehind is [queue.Service.QueueBehind].

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/varve-io/varve/meta"
-	"github.com/varve-io/varve/services/internal/queue"
+	"github.com/varve-io/varve/services/internal/feature/queue"
 )
 
 func TestTrackedWorkersAreBoundedAndForgotten(t *testing.T) {

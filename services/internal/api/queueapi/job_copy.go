@@ -11,8 +11,8 @@ import (
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/services/internal/api"
 	"github.com/varve-io/varve/services/internal/cluster/clock"
-	"github.com/varve-io/varve/services/internal/feed"
-	"github.com/varve-io/varve/services/internal/queue"
+	"github.com/varve-io/varve/services/internal/feature/feed"
+	"github.com/varve-io/varve/services/internal/feature/queue"
 )
 
 // This file finds the job in a feed's queue by the position of its original. A feed has no index, but a copy is

@@ -10,8 +10,8 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
-	"github.com/varve-io/varve/services/internal/feed"
-	"github.com/varve-io/varve/services/internal/queue"
+	"github.com/varve-io/varve/services/internal/feature/feed"
+	"github.com/varve-io/varve/services/internal/feature/queue"
 )
 
 // This file gives jobs their ids. Workers and receivers store them to recognize a repeated job, so an id must never change.

@@ -8,8 +8,8 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
-	"github.com/varve-io/varve/services/internal/push"
-	"github.com/varve-io/varve/services/internal/queue"
+	"github.com/varve-io/varve/services/internal/feature/push"
+	"github.com/varve-io/varve/services/internal/feature/queue"
 	"github.com/varve-io/varve/services/internal/replica"
 )
 

@@ -10,7 +10,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/services/internal/base/problem"
-	"github.com/varve-io/varve/services/internal/queue"
+	"github.com/varve-io/varve/services/internal/feature/queue"
 )
 
 // This file finds the pushes and the undeleted queues that need an operator.

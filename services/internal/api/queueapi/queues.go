@@ -11,8 +11,8 @@ import (
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/services/internal/api"
-	"github.com/varve-io/varve/services/internal/limit/budget"
-	"github.com/varve-io/varve/services/internal/queue"
+	"github.com/varve-io/varve/services/internal/base/limit/budget"
+	"github.com/varve-io/varve/services/internal/feature/queue"
 	"github.com/varve-io/varve/services/internal/recovery/journal"
 	"github.com/varve-io/varve/services/internal/security/access"
 )

@@ -7,7 +7,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/services/internal/base/unit"
-	"github.com/varve-io/varve/services/internal/queue"
+	"github.com/varve-io/varve/services/internal/feature/queue"
 )
 
 // CheckReset fails with [meta.ErrUnconfirmed] if moving a queue to an offset may run cancelled jobs, or if it

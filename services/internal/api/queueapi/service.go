@@ -10,14 +10,14 @@ import (
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/services/internal/api"
 	"github.com/varve-io/varve/services/internal/base/job"
+	"github.com/varve-io/varve/services/internal/base/limit/fill"
+	"github.com/varve-io/varve/services/internal/base/limit/memory"
+	"github.com/varve-io/varve/services/internal/base/limit/share"
 	"github.com/varve-io/varve/services/internal/base/problem"
 	"github.com/varve-io/varve/services/internal/base/ttlcache"
 	"github.com/varve-io/varve/services/internal/broker"
-	"github.com/varve-io/varve/services/internal/limit/fill"
-	"github.com/varve-io/varve/services/internal/limit/memory"
-	"github.com/varve-io/varve/services/internal/limit/share"
-	"github.com/varve-io/varve/services/internal/push"
-	"github.com/varve-io/varve/services/internal/queue"
+	"github.com/varve-io/varve/services/internal/feature/push"
+	"github.com/varve-io/varve/services/internal/feature/queue"
 )
 
 // Forwarder runs these operations on another broker; see [api.CallBroker].

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/varve-io/varve/meta"
-	"github.com/varve-io/varve/services/internal/queue"
+	"github.com/varve-io/varve/services/internal/feature/queue"
 )
 
 // This file counts what the workers of queues do through this broker.

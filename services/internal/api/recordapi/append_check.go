@@ -16,8 +16,8 @@ import (
 	"github.com/varve-io/varve/services/internal/api"
 	"github.com/varve-io/varve/services/internal/base/unit"
 	"github.com/varve-io/varve/services/internal/broker"
-	"github.com/varve-io/varve/services/internal/queue"
-	"github.com/varve-io/varve/services/internal/table"
+	"github.com/varve-io/varve/services/internal/feature/queue"
+	"github.com/varve-io/varve/services/internal/feature/table"
 )
 
 // validateBatch checks every property of a batch that readers rely on. Unless wait is set, it may return broker.ErrWouldWait.

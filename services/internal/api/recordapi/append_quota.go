@@ -7,8 +7,8 @@ import (
 
 	"github.com/varve-io/varve/sdk/batch"
 	"github.com/varve-io/varve/services/internal/api"
+	"github.com/varve-io/varve/services/internal/base/limit/quota"
 	"github.com/varve-io/varve/services/internal/broker"
-	"github.com/varve-io/varve/services/internal/limit/quota"
 )
 
 // A session over its rate is slowed by delaying its answers, not its batches. A delayed batch would

@@ -8,8 +8,8 @@ import (
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/sdk/batch"
 	"github.com/varve-io/varve/services/internal/api"
+	"github.com/varve-io/varve/services/internal/base/limit/budget"
 	"github.com/varve-io/varve/services/internal/broker"
-	"github.com/varve-io/varve/services/internal/limit/budget"
 	"github.com/varve-io/varve/services/internal/security/access"
 	"github.com/varve-io/varve/services/internal/storage/reader"
 )

@@ -11,7 +11,7 @@ import (
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/services/internal/api"
-	"github.com/varve-io/varve/services/internal/limit/budget"
+	"github.com/varve-io/varve/services/internal/base/limit/budget"
 	"github.com/varve-io/varve/services/internal/storage/reader"
 )
 

@@ -7,7 +7,7 @@ import (
 	"github.com/varve-io/varve/meta/entry"
 	"github.com/varve-io/varve/sdk/batch"
 	"github.com/varve-io/varve/services/internal/api"
-	"github.com/varve-io/varve/services/internal/limit/budget"
+	"github.com/varve-io/varve/services/internal/base/limit/budget"
 )
 
 // Page is a run of consecutive records of one shard, and the shard's ends when it was read.

@@ -9,8 +9,8 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/services/internal/api"
+	"github.com/varve-io/varve/services/internal/replica/participant"
 	"github.com/varve-io/varve/services/internal/security/access"
-	"github.com/varve-io/varve/services/internal/transaction/participant"
 )
 
 // gapPatience is shorter than streamGrace, so that a read of a whole stream keeps its progress in a gap.

@@ -7,7 +7,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/services/internal/api"
-	"github.com/varve-io/varve/services/internal/limit/budget"
+	"github.com/varve-io/varve/services/internal/base/limit/budget"
 	"github.com/varve-io/varve/services/internal/security/access"
 )
 

@@ -7,7 +7,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/services/internal/api"
-	"github.com/varve-io/varve/services/internal/push"
+	"github.com/varve-io/varve/services/internal/feature/push"
 	"github.com/varve-io/varve/services/internal/security/access"
 	"github.com/varve-io/varve/tiering"
 )

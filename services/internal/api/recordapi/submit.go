@@ -10,9 +10,9 @@ import (
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/sdk/batch"
 	"github.com/varve-io/varve/services/internal/api"
+	"github.com/varve-io/varve/services/internal/base/limit/quota"
 	"github.com/varve-io/varve/services/internal/base/recompress"
 	"github.com/varve-io/varve/services/internal/broker"
-	"github.com/varve-io/varve/services/internal/limit/quota"
 	"github.com/varve-io/varve/services/internal/replica"
 	"github.com/varve-io/varve/services/internal/security/access"
 )

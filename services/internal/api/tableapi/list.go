@@ -11,8 +11,8 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/services/internal/api"
+	"github.com/varve-io/varve/services/internal/feature/table"
 	"github.com/varve-io/varve/services/internal/security/access"
-	"github.com/varve-io/varve/services/internal/table"
 )
 
 const (

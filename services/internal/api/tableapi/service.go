@@ -8,11 +8,11 @@ import (
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/services/internal/api"
+	"github.com/varve-io/varve/services/internal/base/limit/fill"
+	"github.com/varve-io/varve/services/internal/base/limit/memory"
+	"github.com/varve-io/varve/services/internal/base/limit/share"
 	"github.com/varve-io/varve/services/internal/broker"
-	"github.com/varve-io/varve/services/internal/limit/fill"
-	"github.com/varve-io/varve/services/internal/limit/memory"
-	"github.com/varve-io/varve/services/internal/limit/share"
-	"github.com/varve-io/varve/services/internal/table"
+	"github.com/varve-io/varve/services/internal/feature/table"
 )
 
 type state struct {

@@ -9,10 +9,10 @@ import (
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/sdk/batch"
 	"github.com/varve-io/varve/services/internal/api"
+	"github.com/varve-io/varve/services/internal/base/limit/quota"
 	"github.com/varve-io/varve/services/internal/broker"
-	"github.com/varve-io/varve/services/internal/limit/quota"
+	"github.com/varve-io/varve/services/internal/feature/table"
 	"github.com/varve-io/varve/services/internal/security/access"
-	"github.com/varve-io/varve/services/internal/table"
 )
 
 // Tables holds the operations on the keys of tables. A table is a compacted stream.

@@ -8,10 +8,10 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/services/internal/api"
+	"github.com/varve-io/varve/services/internal/feature/transaction"
 	"github.com/varve-io/varve/services/internal/replica"
+	"github.com/varve-io/varve/services/internal/replica/participant"
 	"github.com/varve-io/varve/services/internal/security/access"
-	"github.com/varve-io/varve/services/internal/transaction"
-	"github.com/varve-io/varve/services/internal/transaction/participant"
 )
 
 // A list has at most maxTransactions, and a description names at most maxHeldGroups for each shard.

@@ -8,10 +8,10 @@ import (
 	"github.com/varve-io/varve/meta/entry"
 	"github.com/varve-io/varve/services/internal/api"
 	"github.com/varve-io/varve/services/internal/broker"
+	"github.com/varve-io/varve/services/internal/feature/transaction"
 	"github.com/varve-io/varve/services/internal/recovery/snapshot"
 	"github.com/varve-io/varve/services/internal/replica"
-	"github.com/varve-io/varve/services/internal/transaction"
-	"github.com/varve-io/varve/services/internal/transaction/participant"
+	"github.com/varve-io/varve/services/internal/replica/participant"
 )
 
 // TransactionCall is a call between brokers that concerns one shard. All but [CutCall] can be repeated.

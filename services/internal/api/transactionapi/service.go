@@ -10,10 +10,10 @@ import (
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/services/internal/api"
 	"github.com/varve-io/varve/services/internal/api/internallog"
+	"github.com/varve-io/varve/services/internal/base/limit/share"
 	"github.com/varve-io/varve/services/internal/broker"
-	"github.com/varve-io/varve/services/internal/limit/share"
-	"github.com/varve-io/varve/services/internal/transaction"
-	"github.com/varve-io/varve/services/internal/transaction/participant"
+	"github.com/varve-io/varve/services/internal/feature/transaction"
+	"github.com/varve-io/varve/services/internal/replica/participant"
 )
 
 // Options configure a [Service]. Memory is required.

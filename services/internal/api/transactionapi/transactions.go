@@ -10,9 +10,9 @@ import (
 	"github.com/varve-io/varve/sdk/batch"
 	"github.com/varve-io/varve/services/internal/api"
 	"github.com/varve-io/varve/services/internal/broker"
+	"github.com/varve-io/varve/services/internal/feature/transaction"
+	"github.com/varve-io/varve/services/internal/replica/participant"
 	"github.com/varve-io/varve/services/internal/security/access"
-	"github.com/varve-io/varve/services/internal/transaction"
-	"github.com/varve-io/varve/services/internal/transaction/participant"
 )
 
 // Transactions holds the operations on transactions, which run on the coordinator of their namespace. A

@@ -13,7 +13,7 @@ import (
 	"github.com/varve-io/varve/services/internal/api"
 	"github.com/varve-io/varve/services/internal/base/job"
 	"github.com/varve-io/varve/services/internal/broker"
-	"github.com/varve-io/varve/services/internal/transaction/participant"
+	"github.com/varve-io/varve/services/internal/replica/participant"
 )
 
 // watchEvery is how often the leader of a shard asks the coordinator about the transactions that stay open.

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/varve-io/varve/sdk"
-	"github.com/varve-io/varve/services/internal/run"
+	"github.com/varve-io/varve/services/internal/base/run"
 	"github.com/varve-io/varve/services/internal/security/certs"
 )
 

@@ -11,8 +11,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/varve-io/varve/infra/loopback"
-	"github.com/varve-io/varve/services/internal/run"
+	"github.com/varve-io/varve/infra/testkit/loopback"
+	"github.com/varve-io/varve/services/internal/base/run"
 	"github.com/varve-io/varve/tiering/bucket"
 	"github.com/varve-io/varve/tiering/bucket/dir"
 )

@@ -13,8 +13,8 @@ import (
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/services/internal/base/job"
+	"github.com/varve-io/varve/services/internal/base/run"
 	"github.com/varve-io/varve/services/internal/cluster/streamcache"
-	"github.com/varve-io/varve/services/internal/run"
 )
 
 const (

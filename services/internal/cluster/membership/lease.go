@@ -10,7 +10,7 @@ import (
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/services/internal/base/job"
-	"github.com/varve-io/varve/services/internal/run"
+	"github.com/varve-io/varve/services/internal/base/run"
 )
 
 // RenewInterval is the time between two renewals of the lease, and between two attempts to register.

@@ -12,8 +12,8 @@ import (
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/meta/memkv"
 	"github.com/varve-io/varve/services/internal/base/job"
+	"github.com/varve-io/varve/services/internal/base/run"
 	"github.com/varve-io/varve/services/internal/cluster/membership"
-	"github.com/varve-io/varve/services/internal/run"
 )
 
 // slowRenewals delays the answer to each renewal.

@@ -9,8 +9,8 @@ import (
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/entry"
 	"github.com/varve-io/varve/sdk/batch"
-	"github.com/varve-io/varve/services/internal/transaction"
-	"github.com/varve-io/varve/services/internal/transaction/participant"
+	"github.com/varve-io/varve/services/internal/feature/transaction"
+	"github.com/varve-io/varve/services/internal/replica/participant"
 	"github.com/varve-io/varve/tiering"
 )
 

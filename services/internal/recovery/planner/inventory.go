@@ -7,7 +7,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/services/internal/base/spool"
-	"github.com/varve-io/varve/services/internal/transaction"
+	"github.com/varve-io/varve/services/internal/feature/transaction"
 	"github.com/varve-io/varve/tiering"
 	"github.com/varve-io/varve/tiering/pack"
 )

@@ -9,7 +9,7 @@ import (
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/services/internal/base/job"
-	"github.com/varve-io/varve/services/internal/run"
+	"github.com/varve-io/varve/services/internal/base/run"
 	"github.com/varve-io/varve/tiering"
 )
 

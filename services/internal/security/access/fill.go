@@ -3,7 +3,7 @@ package access
 import (
 	"strings"
 
-	"github.com/varve-io/varve/services/internal/limit/fill"
+	"github.com/varve-io/varve/services/internal/base/limit/fill"
 )
 
 // Survey adds the tokens that have not expired, because the others make room. The authority may be nil.

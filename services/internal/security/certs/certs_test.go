@@ -18,7 +18,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/varve-io/varve/infra/leak"
+	"github.com/varve-io/varve/infra/testkit/leak"
 )
 
 func TestMain(m *testing.M) { leak.Main(m) }

@@ -17,9 +17,9 @@ import (
 	"github.com/varve-io/varve/services/internal/base/recompress"
 	"github.com/varve-io/varve/services/internal/cluster/clock"
 	"github.com/varve-io/varve/services/internal/replica"
+	"github.com/varve-io/varve/services/internal/replica/participant"
 	"github.com/varve-io/varve/services/internal/storage/compaction"
 	"github.com/varve-io/varve/services/internal/storage/reader"
-	"github.com/varve-io/varve/services/internal/transaction/participant"
 	"github.com/varve-io/varve/tiering"
 )
 

@@ -16,8 +16,8 @@ import (
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/meta/entry"
 	"github.com/varve-io/varve/sdk/batch"
+	"github.com/varve-io/varve/services/internal/base/run"
 	"github.com/varve-io/varve/services/internal/replica"
-	"github.com/varve-io/varve/services/internal/run"
 	"github.com/varve-io/varve/wal"
 )
 

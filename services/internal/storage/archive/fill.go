@@ -1,6 +1,6 @@
 package archive
 
-import "github.com/varve-io/varve/services/internal/limit/fill"
+import "github.com/varve-io/varve/services/internal/base/limit/fill"
 
 // Survey adds what the states of each namespace hold of the log. It looks at every shard.
 func (a *Archiver) Survey(s *fill.Survey) {

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/varve-io/varve/services/internal/base/job"
-	"github.com/varve-io/varve/services/internal/run"
+	"github.com/varve-io/varve/services/internal/base/run"
 	"github.com/varve-io/varve/tiering"
 )
 

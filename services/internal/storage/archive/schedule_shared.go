@@ -7,7 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/varve-io/varve/services/internal/limit/share"
+	"github.com/varve-io/varve/services/internal/base/limit/share"
 )
 
 const (

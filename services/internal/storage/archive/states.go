@@ -2,7 +2,7 @@ package archive
 
 import (
 	"github.com/varve-io/varve/meta"
-	"github.com/varve-io/varve/services/internal/limit/share"
+	"github.com/varve-io/varve/services/internal/base/limit/share"
 )
 
 // The log always holds the last mark of every shard, and with it the state of the shard's producers and

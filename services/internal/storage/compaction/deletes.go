@@ -8,7 +8,7 @@ import (
 	"github.com/varve-io/varve/meta/entry"
 	"github.com/varve-io/varve/sdk/batch"
 	"github.com/varve-io/varve/services/internal/base/recompress"
-	"github.com/varve-io/varve/services/internal/transaction/participant"
+	"github.com/varve-io/varve/services/internal/replica/participant"
 )
 
 // Deleter removes deleted values from the inputs of a compaction, for a repair that puts those back.

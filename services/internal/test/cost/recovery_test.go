@@ -5,7 +5,7 @@ package cost_test
 import (
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/sdk"
-	"github.com/varve-io/varve/services/internal/restore"
+	"github.com/varve-io/varve/services/internal/node/restore"
 	"github.com/varve-io/varve/services/internal/test/nodetest"
 )
 

@@ -14,7 +14,7 @@ import (
 	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
 	"github.com/varve-io/varve/services/internal/base/problem"
 	"github.com/varve-io/varve/services/internal/node"
-	"github.com/varve-io/varve/services/internal/restore"
+	"github.com/varve-io/varve/services/internal/node/restore"
 	"github.com/varve-io/varve/services/internal/test/brokertest"
 	"github.com/varve-io/varve/services/internal/test/nodetest"
 	"github.com/varve-io/varve/tiering/bucket"

@@ -8,8 +8,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/varve-io/varve/services/internal/restore"
-	settings "github.com/varve-io/varve/services/internal/run"
+	settings "github.com/varve-io/varve/services/internal/base/run"
+	"github.com/varve-io/varve/services/internal/node/restore"
 	"github.com/varve-io/varve/services/internal/test/nodetest"
 )
 

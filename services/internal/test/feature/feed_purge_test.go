@@ -14,8 +14,8 @@ import (
 	"github.com/varve-io/varve/sdk"
 	"github.com/varve-io/varve/services/internal/broker"
 	"github.com/varve-io/varve/services/internal/node"
+	"github.com/varve-io/varve/services/internal/node/restore"
 	"github.com/varve-io/varve/services/internal/recovery/backup"
-	"github.com/varve-io/varve/services/internal/restore"
 	"github.com/varve-io/varve/services/internal/test/nodetest"
 	"github.com/varve-io/varve/tiering/bucket/mem"
 )

@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/varve-io/varve/services/internal/restore"
+	"github.com/varve-io/varve/services/internal/node/restore"
 )
 
 // restoreAfterCrash loses every broker, and with them all that is not archived.

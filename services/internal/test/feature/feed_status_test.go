@@ -6,8 +6,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/varve-io/varve/services/internal/api/health"
 	"github.com/varve-io/varve/services/internal/base/problem"
-	"github.com/varve-io/varve/services/internal/health"
 )
 
 func TestStatusShowsTheLagAndTheMissedRecordsOfAFeed(t *testing.T) {

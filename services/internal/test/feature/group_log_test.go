@@ -13,7 +13,7 @@ import (
 	"github.com/varve-io/varve/sdk/batch"
 	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
 	"github.com/varve-io/varve/services/internal/broker"
-	"github.com/varve-io/varve/services/internal/group"
+	"github.com/varve-io/varve/services/internal/feature/group"
 	"github.com/varve-io/varve/services/internal/test/nodetest"
 )
 

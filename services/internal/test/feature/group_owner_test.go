@@ -14,7 +14,7 @@ import (
 	"github.com/varve-io/varve/sdk/proto/varve/v1/varvev1connect"
 	"github.com/varve-io/varve/services/internal/api"
 	"github.com/varve-io/varve/services/internal/api/transactionapi"
-	"github.com/varve-io/varve/services/internal/kafka"
+	"github.com/varve-io/varve/services/internal/protocol/kafka"
 	"github.com/varve-io/varve/services/internal/security/access"
 	"github.com/varve-io/varve/services/internal/test/nodetest"
 )

@@ -17,8 +17,8 @@ import (
 	"github.com/varve-io/varve/services/internal/api"
 	"github.com/varve-io/varve/services/internal/api/groupapi"
 	"github.com/varve-io/varve/services/internal/api/transactionapi"
-	"github.com/varve-io/varve/services/internal/kafka"
-	"github.com/varve-io/varve/services/internal/restore"
+	"github.com/varve-io/varve/services/internal/node/restore"
+	"github.com/varve-io/varve/services/internal/protocol/kafka"
 	"github.com/varve-io/varve/services/internal/security/access"
 	"github.com/varve-io/varve/services/internal/test/nodetest"
 )

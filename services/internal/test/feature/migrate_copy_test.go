@@ -13,8 +13,8 @@ import (
 
 	"github.com/varve-io/varve/sdk"
 	"github.com/varve-io/varve/sdk/batch"
-	"github.com/varve-io/varve/services/internal/migrate"
-	"github.com/varve-io/varve/services/internal/migrate/source"
+	"github.com/varve-io/varve/services/internal/cli/migrate"
+	"github.com/varve-io/varve/services/internal/cli/migrate/source"
 	"github.com/varve-io/varve/services/internal/test/kafkasim"
 	"github.com/varve-io/varve/services/internal/test/nodetest"
 )

@@ -3,7 +3,7 @@ package feature_test
 import (
 	"testing"
 
-	"github.com/varve-io/varve/services/internal/migrate"
+	"github.com/varve-io/varve/services/internal/cli/migrate"
 	"github.com/varve-io/varve/services/internal/test/nodetest"
 )
 

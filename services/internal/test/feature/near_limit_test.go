@@ -11,7 +11,7 @@ import (
 	"github.com/varve-io/varve/services/internal/api/adminapi"
 	"github.com/varve-io/varve/services/internal/base/problem"
 	"github.com/varve-io/varve/services/internal/broker"
-	"github.com/varve-io/varve/services/internal/group"
+	"github.com/varve-io/varve/services/internal/feature/group"
 	"github.com/varve-io/varve/services/internal/node"
 	"github.com/varve-io/varve/services/internal/test/nodetest"
 )

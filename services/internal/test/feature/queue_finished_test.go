@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/varve-io/varve/sdk"
-	"github.com/varve-io/varve/services/internal/restore"
+	"github.com/varve-io/varve/services/internal/node/restore"
 )
 
 // These tests check that finished and cancelled jobs stay finished, and that jobs keep their ids.

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/varve-io/varve/sdk"
-	"github.com/varve-io/varve/services/internal/restore"
+	"github.com/varve-io/varve/services/internal/node/restore"
 )
 
 // Quick jobs keep receives in flight at every handover, and slow ones span it. The lease is so long that a job

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/varve-io/varve/sdk"
-	"github.com/varve-io/varve/services/internal/restore"
+	"github.com/varve-io/varve/services/internal/node/restore"
 )
 
 // crashAndRestore archives the jobs but not their output, continues with a restored cluster, and returns the notices.

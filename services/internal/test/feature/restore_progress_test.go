@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/varve-io/varve/sdk"
-	"github.com/varve-io/varve/services/internal/restore"
+	"github.com/varve-io/varve/services/internal/node/restore"
 	"github.com/varve-io/varve/services/internal/test/nodetest"
 )
 

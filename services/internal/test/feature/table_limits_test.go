@@ -12,8 +12,8 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/sdk/batch"
+	"github.com/varve-io/varve/services/internal/feature/table"
 	"github.com/varve-io/varve/services/internal/storage/reader"
-	"github.com/varve-io/varve/services/internal/table"
 )
 
 // shardList is a host that leads several shards, by their numbers.

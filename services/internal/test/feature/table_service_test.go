@@ -14,8 +14,8 @@ import (
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/meta/entry"
 	"github.com/varve-io/varve/sdk/batch"
+	"github.com/varve-io/varve/services/internal/feature/table"
 	"github.com/varve-io/varve/services/internal/storage/reader"
-	"github.com/varve-io/varve/services/internal/table"
 )
 
 // fakeShard is a log in memory from which a test can remove batches. It is also the host.

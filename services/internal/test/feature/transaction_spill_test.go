@@ -12,9 +12,9 @@ import (
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/sdk"
 	v1 "github.com/varve-io/varve/sdk/proto/varve/v1"
-	"github.com/varve-io/varve/services/internal/restore"
+	"github.com/varve-io/varve/services/internal/node/restore"
+	"github.com/varve-io/varve/services/internal/replica/participant"
 	"github.com/varve-io/varve/services/internal/test/nodetest"
-	"github.com/varve-io/varve/services/internal/transaction/participant"
 	"github.com/varve-io/varve/tiering/bucket"
 	"github.com/varve-io/varve/tiering/bucket/fault"
 )

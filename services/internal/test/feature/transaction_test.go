@@ -16,8 +16,8 @@ import (
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/sdk"
 	v1 "github.com/varve-io/varve/sdk/proto/varve/v1"
+	"github.com/varve-io/varve/services/internal/feature/transaction"
 	"github.com/varve-io/varve/services/internal/test/nodetest"
-	"github.com/varve-io/varve/services/internal/transaction"
 )
 
 var errRefused = errors.New("refused by the application")

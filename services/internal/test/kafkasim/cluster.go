@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/varve-io/varve/sdk/batch"
-	"github.com/varve-io/varve/services/internal/migrate/source"
+	"github.com/varve-io/varve/services/internal/cli/migrate/source"
 )
 
 // Cluster is a simulated Kafka cluster. It is safe for concurrent use. Methods panic for a topic or a partition that it lacks.

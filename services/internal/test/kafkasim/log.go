@@ -11,7 +11,7 @@ import (
 
 	"github.com/varve-io/varve/meta/crc"
 	"github.com/varve-io/varve/sdk/batch"
-	"github.com/varve-io/varve/services/internal/migrate/source"
+	"github.com/varve-io/varve/services/internal/cli/migrate/source"
 )
 
 // Batch is what a producer sends.

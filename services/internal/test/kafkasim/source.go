@@ -8,7 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 
-	"github.com/varve-io/varve/services/internal/migrate/source"
+	"github.com/varve-io/varve/services/internal/cli/migrate/source"
 )
 
 // This file has the methods of [source.Cluster].

@@ -13,8 +13,8 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	v1 "github.com/varve-io/varve/sdk/proto/varve/v1"
+	"github.com/varve-io/varve/services/internal/replica/participant"
 	"github.com/varve-io/varve/services/internal/test/nodetest"
-	"github.com/varve-io/varve/services/internal/transaction/participant"
 )
 
 // readOnly matches the requests that change nothing.

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	v1 "github.com/varve-io/varve/sdk/proto/varve/v1"
-	"github.com/varve-io/varve/services/internal/feed"
+	"github.com/varve-io/varve/services/internal/feature/feed"
 )
 
 // directed returns a history of one step, which has quick jobs and allows pushes.

@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/varve-io/varve/services/internal/feed"
+	"github.com/varve-io/varve/services/internal/feature/feed"
 )
 
 // An operation is one kind of step. Its weight says how often it is drawn.

@@ -9,7 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	v1 "github.com/varve-io/varve/sdk/proto/varve/v1"
-	"github.com/varve-io/varve/services/internal/kafka"
+	"github.com/varve-io/varve/services/internal/protocol/kafka"
 	"github.com/varve-io/varve/services/internal/test/nodetest"
 )
 

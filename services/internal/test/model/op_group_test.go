@@ -6,7 +6,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	v1 "github.com/varve-io/varve/sdk/proto/varve/v1"
-	"github.com/varve-io/varve/services/internal/kafka"
+	"github.com/varve-io/varve/services/internal/protocol/kafka"
 )
 
 // groupNames are shared by a stream's consumer groups and queues, so that the two meet.

@@ -11,8 +11,8 @@ import (
 
 	"github.com/varve-io/varve/sdk/batch"
 	v1 "github.com/varve-io/varve/sdk/proto/varve/v1"
-	"github.com/varve-io/varve/services/internal/migrate"
-	"github.com/varve-io/varve/services/internal/migrate/source"
+	"github.com/varve-io/varve/services/internal/cli/migrate"
+	"github.com/varve-io/varve/services/internal/cli/migrate/source"
 	"github.com/varve-io/varve/services/internal/test/kafkasim"
 )
 

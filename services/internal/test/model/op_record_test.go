@@ -12,7 +12,7 @@ import (
 	"github.com/varve-io/varve/sdk"
 	"github.com/varve-io/varve/sdk/batch"
 	v1 "github.com/varve-io/varve/sdk/proto/varve/v1"
-	"github.com/varve-io/varve/services/internal/kafka"
+	"github.com/varve-io/varve/services/internal/protocol/kafka"
 )
 
 // write is an append by an idempotent producer, so it is safe to repeat.

@@ -12,7 +12,7 @@ import (
 	"github.com/varve-io/varve/meta/crc"
 	"github.com/varve-io/varve/sdk/batch"
 	v1 "github.com/varve-io/varve/sdk/proto/varve/v1"
-	"github.com/varve-io/varve/services/internal/kafka"
+	"github.com/varve-io/varve/services/internal/protocol/kafka"
 )
 
 const transactionTimeout = 15 * time.Minute

@@ -13,7 +13,7 @@ import (
 	"github.com/varve-io/varve/sdk"
 	"github.com/varve-io/varve/sdk/batch"
 	v1 "github.com/varve-io/varve/sdk/proto/varve/v1"
-	"github.com/varve-io/varve/services/internal/kafka"
+	"github.com/varve-io/varve/services/internal/protocol/kafka"
 )
 
 // staleReads is how long a broker may serve a deleted stream to a reader that names no incarnation.

@@ -14,7 +14,7 @@ import (
 	"github.com/varve-io/varve/meta"
 	server "github.com/varve-io/varve/services/internal/broker"
 	"github.com/varve-io/varve/services/internal/node"
-	"github.com/varve-io/varve/services/internal/restore"
+	"github.com/varve-io/varve/services/internal/node/restore"
 	"github.com/varve-io/varve/services/internal/test/brokertest"
 	"github.com/varve-io/varve/services/internal/test/nodetest"
 	"github.com/varve-io/varve/tiering"

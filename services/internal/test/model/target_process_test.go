@@ -9,8 +9,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/varve-io/varve/infra/disk"
-	"github.com/varve-io/varve/infra/minio"
+	"github.com/varve-io/varve/infra/store/minio"
+	"github.com/varve-io/varve/infra/testkit/disk"
 	"github.com/varve-io/varve/loadtest/cluster"
 	"github.com/varve-io/varve/services/internal/test/nodetest"
 	"github.com/varve-io/varve/tiering"

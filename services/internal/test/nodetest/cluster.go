@@ -17,7 +17,7 @@ import (
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/services/internal/base/job"
 	"github.com/varve-io/varve/services/internal/node"
-	"github.com/varve-io/varve/services/internal/restore"
+	"github.com/varve-io/varve/services/internal/node/restore"
 	"github.com/varve-io/varve/services/internal/security/access"
 	"github.com/varve-io/varve/services/internal/test/memnet"
 	"github.com/varve-io/varve/tiering/bucket"

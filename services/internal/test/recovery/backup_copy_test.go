@@ -10,8 +10,8 @@ import (
 	"testing"
 
 	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/services/internal/node/restore"
 	"github.com/varve-io/varve/services/internal/recovery/backup"
-	"github.com/varve-io/varve/services/internal/restore"
 	"github.com/varve-io/varve/services/internal/test/nodetest"
 	"github.com/varve-io/varve/tiering/bucket"
 	"github.com/varve-io/varve/tiering/bucket/fault"

@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"testing"
 
-	"github.com/varve-io/varve/services/internal/restore"
+	"github.com/varve-io/varve/services/internal/node/restore"
 	"github.com/varve-io/varve/services/internal/test/nodetest"
 )
 

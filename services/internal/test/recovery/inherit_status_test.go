@@ -7,7 +7,7 @@ import (
 
 	"github.com/varve-io/varve/sdk"
 	"github.com/varve-io/varve/services/internal/base/problem"
-	"github.com/varve-io/varve/services/internal/restore"
+	"github.com/varve-io/varve/services/internal/node/restore"
 	"github.com/varve-io/varve/services/internal/test/nodetest"
 )
 

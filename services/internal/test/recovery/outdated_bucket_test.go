@@ -9,9 +9,9 @@ import (
 	"time"
 
 	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/services/internal/node/restore"
 	"github.com/varve-io/varve/services/internal/recovery/journal"
 	"github.com/varve-io/varve/services/internal/recovery/outdated"
-	"github.com/varve-io/varve/services/internal/restore"
 	"github.com/varve-io/varve/services/internal/test/nodetest"
 	"github.com/varve-io/varve/tiering/bucket"
 	"github.com/varve-io/varve/tiering/bucket/fault"

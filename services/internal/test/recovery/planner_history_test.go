@@ -16,9 +16,9 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/services/internal/base/run"
+	"github.com/varve-io/varve/services/internal/node/restore"
 	"github.com/varve-io/varve/services/internal/recovery/journal"
-	"github.com/varve-io/varve/services/internal/restore"
-	"github.com/varve-io/varve/services/internal/run"
 	"github.com/varve-io/varve/services/internal/test/nodetest"
 	"github.com/varve-io/varve/tiering/bucket"
 	"github.com/varve-io/varve/tiering/bucket/fault"

@@ -11,8 +11,8 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/sdk"
+	"github.com/varve-io/varve/services/internal/node/restore"
 	"github.com/varve-io/varve/services/internal/recovery/journal"
-	"github.com/varve-io/varve/services/internal/restore"
 	"github.com/varve-io/varve/services/internal/test/nodetest"
 )
 

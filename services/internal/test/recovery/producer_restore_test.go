@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"github.com/varve-io/varve/sdk"
-	"github.com/varve-io/varve/services/internal/restore"
+	"github.com/varve-io/varve/services/internal/node/restore"
 	"github.com/varve-io/varve/services/internal/test/nodetest"
 )
 

@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/varve-io/varve/meta"
-	"github.com/varve-io/varve/services/internal/restore"
+	"github.com/varve-io/varve/services/internal/node/restore"
 	"github.com/varve-io/varve/services/internal/test/nodetest"
 )
 

@@ -9,7 +9,7 @@ import (
 
 	"github.com/varve-io/varve/sdk"
 	"github.com/varve-io/varve/services/internal/base/job"
-	"github.com/varve-io/varve/services/internal/restore"
+	"github.com/varve-io/varve/services/internal/node/restore"
 	"github.com/varve-io/varve/services/internal/storage/archive"
 	"github.com/varve-io/varve/services/internal/test/nodetest"
 	"github.com/varve-io/varve/tiering/bucket/fault"

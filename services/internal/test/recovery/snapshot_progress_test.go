@@ -10,8 +10,8 @@ import (
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/sdk"
+	"github.com/varve-io/varve/services/internal/node/restore"
 	"github.com/varve-io/varve/services/internal/recovery/snapshot"
-	"github.com/varve-io/varve/services/internal/restore"
 	"github.com/varve-io/varve/services/internal/test/nodetest"
 	"github.com/varve-io/varve/tiering/bucket/fault"
 )

@@ -8,10 +8,10 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
+	"github.com/varve-io/varve/services/internal/node/restore"
 	"github.com/varve-io/varve/services/internal/recovery/backup"
 	"github.com/varve-io/varve/services/internal/recovery/journal"
 	"github.com/varve-io/varve/services/internal/recovery/owner"
-	"github.com/varve-io/varve/services/internal/restore"
 	"github.com/varve-io/varve/services/internal/test/nodetest"
 	"github.com/varve-io/varve/tiering/bucket"
 	"github.com/varve-io/varve/tiering/bucket/mem"

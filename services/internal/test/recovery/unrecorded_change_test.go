@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/varve-io/varve/services/internal/restore"
+	"github.com/varve-io/varve/services/internal/node/restore"
 	"github.com/varve-io/varve/services/internal/test/nodetest"
 )
 

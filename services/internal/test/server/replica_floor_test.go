@@ -12,8 +12,8 @@ import (
 	"github.com/varve-io/varve/meta"
 	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
 	"github.com/varve-io/varve/services/internal/base/problem"
-	"github.com/varve-io/varve/services/internal/kafka"
-	"github.com/varve-io/varve/services/internal/restore"
+	"github.com/varve-io/varve/services/internal/node/restore"
+	"github.com/varve-io/varve/services/internal/protocol/kafka"
 	"github.com/varve-io/varve/services/internal/test/nodetest"
 )
 

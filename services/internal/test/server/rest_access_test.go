@@ -10,7 +10,7 @@ import (
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/services/internal/api"
 	"github.com/varve-io/varve/services/internal/api/adminapi"
-	"github.com/varve-io/varve/services/internal/limit/quota"
+	"github.com/varve-io/varve/services/internal/base/limit/quota"
 	"github.com/varve-io/varve/services/internal/security/access"
 )
 

@@ -14,7 +14,7 @@ import (
 	"github.com/varve-io/varve/services/internal/api"
 	"github.com/varve-io/varve/services/internal/api/streamapi"
 	"github.com/varve-io/varve/services/internal/node"
-	"github.com/varve-io/varve/services/internal/rest"
+	varvehttp "github.com/varve-io/varve/services/internal/protocol/http"
 	"github.com/varve-io/varve/services/internal/security/access"
 	"github.com/varve-io/varve/services/internal/test/nodetest"
 )
@@ -55,7 +55,7 @@ func bubble(t *testing.T, s settings, f func(t *testing.T, w *world, a *front)) 
 	t.Helper()
 	o := nodetest.Options{Brokers: s.brokers, Flags: s.flags, Tokens: s.tokens, SocketBuffer: socketBuffer}
 	o.Tune = func(_ *nodetest.Node, o *node.Options) {
-		o.TuneREST = func(o *rest.Options) { o.MemoryLimit = cmp.Or(s.memory, o.MemoryLimit) }
+		o.TuneREST = func(o *varvehttp.Options) { o.MemoryLimit = cmp.Or(s.memory, o.MemoryLimit) }
 	}
 	nodetest.Run(t, o, func(t *testing.T, c *nodetest.Cluster) {
 		w := worldOf(t, c)

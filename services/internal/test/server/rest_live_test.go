@@ -12,8 +12,8 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/services/internal/api/adminapi"
-	"github.com/varve-io/varve/services/internal/limit/quota"
-	"github.com/varve-io/varve/services/internal/rest"
+	"github.com/varve-io/varve/services/internal/base/limit/quota"
+	varvehttp "github.com/varve-io/varve/services/internal/protocol/http"
 )
 
 func TestLastEventIDResumesWithoutGapOrRepeat(t *testing.T) {
@@ -80,7 +80,7 @@ func TestATemporaryFailureDoesNotStopAnEventSource(t *testing.T) {
 	for target, want := range map[string]int{"/v1/stream/s?live=sse": 200, "/v1/stream/s": 503, "/healthz": 0} {
 		w := httptest.NewRecorder()
 		w.Code = 0
-		if ours := rest.Refuse(w, httptest.NewRequest(http.MethodGet, target, nil), meta.ErrUnavailable); w.Code != want || ours != (want != 0) {
+		if ours := varvehttp.Refuse(w, httptest.NewRequest(http.MethodGet, target, nil), meta.ErrUnavailable); w.Code != want || ours != (want != 0) {
 			t.Errorf("Refuse for %s = %t with status %d, want status %d", target, ours, w.Code, want)
 		}
 	}

@@ -9,7 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/varve-io/varve/services/internal/limit/budget"
+	"github.com/varve-io/varve/services/internal/base/limit/budget"
 )
 
 const poolBytes = 2 << 20

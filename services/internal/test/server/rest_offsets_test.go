@@ -7,7 +7,7 @@ import (
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/services/internal/api"
 	"github.com/varve-io/varve/services/internal/api/recordapi"
-	"github.com/varve-io/varve/services/internal/restore"
+	"github.com/varve-io/varve/services/internal/node/restore"
 	"github.com/varve-io/varve/services/internal/test/nodetest"
 )
 

@@ -14,8 +14,8 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/varve-io/varve/sdk"
+	"github.com/varve-io/varve/services/internal/feature/transaction"
 	"github.com/varve-io/varve/services/internal/test/nodetest"
-	"github.com/varve-io/varve/services/internal/transaction"
 )
 
 // These streams outlive the producers, groups, queues and keys that use them.

@@ -10,9 +10,9 @@ import (
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
 	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
-	"github.com/varve-io/varve/services/internal/group"
+	"github.com/varve-io/varve/services/internal/feature/group"
+	"github.com/varve-io/varve/services/internal/feature/transaction"
 	"github.com/varve-io/varve/services/internal/test/nodetest"
-	"github.com/varve-io/varve/services/internal/transaction"
 	"github.com/varve-io/varve/tiering/bucket/fault"
 )
 

@@ -11,7 +11,7 @@ import (
 	"github.com/varve-io/varve/sdk"
 	"github.com/varve-io/varve/sdk/batch"
 	"github.com/varve-io/varve/services/internal/base/job"
-	"github.com/varve-io/varve/services/internal/restore"
+	"github.com/varve-io/varve/services/internal/node/restore"
 	"github.com/varve-io/varve/services/internal/test/nodetest"
 	"github.com/varve-io/varve/tiering"
 	"github.com/varve-io/varve/wal/vfs"

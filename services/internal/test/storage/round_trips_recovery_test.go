@@ -14,10 +14,10 @@ import (
 	"github.com/varve-io/varve/sdk"
 	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
 	"github.com/varve-io/varve/services/internal/base/job"
+	"github.com/varve-io/varve/services/internal/base/run"
+	"github.com/varve-io/varve/services/internal/node/restore"
 	"github.com/varve-io/varve/services/internal/recovery/backup"
 	"github.com/varve-io/varve/services/internal/recovery/journal"
-	"github.com/varve-io/varve/services/internal/restore"
-	"github.com/varve-io/varve/services/internal/run"
 	"github.com/varve-io/varve/services/internal/test/nodetest"
 	"github.com/varve-io/varve/tiering/bucket/mem"
 )

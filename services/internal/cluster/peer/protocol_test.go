@@ -1,0 +1,184 @@
+package peer
+
+import (
+	"bytes"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"net/http"
+	"strings"
+	"sync"
+	"testing"
+	"testing/synctest"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/varve-io/varve/infra/testkit/loopback"
+	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/sdk/link"
+	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
+	"github.com/varve-io/varve/services/internal/base/run"
+)
+
+// kinds is a handler that records the kind, version and length of each message.
+type kinds struct {
+	oldest Protocol
+
+	mu   sync.Mutex
+	list []string
+}
+
+func (k *kinds) OldestProtocol() Protocol { return k.oldest }
+func (k *kinds) Connected(Identity)       {}
+
+func (k *kinds) Receive(_ Identity, m Message) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	k.list = append(k.list, fmt.Sprintf("%d/%d/%d", m.Kind, m.Version, len(m.Body)))
+}
+
+func (k *kinds) String() string {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	return strings.Join(k.list, " ")
+}
+
+// oneOfEach returns messages of which only the first two exist in the unversioned protocol.
+func oneOfEach() []Message {
+	return []Message{
+		{Kind: KindNotice, Body: make([]byte, NoticeSize)},
+		{Kind: KindReplica, Body: make([]byte, 200)},
+		{Kind: KindNotice, Body: make([]byte, 25)},
+		{Kind: KindReplica, Body: make([]byte, NoticeSize)},
+		{Kind: 200, Version: 7, Body: make([]byte, 3)},
+	}
+}
+
+func TestKindAndVersionArrive(t *testing.T) {
+	bothWays(t, func(t *testing.T) {
+		na, nb := &loopback.Network{}, &loopback.Network{}
+		a, b := start(t, identity("a", 1), na, nb), start(t, identity("b", 1), nb, na)
+		defer b.stop(t)
+		defer a.stop(t)
+		atA, atB := &kinds{oldest: Unversioned}, &kinds{oldest: Versioned}
+		a.o.Handler, b.o.Handler = atA, atB
+		all := map[meta.BrokerID]string{"a": "a:1", "b": "b:1"}
+		b.Know(all)
+		a.Know(all)
+		settle()
+		for _, m := range oneOfEach() {
+			a.Send("b", m)
+			b.Send("a", m)
+		}
+		settle()
+		const want = "1/0/17 0/0/200 1/0/25 0/0/17 200/7/3"
+		if atA.String() != want || atB.String() != want {
+			t.Errorf("a received %q and b %q, want %q", atA, atB, want)
+		}
+	})
+}
+
+func TestTheHandshakeAgreesOrRefuses(t *testing.T) {
+	for _, c := range []struct {
+		name           string
+		own            Protocol
+		oldest, newest uint32
+		want           Protocol
+		refusal        string
+	}{
+		{"first release", Unversioned, 0, 0, Unversioned, ""},
+		{"this release", Unversioned, 1, 2, Versioned, ""},
+		{"later release that speaks ours", Versioned, 2, 5, Versioned, ""},
+		{"later release that does not", Unversioned, 3, 5, 0, "broker a speaks peer protocol versions 3 to 5, and broker b speaks versions 1 to 2: upgrade b"},
+		{"first release after a finalization", Versioned, 0, 0, 0, "broker a speaks peer protocol version 1, and broker b speaks version 2: upgrade a"},
+	} {
+		n := &Node{o: Options{Self: identity("b", 1), Handler: &kinds{oldest: c.own}}}
+		got, err := n.agree(&varvev1.PeerHello{Broker: "a", OldestProtocol: c.oldest, NewestProtocol: c.newest})
+		if got != c.want || (c.refusal == "") != (err == nil) || err != nil && (err.Error() != c.refusal || !errors.Is(err, meta.ErrFormatLevel)) {
+			t.Errorf("%s: protocol %d, error %v; want %d, %q", c.name, got, err, c.want, c.refusal)
+		}
+	}
+}
+
+// dialAsFirstRelease opens the control lane of a new node b with the bytes of the first release,
+// and returns the node's first frame.
+func dialAsFirstRelease(t *testing.T, h Handler) (b *Node, conn *link.Conn, kind link.Kind, payload []byte) {
+	t.Helper()
+	network, group := &loopback.Network{}, run.NewGroup(t.Context())
+	b = New(Options{Self: identity("b", 1), Handler: h, Group: group})
+	b.Know(map[meta.BrokerID]string{"a": "a:1"})
+	_, service := b.Service()
+	server, listener := &http.Server{Handler: service}, network.Listen()
+	go func() { _ = server.Serve(listener) }()
+	t.Cleanup(func() { _ = server.Close() })
+
+	conn, err := link.Dial(t.Context(), &http.Transport{DialContext: network.Dial, DisableKeepAlives: true}, "http://b:1"+linkPath, silence)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(conn.Close)
+	a := identity("a", 1)
+	hello, err := proto.Marshal(&varvev1.PeerHello{Cluster: a.Cluster[:], Broker: "a", Storage: a.Member.Storage[:], Boot: 1, Start: 1, Level: 1})
+	if err != nil {
+		t.Fatal(err)
+	}
+	conn.Add(0, link.Open, nil, hello)
+	if err := conn.Flush(); err != nil {
+		t.Fatal(err)
+	}
+	header, payload := nextFrame(t, conn)
+	return b, conn, header.Kind, payload
+}
+
+func nextFrame(t *testing.T, conn *link.Conn) (link.Header, []byte) {
+	t.Helper()
+	header, err := conn.Next()
+	if err != nil {
+		t.Fatal(err)
+	}
+	payload, err := conn.Payload()
+	if err != nil {
+		t.Fatal(err)
+	}
+	return header, payload
+}
+
+func TestTheFirstReleaseIsUnderstoodInBothDirections(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		received := &kinds{oldest: Unversioned}
+		b, conn, kind, payload := dialAsFirstRelease(t, received)
+		if kind != link.Open {
+			t.Fatalf("the handshake was refused: %s", payload)
+		}
+		frame := func(n int) []byte {
+			return append(binary.LittleEndian.AppendUint32(nil, uint32(n)), make([]byte, n)...)
+		}
+		conn.Add(0, link.Batch, nil, frame(17))
+		conn.Add(0, link.Batch, nil, frame(200))
+		if err := conn.Flush(); err != nil {
+			t.Fatal(err)
+		}
+		synctest.Wait()
+		if got, want := received.String(), "1/0/17 0/0/200"; got != want {
+			t.Errorf("received %q, want %q", got, want)
+		}
+
+		for _, m := range append(oneOfEach(), Message{Body: make([]byte, 201)}) {
+			b.Send("a", m)
+		}
+		for _, n := range []int{17, 200, 201} {
+			if header, got := nextFrame(t, conn); header.Channel != 0 || !bytes.Equal(got, frame(n)) {
+				t.Errorf("sent %d bytes on channel %d, want a body of %d bytes on channel 0", len(got), header.Channel, n)
+			}
+		}
+	})
+}
+
+func TestARefusedPeerIsToldWhy(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		_, _, kind, payload := dialAsFirstRelease(t, &kinds{oldest: Versioned})
+		if kind != link.End || !strings.HasSuffix(string(payload), "upgrade a") {
+			t.Errorf("answer of kind %d: %q, want a refusal that says to upgrade a", kind, payload)
+		}
+	})
+}

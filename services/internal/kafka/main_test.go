@@ -1,9 +1,0 @@
-package kafka_test
-
-import (
-	"testing"
-
-	"github.com/varve-io/varve/infra/leak"
-)
-
-func TestMain(m *testing.M) { leak.Main(m) }

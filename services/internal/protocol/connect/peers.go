@@ -1,0 +1,96 @@
+package connect
+
+import (
+	"context"
+	"fmt"
+
+	"connectrpc.com/connect"
+
+	"github.com/varve-io/varve/meta"
+	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
+	"github.com/varve-io/varve/sdk/proto/varve/v1/varvev1connect"
+	"github.com/varve-io/varve/services/internal/api"
+	"github.com/varve-io/varve/services/internal/api/adminapi"
+	"github.com/varve-io/varve/services/internal/api/facade"
+	"github.com/varve-io/varve/services/internal/base/problem"
+	"github.com/varve-io/varve/services/internal/cluster/peer"
+)
+
+// Peers implements facade.Peers with Connect calls.
+type Peers struct{ dialer *peer.Dialer }
+
+// NewPeers returns peers that are reached through dialer. Nil selects a dialer with default options.
+func NewPeers(dialer *peer.Dialer) *Peers {
+	if dialer == nil {
+		dialer = peer.NewDialer(peer.DialOptions{})
+	}
+	return &Peers{dialer}
+}
+
+// Forwarder implements facade.Peers.
+func (p *Peers) Forwarder(hop api.Hop) facade.Forwarder {
+	return &forwarder{p.dialer.Client(peer.Call, hop.Broker, hop.Address), hop}
+}
+
+// noGzip keeps other brokers from compressing their responses.
+func noGzip() connect.ClientOption { return connect.WithAcceptCompression("gzip", nil, nil) }
+
+// FaultyReplicas implements facade.Peers.
+func (p *Peers) FaultyReplicas(ctx context.Context, of api.Registration) ([]adminapi.WaitingShard, error) {
+	to := p.dialer.Client(peer.Call, of.ID, of.Addresses...).AsBroker()
+	client := varvev1connect.NewClusterServiceClient(to, peer.BaseURL, noGzip())
+	r, err := client.ListWaitingShards(ctx, &varvev1.ListWaitingShardsRequest{Own: true})
+	if err != nil {
+		return nil, fmt.Errorf("calling %s: %w", to.Address(), err)
+	}
+	var out []adminapi.WaitingShard
+	for _, shard := range r.GetShards() {
+		if id, err := shardIDIn(shard); err == nil { // A name that this version does not know is skipped.
+			out = append(out, adminapi.WaitingShard{ID: id, Missing: each(shard.GetMissing(), faultIn)})
+		}
+	}
+	return out, nil
+}
+
+// BrokerHealth implements facade.Peers.
+func (p *Peers) BrokerHealth(ctx context.Context, of api.Registration) (adminapi.BrokerHealth, error) {
+	to := p.dialer.Client(peer.Call, of.ID, of.Addresses...).AsBroker()
+	client := varvev1connect.NewHealthServiceClient(to, peer.BaseURL, noGzip())
+	r, err := client.GetBrokerHealth(ctx, &varvev1.GetBrokerHealthRequest{})
+	report := adminapi.BrokerHealth{Shards: map[meta.ShardID]adminapi.ShardHealth{}}
+	if connect.CodeOf(err) == connect.CodeUnimplemented {
+		// The first release reports only its own untrusted replicas.
+		faulty, err := p.FaultyReplicas(ctx, of)
+		report.Member = meta.Member{Broker: of.ID, Storage: of.Storage}
+		for _, shard := range faulty {
+			report.Shards[shard.ID] = adminapi.ShardHealth{Faulty: shard.Missing}
+		}
+		return report, err
+	}
+	if err != nil {
+		return adminapi.BrokerHealth{}, fmt.Errorf("calling %s: %w", to.Address(), err)
+	}
+	report.Problems = problem.Decode(r.GetProblemDetails(), r.GetProblems())
+	report.Member, report.ArchiveLag = memberIn(r.GetMember()), r.GetArchiveLag().AsDuration()
+	report.Log, report.LogFault = logForecastIn(r.GetLogForecast()), r.GetLogFault()
+	report.Rebalancing, report.Notices = rebalancingIn(r.GetRebalancing()), r.GetNotices()
+	for _, shard := range r.GetShards() {
+		id, err := shardIDIn(shard.GetShard())
+		if err != nil {
+			return adminapi.BrokerHealth{}, fmt.Errorf("report from %s: %w", to.Address(), err)
+		}
+		report.Shards[id] = adminapi.ShardHealth{
+			Faulty: each(shard.GetFaulty(), faultIn), Lagging: each(shard.GetLagging(), faultIn),
+			ArchiveError: shard.GetArchiveError(), Stalled: shard.GetStalled(),
+		}
+	}
+	return report, nil
+}
+
+func shardIDIn(m interface {
+	shardRequest
+	GetIncarnation() uint64
+}) (meta.ShardID, error) {
+	name, err := meta.ParseAnyStreamName(m.GetStream())
+	return meta.ShardID{Stream: name, Incarnation: meta.Incarnation(m.GetIncarnation()), Shard: m.GetShard()}, err
+}

@@ -1,6 +1,0 @@
-package queue
-
-import "github.com/varve-io/varve/services/internal/limit/fill"
-
-// Survey adds the memory of each namespace's queues.
-func (s *Service) Survey(to *fill.Survey) { s.memory.Survey(to, fill.QueueMemory) }
