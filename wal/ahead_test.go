@@ -6,14 +6,14 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/varve-io/varve/wal/vfs"
+	"github.com/varve-io/varve/wal/vfs/vfstest"
 )
 
 // Room that was promised is there for every write, though the assistant takes them from
 // the queue one by one: together they are one batch.
 func TestPromisedRoomIsThereForAGroupMadeAhead(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		fault := vfs.NewFault(vfs.NewMem(1))
+		fault := vfstest.NewFault(vfstest.NewMem(1))
 		r := open(t, testOptions(fault))
 		n := r.bind(1)
 		r.add(n, 1, 100)

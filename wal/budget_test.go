@@ -11,7 +11,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/wal/frame"
-	"github.com/varve-io/varve/wal/vfs"
+	"github.com/varve-io/varve/wal/vfs/vfstest"
 )
 
 // cycle writes through the log as a broker does: it appends, and when the log is full it
@@ -55,7 +55,7 @@ func TestBudgetAndFileSizeMayChange(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				o := testOptions(vfs.NewMem(1))
+				o := testOptions(vfstest.NewMem(1))
 				o.Budget, o.FileSize = c.budget, c.size
 				r := open(t, o)
 				n := r.bind(1)
@@ -88,15 +88,15 @@ func TestFullLogLeavesRoomForFileMetadata(t *testing.T) {
 
 func TestLimitOfOpenFilesOnlyDelays(t *testing.T) {
 	for _, errno := range []error{syscall.EMFILE, syscall.ENFILE} {
-		for _, kind := range []vfs.OpKind{vfs.OpCreate, vfs.OpSyncDir} { // both open a descriptor
+		for _, kind := range []vfstest.OpKind{vfstest.OpCreate, vfstest.OpSyncDir} { // both open a descriptor
 			synctest.Test(t, func(t *testing.T) {
-				disk := vfs.NewFault(vfs.NewMem(1))
+				disk := vfstest.NewFault(vfstest.NewMem(1))
 				o, postponed := testOptions(disk), make(chan error, 1000)
 				o.Events.Postponed = func(err error) { postponed <- err }
 				r := open(t, o)
 				n := r.bind(1)
 				synctest.Wait()
-				disk.Fail(vfs.Rule{Kind: kind, Count: -1, Err: errno})
+				disk.Fail(vfstest.Rule{Kind: kind, Count: -1, Err: errno})
 				var err error
 				for err == nil {
 					ctx, cancel := context.WithTimeout(t.Context(), time.Second)
@@ -130,7 +130,7 @@ func TestLimitOfOpenFilesOnlyDelays(t *testing.T) {
 func TestCorruptFileDoesNotTakeTheRoomForCopies(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const size = 1 << 20
-		disk := vfs.NewMem(1)
+		disk := vfstest.NewMem(1)
 		o := testOptions(disk)
 		o.FileSize, o.Budget = size, minFiles*size
 		r := open(t, o)

@@ -16,6 +16,7 @@ import (
 	"github.com/varve-io/varve/infra/testkit/golden"
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/wal/vfs"
+	"github.com/varve-io/varve/wal/vfs/vfstest"
 	"pgregory.net/rapid"
 )
 
@@ -269,7 +270,7 @@ func TestW9_PairingTable(t *testing.T) {
 		}, refuses: true},
 	} {
 		t.Run(name, func(t *testing.T) {
-			m := vfs.NewMem(1)
+			m := vfstest.NewMem(1)
 			c1, err := openCheckpoints(m, "d")
 			needNil(t, err)
 			_, err = c1.write(checkpointHeader{Replay: 1, Next: 5}, each(sampleSections()))
@@ -326,8 +327,8 @@ func TestW9_PairingTable(t *testing.T) {
 
 // Rows: W8, W9, E10
 func TestW9_ACrashAtEveryStepOfACheckpointOpens(t *testing.T) {
-	m := vfs.NewMem(1)
-	f := vfs.NewFault(m)
+	m := vfstest.NewMem(1)
+	f := vfstest.NewFault(m)
 	needNil(t, vfs.MkdirAllSync(f, "d"))
 	super, err := openSuperblocks(f, "d")
 	needNil(t, err)
@@ -335,7 +336,7 @@ func TestW9_ACrashAtEveryStepOfACheckpointOpens(t *testing.T) {
 	points, err := openCheckpoints(f, "d")
 	needNil(t, err)
 	low, high := Position(0), Position(0)
-	check := func(o vfs.Op) {
+	check := func(o vfstest.Op) {
 		for _, opts := range crashes() {
 			c := m.CrashClone(opts)
 			s, err := openSuperblocks(c, "d")
@@ -351,7 +352,7 @@ func TestW9_ACrashAtEveryStepOfACheckpointOpens(t *testing.T) {
 			needNil(t, p.prune(s.current.Checkpoint))
 		}
 	}
-	f.Hook(check, func(o vfs.Op, _ error) { check(o) })
+	f.Hook(check, func(o vfstest.Op, _ error) { check(o) })
 	for n := Position(1); n <= 3; n++ {
 		high = n
 		ref, err := points.write(checkpointHeader{Replay: n, Next: 9}, each(sampleSections()))
@@ -375,7 +376,7 @@ func sampleFirst() superblock {
 
 func TestCheckpointWriteFailsWhole(t *testing.T) {
 	boom := errors.New("boom")
-	m := vfs.NewMem(1)
+	m := vfstest.NewMem(1)
 	c, err := openCheckpoints(m, "d")
 	needNil(t, err)
 	_, err = c.write(checkpointHeader{Next: 9}, func(yield func(*checkpointSection, error) bool) {

@@ -13,13 +13,13 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/entry"
-	"github.com/varve-io/varve/wal/vfs"
+	"github.com/varve-io/varve/wal/vfs/vfstest"
 )
 
 // Rows: W5. What nothing needs leaves; what is needed stays, whatever is
 // checkpointed; a tiny tail pins no file.
 func TestW5_FilesAreRecycledWhenNothingNeedsThem(t *testing.T) {
-	r := open(t, testOptions(vfs.NewMem(1)))
+	r := open(t, testOptions(vfstest.NewMem(1)))
 	big, tiny := r.bind(1), r.bind(2)
 	r.add(tiny, 1, 100)
 	for i := range 300 {
@@ -59,22 +59,22 @@ func TestW5_FilesAreRecycledWhenNothingNeedsThem(t *testing.T) {
 func withheld(t *testing.T, twins Twins) (steps int, err error) {
 	for _, at := range []struct {
 		path string
-		kind vfs.OpKind
+		kind vfstest.OpKind
 	}{
-		{"/checkpoints/", vfs.OpCreate}, {"/checkpoints/", vfs.OpWrite}, {"/checkpoints/", vfs.OpSync}, {"/checkpoints/", vfs.OpRename}, {"/checkpoints", vfs.OpSyncDir},
-		{"/superblock", vfs.OpCreate}, {"/superblock", vfs.OpWrite}, {"/superblock", vfs.OpSync}, {"/superblock", vfs.OpRename},
+		{"/checkpoints/", vfstest.OpCreate}, {"/checkpoints/", vfstest.OpWrite}, {"/checkpoints/", vfstest.OpSync}, {"/checkpoints/", vfstest.OpRename}, {"/checkpoints", vfstest.OpSyncDir},
+		{"/superblock", vfstest.OpCreate}, {"/superblock", vfstest.OpWrite}, {"/superblock", vfstest.OpSync}, {"/superblock", vfstest.OpRename},
 	} {
 		steps++
-		if err := withheldAt(t, twins, vfs.Rule{Kind: at.kind, Match: func(op vfs.Op) bool { return strings.Contains(op.Path, at.path) }}); err != nil {
+		if err := withheldAt(t, twins, vfstest.Rule{Kind: at.kind, Match: func(op vfstest.Op) bool { return strings.Contains(op.Path, at.path) }}); err != nil {
 			return steps, fmt.Errorf("%s of %s fails: %w", at.kind, at.path, err)
 		}
 	}
 	return steps, nil
 }
 
-func withheldAt(t *testing.T, twins Twins, rule vfs.Rule) error {
-	mem := vfs.NewMem(1)
-	fault := vfs.NewFault(mem)
+func withheldAt(t *testing.T, twins Twins, rule vfstest.Rule) error {
+	mem := vfstest.NewMem(1)
+	fault := vfstest.NewFault(mem)
 	opts := smallOptions(fault)
 	opts.Twins = twins
 	r := open(t, opts)
@@ -105,7 +105,7 @@ func withheldAt(t *testing.T, twins Twins, rule vfs.Rule) error {
 			return err
 		}
 	}
-	opts.FS = mem.CrashClone(vfs.CrashOptions{Names: vfs.KeepAll})
+	opts.FS = mem.CrashClone(vfstest.CrashOptions{Names: vfstest.KeepAll})
 	o, err := tryOpen(t, opts)
 	if err != nil {
 		return err
@@ -185,7 +185,7 @@ func TestW12_LiveAndReplayAreOneFold(t *testing.T) {
 }
 
 func TestCheckpointNeedsEveryShard(t *testing.T) {
-	r := open(t, testOptions(vfs.NewMem(1)))
+	r := open(t, testOptions(vfstest.NewMem(1)))
 	a, b := r.bind(1), r.bind(2)
 	r.add(a, 1, 10)
 	r.add(b, 1, 10)
@@ -205,7 +205,7 @@ func TestCheckpointNeedsEveryShard(t *testing.T) {
 // A section holds exactly what was appended before its capture, while appends go
 // on around it.
 func TestCheckpointUnderLoad(t *testing.T) {
-	mem := vfs.NewMem(1)
+	mem := vfstest.NewMem(1)
 	r := open(t, testOptions(mem))
 	n := r.bind(1)
 	for range 40 {
@@ -227,7 +227,7 @@ func TestCheckpointUnderLoad(t *testing.T) {
 		_, end := r.log.Bounds(n)
 		r.log.Drop(n, end-2)
 		opts := r.opts
-		opts.FS = mem.CrashClone(vfs.CrashOptions{})
+		opts.FS = mem.CrashClone(vfstest.CrashOptions{})
 		o := open(t, opts)
 		if err := errors.Join(same(r.fold, o.fold), o.readAll()); err != nil {
 			t.Fatal(err)
@@ -238,7 +238,7 @@ func TestCheckpointUnderLoad(t *testing.T) {
 
 // A bad frame inside an extent makes that one shard a stranger; the others live.
 func TestABadFrameInAnExtentBreaksOneShard(t *testing.T) {
-	mem := vfs.NewMem(1)
+	mem := vfstest.NewMem(1)
 	r := open(t, testOptions(mem))
 	a, b := r.bind(1), r.bind(2)
 	for range 3 {
@@ -278,7 +278,7 @@ func TestABadFrameInAnExtentBreaksOneShard(t *testing.T) {
 // The size of log files may change between two starts: old ones are used up and
 // removed, and the budget holds.
 func TestFileSizeMayChange(t *testing.T) {
-	mem := vfs.NewMem(1)
+	mem := vfstest.NewMem(1)
 	opts := testOptions(mem)
 	r := open(t, opts)
 	n := r.bind(1)
@@ -309,7 +309,7 @@ func TestFileSizeMayChange(t *testing.T) {
 
 // Readers pin files: one that is read is not recycled under them.
 func TestReadersPinFiles(t *testing.T) {
-	r := open(t, testOptions(vfs.NewMem(1)))
+	r := open(t, testOptions(vfstest.NewMem(1)))
 	n := r.bind(1)
 	for range 20 {
 		r.must(r.put(soon(t), n, 6000))
@@ -349,8 +349,8 @@ func TestReadersPinFiles(t *testing.T) {
 func TestW8_AForgetBehindTheCaptureIsOnDiskFirst(t *testing.T) {
 	for _, mode := range []Mode{Commit, Periodic} {
 		synctest.Test(t, func(t *testing.T) {
-			mem := vfs.NewMem(1)
-			fault := vfs.NewFault(mem)
+			mem := vfstest.NewMem(1)
+			fault := vfstest.NewFault(mem)
 			opts := testOptions(fault)
 			opts.Mode, opts.Interval = mode, time.Hour
 			r := open(t, opts)
@@ -358,8 +358,8 @@ func TestW8_AForgetBehindTheCaptureIsOnDiskFirst(t *testing.T) {
 			r.add(a, 1, 10)
 			r.add(b, 1, 10)
 			syncs := 0
-			first := fault.HoldSync(func(op vfs.Op) bool { return inLog(op) && syncs == 0 })
-			second := fault.HoldSync(func(op vfs.Op) bool { return inLog(op) && syncs == 1 })
+			first := fault.HoldSync(func(op vfstest.Op) bool { return inLog(op) && syncs == 0 })
+			second := fault.HoldSync(func(op vfstest.Op) bool { return inLog(op) && syncs == 1 })
 			done := make(chan error, 1)
 			go func() {
 				done <- r.log.Checkpoint(soon(t), func(yield func(ShardNumber, []byte) bool) {
@@ -372,7 +372,7 @@ func TestW8_AForgetBehindTheCaptureIsOnDiskFirst(t *testing.T) {
 			syncs++
 			first()
 			synctest.Wait() // the checkpoint is named, or waits for the second sync
-			opts.FS = mem.CrashClone(vfs.CrashOptions{})
+			opts.FS = mem.CrashClone(vfstest.CrashOptions{})
 			second()
 			r.must(<-done)
 			for range 2 {
@@ -381,7 +381,7 @@ func TestW8_AForgetBehindTheCaptureIsOnDiskFirst(t *testing.T) {
 					t.Fatal(err)
 				}
 				o.log.Kill()
-				opts.FS = mem.CrashClone(vfs.CrashOptions{})
+				opts.FS = mem.CrashClone(vfstest.CrashOptions{})
 			}
 			r.log.Kill()
 		})
@@ -391,7 +391,7 @@ func TestW8_AForgetBehindTheCaptureIsOnDiskFirst(t *testing.T) {
 // While a checkpoint is on its way, files fill with records of which none lives. The
 // replay goes through them, so they stay.
 func TestW5_FilesBehindTheMarkStay(t *testing.T) {
-	mem := vfs.NewMem(1)
+	mem := vfstest.NewMem(1)
 	r := open(t, testOptions(mem))
 	n := r.bind(1)
 	r.add(n, 1, 10)
@@ -409,7 +409,7 @@ func TestW5_FilesBehindTheMarkStay(t *testing.T) {
 		r.must(r.put(soon(t), n, 20000)) // into whatever is free
 	}
 	opts := r.opts
-	opts.FS = mem.CrashClone(vfs.CrashOptions{})
+	opts.FS = mem.CrashClone(vfstest.CrashOptions{})
 	o := open(t, opts)
 	r.must(errors.Join(same(r.fold, o.fold), o.readAll()))
 }
@@ -417,15 +417,15 @@ func TestW5_FilesBehindTheMarkStay(t *testing.T) {
 // Entries are dropped between their section's capture and the superblock that names
 // it. The checkpoint references their files, so those stay until the next one.
 func TestW5_FilesThatTheCheckpointReferencesStay(t *testing.T) {
-	mem := vfs.NewMem(1)
-	fault := vfs.NewFault(mem)
+	mem := vfstest.NewMem(1)
+	fault := vfstest.NewFault(mem)
 	r := open(t, testOptions(fault))
 	n := r.bind(1)
 	for range 6 {
 		r.must(r.put(soon(t), n, 20000))
 	}
-	fault.Hook(func(op vfs.Op) {
-		if op.Kind == vfs.OpRename && strings.HasPrefix(op.Path, "data/superblock") {
+	fault.Hook(func(op vfstest.Op) {
+		if op.Kind == vfstest.OpRename && strings.HasPrefix(op.Path, "data/superblock") {
 			_, end := r.log.Bounds(n)
 			r.log.Drop(n, end)
 		}
@@ -437,7 +437,7 @@ func TestW5_FilesThatTheCheckpointReferencesStay(t *testing.T) {
 		r.must(r.put(soon(t), n, 20000)) // into whatever is free
 	}
 	opts := r.opts
-	opts.FS = mem.CrashClone(vfs.CrashOptions{})
+	opts.FS = mem.CrashClone(vfstest.CrashOptions{})
 	o := open(t, opts)
 	r.must(errors.Join(same(r.fold, o.fold), o.readAll()))
 	used := r.log.Status().Used

@@ -5,12 +5,12 @@ import (
 	"testing"
 
 	"github.com/varve-io/varve/meta"
-	"github.com/varve-io/varve/wal/vfs"
+	"github.com/varve-io/varve/wal/vfs/vfstest"
 )
 
 // A broker that stops after a failure closes its log before its tasks have ended.
 func TestAReadOfAClosedLogIsNotDamage(t *testing.T) {
-	opts := testOptions(vfs.NewMem(1))
+	opts := testOptions(vfstest.NewMem(1))
 	opts.Events.Damaged = func(n ShardNumber, err error) { t.Errorf("shard %d was reported as damaged: %v", n, err) }
 	r := open(t, opts)
 	n := r.bind(1)

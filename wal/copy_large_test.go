@@ -6,7 +6,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/varve-io/varve/wal/vfs"
+	"github.com/varve-io/varve/wal/vfs/vfstest"
 )
 
 func TestWhenFilesOfALargeTailAreCopied(t *testing.T) {
@@ -33,7 +33,7 @@ func TestWhenFilesOfALargeTailAreCopied(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				o := testOptions(vfs.NewMem(1))
+				o := testOptions(vfstest.NewMem(1))
 				o.FileSize, o.Budget = size, c.files*size
 				r := open(t, o)
 				large, other := r.bind(1), r.bind(2)

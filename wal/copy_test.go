@@ -3,11 +3,11 @@ package wal
 import (
 	"testing"
 
-	"github.com/varve-io/varve/wal/vfs"
+	"github.com/varve-io/varve/wal/vfs/vfstest"
 )
 
 func TestALargeTailIsCopiedForwardOnlyOnceItIsOld(t *testing.T) {
-	o := testOptions(vfs.NewMem(1))
+	o := testOptions(vfstest.NewMem(1))
 	o.FileSize, o.Budget = 8*tinyTails, 16*8*tinyTails
 	r := open(t, o)
 	r.must(r.makeFiles())

@@ -15,6 +15,7 @@ import (
 
 	"github.com/varve-io/varve/wal/frame"
 	"github.com/varve-io/varve/wal/vfs"
+	"github.com/varve-io/varve/wal/vfs/vfstest"
 )
 
 var whole = flag.Bool("whole", false, "sweep every byte of every write, and explore deeper: minutes instead of seconds")
@@ -22,8 +23,8 @@ var whole = flag.Bool("whole", false, "sweep every byte of every write, and expl
 // moment is one at which the machine may stop: just ahead of an operation and, if
 // that is a write, after each of its bytes.
 type moment struct {
-	op       vfs.Op
-	disk     *vfs.Mem // as a kill would leave it
+	op       vfstest.Op
+	disk     *vfstest.Mem // as a kill would leave it
 	h        *history
 	promised map[ShardNumber]int // acknowledged by then
 	most     map[ShardNumber]int // on their way by then
@@ -65,7 +66,7 @@ func (c *crasher) String() string {
 
 // sweep reports the first thing that is wrong.
 func (c *crasher) sweep() error {
-	disk := vfs.NewMem(1)
+	disk := vfstest.NewMem(1)
 	for i, live := range lives {
 		if err := c.live(disk, live); err != nil {
 			return fmt.Errorf("life %d: %w", i+1, err)
@@ -88,14 +89,14 @@ func (c *crasher) sweep() error {
 }
 
 // live runs one life and keeps its moments.
-func (c *crasher) live(disk *vfs.Mem, act func(*actor)) (err error) {
-	fault := vfs.NewFault(disk)
-	fault.Hook(func(op vfs.Op) {
+func (c *crasher) live(disk *vfstest.Mem, act func(*actor)) (err error) {
+	fault := vfstest.NewFault(disk)
+	fault.Hook(func(op vfstest.Op) {
 		if op.Kind.Changes() {
 			c.note(disk, op)
 		}
-	}, func(op vfs.Op, _ error) {
-		if op.Kind == vfs.OpSync {
+	}, func(op vfstest.Op, _ error) {
+		if op.Kind == vfstest.OpSync {
 			c.long(op)
 		}
 	})
@@ -121,7 +122,7 @@ func (c *crasher) live(disk *vfs.Mem, act func(*actor)) (err error) {
 }
 
 // long makes a sync return late. It says nothing of what is written before it does.
-func (c *crasher) long(op vfs.Op) {
+func (c *crasher) long(op vfstest.Op) {
 	time.Sleep(1)
 	c.mu.Lock()
 	c.syncing[op.Path]--
@@ -129,15 +130,15 @@ func (c *crasher) long(op vfs.Op) {
 }
 
 // note keeps the moment ahead of an operation.
-func (c *crasher) note(disk *vfs.Mem, op vfs.Op) {
+func (c *crasher) note(disk *vfstest.Mem, op vfstest.Op) {
 	if c.beside(op) {
 		time.Sleep(time.Microsecond) // until everybody else rests, so that each run is the same
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if op.Kind == vfs.OpSync {
+	if op.Kind == vfstest.OpSync {
 		c.syncing[op.Path]++
-	} else if op.Kind == vfs.OpWrite && c.syncing[op.Path] > 0 {
+	} else if op.Kind == vfstest.OpWrite && c.syncing[op.Path] > 0 {
 		c.ahead++
 	}
 	op.Data = bytes.Clone(op.Data)
@@ -148,10 +149,10 @@ func (c *crasher) note(disk *vfs.Mem, op vfs.Op) {
 
 // beside says that an operation is of a log file that is made or prepared, which
 // happens beside the writer.
-func (c *crasher) beside(op vfs.Op) bool {
+func (c *crasher) beside(op vfstest.Op) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if op.Kind == vfs.OpWrite {
+	if op.Kind == vfstest.OpWrite {
 		c.written[op.Path] = op.Off >= frame.Block
 	}
 	return strings.HasPrefix(op.Path, "data/wal") && !c.written[op.Path]
@@ -170,18 +171,18 @@ func (c *crasher) stop(m *moment) error {
 }
 
 func (c *crasher) cut(m *moment) error {
-	ways := []vfs.CrashOptions{{}, {Data: vfs.KeepAll, Names: vfs.KeepAll}, {Data: vfs.KeepAll}, {Names: vfs.KeepAll}}
+	ways := []vfstest.CrashOptions{{}, {Data: vfstest.KeepAll, Names: vfstest.KeepAll}, {Data: vfstest.KeepAll}, {Names: vfstest.KeepAll}}
 	_, names := m.disk.Unsynced()
 	for i := int64(1); i < names; i++ {
-		ways = append(ways, vfs.CrashOptions{Data: vfs.KeepAll, Names: vfs.KeepPrefix, Prefix: i})
+		ways = append(ways, vfstest.CrashOptions{Data: vfstest.KeepAll, Names: vfstest.KeepPrefix, Prefix: i})
 	}
-	for i, by := range []vfs.Keep{vfs.KeepLast, vfs.KeepSectors, vfs.KeepSectors, vfs.KeepBytes, vfs.KeepBytes} {
-		ways = append(ways, vfs.CrashOptions{Data: by, Names: by, Seed: uint64(c.moments*8 + i)})
+	for i, by := range []vfstest.Keep{vfstest.KeepLast, vfstest.KeepSectors, vfstest.KeepSectors, vfstest.KeepBytes, vfstest.KeepBytes} {
+		ways = append(ways, vfstest.CrashOptions{Data: by, Names: by, Seed: uint64(c.moments*8 + i)})
 	}
 	least := m.disk.CrashClone(ways[0]).Sum()
 	for i, way := range ways {
 		disk := m.disk.CrashClone(way)
-		err := c.try(m, disk.CrashClone(vfs.CrashOptions{}))
+		err := c.try(m, disk.CrashClone(vfstest.CrashOptions{}))
 		// Within the write: with nothing of what else was not synced, and with all.
 		if err == nil && (i == 0 || i == 1 && disk.Sum() != least) {
 			err = c.torn(m, disk)
@@ -198,8 +199,8 @@ func (c *crasher) cut(m *moment) error {
 }
 
 // torn stops the machine within a write, which begins on a disk.
-func (c *crasher) torn(m *moment, disk *vfs.Mem) error {
-	if m.op.Kind != vfs.OpWrite {
+func (c *crasher) torn(m *moment, disk *vfstest.Mem) error {
+	if m.op.Kind != vfstest.OpWrite {
 		return nil
 	}
 	f, err := disk.Open(m.op.Path)
@@ -221,7 +222,7 @@ func (c *crasher) torn(m *moment, disk *vfs.Mem) error {
 			return err
 		}
 		written = cut
-		if err := c.try(m, disk.CrashClone(vfs.CrashOptions{})); err != nil {
+		if err := c.try(m, disk.CrashClone(vfstest.CrashOptions{})); err != nil {
 			return fmt.Errorf("torn after byte %d of %d: %w", cut, len(m.op.Data), err)
 		}
 	}
@@ -232,7 +233,7 @@ func (c *crasher) torn(m *moment, disk *vfs.Mem) error {
 const shortCuts = 20
 
 // changes lists after how many bytes of a write the disk differs from before.
-func changes(f vfs.File, op vfs.Op) (cuts []int) {
+func changes(f vfs.File, op vfstest.Op) (cuts []int) {
 	old := make([]byte, len(op.Data))
 	n, _ := f.ReadAt(old, op.Off) // what is missing is new
 	for i, b := range op.Data {
@@ -245,7 +246,7 @@ func changes(f vfs.File, op vfs.Op) (cuts []int) {
 
 // try opens what a crash left, and checks that nothing acknowledged is missing and
 // nothing unwritten there.
-func (c *crasher) try(m *moment, disk *vfs.Mem) error {
+func (c *crasher) try(m *moment, disk *vfstest.Mem) error {
 	c.disks++
 	found, err := c.start(disk, disk.Sum(), true)
 	if err != nil {
@@ -257,7 +258,7 @@ func (c *crasher) try(m *moment, disk *vfs.Mem) error {
 func (c *crasher) tryKilled(m *moment) error {
 	c.disks++
 	disk := m.disk.KillClone()
-	found, err := c.start(disk, disk.Sum()^disk.CrashClone(vfs.CrashOptions{}).Sum()<<1, true)
+	found, err := c.start(disk, disk.Sum()^disk.CrashClone(vfstest.CrashOptions{}).Sum()<<1, true)
 	if err != nil {
 		return err
 	}
@@ -266,7 +267,7 @@ func (c *crasher) tryKilled(m *moment) error {
 
 // start is what a start on a disk finds. What counts is the one after it, so the
 // first writes an entry, and the power fails again.
-func (c *crasher) start(disk *vfs.Mem, sum uint64, first bool) (*fold, error) {
+func (c *crasher) start(disk *vfstest.Mem, sum uint64, first bool) (*fold, error) {
 	if first {
 		sum ^= 1
 	}
@@ -292,7 +293,7 @@ func (c *crasher) start(disk *vfs.Mem, sum uint64, first bool) (*fold, error) {
 			return nil, err
 		}
 		r.log.Kill()
-		cut := disk.CrashClone(vfs.CrashOptions{})
+		cut := disk.CrashClone(vfstest.CrashOptions{})
 		again, err := c.start(cut, cut.Sum(), false)
 		if err == nil {
 			err = same(r.fold, again)
@@ -315,13 +316,13 @@ func (c *crasher) once(f *fold) *fold {
 }
 
 // tear is what is left when the power fails in the middle of a life's last write.
-func (c *crasher) tear() (*vfs.Mem, error) {
+func (c *crasher) tear() (*vfstest.Mem, error) {
 	for _, m := range slices.Backward(c.all) {
-		if m.op.Kind != vfs.OpWrite || !c.written[m.op.Path] {
+		if m.op.Kind != vfstest.OpWrite || !c.written[m.op.Path] {
 			continue
 		}
 		c.h.acked = m.promised
-		disk := m.disk.CrashClone(vfs.CrashOptions{})
+		disk := m.disk.CrashClone(vfstest.CrashOptions{})
 		f, err := disk.Open(m.op.Path)
 		if err == nil {
 			_, err = f.WriteAt(m.op.Data[:len(m.op.Data)/2], m.op.Off)
@@ -366,15 +367,15 @@ func TestW2_TwinsAreCaught(t *testing.T) {
 // the next one finds the file and uses it; then the power fails.
 func TestE10_NamesThatAKilledProcessLeftAreMadeDurable(t *testing.T) {
 	for at, reached := 1, true; reached; at++ {
-		mem := vfs.NewMem(1)
-		fault := vfs.NewFault(mem)
+		mem := vfstest.NewMem(1)
+		fault := vfstest.NewFault(mem)
 		var mu sync.Mutex
-		var killed *vfs.Mem
+		var killed *vfstest.Mem
 		seen := 0
-		fault.Hook(func(op vfs.Op) {
+		fault.Hook(func(op vfstest.Op) {
 			mu.Lock()
 			defer mu.Unlock()
-			if op.Kind == vfs.OpSyncDir && op.Path == "data/wal" {
+			if op.Kind == vfstest.OpSyncDir && op.Path == "data/wal" {
 				if seen++; seen == at {
 					killed = mem.KillClone()
 				}
@@ -397,7 +398,7 @@ func TestE10_NamesThatAKilledProcessLeftAreMadeDurable(t *testing.T) {
 		for n := r.bind(1); r.log.Status().Used < opts.Budget; {
 			r.add(n, 1, 3000) // into the last file
 		}
-		opts.FS = killed.CrashClone(vfs.CrashOptions{})
+		opts.FS = killed.CrashClone(vfstest.CrashOptions{})
 		r.log.Kill()
 		o, err := tryOpen(t, opts)
 		if err == nil {

@@ -10,7 +10,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/varve-io/varve/meta"
-	"github.com/varve-io/varve/wal/vfs"
+	"github.com/varve-io/varve/wal/vfs/vfstest"
 )
 
 // A reader that goes on at its own place reads what one without a memory reads:
@@ -63,14 +63,14 @@ func TestReadOnAgainstRead(t *testing.T) {
 // One who follows the tail reads each entry about once, however many stand before
 // it in its extent.
 func TestTailingReadsEachEntryOnce(t *testing.T) {
-	disk := vfs.NewFault(vfs.NewMem(1))
+	disk := vfstest.NewFault(vfstest.NewMem(1))
 	opts := testOptions(disk)
 	opts.FileSize, opts.Budget = 1<<20, 16<<20
 	r := open(t, opts)
 	n := r.bind(1)
 	var bytes atomic.Int64
-	disk.Hook(nil, func(o vfs.Op, _ error) {
-		if o.Kind == vfs.OpRead {
+	disk.Hook(nil, func(o vfstest.Op, _ error) {
+		if o.Kind == vfstest.OpRead {
 			bytes.Add(int64(o.Len))
 		}
 	})

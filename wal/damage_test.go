@@ -16,6 +16,7 @@ import (
 	"github.com/varve-io/varve/meta/entry"
 	"github.com/varve-io/varve/wal/frame"
 	"github.com/varve-io/varve/wal/vfs"
+	"github.com/varve-io/varve/wal/vfs/vfstest"
 )
 
 // damageFold is a fold that keeps damaged shards and notes which entries they lack.
@@ -59,8 +60,8 @@ func xorByte(t *testing.T, disk vfs.FS, name string, at int64) {
 
 // killedLog leaves a log of two shards in three files, with a checkpoint in the first, whose
 // last group is vouched for.
-func killedLog(t *testing.T) (*vfs.Mem, *rig) {
-	disk := vfs.NewMem(1)
+func killedLog(t *testing.T) (*vfstest.Mem, *rig) {
+	disk := vfstest.NewMem(1)
 	r := open(t, smallOptions(disk))
 	a, b := r.bind(1), r.bind(2)
 	for i := range 7 {
@@ -172,11 +173,11 @@ func TestInterruptedSalvage(t *testing.T) {
 		} {
 			disk := origin.KillClone()
 			hurt(disk)
-			faulty := vfs.NewFault(disk)
-			var states []*vfs.Mem
-			faulty.Hook(func(o vfs.Op) {
+			faulty := vfstest.NewFault(disk)
+			var states []*vfstest.Mem
+			faulty.Hook(func(o vfstest.Op) {
 				if o.Kind.Changes() {
-					states = append(states, disk.CrashClone(vfs.CrashOptions{}), disk.KillClone())
+					states = append(states, disk.CrashClone(vfstest.CrashOptions{}), disk.KillClone())
 				}
 			}, nil)
 			if plan, err := Salvage(faulty, testDir, true); err != nil || plan.Cause == nil || len(states) > 0 {
@@ -228,7 +229,7 @@ func TestSalvageLeavesHealthyAndUnmountedDirectories(t *testing.T) {
 func TestReadsAroundACorruptEntry(t *testing.T) {
 	for _, field := range []int64{0, 8, 100} { // length, shard, payload
 		t.Run(fmt.Sprint("byte ", field), func(t *testing.T) {
-			disk := vfs.NewMem(1)
+			disk := vfstest.NewMem(1)
 			r := open(t, testOptions(disk))
 			n := r.bind(1)
 			r.add(n, 5, 200)
@@ -256,11 +257,11 @@ func TestReadsAroundACorruptEntry(t *testing.T) {
 }
 
 func TestReadErrorIsDamage(t *testing.T) {
-	disk := vfs.NewFault(vfs.NewMem(1))
+	disk := vfstest.NewFault(vfstest.NewMem(1))
 	r := open(t, testOptions(disk))
 	n := r.bind(1)
 	r.add(n, 2, 200)
-	disk.Fail(vfs.Rule{Kind: vfs.OpRead, Count: -1})
+	disk.Fail(vfstest.Rule{Kind: vfstest.OpRead, Count: -1})
 	if d, err := r.log.Verify(t.Context(), n); err != nil || d == nil || !errors.Is(d, syscall.EIO) {
 		t.Fatalf("Verify = %+v, %v, want damage by EIO", d, err)
 	}
@@ -281,7 +282,7 @@ func (v logVolume) Mount(name string) (string, error) {
 
 func TestRemountedLogVolumeLosesTheStorageID(t *testing.T) {
 	for _, after := range []string{"first", "second"} {
-		disk := vfs.NewMem(1)
+		disk := vfstest.NewMem(1)
 		o := testOptions(logVolume{disk, "first"})
 		o.Mode = Periodic
 		open(t, o).log.Kill()

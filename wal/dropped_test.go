@@ -5,14 +5,14 @@ import (
 	"testing"
 
 	"github.com/varve-io/varve/meta"
-	"github.com/varve-io/varve/wal/vfs"
+	"github.com/varve-io/varve/wal/vfs/vfstest"
 )
 
 const droppedSize, droppedCount = 20_000, 160
 
 // droppedLog has a shard whose entries have all been dropped, in two steps that split an extent.
 func droppedLog(t *testing.T) (*rig, ShardNumber) {
-	o := testOptions(vfs.NewMem(1))
+	o := testOptions(vfstest.NewMem(1))
 	o.FileSize, o.Budget = 1<<20, 12<<20
 	r := open(t, o)
 	n := r.bind(1)

@@ -7,24 +7,24 @@ import (
 	"testing"
 
 	"github.com/varve-io/varve/wal/frame"
-	"github.com/varve-io/varve/wal/vfs"
+	"github.com/varve-io/varve/wal/vfs/vfstest"
 )
 
 // An erasure that waits for the disk while its log is closed must not write any more: the
 // directory is unlocked, and the next start appends where the erasure saw dead bytes.
 func TestEraseWritesNothingAfterClose(t *testing.T) {
-	faulty := vfs.NewFault(vfs.NewMem(1))
+	faulty := vfstest.NewFault(vfstest.NewMem(1))
 	r, _ := secretLog(t, faulty)
 	reading, resume := make(chan struct{}), make(chan struct{})
 	var (
 		once   sync.Once
 		closed atomic.Bool
 	)
-	faulty.Hook(func(o vfs.Op) {
-		if o.Kind == vfs.OpRead && o.Off == frame.Block { // extents begin after a group header
+	faulty.Hook(func(o vfstest.Op) {
+		if o.Kind == vfstest.OpRead && o.Off == frame.Block { // extents begin after a group header
 			once.Do(func() { close(reading); <-resume })
 		}
-		if o.Kind == vfs.OpWrite && closed.Load() {
+		if o.Kind == vfstest.OpWrite && closed.Load() {
 			t.Errorf("%d bytes were written to %s after Close", o.Len, o.Path)
 		}
 	}, nil)

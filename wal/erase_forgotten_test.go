@@ -9,6 +9,7 @@ import (
 
 	"github.com/varve-io/varve/wal/frame"
 	"github.com/varve-io/varve/wal/vfs"
+	"github.com/varve-io/varve/wal/vfs/vfstest"
 )
 
 // steppedOptions make files of which an erasure can spare a part.
@@ -30,9 +31,9 @@ func (r *rig) churn(n ShardNumber, count int, add func(ShardNumber, int)) {
 
 func (r *rig) addPlain(n ShardNumber, size int) { r.add(n, 1, size) }
 
-func (r *rig) wantErased(disk *vfs.Mem) {
+func (r *rig) wantErased(disk *vfstest.Mem) {
 	r.t.Helper()
-	if found := filesWithSecret(r.t, disk.CrashClone(vfs.CrashOptions{})); len(found) > 0 {
+	if found := filesWithSecret(r.t, disk.CrashClone(vfstest.CrashOptions{})); len(found) > 0 {
 		r.t.Fatalf("after the erasure and a power cut, the secret is in %v", found)
 	}
 }
@@ -40,7 +41,7 @@ func (r *rig) wantErased(disk *vfs.Mem) {
 func TestEraseForgottenAfterRandomHistories(t *testing.T) {
 	for seed := range uint64(6) {
 		synctest.Test(t, func(t *testing.T) {
-			rng, disk := rand.New(rand.NewPCG(seed, 1)), vfs.NewMem(seed)
+			rng, disk := rand.New(rand.NewPCG(seed, 1)), vfstest.NewMem(seed)
 			r := open(t, steppedOptions(disk))
 			live := r.bind(0)
 			for round := range 2 {
@@ -65,7 +66,7 @@ func TestEraseForgottenAfterRandomHistories(t *testing.T) {
 
 func TestEraseForgottenSparesLaterFrames(t *testing.T) {
 	const later = "written after the shard was forgotten."
-	disk := vfs.NewMem(1)
+	disk := vfstest.NewMem(1)
 	r := open(t, steppedOptions(disk))
 	gone, live := r.bind(1), r.bind(2)
 	r.addSecret(gone, 1000)
@@ -88,7 +89,7 @@ func TestEraseForgottenSparesLaterFrames(t *testing.T) {
 
 // The copy is read before the Forget is appended, and is written after it.
 func TestEraseForgottenCoversACopyThatFollowsTheForget(t *testing.T) {
-	disk := vfs.NewMem(1)
+	disk := vfstest.NewMem(1)
 	r := open(t, steppedOptions(disk))
 	r.must(r.makeFiles())
 	gone := r.bind(1)
@@ -108,8 +109,8 @@ func TestEraseForgottenCoversACopyThatFollowsTheForget(t *testing.T) {
 // The writer replaces a forgotten shard's bytes during the erasure, and has not synced them yet.
 func TestEraseForgottenSyncsWhatItSpares(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		disk := vfs.NewMem(1)
-		faulty := vfs.NewFault(disk)
+		disk := vfstest.NewMem(1)
+		faulty := vfstest.NewFault(disk)
 		o := steppedOptions(faulty)
 		o.Mode = Periodic
 		r := open(t, o)
@@ -123,8 +124,8 @@ func TestEraseForgottenSyncsWhatItSpares(t *testing.T) {
 			return r.log.space.current.name
 		}
 		reached, resume, done := make(chan struct{}), make(chan struct{}), make(chan error, 1)
-		faulty.Hook(func(o vfs.Op) {
-			if o.Kind == vfs.OpOpen && path.Base(o.Path) == fileName(1) {
+		faulty.Hook(func(o vfstest.Op) {
+			if o.Kind == vfstest.OpOpen && path.Base(o.Path) == fileName(1) {
 				close(reached)
 				<-resume
 			}

@@ -12,6 +12,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/wal/vfs"
+	"github.com/varve-io/varve/wal/vfs/vfstest"
 )
 
 const secret = "a secret that must be erased."
@@ -68,24 +69,24 @@ func secretLog(t *testing.T, disk vfs.FS) (r *rig, live ShardNumber) {
 // The bytes are gone from the disk, and a power failure at any moment of the erasure loses
 // nothing of the other shard.
 func TestEraseRemovesForgottenShards(t *testing.T) {
-	disk := vfs.NewMem(1)
-	faulty := vfs.NewFault(disk)
+	disk := vfstest.NewMem(1)
+	faulty := vfstest.NewFault(disk)
 	r, live := secretLog(t, faulty)
 	if found := filesWithSecret(t, disk); len(found) < 4 {
 		t.Fatalf("before the erasure the secret is in %v, want at least 4 files", found)
 	}
 	var mu sync.Mutex
-	var states []*vfs.Mem
-	faulty.Hook(func(o vfs.Op) {
+	var states []*vfstest.Mem
+	faulty.Hook(func(o vfstest.Op) {
 		if o.Kind.Changes() {
 			mu.Lock()
 			defer mu.Unlock()
-			states = append(states, disk.CrashClone(vfs.CrashOptions{}), disk.KillClone())
+			states = append(states, disk.CrashClone(vfstest.CrashOptions{}), disk.KillClone())
 		}
 	}, nil)
 	r.must(r.log.Erase(t.Context(), r.capture))
 	faulty.Hook(nil, nil)
-	if found := filesWithSecret(t, disk.CrashClone(vfs.CrashOptions{})); len(found) > 0 {
+	if found := filesWithSecret(t, disk.CrashClone(vfstest.CrashOptions{})); len(found) > 0 {
 		t.Fatalf("after the erasure the secret is in %v", found)
 	}
 	if damage := facts(t, disk, FactDamage); len(damage) > 0 {
@@ -110,7 +111,7 @@ func TestEraseRemovesForgottenShards(t *testing.T) {
 
 // Appends, reads and checkpoints go on while files are erased and used again.
 func TestEraseBesideAppends(t *testing.T) {
-	r := open(t, smallOptions(vfs.NewMem(1)))
+	r := open(t, smallOptions(vfstest.NewMem(1)))
 	n := r.bind(1)
 	var mu sync.Mutex // of the fold, which must match the queue when it is captured
 	capture := func(yield func(ShardNumber, []byte) bool) {

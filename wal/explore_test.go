@@ -15,13 +15,14 @@ import (
 	"github.com/varve-io/varve/meta/entry"
 	"github.com/varve-io/varve/wal/frame"
 	"github.com/varve-io/varve/wal/vfs"
+	"github.com/varve-io/varve/wal/vfs/vfstest"
 )
 
 // explorer drives one log through a script of steps and compares it, after each and
 // after a crash, with the fold of what was acknowledged.
 type explorer struct {
 	*rig
-	mem    *vfs.Mem
+	mem    *vfstest.Mem
 	copies []copied // read, not yet placed
 	size   int64
 	floor  meta.LSN // of shard 1: nothing from here on was given up
@@ -29,7 +30,7 @@ type explorer struct {
 
 // newExplorer begins with all files made, so that there is room for a copy at once.
 func newExplorer(t *testing.T, opts func(vfs.FS) Options) *explorer {
-	mem := vfs.NewMem(1)
+	mem := vfstest.NewMem(1)
 	e := &explorer{rig: open(t, opts(mem)), mem: mem, floor: 1}
 	e.must(e.makeFiles())
 	return e
@@ -127,7 +128,7 @@ func (e *explorer) placeCopies() error {
 
 // crash loses what was not synced, which is nothing that was acknowledged.
 func (e *explorer) crash() error {
-	disk := e.mem.CrashClone(vfs.CrashOptions{})
+	disk := e.mem.CrashClone(vfstest.CrashOptions{})
 	e.log.Kill()
 	opts := e.opts
 	opts.FS = disk

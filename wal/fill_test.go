@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/varve-io/varve/wal/vfs"
+	"github.com/varve-io/varve/wal/vfs/vfstest"
 )
 
 // growing is a file that is written from front to back, and knows how far.
@@ -47,7 +48,7 @@ func TestFillGoesInSyncedSteps(t *testing.T) {
 
 func TestFillMakesUpForWhatItIsBehind(t *testing.T) {
 	for behind, want := range map[int64]int64{3*fillStep + 1: 3 * fillStep, 2 * hurriedStep: hurriedStep} {
-		f, err := vfs.NewMem(1).Create("file")
+		f, err := vfstest.NewMem(1).Create("file")
 		if err != nil {
 			t.Fatal(err)
 		}

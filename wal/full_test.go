@@ -9,7 +9,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/wal/frame"
-	"github.com/varve-io/varve/wal/vfs"
+	"github.com/varve-io/varve/wal/vfs/vfstest"
 )
 
 // Many shards fill the log together, so that no file is free before half of them are archived,
@@ -19,7 +19,7 @@ func TestAFullLogKeepsRoomToEmptyItself(t *testing.T) {
 	for seed := range sized[uint64](40, 3) {
 		synctest.Test(t, func(t *testing.T) {
 			const shards, size = 50, 8000
-			rng, o := rand.New(rand.NewPCG(seed, 0)), testOptions(vfs.NewMem(1))
+			rng, o := rand.New(rand.NewPCG(seed, 0)), testOptions(vfstest.NewMem(1))
 			o.FileSize, o.Budget = 256<<10, 8*256<<10
 			r := open(t, o)
 			r.must(r.makeFiles())
@@ -101,7 +101,7 @@ func TestACheckpointLeavesCommandsTheirRoom(t *testing.T) {
 			}
 			t.Run(fmt.Sprint(c.name, "/", used), func(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) {
-					disk := vfs.NewMem(1)
+					disk := vfstest.NewMem(1)
 					o := testOptions(disk)
 					o.FileSize, o.Budget = size, c.budget*size
 					r := open(t, o)
@@ -134,7 +134,7 @@ func TestACheckpointLeavesCommandsTheirRoom(t *testing.T) {
 
 func TestTheLargestAppendGetsRoomAgainAndAgain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		o := testOptions(vfs.NewMem(1))
+		o := testOptions(vfstest.NewMem(1))
 		o.FileSize, o.Budget = 256<<10, 20*256<<10
 		r := open(t, o)
 		for n := r.bind(1); int64(r.log.Status().End) < 2*o.Budget; {

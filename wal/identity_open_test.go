@@ -12,6 +12,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/wal/vfs"
+	"github.com/varve-io/varve/wal/vfs/vfstest"
 )
 
 // promises is what the world was told: entries acknowledged under each storage id
@@ -40,7 +41,7 @@ func historyOptions(fsys vfs.FS, mode Mode, boot string, seed uint64) Options {
 }
 
 // lead opens the log, appends a few entries and ends as told.
-func (p *promises) lead(t *testing.T, o Options, fault *vfs.Fault, end string) {
+func (p *promises) lead(t *testing.T, o Options, fault *vfstest.Fault, end string) {
 	t.Helper()
 	r := open(t, o)
 	id, n := r.log.Identity().Storage, r.bind(0)
@@ -58,7 +59,7 @@ func (p *promises) lead(t *testing.T, o Options, fault *vfs.Fault, end string) {
 		needNil(t, r.log.Close(context.Background()))
 	case "poison":
 		synctest.Wait() // no file is in the making: it would meet the failure first
-		fault.Fail(vfs.Rule{Kind: vfs.OpSync, Match: inLog})
+		fault.Fail(vfstest.Rule{Kind: vfstest.OpSync, Match: inLog})
 		records := r.entries(n, 1, 100)
 		done := make(chan error, 1)
 		needNil(t, r.log.Append(&Write{Shard: n, Records: records, Sync: true, Done: func(err error) { done <- err }}))
@@ -108,14 +109,14 @@ func sweepLives(t *testing.T, twins Twins) (wrong []string, points int) {
 		if len(wrong) >= 5 {
 			break
 		}
-		mem, boot := vfs.NewMem(uint64(i)+1), "boot-1"
+		mem, boot := vfstest.NewMem(uint64(i)+1), "boot-1"
 		p := &promises{acked: map[meta.StorageID]meta.LSN{}}
 		for j, l := range lives {
-			fault := vfs.NewFault(mem)
+			fault := vfstest.NewFault(mem)
 			var mu sync.Mutex
 			steps := 0
 			if j == len(lives)-1 {
-				fault.Hook(func(op vfs.Op) {
+				fault.Hook(func(op vfstest.Op) {
 					if !op.Kind.Changes() {
 						return
 					}
@@ -132,7 +133,7 @@ func sweepLives(t *testing.T, twins Twins) (wrong []string, points int) {
 			}
 			p.lead(t, historyOptions(fault, l.mode, boot, uint64(j)), fault, l.end)
 			if mem = mem.KillClone(); l.end == "cut" {
-				mem, boot = mem.CrashClone(vfs.CrashOptions{}), boot+"x"
+				mem, boot = mem.CrashClone(vfstest.CrashOptions{}), boot+"x"
 			}
 		}
 		if err := p.reopen(mem, boot, 3, twins); err != nil {
@@ -143,16 +144,16 @@ func sweepLives(t *testing.T, twins Twins) (wrong []string, points int) {
 }
 
 // reopen opens what a crash at this moment leaves; which kind of crash goes round.
-func (p *promises) reopen(mem *vfs.Mem, boot string, step int, twins Twins) error {
+func (p *promises) reopen(mem *vfstest.Mem, boot string, step int, twins Twins) error {
 	told := p.snapshot()
 	how := [...]string{"cut, nothing kept", "cut, all kept", "cut, torn", "killed"}[step%4]
 	switch step % 4 {
 	case 0:
-		mem, boot = mem.CrashClone(vfs.CrashOptions{}), "boot-9"
+		mem, boot = mem.CrashClone(vfstest.CrashOptions{}), "boot-9"
 	case 1:
-		mem, boot = mem.CrashClone(vfs.CrashOptions{Data: vfs.KeepAll, Names: vfs.KeepAll}), "boot-9"
+		mem, boot = mem.CrashClone(vfstest.CrashOptions{Data: vfstest.KeepAll, Names: vfstest.KeepAll}), "boot-9"
 	case 2:
-		mem, boot = mem.CrashClone(vfs.CrashOptions{Data: vfs.KeepSectors, Names: vfs.KeepSectors, Seed: uint64(step)}), "boot-9"
+		mem, boot = mem.CrashClone(vfstest.CrashOptions{Data: vfstest.KeepSectors, Names: vfstest.KeepSectors, Seed: uint64(step)}), "boot-9"
 	default:
 		mem = mem.KillClone()
 	}
@@ -180,7 +181,7 @@ func (p *promises) reopen(mem *vfs.Mem, boot string, step int, twins Twins) erro
 func TestW7_AnEmptiedLogFolderIsRefused(t *testing.T) {
 	for _, mode := range []Mode{Commit, Periodic} {
 		for _, clean := range []bool{false, true} {
-			mem := vfs.NewMem(1)
+			mem := vfstest.NewMem(1)
 			opts := testOptions(mem)
 			opts.Mode = mode
 			r := open(t, opts)

@@ -11,11 +11,12 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/wal/vfs"
+	"github.com/varve-io/varve/wal/vfs/vfstest"
 )
 
 // Rows: D1
 func TestD1_IdentityOverCleanStopsWipesAndReplacement(t *testing.T) {
-	h := newHost(vfs.NewMem(1), nil, "boot-1")
+	h := newHost(vfstest.NewMem(1), nil, "boot-1")
 	h.fs = h.mem
 	needNil(t, h.start(Periodic))
 	first := h.d.ID
@@ -24,21 +25,21 @@ func TestD1_IdentityOverCleanStopsWipesAndReplacement(t *testing.T) {
 	}
 	for n := uint64(2); n <= 4; n++ {
 		needNil(t, h.stop())
-		h = h.after(h.mem.CrashClone(vfs.CrashOptions{}), fmt.Sprint("boot-", n))
+		h = h.after(h.mem.CrashClone(vfstest.CrashOptions{}), fmt.Sprint("boot-", n))
 		needNil(t, h.start(Mode(n%2)))
 		if id := h.d.ID; !id.Kept || id.Storage != first.Storage || id.StartCount != n || id.Boot == first.Boot {
 			t.Errorf("clean restart %d: %+v", n, id)
 		}
 	}
 	for name, change := range map[string]struct {
-		do   func(m *vfs.Mem) error
+		do   func(m *vfstest.Mem) error
 		pred meta.StorageID
 	}{
-		"another directory":   {func(m *vfs.Mem) error { *m = *vfs.NewMem(3); return nil }, meta.StorageID{}},
-		"storage-id removed":  {func(m *vfs.Mem) error { return m.Remove("data/storage-id") }, first.Storage},
-		"run-state removed":   {func(m *vfs.Mem) error { return m.Remove("data/run-state") }, first.Storage},
-		"run-state overwrite": {func(m *vfs.Mem) error { return vfs.WriteFile(m, "data/run-state", []byte("running\n")) }, first.Storage},
-		"run-state empty":     {func(m *vfs.Mem) error { return vfs.WriteFile(m, "data/run-state", nil) }, first.Storage},
+		"another directory":   {func(m *vfstest.Mem) error { *m = *vfstest.NewMem(3); return nil }, meta.StorageID{}},
+		"storage-id removed":  {func(m *vfstest.Mem) error { return m.Remove("data/storage-id") }, first.Storage},
+		"run-state removed":   {func(m *vfstest.Mem) error { return m.Remove("data/run-state") }, first.Storage},
+		"run-state overwrite": {func(m *vfstest.Mem) error { return vfs.WriteFile(m, "data/run-state", []byte("running\n")) }, first.Storage},
+		"run-state empty":     {func(m *vfstest.Mem) error { return vfs.WriteFile(m, "data/run-state", nil) }, first.Storage},
 	} {
 		c := h.after(h.mem.KillClone(), h.boot)
 		needNil(t, change.do(c.mem))
@@ -54,11 +55,11 @@ func TestD1_IdentityOverCleanStopsWipesAndReplacement(t *testing.T) {
 
 // refuses runs identify on a copy of a disk after a change and wants a refusal that
 // changes nothing.
-func refuses(t *testing.T, name string, m *vfs.Mem, o identityOptions, kind error, words string) {
+func refuses(t *testing.T, name string, m *vfstest.Mem, o identityOptions, kind error, words string) {
 	t.Helper()
-	f := vfs.NewFault(m)
-	f.Hook(func(op vfs.Op) {
-		if op.Kind == vfs.OpWrite || op.Kind == vfs.OpRemove || op.Kind == vfs.OpRename || op.Kind == vfs.OpCreate || op.Kind == vfs.OpTruncate {
+	f := vfstest.NewFault(m)
+	f.Hook(func(op vfstest.Op) {
+		if op.Kind == vfstest.OpWrite || op.Kind == vfstest.OpRemove || op.Kind == vfstest.OpRename || op.Kind == vfstest.OpCreate || op.Kind == vfstest.OpTruncate {
 			t.Errorf("%s: a refused start did %s %s", name, op.Kind, op.Path)
 		}
 	}, nil)
@@ -70,7 +71,7 @@ func refuses(t *testing.T, name string, m *vfs.Mem, o identityOptions, kind erro
 
 // Rows: W6, W7
 func TestW7_ForeignAndMixedDirectoriesRefuse(t *testing.T) {
-	h := newHost(vfs.NewMem(1), nil, "boot-1")
+	h := newHost(vfstest.NewMem(1), nil, "boot-1")
 	h.fs = h.mem
 	needNil(t, h.start(Commit))
 	needNil(t, h.stop())
@@ -82,27 +83,29 @@ func TestW7_ForeignAndMixedDirectoriesRefuse(t *testing.T) {
 	o.Broker = "b2"
 	refuses(t, "another broker", h.mem.KillClone(), o, meta.ErrForeign, "broker b1")
 
-	other := newHost(vfs.NewMem(2), nil, "boot-1")
+	other := newHost(vfstest.NewMem(2), nil, "boot-1")
 	other.seed = 77
 	other.fs = other.mem
 	needNil(t, other.start(Commit))
 	stranger, err := vfs.ReadFile(other.mem, "data/storage-id", 1000)
 	needNil(t, err)
 	for name, c := range map[string]struct {
-		do    func(m *vfs.Mem) error
+		do    func(m *vfstest.Mem) error
 		kind  error
 		words string
 	}{
-		"storage-id of another directory": {func(m *vfs.Mem) error { return vfs.WriteFile(m, "data/storage-id", stranger) }, meta.ErrForeign, "mixed"},
-		"storage-id rotten":               {func(m *vfs.Mem) error { return vfs.WriteFile(m, "data/storage-id", bytes.ToUpper(stranger)) }, meta.ErrCorrupt, "storage-id"},
-		"storage-id of a newer build":     {func(m *vfs.Mem) error { return vfs.WriteFile(m, "data/storage-id", sealText("varve-storage-id 2 x ")) }, meta.ErrFormatLevel, "version"},
-		"no superblock": {func(m *vfs.Mem) error {
+		"storage-id of another directory": {func(m *vfstest.Mem) error { return vfs.WriteFile(m, "data/storage-id", stranger) }, meta.ErrForeign, "mixed"},
+		"storage-id rotten":               {func(m *vfstest.Mem) error { return vfs.WriteFile(m, "data/storage-id", bytes.ToUpper(stranger)) }, meta.ErrCorrupt, "storage-id"},
+		"storage-id of a newer build": {func(m *vfstest.Mem) error {
+			return vfs.WriteFile(m, "data/storage-id", sealText("varve-storage-id 2 x "))
+		}, meta.ErrFormatLevel, "version"},
+		"no superblock": {func(m *vfstest.Mem) error {
 			return errors.Join(m.Remove("data/superblock.a"), m.Remove("data/superblock.b"))
 		}, meta.ErrCorrupt, "no superblock"},
-		"only a log": {func(m *vfs.Mem) error {
+		"only a log": {func(m *vfstest.Mem) error {
 			return errors.Join(m.Remove("data/superblock.a"), m.Remove("data/superblock.b"), m.Remove("data/storage-id"), m.Remove("data/run-state"))
 		}, meta.ErrCorrupt, "wal/log"},
-		"a slot damaged": {func(m *vfs.Mem) error { return vfs.WriteFile(m, "data/superblock.b", []byte("junk")) }, meta.ErrCorrupt, "superblock.b"},
+		"a slot damaged": {func(m *vfstest.Mem) error { return vfs.WriteFile(m, "data/superblock.b", []byte("junk")) }, meta.ErrCorrupt, "superblock.b"},
 	} {
 		m := h.mem.KillClone()
 		needNil(t, c.do(m))
@@ -125,11 +128,11 @@ func TestD2_TheTailThatCannotBeRewritten(t *testing.T) {
 		{Periodic, Commit, "kill", "boot-2", true},
 		{Periodic, Commit, "poison", "boot-1", true},
 	} {
-		h := newHost(vfs.NewMem(1), nil, "boot-1")
-		h.live(t, []life{{c.first, c.end}}, func(*host, vfs.Op) {})
-		f := vfs.NewFault(h.mem)
+		h := newHost(vfstest.NewMem(1), nil, "boot-1")
+		h.live(t, []life{{c.first, c.end}}, func(*host, vfstest.Op) {})
+		f := vfstest.NewFault(h.mem)
 		h.fs, h.boot = f, c.boot
-		f.Fail(vfs.Rule{Kind: vfs.OpSync, Match: func(o vfs.Op) bool { return path.Base(o.Path) == "log" }})
+		f.Fail(vfstest.Rule{Kind: vfstest.OpSync, Match: func(o vfstest.Op) bool { return path.Base(o.Path) == "log" }})
 		err := h.start(c.then)
 		if !c.starts {
 			if !errors.Is(err, meta.ErrPoisoned) || !errors.Is(err, syscall.EIO) {
@@ -149,8 +152,8 @@ func TestD2_TheTailThatCannotBeRewritten(t *testing.T) {
 //
 // Rows: D2, D3
 func TestD2_AGivenUpIDStaysGivenUp(t *testing.T) {
-	h := newHost(vfs.NewMem(1), nil, "boot-1")
-	h.live(t, []life{{Periodic, "kill"}}, func(*host, vfs.Op) {})
+	h := newHost(vfstest.NewMem(1), nil, "boot-1")
+	h.live(t, []life{{Periodic, "kill"}}, func(*host, vfstest.Op) {})
 	d, err := identify(withFS(h.options(Periodic), h.mem))
 	needNil(t, err)
 	if d.Tail != tailOrNewID {
@@ -163,12 +166,12 @@ func TestD2_AGivenUpIDStaysGivenUp(t *testing.T) {
 		t.Error("the next start kept the id")
 	}
 	// A witness that can't be taken away refuses the start instead.
-	f := vfs.NewFault(h.after(h.mem, h.boot).mem)
+	f := vfstest.NewFault(h.after(h.mem, h.boot).mem)
 	needNil(t, d.witness.set(d.was))
 	if d, err = identify(withFS(h.options(Periodic), f)); err != nil || d.Tail != tailOrNewID {
 		t.Fatal(err)
 	}
-	f.Fail(vfs.Rule{Kind: vfs.OpRemove, Err: syscall.EROFS})
+	f.Fail(vfstest.Rule{Kind: vfstest.OpRemove, Err: syscall.EROFS})
 	if err := d.tailLost(syscall.EIO); !errors.Is(err, syscall.EROFS) || !errors.Is(err, syscall.EIO) {
 		t.Errorf("tailLost = %v", err)
 	}
@@ -181,12 +184,12 @@ func withFS(o identityOptions, fsys vfs.FS) identityOptions {
 
 // Rows: D2
 func TestD2_PoisonedWithTheDataDiskGone(t *testing.T) {
-	h := newHost(vfs.NewMem(1), nil, "boot-1")
-	f := vfs.NewFault(h.mem)
+	h := newHost(vfstest.NewMem(1), nil, "boot-1")
+	f := vfstest.NewFault(h.mem)
 	h.fs = f
 	needNil(t, h.start(Periodic))
 	needNil(t, h.ack())
-	f.Fail(vfs.Rule{Match: func(o vfs.Op) bool { return strings.HasPrefix(o.Path, "data/") }, Count: -1})
+	f.Fail(vfstest.Rule{Match: func(o vfstest.Op) bool { return strings.HasPrefix(o.Path, "data/") }, Count: -1})
 	if err := h.d.markPoisoned(); err == nil {
 		t.Error("the run state was written on a dead disk")
 	}
@@ -206,7 +209,7 @@ func TestD2_PoisonedWithTheDataDiskGone(t *testing.T) {
 
 // Rows: D2
 func TestD2_TheMountMustBeTheSame(t *testing.T) {
-	h := newHost(vfs.NewMem(1), nil, "boot-1")
+	h := newHost(vfstest.NewMem(1), nil, "boot-1")
 	h.fs = h.mem
 	needNil(t, h.start(Periodic))
 	next := h.after(h.mem.KillClone(), h.boot)
@@ -225,14 +228,14 @@ func (remounted) Mount(string) (string, error) { return "another", nil }
 func TestD2_AFailingStepOfCommitIsAnErrorAndTheNextStartIsSound(t *testing.T) {
 	for _, lives := range histories() {
 		for nth := 1; ; nth++ {
-			h := newHost(vfs.NewMem(1), nil, "boot-1")
-			h.live(t, lives, func(*host, vfs.Op) {})
-			f := vfs.NewFault(h.mem)
+			h := newHost(vfstest.NewMem(1), nil, "boot-1")
+			h.live(t, lives, func(*host, vfstest.Op) {})
+			f := vfstest.NewFault(h.mem)
 			h.fs = f
 			fired := false
-			f.Fail(vfs.Rule{Nth: nth, Match: func(o vfs.Op) bool { return o.Kind.Changes() }})
+			f.Fail(vfstest.Rule{Nth: nth, Match: func(o vfstest.Op) bool { return o.Kind.Changes() }})
 			n := 0
-			f.Hook(func(o vfs.Op) {
+			f.Hook(func(o vfstest.Op) {
 				if o.Kind.Changes() {
 					n++
 					fired = fired || n == nth
@@ -244,14 +247,14 @@ func TestD2_AFailingStepOfCommitIsAnErrorAndTheNextStartIsSound(t *testing.T) {
 			if !fired {
 				break
 			}
-			next := h.after(h.mem.CrashClone(vfs.CrashOptions{}), "boot-9")
+			next := h.after(h.mem.CrashClone(vfstest.CrashOptions{}), "boot-9")
 			needNil(t, next.start(Periodic))
 		}
 	}
 }
 
 func TestPairKeepsTheIdentity(t *testing.T) {
-	h := newHost(vfs.NewMem(1), nil, "boot-1")
+	h := newHost(vfstest.NewMem(1), nil, "boot-1")
 	h.fs = h.mem
 	needNil(t, h.start(Commit))
 	points, err := openCheckpoints(h.mem, "data")
@@ -261,7 +264,7 @@ func TestPairKeepsTheIdentity(t *testing.T) {
 	needNil(t, h.d.pair(ref))
 	before := h.d.ID
 	needNil(t, h.stop())
-	next := h.after(h.mem.CrashClone(vfs.CrashOptions{}), "boot-2")
+	next := h.after(h.mem.CrashClone(vfstest.CrashOptions{}), "boot-2")
 	needNil(t, next.start(Commit))
 	if s := next.d.super.current; s.Checkpoint != ref || s.Storage != before.Storage || s.Origin != before.Storage {
 		t.Errorf("superblock %+v", s)
@@ -273,23 +276,23 @@ func TestPairKeepsTheIdentity(t *testing.T) {
 // Rows: D2, D3
 func TestD2_ACrashInTheStartAfterACrash(t *testing.T) {
 	tries := 0
-	watched := func(h *host, see func(o vfs.Op)) error {
-		f := vfs.NewFault(h.mem)
+	watched := func(h *host, see func(o vfstest.Op)) error {
+		f := vfstest.NewFault(h.mem)
 		h.fs = f
-		f.Hook(nil, func(o vfs.Op, _ error) {
+		f.Hook(nil, func(o vfstest.Op, _ error) {
 			if o.Kind.Changes() {
 				see(o)
 			}
 		})
 		return h.start(Periodic)
 	}
-	h := newHost(vfs.NewMem(1), nil, "boot-1")
-	h.live(t, []life{{Periodic, "cut"}}, func(*host, vfs.Op) {})
-	needNil(t, watched(h, func(o1 vfs.Op) {
-		second := h.after(h.mem.CrashClone(vfs.CrashOptions{Data: vfs.KeepAll, Names: vfs.KeepAll}), "boot-3")
-		needNil(t, watched(second, func(o2 vfs.Op) {
+	h := newHost(vfstest.NewMem(1), nil, "boot-1")
+	h.live(t, []life{{Periodic, "cut"}}, func(*host, vfstest.Op) {})
+	needNil(t, watched(h, func(o1 vfstest.Op) {
+		second := h.after(h.mem.CrashClone(vfstest.CrashOptions{Data: vfstest.KeepAll, Names: vfstest.KeepAll}), "boot-3")
+		needNil(t, watched(second, func(o2 vfstest.Op) {
 			tries++
-			third := second.after(second.mem.CrashClone(vfs.CrashOptions{Data: vfs.KeepAll, Names: vfs.KeepAll}), "boot-4")
+			third := second.after(second.mem.CrashClone(vfstest.CrashOptions{Data: vfstest.KeepAll, Names: vfstest.KeepAll}), "boot-4")
 			if err := third.start(Commit); err != nil {
 				t.Errorf("cut at %s %s, then at %s %s: %v", o1.Kind, o1.Path, o2.Kind, o2.Path, err)
 			}
@@ -305,7 +308,7 @@ func TestD2_ACrashInTheStartAfterACrash(t *testing.T) {
 //
 // Rows: D2
 func TestD2_AFullDisk(t *testing.T) {
-	h := newHost(vfs.NewMem(1), nil, "boot-1")
+	h := newHost(vfstest.NewMem(1), nil, "boot-1")
 	h.fs = h.mem
 	needNil(t, h.start(Commit))
 	needNil(t, h.ack())
@@ -314,7 +317,7 @@ func TestD2_AFullDisk(t *testing.T) {
 		t.Fatalf("stop on a full disk: %v", err)
 	}
 	first := h.d.ID
-	full := h.after(h.mem.CrashClone(vfs.CrashOptions{}), "boot-2")
+	full := h.after(h.mem.CrashClone(vfstest.CrashOptions{}), "boot-2")
 	for range 3 {
 		if err := full.start(Commit); !errors.Is(err, syscall.ENOSPC) || full.d != nil {
 			t.Fatalf("start on a full disk: %v", err)

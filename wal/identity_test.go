@@ -11,6 +11,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/wal/vfs"
+	"github.com/varve-io/varve/wal/vfs/vfstest"
 )
 
 // Rows: D2
@@ -60,7 +61,7 @@ func TestD2_Table(t *testing.T) {
 // host is a machine with a disk, on which brokers start, acknowledge and die. Its
 // log is one file of numbered records of 8 bytes.
 type host struct {
-	mem   *vfs.Mem
+	mem   *vfstest.Mem
 	fs    vfs.FS
 	boot  string
 	twins Twins
@@ -73,12 +74,12 @@ type host struct {
 	served map[meta.StorageID]int // records acknowledged under each id that somebody heard of
 }
 
-func newHost(mem *vfs.Mem, fsys vfs.FS, boot string) *host {
+func newHost(mem *vfstest.Mem, fsys vfs.FS, boot string) *host {
 	return &host{mem: mem, fs: fsys, boot: boot, seed: 1, served: map[meta.StorageID]int{}}
 }
 
 // after is the same machine at a copy of its disk, with a boot id.
-func (h *host) after(mem *vfs.Mem, boot string) *host {
+func (h *host) after(mem *vfstest.Mem, boot string) *host {
 	n := newHost(mem, mem, boot)
 	n.seed = h.seed + 1000
 	for id, count := range h.served {
@@ -184,14 +185,14 @@ type life struct {
 }
 
 // live runs lives one after the other, with every step of the last one watched.
-func (h *host) live(t *testing.T, lives []life, watch func(h *host, o vfs.Op)) {
+func (h *host) live(t *testing.T, lives []life, watch func(h *host, o vfstest.Op)) {
 	t.Helper()
 	for i, l := range lives {
-		fault := vfs.NewFault(h.mem)
+		fault := vfstest.NewFault(h.mem)
 		h.fs = fault
 		if i == len(lives)-1 {
-			see := func(o vfs.Op) { watch(h, o) }
-			fault.Hook(see, func(o vfs.Op, _ error) { see(o) })
+			see := func(o vfstest.Op) { watch(h, o) }
+			fault.Hook(see, func(o vfstest.Op, _ error) { see(o) })
 		}
 		needNil(t, h.start(l.mode))
 		for range 3 {
@@ -201,16 +202,16 @@ func (h *host) live(t *testing.T, lives []life, watch func(h *host, o vfs.Op)) {
 		case "stop":
 			needNil(t, h.stop())
 		case "poison":
-			fault.Fail(vfs.Rule{Kind: vfs.OpSync, Nth: 1})
+			fault.Fail(vfstest.Rule{Kind: vfstest.OpSync, Nth: 1})
 			if h.log.Sync() == nil {
 				t.Fatal("the sync did not fail")
 			}
 			needNil(t, h.d.markPoisoned())
 		}
-		watch(h, vfs.Op{})
+		watch(h, vfstest.Op{})
 		*h = *h.after(h.mem.KillClone(), h.boot)
 		if l.end == "cut" {
-			*h = *h.after(h.mem.CrashClone(vfs.CrashOptions{}), h.boot+"x")
+			*h = *h.after(h.mem.CrashClone(vfstest.CrashOptions{}), h.boot+"x")
 		}
 	}
 }
@@ -244,9 +245,9 @@ func sweep(t *testing.T, twins Twins) (wrong []string, points int) {
 		if len(wrong) >= 5 {
 			break
 		}
-		h := newHost(vfs.NewMem(1), nil, "boot-1")
+		h := newHost(vfstest.NewMem(1), nil, "boot-1")
 		steps := 0
-		h.live(t, lives, func(h *host, o vfs.Op) {
+		h.live(t, lives, func(h *host, o vfstest.Op) {
 			if o.N != 0 && !o.Kind.Changes() {
 				return
 			}
@@ -261,7 +262,7 @@ func sweep(t *testing.T, twins Twins) (wrong []string, points int) {
 					return
 				}
 				// What this start vouches for survives the next cut, too.
-				again := next.after(next.mem.CrashClone(vfs.CrashOptions{}), "boot-3")
+				again := next.after(next.mem.CrashClone(vfstest.CrashOptions{}), "boot-3")
 				if err := again.start(mode); err != nil {
 					wrong = append(wrong, fmt.Sprintf("%v, %s at %s %s, then %s and a cut: %v", lives, how, o.Kind, o.Path, mode, err))
 				}
@@ -308,8 +309,8 @@ func TestD2_TwinACrashKeepsTheIDIsCaught(t *testing.T) {
 func TestD6_AKillKeepsTheIDAtEveryStep(t *testing.T) {
 	for _, first := range []Mode{Commit, Periodic} {
 		for _, end := range []string{"stop", "kill"} {
-			h := newHost(vfs.NewMem(1), nil, "boot-1")
-			h.live(t, []life{{first, end}, {Periodic, "kill"}}, func(h *host, o vfs.Op) {
+			h := newHost(vfstest.NewMem(1), nil, "boot-1")
+			h.live(t, []life{{first, end}, {Periodic, "kill"}}, func(h *host, o vfstest.Op) {
 				for _, mode := range []Mode{Commit, Periodic} {
 					next := h.after(h.mem.KillClone(), h.boot)
 					needNil(t, next.start(mode))
@@ -324,8 +325,8 @@ func TestD6_AKillKeepsTheIDAtEveryStep(t *testing.T) {
 
 // Rows: D2
 func TestD2_CommitModeKeepsTheIDOverEveryCut(t *testing.T) {
-	h := newHost(vfs.NewMem(1), nil, "boot-1")
-	h.live(t, []life{{Commit, "kill"}, {Commit, "poison"}}, func(h *host, o vfs.Op) {
+	h := newHost(vfstest.NewMem(1), nil, "boot-1")
+	h.live(t, []life{{Commit, "kill"}, {Commit, "poison"}}, func(h *host, o vfstest.Op) {
 		for _, c := range crashes() {
 			next := h.after(h.mem.CrashClone(c), "boot-2")
 			needNil(t, next.start(Commit))
@@ -342,12 +343,12 @@ func TestD2_CommitModeKeepsTheIDOverEveryCut(t *testing.T) {
 // Rows: D3
 func TestD3_WhatWasHeardOfIsOnDisk(t *testing.T) {
 	for _, lives := range histories() {
-		h := newHost(vfs.NewMem(1), nil, "boot-1")
-		h.live(t, lives, func(h *host, o vfs.Op) {
+		h := newHost(vfstest.NewMem(1), nil, "boot-1")
+		h.live(t, lives, func(h *host, o vfstest.Op) {
 			if h.d == nil {
 				return // commit has not returned: nobody heard of anything
 			}
-			c := h.mem.CrashClone(vfs.CrashOptions{})
+			c := h.mem.CrashClone(vfstest.CrashOptions{})
 			id, err := readStorageID(c, "data")
 			if err != nil || id != h.d.ID.Storage {
 				t.Fatalf("%v at %s %s: disk holds %s, %v, but %s was heard of", lives, o.Kind, o.Path, id, err, h.d.ID.Storage)

@@ -5,12 +5,12 @@ import (
 	"testing"
 
 	"github.com/varve-io/varve/wal/frame"
-	"github.com/varve-io/varve/wal/vfs"
+	"github.com/varve-io/varve/wal/vfs/vfstest"
 )
 
 // The padding between such a group and the next one is empty, or shorter than the header of a frame.
 func TestGroupThatEndsWithItsBlockIsNoDamage(t *testing.T) {
-	mem := vfs.NewMem(1)
+	mem := vfstest.NewMem(1)
 	r := open(t, testOptions(mem))
 	n := r.bind(1)
 	for size := frame.Block - 140; size < frame.Block-100; size++ {

@@ -8,7 +8,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/varve-io/varve/wal/vfs"
+	"github.com/varve-io/varve/wal/vfs/vfstest"
 )
 
 // watched is a context that counts how often somebody begins to wait with it.
@@ -40,7 +40,7 @@ func (r *rig) promiseAll(size int64) (release func()) {
 func TestOnlyTheFirstInLineIsWoken(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const producers, size = 100, 3000
-		r := open(t, testOptions(vfs.NewMem(1)))
+		r := open(t, testOptions(vfstest.NewMem(1)))
 		release := r.promiseAll(size)
 		var waits atomic.Int64
 		var cancel, granted [producers]func()
@@ -80,7 +80,7 @@ func TestOnlyTheFirstInLineIsWoken(t *testing.T) {
 
 func TestFilesAreMadeBeforeASteadyAppenderWaits(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		o := testOptions(vfs.NewMem(1))
+		o := testOptions(vfstest.NewMem(1))
 		o.FileSize, o.Budget = fillStep, 16*fillStep
 		r := open(t, o)
 		synctest.Wait() // the preparer rests, and no file ends that would wake it
@@ -102,7 +102,7 @@ func TestFilesAreMadeBeforeASteadyAppenderWaits(t *testing.T) {
 func TestNobodyJoinsTheLineWhileThereIsRoomForAll(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const size = 3000
-		r := open(t, testOptions(vfs.NewMem(1)))
+		r := open(t, testOptions(vfstest.NewMem(1)))
 		r.promiseAll(size)
 		go func() { _, _ = r.log.Reserve(t.Context(), size) }()
 		synctest.Wait()
@@ -120,7 +120,7 @@ func TestNobodyJoinsTheLineWhileThereIsRoomForAll(t *testing.T) {
 // A file that is a little late takes a little more of the disk, not all at once.
 func TestAFileIsAsFarBehindAsRoomWasUsed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r := open(t, testOptions(vfs.NewMem(1)))
+		r := open(t, testOptions(vfstest.NewMem(1)))
 		r.must(r.makeFiles())
 		synctest.Wait()
 		l, s := r.log, &r.log.space

@@ -7,11 +7,11 @@ import (
 	"time"
 
 	"github.com/varve-io/varve/meta"
-	"github.com/varve-io/varve/wal/vfs"
+	"github.com/varve-io/varve/wal/vfs/vfstest"
 )
 
 func TestAppendReadReopen(t *testing.T) {
-	r := open(t, testOptions(vfs.NewMem(1)))
+	r := open(t, testOptions(vfstest.NewMem(1)))
 	a, b := r.bind(1), r.bind(2)
 	for i := range 20 {
 		r.add(a, 1+i%3, 100*i)
@@ -46,8 +46,8 @@ func TestAppendReadReopen(t *testing.T) {
 // once, and nothing waits for a log that is closed.
 func TestCloseOutOfTimeAnswersEveryWrite(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		mem := vfs.NewMem(1)
-		fault := vfs.NewFault(mem)
+		mem := vfstest.NewMem(1)
+		fault := vfstest.NewFault(mem)
 		r := open(t, testOptions(fault))
 		n := r.bind(1)
 		r.add(n, 1, 10)

@@ -11,7 +11,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/entry"
-	"github.com/varve-io/varve/wal/vfs"
+	"github.com/varve-io/varve/wal/vfs/vfstest"
 )
 
 // lifetime is all that was said of one shard number since the log was opened: its state
@@ -33,8 +33,8 @@ type lifetime struct {
 type walk struct {
 	rng   *rand.Rand
 	opts  Options
-	mem   *vfs.Mem
-	fault *vfs.Fault
+	mem   *vfstest.Mem
+	fault *vfstest.Fault
 	log   *Log
 	trail []string
 
@@ -42,7 +42,7 @@ type walk struct {
 	lives   map[ShardNumber]*lifetime
 	given   ShardNumber // the highest number that ever held an acknowledged record
 	crashAt int64
-	crashed *vfs.Mem // as of the operation at which the walk crashes
+	crashed *vfstest.Mem // as of the operation at which the walk crashes
 	promise map[ShardNumber][2]int
 	waiting sync.WaitGroup
 	stamp   uint64 // makes every payload another one
@@ -52,7 +52,7 @@ type walk struct {
 }
 
 func newWalk(seed uint64, mode Mode) *walk {
-	w := &walk{rng: rand.New(rand.NewPCG(seed, 77)), lives: map[ShardNumber]*lifetime{}, mem: vfs.NewMem(seed)}
+	w := &walk{rng: rand.New(rand.NewPCG(seed, 77)), lives: map[ShardNumber]*lifetime{}, mem: vfstest.NewMem(seed)}
 	w.opts = testOptions(nil)
 	w.opts.Mode, w.opts.Rand, w.opts.Interval = mode, &shared{r: seeded{rand.New(rand.NewPCG(seed, 78))}}, time.Duration(1+w.rng.IntN(20))*time.Millisecond
 	w.opts.Budget = int64(6+w.rng.IntN(7)) * fileSize
@@ -89,7 +89,7 @@ func (w *walk) arm(k int64) {
 	w.crashed, w.crashAt = nil, w.fault.Ops()+k
 }
 
-func (w *walk) hook(op vfs.Op) {
+func (w *walk) hook(op vfstest.Op) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.crashAt != 0 && op.N >= w.crashAt && w.crashed == nil {
@@ -102,7 +102,7 @@ func (w *walk) hook(op vfs.Op) {
 // powerless say how the log ended.
 func (w *walk) open(how string, promise map[ShardNumber][2]int) error {
 	for again := 0; ; again++ {
-		w.fault = vfs.NewFault(w.mem)
+		w.fault = vfstest.NewFault(w.mem)
 		w.fault.Hook(w.hook, nil)
 		w.crashed, w.crashAt = nil, 0
 		if again == 0 && promise != nil && w.rng.IntN(3) == 0 {
@@ -152,8 +152,8 @@ func (w *walk) open(how string, promise map[ShardNumber][2]int) error {
 
 // power takes from the disk what was not synced, by chance.
 func (w *walk) power() {
-	keep := func() vfs.Keep { return vfs.Keep(w.rng.IntN(int(vfs.KeepLast) + 1)) }
-	o := vfs.CrashOptions{Data: keep(), Names: keep(), Seed: w.rng.Uint64() | 1}
+	keep := func() vfstest.Keep { return vfstest.Keep(w.rng.IntN(int(vfstest.KeepLast) + 1)) }
+	o := vfstest.CrashOptions{Data: keep(), Names: keep(), Seed: w.rng.Uint64() | 1}
 	w.note("power %+v", o)
 	w.mem = w.mem.CrashClone(o)
 	w.boot++

@@ -9,16 +9,16 @@ import (
 	"testing/synctest"
 
 	"github.com/varve-io/varve/meta"
-	"github.com/varve-io/varve/wal/vfs"
+	"github.com/varve-io/varve/wal/vfs/vfstest"
 )
 
 // inLog matches operations on log files.
-func inLog(op vfs.Op) bool { return strings.Contains(op.Path, "/wal/") }
+func inLog(op vfstest.Op) bool { return strings.Contains(op.Path, "/wal/") }
 
 // Rows: E3, W13. One failed write or sync ends the log for good, although every
 // later one would succeed. Scenarios: B13, B15.
 func TestE3_AFailedWriteOrSyncPoisons(t *testing.T) {
-	for _, kind := range []vfs.OpKind{vfs.OpWrite, vfs.OpSync} {
+	for _, kind := range []vfstest.OpKind{vfstest.OpWrite, vfstest.OpSync} {
 		for _, mode := range []Mode{Commit, Periodic} {
 			t.Run(kind.String()+"/"+mode.String(), func(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) { poisoned(t, kind, mode) })
@@ -27,8 +27,8 @@ func TestE3_AFailedWriteOrSyncPoisons(t *testing.T) {
 	}
 }
 
-func poisoned(t *testing.T, kind vfs.OpKind, mode Mode) {
-	fault := vfs.NewFault(vfs.NewMem(1))
+func poisoned(t *testing.T, kind vfstest.OpKind, mode Mode) {
+	fault := vfstest.NewFault(vfstest.NewMem(1))
 	opts := testOptions(fault)
 	opts.Mode = mode
 	failed := make(chan error, 1)
@@ -38,7 +38,7 @@ func poisoned(t *testing.T, kind vfs.OpKind, mode Mode) {
 	r.add(n, 2, 100)
 	acked := r.fold.clone()
 	synctest.Wait() // no file is in the making: it would meet the failure first
-	fault.Fail(vfs.Rule{Kind: kind, Match: inLog})
+	fault.Fail(vfstest.Rule{Kind: kind, Match: inLog})
 	done := make(chan error, 8)
 	for range 3 {
 		// What is queued behind a failure fails as well.
@@ -81,22 +81,22 @@ func believing(t *testing.T, twins Twins) (err error) {
 }
 
 func believed(t *testing.T, twins Twins) error {
-	mem := vfs.NewMem(1)
-	fault := vfs.NewFault(mem)
+	mem := vfstest.NewMem(1)
+	fault := vfstest.NewFault(mem)
 	opts := testOptions(fault)
 	opts.Twins = twins
 	r := open(t, opts)
 	n := r.bind(1)
 	r.add(n, 2, 100)
 	synctest.Wait() // no file is in the making
-	fault.Fail(vfs.Rule{Kind: vfs.OpSync, Match: inLog})
+	fault.Fail(vfstest.Rule{Kind: vfstest.OpSync, Match: inLog})
 	isKind(t, r.write(n, r.entries(n, 1, 300)...), meta.ErrPoisoned)
 	r.log.Kill()
 	disk := mem.KillClone()
 	opts.FS = disk
 	o := open(t, opts)
 	answered := o.fold.clone()
-	power := disk.CrashClone(vfs.CrashOptions{})
+	power := disk.CrashClone(vfstest.CrashOptions{})
 	o.log.Kill()
 	opts.FS = power
 	p, err := tryOpen(t, opts)
@@ -123,14 +123,14 @@ func TestE3_TwinScanWithoutRewriteIsCaught(t *testing.T) {
 // The tail that has to be rewritten can't be: in commit mode the start is refused,
 // and the next one finds everything.
 func TestE3_ATailThatCannotBeRewrittenRefuses(t *testing.T) {
-	for _, kind := range []vfs.OpKind{vfs.OpWrite, vfs.OpSync} {
-		mem := vfs.NewMem(1)
+	for _, kind := range []vfstest.OpKind{vfstest.OpWrite, vfstest.OpSync} {
+		mem := vfstest.NewMem(1)
 		r := open(t, testOptions(mem))
 		n := r.bind(1)
 		r.add(n, 3, 100)
 		r.log.Kill()
-		fault := vfs.NewFault(mem)
-		fault.Fail(vfs.Rule{Kind: kind, Match: inLog, Count: -1})
+		fault := vfstest.NewFault(mem)
+		fault.Fail(vfstest.Rule{Kind: kind, Match: inLog, Count: -1})
 		opts := r.opts
 		opts.FS = fault
 		_, err := tryOpen(t, opts)
@@ -147,8 +147,8 @@ func TestE3_ATailThatCannotBeRewrittenRefuses(t *testing.T) {
 // is held, later ones wait, and nothing of them counts as synced.
 func TestE21_OnlyWhatWasSyncedCounts(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		mem := vfs.NewMem(1)
-		fault := vfs.NewFault(mem)
+		mem := vfstest.NewMem(1)
+		fault := vfstest.NewFault(mem)
 		r := open(t, testOptions(fault))
 		n := r.bind(1)
 		r.add(n, 1, 100)
@@ -170,7 +170,7 @@ func TestE21_OnlyWhatWasSyncedCounts(t *testing.T) {
 		}
 		// The second group isn't written yet: a power cut now keeps the first entry only.
 		opts := r.opts
-		opts.FS = mem.CrashClone(vfs.CrashOptions{})
+		opts.FS = mem.CrashClone(vfstest.CrashOptions{})
 		o := open(t, opts)
 		if got := len(o.fold.shard(n).Sums); got != 1 {
 			t.Errorf("%d entries after a power cut: want 1", got)
@@ -187,7 +187,7 @@ func TestE21_OnlyWhatWasSyncedCounts(t *testing.T) {
 // Scenario: B12. A long pause before a periodic sync loses nothing that was
 // acknowledged with Sync, and a kill loses nothing at all.
 func TestPeriodicModeKeepsWhatAKillLeaves(t *testing.T) {
-	mem := vfs.NewMem(1)
+	mem := vfstest.NewMem(1)
 	opts := testOptions(mem)
 	opts.Mode, opts.Interval = Periodic, 1<<40
 	r := open(t, opts)
@@ -207,7 +207,7 @@ func TestPeriodicModeKeepsWhatAKillLeaves(t *testing.T) {
 	if err := same(r.fold, o.fold); err != nil || !o.log.Identity().Kept {
 		t.Errorf("after a kill: %v, %+v", err, o.log.Identity())
 	}
-	opts.FS = mem.CrashClone(vfs.CrashOptions{})
+	opts.FS = mem.CrashClone(vfstest.CrashOptions{})
 	p := open(t, opts)
 	if err := same(synced, p.fold); err != nil || p.log.Identity().Kept {
 		t.Errorf("after a power cut: %v, %+v", err, p.log.Identity())
@@ -219,10 +219,10 @@ func TestPeriodicModeKeepsWhatAKillLeaves(t *testing.T) {
 // comes behind would be lost, or in doubt, once the power takes them.
 func TestE3_WhatAFailedStartWroteIsNotBelieved(t *testing.T) {
 	for _, before := range []struct{ clean, used bool }{{true, true}, {true, false}, {false, true}, {false, false}} {
-		for _, kind := range []vfs.OpKind{vfs.OpWrite, vfs.OpSync, vfs.OpSyncDir, vfs.OpRename} {
+		for _, kind := range []vfstest.OpKind{vfstest.OpWrite, vfstest.OpSync, vfstest.OpSyncDir, vfstest.OpRename} {
 			failed := 0
 			for nth := range 12 {
-				if failedStart(t, before.clean, before.used, vfs.Rule{Kind: kind, Nth: nth + 1}) {
+				if failedStart(t, before.clean, before.used, vfstest.Rule{Kind: kind, Nth: nth + 1}) {
 					failed++
 				}
 			}
@@ -234,8 +234,8 @@ func TestE3_WhatAFailedStartWroteIsNotBelieved(t *testing.T) {
 }
 
 // failedStart reports whether the rule made a start fail.
-func failedStart(t *testing.T, clean, used bool, rule vfs.Rule) bool {
-	mem := vfs.NewMem(1)
+func failedStart(t *testing.T, clean, used bool, rule vfstest.Rule) bool {
+	mem := vfstest.NewMem(1)
 	r := open(t, testOptions(mem))
 	n := r.bind(1)
 	if used { // some files were recycled
@@ -251,7 +251,7 @@ func failedStart(t *testing.T, clean, used bool, rule vfs.Rule) bool {
 		r.must(r.log.Close(context.Background()))
 	}
 	r.log.Kill()
-	fault := vfs.NewFault(mem)
+	fault := vfstest.NewFault(mem)
 	fault.Fail(rule)
 	opts := r.opts
 	opts.FS = fault
@@ -264,7 +264,7 @@ func failedStart(t *testing.T, clean, used bool, rule vfs.Rule) bool {
 	o := open(t, opts)
 	for size := 100; size < 30000; size *= sized(2, 256) {
 		r.must(errors.Join(o.put(soon(t), n, size), o.put(soon(t), n, size))) // over several files
-		opts.FS = mem.CrashClone(vfs.CrashOptions{})
+		opts.FS = mem.CrashClone(vfstest.CrashOptions{})
 		p, err := tryOpen(t, opts)
 		if err == nil {
 			err = errors.Join(same(o.fold, p.fold), p.readAll())
@@ -282,7 +282,7 @@ func failedStart(t *testing.T, clean, used bool, rule vfs.Rule) bool {
 // failed, so that group is no longer acknowledged, though its own sync succeeds.
 func TestE3_NothingIsAcknowledgedOnceAnotherFileFailed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		fault := vfs.NewFault(vfs.NewMem(1))
+		fault := vfstest.NewFault(vfstest.NewMem(1))
 		r := open(t, testOptions(fault))
 		n := r.bind(1)
 		r.add(n, 1, 100)

@@ -14,6 +14,7 @@ import (
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/entry"
 	"github.com/varve-io/varve/wal/vfs"
+	"github.com/varve-io/varve/wal/vfs/vfstest"
 )
 
 // Look-ups against a slow and obvious twin, over restarts, commands between the
@@ -87,7 +88,7 @@ func TestFindAgainstALinearSearch(t *testing.T) {
 }
 
 func TestReadBounds(t *testing.T) {
-	r := open(t, testOptions(vfs.NewMem(1)))
+	r := open(t, testOptions(vfstest.NewMem(1)))
 	n := r.bind(1)
 	r.add(n, 5, 100)
 	r.log.Drop(n, 3)
@@ -113,7 +114,7 @@ func TestReadBounds(t *testing.T) {
 
 // Scenario: B08. Restarts without traffic leave nothing that matters.
 func TestRestartsWithoutTraffic(t *testing.T) {
-	r := open(t, testOptions(vfs.NewMem(1)))
+	r := open(t, testOptions(vfstest.NewMem(1)))
 	for i := range 12 {
 		r = r.reopen(i%3 != 0)
 		if i%4 == 1 {
@@ -137,7 +138,7 @@ func TestRestartsWithoutTraffic(t *testing.T) {
 // log costs nothing.
 func TestIdleLogVouchesOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		mem := vfs.NewMem(1)
+		mem := vfstest.NewMem(1)
 		r := open(t, testOptions(mem))
 		r.add(r.bind(1), 1, 100)
 		before := len(facts(t, mem, FactGroup))
@@ -155,7 +156,7 @@ func TestIdleLogVouchesOnce(t *testing.T) {
 // In periodic mode, bytes are acknowledged at once and on disk after the interval.
 func TestPeriodicModeSyncsEveryInterval(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		opts := testOptions(vfs.NewMem(1))
+		opts := testOptions(vfstest.NewMem(1))
 		opts.Mode = Periodic
 		r := open(t, opts)
 		time.Sleep(time.Second)
@@ -178,16 +179,16 @@ func TestPeriodicModeSyncsEveryInterval(t *testing.T) {
 func TestOneSyncForAllShards(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const shards = 1000
-		mem := vfs.NewMem(1)
-		fault := vfs.NewFault(mem)
+		mem := vfstest.NewMem(1)
+		fault := vfstest.NewFault(mem)
 		opts := testOptions(fault)
 		opts.FileSize, opts.Budget, opts.writeFrom = 4<<20, 32<<20, writeFrom
 		r := open(t, opts)
 		first := r.bind(0)
 		synctest.Wait() // no file is in the making
 		syncs, acked := 0, 0
-		fault.Hook(func(op vfs.Op) {
-			if op.Kind == vfs.OpSync && inLog(op) {
+		fault.Hook(func(op vfstest.Op) {
+			if op.Kind == vfstest.OpSync && inLog(op) {
 				syncs++
 			}
 		}, nil)
@@ -216,7 +217,7 @@ func TestOneSyncForAllShards(t *testing.T) {
 
 func TestIdleShardsAreSmall(t *testing.T) {
 	const shards = 20_000
-	opts := testOptions(vfs.NewMem(1))
+	opts := testOptions(vfstest.NewMem(1))
 	opts.FileSize, opts.Budget = 16<<20, 128<<20
 	r := open(t, opts)
 	var before, after runtime.MemStats
@@ -362,7 +363,7 @@ func TestInspect(t *testing.T) {
 }
 
 func inspected(t *testing.T) {
-	mem := vfs.NewMem(1)
+	mem := vfstest.NewMem(1)
 	r := open(t, testOptions(mem))
 	a := &actor{rig: r, h: newHistory()}
 	lives[0](a)

@@ -17,6 +17,7 @@ import (
 	"github.com/varve-io/varve/infra/testkit/golden"
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/wal/vfs"
+	"github.com/varve-io/varve/wal/vfs/vfstest"
 )
 
 func sampleRunStates() map[string]runState {
@@ -81,7 +82,7 @@ func TestBootID(t *testing.T) {
 }
 
 func TestWitness(t *testing.T) {
-	m := vfs.NewMem(1)
+	m := vfstest.NewMem(1)
 	needNil(t, m.MkdirAll("data"))
 	id, other := meta.StorageID(id16(1)), meta.StorageID(id16(2))
 	w := witness{fs: m, dir: "run/varve", dataDir: "data", boot: "b1"}

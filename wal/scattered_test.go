@@ -7,14 +7,14 @@ import (
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/entry"
 	"github.com/varve-io/varve/wal/frame"
-	"github.com/varve-io/varve/wal/vfs"
+	"github.com/varve-io/varve/wal/vfs/vfstest"
 )
 
 // A slow shard has one entry in each group, and therefore an extent for each entry.
 
 func TestScatteredEntriesAreReadIntoOneBuffer(t *testing.T) {
 	const count, size = 60, 100
-	r := open(t, testOptions(vfs.NewMem(1)))
+	r := open(t, testOptions(vfstest.NewMem(1)))
 	n := r.bind(1)
 	for range count {
 		r.add(n, 1, size)

@@ -7,6 +7,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/varve-io/varve/wal/vfs"
+	"github.com/varve-io/varve/wal/vfs/vfstest"
 )
 
 // The same on a real file system of 8 MiB, where this process may mount one.
@@ -14,7 +15,7 @@ func TestW4_FullTmpfs(t *testing.T) {
 	dir := t.TempDir()
 	if err := unix.Mount("tmpfs", dir, "tmpfs", 0, "size=8m"); err != nil {
 		t.Logf("no right to mount a file system here (%v): the one in memory has to do", err)
-		mem := vfs.NewMem(2)
+		mem := vfstest.NewMem(2)
 		mem.SetCapacity(24 * fileSize)
 		fullDisk(t, testOptions(mem), "data/hog")
 		return

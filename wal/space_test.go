@@ -15,6 +15,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/wal/vfs"
+	"github.com/varve-io/varve/wal/vfs/vfstest"
 )
 
 // put reserves room and appends one entry.
@@ -113,14 +114,14 @@ func fullDisk(t *testing.T, opts Options, hogName string) {
 
 // Scenarios: B110, B113, B115.
 func TestW4_FullDisk(t *testing.T) {
-	mem := vfs.NewMem(1)
+	mem := vfstest.NewMem(1)
 	mem.SetCapacity(12 * fileSize)
 	fullDisk(t, testOptions(mem), "data/hog")
 }
 
 // Who keeps less urgent files on the disk gives them up first, and appends notice nothing.
 func TestW4_OthersMakeRoom(t *testing.T) {
-	mem := vfs.NewMem(1)
+	mem := vfstest.NewMem(1)
 	mem.SetCapacity(12 * fileSize)
 	o := testOptions(mem)
 	free, asked := func() {}, 0
@@ -144,7 +145,7 @@ func TestW4_OthersMakeRoom(t *testing.T) {
 
 // A disk fills while the log makes its first files.
 func TestW4_FullAtTheFirstStart(t *testing.T) {
-	mem := vfs.NewMem(1)
+	mem := vfstest.NewMem(1)
 	mem.SetCapacity(fileSize / 2)
 	_, err := tryOpen(t, testOptions(mem))
 	isKind(t, err, meta.ErrExhausted)
@@ -158,7 +159,7 @@ func TestW4_FullAtTheFirstStart(t *testing.T) {
 // nothing was dropped. Commands go on.
 func TestReserveSlowsProducersDown(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		opts := testOptions(vfs.NewMem(1))
+		opts := testOptions(vfstest.NewMem(1))
 		pressed := 0
 		opts.Events.Pressure = func(used, budget int64) { pressed++ }
 		r := open(t, opts)
@@ -218,7 +219,7 @@ func TestReserveSlowsProducersDown(t *testing.T) {
 // A write without a reservation that finds no room is refused, not lost and not
 // waited for.
 func TestAppendWithoutRoomIsRefused(t *testing.T) {
-	r := open(t, testOptions(vfs.NewMem(1)))
+	r := open(t, testOptions(vfstest.NewMem(1)))
 	n := r.bind(1)
 	var err error
 	for err == nil {
@@ -264,7 +265,7 @@ func TestE10_RelativePathOnARealDisk(t *testing.T) {
 
 // Rows: E9. A file of 8 GiB, and frames that claim much, cost no memory.
 func TestE9_SparseFilesAreBounded(t *testing.T) {
-	mem := vfs.NewMem(1)
+	mem := vfstest.NewMem(1)
 	r := open(t, testOptions(mem))
 	n := r.bind(1)
 	r.add(n, 1, 100)
@@ -300,7 +301,7 @@ func TestAFullLogStillTakesACheckpoint(t *testing.T) {
 	for seed := range uint64(150) {
 		synctest.Test(t, func(t *testing.T) {
 			rng := rand.New(rand.NewPCG(seed, 5))
-			fault := vfs.NewFault(vfs.NewMem(1))
+			fault := vfstest.NewFault(vfstest.NewMem(1))
 			opts := smallOptions(fault)
 			opts.Budget = 6 * opts.FileSize
 			opts.Mode = Mode(seed % 2)
@@ -350,12 +351,12 @@ func TestAFullLogStillTakesACheckpoint(t *testing.T) {
 // promised out of, and make them again.
 func TestPromisedFilesAreNotRemoved(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		fault := vfs.NewFault(vfs.NewMem(1))
+		fault := vfstest.NewFault(vfstest.NewMem(1))
 		var removed atomic.Int64
-		fault.Hook(func(op vfs.Op) {
-			if op.Kind == vfs.OpRemove && inLog(op) && removed.Add(1) > 100 {
+		fault.Hook(func(op vfstest.Op) {
+			if op.Kind == vfstest.OpRemove && inLog(op) && removed.Add(1) > 100 {
 				fault.Hook(nil, nil)
-				fault.Fail(vfs.Rule{Kind: vfs.OpCreate, Match: inLog, Count: -1}) // ends an endless loop
+				fault.Fail(vfstest.Rule{Kind: vfstest.OpCreate, Match: inLog, Count: -1}) // ends an endless loop
 			}
 		}, nil)
 		r := open(t, testOptions(fault))
@@ -389,11 +390,11 @@ func TestPromisedFilesAreNotRemoved(t *testing.T) {
 func TestFilesThatSomebodyWaitsForAreNotRemoved(t *testing.T) {
 	for size := int64(16000); size < 48000; size += 8000 {
 		synctest.Test(t, func(t *testing.T) {
-			fault := vfs.NewFault(vfs.NewMem(1))
+			fault := vfstest.NewFault(vfstest.NewMem(1))
 			var made atomic.Int64
-			fault.Hook(func(op vfs.Op) {
-				if op.Kind == vfs.OpCreate && inLog(op) && made.Add(1) == 100 {
-					fault.Fail(vfs.Rule{Kind: vfs.OpCreate, Match: inLog, Count: -1}) // ends an endless loop
+			fault.Hook(func(op vfstest.Op) {
+				if op.Kind == vfstest.OpCreate && inLog(op) && made.Add(1) == 100 {
+					fault.Fail(vfstest.Rule{Kind: vfstest.OpCreate, Match: inLog, Count: -1}) // ends an endless loop
 				}
 			}, nil)
 			r := open(t, testOptions(fault))
@@ -413,7 +414,7 @@ func TestFilesThatSomebodyWaitsForAreNotRemoved(t *testing.T) {
 func TestACopyTakesNoPromisedRoom(t *testing.T) { synctest.Test(t, testACopyTakesNoPromisedRoom) }
 
 func testACopyTakesNoPromisedRoom(t *testing.T) {
-	r := open(t, testOptions(vfs.NewMem(1)))
+	r := open(t, testOptions(vfstest.NewMem(1)))
 	n := r.bind(1)
 	r.add(n, 1, 10)
 	synctest.Wait() // A file that is still being prepared would add free space.
@@ -438,7 +439,7 @@ func testACopyTakesNoPromisedRoom(t *testing.T) {
 func TestTheLargestAppendGetsRoom(t *testing.T) {
 	for _, files := range []int64{minFiles, 9, 16, 40} {
 		synctest.Test(t, func(t *testing.T) {
-			opts := testOptions(vfs.NewMem(1))
+			opts := testOptions(vfstest.NewMem(1))
 			opts.FileSize, opts.Budget = 1<<20, files<<20
 			r := open(t, opts)
 			largest := r.log.largest(r.opts.Budget) - frameAllowance

@@ -12,6 +12,7 @@ import (
 	"github.com/varve-io/varve/infra/testkit/golden"
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/wal/vfs"
+	"github.com/varve-io/varve/wal/vfs/vfstest"
 	"pgregory.net/rapid"
 )
 
@@ -91,9 +92,9 @@ func crcOf(b []byte) []byte {
 }
 
 // slots makes a directory whose slots hold that, or nothing where nil.
-func slots(t *testing.T, a, b []byte) *vfs.Mem {
+func slots(t *testing.T, a, b []byte) *vfstest.Mem {
 	t.Helper()
-	m := vfs.NewMem(1)
+	m := vfstest.NewMem(1)
 	needNil(t, m.MkdirAll("d"))
 	for i, c := range [][]byte{a, b} {
 		if c != nil {
@@ -150,8 +151,8 @@ func TestW6_SlotsTable(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			m := slots(t, c.a, c.b)
-			f := vfs.NewFault(m)
-			f.Fail(vfs.Rule{Match: func(o vfs.Op) bool { return o.Kind.Changes() }, Count: -1})
+			f := vfstest.NewFault(m)
+			f.Fail(vfstest.Rule{Match: func(o vfstest.Op) bool { return o.Kind.Changes() }, Count: -1})
 			s, err := openSuperblocks(f, "d")
 			if c.refuse == "" {
 				needNil(t, err)
@@ -176,28 +177,28 @@ func TestW6_SlotsTable(t *testing.T) {
 }
 
 // crashes lists crash options that between them leave about everything a power cut can.
-func crashes() (all []vfs.CrashOptions) {
-	for _, names := range []vfs.Keep{vfs.KeepNone, vfs.KeepAll, vfs.KeepLast} {
-		for _, data := range []vfs.Keep{vfs.KeepNone, vfs.KeepAll, vfs.KeepLast} {
-			all = append(all, vfs.CrashOptions{Data: data, Names: names})
+func crashes() (all []vfstest.CrashOptions) {
+	for _, names := range []vfstest.Keep{vfstest.KeepNone, vfstest.KeepAll, vfstest.KeepLast} {
+		for _, data := range []vfstest.Keep{vfstest.KeepNone, vfstest.KeepAll, vfstest.KeepLast} {
+			all = append(all, vfstest.CrashOptions{Data: data, Names: names})
 		}
 	}
 	for seed := uint64(1); seed <= 4; seed++ {
-		all = append(all, vfs.CrashOptions{Data: vfs.KeepSectors, Names: vfs.KeepSectors, Seed: seed},
-			vfs.CrashOptions{Data: vfs.KeepBytes, Names: vfs.KeepBytes, Seed: seed})
+		all = append(all, vfstest.CrashOptions{Data: vfstest.KeepSectors, Names: vfstest.KeepSectors, Seed: seed},
+			vfstest.CrashOptions{Data: vfstest.KeepBytes, Names: vfstest.KeepBytes, Seed: seed})
 	}
 	return all
 }
 
 // Rows: W6, E10
 func TestW6_ACrashAtEveryStepLeavesTheOldOneOrTheNew(t *testing.T) {
-	m := vfs.NewMem(1)
+	m := vfstest.NewMem(1)
 	needNil(t, vfs.MkdirAllSync(m, "d"))
-	f := vfs.NewFault(m)
+	f := vfstest.NewFault(m)
 	s, err := openSuperblocks(f, "d")
 	needNil(t, err)
 	low, high := uint64(0), uint64(1)
-	check := func(o vfs.Op) {
+	check := func(o vfstest.Op) {
 		for _, c := range crashes() {
 			got, err := openSuperblocks(m.CrashClone(c), "d")
 			if err != nil {
@@ -208,28 +209,28 @@ func TestW6_ACrashAtEveryStepLeavesTheOldOneOrTheNew(t *testing.T) {
 			}
 		}
 	}
-	f.Hook(check, func(o vfs.Op, _ error) { check(o) })
+	f.Hook(check, func(o vfstest.Op, _ error) { check(o) })
 	for n := uint64(1); n <= 5; n++ {
 		low, high = n-1, n
 		next := sampleSuperblock()
 		next.Start = 100 + n
 		needNil(t, s.write(next))
 		low = n
-		check(vfs.Op{})
+		check(vfstest.Op{})
 	}
 }
 
 // Rows: W6, W8
 func TestW6_AFailedWriteCanBeRepeated(t *testing.T) {
 	for nth := 1; ; nth++ {
-		for _, r := range []vfs.Rule{{}, {Applied: true}, {Err: syscall.ENOSPC, Short: 10}} {
-			m := vfs.NewMem(1)
+		for _, r := range []vfstest.Rule{{}, {Applied: true}, {Err: syscall.ENOSPC, Short: 10}} {
+			m := vfstest.NewMem(1)
 			needNil(t, vfs.MkdirAllSync(m, "d"))
-			f := vfs.NewFault(m)
+			f := vfstest.NewFault(m)
 			s, err := openSuperblocks(f, "d")
 			needNil(t, err)
 			needNil(t, s.write(sampleSuperblock()))
-			r.Nth, r.Match = nth, func(o vfs.Op) bool { return o.Kind.Changes() }
+			r.Nth, r.Match = nth, func(o vfstest.Op) bool { return o.Kind.Changes() }
 			f.Fail(r)
 			failed := s.write(sampleSuperblock()) != nil
 			switch {
@@ -244,7 +245,7 @@ func TestW6_AFailedWriteCanBeRepeated(t *testing.T) {
 				t.Fatalf("after a failed write the current one is %d", s.current.Sequence)
 			}
 			needNil(t, s.write(sampleSuperblock()))
-			got, err := openSuperblocks(m.CrashClone(vfs.CrashOptions{}), "d")
+			got, err := openSuperblocks(m.CrashClone(vfstest.CrashOptions{}), "d")
 			needNil(t, err)
 			if got.current.Sequence != 2 {
 				t.Fatalf("after the repeated write a crash leaves %d", got.current.Sequence)
@@ -255,11 +256,11 @@ func TestW6_AFailedWriteCanBeRepeated(t *testing.T) {
 
 // Rows: W6
 func TestW6_TwoWritersTrip(t *testing.T) {
-	f := vfs.NewFault(vfs.NewMem(1))
+	f := vfstest.NewFault(vfstest.NewMem(1))
 	s := &superblocks{fs: f, dir: "."}
 	var caught any
-	f.Hook(func(o vfs.Op) {
-		if o.Kind == vfs.OpRename {
+	f.Hook(func(o vfstest.Op) {
+		if o.Kind == vfstest.OpRename {
 			func() {
 				defer func() { caught = recover() }()
 				_ = s.write(sampleSuperblock())

@@ -5,17 +5,17 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/varve-io/varve/wal/vfs"
+	"github.com/varve-io/varve/wal/vfs/vfstest"
 )
 
 func TestSurplusFilesStayForAnHourUnlessTheDiskIsFull(t *testing.T) {
-	for name, then := range map[string]func(*testing.T, *vfs.Mem){
-		"an hour":     func(*testing.T, *vfs.Mem) { time.Sleep(time.Second) },
-		"a full disk": func(t *testing.T, disk *vfs.Mem) { hog(t, disk, "data/hog") },
+	for name, then := range map[string]func(*testing.T, *vfstest.Mem){
+		"an hour":     func(*testing.T, *vfstest.Mem) { time.Sleep(time.Second) },
+		"a full disk": func(t *testing.T, disk *vfstest.Mem) { hog(t, disk, "data/hog") },
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				disk := vfs.NewMem(1)
+				disk := vfstest.NewMem(1)
 				disk.SetCapacity(32 * fileSize)
 				r := open(t, testOptions(disk))
 				n := r.bind(1)

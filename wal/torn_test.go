@@ -15,6 +15,7 @@ import (
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/wal/frame"
 	"github.com/varve-io/varve/wal/vfs"
+	"github.com/varve-io/varve/wal/vfs/vfstest"
 )
 
 // facts inspects a directory.
@@ -102,7 +103,7 @@ func TestW1_TornTailIsCutAndRotRefuses(t *testing.T) {
 		for _, tt := range tests {
 			t.Run(mode.String()+"/"+tt.name, func(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) {
-					mem := vfs.NewMem(1)
+					mem := vfstest.NewMem(1)
 					opts := testOptions(mem)
 					opts.Mode = mode
 					r := open(t, opts)
@@ -135,7 +136,7 @@ func TestW1_TornTailIsCutAndRotRefuses(t *testing.T) {
 
 type damage struct {
 	t   *testing.T
-	fs  *vfs.Mem
+	fs  *vfstest.Mem
 	all []Fact
 	at  *Fact
 }
@@ -198,8 +199,8 @@ func (d *damage) verify(opts Options, n ShardNumber, left int) {
 func TestW1_UnsyncedGroupIsCutAtItsFirstBadFrame(t *testing.T) {
 	for bad := range 3 {
 		synctest.Test(t, func(t *testing.T) {
-			mem := vfs.NewMem(1)
-			fault := vfs.NewFault(mem)
+			mem := vfstest.NewMem(1)
+			fault := vfstest.NewFault(mem)
 			r := open(t, testOptions(fault))
 			n := r.bind(1)
 			r.add(n, 1, 100)
@@ -224,7 +225,7 @@ func TestW1_UnsyncedGroupIsCutAtItsFirstBadFrame(t *testing.T) {
 // standing where a frame or a group could start, must not be taken for one.
 // Scenario: B03.
 func TestW1_ImitatedFramesNeverVerify(t *testing.T) {
-	mem := vfs.NewMem(1)
+	mem := vfstest.NewMem(1)
 	r := open(t, testOptions(mem))
 	n := r.bind(1)
 	r.add(n, 1, 200)
@@ -245,7 +246,7 @@ func TestW1_ImitatedFramesNeverVerify(t *testing.T) {
 	all := entryFrames(t, mem, n)
 	torn := all[len(all)-1]
 	for cut := int64(0); cut < torn.Bytes; cut += 37 {
-		disk := mem.CrashClone(vfs.CrashOptions{})
+		disk := mem.CrashClone(vfstest.CrashOptions{})
 		change(t, disk, torn.File, torn.Offset+cut, func(b []byte) { b[0]++ }, 1)
 		d := &damage{t: t, fs: disk}
 		opts := r.opts
@@ -265,7 +266,7 @@ func TestW1_ImitatedFramesNeverVerify(t *testing.T) {
 // Scenario: B03. Frames that an earlier life of the file left lie right behind a
 // tear, and a gap that an earlier recovery left is legal.
 func TestW3_RecycledFramesBehindATearAreNotAdopted(t *testing.T) {
-	mem := vfs.NewMem(1)
+	mem := vfstest.NewMem(1)
 	r := open(t, smallOptions(mem))
 	n := r.bind(1)
 	for i := range 60 {
@@ -300,7 +301,7 @@ func TestW3_RecycledFramesBehindATearAreNotAdopted(t *testing.T) {
 // Rows: E1. Junk behind the end is cut durably: what counts is the second reopening.
 func TestE1_TornTailIsCutDurably(t *testing.T) {
 	for _, size := range []int{1, 100, 5000, 20000} {
-		mem := vfs.NewMem(1)
+		mem := vfstest.NewMem(1)
 		r := open(t, testOptions(mem))
 		n := r.bind(1)
 		r.add(n, 2, 100)
@@ -311,7 +312,7 @@ func TestE1_TornTailIsCutDurably(t *testing.T) {
 		r2.add(n, 1, 200)
 		r2.log.Kill()
 		opts := r.opts
-		opts.FS = mem.CrashClone(vfs.CrashOptions{})
+		opts.FS = mem.CrashClone(vfstest.CrashOptions{})
 		r3 := open(t, opts)
 		if err := errors.Join(same(r2.fold, r3.fold), r3.readAll()); err != nil {
 			t.Fatal(err)
@@ -329,7 +330,7 @@ func TestE1_TornTailIsCutDurably(t *testing.T) {
 // Scenarios: B03, B07.
 func TestE1_AnIslandBehindTheCutStaysCut(t *testing.T) {
 	for _, failing := range []bool{false, true} {
-		mem := vfs.NewMem(1)
+		mem := vfstest.NewMem(1)
 		opts := testOptions(mem)
 		opts.Mode, opts.Interval = Periodic, 1<<40
 		r := open(t, opts)
@@ -340,9 +341,9 @@ func TestE1_AnIslandBehindTheCutStaysCut(t *testing.T) {
 		r.log.Kill()
 		all := entryFrames(t, mem, n)
 		change(t, mem, all[1].File, all[1].Offset&^(frame.Block-1), func(b []byte) { clear(b) }, frame.Block)
-		fault := vfs.NewFault(mem)
+		fault := vfstest.NewFault(mem)
 		if failing {
-			fault.Fail(vfs.Rule{Kind: vfs.OpSync, Match: func(op vfs.Op) bool { return strings.HasSuffix(op.Path, all[1].File) }})
+			fault.Fail(vfstest.Rule{Kind: vfstest.OpSync, Match: func(op vfstest.Op) bool { return strings.HasSuffix(op.Path, all[1].File) }})
 		}
 		opts.FS = fault
 		o := open(t, opts)
@@ -354,7 +355,7 @@ func TestE1_AnIslandBehindTheCutStaysCut(t *testing.T) {
 		r.must(o.log.Append(&Write{Shard: n, Records: recs, Sync: true, Done: func(err error) { done <- err }}))
 		r.must(<-done)
 		o.fold.apply(n, recs[0])
-		opts.FS = mem.CrashClone(vfs.CrashOptions{})
+		opts.FS = mem.CrashClone(vfstest.CrashOptions{})
 		o.log.Kill()
 		p := open(t, opts)
 		if err := errors.Join(same(o.fold, p.fold), p.readAll()); err != nil {
@@ -367,7 +368,7 @@ func TestE1_AnIslandBehindTheCutStaysCut(t *testing.T) {
 // rot, though no later header vouches for it: were it cut, what is written next
 // would stand where the section says that it holds everything.
 func TestW1_WhatACheckpointCoversIsNoTornTail(t *testing.T) {
-	mem := vfs.NewMem(1)
+	mem := vfstest.NewMem(1)
 	r := open(t, testOptions(mem))
 	n, other := r.bind(1), r.bind(2)
 	r.add(n, 1, 500)

@@ -15,7 +15,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/entry"
-	"github.com/varve-io/varve/wal/vfs"
+	"github.com/varve-io/varve/wal/vfs/vfstest"
 )
 
 // pick returns a shard to write to, binding one now and then.
@@ -290,8 +290,8 @@ func (w *walk) stop() error {
 // breaks makes one operation on the disk fail.
 func (w *walk) breaks() {
 	w.faulty = true
-	kinds := []vfs.OpKind{vfs.OpSync, vfs.OpSync, vfs.OpWrite, vfs.OpSyncDir, vfs.OpRename, vfs.OpCreate}
-	r := vfs.Rule{Kind: kinds[w.rng.IntN(len(kinds))], Nth: 1 + w.rng.IntN(8), Short: w.rng.IntN(3000), Count: 1 + w.rng.IntN(2)}
+	kinds := []vfstest.OpKind{vfstest.OpSync, vfstest.OpSync, vfstest.OpWrite, vfstest.OpSyncDir, vfstest.OpRename, vfstest.OpCreate}
+	r := vfstest.Rule{Kind: kinds[w.rng.IntN(len(kinds))], Nth: 1 + w.rng.IntN(8), Short: w.rng.IntN(3000), Count: 1 + w.rng.IntN(2)}
 	w.note("break %s", r.Kind)
 	w.fault.Fail(r)
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/varve-io/varve/meta/crc"
 	"github.com/varve-io/varve/wal/frame"
 	"github.com/varve-io/varve/wal/vfs"
+	"github.com/varve-io/varve/wal/vfs/vfstest"
 )
 
 // filled makes a log file of that size with chance in it.
@@ -32,7 +33,7 @@ func filled(t *testing.T, fsys vfs.FS, name string, size int, first uint64, rng 
 func TestWindowShowsWhatTheFilesHold(t *testing.T) {
 	seed := [32]byte{1}
 	rng, chance := rand.NewChaCha8(seed), rand.New(rand.NewPCG(1, 2))
-	mem := vfs.NewMem(1)
+	mem := vfstest.NewMem(1)
 	w := &window{}
 	defer w.close()
 	summed := 0
@@ -72,10 +73,10 @@ func TestWindowShowsWhatTheFilesHold(t *testing.T) {
 
 // A piece that can't be read ahead is an error where it is looked at, not before.
 func TestWindowMeetsAFailedReadInItsPlace(t *testing.T) {
-	fault := vfs.NewFault(vfs.NewMem(1))
+	fault := vfstest.NewFault(vfstest.NewMem(1))
 	f, content := filled(t, fault, "a", 4*pieceSize, 0, rand.NewChaCha8([32]byte{2}))
 	broken := errors.New("unreadable")
-	fault.Fail(vfs.Rule{Kind: vfs.OpRead, Match: func(o vfs.Op) bool { return o.Off+int64(o.Len) > 2*pieceSize }, Count: -1, Err: broken})
+	fault.Fail(vfstest.Rule{Kind: vfstest.OpRead, Match: func(o vfstest.Op) bool { return o.Off+int64(o.Len) > 2*pieceSize }, Count: -1, Err: broken})
 	w := &window{}
 	defer w.close()
 	w.open(f)
@@ -102,7 +103,7 @@ func (f flips) ReadAt(b []byte, off int64) (int, error) {
 
 // The sum is that of the bytes that were returned.
 func TestASumIsOfTheBytesThatAreUsed(t *testing.T) {
-	f, _ := filled(t, vfs.NewMem(1), "a", 4*pieceSize, 0, rand.NewChaCha8([32]byte{2}))
+	f, _ := filled(t, vfstest.NewMem(1), "a", 4*pieceSize, 0, rand.NewChaCha8([32]byte{2}))
 	f.f = flips{f.f}
 	w := &window{}
 	defer w.close()

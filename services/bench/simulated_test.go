@@ -27,6 +27,7 @@ import (
 	"github.com/varve-io/varve/tiering/bucket/fault"
 	"github.com/varve-io/varve/tiering/bucket/mem"
 	"github.com/varve-io/varve/wal/vfs"
+	"github.com/varve-io/varve/wal/vfs/vfstest"
 )
 
 // storeDelay is added to every request to the object store in the rows about shared objects.
@@ -75,7 +76,7 @@ func (p pagedBucket) List(ctx context.Context, prefix, after string) iter.Seq2[b
 }
 
 func newSimulation(t *testing.T, config *run.Config) *simulation {
-	s := &simulation{t: t, config: config, kv: memkv.New(memkv.Options{}), disk: vfs.NewMem(1), objects: mem.New("bench")}
+	s := &simulation{t: t, config: config, kv: memkv.New(memkv.Options{}), disk: vfstest.NewMem(1), objects: mem.New("bench")}
 	config.Broker, config.Data, config.AutoCreate = "a", "data/varve", true
 	config.CacheDisk = 0 // The disk cache would use the real file system.
 	s.counted = fault.New(pagedBucket{s.objects, &s.pages})

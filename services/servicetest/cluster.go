@@ -14,7 +14,7 @@ import (
 	"github.com/varve-io/varve/services/internal/broker"
 	"github.com/varve-io/varve/services/internal/cluster/peer"
 	"github.com/varve-io/varve/services/internal/replica"
-	"github.com/varve-io/varve/wal/vfs"
+	"github.com/varve-io/varve/wal/vfs/vfstest"
 )
 
 // Cluster is several nodes over one catalog and one bucket, each on a disk of its own.
@@ -34,7 +34,7 @@ func StartCluster(t testing.TB, size int, o Options, each ...func(i int, o *Opti
 	c := &Cluster{T: t, Peers: &peer.Memory{}, producers: &atomic.Int64{}}
 	for i := range size {
 		one := o
-		one.Peers, one.Mover, one.Survey, one.Capture, one.ID, one.FS = c.Peers, mover{c}, c.survey, c.capture, meta.BrokerID('a'+rune(i)), vfs.NewMem(uint64(i+1))
+		one.Peers, one.Mover, one.Survey, one.Capture, one.ID, one.FS = c.Peers, mover{c}, c.survey, c.capture, meta.BrokerID('a'+rune(i)), vfstest.NewMem(uint64(i+1))
 		for _, change := range each {
 			change(i, &one)
 		}

@@ -7,7 +7,7 @@
 //	id := n.Create("logs/app")
 //	n.Append(id, "one", "two")
 //	n.Kill()                               // as a crash
-//	n.Restart(n.Disk().CrashClone(vfs.CrashOptions{}))
+//	n.Restart(n.Disk().CrashClone(vfstest.CrashOptions{}))
 //	n.Read(id, 0)                          // one, two
 //
 // What a node holds outside its process (disk, catalog's store, bucket) is in its

@@ -25,6 +25,7 @@ import (
 	"github.com/varve-io/varve/tiering/bucket/mem"
 	"github.com/varve-io/varve/wal"
 	"github.com/varve-io/varve/wal/vfs"
+	"github.com/varve-io/varve/wal/vfs/vfstest"
 )
 
 // World is what outlives a node's process. Zero fields are made anew.
@@ -87,7 +88,7 @@ func (o Options) withDefaults() Options {
 		o.Bucket = mem.New("test")
 	}
 	if o.FS == nil {
-		o.FS = vfs.NewMem(1)
+		o.FS = vfstest.NewMem(1)
 	}
 	if o.Dir == "" {
 		o.Dir = "data/varve"
@@ -270,9 +271,9 @@ func (n *Node) Restart(disk vfs.FS) {
 }
 
 // Disk is the disk when it is one in memory.
-func (n *Node) Disk() *vfs.Mem {
+func (n *Node) Disk() *vfstest.Mem {
 	n.T.Helper()
-	m, ok := n.FS.(*vfs.Mem)
+	m, ok := n.FS.(*vfstest.Mem)
 	if !ok {
 		n.T.Fatalf("the disk is a %T", n.FS)
 	}

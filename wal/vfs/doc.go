@@ -1,6 +1,5 @@
 // Package vfs is the small file-system port of the log: what the log may ask of
-// a disk, the real one ([OS]), one in memory that loses what a power cut loses
-// ([Mem]), and one that fails on cue ([Fault]).
+// a disk, and the real one ([OS]). Package vfstest has the file systems for tests.
 //
 // # What is durable
 //
@@ -10,7 +9,7 @@
 //	a name (create, rename,       FS.SyncDir of the directory that holds
 //	remove, mkdir)                the name
 //
-// Code that holds to this contract on [Mem] holds to it on every POSIX file
+// Code that holds to this contract on vfstest.Mem holds to it on every POSIX file
 // system; most forgive more. [WriteFile] and [MkdirAllSync] are the two recipes
 // that nearly everyone needs.
 //

@@ -1,9 +1,6 @@
 package vfs
 
-import (
-	"errors"
-	"io"
-)
+import "errors"
 
 // ZeroWriter is a [File] that may be able to write zeroes without the page cache.
 type ZeroWriter interface {
@@ -19,19 +16,4 @@ func WriteZeroes(f File, from, to int64) error {
 		return w.WriteZeroes(from, to)
 	}
 	return errors.ErrUnsupported
-}
-
-// WriteZeroes implements [ZeroWriter]. Like a disk's cache, a crash may lose them until a sync.
-func (f *memFile) WriteZeroes(from, to int64) error { return writeZeroesAt(f, from, to) }
-
-// WriteZeroes implements [ZeroWriter] with ordinary writes, so that the rules for writes apply.
-func (x *faultFile) WriteZeroes(from, to int64) error { return writeZeroesAt(x, from, to) }
-
-func writeZeroesAt(w io.WriterAt, from, to int64) error {
-	for ; from < to; from += int64(len(zeroes)) {
-		if _, err := w.WriteAt(zeroes[:min(to-from, int64(len(zeroes)))], from); err != nil {
-			return err
-		}
-	}
-	return nil
 }

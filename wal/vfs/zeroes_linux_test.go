@@ -24,7 +24,7 @@ func TestWriteZeroesReplacesCachedBytesAndLeavesAnOrdinaryFile(t *testing.T) {
 	}
 	err = WriteZeroes(f, from, to)
 	if errors.Is(err, errors.ErrUnsupported) { // The file must stay usable on a file system without direct I/O.
-		err = writeZeroesAt(f, from, to)
+		_, err = f.WriteAt(make([]byte, to-from), from)
 	}
 	if err != nil {
 		t.Fatal(err)

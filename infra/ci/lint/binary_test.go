@@ -16,7 +16,7 @@ func TestTheServerLinksNoFaults(t *testing.T) {
 		t.Fatalf("go list: %v", err)
 	}
 	for _, linked := range strings.Fields(string(out)) {
-		for _, unwanted := range []string{module + "/infra", "github.com/hanwen", "github.com/Shopify"} {
+		for _, unwanted := range []string{module + "/infra", module + "/wal/vfs/vfstest", "github.com/hanwen", "github.com/Shopify"} {
 			if within(linked, unwanted) {
 				t.Errorf("the server links %s", linked)
 			}

@@ -181,7 +181,7 @@ var rooms = []room{
 	{path: "infra/store/minio", may: []string{"infra/testkit/conda", "infra/store"}},
 	{path: "infra/store/seaweedfs", tests: []string{"infra/testkit/server", "infra/store", "tiering/bucket/..."}},
 	{path: "infra/store/versity", may: []string{"infra/store"}},
-	{path: "infra/testkit/disk", may: []string{"wal/vfs"}},
+	{path: "infra/testkit/disk", may: []string{"wal/vfs/..."}},
 	{path: "infra/testkit/bareetcd", may: []string{"meta/etcdkv"}},
 	{path: "infra/testkit/apt"},
 	{path: "infra/testkit/conda"},

@@ -8,7 +8,7 @@
 //	... start the process again ...
 //	err = d.Close()
 //
-// The file system is FUSE's, and its memory is [vfs.Mem]: what survives is what the
+// The file system is FUSE's, and its memory is [vfstest.Mem]: what survives is what the
 // tests of the log call durable, so data wants fsync, and a name wants an fsync of its
 // directory. Files can be mapped for reading. Nothing of it is ever on a real disk.
 //

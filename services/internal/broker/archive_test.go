@@ -19,7 +19,7 @@ import (
 	"github.com/varve-io/varve/tiering"
 	"github.com/varve-io/varve/tiering/bucket"
 	"github.com/varve-io/varve/tiering/bucket/fault"
-	"github.com/varve-io/varve/wal/vfs"
+	"github.com/varve-io/varve/wal/vfs/vfstest"
 )
 
 // small is a log of sixteen little files.
@@ -79,7 +79,7 @@ func TestT1_CrashAtEveryStepOfArchiving(t *testing.T) {
 		was := p.note.(acked)
 		// Every disk is lost: the bucket alone has what was acknowledged with archive.
 		w := p.world()
-		w.FS, w.Bucket = vfs.NewMem(3), copyBucket(t, p.bucket)
+		w.FS, w.Bucket = vfstest.NewMem(3), copyBucket(t, p.bucket)
 		m := servicetest.Start(t, small(w))
 		row, err := m.Catalog.Shard(m.Context(), id)
 		if err != nil {
@@ -165,7 +165,7 @@ func TestB70_IdleStreamIsPublishedAfterACrash(t *testing.T) {
 			hold := n.Faults.Hold(fault.Fault{Op: fault.Put, Key: folder})
 			begin(n, id, servicetest.Batch(batch.NoProducer(), "a"))
 			<-hold.Arrived()
-			disk := n.Disk().CrashClone(vfs.CrashOptions{})
+			disk := n.Disk().CrashClone(vfstest.CrashOptions{})
 			n.Kill()
 			hold.Release()
 			n.Restart(disk) // and nobody asks for anything
@@ -230,7 +230,7 @@ func TestB74_FailedUploadIsNotSkipped(t *testing.T) {
 	begin(n, id, servicetest.Batch(batch.NoProducer(), "b"))
 	n.Append(id, "c")
 	n.Eventually("an upload given up", func() bool { return len(n.Keys("streams/")) > 2 })
-	disk := n.Disk().CrashClone(vfs.CrashOptions{})
+	disk := n.Disk().CrashClone(vfstest.CrashOptions{})
 	n.Kill()
 	stop()
 	n.Restart(disk)
@@ -459,9 +459,9 @@ func TestDuplicatesAndRefusalsAreNotArchived(t *testing.T) {
 // One append at level archive among many others has its past archived, once, and
 // not everything that comes after it, batch by batch.
 func TestOneArchivedAppendSealsOnce(t *testing.T) {
-	faults := vfs.NewFault(vfs.NewMem(1))
-	faults.Hook(func(o vfs.Op) {
-		if o.Kind == vfs.OpSync {
+	faults := vfstest.NewFault(vfstest.NewMem(1))
+	faults.Hook(func(o vfstest.Op) {
+		if o.Kind == vfstest.OpSync {
 			time.Sleep(time.Millisecond) // as disks do, so that something is always on its way
 		}
 	}, nil)

@@ -21,6 +21,7 @@ import (
 	"github.com/varve-io/varve/services/servicetest"
 	"github.com/varve-io/varve/tiering/bucket/dir"
 	"github.com/varve-io/varve/wal/vfs"
+	"github.com/varve-io/varve/wal/vfs/vfstest"
 )
 
 // Benchmarks print what a machine's speed does not change much: figures beside the
@@ -29,10 +30,10 @@ import (
 
 // onDisk is a node with its log and bucket in real folders.
 func onDisk(b *testing.B) (n *servicetest.Node, syncs *atomic.Int64) {
-	disk := vfs.NewFault(vfs.OS())
+	disk := vfstest.NewFault(vfs.OS())
 	syncs = new(atomic.Int64)
-	disk.Hook(nil, func(o vfs.Op, _ error) {
-		if o.Kind == vfs.OpSync && strings.HasSuffix(o.Path, ".log") {
+	disk.Hook(nil, func(o vfstest.Op, _ error) {
+		if o.Kind == vfstest.OpSync && strings.HasSuffix(o.Path, ".log") {
 			syncs.Add(1)
 		}
 	})

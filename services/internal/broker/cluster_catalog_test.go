@@ -16,7 +16,7 @@ import (
 	"github.com/varve-io/varve/meta/memkv"
 	"github.com/varve-io/varve/services/internal/test/brokertest"
 	"github.com/varve-io/varve/services/servicetest"
-	"github.com/varve-io/varve/wal/vfs"
+	"github.com/varve-io/varve/wal/vfs/vfstest"
 )
 
 // cuts say which nodes have lost touch with the catalog.
@@ -149,7 +149,7 @@ func fromRegistrations(t *testing.T, twins catalog.Twins) (err error) {
 		c.Append(id, "1")
 		wiped.Kill()
 		leader.Kill()
-		wiped.Restart(vfs.NewMem(79))
+		wiped.Restart(vfstest.NewMem(79))
 		cut(c, lacks, false)
 		if soon(c, id, "2") == nil {
 			err = fmt.Errorf("it goes on without the last record: %q", c.Read(id, 0))

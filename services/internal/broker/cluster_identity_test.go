@@ -18,7 +18,7 @@ import (
 	"github.com/varve-io/varve/services/internal/replica"
 	"github.com/varve-io/varve/services/internal/test/brokertest"
 	"github.com/varve-io/varve/services/servicetest"
-	"github.com/varve-io/varve/wal/vfs"
+	"github.com/varve-io/varve/wal/vfs/vfstest"
 )
 
 // lateAnswers has a follower acknowledge a record; that is held up on its way until the
@@ -41,7 +41,7 @@ func lateAnswers(t *testing.T, twins replica.Twins) (err error) {
 		}()
 		time.Sleep(30 * time.Second) // in which the follower is asked again
 		wiped.Kill()
-		wiped.Restart(vfs.NewMem(77))
+		wiped.Restart(vfstest.NewMem(77))
 		time.Sleep(time.Second)
 		release()
 		select {
@@ -77,7 +77,7 @@ func wipedLeader(t *testing.T, twins replica.Twins) (err error) {
 		c.Append(id, "1")
 		has.Kill()
 		leader.Kill()
-		leader.Restart(vfs.NewMem(78)) // within its lease
+		leader.Restart(vfstest.NewMem(78)) // within its lease
 		cut(c, lacks, false)
 		if soon(c, id, "2") == nil {
 			err = fmt.Errorf("it goes on without the copy that has the last record")
@@ -107,9 +107,9 @@ func TestD12_AWipedLeaderDoesNotCount(t *testing.T) {
 // slowPromise loses a leader while one of the two others can't bring anything to its disk.
 func slowPromise(t *testing.T, twins replica.Twins) (err error) {
 	synctest.Test(t, func(t *testing.T) {
-		var disks [3]*vfs.Fault
+		var disks [3]*vfstest.Fault
 		c := trio(t, servicetest.Options{Twins: broker.Twins{Cores: twins}}, func(i int, o *servicetest.Options) {
-			disks[i] = vfs.NewFault(o.FS)
+			disks[i] = vfstest.NewFault(o.FS)
 			o.FS = disks[i]
 		})
 		id := c.Nodes[0].Create("logs/app")

@@ -15,7 +15,7 @@ import (
 	"github.com/varve-io/varve/services/internal/test/brokertest"
 	"github.com/varve-io/varve/services/servicetest"
 	"github.com/varve-io/varve/tiering/bucket/fault"
-	"github.com/varve-io/varve/wal/vfs"
+	"github.com/varve-io/varve/wal/vfs/vfstest"
 )
 
 // byName changes members as a server does: it names brokers, not their storage ids.
@@ -84,7 +84,7 @@ func TestALiveLeaderRebuildsTwoFollowersWithNewStorage(t *testing.T) {
 			n.Kill()
 		}
 		for i, n := range c.Nodes[1:] {
-			n.Restart(vfs.NewMem(uint64(8 + i)))
+			n.Restart(vfstest.NewMem(uint64(8 + i)))
 		}
 		if after := c.Append(id, "after"); after.Lineage != before.Lineage {
 			t.Errorf("lineage = %d, want still %d", after.Lineage, before.Lineage)
@@ -111,7 +111,7 @@ func TestAbandonBesideALiveLeaderKeepsCursors(t *testing.T) {
 		for round := range 2 {
 			for i, n := range c.Nodes[1:] {
 				n.Kill()
-				n.Restart(vfs.NewMem(uint64(10*round + 8 + i)))
+				n.Restart(vfstest.NewMem(uint64(10*round + 8 + i)))
 			}
 			time.Sleep(time.Second)
 			abandons = append(abandons, abandonAllBut(t, c, leader, id))

@@ -20,7 +20,7 @@ import (
 	"github.com/varve-io/varve/tiering/bucket"
 	"github.com/varve-io/varve/tiering/bucket/mem"
 	"github.com/varve-io/varve/wal"
-	"github.com/varve-io/varve/wal/vfs"
+	"github.com/varve-io/varve/wal/vfs/vfstest"
 )
 
 // manifestHook is a bucket that calls a function after each manifest that it has stored.
@@ -56,9 +56,9 @@ func TestD5_ReturnedLeaderCatchesUpALaggingFollower(t *testing.T) {
 		t.Run(fmt.Sprint(earlier, " earlier archives"), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				var armed, stalled atomic.Bool
-				disk, resume := vfs.NewMem(1), make(chan struct{})
-				slow := vfs.NewFault(disk)
-				slow.Hook(func(o vfs.Op) {
+				disk, resume := vfstest.NewMem(1), make(chan struct{})
+				slow := vfstest.NewFault(disk)
+				slow.Hook(func(o vfstest.Op) {
 					if o.Kind.Changes() && stalled.Load() {
 						<-resume
 					}
@@ -99,7 +99,7 @@ func TestD5_ReturnedLeaderCatchesUpALaggingFollower(t *testing.T) {
 				leader.Kill()
 				lost.Kill()
 				cut(c, lagging, false)
-				lost.Restart(vfs.NewMem(9))
+				lost.Restart(vfstest.NewMem(9))
 				time.Sleep(10 * time.Second)
 				leader.Restart(left)
 				c.Append(id, "after")
@@ -130,7 +130,7 @@ func TestAFullFollowerIsSentWhatAQuorumNeeds(t *testing.T) {
 			defer release()
 		}
 		lost.Kill()
-		lost.Restart(vfs.NewMem(9))
+		lost.Restart(vfstest.NewMem(9))
 		time.Sleep(10 * time.Second) // the leader has heard that the follower's log is full
 		c.Append(id, "needs the full follower")
 	})

@@ -19,7 +19,7 @@ import (
 	"github.com/varve-io/varve/services/servicetest"
 	"github.com/varve-io/varve/tiering/bucket"
 	"github.com/varve-io/varve/wal"
-	"github.com/varve-io/varve/wal/vfs"
+	"github.com/varve-io/varve/wal/vfs/vfstest"
 )
 
 // A record that was acknowledged is there after each broker was lost in turn.
@@ -164,7 +164,7 @@ func TestD4_WipedBrokersAreFilledAgain(t *testing.T) {
 			}
 			n.Kill()
 			time.Sleep(10 * time.Second)
-			n.Restart(vfs.NewMem(uint64(10 + i)))
+			n.Restart(vfstest.NewMem(uint64(10 + i)))
 			time.Sleep(time.Minute)
 		}
 		if got := c.Read(id, 0); !slices.Equal(got, want) {
@@ -189,9 +189,9 @@ func TestD13_AllStrangersWaitForAWord(t *testing.T) {
 				time.Sleep(7 * time.Millisecond)
 			}
 		}
-		var disks []*vfs.Mem
+		var disks []*vfstest.Mem
 		for _, n := range c.Nodes {
-			disks = append(disks, n.Disk().CrashClone(vfs.CrashOptions{}))
+			disks = append(disks, n.Disk().CrashClone(vfstest.CrashOptions{}))
 		}
 		for _, n := range c.Nodes {
 			n.Kill()

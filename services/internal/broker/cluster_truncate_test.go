@@ -12,7 +12,7 @@ import (
 	"github.com/varve-io/varve/sdk/batch"
 	"github.com/varve-io/varve/services/internal/broker"
 	"github.com/varve-io/varve/services/servicetest"
-	"github.com/varve-io/varve/wal/vfs"
+	"github.com/varve-io/varve/wal/vfs/vfstest"
 )
 
 // A leader that was cut off comes back with an entry that nobody else has. The power goes
@@ -36,10 +36,10 @@ func TestE13_PowerCutsWhileTheLogIsCut(t *testing.T) {
 }
 
 func cutWhileCutting(t *testing.T, step int) bool {
-	mems, disks := make([]*vfs.Mem, 3), make([]*vfs.Fault, 3)
+	mems, disks := make([]*vfstest.Mem, 3), make([]*vfstest.Fault, 3)
 	c := trio(t, servicetest.Options{}, func(i int, o *servicetest.Options) {
-		mems[i] = vfs.NewMem(uint64(i + 1))
-		disks[i] = vfs.NewFault(mems[i])
+		mems[i] = vfstest.NewMem(uint64(i + 1))
+		disks[i] = vfstest.NewFault(mems[i])
 		o.FS = disks[i]
 	})
 	id := c.Nodes[0].Create("logs/app")
@@ -57,15 +57,15 @@ func cutWhileCutting(t *testing.T, step int) bool {
 
 	var (
 		mu      sync.Mutex
-		left    *vfs.Mem
+		left    *vfstest.Mem
 		changes int
 	)
-	disks[i].Hook(func(o vfs.Op) {
+	disks[i].Hook(func(o vfstest.Op) {
 		mu.Lock()
 		defer mu.Unlock()
 		if o.Kind.Changes() {
 			if changes++; changes == step {
-				left = mems[i].CrashClone(vfs.CrashOptions{Data: vfs.KeepSectors, Names: vfs.KeepSectors, Seed: uint64(step)})
+				left = mems[i].CrashClone(vfstest.CrashOptions{Data: vfstest.KeepSectors, Names: vfstest.KeepSectors, Seed: uint64(step)})
 			}
 		}
 	}, nil)
@@ -84,7 +84,7 @@ func cutWhileCutting(t *testing.T, step int) bool {
 			time.Sleep(5 * time.Second)
 			c.Lead(old, id)
 			want(t, old.Read(id, 0), "0", "1")
-			left = old.Disk().CrashClone(vfs.CrashOptions{})
+			left = old.Disk().CrashClone(vfstest.CrashOptions{})
 			old.Kill()
 		}
 		old.Restart(left)

@@ -21,7 +21,7 @@ import (
 	"github.com/varve-io/varve/tiering/bucket"
 	"github.com/varve-io/varve/tiering/bucket/fault"
 	"github.com/varve-io/varve/wal"
-	"github.com/varve-io/varve/wal/vfs"
+	"github.com/varve-io/varve/wal/vfs/vfstest"
 )
 
 // clusterWalk is a random walk over several brokers, with producers that go on all the while.
@@ -92,7 +92,7 @@ func (w *clusterWalk) end(n *servicetest.Node) {
 			w.t.Errorf("stop: %v", err)
 		}
 	case 3:
-		disk := n.Disk().CrashClone(vfs.CrashOptions{Data: vfs.KeepSectors, Names: vfs.KeepSectors})
+		disk := n.Disk().CrashClone(vfstest.CrashOptions{Data: vfstest.KeepSectors, Names: vfstest.KeepSectors})
 		n.Kill()
 		n.FS = disk
 		w.boots++
@@ -260,10 +260,10 @@ func (w *clusterWalk) powerCut() {
 	w.note("power cut")
 	synctest.Wait() // Otherwise an append could be acknowledged after the disks are copied.
 	w.boots++
-	disks := map[*servicetest.Node]*vfs.Mem{}
+	disks := map[*servicetest.Node]*vfstest.Mem{}
 	for _, n := range w.c.Nodes {
 		if n.Broker != nil {
-			disks[n] = n.Disk().CrashClone(vfs.CrashOptions{})
+			disks[n] = n.Disk().CrashClone(vfstest.CrashOptions{})
 		}
 	}
 	for n, disk := range disks {
@@ -312,9 +312,9 @@ func (w *clusterWalk) settle() {
 // cut left, and waits until all shards have as many copies as before.
 func (w *clusterWalk) lose() {
 	n := w.c.Nodes[w.r.IntN(len(w.c.Nodes))]
-	disk := vfs.NewMem(w.r.Uint64())
+	disk := vfstest.NewMem(w.r.Uint64())
 	if n.Mode == wal.Periodic && w.r.IntN(2) == 0 {
-		disk = n.Disk().CrashClone(vfs.CrashOptions{})
+		disk = n.Disk().CrashClone(vfstest.CrashOptions{})
 	}
 	w.note("%s loses its disk", n.ID)
 	w.boots++

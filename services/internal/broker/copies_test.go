@@ -17,7 +17,7 @@ import (
 	"github.com/varve-io/varve/services/internal/broker"
 	"github.com/varve-io/varve/services/internal/test/brokertest"
 	"github.com/varve-io/varve/services/servicetest"
-	"github.com/varve-io/varve/wal/vfs"
+	"github.com/varve-io/varve/wal/vfs/vfstest"
 )
 
 // pooled appends batches of one size that lie in a pool's memory, and spoils what comes back.
@@ -109,9 +109,9 @@ func TestPooledBatchesLastUntilASlowFollowerHasThem(t *testing.T) {
 // The others commit what is still in the queue of one log: the leader's, or a follower's.
 func TestPooledBatchesLastUntilASlowDiskHasThem(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var disks []*vfs.Fault
+		var disks []*vfstest.Fault
 		p := newPooled(trio(t, servicetest.Options{}, func(i int, o *servicetest.Options) {
-			disks = append(disks, vfs.NewFault(o.FS))
+			disks = append(disks, vfstest.NewFault(o.FS))
 			o.FS = disks[i]
 		}))
 		for _, disk := range disks {

@@ -11,7 +11,7 @@ import (
 	"github.com/varve-io/varve/services/internal/broker"
 	"github.com/varve-io/varve/services/internal/test/brokertest"
 	"github.com/varve-io/varve/services/servicetest"
-	"github.com/varve-io/varve/wal/vfs"
+	"github.com/varve-io/varve/wal/vfs/vfstest"
 )
 
 // Rows: N1
@@ -138,7 +138,7 @@ func TestT12_PositionsComeBackFromTheBucket(t *testing.T) {
 func restoredAt(t *testing.T, p *picture, id meta.ShardID) int {
 	t.Helper()
 	w := p.world()
-	w.FS, w.Bucket = vfs.NewMem(3), copyBucket(t, p.bucket)
+	w.FS, w.Bucket = vfstest.NewMem(3), copyBucket(t, p.bucket)
 	n := servicetest.Start(t, small(w))
 	defer n.Kill()
 	row, err := n.Catalog.Shard(n.Context(), id)

@@ -18,7 +18,7 @@ import (
 	"github.com/varve-io/varve/services/servicetest"
 	"github.com/varve-io/varve/tiering"
 	"github.com/varve-io/varve/tiering/bucket"
-	"github.com/varve-io/varve/wal/vfs"
+	"github.com/varve-io/varve/wal/vfs/vfstest"
 )
 
 // Rows: T14, W11, C3. What sleeps costs nothing, and wakes up where it was.
@@ -108,7 +108,7 @@ func TestT14_ACopyIsMadeLongAfterTheNap(t *testing.T) {
 		}
 		lost := follower(t, c, id)
 		lost.Kill()
-		lost.Restart(vfs.NewMem(5))
+		lost.Restart(vfstest.NewMem(5))
 		lost.Eventually("it has a copy", func() bool {
 			d, err := lost.Broker.Describe(lost.Context(), id)
 			return err == nil && int(d.Copy.Committed) == len(want)

@@ -20,6 +20,7 @@ import (
 	"github.com/varve-io/varve/services/servicetest"
 	"github.com/varve-io/varve/wal"
 	"github.com/varve-io/varve/wal/vfs"
+	"github.com/varve-io/varve/wal/vfs/vfstest"
 )
 
 // sender hands a batch to whichever broker it can, and returns its answer.
@@ -119,7 +120,7 @@ func TestC1_HistoryUnderKills(t *testing.T) {
 		name string
 		left func(*servicetest.Node) vfs.FS
 	}
-	crash := func(o vfs.CrashOptions) func(*servicetest.Node) vfs.FS {
+	crash := func(o vfstest.CrashOptions) func(*servicetest.Node) vfs.FS {
 		return func(n *servicetest.Node) vfs.FS { n.Kill(); return n.Disk().CrashClone(o) }
 	}
 	kill := ending{"killed", func(n *servicetest.Node) vfs.FS { n.Kill(); return n.Disk().KillClone() }}
@@ -129,9 +130,9 @@ func TestC1_HistoryUnderKills(t *testing.T) {
 		ends []ending
 	}{
 		{wal.Commit, []ending{
-			kill, clean, {"power cut", crash(vfs.CrashOptions{})},
-			{"power cut, sectors", crash(vfs.CrashOptions{Data: vfs.KeepSectors, Names: vfs.KeepSectors})},
-			{"power cut, bytes", crash(vfs.CrashOptions{Data: vfs.KeepBytes, Names: vfs.KeepBytes})},
+			kill, clean, {"power cut", crash(vfstest.CrashOptions{})},
+			{"power cut, sectors", crash(vfstest.CrashOptions{Data: vfstest.KeepSectors, Names: vfstest.KeepSectors})},
+			{"power cut, bytes", crash(vfstest.CrashOptions{Data: vfstest.KeepBytes, Names: vfstest.KeepBytes})},
 		}},
 		{wal.Periodic, []ending{kill, clean}},
 	} {

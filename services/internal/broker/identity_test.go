@@ -11,7 +11,7 @@ import (
 	"github.com/varve-io/varve/services/internal/broker"
 	"github.com/varve-io/varve/services/servicetest"
 	"github.com/varve-io/varve/wal"
-	"github.com/varve-io/varve/wal/vfs"
+	"github.com/varve-io/varve/wal/vfs/vfstest"
 )
 
 // Rows: D1
@@ -153,7 +153,7 @@ func TestD2_RotationsKeepThePast(t *testing.T) {
 	n.Append(id, "b", "c")
 	// The machine goes down: a new storage id, which is no member of the row. The
 	// log's own predecessor is, so the shard goes on without an operator.
-	disk := n.Disk().CrashClone(vfs.CrashOptions{Data: vfs.KeepAll, Names: vfs.KeepAll})
+	disk := n.Disk().CrashClone(vfstest.CrashOptions{Data: vfstest.KeepAll, Names: vfstest.KeepAll})
 	n.Kill()
 	n.BootID = "another"
 	n.Restart(disk)
@@ -161,7 +161,7 @@ func TestD2_RotationsKeepThePast(t *testing.T) {
 	n.Archive(id, "d")
 	// Twice more, with the bucket holding all of three lineages.
 	for _, boot := range []string{"third", "fourth"} {
-		disk = n.Disk().CrashClone(vfs.CrashOptions{Data: vfs.KeepAll, Names: vfs.KeepAll})
+		disk = n.Disk().CrashClone(vfstest.CrashOptions{Data: vfstest.KeepAll, Names: vfstest.KeepAll})
 		n.Kill()
 		n.BootID = boot
 		n.Restart(disk)

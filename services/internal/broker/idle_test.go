@@ -21,7 +21,7 @@ import (
 	"github.com/varve-io/varve/services/internal/replica"
 	"github.com/varve-io/varve/services/internal/test/brokertest"
 	"github.com/varve-io/varve/services/servicetest"
-	"github.com/varve-io/varve/wal/vfs"
+	"github.com/varve-io/varve/wal/vfs/vfstest"
 )
 
 // What an idle stream may keep on the heap, in bytes, catalog and disk aside: it
@@ -164,7 +164,7 @@ func (c *countedKV) Range(ctx context.Context, r catalog.RangeRequest) (catalog.
 // vouched for, checkpointed, archived and reported, and not after a restart.
 func TestIdleBrokerDoesNothing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		disk := vfs.NewFault(vfs.NewMem(1))
+		disk := vfstest.NewFault(vfstest.NewMem(1))
 		kv := &countedKV{KV: memkv.New(memkv.Options{})}
 		n := servicetest.Start(t, servicetest.Options{
 			World: servicetest.World{FS: disk, KV: kv}, Budget: 4 << 20, FileSize: 256 << 10,
@@ -174,7 +174,7 @@ func TestIdleBrokerDoesNothing(t *testing.T) {
 		// during counts what happens to disk and catalog.
 		during := func(what func()) (changes, commits, ranges int64) {
 			var n atomic.Int64
-			disk.Hook(nil, func(o vfs.Op, _ error) {
+			disk.Hook(nil, func(o vfstest.Op, _ error) {
 				if o.Kind.Changes() {
 					n.Add(1)
 				}

@@ -18,7 +18,7 @@ import (
 	"github.com/varve-io/varve/services/servicetest"
 	"github.com/varve-io/varve/tiering/bucket/fault"
 	"github.com/varve-io/varve/wal"
-	"github.com/varve-io/varve/wal/vfs"
+	"github.com/varve-io/varve/wal/vfs/vfstest"
 )
 
 const electionsAtOnce = 128
@@ -67,7 +67,7 @@ func TestElectionsThatWaitForTheBucketHoldUpNoOthers(t *testing.T) {
 		n := servicetest.Start(t, servicetest.Options{Mode: wal.Periodic})
 		ids := brokertest.ManyStreams(n, electionsAtOnce, catalog.StreamConfig{})
 		together(t, len(ids), appendToEach(n, ids), func() {})
-		disk := n.Disk().CrashClone(vfs.CrashOptions{Data: vfs.KeepNone})
+		disk := n.Disk().CrashClone(vfstest.CrashOptions{Data: vfstest.KeepNone})
 		n.Kill()
 		n.BootID = "another boot"
 		n.Restart(disk)

@@ -13,12 +13,12 @@ import (
 	"github.com/varve-io/varve/tiering"
 	"github.com/varve-io/varve/tiering/bucket/mem"
 	"github.com/varve-io/varve/wal"
-	"github.com/varve-io/varve/wal/vfs"
+	"github.com/varve-io/varve/wal/vfs/vfstest"
 )
 
 // powerCut restarts a node under a new storage id, with all that its disk had.
 func powerCut(n *servicetest.Node) {
-	disk := n.Disk().CrashClone(vfs.CrashOptions{Data: vfs.KeepAll, Names: vfs.KeepAll})
+	disk := n.Disk().CrashClone(vfstest.CrashOptions{Data: vfstest.KeepAll, Names: vfstest.KeepAll})
 	n.Kill()
 	n.BootID = "another"
 	n.Restart(disk)

@@ -16,13 +16,14 @@ import (
 	"github.com/varve-io/varve/services/internal/replica"
 	"github.com/varve-io/varve/services/servicetest"
 	"github.com/varve-io/varve/wal/vfs"
+	"github.com/varve-io/varve/wal/vfs/vfstest"
 )
 
 // One sync is shared by all streams: whatever comes while the disk is busy goes
 // with the next one.
 func TestOneSyncForAllStreams(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		disk := vfs.NewFault(vfs.NewMem(1))
+		disk := vfstest.NewFault(vfstest.NewMem(1))
 		n := servicetest.Start(t, servicetest.Options{World: servicetest.World{FS: disk}, Budget: 256 << 20, FileSize: 16 << 20})
 		const streams = 64
 		ids := make([]meta.ShardID, streams)
@@ -35,8 +36,8 @@ func TestOneSyncForAllStreams(t *testing.T) {
 		var syncs atomic.Int64
 		hold, held := make(chan struct{}), make(chan struct{})
 		var once sync.Once
-		disk.Hook(func(o vfs.Op) {
-			if o.Kind == vfs.OpSync && strings.HasSuffix(o.Path, ".log") {
+		disk.Hook(func(o vfstest.Op) {
+			if o.Kind == vfstest.OpSync && strings.HasSuffix(o.Path, ".log") {
 				syncs.Add(1)
 				once.Do(func() { close(held); <-hold })
 			}

@@ -12,7 +12,7 @@ import (
 	"github.com/varve-io/varve/services/internal/broker"
 	"github.com/varve-io/varve/services/internal/replica"
 	"github.com/varve-io/varve/services/servicetest"
-	"github.com/varve-io/varve/wal/vfs"
+	"github.com/varve-io/varve/wal/vfs/vfstest"
 )
 
 // Rows: C9, B151
@@ -78,8 +78,8 @@ func TestC9_ProducersMaxRefusesNewOnesAndEvictsNobody(t *testing.T) {
 
 // Rows: E31, B148
 func TestE31_NoAnswerBeforeTheFirstIsOnDisk(t *testing.T) {
-	disk := vfs.NewMem(1)
-	faults := vfs.NewFault(disk)
+	disk := vfstest.NewMem(1)
+	faults := vfstest.NewFault(disk)
 	n := servicetest.Start(t, servicetest.Options{World: servicetest.World{FS: faults}})
 	id := n.Create("logs/app")
 	p := producer(6)
@@ -105,7 +105,7 @@ func TestE31_NoAnswerBeforeTheFirstIsOnDisk(t *testing.T) {
 		t.Fatalf("%s, before anything of it was on disk", a)
 	default:
 	}
-	left := disk.CrashClone(vfs.CrashOptions{})
+	left := disk.CrashClone(vfstest.CrashOptions{})
 	release()
 	got := []string{<-answers, <-answers, <-answers}
 	slices.Sort(got)

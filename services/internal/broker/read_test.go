@@ -16,7 +16,7 @@ import (
 	"github.com/varve-io/varve/services/internal/replica"
 	"github.com/varve-io/varve/services/servicetest"
 	"github.com/varve-io/varve/tiering/bucket/fault"
-	"github.com/varve-io/varve/wal/vfs"
+	"github.com/varve-io/varve/wal/vfs/vfstest"
 )
 
 // follow reads a shard from the start until it has seen so many records, waiting
@@ -160,7 +160,7 @@ func TestB190_TimeIsFoundOnBothSidesOfTheBorder(t *testing.T) {
 //
 // Rows: B190
 func TestB190_TimeIsFoundWhileTheBorderMoves(t *testing.T) {
-	disk := vfs.NewFault(vfs.NewMem(1))
+	disk := vfstest.NewFault(vfstest.NewMem(1))
 	var now atomic.Int64 // no two moments are the same
 	n := servicetest.Start(t, servicetest.Options{World: servicetest.World{FS: disk}, Now: func() time.Time { return time.UnixMicro(now.Add(1)) }})
 	id := n.Create("logs/app")
@@ -173,8 +173,8 @@ func TestB190_TimeIsFoundWhileTheBorderMoves(t *testing.T) {
 	}
 	defer r.Close()
 	var looked atomic.Bool
-	disk.Hook(func(o vfs.Op) {
-		if o.Kind == vfs.OpRead && looked.CompareAndSwap(false, true) {
+	disk.Hook(func(o vfstest.Op) {
+		if o.Kind == vfstest.OpRead && looked.CompareAndSwap(false, true) {
 			n.Archive(id, "all of it leaves the log")
 		}
 	}, nil)

@@ -9,7 +9,7 @@ import (
 	"github.com/varve-io/varve/services/internal/broker"
 	"github.com/varve-io/varve/services/servicetest"
 	"github.com/varve-io/varve/wal"
-	"github.com/varve-io/varve/wal/vfs"
+	"github.com/varve-io/varve/wal/vfs/vfstest"
 )
 
 // sequence is an idempotent producer's next batches.
@@ -119,8 +119,8 @@ func TestE24_EveryStartLeadsAnEpochOfItsOwn(t *testing.T) {
 // A leader that dies between taking a batch and writing it: nothing was answered,
 // and the next start may not go on in the same epoch.
 func TestE24_KilledBetweenSendAndWrite(t *testing.T) {
-	disk := vfs.NewMem(1)
-	faults := vfs.NewFault(disk)
+	disk := vfstest.NewMem(1)
+	faults := vfstest.NewFault(disk)
 	n := servicetest.Start(t, servicetest.Options{World: servicetest.World{FS: faults}})
 	id := n.Create("logs/app")
 	n.Append(id, "stored")
@@ -140,7 +140,7 @@ func TestE24_KilledBetweenSendAndWrite(t *testing.T) {
 		t.Fatalf("answered before it was on disk: %v", err)
 	default:
 	}
-	left := disk.CrashClone(vfs.CrashOptions{})
+	left := disk.CrashClone(vfstest.CrashOptions{})
 	release()
 	n.Kill()
 	n.Restart(left)
@@ -162,7 +162,7 @@ func TestD2_PeriodicModeAfterAPowerCutGoesOnInTheNextLineage(t *testing.T) {
 	n.Append(id, "a", "b")
 	n.Archive(id, "c")
 	before, _ := n.Broker.Identity()
-	disk := n.Disk().CrashClone(vfs.CrashOptions{Data: vfs.KeepNone})
+	disk := n.Disk().CrashClone(vfstest.CrashOptions{Data: vfstest.KeepNone})
 	n.Kill()
 	n.BootID = "another boot"
 	n.Restart(disk)

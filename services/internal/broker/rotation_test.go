@@ -12,7 +12,7 @@ import (
 	"github.com/varve-io/varve/tiering/bucket"
 	"github.com/varve-io/varve/tiering/bucket/mem"
 	"github.com/varve-io/varve/wal"
-	"github.com/varve-io/varve/wal/vfs"
+	"github.com/varve-io/varve/wal/vfs/vfstest"
 )
 
 // The machine goes down several times while a shard rests, in periodic mode: its row
@@ -26,7 +26,7 @@ func TestD13_ShardRestsThroughSeveralRotations(t *testing.T) {
 	n.Append(busy, "0")
 	all := []string{"0"}
 	for i := range 5 {
-		disk := n.Disk().CrashClone(vfs.CrashOptions{Data: vfs.KeepAll, Names: vfs.KeepAll})
+		disk := n.Disk().CrashClone(vfstest.CrashOptions{Data: vfstest.KeepAll, Names: vfstest.KeepAll})
 		n.Kill()
 		n.BootID = fmt.Sprint("boot ", i)
 		n.Restart(disk)
@@ -92,15 +92,15 @@ func TestD2_MarkLostAndManifestKept(t *testing.T) {
 	store := &uploads{Bucket: mem.New("test")}
 	n := servicetest.Start(t, servicetest.Options{Mode: wal.Periodic, World: servicetest.World{Bucket: store}})
 	id := n.Create("logs/app")
-	keep := vfs.CrashOptions{Data: vfs.KeepAll, Names: vfs.KeepAll}
-	cut := func(boot string, disk *vfs.Mem) {
+	keep := vfstest.CrashOptions{Data: vfstest.KeepAll, Names: vfstest.KeepAll}
+	cut := func(boot string, disk *vfstest.Mem) {
 		n.Kill()
 		n.BootID = boot
 		n.Restart(disk)
 	}
 	n.Archive(id, "a")
 	cut("second", n.Disk().CrashClone(keep))
-	var left *vfs.Mem
+	var left *vfstest.Mem
 	store.before = func() { left = n.Disk().CrashClone(keep) }
 	n.Archive(id, "b")
 	store.before = nil

@@ -16,7 +16,7 @@ import (
 	"github.com/varve-io/varve/services/internal/broker"
 	"github.com/varve-io/varve/services/servicetest"
 	"github.com/varve-io/varve/tiering/bucket"
-	"github.com/varve-io/varve/wal/vfs"
+	"github.com/varve-io/varve/wal/vfs/vfstest"
 )
 
 // eventuallyAppends waits until appends to a stream go through again.
@@ -180,14 +180,14 @@ func TestW4_FullDiskRefusesAndLosesNothing(t *testing.T) {
 // Rows: W13, E3, B13, B15
 func TestW13_FailedSyncStopsTheBroker(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		disk := vfs.NewMem(1)
-		faults := vfs.NewFault(disk)
+		disk := vfstest.NewMem(1)
+		faults := vfstest.NewFault(disk)
 		n := servicetest.Start(t, servicetest.Options{World: servicetest.World{FS: faults}})
 		id, idle := n.Create("logs/app"), n.Create("logs/idle")
 		n.Append(id, "stored")
 		n.Append(idle, "stored")
 		synctest.Wait() // the next sync is the doubtful append's
-		faults.Fail(vfs.Rule{Kind: vfs.OpSync, Match: func(o vfs.Op) bool { return strings.Contains(o.Path, "/wal/") }})
+		faults.Fail(vfstest.Rule{Kind: vfstest.OpSync, Match: func(o vfstest.Op) bool { return strings.Contains(o.Path, "/wal/") }})
 		_, err := send(n, id, servicetest.Batch(batch.NoProducer(), "doubtful"))
 		var failure *broker.Failure
 		if !errors.As(err, &failure) || !failure.Unknown {
@@ -206,7 +206,7 @@ func TestW13_FailedSyncStopsTheBroker(t *testing.T) {
 		if code := run.ExitCode(err); code != run.ExitStorage {
 			t.Fatalf("exit code %d", code)
 		}
-		left := disk.CrashClone(vfs.CrashOptions{})
+		left := disk.CrashClone(vfstest.CrashOptions{})
 		n.Kill()
 		n.Restart(left)
 		got := n.Read(id, 0)

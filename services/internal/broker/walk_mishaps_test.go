@@ -13,7 +13,7 @@ import (
 	"github.com/varve-io/varve/tiering/bucket"
 	"github.com/varve-io/varve/tiering/bucket/fault"
 	"github.com/varve-io/varve/wal"
-	"github.com/varve-io/varve/wal/vfs"
+	"github.com/varve-io/varve/wal/vfs/vfstest"
 )
 
 // mishap makes something around the node go wrong, or ends that.
@@ -98,8 +98,8 @@ func (w *walk) restart() {
 	case 0, 1:
 		poisoned = true
 		w.set(&w.sick, true)
-		kind := []vfs.OpKind{vfs.OpSync, vfs.OpSync, vfs.OpWrite, vfs.OpSyncDir, vfs.OpRename}[w.r.IntN(5)]
-		w.fs.Fail(vfs.Rule{Kind: kind, Nth: 1 + w.r.IntN(5), Count: 1 + w.r.IntN(3), Err: syscall.EIO, Short: w.r.IntN(2000)})
+		kind := []vfstest.OpKind{vfstest.OpSync, vfstest.OpSync, vfstest.OpWrite, vfstest.OpSyncDir, vfstest.OpRename}[w.r.IntN(5)]
+		w.fs.Fail(vfstest.Rule{Kind: kind, Nth: 1 + w.r.IntN(5), Count: 1 + w.r.IntN(3), Err: syscall.EIO, Short: w.r.IntN(2000)})
 		for range 20 {
 			w.mu.Lock()
 			if k := w.pick(); k != nil {
@@ -133,7 +133,7 @@ func (w *walk) restart() {
 	for try := range 40 {
 		half := w.r.IntN(3) == 0 && try < 3
 		if half { // it fails on the way, or soon after
-			w.fs.Fail(vfs.Rule{Match: func(o vfs.Op) bool { return o.Kind.Changes() }, Nth: 1 + w.r.IntN(60), Count: -1})
+			w.fs.Fail(vfstest.Rule{Match: func(o vfstest.Op) bool { return o.Kind.Changes() }, Nth: 1 + w.r.IntN(60), Count: -1})
 			cut = cut || w.n.Mode == wal.Periodic
 		}
 		err := w.n.Open()
@@ -204,8 +204,8 @@ func (w *walk) wipe() {
 	w.ops.Wait()
 	w.set(&w.ending, false)
 	w.note("wipe")
-	w.disk = vfs.NewMem(w.r.Uint64())
-	w.fs = vfs.NewFault(w.disk)
+	w.disk = vfstest.NewMem(w.r.Uint64())
+	w.fs = vfstest.NewFault(w.disk)
 	w.n.FS = w.fs
 	w.n.Faults.Clear()
 	w.set(&w.spoilt, false)
@@ -259,13 +259,13 @@ func (w *walk) drain() {
 func (w *walk) leave(how int, machine *bool) {
 	if how >= 3 {
 		*machine = true
-		keeps := []vfs.Keep{vfs.KeepNone, vfs.KeepAll, vfs.KeepSectors, vfs.KeepBytes, vfs.KeepLast, vfs.KeepPrefix}
-		w.disk = w.disk.CrashClone(vfs.CrashOptions{Data: keeps[w.r.IntN(6)], Names: keeps[w.r.IntN(6)], Prefix: int64(w.r.IntN(50000))})
+		keeps := []vfstest.Keep{vfstest.KeepNone, vfstest.KeepAll, vfstest.KeepSectors, vfstest.KeepBytes, vfstest.KeepLast, vfstest.KeepPrefix}
+		w.disk = w.disk.CrashClone(vfstest.CrashOptions{Data: keeps[w.r.IntN(6)], Names: keeps[w.r.IntN(6)], Prefix: int64(w.r.IntN(50000))})
 		w.boots++
 		w.n.BootID = fmt.Sprint("boot-", w.boots)
 	} else if how > 0 {
 		w.disk = w.disk.KillClone()
 	}
-	w.fs = vfs.NewFault(w.disk)
+	w.fs = vfstest.NewFault(w.disk)
 	w.n.FS = w.fs
 }

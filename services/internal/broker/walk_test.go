@@ -19,7 +19,7 @@ import (
 	"github.com/varve-io/varve/tiering"
 	"github.com/varve-io/varve/tiering/bucket/mem"
 	"github.com/varve-io/varve/wal"
-	"github.com/varve-io/varve/wal/vfs"
+	"github.com/varve-io/varve/wal/vfs/vfstest"
 )
 
 var walkCodec batch.Codec
@@ -29,8 +29,8 @@ type walk struct {
 	t               *testing.T
 	n               *servicetest.Node
 	r               *rand.Rand // of the walk's own goroutine
-	disk            *vfs.Mem
-	fs              *vfs.Fault
+	disk            *vfstest.Mem
+	fs              *vfstest.Fault
 	kv              *memkv.Store
 	store           *mem.Bucket
 	ops             sync.WaitGroup
@@ -63,11 +63,11 @@ func (w *walk) note(format string, args ...any) { w.log = append(w.log, fmt.Spri
 
 func newWalk(t *testing.T, seed uint64) *walk {
 	w := &walk{
-		t: t, r: rand.New(rand.NewPCG(seed, 7)), disk: vfs.NewMem(seed | 1), kv: memkv.New(memkv.Options{}),
+		t: t, r: rand.New(rand.NewPCG(seed, 7)), disk: vfstest.NewMem(seed | 1), kv: memkv.New(memkv.Options{}),
 		store: mem.New("test"), shards: map[meta.ShardID]*known{},
 	}
 	w.big = 1 + w.r.IntN(20)
-	w.fs = vfs.NewFault(w.disk)
+	w.fs = vfstest.NewFault(w.disk)
 	o := servicetest.Options{
 		World: servicetest.World{FS: w.fs, KV: w.kv, Bucket: w.store}, BootID: "boot-0",
 		FileSize: 256 << 10, Budget: int64(6+w.r.IntN(8)) * 256 << 10,

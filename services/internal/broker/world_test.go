@@ -12,7 +12,7 @@ import (
 	"github.com/varve-io/varve/services/servicetest"
 	"github.com/varve-io/varve/tiering/bucket"
 	"github.com/varve-io/varve/tiering/bucket/mem"
-	"github.com/varve-io/varve/wal/vfs"
+	"github.com/varve-io/varve/wal/vfs/vfstest"
 )
 
 // recorder takes a picture of everything that outlives a process (disk, catalog,
@@ -20,8 +20,8 @@ import (
 // while a picture is taken, so each is what a power cut at that moment would leave.
 type recorder struct {
 	t     *testing.T
-	disk  *vfs.Mem
-	fs    *vfs.Fault
+	disk  *vfstest.Mem
+	fs    *vfstest.Fault
 	kv    *memkv.Store
 	store *mem.Bucket
 	note  func() any // what the picture should remember of the moment
@@ -36,19 +36,19 @@ type recorder struct {
 type picture struct {
 	before string // the change that came next
 	note   any
-	disk   *vfs.Mem
+	disk   *vfstest.Mem
 	kv     memkv.Backup
 	bucket *mem.Bucket
 }
 
 func newRecorder(t *testing.T) *recorder {
-	r := &recorder{t: t, disk: vfs.NewMem(1), kv: memkv.New(memkv.Options{}), store: mem.New("test")}
-	r.fs = vfs.NewFault(r.disk)
-	r.fs.Hook(func(o vfs.Op) {
+	r := &recorder{t: t, disk: vfstest.NewMem(1), kv: memkv.New(memkv.Options{}), store: mem.New("test")}
+	r.fs = vfstest.NewFault(r.disk)
+	r.fs.Hook(func(o vfstest.Op) {
 		if o.Kind.Changes() {
 			r.change("disk: " + o.Kind.String() + " " + o.Path)
 		}
-	}, func(o vfs.Op, _ error) {
+	}, func(o vfstest.Op, _ error) {
 		if o.Kind.Changes() {
 			r.gate.RUnlock()
 		}
@@ -89,7 +89,7 @@ func (r *recorder) change(what string) {
 func (r *recorder) take(what string) {
 	disk := r.disk.KillClone()
 	if !r.keep {
-		disk = r.disk.CrashClone(vfs.CrashOptions{})
+		disk = r.disk.CrashClone(vfstest.CrashOptions{})
 	}
 	p := picture{before: what, disk: disk, kv: r.kv.Backup(), bucket: copyBucket(r.t, r.store)}
 	if r.note != nil {

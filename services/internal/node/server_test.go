@@ -14,6 +14,7 @@ import (
 	"github.com/varve-io/varve/sdk"
 	"github.com/varve-io/varve/services/internal/base/run"
 	"github.com/varve-io/varve/wal/vfs"
+	"github.com/varve-io/varve/wal/vfs/vfstest"
 )
 
 // config returns the default configuration with a free port and a temporary data directory.
@@ -87,7 +88,7 @@ func TestServeEndsWhenTheDiskFails(t *testing.T) {
 	before := goleak.IgnoreCurrent()
 	cfg := config(t)
 	cfg.AutoCreate = true
-	disk := vfs.NewFault(vfs.OS())
+	disk := vfstest.NewFault(vfs.OS())
 	o := Options{Config: cfg, Logger: slog.New(slog.DiscardHandler), FS: disk}
 	address, ended := make(chan string, 1), make(chan error, 1)
 	go func() { ended <- Serve(t.Context(), o, func(a string) { address <- a }) }()
@@ -105,7 +106,7 @@ func TestServeEndsWhenTheDiskFails(t *testing.T) {
 	if _, err := c.Append(t.Context(), "a/b", one, sdk.AppendOptions{}); err != nil {
 		t.Fatal(err)
 	}
-	disk.Fail(vfs.Rule{Kind: vfs.OpSync, Count: -1})
+	disk.Fail(vfstest.Rule{Kind: vfstest.OpSync, Count: -1})
 	ctx, cancel := context.WithCancel(t.Context())
 	appended := make(chan error, 1)
 	go func() {

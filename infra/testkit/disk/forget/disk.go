@@ -15,28 +15,28 @@ import (
 	"github.com/hanwen/go-fuse/v2/fuse"
 	"golang.org/x/sys/unix"
 
-	"github.com/varve-io/varve/wal/vfs"
+	"github.com/varve-io/varve/wal/vfs/vfstest"
 )
 
 // disk is a file system in memory and its mount. One goroutine gives it orders.
 type disk struct {
 	dir    string
 	size   int64
-	memory *vfs.Mem
-	faults *vfs.Fault
+	memory *vfstest.Mem
+	faults *vfstest.Fault
 	delay  syncDelay
 	server *fuse.Server
 }
 
 func newDisk(dir string, size int64) *disk {
 	d := &disk{dir: dir, size: size}
-	d.insert(vfs.NewMem(1))
+	d.insert(vfstest.NewMem(1))
 	return d
 }
 
-func (d *disk) insert(m *vfs.Mem) {
+func (d *disk) insert(m *vfstest.Mem) {
 	m.SetCapacity(d.size)
-	d.memory, d.faults = m, vfs.NewFault(m)
+	d.memory, d.faults = m, vfstest.NewFault(m)
 }
 
 func (d *disk) mount() error {
@@ -88,11 +88,11 @@ func (d *disk) obey(words []string) error {
 		}
 		return d.cut(words[1], seed)
 	case len(words) == 2 && words[0] == "fail":
-		kind, ok := map[string]vfs.OpKind{"sync": vfs.OpSync, "write": vfs.OpWrite, "read": vfs.OpRead}[words[1]]
+		kind, ok := map[string]vfstest.OpKind{"sync": vfstest.OpSync, "write": vfstest.OpWrite, "read": vfstest.OpRead}[words[1]]
 		if !ok {
 			return fmt.Errorf("%s can't fail", words[1])
 		}
-		d.faults.Fail(vfs.Rule{Kind: kind, Count: -1})
+		d.faults.Fail(vfstest.Rule{Kind: kind, Count: -1})
 	case len(words) == 2 && words[0] == "delay":
 		duration, err := time.ParseDuration(words[1])
 		if err != nil {
@@ -115,13 +115,13 @@ func (d *disk) cut(left string, seed uint64) error {
 	if err := d.unmount(); err != nil {
 		return err
 	}
-	o := vfs.CrashOptions{Seed: seed}
+	o := vfstest.CrashOptions{Seed: seed}
 	switch left {
 	case "all":
-		o.Data, o.Names = vfs.KeepAll, vfs.KeepAll
+		o.Data, o.Names = vfstest.KeepAll, vfstest.KeepAll
 	case "torn":
 		_, names := d.memory.Unsynced()
-		o.Data, o.Names = vfs.KeepBytes, vfs.KeepPrefix
+		o.Data, o.Names = vfstest.KeepBytes, vfstest.KeepPrefix
 		o.Prefix = rand.New(rand.NewPCG(seed, 3)).Int64N(names + 1)
 	}
 	d.insert(d.memory.CrashClone(o))

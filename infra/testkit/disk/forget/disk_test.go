@@ -8,7 +8,7 @@ import (
 	"path/filepath"
 	"testing"
 
-	"github.com/varve-io/varve/wal/vfs"
+	"github.com/varve-io/varve/wal/vfs/vfstest"
 )
 
 func must(t *testing.T, err error) {
@@ -37,8 +37,8 @@ func TestReadsBesideAWriteBringBackNothing(t *testing.T) {
 	must(t, err)
 
 	arrived, release, written := make(chan bool), make(chan bool), make(chan error)
-	d.faults.Hook(func(o vfs.Op) {
-		if o.Kind == vfs.OpWrite {
+	d.faults.Hook(func(o vfstest.Op) {
+		if o.Kind == vfstest.OpWrite {
 			arrived <- true
 			<-release
 		}

@@ -15,7 +15,7 @@
 //
 // When its input ends it unmounts and ends.
 //
-//	kernel --> node, handle --> vfs.Fault --> vfs.Mem --(cut)--> the next vfs.Mem
+//	kernel --> node, handle --> vfstest.Fault --> vfstest.Mem --(cut)--> the next vfstest.Mem
 //
 // A power cut takes the mount away from everybody, keeps what the memory says is
 // durable, and mounts that anew, so that no page in the kernel's cache survives.

@@ -14,7 +14,7 @@ import (
 	"github.com/varve-io/varve/services/servicetest"
 	"github.com/varve-io/varve/tiering/bucket"
 	"github.com/varve-io/varve/tiering/bucket/fault"
-	"github.com/varve-io/varve/wal/vfs"
+	"github.com/varve-io/varve/wal/vfs/vfstest"
 )
 
 // replicated starts three nodes that never change a shard's members, and a shard that the last leads.
@@ -78,7 +78,7 @@ func TestS11_AbandonOfPackedRecords(t *testing.T) {
 						node.Kill()
 					}
 					if c.source == broker.FromBucket && !c.behind {
-						n.FS = vfs.NewMem(9)
+						n.FS = vfstest.NewMem(9)
 					}
 					n.Restart(nil)
 					time.Sleep(30 * time.Second)

@@ -15,7 +15,7 @@ import (
 	"github.com/varve-io/varve/services/internal/replica"
 	"github.com/varve-io/varve/services/servicetest"
 	"github.com/varve-io/varve/tiering/bucket/fault"
-	"github.com/varve-io/varve/wal/vfs"
+	"github.com/varve-io/varve/wal/vfs/vfstest"
 )
 
 func TestRestoreAndUndeleteKeepWritersClosingAndTheTTL(t *testing.T) {
@@ -97,7 +97,7 @@ func TestAStreamWhoseCloseIsLostIsNotDescribedAsClosed(t *testing.T) {
 		}
 		from := takeSnapshot(t, n)
 		n.Kill()
-		n.Restart(vfs.NewMem(9))
+		n.Restart(vfstest.NewMem(9))
 		time.Sleep(30 * time.Second)
 		for id, want := range closed {
 			check := func(when string) {

@@ -15,6 +15,7 @@ import (
 	"github.com/varve-io/varve/tiering"
 	"github.com/varve-io/varve/tiering/bucket"
 	"github.com/varve-io/varve/wal/vfs"
+	"github.com/varve-io/varve/wal/vfs/vfstest"
 )
 
 // Trio starts three brokers and waits until they know each other.
@@ -62,12 +63,12 @@ var Stops = map[string]func(*servicetest.Node) vfs.FS{
 		return disk
 	},
 	"power cut": func(n *servicetest.Node) vfs.FS {
-		disk := n.Disk().CrashClone(vfs.CrashOptions{})
+		disk := n.Disk().CrashClone(vfstest.CrashOptions{})
 		n.Kill()
 		return disk
 	},
 	"power cut, some kept": func(n *servicetest.Node) vfs.FS {
-		disk := n.Disk().CrashClone(vfs.CrashOptions{Data: vfs.KeepSectors, Names: vfs.KeepSectors, Seed: 7})
+		disk := n.Disk().CrashClone(vfstest.CrashOptions{Data: vfstest.KeepSectors, Names: vfstest.KeepSectors, Seed: 7})
 		n.Kill()
 		return disk
 	},
@@ -83,7 +84,7 @@ func LoseDisk(n *servicetest.Node, id meta.ShardID) []meta.StorageID {
 	if n.Broker != nil {
 		n.Kill()
 	}
-	n.Restart(vfs.NewMem(9))
+	n.Restart(vfstest.NewMem(9))
 	return []meta.StorageID{row.Members[0].Storage}
 }
 
@@ -102,7 +103,7 @@ func WantInBucket(t *testing.T, c *servicetest.Cluster, id meta.ShardID, values 
 		n.Kill()
 	}
 	for i, n := range c.Nodes {
-		n.Restart(vfs.NewMem(uint64(100 + i)))
+		n.Restart(vfstest.NewMem(uint64(100 + i)))
 	}
 	time.Sleep(5 * time.Second)
 	Must(t, c, func(ctx context.Context, b *broker.Broker) error {

@@ -19,7 +19,7 @@ import (
 	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
 	"github.com/varve-io/varve/services/internal/node"
 	"github.com/varve-io/varve/services/internal/test/nodetest"
-	"github.com/varve-io/varve/wal/vfs"
+	"github.com/varve-io/varve/wal/vfs/vfstest"
 )
 
 // keyStep is an operation with its outcome. Values are numbers, and 0 stands for an absent key.
@@ -61,7 +61,7 @@ func disturb(c *nodetest.Cluster, rounds int) {
 		case 0:
 			c.Lead(others[0], id)
 		case 1:
-			leader.PowerCut(vfs.CrashOptions{})
+			leader.PowerCut(vfstest.CrashOptions{})
 			c.Lead(others[0], id)
 			leader.Start()
 		case 2: // The followers store writes whose acknowledgements never reach the leader.

@@ -8,7 +8,7 @@ import (
 	"github.com/varve-io/varve/sdk"
 	v1 "github.com/varve-io/varve/sdk/proto/varve/v1"
 	"github.com/varve-io/varve/services/internal/test/nodetest"
-	"github.com/varve-io/varve/wal/vfs"
+	"github.com/varve-io/varve/wal/vfs/vfstest"
 )
 
 // A hibernating shard does not wake on one broker, and there is nothing to abandon in it.
@@ -37,7 +37,7 @@ func TestAnAbandonAsksForABrokerIfItsCoordinatorHibernates(t *testing.T) {
 			t.Fatalf("abandon = %v, want the advice to start another broker", err)
 		}
 
-		w.Nodes[1].Disk = vfs.NewMem(0)
+		w.Nodes[1].Disk = vfstest.NewMem(0)
 		w.Nodes[1].Start()
 		w.Eventually("the abandon succeeds", func() bool {
 			_, err := w.Any().Client.Cluster.AbandonShard(w.Context(), request)

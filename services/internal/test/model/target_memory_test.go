@@ -20,7 +20,7 @@ import (
 	"github.com/varve-io/varve/tiering"
 	"github.com/varve-io/varve/tiering/bucket"
 	"github.com/varve-io/varve/tiering/bucket/mem"
-	"github.com/varve-io/varve/wal/vfs"
+	"github.com/varve-io/varve/wal/vfs/vfstest"
 )
 
 func playInMemory(t *testing.T, h history) (result *outcome) {
@@ -96,12 +96,12 @@ func (m memory) blackout(seed uint64) {
 
 func (m memory) replaceDisk(i int) {
 	m.kill(i)
-	m.c.Nodes[i].Disk = vfs.NewMem(0)
+	m.c.Nodes[i].Disk = vfstest.NewMem(0)
 }
 
 func (m memory) cutPower(i int, seed uint64) {
-	keep := []vfs.Keep{vfs.KeepNone, vfs.KeepSectors, vfs.KeepBytes}[seed%3]
-	m.c.Nodes[i].PowerCut(vfs.CrashOptions{Data: keep, Seed: seed})
+	keep := []vfstest.Keep{vfstest.KeepNone, vfstest.KeepSectors, vfstest.KeepBytes}[seed%3]
+	m.c.Nodes[i].PowerCut(vfstest.CrashOptions{Data: keep, Seed: seed})
 }
 
 func (m memory) cut(from, to int) func() { return m.c.Cut(m.c.Nodes[from], m.c.Nodes[to]) }

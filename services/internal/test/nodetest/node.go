@@ -21,7 +21,7 @@ import (
 	"github.com/varve-io/varve/services/internal/node"
 	"github.com/varve-io/varve/tiering"
 	"github.com/varve-io/varve/tiering/bucket/fault"
-	"github.com/varve-io/varve/wal/vfs"
+	"github.com/varve-io/varve/wal/vfs/vfstest"
 )
 
 // Node is one broker's machine, and its process while that runs.
@@ -34,7 +34,7 @@ type Node struct {
 
 	// Flags and Disk may be changed while the broker does not run.
 	Flags []string
-	Disk  *vfs.Mem
+	Disk  *vfstest.Mem
 
 	// These are the parts of the running process.
 	node.Parts
@@ -72,7 +72,7 @@ func (c *Cluster) NewNode() *Node {
 	host := netip.AddrFrom4([4]byte{127, 0, 1, byte(i + 1)})
 	n := &Node{
 		ID: meta.BrokerID('a' + rune(i)), Address: host.String() + ":4400", KafkaAddress: host.String() + ":9092",
-		Faults: fault.New(c.slow(c.Bucket)), Flags: slices.Clone(c.opts.Flags), Disk: vfs.NewMem(uint64(i + 1)),
+		Faults: fault.New(c.slow(c.Bucket)), Flags: slices.Clone(c.opts.Flags), Disk: vfstest.NewMem(uint64(i + 1)),
 		cluster: c, host: host,
 	}
 	for name := range c.paused {
@@ -209,7 +209,7 @@ func (n *Node) Kill() {
 }
 
 // PowerCut kills the broker and reboots its machine. keep says which unsynced writes survive.
-func (n *Node) PowerCut(keep vfs.CrashOptions) {
+func (n *Node) PowerCut(keep vfstest.CrashOptions) {
 	n.cluster.T.Helper()
 	n.Kill()
 	n.Disk = n.Disk.CrashClone(keep)

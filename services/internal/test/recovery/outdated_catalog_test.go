@@ -21,13 +21,13 @@ import (
 	"github.com/varve-io/varve/tiering/bucket"
 	"github.com/varve-io/varve/tiering/bucket/fault"
 	"github.com/varve-io/varve/tiering/pack"
-	"github.com/varve-io/varve/wal/vfs"
+	"github.com/varve-io/varve/wal/vfs/vfstest"
 )
 
 // volumes is a copy of the catalog and of the brokers' logs.
 type volumes struct {
 	catalog memkv.Backup
-	logs    []*vfs.Mem
+	logs    []*vfstest.Mem
 }
 
 func copyVolumes(c *nodetest.Cluster) volumes {

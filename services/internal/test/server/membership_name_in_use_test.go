@@ -13,7 +13,7 @@ import (
 	"github.com/varve-io/varve/meta/memkv"
 	"github.com/varve-io/varve/services/internal/cluster/peer"
 	"github.com/varve-io/varve/services/servicetest"
-	"github.com/varve-io/varve/wal/vfs"
+	"github.com/varve-io/varve/wal/vfs/vfstest"
 )
 
 func TestNameOfARunningBrokerIsRefused(t *testing.T) {
@@ -24,7 +24,7 @@ func TestNameOfARunningBrokerIsRefused(t *testing.T) {
 			t.Fatal(err)
 		}
 		o := first.Options
-		o.FS, o.Peers = vfs.NewMem(77), &peer.Memory{}
+		o.FS, o.Peers = vfstest.NewMem(77), &peer.Memory{}
 		second := servicetest.New(t, o)
 		if err := second.Open(); !errors.Is(err, catalog.ErrNameInUse) {
 			t.Fatalf("start under a running broker's name: got %v, want ErrNameInUse", err)

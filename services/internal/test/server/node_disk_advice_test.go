@@ -9,26 +9,26 @@ import (
 
 	"github.com/varve-io/varve/services/internal/node"
 	"github.com/varve-io/varve/services/internal/test/nodetest"
-	"github.com/varve-io/varve/wal/vfs"
+	"github.com/varve-io/varve/wal/vfs/vfstest"
 )
 
 // A start on a disk that is full, read-only or failing says so. Once the disk is corrected as
 // the error advises, the server starts and has its record.
 func TestStartAdviceForTheDisk(t *testing.T) {
-	inLog := func(op vfs.Op) bool { return filepath.Base(filepath.Dir(op.Path)) == "wal" }
+	inLog := func(op vfstest.Op) bool { return filepath.Base(filepath.Dir(op.Path)) == "wal" }
 	for name, test := range map[string]struct {
-		rule   vfs.Rule
+		rule   vfstest.Rule
 		advice string
 	}{
-		"full":       {vfs.Rule{Kind: vfs.OpWrite, Count: -1, Err: syscall.ENOSPC}, "free some space"},
-		"read-only":  {vfs.Rule{Kind: vfs.OpCreate, Count: -1, Err: syscall.EROFS}, "mount the volume read-write"},
-		"sync fails": {vfs.Rule{Kind: vfs.OpSync, Count: -1, Match: inLog}, "repair the disk"},
+		"full":       {vfstest.Rule{Kind: vfstest.OpWrite, Count: -1, Err: syscall.ENOSPC}, "free some space"},
+		"read-only":  {vfstest.Rule{Kind: vfstest.OpCreate, Count: -1, Err: syscall.EROFS}, "mount the volume read-write"},
+		"sync fails": {vfstest.Rule{Kind: vfstest.OpSync, Count: -1, Match: inLog}, "repair the disk"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			var disk *vfs.Fault
-			var rules []vfs.Rule // They apply from the next start on.
+			var disk *vfstest.Fault
+			var rules []vfstest.Rule // They apply from the next start on.
 			o := nodetest.Options{Tune: func(_ *nodetest.Node, o *node.Options) {
-				disk = vfs.NewFault(o.FS)
+				disk = vfstest.NewFault(o.FS)
 				for _, rule := range rules {
 					disk.Fail(rule)
 				}
@@ -38,12 +38,12 @@ func TestStartAdviceForTheDisk(t *testing.T) {
 				n, id := c.Any(), c.Create("a/b", 1)[0]
 				c.Append(id, "x")
 				// The first run ends without a clean stop, so the next start has to rewrite the end of the log.
-				disk.Fail(vfs.Rule{Kind: vfs.OpSync, Count: -1})
+				disk.Fail(vfstest.Rule{Kind: vfstest.OpSync, Count: -1})
 				if n.Stop() == nil {
 					t.Fatal("the first run stopped cleanly although every sync failed")
 				}
 
-				rules = []vfs.Rule{test.rule}
+				rules = []vfstest.Rule{test.rule}
 				err := n.TryStart()
 				if err == nil || !strings.Contains(err.Error(), test.advice) || strings.Contains(err.Error(), "corrupt") {
 					t.Fatalf("error = %v, want the advice %q and no word of corruption", err, test.advice)

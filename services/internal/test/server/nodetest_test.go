@@ -16,7 +16,7 @@ import (
 	"github.com/varve-io/varve/services/internal/node/restore"
 	"github.com/varve-io/varve/services/internal/test/nodetest"
 	"github.com/varve-io/varve/tiering/bucket/fault"
-	"github.com/varve-io/varve/wal/vfs"
+	"github.com/varve-io/varve/wal/vfs/vfstest"
 )
 
 func wantValues(t *testing.T, c *nodetest.Cluster, id meta.ShardID, want ...string) {
@@ -58,7 +58,7 @@ func TestSettleWaitsForFailover(t *testing.T) {
 	for name, fail := range map[string]func(*nodetest.Node) (end func()){
 		"kill":      func(n *nodetest.Node) func() { n.Kill(); return n.Start },
 		"stop":      func(n *nodetest.Node) func() { _ = n.Stop(); return n.Start },
-		"power cut": func(n *nodetest.Node) func() { n.PowerCut(vfs.CrashOptions{}); return n.Start },
+		"power cut": func(n *nodetest.Node) func() { n.PowerCut(vfstest.CrashOptions{}); return n.Start },
 		"pause":     (*nodetest.Node).Pause,
 	} {
 		t.Run(name, func(t *testing.T) {

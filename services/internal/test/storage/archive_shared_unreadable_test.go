@@ -16,7 +16,7 @@ import (
 	"github.com/varve-io/varve/tiering/bucket/fault"
 	"github.com/varve-io/varve/tiering/pack"
 	"github.com/varve-io/varve/wal"
-	"github.com/varve-io/varve/wal/vfs"
+	"github.com/varve-io/varve/wal/vfs/vfstest"
 )
 
 // refuseNewestPack makes the bucket refuse reads of the pack that was uploaded last.
@@ -45,7 +45,7 @@ func TestARefusedPackStopsWhatWouldGiveUpItsRecords(t *testing.T) {
 				id := n.Create("logs/app")
 				n.Archive(id, "a")
 				time.Sleep(5 * time.Second)
-				disk := n.Disk().CrashClone(vfs.CrashOptions{Data: vfs.KeepAll, Names: vfs.KeepAll})
+				disk := n.Disk().CrashClone(vfstest.CrashOptions{Data: vfstest.KeepAll, Names: vfstest.KeepAll})
 				n.Archive(id, "b")
 				n.Kill()
 				key, allow := refuseNewestPack(n)

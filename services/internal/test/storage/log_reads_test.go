@@ -20,7 +20,7 @@ import (
 	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
 	"github.com/varve-io/varve/services/internal/node"
 	"github.com/varve-io/varve/services/internal/test/nodetest"
-	"github.com/varve-io/varve/wal/vfs"
+	"github.com/varve-io/varve/wal/vfs/vfstest"
 )
 
 const backlogStream, backlogShards, backlogRecords, backlogValue = "default/backlog", 3, 3000, 1000
@@ -198,9 +198,9 @@ func (b *backlog) readQueue() {
 // countLogReads counts the bytes that brokers read from their log files.
 func countLogReads(read *atomic.Int64) func(*nodetest.Node, *node.Options) {
 	return func(_ *nodetest.Node, o *node.Options) {
-		disk := vfs.NewFault(o.FS)
-		disk.Hook(nil, func(op vfs.Op, _ error) {
-			if op.Kind == vfs.OpRead && strings.HasSuffix(op.Path, ".log") {
+		disk := vfstest.NewFault(o.FS)
+		disk.Hook(nil, func(op vfstest.Op, _ error) {
+			if op.Kind == vfstest.OpRead && strings.HasSuffix(op.Path, ".log") {
 				read.Add(int64(op.Len))
 			}
 		})

@@ -13,7 +13,7 @@ import (
 	"github.com/varve-io/varve/services/internal/test/brokertest"
 	"github.com/varve-io/varve/services/internal/test/nodetest"
 	"github.com/varve-io/varve/services/servicetest"
-	"github.com/varve-io/varve/wal/vfs"
+	"github.com/varve-io/varve/wal/vfs/vfstest"
 )
 
 // smallLogFiles have log files that are quick to search.
@@ -76,7 +76,7 @@ func TestCorruptLeaderResigns(t *testing.T) {
 		"catching up a follower": func(_ *testing.T, c *nodetest.Cluster, _ meta.ShardID, follower *nodetest.Node) []string {
 			follower.Kill()
 			c.Settle()
-			follower.Disk = vfs.NewMem(9)
+			follower.Disk = vfstest.NewMem(9)
 			follower.Start()
 			return nil
 		},

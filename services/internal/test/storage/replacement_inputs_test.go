@@ -14,7 +14,7 @@ import (
 	"github.com/varve-io/varve/services/internal/node/restore"
 	"github.com/varve-io/varve/services/internal/test/nodetest"
 	"github.com/varve-io/varve/tiering"
-	"github.com/varve-io/varve/wal/vfs"
+	"github.com/varve-io/varve/wal/vfs/vfstest"
 )
 
 // large pads a value so that compaction does not join two segments that each have one.
@@ -165,7 +165,7 @@ func TestARepairUsesCompactedInputsOnlyOfAnAncestor(t *testing.T) {
 			row, err := n.Catalog.Shard(c.Context(), id)
 			c.Must(err)
 			n.Kill()
-			n.Disk = vfs.NewMem(0)
+			n.Disk = vfstest.NewMem(0)
 			n.Start()
 			_, err = n.Broker.Abandon(c.Context(), id, []meta.StorageID{row.Members[0].Storage}, false)
 			c.Must(err)

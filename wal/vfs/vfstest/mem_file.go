@@ -1,4 +1,4 @@
-package vfs
+package vfstest
 
 import (
 	"bytes"
@@ -9,6 +9,8 @@ import (
 	"math/bits"
 	"slices"
 	"syscall"
+
+	"github.com/varve-io/varve/wal/vfs"
 )
 
 const pageSize = 4096
@@ -152,7 +154,7 @@ type memFile struct {
 }
 
 // open makes a handle. The caller holds mu.
-func (m *Mem) open(name string, n *node, write bool) File {
+func (m *Mem) open(name string, n *node, write bool) vfs.File {
 	n.opens++
 	return &memFile{m: m, n: n, name: name, write: write}
 }

@@ -1,11 +1,13 @@
-package vfs
+package vfstest
+
+import "github.com/varve-io/varve/wal/vfs"
 
 import "slices"
 
 // faultFile passes a file's operations through its file system's rules.
 type faultFile struct {
 	f     *Fault
-	inner File
+	inner vfs.File
 	path  string
 }
 

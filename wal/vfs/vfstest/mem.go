@@ -1,4 +1,4 @@
-package vfs
+package vfstest
 
 import (
 	"io"
@@ -12,12 +12,14 @@ import (
 	"sync"
 	"syscall"
 	"time"
+
+	"github.com/varve-io/varve/wal/vfs"
 )
 
 // Mem is a file system in memory that keeps apart what a running process sees
 // and what a power cut leaves.
 //
-//	              WriteAt, Truncate            File.Sync
+//	              WriteAt, Truncate            vfs.File.Sync
 //	process --------------------> pending ops ----------> durable content
 //	              Create, Rename, Remove       SyncDir
 //	process --------------------> pending names --------> durable names
@@ -140,8 +142,8 @@ func (m *Mem) touch(n *node) {
 	n.modified = m.clock
 }
 
-// Create implements [FS].
-func (m *Mem) Create(name string) (File, error) {
+// Create implements [vfs.FS].
+func (m *Mem) Create(name string) (vfs.File, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	d, last, err := m.parent(name)
@@ -157,13 +159,13 @@ func (m *Mem) Create(name string) (File, error) {
 	return m.open(name, n, true), nil
 }
 
-// Open implements [FS].
-func (m *Mem) Open(name string) (File, error) { return m.openExisting(name, true) }
+// Open implements [vfs.FS].
+func (m *Mem) Open(name string) (vfs.File, error) { return m.openExisting(name, true) }
 
-// OpenRead implements [FS].
-func (m *Mem) OpenRead(name string) (File, error) { return m.openExisting(name, false) }
+// OpenRead implements [vfs.FS].
+func (m *Mem) OpenRead(name string) (vfs.File, error) { return m.openExisting(name, false) }
 
-func (m *Mem) openExisting(name string, write bool) (File, error) {
+func (m *Mem) openExisting(name string, write bool) (vfs.File, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	n, err := m.find(split(name))
@@ -176,7 +178,7 @@ func (m *Mem) openExisting(name string, write bool) (File, error) {
 	return m.open(name, n, write), nil
 }
 
-// List implements [FS].
+// List implements [vfs.FS].
 func (m *Mem) List(name string) ([]string, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -190,7 +192,7 @@ func (m *Mem) List(name string) ([]string, error) {
 	return slices.Sorted(maps.Keys(d.children)), nil
 }
 
-// Stat implements [FS].
+// Stat implements [vfs.FS].
 func (m *Mem) Stat(name string) (os.FileInfo, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -206,7 +208,7 @@ func (m *Mem) Stat(name string) (os.FileInfo, error) {
 	return memInfo{name: base, size: n.data.size, dir: n.dir, modified: n.modified}, nil
 }
 
-// Lock implements [FS]. Locks die with the process: a clone has none.
+// Lock implements [vfs.FS]. Locks die with the process: a clone has none.
 func (m *Mem) Lock(name string) (io.Closer, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -221,7 +223,7 @@ func (m *Mem) Lock(name string) (io.Closer, error) {
 	}
 	key := strings.Join(split(name), "/")
 	if m.locks[key] != nil {
-		return nil, fail("lock", name, ErrLocked)
+		return nil, fail("lock", name, vfs.ErrLocked)
 	}
 	l := &memLock{m: m, key: key}
 	m.locks[key] = l
@@ -251,7 +253,7 @@ func (m *Mem) SetCapacity(bytes int64) {
 	m.limit = bytes
 }
 
-// Free implements [FS]. Without a limit it is 1 TiB.
+// Free implements [vfs.FS]. Without a limit it is 1 TiB.
 func (m *Mem) Free(name string) (uint64, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -264,7 +266,7 @@ func (m *Mem) Free(name string) (uint64, error) {
 	return uint64(max(0, m.limit-m.used)), nil
 }
 
-// Mount implements [FS]: the first part of the path.
+// Mount implements [vfs.FS]: the first part of the path.
 func (m *Mem) Mount(name string) (string, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -1,4 +1,4 @@
-package vfs_test
+package vfstest_test
 
 import (
 	"errors"
@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/varve-io/varve/wal/vfs"
+	"github.com/varve-io/varve/wal/vfs/vfstest"
 )
 
 // must fails the test on an error.
@@ -263,29 +264,29 @@ func TestConform(t *testing.T) {
 		conform(t, vfs.OS(), "data")
 	})
 	t.Run("Mem", func(t *testing.T) {
-		m := vfs.NewMem(1)
+		m := vfstest.NewMem(1)
 		must(t, m.MkdirAll("data"))
 		conform(t, m, "data")
 	})
 	t.Run("MemBelow", func(t *testing.T) {
-		m := vfs.NewMem(1)
+		m := vfstest.NewMem(1)
 		must(t, m.MkdirAll("/a/b"))
 		conform(t, m, "a/b")
 	})
 	t.Run("MemCrashed", func(t *testing.T) {
-		m := vfs.NewMem(1)
+		m := vfstest.NewMem(1)
 		must(t, vfs.MkdirAllSync(m, "a/b"))
-		conform(t, m.CrashClone(vfs.CrashOptions{}), "/a/b")
+		conform(t, m.CrashClone(vfstest.CrashOptions{}), "/a/b")
 	})
 	t.Run("MemKilled", func(t *testing.T) {
-		m := vfs.NewMem(1)
+		m := vfstest.NewMem(1)
 		must(t, m.MkdirAll("a/b"))
 		conform(t, m.KillClone(), "a/b")
 	})
-	t.Run("FaultOS", func(t *testing.T) { conform(t, vfs.NewFault(vfs.OS()), t.TempDir()) })
+	t.Run("FaultOS", func(t *testing.T) { conform(t, vfstest.NewFault(vfs.OS()), t.TempDir()) })
 	t.Run("FaultMem", func(t *testing.T) {
-		m := vfs.NewMem(1)
+		m := vfstest.NewMem(1)
 		must(t, m.MkdirAll("data"))
-		conform(t, vfs.NewFault(vfs.NewFault(m)), "data/.")
+		conform(t, vfstest.NewFault(vfstest.NewFault(m)), "data/.")
 	})
 }

@@ -1,4 +1,4 @@
-package vfs_test
+package vfstest_test
 
 import (
 	"bytes"
@@ -9,45 +9,46 @@ import (
 	"testing"
 
 	"github.com/varve-io/varve/wal/vfs"
+	"github.com/varve-io/varve/wal/vfs/vfstest"
 	"pgregory.net/rapid"
 )
 
 // Rows: E10
 func TestE10_NamesAreDurableOnlyAfterSyncDir(t *testing.T) {
 	for name, step := range map[string]struct {
-		do   func(m *vfs.Mem) error // one change of names below d, where "old" holds "O" and "keep" holds "K"
+		do   func(m *vfstest.Mem) error // one change of names below d, where "old" holds "O" and "keep" holds "K"
 		lost map[string]string
 		kept map[string]string
 	}{
-		"create": {func(m *vfs.Mem) error {
+		"create": {func(m *vfstest.Mem) error {
 			f, err := m.Create("d/new")
 			if err == nil {
 				_, err = f.WriteAt([]byte("N"), 0)
 			}
 			return errors.Join(err, f.Sync())
 		}, map[string]string{"d/new": "<none>"}, map[string]string{"d/new": "N"}},
-		"remove": {func(m *vfs.Mem) error { return m.Remove("d/old") },
+		"remove": {func(m *vfstest.Mem) error { return m.Remove("d/old") },
 			map[string]string{"d/old": "O"}, map[string]string{"d/old": "<none>"}},
-		"rename": {func(m *vfs.Mem) error { return m.Rename("d/old", "d/new") },
+		"rename": {func(m *vfstest.Mem) error { return m.Rename("d/old", "d/new") },
 			map[string]string{"d/old": "O", "d/new": "<none>"}, map[string]string{"d/old": "<none>", "d/new": "O"}},
-		"replace": {func(m *vfs.Mem) error { return m.Rename("d/old", "d/keep") },
+		"replace": {func(m *vfstest.Mem) error { return m.Rename("d/old", "d/keep") },
 			map[string]string{"d/old": "O", "d/keep": "K"}, map[string]string{"d/old": "<none>", "d/keep": "O"}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			m := vfs.NewMem(1)
+			m := vfstest.NewMem(1)
 			must(t, m.MkdirAll("d"))
 			must(t, create(t, m, "d/old", "O").Sync())
 			must(t, create(t, m, "d/keep", "K").Sync())
-			if got := content(t, m.CrashClone(vfs.CrashOptions{}), "d/old"); got != "<none>" {
+			if got := content(t, m.CrashClone(vfstest.CrashOptions{}), "d/old"); got != "<none>" {
 				t.Fatalf("a name survived without any SyncDir: %q", got)
 			}
 			must(t, m.SyncDir("d"))
-			if got := content(t, m.CrashClone(vfs.CrashOptions{}), "d/old"); got != "<none>" {
+			if got := content(t, m.CrashClone(vfstest.CrashOptions{}), "d/old"); got != "<none>" {
 				t.Fatalf("a name survived in a directory whose own name was not synced: %q", got)
 			}
 			must(t, m.SyncDir("."))
 			must(t, step.do(m))
-			check := func(what string, c *vfs.Mem, want map[string]string) {
+			check := func(what string, c *vfstest.Mem, want map[string]string) {
 				t.Helper()
 				for name, s := range want {
 					if got := content(t, c, name); got != s {
@@ -55,13 +56,13 @@ func TestE10_NamesAreDurableOnlyAfterSyncDir(t *testing.T) {
 					}
 				}
 			}
-			check("keep none", m.CrashClone(vfs.CrashOptions{}), step.lost)
-			check("keep all", m.CrashClone(vfs.CrashOptions{Names: vfs.KeepAll}), step.kept)
+			check("keep none", m.CrashClone(vfstest.CrashOptions{}), step.lost)
+			check("keep all", m.CrashClone(vfstest.CrashOptions{Names: vfstest.KeepAll}), step.kept)
 			check("killed", m.KillClone(), step.kept)
-			check("killed, then cut", m.KillClone().CrashClone(vfs.CrashOptions{}), step.lost)
+			check("killed, then cut", m.KillClone().CrashClone(vfstest.CrashOptions{}), step.lost)
 			seen := map[bool]bool{}
 			for seed := range uint64(50) {
-				c := m.CrashClone(vfs.CrashOptions{Names: vfs.KeepSectors, Seed: seed + 1})
+				c := m.CrashClone(vfstest.CrashOptions{Names: vfstest.KeepSectors, Seed: seed + 1})
 				lost := true
 				for name, s := range step.lost {
 					lost = lost && content(t, c, name) == s
@@ -75,32 +76,32 @@ func TestE10_NamesAreDurableOnlyAfterSyncDir(t *testing.T) {
 				t.Error("chance always fell the same way")
 			}
 			must(t, m.SyncDir("d"))
-			check("synced", m.CrashClone(vfs.CrashOptions{}), step.kept)
+			check("synced", m.CrashClone(vfstest.CrashOptions{}), step.kept)
 		})
 	}
 }
 
 // A directory is renamed in one step, with all below it.
 func TestE10_RenamedDirectoriesAreDurableOnlyAfterSyncDir(t *testing.T) {
-	m := vfs.NewMem(1)
+	m := vfstest.NewMem(1)
 	must(t, vfs.MkdirAllSync(m, "d/old"))
 	must(t, vfs.WriteFile(m, "d/old/f", []byte("F")))
 	must(t, m.Rename("d/old", "d/new"))
 	for name, want := range map[string]string{"d/old/f": "F", "d/new/f": "<none>"} {
-		if got := content(t, m.CrashClone(vfs.CrashOptions{}), name); got != want {
+		if got := content(t, m.CrashClone(vfstest.CrashOptions{}), name); got != want {
 			t.Errorf("unsynced: %s is %q", name, got)
 		}
 	}
 	must(t, m.SyncDir("d"))
 	for name, want := range map[string]string{"d/old/f": "<none>", "d/new/f": "F"} {
-		if got := content(t, m.CrashClone(vfs.CrashOptions{}), name); got != want {
+		if got := content(t, m.CrashClone(vfstest.CrashOptions{}), name); got != want {
 			t.Errorf("synced: %s is %q", name, got)
 		}
 	}
 }
 
 func TestMemLosesUnsyncedData(t *testing.T) {
-	m := vfs.NewMem(7)
+	m := vfstest.NewMem(7)
 	f := create(t, m, "f", "")
 	must(t, m.SyncDir(""))
 	old := bytes.Repeat([]byte("o"), 3*4096)
@@ -111,14 +112,14 @@ func TestMemLosesUnsyncedData(t *testing.T) {
 	_, err = f.WriteAt(fresh, 0)
 	must(t, err)
 
-	read := func(o vfs.CrashOptions) string { return content(t, m.CrashClone(o), "f") }
-	if got := read(vfs.CrashOptions{}); got != string(old) {
+	read := func(o vfstest.CrashOptions) string { return content(t, m.CrashClone(o), "f") }
+	if got := read(vfstest.CrashOptions{}); got != string(old) {
 		t.Error("keep none isn't the synced content")
 	}
-	if got := read(vfs.CrashOptions{Data: vfs.KeepAll}); got != string(fresh) {
+	if got := read(vfstest.CrashOptions{Data: vfstest.KeepAll}); got != string(fresh) {
 		t.Error("keep all isn't the newest content")
 	}
-	if got := read(vfs.CrashOptions{Data: vfs.KeepLast}); got != string(old)+string(fresh[:4096]) {
+	if got := read(vfstest.CrashOptions{Data: vfstest.KeepLast}); got != string(old)+string(fresh[:4096]) {
 		t.Error("keep last isn't the old pages with the new last one")
 	}
 	if n, _ := m.Unsynced(); n != int64(len(fresh)) {
@@ -129,15 +130,15 @@ func TestMemLosesUnsyncedData(t *testing.T) {
 		if n < len(old) {
 			want += string(old[n:])
 		}
-		if n%511 == 0 && read(vfs.CrashOptions{Data: vfs.KeepPrefix, Prefix: int64(n)}) != want {
+		if n%511 == 0 && read(vfstest.CrashOptions{Data: vfstest.KeepPrefix, Prefix: int64(n)}) != want {
 			t.Fatalf("prefix of %d bytes is wrong", n)
 		}
 	}
 
 	sectors, zeroes, same := false, false, 0
 	for seed := uint64(1); seed <= 40; seed++ {
-		got := read(vfs.CrashOptions{Data: vfs.KeepSectors, Seed: seed})
-		if got == read(vfs.CrashOptions{Data: vfs.KeepSectors, Seed: seed}) {
+		got := read(vfstest.CrashOptions{Data: vfstest.KeepSectors, Seed: seed})
+		if got == read(vfstest.CrashOptions{Data: vfstest.KeepSectors, Seed: seed}) {
 			same++
 		}
 		for at := 0; at < len(got); at += 512 {
@@ -154,7 +155,7 @@ func TestMemLosesUnsyncedData(t *testing.T) {
 	}
 	torn := false
 	for seed := uint64(1); seed <= 40; seed++ {
-		got := read(vfs.CrashOptions{Data: vfs.KeepBytes, Seed: seed})
+		got := read(vfstest.CrashOptions{Data: vfstest.KeepBytes, Seed: seed})
 		for i := 1; i < len(got); i++ {
 			torn = torn || i%512 != 0 && got[i] != got[i-1]
 		}
@@ -163,20 +164,20 @@ func TestMemLosesUnsyncedData(t *testing.T) {
 		t.Error("no write was ever torn at a byte")
 	}
 	must(t, f.Sync())
-	if got := read(vfs.CrashOptions{}); got != string(fresh) {
+	if got := read(vfstest.CrashOptions{}); got != string(fresh) {
 		t.Error("synced content was lost")
 	}
 }
 
 func TestMemTruncateIsUnsyncedToo(t *testing.T) {
-	m := vfs.NewMem(7)
+	m := vfstest.NewMem(7)
 	f := create(t, m, "f", "0123456789")
 	must(t, m.SyncDir(""))
 	must(t, f.Sync())
 	must(t, f.Truncate(4))
 	put(t, f, 6, "x")
-	for keep, want := range map[vfs.Keep]string{vfs.KeepNone: "0123456789", vfs.KeepAll: "0123\x00\x00x"} {
-		if got := content(t, m.CrashClone(vfs.CrashOptions{Data: keep}), "f"); got != want {
+	for keep, want := range map[vfstest.Keep]string{vfstest.KeepNone: "0123456789", vfstest.KeepAll: "0123\x00\x00x"} {
+		if got := content(t, m.CrashClone(vfstest.CrashOptions{Data: keep}), "f"); got != want {
 			t.Errorf("keep %d: %q, want %q", keep, got, want)
 		}
 	}
@@ -186,13 +187,13 @@ func TestMemTruncateIsUnsyncedToo(t *testing.T) {
 // without them, and a power cut takes them. A killed process's successor still
 // reads them.
 func TestE3_FailedSyncVanishesAtThePowerCut(t *testing.T) {
-	m := vfs.NewMem(1)
-	f := vfs.NewFault(m)
+	m := vfstest.NewMem(1)
+	f := vfstest.NewFault(m)
 	h := create(t, f, "f", "durable")
 	must(t, f.SyncDir("."))
 	must(t, h.Sync())
 	put(t, h, 0, "doomed!")
-	f.Fail(vfs.Rule{Kind: vfs.OpSync})
+	f.Fail(vfstest.Rule{Kind: vfstest.OpSync})
 	if err := h.Sync(); !errors.Is(err, syscall.EIO) {
 		t.Fatalf("Sync = %v", err)
 	}
@@ -204,20 +205,20 @@ func TestE3_FailedSyncVanishesAtThePowerCut(t *testing.T) {
 	if got := content(t, k, "f"); got != "doomed!" {
 		t.Errorf("the next process reads %q", got)
 	}
-	for _, c := range []*vfs.Mem{m, k} {
-		if got := content(t, c.CrashClone(vfs.CrashOptions{Data: vfs.KeepAll, Names: vfs.KeepAll}), "f"); got != "durable" {
+	for _, c := range []*vfstest.Mem{m, k} {
+		if got := content(t, c.CrashClone(vfstest.CrashOptions{Data: vfstest.KeepAll, Names: vfstest.KeepAll}), "f"); got != "durable" {
 			t.Errorf("after the power cut it reads %q", got)
 		}
 	}
 	put(t, h, 0, "rescued")
 	must(t, h.Sync())
-	if got := content(t, m.CrashClone(vfs.CrashOptions{}), "f"); got != "rescued" {
+	if got := content(t, m.CrashClone(vfstest.CrashOptions{}), "f"); got != "rescued" {
 		t.Errorf("rewritten and synced, it reads %q", got)
 	}
 }
 
 func TestMemCapacity(t *testing.T) {
-	m := vfs.NewMem(1)
+	m := vfstest.NewMem(1)
 	m.SetCapacity(4 * 4096)
 	f := create(t, m, "f", string(make([]byte, 3*4096)))
 	n, err := f.WriteAt(make([]byte, 3*4096), 3*4096-100)
@@ -241,7 +242,7 @@ func TestMemCapacity(t *testing.T) {
 	}
 	must(t, create(t, m, "g", "y").Close())
 	c := m.KillClone()
-	for _, c := range []*vfs.Mem{c, m.CrashClone(vfs.CrashOptions{Data: vfs.KeepAll, Names: vfs.KeepAll})} {
+	for _, c := range []*vfstest.Mem{c, m.CrashClone(vfstest.CrashOptions{Data: vfstest.KeepAll, Names: vfstest.KeepAll})} {
 		if free, _ := c.Free(""); free != 3*4096 {
 			t.Errorf("a clone has %d free", free)
 		}
@@ -250,29 +251,29 @@ func TestMemCapacity(t *testing.T) {
 
 // Rows: E10
 func TestE10_RecipesSurviveACrashAtEveryStep(t *testing.T) {
-	m := vfs.NewMem(3)
+	m := vfstest.NewMem(3)
 	must(t, vfs.MkdirAllSync(m, "a/b"))
 	must(t, vfs.WriteFile(m, "a/b/f", []byte("old")))
-	f := vfs.NewFault(m)
+	f := vfstest.NewFault(m)
 	seen := map[string]int{}
-	crash := func(vfs.Op) {
+	crash := func(vfstest.Op) {
 		for seed := uint64(1); seed <= 8; seed++ {
-			for _, k := range []vfs.Keep{vfs.KeepNone, vfs.KeepAll, vfs.KeepSectors, vfs.KeepBytes, vfs.KeepLast} {
-				for _, names := range []vfs.Keep{vfs.KeepNone, vfs.KeepAll, vfs.KeepSectors} {
-					seen[content(t, m.CrashClone(vfs.CrashOptions{Data: k, Names: names, Seed: seed}), "a/b/f")]++
+			for _, k := range []vfstest.Keep{vfstest.KeepNone, vfstest.KeepAll, vfstest.KeepSectors, vfstest.KeepBytes, vfstest.KeepLast} {
+				for _, names := range []vfstest.Keep{vfstest.KeepNone, vfstest.KeepAll, vfstest.KeepSectors} {
+					seen[content(t, m.CrashClone(vfstest.CrashOptions{Data: k, Names: names, Seed: seed}), "a/b/f")]++
 				}
 			}
 		}
 	}
-	f.Hook(crash, func(o vfs.Op, _ error) { crash(o) })
+	f.Hook(crash, func(o vfstest.Op, _ error) { crash(o) })
 	must(t, vfs.WriteFile(f, "a/b/f", []byte("new")))
 	if len(seen) != 2 || seen["old"] == 0 || seen["new"] == 0 {
 		t.Errorf("crashes left %v: want only old and new", seen)
 	}
-	if got := content(t, m.CrashClone(vfs.CrashOptions{}), "a/b/f"); got != "new" {
+	if got := content(t, m.CrashClone(vfstest.CrashOptions{}), "a/b/f"); got != "new" {
 		t.Errorf("after WriteFile a power cut leaves %q", got)
 	}
-	if c := m.CrashClone(vfs.CrashOptions{}); !slices.Equal(list(t, c, "a/b"), []string{"f"}) {
+	if c := m.CrashClone(vfstest.CrashOptions{}); !slices.Equal(list(t, c, "a/b"), []string{"f"}) {
 		t.Errorf("left over: %q", list(t, c, "a/b"))
 	}
 }
@@ -285,7 +286,7 @@ func list(t *testing.T, fsys vfs.FS, dir string) []string {
 }
 
 func TestMemNamesByPrefixAndLast(t *testing.T) {
-	m := vfs.NewMem(1)
+	m := vfstest.NewMem(1)
 	for _, name := range []string{"a", "b", "c"} {
 		must(t, create(t, m, name, name).Sync())
 	}
@@ -293,11 +294,11 @@ func TestMemNamesByPrefixAndLast(t *testing.T) {
 		t.Errorf("Unsynced counts %d names", names)
 	}
 	for n, want := range [][]string{nil, {"a"}, {"a", "b"}, {"a", "b", "c"}} {
-		if got := list(t, m.CrashClone(vfs.CrashOptions{Names: vfs.KeepPrefix, Prefix: int64(n)}), ""); !slices.Equal(got, want) {
+		if got := list(t, m.CrashClone(vfstest.CrashOptions{Names: vfstest.KeepPrefix, Prefix: int64(n)}), ""); !slices.Equal(got, want) {
 			t.Errorf("the first %d changes leave %q", n, got)
 		}
 	}
-	if got := list(t, m.CrashClone(vfs.CrashOptions{Names: vfs.KeepLast}), ""); !slices.Equal(got, []string{"c"}) {
+	if got := list(t, m.CrashClone(vfstest.CrashOptions{Names: vfstest.KeepLast}), ""); !slices.Equal(got, []string{"c"}) {
 		t.Errorf("the last change leaves %q", got)
 	}
 }
@@ -305,20 +306,20 @@ func TestMemNamesByPrefixAndLast(t *testing.T) {
 // A second crash is as bad as the first: what one left is durable, what came
 // after is not.
 func TestMemCrashesTwice(t *testing.T) {
-	m := vfs.NewMem(1)
+	m := vfstest.NewMem(1)
 	f := create(t, m, "f", "one")
 	must(t, f.Sync())
 	must(t, m.SyncDir(""))
 	put(t, f, 3, "two")
-	c := m.CrashClone(vfs.CrashOptions{Data: vfs.KeepAll})
+	c := m.CrashClone(vfstest.CrashOptions{Data: vfstest.KeepAll})
 	g, err := c.Open("f")
 	must(t, err)
 	put(t, g, 6, "three")
 	must(t, create(t, c, "g", "").Sync())
-	if got := content(t, c.CrashClone(vfs.CrashOptions{}), "f"); got != "onetwo" {
+	if got := content(t, c.CrashClone(vfstest.CrashOptions{}), "f"); got != "onetwo" {
 		t.Errorf("after two crashes: %q", got)
 	}
-	if got := content(t, c.CrashClone(vfs.CrashOptions{}), "g"); got != "<none>" {
+	if got := content(t, c.CrashClone(vfstest.CrashOptions{}), "g"); got != "<none>" {
 		t.Errorf("an unsynced name survived: %q", got)
 	}
 	if got := content(t, m, "f"); got != "onetwo" {
@@ -338,7 +339,7 @@ func TestMemCrashesTwice(t *testing.T) {
 
 // Two goroutines write different files while a third takes clones.
 func TestMemIsSafeForConcurrentUse(t *testing.T) {
-	m := vfs.NewMem(1)
+	m := vfstest.NewMem(1)
 	var wg sync.WaitGroup
 	for _, name := range []string{"a", "b"} {
 		f := create(t, m, name, "")
@@ -355,14 +356,14 @@ func TestMemIsSafeForConcurrentUse(t *testing.T) {
 	}
 	wg.Go(func() {
 		for range 50 {
-			c := m.CrashClone(vfs.CrashOptions{Data: vfs.KeepBytes})
+			c := m.CrashClone(vfstest.CrashOptions{Data: vfstest.KeepBytes})
 			if _, err := c.List(""); err != nil {
 				t.Error(err)
 			}
 		}
 	})
 	wg.Wait()
-	if got := content(t, m.CrashClone(vfs.CrashOptions{}), "a"); len(got) != 200 {
+	if got := content(t, m.CrashClone(vfstest.CrashOptions{}), "a"); len(got) != 200 {
 		t.Errorf("%d bytes survived", len(got))
 	}
 }
@@ -373,7 +374,7 @@ func TestMemCountsItsPages(t *testing.T) {
 	const limit = 64 * 4096
 	names := []string{"a", "b", "c"}
 	rapid.Check(t, func(t *rapid.T) {
-		m := vfs.NewMem(1)
+		m := vfstest.NewMem(1)
 		m.SetCapacity(limit)
 		open := map[vfs.File]bool{}
 		for range rapid.IntRange(1, 40).Draw(t, "steps") {
@@ -411,8 +412,8 @@ func TestMemCountsItsPages(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		for what, c := range map[string]*vfs.Mem{"itself": m, "killed": m.KillClone(),
-			"cut": m.CrashClone(vfs.CrashOptions{Data: vfs.KeepBytes, Names: vfs.KeepBytes})} {
+		for what, c := range map[string]*vfstest.Mem{"itself": m, "killed": m.KillClone(),
+			"cut": m.CrashClone(vfstest.CrashOptions{Data: vfstest.KeepBytes, Names: vfstest.KeepBytes})} {
 			left, err := c.List("")
 			if err != nil {
 				t.Fatal(err)
@@ -430,7 +431,7 @@ func TestMemCountsItsPages(t *testing.T) {
 }
 
 func TestMemSumTellsWhatDiffers(t *testing.T) {
-	m := vfs.NewMem(1)
+	m := vfstest.NewMem(1)
 	must(t, m.MkdirAll("d"))
 	f := create(t, m, "d/a", "abc")
 	write := func(b []byte, off int64) func() error {
@@ -448,7 +449,7 @@ func TestMemSumTellsWhatDiffers(t *testing.T) {
 			t.Errorf("after change %d all is as after change %d", i, was)
 		}
 		seen[sum] = i
-		if m.KillClone().Sum() != sum || m.CrashClone(vfs.CrashOptions{Data: vfs.KeepAll, Names: vfs.KeepAll}).Sum() != sum {
+		if m.KillClone().Sum() != sum || m.CrashClone(vfstest.CrashOptions{Data: vfstest.KeepAll, Names: vfstest.KeepAll}).Sum() != sum {
 			t.Errorf("a clone differs after change %d", i)
 		}
 	}

@@ -1,13 +1,15 @@
-package vfs
+package vfstest
 
 import (
 	"io"
 	"os"
 	"sync"
 	"syscall"
+
+	"github.com/varve-io/varve/wal/vfs"
 )
 
-// OpKind is a kind of operation on an [FS] or a [File].
+// OpKind is a kind of operation on a [vfs.FS] or a [vfs.File].
 type OpKind uint8
 
 // The kinds. OpAny matches all of them in a [Rule].
@@ -48,7 +50,7 @@ func (k OpKind) Changes() bool {
 type Op struct {
 	N    int64 // counts all operations of a [Fault] from 1
 	Kind OpKind
-	Path string // as given to the FS; the new name of a rename
+	Path string // as given to the vfs.FS; the new name of a rename
 	Off  int64  // read, write, truncate
 	Len  int    // read, write
 	Data []byte // write: what is written; the caller's, so valid during the hook only
@@ -66,11 +68,11 @@ type Rule struct {
 	Applied bool
 }
 
-// Fault is an [FS] that passes everything on to another, numbers it, shows it to
+// Fault is a [vfs.FS] that passes everything on to another, numbers it, shows it to
 // hooks, and fails what its rules say. A failed Sync over a [Mem] drops what was
 // unsynced as a failed fsync does (pages stay readable and clean).
 type Fault struct {
-	inner FS
+	inner vfs.FS
 
 	mu     sync.Mutex
 	n      int64
@@ -86,7 +88,7 @@ type rule struct {
 }
 
 // NewFault wraps a file system.
-func NewFault(inner FS) *Fault { return &Fault{inner: inner} }
+func NewFault(inner vfs.FS) *Fault { return &Fault{inner: inner} }
 
 // Hook sets functions called around every operation, on the caller's goroutine
 // and with no lock held; either may be nil. The one before sees the state a crash
@@ -202,16 +204,18 @@ func (f *Fault) do(o Op, run, failed func() error) error {
 	return err
 }
 
-// Create implements [FS].
-func (f *Fault) Create(path string) (File, error) { return f.open(OpCreate, path, f.inner.Create) }
+// Create implements [vfs.FS].
+func (f *Fault) Create(path string) (vfs.File, error) { return f.open(OpCreate, path, f.inner.Create) }
 
-// Open implements [FS].
-func (f *Fault) Open(path string) (File, error) { return f.open(OpOpen, path, f.inner.Open) }
+// Open implements [vfs.FS].
+func (f *Fault) Open(path string) (vfs.File, error) { return f.open(OpOpen, path, f.inner.Open) }
 
-// OpenRead implements [FS].
-func (f *Fault) OpenRead(path string) (File, error) { return f.open(OpOpen, path, f.inner.OpenRead) }
+// OpenRead implements [vfs.FS].
+func (f *Fault) OpenRead(path string) (vfs.File, error) {
+	return f.open(OpOpen, path, f.inner.OpenRead)
+}
 
-func (f *Fault) open(kind OpKind, path string, open func(string) (File, error)) (file File, err error) {
+func (f *Fault) open(kind OpKind, path string, open func(string) (vfs.File, error)) (file vfs.File, err error) {
 	err = f.do(Op{Kind: kind, Path: path}, func() (err error) {
 		file, err = open(path)
 		return err
@@ -225,27 +229,27 @@ func (f *Fault) open(kind OpKind, path string, open func(string) (File, error)) 
 	return &faultFile{f: f, inner: file, path: path}, nil
 }
 
-// Remove implements [FS].
+// Remove implements [vfs.FS].
 func (f *Fault) Remove(path string) error {
 	return f.do(Op{Kind: OpRemove, Path: path}, func() error { return f.inner.Remove(path) }, nil)
 }
 
-// Rename implements [FS].
+// Rename implements [vfs.FS].
 func (f *Fault) Rename(oldPath, newPath string) error {
 	return f.do(Op{Kind: OpRename, Path: newPath}, func() error { return f.inner.Rename(oldPath, newPath) }, nil)
 }
 
-// MkdirAll implements [FS].
+// MkdirAll implements [vfs.FS].
 func (f *Fault) MkdirAll(path string) error {
 	return f.do(Op{Kind: OpMkdir, Path: path}, func() error { return f.inner.MkdirAll(path) }, nil)
 }
 
-// SyncDir implements [FS].
+// SyncDir implements [vfs.FS].
 func (f *Fault) SyncDir(path string) error {
 	return f.do(Op{Kind: OpSyncDir, Path: path}, func() error { return f.inner.SyncDir(path) }, nil)
 }
 
-// List implements [FS].
+// List implements [vfs.FS].
 func (f *Fault) List(path string) (names []string, err error) {
 	err = f.do(Op{Kind: OpList, Path: path}, func() (err error) {
 		names, err = f.inner.List(path)
@@ -254,7 +258,7 @@ func (f *Fault) List(path string) (names []string, err error) {
 	return names, err
 }
 
-// Stat implements [FS].
+// Stat implements [vfs.FS].
 func (f *Fault) Stat(path string) (info os.FileInfo, err error) {
 	err = f.do(Op{Kind: OpStat, Path: path}, func() (err error) {
 		info, err = f.inner.Stat(path)
@@ -263,7 +267,7 @@ func (f *Fault) Stat(path string) (info os.FileInfo, err error) {
 	return info, err
 }
 
-// Lock implements [FS].
+// Lock implements [vfs.FS].
 func (f *Fault) Lock(path string) (lock io.Closer, err error) {
 	err = f.do(Op{Kind: OpLock, Path: path}, func() (err error) {
 		lock, err = f.inner.Lock(path)
@@ -276,7 +280,7 @@ func (f *Fault) Lock(path string) (lock io.Closer, err error) {
 	return lock, err
 }
 
-// Free implements [FS].
+// Free implements [vfs.FS].
 func (f *Fault) Free(path string) (n uint64, err error) {
 	err = f.do(Op{Kind: OpStat, Path: path}, func() (err error) {
 		n, err = f.inner.Free(path)
@@ -285,7 +289,7 @@ func (f *Fault) Free(path string) (n uint64, err error) {
 	return n, err
 }
 
-// Mount implements [FS].
+// Mount implements [vfs.FS].
 func (f *Fault) Mount(path string) (id string, err error) {
 	err = f.do(Op{Kind: OpStat, Path: path}, func() (err error) {
 		id, err = f.inner.Mount(path)

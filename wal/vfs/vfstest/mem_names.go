@@ -1,4 +1,4 @@
-package vfs
+package vfstest
 
 import (
 	"io/fs"
@@ -22,7 +22,7 @@ func (m *Mem) drop(n *node) {
 	}
 }
 
-// Remove implements [FS].
+// Remove implements [vfs.FS].
 func (m *Mem) Remove(name string) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -45,7 +45,7 @@ func (m *Mem) Remove(name string) error {
 	return nil
 }
 
-// Rename implements [FS]. A directory moves with all below it.
+// Rename implements [vfs.FS]. A directory moves with all below it.
 func (m *Mem) Rename(oldName, newName string) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -97,7 +97,7 @@ func (n *node) holds(d *node) bool {
 	return false
 }
 
-// MkdirAll implements [FS].
+// MkdirAll implements [vfs.FS].
 func (m *Mem) MkdirAll(name string) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -117,7 +117,7 @@ func (m *Mem) MkdirAll(name string) error {
 	return nil
 }
 
-// SyncDir implements [FS].
+// SyncDir implements [vfs.FS].
 func (m *Mem) SyncDir(name string) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
