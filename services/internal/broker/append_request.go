@@ -11,71 +11,79 @@ import (
 	"github.com/varve-io/varve/services/internal/replica/participant"
 )
 
-// Append is one batch for the end of a shard.
+// Append is one batch for the end of a shard. Most callers set only Batch and Level, because the
+// zero value of each other part asks for nothing.
 type Append struct {
-	// Batch is a Kafka record batch that passed batch.Check. The broker writes base
-	// offset and leader epoch into it and owns it from then on.
-	Batch          []byte
-	ExpectedOffset *meta.Offset // refuse unless this is the next offset
-	FenceToken     *string      // refuse unless this is the fence token
-	Level          replica.Level
-	// Patience bounds a wait for leadership or for room in the log; it is asked only
-	// when there is one. Nil: the caller's context alone does.
-	Patience func(context.Context) (context.Context, context.CancelFunc)
-	// NoWait makes [ErrWouldWait] of any such wait.
-	NoWait bool
-	// Pool, unless nil, may be given the memory of Batch, up to its capacity, once nothing needs it.
-	Pool *batch.Pool
-	// Memory, unless nil, is the buffer that Batch lies in. The broker holds it for as long as it
-	// needs the batch. Set at most one of Pool and Memory.
-	Memory *batch.Shared
-	// Via, unless nil, spares looking the shard up.
-	Via *Shortcut
-	// Relaxed and Follows are those of [replica.Propose]. Relaxed needs catalog.FeatureKafka.
-	Relaxed, Follows bool
-	// NotBefore is that of [replica.Propose].
-	NotBefore meta.Micros
-	// Admitted says that [Broker.AdmitSession] has admitted its session.
-	Admitted bool
+	// Batch is a Kafka record batch that passed batch.Check. The broker writes the base offset and
+	// the leader epoch into it, and owns it from then on.
+	Batch []byte
+	// Note, unless nil, is stored atomically with the batch. If it closes the shard, Batch may be empty.
+	Note *entry.NotePayload
+	// Level says where the batch must be stored before it is acknowledged.
+	Level replica.Level
+
+	Conditions Conditions
+	Producer   ProducerRules
+	Admission  Admission
+	Memory     BatchMemory
+}
+
+// Conditions are what must be true of the shard at the moment when the batch gets its offset.
+// If one of them is false, nothing is stored.
+type Conditions struct {
+	// ExpectedOffset, unless nil, must be the shard's next offset.
+	ExpectedOffset *meta.Offset
+	// FenceToken, unless nil, must be the shard's fence token.
+	FenceToken *string
+	// Guard, unless nil, refuses the batch by returning an error. It is called under the shard's
+	// lock, after the answers of all earlier leaderships, and must not block.
+	Guard func() error
+}
+
+// ProducerRules say how the shard judges the producer id, epoch and sequence in the batch's header.
+// [replica.Propose] has the details of each rule.
+type ProducerRules struct {
+	// Relaxed applies Kafka's rules, under which an unknown producer may start at any sequence.
+	Relaxed bool
+	// Follows says that an earlier batch of a relaxed producer may not have been stored. If the
+	// producer is unknown, this batch is refused instead of becoming its first.
+	Follows bool
 	// Resume lets a producer continue although a restore or an abandon has lost its last batches.
 	Resume bool
-	// Transactional and Begin are those of [replica.Propose]. They need catalog.FeatureTransactions.
+	// NotBefore, unless it is 0, is a time before which the batch was never sent. An unknown
+	// producer is refused if the shard may have stored the batch since then and forgotten it.
+	NotBefore meta.Micros
+	// Transactional says that the batch belongs to the open transaction of its producer.
 	Transactional bool
-	Begin         *participant.Marker
-	// Note, unless nil, is stored atomically with the batch. It needs catalog.FeatureHTTP. If it closes
-	// the shard, Batch may be empty.
-	Note *entry.NotePayload
-	// Guard, unless nil, may refuse the batch at the last moment. It is called under the shard's lock,
-	// after the answers of all earlier leaderships, and must not block.
-	Guard func() error
-
-	term     *Term       // The term that makes this append; its hold does not apply to it.
-	verified meta.Micros // See [replica.Propose.VerifiedTime]. Only the first batch of a producer has it.
+	// Begin, unless nil, opens that transaction in the shard if it is not open yet.
+	Begin *participant.Marker
 }
 
-// logBytes returns the most bytes that the append adds to the log, without the header of its entry.
-func (a *Append) logBytes() int64 {
-	n := int64(len(a.Batch))
-	if a.Relaxed {
-		n += entry.HeaderSize + entry.EvictSize
-	}
-	if a.verified != 0 {
-		n += entry.HeaderSize + entry.EvictSize
-	}
-	if a.Begin != nil {
-		n += entry.HeaderSize + participant.MarkerSize
-	}
-	if a.Note != nil {
-		n += entry.HeaderSize + int64(a.Note.Size())
-	}
-	return n
+// Admission says how an append finds its shard, and how long it waits for leadership and for space
+// in the logs. With the zero value it waits until the caller's context ends.
+type Admission struct {
+	// NoWait returns [ErrWouldWait] instead of waiting.
+	NoWait bool
+	// Patience, unless nil, bounds the wait. It is called only if there is a wait, so that other
+	// appends do not pay for a timer.
+	Patience func(context.Context) (context.Context, context.CancelFunc)
+	// Admitted says that [Broker.AdmitSession] has admitted the append's session, which may
+	// therefore wake its shard while memory is short.
+	Admitted bool
+	// Via, unless nil, saves a session the lookup of its shard.
+	Via *Shortcut
+
+	// term is the term that makes this append, if one does. Its hold does not apply to the append.
+	term *Term
 }
 
-func (a *Append) kind() replica.ProposeKind {
-	if a.Note != nil && len(a.Batch) == 0 {
-		return replica.ProposeNote
-	}
-	return replica.ProposeBatch
+// BatchMemory says who gets the memory of a batch back. Set at most one field. With neither, the
+// memory is left to the garbage collector.
+type BatchMemory struct {
+	// Pool may be given the batch's memory, up to its capacity, once nothing needs it.
+	Pool *batch.Pool
+	// Shared is the buffer that the batch lies in. The broker holds it while it needs the batch.
+	Shared *batch.Shared
 }
 
 // Shortcut remembers where appends to one shard go. The zero value is ready; not safe for

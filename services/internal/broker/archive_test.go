@@ -445,7 +445,11 @@ func TestDuplicatesAndRefusalsAreNotArchived(t *testing.T) {
 		if err := <-begin(n, id, slices.Clone(first)); err != nil {
 			t.Fatal(err)
 		}
-		if _, err := n.Send(n.Context(), id, broker.Append{Batch: servicetest.Batch(batch.NoProducer(), "x"), ExpectedOffset: new(meta.Offset), Level: replica.Archive}); err == nil {
+		if _, err := n.Send(n.Context(), id, broker.Append{
+			Batch:      servicetest.Batch(batch.NoProducer(), "x"),
+			Level:      replica.Archive,
+			Conditions: broker.Conditions{ExpectedOffset: new(meta.Offset)},
+		}); err == nil {
 			t.Fatal("a wrong expected offset was taken")
 		}
 	}

@@ -42,7 +42,10 @@ func (p *pooled) add() {
 	for range 20 {
 		b := servicetest.Batch(batch.NoProducer(), fmt.Sprintf("%1000d", len(p.sent)))
 		p.sent = append(p.sent, b)
-		a := broker.Append{Batch: append(p.pool.Get(len(b))[:0], b...), Pool: &p.pool}
+		a := broker.Append{
+			Batch:  append(p.pool.Get(len(b))[:0], b...),
+			Memory: broker.BatchMemory{Pool: &p.pool},
+		}
 		if err := n.Broker.Append(n.Context(), p.id, a, func(broker.Result, error) {}); err != nil {
 			p.c.T.Fatal(err)
 		}

@@ -3,11 +3,14 @@
 //
 // # The path of an append
 //
-//	Append -> lead (one epoch per start) -> wal.Reserve and credit.Book (backpressure)
-//	       -> replica.Step(propose): LSN, offset, time, conditions
-//	       -> wal.Append (one sync for all shards), and messages to the followers
-//	       -> replica.Step(written, acknowledged): a majority commits
-//	       -> the client is answered and waiting readers wake up
+// Every batch enters through [Broker.Append], and append.go shows its steps in order:
+//
+//	checkBatchSize -> terms.await -> verifyTime
+//	  -> tryAdmit or awaitAdmission: lead (one epoch per start), wal.Reserve and credit.Book
+//	  -> proposeBatch: replica.Step assigns LSN, offset and time, and checks the conditions
+//	  -> wal.Append (one sync for all shards), and messages to the followers
+//	  -> replica.Step(written, acknowledged): a majority commits
+//	  -> answer: the client is answered, and waiting readers wake up
 //
 // # Types
 //

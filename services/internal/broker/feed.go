@@ -305,7 +305,12 @@ func (s feedShard) Store(ctx context.Context, position string, offset meta.Offse
 func (s feedShard) Open() *reader.Cursor { return s.b.cursors.OpenOn(s.id, s.forReader()) }
 
 func (s feedShard) Append(ctx context.Context, data []byte, at meta.Offset, done func(error)) error {
-	return s.b.Append(ctx, s.id, Append{Batch: data, ExpectedOffset: &at, Level: replica.Quorum, Guard: s.ended}, func(_ Result, err error) { done(err) })
+	a := Append{
+		Batch:      data,
+		Level:      replica.Quorum,
+		Conditions: Conditions{ExpectedOffset: &at, Guard: s.ended},
+	}
+	return s.b.Append(ctx, s.id, a, func(_ Result, err error) { done(err) })
 }
 
 func (s feedShard) Drain(ctx context.Context) error {

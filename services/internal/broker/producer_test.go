@@ -99,7 +99,10 @@ func TestE31_NoAnswerBeforeTheFirstIsOnDisk(t *testing.T) {
 	expected := meta.Offset(1)
 	ask("append", broker.Append{Batch: slices.Clone(second)})
 	ask("retry", broker.Append{Batch: slices.Clone(second)})
-	ask("condition", broker.Append{Batch: servicetest.Batch(batch.NoProducer(), "c"), ExpectedOffset: &expected})
+	ask("condition", broker.Append{
+		Batch:      servicetest.Batch(batch.NoProducer(), "c"),
+		Conditions: broker.Conditions{ExpectedOffset: &expected},
+	})
 	select {
 	case a := <-answers:
 		t.Fatalf("%s, before anything of it was on disk", a)
@@ -190,7 +193,10 @@ func TestLevels(t *testing.T) {
 	n.Restart(stops["killed"](n))
 	_, err = send(n, id, servicetest.Batch(batch.NoProducer(), "no token"))
 	isErr(t, err, meta.ErrFenced)
-	if _, err := n.Send(n.Context(), id, broker.Append{Batch: servicetest.Batch(batch.NoProducer(), "4"), FenceToken: &token}); err != nil {
+	if _, err := n.Send(n.Context(), id, broker.Append{
+		Batch:      servicetest.Batch(batch.NoProducer(), "4"),
+		Conditions: broker.Conditions{FenceToken: &token},
+	}); err != nil {
 		t.Fatal(err)
 	}
 	want(t, n.Read(id, 3), "3", "4")

@@ -19,7 +19,10 @@ func TestAShortcutOutlivesHibernationButNotADelete(t *testing.T) {
 		id := n.Create("logs/app")
 		var via broker.Shortcut
 		send := func() error {
-			_, err := n.Send(n.Context(), id, broker.Append{Batch: servicetest.Batch(batch.NoProducer(), "old"), Via: &via})
+			_, err := n.Send(n.Context(), id, broker.Append{
+				Batch:     servicetest.Batch(batch.NoProducer(), "old"),
+				Admission: broker.Admission{Via: &via},
+			})
 			return err
 		}
 		if err := errors.Join(send(), send()); err != nil { // the second finds the shard led

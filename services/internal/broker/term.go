@@ -92,7 +92,7 @@ func (s *shard) endTerm() {
 }
 
 // await returns when no term holds back the append.
-func (ts *terms) await(ctx context.Context, id meta.ShardID, a *Append) error {
+func (ts *terms) await(ctx context.Context, id meta.ShardID, a *Admission) error {
 	if ts.held.Load() == 0 {
 		return nil
 	}
@@ -195,7 +195,13 @@ func (t *Term) Append(ctx context.Context, data []byte, expected meta.Offset, pr
 	}
 	var result Result
 	answered := make(chan error, 1)
-	err := t.s.b.Append(ctx, t.s.id, Append{Batch: data, ExpectedOffset: &expected, Level: replica.Quorum, term: t}, func(r Result, err error) {
+	a := Append{
+		Batch:      data,
+		Level:      replica.Quorum,
+		Conditions: Conditions{ExpectedOffset: &expected},
+		Admission:  Admission{term: t},
+	}
+	err := t.s.b.Append(ctx, t.s.id, a, func(r Result, err error) {
 		result = r
 		answered <- err
 	})

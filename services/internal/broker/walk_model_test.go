@@ -103,8 +103,8 @@ func (k *known) answered(s *sent, floor meta.Offset, r broker.Result) error {
 		return fmt.Errorf("the first answer was %+v, the duplicate's %+v", s.result, r)
 	case !r.Duplicate && r.First < floor && r.Lineage <= k.lineage:
 		return fmt.Errorf("stored at %d, but the tail was at %d before it was sent", r.First, floor)
-	case s.append.ExpectedOffset != nil && !r.OffsetUnknown && r.First != *s.append.ExpectedOffset:
-		return fmt.Errorf("stored at %d, expected %d", r.First, *s.append.ExpectedOffset)
+	case s.append.Conditions.ExpectedOffset != nil && !r.OffsetUnknown && r.First != *s.append.Conditions.ExpectedOffset:
+		return fmt.Errorf("stored at %d, expected %d", r.First, *s.append.Conditions.ExpectedOffset)
 	}
 	if k.lineage == 0 {
 		k.lineage = r.Lineage

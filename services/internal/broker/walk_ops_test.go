@@ -135,8 +135,8 @@ func (w *walk) opAppend(k *known) {
 			if st != nil && !again && k.stages[client] == st {
 				st.last, st.acked = nil, append(st.acked, s)
 			}
-			if sure && (k.strict && a.FenceToken == nil || a.FenceToken != nil && *a.FenceToken != k.token) {
-				w.fault("append to %s: token %v passed the fence %q (strict: %v)", k.id, a.FenceToken, k.token, k.strict)
+			if sure && (k.strict && a.Conditions.FenceToken == nil || a.Conditions.FenceToken != nil && *a.Conditions.FenceToken != k.token) {
+				w.fault("append to %s: token %v passed the fence %q (strict: %v)", k.id, a.Conditions.FenceToken, k.token, k.strict)
 			}
 		case errors.As(err, &failure) && failure.Unknown:
 			w.refusal("append", k, err)
@@ -146,11 +146,11 @@ func (w *walk) opAppend(k *known) {
 			switch {
 			case errors.Is(err, meta.ErrFenced) && resend:
 				w.fault("a retry to %s of what was stored at %d: %v", k.id, s.result.First, err)
-			case errors.Is(err, meta.ErrFenced) && sure && !(k.strict && a.FenceToken == nil || a.FenceToken != nil && *a.FenceToken != k.token):
-				w.fault("append to %s: token %v did not pass the fence %q (strict: %v)", k.id, a.FenceToken, k.token, k.strict)
+			case errors.Is(err, meta.ErrFenced) && sure && !(k.strict && a.Conditions.FenceToken == nil || a.Conditions.FenceToken != nil && *a.Conditions.FenceToken != k.token):
+				w.fault("append to %s: token %v did not pass the fence %q (strict: %v)", k.id, a.Conditions.FenceToken, k.token, k.strict)
 			case errors.Is(err, meta.ErrFenced):
 			case errors.As(err, &condition):
-				if a.ExpectedOffset == nil || *a.ExpectedOffset == condition.Actual || resend || condition.Actual < floor {
+				if a.Conditions.ExpectedOffset == nil || *a.Conditions.ExpectedOffset == condition.Actual || resend || condition.Actual < floor {
 					w.fault("append to %s, tail at least %d, a retry: %v: %v", k.id, floor, resend, err)
 				}
 			default:
@@ -174,14 +174,14 @@ func (w *walk) gaveUp(err error) bool {
 func (w *walk) condition(k *known, s *sent) {
 	if w.r.IntN(6) == 0 {
 		o := k.floor + meta.Offset(w.r.IntN(2)*w.r.IntN(4))
-		s.append.ExpectedOffset = &o
+		s.append.Conditions.ExpectedOffset = &o
 	}
 	if k.token != "" && w.r.IntN(4) > 0 || w.r.IntN(20) == 0 {
 		t := k.token
 		if w.r.IntN(8) == 0 {
 			t = "other"
 		}
-		s.append.FenceToken = &t
+		s.append.Conditions.FenceToken = &t
 	}
 }
 

@@ -129,7 +129,8 @@ func (l *Log) Read(ctx context.Context, shard uint32, ends group.Ends, each func
 
 // Append implements [group.Log].
 func (l *Log) Append(ctx context.Context, shard uint32, at meta.Offset, values [][]byte) (meta.Lineage, error) {
-	r, err := l.AppendTo(ctx, l.Shard(shard), broker.Append{ExpectedOffset: &at}, values)
+	a := broker.Append{Conditions: broker.Conditions{ExpectedOffset: &at}}
+	r, err := l.AppendTo(ctx, l.Shard(shard), a, values)
 	return r.Lineage, err
 }
 

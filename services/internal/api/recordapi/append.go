@@ -61,7 +61,7 @@ type AppendRequest struct {
 	Ack            Ack
 	ExpectedOffset *meta.Offset // If set, the append fails unless this is the next offset.
 	FenceToken     *string      // If set, the append fails unless this is the shard's token.
-	Relaxed        bool         // See [broker.Append].
+	Relaxed        bool         // See [broker.ProducerRules].
 	NotBefore      meta.Micros  // Likewise.
 	Transaction    string       // If set, Batch belongs to the transaction of this id.
 
@@ -206,7 +206,11 @@ func (s Records) appendTo(ctx context.Context, by api.Caller, t *api.Target, r *
 	}
 
 	a := broker.Append{
-		Batch: data, Note: note, Level: level, FenceToken: r.FenceToken, ExpectedOffset: r.ExpectedOffset, Relaxed: r.Relaxed, NotBefore: r.NotBefore,
+		Batch:      data,
+		Note:       note,
+		Level:      level,
+		Conditions: broker.Conditions{FenceToken: r.FenceToken, ExpectedOffset: r.ExpectedOffset},
+		Producer:   broker.ProducerRules{Relaxed: r.Relaxed, NotBefore: r.NotBefore},
 	}
 	if r.Transaction != "" {
 		if note != nil || r.Batch == nil {
@@ -253,13 +257,13 @@ func (s Records) appendUnacknowledged(ctx context.Context, id meta.ShardID, a br
 
 // propose gives a batch to the broker. Few appends have to wait, and only those pay for a timer.
 func (s Records) propose(ctx context.Context, id meta.ShardID, a broker.Append, done func(broker.Result, error)) error {
-	a.NoWait = true
+	a.Admission.NoWait = true
 	if err := s.broker.Append(ctx, id, a, done); !errors.Is(err, broker.ErrWouldWait) {
 		return err
 	}
 	ctx, cancel := s.throttle(ctx)
 	defer cancel()
-	a.NoWait = false
+	a.Admission.NoWait = false
 	return s.broker.Append(ctx, id, a, done)
 }
 

@@ -128,11 +128,16 @@ func (s Records) openAppendSession(ctx context.Context, by api.Caller, r AppendS
 	if err != nil {
 		return nil, t.Explain(err)
 	}
-	template := broker.Append{Admitted: true, Level: level, FenceToken: r.FenceToken, Patience: s.throttle, Pool: r.Pool}
+	template := broker.Append{
+		Level:      level,
+		Admission:  broker.Admission{Admitted: true, Patience: s.throttle},
+		Conditions: broker.Conditions{FenceToken: r.FenceToken},
+		Memory:     broker.BatchMemory{Pool: r.Pool},
+	}
 	patience := quota.Patience
 	if wait := r.MaxWait; wait > 0 && wait < s.core.Throttle {
 		patience = min(patience, wait)
-		template.Patience = func(ctx context.Context) (context.Context, context.CancelFunc) { return context.WithTimeout(ctx, wait) }
+		template.Admission.Patience = func(ctx context.Context) (context.Context, context.CancelFunc) { return context.WithTimeout(ctx, wait) }
 	}
 	a := &AppendSession{records: s, target: t, id: id, lineage: lineage, template: template, sink: sink, patience: patience}
 	a.count = shardCount{state: s.state, stream: &a.target.Stream}
@@ -255,7 +260,10 @@ func (a *AppendSession) propose(ctx context.Context, data []byte, expected *meta
 	}
 	sl.shards = a.count.stream.Shards
 	next := a.template
-	next.Batch, next.ExpectedOffset, next.NoWait, next.Via = data, expected, !wait, &a.via
+	next.Batch = data
+	next.Conditions.ExpectedOffset = expected
+	next.Admission.NoWait = !wait
+	next.Admission.Via = &a.via
 	charge := func() error { return a.charge(ctx, data, sl, wait) }
 	err := a.records.admitAppend(ctx, admission{stream: a.count.stream, shard: a.id.Shard, batch: data, noWait: !wait}, charge)
 	switch {

@@ -183,7 +183,13 @@ func (s *submission) prepare(ctx context.Context, wait bool) error {
 	if err != nil {
 		return err
 	}
-	s.next = broker.Append{Batch: data, Memory: r.Memory, Level: replica.Quorum, Relaxed: true, Resume: true, Follows: r.Follows, Guard: r.Guard}
+	s.next = broker.Append{
+		Batch:      data,
+		Memory:     broker.BatchMemory{Shared: r.Memory},
+		Level:      replica.Quorum,
+		Producer:   broker.ProducerRules{Relaxed: true, Resume: true, Follows: r.Follows},
+		Conditions: broker.Conditions{Guard: r.Guard},
+	}
 	if r.Ack == AckLeader && !info.Producer.Idempotent() {
 		s.next.Level = replica.Leader
 	}
@@ -213,7 +219,7 @@ func (s *submission) append(ctx context.Context, wait bool) error {
 		}
 	}
 	b := s.records.broker
-	s.next.NoWait = true
+	s.next.Admission.NoWait = true
 	if err := s.propose(ctx); !wait || !errors.Is(err, broker.ErrWouldWait) {
 		return err
 	}
@@ -222,7 +228,7 @@ func (s *submission) append(ctx context.Context, wait bool) error {
 	if _, err := b.Lead(electing, s.id); err != nil {
 		return fmt.Errorf("stream %s: %w", s.id.Stream, err)
 	}
-	s.next.NoWait, s.next.Patience = false, s.records.throttle
+	s.next.Admission = broker.Admission{Patience: s.records.throttle}
 	return s.propose(ctx)
 }
 

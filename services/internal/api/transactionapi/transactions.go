@@ -259,13 +259,14 @@ func (c Service) Enlist(ctx context.Context, by api.Caller, id meta.ShardID, a *
 		return meta.Invalidf("a batch in a transaction needs the producer id and the epoch of that transaction")
 	}
 	producer := TransactionProducer{name, ProducerEpoch{ID: info.Producer.ID, Epoch: info.Producer.Epoch}}
-	a.Transactional, a.Relaxed = true, true
+	a.Producer.Transactional = true
+	a.Producer.Relaxed = true
 	switch {
 	case c.broker.TakesTransactional(id, producer.ProducerEpoch):
-	case a.NoWait:
+	case a.Admission.NoWait:
 		err = broker.ErrWouldWait
 	default:
-		a.Begin, err = c.JoinAsLeader(ctx, by, id, JoinTransactionRequest{Producer: producer, Verify: verify}, true)
+		a.Producer.Begin, err = c.JoinAsLeader(ctx, by, id, JoinTransactionRequest{Producer: producer, Verify: verify}, true)
 	}
 	return err
 }

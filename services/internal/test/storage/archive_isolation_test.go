@@ -219,7 +219,10 @@ func TestIdempotentSessionHearsWhyItIsThrottled(t *testing.T) {
 		brokertest.Fill(n, id)
 		ctx, cancel := context.WithCancel(t.Context())
 		defer time.AfterFunc(5*time.Second, cancel).Stop()
-		_, err := n.Send(ctx, id, broker.Append{Batch: servicetest.Batch(batch.Producer{ID: 1}, "more"), Via: new(broker.Shortcut)})
+		_, err := n.Send(ctx, id, broker.Append{
+			Batch:     servicetest.Batch(batch.Producer{ID: 1}, "more"),
+			Admission: broker.Admission{Via: new(broker.Shortcut)},
+		})
 		if _, ok := errors.AsType[*meta.Throttled](err); !ok || !strings.Contains(err.Error(), "access denied") {
 			t.Errorf("append in a session: %v, want a throttle with the store's answer", err)
 		}
