@@ -90,17 +90,18 @@ func inModules(args ...string) (wrong string) {
 // may change.
 func generated() string {
 	const folder = "sdk/proto"
+	const peers = "services/internal/cluster/peerpb"
 	if _, err := os.Stat(folder); errors.Is(err, os.ErrNotExist) {
 		return ""
 	}
-	before, err := sums(folder)
+	before, err := sums(folder, peers)
 	if err != nil {
 		return err.Error()
 	}
 	if wrong := failure("sh", folder+"/generate.sh"); wrong != "" {
 		return wrong
 	}
-	after, err := sums(folder)
+	after, err := sums(folder, peers)
 	if err != nil {
 		return err.Error()
 	}
@@ -113,15 +114,21 @@ func generated() string {
 	return strings.Join(changed, "\n")
 }
 
-func sums(folder string) (map[string][32]byte, error) {
+// sums returns the checksum of every file in the folders, by its path.
+func sums(folders ...string) (map[string][32]byte, error) {
 	all := map[string][32]byte{}
-	err := filepath.WalkDir(folder, func(path string, d os.DirEntry, err error) error {
+	add := func(path string, d os.DirEntry, err error) error {
 		if err != nil || d.IsDir() {
 			return err
 		}
 		data, err := os.ReadFile(path)
 		all[path] = sha256.Sum256(data)
 		return err
-	})
-	return all, err
+	}
+	for _, folder := range folders {
+		if err := filepath.WalkDir(folder, add); err != nil {
+			return nil, err
+		}
+	}
+	return all, nil
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/varve-io/varve/sdk/proto/varve/v1/varvev1connect"
 	"github.com/varve-io/varve/services/internal/base/run"
+	"github.com/varve-io/varve/services/internal/cluster/peerpb"
 	"github.com/varve-io/varve/services/internal/protocol/connect"
 	"github.com/varve-io/varve/services/internal/security/access"
 	"github.com/varve-io/varve/services/internal/security/certs"
@@ -32,8 +33,8 @@ func TestBrokerCallsNeedACertificate(t *testing.T) {
 	}{
 		{varvev1connect.ClusterServiceCaptureShardsProcedure, "", false, true},
 		{varvev1connect.HealthServiceGetBrokerHealthProcedure, "", false, true},
-		{varvev1connect.LoadPeerServiceGetShardLoadProcedure, "", false, true},
-		{varvev1connect.BackgroundPeerServiceGetBrokerJobsProcedure, "", false, true},
+		{peerpb.LoadPeerServiceGetShardLoadProcedure, "", false, true},
+		{peerpb.BackgroundPeerServiceGetBrokerJobsProcedure, "", false, true},
 		{varvev1connect.StatsServiceGetReplicaStatsProcedure, "", false, true},
 		{varvev1connect.ClusterServiceCaptureShardsProcedure, credential, true, true},
 		{varvev1connect.StreamServiceAppendProcedure, credential, true, true},

@@ -16,6 +16,7 @@ import (
 	"github.com/varve-io/varve/sdk/batch"
 	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
 	"github.com/varve-io/varve/services/internal/base/parse"
+	_ "github.com/varve-io/varve/services/internal/cluster/peerpb" // The limits cover the peers' messages too.
 )
 
 func field(number protowire.Number, payload []byte) []byte {

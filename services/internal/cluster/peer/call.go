@@ -10,44 +10,43 @@ import (
 
 	"connectrpc.com/connect"
 
-	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
-	"github.com/varve-io/varve/sdk/proto/varve/v1/varvev1connect"
+	"github.com/varve-io/varve/services/internal/cluster/peerpb"
 )
 
 // called is a [stream] over PeerService.Exchange, at either end.
 type called struct {
-	write func(*varvev1.PeerHello, []*varvev1.PeerMessage) error
+	write func(*peerpb.PeerHello, []*peerpb.PeerMessage) error
 	read  func() (envelope, error)
 	end   func()
 }
 
 // envelope is a request or a response of that call.
 type envelope interface {
-	GetHello() *varvev1.PeerHello
-	GetMessages() []*varvev1.PeerMessage
+	GetHello() *peerpb.PeerHello
+	GetMessages() []*peerpb.PeerMessage
 }
 
-func (c called) greet(h *varvev1.PeerHello) error {
+func (c called) greet(h *peerpb.PeerHello) error {
 	if err := c.write(h, nil); !errors.Is(err, io.EOF) { // then reading says why
 		return err
 	}
 	return nil
 }
 
-func (c called) greeting() (*varvev1.PeerHello, error) {
+func (c called) greeting() (*peerpb.PeerHello, error) {
 	m, err := c.read()
 	return m.GetHello(), err
 }
 
 func (c called) send(list []Message) error {
-	out := make([]*varvev1.PeerMessage, len(list))
+	out := make([]*peerpb.PeerMessage, len(list))
 	for i := range list {
 		m := &list[i]
 		b := make([]byte, 0, m.size()-len(m.Body))
 		for j := range m.Entries {
 			b = m.Entries[j].Append(b)
 		}
-		out[i] = &varvev1.PeerMessage{Body: m.Body, Entries: b, Tag: m.tag()}
+		out[i] = &peerpb.PeerMessage{Body: m.Body, Entries: b, Tag: m.tag()}
 	}
 	return c.write(nil, out)
 }
@@ -76,15 +75,15 @@ func (c called) stop() { c.end() }
 // call opens a stream as a Connect call.
 func (n *Node) call(ctx context.Context, to *Client) (stream, error) {
 	ctx, cancel := context.WithCancel(ctx)
-	client := varvev1connect.NewPeerServiceClient(to, BaseURL, connect.WithAcceptCompression("gzip", nil, nil), connect.WithReadMaxBytes(maxMessage))
+	client := peerpb.NewPeerServiceClient(to, BaseURL, connect.WithAcceptCompression("gzip", nil, nil), connect.WithReadMaxBytes(maxMessage))
 	both, err := client.Exchange(ctx)
 	if err != nil {
 		cancel()
 		return nil, err
 	}
 	return called{
-		write: func(h *varvev1.PeerHello, list []*varvev1.PeerMessage) error {
-			return both.Send(&varvev1.ExchangeRequest{Hello: h, Messages: list})
+		write: func(h *peerpb.PeerHello, list []*peerpb.PeerMessage) error {
+			return both.Send(&peerpb.ExchangeRequest{Hello: h, Messages: list})
 		},
 		read: func() (envelope, error) { return both.Receive() },
 		end:  func() { _ = both.CloseRequest(); cancel() },
@@ -92,10 +91,10 @@ func (n *Node) call(ctx context.Context, to *Client) (stream, error) {
 }
 
 // Exchange is the service's: another broker opened a lane.
-func (n *Node) Exchange(ctx context.Context, both *connect.BidiStream[varvev1.ExchangeRequest, varvev1.ExchangeResponse]) error {
+func (n *Node) Exchange(ctx context.Context, both *connect.BidiStream[peerpb.ExchangeRequest, peerpb.ExchangeResponse]) error {
 	met, err := n.answer(ctx, called{
-		write: func(h *varvev1.PeerHello, list []*varvev1.PeerMessage) error {
-			return both.Send(&varvev1.ExchangeResponse{Hello: h, Messages: list})
+		write: func(h *peerpb.PeerHello, list []*peerpb.PeerMessage) error {
+			return both.Send(&peerpb.ExchangeResponse{Hello: h, Messages: list})
 		},
 		read: func() (envelope, error) { return both.Receive() },
 		end:  ctx.Value(readsKey{}).(*reads).end,

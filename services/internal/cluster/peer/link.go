@@ -14,7 +14,7 @@ import (
 	"github.com/varve-io/varve/meta/entry"
 	"github.com/varve-io/varve/sdk/batch"
 	"github.com/varve-io/varve/sdk/link"
-	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
+	"github.com/varve-io/varve/services/internal/cluster/peerpb"
 )
 
 // maxMessage bounds a message of another broker. It holds the largest batch.
@@ -59,7 +59,7 @@ func (e *encoder) frame(m *Message, add func(uint64, link.Kind, link.Lender, ...
 	clear(e.parts)
 }
 
-func (l *linked) greet(h *varvev1.PeerHello) error {
+func (l *linked) greet(h *peerpb.PeerHello) error {
 	b, err := proto.Marshal(h)
 	if err != nil {
 		return err
@@ -68,7 +68,7 @@ func (l *linked) greet(h *varvev1.PeerHello) error {
 	return l.conn.Flush()
 }
 
-func (l *linked) greeting() (*varvev1.PeerHello, error) {
+func (l *linked) greeting() (*peerpb.PeerHello, error) {
 	h, err := l.conn.Next()
 	if err != nil {
 		return nil, err
@@ -83,7 +83,7 @@ func (l *linked) greeting() (*varvev1.PeerHello, error) {
 	if h.Kind == link.End {
 		return nil, errors.New(string(b))
 	}
-	hello := new(varvev1.PeerHello)
+	hello := new(peerpb.PeerHello)
 	return hello, proto.Unmarshal(b, hello)
 }
 

@@ -14,10 +14,9 @@ import (
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/sdk/batch"
 	"github.com/varve-io/varve/sdk/link"
-	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
-	"github.com/varve-io/varve/sdk/proto/varve/v1/varvev1connect"
 	"github.com/varve-io/varve/services/internal/base/parse"
 	"github.com/varve-io/varve/services/internal/base/run"
+	"github.com/varve-io/varve/services/internal/cluster/peerpb"
 )
 
 // Options say who a node is. All but Logger are required.
@@ -34,7 +33,7 @@ type Options struct {
 //
 //	unknown --Know--> trying --hello both ways--> exchanging --broken--> trying, after a while
 type Node struct {
-	varvev1connect.UnimplementedPeerServiceHandler
+	peerpb.UnimplementedPeerServiceHandler
 	o       Options
 	buffers *batch.Pool // that messages are read into
 
@@ -74,7 +73,7 @@ func (n *Node) Close() { n.cancel() }
 
 // Service is what the broker's port must serve for the others.
 func (n *Node) Service() (path string, h http.Handler) {
-	path, next := varvev1connect.NewPeerServiceHandler(n, parse.HandlerOption(), connect.WithCompression("gzip", nil, nil), connect.WithReadMaxBytes(maxMessage))
+	path, next := peerpb.NewPeerServiceHandler(n, parse.HandlerOption(), connect.WithCompression("gzip", nil, nil), connect.WithReadMaxBytes(maxMessage))
 	return path, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if err := Admit(r.Context(), ""); err != nil {
 			http.Error(w, err.Error(), http.StatusForbidden)
@@ -240,7 +239,7 @@ func (n *Node) answer(ctx context.Context, s stream) (met bool, err error) {
 const helloTimeout = 5 * time.Second
 
 // hear learns who is at the other end, after saying first, unless that is nil.
-func (n *Node) hear(ctx context.Context, s stream, first *varvev1.PeerHello) (from Identity, lane int, err error) {
+func (n *Node) hear(ctx context.Context, s stream, first *peerpb.PeerHello) (from Identity, lane int, err error) {
 	ctx, cancel := context.WithTimeout(ctx, helloTimeout)
 	defer cancel()
 	defer context.AfterFunc(ctx, s.stop)()

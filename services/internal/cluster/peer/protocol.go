@@ -6,7 +6,7 @@ import (
 	"log/slog"
 
 	"github.com/varve-io/varve/meta"
-	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
+	"github.com/varve-io/varve/services/internal/cluster/peerpb"
 )
 
 // Protocol is a version of the peer protocol. A connection uses the highest one that both
@@ -63,7 +63,7 @@ func (n *Node) speaks() protocols {
 
 // agree returns the protocol of a connection to the broker that sent a hello. Both ends compute
 // the same one. If there is none, the error is a meta.ErrFormatLevel.
-func (n *Node) agree(h *varvev1.PeerHello) (Protocol, error) {
+func (n *Node) agree(h *peerpb.PeerHello) (Protocol, error) {
 	ours := n.speaks()
 	theirs := protocols{cmp.Or(Protocol(h.GetOldestProtocol()), Unversioned), cmp.Or(Protocol(h.GetNewestProtocol()), Unversioned)}
 	if p := min(ours.newest, theirs.newest); p >= max(ours.oldest, theirs.oldest) {

@@ -16,8 +16,8 @@ import (
 	"github.com/varve-io/varve/infra/testkit/loopback"
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/sdk/link"
-	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
 	"github.com/varve-io/varve/services/internal/base/run"
+	"github.com/varve-io/varve/services/internal/cluster/peerpb"
 )
 
 // kinds is a handler that records the kind, version and length of each message.
@@ -93,7 +93,7 @@ func TestTheHandshakeAgreesOrRefuses(t *testing.T) {
 		{"first release after a finalization", Versioned, 0, 0, 0, "broker a speaks peer protocol version 1, and broker b speaks version 2: upgrade a"},
 	} {
 		n := &Node{o: Options{Self: identity("b", 1), Handler: &kinds{oldest: c.own}}}
-		got, err := n.agree(&varvev1.PeerHello{Broker: "a", OldestProtocol: c.oldest, NewestProtocol: c.newest})
+		got, err := n.agree(&peerpb.PeerHello{Broker: "a", OldestProtocol: c.oldest, NewestProtocol: c.newest})
 		if got != c.want || (c.refusal == "") != (err == nil) || err != nil && (err.Error() != c.refusal || !errors.Is(err, meta.ErrFormatLevel)) {
 			t.Errorf("%s: protocol %d, error %v; want %d, %q", c.name, got, err, c.want, c.refusal)
 		}
@@ -118,7 +118,7 @@ func dialAsFirstRelease(t *testing.T, h Handler) (b *Node, conn *link.Conn, kind
 	}
 	t.Cleanup(conn.Close)
 	a := identity("a", 1)
-	hello, err := proto.Marshal(&varvev1.PeerHello{Cluster: a.Cluster[:], Broker: "a", Storage: a.Member.Storage[:], Boot: 1, Start: 1, Level: 1})
+	hello, err := proto.Marshal(&peerpb.PeerHello{Cluster: a.Cluster[:], Broker: "a", Storage: a.Member.Storage[:], Boot: 1, Start: 1, Level: 1})
 	if err != nil {
 		t.Fatal(err)
 	}

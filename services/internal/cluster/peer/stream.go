@@ -7,13 +7,13 @@ import (
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/crc"
 	"github.com/varve-io/varve/meta/entry"
-	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
+	"github.com/varve-io/varve/services/internal/cluster/peerpb"
 )
 
 // stream is one end of an exchange, the same for whoever opened it and whoever took it.
 type stream interface {
-	greet(*varvev1.PeerHello) error
-	greeting() (*varvev1.PeerHello, error)
+	greet(*peerpb.PeerHello) error
+	greeting() (*peerpb.PeerHello, error)
 	send([]Message) error
 	// post sends a message if that takes no wait and keeps none of its bytes, and reports whether it did.
 	post(Message) bool
@@ -89,9 +89,9 @@ func decode(b []byte) ([]entry.Entry, error) {
 	return list, nil
 }
 
-func (n *Node) hello(lane int) *varvev1.PeerHello {
+func (n *Node) hello(lane int) *peerpb.PeerHello {
 	i, speaks := &n.o.Self, n.speaks()
-	return &varvev1.PeerHello{
+	return &peerpb.PeerHello{
 		Cluster: i.Cluster[:], Broker: string(i.Member.Broker), Storage: i.Member.Storage[:],
 		Boot: uint64(i.Boot), Start: i.Start, Level: uint32(i.Level), Lane: uint32(lane),
 		OldestProtocol: uint32(speaks.oldest), NewestProtocol: uint32(speaks.newest),
@@ -99,7 +99,7 @@ func (n *Node) hello(lane int) *varvev1.PeerHello {
 }
 
 // meet checks who is at the other end.
-func (n *Node) meet(h *varvev1.PeerHello) (Identity, error) {
+func (n *Node) meet(h *peerpb.PeerHello) (Identity, error) {
 	id := Identity{
 		Member: meta.Member{Broker: meta.BrokerID(h.GetBroker())}, Boot: meta.BootNonce(h.GetBoot()),
 		Start: h.GetStart(), Level: uint16(h.GetLevel()),

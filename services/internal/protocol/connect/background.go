@@ -10,11 +10,11 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
-	"github.com/varve-io/varve/sdk/proto/varve/v1/varvev1connect"
 	"github.com/varve-io/varve/services/internal/api"
 	"github.com/varve-io/varve/services/internal/api/adminapi"
 	"github.com/varve-io/varve/services/internal/base/job"
 	"github.com/varve-io/varve/services/internal/cluster/peer"
+	"github.com/varve-io/varve/services/internal/cluster/peerpb"
 )
 
 // backgroundService answers BackgroundService and BackgroundPeerService.
@@ -28,19 +28,19 @@ func (s *backgroundService) ListBackgroundJobs(ctx context.Context, _ *varvev1.L
 	return &varvev1.ListBackgroundJobsResponse{Brokers: each(brokers, brokerJobsOut)}, nil
 }
 
-func (s *backgroundService) GetBrokerJobs(ctx context.Context, _ *varvev1.GetBrokerJobsRequest) (*varvev1.GetBrokerJobsResponse, error) {
+func (s *backgroundService) GetBrokerJobs(ctx context.Context, _ *peerpb.GetBrokerJobsRequest) (*peerpb.GetBrokerJobsResponse, error) {
 	report, err := s.api.Background.Own(ctx, callerOf(ctx))
 	if err != nil {
 		return nil, err
 	}
-	return &varvev1.GetBrokerJobsResponse{Jobs: each(report.Jobs, backgroundJobOut), ReportTime: optionalTimeOut(report.Time)}, nil
+	return &peerpb.GetBrokerJobsResponse{Jobs: each(report.Jobs, backgroundJobOut), ReportTime: optionalTimeOut(report.Time)}, nil
 }
 
 // BrokerJobs implements facade.Peers.
 func (p *Peers) BrokerJobs(ctx context.Context, of api.Registration) (adminapi.JobReport, error) {
 	to := p.dialer.Client(peer.Call, of.ID, of.Addresses...).AsBroker()
-	client := varvev1connect.NewBackgroundPeerServiceClient(to, peer.BaseURL, noGzip())
-	r, err := client.GetBrokerJobs(ctx, &varvev1.GetBrokerJobsRequest{})
+	client := peerpb.NewBackgroundPeerServiceClient(to, peer.BaseURL, noGzip())
+	r, err := client.GetBrokerJobs(ctx, &peerpb.GetBrokerJobsRequest{})
 	if connect.CodeOf(err) == connect.CodeUnimplemented {
 		return adminapi.JobReport{}, adminapi.ErrOlderRelease
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/sdk/link"
 	"github.com/varve-io/varve/sdk/proto/varve/v1/varvev1connect"
+	"github.com/varve-io/varve/services/internal/cluster/peerpb"
 )
 
 // shedAfter is how long a connection must have been without a request before it may be closed
@@ -68,14 +69,14 @@ const (
 
 func kindOf(r *http.Request) requestKind {
 	service, _, _ := strings.Cut(strings.TrimPrefix(r.URL.Path, "/"), "/")
-	if service == varvev1connect.PeerServiceName || r.Header.Get(forwardedHeader) != "" {
+	if service == peerpb.PeerServiceName || r.Header.Get(forwardedHeader) != "" {
 		return peerRequest
 	}
 	switch service {
 	// Brokers call ClusterService too. An abandon would overlook the replica of one that refused.
 	case "healthz", "readyz", "metrics", varvev1connect.ClusterServiceName, varvev1connect.HealthServiceName:
 		return probeRequest
-	case varvev1connect.BackgroundServiceName, varvev1connect.BackgroundPeerServiceName:
+	case varvev1connect.BackgroundServiceName, peerpb.BackgroundPeerServiceName:
 		return probeRequest // An operator needs them most when a broker is overloaded or has no catalog.
 	}
 	return clientRequest

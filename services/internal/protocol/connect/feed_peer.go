@@ -4,31 +4,30 @@ import (
 	"context"
 
 	"github.com/varve-io/varve/meta"
-	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
-	"github.com/varve-io/varve/sdk/proto/varve/v1/varvev1connect"
 	"github.com/varve-io/varve/services/internal/api/feedapi"
 	"github.com/varve-io/varve/services/internal/cluster/peer"
+	"github.com/varve-io/varve/services/internal/cluster/peerpb"
 )
 
 // This file has both ends of FeedPeerService.
 
-func feedShardOut(id meta.ShardID) *varvev1.FeedShard {
-	return &varvev1.FeedShard{Stream: id.Stream.String(), Incarnation: uint64(id.Incarnation), Shard: id.Shard}
+func feedShardOut(id meta.ShardID) *peerpb.FeedShard {
+	return &peerpb.FeedShard{Stream: id.Stream.String(), Incarnation: uint64(id.Incarnation), Shard: id.Shard}
 }
 
-func feedShardIn(m *varvev1.FeedShard) meta.ShardID {
+func feedShardIn(m *peerpb.FeedShard) meta.ShardID {
 	name, _ := meta.ParseStreamName(m.GetStream()) // The call is authorized first, and then finds no such feed.
 	return meta.ShardID{Stream: name, Incarnation: meta.Incarnation(m.GetIncarnation()), Shard: m.GetShard()}
 }
 
-func feedPartOut(p feedapi.FeedPart) *varvev1.FeedPart {
-	return &varvev1.FeedPart{
+func feedPartOut(p feedapi.FeedPart) *peerpb.FeedPart {
+	return &peerpb.FeedPart{
 		Source: feedShardOut(p.ID), Lineage: uint64(p.Lineage), From: uint64(p.From), Next: uint64(p.Next),
 		FeedLineage: uint64(p.FeedLineage), Floor: uint64(p.Floor), Copies: uint32(p.Copies), Removed: p.Removed, Deleted: p.Deleted,
 	}
 }
 
-func feedPartIn(m *varvev1.FeedPart) feedapi.FeedPart {
+func feedPartIn(m *peerpb.FeedPart) feedapi.FeedPart {
 	p := feedapi.FeedPart{
 		From: meta.Offset(m.GetFrom()), Next: meta.Offset(m.GetNext()), FeedLineage: meta.Lineage(m.GetFeedLineage()), Floor: meta.Offset(m.GetFloor()),
 		Copies: int(m.GetCopies()), Removed: m.GetRemoved(), Deleted: m.GetDeleted(),
@@ -37,15 +36,15 @@ func feedPartIn(m *varvev1.FeedPart) feedapi.FeedPart {
 	return p
 }
 
-func (f *forwarder) feeds() varvev1connect.FeedPeerServiceClient {
-	return varvev1connect.NewFeedPeerServiceClient(f, peer.BaseURL, noGzip())
+func (f *forwarder) feeds() peerpb.FeedPeerServiceClient {
+	return peerpb.NewFeedPeerServiceClient(f, peer.BaseURL, noGzip())
 }
 
-func (s *feedService) StoreCopies(ctx context.Context, r *varvev1.StoreCopiesRequest) (*varvev1.StoreCopiesResponse, error) {
+func (s *feedService) StoreCopies(ctx context.Context, r *peerpb.StoreCopiesRequest) (*peerpb.StoreCopiesResponse, error) {
 	m := feedapi.FeedMessage{Feed: feedShardIn(r.GetFeed()), Parts: each(r.GetParts(), feedPartIn), Batch: r.GetBatch(), Archive: r.GetArchive()}
 	m.LatestDue = timeIn(r.GetLatestDueTime())
 	reply, err := s.api.Feeds.StoreCopies(ctx, callerOf(ctx), m)
-	return &varvev1.StoreCopiesResponse{
+	return &peerpb.StoreCopiesResponse{
 		Lineage: uint64(reply.Lineage), Start: uint64(reply.Start), Tail: uint64(reply.Tail), MaxRecordBytes: uint32(reply.MaxValue),
 		Next: each(reply.Next, func(o meta.Offset) uint64 { return uint64(o) }), Failure: reply.Failure, Indexed: new(uint64(reply.Indexed)),
 	}, err
@@ -53,7 +52,7 @@ func (s *feedService) StoreCopies(ctx context.Context, r *varvev1.StoreCopiesReq
 
 // StoreCopies implements feedapi.Forwarder.
 func (f *forwarder) StoreCopies(ctx context.Context, m feedapi.FeedMessage) (reply feedapi.FeedReply, _ error) {
-	r, err := f.feeds().StoreCopies(ctx, &varvev1.StoreCopiesRequest{
+	r, err := f.feeds().StoreCopies(ctx, &peerpb.StoreCopiesRequest{
 		Feed: feedShardOut(m.Feed), Parts: each(m.Parts, feedPartOut), Batch: m.Batch, Archive: m.Archive, LatestDueTime: timeIfSet(m.LatestDue),
 	})
 	if err != nil {
@@ -71,47 +70,47 @@ func (f *forwarder) StoreCopies(ctx context.Context, m feedapi.FeedMessage) (rep
 	return reply, nil
 }
 
-func (s *feedService) GetFeedMissed(ctx context.Context, r *varvev1.GetFeedMissedRequest) (*varvev1.GetFeedMissedResponse, error) {
+func (s *feedService) GetFeedMissed(ctx context.Context, r *peerpb.GetFeedMissedRequest) (*peerpb.GetFeedMissedResponse, error) {
 	report, err := s.api.Feeds.ShardMissed(ctx, callerOf(ctx), feedShardIn(r.GetFeed()))
-	return &varvev1.GetFeedMissedResponse{Missed: feedMissedOut(report.Missed)}, err
+	return &peerpb.GetFeedMissedResponse{Missed: feedMissedOut(report.Missed)}, err
 }
 
 // FeedMissed implements feedapi.Forwarder.
 func (f *forwarder) FeedMissed(ctx context.Context, id meta.ShardID) (feedapi.ShardReport, error) {
-	r, err := f.feeds().GetFeedMissed(ctx, &varvev1.GetFeedMissedRequest{Feed: feedShardOut(id)})
+	r, err := f.feeds().GetFeedMissed(ctx, &peerpb.GetFeedMissedRequest{Feed: feedShardOut(id)})
 	if err != nil {
 		return feedapi.ShardReport{}, leaderErrorIn(err)
 	}
 	return feedapi.ShardReport{Missed: feedMissedIn(r.GetMissed())}, nil
 }
 
-func (s *feedService) GetFeedLag(ctx context.Context, r *varvev1.GetFeedLagRequest) (*varvev1.GetFeedLagResponse, error) {
+func (s *feedService) GetFeedLag(ctx context.Context, r *peerpb.GetFeedLagRequest) (*peerpb.GetFeedLagResponse, error) {
 	if r.GetAppendTime() {
 		latest, err := s.api.Feeds.LatestAppendTime(ctx, callerOf(ctx), feedShardIn(r.GetFeed()).Stream)
-		return &varvev1.GetFeedLagResponse{LatestAppendTime: timeIfSet(latest)}, err
+		return &peerpb.GetFeedLagResponse{LatestAppendTime: timeIfSet(latest)}, err
 	}
 	if source := r.GetSource(); source != nil {
 		lag, err := s.api.Feeds.SourceLag(ctx, callerOf(ctx), feedShardIn(r.GetFeed()), feedShardIn(source))
-		return &varvev1.GetFeedLagResponse{Lag: feedLagOut(lag)}, err
+		return &peerpb.GetFeedLagResponse{Lag: feedLagOut(lag)}, err
 	}
 	lag, err := s.api.Feeds.BrokerLag(ctx, callerOf(ctx), feedShardIn(r.GetFeed()), r.GetCheckpoint())
-	return &varvev1.GetFeedLagResponse{Lag: feedLagOut(lag)}, err
+	return &peerpb.GetFeedLagResponse{Lag: feedLagOut(lag)}, err
 }
 
 // FeedLag implements feedapi.Forwarder.
 func (f *forwarder) FeedLag(ctx context.Context, id meta.ShardID, checkpoint bool) (feedapi.FeedLag, error) {
-	r, err := f.feeds().GetFeedLag(ctx, &varvev1.GetFeedLagRequest{Feed: feedShardOut(id), Checkpoint: checkpoint})
+	r, err := f.feeds().GetFeedLag(ctx, &peerpb.GetFeedLagRequest{Feed: feedShardOut(id), Checkpoint: checkpoint})
 	return feedLagIn(r.GetLag()), leaderErrorIn(err)
 }
 
 // LatestAppendTime implements feedapi.Forwarder.
 func (f *forwarder) LatestAppendTime(ctx context.Context, feed meta.StreamName) (meta.Micros, error) {
-	r, err := f.feeds().GetFeedLag(ctx, &varvev1.GetFeedLagRequest{Feed: feedShardOut(meta.ShardID{Stream: feed}), AppendTime: true})
+	r, err := f.feeds().GetFeedLag(ctx, &peerpb.GetFeedLagRequest{Feed: feedShardOut(meta.ShardID{Stream: feed}), AppendTime: true})
 	return timeIn(r.GetLatestAppendTime()), err
 }
 
 // SourceLag implements feedapi.Forwarder.
 func (f *forwarder) SourceLag(ctx context.Context, feed, source meta.ShardID) (feedapi.FeedLag, error) {
-	r, err := f.feeds().GetFeedLag(ctx, &varvev1.GetFeedLagRequest{Feed: feedShardOut(feed), Source: feedShardOut(source)})
+	r, err := f.feeds().GetFeedLag(ctx, &peerpb.GetFeedLagRequest{Feed: feedShardOut(feed), Source: feedShardOut(source)})
 	return feedLagIn(r.GetLag()), leaderErrorIn(err)
 }

@@ -21,6 +21,7 @@ import (
 	"github.com/varve-io/varve/services/internal/api/groupapi"
 	"github.com/varve-io/varve/services/internal/api/recordapi"
 	"github.com/varve-io/varve/services/internal/cluster/peer"
+	"github.com/varve-io/varve/services/internal/cluster/peerpb"
 )
 
 // forwardedHeader marks a request that another broker has forwarded.
@@ -31,14 +32,14 @@ func DropBrokerHeaders(h http.Header) { h.Del(forwardedHeader) }
 
 // ActsAsBroker reports whether a request presents a broker's credential or is for the peer service.
 func ActsAsBroker(r *http.Request) bool {
-	return principalIn(r.Header).ClaimsBroker() || strings.HasPrefix(r.URL.Path, "/"+varvev1connect.PeerServiceName+"/")
+	return principalIn(r.Header).ClaimsBroker() || strings.HasPrefix(r.URL.Path, "/"+peerpb.PeerServiceName+"/")
 }
 
 // IsBrokerCall reports whether a path is that of a call in a client's service that only brokers may make.
 func IsBrokerCall(path string) bool {
 	return path == varvev1connect.ClusterServiceCaptureShardsProcedure || path == varvev1connect.HealthServiceGetBrokerHealthProcedure ||
-		path == varvev1connect.StatsServiceGetReplicaStatsProcedure || path == varvev1connect.LoadPeerServiceGetShardLoadProcedure ||
-		path == varvev1connect.BackgroundPeerServiceGetBrokerJobsProcedure
+		path == varvev1connect.StatsServiceGetReplicaStatsProcedure || path == peerpb.LoadPeerServiceGetShardLoadProcedure ||
+		path == peerpb.BackgroundPeerServiceGetBrokerJobsProcedure
 }
 
 // forwarder implements facade.Forwarder with Connect calls.

@@ -20,6 +20,7 @@ import (
 	"github.com/varve-io/varve/sdk/proto/varve/v1/varvev1connect"
 	"github.com/varve-io/varve/services/internal/api"
 	"github.com/varve-io/varve/services/internal/base/limit/budget"
+	"github.com/varve-io/varve/services/internal/cluster/peerpb"
 	"github.com/varve-io/varve/services/internal/security/access"
 )
 
@@ -145,7 +146,7 @@ func procedures() map[string]shape {
 	protoregistry.GlobalFiles.RangeFilesByPackage(varvev1.File_varve_v1_stream_proto.Package(), func(f protoreflect.FileDescriptor) bool {
 		for i := range f.Services().Len() {
 			s := f.Services().Get(i)
-			if s.FullName() == varvev1connect.PeerServiceName {
+			if s.FullName() == peerpb.PeerServiceName {
 				continue
 			}
 			for j := range s.Methods().Len() {
@@ -258,5 +259,5 @@ func headers(h http.Header) error {
 
 // carriesLargeBatches reports whether a request may have the largest batch of a Kafka client, as a copy or as a dead letter.
 func carriesLargeBatches(path string) bool {
-	return path == varvev1connect.QueuePeerServiceCallQueueShardProcedure || strings.HasPrefix(path, "/"+varvev1connect.MigrationServiceName+"/")
+	return path == peerpb.QueuePeerServiceCallQueueShardProcedure || strings.HasPrefix(path, "/"+varvev1connect.MigrationServiceName+"/")
 }

@@ -6,31 +6,30 @@ import (
 
 	"google.golang.org/protobuf/types/known/durationpb"
 
-	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
-	"github.com/varve-io/varve/sdk/proto/varve/v1/varvev1connect"
 	"github.com/varve-io/varve/services/internal/api"
 	"github.com/varve-io/varve/services/internal/cluster/load"
 	"github.com/varve-io/varve/services/internal/cluster/peer"
+	"github.com/varve-io/varve/services/internal/cluster/peerpb"
 )
 
 // This file has both ends of LoadPeerService.
 
-func (s *statsService) GetShardLoad(ctx context.Context, _ *varvev1.GetShardLoadRequest) (*varvev1.GetShardLoadResponse, error) {
+func (s *statsService) GetShardLoad(ctx context.Context, _ *peerpb.GetShardLoadRequest) (*peerpb.GetShardLoadResponse, error) {
 	report, err := s.api.Stats.Load(ctx, callerOf(ctx))
 	if err != nil {
 		return nil, err
 	}
-	return &varvev1.GetShardLoadResponse{AppendedBytes: report.Appended, Shards: each(report.Shards, shardLoadOut)}, nil
+	return &peerpb.GetShardLoadResponse{AppendedBytes: report.Appended, Shards: each(report.Shards, shardLoadOut)}, nil
 }
 
-func shardLoadOut(s load.Shard) *varvev1.ShardLoad {
-	return &varvev1.ShardLoad{Shard: shardNameOut(s.ID), BytesPerSecond: s.Rate, MeasuredFor: durationpb.New(s.MeasuredFor)}
+func shardLoadOut(s load.Shard) *peerpb.ShardLoad {
+	return &peerpb.ShardLoad{Shard: shardNameOut(s.ID), BytesPerSecond: s.Rate, MeasuredFor: durationpb.New(s.MeasuredFor)}
 }
 
 // Load asks a broker for its load. The call fails if that broker runs release 0.4.0 or an earlier one.
 func (p *Peers) Load(ctx context.Context, of api.Registration) (load.Report, error) {
 	to := p.dialer.Client(peer.Call, of.ID, of.Addresses...).AsBroker()
-	r, err := varvev1connect.NewLoadPeerServiceClient(to, peer.BaseURL, noGzip()).GetShardLoad(ctx, &varvev1.GetShardLoadRequest{})
+	r, err := peerpb.NewLoadPeerServiceClient(to, peer.BaseURL, noGzip()).GetShardLoad(ctx, &peerpb.GetShardLoadRequest{})
 	if err != nil {
 		return load.Report{}, fmt.Errorf("calling %s: %w", to.Address(), err)
 	}

@@ -5,17 +5,17 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
-	"github.com/varve-io/varve/sdk/proto/varve/v1/varvev1connect"
 	"github.com/varve-io/varve/services/internal/api/queueapi"
 	"github.com/varve-io/varve/services/internal/cluster/peer"
+	"github.com/varve-io/varve/services/internal/cluster/peerpb"
 )
 
 // This file has both ends of ActivityPeerService.
 
-func (s *queueService) GetQueueActivity(ctx context.Context, r *varvev1.GetQueueActivityRequest) (*varvev1.GetQueueActivityResponse, error) {
+func (s *queueService) GetQueueActivity(ctx context.Context, r *peerpb.GetQueueActivityRequest) (*peerpb.GetQueueActivityResponse, error) {
 	name, _ := meta.ParseStreamName(r.GetStream()) // A malformed name has no activity.
 	a, err := s.api.Queues.BrokerActivity(ctx, callerOf(ctx), queueapi.QueueID{Stream: name, Incarnation: meta.Incarnation(r.GetIncarnation()), Group: r.GetGroup()})
-	return &varvev1.GetQueueActivityResponse{
+	return &peerpb.GetQueueActivityResponse{
 		Workers: a.Workers, Holders: a.Holders, DeliveredRate: a.Delivered, DoneRate: a.Done, FailedRate: a.Failed, Partial: a.Partial,
 		PushError: a.Push.Error, PushErrorTime: int64(a.Push.Failed), PushSuccessTime: int64(a.Push.Succeeded),
 	}, err
@@ -23,8 +23,8 @@ func (s *queueService) GetQueueActivity(ctx context.Context, r *varvev1.GetQueue
 
 // QueueActivity implements queueapi.Forwarder.
 func (f *forwarder) QueueActivity(ctx context.Context, q queueapi.QueueID) (queueapi.BrokerActivity, error) {
-	request := &varvev1.GetQueueActivityRequest{Stream: q.Stream.String(), Incarnation: uint64(q.Incarnation), Group: q.Group}
-	m, err := varvev1connect.NewActivityPeerServiceClient(f, peer.BaseURL, noGzip()).GetQueueActivity(ctx, request)
+	request := &peerpb.GetQueueActivityRequest{Stream: q.Stream.String(), Incarnation: uint64(q.Incarnation), Group: q.Group}
+	m, err := peerpb.NewActivityPeerServiceClient(f, peer.BaseURL, noGzip()).GetQueueActivity(ctx, request)
 	return queueapi.BrokerActivity{
 		Workers: m.GetWorkers(), Holders: m.GetHolders(), Partial: m.GetPartial(),
 		QueueRates: queueapi.QueueRates{Delivered: m.GetDeliveredRate(), Done: m.GetDoneRate(), Failed: m.GetFailedRate()},

@@ -9,15 +9,15 @@ import (
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/sdk/batch"
 	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
-	"github.com/varve-io/varve/sdk/proto/varve/v1/varvev1connect"
 	"github.com/varve-io/varve/services/internal/api"
 	"github.com/varve-io/varve/services/internal/api/queueapi"
 	"github.com/varve-io/varve/services/internal/cluster/peer"
+	"github.com/varve-io/varve/services/internal/cluster/peerpb"
 )
 
 // This file has both ends of QueuePeerService and PurgePeerService.
 
-func (s *queueService) CallQueueShard(ctx context.Context, r *varvev1.CallQueueShardRequest) (*varvev1.CallQueueShardResponse, error) {
+func (s *queueService) CallQueueShard(ctx context.Context, r *peerpb.CallQueueShardRequest) (*peerpb.CallQueueShardResponse, error) {
 	name, err := meta.ParseStreamName(r.GetStream())
 	if err != nil {
 		name = meta.StreamName{} // The call is authorized first, and then finds no shard.
@@ -42,7 +42,7 @@ func (s *queueService) CallQueueShard(ctx context.Context, r *varvev1.CallQueueS
 		how.Receipts = append(how.Receipts, receipt)
 	}
 	reply, err := s.api.Queues.CallShard(ctx, callerOf(ctx), c)
-	return &varvev1.CallQueueShardResponse{
+	return &peerpb.CallQueueShardResponse{
 		Missing: reply.Missing, ConsumerGroup: reply.ConsumerGroup, Ready: reply.Ready, Deliveries: deliveriesOut(reply.Deliveries, name, q.Group),
 		Stale: each(reply.Stale, func(i int) uint32 { return uint32(i) }), Letters: each(reply.Letters, deadLetterOut),
 		Count: reply.Count, Next: uint64(reply.Next), Status: queueShardOut(reply.Status), Settings: queueSettingsOut(reply.Status.Settings),
@@ -64,12 +64,12 @@ func queueErrorIn(c *queueapi.QueueCall, err error) error {
 // CallQueueShard implements queueapi.Forwarder.
 func (f *forwarder) CallQueueShard(ctx context.Context, c queueapi.QueueCall) (queueapi.QueueReply, error) {
 	q, how := &c.Queue, &c.Settlement
-	m := &varvev1.CallQueueShardRequest{
+	m := &peerpb.CallQueueShardRequest{
 		Op: uint32(c.Op), Stream: q.Stream.String(), Incarnation: uint64(q.Incarnation), Group: q.Group, Shard: c.Shard.Shard,
 		Settings: queueSettingsOut(c.Settings), Wait: durationpb.New(c.Wait), Limit: uint32(c.Limit), Push: c.Push.AppendTo(nil),
 		Action: uint32(how.Action), Duration: durationpb.New(how.Duration), Reason: how.Reason, Strict: how.Strict,
 		Batch: c.Batch, From: uint64(c.From), Until: uint64(c.Until), Ids: each(c.IDs, func(id meta.Offset) uint64 { return uint64(id) }),
-		SourceShard: c.Source, Streak: streakOut(c.Streak), Locks: &varvev1.QueueKeyLocks{Origin: c.Locks.Origin, Version: c.Locks.Version, Keys: c.Locks.Keys},
+		SourceShard: c.Source, Streak: streakOut(c.Streak), Locks: &peerpb.QueueKeyLocks{Origin: c.Locks.Origin, Version: c.Locks.Version, Keys: c.Locks.Keys},
 	}
 	if c.Op == queueapi.ListShardJobs || c.Op == queueapi.SearchShard {
 		m.Search = searchOut(&c.Search)
@@ -83,7 +83,7 @@ func (f *forwarder) CallQueueShard(ctx context.Context, c queueapi.QueueCall) (q
 	for _, r := range how.Receipts {
 		m.Receipts = append(m.Receipts, r.Encode(q.Stream, q.Group))
 	}
-	out, err := varvev1connect.NewQueuePeerServiceClient(f, peer.BaseURL, noGzip()).CallQueueShard(ctx, m)
+	out, err := peerpb.NewQueuePeerServiceClient(f, peer.BaseURL, noGzip()).CallQueueShard(ctx, m)
 	if err != nil {
 		return queueapi.QueueReply{}, queueErrorIn(&c, err)
 	}
@@ -109,36 +109,36 @@ func (f *forwarder) CallQueueShard(ctx context.Context, c queueapi.QueueCall) (q
 	return reply, nil
 }
 
-func searchOut(s *queueapi.QueueSearch) *varvev1.QueueSearch {
-	return &varvev1.QueueSearch{Key: s.Key, Filter: s.Filter, Since: timeIfSet(s.Since), Until: timeIfSet(s.Until), All: s.All}
+func searchOut(s *queueapi.QueueSearch) *peerpb.QueueSearch {
+	return &peerpb.QueueSearch{Key: s.Key, Filter: s.Filter, Since: timeIfSet(s.Since), Until: timeIfSet(s.Until), All: s.All}
 }
 
-func searchIn(m *varvev1.QueueSearch) queueapi.QueueSearch {
+func searchIn(m *peerpb.QueueSearch) queueapi.QueueSearch {
 	return queueapi.QueueSearch{Key: m.GetKey(), Filter: m.GetFilter(), Since: timeIn(m.GetSince()), Until: timeIn(m.GetUntil()), All: m.GetAll()}
 }
 
-func (s *queueService) AnnouncePurges(ctx context.Context, r *varvev1.AnnouncePurgesRequest) (*varvev1.AnnouncePurgesResponse, error) {
+func (s *queueService) AnnouncePurges(ctx context.Context, r *peerpb.AnnouncePurgesRequest) (*peerpb.AnnouncePurgesResponse, error) {
 	var purged []meta.Tombstone
 	for text, through := range r.GetThrough() {
 		if name, err := meta.ParseStreamName(text); err == nil { // No copy has an invalid name.
 			purged = append(purged, meta.Tombstone{Stream: name, Through: meta.Incarnation(through)})
 		}
 	}
-	return &varvev1.AnnouncePurgesResponse{}, s.api.Queues.AnnouncePurges(ctx, callerOf(ctx), purged)
+	return &peerpb.AnnouncePurgesResponse{}, s.api.Queues.AnnouncePurges(ctx, callerOf(ctx), purged)
 }
 
 // AnnouncePurges implements queueapi.Forwarder.
 func (f *forwarder) AnnouncePurges(ctx context.Context, purged []meta.Tombstone) error {
-	m := &varvev1.AnnouncePurgesRequest{Through: map[string]uint64{}}
+	m := &peerpb.AnnouncePurgesRequest{Through: map[string]uint64{}}
 	for _, t := range purged {
 		m.Through[t.Stream.String()] = uint64(t.Through)
 	}
-	_, err := varvev1connect.NewPurgePeerServiceClient(f, peer.BaseURL, noGzip()).AnnouncePurges(ctx, m)
+	_, err := peerpb.NewPurgePeerServiceClient(f, peer.BaseURL, noGzip()).AnnouncePurges(ctx, m)
 	return leaderErrorIn(err)
 }
 
-func streakOut(s queueapi.QueueStreak) *varvev1.QueueStreak {
-	m := &varvev1.QueueStreak{Serials: []uint64{s.Succeeded.Serial}, Times: []int64{int64(s.Succeeded.Time)}}
+func streakOut(s queueapi.QueueStreak) *peerpb.QueueStreak {
+	m := &peerpb.QueueStreak{Serials: []uint64{s.Succeeded.Serial}, Times: []int64{int64(s.Succeeded.Time)}}
 	for _, r := range s.Failed {
 		if r.Serial != 0 {
 			m.Serials, m.Times = append(m.Serials, r.Serial), append(m.Times, int64(r.Time))
@@ -147,7 +147,7 @@ func streakOut(s queueapi.QueueStreak) *varvev1.QueueStreak {
 	return m
 }
 
-func streakIn(m *varvev1.QueueStreak) (s queueapi.QueueStreak) {
+func streakIn(m *peerpb.QueueStreak) (s queueapi.QueueStreak) {
 	for i := range min(len(m.GetSerials()), len(m.GetTimes()), 1+len(s.Failed)) {
 		r := &s.Succeeded
 		if i > 0 {

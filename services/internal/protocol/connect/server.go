@@ -20,6 +20,7 @@ import (
 	"github.com/varve-io/varve/sdk/proto/varve/v1/varvev1connect"
 	"github.com/varve-io/varve/services/internal/api/facade"
 	"github.com/varve-io/varve/services/internal/base/limit/memory"
+	"github.com/varve-io/varve/services/internal/cluster/peerpb"
 	"github.com/varve-io/varve/services/internal/security/access"
 )
 
@@ -117,17 +118,17 @@ func (s *Server) Handler() http.Handler {
 	mount(varvev1connect.NewGroupServiceHandler(&groupService{s}, options...))
 	mount(varvev1connect.NewQuotaServiceHandler(&quotaService{s}, options...))
 	mount(varvev1connect.NewConsumerServiceHandler(&consumerService{s}, options...))
-	mount(varvev1connect.NewGroupPeerServiceHandler(&consumerService{s}, options...))
+	mount(peerpb.NewGroupPeerServiceHandler(&consumerService{s}, options...))
 	mount(varvev1connect.NewTransactionServiceHandler(&transactionService{s}, options...))
-	mount(varvev1connect.NewTransactionPeerServiceHandler(&transactionService{s}, options...))
+	mount(peerpb.NewTransactionPeerServiceHandler(&transactionService{s}, options...))
 	mount(varvev1connect.NewTableServiceHandler(&tableService{s}, options...))
 	mount(varvev1connect.NewQueueServiceHandler(&queueService{s}, options...))
 	mount(varvev1connect.NewJobServiceHandler(&queueService{s}, options...))
 	mount(varvev1connect.NewBacklogServiceHandler(&queueService{s}, options...))
-	mount(varvev1connect.NewPurgePeerServiceHandler(&queueService{s}, options...))
+	mount(peerpb.NewPurgePeerServiceHandler(&queueService{s}, options...))
 	mount(varvev1connect.NewPushServiceHandler(&queueService{s}, options...))
-	mount(varvev1connect.NewQueuePeerServiceHandler(&queueService{s}, options...))
-	mount(varvev1connect.NewActivityPeerServiceHandler(&queueService{s}, options...))
+	mount(peerpb.NewQueuePeerServiceHandler(&queueService{s}, options...))
+	mount(peerpb.NewActivityPeerServiceHandler(&queueService{s}, options...))
 	mount(varvev1connect.NewCatalogServiceHandler(&catalogService{s}, options...))
 	mount(varvev1connect.NewClusterServiceHandler(&clusterService{s}, options...))
 	mount(varvev1connect.NewFeedServiceHandler(&feedService{s}, options...))
@@ -135,14 +136,14 @@ func (s *Server) Handler() http.Handler {
 	mount(varvev1connect.NewPrefixServiceHandler(&prefixService{s}, options...))
 	mount(varvev1connect.NewListingServiceHandler(&listingService{s}, options...))
 	mount(varvev1connect.NewMigrationServiceHandler(&migrationService{s}, options...))
-	mount(varvev1connect.NewLoadPeerServiceHandler(&statsService{s}, options...))
-	mount(varvev1connect.NewFeedPeerServiceHandler(&feedService{s}, options...))
+	mount(peerpb.NewLoadPeerServiceHandler(&statsService{s}, options...))
+	mount(peerpb.NewFeedPeerServiceHandler(&feedService{s}, options...))
 	mount(varvev1connect.NewGrowthServiceHandler(&growthService{s}, options...))
 	mount(varvev1connect.NewClosingServiceHandler(&closingService{s}, options...))
 	mount(varvev1connect.NewWholeStreamServiceHandler(&wholeStreamService{s}, options...))
 	mount(varvev1connect.NewHealthServiceHandler(&healthService{s}, options...))
 	mount(varvev1connect.NewBackgroundServiceHandler(&backgroundService{s}, options...))
-	mount(varvev1connect.NewBackgroundPeerServiceHandler(&backgroundService{s}, options...))
+	mount(peerpb.NewBackgroundPeerServiceHandler(&backgroundService{s}, options...))
 	mount(varvev1connect.NewBackupServiceHandler(&backupService{s}, options...))
 	mount(varvev1connect.NewRecoveryServiceHandler(&recoveryService{s}, options...))
 	mount(varvev1connect.NewStatsServiceHandler(&statsService{s}, options...))

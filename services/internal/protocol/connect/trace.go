@@ -16,6 +16,7 @@ import (
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/sdk/link"
 	"github.com/varve-io/varve/sdk/proto/varve/v1/varvev1connect"
+	"github.com/varve-io/varve/services/internal/cluster/peerpb"
 )
 
 // plainStreams is the path of the streams that package http serves.
@@ -73,7 +74,7 @@ func spanNames() map[string]string {
 		return true
 	})
 	delete(names, varvev1connect.HealthServiceGetBrokerHealthProcedure) // Every scrape calls it on every broker.
-	delete(names, varvev1connect.LoadPeerServiceGetShardLoadProcedure)  // The controller calls it periodically.
+	delete(names, peerpb.LoadPeerServiceGetShardLoadProcedure)          // The controller calls it periodically.
 	return names
 }
 

@@ -12,8 +12,8 @@ import (
 	"connectrpc.com/connect"
 
 	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
-	"github.com/varve-io/varve/sdk/proto/varve/v1/varvev1connect"
 	"github.com/varve-io/varve/services/internal/base/job"
+	"github.com/varve-io/varve/services/internal/cluster/peerpb"
 	"github.com/varve-io/varve/services/internal/node"
 	"github.com/varve-io/varve/services/internal/test/nodetest"
 )
@@ -144,7 +144,7 @@ func TestBackgroundJobsNameTheBrokersThatDoNotReport(t *testing.T) {
 		}
 		o.WrapHandler = func(next http.Handler) http.Handler {
 			return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-				if strings.Contains(r.URL.Path, varvev1connect.BackgroundPeerServiceName) {
+				if strings.Contains(r.URL.Path, peerpb.BackgroundPeerServiceName) {
 					http.NotFound(w, r)
 					return
 				}

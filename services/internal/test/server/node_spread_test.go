@@ -11,7 +11,7 @@ import (
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
 	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
-	"github.com/varve-io/varve/sdk/proto/varve/v1/varvev1connect"
+	"github.com/varve-io/varve/services/internal/cluster/peerpb"
 	"github.com/varve-io/varve/services/internal/node"
 	"github.com/varve-io/varve/services/internal/test/nodetest"
 )
@@ -161,7 +161,7 @@ func TestABrokerThatReportsNoLoadGetsItsShare(t *testing.T) {
 	withoutLoad := func(_ *nodetest.Node, o *node.Options) {
 		o.WrapHandler = func(next http.Handler) http.Handler {
 			return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-				if r.URL.Path == varvev1connect.LoadPeerServiceGetShardLoadProcedure {
+				if r.URL.Path == peerpb.LoadPeerServiceGetShardLoadProcedure {
 					http.NotFound(w, r)
 					return
 				}

@@ -2,11 +2,12 @@
 // versions:
 // 	protoc-gen-go v1.36.12
 // 	protoc        (unknown)
-// source: varve/v1/queue_peer.proto
+// source: peerpb/queue_peer.proto
 
-package varvev1
+package peerpb
 
 import (
+	v1 "github.com/varve-io/varve/sdk/proto/varve/v1"
 	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
 	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 	durationpb "google.golang.org/protobuf/types/known/durationpb"
@@ -34,7 +35,7 @@ type AnnouncePurgesRequest struct {
 
 func (x *AnnouncePurgesRequest) Reset() {
 	*x = AnnouncePurgesRequest{}
-	mi := &file_varve_v1_queue_peer_proto_msgTypes[0]
+	mi := &file_peerpb_queue_peer_proto_msgTypes[0]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -46,7 +47,7 @@ func (x *AnnouncePurgesRequest) String() string {
 func (*AnnouncePurgesRequest) ProtoMessage() {}
 
 func (x *AnnouncePurgesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_varve_v1_queue_peer_proto_msgTypes[0]
+	mi := &file_peerpb_queue_peer_proto_msgTypes[0]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -59,7 +60,7 @@ func (x *AnnouncePurgesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AnnouncePurgesRequest.ProtoReflect.Descriptor instead.
 func (*AnnouncePurgesRequest) Descriptor() ([]byte, []int) {
-	return file_varve_v1_queue_peer_proto_rawDescGZIP(), []int{0}
+	return file_peerpb_queue_peer_proto_rawDescGZIP(), []int{0}
 }
 
 func (x *AnnouncePurgesRequest) GetThrough() map[string]uint64 {
@@ -78,7 +79,7 @@ type AnnouncePurgesResponse struct {
 
 func (x *AnnouncePurgesResponse) Reset() {
 	*x = AnnouncePurgesResponse{}
-	mi := &file_varve_v1_queue_peer_proto_msgTypes[1]
+	mi := &file_peerpb_queue_peer_proto_msgTypes[1]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -90,7 +91,7 @@ func (x *AnnouncePurgesResponse) String() string {
 func (*AnnouncePurgesResponse) ProtoMessage() {}
 
 func (x *AnnouncePurgesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_varve_v1_queue_peer_proto_msgTypes[1]
+	mi := &file_peerpb_queue_peer_proto_msgTypes[1]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -103,7 +104,7 @@ func (x *AnnouncePurgesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AnnouncePurgesResponse.ProtoReflect.Descriptor instead.
 func (*AnnouncePurgesResponse) Descriptor() ([]byte, []int) {
-	return file_varve_v1_queue_peer_proto_rawDescGZIP(), []int{1}
+	return file_peerpb_queue_peer_proto_rawDescGZIP(), []int{1}
 }
 
 // Selects records of a shard.
@@ -125,7 +126,7 @@ type QueueSearch struct {
 
 func (x *QueueSearch) Reset() {
 	*x = QueueSearch{}
-	mi := &file_varve_v1_queue_peer_proto_msgTypes[2]
+	mi := &file_peerpb_queue_peer_proto_msgTypes[2]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -137,7 +138,7 @@ func (x *QueueSearch) String() string {
 func (*QueueSearch) ProtoMessage() {}
 
 func (x *QueueSearch) ProtoReflect() protoreflect.Message {
-	mi := &file_varve_v1_queue_peer_proto_msgTypes[2]
+	mi := &file_peerpb_queue_peer_proto_msgTypes[2]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -150,7 +151,7 @@ func (x *QueueSearch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueueSearch.ProtoReflect.Descriptor instead.
 func (*QueueSearch) Descriptor() ([]byte, []int) {
-	return file_varve_v1_queue_peer_proto_rawDescGZIP(), []int{2}
+	return file_peerpb_queue_peer_proto_rawDescGZIP(), []int{2}
 }
 
 func (x *QueueSearch) GetKey() []byte {
@@ -204,7 +205,7 @@ type CallQueueShardRequest struct {
 	// The shard's number.
 	Shard uint32 `protobuf:"varint,6,opt,name=shard,proto3" json:"shard,omitempty"`
 	// The settings to store.
-	Settings *QueueSettings `protobuf:"bytes,7,opt,name=settings,proto3" json:"settings,omitempty"`
+	Settings *v1.QueueSettings `protobuf:"bytes,7,opt,name=settings,proto3" json:"settings,omitempty"`
 	// How long to wait.
 	Wait *durationpb.Duration `protobuf:"bytes,8,opt,name=wait,proto3" json:"wait,omitempty"`
 	// The most records to return.
@@ -245,7 +246,7 @@ type CallQueueShardRequest struct {
 
 func (x *CallQueueShardRequest) Reset() {
 	*x = CallQueueShardRequest{}
-	mi := &file_varve_v1_queue_peer_proto_msgTypes[3]
+	mi := &file_peerpb_queue_peer_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -257,7 +258,7 @@ func (x *CallQueueShardRequest) String() string {
 func (*CallQueueShardRequest) ProtoMessage() {}
 
 func (x *CallQueueShardRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_varve_v1_queue_peer_proto_msgTypes[3]
+	mi := &file_peerpb_queue_peer_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -270,7 +271,7 @@ func (x *CallQueueShardRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CallQueueShardRequest.ProtoReflect.Descriptor instead.
 func (*CallQueueShardRequest) Descriptor() ([]byte, []int) {
-	return file_varve_v1_queue_peer_proto_rawDescGZIP(), []int{3}
+	return file_peerpb_queue_peer_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *CallQueueShardRequest) GetOp() uint32 {
@@ -315,7 +316,7 @@ func (x *CallQueueShardRequest) GetShard() uint32 {
 	return 0
 }
 
-func (x *CallQueueShardRequest) GetSettings() *QueueSettings {
+func (x *CallQueueShardRequest) GetSettings() *v1.QueueSettings {
 	if x != nil {
 		return x.Settings
 	}
@@ -454,7 +455,7 @@ type QueueStreak struct {
 
 func (x *QueueStreak) Reset() {
 	*x = QueueStreak{}
-	mi := &file_varve_v1_queue_peer_proto_msgTypes[4]
+	mi := &file_peerpb_queue_peer_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -466,7 +467,7 @@ func (x *QueueStreak) String() string {
 func (*QueueStreak) ProtoMessage() {}
 
 func (x *QueueStreak) ProtoReflect() protoreflect.Message {
-	mi := &file_varve_v1_queue_peer_proto_msgTypes[4]
+	mi := &file_peerpb_queue_peer_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -479,7 +480,7 @@ func (x *QueueStreak) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueueStreak.ProtoReflect.Descriptor instead.
 func (*QueueStreak) Descriptor() ([]byte, []int) {
-	return file_varve_v1_queue_peer_proto_rawDescGZIP(), []int{4}
+	return file_peerpb_queue_peer_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *QueueStreak) GetSerials() []uint64 {
@@ -511,7 +512,7 @@ type QueueKeyLocks struct {
 
 func (x *QueueKeyLocks) Reset() {
 	*x = QueueKeyLocks{}
-	mi := &file_varve_v1_queue_peer_proto_msgTypes[5]
+	mi := &file_peerpb_queue_peer_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -523,7 +524,7 @@ func (x *QueueKeyLocks) String() string {
 func (*QueueKeyLocks) ProtoMessage() {}
 
 func (x *QueueKeyLocks) ProtoReflect() protoreflect.Message {
-	mi := &file_varve_v1_queue_peer_proto_msgTypes[5]
+	mi := &file_peerpb_queue_peer_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -536,7 +537,7 @@ func (x *QueueKeyLocks) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueueKeyLocks.ProtoReflect.Descriptor instead.
 func (*QueueKeyLocks) Descriptor() ([]byte, []int) {
-	return file_varve_v1_queue_peer_proto_rawDescGZIP(), []int{5}
+	return file_peerpb_queue_peer_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *QueueKeyLocks) GetOrigin() uint64 {
@@ -570,19 +571,19 @@ type CallQueueShardResponse struct {
 	// A record is available.
 	Ready bool `protobuf:"varint,3,opt,name=ready,proto3" json:"ready,omitempty"`
 	// The leased records.
-	Deliveries []*Delivery `protobuf:"bytes,4,rep,name=deliveries,proto3" json:"deliveries,omitempty"`
+	Deliveries []*v1.Delivery `protobuf:"bytes,4,rep,name=deliveries,proto3" json:"deliveries,omitempty"`
 	// The positions of the stale receipts in the request.
 	Stale []uint32 `protobuf:"varint,5,rep,packed,name=stale,proto3" json:"stale,omitempty"`
 	// The dead letters.
-	Letters []*DeadLetter `protobuf:"bytes,6,rep,name=letters,proto3" json:"letters,omitempty"`
+	Letters []*v1.DeadLetter `protobuf:"bytes,6,rep,name=letters,proto3" json:"letters,omitempty"`
 	// The number of dead letters that were changed.
 	Count uint64 `protobuf:"varint,7,opt,name=count,proto3" json:"count,omitempty"`
 	// The offset at which to continue.
 	Next uint64 `protobuf:"varint,8,opt,name=next,proto3" json:"next,omitempty"`
 	// The queue's progress in the shard.
-	Status *QueueShard `protobuf:"bytes,9,opt,name=status,proto3" json:"status,omitempty"`
+	Status *v1.QueueShard `protobuf:"bytes,9,opt,name=status,proto3" json:"status,omitempty"`
 	// The queue's settings in the shard.
-	Settings *QueueSettings `protobuf:"bytes,10,opt,name=settings,proto3" json:"settings,omitempty"`
+	Settings *v1.QueueSettings `protobuf:"bytes,10,opt,name=settings,proto3" json:"settings,omitempty"`
 	// What the shard knows of the newest results.
 	Streak *QueueStreak `protobuf:"bytes,11,opt,name=streak,proto3" json:"streak,omitempty"`
 	// The hashes of the locked keys that no running job has.
@@ -590,7 +591,7 @@ type CallQueueShardResponse struct {
 	// How long to wait before using the permits.
 	Wait *durationpb.Duration `protobuf:"bytes,13,opt,name=wait,proto3" json:"wait,omitempty"`
 	// The state of a job.
-	Job *JobStatus `protobuf:"bytes,14,opt,name=job,proto3" json:"job,omitempty"`
+	Job *v1.JobStatus `protobuf:"bytes,14,opt,name=job,proto3" json:"job,omitempty"`
 	// The queue's push in the shard, encoded as in the log.
 	Push []byte `protobuf:"bytes,15,opt,name=push,proto3" json:"push,omitempty"`
 	// A restore or an undelete has paused that push.
@@ -598,7 +599,7 @@ type CallQueueShardResponse struct {
 	// The queue has a push, so workers cannot receive from it.
 	WrongWorker bool `protobuf:"varint,17,opt,name=wrong_worker,json=wrongWorker,proto3" json:"wrong_worker,omitempty"`
 	// The unfinished jobs.
-	Jobs []*ListedJob `protobuf:"bytes,18,rep,name=jobs,proto3" json:"jobs,omitempty"`
+	Jobs []*v1.ListedJob `protobuf:"bytes,18,rep,name=jobs,proto3" json:"jobs,omitempty"`
 	// The names of the shard's queues.
 	Queues        []string `protobuf:"bytes,24,rep,name=queues,proto3" json:"queues,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -607,7 +608,7 @@ type CallQueueShardResponse struct {
 
 func (x *CallQueueShardResponse) Reset() {
 	*x = CallQueueShardResponse{}
-	mi := &file_varve_v1_queue_peer_proto_msgTypes[6]
+	mi := &file_peerpb_queue_peer_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -619,7 +620,7 @@ func (x *CallQueueShardResponse) String() string {
 func (*CallQueueShardResponse) ProtoMessage() {}
 
 func (x *CallQueueShardResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_varve_v1_queue_peer_proto_msgTypes[6]
+	mi := &file_peerpb_queue_peer_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -632,7 +633,7 @@ func (x *CallQueueShardResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CallQueueShardResponse.ProtoReflect.Descriptor instead.
 func (*CallQueueShardResponse) Descriptor() ([]byte, []int) {
-	return file_varve_v1_queue_peer_proto_rawDescGZIP(), []int{6}
+	return file_peerpb_queue_peer_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *CallQueueShardResponse) GetMissing() bool {
@@ -656,7 +657,7 @@ func (x *CallQueueShardResponse) GetReady() bool {
 	return false
 }
 
-func (x *CallQueueShardResponse) GetDeliveries() []*Delivery {
+func (x *CallQueueShardResponse) GetDeliveries() []*v1.Delivery {
 	if x != nil {
 		return x.Deliveries
 	}
@@ -670,7 +671,7 @@ func (x *CallQueueShardResponse) GetStale() []uint32 {
 	return nil
 }
 
-func (x *CallQueueShardResponse) GetLetters() []*DeadLetter {
+func (x *CallQueueShardResponse) GetLetters() []*v1.DeadLetter {
 	if x != nil {
 		return x.Letters
 	}
@@ -691,14 +692,14 @@ func (x *CallQueueShardResponse) GetNext() uint64 {
 	return 0
 }
 
-func (x *CallQueueShardResponse) GetStatus() *QueueShard {
+func (x *CallQueueShardResponse) GetStatus() *v1.QueueShard {
 	if x != nil {
 		return x.Status
 	}
 	return nil
 }
 
-func (x *CallQueueShardResponse) GetSettings() *QueueSettings {
+func (x *CallQueueShardResponse) GetSettings() *v1.QueueSettings {
 	if x != nil {
 		return x.Settings
 	}
@@ -726,7 +727,7 @@ func (x *CallQueueShardResponse) GetWait() *durationpb.Duration {
 	return nil
 }
 
-func (x *CallQueueShardResponse) GetJob() *JobStatus {
+func (x *CallQueueShardResponse) GetJob() *v1.JobStatus {
 	if x != nil {
 		return x.Job
 	}
@@ -754,7 +755,7 @@ func (x *CallQueueShardResponse) GetWrongWorker() bool {
 	return false
 }
 
-func (x *CallQueueShardResponse) GetJobs() []*ListedJob {
+func (x *CallQueueShardResponse) GetJobs() []*v1.ListedJob {
 	if x != nil {
 		return x.Jobs
 	}
@@ -768,11 +769,11 @@ func (x *CallQueueShardResponse) GetQueues() []string {
 	return nil
 }
 
-var File_varve_v1_queue_peer_proto protoreflect.FileDescriptor
+var File_peerpb_queue_peer_proto protoreflect.FileDescriptor
 
-const file_varve_v1_queue_peer_proto_rawDesc = "" +
+const file_peerpb_queue_peer_proto_rawDesc = "" +
 	"\n" +
-	"\x19varve/v1/queue_peer.proto\x12\bvarve.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x12varve/v1/job.proto\x1a\x14varve/v1/queue.proto\"\x9b\x01\n" +
+	"\x17peerpb/queue_peer.proto\x12\bvarve.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x12varve/v1/job.proto\x1a\x14varve/v1/queue.proto\"\x9b\x01\n" +
 	"\x15AnnouncePurgesRequest\x12F\n" +
 	"\athrough\x18\x01 \x03(\v2,.varve.v1.AnnouncePurgesRequest.ThroughEntryR\athrough\x1a:\n" +
 	"\fThroughEntry\x12\x10\n" +
@@ -846,22 +847,22 @@ const file_varve_v1_queue_peer_proto_rawDesc = "" +
 	"\x10QueuePeerService\x12S\n" +
 	"\x0eCallQueueShard\x12\x1f.varve.v1.CallQueueShardRequest\x1a .varve.v1.CallQueueShardResponse2g\n" +
 	"\x10PurgePeerService\x12S\n" +
-	"\x0eAnnouncePurges\x12\x1f.varve.v1.AnnouncePurgesRequest\x1a .varve.v1.AnnouncePurgesResponseB6Z4github.com/varve-io/varve/sdk/proto/varve/v1;varvev1b\x06proto3"
+	"\x0eAnnouncePurges\x12\x1f.varve.v1.AnnouncePurgesRequest\x1a .varve.v1.AnnouncePurgesResponseB<Z:github.com/varve-io/varve/services/internal/cluster/peerpbb\x06proto3"
 
 var (
-	file_varve_v1_queue_peer_proto_rawDescOnce sync.Once
-	file_varve_v1_queue_peer_proto_rawDescData []byte
+	file_peerpb_queue_peer_proto_rawDescOnce sync.Once
+	file_peerpb_queue_peer_proto_rawDescData []byte
 )
 
-func file_varve_v1_queue_peer_proto_rawDescGZIP() []byte {
-	file_varve_v1_queue_peer_proto_rawDescOnce.Do(func() {
-		file_varve_v1_queue_peer_proto_rawDescData = protoimpl.X.CompressGZIP(unsafe.Slice(unsafe.StringData(file_varve_v1_queue_peer_proto_rawDesc), len(file_varve_v1_queue_peer_proto_rawDesc)))
+func file_peerpb_queue_peer_proto_rawDescGZIP() []byte {
+	file_peerpb_queue_peer_proto_rawDescOnce.Do(func() {
+		file_peerpb_queue_peer_proto_rawDescData = protoimpl.X.CompressGZIP(unsafe.Slice(unsafe.StringData(file_peerpb_queue_peer_proto_rawDesc), len(file_peerpb_queue_peer_proto_rawDesc)))
 	})
-	return file_varve_v1_queue_peer_proto_rawDescData
+	return file_peerpb_queue_peer_proto_rawDescData
 }
 
-var file_varve_v1_queue_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 8)
-var file_varve_v1_queue_peer_proto_goTypes = []any{
+var file_peerpb_queue_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 8)
+var file_peerpb_queue_peer_proto_goTypes = []any{
 	(*AnnouncePurgesRequest)(nil),  // 0: varve.v1.AnnouncePurgesRequest
 	(*AnnouncePurgesResponse)(nil), // 1: varve.v1.AnnouncePurgesResponse
 	(*QueueSearch)(nil),            // 2: varve.v1.QueueSearch
@@ -871,15 +872,15 @@ var file_varve_v1_queue_peer_proto_goTypes = []any{
 	(*CallQueueShardResponse)(nil), // 6: varve.v1.CallQueueShardResponse
 	nil,                            // 7: varve.v1.AnnouncePurgesRequest.ThroughEntry
 	(*timestamppb.Timestamp)(nil),  // 8: google.protobuf.Timestamp
-	(*QueueSettings)(nil),          // 9: varve.v1.QueueSettings
+	(*v1.QueueSettings)(nil),       // 9: varve.v1.QueueSettings
 	(*durationpb.Duration)(nil),    // 10: google.protobuf.Duration
-	(*Delivery)(nil),               // 11: varve.v1.Delivery
-	(*DeadLetter)(nil),             // 12: varve.v1.DeadLetter
-	(*QueueShard)(nil),             // 13: varve.v1.QueueShard
-	(*JobStatus)(nil),              // 14: varve.v1.JobStatus
-	(*ListedJob)(nil),              // 15: varve.v1.ListedJob
+	(*v1.Delivery)(nil),            // 11: varve.v1.Delivery
+	(*v1.DeadLetter)(nil),          // 12: varve.v1.DeadLetter
+	(*v1.QueueShard)(nil),          // 13: varve.v1.QueueShard
+	(*v1.JobStatus)(nil),           // 14: varve.v1.JobStatus
+	(*v1.ListedJob)(nil),           // 15: varve.v1.ListedJob
 }
-var file_varve_v1_queue_peer_proto_depIdxs = []int32{
+var file_peerpb_queue_peer_proto_depIdxs = []int32{
 	7,  // 0: varve.v1.AnnouncePurgesRequest.through:type_name -> varve.v1.AnnouncePurgesRequest.ThroughEntry
 	8,  // 1: varve.v1.QueueSearch.since:type_name -> google.protobuf.Timestamp
 	8,  // 2: varve.v1.QueueSearch.until:type_name -> google.protobuf.Timestamp
@@ -908,29 +909,27 @@ var file_varve_v1_queue_peer_proto_depIdxs = []int32{
 	0,  // [0:17] is the sub-list for field type_name
 }
 
-func init() { file_varve_v1_queue_peer_proto_init() }
-func file_varve_v1_queue_peer_proto_init() {
-	if File_varve_v1_queue_peer_proto != nil {
+func init() { file_peerpb_queue_peer_proto_init() }
+func file_peerpb_queue_peer_proto_init() {
+	if File_peerpb_queue_peer_proto != nil {
 		return
 	}
-	file_varve_v1_job_proto_init()
-	file_varve_v1_queue_proto_init()
-	file_varve_v1_queue_peer_proto_msgTypes[3].OneofWrappers = []any{}
+	file_peerpb_queue_peer_proto_msgTypes[3].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
-			RawDescriptor: unsafe.Slice(unsafe.StringData(file_varve_v1_queue_peer_proto_rawDesc), len(file_varve_v1_queue_peer_proto_rawDesc)),
+			RawDescriptor: unsafe.Slice(unsafe.StringData(file_peerpb_queue_peer_proto_rawDesc), len(file_peerpb_queue_peer_proto_rawDesc)),
 			NumEnums:      0,
 			NumMessages:   8,
 			NumExtensions: 0,
 			NumServices:   2,
 		},
-		GoTypes:           file_varve_v1_queue_peer_proto_goTypes,
-		DependencyIndexes: file_varve_v1_queue_peer_proto_depIdxs,
-		MessageInfos:      file_varve_v1_queue_peer_proto_msgTypes,
+		GoTypes:           file_peerpb_queue_peer_proto_goTypes,
+		DependencyIndexes: file_peerpb_queue_peer_proto_depIdxs,
+		MessageInfos:      file_peerpb_queue_peer_proto_msgTypes,
 	}.Build()
-	File_varve_v1_queue_peer_proto = out.File
-	file_varve_v1_queue_peer_proto_goTypes = nil
-	file_varve_v1_queue_peer_proto_depIdxs = nil
+	File_peerpb_queue_peer_proto = out.File
+	file_peerpb_queue_peer_proto_goTypes = nil
+	file_peerpb_queue_peer_proto_depIdxs = nil
 }

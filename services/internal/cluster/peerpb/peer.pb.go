@@ -2,9 +2,9 @@
 // versions:
 // 	protoc-gen-go v1.36.12
 // 	protoc        (unknown)
-// source: varve/v1/peer.proto
+// source: peerpb/peer.proto
 
-package varvev1
+package peerpb
 
 import (
 	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
@@ -48,7 +48,7 @@ type PeerHello struct {
 
 func (x *PeerHello) Reset() {
 	*x = PeerHello{}
-	mi := &file_varve_v1_peer_proto_msgTypes[0]
+	mi := &file_peerpb_peer_proto_msgTypes[0]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -60,7 +60,7 @@ func (x *PeerHello) String() string {
 func (*PeerHello) ProtoMessage() {}
 
 func (x *PeerHello) ProtoReflect() protoreflect.Message {
-	mi := &file_varve_v1_peer_proto_msgTypes[0]
+	mi := &file_peerpb_peer_proto_msgTypes[0]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -73,7 +73,7 @@ func (x *PeerHello) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeerHello.ProtoReflect.Descriptor instead.
 func (*PeerHello) Descriptor() ([]byte, []int) {
-	return file_varve_v1_peer_proto_rawDescGZIP(), []int{0}
+	return file_peerpb_peer_proto_rawDescGZIP(), []int{0}
 }
 
 func (x *PeerHello) GetCluster() []byte {
@@ -154,7 +154,7 @@ type PeerMessage struct {
 
 func (x *PeerMessage) Reset() {
 	*x = PeerMessage{}
-	mi := &file_varve_v1_peer_proto_msgTypes[1]
+	mi := &file_peerpb_peer_proto_msgTypes[1]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -166,7 +166,7 @@ func (x *PeerMessage) String() string {
 func (*PeerMessage) ProtoMessage() {}
 
 func (x *PeerMessage) ProtoReflect() protoreflect.Message {
-	mi := &file_varve_v1_peer_proto_msgTypes[1]
+	mi := &file_peerpb_peer_proto_msgTypes[1]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -179,7 +179,7 @@ func (x *PeerMessage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeerMessage.ProtoReflect.Descriptor instead.
 func (*PeerMessage) Descriptor() ([]byte, []int) {
-	return file_varve_v1_peer_proto_rawDescGZIP(), []int{1}
+	return file_peerpb_peer_proto_rawDescGZIP(), []int{1}
 }
 
 func (x *PeerMessage) GetBody() []byte {
@@ -216,7 +216,7 @@ type ExchangeRequest struct {
 
 func (x *ExchangeRequest) Reset() {
 	*x = ExchangeRequest{}
-	mi := &file_varve_v1_peer_proto_msgTypes[2]
+	mi := &file_peerpb_peer_proto_msgTypes[2]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -228,7 +228,7 @@ func (x *ExchangeRequest) String() string {
 func (*ExchangeRequest) ProtoMessage() {}
 
 func (x *ExchangeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_varve_v1_peer_proto_msgTypes[2]
+	mi := &file_peerpb_peer_proto_msgTypes[2]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -241,7 +241,7 @@ func (x *ExchangeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExchangeRequest.ProtoReflect.Descriptor instead.
 func (*ExchangeRequest) Descriptor() ([]byte, []int) {
-	return file_varve_v1_peer_proto_rawDescGZIP(), []int{2}
+	return file_peerpb_peer_proto_rawDescGZIP(), []int{2}
 }
 
 func (x *ExchangeRequest) GetHello() *PeerHello {
@@ -271,7 +271,7 @@ type ExchangeResponse struct {
 
 func (x *ExchangeResponse) Reset() {
 	*x = ExchangeResponse{}
-	mi := &file_varve_v1_peer_proto_msgTypes[3]
+	mi := &file_peerpb_peer_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -283,7 +283,7 @@ func (x *ExchangeResponse) String() string {
 func (*ExchangeResponse) ProtoMessage() {}
 
 func (x *ExchangeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_varve_v1_peer_proto_msgTypes[3]
+	mi := &file_peerpb_peer_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -296,7 +296,7 @@ func (x *ExchangeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExchangeResponse.ProtoReflect.Descriptor instead.
 func (*ExchangeResponse) Descriptor() ([]byte, []int) {
-	return file_varve_v1_peer_proto_rawDescGZIP(), []int{3}
+	return file_peerpb_peer_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *ExchangeResponse) GetHello() *PeerHello {
@@ -313,11 +313,11 @@ func (x *ExchangeResponse) GetMessages() []*PeerMessage {
 	return nil
 }
 
-var File_varve_v1_peer_proto protoreflect.FileDescriptor
+var File_peerpb_peer_proto protoreflect.FileDescriptor
 
-const file_varve_v1_peer_proto_rawDesc = "" +
+const file_peerpb_peer_proto_rawDesc = "" +
 	"\n" +
-	"\x13varve/v1/peer.proto\x12\bvarve.v1\"\xfd\x01\n" +
+	"\x11peerpb/peer.proto\x12\bvarve.v1\"\xfd\x01\n" +
 	"\tPeerHello\x12\x18\n" +
 	"\acluster\x18\x01 \x01(\fR\acluster\x12\x16\n" +
 	"\x06broker\x18\x02 \x01(\tR\x06broker\x12\x18\n" +
@@ -339,28 +339,28 @@ const file_varve_v1_peer_proto_rawDesc = "" +
 	"\x05hello\x18\x01 \x01(\v2\x13.varve.v1.PeerHelloR\x05hello\x121\n" +
 	"\bmessages\x18\x02 \x03(\v2\x15.varve.v1.PeerMessageR\bmessages2T\n" +
 	"\vPeerService\x12E\n" +
-	"\bExchange\x12\x19.varve.v1.ExchangeRequest\x1a\x1a.varve.v1.ExchangeResponse(\x010\x01B6Z4github.com/varve-io/varve/sdk/proto/varve/v1;varvev1b\x06proto3"
+	"\bExchange\x12\x19.varve.v1.ExchangeRequest\x1a\x1a.varve.v1.ExchangeResponse(\x010\x01B<Z:github.com/varve-io/varve/services/internal/cluster/peerpbb\x06proto3"
 
 var (
-	file_varve_v1_peer_proto_rawDescOnce sync.Once
-	file_varve_v1_peer_proto_rawDescData []byte
+	file_peerpb_peer_proto_rawDescOnce sync.Once
+	file_peerpb_peer_proto_rawDescData []byte
 )
 
-func file_varve_v1_peer_proto_rawDescGZIP() []byte {
-	file_varve_v1_peer_proto_rawDescOnce.Do(func() {
-		file_varve_v1_peer_proto_rawDescData = protoimpl.X.CompressGZIP(unsafe.Slice(unsafe.StringData(file_varve_v1_peer_proto_rawDesc), len(file_varve_v1_peer_proto_rawDesc)))
+func file_peerpb_peer_proto_rawDescGZIP() []byte {
+	file_peerpb_peer_proto_rawDescOnce.Do(func() {
+		file_peerpb_peer_proto_rawDescData = protoimpl.X.CompressGZIP(unsafe.Slice(unsafe.StringData(file_peerpb_peer_proto_rawDesc), len(file_peerpb_peer_proto_rawDesc)))
 	})
-	return file_varve_v1_peer_proto_rawDescData
+	return file_peerpb_peer_proto_rawDescData
 }
 
-var file_varve_v1_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 4)
-var file_varve_v1_peer_proto_goTypes = []any{
+var file_peerpb_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 4)
+var file_peerpb_peer_proto_goTypes = []any{
 	(*PeerHello)(nil),        // 0: varve.v1.PeerHello
 	(*PeerMessage)(nil),      // 1: varve.v1.PeerMessage
 	(*ExchangeRequest)(nil),  // 2: varve.v1.ExchangeRequest
 	(*ExchangeResponse)(nil), // 3: varve.v1.ExchangeResponse
 }
-var file_varve_v1_peer_proto_depIdxs = []int32{
+var file_peerpb_peer_proto_depIdxs = []int32{
 	0, // 0: varve.v1.ExchangeRequest.hello:type_name -> varve.v1.PeerHello
 	1, // 1: varve.v1.ExchangeRequest.messages:type_name -> varve.v1.PeerMessage
 	0, // 2: varve.v1.ExchangeResponse.hello:type_name -> varve.v1.PeerHello
@@ -374,26 +374,26 @@ var file_varve_v1_peer_proto_depIdxs = []int32{
 	0, // [0:4] is the sub-list for field type_name
 }
 
-func init() { file_varve_v1_peer_proto_init() }
-func file_varve_v1_peer_proto_init() {
-	if File_varve_v1_peer_proto != nil {
+func init() { file_peerpb_peer_proto_init() }
+func file_peerpb_peer_proto_init() {
+	if File_peerpb_peer_proto != nil {
 		return
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
-			RawDescriptor: unsafe.Slice(unsafe.StringData(file_varve_v1_peer_proto_rawDesc), len(file_varve_v1_peer_proto_rawDesc)),
+			RawDescriptor: unsafe.Slice(unsafe.StringData(file_peerpb_peer_proto_rawDesc), len(file_peerpb_peer_proto_rawDesc)),
 			NumEnums:      0,
 			NumMessages:   4,
 			NumExtensions: 0,
 			NumServices:   1,
 		},
-		GoTypes:           file_varve_v1_peer_proto_goTypes,
-		DependencyIndexes: file_varve_v1_peer_proto_depIdxs,
-		MessageInfos:      file_varve_v1_peer_proto_msgTypes,
+		GoTypes:           file_peerpb_peer_proto_goTypes,
+		DependencyIndexes: file_peerpb_peer_proto_depIdxs,
+		MessageInfos:      file_peerpb_peer_proto_msgTypes,
 	}.Build()
-	File_varve_v1_peer_proto = out.File
-	file_varve_v1_peer_proto_goTypes = nil
-	file_varve_v1_peer_proto_depIdxs = nil
+	File_peerpb_peer_proto = out.File
+	file_peerpb_peer_proto_goTypes = nil
+	file_peerpb_peer_proto_depIdxs = nil
 }

@@ -2,11 +2,12 @@
 // versions:
 // 	protoc-gen-go v1.36.12
 // 	protoc        (unknown)
-// source: varve/v1/feed_peer.proto
+// source: peerpb/feed_peer.proto
 
-package varvev1
+package peerpb
 
 import (
+	v1 "github.com/varve-io/varve/sdk/proto/varve/v1"
 	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
 	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 	timestamppb "google.golang.org/protobuf/types/known/timestamppb"
@@ -37,7 +38,7 @@ type FeedShard struct {
 
 func (x *FeedShard) Reset() {
 	*x = FeedShard{}
-	mi := &file_varve_v1_feed_peer_proto_msgTypes[0]
+	mi := &file_peerpb_feed_peer_proto_msgTypes[0]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -49,7 +50,7 @@ func (x *FeedShard) String() string {
 func (*FeedShard) ProtoMessage() {}
 
 func (x *FeedShard) ProtoReflect() protoreflect.Message {
-	mi := &file_varve_v1_feed_peer_proto_msgTypes[0]
+	mi := &file_peerpb_feed_peer_proto_msgTypes[0]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -62,7 +63,7 @@ func (x *FeedShard) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FeedShard.ProtoReflect.Descriptor instead.
 func (*FeedShard) Descriptor() ([]byte, []int) {
-	return file_varve_v1_feed_peer_proto_rawDescGZIP(), []int{0}
+	return file_peerpb_feed_peer_proto_rawDescGZIP(), []int{0}
 }
 
 func (x *FeedShard) GetStream() string {
@@ -105,7 +106,7 @@ type StoreCopiesRequest struct {
 
 func (x *StoreCopiesRequest) Reset() {
 	*x = StoreCopiesRequest{}
-	mi := &file_varve_v1_feed_peer_proto_msgTypes[1]
+	mi := &file_peerpb_feed_peer_proto_msgTypes[1]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -117,7 +118,7 @@ func (x *StoreCopiesRequest) String() string {
 func (*StoreCopiesRequest) ProtoMessage() {}
 
 func (x *StoreCopiesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_varve_v1_feed_peer_proto_msgTypes[1]
+	mi := &file_peerpb_feed_peer_proto_msgTypes[1]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -130,7 +131,7 @@ func (x *StoreCopiesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StoreCopiesRequest.ProtoReflect.Descriptor instead.
 func (*StoreCopiesRequest) Descriptor() ([]byte, []int) {
-	return file_varve_v1_feed_peer_proto_rawDescGZIP(), []int{1}
+	return file_peerpb_feed_peer_proto_rawDescGZIP(), []int{1}
 }
 
 func (x *StoreCopiesRequest) GetFeed() *FeedShard {
@@ -195,7 +196,7 @@ type FeedPart struct {
 
 func (x *FeedPart) Reset() {
 	*x = FeedPart{}
-	mi := &file_varve_v1_feed_peer_proto_msgTypes[2]
+	mi := &file_peerpb_feed_peer_proto_msgTypes[2]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -207,7 +208,7 @@ func (x *FeedPart) String() string {
 func (*FeedPart) ProtoMessage() {}
 
 func (x *FeedPart) ProtoReflect() protoreflect.Message {
-	mi := &file_varve_v1_feed_peer_proto_msgTypes[2]
+	mi := &file_peerpb_feed_peer_proto_msgTypes[2]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -220,7 +221,7 @@ func (x *FeedPart) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FeedPart.ProtoReflect.Descriptor instead.
 func (*FeedPart) Descriptor() ([]byte, []int) {
-	return file_varve_v1_feed_peer_proto_rawDescGZIP(), []int{2}
+	return file_peerpb_feed_peer_proto_rawDescGZIP(), []int{2}
 }
 
 func (x *FeedPart) GetSource() *FeedShard {
@@ -309,7 +310,7 @@ type StoreCopiesResponse struct {
 
 func (x *StoreCopiesResponse) Reset() {
 	*x = StoreCopiesResponse{}
-	mi := &file_varve_v1_feed_peer_proto_msgTypes[3]
+	mi := &file_peerpb_feed_peer_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -321,7 +322,7 @@ func (x *StoreCopiesResponse) String() string {
 func (*StoreCopiesResponse) ProtoMessage() {}
 
 func (x *StoreCopiesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_varve_v1_feed_peer_proto_msgTypes[3]
+	mi := &file_peerpb_feed_peer_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -334,7 +335,7 @@ func (x *StoreCopiesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StoreCopiesResponse.ProtoReflect.Descriptor instead.
 func (*StoreCopiesResponse) Descriptor() ([]byte, []int) {
-	return file_varve_v1_feed_peer_proto_rawDescGZIP(), []int{3}
+	return file_peerpb_feed_peer_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *StoreCopiesResponse) GetLineage() uint64 {
@@ -397,7 +398,7 @@ type GetFeedMissedRequest struct {
 
 func (x *GetFeedMissedRequest) Reset() {
 	*x = GetFeedMissedRequest{}
-	mi := &file_varve_v1_feed_peer_proto_msgTypes[4]
+	mi := &file_peerpb_feed_peer_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -409,7 +410,7 @@ func (x *GetFeedMissedRequest) String() string {
 func (*GetFeedMissedRequest) ProtoMessage() {}
 
 func (x *GetFeedMissedRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_varve_v1_feed_peer_proto_msgTypes[4]
+	mi := &file_peerpb_feed_peer_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -422,7 +423,7 @@ func (x *GetFeedMissedRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetFeedMissedRequest.ProtoReflect.Descriptor instead.
 func (*GetFeedMissedRequest) Descriptor() ([]byte, []int) {
-	return file_varve_v1_feed_peer_proto_rawDescGZIP(), []int{4}
+	return file_peerpb_feed_peer_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *GetFeedMissedRequest) GetFeed() *FeedShard {
@@ -436,7 +437,7 @@ func (x *GetFeedMissedRequest) GetFeed() *FeedShard {
 type GetFeedMissedResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The counts.
-	Missed *FeedMissed `protobuf:"bytes,1,opt,name=missed,proto3" json:"missed,omitempty"`
+	Missed *v1.FeedMissed `protobuf:"bytes,1,opt,name=missed,proto3" json:"missed,omitempty"`
 	// Only release 0.5.0 uses it.
 	HeldUntil     *timestamppb.Timestamp `protobuf:"bytes,2,opt,name=held_until,json=heldUntil,proto3" json:"held_until,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -445,7 +446,7 @@ type GetFeedMissedResponse struct {
 
 func (x *GetFeedMissedResponse) Reset() {
 	*x = GetFeedMissedResponse{}
-	mi := &file_varve_v1_feed_peer_proto_msgTypes[5]
+	mi := &file_peerpb_feed_peer_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -457,7 +458,7 @@ func (x *GetFeedMissedResponse) String() string {
 func (*GetFeedMissedResponse) ProtoMessage() {}
 
 func (x *GetFeedMissedResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_varve_v1_feed_peer_proto_msgTypes[5]
+	mi := &file_peerpb_feed_peer_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -470,10 +471,10 @@ func (x *GetFeedMissedResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetFeedMissedResponse.ProtoReflect.Descriptor instead.
 func (*GetFeedMissedResponse) Descriptor() ([]byte, []int) {
-	return file_varve_v1_feed_peer_proto_rawDescGZIP(), []int{5}
+	return file_peerpb_feed_peer_proto_rawDescGZIP(), []int{5}
 }
 
-func (x *GetFeedMissedResponse) GetMissed() *FeedMissed {
+func (x *GetFeedMissedResponse) GetMissed() *v1.FeedMissed {
 	if x != nil {
 		return x.Missed
 	}
@@ -505,7 +506,7 @@ type GetFeedLagRequest struct {
 
 func (x *GetFeedLagRequest) Reset() {
 	*x = GetFeedLagRequest{}
-	mi := &file_varve_v1_feed_peer_proto_msgTypes[6]
+	mi := &file_peerpb_feed_peer_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -517,7 +518,7 @@ func (x *GetFeedLagRequest) String() string {
 func (*GetFeedLagRequest) ProtoMessage() {}
 
 func (x *GetFeedLagRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_varve_v1_feed_peer_proto_msgTypes[6]
+	mi := &file_peerpb_feed_peer_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -530,7 +531,7 @@ func (x *GetFeedLagRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetFeedLagRequest.ProtoReflect.Descriptor instead.
 func (*GetFeedLagRequest) Descriptor() ([]byte, []int) {
-	return file_varve_v1_feed_peer_proto_rawDescGZIP(), []int{6}
+	return file_peerpb_feed_peer_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *GetFeedLagRequest) GetFeed() *FeedShard {
@@ -565,7 +566,7 @@ func (x *GetFeedLagRequest) GetSource() *FeedShard {
 type GetFeedLagResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The lag.
-	Lag *FeedLag `protobuf:"bytes,1,opt,name=lag,proto3" json:"lag,omitempty"`
+	Lag *v1.FeedLag `protobuf:"bytes,1,opt,name=lag,proto3" json:"lag,omitempty"`
 	// No record that the broker has of the namespace was appended later. It is set only on request.
 	LatestAppendTime *timestamppb.Timestamp `protobuf:"bytes,2,opt,name=latest_append_time,json=latestAppendTime,proto3" json:"latest_append_time,omitempty"`
 	unknownFields    protoimpl.UnknownFields
@@ -574,7 +575,7 @@ type GetFeedLagResponse struct {
 
 func (x *GetFeedLagResponse) Reset() {
 	*x = GetFeedLagResponse{}
-	mi := &file_varve_v1_feed_peer_proto_msgTypes[7]
+	mi := &file_peerpb_feed_peer_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -586,7 +587,7 @@ func (x *GetFeedLagResponse) String() string {
 func (*GetFeedLagResponse) ProtoMessage() {}
 
 func (x *GetFeedLagResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_varve_v1_feed_peer_proto_msgTypes[7]
+	mi := &file_peerpb_feed_peer_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -599,10 +600,10 @@ func (x *GetFeedLagResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetFeedLagResponse.ProtoReflect.Descriptor instead.
 func (*GetFeedLagResponse) Descriptor() ([]byte, []int) {
-	return file_varve_v1_feed_peer_proto_rawDescGZIP(), []int{7}
+	return file_peerpb_feed_peer_proto_rawDescGZIP(), []int{7}
 }
 
-func (x *GetFeedLagResponse) GetLag() *FeedLag {
+func (x *GetFeedLagResponse) GetLag() *v1.FeedLag {
 	if x != nil {
 		return x.Lag
 	}
@@ -616,11 +617,11 @@ func (x *GetFeedLagResponse) GetLatestAppendTime() *timestamppb.Timestamp {
 	return nil
 }
 
-var File_varve_v1_feed_peer_proto protoreflect.FileDescriptor
+var File_peerpb_feed_peer_proto protoreflect.FileDescriptor
 
-const file_varve_v1_feed_peer_proto_rawDesc = "" +
+const file_peerpb_feed_peer_proto_rawDesc = "" +
 	"\n" +
-	"\x18varve/v1/feed_peer.proto\x12\bvarve.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x13varve/v1/feed.proto\"[\n" +
+	"\x16peerpb/feed_peer.proto\x12\bvarve.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x13varve/v1/feed.proto\"[\n" +
 	"\tFeedShard\x12\x16\n" +
 	"\x06stream\x18\x01 \x01(\tR\x06stream\x12 \n" +
 	"\vincarnation\x18\x02 \x01(\x04R\vincarnation\x12\x14\n" +
@@ -672,22 +673,22 @@ const file_varve_v1_feed_peer_proto_rawDesc = "" +
 	"\vStoreCopies\x12\x1c.varve.v1.StoreCopiesRequest\x1a\x1d.varve.v1.StoreCopiesResponse\x12P\n" +
 	"\rGetFeedMissed\x12\x1e.varve.v1.GetFeedMissedRequest\x1a\x1f.varve.v1.GetFeedMissedResponse\x12G\n" +
 	"\n" +
-	"GetFeedLag\x12\x1b.varve.v1.GetFeedLagRequest\x1a\x1c.varve.v1.GetFeedLagResponseB6Z4github.com/varve-io/varve/sdk/proto/varve/v1;varvev1b\x06proto3"
+	"GetFeedLag\x12\x1b.varve.v1.GetFeedLagRequest\x1a\x1c.varve.v1.GetFeedLagResponseB<Z:github.com/varve-io/varve/services/internal/cluster/peerpbb\x06proto3"
 
 var (
-	file_varve_v1_feed_peer_proto_rawDescOnce sync.Once
-	file_varve_v1_feed_peer_proto_rawDescData []byte
+	file_peerpb_feed_peer_proto_rawDescOnce sync.Once
+	file_peerpb_feed_peer_proto_rawDescData []byte
 )
 
-func file_varve_v1_feed_peer_proto_rawDescGZIP() []byte {
-	file_varve_v1_feed_peer_proto_rawDescOnce.Do(func() {
-		file_varve_v1_feed_peer_proto_rawDescData = protoimpl.X.CompressGZIP(unsafe.Slice(unsafe.StringData(file_varve_v1_feed_peer_proto_rawDesc), len(file_varve_v1_feed_peer_proto_rawDesc)))
+func file_peerpb_feed_peer_proto_rawDescGZIP() []byte {
+	file_peerpb_feed_peer_proto_rawDescOnce.Do(func() {
+		file_peerpb_feed_peer_proto_rawDescData = protoimpl.X.CompressGZIP(unsafe.Slice(unsafe.StringData(file_peerpb_feed_peer_proto_rawDesc), len(file_peerpb_feed_peer_proto_rawDesc)))
 	})
-	return file_varve_v1_feed_peer_proto_rawDescData
+	return file_peerpb_feed_peer_proto_rawDescData
 }
 
-var file_varve_v1_feed_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 8)
-var file_varve_v1_feed_peer_proto_goTypes = []any{
+var file_peerpb_feed_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 8)
+var file_peerpb_feed_peer_proto_goTypes = []any{
 	(*FeedShard)(nil),             // 0: varve.v1.FeedShard
 	(*StoreCopiesRequest)(nil),    // 1: varve.v1.StoreCopiesRequest
 	(*FeedPart)(nil),              // 2: varve.v1.FeedPart
@@ -697,10 +698,10 @@ var file_varve_v1_feed_peer_proto_goTypes = []any{
 	(*GetFeedLagRequest)(nil),     // 6: varve.v1.GetFeedLagRequest
 	(*GetFeedLagResponse)(nil),    // 7: varve.v1.GetFeedLagResponse
 	(*timestamppb.Timestamp)(nil), // 8: google.protobuf.Timestamp
-	(*FeedMissed)(nil),            // 9: varve.v1.FeedMissed
-	(*FeedLag)(nil),               // 10: varve.v1.FeedLag
+	(*v1.FeedMissed)(nil),         // 9: varve.v1.FeedMissed
+	(*v1.FeedLag)(nil),            // 10: varve.v1.FeedLag
 }
-var file_varve_v1_feed_peer_proto_depIdxs = []int32{
+var file_peerpb_feed_peer_proto_depIdxs = []int32{
 	0,  // 0: varve.v1.StoreCopiesRequest.feed:type_name -> varve.v1.FeedShard
 	2,  // 1: varve.v1.StoreCopiesRequest.parts:type_name -> varve.v1.FeedPart
 	8,  // 2: varve.v1.StoreCopiesRequest.latest_due_time:type_name -> google.protobuf.Timestamp
@@ -725,28 +726,27 @@ var file_varve_v1_feed_peer_proto_depIdxs = []int32{
 	0,  // [0:11] is the sub-list for field type_name
 }
 
-func init() { file_varve_v1_feed_peer_proto_init() }
-func file_varve_v1_feed_peer_proto_init() {
-	if File_varve_v1_feed_peer_proto != nil {
+func init() { file_peerpb_feed_peer_proto_init() }
+func file_peerpb_feed_peer_proto_init() {
+	if File_peerpb_feed_peer_proto != nil {
 		return
 	}
-	file_varve_v1_feed_proto_init()
-	file_varve_v1_feed_peer_proto_msgTypes[3].OneofWrappers = []any{}
+	file_peerpb_feed_peer_proto_msgTypes[3].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
-			RawDescriptor: unsafe.Slice(unsafe.StringData(file_varve_v1_feed_peer_proto_rawDesc), len(file_varve_v1_feed_peer_proto_rawDesc)),
+			RawDescriptor: unsafe.Slice(unsafe.StringData(file_peerpb_feed_peer_proto_rawDesc), len(file_peerpb_feed_peer_proto_rawDesc)),
 			NumEnums:      0,
 			NumMessages:   8,
 			NumExtensions: 0,
 			NumServices:   1,
 		},
-		GoTypes:           file_varve_v1_feed_peer_proto_goTypes,
-		DependencyIndexes: file_varve_v1_feed_peer_proto_depIdxs,
-		MessageInfos:      file_varve_v1_feed_peer_proto_msgTypes,
+		GoTypes:           file_peerpb_feed_peer_proto_goTypes,
+		DependencyIndexes: file_peerpb_feed_peer_proto_depIdxs,
+		MessageInfos:      file_peerpb_feed_peer_proto_msgTypes,
 	}.Build()
-	File_varve_v1_feed_peer_proto = out.File
-	file_varve_v1_feed_peer_proto_goTypes = nil
-	file_varve_v1_feed_peer_proto_depIdxs = nil
+	File_peerpb_feed_peer_proto = out.File
+	file_peerpb_feed_peer_proto_goTypes = nil
+	file_peerpb_feed_peer_proto_depIdxs = nil
 }

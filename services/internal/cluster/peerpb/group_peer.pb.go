@@ -2,11 +2,12 @@
 // versions:
 // 	protoc-gen-go v1.36.12
 // 	protoc        (unknown)
-// source: varve/v1/group_peer.proto
+// source: peerpb/group_peer.proto
 
-package varvev1
+package peerpb
 
 import (
+	v1 "github.com/varve-io/varve/sdk/proto/varve/v1"
 	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
 	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 	reflect "reflect"
@@ -33,7 +34,7 @@ type CallGroupShardRequest struct {
 	// The group's name within the stream's namespace.
 	Group string `protobuf:"bytes,4,opt,name=group,proto3" json:"group,omitempty"`
 	// The stamp that the coordinator has given the change.
-	Stamp *CommitStamp `protobuf:"bytes,5,opt,name=stamp,proto3" json:"stamp,omitempty"`
+	Stamp *v1.CommitStamp `protobuf:"bytes,5,opt,name=stamp,proto3" json:"stamp,omitempty"`
 	// Orders the changes that have the same stamp.
 	Sequence uint64 `protobuf:"varint,6,opt,name=sequence,proto3" json:"sequence,omitempty"`
 	// An unchanged position is stored only if its stamp is from before this generation.
@@ -48,7 +49,7 @@ type CallGroupShardRequest struct {
 
 func (x *CallGroupShardRequest) Reset() {
 	*x = CallGroupShardRequest{}
-	mi := &file_varve_v1_group_peer_proto_msgTypes[0]
+	mi := &file_peerpb_group_peer_proto_msgTypes[0]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -60,7 +61,7 @@ func (x *CallGroupShardRequest) String() string {
 func (*CallGroupShardRequest) ProtoMessage() {}
 
 func (x *CallGroupShardRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_varve_v1_group_peer_proto_msgTypes[0]
+	mi := &file_peerpb_group_peer_proto_msgTypes[0]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -73,7 +74,7 @@ func (x *CallGroupShardRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CallGroupShardRequest.ProtoReflect.Descriptor instead.
 func (*CallGroupShardRequest) Descriptor() ([]byte, []int) {
-	return file_varve_v1_group_peer_proto_rawDescGZIP(), []int{0}
+	return file_peerpb_group_peer_proto_rawDescGZIP(), []int{0}
 }
 
 func (x *CallGroupShardRequest) GetStream() string {
@@ -104,7 +105,7 @@ func (x *CallGroupShardRequest) GetGroup() string {
 	return ""
 }
 
-func (x *CallGroupShardRequest) GetStamp() *CommitStamp {
+func (x *CallGroupShardRequest) GetStamp() *v1.CommitStamp {
 	if x != nil {
 		return x.Stamp
 	}
@@ -150,7 +151,7 @@ type CallGroupShardResponse struct {
 
 func (x *CallGroupShardResponse) Reset() {
 	*x = CallGroupShardResponse{}
-	mi := &file_varve_v1_group_peer_proto_msgTypes[1]
+	mi := &file_peerpb_group_peer_proto_msgTypes[1]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -162,7 +163,7 @@ func (x *CallGroupShardResponse) String() string {
 func (*CallGroupShardResponse) ProtoMessage() {}
 
 func (x *CallGroupShardResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_varve_v1_group_peer_proto_msgTypes[1]
+	mi := &file_peerpb_group_peer_proto_msgTypes[1]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -175,7 +176,7 @@ func (x *CallGroupShardResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CallGroupShardResponse.ProtoReflect.Descriptor instead.
 func (*CallGroupShardResponse) Descriptor() ([]byte, []int) {
-	return file_varve_v1_group_peer_proto_rawDescGZIP(), []int{1}
+	return file_peerpb_group_peer_proto_rawDescGZIP(), []int{1}
 }
 
 func (x *CallGroupShardResponse) GetPosition() *CommittedPosition {
@@ -202,7 +203,7 @@ type CommittedPosition struct {
 
 func (x *CommittedPosition) Reset() {
 	*x = CommittedPosition{}
-	mi := &file_varve_v1_group_peer_proto_msgTypes[2]
+	mi := &file_peerpb_group_peer_proto_msgTypes[2]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -214,7 +215,7 @@ func (x *CommittedPosition) String() string {
 func (*CommittedPosition) ProtoMessage() {}
 
 func (x *CommittedPosition) ProtoReflect() protoreflect.Message {
-	mi := &file_varve_v1_group_peer_proto_msgTypes[2]
+	mi := &file_peerpb_group_peer_proto_msgTypes[2]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -227,7 +228,7 @@ func (x *CommittedPosition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommittedPosition.ProtoReflect.Descriptor instead.
 func (*CommittedPosition) Descriptor() ([]byte, []int) {
-	return file_varve_v1_group_peer_proto_rawDescGZIP(), []int{2}
+	return file_peerpb_group_peer_proto_rawDescGZIP(), []int{2}
 }
 
 func (x *CommittedPosition) GetOffset() uint64 {
@@ -258,11 +259,11 @@ func (x *CommittedPosition) GetPending() bool {
 	return false
 }
 
-var File_varve_v1_group_peer_proto protoreflect.FileDescriptor
+var File_peerpb_group_peer_proto protoreflect.FileDescriptor
 
-const file_varve_v1_group_peer_proto_rawDesc = "" +
+const file_peerpb_group_peer_proto_rawDesc = "" +
 	"\n" +
-	"\x19varve/v1/group_peer.proto\x12\bvarve.v1\x1a\x17varve/v1/consumer.proto\"\xad\x02\n" +
+	"\x17peerpb/group_peer.proto\x12\bvarve.v1\x1a\x17varve/v1/consumer.proto\"\xad\x02\n" +
 	"\x15CallGroupShardRequest\x12\x16\n" +
 	"\x06stream\x18\x01 \x01(\tR\x06stream\x12 \n" +
 	"\vincarnation\x18\x02 \x01(\x04R\vincarnation\x12\x14\n" +
@@ -282,28 +283,28 @@ const file_varve_v1_group_peer_proto_rawDesc = "" +
 	"\apending\x18\x04 \x01(\bR\apendingB\t\n" +
 	"\a_offset2g\n" +
 	"\x10GroupPeerService\x12S\n" +
-	"\x0eCallGroupShard\x12\x1f.varve.v1.CallGroupShardRequest\x1a .varve.v1.CallGroupShardResponseB6Z4github.com/varve-io/varve/sdk/proto/varve/v1;varvev1b\x06proto3"
+	"\x0eCallGroupShard\x12\x1f.varve.v1.CallGroupShardRequest\x1a .varve.v1.CallGroupShardResponseB<Z:github.com/varve-io/varve/services/internal/cluster/peerpbb\x06proto3"
 
 var (
-	file_varve_v1_group_peer_proto_rawDescOnce sync.Once
-	file_varve_v1_group_peer_proto_rawDescData []byte
+	file_peerpb_group_peer_proto_rawDescOnce sync.Once
+	file_peerpb_group_peer_proto_rawDescData []byte
 )
 
-func file_varve_v1_group_peer_proto_rawDescGZIP() []byte {
-	file_varve_v1_group_peer_proto_rawDescOnce.Do(func() {
-		file_varve_v1_group_peer_proto_rawDescData = protoimpl.X.CompressGZIP(unsafe.Slice(unsafe.StringData(file_varve_v1_group_peer_proto_rawDesc), len(file_varve_v1_group_peer_proto_rawDesc)))
+func file_peerpb_group_peer_proto_rawDescGZIP() []byte {
+	file_peerpb_group_peer_proto_rawDescOnce.Do(func() {
+		file_peerpb_group_peer_proto_rawDescData = protoimpl.X.CompressGZIP(unsafe.Slice(unsafe.StringData(file_peerpb_group_peer_proto_rawDesc), len(file_peerpb_group_peer_proto_rawDesc)))
 	})
-	return file_varve_v1_group_peer_proto_rawDescData
+	return file_peerpb_group_peer_proto_rawDescData
 }
 
-var file_varve_v1_group_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 3)
-var file_varve_v1_group_peer_proto_goTypes = []any{
+var file_peerpb_group_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 3)
+var file_peerpb_group_peer_proto_goTypes = []any{
 	(*CallGroupShardRequest)(nil),  // 0: varve.v1.CallGroupShardRequest
 	(*CallGroupShardResponse)(nil), // 1: varve.v1.CallGroupShardResponse
 	(*CommittedPosition)(nil),      // 2: varve.v1.CommittedPosition
-	(*CommitStamp)(nil),            // 3: varve.v1.CommitStamp
+	(*v1.CommitStamp)(nil),         // 3: varve.v1.CommitStamp
 }
-var file_varve_v1_group_peer_proto_depIdxs = []int32{
+var file_peerpb_group_peer_proto_depIdxs = []int32{
 	3, // 0: varve.v1.CallGroupShardRequest.stamp:type_name -> varve.v1.CommitStamp
 	2, // 1: varve.v1.CallGroupShardRequest.position:type_name -> varve.v1.CommittedPosition
 	2, // 2: varve.v1.CallGroupShardResponse.position:type_name -> varve.v1.CommittedPosition
@@ -316,28 +317,27 @@ var file_varve_v1_group_peer_proto_depIdxs = []int32{
 	0, // [0:3] is the sub-list for field type_name
 }
 
-func init() { file_varve_v1_group_peer_proto_init() }
-func file_varve_v1_group_peer_proto_init() {
-	if File_varve_v1_group_peer_proto != nil {
+func init() { file_peerpb_group_peer_proto_init() }
+func file_peerpb_group_peer_proto_init() {
+	if File_peerpb_group_peer_proto != nil {
 		return
 	}
-	file_varve_v1_consumer_proto_init()
-	file_varve_v1_group_peer_proto_msgTypes[2].OneofWrappers = []any{}
+	file_peerpb_group_peer_proto_msgTypes[2].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
-			RawDescriptor: unsafe.Slice(unsafe.StringData(file_varve_v1_group_peer_proto_rawDesc), len(file_varve_v1_group_peer_proto_rawDesc)),
+			RawDescriptor: unsafe.Slice(unsafe.StringData(file_peerpb_group_peer_proto_rawDesc), len(file_peerpb_group_peer_proto_rawDesc)),
 			NumEnums:      0,
 			NumMessages:   3,
 			NumExtensions: 0,
 			NumServices:   1,
 		},
-		GoTypes:           file_varve_v1_group_peer_proto_goTypes,
-		DependencyIndexes: file_varve_v1_group_peer_proto_depIdxs,
-		MessageInfos:      file_varve_v1_group_peer_proto_msgTypes,
+		GoTypes:           file_peerpb_group_peer_proto_goTypes,
+		DependencyIndexes: file_peerpb_group_peer_proto_depIdxs,
+		MessageInfos:      file_peerpb_group_peer_proto_msgTypes,
 	}.Build()
-	File_varve_v1_group_peer_proto = out.File
-	file_varve_v1_group_peer_proto_goTypes = nil
-	file_varve_v1_group_peer_proto_depIdxs = nil
+	File_peerpb_group_peer_proto = out.File
+	file_peerpb_group_peer_proto_goTypes = nil
+	file_peerpb_group_peer_proto_depIdxs = nil
 }

@@ -2,11 +2,12 @@
 // versions:
 // 	protoc-gen-go v1.36.12
 // 	protoc        (unknown)
-// source: varve/v1/load_peer.proto
+// source: peerpb/load_peer.proto
 
-package varvev1
+package peerpb
 
 import (
+	v1 "github.com/varve-io/varve/sdk/proto/varve/v1"
 	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
 	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 	durationpb "google.golang.org/protobuf/types/known/durationpb"
@@ -31,7 +32,7 @@ type GetShardLoadRequest struct {
 
 func (x *GetShardLoadRequest) Reset() {
 	*x = GetShardLoadRequest{}
-	mi := &file_varve_v1_load_peer_proto_msgTypes[0]
+	mi := &file_peerpb_load_peer_proto_msgTypes[0]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -43,7 +44,7 @@ func (x *GetShardLoadRequest) String() string {
 func (*GetShardLoadRequest) ProtoMessage() {}
 
 func (x *GetShardLoadRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_varve_v1_load_peer_proto_msgTypes[0]
+	mi := &file_peerpb_load_peer_proto_msgTypes[0]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -56,7 +57,7 @@ func (x *GetShardLoadRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetShardLoadRequest.ProtoReflect.Descriptor instead.
 func (*GetShardLoadRequest) Descriptor() ([]byte, []int) {
-	return file_varve_v1_load_peer_proto_rawDescGZIP(), []int{0}
+	return file_peerpb_load_peer_proto_rawDescGZIP(), []int{0}
 }
 
 // The load of one broker.
@@ -72,7 +73,7 @@ type GetShardLoadResponse struct {
 
 func (x *GetShardLoadResponse) Reset() {
 	*x = GetShardLoadResponse{}
-	mi := &file_varve_v1_load_peer_proto_msgTypes[1]
+	mi := &file_peerpb_load_peer_proto_msgTypes[1]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -84,7 +85,7 @@ func (x *GetShardLoadResponse) String() string {
 func (*GetShardLoadResponse) ProtoMessage() {}
 
 func (x *GetShardLoadResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_varve_v1_load_peer_proto_msgTypes[1]
+	mi := &file_peerpb_load_peer_proto_msgTypes[1]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -97,7 +98,7 @@ func (x *GetShardLoadResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetShardLoadResponse.ProtoReflect.Descriptor instead.
 func (*GetShardLoadResponse) Descriptor() ([]byte, []int) {
-	return file_varve_v1_load_peer_proto_rawDescGZIP(), []int{1}
+	return file_peerpb_load_peer_proto_rawDescGZIP(), []int{1}
 }
 
 func (x *GetShardLoadResponse) GetAppendedBytes() uint64 {
@@ -118,7 +119,7 @@ func (x *GetShardLoadResponse) GetShards() []*ShardLoad {
 type ShardLoad struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The shard.
-	Shard *ShardName `protobuf:"bytes,1,opt,name=shard,proto3" json:"shard,omitempty"`
+	Shard *v1.ShardName `protobuf:"bytes,1,opt,name=shard,proto3" json:"shard,omitempty"`
 	// A moving average of the bytes that are written to it.
 	BytesPerSecond int64 `protobuf:"varint,2,opt,name=bytes_per_second,json=bytesPerSecond,proto3" json:"bytes_per_second,omitempty"`
 	// For how long the broker has measured it.
@@ -129,7 +130,7 @@ type ShardLoad struct {
 
 func (x *ShardLoad) Reset() {
 	*x = ShardLoad{}
-	mi := &file_varve_v1_load_peer_proto_msgTypes[2]
+	mi := &file_peerpb_load_peer_proto_msgTypes[2]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -141,7 +142,7 @@ func (x *ShardLoad) String() string {
 func (*ShardLoad) ProtoMessage() {}
 
 func (x *ShardLoad) ProtoReflect() protoreflect.Message {
-	mi := &file_varve_v1_load_peer_proto_msgTypes[2]
+	mi := &file_peerpb_load_peer_proto_msgTypes[2]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -154,10 +155,10 @@ func (x *ShardLoad) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShardLoad.ProtoReflect.Descriptor instead.
 func (*ShardLoad) Descriptor() ([]byte, []int) {
-	return file_varve_v1_load_peer_proto_rawDescGZIP(), []int{2}
+	return file_peerpb_load_peer_proto_rawDescGZIP(), []int{2}
 }
 
-func (x *ShardLoad) GetShard() *ShardName {
+func (x *ShardLoad) GetShard() *v1.ShardName {
 	if x != nil {
 		return x.Shard
 	}
@@ -178,11 +179,11 @@ func (x *ShardLoad) GetMeasuredFor() *durationpb.Duration {
 	return nil
 }
 
-var File_varve_v1_load_peer_proto protoreflect.FileDescriptor
+var File_peerpb_load_peer_proto protoreflect.FileDescriptor
 
-const file_varve_v1_load_peer_proto_rawDesc = "" +
+const file_peerpb_load_peer_proto_rawDesc = "" +
 	"\n" +
-	"\x18varve/v1/load_peer.proto\x12\bvarve.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x16varve/v1/cluster.proto\"\x15\n" +
+	"\x16peerpb/load_peer.proto\x12\bvarve.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x16varve/v1/cluster.proto\"\x15\n" +
 	"\x13GetShardLoadRequest\"j\n" +
 	"\x14GetShardLoadResponse\x12%\n" +
 	"\x0eappended_bytes\x18\x01 \x01(\x04R\rappendedBytes\x12+\n" +
@@ -192,29 +193,29 @@ const file_varve_v1_load_peer_proto_rawDesc = "" +
 	"\x10bytes_per_second\x18\x02 \x01(\x03R\x0ebytesPerSecond\x12<\n" +
 	"\fmeasured_for\x18\x03 \x01(\v2\x19.google.protobuf.DurationR\vmeasuredFor2`\n" +
 	"\x0fLoadPeerService\x12M\n" +
-	"\fGetShardLoad\x12\x1d.varve.v1.GetShardLoadRequest\x1a\x1e.varve.v1.GetShardLoadResponseB6Z4github.com/varve-io/varve/sdk/proto/varve/v1;varvev1b\x06proto3"
+	"\fGetShardLoad\x12\x1d.varve.v1.GetShardLoadRequest\x1a\x1e.varve.v1.GetShardLoadResponseB<Z:github.com/varve-io/varve/services/internal/cluster/peerpbb\x06proto3"
 
 var (
-	file_varve_v1_load_peer_proto_rawDescOnce sync.Once
-	file_varve_v1_load_peer_proto_rawDescData []byte
+	file_peerpb_load_peer_proto_rawDescOnce sync.Once
+	file_peerpb_load_peer_proto_rawDescData []byte
 )
 
-func file_varve_v1_load_peer_proto_rawDescGZIP() []byte {
-	file_varve_v1_load_peer_proto_rawDescOnce.Do(func() {
-		file_varve_v1_load_peer_proto_rawDescData = protoimpl.X.CompressGZIP(unsafe.Slice(unsafe.StringData(file_varve_v1_load_peer_proto_rawDesc), len(file_varve_v1_load_peer_proto_rawDesc)))
+func file_peerpb_load_peer_proto_rawDescGZIP() []byte {
+	file_peerpb_load_peer_proto_rawDescOnce.Do(func() {
+		file_peerpb_load_peer_proto_rawDescData = protoimpl.X.CompressGZIP(unsafe.Slice(unsafe.StringData(file_peerpb_load_peer_proto_rawDesc), len(file_peerpb_load_peer_proto_rawDesc)))
 	})
-	return file_varve_v1_load_peer_proto_rawDescData
+	return file_peerpb_load_peer_proto_rawDescData
 }
 
-var file_varve_v1_load_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 3)
-var file_varve_v1_load_peer_proto_goTypes = []any{
+var file_peerpb_load_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 3)
+var file_peerpb_load_peer_proto_goTypes = []any{
 	(*GetShardLoadRequest)(nil),  // 0: varve.v1.GetShardLoadRequest
 	(*GetShardLoadResponse)(nil), // 1: varve.v1.GetShardLoadResponse
 	(*ShardLoad)(nil),            // 2: varve.v1.ShardLoad
-	(*ShardName)(nil),            // 3: varve.v1.ShardName
+	(*v1.ShardName)(nil),         // 3: varve.v1.ShardName
 	(*durationpb.Duration)(nil),  // 4: google.protobuf.Duration
 }
-var file_varve_v1_load_peer_proto_depIdxs = []int32{
+var file_peerpb_load_peer_proto_depIdxs = []int32{
 	2, // 0: varve.v1.GetShardLoadResponse.shards:type_name -> varve.v1.ShardLoad
 	3, // 1: varve.v1.ShardLoad.shard:type_name -> varve.v1.ShardName
 	4, // 2: varve.v1.ShardLoad.measured_for:type_name -> google.protobuf.Duration
@@ -227,27 +228,26 @@ var file_varve_v1_load_peer_proto_depIdxs = []int32{
 	0, // [0:3] is the sub-list for field type_name
 }
 
-func init() { file_varve_v1_load_peer_proto_init() }
-func file_varve_v1_load_peer_proto_init() {
-	if File_varve_v1_load_peer_proto != nil {
+func init() { file_peerpb_load_peer_proto_init() }
+func file_peerpb_load_peer_proto_init() {
+	if File_peerpb_load_peer_proto != nil {
 		return
 	}
-	file_varve_v1_cluster_proto_init()
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
-			RawDescriptor: unsafe.Slice(unsafe.StringData(file_varve_v1_load_peer_proto_rawDesc), len(file_varve_v1_load_peer_proto_rawDesc)),
+			RawDescriptor: unsafe.Slice(unsafe.StringData(file_peerpb_load_peer_proto_rawDesc), len(file_peerpb_load_peer_proto_rawDesc)),
 			NumEnums:      0,
 			NumMessages:   3,
 			NumExtensions: 0,
 			NumServices:   1,
 		},
-		GoTypes:           file_varve_v1_load_peer_proto_goTypes,
-		DependencyIndexes: file_varve_v1_load_peer_proto_depIdxs,
-		MessageInfos:      file_varve_v1_load_peer_proto_msgTypes,
+		GoTypes:           file_peerpb_load_peer_proto_goTypes,
+		DependencyIndexes: file_peerpb_load_peer_proto_depIdxs,
+		MessageInfos:      file_peerpb_load_peer_proto_msgTypes,
 	}.Build()
-	File_varve_v1_load_peer_proto = out.File
-	file_varve_v1_load_peer_proto_goTypes = nil
-	file_varve_v1_load_peer_proto_depIdxs = nil
+	File_peerpb_load_peer_proto = out.File
+	file_peerpb_load_peer_proto_goTypes = nil
+	file_peerpb_load_peer_proto_depIdxs = nil
 }

@@ -2,11 +2,12 @@
 // versions:
 // 	protoc-gen-go v1.36.12
 // 	protoc        (unknown)
-// source: varve/v1/background_peer.proto
+// source: peerpb/background_peer.proto
 
-package varvev1
+package peerpb
 
 import (
+	v1 "github.com/varve-io/varve/sdk/proto/varve/v1"
 	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
 	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 	timestamppb "google.golang.org/protobuf/types/known/timestamppb"
@@ -31,7 +32,7 @@ type GetBrokerJobsRequest struct {
 
 func (x *GetBrokerJobsRequest) Reset() {
 	*x = GetBrokerJobsRequest{}
-	mi := &file_varve_v1_background_peer_proto_msgTypes[0]
+	mi := &file_peerpb_background_peer_proto_msgTypes[0]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -43,7 +44,7 @@ func (x *GetBrokerJobsRequest) String() string {
 func (*GetBrokerJobsRequest) ProtoMessage() {}
 
 func (x *GetBrokerJobsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_varve_v1_background_peer_proto_msgTypes[0]
+	mi := &file_peerpb_background_peer_proto_msgTypes[0]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -56,14 +57,14 @@ func (x *GetBrokerJobsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetBrokerJobsRequest.ProtoReflect.Descriptor instead.
 func (*GetBrokerJobsRequest) Descriptor() ([]byte, []int) {
-	return file_varve_v1_background_peer_proto_rawDescGZIP(), []int{0}
+	return file_peerpb_background_peer_proto_rawDescGZIP(), []int{0}
 }
 
 // The jobs of one broker.
 type GetBrokerJobsResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The jobs, sorted by name.
-	Jobs []*BackgroundJob `protobuf:"bytes,1,rep,name=jobs,proto3" json:"jobs,omitempty"`
+	Jobs []*v1.BackgroundJob `protobuf:"bytes,1,rep,name=jobs,proto3" json:"jobs,omitempty"`
 	// The broker's clock when it read them.
 	ReportTime    *timestamppb.Timestamp `protobuf:"bytes,2,opt,name=report_time,json=reportTime,proto3" json:"report_time,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -72,7 +73,7 @@ type GetBrokerJobsResponse struct {
 
 func (x *GetBrokerJobsResponse) Reset() {
 	*x = GetBrokerJobsResponse{}
-	mi := &file_varve_v1_background_peer_proto_msgTypes[1]
+	mi := &file_peerpb_background_peer_proto_msgTypes[1]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -84,7 +85,7 @@ func (x *GetBrokerJobsResponse) String() string {
 func (*GetBrokerJobsResponse) ProtoMessage() {}
 
 func (x *GetBrokerJobsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_varve_v1_background_peer_proto_msgTypes[1]
+	mi := &file_peerpb_background_peer_proto_msgTypes[1]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -97,10 +98,10 @@ func (x *GetBrokerJobsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetBrokerJobsResponse.ProtoReflect.Descriptor instead.
 func (*GetBrokerJobsResponse) Descriptor() ([]byte, []int) {
-	return file_varve_v1_background_peer_proto_rawDescGZIP(), []int{1}
+	return file_peerpb_background_peer_proto_rawDescGZIP(), []int{1}
 }
 
-func (x *GetBrokerJobsResponse) GetJobs() []*BackgroundJob {
+func (x *GetBrokerJobsResponse) GetJobs() []*v1.BackgroundJob {
 	if x != nil {
 		return x.Jobs
 	}
@@ -114,39 +115,39 @@ func (x *GetBrokerJobsResponse) GetReportTime() *timestamppb.Timestamp {
 	return nil
 }
 
-var File_varve_v1_background_peer_proto protoreflect.FileDescriptor
+var File_peerpb_background_peer_proto protoreflect.FileDescriptor
 
-const file_varve_v1_background_peer_proto_rawDesc = "" +
+const file_peerpb_background_peer_proto_rawDesc = "" +
 	"\n" +
-	"\x1evarve/v1/background_peer.proto\x12\bvarve.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x19varve/v1/background.proto\"\x16\n" +
+	"\x1cpeerpb/background_peer.proto\x12\bvarve.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x19varve/v1/background.proto\"\x16\n" +
 	"\x14GetBrokerJobsRequest\"\x81\x01\n" +
 	"\x15GetBrokerJobsResponse\x12+\n" +
 	"\x04jobs\x18\x01 \x03(\v2\x17.varve.v1.BackgroundJobR\x04jobs\x12;\n" +
 	"\vreport_time\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\n" +
 	"reportTime2i\n" +
 	"\x15BackgroundPeerService\x12P\n" +
-	"\rGetBrokerJobs\x12\x1e.varve.v1.GetBrokerJobsRequest\x1a\x1f.varve.v1.GetBrokerJobsResponseB6Z4github.com/varve-io/varve/sdk/proto/varve/v1;varvev1b\x06proto3"
+	"\rGetBrokerJobs\x12\x1e.varve.v1.GetBrokerJobsRequest\x1a\x1f.varve.v1.GetBrokerJobsResponseB<Z:github.com/varve-io/varve/services/internal/cluster/peerpbb\x06proto3"
 
 var (
-	file_varve_v1_background_peer_proto_rawDescOnce sync.Once
-	file_varve_v1_background_peer_proto_rawDescData []byte
+	file_peerpb_background_peer_proto_rawDescOnce sync.Once
+	file_peerpb_background_peer_proto_rawDescData []byte
 )
 
-func file_varve_v1_background_peer_proto_rawDescGZIP() []byte {
-	file_varve_v1_background_peer_proto_rawDescOnce.Do(func() {
-		file_varve_v1_background_peer_proto_rawDescData = protoimpl.X.CompressGZIP(unsafe.Slice(unsafe.StringData(file_varve_v1_background_peer_proto_rawDesc), len(file_varve_v1_background_peer_proto_rawDesc)))
+func file_peerpb_background_peer_proto_rawDescGZIP() []byte {
+	file_peerpb_background_peer_proto_rawDescOnce.Do(func() {
+		file_peerpb_background_peer_proto_rawDescData = protoimpl.X.CompressGZIP(unsafe.Slice(unsafe.StringData(file_peerpb_background_peer_proto_rawDesc), len(file_peerpb_background_peer_proto_rawDesc)))
 	})
-	return file_varve_v1_background_peer_proto_rawDescData
+	return file_peerpb_background_peer_proto_rawDescData
 }
 
-var file_varve_v1_background_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 2)
-var file_varve_v1_background_peer_proto_goTypes = []any{
+var file_peerpb_background_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 2)
+var file_peerpb_background_peer_proto_goTypes = []any{
 	(*GetBrokerJobsRequest)(nil),  // 0: varve.v1.GetBrokerJobsRequest
 	(*GetBrokerJobsResponse)(nil), // 1: varve.v1.GetBrokerJobsResponse
-	(*BackgroundJob)(nil),         // 2: varve.v1.BackgroundJob
+	(*v1.BackgroundJob)(nil),      // 2: varve.v1.BackgroundJob
 	(*timestamppb.Timestamp)(nil), // 3: google.protobuf.Timestamp
 }
-var file_varve_v1_background_peer_proto_depIdxs = []int32{
+var file_peerpb_background_peer_proto_depIdxs = []int32{
 	2, // 0: varve.v1.GetBrokerJobsResponse.jobs:type_name -> varve.v1.BackgroundJob
 	3, // 1: varve.v1.GetBrokerJobsResponse.report_time:type_name -> google.protobuf.Timestamp
 	0, // 2: varve.v1.BackgroundPeerService.GetBrokerJobs:input_type -> varve.v1.GetBrokerJobsRequest
@@ -158,27 +159,26 @@ var file_varve_v1_background_peer_proto_depIdxs = []int32{
 	0, // [0:2] is the sub-list for field type_name
 }
 
-func init() { file_varve_v1_background_peer_proto_init() }
-func file_varve_v1_background_peer_proto_init() {
-	if File_varve_v1_background_peer_proto != nil {
+func init() { file_peerpb_background_peer_proto_init() }
+func file_peerpb_background_peer_proto_init() {
+	if File_peerpb_background_peer_proto != nil {
 		return
 	}
-	file_varve_v1_background_proto_init()
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
-			RawDescriptor: unsafe.Slice(unsafe.StringData(file_varve_v1_background_peer_proto_rawDesc), len(file_varve_v1_background_peer_proto_rawDesc)),
+			RawDescriptor: unsafe.Slice(unsafe.StringData(file_peerpb_background_peer_proto_rawDesc), len(file_peerpb_background_peer_proto_rawDesc)),
 			NumEnums:      0,
 			NumMessages:   2,
 			NumExtensions: 0,
 			NumServices:   1,
 		},
-		GoTypes:           file_varve_v1_background_peer_proto_goTypes,
-		DependencyIndexes: file_varve_v1_background_peer_proto_depIdxs,
-		MessageInfos:      file_varve_v1_background_peer_proto_msgTypes,
+		GoTypes:           file_peerpb_background_peer_proto_goTypes,
+		DependencyIndexes: file_peerpb_background_peer_proto_depIdxs,
+		MessageInfos:      file_peerpb_background_peer_proto_msgTypes,
 	}.Build()
-	File_varve_v1_background_peer_proto = out.File
-	file_varve_v1_background_peer_proto_goTypes = nil
-	file_varve_v1_background_peer_proto_depIdxs = nil
+	File_peerpb_background_peer_proto = out.File
+	file_peerpb_background_peer_proto_goTypes = nil
+	file_peerpb_background_peer_proto_depIdxs = nil
 }

@@ -2,11 +2,12 @@
 // versions:
 // 	protoc-gen-go v1.36.12
 // 	protoc        (unknown)
-// source: varve/v1/transaction_peer.proto
+// source: peerpb/transaction_peer.proto
 
-package varvev1
+package peerpb
 
 import (
+	v1 "github.com/varve-io/varve/sdk/proto/varve/v1"
 	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
 	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 	reflect "reflect"
@@ -48,7 +49,7 @@ type CallTransactionPeerRequest struct {
 
 func (x *CallTransactionPeerRequest) Reset() {
 	*x = CallTransactionPeerRequest{}
-	mi := &file_varve_v1_transaction_peer_proto_msgTypes[0]
+	mi := &file_peerpb_transaction_peer_proto_msgTypes[0]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -60,7 +61,7 @@ func (x *CallTransactionPeerRequest) String() string {
 func (*CallTransactionPeerRequest) ProtoMessage() {}
 
 func (x *CallTransactionPeerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_varve_v1_transaction_peer_proto_msgTypes[0]
+	mi := &file_peerpb_transaction_peer_proto_msgTypes[0]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -73,7 +74,7 @@ func (x *CallTransactionPeerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CallTransactionPeerRequest.ProtoReflect.Descriptor instead.
 func (*CallTransactionPeerRequest) Descriptor() ([]byte, []int) {
-	return file_varve_v1_transaction_peer_proto_rawDescGZIP(), []int{0}
+	return file_peerpb_transaction_peer_proto_rawDescGZIP(), []int{0}
 }
 
 func (x *CallTransactionPeerRequest) GetStream() string {
@@ -224,20 +225,20 @@ func (*CallTransactionPeerRequest_Cut) isCallTransactionPeerRequest_Call() {}
 type CallTransactionPeerResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Of inspect.
-	HeldBack *HeldBack `protobuf:"bytes,1,opt,name=held_back,json=heldBack,proto3" json:"held_back,omitempty"`
+	HeldBack *v1.HeldBack `protobuf:"bytes,1,opt,name=held_back,json=heldBack,proto3" json:"held_back,omitempty"`
 	// Of spill: the offset of the record.
 	Offset uint64 `protobuf:"varint,2,opt,name=offset,proto3" json:"offset,omitempty"`
 	// Of resolve.
 	Marker []byte `protobuf:"bytes,3,opt,name=marker,proto3" json:"marker,omitempty"`
 	// Of cut.
-	Cut           *CommitStamp `protobuf:"bytes,4,opt,name=cut,proto3" json:"cut,omitempty"`
+	Cut           *v1.CommitStamp `protobuf:"bytes,4,opt,name=cut,proto3" json:"cut,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *CallTransactionPeerResponse) Reset() {
 	*x = CallTransactionPeerResponse{}
-	mi := &file_varve_v1_transaction_peer_proto_msgTypes[1]
+	mi := &file_peerpb_transaction_peer_proto_msgTypes[1]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -249,7 +250,7 @@ func (x *CallTransactionPeerResponse) String() string {
 func (*CallTransactionPeerResponse) ProtoMessage() {}
 
 func (x *CallTransactionPeerResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_varve_v1_transaction_peer_proto_msgTypes[1]
+	mi := &file_peerpb_transaction_peer_proto_msgTypes[1]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -262,10 +263,10 @@ func (x *CallTransactionPeerResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CallTransactionPeerResponse.ProtoReflect.Descriptor instead.
 func (*CallTransactionPeerResponse) Descriptor() ([]byte, []int) {
-	return file_varve_v1_transaction_peer_proto_rawDescGZIP(), []int{1}
+	return file_peerpb_transaction_peer_proto_rawDescGZIP(), []int{1}
 }
 
-func (x *CallTransactionPeerResponse) GetHeldBack() *HeldBack {
+func (x *CallTransactionPeerResponse) GetHeldBack() *v1.HeldBack {
 	if x != nil {
 		return x.HeldBack
 	}
@@ -286,7 +287,7 @@ func (x *CallTransactionPeerResponse) GetMarker() []byte {
 	return nil
 }
 
-func (x *CallTransactionPeerResponse) GetCut() *CommitStamp {
+func (x *CallTransactionPeerResponse) GetCut() *v1.CommitStamp {
 	if x != nil {
 		return x.Cut
 	}
@@ -301,14 +302,14 @@ type CallTransactionPeerRequest_End struct {
 	// The key of a snapshot that must not contain the transaction, if there is one.
 	Snapshot string `protobuf:"bytes,2,opt,name=snapshot,proto3" json:"snapshot,omitempty"`
 	// The coordinator's clock at the cut of that snapshot.
-	Cut           *CommitStamp `protobuf:"bytes,3,opt,name=cut,proto3" json:"cut,omitempty"`
+	Cut           *v1.CommitStamp `protobuf:"bytes,3,opt,name=cut,proto3" json:"cut,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *CallTransactionPeerRequest_End) Reset() {
 	*x = CallTransactionPeerRequest_End{}
-	mi := &file_varve_v1_transaction_peer_proto_msgTypes[2]
+	mi := &file_peerpb_transaction_peer_proto_msgTypes[2]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -320,7 +321,7 @@ func (x *CallTransactionPeerRequest_End) String() string {
 func (*CallTransactionPeerRequest_End) ProtoMessage() {}
 
 func (x *CallTransactionPeerRequest_End) ProtoReflect() protoreflect.Message {
-	mi := &file_varve_v1_transaction_peer_proto_msgTypes[2]
+	mi := &file_peerpb_transaction_peer_proto_msgTypes[2]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -333,7 +334,7 @@ func (x *CallTransactionPeerRequest_End) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CallTransactionPeerRequest_End.ProtoReflect.Descriptor instead.
 func (*CallTransactionPeerRequest_End) Descriptor() ([]byte, []int) {
-	return file_varve_v1_transaction_peer_proto_rawDescGZIP(), []int{0, 0}
+	return file_peerpb_transaction_peer_proto_rawDescGZIP(), []int{0, 0}
 }
 
 func (x *CallTransactionPeerRequest_End) GetMarker() []byte {
@@ -350,18 +351,18 @@ func (x *CallTransactionPeerRequest_End) GetSnapshot() string {
 	return ""
 }
 
-func (x *CallTransactionPeerRequest_End) GetCut() *CommitStamp {
+func (x *CallTransactionPeerRequest_End) GetCut() *v1.CommitStamp {
 	if x != nil {
 		return x.Cut
 	}
 	return nil
 }
 
-var File_varve_v1_transaction_peer_proto protoreflect.FileDescriptor
+var File_peerpb_transaction_peer_proto protoreflect.FileDescriptor
 
-const file_varve_v1_transaction_peer_proto_rawDesc = "" +
+const file_peerpb_transaction_peer_proto_rawDesc = "" +
 	"\n" +
-	"\x1fvarve/v1/transaction_peer.proto\x12\bvarve.v1\x1a\x17varve/v1/consumer.proto\x1a\x1avarve/v1/transaction.proto\"\xb2\x03\n" +
+	"\x1dpeerpb/transaction_peer.proto\x12\bvarve.v1\x1a\x17varve/v1/consumer.proto\x1a\x1avarve/v1/transaction.proto\"\xb2\x03\n" +
 	"\x1aCallTransactionPeerRequest\x12\x16\n" +
 	"\x06stream\x18\x01 \x01(\tR\x06stream\x12 \n" +
 	"\vincarnation\x18\x02 \x01(\x04R\vincarnation\x12\x14\n" +
@@ -385,29 +386,29 @@ const file_varve_v1_transaction_peer_proto_rawDesc = "" +
 	"\x06marker\x18\x03 \x01(\fR\x06marker\x12'\n" +
 	"\x03cut\x18\x04 \x01(\v2\x15.varve.v1.CommitStampR\x03cut2|\n" +
 	"\x16TransactionPeerService\x12b\n" +
-	"\x13CallTransactionPeer\x12$.varve.v1.CallTransactionPeerRequest\x1a%.varve.v1.CallTransactionPeerResponseB6Z4github.com/varve-io/varve/sdk/proto/varve/v1;varvev1b\x06proto3"
+	"\x13CallTransactionPeer\x12$.varve.v1.CallTransactionPeerRequest\x1a%.varve.v1.CallTransactionPeerResponseB<Z:github.com/varve-io/varve/services/internal/cluster/peerpbb\x06proto3"
 
 var (
-	file_varve_v1_transaction_peer_proto_rawDescOnce sync.Once
-	file_varve_v1_transaction_peer_proto_rawDescData []byte
+	file_peerpb_transaction_peer_proto_rawDescOnce sync.Once
+	file_peerpb_transaction_peer_proto_rawDescData []byte
 )
 
-func file_varve_v1_transaction_peer_proto_rawDescGZIP() []byte {
-	file_varve_v1_transaction_peer_proto_rawDescOnce.Do(func() {
-		file_varve_v1_transaction_peer_proto_rawDescData = protoimpl.X.CompressGZIP(unsafe.Slice(unsafe.StringData(file_varve_v1_transaction_peer_proto_rawDesc), len(file_varve_v1_transaction_peer_proto_rawDesc)))
+func file_peerpb_transaction_peer_proto_rawDescGZIP() []byte {
+	file_peerpb_transaction_peer_proto_rawDescOnce.Do(func() {
+		file_peerpb_transaction_peer_proto_rawDescData = protoimpl.X.CompressGZIP(unsafe.Slice(unsafe.StringData(file_peerpb_transaction_peer_proto_rawDesc), len(file_peerpb_transaction_peer_proto_rawDesc)))
 	})
-	return file_varve_v1_transaction_peer_proto_rawDescData
+	return file_peerpb_transaction_peer_proto_rawDescData
 }
 
-var file_varve_v1_transaction_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 3)
-var file_varve_v1_transaction_peer_proto_goTypes = []any{
+var file_peerpb_transaction_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 3)
+var file_peerpb_transaction_peer_proto_goTypes = []any{
 	(*CallTransactionPeerRequest)(nil),     // 0: varve.v1.CallTransactionPeerRequest
 	(*CallTransactionPeerResponse)(nil),    // 1: varve.v1.CallTransactionPeerResponse
 	(*CallTransactionPeerRequest_End)(nil), // 2: varve.v1.CallTransactionPeerRequest.End
-	(*HeldBack)(nil),                       // 3: varve.v1.HeldBack
-	(*CommitStamp)(nil),                    // 4: varve.v1.CommitStamp
+	(*v1.HeldBack)(nil),                    // 3: varve.v1.HeldBack
+	(*v1.CommitStamp)(nil),                 // 4: varve.v1.CommitStamp
 }
-var file_varve_v1_transaction_peer_proto_depIdxs = []int32{
+var file_peerpb_transaction_peer_proto_depIdxs = []int32{
 	2, // 0: varve.v1.CallTransactionPeerRequest.end:type_name -> varve.v1.CallTransactionPeerRequest.End
 	3, // 1: varve.v1.CallTransactionPeerResponse.held_back:type_name -> varve.v1.HeldBack
 	4, // 2: varve.v1.CallTransactionPeerResponse.cut:type_name -> varve.v1.CommitStamp
@@ -421,14 +422,12 @@ var file_varve_v1_transaction_peer_proto_depIdxs = []int32{
 	0, // [0:4] is the sub-list for field type_name
 }
 
-func init() { file_varve_v1_transaction_peer_proto_init() }
-func file_varve_v1_transaction_peer_proto_init() {
-	if File_varve_v1_transaction_peer_proto != nil {
+func init() { file_peerpb_transaction_peer_proto_init() }
+func file_peerpb_transaction_peer_proto_init() {
+	if File_peerpb_transaction_peer_proto != nil {
 		return
 	}
-	file_varve_v1_consumer_proto_init()
-	file_varve_v1_transaction_proto_init()
-	file_varve_v1_transaction_peer_proto_msgTypes[0].OneofWrappers = []any{
+	file_peerpb_transaction_peer_proto_msgTypes[0].OneofWrappers = []any{
 		(*CallTransactionPeerRequest_End_)(nil),
 		(*CallTransactionPeerRequest_Archive)(nil),
 		(*CallTransactionPeerRequest_Inspect)(nil),
@@ -441,17 +440,17 @@ func file_varve_v1_transaction_peer_proto_init() {
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
-			RawDescriptor: unsafe.Slice(unsafe.StringData(file_varve_v1_transaction_peer_proto_rawDesc), len(file_varve_v1_transaction_peer_proto_rawDesc)),
+			RawDescriptor: unsafe.Slice(unsafe.StringData(file_peerpb_transaction_peer_proto_rawDesc), len(file_peerpb_transaction_peer_proto_rawDesc)),
 			NumEnums:      0,
 			NumMessages:   3,
 			NumExtensions: 0,
 			NumServices:   1,
 		},
-		GoTypes:           file_varve_v1_transaction_peer_proto_goTypes,
-		DependencyIndexes: file_varve_v1_transaction_peer_proto_depIdxs,
-		MessageInfos:      file_varve_v1_transaction_peer_proto_msgTypes,
+		GoTypes:           file_peerpb_transaction_peer_proto_goTypes,
+		DependencyIndexes: file_peerpb_transaction_peer_proto_depIdxs,
+		MessageInfos:      file_peerpb_transaction_peer_proto_msgTypes,
 	}.Build()
-	File_varve_v1_transaction_peer_proto = out.File
-	file_varve_v1_transaction_peer_proto_goTypes = nil
-	file_varve_v1_transaction_peer_proto_depIdxs = nil
+	File_peerpb_transaction_peer_proto = out.File
+	file_peerpb_transaction_peer_proto_goTypes = nil
+	file_peerpb_transaction_peer_proto_depIdxs = nil
 }

@@ -2,9 +2,9 @@
 // versions:
 // 	protoc-gen-go v1.36.12
 // 	protoc        (unknown)
-// source: varve/v1/activity_peer.proto
+// source: peerpb/activity_peer.proto
 
-package varvev1
+package peerpb
 
 import (
 	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
@@ -36,7 +36,7 @@ type GetQueueActivityRequest struct {
 
 func (x *GetQueueActivityRequest) Reset() {
 	*x = GetQueueActivityRequest{}
-	mi := &file_varve_v1_activity_peer_proto_msgTypes[0]
+	mi := &file_peerpb_activity_peer_proto_msgTypes[0]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -48,7 +48,7 @@ func (x *GetQueueActivityRequest) String() string {
 func (*GetQueueActivityRequest) ProtoMessage() {}
 
 func (x *GetQueueActivityRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_varve_v1_activity_peer_proto_msgTypes[0]
+	mi := &file_peerpb_activity_peer_proto_msgTypes[0]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -61,7 +61,7 @@ func (x *GetQueueActivityRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetQueueActivityRequest.ProtoReflect.Descriptor instead.
 func (*GetQueueActivityRequest) Descriptor() ([]byte, []int) {
-	return file_varve_v1_activity_peer_proto_rawDescGZIP(), []int{0}
+	return file_peerpb_activity_peer_proto_rawDescGZIP(), []int{0}
 }
 
 func (x *GetQueueActivityRequest) GetStream() string {
@@ -112,7 +112,7 @@ type GetQueueActivityResponse struct {
 
 func (x *GetQueueActivityResponse) Reset() {
 	*x = GetQueueActivityResponse{}
-	mi := &file_varve_v1_activity_peer_proto_msgTypes[1]
+	mi := &file_peerpb_activity_peer_proto_msgTypes[1]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -124,7 +124,7 @@ func (x *GetQueueActivityResponse) String() string {
 func (*GetQueueActivityResponse) ProtoMessage() {}
 
 func (x *GetQueueActivityResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_varve_v1_activity_peer_proto_msgTypes[1]
+	mi := &file_peerpb_activity_peer_proto_msgTypes[1]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -137,7 +137,7 @@ func (x *GetQueueActivityResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetQueueActivityResponse.ProtoReflect.Descriptor instead.
 func (*GetQueueActivityResponse) Descriptor() ([]byte, []int) {
-	return file_varve_v1_activity_peer_proto_rawDescGZIP(), []int{1}
+	return file_peerpb_activity_peer_proto_rawDescGZIP(), []int{1}
 }
 
 func (x *GetQueueActivityResponse) GetWorkers() []string {
@@ -203,11 +203,11 @@ func (x *GetQueueActivityResponse) GetPushSuccessTime() int64 {
 	return 0
 }
 
-var File_varve_v1_activity_peer_proto protoreflect.FileDescriptor
+var File_peerpb_activity_peer_proto protoreflect.FileDescriptor
 
-const file_varve_v1_activity_peer_proto_rawDesc = "" +
+const file_peerpb_activity_peer_proto_rawDesc = "" +
 	"\n" +
-	"\x1cvarve/v1/activity_peer.proto\x12\bvarve.v1\"i\n" +
+	"\x1apeerpb/activity_peer.proto\x12\bvarve.v1\"i\n" +
 	"\x17GetQueueActivityRequest\x12\x16\n" +
 	"\x06stream\x18\x01 \x01(\tR\x06stream\x12 \n" +
 	"\vincarnation\x18\x02 \x01(\x04R\vincarnation\x12\x14\n" +
@@ -225,26 +225,26 @@ const file_varve_v1_activity_peer_proto_rawDesc = "" +
 	"\x0fpush_error_time\x18\b \x01(\x03R\rpushErrorTime\x12*\n" +
 	"\x11push_success_time\x18\t \x01(\x03R\x0fpushSuccessTime2p\n" +
 	"\x13ActivityPeerService\x12Y\n" +
-	"\x10GetQueueActivity\x12!.varve.v1.GetQueueActivityRequest\x1a\".varve.v1.GetQueueActivityResponseB6Z4github.com/varve-io/varve/sdk/proto/varve/v1;varvev1b\x06proto3"
+	"\x10GetQueueActivity\x12!.varve.v1.GetQueueActivityRequest\x1a\".varve.v1.GetQueueActivityResponseB<Z:github.com/varve-io/varve/services/internal/cluster/peerpbb\x06proto3"
 
 var (
-	file_varve_v1_activity_peer_proto_rawDescOnce sync.Once
-	file_varve_v1_activity_peer_proto_rawDescData []byte
+	file_peerpb_activity_peer_proto_rawDescOnce sync.Once
+	file_peerpb_activity_peer_proto_rawDescData []byte
 )
 
-func file_varve_v1_activity_peer_proto_rawDescGZIP() []byte {
-	file_varve_v1_activity_peer_proto_rawDescOnce.Do(func() {
-		file_varve_v1_activity_peer_proto_rawDescData = protoimpl.X.CompressGZIP(unsafe.Slice(unsafe.StringData(file_varve_v1_activity_peer_proto_rawDesc), len(file_varve_v1_activity_peer_proto_rawDesc)))
+func file_peerpb_activity_peer_proto_rawDescGZIP() []byte {
+	file_peerpb_activity_peer_proto_rawDescOnce.Do(func() {
+		file_peerpb_activity_peer_proto_rawDescData = protoimpl.X.CompressGZIP(unsafe.Slice(unsafe.StringData(file_peerpb_activity_peer_proto_rawDesc), len(file_peerpb_activity_peer_proto_rawDesc)))
 	})
-	return file_varve_v1_activity_peer_proto_rawDescData
+	return file_peerpb_activity_peer_proto_rawDescData
 }
 
-var file_varve_v1_activity_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 2)
-var file_varve_v1_activity_peer_proto_goTypes = []any{
+var file_peerpb_activity_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 2)
+var file_peerpb_activity_peer_proto_goTypes = []any{
 	(*GetQueueActivityRequest)(nil),  // 0: varve.v1.GetQueueActivityRequest
 	(*GetQueueActivityResponse)(nil), // 1: varve.v1.GetQueueActivityResponse
 }
-var file_varve_v1_activity_peer_proto_depIdxs = []int32{
+var file_peerpb_activity_peer_proto_depIdxs = []int32{
 	0, // 0: varve.v1.ActivityPeerService.GetQueueActivity:input_type -> varve.v1.GetQueueActivityRequest
 	1, // 1: varve.v1.ActivityPeerService.GetQueueActivity:output_type -> varve.v1.GetQueueActivityResponse
 	1, // [1:2] is the sub-list for method output_type
@@ -254,26 +254,26 @@ var file_varve_v1_activity_peer_proto_depIdxs = []int32{
 	0, // [0:0] is the sub-list for field type_name
 }
 
-func init() { file_varve_v1_activity_peer_proto_init() }
-func file_varve_v1_activity_peer_proto_init() {
-	if File_varve_v1_activity_peer_proto != nil {
+func init() { file_peerpb_activity_peer_proto_init() }
+func file_peerpb_activity_peer_proto_init() {
+	if File_peerpb_activity_peer_proto != nil {
 		return
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
-			RawDescriptor: unsafe.Slice(unsafe.StringData(file_varve_v1_activity_peer_proto_rawDesc), len(file_varve_v1_activity_peer_proto_rawDesc)),
+			RawDescriptor: unsafe.Slice(unsafe.StringData(file_peerpb_activity_peer_proto_rawDesc), len(file_peerpb_activity_peer_proto_rawDesc)),
 			NumEnums:      0,
 			NumMessages:   2,
 			NumExtensions: 0,
 			NumServices:   1,
 		},
-		GoTypes:           file_varve_v1_activity_peer_proto_goTypes,
-		DependencyIndexes: file_varve_v1_activity_peer_proto_depIdxs,
-		MessageInfos:      file_varve_v1_activity_peer_proto_msgTypes,
+		GoTypes:           file_peerpb_activity_peer_proto_goTypes,
+		DependencyIndexes: file_peerpb_activity_peer_proto_depIdxs,
+		MessageInfos:      file_peerpb_activity_peer_proto_msgTypes,
 	}.Build()
-	File_varve_v1_activity_peer_proto = out.File
-	file_varve_v1_activity_peer_proto_goTypes = nil
-	file_varve_v1_activity_peer_proto_depIdxs = nil
+	File_peerpb_activity_peer_proto = out.File
+	file_peerpb_activity_peer_proto_goTypes = nil
+	file_peerpb_activity_peer_proto_depIdxs = nil
 }
