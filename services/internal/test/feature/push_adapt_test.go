@@ -101,7 +101,8 @@ func TestPushBuriesAJobThatAloneIsAlwaysRefused(t *testing.T) {
 		w.add(0, "bad")
 		w.addNumbered(1, 50)
 		w.push(&varvev1.QueueSettings{RetryDelay: durationpb.New(200 * time.Millisecond)})
-		w.Within(2*time.Minute, "the job becomes a dead letter", func() bool {
+		// The free refusals and the ten attempts, with their jitter, take up to two and a half minutes.
+		w.Within(5*time.Minute, "the job becomes a dead letter", func() bool {
 			time.Sleep(time.Second)
 			return len(w.letters()) > 0
 		})
