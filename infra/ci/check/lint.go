@@ -38,7 +38,7 @@ type lintRun struct {
 const lintBase = "1d48396d13f1d81d89b2bdeda469bcfdf6f0d5ca"
 
 // lint runs golangci-lint with the settings of .golangci.yml. Unlike a plain `golangci-lint run`, it also
-// covers moved files, testdata, nested modules and other platforms. Unless the linter is
+// covers testdata, nested modules and other platforms. Unless the linter is
 // installed, the go command builds the version pinned in tools.mod once, and caches it.
 func lint(allPlatforms bool) (wrong string) {
 	if failure("git", "cat-file", "-e", lintBase+"^{commit}") != "" {
@@ -79,7 +79,7 @@ func lintSince(linter, commit, platformsSince string) (wrong string) {
 			run.Args = append(run.Args, "--tests=false", "--disable=unused")
 		}
 		run.Dir = r.module
-		run.Env = slices.Concat(run.Environ(), withoutRenames(), []string{"GOOS=" + r.goos, "GOARCH=" + r.goarch})
+		run.Env = slices.Concat(run.Environ(), allRenames(), []string{"GOOS=" + r.goos, "GOARCH=" + r.goarch})
 		if out, err := run.CombinedOutput(); err != nil {
 			wrong += fmt.Sprintf("in %s, for %s/%s:\n%sgolangci-lint: %v\n", r.module, r.goos, r.goarch, out, err)
 		}
@@ -87,11 +87,11 @@ func lintSince(linter, commit, platformsSince string) (wrong string) {
 	return wrong
 }
 
-// withoutRenames returns the environment variables that make git show a moved file as a new one.
-// The linter would otherwise ignore the lines that the move did not change.
-func withoutRenames() []string {
+// allRenames returns the environment variables that make git find moved files, however many there are.
+// The linter would otherwise report the old lines of a file whose folder has moved.
+func allRenames() []string {
 	n, _ := strconv.Atoi(os.Getenv("GIT_CONFIG_COUNT")) // An unset variable counts as 0.
-	return []string{fmt.Sprintf("GIT_CONFIG_COUNT=%d", n+1), fmt.Sprintf("GIT_CONFIG_KEY_%d=diff.renames", n), fmt.Sprintf("GIT_CONFIG_VALUE_%d=false", n)}
+	return []string{fmt.Sprintf("GIT_CONFIG_COUNT=%d", n+1), fmt.Sprintf("GIT_CONFIG_KEY_%d=diff.renameLimit", n), fmt.Sprintf("GIT_CONFIG_VALUE_%d=0", n)}
 }
 
 // planLint returns the runs that cover every Go file added or changed since a commit, each with

@@ -48,7 +48,7 @@ func TestLintCoversEveryNewFile(t *testing.T) {
 	writeFile(t, "nested/inner/a.go", "package inner\n")
 
 	got := lintSince(linter, "HEAD", "HEAD")
-	for _, want := range []string{"A\tmoved/new.go", " ./moved ./tagged ./x/testdata\n", "--build-tags=system", "windows run", " ./other --tests=false", "in nested,", " ./inner\n"} {
+	for _, want := range []string{"R100\tmoved/old.go\tmoved/new.go", " ./moved ./tagged ./x/testdata\n", "--build-tags=system", "windows run", " ./other --tests=false", "in nested,", " ./inner\n"} {
 		if !strings.Contains(got, want) {
 			t.Errorf("the linter's runs lack %q:\n%s", want, got)
 		}
