@@ -2,15 +2,11 @@ package etcdkv
 
 import (
 	"context"
-	"errors"
-	"reflect"
 	"slices"
 	"sync/atomic"
 	"time"
 
-	"go.etcd.io/etcd/server/v3/etcdserver"
 	"go.etcd.io/etcd/server/v3/etcdserver/api/membership"
-	"go.etcd.io/etcd/server/v3/etcdserver/api/rafthttp"
 	"go.etcd.io/raft/v3"
 
 	"github.com/varve-io/varve/meta"
@@ -18,22 +14,8 @@ import (
 
 // consensus holds the parts of etcd that keep working while its disk stalls.
 type consensus struct {
-	node      raft.Node
-	transport *rafthttp.Transport
-	deposed   atomic.Bool // The server believes that it leads, but Raft has seen a later term.
-}
-
-// attach finds the parts in unexported fields, as [redirectPeers] does.
-func (c *consensus) attach(server *etcdserver.EtcdServer) (err error) {
-	if c.transport, err = fieldOf[rafthttp.Transport](server, "r", "transport"); err != nil {
-		return err
-	}
-	field := reflect.ValueOf(server).Elem().FieldByName("r").FieldByName("Node")
-	if !field.IsValid() || field.Type() != reflect.TypeFor[raft.Node]() {
-		return errors.New("this build cannot observe the catalog's leadership: etcd's server has no Raft node")
-	}
-	c.node = *(*raft.Node)(field.Addr().UnsafePointer())
-	return nil
+	internals
+	deposed atomic.Bool // The server believes that it leads, but Raft has seen a later term.
 }
 
 func (c *consensus) connected(m *membership.Member) bool {

@@ -147,7 +147,7 @@ func Open(ctx context.Context, opt Options) (*Store, error) {
 			return nil, errors.Join(err, s.Close())
 		}
 	}
-	if err := s.raft.attach(s.server); err != nil {
+	if s.raft.internals, err = internalsOf(s.server); err != nil {
 		return nil, errors.Join(err, s.Close())
 	}
 	s.noteView()

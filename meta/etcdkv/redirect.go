@@ -2,10 +2,8 @@ package etcdkv
 
 import (
 	"context"
-	"fmt"
 	"net"
 	"net/http"
-	"reflect"
 	"slices"
 	"time"
 
@@ -16,12 +14,8 @@ import (
 
 // redirectPeers makes a server that has not started yet send all its requests to other members
 // through security. It returns a function that closes their idle connections.
-//
-// etcd has no option for this. Its three HTTP transports are in unexported fields, which are only
-// read here; the redirection itself uses [http.Transport.RegisterProtocol]. If a version of etcd
-// moves the fields, every secure start fails with an error, and so do the tests.
 func redirectPeers(server *etcdserver.EtcdServer, security Security) (closeIdle func(), err error) {
-	raft, err := fieldOf[rafthttp.Transport](server, "r", "transport")
+	parts, err := internalsOf(server)
 	if err != nil {
 		return nil, err
 	}
@@ -35,22 +29,14 @@ func redirectPeers(server *etcdserver.EtcdServer, security Security) (closeIdle 
 	}
 	calls := newPeerTransport(security, name, server.Cfg.PeerDialTimeout()+lookTimeout, 0)
 	streams := newPeerTransport(security, name, server.Cfg.PeerDialTimeout()+lookTimeout, rafthttp.ConnReadTimeout)
-	for _, r := range []struct {
-		owner any
-		field string
-		to    peerTransport
-	}{{server, "peerRt", calls}, {raft, "pipelineRt", calls}, {raft, "streamRt", streams}} {
-		t, err := fieldOf[http.Transport](r.owner, r.field)
-		if err != nil {
-			return nil, err
-		}
-		redirect(server, t, r.to)
-	}
+	redirect(server, parts.calls, calls)
+	redirect(server, parts.pipeline, calls)
+	redirect(server, parts.streams, streams)
 	// End the streams that etcd has opened by itself in the meantime.
-	raft.RemoveAllPeers()
+	parts.transport.RemoveAllPeers()
 	for _, m := range server.Cluster().Members() {
 		if m.ID != server.MemberID() {
-			raft.AddPeer(m.ID, m.PeerURLs)
+			parts.transport.AddPeer(m.ID, m.PeerURLs)
 		}
 	}
 	return calls.CloseIdleConnections, nil
@@ -69,17 +55,12 @@ func startEmbedded(c *embed.Config) (running, error) {
 			t.CloseIdleConnections()
 		}
 	}}
-	raft, err := fieldOf[rafthttp.Transport](e.Server, "r", "transport")
+	parts, err := internalsOf(e.Server)
 	if err != nil {
 		m.abort()
 		return running{}, err
 	}
-	for field, owner := range map[string]any{"peerRt": e.Server, "pipelineRt": raft, "streamRt": raft} {
-		t, err := fieldOf[http.Transport](owner, field)
-		if err != nil {
-			m.abort()
-			return running{}, err
-		}
+	for _, t := range []*http.Transport{parts.calls, parts.pipeline, parts.streams} {
 		direct := t.Clone()
 		direct.Proxy = nil
 		direct.ResponseHeaderTimeout = answerTimeout
@@ -94,21 +75,6 @@ func redirect(server *etcdserver.EtcdServer, from *http.Transport, to http.Round
 	filtered := removalFilter{next: copySender{to}, cluster: server.Cluster().ID()}
 	from.RegisterProtocol("http", filtered)
 	from.RegisterProtocol("https", filtered)
-}
-
-// fieldOf follows a path of fields from a pointer to a struct. The last field must be an
-// interface that holds a *T.
-func fieldOf[T any](owner any, path ...string) (*T, error) {
-	v := reflect.ValueOf(owner).Elem()
-	for _, name := range path {
-		if v.Kind() == reflect.Struct {
-			v = v.FieldByName(name)
-		}
-	}
-	if v.Kind() != reflect.Interface || v.IsNil() || v.Elem().Type() != reflect.TypeFor[*T]() {
-		return nil, fmt.Errorf("this build cannot redirect the catalog's connections: %T has no %v at %v", owner, reflect.TypeFor[*T](), path)
-	}
-	return (*T)(v.Elem().UnsafePointer()), nil
 }
 
 // peerTransport sends requests to the peer ports of members, whatever the scheme of their URLs.
