@@ -1,9 +1,11 @@
 package etcdkv
 
 import (
+	"context"
 	"reflect"
 	"sync"
 
+	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
 )
 
@@ -85,4 +87,14 @@ func UseRemotes(s *Store, others ...*Store) {
 		urls = append(urls, other.server.Cfg.ClientURLs.StringSlice()...)
 	}
 	s.remotes.use(urls)
+}
+
+// WatchLeader returns a function that waits until a member ends its clients' watches for lack of a leader.
+func WatchLeader(ctx context.Context, client *Store) (await func()) {
+	events := client.client.Watch(clientv3.WithRequireLeader(ctx), "unused", clientv3.WithCreatedNotify())
+	<-events
+	return func() {
+		for range events {
+		}
+	}
 }

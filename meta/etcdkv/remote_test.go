@@ -180,3 +180,34 @@ func TestADetourEndsWithItsLastMember(t *testing.T) {
 	}
 	expect("after")
 }
+
+func TestAWatchOutlastsALongElection(t *testing.T) {
+	t.Parallel()
+	members, client := openThree(t)
+	store(t, client, "before")
+	_, _, revision, err := client.Get(t.Context(), "k")
+	if err != nil {
+		t.Fatal(err)
+	}
+	watches := make([]catalog.Watch, 20) // Every member gets some.
+	for i := range watches {
+		watches[i] = client.Watch(t.Context(), "k", revision)
+		defer watches[i].Close()
+		<-watches[i].C()
+	}
+	awaitLoss := etcdkv.WatchLeader(t.Context(), client)
+	var heals []func()
+	for _, m := range members {
+		heals = append(heals, etcdkv.CutOff(m))
+	}
+	awaitLoss()
+	for _, heal := range heals {
+		heal()
+	}
+	store(t, client, "after")
+	for _, w := range watches {
+		if got := <-w.C(); len(got.Events) == 0 || string(got.Events[0].KV.Value) != "after" {
+			t.Fatalf("after the election a watch delivered %+v (error: %v), want the new value", got, w.Err())
+		}
+	}
+}

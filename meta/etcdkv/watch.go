@@ -2,14 +2,18 @@ package etcdkv
 
 import (
 	"context"
+	"errors"
 	"sync"
 	"time"
 
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
 )
+
+var errWatchLostLeader = errors.New("the member that served the watch has no leader")
 
 // watch forwards etcd's events of one prefix.
 type watch struct {
@@ -66,15 +70,27 @@ func (s *Store) Watch(ctx context.Context, prefix string, from catalog.Revision)
 		defer stop()
 		defer w.cancel()
 		w.next = from
-		_, err := ask(ctx, s, func(ctx context.Context, c *clientv3.Client) (struct{}, error) {
-			return struct{}{}, s.pump(ctx, c, w, prefix)
-		})
+		err := s.deliver(ctx, w, prefix)
 		if s.ctx.Err() != nil { // The watch can notice the end of the store before the function above runs.
 			err = meta.Errorf(meta.ErrUnavailable, "%w", context.Cause(s.ctx))
 		}
 		w.fail(err)
 	})
 	return w
+}
+
+// deliver passes events on from any member that answers, until the watch ends. A member that has no leader ends its
+// watches, and in a long election all do. The watch then resumes. If no leader is elected, the read with which it
+// resumes fails, and that ends it.
+func (s *Store) deliver(ctx context.Context, w *watch, prefix string) error {
+	for {
+		_, err := ask(ctx, s, func(ctx context.Context, c *clientv3.Client) (struct{}, error) {
+			return struct{}{}, s.pump(ctx, c, w, prefix)
+		})
+		if !errors.Is(err, errWatchLostLeader) {
+			return err
+		}
+	}
 }
 
 // pump delivers until the watch ends, and says why it did.
@@ -124,6 +140,8 @@ func (s *Store) pump(ctx context.Context, c *clientv3.Client, w *watch, prefix s
 			return meta.Errorf(meta.ErrUnavailable, "the watch was dropped")
 		case r.CompactRevision != 0:
 			return catalog.ErrCompacted
+		case errors.Is(r.Err(), rpctypes.ErrNoLeader):
+			return errWatchLostLeader
 		case r.Err() != nil:
 			return translate(r.Err(), meta.ErrUnavailable)
 		case catalog.Revision(r.Header.Revision) < seen:
