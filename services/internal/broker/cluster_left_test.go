@@ -11,8 +11,8 @@ import (
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/meta/memkv"
-	"github.com/varve-io/varve/services/internal/test/brokertest"
 	"github.com/varve-io/varve/services/servicetest"
+	"github.com/varve-io/varve/services/servicetest/brokertest"
 )
 
 // gatedRows holds a transaction on a shard's row back, when it is told to.

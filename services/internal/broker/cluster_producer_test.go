@@ -10,8 +10,8 @@ import (
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/services/internal/broker"
 	"github.com/varve-io/varve/services/internal/replica"
-	"github.com/varve-io/varve/services/internal/test/brokertest"
 	"github.com/varve-io/varve/services/servicetest"
+	"github.com/varve-io/varve/services/servicetest/brokertest"
 )
 
 // Whoever leads by now gives a batch that is sent again its first answer.

@@ -10,8 +10,8 @@ import (
 	"github.com/varve-io/varve/meta/entry"
 	"github.com/varve-io/varve/services/internal/broker"
 	"github.com/varve-io/varve/services/internal/replica"
-	"github.com/varve-io/varve/services/internal/test/brokertest"
 	"github.com/varve-io/varve/services/servicetest"
+	"github.com/varve-io/varve/services/servicetest/brokertest"
 )
 
 // Rows: G3, G4, G5

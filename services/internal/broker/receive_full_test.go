@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/varve-io/varve/sdk/batch"
-	"github.com/varve-io/varve/services/internal/test/brokertest"
 	"github.com/varve-io/varve/services/servicetest"
+	"github.com/varve-io/varve/services/servicetest/brokertest"
 )
 
 // A follower that is behind gets the commit mark only with entries. It must take the mark even if

@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/varve-io/varve/meta/catalog"
-	"github.com/varve-io/varve/services/internal/test/brokertest"
 	"github.com/varve-io/varve/services/servicetest"
+	"github.com/varve-io/varve/services/servicetest/brokertest"
 )
 
 // Rows: T4. Whole segments go by number and by age, also those of a stream that sleeps,

@@ -7,8 +7,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/varve-io/varve/services/internal/test/brokertest"
 	"github.com/varve-io/varve/services/servicetest"
+	"github.com/varve-io/varve/services/servicetest/brokertest"
 	"github.com/varve-io/varve/tiering/bucket/fault"
 )
 

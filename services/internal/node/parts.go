@@ -44,6 +44,8 @@ type Hooks struct {
 	TuneREST  func(*varvehttp.Options)
 	TuneKafka func(*kafka.Options)
 
+	// TuneTransport may wrap the calls to other brokers.
+	TuneTransport func(*Transport)
 	// WrapHandler wraps the handler of the public listener.
 	WrapHandler func(http.Handler) http.Handler
 	// Built is called before the parts get their first request.

@@ -87,7 +87,7 @@ func serve(ctx context.Context, o Options, ready func(address string)) (err erro
 		return err
 	}
 	s.remote = newRemote(peer.NewDialer(peer.DialOptions{Reach: s.cfg.Reach, DialContext: o.DialContext, Certs: source, Credential: s.peerCredential}))
-	o.Transport = s.transport()
+	o.Transport = new(tuned(o.TuneTransport, s.transport()))
 	s.node = New(o)
 	s.node.Registry.MustRegister(s.remote.failures)
 	if s.node.certs = source; source != nil {
@@ -162,8 +162,8 @@ func (s *server) openProtocols(advertised string) (_ http.Handler, err error) {
 }
 
 // transport reaches the other brokers over the network.
-func (s *server) transport() *Transport {
-	return &Transport{
+func (s *server) transport() Transport {
+	return Transport{
 		Probe: s.remote.probe, Reports: true, Survey: s.remote.survey, Capture: s.remote.capture, Mover: s.remote, Unhealthy: s.unhealthy,
 		Connect: func(self peer.Identity, h peer.Handler, group *run.Group) broker.Network {
 			s.peers = peer.New(peer.Options{Self: self, Handler: h, Group: group, Logger: s.log, Dialer: s.remote.dialer})

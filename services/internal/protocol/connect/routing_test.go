@@ -284,7 +284,7 @@ func TestClientsFollowBrokersThatMove(t *testing.T) {
 // A cluster that was wiped or restored is another one at the same addresses.
 func TestAClientGoesOnWithTheClusterThatReplacedItsOwn(t *testing.T) {
 	bubble(t, settings{}, func(t *testing.T, w *world) {
-		w.Create("logs/app", 1)
+		w.Cluster.Create("logs/app", 1)
 		var view hosts
 		view.set("seed", toBroker(w.Cluster, "a"))
 		client := dialSDK(t, "seed", view.dial)

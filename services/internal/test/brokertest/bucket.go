@@ -10,10 +10,9 @@ import (
 	"testing"
 	"testing/synctest"
 
-	"github.com/varve-io/varve/services/servicetest"
+	"github.com/varve-io/varve/services/internal/test/nodetest"
 	"github.com/varve-io/varve/tiering"
 	"github.com/varve-io/varve/tiering/bucket"
-	"github.com/varve-io/varve/tiering/bucket/mem"
 )
 
 // OmittingBucket leaves keys out of its listings.
@@ -41,42 +40,23 @@ func (b *OmittingBucket) List(ctx context.Context, prefix, after string) iter.Se
 	}
 }
 
-// CopyBucket returns a copy of a bucket in memory.
-func CopyBucket(t testing.TB, from bucket.Bucket) *mem.Bucket {
-	to, ctx := mem.New("copy"), context.Background()
-	for info, err := range from.List(ctx, "", "") {
-		if err != nil {
-			t.Error(err)
-			return to
-		}
-		data, _, err := from.Load(ctx, info.Key, 64<<20)
-		if err == nil {
-			_, err = to.Put(ctx, info.Key, bucket.Bytes(data), bucket.PutOptions{})
-		}
-		if err != nil {
-			t.Error(err)
-		}
-	}
-	return to
-}
-
 // MoveAway removes objects from the bucket, and returns a function that puts them back.
-func MoveAway(t *testing.T, n *servicetest.Node, keys ...string) (putBack func()) {
+func MoveAway(t *testing.T, n *nodetest.Node, keys ...string) (putBack func()) {
 	t.Helper()
 	saved := map[string][]byte{}
 	for _, key := range keys {
-		data, _, err := n.Bucket.Load(t.Context(), key, 1<<20)
+		data, _, err := n.Cluster().Bucket.Load(t.Context(), key, 1<<20)
 		if err != nil {
 			t.Fatal(err)
 		}
 		saved[key] = data
 	}
-	if err := n.Bucket.Delete(t.Context(), keys); err != nil {
+	if err := n.Cluster().Bucket.Delete(t.Context(), keys); err != nil {
 		t.Fatal(err)
 	}
 	return func() {
 		for key, data := range saved {
-			if _, err := n.Bucket.Put(t.Context(), key, bucket.Bytes(data), bucket.PutOptions{}); err != nil {
+			if _, err := n.Cluster().Bucket.Put(t.Context(), key, bucket.Bytes(data), bucket.PutOptions{}); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -84,10 +64,10 @@ func MoveAway(t *testing.T, n *servicetest.Node, keys ...string) (putBack func()
 }
 
 // RemoveObjects deletes objects from the bucket.
-func RemoveObjects(n *servicetest.Node, keys ...string) {
-	n.T.Helper()
-	if err := n.Bucket.Delete(n.Context(), keys); err != nil {
-		n.T.Fatal(err)
+func RemoveObjects(n *nodetest.Node, keys ...string) {
+	n.Cluster().T.Helper()
+	if err := n.Cluster().Bucket.Delete(n.Cluster().Context(), keys); err != nil {
+		n.Cluster().T.Fatal(err)
 	}
 }
 
@@ -106,14 +86,14 @@ func (s FsckSource) Read(ctx context.Context, key string, to io.Writer) error {
 	return err
 }
 
-// WantCleanBucket fails the test if fsck finds a fault, a leftover object or no segment.
-func WantCleanBucket(t *testing.T, n *servicetest.Node) {
+// WantCleanBucket fails the test if fsck finds a fault, a leftover object or no records.
+func WantCleanBucket(t *testing.T, n *nodetest.Node) {
 	t.Helper()
-	r, err := tiering.Fsck(n.Context(), FsckSource{n.Bucket}, tiering.FsckOptions{Dir: t.TempDir()})
+	r, err := tiering.Fsck(n.Cluster().Context(), FsckSource{n.Cluster().Bucket}, tiering.FsckOptions{Dir: t.TempDir()})
 	if err != nil {
 		t.Fatal(err)
 	}
-	if len(r.Findings) > 0 || len(r.Loose) > 0 || r.Segments == 0 {
+	if len(r.Findings) > 0 || len(r.Loose) > 0 || r.Segments+r.Slices == 0 {
 		t.Errorf("fsck: %+v", r)
 	}
 }

@@ -6,11 +6,11 @@ import (
 	"io/fs"
 	"path"
 	"slices"
-	"strings"
 	"testing"
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/services/internal/broker"
+	"github.com/varve-io/varve/services/internal/test/nodetest"
 	"github.com/varve-io/varve/wal"
 	"github.com/varve-io/varve/wal/vfs"
 )
@@ -18,7 +18,7 @@ import (
 // Corrupt changes a byte at every place where the disk's log holds a text.
 func Corrupt(t *testing.T, disk vfs.FS, text string) {
 	t.Helper()
-	dir := path.Join(dataDir(t, disk), "wal")
+	dir := path.Join(nodetest.DataDir(disk), "wal")
 	names, err := disk.List(dir)
 	if err != nil {
 		t.Fatal(err)
@@ -54,7 +54,7 @@ func Corrupt(t *testing.T, disk vfs.FS, text string) {
 func FlipFact(t *testing.T, disk vfs.FS, kind wal.FactKind, at int64) {
 	t.Helper()
 	var all []wal.Fact
-	err := wal.Inspect(disk, dataDir(t, disk), func(f wal.Fact) bool {
+	err := wal.Inspect(disk, nodetest.DataDir(disk), func(f wal.Fact) bool {
 		if f.Kind == kind {
 			all = append(all, f)
 		}
@@ -64,7 +64,7 @@ func FlipFact(t *testing.T, disk vfs.FS, kind wal.FactKind, at int64) {
 		t.Fatalf("found %d of %s: %v", len(all), kind, err)
 	}
 	fact := all[max(0, len(all)-3)]
-	f, err := disk.Open(path.Join(dataDir(t, disk), fact.File))
+	f, err := disk.Open(path.Join(nodetest.DataDir(disk), fact.File))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -102,18 +102,6 @@ func files(t *testing.T, disk vfs.FS) (all []string) {
 		}
 	}
 	return all
-}
-
-// dataDir finds the data directory on a disk in memory.
-func dataDir(t *testing.T, disk vfs.FS) string {
-	t.Helper()
-	for _, name := range files(t, disk) {
-		if dir, found := strings.CutSuffix(path.Dir(name), "/wal"); found {
-			return dir
-		}
-	}
-	t.Fatal("the disk has no log")
-	return ""
 }
 
 // FilesHolding lists the files of a disk in memory that contain a text.

@@ -10,12 +10,12 @@ import (
 	"github.com/varve-io/varve/services/internal/broker"
 	"github.com/varve-io/varve/services/internal/replica"
 	"github.com/varve-io/varve/services/internal/storage/archive"
-	"github.com/varve-io/varve/services/servicetest"
+	"github.com/varve-io/varve/services/internal/test/nodetest"
 	"github.com/varve-io/varve/tiering"
 )
 
 // Row returns a shard's row in the catalog.
-func Row(t testing.TB, n *servicetest.Node, id meta.ShardID) catalog.ShardRow {
+func Row(t testing.TB, n *nodetest.Node, id meta.ShardID) catalog.ShardRow {
 	t.Helper()
 	row, err := n.Catalog.Shard(context.Background(), id)
 	if err != nil {
@@ -25,7 +25,7 @@ func Row(t testing.TB, n *servicetest.Node, id meta.ShardID) catalog.ShardRow {
 }
 
 // StartOf returns a shard's first offset.
-func StartOf(t *testing.T, n *servicetest.Node, id meta.ShardID) meta.Offset {
+func StartOf(t *testing.T, n *nodetest.Node, id meta.ShardID) meta.Offset {
 	t.Helper()
 	ends, err := n.Broker.CheckTail(t.Context(), id)
 	if err != nil {
@@ -35,31 +35,31 @@ func StartOf(t *testing.T, n *servicetest.Node, id meta.ShardID) meta.Offset {
 }
 
 // Tail returns a shard's next offset.
-func Tail(n *servicetest.Node, id meta.ShardID) meta.Offset {
-	n.T.Helper()
-	e, err := n.Broker.CheckTail(n.Context(), id)
+func Tail(n *nodetest.Node, id meta.ShardID) meta.Offset {
+	n.Cluster().T.Helper()
+	e, err := n.Broker.CheckTail(n.Cluster().Context(), id)
 	if err != nil {
-		n.T.Fatal(err)
+		n.Cluster().T.Fatal(err)
 	}
 	return e.Tail
 }
 
 // Newest returns a shard's newest written manifest.
-func Newest(n *servicetest.Node, id meta.ShardID) *tiering.Manifest {
-	n.T.Helper()
-	row, err := n.Catalog.Shard(n.Context(), id)
+func Newest(n *nodetest.Node, id meta.ShardID) *tiering.Manifest {
+	n.Cluster().T.Helper()
+	row, err := n.Catalog.Shard(n.Cluster().Context(), id)
 	if err != nil {
-		n.T.Fatal(err)
+		n.Cluster().T.Fatal(err)
 	}
-	m, err := n.Store.Newest(n.Context(), id, row.Lineage, tiering.ManifestID{})
+	m, err := n.Store.Newest(n.Cluster().Context(), id, row.Lineage, tiering.ManifestID{})
 	if err != nil {
-		n.T.Fatal(err)
+		n.Cluster().T.Fatal(err)
 	}
 	return m
 }
 
 // ViewOf returns the state of a node's replica, which must exist.
-func ViewOf(t *testing.T, n *servicetest.Node, id meta.ShardID) replica.View {
+func ViewOf(t *testing.T, n *nodetest.Node, id meta.ShardID) replica.View {
 	t.Helper()
 	v, held := n.Broker.ReplicaView(id)
 	if !held {
@@ -69,7 +69,7 @@ func ViewOf(t *testing.T, n *servicetest.Node, id meta.ShardID) replica.View {
 }
 
 // WantArchived fails the test unless a node's logs of the shards hold nothing that the bucket lacks.
-func WantArchived(t *testing.T, n *servicetest.Node, ids ...meta.ShardID) {
+func WantArchived(t *testing.T, n *nodetest.Node, ids ...meta.ShardID) {
 	t.Helper()
 	synctest.Wait() // Uploads that are due at this instant are done.
 	for _, id := range ids {
@@ -80,10 +80,10 @@ func WantArchived(t *testing.T, n *servicetest.Node, ids ...meta.ShardID) {
 }
 
 // Repair repairs a shard's archive. Unless apply is set, it is a dry run.
-func Repair(c *servicetest.Cluster, id meta.ShardID, apply bool) (r archive.Repaired) {
+func Repair(c *nodetest.Cluster, id meta.ShardID, apply bool) (r archive.Repaired) {
 	c.T.Helper()
-	if err := c.Do(c.Nodes[0].Context(), func(b *broker.Broker) (err error) {
-		r, err = b.Archiver().Repair(c.Nodes[0].Context(), id, apply)
+	if err := c.Nodes.Do(c.Context(), func(b *broker.Broker) (err error) {
+		r, err = b.Archiver().Repair(c.Context(), id, apply)
 		return err
 	}); err != nil {
 		c.T.Fatalf("repair (apply: %v): %v", apply, err)

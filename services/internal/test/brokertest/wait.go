@@ -9,7 +9,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
-	"github.com/varve-io/varve/services/servicetest"
+	"github.com/varve-io/varve/services/internal/test/nodetest"
 )
 
 // Await advances the simulated time until a condition holds, and fails the test if it does not hold
@@ -31,30 +31,20 @@ func Await(t testing.TB, limit time.Duration, what string, holds func() bool) {
 }
 
 // AwaitAll is [Await] for a condition that must hold on every running node.
-func AwaitAll(c *servicetest.Cluster, limit time.Duration, what string, holds func(*servicetest.Node) bool) {
+func AwaitAll(c *nodetest.Cluster, limit time.Duration, what string, holds func(*nodetest.Node) bool) {
 	c.T.Helper()
 	Await(c.T, limit, what, func() bool {
-		return !slices.ContainsFunc(c.Nodes, func(n *servicetest.Node) bool { return n.Broker != nil && !holds(n) })
-	})
-}
-
-// AwaitBrokers waits until a new cluster has a controller and every broker knows all others.
-func AwaitBrokers(c *servicetest.Cluster) {
-	c.T.Helper()
-	time.Sleep(2 * time.Second) // The first probes are sent on a timer, and their answers are not visible.
-	AwaitAll(c, 2*time.Second, "the brokers to know each other", func(n *servicetest.Node) bool {
-		controller, err := n.Catalog.Controller(c.T.Context())
-		return err == nil && controller != "" && len(n.Broker.Registry().All()) == len(c.Nodes)
+		return !slices.ContainsFunc(c.Nodes, func(n *nodetest.Node) bool { return n.Broker != nil && !holds(n) })
 	})
 }
 
 // AwaitReplicas waits until a shard has as many members as it should, and each of them is trusted
 // and knows that the leader's whole log is committed.
-func AwaitReplicas(c *servicetest.Cluster, limit time.Duration, id meta.ShardID) {
+func AwaitReplicas(c *nodetest.Cluster, limit time.Duration, id meta.ShardID) {
 	c.T.Helper()
 	Await(c.T, limit, "every replica to catch up", func() bool {
 		leader := c.Leader(id)
-		if leader == nil {
+		if leader == nil || !leader.Running() {
 			return false
 		}
 		row, current := Row(c.T, leader, id), 0
@@ -70,24 +60,24 @@ func AwaitReplicas(c *servicetest.Cluster, limit time.Duration, id meta.ShardID)
 				current++
 			}
 		}
-		return current == len(row.Members) && current >= min(leader.Copies, len(c.Nodes))
+		return current == len(row.Members) && current >= min(leader.Broker.ConfiguredReplicas(), len(c.Nodes))
 	})
 }
 
 // AwaitHibernation waits until the shards hibernate and the node has dropped its replicas of them.
-func AwaitHibernation(n *servicetest.Node, limit time.Duration, ids ...meta.ShardID) {
-	n.T.Helper()
-	Await(n.T, limit, "hibernation", func() bool {
+func AwaitHibernation(n *nodetest.Node, limit time.Duration, ids ...meta.ShardID) {
+	n.Cluster().T.Helper()
+	Await(n.Cluster().T, limit, "hibernation", func() bool {
 		return !slices.ContainsFunc(ids, func(id meta.ShardID) bool {
-			return n.Broker.Number(id) != 0 || Row(n.T, n, id).State != catalog.ShardHibernating
+			return n.Broker.Number(id) != 0 || Row(n.Cluster().T, n, id).State != catalog.ShardHibernating
 		})
 	})
 }
 
 // AwaitArchived waits until a node's logs of the shards hold nothing that the bucket lacks.
-func AwaitArchived(n *servicetest.Node, limit time.Duration, ids ...meta.ShardID) {
-	n.T.Helper()
-	Await(n.T, limit, "every record to be archived and every mark confirmed", func() bool {
+func AwaitArchived(n *nodetest.Node, limit time.Duration, ids ...meta.ShardID) {
+	n.Cluster().T.Helper()
+	Await(n.Cluster().T, limit, "every record to be archived and every mark confirmed", func() bool {
 		return !slices.ContainsFunc(ids, func(id meta.ShardID) bool {
 			v, held := n.Broker.ReplicaView(id)
 			return !held || v.Archived != v.Next || v.Marks != 0
@@ -96,9 +86,9 @@ func AwaitArchived(n *servicetest.Node, limit time.Duration, ids ...meta.ShardID
 }
 
 // AwaitTrim waits until a shard's newest manifest has the given start offset and is confirmed.
-func AwaitTrim(n *servicetest.Node, limit time.Duration, id meta.ShardID, start meta.Offset) {
-	n.T.Helper()
-	Await(n.T, limit, fmt.Sprint("a manifest with start offset ", start), func() bool {
+func AwaitTrim(n *nodetest.Node, limit time.Duration, id meta.ShardID, start meta.Offset) {
+	n.Cluster().T.Helper()
+	Await(n.Cluster().T, limit, fmt.Sprint("a manifest with start offset ", start), func() bool {
 		m := Newest(n, id)
 		v, _ := n.Broker.ReplicaView(id)
 		return m != nil && m.StartOffset == start && v.Marks == 0
@@ -106,19 +96,19 @@ func AwaitTrim(n *servicetest.Node, limit time.Duration, id meta.ShardID, start 
 }
 
 // AwaitPurges waits until the catalog has no open purge.
-func AwaitPurges(n *servicetest.Node, limit time.Duration) {
-	n.T.Helper()
-	Await(n.T, limit, "every purge to end", func() bool {
-		open, err := n.Catalog.Purges(n.T.Context(), catalog.Purge{}, 0)
+func AwaitPurges(n *nodetest.Node, limit time.Duration) {
+	n.Cluster().T.Helper()
+	Await(n.Cluster().T, limit, "every purge to end", func() bool {
+		open, err := n.Catalog.Purges(n.Cluster().T.Context(), catalog.Purge{}, 0)
 		return err == nil && len(open) == 0
 	})
 }
 
 // AwaitSnapshots waits until the catalog has count snapshots, all of which are kept.
-func AwaitSnapshots(n *servicetest.Node, limit time.Duration, count int) {
-	n.T.Helper()
-	Await(n.T, limit, fmt.Sprint(count, " kept snapshots and no other"), func() bool {
-		rows, err := n.Catalog.Snapshots(n.T.Context())
+func AwaitSnapshots(n *nodetest.Node, limit time.Duration, count int) {
+	n.Cluster().T.Helper()
+	Await(n.Cluster().T, limit, fmt.Sprint(count, " kept snapshots and no other"), func() bool {
+		rows, err := n.Catalog.Snapshots(n.Cluster().T.Context())
 		unfinished := func(row catalog.SnapshotRow) bool { return row.State != catalog.SnapshotKept }
 		return err == nil && len(rows) == count && !slices.ContainsFunc(rows, unfinished)
 	})

@@ -27,7 +27,10 @@ type KV struct {
 	behind  time.Duration // How long it has been stopped before.
 }
 
-func newKV() *KV {
+func newKV(store *memkv.Store) *KV {
+	if store != nil {
+		return &KV{Store: store}
+	}
 	kv := new(KV)
 	kv.Store = memkv.New(memkv.Options{Now: func() time.Time {
 		kv.mu.Lock()

@@ -15,8 +15,8 @@ import (
 	"time"
 
 	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/memkv"
 	"github.com/varve-io/varve/services/internal/base/job"
-	"github.com/varve-io/varve/services/internal/node"
 	"github.com/varve-io/varve/services/internal/node/restore"
 	"github.com/varve-io/varve/services/internal/security/access"
 	"github.com/varve-io/varve/services/internal/test/memnet"
@@ -36,6 +36,9 @@ type Options struct {
 
 	// Bucket holds the objects. The default is an empty one in memory.
 	Bucket bucket.Bucket
+	// KV holds the catalog. The default is an empty store. The leases of a store that the test
+	// supplies also expire during a [Cluster.CatalogOutage].
+	KV *memkv.Store
 	// Latency is that of the bucket. By default, a read takes 40 ms and a write 80 ms of simulated
 	// time, as on S3. In real time the default is none.
 	Latency *Latency
@@ -44,14 +47,14 @@ type Options struct {
 	Logger *slog.Logger
 	// SocketBuffer is how many unread bytes a connection holds. The default is 256 KiB.
 	SocketBuffer int
-	// Tune may change what no flag sets, before each start of a broker.
-	Tune func(*Node, *node.Options)
+	// Tune may change what no flag sets, before each start of a broker. See also [Options.With].
+	Tune Tune
 }
 
 // Cluster is a set of brokers with their catalog, bucket and network.
 type Cluster struct {
 	T         testing.TB
-	Nodes     []*Node
+	Nodes     Nodes
 	KV        *KV
 	Bucket    bucket.Bucket // Without latency and faults; see [Node.Faults].
 	RootToken string        // Empty without [Options.Tokens].
@@ -62,6 +65,7 @@ type Cluster struct {
 	paused    map[job.Name]bool
 	traffic   trafficMeter
 	requests  atomic.Int64 // Those to the bucket that are in flight.
+	producers atomic.Int64 // Counts those of [Nodes.Append].
 	syncDelay atomic.Int64 // In nanoseconds.
 	synthetic bool         // The cluster runs in a synctest bubble.
 
@@ -83,6 +87,12 @@ func Start(t testing.TB, o Options) *Cluster {
 	return c
 }
 
+// StartNode is Start for a test of one broker, which it returns.
+func StartNode(t testing.TB, o Options) *Node {
+	t.Helper()
+	return Start(t, o).Nodes[0]
+}
+
 // New returns a cluster whose brokers have not started.
 func New(t testing.TB, o Options) *Cluster {
 	t.Helper()
@@ -94,7 +104,7 @@ func New(t testing.TB, o Options) *Cluster {
 	}
 	now := time.Now()
 	c := &Cluster{
-		T: t, KV: newKV(), Bucket: o.Bucket, opts: o, dir: t.TempDir(),
+		T: t, KV: newKV(o.KV), Bucket: o.Bucket, opts: o, dir: t.TempDir(),
 		network:   memnet.New(cmp.Or(o.SocketBuffer, 256<<10)),
 		synthetic: now.String() == now.Round(0).String(), // A bubble's clock has no monotonic reading.
 	}

@@ -16,6 +16,9 @@
 // A test waits with [Cluster.Settle] or [Cluster.Eventually], and with [Cluster.Advance] where time
 // must pass. [Cluster.PauseJob] keeps a background job from changing what the test examines.
 //
+// The methods of [Cluster] call the API as a client does. A test of the broker itself calls below the
+// API, with the methods of one [Node] or of several [Nodes].
+//
 // The catalog does not live in the brokers, so it stays available however many are killed.
 //
 // One goroutine starts, stops and kills the brokers. Clients may be used from any.

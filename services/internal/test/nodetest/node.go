@@ -21,6 +21,7 @@ import (
 	"github.com/varve-io/varve/services/internal/node"
 	"github.com/varve-io/varve/tiering"
 	"github.com/varve-io/varve/tiering/bucket/fault"
+	"github.com/varve-io/varve/wal/vfs"
 	"github.com/varve-io/varve/wal/vfs/vfstest"
 )
 
@@ -50,6 +51,7 @@ type Node struct {
 	noCatalog barrier
 	jobs      job.Gate
 	process   *process
+	live      atomic.Pointer[broker.Broker]
 
 	disk          diskFaults
 	stalledMember barrier
@@ -128,6 +130,7 @@ func (n *Node) TryStart() error {
 	defer context.AfterFunc(n.cluster.Context(), signal)()
 	select {
 	case <-ready:
+		n.live.Store(n.Broker)
 		return nil
 	case err := <-p.exited:
 		n.release()
@@ -168,6 +171,12 @@ func (n *Node) options(cfg *run.Config, p *process) node.Options {
 	}
 	return o
 }
+
+// Cluster returns the cluster to which the broker belongs.
+func (n *Node) Cluster() *Cluster { return n.cluster }
+
+// Live returns the broker while it runs, and otherwise nil. Unlike the field Broker, any goroutine may use it.
+func (n *Node) Live() *broker.Broker { return n.live.Load() }
 
 // Running reports whether the broker was started and has not been stopped, killed or waited for.
 func (n *Node) Running() bool { return n.process != nil }
@@ -216,8 +225,46 @@ func (n *Node) PowerCut(keep vfstest.CrashOptions) {
 	n.boots++
 }
 
+// StartOn starts the broker on another disk; see [Node.SetDisk].
+func (n *Node) StartOn(disk *vfstest.Mem) {
+	n.cluster.T.Helper()
+	n.SetDisk(disk)
+	n.Start()
+}
+
+// SetDisk replaces the disk of a broker that does not run. If the disk comes from another broker or
+// another cluster, the data directory on it is moved to where this broker looks for it.
+func (n *Node) SetDisk(disk *vfstest.Mem) {
+	c := n.cluster
+	c.T.Helper()
+	n.Disk = disk
+	from := DataDir(disk)
+	if from == "" || from == n.Data() {
+		return
+	}
+	c.Must(vfs.MkdirAllSync(disk, c.dir))
+	c.Must(disk.Rename(from, n.Data()))
+	c.Must(disk.SyncDir(c.dir))
+	c.Must(disk.SyncDir(filepath.Dir(from)))
+}
+
+// DataDir returns the data directory on a disk in memory, or "" if the disk has no log.
+func DataDir(disk vfs.FS) string {
+	for dirs := []string{"/"}; len(dirs) > 0; dirs = dirs[1:] {
+		names, _ := disk.List(dirs[0]) // A file has no entries.
+		if slices.Contains(names, "wal") {
+			return dirs[0]
+		}
+		for _, name := range names {
+			dirs = append(dirs, filepath.Join(dirs[0], name))
+		}
+	}
+	return ""
+}
+
 // disconnect takes the network, the catalog and the bucket from the process.
 func (n *Node) disconnect() {
+	n.live.Store(nil)
 	n.process.die()
 	n.cluster.network.Reset(n.host)
 }

@@ -2,6 +2,7 @@ package nodetest
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"time"
 
@@ -90,7 +91,14 @@ func (c *Cluster) Leader(id meta.ShardID) *Node {
 // Lead gives a shard's next epoch to a broker, as the controller may, and waits until it leads.
 func (c *Cluster) Lead(n *Node, id meta.ShardID) {
 	c.T.Helper()
-	for ctx := c.Context(); ; time.Sleep(20 * time.Millisecond) {
+	if err := c.TryLead(c.Context(), n, id); err != nil {
+		c.T.Fatalf("broker %s does not lead %s: %v", n.ID, id, err)
+	}
+}
+
+// TryLead is Lead that gives up when ctx ends.
+func (c *Cluster) TryLead(ctx context.Context, n *Node, id meta.ShardID) error {
+	for previous := error(nil); ; time.Sleep(20 * time.Millisecond) {
 		row, err := n.Catalog.Shard(ctx, id)
 		self, boot := n.Broker.Identity()
 		if err == nil && (row.Leader != self || row.Boot != boot) {
@@ -102,11 +110,12 @@ func (c *Cluster) Lead(n *Node, id meta.ShardID) {
 		// A former leader serves its old epoch until it hears of a later one.
 		if view, _ := n.Broker.ReplicaView(id); err == nil && view.LastEpoch >= row.Epoch {
 			c.awaitEpoch(id, row.Epoch)
-			return
+			return nil
 		}
 		if ctx.Err() != nil {
-			c.T.Fatalf("broker %s does not lead %s: %v", n.ID, id, err)
+			return errors.Join(previous, err, ctx.Err())
 		}
+		previous = err
 	}
 }
 

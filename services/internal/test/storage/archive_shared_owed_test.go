@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/varve-io/varve/meta"
-	"github.com/varve-io/varve/services/internal/test/brokertest"
 	"github.com/varve-io/varve/services/servicetest"
+	"github.com/varve-io/varve/services/servicetest/brokertest"
 	"github.com/varve-io/varve/tiering/bucket/fault"
 	"github.com/varve-io/varve/wal"
 )
