@@ -1,6 +1,6 @@
 # The targets need Go, make and git. Those marked "deps" also need the programs that `make deps` installs.
 # services/docs/contributing.md describes them.
-.PHONY: build run deps test test-all test-minio test-versity test-clients test-race test-model test-cost test-short test-system test-upgrade test-seaweedfs test-deploy test-console test-kafka test-http test-sdks dist image image-minio check demo stack stack-down chaos disaster explore sim invariants bench compare race race-all soak clean
+.PHONY: build run deps test test-all test-minio test-versity test-clients test-race test-model test-cost test-short test-system test-upgrade test-seaweedfs test-deploy test-console test-kafka test-http test-sdks dist image image-minio check stack stack-down chaos disaster explore sim invariants bench compare race race-all soak clean
 
 # The binary is static. Everything else is built the same way to share the build cache. Only the race detector needs cgo.
 export CGO_ENABLED = 0
@@ -83,9 +83,6 @@ test-clients:   # Run a sample of test-kafka and test-sdks, and lint the SDKs an
 
 check:          # Check formatting, vet, linters, modules, generated code and import rules (deps).
 	go run ./infra/ci/check $(ARGS)
-
-demo:           # Run the demonstration on real input.
-	go run ./loadtest/demo
 
 chaos:          # Inject faults into three and five brokers under load (deps).
 	go run ./loadtest/chaos

@@ -151,7 +151,6 @@ var rooms = []room{
 	{path: "services/bench", tests: []string{"..."}},
 
 	{path: "loadtest", may: []string{"sdk/...", "loadtest/runner/local"}},
-	{path: "loadtest/demo", may: []string{"sdk/...", "infra/testkit/loopback", "infra/store/minio", "infra/testkit/server", "loadtest/cluster", "loadtest/runner/report"}},
 	{path: "loadtest/cluster", may: []string{"sdk/...", "infra/testkit/disk", "infra/testkit/loopback", "infra/testkit/server", "loadtest/check"}},
 	{path: "loadtest/chaos", may: []string{"sdk/...", "infra/testkit/disk", "infra/testkit/front", "infra/store/minio", "loadtest/check", "loadtest/cluster", "loadtest/cluster/fault", "loadtest/check/..."}},
 	{path: "loadtest/check/bank", may: []string{"sdk", "loadtest/cluster"}},
@@ -256,7 +255,7 @@ var only = []struct {
 	{"go.etcd.io/", []string{"meta/etcdkv"}, "etcd stays behind the catalog's port"},
 	{"github.com/aws/", []string{"tiering/bucket/s3"}, "S3 stays behind the bucket port"},
 	{"github.com/minio/minio/", nil, "the server is a separate process, never a library"},
-	{"github.com/minio/minio-go/", []string{"infra", "loadtest", "tiering", "services/bench"}, "an independent client, for stack, demonstration and checks"},
+	{"github.com/minio/minio-go/", []string{"infra", "loadtest", "tiering", "services/bench"}, "an independent client, for the stack and for checks"},
 	{"github.com/anishathalye/porcupine/", []string{"loadtest"}, "linearizability is judged from outside"},
 	{"github.com/twmb/franz-go/pkg/kgo/", []string{"loadtest/peers", "services/internal/cli/migrate", "services/internal/test/kafkasim"}, "the server needs only the messages, and only a move from Kafka needs the client"},
 	{"github.com/hanwen/go-fuse/", []string{"infra/testkit/disk"}, "no running service needs it"},
