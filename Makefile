@@ -1,6 +1,6 @@
 # The targets need Go, make and git. Those marked "deps" also need the programs that `make deps` installs.
 # services/docs/contributing.md describes them.
-.PHONY: build run deps test test-all test-minio test-versity test-clients test-race test-model test-cost test-short test-system test-upgrade test-seaweedfs test-deploy test-console test-kafka test-http test-sdks dist image image-minio check stack stack-down chaos disaster explore sim invariants bench compare race race-all soak clean
+.PHONY: build run deps test test-all test-minio test-versity test-clients test-race test-model test-cost test-short test-system test-upgrade test-seaweedfs test-deploy test-console test-kafka test-http test-sdks dist image image-minio check stack stack-down chaos disaster explore sim invariants bench compare soak clean
 
 # The binary is static. Everything else is built the same way to share the build cache. Only the race detector needs cgo.
 export CGO_ENABLED = 0
@@ -108,18 +108,12 @@ invariants:     # List the invariants and run the tests that cover them (deps).
 bench:          # Run the benchmarks and compare each result with its target (deps).
 	@go run ./infra/bench
 
-race: compare
-
 compare:        # Compare Varve with Apache Kafka and NATS JetStream. Installs strace, Java and Maven. Pass flags in ARGS.
 	@go run ./infra/ci/deps strace jdk maven
 	@go -C loadtest/peers build -o ../../bin/race ./race && exec bin/race $(ARGS)
 
-race-all:       # Compare also with Redis and RabbitMQ, in every workload. Installs both.
-	@go run ./infra/ci/deps strace jdk maven redis rabbitmq
-	@go -C loadtest/peers build -o ../../bin/race ./race && exec bin/race -all $(ARGS)
-
-soak:           # Run fuzzing, the long forms of tests, and every test many times (deps, root). Installs Redis, RabbitMQ and containerd.
-	@go run ./infra/ci/deps redis rabbitmq kubectl containerd cni busybox
+soak:           # Run fuzzing, the long forms of tests, and every test many times (deps, root). Installs containerd.
+	@go run ./infra/ci/deps kubectl containerd cni busybox
 	go run ./infra/ci/soak $(ARGS)
 
 clean: stack-down

@@ -13,7 +13,7 @@
 //	c.Brokers[2].Kill()
 //	err = c.Close()
 //
-// It is the only launcher of broker processes for tests, benchmarks and demonstrations. Those
+// It is the only launcher of broker processes for tests and benchmarks. Those
 // that need no simulated disks start from [Plain], which has the product's defaults:
 //
 //	c := cluster.ForTest(t, cluster.Plain(cluster.Binary(t), t.TempDir(), 3, "--auto-create"))

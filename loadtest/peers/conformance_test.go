@@ -16,8 +16,6 @@ import (
 	"github.com/varve-io/varve/loadtest/peers"
 	"github.com/varve-io/varve/loadtest/peers/internal/apache"
 	"github.com/varve-io/varve/loadtest/peers/nats"
-	"github.com/varve-io/varve/loadtest/peers/rabbitmq"
-	"github.com/varve-io/varve/loadtest/peers/redis"
 	"github.com/varve-io/varve/loadtest/runner"
 	"github.com/varve-io/varve/loadtest/runner/driver"
 	"github.com/varve-io/varve/loadtest/runner/workload"
@@ -27,14 +25,6 @@ type starter func(context.Context, peers.Options) (driver.System, error)
 
 func startNATS(p nats.Publishing) starter {
 	return func(ctx context.Context, o peers.Options) (driver.System, error) { return nats.Start(ctx, o, p) }
-}
-
-func startRedis(ctx context.Context, o peers.Options) (driver.System, error) {
-	return redis.Start(ctx, o)
-}
-
-func startRabbitMQ(ctx context.Context, o peers.Options) (driver.System, error) {
-	return rabbitmq.Start(ctx, o)
 }
 
 func startKafka(ctx context.Context, o peers.Options) (driver.System, error) {
@@ -53,9 +43,6 @@ func TestConformance(t *testing.T) {
 		{"nats-atomic", startNATS(nats.Atomic), 3, true},
 		{"nats-fast", startNATS(nats.Fast), 1, false},
 		{"kafka", startKafka, 1, true},
-		{"redis", startRedis, 1, true},
-		{"redis", startRedis, 3, false},
-		{"rabbitmq", startRabbitMQ, 3, false},
 	} {
 		t.Run(fmt.Sprintf("%s-%d", c.name, c.nodes), func(t *testing.T) {
 			dir := t.TempDir()
@@ -150,16 +137,11 @@ func leavesNothing(t *testing.T, system driver.System, dir string) {
 }
 
 func TestWhatAPeerLacksIsRefused(t *testing.T) {
-	o := peers.Options{Dir: t.TempDir(), Nodes: 3, Fsync: true}
-	_, redisErr := redis.Start(t.Context(), o)
-	_, rabbitmqErr := rabbitmq.Start(t.Context(), o)
 	for what, err := range map[string]error{
-		"fsync on a quorum of Redis": redisErr,
-		"fsync in RabbitMQ":          rabbitmqErr,
-		"shards":                     peers.Supported(driver.Stream{Shards: 2}, driver.ProducerOptions{}),
-		"ack":                        peers.Supported(driver.Stream{}, driver.ProducerOptions{Ack: "archive"}),
-		"compression":                peers.Supported(driver.Stream{}, driver.ProducerOptions{Compression: "zstd"}),
-		"linger":                     peers.Supported(driver.Stream{}, driver.ProducerOptions{Linger: time.Second}),
+		"shards":      peers.Supported(driver.Stream{Shards: 2}, driver.ProducerOptions{}),
+		"ack":         peers.Supported(driver.Stream{}, driver.ProducerOptions{Ack: "archive"}),
+		"compression": peers.Supported(driver.Stream{}, driver.ProducerOptions{Compression: "zstd"}),
+		"linger":      peers.Supported(driver.Stream{}, driver.ProducerOptions{Linger: time.Second}),
 	} {
 		if !errors.Is(err, errors.ErrUnsupported) {
 			t.Errorf("%s: %v", what, err)

@@ -21,8 +21,7 @@ import (
 type Options struct {
 	Dir   string // absolute; made by the start, and removed with the servers
 	Nodes int    // at least 1; each has a copy of every stream
-	// Fsync asks for an fsync before each acknowledgement, on a quorum of the nodes. A peer
-	// that cannot promise it fails to start with [errors.ErrUnsupported].
+	// Fsync asks for an fsync before each acknowledgement, on a quorum of the nodes.
 	Fsync bool
 }
 
@@ -119,12 +118,6 @@ func Addresses(n int) (all []string, err error) {
 		}
 	}
 	return all, nil
-}
-
-// Port is the port of one of [Addresses].
-func Port(address string) string {
-	_, port, _ := net.SplitHostPort(address) // they are well-formed
-	return port
 }
 
 // Listens reports whether an address accepts a connection.

@@ -4,8 +4,8 @@
 //	usage: go run ./infra/ci/deps [PROGRAM]...
 //	       go run ./infra/ci/deps -find-buf
 //
-// Without arguments it installs all of them except those that only `make soak` and
-// `make race-all` need. It uses apt-get, with sudo unless it runs as root,
+// Without arguments it installs all of them except those that only `make soak` needs.
+// It uses apt-get, with sudo unless it runs as root,
 // and micromamba for conda-forge. It names each program that it cannot install, and then exits 1.
 // golangci-lint, buf and MinIO are optional: if they are missing, they are built from source on first
 // use, as Versity and NATS always are.
@@ -14,7 +14,6 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"os"
@@ -41,8 +40,6 @@ func dependencies() []dependency {
 		{"strace", debian("strace", "strace")},
 		{"curl", debian("curl", "curl")},
 		{"jq", debian("jq", "jq")},
-		{"redis", debian("redis-server", "redis-server")},
-		{"rabbitmq", debian(cmp.Or(os.Getenv("RABBITMQ_SERVER"), "/usr/lib/rabbitmq/bin/rabbitmq-server"), "rabbitmq-server")},
 		{"seaweedfs", seaweedfs.Install},
 		{"rclone", conda.Rclone().Install},
 		{"prometheus", debian("promtool", "prometheus")},
@@ -136,7 +133,7 @@ func main() {
 	}
 	failed := false
 	for _, d := range all {
-		byDefault := len(wanted) == 0 && !slices.Contains([]string{"redis", "rabbitmq", "kubectl", "containerd", "cni", "busybox"}, d.name)
+		byDefault := len(wanted) == 0 && !slices.Contains([]string{"kubectl", "containerd", "cni", "busybox"}, d.name)
 		if !byDefault && !slices.Contains(wanted, d.name) {
 			continue
 		}

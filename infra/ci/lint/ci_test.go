@@ -110,7 +110,7 @@ func TestOnlyMakeDepsInstallsPackages(t *testing.T) {
 }
 
 func TestTestsThatNeedTheSystemHaveItsTag(t *testing.T) {
-	needsSystem := regexp.MustCompile(`\b(disk\.Mount|apt\.Find|fsynctrace\.Run|(apache|nats|redis|rabbitmq)\.Start)\(`)
+	needsSystem := regexp.MustCompile(`\b(disk\.Mount|apt\.Find|fsynctrace\.Run|(apache|nats)\.Start)\(`)
 	tagged := regexp.MustCompile(`(?m)^//go:build (.* && )?system\b`)
 	for _, name := range files(t) {
 		if strings.HasSuffix(name, "_test.go") {

@@ -1,5 +1,5 @@
 // Command bareetcd runs the embedded etcd as a lone broker does, and nothing else. Its
-// memory is what `make race` subtracts from an idle broker's.
+// memory is what `make compare` subtracts from an idle broker's.
 //
 //	usage: bareetcd DIR
 //

@@ -1,4 +1,4 @@
-// Command race is `make compare` and `make race-all`: Varve against other streaming systems,
+// Command race is `make compare`: Varve against other streaming systems,
 // under the same workloads, on this machine. It must be run in the root of the tree.
 //
 //	rows --plan--> heats --rounds--> runs --medians--> table

@@ -8,8 +8,6 @@ import (
 	"github.com/varve-io/varve/loadtest/peers"
 	"github.com/varve-io/varve/loadtest/peers/internal/apache"
 	"github.com/varve-io/varve/loadtest/peers/nats"
-	"github.com/varve-io/varve/loadtest/peers/rabbitmq"
-	"github.com/varve-io/varve/loadtest/peers/redis"
 	"github.com/varve-io/varve/loadtest/runner/driver"
 	"github.com/varve-io/varve/loadtest/runner/local"
 	"github.com/varve-io/varve/loadtest/runner/workload"
@@ -25,26 +23,14 @@ type entrant struct {
 }
 
 var (
-	varve           = entrant{system: "varve", fsync: true}
-	varveKafka      = entrant{system: "varve", fsync: true, viaKafka: true}
-	kafkaAlways     = entrant{system: "kafka", fsync: true}
-	kafkaDefault    = entrant{system: "kafka"}
-	bareDisk        = entrant{system: "bare-disk"} // no system: see diskRate
-	natsAlways      = entrant{system: "nats", fsync: true, publishing: nats.Async}
-	natsDefault     = entrant{system: "nats", publishing: nats.Async}
-	redisAlways     = entrant{system: "redis", fsync: true}
-	redisDefault    = entrant{system: "redis"}
-	rabbitmqDefault = entrant{system: "rabbitmq"}
+	varve        = entrant{system: "varve", fsync: true}
+	varveKafka   = entrant{system: "varve", fsync: true, viaKafka: true}
+	kafkaAlways  = entrant{system: "kafka", fsync: true}
+	kafkaDefault = entrant{system: "kafka"}
+	bareDisk     = entrant{system: "bare-disk"} // no system: see diskRate
+	natsAlways   = entrant{system: "nats", fsync: true, publishing: nats.Async}
+	natsDefault  = entrant{system: "nats", publishing: nats.Async}
 )
-
-// rivals are the peers on so many nodes: with Varve's durability where they have it, and
-// with their default.
-func rivals(nodes int) []entrant {
-	if nodes == 1 {
-		return []entrant{natsAlways, natsDefault, redisAlways, redisDefault, rabbitmqDefault}
-	}
-	return []entrant{natsAlways, natsDefault, redisDefault, rabbitmqDefault}
-}
 
 func (e entrant) String() string {
 	name := e.system + "-default"
@@ -85,10 +71,6 @@ func (r *race) start(ctx context.Context, e entry, w workload.Workload) (driver.
 		return apache.Start(ctx, o)
 	case "nats":
 		return nats.Start(ctx, o, e.publishing)
-	case "redis":
-		return redis.Start(ctx, o)
-	case "rabbitmq":
-		return rabbitmq.Start(ctx, o)
 	}
 	return nil, fmt.Errorf("there is no system %q", e.system)
 }

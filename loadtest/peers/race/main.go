@@ -6,7 +6,6 @@ import (
 	"flag"
 	"fmt"
 	"io"
-	"log"
 	"os"
 	"os/signal"
 	"regexp"
@@ -16,7 +15,7 @@ import (
 
 // options are the flags.
 type options struct {
-	all, alone, list bool
+	alone, list      bool
 	peerAlone        bool
 	only             regexp.Regexp
 	rounds           int
@@ -29,7 +28,6 @@ type options struct {
 
 func parse(args []string) (o options, err error) {
 	f := flag.NewFlagSet("race", flag.ExitOnError)
-	f.BoolVar(&o.all, "all", false, "every peer in every workload, not only the rows that have a reach")
 	f.TextVar(&o.only, "only", regexp.MustCompile(""), "only the rows whose names match this `regexp`")
 	f.BoolVar(&o.list, "list", false, "print the names of the rows, and run nothing")
 	f.BoolVar(&o.alone, "alone", false, "run Varve's side only, and print its own figures")
@@ -59,7 +57,6 @@ func main() {
 	defer stop()
 	// A reader of our output that goes away must not end us while servers run.
 	signal.Ignore(syscall.SIGPIPE)
-	log.SetOutput(io.Discard) // RabbitMQ's library logs an error even when a connection is closed in order
 	if err := run(ctx, os.Args[1:], os.Stdout, os.Stderr); err != nil {
 		fmt.Fprintln(os.Stderr, "race:", err)
 		os.Exit(1)

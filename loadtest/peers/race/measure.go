@@ -14,7 +14,7 @@ import (
 	"github.com/varve-io/varve/loadtest/runner/workload"
 )
 
-// runLimit bounds what a run does besides its timed part: creating streams, restarts, reading back.
+// runLimit bounds what a run does besides its timed part: creating streams and reading back.
 const runLimit = 10 * time.Minute
 
 // measure runs an entry once, on servers of its own or on the warm Kafka cluster.
@@ -85,7 +85,6 @@ func (r *race) sayProcesses(nodes []driver.Process) {
 
 // load runs a workload. It gives figures only if every acknowledged record was verified.
 func (r *race) load(ctx context.Context, e entry, round int, system driver.System, w workload.Workload) (figures, error) {
-	var down time.Duration
 	o := runner.Options{Keep: true, Progress: r.heartbeat()} // the streams go with the servers
 	switch e.trial {
 	case topicFailover:
@@ -93,11 +92,6 @@ func (r *race) load(ctx context.Context, e entry, round int, system driver.Syste
 	case manyPartitions:
 		o.BeforeVerify = func(ctx context.Context, topics []driver.Stream) error {
 			return allWritten(ctx, brokersOf(system), topics)
-		}
-	case restart:
-		o.BeforeVerify = func(ctx context.Context, streams []driver.Stream) (err error) {
-			down, err = crash(ctx, system, e.nodes, streams[0])
-			return err
 		}
 	}
 	result, err := runner.Run(ctx, system, w, o)
@@ -121,9 +115,7 @@ func (r *race) load(ctx context.Context, e entry, round int, system driver.Syste
 		return nil, errors.New("not every record was acknowledged, and figures without those would flatter Varve")
 	}
 	r.say("%d acknowledged, %d verified, %d unknown", result.Verdict.Acked, result.Verdict.Verified, result.Verdict.Unknown)
-	f := figuresOf(result)
-	f[downtime] = down.Seconds()
-	return f, nil
+	return figuresOf(result), nil
 }
 
 // atItsLimit reports whether servers that still run have refused a stream or let the time
@@ -141,8 +133,8 @@ func figuresOf(result *runner.Result) figures {
 	l := result.Loads[0]
 	f := figures{
 		appendRate: l.Appended.RecordsPerSecond, readRate: l.Consumed.RecordsPerSecond + l.Scanned.RecordsPerSecond,
-		ackP50: l.Ack.P50.Seconds(), ackP99: l.Ack.P99.Seconds(), ackP999: l.Ack.P999.Seconds(),
-		pause: l.Ack.Max.Seconds(), readP99: l.EndToEnd.P99.Seconds(), readP999: l.EndToEnd.P999.Seconds(),
+		ackP50: l.Ack.P50.Seconds(), ackP99: l.Ack.P99.Seconds(),
+		pause: l.Ack.Max.Seconds(), readP99: l.EndToEnd.P99.Seconds(),
 	}
 	gibibytes := float64(l.Appended.Bytes+l.Consumed.Bytes+l.Scanned.Bytes) / (1 << 30)
 	for _, p := range result.Processes {
@@ -151,9 +143,6 @@ func figuresOf(result *runner.Result) figures {
 			f[processor] += p.CPUSeconds / gibibytes
 		}
 		f[anonymous] += float64(p.PeakAnonymous)
-		if result.Verdict.Acked > 0 {
-			f[diskBytes] += float64(p.DataBytes) / float64(result.Verdict.Acked)
-		}
 	}
 	return f
 }

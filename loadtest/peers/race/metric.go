@@ -18,15 +18,12 @@ const (
 	readRate   metric = "read"      // records a second, of all readers together
 	ackP50     metric = "p50"       // seconds
 	ackP99     metric = "p99"       // seconds
-	ackP999    metric = "p99.9"     // seconds
 	readP99    metric = "e2e-p99"   // seconds, end to end
-	readP999   metric = "e2e-p99.9" // seconds, end to end
 	downtime   metric = "time"      // seconds
 	pause      metric = "pause"     // seconds, the longest wait for an acknowledgement
 	processor  metric = "cpu"       // seconds of all servers for each GiB that clients appended or read
 	memory     metric = "memory"    // resident bytes, of all processes together
 	anonymous  metric = "anonymous" // the same, without pages of files
-	diskBytes  metric = "disk"      // bytes a record, of all copies together
 
 	readP50    metric = "e2e-p50"    // seconds, end to end
 	recordCPU  metric = "cpu-record" // seconds of all servers for each record
@@ -50,8 +47,6 @@ func (m metric) spell(v float64) string {
 		return fmt.Sprintf("%.2f B/B", v)
 	case syncRate:
 		return fmt.Sprintf("%.0f /s", v)
-	case diskBytes:
-		return fmt.Sprintf("%.0f B", v)
 	}
 	return time.Duration(v * float64(time.Second)).Round(time.Microsecond).String()
 }

@@ -101,17 +101,6 @@ func TestARunWithoutRecordsHasNoProcessorTime(t *testing.T) {
 	}
 }
 
-func TestARunWithoutAcknowledgementsHasNoDiskUse(t *testing.T) {
-	result := runner.Result{Loads: make([]runner.LoadResult, 1), Processes: []usage.Process{{DataBytes: 100}}}
-	if got := figuresOf(&result)[diskBytes]; got != 0 {
-		t.Errorf("got %v bytes a record, want no figure", got)
-	}
-	result.Verdict.Acked = 4
-	if got := figuresOf(&result)[diskBytes]; got != 25 {
-		t.Errorf("got %v bytes a record, want 25", got)
-	}
-}
-
 func TestOnlyItsOwnLimitStopsARival(t *testing.T) {
 	for cause, want := range map[error]bool{
 		context.DeadlineExceeded: true, runner.ErrStalled: true, &jetstream.APIError{ErrorCode: 10027}: true,
@@ -136,14 +125,14 @@ func TestRowsShareRunsThatTakeTurns(t *testing.T) {
 }
 
 func TestBothArePacedByTheSlower(t *testing.T) {
-	highest := map[entrant]float64{varve: 100, natsAlways: 10, natsDefault: 1000}
+	highest := map[entrant]float64{varve: 100, natsAlways: 10}
 	var rates []float64
 	pretend(t.Context(), t, func(r *race, e entry, _ int) (figures, error) {
 		rate, err := r.pace(e.heat)
 		rates = append(rates, e.trial.workload(r.options, e.nodes, rate).Loads[0].Rate)
 		return figures{appendRate: highest[e.entrant]}, err
-	}, "-all", "-rounds=1", "-only=^paced/.*/3-node/nats")
-	if want := []float64{0, 0, 0, 5, 5, 50, 50}; !slices.Equal(rates, want) {
+	}, "-rounds=1", "-only=^paced/.*/3-node/nats")
+	if want := []float64{0, 0, 5, 5}; !slices.Equal(rates, want) {
 		t.Errorf("rates %v, want %v", rates, want)
 	}
 }

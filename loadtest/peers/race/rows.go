@@ -94,42 +94,9 @@ func natsRows() []row {
 	return rows
 }
 
-// furtherRows are every workload against every peer.
-func furtherRows() (rows []row) {
-	for _, t := range []struct {
-		trial   trial
-		metrics []metric
-	}{
-		{append100B, []metric{appendRate}},
-		{append1KiB, []metric{appendRate, memory}},
-		{append64KiB, []metric{appendRate}},
-		{synchronous, []metric{ackP50, ackP99}},
-		{paced, []metric{ackP50, ackP99, ackP999}},
-		{tailed, []metric{readP99, readP999}},
-		{fanOut10, []metric{readRate}},
-		{fanOut100, []metric{readRate}},
-		{catchUp, []metric{readRate, diskBytes}},
-		{manyStreams, []metric{appendRate}},
-		{restart, []metric{downtime}},
-		{idle, []metric{memory}},
-	} {
-		for _, m := range t.metrics {
-			for _, nodes := range []int{1, 3} {
-				for _, rival := range rivals(nodes) {
-					rows = append(rows, row{t.trial, m, nodes, rival, 0})
-				}
-			}
-		}
-	}
-	return rows
-}
-
 // chosen are the rows that the flags ask for, each name once.
 func chosen(o options) (rows []row) {
 	all := slices.Concat(ordinaryRows(), kafkaRows(), natsRows())
-	if o.all {
-		all = append(all, furtherRows()...)
-	}
 	for _, r := range all {
 		matches := o.only.MatchString(r.name())
 		if o.alone {

@@ -11,17 +11,17 @@ import (
 	"github.com/varve-io/varve/loadtest/cluster"
 )
 
-var whole = flag.Bool("whole", false, "try every row of `make race-all`, not a few")
+var whole = flag.Bool("whole", false, "try every row of `make compare`, not a few")
 
 // TestShortRace checks only that each row gets a result, because the values depend on the machine.
 func TestShortRace(t *testing.T) {
 	t.Chdir("../../..")
 	// These rows end after a number of records. In a short timed run, a busy machine may acknowledge none.
-	only, duration := `^(fan-out-10/read|restart/time|idle/memory|catch-up/.*)/1-node/nats-default$`, "100ms"
+	only, duration := `^(fan-out-100/read|idle/memory|catch-up/.*)/1-node/nats-default$`, "100ms"
 	if *whole {
 		only, duration = "", "5s" // NATS with fsync can take 2 seconds to acknowledge a batch of small records.
 	}
-	args := []string{"-all", "-only", only, "-rounds=1", "-duration", duration, "-jvm-warmup", duration, "-sustain", duration, "-scale=0.002",
+	args := []string{"-only", only, "-rounds=1", "-duration", duration, "-jvm-warmup", duration, "-sustain", duration, "-scale=0.002",
 		"-varve", cluster.Binary(t), "-dir", t.TempDir()}
 	var names, table strings.Builder
 	if err := run(t.Context(), append(args, "-list"), &names, t.Output()); err != nil {

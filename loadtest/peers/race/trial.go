@@ -11,16 +11,11 @@ import (
 type trial string
 
 const (
-	append100B  trial = "append-100B"
 	append1KiB  trial = "append-1KiB"
-	append64KiB trial = "append-64KiB"
 	synchronous trial = "sync"
 	paced       trial = "paced"
-	tailed      trial = "tailed" // paced, with a reader
-	fanOut10    trial = "fan-out-10"
 	fanOut100   trial = "fan-out-100"
 	catchUp     trial = "catch-up"
-	restart     trial = "restart"
 	manyStreams trial = "streams"
 	idle        trial = "idle"
 	creation    trial = "create"
@@ -57,7 +52,7 @@ const (
 )
 
 // isPaced reports whether the trial runs at half of the rate that append1KiB or topicAppend has shown.
-func (t trial) isPaced() bool { return t == paced || t == tailed || t == topicPaced }
+func (t trial) isPaced() bool { return t == paced || t == topicPaced }
 
 // isKafka reports whether the trial belongs to the comparison with Apache Kafka.
 func (t trial) isKafka() bool { return strings.HasPrefix(string(t), "topic-") || t.isOrdinary() }
@@ -92,20 +87,11 @@ func (t trial) workload(o options, nodes int, rate float64) workload.Workload {
 		Cluster: workload.Cluster{Nodes: nodes, Store: o.store},
 	}
 	load := workload.Load{Streams: 1, Producers: producers, InFlight: window, Size: workload.Fixed(1 << 10)}
-	fanOut := func(readers int) {
-		w.Warmup, w.Duration = 0, 0
-		load.Producers, load.InFlight, load.Consumers = 1, 256, readers
-		load.Records = max(1, uint64(deliveries*o.duration.Seconds())/uint64(readers))
-	}
 	if t.isKafka() {
 		// The default window of 32 MiB is also the default buffer of Kafka's Java producer.
 		load.Shards, load.InFlight = partitionCount, 0
 	}
 	switch t {
-	case append100B:
-		load.Size = workload.Fixed(100)
-	case append64KiB:
-		load.Size, load.InFlight = workload.Fixed(64<<10), 32
 	case synchronous:
 		load.Producers, load.InFlight = 1, 1
 	case paced:
@@ -114,18 +100,13 @@ func (t trial) workload(o options, nodes int, rate float64) workload.Workload {
 		// Varve's log grows to its budget and archiving begins, and Kafka's kernel begins to write back.
 		w.Warmup += time.Duration(o.scale * float64(8*time.Second))
 		load.Rate = rate
-	case tailed:
-		load.Rate, load.Consumers = rate, 1
-	case fanOut10:
-		fanOut(10)
 	case fanOut100:
-		fanOut(100)
+		w.Warmup, w.Duration = 0, 0
+		load.Producers, load.InFlight, load.Consumers = 1, 256, 100
+		load.Records = max(1, uint64(deliveries*o.duration.Seconds())/uint64(load.Consumers))
 	case catchUp, topicCatchUp:
 		w.Warmup, w.Duration = 0, 0
 		load.Producers, load.Scanners, load.Preload = 0, 1, workload.Bytes(o.scale*(1<<30))
-	case restart:
-		w.Warmup, w.Duration = 0, 0
-		load.Records = max(producers, uint64(o.scale*(1<<18)))
 	case topicFailover:
 		load.Producers, load.Rate, load.Keys.Count = 1, 1000, keyCount
 	case manyPartitions:
