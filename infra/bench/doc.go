@@ -1,11 +1,11 @@
-// Command bench is `make bench`. It runs the benchmark of each row that has a target, and prints a Markdown table
+// Command bench is `make bench`. It runs the benchmark of each row, and prints a Markdown table
 // for services/docs/benchmarks.md. A line has the ratio, its confidence interval, the target and a verdict:
 //
 //	ok             the whole interval meets the target
 //	missed         no part of it does
 //	inconclusive   the interval includes the target
 //
-// The other rows are tools. They have no target, and run only if they are named. -list shows all rows.
+// The rows of many streams and of a move from Kafka take long, and run only if they are named. -list shows all rows.
 //
 // The exit code is 1 if a row is missed or a benchmark fails. The other rows still run.
 //

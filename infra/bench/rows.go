@@ -17,8 +17,6 @@ type row struct {
 	single    bool // The benchmark reports one figure, and no ratios of pairs.
 }
 
-func (r row) isTool() bool { return r.target == target{} }
-
 // A benchPackage is a package that has benchmarks.
 type benchPackage struct {
 	dir      string
@@ -30,7 +28,6 @@ var (
 	serverPackage = benchPackage{dir: "services/bench", hasPairs: true}
 	webPackage    = benchPackage{dir: "loadtest/system/web", tags: "web,system", hasPairs: true}
 	racePackage   = benchPackage{dir: "loadtest/peers/race", hasPairs: true}
-	brokerPackage = benchPackage{dir: "services/internal/broker"}
 )
 
 // targetRows are the rows of `make bench`. Together they may take 20 minutes on two cores, so a new one replaces another.
@@ -56,7 +53,7 @@ var targetRows = []row{
 		about: "rate of 1 KiB records from four producers with TLS and a token, against plaintext",
 	},
 	{
-		name: "replay-go", pkg: webPackage, benchmark: "Replay/Go", flags: "-replay-slow-gets=false", target: atLeast(0.7),
+		name: "replay-go", pkg: webPackage, benchmark: "Replay", target: atLeast(0.7),
 		about: "rate of a cold replay of 768 MiB from a bucket with 40 ms of latency and 80 MB/s per connection, against one without these limits",
 	},
 	{
@@ -72,7 +69,7 @@ var targetRows = []row{
 		about: "puts per second of 64 callers, against NATS KV",
 	},
 	{
-		name: "feed-append", pkg: serverPackage, benchmark: "Feed", flags: "-feed-latency=false", target: atLeast(0.6),
+		name: "feed-append", pkg: serverPackage, benchmark: "Feed", target: atLeast(0.6),
 		about: "rate of appends to 10,000 sources whose feed keeps up, against no feed",
 	},
 	{
@@ -101,12 +98,12 @@ var targetRows = []row{
 	},
 }
 
-// selectRows returns the named rows, or those with a target if there are no names.
+// selectRows returns the named rows, or those of `make bench` if there are no names.
 func selectRows(names []string) ([]row, error) {
 	if len(names) == 0 {
 		return targetRows, nil
 	}
-	all := slices.Concat(targetRows, streamRows, migrationRows, toolRows)
+	all := slices.Concat(targetRows, streamRows, migrationRows)
 	sets := map[string][]row{"streams": streamRows, "migrate": migrationRows}
 	var selected []row
 	for _, name := range names {

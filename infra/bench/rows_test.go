@@ -20,7 +20,7 @@ func readFile(t *testing.T, path string) string {
 // Without this test, only a run of a row would notice that its benchmark is gone.
 func TestEveryRowHasABenchmarkAndADescription(t *testing.T) {
 	sources, seen := map[string]string{}, map[string]bool{}
-	for _, r := range slices.Concat(targetRows, streamRows, migrationRows, toolRows) {
+	for _, r := range slices.Concat(targetRows, streamRows, migrationRows) {
 		if seen[r.name] {
 			t.Errorf("two rows are named %s", r.name)
 		}
@@ -37,9 +37,8 @@ func TestEveryRowHasABenchmarkAndADescription(t *testing.T) {
 				sources[r.pkg.dir] += readFile(t, file)
 			}
 		}
-		function, _, _ := strings.Cut(r.benchmark, "/")
-		if !strings.Contains(sources[r.pkg.dir], "func Benchmark"+function+"(") {
-			t.Errorf("row %s: %s has no Benchmark%s", r.name, r.pkg.dir, function)
+		if !strings.Contains(sources[r.pkg.dir], "func Benchmark"+r.benchmark+"(") {
+			t.Errorf("row %s: %s has no Benchmark%s", r.name, r.pkg.dir, r.benchmark)
 		}
 	}
 }
@@ -55,23 +54,7 @@ func TestThePageHasEveryTarget(t *testing.T) {
 	}
 }
 
-func TestToolsRunOnlyByName(t *testing.T) {
-	unnamed, err := selectRows(nil)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if i := slices.IndexFunc(unnamed, row.isTool); i >= 0 {
-		t.Errorf("the tool %s runs without being named", unnamed[i].name)
-	}
-	for _, tool := range toolRows {
-		got, err := selectRows([]string{tool.name})
-		if err != nil {
-			t.Fatal(err)
-		}
-		if len(got) != 1 || !got[0].isTool() {
-			t.Errorf("rows named %s = %+v, want one without a target", tool.name, got)
-		}
-	}
+func TestAnUnknownRowIsRefused(t *testing.T) {
 	if _, err := selectRows([]string{"absent"}); err == nil {
 		t.Error("an unknown name was accepted")
 	}

@@ -48,14 +48,14 @@ func (rn runner) measure(ctx context.Context, r row) (result, error) {
 	return readResult(r, out.text)
 }
 
-// readResult finds a row's result in the output of its benchmark. Only a tool or a single figure may lack ratios.
+// readResult finds a row's result in the output of its benchmark. Only a single figure may lack ratios.
 func readResult(r row, output string) (result, error) {
 	metric := cmp.Or(r.metric, pairs.Figure)
 	ratios, err := pairs.Parse(output, metric)
 	if err != nil {
 		return result{}, err
 	}
-	if len(ratios) == 0 && (r.isTool() || r.single) {
+	if len(ratios) == 0 && r.single {
 		value, err := figure(output, metric)
 		return result{Interval: pairs.Interval{Mean: value, Low: value, High: value}}, err
 	}

@@ -32,17 +32,15 @@ func printTable(ctx context.Context, out, failures io.Writer, selected []row, me
 			passed = false
 			continue
 		}
-		interval, bound, v := "", "", verdict("")
+		interval := ""
 		if got.pairs > 1 {
 			interval = round(got.Low) + " to " + round(got.High)
 		}
-		if !r.isTool() {
-			bound, v = r.target.String(), r.target.judge(got.Interval)
-		}
+		v := r.target.judge(got.Interval)
 		if v == missed {
 			passed = false
 		}
-		_, _ = fmt.Fprintf(out, "| `%s` | %s | %s | %s | %s | %s |\n", r.name, r.about, round(got.Mean), interval, bound, v)
+		_, _ = fmt.Fprintf(out, "| `%s` | %s | %s | %s | %s | %s |\n", r.name, r.about, round(got.Mean), interval, r.target, v)
 	}
 	return passed
 }
@@ -68,9 +66,5 @@ func printList(out io.Writer) {
 	_, _ = fmt.Fprintln(out, "\nRows of a move from Kafka, which run only by name, or all as `migrate`:")
 	for _, r := range migrationRows {
 		_, _ = fmt.Fprintf(out, "  %-22s %s (target %s)\n", r.name, r.about, r.target)
-	}
-	_, _ = fmt.Fprintln(out, "\nTools, which run only by name:")
-	for _, r := range toolRows {
-		_, _ = fmt.Fprintf(out, "  %-22s %s\n", r.name, r.about)
 	}
 }

@@ -48,10 +48,9 @@ func TestFromOutputToTable(t *testing.T) {
 		{"missed", row{target: atLeast(12)}, withRatios, "2.00 | 0.357 to 11.2 | ≥ 12 | missed", false},
 		{"one pair", row{target: atLeast(12)}, oneRatio, "2.00 |  | ≥ 12 | inconclusive", true},
 		{"target without ratios", row{target: atLeast(1)}, figureOnly, "", false},
-		{"tool with ratios", row{}, withRatios, "2.00 | 0.357 to 11.2 |  | ", true},
-		{"tool with a figure", row{}, figureOnly, "2064 |  |  | ", true},
-		{"tool with a second metric", row{metric: "idle"}, figureOnly, "0.500 |  |  | ", true},
-		{"tool without its metric", row{metric: "absent"}, figureOnly, "", false},
+		{"single figure", row{single: true, target: atLeast(1)}, figureOnly, "2064 |  | ≥ 1 | ok", true},
+		{"second metric", row{single: true, metric: "idle", target: below(1)}, figureOnly, "0.500 |  | < 1 | ok", true},
+		{"absent metric", row{single: true, metric: "absent"}, figureOnly, "", false},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			c.row.name, c.row.about = "x", "what"

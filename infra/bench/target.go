@@ -6,7 +6,7 @@ import (
 	"github.com/varve-io/varve/infra/bench/pairs"
 )
 
-// A target is the bound that a ratio has to meet. The zero value is no target.
+// A target is the bound that a ratio has to meet.
 type target struct {
 	bound float64
 	upper bool // The ratio must stay below the bound. Otherwise it must be at least the bound.

@@ -1,7 +1,6 @@
 package crc
 
 import (
-	"bytes"
 	"math/rand/v2"
 	"testing"
 )
@@ -23,19 +22,4 @@ func TestJoinIsTheSumOfTheWhole(t *testing.T) {
 			}
 		}
 	}
-}
-
-func BenchmarkJoin(b *testing.B) {
-	data := bytes.Repeat([]byte{7}, 256<<10)
-	sum := Sum(data)
-	b.Run("joined", func(b *testing.B) {
-		for b.Loop() {
-			sum = Join(sum, sum, len(data)-1)
-		}
-	})
-	b.Run("summed", func(b *testing.B) {
-		for b.Loop() {
-			sum = Update(sum, data)
-		}
-	})
 }

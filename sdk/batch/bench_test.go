@@ -17,56 +17,6 @@ func lines() []Record {
 	return out
 }
 
-func BenchmarkEncode(b *testing.B) {
-	for _, compression := range []Compression{None, Zstd} {
-		b.Run(compression.String(), func(b *testing.B) {
-			c, records := new(Codec), lines()
-			plain := encode(b, records, None, NoProducer())
-			b.SetBytes(int64(len(plain)))
-			b.ReportAllocs()
-			for b.Loop() {
-				if _, err := c.Encode(records, compression, NoProducer()); err != nil {
-					b.Fatal(err)
-				}
-			}
-		})
-	}
-}
-
-func BenchmarkValidate(b *testing.B) {
-	for _, compression := range []Compression{None, Zstd} {
-		b.Run(compression.String(), func(b *testing.B) {
-			c, records := new(Codec), lines()
-			b.SetBytes(int64(len(encode(b, records, None, NoProducer()))))
-			batch := encode(b, records, compression, NoProducer())
-			b.ReportAllocs()
-			for b.Loop() {
-				if _, err := c.Validate(batch, 0); err != nil {
-					b.Fatal(err)
-				}
-			}
-		})
-	}
-}
-
-func BenchmarkRecords(b *testing.B) {
-	for _, compression := range []Compression{None, Zstd} {
-		b.Run(compression.String(), func(b *testing.B) {
-			c, records := new(Codec), lines()
-			b.SetBytes(int64(len(encode(b, records, None, NoProducer()))))
-			batch := encode(b, records, compression, NoProducer())
-			b.ReportAllocs()
-			for b.Loop() {
-				for _, err := range c.Records(batch) {
-					if err != nil {
-						b.Fatal(err)
-					}
-				}
-			}
-		})
-	}
-}
-
 func TestAllocationCeilings(t *testing.T) {
 	c, records := new(Codec), lines()
 	plain, packed := encode(t, records, None, NoProducer()), encode(t, records, Zstd, NoProducer())

@@ -189,24 +189,3 @@ func FuzzLZ4Blocks(f *testing.F) {
 		compareLZ4(t, lz4Blocks(headers[linked], first, second), int(most))
 	})
 }
-
-func BenchmarkLZ4(b *testing.B) {
-	raw := lz4Text()[:150_000]
-	frames := lz4Frame(b, raw, lz4.ChecksumOption(false), lz4.BlockSizeOption(lz4.Block64Kb))
-	verified := func(dst, src []byte, most int) ([]byte, error) {
-		out, err := unlz4(dst, src, most)
-		return out, errors.Join(err, verifyLZ4(src))
-	}
-	for name, decode := range map[string]func(dst, src []byte, most int) ([]byte, error){"released": releasedLZ4, "read": unlz4, "append": verified} {
-		b.Run(name, func(b *testing.B) {
-			b.SetBytes(int64(len(raw)))
-			b.ReportAllocs()
-			dst := make([]byte, 0, len(raw))
-			for b.Loop() {
-				if _, err := decode(dst, frames, MaxRaw); err != nil {
-					b.Fatal(err)
-				}
-			}
-		})
-	}
-}

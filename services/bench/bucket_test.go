@@ -14,7 +14,6 @@ import (
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/meta/entry"
-	"github.com/varve-io/varve/sdk"
 	"github.com/varve-io/varve/sdk/batch"
 	"github.com/varve-io/varve/services/internal/replica"
 	"github.com/varve-io/varve/tiering"
@@ -65,58 +64,6 @@ func (o *objects) list(b *testing.B, folder string) (all []miniogo.ObjectInfo) {
 		all = append(all, info)
 	}
 	return all
-}
-
-// archive appends 1 GiB in batches of 64 KiB to a server of its own, until the bucket has it,
-// and returns what it was asked meanwhile.
-func (o *objects) archive(b *testing.B) []front.Request {
-	const size, total = 64 << 10, 1 << 30
-	p := startServer(b, b.TempDir(), o.Env(), "--objects", o.url, "--segment-size", "64MiB")
-	c := p.client(b)
-	begin := time.Now()
-	// A record above the size of a batch makes one of its own.
-	produce(b, c, "bench/archive", total/size-2, size, sdk.ProducerOptions{BatchBytes: 1 << 10})
-	last := c.Producer("bench/archive", sdk.ProducerOptions{Ack: sdk.AckArchive})
-	if _, err := last.Append(b.Context(), sdk.Record{Value: make([]byte, size)}); err != nil {
-		b.Fatal(err)
-	}
-	return o.front.Between(begin, time.Now())
-}
-
-// archive-requests: how often a GiB that is archived in segments of 64 MiB makes somebody
-// pay for a PUT, or for a POST, which costs the same.
-func BenchmarkArchiveRequests(b *testing.B) {
-	for b.Loop() {
-		count := map[string]int{}
-		for _, r := range newObjects(b).archive(b) {
-			count[r.Verb]++
-		}
-		b.Logf("%v", count)
-		figure(b, float64(count["PUT"]+count["POST"]))
-	}
-}
-
-// archive-bytes: what is stored for each byte of uncompressed records, in segments and in
-// the lists of a shard that has 16,384 of them.
-func BenchmarkArchiveBytes(b *testing.B) {
-	const segments = 16 << 10
-	for b.Loop() {
-		o := newObjects(b)
-		o.archive(b)
-		stored := int64(0)
-		for _, info := range o.list(b, "") {
-			stored += info.Size
-		}
-		l := newLeft(b, newObjects(b))
-		l.long(segments)
-		lists := int64(0)
-		for _, info := range l.o.list(b, "manifests/") {
-			lists += info.Size
-		}
-		one, many := float64(stored)/(1<<30), float64(lists)/segments/(64<<20)
-		b.Logf("%.5f in segments and their manifests; lists of %d segments add %.5f", one, segments, many)
-		figure(b, one+many)
-	}
 }
 
 // left writes what a cluster that is gone has left in a bucket.

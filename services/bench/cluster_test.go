@@ -39,10 +39,6 @@ func (c *cluster) start(i int) {
 	}
 }
 
-func (c *cluster) metric(i int, name string) float64 {
-	return metric(c.b, "http://"+c.Brokers[i].Options.Address, name)
-}
-
 // leader is the broker that leads a stream's shard.
 func (c *cluster) leader(client *sdk.Client, stream string) int {
 	d, err := client.DescribeShard(c.b.Context(), sdk.Shard{Stream: stream})

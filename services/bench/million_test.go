@@ -29,7 +29,7 @@ import (
 var (
 	millionStreams = flag.Int("streams", 1_000_000, "number of streams in BenchmarkMillion")
 	millionBrokers = flag.Int("brokers", 3, "number of brokers, 1 or 3, on which BenchmarkMillion creates and expires the streams")
-	millionFlags   = flag.String("server-flags", "", "further flags for the brokers of BenchmarkMillion, BenchmarkLife, BenchmarkFeed* and BenchmarkPush")
+	millionFlags   = flag.String("server-flags", "", "further flags for the brokers of BenchmarkMillion and BenchmarkFeed")
 	millionRestore = flag.Bool("restore", true, "whether BenchmarkMillion restores a copy of its bucket")
 	millionExpire  = flag.Bool("expire", true, "whether BenchmarkMillion lets its streams expire")
 	millionDir     = flag.String("dir", "", "absolute path where BenchmarkMillion keeps its cluster, so that a later run continues with the first unfinished phase")

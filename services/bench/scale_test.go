@@ -15,8 +15,6 @@ import (
 
 	"github.com/prometheus/procfs"
 
-	"github.com/varve-io/varve/infra/testkit/gotest"
-	"github.com/varve-io/varve/infra/testkit/server"
 	launcher "github.com/varve-io/varve/loadtest/cluster"
 )
 
@@ -41,75 +39,12 @@ type scaleRun struct {
 	createCPU, createRate float64 // Seconds for each stream, and streams a second.
 }
 
-// scaleFigures are in seconds, except for the share of a core and the MiB of an idle broker.
-type scaleFigures struct {
-	idleCPU, idleMiB, restart float64
-	calm, planned, killed     float64 // The longest append.
-	warnings                  int
-}
-
-// scale-*: 100,000 written streams, against 1,000, against 20,000 on release b829839a, and against as many on 034ccfe5.
-//
-// Three brokers with default settings get streams of one record over HTTP, rest, and are measured while idle. Then 40
-// streams are written while one broker is restarted, and another is killed and restarted. All shards stay open, because
-// they are fewer than --open-shards. So soon after the creation, a broker may still be returning memory to the system,
-// which raises scale-idle and scale-memory.
-func BenchmarkScale(b *testing.B) {
-	release, err := server.BuildCommit(b.Context(), "../..", gotest.Releases()[1].Commit, b.TempDir())
-	if err != nil {
-		b.Fatal(err)
-	}
-	previous, err := server.BuildCommit(b.Context(), "../..", gotest.Releases()[2].Commit, b.TempDir())
-	if err != nil {
-		b.Fatal(err)
-	}
-	for b.Loop() {
-		before := startScale(b, previous, 100_000).measure(40)
-		released := startScale(b, release, 20_000)
-		released.Kill()
-		few := startScale(b, launcher.Binary(b), 1000).measure(40)
-		run := startScale(b, launcher.Binary(b), 100_000)
-		many := run.measure(40)
-		figure(b, run.createCPU/released.createCPU)
-		for name, value := range map[string]float64{
-			"rate": run.createRate / released.createRate, "idle": many.idleCPU / few.idleCPU, "memory": many.idleMiB,
-			"restart": many.restart / before.restart, "planned": many.planned / many.calm, "killed": many.killed / few.killed,
-			"warnings": float64(many.warnings),
-		} {
-			b.ReportMetric(value, name)
-		}
-	}
-}
-
-// scale-busy: the longest append in a planned restart while 2,000 streams are written, against that without a fault.
-func BenchmarkScaleBusy(b *testing.B) {
-	for b.Loop() {
-		f := startScale(b, launcher.Binary(b), 2000).measure(2000)
-		figure(b, f.planned/f.calm)
-	}
-}
-
 func newScale(b *testing.B, setting launcher.Setting, streams int) *scaleRun {
 	c := launcher.ForTest(b, setting)
 	return &scaleRun{
 		cluster: cluster{c, b, c.Servers}, streams: streams, patience: 5 * time.Minute,
 		http: &http.Client{Timeout: 10 * time.Second, Transport: &http.Transport{MaxIdleConnsPerHost: 2000}},
 	}
-}
-
-// startScale starts the brokers and creates the streams.
-func startScale(b *testing.B, binary string, streams int) *scaleRun {
-	r := newScale(b, launcher.Plain(binary, b.TempDir(), 3, "--auto-create"), streams)
-	if err := r.Start(b.Context()); err != nil {
-		b.Fatal(err)
-	}
-	began := time.Now()
-	r.create(0, streams)
-	r.createRate = float64(streams) / time.Since(began).Seconds()
-	cpu, _ := r.usage()
-	r.createCPU = cpu / float64(streams)
-	b.Logf("%d streams: %.0f a second, %.2f ms of processor time each", streams, r.createRate, r.createCPU*1000)
-	return r
 }
 
 // create creates a range of the streams with 64 callers.
@@ -183,38 +118,6 @@ func (r *scaleRun) usage() (cpu, mib float64) {
 		cpu, mib = cpu+stat.CPUTime(), mib+float64(stat.ResidentMemory())/(1<<20)
 	}
 	return cpu, mib
-}
-
-// measure lets the brokers rest, and then restarts one and kills another while some streams are written.
-func (r *scaleRun) measure(written int) (f scaleFigures) {
-	defer r.Kill()
-	time.Sleep(5 * time.Second)
-	before, _ := r.usage()
-	time.Sleep(10 * time.Second)
-	cpu, mib := r.usage()
-	f.idleCPU, f.idleMiB = (cpu-before)/10/3, mib/3
-	countWarnings := func(b *launcher.Broker) { f.warnings += strings.Count(b.Output(), "level=WARN") }
-	restart := func(b *launcher.Broker) float64 {
-		countWarnings(b)
-		return r.longestAppend(written, func() {
-			began := time.Now()
-			r.restart(b)
-			f.restart = time.Since(began).Seconds()
-		})
-	}
-	f.calm = r.longestAppend(written, func() {})
-	f.planned = r.longestAppend(written, func() {
-		if err := r.Brokers[1].Stop(); err != nil {
-			r.b.Error(err)
-		}
-	})
-	f.planned = max(f.planned, restart(r.Brokers[1]))
-	f.killed = max(r.longestAppend(written, r.Brokers[2].Kill), restart(r.Brokers[2]))
-	for _, b := range r.Brokers {
-		countWarnings(b)
-	}
-	r.b.Logf("%d streams: %+v", r.streams, f)
-	return f
 }
 
 // restart starts a broker and waits until the cluster is healthy.

@@ -81,6 +81,3 @@ func compareWithPlaintext(b *testing.B, subject *sdk.Client) {
 
 // BenchmarkTLSAppend measures the row tls-append: TLS and tokens.
 func BenchmarkTLSAppend(b *testing.B) { compareWithPlaintext(b, guardedServer(b, true, true)) }
-
-// BenchmarkTokenAppend measures the row token-append: tokens without TLS.
-func BenchmarkTokenAppend(b *testing.B) { compareWithPlaintext(b, guardedServer(b, false, true)) }

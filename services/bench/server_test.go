@@ -1,12 +1,10 @@
 package bench
 
 import (
-	"fmt"
 	"io"
 	"net/http"
 	"path/filepath"
 	"slices"
-	"sync"
 	"testing"
 	"time"
 
@@ -57,11 +55,6 @@ func dial(b *testing.B, addresses string) *sdk.Client {
 	return c
 }
 
-// metric reads one figure of the server's.
-func (p *process) metric(b *testing.B, name string) float64 {
-	return metric(b, "http://"+p.address, name)
-}
-
 func metric(b *testing.B, url, name string) float64 {
 	r, err := http.Get(url + "/metrics")
 	if err != nil {
@@ -105,44 +98,6 @@ func produce(b *testing.B, c *sdk.Client, stream string, records, size int, o sd
 	return took
 }
 
-// end-to-end: records of 1 KiB, given to the SDK one by one by four producers, until a
-// server of its own has acknowledged them, against the log alone (as wal-bytes measures it). Each stream is
-// deleted after its round, so that both logs have come to write the same few files again
-// and again.
-func BenchmarkEndToEnd(b *testing.B) {
-	const size, total = 1 << 10, 512 << 20
-	p := startServer(b, b.TempDir(), nil, "--wal-budget", fmt.Sprint(walBudget))
-	c := p.client(b)
-	streams := []string{"bench/a", "bench/b", "bench/c", "bench/d"}
-	round := func() float64 {
-		var all sync.WaitGroup
-		start := time.Now()
-		for _, stream := range streams {
-			all.Go(func() { produce(b, c, stream, total/size/len(streams), size, sdk.ProducerOptions{}) })
-		}
-		all.Wait()
-		took := time.Since(start)
-		for _, stream := range streams {
-			if _, err := c.DeleteStream(b.Context(), stream, 0); err != nil {
-				b.Fatal(err)
-			}
-		}
-		return total / took.Seconds()
-	}
-	for range 5 {
-		round()
-	}
-	r := newWAL(b)
-	a := r.batchesOfShards()
-	for b.Loop() {
-		report(b, round, func() float64 {
-			took := a.run(total / len(a.payload))
-			r.recycle(a)
-			return total / took.Seconds()
-		})
-	}
-}
-
 // one-append: the median time of one append of 1 KiB whose answer is waited for,
 // against that of a call that does nothing, and one sync after it.
 func BenchmarkOneAppend(b *testing.B) {
@@ -179,24 +134,6 @@ func BenchmarkOneAppend(b *testing.B) {
 				return err
 			})
 		})
-	}
-}
-
-// allocations-server: what a whole server allocates for a record of 1 KiB in a batch
-// of 100.
-func BenchmarkAllocationsServer(b *testing.B) {
-	const size, records = 1 << 10, 200_000
-	p := startServer(b, b.TempDir(), nil)
-	c := p.client(b)
-	for b.Loop() {
-		o := sdk.ProducerOptions{BatchBytes: 100 * (size + 16)}
-		produce(b, c, "bench/warm", 10_000, size, o)
-		batches := p.metric(b, "varve_append_batches_total")
-		before := p.metric(b, "go_memstats_mallocs_total")
-		produce(b, c, "bench/allocations", records, size, o)
-		n := p.metric(b, "go_memstats_mallocs_total") - before
-		b.Logf("%.1f records a batch", records/(p.metric(b, "varve_append_batches_total")-batches))
-		figure(b, n/records)
 	}
 }
 

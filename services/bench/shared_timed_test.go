@@ -18,15 +18,17 @@ import (
 	"github.com/varve-io/varve/tiering/bucket/s3"
 )
 
-// startDefault starts a server with the default settings, apart from the given flags, on a new
-// MinIO behind storeDelay.
-func startDefault(b *testing.B, flags ...string) (*objects, *process) {
+// storeDelay is added to every request to the object store.
+const storeDelay = 30 * time.Millisecond
+
+// startDefault starts a server with the default settings on a new MinIO behind storeDelay.
+func startDefault(b *testing.B) (*objects, *process) {
 	o, defaults := newObjects(b), node.DefaultConfig()
 	o.front.Disturb(front.Trouble{Delay: storeDelay})
-	return o, startServer(b, b.TempDir(), o.Env(), append([]string{
+	return o, startServer(b, b.TempDir(), o.Env(),
 		"--objects", o.url, "--segment-age", defaults.SegmentAge.String(),
 		"--segment-size", defaults.SegmentSize.String(), "--wal-budget", defaults.WALBudget.String(),
-	}, flags...)...)
+	)
 }
 
 // writers are producers for many streams, each with one record of 1 KiB in flight.
@@ -78,55 +80,22 @@ func (w writers) run(b *testing.B, period time.Duration, least int64, took func(
 	return float64(records.Load()) / time.Since(began).Seconds()
 }
 
-// shared-stall and shared-rate: the longest wait of an append, in seconds, while 10,000 busy streams
-// write twice the default log of 1 GiB; and their rate against the same with a log of 16 GiB.
-//
-// On few cores, shared-rate is limited by the processors. With the default log, the broker archives nearly every
-// record during the run, and MinIO runs beside it. With 16 GiB it archives almost nothing before the run ends.
-func BenchmarkSharedBusy(b *testing.B) {
-	const streams, records = 10_000, 2 << 20
-	measure := func(flags ...string) (rate float64, stall time.Duration) {
-		o, p := startDefault(b, flags...)
-		defer o.Kill()
-		defer p.Kill()
-		c := p.client(b)
-		defer func() { _ = c.Close() }() // Every append has been answered.
-		longest := make([]time.Duration, streams)
-		rate = newWriters(b, c, streams, sdk.ProducerOptions{}).run(b, 0, records, func(i int, d time.Duration) { longest[i] = max(longest[i], d) })
-		stall = slices.Max(longest)
-		b.Logf("flags %q: %.0f records/s, longest wait %v, requests %v", flags, rate, stall, countVerbs(o.front.Between(time.Time{}, time.Now())))
-		return rate, stall
-	}
-	for b.Loop() {
-		rate, stall := measure()
-		ample, _ := measure("--wal-budget", "16GiB")
-		figure(b, rate/ample)
-		b.ReportMetric(stall.Seconds(), "stall")
-	}
-}
-
-// shared-ack-puts and shared-ack-p99: the PUTs a second of one broker while 100 streams append with
-// `--ack archive`; and the 99th percentile of those appends, against one PUT plus the interval of
-// 100 ms. The turns together include a compaction, which 512 waiting packs start.
+// shared-ack-p99: the 99th percentile of appends to 100 streams with `--ack archive`, against one PUT plus the
+// interval of 100 ms. The turns together include a compaction, which 512 waiting packs start.
 func BenchmarkSharedArchiveAck(b *testing.B) {
 	const streams, turn, interval = 100, 12 * time.Second, 100 * time.Millisecond
 	for b.Loop() {
 		o, p := startDefault(b)
 		w := newWriters(b, p.client(b), streams, sdk.ProducerOptions{Ack: sdk.AckArchive})
-		var puts, seconds float64
 		appendP99 := func() float64 {
-			waits, began := make([][]time.Duration, streams), time.Now()
+			waits := make([][]time.Duration, streams)
 			rate := w.run(b, turn, 0, func(i int, d time.Duration) { waits[i] = append(waits[i], d) })
-			count := countVerbs(o.front.Between(began, time.Now()))
-			puts += float64(count["PUT"] + count["POST"])
-			seconds += time.Since(began).Seconds()
 			all := slices.Concat(waits...)
-			b.Logf("%.0f appends/s, median %v, requests %v", rate, median(all), count)
+			b.Logf("%.0f appends/s, median %v", rate, median(all))
 			return percentile(all, 99).Seconds()
 		}
 		putAndInterval := func() float64 { return (o.putLatency(b, streams<<10) + interval).Seconds() }
 		pairs.Report(b, pairs.Figure, pairs.Measure(b, 6, appendP99, putAndInterval))
-		b.ReportMetric(puts/seconds, "puts")
 	}
 }
 

@@ -204,25 +204,3 @@ func BenchmarkWALBytes(b *testing.B) {
 		})
 	}
 }
-
-// wal-group: 1 KiB batches of 256 appenders that wait for each, against one write and
-// sync an append.
-func BenchmarkWALGroup(b *testing.B) {
-	const size, total = 1 << 10, 256 * 400
-	r, f := newWAL(b), newRaw(b, 64<<20)
-	a := r.appenders(256, 1, size)
-	for b.Loop() {
-		report(b, func() float64 {
-			took := a.run(total)
-			r.recycle(a)
-			return total / took.Seconds()
-		}, func() float64 {
-			const syncs = 5000
-			start := time.Now()
-			for range syncs {
-				f.sync(size)
-			}
-			return syncs / time.Since(start).Seconds()
-		})
-	}
-}

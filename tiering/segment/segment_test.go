@@ -365,23 +365,6 @@ func FuzzInspect(f *testing.F) {
 	})
 }
 
-func BenchmarkWrite(b *testing.B) {
-	e := batch(1, 0, 100, 1, 1, 256<<10)
-	b.SetBytes(int64(e.Size()))
-	b.ReportAllocs()
-	w, err := NewWriter(io.Discard, identity(1, 1<<60), nil, Options{})
-	if err != nil {
-		b.Fatal(err)
-	}
-	for i := 0; b.Loop(); i++ {
-		e.LSN, e.Offset = meta.LSN(i+1), meta.Offset(i*100)
-		binary.BigEndian.PutUint64(e.Payload, uint64(e.Offset))
-		if err := w.Add(e); err != nil {
-			b.Fatal(err)
-		}
-	}
-}
-
 // FuzzIndex goes behind the checksums, which random bytes never pass.
 func FuzzIndex(f *testing.F) {
 	obj := goldenObject(f)

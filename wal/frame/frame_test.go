@@ -203,17 +203,3 @@ func FuzzHeaders(f *testing.F) {
 		}
 	})
 }
-
-func BenchmarkDecode(b *testing.B) {
-	e := entry.Entry{Header: entry.Header{Kind: entry.Batch, LSN: 1}, Payload: make([]byte, 4096)}
-	buf := make([]byte, HeaderSize)
-	buf, sum := e.AppendSum(buf)
-	Put(buf, salt, position, Entry, 1, len(buf)-HeaderSize, sum)
-	b.SetBytes(int64(len(buf)))
-	b.ReportAllocs()
-	for b.Loop() {
-		if _, _, err := Decode(buf, salt, position); err != nil {
-			b.Fatal(err)
-		}
-	}
-}

@@ -28,7 +28,6 @@ type Front struct {
 	mu      sync.Mutex
 	log     []Request
 	trouble Trouble
-	gets    int // The GETs that have counted toward Trouble.SlowEvery.
 }
 
 // Trouble is what a front does to requests. The zero value is none.
@@ -39,11 +38,6 @@ type Trouble struct {
 	Refuse  string        // uploads of segments whose key contains it are answered with 400
 	Omit    string        // listings leave out the keys that contain it
 
-	// SlowEvery, if positive, delays one in that many GETs of objects by SlowDelay instead of Delay.
-	// With 100 these are the 50th, the 150th and so on. Disturb does not reset the count.
-	SlowEvery int
-	SlowDelay time.Duration
-
 	Deny bool // All requests are answered with 403.
 }
 
@@ -53,7 +47,6 @@ type Request struct {
 	At   time.Time
 	Verb string
 	Key  string // below the prefix; of LIST the prefix asked for
-	Slow bool   // It was delayed by Trouble.SlowDelay.
 }
 
 // New listens before an object store. Keys are told below a prefix of a bucket.
@@ -82,7 +75,8 @@ func New(target, bucket, prefix string) (*Front, error) {
 		ErrorHandler:   func(http.ResponseWriter, *http.Request, error) { panic(http.ErrAbortHandler) },
 	}
 	f.server = &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if slow := f.note(r); f.passes(w, r, slow) {
+		f.note(r)
+		if f.passes(w, r) {
 			forward.ServeHTTP(f.limit(w, r), r)
 		}
 	})}
@@ -108,13 +102,10 @@ func (f *Front) Disturb(t Trouble) {
 }
 
 // passes lets a request suffer, and reports whether it goes on to the store.
-func (f *Front) passes(w http.ResponseWriter, r *http.Request, slow bool) bool {
+func (f *Front) passes(w http.ResponseWriter, r *http.Request) bool {
 	f.mu.Lock()
 	t := f.trouble
 	f.mu.Unlock()
-	if slow {
-		t.Delay = t.SlowDelay
-	}
 	select {
 	case <-time.After(t.Delay):
 	case <-r.Context().Done():
@@ -135,8 +126,8 @@ func (f *Front) passes(w http.ResponseWriter, r *http.Request, slow bool) bool {
 	return false
 }
 
-// note logs a request, and reports whether it is one of the slow GETs.
-func (f *Front) note(r *http.Request) (slow bool) {
+// note logs a request.
+func (f *Front) note(r *http.Request) {
 	q, verb, key := r.URL.Query(), r.Method, strings.TrimPrefix(r.URL.Path, "/"+f.bucket+"/")
 	switch {
 	case verb == http.MethodPost && q.Has("delete"):
@@ -150,12 +141,7 @@ func (f *Front) note(r *http.Request) (slow bool) {
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if every := f.trouble.SlowEvery; every > 0 && verb == http.MethodGet {
-		f.gets++
-		slow = f.gets%every == every/2
-	}
-	f.log = append(f.log, Request{time.Now(), verb, strings.TrimPrefix(key, f.prefix+"/"), slow})
-	return slow
+	f.log = append(f.log, Request{time.Now(), verb, strings.TrimPrefix(key, f.prefix+"/")})
 }
 
 // onlyKey returns the key of a request that deletes a list of one object, or "". The body can be read again.

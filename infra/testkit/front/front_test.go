@@ -6,7 +6,6 @@ import (
 	"net/http/httptest"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 )
 
@@ -52,23 +51,4 @@ func TestRequestsAreTold(t *testing.T) {
 			t.Errorf("%s %s is told as %+v", c.method, c.path, got)
 		}
 	}
-}
-
-func TestEveryHundredthGetIsSlow(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		f := &Front{}
-		for i := 1; i <= 200; i++ {
-			f.Disturb(Trouble{Delay: time.Millisecond, SlowEvery: 100, SlowDelay: time.Second})
-			f.note(httptest.NewRequest("PUT", "/b/x", nil))
-			f.note(httptest.NewRequest("GET", "/b?list-type=2", nil))
-			r, began, want := httptest.NewRequest("GET", "/b/x", nil), time.Now(), time.Millisecond
-			if i == 50 || i == 150 {
-				want = time.Second
-			}
-			f.passes(httptest.NewRecorder(), r, f.note(r))
-			if took := time.Since(began); took != want {
-				t.Errorf("GET %d took %v on the fake clock, want %v", i, took, want)
-			}
-		}
-	})
 }

@@ -4,10 +4,8 @@ import (
 	"context"
 	"errors"
 	"flag"
-	"math/rand/v2"
 	"path/filepath"
 	"slices"
-	"strconv"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -16,7 +14,6 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/varve-io/varve/infra/bench/pairs"
-	"github.com/varve-io/varve/infra/testkit/gotest"
 	"github.com/varve-io/varve/infra/testkit/server"
 	"github.com/varve-io/varve/loadtest/cluster"
 	"github.com/varve-io/varve/loadtest/peers"
@@ -30,8 +27,6 @@ const (
 	queueWorkers = 16
 	queueValue   = 128
 	queuePairs   = 10
-	queueKeys    = 1000
-	queueDelayed = 1_000_000
 	// queueUnacked is the default limit of a Varve queue. NATS gets the same.
 	queueUnacked = 10_000
 	// queueAppend is the number of jobs that are appended before their acknowledgements are awaited.
@@ -50,42 +45,8 @@ type workQueue struct {
 // "always". Each has three nodes and a backlog of jobs. A worker handles one job at a time and does
 // not wait for the confirmation of an ack before its next job.
 func BenchmarkQueue(b *testing.B) {
-	compareQueues(b, varveQueue(b, startQueueCluster(b), "bench/jobs", false), startNATSQueue(b))
-}
-
-// BenchmarkReleasedQueue gives the row queue-leases: the workload of BenchmarkQueue, against brokers of release
-// 0.3.0, which stores no leases.
-func BenchmarkReleasedQueue(b *testing.B) {
-	released, err := server.BuildCommit(b.Context(), "../../..", gotest.Releases()[2].Commit, b.TempDir())
-	mustSucceed(b, err)
-	compareQueues(b, varveQueue(b, startQueueCluster(b), "bench/jobs", false), varveQueue(b, startQueueClusterOf(b, released), "bench/jobs", false))
-}
-
-// BenchmarkOrderedQueue gives the row queue-ordered: the workload of BenchmarkQueue with order by key
-// over 1,000 keys, against a plain queue on the same cluster. A key waits for the commits of each lease and ack.
-func BenchmarkOrderedQueue(b *testing.B) {
-	client := startQueueCluster(b)
-	compareQueues(b, varveQueue(b, client, "bench/ordered", true), varveQueue(b, client, "bench/plain", false))
-}
-
-// BenchmarkDelayedQueue gives the row queue-delayed: that workload on a queue in which a million jobs
-// wait for one to two days, against a plain queue. The first measurement includes reading past them.
-func BenchmarkDelayedQueue(b *testing.B) {
-	const stream = "bench/delayed"
-	client := startQueueCluster(b)
-	delayed := varveQueue(b, client, stream, false)
-	records := slices.Repeat([]sdk.Record{{Value: make([]byte, queueValue)}}, queueAppend)
-	for range queueDelayed / queueAppend {
-		for i := range records {
-			records[i].Headers = []sdk.Header{sdk.Delay(24*time.Hour + rand.N(24*time.Hour))}
-		}
-		_, err := client.Append(b.Context(), stream, records)
-		mustSucceed(b, err)
-	}
-	compareQueues(b, delayed, varveQueue(b, client, "bench/plain", false))
-}
-
-func compareQueues(b *testing.B, ours, theirs workQueue) {
+	ours := varveQueue(b, startBenchCluster(b), "bench/jobs")
+	theirs := startNATSQueue(b)
 	for b.Loop() {
 		ourRate := func() float64 { return ours.rate(b) }
 		theirRate := func() float64 { return theirs.rate(b) }
@@ -133,13 +94,9 @@ func mustSucceed(b *testing.B, err error) {
 	}
 }
 
-func startQueueCluster(b *testing.B) *sdk.Client {
+func startBenchCluster(b *testing.B) *sdk.Client {
 	binary, err := server.TestBinary()
 	mustSucceed(b, err)
-	return startQueueClusterOf(b, binary)
-}
-
-func startQueueClusterOf(b *testing.B, binary string) *sdk.Client {
 	ctx := b.Context()
 	c, err := cluster.New(ctx, cluster.Setting{
 		Programs: cluster.Programs{Varve: binary}, Dir: b.TempDir(), Objects: "dir://" + b.TempDir(), Brokers: 3,
@@ -156,21 +113,17 @@ func startQueueClusterOf(b *testing.B, binary string) *sdk.Client {
 	return client
 }
 
-// varveQueue creates a queue. The jobs of an ordered one have queueKeys keys in turn.
-func varveQueue(b *testing.B, client *sdk.Client, stream string, ordered bool) workQueue {
-	ctx, added := b.Context(), 0
+// varveQueue creates a queue.
+func varveQueue(b *testing.B, client *sdk.Client, stream string) workQueue {
+	ctx := b.Context()
 	_, err := client.CreateStream(ctx, stream, sdk.CreateOptions{Shards: 1})
 	mustSucceed(b, err)
 	queue := client.Queue(stream, "workers")
-	_, err = queue.Configure(ctx, sdk.QueueSettings{MaxUnfinished: queueUnacked, Ordered: ordered})
+	_, err = queue.Configure(ctx, sdk.QueueSettings{MaxUnfinished: queueUnacked})
 	mustSucceed(b, err)
 	return workQueue{
 		add: func(ctx context.Context, jobs int) error {
 			records := slices.Repeat([]sdk.Record{{Value: make([]byte, queueValue)}}, jobs)
-			for i := 0; i < jobs && ordered; i++ {
-				records[i].Key = strconv.AppendInt(nil, int64(added%queueKeys), 10)
-				added++
-			}
 			_, err := client.Append(ctx, stream, records)
 			return err
 		},

@@ -13,11 +13,8 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/varve-io/varve/infra/bench/pairs"
-	"github.com/varve-io/varve/infra/testkit/server"
-	"github.com/varve-io/varve/loadtest/cluster"
 	"github.com/varve-io/varve/loadtest/peers"
 	"github.com/varve-io/varve/loadtest/peers/nats"
-	"github.com/varve-io/varve/sdk"
 )
 
 var tableTurn = flag.Duration("table-turn", 3*time.Second, "length of one measurement of BenchmarkTable")
@@ -29,10 +26,10 @@ const (
 	tablePairs   = 6
 )
 
-// keyCall is a put or a get of one system.
+// keyCall is a put of one system.
 type keyCall func(ctx context.Context, key string) error
 
-// BenchmarkTable gives the rows table-puts and table-gets: operations a second of 64
+// BenchmarkTable gives the row table-puts: puts a second of 64
 // callers that share one client, on a table of one shard and on a NATS KV bucket with
 // sync_interval "always". Each has three nodes.
 func BenchmarkTable(b *testing.B) {
@@ -41,8 +38,8 @@ func BenchmarkTable(b *testing.B) {
 		keys[i] = fmt.Sprintf("key-%012d", i)
 	}
 	value := make([]byte, tableValue)
-	ourPut, ourGet := startTable(b, value)
-	theirPut, theirGet := startBucket(b, value)
+	ourPut := startTable(b, value)
+	theirPut := startBucket(b, value)
 	for _, put := range []keyCall{ourPut, theirPut} {
 		var next atomic.Int64
 		callAll(b, func() (bool, error) {
@@ -62,14 +59,10 @@ func BenchmarkTable(b *testing.B) {
 		})
 		return float64(done.Load()) / time.Since(began).Seconds()
 	}
-	compare := func(name string, ours, theirs keyCall) {
-		ourRate := func() float64 { return rate(ours) }
-		theirRate := func() float64 { return rate(theirs) }
-		pairs.Report(b, name, pairs.Measure(b, tablePairs, ourRate, theirRate))
-	}
+	ours := func() float64 { return rate(ourPut) }
+	theirs := func() float64 { return rate(theirPut) }
 	for b.Loop() {
-		compare("puts", ourPut, theirPut)
-		compare("gets", ourGet, theirGet)
+		pairs.Report(b, "puts", pairs.Measure(b, tablePairs, ours, theirs))
 	}
 }
 
@@ -97,40 +90,16 @@ func closeAtEnd(b *testing.B, stop func() error) {
 	})
 }
 
-func startTable(b *testing.B, value []byte) (put, get keyCall) {
-	check := func(err error) {
-		if err != nil {
-			b.Fatal(err)
-		}
-	}
-	ctx := b.Context()
-	binary, err := server.TestBinary()
-	check(err)
-	c, err := cluster.New(ctx, cluster.Setting{
-		Programs: cluster.Programs{Varve: binary}, Dir: b.TempDir(), Objects: "dir://" + b.TempDir(), Brokers: 3,
-		Defaults: true, RealDisks: true, RealNetwork: true, RealClocks: true,
-	})
-	check(err)
-	closeAtEnd(b, c.Close)
-	check(c.Start(ctx))
-	client, err := sdk.Dial(c.Servers)
-	check(err)
-	closeAtEnd(b, client.Close)
-	_, err = client.CreateNamespace(ctx, "bench", nil, "")
-	check(err)
-	table, err := client.CreateTable(ctx, "bench/table")
-	check(err)
-	put = func(ctx context.Context, key string) error {
+func startTable(b *testing.B, value []byte) keyCall {
+	table, err := startBenchCluster(b).CreateTable(b.Context(), "bench/table")
+	mustSucceed(b, err)
+	return func(ctx context.Context, key string) error {
 		_, err := table.Put(ctx, key, value)
-		return err
-	}
-	return put, func(ctx context.Context, key string) error {
-		_, err := table.Get(ctx, key)
 		return err
 	}
 }
 
-func startBucket(b *testing.B, value []byte) (put, get keyCall) {
+func startBucket(b *testing.B, value []byte) keyCall {
 	system, err := nats.Start(b.Context(), peers.Options{Dir: filepath.Join(b.TempDir(), "nats"), Nodes: 3, Fsync: true}, nats.Async)
 	if err != nil {
 		b.Fatal(err)
@@ -141,12 +110,8 @@ func startBucket(b *testing.B, value []byte) (put, get keyCall) {
 		b.Fatal(err)
 	}
 	closeAtEnd(b, disconnect)
-	put = func(ctx context.Context, key string) error {
+	return func(ctx context.Context, key string) error {
 		_, err := kv.Put(ctx, key, value)
-		return err
-	}
-	return put, func(ctx context.Context, key string) error {
-		_, err := kv.Get(ctx, key)
 		return err
 	}
 }

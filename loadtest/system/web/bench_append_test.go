@@ -36,10 +36,6 @@ const (
 // Varve syncs each append before it answers, so the ratio depends on the disk as well as on the processors.
 func BenchmarkHTTPAppend(b *testing.B) { compareAppends(b, startBare(b)) }
 
-// BenchmarkHTTPReference measures the row http-reference: the rate of appends, against the
-// reference server on disk.
-func BenchmarkHTTPReference(b *testing.B) { compareAppends(b, startReference(b, b.TempDir())) }
-
 // compareAppends reports the ratios of Varve's rate to that of another server.
 func compareAppends(b *testing.B, other contender) {
 	subject, baseline := newAppendLoad(b, startVarve(b)), newAppendLoad(b, other)
@@ -54,12 +50,6 @@ func compareAppends(b *testing.B, other contender) {
 	}
 	subject.verify(b)
 	baseline.verify(b)
-}
-
-// reportFigure reports a single value, for a tool without an interval.
-func reportFigure(b *testing.B, value float64) {
-	b.ReportMetric(0, "ns/op")
-	b.ReportMetric(value, pairs.Figure)
 }
 
 // An appendLoad appends to the streams of one server, and remembers what was acknowledged.

@@ -62,12 +62,9 @@ func serveBare(address string) error {
 	}))
 }
 
-// startReference starts the protocol's reference server on a directory, or in memory if dir is empty.
+// startReference starts the protocol's reference server on a directory.
 func startReference(b *testing.B, dir string) contender {
 	c := contender{name: "reference server on disk", address: freeAddress(b)}
-	if dir == "" {
-		c.name = "reference server in memory"
-	}
 	host, port, err := net.SplitHostPort(c.address)
 	check(b, err)
 	script := filepath.Join(newProject(b, "reference").dir, "server.js")

@@ -21,9 +21,6 @@ import (
 // commits an access time for every reader that it wakes.
 func BenchmarkHTTPDelivery(b *testing.B) { compareDelivery(b, startReference(b, b.TempDir())) }
 
-// BenchmarkHTTPDeliveryInMemory measures the row http-sse-in-memory, in which the reference server writes nothing to disk.
-func BenchmarkHTTPDeliveryInMemory(b *testing.B) { compareDelivery(b, startReference(b, "")) }
-
 // compareDelivery reports the ratios of the p99 in Varve's turn to that in another server's. All readers wait for
 // the same append, and a turn has few appends, so its p99 is about the time of the slowest one.
 func compareDelivery(b *testing.B, other contender) {
@@ -43,50 +40,6 @@ func compareDelivery(b *testing.B, other contender) {
 	for b.Loop() {
 		pairs.Report(b, pairs.Figure, pairs.Measure(b, turns, ours, theirs))
 	}
-}
-
-// BenchmarkHTTPIdleReader measures the row http-sse-memory: the KiB that the broker holds for one
-// of 2,000 idle SSE readers of a stream. It also reports that for readers of one stream each,
-// which cannot share the read at the tail. The kernel's socket buffers are not counted.
-func BenchmarkHTTPIdleReader(b *testing.B) {
-	const readers = 2000
-	for b.Loop() {
-		reportFigure(b, idleReaderKiB(b, 1, readers))
-		b.ReportMetric(idleReaderKiB(b, readers, readers), "own-stream")
-	}
-}
-
-// idleReaderKiB returns the growth of a new broker's heap and stacks for each reader, after each has
-// received a record and waits for the next.
-func idleReaderKiB(b *testing.B, streams, readers int) float64 {
-	c := startVarve(b)
-	c.createStreams(b, streams)
-	w, record := dialWriter(b, c), make([]byte, recordSize)
-	defer w.close()
-	for stream := range streams { // The memory of an open stream is not a reader's.
-		randomize(record)
-		check(b, w.append(stream, record))
-	}
-	kibPerReader := func() (heap, stacks, resident float64) {
-		for range 2 { // A sync.Pool is empty after two collections.
-			fetch(b, http.MethodGet, c.admin+"/debug/pprof/heap?gc=1", http.StatusOK)
-		}
-		share := func(name string) float64 { return c.metric(b, name) / 1024 / float64(readers) }
-		return share("go_memstats_heap_inuse_bytes"), share("go_memstats_stack_inuse_bytes"), share("process_resident_memory_bytes")
-	}
-	heapBefore, stacksBefore, residentBefore := kibPerReader()
-	a := newAudience(b, c, streams, readers)
-	defer a.close()
-	for stream := range streams {
-		a.deliver(b, w, stream)
-	}
-	heap, stacks, resident := kibPerReader()
-	if live := c.metric(b, "varve_http_live_readers"); live != float64(readers) {
-		b.Fatalf("the broker has %.0f live readers, want %d", live, readers)
-	}
-	heap, stacks, resident = heap-heapBefore, stacks-stacksBefore, resident-residentBefore
-	b.Logf("%d readers of %d streams, KiB each: heap %.1f, stacks %.1f; resident %.1f", readers, streams, heap, stacks, resident)
-	return heap + stacks
 }
 
 // An audience is the SSE readers of one server. Each has an HTTP/1.1 connection of its own.

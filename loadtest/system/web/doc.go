@@ -11,7 +11,7 @@
 //	npm install --package-lock-only --omit-lockfile-registry-resolved
 //
 // The benchmarks of streams over HTTP are here too, because they compare Varve with the protocol's
-// reference server, which needs Node.js. So is the replay from a bucket with each client. Command infra/bench runs them.
+// reference server, which needs Node.js. So is the replay from a bucket. Command infra/bench runs them.
 //
 // The SDKs are tested here too. sdk_scenarios_test.go has one list for Go, Python and TypeScript. A small
 // driver in each language runs its steps, with the packages that `make dist` builds.

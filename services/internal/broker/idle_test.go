@@ -129,17 +129,6 @@ func TestIdleStreamsAreSmall(t *testing.T) {
 	}
 }
 
-// BenchmarkIdleStream is the row idle-memory of infra/bench: the live heap of a shard
-// that is led and at rest, with ten records in it.
-func BenchmarkIdleStream(b *testing.B) {
-	for b.Loop() {
-		held, open := idleBytes(b, 10_000)
-		b.ReportMetric(float64(held), "heldB/stream")
-		b.ReportMetric(float64(open), "figure")
-	}
-	b.ReportMetric(0, "ns/op")
-}
-
 // idleFor is longer than any period of a broker.
 const idleFor = 15 * time.Minute
 

@@ -3,7 +3,6 @@ package replica
 import (
 	"bytes"
 	"slices"
-	"strconv"
 	"strings"
 	"testing"
 
@@ -321,44 +320,6 @@ func steady() (*Replica, *Propose, []byte) {
 	}
 	b := idem(1, 0, 0, strings.Repeat("v", 1000))
 	return r, &Propose{Kind: ProposeBatch, Bytes: b, Now: 1_700_000_000_000_000}, b
-}
-
-func BenchmarkAppend(b *testing.B) {
-	r, p, bytes := steady()
-	b.ReportAllocs()
-	seq, sequence := r.seq, int32(0)
-	for b.Loop() {
-		p.ID++
-		p.Now++
-		batch.SetProducer(bytes, batch.Producer{ID: 1, Epoch: 0, Sequence: sequence})
-		sequence++
-		r.Step(p)
-		seq++
-		r.Step(Written{Seq: seq})
-	}
-}
-
-// A deep pipeline costs the same an append: nothing walks what is pending.
-func BenchmarkPipeline(b *testing.B) {
-	for _, depth := range []int{1, 100, 10_000} {
-		b.Run(strconv.Itoa(depth), func(b *testing.B) {
-			r, p, bytes := steady()
-			b.ReportAllocs()
-			seq, sequence := r.seq, int32(0)
-			for i := 0; b.Loop(); i++ {
-				if i%(2*depth) < depth {
-					p.ID++
-					p.Now++
-					batch.SetProducer(bytes, batch.Producer{ID: int64(p.ID % 7), Epoch: 0, Sequence: sequence / 7})
-					sequence++
-					r.Step(p)
-				} else {
-					seq++
-					r.Step(Written{Seq: seq})
-				}
-			}
-		})
-	}
 }
 
 func FuzzDecodeState(f *testing.F) {

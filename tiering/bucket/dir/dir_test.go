@@ -3,7 +3,6 @@ package dir
 import (
 	"context"
 	"errors"
-	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -219,26 +218,6 @@ func TestE10_TheRootsOwnName(t *testing.T) {
 	}
 	if err := syncPath(filepath.Join(t.TempDir(), "none")); !errors.Is(err, fs.ErrNotExist) {
 		t.Fatal(err)
-	}
-}
-
-func BenchmarkPut(b *testing.B) {
-	for _, size := range []int{64 << 10, 1 << 20} {
-		b.Run(fmt.Sprint(size), func(b *testing.B) {
-			store, err := OpenPath(b.Context(), b.TempDir())
-			if err != nil {
-				b.Fatal(err)
-			}
-			defer store.Close()
-			p := make([]byte, size)
-			b.SetBytes(int64(size))
-			b.ReportAllocs()
-			for i := 0; b.Loop(); i++ {
-				if _, err := store.Put(b.Context(), fmt.Sprintf("streams/a/b/c/d/%d", i), bucket.Bytes(p), bucket.PutOptions{IfAbsent: true}); err != nil {
-					b.Fatal(err)
-				}
-			}
-		})
 	}
 }
 

@@ -42,18 +42,3 @@ func TestQueuesWithTheLeastWorkShareOneSeries(t *testing.T) {
 		t.Errorf("%d queues, and the rest is %v; want %d and %v", len(queues), got, maxLagSeries+1, want)
 	}
 }
-
-// BenchmarkWorkerTracker counts a receive of 100 jobs and their acknowledgement.
-func BenchmarkWorkerTracker(b *testing.B) {
-	var tracker workerTracker
-	got, outcomes := make([]Delivery, 100), make([]error, 100)
-	how := queue.Settlement{Action: QueueAck, Receipts: make([]queue.Receipt, 100)}
-	for offset := meta.Offset(0); b.Loop(); {
-		for i := range got {
-			offset++
-			got[i].Receipt.Offset, how.Receipts[i].Offset = offset, offset
-		}
-		_, _ = tracker.receive(queue.Ref{}, "worker", func() ([]Delivery, error) { return got, nil })
-		tracker.settled(queue.Ref{}, "", &how, outcomes)
-	}
-}

@@ -155,14 +155,3 @@ func TestPlansConverge(t *testing.T) {
 		}
 	})
 }
-
-func BenchmarkPlan100kShards(b *testing.B) {
-	for name, first := range map[string]int{"balanced": 6, "new broker": 5} {
-		l := placedOn("xxxxxx", first, 100_000, 3)
-		b.Run(name, func(b *testing.B) {
-			for b.Loop() {
-				planMoves(l)
-			}
-		})
-	}
-}

@@ -127,17 +127,6 @@ func TestAJoinMovesTheFewestOfManyStreams(t *testing.T) {
 	}
 }
 
-func BenchmarkAssign(b *testing.B) {
-	for _, members := range []int{1, 15} {
-		b.Run(fmt.Sprint(members), func(b *testing.B) {
-			g := withNewMember(maxShards, members)
-			for b.Loop() {
-				g.successor(1).assign()
-			}
-		})
-	}
-}
-
 func TestAGrowthKeepsTheRecordOfAClassicGroupWithinItsLimit(t *testing.T) {
 	m, name := newMachine(1, 0, intact), Name{"n", "g"}
 	m.groups[name] = &Group{Name: name, Protocol: Classic, Classic: &ClassicState{Phase: Empty}, Streams: []Stream{

@@ -450,22 +450,3 @@ func TestRestoredTokensAreEnabledFromTheTop(t *testing.T) {
 		succeeds(t, b.read(job))
 	})
 }
-
-// BenchmarkAuthorize measures what tokens add to a single call. A session pays it once.
-func BenchmarkAuthorize(b *testing.B) {
-	a := openBroker(b, newStore(b))
-	succeeds(b, a.Bootstrap(b.Context(), a.dir, ""))
-	token := a.create(a.file(RootTokenFile), "job", "append:a", 0)
-	for name, p := range map[string]Principal{"token": token, "jwt": a.jwt(token, "append:a")} {
-		b.Run(name, func(b *testing.B) {
-			b.ReportAllocs()
-			for b.Loop() {
-				ctx, release, err := a.Admit(b.Context(), p, Origin{})
-				if err != nil || a.Authorize(ctx, p, Action{Append, "a", "b"}) != nil {
-					b.Fatal("the call was refused")
-				}
-				release()
-			}
-		})
-	}
-}

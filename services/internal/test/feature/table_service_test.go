@@ -266,17 +266,6 @@ func TestV6_PlainAppendsCannotGrowTheIndexWithoutBound(t *testing.T) {
 	}
 }
 
-func BenchmarkBuildIndex(b *testing.B) {
-	s := newFakeShard(b)
-	for i := 0; i < 1_000_000; i += 5000 {
-		s.append(keyRecords(i, i+5000)...)
-	}
-	for b.Loop() {
-		s.failOver()
-		s.run(get("key-000000000007"))
-	}
-}
-
 // The header holds whole milliseconds, so an expiry that is copied by each add could drift.
 func TestV3_AddsDoNotMoveAnExpiry(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

@@ -1,8 +1,6 @@
 // Runs the reference server of the Durable Streams protocol with its default settings.
 //
-//   node server.js HOST PORT [DIRECTORY]
-//
-// Without a directory, the server keeps its streams in memory.
+//   node server.js HOST PORT DIRECTORY
 
 import { DurableStreamTestServer } from "@durable-streams/server";
 
