@@ -1,6 +1,7 @@
 package run
 
 import (
+	"errors"
 	"log/slog"
 	"math"
 	"os"
@@ -8,6 +9,7 @@ import (
 	"runtime/debug"
 	"runtime/metrics"
 
+	"github.com/KimMachineGun/automemlimit/memlimit"
 	"github.com/spf13/pflag"
 
 	"github.com/varve-io/varve/services/internal/base/limit/memory"
@@ -22,7 +24,7 @@ func (c *Config) ApplyLimits(flags *pflag.FlagSet, logger *slog.Logger) {
 	if os.Getenv("GOMEMLIMIT") != "" {
 		c.givenHeap = debug.SetMemoryLimit(-1)
 	}
-	c.fit(cgroupMemory(os.DirFS("/")), machineMemory(), flags.Changed("cache-memory"))
+	c.fit(cgroupMemory(memlimit.FromCgroup, logger), machineMemory(), flags.Changed("cache-memory"))
 	if c.MemoryLimit == 0 {
 		return
 	}
@@ -40,6 +42,29 @@ func (c *Config) ApplyLimits(flags *pflag.FlagSet, logger *slog.Logger) {
 		logger.Warn("--cache-memory is more than half of the memory limit, and the server may run out of memory: lower it, or raise the limit",
 			"cache", c.CacheMemory.String(), "memory", c.MemoryLimit.String())
 	}
+}
+
+// cgroupMemory returns the memory limit of this process's control group, or zero if it has none. A limit that
+// cannot be read is logged, because the server may then use more memory than it is allowed.
+func cgroupMemory(read memlimit.Provider, logger *slog.Logger) Bytes {
+	limit, err := read()
+	switch {
+	case err == nil:
+		return Bytes(limit)
+	case errors.Is(err, memlimit.ErrNoLimit), errors.Is(err, memlimit.ErrNoCgroup), errors.Is(err, memlimit.ErrCgroupsNotSupported):
+		return 0
+	default:
+		logger.Warn("cannot read the memory limit of the container or systemd unit: if it has one, set --memory-limit", "error", err)
+		return 0
+	}
+}
+
+// lowerLimit returns the lower of two limits, where zero means no limit.
+func lowerLimit(a, b Bytes) Bytes {
+	if a == 0 || b == 0 {
+		return max(a, b)
+	}
+	return min(a, b)
 }
 
 // Heap returns the heap of this process. It has no limit before [Config.ApplyLimits].

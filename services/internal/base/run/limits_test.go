@@ -1,51 +1,37 @@
 package run
 
 import (
+	"io/fs"
+	"log/slog"
 	"runtime"
+	"strings"
 	"testing"
-	"testing/fstest"
 
+	"github.com/KimMachineGun/automemlimit/memlimit"
 	"github.com/spf13/pflag"
 
 	"github.com/varve-io/varve/services/internal/base/limit/memory"
 )
 
-func TestCgroupMemory(t *testing.T) {
-	const (
-		groups, mounts = "proc/self/cgroup", "proc/self/mountinfo"
-		v2             = "30 24 0:26 / /sys/fs/cgroup rw shared:4 - cgroup2 cgroup2 rw\n"
-		v1             = "40 36 0:36 / /sys/fs/cgroup/memory rw - cgroup cgroup rw,memory\n"
-		v1Container    = "40 36 0:36 /pods/a /sys/fs/cgroup/memory ro - cgroup cgroup rw,cpu,memory\n"
-		none           = "9223372036854771712\n"
-	)
+func TestOnlyAnUnreadableCgroupLimitIsLogged(t *testing.T) {
 	for _, c := range []struct {
-		name  string
-		files map[string]string
-		want  Bytes
+		limit  Bytes
+		err    error
+		logged bool
 	}{
-		{"no cgroups", nil, 0},
-		{"v2 container", map[string]string{groups: "0::/\n", mounts: v2, "sys/fs/cgroup/memory.max": "4096\n"}, 4096},
-		{"v2 without a limit", map[string]string{groups: "0::/\n", mounts: v2, "sys/fs/cgroup/memory.max": "max\n"}, 0},
-		{"v2 limit on the slice", map[string]string{groups: "0::/a.slice/b:c.service\n", mounts: v2,
-			"sys/fs/cgroup/a.slice/memory.max": "2048\n", "sys/fs/cgroup/a.slice/b:c.service/memory.max": "4096\n"}, 2048},
-		{"v2 memory.high", map[string]string{groups: "0::/a\n", mounts: v2, "sys/fs/cgroup/a/memory.max": "max\n", "sys/fs/cgroup/a/memory.high": "1024\n"}, 1024},
-		{"v2 group outside the namespace", map[string]string{groups: "0::/../b\n", mounts: v2, "sys/fs/cgroup/memory.max": "4096\n"}, 0},
-		{"v1 without a limit", map[string]string{groups: "4:memory:/a\n", mounts: v1, "sys/fs/cgroup/memory/a/memory.limit_in_bytes": none}, 0},
-		{"v1 beside v2", map[string]string{groups: "4:memory:/a\n1:cpu:/b\n0::/\n", mounts: v1 + v2,
-			"sys/fs/cgroup/memory/a/memory.limit_in_bytes": "4096\n", "sys/fs/cgroup/memory/b/memory.limit_in_bytes": "1\n"}, 4096},
-		{"v1 container", map[string]string{groups: "4:cpu,memory:/pods/a\n", mounts: v1Container, "sys/fs/cgroup/memory/memory.limit_in_bytes": "4096\n"}, 4096},
-		{"v1 limit on the pod", map[string]string{groups: "4:cpu,memory:/pods/a\n", mounts: v1Container,
-			"sys/fs/cgroup/memory/memory.limit_in_bytes": none, "sys/fs/cgroup/memory/memory.stat": "rss 1\nhierarchical_memory_limit 8192\n"}, 8192},
-		{"v1 mount of another group", map[string]string{groups: "4:memory:/pods/ab\n", mounts: v1Container, "sys/fs/cgroup/memory/memory.limit_in_bytes": "4096\n"}, 0},
-		{"escaped mount point", map[string]string{groups: "0::/\n", mounts: `30 24 0:26 / /my\040groups rw - cgroup2 none rw`, "my groups/memory.max": "4096"}, 4096},
-		{"malformed files", map[string]string{groups: "x\n0::/\n", mounts: "y - z\n" + v2, "sys/fs/cgroup/memory.max": "-1\n"}, 0},
+		{limit: 4096},
+		{err: memlimit.ErrNoLimit},
+		{err: memlimit.ErrNoCgroup},
+		{err: memlimit.ErrCgroupsNotSupported},
+		{err: fs.ErrPermission, logged: true},
 	} {
-		root := fstest.MapFS{}
-		for name, text := range c.files {
-			root[name] = &fstest.MapFile{Data: []byte(text)}
+		var log strings.Builder
+		read := func() (uint64, error) { return uint64(c.limit), c.err }
+		if got := cgroupMemory(read, slog.New(slog.NewTextHandler(&log, nil))); got != c.limit {
+			t.Errorf("limit after the error %v = %d, want %d", c.err, got, c.limit)
 		}
-		if got := cgroupMemory(root); got != c.want {
-			t.Errorf("%s: limit = %d, want %d", c.name, got, c.want)
+		if logged := log.Len() > 0; logged != c.logged {
+			t.Errorf("the error %v is logged = %v, want %v", c.err, logged, c.logged)
 		}
 	}
 }
