@@ -13,6 +13,7 @@ import (
 
 	"github.com/varve-io/varve/services/internal/base/run"
 	"github.com/varve-io/varve/services/internal/base/unit"
+	"github.com/varve-io/varve/services/internal/cli/shell"
 	"github.com/varve-io/varve/services/internal/node/restore"
 	"github.com/varve-io/varve/tiering/bucket/s3"
 )
@@ -88,14 +89,5 @@ func prepareExport(dir string) error {
 
 func appendAdvice(dir string) string {
 	return fmt.Sprintf("remove the records that you do not want from the export, and append the rest with `varve append --format ndjson --as-exported < %s`",
-		shellWord(filepath.Join(dir, restore.ExportFile)))
-}
-
-// shellWord quotes a text for a command that the user is to run, if it needs that.
-func shellWord(text string) string {
-	const plain = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_-./:=,@+"
-	if text != "" && strings.Trim(text, plain) == "" {
-		return text
-	}
-	return "'" + strings.ReplaceAll(text, "'", `'\''`) + "'"
+		shell.Quote(filepath.Join(dir, restore.ExportFile)))
 }

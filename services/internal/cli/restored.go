@@ -11,6 +11,7 @@ import (
 
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/services/internal/base/unit"
+	"github.com/varve-io/varve/services/internal/cli/shell"
 	"github.com/varve-io/varve/services/internal/node/restore"
 	"github.com/varve-io/varve/services/internal/recovery/planner"
 )
@@ -77,7 +78,7 @@ func printRestored(out io.Writer, p *restore.Plan, chosen bool) error {
 func printReach(out io.Writer, p *restore.Result, from string, hasLogs bool) {
 	if p.Beyond > 0 {
 		printLine(out, "note: earlier restores or abandons left up to %s behind; save them with `varve backup export --from %s --to unrestored`",
-			unit.Count(p.Beyond, "archived record"), shellWord(from))
+			unit.Count(p.Beyond, "archived record"), shell.Quote(from))
 	}
 	if hasLogs {
 		return

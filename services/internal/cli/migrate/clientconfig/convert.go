@@ -2,8 +2,8 @@ package clientconfig
 
 import (
 	"fmt"
-	"regexp"
-	"strings"
+
+	"github.com/varve-io/varve/services/internal/cli/shell"
 )
 
 // This file has the errors for stores that cannot be read. Each ends with a command on a line of its
@@ -12,7 +12,7 @@ import (
 // adviseKeytool converts to JKS, in which a key can keep a password of its own.
 func (s store) adviseKeytool(format string) error {
 	converted := s.source.value + ".jks"
-	command := shellCommand("keytool", "-importkeystore",
+	command := shell.Quote("keytool", "-importkeystore",
 		"-srckeystore", s.source.value, "-srcstoretype", format,
 		"-destkeystore", converted, "-deststoretype", "JKS")
 	if format == "BCFKS" {
@@ -22,7 +22,7 @@ func (s store) adviseKeytool(format string) error {
 }
 
 func (s store) adviseNewKeyPassword(alias string) error {
-	command := shellCommand("keytool", "-keypasswd", "-keystore", s.source.value, "-alias", alias)
+	command := shell.Quote("keytool", "-keypasswd", "-keystore", s.source.value, "-alias", alias)
 	return fmt.Errorf("a key in a JKS file cannot be read if its password has characters outside Latin-1: change the password, and set %s to it:\n  %s", keyKeyPassword, command)
 }
 
@@ -34,7 +34,7 @@ func (s store) adviseOpenSSLForStore() error {
 	}
 	return fmt.Errorf("%s cannot be read as PKCS#12, for example because it has several keys or an old cipher: "+
 		"convert it, keep its password, and set %s to %s (before OpenSSL 3, leave out -legacy):\n  %s",
-		s.source.value, s.source.key, converted, shellCommand(words...))
+		s.source.value, s.source.key, converted, shell.Quote(words...))
 }
 
 // adviseOpenSSLForKey adds to the error for a wrong password. The command keeps the certificates that
@@ -49,23 +49,9 @@ func (s store) adviseOpenSSLForKey(wrong error) error {
 		location = keyKeyFile
 	}
 	converted := original + ".pem"
-	command := shellCommand("openssl", "pkcs8", "-topk8", "-v2", "aes-256-cbc", "-v2prf", "hmacWithSHA256", "-in", original, "-out", converted)
+	command := shell.Quote("openssl", "pkcs8", "-topk8", "-v2", "aes-256-cbc", "-v2prf", "hmacWithSHA256", "-in", original, "-out", converted)
 	if s.source.key == keyKeyStore {
-		command += " && " + shellCommand("sed", "-n", "/BEGIN CERTIFICATE/,/END CERTIFICATE/p", original) + " >> " + shellCommand(converted)
+		command += " && " + shell.Quote("sed", "-n", "/BEGIN CERTIFICATE/,/END CERTIFICATE/p", original) + " >> " + shell.Quote(converted)
 	}
 	return fmt.Errorf("%w. If the password is right, the cipher is not supported: %s, keep its password, and set %s to %s:\n  %s", wrong, step, location, converted, command)
-}
-
-var plainWord = regexp.MustCompile(`^[\w./:@%+,-]+$`)
-
-// shellCommand joins words for a POSIX shell.
-func shellCommand(words ...string) string {
-	quoted := make([]string, len(words))
-	for i, word := range words {
-		quoted[i] = word
-		if !plainWord.MatchString(word) {
-			quoted[i] = "'" + strings.ReplaceAll(word, "'", `'\''`) + "'"
-		}
-	}
-	return strings.Join(quoted, " ")
 }
