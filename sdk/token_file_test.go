@@ -18,7 +18,7 @@ func TestTokenFileFollowsItsFile(t *testing.T) {
 		if _, err := source(t.Context()); !errors.Is(err, sdk.ErrUnauthenticated) {
 			t.Errorf("without the file, the error is %v, want ErrUnauthenticated", err)
 		}
-		for _, step := range [][2]string{{"one\r\n", "one"}, {"", "one"}, {"two", "two"}} {
+		for _, step := range [][2]string{{"one\r\n", "one"}, {"", "one"}, {"two", "two"}, {"\xff\xfes\x00i\x00x\x00", "six"}} {
 			if err := os.WriteFile(path, []byte(step[0]), 0o600); err != nil {
 				t.Fatal(err)
 			}

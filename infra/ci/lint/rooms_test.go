@@ -35,6 +35,7 @@ var rooms = []room{
 	{path: "sdk/proto"},
 	{path: "sdk/batch"},
 	{path: "sdk/link"},
+	{path: "sdk/textfile"},
 
 	{path: "wal", may: []string{"meta", "meta/entry", "wal/frame", "wal/vfs/..."}, tests: []string{"sdk/batch"}},
 	{path: "meta/internal/readscope"},
@@ -134,7 +135,7 @@ var rooms = []room{
 
 	{path: "services/internal/base/groupid", may: []string{"meta"}},
 	{path: "services/internal/cli/migrate/acl", may: []string{"meta", "services/internal/base/groupid"}, tests: []string{"services/internal/security/access"}},
-	{path: "services/internal/cli/migrate/clientconfig", tests: []string{"infra/testkit/apt"}},
+	{path: "services/internal/cli/migrate/clientconfig", may: []string{"services/internal/cli/shell"}, tests: []string{"infra/testkit/apt"}},
 	{path: "services/internal/cli/migrate/source"},
 	{path: "services/internal/cli/migrate/convert", may: []string{"meta/crc", "sdk/batch", "services/internal/base/recompress", "services/internal/cli/migrate/source"}, tests: []string{"services/internal/test/kafkasim"}},
 	{path: "services/internal/cli/migrate", may: []string{"meta", "sdk/...", "services/internal/base/...", "services/internal/cli/migrate/..."}},
@@ -197,6 +198,9 @@ var rooms = []room{
 
 // sums is what everything that keeps or moves bytes needs.
 const sums = "meta/crc"
+
+// textFiles is what everything that reads a user's file needs.
+const textFiles = "sdk/textfile"
 
 // serviceTools are the packages without dependencies that all of services may import.
 var serviceTools = []string{"services/internal/base/problem", "services/internal/base/cause", "services/internal/base/limit/fill", "services/internal/base/limit/memory", "services/internal/base/unit", "services/internal/base/job", "services/internal/base/spool"}
@@ -294,6 +298,9 @@ func allowed(from, to string, test bool) bool {
 		return false
 	}
 	if to == sums && r.path != "meta" || slices.Contains(serviceTools, to) && within(from, "services") {
+		return true
+	}
+	if to == textFiles && (within(from, "sdk") || within(from, "services") || within(from, "loadtest")) {
 		return true
 	}
 	if roomOf(to) == r {

@@ -8,14 +8,14 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
-	"os"
 	"path/filepath"
 	"reflect"
 	"regexp"
 	"strings"
-	"unicode/utf8"
 
 	"go.yaml.in/yaml/v3"
+
+	"github.com/varve-io/varve/sdk/textfile"
 )
 
 //go:embed examples/*.yaml
@@ -35,7 +35,7 @@ func Examples() (names []string) {
 func Open(name string) (Workload, error) {
 	text, err := examples.ReadFile("examples/" + name + ".yaml")
 	if err != nil {
-		text, err = os.ReadFile(name)
+		text, err = textfile.Read(name)
 	}
 	if errors.Is(err, fs.ErrNotExist) {
 		return Workload{}, fmt.Errorf("%q is neither a file nor one of the examples: %s", name, strings.Join(Examples(), ", "))
@@ -63,9 +63,7 @@ var (
 // their values. Letter case matters only in names and descriptions, and durations may be given in
 // days and weeks.
 func Parse(text []byte) (w Workload, err error) {
-	if utf8.Valid(text) { // Package yaml also reads UTF-16.
-		text = blankLine.ReplaceAll(bytes.TrimPrefix(text, []byte("\ufeff")), []byte("$1"))
-	}
+	text = blankLine.ReplaceAll(text, []byte("$1"))
 	var root *yaml.Node
 	for decoder := yaml.NewDecoder(bytes.NewReader(text)); ; {
 		var document yaml.Node

@@ -14,7 +14,7 @@ func TestOrdinarySpellingsGiveTheSameWorkload(t *testing.T) {
 		t.Fatalf("Parse = %+v, %v, want a workload named Mine", want, err)
 	}
 	for name, text := range map[string]string{
-		"CRLF and BOM":   "\ufeff" + strings.ReplaceAll(clean, "\n", "\r\n"),
+		"CRLF":           strings.ReplaceAll(clean, "\n", "\r\n"),
 		"blank lines":    strings.ReplaceAll(clean, "\n", "\n\t \n"),
 		"document marks": "---\n" + clean + "---\n",
 		"days":           strings.NewReplacer("168h", "7d", "36h", "1d12h").Replace(clean),

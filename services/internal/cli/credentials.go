@@ -14,6 +14,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/varve-io/varve/sdk"
+	"github.com/varve-io/varve/sdk/textfile"
 	"github.com/varve-io/varve/services/internal/base/run"
 	"github.com/varve-io/varve/services/internal/cli/profile"
 )
@@ -97,7 +98,7 @@ func saveCredentials(cmd *cobra.Command, saved *profile.Context) error {
 func clientOptions(cmd *cobra.Command) (sdk.Options, error) {
 	o := sdk.Options{Token: flagValue(cmd, "token")}
 	if path := flagValue(cmd, "token-file"); path != "" {
-		data, err := os.ReadFile(path)
+		data, err := textfile.Read(path)
 		if failure, ok := errors.AsType[*os.PathError](err); ok {
 			// The path is not quoted, because it may be a token that was given to the wrong flag.
 			return o, usage("cannot read --token-file: %w", failure.Err)
@@ -110,7 +111,7 @@ func clientOptions(cmd *cobra.Command) (sdk.Options, error) {
 		}
 	}
 	if path := flagValue(cmd, "ca"); path != "" {
-		data, err := os.ReadFile(path)
+		data, err := textfile.Read(path)
 		if err != nil {
 			return o, usage("cannot read --ca: %w", err)
 		}

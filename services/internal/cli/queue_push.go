@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"io"
-	"os"
 	"slices"
 	"strings"
 	"time"
@@ -13,6 +12,7 @@ import (
 
 	"github.com/varve-io/varve/sdk"
 	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
+	"github.com/varve-io/varve/sdk/textfile"
 	"github.com/varve-io/varve/services/internal/base/run"
 	"github.com/varve-io/varve/services/internal/base/unit"
 )
@@ -114,12 +114,7 @@ func (f *pushFlags) readSecret() error {
 	if f.secretFile == "" || f.options.Secret != "" { // The file may be a pipe, which can be read only once.
 		return nil
 	}
-	var data []byte
-	file, err := os.Open(f.secretFile)
-	if err == nil {
-		data, err = io.ReadAll(io.LimitReader(file, 1024))
-		_ = file.Close() // It was only read.
-	}
+	data, err := textfile.Read(f.secretFile)
 	if err != nil { // The path is left out, because it may be the secret itself.
 		return usage("cannot read --secret-file: %w", errors.Unwrap(err))
 	}

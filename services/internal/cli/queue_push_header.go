@@ -2,14 +2,13 @@ package cli
 
 import (
 	"errors"
-	"io"
-	"os"
 	"strings"
 	"unicode/utf8"
 
 	"github.com/spf13/pflag"
 
 	"github.com/varve-io/varve/sdk"
+	"github.com/varve-io/varve/sdk/textfile"
 )
 
 // maxHeaderFile is more than the server accepts.
@@ -62,19 +61,14 @@ func (f *pushHeaderFlags) read(flags *pflag.FlagSet) (*sdk.PushHeaders, error) {
 }
 
 func (f *pushHeaderFlags) readFile() (lines []string, _ error) {
-	var data []byte
-	file, err := os.Open(f.file)
-	if err == nil {
-		data, err = io.ReadAll(io.LimitReader(file, maxHeaderFile+1))
-		_ = file.Close() // It was only read.
-	}
+	data, err := textfile.Read(f.file)
 	if err != nil { // The path is left out, because it may be a header itself.
 		return nil, usage("cannot read --header-file: %w", errors.Unwrap(err))
 	}
 	if len(data) > maxHeaderFile {
 		return nil, usage("--header-file is too large: the headers of a push have at most 4 KiB")
 	}
-	for line := range strings.Lines(strings.TrimPrefix(string(data), "\ufeff")) {
+	for line := range strings.Lines(string(data)) {
 		if line = strings.TrimSpace(line); line != "" {
 			lines = append(lines, line)
 		}

@@ -5,10 +5,10 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"os"
 	"slices"
 	"strings"
 
+	"github.com/varve-io/varve/sdk/textfile"
 	"github.com/varve-io/varve/services/internal/base/run"
 	"github.com/varve-io/varve/services/internal/security/access"
 	"github.com/varve-io/varve/services/internal/security/oidc"
@@ -42,7 +42,7 @@ func loadProviders(cfg *run.Config, logger *slog.Logger) (*oidc.Verifier, error)
 		return nil, fmt.Errorf("--oidc-rules: %w", err)
 	}
 	if c.ClientSecretFile != "" {
-		text, err := os.ReadFile(c.ClientSecretFile)
+		text, err := textfile.Read(c.ClientSecretFile)
 		if err != nil { // The path may be the secret itself.
 			return nil, fmt.Errorf("cannot read --oidc-client-secret-file: %w", errors.Unwrap(err))
 		}
@@ -68,7 +68,7 @@ func discoveryTokenFiles(c *run.OIDC) (map[string]string, error) {
 		if !slices.Contains(c.Issuers, issuer) || path == "" || files[issuer] != "" {
 			return nil, errors.New("write ISSUER=FILE, at most once for each URL of --oidc-issuer")
 		}
-		if _, err := os.ReadFile(path); err != nil {
+		if _, err := textfile.Read(path); err != nil {
 			return nil, fmt.Errorf("cannot read the file for %s: %w", issuer, errors.Unwrap(err))
 		}
 		files[issuer] = path
@@ -81,7 +81,7 @@ func systemRootsWith(path string) (*x509.CertPool, error) {
 	if err != nil {
 		roots = x509.NewCertPool()
 	}
-	text, err := os.ReadFile(path)
+	text, err := textfile.Read(path)
 	if err == nil && !roots.AppendCertsFromPEM(text) {
 		err = fmt.Errorf("%s holds no PEM certificate", path)
 	}

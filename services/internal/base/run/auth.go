@@ -7,6 +7,8 @@ import (
 	"strings"
 
 	"github.com/spf13/pflag"
+
+	"github.com/varve-io/varve/sdk/textfile"
 )
 
 // AuthMode says whether a server checks tokens. It implements [pflag.Value].
@@ -78,7 +80,7 @@ func (c *Config) SuppliedRootToken() (string, error) {
 	if !c.AuthEnabled() {
 		return "", errors.New("--root-token-file is set, but tokens are off: add --auth")
 	}
-	data, err := os.ReadFile(path)
+	data, err := textfile.Read(path)
 	if failure, ok := errors.AsType[*os.PathError](err); ok {
 		// The path is not quoted, because it may be a token that was given in its place.
 		return "", fmt.Errorf("cannot read --root-token-file: %w", failure.Err)

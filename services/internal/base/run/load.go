@@ -3,12 +3,13 @@ package run
 import (
 	"errors"
 	"fmt"
-	"os"
 	"slices"
 	"strings"
 
 	"github.com/spf13/pflag"
 	"go.yaml.in/yaml/v3"
+
+	"github.com/varve-io/varve/sdk/textfile"
 )
 
 // EnvPrefix starts the name of every environment variable that sets a flag.
@@ -40,7 +41,7 @@ func Load(flags *pflag.FlagSet, lookup func(string) (string, bool), path string)
 	if failed != nil || path == "" {
 		return failed
 	}
-	data, err := os.ReadFile(path)
+	data, err := textfile.Read(path)
 	if err != nil {
 		return &UsageError{fmt.Errorf("cannot read the configuration file: %w", err)}
 	}

@@ -15,12 +15,10 @@ import (
 // parseMapping parses a YAML file that holds one mapping. It returns nil if the file holds only
 // blank lines and comments.
 func parseMapping(path string, data []byte) (*yaml.Node, error) {
-	if hasUTF16Mark := bytes.HasPrefix(data, []byte{0xff, 0xfe}) || bytes.HasPrefix(data, []byte{0xfe, 0xff}); !hasUTF16Mark {
-		if !utf8.Valid(data) || bytes.IndexByte(data, 0) >= 0 {
-			return nil, fmt.Errorf("%s is not UTF-8 text: save it as UTF-8", path)
-		}
-		data = blankLine.ReplaceAll(bytes.TrimPrefix(data, []byte("\ufeff")), []byte("$1"))
+	if !utf8.Valid(data) || bytes.IndexByte(data, 0) >= 0 {
+		return nil, fmt.Errorf("%s is not UTF-8 text: save it as UTF-8", path)
 	}
+	data = blankLine.ReplaceAll(data, []byte("$1"))
 	var root *yaml.Node
 	for decoder := yaml.NewDecoder(bytes.NewReader(data)); ; {
 		var document yaml.Node

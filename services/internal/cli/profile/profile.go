@@ -14,6 +14,8 @@ import (
 
 	"github.com/rogpeppe/go-internal/lockedfile"
 	"go.yaml.in/yaml/v3"
+
+	"github.com/varve-io/varve/sdk/textfile"
 )
 
 // Context holds the settings for connecting to one cluster.
@@ -82,7 +84,7 @@ func Load(path string) (*File, error) {
 	f := &File{}
 	// A service account often has a home directory that it cannot enter, or that is no directory.
 	if _, err := os.Lstat(path); err == nil {
-		data, err := os.ReadFile(path)
+		data, err := textfile.Read(path)
 		if err != nil {
 			return nil, fmt.Errorf("cannot read the saved contexts: %w", err)
 		}

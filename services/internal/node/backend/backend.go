@@ -118,7 +118,7 @@ func (b *Backend) OpenKV(ctx context.Context) (err error) {
 	if len(cfg.Catalog.Endpoints) > 0 {
 		b.Etcd, err = etcdkv.Connect(ctx, etcdkv.ConnectOptions{Endpoints: cfg.Catalog.Endpoints, Security: b.security(), Timeout: cfg.Catalog.Wait})
 	} else {
-		b.Etcd, err = etcdkv.Open(ctx, b.memberOptions())
+		b.Etcd, err = b.openMember(ctx)
 	}
 	if err == nil {
 		b.KV = b.Etcd

@@ -4,11 +4,14 @@ import (
 	"errors"
 	"log/slog"
 	"net/http"
+	"os"
 	"path/filepath"
 	"strings"
 	"sync"
 	"testing"
 	"time"
+
+	"golang.org/x/text/encoding/unicode"
 
 	"github.com/varve-io/varve/infra/testkit/loopback"
 	"github.com/varve-io/varve/meta"
@@ -105,7 +108,19 @@ func TestCatalogWithTLS(t *testing.T) {
 	members["c"] = hold()
 	check(running["client"].Etcd.AddMember(t.Context(), members["c"]))
 	configs["c"].Catalog.Join = true
+	// etcd reads the files of a new member by itself, so those are saved as Windows PowerShell would.
+	for _, name := range []string{certs.CertFile, certs.KeyFile, certs.CAFile} {
+		path := filepath.Join(strict.Dir, "c", name)
+		text, err := os.ReadFile(path)
+		check(err)
+		text, err = unicode.UTF16(unicode.LittleEndian, unicode.UseBOM).NewEncoder().Bytes(text)
+		check(err)
+		check(os.WriteFile(path, text, 0o600))
+	}
 	start("c", strict)
+	if _, err := os.Stat(filepath.Join(dir, "c", decodedCertsDir)); !errors.Is(err, os.ErrNotExist) {
+		t.Errorf("looking for the decoded key after the start: %v, want that it is gone", err)
+	}
 	wantMembers("c", "https://", 3)
 
 	check(running["c"].Close())

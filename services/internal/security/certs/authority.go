@@ -15,6 +15,8 @@ import (
 	"path/filepath"
 	"slices"
 	"time"
+
+	"github.com/varve-io/varve/sdk/textfile"
 )
 
 const (
@@ -57,7 +59,7 @@ func NewAuthority(dir string, validFor time.Duration) (*Authority, error) {
 // OpenAuthority opens the CA in a directory.
 func OpenAuthority(dir string) (*Authority, error) {
 	keyPath := filepath.Join(dir, caKeyFile)
-	text, err := os.ReadFile(keyPath)
+	text, err := textfile.Read(keyPath)
 	if errors.Is(err, os.ErrNotExist) {
 		return nil, fmt.Errorf("%s has no %s: give the directory that \"varve cert init\" created", dir, caKeyFile)
 	} else if err != nil {

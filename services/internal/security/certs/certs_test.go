@@ -5,6 +5,7 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"crypto/x509/pkix"
+	"fmt"
 	"io"
 	"log/slog"
 	"net"
@@ -17,6 +18,8 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+	"golang.org/x/text/encoding"
+	"golang.org/x/text/encoding/unicode"
 
 	"github.com/varve-io/varve/infra/testkit/leak"
 )
@@ -61,6 +64,21 @@ func read(t *testing.T, path ...string) []byte {
 	text, err := os.ReadFile(filepath.Join(path...))
 	check(t, err)
 	return text
+}
+
+func TestFilesWithAByteOrderMarkAreRead(t *testing.T) {
+	for _, form := range []encoding.Encoding{unicode.UTF8BOM, unicode.UTF16(unicode.LittleEndian, unicode.UseBOM)} {
+		a := authority(t, "a")
+		for _, name := range []string{CAFile, caKeyFile, "a/" + CAFile, "a/" + CertFile, "a/" + KeyFile} {
+			text, err := form.NewEncoder().Bytes(read(t, a.dir, name))
+			check(t, err)
+			check(t, os.WriteFile(filepath.Join(a.dir, name), text, 0o600))
+		}
+		_, err := OpenAuthority(a.dir)
+		wantError(t, fmt.Sprint("the CA in ", form), err, "")
+		_, err = Load(Options{Dir: filepath.Join(a.dir, "a"), Broker: "a"})
+		wantError(t, fmt.Sprint("the broker's files in ", form), err, "")
+	}
 }
 
 func TestLoadRefusesUnusableFiles(t *testing.T) {

@@ -8,10 +8,11 @@ import (
 	"errors"
 	"fmt"
 	"net/url"
-	"os"
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/varve-io/varve/sdk/textfile"
 )
 
 // The names of the files in a broker's directory. They are those of cert-manager.
@@ -78,7 +79,7 @@ func pathsTo(cas *x509.CertPool, chain []*x509.Certificate, usage x509.ExtKeyUsa
 // readCertificates reads a PEM file. Unlike the standard library it refuses a file of which only
 // a part is valid, as a half-written one is.
 func readCertificates(path string) ([]*x509.Certificate, error) {
-	text, err := os.ReadFile(path)
+	text, err := textfile.Read(path)
 	if err != nil {
 		return nil, err
 	}
@@ -127,7 +128,7 @@ type file struct {
 func readFiles(paths ...string) ([]file, error) {
 	files := make([]file, len(paths))
 	for i, path := range paths {
-		text, err := os.ReadFile(path)
+		text, err := textfile.Read(path)
 		if err != nil {
 			return nil, err
 		}

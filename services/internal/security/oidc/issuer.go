@@ -12,7 +12,6 @@ import (
 	"net"
 	"net/http"
 	"net/url"
-	"os"
 	"slices"
 	"strings"
 	"sync"
@@ -24,6 +23,7 @@ import (
 	"golang.org/x/oauth2"
 
 	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/sdk/textfile"
 	"github.com/varve-io/varve/services/internal/base/job"
 )
 
@@ -200,7 +200,7 @@ func (is *issuer) unavailable() error {
 func (is *issuer) load(ctx context.Context) error {
 	client := is.client
 	if is.tokenFile != "" {
-		token, err := os.ReadFile(is.tokenFile) // Kubernetes replaces it before it expires.
+		token, err := textfile.Read(is.tokenFile) // Kubernetes replaces it before it expires.
 		if err != nil {
 			return err
 		}

@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/varve-io/varve/sdk/textfile"
 	"github.com/varve-io/varve/services/internal/base/job"
 	"github.com/varve-io/varve/services/internal/base/problem"
 )
@@ -42,7 +43,7 @@ func OpenRulesOf(flag, path string, issuers []string, checkScopes func([]string)
 }
 
 func (f *RuleFile) read() fileContent {
-	text, err := os.ReadFile(f.path)
+	text, err := textfile.Read(f.path)
 	if err != nil {
 		return fileContent{failure: err.Error()}
 	}

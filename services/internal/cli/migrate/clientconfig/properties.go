@@ -7,13 +7,14 @@ import (
 	"strings"
 	"unicode"
 	"unicode/utf16"
+	"unicode/utf8"
 )
 
 // parseProperties parses a file of either dialect.
 func parseProperties(data []byte) (properties, error) {
-	text := decodeText(data)
+	text := normalizeLines(data)
 	if strings.Contains(text, "\x00") {
-		return properties{}, errors.New("the file is not text: name the client's properties file, and not a key store")
+		return properties{}, errors.New("the file is not text: name the client's properties file, and not a key store, and save it as UTF-8")
 	}
 	lines := strings.Split(text, "\n")
 	if err := refuseOtherFormats(lines); err != nil {
@@ -74,6 +75,10 @@ func parseLines(lines []string, dialectOf func(key string) dialect) (properties,
 		s, count, err := parseSetting(lines[next:], dialectOf)
 		if err != nil {
 			return properties{}, fmt.Errorf("line %d: %w", next+1, err)
+		}
+		// Java reads such bytes as Latin-1, and librdkafka passes them on. A guess could change a password.
+		if !utf8.ValidString(strings.Join(lines[next:next+count], "")) {
+			return properties{}, fmt.Errorf("line %d: the setting is not UTF-8 text: save the file as UTF-8", next+1)
 		}
 		s.line = next + 1
 		file.settings[s.key] = s

@@ -1,21 +1,16 @@
 package clientconfig
 
 import (
-	"encoding/binary"
 	"fmt"
+	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"unicode/utf16"
 	"unicode/utf8"
-)
 
-func inUTF16(order binary.AppendByteOrder, text string) string {
-	var data []byte
-	for _, unit := range utf16.Encode([]rune(text)) {
-		data = order.AppendUint16(data, unit)
-	}
-	return string(data)
-}
+	"golang.org/x/text/encoding/unicode"
+)
 
 // syntaxCases has files with the value that they give to ssl.key.password.
 var syntaxCases = []struct{ name, file, want string }{
@@ -37,10 +32,7 @@ var syntaxCases = []struct{ name, file, want string }{
 	{"keys of both clients", "sasl.password=\\u\nssl.key.password=a\\\\b\nssl.keystore.type=JKS", `a\b`},
 	{"byte order mark", "\ufeffssl.key.password=é\r\n", "é"},
 	{"carriage returns", "a=b\rssl.key.password=a\rc=d", "a"},
-	{"Latin-1", "ssl.key.password=\xe9", "é"},
-	{"UTF-16", inUTF16(binary.LittleEndian, "\ufeffssl.key.password=é\r\n"), "é"},
-	{"big-endian UTF-16", inUTF16(binary.BigEndian, "\ufeffssl.key.password=é"), "é"},
-	{"UTF-16 without a mark", inUTF16(binary.LittleEndian, "ssl.key.password=é"), "é"},
+	{"Latin-1 in a comment", "# \xe9\nssl.key.password=a", "a"},
 }
 
 func TestSyntax(t *testing.T) {
@@ -54,6 +46,27 @@ func TestSyntax(t *testing.T) {
 			t.Errorf("%s: value = %q, want %q", c.name, got, c.want)
 		}
 	}
+}
+
+func TestAFileInUTF16IsRead(t *testing.T) {
+	text, err := unicode.UTF16(unicode.LittleEndian, unicode.UseBOM).NewEncoder().String("bootstrap.servers=a:1\r\n")
+	if err != nil {
+		t.Fatal(err)
+	}
+	path := filepath.Join(t.TempDir(), "client.properties")
+	write(t, path, []byte(text))
+	config, err := Load(path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if !slices.Equal(config.Brokers, []string{"a:1"}) {
+		t.Errorf("brokers = %q, want a:1", config.Brokers)
+	}
+}
+
+func TestASettingInLatin1IsRefused(t *testing.T) {
+	_, err := parseProperties([]byte("a=b\nssl.key.password=" + secret + "\\\n\xe9"))
+	checkError(t, err, "line 2: the setting is not UTF-8 text")
 }
 
 // Any file is parsed or refused, and a value that is written with Java's escapes is read back.

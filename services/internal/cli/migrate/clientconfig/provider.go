@@ -109,7 +109,7 @@ func fromProperties(argument string) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	file, err := parseLines(strings.Split(decodeText(data), "\n"), func(string) dialect { return java })
+	file, err := parseLines(strings.Split(normalizeLines(data), "\n"), func(string) dialect { return java })
 	if err != nil {
 		return "", fmt.Errorf("%s: %w", path, err)
 	}
@@ -129,5 +129,5 @@ func fromDirectory(argument string) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	return strings.TrimSpace(decodeText(data)), nil
+	return strings.TrimSpace(normalizeLines(data)), nil
 }

@@ -64,7 +64,7 @@ func (s store) decode(data []byte) (contents, error) {
 	if bytes.HasPrefix(data, []byte(jceksMagic)) {
 		return contents{}, s.adviseKeytool("JCEKS")
 	}
-	if text := decodeText(data); strings.Contains(text, pemBegin) {
+	if text := normalizeLines(data); strings.Contains(text, pemBegin) {
 		return s.readPEM(text)
 	}
 	if strings.EqualFold(s.kind.value, "BCFKS") {

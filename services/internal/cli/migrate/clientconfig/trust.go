@@ -51,7 +51,7 @@ func readCADirectory(source setting) ([]*x509.Certificate, error) {
 		if err != nil {
 			continue
 		}
-		content, err := store{}.readPEM(decodeText(data))
+		content, err := store{}.readPEM(normalizeLines(data))
 		if err != nil {
 			continue
 		}
