@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/services/internal/broker"
 	"github.com/varve-io/varve/services/internal/test/nodetest"
 )
 
@@ -27,3 +29,13 @@ func Compacting() nodetest.Options {
 
 // Size returns full, or short when the tests run with -short.
 func Size[T any](full, short T) T { return nodetest.Sized(full, short) }
+
+// Mutated switches off safety rules of the brokers, so that a test can show that it notices.
+func Mutated(twins broker.Twins) nodetest.Tune {
+	return nodetest.TuneBroker(func(o *broker.Options) { o.Twins = twins })
+}
+
+// MutatedCatalog is [Mutated] for the rules of the catalog.
+func MutatedCatalog(twins catalog.Twins) nodetest.Tune {
+	return nodetest.TuneCatalog(func(o *catalog.Options) { o.Twins = twins })
+}
