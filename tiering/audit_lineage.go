@@ -11,21 +11,9 @@ import (
 // An earlier lineage may have gone on with other records at the same offsets. Its segments stay in the
 // bucket, and must never stand in for those of the shard's own history.
 
-// RestoredFrom limits the segments of earlier generations to those that the restore of a shard took over.
-// A bucket without packs does not show that. No other call may be running.
-//
-// Deprecated: Use [Salvager.Follow].
-func (v *Salvager) RestoredFrom(origin Inheritance) { v.s.origin = origin }
-
 // restoredOf returns the offset from which a restore is known to have discarded a lineage's records.
 func (a *auditor) restoredOf(lineage meta.Lineage) meta.Offset {
 	limit := a.timeline.Bound(lineage)
-	if origin := a.s.origin; origin.Lineage != 0 && lineage.Generation() < a.s.Generation() {
-		if lineage > origin.Lineage {
-			return 0
-		}
-		limit = min(limit, origin.Next)
-	}
 	for i := range a.entries {
 		if own := a.m.Lineage.Generation(); own > lineage.Generation() && own == a.entries[i].Lineage.Generation() {
 			limit = min(limit, a.entries[i].FirstOffset)

@@ -110,7 +110,7 @@ func TestBestCoverPrefersMoreRecordsAndThenFewerObjects(t *testing.T) {
 			refs = append(refs, meta.SegmentRef{FirstOffset: r.First, NextOffset: r.Next})
 		}
 		var got []OffsetRange
-		for _, ref := range bestCover(refs, 0) {
+		for _, ref := range generations(nil).bestCover(refs, 0) {
 			got = append(got, OffsetRange{ref.FirstOffset, ref.NextOffset})
 		}
 		if !reflect.DeepEqual(got, tc.want) {

@@ -110,23 +110,3 @@ func (a *auditor) unlisted(first, next meta.Offset) (gaps []plan.Range, found []
 	search(next)
 	return gaps, joinPacked(found)
 }
-
-// SliceState returns the newest readable state that a slice has of a mark or of an earlier mark of
-// its lineage. The header is nil if there is none. It fails where [Store.CompleteNewest] does.
-//
-// Deprecated: Use [Salvager.Outline].
-func (s *Store) SliceState(ctx context.Context, shard meta.ShardID, id ManifestID) (*pack.Header, []byte, error) {
-	entries, err := s.findSlices(ctx, shard, allSlices)
-	if err != nil {
-		return nil, nil, err
-	}
-	for _, e := range slices.Backward(entries) {
-		if e.Stateless || e.Lineage != id.Lineage || e.Mark > id.Mark {
-			continue
-		}
-		if state, err := s.sliceState(ctx, &e); !missing(err) {
-			return &e.Header, state, err
-		}
-	}
-	return nil, nil, nil
-}

@@ -14,19 +14,6 @@ type CachePruner struct{ disk *diskcache.Pruner }
 // CachePruner returns a pruner for the store's disk cache.
 func (s *Store) CachePruner() *CachePruner { return &CachePruner{s.disk.Pruner()} }
 
-// Prune removes every incarnation for which list does not call keep. It calls list only
-// when that can make a difference; changed says that streams may have been deleted since
-// the last call.
-func (p *CachePruner) Prune(changed bool, list func(keep func(meta.StreamName, meta.Incarnation)) error) error {
-	return p.disk.Prune(changed, func(keep func(folder string)) error {
-		return list(func(n meta.StreamName, i meta.Incarnation) {
-			home := streamPath(n) + "/" + meta.Hex(i) + "/"
-			keep(manifestFolder + home)
-			keep(streamFolder + home)
-		})
-	})
-}
-
 // CachedStream is an incarnation of which the disk cache has pieces.
 type CachedStream struct {
 	Name        meta.StreamName
@@ -34,7 +21,7 @@ type CachedStream struct {
 }
 
 // PruneDeleted removes the incarnations that deleted returns, also if it returns an error with them, and everything
-// that belongs to no stream. Unlike [CachePruner.Prune], it needs no list of all streams.
+// that belongs to no stream.
 func (p *CachePruner) PruneDeleted(deleted func(cached []CachedStream) ([]CachedStream, error)) error {
 	folders, err := p.disk.Folders()
 	var cached []CachedStream

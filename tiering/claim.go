@@ -283,27 +283,3 @@ func (s *Store) deleteUntil(ctx context.Context) (time.Time, error) {
 func since(then, now time.Time) time.Duration {
 	return max(now.Sub(then), now.Round(0).Sub(then.Round(0)))
 }
-
-// Release gives the prefix up: the next generation says so, and any cluster may
-// claim after it.
-func (s *Store) Release(ctx context.Context) error {
-	if err := s.CheckClaim(ctx); err != nil {
-		return err
-	}
-	s.mu.Lock()
-	held := *s.claim.held
-	s.mu.Unlock()
-	held.Generation++
-	held.Released = true
-	b, err := encodeClaim(held)
-	if err != nil {
-		return err
-	}
-	if err := s.putSmall(ctx, claimKey(held.Generation, held.Cluster), b); err != nil {
-		return err
-	}
-	s.mu.Lock()
-	s.claim = claimState{}
-	s.mu.Unlock()
-	return nil
-}

@@ -76,13 +76,18 @@ func TestTakeover(t *testing.T) {
 	}
 }
 
-func TestRelease(t *testing.T) {
+// The server writes no released claim, but the format has them.
+func TestAReleasedClaimOwnsNothing(t *testing.T) {
 	b := fault.New(mem.New("c"))
 	one := claimant(t, b, 1)
 	if _, err := one.Claim(t.Context(), ClaimOptions{}); err != nil {
 		t.Fatal(err)
 	}
-	if err := one.Release(t.Context()); err != nil {
+	released, err := encodeClaim(Claim{Generation: 2, Cluster: meta.ClusterID{1}, Released: true})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if _, err := b.Put(t.Context(), claimKey(2, meta.ClusterID{1}), bucket.Bytes(released), bucket.PutOptions{}); err != nil {
 		t.Fatal(err)
 	}
 	if err := one.CheckClaim(t.Context()); !errors.Is(err, meta.ErrForeign) {

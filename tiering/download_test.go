@@ -53,11 +53,11 @@ func TestDownloadsEndSoonAfterTheirReaders(t *testing.T) {
 			return fault.Fault{Op: fault.Get, Key: w.manifest.Segments[1].Key}
 		}, readAllOf},
 		"range": {func(*world) fault.Fault { return fault.Fault{Op: fault.Get, Skip: 1} }, func(ctx context.Context, w *world) error {
-			spans, err := w.s.Locate(ctx, w.manifest, 0, 1)
+			spans, err := w.s.LocateAll(ctx, w.manifest, 0, 1)
 			if err != nil {
 				return err
 			}
-			for _, err = range w.s.Blocks(ctx, spans[0]) {
+			for _, err = range w.s.Blocks(ctx, spans[0].Span) {
 			}
 			return err
 		}},

@@ -1,7 +1,6 @@
 package tiering
 
 import (
-	"context"
 	"errors"
 	"slices"
 	"strings"
@@ -123,14 +122,7 @@ func TestFsckKnowsWhatSnapshotsKeep(t *testing.T) {
 		w.mark(nil)
 		w.write()
 	}
-	_, err := w.s.Sweep(t.Context(), SweepRequest{Shard: w.shard, Lineage: w.lin, Authority: func(context.Context) (Authority, error) {
-		a := w.authority()
-		a.Pins = pins
-		return a, nil
-	}})
-	if err != nil {
-		t.Fatal(err)
-	}
+	w.sweep(pins...)
 	check := func(o objects) *FsckReport {
 		t.Helper()
 		r, err := Fsck(t.Context(), o, FsckOptions{Pins: func(b []byte) ([]Pin, error) { return pins, nil }})

@@ -27,33 +27,6 @@ func (s *Store) NextGeneration(ctx context.Context, takeover bool) (uint32, erro
 	return top[0].Generation + 1, nil
 }
 
-// Needs says what a program must know to go on from the prefix: the highest format level
-// that a claim, a level marker or a snapshot names, 0 when there is none, and the features that the cluster
-// of the newest snapshot had finalized.
-//
-// Deprecated: It does not read the journal, which may name a higher level.
-func (s *Store) Needs(ctx context.Context) (level uint16, features []string, err error) {
-	claims, err := s.Claims(ctx)
-	if err != nil {
-		return 0, nil, err
-	}
-	packed, err := s.PackGeneration(ctx)
-	if err != nil {
-		return 0, nil, err
-	}
-	if packed > 0 {
-		level = MarkerLevel
-	}
-	snaps, err := s.Snapshots(ctx)
-	for _, c := range claims {
-		level = max(level, c.Level)
-	}
-	for _, x := range snaps {
-		level, features = max(level, x.Level), x.Features
-	}
-	return level, features, err
-}
-
 // PackGeneration returns the highest generation that has a root or a level marker, or 0.
 func (s *Store) PackGeneration(ctx context.Context) (generation uint32, err error) {
 	markers, err := s.Markers(ctx)

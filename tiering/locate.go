@@ -16,29 +16,8 @@ type Span struct {
 	Blocks  []segment.Block  // at least one
 }
 
-// Length is how many bytes the blocks have.
-func (s *Span) Length() (n int64) {
-	for i := range s.Blocks {
-		n += int64(s.Blocks[i].Len)
-	}
-	return n
-}
-
 // mostSpans bounds what one look-up costs: the index of each segment may be a request.
 const mostSpans = 32
-
-// Locate returns where the records from an offset on lie, for those who fetch them
-// themselves: whole segments until there are most bytes, but no more than three times that.
-// None and no error: nothing archived lies
-// there. The spans end before the first one that compaction may have left a gap in, and before
-// records that lie in packs: those hold other shards' records, so no client may address them.
-func (s *Store) Locate(ctx context.Context, m *Manifest, from meta.Offset, most int64) (spans []Span, err error) {
-	all, err := s.LocateAll(ctx, m, from, most)
-	for i := 0; i < len(all) && !all[i].Gaps; i++ {
-		spans = append(spans, all[i].Span)
-	}
-	return spans, err
-}
 
 // Located is a span of a shard that may be compacted.
 type Located struct {
@@ -47,7 +26,10 @@ type Located struct {
 	Gaps bool
 }
 
-// LocateAll is [Store.Locate] for those who can read across gaps.
+// LocateAll returns where the records from an offset on lie, for clients that fetch them
+// themselves: whole segments until there are most bytes, but no more than three times that.
+// It returns no span and no error if nothing is archived there. The spans end before records
+// that lie in packs, because those hold other shards' records, so no client may address them.
 func (s *Store) LocateAll(ctx context.Context, m *Manifest, from meta.Offset, most int64) (spans []Located, err error) {
 	var refs []*meta.SegmentRef
 	var size int64

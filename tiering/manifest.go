@@ -190,7 +190,6 @@ func (x *IndexRef) ends() ends                  { return ends{x.NextLSN, x.NextO
 func endsOf(s *meta.SegmentRef) ends            { return ends{s.NextLSN, s.NextOffset, s.LastTime} }
 func aboveOffset(o meta.Offset) func(ends) bool { return func(e ends) bool { return e.offset > o } }
 func aboveLSN(n meta.LSN) func(ends) bool       { return func(e ends) bool { return e.lsn > n } }
-func notBefore(t meta.Micros) func(ends) bool   { return func(e ends) bool { return e.time >= t } }
 
 // searchSegments finds the first reference that passes; ends only grow.
 func searchSegments(refs []meta.SegmentRef, pass func(ends) bool) int {

@@ -92,7 +92,7 @@ func TestGoldenObjects(t *testing.T) {
 		t.Errorf("the claim reads as %+v, %v", got, err)
 	}
 	var out []string
-	chain(t, 1, 4, fromZero, func(st *Step) { out = append(out, st.Key()) })
+	chain(t, 1, 4, fromZero, func(st *Step) { out = append(out, st.Manifest.Key()) })
 	out = append(out, sampleRef(1).Key, indexKey(shardNamed("a/b", 77), ManifestID{1, 2}, 1), claimKey(2, cluster), tombstoneKey(meta.StreamName{Namespace: "logs", Name: "a/b"}, 77))
 	for _, key := range out {
 		if err := bucket.CheckKey(key); err != nil {
@@ -299,7 +299,8 @@ func TestIndexObjectsTree(t *testing.T) {
 		want := sampleRef(i)
 		for what, pass := range map[string]func(ends) bool{
 			"first offset": aboveOffset(want.FirstOffset), "last offset": aboveOffset(want.NextOffset - 1),
-			"LSN": aboveLSN(want.FirstLSN + 3), "time": notBefore(want.LastTime), "time between": notBefore(want.FirstTime),
+			"LSN": aboveLSN(want.FirstLSN + 3), "time": func(e ends) bool { return e.time >= want.LastTime },
+			"time between": func(e ends) bool { return e.time >= want.FirstTime },
 		} {
 			got, err := w.s.find(t.Context(), m, pass)
 			if err != nil || got == nil || *got != want {

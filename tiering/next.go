@@ -20,9 +20,6 @@ type object struct {
 	data []byte
 }
 
-// Key is where the step's manifest will lie.
-func (s *Step) Key() string { return s.Manifest.Key() }
-
 // Next builds the manifest of a committed archive mark that applied: a pure
 // function of its arguments, so that whoever builds it builds the same bytes.
 //

@@ -56,15 +56,10 @@ func TestFolderOrderChangesNoResult(t *testing.T) {
 		}
 	}
 
-	wantPast, err1 := w.s.Past(ctx, PastOptions{})
-	gotPast, err2 := w.open(func(o *Options) { o.Bucket = byFolder }).Past(ctx, PastOptions{})
-	wantReport, err3 := Fsck(ctx, bucketSource{w.b}, FsckOptions{})
-	gotReport, err4 := Fsck(ctx, bucketSource{byFolder}, FsckOptions{})
-	if err := errors.Join(err1, err2, err3, err4); err != nil {
+	wantReport, err1 := Fsck(ctx, bucketSource{w.b}, FsckOptions{})
+	gotReport, err2 := Fsck(ctx, bucketSource{byFolder}, FsckOptions{})
+	if err := errors.Join(err1, err2); err != nil {
 		t.Fatal(err)
-	}
-	if diff := cmp.Diff(wantPast, gotPast); diff != "" || len(gotPast.Shards) != 4 {
-		t.Errorf("restore found %d shards, want 4 (-byte order +folder order):\n%s", len(gotPast.Shards), diff)
 	}
 	if diff := cmp.Diff(wantReport, gotReport); diff != "" || gotReport.Shards != 12 {
 		t.Errorf("fsck found %d shards, want 12 (-byte order +folder order):\n%s", gotReport.Shards, diff)

@@ -166,9 +166,9 @@ func TestLocateNeverAddressesOrSkipsPackedRecords(t *testing.T) {
 	w.share(1)
 	w.own(1)
 	for from, want := range map[meta.Offset]int{0: 1, 2: 0, 3: 0, 4: 1} {
-		spans, err := w.s.Locate(t.Context(), w.manifest, from, 1<<20)
+		spans, err := w.s.LocateAll(t.Context(), w.manifest, from, 1<<20)
 		if err != nil || len(spans) != want || want > 0 && spans[0].Segment.FirstOffset != from {
-			t.Errorf("Locate(%d) = %+v (error %v), want %d spans from that offset", from, spans, err, want)
+			t.Errorf("LocateAll(%d) = %+v (error %v), want %d spans from that offset", from, spans, err, want)
 		}
 	}
 }

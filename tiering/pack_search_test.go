@@ -50,9 +50,6 @@ func TestCompleteNewestFailsIfAPackMayHideAMark(t *testing.T) {
 					t.Fatalf("CompleteNewest = %+v (error %v), want the next offset 4 or the error %v with the pack's key", m, err, c.want)
 				}
 			}
-			if _, _, err := w.s.SliceState(t.Context(), w.shard, w.manifest.ID()); !errors.Is(err, c.want) {
-				t.Errorf("SliceState: error = %v, want %v", err, c.want)
-			}
 			if !errors.Is(c.want, meta.ErrCorrupt) {
 				return
 			}

@@ -13,6 +13,9 @@ import (
 	"github.com/varve-io/varve/tiering/pack/plan"
 )
 
+// FirstRoot is the number of the root that a restore publishes.
+const FirstRoot = 1
+
 // Packs is every slice that a restore takes over: those in the index of the newest root, and
 // those in the uploads that this root has not indexed.
 type Packs struct {
@@ -20,17 +23,13 @@ type Packs struct {
 	Refs    []pack.Ref   // in the order of their keys
 	Entries []pack.Entry // the whole directories of those packs, sorted
 
-	scan    *PackScan // if it is set, it gets the entries
 	losses  []Loss
 	corrupt bool // some object did not verify
 	// missing has the sizes of the indexed packs that are truncated, and 0 for those that the bucket lacks.
 	// They stay indexed, and may be put back.
-	missing map[pack.Key]int64
-	// What has been read and verified, for a later look at the same bucket.
-	root        *pack.Root
-	index       []pack.Entry
-	directories map[pack.Key][]pack.Entry
-	shards      []PastShard // those that took a request, without their slices' size and age
+	missing   map[pack.Key]int64
+	indexLost bool       // The root is readable, but a part of its index is not.
+	root      *pack.Root // nil if Root is zero
 }
 
 // ErrPacksMoved says that a running cluster has rewritten packs since they were listed. Reading
@@ -39,7 +38,7 @@ var ErrPacksMoved = meta.Errorf(meta.ErrUnavailable, "the cluster that owns the 
 
 // Damaged reports whether the root, the index or any pack was found missing or damaged.
 func (p *Packs) Damaged() bool {
-	return p.corrupt || len(p.losses)+len(p.missing) > 0 || p.root != nil && len(p.root.Parts) > 0 && p.index == nil
+	return p.corrupt || len(p.losses)+len(p.missing) > 0 || p.indexLost
 }
 
 // of returns a shard's entries. Those in missing packs have neither records nor a state, but still
@@ -61,65 +60,67 @@ func (p *Packs) of(shard meta.ShardID) []pack.Entry {
 	return entries
 }
 
-// readPacks reads the index and the directories of the waiting uploads. It returns nil if the
-// bucket has no shared objects. Known may be nil.
-func (s *Store) readPacks(ctx context.Context, known *Packs, acceptLoss bool) (p *Packs, err error) {
-	if known == nil {
-		known = new(Packs)
-	}
+// packScanner is one run of a [PackScan].
+type packScanner struct {
+	scan PackScan
+	s    *Store
+}
+
+// run reads the index and the directories of the waiting uploads. It returns nil if the
+// bucket has no shared objects.
+func (sc *packScanner) run(ctx context.Context) (p *Packs, err error) {
+	var known *pack.Root // that of the previous attempt
 	for range refreshAttempts {
-		if known.scan != nil {
-			known.scan.Begin()
-		}
-		root, lost, err := s.rootToRestore(ctx, known.root)
+		sc.scan.Begin()
+		root, lost, err := sc.rootToRestore(ctx, known)
 		if err != nil {
 			return nil, err
 		}
-		listed, err := s.listTwice(ctx, pack.Folder)
+		listed, err := sc.s.listTwice(ctx, pack.Folder)
 		if i := len(listed) - 1; lost == nil && i >= 0 && rootless(listed, root) {
 			// The first root may have been published since it was looked for.
-			if root, lost, err = s.rootToRestore(ctx, known.root); lost == nil && rootless(listed, root) {
+			if root, lost, err = sc.rootToRestore(ctx, known); lost == nil && rootless(listed, root) {
 				lost = meta.Errorf(meta.ErrCorrupt, "the bucket has pack %s, but lists no root of its generation under %s", listed[i].Key, pack.RootFolder)
 			}
 		}
 		switch {
 		case err != nil:
 			return nil, err
-		case lost != nil && !acceptLoss:
+		case lost != nil && !sc.scan.AcceptLoss:
 			return nil, fmt.Errorf("%w; if the root is lost for good, restore with --accept-loss, which reads the directories of all packs instead", lost)
 		case lost != nil:
-			return s.packsWithoutRoot(ctx, listed, known, lost)
+			return sc.packsWithoutRoot(ctx, listed, lost)
 		case root == nil:
 			return nil, nil
 		}
-		if p, err = s.packsOf(ctx, root, listed, known); err != nil {
+		if p, err = sc.packsOf(ctx, root, listed); err != nil {
 			return nil, err
 		}
 		// A root is deleted before the objects that later roots discard. If it is still there,
 		// no upload was deleted before it could be listed.
-		if present, err := s.HasRoot(ctx, p.Root); present || err != nil {
+		if present, err := sc.s.HasRoot(ctx, p.Root); present || err != nil {
 			return p, err
 		}
-		known = p
+		known = root
 	}
 	return nil, ErrPacksMoved
 }
 
 // rootToRestore returns the newest root, or nil if the bucket never had one. Lost says why a root
 // that must exist cannot be read.
-func (s *Store) rootToRestore(ctx context.Context, known *pack.Root) (root *pack.Root, lost, err error) {
+func (sc *packScanner) rootToRestore(ctx context.Context, known *pack.Root) (root *pack.Root, lost, err error) {
 	var listed []pack.RootID
 	var markers []uint32
 	for attempt := 1; ; attempt++ {
-		moreMarkers, markerErr := s.Markers(ctx)
-		moreRoots, rootErr := s.ListRoots(ctx)
+		moreMarkers, markerErr := sc.s.Markers(ctx)
+		moreRoots, rootErr := sc.s.ListRoots(ctx)
 		if err := errors.Join(markerErr, rootErr); err != nil {
 			return nil, nil, err
 		}
 		listed, markers = append(listed, moreRoots...), append(markers, moreMarkers...)
 		var failed error
 		id, err := plan.NewestRoot(listed, markers, func(id pack.RootID) (present bool, _ error) {
-			present, failed = s.HasRoot(ctx, id)
+			present, failed = sc.s.HasRoot(ctx, id)
 			return present, failed
 		})
 		switch {
@@ -130,10 +131,10 @@ func (s *Store) rootToRestore(ctx context.Context, known *pack.Root) (root *pack
 		case err == nil && known != nil && known.Published() == id:
 			return known, nil, nil
 		case err == nil:
-			if root, err = s.LoadRoot(ctx, id); !missingOrCorrupt(err) {
+			if root, err = sc.s.LoadRoot(ctx, id); !missingOrCorrupt(err) {
 				return root, nil, err
 			}
-			if draft := s.onlyDraft(ctx, id); draft != nil && !missing(err) {
+			if draft := sc.s.onlyDraft(ctx, id); draft != nil && !missing(err) {
 				return draft, nil, nil
 			}
 		}
@@ -152,12 +153,12 @@ func rootless(listed []pack.Ref, root *pack.Root) bool {
 }
 
 // packsOf reads a root's index, and the directories of the listed packs that may have further slices.
-func (s *Store) packsOf(ctx context.Context, root *pack.Root, listed []pack.Ref, known *Packs) (_ *Packs, err error) {
-	p := &Packs{Root: root.Published(), root: root, scan: known.scan}
-	if p.missing, err = s.missingIndexed(ctx, root, listed); err != nil {
+func (sc *packScanner) packsOf(ctx context.Context, root *pack.Root, listed []pack.Ref) (_ *Packs, err error) {
+	p := &Packs{Root: root.Published(), root: root}
+	if p.missing, err = sc.missingIndexed(ctx, root, listed); err != nil {
 		return nil, err
 	}
-	replaced, err := p.scan.replaced(ctx, s, root, listed)
+	replaced, err := sc.replaced(ctx, root, listed)
 	if err != nil {
 		return nil, err
 	}
@@ -171,27 +172,21 @@ func (s *Store) packsOf(ctx context.Context, root *pack.Root, listed []pack.Ref,
 			spare = append(spare, r)
 		}
 	}
-	switch {
-	case p.scan != nil:
-		p.index, err = p.scan.index(ctx, s, root)
-	case known.root == root && known.index != nil:
-		p.index = known.index
-	default:
-		p.index, err = s.loadIndex(ctx, root)
-	}
+	err = sc.visitIndex(ctx, root)
 	if err != nil && !missingOrCorrupt(err) {
 		return nil, err
 	}
 	if err != nil { // The directories have everything that the index had.
-		return p, s.addDirectories(ctx, p, slices.Concat(p.unreplaced(listed), waiting), spare, known)
+		p.indexLost = true
+		return p, sc.addDirectories(ctx, p, slices.Concat(p.unreplaced(listed), waiting), spare)
 	}
-	p.Refs, p.Entries = slices.Clone(root.Packs), slices.Clip(p.index)
+	p.Refs = slices.Clone(root.Packs)
 	for _, ref := range root.Packs {
 		if ref.Partial {
 			p.losses = append(p.losses, unknownSlices(ref.Key, "its directory is damaged"))
 		}
 	}
-	return p, s.addDirectories(ctx, p, waiting, spare, known)
+	return p, sc.addDirectories(ctx, p, waiting, spare)
 }
 
 // unreplaced returns the root's packs, except the missing ones that its round wrote from packs which are all still there.
@@ -211,7 +206,7 @@ func (p *Packs) unreplaced(listed []pack.Ref) (refs []pack.Ref) {
 }
 
 // missingIndexed asks for the packs of a root that a listing omits, and returns the value of [Packs.missing].
-func (s *Store) missingIndexed(ctx context.Context, root *pack.Root, listed []pack.Ref) (map[pack.Key]int64, error) {
+func (sc *packScanner) missingIndexed(ctx context.Context, root *pack.Root, listed []pack.Ref) (map[pack.Key]int64, error) {
 	sizes := map[pack.Key]int64{}
 	var unlisted []pack.Key
 	for _, ref := range root.Packs {
@@ -221,7 +216,7 @@ func (s *Store) missingIndexed(ctx context.Context, root *pack.Root, listed []pa
 			sizes[ref.Key] = found.Size
 		}
 	}
-	gone, err := s.missingPacks(ctx, unlisted)
+	gone, err := sc.s.missingPacks(ctx, unlisted)
 	for _, key := range gone {
 		sizes[key] = 0
 	}
@@ -230,9 +225,9 @@ func (s *Store) missingIndexed(ctx context.Context, root *pack.Root, listed []pa
 
 // packsWithoutRoot reads the directories of all packs. Duplicates and discarded slices among them
 // are harmless, because the cuts lie in packs too.
-func (s *Store) packsWithoutRoot(ctx context.Context, listed []pack.Ref, known *Packs, cause error) (*Packs, error) {
+func (sc *packScanner) packsWithoutRoot(ctx context.Context, listed []pack.Ref, cause error) (*Packs, error) {
 	p := &Packs{losses: []Loss{{Why: fmt.Sprintf("only the packs that the bucket lists were read: %v", cause)}}}
-	return p, s.addDirectories(ctx, p, listed, nil, known)
+	return p, sc.addDirectories(ctx, p, listed, nil)
 }
 
 // findRef returns a pack of a sorted list, or nil.
@@ -268,49 +263,26 @@ func sortRefs(refs []pack.Ref) {
 	slices.SortFunc(refs, func(a, b pack.Ref) int { return a.Key.Compare(b.Key) })
 }
 
-func (s *Store) loadIndex(ctx context.Context, root *pack.Root) ([]pack.Entry, error) {
-	parts := make([][]pack.Entry, len(root.Parts))
+// loadDirectories adds packs and their slices to p. A needed pack of which slices are unknown is a loss.
+func (sc *packScanner) loadDirectories(ctx context.Context, p *Packs, needed, spare []pack.Ref) error {
+	refs := slices.Concat(needed, spare)
+	found, damage := make([][]pack.Entry, len(refs)), make([]error, len(refs))
 	loads, ctx := errgroup.WithContext(ctx)
-	loads.SetLimit(s.opt.Downloads)
-	for i, ref := range root.Parts {
+	loads.SetLimit(sc.s.opt.Downloads)
+	for i, ref := range refs {
 		loads.Go(func() (err error) {
-			parts[i], err = s.LoadPart(ctx, ref)
+			found[i], damage[i], err = sc.s.recoverDirectory(ctx, ref)
 			return err
 		})
 	}
 	if err := loads.Wait(); err != nil {
-		return nil, err
-	}
-	return slices.Concat(parts...), nil
-}
-
-// addDirectories adds packs and their slices to p. A needed pack of which slices are unknown is a loss.
-func (s *Store) addDirectories(ctx context.Context, p *Packs, needed, spare []pack.Ref, known *Packs) error {
-	if known.scan != nil {
-		return known.scan.directories(ctx, s, p, needed, spare)
-	}
-	refs := slices.Concat(needed, spare)
-	found, damage := make([][]pack.Entry, len(refs)), make([]error, len(refs))
-	loads, ctx := errgroup.WithContext(ctx)
-	loads.SetLimit(s.opt.Downloads)
-	for i, ref := range refs {
-		if found[i] = known.directories[ref.Key]; found[i] == nil {
-			loads.Go(func() (err error) {
-				found[i], damage[i], err = s.recoverDirectory(ctx, ref)
-				return err
-			})
-		}
-	}
-	if err := loads.Wait(); err != nil {
 		return err
 	}
-	p.directories = map[pack.Key][]pack.Entry{}
 	for i, ref := range refs {
-		if damage[i] == nil {
-			p.directories[ref.Key] = found[i]
-		} else if i >= len(needed) {
-			continue
-		} else {
+		if damage[i] != nil {
+			if i >= len(needed) {
+				continue
+			}
 			p.losses = append(p.losses, unknownSlices(ref.Key, damage[i].Error()))
 		}
 		ref.Partial = damage[i] != nil && !missing(damage[i])

@@ -243,18 +243,6 @@ func (s *Store) PutTombstone(ctx context.Context, t meta.Tombstone) error {
 	return s.putSmall(ctx, tombstoneKey(t.Stream, t.Through), b)
 }
 
-// EnsureTombstone is [Store.PutTombstone] for one that is probably there: it looks first,
-// which is much cheaper.
-//
-// Deprecated: Use [Mender.Tombstones].
-func (s *Store) EnsureTombstone(ctx context.Context, t meta.Tombstone) error {
-	_, err := s.bucket.Head(ctx, tombstoneKey(t.Stream, t.Through))
-	if err == nil {
-		return nil
-	}
-	return s.PutTombstone(ctx, t)
-}
-
 // Tombstones lists the tombstone objects of the prefix, several for a name that
 // was deleted several times, lowest first. The tombstones in files follow. A pair with an error is the last.
 func (s *Store) Tombstones(ctx context.Context) iter.Seq2[meta.Tombstone, error] {

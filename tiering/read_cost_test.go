@@ -91,11 +91,11 @@ func (m meteredStore) readPages(r *Reader, from meta.Offset, pages int) {
 
 // readRange reads the first segment with [Store.Blocks].
 func (m meteredStore) readRange() {
-	spans, err := m.store.Locate(m.w.t.Context(), m.w.manifest, 0, 1<<30)
+	spans, err := m.store.LocateAll(m.w.t.Context(), m.w.manifest, 0, 1<<30)
 	if err != nil {
 		m.w.t.Fatal(err)
 	}
-	for data, err := range m.store.Blocks(m.w.t.Context(), spans[0]) {
+	for data, err := range m.store.Blocks(m.w.t.Context(), spans[0].Span) {
 		if err != nil {
 			m.w.t.Fatal(err)
 		}

@@ -31,15 +31,15 @@ func TestRefusalsAreNotRetriedForEver(t *testing.T) {
 			return err
 		}},
 		"restore": {fault.Load, bucket.ErrRefused, func(ctx context.Context, w *world) error {
-			_, err := w.s.Past(ctx, PastOptions{})
+			v := NewSalvager(w.s)
+			defer v.Close()
+			v.Use(nil)
+			_, err := v.Describe(ctx, w.shard, w.manifest.ID(), true)
 			return err
 		}},
 		"claim": {fault.Put, bucket.ErrRefused, func(ctx context.Context, w *world) error {
 			_, err := empty(w, w.b).Claim(ctx, ClaimOptions{Takeover: true})
 			return err
-		}},
-		"copy": {fault.Put, bucket.ErrRefused, func(ctx context.Context, w *world) error {
-			return w.s.copyObject(ctx, empty(w, w.b), "copied", 1)
 		}},
 	} {
 		t.Run(name, func(t *testing.T) {

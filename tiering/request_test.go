@@ -106,7 +106,7 @@ func TestSmallSegmentsAreReadAhead(t *testing.T) {
 			w.archive()
 		}
 		began := time.Now()
-		if spans, err := w.s.Locate(t.Context(), w.manifest, 0, 1<<20); len(spans) != mostSpans {
+		if spans, err := w.s.LocateAll(t.Context(), w.manifest, 0, 1<<20); len(spans) != mostSpans {
 			t.Fatalf("located %d spans, %v; want %d", len(spans), err, mostSpans)
 		}
 		w.checkAll()

@@ -168,13 +168,8 @@ func (s *Store) describe(ctx context.Context, key string) (meta.SegmentRef, *seg
 }
 
 // bestCover chooses segments that do not overlap and hold the most records from start on, in
-// the fewest objects. That prefers a merged segment to its inputs.
-func bestCover(refs []meta.SegmentRef, start meta.Offset) []meta.SegmentRef {
-	return generations(nil).bestCover(refs, start)
-}
-
-// bestCover is [bestCover], but prefers later generations of compaction to fewer objects, so that
-// no deleted key comes back.
+// the fewest objects. That prefers a merged segment to its inputs. Later generations of compaction
+// count more than fewer objects, so that no deleted key comes back.
 func (g generations) bestCover(refs []meta.SegmentRef, start meta.Offset) []meta.SegmentRef {
 	slices.SortFunc(refs, func(x, y meta.SegmentRef) int {
 		return cmp.Or(cmp.Compare(x.NextOffset, y.NextOffset), cmp.Compare(y.Key, x.Key))

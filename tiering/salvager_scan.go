@@ -29,24 +29,30 @@ const (
 func (scan PackScan) Run(ctx context.Context, from *Store) (*Packs, []Loss, error) {
 	v := newSalvager(from, from.opt, scanCache)
 	defer v.Close()
-	return v.ReadPacks(ctx, &Packs{scan: &scan}, scan.AcceptLoss)
-}
-
-// index passes on the entries of a root's index, or none if that fails.
-func (scan *PackScan) index(ctx context.Context, s *Store, root *pack.Root) ([]pack.Entry, error) {
-	for _, ref := range root.Parts {
-		entries, err := s.LoadPart(ctx, ref)
-		if err != nil {
-			scan.Begin()
-			return nil, err
-		}
-		scan.Visit(entries)
+	scanner := packScanner{scan: scan, s: v.s}
+	packs, err := scanner.run(ctx)
+	if packs == nil {
+		return nil, nil, err
 	}
-	return []pack.Entry{}, nil
+	packs.corrupt = v.s.count.damaged.Load() > 0
+	return packs, packs.losses, err
 }
 
-// directories is [Store.addDirectories] for a scan.
-func (scan *PackScan) directories(ctx context.Context, s *Store, p *Packs, needed, spare []pack.Ref) error {
+// visitIndex passes on the entries of a root's index, or none if that fails.
+func (sc *packScanner) visitIndex(ctx context.Context, root *pack.Root) error {
+	for _, ref := range root.Parts {
+		entries, err := sc.s.LoadPart(ctx, ref)
+		if err != nil {
+			sc.scan.Begin()
+			return err
+		}
+		sc.scan.Visit(entries)
+	}
+	return nil
+}
+
+// addDirectories adds packs to p and passes on their slices, for a bounded size of packs at a time.
+func (sc *packScanner) addDirectories(ctx context.Context, p *Packs, needed, spare []pack.Ref) error {
 	for len(needed)+len(spare) > 0 {
 		var size int64
 		take := func(refs *[]pack.Ref) (some []pack.Ref) {
@@ -57,32 +63,32 @@ func (scan *PackScan) directories(ctx context.Context, s *Store, p *Packs, neede
 			return some
 		}
 		var some Packs
-		if err := s.addDirectories(ctx, &some, take(&needed), take(&spare), new(Packs)); err != nil {
+		if err := sc.loadDirectories(ctx, &some, take(&needed), take(&spare)); err != nil {
 			return err
 		}
-		scan.Visit(some.Entries)
+		sc.scan.Visit(some.Entries)
 		p.Refs, p.losses = append(p.Refs, some.Refs...), append(p.losses, some.losses...)
 	}
 	p.sort()
 	return nil
 }
 
-// replaced returns the listed packs of earlier generations that a scan, which may be nil, adds to those of a root. It
+// replaced returns the listed packs of earlier generations that the scan adds to those of a root. It
 // leaves out what a generation's last root was about to delete, which may be damaged or purged, and the packs of a
 // first root, which may have the cuts of a restore that never finished.
-func (scan *PackScan) replaced(ctx context.Context, s *Store, root *pack.Root, listed []pack.Ref) ([]pack.Ref, error) {
+func (sc *packScanner) replaced(ctx context.Context, root *pack.Root, listed []pack.Ref) ([]pack.Ref, error) {
 	refs := slices.DeleteFunc(slices.Clone(listed), func(r pack.Ref) bool {
-		return scan == nil || !scan.Replaced || r.Key.Generation >= root.Generation || r.Key.Number == FirstRoot || root.Knows(r.Key)
+		return !sc.scan.Replaced || r.Key.Generation >= root.Generation || r.Key.Number == FirstRoot || root.Knows(r.Key)
 	})
 	if len(refs) == 0 {
 		return nil, nil
 	}
-	ids, err := s.ListRoots(ctx)
+	ids, err := sc.s.ListRoots(ctx)
 	for i, id := range ids {
 		if id.Generation >= root.Generation || i+1 < len(ids) && ids[i+1].Generation == id.Generation {
 			continue
 		}
-		if last, err := s.LoadRoot(ctx, id); err == nil {
+		if last, err := sc.s.LoadRoot(ctx, id); err == nil {
 			refs = slices.DeleteFunc(refs, func(r pack.Ref) bool { return last.Knows(r.Key) && findRef(last.Packs, r.Key) == nil })
 		} else if !missingOrCorrupt(err) {
 			return nil, err

@@ -10,18 +10,6 @@ import (
 	"github.com/varve-io/varve/tiering/pack/plan"
 )
 
-// ReadPacks reads the index and the packs that it lacks, and makes the salvager use their slices. The
-// result is nil if the bucket has no shared objects. Known, which may be nil, is an earlier result. Without
-// acceptLoss, a lost root is an error.
-func (v *Salvager) ReadPacks(ctx context.Context, known *Packs, acceptLoss bool) (*Packs, []Loss, error) {
-	packs, err := v.s.readPacks(ctx, known, acceptLoss)
-	if v.Use(packs); packs == nil {
-		return nil, nil, err
-	}
-	packs.corrupt = v.s.count.damaged.Load() > 0
-	return packs, packs.losses, err
-}
-
 // Describe is [Store.LoadManifest] that reads no slice, so a derived manifest has no state. Stored says
 // that the mark is known to have a manifest object. The salvager must use fixed packs.
 func (v *Salvager) Describe(ctx context.Context, shard meta.ShardID, id ManifestID, stored bool) (*Manifest, error) {

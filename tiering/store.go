@@ -135,8 +135,7 @@ type Store struct {
 	deletes deleter
 	small   smallSegments
 	packs   packViews
-	fixed   *Packs      // unless nil, it replaces the views; see [Salvager.Use]
-	origin  Inheritance // see [Salvager.RestoredFrom]
+	fixed   *Packs // unless nil, it replaces the views; see [Salvager.Use]
 
 	timelines map[meta.ShardID]meta.Timeline // see [Salvager.Follow]
 	reports   chan *DamagedError

@@ -8,7 +8,6 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/tiering/internal/stall"
-	"github.com/varve-io/varve/tiering/segment"
 )
 
 // Segments lists the segments of a manifest that hold a record at or above an
@@ -102,16 +101,6 @@ func (s *Store) liveBytes(ctx context.Context, m *Manifest, refs []IndexRef) (su
 		}
 	}
 	return sum, nil
-}
-
-// Inspect reads one segment object whole, a block at a time, and checks all there
-// is to check. Errors are those of [segment.Inspect], or of the bucket.
-func (s *Store) Inspect(ctx context.Context, key string) (*segment.Report, error) {
-	info, err := s.bucket.Head(ctx, key)
-	if err != nil {
-		return nil, err
-	}
-	return segment.Inspect(&objectReader{ctx, s, key, info.Size}, info.Size)
 }
 
 // objectReader reads an object by ranges, past the cache.

@@ -1,16 +1,14 @@
 package tiering
 
 import (
-	"bytes"
 	"math/rand/v2"
-	"strings"
 	"testing"
 	"time"
 
 	"github.com/varve-io/varve/meta"
 )
 
-func TestSegmentsAndInspect(t *testing.T) {
+func TestSegmentsFromAnOffset(t *testing.T) {
 	w := newWorld(t)
 	for range 5 {
 		w.append(4)
@@ -25,19 +23,6 @@ func TestSegmentsAndInspect(t *testing.T) {
 	}
 	if len(keys) != 3 || keys[0] != w.manifest.Segments[2].Key {
 		t.Fatal(keys)
-	}
-	rep, err := w.s.Inspect(t.Context(), keys[0])
-	if err != nil || len(rep.Faults) > 0 || rep.Records != 8 {
-		t.Fatalf("%+v %v", rep, err)
-	}
-	w.overwrite(keys[0], func(b []byte) []byte { b[500] ^= 1; return b })
-	rep, err = w.s.Inspect(t.Context(), keys[0])
-	var out bytes.Buffer
-	if err != nil || len(rep.Faults) == 0 {
-		t.Fatal(err)
-	}
-	if _, err := rep.WriteTo(&out); err != nil || !strings.Contains(out.String(), "DAMAGED") {
-		t.Fatal(out.String())
 	}
 }
 

@@ -6,7 +6,6 @@ import (
 	"iter"
 	"slices"
 	"testing"
-	"time"
 
 	"github.com/google/uuid"
 
@@ -14,36 +13,6 @@ import (
 	"github.com/varve-io/varve/tiering/bucket"
 	"github.com/varve-io/varve/tiering/bucket/fault"
 )
-
-// Brokers use the collector in services/internal/storage/gc, whose tests cover what is garbage.
-// This test covers what Sweep adds for other callers.
-func TestSweepWaitsForReadersAndTheGrace(t *testing.T) {
-	w := newWorld(t, func(o *Options) { o.Grace = time.Minute })
-	w.segmentsOf(3)
-	reader := w.reader()
-	w.trim(8)
-	w.mark(nil)
-	w.write()
-	type counts struct{ pinned, waiting, failed, deleted int }
-	sweep := func(want counts) {
-		t.Helper()
-		r := w.sweep()
-		if got := (counts{r.Pinned, r.Waiting, r.Failed, r.Deleted}); got != want {
-			t.Fatalf("sweep = %+v, want %+v", got, want)
-		}
-	}
-	sweep(counts{pinned: 2})
-	reader.Close()
-	sweep(counts{waiting: 2})
-	w.clock.advance(time.Minute)
-	w.b.Inject(fault.Fault{Op: fault.Delete, Before: bucket.ErrUnavailable})
-	sweep(counts{failed: 2})
-	sweep(counts{deleted: 4}) // The two oldest manifests follow the segments that they name.
-	if len(w.s.seen) != 0 {
-		t.Errorf("the store remembers %v, want no deleted object", w.s.seen)
-	}
-	w.checkAll()
-}
 
 // Rows: N5, N13
 // A deleted incarnation goes to the last object, from whatever point the sweep

@@ -26,12 +26,12 @@ func scanned(t *testing.T, change func(*Options), f func(t *testing.T, w *world,
 		w := newWorld(t, func(o *Options) { o.Now, o.BlockSize = nil, pooledBlock }, change)
 		w.append(3000)
 		w.archive()
-		spans, err := w.s.Locate(t.Context(), w.manifest, 0, 1<<30)
+		spans, err := w.s.LocateAll(t.Context(), w.manifest, 0, 1<<30)
 		if err != nil {
 			t.Fatal(err)
 		}
 		w.b.ResetCounts()
-		f(t, w, spans[0])
+		f(t, w, spans[0].Span)
 	})
 }
 
@@ -220,11 +220,11 @@ func TestLargeBlocksPassInSteps(t *testing.T) {
 		})
 		w.append(20_000)
 		w.archive()
-		spans, err := w.s.Locate(t.Context(), w.manifest, 0, 1<<30)
+		spans, err := w.s.LocateAll(t.Context(), w.manifest, 0, 1<<30)
 		if err != nil {
 			t.Fatal(err)
 		}
-		all := spans[0]
+		all := spans[0].Span
 		fetch := func() (got []byte, _ error) {
 			for b, err := range w.s.Blocks(t.Context(), all) {
 				if got = append(got, b...); err != nil {
@@ -233,7 +233,8 @@ func TestLargeBlocksPassInSteps(t *testing.T) {
 			}
 			return got, nil
 		}
-		want, _ := w.b.Get(t.Context(), all.Segment.Key, all.Blocks[0].At, all.Length())
+		first, last := all.Blocks[0], all.Blocks[len(all.Blocks)-1]
+		want, _ := w.b.Get(t.Context(), all.Segment.Key, first.At, last.At+int64(last.Len)-first.At)
 		if got, err := fetch(); err != nil || !bytes.Equal(got, want) {
 			t.Errorf("%d bytes that are not the %d of the span: %v", len(got), len(want), err)
 		}

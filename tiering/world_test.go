@@ -255,20 +255,32 @@ func (w *world) authority() Authority {
 	return Authority{Through: w.epoch - 1, Manifest: w.manifest, Marked: func(k string) bool { return marked[k] }}
 }
 
-func (w *world) sweep() SweepResult {
+// sweep deletes the shard's garbage with the calls that the collector of a broker makes, and without a grace.
+func (w *world) sweep(pins ...Pin) {
 	w.t.Helper()
-	res, err := w.trySweep()
+	ctx, authority := w.t.Context(), w.authority()
+	authority.Pins = pins
+	found, _, err := w.s.FindGarbage(ctx, SweepRequest{
+		Shard: w.shard, Lineage: w.lin,
+		Authority: func(context.Context) (Authority, error) { return authority, nil },
+	})
 	if err != nil {
 		w.t.Fatal(err)
 	}
-	return res
-}
-
-func (w *world) trySweep() (SweepResult, error) {
-	return w.s.Sweep(w.t.Context(), SweepRequest{
-		Shard: w.shard, Lineage: w.lin,
-		Authority: func(context.Context) (Authority, error) { return w.authority(), nil },
-	})
+	var keys []string
+	readers := w.s.Protection(nil)
+	for _, g := range found.Garbage {
+		read, err := readers.Read(ctx, g.Key)
+		if err != nil {
+			w.t.Fatal(err)
+		}
+		if !read && !found.Blocks(g) {
+			keys = append(keys, g.Key)
+		}
+	}
+	if failed, err := w.s.Remove(ctx, keys); err != nil || len(failed) > 0 {
+		w.t.Fatalf("deleting the garbage left %v (error %v), want nothing", failed, err)
+	}
 }
 
 func (w *world) refetch(ctx context.Context) (*Manifest, error) {
@@ -365,3 +377,10 @@ func (w *world) overwrite(key string, change func([]byte) []byte) {
 }
 
 var _ io.Reader = seeded{}
+
+// beside is another shard in the same bucket, of the same cluster.
+func (w *world) beside(name string, inc meta.Incarnation) *world {
+	o := &world{t: w.t, b: w.b, s: w.s, clock: w.clock, shard: shardNamed(name, inc), lin: w.lin, now: w.now}
+	o.elect()
+	return o
+}

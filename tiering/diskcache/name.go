@@ -32,6 +32,15 @@ func (c *Cache) writeName(folder string) error {
 	return os.WriteFile(filepath.Join(dir, nameFile), []byte(folder), 0o600)
 }
 
+// Pruner removes the folders that are no longer wanted. Not safe for concurrent use.
+type Pruner struct {
+	c     *Cache
+	names map[string]string // the folders that [Pruner.Folders] last found, by directory
+}
+
+// Pruner returns a pruner for the cache.
+func (c *Cache) Pruner() *Pruner { return &Pruner{c: c} }
+
 // Folders returns the names of all folders in the cache. It removes a folder whose name it cannot read, because
 // its stream cannot be looked up.
 func (p *Pruner) Folders() (folders []string, _ error) {

@@ -221,12 +221,6 @@ func (x *Index) ByTime(t meta.Micros) int {
 	return sort.Search(len(x.Blocks), func(i int) bool { return x.Blocks[i].LastTime >= t })
 }
 
-// ByLSN returns the block that holds the first batch at or after an LSN;
-// len(x.Blocks) when there is none.
-func (x *Index) ByLSN(n meta.LSN) int {
-	return sort.Search(len(x.Blocks), func(i int) bool { return x.Blocks[i].LastLSN >= n })
-}
-
 // Verify checks a block's bytes against its length and checksum. Errors are
 // [meta.ErrCorrupt].
 func (k *Block) Verify(data []byte) error {

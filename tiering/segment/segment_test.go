@@ -182,7 +182,6 @@ func TestSearchAgainstScan(t *testing.T) {
 			for _, at := range []meta.Micros{e.Time - 1, e.Time, e.Time + 1} {
 				check("time", uint64(at), x.ByTime(at), func(e entry.Entry, _ meta.Offset) bool { return e.Time >= at })
 			}
-			check("LSN", uint64(e.LSN), x.ByLSN(e.LSN), func(f entry.Entry, _ meta.Offset) bool { return f.LSN >= e.LSN })
 		}
 	}
 }
@@ -384,6 +383,5 @@ func FuzzIndex(f *testing.F) {
 		}
 		y.ByOffset(5)
 		y.ByTime(5)
-		y.ByLSN(5)
 	})
 }

@@ -186,10 +186,10 @@ func (r *compaction) write(w *world, n int, entries []pack.Entry) []pack.Entry {
 
 // plan runs the code under test, and uploads the new packs and the draft of the root.
 func (x *explorer) plan(w *world, c *cluster, r *compaction, v variant) {
-	round := NewRound(x.input(w, c, r, v))
+	round := beginRound(x.input(w, c, r, v))
 	var written []pack.Entry
 	n := 0
-	for _, rewrite := range round.Rewrites() {
+	for _, rewrite := range round.rewrites() {
 		if slices.ContainsFunc(rewrite.Inputs, func(key pack.Key) bool { return w.object(key) == nil }) {
 			continue
 		}
@@ -203,7 +203,7 @@ func (x *explorer) plan(w *world, c *cluster, r *compaction, v variant) {
 			}
 		}
 	}
-	res := round.Finish(written)
+	res := round.finish(written)
 	if v.lostEntry > 0 { // The entry is rebuilt from the directory of its pack.
 		if lost := r.from.index[v.lostEntry-1]; slices.Contains(res.Keep, lost.Pack) {
 			res.Index = append(res.Index, lost)

@@ -17,12 +17,13 @@
 //
 // # A round
 //
-//	NewRound(index, unknown packs, snapshots, tombstones)
-//	  -> Round.Rewrites: the caller writes any of the proposed packs, or none
-//	  -> Round.Finish(their directories): the next index, and the packs to delete
+//	NewWindow(index, unknown packs, snapshots, tombstones), for each range of shards
+//	  -> Totals.Rewrite: the caller writes any of the proposed packs, or none
+//	  -> NewWindow again, with their directories
+//	  -> Totals.Finish and Totals.Index: the packs to delete, and the next index
 //
-// The compactor takes the same steps with one range of shards in memory at a time. A [Window] decides what
-// is needed of a range, and [Totals] adds up the windows for each pack. A [Round] is Totals with one window.
+// The compactor has one range of shards in memory at a time. A [Window] decides what
+// is needed of a range, and [Totals] adds up the windows for each pack.
 //
 // The index holds every slice of every pack that is kept, needed or not, so a purge finds all
 // bytes of a stream. An entry leaves the index only with its pack, and a pack only when none of

@@ -21,7 +21,7 @@ type archive struct {
 	times   map[pack.Key]meta.Micros
 	keys    uint64
 	written int64 // bytes of rewritten packs
-	last    Result
+	last    outcome
 }
 
 func newArchive(t *testing.T, limits Limits) *archive {
@@ -75,8 +75,8 @@ func (a *archive) uploadAll(shards int, size uint32) pack.Key {
 
 func (a *archive) round() []Rewrite {
 	a.t.Helper()
-	r := NewRound(a.in)
-	rewrites := r.Rewrites()
+	r := beginRound(a.in)
+	rewrites := r.rewrites()
 	var written []pack.Entry
 	for _, w := range rewrites {
 		for _, output := range w.Outputs {
@@ -101,7 +101,7 @@ func (a *archive) round() []Rewrite {
 			written, a.written = append(written, a.store(pack.Rewritten, entries)...), a.written+size
 		}
 	}
-	a.last = r.Finish(written)
+	a.last = r.finish(written)
 	a.in.Index, a.in.Found, a.in.Packs = a.last.Index, nil, newRoot(pack.RootID{}, 0, a.last.Index, nil).Packs
 	return rewrites
 }

@@ -1,8 +1,6 @@
 package plan
 
 import (
-	"math"
-
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/tiering/pack"
 )
@@ -40,13 +38,8 @@ type Input struct {
 
 // Result is the outcome of a round.
 type Result struct {
-	Index  []pack.Entry // every slice of the packs that are kept, in the order of [pack.Sort]
-	Keep   []pack.Key   // the packs that are kept, ascending
-	Delete []pack.Key   // the packs that the new root adds to its objects to delete, ascending
-	// Changed is false if the index is the same as before, and nothing is to be deleted.
-	Changed bool
-	// Purging lists the shards of deleted streams that still have unneeded slices in Index.
-	Purging []Purging
+	Keep   []pack.Key // the packs that are kept, ascending
+	Delete []pack.Key // the packs that the new root adds to its objects to delete, ascending
 	// Incomplete lists the packs of which the index does not have as many entries as the root
 	// says. A missing entry may be a cut, so nothing is rewritten or deleted until it is rebuilt.
 	Incomplete []pack.Key
@@ -57,57 +50,4 @@ type Purging struct {
 	Shard   meta.ShardID
 	Foreign bool // some are in a pack that is not inherited
 	Damaged bool // some are in a pack that is kept for a damaged slice
-}
-
-// Round is one round of the compactor, with all shards in one [Window].
-type Round struct {
-	totals *Totals
-	window *Window
-}
-
-// NewRound decides what is needed.
-func NewRound(in Input) *Round {
-	r := &Round{totals: NewTotals(in, 1)}
-	r.evaluate(nil)
-	return r
-}
-
-func (r *Round) evaluate(written []pack.Entry) {
-	r.window = NewWindow(r.totals.in, written)
-	r.totals.Set(0, r.window)
-}
-
-// Rewrites returns the packs that are worth writing, the most urgent first.
-func (r *Round) Rewrites() (rewrites []Rewrite) {
-	t := *r.totals
-	t.in.Limits.BatchSlices = math.MaxInt
-	_ = t.Rewrite(func(int) (*Window, error) { return r.window, nil }, func(w Rewrite) error { // Neither function fails.
-		rewrites = append(rewrites, w)
-		return nil
-	})
-	return rewrites
-}
-
-// Finish ends the round. Written is the whole directories of the packs that the caller has stored
-// for [Round.Rewrites]. The round must not be used afterwards.
-func (r *Round) Finish(written []pack.Entry) Result {
-	res, index := r.FinishShared(written)
-	res.Index = make([]pack.Entry, len(index))
-	for i, e := range index {
-		res.Index[i] = *e
-	}
-	return res
-}
-
-// FinishShared is [Round.Finish] without a copy of the entries. It leaves Result.Index nil, and returns
-// the index as pointers into the input and into written.
-func (r *Round) FinishShared(written []pack.Entry) (res Result, index []*pack.Entry) {
-	in := &r.totals.in
-	if len(written) > 0 || in.Damaged != nil {
-		r.evaluate(written)
-	}
-	res = r.totals.Finish()
-	index, res.Purging = r.totals.Index(r.window)
-	res.Changed = len(in.Found)+len(written)+len(res.Delete) > 0
-	return res, index
 }

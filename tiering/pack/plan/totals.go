@@ -105,7 +105,7 @@ func (t *Totals) foreign(key pack.Key) bool {
 
 func (t *Totals) kept(p *packUse) bool { return p.needed > 0 || t.frozen() || t.foreign(p.key) }
 
-// Finish returns Keep, Delete and Incomplete. The caller has set the windows again that have written slices.
+// Finish ends the round. The caller has set the windows again that have written slices.
 func (t *Totals) Finish() (res Result) {
 	t.sum()
 	res.Incomplete = t.incomplete
@@ -125,7 +125,8 @@ func (t *Totals) Finish() (res Result) {
 	return res
 }
 
-// Index returns a window's share of Result.Index and Result.Purging, after [Totals.Finish].
+// Index returns a window's slices in the packs that are kept, in the order of [pack.Sort], and its deleted
+// shards that still have unneeded slices among them. It is called after [Totals.Finish].
 func (t *Totals) Index(w *Window) (index []*pack.Entry, purging []Purging) {
 	index = make([]*pack.Entry, 0, len(w.slots))
 	for i := range w.slots {

@@ -1,8 +1,6 @@
 package gc
 
 import (
-	"context"
-	"errors"
 	"slices"
 	"testing"
 	"time"
@@ -128,18 +126,17 @@ func TestSlowReplacementsAreReadOnceInSeveralPasses(t *testing.T) {
 	})
 }
 
-func TestASweepKeepsTheInheritedInputsOfALostSegment(t *testing.T) {
+func TestACollectionKeepsTheInheritedInputsOfALostSegment(t *testing.T) {
 	withLeader(t, tiering.Options{}, func(t *testing.T, l *leader) {
+		own := l.row.Lineage
+		l.row.Lineage = meta.NewLineage(1, 1) // The cluster from which this one was restored.
+		l.log[0].Lineage = l.row.Lineage
 		inputs := l.archive(3, 2)
 		must(t, l.objects.Delete(t.Context(), []string{l.mergeLast(3)}))
-		l.abandon()
-		_, err := l.store.Sweep(t.Context(), tiering.SweepRequest{
-			Shard: l.row.ID, Lineage: l.row.Lineage, Nobodys: l.row.Lineage,
-			Authority: func(ctx context.Context) (tiering.Authority, error) { return l.Authority(ctx, l.row) },
-		})
-		if !errors.Is(err, meta.ErrCorrupt) {
-			t.Errorf("the sweep returned %v, want the damage", err)
-		}
+		l.row.Lineage = own
+		must(t, l.catalog.Inherit(t.Context()))
+		l.elect()
+		l.wantHeld(true)
 		l.wantPresent(inputs...)
 	})
 }

@@ -39,8 +39,12 @@ func TestRangeDownloadsCountAsReadBytes(t *testing.T) {
 			t.Fatal(err)
 		}
 		const metric = "varve_read_bytes_total"
-		want := brokertest.MetricSum(n.Broker, metric) + float64(spans[0].Length())
-		_, blocks, err := n.Broker.Reads().Blocks(n.Context(), key, spans[0].Blocks[0].At, spans[0].Length(), func() meta.Offset { return 0 })
+		var length int64
+		for _, block := range spans[0].Blocks {
+			length += int64(block.Len)
+		}
+		want := brokertest.MetricSum(n.Broker, metric) + float64(length)
+		_, blocks, err := n.Broker.Reads().Blocks(n.Context(), key, spans[0].Blocks[0].At, length, func() meta.Offset { return 0 })
 		if err != nil {
 			t.Fatal(err)
 		}
