@@ -1,4 +1,4 @@
-package restore
+package restore_test
 
 import (
 	"fmt"
@@ -10,17 +10,16 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/services/internal/broker"
-	"github.com/varve-io/varve/services/servicetest"
-	"github.com/varve-io/varve/services/servicetest/brokertest"
+	"github.com/varve-io/varve/services/internal/test/brokertest"
+	"github.com/varve-io/varve/services/internal/test/nodetest"
 	"github.com/varve-io/varve/tiering/bucket"
 	"github.com/varve-io/varve/tiering/bucket/fault"
 	"github.com/varve-io/varve/wal/vfs/vfstest"
 )
 
-// replicated starts three nodes that never change a shard's members, and a shard that the last leads.
-func replicated(t *testing.T) (*servicetest.Cluster, meta.ShardID) {
-	c := servicetest.StartCluster(t, 3, servicetest.Options{SharedBelow: sharedBelow}, func(_ int, o *servicetest.Options) { o.Mover = nil })
-	brokertest.AwaitBrokers(c)
+// replicated starts three nodes, and a shard that the last leads.
+func replicated(t *testing.T) (*nodetest.Cluster, meta.ShardID) {
+	c := start(t, nodetest.Options{Brokers: 3}).Cluster()
 	id := c.Nodes[0].Create("logs/app")
 	c.Archive(id, "first")
 	c.Lead(c.Nodes[2], id)
@@ -28,7 +27,7 @@ func replicated(t *testing.T) (*servicetest.Cluster, meta.ShardID) {
 }
 
 // abandon gives up all members of a shard but the node's present replica.
-func abandon(t *testing.T, n *servicetest.Node, id meta.ShardID) broker.Abandoned {
+func abandon(t *testing.T, n *nodetest.Node, id meta.ShardID) broker.Abandoned {
 	t.Helper()
 	row, err := n.Catalog.Shard(t.Context(), id)
 	if err != nil {
@@ -40,7 +39,7 @@ func abandon(t *testing.T, n *servicetest.Node, id meta.ShardID) broker.Abandone
 			lost = append(lost, m.Storage)
 		}
 	}
-	a, err := n.Broker.Abandon(n.Context(), id, lost, false)
+	a, err := n.Broker.Abandon(n.Cluster().Context(), id, lost, false)
 	if err != nil {
 		t.Fatalf("abandon: %v", err)
 	}
@@ -74,13 +73,11 @@ func TestS11_AbandonOfPackedRecords(t *testing.T) {
 						want = append(want, "in the log")
 					}
 					time.Sleep(time.Second)
-					for _, node := range cluster.Nodes {
-						node.Kill()
-					}
+					cluster.Kill()
 					if c.source == broker.FromBucket && !c.behind {
-						n.FS = vfstest.NewMem(9)
+						n.Disk = vfstest.NewMem(9)
 					}
-					n.Restart(nil)
+					n.Start()
 					time.Sleep(30 * time.Second)
 					compact(t, n)
 					if a := abandon(t, n, id); a.Source != c.source || a.Next != meta.Offset(len(want)) {
@@ -93,10 +90,10 @@ func TestS11_AbandonOfPackedRecords(t *testing.T) {
 					wantRecords(t, n, id, 0, append(want, next)...)
 					n.Kill()
 
-					n, _ = restored(t, options(t, n.Bucket))
+					n, _ = restored(t, fromBucketOf(t, n))
 					wantRecords(t, n, id, 0, append(want, next)...)
 					n.Kill()
-					o := options(t, n.Bucket)
+					o := fromBucketOf(t, n)
 					o.Snapshot = before.String()
 					n, _ = restored(t, o)
 					wantRecords(t, n, id, 0, want...)
@@ -130,7 +127,7 @@ func TestS11_AbandonDuringARewriteWhileTheOldQuorumArchives(t *testing.T) {
 				rewrite := n.Faults.Hold(fault.Fault{Op: fault.Put, Key: "/rewritten/"})
 				defer rewrite.Release()
 				defer upload.Release()
-				n.Restart(nil)
+				n.Start()
 				go func() { _ = n.Broker.Compactor().Round(t.Context()) }() // A scheduled round may come first.
 				time.Sleep(30 * time.Second)
 				select {
@@ -142,7 +139,7 @@ func TestS11_AbandonDuringARewriteWhileTheOldQuorumArchives(t *testing.T) {
 				upload.Release()
 				rewrite.Release()
 				time.Sleep(time.Second)
-				if len(brokertest.ObjectsHolding(t, n.Bucket, "discarded")) == 0 {
+				if len(brokertest.ObjectsHolding(t, n.Cluster().Bucket, "discarded")) == 0 {
 					t.Fatal("the old quorum's upload did not land")
 				}
 				compact(t, n)
@@ -152,7 +149,7 @@ func TestS11_AbandonDuringARewriteWhileTheOldQuorumArchives(t *testing.T) {
 				}
 				wantRecords(t, n, id, 0, want...)
 				n.Kill()
-				n, _ = restored(t, options(t, n.Bucket))
+				n, _ = restored(t, fromBucketOf(t, n))
 				wantRecords(t, n, id, 0, want...)
 			})
 		})
@@ -164,16 +161,14 @@ func TestS11_AbandonWaitsForTheRootToBePublished(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, id := replicated(t)
 		n := c.Nodes[0]
-		for _, node := range c.Nodes {
-			node.Kill()
-		}
+		c.Kill()
 		allow := n.Faults.Inject(fault.Fault{Op: fault.Put, Key: "roots/", Times: -1, Before: bucket.ErrDenied})
-		n.Restart(nil)
+		n.Start()
 		time.Sleep(30 * time.Second)
 		if err := n.Broker.Compactor().Round(t.Context()); err == nil {
 			t.Fatal("the round has published its root, want a refusal")
 		}
-		if _, err := n.Broker.Abandon(n.Context(), id, nil, true); err == nil || !strings.Contains(err.Error(), "has not published") {
+		if _, err := n.Broker.Abandon(n.Cluster().Context(), id, nil, true); err == nil || !strings.Contains(err.Error(), "has not published") {
 			t.Fatalf("abandon: got %v, want it to wait for the root", err)
 		}
 		allow()

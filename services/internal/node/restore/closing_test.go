@@ -1,4 +1,4 @@
-package restore
+package restore_test
 
 import (
 	"errors"
@@ -13,21 +13,21 @@ import (
 	"github.com/varve-io/varve/services/internal/broker"
 	"github.com/varve-io/varve/services/internal/recovery/snapshot"
 	"github.com/varve-io/varve/services/internal/replica"
-	"github.com/varve-io/varve/services/servicetest"
+	"github.com/varve-io/varve/services/internal/test/nodetest"
 	"github.com/varve-io/varve/tiering/bucket/fault"
 	"github.com/varve-io/varve/wal/vfs/vfstest"
 )
 
 func TestRestoreAndUndeleteKeepWritersClosingAndTheTTL(t *testing.T) {
 	inPacksAndSegments(t, func(t *testing.T, value func(string) string) {
-		n, config := start(t, servicetest.World{}), catalog.StreamConfig{ContentType: "text/plain", TTL: time.Hour}
+		n, config := start(t, nodetest.Options{}), catalog.StreamConfig{ContentType: "text/plain", TTL: 10 * time.Minute}
 		open, closed := n.CreateWith("n/open", config), n.CreateWith("n/closed", config)
 		send := func(id meta.ShardID, note entry.NotePayload, values ...string) (broker.Result, error) {
 			a := broker.Append{Note: &note, Level: replica.Archive}
 			if len(values) > 0 {
-				a.Batch = servicetest.Batch(batch.NoProducer(), values...)
+				a.Batch = nodetest.Batch(batch.NoProducer(), values...)
 			}
-			return n.Send(n.Context(), id, a)
+			return n.Send(n.Cluster().Context(), id, a)
 		}
 		first := entry.NotePayload{Writer: entry.Writer{ID: entry.NewWriterID("w")}, StreamSeq: "5"}
 		_, written := send(open, first, value("a"))
@@ -55,11 +55,7 @@ func TestRestoreAndUndeleteKeepWritersClosingAndTheTTL(t *testing.T) {
 		}
 		n.Kill()
 		time.Sleep(2 * config.TTL) // The TTL starts again in the new cluster.
-		n, _ = restored(t, options(t, n.Bucket))
-		// A bucket in memory has no clock by which the new cluster could verify its own.
-		if _, err := n.Broker.Clock().Confirm(t.Context()); err != nil {
-			t.Fatal(err)
-		}
+		n, _ = restored(t, fromBucketOf(t, n))
 		time.Sleep(5 * time.Minute)
 		check("after a restore")
 
@@ -79,7 +75,7 @@ func TestRestoreAndUndeleteKeepWritersClosingAndTheTTL(t *testing.T) {
 
 func TestAStreamWhoseCloseIsLostIsNotDescribedAsClosed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		ctx, n := t.Context(), start(t, servicetest.World{})
+		ctx, n := t.Context(), start(t, nodetest.Options{})
 		kept, lost := n.Create("n/kept"), n.Create("n/lost")
 		closed := map[meta.ShardID]bool{kept: true, lost: false}
 		for id := range closed {
@@ -97,7 +93,7 @@ func TestAStreamWhoseCloseIsLostIsNotDescribedAsClosed(t *testing.T) {
 		}
 		from := takeSnapshot(t, n)
 		n.Kill()
-		n.Restart(vfstest.NewMem(9))
+		n.StartOn(vfstest.NewMem(9))
 		time.Sleep(30 * time.Second)
 		for id, want := range closed {
 			check := func(when string) {
@@ -118,7 +114,7 @@ func TestAStreamWhoseCloseIsLostIsNotDescribedAsClosed(t *testing.T) {
 func TestTheTTLOfAnUndeletedStreamStartsAfterTheCopy(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const ttl = time.Minute
-		ctx, n := t.Context(), start(t, servicetest.World{})
+		ctx, n := t.Context(), start(t, nodetest.Options{})
 		id, copied := n.CreateWith("n/s", catalog.StreamConfig{TTL: ttl}), meta.StreamName{Namespace: "n", Name: "copy"}
 		n.Archive(id, large("a"))
 		u := snapshot.Undelete{Snapshot: takeSnapshot(t, n), Stream: id.Stream, As: copied, Request: "once"}

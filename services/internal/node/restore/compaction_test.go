@@ -1,4 +1,4 @@
-package restore
+package restore_test
 
 import (
 	"context"
@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/varve-io/varve/meta"
-	"github.com/varve-io/varve/services/servicetest"
+	"github.com/varve-io/varve/services/internal/test/nodetest"
 	"github.com/varve-io/varve/tiering/bucket"
 	"github.com/varve-io/varve/tiering/bucket/fault"
 )
@@ -21,7 +21,7 @@ func TestRestoreAfterACrashAtEachStepOfTheCompactor(t *testing.T) {
 		steps++
 		crashed = false
 		synctest.Test(t, func(t *testing.T) {
-			old := start(t, servicetest.World{})
+			old := start(t, nodetest.Options{})
 			ids := []meta.ShardID{old.Create("logs/plain"), old.Create("logs/trimmed"), old.Create("logs/deleted")}
 			values := numbered("value", 4)
 			for i, value := range values {
@@ -49,7 +49,7 @@ func TestRestoreAfterACrashAtEachStepOfTheCompactor(t *testing.T) {
 			}
 			old.Kill()
 
-			n, _ := restored(t, options(t, old.Bucket))
+			n, _ := restored(t, fromBucketOf(t, old))
 			for _, inherit := range []bool{false, true} {
 				if inherit {
 					if err := n.Catalog.Inherit(t.Context()); err != nil {

@@ -1,4 +1,4 @@
-package restore
+package restore_test
 
 import (
 	"fmt"
@@ -8,12 +8,12 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
-	"github.com/varve-io/varve/services/servicetest"
-	"github.com/varve-io/varve/services/servicetest/brokertest"
+	"github.com/varve-io/varve/services/internal/test/brokertest"
+	"github.com/varve-io/varve/services/internal/test/nodetest"
 )
 
 // grow adds shards to the stream of a shard.
-func grow(t *testing.T, n *servicetest.Node, id meta.ShardID, shards uint32) catalog.StreamRow {
+func grow(t *testing.T, n *nodetest.Node, id meta.ShardID, shards uint32) catalog.StreamRow {
 	t.Helper()
 	row, err := n.Catalog.Grow(t.Context(), catalog.GrowStream{Name: id.Stream, Shards: shards})
 	if err != nil {
@@ -22,7 +22,7 @@ func grow(t *testing.T, n *servicetest.Node, id meta.ShardID, shards uint32) cat
 	return row
 }
 
-func wantShards(t *testing.T, n *servicetest.Node, name meta.StreamName, want uint32) {
+func wantShards(t *testing.T, n *nodetest.Node, name meta.StreamName, want uint32) {
 	t.Helper()
 	row, err := n.Catalog.Stream(t.Context(), name)
 	if err != nil {
@@ -41,7 +41,7 @@ func inPacksAndSegments(t *testing.T, test func(t *testing.T, value func(string)
 }
 
 // collectGarbage lets the node delete whatever it takes for garbage.
-func collectGarbage(t *testing.T, n *servicetest.Node) {
+func collectGarbage(t *testing.T, n *nodetest.Node) {
 	t.Helper()
 	time.Sleep(time.Minute)
 	if err := n.Catalog.Inherit(t.Context()); err != nil {
@@ -55,7 +55,7 @@ func TestRestoreFindsTheShardsThatAStreamGained(t *testing.T) {
 	for _, snapshot := range []string{"none", "of the empty stream", "with records"} {
 		t.Run("snapshot "+snapshot, func(t *testing.T) {
 			inPacksAndSegments(t, func(t *testing.T, value func(string) string) {
-				n := start(t, servicetest.World{})
+				n := start(t, nodetest.Options{})
 				id := n.Create("logs/app")
 				if snapshot == "of the empty stream" {
 					takeSnapshot(t, n)
@@ -70,7 +70,7 @@ func TestRestoreFindsTheShardsThatAStreamGained(t *testing.T) {
 				for range 2 {
 					collectGarbage(t, n)
 					n.Kill()
-					n, _ = restored(t, options(t, n.Bucket))
+					n, _ = restored(t, fromBucketOf(t, n))
 					wantShards(t, n, id.Stream, meta.ShardLimit)
 					wantRecords(t, n, id, 0, value("old"))
 					wantRecords(t, n, row.Shard(1), 0, value("middle"))
@@ -84,7 +84,7 @@ func TestRestoreFindsTheShardsThatAStreamGained(t *testing.T) {
 
 func TestRestoreLearnsOfAGrowthFromAnOldShard(t *testing.T) {
 	inPacksAndSegments(t, func(t *testing.T, value func(string) string) {
-		n := start(t, servicetest.World{})
+		n := start(t, nodetest.Options{})
 		id := n.Create("logs/app")
 		n.Archive(id, value("before"))
 		takeSnapshot(t, n)
@@ -96,7 +96,7 @@ func TestRestoreLearnsOfAGrowthFromAnOldShard(t *testing.T) {
 		}
 		n.Archive(id, value("after"))
 		n.Kill()
-		n, _ = restored(t, options(t, n.Bucket))
+		n, _ = restored(t, fromBucketOf(t, n))
 		wantShards(t, n, id.Stream, 4)
 	})
 }
@@ -105,10 +105,10 @@ func TestRestoreLearnsOfAGrowthFromAnOldShard(t *testing.T) {
 // to shards that get the same numbers.
 func TestRestoreToASnapshotUndoesAGrowth(t *testing.T) {
 	inPacksAndSegments(t, func(t *testing.T, value func(string) string) {
-		n := start(t, servicetest.World{})
+		n := start(t, nodetest.Options{})
 		id := n.Create("logs/app")
 		n.Archive(id, value("kept"))
-		o := options(t, n.Bucket)
+		o := fromBucketOf(t, n)
 		o.Snapshot = takeSnapshot(t, n).String()
 		row := grow(t, n, id, 3)
 		for shard := range row.Shards {
@@ -120,7 +120,7 @@ func TestRestoreToASnapshotUndoesAGrowth(t *testing.T) {
 
 		takeSnapshot(t, n)
 		n.Kill()
-		n, _ = restored(t, options(t, n.Bucket))
+		n, _ = restored(t, fromBucketOf(t, n))
 		wantShards(t, n, id.Stream, 1)
 
 		grow(t, n, id, 3)
@@ -128,7 +128,7 @@ func TestRestoreToASnapshotUndoesAGrowth(t *testing.T) {
 		n.Archive(row.Shard(1), value("again"))
 		collectGarbage(t, n)
 		n.Kill()
-		n, _ = restored(t, options(t, n.Bucket))
+		n, _ = restored(t, fromBucketOf(t, n))
 		wantShards(t, n, id.Stream, 3)
 		wantRecords(t, n, id, 0, value("kept"))
 		wantRecords(t, n, row.Shard(1), 0, value("again"))
@@ -139,10 +139,10 @@ func TestRestoreToASnapshotUndoesAGrowth(t *testing.T) {
 // Without a snapshot of the restored cluster, only a cut says that the old slices do not count.
 func TestRemovedShardsStayRemovedInABucketWithPacks(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n := start(t, servicetest.World{})
+		n := start(t, nodetest.Options{})
 		id := n.Create("logs/app")
 		n.Archive(id, "kept")
-		o := options(t, n.Bucket)
+		o := fromBucketOf(t, n)
 		o.Snapshot = takeSnapshot(t, n).String()
 		row := grow(t, n, id, 3)
 		n.Archive(row.Shard(1), "undone")
@@ -151,14 +151,14 @@ func TestRemovedShardsStayRemovedInABucketWithPacks(t *testing.T) {
 		restoredNode, _ := restored(t, o)
 		collectGarbage(t, restoredNode)
 		restoredNode.Kill()
-		n, _ = restored(t, options(t, n.Bucket))
+		n, _ = restored(t, fromBucketOf(t, n))
 		wantShards(t, n, id.Stream, 1)
 	})
 }
 
 func TestUndeleteAndPurgeOfAGrownStream(t *testing.T) {
 	inPacksAndSegments(t, func(t *testing.T, value func(string) string) {
-		n := start(t, servicetest.World{})
+		n := start(t, nodetest.Options{})
 		id := n.Create("logs/app")
 		n.Archive(id, value("secret 0"))
 		row := grow(t, n, id, 100)
@@ -182,7 +182,7 @@ func TestUndeleteAndPurgeOfAGrownStream(t *testing.T) {
 		}
 		time.Sleep(time.Minute)
 		compact(t, n)
-		if keys := brokertest.ObjectsHolding(t, n.Bucket, "secret "); len(keys) > 0 {
+		if keys := brokertest.ObjectsHolding(t, n.Cluster().Bucket, "secret "); len(keys) > 0 {
 			t.Errorf("objects with records of the purged stream = %q, want none", keys)
 		}
 	})

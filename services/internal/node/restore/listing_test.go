@@ -1,4 +1,4 @@
-package restore
+package restore_test
 
 import (
 	"context"
@@ -10,8 +10,8 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
-	"github.com/varve-io/varve/services/internal/base/run"
-	"github.com/varve-io/varve/services/servicetest"
+	"github.com/varve-io/varve/services/internal/node/restore"
+	"github.com/varve-io/varve/services/internal/test/nodetest"
 	"github.com/varve-io/varve/tiering"
 	"github.com/varve-io/varve/tiering/bucket"
 )
@@ -32,24 +32,24 @@ func (b *omittingBucket) List(ctx context.Context, prefix, after string) iter.Se
 	}
 }
 
-// lostCluster returns the bucket of a cluster with two archived records and a snapshot of both.
+// lostCluster returns the bucket of a cluster with two segments and a snapshot of both.
 func lostCluster(t *testing.T) (b *omittingBucket, s *tiering.Store, newestManifest string) {
-	n := servicetest.Start(t, servicetest.Options{})
+	n := start(t, nodetest.Options{})
 	id := n.Create("logs/app")
-	n.Archive(id, "a")
-	n.Archive(id, "b")
+	n.Archive(id, large("a"))
+	n.Archive(id, large("b"))
 	if _, err := n.Broker.Snapshots().Take(t.Context(), false); err != nil {
 		t.Fatal(err)
 	}
 	time.Sleep(10 * time.Second)
 	n.Kill()
-	b = &omittingBucket{Bucket: n.Bucket}
+	b = &omittingBucket{Bucket: n.Cluster().Bucket}
 	s, err := tiering.New(tiering.Options{Bucket: b, Cluster: meta.ClusterID{9}})
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = s.Close() })
-	manifests := n.Keys("manifests/")
+	manifests := n.Cluster().Keys("manifests/")
 	return b, s, manifests[len(manifests)-1]
 }
 
@@ -57,7 +57,7 @@ func TestRestoreFindsTheManifestThatTheSnapshotNames(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b, s, newest := lostCluster(t)
 		b.omit = newest
-		p, err := new(restorer).plan(t.Context(), s)
+		p, err := restore.PlanFor(t.Context(), s, 0)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -72,7 +72,7 @@ func TestRestoreKeepsASnapshotThatOneListingOmits(t *testing.T) {
 		b, s, _ := lostCluster(t)
 		for _, omit := range [][2]string{{"snapshots/", ""}, {"", "snapshots/"}} {
 			b.omit = omit[0]
-			p, err := new(restorer).plan(t.Context(), s)
+			p, err := restore.PlanFor(t.Context(), s, 0)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -88,19 +88,17 @@ func TestRestoreWithoutClaimsUsesANewGeneration(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b, s, _ := lostCluster(t)
 		b.omit = "claims/"
-		r := &restorer{Options: Options{Config: new(run.Config)}}
-		if err := r.checkSource(t.Context(), s, "test"); err != nil || r.used != 1 {
-			t.Errorf("used generation by the snapshot = %d, %v, want 1", r.used, err)
+		if used, err := restore.UsedGeneration(t.Context(), s); err != nil || used != 1 {
+			t.Errorf("used generation by the snapshot = %d, %v, want 1", used, err)
 		}
 		if err := b.Delete(t.Context(), keysUnder(t, b, "snapshots/", "journal/")); err != nil {
 			t.Fatal(err)
 		}
-		if err := r.checkSource(t.Context(), s, "test"); err != nil || r.used != 1 {
-			t.Errorf("used generation by the manifests = %d, %v, want 1", r.used, err)
+		if used, err := restore.UsedGeneration(t.Context(), s); err != nil || used != 1 {
+			t.Errorf("used generation by the manifests = %d, %v, want 1", used, err)
 		}
 		for generation, accepted := range map[uint32]bool{1: false, 2: true} {
-			r.planning.Lineage = meta.NewLineage(generation, 0)
-			if _, err := r.plan(t.Context(), s); (err == nil) != accepted {
+			if _, err := restore.PlanFor(t.Context(), s, meta.NewLineage(generation, 0)); (err == nil) != accepted {
 				t.Errorf("plan for generation %d: %v, want only generation 1 to fail", generation, err)
 			}
 		}

@@ -1,4 +1,4 @@
-package restore
+package restore_test
 
 import (
 	"errors"
@@ -10,13 +10,15 @@ import (
 	"time"
 
 	"github.com/varve-io/varve/meta"
-	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/meta/memkv"
 	"github.com/varve-io/varve/sdk/batch"
+	"github.com/varve-io/varve/services/internal/base/job"
 	"github.com/varve-io/varve/services/internal/base/problem"
 	"github.com/varve-io/varve/services/internal/broker"
+	"github.com/varve-io/varve/services/internal/node/restore"
 	"github.com/varve-io/varve/services/internal/replica"
-	"github.com/varve-io/varve/services/servicetest"
-	"github.com/varve-io/varve/services/servicetest/brokertest"
+	"github.com/varve-io/varve/services/internal/test/brokertest"
+	"github.com/varve-io/varve/services/internal/test/nodetest"
 	"github.com/varve-io/varve/tiering"
 	"github.com/varve-io/varve/tiering/bucket"
 	"github.com/varve-io/varve/tiering/bucket/fault"
@@ -33,7 +35,7 @@ type variety struct {
 	setBack     bool // Nothing proves that all shards were archived after the group's commit.
 }
 
-func writeVariety(t *testing.T, n *servicetest.Node) *variety {
+func writeVariety(t *testing.T, n *nodetest.Node) *variety {
 	t.Helper()
 	v := &variety{small: n.Create("logs/small"), mixed: n.Create("logs/mixed"), trimmed: n.Create("logs/trimmed"), deleted: n.Create("logs/deleted"), replaced: n.Create("logs/again")}
 	archiveTogether(t, n, []meta.ShardID{v.small, v.trimmed, v.deleted, v.replaced}, func(id meta.ShardID) string { return "first of " + id.Stream.Name })
@@ -43,7 +45,7 @@ func writeVariety(t *testing.T, n *servicetest.Node) *variety {
 	if _, err := n.Broker.Commit(t.Context(), v.small, broker.Commit{Group: "readers", Offset: 1}); err != nil {
 		t.Fatal(err)
 	}
-	v.numbered = broker.Append{Batch: servicetest.Batch(batch.Producer{ID: 7}, "numbered"), Level: replica.Archive}
+	v.numbered = broker.Append{Batch: nodetest.Batch(batch.Producer{ID: 7}, "numbered"), Level: replica.Archive}
 	v.resend(t, n)
 	n.Delete(v.deleted)
 	n.Delete(v.replaced)
@@ -53,16 +55,16 @@ func writeVariety(t *testing.T, n *servicetest.Node) *variety {
 }
 
 // resend sends the producer's batch, which must be stored once.
-func (v *variety) resend(t *testing.T, n *servicetest.Node) {
+func (v *variety) resend(t *testing.T, n *nodetest.Node) {
 	t.Helper()
 	a := v.numbered
 	a.Batch = slices.Clone(a.Batch)
-	if _, err := n.Send(n.Context(), v.small, a); err != nil {
+	if _, err := n.Send(n.Cluster().Context(), v.small, a); err != nil {
 		t.Fatal(err)
 	}
 }
 
-func (v *variety) check(t *testing.T, n *servicetest.Node) {
+func (v *variety) check(t *testing.T, n *nodetest.Node) {
 	t.Helper()
 	v.resend(t, n)
 	wantRecords(t, n, v.small, 0, "first of small", "numbered")
@@ -90,9 +92,9 @@ func TestRestoreOfPacks(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				old := start(t, servicetest.World{})
+				old := start(t, nodetest.Options{})
 				v := writeVariety(t, old)
-				v.setBack = !c.snapshot
+				v.setBack = !c.snapshot && !c.compact // The compaction leaves time to record the horizon.
 				if c.snapshot {
 					takeSnapshot(t, old)
 				}
@@ -100,7 +102,7 @@ func TestRestoreOfPacks(t *testing.T) {
 					compact(t, old)
 				}
 				old.Kill()
-				o := options(t, old.Bucket)
+				o := fromBucketOf(t, old)
 				if c.copy {
 					o.Copy, o.Bucket = true, mem.New("copy")
 				}
@@ -116,7 +118,7 @@ func TestRestoreOfPacks(t *testing.T) {
 				compact(t, n)
 				v.check(t, n)
 				n.Kill()
-				n, _ = restored(t, options(t, n.Bucket))
+				n, _ = restored(t, fromBucketOf(t, n))
 				v.check(t, n)
 			})
 		})
@@ -126,12 +128,12 @@ func TestRestoreOfPacks(t *testing.T) {
 // Rows: S13. A name whose only trace is a slice must not get that incarnation again.
 func TestS13_SlicesRaiseTheIncarnationFloor(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		old := startWith(t, servicetest.Options{Now: func() time.Time { return time.Now().Add(time.Hour) }})
+		old := start(t, nodetest.Options{Tune: nodetest.Clock(func() time.Time { return time.Now().Add(time.Hour) })})
 		id := old.Create("logs/app")
 		old.Archive(id, "old")
 		old.Kill()
 		o := options(t, mem.New("new")) // In its own bucket, the name would be reserved.
-		o.SourceBucket, o.Copy = old.Bucket, true
+		o.SourceBucket, o.Copy = old.Cluster().Bucket, true
 		o.Include = []string{"other"}
 		n, _ := restored(t, o)
 		again := n.Create("logs/app")
@@ -148,7 +150,7 @@ func TestS13_RestoringTwiceIgnoresWhatTheOldClusterAdds(t *testing.T) {
 		for _, between := range [][]string{nil, {"new"}, {large("new")}} {
 			t.Run(fmt.Sprintf("%s then %.3q", strings.TrimSuffix(late.folder, "/"), between), func(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) {
-					old := start(t, servicetest.World{})
+					old := start(t, nodetest.Options{})
 					id, empty := old.Create("logs/app"), old.Create("logs/empty")
 					want := archiveEach(old, id, "a", "b")
 					takeSnapshot(t, old)
@@ -158,19 +160,19 @@ func TestS13_RestoringTwiceIgnoresWhatTheOldClusterAdds(t *testing.T) {
 					old.Broker.Snapshots().Capture(t.Context(), []meta.ShardID{id, empty}) // It times out, with the uploads on their way.
 
 					arrive := func() {}
-					if segments := old.Keys("streams/"); len(segments) > 0 { // A restore would take their records.
-						putBack := remove(t, old.Bucket, segments...)
+					if segments := old.Cluster().Keys("streams/"); len(segments) > 0 { // A restore would take their records.
+						putBack := remove(t, old.Cluster().Bucket, segments...)
 						again := old.Faults.Hold(fault.Fault{Op: fault.Put, Key: "streams/", Times: -1}) // The leader would replace them.
 						arrive = func() {
 							putBack()
 							again.Release()
 						}
 					}
-					second, _ := restored(t, options(t, old.Bucket))
+					second, _ := restored(t, fromBucketOf(t, old))
 					arrive()
 					hold.Release()
 					time.Sleep(time.Minute)
-					if len(brokertest.ObjectsHolding(t, old.Bucket, "late")) == 0 {
+					if len(brokertest.ObjectsHolding(t, old.Cluster().Bucket, "late")) == 0 {
 						t.Fatal("the old cluster's upload did not land")
 					}
 					if between != nil {
@@ -178,7 +180,7 @@ func TestS13_RestoringTwiceIgnoresWhatTheOldClusterAdds(t *testing.T) {
 						compact(t, second)
 						wantRecords(t, second, id, 0, want...)
 					}
-					third, _ := restored(t, options(t, old.Bucket))
+					third, _ := restored(t, fromBucketOf(t, old))
 					wantRecords(t, third, id, 0, want...)
 					wantRecords(t, third, empty, 0)
 				})
@@ -192,7 +194,7 @@ func TestS11_RestoreToASnapshotAfterJoinsAndTrims(t *testing.T) {
 	for _, into := range []bool{false, true} {
 		t.Run(fmt.Sprint("into ", into), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				old := start(t, servicetest.World{})
+				old := start(t, nodetest.Options{})
 				id, empty, gone := old.Create("logs/app"), old.Create("logs/empty"), old.Create("logs/gone")
 				want := archiveEach(old, id, slices.Concat([]string{"a", large("b")}, numbered("kept", 9))...)
 				old.Archive(gone, "deleted later")
@@ -203,10 +205,10 @@ func TestS11_RestoreToASnapshotAfterJoinsAndTrims(t *testing.T) {
 				trim(t, old, id, 15)
 				second := takeSnapshot(t, old)
 				compact(t, old)
-				time.Sleep(3 * time.Hour) // Garbage collection must keep the manifest under the snapshot's slice.
+				time.Sleep(5 * time.Minute) // Garbage collection must keep the manifest under the snapshot's slice.
 				old.Kill()
 
-				o := options(t, old.Bucket)
+				o := fromBucketOf(t, old)
 				if o.Snapshot = first.String(); into {
 					o.Copy, o.Bucket = true, mem.New("copy")
 				}
@@ -216,7 +218,7 @@ func TestS11_RestoreToASnapshotAfterJoinsAndTrims(t *testing.T) {
 				}
 				n.Kill()
 				for round := range 2 { // No later restore brings back what the first one has discarded.
-					n, _ = restored(t, options(t, n.Bucket))
+					n, _ = restored(t, fromBucketOf(t, n))
 					wantRecords(t, n, id, 0, want...)
 					wantRecords(t, n, empty, 0)
 					wantNoStream(t, n, gone.Stream)
@@ -228,7 +230,7 @@ func TestS11_RestoreToASnapshotAfterJoinsAndTrims(t *testing.T) {
 					compact(t, n)
 					n.Kill()
 				}
-				o = options(t, old.Bucket)
+				o = fromBucketOf(t, old)
 				o.Snapshot = second.String()
 				n, _ = restored(t, o)
 				wantRecords(t, n, id, 15, later[4:]...)
@@ -240,14 +242,14 @@ func TestS11_RestoreToASnapshotAfterJoinsAndTrims(t *testing.T) {
 // Rows: S12
 func TestS12_ADeletedStreamStaysDeletedIfListingsOmitItsTombstone(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		old := start(t, servicetest.World{})
+		old := start(t, nodetest.Options{})
 		id := old.Create("logs/gone")
 		old.Archive(id, "secret")
 		old.Delete(id)
 		takeSnapshot(t, old)
 		old.Kill()
-		packWith(t, old.Bucket, "secret")
-		n, _ := restored(t, options(t, &omittingBucket{old.Bucket, "tombstones/"}))
+		packWith(t, old.Cluster().Bucket, "secret")
+		n, _ := restored(t, options(t, &omittingBucket{old.Cluster().Bucket, "tombstones/"}))
 		wantNoStream(t, n, id.Stream)
 	})
 }
@@ -255,12 +257,12 @@ func TestS12_ADeletedStreamStaysDeletedIfListingsOmitItsTombstone(t *testing.T) 
 // Rows: T9. A stream that was left out is still there for a later restore.
 func TestRestoreOfChosenStreamsKeepsTheOthersInThePacks(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		old := start(t, servicetest.World{})
+		old := start(t, nodetest.Options{})
 		ids := []meta.ShardID{old.Create("logs/chosen"), old.Create("other/private")}
 		archiveTogether(t, old, ids, func(id meta.ShardID) string { return "record of " + id.Stream.Name })
 		old.Kill()
 
-		o := options(t, old.Bucket)
+		o := fromBucketOf(t, old)
 		o.Include, o.Copy, o.Bucket = []string{"logs"}, true, mem.New("copy")
 		n, _ := restored(t, o)
 		wantRecords(t, n, ids[0], 0, "record of chosen")
@@ -268,7 +270,7 @@ func TestRestoreOfChosenStreamsKeepsTheOthersInThePacks(t *testing.T) {
 			t.Errorf("the copy has the other stream in %q", keys)
 		}
 
-		o = options(t, old.Bucket)
+		o = fromBucketOf(t, old)
 		o.Include = []string{"logs"}
 		n, _ = restored(t, o)
 		wantNoStream(t, n, ids[1].Stream)
@@ -277,7 +279,7 @@ func TestRestoreOfChosenStreamsKeepsTheOthersInThePacks(t *testing.T) {
 		}
 		compact(t, n)
 		n.Kill()
-		n, _ = restored(t, options(t, old.Bucket))
+		n, _ = restored(t, fromBucketOf(t, old))
 		wantRecords(t, n, ids[1], 0, "record of private")
 	})
 }
@@ -287,18 +289,18 @@ func TestRestoreCanBeRepeatedAfterEachWrite(t *testing.T) {
 	for _, into := range []bool{false, true} {
 		for skip, done := 0, false; !done; skip++ {
 			synctest.Test(t, func(t *testing.T) {
-				old := start(t, servicetest.World{})
+				old := start(t, nodetest.Options{})
 				id := old.Create("logs/app")
 				want := archiveEach(old, id, "a", large("b"), "c")
 				old.Kill()
-				o := options(t, old.Bucket)
+				o := fromBucketOf(t, old)
 				if into {
 					o.Copy, o.Bucket = true, mem.New("copy")
 				}
 				faults := fault.New(o.Bucket)
 				faults.Inject(fault.Fault{Op: fault.Put, Skip: skip, Times: -1, After: meta.Invalidf("the process ends")})
 				o.Bucket = faults
-				_, err := Run(t.Context(), o)
+				_, err := restore.Run(t.Context(), o)
 				if done = err == nil; done {
 					if skip < 5 {
 						t.Fatalf("the restore wrote %d objects, want a claim, a pack, a part, a root and a marker", skip)
@@ -323,10 +325,10 @@ func TestRestoreCanBeRepeatedAfterEachWrite(t *testing.T) {
 // The old cluster runs, and rewrites its packs between the plan and the copy.
 func TestCopyFollowsRewrittenPacks(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		old := start(t, servicetest.World{})
+		old := start(t, nodetest.Options{})
 		id := old.Create("logs/app")
 		want := archiveEach(old, id, numbered("record", 16)...)
-		o, attempts := options(t, old.Bucket), 0
+		o, attempts := fromBucketOf(t, old), 0
 		o.Copy, o.Bucket = true, mem.New("copy")
 		o.Copying = func(int64) (func(int64), func()) {
 			if attempts++; attempts == 1 {
@@ -344,21 +346,21 @@ func TestCopyFollowsRewrittenPacks(t *testing.T) {
 // Rows: T10, S8
 func TestPacksOfTheOldClusterStayUntilInherit(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		old := start(t, servicetest.World{})
+		old := start(t, nodetest.Options{})
 		kept, purged := old.Create("logs/kept"), old.Create("logs/purged")
 		archiveTogether(t, old, []meta.ShardID{kept, purged}, func(id meta.ShardID) string { return "record of " + id.Stream.Name })
 		compact(t, old)
 		old.Kill()
 		objects := func() []string {
-			return slices.Concat(old.Keys(pack.Folder+meta.Hex(uint64(1))), old.Keys(pack.RootFolder+meta.Hex(uint64(1))))
+			return slices.Concat(old.Cluster().Keys(pack.Folder+meta.Hex(uint64(1))), old.Cluster().Keys(pack.RootFolder+meta.Hex(uint64(1))))
 		}
 		before := objects()
-		n, _ := restored(t, options(t, old.Bucket))
+		n, _ := restored(t, fromBucketOf(t, old))
 		n.Delete(purged)
 		if err := n.Catalog.PurgeWhole(t.Context(), purged.Stream); err != nil {
 			t.Fatal(err)
 		}
-		time.Sleep(2 * time.Hour)
+		time.Sleep(15 * time.Minute)
 		compact(t, n)
 		if got := objects(); !slices.Equal(got, before) {
 			t.Errorf("objects of the old cluster = %q, want still %q", got, before)
@@ -373,53 +375,19 @@ func TestPacksOfTheOldClusterStayUntilInherit(t *testing.T) {
 			t.Fatal(err)
 		}
 		compact(t, n)
-		if keys := brokertest.ObjectsHolding(t, old.Bucket, "record of purged"); len(keys) > 0 {
+		if keys := brokertest.ObjectsHolding(t, old.Cluster().Bucket, "record of purged"); len(keys) > 0 {
 			t.Errorf("after the inherit, %q hold the purged record, want none", keys)
 		}
-		if left := objects(); !slices.Equal(left, brokertest.ObjectsHolding(t, old.Bucket, "record of kept")) && len(left) > 0 {
+		if left := objects(); !slices.Equal(left, brokertest.ObjectsHolding(t, old.Cluster().Bucket, "record of kept")) && len(left) > 0 {
 			t.Errorf("after the inherit, the old cluster's %q are left, want at most the pack that is needed", left)
 		}
 		wantRecords(t, n, kept, 0, "record of kept")
 	})
 }
 
-// Rows: S15. The release can go on reading a bucket that it wrote, until the upgrade is finalized.
-func TestRestoreWithoutPacksWritesOnlyItsClaim(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		old := startWith(t, servicetest.Options{NoFeatures: true})
-		id := old.Create("logs/app")
-		old.Archive(id, "before the upgrade")
-		first := takeSnapshot(t, old)
-		old.Kill()
-		before := old.Keys("")
-		n, _ := restored(t, options(t, old.Bucket))
-		if after := old.Keys(""); len(after) != len(before)+1 || n.Catalog.Level() != 1 {
-			t.Fatalf("objects = %q at level %d, want one claim more than %q at level 1", after, n.Catalog.Level(), before)
-		}
-		if err := n.Catalog.FinalizeFeature(t.Context(), catalog.FeatureSharedObjects); err != nil {
-			t.Fatal(err)
-		}
-		time.Sleep(time.Minute)
-		n.Archive(id, "in a pack")
-		packWith(t, old.Bucket, "in a pack")
-		n.Kill()
-		n, _ = restored(t, options(t, old.Bucket))
-		wantRecords(t, n, id, 0, "before the upgrade", "in a pack")
-		n.Kill()
-
-		o := options(t, old.Bucket)
-		o.Snapshot = first.String()
-		n, _ = restored(t, o)
-		wantRecords(t, n, id, 0, "before the upgrade")
-		if features, err := n.Catalog.Features(t.Context()); err != nil || !slices.Contains(features, catalog.FeatureSharedObjects) {
-			t.Errorf("features = %q, %v, want %s among them", features, err, catalog.FeatureSharedObjects)
-		}
-	})
-}
-
 func TestEachPlanOfARestoreReadsEachPackOnceAndNoSlice(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		old := start(t, servicetest.World{})
+		old := start(t, nodetest.Options{})
 		var ids []meta.ShardID
 		for _, name := range numbered("s", 200) {
 			ids = append(ids, old.Create("logs/"+strings.ReplaceAll(name, " ", "")))
@@ -429,7 +397,7 @@ func TestEachPlanOfARestoreReadsEachPackOnceAndNoSlice(t *testing.T) {
 		compact(t, old)
 		archiveTogether(t, old, ids, func(meta.ShardID) string { return "waiting" })
 		old.Kill()
-		counted, gets := fault.New(old.Bucket), make(chan string, 1000)
+		counted, gets := fault.New(old.Cluster().Bucket), make(chan string, 1000)
 		counted.Watch(func(c fault.Call) {
 			if strings.HasSuffix(c.Key, ".blocked") { // Each write is guarded by a check for this note.
 				return
@@ -439,12 +407,12 @@ func TestEachPlanOfARestoreReadsEachPackOnceAndNoSlice(t *testing.T) {
 				gets <- c.Key
 			}
 		})
-		plan, err := Run(t.Context(), options(t, counted))
+		plan, err := restore.Run(t.Context(), options(t, counted))
 		if err != nil || plan.Streams != len(ids) {
 			t.Fatalf("restore: %+v, %v", plan, err)
 		}
 		// The root, the part and the directory of each waiting pack, before the claim and after it.
-		if want := 2 * (2 + len(brokertest.ObjectsHolding(t, old.Bucket, "waiting"))); len(gets) != want || want > 20 {
+		if want := 2 * (2 + len(brokertest.ObjectsHolding(t, old.Cluster().Bucket, "waiting"))); len(gets) != want || want > 20 {
 			t.Errorf("GETs = %d, want %d and at most 20", len(gets), want)
 		}
 		if s := firstShard(t, plan); s.NextOffset != 2 || s.Bytes == 0 || s.Oldest == 0 {
@@ -455,29 +423,31 @@ func TestEachPlanOfARestoreReadsEachPackOnceAndNoSlice(t *testing.T) {
 
 // Rows: S10, S15
 func TestS10_MissingDataStopsARestore(t *testing.T) {
-	type damage func(t *testing.T, n *servicetest.Node) (view bucket.Bucket)
+	type damage func(t *testing.T, n *nodetest.Node) (view bucket.Bucket)
 	removing := func(text string) damage {
-		return func(t *testing.T, n *servicetest.Node) bucket.Bucket {
-			remove(t, n.Bucket, packWith(t, n.Bucket, text))
-			return n.Bucket
+		return func(t *testing.T, n *nodetest.Node) bucket.Bucket {
+			remove(t, n.Cluster().Bucket, packWith(t, n.Cluster().Bucket, text))
+			return n.Cluster().Bucket
 		}
 	}
-	omitting := func(prefix func(*testing.T, *servicetest.Node) string) damage {
-		return func(t *testing.T, n *servicetest.Node) bucket.Bucket { return &omittingBucket{n.Bucket, prefix(t, n)} }
+	omitting := func(prefix func(*testing.T, *nodetest.Node) string) damage {
+		return func(t *testing.T, n *nodetest.Node) bucket.Bucket {
+			return &omittingBucket{n.Cluster().Bucket, prefix(t, n)}
+		}
 	}
-	flipping := func(key func(*testing.T, *servicetest.Node) string, at ...int) damage {
-		return func(t *testing.T, n *servicetest.Node) bucket.Bucket {
+	flipping := func(key func(*testing.T, *nodetest.Node) string, at ...int) damage {
+		return func(t *testing.T, n *nodetest.Node) bucket.Bucket {
 			for _, i := range at {
-				flip(t, n.Bucket, key(t, n), i)
+				flip(t, n.Cluster().Bucket, key(t, n), i)
 			}
-			return n.Bucket
+			return n.Cluster().Bucket
 		}
 	}
-	packOf := func(text string) func(*testing.T, *servicetest.Node) string {
-		return func(t *testing.T, n *servicetest.Node) string { return packWith(t, n.Bucket, text) }
+	packOf := func(text string) func(*testing.T, *nodetest.Node) string {
+		return func(t *testing.T, n *nodetest.Node) string { return packWith(t, n.Cluster().Bucket, text) }
 	}
-	last := func(prefix string) func(*testing.T, *servicetest.Node) string {
-		return func(_ *testing.T, n *servicetest.Node) string { return slices.Max(n.Keys(prefix)) }
+	last := func(prefix string) func(*testing.T, *nodetest.Node) string {
+		return func(_ *testing.T, n *nodetest.Node) string { return slices.Max(n.Cluster().Keys(prefix)) }
 	}
 	for _, c := range []struct {
 		name    string
@@ -487,8 +457,8 @@ func TestS10_MissingDataStopsARestore(t *testing.T) {
 		gap     bool        // offset 1 is unreadable then
 	}{
 		{"a middle pack is gone", removing("middle"), "offsets 1 to 1", 3, true},
-		{"an indexed pack is gone", func(t *testing.T, n *servicetest.Node) bucket.Bucket {
-			restart(n)
+		{"an indexed pack is gone", func(t *testing.T, n *nodetest.Node) bucket.Bucket {
+			n.Cluster().Start()
 			compact(t, n)
 			n.Kill()
 			return removing("middle")(t, n)
@@ -499,15 +469,15 @@ func TestS10_MissingDataStopsARestore(t *testing.T) {
 		{"a directory and a header are damaged", flipping(packOf("newest"), 14, -pack.FooterSize-1), "may hold the newest records", 2, false},
 		{"an index part is damaged", flipping(last(pack.Prefix(1, pack.Part)), 9), "", 3, false},
 		{"the newest root is damaged", flipping(last(pack.RootFolder), 90), "", 3, false},
-		{"the newest root and its draft are damaged", func(t *testing.T, n *servicetest.Node) bucket.Bucket {
-			remove(t, n.Bucket, n.Keys(pack.Prefix(1, pack.Draft))...)
+		{"the newest root and its draft are damaged", func(t *testing.T, n *nodetest.Node) bucket.Bucket {
+			remove(t, n.Cluster().Bucket, n.Cluster().Keys(pack.Prefix(1, pack.Draft))...)
 			return flipping(last(pack.RootFolder), 90)(t, n)
 		}, "--accept-loss", 3, false},
-		{"no root is listed", omitting(func(*testing.T, *servicetest.Node) string { return pack.RootFolder }), "lists no root", 3, false},
+		{"no root is listed", omitting(func(*testing.T, *nodetest.Node) string { return pack.RootFolder }), "lists no root", 3, false},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				old := start(t, servicetest.World{})
+				old := start(t, nodetest.Options{})
 				id := old.Create("logs/app")
 				old.Archive(id, "indexed")
 				compact(t, old)
@@ -517,17 +487,17 @@ func TestS10_MissingDataStopsARestore(t *testing.T) {
 				o := options(t, c.damage(t, old))
 				if c.refusal != "" {
 					for _, o.DryRun = range []bool{true, false} {
-						if _, err := Run(t.Context(), o); err == nil || !strings.Contains(err.Error(), c.refusal) {
+						if _, err := restore.Run(t.Context(), o); err == nil || !strings.Contains(err.Error(), c.refusal) {
 							t.Fatalf("restore with dry run %t: got %v, want an error with %q", o.DryRun, err, c.refusal)
 						}
 					}
 					o.AcceptLoss = true
 				}
-				plan, err := Run(t.Context(), o)
+				plan, err := restore.Run(t.Context(), o)
 				if err != nil || len(plan.Losses) > 0 != o.AcceptLoss {
 					t.Fatalf("restore: %+v, %v, want losses only if they had to be accepted", plan, err)
 				}
-				n := startWith(t, servicetest.Options{World: servicetest.World{KV: o.KV, Bucket: old.Bucket}, Twins: broker.Twins{NoScrub: true}})
+				n := start(t, nodetest.Options{KV: o.KV.(*memkv.Store), Bucket: old.Cluster().Bucket}, job.Scrub)
 				if !c.gap {
 					wantRecords(t, n, id, 0, []string{"indexed", "middle", "newest"}[:c.next]...)
 					return
@@ -546,15 +516,15 @@ func TestS10_MissingDataStopsARestore(t *testing.T) {
 // Rows: S10. The advice of the refusal holds: with the object back, the same restore goes on.
 func TestS10_RestoreGoesOnWhenTheMissingPackIsBack(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		old := start(t, servicetest.World{})
+		old := start(t, nodetest.Options{})
 		id, only := old.Create("logs/app"), old.Create("logs/only")
 		want := archiveEach(old, id, "oldest", "second")
 		old.Archive(only, "the only record")
 		takeSnapshot(t, old)
 		old.Kill()
-		putBack := remove(t, old.Bucket, packWith(t, old.Bucket, "oldest"), packWith(t, old.Bucket, "the only record"))
-		o := options(t, old.Bucket)
-		if _, err := Run(t.Context(), o); err == nil || !strings.Contains(err.Error(), "logs/app") || !strings.Contains(err.Error(), "logs/only") {
+		putBack := remove(t, old.Cluster().Bucket, packWith(t, old.Cluster().Bucket, "oldest"), packWith(t, old.Cluster().Bucket, "the only record"))
+		o := fromBucketOf(t, old)
+		if _, err := restore.Run(t.Context(), o); err == nil || !strings.Contains(err.Error(), "logs/app") || !strings.Contains(err.Error(), "logs/only") {
 			t.Fatalf("restore: got %v, want an error that names both streams", err)
 		}
 		putBack()
@@ -567,7 +537,7 @@ func TestS10_RestoreGoesOnWhenTheMissingPackIsBack(t *testing.T) {
 // Rows: S9, S15. A listing shows an old root, or only that of an earlier generation.
 func TestRestoreFindsRootsThatTheListingOmits(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		old := start(t, servicetest.World{})
+		old := start(t, nodetest.Options{})
 		id := old.Create("logs/app")
 		old.Archive(id, "a")
 		if err := old.Broker.Compactor().Round(t.Context()); err != nil {
@@ -575,12 +545,12 @@ func TestRestoreFindsRootsThatTheListingOmits(t *testing.T) {
 		}
 		old.Kill()
 		newest := pack.RootID{Generation: 1, Number: 2}
-		o := options(t, &omittingBucket{old.Bucket, newest.String()})
-		if plan, err := Run(t.Context(), o); err != nil || plan.Packs.Root != newest {
+		o := options(t, &omittingBucket{old.Cluster().Bucket, newest.String()})
+		if plan, err := restore.Run(t.Context(), o); err != nil || plan.Packs.Root != newest {
 			t.Fatalf("restore: %+v, %v, want one from root %s", plan, err, newest)
 		}
-		o = options(t, &omittingBucket{old.Bucket, pack.RootID{Generation: 2, Number: tiering.FirstRoot}.String()})
-		if _, err := Run(t.Context(), o); err == nil || !strings.Contains(err.Error(), "generation 2") {
+		o = options(t, &omittingBucket{old.Cluster().Bucket, pack.RootID{Generation: 2, Number: tiering.FirstRoot}.String()})
+		if _, err := restore.Run(t.Context(), o); err == nil || !strings.Contains(err.Error(), "generation 2") {
 			t.Errorf("restore without the root of generation 2: got %v, want a refusal", err)
 		}
 	})

@@ -1,4 +1,4 @@
-package restore
+package restore_test
 
 import (
 	"fmt"
@@ -10,8 +10,8 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
-	"github.com/varve-io/varve/services/servicetest"
-	"github.com/varve-io/varve/services/servicetest/brokertest"
+	"github.com/varve-io/varve/services/internal/test/brokertest"
+	"github.com/varve-io/varve/services/internal/test/nodetest"
 	"github.com/varve-io/varve/tiering/bucket"
 	"github.com/varve-io/varve/tiering/bucket/mem"
 )
@@ -47,7 +47,7 @@ func withoutLineage(t *testing.T, test func(t *testing.T, b bucket.Bucket, gener
 
 // wantTopic checks the records of shard 0, and that each other shard is empty, is in a lineage of
 // the given generation, and takes a record. It returns shard 0.
-func wantTopic(t *testing.T, n *servicetest.Node, generation uint32, records ...string) meta.ShardID {
+func wantTopic(t *testing.T, n *nodetest.Node, generation uint32, records ...string) meta.ShardID {
 	t.Helper()
 	stream, err := n.Catalog.Stream(t.Context(), meta.StreamName{Namespace: "t", Name: "topic"})
 	if err != nil {

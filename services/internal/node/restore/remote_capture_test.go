@@ -1,28 +1,16 @@
-package restore
+package restore_test
 
 import (
-	"context"
 	"testing"
-	"testing/synctest"
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/services/internal/broker"
-	"github.com/varve-io/varve/services/servicetest"
+	"github.com/varve-io/varve/services/internal/test/nodetest"
 )
 
 func TestSnapshotHasTheLineageOfAnEmptyShardLedElsewhere(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := servicetest.StartCluster(t, 3, servicetest.Options{}, func(_ int, o *servicetest.Options) {
-			capture := o.Capture
-			o.Capture = func(ctx context.Context, of catalog.BrokerRow, ids []meta.ShardID) ([]broker.Captured, error) {
-				got, err := capture(ctx, of, ids)
-				for i := range got {
-					got[i].Row.Lineage = got[i].Row.Base.Lineage // CapturedShard has only this one.
-				}
-				return got, err
-			}
-		})
+	nodetest.Run(t, nodetest.Options{Brokers: 3}, func(t *testing.T, c *nodetest.Cluster) {
 		id, n := emptyShardAndFollower(t, c)
 		snap, err := n.Store.LoadSnapshot(t.Context(), takeSnapshot(t, n))
 		if err != nil {
@@ -43,12 +31,12 @@ func TestSnapshotHasTheLineageOfAnEmptyShardLedElsewhere(t *testing.T) {
 }
 
 // emptyShardAndFollower creates a shard that has a leader but no record, and returns a node that does not lead it.
-func emptyShardAndFollower(t *testing.T, c *servicetest.Cluster) (meta.ShardID, *servicetest.Node) {
+func emptyShardAndFollower(t *testing.T, c *nodetest.Cluster) (meta.ShardID, *nodetest.Node) {
 	t.Helper()
 	id := c.Nodes[0].Create("empty")
 	lead := func(b *broker.Broker) error { return b.Capture(t.Context(), []meta.ShardID{id})[0].Err }
-	if err := c.Do(c.Nodes[0].Context(), lead); err != nil {
+	if err := c.Nodes.Do(c.Context(), lead); err != nil {
 		t.Fatal(err)
 	}
-	return id, c.Without(c.Leader(id)).Nodes[0]
+	return id, c.Leader(id).Others()[0]
 }

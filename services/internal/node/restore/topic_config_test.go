@@ -1,4 +1,4 @@
-package restore
+package restore_test
 
 import (
 	"testing"
@@ -6,13 +6,13 @@ import (
 	"time"
 
 	"github.com/varve-io/varve/meta/catalog"
-	"github.com/varve-io/varve/services/servicetest"
+	"github.com/varve-io/varve/services/internal/test/nodetest"
 )
 
 func TestARestoreKeepsTheConfigsOfTopics(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		want := catalog.StreamConfig{UnlimitedAge: true, MaxBatchBytes: 5000, Properties: "flush.ms=1&retention.ms=-1"}
-		old := start(t, servicetest.World{})
+		old := start(t, nodetest.Options{})
 		changed := old.CreateWith("logs/changed", catalog.StreamConfig{RetentionAge: time.Hour})
 		old.Archive(changed, "a")
 		if _, err := old.Catalog.UpdateStream(t.Context(), changed.Stream, want, 0); err != nil {
@@ -23,7 +23,7 @@ func TestARestoreKeepsTheConfigsOfTopics(t *testing.T) {
 		old.Archive(later, "a")
 		old.Kill()
 
-		n, _ := restored(t, options(t, old.Bucket))
+		n, _ := restored(t, fromBucketOf(t, old))
 		rows, _, err := n.Catalog.Streams(t.Context(), "logs", "", "", 0)
 		if err != nil || len(rows) != 2 {
 			t.Fatalf("restored %d streams (error %v), want 2", len(rows), err)

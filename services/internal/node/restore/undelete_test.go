@@ -1,4 +1,4 @@
-package restore
+package restore_test
 
 import (
 	"fmt"
@@ -11,12 +11,12 @@ import (
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/services/internal/recovery/snapshot"
-	"github.com/varve-io/varve/services/servicetest"
-	"github.com/varve-io/varve/services/servicetest/brokertest"
+	"github.com/varve-io/varve/services/internal/test/brokertest"
+	"github.com/varve-io/varve/services/internal/test/nodetest"
 	"github.com/varve-io/varve/tiering/bucket/fault"
 )
 
-func undelete(t *testing.T, n *servicetest.Node, from meta.SnapshotID, name meta.StreamName) (meta.ShardID, error) {
+func undelete(t *testing.T, n *nodetest.Node, from meta.SnapshotID, name meta.StreamName) (meta.ShardID, error) {
 	t.Helper()
 	done, err := n.Broker.Snapshots().Undelete(t.Context(), snapshot.Undelete{Snapshot: from, Stream: name, As: name, Replace: true, Request: "undelete"})
 	if err == nil && (!done.Done || done.Copied != done.Total) {
@@ -30,7 +30,7 @@ func TestS11_UndeleteOfPackedStreams(t *testing.T) {
 	for _, afterRestore := range []bool{false, true} {
 		t.Run(fmt.Sprint("after a restore ", afterRestore), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				n := start(t, servicetest.World{})
+				n := start(t, nodetest.Options{})
 				v := writeVariety(t, n)
 				from := takeSnapshot(t, n)
 				streams := []*meta.ShardID{&v.small, &v.mixed, &v.trimmed}
@@ -42,7 +42,7 @@ func TestS11_UndeleteOfPackedStreams(t *testing.T) {
 				compact(t, n)
 				if afterRestore {
 					n.Kill()
-					n, _ = restored(t, options(t, n.Bucket))
+					n, _ = restored(t, fromBucketOf(t, n))
 				}
 				for _, id := range streams {
 					var err error
@@ -64,11 +64,11 @@ func TestS11_UndeleteOfPackedStreams(t *testing.T) {
 					t.Fatal(err)
 				}
 				compact(t, n)
-				if keys := brokertest.ObjectsHolding(t, n.Bucket, "first of small"); len(keys) != 1 || !strings.HasPrefix(keys[0], "streams/") {
+				if keys := brokertest.ObjectsHolding(t, n.Cluster().Bucket, "first of small"); len(keys) != 1 || !strings.HasPrefix(keys[0], "streams/") {
 					t.Errorf("objects with a record of the copy = %q, want only its segment", keys)
 				}
 				n.Kill()
-				n, _ = restored(t, options(t, n.Bucket))
+				n, _ = restored(t, fromBucketOf(t, n))
 				v.check(t, n)
 			})
 		})
@@ -78,13 +78,13 @@ func TestS11_UndeleteOfPackedStreams(t *testing.T) {
 // Retention removes whole segments, so the copy's must not span much of it.
 func TestUndeleteKeepsRetentionPrecise(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n := start(t, servicetest.World{})
-		id := n.CreateWith("logs/app", catalog.StreamConfig{RetentionAge: 8 * time.Hour})
+		n := start(t, nodetest.Options{})
+		id := n.CreateWith("logs/app", catalog.StreamConfig{RetentionAge: 40 * time.Minute})
 		archiveEach(n, id, "a", "b")
-		time.Sleep(2 * time.Hour)
+		time.Sleep(10 * time.Minute)
 		archiveEach(n, id, "c", "d")
 		id, err := undelete(t, n, takeSnapshot(t, n), id.Stream)
-		if segments := n.Keys("streams/"); err != nil || len(segments) != 2 {
+		if segments := n.Cluster().Keys("streams/"); err != nil || len(segments) != 2 {
 			t.Fatalf("undelete: segments %q, %v, want two", segments, err)
 		}
 		wantRecords(t, n, id, 0, "a", "b", "c", "d")
@@ -94,13 +94,13 @@ func TestUndeleteKeepsRetentionPrecise(t *testing.T) {
 // Rows: S10
 func TestS10_UndeleteWithAGapReplacesNothing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n := start(t, servicetest.World{})
+		n := start(t, nodetest.Options{})
 		id := n.Create("logs/app")
 		archiveEach(n, id, "oldest", "middle", "newest")
 		from := takeSnapshot(t, n)
 		n.Kill()
-		remove(t, n.Bucket, packWith(t, n.Bucket, "middle"))
-		restart(n)
+		remove(t, n.Cluster().Bucket, packWith(t, n.Cluster().Bucket, "middle"))
+		n.Cluster().Start()
 		if _, err := undelete(t, n, from, id.Stream); err == nil {
 			t.Error("the undelete succeeded, want an error")
 		}
@@ -115,7 +115,7 @@ func TestS11_SnapshotDuringARewrite(t *testing.T) {
 	for _, held := range []string{"/rewritten/", "/index/", "/drafts/", "roots/"} {
 		t.Run(held, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				n := start(t, servicetest.World{})
+				n := start(t, nodetest.Options{})
 				id := n.Create("logs/app")
 				want := archiveEach(n, id, numbered("kept", 16)...)
 				resume := pauseRound(t, n, held)
@@ -125,7 +125,7 @@ func TestS11_SnapshotDuringARewrite(t *testing.T) {
 				t.Log("the round ended with", resume())
 				compact(t, n)
 				n.Kill()
-				o := options(t, n.Bucket)
+				o := fromBucketOf(t, n)
 				o.Snapshot = from.String()
 				n, _ = restored(t, o)
 				wantRecords(t, n, id, 0, want...)
@@ -140,7 +140,7 @@ func TestS11_SnapshotOfAShardWithAnUnconfirmedSlice(t *testing.T) {
 	for _, last := range []string{"a slice", large("a manifest")} {
 		t.Run(last[:7], func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				n := start(t, servicetest.World{})
+				n := start(t, nodetest.Options{})
 				id := n.Create("logs/app")
 				archiveEach(n, id, "trimmed", "kept", last)
 				heal := n.Faults.Inject(fault.Fault{Op: fault.Put, Key: "/uploaded/", Times: -1, After: meta.ErrUnknown})
@@ -149,10 +149,10 @@ func TestS11_SnapshotOfAShardWithAnUnconfirmedSlice(t *testing.T) {
 					t.Fatal(err)
 				}
 				brokertest.Await(t, 10*time.Second, "the slice to be stored", func() bool {
-					return len(brokertest.ObjectsHolding(t, n.Bucket, "unconfirmed")) > 0
+					return len(brokertest.ObjectsHolding(t, n.Cluster().Bucket, "unconfirmed")) > 0
 				})
 				compact(t, n)
-				if keys := brokertest.ObjectsHolding(t, n.Bucket, "trimmed"); len(keys) > 0 {
+				if keys := brokertest.ObjectsHolding(t, n.Cluster().Bucket, "trimmed"); len(keys) > 0 {
 					t.Fatalf("%q still hold the trimmed record, want none", keys)
 				}
 				row, err := n.Broker.Snapshots().TakeAndWait(t.Context())
@@ -173,12 +173,12 @@ func TestS11_SnapshotOfAShardWithAnUnconfirmedSlice(t *testing.T) {
 // Tails that a snapshot flushes share their packs.
 func TestSnapshotFlushesTailsTogether(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n := start(t, servicetest.World{})
+		n := start(t, nodetest.Options{})
 		for i := range 100 {
 			n.Append(n.Create(fmt.Sprint("logs/s", i)), "tail")
 		}
 		takeSnapshot(t, n)
-		if keys := brokertest.ObjectsHolding(t, n.Bucket, "tail"); len(keys) == 0 || len(keys) > 3 {
+		if keys := brokertest.ObjectsHolding(t, n.Cluster().Bucket, "tail"); len(keys) == 0 || len(keys) > 3 {
 			t.Errorf("objects with the tails = %q, want one to three packs", keys)
 		}
 	})

@@ -1,4 +1,4 @@
-package restore
+package restore_test
 
 import (
 	"bytes"
@@ -9,20 +9,21 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/meta/memkv"
 	"github.com/varve-io/varve/sdk/batch"
+	"github.com/varve-io/varve/services/internal/base/job"
 	"github.com/varve-io/varve/services/internal/base/run"
 	"github.com/varve-io/varve/services/internal/broker"
+	"github.com/varve-io/varve/services/internal/node/restore"
 	"github.com/varve-io/varve/services/internal/recovery/planner"
 	"github.com/varve-io/varve/services/internal/replica"
 	"github.com/varve-io/varve/services/internal/storage/archive"
-	"github.com/varve-io/varve/services/servicetest"
-	"github.com/varve-io/varve/services/servicetest/brokertest"
+	"github.com/varve-io/varve/services/internal/test/brokertest"
+	"github.com/varve-io/varve/services/internal/test/nodetest"
 	"github.com/varve-io/varve/tiering"
 	"github.com/varve-io/varve/tiering/bucket"
 	"github.com/varve-io/varve/tiering/bucket/fault"
@@ -34,45 +35,47 @@ const sharedBelow = 4 << 10
 // large returns a value that gets a segment of its own.
 func large(name string) string { return name + strings.Repeat(".", 2*sharedBelow) }
 
-// start runs a node that puts small tails into packs. Its compactor's next round is ten hours away.
-func start(t *testing.T, w servicetest.World) *servicetest.Node {
+// start runs a broker, on which the given jobs are paused. Little data fills a segment, [compact]
+// need not wait long for its deletes, and the log's files are quick to create.
+func start(t *testing.T, o nodetest.Options, paused ...job.Name) *nodetest.Node {
 	t.Helper()
-	return startWith(t, servicetest.Options{World: w})
+	c := nodetest.New(t, o.WithFlags(fmt.Sprint("--shared-below=", sharedBelow), "--sweep-grace=1s", "--wal-file-size=2MiB"))
+	for _, name := range paused {
+		c.PauseJob(name)
+	}
+	c.Start()
+	return c.Nodes[0]
 }
 
-func startWith(t *testing.T, o servicetest.Options) *servicetest.Node {
-	t.Helper()
-	o.SharedBelow = sharedBelow
-	n := servicetest.Start(t, o)
-	synctest.Wait() // A node that finds a root begins a round at once.
-	return n
-}
-
-func restart(n *servicetest.Node) {
-	n.T.Helper()
-	n.Restart(nil)
-	synctest.Wait()
+// hibernating returns the options of a broker whose shards hibernate soon, but not during [compact].
+func hibernating() nodetest.Options {
+	return nodetest.Options{Flags: []string{"--hibernate-after=5m"}}
 }
 
 // options returns those of a restore from a bucket, into a new catalog.
-func options(t *testing.T, b bucket.Bucket) Options {
-	return Options{
+func options(t *testing.T, b bucket.Bucket) restore.Options {
+	return restore.Options{
 		Config: &run.Config{Broker: "a", Data: t.TempDir()}, Logger: slog.New(slog.DiscardHandler),
 		KV: memkv.New(memkv.Options{}), Bucket: b, SourceBucket: b,
 	}
 }
 
-// restored runs a restore, and starts a node of the new cluster.
-func restored(t *testing.T, o Options) (*servicetest.Node, *Plan) {
+// fromBucketOf returns the options of a restore from a broker's bucket, in place.
+func fromBucketOf(t *testing.T, n *nodetest.Node) restore.Options {
+	return options(t, n.Cluster().Bucket)
+}
+
+// restored runs a restore, and starts a broker of the new cluster with the given jobs paused.
+func restored(t *testing.T, o restore.Options, paused ...job.Name) (*nodetest.Node, *restore.Plan) {
 	t.Helper()
-	plan, err := Run(t.Context(), o)
+	plan, err := restore.Run(t.Context(), o)
 	if err != nil {
 		t.Fatalf("restore: %v", err)
 	}
 	if !o.AcceptLoss {
 		wantSound(t, o.Bucket)
 	}
-	return start(t, servicetest.World{KV: o.KV, Bucket: o.Bucket}), plan.Plan
+	return start(t, nodetest.Options{KV: o.KV.(*memkv.Store), Bucket: o.Bucket}, paused...), plan.Plan
 }
 
 // wantSound checks that fsck finds nothing wrong with a bucket, apart from the garbage of earlier clusters.
@@ -98,19 +101,19 @@ func wantSound(t *testing.T, b bucket.Bucket) {
 }
 
 // compact runs rounds of the compactor, and waits for their deletes.
-func compact(t *testing.T, n *servicetest.Node) {
+func compact(t *testing.T, n *nodetest.Node) {
 	t.Helper()
 	for range 3 {
 		if err := n.Broker.Compactor().Round(t.Context()); err != nil {
 			t.Fatalf("round of the compactor: %v", err)
 		}
-		time.Sleep(time.Minute)
+		time.Sleep(30 * time.Second)
 	}
 }
 
 // pauseRound starts a round of the compactor and holds its upload of a kind of object. Resume
 // returns the round's result.
-func pauseRound(t *testing.T, n *servicetest.Node, folder string) (resume func() error) {
+func pauseRound(t *testing.T, n *nodetest.Node, folder string) (resume func() error) {
 	t.Helper()
 	hold, round := n.Faults.Hold(fault.Fault{Op: fault.Put, Key: folder}), make(chan error, 1)
 	go func() { round <- n.Broker.Compactor().Round(t.Context()) }()
@@ -125,7 +128,7 @@ func pauseRound(t *testing.T, n *servicetest.Node, folder string) (resume func()
 	}
 }
 
-func takeSnapshot(t *testing.T, n *servicetest.Node) meta.SnapshotID {
+func takeSnapshot(t *testing.T, n *nodetest.Node) meta.SnapshotID {
 	t.Helper()
 	row, err := n.Broker.Snapshots().TakeAndWait(t.Context())
 	if err != nil || row.State != catalog.SnapshotKept || row.Missing > 0 {
@@ -134,7 +137,7 @@ func takeSnapshot(t *testing.T, n *servicetest.Node) meta.SnapshotID {
 	return row.ID
 }
 
-func trim(t *testing.T, n *servicetest.Node, id meta.ShardID, before meta.Offset) {
+func trim(t *testing.T, n *nodetest.Node, id meta.ShardID, before meta.Offset) {
 	t.Helper()
 	if _, err := n.Broker.Trim(t.Context(), id, before); err != nil {
 		t.Fatal(err)
@@ -143,8 +146,8 @@ func trim(t *testing.T, n *servicetest.Node, id meta.ShardID, before meta.Offset
 }
 
 // archiveEach archives the values one by one, and returns them.
-func archiveEach(n *servicetest.Node, id meta.ShardID, values ...string) []string {
-	n.T.Helper()
+func archiveEach(n *nodetest.Node, id meta.ShardID, values ...string) []string {
+	n.Cluster().T.Helper()
 	for _, v := range values {
 		n.Archive(id, v)
 	}
@@ -152,12 +155,12 @@ func archiveEach(n *servicetest.Node, id meta.ShardID, values ...string) []strin
 }
 
 // archiveTogether archives one value in each shard, so that they share packs.
-func archiveTogether(t *testing.T, n *servicetest.Node, ids []meta.ShardID, value func(meta.ShardID) string) {
+func archiveTogether(t *testing.T, n *nodetest.Node, ids []meta.ShardID, value func(meta.ShardID) string) {
 	t.Helper()
 	var appends sync.WaitGroup
 	for _, id := range ids {
 		appends.Go(func() {
-			if _, err := n.Send(t.Context(), id, broker.Append{Batch: servicetest.Batch(batch.NoProducer(), value(id)), Level: replica.Archive}); err != nil {
+			if _, err := n.Send(t.Context(), id, broker.Append{Batch: nodetest.Batch(batch.NoProducer(), value(id)), Level: replica.Archive}); err != nil {
 				t.Error(err)
 			}
 		})
@@ -173,9 +176,9 @@ func numbered(prefix string, n int) (values []string) {
 }
 
 // wantRecords checks a shard's start offset and all of its records.
-func wantRecords(t *testing.T, n *servicetest.Node, id meta.ShardID, start meta.Offset, want ...string) {
+func wantRecords(t *testing.T, n *nodetest.Node, id meta.ShardID, start meta.Offset, want ...string) {
 	t.Helper()
-	ends, err := n.Broker.CheckTail(n.Context(), id)
+	ends, err := n.Broker.CheckTail(n.Cluster().Context(), id)
 	if err != nil {
 		t.Fatalf("tail of %s: %v", id, err)
 	}
@@ -184,7 +187,7 @@ func wantRecords(t *testing.T, n *servicetest.Node, id meta.ShardID, start meta.
 	}
 }
 
-func wantNoStream(t *testing.T, n *servicetest.Node, name meta.StreamName) {
+func wantNoStream(t *testing.T, n *nodetest.Node, name meta.StreamName) {
 	t.Helper()
 	if row, err := n.Catalog.Stream(t.Context(), name); err == nil {
 		t.Errorf("stream %s exists with incarnation %d, want none", name, row.Incarnation)
