@@ -93,7 +93,7 @@ func TestD1_OriginalIsToldAndRetriesAreNot(t *testing.T) {
 func broker(id string, start uint64, level uint16, features ...string) catalog.BrokerRow {
 	return catalog.BrokerRow{
 		ID: meta.BrokerID(id), Addresses: []string{"127.0.0.1:1"}, Storage: member(id).Storage,
-		Start: start, Boot: meta.BootNonce(start), Level: level, Features: features,
+		Start: start, Boot: meta.BootNonce(start), Level: level, Features: append(baselineFeatures(), features...),
 	}
 }
 
@@ -101,14 +101,14 @@ func TestRegistration(t *testing.T) {
 	onBoth(t, func(t *testing.T, kv compactor) {
 		c := setUp(t, kv, catalog.Options{})
 		ctx := t.Context()
-		first, err := c.Register(ctx, broker("b1", 1, 1), ttl)
+		first, err := c.Register(ctx, broker("b1", 1, catalog.BaselineLevel), ttl)
 		if err != nil {
 			t.Fatal(err)
 		}
 		if err := first.Renew(ctx); err != nil {
 			t.Error(err)
 		}
-		second, err := c.Register(ctx, broker("b1", 2, 1), ttl)
+		second, err := c.Register(ctx, broker("b1", 2, catalog.BaselineLevel), ttl)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -121,7 +121,7 @@ func TestRegistration(t *testing.T) {
 		if rows, err := c.Brokers(ctx); err != nil || len(rows) != 1 || rows[0].Start != 2 {
 			t.Errorf("its end took the new registration away: %+v, %v", rows, err)
 		}
-		if _, err := c.Register(ctx, broker("b1", 1, 1), ttl); !errors.Is(err, meta.ErrStranger) {
+		if _, err := c.Register(ctx, broker("b1", 1, catalog.BaselineLevel), ttl); !errors.Is(err, meta.ErrStranger) {
 			t.Errorf("an earlier start: %v", err)
 		}
 		row := second.Row
@@ -144,13 +144,13 @@ func TestRegistration(t *testing.T) {
 // Rows: U1
 func TestU1_FinalizeOnlyWhatAllCan(t *testing.T) {
 	onBoth(t, func(t *testing.T, kv compactor) {
-		c := setUp(t, kv, catalog.Options{Features: map[string]uint16{"merge": 1, "two": 2}})
+		c := setUp(t, kv, catalog.Options{Features: map[string]uint16{"merge": 1, "two": nextLevel}})
 		ctx := t.Context()
-		old, err := c.Register(ctx, broker("old", 1, 1), ttl)
+		old, err := c.Register(ctx, broker("old", 1, catalog.BaselineLevel), ttl)
 		if err != nil {
 			t.Fatal(err)
 		}
-		if _, err := c.Register(ctx, broker("new", 1, 2, "merge", "two"), ttl); err != nil {
+		if _, err := c.Register(ctx, broker("new", 1, nextLevel, "merge", "two"), ttl); err != nil {
 			t.Fatal(err)
 		}
 		for _, feature := range []string{"merge", "two"} {
@@ -167,11 +167,11 @@ func TestU1_FinalizeOnlyWhatAllCan(t *testing.T) {
 		if err := errors.Join(c.FinalizeFeature(ctx, "merge"), c.FinalizeFeature(ctx, "two"), c.FinalizeFeature(ctx, "two")); err != nil {
 			t.Fatal(err)
 		}
-		if _, err := c.Register(ctx, broker("old", 2, 2), ttl); !errors.Is(err, meta.ErrFormatLevel) {
+		if _, err := c.Register(ctx, broker("old", 2, nextLevel), ttl); !errors.Is(err, meta.ErrFormatLevel) {
 			t.Errorf("a broker without the feature registered: %v", err)
 		}
-		if _, err := c.Register(ctx, broker("old", 2, 1, "merge", "two"), ttl); !errors.Is(err, meta.ErrFormatLevel) {
-			t.Errorf("a broker of level 1 registered: %v", err)
+		if _, err := c.Register(ctx, broker("old", 2, catalog.BaselineLevel, "merge", "two"), ttl); !errors.Is(err, meta.ErrFormatLevel) {
+			t.Errorf("a broker of a lower level registered: %v", err)
 		}
 		if _, err := catalog.Open(ctx, kv, catalog.Options{}); !errors.Is(err, meta.ErrFormatLevel) {
 			t.Errorf("an old program opened the catalog: %v", err)
@@ -181,7 +181,7 @@ func TestU1_FinalizeOnlyWhatAllCan(t *testing.T) {
 		kv := memkv.New(memkv.Options{})
 		c := setUp(t, kv, catalog.Options{})
 		d := reopen(t, &between{KV: kv, do: func() {
-			if _, err := c.Register(t.Context(), broker("old", 1, 1), ttl); err != nil {
+			if _, err := c.Register(t.Context(), broker("old", 1, catalog.BaselineLevel), ttl); err != nil {
 				t.Error(err)
 			}
 		}}, catalog.Options{Features: map[string]uint16{"merge": 1}})
@@ -191,8 +191,10 @@ func TestU1_FinalizeOnlyWhatAllCan(t *testing.T) {
 	})
 }
 
+const nextLevel = catalog.LatestLevel + 1
+
 // two is a later release's feature, which needs the next format level.
-var two = map[string]uint16{"two": 2}
+var two = map[string]uint16{"two": nextLevel}
 
 func finalize(t *testing.T, kv catalog.KV) error {
 	return reopen(t, kv, catalog.Options{Features: two}).FinalizeFeature(t.Context(), "two")
@@ -232,7 +234,7 @@ func TestU2_WritersThatKnowTheLevelGoOn(t *testing.T) {
 		if err := finalize(t, kv); err != nil {
 			t.Fatal(err)
 		}
-		if err := write(t.Context(), c, row); err != nil || c.Level() != 2 {
+		if err := write(t.Context(), c, row); err != nil || c.Level() != nextLevel {
 			t.Errorf("%s: %v; by level %d", what, err, c.Level())
 		}
 	}
@@ -245,7 +247,7 @@ func TestU2_OutdatedWritersFail(t *testing.T) {
 		ctx := t.Context()
 		old := setUp(t, kv, catalog.Options{Twins: twins})
 		row := grant(t, old, create(t, old, "a"), "b1")
-		s, err := old.Register(ctx, broker("b9", 1, 2, "two"), ttl)
+		s, err := old.Register(ctx, broker("b9", 1, nextLevel, "two"), ttl)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -265,7 +267,7 @@ func TestU2_OutdatedWritersFail(t *testing.T) {
 		errs["floor"] = old.RaiseFloor(ctx, 1<<60)
 		_, errs["snapshot"] = old.BeginSnapshot(ctx, "b1", 7, false)
 		errs["tombstone"] = old.RaiseTombstone(ctx, meta.Tombstone{Stream: name("z"), Through: 1})
-		_, errs["register"] = old.Register(ctx, broker("b8", 1, 2, "two"), ttl)
+		_, errs["register"] = old.Register(ctx, broker("b8", 1, nextLevel, "two"), ttl)
 		errs["update registration"] = s.Update(ctx, s.Row)
 		_, errs["delete"] = old.Delete(ctx, name("b"), 0)
 		return errs
@@ -291,11 +293,11 @@ func TestElectionFencesTheController(t *testing.T) {
 	onBoth(t, func(t *testing.T, kv compactor) {
 		ctx := t.Context()
 		c := setUp(t, kv, catalog.Options{})
-		s1, err := c.Register(ctx, broker("b1", 1, 1), ttl)
+		s1, err := c.Register(ctx, broker("b1", 1, catalog.BaselineLevel), ttl)
 		if err != nil {
 			t.Fatal(err)
 		}
-		s2, err := c.Register(ctx, broker("b2", 1, 1), ttl)
+		s2, err := c.Register(ctx, broker("b2", 1, catalog.BaselineLevel), ttl)
 		if err != nil {
 			t.Fatal(err)
 		}

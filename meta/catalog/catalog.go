@@ -6,6 +6,7 @@ import (
 	"crypto/rand"
 	"encoding/hex"
 	"errors"
+	"maps"
 	"strconv"
 	"sync"
 	"sync/atomic"
@@ -16,16 +17,16 @@ import (
 	"github.com/varve-io/varve/meta"
 )
 
-// Level is the format level of a cluster without features, and of the rows that no
-// feature has changed. [Most] is the highest level that a program knows.
+// Level is the format level of the rows that no feature has changed. A cluster has at least
+// [BaselineLevel], and [LatestLevel] is the highest that this program knows.
 const Level uint16 = 1
 
 // Options configure a catalog. The zero value is useful.
 type Options struct {
 	// Now is the wall clock behind incarnations and creation times; nil means time.Now.
 	Now func() time.Time
-	// Features are what this program implements beyond the first release's, by name, each
-	// with the format level that its rows need: see [Catalog.FinalizeFeature].
+	// Features are implemented in addition to [KnownFeatures], by name, each with its format
+	// level. Tests set them to act as a later release.
 	Features map[string]uint16
 	// Retry bounds how long a call repeats a lost compare-and-swap or settles an
 	// unknown outcome, on top of its context; 0 means 10 s.
@@ -55,6 +56,9 @@ func (o Options) withDefaults() Options {
 	if o.Retry == 0 {
 		o.Retry = 10 * time.Second
 	}
+	features := KnownFeatures()
+	maps.Copy(features, o.Features)
+	o.Features = features
 	return o
 }
 
@@ -84,10 +88,8 @@ func Open(ctx context.Context, kv KV, opt Options) (*Catalog, error) {
 	if err := c.ReloadLevel(ctx); err != nil {
 		return nil, err
 	}
-	if len(opt.Features) > 0 {
-		if err := c.loadFeatures(ctx); err != nil {
-			return nil, err
-		}
+	if err := c.loadFeatures(ctx); err != nil {
+		return nil, err
 	}
 	return c, nil
 }
@@ -143,14 +145,7 @@ func (c *Catalog) ReloadLevel(ctx context.Context) error {
 // conflict. applied is false only for an ordinary conflict; one that the program knows is
 // such a conflict, too, as what was read has to be judged anew by it.
 func (c *Catalog) commit(ctx context.Context, t Transaction) (Result, error) {
-	return c.commitAt(ctx, func(uint16) Transaction { return t })
-}
-
-// commitAt is commit for a transaction that depends on the format level.
-func (c *Catalog) commitAt(ctx context.Context, prepare func(level uint16) Transaction) (Result, error) {
-	known := c.Level()
-	t := prepare(known)
-	level, guarded := encodeNumber(uint64(known)), !c.opt.Twins.NoLevelGuard
+	level, guarded := encodeNumber(uint64(c.Level())), !c.opt.Twins.NoLevelGuard
 	guards := make([]Compare, 0, len(t.If)+len(c.fence)+len(c.given)+1)
 	if guarded {
 		guards = append(guards, Compare{Kind: CompareValue, Key: keyLevel, Value: level})
@@ -163,7 +158,7 @@ func (c *Catalog) commitAt(ctx context.Context, prepare func(level uint16) Trans
 	if found := r.Found[keyLevel]; guarded && !bytes.Equal(found.Value, level) {
 		switch err := c.ReloadLevel(ctx); {
 		case err == nil && len(guards) == 1: // it hangs on nothing that was read
-			return c.commitAt(ctx, prepare)
+			return c.commit(ctx, t)
 		case err == nil:
 			return r, nil
 		case !errors.Is(err, meta.ErrFormatLevel):

@@ -2,8 +2,6 @@ package catalog
 
 import (
 	"context"
-	"maps"
-	"slices"
 
 	"github.com/varve-io/varve/meta"
 )
@@ -11,17 +9,13 @@ import (
 // Initialize writes the cluster's row into an empty store, once. With a cluster
 // already there it changes nothing and returns what is stored; it is up to the
 // caller to compare ids. A store that holds other keys but no cluster is refused.
+//
+// The cluster has all features of want.Level, and at least those of [BaselineLevel].
 func Initialize(ctx context.Context, kv KV, want Cluster) (Cluster, error) {
-	return InitializeWithFeatures(ctx, kv, want, nil)
-}
-
-// InitializeWithFeatures is [Initialize] for a cluster that starts with features finalized, given
-// by name with their format levels. It raises want.Level to the highest of them.
-func InitializeWithFeatures(ctx context.Context, kv KV, want Cluster, features map[string]uint16) (Cluster, error) {
-	if want.ID.IsZero() || want.Level == 0 {
-		return Cluster{}, meta.Invalidf("a cluster needs an id and a format level of at least 1")
+	if want.ID.IsZero() {
+		return Cluster{}, meta.Invalidf("a cluster needs an id")
 	}
-	want.Level = max(want.Level, Most(features))
+	want.Level = max(want.Level, BaselineLevel)
 	t := Transaction{
 		If: []Compare{{Kind: CompareEmpty, Key: ""}},
 		Then: []Op{
@@ -31,9 +25,7 @@ func InitializeWithFeatures(ctx context.Context, kv KV, want Cluster, features m
 			{Key: keySnapshots, Value: encodeNumber(0)},
 		},
 	}
-	for _, name := range slices.Sorted(maps.Keys(features)) {
-		t.Then = append(t.Then, Op{Key: featureKey(name), Value: encodeNumber(uint64(want.Level))})
-	}
+	t.Then = append(t.Then, featureRows(featuresUpTo(want.Level), want.Level)...)
 	if want.Restoring {
 		t.Then = append(t.Then, Op{Key: keyRestoring, Value: encodeNumber(1)})
 	}

@@ -26,19 +26,13 @@ func TestACompactedStreamInheritsNoRetention(t *testing.T) {
 	}
 }
 
-func TestCompactionNeedsItsFeatureAndIsFixed(t *testing.T) {
-	ctx, c := t.Context(), featureCatalog(t, releasedStore(t))
+func TestCompactionIsFixed(t *testing.T) {
+	ctx, c := t.Context(), reopen(t, releasedStore(t), catalog.Options{})
 	if _, err := c.CreateNamespace(ctx, "n", catalog.NamespaceConfig{}, ""); err != nil {
 		t.Fatal(err)
 	}
 	compacted := catalog.StreamConfig{Compact: true}
 	table, plain := catalog.CreateStream{Name: meta.StreamName{Namespace: "n", Name: "t"}, Config: compacted}, catalog.CreateStream{Name: meta.StreamName{Namespace: "n", Name: "s"}}
-	if _, _, err := c.Create(ctx, table); !errors.As(err, new(*catalog.NotFinalized)) {
-		t.Fatalf("creating a compacted stream before the feature: error = %v, want NotFinalized", err)
-	}
-	if err := c.FinalizeFeature(ctx, catalog.FeatureCompaction); err != nil {
-		t.Fatal(err)
-	}
 	for _, want := range []catalog.CreateStream{table, plain} {
 		if _, _, err := c.Create(ctx, want); err != nil {
 			t.Fatal(err)
@@ -55,7 +49,7 @@ func TestCompactionNeedsItsFeatureAndIsFixed(t *testing.T) {
 	}
 }
 
-func TestImportingTheGoldenCompactedStreamFinalizesItsFeature(t *testing.T) {
+func TestImportingTheGoldenCompactedStream(t *testing.T) {
 	golden, err := os.ReadFile("testdata/level-2/compacted_stream.json")
 	if err != nil {
 		t.Fatal(err)
@@ -67,11 +61,8 @@ func TestImportingTheGoldenCompactedStreamFinalizesItsFeature(t *testing.T) {
 		t.Fatalf("golden row = %s (error %v), want %s", catalog.EncodeStream(row), err, text)
 	}
 	kv := releasedStore(t)
-	c, e := featureCatalog(t, kv), catalog.Export{Streams: []catalog.StreamRow{row}}
+	c, e := reopen(t, kv, catalog.Options{}), catalog.Export{Streams: []catalog.StreamRow{row}}
 	if err := errors.Join(c.Import(t.Context(), e), c.Import(t.Context(), e)); err != nil {
 		t.Fatal(err)
-	}
-	if c = featureCatalog(t, kv); c.Level() != 2 || !c.Enabled(catalog.FeatureCompaction) {
-		t.Errorf("after the import: level %d, feature %t, want level 2 and the feature", c.Level(), c.Enabled(catalog.FeatureCompaction))
 	}
 }

@@ -29,39 +29,39 @@ type StreamConfig struct {
 	DeleteRetention time.Duration `json:"delete_retention,omitempty"` // how long a null value outlives the older values: 1 s to 100 years
 	IndexBytes      int64         `json:"index_bytes,omitempty"`      // memory for the keys of one shard of a table: 1 KiB to 1 GiB
 
-	// The settings below are made through the Kafka protocol and need [FeatureKafka]. They belong to a stream alone.
+	// The settings below are made through the Kafka protocol. They belong to a stream alone.
 	UnlimitedAge   bool       `json:"unlimited_age,omitempty"`   // no retention by age or by count is inherited
 	UnlimitedBytes bool       `json:"unlimited_bytes,omitempty"` // no retention by size or by count is inherited
 	MaxBatchBytes  int64      `json:"max_batch_bytes,omitempty"` // see [StreamConfig.BatchLimit]: 1 B to 16 MiB
 	Properties     Properties `json:"properties,omitempty"`
 
-	// The fields below need [FeatureHTTP]. They belong to a stream alone, and [Catalog.UpdateStream] keeps them.
+	// The fields below belong to a stream alone, and [Catalog.UpdateStream] keeps them.
 	ContentType string        `json:"content_type,omitempty"` // the media type of the records: at most 256 bytes
 	TTL         time.Duration `json:"ttl,omitempty"`          // delete the stream when it is unused for this long: 1 ms to 100 years
 	ExpiresAt   meta.Micros   `json:"expires_at,omitempty"`   // delete the stream at this time
 	Closed      bool          `json:"closed,omitempty"`       // every shard is closed; see [Catalog.NoteClosed]
 
 	// Table marks a compacted stream that is used as a table. It refuses records that the table would
-	// ignore, and its keys expire without a client's call. It needs [FeatureStreamOptions].
+	// ignore, and its keys expire without a client's call.
 	Table bool `json:"table,omitempty"`
-	// AckArchive acknowledges an append only once it is in the bucket. It needs [FeatureStreamOptions].
+	// AckArchive acknowledges an append only once it is in the bucket.
 	AckArchive bool `json:"ack_archive,omitempty"`
 	// KeysMoved says that a compacted stream has gained shards, so it cannot be used as a table. Only
-	// [Catalog.Grow] sets it. It needs [FeatureStreamOptions].
+	// [Catalog.Grow] sets it.
 	KeysMoved bool `json:"keys_moved,omitempty"`
 	// CompactionChanged says that Compact has been turned on or off, so the stream may have gaps and cannot
-	// be used as a table. It is never unset. It needs [FeatureStreamOptions].
+	// be used as a table. It is never unset.
 	CompactionChanged bool `json:"compaction_changed,omitempty"`
 
 	// KafkaRules turns on those rules of Kafka under which records can be removed sooner than under Varve's own.
 	// RetentionAge counts from the records' timestamps, compaction removes records without a key, and the
-	// topic's compression.type applies even if it makes a batch larger. It needs [FeatureTopicSettings].
+	// topic's compression.type applies even if it makes a batch larger.
 	KafkaRules bool `json:"kafka_rules,omitempty"`
-	// TimestampChanges needs [FeatureTopicSettings]. [Catalog.UpdateStream] keeps it, and adds to it.
+	// [Catalog.UpdateStream] keeps TimestampChanges, and adds to it.
 	TimestampChanges TimestampChanges `json:"timestamp_changes,omitempty"`
 
 	Feed FeedConfig `json:"feed,omitzero"`
-	// Recovered is set by an undelete or an adoption in a namespace with feeds. It needs [FeatureFeedSources], and
+	// Recovered is set by an undelete or an adoption in a namespace with feeds.
 	// [Catalog.UpdateStream] keeps it.
 	Recovered RecoveredOffsets `json:"recovered,omitempty"`
 
@@ -84,9 +84,9 @@ type NamespaceConfig struct {
 	CreateOnRead   bool         `json:"create_on_read,omitempty"`   // so does a read
 	Shards         uint32       `json:"shards,omitempty"`           // of streams created without a number; 0 means 1
 	Defaults       StreamConfig `json:"defaults"`
-	// DefaultTTL is copied to a stream when it is created, so a change affects no existing one. It needs [FeatureSteadyLoad].
+	// DefaultTTL is copied to a stream when it is created, so a change affects no existing one.
 	DefaultTTL time.Duration `json:"default_ttl,omitempty"`
-	// RequireGroupScopes keeps tokens without a group scope from using groups and queues. It needs [FeatureGroupScopes].
+	// RequireGroupScopes keeps tokens without a group scope from using groups and queues.
 	RequireGroupScopes bool `json:"require_group_scopes,omitempty"`
 }
 

@@ -19,9 +19,9 @@ const combinedSteps, combinedBytes = MaxOps * 5 / 8, MaxRequestBytes / 8
 
 // creation is a transaction that adds rows, without its changes of the counts.
 type creation struct {
-	ctx     context.Context
-	prepare func(level uint16) Transaction
-	added   Usage
+	ctx    context.Context
+	change Transaction
+	added  Usage
 
 	done   chan struct{} // Closed after the next fields are set.
 	result Result
@@ -81,19 +81,19 @@ func (q *creationQueue) remove(c *creation) (found bool) {
 }
 
 // take returns a creation and the waiting ones that can share its transaction, or nothing if it has ended.
-func (s *creationQueues) take(q *creationQueue, own *creation, level uint16) (batch []*creation) {
+func (s *creationQueues) take(q *creationQueue, own *creation) (batch []*creation) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if !q.remove(own) {
 		return nil
 	}
 	used := footprint{compared: map[string]bool{}, written: map[string]bool{}}
-	if !used.add(own.prepare(level)) {
+	if !used.add(own.change) {
 		return []*creation{own}
 	}
 	batch = append(batch, own)
 	q.waiting = slices.DeleteFunc(q.waiting, func(c *creation) bool {
-		fits := used.add(c.prepare(level))
+		fits := used.add(c.change)
 		if fits {
 			batch = append(batch, c)
 		}
@@ -142,10 +142,10 @@ func (f *footprint) add(t Transaction) bool {
 	return true
 }
 
-// commitCounted is [Catalog.commitAt] for a transaction that adds rows to a namespace with limits. It raises the counts
+// commitCounted is [Catalog.commit] for a transaction that adds rows to a namespace with limits. It raises the counts
 // too. If the limits do not allow the rows, the transaction is not applied, and [Catalog.reserve] says why.
-func (c *Catalog) commitCounted(ctx context.Context, namespace string, added Usage, prepare func(level uint16) Transaction) (Result, error) {
-	own := &creation{ctx: ctx, prepare: prepare, added: added, done: make(chan struct{})}
+func (c *Catalog) commitCounted(ctx context.Context, namespace string, added Usage, t Transaction) (Result, error) {
+	own := &creation{ctx: ctx, change: t, added: added, done: make(chan struct{})}
 	if len(c.fence)+len(c.given) > 0 { // These guards must not apply to other callers.
 		c.commitTogether(namespace, []*creation{own})
 		return own.result, own.err
@@ -154,7 +154,7 @@ func (c *Catalog) commitCounted(ctx context.Context, namespace string, added Usa
 	q := c.creations.join(namespace, own)
 	select {
 	case q.turn <- struct{}{}:
-		batch := c.creations.take(q, own, c.Level())
+		batch := c.creations.take(q, own)
 		go func() { // It may outlast this caller, but not the contexts of the others.
 			c.commitTogether(namespace, batch)
 			<-q.turn
@@ -192,7 +192,7 @@ func (c *Catalog) commitTogether(namespace string, batch []*creation) {
 		}
 		var again []*creation
 		if err == nil && !r.Applied {
-			again = withoutRefused(batch, r, c.Level())
+			again = withoutRefused(batch, r)
 		}
 		for _, member := range batch {
 			if !slices.Contains(again, member) {
@@ -205,9 +205,9 @@ func (c *Catalog) commitTogether(namespace string, batch []*creation) {
 
 // withoutRefused returns the creations whose comparisons held. If all did, it returns none, because the conflict is then
 // one of the counts or the format level, and the callers wait before they try again.
-func withoutRefused(batch []*creation, r Result, level uint16) []*creation {
+func withoutRefused(batch []*creation, r Result) []*creation {
 	held := slices.DeleteFunc(slices.Clone(batch), func(c *creation) bool {
-		return slices.ContainsFunc(c.prepare(level).If, func(x Compare) bool { return !x.HoldsFor(r.Found[x.Key]) })
+		return slices.ContainsFunc(c.change.If, func(x Compare) bool { return !x.HoldsFor(r.Found[x.Key]) })
 	})
 	if len(held) == len(batch) {
 		return nil
@@ -244,12 +244,10 @@ func (c *Catalog) tryTogether(namespace string, batch []*creation) (Result, erro
 	if err != nil {
 		return Result{}, err
 	}
-	return c.commitAt(ctx, func(level uint16) (all Transaction) {
-		for _, member := range batch {
-			t := member.prepare(level)
-			all.If = append(all.If, t.If...)
-			all.Then = append(all.Then, t.Then...)
-		}
-		return Transaction{If: append(all.If, counts.If...), Then: append(all.Then, counts.Then...)}
-	})
+	var all Transaction
+	for _, member := range batch {
+		all.If = append(all.If, member.change.If...)
+		all.Then = append(all.Then, member.change.Then...)
+	}
+	return c.commit(ctx, Transaction{If: append(all.If, counts.If...), Then: append(all.Then, counts.Then...)})
 }

@@ -73,7 +73,7 @@ func TestCreationsUnderAQuotaShareCommits(t *testing.T) {
 		t.Run(title, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				kv := &slowCommits{KV: memkv.New(memkv.Options{})}
-				options := catalog.Options{Features: catalog.KnownFeatures(), Retry: time.Minute}
+				options := catalog.Options{Retry: time.Minute}
 				catalogs := []*catalog.Catalog{setUp(t, kv, options)}
 				limitStreams(t, catalogs[0], test.limit)
 				for len(catalogs) < test.processes {
@@ -100,7 +100,7 @@ func TestCreationsUnderAQuotaShareCommits(t *testing.T) {
 
 func TestCreationThatGivesUpDoesNotFailOthers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := setUp(t, &slowCommits{KV: memkv.New(memkv.Options{})}, catalog.Options{Features: catalog.KnownFeatures()})
+		c := setUp(t, &slowCommits{KV: memkv.New(memkv.Options{})}, catalog.Options{})
 		limitStreams(t, c, 1000)
 		var callers sync.WaitGroup
 		for i := range 200 {

@@ -13,9 +13,6 @@ import (
 
 func httpCatalog(t *testing.T) (*catalog.Catalog, func(string, catalog.CreateStream) catalog.StreamRow) {
 	c := growingCatalog(t, releasedStore(t))
-	if err := c.FinalizeFeature(t.Context(), catalog.FeatureHTTP); err != nil {
-		t.Fatal(err)
-	}
 	return c, func(name string, want catalog.CreateStream) catalog.StreamRow {
 		t.Helper()
 		want.Name = meta.StreamName{Namespace: "logs", Name: name}
@@ -106,18 +103,13 @@ func TestAClosedStreamCannotGrowOrBeReopenedByAnUpdate(t *testing.T) {
 	}
 }
 
-func TestHTTPSettingsAreValidatedAndNeedTheirFeature(t *testing.T) {
+func TestHTTPSettingsAreValidated(t *testing.T) {
 	for _, bad := range []catalog.StreamConfig{{TTL: -1}, {TTL: time.Microsecond}, {ExpiresAt: -1}, {ExpiresAt: 1 << 62}, {TTL: time.Hour, ExpiresAt: 1}, {ContentType: "a\r\nb"}} {
 		if err := bad.Validate(); !errors.Is(err, meta.ErrInvalid) {
 			t.Errorf("Validate(%+v) = %v, want invalid", bad, err)
 		}
 	}
-	c := featureCatalog(t, releasedStore(t))
 	for _, config := range []catalog.StreamConfig{{TTL: time.Hour}, {ExpiresAt: 1}, {ContentType: "text/plain"}} {
-		err := c.CheckCreate(t.Context(), catalog.CreateStream{Name: meta.StreamName{Namespace: "n", Name: "s"}, Config: config})
-		if _, refused := errors.AsType[*catalog.NotFinalized](err); !refused {
-			t.Errorf("CheckCreate(%+v) = %v, want it to need the feature", config, err)
-		}
 		if err := (catalog.NamespaceConfig{Defaults: config}).Validate(); !errors.Is(err, meta.ErrInvalid) {
 			t.Errorf("%+v as a namespace's defaults = %v, want invalid", config, err)
 		}
@@ -138,12 +130,9 @@ func TestImportingTheGoldenHTTPStreamsRestoresTheirDeadlines(t *testing.T) {
 		export.Streams = append(export.Streams, row)
 	}
 	kv := releasedStore(t)
-	if c := featureCatalog(t, kv); errors.Join(c.Import(t.Context(), export), c.Import(t.Context(), export)) != nil {
+	if c := reopen(t, kv, catalog.Options{}); errors.Join(c.Import(t.Context(), export), c.Import(t.Context(), export)) != nil {
 		t.Fatal("importing the streams twice failed")
 	}
-	c := featureCatalog(t, kv)
-	if c.Level() != 2 || !c.Enabled(catalog.FeatureHTTP) {
-		t.Errorf("after the import: level %d, feature %t, want level 2 and the feature", c.Level(), c.Enabled(catalog.FeatureHTTP))
-	}
+	c := reopen(t, kv, catalog.Options{})
 	wantDeadlines(t, c, 0, 1e15)
 }

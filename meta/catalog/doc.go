@@ -38,6 +38,7 @@
 //	kafka-brokers/NUMBER             the number and address by which Kafka clients know a broker
 //	copies/STORAGE-ID                start count, boot nonce, synced position
 //	features/NAME                    finalized at level
+//	baseline-snapshot                no snapshot has been kept since the upgrade, see Baseline
 //	expiries/TIME/NS/NAME/INC/SHARD  a hibernating shard with records that retention lets go then
 //	snapshots/GENERATION-NUMBER-TOKEN  a snapshot and how far it is; its content lies in the bucket
 //	packs/root                       the committed root of the index of packs, see PackRoot

@@ -27,7 +27,7 @@ type Export struct {
 	Progress   []Progress
 	Timelines  []ShardTimeline
 	Folded     Folded
-	// Purged has the recorded purges, for a bucket without a journal. It needs [FeatureFeedSources].
+	// Purged has the recorded purges, for a bucket without a journal.
 	Purged []meta.Tombstone
 }
 
@@ -67,9 +67,6 @@ func (c *Catalog) settingsOnce(ctx context.Context, withNames bool) (Export, err
 	for _, dir := range exportDirs {
 		if dir == dirStreams || dir == dirTombstones && !withNames {
 			break
-		}
-		if dir == dirPurged && !slices.Contains(e.Features, FeatureFeedSources) {
-			continue
 		}
 		items, _, err := readOnce(ctx, c.kv, dir, e.Revision)
 		if err != nil {
@@ -175,7 +172,7 @@ func (e Export) Encode() []byte {
 		line(dirProgress+p.Shard.Key(), base64.StdEncoding.AppendEncode(nil, p.State))
 	}
 	for _, t := range e.Timelines {
-		op := t.put(historyLevel)
+		op := t.put()
 		line(op.Key, op.Value)
 	}
 	return binary.LittleEndian.AppendUint32(b, crc.Sum(b))

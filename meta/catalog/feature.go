@@ -3,7 +3,6 @@ package catalog
 import (
 	"context"
 	"fmt"
-	"maps"
 	"slices"
 	"strings"
 
@@ -39,11 +38,15 @@ type Lacking struct {
 }
 
 func (e *Lacking) Error() string {
-	names := make([]string, len(e.Brokers))
-	for i, id := range e.Brokers {
+	return fmt.Sprintf("feature %s is missing on %s: upgrade them first, or stop them permanently", e.Feature, joinBrokers(e.Brokers))
+}
+
+func joinBrokers(ids []meta.BrokerID) string {
+	names := make([]string, len(ids))
+	for i, id := range ids {
 		names[i] = string(id)
 	}
-	return fmt.Sprintf("feature %s is missing on %s: upgrade them first, or stop them permanently", e.Feature, strings.Join(names, ", "))
+	return strings.Join(names, ", ")
 }
 
 // Is makes it a meta.ErrInvalid.
@@ -56,16 +59,6 @@ func (e *Lacking) Is(kind error) bool { return kind == meta.ErrInvalid }
 func (c *Catalog) FinalizeFeature(ctx context.Context, name string) error {
 	if err := meta.ValidateNamespace(name); err != nil {
 		return meta.Invalidf("feature name %q is invalid: use 1 to 200 characters of a-z 0-9 . _ -", clip(name))
-	}
-	if name != FeatureHistory && KnownFeatures()[name] >= historyLevel { // Their level puts tokens and timelines into the journal.
-		if err := c.FinalizeFeature(ctx, FeatureHistory); err != nil {
-			return err
-		}
-	}
-	if name == FeatureQueueOptions || name == FeatureStreamOptions || name == FeatureTransactions || name == FeatureHistory { // Their level makes every change go through the journal.
-		if err := c.FinalizeFeature(ctx, FeatureRecovery); err != nil {
-			return err
-		}
 	}
 	_, err := change(ctx, c, "finalize feature "+name, func() (struct{}, error) {
 		none := struct{}{}
@@ -85,7 +78,7 @@ func (c *Catalog) FinalizeFeature(ctx context.Context, name string) error {
 			return none, err
 		}
 		level := max(c.Level(), c.opt.Features[name])
-		ops := []Op{{Key: featureKey(name), Value: encodeNumber(uint64(level))}}
+		ops := featureRows([]string{name}, level)
 		if level > c.Level() {
 			ops = append(ops, Op{Key: keyLevel, Value: encodeNumber(uint64(level))})
 		}
@@ -173,31 +166,4 @@ func (c *Catalog) AbsentBrokers(ctx context.Context) ([]meta.BrokerID, error) {
 	}
 	slices.Sort(absent)
 	return slices.Compact(absent), nil
-}
-
-// RestoreFeatures completes a restore whose snapshot, if there was one, is older than the
-// cluster's format level. Only finalized features raise the level, so if the catalog has none of
-// its level, RestoreFeatures finalizes those of the given features that the level covers. It never
-// raises the level: a bucket that the first release wrote stays readable to that release.
-func (c *Catalog) RestoreFeatures(ctx context.Context, features map[string]uint16) error {
-	finalized, err := c.Features(ctx)
-	if err != nil || c.coversLevel(finalized) {
-		return err
-	}
-	var ops []Op
-	for _, name := range slices.Sorted(maps.Keys(features)) {
-		if features[name] <= c.Level() {
-			ops = append(ops, Op{Key: featureKey(name), Value: encodeNumber(uint64(c.Level()))})
-		}
-	}
-	if len(ops) == 0 {
-		return nil
-	}
-	_, err = change(ctx, c, "restore the features", func() (Result, error) { return c.commit(ctx, Transaction{Then: ops}) })
-	return err
-}
-
-// coversLevel reports whether one of the features accounts for the cluster's format level.
-func (c *Catalog) coversLevel(features []string) bool {
-	return slices.ContainsFunc(features, func(name string) bool { return c.opt.Features[name] == c.Level() })
 }

@@ -106,6 +106,9 @@ const pagesLevel uint16 = 5
 // safeDefaultsLevel is the format level of [FeatureSafeDefaults].
 const safeDefaultsLevel uint16 = 6
 
+// LatestLevel is the format level of a cluster that has all features of this program.
+const LatestLevel = safeDefaultsLevel
+
 // KnownFeatures returns the features that this program implements, each with the format level
 // that it needs, for [Options.Features]. The caller may change the map.
 func KnownFeatures() map[string]uint16 {

@@ -22,7 +22,7 @@ const (
 	feedRetention   = 7 * day
 )
 
-// FeedConfig says what a feed copies. It needs [FeatureFeeds], and [Catalog.UpdateStream] keeps it.
+// FeedConfig says what a feed copies. [Catalog.UpdateStream] keeps it.
 type FeedConfig struct {
 	// Patterns are names without the namespace, separated by commas. A "*" matches any characters.
 	Patterns   string      `json:"patterns"`
@@ -32,11 +32,11 @@ type FeedConfig struct {
 	Undeleted bool `json:"undeleted,omitempty"`
 
 	// Earlier has the patterns that the feed had before, newest first. Each entry is the time until which they applied,
-	// a space and the patterns, and ends with a semicolon. It needs [FeatureFeedSources].
+	// a space and the patterns, and ends with a semicolon.
 	Earlier string `json:"earlier,omitempty"`
 	// Truncated says that the oldest entries of Earlier were dropped. Since is the time of the last of those.
 	Truncated bool `json:"truncated,omitempty"`
-	// Origins has the other namespaces that an undeleted feed has been in, separated by spaces. It needs [FeatureFeedSources].
+	// Origins has the other namespaces that an undeleted feed has been in, separated by spaces.
 	Origins string `json:"origins,omitempty"`
 
 	// Creator is the token that last set the patterns, if that is known. It needs [FeatureSafeDefaults].

@@ -84,15 +84,12 @@ func (f FeedConfig) withPatterns(change PatternChange) (FeedConfig, error) {
 }
 
 // SetFeedPatterns changes the patterns of one incarnation of a feed, and returns its row. Errors: meta.ErrNotFound,
-// meta.ErrInvalid, [*NotFinalized].
+// meta.ErrInvalid.
 func (c *Catalog) SetFeedPatterns(ctx context.Context, feed StreamRow, to PatternChange) (StreamRow, error) {
-	if err := c.Require(ctx, FeatureFeedSources, "changing the patterns of a feed"); err != nil {
-		return StreamRow{}, err
-	}
 	return c.changeFeed(ctx, "change the patterns of", feed, func(f FeedConfig) (FeedConfig, error) { return f.withPatterns(to) })
 }
 
-// PauseFeed pauses or resumes one incarnation of a feed. Its errors are those of [Catalog.SetFeedPatterns].
+// PauseFeed pauses or resumes one incarnation of a feed. Errors: meta.ErrNotFound, meta.ErrInvalid, [*NotFinalized].
 func (c *Catalog) PauseFeed(ctx context.Context, feed StreamRow, paused bool) (StreamRow, error) {
 	if err := c.Require(ctx, FeatureSafeDefaults, "pausing a feed"); err != nil {
 		return StreamRow{}, err

@@ -15,7 +15,7 @@ import (
 
 const dirFeedPurges = "feed-purges/"
 
-// FeedPurges says which purges of a namespace its feeds no longer need. It needs [FeatureFeedSources].
+// FeedPurges says which purges of a namespace its feeds no longer need.
 type FeedPurges struct {
 	// The purges up to the revision Pending happened before the time PendingAt.
 	Pending   Revision    `json:"pending"`
@@ -71,9 +71,6 @@ func (c *Catalog) SetFeedPurges(ctx context.Context, namespace string, row FeedP
 // zero. A deleted feed lives on in snapshots, so its namespaces need a row. An undeleted one brings old copies back,
 // so their rows begin again.
 func (c *Catalog) keepPurgesFor(ctx context.Context, deleted, undeleted StreamRow) (t Transaction, _ error) {
-	if !c.Enabled(FeatureFeedSources) {
-		return t, nil
-	}
 	reset := undeleted.SourceNamespaces()
 	for _, namespace := range reset {
 		t.Then = append(t.Then, FeedPurges{}.put(namespace))

@@ -118,7 +118,7 @@ func (c *Catalog) explainAbsentShard(ctx context.Context, id meta.ShardID) error
 	if !errors.Is(explained, meta.ErrDeleted) {
 		return explained
 	}
-	switch row, err := c.stream(ctx, id.Stream); {
+	switch row, err := c.Stream(ctx, id.Stream); {
 	case err == nil && row.Incarnation == id.Incarnation: // The stream has fewer shards.
 		return absent
 	case err != nil && !isNotFound(err):

@@ -191,7 +191,7 @@ func (c *Catalog) HibernateBehind(
 	if err != nil {
 		return ShardRow{}, err
 	}
-	return c.writeShard(ctx, row, next, false, append(also, ShardTimeline{row.ID, timeline}.put(c.Level()))...)
+	return c.writeShard(ctx, row, next, false, append(also, ShardTimeline{row.ID, timeline}.put())...)
 }
 
 // Abandonment is an operator's word that a shard goes on from what one copy, or
@@ -261,7 +261,7 @@ func (c *Catalog) Abandon(ctx context.Context, row ShardRow, a Abandonment) (Sha
 	if a.Kept > a.Shared {
 		timeline.Forks[len(timeline.Forks)-1].Kept = a.Kept
 	}
-	return guarded.writeShard(ctx, row, next, false, append(ops, ShardTimeline{row.ID, timeline}.record(c.Level())...)...)
+	return guarded.writeShard(ctx, row, next, false, append(ops, ShardTimeline{row.ID, timeline}.record()...)...)
 }
 
 // Filled ends [ShardFilling]: the shard sleeps, and goes on from a base. Errors as in Grant.

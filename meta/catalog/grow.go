@@ -3,7 +3,6 @@ package catalog
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"slices"
 	"time"
 
@@ -25,14 +24,6 @@ func shardsLevel(shards uint32) uint16 {
 	return Level
 }
 
-// requireShards returns a [*NotFinalized] if the cluster cannot store that many shards yet.
-func (c *Catalog) requireShards(ctx context.Context, shards uint32) error {
-	if shards <= meta.MaxShards {
-		return nil
-	}
-	return c.Require(ctx, FeatureManyShards, fmt.Sprintf("a stream of more than %d shards", meta.MaxShards))
-}
-
 // GrowStream describes how many shards a stream is to have.
 type GrowStream struct {
 	Name        meta.StreamName
@@ -43,7 +34,7 @@ type GrowStream struct {
 }
 
 // Grow adds empty shards to a stream in one transaction. It changes nothing if the stream has that
-// number already, so it can be repeated. Errors: meta.ErrNotFound, meta.ErrInvalid, [*NotFinalized].
+// number already, so it can be repeated. Errors: meta.ErrNotFound, meta.ErrInvalid.
 func (c *Catalog) Grow(ctx context.Context, want GrowStream) (StreamRow, error) {
 	if want.Shards == 0 || want.Shards > meta.ShardLimit {
 		return StreamRow{}, meta.Invalidf("stream %s cannot have %d shards: use 1 to %d", want.Name, want.Shards, meta.ShardLimit)
@@ -86,14 +77,9 @@ func (c *Catalog) checkGrowth(ctx context.Context, row StreamRow, want GrowStrea
 	case row.Config.Closed:
 		return meta.Invalidf("stream %s is closed and cannot gain shards: create another stream", row.Name)
 	case row.Config.Compact && want.MoveKeys && row.Config.ConfiguredByKafka() && !row.Config.Table:
-		if err := c.Require(ctx, FeatureStreamOptions, "adding partitions to a compacted topic"); err != nil {
-			return err
-		}
+		// Kafka allows this, and the caller has accepted that keys move.
 	case row.Config.Compact:
 		return meta.Invalidf("stream %s is compacted and cannot gain shards, because its keys would move away from their values: create another stream and copy the records", row.Name)
-	}
-	if err := c.Require(ctx, FeatureManyShards, "adding shards to a stream"); err != nil {
-		return err
 	}
 	// A shard never returns to this state, so the transaction need not compare the rows.
 	rows, err := c.Shards(ctx, row)

@@ -19,12 +19,7 @@ import (
 // growingCatalog sets up a catalog in which streams can gain shards.
 func growingCatalog(t *testing.T, kv catalog.KV) *catalog.Catalog {
 	t.Helper()
-	c := setUp(t, kv, catalog.Options{Features: catalog.KnownFeatures()})
-	for _, feature := range []string{catalog.FeatureManyShards, catalog.FeatureCompaction} {
-		if err := c.FinalizeFeature(t.Context(), feature); err != nil {
-			t.Fatal(err)
-		}
-	}
+	c := setUp(t, kv, catalog.Options{})
 	return c
 }
 
@@ -124,18 +119,6 @@ func TestGrowRefusals(t *testing.T) {
 	}
 }
 
-func TestGrowthAndLargeStreamsNeedTheirFeature(t *testing.T) {
-	c := setUp(t, releasedStore(t), catalog.Options{Features: catalog.KnownFeatures()})
-	create(t, c, "a")
-	_, grow := c.Grow(t.Context(), catalog.GrowStream{Name: name("a"), Shards: 2})
-	_, _, large := c.Create(t.Context(), catalog.CreateStream{Name: name("b"), Shards: meta.MaxShards + 1})
-	for _, err := range []error{grow, large} {
-		if refusal, ok := errors.AsType[*catalog.NotFinalized](err); !ok || refusal.Feature != catalog.FeatureManyShards {
-			t.Errorf("error = %v, want one that names the feature", err)
-		}
-	}
-}
-
 // The rows of 256 shards with seven members each need more operations than a transaction may have.
 func TestDeletingTheLargestStreamLeavesNothingAndSparesItsNeighbours(t *testing.T) {
 	onBoth(t, func(t *testing.T, kv compactor) {
@@ -174,7 +157,7 @@ func TestDeletingTheLargestStreamLeavesNothingAndSparesItsNeighbours(t *testing.
 func TestGrowAndDeleteRace(t *testing.T) {
 	kv := memkv.New(memkv.Options{})
 	c, racing := growingCatalog(t, kv), &between{KV: kv}
-	slow := featureCatalog(t, racing)
+	slow := reopen(t, racing, catalog.Options{})
 
 	create(t, c, "a")
 	racing.do = func() { growTo(t, c, "a", 4) }
@@ -241,7 +224,7 @@ func TestFollowGrowthNamesTheStreamUnlessItMissedTheChange(t *testing.T) {
 	})
 }
 
-func TestImportingTheGoldenLargeStreamFinalizesItsFeature(t *testing.T) {
+func TestImportingTheGoldenLargeStream(t *testing.T) {
 	want := catalog.StreamRow{Name: name("a"), Incarnation: 7, Shards: meta.ShardLimit, Created: 7, Request: "r"}
 	row, err := catalog.DecodeStream(golden.File(t, 2, "large_stream.json", catalog.EncodeStream(want)))
 	if err != nil || row != want {
@@ -257,12 +240,9 @@ func TestImportingTheGoldenLargeStreamFinalizesItsFeature(t *testing.T) {
 		t.Fatal(err)
 	}
 	kv := releasedStore(t)
-	if err := featureCatalog(t, kv).Import(t.Context(), e); err != nil {
+	if err := reopen(t, kv, catalog.Options{}).Import(t.Context(), e); err != nil {
 		t.Fatal(err)
 	}
-	c := featureCatalog(t, kv)
-	if c.Level() != 2 || !c.Enabled(catalog.FeatureManyShards) {
-		t.Errorf("level %d, feature %t, want level 2 with the feature", c.Level(), c.Enabled(catalog.FeatureManyShards))
-	}
+	c := reopen(t, kv, catalog.Options{})
 	wantShardRows(t, c, "a", meta.ShardLimit)
 }

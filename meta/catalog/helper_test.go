@@ -2,6 +2,8 @@ package catalog_test
 
 import (
 	"context"
+	"maps"
+	"slices"
 	"sync"
 	"testing"
 	"time"
@@ -32,7 +34,21 @@ func (c *clock) add(d time.Duration) {
 	c.now = c.now.Add(d)
 }
 
-var clusterRow = catalog.Cluster{ID: meta.ClusterID{1, 2, 3}, Generation: 3, Level: catalog.Level}
+var clusterRow = catalog.Cluster{ID: meta.ClusterID{1, 2, 3}, Generation: 3, Level: catalog.BaselineLevel}
+
+// latestCluster returns clusterRow with all features.
+func latestCluster() catalog.Cluster {
+	row := clusterRow
+	row.Level = catalog.LatestLevel
+	return row
+}
+
+// baselineFeatures returns the features that every broker of clusterRow has.
+func baselineFeatures() []string {
+	features := catalog.KnownFeatures()
+	delete(features, catalog.FeatureSafeDefaults)
+	return slices.Sorted(maps.Keys(features))
+}
 
 // setUp initializes a store and opens its catalog, with namespace "logs" in it.
 func setUp(t *testing.T, kv catalog.KV, opt catalog.Options) *catalog.Catalog {

@@ -17,7 +17,7 @@ const (
 // Expires reports whether a stream with these settings deletes itself.
 func (c StreamConfig) Expires() bool { return c.TTL != 0 || c.ExpiresAt != 0 }
 
-// hasHTTPSettings reports whether c has a field that needs [FeatureHTTP].
+// hasHTTPSettings reports whether c has a content type, an expiry or the mark of a closed stream.
 func (c StreamConfig) hasHTTPSettings() bool { return c.ContentType != "" || c.Expires() || c.Closed }
 
 // keepHTTPSettings returns c with the fields of old that an update cannot change.
@@ -51,21 +51,10 @@ func (w CreateStream) ttlIn(ns NamespaceConfig) time.Duration {
 	return ns.DefaultTTL
 }
 
-// requireHTTPSettings returns a [*NotFinalized] if the cluster cannot store these settings yet.
-func (c *Catalog) requireHTTPSettings(ctx context.Context, cfg StreamConfig) error {
-	if !cfg.hasHTTPSettings() {
-		return nil
-	}
-	return c.Require(ctx, FeatureHTTP, "a stream with a content type, a TTL or a time of expiry")
-}
-
 // NoteClosed records that the caller has closed every shard of a stream, which can then gain no
 // more. It returns the stream's current row. That is not closed if the stream has gained shards
-// since seen was read. Errors: meta.ErrNotFound, [*NotFinalized].
+// since seen was read. Errors: meta.ErrNotFound.
 func (c *Catalog) NoteClosed(ctx context.Context, seen StreamRow) (StreamRow, error) {
-	if err := c.Require(ctx, FeatureHTTP, "closing a stream"); err != nil {
-		return StreamRow{}, err
-	}
 	return c.setClosed(ctx, seen, true)
 }
 

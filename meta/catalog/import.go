@@ -15,22 +15,15 @@ import (
 // holds something else is a meta.ErrExists. A stream that a tombstone covers is
 // refused (meta.ErrDeleted).
 func (c *Catalog) Import(ctx context.Context, e Export) error {
-	if missing := e.featuresOfNames(); len(missing) > 0 {
-		if err := c.raiseLevelForNames(ctx, missing); err != nil {
+	// The bucket may have a stream with the settings of a feature before it records the feature itself.
+	if slices.ContainsFunc(e.Streams, needsSafeDefaults) && !c.Enabled(FeatureSafeDefaults) {
+		if err := c.FinalizeFeature(ctx, FeatureSafeDefaults); err != nil {
 			return err
 		}
-		// Once the feature of the names is written, it looks like one that a snapshot recorded,
-		// and RestoreFeatures would no longer add the others of its level.
-		if !c.coversLevel(e.Features) {
-			if err := c.RestoreFeatures(ctx, KnownFeatures()); err != nil {
-				return err
-			}
-		}
-		e.Features = append(slices.Clip(e.Features), missing...)
 	}
 	var rows []importGroup
-	for _, f := range e.Features {
-		rows = append(rows, importGroup{ops: []Op{{Key: featureKey(f), Value: encodeNumber(uint64(c.Level()))}}})
+	if missing := slices.DeleteFunc(slices.Clone(e.Features), c.Enabled); len(missing) > 0 {
+		rows = append(rows, importGroup{ops: featureRows(missing, c.Level())})
 	}
 	for _, t := range e.Tokens {
 		rows = append(rows, importGroup{ops: []Op{{Key: tokenKey(t.ID), Value: encodeToken(t)}}})
@@ -82,6 +75,8 @@ func (c *Catalog) Import(ctx context.Context, e Export) error {
 	}
 	return c.importAll(ctx, rows)
 }
+
+func needsSafeDefaults(s StreamRow) bool { return s.Config.level() >= safeDefaultsLevel }
 
 // PurgeAgain has deleted incarnations looked for in the bucket, after a restore: what was
 // noted of them went with the catalog of before. It can be repeated.
@@ -174,7 +169,7 @@ func (c *Catalog) RaiseTombstone(ctx context.Context, t meta.Tombstone) error {
 		if err != nil || old.Through >= t.Through {
 			return struct{}{}, err
 		}
-		now, err := c.stream(ctx, t.Stream)
+		now, err := c.Stream(ctx, t.Stream)
 		switch {
 		case err != nil && !isNotFound(err):
 			return struct{}{}, err

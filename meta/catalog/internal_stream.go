@@ -7,16 +7,6 @@ import (
 	"github.com/varve-io/varve/meta"
 )
 
-// requireStreamName returns a [*NotFinalized] if the cluster cannot store a stream's name yet.
-func (c *Catalog) requireStreamName(ctx context.Context, n meta.StreamName) error {
-	if n.Internal() {
-		if err := c.Require(ctx, FeatureInternalStreams, "creating an internal stream"); err != nil {
-			return err
-		}
-	}
-	return c.RequireName(ctx, "stream", n.Name)
-}
-
 // validateAnyNamespace is [meta.ValidateNamespace] that also accepts [meta.InternalNamespace].
 func validateAnyNamespace(name string) error {
 	if name == meta.InternalNamespace {
@@ -36,35 +26,4 @@ func (c *Catalog) listUserStreams(ctx context.Context, prefix, after string, lim
 	}
 	rest, more, err := c.list(ctx, dirStreams, prefix, end, len(items)-at)
 	return append(items[:at], rest...), more, err
-}
-
-// featuresOfNames returns the features that the export's streams need and that it lacks.
-func (e Export) featuresOfNames() (missing []string) {
-	need := func(feature string, needed bool) {
-		if needed && !slices.Contains(e.Features, feature) && !slices.Contains(missing, feature) {
-			missing = append(missing, feature)
-		}
-	}
-	need(FeatureWideNames, e.hasWideName())
-	for _, s := range e.Streams {
-		need(FeatureInternalStreams, s.Name.Internal())
-		need(FeatureGroupState, s.Name.Internal()) // Groups and queues, which own these streams, use both.
-		need(FeatureCompaction, s.Config.EverCompacted())
-		need(FeatureManyShards, s.Shards > meta.MaxShards)
-		need(FeatureKafka, s.Config.hasTopicSettings())
-		need(FeatureRecovery, s.Config.level() >= recoveryLevel)
-		need(FeatureStreamOptions, s.Config.level() >= recoveryLevel)
-		need(FeatureTopicSettings, s.Config.followsKafka())
-		need(FeatureSafeDefaults, s.Config.level() >= safeDefaultsLevel)
-		need(FeatureHTTP, s.Config.hasHTTPSettings())
-		need(FeatureMigration, s.Config.Migration != MigrationConfig{})
-	}
-	for _, t := range e.Tokens {
-		need(FeatureRecovery, len(t.SCRAM) > 0)
-		need(FeatureStreamOptions, len(t.SCRAM) > 0)
-	}
-	for _, t := range e.Tombstones {
-		need(FeatureInternalStreams, t.Stream.Internal())
-	}
-	return missing
 }

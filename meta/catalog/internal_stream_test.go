@@ -10,17 +10,11 @@ import (
 	"github.com/varve-io/varve/meta/catalog"
 )
 
-func TestInternalStreamsNeedTheirFeatureAndAreNotListed(t *testing.T) {
-	ctx, c := t.Context(), featureCatalog(t, releasedStore(t))
+func TestInternalStreamsAreNotListed(t *testing.T) {
+	ctx, c := t.Context(), reopen(t, releasedStore(t), catalog.Options{})
 	create := func(n meta.StreamName) error {
 		_, _, err := c.Create(ctx, catalog.CreateStream{Name: n})
 		return err
-	}
-	if _, ok := errors.AsType[*catalog.NotFinalized](create(meta.InternalStream("groups"))); !ok {
-		t.Fatal("an internal stream was not refused before its feature was finalized")
-	}
-	if err := c.FinalizeFeature(ctx, catalog.FeatureInternalStreams); err != nil {
-		t.Fatal(err)
 	}
 	want := []string{"varve/a", "varvez/a", "varw/a", "varw/b"}
 	for _, text := range want {
@@ -53,16 +47,5 @@ func TestInternalStreamsNeedTheirFeatureAndAreNotListed(t *testing.T) {
 	prefix := meta.InternalPrefixOf(meta.StreamName{Namespace: "varw"})
 	if rows, _, err := c.Streams(ctx, meta.InternalNamespace, prefix, "", 0); err != nil || len(rows) != 2 {
 		t.Errorf("internal streams of namespace varw = %v, %v, want two", rows, err)
-	}
-}
-
-func TestImportingAnInternalNameFinalizesItsFeature(t *testing.T) {
-	ctx, kv := t.Context(), releasedStore(t)
-	e := catalog.Export{Tombstones: []meta.Tombstone{{Stream: meta.InternalStream("gone"), Through: 7}}}
-	if err := featureCatalog(t, kv).Import(ctx, e); err != nil {
-		t.Fatal(err)
-	}
-	if c := featureCatalog(t, kv); c.Level() != 2 || !c.Enabled(catalog.FeatureInternalStreams) {
-		t.Errorf("level %d, feature %t, want level 2 with the feature", c.Level(), c.Enabled(catalog.FeatureInternalStreams))
 	}
 }

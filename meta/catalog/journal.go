@@ -25,17 +25,11 @@ var journalDirs = [...]string{keyCluster, keyLevel, dirFeatures, dirNamespaces, 
 
 // commitJournaled is commit for a transaction whose changes must reach the journal.
 func (c *Catalog) commitJournaled(ctx context.Context, t Transaction) (Result, error) {
-	return c.commitAt(ctx, func(level uint16) Transaction { return c.journaled(t, level) })
+	return c.commit(ctx, withPending(t))
 }
 
-func (c *Catalog) journaled(t Transaction, level uint16) Transaction {
-	if level < recoveryLevel {
-		return t
-	}
-	return c.withPending(t)
-}
-
-func (c *Catalog) withPending(t Transaction) Transaction {
+// withPending adds the pending rows for the journal to a transaction.
+func withPending(t Transaction) Transaction {
 	ops := slices.Clip(t.Then)
 	for _, op := range t.Then {
 		within := func(dir string) bool { return strings.HasPrefix(op.Key, dir) }
@@ -47,20 +41,18 @@ func (c *Catalog) withPending(t Transaction) Transaction {
 	return Transaction{If: t.If, Then: ops}
 }
 
-// commitTokens is commit for a change of tokens, which the journal has from format level 4 on.
+// commitTokens is commitJournaled for a change of tokens.
 func (c *Catalog) commitTokens(ctx context.Context, t Transaction) (Result, error) {
-	return c.commitAt(ctx, func(level uint16) Transaction {
-		var rows []Op
-		for _, op := range t.Then {
-			if level >= historyLevel && strings.HasPrefix(op.Key, dirTokens) {
-				rows = append(rows, pending(op))
-			}
+	var rows []Op
+	for _, op := range t.Then {
+		if strings.HasPrefix(op.Key, dirTokens) {
+			rows = append(rows, pending(op))
 		}
-		if len(rows) > MaxOps/8 { // The transaction may be too large with all of its rows twice.
-			rows = []Op{pending(Op{Key: keyLevel, Value: encodeNumber(uint64(level))})} // See needsCheckpoint.
-		}
-		return Transaction{If: t.If, Then: slices.Concat(t.Then, rows)}
-	})
+	}
+	if len(rows) > MaxOps/8 { // The transaction may be too large with all of its rows twice.
+		rows = []Op{pending(Op{Key: keyLevel, Value: encodeNumber(uint64(c.Level()))})} // See needsCheckpoint.
+	}
+	return c.commit(ctx, Transaction{If: t.If, Then: slices.Concat(t.Then, rows)})
 }
 
 // needsCheckpoint reports whether a pending row is the format level. Only a checkpoint records that, so a journal
@@ -73,10 +65,10 @@ func pending(op Op) Op { return Op{Key: dirPending + op.Key, Value: op.Value} }
 func (c *Catalog) JournalStream(ctx context.Context, n meta.StreamName) error {
 	return c.apply(ctx, "record stream "+n.String(), func() (t Transaction, err error) {
 		var s StreamShards
-		if s.Stream, err = c.stream(ctx, n); err == nil {
+		if s.Stream, err = c.Stream(ctx, n); err == nil {
 			s.Shards, err = c.Shards(ctx, s.Stream)
 		}
-		if isNotFound(err) || c.Level() < recoveryLevel {
+		if isNotFound(err) {
 			return t, nil
 		}
 		t.If = unchanged(streamKey(n), s.Stream.Revision, EncodeStream(s.Stream))
@@ -173,16 +165,7 @@ func (c *Catalog) checkpointRows(ctx context.Context, at Revision, count *uint64
 			*count += uint64(len(rows))
 			return !slices.ContainsFunc(rows, func(kv KeyValue) bool { return !yield(kv, nil) })
 		}
-		// The rows depend on the revision alone, and not on the level that this broker has seen.
-		feature, _, err := readOnce(ctx, c.kv, featureKey(FeatureHistory), at)
-		history, dirs := len(feature) > 0, journalDirs[:]
-		if history {
-			dirs, err = append(dirs, dirTokens), c.ReloadLevel(ctx)
-		}
-		if !emit(nil, err) {
-			return
-		}
-		for _, dir := range dirs {
+		for _, dir := range append(journalDirs[:], dirTokens) {
 			for r := (RangeRequest{Prefix: dir, Revision: at}); ; {
 				page, err := c.kv.Range(ctx, r)
 				if !emit(page.Items, err) {
@@ -195,9 +178,6 @@ func (c *Catalog) checkpointRows(ctx context.Context, at Revision, count *uint64
 			}
 		}
 		for s, err := range c.EachStream(ctx, at) {
-			if !history {
-				s.Timelines = nil
-			}
 			if !emit(journalRows(s), err) {
 				return
 			}

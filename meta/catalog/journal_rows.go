@@ -36,7 +36,7 @@ func journalRows(s StreamShards) []KeyValue {
 	}
 	rows := append([]KeyValue{{Key: streamKey(s.Stream.Name), Value: EncodeStream(s.Stream)}}, basesOf(s)...)
 	for _, t := range s.Timelines {
-		op := t.put(historyLevel)
+		op := t.put()
 		rows = append(rows, KeyValue{Key: op.Key, Value: op.Value})
 	}
 	return rows

@@ -56,9 +56,6 @@ func (c *Catalog) AnnounceKafkaBroker(ctx context.Context, b KafkaBroker) (Kafka
 	if err := b.Broker.Validate(); err != nil {
 		return b, err
 	}
-	if err := c.Require(ctx, FeatureKafka, "serving Kafka clients"); err != nil {
-		return b, err
-	}
 	return change(ctx, c, "announce the Kafka address of broker "+string(b.Broker), func() (KafkaBroker, error) {
 		rows, err := c.KafkaBrokers(ctx)
 		if err != nil {

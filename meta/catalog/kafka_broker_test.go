@@ -10,13 +10,7 @@ import (
 
 func TestKafkaBrokersGetUniqueAndStableNumbers(t *testing.T) {
 	kv := memkv.New(memkv.Options{})
-	c := setUp(t, kv, catalog.Options{Features: catalog.KnownFeatures()})
-	if _, err := c.AnnounceKafkaBroker(t.Context(), catalog.KafkaBroker{Broker: "a"}); err == nil {
-		t.Fatal("a broker was announced before the feature was finalized")
-	}
-	if err := c.FinalizeFeature(t.Context(), catalog.FeatureKafka); err != nil {
-		t.Fatal(err)
-	}
+	c := setUp(t, kv, catalog.Options{})
 	for i, tc := range []struct {
 		name meta.BrokerID
 		want int32

@@ -103,7 +103,7 @@ func (c *Catalog) ImportLeftOut(ctx context.Context, streams []LeftOut) error {
 func (c *Catalog) AddLeftOut(ctx context.Context, streams []LeftOut) error {
 	groups := make([]importGroup, len(streams))
 	for i, l := range streams {
-		if c.Level() < historyLevel || len(encode(l)) > MaxRow/2 { // The bases still say where each shard continues.
+		if len(encode(l)) > MaxRow/2 { // The bases still say where each shard continues.
 			l.Timelines = nil
 		}
 		groups[i].ops = []Op{putRow(l.key(), l)}
@@ -221,7 +221,7 @@ func (c *Catalog) removeLeftOut(ctx context.Context, l LeftOut) (t Transaction, 
 	if err != nil {
 		return t, 0, stone, err
 	}
-	row, err := c.stream(ctx, l.Name)
+	row, err := c.Stream(ctx, l.Name)
 	if err != nil && !isNotFound(err) {
 		return t, 0, stone, err
 	}

@@ -65,7 +65,7 @@ func (m Migrations) Follow(ctx context.Context, row StreamRow, config StreamConf
 	if config == row.Config && shards <= row.Shards {
 		return nil
 	}
-	if err := m.c.CheckCreate(ctx, CreateStream{Name: row.Name, Shards: shards, Config: config}); err != nil {
+	if err := (CreateStream{Name: row.Name, Shards: shards, Config: config}).Validate(); err != nil {
 		return err
 	}
 	next := row
@@ -117,7 +117,7 @@ func (m Migrations) rewriteStream(ctx context.Context, row, next StreamRow, t Tr
 	value := EncodeStream(next)
 	t.If = append(t.If, unchanged(streamKey(row.Name), row.Revision, EncodeStream(row))...)
 	t.Then = append(t.Then, Op{Key: streamKey(row.Name), Value: value}, Op{Key: migrationKey(row), Value: value})
-	_, err := m.commit(ctx, row.Name, m.c.withPending(t))
+	_, err := m.commit(ctx, row.Name, withPending(t))
 	return err
 }
 

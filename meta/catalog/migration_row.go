@@ -2,14 +2,13 @@ package catalog
 
 import (
 	"cmp"
-	"context"
 	"time"
 
 	"github.com/varve-io/varve/meta"
 )
 
 // MigrationConfig is set in a stream that is copied from a topic of Kafka, and stays after the promotion.
-// It needs [FeatureMigration]. Only [Migrations] changes it.
+// Only [Migrations] changes it.
 type MigrationConfig struct {
 	Source  string `json:"source"`             // The id of the Kafka cluster. It is never empty.
 	TopicID string `json:"topic_id,omitempty"` // It is empty if that cluster has no ids for topics.
@@ -110,19 +109,6 @@ func errFilling(row ShardRow) error {
 		return meta.Errorf(meta.ErrUnavailable, "stream %s is being copied from Kafka, and can be used after `varve migrate promote`", row.ID.Stream)
 	}
 	return meta.Errorf(meta.ErrUnavailable, "stream %s is being filled from a snapshot: wait for it, or run `varve stream undelete` again if it was interrupted", row.ID.Stream)
-}
-
-// requireMigration returns a [*NotFinalized] if the cluster cannot store a copy with these settings yet.
-func (c *Catalog) requireMigration(ctx context.Context, cfg StreamConfig) error {
-	if cfg.Migration == (MigrationConfig{}) {
-		return nil
-	}
-	for _, feature := range []string{FeatureMigration, FeatureCompaction, FeatureGroupState, FeatureRecovery} {
-		if err := c.Require(ctx, feature, "copying a topic from Kafka"); err != nil {
-			return err
-		}
-	}
-	return nil
 }
 
 // CheckReplaceable returns a [meta.ErrExists] unless a new copy may take the place of a stream: the stream must be an

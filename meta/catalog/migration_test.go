@@ -2,7 +2,6 @@ package catalog
 
 import (
 	"reflect"
-	"slices"
 	"testing"
 	"time"
 
@@ -19,9 +18,6 @@ func TestGoldenRowsOfACopy(t *testing.T) {
 	} {
 		if got, err := DecodeStream(EncodeStream(stream)); got != stream || err != nil {
 			t.Errorf("the row is %+v (error %v), want %+v", got, err, stream)
-		}
-		if needed := (Export{Streams: []StreamRow{stream}}).featuresOfNames(); !slices.Contains(needed, FeatureMigration) {
-			t.Errorf("an import of %+v needs the features %v, want %s among them", stream.Config, needed, FeatureMigration)
 		}
 		text += string(EncodeStream(stream)) + "\n"
 	}

@@ -1,7 +1,6 @@
 package catalog
 
 import (
-	"cmp"
 	"context"
 	"strings"
 
@@ -14,7 +13,7 @@ func (c *Catalog) CreateNamespace(ctx context.Context, name string, cfg Namespac
 	if err := meta.ValidateNamespace(name); err != nil {
 		return NamespaceRow{}, err
 	}
-	if err := c.checkNamespace(ctx, cfg); err != nil {
+	if err := cfg.Validate(); err != nil {
 		return NamespaceRow{}, err
 	}
 	if request == "" {
@@ -44,23 +43,6 @@ func (c *Catalog) CreateNamespace(ctx context.Context, name string, cfg Namespac
 		row.Revision = r.Revision
 		return row, err
 	})
-}
-
-// checkNamespace checks settings against the limits and the finalized features.
-func (c *Catalog) checkNamespace(ctx context.Context, cfg NamespaceConfig) error {
-	if err := cfg.Validate(); err != nil {
-		return err
-	}
-	if cfg.RequireGroupScopes {
-		if err := c.Require(ctx, FeatureGroupScopes, "a namespace that requires group scopes"); err != nil {
-			return err
-		}
-	}
-	if cfg.DefaultTTL == 0 {
-		return nil
-	}
-	const what = "a namespace with a default TTL"
-	return cmp.Or(c.Require(ctx, FeatureSteadyLoad, what), c.Require(ctx, FeatureHTTP, what))
 }
 
 // level returns the format level of a namespace's row.
@@ -95,7 +77,7 @@ func (c *Catalog) Namespace(ctx context.Context, name string) (NamespaceRow, err
 // UpdateNamespace replaces a namespace's settings. at is the revision the caller
 // read; 0 means whatever is there. Errors: meta.ErrNotFound, meta.ErrConflict.
 func (c *Catalog) UpdateNamespace(ctx context.Context, name string, cfg NamespaceConfig, at Revision) (NamespaceRow, error) {
-	if err := c.checkNamespace(ctx, cfg); err != nil {
+	if err := cfg.Validate(); err != nil {
 		return NamespaceRow{}, err
 	}
 	return update(ctx, c, "update namespace "+name, func() (NamespaceRow, error) {
@@ -107,7 +89,7 @@ func (c *Catalog) UpdateNamespace(ctx context.Context, name string, cfg Namespac
 			return row, meta.Errorf(meta.ErrConflict, "namespace %s was changed by another request: read it again", name)
 		}
 		read := unchanged(namespaceKey(name), row.Revision, encodeNamespace(row))
-		noted := c.noteRetention(name, row.Config.Defaults, cfg.Defaults)
+		noted := noteRetention(name, row.Config.Defaults, cfg.Defaults)
 		row.Config = cfg
 		r, err := c.commitJournaled(ctx, Transaction{
 			If:   read,

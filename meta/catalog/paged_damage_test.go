@@ -17,7 +17,7 @@ func damage(t *testing.T, kv catalog.KV, op catalog.Op) *catalog.Catalog {
 	if _, err := kv.Commit(t.Context(), catalog.Transaction{Then: []catalog.Op{op}}); err != nil {
 		t.Fatal(err)
 	}
-	return reopen(t, kv, catalog.Options{Features: catalog.KnownFeatures()})
+	return reopen(t, kv, catalog.Options{})
 }
 
 func TestADamagedPageIsAnErrorAndNoAbsence(t *testing.T) {

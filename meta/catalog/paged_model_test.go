@@ -71,17 +71,17 @@ func runPagedModel(t *testing.T, seed uint64, reached map[string]int) {
 	defer func() { _ = m.Close() }()
 	defer func() { _ = m.plain.Close() }()
 	for _, kv := range []catalog.KV{m.Store, m.plain} {
-		if _, err := catalog.InitializeWithFeatures(t.Context(), kv, clusterRow, catalog.KnownFeatures()); err != nil {
+		if _, err := catalog.Initialize(t.Context(), kv, latestCluster()); err != nil {
 			t.Fatal(err)
 		}
 	}
 	pageBytes := []int{30, 60, 200}[seed%3]
 	for range 2 {
-		c := reopen(t, m, catalog.Options{Features: catalog.KnownFeatures()})
+		c := reopen(t, m, catalog.Options{})
 		m.clients = append(m.clients, catalog.RowsOf(c))
 		m.pagers = append(m.pagers, catalog.NewPager(c, catalog.PagerOptions{PageBytes: pageBytes, Age: -1}))
 	}
-	m.clients = append(m.clients, catalog.RowsOf(reopen(t, m, catalog.Options{Features: catalog.KnownFeatures()})))
+	m.clients = append(m.clients, catalog.RowsOf(reopen(t, m, catalog.Options{})))
 	m.enableAt = m.random.IntN(60)
 	m.depth = 0
 	var backups [2]memkv.Backup
@@ -384,7 +384,7 @@ func (m *pagedModel) watch() {
 // checkEnd packs everything, and compares all rows.
 func (m *pagedModel) checkEnd() {
 	m.depth = 100
-	c := reopen(m.t, m, catalog.Options{Features: catalog.KnownFeatures()})
+	c := reopen(m.t, m, catalog.Options{})
 	if err := catalog.NewPager(c, catalog.PagerOptions{Age: -1}).Round(m.t.Context()); err != nil {
 		m.t.Fatal(err)
 	}

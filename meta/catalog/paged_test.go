@@ -19,10 +19,10 @@ import (
 // withPages returns a catalog whose pages are enabled, and a function that packs all its rows.
 func withPages(t *testing.T, kv catalog.KV, pageBytes int) (c *catalog.Catalog, packAll func()) {
 	t.Helper()
-	if _, err := catalog.InitializeWithFeatures(t.Context(), kv, clusterRow, catalog.KnownFeatures()); err != nil {
+	if _, err := catalog.Initialize(t.Context(), kv, latestCluster()); err != nil {
 		t.Fatal(err)
 	}
-	c = setUp(t, kv, catalog.Options{Features: catalog.KnownFeatures()})
+	c = setUp(t, kv, catalog.Options{})
 	packAll = func() {
 		t.Helper()
 		packed := true
@@ -324,10 +324,10 @@ func TestCreationsAreSlowedWhilePackingIsBehind(t *testing.T) {
 func TestAnImportPacksItsRows(t *testing.T) {
 	kv := memkv.New(memkv.Options{})
 	defer func() { _ = kv.Close() }()
-	if _, err := catalog.InitializeWithFeatures(t.Context(), kv, clusterRow, catalog.KnownFeatures()); err != nil {
+	if _, err := catalog.Initialize(t.Context(), kv, latestCluster()); err != nil {
 		t.Fatal(err)
 	}
-	c := reopen(t, kv, catalog.Options{Features: catalog.KnownFeatures()})
+	c := reopen(t, kv, catalog.Options{})
 	var e catalog.Export
 	for i := range 51_000 {
 		e.Tombstones = append(e.Tombstones, meta.Tombstone{Stream: name(fmt.Sprintf("s%06d", i)), Through: 1})

@@ -41,8 +41,8 @@ type PagerOptions struct {
 	Packed func(pages int)
 }
 
-// Pager packs the cold rows of the folders that grow with the number of streams into compressed pages, once
-// [FeaturePagedCatalog] is finalized. It changes nothing that a user of the catalog can see. The controller runs one,
+// Pager packs the cold rows of the folders that grow with the number of streams into compressed pages.
+// It changes nothing that a user of the catalog can see. The controller runs one,
 // but several are safe. It is not for concurrent use.
 type Pager struct {
 	c   *Catalog
@@ -81,7 +81,7 @@ func (p *Pager) Backlog() int { return p.backlog }
 
 // Round enables pages if that has not been done, and packs what is due. It reports a damaged page after it has packed the others.
 func (p *Pager) Round(ctx context.Context) error {
-	if !p.c.Enabled(FeaturePagedCatalog) || !comparesRanges(p.c.pages.KV) {
+	if !comparesRanges(p.c.pages.KV) {
 		return nil
 	}
 	if p.enabled == 0 {
@@ -181,9 +181,6 @@ func (c *Catalog) packImported(ctx context.Context, rows int) error {
 		return nil
 	}
 	c.pages.imported.Store(0)
-	if err := c.loadFeatures(ctx); err != nil {
-		return err
-	}
 	err := NewPager(c, PagerOptions{Age: -1}).Round(ctx)
 	if isUnknown(err) { // The rows are the same whether they are packed or not.
 		return nil

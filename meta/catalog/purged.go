@@ -39,9 +39,6 @@ func (c *Catalog) NotePurged(ctx context.Context, t meta.Tombstone) error {
 
 // notePurgedName records the purge of a name's deleted streams and of their internal streams.
 func (c *Catalog) notePurgedName(ctx context.Context, n meta.StreamName) error {
-	if err := c.ReloadLevel(ctx); err != nil || c.Level() < recoveryLevel {
-		return err
-	}
 	own, _, _, err := c.tombstone(ctx, n)
 	if err != nil {
 		return err

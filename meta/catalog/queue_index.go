@@ -19,7 +19,7 @@ const (
 )
 
 // QueueIndex finds the streams that have queues. Each queue has a [meta.DeadLetterStream], but the name of that has only
-// a hash of its source's name. With [FeatureQueueIndex], the index therefore has a row for each source:
+// a hash of its source's name. The index therefore has a row for each source:
 //
 //   - The transaction that creates a dead-letter stream writes the row; see [CreateStream.QueueOf].
 //   - The transaction that deletes the source removes it, and so does [QueueIndex.Prune] after the last queue.
@@ -128,16 +128,13 @@ func (x QueueIndex) add(ctx context.Context, source meta.StreamName) (Transactio
 	if source == (meta.StreamName{}) {
 		return Transaction{}, nil
 	}
-	// The feature is read and compared, because a build that begins after its finalization must not miss this queue.
-	needed := []string{featureKey(FeatureQueueIndex), streamKey(source)}
-	for _, key := range needed {
-		_, found, _, err := x.Catalog.kv.Get(ctx, key)
-		if err != nil {
-			return Transaction{}, err
-		}
-		if !found {
-			return Transaction{If: unchanged(key, 0, nil)}, nil
-		}
+	key := streamKey(source)
+	_, found, _, err := x.Catalog.kv.Get(ctx, key)
+	if err != nil {
+		return Transaction{}, err
+	}
+	if !found {
+		return Transaction{If: unchanged(key, 0, nil)}, nil
 	}
 	return addQueueStreams([]meta.StreamName{source}), nil
 }

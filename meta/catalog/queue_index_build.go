@@ -11,12 +11,8 @@ import (
 const queueIndexWrite = 200
 
 // Build completes the index, unless it is complete. It reads the names of all streams in the namespaces that have
-// queues. Several brokers may run it at once. The error is a [*NotFinalized] without [FeatureQueueIndex], and
-// meta.ErrConflict if the build has to be repeated.
+// queues. Several brokers may run it at once. The error is meta.ErrConflict if the build has to be repeated.
 func (x QueueIndex) Build(ctx context.Context) error {
-	if err := x.Catalog.Require(ctx, FeatureQueueIndex, "the index of queues"); err != nil {
-		return err
-	}
 	state, err := x.begin(ctx)
 	if err != nil {
 		return err

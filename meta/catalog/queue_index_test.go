@@ -21,12 +21,10 @@ type indexFixture struct {
 
 func newIndexFixture(t *testing.T) *indexFixture {
 	kv := newObservedKV(t)
-	features := catalog.KnownFeatures()
-	delete(features, catalog.FeatureQueueIndex)
 	f := &indexFixture{t: t, kv: kv}
-	_, err := catalog.InitializeWithFeatures(t.Context(), kv, clusterRow, features)
+	_, err := catalog.Initialize(t.Context(), kv, clusterRow)
 	f.must(err)
-	f.c = reopen(t, kv, catalog.Options{Features: catalog.KnownFeatures()})
+	f.c = reopen(t, kv, catalog.Options{})
 	f.index = catalog.QueueIndex{Catalog: f.c}
 	_, err = f.c.CreateNamespace(t.Context(), "logs", catalog.NamespaceConfig{}, "first")
 	f.must(err)
@@ -40,9 +38,9 @@ func (f *indexFixture) must(err error) {
 	}
 }
 
-// finalize stores the feature as another broker would, so this catalog does not know of it yet.
-func (f *indexFixture) finalize() {
-	op := catalog.Op{Key: "features/" + catalog.FeatureQueueIndex, Value: fmt.Append(nil, f.c.Level())}
+// removeIndex leaves the queues as a release without the index has stored them.
+func (f *indexFixture) removeIndex() {
+	op := catalog.Op{Key: "queue-streams/", Delete: true, Prefix: true}
 	_, err := f.kv.Commit(f.t.Context(), catalog.Transaction{Then: []catalog.Op{op}})
 	f.must(err)
 }
@@ -84,7 +82,6 @@ func (f *indexFixture) complete() bool {
 
 func TestTheQueueIndexFollowsQueuesAndStreams(t *testing.T) {
 	f := newIndexFixture(t)
-	f.finalize()
 	a, b := create(t, f.c, "a/1"), create(t, f.c, "b")
 	create(t, f.c, "plain")
 	queues := []meta.StreamName{f.addQueue(a, "x"), f.addQueue(a, "y")}
@@ -115,11 +112,8 @@ func TestABuildFindsTheQueuesOfEarlierReleases(t *testing.T) {
 			want = append(want, row.Name.Name)
 		}
 	}
-	if _, refused := errors.AsType[*catalog.NotFinalized](f.index.Build(t.Context())); !refused {
-		t.Error("a build without the feature was not refused")
-	}
-	f.expect("without the feature")
-	f.finalize()
+	f.removeIndex()
+	f.expect("before the build")
 	f.interrupt("queue-streams/", func() { remove(t, f.c, want[0]) })
 	f.must(f.index.Build(t.Context()))
 	f.kv.rows = 0
@@ -129,20 +123,8 @@ func TestABuildFindsTheQueuesOfEarlierReleases(t *testing.T) {
 	}
 }
 
-func TestAQueueThatIsCreatedDuringTheFinalizationIsIndexed(t *testing.T) {
-	f := newIndexFixture(t)
-	source := create(t, f.c, "a")
-	f.interrupt("streams/", func() {
-		f.finalize()
-		f.must(f.index.Build(t.Context()))
-	})
-	f.addQueue(source, "q")
-	f.expect("after a build that ended before the queue was stored", "a")
-}
-
 func TestAStreamThatReturnsDuringABuildIsIndexed(t *testing.T) {
 	f := newIndexFixture(t)
-	f.finalize()
 	f.addQueue(create(t, f.c, "a"), "q")
 	lost := catalog.StreamRow{Name: name("lost"), Incarnation: 7, Shards: 1, Created: 7, Request: "r"}
 	f.addQueue(lost, "q")

@@ -29,7 +29,7 @@ type Quota struct {
 	Requests    uint64 `json:"requests,omitempty"`
 	Creations   uint64 `json:"creations,omitempty"`
 
-	// The following apply in the cluster, and need [FeatureStreamOptions].
+	// The following apply in the cluster.
 	Shards uint64 `json:"shards,omitempty"`
 	Queues uint64 `json:"queues,omitempty"`
 	Names  uint64 `json:"names,omitempty"` // Of streams and queues, including deleted ones until their tombstones are folded.
@@ -98,12 +98,9 @@ func (c *Catalog) quota(ctx context.Context, namespace string) (Quota, []Compare
 }
 
 // UpdateQuota applies update to the quota of a namespace and returns the result. It may call update
-// more than once. Errors: meta.ErrNotFound, meta.ErrInvalid, [*NotFinalized].
+// more than once. Errors: meta.ErrNotFound, meta.ErrInvalid.
 func (c *Catalog) UpdateQuota(ctx context.Context, namespace string, update func(*Quota)) (Quota, error) {
 	if err := meta.ValidateNamespace(namespace); err != nil {
-		return Quota{}, err
-	}
-	if err := c.Require(ctx, FeatureQuotas, "setting a quota"); err != nil {
 		return Quota{}, err
 	}
 	return change(ctx, c, "set the quota of namespace "+namespace, func() (Quota, error) {
@@ -117,11 +114,6 @@ func (c *Catalog) UpdateQuota(ctx context.Context, namespace string, update func
 		}
 		if most := max(q.Streams, q.StoredBytes, q.Connections, q.BytesIn, q.BytesOut, q.Requests, q.Creations, q.Shards, q.Queues, q.Names); most > MaxQuota {
 			return q, meta.Invalidf("limit %d is too large: the maximum is %d, and 0 removes a limit", most, uint64(MaxQuota))
-		}
-		if q.level() > quotaLevel {
-			if err := c.Require(ctx, FeatureStreamOptions, "a quota on shards, queues or names"); err != nil {
-				return q, err
-			}
 		}
 		write := Op{Key: quotaKey(namespace), Delete: true}
 		if q != (Quota{}) {

@@ -16,9 +16,6 @@ import (
 
 func limitStreams(t *testing.T, c *catalog.Catalog, n uint64) {
 	t.Helper()
-	if err := c.FinalizeFeature(t.Context(), catalog.FeatureQuotas); err != nil {
-		t.Fatal(err)
-	}
 	if _, err := c.UpdateQuota(t.Context(), "logs", func(q *catalog.Quota) { q.Streams = n }); err != nil {
 		t.Fatal(err)
 	}
@@ -26,7 +23,7 @@ func limitStreams(t *testing.T, c *catalog.Catalog, n uint64) {
 
 func TestStreamQuotaIsExact(t *testing.T) {
 	onBoth(t, func(t *testing.T, kv compactor) {
-		c := setUp(t, kv, catalog.Options{Features: catalog.KnownFeatures(), Retry: time.Minute})
+		c := setUp(t, kv, catalog.Options{Retry: time.Minute})
 		fill := func(prefix string, want uint64) {
 			t.Helper()
 			var creators sync.WaitGroup
@@ -55,13 +52,9 @@ func TestStreamQuotaIsExact(t *testing.T) {
 	})
 }
 
-func TestQuotaNeedsItsFeatureAndOutlivesItsNamespace(t *testing.T) {
+func TestQuotaOutlivesItsNamespace(t *testing.T) {
 	ctx := t.Context()
-	c := setUp(t, memkv.New(memkv.Options{}), catalog.Options{Features: catalog.KnownFeatures()})
-	_, err := c.UpdateQuota(ctx, "logs", func(q *catalog.Quota) { q.Streams = 1 })
-	if _, ok := errors.AsType[*catalog.NotFinalized](err); !ok {
-		t.Fatalf("error = %v, want that the feature is not finalized", err)
-	}
+	c := setUp(t, memkv.New(memkv.Options{}), catalog.Options{})
 	limitStreams(t, c, 1)
 	if err := c.DeleteNamespace(ctx, "logs"); err != nil {
 		t.Fatal(err)
@@ -87,15 +80,12 @@ func TestQuotaFormat(t *testing.T) {
 }
 
 func TestQuotasOnShardsAndNames(t *testing.T) {
-	ctx, c := t.Context(), setUp(t, memkv.New(memkv.Options{}), catalog.Options{Features: catalog.KnownFeatures()})
+	ctx, c := t.Context(), setUp(t, memkv.New(memkv.Options{}), catalog.Options{})
 	step := func(what string, refused bool, err error) {
 		t.Helper()
 		if _, exceeded := errors.AsType[*catalog.QuotaExceeded](err); exceeded != refused || !exceeded && err != nil {
 			t.Fatalf("%s: error = %v, want a refusal: %t", what, err, refused)
 		}
-	}
-	for _, feature := range []string{catalog.FeatureQuotas, catalog.FeatureManyShards, catalog.FeatureStreamOptions} {
-		step("finalizing "+feature, false, c.FinalizeFeature(ctx, feature))
 	}
 	create := func(stream string, shards uint32) error {
 		_, _, err := c.Create(ctx, catalog.CreateStream{Name: name(stream), Shards: shards})

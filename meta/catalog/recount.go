@@ -19,11 +19,8 @@ import (
 //   - A request corrects only a count of at most inlineRows, and only a correction lowers a count to that value.
 //
 // Some rows do not raise a count, such as the internal streams of transactions. A recount adds those.
-//
-// Earlier releases follow neither rule, so below recountLevel a correction needs a count that has not changed.
 
 const (
-	recountLevel uint16 = 5
 	// restFactor times the duration of a scan passes before it is repeated without a special reason.
 	restFactor = 300
 	// shortRestFactor replaces it for a refusal that rests on a count which may have missed deletes.
@@ -137,12 +134,12 @@ type countedRows struct {
 	usage     Usage
 	quota     KeyValue
 	counts    map[string]KeyValue // By folder.
-	// subtractable says that all of this is of one revision, at which all brokers followed the rules of this file.
+	// subtractable says that all of this is of one revision.
 	subtractable bool
 }
 
 func (c *Catalog) countWithCounts(ctx context.Context, namespace string) (r countedRows, err error) {
-	r = countedRows{namespace: namespace, counts: map[string]KeyValue{}, subtractable: c.Level() >= recountLevel}
+	r = countedRows{namespace: namespace, counts: map[string]KeyValue{}, subtractable: true}
 	var at Revision
 	if r.quota, _, at, err = c.kv.Get(ctx, quotaKey(namespace)); err != nil {
 		return r, err
@@ -297,7 +294,7 @@ func (c *Catalog) RecentUsage(ctx context.Context, namespace string) (Usage, err
 // releaseCounts returns the part of a delete that lowers the large counts that are close to their limits, so that the
 // freed place can be used before the next recount. It is always safe to leave that part out.
 func (c *Catalog) releaseCounts(ctx context.Context, row StreamRow) (t Transaction, _ error) {
-	if row.Name.Internal() || c.Level() < recountLevel {
+	if row.Name.Internal() {
 		return t, nil
 	}
 	q, _, err := c.quota(ctx, row.Name.Namespace)

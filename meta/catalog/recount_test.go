@@ -60,7 +60,7 @@ type largeNamespace struct {
 func inLargeNamespace(t *testing.T, test func(*largeNamespace)) {
 	synctest.Test(t, func(t *testing.T) {
 		n := &largeNamespace{T: t, ctx: context.WithValue(t.Context(), requestKey{}, true), kv: &scannedRows{KV: memkv.New(memkv.Options{})}}
-		_, err := catalog.InitializeWithFeatures(n.ctx, n.kv, clusterRow, catalog.KnownFeatures())
+		_, err := catalog.Initialize(n.ctx, n.kv, latestCluster())
 		n.must(err)
 		n.c = n.open()
 		_, err = n.c.CreateNamespace(n.ctx, "logs", catalog.NamespaceConfig{}, "")
@@ -81,7 +81,7 @@ func (n *largeNamespace) must(err error) {
 }
 
 func (n *largeNamespace) open() *catalog.Catalog {
-	return reopen(n.T, n.kv, catalog.Options{Features: catalog.KnownFeatures()})
+	return reopen(n.T, n.kv, catalog.Options{})
 }
 
 // await lets a recount finish.
@@ -231,10 +231,10 @@ func TestCreationInAFullCatalogWaitsForNoScan(t *testing.T) {
 
 func TestPurgeReadsOnlyTheNotesOfItsOwnQueues(t *testing.T) {
 	ctx, kv := context.WithValue(t.Context(), requestKey{}, true), &scannedRows{KV: memkv.New(memkv.Options{})}
-	if _, err := catalog.InitializeWithFeatures(ctx, kv, clusterRow, catalog.KnownFeatures()); err != nil {
+	if _, err := catalog.Initialize(ctx, kv, latestCluster()); err != nil {
 		t.Fatal(err)
 	}
-	c := reopen(t, kv, catalog.Options{Features: catalog.KnownFeatures()})
+	c := reopen(t, kv, catalog.Options{})
 	notes := make([]catalog.Purge, 1000)
 	for i := range notes {
 		notes[i] = catalog.Purge{Stream: meta.InternalStream(meta.InternalPrefixOf(name(fmt.Sprint("s", i))) + "queue"), Incarnation: 1}

@@ -35,7 +35,7 @@ func (r RecoveredOffsets) Of(shard uint32) meta.Offset {
 // markRecovered sets [StreamConfig.Recovered] of an adopted stream that a feed copies.
 func (c *Catalog) markRecovered(ctx context.Context, s StreamShards) (StreamShards, error) {
 	row := &s.Stream
-	if row.Config.IsFeed() || !c.Enabled(FeatureFeedSources) {
+	if row.Config.IsFeed() {
 		return s, nil
 	}
 	if copied, err := c.hasFeed(ctx, row.Name); !copied {

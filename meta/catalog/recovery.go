@@ -135,7 +135,7 @@ func (c *Catalog) RestoreWrote(ctx context.Context) (bool, error) {
 //
 // Deprecated: Use [Catalog.ImportTimelines].
 func (c *Catalog) ImportCut(ctx context.Context, row ShardRow, cut Cut) error {
-	return c.write(ctx, ShardTimeline{row.ID, meta.Timeline{Lineage: row.Lineage, Forks: []meta.Fork{{Lineage: cut.Lineage, Next: cut.Next}}}}.put(1))
+	return c.write(ctx, ShardTimeline{row.ID, meta.Timeline{Lineage: row.Lineage, Forks: []meta.Fork{{Lineage: cut.Lineage, Next: cut.Next}}}}.put())
 }
 
 // storedText bounds a message, and makes it valid UTF-8 so that its encoding is canonical.

@@ -20,8 +20,8 @@ func (c StreamConfig) SameRetention(o StreamConfig) bool {
 }
 
 // noteRetention returns the operations that record a new retention of a namespace or an escaped stream name.
-func (c *Catalog) noteRetention(scope string, before, after StreamConfig) []Op {
-	if before.SameRetention(after) || !c.Enabled(FeatureStreamOptions) {
+func noteRetention(scope string, before, after StreamConfig) []Op {
+	if before.SameRetention(after) {
 		return nil
 	}
 	return []Op{{Key: dirRetentions + scope, Value: encodeNumber(uint64(recoveryLevel))}}

@@ -77,9 +77,6 @@ func (c *Catalog) FinishRecovery(ctx context.Context) error {
 		s.Unchecked = false
 		hold := putRow(keyUnconfirmed, "the catalog was recovered from one member, which may have missed changes")
 		t := Transaction{If: same, Then: []Op{putRow(keySetback, s), hold}}
-		if c.Level() < recoveryLevel {
-			return t, nil
-		}
 		now, err := c.Revision(ctx)
 		t.Then = append(t.Then, putRow(keyJournalHead, JournalHead{Revision: now}))
 		return t, err

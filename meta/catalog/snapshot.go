@@ -33,7 +33,7 @@ type SnapshotRow struct {
 	Shards    uint64
 	Missing   uint64   // of these, shards that were not captured in full
 	Revision  Revision // of the last write; not stored
-	Parts     uint64   // how many it has; 0 without [FeatureRecovery]
+	Parts     uint64   // how many it has; 0 if it was taken below format level 3
 	NotAtomic bool     // it may hold only a part of some transactions
 }
 
@@ -123,7 +123,12 @@ func (c *Catalog) BeginSnapshot(ctx context.Context, by meta.BrokerID, boot meta
 // WriteSnapshot replaces a snapshot's row as it was read by its next one; nil removes it.
 // meta.ErrConflict: somebody else changed it since.
 func (c *Catalog) WriteSnapshot(ctx context.Context, row SnapshotRow, next *SnapshotRow) error {
-	return c.writeSnapshot(ctx, row, next, outdatedResults(row, next)...)
+	also := outdatedResults(row, next)
+	if row.State == SnapshotTaking && next != nil && next.State == SnapshotKept {
+		// This program begins no snapshot below the baseline, so this one records it.
+		also = append(also, Op{Key: keyBaselineSnapshot, Delete: true})
+	}
+	return c.writeSnapshot(ctx, row, next, also...)
 }
 
 func (c *Catalog) writeSnapshot(ctx context.Context, row SnapshotRow, next *SnapshotRow, also ...Op) error {

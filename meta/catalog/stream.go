@@ -43,10 +43,9 @@ func (c *Catalog) Create(ctx context.Context, want CreateStream) (row StreamRow,
 // CreatePlaced is [Catalog.Create] for a stream that is about to be used. If it has one shard, place
 // may return [Granted] of that shard's row, which saves a transaction. Place may be nil.
 func (c *Catalog) CreatePlaced(ctx context.Context, want CreateStream, place func(ShardRow) (ShardRow, error)) (row StreamRow, created bool, err error) {
-	if err := c.CheckCreate(ctx, want); err != nil {
+	if err := want.Validate(); err != nil {
 		return StreamRow{}, false, err
 	}
-	want.Config.Table = want.Config.Table && c.Enabled(FeatureStreamOptions) // Tables work without the mark.
 	mine := want.Request
 	if mine == "" {
 		mine = token()
@@ -88,38 +87,8 @@ func (c *Catalog) CreatePlaced(ctx context.Context, want CreateStream, place fun
 	return row, created && err == nil, err
 }
 
-// CheckCreate checks a request for [Catalog.Create] against the limits and the finalized features.
-// It does not look at existing streams or namespaces. Errors: meta.ErrInvalid, [*NotFinalized].
-func (c *Catalog) CheckCreate(ctx context.Context, want CreateStream) error {
-	if err := want.validate(); err != nil {
-		return err
-	}
-	if err := c.requireStreamName(ctx, want.Name); err != nil {
-		return err
-	}
-	if err := c.requireShards(ctx, want.Shards); err != nil {
-		return err
-	}
-	if want.Config.Compact {
-		if err := c.Require(ctx, FeatureCompaction, "creating a compacted stream or a table"); err != nil {
-			return err
-		}
-	}
-	if want.Config.IsFeed() {
-		if err := c.Require(ctx, FeatureFeeds, "a feed"); err != nil {
-			return err
-		}
-	}
-	if err := c.requireHTTPSettings(ctx, want.Config); err != nil {
-		return err
-	}
-	if err := c.requireMigration(ctx, want.Config); err != nil {
-		return err
-	}
-	return c.requireTopicSettings(ctx, want.Config)
-}
-
-func (w CreateStream) validate() error {
+// Validate checks a request against the limits. It does not look at existing streams or namespaces.
+func (w CreateStream) Validate() error {
 	if err := w.Name.Validate(); err != nil {
 		return err
 	}
@@ -162,7 +131,6 @@ func (c *Catalog) createOnce(ctx context.Context, want CreateStream, request str
 	if err != nil {
 		return StreamRow{}, err
 	}
-	cluster.Level = c.Level()
 	reserved, err := c.claimName(ctx, cluster, want, replaced)
 	if err != nil {
 		return StreamRow{}, err
@@ -288,28 +256,8 @@ func (c *Catalog) Tombstone(ctx context.Context, n meta.StreamName) (meta.Tombst
 }
 
 // Stream reads the stream that has the name now. Errors: meta.ErrNotFound, or
-// meta.ErrDeleted (which is also a NotFound) when the name had one before, or
-// [*NotFinalized] for a name that the cluster does not accept yet.
+// meta.ErrDeleted (which is also a NotFound) when the name had one before.
 func (c *Catalog) Stream(ctx context.Context, n meta.StreamName) (StreamRow, error) {
-	row, err := c.stream(ctx, n)
-	if isNotFound(err) {
-		err = cmp.Or(c.RequireName(ctx, "stream", n.Name), err)
-	}
-	return row, err
-}
-
-// StreamWithNamespace is [Catalog.Stream] and then [Catalog.Namespace], in fewer round trips.
-func (c *Catalog) StreamWithNamespace(ctx context.Context, n meta.StreamName) (StreamRow, NamespaceRow, error) {
-	ctx = readscope.New(ctx)
-	row, err := c.Stream(ctx, n)
-	if err != nil {
-		return StreamRow{}, NamespaceRow{}, err
-	}
-	ns, err := c.Namespace(ctx, n.Namespace)
-	return row, ns, err
-}
-
-func (c *Catalog) stream(ctx context.Context, n meta.StreamName) (StreamRow, error) {
 	if err := n.Validate(); err != nil {
 		return StreamRow{}, err
 	}
@@ -331,19 +279,22 @@ func (c *Catalog) stream(ctx context.Context, n meta.StreamName) (StreamRow, err
 	return StreamRow{}, meta.Errorf(meta.ErrNotFound, "stream %s does not exist", n)
 }
 
+// StreamWithNamespace is [Catalog.Stream] and then [Catalog.Namespace], in fewer round trips.
+func (c *Catalog) StreamWithNamespace(ctx context.Context, n meta.StreamName) (StreamRow, NamespaceRow, error) {
+	ctx = readscope.New(ctx)
+	row, err := c.Stream(ctx, n)
+	if err != nil {
+		return StreamRow{}, NamespaceRow{}, err
+	}
+	ns, err := c.Namespace(ctx, n.Namespace)
+	return row, ns, err
+}
+
 // UpdateStream replaces a stream's settings. at is the revision the caller read;
 // 0 means whatever is there. Errors: meta.ErrNotFound, meta.ErrConflict, meta.ErrInvalid.
 func (c *Catalog) UpdateStream(ctx context.Context, n meta.StreamName, cfg StreamConfig, at Revision) (StreamRow, error) {
 	if err := cfg.Validate(); err != nil {
 		return StreamRow{}, err
-	}
-	if err := c.requireTopicSettings(ctx, cfg); err != nil {
-		return StreamRow{}, err
-	}
-	if cfg.Table {
-		if err := c.Require(ctx, FeatureStreamOptions, "marking a stream as a table"); err != nil {
-			return StreamRow{}, err
-		}
 	}
 	return update(ctx, c, "update stream "+n.String(), func() (StreamRow, error) {
 		row, err := c.Stream(ctx, n)
@@ -361,7 +312,7 @@ func (c *Catalog) UpdateStream(ctx context.Context, n meta.StreamName, cfg Strea
 			err = cmp.Or(cfg.validateFeed(), cfg.validateCompaction())
 		}
 		if err == nil {
-			cfg.TimestampChanges, err = c.timestampChangesAfter(ctx, row.Config, cfg)
+			cfg.TimestampChanges = c.timestampChangesAfter(row.Config, cfg)
 		}
 		if err != nil || row.Config == cfg {
 			return row, err
@@ -376,11 +327,9 @@ func (c *Catalog) UpdateStream(ctx context.Context, n meta.StreamName, cfg Strea
 			return row, meta.Errorf(meta.ErrConflict, "stream %s was changed by another request: read it again", n)
 		}
 		read := unchanged(streamKey(n), row.Revision, EncodeStream(row))
-		noted := c.noteRetention(n.Escaped(), row.Config, cfg)
+		noted := noteRetention(n.Escaped(), row.Config, cfg)
 		row.Config = cfg
-		if c.Level() >= recoveryLevel {
-			row.Updated = max(row.Updated+1, meta.MicrosOf(c.opt.Now()))
-		}
+		row.Updated = max(row.Updated+1, meta.MicrosOf(c.opt.Now()))
 		r, err := c.commitJournaled(ctx, Transaction{
 			If:   read,
 			Then: append(noted, Op{Key: streamKey(n), Value: EncodeStream(row)}),

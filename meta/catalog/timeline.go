@@ -23,7 +23,7 @@ type ShardTimeline struct {
 
 // FirstLineage returns the lineage with which the cluster's new and restored shards begin.
 func (c Cluster) FirstLineage() meta.Lineage {
-	if c.Generation > 1 && c.Level >= historyLevel {
+	if c.Generation > 1 {
 		return meta.BranchLineage(c.Generation, c.ID)
 	}
 	return meta.NewLineage(max(c.Generation, 1), 0)
@@ -58,15 +58,12 @@ func (s ShardRow) timeline(t meta.Timeline) meta.Timeline {
 	return t
 }
 
-// put returns the operation that stores as much of a timeline as a format level allows.
-func (t ShardTimeline) put(level uint16) Op {
-	w := cutsWire{Level: 1, Lineage: t.Lineage}
-	for _, f := range t.Forks {
-		if level >= historyLevel {
-			w.Level, w.Cuts = historyLevel, append(w.Cuts, f)
-		} else if !f.Discarded {
-			w.Cuts = append(w.Cuts, meta.Fork{Lineage: f.Lineage, Next: f.Next})
-		}
+// put returns the operation that stores a timeline.
+func (t ShardTimeline) put() Op {
+	w := cutsWire{Level: Level, Lineage: t.Lineage}
+	if len(t.Forks) > 0 {
+		w.Level = historyLevel
+		w.Cuts = slices.Clone(t.Forks)
 	}
 	for len(w.Cuts) > maxCuts { // The oldest discarded branch goes first, and then the oldest ancestor.
 		i := max(0, slices.IndexFunc(w.Cuts, func(f meta.Fork) bool { return f.Discarded }))
@@ -76,11 +73,9 @@ func (t ShardTimeline) put(level uint16) Op {
 }
 
 // record is put for a new timeline, which must reach the journal.
-func (t ShardTimeline) record(level uint16) []Op {
-	if op := t.put(level); level >= historyLevel {
-		return []Op{op, pending(op)}
-	}
-	return []Op{t.put(level)}
+func (t ShardTimeline) record() []Op {
+	op := t.put()
+	return []Op{op, pending(op)}
 }
 
 func decodeTimeline(kv KeyValue) (ShardTimeline, error) {
@@ -102,9 +97,9 @@ func (c *Catalog) ImportTimelines(ctx context.Context, streams []StreamShards, a
 	for _, s := range streams {
 		for _, t := range s.Timelines {
 			if adopted {
-				ops = append(ops, t.record(c.Level())...)
+				ops = append(ops, t.record()...)
 			} else if implied := s.Shards[t.Shard.Shard].timeline(meta.Timeline{}); !slices.Equal(implied.Forks, t.Forks) {
-				ops = append(ops, t.put(c.Level()))
+				ops = append(ops, t.put())
 			}
 		}
 	}
@@ -124,7 +119,7 @@ func (c *Catalog) ImportTimelines(ctx context.Context, streams []StreamShards, a
 // TimelinePending reports whether the journal may lack the abandon that began the row's lineage.
 func (c *Catalog) TimelinePending(ctx context.Context, row ShardRow) (bool, error) {
 	// The lineage has its one member, and no entry that counts as committed, until it has been served.
-	if c.Level() < historyLevel || len(row.Members) != 1 || row.Committed != 0 || row.Epoch == 1 {
+	if len(row.Members) != 1 || row.Committed != 0 || row.Epoch == 1 {
 		return false, nil
 	}
 	_, found, _, err := c.kv.Get(ctx, dirPending+cutsKey(row.ID))
@@ -132,11 +127,8 @@ func (c *Catalog) TimelinePending(ctx context.Context, row ShardRow) (bool, erro
 }
 
 // NoteRewoundBy records the latest generation whose restore may not have continued the cluster before it, as after a
-// return to a snapshot. It does nothing before format level 4.
+// return to a snapshot.
 func (c *Catalog) NoteRewoundBy(ctx context.Context, generation uint32) error {
-	if c.Level() < historyLevel {
-		return nil
-	}
 	return c.write(ctx, putRow(keyRewoundBy, generation))
 }
 

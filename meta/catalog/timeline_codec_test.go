@@ -16,18 +16,19 @@ var sampleTimeline = ShardTimeline{shardA, meta.Timeline{Lineage: 3<<32 + 1, For
 }}}
 
 func TestGoldenTimeline(t *testing.T) {
-	op := sampleTimeline.put(historyLevel)
+	op := sampleTimeline.put()
 	got, err := decodeTimeline(KeyValue{Key: op.Key, Value: golden.File(t, 4, "timeline.json", op.Value)})
 	if err != nil || !reflect.DeepEqual(got, sampleTimeline) {
 		t.Errorf("timeline = %+v, %v; want %+v", got, err, sampleTimeline)
 	}
 }
 
-// Release 0.3.0 refuses any other field or level in this row, and does not expect it in the journal.
-func TestATimelineKeepsTheReleasedFormAtLevel3(t *testing.T) {
-	const want = `{"level":1,"lineage":12884901889,"cuts":[{"lineage":4294967296,"next":100},{"lineage":12884901888,"next":120}]}`
-	if ops := sampleTimeline.record(recoveryLevel); len(ops) != 1 || string(ops[0].Value) != want {
-		t.Errorf("%d operations, the first with %s; want only %s", len(ops), ops[0].Value, want)
+func TestATimelineOfLevel3IsRead(t *testing.T) {
+	const stored = `{"level":1,"lineage":12884901889,"cuts":[{"lineage":4294967296,"next":100},{"lineage":12884901888,"next":120}]}`
+	want := []meta.Fork{{Lineage: 1 << 32, Next: 100}, {Lineage: 3 << 32, Next: 120}}
+	got, err := decodeTimeline(KeyValue{Key: cutsKey(shardA), Value: []byte(stored)})
+	if err != nil || !slices.Equal(got.Forks, want) {
+		t.Errorf("forks = %v, %v; want %v", got.Forks, err, want)
 	}
 }
 
@@ -36,7 +37,7 @@ func TestALongTimelineForgetsDiscardedBranchesFirst(t *testing.T) {
 	for l := range meta.Lineage(maxCuts + 2) {
 		long.Forks = append(long.Forks, meta.Fork{Lineage: l + 1, Discarded: l == 10})
 	}
-	op, want := long.put(historyLevel), slices.Concat(long.Forks[1:10], long.Forks[11:])
+	op, want := long.put(), slices.Concat(long.Forks[1:10], long.Forks[11:])
 	if got, err := decodeTimeline(KeyValue{Key: op.Key, Value: op.Value}); err != nil || !slices.Equal(got.Forks, want) {
 		t.Errorf("forks = %v, %v; want %v", got.Forks, err, want)
 	}

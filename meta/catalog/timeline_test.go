@@ -9,48 +9,40 @@ import (
 	"github.com/varve-io/varve/meta/memkv"
 )
 
-func TestAnAbandonIsJournaledAndExportedOnlyWithHistory(t *testing.T) {
+func TestAnAbandonIsJournaledAndExported(t *testing.T) {
 	must := func(err error) {
 		t.Helper()
 		if err != nil {
 			t.Fatal(err)
 		}
 	}
-	for feature, history := range map[string]bool{catalog.FeatureRecovery: false, catalog.FeatureHistory: true} {
-		ctx, kv := t.Context(), memkv.New(memkv.Options{})
-		c := setUp(t, kv, catalog.Options{Features: catalog.KnownFeatures()})
-		must(c.FinalizeFeature(ctx, feature))
-		first := meta.NewLineage(clusterRow.Generation, 0)
-		if history {
-			first = meta.BranchLineage(clusterRow.Generation, clusterRow.ID)
+	ctx, kv := t.Context(), memkv.New(memkv.Options{})
+	c := setUp(t, kv, catalog.Options{})
+	first := meta.BranchLineage(clusterRow.Generation, clusterRow.ID)
+	var got, want []catalog.ShardTimeline
+	for _, name := range []string{"a", "untouched", "z"} {
+		stream, _, err := c.Create(ctx, catalog.CreateStream{Name: meta.StreamName{Namespace: "logs", Name: name}})
+		must(err)
+		row := grant(t, c, stream, "n1")
+		if row.Lineage != first {
+			t.Errorf("first lineage = %x, want %x", row.Lineage, first)
 		}
-		var got, want []catalog.ShardTimeline
-		for _, name := range []string{"a", "untouched", "z"} {
-			stream, _, err := c.Create(ctx, catalog.CreateStream{Name: meta.StreamName{Namespace: "logs", Name: name}})
-			must(err)
-			row := grant(t, c, stream, "n1")
-			if row.Lineage != first {
-				t.Errorf("%s: first lineage = %x, want %x", feature, row.Lineage, first)
-			}
-			if name == "untouched" {
-				continue
-			}
-			row, err = c.Abandon(ctx, row, catalog.Abandonment{Survivor: row.Leader, Boot: 1, Shared: 5, Kept: 7, Base: catalog.Base{Through: 2, Lineage: first, Mark: 3, Next: 1}})
-			must(err)
-			if pending, err := c.TimelinePending(ctx, row); err != nil || pending != history {
-				t.Errorf("%s: pending = %t, %v; want %t", feature, pending, err, history)
-			}
-			if history {
-				forks := []meta.Fork{{Lineage: first, Next: 5, Mark: 3, Kept: 7}}
-				want = append(want, catalog.ShardTimeline{Shard: row.ID, Timeline: meta.Timeline{Lineage: first + 1, Forks: forks}})
-			}
+		if name == "untouched" {
+			continue
 		}
-		for s, err := range c.EachStream(ctx, 0) {
-			must(err)
-			got = append(got, s.Timelines...)
+		row, err = c.Abandon(ctx, row, catalog.Abandonment{Survivor: row.Leader, Boot: 1, Shared: 5, Kept: 7, Base: catalog.Base{Through: 2, Lineage: first, Mark: 3, Next: 1}})
+		must(err)
+		if pending, err := c.TimelinePending(ctx, row); err != nil || !pending {
+			t.Errorf("pending = %t, %v; want true", pending, err)
 		}
-		if !reflect.DeepEqual(got, want) {
-			t.Errorf("%s: timelines = %v, want %v", feature, got, want)
-		}
+		forks := []meta.Fork{{Lineage: first, Next: 5, Mark: 3, Kept: 7}}
+		want = append(want, catalog.ShardTimeline{Shard: row.ID, Timeline: meta.Timeline{Lineage: first + 1, Forks: forks}})
+	}
+	for s, err := range c.EachStream(ctx, 0) {
+		must(err)
+		got = append(got, s.Timelines...)
+	}
+	if !reflect.DeepEqual(got, want) {
+		t.Errorf("timelines = %v, want %v", got, want)
 	}
 }

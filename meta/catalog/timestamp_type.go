@@ -1,8 +1,6 @@
 package catalog
 
 import (
-	"context"
-	"errors"
 	"slices"
 	"strconv"
 	"strings"
@@ -75,18 +73,10 @@ func (t TimestampTypes) Periods() []TimestampPeriod {
 	return slices.Compact(periods) // Two changes may have the same time.
 }
 
-// timestampChangesAfter returns the changes of a stream once its settings are next. Before [FeatureTopicSettings]
-// is finalized it records none, so the new type applies to all records.
-func (c *Catalog) timestampChangesAfter(ctx context.Context, old, next StreamConfig) (TimestampChanges, error) {
+// timestampChangesAfter returns the changes of a stream once its settings are next.
+func (c *Catalog) timestampChangesAfter(old, next StreamConfig) TimestampChanges {
 	if old.TimestampTypes().AppendTime == next.TimestampTypes().AppendTime {
-		return old.TimestampChanges, nil
+		return old.TimestampChanges
 	}
-	err := c.Require(ctx, FeatureTopicSettings, "recording a change of message.timestamp.type")
-	if _, early := errors.AsType[*NotFinalized](err); early {
-		return old.TimestampChanges, nil
-	}
-	if err != nil {
-		return "", err
-	}
-	return old.TimestampChanges.With(meta.MicrosOf(c.opt.Now()) + 1), nil
+	return old.TimestampChanges.With(meta.MicrosOf(c.opt.Now()) + 1)
 }

@@ -1,7 +1,6 @@
 package catalog
 
 import (
-	"slices"
 	"strings"
 	"testing"
 
@@ -35,9 +34,6 @@ func TestGoldenRowsOfTopicSettings(t *testing.T) {
 	for _, row.Config = range []StreamConfig{{KafkaRules: true}, {TimestampChanges: "1000 2000"}} {
 		if got, err := DecodeStream(EncodeStream(row)); got != row || err != nil {
 			t.Errorf("the row is %+v (error %v), want %+v", got, err, row)
-		}
-		if missing := (Export{Streams: []StreamRow{row}}).featuresOfNames(); !slices.Contains(missing, FeatureTopicSettings) {
-			t.Errorf("an import of %+v needs the features %v, want %s among them", row.Config, missing, FeatureTopicSettings)
 		}
 		text += string(EncodeStream(row)) + "\n"
 	}

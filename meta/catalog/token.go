@@ -15,7 +15,7 @@ type TokenRow struct {
 	Expires  meta.Micros `json:"expires,omitempty"`  // 0: never
 	Disabled bool        `json:"disabled,omitempty"` // as after a restore, until an operator says otherwise
 
-	// SCRAM has the stored key and the server key of RFC 5802 for SHA-256, and then for SHA-512. It needs [FeatureStreamOptions].
+	// SCRAM has the stored key and the server key of RFC 5802 for SHA-256, and then for SHA-512.
 	SCRAM []byte `json:"scram,omitempty"`
 	// Replaced has the hashes of the root token's earlier secrets, so that a restored cluster refuses them too. It needs [FeatureSafeDefaults].
 	Replaced []string `json:"replaced,omitempty"`
@@ -51,9 +51,6 @@ func decodeToken(kv KeyValue) (TokenRow, error) {
 func (c *Catalog) PutToken(ctx context.Context, t TokenRow) error {
 	if err := meta.ValidateNamespace(t.ID); err != nil {
 		return meta.Invalidf("token id: %w", err)
-	}
-	if err := c.checkToken(ctx, t); err != nil {
-		return err
 	}
 	_, err := change(ctx, c, "write token "+t.ID, func() (struct{}, error) {
 		_, err := c.commitTokens(ctx, Transaction{Then: []Op{{Key: tokenKey(t.ID), Value: encodeToken(t)}}})

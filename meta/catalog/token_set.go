@@ -99,9 +99,6 @@ func (c *Catalog) ChangeTokens(ctx context.Context, version string, change Token
 		t.If = unchanged(keyTokenVersion, 0, nil)
 	}
 	for _, row := range change.Put {
-		if err := c.checkToken(ctx, row); err != nil {
-			return "", err
-		}
 		t.Then = append(t.Then, Op{Key: tokenKey(row.ID), Value: encodeToken(row)})
 	}
 	for _, id := range change.Delete {

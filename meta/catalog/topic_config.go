@@ -1,7 +1,6 @@
 package catalog
 
 import (
-	"context"
 	"net/url"
 
 	"github.com/varve-io/varve/meta"
@@ -11,7 +10,7 @@ const (
 	// defaultBatchLimit is Kafka's default for max.message.bytes: 1 MiB and the 12 bytes that
 	// precede the part of a batch which its length field counts.
 	defaultBatchLimit = 1<<20 + 12
-	// maxBatchLimit is the highest limit. One above largeBatch needs [FeatureStreamOptions].
+	// maxBatchLimit is the highest limit. One above largeBatch raises the format level of the row.
 	largeBatch, maxBatchLimit = 4 << 20, 16 << 20
 	// maxProperties is small because every archive mark and manifest repeats the stream's row.
 	maxProperties = 4 << 10
@@ -72,12 +71,12 @@ func (c StreamConfig) inheritable(below StreamConfig) StreamConfig {
 	return below
 }
 
-// hasTopicSettings reports whether c has a setting that needs [FeatureKafka].
+// hasTopicSettings reports whether c has a setting that only Kafka topics have.
 func (c StreamConfig) hasTopicSettings() bool {
 	return c.UnlimitedAge || c.UnlimitedBytes || c.MaxBatchBytes != 0 || c.Properties != "" || c.CompactionChanged || c.followsKafka()
 }
 
-// followsKafka reports whether c has a setting that needs [FeatureTopicSettings].
+// followsKafka reports whether c has a setting that makes it treat its records as Kafka does.
 func (c StreamConfig) followsKafka() bool { return c.KafkaRules || c.TimestampChanges != "" }
 
 func (c StreamConfig) validateTopic() error {
@@ -92,27 +91,4 @@ func (c StreamConfig) validateTopic() error {
 		return meta.Invalidf("properties are not a URL query with sorted, distinct names")
 	}
 	return nil
-}
-
-// requireTopicSettings returns a [*NotFinalized] if the cluster cannot store these settings yet.
-func (c *Catalog) requireTopicSettings(ctx context.Context, cfg StreamConfig) error {
-	if cfg.AckArchive {
-		if err := c.Require(ctx, FeatureStreamOptions, "setting ack_archive on a stream"); err != nil {
-			return err
-		}
-	}
-	if cfg.MaxBatchBytes > largeBatch || cfg.CompactionChanged {
-		if err := c.Require(ctx, FeatureStreamOptions, "a batch limit above 4 MiB, or turning compaction on or off"); err != nil {
-			return err
-		}
-	}
-	if cfg.followsKafka() {
-		if err := c.Require(ctx, FeatureTopicSettings, "storing Kafka's rules for a stream, or the changes of its timestamps"); err != nil {
-			return err
-		}
-	}
-	if !cfg.hasTopicSettings() {
-		return nil
-	}
-	return c.Require(ctx, FeatureKafka, "storing an unlimited retention or the configs of a Kafka topic")
 }

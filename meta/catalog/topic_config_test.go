@@ -66,9 +66,9 @@ func TestInvalidTopicSettingsAreRefused(t *testing.T) {
 	}
 }
 
-func TestTopicSettingsNeedTheirFeature(t *testing.T) {
+func TestTopicSettingsAreStoredAtLevel2(t *testing.T) {
 	for _, config := range []catalog.StreamConfig{{UnlimitedAge: true}, {UnlimitedBytes: true}, {MaxBatchBytes: 100}, {Properties: "a=b"}} {
-		ctx, c := t.Context(), featureCatalog(t, releasedStore(t))
+		ctx, c := t.Context(), reopen(t, releasedStore(t), catalog.Options{})
 		plain, topic := meta.StreamName{Namespace: "n", Name: "s"}, meta.StreamName{Namespace: "n", Name: "t"}
 		if _, err := c.CreateNamespace(ctx, "n", catalog.NamespaceConfig{}, ""); err != nil {
 			t.Fatal(err)
@@ -81,10 +81,7 @@ func TestTopicSettingsNeedTheirFeature(t *testing.T) {
 			_, updateErr = c.UpdateStream(ctx, plain, config, 0)
 			return createErr, updateErr
 		}
-		if create, update := store(); !errors.As(create, new(*catalog.NotFinalized)) || !errors.As(update, new(*catalog.NotFinalized)) {
-			t.Errorf("storing %+v before the feature: errors %v and %v, want NotFinalized twice", config, create, update)
-		}
-		if err := errors.Join(c.FinalizeFeature(ctx, catalog.FeatureKafka), errors.Join(store())); err != nil {
+		if err := errors.Join(store()); err != nil {
 			t.Fatal(err)
 		}
 		if row, err := c.Stream(ctx, topic); err != nil || row.Config != config || !strings.HasPrefix(string(catalog.EncodeStream(row)), `{"level":2,`) {
@@ -96,7 +93,7 @@ func TestTopicSettingsNeedTheirFeature(t *testing.T) {
 	}
 }
 
-func TestImportingTheGoldenTopicFinalizesItsFeature(t *testing.T) {
+func TestImportingTheGoldenTopic(t *testing.T) {
 	want := catalog.StreamRow{
 		Name: meta.StreamName{Namespace: "n", Name: "t"}, Incarnation: 7, Shards: 1, Created: 7, Request: "r",
 		Config: catalog.StreamConfig{
@@ -109,11 +106,8 @@ func TestImportingTheGoldenTopicFinalizesItsFeature(t *testing.T) {
 		t.Fatalf("golden row = %+v (error %v), want %+v", row, err, want)
 	}
 	kv := releasedStore(t)
-	if err := featureCatalog(t, kv).Import(t.Context(), catalog.Export{Streams: []catalog.StreamRow{row}}); err != nil {
+	if err := reopen(t, kv, catalog.Options{}).Import(t.Context(), catalog.Export{Streams: []catalog.StreamRow{row}}); err != nil {
 		t.Fatal(err)
-	}
-	if c := featureCatalog(t, kv); c.Level() != 2 || !c.Enabled(catalog.FeatureKafka) {
-		t.Errorf("after the import: level %d, feature %t, want level 2 and the feature", c.Level(), c.Enabled(catalog.FeatureKafka))
 	}
 }
 

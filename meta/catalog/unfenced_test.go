@@ -1,7 +1,6 @@
 package catalog
 
 import (
-	"slices"
 	"testing"
 
 	"github.com/varve-io/varve/infra/testkit/golden"
@@ -13,8 +12,8 @@ func TestGoldenRowWithUnfencedShards(t *testing.T) {
 	if got, err := DecodeStream(EncodeStream(row)); got != row || err != nil {
 		t.Errorf("the row is %+v (error %v), want %+v", got, err, row)
 	}
-	if missing := (Export{Streams: []StreamRow{row}}).featuresOfNames(); !slices.Contains(missing, FeatureSafeDefaults) {
-		t.Errorf("an import of the row needs the features %v, want %s among them", missing, FeatureSafeDefaults)
+	if !needsSafeDefaults(row) {
+		t.Errorf("an import of the row does not need feature %s", FeatureSafeDefaults)
 	}
 	golden.File(t, 6, "unfenced-shards.json", EncodeStream(row))
 }

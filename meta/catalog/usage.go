@@ -165,17 +165,13 @@ func (c *Catalog) reserveStream(ctx context.Context, want CreateStream, replaced
 	return r, err
 }
 
-// commitReserved is [Catalog.commitAt] for the creation of a stream.
+// commitReserved is [Catalog.commit] for the creation of a stream.
 func (c *Catalog) commitReserved(ctx context.Context, r reservation, t Transaction, journaled bool) (Result, error) {
-	prepare := func(level uint16) Transaction {
-		if journaled {
-			return c.journaled(t, level)
-		}
-		return t
+	if journaled {
+		t = withPending(t)
 	}
 	if r.raisesCounts() {
-		return c.commitCounted(ctx, r.namespace, r.added, prepare)
+		return c.commitCounted(ctx, r.namespace, r.added, t)
 	}
-	t = Transaction{If: slices.Concat(t.If, r.If), Then: slices.Concat(t.Then, r.Then)}
-	return c.commitAt(ctx, prepare)
+	return c.commit(ctx, Transaction{If: slices.Concat(t.If, r.If), Then: slices.Concat(t.Then, r.Then)})
 }

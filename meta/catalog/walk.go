@@ -23,7 +23,7 @@ func (s *StreamShards) Size() int {
 		n += len(shardKey(row.ID)) + len(encodeShard(row)) + 2
 	}
 	for _, t := range s.Timelines {
-		op := t.put(historyLevel)
+		op := t.put()
 		n += len(op.Key) + len(op.Value) + 2
 	}
 	return n
@@ -44,7 +44,7 @@ func (c *Catalog) EachStream(ctx context.Context, at Revision) iter.Seq2[StreamS
 				now = StreamShards{}
 				now.Stream, err = w.stream(ctx, row.ID)
 			}
-			if err == nil && c.Level() >= historyLevel {
+			if err == nil {
 				var t ShardTimeline
 				if t, err = w.timeline(ctx, row); len(t.Forks) > 0 {
 					now.Timelines = append(now.Timelines, t)

@@ -25,9 +25,8 @@ func TestAFullCatalogRefusesOnlyItsLargestNamespace(t *testing.T) {
 	client, err := etcdkv.Connect(ctx, etcdkv.ConnectOptions{Endpoints: urls[:1]})
 	must(nil, err)
 	defer func() { _ = client.Close() }()
-	features := catalog.KnownFeatures()
-	must(catalog.InitializeWithFeatures(ctx, member, catalog.Cluster{ID: meta.ClusterID{1}, Level: catalog.Most(features), Generation: 1}, features))
-	c, err := catalog.Open(ctx, member, catalog.Options{Features: features})
+	must(catalog.Initialize(ctx, member, catalog.Cluster{ID: meta.ClusterID{1}, Level: catalog.LatestLevel, Generation: 1}))
+	c, err := catalog.Open(ctx, member, catalog.Options{})
 	must(nil, err)
 	create := func(namespace, name string) (catalog.StreamRow, error) {
 		must(c.CreateNamespace(ctx, namespace, catalog.NamespaceConfig{}, "once"))
@@ -42,7 +41,7 @@ func TestAFullCatalogRefusesOnlyItsLargestNamespace(t *testing.T) {
 	}
 	must(member.Commit(ctx, fill))
 	for i, kv := range []catalog.KV{member, client} {
-		c, err = catalog.Open(ctx, kv, catalog.Options{Features: features})
+		c, err = catalog.Open(ctx, kv, catalog.Options{})
 		must(nil, err)
 		_, created := create("large", "second")
 		_, grown := c.Grow(ctx, catalog.GrowStream{Name: large.Name, Shards: 17})

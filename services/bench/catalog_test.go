@@ -108,7 +108,7 @@ func newFilled(b *testing.B, binary string, streams int, expiring bool) *million
 	began := time.Now()
 	store := r.openCatalog()
 	defer func() { r.must(store.Close()) }()
-	c, err := catalog.Open(b.Context(), store, catalog.Options{Features: catalog.KnownFeatures()})
+	c, err := catalog.Open(b.Context(), store, catalog.Options{})
 	r.must(err)
 	cluster, err := c.Cluster(b.Context())
 	r.must(err)
@@ -133,10 +133,8 @@ func newFilled(b *testing.B, binary string, streams int, expiring bool) *million
 		if len(part.Streams) == 50_000 || i == streams-1 {
 			r.must(c.Import(b.Context(), part))
 			part = catalog.Export{}
-			if c.Enabled(catalog.FeaturePagedCatalog) { // The keys that packing has deleted are history.
-				r.must(catalog.NewPager(c, catalog.PagerOptions{Age: -1}).Round(b.Context()))
-				dropHistory()
-			}
+			r.must(catalog.NewPager(c, catalog.PagerOptions{Age: -1}).Round(b.Context()))
+			dropHistory()
 		}
 	}
 	b.Logf("filling the catalog with %d streams took %.0f s", streams, time.Since(began).Seconds())
@@ -183,8 +181,8 @@ func BenchmarkQuotaProposals(b *testing.B) {
 		b.Fatal(err)
 	}
 	defer func() { must(nil, store.Close()) }()
-	must(catalog.InitializeWithFeatures(b.Context(), store, catalog.Cluster{ID: meta.ClusterID{1}, Level: catalog.Level, Generation: 1}, catalog.KnownFeatures()))
-	c, err := catalog.Open(b.Context(), store, catalog.Options{Features: catalog.KnownFeatures()})
+	must(catalog.Initialize(b.Context(), store, catalog.Cluster{ID: meta.ClusterID{1}, Level: catalog.LatestLevel, Generation: 1}))
+	c, err := catalog.Open(b.Context(), store, catalog.Options{})
 	if err != nil {
 		b.Fatal(err)
 	}

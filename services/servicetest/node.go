@@ -170,11 +170,11 @@ func (n *Node) Open() error {
 	ctx, cancel := context.WithTimeout(context.Background(), Patience)
 	defer cancel()
 	// A server would create the cluster with a random id and with every feature finalized.
-	features := catalog.KnownFeatures()
+	level := catalog.LatestLevel
 	if n.NoFeatures {
-		features = nil
+		level = catalog.BaselineLevel
 	}
-	if _, err := catalog.InitializeWithFeatures(ctx, n.KV, catalog.Cluster{ID: ClusterID, Level: catalog.Level, Generation: 1}, features); err != nil {
+	if _, err := catalog.Initialize(ctx, n.KV, catalog.Cluster{ID: ClusterID, Level: level, Generation: 1}); err != nil {
 		return err
 	}
 	n.process = node.New(n.nodeOptions())

@@ -164,6 +164,7 @@ func (b *Broker) start(ctx context.Context, found *replay) error {
 	}
 	b.opts.Group.Go("census", b.census.Run)
 	b.opts.Group.Go("features", b.followFeatures)
+	b.opts.Group.Go("baseline snapshot", b.snapshots.RecordBaseline)
 	b.opts.Group.Go("growth", b.followGrowth)
 	b.followSettings(started)
 	b.opts.Group.Go("expiry", b.expiry.Run)

@@ -120,9 +120,6 @@ func (b *Broker) Ends(ctx context.Context, id meta.ShardID) (Ends, error) {
 }
 
 func (b *Broker) positions(ctx context.Context, id meta.ShardID, group string, p *replica.Propose, bytes int64) (Positions, error) {
-	if err := b.opts.Catalog.RequireName(ctx, "group", group); err != nil {
-		return Positions{}, err
-	}
 	state, ends, err := b.hibernatedState(ctx, id)
 	if err != nil {
 		return Positions{}, err

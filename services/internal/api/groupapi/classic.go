@@ -83,7 +83,6 @@ func (s Classic) requireFeatures(ctx context.Context, name GroupName) error {
 		s.catalog.Require(ctx, catalog.FeatureKafka, operation),
 		s.catalog.Require(ctx, catalog.FeatureInternalStreams, operation),
 		s.catalog.Require(ctx, catalog.FeatureGroupState, operation),
-		s.catalog.RequireName(ctx, "group", name.Group),
 	)
 }
 

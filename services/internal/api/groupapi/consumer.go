@@ -153,7 +153,6 @@ func (s Consumers) Join(ctx context.Context, by api.Caller, r JoinRequest) (out 
 	if err := cmp.Or(
 		s.catalog.Require(ctx, catalog.FeatureInternalStreams, operation),
 		s.catalog.Require(ctx, catalog.FeatureGroupState, operation),
-		s.catalog.RequireName(ctx, "group", caller.Group.Group),
 	); err != nil {
 		return out, err
 	}

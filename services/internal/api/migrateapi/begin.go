@@ -59,7 +59,7 @@ func (s Copies) Begin(ctx context.Context, by api.Caller, r BeginRequest) (Copy,
 	if err != nil {
 		return Copy{}, err
 	}
-	if err := s.core.Catalog.CheckCreate(ctx, want); err != nil {
+	if err := want.Validate(); err != nil {
 		return Copy{}, err
 	}
 	existing, err := s.migrations.Read(ctx, name)

@@ -55,7 +55,7 @@ func (s Streams) mayManage(ctx context.Context, by api.Caller, namespace string)
 
 // previewStream returns the stream that a request would create.
 func (s Streams) previewStream(ctx context.Context, by api.Caller, want catalog.CreateStream) (api.Stream, error) {
-	if err := s.catalog.CheckCreate(ctx, want); err != nil {
+	if err := want.Validate(); err != nil {
 		return api.Stream{}, err
 	}
 	if _, err := s.catalog.Stream(ctx, want.Name); err == nil {

@@ -2,6 +2,7 @@ package control_test
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 	"testing"
 
@@ -13,7 +14,8 @@ import (
 )
 
 func broker(id, zone string) catalog.BrokerRow {
-	b := catalog.BrokerRow{ID: meta.BrokerID(id), Zone: zone, Boot: 1, Start: 1, Level: catalog.Level}
+	b := catalog.BrokerRow{ID: meta.BrokerID(id), Zone: zone, Boot: 1, Start: 1, Level: catalog.LatestLevel}
+	b.Features = slices.Sorted(maps.Keys(catalog.KnownFeatures()))
 	copy(b.Storage[:], "storage of "+id)
 	return b
 }

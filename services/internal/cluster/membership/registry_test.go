@@ -49,7 +49,8 @@ func TestASlowReadDoesNotReplaceANewerList(t *testing.T) {
 		go func() { slow <- r.Refresh(t.Context()) }()
 		synctest.Wait()
 
-		row := catalog.BrokerRow{ID: "a", Addresses: []string{"a:1"}, Storage: meta.StorageID{1}, Boot: 1, Start: 1, Level: catalog.Level}
+		row := catalog.BrokerRow{ID: "a", Addresses: []string{"a:1"}, Storage: meta.StorageID{1}, Boot: 1, Start: 1}
+		row.Features, row.Level = cat.Implements()
 		if _, err := cat.Register(t.Context(), row, time.Minute); err != nil {
 			t.Fatal(err)
 		}

@@ -118,12 +118,6 @@ func (c *claim) attach(ctx context.Context, cat *catalog.Catalog, state catalog.
 		c.opts.Logger.Warn("the bucket is unreachable: starting from the log alone; nothing is archived or deleted until the bucket is reachable", "objects", c.bucket.Location(), "error", err)
 	}
 	c.opts.Group.Go("claim", func(ctx context.Context) error { return c.watch(ctx) })
-	if c.opts.Bucket == nil { // No other process can restore from a bucket that the caller supplied.
-		c.opts.Group.Go("heartbeat", func(ctx context.Context) error {
-			owner.Heartbeat(ctx, c.bucket.gate, c.opts.Config.Broker, func() bool { return c.bucket.gate.open.Load() && cat.Enabled(catalog.FeatureHistory) })
-			return nil
-		})
-	}
 	return nil
 }
 

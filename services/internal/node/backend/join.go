@@ -12,6 +12,7 @@ import (
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/services/internal/base/job"
+	"github.com/varve-io/varve/services/internal/recovery/owner"
 )
 
 const (
@@ -28,9 +29,27 @@ const (
 //	being restored:       wait
 //	bucket not claimed:   write the claim, or wait for the broker that does
 //	bucket claimed:       verify the claim; if the bucket is unreachable, start without it
+//	below the baseline:   see [Backend.reachBaseline]
 func (b *Backend) join(ctx context.Context) error {
+	if err := b.await(ctx, b.joinOnce); err != nil {
+		return err
+	}
+	if err := b.await(ctx, b.reachBaseline); err != nil {
+		return err
+	}
+	if b.opts.Bucket == nil { // No other process can restore from a bucket that the caller supplied.
+		b.opts.Group.Go("heartbeat", func(ctx context.Context) error {
+			owner.Heartbeat(ctx, b.Bucket.gate, b.opts.Config.Broker, b.Bucket.gate.open.Load)
+			return nil
+		})
+	}
+	return nil
+}
+
+// await repeats a step of the start for as long as the step says what it waits for.
+func (b *Backend) await(ctx context.Context, step func(context.Context) (waitingFor string, err error)) error {
 	for waitingFor, since := "", time.Now(); ; {
-		reason, err := b.joinOnce(ctx)
+		reason, err := step(ctx)
 		if reason == "" {
 			return err
 		}
@@ -39,13 +58,19 @@ func (b *Backend) join(ctx context.Context) error {
 			b.opts.Step(reason)
 			b.opts.Logger.Warn(reason, "error", err)
 		}
-		if !errors.Is(err, errRestoring) && time.Since(since) >= max(startWait, b.opts.Config.Catalog.Wait) {
+		if !awaitsOperator(err) && time.Since(since) >= max(startWait, b.opts.Config.Catalog.Wait) {
 			return err
 		}
 		if job.Sleep(ctx, startPoll); ctx.Err() != nil {
 			return ctx.Err()
 		}
 	}
+}
+
+// awaitsOperator reports whether a wait lasts until an operator has done something, and so has no time limit.
+func awaitsOperator(err error) bool {
+	_, earlier := errors.AsType[*catalog.EarlierBrokers](err)
+	return earlier || errors.Is(err, errRestoring)
 }
 
 // joinOnce is one attempt of join. If another is worthwhile, it says what the start waits for.
@@ -123,7 +148,7 @@ var errBucketInUse = meta.Errorf(meta.ErrForeign, "the catalog is empty and the 
 // same time. The catalog is written before the claim, so that a stop in between leaves
 // no claim of an unknown cluster in the bucket.
 func (b *Backend) createCluster(ctx context.Context) error {
-	want := catalog.Cluster{Level: catalog.Level}
+	want := catalog.Cluster{Level: catalog.LatestLevel}
 	if _, err := rand.Read(want.ID[:]); err != nil {
 		return err
 	}
@@ -143,12 +168,7 @@ func (b *Backend) createCluster(ctx context.Context) error {
 	if err != nil {
 		return errors.Join(err, store.Close())
 	}
-	if len(b.opts.Config.Catalog.Members) > 1 {
-		// If a member of the first release is running, it creates the cluster meanwhile, without
-		// features. Otherwise it would be refused, and the catalog might lose its majority.
-		job.Sleep(ctx, time.Second)
-	}
-	got, err := catalog.InitializeWithFeatures(ctx, startKV{b.KV, b.revision}, want, catalog.KnownFeatures())
+	got, err := catalog.Initialize(ctx, startKV{b.KV, b.revision}, want)
 	if err != nil || got.ID != want.ID {
 		return errors.Join(err, store.Close())
 	}

@@ -4,7 +4,6 @@ import (
 	"context"
 	"crypto/rand"
 	"errors"
-	"slices"
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
@@ -40,12 +39,15 @@ func (r *restorer) openTarget(ctx context.Context) (cluster catalog.Cluster, err
 	if !cluster.Restoring {
 		return cluster, meta.Errorf(meta.ErrExists, "the catalog already belongs to cluster %s: a restore makes a new cluster, so it needs an empty data directory", cluster.ID)
 	}
+	if len(t.Catalog.Baseline().Missing()) > 0 { // Its rows may have lineages that this release would not choose.
+		return cluster, meta.Errorf(meta.ErrExists, "an earlier release has begun a restore into this catalog: start again with an empty data directory")
+	}
 	t.Store, err = t.NewStore(cluster.ID)
 	return cluster, err
 }
 
 // createCluster chooses the new cluster's id, generation and format level, and writes them into
-// the empty catalog.
+// the empty catalog. The level is the bucket's, and at least [catalog.BaselineLevel].
 func (r *restorer) createCluster(ctx context.Context) error {
 	want := catalog.Cluster{ID: randomClusterID(), Level: r.level, Restoring: true}
 	store, err := r.target.NewStore(want.ID)
@@ -77,7 +79,6 @@ func (r *restorer) fillCatalog(ctx context.Context, plan *Plan, copied *planner.
 	for _, step := range []func() error{
 		func() error { return plan.Import(ctx, cat) },
 		func() error { return r.importRemains(ctx, plan) },
-		func() error { return cat.RestoreFeatures(ctx, catalog.KnownFeatures()) },
 		func() error { return plan.NoteSteps(ctx, cat) },
 		func() error { return cat.NoteRestoreWrites(ctx) },
 		func() error { return plan.Rewrite(ctx, store, copied) },
@@ -86,10 +87,6 @@ func (r *restorer) fillCatalog(ctx context.Context, plan *Plan, copied *planner.
 		if err := step(); err != nil {
 			return err
 		}
-	}
-	features, err := cat.Features(ctx)
-	if err != nil || !slices.Contains(features, catalog.FeatureRecovery) {
-		return err
 	}
 	return journal.Checkpoint(ctx, cat, store)
 }
@@ -114,10 +111,6 @@ func (r *restorer) publishCuts(ctx context.Context, plan *Plan, copied *planner.
 		return nil
 	}
 	t := r.target
-	// The snapshot may have been taken before the feature was finalized.
-	if err := t.Catalog.Import(ctx, catalog.Export{Features: []string{catalog.FeatureSharedObjects}}); err != nil {
-		return err
-	}
 	if err := plan.PublishCuts(ctx, t.Store, copied); err != nil {
 		return err
 	}

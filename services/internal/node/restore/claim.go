@@ -74,7 +74,7 @@ func (r *restorer) claim(ctx context.Context, cluster catalog.Cluster) error {
 			return err
 		}
 	}
-	if !r.Copy && owner.Recorded(cluster.Level) {
+	if !r.Copy {
 		if err := t.Bucket.Guard(ctx, cluster); err != nil {
 			return err
 		}

@@ -6,7 +6,6 @@ import (
 	"maps"
 	"slices"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/varve-io/varve/meta"
@@ -139,24 +138,5 @@ func TestTablesKeepTheirCompaction(t *testing.T) {
 				t.Errorf("replacing the configs of table %s: code %d, want INVALID_CONFIG", name, code)
 			}
 		}
-	})
-}
-
-func TestLargeBatchesAndPolicyChangesWaitForTheirFeature(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		cluster := nodetest.Start(t, nodetest.Options{Tune: nodetest.WithoutFeatures})
-		for feature, level := range catalog.KnownFeatures() {
-			if level == 2 {
-				cluster.Must(cluster.Any().Catalog.FinalizeFeature(t.Context(), feature))
-			}
-		}
-		w := worldOf(t, settings{}, cluster)
-		w.Settle()
-		c := w.dial(w.Any())
-		adminCreate(c, adminTopic("t", 1, "max.message.bytes=20000000"))
-		if code := adminAlter(c, "t", "cleanup.policy=compact"); code == 0 {
-			t.Error("a cluster of format level 2 turns compaction on")
-		}
-		adminWantConfigs(c, "t", fmt.Sprint("max.message.bytes=", batch.MaxBatch))
 	})
 }

@@ -6,9 +6,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/services/internal/protocol/kafka"
-	"github.com/varve-io/varve/services/internal/test/nodetest"
 )
 
 func joinT() beatRequest { return beatRequest{SubscribedTopicNames: []string{"t"}} }
@@ -128,26 +126,5 @@ func TestMembersThatCannotShareAGroupAreRefused(t *testing.T) {
 		refused("consumer", "stream")
 		w.groupClient("g", token).joinOwning()
 		refused("consumer", "roundrobin")
-	})
-}
-
-func TestMixedGroupsNeedTheirFeature(t *testing.T) {
-	nodetest.Run(t, nodetest.Options{Tune: nodetest.WithoutFeatures}, func(t *testing.T, c *nodetest.Cluster) {
-		for name := range catalog.KnownFeatures() {
-			if name != catalog.FeatureMixedGroups {
-				c.Must(c.Any().Catalog.FinalizeFeature(t.Context(), name))
-			}
-		}
-		c.Create("default/t", 2)
-		w := worldOf(t, settings{}, c)
-		old, next := w.groupClient("g", ""), w.newMember("n", "")
-		formGroup("t", old)
-		next.beat(joinT(), kafka.CodeInconsistentGroupProtocol)
-		old.leave()
-		next.wantAssigned(joinT(), "[0 1]")
-		old.wantCode("JoinGroup", do[*kmsg.JoinGroupResponse](old.client, old.joinRequest(3, "t")).ErrorCode, kafka.CodeInconsistentGroupProtocol)
-		c.Must(c.Any().Catalog.FinalizeFeature(t.Context(), catalog.FeatureMixedGroups))
-		old.joinOwning()
-		next.wantAssigned(beatRequest{}, "[0]")
 	})
 }

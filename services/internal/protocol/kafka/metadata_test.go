@@ -6,7 +6,6 @@ import (
 	"slices"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -17,7 +16,6 @@ import (
 	"github.com/varve-io/varve/services/internal/api/streamapi"
 	"github.com/varve-io/varve/services/internal/node"
 	"github.com/varve-io/varve/services/internal/protocol/kafka"
-	"github.com/varve-io/varve/services/internal/test/nodetest"
 )
 
 // metadataOf asks for the named topics, which may be none.
@@ -288,18 +286,6 @@ func TestABrokerWhoseLeaseEndedUnnoticedRegistersAgain(t *testing.T) {
 				t.Errorf("brokers = %v, want b with id %d again", ids, want)
 			}
 		}
-	})
-}
-
-func TestNothingIsServedUntilTheFeatureIsFinalized(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		w := worldOf(t, settings{}, nodetest.New(t, nodetest.Options{Tune: nodetest.WithoutFeatures}))
-		w.dial(w.Nodes[0]).wantClosed()
-		if err := w.Nodes[0].Catalog.FinalizeFeature(t.Context(), catalog.FeatureKafka); err != nil {
-			t.Fatal(err)
-		}
-		w.Settle()
-		w.dial(w.Nodes[0]).wantServed()
 	})
 }
 

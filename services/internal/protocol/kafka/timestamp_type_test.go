@@ -3,16 +3,12 @@ package kafka_test
 import (
 	"slices"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/sdk/batch"
 	"github.com/varve-io/varve/services/internal/node/restore"
-	"github.com/varve-io/varve/services/internal/protocol/kafka"
-	"github.com/varve-io/varve/services/internal/test/nodetest"
 )
 
 // produceAt sends one record with a create time to topic "t", and returns the timestamp that the response gives it.
@@ -95,28 +91,5 @@ func TestTheTimestampTypeAppliesOnlyToLaterRecords(t *testing.T) {
 		if !adminMustStream(restored, "t").Config.KafkaRules {
 			t.Error("Kafka's rules are off after the restore, want them on")
 		}
-	})
-}
-
-func TestTopicSettingsWaitForTheirFeature(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		cluster := nodetest.New(t, nodetest.Options{Tune: nodetest.WithoutFeatures})
-		w := worldOf(t, settings{}, cluster)
-		w.Must(w.Any().Catalog.FinalizeFeature(t.Context(), catalog.FeatureKafka))
-		w.Advance(time.Minute)
-		c, _ := w.topicWith()
-		if code := adminAlter(c, "t", "varve.kafka.rules=true"); code != kafka.CodeInvalidConfig {
-			t.Errorf("turning on Kafka's rules: code %d, want INVALID_CONFIG", code)
-		}
-		create := &kmsg.CreateTopicsRequest{Version: 7, Topics: []kmsg.CreateTopicsRequestTopic{adminTopic("u", 1, "varve.kafka.rules=true")}}
-		if code := do[*kmsg.CreateTopicsResponse](c, create).Topics[0].ErrorCode; code != kafka.CodeInvalidConfig {
-			t.Errorf("creating a topic with Kafka's rules: code %d, want INVALID_CONFIG", code)
-		}
-		c.alter("message.timestamp.type=LogAppendTime")
-		if changes := adminMustStream(w, "t").Config.TimestampChanges; changes != "" {
-			t.Errorf("the row has the changes %q, want none that the previous release cannot read", changes)
-		}
-		w.Must(w.Any().Catalog.FinalizeFeature(t.Context(), catalog.FeatureTopicSettings))
-		c.alter("varve.kafka.rules=true")
 	})
 }

@@ -35,7 +35,7 @@ func (p *Plan) Import(ctx context.Context, cat *catalog.Catalog) error {
 }
 
 func (p *Plan) importStreams(ctx context.Context, cat *catalog.Catalog, streams []*Stream) error {
-	all, rows := p.rowsOf(streams), catalog.Export{Features: p.Features}
+	all, rows := p.rowsOf(streams), catalog.Export{}
 	for _, s := range all {
 		rows.Streams, rows.Shards = append(rows.Streams, s.Stream), append(rows.Shards, s.Shards...)
 	}

@@ -66,7 +66,7 @@ func openBroker(t testing.TB, store catalog.KV) *testBroker { return openBrokerW
 
 func openBrokerWith(t testing.TB, store catalog.KV, providers *oidc.Verifier) *testBroker {
 	b := &testBroker{Authority: New(Options{Broker: "b", Providers: providers, Logger: slog.New(slog.DiscardHandler)}), t: t, kv: &faultyKV{KV: store}, dir: t.TempDir()}
-	c, err := catalog.Open(t.Context(), b.kv, catalog.Options{Features: catalog.KnownFeatures()})
+	c, err := catalog.Open(t.Context(), b.kv, catalog.Options{})
 	succeeds(t, err)
 	succeeds(t, b.Open(t.Context(), c))
 	ctx, cancel := context.WithCancel(t.Context())

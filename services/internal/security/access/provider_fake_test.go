@@ -135,7 +135,7 @@ type signInBroker struct {
 	mux      *http.ServeMux
 }
 
-func (p *fakeProvider) unfinalizedBroker(o oidc.Options) signInBroker {
+func (p *fakeProvider) broker(o oidc.Options) signInBroker {
 	t := p.t
 	o.Issuers, o.Client.ID, o.Transport, o.Logger = []string{testIssuer}, "varve", p, slog.New(slog.DiscardHandler)
 	var err error
@@ -145,12 +145,6 @@ func (p *fakeProvider) unfinalizedBroker(o oidc.Options) signInBroker {
 	succeeds(t, err)
 	b := signInBroker{openBrokerWith(t, p.store, verifier), p, http.NewServeMux()}
 	verifier.Register(b.mux, b.SignIns())
-	return b
-}
-
-func (p *fakeProvider) broker(o oidc.Options) signInBroker {
-	b := p.unfinalizedBroker(o)
-	succeeds(p.t, b.catalog.FinalizeFeature(p.t.Context(), catalog.FeatureHistory))
 	return b
 }
 

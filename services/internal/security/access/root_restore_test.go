@@ -13,9 +13,9 @@ import (
 func brokerWithTokens(t *testing.T, rows []catalog.TokenRow) *testBroker {
 	store := memkv.New(memkv.Options{})
 	t.Cleanup(func() { _ = store.Close() })
-	_, err := catalog.InitializeWithFeatures(t.Context(), store, catalog.Cluster{ID: meta.ClusterID{1}, Generation: 1, Level: 1}, catalog.KnownFeatures())
+	_, err := catalog.Initialize(t.Context(), store, catalog.Cluster{ID: meta.ClusterID{1}, Generation: 1, Level: catalog.LatestLevel})
 	succeeds(t, err)
-	c, err := catalog.Open(t.Context(), store, catalog.Options{Features: catalog.KnownFeatures()})
+	c, err := catalog.Open(t.Context(), store, catalog.Options{})
 	succeeds(t, err)
 	for _, row := range rows {
 		row.Disabled = true

@@ -81,16 +81,12 @@ func TestSignInWithEachKindOfUserInfo(t *testing.T) {
 	}
 }
 
-func TestSignInKeepsTheIDTokenDuringAnUpgradeAndIfItLastsLonger(t *testing.T) {
+func TestSignInKeepsTheIDTokenIfItLastsLonger(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		_, err := newProvider(t, groupRule).unfinalizedBroker(oidc.Options{}).signIn()
-		says(t, err, "varve feature finalize")
 		lasting := newProvider(t, subjectRule)
 		lasting.life, lasting.discovery["scopes_supported"] = 24*time.Hour, nil
-		for _, b := range []signInBroker{newProvider(t, subjectRule).unfinalizedBroker(oidc.Options{}), lasting.broker(oidc.Options{})} {
-			if s, err := b.signIn(); err != nil || oidc.Unverified(s.Token).Text("iss") != testIssuer {
-				t.Errorf("the sign-in has the claims %v and the error %v, want the ID token", oidc.Unverified(s.Token), err)
-			}
+		if s, err := lasting.broker(oidc.Options{}).signIn(); err != nil || oidc.Unverified(s.Token).Text("iss") != testIssuer {
+			t.Errorf("the sign-in has the claims %v and the error %v, want the ID token", oidc.Unverified(s.Token), err)
 		}
 	})
 }

@@ -75,9 +75,9 @@ func (w *world) TimeForAge(time.Duration) (meta.Micros, error) {
 func inWorld(t *testing.T, test func(*testing.T, *world)) {
 	synctest.Test(t, func(t *testing.T) {
 		w := &world{KV: memkv.New(memkv.Options{}), t: t}
-		_, err := catalog.InitializeWithFeatures(t.Context(), w, catalog.Cluster{ID: meta.ClusterID{1}, Generation: 1, Level: 1}, catalog.KnownFeatures())
+		_, err := catalog.Initialize(t.Context(), w, catalog.Cluster{ID: meta.ClusterID{1}, Generation: 1, Level: catalog.LatestLevel})
 		if err == nil {
-			w.catalog, err = catalog.Open(t.Context(), w, catalog.Options{Features: catalog.KnownFeatures()})
+			w.catalog, err = catalog.Open(t.Context(), w, catalog.Options{})
 		}
 		if err == nil {
 			_, err = w.catalog.CreateNamespace(t.Context(), "n", catalog.NamespaceConfig{}, "")

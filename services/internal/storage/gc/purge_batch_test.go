@@ -16,7 +16,7 @@ import (
 func startBatchingRig(t *testing.T) *rig {
 	kv := memkv.New(memkv.Options{})
 	cluster := catalog.Cluster{ID: meta.ClusterID{1}, Level: catalog.Level, Generation: 1}
-	_, err := catalog.InitializeWithFeatures(t.Context(), kv, cluster, catalog.KnownFeatures())
+	_, err := catalog.Initialize(t.Context(), kv, cluster)
 	must(t, err)
 	return startRigOn(t, kv, 0)
 }

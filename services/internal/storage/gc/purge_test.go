@@ -89,7 +89,7 @@ func startRigOn(t *testing.T, kv catalog.KV, perKey time.Duration) *rig {
 	r.faults = fault.New(slowBucket{r.objects, perKey})
 	cluster, err := catalog.Initialize(t.Context(), kv, catalog.Cluster{ID: meta.ClusterID{1}, Level: catalog.Level, Generation: 1})
 	must(t, err)
-	r.catalog, err = catalog.Open(t.Context(), kv, catalog.Options{Features: catalog.KnownFeatures()})
+	r.catalog, err = catalog.Open(t.Context(), kv, catalog.Options{})
 	must(t, err)
 	_, err = r.catalog.CreateNamespace(t.Context(), "logs", catalog.NamespaceConfig{}, "")
 	must(t, err)

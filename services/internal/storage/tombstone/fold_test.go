@@ -48,9 +48,9 @@ func inWorld(t *testing.T, test func(*world)) {
 		w, id := &world{T: t, faults: fault.New(mem.New("b"))}, meta.ClusterID{1}
 		kv := hookedKV{memkv.New(memkv.Options{}), w}
 		defer func() { w.must(kv.Close()) }()
-		_, err := catalog.InitializeWithFeatures(t.Context(), kv, catalog.Cluster{ID: id, Level: 1, Generation: 1}, catalog.KnownFeatures())
+		_, err := catalog.Initialize(t.Context(), kv, catalog.Cluster{ID: id, Level: catalog.LatestLevel, Generation: 1})
 		w.must(err)
-		w.cat, err = catalog.Open(t.Context(), kv, catalog.Options{Features: catalog.KnownFeatures()})
+		w.cat, err = catalog.Open(t.Context(), kv, catalog.Options{})
 		w.must(err)
 		w.store, err = tiering.New(tiering.Options{Bucket: w.faults, Cluster: id})
 		w.must(err)

@@ -9,9 +9,7 @@ import (
 	"time"
 
 	"github.com/varve-io/varve/meta"
-	"github.com/varve-io/varve/meta/catalog"
 	v1 "github.com/varve-io/varve/sdk/proto/varve/v1"
-	"github.com/varve-io/varve/services/internal/node"
 	"github.com/varve-io/varve/services/internal/storage/archive"
 	"github.com/varve-io/varve/services/internal/test/nodetest"
 	"github.com/varve-io/varve/tiering"
@@ -31,19 +29,10 @@ type lagging struct {
 // laggingSegment is the size of a record that gets its own segment.
 const laggingSegment = 16 << 10
 
-func runLagging(t *testing.T, name string, test func(*lagging), without ...string) {
-	features := catalog.KnownFeatures()
-	for _, feature := range without {
-		delete(features, feature)
-	}
+func runLagging(t *testing.T, name string, test func(*lagging)) {
 	t.Run(name, func(t *testing.T) {
 		flags := []string{"--hibernate-after=1m", "--snapshot-every=0", "--shared-below=8KiB", "--sweep-grace=1s", "--sweep-interval=1s"}
-		tune := func(_ *nodetest.Node, o *node.Options) {
-			if _, err := catalog.InitializeWithFeatures(context.Background(), o.KV, catalog.Cluster{ID: meta.ClusterID{1}, Level: catalog.Level, Generation: 1}, features); err != nil {
-				t.Error(err)
-			}
-		}
-		run(t, nodetest.Options{Brokers: 3, Flags: flags, Tune: tune}, func(_ *testing.T, w world) {
+		run(t, nodetest.Options{Brokers: 3, Flags: flags}, func(_ *testing.T, w world) {
 			l := &lagging{world: w, id: w.Create("n/a", 1)[0]}
 			l.Commit(l.id, "g", 0) // The slice of this mark has no record that would keep it.
 			l.wake()
@@ -305,21 +294,6 @@ func TestAReplicaThatJoinsAnAbandonedShardFollowsItsMarks(t *testing.T) {
 			l.wantArchived()
 		})
 	}
-}
-
-func TestAnAbandonedShardThatCannotAdoptItsBaseGetsReplicas(t *testing.T) {
-	runLagging(t, "at format level 3", func(l *lagging) {
-		l.missMark()
-		request := l.loseOthers()
-		l.collect()
-		joiner := l.NewNode()
-		joiner.Start()
-		l.abandon(request)
-		time.Sleep(time.Minute)
-		if view, _ := joiner.Broker.ReplicaView(l.id); int(view.Next) != len(l.records) {
-			l.T.Errorf("the new replica is %+v, want %d records", view, len(l.records))
-		}
-	}, catalog.FeatureHistory)
 }
 
 func TestAnAbandonedShardRepairsItselfIfItsLogCannotReplaceItsBase(t *testing.T) {

@@ -4,24 +4,13 @@ import (
 	"testing"
 	"time"
 
-	"github.com/varve-io/varve/meta"
-	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/services/internal/feature/feed"
-	"github.com/varve-io/varve/services/internal/node"
 	"github.com/varve-io/varve/services/internal/test/nodetest"
 )
 
 // A broker of release 0.5.0 that takes over the feed keeps a delayed job only as long as the stored hold says.
 func TestDelayedCopyIsHeldForAnEarlierRelease(t *testing.T) {
-	features := catalog.KnownFeatures()
-	delete(features, catalog.FeatureSafeDefaults)
-	tune := func(_ *nodetest.Node, o *node.Options) {
-		row := catalog.Cluster{ID: meta.ClusterID{1}, Level: catalog.Level, Generation: 1}
-		if _, err := catalog.InitializeWithFeatures(t.Context(), o.KV, row, features); err != nil {
-			t.Error(err)
-		}
-	}
-	nodetest.Run(t, nodetest.Options{Brokers: 3, Tune: tune}, func(t *testing.T, c *nodetest.Cluster) {
+	nodetest.Run(t, nodetest.Options{Brokers: 3, Tune: nodetest.AtBaseline}, func(t *testing.T, c *nodetest.Cluster) {
 		const delay = 14 * 24 * time.Hour
 		w := newFeedWorld(c)
 		w.queue(feedStream)

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net/http"
 	"slices"
 	"strings"
 	"testing"
@@ -91,25 +90,6 @@ func TestConsumerCallsWorkThroughEveryBrokerAndRefuseBadInput(t *testing.T) {
 		}
 		if sums["varve_group_lag_records"] != 27 || sums["varve_group_members"] != 3 || sums["varve_group_commits_refused_total"] != 6 {
 			t.Errorf("the metrics add up to %v, want a lag of 27, 3 members and 6 refused commits", sums)
-		}
-	})
-}
-
-func TestJoinNeedsItsFeatures(t *testing.T) {
-	options := nodetest.Options{Tune: nodetest.WithoutFeatures}
-	nodetest.Run(t, options, func(t *testing.T, c *nodetest.Cluster) {
-		c.Create("n/jobs", 1)
-		call := func(name, body string) (int, string) {
-			return c.Any().CallJSON("ConsumerService/"+name, body)
-		}
-		if code, body := call("JoinGroup", `{"group": "n/g", "streams": ["n/jobs"]}`); code != http.StatusBadRequest || !strings.Contains(body, "varve feature finalize") {
-			t.Errorf("JoinGroup = %d %s, want the advice to finalize", code, body)
-		}
-		if code, body := call("ListGroups", `{}`); code != http.StatusOK {
-			t.Errorf("ListGroups = %d %s, want an empty list", code, body)
-		}
-		if _, err := c.Any().Catalog.Stream(t.Context(), meta.InternalStream("groups")); !errors.Is(err, meta.ErrNotFound) {
-			t.Errorf("looking up the groups' log returned %v, want that it does not exist", err)
 		}
 	})
 }

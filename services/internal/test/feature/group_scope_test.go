@@ -11,7 +11,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/varve-io/varve/meta"
-	"github.com/varve-io/varve/meta/catalog"
 	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
 	"github.com/varve-io/varve/sdk/proto/varve/v1/varvev1connect"
 	"github.com/varve-io/varve/services/internal/api"
@@ -384,26 +383,6 @@ func TestAMemberWithoutAGroupScopeOutlastsAnOutageOfTheCatalog(t *testing.T) {
 			if _, err := consumers.Heartbeat(c.Context(), by, groupapi.HeartbeatRequest{MemberRef: member}); err != nil {
 				t.Fatalf("a heartbeat during the outage fails: %v", err)
 			}
-		}
-	})
-}
-
-func TestGroupScopesNeedTheirFeature(t *testing.T) {
-	nodetest.Run(t, nodetest.Options{Tokens: true, Tune: nodetest.WithoutFeatures}, func(t *testing.T, c *nodetest.Cluster) {
-		w, tokens, scopes := scopeWorld{c}, c.Any().Client.Tokens, []string{"read:default", "group:default/g"}
-		c.Create("default/orders", 1)
-		attempts := func() []error {
-			_, tokenErr := tokens.CreateToken(c.Context(), &varvev1.CreateTokenRequest{Scopes: scopes})
-			_, jwtErr := tokens.CreateJwt(c.Context(), &varvev1.CreateJwtRequest{Scopes: scopes})
-			return []error{tokenErr, jwtErr, w.tryRequire(true)}
-		}
-		for _, err := range attempts() {
-			nodetest.Refused(t, err, varvev1.Reason_REASON_INVALID_ARGUMENT)
-		}
-		_, err := c.Any().Client.Cluster.FinalizeFeature(c.Context(), &varvev1.FinalizeFeatureRequest{Feature: catalog.FeatureGroupScopes})
-		c.Must(err)
-		for _, err := range attempts() {
-			c.Must(err)
 		}
 	})
 }

@@ -192,37 +192,15 @@ func TestQueuesAreListedAfterADeleteAnUndeleteAndARestore(t *testing.T) {
 	})
 }
 
-func TestQueuesAreListedBeforeAndAfterTheIndexIsFinalized(t *testing.T) {
-	nodetest.Run(t, nodetest.Options{Brokers: 1, Tune: nodetest.WithoutFeatures}, func(t *testing.T, c *nodetest.Cluster) {
-		finalize := func(feature string) {
-			_, err := c.Any().Client.Cluster.FinalizeFeature(c.Context(), &varvev1.FinalizeFeatureRequest{Feature: feature})
-			c.Must(err)
-			c.Settle()
-		}
-		finalize(catalog.FeatureInternalStreams)
-		finalize(catalog.FeatureGroupState)
+func TestQueuesOfAnEarlierReleaseAreListed(t *testing.T) {
+	nodetest.Run(t, nodetest.Options{Tune: nodetest.AtBaseline}, func(t *testing.T, c *nodetest.Cluster) {
 		createWithQueue(c, "n/old")
-		// These rows stand for more streams than one page examines. The search reads only their keys.
-		for first := 0; first < 21_000; first += 1000 {
-			var rows []catalog.Op
-			for i := range 1000 {
-				rows = append(rows, catalog.Op{Key: fmt.Sprint("streams/n/chat~", first+i), Value: []byte("{}")})
-			}
-			_, err := c.KV.Commit(c.Context(), catalog.Transaction{Then: rows})
-			c.Must(err)
-		}
-		page, err := c.Any().Client.Listings.ListQueueStreams(c.Context(), &varvev1.ListQueueStreamsRequest{Namespace: "n"})
+		c.Kill()
+		c.Downgrade(4)
+		_, err := c.KV.Commit(c.Context(), catalog.Transaction{Then: []catalog.Op{{Key: "queue-", Delete: true, Prefix: true}}})
 		c.Must(err)
-		if len(page.GetStreams()) > 0 || page.GetNextPageToken() == "" {
-			t.Errorf("the first page is {%v}, want one that ends among the streams without a queue", page)
-		}
-		if got := listQueueStreams(c, c.Any().Client, ""); !slices.Equal(got, []string{"n/old"}) {
-			t.Errorf("before the finalization, the streams with queues are %q, want n/old", got)
-		}
-		_, err = c.KV.Commit(c.Context(), catalog.Transaction{Then: []catalog.Op{{Key: "streams/n/chat~", Delete: true, Prefix: true}}})
-		c.Must(err)
-		finalize(catalog.FeatureQueueIndex)
+		c.Start()
 		createWithQueue(c, "n/new")
-		expectQueueStreams(c, "after the finalization", "n/new", "n/old")
+		expectQueueStreams(c, "after the upgrade", "n/new", "n/old")
 	})
 }

@@ -10,11 +10,9 @@ import (
 
 	"connectrpc.com/connect"
 
-	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/sdk"
 	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
 	"github.com/varve-io/varve/services/internal/broker"
-	"github.com/varve-io/varve/services/internal/node"
 	"github.com/varve-io/varve/services/internal/test/brokertest"
 	"github.com/varve-io/varve/services/internal/test/nodetest"
 )
@@ -97,30 +95,6 @@ func TestPushGuardNeedsTheAnswerOfEveryShard(t *testing.T) {
 			t.Fatal("DeleteQueue succeeded, want a refusal")
 		}
 		w.describePush()
-	})
-}
-
-func TestPushGuardHoldsOnABrokerThatMissedTheFinalization(t *testing.T) {
-	tune := func(n *nodetest.Node, o *node.Options) {
-		nodetest.WithoutFeatures(n, o)
-		nodetest.LateWatches("c", "features/", time.Hour)(n, o)
-	}
-	nodetest.Run(t, nodetest.Options{Brokers: 3, Tokens: true, Flags: []string{allowReceiver}, Tune: tune}, func(t *testing.T, c *nodetest.Cluster) {
-		w, late := &pushWorld{queueWorld: &queueWorld{Cluster: c, ctx: t.Context()}}, c.Node("c")
-		for feature := range catalog.KnownFeatures() {
-			if feature != catalog.FeaturePush {
-				w.ok(late.Catalog.FinalizeFeature(w.ctx, feature))
-				w.ok(late.Catalog.Require(w.ctx, feature, "the test"))
-			}
-		}
-		c.Create(jobsStream, 1)
-		consumer := w.consumerOn(late)
-		w.ok(c.Node("a").Catalog.FinalizeFeature(w.ctx, catalog.FeaturePush))
-		w.push(nil)
-		_, err := consumer.Queues.DeleteQueue(w.ctx, &varvev1.DeleteQueueRequest{Stream: jobsStream, Group: "workers"})
-		if connect.CodeOf(err) != connect.CodePermissionDenied {
-			t.Errorf("DeleteQueue = %v, want permission denied", err)
-		}
 	})
 }
 

@@ -3,8 +3,6 @@ package feature_test
 import (
 	"errors"
 	"fmt"
-	"maps"
-	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -70,15 +68,10 @@ func TestATablesDeletedAndExpiredValuesAreGoneWithinADay(t *testing.T) {
 }
 
 func TestFinalizingSafeDefaultsWakesTheHibernatingTables(t *testing.T) {
-	nodetest.Run(t, nodetest.Options{Tune: nodetest.WithoutFeatures}, func(t *testing.T, c *nodetest.Cluster) {
+	nodetest.Run(t, nodetest.Options{Tune: nodetest.AtBaseline}, func(t *testing.T, c *nodetest.Cluster) {
 		finalize := func(feature string) {
 			_, err := c.Any().Client.Cluster.FinalizeFeature(c.Context(), &varvev1.FinalizeFeatureRequest{Feature: feature})
 			c.Must(err)
-		}
-		for _, feature := range slices.Sorted(maps.Keys(catalog.KnownFeatures())) {
-			if feature != catalog.FeatureSafeDefaults {
-				finalize(feature)
-			}
 		}
 		createTable(t, c.SDK(sdk.Options{}), sdk.CreateOptions{}).put("k", "v")
 		id := c.Shard(tableName, 0)

@@ -6,7 +6,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/sdk"
 	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
 	"github.com/varve-io/varve/services/internal/test/nodetest"
@@ -63,12 +62,7 @@ func TestARevocationNamesThePushesAndFeedsOfItsTokens(t *testing.T) {
 }
 
 func TestARevocationNamesWorkWithoutACreatorWithinItsScopes(t *testing.T) {
-	nodetest.Run(t, nodetest.Options{Tokens: true, Flags: []string{allowReceiver}, Tune: nodetest.WithoutFeatures}, func(t *testing.T, c *nodetest.Cluster) {
-		for feature := range catalog.KnownFeatures() {
-			if feature != catalog.FeatureSafeDefaults {
-				c.Must(c.Any().Catalog.FinalizeFeature(c.Context(), feature))
-			}
-		}
+	nodetest.Run(t, nodetest.Options{Tokens: true, Flags: []string{allowReceiver}, Tune: nodetest.AtBaseline}, func(t *testing.T, c *nodetest.Cluster) {
 		w, root := tokenWork{c}, c.SDK(sdk.Options{})
 		c.Create("shop/orders", 1)
 		c.Create("shop/payments", 1)

@@ -439,13 +439,3 @@ func (w world) awaitCopy(from, to string) {
 		w.T.Fatalf("%s has %q, want %q", to, got, want)
 	}
 }
-
-func TestTransactionsWaitForTheirFeature(t *testing.T) {
-	run(t, nodetest.Options{Tune: nodetest.WithoutFeatures}, func(t *testing.T, w world) {
-		w.Create("n/a", 1)
-		err := w.client.Transact(w.Context(), func(tx *sdk.Tx) error { return tx.Append(w.Context(), "n/a", sdk.Record{}) })
-		if w.wantError(err, sdk.ErrInvalid); !strings.Contains(err.Error(), "finalize") {
-			t.Errorf("the error %q does not say what to do", err)
-		}
-	})
-}

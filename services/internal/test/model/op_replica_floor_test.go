@@ -30,7 +30,7 @@ func (r *run) checkReplicaFloor() {
 		return
 	}
 	ctx := context.Background()
-	cat, err := catalog.Open(ctx, m.c.KV.Store, catalog.Options{Features: catalog.KnownFeatures()})
+	cat, err := catalog.Open(ctx, m.c.KV.Store, catalog.Options{})
 	must(err)
 	for row, err := range cat.EachServed(ctx) {
 		must(err)

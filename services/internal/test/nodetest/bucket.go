@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/varve-io/varve/services/internal/node/backend"
 	"github.com/varve-io/varve/services/internal/recovery/owner"
 	"github.com/varve-io/varve/tiering"
 	"github.com/varve-io/varve/tiering/bucket"
@@ -34,7 +35,9 @@ func (l *bucketLink) Delete(ctx context.Context, keys []string) error {
 	return l.write(ctx, slices.ContainsFunc(keys, isProbe), func() error { return l.Bucket.Delete(ctx, keys) })
 }
 
-func isProbe(key string) bool { return strings.HasPrefix(key, tiering.ProbeKey) }
+func isProbe(key string) bool {
+	return strings.HasPrefix(key, tiering.ProbeKey) || strings.HasSuffix(key, backend.FolderProbe)
+}
 
 func (l *bucketLink) write(ctx context.Context, probe bool, send func() error) error {
 	if !l.node.paused.pass(ctx, l.process) {

@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/varve-io/varve/meta"
-	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/sdk"
 	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
 	"github.com/varve-io/varve/services/internal/node/restore"
@@ -35,7 +34,7 @@ func (c *Cluster) awaitJournal() {
 	cat := c.Nodes[0].Catalog
 	ctx, cancel := context.WithTimeout(context.Background(), 3*time.Second)
 	defer cancel()
-	for cat.Enabled(catalog.FeatureRecovery) && ctx.Err() == nil {
+	for ctx.Err() == nil {
 		if head, _, err := cat.JournalHead(ctx); err != nil || head.Checkpoint != 0 {
 			return
 		}

@@ -13,16 +13,6 @@ import (
 	"github.com/varve-io/varve/tiering/bucket"
 )
 
-// WithoutFeatures is an [Options.Tune] for a cluster that has finalized no feature, as after an
-// upgrade from the first release.
-func WithoutFeatures(n *Node, _ *node.Options) {
-	c := n.cluster
-	row := catalog.Cluster{ID: meta.ClusterID{1}, Level: catalog.Level, Generation: 1}
-	if _, err := catalog.InitializeWithFeatures(c.Context(), c.KV, row, nil); err != nil {
-		c.T.Fatal(err)
-	}
-}
-
 // ShiftedClocks returns an [Options.Tune] that adds offset, in nanoseconds, to the brokers' wall clocks.
 func ShiftedClocks(offset *atomic.Int64) func(*Node, *node.Options) {
 	return func(_ *Node, o *node.Options) {

@@ -179,7 +179,7 @@ func TestARecoveryKeepsASnapshotWhoseEndWasLost(t *testing.T) {
 		rows, err := c.Any().Catalog.Snapshots(c.Context())
 		c.Must(err)
 		stopBrokers(c)
-		cat, err := catalog.Open(c.Context(), c.KV, catalog.Options{Features: catalog.KnownFeatures()})
+		cat, err := catalog.Open(c.Context(), c.KV, catalog.Options{})
 		c.Must(err)
 		taking := rows[0]
 		taking.State = catalog.SnapshotTaking

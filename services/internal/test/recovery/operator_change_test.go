@@ -183,17 +183,15 @@ func TestARestoreHasTheNewestTokens(t *testing.T) {
 	})
 }
 
-func TestTheJournalGetsAllTokensWithItsFeature(t *testing.T) {
-	nodetest.Run(t, nodetest.Options{Tokens: true, Tune: nodetest.WithoutFeatures}, func(t *testing.T, c *nodetest.Cluster) {
+func TestTheJournalHasAllTokensAfterTheLargestChange(t *testing.T) {
+	nodetest.Run(t, nodetest.Options{Tokens: true}, func(t *testing.T, c *nodetest.Cluster) {
 		check := func(when string, want int) {
-			if j := readJournal(c); j.Doubt != "" || j.HasTokens() != (want > 0) || len(j.Tokens) != want {
+			if j := readJournal(c); j.Doubt != "" || !j.HasTokens() || len(j.Tokens) != want {
 				t.Errorf("%s, the journal has %d tokens (all: %t, doubt %q), want %d", when, len(j.Tokens), j.HasTokens(), j.Doubt, want)
 			}
 		}
-		calls(`Cluster/FinalizeFeature {"feature":"recovery"}`, `Token/CreateToken {"name":"x","scopes":["read:t"]}`)(c)
-		check("at level 3", 0)
-		calls(`Cluster/FinalizeFeature {"feature":"history"}`)(c)
-		check("at level 4", 2)
+		calls(`Token/CreateToken {"name":"x","scopes":["read:t"]}`)(c)
+		check("after a token was created", 2)
 
 		cat, largest := c.Any().Catalog, catalog.TokenChange{Delete: []string{"root.x"}}
 		for i := range catalog.MaxOps - 3 {

@@ -14,6 +14,7 @@ import (
 	"github.com/varve-io/varve/services/internal/node/restore"
 	"github.com/varve-io/varve/services/internal/recovery/owner"
 	"github.com/varve-io/varve/services/internal/test/nodetest"
+	"github.com/varve-io/varve/tiering"
 	"github.com/varve-io/varve/tiering/bucket"
 	"github.com/varve-io/varve/tiering/bucket/mem"
 )
@@ -175,19 +176,20 @@ func TestAClusterThatStartsDuringATakeBackKeepsItsClaim(t *testing.T) {
 }
 
 func TestATakeBackBelowLevel4NeedsForce(t *testing.T) {
-	runOwner(t, nodetest.Options{Tune: nodetest.WithoutFeatures}, func(t *testing.T, c bucketOwner) {
-		o, unchanged := c.stop()
-		c.takeOver(o)
+	runOwner(t, nodetest.Options{}, func(t *testing.T, c bucketOwner) {
+		_, unchanged := c.stop()
+		// A restore by release 0.3.0 writes a claim, and no notes.
+		old, err := tiering.New(tiering.Options{Bucket: c.Bucket, Cluster: meta.ClusterID{9}})
+		c.Must(err)
+		_, err = old.Claim(c.Context(), tiering.ClaimOptions{Level: 3, Takeover: true})
+		c.Must(errors.Join(err, old.Close()))
 		if err := c.takeBack(c.Bucket); !strings.Contains(fmt.Sprint(err), "--force") {
 			t.Errorf("got %v, want advice about --force", err)
 		}
-		_, err := owner.TakeBack(c.Context(), c.Bucket, c.id, true)
+		_, err = owner.TakeBack(c.Context(), c.Bucket, c.id, true)
 		c.Must(err)
 		unchanged()
-		if keys := c.Keys(owner.Folder); len(keys) > 0 {
-			t.Errorf("the bucket has %q, want no object of level 4", keys)
-		}
-		next := c.takeOver(o)
+		next := c.takeOver(restore.Options{})
 		next.Start()
 		next.Archive(c.shard, "c")
 		if _, err := owner.TakeBack(c.Context(), c.Bucket, c.id, true); !errors.Is(err, meta.ErrConflict) {

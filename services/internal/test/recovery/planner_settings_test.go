@@ -10,6 +10,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/sdk"
 	"github.com/varve-io/varve/services/internal/node/restore"
 	"github.com/varve-io/varve/services/internal/recovery/journal"
@@ -65,19 +66,18 @@ func TestTheNewestRetentionWins(t *testing.T) {
 }
 
 func TestNothingExpiresUntilUnprovenSettingsAreConfirmed(t *testing.T) {
-	o := quick()
-	o.Tune = nodetest.WithoutFeatures
-	nodetest.Run(t, o, func(t *testing.T, c *nodetest.Cluster) {
+	nodetest.Run(t, quick(), func(t *testing.T, c *nodetest.Cluster) {
 		id := c.Create("t/a", 1)[0]
 		retain(c, id, 1)
 		c.Archive(id, "a")
 		c.Kill()
+		c.Downgrade(2) // The bucket has no journal.
 		c, _ = c.Restored(c.Bucket, restore.Options{})
 		archiveEach(c, id, "b", "c")
 		c.Advance(time.Minute)
 		c.Holds(id, "a", "b", "c")
-		if !hasStep(c, "cluster confirm-settings") || !hasStep(c, "feature finalize") {
-			t.Errorf("the steps are %q, want the confirmation and the finalization", c.Health().GetSteps())
+		if !hasStep(c, "cluster confirm-settings") {
+			t.Errorf("the steps are %q, want the confirmation", c.Health().GetSteps())
 		}
 		c.Must(c.Any().SDK().ConfirmSettings(c.Context()))
 		c.Advance(time.Minute)
@@ -123,14 +123,12 @@ func TestOneStreamShowsThatTheJournalLacksTheChangeOfAnother(t *testing.T) {
 }
 
 func TestAdoptionUnderOlderDefaultsExpiresNothing(t *testing.T) {
-	o := quick()
-	adoptUnderOlderDefaults(t, o)
-	o.Tune = nodetest.WithoutFeatures
-	adoptUnderOlderDefaults(t, o)
+	adoptUnderOlderDefaults(t, catalog.BaselineLevel)
+	adoptUnderOlderDefaults(t, 2) // The bucket has no journal.
 }
 
-func adoptUnderOlderDefaults(t *testing.T, o nodetest.Options) {
-	nodetest.Run(t, o, func(_ *testing.T, c *nodetest.Cluster) {
+func adoptUnderOlderDefaults(t *testing.T, level uint16) {
+	nodetest.Run(t, quick(), func(_ *testing.T, c *nodetest.Cluster) {
 		_, err := c.Any().SDK().CreateNamespace(c.Context(), "t", &sdk.NamespaceSettings{Streams: &sdk.StreamSettings{RetentionRecords: new(uint64(1))}}, "")
 		c.Must(err)
 		snapshot := c.Snapshot()
@@ -139,6 +137,7 @@ func adoptUnderOlderDefaults(t *testing.T, o nodetest.Options) {
 		id := c.Create("t/a", 1)[0]
 		archiveEach(c, id, "a", "b")
 		c.Kill()
+		c.Downgrade(level)
 		c, _ = c.Restored(c.Bucket, restore.Options{Snapshot: snapshot})
 		adopt(c, "t/a")
 		c.Archive(id, "c")

@@ -11,7 +11,6 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/varve-io/varve/meta"
-	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/sdk"
 	"github.com/varve-io/varve/sdk/batch"
 	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
@@ -171,18 +170,11 @@ func TestWritersAndClosingSurviveRestartsAndHibernation(t *testing.T) {
 	})
 }
 
-func TestClosingNeedsItsFeatureAndTheFenceToken(t *testing.T) {
-	options := nodetest.Options{Brokers: 3, Tune: nodetest.WithoutFeatures}
+func TestClosingNeedsTheFenceToken(t *testing.T) {
+	options := nodetest.Options{Brokers: 3}
 	nodetest.Run(t, options, func(t *testing.T, c *nodetest.Cluster) {
 		ctx, client := c.Context(), c.SDK(sdk.Options{})
 		c.Create("n/s", 1)
-		if _, err := client.CloseStream(ctx, "n/s"); !errors.Is(err, sdk.ErrInvalid) {
-			t.Errorf("CloseStream without the feature = %v, want invalid", err)
-		}
-		if err := c.Nodes[0].Catalog.FinalizeFeature(ctx, catalog.FeatureHTTP); err != nil {
-			t.Fatal(err)
-		}
-		c.Settle()
 		streams := c.Nodes[0].Client.Streams
 		if _, err := streams.Fence(ctx, &varvev1.FenceRequest{Stream: "n/s", Token: "mine", Strict: true}); err != nil {
 			t.Fatal(err)

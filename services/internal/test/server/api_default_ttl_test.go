@@ -2,7 +2,6 @@ package server_test
 
 import (
 	"net/http"
-	"strings"
 	"testing"
 	"time"
 
@@ -83,14 +82,5 @@ func TestNewStreamsGetTheDefaultTTL(t *testing.T) {
 		wantTTL(2*time.Minute, "session", "restored")
 		wantTTL(time.Hour, "own")
 		wantTTL(0, "earlier", "declined", "dated", "compacted", "unlimited", "later")
-	})
-}
-
-func TestADefaultTTLNeedsItsFeature(t *testing.T) {
-	nodetest.Run(t, nodetest.Options{Tune: nodetest.WithoutFeatures}, func(t *testing.T, c *nodetest.Cluster) {
-		_, err := c.Any().SDK().CreateNamespace(t.Context(), "n", &sdk.NamespaceSettings{DefaultTtl: durationpb.New(time.Hour)}, "")
-		if err == nil || !strings.Contains(err.Error(), "steady-load") {
-			t.Errorf("creating the namespace: %v, want an error that names the feature", err)
-		}
 	})
 }
