@@ -3,7 +3,6 @@ package sdk
 import (
 	"context"
 	"errors"
-	"fmt"
 	"iter"
 	"strings"
 	"time"
@@ -74,26 +73,7 @@ func (c *Client) CreateStream(ctx context.Context, stream string, options ...Cre
 		func(e *endpoint, ctx context.Context, r *varvev1.CreateStreamRequest) (*varvev1.CreateStreamResponse, error) {
 			return e.catalog.CreateStream(ctx, r)
 		})
-	if err == nil && o.Settings.GetCompact() && !r.GetStream().GetSettings().GetCompact() {
-		// The first release ignores settings that it does not know.
-		return nil, &Error{Op: "create " + stream, Err: fmt.Errorf("%w: the stream exists now, but is not compacted: delete it, upgrade every broker and run `varve feature finalize --all`", ErrInvalid)}
-	}
-	if st := r.GetStream(); err == nil && (o.ContentType != "" && st.GetContentType() == "" || o.TTL != 0 && st.GetTtl() == nil || request.ExpireTime != nil && st.GetExpireTime() == nil) {
-		return nil, &Error{Op: "create " + stream, Err: fmt.Errorf("%w: the stream exists now, but without its content type or expiry: delete it, upgrade every broker and run `varve feature finalize --all`", ErrInvalid)}
-	}
-	if err == nil {
-		err = checkMaxCompactionLag("create "+stream, o.Settings, r.GetStream())
-	}
 	return r.GetStream(), err
-}
-
-// checkMaxCompactionLag fails if a broker of an earlier release has ignored the setting.
-func checkMaxCompactionLag(op string, asked *StreamSettings, got *Stream) error {
-	if asked.GetMaxCompactionLag().AsDuration() == 0 || got.GetSettings().GetMaxCompactionLag() != nil {
-		return nil
-	}
-	return &Error{Op: op, Err: fmt.Errorf("%w: the stream has the other settings now, but no maximum compaction lag: "+
-		"upgrade every broker and update the stream", ErrInvalid)}
 }
 
 // GetStream returns a stream.
@@ -127,9 +107,6 @@ func (c *Client) UpdateStream(ctx context.Context, stream string, settings *Stre
 		func(e *endpoint, ctx context.Context, r *varvev1.UpdateStreamRequest) (*varvev1.UpdateStreamResponse, error) {
 			return e.catalog.UpdateStream(ctx, r)
 		})
-	if err == nil {
-		err = checkMaxCompactionLag("update "+stream, settings, r.GetStream())
-	}
 	return r.GetStream(), err
 }
 
@@ -198,28 +175,7 @@ func (c *Client) CreateNamespace(ctx context.Context, name string, settings *Nam
 		func(e *endpoint, ctx context.Context, r *varvev1.CreateNamespaceRequest) (*varvev1.CreateNamespaceResponse, error) {
 			return e.catalog.CreateNamespace(ctx, r)
 		})
-	if err == nil {
-		err = checkNamespaceSettings("create namespace "+name, settings, r.GetNamespace())
-	}
 	return r.GetNamespace(), err
-}
-
-// checkNamespaceSettings fails if a broker of an earlier release has ignored a setting.
-func checkNamespaceSettings(op string, asked *NamespaceSettings, got *Namespace) error {
-	if asked.GetRequireGroupScopes() && !got.GetSettings().GetRequireGroupScopes() {
-		return &Error{Op: op, Err: fmt.Errorf("%w: the namespace has the other settings now, but does not require group scopes: "+
-			"upgrade every broker, run `varve feature finalize --all` and update the namespace", ErrInvalid)}
-	}
-	return checkDefaultTTL(op, asked, got)
-}
-
-// checkDefaultTTL fails if a broker of an earlier release has ignored the setting.
-func checkDefaultTTL(op string, asked *NamespaceSettings, got *Namespace) error {
-	if asked.GetDefaultTtl().AsDuration() == 0 || got.GetSettings().GetDefaultTtl() != nil {
-		return nil
-	}
-	return &Error{Op: op, Err: fmt.Errorf("%w: the namespace has the other settings now, but no default TTL: "+
-		"upgrade every broker, run `varve feature finalize --all` and update the namespace", ErrInvalid)}
 }
 
 // GetNamespace returns a namespace.
@@ -252,9 +208,6 @@ func (c *Client) UpdateNamespace(ctx context.Context, name string, settings *Nam
 		func(e *endpoint, ctx context.Context, r *varvev1.UpdateNamespaceRequest) (*varvev1.UpdateNamespaceResponse, error) {
 			return e.catalog.UpdateNamespace(ctx, r)
 		})
-	if err == nil {
-		err = checkNamespaceSettings("update namespace "+name, settings, r.GetNamespace())
-	}
 	return r.GetNamespace(), err
 }
 

@@ -2,7 +2,6 @@ package sdk
 
 import (
 	"context"
-	"fmt"
 	"time"
 
 	"google.golang.org/protobuf/types/known/timestamppb"
@@ -79,9 +78,6 @@ func (c *Client) Append(ctx context.Context, stream string, records []Record, op
 		})
 	if err != nil {
 		return Appended{}, err
-	}
-	if o.Close && !r.GetClosed() { // The first release ignores the option.
-		return Appended{}, &Error{Op: op, Err: fmt.Errorf("%w: the records are stored, but the shard is not closed: upgrade every broker and run `varve feature finalize --all`", ErrInvalid)}
 	}
 	return Appended{
 		Position: positionOf(r, r.GetOffsetUnknown() || o.Ack == AckNone),

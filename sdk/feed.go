@@ -5,8 +5,6 @@ import (
 	"strconv"
 	"strings"
 
-	"connectrpc.com/connect"
-
 	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
 )
 
@@ -42,7 +40,7 @@ func (c *Client) CreateFeed(ctx context.Context, stream string, patterns []strin
 	r, err := call(ctx, c, op, always, request, func(e *endpoint, ctx context.Context, r *varvev1.CreateFeedRequest) (*varvev1.CreateFeedResponse, error) {
 		return e.feeds.CreateFeed(ctx, r)
 	})
-	return r.GetStream(), explainUnimplemented(err, op, "feeds")
+	return r.GetStream(), err
 }
 
 // SetFeedPatterns replaces all patterns of a feed. A stream that begins to match is copied from now on, as by a new
@@ -55,7 +53,7 @@ func (c *Client) SetFeedPatterns(ctx context.Context, stream string, patterns []
 		func(e *endpoint, ctx context.Context, r *varvev1.SetFeedPatternsRequest) (*varvev1.SetFeedPatternsResponse, error) {
 			return e.patterns.SetFeedPatterns(ctx, r)
 		})
-	return r.GetStream(), explainUnimplemented(err, op, "changing a feed's patterns")
+	return r.GetStream(), err
 }
 
 // SetFeedPaused pauses or resumes a feed. A paused feed copies nothing, and catches up when it is resumed.
@@ -65,7 +63,7 @@ func (c *Client) SetFeedPaused(ctx context.Context, stream string, paused bool) 
 		func(e *endpoint, ctx context.Context, r *varvev1.SetFeedPatternsRequest) (*varvev1.SetFeedPatternsResponse, error) {
 			return e.patterns.SetFeedPatterns(ctx, r)
 		})
-	return r.GetStream(), explainUnimplemented(err, op, "pausing a feed")
+	return r.GetStream(), err
 }
 
 // DescribeFeed returns how far a feed is behind its sources, and what it has missed. It wakes no shard.
@@ -75,15 +73,7 @@ func (c *Client) DescribeFeed(ctx context.Context, stream string) (*varvev1.Desc
 		func(e *endpoint, ctx context.Context, r *varvev1.DescribeFeedRequest) (*varvev1.DescribeFeedResponse, error) {
 			return e.feeds.DescribeFeed(ctx, r)
 		})
-	return r, explainUnimplemented(err, op, "feeds")
-}
-
-// explainUnimplemented replaces the error of a server whose release lacks a feature.
-func explainUnimplemented(err error, op, feature string) error {
-	if connect.CodeOf(err) == connect.CodeUnimplemented {
-		return invalidf(op, "the server does not support %s: %s", feature, upgradeAdvice)
-	}
-	return err
+	return r, err
 }
 
 // Feeds returns, after [Client.PurgeStream], the feeds that may hold copies of the stream's records. No reader

@@ -1,7 +1,6 @@
 package sdk_test
 
 import (
-	"errors"
 	"net/http"
 	"net/http/httptest"
 	"reflect"
@@ -10,8 +9,6 @@ import (
 
 	"github.com/varve-io/varve/sdk"
 )
-
-var _ map[sdk.Deleted]bool // The struct must stay comparable.
 
 func TestSourceOfACopy(t *testing.T) {
 	at := sdk.Position{Incarnation: 1, Shard: 2, Lineage: 3, Offset: 4}
@@ -42,17 +39,4 @@ func dialHandler(t *testing.T, h http.Handler) *sdk.Client {
 	}
 	t.Cleanup(func() { _ = c.Close() })
 	return c
-}
-
-func TestFeedsAndPushAskForAnUpgrade(t *testing.T) {
-	c, ctx := dialHandler(t, http.NotFoundHandler()), t.Context()
-	q, second := c.Queue("s", "g"), func(_ any, err error) error { return err }
-	for _, err := range []error{
-		second(c.CreateFeed(ctx, "s", []string{"*"})), second(c.DescribeFeed(ctx, "s")), second(q.ConfigurePush(ctx, sdk.PushOptions{})),
-		second(q.RotatePushSecret(ctx, sdk.RotateOptions{})), second(q.DescribePush(ctx)), q.DeletePush(ctx),
-	} {
-		if !errors.Is(err, sdk.ErrInvalid) || !strings.Contains(err.Error(), "upgrade every broker") {
-			t.Errorf("error = %v, want the advice to upgrade", err)
-		}
-	}
 }

@@ -4,8 +4,6 @@ import (
 	"context"
 	"iter"
 
-	"connectrpc.com/connect"
-
 	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
 )
 
@@ -29,7 +27,7 @@ func (c *Client) ListFolder(ctx context.Context, prefix string) iter.Seq2[*Folde
 			func(e *endpoint, ctx context.Context, r *varvev1.ListFolderRequest) (*varvev1.ListFolderResponse, error) {
 				return e.prefixes.ListFolder(ctx, r)
 			})
-		return r.GetEntries(), r.GetNextPageToken(), explainUnimplemented(err, op, "folders")
+		return r.GetEntries(), r.GetNextPageToken(), err
 	})
 }
 
@@ -41,33 +39,20 @@ func (c *Client) ListFolderStats(ctx context.Context, prefix string) iter.Seq2[*
 			func(e *endpoint, ctx context.Context, r *varvev1.ListFolderStatsRequest) (*varvev1.ListFolderStatsResponse, error) {
 				return e.listings.ListFolderStats(ctx, r)
 			})
-		return r.GetEntries(), r.GetNextPageToken(), explainUnimplemented(err, op, "folders")
+		return r.GetEntries(), r.GetNextPageToken(), err
 	})
 }
 
 // QueueStreams yields the names of the streams in a namespace for which [Client.Queues] is worth calling: those that
-// begin with prefix, have a queue, and may be consumed. It may include others, and with a server of release 0.4.0 or
-// earlier it includes all streams. It wakes no shard. After an error it ends.
+// begin with prefix, have a queue, and may be consumed. It may include others. It wakes no shard.
+// After an error it ends.
 func (c *Client) QueueStreams(ctx context.Context, namespace, prefix string) iter.Seq2[string, error] {
 	return pages(func(token string) ([]string, string, error) {
 		r, err := call(ctx, c, "list the streams with queues", readOnly,
-			&varvev1.ListQueueStreamsRequest{Namespace: namespace, Prefix: prefix, PageSize: listingPage, PageToken: token}, listQueueStreams)
+			&varvev1.ListQueueStreamsRequest{Namespace: namespace, Prefix: prefix, PageSize: listingPage, PageToken: token},
+			func(e *endpoint, ctx context.Context, r *varvev1.ListQueueStreamsRequest) (*varvev1.ListQueueStreamsResponse, error) {
+				return e.listings.ListQueueStreams(ctx, r)
+			})
 		return r.GetStreams(), r.GetNextPageToken(), err
 	})
-}
-
-// listQueueStreams lists all streams if the server cannot select them. Both calls have the same page tokens.
-func listQueueStreams(e *endpoint, ctx context.Context, r *varvev1.ListQueueStreamsRequest) (*varvev1.ListQueueStreamsResponse, error) {
-	selected, err := e.listings.ListQueueStreams(ctx, r)
-	if connect.CodeOf(err) != connect.CodeUnimplemented {
-		return selected, err
-	}
-	all, err := e.catalog.ListStreams(ctx, &varvev1.ListStreamsRequest{
-		Namespace: r.GetNamespace(), Prefix: r.GetPrefix(), PageSize: r.GetPageSize(), PageToken: r.GetPageToken(),
-	})
-	out := &varvev1.ListQueueStreamsResponse{NextPageToken: all.GetNextPageToken()}
-	for _, stream := range all.GetStreams() {
-		out.Streams = append(out.Streams, stream.GetName())
-	}
-	return out, err
 }

@@ -18,7 +18,7 @@ func callMigration[Q, A any](ctx context.Context, m Migration, op string, s safe
 	method func(varvev1connect.MigrationServiceClient, context.Context, *Q) (*A, error),
 ) (*A, error) {
 	r, err := call(ctx, m.client, op, s, request, func(e *endpoint, ctx context.Context, r *Q) (*A, error) { return method(e.migration, ctx, r) })
-	return r, explainUnimplemented(err, op, "copies of Kafka topics")
+	return r, err
 }
 
 // Begin creates the copy of a topic, or updates its settings.

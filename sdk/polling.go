@@ -7,7 +7,6 @@ import (
 
 	"google.golang.org/protobuf/types/known/durationpb"
 
-	"connectrpc.com/connect"
 	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
 )
 
@@ -19,9 +18,6 @@ const maxPoll = 25 * time.Second
 // poll begins an append session that sends one batch at a time.
 func (s *session) poll(ctx context.Context, e *endpoint, open *varvev1.AppendSessionOpen) error {
 	stream, err := e.whole.Produce(ctx, &varvev1.ProduceRequest{Stream: open.GetStream(), Incarnation: open.Incarnation})
-	if connect.CodeOf(err) == connect.CodeUnimplemented {
-		return &Error{Retryable: true, Err: errors.New("the broker is too old to take a producer's records through this proxy: upgrade it")}
-	}
 	if err != nil {
 		return err
 	}

@@ -30,7 +30,7 @@ func (c *Client) DeleteStreams(ctx context.Context, prefix string, o DeleteStrea
 			return e.prefixes.DeleteStreams(ctx, r)
 		})
 		if err != nil {
-			return all, explainUnimplemented(err, op, "deleting by prefix")
+			return all, err
 		}
 		addDeleted(all, page)
 		if o.Progress != nil {

@@ -43,8 +43,6 @@ const (
 	maxWorkerName = 128
 )
 
-const upgradeAdvice = "upgrade every broker and run `varve feature finalize --all`"
-
 // Queue is a group that hands single records of a stream to any number of workers. Delivery is at
 // least once, and by default unordered. Most programs need only [Queue.Work]. A Queue is safe for concurrent use.
 type Queue struct {
@@ -70,7 +68,7 @@ func (q *Queue) op(verb string) string {
 type Job struct {
 	Record
 	// ID identifies the record in this queue. It stays the same in retries, and after a redrive, a reset, an
-	// undelete or a restore, so store it with the result of work that must not be done twice. Servers up to 0.4.0 leave it empty.
+	// undelete or a restore, so store it with the result of work that must not be done twice.
 	ID       string
 	Attempt  int           // 1 plus the number of failed attempts.
 	Redriven bool          // The record was a dead letter before.
@@ -148,12 +146,7 @@ func (j *Job) fail(ctx context.Context, delay time.Duration, reason string, useB
 
 // Postpone returns a job, which is delivered again after a delay of up to 7 days. The attempt does not count.
 func (j *Job) Postpone(ctx context.Context, delay time.Duration) error {
-	// Release makes an older server refuse the delay, instead of counting an attempt.
-	err := j.queue.nack(ctx, []*Job{j}, &varvev1.NackRequest{Postpone: true, Release: true, Delay: durationpb.New(max(delay, 0))})[0]
-	if errors.Is(err, ErrInvalid) && delay <= maxJobDelay && j.queue != nil && !j.queue.tracksJobs(ctx) {
-		return invalidf(j.queue.op("postpone a job of"), "the server cannot postpone jobs: %s", upgradeAdvice)
-	}
-	return err
+	return j.queue.nack(ctx, []*Job{j}, &varvev1.NackRequest{Postpone: true, Delay: durationpb.New(max(delay, 0))})[0]
 }
 
 // Release returns a job that was not processed. The attempt does not count.

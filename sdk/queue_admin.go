@@ -128,20 +128,7 @@ func (q *Queue) configure(ctx context.Context, op string, want *varvev1.QueueSet
 		func(e *endpoint, ctx context.Context, r *varvev1.ConfigureQueueRequest) (*varvev1.ConfigureQueueResponse, error) {
 			return e.queues.ConfigureQueue(ctx, r)
 		})
-	got := r.GetSettings()
-	changes := mode == varvev1.ConfigureMode_CONFIGURE_MODE_UNSPECIFIED // Otherwise the queue may have the grace period by default.
-	ignored := func(want, got *durationpb.Duration) bool { return want.AsDuration() > 0 && got == nil }
-	switch {
-	case err != nil:
-	case want.GetOrdered() && !got.GetOrdered(), want.GetPaused() && !got.GetPaused(), ignored(want.GetJobTimeout(), got.GetJobTimeout()):
-		err = invalidf(op, "the server knows no order, pause or job timeout: %s", upgradeAdvice)
-	case ignored(want.GetRetryDelay(), got.GetRetryDelay()), ignored(want.GetMaxRetryDelay(), got.GetMaxRetryDelay()),
-		changes && ignored(want.GetOutageGrace(), got.GetOutageGrace()), want.GetRateLimit() > 0 && got.GetRateLimit() == 0:
-		err = invalidf(op, "the server knows no back-off, rate limit or outage grace period: %s", upgradeAdvice)
-	case want.GetFilter() != "" && got.GetFilter() == "":
-		err = invalidf(op, "the server knows no filter, so the queue delivers every record: %s", upgradeAdvice)
-	}
-	return got, err
+	return r.GetSettings(), err
 }
 
 // Pause stops the delivery of jobs to all workers. Those that are leased can still be finished. The error

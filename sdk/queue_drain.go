@@ -78,8 +78,7 @@ func (w *worker) pending(ctx context.Context) (bool, error) {
 			waiting = append(waiting, s)
 		}
 	}
-	// An older server does not count the retries, which therefore look like postponed jobs.
-	return len(waiting) > 0 && (!w.allPostponed(waiting, d.GetSettings()) || !w.queue.tracksJobs(ctx)), err
+	return len(waiting) > 0 && !w.allPostponed(waiting, d.GetSettings()), err
 }
 
 // allPostponed reports whether the waiting jobs of some shards are postponed, or are held up by postponed ones.

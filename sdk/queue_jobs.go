@@ -35,6 +35,6 @@ func (q *Queue) Jobs(ctx context.Context, o JobsOptions) iter.Seq2[ListedJob, er
 			at := Position{Shard: j.GetShard(), Offset: j.GetOffset(), Incarnation: r.GetIncarnation(), AppendTime: j.GetAppendTime().AsTime()}
 			jobs = append(jobs, ListedJob{at, j.GetKey(), jobStatusOf(j.GetStatus())})
 		}
-		return jobs, r.GetNextPageToken(), explainUnimplemented(err, op, "listing jobs")
+		return jobs, r.GetNextPageToken(), err
 	})
 }

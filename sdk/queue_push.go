@@ -72,17 +72,7 @@ func (q *Queue) ConfigurePush(ctx context.Context, o PushOptions) (*varvev1.Conf
 	if err == nil && o.Secret != "" && r.GetSecret() == "" {
 		return nil, &Error{Op: op, Err: fmt.Errorf("%w: the push has the other settings now, but keeps its secret: rotate the secret to replace it", ErrInvalid)}
 	}
-	if err == nil && ignoresPushOptions(request, r) {
-		return nil, invalidf(op, "the push runs now, but the server knows no filter, headers or content type: %s", upgradeAdvice)
-	}
-	return r, explainUnimplemented(err, op, "push")
-}
-
-// ignoresPushOptions reports whether a server of an earlier release has dropped a part of a request.
-func ignoresPushOptions(asked *varvev1.ConfigurePushRequest, got *varvev1.ConfigurePushResponse) bool {
-	return asked.GetSettings().GetFilter() != "" && got.GetSettings().GetFilter() == "" ||
-		asked.GetPush().GetContentType() != "" && got.GetPush().GetContentType() == "" ||
-		len(asked.GetHeaders().GetValues()) > 0 && len(got.GetPush().GetHeaderNames()) == 0
+	return r, err
 }
 
 // newPushSecret makes the secret in the client, so that a request whose answer was lost can be repeated.
@@ -109,7 +99,7 @@ func (q *Queue) RotatePushSecret(ctx context.Context, o RotateOptions) (string, 
 		func(e *endpoint, ctx context.Context, r *varvev1.RotatePushSecretRequest) (*varvev1.RotatePushSecretResponse, error) {
 			return e.pushes.RotatePushSecret(ctx, r)
 		})
-	return secret, explainUnimplemented(err, op, "push")
+	return secret, err
 }
 
 // DescribePush returns the settings and the recent results of the queue's push. The error is [ErrNotFound] if it
@@ -120,7 +110,7 @@ func (q *Queue) DescribePush(ctx context.Context) (*varvev1.DescribePushResponse
 		func(e *endpoint, ctx context.Context, r *varvev1.DescribePushRequest) (*varvev1.DescribePushResponse, error) {
 			return e.pushes.DescribePush(ctx, r)
 		})
-	return r, explainUnimplemented(err, op, "push")
+	return r, err
 }
 
 // DeletePush removes the URL and the secret, if the queue has them. The queue and its jobs stay, for workers.
@@ -130,5 +120,5 @@ func (q *Queue) DeletePush(ctx context.Context) error {
 		func(e *endpoint, ctx context.Context, r *varvev1.DeletePushRequest) (*varvev1.DeletePushResponse, error) {
 			return e.pushes.DeletePush(ctx, r)
 		})
-	return explainUnimplemented(err, op, "push")
+	return err
 }

@@ -2,11 +2,9 @@ package sdk
 
 import (
 	"context"
-	"errors"
 	"strings"
 	"time"
 
-	"connectrpc.com/connect"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
@@ -122,13 +120,10 @@ func (s SourceJobs) call(ctx context.Context, verb string, at Position, send fun
 	if at.Unknown {
 		return JobStatus{}, invalidf(op, "the append did not return the record's offset")
 	}
-	if s.source != "" && at.Incarnation == 0 { // A server that ignores the source would take it for a position in the feed.
+	if s.source != "" && at.Incarnation == 0 {
 		return JobStatus{}, invalidf(op, "a position in a source needs its incarnation: pass the whole position that the append returned")
 	}
 	m, err := call(ctx, s.queue.client, op, always, &at, send)
-	if connect.CodeOf(err) == connect.CodeUnimplemented {
-		err = invalidf(op, "the server cannot look up, cancel or retry jobs: %s", upgradeAdvice)
-	}
 	if m == nil {
 		return JobStatus{}, err
 	}
@@ -148,10 +143,4 @@ func timeOrZero(t *timestamppb.Timestamp) time.Time {
 		return time.Time{}
 	}
 	return t.AsTime()
-}
-
-// tracksJobs reports whether the cluster has the feature "queue-jobs". A worker may lack the permission to list features.
-func (q *Queue) tracksJobs(ctx context.Context) bool {
-	_, err := q.Status(ctx, Position{})
-	return err == nil || errors.Is(err, ErrNotFound)
 }

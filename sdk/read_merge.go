@@ -49,13 +49,7 @@ func (m *merge) run() error {
 	// The first page says how many shards there are.
 	var shards uint32
 	first.opened = func(page *varvev1.ReadResponse) error {
-		if shards = page.GetShards(); shards == 0 { // an older server
-			s, err := m.client.GetStream(m.ctx, m.o.stream)
-			if err != nil {
-				return err
-			}
-			shards = max(1, s.GetShards())
-		}
+		shards = page.GetShards()
 		if err := m.o.checkShards(shards); err != nil {
 			return err
 		}

@@ -74,8 +74,8 @@ const (
 	AckArchive = varvev1.Ack_ACK_ARCHIVE // object storage has it
 )
 
-// fullName puts a name without a namespace into the namespace "default". Servers of the
-// first release accept only full names.
+// fullName puts a name without a namespace into the namespace "default". It is the form in which servers
+// return names.
 func fullName(stream string) string {
 	if stream == "" || strings.Contains(stream, "/") {
 		return stream

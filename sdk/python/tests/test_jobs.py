@@ -124,18 +124,3 @@ def test_jobs_that_block_the_loop_run_once(address: str, name: str, stream: varv
     asyncio.run(queue.configure(lease=4))
     asyncio.run(queue.work(block, concurrency=10, stop=stop))
     assert sorted(runs) == list(range(10)) and asyncio.run(queue.info()).backlog == 0
-
-
-def test_older_server(client: varve.Client, name: str, faults: Faults, caplog: pytest.LogCaptureFixture) -> None:
-    def postpone(job: varve.Job) -> None:
-        raise varve.Postpone(3600)
-
-    faults["ConfigureQueue"] = lambda _: pb.ConfigureQueueRequest(stream=name, group="w").SerializeToString()
-    faults["Nack"] = lambda body: body + bytes([pb.NackRequest.POSTPONE_FIELD_NUMBER << 3, False])
-    faults["Produce"] = lambda body: body + bytes([ProduceRequest.COMPRESS_FIELD_NUMBER << 3, False])
-    position, queue = client.stream(name).append(1, compression="zstd"), client.queue(name, "w")
-    with pytest.raises(varve.Error, match="ignored rate_limit, outage_grace"):
-        queue.configure(rate_limit=1, outage_grace=0, retry_delay=0)
-    with working(queue, postpone):
-        until(lambda: queue.status(position).state == "retrying")
-    assert "without compression" in caplog.text and "cannot postpone" in caplog.text

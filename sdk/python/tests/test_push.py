@@ -152,21 +152,3 @@ def test_warnings_are_logged(client: varve.Client, name: str, receiver: Receiver
     (warning,) = client.queue(name, "function").push_info().warnings
     assert "expires" in warning
     assert [(r.name, r.levelname) for r in caplog.records if warning in r.message] == [("varve", "WARNING")]
-
-
-def test_ignored_settings_are_an_error(jobs: varve.Queue, receiver: Receiver, monkeypatch: pytest.MonkeyPatch) -> None:
-    post = Connection.post
-
-    async def older_server(self: Connection, method: str, body: bytes, *args: Any) -> bytes:
-        request = ConfigurePushRequest.FromString(body)
-        request.ClearField("headers")
-        request.settings.ClearField("filter")
-        request.push.ClearField("content_type")
-        return await post(self, method, request.SerializeToString(), *args)
-
-    with monkeypatch.context() as patch:
-        patch.setattr(Connection, "post", older_server)
-        with pytest.raises(varve.Error, match="ignored filter, headers, content_type: .*rotate_push_secret") as failure:
-            jobs.configure_push(receiver.url, filter="a", headers={"X-Key": "hidden"}, content_type="text/csv")
-        assert failure.value.may_have_applied
-        jobs.configure_push(filter="", headers={}, content_type="")

@@ -54,7 +54,6 @@ class Binding:
     incarnation: int | None = None
     producers: list[tuple[str, float]] = field(default_factory=list)  # Those that no call is using, and when each was received.
     shards: int = 0  # The number that they divide records by.
-    warned: bool = False  # The log says that the server does not compress.
 
 
 @dataclass

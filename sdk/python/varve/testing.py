@@ -34,7 +34,7 @@ class Server:
         command += [f"--data={self._folder}/data", f"--objects=dir://{self._folder}/bucket", *self._flags]
         # The server would take these variables as flags, and they may describe a real cluster.
         env = {name: value for name, value in os.environ.items() if not name.startswith("VARVE_")}
-        env["VARVE_PUSH_ALLOW"] = "localhost,127.0.0.0/8,::1"  # An older server would refuse the flag.
+        env["VARVE_PUSH_ALLOW"] = "localhost,127.0.0.0/8,::1"  # A flag of the caller replaces it.
         log, deadline = self._folder / "log", time.monotonic() + _START_TIME
         with log.open("wb") as output:
             self._process = subprocess.Popen(command, env=env, stdin=subprocess.DEVNULL, stdout=output, stderr=output)

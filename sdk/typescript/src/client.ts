@@ -82,10 +82,7 @@ export class Client {
     this.transport.checkOptions("createNamespace", options, known.namespace);
     const { createOnAppend, requireGroupScopes } = options;
     const settings = { createOnAppend, requireGroupScopes, defaultTtl: toDuration(options.defaultTtlMs) };
-    const response = await this.transport.call(CatalogService.method.createNamespace, { namespace, requestId: randomId(), settings }, "idempotent", options);
-    if (requireGroupScopes && !response.namespace?.settings?.requireGroupScopes) {
-      throw new VarveError("invalid_argument", `namespace ${namespace} was created, but does not require group scopes: upgrade the server, and update the namespace`);
-    }
+    await this.transport.call(CatalogService.method.createNamespace, { namespace, requestId: randomId(), settings }, "idempotent", options);
   }
 
   /** Returns a short-lived token, such as one with the scope "read:jobs/42" for a browser. */

@@ -29,7 +29,7 @@ shareClass(Postpone, "Postpone");
 
 /** A record that a worker has leased. */
 export interface Job extends StoredRecord {
-  /** It is the same whenever this queue delivers the record. Servers up to 0.4.0 do not set it. */
+  /** It is the same whenever this queue delivers the record. */
   id?: string;
   attempt: number;
   /** It aborts when the lease is lost or the job has timed out. The handler should then return. */
@@ -155,25 +155,15 @@ export class Lease {
     const options = settleOptions(this.transport, this.delivery);
     if (!failure) return this.transport.call(methods.ack, this.names, "idempotent", options);
     const { error } = failure;
-    if (error instanceof Postpone) return this.#postpone(error.delayMs);
+    if (error instanceof Postpone) {
+      return this.transport.call(methods.nack, { ...this.names, delay: toDuration(error.delayMs), postpone: true }, "idempotent", options);
+    }
     const reason = reasonOf(error);
     if (error instanceof Reject) return this.transport.call(methods.reject, { ...this.names, reason }, "idempotent", options);
     const chosen = error instanceof RetryAfter;
     if (!chosen) this.#warn("has failed", error);
     const delayMs = chosen ? error.delayMs : Math.min(60_000, 125 * 2 ** this.delivery.attempt);
     return this.transport.call(methods.nack, { ...this.names, reason, delay: toDuration(delayMs), useBackoff: !chosen }, "idempotent", options);
-  }
-
-  async #postpone(delayMs: number): Promise<void> {
-    const request = { ...this.names, delay: toDuration(delayMs), postpone: true, release: true };
-    try {
-      await this.transport.call(methods.nack, request, "idempotent", settleOptions(this.transport, this.delivery));
-    } catch (error) {
-      if (!hasCode(error, "invalid_argument")) throw error;
-      const reason = "the cluster cannot postpone jobs until it is upgraded"; // An expiry would cost the attempt too.
-      this.#warn(`loses an attempt: ${reason}`, error);
-      await this.#settle({ error: new RetryAfter(delayMs, reason) });
-    }
   }
 
   #warn(what: string, error: unknown): void {

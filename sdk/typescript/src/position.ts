@@ -28,7 +28,6 @@ export function parsePosition(position: JobPosition): Position {
 export function jobFields(position: JobPosition, source?: string): Position & { source?: string } {
   const fields = parsePosition(position);
   if (source == null) return fields;
-  // A server that ignores the source would take it for a position in the feed.
   if (!fields.incarnation) throw new TypeError("a position in a source needs its incarnation: pass what append returned, or its parsed JSON");
   return { ...fields, source: fullName(source) };
 }

@@ -51,10 +51,6 @@ async function send(transport: Transport, stream: string, batch: Batch, options:
   const request = { stream, producer, idle: toDuration(idleMs), shard, expectedOffset, fenceToken, ack, compress };
   try {
     const response = await transport.call(method, request, "idempotent", { ...options, encoded: batch.bytes });
-    if (compress && !response.compress && !binding.warned) {
-      binding.warned = true;
-      transport.warn(`the records of ${stream} are stored without compression`, new VarveError("unspecified", "upgrade the server"));
-    }
     if (response.shards > binding.shards) [idle.length, binding.shards] = [0, response.shards]; // The others would send keys back to their old shards.
     if (response.shards === binding.shards) idle.push([response.producer, Date.now()]);
     return response;

@@ -67,15 +67,6 @@ export function pushHeaders(headers: PushSettings["headers"]): { values: Record<
   return { values: headers };
 }
 
-/** Returns the names of the settings that a server of an earlier release has dropped. */
-export function ignoredPushSettings(given: PushSettings, { push, settings }: ConfigurePushResponse): string[] {
-  const ignored = [];
-  if (given.filter && !settings?.filter) ignored.push("filter");
-  if (Object.keys(given.headers ?? {}).length > 0 && !push?.headerNames.length) ignored.push("headers");
-  if (given.contentType && !push?.contentType) ignored.push("contentType");
-  return ignored;
-}
-
 /** The client makes the secret, because one that the server has made would be lost with its response. */
 export function chooseSecret(given?: string): string {
   if (given === "") throw new TypeError("the secret is empty: leave it out to get a random one");

@@ -5,7 +5,7 @@ import { ConfigureMode, type Delivery, QueueService } from "./gen/varve/v1/queue
 import { checkHandler, type Handler, Lease, type Names, release, splitReason } from "./lease.js";
 import { type Confirmable, known } from "./options.js";
 import { exactJobFields, jobFields, type JobPosition } from "./position.js";
-import { chooseSecret, ignoredPushSettings, pushHeaders, type PushInfo, pushInfo, type PushSettings } from "./push.js";
+import { chooseSecret, pushHeaders, type PushInfo, pushInfo, type PushSettings } from "./push.js";
 import { type Key, StoredRecord, toBytes, toDuration, toMs } from "./records.js";
 import { useStandby } from "./standby.js";
 import { type JobStatus, jobStatus, type ListedJob, listedJob, type QueueInfo, queueInfo } from "./status.js";
@@ -155,20 +155,13 @@ export class Queue {
   }
 
   async #apply(given: QueueSettings, mode: ConfigureMode, options?: CallOptions & Confirmable): Promise<void> {
-    const { retryDelayMs, maxRetryDelayMs, rateLimit, outageGraceMs } = given;
+    const { retryDelayMs, maxRetryDelayMs, outageGraceMs } = given;
     const settings = {
       ...given, lease: toDuration(given.leaseMs), jobTimeout: toDuration(given.jobTimeoutMs),
       retryDelay: toDuration(retryDelayMs), maxRetryDelay: toDuration(maxRetryDelayMs), outageGrace: toDuration(outageGraceMs),
     };
     const request = { ...this.names, settings, mode, confirm: options?.confirm };
-    const now = (await this.transport.call(methods.configureQueue, request, "idempotent", options)).settings!;
-    const ignored = [
-      retryDelayMs && !now.retryDelay && "retryDelayMs", maxRetryDelayMs && !now.maxRetryDelay && "maxRetryDelayMs",
-      rateLimit && !now.rateLimit && "rateLimit",
-      mode !== ConfigureMode.ENSURE && settings.outageGrace && !now.outageGrace && "outageGraceMs", // A queue may have it by default.
-      given.filter && !now.filter && "filter",
-    ].filter(Boolean);
-    if (ignored.length > 0) throw new VarveError("unspecified", `the server has ignored ${ignored.join(", ")}: upgrade it`, { mayHaveApplied: true });
+    await this.transport.call(methods.configureQueue, request, "idempotent", options);
   }
 
   async info(options?: CallOptions): Promise<QueueInfo> {
@@ -257,16 +250,8 @@ export class Queue {
     const push = { url: given.url, concurrency: given.concurrency, timeout: toDuration(given.callTimeoutMs), contentType: given.contentType };
     const settings = { ordered: given.ordered, filter: given.filter };
     const request = { ...this.names, push, settings, secret: chooseSecret(given.secret), headers: pushHeaders(given.headers), confirm: options?.confirm };
-    const response = await this.transport.call(PushService.method.configurePush, request, "idempotent", options);
-    const { secret, warnings } = response;
+    const { secret, warnings } = await this.transport.call(PushService.method.configurePush, request, "idempotent", options);
     for (const warning of warnings) this.transport.warn(`queue ${this.names.group} of ${this.names.stream}: ${warning}`, new VarveError("unspecified", warning));
-    const ignored = ignoredPushSettings(given, response);
-    if (ignored.length > 0) {
-      let message = `the push runs now, but the server has ignored ${ignored.join(", ")}: upgrade it`;
-      // No later call returns the secret of this new push.
-      if (secret && !given.secret) message += ", and get a secret with rotatePushSecret";
-      throw new VarveError("unspecified", message, { mayHaveApplied: true });
-    }
     if (given.secret && !secret) {
       throw new VarveError("already_exists", "the settings are applied, but the push has another secret: replace it with rotatePushSecret", { mayHaveApplied: true });
     }

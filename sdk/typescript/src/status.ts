@@ -78,7 +78,6 @@ export interface QueueInfo {
   estimated: boolean;
   /** All recent jobs have failed, so the queue delivers slowly and counts no attempts. */
   probing: boolean;
-  /** It is absent with a server up to 0.3.0. */
   activity?: QueueActivity;
   /** The queue's filter, if it has one. */
   filter?: string;
@@ -86,15 +85,15 @@ export interface QueueInfo {
 
 export function queueInfo({ shards, redriven, deadLetters, activity, settings }: DescribeQueueResponse): QueueInfo {
   const parts = shards.concat(redriven ?? []);
-  const sum = (count: (s: QueueShard) => bigint) => parts.map(count).reduce((total, n) => (n > 0n ? total + n : total), 0n);
-  const ready = sum((s) => s.backlog - s.leased - s.delayed - s.dying - s.blocked); // A server up to 0.3.0 does not send it.
+  const sum = (count: (s: QueueShard) => bigint) => parts.map(count).reduce((total, n) => total + n, 0n);
+  const ready = sum((s) => s.ready);
   const blocked = sum((s) => s.blocked);
   const running = sum((s) => s.leased);
   const ages = parts.flatMap((s) => (s.oldestReadyTime ? Date.now() - timestampMs(s.oldestReadyTime) : []));
   return withJson({
     backlog: sum((s) => s.backlog), ready, running, leased: running, delayed: sum((s) => s.delayed), retrying: sum((s) => s.retrying), deadLetters,
     oldestReadyAgeMs: ages.length > 0 ? Math.max(0, ...ages) : undefined,
-    estimated: parts.some((s) => s.estimated) || ready !== sum((s) => s.ready),
+    estimated: parts.some((s) => s.estimated),
     probing: parts.some((s) => s.probingUntil),
     activity,
     ...(blocked > 0n && { blocked }),

@@ -75,12 +75,6 @@ function encodeSettings(s: Settings) {
   return { ...s, retentionAge: toDuration(s.retentionAgeMs), segmentAge: toDuration(s.segmentAgeMs), maxCompactionLag: toDuration(s.maxCompactionLagMs) };
 }
 
-function checkApplied(settings: Settings, stream?: StreamInfo): void {
-  if (settings.maxCompactionLagMs && !stream?.settings?.maxCompactionLag) {
-    throw new VarveError("unspecified", "the server has ignored maxCompactionLagMs: upgrade it", { mayHaveApplied: true });
-  }
-}
-
 function patternList(method: string, patterns: string | readonly string[]): string[] {
   const list = [patterns].flat();
   if (list.some((pattern) => typeof pattern !== "string")) throw new TypeError(`${method} needs a pattern such as "chat/*", or an array of them`);
@@ -193,7 +187,6 @@ export class Stream {
     try {
       const { stream } = await this.transport.call(CatalogService.method.createStream, request, "idempotent", options);
       this.transport.forget(this.name);
-      checkApplied(options, stream);
       return withJson(stream!);
     } catch (error) {
       if (!options.existOk || !hasCode(error, "already_exists")) throw error;
@@ -245,8 +238,7 @@ export class Stream {
     this.transport.checkOptions("update", settings, known.settings);
     this.transport.checkOptions("update", options, known.update);
     const request = { stream: this.name, settings: encodeSettings(settings), confirm: options?.confirm };
-    const { stream } = await this.transport.call(CatalogService.method.updateStream, request, "once", options);
-    checkApplied(settings, stream);
+    await this.transport.call(CatalogService.method.updateStream, request, "once", options);
   }
 
   /** Raises the number of shards. Most keys belong to another shard afterwards. */

@@ -51,8 +51,6 @@ export interface Binding {
   producers: [producer: string, received: number][];
   /** The number that they divide records by. */
   shards: number;
-  /** A warning has said that the server does not compress. */
-  warned?: boolean;
 }
 
 /** The longest wait at a broker. Only its answer shows that an HTTP/1.1 connection still works. */

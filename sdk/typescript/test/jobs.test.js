@@ -62,16 +62,3 @@ test("a job that was given up loses no attempt", async (t) => {
   assert.deepEqual(attempts, [1, 1]);
   assert.ok(Buffer.from(extension).includes(`${hostname()}-${pid}-`));
 });
-
-test("what an older server ignores is reported", async (t) => {
-  const { stream, queue, warnings } = faulty({
-    ConfigureQueue: changing(methods.configureQueue.input, { settings: undefined }),
-    Nack: changing(methods.nack.input, { postpone: false }),
-    Produce: changing(ProduceRequestSchema, { compress: false }),
-  });
-  const position = await stream.append(1, { compression: "zstd" });
-  await assert.rejects(queue.configure({ rateLimit: 1, outageGraceMs: 0, retryDelayMs: 0 }), /ignored rateLimit, outageGraceMs/);
-  work(t, queue, () => Promise.reject(new Postpone(3_600_000)));
-  await reaches(queue, position, "retrying");
-  assert.match(warnings.join(), /without compression.*cannot postpone/);
-});

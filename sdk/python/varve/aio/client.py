@@ -117,11 +117,7 @@ class Client:
         if require_group_scopes:
             settings.require_group_scopes = True
         request = pb.CreateNamespaceRequest(namespace=name, request_id=uuid4().hex, settings=settings)
-        response = await self._transport.call("CatalogService/CreateNamespace", request, pb.CreateNamespaceResponse, "idempotent")
-        if require_group_scopes and not response.namespace.settings.require_group_scopes:
-            raise InvalidArgument(
-                f"namespace {name} was created, but does not require group scopes: upgrade the server, and update the namespace"
-            )
+        await self._transport.call("CatalogService/CreateNamespace", request, pb.CreateNamespaceResponse, "idempotent")
 
     async def issue_jwt(self, scope: str, *more: str, ttl: Seconds | None = None) -> str:
         """Returns a short-lived token, such as one with the scope "read:jobs/42" for a browser."""

@@ -100,9 +100,6 @@ async def produce(transport: Transport, request: ProduceRequest, binding: Bindin
         elif error.detail.reason and not error.may_have_applied and shards == binding.shards:
             idle.append((request.producer, received))
         raise
-    if request.compress and not response.compress and not binding.warned:
-        binding.warned = True
-        log.warning("the records of %s are stored without compression: upgrade the server", request.stream)
     if response.shards > binding.shards:  # The others would send keys back to their old shards.
         idle.clear()
         binding.shards = response.shards

@@ -62,18 +62,6 @@ def push_headers(headers: Mapping[str, str] | None) -> PushHeaders | None:
     return PushHeaders(values=dict(headers))
 
 
-def ignored_push_settings(request: ConfigurePushRequest, response: ConfigurePushResponse) -> list[str]:
-    """Returns the names of the arguments that a server of an earlier release has dropped."""
-    ignored = []
-    if request.settings.filter and not response.settings.filter:
-        ignored.append("filter")
-    if request.headers.values and not response.push.header_names:
-        ignored.append("headers")
-    if request.push.content_type and not response.push.content_type:
-        ignored.append("content_type")
-    return ignored
-
-
 def choose_secret(given: str | None) -> str:
     """The client makes the secret, because one that the server has made would be lost with its response."""
     if given == "":

@@ -19,7 +19,7 @@ from google.protobuf.message import Message
 
 from varve import errors
 from varve._transport import STREAM_POLL, Transport, cancel, full_name, ignore_result, log
-from varve.aio.push import PushInfo, choose_secret, ignored_push_settings, push_headers, push_info
+from varve.aio.push import PushInfo, choose_secret, push_headers, push_info
 from varve.aio.status import JobPosition, JobStatus, ListedJob, job_status, listed_job, position_fields, queue_info
 from varve.aio.status import QueueInfo as QueueInfo
 from varve.records import Headers, Key, Record, Seconds, Serializer, encode, to_bytes, to_duration, to_seconds
@@ -67,7 +67,7 @@ class Job(Record):
         super().__init__(delivery.record, delivery.shard, stream)
         self._abandon_at: float | None = None
         self.id = delivery.id
-        """It is the same whenever this queue delivers the record. Servers up to 0.4.0 leave it empty."""
+        """It is the same whenever this queue delivers the record."""
         self.attempt = delivery.attempt
         self.cancelled = threading.Event()
         """It is set when the lease is lost or the job has timed out. A blocking handler should then return."""
@@ -302,17 +302,7 @@ class Queue:
 
     async def _apply(self, settings: pb.QueueSettings, mode: pb.ConfigureMode, confirm: bool = False) -> None:
         request = pb.ConfigureQueueRequest(**self._names, settings=settings, mode=mode, confirm=confirm)
-        r = await self._transport.call("QueueService/ConfigureQueue", request, pb.ConfigureQueueResponse, "idempotent")
-        wanted: dict[str, object] = {
-            "retry_delay": settings.retry_delay.ToNanoseconds(),
-            "max_retry_delay": settings.max_retry_delay.ToNanoseconds(),
-            "rate_limit": settings.rate_limit,
-            # Only this one is in the response if it is 0. A queue that `ensure` has found may have it by default.
-            "outage_grace": mode != pb.CONFIGURE_MODE_ENSURE and settings.HasField("outage_grace"),
-            "filter": settings.filter,
-        }
-        if ignored := [name for name, value in wanted.items() if value and not r.settings.HasField(name)]:
-            raise errors.Error(f"the server has ignored {', '.join(ignored)}: upgrade it", may_have_applied=True)
+        await self._transport.call("QueueService/ConfigureQueue", request, pb.ConfigureQueueResponse, "idempotent")
 
     async def info(self) -> QueueInfo:
         request = pb.DescribeQueueRequest(**self._names)
@@ -424,11 +414,6 @@ class Queue:
         r = await self._transport.call("PushService/ConfigurePush", request, push_pb2.ConfigurePushResponse, "idempotent")
         for warning in r.warnings:
             log.warning("queue %s of %s: %s", request.group, request.stream, warning)
-        if ignored := ignored_push_settings(request, r):
-            message = f"the push runs now, but the server has ignored {', '.join(ignored)}: upgrade it"
-            if r.secret and not secret:  # No later call returns the secret of this new push.
-                message += ", and get a secret with rotate_push_secret"
-            raise errors.Error(message, may_have_applied=True)
         if secret and not r.secret:
             message = "the settings are applied, but the push has another secret: replace it with rotate_push_secret"
             raise errors.AlreadyExists(message, may_have_applied=True)
@@ -565,10 +550,5 @@ class _Lease:
         await self._call("Nack", request, self._settle_time)
 
     async def _postpone(self, delay: Seconds) -> None:
-        request = pb.NackRequest(**self._names, delay=to_duration(delay), postpone=True, release=True)
-        try:
-            await self._call("Nack", request, self._settle_time)
-        except errors.InvalidArgument as error:
-            reason = "the cluster cannot postpone jobs until it is upgraded"  # An expiry would cost the attempt too.
-            log.warning("offset %d in shard %d loses an attempt: %s: %s", self._job.offset, self._job.shard, reason, error)
-            await self._fail(RetryAfter(delay, reason))
+        request = pb.NackRequest(**self._names, delay=to_duration(delay), postpone=True)
+        await self._call("Nack", request, self._settle_time)

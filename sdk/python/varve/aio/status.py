@@ -25,7 +25,7 @@ def position_fields(position: JobPosition, source: str | None = None) -> dict[st
             raise ValueError(f"the position's {name} is {value!r}: pass what append returned, or a dict of its fields")
     if source is None:
         return fields
-    if not fields.get("incarnation"):  # A server that ignores the source would take it for a position in the feed.
+    if not fields.get("incarnation"):
         raise ValueError("a position in a source needs its incarnation: pass the whole position that append returned")
     return fields | {"source": full_name(source)}
 
@@ -107,7 +107,6 @@ class QueueInfo:
     probing: bool = field(default=False, compare=False)
     """All recent jobs have failed, so the queue delivers slowly and counts no attempts."""
     activity: QueueActivity | None = field(default=None, compare=False)
-    """It is None with a server up to 0.3.0."""
     filter: str = field(default="", compare=False)
     """The queue's filter, if it has one."""
     blocked: int = field(default=0, compare=False)
@@ -121,8 +120,6 @@ class QueueInfo:
 
 def queue_info(r: queue_pb2.DescribeQueueResponse) -> QueueInfo:
     parts, a = [*r.shards, r.redriven], r.activity
-    # A server up to 0.3.0 does not send it.
-    ready = sum(max(0, s.backlog - s.leased - s.delayed - s.dying - s.blocked) for s in parts)
     oldest = min((time for s in parts if (time := to_datetime(s.oldest_ready_time))), default=None)
     activity = QueueActivity(a.workers, tuple(a.worker_names), a.delivered_rate, a.done_rate, a.failed_rate, a.partial)
     return QueueInfo(
@@ -130,12 +127,12 @@ def queue_info(r: queue_pb2.DescribeQueueResponse) -> QueueInfo:
         leased=sum(s.leased for s in parts),
         delayed=sum(s.delayed for s in parts),
         dead_letters=r.dead_letters,
-        ready=ready,
+        ready=sum(s.ready for s in parts),
         blocked=sum(s.blocked for s in parts),
         retrying=sum(s.retrying for s in parts),
         oldest_ready_age=max(timedelta(), datetime.now(timezone.utc) - oldest) if oldest else None,
-        estimated=any(s.estimated for s in parts) or ready != sum(s.ready for s in parts),
+        estimated=any(s.estimated for s in parts),
         probing=any(s.HasField("probing_until") for s in parts),
-        activity=activity if r.HasField("activity") else None,
+        activity=activity,
         filter=r.settings.filter,
     )

@@ -40,11 +40,6 @@ def _encode_settings(settings: Settings) -> pb.StreamSettings:
     return pb.StreamSettings(**fields)
 
 
-def _check_applied(settings: Settings, stream: pb.Stream) -> None:
-    if settings.get("max_compaction_lag") and not stream.settings.HasField("max_compaction_lag"):
-        raise errors.Error("the server has ignored max_compaction_lag: upgrade it", may_have_applied=True)
-
-
 def _check_counts(**counts: int | None) -> None:
     for name, count in counts.items():
         if count is not None and (count < 0 or count % 1):
@@ -228,7 +223,6 @@ class Stream:
                 raise
             return await self.info()
         self._transport.connection.forget(self.name)
-        _check_applied(settings, response.stream)
         return StreamInfo.of(response.stream)
 
     async def create_feed(
@@ -285,8 +279,7 @@ class Stream:
     async def update(self, *, confirm: bool = False, **settings: Unpack[Settings]) -> None:
         """Changes settings. Without `confirm`, it raises `ConfirmationRequired` if they would delete records now."""
         request = pb.UpdateStreamRequest(stream=self.name, settings=_encode_settings(settings), confirm=confirm)
-        response = await self._transport.call("CatalogService/UpdateStream", request, pb.UpdateStreamResponse, "once")
-        _check_applied(settings, response.stream)
+        await self._transport.call("CatalogService/UpdateStream", request, pb.UpdateStreamResponse, "once")
 
     async def grow(self, shards: int) -> None:
         """Raises the number of shards. Most keys belong to another shard afterwards."""

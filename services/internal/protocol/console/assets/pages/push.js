@@ -57,9 +57,6 @@ export function configurePush(queue, current = {}) {
     if (contentType !== (current.contentType ?? "")) push.contentType = contentType; // "" restores the default.
     const response = await call("PushService/ConfigurePush", { ...queue, push, secret, headers: changedHeaders(headers, removeHeaders) });
     for (const warning of response.warnings ?? []) toast(visible(sentence(warning)), "warn");
-    // These are no errors of the form, because the push is saved and its secret must still be shown.
-    if (headers && !response.push.headerNames) toast("The broker has ignored the headers. Upgrade the brokers.", "bad");
-    if (push.contentType && !response.push.contentType) toast("The broker has ignored the content type. Upgrade the brokers.", "bad");
     return response;
   });
 }

@@ -83,6 +83,5 @@ export function editSettings(queue, current) {
 
 /** @param {Queue} queue @param {Record<string, unknown>} settings @param {string} [mode] */
 async function configure(queue, settings, mode) {
-  const response = await callAsking("QueueService/ConfigureQueue", { ...queue, settings, mode });
-  if (settings.filter && !response.settings.filter) throw new Error("The broker has ignored the filter, so the queue delivers all records. Upgrade the brokers.");
+  await callAsking("QueueService/ConfigureQueue", { ...queue, settings, mode });
 }

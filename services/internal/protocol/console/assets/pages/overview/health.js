@@ -121,7 +121,7 @@ function brokerProblems(cluster, state) {
       advice: "Read the end of the broker's log, and start it again. If it stays down and enough brokers are left, they take over its replicas." });
   }
   /** @type {{kind?: string, broker?: string, text: string}[]} */
-  const reported = state.problemDetails ?? (state.problems ?? []).map((/** @type {string} */ text) => ({ text }));
+  const reported = state.problemDetails ?? [];
   for (const p of reported.filter(({ kind }) => kind === "broker_demoted")) {
     problems.push({ tone: "warn", title: `Broker ${p.broker} is demoted`, details: [withCommands(sentence(p.text))],
       advice: "Repair the part that is named, and do not restart another broker now. The broker leads shards again by itself once the fault has ended." });
