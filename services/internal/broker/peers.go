@@ -10,19 +10,10 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/varve-io/varve/meta"
-	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/sdk/batch"
 	"github.com/varve-io/varve/services/internal/cluster/peer"
 	"github.com/varve-io/varve/services/internal/replica"
 )
-
-// OldestProtocol implements [peer.Policy].
-func (in *inbox) OldestProtocol() peer.Protocol {
-	if in.b.opts.Catalog.Enabled(catalog.FeatureVersionedPeers) {
-		return peer.Versioned
-	}
-	return peer.Unversioned
-}
 
 // Buffers implements [peer.Lender].
 func (in *inbox) Buffers() *batch.Pool { return in.b.Buffers() }

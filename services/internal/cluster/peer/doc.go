@@ -14,9 +14,8 @@
 // the order of messages. Any message may be lost, since a connection may break or a
 // lane be full: whoever sends it sends it again.
 //
-// The handshake also chooses a [Protocol], the highest version that both brokers speak, and
-// refuses the connection with a reason if there is none. Each message has a [Kind] and a version.
-// With a broker of the first release, which sends neither, they are inferred.
+// The handshake also names the versions of the [Protocol] that each broker speaks, and refuses the
+// connection with a reason if they have none in common. Each message has a [Kind] and a version.
 //
 // The [Dialer] opens every connection to another broker: for the lanes, and for forwarded and
 // relayed requests, health reports, surveys, moves, captures and probes. A caller names the broker

@@ -13,8 +13,6 @@ type Identity struct {
 	Boot    meta.BootNonce // of its process
 	Start   uint64         // the directory's start count
 	Level   uint16         // the highest format level that it reads
-
-	protocol Protocol // of the connection on which it said so
 }
 
 // Message is what one broker sends another.

@@ -1,8 +1,6 @@
 package peer
 
 import (
-	"bytes"
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"net/http"
@@ -22,14 +20,11 @@ import (
 
 // kinds is a handler that records the kind, version and length of each message.
 type kinds struct {
-	oldest Protocol
-
 	mu   sync.Mutex
 	list []string
 }
 
-func (k *kinds) OldestProtocol() Protocol { return k.oldest }
-func (k *kinds) Connected(Identity)       {}
+func (k *kinds) Connected(Identity) {}
 
 func (k *kinds) Receive(_ Identity, m Message) {
 	k.mu.Lock()
@@ -43,7 +38,7 @@ func (k *kinds) String() string {
 	return strings.Join(k.list, " ")
 }
 
-// oneOfEach returns messages of which only the first two exist in the unversioned protocol.
+// oneOfEach returns messages of known and unknown kinds, in several lengths.
 func oneOfEach() []Message {
 	return []Message{
 		{Kind: KindNotice, Body: make([]byte, NoticeSize)},
@@ -60,7 +55,7 @@ func TestKindAndVersionArrive(t *testing.T) {
 		a, b := start(t, identity("a", 1), na, nb), start(t, identity("b", 1), nb, na)
 		defer b.stop(t)
 		defer a.stop(t)
-		atA, atB := &kinds{oldest: Unversioned}, &kinds{oldest: Versioned}
+		atA, atB := &kinds{}, &kinds{}
 		a.o.Handler, b.o.Handler = atA, atB
 		all := map[meta.BrokerID]string{"a": "a:1", "b": "b:1"}
 		b.Know(all)
@@ -81,31 +76,36 @@ func TestKindAndVersionArrive(t *testing.T) {
 func TestTheHandshakeAgreesOrRefuses(t *testing.T) {
 	for _, c := range []struct {
 		name           string
-		own            Protocol
 		oldest, newest uint32
-		want           Protocol
 		refusal        string
 	}{
-		{"first release", Unversioned, 0, 0, Unversioned, ""},
-		{"this release", Unversioned, 1, 2, Versioned, ""},
-		{"later release that speaks ours", Versioned, 2, 5, Versioned, ""},
-		{"later release that does not", Unversioned, 3, 5, 0, "broker a speaks peer protocol versions 3 to 5, and broker b speaks versions 1 to 2: upgrade b"},
-		{"first release after a finalization", Versioned, 0, 0, 0, "broker a speaks peer protocol version 1, and broker b speaks version 2: upgrade a"},
+		{"release 0.5.0 before a finalization", 1, 2, ""},
+		{"this release", 2, 2, ""},
+		{"later release that speaks ours", 2, 5, ""},
+		{"later release that does not", 3, 5, "broker a speaks peer protocol versions 3 to 5, and broker b speaks version 2: upgrade b"},
+		{"first release", 0, 0, "broker a speaks peer protocol version 1, and broker b speaks version 2: upgrade a"},
 	} {
-		n := &Node{o: Options{Self: identity("b", 1), Handler: &kinds{oldest: c.own}}}
-		got, err := n.agree(&peerpb.PeerHello{Broker: "a", OldestProtocol: c.oldest, NewestProtocol: c.newest})
-		if got != c.want || (c.refusal == "") != (err == nil) || err != nil && (err.Error() != c.refusal || !errors.Is(err, meta.ErrFormatLevel)) {
-			t.Errorf("%s: protocol %d, error %v; want %d, %q", c.name, got, err, c.want, c.refusal)
+		n := &Node{o: Options{Self: identity("b", 1)}}
+		err := n.checkProtocol(&peerpb.PeerHello{Broker: "a", OldestProtocol: c.oldest, NewestProtocol: c.newest})
+		refusal := ""
+		if err != nil {
+			refusal = err.Error()
+		}
+		if refusal != c.refusal {
+			t.Errorf("%s: refusal = %q, want %q", c.name, refusal, c.refusal)
+		}
+		if err != nil && !errors.Is(err, meta.ErrFormatLevel) {
+			t.Errorf("%s: error = %v, want an ErrFormatLevel", c.name, err)
 		}
 	}
 }
 
 // dialAsFirstRelease opens the control lane of a new node b with the bytes of the first release,
 // and returns the node's first frame.
-func dialAsFirstRelease(t *testing.T, h Handler) (b *Node, conn *link.Conn, kind link.Kind, payload []byte) {
+func dialAsFirstRelease(t *testing.T) (link.Kind, []byte) {
 	t.Helper()
 	network, group := &loopback.Network{}, run.NewGroup(t.Context())
-	b = New(Options{Self: identity("b", 1), Handler: h, Group: group})
+	b := New(Options{Self: identity("b", 1), Handler: &kinds{}, Group: group})
 	b.Know(map[meta.BrokerID]string{"a": "a:1"})
 	_, service := b.Service()
 	server, listener := &http.Server{Handler: service}, network.Listen()
@@ -127,7 +127,7 @@ func dialAsFirstRelease(t *testing.T, h Handler) (b *Node, conn *link.Conn, kind
 		t.Fatal(err)
 	}
 	header, payload := nextFrame(t, conn)
-	return b, conn, header.Kind, payload
+	return header.Kind, payload
 }
 
 func nextFrame(t *testing.T, conn *link.Conn) (link.Header, []byte) {
@@ -143,40 +143,9 @@ func nextFrame(t *testing.T, conn *link.Conn) (link.Header, []byte) {
 	return header, payload
 }
 
-func TestTheFirstReleaseIsUnderstoodInBothDirections(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		received := &kinds{oldest: Unversioned}
-		b, conn, kind, payload := dialAsFirstRelease(t, received)
-		if kind != link.Open {
-			t.Fatalf("the handshake was refused: %s", payload)
-		}
-		frame := func(n int) []byte {
-			return append(binary.LittleEndian.AppendUint32(nil, uint32(n)), make([]byte, n)...)
-		}
-		conn.Add(0, link.Batch, nil, frame(17))
-		conn.Add(0, link.Batch, nil, frame(200))
-		if err := conn.Flush(); err != nil {
-			t.Fatal(err)
-		}
-		synctest.Wait()
-		if got, want := received.String(), "1/0/17 0/0/200"; got != want {
-			t.Errorf("received %q, want %q", got, want)
-		}
-
-		for _, m := range append(oneOfEach(), Message{Body: make([]byte, 201)}) {
-			b.Send("a", m)
-		}
-		for _, n := range []int{17, 200, 201} {
-			if header, got := nextFrame(t, conn); header.Channel != 0 || !bytes.Equal(got, frame(n)) {
-				t.Errorf("sent %d bytes on channel %d, want a body of %d bytes on channel 0", len(got), header.Channel, n)
-			}
-		}
-	})
-}
-
 func TestARefusedPeerIsToldWhy(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		_, _, kind, payload := dialAsFirstRelease(t, &kinds{oldest: Versioned})
+		kind, payload := dialAsFirstRelease(t)
 		if kind != link.End || !strings.HasSuffix(string(payload), "upgrade a") {
 			t.Errorf("answer of kind %d: %q, want a refusal that says to upgrade a", kind, payload)
 		}

@@ -26,9 +26,6 @@ type stream interface {
 // exchange carries a lane's messages both ways until either side ends or another
 // stream takes the lane over.
 func (n *Node) exchange(ctx context.Context, l *lane, from Identity, s stream) error {
-	if from.protocol == Unversioned {
-		s = &unversioned{stream: s, logger: n.o.Logger.With("peer", from.Member.Broker), dropped: map[[2]uint8]bool{}}
-	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	turn := l.serve(cancel, s.post)
@@ -90,11 +87,11 @@ func decode(b []byte) ([]entry.Entry, error) {
 }
 
 func (n *Node) hello(lane int) *peerpb.PeerHello {
-	i, speaks := &n.o.Self, n.speaks()
+	i := &n.o.Self
 	return &peerpb.PeerHello{
 		Cluster: i.Cluster[:], Broker: string(i.Member.Broker), Storage: i.Member.Storage[:],
 		Boot: uint64(i.Boot), Start: i.Start, Level: uint32(i.Level), Lane: uint32(lane),
-		OldestProtocol: uint32(speaks.oldest), NewestProtocol: uint32(speaks.newest),
+		OldestProtocol: uint32(oldestProtocol), NewestProtocol: uint32(NewestProtocol),
 	}
 }
 
@@ -115,8 +112,7 @@ func (n *Node) meet(h *peerpb.PeerHello) (Identity, error) {
 	if id.Cluster != n.o.Self.Cluster {
 		return id, meta.Errorf(meta.ErrForeign, "broker %s belongs to cluster %s, and this broker to cluster %s: check --advertise and --reach", id.Member.Broker, id.Cluster, n.o.Self.Cluster)
 	}
-	var err error
-	if id.protocol, err = n.agree(h); err != nil {
+	if err := n.checkProtocol(h); err != nil {
 		return id, err
 	}
 	n.mu.Lock()
