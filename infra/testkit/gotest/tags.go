@@ -4,8 +4,5 @@ package gotest
 // program. `make test-system` runs them.
 const SystemTag = "system"
 
-// AllTags is a fixed list of build tags, because a released constant keeps its value. [Tags] has all of them.
-const AllTags = SystemTag + ",seaweedfs,deploy,kafka,web"
-
 // Tags returns the value of the go command's -tags flag that selects every test in the tree.
-func Tags() string { return AllTags + ",soak,minio,versity,cost" }
+func Tags() string { return SystemTag + ",seaweedfs,deploy,kafka,web,soak,minio,versity,cost" }
