@@ -25,9 +25,10 @@ const (
 	// HTTP1Header in a response says that a request with [VersionHeader] arrived over HTTP/1. A client
 	// that sent it over HTTP/2 is behind a proxy, which may buffer sessions.
 	HTTP1Header = "Varve-Http1"
-	// LineageHeader, with any value, says that the client of a read session accepts pages of a
-	// later lineage than it names. A session that asks for batches and sets a heartbeat needs it
-	// to go on below a cut.
+	// CauseHeader names the cause of an error whose response is plain text, as an error's detail would.
+	CauseHeader = "Varve-Cause"
+	// LineageHeader is for brokers of release 0.5.0. Without it, they refuse a read session for
+	// batches with heartbeats if it names an earlier lineage, even below the cut.
 	LineageHeader = "Varve-Follows-Lineage"
 
 	// BrokersPath answers a GET with these headers and no body. If the request's

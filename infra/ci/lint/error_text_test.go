@@ -12,7 +12,6 @@ import (
 
 // mayMatchErrors lists the product's files that may decide by an error's text, each with its reason.
 var mayMatchErrors = map[string]string{
-	"services/internal/base/cause/cause.go":     "earlier releases send no cause",
 	"services/internal/base/record/template.go": "the errors are those of text/template",
 	"services/internal/base/record/json.go":     "the errors are those of the JSON decoder",
 	"meta/etcdkv/logger.go":                     "Raft reports lost entries only in a log message",

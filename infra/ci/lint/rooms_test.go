@@ -21,13 +21,12 @@ var rooms = []room{
 	{path: "meta/crc"},
 	{path: "tiering/internal/stall"},
 	{path: "services/internal/base/unit"},
-	{path: "services/internal/base/cause", may: []string{"sdk/proto/..."}},
 	{path: "services/internal/base/limit/fill"},
 	{path: "services/internal/base/limit/memory"},
 	{path: "services/internal/base/job"},
 	{path: "services/internal/test/memnet"},
 	{path: "services/internal/cli/profile"},
-	{path: "services/internal/cli/doctor", may: []string{"services/internal/security/access", "services/internal/security/certs", "services/internal/security/clientcert", "meta", "sdk", "tiering", "tiering/bucket/...", "wal/vfs", "services/internal/base/run"}, tests: []string{"services/internal/security/certs/certstest"}},
+	{path: "services/internal/cli/doctor", may: []string{"services/internal/security/access", "services/internal/security/certs", "services/internal/security/clientcert", "meta", "sdk", "sdk/link", "sdk/proto/...", "tiering", "tiering/bucket/...", "wal/vfs", "services/internal/base/run"}, tests: []string{"services/internal/security/certs/certstest"}},
 	{path: "meta/entry", may: []string{"meta"}},
 	{path: "wal/vfs", may: []string{"meta"}},
 	{path: "wal/frame", may: []string{"meta", "meta/entry"}},
@@ -203,7 +202,7 @@ const sums = "meta/crc"
 const textFiles = "sdk/textfile"
 
 // serviceTools are the packages without dependencies that all of services may import.
-var serviceTools = []string{"services/internal/base/problem", "services/internal/base/cause", "services/internal/base/limit/fill", "services/internal/base/limit/memory", "services/internal/base/unit", "services/internal/base/job", "services/internal/base/spool"}
+var serviceTools = []string{"services/internal/base/problem", "services/internal/base/limit/fill", "services/internal/base/limit/memory", "services/internal/base/unit", "services/internal/base/job", "services/internal/base/spool"}
 
 // tools are what the tests of every room may use.
 var tools = []string{"infra/testkit/middlebox", "infra/testkit/loopback", "infra/testkit/leak", "infra/testkit/golden", "loadtest/cluster"}

@@ -1,7 +1,6 @@
 package cli
 
 import (
-	"errors"
 	"fmt"
 	"io"
 	"maps"
@@ -9,7 +8,6 @@ import (
 	"strings"
 	"time"
 
-	"connectrpc.com/connect"
 	"github.com/spf13/cobra"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
@@ -39,9 +37,6 @@ exit code does not depend on the states. --json prints one line for each broker.
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return r.call(cmd, func(c *sdk.Client) error {
 				brokers, err := c.BackgroundJobs(cmd.Context())
-				if connect.CodeOf(err) == connect.CodeUnimplemented {
-					return errors.New("this broker runs an older release, which does not report its jobs: upgrade it, or name an upgraded broker with --server")
-				}
 				if err != nil {
 					return err
 				}

@@ -54,8 +54,6 @@ immediate retries, and the additional requests of uploads in parts.`,
 			return r.calls(cmd, func(client *sdk.Client) error {
 				report, err := c.measure(cmd.Context(), client)
 				switch {
-				case unimplemented(err):
-					return errors.New("the server runs a release that does not report its use of the bucket: upgrade it")
 				case err != nil:
 					return err
 				case r.json:

@@ -438,8 +438,8 @@ func groupDelete(r *remote) *cobra.Command {
 	}
 }
 
-// deleteGroupIn deletes a group in one stream. For a group that never had members, it uses only
-// calls that brokers of the first release have too.
+// deleteGroupIn deletes a group in one stream. A group that never had members is deleted
+// shard by shard, which also works while its coordinator is unavailable.
 func deleteGroupIn(ctx context.Context, c *sdk.Client, stream, group string) (shards int, _ error) {
 	if g, _ := coordinated(ctx, c, stream, group); g != nil { // After a failure, each shard still refuses for itself.
 		return c.DeleteGroup(ctx, group, stream)

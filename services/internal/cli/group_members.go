@@ -9,7 +9,6 @@ import (
 	"strings"
 	"time"
 
-	"connectrpc.com/connect"
 	"github.com/spf13/cobra"
 	"golang.org/x/sync/errgroup"
 
@@ -180,15 +179,21 @@ func (r *remote) describeWholeGroup(cmd *cobra.Command, c *sdk.Client, name stri
 }
 
 // coordinated returns what the coordinator knows of a group in one stream. That is nil for a group
-// that never had members, and for a server of the first release.
+// that never had members.
 func coordinated(ctx context.Context, c *sdk.Client, stream, group string) (*varvev1.ConsumerGroup, error) {
 	ctx, cancel := context.WithTimeout(ctx, membersWait)
 	defer cancel()
 	g, err := c.DescribeGroup(ctx, group, stream)
-	if errors.Is(err, sdk.ErrNotFound) || connect.CodeOf(err) == connect.CodeUnimplemented || err == nil && g.GetGeneration() == 0 {
+	if errors.Is(err, sdk.ErrNotFound) {
 		return nil, nil
 	}
-	return g, err
+	if err != nil {
+		return nil, err
+	}
+	if g.GetGeneration() == 0 {
+		return nil, nil
+	}
+	return g, nil
 }
 
 // withOwners adds the owner of each shard to a group's positions in one stream. The positions are
@@ -212,7 +217,7 @@ func withMemberCounts(cmd *cobra.Command, c *sdk.Client, stream string, places [
 	namespace, _, _ := strings.Cut(stream, "/")
 	members := map[string]int{}
 	for g, err := range c.Groups(ctx, namespace) {
-		if err != nil && connect.CodeOf(err) != connect.CodeUnimplemented {
+		if err != nil {
 			printLine(cmd.ErrOrStderr(), "varve: the members are unknown: %s", err.Error())
 		}
 		for _, m := range g.GetMembers() {

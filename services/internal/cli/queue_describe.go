@@ -121,9 +121,6 @@ func describeJobs(w io.Writer, q queueSummary) {
 }
 
 func describeActivity(w io.Writer, a *varvev1.QueueActivity) {
-	if a == nil { // The server is older.
-		return
-	}
 	const mostNames = 10
 	workers := fmt.Sprint(a.GetWorkers())
 	if names := a.GetWorkerNames(); len(names) > mostNames {

@@ -145,10 +145,8 @@ func (r *remote) printQueues(cmd *cobra.Command, all []queueSummary) (err error)
 	return printText(cmd.OutOrStdout(), func(w io.Writer) {
 		printLine(w, "STREAM\tQUEUE\tBACKLOG\tLEASED\tDELAYED\tDEAD\tSTATE\tREADY\tRETRYING\tOLDEST\tWORKERS\tDONE/S\tFAILED/S")
 		for _, q := range all {
-			state, activity := q.State, "-\t-\t-"
-			if a := q.Activity; a != nil {
-				activity = fmt.Sprintf("%s%d\t%.2f\t%.2f", estimate[a.Partial], a.Workers, a.DoneRate, a.FailedRate)
-			}
+			state, a := q.State, q.Activity
+			activity := fmt.Sprintf("%s%d\t%.2f\t%.2f", estimate[a.Partial], a.Workers, a.DoneRate, a.FailedRate)
 			if q.Ordered {
 				state += ", ordered"
 			}

@@ -18,14 +18,14 @@ type queueSummary struct {
 	Ordered     bool   `json:"ordered"`
 	Paused      bool   `json:"paused"`
 
-	State           string         `json:"state"`
-	Ready           uint64         `json:"ready"`
-	Blocked         uint64         `json:"blocked,omitempty"`
-	Retrying        uint64         `json:"retrying"` // A part of Delayed.
-	Estimated       bool           `json:"estimated"`
-	OldestReadyTime time.Time      `json:"oldestReadyTime,omitzero"`
-	ProbingUntil    time.Time      `json:"probingUntil,omitzero"`
-	Activity        *queueActivity `json:"activity,omitempty"` // An older server reports none.
+	State           string        `json:"state"`
+	Ready           uint64        `json:"ready"`
+	Blocked         uint64        `json:"blocked,omitempty"`
+	Retrying        uint64        `json:"retrying"` // A part of Delayed.
+	Estimated       bool          `json:"estimated"`
+	OldestReadyTime time.Time     `json:"oldestReadyTime,omitzero"`
+	ProbingUntil    time.Time     `json:"probingUntil,omitzero"`
+	Activity        queueActivity `json:"activity"`
 }
 
 type queueActivity struct {
@@ -42,7 +42,7 @@ func summarizeQueue(stream, group string, d *varvev1.DescribeQueueResponse) queu
 	}
 	for _, s := range append(d.GetShards(), d.GetRedriven()) {
 		q.Backlog, q.Leased, q.Delayed = q.Backlog+s.GetBacklog(), q.Leased+s.GetLeased(), q.Delayed+s.GetDelayed()
-		q.Ready += s.GetBacklog() - min(s.GetBacklog(), s.GetLeased()+s.GetDelayed()+s.GetDying()+s.GetBlocked()) // An older server lacks the field.
+		q.Ready += s.GetReady()
 		q.Blocked += s.GetBlocked()
 		q.Retrying, q.Estimated = q.Retrying+s.GetRetrying(), q.Estimated || s.GetEstimated()
 		if t := s.GetOldestReadyTime(); t != nil && (q.OldestReadyTime.IsZero() || t.AsTime().Before(q.OldestReadyTime)) {
@@ -53,13 +53,11 @@ func summarizeQueue(stream, group string, d *varvev1.DescribeQueueResponse) queu
 		}
 	}
 	a := d.GetActivity()
-	if a != nil {
-		q.Activity = &queueActivity{a.GetWorkers(), a.GetDeliveredRate(), a.GetDoneRate(), a.GetFailedRate(), a.GetPartial()}
-	}
+	q.Activity = queueActivity{a.GetWorkers(), a.GetDeliveredRate(), a.GetDoneRate(), a.GetFailedRate(), a.GetPartial()}
 	switch unattended := q.Ready > 0 && a.GetWorkers() == 0; {
 	case q.Paused:
 		q.State = "paused"
-	case unattended && a != nil && !a.GetPartial():
+	case unattended && !a.GetPartial():
 		q.State = "no workers"
 	case !q.ProbingUntil.IsZero():
 		q.State = "probing"

@@ -257,7 +257,7 @@ func sharedTable(status *sdk.QuotaStatus) []string {
 			}
 		}
 	}
-	if len(most) == 0 { // The server is of an earlier release.
+	if len(most) == 0 { // No broker has answered.
 		return nil
 	}
 	lines := []string{"", "SHARED\tLIMIT\tUSED", "catalog\t-\t" + unit.RoundSize(status.GetCatalogBytes())}

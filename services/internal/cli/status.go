@@ -9,7 +9,6 @@ import (
 	"sync"
 	"time"
 
-	"connectrpc.com/connect"
 	"github.com/spf13/cobra"
 	"google.golang.org/protobuf/encoding/protojson"
 	"google.golang.org/protobuf/proto"
@@ -25,7 +24,7 @@ type state struct {
 	brokers []*sdk.Broker
 	catalog *sdk.CatalogMembers
 	waiting *sdk.WaitingShards
-	health  *sdk.ClusterHealth // nil if the broker is of the first release
+	health  *sdk.ClusterHealth
 }
 
 func clusterStatus(r *remote) *cobra.Command {
@@ -101,13 +100,13 @@ func getBrokersAndShards(ctx context.Context, c *sdk.Client, withWaiting bool) (
 	if s.brokers, err = c.Brokers(ctx); err != nil {
 		return s, err
 	}
-	if s.health, err = c.ClusterHealth(ctx); err != nil && connect.CodeOf(err) != connect.CodeUnimplemented {
+	if s.health, err = c.ClusterHealth(ctx); err != nil {
 		return s, err
 	}
-	if s.health != nil && !withWaiting {
+	if !withWaiting {
 		return s, nil
 	}
-	if h := s.health; h != nil && h.GetOfflineShards()+h.GetUnderReplicatedShards() == 0 {
+	if s.health.GetOfflineShards()+s.health.GetUnderReplicatedShards() == 0 {
 		s.waiting = new(sdk.WaitingShards) // No shard lacks a replica, and the list would read every shard's row again.
 		return s, nil
 	}
@@ -117,9 +116,9 @@ func getBrokersAndShards(ctx context.Context, c *sdk.Client, withWaiting bool) (
 
 // printJSON writes the answers as one object.
 func (s *state) printJSON(w io.Writer) error {
-	parts := map[string]proto.Message{"cluster": s.cluster, "brokers": &varvev1.ListBrokersResponse{Brokers: s.brokers}, "catalog": s.catalog, "waiting": s.waiting}
-	if s.health != nil {
-		parts["health"] = s.health
+	parts := map[string]proto.Message{
+		"cluster": s.cluster, "brokers": &varvev1.ListBrokersResponse{Brokers: s.brokers},
+		"catalog": s.catalog, "waiting": s.waiting, "health": s.health,
 	}
 	out := map[string]json.RawMessage{}
 	for name, m := range parts {
@@ -152,14 +151,6 @@ func (s *state) print(w io.Writer, p palette) {
 		line("broker", "%s", describeBroker(p, b))
 	}
 	h := s.health
-	if h == nil {
-		for _, shard := range s.waiting.GetShards() {
-			line("shard", "%s %d has no leader", shard.GetStream(), shard.GetShard())
-			describeMissing(w, shard.GetMissing())
-		}
-		line("shards", "%d without a leader; an upgraded broker reports more", len(s.waiting.GetShards()))
-		return
-	}
 	for _, problem := range h.GetProblems() {
 		line("problem", "%s", styled(p.yellow(escape(problem))))
 	}

@@ -48,9 +48,6 @@ func (h *healthCheck) await(ctx context.Context, r *remote, c *sdk.Client) (stat
 // worthWaiting reports whether something is wrong that can end by itself. A problem that needs an operator does
 // not cut the wait for the others short, because a script may restart the next broker whatever the exit code is.
 func (h *healthCheck) worthWaiting(s *state) bool {
-	if s.health == nil { // The broker may be about to be upgraded.
-		return true
-	}
 	if uint(len(s.cluster.GetBrokers())) < h.brokers {
 		return true
 	}
@@ -59,9 +56,6 @@ func (h *healthCheck) worthWaiting(s *state) bool {
 
 // judge returns an error that sums up what is wrong, or nil.
 func (h *healthCheck) judge(s *state) error {
-	if s.health == nil {
-		return errors.New("--check needs a newer broker: name an upgraded one with --server")
-	}
 	if failures := h.failures(s); len(failures) > 0 {
 		summary := strings.Join(problem.Texts(failures), "; ")
 		if h.wait > 0 && !h.worthWaiting(s) {
@@ -84,7 +78,7 @@ func (h *healthCheck) failures(s *state) (list []problem.Problem) {
 	for _, text := range unhealthyMembers(s.catalog) {
 		list = append(list, problem.Problem{Text: text, CanEndByItself: true})
 	}
-	for _, p := range problem.Decode(health.GetProblemDetails(), health.GetProblems()) {
+	for _, p := range problem.Decode(health.GetProblemDetails()) {
 		if h.on || p.BlocksRestart {
 			list = append(list, p)
 		}

@@ -59,9 +59,6 @@ no other appends, cannot gain shards, and keeps its records for 7 days by defaul
 			}
 			return r.call(cmd, func(c *sdk.Client) error {
 				st, err := feed.create(cmd, c, args[0], options)
-				if err == nil {
-					err = s.checkUnlimited(st)
-				}
 				if err != nil {
 					return withFlagNames(err)
 				}
@@ -118,9 +115,6 @@ a pattern from a feed that is behind.`,
 					return c.UpdateStream(ctx, args[0], s.message(cmd), 0, 0)
 				})
 				warnUnsaved(cmd, st.GetUnsaved())
-				if err == nil {
-					err = s.checkUnlimited(st)
-				}
 				if err == nil && patterns != nil {
 					err = change(func(ctx context.Context) (*sdk.Stream, error) { return c.SetFeedPatterns(ctx, args[0], patterns) })
 					warnOfNamespaceInPattern(cmd, st)

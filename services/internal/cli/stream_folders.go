@@ -17,7 +17,7 @@ func listEntries(ctx context.Context, c *sdk.Client, namespace, prefix string, f
 		return c.ListFolderStats(ctx, prefix)
 	}
 	return func(yield func(*sdk.FolderStatsEntry, error) bool) {
-		for st, err := range listStreams(ctx, c, namespace, prefix) {
+		for st, err := range c.ListStreamStats(ctx, namespace, prefix) {
 			if !yield(&sdk.FolderStatsEntry{Name: st.GetStream().GetName(), Stats: st}, err) {
 				return
 			}

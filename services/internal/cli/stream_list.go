@@ -2,18 +2,15 @@ package cli
 
 import (
 	"cmp"
-	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
-	"iter"
 	"strconv"
 	"strings"
 	"text/tabwriter"
 	"time"
 
-	"connectrpc.com/connect"
 	"github.com/spf13/cobra"
 	"google.golang.org/protobuf/encoding/protojson"
 	"google.golang.org/protobuf/proto"
@@ -75,37 +72,6 @@ folder is an object with the single field "folder".`,
 	cmd.Flags().StringVar(&prefix, "prefix", "", `list only names that begin with this; without a NAMESPACE it is compared with "namespace/name"`)
 	cmd.Flags().BoolVar(&folders, "folders", false, "list a folder in place of the streams in it")
 	return cmd
-}
-
-// listStreams yields streams with their figures, which are unknown if the server has no statistics.
-func listStreams(ctx context.Context, c *sdk.Client, namespace, prefix string) iter.Seq2[*sdk.StreamStats, error] {
-	return func(yield func(*sdk.StreamStats, error) bool) {
-		began := false
-		for st, err := range c.ListStreamStats(ctx, namespace, prefix) {
-			if began || !unimplemented(err) {
-				if began = true; !yield(st, err) {
-					return
-				}
-				continue
-			}
-			if namespace == "" {
-				yield(nil, errors.New("the server runs a release that lists one namespace at a time: name one, or upgrade the server"))
-				return
-			}
-			for st, err := range c.Streams(ctx, namespace, prefix) {
-				if !yield(withoutStats(st), err) {
-					return
-				}
-			}
-		}
-	}
-}
-
-// unimplemented reports whether the server's release lacks the call that failed.
-func unimplemented(err error) bool { return connect.CodeOf(err) == connect.CodeUnimplemented }
-
-func withoutStats(st *sdk.Stream) *sdk.StreamStats {
-	return &sdk.StreamStats{Stream: st, Contents: &varvev1.Contents{UnknownReason: "the server runs a release without statistics"}}
 }
 
 // streamTable prints a list of streams: as a table with a header on a terminal, and otherwise as
@@ -229,9 +195,6 @@ func streamDescribe(r *remote) *cobra.Command {
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return r.call(cmd, func(c *sdk.Client) error {
 				s, err := c.StreamStats(cmd.Context(), args[0])
-				if unimplemented(err) {
-					s, err = statsFromTails(cmd.Context(), c, args[0])
-				}
 				var feed *varvev1.DescribeFeedResponse
 				if err == nil && s.GetStream().GetFeed() != nil {
 					feed, err = c.DescribeFeed(cmd.Context(), args[0])
@@ -250,22 +213,6 @@ func streamDescribe(r *remote) *cobra.Command {
 			})
 		},
 	}
-}
-
-// statsFromTails describes a stream of a server without statistics, by waking its shards.
-func statsFromTails(ctx context.Context, c *sdk.Client, name string) (*sdk.StreamStats, error) {
-	st, err := c.GetStream(ctx, name)
-	s := withoutStats(st)
-	for n := range st.GetShards() {
-		shard := &varvev1.ShardStats{Shard: n}
-		if t, err := c.CheckTail(ctx, sdk.Shard{Stream: name, Number: n, Incarnation: st.GetIncarnation()}); err != nil {
-			shard.Contents = &varvev1.Contents{UnknownReason: err.Error()}
-		} else {
-			shard.FirstOffset, shard.NextOffset = &t.Start, &t.Next
-		}
-		s.Shards = append(s.Shards, shard)
-	}
-	return s, err
 }
 
 func describeStream(w io.Writer, st *sdk.Stream) {

@@ -13,7 +13,6 @@ import (
 
 	"github.com/varve-io/varve/sdk"
 	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
-	"github.com/varve-io/varve/services/internal/base/cause"
 	"github.com/varve-io/varve/services/internal/base/run"
 	"github.com/varve-io/varve/services/internal/base/unit"
 )
@@ -64,17 +63,6 @@ func (s *settings) bindUnlimited(cmd *cobra.Command) {
 	cmd.Flags().BoolVar(&s.table, "table", false, "mark a compacted stream as a table, which refuses records in another shard than their key selects")
 	cmd.Flags().BoolVar(&s.ackArchive, "ack-archive", false, "acknowledge the appends of every protocol only once they are in the bucket")
 	cmd.Flags().BoolVar(&s.keepAll, "retention-unlimited", false, "keep all records, whatever the retention of the namespace or the server")
-}
-
-// checkUnlimited returns an error if a server of an earlier release has ignored --retention-unlimited or --ack-archive.
-func (s *settings) checkUnlimited(st *varvev1.Stream) error {
-	if s.ackArchive && !st.GetSettings().GetAckArchive() {
-		return fmt.Errorf("the server ignored --ack-archive for stream %s: upgrade every broker and run `varve feature finalize --all`", st.GetName())
-	}
-	if s.keepAll && !st.GetSettings().GetUnlimitedAge() {
-		return fmt.Errorf("the server ignored --retention-unlimited, so stream %s inherits its retention: upgrade every broker and run `varve feature finalize --all`", st.GetName())
-	}
-	return nil
 }
 
 // message returns the settings whose flags were given.
@@ -140,7 +128,7 @@ func detailOf(err error) *varvev1.ErrorDetail {
 // withFlagNames makes an error about a setting name the flag instead of the API's field.
 func withFlagNames(err error) error {
 	for _, field := range strings.Fields("max_record_bytes max_batch_bytes segment_bytes segment_age producers_max retention_age retention_bytes retention_records compaction_lag max_compaction_lag delete_retention index_bytes default_shards default_ttl content_type ttl") {
-		if cause.IsSetting(detailOf(err), field) {
+		if detailOf(err).GetSetting() == field {
 			return settingError{err, field, strings.ReplaceAll(field, "_", "-")}
 		}
 	}

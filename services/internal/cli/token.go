@@ -12,7 +12,6 @@ import (
 
 	"github.com/varve-io/varve/sdk"
 	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
-	"github.com/varve-io/varve/services/internal/base/cause"
 	"github.com/varve-io/varve/services/internal/base/run"
 	"github.com/varve-io/varve/services/internal/base/unit"
 	"github.com/varve-io/varve/services/internal/security/access"
@@ -308,7 +307,7 @@ running broker.`,
 			}
 			return r.call(cmd, func(c *sdk.Client) error {
 				secret, err := c.ResetRootToken(cmd.Context())
-				if errors.Is(err, sdk.ErrUnauthenticated) && cause.Of(detailOf(err)) != varvev1.Cause_CAUSE_TLS_REQUIRED {
+				if errors.Is(err, sdk.ErrUnauthenticated) && detailOf(err).GetCause() != varvev1.Cause_CAUSE_TLS_REQUIRED {
 					return errors.New("the server does not know the recovery key in " + data + ": start that directory's broker, and give its address with --server")
 				}
 				if err != nil {

@@ -3,7 +3,6 @@ package cli
 import (
 	"bytes"
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"os"
@@ -63,8 +62,6 @@ func (t *top) run(ctx context.Context, c *sdk.Client, w io.Writer) error {
 		switch now := time.Now(); {
 		case ctx.Err() != nil:
 			return nil // Ctrl-C is the normal way to stop.
-		case unimplemented(err):
-			err = errors.New("the server runs a release that cannot measure rates: upgrade it")
 		case err != nil:
 		case t.json:
 			err = printJSON(w, map[string]any{"time": now.UTC(), "streams": ratesJSON(rates.GetStreams()), "brokers": ratesJSON(rates.GetBrokers())})

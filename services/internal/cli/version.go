@@ -59,7 +59,7 @@ func buildOf(version, commit string, info *debug.BuildInfo) build {
 }
 
 // String returns the version with the abbreviated commit. Brokers register it, so that the
-// cluster's status shows it, also on brokers of the first release.
+// cluster's status shows it.
 func (b build) String() string {
 	switch {
 	case b.Commit == "" && b.Version == "dev":

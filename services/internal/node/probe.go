@@ -16,8 +16,7 @@ import (
 	"github.com/varve-io/varve/services/internal/cluster/peer"
 )
 
-// probePath answers with the broker's [fitness.Report]. Releases up to 0.4.0 answer 404, which still
-// shows that the server takes calls.
+// probePath answers with the broker's [fitness.Report].
 const probePath = "/varve.v1.PeerService/probe"
 
 const maxReport = 1 << 20

@@ -196,7 +196,7 @@ func (r *Replica) validateCommit(p *Propose) error {
 	return meta.ValidateGroup(p.Group)
 }
 
-// ErrGroupsFull says that a shard has no space for a position. Brokers of release 0.3.0 recognize it by its text.
+// ErrGroupsFull says that a shard has no space for a position.
 var ErrGroupsFull = meta.Errorf(meta.ErrExhausted, "delete groups that are not used any more")
 
 // admit returns an error if the shard has no space for a change of a position. A change that does

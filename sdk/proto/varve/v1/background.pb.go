@@ -33,8 +33,6 @@ const (
 	BrokerJobsState_BROKER_JOBS_STATE_REPORTED BrokerJobsState = 1
 	// The broker is registered, but the call to it failed or took too long.
 	BrokerJobsState_BROKER_JOBS_STATE_NO_ANSWER BrokerJobsState = 2
-	// The broker runs an older release, which does not report its jobs.
-	BrokerJobsState_BROKER_JOBS_STATE_OLDER_RELEASE BrokerJobsState = 3
 	// The broker is not registered, so it was not asked.
 	BrokerJobsState_BROKER_JOBS_STATE_DOWN BrokerJobsState = 4
 )
@@ -45,15 +43,13 @@ var (
 		0: "BROKER_JOBS_STATE_UNSPECIFIED",
 		1: "BROKER_JOBS_STATE_REPORTED",
 		2: "BROKER_JOBS_STATE_NO_ANSWER",
-		3: "BROKER_JOBS_STATE_OLDER_RELEASE",
 		4: "BROKER_JOBS_STATE_DOWN",
 	}
 	BrokerJobsState_value = map[string]int32{
-		"BROKER_JOBS_STATE_UNSPECIFIED":   0,
-		"BROKER_JOBS_STATE_REPORTED":      1,
-		"BROKER_JOBS_STATE_NO_ANSWER":     2,
-		"BROKER_JOBS_STATE_OLDER_RELEASE": 3,
-		"BROKER_JOBS_STATE_DOWN":          4,
+		"BROKER_JOBS_STATE_UNSPECIFIED": 0,
+		"BROKER_JOBS_STATE_REPORTED":    1,
+		"BROKER_JOBS_STATE_NO_ANSWER":   2,
+		"BROKER_JOBS_STATE_DOWN":        4,
 	}
 )
 
@@ -414,13 +410,12 @@ const file_varve_v1_background_proto_rawDesc = "" +
 	"\awaiting\x18\t \x01(\v2\x19.google.protobuf.DurationR\awaiting\x12\x18\n" +
 	"\astalled\x18\n" +
 	" \x01(\bR\astalled\x12\x18\n" +
-	"\afailing\x18\v \x01(\bR\afailing*\xb6\x01\n" +
+	"\afailing\x18\v \x01(\bR\afailing*\x97\x01\n" +
 	"\x0fBrokerJobsState\x12!\n" +
 	"\x1dBROKER_JOBS_STATE_UNSPECIFIED\x10\x00\x12\x1e\n" +
 	"\x1aBROKER_JOBS_STATE_REPORTED\x10\x01\x12\x1f\n" +
-	"\x1bBROKER_JOBS_STATE_NO_ANSWER\x10\x02\x12#\n" +
-	"\x1fBROKER_JOBS_STATE_OLDER_RELEASE\x10\x03\x12\x1a\n" +
-	"\x16BROKER_JOBS_STATE_DOWN\x10\x042t\n" +
+	"\x1bBROKER_JOBS_STATE_NO_ANSWER\x10\x02\x12\x1a\n" +
+	"\x16BROKER_JOBS_STATE_DOWN\x10\x04\"\x04\b\x03\x10\x032t\n" +
 	"\x11BackgroundService\x12_\n" +
 	"\x12ListBackgroundJobs\x12#.varve.v1.ListBackgroundJobsRequest\x1a$.varve.v1.ListBackgroundJobsResponseB6Z4github.com/varve-io/varve/sdk/proto/varve/v1;varvev1b\x06proto3"
 

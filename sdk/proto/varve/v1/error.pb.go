@@ -385,10 +385,10 @@ type ErrorDetail struct {
 	Applied Applied `protobuf:"varint,3,opt,name=applied,proto3,enum=varve.v1.Applied" json:"applied,omitempty"`
 	// For people: what happened, to what, what to do next.
 	Message string `protobuf:"bytes,4,opt,name=message,proto3" json:"message,omitempty"`
-	// Tells apart errors that have the same reason. Release 0.3.0 does not send it.
+	// Tells apart errors that have the same reason.
 	Cause Cause `protobuf:"varint,5,opt,name=cause,proto3,enum=varve.v1.Cause" json:"cause,omitempty"`
 	// For REASON_INVALID_ARGUMENT: the setting whose value was refused, such as
-	// "retention_age". Release 0.3.0 does not send it.
+	// "retention_age".
 	Setting string `protobuf:"bytes,6,opt,name=setting,proto3" json:"setting,omitempty"`
 	// Figures that belong to the reason.
 	//

@@ -98,7 +98,7 @@ type GetClusterHealthResponse struct {
 	Steps []string `protobuf:"bytes,11,rep,name=steps,proto3" json:"steps,omitempty"`
 	// Recent events that are not problems, such as records that a feed has missed, one sentence each.
 	Notices []string `protobuf:"bytes,12,rep,name=notices,proto3" json:"notices,omitempty"`
-	// The same problems as in `problems`, in the same order. Brokers up to release 0.4.0 omit it.
+	// The same problems as in `problems`, in the same order.
 	ProblemDetails []*Problem `protobuf:"bytes,13,rep,name=problem_details,json=problemDetails,proto3" json:"problem_details,omitempty"`
 	// Of the unarchivable shards, those that have lost objects. They stay so until an operator acts.
 	DamagedShards uint64 `protobuf:"varint,14,opt,name=damaged_shards,json=damagedShards,proto3" json:"damaged_shards,omitempty"`

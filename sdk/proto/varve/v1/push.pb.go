@@ -33,7 +33,7 @@ type PushSettings struct {
 	// The longest time for one call, 100 ms to 15 minutes. The default is 30 s.
 	Timeout *durationpb.Duration `protobuf:"bytes,3,opt,name=timeout,proto3" json:"timeout,omitempty"`
 	// The Content-Type of every call. "" restores the default, which is to choose one from each value.
-	// It needs the feature "push-headers". A server that ignores the field does not return it.
+	// It needs the feature "push-headers".
 	ContentType *string `protobuf:"bytes,4,opt,name=content_type,json=contentType,proto3,oneof" json:"content_type,omitempty"`
 	// The names of the push's own headers, in order. It is ignored in a request; see ConfigurePushRequest.headers.
 	HeaderNames   []string `protobuf:"bytes,5,rep,name=header_names,json=headerNames,proto3" json:"header_names,omitempty"`

@@ -255,7 +255,7 @@ type Delivery struct {
 	// The queue's job_timeout, if it has one. Stop the job after this long, and report the failure.
 	JobTimeout *durationpb.Duration `protobuf:"bytes,8,opt,name=job_timeout,json=jobTimeout,proto3" json:"job_timeout,omitempty"`
 	// Identifies the record in this queue. It stays the same in retries, and after a redrive, a reset or a restore.
-	// It is the Webhook-Id of a push. Servers up to 0.4.0 do not set it.
+	// It is the Webhook-Id of a push.
 	Id            string `protobuf:"bytes,9,opt,name=id,proto3" json:"id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -543,8 +543,7 @@ type NackRequest struct {
 	Reason string `protobuf:"bytes,5,opt,name=reason,proto3" json:"reason,omitempty"`
 	// The worker did not process the records, so the attempt does not count. It cannot be combined with a delay.
 	Release bool `protobuf:"varint,6,opt,name=release,proto3" json:"release,omitempty"`
-	// The records are delivered again after the delay, and the attempt does not count. It needs the feature
-	// "queue-jobs". Set release too, so that an older server refuses the request instead of counting an attempt.
+	// The records are delivered again after the delay, and the attempt does not count. If it is set, release is ignored.
 	Postpone bool `protobuf:"varint,7,opt,name=postpone,proto3" json:"postpone,omitempty"`
 	// True for the queue's back-off, false for this request's delay. If it is absent, the longer one applies.
 	// In a queue without a retry_delay, true makes the delay at least the default back-off, and absent means false.
@@ -965,7 +964,7 @@ type QueueSettings struct {
 	// Only records whose headers match are delivered, and the others count as done. It has up to 16 conditions,
 	// separated by commas, that must all hold: NAME=VALUE, NAME!=VALUE, NAME (present) and !NAME (absent). A|B means
 	// either value. Characters other than letters, digits and -_.:/@+ are percent-encoded. "" removes the filter.
-	// It needs the feature "queue-filters". A server that ignores the field does not return it.
+	// It needs the feature "queue-filters".
 	Filter *string `protobuf:"bytes,11,opt,name=filter,proto3,oneof" json:"filter,omitempty"`
 	// Lets retention, compaction and the expiry of the stream remove unfinished jobs, dead letters and the push.
 	// By default they wait for the queue. It needs the feature "safe-defaults".

@@ -1232,9 +1232,7 @@ type ReadSessionRequest struct {
 	Read *ReadRequest `protobuf:"bytes,1,opt,name=read,proto3" json:"read,omitempty"`
 	// Send a heartbeat after so long without anything else: 1 s to 60 s. Absent: 5 s.
 	Heartbeat *durationpb.Duration `protobuf:"bytes,2,opt,name=heartbeat,proto3" json:"heartbeat,omitempty"`
-	// The most shards that the client supports. A larger stream is refused. If this is 0, a session
-	// that asks for batches and sets a heartbeat is taken for one of the first Go SDK: its limit is
-	// 64, and on shard 0 it ends with an error when the stream gains shards.
+	// The most shards that the client supports. A larger stream is refused. 0 means no limit.
 	MaxShards uint32 `protobuf:"varint,3,opt,name=max_shards,json=maxShards,proto3" json:"max_shards,omitempty"`
 	// The client's zone. A follower in it serves the session. A broker in another zone may end the
 	// session after any page with REASON_NOT_LEADER, which then names the broker to continue on.

@@ -166,7 +166,7 @@ type ProduceResponse struct {
 	Shards uint32 `protobuf:"varint,5,opt,name=shards,proto3" json:"shards,omitempty"`
 	// The cluster's generation. After a restore has raised it, the producer gets REASON_REWOUND.
 	Generation uint32 `protobuf:"varint,6,opt,name=generation,proto3" json:"generation,omitempty"`
-	// Repeats the request's compress. Brokers up to 0.3.0 ignore that field, and leave this one false.
+	// Repeats the request's compress.
 	Compress      bool `protobuf:"varint,7,opt,name=compress,proto3" json:"compress,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

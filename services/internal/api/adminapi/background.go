@@ -3,7 +3,6 @@ package adminapi
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -22,12 +21,9 @@ type Background struct{ *state }
 
 // BackgroundPeers is the part of [Peers] that [Background] uses.
 type BackgroundPeers interface {
-	// BrokerJobs calls [Background.Own] on another broker. It returns [ErrOlderRelease] if that broker lacks the call.
+	// BrokerJobs calls [Background.Own] on another broker.
 	BrokerJobs(ctx context.Context, of api.Registration) (JobReport, error)
 }
-
-// ErrOlderRelease says that a broker cannot report its jobs until it is upgraded.
-var ErrOlderRelease = errors.New("it runs an older release, which does not report its jobs")
 
 // JobReport is the status of one broker's jobs at one time.
 type JobReport struct {
@@ -40,10 +36,9 @@ type ReportState int
 
 // The states of a report.
 const (
-	Reported     ReportState = iota + 1
-	NoAnswer                 // The broker is registered, but the call failed or took too long.
-	OlderRelease             // See [ErrOlderRelease].
-	BrokerDown               // The broker is not registered, and was not asked.
+	Reported   ReportState = iota + 1
+	NoAnswer               // The broker is registered, but the call failed or took too long.
+	BrokerDown             // The broker is not registered, and was not asked.
 )
 
 // BrokerJobs is the report of one broker, or the reason why there is none.
@@ -96,8 +91,6 @@ func (b Background) askForJobs(ctx context.Context, of api.Registration) BrokerJ
 	switch {
 	case err == nil:
 		return BrokerJobs{Broker: of.ID, State: Reported, Report: report}
-	case errors.Is(err, ErrOlderRelease):
-		return BrokerJobs{Broker: of.ID, State: OlderRelease, Unknown: ErrOlderRelease.Error()}
 	case ctx.Err() != nil:
 		return BrokerJobs{Broker: of.ID, State: NoAnswer, Unknown: "it did not answer within " + unit.Duration(jobsWait)}
 	default:

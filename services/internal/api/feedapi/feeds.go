@@ -24,9 +24,6 @@ type (
 	FeedReply   = feed.Reply   // A reply between brokers.
 )
 
-// FeedIndexUnknown is [feed.IndexUnknown].
-const FeedIndexUnknown = feed.IndexUnknown
-
 // feedWait is how long an operation on a feed, or a removal of a source's records, waits for the brokers.
 const feedWait = 5 * time.Second
 

@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/varve-io/varve/meta"
-	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/services/internal/api"
 	"github.com/varve-io/varve/services/internal/replica"
 )
@@ -52,9 +51,7 @@ func (x *backlogSurvey) refresh() {
 func (x *backlogSurvey) view() (*backlogView, map[meta.StreamName]bool) {
 	v, hasQueue := &backlogView{led: map[meta.ShardID][]string{}, now: x.broker.DueClock()}, map[meta.StreamName]bool{}
 	for _, b := range x.broker.Registry().All() {
-		if slices.Contains(b.Features, catalog.FeatureQueueJobs) {
-			v.brokers = append(v.brokers, b.ID)
-		}
+		v.brokers = append(v.brokers, b.ID)
 	}
 	x.broker.GroupLags(func(id meta.ShardID, p *replica.Position, lag uint64) {
 		if p.Queue != nil {

@@ -16,13 +16,8 @@ type ReadSessionRequest struct {
 	ReadRequest
 	// Heartbeat is the longest time without a message to the client; nil selects the default.
 	Heartbeat *time.Duration
-	// ExactLineage fails with [api.ClassRewound] whenever ReadRequest.Lineage is not the shard's,
-	// even if the offset is still valid. It is for clients that cannot handle a change of lineage.
-	ExactLineage bool
 	// MaxShards, unless 0, refuses a stream with more shards.
 	MaxShards uint32
-	// FixedShards says that the client does not notice when the stream gains shards.
-	FixedShards bool
 	// Stay delays sending the client to a broker in its zone, because it has just tried one.
 	Stay bool
 }
@@ -57,14 +52,11 @@ func (s Records) ReadSession(ctx context.Context, by api.Caller, r ReadSessionRe
 	if err != nil {
 		return err
 	}
-	if r.ExactLineage && c.lineage != 0 && c.lineage != *r.Lineage {
-		return s.core.WithCut(ctx, c.id, &api.Rewound{Asked: *r.Lineage, Current: c.lineage})
-	}
 	if err := checkClientLimit(&c.target.Stream, r.MaxShards); err != nil {
 		return err
 	}
 	defer s.core.KeepInUse(ctx, by, &c.target)() // The client or the bucket may take longer than the TTL for a page.
-	session.cursor, session.send = c, c.reportGrowth(ctx, &r, send)
+	session.cursor, session.send = c, c.reportGrowth(ctx, r.MaxShards, send)
 	session.watchChange(ctx)
 	defer func() { session.stopWatch() }()
 	return c.target.Explain(session.run(ctx))

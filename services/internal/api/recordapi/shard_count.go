@@ -14,7 +14,7 @@ func checkClientLimit(t *api.Stream, limit uint32) error {
 	if limit == 0 || t.Shards <= limit {
 		return nil
 	}
-	return meta.Invalidf("stream %s has %d shards, but this client supports only %d: upgrade the SDK or the varve command; any other client must set max_shards when it opens a session",
+	return meta.Invalidf("stream %s has %d shards, but this client supports only %d: upgrade the client, or raise max_shards when you open the session",
 		t.Name, t.Shards, limit)
 }
 
@@ -50,21 +50,15 @@ func (c *shardCount) refresh(ctx context.Context) {
 }
 
 // reportGrowth returns a sink that puts the current number of shards into each page of a session.
-//
-// A client with fixed shards would not read the new ones, so its session of shard 0 ends with an
-// error. Every read of a whole stream includes that shard.
-func (c *cursor) reportGrowth(ctx context.Context, r *ReadSessionRequest, send PageSink) PageSink {
+// The session ends with an error once that number exceeds maxShards.
+func (c *cursor) reportGrowth(ctx context.Context, maxShards uint32, send PageSink) PageSink {
 	count, opened := shardCount{state: c.state, stream: &c.target.Stream}, c.target.Shards
 	return func(page *Page, heartbeat bool) error {
 		if count.outdated() {
 			count.refresh(ctx)
 		}
 		if page.Shards = count.stream.Shards; page.Shards > opened {
-			if r.FixedShards && page.Shard == 0 {
-				return meta.Invalidf("stream %s grew from %d to %d shards, and this client does not add shards to a running read: start the read again, or upgrade the client",
-					count.stream.Name, opened, page.Shards)
-			}
-			if err := checkClientLimit(count.stream, r.MaxShards); err != nil {
+			if err := checkClientLimit(count.stream, maxShards); err != nil {
 				return err
 			}
 		}

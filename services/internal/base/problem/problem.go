@@ -37,10 +37,9 @@ const (
 	PushPaused         Kind = "push_paused"
 	QueuePaused        Kind = "queue_paused" // By an undelete.
 	CopyStopped        Kind = "copy_stopped" // Of a topic from Kafka.
-	Unknown            Kind = "unknown"      // Reported by a broker that sends only texts.
 )
 
-// Brokers and commands up to release 0.4.0 classify a problem by these markers, so the texts still begin with them.
+// The texts of some kinds begin with a marker, which tells a reader what the problem concerns.
 const (
 	limitMarker    = "near a limit: "
 	signInMarker   = "sign-in problem: "
@@ -85,11 +84,8 @@ type Problem struct {
 
 // New returns a problem whose text is formatted as by [fmt.Sprintf].
 func New(kind Kind, format string, args ...any) Problem {
-	return withText(kind, exceptions[kind].marker+fmt.Sprintf(format, args...))
-}
-
-func withText(kind Kind, text string) Problem {
 	e := exceptions[kind]
+	text := e.marker + fmt.Sprintf(format, args...)
 	return Problem{Kind: kind, Text: text, BlocksRestart: !e.allowsRestart, CanEndByItself: !e.needsOperator}
 }
 

@@ -16,7 +16,8 @@ import (
 	"sync"
 
 	"github.com/varve-io/varve/sdk"
-	"github.com/varve-io/varve/services/internal/base/cause"
+	"github.com/varve-io/varve/sdk/link"
+	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
 	"github.com/varve-io/varve/services/internal/base/unit"
 	"github.com/varve-io/varve/services/internal/security/certs"
 )
@@ -84,7 +85,7 @@ func (e *examination) checkCluster(ctx context.Context, servers string) (string,
 	if err != nil {
 		return status.GetCluster(), err
 	}
-	if health, err := c.ClusterHealth(ctx); err == nil { // A broker of the first release lacks this call.
+	if health, err := c.ClusterHealth(ctx); err == nil { // After a failure, the checks of the brokers show more than its error.
 		e.reportShards(health)
 	}
 	if len(brokers) == 1 {
@@ -180,9 +181,6 @@ func (e *examination) reportReadiness(check, name string, r readiness) bool {
 func (e *examination) askReadiness(ctx context.Context, broker, address string) readiness {
 	r := readiness{address: address}
 	status, body, err := e.get(ctx, broker, address, "/readyz")
-	if err == nil && status == http.StatusNotFound { // The first release has only /healthz.
-		status, body, err = e.get(ctx, broker, address, "/healthz")
-	}
 	for line := range strings.Lines(body) {
 		if reason, ok := strings.CutPrefix(strings.TrimSpace(line), "not ready: "); ok {
 			r.reasons = append(r.reasons, reason)
@@ -213,7 +211,7 @@ func (e *examination) get(ctx context.Context, broker, address, path string) (st
 	}
 	text, err := io.ReadAll(io.LimitReader(response.Body, 64<<10))
 	err = errors.Join(err, response.Body.Close())
-	if cause.RequiresTLS(response, string(text)) {
+	if response.Header.Get(link.CauseHeader) == varvev1.Cause_CAUSE_TLS_REQUIRED.String() {
 		err = errWantsTLS
 	}
 	return response.StatusCode, string(text), err

@@ -108,8 +108,8 @@ func (b *balancer) awaitSkew(ctx, verdict context.Context, after catalog.Revisio
 	return <-watched
 }
 
-// askLoad returns the brokers' reports. If one is missing, as it is from an older release, that broker
-// would look idle. Nothing is moved for its traffic then.
+// askLoad returns the brokers' reports. If one is missing, that broker would look idle.
+// Nothing is moved for its traffic then.
 func (b *balancer) askLoad(ctx context.Context, brokers []catalog.BrokerRow) (_ []load.Report, complete bool) {
 	if b.Load == nil {
 		return nil, false

@@ -6,7 +6,7 @@
 // broker. Every second, each broker fetches the [Report] of every other. [Judge] is a pure function
 // that turns the reports into a [Verdict]. The controller stores that, and placement, status,
 // readiness and metrics all use the stored one. Another broker stores it if the controller itself is
-// demoted, or is of a release that does not judge. A [Monitor] does this for one broker.
+// demoted. A [Monitor] does this for one broker.
 //
 // # Invariants
 //

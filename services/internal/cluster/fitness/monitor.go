@@ -27,7 +27,7 @@ var ErrNotProbed = errors.New("the probe was not sent")
 
 // Answer is the result of probing another broker.
 type Answer struct {
-	Report    *Report       // Nil if the broker is starting, or of a release that sends none.
+	Report    *Report       // Nil if the broker is starting.
 	RoundTrip time.Duration // It excludes the time to connect.
 }
 

@@ -143,16 +143,11 @@ func (v Verdict) has(state State) bool {
 	return false
 }
 
-// standsIn reports whether this broker stores a verdict for a controller that may never do so.
+// standsIn reports whether this broker stores a verdict for a controller that may never do so. An isolated
+// controller lacks the reports that show its fault.
 func (r *running) standsIn(controller meta.BrokerID, previous, next Verdict) bool {
 	own := max(previous.Of(r.Self, r.Boot).State.Rank(), next[r.Self].State.Rank())
-	if next[controller].State.Rank() > own {
-		return true // An isolated controller lacks the reports that show its fault.
-	}
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	p := r.peers[controller]
-	return p != nil && p.answers() && p.report == nil // It is of an earlier release.
+	return next[controller].State.Rank() > own
 }
 
 // yieldCatalog hands the catalog's leadership to a fitter broker, or to one that all can reach. It does not wait

@@ -302,7 +302,7 @@ type StoreCopiesResponse struct {
 	Next []uint64 `protobuf:"varint,5,rep,packed,name=next,proto3" json:"next,omitempty"`
 	// Why the last append to the shard failed, if that was recently.
 	Failure string `protobuf:"bytes,6,opt,name=failure,proto3" json:"failure,omitempty"`
-	// The leader knows every source that has a copy from this offset on. Release 0.4.0 does not set it.
+	// The leader knows every source that has a copy from this offset on.
 	Indexed       *uint64 `protobuf:"varint,7,opt,name=indexed,proto3,oneof" json:"indexed,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -43,9 +43,6 @@ func (p *progress) inquire(id meta.ShardID, history meta.Timeline, stable, feedS
 // result returns the offset below which the feed has the source's records. It returns false if the index does not
 // reach far enough yet.
 func (q *inquiry) result(reply *Reply) (next meta.Offset, complete bool) {
-	if reply.Indexed == IndexUnknown {
-		return 0, true
-	}
 	if reply.Indexed > q.parts[0].Floor && slices.Contains(reply.Next, 0) {
 		return 0, false
 	}

@@ -54,9 +54,6 @@ type Reply struct {
 	Indexed meta.Offset   // The index has every source with a copy from this offset on.
 }
 
-// IndexUnknown is the [Reply.Indexed] of a leader of release 0.4.0.
-const IndexUnknown = meta.MaxOffset
-
 // State is the committed state of a shard.
 type State struct {
 	Lineage     meta.Lineage

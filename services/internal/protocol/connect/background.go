@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"time"
 
-	"connectrpc.com/connect"
 	"google.golang.org/protobuf/types/known/durationpb"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
@@ -41,9 +40,6 @@ func (p *Peers) BrokerJobs(ctx context.Context, of api.Registration) (adminapi.J
 	to := p.dialer.Client(peer.Call, of.ID, of.Addresses...).AsBroker()
 	client := peerpb.NewBackgroundPeerServiceClient(to, peer.BaseURL, noGzip())
 	r, err := client.GetBrokerJobs(ctx, &peerpb.GetBrokerJobsRequest{})
-	if connect.CodeOf(err) == connect.CodeUnimplemented {
-		return adminapi.JobReport{}, adminapi.ErrOlderRelease
-	}
 	if err != nil {
 		return adminapi.JobReport{}, fmt.Errorf("calling %s: %w", to.Address(), err)
 	}
@@ -66,8 +62,6 @@ func reportStateOut(state adminapi.ReportState) varvev1.BrokerJobsState {
 		return varvev1.BrokerJobsState_BROKER_JOBS_STATE_REPORTED
 	case adminapi.NoAnswer:
 		return varvev1.BrokerJobsState_BROKER_JOBS_STATE_NO_ANSWER
-	case adminapi.OlderRelease:
-		return varvev1.BrokerJobsState_BROKER_JOBS_STATE_OLDER_RELEASE
 	case adminapi.BrokerDown:
 		return varvev1.BrokerJobsState_BROKER_JOBS_STATE_DOWN
 	}

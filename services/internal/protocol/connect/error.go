@@ -16,7 +16,6 @@ import (
 	"github.com/varve-io/varve/services/internal/api"
 	"github.com/varve-io/varve/services/internal/api/groupapi"
 	"github.com/varve-io/varve/services/internal/api/transactionapi"
-	"github.com/varve-io/varve/services/internal/base/cause"
 )
 
 // wireClass is how a class of failures appears on the wire.
@@ -206,7 +205,7 @@ func failureIn(d *varvev1.ErrorDetail, code connect.Code) *api.Failure {
 		f.Details = &meta.SequenceGap{Producer: e.GetProducerId(), ProducerEpoch: int16(e.GetEpoch()), Got: e.GetGot(), Want: e.GetWant()}
 	} else if e := d.GetProducerFenced(); e != nil {
 		f.Details = &meta.ProducerFenced{Producer: e.GetProducerId(), Epoch: int16(e.GetEpoch()), Current: int16(e.GetCurrent())}
-	} else if cause.Of(d) == varvev1.Cause_CAUSE_GROUPS_FULL {
+	} else if d.GetCause() == varvev1.Cause_CAUSE_GROUPS_FULL {
 		f.Details = groupapi.ErrGroupsFull
 	} else if d.GetForgottenId() != nil {
 		f.Details = transactionapi.ErrForgottenID

@@ -63,10 +63,7 @@ func (f *forwarder) StoreCopies(ctx context.Context, m feedapi.FeedMessage) (rep
 	reply.Lineage, reply.Start, reply.Tail = meta.Lineage(r.GetLineage()), meta.Offset(r.GetStart()), meta.Offset(r.GetTail())
 	reply.MaxValue, reply.Next = int(r.GetMaxRecordBytes()), each(r.GetNext(), func(o uint64) meta.Offset { return meta.Offset(o) })
 	reply.Failure = r.GetFailure()
-	reply.Indexed = feedapi.FeedIndexUnknown
-	if r.Indexed != nil {
-		reply.Indexed = meta.Offset(r.GetIndexed())
-	}
+	reply.Indexed = meta.Offset(r.GetIndexed())
 	return reply, nil
 }
 

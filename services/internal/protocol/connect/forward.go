@@ -105,8 +105,7 @@ func (f *forwarder) groups() varvev1connect.GroupServiceClient {
 	return varvev1connect.NewGroupServiceClient(f, peer.BaseURL, noGzip())
 }
 
-// streamRefOut returns a stream's name with its namespace, which the first release requires, and
-// the incarnation.
+// streamRefOut returns a stream's name with its namespace, and the incarnation.
 func streamRefOut(r api.StreamRef) (string, *uint64) {
 	name, _ := meta.ParseStreamName(r.Name) // The operation has parsed it before.
 	return name.String(), (*uint64)(r.Incarnation)

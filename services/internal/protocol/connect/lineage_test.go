@@ -15,8 +15,7 @@ import (
 	"github.com/varve-io/varve/services/internal/test/nodetest"
 )
 
-// The SDK of the first release reports a page of another lineage as a deleted stream, so it
-// must never get one. Other clients go on below the cut.
+// An abandon ends a running session. A new one goes on below the cut, in either format.
 func TestSessionsAcrossAnAbandon(t *testing.T) {
 	nodetest.Run(t, nodetest.Options{Brokers: 3}, func(t *testing.T, c *nodetest.Cluster) {
 		survivor := c.Nodes[0]
@@ -66,12 +65,10 @@ func TestSessionsAcrossAnAbandon(t *testing.T) {
 		if lineages, err := running(); !slices.Equal(lineages, []uint64{old}) || !detailOf(t, err).GetRetryable() {
 			t.Errorf("a running session: pages of lineages %v, %v; want only %d, then an error that is retried", lineages, err, old)
 		}
-		lineages, err := session(varvev1.Format_FORMAT_BATCHES, false)()
-		if refused(t, err, varvev1.Reason_REASON_REWOUND); len(lineages) > 0 {
-			t.Errorf("a session of the first release's SDK: pages of lineages %v, want none", lineages)
-		}
-		if lineages, err := session(varvev1.Format_FORMAT_RECORDS, false)(); err != nil || !slices.Equal(lineages, []uint64{uint64(a.New)}) {
-			t.Errorf("a session of records: pages of lineages %v, %v; want %d", lineages, err, a.New)
+		for _, format := range []varvev1.Format{varvev1.Format_FORMAT_BATCHES, varvev1.Format_FORMAT_RECORDS} {
+			if lineages, err := session(format, false)(); err != nil || !slices.Equal(lineages, []uint64{uint64(a.New)}) {
+				t.Errorf("a session in %v: pages of lineages %v, %v; want %d", format, lineages, err, a.New)
+			}
 		}
 		c.Eventually("the SDK has read three records", func() bool { return len(values()) >= 3 })
 		c.Settle()

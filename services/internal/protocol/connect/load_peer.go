@@ -26,7 +26,7 @@ func shardLoadOut(s load.Shard) *peerpb.ShardLoad {
 	return &peerpb.ShardLoad{Shard: shardNameOut(s.ID), BytesPerSecond: s.Rate, MeasuredFor: durationpb.New(s.MeasuredFor)}
 }
 
-// Load asks a broker for its load. The call fails if that broker runs release 0.4.0 or an earlier one.
+// Load asks a broker for its load.
 func (p *Peers) Load(ctx context.Context, of api.Registration) (load.Report, error) {
 	to := p.dialer.Client(peer.Call, of.ID, of.Addresses...).AsBroker()
 	r, err := peerpb.NewLoadPeerServiceClient(to, peer.BaseURL, noGzip()).GetShardLoad(ctx, &peerpb.GetShardLoadRequest{})

@@ -57,20 +57,11 @@ func (p *Peers) BrokerHealth(ctx context.Context, of api.Registration) (adminapi
 	to := p.dialer.Client(peer.Call, of.ID, of.Addresses...).AsBroker()
 	client := varvev1connect.NewHealthServiceClient(to, peer.BaseURL, noGzip())
 	r, err := client.GetBrokerHealth(ctx, &varvev1.GetBrokerHealthRequest{})
-	report := adminapi.BrokerHealth{Shards: map[meta.ShardID]adminapi.ShardHealth{}}
-	if connect.CodeOf(err) == connect.CodeUnimplemented {
-		// The first release reports only its own untrusted replicas.
-		faulty, err := p.FaultyReplicas(ctx, of)
-		report.Member = meta.Member{Broker: of.ID, Storage: of.Storage}
-		for _, shard := range faulty {
-			report.Shards[shard.ID] = adminapi.ShardHealth{Faulty: shard.Missing}
-		}
-		return report, err
-	}
 	if err != nil {
 		return adminapi.BrokerHealth{}, fmt.Errorf("calling %s: %w", to.Address(), err)
 	}
-	report.Problems = problem.Decode(r.GetProblemDetails(), r.GetProblems())
+	report := adminapi.BrokerHealth{Shards: map[meta.ShardID]adminapi.ShardHealth{}}
+	report.Problems = problem.Decode(r.GetProblemDetails())
 	report.Member, report.ArchiveLag = memberIn(r.GetMember()), r.GetArchiveLag().AsDuration()
 	report.Log, report.LogFault = logForecastIn(r.GetLogForecast()), r.GetLogFault()
 	report.Rebalancing, report.Notices = rebalancingIn(r.GetRebalancing()), r.GetNotices()

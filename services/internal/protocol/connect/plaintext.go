@@ -6,8 +6,8 @@ import (
 	"connectrpc.com/connect"
 
 	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/sdk/link"
 	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
-	"github.com/varve-io/varve/services/internal/base/cause"
 )
 
 var errPlaintext = meta.Errorf(meta.ErrUnauthenticated, "this server requires TLS: connect to https://HOST:PORT, and give the client the server's CA (--ca)")
@@ -17,7 +17,7 @@ var errPlaintext = meta.Errorf(meta.ErrUnauthenticated, "this server requires TL
 func RefusePlaintext(w http.ResponseWriter, r *http.Request) {
 	w.Header().Set("Connection", "close")
 	if r.Method != http.MethodPost {
-		w.Header().Set(cause.Header, varvev1.Cause_CAUSE_TLS_REQUIRED.String())
+		w.Header().Set(link.CauseHeader, varvev1.Cause_CAUSE_TLS_REQUIRED.String())
 		http.Error(w, errPlaintext.Error(), http.StatusBadRequest)
 		return
 	}

@@ -8,7 +8,6 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/sdk/batch"
-	"github.com/varve-io/varve/sdk/link"
 	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
 	"github.com/varve-io/varve/services/internal/api/recordapi"
 )
@@ -37,21 +36,14 @@ func (s *streamService) ReadSession(ctx context.Context, r *varvev1.ReadSessionR
 		return err
 	}
 	request.Zone, request.Stay = r.GetZone(), r.GetStay()
-	// The SDK of the first release takes a page of another lineage for a deleted stream. It asks
-	// for batches, sets a heartbeat and does not send link.LineageHeader.
-	info, _ := connect.CallInfoForHandlerContext(ctx)
-	request.ExactLineage = request.Batches && request.Heartbeat != nil && info.RequestHeader().Get(link.LineageHeader) == ""
-	// That SDK also reads at most 64 shards, and counts them only once.
-	if request.MaxShards = r.GetMaxShards(); request.MaxShards == 0 && request.Batches && request.Heartbeat != nil {
-		request.MaxShards, request.FixedShards = meta.MaxShards, true
-	}
+	request.MaxShards = r.GetMaxShards()
 	out.ResponseHeader().Set("X-Accel-Buffering", "no")
 	read := func(send func(*varvev1.ReadSessionResponse) error) error {
 		return s.api.Records.ReadSession(ctx, callerOf(ctx), request, func(page *recordapi.Page, heartbeat bool) error {
 			return send(&varvev1.ReadSessionResponse{Page: pageOut(page), Heartbeat: heartbeat})
 		})
 	}
-	if request.Zone != "" || followsRedirects(ctx, request.FixedShards) {
+	if request.Zone != "" || followsRedirects(ctx) {
 		return read(out.Send)
 	}
 	relay := &readRelay{request: r, out: out}

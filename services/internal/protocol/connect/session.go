@@ -35,7 +35,7 @@ func (s *streamService) AppendSession(ctx context.Context, stream *appendStream)
 	}
 	c := &sessionCall{stream: stream, answers: make(chan answer, recordapi.MaxInFlight), unsent: make(chan struct{}, recordapi.MaxInFlight)}
 	session, opened, err := s.openSession(ctx, callerOf(ctx), first.GetOpen(), c)
-	if leader := s.leaderIn(ctx, err, peer.RelayAppend); leader != nil && !followsRedirects(ctx, first.GetOpen().GetMaxShards() == 0) {
+	if leader := s.leaderIn(ctx, err, peer.RelayAppend); leader != nil && !followsRedirects(ctx) {
 		return relayAppend(ctx, leader, stream, first)
 	}
 	if err == nil {

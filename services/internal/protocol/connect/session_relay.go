@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"io"
-	"strings"
 	"sync"
 
 	"connectrpc.com/connect"
@@ -25,13 +24,11 @@ import (
 // maxRelays is how many leaders in a row may refuse a relayed read before the client is told.
 const maxRelays = 3
 
-// followsRedirects reports whether the caller goes to the leader by itself. The first Go SDK sends no header
-// that says so, and is recognized by its user agent together with the form of its request.
-func followsRedirects(ctx context.Context, likeFirstSDK bool) bool {
+// followsRedirects reports whether the caller goes to the leader by itself.
+func followsRedirects(ctx context.Context) bool {
 	info, _ := connect.CallInfoForHandlerContext(ctx)
 	h := info.RequestHeader()
-	return h.Get(link.VersionHeader) != "" || h.Get(link.ClusterHeader) != "" || // Brokers send the latter.
-		likeFirstSDK && strings.HasPrefix(h.Get("User-Agent"), "connect-go/")
+	return h.Get(link.VersionHeader) != "" || h.Get(link.ClusterHeader) != "" // Brokers send the latter.
 }
 
 // leaderIn returns a client for the registered broker that an error names as the leader, or nil.

@@ -2,12 +2,10 @@ package connect
 
 import (
 	"context"
-	"errors"
 	"maps"
 	"slices"
 	"time"
 
-	"connectrpc.com/connect"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/durationpb"
 
@@ -77,25 +75,18 @@ func (s *statsService) GetReplicaStats(ctx context.Context, r *varvev1.GetReplic
 // ReplicaStats implements facade.Peers.
 func (p *Peers) ReplicaStats(ctx context.Context, hop api.Hop, shards []meta.ShardID) ([]adminapi.ShardStats, error) {
 	r, err := p.stats(hop).GetReplicaStats(ctx, &varvev1.GetReplicaStatsRequest{Shards: each(shards, shardNameOut)})
-	return each(r.GetShards(), shardStatsIn), explainStats(err)
+	return each(r.GetShards(), shardStatsIn), err
 }
 
 // LocalRates implements facade.Peers.
 func (p *Peers) LocalRates(ctx context.Context, hop api.Hop, period time.Duration) (adminapi.Rates, error) {
 	const most = 1000
 	r, err := p.stats(hop).MeasureRates(ctx, &varvev1.MeasureRatesRequest{Period: durationpb.New(period), Limit: most, Local: true})
-	return adminapi.Rates{Streams: each(r.GetStreams(), rateIn), Brokers: each(r.GetBrokers(), rateIn), Latency: latencyIn(r.GetLatency())}, explainStats(err)
+	return adminapi.Rates{Streams: each(r.GetStreams(), rateIn), Brokers: each(r.GetBrokers(), rateIn), Latency: latencyIn(r.GetLatency())}, err
 }
 
 func (p *Peers) stats(hop api.Hop) varvev1connect.StatsServiceClient {
 	return varvev1connect.NewStatsServiceClient(&forwarder{p.dialer.Client(peer.Call, hop.Broker, hop.Address), hop}, peer.BaseURL, noGzip())
-}
-
-func explainStats(err error) error {
-	if connect.CodeOf(err) == connect.CodeUnimplemented {
-		return errors.New("it runs a release without statistics")
-	}
-	return err
 }
 
 func streamStatsOut(s adminapi.StreamStats) *varvev1.StreamStats {

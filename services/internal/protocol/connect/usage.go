@@ -2,10 +2,8 @@ package connect
 
 import (
 	"context"
-	"errors"
 	"fmt"
 
-	"connectrpc.com/connect"
 	"google.golang.org/protobuf/types/known/durationpb"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
@@ -42,8 +40,6 @@ func (p *Peers) BucketRequests(ctx context.Context, hop api.Hop) (adminapi.Bucke
 	client := varvev1connect.NewUsageServiceClient(&forwarder{p.dialer.Client(peer.Call, hop.Broker, hop.Address), hop}, peer.BaseURL, noGzip())
 	r, err := client.GetBucketRequests(ctx, &varvev1.GetBucketRequestsRequest{Local: true})
 	switch {
-	case connect.CodeOf(err) == connect.CodeUnimplemented:
-		return adminapi.BucketRequests{}, adminapi.Traffic{}, errors.New("it runs a release that does not report its requests")
 	case err != nil:
 		return adminapi.BucketRequests{}, adminapi.Traffic{}, err
 	case len(r.GetBrokers()) != 1:

@@ -23,7 +23,7 @@ func TestStatusShowsTheLagAndTheMissedRecordsOfAFeed(t *testing.T) {
 				if !has(h.GetProblems(), text) || !has(h.GetNotices(), notice) {
 					t.Fatalf("the status has the problems %q and the notices %q, want %q and %q", h.GetProblems(), h.GetNotices(), text, notice)
 				}
-				if why := (health.Cluster{Problems: problem.Decode(h.GetProblemDetails(), nil)}).Summary(); why != "" {
+				if why := (health.Cluster{Problems: problem.Decode(h.GetProblemDetails())}).Summary(); why != "" {
 					t.Fatalf("rebalancing waits for %q, want it to ignore feeds", why)
 				}
 			}

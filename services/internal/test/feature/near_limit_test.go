@@ -24,7 +24,7 @@ func followAdvice(c *nodetest.Cluster, limit, object, advice string, follow func
 	if got := fmt.Sprint(c.Health().GetProblems()); !strings.Contains(got, object) || !strings.Contains(got, advice) {
 		c.T.Fatalf("problems = %s, want %q and %q", got, object, advice)
 	}
-	if why := (adminapi.ClusterHealth{Problems: problem.Decode(c.Health().GetProblemDetails(), nil)}).Summary(); why != "" {
+	if why := (adminapi.ClusterHealth{Problems: problem.Decode(c.Health().GetProblemDetails())}).Summary(); why != "" {
 		c.T.Errorf("rebalancing is paused by %q, want it to go on", why)
 	}
 	c.Must(follow())

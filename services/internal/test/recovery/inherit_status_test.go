@@ -26,7 +26,7 @@ func TestStatusIsWorthWaitingForAsSoonAsTheClusterHasInherited(t *testing.T) {
 
 		c.Must(client.Inherit(c.Context()))
 		health := c.Health()
-		for _, p := range problem.Decode(health.GetProblemDetails(), health.GetProblems()) {
+		for _, p := range problem.Decode(health.GetProblemDetails()) {
 			if !p.CanEndByItself {
 				t.Errorf("after the inherit, %q needs an operator, want only problems that end by themselves", p.Text)
 			}

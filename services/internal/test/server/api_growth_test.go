@@ -122,7 +122,7 @@ func TestAReadAddsTheShardsThatAStreamGains(t *testing.T) {
 	}
 }
 
-func TestALargeStreamIsReadWholeAndRefusedToOldClients(t *testing.T) {
+func TestALargeStreamIsReadWholeAndRefusedToClientsWithALowerLimit(t *testing.T) {
 	nodetest.Run(t, nodetest.Options{}, func(t *testing.T, c *nodetest.Cluster) {
 		const shards = meta.MaxShards + 1
 		ctx := c.Context()
@@ -141,7 +141,7 @@ func TestALargeStreamIsReadWholeAndRefusedToOldClients(t *testing.T) {
 			t.Errorf("shards of the records = %v, want only %d", from, shards-1)
 		}
 
-		reads, err := c.Any().Client.Streams.ReadSession(ctx, firstReleaseRead("n/s"))
+		reads, err := c.Any().Client.Streams.ReadSession(ctx, limitedRead("n/s", meta.MaxShards))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -162,18 +162,22 @@ func TestALargeStreamIsReadWholeAndRefusedToOldClients(t *testing.T) {
 	})
 }
 
-// firstReleaseRead is the request with which the SDK of the first release follows a stream.
-func firstReleaseRead(stream string) *varvev1.ReadSessionRequest {
-	return &varvev1.ReadSessionRequest{Read: &varvev1.ReadRequest{Stream: stream, Follow: true, Format: varvev1.Format_FORMAT_BATCHES}, Heartbeat: durationpb.New(time.Second)}
+// limitedRead follows a stream for a client that supports only some number of shards.
+func limitedRead(stream string, maxShards uint32) *varvev1.ReadSessionRequest {
+	return &varvev1.ReadSessionRequest{
+		Read:      &varvev1.ReadRequest{Stream: stream, Follow: true},
+		Heartbeat: durationpb.New(time.Second),
+		MaxShards: maxShards,
+	}
 }
 
-func TestAnOldClientsReadEndsOnlyWhenItsStreamGrows(t *testing.T) {
+func TestAReadEndsWhenItsStreamOutgrowsTheClientsLimit(t *testing.T) {
 	nodetest.Run(t, nodetest.Options{Brokers: 3}, func(t *testing.T, c *nodetest.Cluster) {
 		ids := c.Create("n/s", 1)
 		c.Create("n/other", 1)
 		c.Fill(ids, 1)
 		streams := c.Leader(ids[0]).Client.Streams
-		reads, err := streams.ReadSession(c.Context(), firstReleaseRead("n/s"))
+		reads, err := streams.ReadSession(c.Context(), limitedRead("n/s", 1))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -187,8 +191,8 @@ func TestAnOldClientsReadEndsOnlyWhenItsStreamGrows(t *testing.T) {
 		c.Grow("n/s", 2)
 		for reads.Receive() {
 		}
-		if d := nodetest.Refused(t, reads.Err(), varvev1.Reason_REASON_INVALID_ARGUMENT); !strings.Contains(d.GetMessage(), "grew from 1 to 2 shards") {
-			t.Errorf("refusal = %v, want one that names the growth", d)
+		if d := nodetest.Refused(t, reads.Err(), varvev1.Reason_REASON_INVALID_ARGUMENT); !strings.Contains(d.GetMessage(), "has 2 shards, but this client supports only 1") {
+			t.Errorf("refusal = %v, want one that names the limit", d)
 		}
 	})
 }

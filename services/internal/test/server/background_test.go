@@ -3,9 +3,7 @@ package server_test
 import (
 	"context"
 	"errors"
-	"net/http"
 	"slices"
-	"strings"
 	"testing"
 	"time"
 
@@ -13,18 +11,15 @@ import (
 
 	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
 	"github.com/varve-io/varve/services/internal/base/job"
-	"github.com/varve-io/varve/services/internal/cluster/peerpb"
-	"github.com/varve-io/varve/services/internal/node"
 	"github.com/varve-io/varve/services/internal/test/nodetest"
 )
 
 const (
 	exampleJob = "example"
 
-	jobsReported     = varvev1.BrokerJobsState_BROKER_JOBS_STATE_REPORTED
-	jobsNoAnswer     = varvev1.BrokerJobsState_BROKER_JOBS_STATE_NO_ANSWER
-	jobsOlderRelease = varvev1.BrokerJobsState_BROKER_JOBS_STATE_OLDER_RELEASE
-	jobsBrokerDown   = varvev1.BrokerJobsState_BROKER_JOBS_STATE_DOWN
+	jobsReported   = varvev1.BrokerJobsState_BROKER_JOBS_STATE_REPORTED
+	jobsNoAnswer   = varvev1.BrokerJobsState_BROKER_JOBS_STATE_NO_ANSWER
+	jobsBrokerDown = varvev1.BrokerJobsState_BROKER_JOBS_STATE_DOWN
 )
 
 func runExampleJob(n *nodetest.Node, backlog int, pass job.Task) {
@@ -138,33 +133,19 @@ func TestBackgroundJobsNeedTheVerbMonitor(t *testing.T) {
 }
 
 func TestBackgroundJobsNameTheBrokersThatDoNotReport(t *testing.T) {
-	olderB := func(n *nodetest.Node, o *node.Options) {
-		if n.ID != "b" {
-			return
-		}
-		o.WrapHandler = func(next http.Handler) http.Handler {
-			return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-				if strings.Contains(r.URL.Path, peerpb.BackgroundPeerServiceName) {
-					http.NotFound(w, r)
-					return
-				}
-				next.ServeHTTP(w, r)
-			})
-		}
-	}
-	nodetest.Run(t, nodetest.Options{Brokers: 3, Tune: olderB}, func(t *testing.T, c *nodetest.Cluster) {
+	nodetest.Run(t, nodetest.Options{Brokers: 3}, func(t *testing.T, c *nodetest.Cluster) {
 		c.Append(c.Create("logs/app", 1)[0], "every broker holds a replica")
 		asked, last := c.Nodes[0].Client, c.Nodes[2]
-		wantJobReports(t, asked, jobsReported, jobsOlderRelease, jobsReported)
+		wantJobReports(t, asked, jobsReported, jobsReported, jobsReported)
 
 		resume := last.Pause()
-		wantJobReports(t, asked, jobsReported, jobsOlderRelease, jobsNoAnswer)
+		wantJobReports(t, asked, jobsReported, jobsReported, jobsNoAnswer)
 		resume()
 		c.Settle()
 
 		c.Must(last.Stop())
 		c.Settle()
-		wantJobReports(t, asked, jobsReported, jobsOlderRelease, jobsBrokerDown)
+		wantJobReports(t, asked, jobsReported, jobsReported, jobsBrokerDown)
 	})
 }
 

@@ -124,7 +124,7 @@ func TestKeysAreRotatedAndOutliveAnOutage(t *testing.T) {
 		t.Errorf("the provider got %d requests in %v, want at most one a second", n, time.Since(began))
 	}
 	wantRead(c, unused, http.StatusOK, "")
-	problems := problem.Decode(c.Health().GetProblemDetails(), nil)
+	problems := problem.Decode(c.Health().GetProblemDetails())
 	if why := (adminapi.ClusterHealth{Problems: problems}).Summary(); why != "" || !strings.Contains(fmt.Sprint(problems), p.Issuer) {
 		t.Errorf("the problems are %v, and rebalancing waits for %q, want the provider among them and no wait", problems, why)
 	}

@@ -51,7 +51,7 @@ export type ErrorDetail = Message<"varve.v1.ErrorDetail"> & {
   message: string;
 
   /**
-   * Tells apart errors that have the same reason. Release 0.3.0 does not send it.
+   * Tells apart errors that have the same reason.
    *
    * @generated from field: varve.v1.Cause cause = 5;
    */
@@ -59,7 +59,7 @@ export type ErrorDetail = Message<"varve.v1.ErrorDetail"> & {
 
   /**
    * For REASON_INVALID_ARGUMENT: the setting whose value was refused, such as
-   * "retention_age". Release 0.3.0 does not send it.
+   * "retention_age".
    *
    * @generated from field: string setting = 6;
    */

@@ -45,7 +45,7 @@ export type PushSettings = Message<"varve.v1.PushSettings"> & {
 
   /**
    * The Content-Type of every call. "" restores the default, which is to choose one from each value.
-   * It needs the feature "push-headers". A server that ignores the field does not return it.
+   * It needs the feature "push-headers".
    *
    * @generated from field: optional string content_type = 4;
    */

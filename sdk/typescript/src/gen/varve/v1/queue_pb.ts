@@ -177,7 +177,7 @@ export type Delivery = Message<"varve.v1.Delivery"> & {
 
   /**
    * Identifies the record in this queue. It stays the same in retries, and after a redrive, a reset or a restore.
-   * It is the Webhook-Id of a push. Servers up to 0.4.0 do not set it.
+   * It is the Webhook-Id of a push.
    *
    * @generated from field: string id = 9;
    */
@@ -331,8 +331,7 @@ export type NackRequest = Message<"varve.v1.NackRequest"> & {
   release: boolean;
 
   /**
-   * The records are delivered again after the delay, and the attempt does not count. It needs the feature
-   * "queue-jobs". Set release too, so that an older server refuses the request instead of counting an attempt.
+   * The records are delivered again after the delay, and the attempt does not count. If it is set, release is ignored.
    *
    * @generated from field: bool postpone = 7;
    */
@@ -595,7 +594,7 @@ export type QueueSettings = Message<"varve.v1.QueueSettings"> & {
    * Only records whose headers match are delivered, and the others count as done. It has up to 16 conditions,
    * separated by commas, that must all hold: NAME=VALUE, NAME!=VALUE, NAME (present) and !NAME (absent). A|B means
    * either value. Characters other than letters, digits and -_.:/@+ are percent-encoded. "" removes the filter.
-   * It needs the feature "queue-filters". A server that ignores the field does not return it.
+   * It needs the feature "queue-filters".
    *
    * @generated from field: optional string filter = 11;
    */

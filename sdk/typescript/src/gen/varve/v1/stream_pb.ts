@@ -794,9 +794,7 @@ export type ReadSessionRequest = Message<"varve.v1.ReadSessionRequest"> & {
   heartbeat?: Duration;
 
   /**
-   * The most shards that the client supports. A larger stream is refused. If this is 0, a session
-   * that asks for batches and sets a heartbeat is taken for one of the first Go SDK: its limit is
-   * 64, and on shard 0 it ends with an error when the stream gains shards.
+   * The most shards that the client supports. A larger stream is refused. 0 means no limit.
    *
    * @generated from field: uint32 max_shards = 3;
    */

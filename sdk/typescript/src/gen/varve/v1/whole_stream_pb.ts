@@ -152,7 +152,7 @@ export type ProduceResponse = Message<"varve.v1.ProduceResponse"> & {
   generation: number;
 
   /**
-   * Repeats the request's compress. Brokers up to 0.3.0 ignore that field, and leave this one false.
+   * Repeats the request's compress.
    *
    * @generated from field: bool compress = 7;
    */
