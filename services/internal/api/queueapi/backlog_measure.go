@@ -189,18 +189,18 @@ func (m *measurement) read(ctx context.Context, row *catalog.ShardRow, group str
 // status returns the status of a queue in one shard. Unlike in a description, its OldestReady includes the blocked
 // jobs, so that an alert on their age also fires for a key that is stuck.
 func (m *measurement) status(ctx context.Context, q queue.Ref, id meta.ShardID) (queue.ShardStatus, error) {
-	call := queue.Call{Op: queue.OpStatus, Queue: q, Shard: id, Wait: measureRead}
-	plain, err := m.queueHost.Route(ctx, call)
+	request := queue.StatusRequest{Read: measureRead}
+	plain, err := queue.Ask(ctx, m.queueHost.Route, q, id, request)
 	if err != nil {
 		return queue.ShardStatus{}, err
 	}
-	if plain.Status.Settings.Ordered != queue.On || plain.Status.Ready() == 0 {
-		return plain.Status, nil
+	if plain.Result.Settings.Ordered != queue.On || plain.Result.Ready() == 0 {
+		return plain.Result.ShardStatus, nil
 	}
-	call.Limit = queue.CountBlocked
-	counted, err := m.queueHost.Route(ctx, call)
-	counted.Status.OldestReady = plain.Status.OldestReady
-	return counted.Status, err
+	request.CountBlocked = true
+	counted, err := queue.Ask(ctx, m.queueHost.Route, q, id, request)
+	counted.Result.OldestReady = plain.Result.OldestReady
+	return counted.Result.ShardStatus, err
 }
 
 // readGroups returns the queues of a shard. It adds to r what only the positions show.

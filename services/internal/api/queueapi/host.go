@@ -213,7 +213,7 @@ func (h *queueHost) Append(ctx context.Context, id meta.ShardID, data []byte) er
 	}
 }
 
-func (h *queueHost) Route(ctx context.Context, c queue.Call) (reply queue.Reply, err error) {
+func (h *queueHost) Route(ctx context.Context, c queue.Call) (reply queue.Reply[any], err error) {
 	// The policy has no patience, because a receiver must go on to the shards that have a leader.
 	err = h.core.Retry(ctx, api.RetryPolicy{Effect: api.NotIdempotent, Retries: h.core.Retries.Queue}, func() (err error) {
 		reply, err = h.callLeader(ctx, c)
@@ -236,15 +236,16 @@ func (h *queueHost) Route(ctx context.Context, c queue.Call) (reply queue.Reply,
 			err = api.OutcomeUnknown(err)
 		}
 	}
-	return queue.Reply{}, err
+	return queue.Reply[any]{}, err
 }
 
 // callLeader makes one attempt to run a call on the shard's leader.
-func (h *queueHost) callLeader(ctx context.Context, c queue.Call) (queue.Reply, error) {
+func (h *queueHost) callLeader(ctx context.Context, c queue.Call) (queue.Reply[any], error) {
 	leader, cached := h.leaders.Get(c.Shard)
 	if !cached {
 		reply, err := h.queues.Serve(ctx, c)
-		if err != nil && c.Op == queue.OpSettle && h.core.Draining.Err() != nil && !api.IsOutcomeUnknown(err) {
+		_, settles := c.Request.(queue.SettleRequest)
+		if err != nil && settles && h.core.Draining.Err() != nil && !api.IsOutcomeUnknown(err) {
 			// A broker that stops names no leaders, but must still give back the leases that it could not deliver.
 			if row, failed := h.catalog.Shard(ctx, c.Shard); failed == nil && row.Leader.Broker != h.core.Self().Broker {
 				err = &meta.NotLeader{Leader: row.Leader.Broker}
@@ -271,10 +272,12 @@ func (h *queueHost) callLeader(ctx context.Context, c queue.Call) (queue.Reply, 
 	return reply, err
 }
 
-func (h *queueHost) forward(ctx context.Context, to *meta.NotLeader, c queue.Call) (queue.Reply, error) {
+func (h *queueHost) forward(ctx context.Context, to *meta.NotLeader, c queue.Call) (queue.Reply[any], error) {
 	hop := h.core.HopTo(h.core.BrokerCaller(), to.Leader)
 	hop.Address = cmp.Or(hop.Address, to.Address)
-	return api.CallBroker(h.core, hop, func(leader Forwarder) (queue.Reply, error) { return leader.CallQueueShard(ctx, c) })
+	return api.CallBroker(h.core, hop, func(leader Forwarder) (queue.Reply[any], error) {
+		return leader.CallQueueShard(ctx, c)
+	})
 }
 
 func (h *queueHost) DeadLetters(ctx context.Context, q queue.Ref, create bool) (meta.ShardID, error) {

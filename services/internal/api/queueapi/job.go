@@ -15,23 +15,17 @@ import (
 
 // The types of package queue that describe a job.
 type (
-	JobStatus   = queue.JobStatus
-	JobState    = queue.JobState
-	ListedJob   = queue.ListedJob
-	QueueSearch = queue.Search
+	JobStatus = queue.JobStatus
+	JobState  = queue.JobState
+	ListedJob = queue.ListedJob
+	JobAction = queue.JobAction
 )
 
-// The operations on one job.
+// The actions on one job.
 const (
-	LookUpJob = queue.OpLookup
-	CancelJob = queue.OpCancel
-	RetryJob  = queue.OpRetry
-)
-
-// The operations between brokers that have a [QueueSearch].
-const (
-	ListShardJobs = queue.OpJobs
-	SearchShard   = queue.OpSearch
+	LookUpJob = queue.LookUpJob
+	CancelJob = queue.CancelJob
+	RetryJob  = queue.RetryJob
 )
 
 // JobRequest names a job by the position that its append returned.
@@ -43,16 +37,16 @@ type JobRequest struct {
 	// Source is, for the queue of a feed, the stream to which the position and the incarnation belong. If it is
 	// empty and the incarnation is not the feed's, the source with that incarnation is meant.
 	Source string
-	Op     QueueOp // [LookUpJob], [CancelJob] or [RetryJob].
+	Action JobAction
 }
 
-// Job applies an operation to a job if its state allows that, and returns its status.
+// Job applies an action to a job if its state allows that, and returns its status.
 func (s Queues) Job(ctx context.Context, by api.Caller, r JobRequest) (job JobStatus, err error) {
 	if r.Source != "" {
 		return s.jobOfCopy(ctx, by, r)
 	}
 	err = s.onQueue(ctx, by, r.QueueRef, nothingToValidate, func(q queue.Ref) (err error) {
-		if err := s.authorizeJob(ctx, by, q, r.Op, q.Stream); err != nil {
+		if err := s.authorizeJob(ctx, by, q, r.Action, q.Stream); err != nil {
 			return err
 		}
 		job, err = s.jobAt(ctx, by, q, r)
@@ -77,7 +71,7 @@ func (s Queues) jobAt(ctx context.Context, by api.Caller, q queue.Ref, r JobRequ
 		return JobStatus{}, err
 	}
 	q.Shards = t.Shards
-	return s.queues.Job(ctx, q, r.Op, r.Shard, r.Offset)
+	return s.queues.Job(ctx, q, r.Action, r.Shard, r.Offset)
 }
 
 // ListJobsRequest asks for a page of unfinished jobs.

@@ -56,7 +56,7 @@ func (s Queues) jobOfCopy(ctx context.Context, by api.Caller, r JobRequest) (job
 		if o.id.Stream, err = s.sourceOf(ctx, &row, r.Source, asked); err != nil {
 			return err
 		}
-		if err := s.authorizeJob(ctx, by, q, r.Op, o.id.Stream); err != nil {
+		if err := s.authorizeJob(ctx, by, q, r.Action, o.id.Stream); err != nil {
 			return err
 		}
 		copied, err := o.findCopy(ctx)
@@ -67,7 +67,7 @@ func (s Queues) jobOfCopy(ctx context.Context, by api.Caller, r JobRequest) (job
 			job = JobStatus{State: queue.JobRemoved}
 			return o.checkRemoved(ctx)
 		}
-		job, err = s.jobAt(ctx, by, q, JobRequest{Shard: copied.Shard, Offset: meta.Offset(copied.Offset), Op: r.Op})
+		job, err = s.jobAt(ctx, by, q, JobRequest{Shard: copied.Shard, Offset: meta.Offset(copied.Offset), Action: r.Action})
 		return err
 	})
 	return job, err

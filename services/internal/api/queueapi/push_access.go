@@ -41,8 +41,8 @@ func (s Queues) configureAsConsumer(ctx context.Context, by api.Caller, q queue.
 
 // authorizeJob guards the cancellation and the retry of a job. Besides the queue's owners, they are open to those who
 // may append to the job's stream, so that an application can withdraw the jobs that it has submitted.
-func (c *state) authorizeJob(ctx context.Context, by api.Caller, q queue.Ref, op QueueOp, source meta.StreamName) error {
-	if op == LookUpJob {
+func (c *state) authorizeJob(ctx context.Context, by api.Caller, q queue.Ref, action JobAction, source meta.StreamName) error {
+	if action == LookUpJob {
 		return nil
 	}
 	may, err := c.core.Authority.Rights(ctx, by.Principal)

@@ -49,13 +49,13 @@ func (h *pushHost) ActivePush(id meta.ShardID, group string) (queue.Push, bool) 
 }
 
 func (h *pushHost) Await(ctx context.Context, q queue.Ref, id meta.ShardID) (bool, error) {
-	reply, err := h.queues.Serve(ctx, queue.Call{Op: queue.OpWait, Queue: q, Shard: id, Wait: pushWait, ForPush: true})
+	reply, err := queue.Ask(ctx, h.queues.Serve, q, id, queue.WaitRequest{Timeout: pushWait, ForPush: true})
 	if reply.Missing || reply.WrongWorker {
 		return false, replica.ErrQueueChanged
-	} else if reply.Ready {
+	} else if reply.Result {
 		err = h.core.AdmitOut(ctx, h.core.BrokerCaller(), q.Stream.Namespace)
 	}
-	return reply.Ready, err
+	return reply.Result, err
 }
 
 func (h *pushHost) Take(ctx context.Context, q queue.Ref, id meta.ShardID, limit int) ([]push.Leased, error) {
@@ -76,12 +76,12 @@ func (h *pushHost) Take(ctx context.Context, q queue.Ref, id meta.ShardID, limit
 
 func (h *pushHost) take(ctx context.Context, q queue.Ref, id meta.ShardID, limit int) ([]Delivery, error) {
 	return h.tracker.receive(q, pushWorker, func() ([]Delivery, error) {
-		reply, err := h.queues.Serve(ctx, queue.Call{Op: queue.OpTake, Queue: q, Shard: id, Limit: limit, ForPush: true})
-		if err := h.identify(ctx, q, reply.Deliveries); err != nil {
+		reply, err := queue.Ask(ctx, h.queues.Serve, q, id, queue.TakeRequest{Limit: limit, ForPush: true})
+		if err := h.identify(ctx, q, reply.Result); err != nil {
 			return nil, err
 		}
-		h.chargeDeliveries(q, reply.Deliveries)
-		return reply.Deliveries, err
+		h.chargeDeliveries(q, reply.Result)
+		return reply.Result, err
 	})
 }
 

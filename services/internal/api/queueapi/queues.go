@@ -27,9 +27,6 @@ type (
 	QueueRecord   = queue.Record      // A record with its place in the stream.
 	QueueAction   = queue.Action      // What a worker does with a leased record.
 	QueueSwitch   = queue.Switch      // A setting that is on or off.
-	QueueOp       = queue.Op          // An operation between brokers.
-	QueueCall     = queue.Call        // A request between brokers.
-	QueueReply    = queue.Reply       // A reply between brokers.
 	QueueStreak   = queue.Streak      // The newest results of a queue.
 	Delivery      = queue.Delivery    // A leased record.
 	DeadLetter    = queue.Letter      // A record that was rejected or has no attempts left.
@@ -432,17 +429,17 @@ func (s Queues) ResolveDeadLetters(ctx context.Context, by api.Caller, r Resolve
 		}
 		return validateCount("dead letters", len(r.IDs))
 	}
-	op := queue.OpRedrive
+	resolution := queue.Redrive
 	if r.Discard {
 		by = by.Unthrottled()
-		op = queue.OpDiscard
+		resolution = queue.Discard
 	}
 	err = s.onQueue(ctx, by, r.QueueRef, validate, func(q queue.Ref) (err error) {
 		noteQueue(ctx, q)
 		if err := s.core.AuthorizeGroupOwner(ctx, by, q.Stream, q.Group); err != nil {
 			return err
 		}
-		count, err = s.queues.Resolve(ctx, q, op, r.IDs)
+		count, err = s.queues.Resolve(ctx, q, resolution, r.IDs)
 		access.Note(ctx, "dead_letters", count)
 		if r.Discard && isDoneOrAbsent(err) {
 			return cmp.Or(s.awaitDiscard(ctx, q), err)
@@ -453,33 +450,6 @@ func (s Queues) ResolveDeadLetters(ctx context.Context, by api.Caller, r Resolve
 		return err
 	})
 	return count, err
-}
-
-// CallShard runs another broker's call on a shard that this broker leads.
-func (s Queues) CallShard(ctx context.Context, by api.Caller, c QueueCall) (reply QueueReply, err error) {
-	defer s.core.Complete(ctx, &err)
-	if err := s.core.RequireBroker(ctx, by); err != nil {
-		return reply, err
-	}
-	err = cmp.Or(meta.ValidateGroup(c.Queue.Group), c.Settings.Validate(), validateCount("records", c.Limit))
-	if how := &c.Settlement; c.Op == queue.OpSettle {
-		err = cmp.Or(err, validateSettlement(how.Action, how.Duration, how.Reason))
-	}
-	if c.Op.Internal() && !c.Shard.Stream.Internal() {
-		err = meta.Invalidf("queue operation %d is not valid for a shard of stream %s", c.Op, c.Shard.Stream)
-	}
-	if err != nil {
-		return reply, err
-	}
-	if c.Op == queue.OpTake || c.Op == queue.OpList || c.Op == queue.OpFetch || c.Op == queue.OpFindPurged {
-		// The callers hold their own brokers' memory for queues, so two brokers would wait for each other there.
-		reserved, err := budget.Reserve(ctx, budget.Local, queue.ResponseMemory)
-		if err != nil {
-			return reply, err
-		}
-		defer reserved.Keep(0) // The protocol charges the reply when it sends it.
-	}
-	return s.queues.Serve(ctx, c)
 }
 
 // saveQueue archives a queue's internal stream and, with source, the shards that it reads.

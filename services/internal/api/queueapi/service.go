@@ -22,6 +22,8 @@ import (
 
 // Forwarder runs these operations on another broker; see [api.CallBroker].
 type Forwarder interface {
+	RunQueueOperation(context.Context, QueueCall) (QueueReply, error)
+	// CallQueueShard is RunQueueOperation in the form that release 0.5.0 knows.
 	CallQueueShard(context.Context, QueueCall) (QueueReply, error)
 	QueueActivity(context.Context, QueueID) (BrokerActivity, error)
 	AnnouncePurges(context.Context, []meta.Tombstone) error

@@ -34,6 +34,9 @@ const (
 // reflection-formatted method names, remove the leading slash and convert the remaining slash to a
 // period.
 const (
+	// QueuePeerServiceRunQueueOperationProcedure is the fully-qualified name of the QueuePeerService's
+	// RunQueueOperation RPC.
+	QueuePeerServiceRunQueueOperationProcedure = "/varve.v1.QueuePeerService/RunQueueOperation"
 	// QueuePeerServiceCallQueueShardProcedure is the fully-qualified name of the QueuePeerService's
 	// CallQueueShard RPC.
 	QueuePeerServiceCallQueueShardProcedure = "/varve.v1.QueuePeerService/CallQueueShard"
@@ -44,7 +47,10 @@ const (
 
 // QueuePeerServiceClient is a client for the varve.v1.QueuePeerService service.
 type QueuePeerServiceClient interface {
-	// Runs one operation on the leader of one shard of a queue.
+	// Runs one operation on the leader of one shard of a queue. Brokers call it once the feature
+	// "typed-queue-calls" is finalized.
+	RunQueueOperation(context.Context, *RunQueueOperationRequest) (*RunQueueOperationResponse, error)
+	// Does the same until then. It is the only form that release 0.5.0 knows.
 	CallQueueShard(context.Context, *CallQueueShardRequest) (*CallQueueShardResponse, error)
 }
 
@@ -59,6 +65,12 @@ func NewQueuePeerServiceClient(httpClient connect.HTTPClient, baseURL string, op
 	baseURL = strings.TrimRight(baseURL, "/")
 	queuePeerServiceMethods := File_peerpb_queue_peer_proto.Services().ByName("QueuePeerService").Methods()
 	return &queuePeerServiceClient{
+		runQueueOperation: connect.NewClient[RunQueueOperationRequest, RunQueueOperationResponse](
+			httpClient,
+			baseURL+QueuePeerServiceRunQueueOperationProcedure,
+			connect.WithSchema(queuePeerServiceMethods.ByName("RunQueueOperation")),
+			connect.WithClientOptions(opts...),
+		),
 		callQueueShard: connect.NewClient[CallQueueShardRequest, CallQueueShardResponse](
 			httpClient,
 			baseURL+QueuePeerServiceCallQueueShardProcedure,
@@ -70,7 +82,17 @@ func NewQueuePeerServiceClient(httpClient connect.HTTPClient, baseURL string, op
 
 // queuePeerServiceClient implements QueuePeerServiceClient.
 type queuePeerServiceClient struct {
-	callQueueShard *connect.Client[CallQueueShardRequest, CallQueueShardResponse]
+	runQueueOperation *connect.Client[RunQueueOperationRequest, RunQueueOperationResponse]
+	callQueueShard    *connect.Client[CallQueueShardRequest, CallQueueShardResponse]
+}
+
+// RunQueueOperation calls varve.v1.QueuePeerService.RunQueueOperation.
+func (c *queuePeerServiceClient) RunQueueOperation(ctx context.Context, req *RunQueueOperationRequest) (*RunQueueOperationResponse, error) {
+	response, err := c.runQueueOperation.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
 }
 
 // CallQueueShard calls varve.v1.QueuePeerService.CallQueueShard.
@@ -84,7 +106,10 @@ func (c *queuePeerServiceClient) CallQueueShard(ctx context.Context, req *CallQu
 
 // QueuePeerServiceHandler is an implementation of the varve.v1.QueuePeerService service.
 type QueuePeerServiceHandler interface {
-	// Runs one operation on the leader of one shard of a queue.
+	// Runs one operation on the leader of one shard of a queue. Brokers call it once the feature
+	// "typed-queue-calls" is finalized.
+	RunQueueOperation(context.Context, *RunQueueOperationRequest) (*RunQueueOperationResponse, error)
+	// Does the same until then. It is the only form that release 0.5.0 knows.
 	CallQueueShard(context.Context, *CallQueueShardRequest) (*CallQueueShardResponse, error)
 }
 
@@ -95,6 +120,12 @@ type QueuePeerServiceHandler interface {
 // and JSON codecs. They also support gzip compression.
 func NewQueuePeerServiceHandler(svc QueuePeerServiceHandler, opts ...connect.HandlerOption) (string, http.Handler) {
 	queuePeerServiceMethods := File_peerpb_queue_peer_proto.Services().ByName("QueuePeerService").Methods()
+	queuePeerServiceRunQueueOperationHandler := connect.NewUnaryHandlerSimple(
+		QueuePeerServiceRunQueueOperationProcedure,
+		svc.RunQueueOperation,
+		connect.WithSchema(queuePeerServiceMethods.ByName("RunQueueOperation")),
+		connect.WithHandlerOptions(opts...),
+	)
 	queuePeerServiceCallQueueShardHandler := connect.NewUnaryHandlerSimple(
 		QueuePeerServiceCallQueueShardProcedure,
 		svc.CallQueueShard,
@@ -103,6 +134,8 @@ func NewQueuePeerServiceHandler(svc QueuePeerServiceHandler, opts ...connect.Han
 	)
 	return "/varve.v1.QueuePeerService/", http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		switch r.URL.Path {
+		case QueuePeerServiceRunQueueOperationProcedure:
+			queuePeerServiceRunQueueOperationHandler.ServeHTTP(w, r)
 		case QueuePeerServiceCallQueueShardProcedure:
 			queuePeerServiceCallQueueShardHandler.ServeHTTP(w, r)
 		default:
@@ -113,6 +146,10 @@ func NewQueuePeerServiceHandler(svc QueuePeerServiceHandler, opts ...connect.Han
 
 // UnimplementedQueuePeerServiceHandler returns CodeUnimplemented from all methods.
 type UnimplementedQueuePeerServiceHandler struct{}
+
+func (UnimplementedQueuePeerServiceHandler) RunQueueOperation(context.Context, *RunQueueOperationRequest) (*RunQueueOperationResponse, error) {
+	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("varve.v1.QueuePeerService.RunQueueOperation is not implemented"))
+}
 
 func (UnimplementedQueuePeerServiceHandler) CallQueueShard(context.Context, *CallQueueShardRequest) (*CallQueueShardResponse, error) {
 	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("varve.v1.QueuePeerService.CallQueueShard is not implemented"))

@@ -24,6 +24,185 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
+// What a worker does with a leased record.
+type QueueSettleAction int32
+
+const (
+	// Not valid.
+	QueueSettleAction_QUEUE_SETTLE_ACTION_UNSPECIFIED QueueSettleAction = 0
+	// The record is done.
+	QueueSettleAction_QUEUE_SETTLE_ACTION_ACK QueueSettleAction = 1
+	// The attempt failed.
+	QueueSettleAction_QUEUE_SETTLE_ACTION_NACK QueueSettleAction = 2
+	// The lease ends later.
+	QueueSettleAction_QUEUE_SETTLE_ACTION_EXTEND QueueSettleAction = 3
+	// The record becomes a dead letter.
+	QueueSettleAction_QUEUE_SETTLE_ACTION_REJECT QueueSettleAction = 4
+	// The worker did not start on the record.
+	QueueSettleAction_QUEUE_SETTLE_ACTION_RELEASE QueueSettleAction = 5
+	// The record is delivered again later, and the attempt does not count.
+	QueueSettleAction_QUEUE_SETTLE_ACTION_POSTPONE QueueSettleAction = 6
+)
+
+// Enum value maps for QueueSettleAction.
+var (
+	QueueSettleAction_name = map[int32]string{
+		0: "QUEUE_SETTLE_ACTION_UNSPECIFIED",
+		1: "QUEUE_SETTLE_ACTION_ACK",
+		2: "QUEUE_SETTLE_ACTION_NACK",
+		3: "QUEUE_SETTLE_ACTION_EXTEND",
+		4: "QUEUE_SETTLE_ACTION_REJECT",
+		5: "QUEUE_SETTLE_ACTION_RELEASE",
+		6: "QUEUE_SETTLE_ACTION_POSTPONE",
+	}
+	QueueSettleAction_value = map[string]int32{
+		"QUEUE_SETTLE_ACTION_UNSPECIFIED": 0,
+		"QUEUE_SETTLE_ACTION_ACK":         1,
+		"QUEUE_SETTLE_ACTION_NACK":        2,
+		"QUEUE_SETTLE_ACTION_EXTEND":      3,
+		"QUEUE_SETTLE_ACTION_REJECT":      4,
+		"QUEUE_SETTLE_ACTION_RELEASE":     5,
+		"QUEUE_SETTLE_ACTION_POSTPONE":    6,
+	}
+)
+
+func (x QueueSettleAction) Enum() *QueueSettleAction {
+	p := new(QueueSettleAction)
+	*p = x
+	return p
+}
+
+func (x QueueSettleAction) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (QueueSettleAction) Descriptor() protoreflect.EnumDescriptor {
+	return file_peerpb_queue_peer_proto_enumTypes[0].Descriptor()
+}
+
+func (QueueSettleAction) Type() protoreflect.EnumType {
+	return &file_peerpb_queue_peer_proto_enumTypes[0]
+}
+
+func (x QueueSettleAction) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use QueueSettleAction.Descriptor instead.
+func (QueueSettleAction) EnumDescriptor() ([]byte, []int) {
+	return file_peerpb_queue_peer_proto_rawDescGZIP(), []int{0}
+}
+
+// What is done to a job before it is described.
+type QueueJobAction int32
+
+const (
+	// Not valid.
+	QueueJobAction_QUEUE_JOB_ACTION_UNSPECIFIED QueueJobAction = 0
+	// Nothing.
+	QueueJobAction_QUEUE_JOB_ACTION_LOOK_UP QueueJobAction = 1
+	// It is cancelled, if its state allows that.
+	QueueJobAction_QUEUE_JOB_ACTION_CANCEL QueueJobAction = 2
+	// The wait for its retry ends.
+	QueueJobAction_QUEUE_JOB_ACTION_RETRY QueueJobAction = 3
+)
+
+// Enum value maps for QueueJobAction.
+var (
+	QueueJobAction_name = map[int32]string{
+		0: "QUEUE_JOB_ACTION_UNSPECIFIED",
+		1: "QUEUE_JOB_ACTION_LOOK_UP",
+		2: "QUEUE_JOB_ACTION_CANCEL",
+		3: "QUEUE_JOB_ACTION_RETRY",
+	}
+	QueueJobAction_value = map[string]int32{
+		"QUEUE_JOB_ACTION_UNSPECIFIED": 0,
+		"QUEUE_JOB_ACTION_LOOK_UP":     1,
+		"QUEUE_JOB_ACTION_CANCEL":      2,
+		"QUEUE_JOB_ACTION_RETRY":       3,
+	}
+)
+
+func (x QueueJobAction) Enum() *QueueJobAction {
+	p := new(QueueJobAction)
+	*p = x
+	return p
+}
+
+func (x QueueJobAction) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (QueueJobAction) Descriptor() protoreflect.EnumDescriptor {
+	return file_peerpb_queue_peer_proto_enumTypes[1].Descriptor()
+}
+
+func (QueueJobAction) Type() protoreflect.EnumType {
+	return &file_peerpb_queue_peer_proto_enumTypes[1]
+}
+
+func (x QueueJobAction) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use QueueJobAction.Descriptor instead.
+func (QueueJobAction) EnumDescriptor() ([]byte, []int) {
+	return file_peerpb_queue_peer_proto_rawDescGZIP(), []int{1}
+}
+
+// What is done with dead letters.
+type QueueResolution int32
+
+const (
+	// Not valid.
+	QueueResolution_QUEUE_RESOLUTION_UNSPECIFIED QueueResolution = 0
+	// Their jobs run again.
+	QueueResolution_QUEUE_RESOLUTION_REDRIVE QueueResolution = 1
+	// They are dropped.
+	QueueResolution_QUEUE_RESOLUTION_DISCARD QueueResolution = 2
+)
+
+// Enum value maps for QueueResolution.
+var (
+	QueueResolution_name = map[int32]string{
+		0: "QUEUE_RESOLUTION_UNSPECIFIED",
+		1: "QUEUE_RESOLUTION_REDRIVE",
+		2: "QUEUE_RESOLUTION_DISCARD",
+	}
+	QueueResolution_value = map[string]int32{
+		"QUEUE_RESOLUTION_UNSPECIFIED": 0,
+		"QUEUE_RESOLUTION_REDRIVE":     1,
+		"QUEUE_RESOLUTION_DISCARD":     2,
+	}
+)
+
+func (x QueueResolution) Enum() *QueueResolution {
+	p := new(QueueResolution)
+	*p = x
+	return p
+}
+
+func (x QueueResolution) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (QueueResolution) Descriptor() protoreflect.EnumDescriptor {
+	return file_peerpb_queue_peer_proto_enumTypes[2].Descriptor()
+}
+
+func (QueueResolution) Type() protoreflect.EnumType {
+	return &file_peerpb_queue_peer_proto_enumTypes[2]
+}
+
+func (x QueueResolution) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use QueueResolution.Descriptor instead.
+func (QueueResolution) EnumDescriptor() ([]byte, []int) {
+	return file_peerpb_queue_peer_proto_rawDescGZIP(), []int{2}
+}
+
 // Sources that were purged.
 type AnnouncePurgesRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -107,6 +286,3019 @@ func (*AnnouncePurgesResponse) Descriptor() ([]byte, []int) {
 	return file_peerpb_queue_peer_proto_rawDescGZIP(), []int{1}
 }
 
+// An operation on one shard of a queue.
+type RunQueueOperationRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The queue's stream.
+	Stream string `protobuf:"bytes,1,opt,name=stream,proto3" json:"stream,omitempty"`
+	// The incarnation of the queue's stream.
+	Incarnation uint64 `protobuf:"varint,2,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
+	// The queue's name.
+	Group string `protobuf:"bytes,3,opt,name=group,proto3" json:"group,omitempty"`
+	// The incarnation of the queue's internal stream if the shard belongs to that, and otherwise 0.
+	InternalIncarnation uint64 `protobuf:"varint,4,opt,name=internal_incarnation,json=internalIncarnation,proto3" json:"internal_incarnation,omitempty"`
+	// The shard's number.
+	Shard uint32 `protobuf:"varint,5,opt,name=shard,proto3" json:"shard,omitempty"`
+	// What to do. A broker refuses a call that it does not know.
+	//
+	// Types that are valid to be assigned to Call:
+	//
+	//	*RunQueueOperationRequest_Status
+	//	*RunQueueOperationRequest_Queues
+	//	*RunQueueOperationRequest_Create
+	//	*RunQueueOperationRequest_Configure
+	//	*RunQueueOperationRequest_SetPush
+	//	*RunQueueOperationRequest_Forget
+	//	*RunQueueOperationRequest_Archive
+	//	*RunQueueOperationRequest_Wait
+	//	*RunQueueOperationRequest_Take
+	//	*RunQueueOperationRequest_Settle
+	//	*RunQueueOperationRequest_ShareStreak
+	//	*RunQueueOperationRequest_Permit
+	//	*RunQueueOperationRequest_Lock
+	//	*RunQueueOperationRequest_RenewLocks
+	//	*RunQueueOperationRequest_Job
+	//	*RunQueueOperationRequest_NoteCancelled
+	//	*RunQueueOperationRequest_ListJobs
+	//	*RunQueueOperationRequest_Fetch
+	//	*RunQueueOperationRequest_Search
+	//	*RunQueueOperationRequest_Append
+	//	*RunQueueOperationRequest_ListLetters
+	//	*RunQueueOperationRequest_Resolve
+	//	*RunQueueOperationRequest_FindPurged
+	//	*RunQueueOperationRequest_Erase
+	Call          isRunQueueOperationRequest_Call `protobuf_oneof:"call"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RunQueueOperationRequest) Reset() {
+	*x = RunQueueOperationRequest{}
+	mi := &file_peerpb_queue_peer_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RunQueueOperationRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RunQueueOperationRequest) ProtoMessage() {}
+
+func (x *RunQueueOperationRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_peerpb_queue_peer_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RunQueueOperationRequest.ProtoReflect.Descriptor instead.
+func (*RunQueueOperationRequest) Descriptor() ([]byte, []int) {
+	return file_peerpb_queue_peer_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *RunQueueOperationRequest) GetStream() string {
+	if x != nil {
+		return x.Stream
+	}
+	return ""
+}
+
+func (x *RunQueueOperationRequest) GetIncarnation() uint64 {
+	if x != nil {
+		return x.Incarnation
+	}
+	return 0
+}
+
+func (x *RunQueueOperationRequest) GetGroup() string {
+	if x != nil {
+		return x.Group
+	}
+	return ""
+}
+
+func (x *RunQueueOperationRequest) GetInternalIncarnation() uint64 {
+	if x != nil {
+		return x.InternalIncarnation
+	}
+	return 0
+}
+
+func (x *RunQueueOperationRequest) GetShard() uint32 {
+	if x != nil {
+		return x.Shard
+	}
+	return 0
+}
+
+func (x *RunQueueOperationRequest) GetCall() isRunQueueOperationRequest_Call {
+	if x != nil {
+		return x.Call
+	}
+	return nil
+}
+
+func (x *RunQueueOperationRequest) GetStatus() *QueueStatusCall {
+	if x != nil {
+		if x, ok := x.Call.(*RunQueueOperationRequest_Status); ok {
+			return x.Status
+		}
+	}
+	return nil
+}
+
+func (x *RunQueueOperationRequest) GetQueues() *QueueQueuesCall {
+	if x != nil {
+		if x, ok := x.Call.(*RunQueueOperationRequest_Queues); ok {
+			return x.Queues
+		}
+	}
+	return nil
+}
+
+func (x *RunQueueOperationRequest) GetCreate() *QueueCreateCall {
+	if x != nil {
+		if x, ok := x.Call.(*RunQueueOperationRequest_Create); ok {
+			return x.Create
+		}
+	}
+	return nil
+}
+
+func (x *RunQueueOperationRequest) GetConfigure() *QueueConfigureCall {
+	if x != nil {
+		if x, ok := x.Call.(*RunQueueOperationRequest_Configure); ok {
+			return x.Configure
+		}
+	}
+	return nil
+}
+
+func (x *RunQueueOperationRequest) GetSetPush() *QueueSetPushCall {
+	if x != nil {
+		if x, ok := x.Call.(*RunQueueOperationRequest_SetPush); ok {
+			return x.SetPush
+		}
+	}
+	return nil
+}
+
+func (x *RunQueueOperationRequest) GetForget() *QueueForgetCall {
+	if x != nil {
+		if x, ok := x.Call.(*RunQueueOperationRequest_Forget); ok {
+			return x.Forget
+		}
+	}
+	return nil
+}
+
+func (x *RunQueueOperationRequest) GetArchive() *QueueArchiveCall {
+	if x != nil {
+		if x, ok := x.Call.(*RunQueueOperationRequest_Archive); ok {
+			return x.Archive
+		}
+	}
+	return nil
+}
+
+func (x *RunQueueOperationRequest) GetWait() *QueueWaitCall {
+	if x != nil {
+		if x, ok := x.Call.(*RunQueueOperationRequest_Wait); ok {
+			return x.Wait
+		}
+	}
+	return nil
+}
+
+func (x *RunQueueOperationRequest) GetTake() *QueueTakeCall {
+	if x != nil {
+		if x, ok := x.Call.(*RunQueueOperationRequest_Take); ok {
+			return x.Take
+		}
+	}
+	return nil
+}
+
+func (x *RunQueueOperationRequest) GetSettle() *QueueSettleCall {
+	if x != nil {
+		if x, ok := x.Call.(*RunQueueOperationRequest_Settle); ok {
+			return x.Settle
+		}
+	}
+	return nil
+}
+
+func (x *RunQueueOperationRequest) GetShareStreak() *QueueShareStreakCall {
+	if x != nil {
+		if x, ok := x.Call.(*RunQueueOperationRequest_ShareStreak); ok {
+			return x.ShareStreak
+		}
+	}
+	return nil
+}
+
+func (x *RunQueueOperationRequest) GetPermit() *QueuePermitCall {
+	if x != nil {
+		if x, ok := x.Call.(*RunQueueOperationRequest_Permit); ok {
+			return x.Permit
+		}
+	}
+	return nil
+}
+
+func (x *RunQueueOperationRequest) GetLock() *QueueLockCall {
+	if x != nil {
+		if x, ok := x.Call.(*RunQueueOperationRequest_Lock); ok {
+			return x.Lock
+		}
+	}
+	return nil
+}
+
+func (x *RunQueueOperationRequest) GetRenewLocks() *QueueRenewLocksCall {
+	if x != nil {
+		if x, ok := x.Call.(*RunQueueOperationRequest_RenewLocks); ok {
+			return x.RenewLocks
+		}
+	}
+	return nil
+}
+
+func (x *RunQueueOperationRequest) GetJob() *QueueJobCall {
+	if x != nil {
+		if x, ok := x.Call.(*RunQueueOperationRequest_Job); ok {
+			return x.Job
+		}
+	}
+	return nil
+}
+
+func (x *RunQueueOperationRequest) GetNoteCancelled() *QueueNoteCancelledCall {
+	if x != nil {
+		if x, ok := x.Call.(*RunQueueOperationRequest_NoteCancelled); ok {
+			return x.NoteCancelled
+		}
+	}
+	return nil
+}
+
+func (x *RunQueueOperationRequest) GetListJobs() *QueueListJobsCall {
+	if x != nil {
+		if x, ok := x.Call.(*RunQueueOperationRequest_ListJobs); ok {
+			return x.ListJobs
+		}
+	}
+	return nil
+}
+
+func (x *RunQueueOperationRequest) GetFetch() *QueueFetchCall {
+	if x != nil {
+		if x, ok := x.Call.(*RunQueueOperationRequest_Fetch); ok {
+			return x.Fetch
+		}
+	}
+	return nil
+}
+
+func (x *RunQueueOperationRequest) GetSearch() *QueueSearchCall {
+	if x != nil {
+		if x, ok := x.Call.(*RunQueueOperationRequest_Search); ok {
+			return x.Search
+		}
+	}
+	return nil
+}
+
+func (x *RunQueueOperationRequest) GetAppend() *QueueAppendCall {
+	if x != nil {
+		if x, ok := x.Call.(*RunQueueOperationRequest_Append); ok {
+			return x.Append
+		}
+	}
+	return nil
+}
+
+func (x *RunQueueOperationRequest) GetListLetters() *QueueListLettersCall {
+	if x != nil {
+		if x, ok := x.Call.(*RunQueueOperationRequest_ListLetters); ok {
+			return x.ListLetters
+		}
+	}
+	return nil
+}
+
+func (x *RunQueueOperationRequest) GetResolve() *QueueResolveCall {
+	if x != nil {
+		if x, ok := x.Call.(*RunQueueOperationRequest_Resolve); ok {
+			return x.Resolve
+		}
+	}
+	return nil
+}
+
+func (x *RunQueueOperationRequest) GetFindPurged() *QueueFindPurgedCall {
+	if x != nil {
+		if x, ok := x.Call.(*RunQueueOperationRequest_FindPurged); ok {
+			return x.FindPurged
+		}
+	}
+	return nil
+}
+
+func (x *RunQueueOperationRequest) GetErase() *QueueEraseCall {
+	if x != nil {
+		if x, ok := x.Call.(*RunQueueOperationRequest_Erase); ok {
+			return x.Erase
+		}
+	}
+	return nil
+}
+
+type isRunQueueOperationRequest_Call interface {
+	isRunQueueOperationRequest_Call()
+}
+
+type RunQueueOperationRequest_Status struct {
+	// See QueueStatusCall.
+	Status *QueueStatusCall `protobuf:"bytes,10,opt,name=status,proto3,oneof"`
+}
+
+type RunQueueOperationRequest_Queues struct {
+	// See QueueQueuesCall.
+	Queues *QueueQueuesCall `protobuf:"bytes,11,opt,name=queues,proto3,oneof"`
+}
+
+type RunQueueOperationRequest_Create struct {
+	// See QueueCreateCall.
+	Create *QueueCreateCall `protobuf:"bytes,12,opt,name=create,proto3,oneof"`
+}
+
+type RunQueueOperationRequest_Configure struct {
+	// See QueueConfigureCall.
+	Configure *QueueConfigureCall `protobuf:"bytes,13,opt,name=configure,proto3,oneof"`
+}
+
+type RunQueueOperationRequest_SetPush struct {
+	// See QueueSetPushCall.
+	SetPush *QueueSetPushCall `protobuf:"bytes,14,opt,name=set_push,json=setPush,proto3,oneof"`
+}
+
+type RunQueueOperationRequest_Forget struct {
+	// See QueueForgetCall.
+	Forget *QueueForgetCall `protobuf:"bytes,15,opt,name=forget,proto3,oneof"`
+}
+
+type RunQueueOperationRequest_Archive struct {
+	// See QueueArchiveCall.
+	Archive *QueueArchiveCall `protobuf:"bytes,16,opt,name=archive,proto3,oneof"`
+}
+
+type RunQueueOperationRequest_Wait struct {
+	// See QueueWaitCall.
+	Wait *QueueWaitCall `protobuf:"bytes,17,opt,name=wait,proto3,oneof"`
+}
+
+type RunQueueOperationRequest_Take struct {
+	// See QueueTakeCall.
+	Take *QueueTakeCall `protobuf:"bytes,18,opt,name=take,proto3,oneof"`
+}
+
+type RunQueueOperationRequest_Settle struct {
+	// See QueueSettleCall.
+	Settle *QueueSettleCall `protobuf:"bytes,19,opt,name=settle,proto3,oneof"`
+}
+
+type RunQueueOperationRequest_ShareStreak struct {
+	// See QueueShareStreakCall.
+	ShareStreak *QueueShareStreakCall `protobuf:"bytes,20,opt,name=share_streak,json=shareStreak,proto3,oneof"`
+}
+
+type RunQueueOperationRequest_Permit struct {
+	// See QueuePermitCall.
+	Permit *QueuePermitCall `protobuf:"bytes,21,opt,name=permit,proto3,oneof"`
+}
+
+type RunQueueOperationRequest_Lock struct {
+	// See QueueLockCall.
+	Lock *QueueLockCall `protobuf:"bytes,22,opt,name=lock,proto3,oneof"`
+}
+
+type RunQueueOperationRequest_RenewLocks struct {
+	// See QueueRenewLocksCall.
+	RenewLocks *QueueRenewLocksCall `protobuf:"bytes,23,opt,name=renew_locks,json=renewLocks,proto3,oneof"`
+}
+
+type RunQueueOperationRequest_Job struct {
+	// See QueueJobCall.
+	Job *QueueJobCall `protobuf:"bytes,24,opt,name=job,proto3,oneof"`
+}
+
+type RunQueueOperationRequest_NoteCancelled struct {
+	// See QueueNoteCancelledCall.
+	NoteCancelled *QueueNoteCancelledCall `protobuf:"bytes,25,opt,name=note_cancelled,json=noteCancelled,proto3,oneof"`
+}
+
+type RunQueueOperationRequest_ListJobs struct {
+	// See QueueListJobsCall.
+	ListJobs *QueueListJobsCall `protobuf:"bytes,26,opt,name=list_jobs,json=listJobs,proto3,oneof"`
+}
+
+type RunQueueOperationRequest_Fetch struct {
+	// See QueueFetchCall.
+	Fetch *QueueFetchCall `protobuf:"bytes,27,opt,name=fetch,proto3,oneof"`
+}
+
+type RunQueueOperationRequest_Search struct {
+	// See QueueSearchCall.
+	Search *QueueSearchCall `protobuf:"bytes,28,opt,name=search,proto3,oneof"`
+}
+
+type RunQueueOperationRequest_Append struct {
+	// See QueueAppendCall.
+	Append *QueueAppendCall `protobuf:"bytes,29,opt,name=append,proto3,oneof"`
+}
+
+type RunQueueOperationRequest_ListLetters struct {
+	// See QueueListLettersCall.
+	ListLetters *QueueListLettersCall `protobuf:"bytes,30,opt,name=list_letters,json=listLetters,proto3,oneof"`
+}
+
+type RunQueueOperationRequest_Resolve struct {
+	// See QueueResolveCall.
+	Resolve *QueueResolveCall `protobuf:"bytes,31,opt,name=resolve,proto3,oneof"`
+}
+
+type RunQueueOperationRequest_FindPurged struct {
+	// See QueueFindPurgedCall.
+	FindPurged *QueueFindPurgedCall `protobuf:"bytes,32,opt,name=find_purged,json=findPurged,proto3,oneof"`
+}
+
+type RunQueueOperationRequest_Erase struct {
+	// See QueueEraseCall.
+	Erase *QueueEraseCall `protobuf:"bytes,33,opt,name=erase,proto3,oneof"`
+}
+
+func (*RunQueueOperationRequest_Status) isRunQueueOperationRequest_Call() {}
+
+func (*RunQueueOperationRequest_Queues) isRunQueueOperationRequest_Call() {}
+
+func (*RunQueueOperationRequest_Create) isRunQueueOperationRequest_Call() {}
+
+func (*RunQueueOperationRequest_Configure) isRunQueueOperationRequest_Call() {}
+
+func (*RunQueueOperationRequest_SetPush) isRunQueueOperationRequest_Call() {}
+
+func (*RunQueueOperationRequest_Forget) isRunQueueOperationRequest_Call() {}
+
+func (*RunQueueOperationRequest_Archive) isRunQueueOperationRequest_Call() {}
+
+func (*RunQueueOperationRequest_Wait) isRunQueueOperationRequest_Call() {}
+
+func (*RunQueueOperationRequest_Take) isRunQueueOperationRequest_Call() {}
+
+func (*RunQueueOperationRequest_Settle) isRunQueueOperationRequest_Call() {}
+
+func (*RunQueueOperationRequest_ShareStreak) isRunQueueOperationRequest_Call() {}
+
+func (*RunQueueOperationRequest_Permit) isRunQueueOperationRequest_Call() {}
+
+func (*RunQueueOperationRequest_Lock) isRunQueueOperationRequest_Call() {}
+
+func (*RunQueueOperationRequest_RenewLocks) isRunQueueOperationRequest_Call() {}
+
+func (*RunQueueOperationRequest_Job) isRunQueueOperationRequest_Call() {}
+
+func (*RunQueueOperationRequest_NoteCancelled) isRunQueueOperationRequest_Call() {}
+
+func (*RunQueueOperationRequest_ListJobs) isRunQueueOperationRequest_Call() {}
+
+func (*RunQueueOperationRequest_Fetch) isRunQueueOperationRequest_Call() {}
+
+func (*RunQueueOperationRequest_Search) isRunQueueOperationRequest_Call() {}
+
+func (*RunQueueOperationRequest_Append) isRunQueueOperationRequest_Call() {}
+
+func (*RunQueueOperationRequest_ListLetters) isRunQueueOperationRequest_Call() {}
+
+func (*RunQueueOperationRequest_Resolve) isRunQueueOperationRequest_Call() {}
+
+func (*RunQueueOperationRequest_FindPurged) isRunQueueOperationRequest_Call() {}
+
+func (*RunQueueOperationRequest_Erase) isRunQueueOperationRequest_Call() {}
+
+// The reply of a shard.
+type RunQueueOperationResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The shard does not have the queue.
+	Missing bool `protobuf:"varint,1,opt,name=missing,proto3" json:"missing,omitempty"`
+	// The group is not a queue.
+	ConsumerGroup bool `protobuf:"varint,2,opt,name=consumer_group,json=consumerGroup,proto3" json:"consumer_group,omitempty"`
+	// The queue has a push, so workers cannot receive from it.
+	WrongWorker bool `protobuf:"varint,3,opt,name=wrong_worker,json=wrongWorker,proto3" json:"wrong_worker,omitempty"`
+	// The result, with the name and the number of its call. If it is absent, all of its fields are zero.
+	//
+	// Types that are valid to be assigned to Result:
+	//
+	//	*RunQueueOperationResponse_Status
+	//	*RunQueueOperationResponse_Queues
+	//	*RunQueueOperationResponse_SetPush
+	//	*RunQueueOperationResponse_Wait
+	//	*RunQueueOperationResponse_Take
+	//	*RunQueueOperationResponse_Settle
+	//	*RunQueueOperationResponse_ShareStreak
+	//	*RunQueueOperationResponse_Permit
+	//	*RunQueueOperationResponse_Lock
+	//	*RunQueueOperationResponse_Job
+	//	*RunQueueOperationResponse_ListJobs
+	//	*RunQueueOperationResponse_Fetch
+	//	*RunQueueOperationResponse_Search
+	//	*RunQueueOperationResponse_ListLetters
+	//	*RunQueueOperationResponse_Resolve
+	//	*RunQueueOperationResponse_FindPurged
+	//	*RunQueueOperationResponse_Erase
+	Result        isRunQueueOperationResponse_Result `protobuf_oneof:"result"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RunQueueOperationResponse) Reset() {
+	*x = RunQueueOperationResponse{}
+	mi := &file_peerpb_queue_peer_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RunQueueOperationResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RunQueueOperationResponse) ProtoMessage() {}
+
+func (x *RunQueueOperationResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_peerpb_queue_peer_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RunQueueOperationResponse.ProtoReflect.Descriptor instead.
+func (*RunQueueOperationResponse) Descriptor() ([]byte, []int) {
+	return file_peerpb_queue_peer_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *RunQueueOperationResponse) GetMissing() bool {
+	if x != nil {
+		return x.Missing
+	}
+	return false
+}
+
+func (x *RunQueueOperationResponse) GetConsumerGroup() bool {
+	if x != nil {
+		return x.ConsumerGroup
+	}
+	return false
+}
+
+func (x *RunQueueOperationResponse) GetWrongWorker() bool {
+	if x != nil {
+		return x.WrongWorker
+	}
+	return false
+}
+
+func (x *RunQueueOperationResponse) GetResult() isRunQueueOperationResponse_Result {
+	if x != nil {
+		return x.Result
+	}
+	return nil
+}
+
+func (x *RunQueueOperationResponse) GetStatus() *QueueStatusResult {
+	if x != nil {
+		if x, ok := x.Result.(*RunQueueOperationResponse_Status); ok {
+			return x.Status
+		}
+	}
+	return nil
+}
+
+func (x *RunQueueOperationResponse) GetQueues() *QueueQueuesResult {
+	if x != nil {
+		if x, ok := x.Result.(*RunQueueOperationResponse_Queues); ok {
+			return x.Queues
+		}
+	}
+	return nil
+}
+
+func (x *RunQueueOperationResponse) GetSetPush() *QueueSetPushResult {
+	if x != nil {
+		if x, ok := x.Result.(*RunQueueOperationResponse_SetPush); ok {
+			return x.SetPush
+		}
+	}
+	return nil
+}
+
+func (x *RunQueueOperationResponse) GetWait() *QueueWaitResult {
+	if x != nil {
+		if x, ok := x.Result.(*RunQueueOperationResponse_Wait); ok {
+			return x.Wait
+		}
+	}
+	return nil
+}
+
+func (x *RunQueueOperationResponse) GetTake() *QueueTakeResult {
+	if x != nil {
+		if x, ok := x.Result.(*RunQueueOperationResponse_Take); ok {
+			return x.Take
+		}
+	}
+	return nil
+}
+
+func (x *RunQueueOperationResponse) GetSettle() *QueueSettleResult {
+	if x != nil {
+		if x, ok := x.Result.(*RunQueueOperationResponse_Settle); ok {
+			return x.Settle
+		}
+	}
+	return nil
+}
+
+func (x *RunQueueOperationResponse) GetShareStreak() *QueueShareStreakResult {
+	if x != nil {
+		if x, ok := x.Result.(*RunQueueOperationResponse_ShareStreak); ok {
+			return x.ShareStreak
+		}
+	}
+	return nil
+}
+
+func (x *RunQueueOperationResponse) GetPermit() *QueuePermitResult {
+	if x != nil {
+		if x, ok := x.Result.(*RunQueueOperationResponse_Permit); ok {
+			return x.Permit
+		}
+	}
+	return nil
+}
+
+func (x *RunQueueOperationResponse) GetLock() *QueueLockResult {
+	if x != nil {
+		if x, ok := x.Result.(*RunQueueOperationResponse_Lock); ok {
+			return x.Lock
+		}
+	}
+	return nil
+}
+
+func (x *RunQueueOperationResponse) GetJob() *QueueJobResult {
+	if x != nil {
+		if x, ok := x.Result.(*RunQueueOperationResponse_Job); ok {
+			return x.Job
+		}
+	}
+	return nil
+}
+
+func (x *RunQueueOperationResponse) GetListJobs() *QueueListJobsResult {
+	if x != nil {
+		if x, ok := x.Result.(*RunQueueOperationResponse_ListJobs); ok {
+			return x.ListJobs
+		}
+	}
+	return nil
+}
+
+func (x *RunQueueOperationResponse) GetFetch() *QueueFetchResult {
+	if x != nil {
+		if x, ok := x.Result.(*RunQueueOperationResponse_Fetch); ok {
+			return x.Fetch
+		}
+	}
+	return nil
+}
+
+func (x *RunQueueOperationResponse) GetSearch() *QueueSearchResult {
+	if x != nil {
+		if x, ok := x.Result.(*RunQueueOperationResponse_Search); ok {
+			return x.Search
+		}
+	}
+	return nil
+}
+
+func (x *RunQueueOperationResponse) GetListLetters() *QueueListLettersResult {
+	if x != nil {
+		if x, ok := x.Result.(*RunQueueOperationResponse_ListLetters); ok {
+			return x.ListLetters
+		}
+	}
+	return nil
+}
+
+func (x *RunQueueOperationResponse) GetResolve() *QueueResolveResult {
+	if x != nil {
+		if x, ok := x.Result.(*RunQueueOperationResponse_Resolve); ok {
+			return x.Resolve
+		}
+	}
+	return nil
+}
+
+func (x *RunQueueOperationResponse) GetFindPurged() *QueueFindPurgedResult {
+	if x != nil {
+		if x, ok := x.Result.(*RunQueueOperationResponse_FindPurged); ok {
+			return x.FindPurged
+		}
+	}
+	return nil
+}
+
+func (x *RunQueueOperationResponse) GetErase() *QueueEraseResult {
+	if x != nil {
+		if x, ok := x.Result.(*RunQueueOperationResponse_Erase); ok {
+			return x.Erase
+		}
+	}
+	return nil
+}
+
+type isRunQueueOperationResponse_Result interface {
+	isRunQueueOperationResponse_Result()
+}
+
+type RunQueueOperationResponse_Status struct {
+	// See QueueStatusResult.
+	Status *QueueStatusResult `protobuf:"bytes,10,opt,name=status,proto3,oneof"`
+}
+
+type RunQueueOperationResponse_Queues struct {
+	// See QueueQueuesResult.
+	Queues *QueueQueuesResult `protobuf:"bytes,11,opt,name=queues,proto3,oneof"`
+}
+
+type RunQueueOperationResponse_SetPush struct {
+	// See QueueSetPushResult.
+	SetPush *QueueSetPushResult `protobuf:"bytes,14,opt,name=set_push,json=setPush,proto3,oneof"`
+}
+
+type RunQueueOperationResponse_Wait struct {
+	// See QueueWaitResult.
+	Wait *QueueWaitResult `protobuf:"bytes,17,opt,name=wait,proto3,oneof"`
+}
+
+type RunQueueOperationResponse_Take struct {
+	// See QueueTakeResult.
+	Take *QueueTakeResult `protobuf:"bytes,18,opt,name=take,proto3,oneof"`
+}
+
+type RunQueueOperationResponse_Settle struct {
+	// See QueueSettleResult.
+	Settle *QueueSettleResult `protobuf:"bytes,19,opt,name=settle,proto3,oneof"`
+}
+
+type RunQueueOperationResponse_ShareStreak struct {
+	// See QueueShareStreakResult.
+	ShareStreak *QueueShareStreakResult `protobuf:"bytes,20,opt,name=share_streak,json=shareStreak,proto3,oneof"`
+}
+
+type RunQueueOperationResponse_Permit struct {
+	// See QueuePermitResult.
+	Permit *QueuePermitResult `protobuf:"bytes,21,opt,name=permit,proto3,oneof"`
+}
+
+type RunQueueOperationResponse_Lock struct {
+	// See QueueLockResult.
+	Lock *QueueLockResult `protobuf:"bytes,22,opt,name=lock,proto3,oneof"`
+}
+
+type RunQueueOperationResponse_Job struct {
+	// See QueueJobResult.
+	Job *QueueJobResult `protobuf:"bytes,24,opt,name=job,proto3,oneof"`
+}
+
+type RunQueueOperationResponse_ListJobs struct {
+	// See QueueListJobsResult.
+	ListJobs *QueueListJobsResult `protobuf:"bytes,26,opt,name=list_jobs,json=listJobs,proto3,oneof"`
+}
+
+type RunQueueOperationResponse_Fetch struct {
+	// See QueueFetchResult.
+	Fetch *QueueFetchResult `protobuf:"bytes,27,opt,name=fetch,proto3,oneof"`
+}
+
+type RunQueueOperationResponse_Search struct {
+	// See QueueSearchResult.
+	Search *QueueSearchResult `protobuf:"bytes,28,opt,name=search,proto3,oneof"`
+}
+
+type RunQueueOperationResponse_ListLetters struct {
+	// See QueueListLettersResult.
+	ListLetters *QueueListLettersResult `protobuf:"bytes,30,opt,name=list_letters,json=listLetters,proto3,oneof"`
+}
+
+type RunQueueOperationResponse_Resolve struct {
+	// See QueueResolveResult.
+	Resolve *QueueResolveResult `protobuf:"bytes,31,opt,name=resolve,proto3,oneof"`
+}
+
+type RunQueueOperationResponse_FindPurged struct {
+	// See QueueFindPurgedResult.
+	FindPurged *QueueFindPurgedResult `protobuf:"bytes,32,opt,name=find_purged,json=findPurged,proto3,oneof"`
+}
+
+type RunQueueOperationResponse_Erase struct {
+	// See QueueEraseResult.
+	Erase *QueueEraseResult `protobuf:"bytes,33,opt,name=erase,proto3,oneof"`
+}
+
+func (*RunQueueOperationResponse_Status) isRunQueueOperationResponse_Result() {}
+
+func (*RunQueueOperationResponse_Queues) isRunQueueOperationResponse_Result() {}
+
+func (*RunQueueOperationResponse_SetPush) isRunQueueOperationResponse_Result() {}
+
+func (*RunQueueOperationResponse_Wait) isRunQueueOperationResponse_Result() {}
+
+func (*RunQueueOperationResponse_Take) isRunQueueOperationResponse_Result() {}
+
+func (*RunQueueOperationResponse_Settle) isRunQueueOperationResponse_Result() {}
+
+func (*RunQueueOperationResponse_ShareStreak) isRunQueueOperationResponse_Result() {}
+
+func (*RunQueueOperationResponse_Permit) isRunQueueOperationResponse_Result() {}
+
+func (*RunQueueOperationResponse_Lock) isRunQueueOperationResponse_Result() {}
+
+func (*RunQueueOperationResponse_Job) isRunQueueOperationResponse_Result() {}
+
+func (*RunQueueOperationResponse_ListJobs) isRunQueueOperationResponse_Result() {}
+
+func (*RunQueueOperationResponse_Fetch) isRunQueueOperationResponse_Result() {}
+
+func (*RunQueueOperationResponse_Search) isRunQueueOperationResponse_Result() {}
+
+func (*RunQueueOperationResponse_ListLetters) isRunQueueOperationResponse_Result() {}
+
+func (*RunQueueOperationResponse_Resolve) isRunQueueOperationResponse_Result() {}
+
+func (*RunQueueOperationResponse_FindPurged) isRunQueueOperationResponse_Result() {}
+
+func (*RunQueueOperationResponse_Erase) isRunQueueOperationResponse_Result() {}
+
+// Returns the state of the queue in the shard, even if the queue is missing. It wakes no shard.
+type QueueStatusCall struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// How long the shard may read its backlog.
+	Read *durationpb.Duration `protobuf:"bytes,1,opt,name=read,proto3" json:"read,omitempty"`
+	// Without it, blocked jobs count as ready.
+	CountBlocked  bool `protobuf:"varint,2,opt,name=count_blocked,json=countBlocked,proto3" json:"count_blocked,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *QueueStatusCall) Reset() {
+	*x = QueueStatusCall{}
+	mi := &file_peerpb_queue_peer_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *QueueStatusCall) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*QueueStatusCall) ProtoMessage() {}
+
+func (x *QueueStatusCall) ProtoReflect() protoreflect.Message {
+	mi := &file_peerpb_queue_peer_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use QueueStatusCall.ProtoReflect.Descriptor instead.
+func (*QueueStatusCall) Descriptor() ([]byte, []int) {
+	return file_peerpb_queue_peer_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *QueueStatusCall) GetRead() *durationpb.Duration {
+	if x != nil {
+		return x.Read
+	}
+	return nil
+}
+
+func (x *QueueStatusCall) GetCountBlocked() bool {
+	if x != nil {
+		return x.CountBlocked
+	}
+	return false
+}
+
+// The result of a QueueStatusCall.
+type QueueStatusResult struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The queue's progress.
+	Status *v1.QueueShard `protobuf:"bytes,1,opt,name=status,proto3" json:"status,omitempty"`
+	// The queue's settings.
+	Settings *v1.QueueSettings `protobuf:"bytes,2,opt,name=settings,proto3" json:"settings,omitempty"`
+	// The push, encoded as in the log.
+	Push []byte `protobuf:"bytes,3,opt,name=push,proto3" json:"push,omitempty"`
+	// A restore or an undelete has paused the push.
+	PausedByRestore bool `protobuf:"varint,4,opt,name=paused_by_restore,json=pausedByRestore,proto3" json:"paused_by_restore,omitempty"`
+	// The first offset that is not done.
+	Next          uint64 `protobuf:"varint,5,opt,name=next,proto3" json:"next,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *QueueStatusResult) Reset() {
+	*x = QueueStatusResult{}
+	mi := &file_peerpb_queue_peer_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *QueueStatusResult) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*QueueStatusResult) ProtoMessage() {}
+
+func (x *QueueStatusResult) ProtoReflect() protoreflect.Message {
+	mi := &file_peerpb_queue_peer_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use QueueStatusResult.ProtoReflect.Descriptor instead.
+func (*QueueStatusResult) Descriptor() ([]byte, []int) {
+	return file_peerpb_queue_peer_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *QueueStatusResult) GetStatus() *v1.QueueShard {
+	if x != nil {
+		return x.Status
+	}
+	return nil
+}
+
+func (x *QueueStatusResult) GetSettings() *v1.QueueSettings {
+	if x != nil {
+		return x.Settings
+	}
+	return nil
+}
+
+func (x *QueueStatusResult) GetPush() []byte {
+	if x != nil {
+		return x.Push
+	}
+	return nil
+}
+
+func (x *QueueStatusResult) GetPausedByRestore() bool {
+	if x != nil {
+		return x.PausedByRestore
+	}
+	return false
+}
+
+func (x *QueueStatusResult) GetNext() uint64 {
+	if x != nil {
+		return x.Next
+	}
+	return 0
+}
+
+// Lists the shard's queues. It wakes no shard.
+type QueueQueuesCall struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *QueueQueuesCall) Reset() {
+	*x = QueueQueuesCall{}
+	mi := &file_peerpb_queue_peer_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *QueueQueuesCall) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*QueueQueuesCall) ProtoMessage() {}
+
+func (x *QueueQueuesCall) ProtoReflect() protoreflect.Message {
+	mi := &file_peerpb_queue_peer_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use QueueQueuesCall.ProtoReflect.Descriptor instead.
+func (*QueueQueuesCall) Descriptor() ([]byte, []int) {
+	return file_peerpb_queue_peer_proto_rawDescGZIP(), []int{6}
+}
+
+// The result of a QueueQueuesCall.
+type QueueQueuesResult struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The names of the queues.
+	Names         []string `protobuf:"bytes,1,rep,name=names,proto3" json:"names,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *QueueQueuesResult) Reset() {
+	*x = QueueQueuesResult{}
+	mi := &file_peerpb_queue_peer_proto_msgTypes[7]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *QueueQueuesResult) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*QueueQueuesResult) ProtoMessage() {}
+
+func (x *QueueQueuesResult) ProtoReflect() protoreflect.Message {
+	mi := &file_peerpb_queue_peer_proto_msgTypes[7]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use QueueQueuesResult.ProtoReflect.Descriptor instead.
+func (*QueueQueuesResult) Descriptor() ([]byte, []int) {
+	return file_peerpb_queue_peer_proto_rawDescGZIP(), []int{7}
+}
+
+func (x *QueueQueuesResult) GetNames() []string {
+	if x != nil {
+		return x.Names
+	}
+	return nil
+}
+
+// Creates the queue, unless it exists.
+type QueueCreateCall struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The queue's settings.
+	Settings *v1.QueueSettings `protobuf:"bytes,1,opt,name=settings,proto3" json:"settings,omitempty"`
+	// The push, encoded as in the log.
+	Push          []byte `protobuf:"bytes,2,opt,name=push,proto3" json:"push,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *QueueCreateCall) Reset() {
+	*x = QueueCreateCall{}
+	mi := &file_peerpb_queue_peer_proto_msgTypes[8]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *QueueCreateCall) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*QueueCreateCall) ProtoMessage() {}
+
+func (x *QueueCreateCall) ProtoReflect() protoreflect.Message {
+	mi := &file_peerpb_queue_peer_proto_msgTypes[8]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use QueueCreateCall.ProtoReflect.Descriptor instead.
+func (*QueueCreateCall) Descriptor() ([]byte, []int) {
+	return file_peerpb_queue_peer_proto_rawDescGZIP(), []int{8}
+}
+
+func (x *QueueCreateCall) GetSettings() *v1.QueueSettings {
+	if x != nil {
+		return x.Settings
+	}
+	return nil
+}
+
+func (x *QueueCreateCall) GetPush() []byte {
+	if x != nil {
+		return x.Push
+	}
+	return nil
+}
+
+// Creates the queue, or changes its settings.
+type QueueConfigureCall struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The queue's settings.
+	Settings      *v1.QueueSettings `protobuf:"bytes,1,opt,name=settings,proto3" json:"settings,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *QueueConfigureCall) Reset() {
+	*x = QueueConfigureCall{}
+	mi := &file_peerpb_queue_peer_proto_msgTypes[9]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *QueueConfigureCall) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*QueueConfigureCall) ProtoMessage() {}
+
+func (x *QueueConfigureCall) ProtoReflect() protoreflect.Message {
+	mi := &file_peerpb_queue_peer_proto_msgTypes[9]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use QueueConfigureCall.ProtoReflect.Descriptor instead.
+func (*QueueConfigureCall) Descriptor() ([]byte, []int) {
+	return file_peerpb_queue_peer_proto_rawDescGZIP(), []int{9}
+}
+
+func (x *QueueConfigureCall) GetSettings() *v1.QueueSettings {
+	if x != nil {
+		return x.Settings
+	}
+	return nil
+}
+
+// Stores a push if its version is higher, and returns the one that is stored then.
+type QueueSetPushCall struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The push, encoded as in the log.
+	Push          []byte `protobuf:"bytes,1,opt,name=push,proto3" json:"push,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *QueueSetPushCall) Reset() {
+	*x = QueueSetPushCall{}
+	mi := &file_peerpb_queue_peer_proto_msgTypes[10]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *QueueSetPushCall) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*QueueSetPushCall) ProtoMessage() {}
+
+func (x *QueueSetPushCall) ProtoReflect() protoreflect.Message {
+	mi := &file_peerpb_queue_peer_proto_msgTypes[10]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use QueueSetPushCall.ProtoReflect.Descriptor instead.
+func (*QueueSetPushCall) Descriptor() ([]byte, []int) {
+	return file_peerpb_queue_peer_proto_rawDescGZIP(), []int{10}
+}
+
+func (x *QueueSetPushCall) GetPush() []byte {
+	if x != nil {
+		return x.Push
+	}
+	return nil
+}
+
+// The result of a QueueSetPushCall.
+type QueueSetPushResult struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The push, encoded as in the log.
+	Push          []byte `protobuf:"bytes,1,opt,name=push,proto3" json:"push,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *QueueSetPushResult) Reset() {
+	*x = QueueSetPushResult{}
+	mi := &file_peerpb_queue_peer_proto_msgTypes[11]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *QueueSetPushResult) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*QueueSetPushResult) ProtoMessage() {}
+
+func (x *QueueSetPushResult) ProtoReflect() protoreflect.Message {
+	mi := &file_peerpb_queue_peer_proto_msgTypes[11]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use QueueSetPushResult.ProtoReflect.Descriptor instead.
+func (*QueueSetPushResult) Descriptor() ([]byte, []int) {
+	return file_peerpb_queue_peer_proto_rawDescGZIP(), []int{11}
+}
+
+func (x *QueueSetPushResult) GetPush() []byte {
+	if x != nil {
+		return x.Push
+	}
+	return nil
+}
+
+// Deletes the queue from the shard.
+type QueueForgetCall struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *QueueForgetCall) Reset() {
+	*x = QueueForgetCall{}
+	mi := &file_peerpb_queue_peer_proto_msgTypes[12]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *QueueForgetCall) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*QueueForgetCall) ProtoMessage() {}
+
+func (x *QueueForgetCall) ProtoReflect() protoreflect.Message {
+	mi := &file_peerpb_queue_peer_proto_msgTypes[12]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use QueueForgetCall.ProtoReflect.Descriptor instead.
+func (*QueueForgetCall) Descriptor() ([]byte, []int) {
+	return file_peerpb_queue_peer_proto_rawDescGZIP(), []int{12}
+}
+
+// Waits until the shard's entries are in the bucket.
+type QueueArchiveCall struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *QueueArchiveCall) Reset() {
+	*x = QueueArchiveCall{}
+	mi := &file_peerpb_queue_peer_proto_msgTypes[13]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *QueueArchiveCall) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*QueueArchiveCall) ProtoMessage() {}
+
+func (x *QueueArchiveCall) ProtoReflect() protoreflect.Message {
+	mi := &file_peerpb_queue_peer_proto_msgTypes[13]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use QueueArchiveCall.ProtoReflect.Descriptor instead.
+func (*QueueArchiveCall) Descriptor() ([]byte, []int) {
+	return file_peerpb_queue_peer_proto_rawDescGZIP(), []int{13}
+}
+
+// Waits until a record is available.
+type QueueWaitCall struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// How long to wait.
+	Timeout       *durationpb.Duration `protobuf:"bytes,1,opt,name=timeout,proto3" json:"timeout,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *QueueWaitCall) Reset() {
+	*x = QueueWaitCall{}
+	mi := &file_peerpb_queue_peer_proto_msgTypes[14]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *QueueWaitCall) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*QueueWaitCall) ProtoMessage() {}
+
+func (x *QueueWaitCall) ProtoReflect() protoreflect.Message {
+	mi := &file_peerpb_queue_peer_proto_msgTypes[14]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use QueueWaitCall.ProtoReflect.Descriptor instead.
+func (*QueueWaitCall) Descriptor() ([]byte, []int) {
+	return file_peerpb_queue_peer_proto_rawDescGZIP(), []int{14}
+}
+
+func (x *QueueWaitCall) GetTimeout() *durationpb.Duration {
+	if x != nil {
+		return x.Timeout
+	}
+	return nil
+}
+
+// The result of a QueueWaitCall.
+type QueueWaitResult struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// A record is available.
+	Ready         bool `protobuf:"varint,1,opt,name=ready,proto3" json:"ready,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *QueueWaitResult) Reset() {
+	*x = QueueWaitResult{}
+	mi := &file_peerpb_queue_peer_proto_msgTypes[15]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *QueueWaitResult) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*QueueWaitResult) ProtoMessage() {}
+
+func (x *QueueWaitResult) ProtoReflect() protoreflect.Message {
+	mi := &file_peerpb_queue_peer_proto_msgTypes[15]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use QueueWaitResult.ProtoReflect.Descriptor instead.
+func (*QueueWaitResult) Descriptor() ([]byte, []int) {
+	return file_peerpb_queue_peer_proto_rawDescGZIP(), []int{15}
+}
+
+func (x *QueueWaitResult) GetReady() bool {
+	if x != nil {
+		return x.Ready
+	}
+	return false
+}
+
+// Leases records.
+type QueueTakeCall struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The most records to lease.
+	Limit         uint32 `protobuf:"varint,1,opt,name=limit,proto3" json:"limit,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *QueueTakeCall) Reset() {
+	*x = QueueTakeCall{}
+	mi := &file_peerpb_queue_peer_proto_msgTypes[16]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *QueueTakeCall) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*QueueTakeCall) ProtoMessage() {}
+
+func (x *QueueTakeCall) ProtoReflect() protoreflect.Message {
+	mi := &file_peerpb_queue_peer_proto_msgTypes[16]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use QueueTakeCall.ProtoReflect.Descriptor instead.
+func (*QueueTakeCall) Descriptor() ([]byte, []int) {
+	return file_peerpb_queue_peer_proto_rawDescGZIP(), []int{16}
+}
+
+func (x *QueueTakeCall) GetLimit() uint32 {
+	if x != nil {
+		return x.Limit
+	}
+	return 0
+}
+
+// The result of a QueueTakeCall.
+type QueueTakeResult struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The leased records.
+	Deliveries    []*v1.Delivery `protobuf:"bytes,1,rep,name=deliveries,proto3" json:"deliveries,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *QueueTakeResult) Reset() {
+	*x = QueueTakeResult{}
+	mi := &file_peerpb_queue_peer_proto_msgTypes[17]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *QueueTakeResult) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*QueueTakeResult) ProtoMessage() {}
+
+func (x *QueueTakeResult) ProtoReflect() protoreflect.Message {
+	mi := &file_peerpb_queue_peer_proto_msgTypes[17]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use QueueTakeResult.ProtoReflect.Descriptor instead.
+func (*QueueTakeResult) Descriptor() ([]byte, []int) {
+	return file_peerpb_queue_peer_proto_rawDescGZIP(), []int{17}
+}
+
+func (x *QueueTakeResult) GetDeliveries() []*v1.Delivery {
+	if x != nil {
+		return x.Deliveries
+	}
+	return nil
+}
+
+// Applies one action to some leases.
+type QueueSettleCall struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The action.
+	Action QueueSettleAction `protobuf:"varint,1,opt,name=action,proto3,enum=varve.v1.QueueSettleAction" json:"action,omitempty"`
+	// The leases.
+	Receipts []string `protobuf:"bytes,2,rep,name=receipts,proto3" json:"receipts,omitempty"`
+	// The delay or the lease of the action.
+	Duration *durationpb.Duration `protobuf:"bytes,3,opt,name=duration,proto3" json:"duration,omitempty"`
+	// The reason of a failure or a rejection.
+	Reason string `protobuf:"bytes,4,opt,name=reason,proto3" json:"reason,omitempty"`
+	// As in NackRequest.
+	UseBackoff *bool `protobuf:"varint,5,opt,name=use_backoff,json=useBackoff,proto3,oneof" json:"use_backoff,omitempty"`
+	// What the sender's broker knows of the queue's newest results.
+	Streak *QueueStreak `protobuf:"bytes,6,opt,name=streak,proto3" json:"streak,omitempty"`
+	// The worker cannot continue a lease that has lapsed while its shard had no leader.
+	Strict        bool `protobuf:"varint,7,opt,name=strict,proto3" json:"strict,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *QueueSettleCall) Reset() {
+	*x = QueueSettleCall{}
+	mi := &file_peerpb_queue_peer_proto_msgTypes[18]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *QueueSettleCall) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*QueueSettleCall) ProtoMessage() {}
+
+func (x *QueueSettleCall) ProtoReflect() protoreflect.Message {
+	mi := &file_peerpb_queue_peer_proto_msgTypes[18]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use QueueSettleCall.ProtoReflect.Descriptor instead.
+func (*QueueSettleCall) Descriptor() ([]byte, []int) {
+	return file_peerpb_queue_peer_proto_rawDescGZIP(), []int{18}
+}
+
+func (x *QueueSettleCall) GetAction() QueueSettleAction {
+	if x != nil {
+		return x.Action
+	}
+	return QueueSettleAction_QUEUE_SETTLE_ACTION_UNSPECIFIED
+}
+
+func (x *QueueSettleCall) GetReceipts() []string {
+	if x != nil {
+		return x.Receipts
+	}
+	return nil
+}
+
+func (x *QueueSettleCall) GetDuration() *durationpb.Duration {
+	if x != nil {
+		return x.Duration
+	}
+	return nil
+}
+
+func (x *QueueSettleCall) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
+}
+
+func (x *QueueSettleCall) GetUseBackoff() bool {
+	if x != nil && x.UseBackoff != nil {
+		return *x.UseBackoff
+	}
+	return false
+}
+
+func (x *QueueSettleCall) GetStreak() *QueueStreak {
+	if x != nil {
+		return x.Streak
+	}
+	return nil
+}
+
+func (x *QueueSettleCall) GetStrict() bool {
+	if x != nil {
+		return x.Strict
+	}
+	return false
+}
+
+// The result of a QueueSettleCall.
+type QueueSettleResult struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The positions of the stale receipts in the call.
+	Stale []uint32 `protobuf:"varint,1,rep,packed,name=stale,proto3" json:"stale,omitempty"`
+	// What the sender's broker knows of the queue's newest results.
+	Streak        *QueueStreak `protobuf:"bytes,2,opt,name=streak,proto3" json:"streak,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *QueueSettleResult) Reset() {
+	*x = QueueSettleResult{}
+	mi := &file_peerpb_queue_peer_proto_msgTypes[19]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *QueueSettleResult) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*QueueSettleResult) ProtoMessage() {}
+
+func (x *QueueSettleResult) ProtoReflect() protoreflect.Message {
+	mi := &file_peerpb_queue_peer_proto_msgTypes[19]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use QueueSettleResult.ProtoReflect.Descriptor instead.
+func (*QueueSettleResult) Descriptor() ([]byte, []int) {
+	return file_peerpb_queue_peer_proto_rawDescGZIP(), []int{19}
+}
+
+func (x *QueueSettleResult) GetStale() []uint32 {
+	if x != nil {
+		return x.Stale
+	}
+	return nil
+}
+
+func (x *QueueSettleResult) GetStreak() *QueueStreak {
+	if x != nil {
+		return x.Streak
+	}
+	return nil
+}
+
+// Exchanges the queue's newest results with the shard's broker. It wakes no shard.
+type QueueShareStreakCall struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// What the sender's broker knows of the queue's newest results.
+	Streak        *QueueStreak `protobuf:"bytes,1,opt,name=streak,proto3" json:"streak,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *QueueShareStreakCall) Reset() {
+	*x = QueueShareStreakCall{}
+	mi := &file_peerpb_queue_peer_proto_msgTypes[20]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *QueueShareStreakCall) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*QueueShareStreakCall) ProtoMessage() {}
+
+func (x *QueueShareStreakCall) ProtoReflect() protoreflect.Message {
+	mi := &file_peerpb_queue_peer_proto_msgTypes[20]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use QueueShareStreakCall.ProtoReflect.Descriptor instead.
+func (*QueueShareStreakCall) Descriptor() ([]byte, []int) {
+	return file_peerpb_queue_peer_proto_rawDescGZIP(), []int{20}
+}
+
+func (x *QueueShareStreakCall) GetStreak() *QueueStreak {
+	if x != nil {
+		return x.Streak
+	}
+	return nil
+}
+
+// The result of a QueueShareStreakCall.
+type QueueShareStreakResult struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// What the sender's broker knows of the queue's newest results.
+	Streak        *QueueStreak `protobuf:"bytes,1,opt,name=streak,proto3" json:"streak,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *QueueShareStreakResult) Reset() {
+	*x = QueueShareStreakResult{}
+	mi := &file_peerpb_queue_peer_proto_msgTypes[21]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *QueueShareStreakResult) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*QueueShareStreakResult) ProtoMessage() {}
+
+func (x *QueueShareStreakResult) ProtoReflect() protoreflect.Message {
+	mi := &file_peerpb_queue_peer_proto_msgTypes[21]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use QueueShareStreakResult.ProtoReflect.Descriptor instead.
+func (*QueueShareStreakResult) Descriptor() ([]byte, []int) {
+	return file_peerpb_queue_peer_proto_rawDescGZIP(), []int{21}
+}
+
+func (x *QueueShareStreakResult) GetStreak() *QueueStreak {
+	if x != nil {
+		return x.Streak
+	}
+	return nil
+}
+
+// Asks the first shard for permits of the queue's rate limit.
+type QueuePermitCall struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The most permits to grant.
+	Limit         uint32 `protobuf:"varint,1,opt,name=limit,proto3" json:"limit,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *QueuePermitCall) Reset() {
+	*x = QueuePermitCall{}
+	mi := &file_peerpb_queue_peer_proto_msgTypes[22]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *QueuePermitCall) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*QueuePermitCall) ProtoMessage() {}
+
+func (x *QueuePermitCall) ProtoReflect() protoreflect.Message {
+	mi := &file_peerpb_queue_peer_proto_msgTypes[22]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use QueuePermitCall.ProtoReflect.Descriptor instead.
+func (*QueuePermitCall) Descriptor() ([]byte, []int) {
+	return file_peerpb_queue_peer_proto_rawDescGZIP(), []int{22}
+}
+
+func (x *QueuePermitCall) GetLimit() uint32 {
+	if x != nil {
+		return x.Limit
+	}
+	return 0
+}
+
+// The result of a QueuePermitCall.
+type QueuePermitResult struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The number of permits.
+	Count uint64 `protobuf:"varint,1,opt,name=count,proto3" json:"count,omitempty"`
+	// How long to wait before using them.
+	Wait          *durationpb.Duration `protobuf:"bytes,2,opt,name=wait,proto3" json:"wait,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *QueuePermitResult) Reset() {
+	*x = QueuePermitResult{}
+	mi := &file_peerpb_queue_peer_proto_msgTypes[23]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *QueuePermitResult) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*QueuePermitResult) ProtoMessage() {}
+
+func (x *QueuePermitResult) ProtoReflect() protoreflect.Message {
+	mi := &file_peerpb_queue_peer_proto_msgTypes[23]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use QueuePermitResult.ProtoReflect.Descriptor instead.
+func (*QueuePermitResult) Descriptor() ([]byte, []int) {
+	return file_peerpb_queue_peer_proto_rawDescGZIP(), []int{23}
+}
+
+func (x *QueuePermitResult) GetCount() uint64 {
+	if x != nil {
+		return x.Count
+	}
+	return 0
+}
+
+func (x *QueuePermitResult) GetWait() *durationpb.Duration {
+	if x != nil {
+		return x.Wait
+	}
+	return nil
+}
+
+// Replaces the locks that redriven jobs have in a shard of the queue's stream.
+type QueueLockCall struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The keys to lock.
+	Locks         *QueueKeyLocks `protobuf:"bytes,1,opt,name=locks,proto3" json:"locks,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *QueueLockCall) Reset() {
+	*x = QueueLockCall{}
+	mi := &file_peerpb_queue_peer_proto_msgTypes[24]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *QueueLockCall) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*QueueLockCall) ProtoMessage() {}
+
+func (x *QueueLockCall) ProtoReflect() protoreflect.Message {
+	mi := &file_peerpb_queue_peer_proto_msgTypes[24]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use QueueLockCall.ProtoReflect.Descriptor instead.
+func (*QueueLockCall) Descriptor() ([]byte, []int) {
+	return file_peerpb_queue_peer_proto_rawDescGZIP(), []int{24}
+}
+
+func (x *QueueLockCall) GetLocks() *QueueKeyLocks {
+	if x != nil {
+		return x.Locks
+	}
+	return nil
+}
+
+// The result of a QueueLockCall.
+type QueueLockResult struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The hashes of the locked keys that no running job has.
+	Keys          []uint64 `protobuf:"fixed64,1,rep,packed,name=keys,proto3" json:"keys,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *QueueLockResult) Reset() {
+	*x = QueueLockResult{}
+	mi := &file_peerpb_queue_peer_proto_msgTypes[25]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *QueueLockResult) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*QueueLockResult) ProtoMessage() {}
+
+func (x *QueueLockResult) ProtoReflect() protoreflect.Message {
+	mi := &file_peerpb_queue_peer_proto_msgTypes[25]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use QueueLockResult.ProtoReflect.Descriptor instead.
+func (*QueueLockResult) Descriptor() ([]byte, []int) {
+	return file_peerpb_queue_peer_proto_rawDescGZIP(), []int{25}
+}
+
+func (x *QueueLockResult) GetKeys() []uint64 {
+	if x != nil {
+		return x.Keys
+	}
+	return nil
+}
+
+// Makes the shard of redriven jobs send its locks.
+type QueueRenewLocksCall struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// A shard of the queue's stream that gets them even if it needs none.
+	SourceShard   uint32 `protobuf:"varint,1,opt,name=source_shard,json=sourceShard,proto3" json:"source_shard,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *QueueRenewLocksCall) Reset() {
+	*x = QueueRenewLocksCall{}
+	mi := &file_peerpb_queue_peer_proto_msgTypes[26]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *QueueRenewLocksCall) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*QueueRenewLocksCall) ProtoMessage() {}
+
+func (x *QueueRenewLocksCall) ProtoReflect() protoreflect.Message {
+	mi := &file_peerpb_queue_peer_proto_msgTypes[26]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use QueueRenewLocksCall.ProtoReflect.Descriptor instead.
+func (*QueueRenewLocksCall) Descriptor() ([]byte, []int) {
+	return file_peerpb_queue_peer_proto_rawDescGZIP(), []int{26}
+}
+
+func (x *QueueRenewLocksCall) GetSourceShard() uint32 {
+	if x != nil {
+		return x.SourceShard
+	}
+	return 0
+}
+
+// Acts on one job, and describes it. An internal shard looks for its copy of the record.
+type QueueJobCall struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The action.
+	Action QueueJobAction `protobuf:"varint,1,opt,name=action,proto3,enum=varve.v1.QueueJobAction" json:"action,omitempty"`
+	// The record's shard in the queue's stream.
+	SourceShard uint32 `protobuf:"varint,2,opt,name=source_shard,json=sourceShard,proto3" json:"source_shard,omitempty"`
+	// The record's offset there.
+	Offset        uint64 `protobuf:"varint,3,opt,name=offset,proto3" json:"offset,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *QueueJobCall) Reset() {
+	*x = QueueJobCall{}
+	mi := &file_peerpb_queue_peer_proto_msgTypes[27]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *QueueJobCall) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*QueueJobCall) ProtoMessage() {}
+
+func (x *QueueJobCall) ProtoReflect() protoreflect.Message {
+	mi := &file_peerpb_queue_peer_proto_msgTypes[27]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use QueueJobCall.ProtoReflect.Descriptor instead.
+func (*QueueJobCall) Descriptor() ([]byte, []int) {
+	return file_peerpb_queue_peer_proto_rawDescGZIP(), []int{27}
+}
+
+func (x *QueueJobCall) GetAction() QueueJobAction {
+	if x != nil {
+		return x.Action
+	}
+	return QueueJobAction_QUEUE_JOB_ACTION_UNSPECIFIED
+}
+
+func (x *QueueJobCall) GetSourceShard() uint32 {
+	if x != nil {
+		return x.SourceShard
+	}
+	return 0
+}
+
+func (x *QueueJobCall) GetOffset() uint64 {
+	if x != nil {
+		return x.Offset
+	}
+	return 0
+}
+
+// The result of a QueueJobCall.
+type QueueJobResult struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The state of the job. It is absent if the shard does not have the job.
+	Job           *v1.JobStatus `protobuf:"bytes,1,opt,name=job,proto3" json:"job,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *QueueJobResult) Reset() {
+	*x = QueueJobResult{}
+	mi := &file_peerpb_queue_peer_proto_msgTypes[28]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *QueueJobResult) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*QueueJobResult) ProtoMessage() {}
+
+func (x *QueueJobResult) ProtoReflect() protoreflect.Message {
+	mi := &file_peerpb_queue_peer_proto_msgTypes[28]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use QueueJobResult.ProtoReflect.Descriptor instead.
+func (*QueueJobResult) Descriptor() ([]byte, []int) {
+	return file_peerpb_queue_peer_proto_rawDescGZIP(), []int{28}
+}
+
+func (x *QueueJobResult) GetJob() *v1.JobStatus {
+	if x != nil {
+		return x.Job
+	}
+	return nil
+}
+
+// Records that the redriven copy of a record was cancelled.
+type QueueNoteCancelledCall struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The record's offset.
+	Offset        uint64 `protobuf:"varint,1,opt,name=offset,proto3" json:"offset,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *QueueNoteCancelledCall) Reset() {
+	*x = QueueNoteCancelledCall{}
+	mi := &file_peerpb_queue_peer_proto_msgTypes[29]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *QueueNoteCancelledCall) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*QueueNoteCancelledCall) ProtoMessage() {}
+
+func (x *QueueNoteCancelledCall) ProtoReflect() protoreflect.Message {
+	mi := &file_peerpb_queue_peer_proto_msgTypes[29]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use QueueNoteCancelledCall.ProtoReflect.Descriptor instead.
+func (*QueueNoteCancelledCall) Descriptor() ([]byte, []int) {
+	return file_peerpb_queue_peer_proto_rawDescGZIP(), []int{29}
+}
+
+func (x *QueueNoteCancelledCall) GetOffset() uint64 {
+	if x != nil {
+		return x.Offset
+	}
+	return 0
+}
+
+// Lists unfinished jobs.
+type QueueListJobsCall struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The first offset.
+	From uint64 `protobuf:"varint,1,opt,name=from,proto3" json:"from,omitempty"`
+	// The most jobs to return.
+	Limit uint32 `protobuf:"varint,2,opt,name=limit,proto3" json:"limit,omitempty"`
+	// If it is not empty, their key.
+	Key []byte `protobuf:"bytes,3,opt,name=key,proto3" json:"key,omitempty"`
+	// As in ListJobsRequest.
+	All           bool `protobuf:"varint,4,opt,name=all,proto3" json:"all,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *QueueListJobsCall) Reset() {
+	*x = QueueListJobsCall{}
+	mi := &file_peerpb_queue_peer_proto_msgTypes[30]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *QueueListJobsCall) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*QueueListJobsCall) ProtoMessage() {}
+
+func (x *QueueListJobsCall) ProtoReflect() protoreflect.Message {
+	mi := &file_peerpb_queue_peer_proto_msgTypes[30]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use QueueListJobsCall.ProtoReflect.Descriptor instead.
+func (*QueueListJobsCall) Descriptor() ([]byte, []int) {
+	return file_peerpb_queue_peer_proto_rawDescGZIP(), []int{30}
+}
+
+func (x *QueueListJobsCall) GetFrom() uint64 {
+	if x != nil {
+		return x.From
+	}
+	return 0
+}
+
+func (x *QueueListJobsCall) GetLimit() uint32 {
+	if x != nil {
+		return x.Limit
+	}
+	return 0
+}
+
+func (x *QueueListJobsCall) GetKey() []byte {
+	if x != nil {
+		return x.Key
+	}
+	return nil
+}
+
+func (x *QueueListJobsCall) GetAll() bool {
+	if x != nil {
+		return x.All
+	}
+	return false
+}
+
+// The result of a QueueListJobsCall.
+type QueueListJobsResult struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The jobs.
+	Jobs []*v1.ListedJob `protobuf:"bytes,1,rep,name=jobs,proto3" json:"jobs,omitempty"`
+	// The offset at which to continue.
+	Next          uint64 `protobuf:"varint,2,opt,name=next,proto3" json:"next,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *QueueListJobsResult) Reset() {
+	*x = QueueListJobsResult{}
+	mi := &file_peerpb_queue_peer_proto_msgTypes[31]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *QueueListJobsResult) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*QueueListJobsResult) ProtoMessage() {}
+
+func (x *QueueListJobsResult) ProtoReflect() protoreflect.Message {
+	mi := &file_peerpb_queue_peer_proto_msgTypes[31]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use QueueListJobsResult.ProtoReflect.Descriptor instead.
+func (*QueueListJobsResult) Descriptor() ([]byte, []int) {
+	return file_peerpb_queue_peer_proto_rawDescGZIP(), []int{31}
+}
+
+func (x *QueueListJobsResult) GetJobs() []*v1.ListedJob {
+	if x != nil {
+		return x.Jobs
+	}
+	return nil
+}
+
+func (x *QueueListJobsResult) GetNext() uint64 {
+	if x != nil {
+		return x.Next
+	}
+	return 0
+}
+
+// Reads one record.
+type QueueFetchCall struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The record's offset.
+	Offset        uint64 `protobuf:"varint,1,opt,name=offset,proto3" json:"offset,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *QueueFetchCall) Reset() {
+	*x = QueueFetchCall{}
+	mi := &file_peerpb_queue_peer_proto_msgTypes[32]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *QueueFetchCall) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*QueueFetchCall) ProtoMessage() {}
+
+func (x *QueueFetchCall) ProtoReflect() protoreflect.Message {
+	mi := &file_peerpb_queue_peer_proto_msgTypes[32]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use QueueFetchCall.ProtoReflect.Descriptor instead.
+func (*QueueFetchCall) Descriptor() ([]byte, []int) {
+	return file_peerpb_queue_peer_proto_rawDescGZIP(), []int{32}
+}
+
+func (x *QueueFetchCall) GetOffset() uint64 {
+	if x != nil {
+		return x.Offset
+	}
+	return 0
+}
+
+// The result of a QueueFetchCall.
+type QueueFetchResult struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The record. It is absent if the shard does not have it.
+	Found         *v1.DeadLetter `protobuf:"bytes,1,opt,name=found,proto3" json:"found,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *QueueFetchResult) Reset() {
+	*x = QueueFetchResult{}
+	mi := &file_peerpb_queue_peer_proto_msgTypes[33]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *QueueFetchResult) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*QueueFetchResult) ProtoMessage() {}
+
+func (x *QueueFetchResult) ProtoReflect() protoreflect.Message {
+	mi := &file_peerpb_queue_peer_proto_msgTypes[33]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use QueueFetchResult.ProtoReflect.Descriptor instead.
+func (*QueueFetchResult) Descriptor() ([]byte, []int) {
+	return file_peerpb_queue_peer_proto_rawDescGZIP(), []int{33}
+}
+
+func (x *QueueFetchResult) GetFound() *v1.DeadLetter {
+	if x != nil {
+		return x.Found
+	}
+	return nil
+}
+
+// Finds the first record that a search selects.
+type QueueSearchCall struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The first offset.
+	From uint64 `protobuf:"varint,1,opt,name=from,proto3" json:"from,omitempty"`
+	// The records to look for.
+	Search        *QueueSearch `protobuf:"bytes,2,opt,name=search,proto3" json:"search,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *QueueSearchCall) Reset() {
+	*x = QueueSearchCall{}
+	mi := &file_peerpb_queue_peer_proto_msgTypes[34]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *QueueSearchCall) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*QueueSearchCall) ProtoMessage() {}
+
+func (x *QueueSearchCall) ProtoReflect() protoreflect.Message {
+	mi := &file_peerpb_queue_peer_proto_msgTypes[34]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use QueueSearchCall.ProtoReflect.Descriptor instead.
+func (*QueueSearchCall) Descriptor() ([]byte, []int) {
+	return file_peerpb_queue_peer_proto_rawDescGZIP(), []int{34}
+}
+
+func (x *QueueSearchCall) GetFrom() uint64 {
+	if x != nil {
+		return x.From
+	}
+	return 0
+}
+
+func (x *QueueSearchCall) GetSearch() *QueueSearch {
+	if x != nil {
+		return x.Search
+	}
+	return nil
+}
+
+// The result of a QueueSearchCall.
+type QueueSearchResult struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The record without its value, if one was found.
+	Found *v1.DeadLetter `protobuf:"bytes,1,opt,name=found,proto3" json:"found,omitempty"`
+	// The offset at which to continue.
+	Next          uint64 `protobuf:"varint,2,opt,name=next,proto3" json:"next,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *QueueSearchResult) Reset() {
+	*x = QueueSearchResult{}
+	mi := &file_peerpb_queue_peer_proto_msgTypes[35]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *QueueSearchResult) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*QueueSearchResult) ProtoMessage() {}
+
+func (x *QueueSearchResult) ProtoReflect() protoreflect.Message {
+	mi := &file_peerpb_queue_peer_proto_msgTypes[35]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use QueueSearchResult.ProtoReflect.Descriptor instead.
+func (*QueueSearchResult) Descriptor() ([]byte, []int) {
+	return file_peerpb_queue_peer_proto_rawDescGZIP(), []int{35}
+}
+
+func (x *QueueSearchResult) GetFound() *v1.DeadLetter {
+	if x != nil {
+		return x.Found
+	}
+	return nil
+}
+
+func (x *QueueSearchResult) GetNext() uint64 {
+	if x != nil {
+		return x.Next
+	}
+	return 0
+}
+
+// Appends letters to an internal shard.
+type QueueAppendCall struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The letters.
+	Batch         []byte `protobuf:"bytes,1,opt,name=batch,proto3" json:"batch,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *QueueAppendCall) Reset() {
+	*x = QueueAppendCall{}
+	mi := &file_peerpb_queue_peer_proto_msgTypes[36]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *QueueAppendCall) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*QueueAppendCall) ProtoMessage() {}
+
+func (x *QueueAppendCall) ProtoReflect() protoreflect.Message {
+	mi := &file_peerpb_queue_peer_proto_msgTypes[36]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use QueueAppendCall.ProtoReflect.Descriptor instead.
+func (*QueueAppendCall) Descriptor() ([]byte, []int) {
+	return file_peerpb_queue_peer_proto_rawDescGZIP(), []int{36}
+}
+
+func (x *QueueAppendCall) GetBatch() []byte {
+	if x != nil {
+		return x.Batch
+	}
+	return nil
+}
+
+// Lists the unfinished letters of an internal shard.
+type QueueListLettersCall struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The first offset.
+	From uint64 `protobuf:"varint,1,opt,name=from,proto3" json:"from,omitempty"`
+	// The offset after the last.
+	Until uint64 `protobuf:"varint,2,opt,name=until,proto3" json:"until,omitempty"`
+	// The most letters to return.
+	Limit         uint32 `protobuf:"varint,3,opt,name=limit,proto3" json:"limit,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *QueueListLettersCall) Reset() {
+	*x = QueueListLettersCall{}
+	mi := &file_peerpb_queue_peer_proto_msgTypes[37]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *QueueListLettersCall) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*QueueListLettersCall) ProtoMessage() {}
+
+func (x *QueueListLettersCall) ProtoReflect() protoreflect.Message {
+	mi := &file_peerpb_queue_peer_proto_msgTypes[37]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use QueueListLettersCall.ProtoReflect.Descriptor instead.
+func (*QueueListLettersCall) Descriptor() ([]byte, []int) {
+	return file_peerpb_queue_peer_proto_rawDescGZIP(), []int{37}
+}
+
+func (x *QueueListLettersCall) GetFrom() uint64 {
+	if x != nil {
+		return x.From
+	}
+	return 0
+}
+
+func (x *QueueListLettersCall) GetUntil() uint64 {
+	if x != nil {
+		return x.Until
+	}
+	return 0
+}
+
+func (x *QueueListLettersCall) GetLimit() uint32 {
+	if x != nil {
+		return x.Limit
+	}
+	return 0
+}
+
+// The result of a QueueListLettersCall.
+type QueueListLettersResult struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The letters.
+	Letters []*v1.DeadLetter `protobuf:"bytes,1,rep,name=letters,proto3" json:"letters,omitempty"`
+	// The offset at which to continue.
+	Next          uint64 `protobuf:"varint,2,opt,name=next,proto3" json:"next,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *QueueListLettersResult) Reset() {
+	*x = QueueListLettersResult{}
+	mi := &file_peerpb_queue_peer_proto_msgTypes[38]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *QueueListLettersResult) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*QueueListLettersResult) ProtoMessage() {}
+
+func (x *QueueListLettersResult) ProtoReflect() protoreflect.Message {
+	mi := &file_peerpb_queue_peer_proto_msgTypes[38]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use QueueListLettersResult.ProtoReflect.Descriptor instead.
+func (*QueueListLettersResult) Descriptor() ([]byte, []int) {
+	return file_peerpb_queue_peer_proto_rawDescGZIP(), []int{38}
+}
+
+func (x *QueueListLettersResult) GetLetters() []*v1.DeadLetter {
+	if x != nil {
+		return x.Letters
+	}
+	return nil
+}
+
+func (x *QueueListLettersResult) GetNext() uint64 {
+	if x != nil {
+		return x.Next
+	}
+	return 0
+}
+
+// Redrives or discards dead letters. If an id does not exist, the response says missing.
+type QueueResolveCall struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// What to do with the letters.
+	Resolution QueueResolution `protobuf:"varint,1,opt,name=resolution,proto3,enum=varve.v1.QueueResolution" json:"resolution,omitempty"`
+	// The letters. Without ids, some of those in the range are meant.
+	Ids []uint64 `protobuf:"varint,2,rep,packed,name=ids,proto3" json:"ids,omitempty"`
+	// The first offset.
+	From uint64 `protobuf:"varint,3,opt,name=from,proto3" json:"from,omitempty"`
+	// The offset after the last.
+	Until         uint64 `protobuf:"varint,4,opt,name=until,proto3" json:"until,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *QueueResolveCall) Reset() {
+	*x = QueueResolveCall{}
+	mi := &file_peerpb_queue_peer_proto_msgTypes[39]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *QueueResolveCall) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*QueueResolveCall) ProtoMessage() {}
+
+func (x *QueueResolveCall) ProtoReflect() protoreflect.Message {
+	mi := &file_peerpb_queue_peer_proto_msgTypes[39]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use QueueResolveCall.ProtoReflect.Descriptor instead.
+func (*QueueResolveCall) Descriptor() ([]byte, []int) {
+	return file_peerpb_queue_peer_proto_rawDescGZIP(), []int{39}
+}
+
+func (x *QueueResolveCall) GetResolution() QueueResolution {
+	if x != nil {
+		return x.Resolution
+	}
+	return QueueResolution_QUEUE_RESOLUTION_UNSPECIFIED
+}
+
+func (x *QueueResolveCall) GetIds() []uint64 {
+	if x != nil {
+		return x.Ids
+	}
+	return nil
+}
+
+func (x *QueueResolveCall) GetFrom() uint64 {
+	if x != nil {
+		return x.From
+	}
+	return 0
+}
+
+func (x *QueueResolveCall) GetUntil() uint64 {
+	if x != nil {
+		return x.Until
+	}
+	return 0
+}
+
+// The result of a QueueResolveCall.
+type QueueResolveResult struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The number of letters that were resolved.
+	Count uint64 `protobuf:"varint,1,opt,name=count,proto3" json:"count,omitempty"`
+	// The id at which to continue, or the one that does not exist.
+	Next          uint64 `protobuf:"varint,2,opt,name=next,proto3" json:"next,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *QueueResolveResult) Reset() {
+	*x = QueueResolveResult{}
+	mi := &file_peerpb_queue_peer_proto_msgTypes[40]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *QueueResolveResult) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*QueueResolveResult) ProtoMessage() {}
+
+func (x *QueueResolveResult) ProtoReflect() protoreflect.Message {
+	mi := &file_peerpb_queue_peer_proto_msgTypes[40]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use QueueResolveResult.ProtoReflect.Descriptor instead.
+func (*QueueResolveResult) Descriptor() ([]byte, []int) {
+	return file_peerpb_queue_peer_proto_rawDescGZIP(), []int{40}
+}
+
+func (x *QueueResolveResult) GetCount() uint64 {
+	if x != nil {
+		return x.Count
+	}
+	return 0
+}
+
+func (x *QueueResolveResult) GetNext() uint64 {
+	if x != nil {
+		return x.Next
+	}
+	return 0
+}
+
+// Looks for the letters of purged sources in one page of an internal shard.
+type QueueFindPurgedCall struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The first offset.
+	From          uint64 `protobuf:"varint,1,opt,name=from,proto3" json:"from,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *QueueFindPurgedCall) Reset() {
+	*x = QueueFindPurgedCall{}
+	mi := &file_peerpb_queue_peer_proto_msgTypes[41]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *QueueFindPurgedCall) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*QueueFindPurgedCall) ProtoMessage() {}
+
+func (x *QueueFindPurgedCall) ProtoReflect() protoreflect.Message {
+	mi := &file_peerpb_queue_peer_proto_msgTypes[41]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use QueueFindPurgedCall.ProtoReflect.Descriptor instead.
+func (*QueueFindPurgedCall) Descriptor() ([]byte, []int) {
+	return file_peerpb_queue_peer_proto_rawDescGZIP(), []int{41}
+}
+
+func (x *QueueFindPurgedCall) GetFrom() uint64 {
+	if x != nil {
+		return x.From
+	}
+	return 0
+}
+
+// The result of a QueueFindPurgedCall.
+type QueueFindPurgedResult struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The offset after the page's last letter of a purged source, or 0.
+	End uint64 `protobuf:"varint,1,opt,name=end,proto3" json:"end,omitempty"`
+	// The offset at which to continue.
+	Next          uint64 `protobuf:"varint,2,opt,name=next,proto3" json:"next,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *QueueFindPurgedResult) Reset() {
+	*x = QueueFindPurgedResult{}
+	mi := &file_peerpb_queue_peer_proto_msgTypes[42]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *QueueFindPurgedResult) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*QueueFindPurgedResult) ProtoMessage() {}
+
+func (x *QueueFindPurgedResult) ProtoReflect() protoreflect.Message {
+	mi := &file_peerpb_queue_peer_proto_msgTypes[42]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use QueueFindPurgedResult.ProtoReflect.Descriptor instead.
+func (*QueueFindPurgedResult) Descriptor() ([]byte, []int) {
+	return file_peerpb_queue_peer_proto_rawDescGZIP(), []int{42}
+}
+
+func (x *QueueFindPurgedResult) GetEnd() uint64 {
+	if x != nil {
+		return x.End
+	}
+	return 0
+}
+
+func (x *QueueFindPurgedResult) GetNext() uint64 {
+	if x != nil {
+		return x.Next
+	}
+	return 0
+}
+
+// Moves letters that were not purged to the end of an internal shard, and trims it.
+type QueueEraseCall struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The first offset.
+	From uint64 `protobuf:"varint,1,opt,name=from,proto3" json:"from,omitempty"`
+	// The offset after the last.
+	Until         uint64 `protobuf:"varint,2,opt,name=until,proto3" json:"until,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *QueueEraseCall) Reset() {
+	*x = QueueEraseCall{}
+	mi := &file_peerpb_queue_peer_proto_msgTypes[43]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *QueueEraseCall) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*QueueEraseCall) ProtoMessage() {}
+
+func (x *QueueEraseCall) ProtoReflect() protoreflect.Message {
+	mi := &file_peerpb_queue_peer_proto_msgTypes[43]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use QueueEraseCall.ProtoReflect.Descriptor instead.
+func (*QueueEraseCall) Descriptor() ([]byte, []int) {
+	return file_peerpb_queue_peer_proto_rawDescGZIP(), []int{43}
+}
+
+func (x *QueueEraseCall) GetFrom() uint64 {
+	if x != nil {
+		return x.From
+	}
+	return 0
+}
+
+func (x *QueueEraseCall) GetUntil() uint64 {
+	if x != nil {
+		return x.Until
+	}
+	return 0
+}
+
+// The result of a QueueEraseCall.
+type QueueEraseResult struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The offset at which to continue.
+	Next          uint64 `protobuf:"varint,1,opt,name=next,proto3" json:"next,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *QueueEraseResult) Reset() {
+	*x = QueueEraseResult{}
+	mi := &file_peerpb_queue_peer_proto_msgTypes[44]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *QueueEraseResult) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*QueueEraseResult) ProtoMessage() {}
+
+func (x *QueueEraseResult) ProtoReflect() protoreflect.Message {
+	mi := &file_peerpb_queue_peer_proto_msgTypes[44]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use QueueEraseResult.ProtoReflect.Descriptor instead.
+func (*QueueEraseResult) Descriptor() ([]byte, []int) {
+	return file_peerpb_queue_peer_proto_rawDescGZIP(), []int{44}
+}
+
+func (x *QueueEraseResult) GetNext() uint64 {
+	if x != nil {
+		return x.Next
+	}
+	return 0
+}
+
 // Selects records of a shard.
 type QueueSearch struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -118,7 +3310,7 @@ type QueueSearch struct {
 	Since *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=since,proto3" json:"since,omitempty"`
 	// The append time at which the search ends.
 	Until *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=until,proto3" json:"until,omitempty"`
-	// As in ListJobsRequest.
+	// As in ListJobsRequest. Only CallQueueShard uses it.
 	All           bool `protobuf:"varint,5,opt,name=all,proto3" json:"all,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -126,7 +3318,7 @@ type QueueSearch struct {
 
 func (x *QueueSearch) Reset() {
 	*x = QueueSearch{}
-	mi := &file_peerpb_queue_peer_proto_msgTypes[2]
+	mi := &file_peerpb_queue_peer_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -138,7 +3330,7 @@ func (x *QueueSearch) String() string {
 func (*QueueSearch) ProtoMessage() {}
 
 func (x *QueueSearch) ProtoReflect() protoreflect.Message {
-	mi := &file_peerpb_queue_peer_proto_msgTypes[2]
+	mi := &file_peerpb_queue_peer_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -151,7 +3343,7 @@ func (x *QueueSearch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueueSearch.ProtoReflect.Descriptor instead.
 func (*QueueSearch) Descriptor() ([]byte, []int) {
-	return file_peerpb_queue_peer_proto_rawDescGZIP(), []int{2}
+	return file_peerpb_queue_peer_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *QueueSearch) GetKey() []byte {
@@ -189,7 +3381,126 @@ func (x *QueueSearch) GetAll() bool {
 	return false
 }
 
-// An operation on one shard. The operation decides which of the fields after shard are used.
+// The newest results of a queue's jobs. Each list has the last success, and then the failures since.
+type QueueStreak struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The serial numbers of the leases.
+	Serials []uint64 `protobuf:"varint,1,rep,packed,name=serials,proto3" json:"serials,omitempty"`
+	// When they were settled, in microseconds since 1970.
+	Times         []int64 `protobuf:"varint,2,rep,packed,name=times,proto3" json:"times,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *QueueStreak) Reset() {
+	*x = QueueStreak{}
+	mi := &file_peerpb_queue_peer_proto_msgTypes[46]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *QueueStreak) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*QueueStreak) ProtoMessage() {}
+
+func (x *QueueStreak) ProtoReflect() protoreflect.Message {
+	mi := &file_peerpb_queue_peer_proto_msgTypes[46]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use QueueStreak.ProtoReflect.Descriptor instead.
+func (*QueueStreak) Descriptor() ([]byte, []int) {
+	return file_peerpb_queue_peer_proto_rawDescGZIP(), []int{46}
+}
+
+func (x *QueueStreak) GetSerials() []uint64 {
+	if x != nil {
+		return x.Serials
+	}
+	return nil
+}
+
+func (x *QueueStreak) GetTimes() []int64 {
+	if x != nil {
+		return x.Times
+	}
+	return nil
+}
+
+// The keys that the redriven jobs of an ordered queue need in one shard.
+type QueueKeyLocks struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Identifies the history of the shard of redriven jobs.
+	Origin uint64 `protobuf:"varint,1,opt,name=origin,proto3" json:"origin,omitempty"`
+	// Orders the requests of one origin.
+	Version uint64 `protobuf:"varint,2,opt,name=version,proto3" json:"version,omitempty"`
+	// The hashes of the keys, in order.
+	Keys          []uint64 `protobuf:"fixed64,3,rep,packed,name=keys,proto3" json:"keys,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *QueueKeyLocks) Reset() {
+	*x = QueueKeyLocks{}
+	mi := &file_peerpb_queue_peer_proto_msgTypes[47]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *QueueKeyLocks) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*QueueKeyLocks) ProtoMessage() {}
+
+func (x *QueueKeyLocks) ProtoReflect() protoreflect.Message {
+	mi := &file_peerpb_queue_peer_proto_msgTypes[47]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use QueueKeyLocks.ProtoReflect.Descriptor instead.
+func (*QueueKeyLocks) Descriptor() ([]byte, []int) {
+	return file_peerpb_queue_peer_proto_rawDescGZIP(), []int{47}
+}
+
+func (x *QueueKeyLocks) GetOrigin() uint64 {
+	if x != nil {
+		return x.Origin
+	}
+	return 0
+}
+
+func (x *QueueKeyLocks) GetVersion() uint64 {
+	if x != nil {
+		return x.Version
+	}
+	return 0
+}
+
+func (x *QueueKeyLocks) GetKeys() []uint64 {
+	if x != nil {
+		return x.Keys
+	}
+	return nil
+}
+
+// RunQueueOperationRequest in the form that release 0.5.0 knows. The operation decides which of the fields after shard are used.
 type CallQueueShardRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The number of the operation.
@@ -246,7 +3557,7 @@ type CallQueueShardRequest struct {
 
 func (x *CallQueueShardRequest) Reset() {
 	*x = CallQueueShardRequest{}
-	mi := &file_peerpb_queue_peer_proto_msgTypes[3]
+	mi := &file_peerpb_queue_peer_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -258,7 +3569,7 @@ func (x *CallQueueShardRequest) String() string {
 func (*CallQueueShardRequest) ProtoMessage() {}
 
 func (x *CallQueueShardRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_peerpb_queue_peer_proto_msgTypes[3]
+	mi := &file_peerpb_queue_peer_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -271,7 +3582,7 @@ func (x *CallQueueShardRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CallQueueShardRequest.ProtoReflect.Descriptor instead.
 func (*CallQueueShardRequest) Descriptor() ([]byte, []int) {
-	return file_peerpb_queue_peer_proto_rawDescGZIP(), []int{3}
+	return file_peerpb_queue_peer_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *CallQueueShardRequest) GetOp() uint32 {
@@ -442,126 +3753,7 @@ func (x *CallQueueShardRequest) GetSearch() *QueueSearch {
 	return nil
 }
 
-// The newest results of a queue's jobs. Each list has the last success, and then the failures since.
-type QueueStreak struct {
-	state protoimpl.MessageState `protogen:"open.v1"`
-	// The serial numbers of the leases.
-	Serials []uint64 `protobuf:"varint,1,rep,packed,name=serials,proto3" json:"serials,omitempty"`
-	// When they were settled, in microseconds since 1970.
-	Times         []int64 `protobuf:"varint,2,rep,packed,name=times,proto3" json:"times,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
-}
-
-func (x *QueueStreak) Reset() {
-	*x = QueueStreak{}
-	mi := &file_peerpb_queue_peer_proto_msgTypes[4]
-	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-	ms.StoreMessageInfo(mi)
-}
-
-func (x *QueueStreak) String() string {
-	return protoimpl.X.MessageStringOf(x)
-}
-
-func (*QueueStreak) ProtoMessage() {}
-
-func (x *QueueStreak) ProtoReflect() protoreflect.Message {
-	mi := &file_peerpb_queue_peer_proto_msgTypes[4]
-	if x != nil {
-		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-		if ms.LoadMessageInfo() == nil {
-			ms.StoreMessageInfo(mi)
-		}
-		return ms
-	}
-	return mi.MessageOf(x)
-}
-
-// Deprecated: Use QueueStreak.ProtoReflect.Descriptor instead.
-func (*QueueStreak) Descriptor() ([]byte, []int) {
-	return file_peerpb_queue_peer_proto_rawDescGZIP(), []int{4}
-}
-
-func (x *QueueStreak) GetSerials() []uint64 {
-	if x != nil {
-		return x.Serials
-	}
-	return nil
-}
-
-func (x *QueueStreak) GetTimes() []int64 {
-	if x != nil {
-		return x.Times
-	}
-	return nil
-}
-
-// The keys that the redriven jobs of an ordered queue need in one shard.
-type QueueKeyLocks struct {
-	state protoimpl.MessageState `protogen:"open.v1"`
-	// Identifies the history of the shard of redriven jobs.
-	Origin uint64 `protobuf:"varint,1,opt,name=origin,proto3" json:"origin,omitempty"`
-	// Orders the requests of one origin.
-	Version uint64 `protobuf:"varint,2,opt,name=version,proto3" json:"version,omitempty"`
-	// The hashes of the keys, in order.
-	Keys          []uint64 `protobuf:"fixed64,3,rep,packed,name=keys,proto3" json:"keys,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
-}
-
-func (x *QueueKeyLocks) Reset() {
-	*x = QueueKeyLocks{}
-	mi := &file_peerpb_queue_peer_proto_msgTypes[5]
-	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-	ms.StoreMessageInfo(mi)
-}
-
-func (x *QueueKeyLocks) String() string {
-	return protoimpl.X.MessageStringOf(x)
-}
-
-func (*QueueKeyLocks) ProtoMessage() {}
-
-func (x *QueueKeyLocks) ProtoReflect() protoreflect.Message {
-	mi := &file_peerpb_queue_peer_proto_msgTypes[5]
-	if x != nil {
-		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-		if ms.LoadMessageInfo() == nil {
-			ms.StoreMessageInfo(mi)
-		}
-		return ms
-	}
-	return mi.MessageOf(x)
-}
-
-// Deprecated: Use QueueKeyLocks.ProtoReflect.Descriptor instead.
-func (*QueueKeyLocks) Descriptor() ([]byte, []int) {
-	return file_peerpb_queue_peer_proto_rawDescGZIP(), []int{5}
-}
-
-func (x *QueueKeyLocks) GetOrigin() uint64 {
-	if x != nil {
-		return x.Origin
-	}
-	return 0
-}
-
-func (x *QueueKeyLocks) GetVersion() uint64 {
-	if x != nil {
-		return x.Version
-	}
-	return 0
-}
-
-func (x *QueueKeyLocks) GetKeys() []uint64 {
-	if x != nil {
-		return x.Keys
-	}
-	return nil
-}
-
-// The result of an operation on one shard.
+// RunQueueOperationResponse in the form that release 0.5.0 knows.
 type CallQueueShardResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The queue or the dead letter does not exist.
@@ -608,7 +3800,7 @@ type CallQueueShardResponse struct {
 
 func (x *CallQueueShardResponse) Reset() {
 	*x = CallQueueShardResponse{}
-	mi := &file_peerpb_queue_peer_proto_msgTypes[6]
+	mi := &file_peerpb_queue_peer_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -620,7 +3812,7 @@ func (x *CallQueueShardResponse) String() string {
 func (*CallQueueShardResponse) ProtoMessage() {}
 
 func (x *CallQueueShardResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_peerpb_queue_peer_proto_msgTypes[6]
+	mi := &file_peerpb_queue_peer_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -633,7 +3825,7 @@ func (x *CallQueueShardResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CallQueueShardResponse.ProtoReflect.Descriptor instead.
 func (*CallQueueShardResponse) Descriptor() ([]byte, []int) {
-	return file_peerpb_queue_peer_proto_rawDescGZIP(), []int{6}
+	return file_peerpb_queue_peer_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *CallQueueShardResponse) GetMissing() bool {
@@ -779,13 +3971,194 @@ const file_peerpb_queue_peer_proto_rawDesc = "" +
 	"\fThroughEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"\x18\n" +
-	"\x16AnnouncePurgesResponse\"\xad\x01\n" +
+	"\x16AnnouncePurgesResponse\"\xfc\v\n" +
+	"\x18RunQueueOperationRequest\x12\x16\n" +
+	"\x06stream\x18\x01 \x01(\tR\x06stream\x12 \n" +
+	"\vincarnation\x18\x02 \x01(\x04R\vincarnation\x12\x14\n" +
+	"\x05group\x18\x03 \x01(\tR\x05group\x121\n" +
+	"\x14internal_incarnation\x18\x04 \x01(\x04R\x13internalIncarnation\x12\x14\n" +
+	"\x05shard\x18\x05 \x01(\rR\x05shard\x123\n" +
+	"\x06status\x18\n" +
+	" \x01(\v2\x19.varve.v1.QueueStatusCallH\x00R\x06status\x123\n" +
+	"\x06queues\x18\v \x01(\v2\x19.varve.v1.QueueQueuesCallH\x00R\x06queues\x123\n" +
+	"\x06create\x18\f \x01(\v2\x19.varve.v1.QueueCreateCallH\x00R\x06create\x12<\n" +
+	"\tconfigure\x18\r \x01(\v2\x1c.varve.v1.QueueConfigureCallH\x00R\tconfigure\x127\n" +
+	"\bset_push\x18\x0e \x01(\v2\x1a.varve.v1.QueueSetPushCallH\x00R\asetPush\x123\n" +
+	"\x06forget\x18\x0f \x01(\v2\x19.varve.v1.QueueForgetCallH\x00R\x06forget\x126\n" +
+	"\aarchive\x18\x10 \x01(\v2\x1a.varve.v1.QueueArchiveCallH\x00R\aarchive\x12-\n" +
+	"\x04wait\x18\x11 \x01(\v2\x17.varve.v1.QueueWaitCallH\x00R\x04wait\x12-\n" +
+	"\x04take\x18\x12 \x01(\v2\x17.varve.v1.QueueTakeCallH\x00R\x04take\x123\n" +
+	"\x06settle\x18\x13 \x01(\v2\x19.varve.v1.QueueSettleCallH\x00R\x06settle\x12C\n" +
+	"\fshare_streak\x18\x14 \x01(\v2\x1e.varve.v1.QueueShareStreakCallH\x00R\vshareStreak\x123\n" +
+	"\x06permit\x18\x15 \x01(\v2\x19.varve.v1.QueuePermitCallH\x00R\x06permit\x12-\n" +
+	"\x04lock\x18\x16 \x01(\v2\x17.varve.v1.QueueLockCallH\x00R\x04lock\x12@\n" +
+	"\vrenew_locks\x18\x17 \x01(\v2\x1d.varve.v1.QueueRenewLocksCallH\x00R\n" +
+	"renewLocks\x12*\n" +
+	"\x03job\x18\x18 \x01(\v2\x16.varve.v1.QueueJobCallH\x00R\x03job\x12I\n" +
+	"\x0enote_cancelled\x18\x19 \x01(\v2 .varve.v1.QueueNoteCancelledCallH\x00R\rnoteCancelled\x12:\n" +
+	"\tlist_jobs\x18\x1a \x01(\v2\x1b.varve.v1.QueueListJobsCallH\x00R\blistJobs\x120\n" +
+	"\x05fetch\x18\x1b \x01(\v2\x18.varve.v1.QueueFetchCallH\x00R\x05fetch\x123\n" +
+	"\x06search\x18\x1c \x01(\v2\x19.varve.v1.QueueSearchCallH\x00R\x06search\x123\n" +
+	"\x06append\x18\x1d \x01(\v2\x19.varve.v1.QueueAppendCallH\x00R\x06append\x12C\n" +
+	"\flist_letters\x18\x1e \x01(\v2\x1e.varve.v1.QueueListLettersCallH\x00R\vlistLetters\x126\n" +
+	"\aresolve\x18\x1f \x01(\v2\x1a.varve.v1.QueueResolveCallH\x00R\aresolve\x12@\n" +
+	"\vfind_purged\x18  \x01(\v2\x1d.varve.v1.QueueFindPurgedCallH\x00R\n" +
+	"findPurged\x120\n" +
+	"\x05erase\x18! \x01(\v2\x18.varve.v1.QueueEraseCallH\x00R\x05eraseB\x06\n" +
+	"\x04call\"\xca\b\n" +
+	"\x19RunQueueOperationResponse\x12\x18\n" +
+	"\amissing\x18\x01 \x01(\bR\amissing\x12%\n" +
+	"\x0econsumer_group\x18\x02 \x01(\bR\rconsumerGroup\x12!\n" +
+	"\fwrong_worker\x18\x03 \x01(\bR\vwrongWorker\x125\n" +
+	"\x06status\x18\n" +
+	" \x01(\v2\x1b.varve.v1.QueueStatusResultH\x00R\x06status\x125\n" +
+	"\x06queues\x18\v \x01(\v2\x1b.varve.v1.QueueQueuesResultH\x00R\x06queues\x129\n" +
+	"\bset_push\x18\x0e \x01(\v2\x1c.varve.v1.QueueSetPushResultH\x00R\asetPush\x12/\n" +
+	"\x04wait\x18\x11 \x01(\v2\x19.varve.v1.QueueWaitResultH\x00R\x04wait\x12/\n" +
+	"\x04take\x18\x12 \x01(\v2\x19.varve.v1.QueueTakeResultH\x00R\x04take\x125\n" +
+	"\x06settle\x18\x13 \x01(\v2\x1b.varve.v1.QueueSettleResultH\x00R\x06settle\x12E\n" +
+	"\fshare_streak\x18\x14 \x01(\v2 .varve.v1.QueueShareStreakResultH\x00R\vshareStreak\x125\n" +
+	"\x06permit\x18\x15 \x01(\v2\x1b.varve.v1.QueuePermitResultH\x00R\x06permit\x12/\n" +
+	"\x04lock\x18\x16 \x01(\v2\x19.varve.v1.QueueLockResultH\x00R\x04lock\x12,\n" +
+	"\x03job\x18\x18 \x01(\v2\x18.varve.v1.QueueJobResultH\x00R\x03job\x12<\n" +
+	"\tlist_jobs\x18\x1a \x01(\v2\x1d.varve.v1.QueueListJobsResultH\x00R\blistJobs\x122\n" +
+	"\x05fetch\x18\x1b \x01(\v2\x1a.varve.v1.QueueFetchResultH\x00R\x05fetch\x125\n" +
+	"\x06search\x18\x1c \x01(\v2\x1b.varve.v1.QueueSearchResultH\x00R\x06search\x12E\n" +
+	"\flist_letters\x18\x1e \x01(\v2 .varve.v1.QueueListLettersResultH\x00R\vlistLetters\x128\n" +
+	"\aresolve\x18\x1f \x01(\v2\x1c.varve.v1.QueueResolveResultH\x00R\aresolve\x12B\n" +
+	"\vfind_purged\x18  \x01(\v2\x1f.varve.v1.QueueFindPurgedResultH\x00R\n" +
+	"findPurged\x122\n" +
+	"\x05erase\x18! \x01(\v2\x1a.varve.v1.QueueEraseResultH\x00R\x05eraseB\b\n" +
+	"\x06result\"e\n" +
+	"\x0fQueueStatusCall\x12-\n" +
+	"\x04read\x18\x01 \x01(\v2\x19.google.protobuf.DurationR\x04read\x12#\n" +
+	"\rcount_blocked\x18\x02 \x01(\bR\fcountBlocked\"\xca\x01\n" +
+	"\x11QueueStatusResult\x12,\n" +
+	"\x06status\x18\x01 \x01(\v2\x14.varve.v1.QueueShardR\x06status\x123\n" +
+	"\bsettings\x18\x02 \x01(\v2\x17.varve.v1.QueueSettingsR\bsettings\x12\x12\n" +
+	"\x04push\x18\x03 \x01(\fR\x04push\x12*\n" +
+	"\x11paused_by_restore\x18\x04 \x01(\bR\x0fpausedByRestore\x12\x12\n" +
+	"\x04next\x18\x05 \x01(\x04R\x04next\"\x11\n" +
+	"\x0fQueueQueuesCall\")\n" +
+	"\x11QueueQueuesResult\x12\x14\n" +
+	"\x05names\x18\x01 \x03(\tR\x05names\"Z\n" +
+	"\x0fQueueCreateCall\x123\n" +
+	"\bsettings\x18\x01 \x01(\v2\x17.varve.v1.QueueSettingsR\bsettings\x12\x12\n" +
+	"\x04push\x18\x02 \x01(\fR\x04push\"I\n" +
+	"\x12QueueConfigureCall\x123\n" +
+	"\bsettings\x18\x01 \x01(\v2\x17.varve.v1.QueueSettingsR\bsettings\"&\n" +
+	"\x10QueueSetPushCall\x12\x12\n" +
+	"\x04push\x18\x01 \x01(\fR\x04push\"(\n" +
+	"\x12QueueSetPushResult\x12\x12\n" +
+	"\x04push\x18\x01 \x01(\fR\x04push\"\x11\n" +
+	"\x0fQueueForgetCall\"\x12\n" +
+	"\x10QueueArchiveCall\"D\n" +
+	"\rQueueWaitCall\x123\n" +
+	"\atimeout\x18\x01 \x01(\v2\x19.google.protobuf.DurationR\atimeout\"'\n" +
+	"\x0fQueueWaitResult\x12\x14\n" +
+	"\x05ready\x18\x01 \x01(\bR\x05ready\"%\n" +
+	"\rQueueTakeCall\x12\x14\n" +
+	"\x05limit\x18\x01 \x01(\rR\x05limit\"E\n" +
+	"\x0fQueueTakeResult\x122\n" +
+	"\n" +
+	"deliveries\x18\x01 \x03(\v2\x12.varve.v1.DeliveryR\n" +
+	"deliveries\"\xae\x02\n" +
+	"\x0fQueueSettleCall\x123\n" +
+	"\x06action\x18\x01 \x01(\x0e2\x1b.varve.v1.QueueSettleActionR\x06action\x12\x1a\n" +
+	"\breceipts\x18\x02 \x03(\tR\breceipts\x125\n" +
+	"\bduration\x18\x03 \x01(\v2\x19.google.protobuf.DurationR\bduration\x12\x16\n" +
+	"\x06reason\x18\x04 \x01(\tR\x06reason\x12$\n" +
+	"\vuse_backoff\x18\x05 \x01(\bH\x00R\n" +
+	"useBackoff\x88\x01\x01\x12-\n" +
+	"\x06streak\x18\x06 \x01(\v2\x15.varve.v1.QueueStreakR\x06streak\x12\x16\n" +
+	"\x06strict\x18\a \x01(\bR\x06strictB\x0e\n" +
+	"\f_use_backoff\"X\n" +
+	"\x11QueueSettleResult\x12\x14\n" +
+	"\x05stale\x18\x01 \x03(\rR\x05stale\x12-\n" +
+	"\x06streak\x18\x02 \x01(\v2\x15.varve.v1.QueueStreakR\x06streak\"E\n" +
+	"\x14QueueShareStreakCall\x12-\n" +
+	"\x06streak\x18\x01 \x01(\v2\x15.varve.v1.QueueStreakR\x06streak\"G\n" +
+	"\x16QueueShareStreakResult\x12-\n" +
+	"\x06streak\x18\x01 \x01(\v2\x15.varve.v1.QueueStreakR\x06streak\"'\n" +
+	"\x0fQueuePermitCall\x12\x14\n" +
+	"\x05limit\x18\x01 \x01(\rR\x05limit\"X\n" +
+	"\x11QueuePermitResult\x12\x14\n" +
+	"\x05count\x18\x01 \x01(\x04R\x05count\x12-\n" +
+	"\x04wait\x18\x02 \x01(\v2\x19.google.protobuf.DurationR\x04wait\">\n" +
+	"\rQueueLockCall\x12-\n" +
+	"\x05locks\x18\x01 \x01(\v2\x17.varve.v1.QueueKeyLocksR\x05locks\"%\n" +
+	"\x0fQueueLockResult\x12\x12\n" +
+	"\x04keys\x18\x01 \x03(\x06R\x04keys\"8\n" +
+	"\x13QueueRenewLocksCall\x12!\n" +
+	"\fsource_shard\x18\x01 \x01(\rR\vsourceShard\"{\n" +
+	"\fQueueJobCall\x120\n" +
+	"\x06action\x18\x01 \x01(\x0e2\x18.varve.v1.QueueJobActionR\x06action\x12!\n" +
+	"\fsource_shard\x18\x02 \x01(\rR\vsourceShard\x12\x16\n" +
+	"\x06offset\x18\x03 \x01(\x04R\x06offset\"7\n" +
+	"\x0eQueueJobResult\x12%\n" +
+	"\x03job\x18\x01 \x01(\v2\x13.varve.v1.JobStatusR\x03job\"0\n" +
+	"\x16QueueNoteCancelledCall\x12\x16\n" +
+	"\x06offset\x18\x01 \x01(\x04R\x06offset\"a\n" +
+	"\x11QueueListJobsCall\x12\x12\n" +
+	"\x04from\x18\x01 \x01(\x04R\x04from\x12\x14\n" +
+	"\x05limit\x18\x02 \x01(\rR\x05limit\x12\x10\n" +
+	"\x03key\x18\x03 \x01(\fR\x03key\x12\x10\n" +
+	"\x03all\x18\x04 \x01(\bR\x03all\"R\n" +
+	"\x13QueueListJobsResult\x12'\n" +
+	"\x04jobs\x18\x01 \x03(\v2\x13.varve.v1.ListedJobR\x04jobs\x12\x12\n" +
+	"\x04next\x18\x02 \x01(\x04R\x04next\"(\n" +
+	"\x0eQueueFetchCall\x12\x16\n" +
+	"\x06offset\x18\x01 \x01(\x04R\x06offset\">\n" +
+	"\x10QueueFetchResult\x12*\n" +
+	"\x05found\x18\x01 \x01(\v2\x14.varve.v1.DeadLetterR\x05found\"T\n" +
+	"\x0fQueueSearchCall\x12\x12\n" +
+	"\x04from\x18\x01 \x01(\x04R\x04from\x12-\n" +
+	"\x06search\x18\x02 \x01(\v2\x15.varve.v1.QueueSearchR\x06search\"S\n" +
+	"\x11QueueSearchResult\x12*\n" +
+	"\x05found\x18\x01 \x01(\v2\x14.varve.v1.DeadLetterR\x05found\x12\x12\n" +
+	"\x04next\x18\x02 \x01(\x04R\x04next\"'\n" +
+	"\x0fQueueAppendCall\x12\x14\n" +
+	"\x05batch\x18\x01 \x01(\fR\x05batch\"V\n" +
+	"\x14QueueListLettersCall\x12\x12\n" +
+	"\x04from\x18\x01 \x01(\x04R\x04from\x12\x14\n" +
+	"\x05until\x18\x02 \x01(\x04R\x05until\x12\x14\n" +
+	"\x05limit\x18\x03 \x01(\rR\x05limit\"\\\n" +
+	"\x16QueueListLettersResult\x12.\n" +
+	"\aletters\x18\x01 \x03(\v2\x14.varve.v1.DeadLetterR\aletters\x12\x12\n" +
+	"\x04next\x18\x02 \x01(\x04R\x04next\"\x89\x01\n" +
+	"\x10QueueResolveCall\x129\n" +
+	"\n" +
+	"resolution\x18\x01 \x01(\x0e2\x19.varve.v1.QueueResolutionR\n" +
+	"resolution\x12\x10\n" +
+	"\x03ids\x18\x02 \x03(\x04R\x03ids\x12\x12\n" +
+	"\x04from\x18\x03 \x01(\x04R\x04from\x12\x14\n" +
+	"\x05until\x18\x04 \x01(\x04R\x05until\">\n" +
+	"\x12QueueResolveResult\x12\x14\n" +
+	"\x05count\x18\x01 \x01(\x04R\x05count\x12\x12\n" +
+	"\x04next\x18\x02 \x01(\x04R\x04next\")\n" +
+	"\x13QueueFindPurgedCall\x12\x12\n" +
+	"\x04from\x18\x01 \x01(\x04R\x04from\"=\n" +
+	"\x15QueueFindPurgedResult\x12\x10\n" +
+	"\x03end\x18\x01 \x01(\x04R\x03end\x12\x12\n" +
+	"\x04next\x18\x02 \x01(\x04R\x04next\":\n" +
+	"\x0eQueueEraseCall\x12\x12\n" +
+	"\x04from\x18\x01 \x01(\x04R\x04from\x12\x14\n" +
+	"\x05until\x18\x02 \x01(\x04R\x05until\"&\n" +
+	"\x10QueueEraseResult\x12\x12\n" +
+	"\x04next\x18\x01 \x01(\x04R\x04next\"\xad\x01\n" +
 	"\vQueueSearch\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x12\x16\n" +
 	"\x06filter\x18\x02 \x01(\tR\x06filter\x120\n" +
 	"\x05since\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\x05since\x120\n" +
 	"\x05until\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\x05until\x12\x10\n" +
-	"\x03all\x18\x05 \x01(\bR\x03all\"\xa1\x06\n" +
+	"\x03all\x18\x05 \x01(\bR\x03all\"=\n" +
+	"\vQueueStreak\x12\x18\n" +
+	"\aserials\x18\x01 \x03(\x04R\aserials\x12\x14\n" +
+	"\x05times\x18\x02 \x03(\x03R\x05times\"U\n" +
+	"\rQueueKeyLocks\x12\x16\n" +
+	"\x06origin\x18\x01 \x01(\x04R\x06origin\x12\x18\n" +
+	"\aversion\x18\x02 \x01(\x04R\aversion\x12\x12\n" +
+	"\x04keys\x18\x03 \x03(\x06R\x04keys\"\xa1\x06\n" +
 	"\x15CallQueueShardRequest\x12\x0e\n" +
 	"\x02op\x18\x01 \x01(\rR\x02op\x12\x16\n" +
 	"\x06stream\x18\x02 \x01(\tR\x06stream\x12 \n" +
@@ -813,14 +4186,7 @@ const file_peerpb_queue_peer_proto_rawDesc = "" +
 	"\x06strict\x18\x16 \x01(\bR\x06strict\x12\x12\n" +
 	"\x04push\x18\x17 \x01(\fR\x04push\x12-\n" +
 	"\x06search\x18\x18 \x01(\v2\x15.varve.v1.QueueSearchR\x06searchB\x0e\n" +
-	"\f_use_backoff\"=\n" +
-	"\vQueueStreak\x12\x18\n" +
-	"\aserials\x18\x01 \x03(\x04R\aserials\x12\x14\n" +
-	"\x05times\x18\x02 \x03(\x03R\x05times\"U\n" +
-	"\rQueueKeyLocks\x12\x16\n" +
-	"\x06origin\x18\x01 \x01(\x04R\x06origin\x12\x18\n" +
-	"\aversion\x18\x02 \x01(\x04R\aversion\x12\x12\n" +
-	"\x04keys\x18\x03 \x03(\x06R\x04keys\"\xb3\x05\n" +
+	"\f_use_backoff\"\xb3\x05\n" +
 	"\x16CallQueueShardResponse\x12\x18\n" +
 	"\amissing\x18\x01 \x01(\bR\amissing\x12%\n" +
 	"\x0econsumer_group\x18\x02 \x01(\bR\rconsumerGroup\x12\x14\n" +
@@ -843,8 +4209,26 @@ const file_peerpb_queue_peer_proto_rawDesc = "" +
 	"\x11paused_by_restore\x18\x10 \x01(\bR\x0fpausedByRestore\x12!\n" +
 	"\fwrong_worker\x18\x11 \x01(\bR\vwrongWorker\x12'\n" +
 	"\x04jobs\x18\x12 \x03(\v2\x13.varve.v1.ListedJobR\x04jobs\x12\x16\n" +
-	"\x06queues\x18\x18 \x03(\tR\x06queues2g\n" +
-	"\x10QueuePeerService\x12S\n" +
+	"\x06queues\x18\x18 \x03(\tR\x06queues*\xf6\x01\n" +
+	"\x11QueueSettleAction\x12#\n" +
+	"\x1fQUEUE_SETTLE_ACTION_UNSPECIFIED\x10\x00\x12\x1b\n" +
+	"\x17QUEUE_SETTLE_ACTION_ACK\x10\x01\x12\x1c\n" +
+	"\x18QUEUE_SETTLE_ACTION_NACK\x10\x02\x12\x1e\n" +
+	"\x1aQUEUE_SETTLE_ACTION_EXTEND\x10\x03\x12\x1e\n" +
+	"\x1aQUEUE_SETTLE_ACTION_REJECT\x10\x04\x12\x1f\n" +
+	"\x1bQUEUE_SETTLE_ACTION_RELEASE\x10\x05\x12 \n" +
+	"\x1cQUEUE_SETTLE_ACTION_POSTPONE\x10\x06*\x89\x01\n" +
+	"\x0eQueueJobAction\x12 \n" +
+	"\x1cQUEUE_JOB_ACTION_UNSPECIFIED\x10\x00\x12\x1c\n" +
+	"\x18QUEUE_JOB_ACTION_LOOK_UP\x10\x01\x12\x1b\n" +
+	"\x17QUEUE_JOB_ACTION_CANCEL\x10\x02\x12\x1a\n" +
+	"\x16QUEUE_JOB_ACTION_RETRY\x10\x03*o\n" +
+	"\x0fQueueResolution\x12 \n" +
+	"\x1cQUEUE_RESOLUTION_UNSPECIFIED\x10\x00\x12\x1c\n" +
+	"\x18QUEUE_RESOLUTION_REDRIVE\x10\x01\x12\x1c\n" +
+	"\x18QUEUE_RESOLUTION_DISCARD\x10\x022\xc5\x01\n" +
+	"\x10QueuePeerService\x12\\\n" +
+	"\x11RunQueueOperation\x12\".varve.v1.RunQueueOperationRequest\x1a#.varve.v1.RunQueueOperationResponse\x12S\n" +
 	"\x0eCallQueueShard\x12\x1f.varve.v1.CallQueueShardRequest\x1a .varve.v1.CallQueueShardResponse2g\n" +
 	"\x10PurgePeerService\x12S\n" +
 	"\x0eAnnouncePurges\x12\x1f.varve.v1.AnnouncePurgesRequest\x1a .varve.v1.AnnouncePurgesResponseB<Z:github.com/varve-io/varve/services/internal/cluster/peerpbb\x06proto3"
@@ -861,52 +4245,165 @@ func file_peerpb_queue_peer_proto_rawDescGZIP() []byte {
 	return file_peerpb_queue_peer_proto_rawDescData
 }
 
-var file_peerpb_queue_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 8)
+var file_peerpb_queue_peer_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
+var file_peerpb_queue_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 51)
 var file_peerpb_queue_peer_proto_goTypes = []any{
-	(*AnnouncePurgesRequest)(nil),  // 0: varve.v1.AnnouncePurgesRequest
-	(*AnnouncePurgesResponse)(nil), // 1: varve.v1.AnnouncePurgesResponse
-	(*QueueSearch)(nil),            // 2: varve.v1.QueueSearch
-	(*CallQueueShardRequest)(nil),  // 3: varve.v1.CallQueueShardRequest
-	(*QueueStreak)(nil),            // 4: varve.v1.QueueStreak
-	(*QueueKeyLocks)(nil),          // 5: varve.v1.QueueKeyLocks
-	(*CallQueueShardResponse)(nil), // 6: varve.v1.CallQueueShardResponse
-	nil,                            // 7: varve.v1.AnnouncePurgesRequest.ThroughEntry
-	(*timestamppb.Timestamp)(nil),  // 8: google.protobuf.Timestamp
-	(*v1.QueueSettings)(nil),       // 9: varve.v1.QueueSettings
-	(*durationpb.Duration)(nil),    // 10: google.protobuf.Duration
-	(*v1.Delivery)(nil),            // 11: varve.v1.Delivery
-	(*v1.DeadLetter)(nil),          // 12: varve.v1.DeadLetter
-	(*v1.QueueShard)(nil),          // 13: varve.v1.QueueShard
-	(*v1.JobStatus)(nil),           // 14: varve.v1.JobStatus
-	(*v1.ListedJob)(nil),           // 15: varve.v1.ListedJob
+	(QueueSettleAction)(0),            // 0: varve.v1.QueueSettleAction
+	(QueueJobAction)(0),               // 1: varve.v1.QueueJobAction
+	(QueueResolution)(0),              // 2: varve.v1.QueueResolution
+	(*AnnouncePurgesRequest)(nil),     // 3: varve.v1.AnnouncePurgesRequest
+	(*AnnouncePurgesResponse)(nil),    // 4: varve.v1.AnnouncePurgesResponse
+	(*RunQueueOperationRequest)(nil),  // 5: varve.v1.RunQueueOperationRequest
+	(*RunQueueOperationResponse)(nil), // 6: varve.v1.RunQueueOperationResponse
+	(*QueueStatusCall)(nil),           // 7: varve.v1.QueueStatusCall
+	(*QueueStatusResult)(nil),         // 8: varve.v1.QueueStatusResult
+	(*QueueQueuesCall)(nil),           // 9: varve.v1.QueueQueuesCall
+	(*QueueQueuesResult)(nil),         // 10: varve.v1.QueueQueuesResult
+	(*QueueCreateCall)(nil),           // 11: varve.v1.QueueCreateCall
+	(*QueueConfigureCall)(nil),        // 12: varve.v1.QueueConfigureCall
+	(*QueueSetPushCall)(nil),          // 13: varve.v1.QueueSetPushCall
+	(*QueueSetPushResult)(nil),        // 14: varve.v1.QueueSetPushResult
+	(*QueueForgetCall)(nil),           // 15: varve.v1.QueueForgetCall
+	(*QueueArchiveCall)(nil),          // 16: varve.v1.QueueArchiveCall
+	(*QueueWaitCall)(nil),             // 17: varve.v1.QueueWaitCall
+	(*QueueWaitResult)(nil),           // 18: varve.v1.QueueWaitResult
+	(*QueueTakeCall)(nil),             // 19: varve.v1.QueueTakeCall
+	(*QueueTakeResult)(nil),           // 20: varve.v1.QueueTakeResult
+	(*QueueSettleCall)(nil),           // 21: varve.v1.QueueSettleCall
+	(*QueueSettleResult)(nil),         // 22: varve.v1.QueueSettleResult
+	(*QueueShareStreakCall)(nil),      // 23: varve.v1.QueueShareStreakCall
+	(*QueueShareStreakResult)(nil),    // 24: varve.v1.QueueShareStreakResult
+	(*QueuePermitCall)(nil),           // 25: varve.v1.QueuePermitCall
+	(*QueuePermitResult)(nil),         // 26: varve.v1.QueuePermitResult
+	(*QueueLockCall)(nil),             // 27: varve.v1.QueueLockCall
+	(*QueueLockResult)(nil),           // 28: varve.v1.QueueLockResult
+	(*QueueRenewLocksCall)(nil),       // 29: varve.v1.QueueRenewLocksCall
+	(*QueueJobCall)(nil),              // 30: varve.v1.QueueJobCall
+	(*QueueJobResult)(nil),            // 31: varve.v1.QueueJobResult
+	(*QueueNoteCancelledCall)(nil),    // 32: varve.v1.QueueNoteCancelledCall
+	(*QueueListJobsCall)(nil),         // 33: varve.v1.QueueListJobsCall
+	(*QueueListJobsResult)(nil),       // 34: varve.v1.QueueListJobsResult
+	(*QueueFetchCall)(nil),            // 35: varve.v1.QueueFetchCall
+	(*QueueFetchResult)(nil),          // 36: varve.v1.QueueFetchResult
+	(*QueueSearchCall)(nil),           // 37: varve.v1.QueueSearchCall
+	(*QueueSearchResult)(nil),         // 38: varve.v1.QueueSearchResult
+	(*QueueAppendCall)(nil),           // 39: varve.v1.QueueAppendCall
+	(*QueueListLettersCall)(nil),      // 40: varve.v1.QueueListLettersCall
+	(*QueueListLettersResult)(nil),    // 41: varve.v1.QueueListLettersResult
+	(*QueueResolveCall)(nil),          // 42: varve.v1.QueueResolveCall
+	(*QueueResolveResult)(nil),        // 43: varve.v1.QueueResolveResult
+	(*QueueFindPurgedCall)(nil),       // 44: varve.v1.QueueFindPurgedCall
+	(*QueueFindPurgedResult)(nil),     // 45: varve.v1.QueueFindPurgedResult
+	(*QueueEraseCall)(nil),            // 46: varve.v1.QueueEraseCall
+	(*QueueEraseResult)(nil),          // 47: varve.v1.QueueEraseResult
+	(*QueueSearch)(nil),               // 48: varve.v1.QueueSearch
+	(*QueueStreak)(nil),               // 49: varve.v1.QueueStreak
+	(*QueueKeyLocks)(nil),             // 50: varve.v1.QueueKeyLocks
+	(*CallQueueShardRequest)(nil),     // 51: varve.v1.CallQueueShardRequest
+	(*CallQueueShardResponse)(nil),    // 52: varve.v1.CallQueueShardResponse
+	nil,                               // 53: varve.v1.AnnouncePurgesRequest.ThroughEntry
+	(*durationpb.Duration)(nil),       // 54: google.protobuf.Duration
+	(*v1.QueueShard)(nil),             // 55: varve.v1.QueueShard
+	(*v1.QueueSettings)(nil),          // 56: varve.v1.QueueSettings
+	(*v1.Delivery)(nil),               // 57: varve.v1.Delivery
+	(*v1.JobStatus)(nil),              // 58: varve.v1.JobStatus
+	(*v1.ListedJob)(nil),              // 59: varve.v1.ListedJob
+	(*v1.DeadLetter)(nil),             // 60: varve.v1.DeadLetter
+	(*timestamppb.Timestamp)(nil),     // 61: google.protobuf.Timestamp
 }
 var file_peerpb_queue_peer_proto_depIdxs = []int32{
-	7,  // 0: varve.v1.AnnouncePurgesRequest.through:type_name -> varve.v1.AnnouncePurgesRequest.ThroughEntry
-	8,  // 1: varve.v1.QueueSearch.since:type_name -> google.protobuf.Timestamp
-	8,  // 2: varve.v1.QueueSearch.until:type_name -> google.protobuf.Timestamp
-	9,  // 3: varve.v1.CallQueueShardRequest.settings:type_name -> varve.v1.QueueSettings
-	10, // 4: varve.v1.CallQueueShardRequest.wait:type_name -> google.protobuf.Duration
-	10, // 5: varve.v1.CallQueueShardRequest.duration:type_name -> google.protobuf.Duration
-	4,  // 6: varve.v1.CallQueueShardRequest.streak:type_name -> varve.v1.QueueStreak
-	5,  // 7: varve.v1.CallQueueShardRequest.locks:type_name -> varve.v1.QueueKeyLocks
-	2,  // 8: varve.v1.CallQueueShardRequest.search:type_name -> varve.v1.QueueSearch
-	11, // 9: varve.v1.CallQueueShardResponse.deliveries:type_name -> varve.v1.Delivery
-	12, // 10: varve.v1.CallQueueShardResponse.letters:type_name -> varve.v1.DeadLetter
-	13, // 11: varve.v1.CallQueueShardResponse.status:type_name -> varve.v1.QueueShard
-	9,  // 12: varve.v1.CallQueueShardResponse.settings:type_name -> varve.v1.QueueSettings
-	4,  // 13: varve.v1.CallQueueShardResponse.streak:type_name -> varve.v1.QueueStreak
-	10, // 14: varve.v1.CallQueueShardResponse.wait:type_name -> google.protobuf.Duration
-	14, // 15: varve.v1.CallQueueShardResponse.job:type_name -> varve.v1.JobStatus
-	15, // 16: varve.v1.CallQueueShardResponse.jobs:type_name -> varve.v1.ListedJob
-	3,  // 17: varve.v1.QueuePeerService.CallQueueShard:input_type -> varve.v1.CallQueueShardRequest
-	0,  // 18: varve.v1.PurgePeerService.AnnouncePurges:input_type -> varve.v1.AnnouncePurgesRequest
-	6,  // 19: varve.v1.QueuePeerService.CallQueueShard:output_type -> varve.v1.CallQueueShardResponse
-	1,  // 20: varve.v1.PurgePeerService.AnnouncePurges:output_type -> varve.v1.AnnouncePurgesResponse
-	19, // [19:21] is the sub-list for method output_type
-	17, // [17:19] is the sub-list for method input_type
-	17, // [17:17] is the sub-list for extension type_name
-	17, // [17:17] is the sub-list for extension extendee
-	0,  // [0:17] is the sub-list for field type_name
+	53, // 0: varve.v1.AnnouncePurgesRequest.through:type_name -> varve.v1.AnnouncePurgesRequest.ThroughEntry
+	7,  // 1: varve.v1.RunQueueOperationRequest.status:type_name -> varve.v1.QueueStatusCall
+	9,  // 2: varve.v1.RunQueueOperationRequest.queues:type_name -> varve.v1.QueueQueuesCall
+	11, // 3: varve.v1.RunQueueOperationRequest.create:type_name -> varve.v1.QueueCreateCall
+	12, // 4: varve.v1.RunQueueOperationRequest.configure:type_name -> varve.v1.QueueConfigureCall
+	13, // 5: varve.v1.RunQueueOperationRequest.set_push:type_name -> varve.v1.QueueSetPushCall
+	15, // 6: varve.v1.RunQueueOperationRequest.forget:type_name -> varve.v1.QueueForgetCall
+	16, // 7: varve.v1.RunQueueOperationRequest.archive:type_name -> varve.v1.QueueArchiveCall
+	17, // 8: varve.v1.RunQueueOperationRequest.wait:type_name -> varve.v1.QueueWaitCall
+	19, // 9: varve.v1.RunQueueOperationRequest.take:type_name -> varve.v1.QueueTakeCall
+	21, // 10: varve.v1.RunQueueOperationRequest.settle:type_name -> varve.v1.QueueSettleCall
+	23, // 11: varve.v1.RunQueueOperationRequest.share_streak:type_name -> varve.v1.QueueShareStreakCall
+	25, // 12: varve.v1.RunQueueOperationRequest.permit:type_name -> varve.v1.QueuePermitCall
+	27, // 13: varve.v1.RunQueueOperationRequest.lock:type_name -> varve.v1.QueueLockCall
+	29, // 14: varve.v1.RunQueueOperationRequest.renew_locks:type_name -> varve.v1.QueueRenewLocksCall
+	30, // 15: varve.v1.RunQueueOperationRequest.job:type_name -> varve.v1.QueueJobCall
+	32, // 16: varve.v1.RunQueueOperationRequest.note_cancelled:type_name -> varve.v1.QueueNoteCancelledCall
+	33, // 17: varve.v1.RunQueueOperationRequest.list_jobs:type_name -> varve.v1.QueueListJobsCall
+	35, // 18: varve.v1.RunQueueOperationRequest.fetch:type_name -> varve.v1.QueueFetchCall
+	37, // 19: varve.v1.RunQueueOperationRequest.search:type_name -> varve.v1.QueueSearchCall
+	39, // 20: varve.v1.RunQueueOperationRequest.append:type_name -> varve.v1.QueueAppendCall
+	40, // 21: varve.v1.RunQueueOperationRequest.list_letters:type_name -> varve.v1.QueueListLettersCall
+	42, // 22: varve.v1.RunQueueOperationRequest.resolve:type_name -> varve.v1.QueueResolveCall
+	44, // 23: varve.v1.RunQueueOperationRequest.find_purged:type_name -> varve.v1.QueueFindPurgedCall
+	46, // 24: varve.v1.RunQueueOperationRequest.erase:type_name -> varve.v1.QueueEraseCall
+	8,  // 25: varve.v1.RunQueueOperationResponse.status:type_name -> varve.v1.QueueStatusResult
+	10, // 26: varve.v1.RunQueueOperationResponse.queues:type_name -> varve.v1.QueueQueuesResult
+	14, // 27: varve.v1.RunQueueOperationResponse.set_push:type_name -> varve.v1.QueueSetPushResult
+	18, // 28: varve.v1.RunQueueOperationResponse.wait:type_name -> varve.v1.QueueWaitResult
+	20, // 29: varve.v1.RunQueueOperationResponse.take:type_name -> varve.v1.QueueTakeResult
+	22, // 30: varve.v1.RunQueueOperationResponse.settle:type_name -> varve.v1.QueueSettleResult
+	24, // 31: varve.v1.RunQueueOperationResponse.share_streak:type_name -> varve.v1.QueueShareStreakResult
+	26, // 32: varve.v1.RunQueueOperationResponse.permit:type_name -> varve.v1.QueuePermitResult
+	28, // 33: varve.v1.RunQueueOperationResponse.lock:type_name -> varve.v1.QueueLockResult
+	31, // 34: varve.v1.RunQueueOperationResponse.job:type_name -> varve.v1.QueueJobResult
+	34, // 35: varve.v1.RunQueueOperationResponse.list_jobs:type_name -> varve.v1.QueueListJobsResult
+	36, // 36: varve.v1.RunQueueOperationResponse.fetch:type_name -> varve.v1.QueueFetchResult
+	38, // 37: varve.v1.RunQueueOperationResponse.search:type_name -> varve.v1.QueueSearchResult
+	41, // 38: varve.v1.RunQueueOperationResponse.list_letters:type_name -> varve.v1.QueueListLettersResult
+	43, // 39: varve.v1.RunQueueOperationResponse.resolve:type_name -> varve.v1.QueueResolveResult
+	45, // 40: varve.v1.RunQueueOperationResponse.find_purged:type_name -> varve.v1.QueueFindPurgedResult
+	47, // 41: varve.v1.RunQueueOperationResponse.erase:type_name -> varve.v1.QueueEraseResult
+	54, // 42: varve.v1.QueueStatusCall.read:type_name -> google.protobuf.Duration
+	55, // 43: varve.v1.QueueStatusResult.status:type_name -> varve.v1.QueueShard
+	56, // 44: varve.v1.QueueStatusResult.settings:type_name -> varve.v1.QueueSettings
+	56, // 45: varve.v1.QueueCreateCall.settings:type_name -> varve.v1.QueueSettings
+	56, // 46: varve.v1.QueueConfigureCall.settings:type_name -> varve.v1.QueueSettings
+	54, // 47: varve.v1.QueueWaitCall.timeout:type_name -> google.protobuf.Duration
+	57, // 48: varve.v1.QueueTakeResult.deliveries:type_name -> varve.v1.Delivery
+	0,  // 49: varve.v1.QueueSettleCall.action:type_name -> varve.v1.QueueSettleAction
+	54, // 50: varve.v1.QueueSettleCall.duration:type_name -> google.protobuf.Duration
+	49, // 51: varve.v1.QueueSettleCall.streak:type_name -> varve.v1.QueueStreak
+	49, // 52: varve.v1.QueueSettleResult.streak:type_name -> varve.v1.QueueStreak
+	49, // 53: varve.v1.QueueShareStreakCall.streak:type_name -> varve.v1.QueueStreak
+	49, // 54: varve.v1.QueueShareStreakResult.streak:type_name -> varve.v1.QueueStreak
+	54, // 55: varve.v1.QueuePermitResult.wait:type_name -> google.protobuf.Duration
+	50, // 56: varve.v1.QueueLockCall.locks:type_name -> varve.v1.QueueKeyLocks
+	1,  // 57: varve.v1.QueueJobCall.action:type_name -> varve.v1.QueueJobAction
+	58, // 58: varve.v1.QueueJobResult.job:type_name -> varve.v1.JobStatus
+	59, // 59: varve.v1.QueueListJobsResult.jobs:type_name -> varve.v1.ListedJob
+	60, // 60: varve.v1.QueueFetchResult.found:type_name -> varve.v1.DeadLetter
+	48, // 61: varve.v1.QueueSearchCall.search:type_name -> varve.v1.QueueSearch
+	60, // 62: varve.v1.QueueSearchResult.found:type_name -> varve.v1.DeadLetter
+	60, // 63: varve.v1.QueueListLettersResult.letters:type_name -> varve.v1.DeadLetter
+	2,  // 64: varve.v1.QueueResolveCall.resolution:type_name -> varve.v1.QueueResolution
+	61, // 65: varve.v1.QueueSearch.since:type_name -> google.protobuf.Timestamp
+	61, // 66: varve.v1.QueueSearch.until:type_name -> google.protobuf.Timestamp
+	56, // 67: varve.v1.CallQueueShardRequest.settings:type_name -> varve.v1.QueueSettings
+	54, // 68: varve.v1.CallQueueShardRequest.wait:type_name -> google.protobuf.Duration
+	54, // 69: varve.v1.CallQueueShardRequest.duration:type_name -> google.protobuf.Duration
+	49, // 70: varve.v1.CallQueueShardRequest.streak:type_name -> varve.v1.QueueStreak
+	50, // 71: varve.v1.CallQueueShardRequest.locks:type_name -> varve.v1.QueueKeyLocks
+	48, // 72: varve.v1.CallQueueShardRequest.search:type_name -> varve.v1.QueueSearch
+	57, // 73: varve.v1.CallQueueShardResponse.deliveries:type_name -> varve.v1.Delivery
+	60, // 74: varve.v1.CallQueueShardResponse.letters:type_name -> varve.v1.DeadLetter
+	55, // 75: varve.v1.CallQueueShardResponse.status:type_name -> varve.v1.QueueShard
+	56, // 76: varve.v1.CallQueueShardResponse.settings:type_name -> varve.v1.QueueSettings
+	49, // 77: varve.v1.CallQueueShardResponse.streak:type_name -> varve.v1.QueueStreak
+	54, // 78: varve.v1.CallQueueShardResponse.wait:type_name -> google.protobuf.Duration
+	58, // 79: varve.v1.CallQueueShardResponse.job:type_name -> varve.v1.JobStatus
+	59, // 80: varve.v1.CallQueueShardResponse.jobs:type_name -> varve.v1.ListedJob
+	5,  // 81: varve.v1.QueuePeerService.RunQueueOperation:input_type -> varve.v1.RunQueueOperationRequest
+	51, // 82: varve.v1.QueuePeerService.CallQueueShard:input_type -> varve.v1.CallQueueShardRequest
+	3,  // 83: varve.v1.PurgePeerService.AnnouncePurges:input_type -> varve.v1.AnnouncePurgesRequest
+	6,  // 84: varve.v1.QueuePeerService.RunQueueOperation:output_type -> varve.v1.RunQueueOperationResponse
+	52, // 85: varve.v1.QueuePeerService.CallQueueShard:output_type -> varve.v1.CallQueueShardResponse
+	4,  // 86: varve.v1.PurgePeerService.AnnouncePurges:output_type -> varve.v1.AnnouncePurgesResponse
+	84, // [84:87] is the sub-list for method output_type
+	81, // [81:84] is the sub-list for method input_type
+	81, // [81:81] is the sub-list for extension type_name
+	81, // [81:81] is the sub-list for extension extendee
+	0,  // [0:81] is the sub-list for field type_name
 }
 
 func init() { file_peerpb_queue_peer_proto_init() }
@@ -914,19 +4411,66 @@ func file_peerpb_queue_peer_proto_init() {
 	if File_peerpb_queue_peer_proto != nil {
 		return
 	}
-	file_peerpb_queue_peer_proto_msgTypes[3].OneofWrappers = []any{}
+	file_peerpb_queue_peer_proto_msgTypes[2].OneofWrappers = []any{
+		(*RunQueueOperationRequest_Status)(nil),
+		(*RunQueueOperationRequest_Queues)(nil),
+		(*RunQueueOperationRequest_Create)(nil),
+		(*RunQueueOperationRequest_Configure)(nil),
+		(*RunQueueOperationRequest_SetPush)(nil),
+		(*RunQueueOperationRequest_Forget)(nil),
+		(*RunQueueOperationRequest_Archive)(nil),
+		(*RunQueueOperationRequest_Wait)(nil),
+		(*RunQueueOperationRequest_Take)(nil),
+		(*RunQueueOperationRequest_Settle)(nil),
+		(*RunQueueOperationRequest_ShareStreak)(nil),
+		(*RunQueueOperationRequest_Permit)(nil),
+		(*RunQueueOperationRequest_Lock)(nil),
+		(*RunQueueOperationRequest_RenewLocks)(nil),
+		(*RunQueueOperationRequest_Job)(nil),
+		(*RunQueueOperationRequest_NoteCancelled)(nil),
+		(*RunQueueOperationRequest_ListJobs)(nil),
+		(*RunQueueOperationRequest_Fetch)(nil),
+		(*RunQueueOperationRequest_Search)(nil),
+		(*RunQueueOperationRequest_Append)(nil),
+		(*RunQueueOperationRequest_ListLetters)(nil),
+		(*RunQueueOperationRequest_Resolve)(nil),
+		(*RunQueueOperationRequest_FindPurged)(nil),
+		(*RunQueueOperationRequest_Erase)(nil),
+	}
+	file_peerpb_queue_peer_proto_msgTypes[3].OneofWrappers = []any{
+		(*RunQueueOperationResponse_Status)(nil),
+		(*RunQueueOperationResponse_Queues)(nil),
+		(*RunQueueOperationResponse_SetPush)(nil),
+		(*RunQueueOperationResponse_Wait)(nil),
+		(*RunQueueOperationResponse_Take)(nil),
+		(*RunQueueOperationResponse_Settle)(nil),
+		(*RunQueueOperationResponse_ShareStreak)(nil),
+		(*RunQueueOperationResponse_Permit)(nil),
+		(*RunQueueOperationResponse_Lock)(nil),
+		(*RunQueueOperationResponse_Job)(nil),
+		(*RunQueueOperationResponse_ListJobs)(nil),
+		(*RunQueueOperationResponse_Fetch)(nil),
+		(*RunQueueOperationResponse_Search)(nil),
+		(*RunQueueOperationResponse_ListLetters)(nil),
+		(*RunQueueOperationResponse_Resolve)(nil),
+		(*RunQueueOperationResponse_FindPurged)(nil),
+		(*RunQueueOperationResponse_Erase)(nil),
+	}
+	file_peerpb_queue_peer_proto_msgTypes[18].OneofWrappers = []any{}
+	file_peerpb_queue_peer_proto_msgTypes[48].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_peerpb_queue_peer_proto_rawDesc), len(file_peerpb_queue_peer_proto_rawDesc)),
-			NumEnums:      0,
-			NumMessages:   8,
+			NumEnums:      3,
+			NumMessages:   51,
 			NumExtensions: 0,
 			NumServices:   2,
 		},
 		GoTypes:           file_peerpb_queue_peer_proto_goTypes,
 		DependencyIndexes: file_peerpb_queue_peer_proto_depIdxs,
+		EnumInfos:         file_peerpb_queue_peer_proto_enumTypes,
 		MessageInfos:      file_peerpb_queue_peer_proto_msgTypes,
 	}.Build()
 	File_peerpb_queue_peer_proto = out.File

@@ -14,14 +14,14 @@ func (s *Service) QueueBehind(ctx context.Context, stream Ref, ends []meta.Offse
 	for _, name := range names {
 		q := stream
 		q.Group = name
-		results := s.callAll(ctx, Call{Op: OpStatus, Queue: q}, q.sourceShards())
+		results := s.statuses(ctx, q, q.sourceShards()...)
 		unanswered = cmp.Or(unanswered, firstError(results))
 		settings := firstSettings(results)
 		if settings == (Settings{}) || settings.ExpireJobs == On {
 			continue
 		}
 		for shard := range results {
-			status := &results[shard].Status
+			status := &results[shard].Result
 			if status.Unfinished > 0 && max(status.Position, status.Start) < ends[shard] {
 				return name, nil
 			}

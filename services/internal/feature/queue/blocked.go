@@ -10,9 +10,6 @@ import (
 // This file counts the jobs of an ordered queue that wait for their key. Only the records have the keys, so it reads them,
 // and keeps their summaries for the next count.
 
-// CountBlocked is the Limit of an [OpStatus] that counts the blocked jobs. Without a limit, they count as ready.
-const CountBlocked = 1
-
 // blockedCount is the state of one count. As in a list of jobs, a job is blocked if an earlier one with its key has started.
 type blockedCount struct {
 	*tally

@@ -24,7 +24,7 @@ func (s *Service) RefuseLossyChange(ctx context.Context, q Ref, change Settings)
 	}
 	var filtered, interrupted uint64
 	for i := range results {
-		shard := &results[i].Status
+		shard := &results[i].Result
 		if change.HasFilter() && change.Filter != shard.Settings.Filter {
 			filtered += shard.Unfinished
 		}

@@ -233,7 +233,7 @@ func (s *Service) appendBatch(ctx context.Context, q Ref, id meta.ShardID, lette
 	if err != nil {
 		return 0, err
 	}
-	_, err = s.host.Route(ctx, Call{Op: OpAppend, Queue: q, Shard: id, Batch: data})
+	_, err = Ask(ctx, s.host.Route, q, id, AppendRequest{Batch: data})
 	return n, err
 }
 
@@ -245,7 +245,7 @@ func (s *Service) archiveLetters(ctx context.Context, q Ref, id meta.ShardID) er
 	}
 	ctx, cancel := context.WithTimeout(ctx, storeTimeout)
 	defer cancel()
-	_, err := s.host.Route(ctx, Call{Op: OpArchive, Queue: q, Shard: id})
+	_, err := Ask(ctx, s.host.Route, q, id, ArchiveRequest{})
 	return err
 }
 
@@ -276,18 +276,32 @@ func (l *lane) list(ctx context.Context, st *State, from, until meta.Offset, lim
 	return letters, next, nil
 }
 
-// serveLetters implements [OpList], [OpRedrive] and [OpDiscard].
-func (l *lane) serveLetters(ctx context.Context, c *Call) (Reply, error) {
-	reply, err := l.serveLettersInTurn(ctx, c)
+// listLetters implements [ListLettersRequest]. It takes its turn, so it sees no redrive half done.
+func (l *lane) listLetters(ctx context.Context, r ListLettersRequest) (ListLettersResult, error) {
+	if err := l.takeTurn(ctx); err != nil {
+		return ListLettersResult{}, err
+	}
+	defer l.endTurn()
+	st, err := l.confirm(ctx)
+	if err != nil {
+		return ListLettersResult{}, err
+	}
+	letters, next, err := l.list(ctx, &st, r.From, r.Until, r.Limit)
+	return ListLettersResult{Letters: letters, Next: next}, err
+}
+
+// resolve implements [ResolveRequest].
+func (l *lane) resolve(ctx context.Context, request ResolveRequest) (Reply[ResolveResult], error) {
+	reply, err := l.resolveInTurn(ctx, request)
 	listed, ok := errors.AsType[*stillListed](err)
 	if !ok {
 		return reply, err
 	}
 	// A caller who repeated the request would run the jobs twice. The next leader counts these letters as discarded.
-	removal := Call{Op: OpDiscard, Queue: l.queue, Shard: l.id, IDs: c.IDs, From: c.From, Until: reply.Next}
-	removed, failed := l.service.host.Route(ctx, removal)
+	removal := ResolveRequest{Resolution: Discard, IDs: request.IDs, From: request.From, Until: reply.Result.Next}
+	removed, failed := Ask(ctx, l.service.host.Route, l.queue, l.id, removal)
 	if failed != nil || removed.Missing {
-		return Reply{}, listed.error
+		return Reply[ResolveResult]{}, listed.error
 	}
 	return reply, nil
 }
@@ -295,8 +309,8 @@ func (l *lane) serveLetters(ctx context.Context, c *Call) (Reply, error) {
 // stillListed says that letters were redriven, and that the lane's term ended before it could remove them from the list.
 type stillListed struct{ error }
 
-// serveLettersInTurn runs one call at a time, so two callers never redrive the same letter.
-func (l *lane) serveLettersInTurn(ctx context.Context, c *Call) (reply Reply, err error) {
+// resolveInTurn runs one call at a time, so two callers never redrive the same letter.
+func (l *lane) resolveInTurn(ctx context.Context, request ResolveRequest) (reply Reply[ResolveResult], err error) {
 	if err := l.takeTurn(ctx); err != nil {
 		return reply, err
 	}
@@ -305,14 +319,12 @@ func (l *lane) serveLettersInTurn(ctx context.Context, c *Call) (reply Reply, er
 	if err != nil {
 		return reply, err
 	}
-	if c.Op == OpList {
-		reply.Letters, reply.Next, err = l.list(ctx, &st, c.From, c.Until, c.Limit)
-		return reply, err
-	}
 	var chosen []entry.Range
-	for _, id := range slices.Compact(slices.Sorted(slices.Values(c.IDs))) {
+	for _, id := range slices.Compact(slices.Sorted(slices.Values(request.IDs))) {
 		if id >= st.Tail || st.nextUnfinished(id) != id {
-			return Reply{Missing: true, Next: id}, nil
+			reply.Missing = true
+			reply.Result.Next = id
+			return reply, nil
 		}
 		if last := len(chosen) - 1; last >= 0 && chosen[last].Next == id {
 			chosen[last].Next++
@@ -320,13 +332,13 @@ func (l *lane) serveLettersInTurn(ctx context.Context, c *Call) (reply Reply, er
 			chosen = append(chosen, entry.Range{First: id, Next: id + 1, Failures: entry.Done})
 		}
 	}
-	if reply.Next = min(c.Until, st.Tail); len(c.IDs) == 0 && c.From < reply.Next {
-		chosen = []entry.Range{{First: c.From, Next: reply.Next, Failures: entry.Done}}
+	if reply.Result.Next = min(request.Until, st.Tail); len(request.IDs) == 0 && request.From < reply.Result.Next {
+		chosen = []entry.Range{{First: request.From, Next: reply.Result.Next, Failures: entry.Done}}
 	}
 	event := "discarded"
-	if c.Op == OpRedrive {
+	if request.Resolution == Redrive {
 		event = "redriven"
-		if err := l.redrive(ctx, &st, chosen, len(c.IDs) == 0); err != nil {
+		if err := l.redrive(ctx, &st, chosen, len(request.IDs) == 0); err != nil {
 			return reply, meta.Errorf(meta.ErrUnknown, "%s: some dead letters may have been redriven, and are still listed: %v", l.queue, err)
 		}
 	}
@@ -334,19 +346,19 @@ func (l *lane) serveLettersInTurn(ctx context.Context, c *Call) (reply Reply, er
 		return reply, nil
 	}
 	for _, r := range chosen {
-		reply.Count += st.Position.Unfinished(max(r.First, st.Start), r.Next)
-		reply.Next = r.Next
+		reply.Result.Count += st.Position.Unfinished(max(r.First, st.Start), r.Next)
+		reply.Result.Next = r.Next
 	}
 	// The letters are gone from the list only after the redriven shard has them.
 	if err := l.shard.Store(ctx, st.Term, &entry.QueuePayload{Group: l.queue.Group, Ranges: chosen}); err != nil {
 		unknown := meta.Errorf(meta.ErrUnknown, "%s: the dead letters may have been %s: %v", l.queue, event, err)
 		_, moved := errors.AsType[*meta.NotLeader](err)
-		if c.Op == OpRedrive && (moved || errors.Is(err, replica.ErrQueueChanged)) {
+		if request.Resolution == Redrive && (moved || errors.Is(err, replica.ErrQueueChanged)) {
 			return reply, &stillListed{unknown}
 		}
-		return Reply{}, unknown
+		return Reply[ResolveResult]{}, unknown
 	}
-	l.service.metrics.letters.WithLabelValues(event).Add(float64(reply.Count))
+	l.service.metrics.letters.WithLabelValues(event).Add(float64(reply.Result.Count))
 	return reply, nil
 }
 

@@ -63,7 +63,7 @@ func (s *Service) findLetters(ctx context.Context, q Ref, letters []Letter) (fou
 	if found.shard, err = s.host.DeadLetters(ctx, q, false); err != nil {
 		return found, err
 	}
-	reply, err := s.host.Route(ctx, Call{Op: OpStatus, Queue: q, Shard: found.shard})
+	status, err := Ask(ctx, s.host.Route, q, found.shard, StatusRequest{})
 	if err != nil {
 		return found, err
 	}
@@ -71,30 +71,32 @@ func (s *Service) findLetters(ctx context.Context, q Ref, letters []Letter) (fou
 	for i := range letters {
 		missing[letters[i].original()] = true
 	}
-	tail := reply.Status.Tail
-	oldest := max(reply.Status.Position, tail-min(tail, searchLetters))
+	tail := status.Result.Tail
+	oldest := max(status.Result.Position, tail-min(tail, searchLetters))
 	space := searchBytes
 	for until := tail; until > oldest; {
 		first := until - min(until-oldest, tail-until+1)
-		for from := first; from < until; from = reply.Next {
+		for from := first; from < until; {
 			if len(missing) == 0 || space <= 0 {
 				return found, nil
 			}
-			reply, err = s.host.Route(ctx, Call{Op: OpList, Queue: q, Shard: found.shard, From: from, Until: until, Limit: MaxRecords})
+			reply, err := Ask(ctx, s.host.Route, q, found.shard, ListLettersRequest{From: from, Until: until, Limit: MaxRecords})
 			if err != nil {
 				return found, err
 			}
-			if reply.Next <= from { // The shard has lost the queue or its newest letters meanwhile.
+			listed := reply.Result
+			if listed.Next <= from { // The shard has lost the queue or its newest letters meanwhile.
 				return found, nil
 			}
-			for i := range reply.Letters {
-				letter := &reply.Letters[i]
+			for i := range listed.Letters {
+				letter := &listed.Letters[i]
 				space -= letter.Size()
 				if missing[letter.original()] {
 					delete(missing, letter.original())
 					found.offsets = append(found.offsets, meta.Offset(letter.Offset))
 				}
 			}
+			from = listed.Next
 		}
 		until = first
 	}

@@ -44,7 +44,7 @@ type gathering struct {
 	ticket       ticket   // Of the entry with the last lease, or 0 if that is not stored.
 }
 
-// take implements [OpTake].
+// take implements [TakeRequest].
 func (l *lane) take(ctx context.Context, limit int, forPush bool) ([]Delivery, error) {
 	b := gathering{limit: limit, space: pageBytes, forPush: forPush}
 	err := l.gather(ctx, &b)
@@ -275,7 +275,7 @@ func (l *lane) release(ctx context.Context, deliveries []Delivery) {
 	}
 }
 
-// wait implements [OpWait].
+// wait implements [WaitRequest].
 func (l *lane) wait(ctx context.Context, limit time.Duration) (ready bool, _ error) {
 	if limit == 0 {
 		l.awaitScan(ctx)
@@ -315,8 +315,8 @@ func (l *lane) wait(ctx context.Context, limit time.Duration) (ready bool, _ err
 	}
 }
 
-// settle implements [OpSettle].
-func (l *lane) settle(ctx context.Context, how *Settlement, streak Streak) (_ Reply, err error) {
+// settle implements [SettleRequest].
+func (l *lane) settle(ctx context.Context, how *Settlement, streak Streak) (_ SettleResult, err error) {
 	var stale []int
 	var last ticket
 	var doomed []meta.Offset
@@ -324,7 +324,7 @@ func (l *lane) settle(ctx context.Context, how *Settlement, streak Streak) (_ Re
 	m, now := l.machine, l.now()
 	if err := l.err; err != nil {
 		l.mu.Unlock()
-		return Reply{}, err
+		return SettleResult{}, err
 	}
 	m.learn(now, streak)
 	for i, r := range how.Receipts {
@@ -347,13 +347,13 @@ func (l *lane) settle(ctx context.Context, how *Settlement, streak Streak) (_ Re
 		err = l.awaitTicket(ctx, last)
 	}
 	if err != nil {
-		return Reply{}, err
+		return SettleResult{}, err
 	}
 	l.service.metrics.settled(how.Action, len(how.Receipts)-len(stale), len(stale))
 	if len(doomed) > 0 {
 		l.awaitLetters(ctx, doomed)
 	}
-	return Reply{Stale: stale, Streak: streak}, nil
+	return SettleResult{Stale: stale, Streak: streak}, nil
 }
 
 // awaitLetters waits until records have become dead letters, or until [letterWait] is used up.
@@ -375,7 +375,7 @@ func (l *lane) awaitLetters(ctx context.Context, offsets []meta.Offset) {
 	l.lastWait = time.Now()
 }
 
-// configure implements [OpConfigure] for an existing queue.
+// configure implements [ConfigureRequest] for an existing queue.
 func (l *lane) configure(ctx context.Context, s Settings) error {
 	l.mu.Lock()
 	t := l.machine.configure(withPush(s.stored(), l.machine.newestSettings().Options.Push))

@@ -34,19 +34,19 @@ func (s *Service) EraseLetters(ctx context.Context, q Ref) (found bool, _ error)
 	if _, status, err = s.internalStatus(ctx, q, 0); err != nil {
 		return true, err
 	}
-	c := Call{Op: OpErase, Queue: q, Shard: id, From: status[lettersShard].Position, Until: status[lettersShard].Tail}
+	c := EraseRequest{From: status[lettersShard].Position, Until: status[lettersShard].Tail}
 	if end <= c.From { // Only the trim is missing.
 		c.Until = c.From
 	}
 	for {
-		reply, err := s.host.Route(ctx, c)
+		reply, err := Ask(ctx, s.host.Route, q, id, c)
 		if err != nil {
 			return true, err
 		}
 		if reply.Missing {
 			return true, errReopen
 		}
-		if c.From = reply.Next; c.From >= c.Until {
+		if c.From = reply.Result; c.From >= c.Until {
 			return true, nil
 		}
 	}
@@ -67,7 +67,7 @@ func (s *Service) HasPurgedRedriven(ctx context.Context, q Ref) (bool, error) {
 	if status[redrivenShard].Position == status[redrivenShard].Start { // Nothing can be trimmed, so the shard need not wake.
 		return true, nil
 	}
-	if _, err := s.host.Route(ctx, Call{Op: OpErase, Queue: q, Shard: id}); err != nil { // With an empty range, it only trims.
+	if _, err := Ask(ctx, s.host.Route, q, id, EraseRequest{}); err != nil { // With an empty range, it only trims.
 		return true, err
 	}
 	_, status, err = s.internalStatus(ctx, q, 0)
@@ -77,41 +77,41 @@ func (s *Service) HasPurgedRedriven(ctx context.Context, q Ref) (bool, error) {
 // purgedEnd returns the offset after the last letter of a purged source in the shard, or 0.
 func (s *Service) purgedEnd(ctx context.Context, q Ref, id meta.ShardID, status ShardStatus) (end meta.Offset, _ error) {
 	for from := status.Start; from < status.Tail; {
-		reply, err := s.host.Route(ctx, Call{Op: OpFindPurged, Queue: q, Shard: id, From: from})
+		reply, err := Ask(ctx, s.host.Route, q, id, FindPurgedRequest{From: from})
 		if err != nil {
 			return 0, err
 		}
-		end = max(end, meta.Offset(reply.Count))
-		from = reply.Next
+		end = max(end, reply.Result.End)
+		from = reply.Result.Next
 	}
 	return end, nil
 }
 
-// findPurged implements [OpFindPurged] for one page.
-func (s *Service) findPurged(ctx context.Context, c *Call) (Reply, error) {
+// findPurged implements [FindPurgedRequest] for one page.
+func (s *Service) findPurged(ctx context.Context, c *Call, from meta.Offset) (FindPurgedResult, error) {
 	feed, err := s.host.Feed(ctx, c.Queue)
 	if err != nil {
-		return Reply{}, err
+		return FindPurgedResult{}, err
 	}
 	st, err := s.host.Peek(ctx, c.Shard, c.Queue.Group)
 	if err != nil {
-		return Reply{}, err
+		return FindPurgedResult{}, err
 	}
-	from := max(c.From, st.Start)
+	from = max(from, st.Start)
 	if feed == nil || from >= st.Tail {
-		return Reply{Next: meta.MaxOffset}, nil
+		return FindPurgedResult{Next: meta.MaxOffset}, nil
 	}
 	p, err := s.read(ctx, c.Queue, c.Shard, from, pageBytes)
-	reply := Reply{Next: p.next}
+	found := FindPurgedResult{Next: p.next}
 	for i := range p.letters {
 		if feed.Purged(&p.letters[i].Record.Record) {
-			reply.Count = uint64(p.letters[i].ID) + 1
+			found.End = p.letters[i].ID + 1
 		}
 	}
-	return reply, err
+	return found, err
 }
 
-// erase implements [OpErase]. After a failure, a letter may exist twice.
+// erase implements [EraseRequest]. After a failure, a letter may exist twice.
 func (l *lane) erase(ctx context.Context, from, until meta.Offset) (next meta.Offset, _ error) {
 	if err := l.takeTurn(ctx); err != nil {
 		return 0, err

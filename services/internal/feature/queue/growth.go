@@ -104,14 +104,14 @@ func (l *lane) finishedBefore(ctx context.Context, p precondition) (meta.Micros,
 		}
 	}
 	finished := max(p.before, meta.MicrosOf(time.Now()))
-	for i, r := range l.service.callAll(ctx, Call{Op: OpStatus, Queue: l.queue}, others) {
+	for i, r := range l.service.statuses(ctx, l.queue, others...) {
 		if r.err != nil {
 			return 0, r.err
 		}
-		if r.Next >= r.Status.Tail {
+		if r.Result.Next >= r.Result.Tail {
 			continue
 		}
-		oldest, err := l.service.Find(ctx, l.queue, others[i], r.Next, Search{})
+		oldest, err := l.service.Find(ctx, l.queue, others[i], r.Result.Next, Search{})
 		if err != nil {
 			return 0, err
 		}

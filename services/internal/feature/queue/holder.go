@@ -13,11 +13,11 @@ import (
 // names returns the queues of the shards that answer, and the error of any other.
 func (s *Service) names(ctx context.Context, stream Ref) (names []string, err error) {
 	stream.Group = "any"
-	for _, r := range s.callAll(ctx, Call{Op: OpQueues, Queue: stream}, stream.sourceShards()) {
+	for _, r := range callAll(ctx, s.host, stream, stream.sourceShards(), QueuesRequest{}) {
 		if r.Missing {
 			r.err = meta.Errorf(meta.ErrUnavailable, "a broker of an earlier release leads a shard of stream %s, and cannot list its queues", stream.Stream)
 		}
-		names = append(names, r.Queues...)
+		names = append(names, r.Result...)
 		err = cmp.Or(err, r.err)
 	}
 	slices.Sort(names)
@@ -34,13 +34,13 @@ func (s *Service) Adopt(ctx context.Context, stream Ref, id meta.ShardID, intern
 		}
 		q := stream
 		q.Group = name
-		results := s.callAll(ctx, Call{Op: OpStatus, Queue: q}, q.sourceShards())
+		results := s.statuses(ctx, q, q.sourceShards()...)
 		settings := firstSettings(results)
 		if settings == (Settings{}) { // The queue was deleted, unless a shard has failed.
 			unanswered = cmp.Or(unanswered, firstError(results))
 			continue
 		}
-		if _, err := s.Serve(ctx, Call{Op: OpCreate, Queue: q, Shard: id, Settings: settings, Push: newestPush(results)}); err != nil {
+		if _, err := Ask(ctx, s.Serve, q, id, CreateRequest{Settings: settings, Push: newestPush(results)}); err != nil {
 			return err
 		}
 		adopted++
@@ -51,9 +51,9 @@ func (s *Service) Adopt(ctx context.Context, stream Ref, id meta.ShardID, intern
 	return unanswered
 }
 
-func firstSettings(results []result) (settings Settings) {
+func firstSettings(results []result[StatusResult]) (settings Settings) {
 	for i := range results {
-		settings = cmp.Or(settings, results[i].Status.Settings)
+		settings = cmp.Or(settings, results[i].Result.Settings)
 	}
 	return settings
 }
@@ -76,14 +76,14 @@ func (s *Service) Holder(ctx context.Context, stream Ref) (string, error) {
 // holdsStream reports whether a queue has a push, an unfinished job or a dead letter. A shard that lacks the queue
 // counts all of its records as unfinished.
 func (s *Service) holdsStream(ctx context.Context, q Ref) (bool, error) {
-	results := s.callAll(ctx, Call{Op: OpStatus, Queue: q}, q.sourceShards())
+	results := s.statuses(ctx, q, q.sourceShards()...)
 	if settings := firstSettings(results); settings == (Settings{}) || settings.ExpireJobs == On {
 		return false, firstError(results)
 	}
 	if newestPush(results).URL != "" {
 		return true, nil
 	}
-	if slices.ContainsFunc(results, func(r result) bool { return r.Status.Unfinished > 0 && !r.ConsumerGroup }) {
+	if slices.ContainsFunc(results, func(r result[StatusResult]) bool { return r.Result.Unfinished > 0 && !r.ConsumerGroup }) {
 		return true, nil
 	}
 	if err := firstError(results); err != nil {
@@ -96,8 +96,8 @@ func (s *Service) holdsStream(ctx context.Context, q Ref) (bool, error) {
 
 // LetsJobsExpire reports whether the first shard of a queue is known to have [Settings.ExpireJobs].
 func (s *Service) LetsJobsExpire(ctx context.Context, q Ref) bool {
-	first := s.callAll(ctx, Call{Op: OpStatus, Queue: q}, []meta.ShardID{q.shard(0)})[0]
-	return first.Status.Settings.ExpireJobs == On
+	first := s.statuses(ctx, q, q.shard(0))[0]
+	return first.Result.Settings.ExpireJobs == On
 }
 
 // KeepsJobs reports whether a stream has a queue for which retention and expiry wait. It wakes no shard.
@@ -106,7 +106,7 @@ func (s *Service) KeepsJobs(ctx context.Context, stream Ref) (bool, error) {
 	for _, name := range names {
 		q := stream
 		q.Group = name
-		results := s.callAll(ctx, Call{Op: OpStatus, Queue: q}, q.sourceShards())
+		results := s.statuses(ctx, q, q.sourceShards()...)
 		settings := firstSettings(results)
 		if settings == (Settings{}) { // The queue was deleted, unless a shard has failed.
 			unanswered = cmp.Or(unanswered, firstError(results))

@@ -56,12 +56,12 @@ func (s *Service) Jobs(ctx context.Context, q Ref, query JobQuery) (jobs []Liste
 		if err != nil {
 			return nil, nil, err
 		}
-		for _, job := range reply.Jobs {
+		for _, job := range reply.Result.Jobs {
 			jobs = append(jobs, job)
 			space -= len(job.Key)
 		}
-		if !reply.Missing && reply.Next != meta.MaxOffset {
-			return jobs, &JobCursor{at.Shard, reply.Next}, nil
+		if !reply.Missing && reply.Result.Next != meta.MaxOffset {
+			return jobs, &JobCursor{at.Shard, reply.Result.Next}, nil
 		}
 	}
 	if len(query.Key) == 0 {
@@ -102,33 +102,34 @@ func (s *Service) appendDead(ctx context.Context, q Ref, query JobQuery, jobs []
 	return jobs, &at, nil
 }
 
-func (s *Service) jobsOf(ctx context.Context, q Ref, at JobCursor, search Search, limit int) (Reply, error) {
-	c := Call{Op: OpJobs, Queue: q, Shard: q.shard(at.Shard), From: at.Offset, Limit: limit, Search: search}
+func (s *Service) jobsOf(ctx context.Context, q Ref, at JobCursor, search Search, limit int) (none Reply[ListJobsResult], _ error) {
+	request := ListJobsRequest{From: at.Offset, Limit: limit, Key: search.Key, All: search.All}
+	id := q.shard(at.Shard)
 	if at.Shard == q.Shards {
 		letters, err := s.host.DeadLetters(ctx, q, false)
 		if isGone(err) {
-			return Reply{Missing: true}, nil
+			return Reply[ListJobsResult]{Refusal: Refusal{Missing: true}}, nil
 		}
 		if err != nil {
-			return Reply{}, err
+			return none, err
 		}
-		c.Shard = letters
-		c.Shard.Shard = redrivenShard
+		id = letters
+		id.Shard = redrivenShard
 	}
-	reply, err := s.host.Route(ctx, c)
+	reply, err := Ask(ctx, s.host.Route, q, id, request)
 	if !reply.Missing || at.Shard == q.Shards {
 		return reply, err
 	}
 	if _, _, err := s.existing(ctx, q); err != nil {
-		return Reply{}, err
+		return none, err
 	}
 	if _, err := s.create(ctx, q); err != nil { // The shard is newer than the queue.
-		return Reply{}, err
+		return none, err
 	}
-	return s.host.Route(ctx, c)
+	return Ask(ctx, s.host.Route, q, id, request)
 }
 
-// listing is the state of one call of [OpJobs].
+// listing is the state of one [ListJobsRequest].
 type listing struct {
 	*lane
 	search Search
@@ -142,34 +143,34 @@ type listing struct {
 
 func (t *listing) full() bool { return len(t.jobs) >= t.limit || t.space <= 0 }
 
-// listJobs implements [OpJobs]. The offset is [meta.MaxOffset] if the shard has no more.
-func (l *lane) listJobs(ctx context.Context, c *Call) ([]ListedJob, meta.Offset, error) {
+// listJobs implements [ListJobsRequest].
+func (l *lane) listJobs(ctx context.Context, r ListJobsRequest) (ListJobsResult, error) {
 	if _, err := l.confirm(ctx); err != nil {
-		return nil, 0, err
+		return ListJobsResult{}, err
 	}
 	reserved, err := budget.Reserve(ctx, budget.Local, ResponseMemory)
 	if err != nil {
-		return nil, 0, err
+		return ListJobsResult{}, err
 	}
 	defer reserved.Keep(0)
 	t := listing{
-		lane: l, search: c.Search, all: c.Search.All || len(c.Search.Key) > 0, held: map[uint64]bool{},
-		limit: c.Limit, space: pageBytes, next: c.From,
+		lane: l, search: Search{Key: r.Key}, all: r.All || len(r.Key) > 0, held: map[uint64]bool{},
+		limit: r.Limit, space: pageBytes, next: r.From,
 	}
 	var p page
 	for began := time.Now(); ; {
 		if err := t.addPage(&p); err != nil {
-			return nil, 0, err
+			return ListJobsResult{}, err
 		}
 		if t.next == meta.MaxOffset || t.full() || time.Since(began) >= searchTime {
-			return t.jobs, t.next, nil
+			return ListJobsResult{Jobs: t.jobs, Next: t.next}, nil
 		}
 		p, err = l.service.read(ctx, l.queue, l.id, t.next, pageBytes/16)
 		if isTrimmed(err) {
 			err = l.noteTrim(t.next, err)
 		}
 		if err != nil {
-			return nil, 0, err
+			return ListJobsResult{}, err
 		}
 	}
 }

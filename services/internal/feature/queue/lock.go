@@ -84,7 +84,7 @@ func (k *keyLocks) flush(c *entry.JobsChange, crowded bool) {
 	k.stored, k.changed = keys, crowded
 }
 
-// lock implements [OpLock].
+// lock implements [LockRequest].
 func (l *lane) lock(ctx context.Context, locks entry.KeyLocks) ([]uint64, error) {
 	l.mu.Lock()
 	granted := l.machine.lock(l.now(), locks)
@@ -112,6 +112,6 @@ func (l *lane) checkLocks(ctx context.Context) {
 func (s *Service) renewLocks(ctx context.Context, q Ref, shard uint32) {
 	if id, err := s.host.DeadLetters(ctx, q, false); err == nil {
 		id.Shard = redrivenShard
-		_, _ = s.poll(ctx, Call{Op: OpRenewLocks, Queue: q, Shard: id, Source: shard}) // It counts its failures.
+		_, _ = Ask(ctx, s.poll, q, id, RenewLocksRequest{Source: shard}) // It counts its failures.
 	}
 }

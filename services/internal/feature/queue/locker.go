@@ -48,7 +48,7 @@ type lockRequest struct {
 	done  chan struct{}
 }
 
-// renewLocks implements [OpRenewLocks].
+// renewLocks implements [RenewLocksRequest].
 func (l *lane) renewLocks(ctx context.Context, shard uint32) error {
 	if !l.machine.ordered || l.id.Shard != redrivenShard {
 		return nil
@@ -131,10 +131,11 @@ func (k *locker) round(ctx context.Context, st *State) bool {
 	for shard, s := range k.shards {
 		slices.Sort(wanted[shard])
 		locks.Keys = slices.Compact(wanted[shard])
-		if c := (Call{Op: OpLock, Queue: k.queue, Shard: k.queue.shard(shard), Locks: locks}); !s.known || !slices.Equal(s.granted, locks.Keys) {
+		request := LockRequest{Locks: locks}
+		if !s.known || !slices.Equal(s.granted, locks.Keys) {
 			calls.Go(func() {
-				reply, err := k.service.poll(ctx, c)
-				s.granted, s.known = reply.Keys, err == nil && len(reply.Keys) == len(c.Locks.Keys)
+				reply, err := Ask(ctx, k.service.poll, k.queue, k.queue.shard(shard), request)
+				s.granted, s.known = reply.Result, err == nil && len(reply.Result) == len(request.Locks.Keys)
 			})
 		}
 	}

@@ -15,23 +15,23 @@ import (
 // MaxCancelled is the most cancelled jobs of a shard that are not due yet. Each takes space in its state.
 const MaxCancelled = 50_000
 
-// Job returns the status of the job at an offset of a shard. With [OpCancel] or [OpRetry] instead of [OpLookup], it
-// first does that to the job if its state allows.
-func (s *Service) Job(ctx context.Context, q Ref, op Op, shard uint32, offset meta.Offset) (_ JobStatus, err error) {
-	c := Call{Op: op, Queue: q, Shard: q.shard(shard), Source: shard, From: offset}
-	reply, err := s.host.Route(ctx, c)
+// Job returns the status of the job at an offset of a shard. It first applies the action to the job,
+// if its state allows that.
+func (s *Service) Job(ctx context.Context, q Ref, action JobAction, shard uint32, offset meta.Offset) (_ JobStatus, err error) {
+	request := JobRequest{Action: action, Source: shard, Offset: offset}
+	reply, err := Ask(ctx, s.host.Route, q, q.shard(shard), request)
 	if reply.Missing { // The shard may be newer than the queue.
 		if _, _, err = s.existing(ctx, q); err == nil {
 			_, err = s.create(ctx, q)
 		}
 		if err == nil {
-			reply, err = s.host.Route(ctx, c)
+			reply, err = Ask(ctx, s.host.Route, q, q.shard(shard), request)
 		}
 	}
 	// A job is in its next place before it leaves the last, so this order finds one that moves meanwhile.
-	job, places := reply.Job, []uint32{lettersShard, redrivenShard, lettersShard}
+	job, places := reply.Result, []uint32{lettersShard, redrivenShard, lettersShard}
 	defer func() {
-		if err != nil && job.State == JobCancelled && op == OpCancel {
+		if err != nil && job.State == JobCancelled && action == CancelJob {
 			err = meta.Errorf(meta.ErrUnknown, "%s: the job is cancelled, but a redriven copy of it may not be; try again: %v", q, err)
 		}
 	}()
@@ -43,30 +43,31 @@ func (s *Service) Job(ctx context.Context, q Ref, op Op, shard uint32, offset me
 	case job.State == 0:
 		return job, meta.Errorf(meta.ErrNotFound, "shard %d of stream %s has no committed record at offset %d: pass the position that the append returned",
 			shard, q.Stream, offset)
-	case job.State == JobCancelled && op == OpCancel: // After a reset or a restore, it may have a redriven copy too.
+	case job.State == JobCancelled && action == CancelJob: // After a reset or a restore, it may have a redriven copy too.
 		places = []uint32{redrivenShard}
 	case job.State != JobDone && job.State != JobRemoved:
 		return job, nil
 	}
-	if c.Shard, err = s.host.DeadLetters(ctx, q, false); isGone(err) {
+	internal, err := s.host.DeadLetters(ctx, q, false)
+	if isGone(err) {
 		return job, nil
 	} else if err != nil {
 		return JobStatus{}, err
 	}
-	for _, c.Shard.Shard = range places {
-		reply, err = s.host.Route(ctx, c)
-		if reply.Job.State == JobCancelled { // The copy is trimmed soon, so the source shard must remember this.
-			_, err = s.host.Route(ctx, Call{Op: OpNoteCancelled, Queue: q, Shard: q.shard(shard), From: offset})
+	for _, internal.Shard = range places {
+		reply, err = Ask(ctx, s.host.Route, q, internal, request)
+		if reply.Result.State == JobCancelled { // The copy is trimmed soon, so the source shard must remember this.
+			_, err = Ask(ctx, s.host.Route, q, q.shard(shard), NoteCancelledRequest{Offset: offset})
 		}
-		if err != nil || reply.Job.State != 0 && reply.Job.State != JobDone && reply.Job.State != JobRemoved {
-			return reply.Job, err
+		if err != nil || reply.Result.State != 0 && reply.Result.State != JobDone && reply.Result.State != JobRemoved {
+			return reply.Result, err
 		}
 	}
 	return job, nil
 }
 
-// serveJob implements [OpLookup], [OpCancel] and [OpRetry]. The state is 0 if the shard does not have the job.
-func (l *lane) serveJob(ctx context.Context, c *Call) (JobStatus, error) {
+// serveJob implements [JobRequest]. The state is 0 if the shard does not have the job.
+func (l *lane) serveJob(ctx context.Context, r JobRequest) (JobStatus, error) {
 	st, err := l.confirm(ctx)
 	if err != nil {
 		return JobStatus{}, err
@@ -77,36 +78,36 @@ func (l *lane) serveJob(ctx context.Context, c *Call) (JobStatus, error) {
 	}
 	defer reserved.Keep(0)
 	if l.id.Stream.Internal() {
-		return l.serveCopy(ctx, &st, c)
-	} else if c.From >= st.Tail {
-		if st, err = l.service.host.Peek(ctx, l.id, l.queue.Group); err == nil && c.From < st.Tail {
-			err = meta.Errorf(meta.ErrUnavailable, "%s: offset %d waits for the end of a transaction: try again", l.queue, c.From)
+		return l.serveCopy(ctx, &st, r)
+	} else if r.Offset >= st.Tail {
+		if st, err = l.service.host.Peek(ctx, l.id, l.queue.Group); err == nil && r.Offset < st.Tail {
+			err = meta.Errorf(meta.ErrUnavailable, "%s: offset %d waits for the end of a transaction: try again", l.queue, r.Offset)
 		}
 		return JobStatus{}, err
 	}
-	d, exists := entry.Due{Offset: c.From}, true
-	if c.From >= max(st.Start, st.Position.Offset) { // Only the record has its due time.
-		found, err := l.service.fetch(ctx, c)
+	d, exists := entry.Due{Offset: r.Offset}, true
+	if r.Offset >= max(st.Start, st.Position.Offset) { // Only the record has its due time.
+		found, err := l.service.fetch(ctx, l.queue, l.id, r.Offset)
 		if err != nil {
 			return JobStatus{}, err
 		}
-		if exists = len(found.Letters) > 0; exists {
-			d.Time = found.Letters[0].due()
+		if exists = found != nil; exists {
+			d.Time = found.due()
 		}
 	}
-	op := c.Op
+	action := r.Action
 	if !exists {
-		op = OpLookup
+		action = LookUpJob
 	}
-	job, err := l.job(ctx, d, op)
+	job, err := l.job(ctx, d, action)
 	if !exists && (job.State.cancellable() || job.State == JobDone) {
 		job = JobStatus{State: JobRemoved}
 	}
 	return job, err
 }
 
-// job describes a record of the lane's shard, after it has tried to apply an operation to it.
-func (l *lane) job(ctx context.Context, d entry.Due, op Op) (job JobStatus, failure error) {
+// job describes a record of the lane's shard, after it has tried to apply an action to it.
+func (l *lane) job(ctx context.Context, d entry.Due, action JobAction) (job JobStatus, failure error) {
 	m := l.machine
 	err := l.await(ctx, func() bool {
 		st, _, err := l.refresh()
@@ -114,12 +115,12 @@ func (l *lane) job(ctx context.Context, d entry.Due, op Op) (job JobStatus, fail
 			return false
 		}
 		job = l.describe(&st, d)
-		applies := op == OpCancel && job.State.cancellable() || op == OpRetry && m.awaitsRetry(d.Offset, job)
+		applies := action == CancelJob && job.State.cancellable() || action == RetryJob && m.awaitsRetry(d.Offset, job)
 		switch {
 		case !applies:
 		case m.changing(d):
 			return false
-		case op == OpRetry:
+		case action == RetryJob:
 			m.retryNow(l.now(), d.Offset)
 			l.notify()
 			job.State, job.Due = JobWaiting, 0
@@ -141,7 +142,7 @@ func (l *lane) job(ctx context.Context, d entry.Due, op Op) (job JobStatus, fail
 	return job, l.unlockAndConfirm(ctx)
 }
 
-// noteCancelled implements [OpNoteCancelled].
+// noteCancelled implements [NoteCancelledRequest].
 func (l *lane) noteCancelled(ctx context.Context, offset meta.Offset) error {
 	l.mu.Lock()
 	if st, _, err := l.refresh(); err == nil && !l.machine.crowded {
@@ -157,8 +158,8 @@ func (l *lane) noteCancelled(ctx context.Context, offset meta.Offset) error {
 type letterPage struct{ next, lowest, highest meta.Offset }
 
 // serveCopy is serveJob in an internal shard. A fault may have left several copies of a job there.
-func (l *lane) serveCopy(ctx context.Context, st *State, c *Call) (job JobStatus, _ error) {
-	copies, err := l.findCopies(ctx, st, c.Source, c.From)
+func (l *lane) serveCopy(ctx context.Context, st *State, r JobRequest) (job JobStatus, _ error) {
+	copies, err := l.findCopies(ctx, st, r.Source, r.Offset)
 	if isTrimmed(err) {
 		return job, meta.Errorf(meta.ErrUnavailable, "%s: its dead letters changed during the search: try again", l.queue)
 	}
@@ -166,7 +167,7 @@ func (l *lane) serveCopy(ctx context.Context, st *State, c *Call) (job JobStatus
 		if letter := &copies[i]; l.id.Shard == lettersShard {
 			return JobStatus{State: JobDead, Failures: letter.Attempts, Reason: letter.Reason, Letter: &letter.ID}, nil
 		}
-		job, err = l.job(ctx, entry.Due{Offset: copies[i].ID}, c.Op)
+		job, err = l.job(ctx, entry.Due{Offset: copies[i].ID}, r.Action)
 		job.Redriven = true
 	}
 	return job, err

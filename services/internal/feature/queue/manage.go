@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/varve-io/varve/meta"
@@ -13,36 +12,6 @@ import (
 )
 
 // This file has the operations that create, describe and delete a whole queue.
-
-// result is the outcome of a call on one shard.
-type result struct {
-	Reply
-	err error
-}
-
-// callAll makes a call on several shards at once. Each has its own time limit.
-func (s *Service) callAll(ctx context.Context, c Call, shards []meta.ShardID) []result {
-	results := make([]result, len(shards))
-	var calls sync.WaitGroup
-	for i, id := range shards {
-		calls.Go(func() {
-			ctx, cancel := context.WithTimeout(ctx, 2*shardTimeout)
-			defer cancel()
-			c := c
-			c.Shard = id
-			results[i].Reply, results[i].err = s.host.Route(ctx, c)
-		})
-	}
-	calls.Wait()
-	return results
-}
-
-func firstError(results []result) (err error) {
-	for i := range results {
-		err = cmp.Or(err, results[i].err)
-	}
-	return err
-}
 
 func (q Ref) sourceShards() []meta.ShardID {
 	ids := make([]meta.ShardID, q.Shards)
@@ -55,8 +24,8 @@ func (q Ref) sourceShards() []meta.ShardID {
 // survey returns the status of every shard of the source, and the queue's settings. The settings
 // are zero if the queue does not exist. If it exists, the errors of single shards are in the results.
 // The shards read their backlogs for up to the given time.
-func (s *Service) survey(ctx context.Context, q Ref, read time.Duration) ([]result, Settings, error) {
-	results := s.callAll(ctx, statusCall(q, read), q.sourceShards())
+func (s *Service) survey(ctx context.Context, q Ref, read time.Duration) ([]result[StatusResult], Settings, error) {
+	results := callAll(ctx, s.host, q, q.sourceShards(), statusRequest(read))
 	var settings Settings
 	for i := range results {
 		if r := &results[i]; r.ConsumerGroup {
@@ -64,7 +33,7 @@ func (s *Service) survey(ctx context.Context, q Ref, read time.Duration) ([]resu
 		} else if isGone(r.err) {
 			return nil, Settings{}, r.err
 		} else {
-			settings = cmp.Or(settings, r.Status.Settings)
+			settings = cmp.Or(settings, r.Result.Settings)
 		}
 	}
 	if settings == (Settings{}) {
@@ -73,17 +42,13 @@ func (s *Service) survey(ctx context.Context, q Ref, read time.Duration) ([]resu
 	return results, settings, nil
 }
 
-// statusCall returns the call for a status that reads the backlog for up to the given time.
-func statusCall(q Ref, read time.Duration) Call {
-	c := Call{Op: OpStatus, Queue: q, Wait: read}
-	if read > 0 {
-		c.Limit = CountBlocked
-	}
-	return c
+// statusRequest asks for a status that reads the backlog for up to the given time.
+func statusRequest(read time.Duration) StatusRequest {
+	return StatusRequest{Read: read, CountBlocked: read > 0}
 }
 
 // existing is survey for a queue that must exist.
-func (s *Service) existing(ctx context.Context, q Ref) ([]result, Settings, error) {
+func (s *Service) existing(ctx context.Context, q Ref) ([]result[StatusResult], Settings, error) {
 	results, settings, err := s.survey(ctx, q, 0)
 	if err == nil && settings == (Settings{}) {
 		err = q.notFound()
@@ -115,33 +80,33 @@ func (s *Service) createUnless(ctx context.Context, q Ref, mustExist bool) ([]me
 // createMissing creates the queue in the shards of a survey that lack it, and in the redriven shard. It returns that
 // shard if the queue can be used, even if single shards have failed. It also returns the settings that it has used,
 // which are those of another caller if that has created the queue first.
-func (s *Service) createMissing(ctx context.Context, q Ref, results []result, settings Settings) (meta.ShardID, Settings, error) {
+func (s *Service) createMissing(ctx context.Context, q Ref, results []result[StatusResult], settings Settings) (meta.ShardID, Settings, error) {
 	var missing, made []meta.ShardID
 	for i := range results {
 		if results[i].Missing {
 			missing = append(missing, q.shard(uint32(i)))
 		}
 	}
-	c := Call{Op: OpCreate, Queue: q, Settings: settings, Push: newestPush(results)}
+	c := CreateRequest{Settings: settings, Push: newestPush(results)}
 	isNew := len(missing) == len(results)
 	if isNew {
-		first, err := s.createFirst(ctx, c)
+		first, err := s.createFirst(ctx, q, c)
 		if err != nil {
 			return meta.ShardID{}, settings, err
 		}
 		c.Settings, c.Push = first.Settings, first.Push
 		made, missing = append(made, missing[0]), missing[1:]
 	}
-	created := s.callAll(ctx, c, missing)
+	created := callAll(ctx, s.host, q, missing, c)
 	undo := func(why error) (meta.ShardID, Settings, error) {
 		for i, r := range created {
 			if r.err == nil && !r.ConsumerGroup {
 				made = append(made, missing[i])
 			}
 		}
-		return meta.ShardID{}, settings, errors.Join(why, firstError(s.callAll(ctx, Call{Op: OpForget, Queue: q}, made)))
+		return meta.ShardID{}, settings, errors.Join(why, firstError(callAll(ctx, s.host, q, made, ForgetRequest{})))
 	}
-	if slices.ContainsFunc(created, func(r result) bool { return r.ConsumerGroup }) {
+	if slices.ContainsFunc(created, func(r result[NoResult]) bool { return r.ConsumerGroup }) {
 		// A consumer group has members but no position yet, which a survey does not show.
 		return undo(&replica.WrongMode{Group: q.Group})
 	}
@@ -152,7 +117,7 @@ func (s *Service) createMissing(ctx context.Context, q Ref, results []result, se
 		return meta.ShardID{}, settings, err
 	}
 	redriven.Shard = redrivenShard
-	if err = s.callAll(ctx, c, []meta.ShardID{redriven})[0].err; isGone(err) {
+	if err = callAll(ctx, s.host, q, []meta.ShardID{redriven}, c)[0].err; isGone(err) {
 		return meta.ShardID{}, settings, errReopen
 	}
 	return redriven, c.Settings, cmp.Or(firstError(created), err)
@@ -160,21 +125,20 @@ func (s *Service) createMissing(ctx context.Context, q Ref, results []result, se
 
 // createFirst creates a new queue in its first shard, which decides between concurrent creations. It returns the
 // queue's status there.
-func (s *Service) createFirst(ctx context.Context, create Call) (ShardStatus, error) {
-	q := create.Queue
+func (s *Service) createFirst(ctx context.Context, q Ref, create CreateRequest) (ShardStatus, error) {
 	first := []meta.ShardID{q.shard(0)}
-	created := s.callAll(ctx, create, first)[0]
+	created := callAll(ctx, s.host, q, first, create)[0]
 	if created.err != nil {
 		return ShardStatus{}, created.err
 	}
 	if created.ConsumerGroup {
 		return ShardStatus{}, &replica.WrongMode{Group: q.Group}
 	}
-	held := s.callAll(ctx, Call{Op: OpStatus, Queue: q}, first)[0]
+	held := s.statuses(ctx, q, first...)[0]
 	if held.Missing {
 		return ShardStatus{}, errReopen
 	}
-	return held.Status, held.err
+	return held.Result.ShardStatus, held.err
 }
 
 // notAdmitted reports whether a limit has refused a creation, or has throttled it until the namespace is counted.
@@ -192,11 +156,11 @@ func (s *Service) Extend(ctx context.Context, id meta.ShardID, group string) err
 	} else if err != nil {
 		return err
 	}
-	first := s.callAll(ctx, Call{Op: OpStatus, Queue: q}, []meta.ShardID{q.shard(0)})[0]
+	first := s.statuses(ctx, q, q.shard(0))[0]
 	if first.err != nil || first.Missing {
 		return first.err
 	}
-	return s.host.Create(ctx, id, group, withPush(first.Status.Settings.stored(), first.Status.Push))
+	return s.host.Create(ctx, id, group, withPush(first.Result.Settings.stored(), first.Result.Push))
 }
 
 // Configure creates a queue, or changes the settings that are not zero. It returns all settings before and after
@@ -218,13 +182,13 @@ func (s *Service) Configure(ctx context.Context, q Ref, change Settings) (before
 	settings = settingsOf(change.over(created).stored()) // Another caller may have created the queue first.
 	shards := append(q.sourceShards(), redriven)
 	var differing []meta.ShardID
-	for i, r := range s.callAll(ctx, Call{Op: OpStatus, Queue: q}, shards) {
+	for i, r := range s.statuses(ctx, q, shards...) {
 		// A shard that has what was asked for stays as it is, or a starting worker could undo a concurrent pause.
-		if held := r.Status.Settings; held != settingsOf(change.over(held).stored()) {
+		if held := r.Result.Settings; held != settingsOf(change.over(held).stored()) {
 			differing = append(differing, shards[i])
 		}
 	}
-	if err := firstError(s.callAll(ctx, Call{Op: OpConfigure, Queue: q, Settings: settings}, differing)); err != nil {
+	if err := firstError(callAll(ctx, s.host, q, differing, ConfigureRequest{Settings: settings})); err != nil {
 		return current, settings, meta.Errorf(meta.ErrUnknown, "%s: some shards may still have the old settings; try again: %v", q, err)
 	}
 	return current, settings, nil
@@ -253,8 +217,8 @@ func (s *Service) Inspect(ctx context.Context, q Ref) (Description, error) {
 	}
 	d := Description{Incarnation: q.Incarnation, Settings: settings}
 	for i := range results {
-		d.Shards = append(d.Shards, results[i].Status)
-		if results[i].Status.PausedByRestore {
+		d.Shards = append(d.Shards, results[i].Result.ShardStatus)
+		if results[i].Result.PausedByRestore {
 			d.Settings.Paused = On
 		}
 	}
@@ -265,8 +229,9 @@ func (s *Service) Inspect(ctx context.Context, q Ref) (Description, error) {
 
 // Ends returns the first and the next offset of a shard as its leader knows them. It wakes no shard, and needs no queue.
 func (s *Service) Ends(ctx context.Context, id meta.ShardID) (start, tail meta.Offset, _ error) {
-	reply, err := s.host.Route(ctx, Call{Op: OpStatus, Queue: Ref{Stream: id.Stream, Incarnation: id.Incarnation, Group: "any"}, Shard: id})
-	return reply.Status.Start, reply.Status.Tail, err
+	q := Ref{Stream: id.Stream, Incarnation: id.Incarnation, Group: "any"}
+	reply, err := Ask(ctx, s.host.Route, q, id, StatusRequest{})
+	return reply.Result.Start, reply.Result.Tail, err
 }
 
 // Internal returns the number of a queue's dead letters, and of its unfinished redriven records.
@@ -284,9 +249,9 @@ func (s *Service) internalStatus(ctx context.Context, q Ref, read time.Duration)
 		}
 		redriven := letters
 		redriven.Shard = redrivenShard
-		results := s.callAll(ctx, statusCall(q, read), []meta.ShardID{letters, redriven})
+		results := callAll(ctx, s.host, q, []meta.ShardID{letters, redriven}, statusRequest(read))
 		if err = firstError(results); !isGone(err) {
-			return letters, [...]ShardStatus{results[0].Status, results[1].Status}, err
+			return letters, [...]ShardStatus{results[0].Result.ShardStatus, results[1].Result.ShardStatus}, err
 		}
 	}
 	if isGone(err) {
@@ -310,7 +275,7 @@ func (s *Service) Delete(ctx context.Context, q Ref) error {
 	// A running worker stops when the first shard lacks the queue. Until then it creates what is missing.
 	shards := q.sourceShards()
 	for _, part := range [...][]meta.ShardID{shards[:1], shards[1:]} {
-		if err := firstError(s.callAll(ctx, Call{Op: OpForget, Queue: q}, part)); err != nil {
+		if err := firstError(callAll(ctx, s.host, q, part, ForgetRequest{})); err != nil {
 			return meta.Errorf(meta.ErrUnknown, "%s is partly deleted; try again: %v", q, err)
 		}
 	}
@@ -320,10 +285,10 @@ func (s *Service) Delete(ctx context.Context, q Ref) error {
 
 // RequireArchived is [Service.Archive] that fails unless all of the shards are archived.
 func (s *Service) RequireArchived(ctx context.Context, q Ref, shards ...meta.ShardID) error {
-	return firstError(s.callAll(ctx, Call{Op: OpArchive, Queue: q}, shards))
+	return firstError(callAll(ctx, s.host, q, shards, ArchiveRequest{}))
 }
 
 // Archive waits until shards of a queue's stream, or of its internal stream, are archived. It ignores failures.
 func (s *Service) Archive(ctx context.Context, q Ref, shards ...meta.ShardID) {
-	s.callAll(ctx, Call{Op: OpArchive, Queue: q}, shards)
+	callAll(ctx, s.host, q, shards, ArchiveRequest{})
 }

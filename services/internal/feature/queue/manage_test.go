@@ -16,14 +16,14 @@ type refusingHost struct {
 	hasQueue bool
 }
 
-func (h *refusingHost) Route(_ context.Context, c Call) (Reply, error) {
-	switch c.Op {
-	case OpCreate:
+func (h *refusingHost) Route(_ context.Context, c Call) (Reply[any], error) {
+	switch c.Request.(type) {
+	case CreateRequest:
 		h.hasQueue = true
-	case OpForget:
+	case ForgetRequest:
 		h.hasQueue = false
 	}
-	return Reply{Missing: !h.hasQueue}, nil
+	return Reply[any]{Refusal: Refusal{Missing: !h.hasQueue}}, nil
 }
 
 func (h *refusingHost) DeadLetters(context.Context, Ref, bool) (meta.ShardID, error) {

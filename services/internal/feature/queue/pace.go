@@ -44,17 +44,17 @@ func (m *machine) grant(now meta.Micros, n int) (int, time.Duration) {
 	return n, time.Duration(max(from-now, 0)) * time.Microsecond
 }
 
-// grant implements [OpPermit].
-func (l *lane) grant(n int) Reply {
+// grant implements [PermitRequest].
+func (l *lane) grant(n int) PermitResult {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	n, wait := l.machine.grant(l.now(), n)
-	return Reply{Count: uint64(n), Wait: wait}
+	return PermitResult{Count: n, Wait: wait}
 }
 
 // askPermits gets up to n permits. They expire, or shards could save them up for a burst.
 func (l *lane) askPermits(ctx context.Context, n int) error {
-	reply, err := l.service.poll(ctx, Call{Op: OpPermit, Queue: l.queue, Shard: l.queue.shard(0), Limit: n})
+	reply, err := Ask(ctx, l.service.poll, l.queue, l.queue.shard(0), PermitRequest{Limit: n})
 	if err != nil {
 		return err
 	}
@@ -62,7 +62,7 @@ func (l *lane) askPermits(ctx context.Context, n int) error {
 	defer l.mu.Unlock()
 	// The first shard may still have had a lower limit. The wait is then shortened to what the new one can cause.
 	m := l.machine
-	from := l.now() + min(micros(reply.Wait), 1024*m.interval(int(reply.Count)))
-	m.permits = permits{count: int(reply.Count), from: from, until: from + max(m.interval(1), micros(time.Second))}
+	from := l.now() + min(micros(reply.Result.Wait), 1024*m.interval(reply.Result.Count))
+	m.permits = permits{count: reply.Result.Count, from: from, until: from + max(m.interval(1), micros(time.Second))}
 	return nil
 }

@@ -106,26 +106,29 @@ func (s *Service) read(ctx context.Context, q Ref, id meta.ShardID, from meta.Of
 
 // readOmitted fills in a letter from the source stream, if that still has the record.
 func (s *Service) readOmitted(ctx context.Context, q Ref, l *Letter) error {
-	reply, err := s.host.Route(ctx, Call{Op: OpFetch, Queue: q, Shard: q.shard(l.Shard), From: meta.Offset(l.Offset)})
-	if err == nil && len(reply.Letters) == 1 && reply.Letters[0].AppendTime == l.AppendTime {
-		l.Record, l.Omitted = reply.Letters[0].Record, false
+	reply, err := Ask(ctx, s.host.Route, q, q.shard(l.Shard), FetchRequest{Offset: meta.Offset(l.Offset)})
+	if err != nil {
+		return err
+	}
+	if found := reply.Result; found != nil && found.AppendTime == l.AppendTime {
+		l.Record, l.Omitted = found.Record, false
 		l.referenced = true
 	}
-	return err
+	return nil
 }
 
-// fetch implements [OpFetch].
-func (s *Service) fetch(ctx context.Context, c *Call) (Reply, error) {
-	p, err := s.read(ctx, c.Queue, c.Shard, c.From, 1)
+// fetch implements [FetchRequest].
+func (s *Service) fetch(ctx context.Context, q Ref, id meta.ShardID, offset meta.Offset) (*Letter, error) {
+	p, err := s.read(ctx, q, id, offset, 1)
 	if isTrimmed(err) {
-		return Reply{}, nil
+		return nil, nil
 	} else if err != nil {
-		return Reply{}, err
+		return nil, err
 	}
-	if l, _ := p.find(c.From); l != nil {
-		return Reply{Letters: []Letter{*l}}, nil
+	if l, _ := p.find(offset); l != nil {
+		return new(*l), nil // A copy does not keep the rest of the page in memory.
 	}
-	return Reply{}, nil
+	return nil, nil
 }
 
 func isTrimmed(err error) bool {

@@ -32,9 +32,9 @@ func withPush(s entry.QueueSettings, p Push) entry.QueueSettings {
 	return s
 }
 
-func newestPush(results []result) (p Push) {
+func newestPush(results []result[StatusResult]) (p Push) {
 	for i := range results {
-		if held := results[i].Status.Push; held.Version > p.Version {
+		if held := results[i].Result.Push; held.Version > p.Version {
 			p = held
 		}
 	}
@@ -45,15 +45,15 @@ func newestPush(results []result) (p Push) {
 func (s *Service) Push(ctx context.Context, q Ref) (_ Push, pausedByRestore bool, _ error) {
 	results, _, err := s.existing(ctx, q)
 	for i := range results {
-		pausedByRestore = pausedByRestore || results[i].Status.PausedByRestore
+		pausedByRestore = pausedByRestore || results[i].Result.PausedByRestore
 	}
 	return newestPush(results), pausedByRestore, err
 }
 
 // AnyShard reports whether the status of a group matches in any shard of its stream. The group need not be a queue.
 func (s *Service) AnyShard(ctx context.Context, q Ref, matches func(ShardStatus) bool) (bool, error) {
-	results := s.callAll(ctx, Call{Op: OpStatus, Queue: q}, q.sourceShards())
-	return slices.ContainsFunc(results, func(r result) bool { return matches(r.Status) }), firstError(results)
+	results := s.statuses(ctx, q, q.sourceShards()...)
+	return slices.ContainsFunc(results, func(r result[StatusResult]) bool { return matches(r.Result.ShardStatus) }), firstError(results)
 }
 
 // ChangePush edits the push of a queue that must exist, and brings all shards to the result, even if the edit changes
@@ -70,20 +70,20 @@ func (s *Service) ChangePush(ctx context.Context, q Ref, edit func(*Push) error)
 			return Push{}, err
 		}
 		shards := append(q.sourceShards(), redriven)
-		results = s.callAll(ctx, Call{Op: OpStatus, Queue: q}, shards)
+		results = s.statuses(ctx, q, shards...)
 		before := newestPush(results)
-		c := Call{Op: OpSetPush, Queue: q, Push: before}
+		c := SetPushRequest{Push: before}
 		if err := cmp.Or(firstError(results), edit(&c.Push)); err != nil {
 			return Push{}, err
 		}
 		if c.Push != before {
 			c.Push.Version++
 		}
-		first := s.callAll(ctx, c, shards[:1])[0]
-		if err = first.err; err == nil && first.Status.Push != c.Push {
+		first := callAll(ctx, s.host, q, shards[:1], c)[0]
+		if err = first.err; err == nil && first.Result != c.Push {
 			continue
 		} else if err == nil {
-			err = firstError(s.callAll(ctx, c, shards[1:]))
+			err = firstError(callAll(ctx, s.host, q, shards[1:], c))
 		}
 		if err != nil {
 			err = meta.Errorf(meta.ErrUnknown, "%s: some shards may still have the old push; try again: %v", q, err)
@@ -96,15 +96,15 @@ func (s *Service) ChangePush(ctx context.Context, q Ref, edit func(*Push) error)
 // InheritPush creates a queue in a shard that this broker leads, if that queue has a push in the first shard.
 func (s *Service) InheritPush(ctx context.Context, id meta.ShardID, group string) error {
 	q := Ref{Stream: id.Stream, Incarnation: id.Incarnation, Group: group}
-	first := s.callAll(ctx, Call{Op: OpStatus, Queue: q}, []meta.ShardID{q.shard(0)})[0]
-	if first.err != nil || first.Status.Push.URL == "" {
+	first := s.statuses(ctx, q, q.shard(0))[0]
+	if first.err != nil || first.Result.Push.URL == "" {
 		return first.err
 	}
-	_, err := s.Serve(ctx, Call{Op: OpCreate, Queue: q, Shard: id, Settings: first.Status.Settings, Push: first.Status.Push})
+	_, err := Ask(ctx, s.Serve, q, id, CreateRequest{Settings: first.Result.Settings, Push: first.Result.Push})
 	return err
 }
 
-// setPush implements [OpSetPush].
+// setPush implements [SetPushRequest].
 func (l *lane) setPush(ctx context.Context, p Push) (Push, error) {
 	l.mu.Lock()
 	if held := l.machine.newestSettings(); p.Version > held.Options.Push.Version {

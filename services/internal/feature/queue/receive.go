@@ -160,8 +160,12 @@ func (p *poller) move(i int, to pollState, from ...pollState) {
 }
 
 // poll makes a call for a receiver, with a time limit.
-func (s *Service) poll(ctx context.Context, c Call) (Reply, error) {
-	bounded, cancel := context.WithTimeout(ctx, c.Wait+shardTimeout)
+func (s *Service) poll(ctx context.Context, c Call) (Reply[any], error) {
+	limit := shardTimeout
+	if wait, ok := c.Request.(WaitRequest); ok {
+		limit += wait.Timeout
+	}
+	bounded, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	reply, err := s.host.Route(bounded, c)
 	switch {
@@ -180,8 +184,8 @@ func (s *Service) poll(ctx context.Context, c Call) (Reply, error) {
 
 // watch waits once for records in a shard.
 func (s *Service) watch(ctx context.Context, q Ref, p *poller, i int) {
-	reply, err := s.poll(ctx, Call{Op: OpWait, Queue: q, Shard: p.shards[i], Wait: watchFor})
-	if reply.Ready || final(err) { // A receiver then meets the error itself.
+	reply, err := Ask(ctx, s.poll, q, p.shards[i], WaitRequest{Timeout: watchFor})
+	if reply.Result || final(err) { // A receiver then meets the error itself.
 		p.move(i, someWork, watched)
 		return
 	}
@@ -202,16 +206,17 @@ func (s *Service) take(ctx context.Context, q Ref, p *poller, i, limit int) ([]D
 		return nil, err
 	}
 	// The call is not canceled with ctx: its reply is needed to release the records.
-	reply, err := s.poll(context.WithoutCancel(ctx), Call{Op: OpTake, Queue: q, Shard: p.shards[i], Limit: limit})
+	reply, err := Ask(context.WithoutCancel(ctx), s.poll, q, p.shards[i], TakeRequest{Limit: limit})
+	deliveries := reply.Result
 	bytes := 0
-	for n := range reply.Deliveries {
-		bytes += reply.Deliveries[n].Bytes()
+	for n := range deliveries {
+		bytes += deliveries[n].Bytes()
 	}
 	reserved.Keep(budget.Copies * int64(bytes))
 	switch {
-	case len(reply.Deliveries) == limit:
+	case len(deliveries) == limit:
 		p.move(i, muchWork, taking, someWork)
-	case len(reply.Deliveries) > 0:
+	case len(deliveries) > 0:
 		p.move(i, someWork, taking, muchWork)
 	case err == nil || final(err):
 		p.move(i, unknown, taking, muchWork)
@@ -222,7 +227,7 @@ func (s *Service) take(ctx context.Context, q Ref, p *poller, i, limit int) ([]D
 			p.move(i, unknown, watched)
 		})
 	}
-	return reply.Deliveries, err
+	return deliveries, err
 }
 
 // askAll ends a receive whose wait is over. It asks every shard, because the poller's knowledge may
@@ -240,8 +245,8 @@ func (s *Service) askAll(ctx context.Context, q Ref, p *poller, limit int) ([]De
 	answers := make(chan answer, len(p.shards))
 	for i, id := range p.shards {
 		asking.Go(func() {
-			reply, err := s.poll(probe, Call{Op: OpWait, Queue: q, Shard: id})
-			answers <- answer{i, reply.Ready, err}
+			reply, err := Ask(probe, s.poll, q, id, WaitRequest{})
+			answers <- answer{i, reply.Result, err}
 		})
 	}
 	var failure error

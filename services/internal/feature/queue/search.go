@@ -18,11 +18,11 @@ const searchTime = time.Second
 type Search struct {
 	Key []byte // If it is not empty, no other key is selected.
 
-	// For [OpSearch].
+	// For [Service.Find].
 	Filter       string
 	Since, Until meta.Micros // The range of append times. Until may be 0 for no end.
 
-	// For [OpJobs]: also select the jobs that wait only for a worker or for their own time.
+	// For [Service.Jobs]: also select the jobs that wait only for a worker or for their own time.
 	All bool
 }
 
@@ -31,14 +31,14 @@ func (s *Search) selectsKey(r *Record) bool { return len(s.Key) == 0 || bytes.Eq
 // Find returns the first record of a shard that a search selects from an offset on, without its value, or nil.
 func (s *Service) Find(ctx context.Context, q Ref, id meta.ShardID, from meta.Offset, search Search) (*Record, error) {
 	for from != meta.MaxOffset {
-		reply, err := s.host.Route(ctx, Call{Op: OpSearch, Queue: q, Shard: id, From: from, Search: search})
+		reply, err := Ask(ctx, s.host.Route, q, id, SearchRequest{From: from, Search: search})
 		if err != nil {
 			return nil, err
 		}
-		if len(reply.Letters) > 0 {
-			return &reply.Letters[0].Record, nil
+		if found := reply.Result.Found; found != nil {
+			return &found.Record, nil
 		}
-		from = reply.Next
+		from = reply.Result.Next
 	}
 	return nil, nil
 }
@@ -54,66 +54,66 @@ func (s *Search) onlyAge() bool {
 	return s.Until != 0 && s.Since == 0 && len(s.Key) == 0 && s.Filter == ""
 }
 
-// search implements [OpSearch]. Next is [meta.MaxOffset] if the search is over.
-func (s *Service) search(ctx context.Context, c *Call) (Reply, error) {
-	filter, err := ParseFilter(c.Search.Filter)
+// search implements [SearchRequest].
+func (s *Service) search(ctx context.Context, c *Call, r SearchRequest) (SearchResult, error) {
+	filter, err := ParseFilter(r.Search.Filter)
 	if err != nil {
-		return Reply{}, err
+		return SearchResult{}, err
 	}
 	st, err := s.host.Peek(ctx, c.Shard, c.Queue.Group)
 	if err != nil {
-		return Reply{}, err
+		return SearchResult{}, err
 	}
 	reserved, err := budget.Reserve(ctx, budget.Local, ResponseMemory)
 	if err != nil {
-		return Reply{}, err
+		return SearchResult{}, err
 	}
 	defer reserved.Keep(0)
-	next, end := max(c.From, st.Start), st.Tail-st.Unstable
-	if c.From == 0 && c.Search.Since != 0 && next < end {
-		if next, err = s.host.FindTime(ctx, c.Shard, c.Search.Since); err != nil {
-			return Reply{}, err
+	next, end := max(r.From, st.Start), st.Tail-st.Unstable
+	if r.From == 0 && r.Search.Since != 0 && next < end {
+		if next, err = s.host.FindTime(ctx, c.Shard, r.Search.Since); err != nil {
+			return SearchResult{}, err
 		}
 	}
-	if c.From == 0 && c.Search.onlyAge() && next < end {
-		return s.searchAge(ctx, c, next)
+	if r.From == 0 && r.Search.onlyAge() && next < end {
+		return s.searchAge(ctx, c.Shard, next, r.Search.Until)
 	}
 	size := 1 // Many searches end at their first record.
 	for began := time.Now(); next < end; size = min(size<<10, pageBytes) {
 		p, err := s.read(ctx, c.Queue, c.Shard, next, size)
 		if isTrimmed(err) {
-			return Reply{Next: next + 1}, nil
+			return SearchResult{Next: next + 1}, nil
 		}
 		if err != nil {
-			return Reply{}, err
+			return SearchResult{}, err
 		}
 		for _, letter := range p.letters {
-			if c.Search.Until != 0 && letter.AppendTime >= c.Search.Until {
-				return Reply{Next: meta.MaxOffset}, nil
+			if r.Search.Until != 0 && letter.AppendTime >= r.Search.Until {
+				return SearchResult{Next: meta.MaxOffset}, nil
 			}
-			if c.Search.selectsKey(&letter.Record) && filter.Matches(letter.Headers) {
+			if r.Search.selectsKey(&letter.Record) && filter.Matches(letter.Headers) {
 				letter.Value = nil
-				return Reply{Letters: []Letter{letter}}, nil
+				return SearchResult{Found: new(letter)}, nil
 			}
 		}
 		next = p.next
 		if time.Since(began) >= searchTime {
-			return Reply{Next: next}, nil
+			return SearchResult{Next: next}, nil
 		}
 	}
-	return Reply{Next: meta.MaxOffset}, nil
+	return SearchResult{Next: meta.MaxOffset}, nil
 }
 
 // searchAge answers [Service.HasOlder] with an empty record at the shard's start, or with none.
-func (s *Service) searchAge(ctx context.Context, c *Call, start meta.Offset) (Reply, error) {
-	newer, err := s.host.FindTime(ctx, c.Shard, c.Search.Until)
+func (s *Service) searchAge(ctx context.Context, id meta.ShardID, start meta.Offset, until meta.Micros) (SearchResult, error) {
+	newer, err := s.host.FindTime(ctx, id, until)
 	if err != nil {
-		return Reply{}, err
+		return SearchResult{}, err
 	}
 	if newer <= start {
-		return Reply{Next: meta.MaxOffset}, nil
+		return SearchResult{Next: meta.MaxOffset}, nil
 	}
 	oldest := Letter{ID: start}
 	oldest.Offset = int64(start)
-	return Reply{Letters: []Letter{oldest}}, nil
+	return SearchResult{Found: &oldest}, nil
 }

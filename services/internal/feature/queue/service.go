@@ -63,7 +63,7 @@ func (s *Service) Resume(q Ref, id meta.ShardID) {
 	s.host.Go("queue resume", func(ctx context.Context) {
 		ctx, cancel := context.WithTimeout(ctx, storeTimeout)
 		defer cancel()
-		_, _ = s.poll(ctx, Call{Op: OpWait, Queue: q, Shard: id})
+		_, _ = Ask(ctx, s.poll, q, id, WaitRequest{})
 	})
 }
 

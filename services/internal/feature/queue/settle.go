@@ -63,15 +63,15 @@ func (s *Service) release(ctx context.Context, q Ref, deliveries []Delivery) {
 func (s *Service) settleShard(ctx context.Context, q Ref, key Receipt, how Settlement) (stale []int, err error) {
 	ctx, cancel := context.WithTimeout(ctx, letterWait+shardTimeout)
 	defer cancel()
-	var reply Reply
+	var reply Reply[SettleResult]
 	id := q.shard(key.Shard)
 	if key.Redriven {
 		id, err = s.host.DeadLetters(ctx, q, false)
 		id.Shard = redrivenShard
 	}
 	if err == nil {
-		reply, err = s.host.Route(ctx, Call{Op: OpSettle, Queue: q, Shard: id, Settlement: how, Streak: s.shareStreak(q, Streak{})})
-		s.shareStreak(q, reply.Streak)
+		reply, err = Ask(ctx, s.host.Route, q, id, SettleRequest{Settlement: how, Streak: s.shareStreak(q, Streak{})})
+		s.shareStreak(q, reply.Result.Streak)
 	}
 	switch {
 	case reply.Missing:
@@ -81,7 +81,7 @@ func (s *Service) settleShard(ctx context.Context, q Ref, key Receipt, how Settl
 	case err != nil && ctx.Err() != nil:
 		return nil, meta.Errorf(meta.ErrUnknown, "%s: shard %s did not answer in time: %v", q, id, err)
 	}
-	return reply.Stale, err
+	return reply.Result.Stale, err
 }
 
 // letters returns the shard and the status of the dead letters of a queue that must exist, and its settings.
@@ -101,17 +101,16 @@ func (s *Service) Letters(ctx context.Context, q Ref, from meta.Offset, limit in
 	if err != nil || status.Unfinished == 0 || from >= status.Tail {
 		return nil, nil, err
 	}
-	reply, err := s.host.Route(ctx, Call{Op: OpList, Queue: q, Shard: id, From: from, Until: status.Tail, Limit: limit})
-	if err == nil && reply.Next < status.Tail {
-		next = &reply.Next
+	reply, err := Ask(ctx, s.host.Route, q, id, ListLettersRequest{From: from, Until: status.Tail, Limit: limit})
+	if err == nil && reply.Result.Next < status.Tail {
+		next = &reply.Result.Next
 	}
-	return reply.Letters, next, err
+	return reply.Result.Letters, next, err
 }
 
-// Resolve redrives or discards dead letters; op is [OpRedrive] or [OpDiscard]. Without ids it takes
-// the letters that exist when it begins. If an id does not exist, it changes nothing. It returns
-// the number of letters.
-func (s *Service) Resolve(ctx context.Context, q Ref, op Op, ids []meta.Offset) (count uint64, err error) {
+// Resolve redrives or discards dead letters. Without ids it takes the letters that exist when it
+// begins. If an id does not exist, it changes nothing. It returns the number of letters.
+func (s *Service) Resolve(ctx context.Context, q Ref, resolution Resolution, ids []meta.Offset) (count uint64, err error) {
 	id, status, settings, err := s.letters(ctx, q)
 	if err != nil {
 		return 0, err
@@ -122,7 +121,7 @@ func (s *Service) Resolve(ctx context.Context, q Ref, op Op, ids []meta.Offset) 
 	if status.Unfinished == 0 && len(ids) > 0 {
 		return 0, noLetter(ids[0])
 	}
-	if op == OpRedrive && status.Unfinished > 0 {
+	if resolution == Redrive && status.Unfinished > 0 {
 		// Workers get a copy even if its upload fails. This keeps each retry from adding another.
 		target := id
 		target.Shard = redrivenShard
@@ -136,19 +135,20 @@ func (s *Service) Resolve(ctx context.Context, q Ref, op Op, ids []meta.Offset) 
 		}
 	}
 	for from := status.Position; status.Unfinished > 0 && from < status.Tail; {
-		reply, err := s.host.Route(ctx, Call{Op: op, Queue: q, Shard: id, IDs: ids, From: from, Until: status.Tail})
+		request := ResolveRequest{Resolution: resolution, IDs: ids, From: from, Until: status.Tail}
+		reply, err := Ask(ctx, s.host.Route, q, id, request)
 		switch {
 		case err != nil && count > 0:
 			return count, meta.Errorf(meta.ErrUnknown, "%s: stopped after %d dead letters: %v", q, count, err)
 		case err != nil:
 			return 0, err
 		case reply.Missing:
-			return count, noLetter(reply.Next)
+			return count, noLetter(reply.Result.Next)
 		}
-		if count += reply.Count; len(ids) > 0 {
+		if count += reply.Result.Count; len(ids) > 0 {
 			break
 		}
-		from = max(reply.Next, from+1)
+		from = max(reply.Result.Next, from+1)
 	}
 	return count, nil
 }

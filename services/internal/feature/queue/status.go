@@ -27,7 +27,7 @@ type ShardStatus struct {
 	NextDue      meta.Micros // None of those is due earlier.
 	OldestReady  meta.Micros // Since when the oldest of the ready records is ready, or 0.
 	Dying        uint64      // Records that wait to be stored as dead letters.
-	Blocked      uint64      // Records that wait for a started one with their key. See [CountBlocked].
+	Blocked      uint64      // Records that wait for a started one with their key. See [StatusRequest.CountBlocked].
 	Removed      uint64      // Records that were trimmed or compacted before they were finished.
 	ProbingUntil meta.Micros // It is 0 unless the shard is probing.
 	AtLimit      bool        // New records wait because too many are unfinished.
@@ -53,15 +53,15 @@ func (s *ShardStatus) addScheduled(n uint64, due meta.Micros) {
 	s.Delayed, s.Scheduled, s.NextDue = s.Delayed+n, s.Scheduled+n, min(cmp.Or(s.NextDue, due), due)
 }
 
-// status implements [OpStatus].
-func (s *Service) status(ctx context.Context, c *Call) (Reply, error) {
+// status implements [StatusRequest].
+func (s *Service) status(ctx context.Context, c *Call, r StatusRequest) (reply Reply[StatusResult], _ error) {
 	st, err := s.host.Peek(ctx, c.Shard, c.Queue.Group)
 	if err != nil {
-		return Reply{}, err
+		return reply, err
 	}
 	p := &st.Position
-	reply := Reply{Missing: p.Queue == nil, ConsumerGroup: p.Queue == nil && p.Group != ""}
-	t := tally{st: &st, out: &reply.Status, now: meta.MicrosOf(time.Now()), backlog: s.backlogs.open(s.host, c.Shard, &st, false)}
+	reply.Refusal = Refusal{Missing: p.Queue == nil, ConsumerGroup: p.Queue == nil && p.Group != ""}
+	t := tally{st: &st, out: &reply.Result.ShardStatus, now: meta.MicrosOf(time.Now()), backlog: s.backlogs.open(s.host, c.Shard, &st, false)}
 	out, held := t.out, st.leases()
 	if l := s.find(c.Shard, c.Queue.Group); l != nil && !reply.Missing {
 		held = l.observe(&st, out)
@@ -71,9 +71,9 @@ func (s *Service) status(ctx context.Context, c *Call) (Reply, error) {
 	out.Shard, out.Position, out.Start, out.Tail = c.Shard.Shard, max(p.Offset, st.Start), st.Start, st.Tail
 	out.Unfinished = p.Unfinished(st.Start, st.Tail-st.Hidden)
 	q := cmp.Or(p.Queue, new(replica.Queue))
-	reply.Next = st.Start
+	reply.Result.Next = st.Start
 	if !reply.Missing {
-		reply.Next = st.nextUnfinished(0)
+		reply.Result.Next = st.nextUnfinished(0)
 		out.ForgotCancellations = q.MayHaveForgottenCancellations()
 		out.Settings, out.Removed = settingsOf(q.Settings), q.Removed+p.Unfinished(0, st.Start)
 		out.Push = q.Settings.Options.Push
@@ -88,14 +88,14 @@ func (s *Service) status(ctx context.Context, c *Call) (Reply, error) {
 	undelivered := t.countStored(q, held)
 	storedReady := out.OldestReady
 	out.AtLimit = out.AtLimit || !reply.Missing && out.Delayed+out.Dying >= uint64(out.Settings.MaxUnfinished)
-	ctx, cancel := context.WithTimeout(ctx, c.Wait)
+	ctx, cancel := context.WithTimeout(ctx, r.Read)
 	defer cancel()
 	t.countUndelivered(ctx, undelivered)
 	t.countSpans(ctx, q)
-	if c.Limit > 0 {
+	if r.CountBlocked {
 		s.countBlocked(ctx, c, &t, held, storedReady)
 	}
-	if c.Wait > 0 {
+	if r.Read > 0 {
 		s.backlogs.keep(t.backlog)
 	}
 	return reply, nil

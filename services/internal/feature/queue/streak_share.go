@@ -49,9 +49,10 @@ func (s *Service) ExchangeStreaks(ctx context.Context, q Ref) {
 	first := rand.N(q.Shards)
 	for i := range min(q.Shards, exchangeShards) {
 		calls.Go(func() {
-			c := Call{Op: OpShareStreak, Queue: q, Shard: q.shard((first + i) % q.Shards), Streak: s.shareStreak(q, Streak{})}
-			if reply, err := s.host.Route(ctx, c); err == nil { // Otherwise the shards judge by what they know.
-				s.shareStreak(q, reply.Streak)
+			id := q.shard((first + i) % q.Shards)
+			request := ShareStreakRequest{Streak: s.shareStreak(q, Streak{})}
+			if reply, err := Ask(ctx, s.host.Route, q, id, request); err == nil { // Otherwise the shards judge by what they know.
+				s.shareStreak(q, reply.Result)
 			}
 		})
 	}

@@ -191,7 +191,7 @@ type Host interface {
 
 	// Route runs [Service.Serve] on the leader of the call's shard. An error that says that the
 	// shard's stream is gone matches [meta.ErrNotFound] or [meta.ErrDeleted].
-	Route(ctx context.Context, c Call) (Reply, error)
+	Route(ctx context.Context, c Call) (Reply[any], error)
 	// DeadLetters returns shard 0 of a queue's internal stream. Unless create is set, a missing
 	// stream is a [meta.ErrNotFound].
 	DeadLetters(ctx context.Context, q Ref, create bool) (meta.ShardID, error)

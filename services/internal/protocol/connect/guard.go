@@ -259,5 +259,9 @@ func headers(h http.Header) error {
 
 // carriesLargeBatches reports whether a request may have the largest batch of a Kafka client, as a copy or as a dead letter.
 func carriesLargeBatches(path string) bool {
-	return path == peerpb.QueuePeerServiceCallQueueShardProcedure || strings.HasPrefix(path, "/"+varvev1connect.MigrationServiceName+"/")
+	switch path {
+	case peerpb.QueuePeerServiceRunQueueOperationProcedure, peerpb.QueuePeerServiceCallQueueShardProcedure:
+		return true
+	}
+	return strings.HasPrefix(path, "/"+varvev1connect.MigrationServiceName+"/")
 }

@@ -21,10 +21,10 @@ type jobRequest interface {
 	GetSource() string
 }
 
-func (s *queueService) onJob(ctx context.Context, r jobRequest, incarnation *uint64, op queueapi.QueueOp) (*varvev1.JobStatus, error) {
+func (s *queueService) onJob(ctx context.Context, r jobRequest, incarnation *uint64, action queueapi.JobAction) (*varvev1.JobStatus, error) {
 	job, err := s.api.Queues.Job(ctx, callerOf(ctx), queueapi.JobRequest{
 		QueueRef: queueRefIn(r, incarnation), Shard: r.GetShard(), Offset: meta.Offset(r.GetOffset()), Lineage: meta.Lineage(r.GetLineage()),
-		Source: r.GetSource(), Op: op,
+		Source: r.GetSource(), Action: action,
 	})
 	return jobOut(job), err
 }

@@ -31,6 +31,7 @@ func notGenerated() map[string]string {
 	return map[string]string{
 		"v1.ExchangeRequest":            peers,
 		"v1.CallGroupShardRequest":      peers,
+		"v1.RunQueueOperationRequest":   peers,
 		"v1.CallQueueShardRequest":      peers,
 		"v1.CaptureShardsRequest":       peers,
 		"v1.StampCommitsRequest":        peers,
