@@ -110,3 +110,11 @@ func sameMembers(a, b []meta.Member) bool {
 	slices.SortFunc(b, meta.Member.Compare)
 	return slices.Equal(a, b)
 }
+
+// Connected reports whether the connection for replication to another broker is open now.
+func (b *Broker) Connected(id meta.BrokerID) bool {
+	if exact, ok := b.network.(interface{ Connected(meta.BrokerID) bool }); ok {
+		return exact.Connected(id)
+	}
+	return b.network.Reaches(id)
+}

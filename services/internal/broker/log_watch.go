@@ -126,3 +126,10 @@ func lasting(samples []logSample, has func(logSample) bool) bool {
 	}
 	return true
 }
+
+// LogLacksDisk reports whether the log takes no append because the disk keeps it far below its
+// budget. If other logs are full too, the cause is the bucket or the load.
+func (b *Broker) LogLacksDisk() bool {
+	free, _, limit := b.log.Room()
+	return free == 0 && limit < b.log.Status().Budget/2 && !b.credit.AnyFull()
+}

@@ -112,3 +112,16 @@ func (p *placer) away(row catalog.ShardRow) (why []string) {
 	}
 	return why
 }
+
+// suspects reports whether this broker may depose a leader that is still registered. That notices a
+// kill before the lease expires.
+func (p *placer) suspects(row catalog.ShardRow) bool {
+	b := p.b
+	if b.network.Reaches(row.Leader.Broker) {
+		return false
+	}
+	if !b.registry.ReachesMajority(row.Members) || b.Fitness().HearsNone() {
+		return false // This broker is cut off, or all brokers were until a moment ago.
+	}
+	return !b.Fitness().HasQuorum(row.Leader.Broker, row.Members)
+}
