@@ -231,6 +231,9 @@ type network struct{ peer.Transport }
 
 func (network) Know(map[meta.BrokerID]string) {}
 
+// Connected is Reaches, because this network has no connections that could be down for a moment.
+func (n network) Connected(id meta.BrokerID) bool { return n.Reaches(id) }
+
 // Live is the node's broker while it runs, else nil; for any goroutine.
 func (n *Node) Live() *broker.Broker { return n.live.Load() }
 

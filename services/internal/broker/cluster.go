@@ -41,6 +41,9 @@ type Cluster struct {
 // Network is a transport that is told where the others are.
 type Network interface {
 	peer.Transport
+	// Connected reports whether the connection to a broker is open now. Reaches also counts one
+	// that was open a moment ago.
+	Connected(id meta.BrokerID) bool
 	// Know says which other brokers there are, and at which address.
 	Know(brokers map[meta.BrokerID]string)
 }
@@ -113,8 +116,5 @@ func sameMembers(a, b []meta.Member) bool {
 
 // Connected reports whether the connection for replication to another broker is open now.
 func (b *Broker) Connected(id meta.BrokerID) bool {
-	if exact, ok := b.network.(interface{ Connected(meta.BrokerID) bool }); ok {
-		return exact.Connected(id)
-	}
-	return b.network.Reaches(id)
+	return b.network.Connected(id)
 }
