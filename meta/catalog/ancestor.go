@@ -69,16 +69,16 @@ func (a *Ancestors) UnmarshalJSON(data []byte) error {
 	return nil
 }
 
-// NoteUndeletedQueues records that an undelete has paused queues, so that the status looks for them.
-func (c *Catalog) NoteUndeletedQueues(ctx context.Context) error {
-	now := meta.MicrosOf(c.opt.Now())
-	_, err := c.kv.Commit(ctx, Transaction{Essential: true, Then: []Op{{Key: keyQueuesPaused, Value: encodeNumber(uint64(now))}}})
+// NotePausedQueues records that an undelete has paused queues, so that the status looks for them.
+func (x Undeletes) NotePausedQueues(ctx context.Context) error {
+	now := meta.MicrosOf(x.c.opt.Now())
+	_, err := x.c.kv.Commit(ctx, Transaction{Essential: true, Then: []Op{{Key: keyQueuesPaused, Value: encodeNumber(uint64(now))}}})
 	return err
 }
 
-// UndeletedQueues returns the time of the last [Catalog.NoteUndeletedQueues]. It is zero if there was none.
-func (c *Catalog) UndeletedQueues(ctx context.Context) (time.Time, error) {
-	kv, found, _, err := c.kv.Get(ctx, keyQueuesPaused)
+// QueuesPausedAt returns the time of the last [Undeletes.NotePausedQueues]. It is zero if there was none.
+func (x Undeletes) QueuesPausedAt(ctx context.Context) (time.Time, error) {
+	kv, found, _, err := x.c.kv.Get(ctx, keyQueuesPaused)
 	if err != nil || !found {
 		return time.Time{}, err
 	}

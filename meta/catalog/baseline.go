@@ -43,7 +43,7 @@ func (b Baseline) Check(ctx context.Context) error {
 	if err := b.c.loadFeatures(ctx); err != nil {
 		return err
 	}
-	brokers, err := b.c.Brokers(ctx)
+	brokers, err := b.c.BrokersHandle().List(ctx)
 	if err != nil {
 		return err
 	}

@@ -8,6 +8,10 @@ import (
 	"github.com/varve-io/varve/meta"
 )
 
+// Brokers has the registrations of the running brokers, and the hints that they leave for each other.
+// A registration hangs on a lease, so it ends with its broker; see [Session].
+type Brokers struct{ c *Catalog }
+
 // Session is a broker's registration and the lease it hangs on. Whoever
 // registered keeps it alive by calling Renew, at about a third of the lease's
 // time. Not for concurrent use.
@@ -17,53 +21,53 @@ type Session struct {
 	Lease LeaseID
 }
 
-// Register announces a running broker under a lease of ttl, at least 2 s, and
+// RegisterReplacing announces a running broker under a lease of ttl, at least 2 s, and
 // raises the registration counter. A registration anew, by the same or a later
 // start, replaces the old one at once; an earlier start of the same storage id is
 // a meta.ErrStranger, a broker that cannot read the cluster's format level or
 // lacks a finalized feature a meta.ErrFormatLevel.
-func (c *Catalog) Register(ctx context.Context, row BrokerRow, ttl time.Duration) (*Session, error) {
-	return c.register(ctx, row, ttl, false)
+func (x Brokers) RegisterReplacing(ctx context.Context, row BrokerRow, ttl time.Duration) (*Session, error) {
+	return x.register(ctx, row, ttl, false)
 }
 
-func (c *Catalog) register(ctx context.Context, row BrokerRow, ttl time.Duration, exclusive bool) (*Session, error) {
+func (x Brokers) register(ctx context.Context, row BrokerRow, ttl time.Duration, exclusive bool) (*Session, error) {
 	if err := row.ID.Validate(); err != nil {
 		return nil, err
 	}
 	if row.Storage.IsZero() || row.Boot == 0 {
 		return nil, meta.Invalidf("broker %s cannot register without a storage id or boot nonce", row.ID)
 	}
-	lease, err := c.kv.Lease(ctx, max(ttl, 2*time.Second))
+	lease, err := x.c.kv.Lease(ctx, max(ttl, 2*time.Second))
 	if err != nil {
 		return nil, err
 	}
-	row, err = change(ctx, c, "register broker "+string(row.ID), func() (BrokerRow, error) {
-		return c.registerOnce(ctx, row, lease, exclusive)
+	row, err = change(ctx, x.c, "register broker "+string(row.ID), func() (BrokerRow, error) {
+		return x.registerOnce(ctx, row, lease, exclusive)
 	})
 	if err != nil {
 		// Best effort: what is left ends with its time.
 		revoking, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Second)
 		defer cancel()
-		_ = c.kv.Revoke(revoking, lease)
+		_ = x.c.kv.Revoke(revoking, lease)
 		return nil, err
 	}
-	return &Session{c: c, Row: row, Lease: lease}, nil
+	return &Session{c: x.c, Row: row, Lease: lease}, nil
 }
 
-func (c *Catalog) registerOnce(ctx context.Context, row BrokerRow, lease LeaseID, exclusive bool) (BrokerRow, error) {
-	if row.Level < c.Level() {
-		return row, meta.Errorf(meta.ErrFormatLevel, "broker %s supports format levels up to %d, but the cluster uses level %d: upgrade it", row.ID, row.Level, c.Level())
+func (x Brokers) registerOnce(ctx context.Context, row BrokerRow, lease LeaseID, exclusive bool) (BrokerRow, error) {
+	if row.Level < x.c.Level() {
+		return row, meta.Errorf(meta.ErrFormatLevel, "broker %s supports format levels up to %d, but the cluster uses level %d: upgrade it", row.ID, row.Level, x.c.Level())
 	}
 	// The counter is read first: a feature finalized after this point either sees
 	// this registration's counter or makes its comparison fail.
-	_, counted, count, err := c.counter(ctx, keyRegistrations)
+	_, counted, count, err := x.c.counter(ctx, keyRegistrations)
 	if err != nil {
 		return row, err
 	}
-	if err := c.lacksFeature(ctx, row); err != nil {
+	if err := x.c.lacksFeature(ctx, row); err != nil {
 		return row, err
 	}
-	kv, found, _, err := c.kv.Get(ctx, brokerKey(row.ID))
+	kv, found, _, err := x.c.kv.Get(ctx, brokerKey(row.ID))
 	if err != nil {
 		return row, err
 	}
@@ -83,7 +87,7 @@ func (c *Catalog) registerOnce(ctx context.Context, row BrokerRow, lease LeaseID
 			return row, nil // an attempt of ours whose answer was lost
 		}
 	}
-	r, err := c.commit(ctx, Transaction{
+	r, err := x.c.commit(ctx, Transaction{
 		If:   append(counted, unchanged(brokerKey(row.ID), kv.Mod, kv.Value)...),
 		Then: []Op{count, {Key: brokerKey(row.ID), Value: encodeBroker(row), Lease: lease}},
 	})
@@ -105,7 +109,7 @@ func (s *Session) Renew(ctx context.Context) error {
 }
 
 // Update rewrites what the registration says. What others wrote into it meanwhile
-// (see [Catalog.Drain]) is lost. ErrLease as in Renew.
+// (see [Brokers.Drain]) is lost. ErrLease as in Renew.
 func (s *Session) Update(ctx context.Context, row BrokerRow) error {
 	if row.ID != s.Row.ID || row.Storage != s.Row.Storage || row.Boot != s.Row.Boot || row.Start != s.Row.Start {
 		return meta.Invalidf("broker %s: an update cannot change the id, storage id or boot nonce of a registration", s.Row.ID)
@@ -115,7 +119,7 @@ func (s *Session) Update(ctx context.Context, row BrokerRow) error {
 		if err != nil {
 			return row, err
 		}
-		return s.c.rewriteBroker(ctx, kv, row)
+		return s.c.BrokersHandle().rewrite(ctx, kv, row)
 	})
 	if err == nil {
 		s.Row = row
@@ -140,9 +144,9 @@ func (s *Session) End(ctx context.Context) error {
 	return nil
 }
 
-// Brokers lists the registered brokers by id.
-func (c *Catalog) Brokers(ctx context.Context) ([]BrokerRow, error) {
-	items, _, err := readAll(ctx, c.kv, dirBrokers)
+// List lists the registered brokers by id.
+func (x Brokers) List(ctx context.Context) ([]BrokerRow, error) {
+	items, _, err := readAll(ctx, x.c.kv, dirBrokers)
 	if err != nil {
 		return nil, err
 	}

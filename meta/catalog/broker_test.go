@@ -40,16 +40,16 @@ func TestD1_VerdictOnADirectory(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			cat := setUp(t, memkv.New(memkv.Options{}), catalog.Options{})
 			for _, s := range c.seen {
-				if v, why, err := cat.RegisterCopy(t.Context(), s); err != nil || v == catalog.Stranger {
+				if v, why, err := cat.DataDirs().Register(t.Context(), s); err != nil || v == catalog.Stranger {
 					t.Fatal(v, why, err)
 				}
 			}
-			before, _ := cat.Copy(t.Context(), id)
-			v, why, err := cat.RegisterCopy(t.Context(), c.now)
+			before, _ := cat.DataDirs().Get(t.Context(), id)
+			v, why, err := cat.DataDirs().Register(t.Context(), c.now)
 			if err != nil || v != c.want || (why != "") != (v == catalog.Stranger) {
 				t.Errorf("%v (%q), %v; want %v", v, why, err, c.want)
 			}
-			after, _ := cat.Copy(t.Context(), id)
+			after, _ := cat.DataDirs().Get(t.Context(), id)
 			if v == catalog.Stranger && after != before {
 				t.Error("a stranger's report was recorded")
 			}
@@ -66,16 +66,16 @@ func TestD1_OriginalIsToldAndRetriesAreNot(t *testing.T) {
 	onBoth(t, func(t *testing.T, kv compactor) {
 		c := setUp(t, kv, catalog.Options{})
 		original := catalog.CopyRow{Storage: member("b1").Storage, Broker: "b1", Start: 3, Boot: 10, Synced: 50}
-		if _, _, err := c.RegisterCopy(t.Context(), original); err != nil {
+		if _, _, err := c.DataDirs().Register(t.Context(), original); err != nil {
 			t.Fatal(err)
 		}
 		clone := original
 		clone.Start, clone.Boot = 4, 99
-		if v, _, err := c.RegisterCopy(t.Context(), clone); err != nil || v != catalog.Advanced {
+		if v, _, err := c.DataDirs().Register(t.Context(), clone); err != nil || v != catalog.Advanced {
 			t.Fatal(v, err)
 		}
 		original.Synced = 60
-		if err := c.NoteSynced(t.Context(), original); !errors.Is(err, meta.ErrStranger) {
+		if err := c.DataDirs().NoteSynced(t.Context(), original); !errors.Is(err, meta.ErrStranger) {
 			t.Errorf("the original went on: %v", err)
 		}
 	})
@@ -84,7 +84,7 @@ func TestD1_OriginalIsToldAndRetriesAreNot(t *testing.T) {
 		c := setUp(t, kv, catalog.Options{})
 		kv.Inject(f)
 		r := catalog.CopyRow{Storage: member("b1").Storage, Broker: "b1", Start: 1, Boot: 10}
-		if v, why, err := c.RegisterCopy(t.Context(), r); err != nil || v != catalog.Fresh {
+		if v, why, err := c.DataDirs().Register(t.Context(), r); err != nil || v != catalog.Fresh {
 			t.Errorf("fault %d: %v (%q), %v", f, v, why, err)
 		}
 	}
@@ -101,14 +101,14 @@ func TestRegistration(t *testing.T) {
 	onBoth(t, func(t *testing.T, kv compactor) {
 		c := setUp(t, kv, catalog.Options{})
 		ctx := t.Context()
-		first, err := c.Register(ctx, broker("b1", 1, catalog.BaselineLevel), ttl)
+		first, err := c.BrokersHandle().RegisterReplacing(ctx, broker("b1", 1, catalog.BaselineLevel), ttl)
 		if err != nil {
 			t.Fatal(err)
 		}
 		if err := first.Renew(ctx); err != nil {
 			t.Error(err)
 		}
-		second, err := c.Register(ctx, broker("b1", 2, catalog.BaselineLevel), ttl)
+		second, err := c.BrokersHandle().RegisterReplacing(ctx, broker("b1", 2, catalog.BaselineLevel), ttl)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -118,10 +118,10 @@ func TestRegistration(t *testing.T) {
 		if err := first.End(ctx); err != nil {
 			t.Error(err)
 		}
-		if rows, err := c.Brokers(ctx); err != nil || len(rows) != 1 || rows[0].Start != 2 {
+		if rows, err := c.BrokersHandle().List(ctx); err != nil || len(rows) != 1 || rows[0].Start != 2 {
 			t.Errorf("its end took the new registration away: %+v, %v", rows, err)
 		}
-		if _, err := c.Register(ctx, broker("b1", 1, catalog.BaselineLevel), ttl); !errors.Is(err, meta.ErrStranger) {
+		if _, err := c.BrokersHandle().RegisterReplacing(ctx, broker("b1", 1, catalog.BaselineLevel), ttl); !errors.Is(err, meta.ErrStranger) {
 			t.Errorf("an earlier start: %v", err)
 		}
 		row := second.Row
@@ -129,13 +129,13 @@ func TestRegistration(t *testing.T) {
 		if err := second.Update(ctx, row); err != nil {
 			t.Error(err)
 		}
-		if rows, _ := c.Brokers(ctx); len(rows) != 1 || !rows[0].Draining {
+		if rows, _ := c.BrokersHandle().List(ctx); len(rows) != 1 || !rows[0].Draining {
 			t.Errorf("%+v", rows)
 		}
 		if err := second.End(ctx); err != nil {
 			t.Error(err)
 		}
-		if rows, _ := c.Brokers(ctx); len(rows) != 0 {
+		if rows, _ := c.BrokersHandle().List(ctx); len(rows) != 0 {
 			t.Errorf("%d brokers after the end", len(rows))
 		}
 	})
@@ -146,11 +146,11 @@ func TestU1_FinalizeOnlyWhatAllCan(t *testing.T) {
 	onBoth(t, func(t *testing.T, kv compactor) {
 		c := setUp(t, kv, catalog.Options{Features: map[string]uint16{"merge": 1, "two": nextLevel}})
 		ctx := t.Context()
-		old, err := c.Register(ctx, broker("old", 1, catalog.BaselineLevel), ttl)
+		old, err := c.BrokersHandle().RegisterReplacing(ctx, broker("old", 1, catalog.BaselineLevel), ttl)
 		if err != nil {
 			t.Fatal(err)
 		}
-		if _, err := c.Register(ctx, broker("new", 1, nextLevel, "merge", "two"), ttl); err != nil {
+		if _, err := c.BrokersHandle().RegisterReplacing(ctx, broker("new", 1, nextLevel, "merge", "two"), ttl); err != nil {
 			t.Fatal(err)
 		}
 		for _, feature := range []string{"merge", "two"} {
@@ -167,10 +167,10 @@ func TestU1_FinalizeOnlyWhatAllCan(t *testing.T) {
 		if err := errors.Join(c.FinalizeFeature(ctx, "merge"), c.FinalizeFeature(ctx, "two"), c.FinalizeFeature(ctx, "two")); err != nil {
 			t.Fatal(err)
 		}
-		if _, err := c.Register(ctx, broker("old", 2, nextLevel), ttl); !errors.Is(err, meta.ErrFormatLevel) {
+		if _, err := c.BrokersHandle().RegisterReplacing(ctx, broker("old", 2, nextLevel), ttl); !errors.Is(err, meta.ErrFormatLevel) {
 			t.Errorf("a broker without the feature registered: %v", err)
 		}
-		if _, err := c.Register(ctx, broker("old", 2, catalog.BaselineLevel, "merge", "two"), ttl); !errors.Is(err, meta.ErrFormatLevel) {
+		if _, err := c.BrokersHandle().RegisterReplacing(ctx, broker("old", 2, catalog.BaselineLevel, "merge", "two"), ttl); !errors.Is(err, meta.ErrFormatLevel) {
 			t.Errorf("a broker of a lower level registered: %v", err)
 		}
 		if _, err := catalog.Open(ctx, kv, catalog.Options{}); !errors.Is(err, meta.ErrFormatLevel) {
@@ -181,7 +181,7 @@ func TestU1_FinalizeOnlyWhatAllCan(t *testing.T) {
 		kv := memkv.New(memkv.Options{})
 		c := setUp(t, kv, catalog.Options{})
 		d := reopen(t, &between{KV: kv, do: func() {
-			if _, err := c.Register(t.Context(), broker("old", 1, catalog.BaselineLevel), ttl); err != nil {
+			if _, err := c.BrokersHandle().RegisterReplacing(t.Context(), broker("old", 1, catalog.BaselineLevel), ttl); err != nil {
 				t.Error(err)
 			}
 		}}, catalog.Options{Features: map[string]uint16{"merge": 1}})
@@ -205,21 +205,21 @@ func finalize(t *testing.T, kv catalog.KV) error {
 func TestU2_WritersThatKnowTheLevelGoOn(t *testing.T) {
 	for what, write := range map[string]func(ctx context.Context, c *catalog.Catalog, row catalog.ShardRow) error{
 		"create": func(ctx context.Context, c *catalog.Catalog, _ catalog.ShardRow) error {
-			_, _, err := c.Create(ctx, catalog.CreateStream{Name: name("b")})
+			_, _, err := c.StreamsHandle().Create(ctx, catalog.CreateStream{Name: name("b")})
 			return err
 		},
 		"grant": func(ctx context.Context, c *catalog.Catalog, row catalog.ShardRow) error {
-			if _, err := c.Grant(ctx, row, row.Leader, 9, nil); !errors.Is(err, meta.ErrConflict) {
+			if _, err := c.Shards().Grant(ctx, row, row.Leader, 9, nil); !errors.Is(err, meta.ErrConflict) {
 				return fmt.Errorf("what was read before is written now: %w", err)
 			}
-			_, err := c.Grant(ctx, row, row.Leader, 9, nil)
+			_, err := c.Shards().Grant(ctx, row, row.Leader, 9, nil)
 			return err
 		},
 		"forget a copy": func(ctx context.Context, c *catalog.Catalog, _ catalog.ShardRow) error {
-			if err := c.ForgetCopy(ctx, member("b1").Storage); err != nil {
+			if err := c.DataDirs().Forget(ctx, member("b1").Storage); err != nil {
 				return err
 			}
-			if _, err := c.Copy(ctx, member("b1").Storage); !errors.Is(err, meta.ErrNotFound) {
+			if _, err := c.DataDirs().Get(ctx, member("b1").Storage); !errors.Is(err, meta.ErrNotFound) {
 				return fmt.Errorf("it is still there: %w", err)
 			}
 			return nil
@@ -228,7 +228,7 @@ func TestU2_WritersThatKnowTheLevelGoOn(t *testing.T) {
 		kv := memkv.New(memkv.Options{})
 		c := setUp(t, kv, catalog.Options{Features: two})
 		row := grant(t, c, create(t, c, "a"), "b1")
-		if _, _, err := c.RegisterCopy(t.Context(), catalog.CopyRow{Storage: member("b1").Storage, Broker: "b1", Start: 1, Boot: 1}); err != nil {
+		if _, _, err := c.DataDirs().Register(t.Context(), catalog.CopyRow{Storage: member("b1").Storage, Broker: "b1", Start: 1, Boot: 1}); err != nil {
 			t.Fatal(err)
 		}
 		if err := finalize(t, kv); err != nil {
@@ -247,7 +247,7 @@ func TestU2_OutdatedWritersFail(t *testing.T) {
 		ctx := t.Context()
 		old := setUp(t, kv, catalog.Options{Twins: twins})
 		row := grant(t, old, create(t, old, "a"), "b1")
-		s, err := old.Register(ctx, broker("b9", 1, nextLevel, "two"), ttl)
+		s, err := old.BrokersHandle().RegisterReplacing(ctx, broker("b9", 1, nextLevel, "two"), ttl)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -256,20 +256,20 @@ func TestU2_OutdatedWritersFail(t *testing.T) {
 			t.Fatal(err)
 		}
 		errs := make(map[string]error)
-		_, errs["namespace"] = old.CreateNamespace(ctx, "x", catalog.NamespaceConfig{}, "")
-		_, errs["update namespace"] = old.UpdateNamespace(ctx, "logs", catalog.NamespaceConfig{Shards: 2}, 0)
-		_, _, errs["create"] = old.Create(ctx, catalog.CreateStream{Name: name("c")})
-		_, errs["update"] = old.UpdateStream(ctx, name("a"), catalog.StreamConfig{ProducersMax: 5}, 0)
-		_, errs["first grant"] = old.Grant(ctx, created, member("b1"), 1, []meta.Member{member("b1")})
-		_, errs["grant"] = old.Grant(ctx, row, member("b1"), 8, nil)
-		_, _, errs["copy"] = old.RegisterCopy(ctx, catalog.CopyRow{Storage: member("b1").Storage, Broker: "b1", Start: 1, Boot: 1})
-		_, _, _, errs["campaign"] = old.Campaign(ctx, s)
-		errs["floor"] = old.RaiseFloor(ctx, 1<<60)
-		_, errs["snapshot"] = old.BeginSnapshot(ctx, "b1", 7, false)
-		errs["tombstone"] = old.RaiseTombstone(ctx, meta.Tombstone{Stream: name("z"), Through: 1})
-		_, errs["register"] = old.Register(ctx, broker("b8", 1, nextLevel, "two"), ttl)
+		_, errs["namespace"] = old.NamespacesHandle().Create(ctx, "x", catalog.NamespaceConfig{}, "")
+		_, errs["update namespace"] = old.NamespacesHandle().Update(ctx, "logs", catalog.NamespaceConfig{Shards: 2}, 0)
+		_, _, errs["create"] = old.StreamsHandle().Create(ctx, catalog.CreateStream{Name: name("c")})
+		_, errs["update"] = old.StreamsHandle().Update(ctx, name("a"), catalog.StreamConfig{ProducersMax: 5}, 0)
+		_, errs["first grant"] = old.Shards().Grant(ctx, created, member("b1"), 1, []meta.Member{member("b1")})
+		_, errs["grant"] = old.Shards().Grant(ctx, row, member("b1"), 8, nil)
+		_, _, errs["copy"] = old.DataDirs().Register(ctx, catalog.CopyRow{Storage: member("b1").Storage, Broker: "b1", Start: 1, Boot: 1})
+		_, _, _, errs["campaign"] = old.Elections().Campaign(ctx, s)
+		errs["floor"] = old.Restore().RaiseFloor(ctx, 1<<60)
+		_, errs["snapshot"] = old.SnapshotsHandle().Begin(ctx, "b1", 7, false)
+		errs["tombstone"] = old.TombstonesHandle().Raise(ctx, meta.Tombstone{Stream: name("z"), Through: 1})
+		_, errs["register"] = old.BrokersHandle().RegisterReplacing(ctx, broker("b8", 1, nextLevel, "two"), ttl)
 		errs["update registration"] = s.Update(ctx, s.Row)
-		_, errs["delete"] = old.Delete(ctx, name("b"), 0)
+		_, errs["delete"] = old.StreamsHandle().Delete(ctx, name("b"), 0)
 		return errs
 	}
 	onBoth(t, func(t *testing.T, kv compactor) {
@@ -293,34 +293,34 @@ func TestElectionFencesTheController(t *testing.T) {
 	onBoth(t, func(t *testing.T, kv compactor) {
 		ctx := t.Context()
 		c := setUp(t, kv, catalog.Options{})
-		s1, err := c.Register(ctx, broker("b1", 1, catalog.BaselineLevel), ttl)
+		s1, err := c.BrokersHandle().RegisterReplacing(ctx, broker("b1", 1, catalog.BaselineLevel), ttl)
 		if err != nil {
 			t.Fatal(err)
 		}
-		s2, err := c.Register(ctx, broker("b2", 1, catalog.BaselineLevel), ttl)
+		s2, err := c.BrokersHandle().RegisterReplacing(ctx, broker("b2", 1, catalog.BaselineLevel), ttl)
 		if err != nil {
 			t.Fatal(err)
 		}
-		e1, _, won, err := c.Campaign(ctx, s1)
+		e1, _, won, err := c.Elections().Campaign(ctx, s1)
 		if err != nil || !won {
 			t.Fatal(won, err)
 		}
-		if _, holder, won, err := c.Campaign(ctx, s2); err != nil || won || holder != "b1" {
+		if _, holder, won, err := c.Elections().Campaign(ctx, s2); err != nil || won || holder != "b1" {
 			t.Errorf("two controllers: %v, %v, %v", holder, won, err)
 		}
 		row := shardOf(t, c, create(t, c, "a"))
 		if err := s1.End(ctx); err != nil { // its lease is lost
 			t.Fatal(err)
 		}
-		e2, _, won, err := c.Campaign(ctx, s2)
+		e2, _, won, err := c.Elections().Campaign(ctx, s2)
 		if err != nil || !won {
 			t.Fatal(won, err)
 		}
 		form := []meta.Member{member("b1")}
-		if _, err := c.Fenced(e1).Grant(ctx, row, form[0], 1, form); !errors.Is(err, catalog.ErrDeposed) {
+		if _, err := c.Fenced(e1).Shards().Grant(ctx, row, form[0], 1, form); !errors.Is(err, catalog.ErrDeposed) {
 			t.Errorf("the deposed controller's grant: %v", err)
 		}
-		if _, err := c.Fenced(e2).Grant(ctx, row, form[0], 1, form); err != nil {
+		if _, err := c.Fenced(e2).Shards().Grant(ctx, row, form[0], 1, form); err != nil {
 			t.Errorf("the controller's grant: %v", err)
 		}
 	})

@@ -12,6 +12,9 @@ const (
 	keyClaimed  = "bucket/claimed"  // the URL at which the claim was first seen
 )
 
+// BucketClaim records who may write the cluster's claim into the bucket, and whether that has been done.
+type BucketClaim struct{ c *Catalog }
+
 // BucketState is what the catalog knows about the cluster's claim on its bucket.
 type BucketState struct {
 	// Claimed says that the claim has been written. A bucket without it is the wrong one.
@@ -22,45 +25,45 @@ type BucketState struct {
 	Registrations uint64
 }
 
-// BucketState reads whether the cluster has claimed its bucket. A cluster in which a broker
+// State reads whether the cluster has claimed its bucket. A cluster in which a broker
 // has registered, or which has a namespace, has claimed it.
-func (c *Catalog) BucketState(ctx context.Context) (state BucketState, err error) {
-	if state.Registrations, _, _, err = c.counter(ctx, keyRegistrations); err != nil {
+func (x BucketClaim) State(ctx context.Context) (state BucketState, err error) {
+	if state.Registrations, _, _, err = x.c.counter(ctx, keyRegistrations); err != nil {
 		return state, err
 	}
-	kv, found, _, err := c.kv.Get(ctx, keyClaimed)
+	kv, found, _, err := x.c.kv.Get(ctx, keyClaimed)
 	if err != nil {
 		return state, err
 	}
 	state.Location, state.Claimed = string(kv.Value), found || state.Registrations > 0
 	if !state.Claimed {
 		var page Page
-		page, err = c.kv.Range(ctx, RangeRequest{Prefix: dirNamespaces, Limit: 1})
+		page, err = x.c.kv.Range(ctx, RangeRequest{Prefix: dirNamespaces, Limit: 1})
 		state.Claimed = len(page.Items) > 0
 	}
 	return state, err
 }
 
-// ReserveClaim returns the broker that may write the cluster's first claim: the first one
+// Reserve returns the broker that may write the cluster's first claim: the first one
 // that asked. If every broker wrote it, brokers that were given different buckets would each
 // find the claim in their own.
-func (c *Catalog) ReserveClaim(ctx context.Context, asking meta.BrokerID) (meta.BrokerID, error) {
-	claimant, err := c.putOnce(ctx, keyClaimant, string(asking))
+func (x BucketClaim) Reserve(ctx context.Context, asking meta.BrokerID) (meta.BrokerID, error) {
+	claimant, err := x.c.putOnce(ctx, keyClaimant, string(asking))
 	return meta.BrokerID(claimant), err
 }
 
-// ReleaseClaim ends a broker's reservation. The broker must be sure that it wrote no claim.
-func (c *Catalog) ReleaseClaim(ctx context.Context, claimant meta.BrokerID) error {
-	_, err := c.commit(ctx, Transaction{
+// Release ends a broker's reservation. The broker must be sure that it wrote no claim.
+func (x BucketClaim) Release(ctx context.Context, claimant meta.BrokerID) error {
+	_, err := x.c.commit(ctx, Transaction{
 		If:   []Compare{{Kind: CompareValue, Key: keyClaimant, Value: []byte(claimant)}},
 		Then: []Op{{Key: keyClaimant, Delete: true}},
 	})
 	return err
 }
 
-// NoteClaimed records that the cluster's claim is in the bucket at the given URL.
-func (c *Catalog) NoteClaimed(ctx context.Context, location string) error {
-	_, err := c.putOnce(ctx, keyClaimed, location)
+// NoteWritten records that the cluster's claim is in the bucket at the given URL.
+func (x BucketClaim) NoteWritten(ctx context.Context, location string) error {
+	_, err := x.c.putOnce(ctx, keyClaimed, location)
 	return err
 }
 

@@ -156,7 +156,7 @@ func (s *Census) count(ctx, running context.Context) (err error) {
 	if s.at, err = s.c.Revision(ctx); err != nil {
 		return err
 	}
-	for row, err := range s.c.EachServed(ctx) {
+	for row, err := range s.c.Shards().EachServed(ctx) {
 		if err != nil {
 			return err
 		}

@@ -10,9 +10,12 @@ import (
 // hint: it is not exported, and releases that do not know the key never read it.
 const keyClock = "clock"
 
-// VerifiedTime returns the time last passed to [Catalog.NoteVerifiedTime], or 0 if there is none.
-func (c *Catalog) VerifiedTime(ctx context.Context) (meta.Micros, error) {
-	kv, found, _, err := c.kv.Get(ctx, keyClock)
+// Clock keeps the last time that is known to have been reached, so that a starting broker can check its own clock.
+type Clock struct{ c *Catalog }
+
+// Verified returns the time last passed to [Clock.NoteVerified], or 0 if there is none.
+func (x Clock) Verified(ctx context.Context) (meta.Micros, error) {
+	kv, found, _, err := x.c.kv.Get(ctx, keyClock)
 	if err != nil || !found {
 		return 0, err
 	}
@@ -20,15 +23,15 @@ func (c *Catalog) VerifiedTime(ctx context.Context) (meta.Micros, error) {
 	return meta.Micros(n), err
 }
 
-// NoteVerifiedTime records a time that is known to have been reached. A broker that starts
+// NoteVerified records a time that is known to have been reached. A broker that starts
 // compares its clock with it.
-func (c *Catalog) NoteVerifiedTime(ctx context.Context, t meta.Micros) error {
-	_, err := c.commit(ctx, Transaction{Then: []Op{{Key: keyClock, Value: encodeNumber(uint64(max(t, 1)))}}})
+func (x Clock) NoteVerified(ctx context.Context, t meta.Micros) error {
+	_, err := x.c.commit(ctx, Transaction{Then: []Op{{Key: keyClock, Value: encodeNumber(uint64(max(t, 1)))}}})
 	return err
 }
 
-// HasStreams reports whether any stream exists.
-func (c *Catalog) HasStreams(ctx context.Context) (bool, error) {
-	p, err := c.kv.Range(ctx, RangeRequest{Prefix: dirStreams, Limit: 1})
+// Any reports whether any stream exists.
+func (x Streams) Any(ctx context.Context) (bool, error) {
+	p, err := x.c.kv.Range(ctx, RangeRequest{Prefix: dirStreams, Limit: 1})
 	return len(p.Items) > 0, err
 }

@@ -23,18 +23,18 @@ type clockSteps struct {
 	Steps   []ClockStep `json:"steps"`
 }
 
-// NoteClockSteps is [Catalog.NoteVerifiedTime] for a broker whose wall clock is ahead of that time.
-func (c *Catalog) NoteClockSteps(ctx context.Context, reached meta.Micros, steps []ClockStep) error {
-	_, err := c.commit(ctx, Transaction{Then: []Op{
+// NoteSteps is [Clock.NoteVerified] for a broker whose wall clock is ahead of that time.
+func (x Clock) NoteSteps(ctx context.Context, reached meta.Micros, steps []ClockStep) error {
+	_, err := x.c.commit(ctx, Transaction{Then: []Op{
 		{Key: keyClock, Value: encodeNumber(uint64(reached))},
 		{Key: keyClockSteps, Value: encode(clockSteps{reached, steps})},
 	}})
 	return err
 }
 
-// ClockSteps returns the steps that were noted together with a verified time. There are none if that time was noted alone.
-func (c *Catalog) ClockSteps(ctx context.Context, reached meta.Micros) ([]ClockStep, error) {
-	kv, _, _, err := c.kv.Get(ctx, keyClockSteps)
+// Steps returns the steps that were noted together with a verified time. There are none if that time was noted alone.
+func (x Clock) Steps(ctx context.Context, reached meta.Micros) ([]ClockStep, error) {
+	kv, _, _, err := x.c.kv.Get(ctx, keyClockSteps)
 	if err != nil {
 		return nil, err
 	}

@@ -66,10 +66,10 @@ func readCluster(ctx context.Context, kv KV) (Cluster, error) {
 	return cl, err
 }
 
-// Restored ends the state [Cluster.Restoring]. Again is harmless.
-func (c *Catalog) Restored(ctx context.Context) error {
-	_, err := change(ctx, c, "end the restore", func() (struct{}, error) {
-		_, err := c.commit(ctx, Transaction{Then: []Op{{Key: keyRestoring, Delete: true}}})
+// Finish ends the state [Cluster.Restoring]. Again is harmless.
+func (x Restore) Finish(ctx context.Context) error {
+	_, err := change(ctx, x.c, "end the restore", func() (struct{}, error) {
+		_, err := x.c.commit(ctx, Transaction{Then: []Op{{Key: keyRestoring, Delete: true}}})
 		return struct{}{}, err
 	})
 	return err
@@ -77,21 +77,21 @@ func (c *Catalog) Restored(ctx context.Context) error {
 
 // Inherit is an operator's word that the clusters from which this one was restored are gone
 // for good: nobody writes in their lineages any more.
-func (c *Catalog) Inherit(ctx context.Context) error {
-	_, err := change(ctx, c, "inherit what was restored", func() (struct{}, error) {
-		cl, err := c.Cluster(ctx)
+func (x Restore) Inherit(ctx context.Context) error {
+	_, err := change(ctx, x.c, "inherit what was restored", func() (struct{}, error) {
+		cl, err := x.c.Cluster(ctx)
 		if err != nil {
 			return struct{}{}, err
 		}
-		_, err = c.commit(ctx, Transaction{Then: []Op{{Key: keyInherited, Value: encodeNumber(uint64(meta.NewLineage(cl.Generation, 0)))}}})
+		_, err = x.c.commit(ctx, Transaction{Then: []Op{{Key: keyInherited, Value: encodeNumber(uint64(meta.NewLineage(cl.Generation, 0)))}}})
 		return struct{}{}, err
 	})
 	return err
 }
 
 // Inherited is the lineage below which nobody writes any more, as far as an operator said so.
-func (c *Catalog) Inherited(ctx context.Context) (meta.Lineage, error) {
-	kv, found, _, err := c.kv.Get(ctx, keyInherited)
+func (x Restore) Inherited(ctx context.Context) (meta.Lineage, error) {
+	kv, found, _, err := x.c.kv.Get(ctx, keyInherited)
 	if err != nil || !found {
 		return 0, err
 	}
@@ -101,9 +101,9 @@ func (c *Catalog) Inherited(ctx context.Context) (meta.Lineage, error) {
 
 // RaiseFloor raises the incarnation floor, as a restore does before it registers
 // any stream. Lower values change nothing.
-func (c *Catalog) RaiseFloor(ctx context.Context, floor meta.Incarnation) error {
-	_, err := change(ctx, c, "raise the incarnation floor", func() (struct{}, error) {
-		kv, found, _, err := c.kv.Get(ctx, keyCluster)
+func (x Restore) RaiseFloor(ctx context.Context, floor meta.Incarnation) error {
+	_, err := change(ctx, x.c, "raise the incarnation floor", func() (struct{}, error) {
+		kv, found, _, err := x.c.kv.Get(ctx, keyCluster)
 		if err != nil {
 			return struct{}{}, err
 		}
@@ -115,7 +115,7 @@ func (c *Catalog) RaiseFloor(ctx context.Context, floor meta.Incarnation) error 
 			return struct{}{}, err
 		}
 		cl.Floor = floor
-		r, err := c.commit(ctx, Transaction{
+		r, err := x.c.commit(ctx, Transaction{
 			If:   unchanged(keyCluster, kv.Mod, kv.Value),
 			Then: []Op{{Key: keyCluster, Value: encodeCluster(cl)}},
 		})

@@ -35,11 +35,11 @@ type StreamConfig struct {
 	MaxBatchBytes  int64      `json:"max_batch_bytes,omitempty"` // see [StreamConfig.BatchLimit]: 1 B to 16 MiB
 	Properties     Properties `json:"properties,omitempty"`
 
-	// The fields below belong to a stream alone, and [Catalog.UpdateStream] keeps them.
+	// The fields below belong to a stream alone, and [Streams.Update] keeps them.
 	ContentType string        `json:"content_type,omitempty"` // the media type of the records: at most 256 bytes
 	TTL         time.Duration `json:"ttl,omitempty"`          // delete the stream when it is unused for this long: 1 ms to 100 years
 	ExpiresAt   meta.Micros   `json:"expires_at,omitempty"`   // delete the stream at this time
-	Closed      bool          `json:"closed,omitempty"`       // every shard is closed; see [Catalog.NoteClosed]
+	Closed      bool          `json:"closed,omitempty"`       // every shard is closed; see [Streams.NoteClosed]
 
 	// Table marks a compacted stream that is used as a table. It refuses records that the table would
 	// ignore, and its keys expire without a client's call.
@@ -47,7 +47,7 @@ type StreamConfig struct {
 	// AckArchive acknowledges an append only once it is in the bucket.
 	AckArchive bool `json:"ack_archive,omitempty"`
 	// KeysMoved says that a compacted stream has gained shards, so it cannot be used as a table. Only
-	// [Catalog.Grow] sets it.
+	// [Streams.Grow] sets it.
 	KeysMoved bool `json:"keys_moved,omitempty"`
 	// CompactionChanged says that Compact has been turned on or off, so the stream may have gaps and cannot
 	// be used as a table. It is never unset.
@@ -57,22 +57,22 @@ type StreamConfig struct {
 	// RetentionAge counts from the records' timestamps, compaction removes records without a key, and the
 	// topic's compression.type applies even if it makes a batch larger.
 	KafkaRules bool `json:"kafka_rules,omitempty"`
-	// [Catalog.UpdateStream] keeps TimestampChanges, and adds to it.
+	// [Streams.Update] keeps TimestampChanges, and adds to it.
 	TimestampChanges TimestampChanges `json:"timestamp_changes,omitempty"`
 
 	Feed FeedConfig `json:"feed,omitzero"`
 	// Recovered is set by an undelete or an adoption in a namespace with feeds.
-	// [Catalog.UpdateStream] keeps it.
+	// [Streams.Update] keeps it.
 	Recovered RecoveredOffsets `json:"recovered,omitempty"`
 
 	Migration MigrationConfig `json:"migration,omitzero"`
 
-	// The fields below need [FeatureSafeDefaults], and [Catalog.UpdateStream] keeps them.
+	// The fields below need [FeatureSafeDefaults], and [Streams.Update] keeps them.
 
 	// UnfencedFrom, unless it is 0, is the first of the added shards that have yet to inherit the fence of the earlier
-	// ones. They take no append until then. [Catalog.Grow] sets it, and [Catalog.NoteFenceInherited] removes it.
+	// ones. They take no append until then. [Streams.Grow] sets it, and [Streams.NoteFenceInherited] removes it.
 	UnfencedFrom uint32 `json:"unfenced_from,omitempty"`
-	// Growths is set by [Catalog.Grow]. Read it with [StreamRow.Growths].
+	// Growths is set by [Streams.Grow]. Read it with [StreamRow.Growths].
 	Growths EncodedGrowths `json:"growths,omitempty"`
 	// Ancestors are set by an undelete. The ids of jobs depend on them.
 	Ancestors Ancestors `json:"ancestors,omitzero"`

@@ -7,6 +7,10 @@ import (
 	"github.com/varve-io/varve/meta"
 )
 
+// DataDirs remembers what each data directory has reported, by its storage id. That shows when a directory was
+// copied or set back, and so may lack writes that it has acknowledged.
+type DataDirs struct{ c *Catalog }
+
 // Verdict is what the catalog makes of a data directory that reports in.
 type Verdict uint8
 
@@ -41,10 +45,10 @@ func Judge(seen *CopyRow, report CopyRow) (v Verdict, why string) {
 	return Advanced, ""
 }
 
-// RegisterCopy reports a data directory's start: its count, the boot's nonce and
+// Register reports a data directory's start: its count, the boot's nonce and
 // the synced WAL position, in bytes. Before the verdict nothing of the directory
 // may be offered to peers. A stranger's report changes nothing.
-func (c *Catalog) RegisterCopy(ctx context.Context, report CopyRow) (Verdict, string, error) {
+func (x DataDirs) Register(ctx context.Context, report CopyRow) (Verdict, string, error) {
 	if err := report.validate(); err != nil {
 		return 0, "", err
 	}
@@ -53,8 +57,8 @@ func (c *Catalog) RegisterCopy(ctx context.Context, report CopyRow) (Verdict, st
 		why string
 	}
 	tried := Verdict(0)
-	a, err := change(ctx, c, "register storage "+report.Storage.String(), func() (answer, error) {
-		seen, err := c.Copy(ctx, report.Storage)
+	a, err := change(ctx, x.c, "register storage "+report.Storage.String(), func() (answer, error) {
+		seen, err := x.Get(ctx, report.Storage)
 		if err != nil && !isNotFound(err) {
 			return answer{}, err
 		}
@@ -71,7 +75,7 @@ func (c *Catalog) RegisterCopy(ctx context.Context, report CopyRow) (Verdict, st
 		if v == Stranger || was != nil && seen.saysAll(put) {
 			return answer{v, why}, nil
 		}
-		r, err := c.commit(ctx, Transaction{
+		r, err := x.c.commit(ctx, Transaction{
 			If:   unchanged(copyKey(report.Storage), seen.Revision, encodeCopy(seen)),
 			Then: []Op{{Key: copyKey(report.Storage), Value: encodeCopy(put)}},
 		})
@@ -101,8 +105,8 @@ func (r CopyRow) validate() error {
 // NoteSynced records how far a started directory's log is synced, every few
 // seconds. meta.ErrStranger: another start of the same storage id has reported in
 // since; this process must stop answering for it.
-func (c *Catalog) NoteSynced(ctx context.Context, report CopyRow) error {
-	v, why, err := c.RegisterCopy(ctx, report)
+func (x DataDirs) NoteSynced(ctx context.Context, report CopyRow) error {
+	v, why, err := x.Register(ctx, report)
 	switch {
 	case err != nil:
 		return err
@@ -112,9 +116,9 @@ func (c *Catalog) NoteSynced(ctx context.Context, report CopyRow) error {
 	return nil
 }
 
-// Copy reads what was last heard of a storage id; meta.ErrNotFound when nothing was.
-func (c *Catalog) Copy(ctx context.Context, id meta.StorageID) (CopyRow, error) {
-	kv, found, _, err := c.kv.Get(ctx, copyKey(id))
+// Get reads what was last heard of a storage id; meta.ErrNotFound when nothing was.
+func (x DataDirs) Get(ctx context.Context, id meta.StorageID) (CopyRow, error) {
+	kv, found, _, err := x.c.kv.Get(ctx, copyKey(id))
 	if err != nil {
 		return CopyRow{}, err
 	}
@@ -124,8 +128,8 @@ func (c *Catalog) Copy(ctx context.Context, id meta.StorageID) (CopyRow, error) 
 	return decodeCopy(kv)
 }
 
-// ForgetCopy removes what is kept of a storage id that is gone for good.
-func (c *Catalog) ForgetCopy(ctx context.Context, id meta.StorageID) error {
-	_, err := c.commit(ctx, Transaction{Then: []Op{{Key: copyKey(id), Delete: true}}})
+// Forget removes what is kept of a storage id that is gone for good.
+func (x DataDirs) Forget(ctx context.Context, id meta.StorageID) error {
+	_, err := x.c.commit(ctx, Transaction{Then: []Op{{Key: copyKey(id), Delete: true}}})
 	return err
 }

@@ -143,20 +143,20 @@ func (f *footprint) add(t Transaction) bool {
 }
 
 // commitCounted is [Catalog.commit] for a transaction that adds rows to a namespace with limits. It raises the counts
-// too. If the limits do not allow the rows, the transaction is not applied, and [Catalog.reserve] says why.
-func (c *Catalog) commitCounted(ctx context.Context, namespace string, added Usage, t Transaction) (Result, error) {
+// too. If the limits do not allow the rows, the transaction is not applied, and [rowCounts.reserve] says why.
+func (x rowCounts) commitCounted(ctx context.Context, namespace string, added Usage, t Transaction) (Result, error) {
 	own := &creation{ctx: ctx, change: t, added: added, done: make(chan struct{})}
-	if len(c.fence)+len(c.given) > 0 { // These guards must not apply to other callers.
-		c.commitTogether(namespace, []*creation{own})
+	if len(x.c.fence)+len(x.c.given) > 0 { // These guards must not apply to other callers.
+		x.commitTogether(namespace, []*creation{own})
 		return own.result, own.err
 	}
 	defer readscope.Of(ctx).SetCurrent(false) // Another caller may have written for this one.
-	q := c.creations.join(namespace, own)
+	q := x.c.creations.join(namespace, own)
 	select {
 	case q.turn <- struct{}{}:
-		batch := c.creations.take(q, own)
+		batch := x.c.creations.take(q, own)
 		go func() { // It may outlast this caller, but not the contexts of the others.
-			c.commitTogether(namespace, batch)
+			x.commitTogether(namespace, batch)
 			<-q.turn
 		}()
 	case <-own.done:
@@ -166,7 +166,7 @@ func (c *Catalog) commitCounted(ctx context.Context, namespace string, added Usa
 	case <-own.done:
 	case <-ctx.Done():
 	}
-	if c.creations.leave(namespace, own) {
+	if x.c.creations.leave(namespace, own) {
 		return Result{}, meta.Errorf(meta.ErrUnavailable, "catalog: %w", ctx.Err())
 	}
 	select {
@@ -178,12 +178,12 @@ func (c *Catalog) commitCounted(ctx context.Context, namespace string, added Usa
 }
 
 // commitTogether ends all creations of a batch.
-func (c *Catalog) commitTogether(namespace string, batch []*creation) {
+func (x rowCounts) commitTogether(namespace string, batch []*creation) {
 	for len(batch) > 0 {
-		r, err := c.tryTogether(namespace, batch)
+		r, err := x.tryTogether(namespace, batch)
 		if err != nil && !errors.Is(err, meta.ErrUnknown) && len(batch) > 1 { // The error may be that of only one.
 			for i := range batch {
-				c.commitTogether(namespace, batch[i:i+1])
+				x.commitTogether(namespace, batch[i:i+1])
 			}
 			return
 		}
@@ -230,7 +230,7 @@ func whileAnyWaits(batch []*creation) (context.Context, context.CancelFunc) {
 	return ctx, cancel
 }
 
-func (c *Catalog) tryTogether(namespace string, batch []*creation) (Result, error) {
+func (x rowCounts) tryTogether(namespace string, batch []*creation) (Result, error) {
 	ctx, cancel := whileAnyWaits(batch)
 	defer cancel()
 	var added Usage
@@ -240,7 +240,7 @@ func (c *Catalog) tryTogether(namespace string, batch []*creation) (Result, erro
 		added.Queues += member.added.Queues
 		added.Names += member.added.Names
 	}
-	counts, err := c.reserve(ctx, namespace, added)
+	counts, err := x.reserve(ctx, namespace, added)
 	if err != nil {
 		return Result{}, err
 	}
@@ -249,5 +249,5 @@ func (c *Catalog) tryTogether(namespace string, batch []*creation) (Result, erro
 		all.If = append(all.If, member.change.If...)
 		all.Then = append(all.Then, member.change.Then...)
 	}
-	return c.commit(ctx, Transaction{If: append(all.If, counts.If...), Then: append(all.Then, counts.Then...)})
+	return x.c.commit(ctx, Transaction{If: append(all.If, counts.If...), Then: append(all.Then, counts.Then...)})
 }

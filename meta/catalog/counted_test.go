@@ -40,7 +40,7 @@ func createMany(t *testing.T, catalogs []*catalog.Catalog, nameOf func(i int) st
 		callers.Go(func() {
 			for i := caller; i < 1000; i += 50 {
 				want := catalog.CreateStream{Name: name(nameOf(i)), Journaled: i%2 == 0}
-				_, isNew, err := catalogs[caller%len(catalogs)].Create(t.Context(), want)
+				_, isNew, err := catalogs[caller%len(catalogs)].StreamsHandle().Create(t.Context(), want)
 				if _, full := errors.AsType[*catalog.QuotaExceeded](err); err != nil && !full && !errors.Is(err, meta.ErrExists) {
 					t.Errorf("creating %s: %v", want.Name, err)
 				}
@@ -86,7 +86,7 @@ func TestCreationsUnderAQuotaShareCommits(t *testing.T) {
 				kv.commits.Store(0)
 				kv.loseEvery = test.loseEvery
 				created := createMany(t, catalogs, test.nameOf)
-				if stored, err := catalogs[0].CountStreams(t.Context(), "logs"); created != test.want || stored != test.want || err != nil {
+				if stored, err := catalogs[0].Quotas().CountStreams(t.Context(), "logs"); created != test.want || stored != test.want || err != nil {
 					t.Errorf("%d streams were created and %d are stored (error %v), want %d", created, stored, err, test.want)
 				}
 				if n := kv.commits.Load(); n > test.mostCommits {
@@ -112,7 +112,7 @@ func TestCreationThatGivesUpDoesNotFailOthers(t *testing.T) {
 				ctx, cancel := context.WithTimeout(t.Context(), patience)
 				defer cancel()
 				n := name(fmt.Sprint("s", i))
-				_, _, err := c.Create(ctx, catalog.CreateStream{Name: n})
+				_, _, err := c.StreamsHandle().Create(ctx, catalog.CreateStream{Name: n})
 				if err != nil && patience == time.Minute {
 					t.Errorf("creating %s: %v", n, err)
 				}

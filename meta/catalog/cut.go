@@ -33,9 +33,9 @@ type cutsWire struct {
 // Cuts lists what the row's lineage shares with earlier ones, oldest first. Nothing is known
 // of a lineage that is not listed.
 //
-// Deprecated: Use [Catalog.Timeline].
-func (c *Catalog) Cuts(ctx context.Context, row ShardRow) ([]Cut, error) {
-	t, err := c.Timeline(ctx, row)
+// Deprecated: Use [Timelines.Get].
+func (x Timelines) Cuts(ctx context.Context, row ShardRow) ([]Cut, error) {
+	t, err := x.Get(ctx, row)
 	if err != nil {
 		return nil, err
 	}

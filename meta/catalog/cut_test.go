@@ -25,13 +25,13 @@ func TestCuts(t *testing.T) {
 	must(err)
 	want := func(step string, row catalog.ShardRow, want ...catalog.Cut) {
 		t.Helper()
-		if got, err := c.Cuts(ctx, row); err != nil || !slices.Equal(got, want) {
+		if got, err := c.Timelines().Cuts(ctx, row); err != nil || !slices.Equal(got, want) {
 			t.Errorf("cuts after %s = %v, %v; want %v", step, got, err, want)
 		}
 	}
 	lost, restored := meta.NewLineage(1, 1), meta.NewLineage(2, 0)
 	stream := catalog.StreamRow{Name: meta.StreamName{Namespace: "logs", Name: "app"}, Incarnation: 7, Shards: 1}
-	must(c.Import(ctx, catalog.Export{
+	must(c.Restore().Import(ctx, catalog.Export{
 		Namespaces: []catalog.NamespaceRow{{Name: "logs"}}, Streams: []catalog.StreamRow{stream},
 		Shards: []catalog.ShardRow{catalog.Asleep(stream.Shard(0), restored, 3, catalog.Base{Through: 20, Lineage: lost, Mark: 21, Next: 100})},
 	}))
@@ -40,17 +40,17 @@ func TestCuts(t *testing.T) {
 	want("the restore", row, catalog.Cut{Lineage: lost, Next: 100})
 
 	self := meta.Member{Broker: "a", Storage: meta.StorageID{1}}
-	row, err = c.Grant(ctx, row, self, 1, []meta.Member{self})
+	row, err = c.Shards().Grant(ctx, row, self, 1, []meta.Member{self})
 	must(err)
-	row, err = c.Hibernate(ctx, row, self, 1, catalog.Base{Through: 40, Lineage: restored, Mark: 39, Next: 150}, 40, 0)
+	row, err = c.Shards().Hibernate(ctx, row, self, 1, catalog.Base{Through: 40, Lineage: restored, Mark: 39, Next: 150}, 40, 0)
 	must(err)
 	want("hibernation", row, catalog.Cut{Lineage: lost, Next: 100})
 
-	row, err = c.Grant(ctx, row, self, 1, []meta.Member{self})
+	row, err = c.Shards().Grant(ctx, row, self, 1, []meta.Member{self})
 	must(err)
-	row, err = c.Abandon(ctx, row, catalog.Abandonment{Survivor: self, Boot: 1, Shared: 180})
+	row, err = c.Shards().Abandon(ctx, row, catalog.Abandonment{Survivor: self, Boot: 1, Shared: 180})
 	must(err)
-	row, err = c.Abandon(ctx, row, catalog.Abandonment{Survivor: self, Boot: 1, Shared: 160})
+	row, err = c.Shards().Abandon(ctx, row, catalog.Abandonment{Survivor: self, Boot: 1, Shared: 160})
 	must(err)
 	want("two abandons", row, catalog.Cut{Lineage: lost, Next: 100}, catalog.Cut{Lineage: restored, Next: 160}, catalog.Cut{Lineage: restored + 1, Next: 160})
 
@@ -59,7 +59,7 @@ func TestCuts(t *testing.T) {
 	must(err)
 	want("an abandon by an earlier release", unrecorded, catalog.Cut{Lineage: restored, Next: 150})
 
-	_, err = c.Delete(ctx, stream.Name, 0)
+	_, err = c.StreamsHandle().Delete(ctx, stream.Name, 0)
 	must(err)
 	if page, err := kv.Range(ctx, catalog.RangeRequest{Prefix: "cuts/"}); err != nil || len(page.Items) > 0 {
 		t.Errorf("keys after the delete = %v, %v; want none", page.Items, err)

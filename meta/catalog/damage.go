@@ -13,6 +13,9 @@ const (
 	dirDamagedShards  = dirDamage + "shards/"  // by the shard's key
 )
 
+// DamageNotes has the [Damage] that brokers have met in the bucket, until it is repaired or given up.
+type DamageNotes struct{ c *Catalog }
+
 // DamageState says how far the handling of damage has got.
 type DamageState string
 
@@ -48,38 +51,38 @@ func decodeDamage(kv KeyValue) (Damage, error) {
 	return d, err
 }
 
-// DamagedShards lists the notes of shards.
-func (c *Catalog) DamagedShards(ctx context.Context) ([]Damage, error) {
-	return listRows(ctx, c, dirDamagedShards, decodeDamage)
+// Shards lists the notes of shards.
+func (x DamageNotes) Shards(ctx context.Context) ([]Damage, error) {
+	return listRows(ctx, x.c, dirDamagedShards, decodeDamage)
 }
 
-// DamagedObjects lists the notes of objects.
-func (c *Catalog) DamagedObjects(ctx context.Context) ([]Damage, error) {
-	return listRows(ctx, c, dirDamagedObjects, decodeDamage)
+// Objects lists the notes of objects.
+func (x DamageNotes) Objects(ctx context.Context) ([]Damage, error) {
+	return listRows(ctx, x.c, dirDamagedObjects, decodeDamage)
 }
 
-// ShardDamage returns a shard's note. Its revision is 0 if there is none.
-func (c *Catalog) ShardDamage(ctx context.Context, id meta.ShardID) (Damage, error) {
+// OfShard returns a shard's note. Its revision is 0 if there is none.
+func (x DamageNotes) OfShard(ctx context.Context, id meta.ShardID) (Damage, error) {
 	d := Damage{Shard: id}
-	kv, found, _, err := c.kv.Get(ctx, d.key())
+	kv, found, _, err := x.c.kv.Get(ctx, d.key())
 	if err != nil || !found {
 		return d, err
 	}
 	return decodeDamage(kv)
 }
 
-// NoteDamage writes a note, unless the stored one has another revision.
-func (c *Catalog) NoteDamage(ctx context.Context, d Damage) error {
+// Note writes a note, unless the stored one has another revision.
+func (x DamageNotes) Note(ctx context.Context, d Damage) error {
 	d.Why = storedText(d.Why)
-	return c.changeDamage(ctx, d, putRow(d.key(), d))
+	return x.change(ctx, d, putRow(d.key(), d))
 }
 
-// ClearDamage removes a note, unless the stored one has another revision.
-func (c *Catalog) ClearDamage(ctx context.Context, d Damage) error {
-	return c.changeDamage(ctx, d, Op{Key: d.key(), Delete: true})
+// Clear removes a note, unless the stored one has another revision.
+func (x DamageNotes) Clear(ctx context.Context, d Damage) error {
+	return x.change(ctx, d, Op{Key: d.key(), Delete: true})
 }
 
-func (c *Catalog) changeDamage(ctx context.Context, d Damage, op Op) error {
-	_, err := c.commit(ctx, Transaction{If: []Compare{{Kind: CompareMod, Key: op.Key, Revision: d.Revision}}, Then: []Op{op}})
+func (x DamageNotes) change(ctx context.Context, d Damage, op Op) error {
+	_, err := x.c.commit(ctx, Transaction{If: []Compare{{Kind: CompareMod, Key: op.Key, Revision: d.Revision}}, Then: []Op{op}})
 	return err
 }

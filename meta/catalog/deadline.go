@@ -16,9 +16,12 @@ const (
 	dirDeadlines = "deadlines/" // The stream, by deadline.
 )
 
+// Deadlines has the times at which streams with a TTL or a time of expiry are deleted.
+type Deadlines struct{ c *Catalog }
+
 // Deadline is the time at which one incarnation of a stream is deleted.
 type Deadline struct {
-	At          meta.Micros // Zero for a TTL that has not started; see [Catalog.Postpone].
+	At          meta.Micros // Zero for a TTL that has not started; see [Deadlines.Postpone].
 	Name        meta.StreamName
 	Incarnation meta.Incarnation
 }
@@ -62,10 +65,10 @@ func parseDeadline(key string) (d Deadline, err error) {
 	return d, err
 }
 
-// readDeadline returns a stream's deadline and the comparisons that hold while it is unchanged.
-func (c *Catalog) readDeadline(ctx context.Context, row StreamRow) (Deadline, []Compare, error) {
+// read returns a stream's deadline and the comparisons that hold while it is unchanged.
+func (x Deadlines) read(ctx context.Context, row StreamRow) (Deadline, []Compare, error) {
 	d := Deadline{Name: row.Name, Incarnation: row.Incarnation}
-	kv, found, _, err := c.kv.Get(ctx, d.lifetimeKey())
+	kv, found, _, err := x.c.kv.Get(ctx, d.lifetimeKey())
 	if err != nil {
 		return d, nil, err
 	}
@@ -77,22 +80,22 @@ func (c *Catalog) readDeadline(ctx context.Context, row StreamRow) (Deadline, []
 	return d, unchanged(kv.Key, kv.Mod, kv.Value), err
 }
 
-// Deadline returns the deadline of a stream that expires. Errors: meta.ErrDeleted.
-func (c *Catalog) Deadline(ctx context.Context, row StreamRow) (meta.Micros, error) {
-	d, _, err := c.readDeadline(ctx, row)
+// Get returns the deadline of a stream that expires. Errors: meta.ErrDeleted.
+func (x Deadlines) Get(ctx context.Context, row StreamRow) (meta.Micros, error) {
+	d, _, err := x.read(ctx, row)
 	return d.At, err
 }
 
 // Postpone moves the deadline of a stream with a TTL to a later time, and returns the deadline. It
 // never moves one back. Errors: meta.ErrDeleted.
-func (c *Catalog) Postpone(ctx context.Context, row StreamRow, to meta.Micros) (meta.Micros, error) {
-	return change(ctx, c, "renew stream "+row.Name.String(), func() (meta.Micros, error) {
-		old, guards, err := c.readDeadline(ctx, row)
+func (x Deadlines) Postpone(ctx context.Context, row StreamRow, to meta.Micros) (meta.Micros, error) {
+	return change(ctx, x.c, "renew stream "+row.Name.String(), func() (meta.Micros, error) {
+		old, guards, err := x.read(ctx, row)
 		if err != nil || old.At >= to {
 			return old.At, err
 		}
 		ops := append(Deadline{to, row.Name, row.Incarnation}.put(), Op{Key: old.indexKey(), Delete: true})
-		r, err := c.commit(ctx, Transaction{If: guards, Then: ops})
+		r, err := x.c.commit(ctx, Transaction{If: guards, Then: ops})
 		if err == nil && !r.Applied {
 			err = errRaced
 		}
@@ -100,14 +103,14 @@ func (c *Catalog) Postpone(ctx context.Context, row StreamRow, to meta.Micros) (
 	})
 }
 
-// Deadlines returns up to limit deadlines in the order of time, and the revision at which it read
+// List returns up to limit deadlines in the order of time, and the revision at which it read
 // them. It starts after the given one, or at the earliest if that is the zero value.
-func (c *Catalog) Deadlines(ctx context.Context, after Deadline, limit int) ([]Deadline, Revision, error) {
+func (x Deadlines) List(ctx context.Context, after Deadline, limit int) ([]Deadline, Revision, error) {
 	r := RangeRequest{Prefix: dirDeadlines, Limit: limit}
 	if after != (Deadline{}) {
 		r.After = after.indexKey()
 	}
-	page, err := c.kv.Range(ctx, r)
+	page, err := x.c.kv.Range(ctx, r)
 	if err != nil {
 		return nil, 0, err
 	}
@@ -120,16 +123,16 @@ func (c *Catalog) Deadlines(ctx context.Context, after Deadline, limit int) ([]D
 	return out, page.Revision, nil
 }
 
-// AwaitDeadlines is [Catalog.Changed] for the result of [Catalog.Deadlines].
-func (c *Catalog) AwaitDeadlines(ctx context.Context, after Revision) error {
-	_, err := c.Changed(ctx, areaDeadlines, after)
+// Await is [Catalog.Changed] for the result of [Deadlines.List].
+func (x Deadlines) Await(ctx context.Context, after Revision) error {
+	_, err := x.c.Changed(ctx, areaDeadlines, after)
 	return err
 }
 
-// Expire is [Catalog.Delete] for a stream whose deadline is not after now. The error is a
+// Expire is [Streams.Delete] for a stream whose deadline is not after now. The error is a
 // meta.ErrConflict if the deadline has been postponed, or if an undelete is filling a stream with a TTL.
-func (c *Catalog) Expire(ctx context.Context, n meta.StreamName, incarnation meta.Incarnation, now meta.Micros) (Deleted, error) {
-	return c.delete(ctx, n, incarnation, func(d *Deleted, deadline meta.Micros) error {
+func (x Deadlines) Expire(ctx context.Context, n meta.StreamName, incarnation meta.Incarnation, now meta.Micros) (Deleted, error) {
+	return x.c.StreamsHandle().delete(ctx, n, incarnation, func(d *Deleted, deadline meta.Micros) error {
 		filling := slices.ContainsFunc(d.Shards, func(s ShardRow) bool { return s.State == ShardFilling })
 		if deadline == 0 || deadline > now || filling && d.Stream.Config.TTL != 0 {
 			return meta.Errorf(meta.ErrConflict, "stream %s has not expired", n)

@@ -16,7 +16,7 @@ func httpCatalog(t *testing.T) (*catalog.Catalog, func(string, catalog.CreateStr
 	return c, func(name string, want catalog.CreateStream) catalog.StreamRow {
 		t.Helper()
 		want.Name = meta.StreamName{Namespace: "logs", Name: name}
-		row, _, err := c.Create(t.Context(), want)
+		row, _, err := c.StreamsHandle().Create(t.Context(), want)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -26,7 +26,7 @@ func httpCatalog(t *testing.T) (*catalog.Catalog, func(string, catalog.CreateStr
 
 func wantDeadlines(t *testing.T, c *catalog.Catalog, want ...meta.Micros) {
 	t.Helper()
-	all, _, err := c.Deadlines(t.Context(), catalog.Deadline{}, 10)
+	all, _, err := c.Deadlines().List(t.Context(), catalog.Deadline{}, 10)
 	var got []meta.Micros
 	for _, d := range all {
 		got = append(got, d.At)
@@ -41,7 +41,7 @@ func TestExpireComparesTheDeadlineAndTheIncarnation(t *testing.T) {
 	ctx, withTTL := t.Context(), catalog.CreateStream{Config: catalog.StreamConfig{TTL: time.Hour}}
 	expire := func(row catalog.StreamRow, now meta.Micros, want error) {
 		t.Helper()
-		if _, err := c.Expire(ctx, row.Name, row.Incarnation, now); !errors.Is(err, want) {
+		if _, err := c.Deadlines().Expire(ctx, row.Name, row.Incarnation, now); !errors.Is(err, want) {
 			t.Errorf("Expire(%s, %d) = %v, want %v", row.Name, now, err, want)
 		}
 	}
@@ -49,7 +49,7 @@ func TestExpireComparesTheDeadlineAndTheIncarnation(t *testing.T) {
 	old, fixed := create("a/b", withTTL), create("c", catalog.CreateStream{Config: catalog.StreamConfig{ExpiresAt: 150}})
 	expire(old, 1000, meta.ErrConflict) // Its TTL has not started.
 	for _, to := range []meta.Micros{200, 100} {
-		if at, err := c.Postpone(ctx, old, to); at != 200 || err != nil {
+		if at, err := c.Deadlines().Postpone(ctx, old, to); at != 200 || err != nil {
 			t.Errorf("Postpone(%d) = %d, %v, want 200", to, at, err)
 		}
 	}
@@ -58,12 +58,12 @@ func TestExpireComparesTheDeadlineAndTheIncarnation(t *testing.T) {
 	expire(old, 200, nil)
 	successor := create("a/b", withTTL)
 	expire(old, 1000, meta.ErrDeleted)
-	if _, err := c.Postpone(ctx, old, 300); !errors.Is(err, meta.ErrDeleted) {
+	if _, err := c.Deadlines().Postpone(ctx, old, 300); !errors.Is(err, meta.ErrDeleted) {
 		t.Errorf("Postpone of an expired stream = %v, want it deleted", err)
 	}
 	wantDeadlines(t, c, 0, 150)
 	for _, row := range []catalog.StreamRow{successor, fixed} {
-		if _, err := c.Delete(ctx, row.Name, 0); err != nil {
+		if _, err := c.StreamsHandle().Delete(ctx, row.Name, 0); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -71,7 +71,7 @@ func TestExpireComparesTheDeadlineAndTheIncarnation(t *testing.T) {
 
 	withTTL.Filling = true
 	filling := create("d", withTTL)
-	if _, err := c.Postpone(ctx, filling, 100); err != nil {
+	if _, err := c.Deadlines().Postpone(ctx, filling, 100); err != nil {
 		t.Fatal(err)
 	}
 	expire(filling, 1000, meta.ErrConflict)
@@ -84,21 +84,21 @@ func TestAClosedStreamCannotGrowOrBeReopenedByAnUpdate(t *testing.T) {
 	c, create := httpCatalog(t)
 	ctx, config := t.Context(), catalog.StreamConfig{ContentType: "text/plain", TTL: time.Hour}
 	row := create("s", catalog.CreateStream{Config: config})
-	if _, err := c.Grow(ctx, catalog.GrowStream{Name: row.Name, Shards: 2}); err != nil {
+	if _, err := c.StreamsHandle().Grow(ctx, catalog.GrowStream{Name: row.Name, Shards: 2}); err != nil {
 		t.Fatal(err)
 	}
-	row, err := c.NoteClosed(ctx, row)
+	row, err := c.StreamsHandle().NoteClosed(ctx, row)
 	if err != nil || row.Config.Closed || row.Shards != 2 {
 		t.Fatalf("NoteClosed after a growth = %+v, %v, want an open stream of two shards", row, err)
 	}
-	if _, err := c.NoteClosed(ctx, row); err != nil {
+	if _, err := c.StreamsHandle().NoteClosed(ctx, row); err != nil {
 		t.Fatal(err)
 	}
 	config.Closed, config.RetentionRecords = true, 5
-	if row, err = c.UpdateStream(ctx, row.Name, catalog.StreamConfig{RetentionRecords: 5}, 0); err != nil || row.Config != config {
+	if row, err = c.StreamsHandle().Update(ctx, row.Name, catalog.StreamConfig{RetentionRecords: 5}, 0); err != nil || row.Config != config {
 		t.Errorf("settings after an update = %+v, %v, want %+v", row.Config, err, config)
 	}
-	if _, err := c.Grow(ctx, catalog.GrowStream{Name: row.Name, Shards: 3}); !errors.Is(err, meta.ErrInvalid) {
+	if _, err := c.StreamsHandle().Grow(ctx, catalog.GrowStream{Name: row.Name, Shards: 3}); !errors.Is(err, meta.ErrInvalid) {
 		t.Errorf("Grow of a closed stream = %v, want invalid", err)
 	}
 }
@@ -130,7 +130,7 @@ func TestImportingTheGoldenHTTPStreamsRestoresTheirDeadlines(t *testing.T) {
 		export.Streams = append(export.Streams, row)
 	}
 	kv := releasedStore(t)
-	if c := reopen(t, kv, catalog.Options{}); errors.Join(c.Import(t.Context(), export), c.Import(t.Context(), export)) != nil {
+	if c := reopen(t, kv, catalog.Options{}); errors.Join(c.Restore().Import(t.Context(), export), c.Restore().Import(t.Context(), export)) != nil {
 		t.Fatal("importing the streams twice failed")
 	}
 	c := reopen(t, kv, catalog.Options{})

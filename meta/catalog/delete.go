@@ -21,20 +21,20 @@ type Deleted struct {
 // raises the tombstone, in one transaction. incarnation is the one the caller
 // means; 0 means whichever has the name. Errors: meta.ErrNotFound;
 // meta.ErrDeleted (a NotFound too) when that incarnation is gone already.
-func (c *Catalog) Delete(ctx context.Context, n meta.StreamName, incarnation meta.Incarnation) (Deleted, error) {
-	return c.delete(ctx, n, incarnation, func(*Deleted, meta.Micros) error { return nil })
+func (x Streams) Delete(ctx context.Context, n meta.StreamName, incarnation meta.Incarnation) (Deleted, error) {
+	return x.delete(ctx, n, incarnation, func(*Deleted, meta.Micros) error { return nil })
 }
 
 // deleteCheck may refuse a delete. It is given the rows and the deadline, 0 for none, that the
 // transaction compares.
 type deleteCheck func(d *Deleted, deadline meta.Micros) error
 
-func (c *Catalog) delete(ctx context.Context, n meta.StreamName, incarnation meta.Incarnation, check deleteCheck) (Deleted, error) {
+func (x Streams) delete(ctx context.Context, n meta.StreamName, incarnation meta.Incarnation, check deleteCheck) (Deleted, error) {
 	var mine *Deleted // an attempt whose outcome is unknown
 	attempts := 0
-	return change(ctx, c, "delete stream "+n.String(), func() (Deleted, error) {
+	return change(ctx, x.c, "delete stream "+n.String(), func() (Deleted, error) {
 		ctx := readscope.New(ctx)
-		row, err := c.Stream(ctx, n)
+		row, err := x.c.Stream(ctx, n)
 		if mine != nil {
 			switch {
 			case isNotFound(err), err == nil && row.Incarnation > mine.Stream.Incarnation:
@@ -42,7 +42,7 @@ func (c *Catalog) delete(ctx context.Context, n meta.StreamName, incarnation met
 			}
 		}
 		if err != nil {
-			return Deleted{}, c.ExplainAbsent(ctx, n, incarnation, err)
+			return Deleted{}, x.ExplainAbsent(ctx, n, incarnation, err)
 		}
 		if incarnation != 0 && row.Incarnation != incarnation {
 			gone := meta.Errorf(meta.ErrDeleted, "stream %s: incarnation %d is gone; the name now belongs to incarnation %d", n, incarnation, row.Incarnation)
@@ -50,7 +50,7 @@ func (c *Catalog) delete(ctx context.Context, n meta.StreamName, incarnation met
 		}
 		incarnation = row.Incarnation // a retry never reaches a later creation
 		attempts++
-		d, err := c.deleteOnce(ctx, row, check, attempts <= releaseAttempts)
+		d, err := x.deleteOnce(ctx, row, check, attempts <= releaseAttempts)
 		if isUnknown(err) {
 			mine = &d
 		}
@@ -62,19 +62,19 @@ func (c *Catalog) delete(ctx context.Context, n meta.StreamName, incarnation met
 const releaseAttempts = 3
 
 // deleteOnce tries the transaction once.
-func (c *Catalog) deleteOnce(ctx context.Context, row StreamRow, check deleteCheck, release bool) (Deleted, error) {
-	d, t, err := c.prepareDelete(ctx, row, check)
+func (x Streams) deleteOnce(ctx context.Context, row StreamRow, check deleteCheck, release bool) (Deleted, error) {
+	d, t, err := x.prepareDelete(ctx, row, check)
 	if err != nil {
 		return Deleted{}, err
 	}
-	purges, err := c.keepPurgesFor(ctx, row, StreamRow{})
+	purges, err := x.c.Feeds().keepPurgesFor(ctx, row, StreamRow{})
 	if err != nil {
 		return Deleted{}, err
 	}
 	t.If = append(t.If, purges.If...)
 	t.Then = append(t.Then, purges.Then...)
 	if release {
-		counts, err := c.releaseCounts(ctx, row)
+		counts, err := x.c.rowCounts().release(ctx, row)
 		if err != nil {
 			return Deleted{}, err
 		}
@@ -84,7 +84,7 @@ func (c *Catalog) deleteOnce(ctx context.Context, row StreamRow, check deleteChe
 	if len(t.Then) >= MaxOps { // The journal adds one.
 		t.Then = deleteByPrefix(t.Then, row)
 	}
-	r, err := c.commitJournaled(ctx, t)
+	r, err := x.c.commitJournaled(ctx, t)
 	if err == nil && !r.Applied {
 		err = errRaced
 	}
@@ -93,12 +93,12 @@ func (c *Catalog) deleteOnce(ctx context.Context, row StreamRow, check deleteChe
 
 // prepareDelete returns the transaction, whose first operation removes the stream's row. It compares every
 // shard row it removes, so that a grant under way cannot leave a member's by-broker copy behind.
-func (c *Catalog) prepareDelete(ctx context.Context, row StreamRow, check deleteCheck) (Deleted, Transaction, error) {
-	stone, stoneAt, _, err := c.tombstone(ctx, row.Name)
+func (x Streams) prepareDelete(ctx context.Context, row StreamRow, check deleteCheck) (Deleted, Transaction, error) {
+	stone, stoneAt, _, err := x.c.TombstonesHandle().read(ctx, row.Name)
 	if err != nil {
 		return Deleted{}, Transaction{}, err
 	}
-	page, err := c.kv.Range(ctx, RangeRequest{Prefix: incarnationDir(row)})
+	page, err := x.c.kv.Range(ctx, RangeRequest{Prefix: incarnationDir(row)})
 	if err != nil {
 		return Deleted{}, Transaction{}, err
 	}
@@ -120,7 +120,7 @@ func (c *Catalog) prepareDelete(ctx context.Context, row StreamRow, check delete
 	}
 	if row.Config.Migration != (MigrationConfig{}) {
 		ops = append(ops, Op{Key: migrationKey(row), Delete: true})
-		ops = append(ops, c.noteDeletedCopy(row)...)
+		ops = append(ops, x.c.noteDeletedCopy(row)...)
 	}
 	for _, kv := range page.Items {
 		s, err := decodeShard(kv)
@@ -129,12 +129,12 @@ func (c *Catalog) prepareDelete(ctx context.Context, row StreamRow, check delete
 		}
 		d.Shards = append(d.Shards, s)
 		guards = append(guards, unchanged(kv.Key, kv.Mod, kv.Value)...)
-		ops = append(ops, rewrite(&s, nil, c.opt.Twins.DropSilently)...)
+		ops = append(ops, rewrite(&s, nil, x.c.opt.Twins.DropSilently)...)
 	}
 	var deadline Deadline
 	if row.Config.Expires() {
 		var same []Compare
-		if deadline, same, err = c.readDeadline(ctx, row); err == nil {
+		if deadline, same, err = x.c.Deadlines().read(ctx, row); err == nil {
 			guards, ops = append(guards, same...), append(ops, deadline.remove()...)
 			ops = append(ops, Op{Key: expiryHoldKey(row.Shard(0)), Delete: true})
 		} else if !isNotFound(err) { // If the stream is gone, the comparison of its row fails.
@@ -176,25 +176,25 @@ func postponeCuts(ops []Op, replaced StreamRow, more int) []Op {
 }
 
 // deletePostponedCuts follows postponeCuts. Nothing reads the rows of a deleted incarnation, so a failure costs only their space.
-func (c *Catalog) deletePostponedCuts(ctx context.Context, n meta.StreamName, replaced meta.Incarnation) {
+func (x Streams) deletePostponedCuts(ctx context.Context, n meta.StreamName, replaced meta.Incarnation) {
 	prefix := dirCuts + n.Escaped() + "/" + meta.Hex(replaced) + "/"
-	if page, err := c.kv.Range(ctx, RangeRequest{Prefix: prefix, Limit: 1}); err == nil && len(page.Items) > 0 {
-		_, _ = c.commit(ctx, Transaction{Then: []Op{{Key: prefix, Delete: true, Prefix: true}}})
+	if page, err := x.c.kv.Range(ctx, RangeRequest{Prefix: prefix, Limit: 1}); err == nil && len(page.Items) > 0 {
+		_, _ = x.c.commit(ctx, Transaction{Then: []Op{{Key: prefix, Delete: true, Prefix: true}}})
 	}
 }
 
-// Tombstones lists the tombstones of a namespace's names, after the name `after`,
+// ListUnfiltered lists the tombstones of a namespace's names, after the name `after`,
 // at most limit (0 means 1,000); next is the cursor of the following page.
-func (c *Catalog) Tombstones(ctx context.Context, namespace, after string, limit int) (rows []meta.Tombstone, next string, err error) {
-	return c.TombstonesWithPrefix(ctx, namespace, "", after, limit)
+func (x Tombstones) ListUnfiltered(ctx context.Context, namespace, after string, limit int) (rows []meta.Tombstone, next string, err error) {
+	return x.List(ctx, namespace, "", after, limit)
 }
 
-// TombstonesWithPrefix is [Catalog.Tombstones] for the names that begin with a prefix.
-func (c *Catalog) TombstonesWithPrefix(ctx context.Context, namespace, prefix, after string, limit int) (rows []meta.Tombstone, next string, err error) {
+// List is [Tombstones.ListUnfiltered] for the names that begin with a prefix.
+func (x Tombstones) List(ctx context.Context, namespace, prefix, after string, limit int) (rows []meta.Tombstone, next string, err error) {
 	if err := meta.ValidateNamespace(namespace); err != nil {
 		return nil, "", err
 	}
-	items, more, err := c.list(ctx, dirTombstones+namespace+"/", escape(prefix), escape(after), limit)
+	items, more, err := x.c.list(ctx, dirTombstones+namespace+"/", escape(prefix), escape(after), limit)
 	if err != nil {
 		return nil, "", err
 	}

@@ -74,7 +74,7 @@
 //
 // Every write compares the row's revision, and its bytes: a store that was rewound
 // counts the same revisions again, for other writes. Whoever does not know the outcome of
-// a write calls [Catalog.Settle], which moves the revision before it says "failed".
+// a write calls [Shards.Settle], which moves the revision before it says "failed".
 //
 // # Rules that hold
 //

@@ -11,13 +11,13 @@ import (
 // It holds for that start: a broker that starts anew does not drain. Anybody may call
 // it. Errors: meta.ErrNotFound when the broker is not registered, meta.ErrConflict
 // when it restarted during the request: try again.
-func (c *Catalog) Drain(ctx context.Context, id meta.BrokerID, draining bool) (BrokerRow, error) {
+func (x Brokers) Drain(ctx context.Context, id meta.BrokerID, draining bool) (BrokerRow, error) {
 	if err := id.Validate(); err != nil {
 		return BrokerRow{}, err
 	}
 	var boot meta.BootNonce
-	return change(ctx, c, "drain broker "+string(id), func() (BrokerRow, error) {
-		kv, found, _, err := c.kv.Get(ctx, brokerKey(id))
+	return change(ctx, x.c, "drain broker "+string(id), func() (BrokerRow, error) {
+		kv, found, _, err := x.c.kv.Get(ctx, brokerKey(id))
 		if err != nil {
 			return BrokerRow{}, err
 		}
@@ -35,7 +35,7 @@ func (c *Catalog) Drain(ctx context.Context, id meta.BrokerID, draining bool) (B
 			return row, nil
 		}
 		row.Draining = draining
-		row, err = c.rewriteBroker(ctx, kv, row)
+		row, err = x.rewrite(ctx, kv, row)
 		if errors.Is(err, ErrLease) {
 			err = errRaced // it has just ended: the next look finds none, or another
 		}
@@ -43,9 +43,9 @@ func (c *Catalog) Drain(ctx context.Context, id meta.BrokerID, draining bool) (B
 	})
 }
 
-// rewriteBroker replaces what a registration says, on the lease that it hangs on.
-func (c *Catalog) rewriteBroker(ctx context.Context, was KeyValue, row BrokerRow) (BrokerRow, error) {
-	r, err := c.commit(ctx, Transaction{
+// rewrite replaces what a registration says, on the lease that it hangs on.
+func (x Brokers) rewrite(ctx context.Context, was KeyValue, row BrokerRow) (BrokerRow, error) {
+	r, err := x.c.commit(ctx, Transaction{
 		If:   unchanged(was.Key, was.Mod, was.Value),
 		Then: []Op{{Key: was.Key, Value: encodeBroker(row), Lease: was.Lease}},
 	})

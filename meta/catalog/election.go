@@ -10,6 +10,9 @@ import (
 // ErrDeposed says that a transaction was refused as its election is over.
 var ErrDeposed = errors.New("this broker is no longer the controller")
 
+// Elections chooses the controller. The winner holds the office until it resigns or its registration ends.
+type Elections struct{ c *Catalog }
+
 // Election is a won election: the controller key's revision, which every
 // transaction of [Catalog.Fenced] compares.
 type Election struct {
@@ -19,9 +22,9 @@ type Election struct {
 
 // Campaign tries to become the one controller, on the broker's own lease. won is
 // false, and holder set, while somebody else is. It does not wait.
-func (c *Catalog) Campaign(ctx context.Context, s *Session) (e Election, holder meta.BrokerID, won bool, err error) {
-	e, err = change(ctx, c, "campaign for controller", func() (Election, error) {
-		kv, found, _, err := c.kv.Get(ctx, keyController)
+func (x Elections) Campaign(ctx context.Context, s *Session) (e Election, holder meta.BrokerID, won bool, err error) {
+	e, err = change(ctx, x.c, "campaign for controller", func() (Election, error) {
+		kv, found, _, err := x.c.kv.Get(ctx, keyController)
 		if err != nil {
 			return Election{}, err
 		}
@@ -29,7 +32,7 @@ func (c *Catalog) Campaign(ctx context.Context, s *Session) (e Election, holder 
 			holder, won = meta.BrokerID(kv.Value), kv.Lease == s.Lease
 			return Election{Broker: holder, Revision: kv.Mod}, nil
 		}
-		r, err := c.commit(ctx, Transaction{
+		r, err := x.c.commit(ctx, Transaction{
 			If:   []Compare{{Kind: CompareMod, Key: keyController}},
 			Then: []Op{{Key: keyController, Value: []byte(s.Row.ID), Lease: s.Lease}},
 		})
@@ -43,14 +46,14 @@ func (c *Catalog) Campaign(ctx context.Context, s *Session) (e Election, holder 
 }
 
 // Controller is the broker that is elected; "" while there is none.
-func (c *Catalog) Controller(ctx context.Context) (meta.BrokerID, error) {
-	kv, _, _, err := c.kv.Get(ctx, keyController)
+func (x Elections) Controller(ctx context.Context) (meta.BrokerID, error) {
+	kv, _, _, err := x.c.kv.Get(ctx, keyController)
 	return meta.BrokerID(kv.Value), err
 }
 
 // Resign gives the election up, if it is still held.
-func (c *Catalog) Resign(ctx context.Context, e Election) error {
-	_, err := c.commit(ctx, Transaction{
+func (x Elections) Resign(ctx context.Context, e Election) error {
+	_, err := x.c.commit(ctx, Transaction{
 		If:   unchanged(keyController, e.Revision, []byte(e.Broker)),
 		Then: []Op{{Key: keyController, Delete: true}},
 	})

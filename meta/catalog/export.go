@@ -35,7 +35,7 @@ type Export struct {
 var exportDirs = [...]string{dirFeatures, dirTokens, dirNamespaces, dirQuotas, dirTombstones, dirPurged, dirStreams, dirShards, dirProgress, dirCuts}
 
 // Settings reads the catalog at one revision, without streams and shards: those follow by
-// [Catalog.EachStream]. A compaction while it reads makes it start over.
+// [Streams.Each]. A compaction while it reads makes it start over.
 func (c *Catalog) Settings(ctx context.Context) (Export, error) { return c.settings(ctx, true) }
 
 func (c *Catalog) settings(ctx context.Context, withNames bool) (Export, error) {
@@ -61,7 +61,7 @@ func (c *Catalog) settingsOnce(ctx context.Context, withNames bool) (Export, err
 		return Export{}, err
 	}
 	e.Cluster.Level = c.Level()
-	if e.Folded, err = c.Folded(ctx); err != nil { // It only grows, so a later one will do.
+	if e.Folded, err = c.TombstonesHandle().Folded(ctx); err != nil { // It only grows, so a later one will do.
 		return Export{}, err
 	}
 	for _, dir := range exportDirs {

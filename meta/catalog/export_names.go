@@ -8,19 +8,19 @@ import (
 )
 
 // SettingsWithoutNames is [Catalog.Settings] without the tombstones and the purges, which can be as many as the
-// streams. They follow by [Catalog.EachTombstone] and [Catalog.EachPurged].
+// streams. They follow by [Tombstones.Each] and [PurgedNames.Each].
 func (c *Catalog) SettingsWithoutNames(ctx context.Context) (Export, error) {
 	return c.settings(ctx, false)
 }
 
-// EachTombstone goes through all tombstones as of a revision, as [Catalog.EachStream] does through the streams.
-func (c *Catalog) EachTombstone(ctx context.Context, at Revision) iter.Seq2[meta.Tombstone, error] {
-	return eachDecoded(ctx, c.kv, dirTombstones, at, decodeTombstone)
+// Each goes through all tombstones as of a revision, as [Streams.Each] does through the streams.
+func (x Tombstones) Each(ctx context.Context, at Revision) iter.Seq2[meta.Tombstone, error] {
+	return eachDecoded(ctx, x.c.kv, dirTombstones, at, decodeTombstone)
 }
 
-// EachPurged is [Catalog.EachTombstone] for the recorded purges.
-func (c *Catalog) EachPurged(ctx context.Context, at Revision) iter.Seq2[meta.Tombstone, error] {
-	return eachDecoded(ctx, c.kv, dirPurged, at, decodePurged)
+// Each is [Tombstones.Each] for the recorded purges.
+func (x PurgedNames) Each(ctx context.Context, at Revision) iter.Seq2[meta.Tombstone, error] {
+	return eachDecoded(ctx, x.c.kv, dirPurged, at, decodePurged)
 }
 
 // eachDecoded yields the rows of a folder, and holds a page at a time. A pair with an error is the last.

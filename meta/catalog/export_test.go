@@ -45,10 +45,10 @@ func TestExportAndImport(t *testing.T) {
 		}
 		d := reopen(t, other, catalog.Options{})
 		other.Inject(memkv.Pass, memkv.FailCommit) // interrupted on the way
-		if err := d.Import(ctx, e); !errors.Is(err, meta.ErrUnavailable) {
+		if err := d.Restore().Import(ctx, e); !errors.Is(err, meta.ErrUnavailable) {
 			t.Fatalf("%v", err)
 		}
-		if err := d.Import(ctx, e); err != nil { // resumed
+		if err := d.Restore().Import(ctx, e); err != nil { // resumed
 			t.Fatal(err)
 		}
 		got, err := export(ctx, d)
@@ -63,10 +63,10 @@ func TestExportAndImport(t *testing.T) {
 			t.Errorf("activated as %+v", row)
 		}
 		e.Streams[0].Config.ProducersMax = 9
-		if err := d.Import(ctx, e); !errors.Is(err, meta.ErrExists) {
+		if err := d.Restore().Import(ctx, e); !errors.Is(err, meta.ErrExists) {
 			t.Errorf("over something else: %v", err)
 		}
-		if err := d.RaiseTombstone(ctx, meta.Tombstone{Stream: e.Streams[0].Name, Through: e.Streams[0].Incarnation}); !errors.Is(err, meta.ErrExists) {
+		if err := d.TombstonesHandle().Raise(ctx, meta.Tombstone{Stream: e.Streams[0].Name, Through: e.Streams[0].Incarnation}); !errors.Is(err, meta.ErrExists) {
 			t.Errorf("a tombstone over a living stream: %v", err)
 		}
 	})

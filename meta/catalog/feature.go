@@ -70,7 +70,7 @@ func (c *Catalog) FinalizeFeature(ctx context.Context, name string) error {
 		if err != nil {
 			return none, err
 		}
-		brokers, err := c.Brokers(ctx)
+		brokers, err := c.BrokersHandle().List(ctx)
 		if err != nil {
 			return none, err
 		}
@@ -150,7 +150,7 @@ func (c *Catalog) AbsentBrokers(ctx context.Context) ([]meta.BrokerID, error) {
 	if err != nil {
 		return nil, err
 	}
-	registered, err := c.Brokers(ctx)
+	registered, err := c.BrokersHandle().List(ctx)
 	if err != nil {
 		return nil, err
 	}

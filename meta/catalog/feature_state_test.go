@@ -74,7 +74,7 @@ func TestImportingAStreamOfALaterLevelFinalizesItsFeature(t *testing.T) {
 	c := reopen(t, releasedStore(t), catalog.Options{})
 	row := catalog.StreamRow{Name: name("a"), Incarnation: 7, Shards: 2, Created: 7, Request: "r", Config: catalog.StreamConfig{UnfencedFrom: 1}}
 	e := catalog.Export{Features: []string{catalog.FeatureHistory}, Streams: []catalog.StreamRow{row}}
-	if err := errors.Join(c.Import(t.Context(), e), c.Import(t.Context(), e)); err != nil {
+	if err := errors.Join(c.Restore().Import(t.Context(), e), c.Restore().Import(t.Context(), e)); err != nil {
 		t.Fatal(err)
 	}
 	if !c.Enabled(catalog.FeatureSafeDefaults) || c.Level() != catalog.LatestLevel {

@@ -22,7 +22,10 @@ const (
 	feedRetention   = 7 * day
 )
 
-// FeedConfig says what a feed copies. [Catalog.UpdateStream] keeps it.
+// Feeds lists the streams that are feeds, changes what they copy, and tracks which purges they still need.
+type Feeds struct{ c *Catalog }
+
+// FeedConfig says what a feed copies. [Streams.Update] keeps it.
 type FeedConfig struct {
 	// Patterns are names without the namespace, separated by commas. A "*" matches any characters.
 	Patterns   string      `json:"patterns"`
@@ -116,13 +119,13 @@ func feedKey(row StreamRow) string {
 	return dirFeeds + row.Name.Escaped() + "/" + meta.Hex(row.Incarnation)
 }
 
-// Feeds returns the feeds of a namespace, or with "" of all. Only the settings in [FeedConfig] are current.
-func (c *Catalog) Feeds(ctx context.Context, namespace string) ([]StreamRow, error) {
+// List returns the feeds of a namespace, or with "" of all. Only the settings in [FeedConfig] are current.
+func (x Feeds) List(ctx context.Context, namespace string) ([]StreamRow, error) {
 	dir := dirFeeds
 	if namespace != "" {
 		dir += namespace + "/"
 	}
-	items, _, err := readAll(ctx, c.kv, dir)
+	items, _, err := readAll(ctx, x.c.kv, dir)
 	if err != nil {
 		return nil, err
 	}
@@ -135,9 +138,9 @@ func (c *Catalog) Feeds(ctx context.Context, namespace string) ([]StreamRow, err
 	return rows, nil
 }
 
-// hasFeed reports whether a feed copies a name.
-func (c *Catalog) hasFeed(ctx context.Context, n meta.StreamName) (bool, error) {
-	feeds, err := c.Feeds(ctx, n.Namespace)
+// anyCopies reports whether a feed copies a name.
+func (x Feeds) anyCopies(ctx context.Context, n meta.StreamName) (bool, error) {
+	feeds, err := x.List(ctx, n.Namespace)
 	return slices.ContainsFunc(feeds, func(f StreamRow) bool { return f.Config.Feed.Matches(n.Name) }), err
 }
 
@@ -151,16 +154,16 @@ func indexFeed(row StreamRow, restored bool) (ops []Op) {
 	return append(ops, Op{Key: feedKey(row), Value: EncodeStream(row)})
 }
 
-// addFeed returns the part of a creation that concerns a feed, and completes the row of an undeleted one.
-func (c *Catalog) addFeed(ctx context.Context, row *StreamRow, undeleted bool) (Transaction, error) {
+// add returns the part of a creation that concerns a feed, and completes the row of an undeleted one.
+func (x Feeds) add(ctx context.Context, row *StreamRow, undeleted bool) (Transaction, error) {
 	if !row.Config.IsFeed() {
 		return Transaction{}, nil
 	}
-	added, _, _, err := c.kv.Get(ctx, keyFeedAdded)
+	added, _, _, err := x.c.kv.Get(ctx, keyFeedAdded)
 	if err != nil {
 		return Transaction{}, err
 	}
-	feeds, err := c.Feeds(ctx, row.Name.Namespace)
+	feeds, err := x.List(ctx, row.Name.Namespace)
 	others := 0
 	for _, f := range feeds {
 		if f.Name != row.Name {
@@ -182,12 +185,12 @@ func (c *Catalog) addFeed(ctx context.Context, row *StreamRow, undeleted bool) (
 	}, err
 }
 
-// adoptForFeeds returns the operations for a stream that is adopted after a restore, as a feed or as a source.
-func (c *Catalog) adoptForFeeds(ctx context.Context, row StreamRow) (ops []Op, _ error) {
+// adopt returns the operations for a stream that is adopted after a restore, as a feed or as a source.
+func (x Feeds) adopt(ctx context.Context, row StreamRow) (ops []Op, _ error) {
 	if row.Config.IsFeed() {
 		return indexFeed(row, true), nil
 	}
-	feeds, err := c.Feeds(ctx, row.Name.Namespace)
+	feeds, err := x.List(ctx, row.Name.Namespace)
 	for _, f := range feeds {
 		if f.Config.Feed.Matches(row.Name.Name) {
 			ops = append(ops, FeedBacklog{Feed: f.Shard(0)}.put())

@@ -11,6 +11,9 @@ import (
 // dirFeedBacklog has a key FEED-SHARD/TIME/SOURCE-SHARD for each [FeedBacklog].
 const dirFeedBacklog = "feed-backlog/"
 
+// FeedBacklogs finds the hibernating shards that a feed has not copied to their end, without waking any of them.
+type FeedBacklogs struct{ c *Catalog }
+
 // FeedBacklog notes a hibernating shard that has work left for a feed. Without a source, it says that any may have.
 type FeedBacklog struct {
 	Feed, Source meta.ShardID
@@ -60,16 +63,16 @@ func decodeFeedBacklog(kv KeyValue) (FeedBacklog, error) {
 	return b, nil
 }
 
-// FeedBacklogs yields up to limit notes for each feed shard that has some, oldest first. Unless feed is nil, it
+// Oldest yields up to limit notes for each feed shard that has some, oldest first. Unless feed is nil, it
 // yields only those of that feed.
-func (c *Catalog) FeedBacklogs(ctx context.Context, feed *StreamRow, limit int) iter.Seq2[[]FeedBacklog, error] {
+func (x FeedBacklogs) Oldest(ctx context.Context, feed *StreamRow, limit int) iter.Seq2[[]FeedBacklog, error] {
 	return func(yield func([]FeedBacklog, error) bool) {
 		r := RangeRequest{Prefix: dirFeedBacklog, Limit: limit}
 		if feed != nil {
 			r.Prefix += strings.TrimPrefix(incarnationDir(*feed), dirShards)
 		}
 		for {
-			page, err := c.kv.Range(ctx, r)
+			page, err := x.c.kv.Range(ctx, r)
 			var notes []FeedBacklog
 			for _, kv := range page.Items {
 				var b FeedBacklog
@@ -89,15 +92,15 @@ func (c *Catalog) FeedBacklogs(ctx context.Context, feed *StreamRow, limit int) 
 	}
 }
 
-// AddFeedBacklog stores a note.
-func (c *Catalog) AddFeedBacklog(ctx context.Context, b FeedBacklog) error {
-	_, err := c.commit(ctx, Transaction{Then: []Op{b.put()}})
+// Add stores a note.
+func (x FeedBacklogs) Add(ctx context.Context, b FeedBacklog) error {
+	_, err := x.c.commit(ctx, Transaction{Then: []Op{b.put()}})
 	return err
 }
 
-// FeedBacklogsAfter returns up to limit notes that follow one in its feed shard, oldest first.
-func (c *Catalog) FeedBacklogsAfter(ctx context.Context, last FeedBacklog, limit int) ([]FeedBacklog, error) {
-	page, err := c.kv.Range(ctx, RangeRequest{Prefix: last.dir(), After: last.put().Key, Limit: limit})
+// After returns up to limit notes that follow one in its feed shard, oldest first.
+func (x FeedBacklogs) After(ctx context.Context, last FeedBacklog, limit int) ([]FeedBacklog, error) {
+	page, err := x.c.kv.Range(ctx, RangeRequest{Prefix: last.dir(), After: last.put().Key, Limit: limit})
 	if err != nil {
 		return nil, err
 	}
@@ -110,9 +113,9 @@ func (c *Catalog) FeedBacklogsAfter(ctx context.Context, last FeedBacklog, limit
 	return notes, nil
 }
 
-// RemoveFeedBacklog removes a note, unless it was written again since it was read.
-func (c *Catalog) RemoveFeedBacklog(ctx context.Context, b FeedBacklog) error {
+// Remove removes a note, unless it was written again since it was read.
+func (x FeedBacklogs) Remove(ctx context.Context, b FeedBacklog) error {
 	row := b.put()
-	_, err := c.commit(ctx, Transaction{If: unchanged(row.Key, b.Revision, row.Value), Then: []Op{{Key: row.Key, Delete: true}}})
+	_, err := x.c.commit(ctx, Transaction{If: unchanged(row.Key, b.Revision, row.Value), Then: []Op{{Key: row.Key, Delete: true}}})
 	return err
 }

@@ -83,26 +83,26 @@ func (f FeedConfig) withPatterns(change PatternChange) (FeedConfig, error) {
 	return f, nil
 }
 
-// SetFeedPatterns changes the patterns of one incarnation of a feed, and returns its row. Errors: meta.ErrNotFound,
+// SetPatterns changes the patterns of one incarnation of a feed, and returns its row. Errors: meta.ErrNotFound,
 // meta.ErrInvalid.
-func (c *Catalog) SetFeedPatterns(ctx context.Context, feed StreamRow, to PatternChange) (StreamRow, error) {
-	return c.changeFeed(ctx, "change the patterns of", feed, func(f FeedConfig) (FeedConfig, error) { return f.withPatterns(to) })
+func (x Feeds) SetPatterns(ctx context.Context, feed StreamRow, to PatternChange) (StreamRow, error) {
+	return x.change(ctx, "change the patterns of", feed, func(f FeedConfig) (FeedConfig, error) { return f.withPatterns(to) })
 }
 
-// PauseFeed pauses or resumes one incarnation of a feed. Errors: meta.ErrNotFound, meta.ErrInvalid, [*NotFinalized].
-func (c *Catalog) PauseFeed(ctx context.Context, feed StreamRow, paused bool) (StreamRow, error) {
-	if err := c.Require(ctx, FeatureSafeDefaults, "pausing a feed"); err != nil {
+// Pause pauses or resumes one incarnation of a feed. Errors: meta.ErrNotFound, meta.ErrInvalid, [*NotFinalized].
+func (x Feeds) Pause(ctx context.Context, feed StreamRow, paused bool) (StreamRow, error) {
+	if err := x.c.Require(ctx, FeatureSafeDefaults, "pausing a feed"); err != nil {
 		return StreamRow{}, err
 	}
-	return c.changeFeed(ctx, "pause or resume", feed, func(f FeedConfig) (FeedConfig, error) {
+	return x.change(ctx, "pause or resume", feed, func(f FeedConfig) (FeedConfig, error) {
 		f.Paused = paused
 		return f, nil
 	})
 }
 
-func (c *Catalog) changeFeed(ctx context.Context, action string, feed StreamRow, edit func(FeedConfig) (FeedConfig, error)) (StreamRow, error) {
-	return update(ctx, c, action+" feed "+feed.Name.String(), func() (StreamRow, error) {
-		row, err := c.Stream(ctx, feed.Name)
+func (x Feeds) change(ctx context.Context, action string, feed StreamRow, edit func(FeedConfig) (FeedConfig, error)) (StreamRow, error) {
+	return update(ctx, x.c, action+" feed "+feed.Name.String(), func() (StreamRow, error) {
+		row, err := x.c.Stream(ctx, feed.Name)
 		if err != nil {
 			return row, err
 		}
@@ -121,8 +121,8 @@ func (c *Catalog) changeFeed(ctx context.Context, action string, feed StreamRow,
 		}
 		read := unchanged(streamKey(row.Name), row.Revision, EncodeStream(row))
 		row.Config.Feed = changed
-		row.Updated = max(row.Updated+1, meta.MicrosOf(c.opt.Now()))
-		r, err := c.commitJournaled(ctx, Transaction{
+		row.Updated = max(row.Updated+1, meta.MicrosOf(x.c.opt.Now()))
+		r, err := x.c.commitJournaled(ctx, Transaction{
 			If:   read,
 			Then: append(indexFeed(row, false), Op{Key: streamKey(row.Name), Value: EncodeStream(row)}),
 		})

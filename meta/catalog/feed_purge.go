@@ -37,9 +37,9 @@ func (p FeedPurges) put(namespace string) Op {
 	return Op{Key: dirFeedPurges + namespace, Value: encode(recoveryWire[FeedPurges]{feedSourceLevel, p})}
 }
 
-// AllFeedPurges returns the rows of all namespaces that have one.
-func (c *Catalog) AllFeedPurges(ctx context.Context) (map[string]FeedPurges, error) {
-	items, _, err := readAll(ctx, c.kv, dirFeedPurges)
+// Purges returns the rows of all namespaces that have one.
+func (x Feeds) Purges(ctx context.Context) (map[string]FeedPurges, error) {
+	items, _, err := readAll(ctx, x.c.kv, dirFeedPurges)
 	if err != nil {
 		return nil, err
 	}
@@ -52,25 +52,25 @@ func (c *Catalog) AllFeedPurges(ctx context.Context) (map[string]FeedPurges, err
 	return rows, nil
 }
 
-// SetFeedPurges stores the row of a namespace, or removes it if only its revision is set. It does nothing if the row
+// SetPurges stores the row of a namespace, or removes it if only its revision is set. It does nothing if the row
 // has changed since that revision.
-func (c *Catalog) SetFeedPurges(ctx context.Context, namespace string, row FeedPurges) error {
+func (x Feeds) SetPurges(ctx context.Context, namespace string, row FeedPurges) error {
 	op := row.put(namespace)
-	kv, _, _, err := c.kv.Get(ctx, op.Key)
+	kv, _, _, err := x.c.kv.Get(ctx, op.Key)
 	if err != nil || kv.Mod != row.Revision {
 		return err
 	}
 	if row == (FeedPurges{Revision: row.Revision}) {
 		op = Op{Key: op.Key, Delete: true}
 	}
-	_, err = c.commit(ctx, Transaction{If: unchanged(op.Key, kv.Mod, kv.Value), Then: []Op{op}})
+	_, err = x.c.commit(ctx, Transaction{If: unchanged(op.Key, kv.Mod, kv.Value), Then: []Op{op}})
 	return err
 }
 
 // keepPurgesFor returns the part of a transaction that deletes one stream and undeletes another, either of which may be
 // zero. A deleted feed lives on in snapshots, so its namespaces need a row. An undeleted one brings old copies back,
 // so their rows begin again.
-func (c *Catalog) keepPurgesFor(ctx context.Context, deleted, undeleted StreamRow) (t Transaction, _ error) {
+func (x Feeds) keepPurgesFor(ctx context.Context, deleted, undeleted StreamRow) (t Transaction, _ error) {
 	reset := undeleted.SourceNamespaces()
 	for _, namespace := range reset {
 		t.Then = append(t.Then, FeedPurges{}.put(namespace))
@@ -80,7 +80,7 @@ func (c *Catalog) keepPurgesFor(ctx context.Context, deleted, undeleted StreamRo
 			continue
 		}
 		op := FeedPurges{}.put(namespace)
-		kv, found, _, err := c.kv.Get(ctx, op.Key)
+		kv, found, _, err := x.c.kv.Get(ctx, op.Key)
 		if err != nil {
 			return t, err
 		}
@@ -105,9 +105,9 @@ func (r StreamRow) OriginsIn(namespace string) string {
 	return strings.Join(slices.DeleteFunc(r.SourceNamespaces(), func(n string) bool { return n == namespace }), " ")
 }
 
-// PurgeRange returns the revisions of the oldest and the newest purge that are recorded in a namespace, or zeros.
-func (c *Catalog) PurgeRange(ctx context.Context, namespace string) (first, last Revision, _ error) {
-	err := c.eachRow(ctx, []string{dirPurged}, []string{namespace + "/"}, func(_ string, kv KeyValue) {
+// Revisions returns the revisions of the oldest and the newest purge that are recorded in a namespace, or zeros.
+func (x PurgedNames) Revisions(ctx context.Context, namespace string) (first, last Revision, _ error) {
+	err := x.c.eachRow(ctx, []string{dirPurged}, []string{namespace + "/"}, func(_ string, kv KeyValue) {
 		first = min(cmp.Or(first, kv.Mod), kv.Mod)
 		last = max(last, kv.Mod)
 	})
@@ -116,13 +116,13 @@ func (c *Catalog) PurgeRange(ctx context.Context, namespace string) (first, last
 
 // copiesGone returns a function that gives the revision from which the record of a purge is needed only for earlier
 // snapshots. That function returns false while feeds need the record.
-func (c *Catalog) copiesGone(ctx context.Context) (func(record KeyValue) (Revision, bool), error) {
+func (x Feeds) copiesGone(ctx context.Context) (func(record KeyValue) (Revision, bool), error) {
 	// The feeds are read first, because the deletion or undeletion of one writes a row.
-	feeds, err := c.Feeds(ctx, "")
+	feeds, err := x.List(ctx, "")
 	if err != nil {
 		return nil, err
 	}
-	rows, err := c.AllFeedPurges(ctx)
+	rows, err := x.Purges(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -142,23 +142,23 @@ func (c *Catalog) copiesGone(ctx context.Context) (func(record KeyValue) (Revisi
 	}, nil
 }
 
-// Purged returns the recorded purges of a namespace, or with "" of all, and the revision of that list.
-func (c *Catalog) Purged(ctx context.Context, namespace string) (purged []meta.Tombstone, at Revision, _ error) {
+// List returns the recorded purges of a namespace, or with "" of all, and the revision of that list.
+func (x PurgedNames) List(ctx context.Context, namespace string) (purged []meta.Tombstone, at Revision, _ error) {
 	dir := dirPurged
 	if namespace != "" {
 		dir += namespace + "/"
 	}
-	items, at, err := readAll(ctx, c.kv, dir)
+	items, at, err := readAll(ctx, x.c.kv, dir)
 	for i := 0; i < len(items) && err == nil; i++ {
 		err = push(&purged, items[i], decodePurged)
 	}
 	return purged, at, err
 }
 
-// WatchPurged reports the purges that are recorded after a revision. Through is 0 for one that is forgotten. It returns
+// Watch reports the purges that are recorded after a revision. Through is 0 for one that is forgotten. It returns
 // when ctx ends or the watch breaks, after which changes may have been missed.
-func (c *Catalog) WatchPurged(ctx context.Context, after Revision, changed func(meta.Tombstone)) error {
-	w := c.kv.Watch(ctx, dirPurged, after+1)
+func (x PurgedNames) Watch(ctx context.Context, after Revision, changed func(meta.Tombstone)) error {
+	w := x.c.kv.Watch(ctx, dirPurged, after+1)
 	defer w.Close()
 	for {
 		select {

@@ -10,16 +10,16 @@ import (
 // releases that do not know the key never read it, and the brokers write it again if it is lost.
 const keyFitness = "fitness"
 
-// Fitness returns the value last passed to [Catalog.SetFitness] and its revision, or nil and 0.
-func (c *Catalog) Fitness(ctx context.Context) ([]byte, Revision, error) {
-	kv, _, _, err := c.kv.Get(ctx, keyFitness)
+// Fitness returns the value last passed to [Brokers.SetFitness] and its revision, or nil and 0.
+func (x Brokers) Fitness(ctx context.Context) ([]byte, Revision, error) {
+	kv, _, _, err := x.c.kv.Get(ctx, keyFitness)
 	return kv.Value, kv.Mod, err
 }
 
 // SetFitness stores the verdict on the fitness of the brokers, which the catalog does not interpret.
 // The error is a [meta.ErrConflict] unless the stored verdict still has the given revision.
-func (c *Catalog) SetFitness(ctx context.Context, verdict []byte, replaces Revision) error {
-	r, err := c.commit(ctx, Transaction{
+func (x Brokers) SetFitness(ctx context.Context, verdict []byte, replaces Revision) error {
+	r, err := x.c.commit(ctx, Transaction{
 		If:   []Compare{{Kind: CompareMod, Key: keyFitness, Revision: replaces}},
 		Then: []Op{{Key: keyFitness, Value: verdict}},
 	})

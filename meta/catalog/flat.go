@@ -6,15 +6,15 @@ import (
 	"strings"
 )
 
-// FlatStreams yields the streams of a namespace that have no "/" in their names, in the order of
+// Flat yields the streams of a namespace that have no "/" in their names, in the order of
 // the names. It skips the others without reading all of them. A pair with an error is the last.
-func (c *Catalog) FlatStreams(ctx context.Context, namespace string) iter.Seq2[StreamRow, error] {
-	return flat(ctx, c.kv, dirStreams+namespace+"/", decodeStream)
+func (x Streams) Flat(ctx context.Context, namespace string) iter.Seq2[StreamRow, error] {
+	return flat(ctx, x.c.kv, dirStreams+namespace+"/", decodeStream)
 }
 
-// FlatShards yields the shards of the streams of [Catalog.FlatStreams].
-func (c *Catalog) FlatShards(ctx context.Context, namespace string) iter.Seq2[ShardRow, error] {
-	return flat(ctx, c.kv, dirShards+namespace+"/", decodeShard)
+// Flat yields the shards of the streams of [Streams.Flat].
+func (x Shards) Flat(ctx context.Context, namespace string) iter.Seq2[ShardRow, error] {
+	return flat(ctx, x.c.kv, dirShards+namespace+"/", decodeShard)
 }
 
 // flat yields the rows below dir whose keys have no escaped slash. Each page is read at the present.

@@ -22,13 +22,13 @@ type TombstoneRow struct {
 	Revision Revision // Of the last write.
 }
 
-// AllTombstones lists up to limit tombstones of all namespaces, after a name, which may be zero.
-func (c *Catalog) AllTombstones(ctx context.Context, after meta.StreamName, limit int) (rows []TombstoneRow, more bool, err error) {
+// ListAll lists up to limit tombstones of all namespaces, after a name, which may be zero.
+func (x Tombstones) ListAll(ctx context.Context, after meta.StreamName, limit int) (rows []TombstoneRow, more bool, err error) {
 	from := ""
 	if after != (meta.StreamName{}) {
 		from = after.Escaped()
 	}
-	items, more, err := c.list(ctx, dirTombstones, "", from, limit)
+	items, more, err := x.c.list(ctx, dirTombstones, "", from, limit)
 	for i := 0; i < len(items) && err == nil; i++ {
 		rows = append(rows, TombstoneRow{Revision: items[i].Mod})
 		rows[i].Tombstone, err = decodeTombstone(items[i])
@@ -42,15 +42,15 @@ type FoldStart struct {
 	Revision Revision    `json:"revision"`
 }
 
-// LastFold returns the last argument of [Catalog.BeginFold].
-func (c *Catalog) LastFold(ctx context.Context) (FoldStart, error) {
-	last, _, err := getRow[FoldStart](ctx, c, keyLastFold)
+// LastFold returns the last argument of [Tombstones.BeginFold].
+func (x Tombstones) LastFold(ctx context.Context) (FoldStart, error) {
+	last, _, err := getRow[FoldStart](ctx, x.c, keyLastFold)
 	return last, err
 }
 
 // BeginFold records the start of a fold.
-func (c *Catalog) BeginFold(ctx context.Context, now FoldStart) error {
-	return c.write(ctx, putRow(keyLastFold, now))
+func (x Tombstones) BeginFold(ctx context.Context, now FoldStart) error {
+	return x.c.write(ctx, putRow(keyLastFold, now))
 }
 
 // Folded describes the folded tombstones. It is zero if there are none.
@@ -59,29 +59,29 @@ type Folded struct {
 	Floor meta.Incarnation // No incarnation is handed out below it.
 }
 
-// Folded returns the highest values that [Catalog.RaiseFolded] was given.
-func (c *Catalog) Folded(ctx context.Context) (Folded, error) {
-	f, _, err := c.folded(ctx)
+// Folded returns the highest values that [Tombstones.RaiseFolded] was given.
+func (x Tombstones) Folded(ctx context.Context) (Folded, error) {
+	f, _, err := x.folded(ctx)
 	return f, err
 }
 
-func (c *Catalog) folded(ctx context.Context) (Folded, []Compare, error) {
-	file, sameFile, err := getRow[string](ctx, c, keyFoldedFile)
+func (x Tombstones) folded(ctx context.Context) (Folded, []Compare, error) {
+	file, sameFile, err := getRow[string](ctx, x.c, keyFoldedFile)
 	if err != nil {
 		return Folded{}, nil, err
 	}
-	floor, sameFloor, err := c.foldedFloor(ctx)
+	floor, sameFloor, err := x.foldedFloor(ctx)
 	return Folded{file, floor}, append(sameFile, sameFloor...), err
 }
 
-func (c *Catalog) foldedFloor(ctx context.Context) (meta.Incarnation, []Compare, error) {
-	return getRow[meta.Incarnation](ctx, c, keyFoldedFloor)
+func (x Tombstones) foldedFloor(ctx context.Context) (meta.Incarnation, []Compare, error) {
+	return getRow[meta.Incarnation](ctx, x.c, keyFoldedFloor)
 }
 
-// RaiseFolded raises the result of [Catalog.Folded].
-func (c *Catalog) RaiseFolded(ctx context.Context, f Folded) error {
-	return c.apply(ctx, "record folded tombstones", func() (Transaction, error) {
-		was, same, err := c.folded(ctx)
+// RaiseFolded raises the result of [Tombstones.Folded].
+func (x Tombstones) RaiseFolded(ctx context.Context, f Folded) error {
+	return x.c.apply(ctx, "record folded tombstones", func() (Transaction, error) {
+		was, same, err := x.folded(ctx)
 		return Transaction{If: same, Then: f.above(was)}, err
 	})
 }
@@ -99,11 +99,11 @@ func (f Folded) above(was Folded) (ops []Op) {
 
 // ExplainAbsent turns the error for an absent stream into a meta.ErrDeleted if the caller has named an incarnation
 // whose tombstone may have been folded. That is an answer for clients, and no proof on which data may be destroyed.
-func (c *Catalog) ExplainAbsent(ctx context.Context, n meta.StreamName, named meta.Incarnation, absent error) error {
+func (x Streams) ExplainAbsent(ctx context.Context, n meta.StreamName, named meta.Incarnation, absent error) error {
 	if named == 0 || !isNotFound(absent) || errors.Is(absent, meta.ErrDeleted) {
 		return absent
 	}
-	switch floor, _, err := c.foldedFloor(ctx); {
+	switch floor, _, err := x.c.TombstonesHandle().foldedFloor(ctx); {
 	case err != nil:
 		return err
 	case named < floor:
@@ -112,13 +112,13 @@ func (c *Catalog) ExplainAbsent(ctx context.Context, n meta.StreamName, named me
 	return absent
 }
 
-func (c *Catalog) explainAbsentShard(ctx context.Context, id meta.ShardID) error {
+func (x Shards) explainAbsent(ctx context.Context, id meta.ShardID) error {
 	absent := meta.Errorf(meta.ErrNotFound, "shard %s does not exist", id)
-	explained := c.ExplainAbsent(ctx, id.Stream, id.Incarnation, absent)
+	explained := x.c.StreamsHandle().ExplainAbsent(ctx, id.Stream, id.Incarnation, absent)
 	if !errors.Is(explained, meta.ErrDeleted) {
 		return explained
 	}
-	switch row, err := c.Stream(ctx, id.Stream); {
+	switch row, err := x.c.Stream(ctx, id.Stream); {
 	case err == nil && row.Incarnation == id.Incarnation: // The stream has fewer shards.
 		return absent
 	case err != nil && !isNotFound(err):
@@ -128,7 +128,7 @@ func (c *Catalog) explainAbsentShard(ctx context.Context, id meta.ShardID) error
 }
 
 // Foldable returns the rows of a page whose names have no purge in any stage and no left-out stream.
-func (c *Catalog) Foldable(ctx context.Context, page []TombstoneRow) ([]TombstoneRow, error) {
+func (x Tombstones) Foldable(ctx context.Context, page []TombstoneRow) ([]TombstoneRow, error) {
 	if len(page) == 0 {
 		return nil, nil
 	}
@@ -140,7 +140,7 @@ func (c *Catalog) Foldable(ctx context.Context, page []TombstoneRow) ([]Tombston
 		for after, more := first[:len(first)-1], true; more && after < end; {
 			var items []KeyValue
 			var err error
-			if items, more, err = c.list(ctx, dir, "", after, 0); err != nil {
+			if items, more, err = x.c.list(ctx, dir, "", after, 0); err != nil {
 				return nil, err
 			}
 			for _, kv := range items {
@@ -152,14 +152,14 @@ func (c *Catalog) Foldable(ctx context.Context, page []TombstoneRow) ([]Tombston
 	return slices.DeleteFunc(slices.Clone(page), func(row TombstoneRow) bool { return !free[row.Stream] }), nil
 }
 
-// DropTombstones removes [Catalog.Foldable] rows that a file holds, and returns how many. It leaves a row that has changed
+// Drop removes [Tombstones.Foldable] rows that a file holds, and returns how many. It leaves a row that has changed
 // or has got a purge meanwhile, and may then leave others too. Only a restore adds left-out streams.
-func (c *Catalog) DropTombstones(ctx context.Context, file string, rows []TombstoneRow) (dropped int, _ error) {
+func (x Tombstones) Drop(ctx context.Context, file string, rows []TombstoneRow) (dropped int, _ error) {
 	f := Folded{File: file}
 	for _, row := range rows {
 		f.Floor = max(f.Floor, row.Through+1)
 	}
-	if err := c.RaiseFolded(ctx, f); err != nil {
+	if err := x.RaiseFolded(ctx, f); err != nil {
 		return 0, err
 	}
 	for some := range slices.Chunk(rows, MaxOps/32) { // With pages, each comparison of a prefix becomes several.
@@ -171,7 +171,7 @@ func (c *Catalog) DropTombstones(ctx context.Context, file string, rows []Tombst
 			t.Then = append(t.Then, Op{Key: key, Delete: true})
 		}
 		// The journal keeps the tombstone until its next checkpoint, as it does the deleted stream's row.
-		if r, err := c.commit(ctx, t); err != nil {
+		if r, err := x.c.commit(ctx, t); err != nil {
 			return dropped, err
 		} else if r.Applied {
 			dropped += len(some)

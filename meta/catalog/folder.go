@@ -27,7 +27,7 @@ type FolderEntry struct {
 // IsFolder reports whether the entry is a folder.
 func (e FolderEntry) IsFolder() bool { return strings.HasSuffix(e.Name, "/") }
 
-// Entries yields the entries that follow the name after, in the order of [Catalog.Streams]. It sees only the streams
+// Entries yields the entries that follow the name after, in the order of [Streams.List]. It sees only the streams
 // in the ranges, which must lie within the prefix, be sorted and not overlap. A pair with an error is the last.
 //
 // It skips the content of a folder, so the number of rows that it reads depends only on the number of entries.

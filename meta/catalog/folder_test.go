@@ -55,7 +55,7 @@ func folderEntries(t *testing.T, c *catalog.Catalog, prefix, after string) (name
 
 // slowFolder returns the entries under a prefix by looking at every stream.
 func slowFolder(t *testing.T, c *catalog.Catalog, prefix string) (names []string) {
-	rows, _, err := c.Streams(t.Context(), "logs", prefix, "", 0)
+	rows, _, err := c.StreamsHandle().List(t.Context(), "logs", prefix, "", 0)
 	if err != nil {
 		t.Fatal(err)
 	}

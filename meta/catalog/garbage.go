@@ -15,6 +15,9 @@ const (
 	keyAudit   = "garbage-audit" // an auditWire
 )
 
+// Garbage schedules garbage collection: it notes the shards whose objects are to be listed, and the progress of the [Audit].
+type Garbage struct{ c *Catalog }
+
 // GarbageNote says that a shard may have garbage which no new leader would look for.
 type GarbageNote struct {
 	Shard meta.ShardID
@@ -26,9 +29,9 @@ type GarbageNote struct {
 
 func garbageKey(id meta.ShardID) string { return dirGarbage + id.Key() }
 
-// GarbageNotes returns all notes.
-func (c *Catalog) GarbageNotes(ctx context.Context) ([]GarbageNote, error) {
-	items, _, err := readAll(ctx, c.kv, dirGarbage)
+// Notes returns all notes.
+func (x Garbage) Notes(ctx context.Context) ([]GarbageNote, error) {
+	items, _, err := readAll(ctx, x.c.kv, dirGarbage)
 	if err != nil {
 		return nil, err
 	}
@@ -47,11 +50,11 @@ func (c *Catalog) GarbageNotes(ctx context.Context) ([]GarbageNote, error) {
 	return notes, nil
 }
 
-// NoteGarbage writes a note without a holder for each shard, replacing any note that it has.
-func (c *Catalog) NoteGarbage(ctx context.Context, shards []meta.ShardID) error {
+// Note writes a note without a holder for each shard, replacing any note that it has.
+func (x Garbage) Note(ctx context.Context, shards []meta.ShardID) error {
 	for some := range slices.Chunk(shards, MaxOps/2) {
-		_, err := change(ctx, c, "note garbage of "+some[0].String(), func() (struct{}, error) {
-			r, err := c.commit(ctx, Transaction{Then: noteOps(some)})
+		_, err := change(ctx, x.c, "note garbage of "+some[0].String(), func() (struct{}, error) {
+			r, err := x.c.commit(ctx, Transaction{Then: noteOps(some)})
 			if err == nil && !r.Applied {
 				err = errRaced
 			}
@@ -72,12 +75,12 @@ func noteOps(shards []meta.ShardID) []Op {
 	return ops
 }
 
-// HoldGarbage writes a note with a holder and returns its revision. The shard must have no
+// Hold writes a note with a holder and returns its revision. The shard must have no
 // note, or the one of revision known. Any other note asks for a listing, which the holder
 // has not done: that note is kept, and the result is 0.
-func (c *Catalog) HoldGarbage(ctx context.Context, id meta.ShardID, holder meta.BootNonce, known Revision) (Revision, error) {
+func (x Garbage) Hold(ctx context.Context, id meta.ShardID, holder meta.BootNonce, known Revision) (Revision, error) {
 	key := garbageKey(id)
-	r, err := c.commit(ctx, Transaction{
+	r, err := x.c.commit(ctx, Transaction{
 		If:   []Compare{{Kind: CompareMod, Key: key, Revision: known}},
 		Then: []Op{{Key: key, Value: encodeNumber(uint64(holder))}},
 	})
@@ -87,13 +90,13 @@ func (c *Catalog) HoldGarbage(ctx context.Context, id meta.ShardID, holder meta.
 	case r.Applied:
 		return r.Revision, nil
 	}
-	return 0, c.NoteGarbage(ctx, []meta.ShardID{id})
+	return 0, x.Note(ctx, []meta.ShardID{id})
 }
 
-// ClearGarbage removes a shard's note if it still has the given revision.
-func (c *Catalog) ClearGarbage(ctx context.Context, id meta.ShardID, at Revision) error {
+// Clear removes a shard's note if it still has the given revision.
+func (x Garbage) Clear(ctx context.Context, id meta.ShardID, at Revision) error {
 	key := garbageKey(id)
-	_, err := c.commit(ctx, Transaction{If: []Compare{{Kind: CompareMod, Key: key, Revision: at}}, Then: []Op{{Key: key, Delete: true}}})
+	_, err := x.c.commit(ctx, Transaction{If: []Compare{{Kind: CompareMod, Key: key, Revision: at}}, Then: []Op{{Key: key, Delete: true}}})
 	return err
 }
 
@@ -102,7 +105,7 @@ func (c *Catalog) ClearGarbage(ctx context.Context, id meta.ShardID, at Revision
 type Audit struct {
 	After     meta.ShardID // the last shard that was passed; zero at the start
 	Finished  meta.Micros  // when the pass ended; 0 while it runs
-	Inherited meta.Lineage // [Catalog.Inherited] when the pass began
+	Inherited meta.Lineage // [Restore.Inherited] when the pass began
 	Revision  Revision     // of the last write; not stored
 }
 
@@ -114,8 +117,8 @@ type auditWire struct {
 }
 
 // Audit returns the state of the latest pass.
-func (c *Catalog) Audit(ctx context.Context) (Audit, error) {
-	p, err := c.kv.Range(ctx, RangeRequest{Prefix: keyAudit, Limit: 1})
+func (x Garbage) Audit(ctx context.Context) (Audit, error) {
+	p, err := x.c.kv.Range(ctx, RangeRequest{Prefix: keyAudit, Limit: 1})
 	if err != nil || len(p.Items) == 0 {
 		return Audit{}, err
 	}
@@ -133,12 +136,12 @@ func (c *Catalog) Audit(ctx context.Context) (Audit, error) {
 // AdvanceAudit writes the state of the pass together with a note for each shard, of which
 // there must be fewer than [MaxOps]. It does nothing if the stored state is no longer at
 // a.Revision.
-func (c *Catalog) AdvanceAudit(ctx context.Context, a Audit, shards []meta.ShardID) error {
+func (x Garbage) AdvanceAudit(ctx context.Context, a Audit, shards []meta.ShardID) error {
 	w := auditWire{Level: Level, Finished: a.Finished, Inherited: a.Inherited}
 	if a.After != (meta.ShardID{}) {
 		w.After = a.After.Key()
 	}
-	_, err := c.commit(ctx, Transaction{
+	_, err := x.c.commit(ctx, Transaction{
 		If:   []Compare{{Kind: CompareMod, Key: keyAudit, Revision: a.Revision}},
 		Then: append(noteOps(shards), Op{Key: keyAudit, Value: encode(w)}),
 	})
@@ -146,7 +149,7 @@ func (c *Catalog) AdvanceAudit(ctx context.Context, a Audit, shards []meta.Shard
 }
 
 // RestartAudit makes a new pass begin.
-func (c *Catalog) RestartAudit(ctx context.Context) error {
-	_, err := c.commit(ctx, Transaction{Then: []Op{{Key: keyAudit, Delete: true}}})
+func (x Garbage) RestartAudit(ctx context.Context) error {
+	_, err := x.c.commit(ctx, Transaction{Then: []Op{{Key: keyAudit, Delete: true}}})
 	return err
 }

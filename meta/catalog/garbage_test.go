@@ -22,20 +22,20 @@ func garbageCatalog(t *testing.T) *catalog.Catalog {
 
 func TestHoldingGarbageKeepsARequestForAListing(t *testing.T) {
 	c, id := garbageCatalog(t), meta.ShardID{Stream: name("a"), Incarnation: 1}
-	held, err := c.HoldGarbage(t.Context(), id, 7, 0)
+	held, err := c.Garbage().Hold(t.Context(), id, 7, 0)
 	if err != nil || held == 0 {
 		t.Fatalf("first hold = %d, %v, want a revision", held, err)
 	}
-	if err := c.NoteGarbage(t.Context(), []meta.ShardID{id}); err != nil {
+	if err := c.Garbage().Note(t.Context(), []meta.ShardID{id}); err != nil {
 		t.Fatal(err)
 	}
-	if again, err := c.HoldGarbage(t.Context(), id, 7, held); err != nil || again != 0 {
+	if again, err := c.Garbage().Hold(t.Context(), id, 7, held); err != nil || again != 0 {
 		t.Fatalf("hold over another note = %d, %v, want 0", again, err)
 	}
-	if err := c.ClearGarbage(t.Context(), id, held); err != nil {
+	if err := c.Garbage().Clear(t.Context(), id, held); err != nil {
 		t.Fatal(err)
 	}
-	if notes, err := c.GarbageNotes(t.Context()); err != nil || len(notes) != 1 || notes[0].Holder != 0 || notes[0].Shard != id {
+	if notes, err := c.Garbage().Notes(t.Context()); err != nil || len(notes) != 1 || notes[0].Holder != 0 || notes[0].Shard != id {
 		t.Errorf("notes = %+v, %v, want one without a holder", notes, err)
 	}
 }
@@ -47,27 +47,27 @@ func TestPurgeWholeCoversPurgesAndChecks(t *testing.T) {
 	for i := range catalog.MaxOps {
 		deleted = append(deleted, meta.Tombstone{Stream: name("a"), Through: meta.Incarnation(i + 1)})
 	}
-	if err := c.PurgeAgain(t.Context(), deleted); err != nil {
+	if err := c.PurgesHandle().Again(t.Context(), deleted); err != nil {
 		t.Fatal(err)
 	}
-	before, _, err := c.OpenPurges(t.Context())
+	before, _, err := c.PurgesHandle().Open(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
 	for _, step := range []error{
-		c.FinishPurge(t.Context(), before[0]),
-		c.PurgeWhole(t.Context(), name("a")),
-		c.FinishPurge(t.Context(), before[1]), // It was read before the change, so it stays open.
+		c.PurgesHandle().Finish(t.Context(), before[0]),
+		c.PurgesHandle().MakeWhole(t.Context(), name("a")),
+		c.PurgesHandle().Finish(t.Context(), before[1]), // It was read before the change, so it stays open.
 	} {
 		if step != nil {
 			t.Fatal(step)
 		}
 	}
-	open, _, err := c.OpenPurges(t.Context())
+	open, _, err := c.PurgesHandle().Open(t.Context())
 	if err != nil || len(open) != len(deleted)-1 {
 		t.Fatalf("%d open purges, %v, want %d", len(open), err, len(deleted)-1)
 	}
-	checks, err := c.PurgeChecks(t.Context())
+	checks, err := c.PurgesHandle().Checks(t.Context())
 	if err != nil || len(checks) != 1 {
 		t.Fatalf("%d checks, %v, want 1", len(checks), err)
 	}

@@ -8,7 +8,7 @@ import (
 )
 
 // Shard reads a shard's row; meta.ErrNotFound, or meta.ErrDeleted (a NotFound
-// too) when a tombstone covers its incarnation. See also [Catalog.ExplainAbsent].
+// too) when a tombstone covers its incarnation. See also [Streams.ExplainAbsent].
 func (c *Catalog) Shard(ctx context.Context, id meta.ShardID) (ShardRow, error) {
 	kv, found, _, err := c.kv.Get(ctx, shardKey(id))
 	if err != nil {
@@ -17,7 +17,7 @@ func (c *Catalog) Shard(ctx context.Context, id meta.ShardID) (ShardRow, error) 
 	if found {
 		return decodeShard(kv)
 	}
-	t, _, _, err := c.tombstone(ctx, id.Stream)
+	t, _, _, err := c.TombstonesHandle().read(ctx, id.Stream)
 	if err != nil {
 		return ShardRow{}, err
 	}
@@ -25,12 +25,12 @@ func (c *Catalog) Shard(ctx context.Context, id meta.ShardID) (ShardRow, error) 
 		gone := meta.Errorf(meta.ErrDeleted, "stream %s, incarnation %s, was deleted", id.Stream, meta.Hex(id.Incarnation))
 		return ShardRow{}, meta.Errorf(meta.ErrNotFound, "%w", gone)
 	}
-	return ShardRow{}, c.explainAbsentShard(ctx, id)
+	return ShardRow{}, c.Shards().explainAbsent(ctx, id)
 }
 
-// Shards reads the rows of all shards of one creation of a stream.
-func (c *Catalog) Shards(ctx context.Context, s StreamRow) ([]ShardRow, error) {
-	p, err := c.kv.Range(ctx, RangeRequest{Prefix: incarnationDir(s)})
+// Of reads the rows of all shards of one creation of a stream.
+func (x Shards) Of(ctx context.Context, s StreamRow) ([]ShardRow, error) {
+	p, err := x.c.kv.Range(ctx, RangeRequest{Prefix: incarnationDir(s)})
 	if err != nil {
 		return nil, err
 	}
@@ -49,15 +49,15 @@ func decodeShards(items []KeyValue) ([]ShardRow, error) {
 	return rows, nil
 }
 
-// AllShards lists the rows of every shard, in key order, for the controller.
+// List lists the rows of every shard, in key order, for the controller.
 // after is the last shard of the page before (nil for the first); at is its
 // revision, 0 for the present: pages of one listing show one moment.
-func (c *Catalog) AllShards(ctx context.Context, after *meta.ShardID, at Revision, limit int) (rows []ShardRow, seen Revision, more bool, err error) {
+func (x Shards) List(ctx context.Context, after *meta.ShardID, at Revision, limit int) (rows []ShardRow, seen Revision, more bool, err error) {
 	r := RangeRequest{Prefix: dirShards, Limit: limit, Revision: at}
 	if after != nil {
 		r.After = shardKey(*after)
 	}
-	p, err := c.kv.Range(ctx, r)
+	p, err := x.c.kv.Range(ctx, r)
 	if err != nil {
 		return nil, 0, false, err
 	}
@@ -95,22 +95,22 @@ func Granted(row ShardRow, leader meta.Member, boot meta.BootNonce, form []meta.
 // Grant writes [Granted], comparing the revision the row was read at. Errors:
 // meta.ErrConflict (read again), meta.ErrUnknown (call Settle with the row that
 // was read and the one returned).
-func (c *Catalog) Grant(ctx context.Context, row ShardRow, leader meta.Member, boot meta.BootNonce, form []meta.Member) (ShardRow, error) {
+func (x Shards) Grant(ctx context.Context, row ShardRow, leader meta.Member, boot meta.BootNonce, form []meta.Member) (ShardRow, error) {
 	next, err := Granted(row, leader, boot, form)
 	if err != nil {
 		return ShardRow{}, err
 	}
-	if c.opt.Twins.GrantFromRegistrations {
-		if next, err = c.membersFromRegistrations(ctx, next); err != nil {
+	if x.c.opt.Twins.GrantFromRegistrations {
+		if next, err = x.membersFromRegistrations(ctx, next); err != nil {
 			return ShardRow{}, err
 		}
 	}
-	return c.writeShard(ctx, row, next, c.opt.Twins.GrantUnguarded)
+	return x.write(ctx, row, next, x.c.opt.Twins.GrantUnguarded)
 }
 
 // membersFromRegistrations is what a grant must never do.
-func (c *Catalog) membersFromRegistrations(ctx context.Context, row ShardRow) (ShardRow, error) {
-	brokers, err := c.Brokers(ctx)
+func (x Shards) membersFromRegistrations(ctx context.Context, row ShardRow) (ShardRow, error) {
+	brokers, err := x.c.BrokersHandle().List(ctx)
 	for _, b := range brokers {
 		for i, m := range row.Members {
 			if m.Broker == b.ID {
@@ -124,8 +124,8 @@ func (c *Catalog) membersFromRegistrations(ctx context.Context, row ShardRow) (S
 	return row, err
 }
 
-// writeShard replaces a row that was read by its successor.
-func (c *Catalog) writeShard(ctx context.Context, row, next ShardRow, unguarded bool, also ...Op) (ShardRow, error) {
+// write replaces a row that was read by its successor.
+func (x Shards) write(ctx context.Context, row, next ShardRow, unguarded bool, also ...Op) (ShardRow, error) {
 	if err := next.validate(); err != nil {
 		return ShardRow{}, err
 	}
@@ -133,7 +133,7 @@ func (c *Catalog) writeShard(ctx context.Context, row, next ShardRow, unguarded 
 	if !unguarded {
 		t.If = unchanged(shardKey(row.ID), row.Revision, encodeShard(row))
 	}
-	r, err := c.commit(ctx, t)
+	r, err := x.c.commit(ctx, t)
 	if err != nil {
 		return next, err
 	}
@@ -149,25 +149,25 @@ func (c *Catalog) writeShard(ctx context.Context, row, next ShardRow, unguarded 
 
 // ChangeMembers replaces the members, at the word of the epoch's leader, who must
 // stay one. The caller has made sure of the joint majorities before. Errors as in Grant.
-func (c *Catalog) ChangeMembers(ctx context.Context, row ShardRow, by meta.Member, boot meta.BootNonce, members []meta.Member, committed meta.LSN) (ShardRow, error) {
+func (x Shards) ChangeMembers(ctx context.Context, row ShardRow, by meta.Member, boot meta.BootNonce, members []meta.Member, committed meta.LSN) (ShardRow, error) {
 	if row.State != ShardServed || row.Leader != by || row.Boot != boot {
 		return ShardRow{}, meta.Errorf(meta.ErrConflict, "shard %s: only the leader of epoch %d, %s, may change its members", row.ID, row.Epoch, row.Leader)
 	}
 	next := row
 	next.Members = sorted(members)
 	next.Committed = max(row.Committed, committed)
-	return c.writeShard(ctx, row, next, false)
+	return x.write(ctx, row, next, false)
 }
 
 // Hibernate takes the replica set away from a shard whose leader has closed the
 // epoch and put all of it in the bucket: base is that manifest, end the epoch's
 // last LSN, expiry when retention by age wants it awake (0: never). Errors as in Grant.
-func (c *Catalog) Hibernate(ctx context.Context, row ShardRow, by meta.Member, boot meta.BootNonce, base Base, end meta.LSN, expiry meta.Micros) (ShardRow, error) {
-	return c.HibernateBehind(ctx, row, by, boot, base, end, expiry, nil)
+func (x Shards) Hibernate(ctx context.Context, row ShardRow, by meta.Member, boot meta.BootNonce, base Base, end meta.LSN, expiry meta.Micros) (ShardRow, error) {
+	return x.HibernateBehind(ctx, row, by, boot, base, end, expiry, nil)
 }
 
-// HibernateBehind is [Catalog.Hibernate] that stores notes for the shard's feeds in the same transaction.
-func (c *Catalog) HibernateBehind(
+// HibernateBehind is [Shards.Hibernate] that stores notes for the shard's feeds in the same transaction.
+func (x Shards) HibernateBehind(
 	ctx context.Context, row ShardRow, by meta.Member, boot meta.BootNonce, base Base, end meta.LSN, expiry meta.Micros, notes []FeedBacklog,
 ) (ShardRow, error) {
 	var also []Op
@@ -185,13 +185,13 @@ func (c *Catalog) HibernateBehind(
 	next.Committed = max(row.Committed, end)
 	next.Leader, next.Boot, next.Members = meta.Member{}, 0, nil
 	if !row.inherits() {
-		return c.writeShard(ctx, row, next, false, also...)
+		return x.write(ctx, row, next, false, also...)
 	}
-	timeline, err := c.Timeline(ctx, row) // the base that proves one of its forks is replaced now
+	timeline, err := x.c.Timelines().Get(ctx, row) // the base that proves one of its forks is replaced now
 	if err != nil {
 		return ShardRow{}, err
 	}
-	return c.writeShard(ctx, row, next, false, append(also, ShardTimeline{row.ID, timeline}.put())...)
+	return x.write(ctx, row, next, false, append(also, ShardTimeline{row.ID, timeline}.put())...)
 }
 
 // Abandonment is an operator's word that a shard goes on from what one copy, or
@@ -208,11 +208,11 @@ type Abandonment struct {
 	CanServe bool
 	Why      string // what CanServe rests on, for the error
 	// Shared is the offset below which the next lineage is proven to have the same records as
-	// the row's. See [Catalog.Timeline].
+	// the row's. See [Timelines.Get].
 	Shared meta.Offset
 	// Kept is the end of the records that the next lineage takes over from a replica, proven or not.
 	Kept meta.Offset
-	// Root is set if packs may hold slices of the shard. It is [Catalog.PackRoot] as it was read
+	// Root is set if packs may hold slices of the shard. It is [Packs.Root] as it was read
 	// before the bucket was. The abandon then adds a [PackCut], and is a meta.ErrConflict if
 	// another root has been committed since, because that one may lack the mark.
 	Root *PackRoot
@@ -244,16 +244,16 @@ func Abandoned(row ShardRow, a Abandonment) (ShardRow, error) {
 }
 
 // Abandon writes [Abandoned], comparing the row's revision. Errors as in Grant.
-func (c *Catalog) Abandon(ctx context.Context, row ShardRow, a Abandonment) (ShardRow, error) {
+func (x Shards) Abandon(ctx context.Context, row ShardRow, a Abandonment) (ShardRow, error) {
 	next, err := Abandoned(row, a)
 	if err != nil {
 		return ShardRow{}, err
 	}
-	timeline, err := c.Timeline(ctx, row)
+	timeline, err := x.c.Timelines().Get(ctx, row)
 	if err != nil {
 		return ShardRow{}, err
 	}
-	guarded, ops, err := c.withPackCut(next, a)
+	guarded, ops, err := x.c.Packs().withCut(next, a)
 	if err != nil {
 		return ShardRow{}, err
 	}
@@ -261,11 +261,11 @@ func (c *Catalog) Abandon(ctx context.Context, row ShardRow, a Abandonment) (Sha
 	if a.Kept > a.Shared {
 		timeline.Forks[len(timeline.Forks)-1].Kept = a.Kept
 	}
-	return guarded.writeShard(ctx, row, next, false, append(ops, ShardTimeline{row.ID, timeline}.record()...)...)
+	return guarded.Shards().write(ctx, row, next, false, append(ops, ShardTimeline{row.ID, timeline}.record()...)...)
 }
 
 // Filled ends [ShardFilling]: the shard sleeps, and goes on from a base. Errors as in Grant.
-func (c *Catalog) Filled(ctx context.Context, row ShardRow, lineage meta.Lineage, epoch meta.Epoch, base Base) (ShardRow, error) {
+func (x Shards) Filled(ctx context.Context, row ShardRow, lineage meta.Lineage, epoch meta.Epoch, base Base) (ShardRow, error) {
 	if row.State != ShardFilling {
 		return row, meta.Invalidf("shard %s is %s: there is nothing to fill", row.ID, row.State)
 	}
@@ -273,15 +273,15 @@ func (c *Catalog) Filled(ctx context.Context, row ShardRow, lineage meta.Lineage
 	if epoch == 0 { // there was nothing
 		next = ShardRow{ID: row.ID, State: ShardCreated, Lineage: row.Lineage}
 	}
-	return c.writeShard(ctx, row, next, false)
+	return x.write(ctx, row, next, false)
 }
 
 // NoteCommitted raises the row's "committed to at least". Errors as in Grant.
-func (c *Catalog) NoteCommitted(ctx context.Context, row ShardRow, lsn meta.LSN) (ShardRow, error) {
+func (x Shards) NoteCommitted(ctx context.Context, row ShardRow, lsn meta.LSN) (ShardRow, error) {
 	if lsn <= row.Committed {
 		return row, nil
 	}
 	next := row
 	next.Committed = lsn
-	return c.writeShard(ctx, row, next, false)
+	return x.write(ctx, row, next, false)
 }

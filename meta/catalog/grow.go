@@ -35,16 +35,16 @@ type GrowStream struct {
 
 // Grow adds empty shards to a stream in one transaction. It changes nothing if the stream has that
 // number already, so it can be repeated. Errors: meta.ErrNotFound, meta.ErrInvalid.
-func (c *Catalog) Grow(ctx context.Context, want GrowStream) (StreamRow, error) {
+func (x Streams) Grow(ctx context.Context, want GrowStream) (StreamRow, error) {
 	if want.Shards == 0 || want.Shards > meta.ShardLimit {
 		return StreamRow{}, meta.Invalidf("stream %s cannot have %d shards: use 1 to %d", want.Name, want.Shards, meta.ShardLimit)
 	}
 	unknown := false // An attempt may have been applied.
-	return change(ctx, c, "add shards to stream "+want.Name.String(), func() (StreamRow, error) {
-		row, err := c.Stream(ctx, want.Name)
+	return change(ctx, x.c, "add shards to stream "+want.Name.String(), func() (StreamRow, error) {
+		row, err := x.c.Stream(ctx, want.Name)
 		switch {
 		case err != nil:
-			return row, c.ExplainAbsent(ctx, want.Name, want.Incarnation, err)
+			return row, x.ExplainAbsent(ctx, want.Name, want.Incarnation, err)
 		case want.Incarnation != 0 && row.Incarnation != want.Incarnation:
 			gone := meta.Errorf(meta.ErrDeleted, "stream %s: incarnation %d was deleted, and the name now belongs to incarnation %d", row.Name, want.Incarnation, row.Incarnation)
 			return StreamRow{}, meta.Errorf(meta.ErrNotFound, "%w", gone)
@@ -52,21 +52,21 @@ func (c *Catalog) Grow(ctx context.Context, want GrowStream) (StreamRow, error) 
 			return row, nil
 		}
 		want.Incarnation = row.Incarnation // A retry never reaches a later stream of the name.
-		if err := c.checkGrowth(ctx, row, want); err != nil {
+		if err := x.checkGrowth(ctx, row, want); err != nil {
 			return StreamRow{}, err
 		}
 		if want.DryRun {
 			row.Shards = want.Shards
 			return row, nil
 		}
-		row, err = c.growOnce(ctx, row, want.Shards)
+		row, err = x.growOnce(ctx, row, want.Shards)
 		unknown = unknown || isUnknown(err)
 		return row, err
 	})
 }
 
 // checkGrowth returns the reason why a stream cannot get that number of shards, or nil.
-func (c *Catalog) checkGrowth(ctx context.Context, row StreamRow, want GrowStream) error {
+func (x Streams) checkGrowth(ctx context.Context, row StreamRow, want GrowStream) error {
 	switch {
 	case want.Shards < row.Shards:
 		return meta.Invalidf("stream %s has %d shards, and shards cannot be removed: ask for more than %d", row.Name, row.Shards, row.Shards)
@@ -82,7 +82,7 @@ func (c *Catalog) checkGrowth(ctx context.Context, row StreamRow, want GrowStrea
 		return meta.Invalidf("stream %s is compacted and cannot gain shards, because its keys would move away from their values: create another stream and copy the records", row.Name)
 	}
 	// A shard never returns to this state, so the transaction need not compare the rows.
-	rows, err := c.Shards(ctx, row)
+	rows, err := x.c.Shards().Of(ctx, row)
 	if slices.ContainsFunc(rows, func(s ShardRow) bool { return s.State == ShardFilling }) {
 		return meta.Invalidf("stream %s is still being filled: add shards when `varve stream undelete` or `varve migrate promote` has finished", row.Name)
 	}
@@ -91,12 +91,12 @@ func (c *Catalog) checkGrowth(ctx context.Context, row StreamRow, want GrowStrea
 
 // growOnce tries the transaction once. A delete compares the stream's row too, so it cannot leave
 // the new shards behind.
-func (c *Catalog) growOnce(ctx context.Context, row StreamRow, shards uint32) (StreamRow, error) {
-	cluster, err := c.Cluster(ctx)
+func (x Streams) growOnce(ctx context.Context, row StreamRow, shards uint32) (StreamRow, error) {
+	cluster, err := x.c.Cluster(ctx)
 	if err != nil {
 		return StreamRow{}, err
 	}
-	counted, err := c.reserve(ctx, row.Name.Namespace, Usage{Shards: uint64(shards - row.Shards)})
+	counted, err := x.c.rowCounts().reserve(ctx, row.Name.Namespace, Usage{Shards: uint64(shards - row.Shards)})
 	if err != nil {
 		return StreamRow{}, err
 	}
@@ -104,16 +104,16 @@ func (c *Catalog) growOnce(ctx context.Context, row StreamRow, shards uint32) (S
 	for n := row.Shards; n < shards; n++ {
 		added = append(added, ShardRow{ID: row.Shard(n), State: ShardCreated, Lineage: cluster.FirstLineage()})
 	}
-	return c.addShards(ctx, row, added, c.Enabled(FeatureSafeDefaults), Transaction{If: counted.If, Then: counted.Then})
+	return x.addShards(ctx, row, added, x.c.Enabled(FeatureSafeDefaults), Transaction{If: counted.If, Then: counted.Then})
 }
 
 // Regrow repeats a growth that the catalog has lost. Shards has a row for each shard of the grown stream, and
 // those that are missing are added. Quotas do not apply, as in a restore. It can be repeated. The error is
 // meta.ErrNotFound if the stream was deleted.
-func (c *Catalog) Regrow(ctx context.Context, shards []ShardRow) error {
+func (x Streams) Regrow(ctx context.Context, shards []ShardRow) error {
 	id := shards[0].ID
-	_, err := change(ctx, c, "add lost shards to stream "+id.Stream.String(), func() (StreamRow, error) {
-		row, err := c.Stream(ctx, id.Stream)
+	_, err := change(ctx, x.c, "add lost shards to stream "+id.Stream.String(), func() (StreamRow, error) {
+		row, err := x.c.Stream(ctx, id.Stream)
 		if err != nil {
 			return row, err
 		}
@@ -123,29 +123,29 @@ func (c *Catalog) Regrow(ctx context.Context, shards []ShardRow) error {
 		if int(row.Shards) >= len(shards) {
 			return row, nil
 		}
-		return c.addShards(ctx, row, shards[row.Shards:], false, Transaction{Then: forgetCounts(id.Stream.Namespace)})
+		return x.addShards(ctx, row, shards[row.Shards:], false, Transaction{Then: forgetCounts(id.Stream.Namespace)})
 	})
 	return err
 }
 
 // addShards commits the rows of a stream's next shards, together with the change of its namespace's counts.
-func (c *Catalog) addShards(ctx context.Context, row StreamRow, added []ShardRow, safeDefaults bool, counted Transaction) (StreamRow, error) {
+func (x Streams) addShards(ctx context.Context, row StreamRow, added []ShardRow, safeDefaults bool, counted Transaction) (StreamRow, error) {
 	next := row
 	next.Shards += uint32(len(added))
 	if safeDefaults {
 		next.Config.UnfencedFrom = cmp.Or(row.Config.UnfencedFrom, row.Shards)
-		next.Config.Growths = row.Config.Growths.with(row.Shards, meta.MicrosOf(c.opt.Now())+1)
-		next.Updated = max(row.Updated+1, meta.MicrosOf(c.opt.Now()))
+		next.Config.Growths = row.Config.Growths.with(row.Shards, meta.MicrosOf(x.c.opt.Now())+1)
+		next.Updated = max(row.Updated+1, meta.MicrosOf(x.c.opt.Now()))
 	}
 	if row.Config.Compact {
-		next.Config.KeysMoved, next.Updated = true, max(row.Updated+1, meta.MicrosOf(c.opt.Now()))
+		next.Config.KeysMoved, next.Updated = true, max(row.Updated+1, meta.MicrosOf(x.c.opt.Now()))
 	}
 	ops := []Op{{Key: streamKey(row.Name), Value: EncodeStream(next)}, {Key: keyGrown, Value: EncodeStream(next)}}
 	for _, s := range added {
 		ops = append(ops, rewrite(nil, &s, false)...)
 	}
 	absent := unchanged(shardKey(row.Shard(row.Shards)), 0, nil) // It shows a full store that keys are created.
-	r, err := c.commitJournaled(ctx, Transaction{
+	r, err := x.c.commitJournaled(ctx, Transaction{
 		If:   slices.Concat(unchanged(streamKey(row.Name), row.Revision, EncodeStream(row)), absent, counted.If),
 		Then: append(ops, counted.Then...),
 	})
@@ -158,9 +158,9 @@ func (c *Catalog) addShards(ctx context.Context, row StreamRow, added []ShardRow
 
 // NoteFenceInherited records that all shards of a row have inherited their fence; see [StreamConfig.UnfencedFrom].
 // It returns the current row, which may have gained further shards that have not.
-func (c *Catalog) NoteFenceInherited(ctx context.Context, fenced StreamRow) (StreamRow, error) {
-	return change(ctx, c, "record the fence of the added shards of stream "+fenced.Name.String(), func() (StreamRow, error) {
-		row, err := c.Stream(ctx, fenced.Name)
+func (x Streams) NoteFenceInherited(ctx context.Context, fenced StreamRow) (StreamRow, error) {
+	return change(ctx, x.c, "record the fence of the added shards of stream "+fenced.Name.String(), func() (StreamRow, error) {
+		row, err := x.c.Stream(ctx, fenced.Name)
 		if err != nil {
 			return row, err
 		}
@@ -175,8 +175,8 @@ func (c *Catalog) NoteFenceInherited(ctx context.Context, fenced StreamRow) (Str
 		if row.Shards > fenced.Shards {
 			next.Config.UnfencedFrom = fenced.Shards
 		}
-		next.Updated = max(row.Updated+1, meta.MicrosOf(c.opt.Now()))
-		r, err := c.commitJournaled(ctx, Transaction{
+		next.Updated = max(row.Updated+1, meta.MicrosOf(x.c.opt.Now()))
+		r, err := x.c.commitJournaled(ctx, Transaction{
 			If:   unchanged(streamKey(row.Name), row.Revision, EncodeStream(row)),
 			Then: []Op{{Key: streamKey(row.Name), Value: EncodeStream(next)}},
 		})
@@ -194,16 +194,16 @@ func (c *Catalog) NoteFenceInherited(ctx context.Context, fenced StreamRow) (Str
 // FollowGrowth calls grown with the name of each stream that gains shards, until ctx ends. The zero
 // name stands for any streams whose growth it may have missed. It passes each failure to read the
 // catalog to failed, and tries again a second later.
-func (c *Catalog) FollowGrowth(ctx context.Context, grown func(meta.StreamName), failed func(error)) {
+func (x Streams) FollowGrowth(ctx context.Context, grown func(meta.StreamName), failed func(error)) {
 	var reported Revision
 	for ctx.Err() == nil {
-		kv, _, at, err := c.kv.Get(ctx, keyGrown)
+		kv, _, at, err := x.c.kv.Get(ctx, keyGrown)
 		if err == nil {
 			if kv.Mod != reported {
 				reported = kv.Mod
 				grown(meta.StreamName{})
 			}
-			err = c.watchGrowth(ctx, at+1, func(name meta.StreamName, at Revision) {
+			err = x.watchGrowth(ctx, at+1, func(name meta.StreamName, at Revision) {
 				reported = at
 				grown(name)
 			})
@@ -220,8 +220,8 @@ func (c *Catalog) FollowGrowth(ctx context.Context, grown func(meta.StreamName),
 
 // watchGrowth reports each growth from a revision on, until the watch or ctx ends. A row that
 // cannot be decoded is reported with the zero name.
-func (c *Catalog) watchGrowth(ctx context.Context, from Revision, grown func(meta.StreamName, Revision)) error {
-	w := c.kv.Watch(ctx, keyGrown, from)
+func (x Streams) watchGrowth(ctx context.Context, from Revision, grown func(meta.StreamName, Revision)) error {
+	w := x.c.kv.Watch(ctx, keyGrown, from)
 	defer w.Close()
 	for {
 		select {

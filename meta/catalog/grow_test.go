@@ -25,7 +25,7 @@ func growingCatalog(t *testing.T, kv catalog.KV) *catalog.Catalog {
 
 func growTo(t *testing.T, c *catalog.Catalog, n string, shards uint32) catalog.StreamRow {
 	t.Helper()
-	row, err := c.Grow(t.Context(), catalog.GrowStream{Name: name(n), Shards: shards})
+	row, err := c.StreamsHandle().Grow(t.Context(), catalog.GrowStream{Name: name(n), Shards: shards})
 	if err != nil {
 		t.Fatalf("growing %s to %d shards: %v", n, shards, err)
 	}
@@ -39,7 +39,7 @@ func wantShardRows(t *testing.T, c *catalog.Catalog, n string, want uint32) []ca
 	if err != nil {
 		t.Fatal(err)
 	}
-	rows, err := c.Shards(t.Context(), row)
+	rows, err := c.Shards().Of(t.Context(), row)
 	if err != nil || row.Shards != want || len(rows) != int(want) {
 		t.Fatalf("stream %s has %d shards and %d rows (error %v), want %d", n, row.Shards, len(rows), err, want)
 	}
@@ -70,7 +70,7 @@ func TestGrowKeepsTheOldShards(t *testing.T) {
 	c := growingCatalog(t, memkv.New(memkv.Options{}))
 	before := create(t, c, "a")
 	served := grant(t, c, before, "b1")
-	if row, err := c.Grow(t.Context(), catalog.GrowStream{Name: before.Name, Shards: 3, DryRun: true}); err != nil || row.Shards != 3 {
+	if row, err := c.StreamsHandle().Grow(t.Context(), catalog.GrowStream{Name: before.Name, Shards: 3, DryRun: true}); err != nil || row.Shards != 3 {
 		t.Fatalf("dry run = %d shards, %v, want 3", row.Shards, err)
 	}
 	wantShardRows(t, c, "a", 1)
@@ -90,7 +90,7 @@ func TestGrowRefusals(t *testing.T) {
 		{Name: name("table"), Config: catalog.StreamConfig{Compact: true}},
 		{Name: name("copy"), Filling: true},
 	} {
-		if _, _, err := c.Create(t.Context(), want); err != nil {
+		if _, _, err := c.StreamsHandle().Create(t.Context(), want); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -108,13 +108,13 @@ func TestGrowRefusals(t *testing.T) {
 		{catalog.GrowStream{Name: name("none"), Shards: 2}, meta.ErrNotFound, "does not exist"},
 	} {
 		for _, row.request.DryRun = range []bool{true, false} {
-			if _, err := c.Grow(t.Context(), row.request); !errors.Is(err, row.kind) || !strings.Contains(err.Error(), row.says) {
+			if _, err := c.StreamsHandle().Grow(t.Context(), row.request); !errors.Is(err, row.kind) || !strings.Contains(err.Error(), row.says) {
 				t.Errorf("%+v: error = %v, want %v with %q", row.request, err, row.kind, row.says)
 			}
 		}
 	}
 	wantShardRows(t, c, "plain", 4)
-	if _, _, err := c.Create(t.Context(), catalog.CreateStream{Name: name("huge"), Shards: meta.ShardLimit + 1}); !errors.Is(err, meta.ErrInvalid) {
+	if _, _, err := c.StreamsHandle().Create(t.Context(), catalog.CreateStream{Name: name("huge"), Shards: meta.ShardLimit + 1}); !errors.Is(err, meta.ErrInvalid) {
 		t.Errorf("creating 257 shards: error = %v, want invalid", err)
 	}
 }
@@ -133,13 +133,13 @@ func TestDeletingTheLargestStreamLeavesNothingAndSparesItsNeighbours(t *testing.
 			members = append(members, member(fmt.Sprint("b", i)))
 		}
 		for _, row := range wantShardRows(t, c, "a", meta.ShardLimit) {
-			row, err := c.Grant(ctx, row, members[0], 1, members)
+			row, err := c.Shards().Grant(ctx, row, members[0], 1, members)
 			switch {
 			case err != nil:
 			case row.ID.Shard == 100: // This adds a key in expiries/.
-				_, err = c.Hibernate(ctx, row, members[0], 1, catalog.Base{}, 0, 5)
+				_, err = c.Shards().Hibernate(ctx, row, members[0], 1, catalog.Base{}, 0, 5)
 			case row.ID.Shard == 200: // This adds a key in cuts/.
-				_, err = c.Abandon(ctx, row, catalog.Abandonment{Survivor: members[1], Boot: 1})
+				_, err = c.Shards().Abandon(ctx, row, catalog.Abandonment{Survivor: members[1], Boot: 1})
 			}
 			if err != nil {
 				t.Fatal(err)
@@ -171,7 +171,7 @@ func TestGrowAndDeleteRace(t *testing.T) {
 		remove(t, c, "a")
 		create(t, c, "a")
 	}
-	if _, err := slow.Grow(t.Context(), catalog.GrowStream{Name: name("a"), Shards: 4}); !errors.Is(err, meta.ErrDeleted) {
+	if _, err := slow.StreamsHandle().Grow(t.Context(), catalog.GrowStream{Name: name("a"), Shards: 4}); !errors.Is(err, meta.ErrDeleted) {
 		t.Errorf("a growth that a delete overtook: error = %v, want deleted", err)
 	}
 	if keys := keysWith(t, kv, "shards/"); len(keys) != 1 {
@@ -200,7 +200,7 @@ func TestFollowGrowthNamesTheStreamUnlessItMissedTheChange(t *testing.T) {
 		c, calls := growingCatalog(t, kv), make(chan meta.StreamName, 10)
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
-		go c.FollowGrowth(ctx, func(n meta.StreamName) { calls <- n }, func(error) {})
+		go c.StreamsHandle().FollowGrowth(ctx, func(n meta.StreamName) { calls <- n }, func(error) {})
 		for i, step := range []struct {
 			do   func()
 			want []meta.StreamName
@@ -240,7 +240,7 @@ func TestImportingTheGoldenLargeStream(t *testing.T) {
 		t.Fatal(err)
 	}
 	kv := releasedStore(t)
-	if err := reopen(t, kv, catalog.Options{}).Import(t.Context(), e); err != nil {
+	if err := reopen(t, kv, catalog.Options{}).Restore().Import(t.Context(), e); err != nil {
 		t.Fatal(err)
 	}
 	c := reopen(t, kv, catalog.Options{})

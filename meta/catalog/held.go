@@ -10,11 +10,11 @@ import (
 
 // Holders lists the brokers that some shard's row names as a member, by id,
 // registered or not.
-func (c *Catalog) Holders(ctx context.Context) ([]meta.BrokerID, error) {
+func (x Shards) Holders(ctx context.Context) ([]meta.BrokerID, error) {
 	var all []meta.BrokerID
 	r := RangeRequest{Prefix: dirByBroker, Limit: 1}
 	for {
-		p, err := c.kv.Range(ctx, r)
+		p, err := x.c.kv.Range(ctx, r)
 		if err != nil || len(p.Items) == 0 {
 			return all, err
 		}
@@ -27,12 +27,12 @@ func (c *Catalog) Holders(ctx context.Context) ([]meta.BrokerID, error) {
 // Held lists the rows that name a broker as a member, in key order, from the first
 // one after `after` (nil: from the start), at most limit. Every page shows the
 // present; more says that there is another.
-func (c *Catalog) Held(ctx context.Context, b meta.BrokerID, after *meta.ShardID, limit int) (rows []ShardRow, more bool, err error) {
+func (x Shards) Held(ctx context.Context, b meta.BrokerID, after *meta.ShardID, limit int) (rows []ShardRow, more bool, err error) {
 	r := RangeRequest{Prefix: byBrokerDir(b), Limit: limit}
 	if after != nil {
 		r.After = byBrokerKey(b, *after)
 	}
-	p, err := c.kv.Range(ctx, r)
+	p, err := x.c.kv.Range(ctx, r)
 	if err != nil {
 		return nil, false, err
 	}
@@ -41,11 +41,11 @@ func (c *Catalog) Held(ctx context.Context, b meta.BrokerID, after *meta.ShardID
 }
 
 // EachHeld goes through all rows that name a broker as a member, a page at a time.
-func (c *Catalog) EachHeld(ctx context.Context, b meta.BrokerID) iter.Seq2[ShardRow, error] {
+func (x Shards) EachHeld(ctx context.Context, b meta.BrokerID) iter.Seq2[ShardRow, error] {
 	return func(yield func(ShardRow, error) bool) {
 		var last *meta.ShardID
 		for more := true; more; {
-			rows, next, err := c.Held(ctx, b, last, 1000)
+			rows, next, err := x.Held(ctx, b, last, 1000)
 			if err != nil {
 				yield(ShardRow{}, err)
 				return
@@ -61,8 +61,8 @@ func (c *Catalog) EachHeld(ctx context.Context, b meta.BrokerID) iter.Seq2[Shard
 }
 
 // Load counts the shards that a broker leads and holds.
-func (c *Catalog) Load(ctx context.Context, b meta.BrokerID) (leads, holds int, err error) {
-	for row, err := range c.EachHeld(ctx, b) {
+func (x Shards) Load(ctx context.Context, b meta.BrokerID) (leads, holds int, err error) {
+	for row, err := range x.EachHeld(ctx, b) {
 		if err != nil {
 			return 0, 0, err
 		}

@@ -16,7 +16,7 @@ import (
 func TestHeldIsWhatTheRowsSay(t *testing.T) {
 	onBoth(t, func(t *testing.T, kv compactor) {
 		c := setUp(t, kv, catalog.Options{})
-		if ids, err := c.Holders(t.Context()); err != nil || len(ids) != 0 {
+		if ids, err := c.Shards().Holders(t.Context()); err != nil || len(ids) != 0 {
 			t.Fatalf("nobody holds anything: %v, %v", ids, err)
 		}
 		want := map[meta.BrokerID][]catalog.ShardRow{}
@@ -29,7 +29,7 @@ func TestHeldIsWhatTheRowsSay(t *testing.T) {
 		}
 		create(t, c, "nobody-holds-this")
 
-		ids, err := c.Holders(t.Context())
+		ids, err := c.Shards().Holders(t.Context())
 		if err != nil || !slices.Equal(slices.Sorted(slices.Values(ids)), []meta.BrokerID{"b", "b-1", "b.1", "b1", "c"}) {
 			t.Errorf("holders %v, %v", ids, err)
 		}
@@ -38,7 +38,7 @@ func TestHeldIsWhatTheRowsSay(t *testing.T) {
 			var after *meta.ShardID
 			for more := true; more; {
 				var page []catalog.ShardRow
-				if page, more, err = c.Held(t.Context(), id, after, 2); err != nil {
+				if page, more, err = c.Shards().Held(t.Context(), id, after, 2); err != nil {
 					t.Fatal(err)
 				}
 				got = append(got, page...)

@@ -57,7 +57,7 @@ func setUp(t *testing.T, kv catalog.KV, opt catalog.Options) *catalog.Catalog {
 		t.Fatal(err)
 	}
 	c := reopen(t, kv, opt)
-	if _, err := c.CreateNamespace(t.Context(), "logs", catalog.NamespaceConfig{}, "first"); err != nil {
+	if _, err := c.NamespacesHandle().Create(t.Context(), "logs", catalog.NamespaceConfig{}, "first"); err != nil {
 		t.Fatal(err)
 	}
 	return c
@@ -110,7 +110,7 @@ func name(s string) meta.StreamName { return meta.StreamName{Namespace: "logs", 
 
 func create(t *testing.T, c *catalog.Catalog, n string) catalog.StreamRow {
 	t.Helper()
-	row, _, err := c.Create(t.Context(), catalog.CreateStream{Name: name(n)})
+	row, _, err := c.StreamsHandle().Create(t.Context(), catalog.CreateStream{Name: name(n)})
 	if err != nil {
 		t.Fatalf("create %s: %v", n, err)
 	}
@@ -119,7 +119,7 @@ func create(t *testing.T, c *catalog.Catalog, n string) catalog.StreamRow {
 
 func remove(t *testing.T, c *catalog.Catalog, n string) catalog.Deleted {
 	t.Helper()
-	d, err := c.Delete(t.Context(), name(n), 0)
+	d, err := c.StreamsHandle().Delete(t.Context(), name(n), 0)
 	if err != nil {
 		t.Fatalf("delete %s: %v", n, err)
 	}
@@ -148,7 +148,7 @@ func grant(t *testing.T, c *catalog.Catalog, s catalog.StreamRow, brokers ...str
 	for _, b := range brokers {
 		ms = append(ms, member(b))
 	}
-	row, err := c.Grant(t.Context(), shardOf(t, c, s), ms[0], 7, ms)
+	row, err := c.Shards().Grant(t.Context(), shardOf(t, c, s), ms[0], 7, ms)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -161,7 +161,7 @@ func export(ctx context.Context, c *catalog.Catalog) (catalog.Export, error) {
 	if err != nil {
 		return e, err
 	}
-	for s, err := range c.EachStream(ctx, e.Revision) {
+	for s, err := range c.StreamsHandle().Each(ctx, e.Revision) {
 		if err != nil {
 			return e, err
 		}

@@ -54,19 +54,19 @@ func (w CreateStream) ttlIn(ns NamespaceConfig) time.Duration {
 // NoteClosed records that the caller has closed every shard of a stream, which can then gain no
 // more. It returns the stream's current row. That is not closed if the stream has gained shards
 // since seen was read. Errors: meta.ErrNotFound.
-func (c *Catalog) NoteClosed(ctx context.Context, seen StreamRow) (StreamRow, error) {
-	return c.setClosed(ctx, seen, true)
+func (x Streams) NoteClosed(ctx context.Context, seen StreamRow) (StreamRow, error) {
+	return x.setClosed(ctx, seen, true)
 }
 
-// NoteOpen undoes [Catalog.NoteClosed] after a shard has lost its close. Errors: meta.ErrNotFound.
-func (c *Catalog) NoteOpen(ctx context.Context, seen StreamRow) error {
-	_, err := c.setClosed(ctx, seen, false)
+// NoteOpen undoes [Streams.NoteClosed] after a shard has lost its close. Errors: meta.ErrNotFound.
+func (x Streams) NoteOpen(ctx context.Context, seen StreamRow) error {
+	_, err := x.setClosed(ctx, seen, false)
 	return err
 }
 
-func (c *Catalog) setClosed(ctx context.Context, seen StreamRow, closed bool) (StreamRow, error) {
-	return change(ctx, c, "record the closure of stream "+seen.Name.String(), func() (StreamRow, error) {
-		row, err := c.Stream(ctx, seen.Name)
+func (x Streams) setClosed(ctx context.Context, seen StreamRow, closed bool) (StreamRow, error) {
+	return change(ctx, x.c, "record the closure of stream "+seen.Name.String(), func() (StreamRow, error) {
+		row, err := x.c.Stream(ctx, seen.Name)
 		if err == nil && row.Incarnation != seen.Incarnation {
 			return StreamRow{}, errIncarnationGone(seen.Name, seen.Incarnation)
 		}
@@ -75,7 +75,7 @@ func (c *Catalog) setClosed(ctx context.Context, seen StreamRow, closed bool) (S
 		}
 		read := unchanged(streamKey(row.Name), row.Revision, EncodeStream(row))
 		row.Config.Closed = closed
-		r, err := c.commitJournaled(ctx, Transaction{If: read, Then: []Op{{Key: streamKey(row.Name), Value: EncodeStream(row)}}})
+		r, err := x.c.commitJournaled(ctx, Transaction{If: read, Then: []Op{{Key: streamKey(row.Name), Value: EncodeStream(row)}}})
 		if err == nil && !r.Applied {
 			err = errRaced
 		}
@@ -89,12 +89,12 @@ func errIncarnationGone(n meta.StreamName, incarnation meta.Incarnation) error {
 }
 
 // refuseToKeep fails if new settings promise to keep the records of a stream that its namespace's default TTL deletes.
-func (c *Catalog) refuseToKeep(ctx context.Context, row StreamRow, next StreamConfig) error {
+func (x Streams) refuseToKeep(ctx context.Context, row StreamRow, next StreamConfig) error {
 	was := row.Config
 	if keeps := next.Compact && !was.Compact || next.UnlimitedAge && !was.UnlimitedAge; !keeps || was.TTL == 0 {
 		return nil
 	}
-	ns, err := c.Namespace(ctx, row.Name.Namespace)
+	ns, err := x.c.Namespace(ctx, row.Name.Namespace)
 	if err != nil || ns.Config.DefaultTTL != was.TTL {
 		return err
 	}

@@ -14,16 +14,16 @@ import (
 // interruption: rows that are there already, the same, are left alone; a name that
 // holds something else is a meta.ErrExists. A stream that a tombstone covers is
 // refused (meta.ErrDeleted).
-func (c *Catalog) Import(ctx context.Context, e Export) error {
+func (x Restore) Import(ctx context.Context, e Export) error {
 	// The bucket may have a stream with the settings of a feature before it records the feature itself.
-	if slices.ContainsFunc(e.Streams, needsSafeDefaults) && !c.Enabled(FeatureSafeDefaults) {
-		if err := c.FinalizeFeature(ctx, FeatureSafeDefaults); err != nil {
+	if slices.ContainsFunc(e.Streams, needsSafeDefaults) && !x.c.Enabled(FeatureSafeDefaults) {
+		if err := x.c.FinalizeFeature(ctx, FeatureSafeDefaults); err != nil {
 			return err
 		}
 	}
 	var rows []importGroup
-	if missing := slices.DeleteFunc(slices.Clone(e.Features), c.Enabled); len(missing) > 0 {
-		rows = append(rows, importGroup{ops: featureRows(missing, c.Level())})
+	if missing := slices.DeleteFunc(slices.Clone(e.Features), x.c.Enabled); len(missing) > 0 {
+		rows = append(rows, importGroup{ops: featureRows(missing, x.c.Level())})
 	}
 	for _, t := range e.Tokens {
 		rows = append(rows, importGroup{ops: []Op{{Key: tokenKey(t.ID), Value: encodeToken(t)}}})
@@ -39,16 +39,16 @@ func (c *Catalog) Import(ctx context.Context, e Export) error {
 		dead[t.Stream] = t.Through
 		rows = append(rows, importGroup{
 			ops: []Op{{Key: tombstoneKey(t.Stream), Value: encodeTombstone(t)}},
-			or:  func() error { return c.RaiseTombstone(ctx, t) },
+			or:  func() error { return x.c.TombstonesHandle().Raise(ctx, t) },
 		})
 	}
 	// Tombstones stand before the streams, so that a stop in between shows nothing that
 	// was deleted.
-	if err := c.importAll(ctx, rows); err != nil {
+	if err := x.importAll(ctx, rows); err != nil {
 		return err
 	}
 	if e.Folded != (Folded{}) {
-		if err := c.RaiseFolded(ctx, e.Folded); err != nil {
+		if err := x.c.TombstonesHandle().RaiseFolded(ctx, e.Folded); err != nil {
 			return err
 		}
 	}
@@ -73,15 +73,15 @@ func (c *Catalog) Import(ctx context.Context, e Export) error {
 		ops = append(ops, indexUndeleted(s)...)
 		rows = append(rows, importGroup{ops: append(ops, indexFeed(s, true)...)})
 	}
-	return c.importAll(ctx, rows)
+	return x.importAll(ctx, rows)
 }
 
 func needsSafeDefaults(s StreamRow) bool { return s.Config.level() >= safeDefaultsLevel }
 
-// PurgeAgain has deleted incarnations looked for in the bucket, after a restore: what was
+// Again has deleted incarnations looked for in the bucket, after a restore: what was
 // noted of them went with the catalog of before. It can be repeated.
-func (c *Catalog) PurgeAgain(ctx context.Context, deleted []meta.Tombstone) error {
-	return c.ImportPurges(ctx, deleted, nil)
+func (x Purges) Again(ctx context.Context, deleted []meta.Tombstone) error {
+	return x.Import(ctx, deleted, nil)
 }
 
 // importGroup is rows that are written together or not at all.
@@ -97,7 +97,7 @@ const (
 
 // importAll writes groups, many in one transaction: a store syncs once for each. Where one
 // of them meets something, all of its transaction go alone.
-func (c *Catalog) importAll(ctx context.Context, groups []importGroup) error {
+func (x Restore) importAll(ctx context.Context, groups []importGroup) error {
 	for len(groups) > 0 {
 		var ops []Op
 		n, size := 0, 0
@@ -108,7 +108,7 @@ func (c *Catalog) importAll(ctx context.Context, groups []importGroup) error {
 			ops = append(ops, groups[n].ops...)
 			n++
 		}
-		r, err := c.commit(ctx, absent(ops))
+		r, err := x.c.commit(ctx, absent(ops))
 		if isUnknown(err) {
 			err = nil // whether it is there shows below
 		}
@@ -121,13 +121,13 @@ func (c *Catalog) importAll(ctx context.Context, groups []importGroup) error {
 			}
 			alone := g.or
 			if alone == nil {
-				alone = func() error { return c.importGroup(ctx, g.ops) }
+				alone = func() error { return x.importGroup(ctx, g.ops) }
 			}
 			if err := alone(); err != nil {
 				return err
 			}
 		}
-		if err := c.packImported(ctx, len(ops)); err != nil {
+		if err := x.c.packImported(ctx, len(ops)); err != nil {
 			return err
 		}
 		groups = groups[n:]
@@ -145,9 +145,9 @@ func absent(ops []Op) Transaction {
 }
 
 // importGroup writes rows that must be absent, or there already with the same bytes.
-func (c *Catalog) importGroup(ctx context.Context, ops []Op) error {
-	_, err := change(ctx, c, "import "+ops[0].Key, func() (struct{}, error) {
-		r, err := c.commit(ctx, absent(ops))
+func (x Restore) importGroup(ctx context.Context, ops []Op) error {
+	_, err := change(ctx, x.c, "import "+ops[0].Key, func() (struct{}, error) {
+		r, err := x.c.commit(ctx, absent(ops))
 		if err != nil || r.Applied {
 			return struct{}{}, err
 		}
@@ -161,22 +161,22 @@ func (c *Catalog) importGroup(ctx context.Context, ops []Op) error {
 	return err
 }
 
-// RaiseTombstone makes a tombstone reach at least as far as t. Lower changes
+// Raise makes a tombstone reach at least as far as t. Lower changes
 // nothing; one that would cover the stream that has the name is a meta.ErrExists.
-func (c *Catalog) RaiseTombstone(ctx context.Context, t meta.Tombstone) error {
-	_, err := change(ctx, c, "raise the tombstone of "+t.Stream.String(), func() (struct{}, error) {
-		old, mod, _, err := c.tombstone(ctx, t.Stream)
+func (x Tombstones) Raise(ctx context.Context, t meta.Tombstone) error {
+	_, err := change(ctx, x.c, "raise the tombstone of "+t.Stream.String(), func() (struct{}, error) {
+		old, mod, _, err := x.read(ctx, t.Stream)
 		if err != nil || old.Through >= t.Through {
 			return struct{}{}, err
 		}
-		now, err := c.Stream(ctx, t.Stream)
+		now, err := x.c.Stream(ctx, t.Stream)
 		switch {
 		case err != nil && !isNotFound(err):
 			return struct{}{}, err
 		case err == nil && t.Covers(now.Incarnation):
 			return struct{}{}, meta.Errorf(meta.ErrExists, "stream %s, incarnation %s, still exists: delete it instead", t.Stream, meta.Hex(now.Incarnation))
 		}
-		r, err := c.commit(ctx, Transaction{
+		r, err := x.c.commit(ctx, Transaction{
 			If: append(
 				unchanged(tombstoneKey(t.Stream), mod, encodeTombstone(old)),
 				unchanged(streamKey(t.Stream), now.Revision, EncodeStream(now))...),

@@ -15,15 +15,15 @@ func validateAnyNamespace(name string) error {
 	return meta.ValidateNamespace(name)
 }
 
-// listUserStreams is [Catalog.list] on the streams of all namespaces but the internal one.
-func (c *Catalog) listUserStreams(ctx context.Context, prefix, after string, limit int) ([]KeyValue, bool, error) {
+// listUsers is [Catalog.list] on the streams of all namespaces but the internal one.
+func (x Streams) listUsers(ctx context.Context, prefix, after string, limit int) ([]KeyValue, bool, error) {
 	// The keys of the internal streams lie between these two, because '0' follows '/'.
 	const first, end = meta.InternalNamespace + "/", meta.InternalNamespace + "0"
-	items, more, err := c.list(ctx, dirStreams, prefix, after, limit)
+	items, more, err := x.c.list(ctx, dirStreams, prefix, after, limit)
 	at := slices.IndexFunc(items, func(kv KeyValue) bool { return dirStreams+first <= kv.Key && kv.Key < dirStreams+end })
 	if err != nil || at < 0 {
 		return items, more, err
 	}
-	rest, more, err := c.list(ctx, dirStreams, prefix, end, len(items)-at)
+	rest, more, err := x.c.list(ctx, dirStreams, prefix, end, len(items)-at)
 	return append(items[:at], rest...), more, err
 }

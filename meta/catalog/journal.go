@@ -23,6 +23,9 @@ const (
 // journalDirs have the rows of a checkpoint, apart from those of tokens, streams and shards.
 var journalDirs = [...]string{keyCluster, keyLevel, dirFeatures, dirNamespaces, dirQuotas, dirTombstones, dirRecovery}
 
+// JournalWriter turns the pending changes into entries of the journal, and records how far that has got. [Journal] reads them.
+type JournalWriter struct{ c *Catalog }
+
 // commitJournaled is commit for a transaction whose changes must reach the journal.
 func (c *Catalog) commitJournaled(ctx context.Context, t Transaction) (Result, error) {
 	return c.commit(ctx, withPending(t))
@@ -41,8 +44,8 @@ func withPending(t Transaction) Transaction {
 	return Transaction{If: t.If, Then: ops}
 }
 
-// commitTokens is commitJournaled for a change of tokens.
-func (c *Catalog) commitTokens(ctx context.Context, t Transaction) (Result, error) {
+// commit is commitJournaled for a change of tokens.
+func (x Tokens) commit(ctx context.Context, t Transaction) (Result, error) {
 	var rows []Op
 	for _, op := range t.Then {
 		if strings.HasPrefix(op.Key, dirTokens) {
@@ -50,9 +53,9 @@ func (c *Catalog) commitTokens(ctx context.Context, t Transaction) (Result, erro
 		}
 	}
 	if len(rows) > MaxOps/8 { // The transaction may be too large with all of its rows twice.
-		rows = []Op{pending(Op{Key: keyLevel, Value: encodeNumber(uint64(c.Level()))})} // See needsCheckpoint.
+		rows = []Op{pending(Op{Key: keyLevel, Value: encodeNumber(uint64(x.c.Level()))})} // See needsCheckpoint.
 	}
-	return c.commit(ctx, Transaction{If: t.If, Then: slices.Concat(t.Then, rows)})
+	return x.c.commit(ctx, Transaction{If: t.If, Then: slices.Concat(t.Then, rows)})
 }
 
 // needsCheckpoint reports whether a pending row is the format level. Only a checkpoint records that, so a journal
@@ -61,12 +64,12 @@ func needsCheckpoint(kv KeyValue) bool { return kv.Key == dirPending+keyLevel }
 
 func pending(op Op) Op { return Op{Key: dirPending + op.Key, Value: op.Value} }
 
-// JournalStream makes the rows of a finished undelete pending. It can be repeated.
-func (c *Catalog) JournalStream(ctx context.Context, n meta.StreamName) error {
-	return c.apply(ctx, "record stream "+n.String(), func() (t Transaction, err error) {
+// AddStream makes the rows of a finished undelete pending. It can be repeated.
+func (x JournalWriter) AddStream(ctx context.Context, n meta.StreamName) error {
+	return x.c.apply(ctx, "record stream "+n.String(), func() (t Transaction, err error) {
 		var s StreamShards
-		if s.Stream, err = c.Stream(ctx, n); err == nil {
-			s.Shards, err = c.Shards(ctx, s.Stream)
+		if s.Stream, err = x.c.Stream(ctx, n); err == nil {
+			s.Shards, err = x.c.Shards().Of(ctx, s.Stream)
 		}
 		if isNotFound(err) {
 			return t, nil
@@ -95,33 +98,33 @@ type JournalEntry struct {
 	Rows iter.Seq2[KeyValue, error]
 }
 
-// JournalHead returns the head, and reports whether any change is pending.
-func (c *Catalog) JournalHead(ctx context.Context) (head JournalHead, behind bool, err error) {
-	page, err := c.kv.Range(ctx, RangeRequest{Prefix: dirPending, Limit: 1})
+// Head returns the head, and reports whether any change is pending.
+func (x JournalWriter) Head(ctx context.Context) (head JournalHead, behind bool, err error) {
+	page, err := x.c.kv.Range(ctx, RangeRequest{Prefix: dirPending, Limit: 1})
 	if err == nil {
-		head, _, err = getRow[JournalHead](ctx, c, keyJournalHead)
+		head, _, err = getRow[JournalHead](ctx, x.c, keyJournalHead)
 	}
 	return head, len(page.Items) > 0, err
 }
 
-// WriteJournal passes the next entry to store, unless there is nothing to write. After it has returned
+// Write passes the next entry to store, unless there is nothing to write. After it has returned
 // nil, the journal has every change that preceded the call. Any number of brokers may call it at once.
-func (c *Catalog) WriteJournal(ctx context.Context, checkpoint bool, store func(JournalEntry) error) error {
-	return c.writeJournal(ctx, checkpoint, 0, store)
+func (x JournalWriter) Write(ctx context.Context, checkpoint bool, store func(JournalEntry) error) error {
+	return x.write(ctx, checkpoint, 0, store)
 }
 
-// ExtendJournal is [Catalog.WriteJournal] that also writes an entry without rows, unless the journal
+// Extend is [JournalWriter.Write] that also writes an entry without rows, unless the journal
 // already reaches a revision. Such an entry shows how far the catalog has got.
-func (c *Catalog) ExtendJournal(ctx context.Context, reach Revision, store func(JournalEntry) error) error {
-	return c.writeJournal(ctx, false, reach, store)
+func (x JournalWriter) Extend(ctx context.Context, reach Revision, store func(JournalEntry) error) error {
+	return x.write(ctx, false, reach, store)
 }
 
-func (c *Catalog) writeJournal(ctx context.Context, checkpoint bool, reach Revision, store func(JournalEntry) error) error {
-	changes, at, err := readAll(ctx, c.kv, dirPending)
+func (x JournalWriter) write(ctx context.Context, checkpoint bool, reach Revision, store func(JournalEntry) error) error {
+	changes, at, err := readAll(ctx, x.c.kv, dirPending)
 	if err != nil {
 		return err
 	}
-	head, _, err := getRow[JournalHead](ctx, c, keyJournalHead)
+	head, _, err := getRow[JournalHead](ctx, x.c, keyJournalHead)
 	if err != nil {
 		return err
 	}
@@ -129,19 +132,19 @@ func (c *Catalog) writeJournal(ctx context.Context, checkpoint bool, reach Revis
 	var rows uint64
 	switch {
 	case checkpoint || head.Checkpoint == 0 || slices.ContainsFunc(unsaved, needsCheckpoint):
-		err = store(JournalEntry{Revision: at, Rows: c.checkpointRows(ctx, at, &rows)})
+		err = store(JournalEntry{Revision: at, Rows: x.checkpointRows(ctx, at, &rows)})
 	case len(unsaved) > 0, head.Revision < min(reach, at):
 		err = store(JournalEntry{After: head.Revision, Revision: at, Rows: pendingRows(unsaved)})
 	default:
-		return c.clearPending(ctx, changes)
+		return x.clearPending(ctx, changes)
 	}
 	if err == nil {
-		err = c.advanceJournal(ctx, at, rows)
+		err = x.advance(ctx, at, rows)
 	}
 	if err != nil {
 		return err
 	}
-	return c.clearPending(ctx, changes)
+	return x.clearPending(ctx, changes)
 }
 
 func pendingRows(changes []KeyValue) iter.Seq2[KeyValue, error] {
@@ -155,7 +158,7 @@ func pendingRows(changes []KeyValue) iter.Seq2[KeyValue, error] {
 }
 
 // checkpointRows yields and counts all rows at a revision.
-func (c *Catalog) checkpointRows(ctx context.Context, at Revision, count *uint64) iter.Seq2[KeyValue, error] {
+func (x JournalWriter) checkpointRows(ctx context.Context, at Revision, count *uint64) iter.Seq2[KeyValue, error] {
 	return func(yield func(KeyValue, error) bool) {
 		emit := func(rows []KeyValue, err error) bool {
 			if err != nil {
@@ -167,7 +170,7 @@ func (c *Catalog) checkpointRows(ctx context.Context, at Revision, count *uint64
 		}
 		for _, dir := range append(journalDirs[:], dirTokens) {
 			for r := (RangeRequest{Prefix: dir, Revision: at}); ; {
-				page, err := c.kv.Range(ctx, r)
+				page, err := x.c.kv.Range(ctx, r)
 				if !emit(page.Items, err) {
 					return
 				}
@@ -177,7 +180,7 @@ func (c *Catalog) checkpointRows(ctx context.Context, at Revision, count *uint64
 				r.After = page.Items[len(page.Items)-1].Key
 			}
 		}
-		for s, err := range c.EachStream(ctx, at) {
+		for s, err := range x.c.StreamsHandle().Each(ctx, at) {
 			if !emit(journalRows(s), err) {
 				return
 			}
@@ -185,10 +188,10 @@ func (c *Catalog) checkpointRows(ctx context.Context, at Revision, count *uint64
 	}
 }
 
-// advanceJournal records a stored entry, which is a checkpoint if checkpointRows is not 0.
-func (c *Catalog) advanceJournal(ctx context.Context, at Revision, checkpointRows uint64) error {
-	return c.apply(ctx, "advance the journal", func() (Transaction, error) {
-		head, same, err := getRow[JournalHead](ctx, c, keyJournalHead)
+// advance records a stored entry, which is a checkpoint if checkpointRows is not 0.
+func (x JournalWriter) advance(ctx context.Context, at Revision, checkpointRows uint64) error {
+	return x.c.apply(ctx, "advance the journal", func() (Transaction, error) {
+		head, same, err := getRow[JournalHead](ctx, x.c, keyJournalHead)
 		head.Revision = max(head.Revision, at)
 		head.Entries++
 		if checkpointRows > 0 && at > head.Checkpoint {
@@ -199,7 +202,7 @@ func (c *Catalog) advanceJournal(ctx context.Context, at Revision, checkpointRow
 }
 
 // clearPending deletes the pending rows that have not changed since they were read.
-func (c *Catalog) clearPending(ctx context.Context, changes []KeyValue) error {
+func (x JournalWriter) clearPending(ctx context.Context, changes []KeyValue) error {
 	for some := range slices.Chunk(changes, MaxOps/2) {
 		for range 3 { // Rows that stay are deleted after the next entry.
 			var t Transaction
@@ -207,7 +210,7 @@ func (c *Catalog) clearPending(ctx context.Context, changes []KeyValue) error {
 				t.If = append(t.If, Compare{Kind: CompareMod, Key: kv.Key, Revision: kv.Mod})
 				t.Then = append(t.Then, Op{Key: kv.Key, Delete: true})
 			}
-			r, err := c.commit(ctx, t)
+			r, err := x.c.commit(ctx, t)
 			if err != nil {
 				return err
 			}

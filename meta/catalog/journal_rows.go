@@ -59,13 +59,13 @@ func basesOf(s StreamShards) []KeyValue {
 type Journal struct {
 	Export
 	Bases   map[meta.StreamName]Bases
-	Purged  []meta.Tombstone // See [Catalog.PurgedThrough].
+	Purged  []meta.Tombstone // See [PurgedNames.Through].
 	LeftOut []LeftOut
-	// Unconfirmed is the result of [Catalog.Unconfirmed].
+	// Unconfirmed is the result of [Restore.Unconfirmed].
 	Unconfirmed string
-	// Replicas is the largest argument of [Catalog.RaiseReplicas].
+	// Replicas is the largest argument of [Restore.RaiseReplicas].
 	Replicas uint64
-	// RewoundBy is the argument of [Catalog.NoteRewoundBy], or 0.
+	// RewoundBy is the argument of [Restore.NoteRewoundBy], or 0.
 	RewoundBy uint32
 }
 

@@ -14,6 +14,9 @@ const (
 	kafkaLevel      uint16 = 2
 )
 
+// KafkaBrokers gives each broker the number by which Kafka clients know it. A number is never given to another broker.
+type KafkaBrokers struct{ c *Catalog }
+
 // KafkaBroker is the number by which Kafka clients know a broker, and the address at which one
 // start of that broker serves them. The row outlives the registration, so the number never changes.
 type KafkaBroker struct {
@@ -41,23 +44,23 @@ func decodeKafkaBroker(kv KeyValue) (KafkaBroker, error) {
 	return w.KafkaBroker, err
 }
 
-// KafkaBrokers lists, by number, the brokers that have served Kafka clients at some time.
-func (c *Catalog) KafkaBrokers(ctx context.Context) (rows []KafkaBroker, _ error) {
-	items, _, err := readAll(ctx, c.kv, dirKafkaBrokers)
+// List lists, by number, the brokers that have served Kafka clients at some time.
+func (x KafkaBrokers) List(ctx context.Context) (rows []KafkaBroker, _ error) {
+	items, _, err := readAll(ctx, x.c.kv, dirKafkaBrokers)
 	for i := 0; err == nil && i < len(items); i++ {
 		err = push(&rows, items[i], decodeKafkaBroker)
 	}
 	return rows, err
 }
 
-// AnnounceKafkaBroker stores the address of a broker and returns its row. It ignores b.Number: a
+// Announce stores the address of a broker and returns its row. It ignores b.Number: a
 // broker keeps the number that it has, and a new one gets a number that no other has had.
-func (c *Catalog) AnnounceKafkaBroker(ctx context.Context, b KafkaBroker) (KafkaBroker, error) {
+func (x KafkaBrokers) Announce(ctx context.Context, b KafkaBroker) (KafkaBroker, error) {
 	if err := b.Broker.Validate(); err != nil {
 		return b, err
 	}
-	return change(ctx, c, "announce the Kafka address of broker "+string(b.Broker), func() (KafkaBroker, error) {
-		rows, err := c.KafkaBrokers(ctx)
+	return change(ctx, x.c, "announce the Kafka address of broker "+string(b.Broker), func() (KafkaBroker, error) {
+		rows, err := x.List(ctx)
 		if err != nil {
 			return b, err
 		}
@@ -69,7 +72,7 @@ func (c *Catalog) AnnounceKafkaBroker(ctx context.Context, b KafkaBroker) (Kafka
 			b.Number = freeNumber(b.Broker, rows)
 			guard = unchanged(b.key(), 0, nil)
 		}
-		r, err := c.commit(ctx, Transaction{If: guard, Then: []Op{{Key: b.key(), Value: encodeKafkaBroker(b)}}})
+		r, err := x.c.commit(ctx, Transaction{If: guard, Then: []Op{{Key: b.key(), Value: encodeKafkaBroker(b)}}})
 		if err == nil && !r.Applied {
 			err = errRaced
 		}

@@ -14,12 +14,15 @@ const (
 	dirDiscarded = dirLeftOut + "discarded/"
 )
 
+// LeftOutStreams has the streams that a restore did not take into the catalog, until an operator adopts or deletes them.
+type LeftOutStreams struct{ c *Catalog }
+
 // LeftOut is a stream that is in the bucket, and that a restore did not take into the catalog.
 type LeftOut struct {
 	Name        meta.StreamName  `json:"name"`
 	Incarnation meta.Incarnation `json:"incarnation"`
 	// Discarded says that the operator has given the stream up. Its name is free, and it is deleted after
-	// [Catalog.Inherit]. Otherwise no stream of its name can be created.
+	// [Restore.Inherit]. Otherwise no stream of its name can be created.
 	Discarded bool `json:"discarded,omitempty"`
 	// Row is its encoded [StreamRow], or nil if only its archive has that.
 	Row []byte `json:"stream,omitempty"`
@@ -46,28 +49,28 @@ func decodeLeftOut(kv KeyValue) (LeftOut, error) {
 	return l, err
 }
 
-// LeftOut lists the left-out streams. The discarded ones come first.
-func (c *Catalog) LeftOut(ctx context.Context) ([]LeftOut, error) {
-	return listRows(ctx, c, dirLeftOut, decodeLeftOut)
+// List lists the left-out streams. The discarded ones come first.
+func (x LeftOutStreams) List(ctx context.Context) ([]LeftOut, error) {
+	return listRows(ctx, x.c, dirLeftOut, decodeLeftOut)
 }
 
-// LeftOutWithPrefix is [Catalog.LeftOut] for the names that begin with a prefix. A restore may have left out millions of others.
-func (c *Catalog) LeftOutWithPrefix(ctx context.Context, prefix meta.StreamName) ([]LeftOut, error) {
-	first, _, err := c.list(ctx, dirLeftOut, "", "", 1) // Most clusters have none, and need only this read.
+// WithPrefix is [LeftOutStreams.List] for the names that begin with a prefix. A restore may have left out millions of others.
+func (x LeftOutStreams) WithPrefix(ctx context.Context, prefix meta.StreamName) ([]LeftOut, error) {
+	first, _, err := x.c.list(ctx, dirLeftOut, "", "", 1) // Most clusters have none, and need only this read.
 	if len(first) == 0 {
 		return nil, err
 	}
-	discarded, err := listRows(ctx, c, dirDiscarded+prefix.Escaped(), decodeLeftOut)
+	discarded, err := listRows(ctx, x.c, dirDiscarded+prefix.Escaped(), decodeLeftOut)
 	if err != nil {
 		return nil, err
 	}
-	reserved, err := listRows(ctx, c, dirReserved+prefix.Escaped(), decodeLeftOut)
+	reserved, err := listRows(ctx, x.c, dirReserved+prefix.Escaped(), decodeLeftOut)
 	return append(discarded, reserved...), err
 }
 
-// LeftOutPage is [Catalog.LeftOut] for one page. Next is the cursor of the following page, and "" at the end.
-func (c *Catalog) LeftOutPage(ctx context.Context, after string, limit int) (rows []LeftOut, next string, err error) {
-	items, more, err := c.list(ctx, dirLeftOut, "", after, limit)
+// Page is [LeftOutStreams.List] for one page. Next is the cursor of the following page, and "" at the end.
+func (x LeftOutStreams) Page(ctx context.Context, after string, limit int) (rows []LeftOut, next string, err error) {
+	items, more, err := x.c.list(ctx, dirLeftOut, "", after, limit)
 	for i := 0; i < len(items) && err == nil; i++ {
 		err = push(&rows, items[i], decodeLeftOut)
 	}
@@ -77,30 +80,30 @@ func (c *Catalog) LeftOutPage(ctx context.Context, after string, limit int) (row
 	return rows, next, err
 }
 
-// HasLeftOut reports whether there are reserved and discarded streams.
-func (c *Catalog) HasLeftOut(ctx context.Context) (reserved, discarded bool, err error) {
-	first, _, err := c.list(ctx, dirReserved, "", "", 1)
+// Any reports whether there are reserved and discarded streams.
+func (x LeftOutStreams) Any(ctx context.Context) (reserved, discarded bool, err error) {
+	first, _, err := x.c.list(ctx, dirReserved, "", "", 1)
 	if err != nil {
 		return false, false, err
 	}
-	second, _, err := c.list(ctx, dirDiscarded, "", "", 1)
+	second, _, err := x.c.list(ctx, dirDiscarded, "", "", 1)
 	return len(first) > 0, len(second) > 0, err
 }
 
-// ImportLeftOut writes the streams that a restore leaves out. They replace those of an earlier attempt.
-func (c *Catalog) ImportLeftOut(ctx context.Context, streams []LeftOut) error {
-	earlier, _, err := readAll(ctx, c.kv, dirLeftOut)
+// Import writes the streams that a restore leaves out. They replace those of an earlier attempt.
+func (x LeftOutStreams) Import(ctx context.Context, streams []LeftOut) error {
+	earlier, _, err := readAll(ctx, x.c.kv, dirLeftOut)
 	for i := 0; i < len(earlier) && err == nil; i++ {
-		err = c.write(ctx, Op{Key: earlier[i].Key, Delete: true})
+		err = x.c.write(ctx, Op{Key: earlier[i].Key, Delete: true})
 	}
 	if err != nil {
 		return err
 	}
-	return c.AddLeftOut(ctx, streams)
+	return x.Add(ctx, streams)
 }
 
-// AddLeftOut adds to the streams of [Catalog.ImportLeftOut].
-func (c *Catalog) AddLeftOut(ctx context.Context, streams []LeftOut) error {
+// Add adds to the streams of [LeftOutStreams.Import].
+func (x LeftOutStreams) Add(ctx context.Context, streams []LeftOut) error {
 	groups := make([]importGroup, len(streams))
 	for i, l := range streams {
 		if len(encode(l)) > MaxRow/2 { // The bases still say where each shard continues.
@@ -108,15 +111,15 @@ func (c *Catalog) AddLeftOut(ctx context.Context, streams []LeftOut) error {
 		}
 		groups[i].ops = []Op{putRow(l.key(), l)}
 	}
-	return c.importAll(ctx, groups)
+	return x.c.Restore().importAll(ctx, groups)
 }
 
 // refuseReserved fails if a name belongs to a left-out stream. Only a restore reserves names.
-func (c *Catalog) refuseReserved(ctx context.Context, cluster Cluster, n meta.StreamName) error {
+func (x LeftOutStreams) refuseReserved(ctx context.Context, cluster Cluster, n meta.StreamName) error {
 	if cluster.Generation <= 1 {
 		return nil
 	}
-	rows, _, err := c.list(ctx, dirReserved, n.Escaped()+"/", "", 1)
+	rows, _, err := x.c.list(ctx, dirReserved, n.Escaped()+"/", "", 1)
 	if err != nil || len(rows) == 0 {
 		return err
 	}
@@ -126,9 +129,9 @@ func (c *Catalog) refuseReserved(ctx context.Context, cluster Cluster, n meta.St
 
 // Adopt replaces a left-out stream by its rows. It can be repeated. Quotas do not apply, as in a
 // restore. Errors: meta.ErrExists if its name is taken, and meta.ErrNotFound.
-func (c *Catalog) Adopt(ctx context.Context, l LeftOut, s StreamShards) error {
-	return c.apply(ctx, "adopt stream "+l.Name.String(), func() (Transaction, error) {
-		t, live, stone, err := c.removeLeftOut(ctx, l)
+func (x LeftOutStreams) Adopt(ctx context.Context, l LeftOut, s StreamShards) error {
+	return x.c.apply(ctx, "adopt stream "+l.Name.String(), func() (Transaction, error) {
+		t, live, stone, err := x.remove(ctx, l)
 		switch {
 		case err != nil, live == s.Stream.Incarnation:
 			return Transaction{}, err
@@ -137,20 +140,20 @@ func (c *Catalog) Adopt(ctx context.Context, l LeftOut, s StreamShards) error {
 		case len(t.Then) == 0, stone.Covers(s.Stream.Incarnation):
 			return t, meta.Errorf(meta.ErrNotFound, "stream %s cannot be adopted, because it was deleted", l.Name)
 		}
-		marked, err := c.markRecovered(ctx, s)
+		marked, err := x.c.Feeds().markRecovered(ctx, s)
 		if err != nil {
 			return t, err
 		}
-		return c.addStream(ctx, t, marked)
+		return x.c.StreamsHandle().add(ctx, t, marked)
 	})
 }
 
 // Recreate writes the rows of a stream whose creation the catalog has lost. It can be repeated.
 // Errors: meta.ErrExists if its name is taken or it is left out, and meta.ErrNotFound if it was deleted.
-func (c *Catalog) Recreate(ctx context.Context, s StreamShards) error {
+func (x Streams) Recreate(ctx context.Context, s StreamShards) error {
 	name := s.Stream.Name
-	return c.apply(ctx, "recreate stream "+name.String(), func() (Transaction, error) {
-		t, live, stone, err := c.removeLeftOut(ctx, LeftOut{Name: name, Incarnation: s.Stream.Incarnation})
+	return x.c.apply(ctx, "recreate stream "+name.String(), func() (Transaction, error) {
+		t, live, stone, err := x.c.LeftOutStreams().remove(ctx, LeftOut{Name: name, Incarnation: s.Stream.Incarnation})
 		leftOut := len(t.Then) > 0
 		switch {
 		case err != nil, live == s.Stream.Incarnation:
@@ -160,13 +163,13 @@ func (c *Catalog) Recreate(ctx context.Context, s StreamShards) error {
 		case live != 0, leftOut:
 			return t, meta.Errorf(meta.ErrExists, "stream %s cannot be recreated, because its name is taken", name)
 		}
-		return c.addStream(ctx, t, s)
+		return x.add(ctx, t, s)
 	})
 }
 
-// addStream extends a transaction by the rows of a stream, and by its namespace if that is missing.
-func (c *Catalog) addStream(ctx context.Context, t Transaction, s StreamShards) (Transaction, error) {
-	ns, err := c.Namespace(ctx, s.Stream.Name.Namespace)
+// add extends a transaction by the rows of a stream, and by its namespace if that is missing.
+func (x Streams) add(ctx context.Context, t Transaction, s StreamShards) (Transaction, error) {
+	ns, err := x.c.Namespace(ctx, s.Stream.Name.Namespace)
 	if isNotFound(err) {
 		ns, err = NamespaceRow{Name: s.Stream.Name.Namespace, Created: s.Stream.Created}, nil
 		t.Then = append(t.Then, Op{Key: namespaceKey(ns.Name), Value: encodeNamespace(ns)})
@@ -174,12 +177,12 @@ func (c *Catalog) addStream(ctx context.Context, t Transaction, s StreamShards) 
 	if err != nil {
 		return t, err
 	}
-	purges, err := c.keepPurgesFor(ctx, StreamRow{}, s.Stream)
+	purges, err := x.c.Feeds().keepPurgesFor(ctx, StreamRow{}, s.Stream)
 	if err != nil {
 		return t, err
 	}
 	t.Then = append(t.Then, purges.Then...)
-	feeds, err := c.adoptForFeeds(ctx, s.Stream)
+	feeds, err := x.c.Feeds().adopt(ctx, s.Stream)
 	t.Then = append(t.Then, feeds...)
 	t.Then = append(t.Then, indexUndeleted(s.Stream)...)
 	t.If = append(t.If, unchanged(namespaceKey(ns.Name), ns.Revision, encodeNamespace(ns))...)
@@ -196,15 +199,15 @@ func (c *Catalog) addStream(ctx context.Context, t Transaction, s StreamShards) 
 	return t, err
 }
 
-// DeleteLeftOut deletes a left-out stream, and with whole also what snapshots keep of it. It can be
+// Delete deletes a left-out stream, and with whole also what snapshots keep of it. It can be
 // repeated. The error is meta.ErrExists if its tombstone would cover the stream that has its name.
-func (c *Catalog) DeleteLeftOut(ctx context.Context, l LeftOut, whole bool) error {
-	return c.apply(ctx, "delete stream "+l.Name.String(), func() (Transaction, error) {
-		t, live, stone, err := c.removeLeftOut(ctx, l)
+func (x LeftOutStreams) Delete(ctx context.Context, l LeftOut, whole bool) error {
+	return x.c.apply(ctx, "delete stream "+l.Name.String(), func() (Transaction, error) {
+		t, live, stone, err := x.remove(ctx, l)
 		if err != nil || len(t.Then) == 0 {
 			return t, err
 		}
-		reserved, err := listRows(ctx, c, dirReserved+l.Name.Escaped()+"/", decodeLeftOut)
+		reserved, err := listRows(ctx, x.c, dirReserved+l.Name.Escaped()+"/", decodeLeftOut)
 		if live != 0 && live <= l.Incarnation || len(reserved) > 0 && reserved[0].Incarnation < l.Incarnation {
 			return t, meta.Errorf(meta.ErrExists, "incarnation %d of stream %s cannot be deleted while an earlier one has the name", l.Incarnation, l.Name)
 		}
@@ -214,18 +217,18 @@ func (c *Catalog) DeleteLeftOut(ctx context.Context, l LeftOut, whole bool) erro
 	})
 }
 
-// removeLeftOut returns a transaction that removes the row of a left-out stream if it exists, provided
+// remove returns a transaction that removes the row of a left-out stream if it exists, provided
 // that the name's stream and tombstone stay as they are returned.
-func (c *Catalog) removeLeftOut(ctx context.Context, l LeftOut) (t Transaction, live meta.Incarnation, stone meta.Tombstone, err error) {
-	kv, found, _, err := c.kv.Get(ctx, l.key())
+func (x LeftOutStreams) remove(ctx context.Context, l LeftOut) (t Transaction, live meta.Incarnation, stone meta.Tombstone, err error) {
+	kv, found, _, err := x.c.kv.Get(ctx, l.key())
 	if err != nil {
 		return t, 0, stone, err
 	}
-	row, err := c.Stream(ctx, l.Name)
+	row, err := x.c.Stream(ctx, l.Name)
 	if err != nil && !isNotFound(err) {
 		return t, 0, stone, err
 	}
-	stone, stoneAt, _, err := c.tombstone(ctx, l.Name)
+	stone, stoneAt, _, err := x.c.TombstonesHandle().read(ctx, l.Name)
 	t.If = slices.Concat(
 		unchanged(l.key(), kv.Mod, kv.Value),
 		unchanged(streamKey(l.Name), row.Revision, EncodeStream(row)),

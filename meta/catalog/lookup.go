@@ -62,28 +62,28 @@ func lookUpSingly[Row any](ctx context.Context, kv KV, keys []string, decode fun
 	return rows, nil
 }
 
-// FindTombstones returns the tombstones that the catalog has of the given names.
-func (c *Catalog) FindTombstones(ctx context.Context, names []meta.StreamName) ([]meta.Tombstone, error) {
-	return lookUp(ctx, c.kv, dirTombstones, names, tombstoneKey, decodeTombstone)
+// Find returns the tombstones that the catalog has of the given names.
+func (x Tombstones) Find(ctx context.Context, names []meta.StreamName) ([]meta.Tombstone, error) {
+	return lookUp(ctx, x.c.kv, dirTombstones, names, tombstoneKey, decodeTombstone)
 }
 
-// FindShards returns the rows that the catalog has of the given shards.
-func (c *Catalog) FindShards(ctx context.Context, ids []meta.ShardID) ([]ShardRow, error) {
-	return lookUp(ctx, c.kv, dirShards, ids, shardKey, decodeShard)
+// Find returns the rows that the catalog has of the given shards.
+func (x Shards) Find(ctx context.Context, ids []meta.ShardID) ([]ShardRow, error) {
+	return lookUp(ctx, x.c.kv, dirShards, ids, shardKey, decodeShard)
 }
 
-// FindPackPurges returns the notes that the catalog has of the given incarnations.
-func (c *Catalog) FindPackPurges(ctx context.Context, purges []Purge) ([]PackPurge, error) {
-	return lookUp(ctx, c.kv, dirPackPurges, purges, packPurgeKey, decodePackPurge)
+// Find returns the notes that the catalog has of the given incarnations.
+func (x PackPurges) Find(ctx context.Context, purges []Purge) ([]PackPurge, error) {
+	return lookUp(ctx, x.c.kv, dirPackPurges, purges, packPurgeKey, decodePackPurge)
 }
 
-// PackPurgePages lists all notes, a page at a time. The pages may show different revisions. A pair with an
+// Pages lists all notes, a page at a time. The pages may show different revisions. A pair with an
 // error is the last.
-func (c *Catalog) PackPurgePages(ctx context.Context) iter.Seq2[[]PackPurge, error] {
+func (x PackPurges) Pages(ctx context.Context) iter.Seq2[[]PackPurge, error] {
 	return func(yield func([]PackPurge, error) bool) {
 		for after := ""; ; {
 			var notes []PackPurge
-			page, err := c.kv.Range(ctx, RangeRequest{Prefix: dirPackPurges, After: after})
+			page, err := x.c.kv.Range(ctx, RangeRequest{Prefix: dirPackPurges, After: after})
 			for i := 0; i < len(page.Items) && err == nil; i++ {
 				after, err = page.Items[i].Key, push(&notes, page.Items[i], decodePackPurge)
 			}
@@ -94,21 +94,21 @@ func (c *Catalog) PackPurgePages(ctx context.Context) iter.Seq2[[]PackPurge, err
 	}
 }
 
-// AddPackPurges is [Catalog.NotePackPurge] for distinct incarnations that probably have no notes.
-func (c *Catalog) AddPackPurges(ctx context.Context, purges []Purge) error {
+// Add is [PackPurges.Note] for distinct incarnations that probably have no notes.
+func (x PackPurges) Add(ctx context.Context, purges []Purge) error {
 	for some := range slices.Chunk(purges, MaxOps/8) {
 		var t Transaction
 		for _, p := range some {
 			key := packPurgeKey(p)
 			t.If = append(t.If, unchanged(key, 0, nil)...)
-			t.Then = append(t.Then, Op{Key: key, Value: encodePackPurge(PackPurge{Purge: p, Since: meta.MicrosOf(c.opt.Now())})})
+			t.Then = append(t.Then, Op{Key: key, Value: encodePackPurge(PackPurge{Purge: p, Since: meta.MicrosOf(x.c.opt.Now())})})
 		}
 		if slices.ContainsFunc(some, func(p Purge) bool { return p.Whole }) {
 			t.Then = append(t.Then, requestPackRound())
 		}
-		r, err := c.commit(ctx, t)
+		r, err := x.c.commit(ctx, t)
 		for i := 0; i < len(some) && err == nil && !r.Applied; i++ {
-			err = c.NotePackPurge(ctx, some[i])
+			err = x.Note(ctx, some[i])
 		}
 		if err != nil {
 			return err

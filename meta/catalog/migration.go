@@ -24,7 +24,7 @@ func listMigration(row StreamRow) []Op {
 	return []Op{{Key: migrationKey(row), Value: EncodeStream(row)}}
 }
 
-// Migrations has the transitions of the streams that are copied from Kafka. [Catalog.Create] makes such a stream.
+// Migrations has the transitions of the streams that are copied from Kafka. [Streams.Create] makes such a stream.
 //
 //	          Advance, Follow
 //	             +---+
@@ -87,7 +87,7 @@ func (m Migrations) addShards(ctx context.Context, row StreamRow, first uint32) 
 	if err != nil {
 		return Transaction{}, err
 	}
-	counted, err := m.c.reserve(ctx, row.Name.Namespace, Usage{Shards: uint64(row.Shards - first)})
+	counted, err := m.c.rowCounts().reserve(ctx, row.Name.Namespace, Usage{Shards: uint64(row.Shards - first)})
 	if err != nil {
 		return Transaction{}, err
 	}
@@ -147,7 +147,7 @@ func rewriteShards(rows []ShardRow, change func(*ShardRow)) (t Transaction, chan
 
 // Advance records the progress of a shard. The manifest of the row's segment must be in the bucket if it has another.
 func (m Migrations) Advance(ctx context.Context, row ShardRow, progress ShardCopy) error {
-	_, err := m.c.writeShard(ctx, row, ShardRow{ID: row.ID, State: ShardFilling, Lineage: row.Lineage, Copy: &progress}, false)
+	_, err := m.c.Shards().write(ctx, row, ShardRow{ID: row.ID, State: ShardFilling, Lineage: row.Lineage, Copy: &progress}, false)
 	return err
 }
 
@@ -212,7 +212,7 @@ func (m Migrations) Read(ctx context.Context, name meta.StreamName) (StreamShard
 		if s.Stream, err = m.c.Stream(ctx, name); err != nil {
 			return s, err
 		}
-		if s.Shards, err = m.c.Shards(ctx, s.Stream); err != nil {
+		if s.Shards, err = m.c.Shards().Of(ctx, s.Stream); err != nil {
 			return s, err
 		}
 		again, err := m.c.Stream(ctx, name)

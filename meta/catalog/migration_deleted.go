@@ -27,7 +27,7 @@ func (c *Catalog) noteDeletedCopy(row StreamRow) []Op {
 // WasDeleted reports whether the last deleted stream of a name may have been a promoted copy. A tombstone does not say
 // what it stands for, so that holds for every stream except a copy that is known to have been unfinished.
 func (m Migrations) WasDeleted(ctx context.Context, name meta.StreamName) (bool, error) {
-	tombstone, err := m.c.Tombstone(ctx, name)
+	tombstone, err := m.c.TombstonesHandle().Get(ctx, name)
 	if err != nil {
 		return false, err
 	}

@@ -26,7 +26,7 @@ func TestN2_AnySequence(t *testing.T) {
 		rewound := false
 		r.Repeat(map[string]func(*rapid.T){
 			"create": func(r *rapid.T) {
-				row, created, err := c.Create(t.Context(), catalog.CreateStream{Name: n})
+				row, created, err := c.StreamsHandle().Create(t.Context(), catalog.CreateStream{Name: n})
 				if err != nil && !errors.Is(err, meta.ErrExists) {
 					r.Fatal(err)
 				}
@@ -38,7 +38,7 @@ func TestN2_AnySequence(t *testing.T) {
 				}
 			},
 			"delete": func(r *rapid.T) {
-				d, err := c.Delete(t.Context(), n, 0)
+				d, err := c.StreamsHandle().Delete(t.Context(), n, 0)
 				if err != nil && !errors.Is(err, meta.ErrNotFound) {
 					r.Fatal(err)
 				}
@@ -57,13 +57,13 @@ func TestN2_AnySequence(t *testing.T) {
 			"restore": func(r *rapid.T) {
 				kv.Rewind(rapid.SampledFrom(backups).Draw(r, "backup"))
 				c = reopen(t, kv, opt)
-				if err := c.RaiseFloor(t.Context(), highest+1); err != nil {
+				if err := c.Restore().RaiseFloor(t.Context(), highest+1); err != nil {
 					r.Fatal(err)
 				}
 				tombstone, rewound = 0, true
 			},
 			"": func(r *rapid.T) {
-				stone, err := c.Tombstone(t.Context(), n)
+				stone, err := c.TombstonesHandle().Get(t.Context(), n)
 				if err != nil {
 					r.Fatal(err)
 				}
@@ -83,7 +83,7 @@ func TestN2_LateTombstones(t *testing.T) {
 		c := setUp(t, kv, catalog.Options{Now: ck.Now})
 		now := meta.Incarnation(meta.MicrosOf(ck.Now()))
 		for _, through := range []meta.Incarnation{now + 500, now + 100, now + 900, now + 200} {
-			if err := c.RaiseTombstone(t.Context(), meta.Tombstone{Stream: name("a"), Through: through}); err != nil {
+			if err := c.TombstonesHandle().Raise(t.Context(), meta.Tombstone{Stream: name("a"), Through: through}); err != nil {
 				t.Fatal(err)
 			}
 		}

@@ -12,23 +12,23 @@ import (
 // ErrNameInUse says that a running broker with another data directory is registered under the name.
 var ErrNameInUse = errors.New("broker name in use")
 
-// RegisterExclusive is [Catalog.Register] that does not replace the registration of another
-// data directory. It waits for that to expire, as [Catalog.AwaitName] does.
-func (c *Catalog) RegisterExclusive(ctx context.Context, row BrokerRow, ttl time.Duration) (*Session, error) {
-	if err := c.AwaitName(ctx, row.ID, row.Storage, ttl); err != nil {
+// Register is [Brokers.RegisterReplacing] that does not replace the registration of another
+// data directory. It waits for that to expire, as [Brokers.AwaitName] does.
+func (x Brokers) Register(ctx context.Context, row BrokerRow, ttl time.Duration) (*Session, error) {
+	if err := x.AwaitName(ctx, row.ID, row.Storage, ttl); err != nil {
 		return nil, err
 	}
-	return c.register(ctx, row, ttl, true)
+	return x.register(ctx, row, ttl, true)
 }
 
 // AwaitName waits until no data directory but own is registered under a broker's name; own is
 // zero for an empty directory. The registration of a broker that has crashed ends with its
 // lease of ttl, which a change of the store's leader starts again. One that outlives two and a
 // half leases is being renewed, and the error is [ErrNameInUse].
-func (c *Catalog) AwaitName(ctx context.Context, id meta.BrokerID, own meta.StorageID, ttl time.Duration) error {
+func (x Brokers) AwaitName(ctx context.Context, id meta.BrokerID, own meta.StorageID, ttl time.Duration) error {
 	const pollsPerLease = 16 // polls are counted, so that time without a quorum is not
 	for poll := 0; ; poll++ {
-		kv, found, _, err := c.kv.Get(ctx, brokerKey(id))
+		kv, found, _, err := x.c.kv.Get(ctx, brokerKey(id))
 		if err != nil || !found {
 			return err
 		}

@@ -7,9 +7,12 @@ import (
 	"github.com/varve-io/varve/meta"
 )
 
-// CreateNamespace makes a namespace. A repeated request (same non-empty id) gets
+// Namespaces creates, changes, deletes and lists namespaces. [Catalog.Namespace] reads a single one.
+type Namespaces struct{ c *Catalog }
+
+// Create makes a namespace. A repeated request (same non-empty id) gets
 // the row it made before. Errors: meta.ErrExists, meta.ErrInvalid.
-func (c *Catalog) CreateNamespace(ctx context.Context, name string, cfg NamespaceConfig, request string) (NamespaceRow, error) {
+func (x Namespaces) Create(ctx context.Context, name string, cfg NamespaceConfig, request string) (NamespaceRow, error) {
 	if err := meta.ValidateNamespace(name); err != nil {
 		return NamespaceRow{}, err
 	}
@@ -19,10 +22,10 @@ func (c *Catalog) CreateNamespace(ctx context.Context, name string, cfg Namespac
 	if request == "" {
 		request = token()
 	}
-	row := NamespaceRow{Name: name, Config: cfg, Created: meta.MicrosOf(c.opt.Now()), Request: request}
-	return change(ctx, c, "create namespace "+name, func() (NamespaceRow, error) {
+	row := NamespaceRow{Name: name, Config: cfg, Created: meta.MicrosOf(x.c.opt.Now()), Request: request}
+	return change(ctx, x.c, "create namespace "+name, func() (NamespaceRow, error) {
 		key := namespaceKey(name)
-		kv, found, _, err := c.kv.Get(ctx, key)
+		kv, found, _, err := x.c.kv.Get(ctx, key)
 		if err != nil {
 			return NamespaceRow{}, err
 		}
@@ -33,7 +36,7 @@ func (c *Catalog) CreateNamespace(ctx context.Context, name string, cfg Namespac
 			}
 			return old, err
 		}
-		r, err := c.commitJournaled(ctx, Transaction{
+		r, err := x.c.commitJournaled(ctx, Transaction{
 			If:   []Compare{{Kind: CompareMod, Key: key}},
 			Then: []Op{{Key: key, Value: encodeNamespace(row)}},
 		})
@@ -74,14 +77,14 @@ func (c *Catalog) Namespace(ctx context.Context, name string) (NamespaceRow, err
 	return c.memos.namespace.decode(kv, decodeNamespace)
 }
 
-// UpdateNamespace replaces a namespace's settings. at is the revision the caller
+// Update replaces a namespace's settings. at is the revision the caller
 // read; 0 means whatever is there. Errors: meta.ErrNotFound, meta.ErrConflict.
-func (c *Catalog) UpdateNamespace(ctx context.Context, name string, cfg NamespaceConfig, at Revision) (NamespaceRow, error) {
+func (x Namespaces) Update(ctx context.Context, name string, cfg NamespaceConfig, at Revision) (NamespaceRow, error) {
 	if err := cfg.Validate(); err != nil {
 		return NamespaceRow{}, err
 	}
-	return update(ctx, c, "update namespace "+name, func() (NamespaceRow, error) {
-		row, err := c.Namespace(ctx, name)
+	return update(ctx, x.c, "update namespace "+name, func() (NamespaceRow, error) {
+		row, err := x.c.Namespace(ctx, name)
 		if err != nil || row.Config == cfg {
 			return row, err
 		}
@@ -91,7 +94,7 @@ func (c *Catalog) UpdateNamespace(ctx context.Context, name string, cfg Namespac
 		read := unchanged(namespaceKey(name), row.Revision, encodeNamespace(row))
 		noted := noteRetention(name, row.Config.Defaults, cfg.Defaults)
 		row.Config = cfg
-		r, err := c.commitJournaled(ctx, Transaction{
+		r, err := x.c.commitJournaled(ctx, Transaction{
 			If:   read,
 			Then: append(noted, Op{Key: namespaceKey(name), Value: encodeNamespace(row)}),
 		})
@@ -103,20 +106,20 @@ func (c *Catalog) UpdateNamespace(ctx context.Context, name string, cfg Namespac
 	})
 }
 
-// DeleteNamespace removes an empty namespace; with a stream in it, also one that
+// Delete removes an empty namespace; with a stream in it, also one that
 // is being created at the same moment, it is refused (meta.ErrInvalid).
-func (c *Catalog) DeleteNamespace(ctx context.Context, name string) error {
+func (x Namespaces) Delete(ctx context.Context, name string) error {
 	tried := false
-	_, err := change(ctx, c, "delete namespace "+name, func() (struct{}, error) {
+	_, err := change(ctx, x.c, "delete namespace "+name, func() (struct{}, error) {
 		none := struct{}{}
-		row, err := c.Namespace(ctx, name)
+		row, err := x.c.Namespace(ctx, name)
 		if err != nil {
 			if tried && isNotFound(err) {
 				err = nil // an earlier attempt whose answer was lost did it
 			}
 			return none, err
 		}
-		p, err := c.kv.Range(ctx, RangeRequest{Prefix: dirStreams + name + "/", Limit: 1})
+		p, err := x.c.kv.Range(ctx, RangeRequest{Prefix: dirStreams + name + "/", Limit: 1})
 		if err != nil {
 			return none, err
 		}
@@ -125,10 +128,10 @@ func (c *Catalog) DeleteNamespace(ctx context.Context, name string) error {
 			return none, meta.Invalidf("namespace %s is not empty: it holds %s; delete its streams first", name, first)
 		}
 		guards := unchanged(namespaceKey(name), row.Revision, encodeNamespace(row))
-		if !c.opt.Twins.NamespaceDeleteUnguarded {
+		if !x.c.opt.Twins.NamespaceDeleteUnguarded {
 			guards = append(guards, Compare{Kind: CompareEmpty, Key: dirStreams + name + "/"})
 		}
-		r, err := c.commitJournaled(ctx, Transaction{If: guards, Then: []Op{{Key: namespaceKey(name), Delete: true}}})
+		r, err := x.c.commitJournaled(ctx, Transaction{If: guards, Then: []Op{{Key: namespaceKey(name), Delete: true}}})
 		if err == nil && !r.Applied {
 			return none, errRaced
 		}
@@ -138,10 +141,10 @@ func (c *Catalog) DeleteNamespace(ctx context.Context, name string) error {
 	return err
 }
 
-// Namespaces lists namespaces by name, from the first one after `after`, at most
+// List lists namespaces by name, from the first one after `after`, at most
 // limit (0 means 1,000). next is the cursor of the following page, "" at the end.
-func (c *Catalog) Namespaces(ctx context.Context, prefix, after string, limit int) (rows []NamespaceRow, next string, err error) {
-	items, more, err := c.list(ctx, dirNamespaces, prefix, after, limit)
+func (x Namespaces) List(ctx context.Context, prefix, after string, limit int) (rows []NamespaceRow, next string, err error) {
+	items, more, err := x.c.list(ctx, dirNamespaces, prefix, after, limit)
 	if err != nil {
 		return nil, "", err
 	}

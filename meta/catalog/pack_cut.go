@@ -54,40 +54,40 @@ func decodePackCut(kv KeyValue) (PackCut, error) {
 	return cut, nil
 }
 
-// PackCuts lists the cuts that no root is known to hold yet.
-func (c *Catalog) PackCuts(ctx context.Context) (cuts []PackCut, err error) {
-	items, _, err := readAll(ctx, c.kv, dirPackCuts)
+// Cuts lists the cuts that no root is known to hold yet.
+func (x Packs) Cuts(ctx context.Context) (cuts []PackCut, err error) {
+	items, _, err := readAll(ctx, x.c.kv, dirPackCuts)
 	for i := 0; i < len(items) && err == nil; i++ {
 		err = push(&cuts, items[i], decodePackCut)
 	}
 	return cuts, err
 }
 
-// ClearPackCuts removes cuts that a published root holds, or does not need.
-func (c *Catalog) ClearPackCuts(ctx context.Context, cuts []PackCut) error {
+// ClearCuts removes cuts that a published root holds, or does not need.
+func (x Packs) ClearCuts(ctx context.Context, cuts []PackCut) error {
 	for some := range slices.Chunk(cuts, MaxOps/2) {
 		var t Transaction
 		for _, cut := range some {
 			t.Then = append(t.Then, Op{Key: cut.key(), Delete: true})
 		}
-		if _, err := c.commit(ctx, t); err != nil {
+		if _, err := x.c.commit(ctx, t); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// withPackCut extends an abandon's transaction. It returns the catalog that also compares the
+// withCut extends an abandon's transaction. It returns the catalog that also compares the
 // root, and the operations that add the cut.
-func (c *Catalog) withPackCut(next ShardRow, a Abandonment) (*Catalog, []Op, error) {
+func (x Packs) withCut(next ShardRow, a Abandonment) (*Catalog, []Op, error) {
 	if a.Root == nil {
-		return c, nil, nil
+		return x.c, nil, nil
 	}
 	if a.Continues.Lineage >= next.Lineage {
 		return nil, nil, meta.Invalidf("shard %s: lineage %s cannot continue a mark of lineage %s", next.ID, meta.Hex(next.Lineage), meta.Hex(a.Continues.Lineage))
 	}
-	guarded := *c
-	guarded.given = slices.Concat(c.given, a.Root.unchanged())
+	guarded := *x.c
+	guarded.given = slices.Concat(x.c.given, a.Root.unchanged())
 	cut := PackCut{Shard: next.ID, Lineage: next.Lineage, Continues: a.Continues}
 	return &guarded, []Op{{Key: cut.key(), Value: encodePackCut(cut)}, {Key: keyPackCutAdded, Value: []byte(cut.key())}}, nil
 }

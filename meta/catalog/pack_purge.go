@@ -12,6 +12,9 @@ import (
 // dirPackPurges holds packs/purges/NS/NAME/INCARNATION, a packPurgeWire.
 const dirPackPurges = "packs/purges/"
 
+// PackPurges tells the compactor which deleted incarnations packs may still hold; see [PackPurge].
+type PackPurges struct{ c *Catalog }
+
 // PackPurge notes a deleted incarnation of which packs may hold slices. It stays until the
 // compactor has deleted those packs and no snapshot names the incarnation, so a slice that is
 // uploaded late still finds Whole set.
@@ -53,23 +56,23 @@ func decodePackPurge(kv KeyValue) (PackPurge, error) {
 	return p, nil
 }
 
-// PackPurges lists all notes.
-func (c *Catalog) PackPurges(ctx context.Context) ([]PackPurge, error) { return c.packPurges(ctx, "") }
+// List lists all notes.
+func (x PackPurges) List(ctx context.Context) ([]PackPurge, error) { return x.withPrefix(ctx, "") }
 
-func (c *Catalog) packPurges(ctx context.Context, prefix string) (notes []PackPurge, err error) {
-	items, _, err := readAll(ctx, c.kv, dirPackPurges+prefix)
+func (x PackPurges) withPrefix(ctx context.Context, prefix string) (notes []PackPurge, err error) {
+	items, _, err := readAll(ctx, x.c.kv, dirPackPurges+prefix)
 	for i := 0; i < len(items) && err == nil; i++ {
 		err = push(&notes, items[i], decodePackPurge)
 	}
 	return notes, err
 }
 
-// NotePackPurge writes the note of a deleted incarnation. If the note exists, it can only set
+// Note writes the note of a deleted incarnation. If the note exists, it can only set
 // Whole. Setting Whole asks the compactor for a round.
-func (c *Catalog) NotePackPurge(ctx context.Context, p Purge) error {
+func (x PackPurges) Note(ctx context.Context, p Purge) error {
 	key := packPurgeKey(p)
-	_, err := change(ctx, c, "note the purge of "+p.Stream.String(), func() (struct{}, error) {
-		kv, found, _, err := c.kv.Get(ctx, key)
+	_, err := change(ctx, x.c, "note the purge of "+p.Stream.String(), func() (struct{}, error) {
+		kv, found, _, err := x.c.kv.Get(ctx, key)
 		if err != nil {
 			return struct{}{}, err
 		}
@@ -78,11 +81,11 @@ func (c *Catalog) NotePackPurge(ctx context.Context, p Purge) error {
 				return struct{}{}, err
 			}
 		}
-		ops := []Op{{Key: key, Value: encodePackPurge(PackPurge{Purge: p, Since: meta.MicrosOf(c.opt.Now())})}}
+		ops := []Op{{Key: key, Value: encodePackPurge(PackPurge{Purge: p, Since: meta.MicrosOf(x.c.opt.Now())})}}
 		if p.Whole {
 			ops = append(ops, requestPackRound())
 		}
-		r, err := c.commit(ctx, Transaction{If: unchanged(key, kv.Mod, kv.Value), Then: ops})
+		r, err := x.c.commit(ctx, Transaction{If: unchanged(key, kv.Mod, kv.Value), Then: ops})
 		if err == nil && !r.Applied {
 			err = errRaced
 		}
@@ -91,9 +94,9 @@ func (c *Catalog) NotePackPurge(ctx context.Context, p Purge) error {
 	return err
 }
 
-// EndPackPurges removes notes. It leaves a note that was changed since it was read, and may then
+// End removes notes. It leaves a note that was changed since it was read, and may then
 // leave others too.
-func (c *Catalog) EndPackPurges(ctx context.Context, notes []PackPurge) error {
+func (x PackPurges) End(ctx context.Context, notes []PackPurge) error {
 	for some := range slices.Chunk(notes, MaxOps/8) {
 		var t Transaction
 		for _, p := range some {
@@ -101,24 +104,24 @@ func (c *Catalog) EndPackPurges(ctx context.Context, notes []PackPurge) error {
 			t.If = append(t.If, unchanged(key, p.Revision, encodePackPurge(p))...)
 			t.Then = append(t.Then, Op{Key: key, Delete: true})
 		}
-		if _, err := c.commit(ctx, t); err != nil {
+		if _, err := x.c.commit(ctx, t); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// purgePacksWhole sets Whole in the notes of a name and of its internal streams.
-func (c *Catalog) purgePacksWhole(ctx context.Context, n meta.StreamName) error {
-	own, err := c.packPurges(ctx, n.Escaped()+"/")
+// makeWhole sets Whole in the notes of a name and of its internal streams.
+func (x PackPurges) makeWhole(ctx context.Context, n meta.StreamName) error {
+	own, err := x.withPrefix(ctx, n.Escaped()+"/")
 	if err != nil {
 		return err
 	}
-	internal, err := c.packPurges(ctx, meta.InternalNamespace+"/"+escape(meta.InternalPrefixOf(n)))
+	internal, err := x.withPrefix(ctx, meta.InternalNamespace+"/"+escape(meta.InternalPrefixOf(n)))
 	for _, p := range slices.Concat(own, internal) {
 		if err == nil && !p.Whole && (p.Stream == n || p.Stream.BelongsTo(n)) {
 			p.Whole = true
-			err = c.NotePackPurge(ctx, p.Purge)
+			err = x.Note(ctx, p.Purge)
 		}
 	}
 	return err

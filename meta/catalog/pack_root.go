@@ -16,6 +16,9 @@ const (
 	packLevel uint16 = 2
 )
 
+// Packs commits the root of the index of packs, and holds the cuts that the next root must take over.
+type Packs struct{ c *Catalog }
+
 // PackRoot names the committed root of the index of packs. The zero value says that there is none.
 type PackRoot struct {
 	Generation uint32
@@ -53,22 +56,22 @@ func decodePackRoot(kv KeyValue) (PackRoot, error) {
 
 func (r PackRoot) unchanged() []Compare { return unchanged(keyPackRoot, r.Revision, encodePackRoot(r)) }
 
-// PackRoot reads the committed root. It is zero if there is none.
-func (c *Catalog) PackRoot(ctx context.Context) (PackRoot, error) {
-	kv, found, _, err := c.kv.Get(ctx, keyPackRoot)
+// Root reads the committed root. It is zero if there is none.
+func (x Packs) Root(ctx context.Context) (PackRoot, error) {
+	kv, found, _, err := x.c.kv.Get(ctx, keyPackRoot)
 	if err != nil || !found {
 		return PackRoot{}, err
 	}
 	return decodePackRoot(kv)
 }
 
-// InitPackRoot names the first root of a generation, which must be published already. It changes
+// InitRoot names the first root of a generation, which must be published already. It changes
 // nothing if the catalog names a root, so it can be repeated.
-func (c *Catalog) InitPackRoot(ctx context.Context, generation uint32, number uint64) error {
+func (x Packs) InitRoot(ctx context.Context, generation uint32, number uint64) error {
 	if generation == 0 {
 		return meta.Invalidf("the first root needs a generation")
 	}
-	_, err := c.putOnce(ctx, keyPackRoot, string(encodePackRoot(PackRoot{Generation: generation, Number: number})))
+	_, err := x.c.putOnce(ctx, keyPackRoot, string(encodePackRoot(PackRoot{Generation: generation, Number: number})))
 	return err
 }
 
@@ -81,35 +84,35 @@ type PackState struct {
 	guards []Compare // fail once a snapshot has begun or a cut has been added
 }
 
-// PackState reads the state for a round. If the catalog names no root, it reads nothing else.
-func (c *Catalog) PackState(ctx context.Context) (s PackState, err error) {
-	if s.Root, err = c.PackRoot(ctx); err != nil || s.Root.IsZero() {
+// State reads the state for a round. If the catalog names no root, it reads nothing else.
+func (x Packs) State(ctx context.Context) (s PackState, err error) {
+	if s.Root, err = x.Root(ctx); err != nil || s.Root.IsZero() {
 		return s, err
 	}
 	// The guards are read before the lists, so whatever a list lacks makes the commit fail.
 	for _, key := range []string{keySnapshots, keyPackCutAdded} {
-		kv, _, _, err := c.kv.Get(ctx, key)
+		kv, _, _, err := x.c.kv.Get(ctx, key)
 		if err != nil {
 			return s, err
 		}
 		s.guards = append(s.guards, unchanged(key, kv.Mod, kv.Value)...)
 	}
-	if s.Cuts, err = c.PackCuts(ctx); err == nil {
-		s.Snapshots, err = c.Snapshots(ctx)
+	if s.Cuts, err = x.Cuts(ctx); err == nil {
+		s.Snapshots, err = x.c.SnapshotsHandle().List(ctx)
 	}
 	return s, err
 }
 
-// CommitPackRoot makes the root that was uploaded under the given key the successor of s.Root.
+// CommitRoot makes the root that was uploaded under the given key the successor of s.Root.
 // A [meta.ErrConflict] says that another root was committed, a snapshot began or a cut was added
 // since s was read. After any error the root may still have been committed: the next
-// [Catalog.PackState] shows which root holds.
-func (c *Catalog) CommitPackRoot(ctx context.Context, s PackState, upload string) (PackRoot, error) {
+// [Packs.State] shows which root holds.
+func (x Packs) CommitRoot(ctx context.Context, s PackState, upload string) (PackRoot, error) {
 	if s.Root.IsZero() || len(s.guards) == 0 || upload == "" {
 		return PackRoot{}, meta.Invalidf("the commit of a root needs the state that it was computed from and the key of its upload")
 	}
 	next := PackRoot{Generation: s.Root.Generation, Number: s.Root.Number + 1, Upload: upload}
-	r, err := c.commit(ctx, Transaction{
+	r, err := x.c.commit(ctx, Transaction{
 		If:   append(s.Root.unchanged(), s.guards...),
 		Then: []Op{{Key: keyPackRoot, Value: encodePackRoot(next)}},
 	})
@@ -123,21 +126,21 @@ func (c *Catalog) CommitPackRoot(ctx context.Context, s PackState, upload string
 	return next, nil
 }
 
-// RequestPackRound asks the compactor to start a round soon.
-func (c *Catalog) RequestPackRound(ctx context.Context) error {
-	_, err := c.commit(ctx, Transaction{Then: []Op{requestPackRound()}})
+// RequestRound asks the compactor to start a round soon.
+func (x Packs) RequestRound(ctx context.Context) error {
+	_, err := x.c.commit(ctx, Transaction{Then: []Op{requestPackRound()}})
 	return err
 }
 
 func requestPackRound() Op { return Op{Key: keyPackWanted, Value: encodeNumber(0)} }
 
-// AwaitPackRequest waits for a [Catalog.RequestPackRound] after a revision, and returns the revision
+// AwaitRequest waits for a [Packs.RequestRound] after a revision, and returns the revision
 // to pass next. Like [Catalog.Changed] it may return without one, and does so at once for revision 0.
-func (c *Catalog) AwaitPackRequest(ctx context.Context, after Revision) (next Revision, requested bool, err error) {
-	if _, err := c.Changed(ctx, areaPackRequests, after); err != nil {
+func (x Packs) AwaitRequest(ctx context.Context, after Revision) (next Revision, requested bool, err error) {
+	if _, err := x.c.Changed(ctx, areaPackRequests, after); err != nil {
 		return after, false, err
 	}
-	kv, _, now, err := c.kv.Get(ctx, keyPackWanted)
+	kv, _, now, err := x.c.kv.Get(ctx, keyPackWanted)
 	if err != nil {
 		return after, false, err
 	}

@@ -13,7 +13,7 @@ import (
 
 func packState(t *testing.T, c *catalog.Catalog) catalog.PackState {
 	t.Helper()
-	s, err := c.PackState(t.Context())
+	s, err := c.Packs().State(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -27,7 +27,7 @@ func withFirstRoot(t *testing.T) (*catalog.Catalog, catalog.ShardRow) {
 	if s := packState(t, c); !s.Root.IsZero() {
 		t.Fatalf("root of a new catalog = %+v, want none", s.Root)
 	}
-	if err := c.InitPackRoot(t.Context(), clusterRow.Generation, 1); err != nil {
+	if err := c.Packs().InitRoot(t.Context(), clusterRow.Generation, 1); err != nil {
 		t.Fatal(err)
 	}
 	return c, grant(t, c, create(t, c, "app"), "a")
@@ -35,18 +35,18 @@ func withFirstRoot(t *testing.T) (*catalog.Catalog, catalog.ShardRow) {
 
 func abandonWithCut(t *testing.T, c *catalog.Catalog, row catalog.ShardRow, root catalog.PackRoot) (catalog.ShardRow, error) {
 	base := catalog.Base{Through: 8, Lineage: row.Lineage, Mark: 9, Next: 5}
-	return c.Abandon(t.Context(), row, catalog.Abandonment{Survivor: member("a"), Boot: 7, Root: &root, Continues: base})
+	return c.Shards().Abandon(t.Context(), row, catalog.Abandonment{Survivor: member("a"), Boot: 7, Root: &root, Continues: base})
 }
 
 // Rows: S7, S11
 func TestARootIsCommittedOnlyOnTheStateThatWasRead(t *testing.T) {
 	for what, interfere := range map[string]func(*testing.T, *catalog.Catalog, catalog.ShardRow) error{
 		"another root": func(t *testing.T, c *catalog.Catalog, _ catalog.ShardRow) error {
-			_, err := c.CommitPackRoot(t.Context(), packState(t, c), "other")
+			_, err := c.Packs().CommitRoot(t.Context(), packState(t, c), "other")
 			return err
 		},
 		"a snapshot": func(t *testing.T, c *catalog.Catalog, _ catalog.ShardRow) error {
-			_, err := c.BeginSnapshot(t.Context(), "a", 7, false)
+			_, err := c.SnapshotsHandle().Begin(t.Context(), "a", 7, false)
 			return err
 		},
 		"an abandon": func(t *testing.T, c *catalog.Catalog, row catalog.ShardRow) error {
@@ -60,15 +60,15 @@ func TestARootIsCommittedOnlyOnTheStateThatWasRead(t *testing.T) {
 			if err := interfere(t, c, row); err != nil {
 				t.Fatal(err)
 			}
-			if _, err := c.CommitPackRoot(t.Context(), stale, "stale"); !errors.Is(err, meta.ErrConflict) {
+			if _, err := c.Packs().CommitRoot(t.Context(), stale, "stale"); !errors.Is(err, meta.ErrConflict) {
 				t.Fatalf("commit after %s: error = %v, want a conflict", what, err)
 			}
 			fresh := packState(t, c)
-			root, err := c.CommitPackRoot(t.Context(), fresh, "fresh")
+			root, err := c.Packs().CommitRoot(t.Context(), fresh, "fresh")
 			if err != nil || root.Number != fresh.Root.Number+1 {
 				t.Fatalf("commit on the fresh state = %+v, %v; want number %d", root, err, fresh.Root.Number+1)
 			}
-			if err := c.InitPackRoot(t.Context(), clusterRow.Generation, 1); err != nil {
+			if err := c.Packs().InitRoot(t.Context(), clusterRow.Generation, 1); err != nil {
 				t.Fatal(err)
 			}
 			if got := packState(t, c).Root; got != root {
@@ -82,7 +82,7 @@ func TestARootIsCommittedOnlyOnTheStateThatWasRead(t *testing.T) {
 func TestAnAbandonAddsItsCutOnlyOnTheRootThatItRead(t *testing.T) {
 	c, row := withFirstRoot(t)
 	before := packState(t, c)
-	root, err := c.CommitPackRoot(t.Context(), before, "next")
+	root, err := c.Packs().CommitRoot(t.Context(), before, "next")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -100,7 +100,7 @@ func TestAnAbandonAddsItsCutOnlyOnTheRootThatItRead(t *testing.T) {
 	if got := packState(t, c).Cuts; !slices.Equal(got, want) {
 		t.Fatalf("cuts = %+v, want %+v", got, want)
 	}
-	if err := c.ClearPackCuts(t.Context(), want); err != nil || len(packState(t, c).Cuts) > 0 {
+	if err := c.Packs().ClearCuts(t.Context(), want); err != nil || len(packState(t, c).Cuts) > 0 {
 		t.Errorf("after clearing: error %v, cuts %+v; want none", err, packState(t, c).Cuts)
 	}
 }
@@ -110,23 +110,23 @@ func TestPurgeWholeReachesTheNotesOfFinishedPurges(t *testing.T) {
 	c := setUp(t, memkv.New(memkv.Options{}), catalog.Options{Now: clock.Now})
 	letters := meta.InternalStream(meta.DeadLetterPrefix(name("app"), 5) + "g")
 	for _, n := range []meta.StreamName{name("app"), name("apple"), letters} {
-		if err := c.NotePackPurge(ctx, catalog.Purge{Stream: n, Incarnation: 5}); err != nil {
+		if err := c.PackPurgesHandle().Note(ctx, catalog.Purge{Stream: n, Incarnation: 5}); err != nil {
 			t.Fatal(err)
 		}
 	}
-	before, err := c.PackPurges(ctx)
+	before, err := c.PackPurgesHandle().List(ctx)
 	if err != nil {
 		t.Fatal(err)
 	}
 	clock.add(time.Hour)
-	if err := c.PurgeWhole(ctx, name("app")); err != nil {
+	if err := c.PurgesHandle().MakeWhole(ctx, name("app")); err != nil {
 		t.Fatal(err)
 	}
 	// Neither a repeated note nor a round that read the old notes may undo that.
-	if err := errors.Join(c.NotePackPurge(ctx, catalog.Purge{Stream: name("app"), Incarnation: 5}), c.EndPackPurges(ctx, before)); err != nil {
+	if err := errors.Join(c.PackPurgesHandle().Note(ctx, catalog.Purge{Stream: name("app"), Incarnation: 5}), c.PackPurgesHandle().End(ctx, before)); err != nil {
 		t.Fatal(err)
 	}
-	notes, err := c.PackPurges(ctx)
+	notes, err := c.PackPurgesHandle().List(ctx)
 	if err != nil || len(notes) != 3 {
 		t.Fatalf("notes = %+v, %v; want 3", notes, err)
 	}
@@ -135,10 +135,10 @@ func TestPurgeWholeReachesTheNotesOfFinishedPurges(t *testing.T) {
 			t.Errorf("note of %s = %+v, want whole and renewed: %v", p.Stream, p, want)
 		}
 	}
-	if err := c.EndPackPurges(ctx, notes); err != nil {
+	if err := c.PackPurgesHandle().End(ctx, notes); err != nil {
 		t.Fatal(err)
 	}
-	if notes, err = c.PackPurges(ctx); err != nil || len(notes) > 0 {
+	if notes, err = c.PackPurgesHandle().List(ctx); err != nil || len(notes) > 0 {
 		t.Errorf("notes after the end = %+v, %v; want none", notes, err)
 	}
 }

@@ -161,7 +161,7 @@ func largeStream(t *testing.T, c *catalog.Catalog, n string, incarnation meta.In
 		e.Shards = append(e.Shards, shard)
 		cuts.Then = append(cuts.Then, catalog.Op{Key: "cuts/" + shard.ID.Key()})
 	}
-	if err := c.Import(t.Context(), e); err != nil {
+	if err := c.Restore().Import(t.Context(), e); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := catalog.RowsOf(c).Commit(t.Context(), cuts); err != nil {
@@ -182,7 +182,7 @@ func TestTheLargestStreamFitsItsTransactionsWithPages(t *testing.T) {
 			if s, ok := kv.(memStore); ok {
 				s.Inject(memkv.LoseAnswer)
 			}
-			if _, _, err := c.Create(t.Context(), want); err != nil {
+			if _, _, err := c.StreamsHandle().Create(t.Context(), want); err != nil {
 				t.Fatal(err)
 			}
 			pack()
@@ -207,12 +207,12 @@ func TestANamespaceWithOnlyMarkersIsEmpty(t *testing.T) {
 		}
 		packAll()
 		for i := range 40 {
-			if err := c.DeleteNamespace(t.Context(), "logs"); !errors.Is(err, meta.ErrInvalid) {
+			if err := c.NamespacesHandle().Delete(t.Context(), "logs"); !errors.Is(err, meta.ErrInvalid) {
 				t.Fatalf("deleting a namespace with %d packed streams: %v, want ErrInvalid", 40-i, err)
 			}
 			remove(t, c, fmt.Sprint("s", i))
 		}
-		if err := c.DeleteNamespace(t.Context(), "logs"); err != nil {
+		if err := c.NamespacesHandle().Delete(t.Context(), "logs"); err != nil {
 			t.Fatal(err)
 		}
 		packAll()
@@ -254,7 +254,7 @@ func TestAPrefixGuardIgnoresThePagesOfOtherPrefixes(t *testing.T) {
 		last := pages[len(pages)-1]
 		_, _ = kv.Store.Commit(t.Context(), catalog.Transaction{Then: []catalog.Op{{Key: last.Key, Delete: true}, {Key: last.Key + "0", Value: last.Value}}})
 	}
-	if err := c.DeleteNamespace(t.Context(), "logs"); err != nil {
+	if err := c.NamespacesHandle().Delete(t.Context(), "logs"); err != nil {
 		t.Error(err)
 	}
 }
@@ -332,7 +332,7 @@ func TestAnImportPacksItsRows(t *testing.T) {
 	for i := range 51_000 {
 		e.Tombstones = append(e.Tombstones, meta.Tombstone{Stream: name(fmt.Sprintf("s%06d", i)), Through: 1})
 	}
-	if err := c.Import(t.Context(), e); err != nil {
+	if err := c.Restore().Import(t.Context(), e); err != nil {
 		t.Fatal(err)
 	}
 	if keys, rows := len(storedKeys(t, kv, "")), len(storedKeys(t, catalog.RowsOf(c), "tombstones/")); keys > 2000 || rows != len(e.Tombstones) {

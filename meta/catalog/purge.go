@@ -10,6 +10,10 @@ import (
 	"github.com/varve-io/varve/meta"
 )
 
+// Purges tracks the removal of deleted streams from the bucket. A delete opens a [Purge], and finishing that leaves a
+// check, which is a reminder to look for late uploads.
+type Purges struct{ c *Catalog }
+
 // Purge is a deleted incarnation whose tombstone object or data may still have to
 // be seen to in the bucket. Its key is written by the delete's own transaction and
 // removed once the work is done, so that a delete interrupted anywhere is
@@ -27,14 +31,14 @@ func purgeKey(n meta.StreamName, i meta.Incarnation) string {
 	return dirPurges + n.Escaped() + "/" + meta.Hex(i)
 }
 
-// Purges lists what is left to purge, in key order, from the first one after
+// List lists what is left to purge, in key order, from the first one after
 // `after` (the zero Purge: from the start), at most limit (0 means 1,000).
-func (c *Catalog) Purges(ctx context.Context, after Purge, limit int) ([]Purge, error) {
+func (x Purges) List(ctx context.Context, after Purge, limit int) ([]Purge, error) {
 	from := ""
 	if after != (Purge{}) {
 		from = strings.TrimPrefix(purgeKey(after.Stream, after.Incarnation), dirPurges)
 	}
-	items, _, err := c.list(ctx, dirPurges, "", from, limit)
+	items, _, err := x.c.list(ctx, dirPurges, "", from, limit)
 	if err != nil {
 		return nil, err
 	}
@@ -74,13 +78,13 @@ func decodePurge(dir string, kv KeyValue) (row PurgeRow, err error) {
 	return row, err
 }
 
-// OpenPurges returns every purge that is not finished, and the revision of that list.
-func (c *Catalog) OpenPurges(ctx context.Context) ([]PurgeRow, Revision, error) {
-	return c.purgeRows(ctx, dirPurges)
+// Open returns every purge that is not finished, and the revision of that list.
+func (x Purges) Open(ctx context.Context) ([]PurgeRow, Revision, error) {
+	return x.rows(ctx, dirPurges)
 }
 
-func (c *Catalog) purgeRows(ctx context.Context, dir string) ([]PurgeRow, Revision, error) {
-	items, at, err := readAll(ctx, c.kv, dir)
+func (x Purges) rows(ctx context.Context, dir string) ([]PurgeRow, Revision, error) {
+	items, at, err := readAll(ctx, x.c.kv, dir)
 	rows := make([]PurgeRow, len(items))
 	for i := 0; i < len(items) && err == nil; i++ {
 		rows[i], err = decodePurge(dir, items[i])
@@ -91,10 +95,10 @@ func (c *Catalog) purgeRows(ctx context.Context, dir string) ([]PurgeRow, Revisi
 	return rows, at, nil
 }
 
-// WatchPurges calls opened whenever a purge is opened or changed after a revision. It
+// Watch calls opened whenever a purge is opened or changed after a revision. It
 // returns when ctx ends or the watch breaks; changes may have been missed then.
-func (c *Catalog) WatchPurges(ctx context.Context, after Revision, opened func()) {
-	w := c.kv.Watch(ctx, dirPurges, after+1)
+func (x Purges) Watch(ctx context.Context, after Revision, opened func()) {
+	w := x.c.kv.Watch(ctx, dirPurges, after+1)
 	defer w.Close()
 	for {
 		select {
@@ -119,31 +123,31 @@ func purgeCheckKey(p Purge) string {
 	return dirPurgeChecks + p.Stream.Escaped() + "/" + meta.Hex(p.Incarnation)
 }
 
-// FinishPurge closes a purge and leaves a check in its place: a reminder to list the
+// Finish closes a purge and leaves a check in its place: a reminder to list the
 // incarnation's objects again later. It does nothing if the purge was changed or finished
 // since it was read.
-func (c *Catalog) FinishPurge(ctx context.Context, row PurgeRow) error {
-	return c.movePurge(ctx, row, purgeKey(row.Stream, row.Incarnation), purgeCheckKey(row.Purge))
+func (x Purges) Finish(ctx context.Context, row PurgeRow) error {
+	return x.move(ctx, row, purgeKey(row.Stream, row.Incarnation), purgeCheckKey(row.Purge))
 }
 
-// PurgeChecks returns the finished purges that are still to be checked.
-func (c *Catalog) PurgeChecks(ctx context.Context) ([]PurgeRow, error) {
-	rows, _, err := c.purgeRows(ctx, dirPurgeChecks)
+// Checks returns the finished purges that are still to be checked.
+func (x Purges) Checks(ctx context.Context) ([]PurgeRow, error) {
+	rows, _, err := x.rows(ctx, dirPurgeChecks)
 	return rows, err
 }
 
-// ReopenPurge turns a check back into an open purge, unless it was changed since it was read.
-func (c *Catalog) ReopenPurge(ctx context.Context, check PurgeRow) error {
-	return c.movePurge(ctx, check, purgeCheckKey(check.Purge), purgeKey(check.Stream, check.Incarnation))
+// Reopen turns a check back into an open purge, unless it was changed since it was read.
+func (x Purges) Reopen(ctx context.Context, check PurgeRow) error {
+	return x.move(ctx, check, purgeCheckKey(check.Purge), purgeKey(check.Stream, check.Incarnation))
 }
 
-// EndPurgeCheck removes a check, unless it was changed since it was read.
-func (c *Catalog) EndPurgeCheck(ctx context.Context, check PurgeRow) error {
-	return c.movePurge(ctx, check, purgeCheckKey(check.Purge), "")
+// EndCheck removes a check, unless it was changed since it was read.
+func (x Purges) EndCheck(ctx context.Context, check PurgeRow) error {
+	return x.move(ctx, check, purgeCheckKey(check.Purge), "")
 }
 
-// movePurge deletes the key from, if it is as the row was read, and writes the key to, if one is given.
-func (c *Catalog) movePurge(ctx context.Context, row PurgeRow, from, to string) error {
+// move deletes the key from, if it is as the row was read, and writes the key to, if one is given.
+func (x Purges) move(ctx context.Context, row PurgeRow, from, to string) error {
 	value := encodeNumber(uint64(Level))
 	if row.Whole {
 		value = encodeNumber(purgeWhole)
@@ -152,24 +156,24 @@ func (c *Catalog) movePurge(ctx context.Context, row PurgeRow, from, to string) 
 	if to != "" {
 		t.Then = append(t.Then, Op{Key: to, Value: value})
 	}
-	_, err := c.commit(ctx, t)
+	_, err := x.c.commit(ctx, t)
 	return err
 }
 
 // purgeWhole stands in a purge's key in the place of the format level.
 const purgeWhole = 0
 
-// PurgeWhole has what snapshots keep of a name's deleted streams removed, too.
-func (c *Catalog) PurgeWhole(ctx context.Context, n meta.StreamName) error {
-	if err := c.notePurgedName(ctx, n); err != nil {
+// MakeWhole has what snapshots keep of a name's deleted streams removed, too.
+func (x Purges) MakeWhole(ctx context.Context, n meta.StreamName) error {
+	if err := x.c.PurgedNames().noteName(ctx, n); err != nil {
 		return err
 	}
-	_, err := change(ctx, c, "purge all of "+n.String(), func() (struct{}, error) {
-		items, at, err := readAll(ctx, c.kv, dirPurges+n.Escaped()+"/")
+	_, err := change(ctx, x.c, "purge all of "+n.String(), func() (struct{}, error) {
+		items, at, err := readAll(ctx, x.c.kv, dirPurges+n.Escaped()+"/")
 		if err != nil {
 			return struct{}{}, err
 		}
-		checks, _, err := readOnce(ctx, c.kv, dirPurgeChecks+n.Escaped()+"/", at)
+		checks, _, err := readOnce(ctx, x.c.kv, dirPurgeChecks+n.Escaped()+"/", at)
 		if err != nil {
 			return struct{}{}, err
 		}
@@ -181,7 +185,7 @@ func (c *Catalog) PurgeWhole(ctx context.Context, n meta.StreamName) error {
 				t.If = append(t.If, unchanged(kv.Key, kv.Mod, kv.Value)...)
 				t.Then = append(t.Then, Op{Key: kv.Key, Value: whole})
 			}
-			r, err := c.commit(ctx, t)
+			r, err := x.c.commit(ctx, t)
 			if err == nil && !r.Applied {
 				err = errRaced
 			}
@@ -195,16 +199,16 @@ func (c *Catalog) PurgeWhole(ctx context.Context, n meta.StreamName) error {
 		return err
 	}
 	// A purge writes its note for the compactor before it finishes, so one of the two is found.
-	return c.purgePacksWhole(ctx, n)
+	return x.c.PackPurgesHandle().makeWhole(ctx, n)
 }
 
-// PurgeState reports whether the purge of an incarnation is open, and whether it overrides
+// State reports whether the purge of an incarnation is open, and whether it overrides
 // snapshots. The latter is known for as long as the purge, its check or its note for the
 // compactor exists.
-func (c *Catalog) PurgeState(ctx context.Context, n meta.StreamName, i meta.Incarnation) (open, whole bool, err error) {
+func (x Purges) State(ctx context.Context, n meta.StreamName, i meta.Incarnation) (open, whole bool, err error) {
 	var at Revision // A purge moves between its two keys, so both are read at one revision.
 	for _, dir := range []string{dirPurges, dirPurgeChecks} {
-		items, read, err := readOnce(ctx, c.kv, dir+n.Escaped()+"/"+meta.Hex(i), at)
+		items, read, err := readOnce(ctx, x.c.kv, dir+n.Escaped()+"/"+meta.Hex(i), at)
 		if err != nil {
 			return false, false, err
 		}
@@ -217,15 +221,15 @@ func (c *Catalog) PurgeState(ctx context.Context, n meta.StreamName, i meta.Inca
 			open, whole = open || dir == dirPurges, whole || row.Whole
 		}
 	}
-	notes, err := c.packPurges(ctx, n.Escaped()+"/"+meta.Hex(i))
+	notes, err := x.c.PackPurgesHandle().withPrefix(ctx, n.Escaped()+"/"+meta.Hex(i))
 	return open, whole || slices.ContainsFunc(notes, func(p PackPurge) bool { return p.Whole }), err
 }
 
-// PurgeDone says that nothing of a deleted incarnation is left in the bucket and
+// Done says that nothing of a deleted incarnation is left in the bucket and
 // that its tombstone object is there.
-func (c *Catalog) PurgeDone(ctx context.Context, p Purge) error {
-	_, err := change(ctx, c, "finish the purge of "+p.Stream.String(), func() (struct{}, error) {
-		_, err := c.commit(ctx, Transaction{Then: []Op{{Key: purgeKey(p.Stream, p.Incarnation), Delete: true}}})
+func (x Purges) Done(ctx context.Context, p Purge) error {
+	_, err := change(ctx, x.c, "finish the purge of "+p.Stream.String(), func() (struct{}, error) {
+		_, err := x.c.commit(ctx, Transaction{Then: []Op{{Key: purgeKey(p.Stream, p.Incarnation), Delete: true}}})
 		return struct{}{}, err
 	})
 	return err

@@ -11,6 +11,9 @@ import (
 // purge has finished and no snapshot from before it is left, and longer in a namespace with feeds; see [FeedPurges].
 const dirPurged = dirRecovery + "purged/"
 
+// PurgedNames records the incarnations that were purged on request, so that no snapshot and no feed brings their records back.
+type PurgedNames struct{ c *Catalog }
+
 func decodePurged(kv KeyValue) (t meta.Tombstone, err error) {
 	if t.Stream, err = meta.UnescapeStreamName(kv.Key[len(dirPurged):]); err != nil {
 		return t, corrupt(kv, err)
@@ -19,17 +22,17 @@ func decodePurged(kv KeyValue) (t meta.Tombstone, err error) {
 	return t, err
 }
 
-// PurgedThrough returns the incarnation up to which no snapshot may bring a name's streams back, or 0.
-func (c *Catalog) PurgedThrough(ctx context.Context, n meta.StreamName) (meta.Incarnation, error) {
-	through, _, err := getRow[meta.Incarnation](ctx, c, dirPurged+n.Escaped())
+// Through returns the incarnation up to which no snapshot may bring a name's streams back, or 0.
+func (x PurgedNames) Through(ctx context.Context, n meta.StreamName) (meta.Incarnation, error) {
+	through, _, err := getRow[meta.Incarnation](ctx, x.c, dirPurged+n.Escaped())
 	return through, err
 }
 
-// NotePurged raises the result of [Catalog.PurgedThrough].
-func (c *Catalog) NotePurged(ctx context.Context, t meta.Tombstone) error {
+// Note raises the result of [PurgedNames.Through].
+func (x PurgedNames) Note(ctx context.Context, t meta.Tombstone) error {
 	key := dirPurged + t.Stream.Escaped()
-	return c.apply(ctx, "record the purge of "+t.Stream.String(), func() (Transaction, error) {
-		was, same, err := getRow[meta.Incarnation](ctx, c, key)
+	return x.c.apply(ctx, "record the purge of "+t.Stream.String(), func() (Transaction, error) {
+		was, same, err := getRow[meta.Incarnation](ctx, x.c, key)
 		if was >= t.Through {
 			return Transaction{}, err
 		}
@@ -37,23 +40,23 @@ func (c *Catalog) NotePurged(ctx context.Context, t meta.Tombstone) error {
 	})
 }
 
-// notePurgedName records the purge of a name's deleted streams and of their internal streams.
-func (c *Catalog) notePurgedName(ctx context.Context, n meta.StreamName) error {
-	own, _, _, err := c.tombstone(ctx, n)
+// noteName records the purge of a name's deleted streams and of their internal streams.
+func (x PurgedNames) noteName(ctx context.Context, n meta.StreamName) error {
+	own, _, _, err := x.c.TombstonesHandle().read(ctx, n)
 	if err != nil {
 		return err
 	}
-	internal, err := listRows(ctx, c, tombstoneKey(meta.InternalStream(meta.InternalPrefixOf(n))), decodeTombstone)
+	internal, err := listRows(ctx, x.c, tombstoneKey(meta.InternalStream(meta.InternalPrefixOf(n))), decodeTombstone)
 	for _, t := range append(internal, own) {
 		if err == nil {
-			err = c.NotePurged(ctx, t)
+			err = x.Note(ctx, t)
 		}
 	}
 	return err
 }
 
-// ImportPurges is [Catalog.PurgeAgain] that also takes over which incarnations were purged.
-func (c *Catalog) ImportPurges(ctx context.Context, deleted, purged []meta.Tombstone) error {
+// Import is [Purges.Again] that also takes over which incarnations were purged.
+func (x Purges) Import(ctx context.Context, deleted, purged []meta.Tombstone) error {
 	var rows []importGroup
 	through := map[meta.StreamName]meta.Incarnation{}
 	for _, t := range purged {
@@ -63,7 +66,7 @@ func (c *Catalog) ImportPurges(ctx context.Context, deleted, purged []meta.Tombs
 	for _, t := range deleted {
 		rows = append(rows, importGroup{ops: []Op{openPurge(Purge{t.Stream, t.Through, t.Through <= through[t.Stream]})}})
 	}
-	return c.importAll(ctx, rows)
+	return x.c.Restore().importAll(ctx, rows)
 }
 
 func openPurge(p Purge) Op {
@@ -74,14 +77,14 @@ func openPurge(p Purge) Op {
 	return Op{Key: purgeKey(p.Stream, p.Incarnation), Value: encodeNumber(value)}
 }
 
-// ForgetPurged removes the records of purges that no longer matter.
-func (c *Catalog) ForgetPurged(ctx context.Context) error {
+// Forget removes the records of purges that no longer matter.
+func (x PurgedNames) Forget(ctx context.Context) error {
 	for r, more := (RangeRequest{Prefix: dirPurged}), true; more; {
-		page, err := c.kv.Range(ctx, r)
+		page, err := x.c.kv.Range(ctx, r)
 		if err != nil || len(page.Items) == 0 {
 			return err
 		}
-		if err := c.forgetPurged(ctx, page.Items); err != nil {
+		if err := x.forget(ctx, page.Items); err != nil {
 			return err
 		}
 		r.After, more = page.Items[len(page.Items)-1].Key, page.More
@@ -89,10 +92,10 @@ func (c *Catalog) ForgetPurged(ctx context.Context) error {
 	return nil
 }
 
-// forgetPurged judges some records by the snapshots and feeds, which it reads after them.
-func (c *Catalog) forgetPurged(ctx context.Context, records []KeyValue) error {
+// forget judges some records by the snapshots and feeds, which it reads after them.
+func (x PurgedNames) forget(ctx context.Context, records []KeyValue) error {
 	// A left-out stream may be a feed with copies. These are read first, because an adoption turns one into a feed.
-	reserved, discarded, err := c.HasLeftOut(ctx)
+	reserved, discarded, err := x.c.LeftOutStreams().Any(ctx)
 	if err != nil {
 		return err
 	}
@@ -100,20 +103,20 @@ func (c *Catalog) forgetPurged(ctx context.Context, records []KeyValue) error {
 		return nil
 	}
 	// A snapshot that is deleted during this call may just have given a feed back.
-	earlier, _, err := readAll(ctx, c.kv, dirSnapshots)
+	earlier, _, err := readAll(ctx, x.c.kv, dirSnapshots)
 	if err != nil {
 		return err
 	}
-	copiesGone, err := c.copiesGone(ctx)
+	copiesGone, err := x.c.Feeds().copiesGone(ctx)
 	if err != nil {
 		return err
 	}
-	snapshots, _, err := readAll(ctx, c.kv, dirSnapshots)
+	snapshots, _, err := readAll(ctx, x.c.kv, dirSnapshots)
 	if err != nil {
 		return err
 	}
 	snapshots = append(snapshots, earlier...)
-	cluster, err := c.Cluster(ctx)
+	cluster, err := x.c.Cluster(ctx)
 	if err != nil {
 		return err
 	}
@@ -126,7 +129,7 @@ func (c *Catalog) forgetPurged(ctx context.Context, records []KeyValue) error {
 		}
 		t := Transaction{If: unchanged(kv.Key, kv.Mod, kv.Value), Then: []Op{{Key: kv.Key, Delete: true}}}
 		t.If = append(t.If, withoutPurges(kv.Key[len(dirPurged):])...)
-		if _, err := c.commit(ctx, t); err != nil {
+		if _, err := x.c.commit(ctx, t); err != nil {
 			return err
 		}
 	}

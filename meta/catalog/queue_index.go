@@ -51,7 +51,7 @@ func (x QueueIndex) Complete(ctx context.Context) (bool, error) {
 }
 
 // Indexed yields the streams of a range that the index has and that follow the name after, in the order of
-// [Catalog.Streams]. A pair with an error is the last.
+// [Streams.List]. A pair with an error is the last.
 func (x QueueIndex) Indexed(ctx context.Context, r NameRange, after string) iter.Seq2[QueueCandidate, error] {
 	return func(yield func(QueueCandidate, error) bool) {
 		for name, err := range x.names(ctx, dirQueueStreams, r, after) {

@@ -21,7 +21,7 @@ func (x QueueIndex) Build(ctx context.Context) error {
 		return nil
 	}
 	for after := ""; ; {
-		namespaces, next, err := x.Catalog.Namespaces(ctx, "", after, 0)
+		namespaces, next, err := x.Catalog.NamespacesHandle().List(ctx, "", after, 0)
 		if err != nil {
 			return err
 		}

@@ -19,6 +19,9 @@ const (
 // MaxQuota is the largest value of a limit.
 const MaxQuota = 1 << 60
 
+// Quotas has the limits of namespaces, and reports how much of them is used. Creations enforce the limits on rows themselves.
+type Quotas struct{ c *Catalog }
+
 // Quota holds the limits of a namespace. Zero means no limit.
 type Quota struct {
 	Streams     uint64 `json:"streams,omitempty"`      // In the cluster.
@@ -81,15 +84,15 @@ func (e *QuotaExceeded) Error() string {
 // Is makes the error a meta.ErrExhausted.
 func (e *QuotaExceeded) Is(kind error) bool { return kind == meta.ErrExhausted }
 
-// Quota returns the quota of a namespace, which is zero if it has none.
-func (c *Catalog) Quota(ctx context.Context, namespace string) (Quota, error) {
-	q, _, err := c.quota(ctx, namespace)
+// Get returns the quota of a namespace, which is zero if it has none.
+func (x Quotas) Get(ctx context.Context, namespace string) (Quota, error) {
+	q, _, err := x.read(ctx, namespace)
 	return q, err
 }
 
-// quota also returns the comparisons that hold while the quota is unchanged.
-func (c *Catalog) quota(ctx context.Context, namespace string) (Quota, []Compare, error) {
-	kv, found, _, err := c.kv.Get(ctx, quotaKey(namespace))
+// read also returns the comparisons that hold while the quota is unchanged.
+func (x Quotas) read(ctx context.Context, namespace string) (Quota, []Compare, error) {
+	kv, found, _, err := x.c.kv.Get(ctx, quotaKey(namespace))
 	if err != nil || !found {
 		return Quota{}, unchanged(quotaKey(namespace), 0, nil), err
 	}
@@ -97,17 +100,17 @@ func (c *Catalog) quota(ctx context.Context, namespace string) (Quota, []Compare
 	return row.Quota, unchanged(kv.Key, kv.Mod, kv.Value), err
 }
 
-// UpdateQuota applies update to the quota of a namespace and returns the result. It may call update
+// Update applies update to the quota of a namespace and returns the result. It may call update
 // more than once. Errors: meta.ErrNotFound, meta.ErrInvalid.
-func (c *Catalog) UpdateQuota(ctx context.Context, namespace string, update func(*Quota)) (Quota, error) {
+func (x Quotas) Update(ctx context.Context, namespace string, update func(*Quota)) (Quota, error) {
 	if err := meta.ValidateNamespace(namespace); err != nil {
 		return Quota{}, err
 	}
-	return change(ctx, c, "set the quota of namespace "+namespace, func() (Quota, error) {
-		old, guards, err := c.quota(ctx, namespace)
+	return change(ctx, x.c, "set the quota of namespace "+namespace, func() (Quota, error) {
+		old, guards, err := x.read(ctx, namespace)
 		q := old
 		if update(&q); err == nil && old == (Quota{}) && q != old {
-			_, err = c.Namespace(ctx, namespace)
+			_, err = x.c.Namespace(ctx, namespace)
 		}
 		if err != nil || q == old {
 			return q, err
@@ -119,7 +122,7 @@ func (c *Catalog) UpdateQuota(ctx context.Context, namespace string, update func
 		if q != (Quota{}) {
 			write = Op{Key: write.Key, Value: encodeQuota(QuotaRow{namespace, q})}
 		}
-		r, err := c.commitJournaled(ctx, Transaction{If: guards, Then: append(forgetUnusedCounts(namespace, old, q), write)})
+		r, err := x.c.commitJournaled(ctx, Transaction{If: guards, Then: append(forgetUnusedCounts(namespace, old, q), write)})
 		if err == nil && !r.Applied {
 			err = errRaced
 		}
@@ -127,20 +130,20 @@ func (c *Catalog) UpdateQuota(ctx context.Context, namespace string, update func
 	})
 }
 
-// Quotas returns all quotas by namespace, and the revision at which it read them. A row that does
+// List returns all quotas by namespace, and the revision at which it read them. A row that does
 // not decode is an error, but the other rows are returned with it.
-func (c *Catalog) Quotas(ctx context.Context) (rows []QuotaRow, at Revision, err error) {
-	items, at, err := readAll(ctx, c.kv, dirQuotas)
+func (x Quotas) List(ctx context.Context) (rows []QuotaRow, at Revision, err error) {
+	items, at, err := readAll(ctx, x.c.kv, dirQuotas)
 	for _, kv := range items {
 		err = errors.Join(err, push(&rows, kv, decodeQuota))
 	}
 	return rows, at, err
 }
 
-// AwaitQuotas returns when the quotas may have changed after a revision, or when ctx ends. An error
+// Await returns when the quotas may have changed after a revision, or when ctx ends. An error
 // means that the watch broke, so a change may have been missed.
-func (c *Catalog) AwaitQuotas(ctx context.Context, after Revision) error {
-	w := c.kv.Watch(ctx, dirQuotas, after+1)
+func (x Quotas) Await(ctx context.Context, after Revision) error {
+	w := x.c.kv.Watch(ctx, dirQuotas, after+1)
 	defer w.Close()
 	for {
 		select {
@@ -158,10 +161,10 @@ func (c *Catalog) AwaitQuotas(ctx context.Context, after Revision) error {
 }
 
 // CountStreams returns the number of streams of a namespace. It reads all of their rows.
-func (c *Catalog) CountStreams(ctx context.Context, namespace string) (uint64, error) {
+func (x Quotas) CountStreams(ctx context.Context, namespace string) (uint64, error) {
 	var n uint64
 	for r := (RangeRequest{Prefix: dirStreams + namespace + "/", Limit: 1000}); ; {
-		p, err := c.kv.Range(ctx, r)
+		p, err := x.c.kv.Range(ctx, r)
 		if n += uint64(len(p.Items)); err != nil || !p.More {
 			return n, err
 		}

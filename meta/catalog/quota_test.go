@@ -16,7 +16,7 @@ import (
 
 func limitStreams(t *testing.T, c *catalog.Catalog, n uint64) {
 	t.Helper()
-	if _, err := c.UpdateQuota(t.Context(), "logs", func(q *catalog.Quota) { q.Streams = n }); err != nil {
+	if _, err := c.Quotas().Update(t.Context(), "logs", func(q *catalog.Quota) { q.Streams = n }); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -29,14 +29,14 @@ func TestStreamQuotaIsExact(t *testing.T) {
 			var creators sync.WaitGroup
 			for i := range 12 {
 				creators.Go(func() {
-					_, _, err := c.Create(t.Context(), catalog.CreateStream{Name: name(fmt.Sprint(prefix, i))})
+					_, _, err := c.StreamsHandle().Create(t.Context(), catalog.CreateStream{Name: name(fmt.Sprint(prefix, i))})
 					if _, full := errors.AsType[*catalog.QuotaExceeded](err); err != nil && !full {
 						t.Errorf("error = %v, want none or the quota", err)
 					}
 				})
 			}
 			creators.Wait()
-			if got, err := c.CountStreams(t.Context(), "logs"); got != want || err != nil {
+			if got, err := c.Quotas().CountStreams(t.Context(), "logs"); got != want || err != nil {
 				t.Fatalf("%d streams (%v), want %d", got, err, want)
 			}
 		}
@@ -56,14 +56,14 @@ func TestQuotaOutlivesItsNamespace(t *testing.T) {
 	ctx := t.Context()
 	c := setUp(t, memkv.New(memkv.Options{}), catalog.Options{})
 	limitStreams(t, c, 1)
-	if err := c.DeleteNamespace(ctx, "logs"); err != nil {
+	if err := c.NamespacesHandle().Delete(ctx, "logs"); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := c.CreateNamespace(ctx, "logs", catalog.NamespaceConfig{}, ""); err != nil {
+	if _, err := c.NamespacesHandle().Create(ctx, "logs", catalog.NamespaceConfig{}, ""); err != nil {
 		t.Fatal(err)
 	}
 	create(t, c, "a")
-	if _, _, err := c.Create(ctx, catalog.CreateStream{Name: name("b")}); !errors.Is(err, meta.ErrExhausted) {
+	if _, _, err := c.StreamsHandle().Create(ctx, catalog.CreateStream{Name: name("b")}); !errors.Is(err, meta.ErrExhausted) {
 		t.Errorf("error = %v, want the quota of the earlier namespace", err)
 	}
 }
@@ -88,21 +88,21 @@ func TestQuotasOnShardsAndNames(t *testing.T) {
 		}
 	}
 	create := func(stream string, shards uint32) error {
-		_, _, err := c.Create(ctx, catalog.CreateStream{Name: name(stream), Shards: shards})
+		_, _, err := c.StreamsHandle().Create(ctx, catalog.CreateStream{Name: name(stream), Shards: shards})
 		return err
 	}
-	_, err := c.UpdateQuota(ctx, "logs", func(q *catalog.Quota) { q.Shards, q.Names = 5, 2 })
+	_, err := c.Quotas().Update(ctx, "logs", func(q *catalog.Quota) { q.Shards, q.Names = 5, 2 })
 	step("setting the quota", false, err)
 	step("three shards", false, create("a", 3))
 	step("six shards", true, create("b", 3))
 	step("five shards", false, create("b", 2))
-	_, err = c.Grow(ctx, catalog.GrowStream{Name: name("b"), Shards: 3})
+	_, err = c.StreamsHandle().Grow(ctx, catalog.GrowStream{Name: name("b"), Shards: 3})
 	step("growth to six", true, err)
-	_, err = c.Delete(ctx, name("a"), 0)
+	_, err = c.StreamsHandle().Delete(ctx, name("a"), 0)
 	step("a delete", false, err)
 	step("a third name", true, create("c", 1))
 	step("a deleted name", false, create("a", 1))
-	if u, err := c.Usage(ctx, "logs"); err != nil || u.Streams != 2 || u.Shards != 3 || u.Names != 2 {
+	if u, err := c.Quotas().Usage(ctx, "logs"); err != nil || u.Streams != 2 || u.Shards != 3 || u.Names != 2 {
 		t.Errorf("usage = %+v (error %v), want 2 streams, 3 shards and 2 names", u, err)
 	}
 }

@@ -12,12 +12,12 @@ import (
 // process has read, written or been told by a watch.
 func Recent(ctx context.Context) context.Context { return readscope.AllowRecent(ctx) }
 
-// RecentShard is [Catalog.Shard], except that it returns a [Recent] row if that is good enough.
-func (c *Catalog) RecentShard(ctx context.Context, id meta.ShardID, enough func(ShardRow) bool) (ShardRow, error) {
+// Recent is [Catalog.Shard], except that it returns a [Recent] row if that is good enough.
+func (x Shards) Recent(ctx context.Context, id meta.ShardID, enough func(ShardRow) bool) (ShardRow, error) {
 	ctx = readscope.New(ctx)
-	row, err := c.Shard(Recent(ctx), id)
+	row, err := x.c.Shard(Recent(ctx), id)
 	if err == nil && enough(row) || !readscope.Of(ctx).Stale() {
 		return row, err
 	}
-	return c.Shard(ctx, id)
+	return x.c.Shard(ctx, id)
 }

@@ -80,8 +80,8 @@ func (s *recounts) get(namespace string) recount {
 
 // startRecount begins a recount if due says so and none is running. It returns the state after that. It calls due with
 // the lock of the recounts held.
-func (c *Catalog) startRecount(namespace string, due func(recount) bool) recount {
-	s := &c.creations.recounts
+func (x rowCounts) startRecount(namespace string, due func(recount) bool) recount {
+	s := &x.c.creations.recounts
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	r := s.byNamespace[namespace]
@@ -97,7 +97,7 @@ func (c *Catalog) startRecount(namespace string, due func(recount) bool) recount
 		delete(s.distant, l.counterDir+namespace)
 	}
 	go func() { // The result is for later requests. Closing the store ends it.
-		next := c.runRecount(namespace, r)
+		next := x.runRecount(namespace, r)
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		s.byNamespace[namespace] = next
@@ -107,11 +107,11 @@ func (c *Catalog) startRecount(namespace string, due func(recount) bool) recount
 
 // runRecount returns the state that follows last. A failure is seen by the requests that need the result, which are
 // throttled and start the next attempt.
-func (c *Catalog) runRecount(namespace string, last recount) recount {
+func (x rowCounts) runRecount(namespace string, last recount) recount {
 	ctx, cancel := context.WithTimeout(context.Background(), recountTimeout)
 	defer cancel()
 	began := time.Now()
-	counted, err := c.countWithCounts(ctx, namespace)
+	counted, err := x.countWithCounts(ctx, namespace)
 	took := time.Since(began)
 	next := recount{known: last.known, usage: last.usage, retryAt: time.Now().Add(max(time.Second, took))}
 	if err != nil {
@@ -121,7 +121,7 @@ func (c *Catalog) runRecount(namespace string, last recount) recount {
 	next.usage = counted.usage
 	next.restedAt = time.Now().Add(shortRestFactor * took)
 	next.staleAt = time.Now().Add(max(time.Minute, restFactor*took))
-	if c.correctCounts(ctx, counted) == nil {
+	if x.correct(ctx, counted) == nil {
 		next.corrected = true
 		next.retryAt = time.Time{}
 	}
@@ -138,19 +138,19 @@ type countedRows struct {
 	subtractable bool
 }
 
-func (c *Catalog) countWithCounts(ctx context.Context, namespace string) (r countedRows, err error) {
+func (x rowCounts) countWithCounts(ctx context.Context, namespace string) (r countedRows, err error) {
 	r = countedRows{namespace: namespace, counts: map[string]KeyValue{}, subtractable: true}
 	var at Revision
-	if r.quota, _, at, err = c.kv.Get(ctx, quotaKey(namespace)); err != nil {
+	if r.quota, _, at, err = x.c.kv.Get(ctx, quotaKey(namespace)); err != nil {
 		return r, err
 	}
 	for _, l := range countedLimits() {
-		kv, found, _, err := c.kv.Get(ctx, l.counterDir+namespace)
+		kv, found, _, err := x.c.kv.Get(ctx, l.counterDir+namespace)
 		if err != nil {
 			return r, err
 		}
 		if kv.Mod > at {
-			kv, found, err = c.rowAt(ctx, kv.Key, at)
+			kv, found, err = x.rowAt(ctx, kv.Key, at)
 		}
 		if err != nil {
 			return r, err
@@ -159,16 +159,16 @@ func (c *Catalog) countWithCounts(ctx context.Context, namespace string) (r coun
 			r.counts[l.counterDir] = kv
 		}
 	}
-	r.usage, err = rowCounter{kv: c.kv, at: at}.countAll(ctx, namespace)
+	r.usage, err = rowCounter{kv: x.c.kv, at: at}.countAll(ctx, namespace)
 	if errors.Is(err, ErrCompacted) { // A full catalog keeps no history.
 		r.subtractable = false
-		r.usage, err = rowCounter{kv: c.kv}.countAll(ctx, namespace)
+		r.usage, err = rowCounter{kv: x.c.kv}.countAll(ctx, namespace)
 	}
 	return r, err
 }
 
-func (c *Catalog) rowAt(ctx context.Context, key string, at Revision) (kv KeyValue, found bool, _ error) {
-	page, err := c.kv.Range(ctx, RangeRequest{Prefix: key, Limit: 1, Revision: at})
+func (x rowCounts) rowAt(ctx context.Context, key string, at Revision) (kv KeyValue, found bool, _ error) {
+	page, err := x.c.kv.Range(ctx, RangeRequest{Prefix: key, Limit: 1, Revision: at})
 	if err != nil {
 		return kv, false, err
 	}
@@ -181,10 +181,10 @@ func (c *Catalog) rowAt(ctx context.Context, key string, at Revision) (kv KeyVal
 // errRecountOutdated says that a recount cannot be applied to the counts as they are now.
 var errRecountOutdated = errors.New("the quota or its counts changed during the recount")
 
-// correctCounts stores the result of a recount for each limit that is set.
-func (c *Catalog) correctCounts(ctx context.Context, r countedRows) error {
-	return c.apply(ctx, "correct the counts of namespace "+r.namespace, func() (t Transaction, _ error) {
-		kv, found, _, err := c.kv.Get(ctx, quotaKey(r.namespace))
+// correct stores the result of a recount for each limit that is set.
+func (x rowCounts) correct(ctx context.Context, r countedRows) error {
+	return x.c.apply(ctx, "correct the counts of namespace "+r.namespace, func() (t Transaction, _ error) {
+		kv, found, _, err := x.c.kv.Get(ctx, quotaKey(r.namespace))
 		if err != nil {
 			return t, err
 		}
@@ -202,7 +202,7 @@ func (c *Catalog) correctCounts(ctx context.Context, r countedRows) error {
 			if l.in(row.Quota) == 0 {
 				continue
 			}
-			if err := c.addCorrection(ctx, &t, l, r); err != nil {
+			if err := x.addCorrection(ctx, &t, l, r); err != nil {
 				return Transaction{}, err
 			}
 		}
@@ -214,9 +214,9 @@ func (c *Catalog) correctCounts(ctx context.Context, r countedRows) error {
 	})
 }
 
-func (c *Catalog) addCorrection(ctx context.Context, t *Transaction, l countedLimit, r countedRows) error {
+func (x rowCounts) addCorrection(ctx context.Context, t *Transaction, l countedLimit, r countedRows) error {
 	key, before, rows := l.counterDir+r.namespace, r.counts[l.counterDir], l.of(r.usage)
-	now, found, _, err := c.kv.Get(ctx, key)
+	now, found, _, err := x.c.kv.Get(ctx, key)
 	if err != nil {
 		return err
 	}
@@ -253,20 +253,20 @@ func errCounting(namespace string) error {
 }
 
 // recountEarly corrects a large count before it reaches its limit, so that no creation has to wait for that.
-func (c *Catalog) recountEarly(namespace string, l countedLimit, count, limit uint64) {
-	c.startRecount(namespace, func(r recount) bool {
+func (x rowCounts) recountEarly(namespace string, l countedLimit, count, limit uint64) {
+	x.startRecount(namespace, func(r recount) bool {
 		free := limit - min(limit, l.of(r.usage))
 		return limit-count <= free/4 && (r.stale() || r.outgrown(l, count))
 	})
 }
 
-// confirmCount returns nil if a large count is recent enough to refuse a creation.
-func (c *Catalog) confirmCount(namespace string, l countedLimit, count uint64) error {
-	r := c.startRecount(namespace, func(r recount) bool {
+// confirm returns nil if a large count is recent enough to refuse a creation.
+func (x rowCounts) confirm(namespace string, l countedLimit, count uint64) error {
+	r := x.startRecount(namespace, func(r recount) bool {
 		if !r.corrected || r.stale() || r.outgrown(l, count) {
 			return true
 		}
-		return c.creations.recounts.distant[l.counterDir+namespace] && !time.Now().Before(r.restedAt)
+		return x.c.creations.recounts.distant[l.counterDir+namespace] && !time.Now().Before(r.restedAt)
 	})
 	if r.running || !r.corrected {
 		return errCounting(namespace)
@@ -274,30 +274,30 @@ func (c *Catalog) confirmCount(namespace string, l countedLimit, count uint64) e
 	return nil
 }
 
-// RecentUsage is [Catalog.Usage] that reads at most 10,000 rows of each kind. For a larger namespace it returns the
+// RecentUsage is [Quotas.Usage] that reads at most 10,000 rows of each kind. For a larger namespace it returns the
 // result of the last count in the background, and a [*meta.Throttled] until there is one.
-func (c *Catalog) RecentUsage(ctx context.Context, namespace string) (Usage, error) {
-	last := c.creations.recounts.get(namespace)
+func (x Quotas) RecentUsage(ctx context.Context, namespace string) (Usage, error) {
+	last := x.c.creations.recounts.get(namespace)
 	if !last.running && max(last.usage.Names, last.usage.Shards) <= inlineRows {
-		u, err := rowCounter{kv: c.kv, inline: true}.countAll(ctx, namespace)
+		u, err := rowCounter{kv: x.c.kv, inline: true}.countAll(ctx, namespace)
 		if !errors.Is(err, errManyRows) {
 			return u, err
 		}
 	}
-	last = c.startRecount(namespace, recount.stale)
+	last = x.c.rowCounts().startRecount(namespace, recount.stale)
 	if !last.known {
 		return Usage{}, errCounting(namespace)
 	}
 	return last.usage, nil
 }
 
-// releaseCounts returns the part of a delete that lowers the large counts that are close to their limits, so that the
+// release returns the part of a delete that lowers the large counts that are close to their limits, so that the
 // freed place can be used before the next recount. It is always safe to leave that part out.
-func (c *Catalog) releaseCounts(ctx context.Context, row StreamRow) (t Transaction, _ error) {
+func (x rowCounts) release(ctx context.Context, row StreamRow) (t Transaction, _ error) {
 	if row.Name.Internal() {
 		return t, nil
 	}
-	q, _, err := c.quota(ctx, row.Name.Namespace)
+	q, _, err := x.c.Quotas().read(ctx, row.Name.Namespace)
 	if errors.Is(err, meta.ErrCorrupt) { // No quota refuses a delete.
 		return t, nil
 	}
@@ -309,7 +309,7 @@ func (c *Catalog) releaseCounts(ctx context.Context, row StreamRow) (t Transacti
 		if limit <= inlineRows || freed == 0 {
 			continue
 		}
-		kv, _, _, err := c.kv.Get(ctx, l.counterDir+row.Name.Namespace)
+		kv, _, _, err := x.c.kv.Get(ctx, l.counterDir+row.Name.Namespace)
 		if err != nil {
 			return t, err
 		}

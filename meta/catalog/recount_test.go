@@ -63,7 +63,7 @@ func inLargeNamespace(t *testing.T, test func(*largeNamespace)) {
 		_, err := catalog.Initialize(n.ctx, n.kv, latestCluster())
 		n.must(err)
 		n.c = n.open()
-		_, err = n.c.CreateNamespace(n.ctx, "logs", catalog.NamespaceConfig{}, "")
+		_, err = n.c.NamespacesHandle().Create(n.ctx, "logs", catalog.NamespaceConfig{}, "")
 		n.must(err)
 		for range manyStreams {
 			n.must(n.create(n.c))
@@ -88,19 +88,19 @@ func (n *largeNamespace) open() *catalog.Catalog {
 func (n *largeNamespace) await() { time.Sleep(10 * time.Second) }
 
 func (n *largeNamespace) create(c *catalog.Catalog) error {
-	_, _, err := c.Create(n.ctx, catalog.CreateStream{Name: name(fmt.Sprint("s", n.created.Add(1)-1))})
+	_, _, err := c.StreamsHandle().Create(n.ctx, catalog.CreateStream{Name: name(fmt.Sprint("s", n.created.Add(1)-1))})
 	return err
 }
 
 func (n *largeNamespace) remove(from, to int) {
 	for i := from; i < to; i++ {
-		_, err := n.c.Delete(n.ctx, name(fmt.Sprint("s", i)), 0)
+		_, err := n.c.StreamsHandle().Delete(n.ctx, name(fmt.Sprint("s", i)), 0)
 		n.must(err)
 	}
 }
 
 func (n *largeNamespace) limit(streams uint64) {
-	_, err := n.c.UpdateQuota(n.ctx, "logs", func(q *catalog.Quota) { q.Streams = streams })
+	_, err := n.c.Quotas().Update(n.ctx, "logs", func(q *catalog.Quota) { q.Streams = streams })
 	n.must(err)
 }
 
@@ -181,7 +181,7 @@ func TestRivalRecountsKeepALimitExact(t *testing.T) {
 		if extra := n.fill(n.c); extra != 0 {
 			n.Errorf("created %d streams beyond the limit", extra)
 		}
-		if got, err := n.c.CountStreams(n.ctx, "logs"); err != nil || got != limit {
+		if got, err := n.c.Quotas().CountStreams(n.ctx, "logs"); err != nil || got != limit {
 			n.Errorf("the namespace has %d streams (error %v), want %d", got, err, limit)
 		}
 	})
@@ -194,13 +194,13 @@ func TestUsageOfALargeNamespace(t *testing.T) {
 		for _, again := range []string{"s7", "s9990"} {
 			create(n.T, n.c, again)
 		}
-		_, err := n.c.RecentUsage(n.ctx, "logs")
+		_, err := n.c.Quotas().RecentUsage(n.ctx, "logs")
 		if _, ok := errors.AsType[*meta.Throttled](err); !ok {
 			n.Fatalf("error before the first count = %v, want a throttle", err)
 		}
 		n.await()
 		n.kv.inRequests.Store(0)
-		u, err := n.c.RecentUsage(n.ctx, "logs")
+		u, err := n.c.Quotas().RecentUsage(n.ctx, "logs")
 		if err != nil || u.Streams != manyStreams-88 || u.Shards != u.Streams || u.Names != manyStreams {
 			n.Errorf("usage = %+v (error %v), want %d streams and %d names", u, err, manyStreams-88, manyStreams)
 		}
@@ -212,16 +212,16 @@ func TestUsageOfALargeNamespace(t *testing.T) {
 
 func TestCreationInAFullCatalogWaitsForNoScan(t *testing.T) {
 	inLargeNamespace(t, func(n *largeNamespace) {
-		_, err := n.c.CreateNamespace(n.ctx, "small", catalog.NamespaceConfig{}, "")
+		_, err := n.c.NamespacesHandle().Create(n.ctx, "small", catalog.NamespaceConfig{}, "")
 		n.must(err)
 		n.kv.full.Store(true)
 		n.kv.inRequests.Store(0)
 		want := catalog.CreateStream{Name: meta.StreamName{Namespace: "small", Name: "a"}}
-		if _, _, err := n.c.Create(n.ctx, want); !errors.Is(err, meta.ErrExhausted) {
+		if _, _, err := n.c.StreamsHandle().Create(n.ctx, want); !errors.Is(err, meta.ErrExhausted) {
 			n.Errorf("error before the shares are known = %v, want a full catalog", err)
 		}
 		n.await()
-		_, _, err = n.c.Create(n.ctx, want)
+		_, _, err = n.c.StreamsHandle().Create(n.ctx, want)
 		n.must(err)
 		if got := n.kv.inRequests.Load(); got > 100 {
 			n.Errorf("the creations read %d rows, want at most 100", got)
@@ -239,16 +239,16 @@ func TestPurgeReadsOnlyTheNotesOfItsOwnQueues(t *testing.T) {
 	for i := range notes {
 		notes[i] = catalog.Purge{Stream: meta.InternalStream(meta.InternalPrefixOf(name(fmt.Sprint("s", i))) + "queue"), Incarnation: 1}
 	}
-	if err := c.AddPackPurges(ctx, notes); err != nil {
+	if err := c.PackPurgesHandle().Add(ctx, notes); err != nil {
 		t.Fatal(err)
 	}
-	if err := c.PurgeWhole(ctx, name("s7")); err != nil {
+	if err := c.PurgesHandle().MakeWhole(ctx, name("s7")); err != nil {
 		t.Fatal(err)
 	}
 	if got := kv.inRequests.Load(); got > 100 {
 		t.Errorf("the purge read %d rows, want at most 100", got)
 	}
-	all, err := c.PackPurges(ctx)
+	all, err := c.PackPurgesHandle().List(ctx)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -261,11 +261,11 @@ func TestPurgeReadsOnlyTheNotesOfItsOwnQueues(t *testing.T) {
 
 func TestRecountRaisesASmallCount(t *testing.T) {
 	inLargeNamespace(t, func(n *largeNamespace) {
-		_, err := n.c.UpdateQuota(n.ctx, "logs", func(q *catalog.Quota) { q.Queues = 1 })
+		_, err := n.c.Quotas().Update(n.ctx, "logs", func(q *catalog.Quota) { q.Queues = 1 })
 		n.must(err)
 		attach := func(source int, owner string) error {
 			stream := meta.DeadLetterStream(name(fmt.Sprint("s", source)), 1, "group")
-			_, _, err := n.c.Create(n.ctx, catalog.CreateStream{Name: stream, Shards: 1, Owner: owner})
+			_, _, err := n.c.StreamsHandle().Create(n.ctx, catalog.CreateStream{Name: stream, Shards: 1, Owner: owner})
 			return err
 		}
 		n.must(attach(0, "logs"))

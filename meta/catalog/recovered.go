@@ -33,12 +33,12 @@ func (r RecoveredOffsets) Of(shard uint32) meta.Offset {
 }
 
 // markRecovered sets [StreamConfig.Recovered] of an adopted stream that a feed copies.
-func (c *Catalog) markRecovered(ctx context.Context, s StreamShards) (StreamShards, error) {
+func (x Feeds) markRecovered(ctx context.Context, s StreamShards) (StreamShards, error) {
 	row := &s.Stream
 	if row.Config.IsFeed() {
 		return s, nil
 	}
-	if copied, err := c.hasFeed(ctx, row.Name); !copied {
+	if copied, err := x.anyCopies(ctx, row.Name); !copied {
 		return s, err
 	}
 	next := make([]meta.Offset, row.Shards)
@@ -46,6 +46,6 @@ func (c *Catalog) markRecovered(ctx context.Context, s StreamShards) (StreamShar
 		next[shard.ID.Shard] = shard.Base.Next
 	}
 	row.Config.Recovered = JoinRecovered(next)
-	row.Updated = max(row.Updated+1, meta.MicrosOf(c.opt.Now()))
+	row.Updated = max(row.Updated+1, meta.MicrosOf(x.c.opt.Now()))
 	return s, nil
 }

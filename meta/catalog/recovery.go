@@ -17,6 +17,9 @@ const (
 	keyRestoreWrote = "backup/restore-wrote"
 )
 
+// Restore fills a new catalog from a bucket, and keeps what the cluster must remember of that afterwards.
+type Restore struct{ c *Catalog }
+
 // recoveryWire wraps a row of format level 3.
 type recoveryWire[T any] struct {
 	Level uint16 `json:"level"`
@@ -73,24 +76,24 @@ func (c *Catalog) write(ctx context.Context, op Op) error {
 
 // Unconfirmed returns why a restore could not prove that it has the newest settings. Nothing may
 // expire unless the result is empty.
-func (c *Catalog) Unconfirmed(ctx context.Context) (string, error) {
-	why, _, err := getRow[string](ctx, c, keyUnconfirmed)
+func (x Restore) Unconfirmed(ctx context.Context) (string, error) {
+	why, _, err := getRow[string](ctx, x.c, keyUnconfirmed)
 	return why, err
 }
 
-// SetUnconfirmed sets the result of [Catalog.Unconfirmed].
-func (c *Catalog) SetUnconfirmed(ctx context.Context, why string) error {
+// SetUnconfirmed sets the result of [Restore.Unconfirmed].
+func (x Restore) SetUnconfirmed(ctx context.Context, why string) error {
 	if why == "" {
-		return c.write(ctx, Op{Key: keyUnconfirmed, Delete: true})
+		return x.c.write(ctx, Op{Key: keyUnconfirmed, Delete: true})
 	}
-	return c.write(ctx, putRow(keyUnconfirmed, storedText(why)))
+	return x.c.write(ctx, putRow(keyUnconfirmed, storedText(why)))
 }
 
 // RaiseReplicas records that shards may have so many replicas. A restore from surviving logs derives
 // the quorum from it.
-func (c *Catalog) RaiseReplicas(ctx context.Context, n uint64) error {
-	return c.apply(ctx, "record the number of replicas", func() (Transaction, error) {
-		was, same, err := getRow[uint64](ctx, c, keyReplicas)
+func (x Restore) RaiseReplicas(ctx context.Context, n uint64) error {
+	return x.c.apply(ctx, "record the number of replicas", func() (Transaction, error) {
+		was, same, err := getRow[uint64](ctx, x.c, keyReplicas)
 		if was >= n {
 			return Transaction{}, err
 		}
@@ -108,34 +111,34 @@ type Verified struct {
 	Failure string          `json:"failure,omitempty"`
 }
 
-// Verified returns the last argument of [Catalog.SetVerified].
-func (c *Catalog) Verified(ctx context.Context) (Verified, error) {
-	v, _, err := getRow[Verified](ctx, c, keyVerified)
+// Verified returns the last argument of [Snapshots.SetVerified].
+func (x Snapshots) Verified(ctx context.Context) (Verified, error) {
+	v, _, err := getRow[Verified](ctx, x.c, keyVerified)
 	return v, err
 }
 
 // SetVerified records the result of a check.
-func (c *Catalog) SetVerified(ctx context.Context, v Verified) error {
+func (x Snapshots) SetVerified(ctx context.Context, v Verified) error {
 	v.Failure = storedText(v.Failure)
-	return c.write(ctx, putRow(keyVerified, v))
+	return x.c.write(ctx, putRow(keyVerified, v))
 }
 
-// NoteRestoreWrites records that the restore is about to write objects of the cluster's generation.
-func (c *Catalog) NoteRestoreWrites(ctx context.Context) error {
-	return c.write(ctx, putRow(keyRestoreWrote, true))
+// NoteWrites records that the restore is about to write objects of the cluster's generation.
+func (x Restore) NoteWrites(ctx context.Context) error {
+	return x.c.write(ctx, putRow(keyRestoreWrote, true))
 }
 
-// RestoreWrote reports whether [Catalog.NoteRestoreWrites] has been called.
-func (c *Catalog) RestoreWrote(ctx context.Context) (bool, error) {
-	wrote, _, err := getRow[bool](ctx, c, keyRestoreWrote)
+// Wrote reports whether [Restore.NoteWrites] has been called.
+func (x Restore) Wrote(ctx context.Context) (bool, error) {
+	wrote, _, err := getRow[bool](ctx, x.c, keyRestoreWrote)
 	return wrote, err
 }
 
 // ImportCut records what a restored shard shares with an earlier lineage, where its base does not tell.
 //
-// Deprecated: Use [Catalog.ImportTimelines].
-func (c *Catalog) ImportCut(ctx context.Context, row ShardRow, cut Cut) error {
-	return c.write(ctx, ShardTimeline{row.ID, meta.Timeline{Lineage: row.Lineage, Forks: []meta.Fork{{Lineage: cut.Lineage, Next: cut.Next}}}}.put())
+// Deprecated: Use [Timelines.Import].
+func (x Timelines) ImportCut(ctx context.Context, row ShardRow, cut Cut) error {
+	return x.c.write(ctx, ShardTimeline{row.ID, meta.Timeline{Lineage: row.Lineage, Forks: []meta.Fork{{Lineage: cut.Lineage, Next: cut.Next}}}}.put())
 }
 
 // storedText bounds a message, and makes it valid UTF-8 so that its encoding is canonical.

@@ -17,14 +17,14 @@ type ReplicaSetting struct {
 }
 
 // NoteReplicaSetting records the setting of a broker that is about to register.
-func (c *Catalog) NoteReplicaSetting(ctx context.Context, id meta.BrokerID, s ReplicaSetting) error {
-	_, err := c.commit(ctx, Transaction{Then: []Op{{Key: dirReplicaSettings + string(id), Value: encode(s)}}})
+func (x Brokers) NoteReplicaSetting(ctx context.Context, id meta.BrokerID, s ReplicaSetting) error {
+	_, err := x.c.commit(ctx, Transaction{Then: []Op{{Key: dirReplicaSettings + string(id), Value: encode(s)}}})
 	return err
 }
 
 // ReplicaSettings returns the last readable setting of each broker that has recorded one.
-func (c *Catalog) ReplicaSettings(ctx context.Context) (map[meta.BrokerID]ReplicaSetting, error) {
-	items, _, err := readAll(ctx, c.kv, dirReplicaSettings)
+func (x Brokers) ReplicaSettings(ctx context.Context) (map[meta.BrokerID]ReplicaSetting, error) {
+	items, _, err := readAll(ctx, x.c.kv, dirReplicaSettings)
 	if err != nil {
 		return nil, err
 	}

@@ -11,6 +11,10 @@ import (
 // for a new retention. The transaction that changes the settings writes it.
 const dirRetentions = "retentions/"
 
+// Retentions finds the hibernating shards that must be woken to remove records, because these have become too old or
+// because the settings have changed.
+type Retentions struct{ c *Catalog }
+
 // SameRetention reports whether two settings remove the same records at the same times.
 func (c StreamConfig) SameRetention(o StreamConfig) bool {
 	return c.RetentionAge == o.RetentionAge && c.RetentionBytes == o.RetentionBytes && c.RetentionRecords == o.RetentionRecords &&
@@ -33,14 +37,14 @@ func noteRetentionOfTables() Op {
 	return Op{Key: dirRetentions, Value: encodeNumber(uint64(safeDefaultsLevel))}
 }
 
-// ApplyRetentions calls apply for streams whose retention has changed, and forgets each change for
+// Apply calls apply for streams whose retention has changed, and forgets each change for
 // which that succeeds. A name without a stream stands for a namespace, and the zero name for all tables.
-func (c *Catalog) ApplyRetentions(ctx context.Context, apply func(context.Context, meta.StreamName) error) error {
-	items, _, failed := readAll(ctx, c.kv, dirRetentions)
+func (x Retentions) Apply(ctx context.Context, apply func(context.Context, meta.StreamName) error) error {
+	items, _, failed := readAll(ctx, x.c.kv, dirRetentions)
 	for _, kv := range items {
 		err := apply(ctx, scopeOf(kv.Key, dirRetentions))
 		if err == nil {
-			_, err = c.commit(ctx, Transaction{If: unchanged(kv.Key, kv.Mod, kv.Value), Then: []Op{{Key: kv.Key, Delete: true}}})
+			_, err = x.c.commit(ctx, Transaction{If: unchanged(kv.Key, kv.Mod, kv.Value), Then: []Op{{Key: kv.Key, Delete: true}}})
 		}
 		if err != nil {
 			failed = err
@@ -49,19 +53,19 @@ func (c *Catalog) ApplyRetentions(ctx context.Context, apply func(context.Contex
 	return failed
 }
 
-// ExpireAt makes [Catalog.Expired] list a hibernating shard from a time on, at the latest. It does
+// ExpireAt makes [Retentions.Expired] list a hibernating shard from a time on, at the latest. It does
 // nothing if the shard is awake or deleted.
-func (c *Catalog) ExpireAt(ctx context.Context, row ShardRow, at meta.Micros) error {
-	_, err := change(ctx, c, "schedule the retention of shard "+row.ID.String(), func() (ShardRow, error) {
+func (x Retentions) ExpireAt(ctx context.Context, row ShardRow, at meta.Micros) error {
+	_, err := change(ctx, x.c, "schedule the retention of shard "+row.ID.String(), func() (ShardRow, error) {
 		if row.State != ShardHibernating || row.NextExpiry != 0 && row.NextExpiry <= at {
 			return row, nil
 		}
 		next := row
 		next.NextExpiry = at
-		if _, err := c.writeShard(ctx, row, next, false); !errors.Is(err, meta.ErrConflict) {
+		if _, err := x.c.Shards().write(ctx, row, next, false); !errors.Is(err, meta.ErrConflict) {
 			return row, err
 		}
-		current, err := c.Shard(ctx, row.ID)
+		current, err := x.c.Shard(ctx, row.ID)
 		if err != nil {
 			return row, err
 		}

@@ -20,7 +20,7 @@ func TestE25_LateGrantAfterARewind(t *testing.T) {
 	row := grant(t, c, s, "b1", "b2", "b3")
 	old := kv.Backup()
 	change := func(newcomer string) catalog.ShardRow {
-		next, err := c.ChangeMembers(t.Context(), row, member("b1"), 7, []meta.Member{member("b1"), member("b2"), member(newcomer)}, 0)
+		next, err := c.Shards().ChangeMembers(t.Context(), row, member("b1"), 7, []meta.Member{member("b1"), member("b2"), member(newcomer)}, 0)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -28,7 +28,7 @@ func TestE25_LateGrantAfterARewind(t *testing.T) {
 	}
 	before := change("b4")
 	kv.Inject(memkv.LandLate)
-	if _, err := c.Grant(t.Context(), before, member("b4"), 9, nil); err == nil {
+	if _, err := c.Shards().Grant(t.Context(), before, member("b4"), 9, nil); err == nil {
 		t.Fatal("the answer was not lost")
 	}
 	kv.Rewind(old)

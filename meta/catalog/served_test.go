@@ -19,7 +19,7 @@ func TestEachServedYieldsEveryShardWithReplicasOnce(t *testing.T) {
 				want = append(want, grant(t, c, s, []string{"a", "b", "c", "d"}[i/every%2:]...).ID)
 			}
 		}
-		for row, err := range c.EachServed(t.Context()) {
+		for row, err := range c.Shards().EachServed(t.Context()) {
 			if err != nil {
 				t.Fatal(err)
 			}

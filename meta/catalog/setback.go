@@ -10,6 +10,9 @@ import (
 // keySetback is not exported, and releases that do not know the key never read it.
 const keySetback = "setback"
 
+// Setbacks records that the catalog has lost changes, or may have; see [Setback].
+type Setbacks struct{ c *Catalog }
+
 // Setback says whether the catalog has lost changes. It is zero if nothing suggests that.
 type Setback struct {
 	// Outdated is the proof that the catalog was replaced by an older copy. No broker may use it then.
@@ -23,16 +26,16 @@ type Setback struct {
 	Unchecked bool `json:"unchecked,omitempty"`
 }
 
-// Setback returns what is known about lost changes.
-func (c *Catalog) Setback(ctx context.Context) (Setback, error) {
-	s, _, err := getRow[Setback](ctx, c, keySetback)
+// Get returns what is known about lost changes.
+func (x Setbacks) Get(ctx context.Context) (Setback, error) {
+	s, _, err := getRow[Setback](ctx, x.c, keySetback)
 	return s, err
 }
 
 // NoteOutdated stores the proof that the catalog is older than the cluster's data, unless it has one.
-func (c *Catalog) NoteOutdated(ctx context.Context, proof, object string) error {
-	return c.apply(ctx, "mark the catalog as outdated", func() (Transaction, error) {
-		s, same, err := getRow[Setback](ctx, c, keySetback)
+func (x Setbacks) NoteOutdated(ctx context.Context, proof, object string) error {
+	return x.c.apply(ctx, "mark the catalog as outdated", func() (Transaction, error) {
+		s, same, err := getRow[Setback](ctx, x.c, keySetback)
 		if err != nil || s.Outdated != "" {
 			return Transaction{}, err
 		}
@@ -43,9 +46,9 @@ func (c *Catalog) NoteOutdated(ctx context.Context, proof, object string) error 
 }
 
 // WithdrawOutdated removes the stored proof if it rests on the given object.
-func (c *Catalog) WithdrawOutdated(ctx context.Context, object string) error {
-	return c.apply(ctx, "withdraw the proof that the catalog is outdated", func() (Transaction, error) {
-		s, same, err := getRow[Setback](ctx, c, keySetback)
+func (x Setbacks) WithdrawOutdated(ctx context.Context, object string) error {
+	return x.c.apply(ctx, "withdraw the proof that the catalog is outdated", func() (Transaction, error) {
+		s, same, err := getRow[Setback](ctx, x.c, keySetback)
 		if err != nil || s.Object != object {
 			return Transaction{}, err
 		}
@@ -68,24 +71,24 @@ func NoteRecovered(ctx context.Context, kv KV) error {
 // FinishRecovery records that a recovered catalog has been compared with the bucket. The journal continues
 // with a checkpoint, because its last entries may have been those of lost changes. One of those may have raised
 // a retention, so nothing expires until an operator confirms the settings.
-func (c *Catalog) FinishRecovery(ctx context.Context) error {
-	return c.apply(ctx, "finish the recovery of the catalog", func() (Transaction, error) {
-		s, same, err := getRow[Setback](ctx, c, keySetback)
+func (x Setbacks) FinishRecovery(ctx context.Context) error {
+	return x.c.apply(ctx, "finish the recovery of the catalog", func() (Transaction, error) {
+		s, same, err := getRow[Setback](ctx, x.c, keySetback)
 		if err != nil || !s.Unchecked {
 			return Transaction{}, err
 		}
 		s.Unchecked = false
 		hold := putRow(keyUnconfirmed, "the catalog was recovered from one member, which may have missed changes")
 		t := Transaction{If: same, Then: []Op{putRow(keySetback, s), hold}}
-		now, err := c.Revision(ctx)
+		now, err := x.c.Revision(ctx)
 		t.Then = append(t.Then, putRow(keyJournalHead, JournalHead{Revision: now}))
 		return t, err
 	})
 }
 
-// StopShard replaces a row that has lost changes with [ShardRow.Stopped]. Errors are as in [Catalog.Grant].
-func (c *Catalog) StopShard(ctx context.Context, row ShardRow, self meta.Member, lineage meta.Lineage, epoch meta.Epoch) error {
-	_, err := c.writeShard(ctx, row, row.Stopped(self, lineage, epoch), false)
+// Stop replaces a row that has lost changes with [ShardRow.Stopped]. Errors are as in [Shards.Grant].
+func (x Shards) Stop(ctx context.Context, row ShardRow, self meta.Member, lineage meta.Lineage, epoch meta.Epoch) error {
+	_, err := x.write(ctx, row, row.Stopped(self, lineage, epoch), false)
 	return err
 }
 

@@ -31,25 +31,25 @@ func (o Outcome) String() string {
 // never landed; either way the returned row is what holds. Errors:
 // meta.ErrNotFound when the stream was deleted meanwhile; others mean "still not
 // settled": call again.
-func (c *Catalog) Settle(ctx context.Context, row, next ShardRow) (Outcome, ShardRow, error) {
+func (x Shards) Settle(ctx context.Context, row, next ShardRow) (Outcome, ShardRow, error) {
 	type answer struct {
 		o   Outcome
 		row ShardRow
 	}
-	a, err := change(ctx, c, "settle shard "+row.ID.String(), func() (answer, error) {
-		now, err := c.Shard(ctx, row.ID)
+	a, err := change(ctx, x.c, "settle shard "+row.ID.String(), func() (answer, error) {
+		now, err := x.c.Shard(ctx, row.ID)
 		if err != nil {
 			return answer{}, err
 		}
 		switch {
-		case now.Revision == row.Revision && c.opt.Twins.AbortOnRead:
+		case now.Revision == row.Revision && x.c.opt.Twins.AbortOnRead:
 			return answer{Failed, now}, nil
 		case now.Revision == row.Revision:
 			// Move it. If the late write comes first, the comparison fails and the
 			// next reading finds it; if this comes first, the late one fails.
 			moved := now
 			moved.Moves++
-			moved, err = c.writeShard(ctx, now, moved, false)
+			moved, err = x.write(ctx, now, moved, false)
 			if errors.Is(err, meta.ErrConflict) {
 				err = errRaced
 			}

@@ -10,6 +10,10 @@ import (
 	"github.com/varve-io/varve/meta"
 )
 
+// Shards lists the rows of shards, and makes the transitions between their states. [Catalog.Shard] reads a single row.
+// Each transition compares the row that it is given. After a lost answer, [Shards.Settle] finds out what became of it.
+type Shards struct{ c *Catalog }
+
 // validate checks that the row's fields fit its state.
 func (s ShardRow) validate() error {
 	switch s.State {
@@ -185,15 +189,15 @@ func expiry(from, to *ShardRow) (ops []Op) {
 
 // Expired lists hibernating shards whose records retention lets go by now, those that wait
 // longest first, at most limit.
-func (c *Catalog) Expired(ctx context.Context, now meta.Micros, limit int) ([]meta.ShardID, error) {
-	due, _, err := c.ExpiredAfter(ctx, now, "", limit)
+func (x Retentions) Expired(ctx context.Context, now meta.Micros, limit int) ([]meta.ShardID, error) {
+	due, _, err := x.ExpiredAfter(ctx, now, "", limit)
 	return due, err
 }
 
-// ExpiredAfter is [Catalog.Expired] for a list of any length. After is "" for the first page, and then the next of the
+// ExpiredAfter is [Retentions.Expired] for a list of any length. After is "" for the first page, and then the next of the
 // previous call. That is "" once the list has ended.
-func (c *Catalog) ExpiredAfter(ctx context.Context, now meta.Micros, after string, limit int) (due []meta.ShardID, next string, _ error) {
-	p, err := c.kv.Range(ctx, RangeRequest{Prefix: dirExpiries, After: after, Limit: limit})
+func (x Retentions) ExpiredAfter(ctx context.Context, now meta.Micros, after string, limit int) (due []meta.ShardID, next string, _ error) {
+	p, err := x.c.kv.Range(ctx, RangeRequest{Prefix: dirExpiries, After: after, Limit: limit})
 	if err != nil {
 		return nil, "", err
 	}

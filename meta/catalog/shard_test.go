@@ -70,11 +70,11 @@ func TestE25_GrantCopiesMembersVerbatim(t *testing.T) {
 		c := setUp(t, kv, catalog.Options{})
 		before := grant(t, c, create(t, c, "a"), "b1", "b2", "b3")
 		other := member("other")
-		if _, err := c.Register(t.Context(), catalog.BrokerRow{ID: "b2", Storage: other.Storage, Boot: 9, Level: catalog.BaselineLevel, Features: baselineFeatures()}, ttl); err != nil {
+		if _, err := c.BrokersHandle().RegisterReplacing(t.Context(), catalog.BrokerRow{ID: "b2", Storage: other.Storage, Boot: 9, Level: catalog.BaselineLevel, Features: baselineFeatures()}, ttl); err != nil {
 			t.Fatal(err)
 		}
 		d := reopen(t, kv, catalog.Options{Twins: twins})
-		after, err := d.Grant(t.Context(), before, member("b3"), 8, nil)
+		after, err := d.Shards().Grant(t.Context(), before, member("b3"), 8, nil)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -104,10 +104,10 @@ func TestE25_GrantComparesTheRevision(t *testing.T) {
 		s := create(t, c, "a")
 		old := grant(t, c, s, "b1", "b2", "b3")
 		members := []meta.Member{member("b1"), member("b2"), member("b4")}
-		if _, err := c.ChangeMembers(t.Context(), old, member("b1"), 7, members, 10); err != nil {
+		if _, err := c.Shards().ChangeMembers(t.Context(), old, member("b1"), 7, members, 10); err != nil {
 			t.Fatal(err)
 		}
-		_, err := c.Grant(t.Context(), old, member("b3"), 9, nil)
+		_, err := c.Shards().Grant(t.Context(), old, member("b3"), 9, nil)
 		return err, shardOf(t, c, s)
 	}
 	onBoth(t, func(t *testing.T, kv compactor) {
@@ -128,25 +128,25 @@ func TestE24_AGrantToABootThatIsGone(t *testing.T) {
 	onBoth(t, func(t *testing.T, kv compactor) {
 		c := setUp(t, kv, catalog.Options{})
 		row := grant(t, c, create(t, c, "a"), "b1", "b2")
-		first, err := c.Register(t.Context(), catalog.BrokerRow{ID: "b2", Storage: member("b2").Storage, Start: 1, Boot: 8, Level: catalog.BaselineLevel, Features: baselineFeatures()}, ttl)
+		first, err := c.BrokersHandle().RegisterReplacing(t.Context(), catalog.BrokerRow{ID: "b2", Storage: member("b2").Storage, Start: 1, Boot: 8, Level: catalog.BaselineLevel, Features: baselineFeatures()}, ttl)
 		if err != nil {
 			t.Fatal(err)
 		}
-		second, err := c.Register(t.Context(), catalog.BrokerRow{ID: "b2", Storage: member("b2").Storage, Start: 2, Boot: 9, Level: catalog.BaselineLevel, Features: baselineFeatures()}, ttl)
+		second, err := c.BrokersHandle().RegisterReplacing(t.Context(), catalog.BrokerRow{ID: "b2", Storage: member("b2").Storage, Start: 2, Boot: 9, Level: catalog.BaselineLevel, Features: baselineFeatures()}, ttl)
 		if err != nil {
 			t.Fatal(err)
 		}
-		if _, err := c.Given(first.Row).Grant(t.Context(), row, member("b2"), 8, nil); !errors.Is(err, meta.ErrConflict) {
+		if _, err := c.Given(first.Row).Shards().Grant(t.Context(), row, member("b2"), 8, nil); !errors.Is(err, meta.ErrConflict) {
 			t.Errorf("a boot that is over was given an epoch: %v", err)
 		}
-		next, err := c.Given(second.Row).Grant(t.Context(), row, member("b2"), 9, nil)
+		next, err := c.Given(second.Row).Shards().Grant(t.Context(), row, member("b2"), 9, nil)
 		if err != nil {
 			t.Fatal(err)
 		}
 		if err := second.End(t.Context()); err != nil {
 			t.Fatal(err)
 		}
-		if _, err := c.Given(second.Row).Grant(t.Context(), next, member("b2"), 9, nil); !errors.Is(err, meta.ErrConflict) {
+		if _, err := c.Given(second.Row).Shards().Grant(t.Context(), next, member("b2"), 9, nil); !errors.Is(err, meta.ErrConflict) {
 			t.Errorf("a broker that is gone was given an epoch: %v", err)
 		}
 	})
@@ -158,25 +158,25 @@ func TestE24_AnEpochBelongsToOneBoot(t *testing.T) {
 		c := setUp(t, kv, catalog.Options{})
 		s := create(t, c, "a")
 		old := grant(t, c, s, "b1")
-		row, err := c.Grant(t.Context(), old, member("b1"), 8, nil) // restarted: a new boot
+		row, err := c.Shards().Grant(t.Context(), old, member("b1"), 8, nil) // restarted: a new boot
 		if err != nil || row.Epoch != old.Epoch+1 {
 			t.Fatalf("%+v, %v", row, err)
 		}
-		if _, err := c.ChangeMembers(t.Context(), row, member("b1"), 7, []meta.Member{member("b1"), member("b2")}, 0); !errors.Is(err, meta.ErrConflict) {
+		if _, err := c.Shards().ChangeMembers(t.Context(), row, member("b1"), 7, []meta.Member{member("b1"), member("b2")}, 0); !errors.Is(err, meta.ErrConflict) {
 			t.Errorf("the older boot changed the members: %v", err)
 		}
-		if _, err := c.Hibernate(t.Context(), row, member("b1"), 7, catalog.Base{}, 5, 0); !errors.Is(err, meta.ErrConflict) {
+		if _, err := c.Shards().Hibernate(t.Context(), row, member("b1"), 7, catalog.Base{}, 5, 0); !errors.Is(err, meta.ErrConflict) {
 			t.Errorf("the older boot hibernated the shard: %v", err)
 		}
-		if _, err := c.Grant(t.Context(), row, member("b1"), 0, nil); !errors.Is(err, meta.ErrInvalid) {
+		if _, err := c.Shards().Grant(t.Context(), row, member("b1"), 0, nil); !errors.Is(err, meta.ErrInvalid) {
 			t.Errorf("a grant without a boot: %v", err)
 		}
-		if _, err := c.Grant(t.Context(), row, member("b9"), 1, nil); !errors.Is(err, meta.ErrInvalid) {
+		if _, err := c.Shards().Grant(t.Context(), row, member("b9"), 1, nil); !errors.Is(err, meta.ErrInvalid) {
 			t.Errorf("a grant to a broker that is no member: %v", err)
 		}
 		stranger := member("b1")
 		stranger.Storage[0]++
-		if _, err := c.Grant(t.Context(), row, stranger, 1, nil); !errors.Is(err, meta.ErrInvalid) {
+		if _, err := c.Shards().Grant(t.Context(), row, stranger, 1, nil); !errors.Is(err, meta.ErrInvalid) {
 			t.Errorf("a grant to a stranger's storage id: %v", err)
 		}
 	})
@@ -191,11 +191,11 @@ func TestE26_UnknownIsSettledByMovingTheRevision(t *testing.T) {
 		s := create(t, c, "a")
 		row := grant(t, c, s, "b1", "b2", "b3")
 		kv.Inject(memkv.LandLate)
-		next, err := c.Grant(t.Context(), row, member("b2"), 8, nil)
+		next, err := c.Shards().Grant(t.Context(), row, member("b2"), 8, nil)
 		if !errors.Is(err, meta.ErrUnknown) {
 			t.Fatalf("%v, want ErrUnknown", err)
 		}
-		said, _, err = c.Settle(t.Context(), row, next)
+		said, _, err = c.Shards().Settle(t.Context(), row, next)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -225,11 +225,11 @@ func TestE26_UnknownIsSettledByMovingTheRevision(t *testing.T) {
 			cat := setUp(t, kv, catalog.Options{})
 			row := grant(t, cat, create(t, cat, "a"), "b1", "b2", "b3")
 			kv.Inject(c.faults...)
-			next, err := cat.Grant(t.Context(), row, member("b2"), 8, nil)
+			next, err := cat.Shards().Grant(t.Context(), row, member("b2"), 8, nil)
 			if !errors.Is(err, meta.ErrUnknown) {
 				t.Fatal(err)
 			}
-			got, now, err := cat.Settle(t.Context(), row, next)
+			got, now, err := cat.Shards().Settle(t.Context(), row, next)
 			if err != nil || got != c.want {
 				t.Errorf("settled as %v, want %v (%v)", got, c.want, err)
 			}
@@ -243,11 +243,11 @@ func TestE26_UnknownIsSettledByMovingTheRevision(t *testing.T) {
 		cat := setUp(t, kv, catalog.Options{})
 		row := grant(t, cat, create(t, cat, "a"), "b1", "b2", "b3")
 		kv.Inject(memkv.LoseRequest)
-		next, _ := cat.Grant(t.Context(), row, member("b2"), 8, nil)
-		if _, err := cat.Grant(t.Context(), row, member("b3"), 9, nil); err != nil {
+		next, _ := cat.Shards().Grant(t.Context(), row, member("b2"), 8, nil)
+		if _, err := cat.Shards().Grant(t.Context(), row, member("b3"), 9, nil); err != nil {
 			t.Fatal(err)
 		}
-		if got, now, err := cat.Settle(t.Context(), row, next); err != nil || got != catalog.Superseded || now.Leader != member("b3") {
+		if got, now, err := cat.Shards().Settle(t.Context(), row, next); err != nil || got != catalog.Superseded || now.Leader != member("b3") {
 			t.Errorf("settled as %v (%v): %+v", got, err, now)
 		}
 	})
@@ -259,7 +259,7 @@ func TestHibernateAndActivate(t *testing.T) {
 		s := create(t, c, "a")
 		row := grant(t, c, s, "b1", "b2", "b3")
 		base := catalog.Base{Through: 40, Lineage: row.Lineage, Mark: 41}
-		asleep, err := c.Hibernate(t.Context(), row, member("b1"), 7, base, 42, 99)
+		asleep, err := c.Shards().Hibernate(t.Context(), row, member("b1"), 7, base, 42, 99)
 		if err != nil || asleep.State != catalog.ShardHibernating || asleep.End != 42 || asleep.Epoch != row.Epoch || asleep.NextExpiry != 99 {
 			t.Fatalf("%+v, %v", asleep, err)
 		}
@@ -282,16 +282,16 @@ func TestAbandon(t *testing.T) {
 		s := create(t, c, "a")
 		row := grant(t, c, s, "b1", "b2", "b3")
 		a := catalog.Abandonment{Survivor: member("b3"), Boot: 4, CanServe: true, Why: "b1 and b2 answer"}
-		if _, err := c.Abandon(t.Context(), row, a); !errors.Is(err, meta.ErrInvalid) {
+		if _, err := c.Shards().Abandon(t.Context(), row, a); !errors.Is(err, meta.ErrInvalid) {
 			t.Errorf("with a quorum there: %v", err)
 		}
 		a.CanServe = false
 		a.Survivor.Storage[0]++ // it came back under a new id
-		got, err := c.Abandon(t.Context(), row, a)
+		got, err := c.Shards().Abandon(t.Context(), row, a)
 		if err != nil || got.Lineage != row.Lineage+1 || got.Epoch != row.Epoch+1 || len(got.Members) != 1 || got.Leader != a.Survivor {
 			t.Fatalf("%+v, %v", got, err)
 		}
-		if _, err := c.Abandon(t.Context(), row, a); !errors.Is(err, meta.ErrConflict) {
+		if _, err := c.Shards().Abandon(t.Context(), row, a); !errors.Is(err, meta.ErrConflict) {
 			t.Errorf("on an old reading: %v", err)
 		}
 		if p, _ := kv.Range(t.Context(), catalog.RangeRequest{Prefix: "by-broker/"}); len(p.Items) != 1 {

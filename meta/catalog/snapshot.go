@@ -7,6 +7,9 @@ import (
 	"github.com/varve-io/varve/meta"
 )
 
+// Snapshots numbers the snapshots, and records their states and the results of their verification.
+type Snapshots struct{ c *Catalog }
+
 // SnapshotState says how far a snapshot is.
 //
 //	taking -> kept -> leaving -> gone -> (no row)
@@ -71,9 +74,9 @@ func decodeSnapshot(kv KeyValue) (SnapshotRow, error) {
 	return SnapshotRow{id, w.State, w.By, w.Boot, w.Scheduled, w.Created, w.Streams, w.Shards, w.Missing, kv.Mod, w.Parts, w.NotAtomic}, nil
 }
 
-// Snapshots lists all snapshots, oldest first.
-func (c *Catalog) Snapshots(ctx context.Context) ([]SnapshotRow, error) {
-	items, _, err := readAll(ctx, c.kv, dirSnapshots)
+// List lists all snapshots, oldest first.
+func (x Snapshots) List(ctx context.Context) ([]SnapshotRow, error) {
+	items, _, err := readAll(ctx, x.c.kv, dirSnapshots)
 	rows := make([]SnapshotRow, 0, len(items))
 	for _, kv := range items {
 		if err == nil {
@@ -83,18 +86,18 @@ func (c *Catalog) Snapshots(ctx context.Context) ([]SnapshotRow, error) {
 	return rows, err
 }
 
-// BeginSnapshot notes that a broker's boot takes a snapshot, under the next number, and
+// Begin notes that a broker's boot takes a snapshot, under the next number, and
 // from then on nothing is removed from the bucket until it is kept. Numbers may be lost,
 // never repeated. One is taken at a time: a meta.ErrConflict says who takes another.
-func (c *Catalog) BeginSnapshot(ctx context.Context, by meta.BrokerID, boot meta.BootNonce, scheduled bool) (SnapshotRow, error) {
-	row := SnapshotRow{State: SnapshotTaking, By: by, Boot: boot, Scheduled: scheduled, Created: meta.MicrosOf(c.opt.Now())}
+func (x Snapshots) Begin(ctx context.Context, by meta.BrokerID, boot meta.BootNonce, scheduled bool) (SnapshotRow, error) {
+	row := SnapshotRow{State: SnapshotTaking, By: by, Boot: boot, Scheduled: scheduled, Created: meta.MicrosOf(x.c.opt.Now())}
 	row.ID.Token = rand.Uint64()
-	return change(ctx, c, "begin a snapshot", func() (SnapshotRow, error) {
-		n, guard, put, err := c.counter(ctx, keySnapshots)
+	return change(ctx, x.c, "begin a snapshot", func() (SnapshotRow, error) {
+		n, guard, put, err := x.c.counter(ctx, keySnapshots)
 		if err != nil {
 			return row, err
 		}
-		all, err := c.Snapshots(ctx)
+		all, err := x.List(ctx)
 		if err != nil {
 			return row, err
 		}
@@ -106,12 +109,12 @@ func (c *Catalog) BeginSnapshot(ctx context.Context, by meta.BrokerID, boot meta
 				return row, meta.Errorf(meta.ErrConflict, "broker %s is taking snapshot %s: wait for it to finish", s.By, s.ID)
 			}
 		}
-		cluster, err := c.Cluster(ctx)
+		cluster, err := x.c.Cluster(ctx)
 		if err != nil {
 			return row, err
 		}
 		row.ID.Generation, row.ID.Number = cluster.Generation, n+1
-		r, err := c.commit(ctx, Transaction{If: guard, Then: []Op{put, {Key: snapshotKey(row.ID), Value: encodeSnapshot(row)}}})
+		r, err := x.c.commit(ctx, Transaction{If: guard, Then: []Op{put, {Key: snapshotKey(row.ID), Value: encodeSnapshot(row)}}})
 		if err == nil && !r.Applied {
 			err = errRaced
 		}
@@ -120,25 +123,25 @@ func (c *Catalog) BeginSnapshot(ctx context.Context, by meta.BrokerID, boot meta
 	})
 }
 
-// WriteSnapshot replaces a snapshot's row as it was read by its next one; nil removes it.
+// Write replaces a snapshot's row as it was read by its next one; nil removes it.
 // meta.ErrConflict: somebody else changed it since.
-func (c *Catalog) WriteSnapshot(ctx context.Context, row SnapshotRow, next *SnapshotRow) error {
+func (x Snapshots) Write(ctx context.Context, row SnapshotRow, next *SnapshotRow) error {
 	also := outdatedResults(row, next)
 	if row.State == SnapshotTaking && next != nil && next.State == SnapshotKept {
 		// This program begins no snapshot below the baseline, so this one records it.
 		also = append(also, Op{Key: keyBaselineSnapshot, Delete: true})
 	}
-	return c.writeSnapshot(ctx, row, next, also...)
+	return x.write(ctx, row, next, also...)
 }
 
-func (c *Catalog) writeSnapshot(ctx context.Context, row SnapshotRow, next *SnapshotRow, also ...Op) error {
+func (x Snapshots) write(ctx context.Context, row SnapshotRow, next *SnapshotRow, also ...Op) error {
 	key := snapshotKey(row.ID)
 	op := Op{Key: key, Delete: next == nil}
 	if next != nil {
 		op.Value = encodeSnapshot(*next)
 	}
-	_, err := change(ctx, c, "change snapshot "+row.ID.String(), func() (struct{}, error) {
-		r, err := c.commit(ctx, Transaction{If: unchanged(key, row.Revision, encodeSnapshot(row)), Then: append([]Op{op}, also...)})
+	_, err := change(ctx, x.c, "change snapshot "+row.ID.String(), func() (struct{}, error) {
+		r, err := x.c.commit(ctx, Transaction{If: unchanged(key, row.Revision, encodeSnapshot(row)), Then: append([]Op{op}, also...)})
 		if err != nil || r.Applied {
 			return struct{}{}, err
 		}
@@ -151,20 +154,20 @@ func (c *Catalog) writeSnapshot(ctx context.Context, row SnapshotRow, next *Snap
 	return err
 }
 
-// RecoverSnapshot notes a snapshot of this generation that the catalog has lost, and continues after its number.
+// Recover notes a snapshot of this generation that the catalog has lost, and continues after its number.
 // Pass the oldest snapshot first. If the catalog has used the number, it only replaces a row that was
 // being taken at the revision of the recovery.
-func (c *Catalog) RecoverSnapshot(ctx context.Context, row SnapshotRow, recovered Revision) error {
+func (x Snapshots) Recover(ctx context.Context, row SnapshotRow, recovered Revision) error {
 	put := Op{Key: snapshotKey(row.ID), Value: encodeSnapshot(row)}
-	return c.apply(ctx, "recover snapshot "+row.ID.String(), func() (Transaction, error) {
-		used, guard, _, err := c.counter(ctx, keySnapshots)
+	return x.c.apply(ctx, "recover snapshot "+row.ID.String(), func() (Transaction, error) {
+		used, guard, _, err := x.c.counter(ctx, keySnapshots)
 		if err != nil {
 			return Transaction{}, err
 		}
 		if used < row.ID.Number {
 			return Transaction{If: guard, Then: []Op{put, {Key: keySnapshots, Value: encodeNumber(row.ID.Number)}}}, nil
 		}
-		kv, found, _, err := c.kv.Get(ctx, put.Key)
+		kv, found, _, err := x.c.kv.Get(ctx, put.Key)
 		if err != nil || !found || kv.Mod > recovered {
 			return Transaction{}, err
 		}
@@ -176,12 +179,12 @@ func (c *Catalog) RecoverSnapshot(ctx context.Context, row SnapshotRow, recovere
 	})
 }
 
-// ImportSnapshots notes the snapshots that a restored cluster found in its bucket. It can
+// Import notes the snapshots that a restored cluster found in its bucket. It can
 // be repeated.
-func (c *Catalog) ImportSnapshots(ctx context.Context, rows []SnapshotRow) error {
+func (x Snapshots) Import(ctx context.Context, rows []SnapshotRow) error {
 	var groups []importGroup
 	for _, row := range rows {
 		groups = append(groups, importGroup{ops: []Op{{Key: snapshotKey(row.ID), Value: encodeSnapshot(row)}}})
 	}
-	return c.importAll(ctx, groups)
+	return x.c.Restore().importAll(ctx, groups)
 }

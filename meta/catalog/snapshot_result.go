@@ -35,19 +35,19 @@ type FailedSnapshot struct {
 	Why       string          `json:"why"`
 }
 
-// FailSnapshot moves a snapshot from "taking" to "leaving", and records why. Errors are those of [Catalog.WriteSnapshot].
-func (c *Catalog) FailSnapshot(ctx context.Context, row SnapshotRow, why string) error {
+// Fail moves a snapshot from "taking" to "leaving", and records why. Errors are those of [Snapshots.Write].
+func (x Snapshots) Fail(ctx context.Context, row SnapshotRow, why string) error {
 	next, key := row, keyFailedManual
 	next.State = SnapshotLeaving
 	if row.Scheduled {
 		key = keyFailedScheduled
 	}
-	return c.writeSnapshot(ctx, row, &next, putRow(key, FailedSnapshot{row.ID, row.Scheduled, row.Created, storedText(why)}))
+	return x.write(ctx, row, &next, putRow(key, FailedSnapshot{row.ID, row.Scheduled, row.Created, storedText(why)}))
 }
 
-// FailedSnapshots returns the last manual and the last scheduled snapshot that have failed since one was completed.
-func (c *Catalog) FailedSnapshots(ctx context.Context) ([]FailedSnapshot, error) {
-	return listRows(ctx, c, dirFailed, decodeRow[FailedSnapshot])
+// Failed returns the last manual and the last scheduled snapshot that have failed since one was completed.
+func (x Snapshots) Failed(ctx context.Context) ([]FailedSnapshot, error) {
+	return listRows(ctx, x.c, dirFailed, decodeRow[FailedSnapshot])
 }
 
 // CheckedSnapshot is a snapshot with the result of its verification. Only a kept snapshot has a result.
@@ -65,14 +65,14 @@ type snapshotCheck struct {
 	Loss string          `json:"loss,omitempty"`
 }
 
-// CheckedSnapshots lists all snapshots, oldest first, and summarizes the results of those that are kept.
-func (c *Catalog) CheckedSnapshots(ctx context.Context) (all []CheckedSnapshot, summary Verified, _ error) {
-	rows, err := c.Snapshots(ctx)
+// Checked lists all snapshots, oldest first, and summarizes the results of those that are kept.
+func (x Snapshots) Checked(ctx context.Context) (all []CheckedSnapshot, summary Verified, _ error) {
+	rows, err := x.List(ctx)
 	if err != nil || len(rows) == 0 {
 		return nil, summary, err
 	}
-	checks, checksErr := listRows(ctx, c, dirChecks, decodeRow[snapshotCheck])
-	last, lastErr := c.Verified(ctx) // A controller of an earlier release records only this.
+	checks, checksErr := listRows(ctx, x.c, dirChecks, decodeRow[snapshotCheck])
+	last, lastErr := x.Verified(ctx) // A controller of an earlier release records only this.
 	if err := cmp.Or(checksErr, lastErr); err != nil {
 		return nil, summary, err
 	}
@@ -91,9 +91,9 @@ func (c *Catalog) CheckedSnapshots(ctx context.Context) (all []CheckedSnapshot, 
 	return all, summary, nil
 }
 
-// NoteSnapshotChecked records the result of a verification. It reports false if the row has changed since it was read.
-func (c *Catalog) NoteSnapshotChecked(ctx context.Context, row SnapshotRow, loss string) (bool, error) {
-	r, err := c.commit(ctx, Transaction{
+// NoteChecked records the result of a verification. It reports false if the row has changed since it was read.
+func (x Snapshots) NoteChecked(ctx context.Context, row SnapshotRow, loss string) (bool, error) {
+	r, err := x.c.commit(ctx, Transaction{
 		If:   unchanged(snapshotKey(row.ID), row.Revision, encodeSnapshot(row)),
 		Then: []Op{putRow(dirChecks+row.ID.Key(), snapshotCheck{row.ID, storedText(loss)})},
 	})

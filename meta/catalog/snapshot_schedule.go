@@ -11,10 +11,10 @@ const keySchedule = "backup/schedule"
 
 // ScheduleStart returns since when the cluster has had a schedule of snapshots. The first call records now,
 // and so does one after the clock was set back beyond the recorded time.
-func (c *Catalog) ScheduleStart(ctx context.Context, now meta.Micros) (meta.Micros, error) {
-	start, _, err := getRow[meta.Micros](ctx, c, keySchedule)
+func (x Snapshots) ScheduleStart(ctx context.Context, now meta.Micros) (meta.Micros, error) {
+	start, _, err := getRow[meta.Micros](ctx, x.c, keySchedule)
 	if err != nil || start != 0 && start <= now {
 		return start, err
 	}
-	return now, c.write(ctx, putRow(keySchedule, now))
+	return now, x.c.write(ctx, putRow(keySchedule, now))
 }

@@ -12,19 +12,23 @@ import (
 	"github.com/varve-io/varve/meta/internal/readscope"
 )
 
+// Streams creates, changes, deletes and lists streams. [Catalog.Stream] reads a single one.
+// A transaction that adds or removes a stream's row does the same to the rows of its shards.
+type Streams struct{ c *Catalog }
+
 // CreateStream describes a stream to create.
 type CreateStream struct {
 	Name    meta.StreamName
 	Shards  uint32 // 0: as the namespace says
 	Config  StreamConfig
 	Request string // the client's id for this request; repeating it gets the same stream
-	Filling bool   // its shards are not to be used before [Catalog.Filled]
+	Filling bool   // its shards are not to be used before [Shards.Filled]
 	// Replace, unless it is 0, is the incarnation that has the name. The same transaction deletes it.
 	Replace meta.Incarnation
 	Owner   string // For the internal stream of a queue, the namespace whose quota it counts toward.
 	// QueueOf, for the internal stream of a queue, is the stream that the queue reads. See [QueueIndex].
 	QueueOf meta.StreamName
-	// Deadline, unless it is 0, starts a TTL. See [Catalog.Postpone].
+	// Deadline, unless it is 0, starts a TTL. See [Deadlines.Postpone].
 	Deadline meta.Micros
 	// NoTTL declines [NamespaceConfig.DefaultTTL].
 	NoTTL bool
@@ -36,13 +40,13 @@ type CreateStream struct {
 // incarnation of its name. created is false when the same request had made it
 // before. Errors: meta.ErrExists, meta.ErrNotFound (the namespace),
 // meta.ErrInvalid.
-func (c *Catalog) Create(ctx context.Context, want CreateStream) (row StreamRow, created bool, err error) {
-	return c.CreatePlaced(ctx, want, nil)
+func (x Streams) Create(ctx context.Context, want CreateStream) (row StreamRow, created bool, err error) {
+	return x.CreatePlaced(ctx, want, nil)
 }
 
-// CreatePlaced is [Catalog.Create] for a stream that is about to be used. If it has one shard, place
+// CreatePlaced is [Streams.Create] for a stream that is about to be used. If it has one shard, place
 // may return [Granted] of that shard's row, which saves a transaction. Place may be nil.
-func (c *Catalog) CreatePlaced(ctx context.Context, want CreateStream, place func(ShardRow) (ShardRow, error)) (row StreamRow, created bool, err error) {
+func (x Streams) CreatePlaced(ctx context.Context, want CreateStream, place func(ShardRow) (ShardRow, error)) (row StreamRow, created bool, err error) {
 	if err := want.Validate(); err != nil {
 		return StreamRow{}, false, err
 	}
@@ -52,7 +56,7 @@ func (c *Catalog) CreatePlaced(ctx context.Context, want CreateStream, place fun
 	}
 	tried := false
 	attempt := func(ctx context.Context) (StreamRow, error) {
-		kv, found, _, err := c.kv.Get(ctx, streamKey(want.Name))
+		kv, found, _, err := x.c.kv.Get(ctx, streamKey(want.Name))
 		if err != nil {
 			return StreamRow{}, err
 		}
@@ -67,12 +71,12 @@ func (c *Catalog) CreatePlaced(ctx context.Context, want CreateStream, place fun
 			created = tried
 			return old, err
 		}
-		row, err := c.createOnce(ctx, want, mine, old, place)
+		row, err := x.createOnce(ctx, want, mine, old, place)
 		tried = tried || isUnknown(err)
 		created = err == nil
 		return row, err
 	}
-	row, err = change(ctx, c, "create stream "+want.Name.String(), func() (StreamRow, error) {
+	row, err = change(ctx, x.c, "create stream "+want.Name.String(), func() (StreamRow, error) {
 		ctx := readscope.New(ctx)
 		if !tried { // The transaction compares what was read. Any other answer needs current rows.
 			if row, err := attempt(Recent(ctx)); created || tried || !readscope.Of(ctx).Stale() {
@@ -82,7 +86,7 @@ func (c *Catalog) CreatePlaced(ctx context.Context, want CreateStream, place fun
 		return attempt(ctx)
 	})
 	if err == nil && want.Replace != 0 && want.Replace < row.Incarnation {
-		c.deletePostponedCuts(ctx, want.Name, want.Replace)
+		x.deletePostponedCuts(ctx, want.Name, want.Replace)
 	}
 	return row, created && err == nil, err
 }
@@ -104,52 +108,52 @@ func (w CreateStream) Validate() error {
 // createOnce reads what a create depends on and tries the transaction once. Two
 // creates of one name, a create and a delete, and an attempt that lands late all
 // meet in its comparisons: the name is absent and the tombstone is the one read.
-func (c *Catalog) createOnce(ctx context.Context, want CreateStream, request string, replaced StreamRow, place func(ShardRow) (ShardRow, error)) (StreamRow, error) {
-	ns, err := c.Namespace(ctx, want.Name.Namespace)
+func (x Streams) createOnce(ctx context.Context, want CreateStream, request string, replaced StreamRow, place func(ShardRow) (ShardRow, error)) (StreamRow, error) {
+	ns, err := x.c.Namespace(ctx, want.Name.Namespace)
 	if isNotFound(err) {
 		err = fmt.Errorf("%w: create it first with `varve namespace create %s`", err, want.Name.Namespace)
 	}
 	if err != nil {
 		return StreamRow{}, err
 	}
-	ckv, found, _, err := c.kv.Get(ctx, keyCluster)
+	ckv, found, _, err := x.c.kv.Get(ctx, keyCluster)
 	if err != nil {
 		return StreamRow{}, err
 	}
 	if !found {
 		return StreamRow{}, meta.Errorf(meta.ErrNotFound, "the catalog has no cluster row")
 	}
-	cluster, err := c.memos.cluster.decode(ckv, decodeCluster)
+	cluster, err := x.c.memos.cluster.decode(ckv, decodeCluster)
 	if err != nil {
 		return StreamRow{}, err
 	}
-	stone, stoneAt, now, err := c.tombstone(ctx, want.Name)
+	stone, stoneAt, now, err := x.c.TombstonesHandle().read(ctx, want.Name)
 	if err != nil {
 		return StreamRow{}, err
 	}
-	folded, sameFolded, err := c.foldedFloor(ctx)
+	folded, sameFolded, err := x.c.TombstonesHandle().foldedFloor(ctx)
 	if err != nil {
 		return StreamRow{}, err
 	}
-	reserved, err := c.claimName(ctx, cluster, want, replaced)
+	reserved, err := x.claimName(ctx, cluster, want, replaced)
 	if err != nil {
 		return StreamRow{}, err
 	}
 	shards := cmp.Or(want.Shards, ns.Config.Shards, 1)
 	want.Shards, want.Config.TTL = shards, want.ttlIn(ns.Config)
-	counted, err := c.reserveStream(ctx, want, replaced, stone.Through == 0)
+	counted, err := x.c.rowCounts().reserveStream(ctx, want, replaced, stone.Through == 0)
 	if err != nil {
 		return StreamRow{}, err
 	}
-	clock := meta.MicrosOf(c.opt.Now())
+	clock := meta.MicrosOf(x.c.opt.Now())
 	row := StreamRow{
-		Name: want.Name, Incarnation: c.incarnation(clock, now, max(stone.Through, replaced.Incarnation), max(cluster.Floor, folded)),
+		Name: want.Name, Incarnation: x.incarnation(clock, now, max(stone.Through, replaced.Incarnation), max(cluster.Floor, folded)),
 		Shards: shards, Config: want.Config, Created: clock, Request: request,
 	}
 	if want.Filling && row.Config.ExpiresAt <= clock {
 		row.Config.ExpiresAt = 0 // Otherwise an expired stream could not be undeleted.
 	}
-	feed, err := c.addFeed(ctx, &row, want.Filling)
+	feed, err := x.c.Feeds().add(ctx, &row, want.Filling)
 	if err != nil {
 		return StreamRow{}, err
 	}
@@ -157,11 +161,11 @@ func (c *Catalog) createOnce(ctx context.Context, want CreateStream, request str
 	if want.Filling {
 		undeleted = row
 	}
-	purges, err := c.keepPurgesFor(ctx, replaced, undeleted)
+	purges, err := x.c.Feeds().keepPurgesFor(ctx, replaced, undeleted)
 	if err != nil {
 		return StreamRow{}, err
 	}
-	indexed, err := QueueIndex{c}.add(ctx, want.QueueOf)
+	indexed, err := QueueIndex{x.c}.add(ctx, want.QueueOf)
 	if err != nil {
 		return StreamRow{}, err
 	}
@@ -175,12 +179,12 @@ func (c *Catalog) createOnce(ctx context.Context, want CreateStream, request str
 		}
 		ops = append(ops, rewrite(nil, &s, false)...)
 	}
-	journaled, err := c.needsJournal(ctx, want, row)
+	journaled, err := x.needsJournal(ctx, want, row)
 	if err != nil {
 		return StreamRow{}, err
 	}
 	reserved.Then = postponeCuts(reserved.Then, replaced, len(ops))
-	r, err := c.commitReserved(ctx, counted, Transaction{
+	r, err := x.c.rowCounts().commitReserved(ctx, counted, Transaction{
 		If: slices.Concat(
 			unchanged(tombstoneKey(row.Name), stoneAt, encodeTombstone(stone)),
 			unchanged(namespaceKey(ns.Name), ns.Revision, encodeNamespace(ns)),
@@ -197,7 +201,7 @@ func (c *Catalog) createOnce(ctx context.Context, want CreateStream, request str
 }
 
 // needsJournal reports whether a restore must know of a new stream before its first upload.
-func (c *Catalog) needsJournal(ctx context.Context, want CreateStream, row StreamRow) (bool, error) {
+func (x Streams) needsJournal(ctx context.Context, want CreateStream, row StreamRow) (bool, error) {
 	if want.Filling && !row.Config.Migration.Copying() { // The manifests of an undelete have its row.
 		return false, nil
 	}
@@ -205,14 +209,14 @@ func (c *Catalog) needsJournal(ctx context.Context, want CreateStream, row Strea
 		return true, nil
 	}
 	// A plain stream has no settings to lose. But its copies reach the bucket before it does, and a purge needs its name.
-	return c.hasFeed(ctx, row.Name)
+	return x.c.Feeds().anyCopies(ctx, row.Name)
 }
 
 // claimName returns the part of a creation that checks that the name is free, or frees it.
-func (c *Catalog) claimName(ctx context.Context, cluster Cluster, want CreateStream, replaced StreamRow) (Transaction, error) {
+func (x Streams) claimName(ctx context.Context, cluster Cluster, want CreateStream, replaced StreamRow) (Transaction, error) {
 	n := want.Name
 	if replaced.Incarnation != 0 {
-		_, t, err := c.prepareDelete(ctx, replaced, func(d *Deleted, _ meta.Micros) error {
+		_, t, err := x.prepareDelete(ctx, replaced, func(d *Deleted, _ meta.Micros) error {
 			if want.Config.Migration.Copying() {
 				return StreamShards{Stream: d.Stream, Shards: d.Shards}.CheckReplaceable()
 			}
@@ -223,22 +227,22 @@ func (c *Catalog) claimName(ctx context.Context, cluster Cluster, want CreateStr
 		}
 		return t, err
 	}
-	return Transaction{If: unchanged(streamKey(n), 0, nil)}, c.refuseReserved(ctx, cluster, n)
+	return Transaction{If: unchanged(streamKey(n), 0, nil)}, x.c.LeftOutStreams().refuseReserved(ctx, cluster, n)
 }
 
 // incarnation is the next number for a name: never one that was handed out
 // before, whatever the clock does and even if the store was rewound.
-func (c *Catalog) incarnation(clock meta.Micros, now Revision, dead, floor meta.Incarnation) meta.Incarnation {
-	if c.opt.Twins.RevisionNotClock {
+func (x Streams) incarnation(clock meta.Micros, now Revision, dead, floor meta.Incarnation) meta.Incarnation {
+	if x.c.opt.Twins.RevisionNotClock {
 		return meta.Incarnation(now)
 	}
 	return max(meta.Incarnation(max(clock, 1)), dead+1, floor)
 }
 
-// tombstone reads a name's tombstone; without one, Through and the revision it
+// read reads a name's tombstone; without one, Through and the revision it
 // stands at are 0.
-func (c *Catalog) tombstone(ctx context.Context, n meta.StreamName) (t meta.Tombstone, mod, now Revision, err error) {
-	kv, found, now, err := c.kv.Get(ctx, tombstoneKey(n))
+func (x Tombstones) read(ctx context.Context, n meta.StreamName) (t meta.Tombstone, mod, now Revision, err error) {
+	kv, found, now, err := x.c.kv.Get(ctx, tombstoneKey(n))
 	if err != nil || !found {
 		return meta.Tombstone{Stream: n}, 0, now, err
 	}
@@ -246,12 +250,12 @@ func (c *Catalog) tombstone(ctx context.Context, n meta.StreamName) (t meta.Tomb
 	return t, kv.Mod, now, err
 }
 
-// Tombstone reads a name's tombstone; Through is 0 when nothing was ever deleted, or when it has been folded.
-func (c *Catalog) Tombstone(ctx context.Context, n meta.StreamName) (meta.Tombstone, error) {
+// Get reads a name's tombstone; Through is 0 when nothing was ever deleted, or when it has been folded.
+func (x Tombstones) Get(ctx context.Context, n meta.StreamName) (meta.Tombstone, error) {
 	if err := n.Validate(); err != nil {
 		return meta.Tombstone{}, err
 	}
-	t, _, _, err := c.tombstone(ctx, n)
+	t, _, _, err := x.read(ctx, n)
 	return t, err
 }
 
@@ -268,7 +272,7 @@ func (c *Catalog) Stream(ctx context.Context, n meta.StreamName) (StreamRow, err
 	if found {
 		return decodeStream(kv)
 	}
-	t, _, _, err := c.tombstone(ctx, n)
+	t, _, _, err := c.TombstonesHandle().read(ctx, n)
 	if err != nil {
 		return StreamRow{}, err
 	}
@@ -290,14 +294,14 @@ func (c *Catalog) StreamWithNamespace(ctx context.Context, n meta.StreamName) (S
 	return row, ns, err
 }
 
-// UpdateStream replaces a stream's settings. at is the revision the caller read;
+// Update replaces a stream's settings. at is the revision the caller read;
 // 0 means whatever is there. Errors: meta.ErrNotFound, meta.ErrConflict, meta.ErrInvalid.
-func (c *Catalog) UpdateStream(ctx context.Context, n meta.StreamName, cfg StreamConfig, at Revision) (StreamRow, error) {
+func (x Streams) Update(ctx context.Context, n meta.StreamName, cfg StreamConfig, at Revision) (StreamRow, error) {
 	if err := cfg.Validate(); err != nil {
 		return StreamRow{}, err
 	}
-	return update(ctx, c, "update stream "+n.String(), func() (StreamRow, error) {
-		row, err := c.Stream(ctx, n)
+	return update(ctx, x.c, "update stream "+n.String(), func() (StreamRow, error) {
+		row, err := x.c.Stream(ctx, n)
 		cfg := cfg.keepHTTPSettings(row.Config)
 		mayChange := cfg.CompactionChanged && !row.Config.Table
 		cfg.KeysMoved = row.Config.KeysMoved && cfg.Compact
@@ -312,7 +316,7 @@ func (c *Catalog) UpdateStream(ctx context.Context, n meta.StreamName, cfg Strea
 			err = cmp.Or(cfg.validateFeed(), cfg.validateCompaction())
 		}
 		if err == nil {
-			cfg.TimestampChanges = c.timestampChangesAfter(row.Config, cfg)
+			cfg.TimestampChanges = x.timestampChangesAfter(row.Config, cfg)
 		}
 		if err != nil || row.Config == cfg {
 			return row, err
@@ -320,7 +324,7 @@ func (c *Catalog) UpdateStream(ctx context.Context, n meta.StreamName, cfg Strea
 		if row.Config.Compact != cfg.Compact && !mayChange {
 			return row, meta.Invalidf("compaction cannot be turned on or off for stream %s: create another stream and copy the records", n)
 		}
-		if err := c.refuseToKeep(ctx, row, cfg); err != nil {
+		if err := x.refuseToKeep(ctx, row, cfg); err != nil {
 			return row, err
 		}
 		if at != 0 && row.Revision != at {
@@ -329,8 +333,8 @@ func (c *Catalog) UpdateStream(ctx context.Context, n meta.StreamName, cfg Strea
 		read := unchanged(streamKey(n), row.Revision, EncodeStream(row))
 		noted := noteRetention(n.Escaped(), row.Config, cfg)
 		row.Config = cfg
-		row.Updated = max(row.Updated+1, meta.MicrosOf(c.opt.Now()))
-		r, err := c.commitJournaled(ctx, Transaction{
+		row.Updated = max(row.Updated+1, meta.MicrosOf(x.c.opt.Now()))
+		r, err := x.c.commitJournaled(ctx, Transaction{
 			If:   read,
 			Then: append(noted, Op{Key: streamKey(n), Value: EncodeStream(row)}),
 		})
@@ -342,15 +346,15 @@ func (c *Catalog) UpdateStream(ctx context.Context, n meta.StreamName, cfg Strea
 	})
 }
 
-// Streams lists a namespace's streams whose names begin with prefix, in the byte
+// List lists a namespace's streams whose names begin with prefix, in the byte
 // order of their escaped names ('/' as '~'), from the first one after `after`, at
 // most limit (0 means 1,000). next is the cursor of the following page, "" at the end.
-func (c *Catalog) Streams(ctx context.Context, namespace, prefix, after string, limit int) (rows []StreamRow, next string, err error) {
+func (x Streams) List(ctx context.Context, namespace, prefix, after string, limit int) (rows []StreamRow, next string, err error) {
 	if err := validateAnyNamespace(namespace); err != nil {
 		return nil, "", err
 	}
 	dir := dirStreams + namespace + "/"
-	items, more, err := c.list(ctx, dir, escape(prefix), escape(after), limit)
+	items, more, err := x.c.list(ctx, dir, escape(prefix), escape(after), limit)
 	if err != nil {
 		return nil, "", err
 	}

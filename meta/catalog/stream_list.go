@@ -7,10 +7,10 @@ import (
 	"github.com/varve-io/varve/meta"
 )
 
-// AllStreams lists the streams of all namespaces whose full names begin with prefix, from the first
+// ListAll lists the streams of all namespaces whose full names begin with prefix, from the first
 // one after the name after, at most limit (0 means 1,000). The zero name starts at the beginning.
 // The order is that of [meta.StreamName.Escaped]. Internal streams are left out.
-func (c *Catalog) AllStreams(ctx context.Context, prefix string, after meta.StreamName, limit int) (rows []StreamRow, more bool, err error) {
+func (x Streams) ListAll(ctx context.Context, prefix string, after meta.StreamName, limit int) (rows []StreamRow, more bool, err error) {
 	if namespace, name, ok := strings.Cut(prefix, "/"); ok {
 		prefix = namespace + "/" + escape(name)
 	}
@@ -18,7 +18,7 @@ func (c *Catalog) AllStreams(ctx context.Context, prefix string, after meta.Stre
 	if after != (meta.StreamName{}) {
 		cursor = after.Escaped()
 	}
-	items, more, err := c.listUserStreams(ctx, prefix, cursor, limit)
+	items, more, err := x.listUsers(ctx, prefix, cursor, limit)
 	for i := 0; err == nil && i < len(items); i++ {
 		err = push(&rows, items[i], decodeStream)
 	}

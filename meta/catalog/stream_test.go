@@ -37,7 +37,7 @@ func TestN2_IncarnationsOnlyGoUp(t *testing.T) {
 		kv.Rewind(old) // both at once: then the floor comes from the bucket
 		ck.add(-24 * time.Hour)
 		c = reopen(t, kv, opt)
-		if err := c.RaiseFloor(t.Context(), got[len(got)-1]+1); err != nil {
+		if err := c.Restore().RaiseFloor(t.Context(), got[len(got)-1]+1); err != nil {
 			t.Fatal(err)
 		}
 		next()
@@ -75,7 +75,7 @@ func TestN2_RacingCreatesAndDeletes(t *testing.T) {
 				for range 130 {
 					n := name(fmt.Sprint("s", rng.IntN(2)))
 					if rng.IntN(2) == 0 {
-						row, created, err := c.Create(t.Context(), catalog.CreateStream{Name: n})
+						row, created, err := c.StreamsHandle().Create(t.Context(), catalog.CreateStream{Name: n})
 						if err != nil && !errors.Is(err, meta.ErrExists) {
 							t.Error(err)
 						}
@@ -91,7 +91,7 @@ func TestN2_RacingCreatesAndDeletes(t *testing.T) {
 						mu.Unlock()
 						continue
 					}
-					d, err := c.Delete(t.Context(), n, 0)
+					d, err := c.StreamsHandle().Delete(t.Context(), n, 0)
 					if err != nil && !errors.Is(err, meta.ErrNotFound) {
 						t.Error(err)
 					}
@@ -111,10 +111,10 @@ func TestN2_RacingCreatesAndDeletes(t *testing.T) {
 					t.Errorf("%s: incarnation %d was handed out %d times", n, i, times)
 				}
 			}
-			if _, err := c.Delete(t.Context(), n, 0); err != nil && !errors.Is(err, meta.ErrNotFound) {
+			if _, err := c.StreamsHandle().Delete(t.Context(), n, 0); err != nil && !errors.Is(err, meta.ErrNotFound) {
 				t.Error(err)
 			}
-			if stone, err := c.Tombstone(t.Context(), n); err != nil || stone.Through < last[n] {
+			if stone, err := c.TombstonesHandle().Get(t.Context(), n); err != nil || stone.Through < last[n] {
 				t.Errorf("%s: tombstone %d, newest incarnation %d, %v", n, stone.Through, last[n], err)
 			}
 		}
@@ -154,7 +154,7 @@ func TestN7_OneTombstoneForever(t *testing.T) {
 			last = create(t, c, "a/b").Incarnation
 			remove(t, c, "a/b")
 		}
-		stones, next, err := c.Tombstones(t.Context(), "logs", "", 0)
+		stones, next, err := c.TombstonesHandle().ListUnfiltered(t.Context(), "logs", "", 0)
 		want := []meta.Tombstone{{Stream: name("a/b"), Through: last}}
 		if err != nil || next != "" || cmp.Diff(want, stones) != "" {
 			t.Errorf("tombstones %v, want %v (%v)", stones, want, err)
@@ -169,22 +169,22 @@ func TestCreateIsIdempotent(t *testing.T) {
 	onBoth(t, func(t *testing.T, kv compactor) {
 		c := setUp(t, kv, catalog.Options{})
 		req := catalog.CreateStream{Name: name("a"), Shards: 3, Request: "r1"}
-		first, created, err := c.Create(t.Context(), req)
+		first, created, err := c.StreamsHandle().Create(t.Context(), req)
 		if err != nil || !created {
 			t.Fatal(created, err)
 		}
-		again, created, err := c.Create(t.Context(), req)
+		again, created, err := c.StreamsHandle().Create(t.Context(), req)
 		if err != nil || created || cmp.Diff(first, again) != "" {
 			t.Errorf("repeated: created %v, %v\n%s", created, err, cmp.Diff(first, again))
 		}
 		req.Request = "r2"
-		if _, _, err := c.Create(t.Context(), req); !errors.Is(err, meta.ErrExists) {
+		if _, _, err := c.StreamsHandle().Create(t.Context(), req); !errors.Is(err, meta.ErrExists) {
 			t.Errorf("another request: %v", err)
 		}
-		if _, _, err := c.Create(t.Context(), catalog.CreateStream{Name: meta.StreamName{Namespace: "none", Name: "a"}}); !errors.Is(err, meta.ErrNotFound) {
+		if _, _, err := c.StreamsHandle().Create(t.Context(), catalog.CreateStream{Name: meta.StreamName{Namespace: "none", Name: "a"}}); !errors.Is(err, meta.ErrNotFound) {
 			t.Errorf("no namespace: %v", err)
 		}
-		if _, err := c.Delete(t.Context(), name("a"), first.Incarnation+1); !errors.Is(err, meta.ErrDeleted) {
+		if _, err := c.StreamsHandle().Delete(t.Context(), name("a"), first.Incarnation+1); !errors.Is(err, meta.ErrDeleted) {
 			t.Errorf("deleting another incarnation: %v", err)
 		}
 	})
@@ -194,11 +194,11 @@ func TestCreateIsIdempotent(t *testing.T) {
 func TestSixtyFourShards(t *testing.T) {
 	onBoth(t, func(t *testing.T, kv compactor) {
 		c := setUp(t, kv, catalog.Options{})
-		row, _, err := c.Create(t.Context(), catalog.CreateStream{Name: name("a"), Shards: meta.MaxShards})
+		row, _, err := c.StreamsHandle().Create(t.Context(), catalog.CreateStream{Name: name("a"), Shards: meta.MaxShards})
 		if err != nil {
 			t.Fatal(err)
 		}
-		shards, err := c.Shards(t.Context(), row)
+		shards, err := c.Shards().Of(t.Context(), row)
 		if err != nil || len(shards) != meta.MaxShards {
 			t.Fatal(len(shards), err)
 		}
@@ -210,7 +210,7 @@ func TestSixtyFourShards(t *testing.T) {
 			if s.Lineage.Generation() != clusterRow.Generation {
 				t.Errorf("lineage %x is not of the cluster's generation", s.Lineage)
 			}
-			if _, err := c.Grant(t.Context(), s, ms[0], 1, ms); err != nil {
+			if _, err := c.Shards().Grant(t.Context(), s, ms[0], 1, ms); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -221,7 +221,7 @@ func TestSixtyFourShards(t *testing.T) {
 		if p, _ := kv.Range(t.Context(), catalog.RangeRequest{Prefix: "by-broker/"}); len(p.Items) != 0 {
 			t.Errorf("%d assignments outlived the stream", len(p.Items))
 		}
-		if _, _, err := c.Create(t.Context(), catalog.CreateStream{Name: name("b"), Shards: meta.MaxShards + 1}); !errors.Is(err, meta.ErrInvalid) {
+		if _, _, err := c.StreamsHandle().Create(t.Context(), catalog.CreateStream{Name: name("b"), Shards: meta.MaxShards + 1}); !errors.Is(err, meta.ErrInvalid) {
 			t.Errorf("65 shards: %v", err)
 		}
 	})
@@ -234,7 +234,7 @@ func TestLostAnswersOfCreateAndDelete(t *testing.T) {
 			kv := memkv.New(memkv.Options{})
 			c := setUp(t, kv, catalog.Options{})
 			kv.Inject(f)
-			row, created, err := c.Create(t.Context(), catalog.CreateStream{Name: name("a")})
+			row, created, err := c.StreamsHandle().Create(t.Context(), catalog.CreateStream{Name: name("a")})
 			if err != nil || !created {
 				t.Fatalf("create: %v, %v", created, err)
 			}
@@ -242,7 +242,7 @@ func TestLostAnswersOfCreateAndDelete(t *testing.T) {
 				t.Error("a create landed twice")
 			}
 			kv.Inject(f)
-			d, err := c.Delete(t.Context(), name("a"), 0)
+			d, err := c.StreamsHandle().Delete(t.Context(), name("a"), 0)
 			if err != nil || d.Tombstone.Through != row.Incarnation {
 				t.Fatalf("delete: %+v, %v", d, err)
 			}
@@ -264,7 +264,7 @@ func TestLateCreateAfterDelete(t *testing.T) {
 	c := setUp(t, kv, catalog.Options{})
 	kv.Inject(memkv.LandLate)
 	impatient := reopen(t, kv, catalog.Options{Retry: time.Nanosecond})
-	if _, _, err := impatient.Create(t.Context(), catalog.CreateStream{Name: name("a")}); !errors.Is(err, meta.ErrUnknown) {
+	if _, _, err := impatient.StreamsHandle().Create(t.Context(), catalog.CreateStream{Name: name("a")}); !errors.Is(err, meta.ErrUnknown) {
 		t.Fatalf("%v, want ErrUnknown", err)
 	}
 	create(t, c, "a")
@@ -289,7 +289,7 @@ func TestListAndUpdate(t *testing.T) {
 		create(t, c, "zoo")
 		var got []string
 		for cursor := ""; ; {
-			rows, next, err := c.Streams(t.Context(), "logs", "app/", cursor, 10)
+			rows, next, err := c.StreamsHandle().List(t.Context(), "logs", "app/", cursor, 10)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -305,14 +305,14 @@ func TestListAndUpdate(t *testing.T) {
 		}
 		row, _ := c.Stream(t.Context(), name("zoo"))
 		cfg := catalog.StreamConfig{SegmentBytes: 2 << 20, SegmentAge: time.Minute}
-		next, err := c.UpdateStream(t.Context(), name("zoo"), cfg, row.Revision)
+		next, err := c.StreamsHandle().Update(t.Context(), name("zoo"), cfg, row.Revision)
 		if err != nil || next.Config != cfg || next.Incarnation != row.Incarnation {
 			t.Errorf("update: %+v, %v", next, err)
 		}
-		if _, err := c.UpdateStream(t.Context(), name("zoo"), catalog.StreamConfig{}, row.Revision); !errors.Is(err, meta.ErrConflict) {
+		if _, err := c.StreamsHandle().Update(t.Context(), name("zoo"), catalog.StreamConfig{}, row.Revision); !errors.Is(err, meta.ErrConflict) {
 			t.Errorf("an update of an old reading: %v", err)
 		}
-		if _, err := c.UpdateStream(t.Context(), name("zoo"), catalog.StreamConfig{SegmentBytes: 5}, 0); !errors.Is(err, meta.ErrInvalid) {
+		if _, err := c.StreamsHandle().Update(t.Context(), name("zoo"), catalog.StreamConfig{SegmentBytes: 5}, 0); !errors.Is(err, meta.ErrInvalid) {
 			t.Errorf("a segment of 5 bytes: %v", err)
 		}
 	})
@@ -325,7 +325,7 @@ func TestNamespaceDeleteRacesCreate(t *testing.T) {
 		kv := memkv.New(memkv.Options{})
 		c := setUp(t, kv, catalog.Options{})
 		d := reopen(t, &between{KV: kv, do: func() { create(t, c, "late") }}, catalog.Options{Twins: twins})
-		deleteErr = d.DeleteNamespace(t.Context(), "logs")
+		deleteErr = d.NamespacesHandle().Delete(t.Context(), "logs")
 		_, streamErr := c.Stream(t.Context(), name("late"))
 		_, nsErr := c.Namespace(t.Context(), "logs")
 		return deleteErr, streamErr == nil && nsErr != nil
@@ -341,14 +341,14 @@ func TestNamespaceDeleteRacesCreate(t *testing.T) {
 	onBoth(t, func(t *testing.T, kv compactor) {
 		c := setUp(t, kv, catalog.Options{})
 		create(t, c, "a")
-		if err := c.DeleteNamespace(t.Context(), "logs"); !errors.Is(err, meta.ErrInvalid) {
+		if err := c.NamespacesHandle().Delete(t.Context(), "logs"); !errors.Is(err, meta.ErrInvalid) {
 			t.Errorf("with a stream: %v", err)
 		}
 		remove(t, c, "a")
-		if err := c.DeleteNamespace(t.Context(), "logs"); err != nil {
+		if err := c.NamespacesHandle().Delete(t.Context(), "logs"); err != nil {
 			t.Error(err)
 		}
-		if err := c.DeleteNamespace(t.Context(), "logs"); !errors.Is(err, meta.ErrNotFound) {
+		if err := c.NamespacesHandle().Delete(t.Context(), "logs"); !errors.Is(err, meta.ErrNotFound) {
 			t.Errorf("again: %v", err)
 		}
 	})

@@ -12,8 +12,11 @@ import (
 // branches, and go into the journal and into snapshots.
 const historyLevel uint16 = 4
 
-// keyRewoundBy holds the argument of [Catalog.NoteRewoundBy].
+// keyRewoundBy holds the argument of [Restore.NoteRewoundBy].
 const keyRewoundBy = dirRecovery + "rewound-by"
+
+// Timelines says how much of its earlier lineages each shard continues.
+type Timelines struct{ c *Catalog }
 
 // ShardTimeline is the timeline of one shard.
 type ShardTimeline struct {
@@ -29,10 +32,10 @@ func (c Cluster) FirstLineage() meta.Lineage {
 	return meta.NewLineage(max(c.Generation, 1), 0)
 }
 
-// Timeline returns the history of the row's lineage.
-func (c *Catalog) Timeline(ctx context.Context, row ShardRow) (meta.Timeline, error) {
+// Get returns the history of the row's lineage.
+func (x Timelines) Get(ctx context.Context, row ShardRow) (meta.Timeline, error) {
 	var stored ShardTimeline
-	kv, found, _, err := c.kv.Get(ctx, cutsKey(row.ID))
+	kv, found, _, err := x.c.kv.Get(ctx, cutsKey(row.ID))
 	if err == nil && found {
 		stored, err = decodeTimeline(kv)
 	}
@@ -90,9 +93,9 @@ func decodeTimeline(kv KeyValue) (ShardTimeline, error) {
 	return ShardTimeline{id, meta.Timeline{Lineage: w.Lineage, Forks: w.Cuts}}, nil
 }
 
-// ImportTimelines stores the timelines of streams that are about to be restored or adopted. Those of an adoption
+// Import stores the timelines of streams that are about to be restored or adopted. Those of an adoption
 // become pending for the journal. It can be repeated.
-func (c *Catalog) ImportTimelines(ctx context.Context, streams []StreamShards, adopted bool) error {
+func (x Timelines) Import(ctx context.Context, streams []StreamShards, adopted bool) error {
 	var ops []Op
 	for _, s := range streams {
 		for _, t := range s.Timelines {
@@ -108,7 +111,7 @@ func (c *Catalog) ImportTimelines(ctx context.Context, streams []StreamShards, a
 		for size := 0; n < min(len(ops), importOps) && size < importBytes; n++ {
 			size += len(ops[n].Key) + len(ops[n].Value)
 		}
-		if err := c.apply(ctx, "record timelines", func() (Transaction, error) { return Transaction{Then: ops[:n]}, nil }); err != nil {
+		if err := x.c.apply(ctx, "record timelines", func() (Transaction, error) { return Transaction{Then: ops[:n]}, nil }); err != nil {
 			return err
 		}
 		ops = ops[n:]
@@ -116,20 +119,20 @@ func (c *Catalog) ImportTimelines(ctx context.Context, streams []StreamShards, a
 	return nil
 }
 
-// TimelinePending reports whether the journal may lack the abandon that began the row's lineage.
-func (c *Catalog) TimelinePending(ctx context.Context, row ShardRow) (bool, error) {
+// Pending reports whether the journal may lack the abandon that began the row's lineage.
+func (x Timelines) Pending(ctx context.Context, row ShardRow) (bool, error) {
 	// The lineage has its one member, and no entry that counts as committed, until it has been served.
 	if len(row.Members) != 1 || row.Committed != 0 || row.Epoch == 1 {
 		return false, nil
 	}
-	_, found, _, err := c.kv.Get(ctx, dirPending+cutsKey(row.ID))
+	_, found, _, err := x.c.kv.Get(ctx, dirPending+cutsKey(row.ID))
 	return found, err
 }
 
 // NoteRewoundBy records the latest generation whose restore may not have continued the cluster before it, as after a
 // return to a snapshot.
-func (c *Catalog) NoteRewoundBy(ctx context.Context, generation uint32) error {
-	return c.write(ctx, putRow(keyRewoundBy, generation))
+func (x Restore) NoteRewoundBy(ctx context.Context, generation uint32) error {
+	return x.c.write(ctx, putRow(keyRewoundBy, generation))
 }
 
 // timeline returns the timeline of the walk's next shard. It reads cuts/ beside shards/, which has the same order.

@@ -21,7 +21,7 @@ func TestAnAbandonIsJournaledAndExported(t *testing.T) {
 	first := meta.BranchLineage(clusterRow.Generation, clusterRow.ID)
 	var got, want []catalog.ShardTimeline
 	for _, name := range []string{"a", "untouched", "z"} {
-		stream, _, err := c.Create(ctx, catalog.CreateStream{Name: meta.StreamName{Namespace: "logs", Name: name}})
+		stream, _, err := c.StreamsHandle().Create(ctx, catalog.CreateStream{Name: meta.StreamName{Namespace: "logs", Name: name}})
 		must(err)
 		row := grant(t, c, stream, "n1")
 		if row.Lineage != first {
@@ -30,15 +30,15 @@ func TestAnAbandonIsJournaledAndExported(t *testing.T) {
 		if name == "untouched" {
 			continue
 		}
-		row, err = c.Abandon(ctx, row, catalog.Abandonment{Survivor: row.Leader, Boot: 1, Shared: 5, Kept: 7, Base: catalog.Base{Through: 2, Lineage: first, Mark: 3, Next: 1}})
+		row, err = c.Shards().Abandon(ctx, row, catalog.Abandonment{Survivor: row.Leader, Boot: 1, Shared: 5, Kept: 7, Base: catalog.Base{Through: 2, Lineage: first, Mark: 3, Next: 1}})
 		must(err)
-		if pending, err := c.TimelinePending(ctx, row); err != nil || !pending {
+		if pending, err := c.Timelines().Pending(ctx, row); err != nil || !pending {
 			t.Errorf("pending = %t, %v; want true", pending, err)
 		}
 		forks := []meta.Fork{{Lineage: first, Next: 5, Mark: 3, Kept: 7}}
 		want = append(want, catalog.ShardTimeline{Shard: row.ID, Timeline: meta.Timeline{Lineage: first + 1, Forks: forks}})
 	}
-	for s, err := range c.EachStream(ctx, 0) {
+	for s, err := range c.StreamsHandle().Each(ctx, 0) {
 		must(err)
 		got = append(got, s.Timelines...)
 	}

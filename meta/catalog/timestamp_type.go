@@ -74,9 +74,9 @@ func (t TimestampTypes) Periods() []TimestampPeriod {
 }
 
 // timestampChangesAfter returns the changes of a stream once its settings are next.
-func (c *Catalog) timestampChangesAfter(old, next StreamConfig) TimestampChanges {
+func (x Streams) timestampChangesAfter(old, next StreamConfig) TimestampChanges {
 	if old.TimestampTypes().AppendTime == next.TimestampTypes().AppendTime {
 		return old.TimestampChanges
 	}
-	return old.TimestampChanges.With(meta.MicrosOf(c.opt.Now()) + 1)
+	return old.TimestampChanges.With(meta.MicrosOf(x.c.opt.Now()) + 1)
 }

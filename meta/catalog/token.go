@@ -6,6 +6,9 @@ import (
 	"github.com/varve-io/varve/meta"
 )
 
+// Tokens has what brokers need to check credentials: the hashes of the clients' tokens, and the brokers' public keys.
+type Tokens struct{ c *Catalog }
+
 // TokenRow is what is kept of a client's token: never the token itself.
 type TokenRow struct {
 	ID       string      `json:"id"`     // a name, as of a namespace
@@ -47,21 +50,21 @@ func decodeToken(kv KeyValue) (TokenRow, error) {
 	return w.TokenRow, err
 }
 
-// PutToken writes a token's row, over one of the same id.
-func (c *Catalog) PutToken(ctx context.Context, t TokenRow) error {
+// Put writes a token's row, over one of the same id.
+func (x Tokens) Put(ctx context.Context, t TokenRow) error {
 	if err := meta.ValidateNamespace(t.ID); err != nil {
 		return meta.Invalidf("token id: %w", err)
 	}
-	_, err := change(ctx, c, "write token "+t.ID, func() (struct{}, error) {
-		_, err := c.commitTokens(ctx, Transaction{Then: []Op{{Key: tokenKey(t.ID), Value: encodeToken(t)}}})
+	_, err := change(ctx, x.c, "write token "+t.ID, func() (struct{}, error) {
+		_, err := x.commit(ctx, Transaction{Then: []Op{{Key: tokenKey(t.ID), Value: encodeToken(t)}}})
 		return struct{}{}, err
 	})
 	return err
 }
 
-// Tokens lists all tokens by id.
-func (c *Catalog) Tokens(ctx context.Context) ([]TokenRow, error) {
-	items, _, err := readAll(ctx, c.kv, dirTokens)
+// List lists all tokens by id.
+func (x Tokens) List(ctx context.Context) ([]TokenRow, error) {
+	items, _, err := readAll(ctx, x.c.kv, dirTokens)
 	var rows []TokenRow
 	for _, kv := range items {
 		if err == nil {

@@ -37,7 +37,7 @@ func decodeBrokerKey(kv KeyValue) (BrokerKey, error) {
 
 // TokenSet is everything that a broker needs to check credentials, read at one revision.
 type TokenSet struct {
-	Version  string // See [Catalog.TokenVersion].
+	Version  string // See [Tokens.Version].
 	Tokens   []TokenRow
 	Keys     []BrokerKey
 	Supplied []string // See [TokenChange.Supplied].
@@ -45,16 +45,16 @@ type TokenSet struct {
 	Unreadable error
 }
 
-// TokenVersion returns a value that changes with every [Catalog.ChangeTokens] and
-// [Catalog.PublishBrokerKey]. It is empty before the first.
-func (c *Catalog) TokenVersion(ctx context.Context) (string, error) {
-	kv, _, _, err := c.kv.Get(ctx, keyTokenVersion)
+// Version returns a value that changes with every [Tokens.Change] and
+// [Tokens.PublishBrokerKey]. It is empty before the first.
+func (x Tokens) Version(ctx context.Context) (string, error) {
+	kv, _, _, err := x.c.kv.Get(ctx, keyTokenVersion)
 	return string(kv.Value), err
 }
 
-// TokenSet reads all tokens and broker keys.
-func (c *Catalog) TokenSet(ctx context.Context) (set TokenSet, err error) {
-	version, _, at, err := c.kv.Get(ctx, keyTokenVersion)
+// Load reads all tokens and broker keys.
+func (x Tokens) Load(ctx context.Context) (set TokenSet, err error) {
+	version, _, at, err := x.c.kv.Get(ctx, keyTokenVersion)
 	if err != nil {
 		return set, err
 	}
@@ -67,7 +67,7 @@ func (c *Catalog) TokenSet(ctx context.Context) (set TokenSet, err error) {
 			return nil
 		},
 	} {
-		items, _, err := readOnce(ctx, c.kv, dir, at)
+		items, _, err := readOnce(ctx, x.c.kv, dir, at)
 		if err != nil {
 			return TokenSet{}, err
 		}
@@ -87,9 +87,9 @@ type TokenChange struct {
 	Supplied string
 }
 
-// ChangeTokens applies a change if the set still has the given version, and returns the new
+// Change applies a change if the set still has the given version, and returns the new
 // version. It fails with meta.ErrConflict if the set has changed. It makes one attempt.
-func (c *Catalog) ChangeTokens(ctx context.Context, version string, change TokenChange) (string, error) {
+func (x Tokens) Change(ctx context.Context, version string, change TokenChange) (string, error) {
 	next := token()
 	t := Transaction{
 		If:   []Compare{{Kind: CompareValue, Key: keyTokenVersion, Value: []byte(version)}},
@@ -107,7 +107,7 @@ func (c *Catalog) ChangeTokens(ctx context.Context, version string, change Token
 	if change.Supplied != "" {
 		t.Then = append(t.Then, Op{Key: dirSupplied + change.Supplied, Value: encodeNumber(uint64(Level))})
 	}
-	r, err := c.commitTokens(ctx, t)
+	r, err := x.commit(ctx, t)
 	if err == nil && !r.Applied {
 		err = meta.Errorf(meta.ErrConflict, "the tokens were changed at the same time: try again")
 	}
@@ -116,13 +116,13 @@ func (c *Catalog) ChangeTokens(ctx context.Context, version string, change Token
 
 // PublishBrokerKey writes a broker's key on a new lease. The row disappears unless the returned
 // function is called more often than ttl.
-func (c *Catalog) PublishBrokerKey(ctx context.Context, key BrokerKey, ttl time.Duration) (renew func(context.Context) error, err error) {
-	lease, err := c.kv.Lease(ctx, ttl)
+func (x Tokens) PublishBrokerKey(ctx context.Context, key BrokerKey, ttl time.Duration) (renew func(context.Context) error, err error) {
+	lease, err := x.c.kv.Lease(ctx, ttl)
 	if err != nil {
 		return nil, err
 	}
-	_, err = change(ctx, c, "publish the key of broker "+string(key.Broker), func() (struct{}, error) {
-		r, err := c.commit(ctx, Transaction{Then: []Op{
+	_, err = change(ctx, x.c, "publish the key of broker "+string(key.Broker), func() (struct{}, error) {
+		r, err := x.c.commit(ctx, Transaction{Then: []Op{
 			{Key: dirBrokerKeys + key.ID, Value: encode(brokerKeyWire{Level, key}), Lease: lease},
 			{Key: keyTokenVersion, Value: []byte(token())},
 		}})
@@ -132,8 +132,8 @@ func (c *Catalog) PublishBrokerKey(ctx context.Context, key BrokerKey, ttl time.
 		return struct{}{}, err
 	})
 	if err != nil {
-		_ = c.kv.Revoke(ctx, lease) // Otherwise the lease expires by itself.
+		_ = x.c.kv.Revoke(ctx, lease) // Otherwise the lease expires by itself.
 		return nil, err
 	}
-	return func(ctx context.Context) error { return c.kv.KeepAlive(ctx, lease) }, nil
+	return func(ctx context.Context) error { return x.c.kv.KeepAlive(ctx, lease) }, nil
 }

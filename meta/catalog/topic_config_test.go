@@ -70,15 +70,15 @@ func TestTopicSettingsAreStoredAtLevel2(t *testing.T) {
 	for _, config := range []catalog.StreamConfig{{UnlimitedAge: true}, {UnlimitedBytes: true}, {MaxBatchBytes: 100}, {Properties: "a=b"}} {
 		ctx, c := t.Context(), reopen(t, releasedStore(t), catalog.Options{})
 		plain, topic := meta.StreamName{Namespace: "n", Name: "s"}, meta.StreamName{Namespace: "n", Name: "t"}
-		if _, err := c.CreateNamespace(ctx, "n", catalog.NamespaceConfig{}, ""); err != nil {
+		if _, err := c.NamespacesHandle().Create(ctx, "n", catalog.NamespaceConfig{}, ""); err != nil {
 			t.Fatal(err)
 		}
-		if _, _, err := c.Create(ctx, catalog.CreateStream{Name: plain}); err != nil {
+		if _, _, err := c.StreamsHandle().Create(ctx, catalog.CreateStream{Name: plain}); err != nil {
 			t.Fatal(err)
 		}
 		store := func() (createErr, updateErr error) {
-			_, _, createErr = c.Create(ctx, catalog.CreateStream{Name: topic, Config: config})
-			_, updateErr = c.UpdateStream(ctx, plain, config, 0)
+			_, _, createErr = c.StreamsHandle().Create(ctx, catalog.CreateStream{Name: topic, Config: config})
+			_, updateErr = c.StreamsHandle().Update(ctx, plain, config, 0)
 			return createErr, updateErr
 		}
 		if err := errors.Join(store()); err != nil {
@@ -87,7 +87,7 @@ func TestTopicSettingsAreStoredAtLevel2(t *testing.T) {
 		if row, err := c.Stream(ctx, topic); err != nil || row.Config != config || !strings.HasPrefix(string(catalog.EncodeStream(row)), `{"level":2,`) {
 			t.Errorf("stored row = %s (error %v), want %+v at level 2", catalog.EncodeStream(row), err, config)
 		}
-		if _, err := c.CreateNamespace(ctx, "m", catalog.NamespaceConfig{Defaults: config}, ""); !errors.Is(err, meta.ErrInvalid) {
+		if _, err := c.NamespacesHandle().Create(ctx, "m", catalog.NamespaceConfig{Defaults: config}, ""); !errors.Is(err, meta.ErrInvalid) {
 			t.Errorf("%+v as a namespace's defaults: error = %v, want invalid", config, err)
 		}
 	}
@@ -106,7 +106,7 @@ func TestImportingTheGoldenTopic(t *testing.T) {
 		t.Fatalf("golden row = %+v (error %v), want %+v", row, err, want)
 	}
 	kv := releasedStore(t)
-	if err := reopen(t, kv, catalog.Options{}).Import(t.Context(), catalog.Export{Streams: []catalog.StreamRow{row}}); err != nil {
+	if err := reopen(t, kv, catalog.Options{}).Restore().Import(t.Context(), catalog.Export{Streams: []catalog.StreamRow{row}}); err != nil {
 		t.Fatal(err)
 	}
 }

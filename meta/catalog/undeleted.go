@@ -10,6 +10,9 @@ import (
 // dirUndeleted has the row of each stream that was undeleted from one with another name, as it was at its creation.
 const dirUndeleted = "undeleted/"
 
+// Undeletes keeps what must be found again after an undelete: the copies under other names, and the paused queues.
+type Undeletes struct{ c *Catalog }
+
 func undeletedKey(row StreamRow) string {
 	return dirUndeleted + row.Name.Escaped() + "/" + meta.Hex(row.Incarnation)
 }
@@ -27,9 +30,9 @@ func (r StreamRow) isUndeletedCopy() bool {
 	return slices.ContainsFunc(r.Config.Ancestors.List(), func(a Ancestor) bool { return a.Stream() != r.Name })
 }
 
-// UndeletedCopies returns the streams that undeletes have made of streams with any of some names, under other names.
-func (c *Catalog) UndeletedCopies(ctx context.Context, originals []meta.StreamName) ([]meta.StreamName, error) {
-	items, _, err := readAll(ctx, c.kv, dirUndeleted)
+// Copies returns the streams that undeletes have made of streams with any of some names, under other names.
+func (x Undeletes) Copies(ctx context.Context, originals []meta.StreamName) ([]meta.StreamName, error) {
+	items, _, err := readAll(ctx, x.c.kv, dirUndeleted)
 	if err != nil {
 		return nil, err
 	}

@@ -7,6 +7,9 @@ import (
 	"slices"
 )
 
+// rowCounts keeps each namespace within its limits on rows, by counts that creations raise and recounts correct.
+type rowCounts struct{ c *Catalog }
+
 // This file counts the rows of a namespace, and keeps them within its quota.
 
 // Usage is what a namespace has in the catalog. See [Quota] for the counts.
@@ -16,12 +19,12 @@ type Usage struct {
 }
 
 // Usage reads all rows of a namespace.
-func (c *Catalog) Usage(ctx context.Context, namespace string) (Usage, error) {
-	return rowCounter{kv: c.kv}.countAll(ctx, namespace)
+func (x Quotas) Usage(ctx context.Context, namespace string) (Usage, error) {
+	return rowCounter{kv: x.c.kv}.countAll(ctx, namespace)
 }
 
 // countedLimit is a limit on rows. While it is set, a key holds a number that is at least their
-// count. Creations raise it, and deletions leave it alone, except as [Catalog.releaseCounts] says.
+// count. Creations raise it, and deletions leave it alone, except as [rowCounts.release] says.
 type countedLimit struct {
 	noun, remedy string
 	counterDir   string
@@ -73,10 +76,10 @@ func forgetUnusedCounts(namespace string, before, after Quota) (ops []Op) {
 }
 
 // countInline counts the rows for a limit, or starts a recount if they are many.
-func (c *Catalog) countInline(ctx context.Context, namespace string, l countedLimit) (uint64, error) {
-	u, err := rowCounter{kv: c.kv, inline: true}.count(ctx, l.dirs, l.prefixes(namespace)...)
+func (x rowCounts) countInline(ctx context.Context, namespace string, l countedLimit) (uint64, error) {
+	u, err := rowCounter{kv: x.c.kv, inline: true}.count(ctx, l.dirs, l.prefixes(namespace)...)
 	if errors.Is(err, errManyRows) {
-		c.startRecount(namespace, func(recount) bool { return true })
+		x.startRecount(namespace, func(recount) bool { return true })
 		return 0, errCounting(namespace)
 	}
 	return l.of(u), err
@@ -84,9 +87,9 @@ func (c *Catalog) countInline(ctx context.Context, namespace string, l countedLi
 
 // reserve returns what a transaction that adds rows needs to keep a namespace within its limits.
 // Concurrent ones conflict on the counts, so the limits are exact.
-func (c *Catalog) reserve(ctx context.Context, namespace string, added Usage) (t Transaction, err error) {
+func (x rowCounts) reserve(ctx context.Context, namespace string, added Usage) (t Transaction, err error) {
 	var q Quota
-	if q, t.If, err = c.quota(ctx, namespace); err != nil {
+	if q, t.If, err = x.c.Quotas().read(ctx, namespace); err != nil {
 		return t, err
 	}
 	for _, l := range countedLimits() {
@@ -95,8 +98,8 @@ func (c *Catalog) reserve(ctx context.Context, namespace string, added Usage) (t
 			continue
 		}
 		key, count := l.counterDir+namespace, limit
-		counting := c.creations.recounts.get(namespace).running // It may end just after the count is read.
-		kv, found, _, err := c.kv.Get(ctx, key)
+		counting := x.c.creations.recounts.get(namespace).running // It may end just after the count is read.
+		kv, found, _, err := x.c.kv.Get(ctx, key)
 		if err == nil && found {
 			count, err = decodeNumber(kv)
 		}
@@ -105,17 +108,17 @@ func (c *Catalog) reserve(ctx context.Context, namespace string, added Usage) (t
 		}
 		large := found && count > inlineRows
 		if large {
-			c.creations.recounts.noteCount(key, count, limit)
+			x.c.creations.recounts.noteCount(key, count, limit)
 		}
 		switch {
 		case counting && (large || !found) && count+n > limit:
 			err = errCounting(namespace)
 		case large && count+n > limit:
-			err = c.confirmCount(namespace, l, count)
+			err = x.confirm(namespace, l, count)
 		case large && !counting:
-			c.recountEarly(namespace, l, count, limit)
+			x.recountEarly(namespace, l, count, limit)
 		case count+n > limit:
-			count, err = c.countInline(ctx, namespace, l)
+			count, err = x.countInline(ctx, namespace, l)
 		}
 		if err != nil {
 			return t, err
@@ -140,7 +143,7 @@ type reservation struct {
 func (r *reservation) raisesCounts() bool { return r.added != Usage{} && len(r.Then) > 0 }
 
 // reserveStream is reserve for the creation of a stream, which may replace another.
-func (c *Catalog) reserveStream(ctx context.Context, want CreateStream, replaced StreamRow, newName bool) (r reservation, err error) {
+func (x rowCounts) reserveStream(ctx context.Context, want CreateStream, replaced StreamRow, newName bool) (r reservation, err error) {
 	if want.Owner != "" && want.Filling { // The undelete of its stream has been admitted, and must be able to finish.
 		return reservation{Transaction: Transaction{Then: forgetCounts(want.Owner)}}, nil
 	}
@@ -153,9 +156,9 @@ func (c *Catalog) reserveStream(ctx context.Context, want CreateStream, replaced
 	} else if newName {
 		r.added.Names = 1
 	}
-	r.Transaction, err = c.reserve(ctx, r.namespace, r.added)
+	r.Transaction, err = x.reserve(ctx, r.namespace, r.added)
 	if _, exceeded := errors.AsType[*QuotaExceeded](err); exceeded && replaced.Incarnation == 0 {
-		switch _, exists, _, err := c.kv.Get(ctx, streamKey(want.Name)); {
+		switch _, exists, _, err := x.c.kv.Get(ctx, streamKey(want.Name)); {
 		case err != nil:
 			return r, err
 		case exists: // This very name took the last place in the meantime.
@@ -166,12 +169,12 @@ func (c *Catalog) reserveStream(ctx context.Context, want CreateStream, replaced
 }
 
 // commitReserved is [Catalog.commit] for the creation of a stream.
-func (c *Catalog) commitReserved(ctx context.Context, r reservation, t Transaction, journaled bool) (Result, error) {
+func (x rowCounts) commitReserved(ctx context.Context, r reservation, t Transaction, journaled bool) (Result, error) {
 	if journaled {
 		t = withPending(t)
 	}
 	if r.raisesCounts() {
-		return c.commitCounted(ctx, r.namespace, r.added, t)
+		return x.commitCounted(ctx, r.namespace, r.added, t)
 	}
-	return c.commit(ctx, Transaction{If: slices.Concat(t.If, r.If), Then: slices.Concat(t.Then, r.Then)})
+	return x.c.commit(ctx, Transaction{If: slices.Concat(t.If, r.If), Then: slices.Concat(t.Then, r.Then)})
 }

@@ -59,7 +59,7 @@ func (h *holder) add(u catalog.Update) {
 // full is what a full read says.
 func full(t *testing.T, c *catalog.Catalog, broker string) map[meta.ShardID]catalog.ShardRow {
 	t.Helper()
-	rows, _, _, err := c.AllShards(t.Context(), nil, 0, 0)
+	rows, _, _, err := c.Shards().List(t.Context(), nil, 0, 0)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -174,7 +174,7 @@ func churn(t *testing.T, c *catalog.Catalog, rng *rand.Rand, steps int) {
 			remove(t, c, n)
 		default:
 			row := shardOf(t, c, s)
-			if _, err := c.ChangeMembers(t.Context(), row, row.Leader, row.Boot, []meta.Member{row.Leader, member(fmt.Sprint("c", rng.IntN(3)))}, 0); err != nil {
+			if _, err := c.Shards().ChangeMembers(t.Context(), row, row.Leader, row.Boot, []meta.Member{row.Leader, member(fmt.Sprint("c", rng.IntN(3)))}, 0); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -191,7 +191,7 @@ func TestViewSurvivesGaps(t *testing.T) {
 		h.take(t)
 		for round := range 25 {
 			churn(t, c, rng, 8) // nobody takes updates meanwhile
-			_, at, _, err := c.AllShards(t.Context(), nil, 0, 1)
+			_, at, _, err := c.Shards().List(t.Context(), nil, 0, 1)
 			if err != nil {
 				t.Fatal(err)
 			}

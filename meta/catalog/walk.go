@@ -12,7 +12,7 @@ import (
 type StreamShards struct {
 	Stream StreamRow
 	Shards []ShardRow
-	// Timelines are those of the shards that continue earlier lineages. [Catalog.EachStream] sets them from format level 4 on.
+	// Timelines are those of the shards that continue earlier lineages. [Streams.Each] sets them from format level 4 on.
 	Timelines []ShardTimeline
 }
 
@@ -29,12 +29,12 @@ func (s *StreamShards) Size() int {
 	return n
 }
 
-// EachStream goes through all streams as of a revision, in the order of their shards'
+// Each goes through all streams as of a revision, in the order of their shards'
 // keys: by [Place]. It holds a page at a time. A pair with an error is the last;
 // ErrCompacted says that the revision is no longer kept.
-func (c *Catalog) EachStream(ctx context.Context, at Revision) iter.Seq2[StreamShards, error] {
+func (x Streams) Each(ctx context.Context, at Revision) iter.Seq2[StreamShards, error] {
 	return func(yield func(StreamShards, error) bool) {
-		w := streamWalk{c: c, at: at, known: map[meta.StreamName]StreamRow{}}
+		w := streamWalk{c: x.c, at: at, known: map[meta.StreamName]StreamRow{}}
 		var now StreamShards
 		for row, err := range w.shards(ctx) {
 			if err == nil && (row.ID.Stream != now.Stream.Name || row.ID.Incarnation != now.Stream.Incarnation) {
@@ -62,7 +62,7 @@ func (c *Catalog) EachStream(ctx context.Context, at Revision) iter.Seq2[StreamS
 	}
 }
 
-// Place is where a stream stands in the order of [Catalog.EachStream]: not that of names,
+// Place is where a stream stands in the order of [Streams.Each]: not that of names,
 // as a shard's key goes on behind the name.
 func Place(n meta.StreamName) string { return n.Escaped() + "/" }
 

@@ -29,8 +29,8 @@ func TestAFullCatalogRefusesOnlyItsLargestNamespace(t *testing.T) {
 	c, err := catalog.Open(ctx, member, catalog.Options{})
 	must(nil, err)
 	create := func(namespace, name string) (catalog.StreamRow, error) {
-		must(c.CreateNamespace(ctx, namespace, catalog.NamespaceConfig{}, "once"))
-		row, _, err := c.Create(ctx, catalog.CreateStream{Name: meta.StreamName{Namespace: namespace, Name: name}, Shards: 16})
+		must(c.NamespacesHandle().Create(ctx, namespace, catalog.NamespaceConfig{}, "once"))
+		row, _, err := c.StreamsHandle().Create(ctx, catalog.CreateStream{Name: meta.StreamName{Namespace: namespace, Name: name}, Shards: 16})
 		return row, err
 	}
 	large, err := create("large", "first")
@@ -44,8 +44,8 @@ func TestAFullCatalogRefusesOnlyItsLargestNamespace(t *testing.T) {
 		c, err = catalog.Open(ctx, kv, catalog.Options{})
 		must(nil, err)
 		_, created := create("large", "second")
-		_, grown := c.Grow(ctx, catalog.GrowStream{Name: large.Name, Shards: 17})
-		_, updated := c.UpdateStream(ctx, large.Name, catalog.StreamConfig{Properties: "a=" + catalog.Properties(strings.Repeat("b", 1000))}, 0)
+		_, grown := c.StreamsHandle().Grow(ctx, catalog.GrowStream{Name: large.Name, Shards: 17})
+		_, updated := c.StreamsHandle().Update(ctx, large.Name, catalog.StreamConfig{Properties: "a=" + catalog.Properties(strings.Repeat("b", 1000))}, 0)
 		for _, err := range []error{created, grown, updated} {
 			if !errors.Is(err, meta.ErrExhausted) {
 				t.Errorf("store %d: the largest namespace got %v, want a full catalog", i, err)
@@ -53,6 +53,6 @@ func TestAFullCatalogRefusesOnlyItsLargestNamespace(t *testing.T) {
 		}
 		small := fmt.Sprint("small", i)
 		must(create(small, "s"))
-		must(c.UpdateQuota(ctx, small, func(q *catalog.Quota) { q.Streams = 1 })) // Like a registration, this creates a key.
+		must(c.Quotas().Update(ctx, small, func(q *catalog.Quota) { q.Streams = 1 })) // Like a registration, this creates a key.
 	}
 }

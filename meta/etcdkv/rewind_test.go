@@ -28,10 +28,10 @@ func TestRewindUnderARunningBroker(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if _, err := c.CreateNamespace(ctx, "logs", catalog.NamespaceConfig{}, "r"); err != nil {
+		if _, err := c.NamespacesHandle().Create(ctx, "logs", catalog.NamespaceConfig{}, "r"); err != nil {
 			t.Fatal(err)
 		}
-		row, _, err := c.Create(ctx, catalog.CreateStream{Name: meta.StreamName{Namespace: "logs", Name: stream}})
+		row, _, err := c.StreamsHandle().Create(ctx, catalog.CreateStream{Name: meta.StreamName{Namespace: "logs", Name: stream}})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -40,7 +40,7 @@ func TestRewindUnderARunningBroker(t *testing.T) {
 			t.Fatal(err)
 		}
 		m := meta.Member{Broker: "b1", Storage: meta.StorageID{1}}
-		if _, err := c.Grant(ctx, shard, m, 1, []meta.Member{m}); err != nil {
+		if _, err := c.Shards().Grant(ctx, shard, m, 1, []meta.Member{m}); err != nil {
 			t.Fatal(err)
 		}
 		return shard.ID

@@ -131,7 +131,7 @@ func newFilled(b *testing.B, binary string, streams int, expiring bool) *million
 		part.Streams = append(part.Streams, row)
 		part.Shards = append(part.Shards, catalog.ShardRow{ID: row.Shard(0), State: catalog.ShardCreated, Lineage: cluster.FirstLineage()})
 		if len(part.Streams) == 50_000 || i == streams-1 {
-			r.must(c.Import(b.Context(), part))
+			r.must(c.Restore().Import(b.Context(), part))
 			part = catalog.Export{}
 			r.must(catalog.NewPager(c, catalog.PagerOptions{Age: -1}).Round(b.Context()))
 			dropHistory()
@@ -189,15 +189,15 @@ func BenchmarkQuotaProposals(b *testing.B) {
 	must(nil, catalog.NewPager(c, catalog.PagerOptions{}).Round(b.Context()))
 	proposals := func(quota catalog.Quota) float64 {
 		namespace := "n" + randomHex(8)
-		must(c.CreateNamespace(b.Context(), namespace, catalog.NamespaceConfig{}, ""))
-		must(c.UpdateQuota(b.Context(), namespace, func(q *catalog.Quota) { *q = quota }))
+		must(c.NamespacesHandle().Create(b.Context(), namespace, catalog.NamespaceConfig{}, ""))
+		must(c.Quotas().Update(b.Context(), namespace, func(q *catalog.Quota) { *q = quota }))
 		before := committedProposals(b)
 		var taken atomic.Int64
 		var callers sync.WaitGroup
 		for range 64 {
 			callers.Go(func() {
 				for taken.Add(1) <= 1000 {
-					_, _, err := c.Create(b.Context(), catalog.CreateStream{Name: meta.StreamName{Namespace: namespace, Name: randomHex(16)}})
+					_, _, err := c.StreamsHandle().Create(b.Context(), catalog.CreateStream{Name: meta.StreamName{Namespace: namespace, Name: randomHex(16)}})
 					must(nil, err)
 				}
 			})

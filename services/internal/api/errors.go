@@ -87,7 +87,7 @@ func (c *Core) WithCut(ctx context.Context, id meta.ShardID, err error) error {
 	if readErr != nil || row.Lineage != rewound.Current {
 		return err
 	}
-	timeline, _ := c.Catalog.Timeline(ctx, row) // After a failure the cut stays unknown.
+	timeline, _ := c.Catalog.Timelines().Get(ctx, row) // After a failure the cut stays unknown.
 	if fork, known := timeline.Find(rewound.Asked); known && fork.Lineage != row.Lineage {
 		rewound.Cut = &fork.Next
 	}

@@ -13,13 +13,13 @@ type KafkaBroker = catalog.KafkaBroker
 // with [ClassInvalid] until the cluster has finalized the feature for that.
 func (s Server) AnnounceKafka(ctx context.Context, host string, port uint16) (KafkaBroker, error) {
 	self, boot := s.core.Broker.Identity()
-	return s.core.Catalog.AnnounceKafkaBroker(ctx, KafkaBroker{Broker: self.Broker, Boot: boot, Host: host, Port: port})
+	return s.core.Catalog.KafkaBrokers().Announce(ctx, KafkaBroker{Broker: self.Broker, Boot: boot, Host: host, Port: port})
 }
 
 // KafkaBrokers reads what all brokers have announced. An address is valid only while its broker is
 // registered with the same boot nonce.
 func (s Server) KafkaBrokers(ctx context.Context) ([]KafkaBroker, error) {
-	return s.core.Catalog.KafkaBrokers(ctx)
+	return s.core.Catalog.KafkaBrokers().List(ctx)
 }
 
 // IsMember reports whether this broker is registered and renews its registration in time.

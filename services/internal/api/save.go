@@ -51,7 +51,7 @@ func (c *Core) SaveOccasional(ctx context.Context, ids ...meta.ShardID) {
 
 // ServedShards returns the shards of a stream that may have unarchived entries, or none if the catalog does not answer.
 func (c *Core) ServedShards(ctx context.Context, stream catalog.StreamRow) (ids []meta.ShardID) {
-	rows, _ := c.Catalog.Shards(ctx, stream)
+	rows, _ := c.Catalog.Shards().Of(ctx, stream)
 	for _, row := range rows {
 		if row.State == catalog.ShardServed {
 			ids = append(ids, row.ID)

@@ -14,14 +14,14 @@ import (
 // The lists of this file read only the keys that the caller may see. The length of a page, its
 // page token and the time that it takes therefore say nothing about other names.
 
-// VisibleNamespaces is [catalog.Catalog.Namespaces] for the namespaces in which p has a scope.
+// VisibleNamespaces is [catalog.Namespaces.List] for the namespaces in which p has a scope.
 func (c *Core) VisibleNamespaces(ctx context.Context, by Caller, prefix, after string, size int) (rows []catalog.NamespaceRow, next string, err error) {
 	names, all, err := c.Authority.VisibleNamespaces(ctx, by.Principal)
 	if err != nil {
 		return nil, "", err
 	}
 	if all {
-		return c.Catalog.Namespaces(ctx, prefix, after, size)
+		return c.Catalog.NamespacesHandle().List(ctx, prefix, after, size)
 	}
 	for _, name := range names {
 		if name <= after || !strings.HasPrefix(name, prefix) {
@@ -46,14 +46,14 @@ func (c *Core) NamespaceFilter(ctx context.Context, by Caller) (func(namespace s
 	return func(namespace string) bool { return all || slices.Contains(names, namespace) }, err
 }
 
-// VisibleStreams is [catalog.Catalog.AllStreams] for the streams that p may describe.
+// VisibleStreams is [catalog.Streams.ListAll] for the streams that p may describe.
 func (c *Core) VisibleStreams(ctx context.Context, by Caller, prefix string, after meta.StreamName, size int) (rows []catalog.StreamRow, more bool, err error) {
 	targets, all, err := c.Authority.Visible(ctx, by.Principal)
 	if err != nil {
 		return nil, false, err
 	}
 	if all {
-		return c.Catalog.AllStreams(ctx, prefix, after, size)
+		return c.Catalog.StreamsHandle().ListAll(ctx, prefix, after, size)
 	}
 	for _, t := range targets {
 		part, err := c.streamsOf(ctx, t, prefix, after, size+1)
@@ -88,7 +88,7 @@ func (c *Core) streamsOf(ctx context.Context, t access.Target, prefix string, af
 		return nil, nil
 	}
 	if t.Extent != access.OneStream {
-		rows, _, err := c.Catalog.AllStreams(ctx, first.String(), after, limit)
+		rows, _, err := c.Catalog.StreamsHandle().ListAll(ctx, first.String(), after, limit)
 		return rows, err
 	}
 	row, err := c.Catalog.Stream(ctx, first)

@@ -202,7 +202,7 @@ func (b *Broker) start(ctx context.Context, found *replay) error {
 // offered to anybody.
 func (b *Broker) register(ctx context.Context) error {
 	id := b.log.Identity()
-	verdict, why, err := b.opts.Catalog.RegisterCopy(ctx, b.copyRow())
+	verdict, why, err := b.opts.Catalog.DataDirs().Register(ctx, b.copyRow())
 	if err != nil {
 		return fmt.Errorf("registering the data directory: %w", err)
 	}
@@ -346,7 +346,7 @@ func (b *Broker) Close(ctx context.Context) error {
 	err := b.log.Close(ctx)
 	if err == nil {
 		// With the last position known, no older state of the directory can pass for it.
-		if err := b.opts.Catalog.NoteSynced(ctx, b.copyRow()); err != nil {
+		if err := b.opts.Catalog.DataDirs().NoteSynced(ctx, b.copyRow()); err != nil {
 			b.opts.Logger.Warn("recording the log's final position in the catalog failed", "error", err)
 		} else {
 			b.wallClock.Report(ctx) // The next start compares its clock with it.

@@ -32,7 +32,7 @@ func (h compactorHost) elected(ctx context.Context) (bool, error) {
 	if h.b.opts.Cluster == nil {
 		return true, nil
 	}
-	controller, err := h.b.opts.Catalog.Controller(ctx)
+	controller, err := h.b.opts.Catalog.Elections().Controller(ctx)
 	return controller == h.b.self.Broker, err
 }
 

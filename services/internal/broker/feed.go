@@ -87,7 +87,7 @@ func (s archiveShard) FeedBacklog(ctx context.Context) ([]catalog.FeedBacklog, e
 	if !source {
 		return nil, nil
 	}
-	rows, err := s.b.opts.Catalog.Feeds(ctx, s.id.Stream.Namespace)
+	rows, err := s.b.opts.Catalog.Feeds().List(ctx, s.id.Stream.Namespace)
 	if f := s.b.feeds.Load(); len(rows) > 0 && f != nil {
 		return f.Backlog(ctx, rows, s.id, shard)
 	} else if len(rows) > 0 {

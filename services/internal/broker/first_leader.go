@@ -42,7 +42,7 @@ func (p *placer) streamRows(ctx context.Context, id meta.ShardID) ([]catalog.Sha
 	if id.Shard == 0 && p.b.streams.KnownShards(id) < 2 { // The request has just looked the stream up.
 		return nil, nil
 	}
-	return p.b.opts.Catalog.Shards(ctx, catalog.StreamRow{Name: id.Stream, Incarnation: id.Incarnation})
+	return p.b.opts.Catalog.Shards().Of(ctx, catalog.StreamRow{Name: id.Stream, Incarnation: id.Incarnation})
 }
 
 // firstMembers chooses the members of a shard that has none. The first one should lead.

@@ -129,7 +129,7 @@ func (b *Broker) queueStreams(ctx context.Context, row *catalog.StreamRow) (name
 		return nil, nil
 	}
 	for after := ""; ; {
-		rows, next, err := b.opts.Catalog.Streams(ctx, meta.InternalNamespace, meta.DeadLetterPrefix(row.Name, row.Incarnation), after, 0)
+		rows, next, err := b.opts.Catalog.StreamsHandle().List(ctx, meta.InternalNamespace, meta.DeadLetterPrefix(row.Name, row.Incarnation), after, 0)
 		if err != nil {
 			return nil, fmt.Errorf("listing the queues of stream %s: %w", row.Name, err)
 		}
@@ -165,7 +165,7 @@ func (b *Broker) feedsCopying(ctx context.Context, source *catalog.StreamRow) ([
 	if source.Config.IsFeed() {
 		return nil, nil
 	}
-	rows, err := b.opts.Catalog.Feeds(ctx, source.Name.Namespace)
+	rows, err := b.opts.Catalog.Feeds().List(ctx, source.Name.Namespace)
 	if err != nil {
 		return nil, fmt.Errorf("listing the feeds of namespace %s: %w", source.Name.Namespace, err)
 	}
@@ -246,7 +246,7 @@ func (b *Broker) stillApplies(ctx context.Context, note catalog.Hold) (bool, err
 		return false, err
 	}
 	if note.Until != 0 {
-		deadline, err := b.opts.Catalog.Deadline(ctx, st.StreamRow)
+		deadline, err := b.opts.Catalog.Deadlines().Get(ctx, st.StreamRow)
 		return err == nil && deadline == note.Until, err
 	}
 	if catalog.RetentionOf(st.Effective) == note.Retention {

@@ -211,7 +211,7 @@ func (s *shard) grantInTurn(ctx context.Context) (row catalog.ShardRow, stream S
 // rowToLead reads a shard's row. A recent one will do if it grants the epoch to this process and has
 // other members: any row can be replaced right after it was read, and their promises decide.
 func (b *Broker) rowToLead(ctx context.Context, id meta.ShardID) (catalog.ShardRow, error) {
-	return b.opts.Catalog.RecentShard(ctx, id, func(row catalog.ShardRow) bool {
+	return b.opts.Catalog.Shards().Recent(ctx, id, func(row catalog.ShardRow) bool {
 		return row.Leader == b.self && row.Boot == b.boot && len(row.Members) > 1
 	})
 }
@@ -298,7 +298,7 @@ func (s *shard) yield(ctx context.Context, row catalog.ShardRow, best meta.Membe
 	if !ok || to.Storage != best.Storage {
 		return &meta.NoQuorum{Shard: s.id, Waiting: []string{best.String() + ": has the most recent log, but its broker is not registered"}}
 	}
-	if _, err := s.b.opts.Catalog.Grant(ctx, row, best, to.Boot, nil); err != nil && !errors.Is(err, meta.ErrConflict) {
+	if _, err := s.b.opts.Catalog.Shards().Grant(ctx, row, best, to.Boot, nil); err != nil && !errors.Is(err, meta.ErrConflict) {
 		return err
 	}
 	return &meta.NotLeader{Leader: best.Broker}
@@ -356,12 +356,12 @@ func (s *shard) grant(ctx context.Context, row catalog.ShardRow, endTurn func())
 			}
 			return row, other
 		case grant:
-			next, err = cat.Grant(ctx, row, leader, boot, nil)
+			next, err = cat.Shards().Grant(ctx, row, leader, boot, nil)
 		case form:
 			if err := s.b.checkFirstMembers(row, members); err != nil {
 				return row, err
 			}
-			next, err = cat.Grant(ctx, row, leader, boot, members)
+			next, err = cat.Shards().Grant(ctx, row, leader, boot, members)
 		case succeed:
 			endTurn()
 			if next, err = s.succeed(ctx, row); err == nil {
@@ -382,7 +382,7 @@ func (s *shard) grant(ctx context.Context, row catalog.ShardRow, endTurn func())
 		case errors.Is(err, meta.ErrConflict):
 			continue // somebody wrote first: look again
 		case errors.Is(err, meta.ErrUnknown):
-			if _, _, err := cat.Settle(ctx, row, next); err != nil && ctx.Err() != nil {
+			if _, _, err := cat.Shards().Settle(ctx, row, next); err != nil && ctx.Err() != nil {
 				return row, err
 			}
 			continue

@@ -138,7 +138,7 @@ func (s *shard) dismiss(ctx context.Context, m *replica.Message) {
 	if err != nil || row.Leader != b.self || row.Boot != b.boot {
 		return
 	}
-	noted, err := b.opts.Catalog.NoteCommitted(ctx, row, m.Commit)
+	noted, err := b.opts.Catalog.Shards().NoteCommitted(ctx, row, m.Commit)
 	if err == nil && noted.Revision != row.Revision {
 		err = s.tellRow(ctx, noted)
 	}

@@ -201,10 +201,10 @@ func (s *shard) changeMembers(ctx context.Context, t replica.Transaction) (repli
 		err = s.b.checkShrink(row, len(t.Members))
 	}
 	if err == nil {
-		next, err = s.b.opts.Catalog.ChangeMembers(ctx, row, s.b.self, s.b.boot, t.Members, t.Committed)
+		next, err = s.b.opts.Catalog.Shards().ChangeMembers(ctx, row, s.b.self, s.b.boot, t.Members, t.Committed)
 	}
 	for errors.Is(err, meta.ErrUnknown) {
-		outcome, now, settling := s.b.opts.Catalog.Settle(ctx, row, next)
+		outcome, now, settling := s.b.opts.Catalog.Shards().Settle(ctx, row, next)
 		if settling == nil {
 			return settled(t, row, now, outcome), now
 		}

@@ -87,7 +87,7 @@ func (b *Broker) recentlyPurgedFeeds(ctx context.Context) (purged []tiering.Cach
 	if b.purges.Version() == 0 {
 		return nil, nil
 	}
-	feeds, err := b.opts.Catalog.Feeds(ctx, "")
+	feeds, err := b.opts.Catalog.Feeds().List(ctx, "")
 	if err != nil {
 		return nil, err
 	}

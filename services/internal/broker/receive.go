@@ -200,7 +200,7 @@ func (in *inbox) learn(m *replica.Message) {
 	in.learning[m.Shard] = m
 	b.opts.Group.Go("assignment", func(ctx context.Context) error {
 		b.shards.pin(m.Shard.Stream)
-		row, err := b.opts.Catalog.RecentShard(ctx, m.Shard, func(row catalog.ShardRow) bool { // The watch would deliver the same.
+		row, err := b.opts.Catalog.Shards().Recent(ctx, m.Shard, func(row catalog.ShardRow) bool { // The watch would deliver the same.
 			return m.Kind == replica.MsgFence && row.Lineage == m.Lineage && row.Epoch == m.Epoch && slices.Contains(row.Members, b.self)
 		})
 		var s *shard

@@ -35,7 +35,7 @@ func (b *Broker) runRetention(ctx context.Context) error {
 		Pass: func(ctx context.Context) error {
 			defer job.Begin(ctx, job.Housekeeping)()
 			defer job.Notify(scheduled)
-			return b.opts.Catalog.ApplyRetentions(ctx, func(ctx context.Context, scope meta.StreamName) error {
+			return b.opts.Catalog.Retentions().Apply(ctx, func(ctx context.Context, scope meta.StreamName) error {
 				return b.expireHibernating(ctx, scope, scheduled)
 			})
 		},
@@ -65,7 +65,7 @@ func (b *Broker) wakeExpired(ctx context.Context) (due int, _ error) {
 		if suspended != nil {
 			return due, nil
 		}
-		shards, next, err := b.opts.Catalog.ExpiredAfter(ctx, now, after, expiredPage)
+		shards, next, err := b.opts.Catalog.Retentions().ExpiredAfter(ctx, now, after, expiredPage)
 		if err != nil {
 			return due, fmt.Errorf("looking for hibernating shards with expired records: %w", err)
 		}
@@ -96,7 +96,7 @@ func (b *Broker) ApplyRetention(ctx context.Context, st Stream) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, applyTimeout)
 	defer cancel()
-	rows, err := b.opts.Catalog.Shards(ctx, st.StreamRow)
+	rows, err := b.opts.Catalog.Shards().Of(ctx, st.StreamRow)
 	if err != nil {
 		b.opts.Logger.Warn("waking a hibernating stream failed; its new retention applies later", "stream", st.Name.String(), "error", err)
 		return
@@ -106,7 +106,7 @@ func (b *Broker) ApplyRetention(ctx context.Context, st Stream) {
 			continue
 		}
 		if !b.opts.Catalog.Enabled(catalog.FeatureStreamOptions) { // The catalog has no note that would outlast a stop.
-			_ = b.opts.Catalog.ExpireAt(ctx, row, archive.AtOnce) // After a failure, only the wake below applies it.
+			_ = b.opts.Catalog.Retentions().ExpireAt(ctx, row, archive.AtOnce) // After a failure, only the wake below applies it.
 		}
 		b.wakes.Add(wakeKey{row.ID, forRetention}, b.retentionWake(row.ID))
 	}
@@ -146,13 +146,13 @@ func (b *Broker) expireHibernating(ctx context.Context, scope meta.StreamName, s
 		if !retentionHasChanged(scope, st) {
 			return nil
 		}
-		rows, err := b.opts.Catalog.Shards(ctx, st.StreamRow)
+		rows, err := b.opts.Catalog.Shards().Of(ctx, st.StreamRow)
 		for i := 0; i < len(rows) && err == nil; i++ {
 			at := archive.AtOnce
 			if shards++; shards > dueAtOnce {
 				at = meta.MicrosOf(began.Add(time.Duration(shards-dueAtOnce) * dueSpacing))
 			}
-			err = b.opts.Catalog.ExpireAt(ctx, rows[i], at)
+			err = b.opts.Catalog.Retentions().ExpireAt(ctx, rows[i], at)
 			if shards%dueAtOnce == 0 {
 				job.Notify(scheduled)
 			}

@@ -8,14 +8,14 @@ import (
 
 // SecureDeleted returns nil once the bucket has the tombstone of a name, or if the name has none.
 func (b *Broker) SecureDeleted(ctx context.Context, n meta.StreamName) error {
-	t, err := b.opts.Catalog.Tombstone(ctx, n)
+	t, err := b.opts.Catalog.TombstonesHandle().Get(ctx, n)
 	if err != nil {
 		return err
 	}
 	if t.Through == 0 { // A tombstone leaves the catalog only after the bucket has it.
 		return nil
 	}
-	open, _, err := b.opts.Catalog.PurgeState(ctx, n, t.Through)
+	open, _, err := b.opts.Catalog.PurgesHandle().State(ctx, n, t.Through)
 	if err != nil {
 		return err
 	}

@@ -26,7 +26,7 @@ func (b *Broker) applySettings(st *Stream) {
 // could not be written to the bucket in time: the stream is deleted, but not yet
 // safe against a restore; the broker goes on trying.
 func (b *Broker) Delete(ctx context.Context, n meta.StreamName, incarnation meta.Incarnation) (gone catalog.Deleted, safe bool, err error) {
-	gone, err = b.opts.Catalog.Delete(ctx, n, incarnation)
+	gone, err = b.opts.Catalog.StreamsHandle().Delete(ctx, n, incarnation)
 	if err != nil {
 		return gone, false, err
 	}
@@ -36,14 +36,14 @@ func (b *Broker) Delete(ctx context.Context, n meta.StreamName, incarnation meta
 // Purge is [Broker.Delete] and [Broker.PurgeWhole]. A deleted stream looks erased, so the purge is recorded before the
 // wait for the bucket, and also if the caller has given up.
 func (b *Broker) Purge(ctx context.Context, n meta.StreamName, incarnation meta.Incarnation) (gone catalog.Deleted, safe bool, err error) {
-	gone, err = b.opts.Catalog.Delete(ctx, n, incarnation)
+	gone, err = b.opts.Catalog.StreamsHandle().Delete(ctx, n, incarnation)
 	if err != nil {
 		return gone, false, err
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), purgeTimeout)
 	defer cancel()
 	defer b.purgeSoon()
-	err = b.opts.Catalog.PurgeWhole(ctx, n)
+	err = b.opts.Catalog.PurgesHandle().MakeWhole(ctx, n)
 	safe = b.completeDelete(ctx, gone)
 	if err != nil {
 		return gone, safe, err
@@ -80,7 +80,7 @@ func (b *Broker) PurgeWhole(ctx context.Context, n meta.StreamName) error {
 	if err := b.purgeDeadLetters(ctx, n); err != nil {
 		return err
 	}
-	return b.opts.Catalog.PurgeWhole(ctx, n)
+	return b.opts.Catalog.PurgesHandle().MakeWhole(ctx, n)
 }
 
 // tombstoneTimeout is how long a delete waits for the bucket.

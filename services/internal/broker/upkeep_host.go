@@ -44,7 +44,7 @@ func (h upkeepHost) Tick() {
 }
 
 func (h upkeepHost) ReportSynced(ctx context.Context) error {
-	return h.b.opts.Catalog.NoteSynced(ctx, h.b.copyRow())
+	return h.b.opts.Catalog.DataDirs().NoteSynced(ctx, h.b.copyRow())
 }
 
 // purgeSoon starts the removal of deleted streams and snapshots now.

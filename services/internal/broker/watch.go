@@ -181,7 +181,7 @@ func (w *catalogWatch) reportUnexplained(ctx context.Context, id meta.ShardID, u
 	if s == nil {
 		return
 	}
-	row, err := b.opts.Catalog.RecentShard(ctx, id, func(row catalog.ShardRow) bool {
+	row, err := b.opts.Catalog.Shards().Recent(ctx, id, func(row catalog.ShardRow) bool {
 		// The watch brings a row that is newer than the update, and also its end.
 		_, member := row.Member(b.self.Broker)
 		return row.State == catalog.ShardHibernating || member && u.Revision != 0 && row.Revision > u.Revision
@@ -252,7 +252,7 @@ func (w *catalogWatch) buryIfDeleted(ctx context.Context, s *shard) {
 
 // endDeleted ends a replica that the catalog calls deleted. Only a tombstone drops its data.
 func (w *catalogWatch) endDeleted(ctx context.Context, s *shard, why error) {
-	if t, err := w.b.opts.Catalog.Tombstone(ctx, s.id.Stream); err == nil && t.Covers(s.id.Incarnation) {
+	if t, err := w.b.opts.Catalog.TombstonesHandle().Get(ctx, s.id.Stream); err == nil && t.Covers(s.id.Incarnation) {
 		w.bury(t)
 	} else if err == nil {
 		w.folded.add(s, why)

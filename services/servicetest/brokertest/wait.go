@@ -43,7 +43,7 @@ func AwaitBrokers(c *servicetest.Cluster) {
 	c.T.Helper()
 	time.Sleep(2 * time.Second) // The first probes are sent on a timer, and their answers are not visible.
 	AwaitAll(c, 2*time.Second, "the brokers to know each other", func(n *servicetest.Node) bool {
-		controller, err := n.Catalog.Controller(c.T.Context())
+		controller, err := n.Catalog.Elections().Controller(c.T.Context())
 		return err == nil && controller != "" && len(n.Broker.Registry().All()) == len(c.Nodes)
 	})
 }
@@ -109,7 +109,7 @@ func AwaitTrim(n *servicetest.Node, limit time.Duration, id meta.ShardID, start 
 func AwaitPurges(n *servicetest.Node, limit time.Duration) {
 	n.T.Helper()
 	Await(n.T, limit, "every purge to end", func() bool {
-		open, err := n.Catalog.Purges(n.T.Context(), catalog.Purge{}, 0)
+		open, err := n.Catalog.PurgesHandle().List(n.T.Context(), catalog.Purge{}, 0)
 		return err == nil && len(open) == 0
 	})
 }
@@ -118,7 +118,7 @@ func AwaitPurges(n *servicetest.Node, limit time.Duration) {
 func AwaitSnapshots(n *servicetest.Node, limit time.Duration, count int) {
 	n.T.Helper()
 	Await(n.T, limit, fmt.Sprint(count, " kept snapshots and no other"), func() bool {
-		rows, err := n.Catalog.Snapshots(n.T.Context())
+		rows, err := n.Catalog.SnapshotsHandle().List(n.T.Context())
 		unfinished := func(row catalog.SnapshotRow) bool { return row.State != catalog.SnapshotKept }
 		return err == nil && len(rows) == count && !slices.ContainsFunc(rows, unfinished)
 	})

@@ -69,7 +69,7 @@ func (b Background) List(ctx context.Context, by api.Caller) ([]BrokerJobs, erro
 			return nil
 		})
 	}
-	holders, err := b.catalog.Holders(ctx)
+	holders, err := b.catalog.Shards().Holders(ctx)
 	if err != nil {
 		holders = nil // The jobs matter most during an outage, so the call does not fail.
 	}

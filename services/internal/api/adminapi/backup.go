@@ -78,7 +78,7 @@ func (s Backup) RepairDamage(ctx context.Context, by api.Caller, r RepairDamageR
 }
 
 func (s Backup) giveUp(ctx context.Context, object string, apply bool) error {
-	notes, err := s.catalog.DamagedObjects(ctx)
+	notes, err := s.catalog.Damage().Objects(ctx)
 	i := slices.IndexFunc(notes, func(d Damage) bool { return d.Object == object && d.State != catalog.DamageSuspected })
 	if i < 0 {
 		return cmp.Or(err, meta.Errorf(meta.ErrNotFound, "object %.200q is not known to be lost", object))
@@ -88,7 +88,7 @@ func (s Backup) giveUp(ctx context.Context, object string, apply bool) error {
 		return nil
 	}
 	notes[i].State = catalog.DamageGivenUp
-	return errors.Join(s.catalog.NoteDamage(ctx, notes[i]), s.catalog.RequestPackRound(ctx))
+	return errors.Join(s.catalog.Damage().Note(ctx, notes[i]), s.catalog.Packs().RequestRound(ctx))
 }
 
 // ConfirmSettings ends the suspension of expiry after a restore.
@@ -97,7 +97,7 @@ func (s Backup) ConfirmSettings(ctx context.Context, by api.Caller) (err error) 
 		return err
 	}
 	defer s.core.Save(ctx, &err, nil)
-	return s.catalog.SetUnconfirmed(ctx, "")
+	return s.catalog.Restore().SetUnconfirmed(ctx, "")
 }
 
 // LeftOut returns one page of left-out streams and the token of the next page, which is empty at the end.
@@ -105,7 +105,7 @@ func (s Backup) LeftOut(ctx context.Context, by api.Caller, pageToken string) ([
 	if err := s.core.AuthorizeMonitor(ctx, by); err != nil {
 		return nil, "", err
 	}
-	streams, next, err := s.catalog.LeftOutPage(ctx, pageToken, maxBackupItems)
+	streams, next, err := s.catalog.LeftOutStreams().Page(ctx, pageToken, maxBackupItems)
 	return withoutInternal(streams), next, err
 }
 
@@ -148,7 +148,7 @@ func (s Backup) hideCopies(ctx context.Context, purged []LeftOut) error {
 	if len(purged) == 0 {
 		return nil
 	}
-	feeds, err := s.catalog.Feeds(ctx, "")
+	feeds, err := s.catalog.Feeds().List(ctx, "")
 	if err != nil {
 		return err
 	}

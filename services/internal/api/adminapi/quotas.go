@@ -35,7 +35,7 @@ func (s Quotas) Limits(ctx context.Context, by api.Caller, namespace string) (Qu
 	if err := s.core.AuthorizeNamespace(ctx, by, access.Describe, namespace); err != nil {
 		return Quota{}, err
 	}
-	return s.catalog.Quota(ctx, namespace)
+	return s.catalog.Quotas().Get(ctx, namespace)
 }
 
 // SetQuotaRequest changes the quota of a namespace.
@@ -52,7 +52,7 @@ func (s Quotas) Set(ctx context.Context, by api.Caller, r SetQuotaRequest) (Quot
 	if err := s.core.AuthorizeCluster(ctx, by); err != nil {
 		return Quota{}, err
 	}
-	q, err := s.catalog.UpdateQuota(ctx, r.Namespace, func(q *Quota) {
+	q, err := s.catalog.Quotas().Update(ctx, r.Namespace, func(q *Quota) {
 		before := *q
 		for i, limit := range r.Limits {
 			if limit != nil {
@@ -77,7 +77,7 @@ func (s Quotas) List(ctx context.Context, by api.Caller, pageSize uint32, pageTo
 	if err != nil {
 		return nil, "", err
 	}
-	rows, _, err := s.catalog.Quotas(ctx)
+	rows, _, err := s.catalog.Quotas().List(ctx)
 	if rows = slices.DeleteFunc(rows, func(row NamespaceQuota) bool { return row.Namespace <= pageToken }); len(rows) > size {
 		return rows[:size], rows[size-1].Namespace, err
 	}
@@ -130,7 +130,7 @@ func (s Quotas) Get(ctx context.Context, by api.Caller, namespace string, local 
 	if local {
 		return out, nil
 	}
-	if out.Quota, err = s.catalog.Quota(ctx, namespace); err == nil && out.Quota == (Quota{}) {
+	if out.Quota, err = s.catalog.Quotas().Get(ctx, namespace); err == nil && out.Quota == (Quota{}) {
 		_, err = s.catalog.Namespace(ctx, namespace)
 	}
 	if err != nil {

@@ -56,7 +56,7 @@ func (s Stats) adjacentShardRows(ctx context.Context, streams []api.Stream) ([][
 			ids = append(ids, st.Shard(n))
 		}
 	}
-	found, err := s.catalog.FindShards(ctx, ids)
+	found, err := s.catalog.Shards().Find(ctx, ids)
 	rows := make([][]catalog.ShardRow, len(streams))
 	for _, row := range found {
 		i := index[row.ID.Stream]

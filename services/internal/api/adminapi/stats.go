@@ -190,7 +190,7 @@ func (s Stats) shardRows(ctx context.Context, streams []api.Stream) ([][]catalog
 	reads.SetLimit(statsWorkers)
 	for i, st := range streams {
 		reads.Go(func() (err error) {
-			rows[i], err = s.catalog.Shards(ctx, st.StreamRow)
+			rows[i], err = s.catalog.Shards().Of(ctx, st.StreamRow)
 			return err
 		})
 	}

@@ -48,7 +48,7 @@ func (s Tokens) withRemainingWork(ctx context.Context, revoked access.Revocation
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 
-	feeds, failure := s.catalog.Feeds(ctx, "")
+	feeds, failure := s.catalog.Feeds().List(ctx, "")
 	for _, feed := range feeds {
 		out.Remaining = append(out.Remaining, RemainingWork{Stream: feed.Name, Creator: feed.Config.Feed.Creator})
 	}
@@ -81,7 +81,7 @@ func (w RemainingWork) belongsTo(revoked access.Revocation) bool {
 
 func (s Tokens) namespaceNames(ctx context.Context) (names []string, _ error) {
 	for after := ""; ; {
-		rows, next, err := s.catalog.Namespaces(ctx, "", after, 0)
+		rows, next, err := s.catalog.NamespacesHandle().List(ctx, "", after, 0)
 		if err != nil {
 			return names, err
 		}

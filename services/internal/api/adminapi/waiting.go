@@ -60,7 +60,7 @@ func (s Shards) ListWaiting(ctx context.Context, by api.Caller, r WaitingRequest
 			return nil, false, nil
 		}
 	}
-	rows := s.catalog.EachServed(ctx)
+	rows := s.catalog.Shards().EachServed(ctx)
 	if len(r.Brokers) > 0 {
 		rows = s.coordinatorsFirst(ctx, rows)
 	}

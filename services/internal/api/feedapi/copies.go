@@ -21,7 +21,7 @@ const (
 
 // FeedsWithCopies returns the feeds that may hold copies of the records of any of some names in a namespace.
 func (c Service) FeedsWithCopies(ctx context.Context, namespace string, names ...string) ([]catalog.StreamRow, error) {
-	rows, err := c.catalog.Feeds(ctx, "") // A feed may have been undeleted into another namespace.
+	rows, err := c.catalog.Feeds().List(ctx, "") // A feed may have been undeleted into another namespace.
 	return slices.DeleteFunc(rows, func(row catalog.StreamRow) bool {
 		return !slices.Contains(row.SourceNamespaces(), namespace) || !slices.ContainsFunc(names, row.Config.Feed.MayHave)
 	}), err

@@ -111,9 +111,9 @@ func (c *state) lagOfDownBrokers(ctx context.Context, row *catalog.StreamRow) (F
 		_, found := c.broker.Registry().Find(id)
 		return found
 	}
-	holders, err := c.catalog.Holders(ctx)
+	holders, err := c.catalog.Shards().Holders(ctx)
 	for _, holder := range slices.DeleteFunc(holders, runs) {
-		for shard, err := range c.catalog.EachHeld(ctx, holder) {
+		for shard, err := range c.catalog.Shards().EachHeld(ctx, holder) {
 			if err != nil {
 				return FeedLag{}, err
 			}

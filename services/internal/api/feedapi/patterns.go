@@ -81,7 +81,7 @@ func (s Feeds) SetPatterns(ctx context.Context, by api.Caller, r SetPatternsRequ
 		change.CopiedTo = s.copiedTo(ctx, &row)
 	}
 	change.Since = s.startTime(ctx, n)
-	if row, err = s.catalog.SetFeedPatterns(ctx, row, change); err != nil {
+	if row, err = s.catalog.Feeds().SetPatterns(ctx, row, change); err != nil {
 		return api.Stream{}, api.NameDeleted(n, want, err)
 	}
 	_, _ = s.askForLag(ctx, row.Shard(0), false) // Each broker reads the patterns for this.

@@ -16,7 +16,7 @@ func (s Feeds) setPaused(ctx context.Context, by api.Caller, feed catalog.Stream
 			return api.Stream{}, err
 		}
 	}
-	row, err := s.catalog.PauseFeed(ctx, feed, paused)
+	row, err := s.catalog.Feeds().Pause(ctx, feed, paused)
 	if err != nil {
 		return api.Stream{}, err
 	}

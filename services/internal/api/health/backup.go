@@ -12,11 +12,11 @@ import (
 
 // KnownDamage lists the damaged shards, and then the objects that only an operator can give up.
 func KnownDamage(ctx context.Context, cat *catalog.Catalog) ([]catalog.Damage, error) {
-	shards, err := cat.DamagedShards(ctx)
+	shards, err := cat.Damage().Shards(ctx)
 	if err != nil {
 		return nil, err
 	}
-	objects, err := cat.DamagedObjects(ctx)
+	objects, err := cat.Damage().Objects(ctx)
 	return append(shards, slices.DeleteFunc(objects, func(d catalog.Damage) bool { return d.State != catalog.DamageLost })...), err
 }
 
@@ -35,7 +35,7 @@ func (m *Monitor) surveyBucket(ctx context.Context, c *Cluster, e *evidence) err
 			c.Problems = append(c.Problems, problem.New(problem.ObjectDamaged, "%s; put the object back, or give it up with `varve cluster repair`", d.Why))
 		}
 	}
-	failed, err := cat.FailedSnapshots(ctx)
+	failed, err := cat.SnapshotsHandle().Failed(ctx)
 	if err != nil {
 		return err
 	}
@@ -45,7 +45,7 @@ func (m *Monitor) surveyBucket(ctx context.Context, c *Cluster, e *evidence) err
 				"scheduled snapshot %s failed: %s; remove the cause, and run `varve snapshot create`", f.ID, f.Why))
 		}
 	}
-	if _, c.Verified, err = cat.CheckedSnapshots(ctx); c.Verified.Failure != "" {
+	if _, c.Verified, err = cat.SnapshotsHandle().Checked(ctx); c.Verified.Failure != "" {
 		c.Problems = append(c.Problems, problem.New(problem.SnapshotDamaged,
 			"a restore of snapshot %s would lose data: %s; run `varve cluster repair`, or `varve snapshot create` if that is done",
 			c.Verified.Checked, c.Verified.Failure))

@@ -23,7 +23,7 @@ func (m *Monitor) rowsToJudge(ctx context.Context, e *evidence) (_ iter.Seq2[cat
 	}
 	for _, p := range placements {
 		if len(e.judge(p.Row).Reasons) > 0 {
-			return m.opts.Catalog.EachServed(ctx), 0, nil
+			return m.opts.Catalog.Shards().EachServed(ctx), 0, nil
 		}
 		others += p.Shards
 	}
@@ -32,7 +32,7 @@ func (m *Monitor) rowsToJudge(ctx context.Context, e *evidence) (_ iter.Seq2[cat
 		reported = slices.AppendSeq(reported, maps.Keys(w.report.Shards))
 	}
 	if len(reported)*rowsPerLookup > others {
-		return m.opts.Catalog.EachServed(ctx), 0, nil
+		return m.opts.Catalog.Shards().EachServed(ctx), 0, nil
 	}
 	slices.SortFunc(reported, meta.ShardID.Compare)
 	var rows []catalog.ShardRow

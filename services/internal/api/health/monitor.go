@@ -116,11 +116,11 @@ func (m *Monitor) Cluster(ctx context.Context, limit int) (Cluster, error) {
 
 // survey finds the problems of the brokers. Its cost does not depend on the number of shards.
 func (m *Monitor) survey(ctx context.Context) (c Cluster, _ *evidence, _ error) {
-	registered, err := m.opts.Catalog.Brokers(ctx)
+	registered, err := m.opts.Catalog.BrokersHandle().List(ctx)
 	if err != nil {
 		return c, nil, err
 	}
-	holders, err := m.opts.Catalog.Holders(ctx)
+	holders, err := m.opts.Catalog.Shards().Holders(ctx)
 	if err != nil {
 		return c, nil, err
 	}

@@ -92,11 +92,11 @@ func (c *state) loadRows(ctx context.Context, name meta.StreamName, b streamBack
 		return b, err
 	}
 	next := streamBacklog{readings: b.readings, compacted: row.Config.MayHaveGaps(), internal: map[meta.StreamName][]catalog.ShardRow{}}
-	next.shards, err = c.catalog.Shards(ctx, row)
+	next.shards, err = c.catalog.Shards().Of(ctx, row)
 	listErr := c.core.EachStream(ctx, meta.InternalNamespace, meta.DeadLetterPrefix(name, row.Incarnation), func(row catalog.StreamRow) {
 		if err == nil && row.Shards == queue.InternalShards {
 			next.queueSet += row.Revision
-			next.internal[row.Name], err = c.catalog.Shards(ctx, row)
+			next.internal[row.Name], err = c.catalog.Shards().Of(ctx, row)
 		}
 	})
 	if err = cmp.Or(err, listErr); err != nil {

@@ -49,7 +49,7 @@ func (c *state) awaitDiscard(ctx context.Context, q queue.Ref) error {
 
 // archiveStream archives a queue's stream or its internal stream. Hibernating shards have nothing to upload.
 func (c *state) archiveStream(ctx context.Context, q queue.Ref, stream catalog.StreamRow) error {
-	rows, err := c.catalog.Shards(ctx, stream)
+	rows, err := c.catalog.Shards().Of(ctx, stream)
 	if err == nil {
 		var served []meta.ShardID
 		for _, row := range rows {

@@ -71,11 +71,11 @@ func (e *eraser) pass(ctx context.Context) error {
 	if !first && !e.more || !e.catalog.Enabled(catalog.FeatureFeedSources) {
 		return nil
 	}
-	rows, err := e.catalog.AllFeedPurges(ctx)
+	rows, err := e.catalog.Feeds().Purges(ctx)
 	if err != nil {
 		return err
 	}
-	all, err := e.catalog.Feeds(ctx, "")
+	all, err := e.catalog.Feeds().List(ctx, "")
 	if err != nil {
 		return err
 	}
@@ -105,7 +105,7 @@ func (e *eraser) pass(ctx context.Context) error {
 
 // finish does the work of one namespace, and adds to the queues that are known to be clean.
 func (e *eraser) finish(ctx context.Context, namespace string, feeds []catalog.StreamRow, row catalog.FeedPurges, clean map[queue.Ref]cleanLetters) error {
-	first, last, err := e.catalog.PurgeRange(ctx, namespace)
+	first, last, err := e.catalog.PurgedNames().Revisions(ctx, namespace)
 	if err != nil {
 		return err
 	}
@@ -113,7 +113,7 @@ func (e *eraser) finish(ctx context.Context, namespace string, feeds []catalog.S
 		return nil
 	}
 	if last == 0 {
-		return e.catalog.SetFeedPurges(ctx, namespace, catalog.FeedPurges{Revision: row.Revision})
+		return e.catalog.Feeds().SetPurges(ctx, namespace, catalog.FeedPurges{Revision: row.Revision})
 	}
 	next := row
 	if next.Pending == 0 && last > next.Cleared {
@@ -136,7 +136,7 @@ func (e *eraser) finish(ctx context.Context, namespace string, feeds []catalog.S
 	if next == row {
 		return err
 	}
-	return errors.Join(err, e.catalog.SetFeedPurges(ctx, namespace, next))
+	return errors.Join(err, e.catalog.Feeds().SetPurges(ctx, namespace, next))
 }
 
 // wakeFeeds wakes each hibernating shard of some feeds once for the purges up to a revision, so that it plans the
@@ -149,7 +149,7 @@ func (e *eraser) wakeFeeds(ctx context.Context, feeds []catalog.StreamRow, purge
 		if e.broker.Purges().FirstAfter(&feeds[i], 0) == 0 {
 			continue
 		}
-		shards, err := e.catalog.Shards(ctx, feeds[i])
+		shards, err := e.catalog.Shards().Of(ctx, feeds[i])
 		if api.IsGone(err) {
 			continue
 		}
@@ -160,7 +160,7 @@ func (e *eraser) wakeFeeds(ctx context.Context, feeds []catalog.StreamRow, purge
 			if row.State != catalog.ShardHibernating || e.woken[row.ID] == purges {
 				continue
 			}
-			if err := e.catalog.ExpireAt(ctx, row, e.broker.DueClock()); err != nil {
+			if err := e.catalog.Retentions().ExpireAt(ctx, row, e.broker.DueClock()); err != nil {
 				return err
 			}
 			e.woken[row.ID] = purges

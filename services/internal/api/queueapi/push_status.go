@@ -59,7 +59,7 @@ func (h *pushHost) needsSurvey() bool {
 	}
 	ctx, cancel := context.WithTimeout(h.core.Draining, pushSurveyWait)
 	defer cancel()
-	undeleted, err := h.catalog.UndeletedQueues(ctx)
+	undeleted, err := h.catalog.Undeletes().QueuesPausedAt(ctx)
 	if err != nil || undeleted.IsZero() { // The status reports a catalog that does not answer.
 		return false
 	}

@@ -133,7 +133,7 @@ func (c *state) epochEnd(ctx context.Context, shard *reader.Passive, head reader
 	if row.Lineage != head.Lineage {
 		return 0, meta.Errorf(meta.ErrUnavailable, "shard %s is changing its lineage: try again", row.ID)
 	}
-	timeline, err := c.catalog.Timeline(ctx, row)
+	timeline, err := c.catalog.Timelines().Get(ctx, row)
 	if err != nil {
 		return 0, err
 	}

@@ -44,7 +44,7 @@ func (s Streams) repeatDelete(ctx context.Context, n meta.StreamName, want meta.
 
 // undeletedCopies names the streams that undeletes have made of some purged ones.
 func (s Streams) undeletedCopies(ctx context.Context, purged ...meta.StreamName) ([]string, error) {
-	copies, err := s.catalog.UndeletedCopies(ctx, purged)
+	copies, err := s.catalog.Undeletes().Copies(ctx, purged)
 	names := make([]string, len(copies))
 	for i, n := range copies {
 		names[i] = n.String()

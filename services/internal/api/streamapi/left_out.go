@@ -17,7 +17,7 @@ func (s Streams) purgeLeftOutName(ctx context.Context, n meta.StreamName, want m
 	if want != 0 {
 		return nil
 	}
-	leftOut, err := s.catalog.LeftOutWithPrefix(ctx, n)
+	leftOut, err := s.catalog.LeftOutStreams().WithPrefix(ctx, n)
 	if err != nil {
 		return err
 	}
@@ -63,7 +63,7 @@ func (s Streams) deleteEarlier(ctx context.Context, l catalog.LeftOut) error {
 
 // addLeftOut adds the left-out streams of a prefix that follow a name to the streams of a purge.
 func (s Streams) addLeftOut(ctx context.Context, found map[meta.StreamName]DeletedStream, prefix meta.StreamName, after string) error {
-	leftOut, err := s.catalog.LeftOutWithPrefix(ctx, prefix)
+	leftOut, err := s.catalog.LeftOutStreams().WithPrefix(ctx, prefix)
 	first := meta.StreamName{Namespace: prefix.Namespace, Name: after}.Escaped()
 	for _, l := range leftOut {
 		if l.Name.Escaped() <= first {

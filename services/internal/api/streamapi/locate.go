@@ -48,7 +48,7 @@ func (s Streams) Locate(ctx context.Context, by api.Caller, r LocateStreamReques
 	if err != nil {
 		return StreamLocation{}, err
 	}
-	shards, err := s.catalog.Shards(ctx, row)
+	shards, err := s.catalog.Shards().Of(ctx, row)
 	if err != nil {
 		return StreamLocation{}, err
 	}
@@ -88,7 +88,7 @@ func (s Streams) ListFlat(ctx context.Context, by api.Caller, namespace string, 
 		return nil, err
 	}
 	shards := 0
-	for row, err := range s.catalog.FlatStreams(ctx, namespace) {
+	for row, err := range s.catalog.StreamsHandle().Flat(ctx, namespace) {
 		if err != nil {
 			return nil, err
 		}
@@ -126,7 +126,7 @@ func (s Streams) LocateFlat(ctx context.Context, by api.Caller, namespace string
 		}
 		shards = shards[:0]
 	}
-	for shard, err := range s.catalog.FlatShards(ctx, namespace) {
+	for shard, err := range s.catalog.Shards().Flat(ctx, namespace) {
 		if err != nil {
 			return nil, err
 		}

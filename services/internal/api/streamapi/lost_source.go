@@ -26,7 +26,7 @@ func (s Streams) coverLostSource(ctx context.Context, n meta.StreamName, want me
 	if err != nil {
 		return false, err
 	}
-	err = s.catalog.RaiseTombstone(ctx, meta.Tombstone{Stream: n, Through: meta.Incarnation(s.broker.Clock().LikelyTime())})
+	err = s.catalog.TombstonesHandle().Raise(ctx, meta.Tombstone{Stream: n, Through: meta.Incarnation(s.broker.Clock().LikelyTime())})
 	if errors.Is(err, meta.ErrExists) { // The purge of the new stream covers the earlier ones.
 		return false, nil
 	}
@@ -47,7 +47,7 @@ func (s Streams) mayBeLostSource(ctx context.Context, n meta.StreamName) (bool, 
 		return false, err
 	}
 	// A left-out stream has a purge of its own, and a tombstone would prevent its adoption.
-	leftOut, err := s.catalog.LeftOut(ctx)
+	leftOut, err := s.catalog.LeftOutStreams().List(ctx)
 	if err != nil {
 		return false, err
 	}

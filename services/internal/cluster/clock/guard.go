@@ -85,11 +85,11 @@ func (g *Guard) change(f func(*state)) {
 // guard's goroutine in group. The context bounds only the call.
 func (g *Guard) Start(ctx context.Context, group *run.Group) error {
 	cat := g.opts.Catalog
-	reported, err := cat.VerifiedTime(ctx)
+	reported, err := cat.Clock().Verified(ctx)
 	if err != nil {
 		return fmt.Errorf("reading the last verified time: %w", err)
 	}
-	used, err := cat.HasStreams(ctx)
+	used, err := cat.StreamsHandle().Any(ctx)
 	if err != nil {
 		return fmt.Errorf("reading the last verified time: %w", err)
 	}
@@ -108,7 +108,7 @@ func (g *Guard) Start(ctx context.Context, group *run.Group) error {
 	}
 	// Records that are appended under a wrong clock must not verify it at the next start.
 	if anchor := g.state.Load().anchor.wall; anchor != reported {
-		if err := cat.NoteVerifiedTime(ctx, anchor); err != nil {
+		if err := cat.Clock().NoteVerified(ctx, anchor); err != nil {
 			g.opts.Logger.Warn("writing the verified time to the catalog failed; trying again", "error", err)
 		}
 	}
@@ -131,7 +131,7 @@ func (g *Guard) resumeSteps(ctx context.Context, now reading, reported meta.Micr
 	if g.opts.StoreTime != nil || g.state.Load().verified(now) {
 		return nil
 	}
-	noted, err := g.opts.Catalog.ClockSteps(ctx, reported)
+	noted, err := g.opts.Catalog.Clock().Steps(ctx, reported)
 	if err != nil {
 		return err
 	}
@@ -187,7 +187,7 @@ func (g *Guard) check(ctx context.Context) {
 	var reported meta.Micros
 	if !c.verified(now) {
 		ctx, cancel := context.WithTimeout(ctx, checkEvery)
-		reported, _ = g.opts.Catalog.VerifiedTime(ctx) // Without it the clock stays in doubt.
+		reported, _ = g.opts.Catalog.Clock().Verified(ctx) // Without it the clock stays in doubt.
 		cancel()
 	}
 	if _, known := c.skew(now); g.opts.StoreTime != nil && (!known || !c.verified(now) && c.compared.at.age(now.at) >= askStoreEvery) {
@@ -252,7 +252,7 @@ func (g *Guard) Confirm(ctx context.Context) (time.Time, error) {
 	if ahead := g.peers.outlier(now, g.otherBrokers()); ahead != 0 {
 		return time.Time{}, meta.Invalidf("the clock of broker %s is %s those of most brokers: correct the clocks that are wrong first", g.opts.Broker, describeOffset(ahead))
 	}
-	if err := g.opts.Catalog.NoteVerifiedTime(ctx, now.wall); err != nil {
+	if err := g.opts.Catalog.Clock().NoteVerified(ctx, now.wall); err != nil {
 		return time.Time{}, err
 	}
 	g.change(func(c *state) {

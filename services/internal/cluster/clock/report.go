@@ -43,10 +43,10 @@ func (g *Guard) Report(ctx context.Context) bool {
 	ctx, cancel := context.WithTimeout(ctx, checkEvery)
 	defer cancel()
 	if len(c.steps) > 0 && c.anchor.wall > 1 {
-		return g.opts.Catalog.NoteClockSteps(ctx, c.anchor.advance(now.at), c.steps) == nil
+		return g.opts.Catalog.Clock().NoteSteps(ctx, c.anchor.advance(now.at), c.steps) == nil
 	}
 	if !c.verified(now) || !c.corroborated && g.ExpirySuspended() != nil {
 		return false
 	}
-	return g.opts.Catalog.NoteVerifiedTime(ctx, now.wall) == nil
+	return g.opts.Catalog.Clock().NoteVerified(ctx, now.wall) == nil
 }

@@ -79,7 +79,7 @@ func (b *balancer) step(ctx context.Context) (await, error) {
 	if err != nil {
 		return nil, err
 	}
-	here, err := b.cat.Brokers(ctx)
+	here, err := b.cat.BrokersHandle().List(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -134,7 +134,7 @@ func (b *balancer) observe(ctx context.Context, here []catalog.BrokerRow) error 
 	if slices.Equal(states, b.brokers) {
 		return nil
 	}
-	holders, err := b.cat.Holders(ctx)
+	holders, err := b.cat.Shards().Holders(ctx)
 	if err != nil {
 		return err
 	}
@@ -213,7 +213,7 @@ func (b *balancer) finish() {
 
 // absentHolder describes a broker that holds replicas and is not in service, or returns "".
 func (b *balancer) absentHolder(ctx context.Context, here []catalog.BrokerRow) (string, error) {
-	holders, err := b.cat.Holders(ctx)
+	holders, err := b.cat.Shards().Holders(ctx)
 	if err != nil {
 		return "", err
 	}
@@ -260,7 +260,7 @@ func (b *balancer) plan(ctx context.Context, here []catalog.BrokerRow) error {
 		}
 		b.moves, b.planned = nil, false // These moves name no shards.
 	}
-	return b.planFrom(l, b.cat.EachServed(ctx), here)
+	return b.planFrom(l, b.cat.Shards().EachServed(ctx), here)
 }
 
 func (b *balancer) planFrom(l layout, rows iter.Seq2[catalog.ShardRow, error], here []catalog.BrokerRow) error {

@@ -92,7 +92,7 @@ func TestANewControllerReadsRowsOnlyIfAStreamIsUneven(t *testing.T) {
 			w.serve(3*meta.MaxShards, 3)
 			for i, row := range w.rows() {
 				if to := nodes[i/meta.MaxShards].row; uneven {
-					if _, err := w.cat.Grant(t.Context(), row, meta.Member{Broker: to.ID, Storage: to.Storage}, to.Boot, nil); err != nil {
+					if _, err := w.cat.Shards().Grant(t.Context(), row, meta.Member{Broker: to.ID, Storage: to.Storage}, to.Boot, nil); err != nil {
 						t.Fatal(err)
 					}
 				}

@@ -152,7 +152,7 @@ func (c *Controller) campaign(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		e, _, won, err := cat.Campaign(ctx, &c.session)
+		e, _, won, err := cat.Elections().Campaign(ctx, &c.session)
 		if err != nil {
 			return err
 		}
@@ -204,7 +204,7 @@ func (c *Controller) reign(ctx context.Context, e catalog.Election) error {
 	if ctx.Err() != nil || !errors.Is(err, catalog.ErrDeposed) {
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Second)
 		defer cancel()
-		_ = c.opt.Catalog.Resign(ctx, e) // best effort: it ends with the lease
+		_ = c.opt.Catalog.Elections().Resign(ctx, e) // best effort: it ends with the lease
 	}
 	return err
 }
@@ -215,12 +215,12 @@ func (c *Controller) standBack(ctx context.Context) error {
 	if !c.opt.Fitness.Outranked() {
 		return nil
 	}
-	e, _, won, err := c.opt.Catalog.Campaign(ctx, &c.session)
+	e, _, won, err := c.opt.Catalog.Elections().Campaign(ctx, &c.session)
 	if err != nil {
 		return err
 	}
 	if won {
-		if err := c.opt.Catalog.Resign(ctx, e); err != nil {
+		if err := c.opt.Catalog.Elections().Resign(ctx, e); err != nil {
 			return err
 		}
 	}
@@ -235,7 +235,7 @@ func (c *Controller) watch(ctx context.Context, e catalog.Election) error {
 		var won bool
 		next, err := c.opt.Catalog.Changed(ctx, catalog.AreaController, at)
 		if err == nil {
-			now, _, won, err = c.opt.Catalog.Campaign(ctx, &c.session)
+			now, _, won, err = c.opt.Catalog.Elections().Campaign(ctx, &c.session)
 		}
 		switch {
 		case ctx.Err() != nil:

@@ -25,12 +25,12 @@ func TestOnEtcd(t *testing.T) {
 	}
 	w := &world{t: t}
 	w.cat = w.open(kv, catalog.Twins{})
-	if _, err := w.cat.CreateNamespace(t.Context(), "logs", catalog.NamespaceConfig{}, ""); err != nil {
+	if _, err := w.cat.NamespacesHandle().Create(t.Context(), "logs", catalog.NamespaceConfig{}, ""); err != nil {
 		t.Fatal(err)
 	}
 	var sessions []*catalog.Session
 	for _, row := range brokers("x", "y", "z") {
-		s, err := w.cat.Register(t.Context(), row, time.Hour)
+		s, err := w.cat.BrokersHandle().RegisterReplacing(t.Context(), row, time.Hour)
 		if err != nil {
 			t.Fatal(err)
 		}

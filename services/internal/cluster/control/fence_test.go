@@ -85,7 +85,7 @@ func TestE25_AControllerWithAnOldReading(t *testing.T) {
 			members := append([]meta.Member{was.Leader}, meta.Member{Broker: newcomer.row.ID, Storage: newcomer.row.Storage})
 
 			meanwhile := sync.OnceFunc(func() {
-				if _, err := w.cat.ChangeMembers(t.Context(), was, was.Leader, was.Boot, members, 10); err != nil {
+				if _, err := w.cat.Shards().ChangeMembers(t.Context(), was, was.Leader, was.Boot, members, 10); err != nil {
 					t.Error(err)
 				}
 			})
@@ -147,7 +147,7 @@ func TestN8_ADeletedShardIsNotGranted(t *testing.T) {
 		nodes := w.startAll(brokers("x", "y", "z"))
 		w.serve(10, 3)
 		meanwhile := sync.OnceFunc(func() {
-			if _, err := w.cat.Delete(t.Context(), meta.StreamName{Namespace: "logs", Name: "s0"}, 0); err != nil {
+			if _, err := w.cat.StreamsHandle().Delete(t.Context(), meta.StreamName{Namespace: "logs", Name: "s0"}, 0); err != nil {
 				t.Error(err)
 			}
 		})
@@ -158,7 +158,7 @@ func TestN8_ADeletedShardIsNotGranted(t *testing.T) {
 		if rows := w.rows(); len(rows) != 0 {
 			t.Errorf("%d rows are back", len(rows))
 		}
-		if ids, err := w.cat.Holders(t.Context()); err != nil || len(ids) != 0 {
+		if ids, err := w.cat.Shards().Holders(t.Context()); err != nil || len(ids) != 0 {
 			t.Errorf("%v still hold something, %v", ids, err)
 		}
 	})

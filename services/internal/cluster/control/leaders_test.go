@@ -187,7 +187,7 @@ func TestDrainingBrokerLosesAnEpochThatItGotLate(t *testing.T) {
 		n := nodes[2]
 		n.drain(true)
 		time.Sleep(time.Minute)
-		if _, err := w.cat.Grant(t.Context(), w.rows()[0], meta.Member{Broker: n.row.ID, Storage: n.row.Storage}, n.row.Boot, nil); err != nil {
+		if _, err := w.cat.Shards().Grant(t.Context(), w.rows()[0], meta.Member{Broker: n.row.ID, Storage: n.row.Storage}, n.row.Boot, nil); err != nil {
 			t.Fatal(err)
 		}
 		time.Sleep(time.Minute)

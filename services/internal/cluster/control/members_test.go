@@ -57,7 +57,7 @@ func TestALostMemberIsReplacedInTime(t *testing.T) {
 		nodes[0].stop()
 		time.Sleep(5*time.Minute + lease + time.Second)
 		wellPlaced(t, w.rows(), nodes[1:], 3, 3)
-		if ids, err := w.cat.Holders(t.Context()); err != nil || slices.Contains(ids, nodes[0].row.ID) {
+		if ids, err := w.cat.Shards().Holders(t.Context()); err != nil || slices.Contains(ids, nodes[0].row.ID) {
 			t.Errorf("%v still hold something, %v", ids, err)
 		}
 	})

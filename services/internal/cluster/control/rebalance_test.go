@@ -43,7 +43,7 @@ func grow(t *testing.T, rate float64, replicas int) *grown {
 func (g *grown) expectAfter(wait time.Duration, least, most int) (leads int) {
 	g.t.Helper()
 	time.Sleep(wait)
-	leads, holds, err := g.cat.Load(g.t.Context(), "b4")
+	leads, holds, err := g.cat.Shards().Load(g.t.Context(), "b4")
 	if err != nil || holds < least || holds > most {
 		g.t.Fatalf("the new broker holds %d replicas (error %v), want %d to %d", holds, err, least, most)
 	}
@@ -143,7 +143,7 @@ func TestRebalancing(t *testing.T) {
 			g.expectAfter(10500*time.Millisecond, 1, 1)
 			asleep := 0
 			for _, row := range g.rows()[1:17] {
-				if _, err := g.cat.Hibernate(g.t.Context(), row, row.Leader, row.Boot, catalog.Base{}, 0, 0); err != nil {
+				if _, err := g.cat.Shards().Hibernate(g.t.Context(), row, row.Leader, row.Boot, catalog.Base{}, 0, 0); err != nil {
 					g.t.Fatal(err)
 				}
 			}

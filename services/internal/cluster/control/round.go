@@ -81,7 +81,7 @@ func (r *round) run(ctx context.Context) error {
 // is due first. It returns how long nothing else is to be done.
 func (r *round) step(ctx context.Context) (time.Duration, error) {
 	if r.roll == nil {
-		holders, err := r.cat.Holders(ctx)
+		holders, err := r.cat.Shards().Holders(ctx)
 		if err != nil {
 			return 0, err
 		}
@@ -123,7 +123,7 @@ func (r *round) next() (first meta.BrokerID, at time.Time) {
 
 // call reads the registrations and plans what follows from them.
 func (r *round) call(ctx context.Context) error {
-	here, err := r.cat.Brokers(ctx)
+	here, err := r.cat.BrokersHandle().List(ctx)
 	if err != nil {
 		return err
 	}
@@ -218,7 +218,7 @@ func (r *round) pages(ctx context.Context, id meta.BrokerID, see func(context.Co
 	}
 	var last *meta.ShardID
 	for {
-		rows, more, err := r.cat.Held(ctx, id, last, pageShards)
+		rows, more, err := r.cat.Shards().Held(ctx, id, last, pageShards)
 		if err != nil {
 			return err
 		}

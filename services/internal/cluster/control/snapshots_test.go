@@ -24,18 +24,20 @@ func TestSnapshotsOnSchedule(t *testing.T) {
 			if fail.Add(-1) == 0 {
 				return meta.Errorf(meta.ErrUnavailable, "the bucket is away")
 			}
-			row, err := w.cat.BeginSnapshot(ctx, "b1", 7, scheduled)
+			row, err := w.cat.SnapshotsHandle().Begin(ctx, "b1", 7, scheduled)
 			next := row
 			next.State = catalog.SnapshotKept
-			return errors.Join(err, w.cat.WriteSnapshot(ctx, row, &next))
+			return errors.Join(err, w.cat.SnapshotsHandle().Write(ctx, row, &next))
 		}
 		w.opt.Schedule = &control.Schedule{
 			Every: 20 * time.Minute, Keep: 2,
 			Take: func(ctx context.Context) error { return take(ctx, true) },
-			Drop: func(ctx context.Context, row catalog.SnapshotRow) error { return w.cat.WriteSnapshot(ctx, row, nil) },
+			Drop: func(ctx context.Context, row catalog.SnapshotRow) error {
+				return w.cat.SnapshotsHandle().Write(ctx, row, nil)
+			},
 		}
 		rows := func() (scheduled, others int, last time.Time) {
-			all, err := w.cat.Snapshots(t.Context())
+			all, err := w.cat.SnapshotsHandle().List(t.Context())
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -67,7 +69,7 @@ func TestSnapshotsOnSchedule(t *testing.T) {
 		// A snapshot is due at this moment. If it were interrupted, nothing in this test would remove its row.
 		synctest.Wait()
 		fail.Store(1) // and then the controller goes
-		nodes[slices.IndexFunc(nodes, func(n *node) bool { id, _ := w.cat.Controller(t.Context()); return n.row.ID == id })].stop()
+		nodes[slices.IndexFunc(nodes, func(n *node) bool { id, _ := w.cat.Elections().Controller(t.Context()); return n.row.ID == id })].stop()
 		time.Sleep(23 * time.Minute)
 		n, others, last := rows()
 		if n != 2 || others != 1 || time.Since(last) > 23*time.Minute {
@@ -82,7 +84,7 @@ func TestARestoredClusterTakesASnapshotSoon(t *testing.T) {
 		w := newWorld(t, control.Options{})
 		cluster, err := w.cat.Cluster(t.Context())
 		if err == nil {
-			err = w.cat.ImportSnapshots(t.Context(), []catalog.SnapshotRow{{
+			err = w.cat.SnapshotsHandle().Import(t.Context(), []catalog.SnapshotRow{{
 				ID: meta.SnapshotID{Generation: cluster.Generation - 1, Number: 9}, State: catalog.SnapshotKept, Created: meta.MicrosOf(time.Now()),
 			}})
 		}
@@ -92,10 +94,10 @@ func TestARestoredClusterTakesASnapshotSoon(t *testing.T) {
 		taken := 0
 		w.opt.Schedule = &control.Schedule{Every: 24 * time.Hour, Keep: 2, Take: func(ctx context.Context) error {
 			taken++
-			row, err := w.cat.BeginSnapshot(ctx, "b1", 7, true)
+			row, err := w.cat.SnapshotsHandle().Begin(ctx, "b1", 7, true)
 			next := row
 			next.State = catalog.SnapshotKept
-			return errors.Join(err, w.cat.WriteSnapshot(ctx, row, &next))
+			return errors.Join(err, w.cat.SnapshotsHandle().Write(ctx, row, &next))
 		}}
 		for _, n := range w.startAll(brokers("x")) {
 			n.control(w.cat)

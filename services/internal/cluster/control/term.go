@@ -76,11 +76,11 @@ func (t *term) registered(ctx, verdict context.Context, at catalog.Revision, mos
 // grant gives a shard's next epoch to a member, and returns the row as it stands then:
 // granted or not, the caller looks at it again.
 func (t *term) grant(ctx context.Context, row catalog.ShardRow, to catalog.BrokerRow) (catalog.ShardRow, error) {
-	next, err := t.cat.Given(to).Grant(ctx, row, member(to), to.Boot, nil)
+	next, err := t.cat.Given(to).Shards().Grant(ctx, row, member(to), to.Boot, nil)
 	switch {
 	case errors.Is(err, meta.ErrUnknown):
 		// It may land at any time: look again only once it can't any more.
-		_, next, err = t.cat.Settle(ctx, row, next)
+		_, next, err = t.cat.Shards().Settle(ctx, row, next)
 	case errors.Is(err, meta.ErrConflict):
 		next, err = t.cat.Shard(ctx, row.ID)
 	}

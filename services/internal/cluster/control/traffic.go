@@ -137,7 +137,7 @@ func (b *balancer) busyRows(ctx context.Context, rates map[meta.ShardID]int64) i
 	}
 	return func(yield func(catalog.ShardRow, error) bool) {
 		for _, id := range slices.SortedFunc(maps.Keys(streams), meta.ShardID.Compare) {
-			rows, err := b.cat.Shards(ctx, catalog.StreamRow{Name: id.Stream, Incarnation: id.Incarnation})
+			rows, err := b.cat.Shards().Of(ctx, catalog.StreamRow{Name: id.Stream, Incarnation: id.Incarnation})
 			if err != nil {
 				yield(catalog.ShardRow{}, err)
 				return

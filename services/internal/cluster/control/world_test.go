@@ -46,7 +46,7 @@ func newWorld(t *testing.T, opt control.Options) *world {
 		t.Fatal(err)
 	}
 	w.cat = w.open(w.calls, catalog.Twins{})
-	if _, err := w.cat.CreateNamespace(t.Context(), "logs", catalog.NamespaceConfig{}, ""); err != nil {
+	if _, err := w.cat.NamespacesHandle().Create(t.Context(), "logs", catalog.NamespaceConfig{}, ""); err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() {
@@ -84,7 +84,7 @@ func (w *world) start(row catalog.BrokerRow) *node {
 	w.t.Helper()
 	w.boots++
 	row.Boot, row.Start = w.boots, uint64(w.boots)
-	s, err := w.cat.Register(w.t.Context(), row, lease)
+	s, err := w.cat.BrokersHandle().RegisterReplacing(w.t.Context(), row, lease)
 	if err != nil {
 		w.t.Fatal(err)
 	}
@@ -138,24 +138,24 @@ func (n *node) drain(going bool) {
 // serve creates shards, placed and led as a broker does it at their first use.
 func (w *world) serve(shards, copies int) {
 	w.t.Helper()
-	brokers, err := w.cat.Brokers(w.t.Context())
+	brokers, err := w.cat.BrokersHandle().List(w.t.Context())
 	if err != nil {
 		w.t.Fatal(err)
 	}
 	for i := 0; shards > 0; i++ {
 		n := min(shards, meta.MaxShards)
-		s, _, err := w.cat.Create(w.t.Context(), catalog.CreateStream{Name: meta.StreamName{Namespace: "logs", Name: fmt.Sprintf("s%d", i)}, Shards: uint32(n)})
+		s, _, err := w.cat.StreamsHandle().Create(w.t.Context(), catalog.CreateStream{Name: meta.StreamName{Namespace: "logs", Name: fmt.Sprintf("s%d", i)}, Shards: uint32(n)})
 		if err != nil {
 			w.t.Fatal(err)
 		}
-		rows, err := w.cat.Shards(w.t.Context(), s)
+		rows, err := w.cat.Shards().Of(w.t.Context(), s)
 		if err != nil {
 			w.t.Fatal(err)
 		}
 		for _, row := range rows {
 			ms := control.Place(row.ID, brokers, copies)
 			leader := brokers[slices.IndexFunc(brokers, func(b catalog.BrokerRow) bool { return b.ID == ms[0].Broker })]
-			if _, err := w.cat.Grant(w.t.Context(), row, ms[0], leader.Boot, ms); err != nil {
+			if _, err := w.cat.Shards().Grant(w.t.Context(), row, ms[0], leader.Boot, ms); err != nil {
 				w.t.Fatal(err)
 			}
 		}
@@ -166,7 +166,7 @@ func (w *world) serve(shards, copies int) {
 // rows lists every shard's row.
 func (w *world) rows() []catalog.ShardRow {
 	w.t.Helper()
-	rows, _, more, err := w.cat.AllShards(w.t.Context(), nil, 0, 0)
+	rows, _, more, err := w.cat.Shards().List(w.t.Context(), nil, 0, 0)
 	if err != nil || more {
 		w.t.Fatal(err, more)
 	}
@@ -226,11 +226,11 @@ func (m *mover) Move(ctx context.Context, leader catalog.BrokerRow, id meta.Shar
 	}
 	by := meta.Member{Broker: leader.ID, Storage: leader.Storage}
 	if row.Leader == by && row.Boot != leader.Boot { // its first use after a restart
-		if row, err = m.cat.Grant(ctx, row, by, leader.Boot, nil); err != nil {
+		if row, err = m.cat.Shards().Grant(ctx, row, by, leader.Boot, nil); err != nil {
 			return err
 		}
 	}
-	_, err = m.cat.ChangeMembers(ctx, row, by, leader.Boot, members, 0)
+	_, err = m.cat.Shards().ChangeMembers(ctx, row, by, leader.Boot, members, 0)
 	return err
 }
 

@@ -34,7 +34,7 @@ type stored struct {
 
 // readVerdict takes a value that it cannot decode for an empty verdict, which the next one replaces.
 func readVerdict(ctx context.Context, c *catalog.Catalog) (Verdict, catalog.Revision, error) {
-	value, revision, err := c.Fitness(ctx)
+	value, revision, err := c.BrokersHandle().Fitness(ctx)
 	if err != nil {
 		return nil, 0, err
 	}
@@ -94,7 +94,7 @@ func (r *running) judge(ctx context.Context, e Evidence) {
 func (r *running) propose(ctx context.Context, e Evidence) error {
 	next := Judge(e)
 	if next.has(Slow) || next.has(Recovering) {
-		holders, err := r.Catalog.Holders(catalog.Recent(ctx))
+		holders, err := r.Catalog.Shards().Holders(catalog.Recent(ctx))
 		if err != nil {
 			return err
 		}
@@ -113,7 +113,7 @@ func (r *running) propose(ctx context.Context, e Evidence) error {
 	if r.proposals < confirmations || maps.Equal(next, e.Previous) {
 		return nil
 	}
-	controller, err := r.Catalog.Controller(ctx)
+	controller, err := r.Catalog.Elections().Controller(ctx)
 	if err != nil {
 		return err
 	}
@@ -131,7 +131,7 @@ func (r *running) propose(ctx context.Context, e Evidence) error {
 	if err != nil {
 		return err
 	}
-	return r.Catalog.SetFitness(ctx, value, revision)
+	return r.Catalog.BrokersHandle().SetFitness(ctx, value, revision)
 }
 
 func (v Verdict) has(state State) bool {

@@ -139,7 +139,7 @@ func (b *backlogScan) pass(ctx context.Context) error {
 }
 
 func (s *Service) readBacklog(ctx context.Context, feed *catalog.StreamRow) (pages [][]catalog.FeedBacklog, _ error) {
-	for page, err := range s.catalog.FeedBacklogs(ctx, feed, backlogPage) {
+	for page, err := range s.catalog.FeedBacklogs().Oldest(ctx, feed, backlogPage) {
 		if err != nil {
 			return nil, err
 		}
@@ -157,7 +157,7 @@ func (b *backlogScan) workOff(ctx context.Context, f *feed, notes []catalog.Feed
 	}
 	shard := notes[0].Feed
 	if last, resumes := b.last[shard]; resumes {
-		later, err := b.catalog.FeedBacklogsAfter(ctx, last, backlogPage)
+		later, err := b.catalog.FeedBacklogs().After(ctx, last, backlogPage)
 		if err != nil {
 			return pageResult{err: err}
 		}
@@ -187,7 +187,7 @@ func (s *Service) removeNotes(ctx context.Context, notes []catalog.FeedBacklog) 
 	var work errgroup.Group
 	work.SetLimit(examiners)
 	for _, note := range notes {
-		work.Go(func() error { return s.catalog.RemoveFeedBacklog(ctx, note) })
+		work.Go(func() error { return s.catalog.FeedBacklogs().Remove(ctx, note) })
 	}
 	return work.Wait()
 }
@@ -207,7 +207,7 @@ func (f *feed) wakeTask(note catalog.FeedBacklog) job.Task {
 		}
 		err := f.wake(ctx, note)
 		if err == nil {
-			err = f.catalog.RemoveFeedBacklog(ctx, note)
+			err = f.catalog.FeedBacklogs().Remove(ctx, note)
 		}
 		if errors.Is(err, errUnjudged) {
 			return job.ErrAgain
@@ -230,7 +230,7 @@ func (f *feed) advanceSweep(ctx context.Context, note catalog.FeedBacklog) error
 			return nil
 		}
 	}
-	return f.catalog.RemoveFeedBacklog(ctx, note)
+	return f.catalog.FeedBacklogs().Remove(ctx, note)
 }
 
 // accepts reports whether the route's shard takes copies, and keeps up with the sources that are awake.
@@ -307,12 +307,12 @@ func (f *feed) sweepPage(ctx context.Context, note catalog.Revision) (finished b
 	} else if at.pattern == len(patterns) {
 		return true, nil
 	}
-	own, err := f.catalog.Shards(ctx, f.row)
+	own, err := f.catalog.Shards().Of(ctx, f.row)
 	if err != nil || len(own) != len(f.routes) {
 		return false, err
 	}
 	prefix, _, _ := strings.Cut(patterns[at.pattern], "*")
-	rows, next, err := f.catalog.Streams(ctx, f.row.Name.Namespace, prefix, at.after, backlogPage)
+	rows, next, err := f.catalog.StreamsHandle().List(ctx, f.row.Name.Namespace, prefix, at.after, backlogPage)
 	var work errgroup.Group
 	work.SetLimit(examiners)
 	for _, row := range rows {
@@ -344,5 +344,5 @@ func (f *feed) examine(id meta.ShardID, own catalog.ShardRow) error {
 			return err
 		}
 	}
-	return f.catalog.AddFeedBacklog(f.ctx, f.note(id, st))
+	return f.catalog.FeedBacklogs().Add(f.ctx, f.note(id, st))
 }

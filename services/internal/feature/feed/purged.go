@@ -77,7 +77,7 @@ func (p *Purges) Run(ctx context.Context) error {
 	return job.Periodic{
 		Name: job.Feeds, Spacing: time.Second, Retry: job.Constant(time.Second),
 		Pass: func(ctx context.Context) error {
-			purged, revision, err := p.catalog.Purged(ctx, "")
+			purged, revision, err := p.catalog.PurgedNames().List(ctx, "")
 			if err != nil {
 				return err
 			}
@@ -87,7 +87,7 @@ func (p *Purges) Run(ctx context.Context) error {
 			return nil
 		},
 		Await: func(ctx context.Context) error {
-			_ = p.catalog.WatchPurged(ctx, at, p.changed) // The next pass reads all again, and reports a lasting failure.
+			_ = p.catalog.PurgedNames().Watch(ctx, at, p.changed) // The next pass reads all again, and reports a lasting failure.
 			return nil
 		},
 	}.Run(ctx)

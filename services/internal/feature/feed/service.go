@@ -88,7 +88,7 @@ func (s *Service) Refresh(ctx context.Context) error {
 		return err
 	}
 	defer s.turn.give()
-	rows, err := s.catalog.Feeds(ctx, "")
+	rows, err := s.catalog.Feeds().List(ctx, "")
 	if err != nil {
 		return err
 	}

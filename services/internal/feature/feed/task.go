@@ -129,7 +129,7 @@ func (t *task) removeOldPositions(ctx context.Context) error {
 	if len(names) < catalog.MaxFeeds {
 		return nil
 	}
-	rows, err := t.catalog.Feeds(ctx, t.id.Stream.Namespace)
+	rows, err := t.catalog.Feeds().List(ctx, t.id.Stream.Namespace)
 	for _, name := range names {
 		if err == nil && !slices.ContainsFunc(rows, func(row catalog.StreamRow) bool { return positionName(ShardOf(&row, t.src.id.Stream)) == name }) {
 			err = t.src.shard.Store(ctx, name, 0, "")
@@ -269,5 +269,5 @@ func (t *task) reportDeleted() (step, error) {
 	}
 	// The count must outlast this broker, and a stuck feed must not fill its memory.
 	note := catalog.FeedBacklog{Feed: t.id, Source: src.id, Oldest: t.st.LastTime, Lineage: p.Lineage, Next: p.From, Tail: p.Next, Floor: p.Floor}
-	return stepDone, t.unlocked(callTimeout, func(ctx context.Context) error { return t.catalog.AddFeedBacklog(ctx, note) })
+	return stepDone, t.unlocked(callTimeout, func(ctx context.Context) error { return t.catalog.FeedBacklogs().Add(ctx, note) })
 }

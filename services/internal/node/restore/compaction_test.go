@@ -52,7 +52,7 @@ func TestRestoreAfterACrashAtEachStepOfTheCompactor(t *testing.T) {
 			n, _ := restored(t, fromBucketOf(t, old))
 			for _, inherit := range []bool{false, true} {
 				if inherit {
-					if err := n.Catalog.Inherit(t.Context()); err != nil {
+					if err := n.Catalog.Restore().Inherit(t.Context()); err != nil {
 						t.Fatal(err)
 					}
 					compact(t, n)

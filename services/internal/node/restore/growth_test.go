@@ -15,7 +15,7 @@ import (
 // grow adds shards to the stream of a shard.
 func grow(t *testing.T, n *nodetest.Node, id meta.ShardID, shards uint32) catalog.StreamRow {
 	t.Helper()
-	row, err := n.Catalog.Grow(t.Context(), catalog.GrowStream{Name: id.Stream, Shards: shards})
+	row, err := n.Catalog.StreamsHandle().Grow(t.Context(), catalog.GrowStream{Name: id.Stream, Shards: shards})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -28,7 +28,7 @@ func wantShards(t *testing.T, n *nodetest.Node, name meta.StreamName, want uint3
 	if err != nil {
 		t.Fatal(err)
 	}
-	if rows, err := n.Catalog.Shards(t.Context(), row); err != nil || row.Shards != want || len(rows) != int(want) {
+	if rows, err := n.Catalog.Shards().Of(t.Context(), row); err != nil || row.Shards != want || len(rows) != int(want) {
 		t.Fatalf("stream %s has %d shards and %d rows (error %v), want %d", name, row.Shards, len(rows), err, want)
 	}
 }
@@ -44,7 +44,7 @@ func inPacksAndSegments(t *testing.T, test func(t *testing.T, value func(string)
 func collectGarbage(t *testing.T, n *nodetest.Node) {
 	t.Helper()
 	time.Sleep(time.Minute)
-	if err := n.Catalog.Inherit(t.Context()); err != nil {
+	if err := n.Catalog.Restore().Inherit(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	compact(t, n)

@@ -112,7 +112,7 @@ func TestRestoreOfPacks(t *testing.T) {
 				}
 				v.check(t, n)
 				v.mixedValues = append(v.mixedValues, archiveEach(n, v.mixed, "m6", large("m7"), "m8")...)
-				if err := n.Catalog.Inherit(t.Context()); err != nil {
+				if err := n.Catalog.Restore().Inherit(t.Context()); err != nil {
 					t.Fatal(err)
 				}
 				compact(t, n)
@@ -224,7 +224,7 @@ func TestS11_RestoreToASnapshotAfterJoinsAndTrims(t *testing.T) {
 					wantNoStream(t, n, gone.Stream)
 					want = append(want, archiveEach(n, id, fmt.Sprint("new ", round))...)
 					takeSnapshot(t, n)
-					if err := n.Catalog.Inherit(t.Context()); err != nil {
+					if err := n.Catalog.Restore().Inherit(t.Context()); err != nil {
 						t.Fatal(err)
 					}
 					compact(t, n)
@@ -274,7 +274,7 @@ func TestRestoreOfChosenStreamsKeepsTheOthersInThePacks(t *testing.T) {
 		o.Include = []string{"logs"}
 		n, _ = restored(t, o)
 		wantNoStream(t, n, ids[1].Stream)
-		if err := n.Catalog.Inherit(t.Context()); err != nil {
+		if err := n.Catalog.Restore().Inherit(t.Context()); err != nil {
 			t.Fatal(err)
 		}
 		compact(t, n)
@@ -357,7 +357,7 @@ func TestPacksOfTheOldClusterStayUntilInherit(t *testing.T) {
 		before := objects()
 		n, _ := restored(t, fromBucketOf(t, old))
 		n.Delete(purged)
-		if err := n.Catalog.PurgeWhole(t.Context(), purged.Stream); err != nil {
+		if err := n.Catalog.PurgesHandle().MakeWhole(t.Context(), purged.Stream); err != nil {
 			t.Fatal(err)
 		}
 		time.Sleep(15 * time.Minute)
@@ -371,7 +371,7 @@ func TestPacksOfTheOldClusterStayUntilInherit(t *testing.T) {
 		if p := n.Broker.Compactor().Problems()[0]; p.CanEndByItself {
 			t.Errorf("the problem %q can end by itself, so `cluster status --wait` would wait for it", p.Text)
 		}
-		if err := n.Catalog.Inherit(t.Context()); err != nil {
+		if err := n.Catalog.Restore().Inherit(t.Context()); err != nil {
 			t.Fatal(err)
 		}
 		compact(t, n)

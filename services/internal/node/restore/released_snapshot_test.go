@@ -53,7 +53,7 @@ func wantTopic(t *testing.T, n *nodetest.Node, generation uint32, records ...str
 	if err != nil {
 		t.Fatal(err)
 	}
-	rows, err := n.Catalog.Shards(t.Context(), stream)
+	rows, err := n.Catalog.Shards().Of(t.Context(), stream)
 	if err != nil || len(rows) != 6 {
 		t.Fatalf("the stream has %d shards, %v, want 6", len(rows), err)
 	}
@@ -81,11 +81,11 @@ func TestSnapshotWithoutLineagesKeepsOnlyItsRecords(t *testing.T) {
 	withoutLineage(t, func(t *testing.T, b bucket.Bucket, generation uint32) {
 		n, _ := restored(t, options(t, b))
 		id := wantTopic(t, n, generation+1, beforeSnapshot, afterSnapshot)
-		rows, err := n.Catalog.Snapshots(t.Context())
+		rows, err := n.Catalog.SnapshotsHandle().List(t.Context())
 		if err != nil || len(rows) != 1 || rows[0].State != catalog.SnapshotKept {
 			t.Fatalf("snapshots = %+v, %v, want one that is kept", rows, err)
 		}
-		if err := n.Catalog.Inherit(t.Context()); err != nil {
+		if err := n.Catalog.Restore().Inherit(t.Context()); err != nil {
 			t.Fatal(err)
 		}
 		wantCollected := func(record string) {

@@ -171,7 +171,7 @@ func (r *restorer) restore(ctx context.Context) (_ *Result, err error) {
 	}
 	t := r.target
 	r.planning.Lineage = cluster.FirstLineage()
-	if r.planning.Resumed, err = t.Catalog.RestoreWrote(ctx); err != nil {
+	if r.planning.Resumed, err = t.Catalog.Restore().Wrote(ctx); err != nil {
 		return nil, err
 	}
 	defer r.closeRehearsal()
@@ -204,7 +204,7 @@ func (r *restorer) restore(ctx context.Context) (_ *Result, err error) {
 	if plan.Snapshot == nil && plan.Journal.Generation == 0 {
 		r.Logger.Info("the bucket has no snapshot: namespaces have the default settings, and streams without archived records were not restored")
 	}
-	if err := t.Catalog.Restored(ctx); err != nil {
+	if err := t.Catalog.Restore().Finish(ctx); err != nil {
 		return nil, err
 	}
 	r.Logger.Info("restored", "streams", plan.Streams, "deleted names", plan.DeletedStreams, "cluster", cluster.ID.String())

@@ -52,7 +52,7 @@ func TestS11_UndeleteOfPackedStreams(t *testing.T) {
 				}
 				v.check(t, n)
 				v.mixedValues = append(v.mixedValues, archiveEach(n, v.mixed, "m6", large("m7"))...)
-				rows, err := n.Catalog.Snapshots(t.Context())
+				rows, err := n.Catalog.SnapshotsHandle().List(t.Context())
 				if err == nil {
 					err = n.Broker.Snapshots().Drop(t.Context(), rows[0])
 				}
@@ -60,7 +60,7 @@ func TestS11_UndeleteOfPackedStreams(t *testing.T) {
 					t.Fatal(err)
 				}
 				time.Sleep(time.Minute)
-				if err := n.Catalog.Inherit(t.Context()); err != nil {
+				if err := n.Catalog.Restore().Inherit(t.Context()); err != nil {
 					t.Fatal(err)
 				}
 				compact(t, n)

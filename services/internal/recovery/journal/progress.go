@@ -86,7 +86,7 @@ func (w *Writer) extend(ctx context.Context, reach catalog.Revision) error {
 	if !w.opts.Catalog.Enabled(catalog.FeatureRecovery) {
 		return nil
 	}
-	return w.opts.Catalog.ExtendJournal(ctx, reach, putEntry(ctx, w.opts.Store))
+	return w.opts.Catalog.Journal().Extend(ctx, reach, putEntry(ctx, w.opts.Store))
 }
 
 // Comparison says how the journal in a bucket differs from the catalog's head. At most one field is set.
@@ -102,7 +102,7 @@ type Comparison struct {
 // The head moves only after its entry is stored, and an entry is deleted only after a later one is. So the
 // cluster's own bucket always has an entry that reaches the head.
 func Compare(ctx context.Context, cat *catalog.Catalog, b bucket.Bucket, generation uint32) (Comparison, error) {
-	head, _, err := cat.JournalHead(ctx)
+	head, _, err := cat.Journal().Head(ctx)
 	if err != nil {
 		return Comparison{}, err
 	}
@@ -132,7 +132,7 @@ func ahead(ctx context.Context, cat *catalog.Catalog, b bucket.Bucket, later []e
 		return "", nil
 	}
 	// Other brokers may have written the listed entries just now, so the catalog is read after the listing.
-	head, _, err := cat.JournalHead(ctx)
+	head, _, err := cat.Journal().Head(ctx)
 	if err != nil {
 		return "", err
 	}

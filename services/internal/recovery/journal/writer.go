@@ -150,7 +150,7 @@ func (w *Writer) Run(ctx context.Context) error {
 // gather waits for further changes, so that they share an entry.
 func (w *Writer) gather(ctx context.Context, pace *rate.Limiter) {
 	job.Sleep(ctx, gatherFor)
-	if _, behind, _ := w.opts.Catalog.JournalHead(ctx); behind {
+	if _, behind, _ := w.opts.Catalog.Journal().Head(ctx); behind {
 		job.Sleep(ctx, pace.Reserve().Delay())
 	}
 }
@@ -167,7 +167,7 @@ func (w *Writer) step(ctx context.Context) (again bool, err error) {
 	if err := w.countReplicas(ctx); err != nil {
 		return false, err
 	}
-	head, behind, err := cat.JournalHead(ctx)
+	head, behind, err := cat.Journal().Head(ctx)
 	if err != nil {
 		return false, err
 	}
@@ -178,7 +178,7 @@ func (w *Writer) step(ctx context.Context) (again bool, err error) {
 		return behind || checkpoint, err
 	}
 	if checkpoint {
-		err = cat.ForgetPurged(ctx)
+		err = cat.PurgedNames().Forget(ctx)
 	}
 	if err == nil && (behind || checkpoint) {
 		err = write(ctx, cat, w.opts.Store, checkpoint)
@@ -212,13 +212,13 @@ func (w *Writer) countReplicas(ctx context.Context) error {
 	if w.counted {
 		return nil
 	}
-	running, err := w.opts.Catalog.Brokers(ctx)
+	running, err := w.opts.Catalog.BrokersHandle().List(ctx)
 	if err != nil {
 		return err
 	}
 	absent, err := w.opts.Catalog.AbsentBrokers(ctx)
 	if err == nil {
-		err = w.opts.Catalog.RaiseReplicas(ctx, uint64(max(1, min(w.opts.Replicas, len(running)+len(absent)))))
+		err = w.opts.Catalog.Restore().RaiseReplicas(ctx, uint64(max(1, min(w.opts.Replicas, len(running)+len(absent)))))
 	}
 	w.counted = err == nil
 	return err
@@ -226,7 +226,7 @@ func (w *Writer) countReplicas(ctx context.Context) error {
 
 // trim deletes old entries once it has known the checkpoint for the grace.
 func (w *Writer) trim(ctx context.Context, checkpoint catalog.Revision) error {
-	inherited, err := w.opts.Catalog.Inherited(ctx)
+	inherited, err := w.opts.Catalog.Restore().Inherited(ctx)
 	if err != nil {
 		return err
 	}

@@ -21,7 +21,7 @@ import (
 func CheckBucket(ctx context.Context, cat *catalog.Catalog, b bucket.Bucket, generation uint32) error {
 	setback, err := readSetback(ctx, cat)
 	if setback.Object != "" && isGone(ctx, b, setback.Object) {
-		if err := cat.WithdrawOutdated(ctx, setback.Object); err != nil {
+		if err := cat.Setbacks().WithdrawOutdated(ctx, setback.Object); err != nil {
 			return err
 		}
 		setback, err = readSetback(ctx, cat)
@@ -91,7 +91,7 @@ func rootAhead(ctx context.Context, cat *catalog.Catalog, b bucket.Bucket, gener
 			listed = append(listed, id)
 		}
 	}
-	committed, err := cat.PackRoot(ctx)
+	committed, err := cat.Packs().Root(ctx)
 	if err != nil {
 		return "", err
 	}

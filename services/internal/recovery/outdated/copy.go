@@ -26,7 +26,7 @@ func refuseCopy(b bucket.Bucket, missing string) error {
 
 // AcceptBucket ends all proofs that a bucket is outdated, by writing a checkpoint of the journal to it.
 func AcceptBucket(ctx context.Context, cat *catalog.Catalog, store *tiering.Store) error {
-	head, _, err := cat.JournalHead(ctx)
+	head, _, err := cat.Journal().Head(ctx)
 	if err != nil {
 		return err
 	}
@@ -46,7 +46,7 @@ type Upload struct {
 // CheckMoved returns an [ErrBucket] if a bucket at a new location lacks the journal, the catalog's root of the packs,
 // or a broker's last upload. At the old location these would be damage, which the cluster repairs or reports.
 func CheckMoved(ctx context.Context, cat *catalog.Catalog, b bucket.Bucket, generation uint32, last Upload) error {
-	setback, err := cat.Setback(ctx)
+	setback, err := cat.Setbacks().Get(ctx)
 	if err != nil {
 		return err
 	}
@@ -69,11 +69,11 @@ func CheckMoved(ctx context.Context, cat *catalog.Catalog, b bucket.Bucket, gene
 // checkPacks relies on the rule that a pack or a root is deleted only after the catalog has committed a later root.
 // It ignores what precedes the journal's checkpoint: the bucket has that checkpoint, or an operator has adopted it.
 func checkPacks(ctx context.Context, cat *catalog.Catalog, b bucket.Bucket, last Upload) error {
-	head, _, err := cat.JournalHead(ctx)
+	head, _, err := cat.Journal().Head(ctx)
 	if err != nil {
 		return err
 	}
-	root, err := cat.PackRoot(ctx)
+	root, err := cat.Packs().Root(ctx)
 	if err != nil {
 		return err
 	}
@@ -91,7 +91,7 @@ func checkPacks(ctx context.Context, cat *catalog.Catalog, b bucket.Bucket, last
 			return err
 		}
 	}
-	now, err := cat.PackRoot(ctx)
+	now, err := cat.Packs().Root(ctx)
 	if err != nil {
 		return err
 	}

@@ -105,7 +105,7 @@ func (c check) stopShard(ctx context.Context, id meta.ShardID, reached Position,
 		if !lostChanges(row) {
 			return nil
 		}
-		err = c.Catalog.StopShard(ctx, row, c.Self, reached.Lineage, reached.Epoch)
+		err = c.Catalog.Shards().Stop(ctx, row, c.Self, reached.Lineage, reached.Epoch)
 		if errors.Is(err, meta.ErrConflict) {
 			continue // Another broker has written the row, which may have settled the matter.
 		}

@@ -30,12 +30,12 @@ func refusal(proof string) error {
 // condemn stores a proof, so that it also stops the brokers that have none, and returns the refusal.
 // Object is the key of the object on which the proof rests, or empty.
 func condemn(ctx context.Context, cat *catalog.Catalog, proof, object string) error {
-	return errors.Join(refusal(proof), cat.NoteOutdated(ctx, proof, object))
+	return errors.Join(refusal(proof), cat.Setbacks().NoteOutdated(ctx, proof, object))
 }
 
 // readSetback fails with the refusal if a broker has stored a proof.
 func readSetback(ctx context.Context, cat *catalog.Catalog) (catalog.Setback, error) {
-	setback, err := cat.Setback(ctx)
+	setback, err := cat.Setbacks().Get(ctx)
 	if err != nil {
 		return setback, err
 	}
@@ -51,7 +51,7 @@ func Watch(ctx context.Context, cat *catalog.Catalog, recovered catalog.Revision
 	return job.Periodic{
 		Name: job.Recovery, Delay: job.UntilWoken, Await: job.Changes(cat.Changed, catalog.AreaSetback), Retry: job.Constant(watchRetry),
 		Pass: func(ctx context.Context) error {
-			setback, err := cat.Setback(ctx)
+			setback, err := cat.Setbacks().Get(ctx)
 			switch {
 			case err != nil:
 				return err

@@ -18,7 +18,7 @@ type Selection []string
 
 // find returns the selected streams, each after the internal streams with its dead letters.
 func (s Selection) find(ctx context.Context, cat *catalog.Catalog, newestOnly bool) (found []catalog.LeftOut, _ error) {
-	all, err := cat.LeftOut(ctx)
+	all, err := cat.LeftOutStreams().List(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -87,7 +87,7 @@ func Adopt(
 		for _, s := range all {
 			rows[s.Stream.Name] = s
 		}
-		return errors.Join(cat.ImportTimelines(ctx, all, true), cat.NoteGarbage(ctx, removedShards(streams)))
+		return errors.Join(cat.Timelines().Import(ctx, all, true), cat.Garbage().Note(ctx, removedShards(streams)))
 	}); err != nil {
 		return nil, nil, err
 	}
@@ -97,7 +97,7 @@ func Adopt(
 	for _, l := range streams {
 		stream, planned := rows[l.Name]
 		if planned {
-			err = cat.Adopt(ctx, l, stream)
+			err = cat.LeftOutStreams().Adopt(ctx, l, stream)
 		} else if row, _ := catalog.DecodeStream(l.Row); row.Config.Migration.Copying() {
 			err = meta.Invalidf("stream %s cannot be adopted, because it is an unfinished copy from Kafka: run `varve migrate copy` again", l.Name)
 		} else if !l.Name.Internal() {
@@ -108,7 +108,7 @@ func Adopt(
 		}
 	}
 	// A note from before its shard existed may have been cleared.
-	return streams, p.Losses, forEach(ctx, parallel, p.Damage, cat.NoteDamage)
+	return streams, p.Losses, forEach(ctx, parallel, p.Damage, cat.Damage().Note)
 }
 
 // Purge deletes left-out streams, also from the snapshots, and frees their names.
@@ -117,10 +117,10 @@ func Purge(ctx context.Context, cat *catalog.Catalog, s Selection) ([]catalog.Le
 	slices.SortStableFunc(streams, func(a, b catalog.LeftOut) int { return cmp.Compare(a.Incarnation, b.Incarnation) })
 	for _, l := range streams {
 		if err == nil {
-			err = cat.DeleteLeftOut(ctx, l, true)
+			err = cat.LeftOutStreams().Delete(ctx, l, true)
 		}
 		if err == nil {
-			err = cat.NotePurged(ctx, meta.Tombstone{Stream: l.Name, Through: l.Incarnation})
+			err = cat.PurgedNames().Note(ctx, meta.Tombstone{Stream: l.Name, Through: l.Incarnation})
 		}
 	}
 	return streams, err
@@ -131,15 +131,15 @@ func DeleteDiscarded(ctx context.Context, cat *catalog.Catalog, generation uint3
 	if generation <= 1 {
 		return nil
 	}
-	if _, discarded, err := cat.HasLeftOut(ctx); !discarded {
+	if _, discarded, err := cat.LeftOutStreams().Any(ctx); !discarded {
 		return err
 	}
-	if inherited, err := cat.Inherited(ctx); inherited.Generation() < generation {
+	if inherited, err := cat.Restore().Inherited(ctx); inherited.Generation() < generation {
 		return err
 	}
-	all, err := cat.LeftOut(ctx)
+	all, err := cat.LeftOutStreams().List(ctx)
 	for i := 0; err == nil && i < len(all) && all[i].Discarded; i++ {
-		if err = cat.DeleteLeftOut(ctx, all[i], false); errors.Is(err, meta.ErrExists) {
+		if err = cat.LeftOutStreams().Delete(ctx, all[i], false); errors.Is(err, meta.ErrExists) {
 			err = nil // It goes after the stream that has its name.
 		}
 	}

@@ -11,11 +11,11 @@ import (
 // NoteSteps records in the catalog what the plan leaves to the cluster and to its operator.
 func (p *Plan) NoteSteps(ctx context.Context, cat *catalog.Catalog) error {
 	if p.Expires {
-		if err := cat.SetUnconfirmed(ctx, p.Unconfirmed); err != nil {
+		if err := cat.Restore().SetUnconfirmed(ctx, p.Unconfirmed); err != nil {
 			return err
 		}
 	}
-	return forEach(ctx, parallel, p.Damage, cat.NoteDamage)
+	return forEach(ctx, parallel, p.Damage, cat.Damage().Note)
 }
 
 // Steps returns what an operator still has to do after the restore that created a cluster, or after the
@@ -25,14 +25,14 @@ func Steps(ctx context.Context, cat *catalog.Catalog) (steps []string, _ error) 
 	if err != nil {
 		return nil, err
 	}
-	unconfirmed, settingsErr := cat.Unconfirmed(ctx)
+	unconfirmed, settingsErr := cat.Restore().Unconfirmed(ctx)
 	if cluster.Generation <= 1 {
 		return confirmStep(unconfirmed), settingsErr
 	}
-	reserved, discarded, leftOutErr := cat.HasLeftOut(ctx)
-	inherited, inheritErr := cat.Inherited(ctx)
-	damage, damageErr := cat.DamagedShards(ctx)
-	tokens, tokensErr := cat.Tokens(ctx)
+	reserved, discarded, leftOutErr := cat.LeftOutStreams().Any(ctx)
+	inherited, inheritErr := cat.Restore().Inherited(ctx)
+	damage, damageErr := cat.Damage().Shards(ctx)
+	tokens, tokensErr := cat.Tokens().List(ctx)
 	features, featuresErr := cat.Features(ctx)
 	if err := cmp.Or(settingsErr, leftOutErr, inheritErr, damageErr, tokensErr, featuresErr); err != nil {
 		return nil, err

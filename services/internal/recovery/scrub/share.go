@@ -119,5 +119,5 @@ func (s *Scrubber) readPiece(ctx context.Context, salvager *tiering.Salvager, p 
 		return nil
 	}
 	why := fmt.Sprintf("object %s is damaged", p.Key())
-	return s.opts.Catalog.NoteDamage(ctx, catalog.Damage{Shard: p.Shard, Offset: p.First(), State: catalog.DamageSuspected, Why: why})
+	return s.opts.Catalog.Damage().Note(ctx, catalog.Damage{Shard: p.Shard, Offset: p.First(), State: catalog.DamageSuspected, Why: why})
 }

@@ -136,7 +136,7 @@ func (s *Service) withoutHibernating(ctx context.Context, served []*catalog.Shar
 	for i, row := range served {
 		ids[i] = row.ID
 	}
-	current, _ := s.opts.Catalog.FindShards(ctx, ids) // Without an answer, the leaders are asked.
+	current, _ := s.opts.Catalog.Shards().Find(ctx, ids) // Without an answer, the leaders are asked.
 	hibernating := map[meta.ShardID]catalog.ShardRow{}
 	for _, row := range current {
 		if row.State == catalog.ShardHibernating {

@@ -15,10 +15,10 @@ var errPurged = errors.New("a purge is permanent, and also applies to snapshots"
 // Its records may still be readable, because the bucket is cleaned in the background.
 func (s *Service) refusePurged(ctx context.Context, source catalog.StreamShards) error {
 	stream := source.Stream
-	open, purged, err := s.opts.Catalog.PurgeState(ctx, stream.Name, stream.Incarnation)
+	open, purged, err := s.opts.Catalog.PurgesHandle().State(ctx, stream.Name, stream.Incarnation)
 	if err == nil && !purged {
 		var through meta.Incarnation
-		through, err = s.opts.Catalog.PurgedThrough(ctx, stream.Name)
+		through, err = s.opts.Catalog.PurgedNames().Through(ctx, stream.Name)
 		purged = stream.Incarnation <= through
 	}
 	if err == nil && !open && !purged {
@@ -52,7 +52,7 @@ func (s *Service) purgeFinished(ctx context.Context, source catalog.StreamShards
 
 // discard deletes an incomplete copy, unless any shard is open: that one may have taken new records.
 func (s *Service) discard(ctx context.Context, target catalog.StreamRow) error {
-	shards, err := s.opts.Catalog.Shards(ctx, target)
+	shards, err := s.opts.Catalog.Shards().Of(ctx, target)
 	if err == nil && !slices.ContainsFunc(shards, func(row catalog.ShardRow) bool { return row.State != catalog.ShardFilling }) {
 		err = s.opts.Host.DeleteStream(ctx, target.Name, target.Incarnation)
 	}

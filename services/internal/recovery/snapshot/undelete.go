@@ -69,7 +69,7 @@ func (s *Service) Undelete(ctx context.Context, u Undelete) (Undeleted, error) {
 // keep takes a snapshot out of the schedule, so that it stays until an operator deletes it.
 // The copy may take longer than the schedule would keep the snapshot.
 func (s *Service) keep(ctx context.Context, id meta.SnapshotID) error {
-	rows, err := s.opts.Catalog.Snapshots(ctx)
+	rows, err := s.opts.Catalog.SnapshotsHandle().List(ctx)
 	if err != nil {
 		return err
 	}
@@ -82,7 +82,7 @@ func (s *Service) keep(ctx context.Context, id meta.SnapshotID) error {
 	}
 	next := rows[i]
 	next.Scheduled = false
-	return s.opts.Catalog.WriteSnapshot(ctx, rows[i], &next)
+	return s.opts.Catalog.SnapshotsHandle().Write(ctx, rows[i], &next)
 }
 
 // filling reports whether an undelete has yet to complete any of the shards.
@@ -120,10 +120,10 @@ func (s *Service) undelete(ctx context.Context, job *copyJob, u Undelete, source
 		return err
 	}
 	job.incarnation.Store(uint64(target.Incarnation))
-	if shards, err := s.opts.Catalog.Shards(ctx, target); err != nil {
+	if shards, err := s.opts.Catalog.Shards().Of(ctx, target); err != nil {
 		return err
 	} else if !filling(shards) {
-		return s.opts.Catalog.JournalStream(ctx, target.Name)
+		return s.opts.Catalog.Journal().AddStream(ctx, target.Name)
 	}
 	o, err := load()
 	if err == nil {
@@ -146,7 +146,7 @@ func (s *Service) undelete(ctx context.Context, job *copyJob, u Undelete, source
 // purgeIfDeleted is for a copy that may have been deleted and purged before its last object was written.
 func (s *Service) purgeIfDeleted(ctx context.Context, target catalog.StreamRow) {
 	if _, err := s.opts.Catalog.Shard(ctx, target.Shard(0)); errors.Is(err, meta.ErrNotFound) {
-		_ = s.opts.Catalog.PurgeAgain(ctx, []meta.Tombstone{{Stream: target.Name, Through: target.Incarnation}})
+		_ = s.opts.Catalog.PurgesHandle().Again(ctx, []meta.Tombstone{{Stream: target.Name, Through: target.Incarnation}})
 		s.opts.Host.CleanSoon()
 	}
 }
@@ -199,7 +199,7 @@ func (s *Service) recoveredOffsets(ctx context.Context, as meta.StreamName, o *o
 	if o.Stream.Config.IsFeed() || !s.opts.Catalog.Enabled(catalog.FeatureFeedSources) {
 		return "", nil
 	}
-	feeds, err := s.opts.Catalog.Feeds(ctx, as.Namespace)
+	feeds, err := s.opts.Catalog.Feeds().List(ctx, as.Namespace)
 	if len(feeds) == 0 {
 		return "", err
 	}
@@ -215,7 +215,7 @@ func (s *Service) recoveredOffsets(ctx context.Context, as meta.StreamName, o *o
 // copyLetters copies the dead letters of a stream's queues. They must exist before the queues do.
 func (s *Service) copyLetters(ctx context.Context, job *copyJob, owner catalog.StreamRow, o *original) error {
 	for group, letters := range o.letters {
-		target, _, err := s.opts.Catalog.Create(ctx, catalog.CreateStream{
+		target, _, err := s.opts.Catalog.StreamsHandle().Create(ctx, catalog.CreateStream{
 			Name: meta.DeadLetterStream(owner.Name, owner.Incarnation, group), Shards: letters.Stream.Shards, Request: owner.Request, Filling: true,
 			Owner: owner.Name.Namespace, QueueOf: owner.Name,
 		})
@@ -236,7 +236,7 @@ func (s *Service) copyStream(ctx context.Context, job *copyJob, target catalog.S
 		return err
 	}
 	source, manifests := o.StreamShards, o.manifests
-	shards, err := s.opts.Catalog.Shards(ctx, target)
+	shards, err := s.opts.Catalog.Shards().Of(ctx, target)
 	if err != nil {
 		return err
 	}
@@ -273,7 +273,7 @@ func (s *Service) publish(ctx context.Context, source catalog.StreamShards, targ
 	if err := s.refusePurged(ctx, source); err != nil { // The purge may have arrived during the copy.
 		return err
 	}
-	feeds, err := s.opts.Catalog.Feeds(ctx, target.Name.Namespace)
+	feeds, err := s.opts.Catalog.Feeds().List(ctx, target.Name.Namespace)
 	if err != nil {
 		return err
 	}
@@ -282,7 +282,7 @@ func (s *Service) publish(ctx context.Context, source catalog.StreamShards, targ
 	wakeAtOnce := hasFeed || target.Config.HasCompactionDeadline()
 	holdsDeadLetters := target.Name.Internal()
 	if holdsDeadLetters && s.opts.Catalog.Enabled(catalog.FeatureSafeDefaults) {
-		if err := s.opts.Catalog.NoteUndeletedQueues(ctx); err != nil {
+		if err := s.opts.Catalog.Undeletes().NotePausedQueues(ctx); err != nil {
 			return err
 		}
 	}
@@ -296,7 +296,7 @@ func (s *Service) publish(ctx context.Context, source catalog.StreamShards, targ
 			// The copy stays in the manifest's lineage, so its own marks must come after that one.
 			base.Through = max(base.Through, base.Mark)
 		}
-		filled, err := s.opts.Catalog.Filled(ctx, to, lineage, epoch, base)
+		filled, err := s.opts.Catalog.Shards().Filled(ctx, to, lineage, epoch, base)
 		if errors.Is(err, meta.ErrConflict) {
 			continue // Another broker got the same request and has finished first.
 		}
@@ -306,7 +306,7 @@ func (s *Service) publish(ctx context.Context, source catalog.StreamShards, targ
 		if !wakeAtOnce {
 			continue
 		}
-		err = s.opts.Catalog.ExpireAt(ctx, filled, 1)
+		err = s.opts.Catalog.Retentions().ExpireAt(ctx, filled, 1)
 		if errors.Is(err, meta.ErrConflict) {
 			continue // The shard's row has changed since it was filled.
 		}
@@ -314,7 +314,7 @@ func (s *Service) publish(ctx context.Context, source catalog.StreamShards, targ
 			return err
 		}
 	}
-	return s.opts.Catalog.JournalStream(ctx, target.Name)
+	return s.opts.Catalog.Journal().AddStream(ctx, target.Name)
 }
 
 // copyJob is a running undelete.

@@ -141,9 +141,9 @@ func (b *testBroker) session(p Principal) context.Context {
 func (b *testBroker) put(rows ...catalog.TokenRow) {
 	b.t.Helper()
 	for chunk := range slices.Chunk(rows, maxFamily) {
-		version, err := b.catalog.TokenVersion(b.t.Context())
+		version, err := b.catalog.Tokens().Version(b.t.Context())
 		succeeds(b.t, err)
-		_, err = b.catalog.ChangeTokens(b.t.Context(), version, catalog.TokenChange{Put: chunk})
+		_, err = b.catalog.Tokens().Change(b.t.Context(), version, catalog.TokenChange{Put: chunk})
 		succeeds(b.t, err)
 	}
 	succeeds(b.t, b.sync(b.t.Context(), true))
@@ -151,7 +151,7 @@ func (b *testBroker) put(rows ...catalog.TokenRow) {
 
 func (b *testBroker) rows() []catalog.TokenRow {
 	b.t.Helper()
-	rows, err := b.catalog.Tokens(b.t.Context())
+	rows, err := b.catalog.Tokens().List(b.t.Context())
 	succeeds(b.t, err)
 	return rows
 }

@@ -19,7 +19,7 @@ func brokerWithTokens(t *testing.T, rows []catalog.TokenRow) *testBroker {
 	succeeds(t, err)
 	for _, row := range rows {
 		row.Disabled = true
-		succeeds(t, c.PutToken(t.Context(), row))
+		succeeds(t, c.Tokens().Put(t.Context(), row))
 	}
 	return openBroker(t, store)
 }

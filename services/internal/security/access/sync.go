@@ -57,7 +57,7 @@ func (a *Authority) Open(ctx context.Context, c *catalog.Catalog) error {
 func (a *Authority) publishKey(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, catalogTimeout)
 	defer cancel()
-	renew, err := a.catalog.PublishBrokerKey(ctx, a.key, keyLifetime)
+	renew, err := a.catalog.Tokens().PublishBrokerKey(ctx, a.key, keyLifetime)
 	if err != nil {
 		a.syncFailures.Inc()
 		return err
@@ -144,13 +144,13 @@ func (a *Authority) read(ctx context.Context, full bool) (*state, error) {
 	if s := a.state.Load(); !full {
 		ctx, cancel := context.WithTimeout(ctx, compareTimeout)
 		defer cancel()
-		if version, err := a.catalog.TokenVersion(ctx); err != nil || version == s.version {
+		if version, err := a.catalog.Tokens().Version(ctx); err != nil || version == s.version {
 			return s, err
 		}
 	}
 	ctx, cancel := context.WithTimeout(ctx, catalogTimeout)
 	defer cancel()
-	set, err := a.catalog.TokenSet(ctx)
+	set, err := a.catalog.Tokens().Load(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -214,7 +214,7 @@ func (a *Authority) change(ctx context.Context, next plan) error {
 
 // apply writes a change to the catalog, and then to the state so that no full read is needed.
 func (a *Authority) apply(ctx context.Context, base *state, change catalog.TokenChange) error {
-	version, err := a.catalog.ChangeTokens(ctx, base.version, change)
+	version, err := a.catalog.Tokens().Change(ctx, base.version, change)
 	if err != nil {
 		a.syncFailures.Inc()
 		return err

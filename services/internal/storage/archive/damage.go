@@ -24,16 +24,16 @@ func DamageAdvice(id meta.ShardID) string {
 func (l *Losses) publish(ctx context.Context, what suspicion, lost *lossError) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), lossTimeout)
 	defer cancel()
-	_ = l.a.opts.Catalog.NoteDamage(ctx, catalog.Damage{Shard: lost.shard, Offset: what.offset, State: catalog.DamageSuspected, Why: lost.what()})
+	_ = l.a.opts.Catalog.Damage().Note(ctx, catalog.Damage{Shard: lost.shard, Offset: what.offset, State: catalog.DamageSuspected, Why: lost.what()})
 }
 
 // reconsider has a noted shard examined again, because the damage that this broker knew of has ended.
 func (l *Losses) reconsider(ctx context.Context, id meta.ShardID) {
 	ctx, cancel := context.WithTimeout(ctx, lossTimeout)
 	defer cancel()
-	if note, err := l.a.opts.Catalog.ShardDamage(ctx, id); err == nil && note.State == catalog.DamageLost {
+	if note, err := l.a.opts.Catalog.Damage().OfShard(ctx, id); err == nil && note.State == catalog.DamageLost {
 		note.State = catalog.DamageSuspected
-		_ = l.a.opts.Catalog.NoteDamage(ctx, note) // Notes are also checked periodically.
+		_ = l.a.opts.Catalog.Damage().Note(ctx, note) // Notes are also checked periodically.
 	}
 }
 
@@ -64,10 +64,10 @@ func (a *Archiver) updateNote(ctx context.Context, was catalog.Damage, r Repaire
 		if was.Revision == 0 {
 			return nil
 		}
-		return a.opts.Catalog.ClearDamage(ctx, was)
+		return a.opts.Catalog.Damage().Clear(ctx, was)
 	}
 	if note == was {
 		return nil
 	}
-	return a.opts.Catalog.NoteDamage(ctx, note)
+	return a.opts.Catalog.Damage().Note(ctx, note)
 }

@@ -72,7 +72,7 @@ func (t *Tracker) erase(ctx context.Context, job *compaction.Job, began meta.Mic
 		return fmt.Errorf("erase the copies from purged streams: %w", err)
 	}
 	if t.a.opts.Catalog.Enabled(catalog.FeatureSharedObjects) {
-		_ = t.a.opts.Catalog.RequestPackRound(ctx) // Otherwise the compactor's next round removes the slices.
+		_ = t.a.opts.Catalog.Packs().RequestRound(ctx) // Otherwise the compactor's next round removes the slices.
 	}
 	return nil
 }

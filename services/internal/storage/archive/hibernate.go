@@ -152,7 +152,7 @@ func (r *round) recheckRetention(ctx context.Context, row catalog.ShardRow, appl
 	defer context.AfterFunc(r.a.opts.Group.Context(), cancel)()
 	_, current, err := r.a.readStream(ctx, r.id.Stream)
 	if err == nil && RemovesRecords(current) && !current.SameRetention(applied) {
-		err = r.a.opts.Catalog.ExpireAt(ctx, row, AtOnce)
+		err = r.a.opts.Catalog.Retentions().ExpireAt(ctx, row, AtOnce)
 	}
 	if err != nil {
 		r.a.opts.Logger.Debug("checking the retention of a hibernating shard failed", "shard", r.id.String(), "error", err)
@@ -193,10 +193,10 @@ func (r *round) hibernateClosed(ctx context.Context) (catalog.ShardRow, error) {
 	if err := o.Collector.Hibernating(ctx, r.id); err != nil {
 		return row, err
 	}
-	next, err := o.Catalog.HibernateBehind(ctx, row, o.Self, o.Boot, base, st.Last, expiry, notes)
+	next, err := o.Catalog.Shards().HibernateBehind(ctx, row, o.Self, o.Boot, base, st.Last, expiry, notes)
 	if errors.Is(err, meta.ErrUnknown) {
 		var outcome catalog.Outcome
-		if outcome, next, err = o.Catalog.Settle(ctx, row, next); err == nil && outcome != catalog.Landed {
+		if outcome, next, err = o.Catalog.Shards().Settle(ctx, row, next); err == nil && outcome != catalog.Landed {
 			err = meta.Errorf(meta.ErrConflict, "shard %s: its row changed while it was being hibernated", r.id)
 		}
 	}

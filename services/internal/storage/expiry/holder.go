@@ -49,7 +49,7 @@ func (s *Service) findReprieve(ctx context.Context, row *catalog.StreamRow, agai
 
 // grant gives a stream its new deadline, and notes the holder for status.
 func (s *Service) grant(ctx context.Context, row *catalog.StreamRow, r *reprieve) (meta.Micros, error) {
-	deadline, err := s.opts.Catalog.Postpone(ctx, *row, s.opts.Clock.AppendTime(nil)+micros(r.keep))
+	deadline, err := s.opts.Catalog.Deadlines().Postpone(ctx, *row, s.opts.Clock.AppendTime(nil)+micros(r.keep))
 	if err != nil {
 		return 0, err
 	}
@@ -96,7 +96,7 @@ func (s *Service) keepOrExpire(ctx context.Context, row *catalog.StreamRow) (met
 	if doubt != nil || now < row.Config.ExpiresAt {
 		return row.Config.ExpiresAt, nil, nil
 	}
-	deadline, err := s.opts.Catalog.Deadline(ctx, *row)
+	deadline, err := s.opts.Catalog.Deadlines().Get(ctx, *row)
 	if err != nil {
 		return 0, nil, err
 	}
@@ -110,7 +110,7 @@ func (s *Service) keepOrExpire(ctx context.Context, row *catalog.StreamRow) (met
 	}
 	gone, err := s.expire(ctx, row, now)
 	if errors.Is(err, meta.ErrConflict) { // Another broker has just kept the stream.
-		deadline, err = s.opts.Catalog.Deadline(ctx, *row)
+		deadline, err = s.opts.Catalog.Deadlines().Get(ctx, *row)
 		return deadline, nil, err
 	}
 	return 0, gone, err

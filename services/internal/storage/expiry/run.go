@@ -41,7 +41,7 @@ func (s *Service) Run(ctx context.Context) error {
 			return err
 		},
 		Next:  func() time.Duration { return wait },
-		Await: func(ctx context.Context) error { return s.opts.Catalog.AwaitDeadlines(ctx, read) },
+		Await: func(ctx context.Context) error { return s.opts.Catalog.Deadlines().Await(ctx, read) },
 	}
 	renewals := job.Periodic{Name: job.Expiry, Pass: s.recordMissed, Delay: job.UntilWoken, Wake: s.missed.added, Backlog: s.missed.len}
 	return job.RunAll(ctx, rounds.Run, renewals.Run)
@@ -54,7 +54,7 @@ func (s *Service) page(ctx context.Context, after catalog.Deadline) ([]catalog.D
 	if after != (catalog.Deadline{}) {
 		size = backlogPage
 	}
-	page, revision, err := s.opts.Catalog.Deadlines(ctx, after, size)
+	page, revision, err := s.opts.Catalog.Deadlines().List(ctx, after, size)
 	s.hold.noteCatalog(err == nil || errors.Is(err, meta.ErrCorrupt))
 	return page, revision, err
 }

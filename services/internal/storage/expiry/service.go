@@ -215,7 +215,7 @@ func (s *Service) settleTTL(ctx context.Context, row *catalog.StreamRow, use boo
 // renewOrExpire returns the deadline of a stream with a TTL, or else the stream that it has deleted.
 // missed says that an earlier use is not recorded.
 func (s *Service) renewOrExpire(ctx context.Context, row *catalog.StreamRow, use, missed bool) (meta.Micros, *catalog.Deleted, error) {
-	deadline, err := s.opts.Catalog.Deadline(ctx, *row)
+	deadline, err := s.opts.Catalog.Deadlines().Get(ctx, *row)
 	if err != nil {
 		return 0, nil, err
 	}
@@ -248,13 +248,13 @@ func (s *Service) renewOrExpire(ctx context.Context, row *catalog.StreamRow, use
 		renew = true
 	}
 	if renew {
-		deadline, err = s.opts.Catalog.Postpone(ctx, *row, now+micros(life))
+		deadline, err = s.opts.Catalog.Deadlines().Postpone(ctx, *row, now+micros(life))
 	}
 	return deadline, nil, err
 }
 
 func (s *Service) expire(ctx context.Context, row *catalog.StreamRow, now meta.Micros) (*catalog.Deleted, error) {
-	gone, err := s.opts.Catalog.Expire(ctx, row.Name, row.Incarnation, now)
+	gone, err := s.opts.Catalog.Deadlines().Expire(ctx, row.Name, row.Incarnation, now)
 	if err != nil {
 		return nil, err
 	}

@@ -195,7 +195,7 @@ func (c *Collector) Hibernating(ctx context.Context, id meta.ShardID) error {
 	if !outstanding {
 		return nil
 	}
-	at, err := c.opts.Catalog.HoldGarbage(ctx, id, c.opts.Boot, known)
+	at, err := c.opts.Catalog.Garbage().Hold(ctx, id, c.opts.Boot, known)
 	c.queue.holdNote(id, at)
 	return err
 }
@@ -235,7 +235,7 @@ func readHolds(ctx context.Context, cat *catalog.Catalog) (h holds, err error) {
 	ctx, cancel := context.WithTimeout(ctx, stepTimeout)
 	defer cancel()
 	if h.snapshots, err = snapshots(ctx, cat); err == nil {
-		h.inherited, err = cat.Inherited(ctx)
+		h.inherited, err = cat.Restore().Inherited(ctx)
 	}
 	return h, err
 }
@@ -243,7 +243,7 @@ func readHolds(ctx context.Context, cat *catalog.Catalog) (h holds, err error) {
 // snapshots returns the snapshots that keep objects, or [ErrWait] while one is being taken,
 // because it is not known yet what that one will keep.
 func snapshots(ctx context.Context, cat *catalog.Catalog) ([]catalog.SnapshotRow, error) {
-	rows, err := cat.Snapshots(ctx)
+	rows, err := cat.SnapshotsHandle().List(ctx)
 	var keeping []catalog.SnapshotRow
 	for _, row := range rows {
 		switch row.State {

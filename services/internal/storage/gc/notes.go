@@ -19,7 +19,7 @@ const (
 func (c *Collector) readNotes(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, stepTimeout)
 	defer cancel()
-	notes, err := c.opts.Catalog.GarbageNotes(ctx)
+	notes, err := c.opts.Catalog.Garbage().Notes(ctx)
 	if err != nil {
 		return err
 	}
@@ -47,7 +47,7 @@ func (c *Collector) clearNotes(ctx context.Context) {
 	forEach(ctx, parallel, c.queue.finish(), func(n catalog.GarbageNote) {
 		clearing, cancel := context.WithTimeout(ctx, stepTimeout)
 		defer cancel()
-		_ = c.report.failed(ctx, opNotes, c.opts.Catalog.ClearGarbage(clearing, n.Shard, n.Revision))
+		_ = c.report.failed(ctx, opNotes, c.opts.Catalog.Garbage().Clear(clearing, n.Shard, n.Revision))
 	})
 }
 
@@ -55,7 +55,7 @@ func (c *Collector) clearNotes(ctx context.Context) {
 func (c *Collector) beginFirstAudit(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, stepTimeout)
 	defer cancel()
-	a, err := c.opts.Catalog.Audit(ctx)
+	a, err := c.opts.Catalog.Garbage().Audit(ctx)
 	if err != nil || a.Revision != 0 {
 		return err
 	}
@@ -64,11 +64,11 @@ func (c *Collector) beginFirstAudit(ctx context.Context) error {
 
 // audit takes the next step of the audit, if one is running or due.
 func (c *Collector) audit(ctx context.Context) error {
-	a, err := c.opts.Catalog.Audit(ctx)
+	a, err := c.opts.Catalog.Garbage().Audit(ctx)
 	if err != nil {
 		return err
 	}
-	inherited, err := c.opts.Catalog.Inherited(ctx)
+	inherited, err := c.opts.Catalog.Restore().Inherited(ctx)
 	if err != nil {
 		return err
 	}
@@ -94,7 +94,7 @@ func (c *Collector) auditStep(ctx context.Context, a catalog.Audit) error {
 	if a.After != (meta.ShardID{}) {
 		after = &a.After
 	}
-	rows, _, more, err := c.opts.Catalog.AllShards(ctx, after, 0, auditStep)
+	rows, _, more, err := c.opts.Catalog.Shards().List(ctx, after, 0, auditStep)
 	if err != nil {
 		return err
 	}
@@ -107,5 +107,5 @@ func (c *Collector) auditStep(ctx context.Context, a catalog.Audit) error {
 	if !more {
 		a.After, a.Finished = meta.ShardID{}, meta.MicrosOf(c.opts.Now())
 	}
-	return c.opts.Catalog.AdvanceAudit(ctx, a, shards)
+	return c.opts.Catalog.Garbage().AdvanceAudit(ctx, a, shards)
 }

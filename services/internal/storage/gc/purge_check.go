@@ -59,7 +59,7 @@ func (p *purger) checkRound(ctx context.Context, schedules []checkSchedule) (lef
 			ending = schedules[i].revision
 		}
 	}
-	for page, err := range p.opts.Catalog.CheckPages(ctx) {
+	for page, err := range p.opts.Catalog.PurgesHandle().CheckPages(ctx) {
 		if err != nil {
 			return slices.DeleteFunc(schedules, func(s checkSchedule) bool { return s.revision < ending }), err
 		}
@@ -98,10 +98,10 @@ func (p *purger) check(ctx context.Context, rows []catalog.PurgeRow, ending cata
 	var ended []catalog.PurgeRow
 	for i := 0; i < len(rows) && err == nil; i++ {
 		if used[idOf(rows[i]).tombstone()] {
-			err = p.opts.Catalog.ReopenPurge(ctx, rows[i])
+			err = p.opts.Catalog.PurgesHandle().Reopen(ctx, rows[i])
 		} else if rows[i].Revision <= ending {
 			ended = append(ended, rows[i])
 		}
 	}
-	return cmp.Or(err, p.opts.Catalog.EndPurgeChecks(ctx, ended))
+	return cmp.Or(err, p.opts.Catalog.PurgesHandle().EndChecks(ctx, ended))
 }

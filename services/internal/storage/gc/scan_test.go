@@ -239,7 +239,7 @@ func TestObjectsOfAnEarlierGenerationWaitForTheOperator(t *testing.T) {
 		if _, page := l.find(0, ""); page.OtherLineages != 1 {
 			t.Errorf("scan = %+v, want 1 object of another lineage", page)
 		}
-		must(t, l.catalog.Inherit(t.Context()))
+		must(t, l.catalog.Restore().Inherit(t.Context()))
 		l.collect()
 		l.wantSegments(named...)
 	})
@@ -255,7 +255,7 @@ func TestT7_HibernatingShard(t *testing.T) {
 		later := l.putUnnamed(1, l.row.ID, Term{l.row.Lineage, 2})
 		end := meta.LSN(len(l.log))
 		base := catalog.Base{Through: end, Lineage: l.row.Lineage, Mark: l.manifest.Mark, Next: l.next}
-		_, err := l.catalog.Hibernate(t.Context(), l.row, self, 1, base, end, 0)
+		_, err := l.catalog.Shards().Hibernate(t.Context(), l.row, self, 1, base, end, 0)
 		must(t, err)
 		l.wantDeleted(2)
 		l.wantSegments(named[0], later[0])

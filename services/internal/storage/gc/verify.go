@@ -80,6 +80,6 @@ var errTimeUp = errors.New("the pass has no time for further reads")
 func NoteDamage(ctx context.Context, cat *catalog.Catalog, id meta.ShardID, err error) {
 	if damage, ok := errors.AsType[*tiering.DamagedError](err); ok {
 		why := fmt.Sprintf("object %s is missing or damaged", damage.Key)
-		_ = cat.NoteDamage(ctx, catalog.Damage{Shard: id, Offset: damage.First, State: catalog.DamageSuspected, Why: why})
+		_ = cat.Damage().Note(ctx, catalog.Damage{Shard: id, Offset: damage.First, State: catalog.DamageSuspected, Why: why})
 	}
 }

@@ -29,7 +29,7 @@ func (l *leader) wantHeld(noted bool) {
 		l.t.Error("the collection succeeded, want an error")
 	}
 	l.wantPresent(before...)
-	note, err := l.catalog.ShardDamage(l.t.Context(), l.row.ID)
+	note, err := l.catalog.Damage().OfShard(l.t.Context(), l.row.ID)
 	if must(l.t, err); (note.Revision != 0) != noted {
 		l.t.Errorf("note of damage = %+v, want one: %t", note, noted)
 	}
@@ -134,7 +134,7 @@ func TestACollectionKeepsTheInheritedInputsOfALostSegment(t *testing.T) {
 		inputs := l.archive(3, 2)
 		must(t, l.objects.Delete(t.Context(), []string{l.mergeLast(3)}))
 		l.row.Lineage = own
-		must(t, l.catalog.Inherit(t.Context()))
+		must(t, l.catalog.Restore().Inherit(t.Context()))
 		l.elect()
 		l.wantHeld(true)
 		l.wantPresent(inputs...)

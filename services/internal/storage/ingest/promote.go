@@ -102,6 +102,6 @@ func (s *Service) Open(ctx context.Context, stream catalog.StreamShards) error {
 	for i, row := range stream.Shards {
 		shards[i] = row.ID
 	}
-	_ = s.opts.Catalog.NoteGarbage(ctx, shards) // Without the notes, the monthly audit finds what the copy has left over.
+	_ = s.opts.Catalog.Garbage().Note(ctx, shards) // Without the notes, the monthly audit finds what the copy has left over.
 	return nil
 }

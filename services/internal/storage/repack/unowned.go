@@ -33,7 +33,7 @@ func (r *round) countUnowned(ctx context.Context, in plan.Input, audit bool) err
 			live[e.Shard] = true
 		}
 	})
-	rows, err := r.opts.Catalog.FindShards(ctx, slices.Collect(maps.Keys(live)))
+	rows, err := r.opts.Catalog.Shards().Find(ctx, slices.Collect(maps.Keys(live)))
 	if err != nil {
 		return err
 	}
@@ -70,7 +70,7 @@ func (r *round) unfold(ctx context.Context) {
 	for _, t := range found {
 		deleted[t], r.again, r.unproven = true, true, true
 		note := catalog.Purge{Stream: t.Stream, Incarnation: t.Through} // It keeps the row from being folded again.
-		err = cmp.Or(err, r.opts.Catalog.NotePackPurge(ctx, note), r.opts.Catalog.RaiseTombstone(ctx, t))
+		err = cmp.Or(err, r.opts.Catalog.PackPurgesHandle().Note(ctx, note), r.opts.Catalog.TombstonesHandle().Raise(ctx, t))
 	}
 	if err != nil {
 		r.report.failed(opTombstone, err)

@@ -147,6 +147,6 @@ func (r *logRepair) rebuild(ctx context.Context, c *Corruption, row catalog.Shar
 func (r *logRepair) grant(ctx context.Context, row catalog.ShardRow, to meta.Member, boot meta.BootNonce) error {
 	ctx, cancel := context.WithTimeout(ctx, repairTimeout)
 	defer cancel()
-	_, err := r.opts.Catalog.Grant(ctx, row, to, boot, nil)
+	_, err := r.opts.Catalog.Shards().Grant(ctx, row, to, boot, nil)
 	return err
 }

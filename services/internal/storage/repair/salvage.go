@@ -57,7 +57,7 @@ func (s Salvage) checkOwner(ctx context.Context, plan wal.Salvaged) error {
 		}
 		return nil
 	}
-	for row, err := range s.Catalog.EachHeld(ctx, o.Broker) {
+	for row, err := range s.Catalog.Shards().EachHeld(ctx, o.Broker) {
 		if err != nil || slices.Contains(row.Members, meta.Member{Broker: o.Broker, Storage: plan.Storage}) {
 			return err
 		}
@@ -80,13 +80,13 @@ func (s Salvage) awaitReplacements(ctx context.Context) error {
 
 func (s Salvage) checkReplacements(ctx context.Context) error {
 	self := s.Log.Broker
-	brokers, err := s.Catalog.Brokers(ctx)
+	brokers, err := s.Catalog.BrokersHandle().List(ctx)
 	if err != nil {
 		return err
 	}
 	brokers = slices.DeleteFunc(brokers, func(r catalog.BrokerRow) bool { return r.ID == self })
 	var rows []catalog.ShardRow
-	for row, err := range s.Catalog.EachHeld(ctx, self) {
+	for row, err := range s.Catalog.Shards().EachHeld(ctx, self) {
 		if err != nil {
 			return err
 		}

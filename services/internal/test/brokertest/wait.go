@@ -99,7 +99,7 @@ func AwaitTrim(n *nodetest.Node, limit time.Duration, id meta.ShardID, start met
 func AwaitPurges(n *nodetest.Node, limit time.Duration) {
 	n.Cluster().T.Helper()
 	Await(n.Cluster().T, limit, "every purge to end", func() bool {
-		open, err := n.Catalog.Purges(n.Cluster().T.Context(), catalog.Purge{}, 0)
+		open, err := n.Catalog.PurgesHandle().List(n.Cluster().T.Context(), catalog.Purge{}, 0)
 		return err == nil && len(open) == 0
 	})
 }
@@ -108,7 +108,7 @@ func AwaitPurges(n *nodetest.Node, limit time.Duration) {
 func AwaitSnapshots(n *nodetest.Node, limit time.Duration, count int) {
 	n.Cluster().T.Helper()
 	Await(n.Cluster().T, limit, fmt.Sprint(count, " kept snapshots and no other"), func() bool {
-		rows, err := n.Catalog.Snapshots(n.Cluster().T.Context())
+		rows, err := n.Catalog.SnapshotsHandle().List(n.Cluster().T.Context())
 		unfinished := func(row catalog.SnapshotRow) bool { return row.State != catalog.SnapshotKept }
 		return err == nil && len(rows) == count && !slices.ContainsFunc(rows, unfinished)
 	})

@@ -83,7 +83,7 @@ func purging(create func(w *world, n int) []meta.ShardID) func(*world) {
 			}
 			w.Advance(erasureBegins)
 		})
-		open, err := w.Any().Catalog.Purges(w.ctx, catalog.Purge{}, 0)
+		open, err := w.Any().Catalog.PurgesHandle().List(w.ctx, catalog.Purge{}, 0)
 		w.Must(err)
 		if len(open) > 0 {
 			w.T.Errorf("open purges after the measurement = %d, want 0", len(open))

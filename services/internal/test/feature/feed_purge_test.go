@@ -181,7 +181,7 @@ func awaitFold(c *nodetest.Cluster, name meta.StreamName) {
 	c.T.Helper()
 	c.Within(3*time.Hour, "the tombstone leaves the catalog", func() bool {
 		c.Advance(time.Minute)
-		tombstone, err := c.Any().Catalog.Tombstone(c.Context(), name)
+		tombstone, err := c.Any().Catalog.TombstonesHandle().Get(c.Context(), name)
 		return err == nil && tombstone.Through == 0
 	})
 }
@@ -322,7 +322,7 @@ func TestOldPurgesAreForgottenWhileNewOnesArrive(t *testing.T) {
 			w.purge(w.Create(fmt.Sprint("n/chat/", i), 1)[0].Stream.String())
 			w.Advance(time.Hour)
 		}
-		if recorded, _, err := w.Any().Catalog.Purged(w.Context(), "n"); len(recorded) > 3*keptSnapshots || err != nil {
+		if recorded, _, err := w.Any().Catalog.PurgedNames().List(w.Context(), "n"); len(recorded) > 3*keptSnapshots || err != nil {
 			t.Errorf("the catalog has %d of %d purges (error %v), want only the recent ones", len(recorded), hours, err)
 		}
 	})

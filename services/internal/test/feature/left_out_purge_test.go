@@ -124,10 +124,10 @@ func TestAnAdoptedFeedHasNoCopyOfASourceThatWasPurgedMeanwhile(t *testing.T) {
 				w.Must(w.Any().SDK().Inherit(w.Context()))
 				w.purge("n/chat/ada")
 				w.Advance(3 * time.Hour) // This is long enough to forget a purge that nothing needs.
-				w.Must(w.Any().Catalog.ForgetPurged(w.Context()))
+				w.Must(w.Any().Catalog.PurgedNames().Forget(w.Context()))
 
 				w.Must(errorOf(w.Any().SDK().AdoptLeftOut(w.Context(), []string{feedStream}, false)))
-				w.Must(w.Any().Catalog.ForgetPurged(w.Context()))
+				w.Must(w.Any().Catalog.PurgedNames().Forget(w.Context()))
 				w.Kill()
 				w.Start()
 				w.wantCopies("bob")

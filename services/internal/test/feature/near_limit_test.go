@@ -118,9 +118,9 @@ func TestNearLimitOfTokens(t *testing.T) {
 			rows[i] = catalog.TokenRow{ID: fmt.Sprint("root.app.t", i), Hash: fmt.Sprintf("%064x", i), Scopes: []string{"all:*"}}
 		}
 		rows[749].Expires = 1
-		version, err := store.TokenVersion(t.Context())
+		version, err := store.Tokens().Version(t.Context())
 		c.Must(err)
-		c.Must(errorOf(store.ChangeTokens(t.Context(), version, catalog.TokenChange{Put: rows})))
+		c.Must(errorOf(store.Tokens().Change(t.Context(), version, catalog.TokenChange{Put: rows})))
 		followAdvice(c, "token_family", "token root.app", "varve token revoke", func() error { return errorOf(client.RevokeToken(t.Context(), "root.app.t0")) })
 	})
 }

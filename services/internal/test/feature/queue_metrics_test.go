@@ -51,7 +51,7 @@ func (w *queueWorld) awaitGauges(want string) {
 func (w *queueWorld) hibernateWhileScraped(ids ...meta.ShardID) (check func()) {
 	w.T.Helper()
 	awake := func() (n int) {
-		for row, err := range w.Any().Catalog.EachServed(w.ctx) {
+		for row, err := range w.Any().Catalog.Shards().EachServed(w.ctx) {
 			if w.ok(err); !row.ID.Stream.Internal() || strings.HasPrefix(row.ID.Stream.Name, "of/") {
 				n++
 			}
@@ -64,7 +64,7 @@ func (w *queueWorld) hibernateWhileScraped(ids ...meta.ShardID) (check func()) {
 		return awake() == 0
 	})
 	epochs := func() (sum meta.Epoch) {
-		rows, err := w.Any().Catalog.FindShards(w.ctx, ids)
+		rows, err := w.Any().Catalog.Shards().Find(w.ctx, ids)
 		w.ok(err)
 		for _, row := range rows {
 			sum += row.Epoch

@@ -32,7 +32,7 @@ func (r *run) checkReplicaFloor() {
 	ctx := context.Background()
 	cat, err := catalog.Open(ctx, m.c.KV.Store, catalog.Options{})
 	must(err)
-	for row, err := range cat.EachServed(ctx) {
+	for row, err := range cat.Shards().EachServed(ctx) {
 		must(err)
 		if len(row.Members) < minReplicas {
 			fail("shard %s has the replicas %v, want at least %d", row.ID, row.Members, minReplicas)

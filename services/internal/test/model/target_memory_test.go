@@ -144,7 +144,7 @@ func (m memory) refuseCopies(f *stream, refuse bool) {
 func (m memory) replicasAgree() bool {
 	ctx := m.c.Context()
 	var ids []meta.ShardID
-	for row, err := range m.c.Any().Catalog.EachServed(ctx) {
+	for row, err := range m.c.Any().Catalog.Shards().EachServed(ctx) {
 		must(err)
 		ids = append(ids, row.ID)
 	}

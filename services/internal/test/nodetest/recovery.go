@@ -35,7 +35,7 @@ func (c *Cluster) awaitJournal() {
 	ctx, cancel := context.WithTimeout(context.Background(), 3*time.Second)
 	defer cancel()
 	for ctx.Err() == nil {
-		if head, _, err := cat.JournalHead(ctx); err != nil || head.Checkpoint != 0 {
+		if head, _, err := cat.Journal().Head(ctx); err != nil || head.Checkpoint != 0 {
 			return
 		}
 		time.Sleep(100 * time.Millisecond)

@@ -128,7 +128,7 @@ func (c *Cluster) busy() string {
 	if first < 0 {
 		return ""
 	}
-	rows, err := c.Nodes[first].Catalog.Brokers(context.Background())
+	rows, err := c.Nodes[first].Catalog.BrokersHandle().List(context.Background())
 	if err != nil {
 		return err.Error()
 	}

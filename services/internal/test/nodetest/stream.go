@@ -102,7 +102,7 @@ func (c *Cluster) TryLead(ctx context.Context, n *Node, id meta.ShardID) error {
 		row, err := n.Catalog.Shard(ctx, id)
 		self, boot := n.Broker.Identity()
 		if err == nil && (row.Leader != self || row.Boot != boot) {
-			row, err = n.Catalog.Grant(ctx, row, self, boot, nil)
+			row, err = n.Catalog.Shards().Grant(ctx, row, self, boot, nil)
 		}
 		if err == nil {
 			_, err = n.Broker.Lead(ctx, id)

@@ -37,7 +37,7 @@ func folding(brokers int) nodetest.Options {
 }
 
 func hasTombstoneRows(c *nodetest.Cluster) bool {
-	rows, _, err := c.Any().Catalog.AllTombstones(c.Context(), meta.StreamName{}, 1)
+	rows, _, err := c.Any().Catalog.TombstonesHandle().ListAll(c.Context(), meta.StreamName{}, 1)
 	c.Must(err)
 	return len(rows) > 0
 }
@@ -118,7 +118,7 @@ func TestAFoldedNameKeepsItsPromises(t *testing.T) {
 		awaitFold(c)
 		wantDeleted(t, c.Any(), old)
 		wantAnswer(t, c.Any(), "CatalogService/GetStream", `{"stream":"t/gone"}`, "NOT_FOUND")
-		if usage, err := c.Any().Catalog.Usage(t.Context(), "t"); err != nil || usage.Names != 1 {
+		if usage, err := c.Any().Catalog.Quotas().Usage(t.Context(), "t"); err != nil || usage.Names != 1 {
 			t.Errorf("the namespace uses %d names (error %v), want 1", usage.Names, err)
 		}
 		c.Append(older, "alive")
@@ -237,7 +237,7 @@ func TestEveryRestoreKnowsTheFoldedTombstones(t *testing.T) {
 			t.Helper()
 			next, result := c.Restored(into, o)
 			defer next.Kill()
-			if leftOut, err := next.Any().Catalog.LeftOut(t.Context()); err != nil || result.Streams != 1 || len(leftOut) > 0 {
+			if leftOut, err := next.Any().Catalog.LeftOutStreams().List(t.Context()); err != nil || result.Streams != 1 || len(leftOut) > 0 {
 				t.Errorf("the restore has %d streams and leaves out %v (error %v), want one stream", result.Streams, leftOut, err)
 			}
 			wantDeleted(t, next.Any(), gone)

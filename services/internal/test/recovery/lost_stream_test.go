@@ -147,7 +147,7 @@ func TestALostRetentionDeletesNothingUntilItIsConfirmed(t *testing.T) {
 		if steps := c.Health().GetSteps(); len(steps) != 1 || !strings.Contains(steps[0], "confirm-settings") {
 			t.Errorf("the steps in the status are %q, want the advice to confirm the settings", steps)
 		}
-		c.Must(c.Any().Catalog.SetUnconfirmed(c.Context(), ""))
+		c.Must(c.Any().Catalog.Restore().SetUnconfirmed(c.Context(), ""))
 		c.Advance(10 * time.Minute)
 		c.Holds(id, "d")
 	})
@@ -161,7 +161,7 @@ func TestARecoveryFindsLostSnapshots(t *testing.T) {
 		recoverFromOneMember(c, old)
 		c.Start()
 		want = append(want, c.Snapshot())
-		rows, err := c.Any().Catalog.Snapshots(c.Context())
+		rows, err := c.Any().Catalog.SnapshotsHandle().List(c.Context())
 		c.Must(err)
 		var got []string
 		for _, row := range rows {
@@ -176,18 +176,18 @@ func TestARecoveryFindsLostSnapshots(t *testing.T) {
 func TestARecoveryKeepsASnapshotWhoseEndWasLost(t *testing.T) {
 	nodetest.Run(t, nodetest.Options{Flags: []string{"--snapshot-every=0"}}, func(t *testing.T, c *nodetest.Cluster) {
 		id := c.Snapshot()
-		rows, err := c.Any().Catalog.Snapshots(c.Context())
+		rows, err := c.Any().Catalog.SnapshotsHandle().List(c.Context())
 		c.Must(err)
 		stopBrokers(c)
 		cat, err := catalog.Open(c.Context(), c.KV, catalog.Options{})
 		c.Must(err)
 		taking := rows[0]
 		taking.State = catalog.SnapshotTaking
-		c.Must(cat.WriteSnapshot(c.Context(), rows[0], &taking))
+		c.Must(cat.SnapshotsHandle().Write(c.Context(), rows[0], &taking))
 		c.Must(catalog.NoteRecovered(c.Context(), c.KV))
 		c.Start()
 		c.Advance(10 * time.Minute)
-		if rows, err = cat.Snapshots(c.Context()); err != nil || len(rows) != 1 || rows[0].State != catalog.SnapshotKept {
+		if rows, err = cat.SnapshotsHandle().List(c.Context()); err != nil || len(rows) != 1 || rows[0].State != catalog.SnapshotKept {
 			t.Errorf("snapshots = %+v, %v; want %s to be kept", rows, err, id)
 		}
 	})

@@ -169,14 +169,14 @@ func TestARestoreHasTheNewestTokens(t *testing.T) {
 		defer c.PauseJob(job.Journal)()
 		for _, call := range []string{`Token/CreateToken {"name":"new","scopes":["read:t"]}`, `Token/RevokeToken {"id":"revoked"}`} {
 			calls(call)(c)
-			want, err := c.Any().Catalog.Tokens(c.Context())
+			want, err := c.Any().Catalog.Tokens().List(c.Context())
 			c.Must(err)
 			for i := range want {
 				want[i].Disabled = true
 			}
 			restored, _ := c.Restored(nodetest.CloneBucket(t, c.Bucket), restore.Options{})
 			// The first is the root token, which the new cluster replaces.
-			if got, err := restored.Any().Catalog.Tokens(c.Context()); err != nil || fmt.Sprint(got[1:]) != fmt.Sprint(want[1:]) {
+			if got, err := restored.Any().Catalog.Tokens().List(c.Context()); err != nil || fmt.Sprint(got[1:]) != fmt.Sprint(want[1:]) {
 				t.Errorf("after %s, the restored tokens are %v (error %v), want %v", call, got, err, want)
 			}
 		}
@@ -197,9 +197,9 @@ func TestTheJournalHasAllTokensAfterTheLargestChange(t *testing.T) {
 		for i := range catalog.MaxOps - 3 {
 			largest.Delete = append(largest.Delete, fmt.Sprint("x.", i))
 		}
-		version, err := cat.TokenVersion(c.Context())
+		version, err := cat.Tokens().Version(c.Context())
 		c.Must(err)
-		_, err = cat.ChangeTokens(c.Context(), version, largest)
+		_, err = cat.Tokens().Change(c.Context(), version, largest)
 		c.Must(err)
 		c.Any().Broker.Journal().Save(c.Context())
 		check("after the largest possible change", 1)

@@ -64,8 +64,8 @@ func TestARestoreOfANamespaceFromACopyLeavesOutAForgottenPurge(t *testing.T) {
 		c.Must(err)
 		c.Within(2*time.Hour, "the purge is forgotten", func() bool {
 			c.Advance(10 * time.Minute)
-			c.Must(c.Any().Catalog.ForgetPurged(c.Context()))
-			through, err := c.Any().Catalog.PurgedThrough(c.Context(), c.big.Stream)
+			c.Must(c.Any().Catalog.PurgedNames().Forget(c.Context()))
+			through, err := c.Any().Catalog.PurgedNames().Through(c.Context(), c.big.Stream)
 			return err == nil && through == 0
 		})
 		c.Must(journal.Checkpoint(c.Context(), c.Any().Catalog, c.Any().Store))

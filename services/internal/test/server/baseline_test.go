@@ -73,7 +73,7 @@ func (c oldCluster) register(id meta.BrokerID, level uint16, lease time.Duration
 	features := catalog.KnownFeatures()
 	maps.DeleteFunc(features, func(_ string, needed uint16) bool { return needed > level })
 	row := catalog.BrokerRow{ID: id, Storage: meta.StorageID{id[0]}, Boot: 1, Start: 1, Level: level, Features: slices.Sorted(maps.Keys(features))}
-	return c.catalog().Register(c.Context(), row, lease)
+	return c.catalog().BrokersHandle().RegisterReplacing(c.Context(), row, lease)
 }
 
 // startAll starts all brokers at once. The function that it returns waits until they serve.
@@ -91,7 +91,7 @@ func (c oldCluster) startAll() (wait func()) {
 }
 
 func (c oldCluster) keptSnapshots() []catalog.SnapshotRow {
-	rows, err := c.catalog().Snapshots(c.Context())
+	rows, err := c.catalog().SnapshotsHandle().List(c.Context())
 	c.Must(err)
 	return slices.DeleteFunc(rows, func(row catalog.SnapshotRow) bool { return row.State != catalog.SnapshotKept })
 }
@@ -261,7 +261,7 @@ func TestTheUpgradeSurvivesAKillAtEachStep(t *testing.T) {
 			defer c.Nodes[0].Faults.Hold(fault.Fault{Op: fault.Put, Key: "snapshots/"}).Release()
 			c.Start()
 			c.Eventually("the snapshot has begun", func() bool {
-				rows, err := c.catalog().Snapshots(c.Context())
+				rows, err := c.catalog().SnapshotsHandle().List(c.Context())
 				return err == nil && len(rows) > 0
 			})
 			c.Kill()

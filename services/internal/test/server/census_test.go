@@ -53,7 +53,7 @@ func TestStatusKeepsExactCountsWithoutReadingEveryRow(t *testing.T) {
 			t.Errorf("%d shards are healthy after listing %d rows, want 1026 after a few", healthy, listed.Load())
 		}
 		for _, p := range placements {
-			leads, _, err := c.Any().Catalog.Load(t.Context(), p.Row.Leader.Broker)
+			leads, _, err := c.Any().Catalog.Shards().Load(t.Context(), p.Row.Leader.Broker)
 			if err != nil || p.Shards != leads {
 				t.Errorf("the census has %d shards led by %s, want %d (%v)", p.Shards, p.Row.Leader.Broker, leads, err)
 			}

@@ -25,7 +25,7 @@ func partialFault(name string) nodetest.PartialFault {
 }
 
 func controllerSeenBy(c *nodetest.Cluster, n *nodetest.Node) *nodetest.Node {
-	id, err := n.Catalog.Controller(c.Context())
+	id, err := n.Catalog.Elections().Controller(c.Context())
 	if err != nil {
 		c.T.Fatal(err)
 	}
@@ -35,7 +35,7 @@ func controllerSeenBy(c *nodetest.Cluster, n *nodetest.Node) *nodetest.Node {
 // leadersSeenBy returns the leader of every shard that is awake, internal ones included.
 func leadersSeenBy(c *nodetest.Cluster, n *nodetest.Node) map[meta.ShardID]meta.BrokerID {
 	leaders := map[meta.ShardID]meta.BrokerID{}
-	for row, err := range n.Catalog.EachServed(c.Context()) {
+	for row, err := range n.Catalog.Shards().EachServed(c.Context()) {
 		if err != nil {
 			c.T.Fatal(err)
 		}

@@ -31,7 +31,7 @@ func TestClusterWorksAtTheDocumentedLatency(t *testing.T) {
 		state := func() (meta.Epoch, uint64) {
 			row, err := c.Any().Catalog.Shard(c.Context(), id)
 			c.Must(err)
-			counted, err := c.Any().Catalog.BucketState(c.Context())
+			counted, err := c.Any().Catalog.BucketClaim().State(c.Context())
 			c.Must(err)
 			return row.Epoch, counted.Registrations
 		}

@@ -76,7 +76,7 @@ func (f figures) addStreams(c *nodetest.Cluster) {
 	} {
 		stream, err := n.Catalog.Stream(ctx, name)
 		c.Must(err)
-		shards, err := n.Catalog.Shards(ctx, stream)
+		shards, err := n.Catalog.Shards().Of(ctx, stream)
 		c.Must(err)
 		for _, row := range shards {
 			stats := n.Broker.ReplicaStats(ctx, row.ID)

@@ -45,7 +45,7 @@ func trimTo(t *testing.T, n *servicetest.Node, id meta.ShardID, to meta.Offset) 
 
 func wantNoNotes(t *testing.T, n *servicetest.Node) {
 	t.Helper()
-	if notes, err := n.Catalog.GarbageNotes(t.Context()); err != nil || len(notes) > 0 {
+	if notes, err := n.Catalog.Garbage().Notes(t.Context()); err != nil || len(notes) > 0 {
 		t.Errorf("notes in the catalog = %+v, %v, want none", notes, err)
 	}
 }
@@ -238,14 +238,14 @@ func TestT14_AuditFindsGarbageWithoutANote(t *testing.T) {
 		brokertest.AwaitHibernation(n, 3*time.Minute, id)
 		n.Kill()
 		before := brokertest.Row(t, n, id)
-		notes, err := n.Catalog.GarbageNotes(t.Context())
+		notes, err := n.Catalog.Garbage().Notes(t.Context())
 		if err != nil || len(notes) != 1 {
 			t.Fatalf("notes = %+v, %v, want one", notes, err)
 		}
-		if err := n.Catalog.ClearGarbage(t.Context(), id, notes[0].Revision); err != nil {
+		if err := n.Catalog.Garbage().Clear(t.Context(), id, notes[0].Revision); err != nil {
 			t.Fatal(err)
 		}
-		if err := n.Catalog.RestartAudit(t.Context()); err != nil {
+		if err := n.Catalog.Garbage().RestartAudit(t.Context()); err != nil {
 			t.Fatal(err)
 		}
 		n.Restart(nil)

@@ -67,7 +67,7 @@ func TestInterruptedWakeOfASoleMemberIsFinished(t *testing.T) {
 		row, err := c.Node("a").Catalog.Shard(c.Context(), id)
 		c.Must(err)
 		other, boot := c.Node("b").Broker.Identity()
-		_, err = c.Node("a").Catalog.Grant(c.Context(), row, other, boot, []meta.Member{other})
+		_, err = c.Node("a").Catalog.Shards().Grant(c.Context(), row, other, boot, []meta.Member{other})
 		c.Must(err)
 		c.Advance(4 * time.Minute)
 		checkExpired(t, c, id)

@@ -34,7 +34,7 @@ func (g *gauge) measure(ctx context.Context, t *Tenant, sizes bool) (m Measureme
 		return m, nil
 	}
 	if !sizes || time.Since(g.countedAt) >= rowsRest {
-		rows, err := g.catalog.RecentUsage(ctx, g.namespace)
+		rows, err := g.catalog.Quotas().RecentUsage(ctx, g.namespace)
 		if _, counting := errors.AsType[*meta.Throttled](err); counting {
 			return m, nil
 		}
@@ -91,7 +91,7 @@ func (r *Registry) shardChanged(c catalog.RowChange) {
 // Report measures a namespace for a client, which need not have a quota. It reads about 10,000 streams at most. For
 // a larger namespace it returns the tenant's last measurement, and without one it counts the other shards as unmeasured.
 func (r *Registry) Report(ctx context.Context, namespace string) (m Measurement, err error) {
-	if m.Rows, err = r.catalog.RecentUsage(ctx, namespace); err != nil {
+	if m.Rows, err = r.catalog.Quotas().RecentUsage(ctx, namespace); err != nil {
 		return m, err
 	}
 	m.Streams = m.Rows.Streams

@@ -55,7 +55,7 @@ func (r *Registry) Run(ctx context.Context) error {
 			read, err = r.Reload(ctx)
 			return count(ctx, err)
 		},
-		Await: func(ctx context.Context) error { return count(ctx, r.catalog.AwaitQuotas(ctx, read)) },
+		Await: func(ctx context.Context) error { return count(ctx, r.catalog.Quotas().Await(ctx, read)) },
 	}
 	return job.RunAll(ctx, follow.Run, r.measurements.Run, r.followShards)
 }
@@ -86,7 +86,7 @@ func (r *Registry) Reload(ctx context.Context) (catalog.Revision, error) {
 	case <-ctx.Done():
 		return 0, context.Cause(ctx)
 	}
-	rows, at, err := r.catalog.Quotas(ctx)
+	rows, at, err := r.catalog.Quotas().List(ctx)
 	if at == 0 {
 		return 0, err
 	}

@@ -1,0 +1,91 @@
+package catalog
+
+// KafkaBrokers returns the handle of type [KafkaBrokers].
+func (c *Catalog) KafkaBrokers() KafkaBrokers { return KafkaBrokers{c} }
+
+// DataDirs returns the handle of type [DataDirs].
+func (c *Catalog) DataDirs() DataDirs { return DataDirs{c} }
+
+// Elections returns the handle of type [Elections].
+func (c *Catalog) Elections() Elections { return Elections{c} }
+
+// BucketClaim returns the handle of type [BucketClaim].
+func (c *Catalog) BucketClaim() BucketClaim { return BucketClaim{c} }
+
+// Clock returns the handle of type [Clock].
+func (c *Catalog) Clock() Clock { return Clock{c} }
+
+// Undeletes returns the handle of type [Undeletes].
+func (c *Catalog) Undeletes() Undeletes { return Undeletes{c} }
+
+// Retentions returns the handle of type [Retentions].
+func (c *Catalog) Retentions() Retentions { return Retentions{c} }
+
+// Deadlines returns the handle of type [Deadlines].
+func (c *Catalog) Deadlines() Deadlines { return Deadlines{c} }
+
+// PurgedNames returns the handle of type [PurgedNames].
+func (c *Catalog) PurgedNames() PurgedNames { return PurgedNames{c} }
+
+// Packs returns the handle of type [Packs].
+func (c *Catalog) Packs() Packs { return Packs{c} }
+
+// Feeds returns the handle of type [Feeds].
+func (c *Catalog) Feeds() Feeds { return Feeds{c} }
+
+// FeedBacklogs returns the handle of type [FeedBacklogs].
+func (c *Catalog) FeedBacklogs() FeedBacklogs { return FeedBacklogs{c} }
+
+// Garbage returns the handle of type [Garbage].
+func (c *Catalog) Garbage() Garbage { return Garbage{c} }
+
+// Damage returns the handle of type [DamageNotes].
+func (c *Catalog) Damage() DamageNotes { return DamageNotes{c} }
+
+// Journal returns the handle of type [JournalWriter].
+func (c *Catalog) Journal() JournalWriter { return JournalWriter{c} }
+
+// LeftOutStreams returns the handle of type [LeftOutStreams].
+func (c *Catalog) LeftOutStreams() LeftOutStreams { return LeftOutStreams{c} }
+
+// Timelines returns the handle of type [Timelines].
+func (c *Catalog) Timelines() Timelines { return Timelines{c} }
+
+// Tokens returns the handle of type [Tokens].
+func (c *Catalog) Tokens() Tokens { return Tokens{c} }
+
+// Quotas returns the handle of type [Quotas].
+func (c *Catalog) Quotas() Quotas { return Quotas{c} }
+
+// rowCounts returns the handle of type [rowCounts].
+func (c *Catalog) rowCounts() rowCounts { return rowCounts{c} }
+
+// Restore returns the handle of type [Restore].
+func (c *Catalog) Restore() Restore { return Restore{c} }
+
+// Setbacks returns the handle of type [Setbacks].
+func (c *Catalog) Setbacks() Setbacks { return Setbacks{c} }
+
+// BrokersHandle returns the handle of type [Brokers].
+func (c *Catalog) BrokersHandle() Brokers { return Brokers{c} }
+
+// NamespacesHandle returns the handle of type [Namespaces].
+func (c *Catalog) NamespacesHandle() Namespaces { return Namespaces{c} }
+
+// StreamsHandle returns the handle of type [Streams].
+func (c *Catalog) StreamsHandle() Streams { return Streams{c} }
+
+// Shards returns the handle of type [Shards].
+func (c *Catalog) Shards() Shards { return Shards{c} }
+
+// TombstonesHandle returns the handle of type [Tombstones].
+func (c *Catalog) TombstonesHandle() Tombstones { return Tombstones{c} }
+
+// PurgesHandle returns the handle of type [Purges].
+func (c *Catalog) PurgesHandle() Purges { return Purges{c} }
+
+// PackPurgesHandle returns the handle of type [PackPurges].
+func (c *Catalog) PackPurgesHandle() PackPurges { return PackPurges{c} }
+
+// SnapshotsHandle returns the handle of type [Snapshots].
+func (c *Catalog) SnapshotsHandle() Snapshots { return Snapshots{c} }
