@@ -19,6 +19,14 @@ const auditRequests = 16
 // OffsetRange is the offsets from First up to, but not including, Next.
 type OffsetRange struct{ First, Next meta.Offset }
 
+// Auditor searches the bucket for the missing and damaged objects of a shard, and for the segments and
+// slices that can stand in for a lost list. It writes nothing. It is safe for concurrent use.
+type Auditor struct {
+	s *Store
+	// timelines limit the objects of a shard to those of its own history. See [Salvager.Follow].
+	timelines map[meta.ShardID]meta.Timeline
+}
+
 // Audit says which of a shard's archived records the bucket still has.
 type Audit struct {
 	// Segments and Packed cover the archived offsets without a gap. A run of offsets for which no segment
@@ -32,7 +40,7 @@ type Audit struct {
 	holes       []OffsetRange // the offsets of Packed that no pack holds
 	missing     map[string]bool
 	compactions map[string]*segment.Compaction // of the compacted segments that a listing found, by key
-	auditor     *auditor
+	run         *auditRun
 }
 
 // Lost returns the runs of offsets, from start on, whose segments or slices are missing.
@@ -62,11 +70,11 @@ func (a *Audit) unnamed(ctx context.Context) ([]meta.SegmentRef, error) {
 	for i := range a.Segments {
 		named[a.Segments[i].Key] = true
 	}
-	m := a.auditor.m
-	found, err := a.auditor.describeAll(ctx, &IndexRef{FirstLSN: 1, NextLSN: m.ArchivedEnd, NextOffset: m.NextOffset}, named)
+	m := a.run.m
+	found, err := a.run.describeAll(ctx, &IndexRef{FirstLSN: 1, NextLSN: m.ArchivedEnd, NextOffset: m.NextOffset}, named)
 	return slices.DeleteFunc(found, func(ref meta.SegmentRef) bool {
 		k, _ := ParseSegmentKey(ref.Key)
-		return !a.auditor.continues(k.Lineage, ref.NextOffset)
+		return !a.run.continues(k.Lineage, ref.NextOffset)
 	}), err
 }
 
@@ -80,77 +88,79 @@ func (a *Audit) LastIntact() *meta.SegmentRef {
 	return nil
 }
 
-// AuditManifest checks every object that a manifest names. An object counts as missing only
+// CheckManifest checks every object that a manifest names. An object counts as missing only
 // if the store answers "not found" to a request for its key, or it is truncated; any other failure is an error.
 // Base is the range of the shard's row that limits what earlier lineages may contribute.
-func (s *Store) AuditManifest(ctx context.Context, m *Manifest, base Inheritance) (*Audit, error) {
-	return s.auditLists(ctx, m, base, new(IndexRef))
+func (a *Auditor) CheckManifest(ctx context.Context, m *Manifest, base Inheritance) (*Audit, error) {
+	return a.auditLists(ctx, m, base, new(IndexRef))
 }
 
 // auditLists also finds the segments and slices of a range that follows the manifest's lists.
-func (s *Store) auditLists(ctx context.Context, m *Manifest, base Inheritance, rest *IndexRef) (*Audit, error) {
-	a, err := s.newAuditor(ctx, m, base)
+func (a *Auditor) auditLists(ctx context.Context, m *Manifest, base Inheritance, rest *IndexRef) (*Audit, error) {
+	run, err := a.begin(ctx, m, base)
 	if err != nil {
 		return nil, err
 	}
-	if err := a.indexes(ctx, m.Older); err != nil {
+	if err := run.indexes(ctx, m.Older); err != nil {
 		return nil, err
 	}
-	if err := a.add(ctx, m.Segments); err != nil {
+	if err := run.add(ctx, m.Segments); err != nil {
 		return nil, err
 	}
 	if rest.FirstOffset < rest.NextOffset {
-		if err := a.relist(ctx, rest); err != nil {
+		if err := run.relist(ctx, rest); err != nil {
 			return nil, err
 		}
 	}
-	return a.finish(ctx)
+	return run.finish(ctx)
 }
 
-// AuditSegments is [Store.AuditManifest] for a manifest that is lost. Outline has that
+// CheckSegments is [Auditor.CheckManifest] for a manifest that is lost. Outline has that
 // manifest's fields but for its lists, which are rebuilt from the segments in the bucket.
-func (s *Store) AuditSegments(ctx context.Context, outline *Manifest, base Inheritance) (*Audit, error) {
-	a, err := s.newAuditor(ctx, outline, base)
+func (a *Auditor) CheckSegments(ctx context.Context, outline *Manifest, base Inheritance) (*Audit, error) {
+	run, err := a.begin(ctx, outline, base)
 	if err != nil {
 		return nil, err
 	}
 	whole := IndexRef{FirstLSN: 1, NextLSN: outline.ArchivedEnd, FirstOffset: outline.StartOffset, NextOffset: outline.NextOffset}
-	if err := a.relist(ctx, &whole); err != nil {
+	if err := run.relist(ctx, &whole); err != nil {
 		return nil, err
 	}
-	return a.finish(ctx)
+	return run.finish(ctx)
 }
 
-type auditor struct {
+// auditRun is the audit of one manifest while it runs.
+type auditRun struct {
 	Audit
-	s      *Store
-	m      *Manifest
-	base   Inheritance
-	listed map[string]int64 // the sizes of the shard's segments, by key
+	auditor *Auditor
+	s       *Store
+	m       *Manifest
+	base    Inheritance
+	listed  map[string]int64 // the sizes of the shard's segments, by key
 	// entries are the shard's slices. They stand in for segments that a listing does not find.
 	entries  []pack.Entry
 	timeline meta.Timeline
 }
 
-func (s *Store) newAuditor(ctx context.Context, m *Manifest, base Inheritance) (*auditor, error) {
-	a := &auditor{Audit: Audit{missing: map[string]bool{}, compactions: map[string]*segment.Compaction{}}, s: s, m: m, base: base, listed: map[string]int64{}}
-	for info, err := range s.bucket.List(ctx, segmentPrefix(m.Shard), "") {
+func (a *Auditor) begin(ctx context.Context, m *Manifest, base Inheritance) (*auditRun, error) {
+	run := &auditRun{Audit: Audit{missing: map[string]bool{}, compactions: map[string]*segment.Compaction{}}, auditor: a, s: a.s, m: m, base: base, listed: map[string]int64{}}
+	for info, err := range a.s.bucket.List(ctx, segmentPrefix(m.Shard), "") {
 		if err != nil {
 			return nil, err
 		}
-		a.listed[info.Key] = info.Size
+		run.listed[info.Key] = info.Size
 	}
-	a.auditor = a
+	run.Audit.run = run
 	var err error
-	a.entries, err = s.Slices(ctx, m.Shard)
-	a.timeline = s.timelineOf(m.Shard, m.Lineage, a.entries)
-	if f := s.timelines[m.Shard].Continued(m.Lineage); base == (Inheritance{}) {
-		a.base = Inheritance{f.Lineage, f.Next}
+	run.entries, err = a.s.packs.Slices(ctx, m.Shard)
+	run.timeline = a.timelineOf(m.Shard, m.Lineage, run.entries)
+	if f := a.timelines[m.Shard].Continued(m.Lineage); base == (Inheritance{}) {
+		run.base = Inheritance{f.Lineage, f.Next}
 	}
-	return a, err
+	return run, err
 }
 
-func (a *auditor) add(ctx context.Context, refs []meta.SegmentRef) error {
+func (a *auditRun) add(ctx context.Context, refs []meta.SegmentRef) error {
 	for i := range refs {
 		switch r := &refs[i]; {
 		case !a.m.live(r.NextOffset):
@@ -166,7 +176,7 @@ func (a *auditor) add(ctx context.Context, refs []meta.SegmentRef) error {
 	return nil
 }
 
-func (a *auditor) indexes(ctx context.Context, refs []IndexRef) error {
+func (a *auditRun) indexes(ctx context.Context, refs []IndexRef) error {
 	for i := range refs {
 		ref := &refs[i]
 		if !a.m.live(ref.NextOffset) {
@@ -193,10 +203,10 @@ func (a *auditor) indexes(ctx context.Context, refs []IndexRef) error {
 }
 
 // finish asks for each segment that the listing did not show, because an omission proves nothing.
-func (a *auditor) finish(ctx context.Context) (_ *Audit, err error) {
+func (a *auditRun) finish(ctx context.Context) (_ *Audit, err error) {
 	a.Packed = slices.Concat(a.Packed, a.m.Packed)
 	slices.SortFunc(a.Packed, func(x, y PackedRange) int { return cmp.Compare(x.First, y.First) })
-	if a.holes, _, err = a.s.missingSlices(ctx, a.m.Shard, a.Packed); err != nil {
+	if a.holes, _, err = a.auditor.missingSlices(ctx, a.m.Shard, a.Packed); err != nil {
 		return nil, err
 	}
 	gone := make([]bool, len(a.Segments))
@@ -230,19 +240,19 @@ func (a *auditor) finish(ctx context.Context) (_ *Audit, err error) {
 // MissingAt returns the key of the object that holds, or lists, the first record of a manifest
 // at or after an offset, if the store reports that object as not found. Otherwise it returns "".
 // For a packed record that no directory lists, the key is the folder of the packs.
-func (s *Store) MissingAt(ctx context.Context, m *Manifest, offset meta.Offset) (key string, err error) {
+func (a *Auditor) MissingAt(ctx context.Context, m *Manifest, offset meta.Offset) (key string, err error) {
 	if at := max(offset, m.StartOffset); m.packedWithin(at, at+1) {
-		_, key, err = s.missingSlices(ctx, m.Shard, clipPacked(m.Packed, at, at+1))
+		_, key, err = a.missingSlices(ctx, m.Shard, clipPacked(m.Packed, at, at+1))
 		return key, err
 	}
-	ref, err := s.find(ctx, m, aboveOffset(max(offset, m.StartOffset)))
+	ref, err := a.s.find(ctx, m, aboveOffset(max(offset, m.StartOffset)))
 	if index, ok := errors.AsType[*missingError](err); ok {
 		return index.key, nil
 	}
 	if err != nil || ref == nil {
 		return "", err
 	}
-	if _, err = s.bucket.Head(ctx, ref.Key); missing(err) {
+	if _, err = a.s.bucket.Head(ctx, ref.Key); missing(err) {
 		return ref.Key, nil
 	}
 	return "", err

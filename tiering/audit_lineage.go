@@ -12,7 +12,7 @@ import (
 // bucket, and must never stand in for those of the shard's own history.
 
 // restoredOf returns the offset from which a restore is known to have discarded a lineage's records.
-func (a *auditor) restoredOf(lineage meta.Lineage) meta.Offset {
+func (a *auditRun) restoredOf(lineage meta.Lineage) meta.Offset {
 	limit := a.timeline.Bound(lineage)
 	for i := range a.entries {
 		if own := a.m.Lineage.Generation(); own > lineage.Generation() && own == a.entries[i].Lineage.Generation() {
@@ -23,7 +23,7 @@ func (a *auditor) restoredOf(lineage meta.Lineage) meta.Offset {
 }
 
 // continues reports whether the shard's history is proven to have a lineage's records up to an offset.
-func (a *auditor) continues(lineage meta.Lineage, next meta.Offset) bool {
+func (a *auditRun) continues(lineage meta.Lineage, next meta.Offset) bool {
 	if f, known := a.timeline.Find(lineage); lineage == a.m.Lineage || known && !f.Discarded && next <= f.Next {
 		return true
 	}
@@ -40,7 +40,7 @@ func (v *Salvager) firstAppended(ctx context.Context, lineage meta.Lineage, obje
 		if o.kind != GarbageSegment || o.since.Lineage != lineage {
 			continue
 		}
-		if _, compaction, err := v.s.describe(ctx, o.key); err != nil && !missingOrCorrupt(err) {
+		if _, compaction, err := v.s.auditor.describe(ctx, o.key); err != nil && !missingOrCorrupt(err) {
 			return 0, err
 		} else if compaction == nil {
 			return o.since.Mark, nil

@@ -38,14 +38,14 @@ func TestALostIndexObjectIsRebuiltFromItsSegments(t *testing.T) {
 	}
 	refs := w.allSegments(w.manifest)
 	w.removeKeys(w.manifest.Older[0].Key, refs[0].Key, refs[2].Key)
-	a, err := w.s.AuditManifest(t.Context(), w.manifest, Inheritance{})
+	a, err := w.s.Auditor().CheckManifest(t.Context(), w.manifest, Inheritance{})
 	if err != nil {
 		t.Fatal(err)
 	}
 	if want := []OffsetRange{{0, 2}, {4, 6}}; !a.Relisted || !slices.Equal(a.Lost(0), want) {
 		t.Errorf("audit: relisted %v, lost %v; want true and %v", a.Relisted, a.Lost(0), want)
 	}
-	if _, err := w.s.RebuildManifest(t.Context(), w.manifest, a); err != nil {
+	if _, err := w.s.Mender().RebuildManifest(t.Context(), w.manifest, a); err != nil {
 		t.Fatal(err)
 	}
 	m, err := w.s.LoadManifest(t.Context(), w.shard, w.manifest.ID())
@@ -68,11 +68,11 @@ func TestALostManifestOfManySegmentsIsRebuilt(t *testing.T) {
 		refs = append(refs, ref)
 	}
 	outline := &Manifest{Shard: w.shard, Lineage: w.lin, Mark: w.lsn(), Epoch: w.epoch, Level: 1, ArchivedEnd: w.archivedEnd(), NextOffset: w.next, Vector: w.vector}
-	a, err := w.s.AuditSegments(t.Context(), outline, Inheritance{})
+	a, err := w.s.Auditor().CheckSegments(t.Context(), outline, Inheritance{})
 	if err != nil {
 		t.Fatal(err)
 	}
-	m, err := w.s.RebuildManifest(t.Context(), outline, a)
+	m, err := w.s.Mender().RebuildManifest(t.Context(), outline, a)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -93,7 +93,7 @@ func TestAuditDoesNotTrustWhatAListingOmits(t *testing.T) {
 	w.append(3)
 	w.archive()
 	w.s.bucket = emptyListings{w.b}
-	if a, err := w.s.AuditManifest(t.Context(), w.manifest, Inheritance{}); err != nil || len(a.Lost(0)) > 0 {
+	if a, err := w.s.Auditor().CheckManifest(t.Context(), w.manifest, Inheritance{}); err != nil || len(a.Lost(0)) > 0 {
 		t.Errorf("audit = %+v, %v; want nothing lost", a, err)
 	}
 }

@@ -5,9 +5,12 @@ import (
 	"errors"
 	"math"
 	"strings"
+	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/tiering/bucket"
 )
 
 // Claim is one cluster's claim on the prefix, as its object says.
@@ -31,7 +34,7 @@ type ClaimOptions struct {
 	Least uint32
 }
 
-// Claimed is the outcome of [Store.Claim].
+// Claimed is the outcome of [Ownership.Claim].
 type Claimed struct {
 	Claim
 	Fresh    bool    // made now, not found
@@ -39,6 +42,37 @@ type Claimed struct {
 	// Wait is how long deletes of an owner before may still arrive: nothing that
 	// was listed earlier may be relied on. 0 when there was no other.
 	Wait time.Duration
+}
+
+// Ownership is a store's claim on the bucket's prefix, and what the store knows of other claims and of
+// the level markers among them. Nothing may be archived or deleted without a claim. It is safe for concurrent use.
+type Ownership struct {
+	client  *client
+	bucket  bucket.Bucket
+	cluster meta.ClusterID
+	window  time.Duration // the delete window of a new claim
+	now     func() time.Time
+	lost    func(error) // may be nil; see [Events]
+
+	marked atomic.Uint32 // the newest generation whose level marker was seen
+
+	mu    sync.Mutex // guards what follows; never held over a request
+	claim claimState
+	rival Claim // the newest claim of another cluster that a check has seen
+}
+
+func newOwnership(c *client) *Ownership {
+	o := &c.opt
+	return &Ownership{client: c, bucket: c.bucket, cluster: o.Cluster, window: o.DeleteWindow, now: o.Now, lost: o.Events.ClaimLost}
+}
+
+// observe takes over the generation and the level marker that another store knows, but not its claim.
+func (o *Ownership) observe(other *Ownership) {
+	generation := other.Generation()
+	o.marked.Store(other.marked.Load())
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	o.claim.sought = generation
 }
 
 type claimState struct {
@@ -84,14 +118,14 @@ func parseClaimKey(key string) (generation uint32, cluster meta.ClusterID, err e
 }
 
 // Claims reads every claim in the prefix, oldest first.
-func (s *Store) Claims(ctx context.Context) ([]Claim, error) {
+func (o *Ownership) Claims(ctx context.Context) ([]Claim, error) {
 	var keys []string
-	for info, err := range s.bucket.List(ctx, claimFolder, "") {
+	for info, err := range o.bucket.List(ctx, claimFolder, "") {
 		if err != nil {
 			return nil, err
 		}
 		if generation, ok := ParseMarkerKey(info.Key); ok {
-			s.sawMarker(generation)
+			o.sawMarker(generation)
 			continue
 		}
 		keys = append(keys, info.Key)
@@ -100,9 +134,9 @@ func (s *Store) Claims(ctx context.Context) ([]Claim, error) {
 	for _, key := range keys {
 		gen, id, err := parseClaimKey(key)
 		if err != nil {
-			return nil, meta.Errorf(meta.ErrForeign, "%s below %s is not a claim in a known format; give varve a prefix of its own", key, s.bucket.Location())
+			return nil, meta.Errorf(meta.ErrForeign, "%s below %s is not a claim in a known format; give varve a prefix of its own", key, o.bucket.Location())
 		}
-		c, err := s.loadClaim(ctx, gen, id)
+		c, err := o.loadClaim(ctx, gen, id)
 		if err != nil {
 			return nil, err
 		}
@@ -131,8 +165,8 @@ func newest(claims []Claim) []Claim {
 //   - a new claim is put first and believed only after a listing shows it alone.
 //
 // When an outcome is unknown the error is a [meta.ErrUnavailable]; call again.
-func (s *Store) Claim(ctx context.Context, o ClaimOptions) (Claimed, error) {
-	claims, err := s.Claims(ctx)
+func (o *Ownership) Claim(ctx context.Context, options ClaimOptions) (Claimed, error) {
+	claims, err := o.Claims(ctx)
 	if err != nil {
 		return Claimed{}, err
 	}
@@ -142,144 +176,164 @@ func (s *Store) Claim(ctx context.Context, o ClaimOptions) (Claimed, error) {
 		next = top[0].Generation + 1
 	}
 	if len(top) == 1 && !top[0].Released {
-		if top[0].Cluster == s.opt.Cluster {
-			return s.hold(top[0], claims, false), nil
+		if top[0].Cluster == o.cluster {
+			return o.hold(top[0], claims, false), nil
 		}
-		if !o.Takeover {
-			return Claimed{}, s.foreign(top[0])
+		if !options.Takeover {
+			return Claimed{}, o.foreign(top[0])
 		}
 	}
 	if next > 0 {
-		next = max(next, o.Least)
+		next = max(next, options.Least)
 	} else {
-		return Claimed{}, meta.Errorf(meta.ErrExhausted, "claims below %s have reached the last generation; use another prefix", s.bucket.Location())
+		return Claimed{}, meta.Errorf(meta.ErrExhausted, "claims below %s have reached the last generation; use another prefix", o.bucket.Location())
 	}
-	return s.make(ctx, Claim{Generation: next, Cluster: s.opt.Cluster, Level: o.Level, Window: s.opt.DeleteWindow}, len(top) > 0)
+	return o.create(ctx, Claim{Generation: next, Cluster: o.cluster, Level: options.Level, Window: o.window}, len(top) > 0)
 }
 
-// make writes a claim. One that replaces another counts only once a listing shows it, because
+// create writes a claim. One that replaces another counts only once a listing shows it, because
 // the previous owner has no other way to find it.
-func (s *Store) make(ctx context.Context, c Claim, replaces bool) (Claimed, error) {
+func (o *Ownership) create(ctx context.Context, c Claim, replaces bool) (Claimed, error) {
 	b, err := encodeClaim(c)
 	if err != nil {
 		return Claimed{}, err
 	}
-	putErr := s.putSmall(ctx, claimKey(c.Generation, c.Cluster), b)
+	putErr := o.client.PutSmall(ctx, claimKey(c.Generation, c.Cluster), b)
 	// Whatever the put said, the listing tells. Each of two claimants puts before
 	// it lists, so at least one of them sees both; the other one's next check does.
 	var claims []Claim
 	if replaces {
-		claims, err = s.Claims(ctx)
+		claims, err = o.Claims(ctx)
 	} else {
-		claims, err = s.claimsWith(ctx, c.Generation)
+		claims, err = o.claimsWith(ctx, c.Generation)
 	}
 	if err != nil {
 		return Claimed{}, errors.Join(err, putErr)
 	}
 	top := newest(claims)
 	if len(top) == 1 && top[0] == c {
-		return s.hold(c, claims, true), nil
+		return o.hold(c, claims, true), nil
 	}
 	if putErr != nil && len(top) <= 1 {
 		return Claimed{}, putErr
 	}
 	for _, t := range top {
 		if t.Cluster != c.Cluster && t.Generation >= c.Generation {
-			return Claimed{}, s.foreign(t)
+			return Claimed{}, o.foreign(t)
 		}
 	}
-	return Claimed{}, meta.Errorf(meta.ErrUnavailable, "the claim of generation %d on %s does not exist yet; try again", c.Generation, s.bucket.Location())
+	return Claimed{}, meta.Errorf(meta.ErrUnavailable, "the claim of generation %d on %s does not exist yet; try again", c.Generation, o.bucket.Location())
 }
 
-func (s *Store) hold(c Claim, all []Claim, fresh bool) Claimed {
+func (o *Ownership) hold(c Claim, all []Claim, fresh bool) Claimed {
 	out := Claimed{Claim: c, Fresh: fresh}
-	for _, o := range all {
-		if o != c {
-			out.Previous = append(out.Previous, o)
+	for _, other := range all {
+		if other != c {
+			out.Previous = append(out.Previous, other)
 		}
-		if o.Cluster != c.Cluster {
-			out.Wait = max(out.Wait, o.Window)
+		if other.Cluster != c.Cluster {
+			out.Wait = max(out.Wait, other.Window)
 		}
 	}
-	s.mu.Lock()
-	s.claim = claimState{held: &c}
-	s.mu.Unlock()
+	o.mu.Lock()
+	o.claim = claimState{held: &c}
+	o.mu.Unlock()
 	return out
 }
 
-func (s *Store) foreign(c Claim) error {
-	return meta.Errorf(meta.ErrForeign, "bucket %s is claimed by cluster %s (generation %d), this is cluster %s: use a prefix of its own", s.bucket.Location(), c.Cluster, c.Generation, s.opt.Cluster)
+func (o *Ownership) foreign(c Claim) error {
+	return meta.Errorf(meta.ErrForeign, "bucket %s is claimed by cluster %s (generation %d), this is cluster %s: use a prefix of its own", o.bucket.Location(), c.Cluster, c.Generation, o.cluster)
 }
 
 // Generation is that of the claim held. Until one is held, it is the generation that
-// [Store.FindClaim] was asked for, or 0.
-func (s *Store) Generation() uint32 {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.claim.held == nil {
-		return s.claim.sought
+// [Ownership.FindClaim] was asked for, or 0.
+func (o *Ownership) Generation() uint32 {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if o.claim.held == nil {
+		return o.claim.sought
 	}
-	return s.claim.held.Generation
+	return o.claim.held.Generation
 }
 
 // CheckClaim looks whether the claim still stands: a [meta.ErrForeign] when it
 // doesn't, and then nothing may be archived or deleted any more.
-func (s *Store) CheckClaim(ctx context.Context) error {
-	s.mu.Lock()
-	held := s.claim.held
-	s.mu.Unlock()
+func (o *Ownership) CheckClaim(ctx context.Context) error {
+	o.mu.Lock()
+	held := o.claim.held
+	o.mu.Unlock()
 	if held == nil {
-		return meta.Errorf(meta.ErrForeign, "bucket %s is not claimed by this store", s.bucket.Location())
+		return meta.Errorf(meta.ErrForeign, "bucket %s is not claimed by this store", o.bucket.Location())
 	}
-	begun := s.opt.Now()
-	claims, err := s.claimsWith(ctx, held.Generation)
+	begun := o.now()
+	claims, err := o.claimsWith(ctx, held.Generation)
 	if err != nil {
 		return err
 	}
 	top := newest(claims)
 	// A claim that was written again after damage may have another level.
 	if len(top) != 1 || top[0].Generation != held.Generation || top[0].Cluster != held.Cluster || top[0].Released {
-		err = meta.Errorf(meta.ErrForeign, "bucket %s is no longer claimed by cluster %s: its claim of generation %d is gone", s.bucket.Location(), s.opt.Cluster, held.Generation)
+		err = meta.Errorf(meta.ErrForeign, "bucket %s is no longer claimed by cluster %s: its claim of generation %d is gone", o.bucket.Location(), o.cluster, held.Generation)
 		for _, c := range top {
-			if c.Cluster != s.opt.Cluster && c.Generation > held.Generation {
-				err = s.replacedBy(c)
-			} else if c.Cluster != s.opt.Cluster {
-				err = s.foreign(c)
+			if c.Cluster != o.cluster && c.Generation > held.Generation {
+				err = o.replacedBy(c)
+			} else if c.Cluster != o.cluster {
+				err = o.foreign(c)
 			}
 		}
-		s.mu.Lock()
-		s.claim.checked = time.Time{}
-		s.mu.Unlock()
-		if f := s.opt.Events.ClaimLost; f != nil {
+		o.mu.Lock()
+		o.claim.checked = time.Time{}
+		o.mu.Unlock()
+		if f := o.lost; f != nil {
 			f(err)
 		}
 		return err
 	}
-	s.mu.Lock()
-	s.claim.checked = begun
-	s.mu.Unlock()
+	o.mu.Lock()
+	o.claim.checked = begun
+	o.mu.Unlock()
 	return nil
 }
 
 // deleteUntil returns until when deletes may be sent, after a check if the last
 // one is older than half the window.
-func (s *Store) deleteUntil(ctx context.Context) (time.Time, error) {
+func (o *Ownership) deleteUntil(ctx context.Context) (time.Time, error) {
 	for range 2 {
-		s.mu.Lock()
-		checked, held := s.claim.checked, s.claim.held
-		s.mu.Unlock()
-		if held != nil && !checked.IsZero() && since(checked, s.opt.Now()) < held.Window/2 {
+		o.mu.Lock()
+		checked, held := o.claim.checked, o.claim.held
+		o.mu.Unlock()
+		if held != nil && !checked.IsZero() && since(checked, o.now()) < held.Window/2 {
 			return checked.Add(held.Window), nil
 		}
-		if err := s.CheckClaim(ctx); err != nil {
+		if err := o.CheckClaim(ctx); err != nil {
 			return time.Time{}, err
 		}
 	}
-	return time.Time{}, meta.Errorf(meta.ErrUnavailable, "the check of the claim on %s took longer than half the delete window", s.bucket.Location())
+	return time.Time{}, meta.Errorf(meta.ErrUnavailable, "the check of the claim on %s took longer than half the delete window", o.bucket.Location())
 }
 
 // since is the time that has passed by the clock that says more: the monotonic one
 // stands still while the machine sleeps, the wall may be set back.
 func since(then, now time.Time) time.Duration {
 	return max(now.Sub(then), now.Round(0).Sub(then.Round(0)))
+}
+
+// NextGeneration is the generation that a new cluster's claim will have, so that
+// its catalog can be written before the claim is made. A prefix that another
+// cluster owns is a [meta.ErrForeign], unless it is to be taken over.
+func (o *Ownership) NextGeneration(ctx context.Context, takeover bool) (uint32, error) {
+	claims, err := o.Claims(ctx)
+	if err != nil {
+		return 0, err
+	}
+	top := newest(claims)
+	switch {
+	case len(top) == 0:
+		return 1, nil
+	case len(top) == 1 && !top[0].Released && top[0].Cluster != o.cluster && !takeover:
+		return 0, o.foreign(top[0])
+	case top[0].Generation+1 == 0:
+		return 0, meta.Errorf(meta.ErrExhausted, "claims below %s have reached the last generation; use another prefix", o.bucket.Location())
+	}
+	return top[0].Generation + 1, nil
 }

@@ -14,51 +14,51 @@ import (
 // ErrNoClaim says that a prefix holds no claim of any cluster. It is a [meta.ErrForeign].
 var ErrNoClaim = meta.Errorf(meta.ErrForeign, "the bucket holds no claim")
 
-// FindClaim finds this cluster's claim of the given generation and holds it, as [Store.Claim]
+// FindClaim finds this cluster's claim of the given generation and holds it, as [Ownership.Claim]
 // does, but never writes. The error is a [meta.ErrForeign] if the prefix is not this
 // cluster's, and [ErrNoClaim] if it is no cluster's.
-func (s *Store) FindClaim(ctx context.Context, generation uint32) (Claimed, error) {
-	s.mu.Lock()
-	s.claim.sought = generation
-	s.mu.Unlock()
-	claims, err := s.claimsWith(ctx, generation)
+func (o *Ownership) FindClaim(ctx context.Context, generation uint32) (Claimed, error) {
+	o.mu.Lock()
+	o.claim.sought = generation
+	o.mu.Unlock()
+	claims, err := o.claimsWith(ctx, generation)
 	if err != nil {
 		return Claimed{}, err
 	}
 	top := newest(claims)
 	if len(top) == 0 {
-		return Claimed{}, meta.Errorf(ErrNoClaim, "bucket %s holds no claim of cluster %s", s.bucket.Location(), s.opt.Cluster)
+		return Claimed{}, meta.Errorf(ErrNoClaim, "bucket %s holds no claim of cluster %s", o.bucket.Location(), o.cluster)
 	}
 	for _, c := range top {
-		if c.Cluster == s.opt.Cluster {
+		if c.Cluster == o.cluster {
 			continue
 		}
-		if slices.ContainsFunc(claims, func(c Claim) bool { return c.Cluster == s.opt.Cluster }) {
-			return Claimed{}, s.replacedBy(c)
+		if slices.ContainsFunc(claims, func(c Claim) bool { return c.Cluster == o.cluster }) {
+			return Claimed{}, o.replacedBy(c)
 		}
 		return Claimed{}, meta.Errorf(meta.ErrForeign, "bucket %s is claimed by cluster %s (generation %d), this is cluster %s: set --objects to this cluster's bucket",
-			s.bucket.Location(), c.Cluster, c.Generation, s.opt.Cluster)
+			o.bucket.Location(), c.Cluster, c.Generation, o.cluster)
 	}
 	if top[0].Generation != generation || top[0].Released {
 		return Claimed{}, meta.Errorf(meta.ErrForeign, "the claim on %s has generation %d and the catalog has %d: this catalog and this bucket do not belong together; check --objects, --data and the mounted volumes",
-			s.bucket.Location(), top[0].Generation, generation)
+			o.bucket.Location(), top[0].Generation, generation)
 	}
-	return s.hold(top[0], claims, false), nil
+	return o.hold(top[0], claims, false), nil
 }
 
 // replacedBy returns the error for a claim that has replaced this cluster's.
-func (s *Store) replacedBy(c Claim) error {
+func (o *Ownership) replacedBy(c Claim) error {
 	return meta.Errorf(meta.ErrForeign, "bucket %s is claimed by cluster %s (generation %d), which has replaced this cluster %s, as a restore does. "+
 		"If that was a mistake, do not start the restored cluster, and run `varve cluster take-back %[4]s --objects '%[5]s'`. "+
 		"To use this broker in the new cluster, move its data directory aside and start it with an empty one",
-		s.bucket.Location(), c.Cluster, c.Generation, s.opt.Cluster, strings.ReplaceAll(s.bucket.Location(), "'", "%27"))
+		o.bucket.Location(), c.Cluster, c.Generation, o.cluster, strings.ReplaceAll(o.bucket.Location(), "'", "%27"))
 }
 
 // ProbeClaim asks with one request whether the held claim still exists and is the newest, and
-// calls [Store.CheckClaim] if it is not.
-func (s *Store) ProbeClaim(ctx context.Context) error {
+// calls [Ownership.CheckClaim] if it is not.
+func (o *Ownership) ProbeClaim(ctx context.Context) error {
 	last := ""
-	for info, err := range s.bucket.List(ctx, claimFolder, "") {
+	for info, err := range o.bucket.List(ctx, claimFolder, "") {
 		if err != nil {
 			return err
 		}
@@ -66,35 +66,35 @@ func (s *Store) ProbeClaim(ctx context.Context) error {
 			last = max(last, info.Key)
 		}
 	}
-	if last == claimKey(s.Generation(), s.opt.Cluster) {
+	if last == claimKey(o.Generation(), o.cluster) {
 		return nil
 	}
-	return s.CheckClaim(ctx)
+	return o.CheckClaim(ctx)
 }
 
-// claimsWith is [Store.Claims], but asks by key for two claims if the listing omits them: this
+// claimsWith is [Ownership.Claims], but asks by key for two claims if the listing omits them: this
 // cluster's of the given generation, and another cluster's that was seen to replace it.
-func (s *Store) claimsWith(ctx context.Context, generation uint32) ([]Claim, error) {
-	claims, err := s.Claims(ctx)
+func (o *Ownership) claimsWith(ctx context.Context, generation uint32) ([]Claim, error) {
+	claims, err := o.Claims(ctx)
 	if err != nil {
 		return nil, err
 	}
-	known := []Claim{{Generation: generation, Cluster: s.opt.Cluster}}
-	s.mu.Lock()
+	known := []Claim{{Generation: generation, Cluster: o.cluster}}
+	o.mu.Lock()
 	for _, c := range newest(claims) {
-		if c.Cluster != s.opt.Cluster && c.Generation >= max(generation, s.rival.Generation) {
-			s.rival = c
+		if c.Cluster != o.cluster && c.Generation >= max(generation, o.rival.Generation) {
+			o.rival = c
 		}
 	}
-	if s.rival != (Claim{}) && s.rival.Generation >= generation {
-		known = append(known, s.rival)
+	if o.rival != (Claim{}) && o.rival.Generation >= generation {
+		known = append(known, o.rival)
 	}
-	s.mu.Unlock()
+	o.mu.Unlock()
 	for _, k := range known {
 		if slices.ContainsFunc(claims, func(c Claim) bool { return c.Cluster == k.Cluster && c.Generation == k.Generation }) {
 			continue
 		}
-		c, err := s.loadClaim(ctx, k.Generation, k.Cluster)
+		c, err := o.loadClaim(ctx, k.Generation, k.Cluster)
 		if err == nil {
 			claims = append(claims, c)
 		} else if !errors.Is(err, bucket.ErrNotExist) {
@@ -105,9 +105,9 @@ func (s *Store) claimsWith(ctx context.Context, generation uint32) ([]Claim, err
 	return claims, nil
 }
 
-func (s *Store) loadClaim(ctx context.Context, generation uint32, cluster meta.ClusterID) (Claim, error) {
+func (o *Ownership) loadClaim(ctx context.Context, generation uint32, cluster meta.ClusterID) (Claim, error) {
 	key := claimKey(generation, cluster)
-	b, err := s.load(ctx, key)
+	b, err := o.client.load(ctx, key)
 	if err != nil && !errors.Is(err, meta.ErrCorrupt) {
 		return Claim{}, err
 	}
@@ -119,15 +119,15 @@ func (s *Store) loadClaim(ctx context.Context, generation uint32, cluster meta.C
 	if err == nil {
 		return c, nil
 	}
-	reported := s.damaged(&DamagedError{Key: key, Len: int64(len(b)), Err: err})
+	reported := o.client.damaged(&DamagedError{Key: key, Len: int64(len(b)), Err: err})
 	if misplaced || errors.Is(err, meta.ErrFormatLevel) {
 		return Claim{}, reported
 	}
 	// The key alone says whose claim it is.
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if held := s.claim.held; held != nil && held.Generation == generation && held.Cluster == cluster {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if held := o.claim.held; held != nil && held.Generation == generation && held.Cluster == cluster {
 		return *held, nil
 	}
-	return Claim{Generation: generation, Cluster: cluster, Level: 1, Window: s.opt.DeleteWindow}, nil
+	return Claim{Generation: generation, Cluster: cluster, Level: 1, Window: o.window}, nil
 }

@@ -20,20 +20,20 @@ func TestTakeoverWithAListingThatOmitsTheNewClaim(t *testing.T) {
 		return s
 	}
 	old, restored := open(1), open(2)
-	if _, err := old.Claim(ctx, ClaimOptions{Level: 1}); err != nil {
+	if _, err := old.Ownership().Claim(ctx, ClaimOptions{Level: 1}); err != nil {
 		t.Fatal(err)
 	}
 	b.omit = claimKey(2, meta.ClusterID{2})
-	if _, err := restored.Claim(ctx, ClaimOptions{Level: 1, Takeover: true}); !errors.Is(err, meta.ErrUnavailable) {
+	if _, err := restored.Ownership().Claim(ctx, ClaimOptions{Level: 1, Takeover: true}); !errors.Is(err, meta.ErrUnavailable) {
 		t.Errorf("takeover that the old cluster cannot see = %v, want to be told to try again", err)
 	}
 	b.omit = nothing
-	if _, err := restored.Claim(ctx, ClaimOptions{Level: 1, Takeover: true}); err != nil {
+	if _, err := restored.Ownership().Claim(ctx, ClaimOptions{Level: 1, Takeover: true}); err != nil {
 		t.Fatal(err)
 	}
 	for _, omit := range []string{nothing, claimKey(2, meta.ClusterID{2})} {
 		b.omit = omit
-		if err := old.CheckClaim(ctx); !errors.Is(err, meta.ErrForeign) {
+		if err := old.Ownership().CheckClaim(ctx); !errors.Is(err, meta.ErrForeign) {
 			t.Errorf("check of the replaced claim, with %q omitted = %v, want it lost", omit, err)
 		}
 	}

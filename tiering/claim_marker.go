@@ -42,24 +42,24 @@ func encodeMarker(generation uint32) ([]byte, error) {
 
 // PutMarker stores the level marker of the store's generation. The generation's first root must
 // be published before. It can be repeated.
-func (s *Store) PutMarker(ctx context.Context) error {
-	generation := s.Generation()
+func (o *Ownership) PutMarker(ctx context.Context) error {
+	generation := o.Generation()
 	if generation == 0 {
-		return meta.Errorf(meta.ErrForeign, "bucket %s is not claimed by this store", s.bucket.Location())
+		return meta.Errorf(meta.ErrForeign, "bucket %s is not claimed by this store", o.bucket.Location())
 	}
 	b, err := encodeMarker(generation)
 	if err == nil {
-		err = s.putSmall(ctx, MarkerKey(generation), b)
+		err = o.client.PutSmall(ctx, MarkerKey(generation), b)
 	}
 	if err == nil {
-		s.marked.Store(generation)
+		o.marked.Store(generation)
 	}
 	return err
 }
 
 // Markers lists the generations that have a level marker, oldest first.
-func (s *Store) Markers(ctx context.Context) (generations []uint32, err error) {
-	for info, err := range s.bucket.List(ctx, claimFolder, "") {
+func (o *Ownership) Markers(ctx context.Context) (generations []uint32, err error) {
+	for info, err := range o.bucket.List(ctx, claimFolder, "") {
 		if err != nil {
 			return nil, err
 		}
@@ -73,15 +73,24 @@ func (s *Store) Markers(ctx context.Context) (generations []uint32, err error) {
 
 // HasPacks reports whether this store has seen the level marker of its generation. It sends no
 // request: every check of the claim looks for the marker.
-func (s *Store) HasPacks() bool {
-	generation := s.Generation()
-	return generation != 0 && s.marked.Load() == generation
+func (o *Ownership) HasPacks() bool {
+	generation := o.Generation()
+	return generation != 0 && o.marked.Load() == generation
+}
+
+// FindMarker asks by key whether a generation has its level marker, and remembers it if so.
+func (o *Ownership) FindMarker(ctx context.Context, generation uint32) (bool, error) {
+	found, err := o.client.Exists(ctx, MarkerKey(generation))
+	if found {
+		o.sawMarker(generation)
+	}
+	return found, err
 }
 
 // sawMarker records a marker that a listing of the claims has shown. It ignores that of a later
 // generation, whose claim may be taken back.
-func (s *Store) sawMarker(generation uint32) {
-	if own := s.Generation(); generation > s.marked.Load() && (own == 0 || generation <= own) {
-		s.marked.Store(generation)
+func (o *Ownership) sawMarker(generation uint32) {
+	if own := o.Generation(); generation > o.marked.Load() && (own == 0 || generation <= own) {
+		o.marked.Store(generation)
 	}
 }

@@ -26,21 +26,21 @@ func claimant(t *testing.T, b bucket.Bucket, id byte) *Store {
 func TestClaimAndRestart(t *testing.T) {
 	b := fault.New(mem.New("c"))
 	one := claimant(t, b, 1)
-	if err := one.CheckClaim(t.Context()); !errors.Is(err, meta.ErrForeign) || one.Generation() != 0 {
+	if err := one.Ownership().CheckClaim(t.Context()); !errors.Is(err, meta.ErrForeign) || one.Ownership().Generation() != 0 {
 		t.Fatalf("a check before a claim: %v", err)
 	}
-	got, err := one.Claim(t.Context(), ClaimOptions{Level: 1})
+	got, err := one.Ownership().Claim(t.Context(), ClaimOptions{Level: 1})
 	if err != nil || !got.Fresh || got.Generation != 1 || got.Wait != 0 || got.Window != 5*time.Second {
 		t.Fatalf("%+v %v", got, err)
 	}
 	again := claimant(t, b, 1)
-	if got, err := again.Claim(t.Context(), ClaimOptions{Level: 7}); err != nil || got.Fresh || got.Generation != 1 || got.Level != 1 {
+	if got, err := again.Ownership().Claim(t.Context(), ClaimOptions{Level: 7}); err != nil || got.Fresh || got.Generation != 1 || got.Level != 1 {
 		t.Fatalf("%+v %v", got, err)
 	}
-	if err := again.CheckClaim(t.Context()); err != nil || again.Generation() != 1 {
+	if err := again.Ownership().CheckClaim(t.Context()); err != nil || again.Ownership().Generation() != 1 {
 		t.Fatal(err)
 	}
-	_, err = claimant(t, b, 2).Claim(t.Context(), ClaimOptions{})
+	_, err = claimant(t, b, 2).Ownership().Claim(t.Context(), ClaimOptions{})
 	if !errors.Is(err, meta.ErrForeign) || !strings.Contains(err.Error(), meta.ClusterID{1}.String()) {
 		t.Fatalf("a foreign claim: %v", err)
 	}
@@ -52,26 +52,26 @@ func TestTakeover(t *testing.T) {
 	lost := 0
 	old := claimant(t, b, 1)
 	old.opt.Events.ClaimLost = func(error) { lost++ }
-	if _, err := old.Claim(t.Context(), ClaimOptions{}); err != nil {
+	if _, err := old.Ownership().Claim(t.Context(), ClaimOptions{}); err != nil {
 		t.Fatal(err)
 	}
-	if err := old.CheckClaim(t.Context()); err != nil {
+	if err := old.Ownership().CheckClaim(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	heir := claimant(t, b, 2)
-	got, err := heir.Claim(t.Context(), ClaimOptions{Takeover: true})
+	got, err := heir.Ownership().Claim(t.Context(), ClaimOptions{Takeover: true})
 	if err != nil || got.Generation != 2 || len(got.Previous) != 1 || got.Wait != 5*time.Second {
 		t.Fatalf("%+v %v", got, err)
 	}
 	for range 2 {
-		if err := old.CheckClaim(t.Context()); !errors.Is(err, meta.ErrForeign) || !strings.Contains(err.Error(), meta.ClusterID{2}.String()) {
+		if err := old.Ownership().CheckClaim(t.Context()); !errors.Is(err, meta.ErrForeign) || !strings.Contains(err.Error(), meta.ClusterID{2}.String()) {
 			t.Fatalf("%v", err)
 		}
 	}
-	if _, err := old.Claim(t.Context(), ClaimOptions{}); !errors.Is(err, meta.ErrForeign) || lost != 2 {
+	if _, err := old.Ownership().Claim(t.Context(), ClaimOptions{}); !errors.Is(err, meta.ErrForeign) || lost != 2 {
 		t.Fatalf("%v, told %d times", err, lost)
 	}
-	if got, err := heir.Claim(t.Context(), ClaimOptions{Takeover: true}); err != nil || got.Fresh {
+	if got, err := heir.Ownership().Claim(t.Context(), ClaimOptions{Takeover: true}); err != nil || got.Fresh {
 		t.Fatalf("an interrupted takeover is taken up: %+v %v", got, err)
 	}
 }
@@ -80,7 +80,7 @@ func TestTakeover(t *testing.T) {
 func TestAReleasedClaimOwnsNothing(t *testing.T) {
 	b := fault.New(mem.New("c"))
 	one := claimant(t, b, 1)
-	if _, err := one.Claim(t.Context(), ClaimOptions{}); err != nil {
+	if _, err := one.Ownership().Claim(t.Context(), ClaimOptions{}); err != nil {
 		t.Fatal(err)
 	}
 	released, err := encodeClaim(Claim{Generation: 2, Cluster: meta.ClusterID{1}, Released: true})
@@ -90,13 +90,13 @@ func TestAReleasedClaimOwnsNothing(t *testing.T) {
 	if _, err := b.Put(t.Context(), claimKey(2, meta.ClusterID{1}), bucket.Bytes(released), bucket.PutOptions{}); err != nil {
 		t.Fatal(err)
 	}
-	if err := one.CheckClaim(t.Context()); !errors.Is(err, meta.ErrForeign) {
+	if err := one.Ownership().CheckClaim(t.Context()); !errors.Is(err, meta.ErrForeign) {
 		t.Fatal(err)
 	}
-	if got, err := claimant(t, b, 2).Claim(t.Context(), ClaimOptions{}); err != nil || got.Generation != 3 {
+	if got, err := claimant(t, b, 2).Ownership().Claim(t.Context(), ClaimOptions{}); err != nil || got.Generation != 3 {
 		t.Fatalf("%+v %v", got, err)
 	}
-	if _, err := one.Claim(t.Context(), ClaimOptions{}); !errors.Is(err, meta.ErrForeign) {
+	if _, err := one.Ownership().Claim(t.Context(), ClaimOptions{}); !errors.Is(err, meta.ErrForeign) {
 		t.Fatal(err)
 	}
 }
@@ -109,7 +109,7 @@ func TestTwoClaimsOfOneGeneration(t *testing.T) {
 	stores := []*Store{claimant(t, b, 1), claimant(t, b, 2)}
 	for _, s := range stores {
 		go func() {
-			_, err := s.Claim(t.Context(), ClaimOptions{})
+			_, err := s.Ownership().Claim(t.Context(), ClaimOptions{})
 			errs <- err
 		}()
 	}
@@ -125,17 +125,17 @@ func TestTwoClaimsOfOneGeneration(t *testing.T) {
 		}
 	}
 	for _, s := range stores {
-		if err := s.CheckClaim(t.Context()); !errors.Is(err, meta.ErrForeign) {
+		if err := s.Ownership().CheckClaim(t.Context()); !errors.Is(err, meta.ErrForeign) {
 			t.Fatalf("a contested claim stands: %v", err)
 		}
 	}
 	if won > 1 {
 		t.Fatal("both claims were believed")
 	}
-	if got, err := stores[1].Claim(t.Context(), ClaimOptions{}); err != nil || got.Generation != 2 {
+	if got, err := stores[1].Ownership().Claim(t.Context(), ClaimOptions{}); err != nil || got.Generation != 2 {
 		t.Fatalf("%+v %v", got, err)
 	}
-	if _, err := stores[0].Claim(t.Context(), ClaimOptions{}); !errors.Is(err, meta.ErrForeign) {
+	if _, err := stores[0].Ownership().Claim(t.Context(), ClaimOptions{}); !errors.Is(err, meta.ErrForeign) {
 		t.Fatal(err)
 	}
 }
@@ -145,7 +145,7 @@ func TestClaimWithALostAnswer(t *testing.T) {
 	for _, kind := range []error{bucket.ErrUnknown, bucket.ErrUnavailable, bucket.ErrExists} {
 		b := fault.New(mem.New("c"))
 		b.Inject(fault.Fault{Op: fault.Put, Times: 2, After: kind})
-		if got, err := claimant(t, b, 1).Claim(t.Context(), ClaimOptions{}); err != nil || got.Generation != 1 {
+		if got, err := claimant(t, b, 1).Ownership().Claim(t.Context(), ClaimOptions{}); err != nil || got.Generation != 1 {
 			t.Fatalf("%v: %+v %v", kind, got, err)
 		}
 	}
@@ -153,7 +153,7 @@ func TestClaimWithALostAnswer(t *testing.T) {
 
 func TestStrangeClaims(t *testing.T) {
 	b := fault.New(mem.New("c"))
-	if _, err := claimant(t, b, 1).Claim(t.Context(), ClaimOptions{}); err != nil {
+	if _, err := claimant(t, b, 1).Ownership().Claim(t.Context(), ClaimOptions{}); err != nil {
 		t.Fatal(err)
 	}
 	key := claimKey(1, meta.ClusterID{1})
@@ -162,13 +162,13 @@ func TestStrangeClaims(t *testing.T) {
 		t.Fatal(err)
 	}
 	var d *DamagedError
-	if _, err := claimant(t, b, 1).Claim(t.Context(), ClaimOptions{}); !errors.As(err, &d) {
+	if _, err := claimant(t, b, 1).Ownership().Claim(t.Context(), ClaimOptions{}); !errors.As(err, &d) {
 		t.Fatalf("a claim that says something else than its key: %v", err)
 	}
 	if _, err := b.Put(t.Context(), claimFolder+"readme.txt", bucket.Body{}, bucket.PutOptions{}); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := claimant(t, b, 1).Claim(t.Context(), ClaimOptions{Takeover: true}); err == nil {
+	if _, err := claimant(t, b, 1).Ownership().Claim(t.Context(), ClaimOptions{Takeover: true}); err == nil {
 		t.Fatal("claimed over what it can't read")
 	}
 }

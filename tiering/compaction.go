@@ -221,7 +221,7 @@ func (s *Store) findLastIn(ctx context.Context, ref *meta.SegmentRef, x *segment
 				run.Next, err = segment.NextOffset(&e)
 			}
 			if err != nil {
-				return nil, s.name(err, ref, k.At, int64(k.Len), k.FirstOffset, k.NextOffset)
+				return nil, s.client.name(err, ref, k.At, int64(k.Len), k.FirstOffset, k.NextOffset)
 			}
 			runs = append(runs, run)
 		}

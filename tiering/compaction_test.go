@@ -157,11 +157,11 @@ func TestARebuiltManifestNamesTheNewestCompaction(t *testing.T) {
 	}
 	outline := *w.manifest
 	outline.Compaction = nil
-	audit, err := w.s.AuditSegments(t.Context(), &outline, Inheritance{})
+	audit, err := w.s.Auditor().CheckSegments(t.Context(), &outline, Inheritance{})
 	if err != nil {
 		t.Fatal(err)
 	}
-	m, err := w.s.RebuildManifest(t.Context(), &outline, audit)
+	m, err := w.s.Mender().RebuildManifest(t.Context(), &outline, audit)
 	if err != nil || !reflect.DeepEqual(m.Compaction, &entry.Compaction{Goal: 4}) {
 		t.Fatalf("rebuilt manifest = %+v (error %v), want a goal of 4 and nothing clean", m, err)
 	}
@@ -201,7 +201,7 @@ func TestFsckFollowsTheIndexObjectsOfASnapshot(t *testing.T) {
 	refs := w.segmentsOf(7)
 	pins := []Pin{{w.shard, w.manifest.ID()}}
 	snap := &Snapshot{ID: meta.SnapshotID{Generation: 1, Number: 1}, Cluster: cluster}
-	if err := cmp.Or(w.s.PutPart(t.Context(), snap, []byte("rows, sum!"), "a/a/"), w.s.PutSnapshot(t.Context(), snap)); err != nil {
+	if err := cmp.Or(w.s.Snapshots().PutPart(t.Context(), snap, []byte("rows, sum!"), "a/a/"), w.s.Snapshots().Put(t.Context(), snap)); err != nil {
 		t.Fatal(err)
 	}
 	w.compact(refs[:2], 1)

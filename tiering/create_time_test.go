@@ -50,7 +50,7 @@ func TestASegmentIsRestoredWithOrWithoutCreateTimes(t *testing.T) {
 			t.Fatal(err)
 		}
 		indexed = true
-		if restored, err := s.RestoreSegment(ctx, &entry.MarkPayload{Segment: &ref, Level: 1}, vector, entries); !restored || err != nil {
+		if restored, err := s.Mender().RestoreSegment(ctx, &entry.MarkPayload{Segment: &ref, Level: 1}, vector, entries); !restored || err != nil {
 			t.Fatalf("RestoreSegment = %t, %v, want a restored segment", restored, err)
 		}
 		if got := s.CreateTimes(ctx, &Manifest{Segments: []meta.SegmentRef{ref}}, 0); !slices.Equal(got, want) {

@@ -126,7 +126,7 @@ func TestN13_DeletedLeavesTheDisk(t *testing.T) {
 	s.Close()
 	both := len(filesIn(t, dir))
 	s = w.open(onDisk(dir))
-	if err := s.PutTombstone(t.Context(), meta.Tombstone{Stream: w.shard.Stream, Through: w.shard.Incarnation}); err != nil {
+	if err := s.Tombstones().Put(t.Context(), meta.Tombstone{Stream: w.shard.Stream, Through: w.shard.Incarnation}); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := s.SweepIncarnation(t.Context(), IncarnationRequest{Stream: w.shard.Stream, Incarnation: w.shard.Incarnation}); err != nil {

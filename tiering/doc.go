@@ -4,6 +4,17 @@
 // [Store]; what a shard's log decides (what is committed, who leads) is told to
 // it, never guessed.
 //
+// # Parts
+//
+// The store's own methods upload, read and collect the segments and manifests of shards.
+// Each other subject is a type with its own state:
+//
+//   - [Ownership] holds the claim on the prefix, and knows the level markers.
+//   - [packindex.Index] finds slices, and reads and writes packs and their index.
+//   - [Auditor] searches for the missing and damaged objects of a shard, and [Mender] writes them again.
+//   - [Salvager] finds what can still be read after a loss, through a store and a cache of its own.
+//   - [Snapshots] and [Tombstones] keep the objects that a restore needs besides the records.
+//
 // # Objects
 //
 //	claims/<generation>-<cluster id>.json
@@ -62,10 +73,7 @@
 // in between as [Manifest.Packed]. [Store.LoadManifest], [Store.Newest] and [Next] handle both
 // kinds. Code that reasons about objects uses [Manifest.StoredID] and [Store.LoadStored].
 //
-// Manifests name offsets, never packs. To find a slice, a store keeps one view for all shards: the
-// newest root, and the uploaded packs which that root has not indexed. A search tries the index, then
-// those packs' directories, then a fresh view. An offset that is still missing is an error. A damaged
-// slice is replaced by a duplicate if there is one, and affects no other slice of its pack.
+// Manifests name offsets, never packs. Package packindex finds the slice that holds an offset.
 //
 // # Snapshots
 //
@@ -83,7 +91,8 @@
 // A [Store] is safe for concurrent use, a [Reader] has one user at a time. Close
 // waits for every download. A shared download is cancelled five seconds after its last
 // reader has left. Package tiering/internal/download owns the downloads, the memory cache
-// and the read-ahead, and states their lock order.
+// and the read-ahead, and states their lock order. The locks of the store, of [Ownership] and of
+// [Tombstones] are never held together, or over a request.
 //
 // Applications do not need this package; they use package sdk.
 package tiering

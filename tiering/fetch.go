@@ -44,15 +44,6 @@ func (e *DamagedError) Error() string {
 // Unwrap makes it a [meta.ErrCorrupt].
 func (e *DamagedError) Unwrap() []error { return []error{meta.ErrCorrupt, e.Err} }
 
-func (s *Store) damaged(e *DamagedError) error {
-	s.count.damaged.Add(1)
-	s.report(e)
-	if f := s.opt.Events.Damaged; f != nil {
-		f(e.Key, e)
-	}
-	return e
-}
-
 // errMissing marks an object that is not in the bucket.
 func missing(err error) bool { return errors.Is(err, bucket.ErrNotExist) }
 
@@ -74,12 +65,6 @@ func diskFolder(object string) string {
 	return object[:home]
 }
 
-// load reads a whole small object. Errors name it.
-func (s *Store) load(ctx context.Context, key string) ([]byte, error) {
-	b, err := s.downloads.Load(ctx, key, maxDocument)
-	return b, s.name(err, &meta.SegmentRef{Key: key}, 0, 0, 0, 0)
-}
-
 // index returns a segment's index, of the exact range that the reference names.
 func (s *Store) index(ctx context.Context, ref *meta.SegmentRef) (*segment.Index, error) {
 	r := *ref
@@ -92,7 +77,7 @@ func (s *Store) index(ctx context.Context, ref *meta.SegmentRef) (*segment.Index
 			}
 			return isThat(x, &r)
 		})
-		return download.Piece{Bytes: b, Decoded: x}, s.name(err, &r, r.IndexAt, r.IndexLen, r.FirstOffset, r.NextOffset)
+		return download.Piece{Bytes: b, Decoded: x}, s.client.name(err, &r, r.IndexAt, r.IndexLen, r.FirstOffset, r.NextOffset)
 	})
 	if err != nil {
 		return nil, err
@@ -124,17 +109,9 @@ func notCorrupt(err error) error {
 	return err
 }
 
-// name turns a corruption into an error that names object, bytes and records.
-func (s *Store) name(err error, ref *meta.SegmentRef, at, n int64, first, next meta.Offset) error {
-	if err == nil || !errors.Is(err, meta.ErrCorrupt) {
-		return err
-	}
-	return s.damaged(&DamagedError{Key: ref.Key, At: at, Len: n, First: first, Next: next, Err: err})
-}
-
 func (s *Store) loadBlock(ctx context.Context, ref *meta.SegmentRef, k *segment.Block) (download.Piece, error) {
 	b, err := s.downloads.Fetch(ctx, ref.Key, s.cacheKey(ref.Key, k.At), int64(k.Len), k.Verify)
-	return download.NewBlock(b), s.name(err, ref, k.At, int64(k.Len), k.FirstOffset, k.NextOffset)
+	return download.NewBlock(b), s.client.name(err, ref, k.At, int64(k.Len), k.FirstOffset, k.NextOffset)
 }
 
 // block returns the verified bytes of one block, and whether they had to be waited for.
@@ -156,7 +133,7 @@ func (s *Store) list(ctx context.Context, ref *IndexRef) (*indexObject, error) {
 			x, err = decodeIndexObject(b)
 			return err
 		})
-		return download.Piece{Bytes: b, Decoded: x}, s.name(err, &meta.SegmentRef{Key: r.Key}, 0, r.Size, r.FirstOffset, r.NextOffset)
+		return download.Piece{Bytes: b, Decoded: x}, s.client.name(err, &meta.SegmentRef{Key: r.Key}, 0, r.Size, r.FirstOffset, r.NextOffset)
 	})
 	if err != nil {
 		return nil, err

@@ -34,7 +34,7 @@ type FilledSegment struct {
 // UploadFilled is [Store.UploadSegment] for a shard that is being filled. The key is new, and its id shows that no leader has
 // written the segment.
 func (s *Store) UploadFilled(ctx context.Context, f FilledSegment) (meta.SegmentRef, error) {
-	random, err := s.newID()
+	random, err := s.client.NewID()
 	if err != nil {
 		return meta.SegmentRef{}, err
 	}

@@ -216,8 +216,8 @@ func TestFsckChecksTheSlicesThatSnapshotsKeep(t *testing.T) {
 	b := newFsckBucket(t)
 	w := newWorld(t)
 	snap := &Snapshot{ID: meta.SnapshotID{Generation: 1, Number: 1}, Cluster: cluster}
-	b.must(nil, w.s.PutPart(t.Context(), snap, []byte("rows, sum!"), "a/a/"))
-	b.must(nil, w.s.PutSnapshot(t.Context(), snap))
+	b.must(nil, w.s.Snapshots().PutPart(t.Context(), snap, []byte("rows, sum!"), "a/a/"))
+	b.must(nil, w.s.Snapshots().Put(t.Context(), snap))
 	maps.Copy(b.objects, w.objects())
 	pins := []Pin{{Shard: b.mixed, ID: ManifestID(b.packs[2][0].ID())}, {Shard: b.small, ID: ManifestID(b.packs[1][0].ID())}}
 	bury(t, b.objects, "app", 77)

@@ -114,7 +114,7 @@ func TestFsckKnowsWhatSnapshotsKeep(t *testing.T) {
 	pins := []Pin{{w.shard, w.manifest.ID()}}
 	kept := w.manifest.Segments[0].Key
 	snap := &Snapshot{ID: meta.SnapshotID{Generation: 1, Number: 1}, Cluster: cluster}
-	if err := errors.Join(w.s.PutPart(t.Context(), snap, []byte("rows, sum!"), "a/a/"), w.s.PutSnapshot(t.Context(), snap)); err != nil {
+	if err := errors.Join(w.s.Snapshots().PutPart(t.Context(), snap, []byte("rows, sum!"), "a/a/"), w.s.Snapshots().Put(t.Context(), snap)); err != nil {
 		t.Fatal(err)
 	}
 	w.trim(w.next)

@@ -15,21 +15,12 @@ import (
 // maxReports bounds the reports of damage that wait for [Mender.Reports]. Later ones are dropped.
 const maxReports = 256
 
-// Mender writes again the small objects whose content follows from their keys or from the claim.
+// Mender writes lost and damaged objects again: those whose content follows from their keys, from the claim,
+// from an [Audit] or from a shard's log.
 type Mender struct{ s *Store }
 
-// NewMender returns the mender of a store that holds its claim.
-func NewMender(s *Store) Mender { return Mender{s} }
-
 // Reports delivers the damage that the store's callers meet. Each report has one receiver.
-func (m Mender) Reports() <-chan *DamagedError { return m.s.reports }
-
-func (s *Store) report(e *DamagedError) {
-	select {
-	case s.reports <- e:
-	default:
-	}
-}
+func (m Mender) Reports() <-chan *DamagedError { return m.s.client.reports }
 
 // ShardOfKey returns the shard of a segment, a manifest or an index object.
 func ShardOfKey(key string) (meta.ShardID, bool) {
@@ -40,18 +31,18 @@ func ShardOfKey(key string) (meta.ShardID, bool) {
 // Claims replaces the claims and level markers that are corrupt, and the markers that are missing.
 func (m Mender) Claims(ctx context.Context) error {
 	s := m.s
-	if err := s.CheckClaim(ctx); err != nil {
+	if err := s.ownership.CheckClaim(ctx); err != nil {
 		return err
 	}
-	claims, err := s.Claims(ctx)
+	claims, err := s.ownership.Claims(ctx)
 	if err != nil {
 		return err
 	}
-	marked, err := s.Markers(ctx)
+	marked, err := s.ownership.Markers(ctx)
 	if err != nil {
 		return err
 	}
-	roots, err := s.ListRoots(ctx)
+	roots, err := s.packs.ListRoots(ctx)
 	if err != nil {
 		return err
 	}
@@ -76,7 +67,7 @@ func (m Mender) Claims(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		s.sawMarker(generation)
+		s.ownership.sawMarker(generation)
 	}
 	return nil
 }
@@ -111,11 +102,11 @@ func (m Mender) Tombstones(ctx context.Context, wanted []meta.Tombstone, read bo
 }
 
 func (m Mender) ensure(ctx context.Context, key string, data []byte) error {
-	found, err := m.s.load(ctx, key)
+	found, err := m.s.client.load(ctx, key)
 	if err == nil && bytes.Equal(found, data) || err != nil && !missingOrCorrupt(err) {
 		return err
 	}
-	return m.s.putSmall(ctx, key, data)
+	return m.s.client.PutSmall(ctx, key, data)
 }
 
 // corruptCopy reports whether found is a damaged object under the key of the document want. A sound

@@ -114,7 +114,7 @@ func (s *Store) openInput(ctx context.Context, shard meta.ShardID, ref *meta.Seg
 		return in, err
 	}
 	if in.data = s.small.take(smallIDOf(shard, ref)); in.data == nil || crc.Sum(in.data) != ref.CRC {
-		if in.data, err = s.load(ctx, ref.Key); err != nil {
+		if in.data, err = s.client.load(ctx, ref.Key); err != nil {
 			return in, err
 		}
 	}
@@ -123,7 +123,7 @@ func (s *Store) openInput(ctx context.Context, shard meta.ShardID, ref *meta.Seg
 	} else if in.index, err = segment.ParseTail(in.data[ref.IndexAt:], ref.Size); err == nil {
 		err = isThat(in.index, ref)
 	}
-	return in, s.name(notCorrupt(err), ref, 0, ref.Size, ref.FirstOffset, ref.NextOffset)
+	return in, s.client.name(notCorrupt(err), ref, 0, ref.Size, ref.FirstOffset, ref.NextOffset)
 }
 
 // inputState returns the shard state that is stored in an input.

@@ -41,7 +41,7 @@ func TestFolderOrderChangesNoResult(t *testing.T) {
 				o.archive()
 			}
 		}
-		if err := w.s.PutTombstone(ctx, meta.Tombstone{Stream: shardNamed(name, 1).Stream, Through: 1}); err != nil {
+		if err := w.s.Tombstones().Put(ctx, meta.Tombstone{Stream: shardNamed(name, 1).Stream, Through: 1}); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -85,8 +85,8 @@ func TestFsckFindsNoGarbageWhenAListingOmitsASnapshot(t *testing.T) {
 	w.append(3)
 	w.archive()
 	snap := &Snapshot{ID: meta.SnapshotID{Generation: 1, Number: 1}, Cluster: cluster}
-	err := errors.Join(w.s.PutPart(ctx, snap, []byte("rows, sum!"), "a/a/"), w.s.PutSnapshot(ctx, snap),
-		w.s.PutTombstone(ctx, meta.Tombstone{Stream: w.shard.Stream, Through: w.shard.Incarnation}))
+	err := errors.Join(w.s.Snapshots().PutPart(ctx, snap, []byte("rows, sum!"), "a/a/"), w.s.Snapshots().Put(ctx, snap),
+		w.s.Tombstones().Put(ctx, meta.Tombstone{Stream: w.shard.Stream, Through: w.shard.Incarnation}))
 	if err != nil {
 		t.Fatal(err)
 	}

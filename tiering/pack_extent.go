@@ -9,6 +9,7 @@ import (
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/entry"
 	"github.com/varve-io/varve/tiering/pack"
+	"github.com/varve-io/varve/tiering/packindex"
 )
 
 // resolve returns the extents of the manifest's packed offsets within [first, next), and the first
@@ -25,11 +26,13 @@ func (m *Manifest) resolve(entries []pack.Entry, first, next meta.Offset) (exten
 }
 
 // noSlice is the error of a search for offsets that no known slice holds.
-func noSlice(r OffsetRange) error { return &missingError{pack.Folder, r.First, r.Next, errNoSlice} }
+func noSlice(r OffsetRange) error {
+	return &missingError{pack.Folder, r.First, r.Next, packindex.ErrNoSlice}
+}
 
 // hole reports offsets that a fresh view of the bucket lacks.
 func (s *Store) hole(shard meta.ShardID, first, next meta.Offset) error {
-	return s.damaged(&DamagedError{
+	return s.client.damaged(&DamagedError{
 		Key: pack.Folder, First: first, Next: next,
 		Err: meta.Errorf(meta.ErrCorrupt, "no readable pack in %s holds these archived records of %s", s.bucket.Location(), shard),
 	})
@@ -43,13 +46,13 @@ func (s *Store) Extents(ctx context.Context, m *Manifest, within OffsetRange) (e
 	if !m.packedWithin(within.First, within.Next) {
 		return nil, hole, nil
 	}
-	err = s.search(ctx, m.Shard, func(entries []pack.Entry) error {
+	err = s.packs.Search(ctx, m.Shard, func(entries []pack.Entry) error {
 		if extents, hole = m.resolve(entries, within.First, within.Next); hole != (OffsetRange{}) {
-			return errNoSlice
+			return packindex.ErrNoSlice
 		}
 		return nil
 	})
-	if err != nil && !errors.Is(err, errNoSlice) {
+	if err != nil && !errors.Is(err, packindex.ErrNoSlice) {
 		return nil, OffsetRange{}, err
 	}
 	return extents, hole, nil

@@ -10,6 +10,7 @@ import (
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/entry"
 	"github.com/varve-io/varve/tiering/pack"
+	"github.com/varve-io/varve/tiering/packindex"
 )
 
 // PackedRange is a range of offsets, [First, Next), whose records lie in packs. They belong to the
@@ -186,13 +187,13 @@ func nextSlice(shard meta.ShardID, parent *Manifest, head entry.Header, mark *en
 func (s *Store) LoadDerived(ctx context.Context, shard meta.ShardID, id ManifestID) (*Manifest, error) {
 	var found *pack.Entry
 	var state []byte
-	err := s.search(ctx, shard, func(entries []pack.Entry) error {
-		err := errNoSlice
+	err := s.packs.Search(ctx, shard, func(entries []pack.Entry) error {
+		err := packindex.ErrNoSlice
 		for i := range entries {
 			if found = &entries[i]; found.ID() != pack.MarkID(id) || found.Stateless {
 				continue
 			}
-			if state, err = s.sliceState(ctx, found); !unusable(err) {
+			if state, err = s.packs.LoadState(ctx, found); !packindex.Unusable(err) {
 				break
 			}
 		}
@@ -216,16 +217,12 @@ func deriveStored(ctx context.Context, s *Store, h pack.Header, state []byte) (_
 	return Derive(stored, &h, state)
 }
 
-func (s *Store) sliceState(ctx context.Context, e *pack.Entry) ([]byte, error) {
-	if e.StateLen == 0 {
-		return nil, nil
-	}
-	return s.readPacked(ctx, e.Pack, e.BlockAt(len(e.Blocks)), int64(e.StateLen), e.VerifyState)
-}
+// sliceFinder returns all entries of a shard that a search of the packs finds.
+type sliceFinder func(context.Context, meta.ShardID) ([]pack.Entry, error)
 
-// newestSlice returns the newest mark of a lineage that has a slice, or the zero id.
-func (s *Store) newestSlice(ctx context.Context, shard meta.ShardID, lineage meta.Lineage, want completeness) (id ManifestID, err error) {
-	entries, err := s.findSlices(ctx, shard, want)
+// newestMark returns the newest mark of a lineage that has a slice, or the zero id.
+func (find sliceFinder) newestMark(ctx context.Context, shard meta.ShardID, lineage meta.Lineage) (id ManifestID, err error) {
+	entries, err := find(ctx, shard)
 	for i := range entries {
 		if e := &entries[i]; e.Lineage == lineage && !e.Stateless && e.Mark > id.Mark {
 			id = ManifestID(e.ID())

@@ -8,6 +8,7 @@ import (
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/tiering/internal/download"
 	"github.com/varve-io/varve/tiering/pack"
+	"github.com/varve-io/varve/tiering/packindex"
 	"github.com/varve-io/varve/tiering/segment"
 )
 
@@ -39,12 +40,12 @@ func (r *Reader) atOffset(ctx context.Context, m *Manifest, offset meta.Offset, 
 	if known := r.packed.extents; r.packed.manifest == m {
 		known = known[sort.Search(len(known), func(i int) bool { return known[i].Next > offset }):]
 		if len(known) > 0 && known[0].First <= offset {
-			if err := use(known); !unusable(err) {
+			if err := use(known); !packindex.Unusable(err) {
 				return err
 			}
 		}
 	}
-	return r.s.search(ctx, m.Shard, func(entries []pack.Entry) (err error) {
+	return r.s.packs.Search(ctx, m.Shard, func(entries []pack.Entry) (err error) {
 		for {
 			extents, hole := m.resolve(entries, offset, m.NextOffset)
 			if len(extents) == 0 || extents[0].First > offset {
@@ -57,7 +58,7 @@ func (r *Reader) atOffset(ctx context.Context, m *Manifest, offset meta.Offset, 
 				return noSlice(hole)
 			}
 			r.packed.manifest, r.packed.extents = m, extents
-			if err = use(extents); !unusable(err) {
+			if err = use(extents); !packindex.Unusable(err) {
 				return err
 			}
 			// The entry stays, without its records, because it may link its lineage to an earlier one.
@@ -80,7 +81,7 @@ func (r *Reader) findPackedTime(ctx context.Context, m *Manifest, t meta.Micros,
 	// Append times only grow, so the answer lies after every slice that ends before t. Offsets that
 	// are missing before such a slice do not matter.
 	at = first
-	if err := r.s.search(ctx, m.Shard, func(entries []pack.Entry) error {
+	if err := r.s.packs.Search(ctx, m.Shard, func(entries []pack.Entry) error {
 		extents, _ := m.resolve(entries, at, end)
 		for _, x := range extents {
 			if x.LastTime >= t {
@@ -194,5 +195,5 @@ func (s *Store) loadSliceBlock(ctx context.Context, b sliceBlock) (download.Piec
 
 func (s *Store) damagedBlock(b sliceBlock, err error) error {
 	k := b.bounds()
-	return s.name(err, b.object(), k.At, int64(k.Len), k.FirstOffset, k.NextOffset)
+	return s.client.name(err, b.object(), k.At, int64(k.Len), k.FirstOffset, k.NextOffset)
 }

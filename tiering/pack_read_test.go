@@ -313,7 +313,7 @@ func TestConcurrentCallersShareARefresh(t *testing.T) {
 		var callers sync.WaitGroup
 		for range 50 {
 			callers.Go(func() {
-				if entries, err := w.s.Slices(t.Context(), w.shard); err != nil || len(entries) != 1 {
+				if entries, err := w.s.PackIndex().Slices(t.Context(), w.shard); err != nil || len(entries) != 1 {
 					t.Errorf("%d entries (error %v), want 1", len(entries), err)
 				}
 			})
@@ -380,7 +380,7 @@ func TestSlicesStartsAgainIfAnObjectOfItsViewIsDeleted(t *testing.T) {
 		hold := w.b.Hold(fault.Fault{Op: fault.Get, Key: pack.Prefix(1, kind), Times: 1})
 		var search sync.WaitGroup
 		search.Go(func() {
-			if entries, err := reading.Slices(t.Context(), w.shard); err != nil || len(entries) != 1 || entries[0].NextOffset != 4 {
+			if entries, err := reading.PackIndex().Slices(t.Context(), w.shard); err != nil || len(entries) != 1 || entries[0].NextOffset != 4 {
 				t.Errorf("deletion in %s: entries = %+v (error %v), want the joined slice", kind, entries, err)
 			}
 		})
@@ -507,15 +507,15 @@ func TestAMissingSliceIsNotReplacedByADiscardedOne(t *testing.T) {
 func TestAStoreNoticesTheFirstPackOfAnotherBroker(t *testing.T) {
 	w := &packedShard{world: newWorld(t)}
 	reading := w.open()
-	_, err := reading.Slices(t.Context(), w.shard) // The first look lists the roots, in case the marker is lost.
+	_, err := reading.PackIndex().Slices(t.Context(), w.shard) // The first look lists the roots, in case the marker is lost.
 	w.check(err)
 	w.b.ResetCounts()
-	if entries, err := reading.Slices(t.Context(), w.shard); err != nil || len(entries) != 0 || w.b.Count(fault.List) != 0 {
+	if entries, err := reading.PackIndex().Slices(t.Context(), w.shard); err != nil || len(entries) != 0 || w.b.Count(fault.List) != 0 {
 		t.Errorf("without packs: %d entries and %d listings (error %v), want none", len(entries), w.b.Count(fault.List), err)
 	}
-	w.check(w.s.PreparePacks(t.Context()))
+	w.check(w.s.PackIndex().Prepare(t.Context()))
 	w.share(1)
-	if entries, err := reading.Slices(t.Context(), w.shard); err != nil || len(entries) != 1 {
+	if entries, err := reading.PackIndex().Slices(t.Context(), w.shard); err != nil || len(entries) != 1 {
 		t.Errorf("after the first pack: %d entries (error %v), want 1", len(entries), err)
 	}
 }
@@ -541,7 +541,7 @@ func TestADamagedSliceAffectsNoOther(t *testing.T) {
 	slice := w.markSlice()
 	ref := w.uploadSlices(slice)
 	w.share(1)
-	directory, err := w.s.LoadDirectory(t.Context(), ref)
+	directory, err := w.s.PackIndex().LoadDirectory(t.Context(), ref)
 	w.check(err)
 	w.flip(ref.Key, pack.Of(directory, w.shard)[0].At+100)
 	w.wantDamage(0, ref.Key.String(), OffsetRange{2, 4})
@@ -613,7 +613,7 @@ func TestUploadPackRetriesUnderANewKey(t *testing.T) {
 
 	w.b.Inject(fault.Fault{Op: fault.Put})
 	var progress atomic.Uint64
-	if _, err := w.s.UploadPack(Supervised(t.Context(), &progress), []*pack.Slice{w.markSlice()}); !errors.Is(err, meta.ErrUnavailable) {
+	if _, err := w.s.PackIndex().UploadPack(Supervised(t.Context(), &progress), []*pack.Slice{w.markSlice()}); !errors.Is(err, meta.ErrUnavailable) {
 		t.Errorf("supervised upload: error = %v, want that of its only attempt", err)
 	}
 }
@@ -626,7 +626,7 @@ func TestALargeDirectoryTakesTwoRequests(t *testing.T) {
 	ref := w.uploadSlices()
 	w.b.ResetCounts()
 	for range 2 {
-		if entries, err := w.s.LoadDirectory(t.Context(), ref); err != nil || len(entries) != 2000 || w.gets() != 2 {
+		if entries, err := w.s.PackIndex().LoadDirectory(t.Context(), ref); err != nil || len(entries) != 2000 || w.gets() != 2 {
 			t.Errorf("%d entries with %d GETs (error %v), want 2000 with 2", len(entries), w.gets(), err)
 		}
 	}

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/tiering/bucket"
@@ -38,7 +39,7 @@ func TestCompleteNewestFailsIfAPackMayHideAMark(t *testing.T) {
 			w.neighbour("a")
 			w.neighbour("z")
 			ref := w.share(1)
-			directory, err := w.s.LoadDirectory(t.Context(), ref)
+			directory, err := w.s.PackIndex().LoadDirectory(t.Context(), ref)
 			if err != nil || directory[1].Shard != w.shard {
 				t.Fatalf("directory = %+v (error %v), want the shard between its neighbours", directory, err)
 			}
@@ -54,7 +55,7 @@ func TestCompleteNewestFailsIfAPackMayHideAMark(t *testing.T) {
 				return
 			}
 			w.remove(ref.Key.String())
-			w.clock.advance(skipDamaged)
+			w.clock.advance(time.Minute) // Searches skip a damaged directory for so long.
 			if m, err := w.s.CompleteNewest(t.Context(), w.shard, w.lin, ManifestID{}); err != nil || m.NextOffset != 2 {
 				t.Errorf("without the pack: CompleteNewest = %+v (error %v), want the next offset 2", m, err)
 			}
@@ -67,7 +68,7 @@ func TestLoadPackAsksForNoMoreThanAPackCanHave(t *testing.T) {
 	ref := w.share(1)
 	ref.Size = 5 << 30
 	w.b.Inject(fault.Fault{Op: fault.Get, Match: func(c fault.Call) bool { return c.Length > pack.MaxBytes }, Before: bucket.ErrDenied, Times: -1})
-	if _, err := w.s.LoadPack(t.Context(), ref); !errors.Is(err, meta.ErrCorrupt) {
+	if _, err := w.s.PackIndex().LoadPack(t.Context(), ref); !errors.Is(err, meta.ErrCorrupt) {
 		t.Errorf("error = %v, want corruption from a request for at most %d bytes", err, pack.MaxBytes)
 	}
 }
@@ -85,10 +86,16 @@ func TestALostSliceIsNotReportedAsAManifestObject(t *testing.T) {
 func TestTheDirectoryOfAnUploadIsCachedUntilItIsIndexed(t *testing.T) {
 	w := newPackedShard(t)
 	ref := w.share(1)
+	isCached := func() bool {
+		w.b.ResetCounts()
+		_, err := w.s.PackIndex().LoadDirectory(t.Context(), ref)
+		w.check(err)
+		return w.b.Count(fault.Get) == 0
+	}
 	search := func(wantCached bool) {
 		t.Helper()
-		entries, err := w.s.Slices(t.Context(), w.shard)
-		if cached := w.s.cache.Has(directoryKey(ref.Key)); err != nil || len(entries) != 1 || cached != wantCached {
+		entries, err := w.s.PackIndex().Slices(t.Context(), w.shard)
+		if cached := isCached(); err != nil || len(entries) != 1 || cached != wantCached {
 			t.Errorf("%d slices, error %v, directory cached: %t; want one slice and %t", len(entries), err, cached, wantCached)
 		}
 	}
@@ -96,14 +103,14 @@ func TestTheDirectoryOfAnUploadIsCachedUntilItIsIndexed(t *testing.T) {
 	w.indexUploads()
 	publish := func(wantCached bool) {
 		t.Helper()
-		ids, err := w.s.ListRoots(t.Context())
+		ids, err := w.s.PackIndex().ListRoots(t.Context())
 		w.check(err)
-		root, err := w.s.LoadRoot(t.Context(), ids[len(ids)-1])
+		root, err := w.s.PackIndex().LoadRoot(t.Context(), ids[len(ids)-1])
 		w.check(err)
-		_, err = w.s.LoadDirectory(t.Context(), ref)
+		_, err = w.s.PackIndex().LoadDirectory(t.Context(), ref)
 		w.check(err)
-		w.check(w.s.PublishRoot(t.Context(), root, func(context.Context) error { return nil }))
-		if cached := w.s.cache.Has(directoryKey(ref.Key)); cached != wantCached {
+		w.check(w.s.PackIndex().PublishRoot(t.Context(), root, func(context.Context) error { return nil }))
+		if cached := isCached(); cached != wantCached {
 			t.Errorf("directory cached after the publication: %t, want %t", cached, wantCached)
 		}
 	}

@@ -21,7 +21,7 @@ type packedShard struct {
 func newPackedShard(t *testing.T, opts ...func(*Options)) *packedShard {
 	w := &packedShard{world: newWorld(t, opts...), root: &pack.Root{Generation: 1}}
 	w.publishIndex(nil)
-	w.check(w.s.PutMarker(t.Context()))
+	w.check(w.s.Ownership().PutMarker(t.Context()))
 	return w
 }
 
@@ -61,7 +61,7 @@ func (w *packedShard) share(batches int) pack.Ref {
 func (w *packedShard) uploadSlices(content ...*pack.Slice) pack.Ref {
 	w.t.Helper()
 	w.clock.advance(1000)
-	ref, err := w.s.UploadPack(w.t.Context(), append(content, w.extra...))
+	ref, err := w.s.PackIndex().UploadPack(w.t.Context(), append(content, w.extra...))
 	w.check(err)
 	w.extra = nil
 	return ref
@@ -86,12 +86,12 @@ func (w *packedShard) neighbour(name string) *packedShard {
 // indexUploads publishes a root that has indexed all uploads.
 func (w *packedShard) indexUploads() {
 	w.t.Helper()
-	uploads, err := w.s.ListPacks(w.t.Context(), pack.Prefix(1, pack.Uploaded))
+	uploads, err := w.s.PackIndex().ListPacks(w.t.Context(), pack.Prefix(1, pack.Uploaded))
 	w.check(err)
 	packs := slices.Clone(w.root.Packs)
 	for _, ref := range uploads {
 		if !w.root.Knows(ref.Key) {
-			entries, err := w.s.LoadDirectory(w.t.Context(), ref)
+			entries, err := w.s.PackIndex().LoadDirectory(w.t.Context(), ref)
 			w.check(err)
 			w.index, packs = append(w.index, entries...), append(packs, ref)
 		}
@@ -106,7 +106,7 @@ func (w *packedShard) rewrite(join bool) {
 	w.indexUploads()
 	var content []*pack.Slice
 	for i := range w.index {
-		s, err := w.s.LoadSlice(w.t.Context(), &w.index[i])
+		s, err := w.s.PackIndex().LoadSlice(w.t.Context(), &w.index[i])
 		w.check(err)
 		if n := len(content) - 1; join && n >= 0 && content[n].Shard == s.Shard && content[n].Lineage == s.Lineage && content[n].ID() == s.Parent {
 			content[n], err = pack.Join([]*pack.Slice{content[n], s}, s.StartOffset, true)
@@ -116,9 +116,9 @@ func (w *packedShard) rewrite(join bool) {
 		}
 	}
 	superseded := append(w.keys(pack.RootFolder), w.keys(pack.Folder)...)
-	key, err := w.s.NewPackKey(pack.Rewritten, w.root.Number+1)
+	key, err := w.s.PackIndex().NewKey(pack.Rewritten, w.root.Number+1)
 	w.check(err)
-	ref, directory, err := w.s.PutPack(w.t.Context(), key, content)
+	ref, directory, err := w.s.PackIndex().PutPack(w.t.Context(), key, content)
 	w.check(err)
 	w.index = directory
 	w.publishIndex([]pack.Ref{ref})
@@ -131,10 +131,10 @@ func (w *packedShard) publishIndex(packs []pack.Ref) {
 	slices.SortFunc(packs, func(a, b pack.Ref) int { return a.Key.Compare(b.Key) })
 	w.root = &pack.Root{Generation: 1, Number: w.root.Number + 1, Packs: packs}
 	var err error
-	w.root.Parts, err = w.s.PutParts(w.t.Context(), w.root.Number, w.index)
+	w.root.Parts, err = w.s.PackIndex().PutParts(w.t.Context(), w.root.Number, w.index)
 	w.check(err)
-	w.check(w.s.PutDraft(w.t.Context(), w.root))
-	w.check(w.s.PutRoot(w.t.Context(), w.root))
+	w.check(w.s.PackIndex().PutDraft(w.t.Context(), w.root))
+	w.check(w.s.PackIndex().PutRoot(w.t.Context(), w.root))
 }
 
 func (w *packedShard) remove(keys ...string) {

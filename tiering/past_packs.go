@@ -11,6 +11,7 @@ import (
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/tiering/pack"
 	"github.com/varve-io/varve/tiering/pack/plan"
+	"github.com/varve-io/varve/tiering/packindex"
 )
 
 // FirstRoot is the number of the root that a restore publishes.
@@ -31,6 +32,9 @@ type Packs struct {
 	indexLost bool       // The root is readable, but a part of its index is not.
 	root      *pack.Root // nil if Root is zero
 }
+
+// scanAttempts bounds how often a scan of the packs starts again because the root changed.
+const scanAttempts = 4
 
 // ErrPacksMoved says that a running cluster has rewritten packs since they were listed. Reading
 // the bucket again finds their slices.
@@ -62,21 +66,23 @@ func (p *Packs) of(shard meta.ShardID) []pack.Entry {
 
 // packScanner is one run of a [PackScan].
 type packScanner struct {
-	scan PackScan
-	s    *Store
+	scan      PackScan
+	index     *packindex.Index
+	ownership *Ownership
+	parallel  int // how many directories it reads at once
 }
 
 // run reads the index and the directories of the waiting uploads. It returns nil if the
 // bucket has no shared objects.
 func (sc *packScanner) run(ctx context.Context) (p *Packs, err error) {
 	var known *pack.Root // that of the previous attempt
-	for range refreshAttempts {
+	for range scanAttempts {
 		sc.scan.Begin()
 		root, lost, err := sc.rootToRestore(ctx, known)
 		if err != nil {
 			return nil, err
 		}
-		listed, err := sc.s.listTwice(ctx, pack.Folder)
+		listed, err := sc.index.ListTwice(ctx, pack.Folder)
 		if i := len(listed) - 1; lost == nil && i >= 0 && rootless(listed, root) {
 			// The first root may have been published since it was looked for.
 			if root, lost, err = sc.rootToRestore(ctx, known); lost == nil && rootless(listed, root) {
@@ -98,7 +104,7 @@ func (sc *packScanner) run(ctx context.Context) (p *Packs, err error) {
 		}
 		// A root is deleted before the objects that later roots discard. If it is still there,
 		// no upload was deleted before it could be listed.
-		if present, err := sc.s.HasRoot(ctx, p.Root); present || err != nil {
+		if present, err := sc.index.HasRoot(ctx, p.Root); present || err != nil {
 			return p, err
 		}
 		known = root
@@ -112,15 +118,15 @@ func (sc *packScanner) rootToRestore(ctx context.Context, known *pack.Root) (roo
 	var listed []pack.RootID
 	var markers []uint32
 	for attempt := 1; ; attempt++ {
-		moreMarkers, markerErr := sc.s.Markers(ctx)
-		moreRoots, rootErr := sc.s.ListRoots(ctx)
+		moreMarkers, markerErr := sc.ownership.Markers(ctx)
+		moreRoots, rootErr := sc.index.ListRoots(ctx)
 		if err := errors.Join(markerErr, rootErr); err != nil {
 			return nil, nil, err
 		}
 		listed, markers = append(listed, moreRoots...), append(markers, moreMarkers...)
 		var failed error
 		id, err := plan.NewestRoot(listed, markers, func(id pack.RootID) (present bool, _ error) {
-			present, failed = sc.s.HasRoot(ctx, id)
+			present, failed = sc.index.HasRoot(ctx, id)
 			return present, failed
 		})
 		switch {
@@ -131,14 +137,14 @@ func (sc *packScanner) rootToRestore(ctx context.Context, known *pack.Root) (roo
 		case err == nil && known != nil && known.Published() == id:
 			return known, nil, nil
 		case err == nil:
-			if root, err = sc.s.LoadRoot(ctx, id); !missingOrCorrupt(err) {
+			if root, err = sc.index.LoadRoot(ctx, id); !missingOrCorrupt(err) {
 				return root, nil, err
 			}
-			if draft := sc.s.onlyDraft(ctx, id); draft != nil && !missing(err) {
+			if draft := sc.index.OnlyDraft(ctx, id); draft != nil && !missing(err) {
 				return draft, nil, nil
 			}
 		}
-		if attempt == refreshAttempts || errors.Is(err, meta.ErrCorrupt) {
+		if attempt == scanAttempts || errors.Is(err, meta.ErrCorrupt) {
 			return nil, err, nil
 		}
 	}
@@ -216,7 +222,7 @@ func (sc *packScanner) missingIndexed(ctx context.Context, root *pack.Root, list
 			sizes[ref.Key] = found.Size
 		}
 	}
-	gone, err := sc.s.missingPacks(ctx, unlisted)
+	gone, err := sc.index.MissingPacks(ctx, unlisted)
 	for _, key := range gone {
 		sizes[key] = 0
 	}
@@ -242,18 +248,6 @@ func withoutPacks(refs, sorted []pack.Ref) []pack.Ref {
 	return slices.DeleteFunc(slices.Clone(refs), func(r pack.Ref) bool { return findRef(sorted, r.Key) != nil })
 }
 
-// listTwice returns the packs that either of two listings shows.
-func (s *Store) listTwice(ctx context.Context, prefix string) (refs []pack.Ref, err error) {
-	for range 2 {
-		listed, err := s.ListPacks(ctx, prefix)
-		if err != nil {
-			return nil, err
-		}
-		refs = append(refs, slices.DeleteFunc(listed, func(r pack.Ref) bool { return !r.Key.Kind.IsPack() })...)
-	}
-	return uniqueRefs(refs), nil
-}
-
 func uniqueRefs(refs []pack.Ref) []pack.Ref {
 	sortRefs(refs)
 	return slices.CompactFunc(refs, func(a, b pack.Ref) bool { return a.Key == b.Key })
@@ -268,10 +262,10 @@ func (sc *packScanner) loadDirectories(ctx context.Context, p *Packs, needed, sp
 	refs := slices.Concat(needed, spare)
 	found, damage := make([][]pack.Entry, len(refs)), make([]error, len(refs))
 	loads, ctx := errgroup.WithContext(ctx)
-	loads.SetLimit(sc.s.opt.Downloads)
+	loads.SetLimit(sc.parallel)
 	for i, ref := range refs {
 		loads.Go(func() (err error) {
-			found[i], damage[i], err = sc.s.recoverDirectory(ctx, ref)
+			found[i], damage[i], err = sc.index.RecoverDirectory(ctx, ref)
 			return err
 		})
 	}
@@ -294,28 +288,6 @@ func (sc *packScanner) loadDirectories(ctx context.Context, p *Packs, needed, sp
 
 func unknownSlices(key pack.Key, why string) Loss {
 	return Loss{Why: fmt.Sprintf("pack %s may hold the newest records of any stream: %s", key, why)}
-}
-
-// recoverDirectory returns the slices of a pack that can be found. Damage is nil if those are all.
-func (s *Store) recoverDirectory(ctx context.Context, ref pack.Ref) (entries []pack.Entry, damage, err error) {
-	entries, damage = s.LoadDirectory(ctx, ref)
-	switch {
-	case missing(damage):
-		return nil, damage, nil
-	case !errors.Is(damage, meta.ErrCorrupt):
-		return entries, nil, damage
-	}
-	entries, complete, err := s.ScanPack(ctx, ref)
-	if complete {
-		return entries, nil, nil
-	}
-	if missing(err) {
-		damage = err
-	}
-	if missingOrCorrupt(err) {
-		err = nil
-	}
-	return entries, damage, err
 }
 
 // add adds a pack unless it is known to have no slices. The caller sorts p afterwards.

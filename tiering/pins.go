@@ -53,7 +53,7 @@ func (p *Protection) Pinned(ctx context.Context, key string) (bool, error) {
 			continue
 		}
 		named, err := p.pinNames(ctx, pin, o)
-		if missingOrCorrupt(err) && o.kind == GarbageManifest && !p.s.HasPacks() {
+		if missingOrCorrupt(err) && o.kind == GarbageManifest && !p.s.ownership.HasPacks() {
 			continue // Only a slice could need another manifest.
 		}
 		if missingOrCorrupt(err) {

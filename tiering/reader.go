@@ -214,7 +214,7 @@ func (r *Reader) take(ctx context.Context, ref *meta.SegmentRef, p *Page, limit 
 	}
 	if i == len(x.Blocks) {
 		err := meta.Errorf(meta.ErrCorrupt, "its index ends at offset %d, before %d", x.NextOffset, ref.NextOffset)
-		return false, r.s.name(err, ref, ref.IndexAt, ref.IndexLen, p.Next, ref.NextOffset)
+		return false, r.s.client.name(err, ref, ref.IndexAt, ref.IndexLen, p.Next, ref.NextOffset)
 	}
 	k := &x.Blocks[i]
 	if r.scanning(p) {
@@ -257,10 +257,10 @@ func (r *Reader) takeBlock(ref *meta.SegmentRef, k *segment.Block, key download.
 		}
 		if err == nil && e.Offset > p.Next && !compacted {
 			err = meta.Errorf(meta.ErrCorrupt, "offsets %d to %d are missing, and compaction has not removed them", p.Next, e.Offset-1)
-			return false, r.s.name(err, ref, k.At, int64(k.Len), p.Next, e.Offset)
+			return false, r.s.client.name(err, ref, k.At, int64(k.Len), p.Next, e.Offset)
 		}
 		if err != nil {
-			return false, r.s.name(err, ref, k.At, int64(k.Len), p.Next, k.NextOffset)
+			return false, r.s.client.name(err, ref, k.At, int64(k.Len), p.Next, k.NextOffset)
 		}
 		if end > p.Next {
 			if e.Offset > p.Next && limit.skip(p, e.Offset) || len(p.Entries) > 0 && limit.size+e.Size() > limit.maxBytes {
@@ -274,7 +274,7 @@ func (r *Reader) takeBlock(ref *meta.SegmentRef, k *segment.Block, key download.
 	}
 	if p.Next == before {
 		err := meta.Errorf(meta.ErrCorrupt, "its index says that the block ends at offset %d, but the block has no records at or after offset %d", k.NextOffset, before)
-		return false, r.s.name(err, ref, k.At, int64(k.Len), before, k.NextOffset)
+		return false, r.s.client.name(err, ref, k.At, int64(k.Len), before, k.NextOffset)
 	}
 	return false, nil
 }
@@ -357,7 +357,7 @@ func (r *Reader) refresh(ctx context.Context, had *Manifest, lost *missingError,
 		return r.s.hole(had.Shard, lost.first, lost.next)
 	}
 	if *gone == lost.key {
-		return r.s.damaged(&DamagedError{
+		return r.s.client.damaged(&DamagedError{
 			Key: lost.key, First: lost.first, Next: lost.next,
 			Err: meta.Errorf(meta.ErrCorrupt, "it is missing from %s, although shard %s needs it", r.s.bucket.Location(), had.Shard),
 		})
@@ -427,12 +427,12 @@ func (r *Reader) findTime(ctx context.Context, m *Manifest, t meta.Micros) (at m
 	}
 	for e, err := range segment.Entries(data) {
 		if err != nil {
-			return 0, false, nil, r.s.name(err, ref, k.At, int64(k.Len), k.FirstOffset, k.NextOffset)
+			return 0, false, nil, r.s.client.name(err, ref, k.At, int64(k.Len), k.FirstOffset, k.NextOffset)
 		}
 		if e.Time >= t {
 			return max(e.Offset, m.StartOffset), true, nil, nil
 		}
 	}
 	err = meta.Errorf(meta.ErrCorrupt, "its index says that the block reaches append time %d", k.LastTime)
-	return 0, false, nil, r.s.name(err, ref, k.At, int64(k.Len), k.FirstOffset, k.NextOffset)
+	return 0, false, nil, r.s.client.name(err, ref, k.At, int64(k.Len), k.FirstOffset, k.NextOffset)
 }

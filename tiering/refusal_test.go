@@ -38,7 +38,7 @@ func TestRefusalsAreNotRetriedForEver(t *testing.T) {
 			return err
 		}},
 		"claim": {fault.Put, bucket.ErrRefused, func(ctx context.Context, w *world) error {
-			_, err := empty(w, w.b).Claim(ctx, ClaimOptions{Takeover: true})
+			_, err := empty(w, w.b).Ownership().Claim(ctx, ClaimOptions{Takeover: true})
 			return err
 		}},
 	} {
@@ -96,13 +96,13 @@ func TestClaimsNeedNoConditionalWrite(t *testing.T) {
 			}
 			t.Cleanup(func() { _ = s.Close() })
 			stores = append(stores, s)
-			go func() { _, _ = s.Claim(t.Context(), ClaimOptions{}) }() // CheckClaim tells the outcome.
+			go func() { _, _ = s.Ownership().Claim(t.Context(), ClaimOptions{}) }() // CheckClaim tells the outcome.
 			<-hold.Arrived()
 		}
 		hold.Release()
 		synctest.Wait()
 		for _, s := range stores {
-			if err := s.CheckClaim(t.Context()); !errors.Is(err, meta.ErrForeign) {
+			if err := s.Ownership().CheckClaim(t.Context()); !errors.Is(err, meta.ErrForeign) {
 				t.Errorf("check of a contested claim = %v, want ErrForeign", err)
 			}
 		}

@@ -78,7 +78,7 @@ func (s *Store) Remove(ctx context.Context, keys []string) (failed []bucket.KeyE
 			continue
 		}
 		for _, f := range left {
-			s.count.refused.Add(1)
+			s.client.count.refused.Add(1)
 			if event := s.opt.Events.DeleteFailed; event != nil {
 				event(f.Key, f.Err)
 			}
@@ -103,7 +103,7 @@ func (s *Store) deleteOnce(ctx context.Context, batch []string) (left []bucket.K
 		return nil, false, meta.Errorf(meta.ErrUnavailable, "wait for the check of the claim: %w", context.Cause(ctx))
 	}
 	checking, cancel := context.WithTimeout(ctx, s.opt.GetTimeout)
-	until, err := s.deleteUntil(checking)
+	until, err := s.ownership.deleteUntil(checking)
 	cancel()
 	<-s.deletes.checking
 	if err != nil {
@@ -144,7 +144,7 @@ func (s *Store) noteDeleted(batch []string, left []bucket.KeyError) {
 		delete(s.seen, key)
 		delete(s.givenUp, key)
 		s.mu.Unlock()
-		s.count.deleted.Add(1)
+		s.client.count.deleted.Add(1)
 		if f := s.opt.Events.Deleted; f != nil {
 			f(key)
 		}

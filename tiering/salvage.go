@@ -4,17 +4,12 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"io"
-	"iter"
-	"math/rand/v2"
 	"slices"
 	"sort"
 
 	"golang.org/x/sync/errgroup"
 
 	"github.com/varve-io/varve/meta"
-	"github.com/varve-io/varve/meta/entry"
-	"github.com/varve-io/varve/tiering/bucket"
 	"github.com/varve-io/varve/tiering/segment"
 )
 
@@ -32,7 +27,7 @@ type Inheritance struct {
 // relist finds the segments and slices for the range of a lost list, and adds placeholders for the rest.
 // Every segment of a lineage holds committed entries only, so it does not matter whether the
 // lost list named that very object.
-func (a *auditor) relist(ctx context.Context, lost *IndexRef) error {
+func (a *auditRun) relist(ctx context.Context, lost *IndexRef) error {
 	a.Relisted = true
 	found, err := a.describeAll(ctx, lost, nil)
 	if err != nil {
@@ -72,7 +67,7 @@ func standsFor(ref *meta.SegmentRef, base meta.LSN) bool {
 }
 
 // reappeared reports whether the listing shows a segment or a slice for which a reference is a placeholder.
-func (a *auditor) reappeared(ref *meta.SegmentRef) bool {
+func (a *auditRun) reappeared(ref *meta.SegmentRef) bool {
 	if ref.Size != placeholderSize {
 		return false
 	}
@@ -86,7 +81,7 @@ func (a *auditor) reappeared(ref *meta.SegmentRef) bool {
 }
 
 // describeAll reads the footers of the listed segments that may belong to a lost list.
-func (a *auditor) describeAll(ctx context.Context, lost *IndexRef, except map[string]bool) ([]meta.SegmentRef, error) {
+func (a *auditRun) describeAll(ctx context.Context, lost *IndexRef, except map[string]bool) ([]meta.SegmentRef, error) {
 	var keys []SegmentKey
 	written := map[meta.Lineage][]SegmentKey{}
 	for key := range a.listed {
@@ -108,7 +103,7 @@ func (a *auditor) describeAll(ctx context.Context, lost *IndexRef, except map[st
 	requests.SetLimit(auditRequests)
 	for i, k := range keys {
 		requests.Go(func() (err error) {
-			if refs[i], compactions[i], err = a.s.describe(ctx, k.String()); missingOrCorrupt(err) {
+			if refs[i], compactions[i], err = a.auditor.describe(ctx, k.String()); missingOrCorrupt(err) {
 				return nil
 			}
 			return err
@@ -139,12 +134,12 @@ func (a *auditor) describeAll(ctx context.Context, lost *IndexRef, except map[st
 }
 
 // describe makes the reference to a segment from the object alone.
-func (s *Store) describe(ctx context.Context, key string) (meta.SegmentRef, *segment.Compaction, error) {
-	info, err := s.bucket.Head(ctx, key)
+func (a *Auditor) describe(ctx context.Context, key string) (meta.SegmentRef, *segment.Compaction, error) {
+	info, err := a.s.bucket.Head(ctx, key)
 	if err != nil {
 		return meta.SegmentRef{}, nil, err
 	}
-	object := &objectReader{ctx, s, key, info.Size}
+	object := &objectReader{ctx, a.s, key, info.Size}
 	x, err := segment.ReadIndex(object, info.Size)
 	if err != nil {
 		return meta.SegmentRef{}, nil, fmt.Errorf("reading the index of %s: %w", key, notCorrupt(err))
@@ -159,7 +154,7 @@ func (s *Store) describe(ctx context.Context, key string) (meta.SegmentRef, *seg
 		return meta.SegmentRef{}, nil, fmt.Errorf("object %s: %w", key, err)
 	}
 	if !info.Checked {
-		v := &Salvager{s: s, bulk: s}
+		v := &Salvager{s: a.s, bulk: a.s}
 		if ref.CRC, err = v.checksum(ctx, key, info.Size); err != nil {
 			return meta.SegmentRef{}, nil, err
 		}
@@ -201,93 +196,11 @@ func (g generations) bestCover(refs []meta.SegmentRef, start meta.Offset) []meta
 // SegmentState returns the shard state in a segment's footer.
 //
 // To rebuild a shard, use [Salvager.Outline].
-func (s *Store) SegmentState(ctx context.Context, ref *meta.SegmentRef) ([]byte, error) {
-	object := &objectReader{ctx, s, ref.Key, ref.Size}
+func (a *Auditor) SegmentState(ctx context.Context, ref *meta.SegmentRef) ([]byte, error) {
+	object := &objectReader{ctx, a.s, ref.Key, ref.Size}
 	x, err := segment.ReadIndex(object, ref.Size)
 	if err != nil {
 		return nil, fmt.Errorf("reading the index of %s: %w", ref.Key, err)
 	}
 	return segment.ReadState(object, x)
-}
-
-// RebuildManifest writes a manifest again under its key, with the segments of an audit if
-// those were found by a listing. This is the one case in which a key gets new content, so the
-// caller must have another manifest written after it, which supersedes every cached one.
-func (s *Store) RebuildManifest(ctx context.Context, old *Manifest, a *Audit) (*Manifest, error) {
-	m := *a.Relist(old)
-	if m.Derived { // The stored manifest takes precedence over the slice of its mark.
-		m.Parent, m.Derived, m.Stored, m.StoredNext = m.Stored, false, ManifestID{}, 0
-	}
-	step := &Step{Manifest: &m}
-	m.Older, m.Segments = slices.Clone(m.Older), slices.Clone(m.Segments)
-	m.dropTrimmed()
-	for len(m.Segments) > width {
-		if len(m.Older) == width-1 {
-			return nil, meta.Errorf(meta.ErrExhausted, "shard %s has too many segments to rebuild its manifest: put the missing objects back", m.Shard)
-		}
-		x := &indexObject{Shard: m.Shard, Segments: m.Segments[:width]}
-		if err := s.nameIndex(ctx, x, m.Lineage); err != nil {
-			return nil, err
-		}
-		ref, err := step.add(x)
-		if err != nil {
-			return nil, err
-		}
-		m.Older, m.Segments = append(m.Older, ref), m.Segments[width:]
-	}
-	data, err := m.Encode()
-	if err != nil {
-		return nil, err
-	}
-	if err := s.PutManifest(ctx, step); err != nil { // only the index objects
-		return nil, err
-	}
-	if _, err := s.bucket.Put(ctx, m.Key(), bucket.Bytes(data), bucket.PutOptions{}); err != nil {
-		return nil, err
-	}
-	return &m, nil
-}
-
-// nameIndex gives a rebuilt index object an unused name. Index objects are named after a mark,
-// and no future mark has an LSN inside the range that is archived already.
-func (s *Store) nameIndex(ctx context.Context, x *indexObject, lineage meta.Lineage) error {
-	first, next := x.Segments[0].FirstLSN, x.Segments[len(x.Segments)-1].NextLSN
-	for range 16 {
-		x.ID = ManifestID{Lineage: lineage, Mark: first + rand.N(next-first)}
-		if _, err := s.bucket.Head(ctx, indexKey(x.Shard, x.ID, 0)); missing(err) {
-			return nil
-		} else if err != nil {
-			return err
-		}
-	}
-	return meta.Errorf(meta.ErrUnavailable, "shard %s: found no unused name for an index object; try again", x.Shard)
-}
-
-// RestoreSegment uploads the segment of an archive mark again, if the store reports it as not
-// found. Entries walks the mark's range of the log. It reports whether it has uploaded.
-func (s *Store) RestoreSegment(ctx context.Context, mark *entry.MarkPayload, vector meta.Vector, entries func(context.Context) iter.Seq2[entry.Entry, error]) (bool, error) {
-	ref := mark.Segment
-	if _, err := s.bucket.Head(ctx, ref.Key); !missing(err) {
-		return false, err
-	}
-	k, err := ParseSegmentKey(ref.Key)
-	if err != nil {
-		return false, err
-	}
-	sealed := &Sealed{
-		Identity: segment.Identity{Shard: k.Shard, Lineage: k.Lineage, Epoch: k.Epoch, FirstLSN: ref.FirstLSN, NextLSN: ref.NextLSN, Level: mark.Level},
-		Vector:   vector, State: mark.State, Entries: entries,
-	}
-	made, err := s.write(ctx, io.Discard, sealed)
-	if err == nil && made.Size < ref.Size { // The mark does not say whether the index had create times.
-		sealed.createTimes = true
-		made, err = s.write(ctx, io.Discard, sealed)
-	}
-	if err != nil {
-		return false, err
-	}
-	if made.Size != ref.Size || made.CRC != ref.CRC {
-		return false, meta.Errorf(meta.ErrCorrupt, "object %s is missing and cannot be rebuilt from the log: checksum %08x, want %08x; put the object back", ref.Key, made.CRC, ref.CRC)
-	}
-	return true, s.attempt(ctx, ref.Key, sealed, &made)
 }

@@ -12,7 +12,7 @@ import (
 
 // begins returns the first LSN that each lineage but the oldest is known to have appended. A
 // compacted segment does not count, because it may hold the records of an earlier lineage.
-func (a *auditor) begins(ctx context.Context, written map[meta.Lineage][]SegmentKey) (map[meta.Lineage]meta.LSN, error) {
+func (a *auditRun) begins(ctx context.Context, written map[meta.Lineage][]SegmentKey) (map[meta.Lineage]meta.LSN, error) {
 	begins := map[meta.Lineage]meta.LSN{}
 	for i, lineage := range slices.Sorted(maps.Keys(written)) {
 		if i == 0 {
@@ -21,7 +21,7 @@ func (a *auditor) begins(ctx context.Context, written map[meta.Lineage][]Segment
 		keys := written[lineage]
 		slices.SortFunc(keys, func(x, y SegmentKey) int { return cmp.Compare(x.Base, y.Base) })
 		for _, k := range keys {
-			_, compaction, err := a.s.describe(ctx, k.String())
+			_, compaction, err := a.auditor.describe(ctx, k.String())
 			if err != nil && !missingOrCorrupt(err) {
 				return nil, err
 			}

@@ -19,6 +19,8 @@ type Salvager struct {
 	s    *Store
 	from *Store
 	bulk *Store // See [Salvager.ChargeTo].
+	// fixed are the packs of [Salvager.Use], or nil.
+	fixed *Packs
 	// sound says which segment references [Salvager.SegmentsIntact] has verified.
 	sound sync.Map
 	// spare are slices in packs that readers do not use, and that may be deleted soon.
@@ -36,8 +38,7 @@ func NewSalvager(from *Store) *Salvager { return newSalvager(from, from.opt, sal
 func newSalvager(from *Store, o Options, cacheBytes int64) *Salvager {
 	o.CacheBytes, o.DiskBytes, o.DiskDir, o.Events = cacheBytes, 0, "", Events{}
 	s := newStore(o, from.slots)
-	s.claim.sought = from.Generation()
-	s.marked.Store(from.marked.Load())
+	s.ownership.observe(from.ownership)
 	for _, key := range from.GivenUp() { // They may be deleted at any moment.
 		s.givenUp[key] = struct{}{}
 	}
@@ -51,14 +52,17 @@ func (v *Salvager) Store() *Store { return v.s }
 func (v *Salvager) Close() { _ = v.s.Close() }
 
 // Use limits the slices to those of packs, which may be nil. No other call may be running.
-func (v *Salvager) Use(packs *Packs) { v.s.fixed = cmp.Or(packs, new(Packs)) }
+func (v *Salvager) Use(packs *Packs) {
+	v.fixed = cmp.Or(packs, new(Packs))
+	v.s.packs.Restrict(v.fixed.of)
+}
 
 // SearchAllPacks is [Salvager.Use] with a shard's slices in every pack of the bucket, including those
 // that no root names. It needs neither a root, nor the index, nor the level marker. It fails if the
 // bucket refuses a pack.
 func (v *Salvager) SearchAllPacks(ctx context.Context, shard meta.ShardID) error {
-	for range refreshAttempts {
-		roots, err := v.s.ListRoots(ctx)
+	for range scanAttempts {
+		roots, err := v.s.packs.ListRoots(ctx)
 		if err != nil {
 			return err
 		}
@@ -67,7 +71,7 @@ func (v *Salvager) SearchAllPacks(ctx context.Context, shard meta.ShardID) error
 			return err
 		}
 		// The compactor deletes a root before its packs, so an unchanged list shows that no slice has moved unseen.
-		after, err := v.s.ListRoots(ctx)
+		after, err := v.s.packs.ListRoots(ctx)
 		if err != nil || slices.Equal(roots, after) {
 			v.Use(packs)
 			if len(roots) > 0 {
@@ -86,43 +90,39 @@ func (v *Salvager) checkUnmoved(ctx context.Context, list []stretch) error {
 	if len(list) == 0 || v.searched == (pack.RootID{}) {
 		return nil
 	}
-	if kept, err := v.s.HasRoot(ctx, v.searched); kept || err != nil {
+	if kept, err := v.s.packs.HasRoot(ctx, v.searched); kept || err != nil {
 		return err
 	}
-	view, err := v.from.freshView(ctx)
-	if err == nil && slices.ContainsFunc(list, func(s stretch) bool { return findRef(view.root.Packs, s.slice.Pack) == nil }) {
+	view, err := v.from.packs.FreshView(ctx)
+	if err == nil && slices.ContainsFunc(list, func(s stretch) bool { return findRef(view.Root().Packs, s.slice.Pack) == nil }) {
 		return ErrPacksMoved
 	}
 	return err
 }
 
 func (v *Salvager) allSlices(ctx context.Context, shard meta.ShardID) (*Packs, error) {
-	refs, err := v.s.listTwice(ctx, pack.Folder)
+	refs, err := v.s.packs.ListTwice(ctx, pack.Folder)
 	if err != nil {
 		return nil, err
 	}
 	p, root := new(Packs), new(pack.Root)
 	v.spare = nil
 	// The index and the directories are immutable, so the other store's cache may provide them.
-	if view, err := v.from.freshView(ctx); err == nil {
-		root = view.root
-		if indexed, err := v.from.viewEntries(ctx, view, shard); err == nil {
+	if view, err := v.from.packs.FreshView(ctx); err == nil {
+		root = view.Root()
+		if indexed, err := v.from.packs.IndexedEntries(ctx, view, shard); err == nil {
 			p.Entries = slices.Clone(indexed)
-			refs = withoutPacks(refs, view.root.Packs)
+			refs = withoutPacks(refs, view.Root().Packs)
 		}
-		for _, u := range view.uploads {
-			if u.mayHold(shardHash(shard)) {
-				refs = append(refs, u.Ref) // The listing may omit it.
-			}
-		}
+		refs = append(refs, view.Uploads(shard)...) // The listing may omit them.
 	}
-	refs = slices.DeleteFunc(uniqueRefs(refs), func(r pack.Ref) bool { return r.Key.Generation > v.s.Generation() })
+	refs = slices.DeleteFunc(uniqueRefs(refs), func(r pack.Ref) bool { return r.Key.Generation > v.s.ownership.Generation() })
 	var mu sync.Mutex
 	loads, ctx := errgroup.WithContext(ctx)
 	loads.SetLimit(auditRequests)
 	for _, ref := range refs {
 		loads.Go(func() error {
-			entries, _, err := v.from.recoverDirectory(ctx, ref)
+			entries, _, err := v.from.packs.RecoverDirectory(ctx, ref)
 			if err != nil {
 				return fmt.Errorf("pack %s may hold archived records of %s; make it readable; only if it is damaged and has no sound copy, remove it to give up its records: %w", ref.Key, shard, err)
 			}

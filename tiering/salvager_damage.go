@@ -63,7 +63,7 @@ func (v *Salvager) FindDamage(ctx context.Context, m *Manifest, a *Audit, start 
 
 // FindDamageWith is [Salvager.FindDamage], and finds more records in the inputs of compactions.
 func (v *Salvager) FindDamageWith(ctx context.Context, m *Manifest, a *Audit, start meta.Offset, read OffsetRange, in Inputs) (all []Damage, err error) {
-	entries, err := v.s.Slices(ctx, m.Shard)
+	entries, err := v.s.packs.Slices(ctx, m.Shard)
 	if err != nil {
 		return nil, err
 	}
@@ -149,7 +149,7 @@ func (v *Salvager) checkStretches(ctx context.Context, list []stretch, read Offs
 				return err
 			}
 			if s.damaged && s.slice != nil { // The compactor has to replace the pack.
-				v.from.report(&DamagedError{Key: s.key(), Err: err})
+				v.from.client.report(&DamagedError{Key: s.key(), Err: err})
 			}
 		}
 	}
@@ -158,7 +158,7 @@ func (v *Salvager) checkStretches(ctx context.Context, list []stretch, read Offs
 // verify reads a whole slice or segment.
 func (v *Salvager) verify(ctx context.Context, s *stretch) error {
 	if s.slice != nil {
-		_, err := v.s.LoadSlice(ctx, s.slice)
+		_, err := v.s.packs.LoadSlice(ctx, s.slice)
 		return err
 	}
 	ref := s.segment

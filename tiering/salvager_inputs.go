@@ -55,7 +55,7 @@ func (s *inputSearch) run(ctx context.Context) error {
 	}
 	// After these marks, a lineage may have compacted with trims and commits that the shard does not have.
 	through := map[meta.Lineage]meta.LSN{m.Parent.Lineage: m.Parent.Mark}
-	for _, f := range s.a.auditor.timeline.Forks {
+	for _, f := range s.a.run.timeline.Forks {
 		if !f.Discarded {
 			through[f.Lineage] = max(through[f.Lineage], f.Mark)
 		}

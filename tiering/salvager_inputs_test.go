@@ -29,7 +29,7 @@ func (w *packedShard) wantUnrepairable(want ...OffsetRange) {
 	v := NewSalvager(w.s)
 	defer v.Close()
 	w.check(v.SearchAllPacks(w.t.Context(), w.shard))
-	audit, err := v.Store().AuditManifest(w.t.Context(), w.manifest, Inheritance{})
+	audit, err := v.Store().Auditor().CheckManifest(w.t.Context(), w.manifest, Inheritance{})
 	w.check(err)
 	all, err := v.FindDamage(w.t.Context(), w.manifest, audit, 0, OffsetRange{})
 	if w.check(err); len(all) != 1 || !slices.Equal(all[0].Lost, want) {

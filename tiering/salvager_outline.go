@@ -60,7 +60,7 @@ func (v *Salvager) Outline(ctx context.Context, shard meta.ShardID, h History) (
 	if err != nil {
 		return nil, err
 	}
-	entries, err := v.s.Slices(ctx, shard)
+	entries, err := v.s.packs.Slices(ctx, shard)
 	if err != nil {
 		return nil, err
 	}
@@ -76,7 +76,7 @@ func (v *Salvager) Outline(ctx context.Context, shard meta.ShardID, h History) (
 	var out *Outline
 	var end remnant
 	var later meta.Lineage
-	timeline := v.s.timelineOf(shard, h.Through.Lineage, entries)
+	timeline := v.s.auditor.timelineOf(shard, h.Through.Lineage, entries)
 	for through := h.Through; !through.IsZero(); through = h.before(timeline, through.Lineage, objects, entries) {
 		limit := through.Mark
 		if out != nil && limit == math.MaxInt64 { // Only the later lineage's segments show what it has discarded.
@@ -203,7 +203,7 @@ func (v *Salvager) remnants(
 }
 
 func (v *Salvager) segmentRemnant(ctx context.Context, key string) (remnant, error) {
-	ref, _, err := v.s.describe(ctx, key)
+	ref, _, err := v.s.auditor.describe(ctx, key)
 	if err != nil {
 		return remnant{}, err
 	}
@@ -219,7 +219,7 @@ func (v *Salvager) segmentRemnant(ctx context.Context, key string) (remnant, err
 }
 
 func (v *Salvager) sliceRemnant(ctx context.Context, e *pack.Entry) (remnant, error) {
-	state, err := v.s.sliceState(ctx, e)
+	state, err := v.s.packs.LoadState(ctx, e)
 	if err != nil && !missingOrCorrupt(err) {
 		return remnant{}, err
 	}
@@ -239,7 +239,7 @@ func (v *Salvager) Audit(ctx context.Context, o *Outline) (*Audit, error) {
 	if n := len(m.Segments); n > 0 {
 		rest.FirstLSN = m.Segments[n-1].NextLSN
 	}
-	listed, err := v.s.auditLists(ctx, &m, o.base, &rest)
+	listed, err := v.s.auditor.auditLists(ctx, &m, o.base, &rest)
 	if err != nil {
 		return nil, err
 	}
@@ -249,7 +249,7 @@ func (v *Salvager) Audit(ctx context.Context, o *Outline) (*Audit, error) {
 	}
 	// A merge or a compaction may have replaced the segments of the lists.
 	m.Packed = nil
-	found, err := v.s.AuditSegments(ctx, &m, o.base)
+	found, err := v.s.auditor.CheckSegments(ctx, &m, o.base)
 	if err != nil || CountOffsets(found.Lost(m.StartOffset)) < CountOffsets(listed.Lost(m.StartOffset)) {
 		return found, err
 	}

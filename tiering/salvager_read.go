@@ -122,7 +122,7 @@ func (v *Salvager) SliceBodies(ctx context.Context, entries []*pack.Entry, visit
 		if size(r) > 0 {
 			r.data, err = v.readRange(ctx, r.key.String(), r.at, size(r))
 		}
-		return r, v.s.name(err, &meta.SegmentRef{Key: r.key.String()}, r.at, size(r), 0, 0)
+		return r, v.s.client.name(err, &meta.SegmentRef{Key: r.key.String()}, r.at, size(r), 0, 0)
 	}
 	i := 0
 	for r, failed := range Scan(ctx, v.bulk, slices.Values(runs), size, load) {

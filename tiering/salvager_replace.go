@@ -12,7 +12,7 @@ import (
 )
 
 // Replace uploads the sound blocks of a damaged range as one segment, and puts that in the range's place in
-// the audit, for [Store.RebuildManifest]. The segment is a compacted one, so readers skip the lost offsets.
+// the audit, for [Mender.RebuildManifest]. The segment is a compacted one, so readers skip the lost offsets.
 func (v *Salvager) Replace(ctx context.Context, m *Manifest, a *Audit, d *Damage) error {
 	id := segment.Identity{Shard: m.Shard, Level: m.Level, Lineage: m.Lineage, Epoch: m.Epoch}
 	c := &segment.Compaction{FirstOffset: d.First, NextOffset: d.Next, FirstEpoch: 1, Mark: m.Mark}

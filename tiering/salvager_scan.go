@@ -29,19 +29,19 @@ const (
 func (scan PackScan) Run(ctx context.Context, from *Store) (*Packs, []Loss, error) {
 	v := newSalvager(from, from.opt, scanCache)
 	defer v.Close()
-	scanner := packScanner{scan: scan, s: v.s}
+	scanner := packScanner{scan: scan, index: v.s.packs, ownership: v.s.ownership, parallel: v.s.opt.Downloads}
 	packs, err := scanner.run(ctx)
 	if packs == nil {
 		return nil, nil, err
 	}
-	packs.corrupt = v.s.count.damaged.Load() > 0
+	packs.corrupt = v.s.client.count.damaged.Load() > 0
 	return packs, packs.losses, err
 }
 
 // visitIndex passes on the entries of a root's index, or none if that fails.
 func (sc *packScanner) visitIndex(ctx context.Context, root *pack.Root) error {
 	for _, ref := range root.Parts {
-		entries, err := sc.s.LoadPart(ctx, ref)
+		entries, err := sc.index.LoadPart(ctx, ref)
 		if err != nil {
 			sc.scan.Begin()
 			return err
@@ -83,12 +83,12 @@ func (sc *packScanner) replaced(ctx context.Context, root *pack.Root, listed []p
 	if len(refs) == 0 {
 		return nil, nil
 	}
-	ids, err := sc.s.ListRoots(ctx)
+	ids, err := sc.index.ListRoots(ctx)
 	for i, id := range ids {
 		if id.Generation >= root.Generation || i+1 < len(ids) && ids[i+1].Generation == id.Generation {
 			continue
 		}
-		if last, err := sc.s.LoadRoot(ctx, id); err == nil {
+		if last, err := sc.index.LoadRoot(ctx, id); err == nil {
 			refs = slices.DeleteFunc(refs, func(r pack.Ref) bool { return last.Knows(r.Key) && findRef(last.Packs, r.Key) == nil })
 		} else if !missingOrCorrupt(err) {
 			return nil, err

@@ -13,7 +13,7 @@ import (
 // Describe is [Store.LoadManifest] that reads no slice, so a derived manifest has no state. Stored says
 // that the mark is known to have a manifest object. The salvager must use fixed packs.
 func (v *Salvager) Describe(ctx context.Context, shard meta.ShardID, id ManifestID, stored bool) (*Manifest, error) {
-	slice := plan.State(v.s.fixed.of(shard), pack.MarkID(id))
+	slice := plan.State(v.fixed.of(shard), pack.MarkID(id))
 	if stored || slice == nil {
 		return v.s.LoadStored(ctx, shard, id)
 	}
@@ -31,7 +31,7 @@ func (v *Salvager) Describe(ctx context.Context, shard meta.ShardID, id Manifest
 // index of each compacted segment. The salvager must use fixed packs.
 func (v *Salvager) Measure(ctx context.Context, m *Manifest) (sum PastShard, complete bool, _ error) {
 	sum = slim(m)
-	complete = len(v.s.fixed.countSlices(&sum)) == 0
+	complete = len(v.fixed.countSlices(&sum)) == 0
 	if m.compactionGoal() == 0 {
 		return sum, complete, nil
 	}
@@ -85,7 +85,7 @@ func (v *Salvager) Objects(ctx context.Context, m *Manifest) (objects []bucket.I
 }
 
 // Relist returns a copy of a manifest with the audit's segments and packed ranges, if a listing found them.
-// It has no index objects, and may be too large to encode; [Store.RebuildManifest] divides it.
+// It has no index objects, and may be too large to encode; [Mender.RebuildManifest] divides it.
 func (a *Audit) Relist(old *Manifest) *Manifest {
 	m := *old
 	if a.Relisted {

@@ -92,7 +92,7 @@ func (in openSegment) complete(s *Store, entries iter.Seq2[entry.Entry, error]) 
 			records += uint64(next - e.Offset)
 		}
 		if want := recordsOf(in.index); records != want {
-			yield(entry.Entry{}, s.name(meta.Errorf(meta.ErrCorrupt, "it holds %d records, want %d", records, want), ref, 0, ref.Size, ref.FirstOffset, ref.NextOffset))
+			yield(entry.Entry{}, s.client.name(meta.Errorf(meta.ErrCorrupt, "it holds %d records, want %d", records, want), ref, 0, ref.Size, ref.FirstOffset, ref.NextOffset))
 		}
 	}
 }

@@ -47,9 +47,9 @@ func TestReadSegmentsKeepsEntriesWithTheirSegments(t *testing.T) {
 
 func TestALargeRangeOfAPackIsReadInParts(t *testing.T) {
 	w := newWorld(t)
-	data := make([]byte, 2*packRequest+100)
+	data := make([]byte, 8<<20+100) // It takes three requests.
 	_, _ = rand.NewChaCha8([32]byte{}).Read(data)
-	key, err := w.s.NewPackKey(pack.Uploaded, 1)
+	key, err := w.s.PackIndex().NewKey(pack.Uploaded, 1)
 	if err == nil {
 		_, err = w.b.Put(t.Context(), key.String(), bucket.Bytes(slices.Clone(data)), bucket.PutOptions{})
 	}
@@ -57,7 +57,7 @@ func TestALargeRangeOfAPackIsReadInParts(t *testing.T) {
 		t.Fatal(err)
 	}
 	before := w.s.Stats().Gets
-	got, err := w.s.LoadPackRange(t.Context(), key, 7, int64(len(data)-9))
+	got, err := w.s.PackIndex().LoadPackRange(t.Context(), key, 7, int64(len(data)-9))
 	if gets := w.s.Stats().Gets - before; err != nil || !bytes.Equal(got, data[7:len(data)-2]) || gets < 3 {
 		t.Errorf("got %d bytes in %d requests (error %v), want the range in at least 3", len(got), gets, err)
 	}

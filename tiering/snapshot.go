@@ -8,6 +8,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/crc"
+	"github.com/varve-io/varve/tiering/bucket"
 	"github.com/varve-io/varve/tiering/internal/download"
 )
 
@@ -90,13 +91,18 @@ func decodeSnapshot(b []byte) (*Snapshot, error) {
 	return s, nil
 }
 
+// Snapshots writes, reads and deletes the objects of snapshots. It is safe for concurrent use.
+type Snapshots struct {
+	store *Store
+}
+
 // PutPart stores the next part of a snapshot that is being taken. First is the place of
 // its first stream. It tries until ctx ends.
-func (s *Store) PutPart(ctx context.Context, snap *Snapshot, data []byte, first string) error {
+func (s *Snapshots) PutPart(ctx context.Context, snap *Snapshot, data []byte, first string) error {
 	if len(data) > MaxPart {
 		return meta.Invalidf("part %d of snapshot %s has %d bytes: at most %d", len(snap.Parts), snap.ID, len(data), MaxPart)
 	}
-	if err := s.putSmall(ctx, partKey(snap.ID, len(snap.Parts)), data); err != nil {
+	if err := s.store.client.PutSmall(ctx, partKey(snap.ID, len(snap.Parts)), data); err != nil {
 		return err
 	}
 	snap.Parts = append(snap.Parts, SnapshotPart{int64(len(data)), partSum(data), first})
@@ -107,19 +113,19 @@ func (s *Store) PutPart(ctx context.Context, snap *Snapshot, data []byte, first 
 // checksum, and with them the sum of any part would be the same number.
 func partSum(b []byte) uint32 { return crc.Sum(b[:max(0, len(b)-4)]) }
 
-// PutSnapshot stores the descriptor, behind all parts: only with it there is a snapshot.
-func (s *Store) PutSnapshot(ctx context.Context, snap *Snapshot) error {
+// Put stores the descriptor, behind all parts: only with it there is a snapshot.
+func (s *Snapshots) Put(ctx context.Context, snap *Snapshot) error {
 	b, err := snap.encode()
 	if err != nil {
 		return err
 	}
-	return s.putSmall(ctx, descriptorKey(snap.ID), b)
+	return s.store.client.PutSmall(ctx, descriptorKey(snap.ID), b)
 }
 
-// LoadSnapshot reads a descriptor. A missing one is a [bucket.ErrNotExist].
-func (s *Store) LoadSnapshot(ctx context.Context, id meta.SnapshotID) (*Snapshot, error) {
+// Load reads a descriptor. A missing one is a [bucket.ErrNotExist].
+func (s *Snapshots) Load(ctx context.Context, id meta.SnapshotID) (*Snapshot, error) {
 	key := descriptorKey(id)
-	b, err := s.load(ctx, key)
+	b, err := s.store.client.load(ctx, key)
 	if err != nil {
 		return nil, err
 	}
@@ -128,16 +134,16 @@ func (s *Store) LoadSnapshot(ctx context.Context, id meta.SnapshotID) (*Snapshot
 		err = meta.Errorf(meta.ErrCorrupt, "it is the descriptor of snapshot %s", snap.ID.Key())
 	}
 	if err != nil {
-		return nil, s.damaged(&DamagedError{Key: key, Len: int64(len(b)), Err: err})
+		return nil, s.store.client.damaged(&DamagedError{Key: key, Len: int64(len(b)), Err: err})
 	}
 	return snap, nil
 }
 
-// SnapshotIDs lists the snapshots of which the prefix holds anything, whole or not, oldest
+// IDs lists the snapshots of which the prefix holds anything, whole or not, oldest
 // first.
-func (s *Store) SnapshotIDs(ctx context.Context) ([]meta.SnapshotID, error) {
+func (s *Snapshots) IDs(ctx context.Context) ([]meta.SnapshotID, error) {
 	var ids []meta.SnapshotID
-	for info, err := range s.bucket.List(ctx, snapshotFolder, "") {
+	for info, err := range s.store.bucket.List(ctx, snapshotFolder, "") {
 		if err != nil {
 			return nil, err
 		}
@@ -150,14 +156,14 @@ func (s *Store) SnapshotIDs(ctx context.Context) ([]meta.SnapshotID, error) {
 	return ids, nil
 }
 
-// Snapshots reads the descriptors of all snapshots in the prefix, oldest first.
-func (s *Store) Snapshots(ctx context.Context) ([]*Snapshot, error) {
-	ids, err := s.SnapshotIDs(ctx)
+// LoadAll reads the descriptors of all snapshots in the prefix, oldest first.
+func (s *Snapshots) LoadAll(ctx context.Context) ([]*Snapshot, error) {
+	ids, err := s.IDs(ctx)
 	if err != nil {
 		return nil, err
 	}
 	var all []*Snapshot
-	for snap, err := range Scan(ctx, s, slices.Values(ids), nil, s.LoadSnapshot) {
+	for snap, err := range Scan(ctx, s.store, slices.Values(ids), nil, s.Load) {
 		if missing(err) {
 			continue // being taken or deleted
 		}
@@ -170,24 +176,24 @@ func (s *Store) Snapshots(ctx context.Context) ([]*Snapshot, error) {
 }
 
 // Part reads one part, verified.
-func (s *Store) Part(ctx context.Context, snap *Snapshot, i int) ([]byte, error) {
+func (s *Snapshots) Part(ctx context.Context, snap *Snapshot, i int) ([]byte, error) {
 	p, key := snap.Parts[i], partKey(snap.ID, i)
 	cached := download.CacheKey{Object: key, At: 0}
-	got, _, err := s.cache.Get(ctx, cached, func(ctx context.Context) (download.Piece, error) {
-		b, err := s.downloads.Fetch(ctx, key, cached, p.Size, func(b []byte) error {
+	got, _, err := s.store.cache.Get(ctx, cached, func(ctx context.Context) (download.Piece, error) {
+		b, err := s.store.downloads.Fetch(ctx, key, cached, p.Size, func(b []byte) error {
 			if got := partSum(b); got != p.CRC {
 				return meta.Errorf(meta.ErrCorrupt, "snapshot part: checksum mismatch: got %08x, want %08x", got, p.CRC)
 			}
 			return nil
 		})
-		return download.Piece{Bytes: b}, s.name(err, &meta.SegmentRef{Key: key}, 0, p.Size, 0, 0)
+		return download.Piece{Bytes: b}, s.store.client.name(err, &meta.SegmentRef{Key: key}, 0, p.Size, 0, 0)
 	})
 	return got.Bytes, err
 }
 
 // PartAt reads the part in which a stream of that place stands, if any does; nil when
 // none can.
-func (s *Store) PartAt(ctx context.Context, snap *Snapshot, place string) ([]byte, error) {
+func (s *Snapshots) PartAt(ctx context.Context, snap *Snapshot, place string) ([]byte, error) {
 	i, found := slices.BinarySearchFunc(snap.Parts, place, func(p SnapshotPart, place string) int { return strings.Compare(p.First, place) })
 	if !found {
 		i--
@@ -198,19 +204,19 @@ func (s *Store) PartAt(ctx context.Context, snap *Snapshot, place string) ([]byt
 	return s.Part(ctx, snap, i)
 }
 
-// HideSnapshot removes a snapshot's descriptor, so that nobody restores it any more.
-func (s *Store) HideSnapshot(ctx context.Context, id meta.SnapshotID) error {
+// Hide removes a snapshot's descriptor, so that nobody restores it any more.
+func (s *Snapshots) Hide(ctx context.Context, id meta.SnapshotID) error {
 	return s.removeAll(ctx, []string{descriptorKey(id)})
 }
 
 // LooseParts reads the parts of a snapshot whose descriptor may be gone. They vouch for
 // themselves. A pair with an error is the last.
-func (s *Store) LooseParts(ctx context.Context, id meta.SnapshotID) iter.Seq2[[]byte, error] {
+func (s *Snapshots) LooseParts(ctx context.Context, id meta.SnapshotID) iter.Seq2[[]byte, error] {
 	return func(yield func([]byte, error) bool) {
-		for info, err := range s.snapshotObjects(ctx, id) {
+		for info, err := range s.objects(ctx, id) {
 			var b []byte
 			if err == nil && strings.HasSuffix(info.Key, partSuffix) {
-				b, err = s.load(ctx, info.Key)
+				b, err = s.store.client.load(ctx, info.Key)
 			}
 			if (b != nil || err != nil) && (!yield(b, err) || err != nil) {
 				return
@@ -219,10 +225,10 @@ func (s *Store) LooseParts(ctx context.Context, id meta.SnapshotID) iter.Seq2[[]
 	}
 }
 
-// RemoveSnapshot removes what is left of a snapshot.
-func (s *Store) RemoveSnapshot(ctx context.Context, id meta.SnapshotID) error {
+// Remove removes what is left of a snapshot.
+func (s *Snapshots) Remove(ctx context.Context, id meta.SnapshotID) error {
 	var keys []string
-	for info, err := range s.snapshotObjects(ctx, id) {
+	for info, err := range s.objects(ctx, id) {
 		if err != nil {
 			return err
 		}
@@ -231,10 +237,34 @@ func (s *Store) RemoveSnapshot(ctx context.Context, id meta.SnapshotID) error {
 	return s.removeAll(ctx, keys)
 }
 
-func (s *Store) removeAll(ctx context.Context, keys []string) error {
-	_, failed, err := s.remove(ctx, keys)
+func (s *Snapshots) removeAll(ctx context.Context, keys []string) error {
+	_, failed, err := s.store.remove(ctx, keys)
 	if err == nil && failed > 0 {
-		err = meta.Errorf(meta.ErrUnavailable, "%d objects below %s could not be deleted", failed, s.bucket.Location())
+		err = meta.Errorf(meta.ErrUnavailable, "%d objects below %s could not be deleted", failed, s.store.bucket.Location())
 	}
 	return err
+}
+
+// objects yields a snapshot's objects. Parts are numbered without gaps, so those that
+// the listing omits are found by name. A pair with an error is the last.
+func (s *Snapshots) objects(ctx context.Context, id meta.SnapshotID) iter.Seq2[bucket.Info, error] {
+	return func(yield func(bucket.Info, error) bool) {
+		listed := map[string]bool{}
+		for info, err := range s.store.bucket.List(ctx, snapshotFolder+id.Key()+"/", "") {
+			if !yield(info, err) || err != nil {
+				return
+			}
+			listed[info.Key] = true
+		}
+		for n := 0; ; n++ {
+			key := partKey(id, n)
+			if listed[key] {
+				continue
+			}
+			_, err := s.store.bucket.Head(ctx, key)
+			if missing(err) || !yield(bucket.Info{Key: key}, err) || err != nil {
+				return
+			}
+		}
+	}
 }

@@ -25,35 +25,35 @@ func TestSnapshotObjects(t *testing.T) {
 	}
 	parts := []string{"settings", "streams from b on", "streams from m on"}
 	for i, first := range []string{"", "logs/b/", "logs/m/"} {
-		if err := w.s.PutPart(ctx, snap, []byte(parts[i]), first); err != nil {
+		if err := w.s.Snapshots().PutPart(ctx, snap, []byte(parts[i]), first); err != nil {
 			t.Fatal(err)
 		}
 	}
-	if all, err := w.s.Snapshots(ctx); err != nil || len(all) != 0 {
+	if all, err := w.s.Snapshots().LoadAll(ctx); err != nil || len(all) != 0 {
 		t.Fatalf("%v before there is a descriptor, %v", all, err)
 	}
-	if err := w.s.PutSnapshot(ctx, snap); err != nil {
+	if err := w.s.Snapshots().Put(ctx, snap); err != nil {
 		t.Fatal(err)
 	}
-	all, err := w.s.Snapshots(ctx)
+	all, err := w.s.Snapshots().LoadAll(ctx)
 	if err != nil || len(all) != 1 || !cmp.Equal(all[0], snap) {
 		t.Fatalf("%+v, %v", all, err)
 	}
 	for place, want := range map[string]string{"logs/a/": "", "logs/b/": parts[1], "logs/c/": parts[1], "logs/m/": parts[2], "z/z/": parts[2]} {
-		if b, err := w.s.PartAt(ctx, all[0], place); err != nil || string(b) != want {
+		if b, err := w.s.Snapshots().PartAt(ctx, all[0], place); err != nil || string(b) != want {
 			t.Errorf("%s is looked for in %q, %v", place, b, err)
 		}
 	}
-	if err := w.s.PutPart(ctx, snap, make([]byte, MaxPart+1), "x"); !errors.Is(err, meta.ErrInvalid) {
+	if err := w.s.Snapshots().PutPart(ctx, snap, make([]byte, MaxPart+1), "x"); !errors.Is(err, meta.ErrInvalid) {
 		t.Errorf("a part that is too large: %v", err)
 	}
-	if err := w.s.HideSnapshot(ctx, snap.ID); err != nil {
+	if err := w.s.Snapshots().Hide(ctx, snap.ID); err != nil {
 		t.Fatal(err)
 	}
-	if all, err := w.s.Snapshots(ctx); err != nil || len(all) != 0 {
+	if all, err := w.s.Snapshots().LoadAll(ctx); err != nil || len(all) != 0 {
 		t.Errorf("hidden, and %v is there, %v", all, err)
 	}
-	if err := w.s.RemoveSnapshot(ctx, snap.ID); err != nil || len(w.keys(snapshotFolder)) != 0 {
+	if err := w.s.Snapshots().Remove(ctx, snap.ID); err != nil || len(w.keys(snapshotFolder)) != 0 {
 		t.Errorf("%v is left, %v", w.keys(snapshotFolder), err)
 	}
 }
@@ -64,13 +64,13 @@ func TestExchangedParts(t *testing.T) {
 	ctx := t.Context()
 	snap := &Snapshot{ID: meta.SnapshotID{Generation: 1, Number: 7}, Cluster: w.s.opt.Cluster}
 	sealed := func(rows string) []byte { return binary.LittleEndian.AppendUint32([]byte(rows), crc.Sum([]byte(rows))) }
-	if err := errors.Join(w.s.PutPart(ctx, snap, sealed("one"), "a/a/"), w.s.PutPart(ctx, snap, sealed("two"), "b/b/")); err != nil {
+	if err := errors.Join(w.s.Snapshots().PutPart(ctx, snap, sealed("one"), "a/a/"), w.s.Snapshots().PutPart(ctx, snap, sealed("two"), "b/b/")); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := w.b.Put(ctx, partKey(snap.ID, 0), bucket.Bytes(sealed("two")), bucket.PutOptions{}); err != nil {
 		t.Fatal(err)
 	}
-	if b, err := w.s.Part(ctx, snap, 0); !errors.Is(err, meta.ErrCorrupt) {
+	if b, err := w.s.Snapshots().Part(ctx, snap, 0); !errors.Is(err, meta.ErrCorrupt) {
 		t.Errorf("the second part was read as the first: %q, %v", b, err)
 	}
 }
@@ -79,7 +79,7 @@ func TestDamagedSnapshots(t *testing.T) {
 	w := newWorld(t)
 	ctx := t.Context()
 	snap := &Snapshot{ID: meta.SnapshotID{Generation: 1, Number: 7}, Cluster: w.s.opt.Cluster}
-	if err := errors.Join(w.s.PutPart(ctx, snap, []byte("rows, sum!"), "a/a/"), w.s.PutSnapshot(ctx, snap)); err != nil {
+	if err := errors.Join(w.s.Snapshots().PutPart(ctx, snap, []byte("rows, sum!"), "a/a/"), w.s.Snapshots().Put(ctx, snap)); err != nil {
 		t.Fatal(err)
 	}
 	for _, key := range w.keys(snapshotFolder) {
@@ -93,9 +93,9 @@ func TestDamagedSnapshots(t *testing.T) {
 		}
 		var damaged *DamagedError
 		if strings.HasSuffix(key, partSuffix) {
-			_, err = w.s.Part(context.WithoutCancel(ctx), snap, 0)
+			_, err = w.s.Snapshots().Part(context.WithoutCancel(ctx), snap, 0)
 		} else {
-			_, err = w.s.Snapshots(ctx)
+			_, err = w.s.Snapshots().LoadAll(ctx)
 		}
 		if !errors.As(err, &damaged) || damaged.Key != key {
 			t.Errorf("%s is damaged: %v", key, err)

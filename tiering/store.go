@@ -12,6 +12,7 @@ import (
 	"github.com/varve-io/varve/tiering/bucket"
 	"github.com/varve-io/varve/tiering/diskcache"
 	"github.com/varve-io/varve/tiering/internal/download"
+	"github.com/varve-io/varve/tiering/packindex"
 	"github.com/varve-io/varve/tiering/segment"
 )
 
@@ -118,39 +119,36 @@ func (o Options) validate() error {
 	return nil
 }
 
-// Store is everything of one cluster in one bucket. Make it with [New].
+// Store is everything of one cluster in one bucket. Its own methods upload, read and collect the segments and
+// manifests of shards. Each other subject has a type with its own state, which a method returns. Make it with [New].
 type Store struct {
-	summaries summaries
-
+	opt       Options
+	bucket    bucket.Bucket
+	client    *client
 	downloads *download.Downloader
 	cache     *download.Cache    // The downloader's.
 	slots     *download.SlotPool // The stores of salvagers share it.
 	disk      *diskcache.Cache   // It may be nil.
 
-	opt     Options
-	bucket  bucket.Bucket
-	idle    idlePositions
-	count   counters
-	held    atomic.Int64 // bytes of the blocks that readers keep
-	deletes deleter
-	small   smallSegments
-	packs   packViews
-	fixed   *Packs // unless nil, it replaces the views; see [Salvager.Use]
+	ownership  *Ownership
+	packs      *packindex.Index
+	auditor    *Auditor
+	snapshots  *Snapshots
+	tombstones *Tombstones
 
-	timelines map[meta.ShardID]meta.Timeline // see [Salvager.Follow]
-	reports   chan *DamagedError
-	marked    atomic.Uint32 // the newest generation whose level marker was seen
+	summaries summaries
+	idle      idlePositions
+	held      atomic.Int64 // bytes of the blocks that readers keep
+	deletes   deleter
+	small     smallSegments
 
 	backgroundParts atomic.Bool // A background job is uploading in parts.
 
 	mu      sync.Mutex // guards what follows; never held over a request
-	claim   claimState
-	rival   Claim // the newest claim of another cluster that a check has seen
 	readers map[*Reader]struct{}
 	uploads map[*upload]struct{}
-	givenUp map[string]struct{} // keys of uploads that no mark will ever name
-	proofs  map[meta.Tombstone]*tombstoneProof
-	seen    map[string]time.Time // when a sweep first found an object that is waiting for its grace
+	givenUp map[string]struct{}  // keys of uploads that no mark will ever name
+	seen    map[string]time.Time // when a search for garbage first found an object; only for [Twins.GarbageByAge]
 }
 
 // New makes a store. It sends no request.
@@ -163,20 +161,19 @@ func New(o Options) (*Store, error) {
 }
 
 func newStore(o Options, slots *download.SlotPool) *Store {
+	c := &client{opt: o, bucket: o.Bucket, reports: make(chan *DamagedError, maxReports)}
 	s := &Store{
 		opt:     o,
 		bucket:  o.Bucket,
 		slots:   slots,
-		reports: make(chan *DamagedError, maxReports),
+		client:  c,
 		readers: make(map[*Reader]struct{}),
 		uploads: make(map[*upload]struct{}),
 		givenUp: make(map[string]struct{}),
-		proofs:  make(map[meta.Tombstone]*tombstoneProof),
 		seen:    make(map[string]time.Time),
 	}
 	s.disk = diskcache.Open(diskcache.Options{Dir: o.DiskDir, Limit: o.DiskBytes, Free: o.DiskFree, Now: o.Now})
 	s.deletes.checking, s.deletes.limit = make(chan struct{}, 1), deleteBatch
-	s.packs.refreshing = make(chan struct{}, 1)
 	s.small.budget = o.CacheBytes / smallShare
 	s.downloads = download.New(download.Options{
 		Bucket:     o.Bucket,
@@ -189,12 +186,46 @@ func newStore(o Options, slots *download.SlotPool) *Store {
 		GetTimeout: o.GetTimeout,
 		FetchFor:   o.FetchFor,
 		Retry: func(ctx context.Context, attempt func() ([]byte, error)) ([]byte, error) {
-			return retry(ctx, s, o.FetchFor, attempt, untilRefused(), s.countGetRetry)
+			return retry(ctx, c, o.FetchFor, attempt, untilRefused(), c.countGetRetry)
 		},
 	})
 	s.cache = s.downloads.Cache()
+	c.downloads = s.downloads
+	s.ownership = newOwnership(c)
+	s.packs = packindex.New(packindex.Options{
+		Bucket:       o.Bucket,
+		Downloader:   s.downloads,
+		Objects:      c,
+		Claim:        s.ownership,
+		Parallel:     o.Downloads,
+		FetchFor:     o.FetchFor,
+		Grace:        s.Grace(),
+		DeleteWindow: o.DeleteWindow,
+		Now:          o.Now,
+	})
+	s.auditor = &Auditor{s: s}
+	s.snapshots = &Snapshots{store: s}
+	s.tombstones = &Tombstones{client: c, bucket: o.Bucket, proofs: make(map[meta.Tombstone]*tombstoneProof)}
 	return s
 }
+
+// Ownership returns the store's claim on the bucket.
+func (s *Store) Ownership() *Ownership { return s.ownership }
+
+// PackIndex returns the index of the packs, which hold slices of many shards.
+func (s *Store) PackIndex() *packindex.Index { return s.packs }
+
+// Auditor returns the search for missing and damaged objects. It uses the store's cache; a [Salvager] does not.
+func (s *Store) Auditor() *Auditor { return s.auditor }
+
+// Mender returns what writes such objects again. The store must hold its claim.
+func (s *Store) Mender() Mender { return Mender{s} }
+
+// Snapshots returns the objects of the catalog's snapshots.
+func (s *Store) Snapshots() *Snapshots { return s.snapshots }
+
+// Tombstones returns the objects that record deleted streams.
+func (s *Store) Tombstones() *Tombstones { return s.tombstones }
 
 // Bucket returns the store's bucket, for objects whose format this package does not own.
 func (s *Store) Bucket() bucket.Bucket { return s.bucket }
@@ -241,7 +272,7 @@ type counters struct {
 
 // Stats returns the counts.
 func (s *Store) Stats() Stats {
-	c := &s.count
+	c := &s.client.count
 	reads := s.downloads.Stats()
 	st := Stats{
 		Gets: reads.Gets, GetBytes: reads.GetBytes, GetRetries: c.getRetries.Load(), Damaged: c.damaged.Load(),

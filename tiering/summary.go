@@ -7,6 +7,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/tiering/pack"
+	"github.com/varve-io/varve/tiering/packindex"
 )
 
 // Summary is what a manifest says about the size of a shard's archive.
@@ -92,25 +93,21 @@ const headerWait = time.Second
 // the requests for the headers. An old view can only lack a header, because a mark never changes.
 //
 // The result is only for summaries. Like their cache, it does not notice a manifest that
-// [Store.RebuildManifest] has stored for the same mark, and relies on the mark that follows a repair.
+// [Mender.RebuildManifest] has stored for the same mark, and relies on the mark that follows a repair.
 func fromSliceHeader(ctx context.Context, s *Store, shard meta.ShardID, id ManifestID) *Manifest {
-	if !s.HasPacks() || s.fixed != nil {
+	if !s.ownership.HasPacks() {
 		return nil
 	}
 	search, cancel := context.WithTimeout(ctx, headerWait)
 	defer cancel()
-	v, err := anyView(search, s)
-	if err != nil {
-		return nil
-	}
 	var header pack.Header
-	_, _, err = s.searchView(search, v, shard, func(entries []pack.Entry) error {
+	err := s.packs.SearchKnown(search, shard, func(entries []pack.Entry) error {
 		for i := range entries {
 			if header = entries[i].Header; header.ID() == pack.MarkID(id) && !header.Stateless {
 				return nil
 			}
 		}
-		return errNoSlice
+		return packindex.ErrNoSlice
 	})
 	if err != nil {
 		return nil

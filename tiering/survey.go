@@ -121,7 +121,7 @@ func (r *objectReader) ReadAt(b []byte, at int64) (int, error) {
 		defer cancel()
 		return r.s.bucket.Get(rctx, r.key, at, n)
 	}
-	got, err := retry(r.ctx, r.s, r.s.opt.FetchFor, op, untilRefused(), func(error, time.Duration) { r.s.count.getRetries.Add(1) })
+	got, err := retry(r.ctx, r.s.client, r.s.opt.FetchFor, op, untilRefused(), func(error, time.Duration) { r.s.client.count.getRetries.Add(1) })
 	copied := copy(b, got)
 	if err == nil && copied < len(b) {
 		err = io.EOF

@@ -41,7 +41,7 @@ func (s *Store) SweepIncarnation(ctx context.Context, req IncarnationRequest) (S
 		req.Limit = defaultLimit
 	}
 	if !req.Batched {
-		if err := s.requireTombstone(ctx, req.Stream, req.Incarnation); err != nil {
+		if err := s.tombstones.require(ctx, req.Stream, req.Incarnation); err != nil {
 			return SweepResult{}, err
 		}
 	}

@@ -37,7 +37,7 @@ func TestN5_DeletedIncarnation(t *testing.T) {
 		}
 		tomb := meta.Tombstone{Stream: w.shard.Stream, Through: 77}
 		for range 2 { // twice is harmless
-			if err := w.s.PutTombstone(t.Context(), tomb); err != nil {
+			if err := w.s.Tombstones().Put(t.Context(), tomb); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -65,7 +65,7 @@ func TestN5_DeletedIncarnation(t *testing.T) {
 		newer.checkAll()
 		inner.checkAll()
 		var tombs []meta.Tombstone
-		for tb, err := range w.s.Tombstones(t.Context()) {
+		for tb, err := range w.s.Tombstones().All(t.Context()) {
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -91,7 +91,7 @@ func TestN13_DeleteDuringUpload(t *testing.T) {
 		done <- err
 	}()
 	<-hold.Arrived()
-	if err := w.s.PutTombstone(t.Context(), meta.Tombstone{Stream: w.shard.Stream, Through: 77}); err != nil {
+	if err := w.s.Tombstones().Put(t.Context(), meta.Tombstone{Stream: w.shard.Stream, Through: 77}); err != nil {
 		t.Fatal(err)
 	}
 	req := IncarnationRequest{Stream: w.shard.Stream, Incarnation: 77}
@@ -178,7 +178,7 @@ func TestN5_ForeignKeyInADeletedIncarnation(t *testing.T) {
 	})
 	w.append(5)
 	w.archive()
-	if err := w.s.PutTombstone(t.Context(), meta.Tombstone{Stream: w.shard.Stream, Through: 77}); err != nil {
+	if err := w.s.Tombstones().Put(t.Context(), meta.Tombstone{Stream: w.shard.Stream, Through: 77}); err != nil {
 		t.Fatal(err)
 	}
 	res, err := w.s.SweepIncarnation(t.Context(), IncarnationRequest{Stream: w.shard.Stream, Incarnation: 77})

@@ -9,7 +9,9 @@ import (
 )
 
 // Follow limits the objects of shards to those that belong to their timelines. No other call may be running.
-func (v *Salvager) Follow(timelines map[meta.ShardID]meta.Timeline) { v.s.timelines = timelines }
+func (v *Salvager) Follow(timelines map[meta.ShardID]meta.Timeline) {
+	v.s.auditor.timelines = timelines
+}
 
 // CompleteTimeline adds the ancestors that a timeline does not record, as far as a shard's cuts and slices prove
 // them. That serves buckets from before format level 4. The ancestor of a lineage that began empty is lineage 0.
@@ -35,8 +37,8 @@ func CompleteTimeline(t meta.Timeline, entries []pack.Entry) meta.Timeline {
 }
 
 // timelineOf returns the timeline that a shard follows, or else what its entries prove of a lineage.
-func (s *Store) timelineOf(shard meta.ShardID, lineage meta.Lineage, entries []pack.Entry) meta.Timeline {
-	t := s.timelines[shard]
+func (a *Auditor) timelineOf(shard meta.ShardID, lineage meta.Lineage, entries []pack.Entry) meta.Timeline {
+	t := a.timelines[shard]
 	if t.Lineage < lineage {
 		t = meta.Timeline{Lineage: lineage}
 	}

@@ -129,7 +129,7 @@ func (t *TombstoneSet) Put(ctx context.Context, s *Store) error {
 	for _, key := range t.Keys() {
 		puts.Go(func() error {
 			put := func() (bucket.Info, error) { return s.bucket.Put(ctx, key, bucket.Bytes(t.data), bucket.PutOptions{}) }
-			_, err := retry(ctx, s, 0, put, untilRefused(), nil)
+			_, err := retry(ctx, s.client, 0, put, untilRefused(), nil)
 			return err
 		})
 	}
@@ -139,7 +139,7 @@ func (t *TombstoneSet) Put(ctx context.Context, s *Store) error {
 // Load reads a file from its first sound copy, and with both also checks the other one. If there is none, the
 // error is a [meta.ErrCorrupt], or else a [bucket.ErrNotExist].
 func (f TombstoneFile) Load(ctx context.Context, s *Store, both bool) (*TombstoneSet, error) {
-	return f.load(ctx, storeSource{s}, both)
+	return f.load(ctx, bucketReader{s.bucket}, both)
 }
 
 func (f TombstoneFile) load(ctx context.Context, src Source, both bool) (*TombstoneSet, error) {

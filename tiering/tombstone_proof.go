@@ -19,37 +19,37 @@ type tombstoneProof struct {
 	err  error         // set before done is closed
 }
 
-// SecureTombstone returns nil once a tombstone is known to be in the bucket. Fresh says that
+// Secure returns nil once a tombstone is known to be in the bucket. Fresh says that
 // it is probably not there yet, so that it is written without looking first. Concurrent calls
 // share one attempt if that is quick, and the next [Store.SweepIncarnation] need not read the tombstone again.
-func (s *Store) SecureTombstone(ctx context.Context, t meta.Tombstone, fresh bool) error {
-	s.mu.Lock()
-	p, running := s.proofs[t]
+func (ts *Tombstones) Secure(ctx context.Context, t meta.Tombstone, fresh bool) error {
+	ts.mu.Lock()
+	p, running := ts.proofs[t]
 	if !running {
-		for other := range s.proofs {
-			if len(s.proofs) < maxProofs {
+		for other := range ts.proofs {
+			if len(ts.proofs) < maxProofs {
 				break
 			}
-			delete(s.proofs, other)
+			delete(ts.proofs, other)
 		}
 		p = &tombstoneProof{done: make(chan struct{})}
-		s.proofs[t] = p
+		ts.proofs[t] = p
 	}
-	s.mu.Unlock()
+	ts.mu.Unlock()
 	if running {
 		if p.succeedsSoon(ctx) {
 			return nil
 		}
-		return s.PutTombstone(ctx, t)
+		return ts.Put(ctx, t)
 	}
 	defer close(p.done)
-	if fresh || s.readTombstone(ctx, t) != nil {
-		p.err = s.PutTombstone(ctx, t)
+	if fresh || ts.read(ctx, t) != nil {
+		p.err = ts.Put(ctx, t)
 	}
 	if p.err != nil {
-		s.mu.Lock()
-		delete(s.proofs, t)
-		s.mu.Unlock()
+		ts.mu.Lock()
+		delete(ts.proofs, t)
+		ts.mu.Unlock()
 	}
 	return p.err
 }
@@ -67,30 +67,30 @@ func (p *tombstoneProof) succeedsSoon(ctx context.Context) bool {
 	}
 }
 
-// takeProof reports whether [Store.SecureTombstone] succeeded since the last call.
-func (s *Store) takeProof(t meta.Tombstone) bool {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	p := s.proofs[t]
+// takeProof reports whether [Tombstones.Secure] succeeded since the last call.
+func (ts *Tombstones) takeProof(t meta.Tombstone) bool {
+	ts.mu.Lock()
+	defer ts.mu.Unlock()
+	p := ts.proofs[t]
 	if p == nil {
 		return false
 	}
 	select {
 	case <-p.done:
-		delete(s.proofs, t)
+		delete(ts.proofs, t)
 		return p.err == nil
 	default:
 		return false
 	}
 }
 
-// readTombstone reads a tombstone by name and verifies it. It takes no download slot, so
+// read reads a tombstone by name and verifies it. It takes no download slot, so
 // reads that hang do not delay it.
-func (s *Store) readTombstone(ctx context.Context, t meta.Tombstone) error {
+func (ts *Tombstones) read(ctx context.Context, t meta.Tombstone) error {
 	key := tombstoneKey(t.Stream, t.Through)
-	ctx, cancel := context.WithTimeout(ctx, s.opt.GetTimeout)
+	ctx, cancel := context.WithTimeout(ctx, ts.client.opt.GetTimeout)
 	defer cancel()
-	b, _, err := s.bucket.Load(ctx, key, maxDocument)
+	b, _, err := ts.bucket.Load(ctx, key, maxDocument)
 	if err != nil {
 		return err
 	}
@@ -101,16 +101,16 @@ func (s *Store) readTombstone(ctx context.Context, t meta.Tombstone) error {
 	return err
 }
 
-// requireTombstone returns an error unless a verified tombstone object covers an incarnation.
-func (s *Store) requireTombstone(ctx context.Context, stream meta.StreamName, inc meta.Incarnation) error {
+// require returns an error unless a verified tombstone object covers an incarnation.
+func (ts *Tombstones) require(ctx context.Context, stream meta.StreamName, inc meta.Incarnation) error {
 	t := meta.Tombstone{Stream: stream, Through: inc}
-	if s.takeProof(t) {
+	if ts.takeProof(t) {
 		return nil
 	}
-	if err := s.readTombstone(ctx, t); !missing(err) {
+	if err := ts.read(ctx, t); !missing(err) {
 		return err
 	}
-	covered, err := s.tombstoned(ctx, stream, inc) // by the tombstone of a later incarnation
+	covered, err := ts.covers(ctx, stream, inc) // by the tombstone of a later incarnation
 	if err == nil && !covered {
 		err = meta.Errorf(meta.ErrConflict, "no tombstone object of %s covers incarnation %s: put it first", stream, meta.Hex(inc))
 	}

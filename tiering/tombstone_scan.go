@@ -38,7 +38,7 @@ type TombstoneScan struct {
 
 // Run returns the files that have no sound copy and no replacement. Of a gap, only the number is known.
 func (t TombstoneScan) Run(ctx context.Context, s *Store) (lost []TombstoneFile, _ error) {
-	return t.run(ctx, storeSource{s})
+	return t.run(ctx, bucketReader{s.bucket})
 }
 
 func (t TombstoneScan) run(ctx context.Context, src Source) ([]TombstoneFile, error) {
@@ -121,7 +121,7 @@ func lostTombstoneFiles(results map[TombstoneFile]error) (lost []TombstoneFile) 
 
 // ListTombstoneFiles returns the number of copies of each file.
 func ListTombstoneFiles(ctx context.Context, s *Store) (map[TombstoneFile]int, error) {
-	return listTombstoneFiles(ctx, storeSource{s})
+	return listTombstoneFiles(ctx, bucketReader{s.bucket})
 }
 
 func listTombstoneFiles(ctx context.Context, src Source) (map[TombstoneFile]int, error) {
@@ -139,34 +139,11 @@ func listTombstoneFiles(ctx context.Context, src Source) (map[TombstoneFile]int,
 
 // SingleTombstones lists the tombstones that have an object of their own. A pair with an error is the last.
 func SingleTombstones(ctx context.Context, s *Store) iter.Seq2[meta.Tombstone, error] {
-	return s.tombstones(ctx, tombstoneFolder)
+	return s.tombstones.list(ctx, tombstoneFolder)
 }
 
 // TombstoneKey returns the key of a tombstone's own object.
 func TombstoneKey(t meta.Tombstone) string { return tombstoneKey(t.Stream, t.Through) }
-
-// allTombstones yields the single tombstones, and then those in files.
-func allTombstones(ctx context.Context, s *Store, yield func(meta.Tombstone, error) bool) {
-	for t, err := range SingleTombstones(ctx, s) {
-		if !yield(t, err) || err != nil {
-			return
-		}
-	}
-	stopped := false
-	lost, err := TombstoneScan{
-		Omit: func(TombstoneFile) bool { return stopped },
-		Visit: func(set *TombstoneSet) error {
-			stopped = stopped || slices.ContainsFunc(set.Tombstones, func(t meta.Tombstone) bool { return !yield(t, nil) })
-			return nil
-		},
-	}.Run(ctx, s)
-	if len(lost) > 0 {
-		err = meta.Errorf(meta.ErrCorrupt, "%s", lost[0].Loss())
-	}
-	if err != nil && !stopped {
-		yield(meta.Tombstone{}, err)
-	}
-}
 
 // Loss describes a file that [TombstoneScan.Run] has returned.
 func (f TombstoneFile) Loss() string {
@@ -177,17 +154,17 @@ func (f TombstoneFile) Loss() string {
 	return "both copies of " + name + " are missing or damaged, so deleted streams could return in a restore"
 }
 
-// storeSource reads tombstone files without a store's cache and download slots.
-type storeSource struct{ s *Store }
+// bucketReader reads tombstone files without a store's cache and download slots.
+type bucketReader struct{ bucket bucket.Bucket }
 
-func (s storeSource) List(ctx context.Context, prefix string) iter.Seq2[bucket.Info, error] {
-	return s.s.bucket.List(ctx, prefix, "")
+func (r bucketReader) List(ctx context.Context, prefix string) iter.Seq2[bucket.Info, error] {
+	return r.bucket.List(ctx, prefix, "")
 }
 
-func (s storeSource) Read(ctx context.Context, key string, to io.Writer) error {
+func (r bucketReader) Read(ctx context.Context, key string, to io.Writer) error {
 	ctx, cancel := stall.WithTimeout(ctx, tombstoneFileTimeout)
 	defer cancel()
-	data, _, err := s.s.bucket.Load(ctx, key, maxTombstoneFile)
+	data, _, err := r.bucket.Load(ctx, key, maxTombstoneFile)
 	if err == nil {
 		_, err = to.Write(data)
 	}

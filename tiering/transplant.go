@@ -67,7 +67,7 @@ func (s *Store) Transplant(ctx context.Context, m *Manifest, o Transplant) (*Ste
 func (s *Store) replant(ctx context.Context, ref *meta.SegmentRef, o Transplant) (meta.SegmentRef, error) {
 	x, err := s.index(ctx, ref)
 	if missing(err) {
-		err = s.damaged(&DamagedError{Key: ref.Key, First: ref.FirstOffset, Next: ref.NextOffset, Err: errors.New("it is gone")})
+		err = s.client.damaged(&DamagedError{Key: ref.Key, First: ref.FirstOffset, Next: ref.NextOffset, Err: errors.New("it is gone")})
 	}
 	if err != nil {
 		return meta.SegmentRef{}, err
@@ -91,7 +91,7 @@ func (s *Store) state(ctx context.Context, ref *meta.SegmentRef, x *segment.Inde
 		}
 		return nil
 	})
-	return b, s.name(err, ref, x.StateAt, int64(x.StateLen), 0, 0)
+	return b, s.client.name(err, ref, x.StateAt, int64(x.StateLen), 0, 0)
 }
 
 // stored walks the entries of a segment without filling the cache.

@@ -82,7 +82,7 @@ func (s *Store) UploadSegment(ctx context.Context, sealed Sealed) (meta.SegmentR
 		id := sealed.ID
 		if id == uuid.Nil {
 			var err error
-			if id, err = s.newID(); err != nil {
+			if id, err = s.client.NewID(); err != nil {
 				return meta.SegmentRef{}, err
 			}
 		}
@@ -95,8 +95,8 @@ func (s *Store) UploadSegment(ctx context.Context, sealed Sealed) (meta.SegmentR
 		var src *sourceError
 		return !errors.As(err, &src) && (passing(err) || errors.Is(err, meta.ErrCorrupt))
 	}
-	ref, err := retry(uctx, s, 0, op, again, func(err error, wait time.Duration) {
-		s.count.uploadRetries.Add(1)
+	ref, err := retry(uctx, s.client, 0, op, again, func(err error, wait time.Duration) {
+		s.client.count.uploadRetries.Add(1)
 		if f := s.opt.Events.UploadRetry; f != nil {
 			f(key, err, wait)
 		}
@@ -107,15 +107,8 @@ func (s *Store) UploadSegment(ctx context.Context, sealed Sealed) (meta.SegmentR
 	if err != nil {
 		return meta.SegmentRef{}, err
 	}
-	s.count.uploads.Add(1)
-	s.count.uploadBytes.Add(uint64(ref.Size))
+	s.client.CountUpload(ref.Size)
 	return ref, nil
-}
-
-func (s *Store) newID() (uuid.UUID, error) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return uuid.NewRandomFromReader(s.opt.Rand)
 }
 
 // attempt uploads one object. When it may have left one although it failed, the key is
@@ -283,7 +276,7 @@ func (s *Store) giveUp(key string, why error) {
 	}
 	s.givenUp[key] = struct{}{}
 	s.mu.Unlock()
-	s.count.givenUp.Add(1)
+	s.client.count.givenUp.Add(1)
 	if f := s.opt.Events.UploadGivenUp; f != nil {
 		f(key, why)
 	}

@@ -104,7 +104,7 @@ func (w *world) open(opts ...func(*Options)) *Store {
 		w.t.Fatal(err)
 	}
 	w.t.Cleanup(func() { s.Close() })
-	if _, err := s.Claim(w.t.Context(), ClaimOptions{Level: 1}); err != nil {
+	if _, err := s.Ownership().Claim(w.t.Context(), ClaimOptions{Level: 1}); err != nil {
 		w.t.Fatal(err)
 	}
 	return s

@@ -85,7 +85,7 @@ func newLeft(b *testing.B, o *objects) *left {
 		b.Fatal(err)
 	}
 	b.Cleanup(func() { _ = l.store.Close(); _ = objects.Close() })
-	if _, err := l.store.Claim(b.Context(), tiering.ClaimOptions{Level: catalog.Level}); err != nil {
+	if _, err := l.store.Ownership().Claim(b.Context(), tiering.ClaimOptions{Level: catalog.Level}); err != nil {
 		b.Fatal(err)
 	}
 	var codec batch.Codec

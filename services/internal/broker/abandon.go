@@ -237,7 +237,7 @@ func (b *Broker) abandonment(row catalog.ShardRow, root catalog.PackRoot, held r
 	if source == repair.FromCopy {
 		a.Kept = held.Next
 	}
-	if !root.IsZero() || b.opts.Store.HasPacks() || manifest != nil && (manifest.Derived || len(manifest.Packed) > 0) {
+	if !root.IsZero() || b.opts.Store.Ownership().HasPacks() || manifest != nil && (manifest.Derived || len(manifest.Packed) > 0) {
 		a.Root, a.Continues = &root, cmp.Or(base, row.Base)
 	}
 	return a

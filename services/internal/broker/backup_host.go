@@ -81,7 +81,7 @@ func (c *heldClock) VerifiedTime() (meta.Micros, error) {
 
 // followHold keeps the clock's hold up to date. Only a restored or recovered cluster can have one.
 func (b *Broker) followHold(ctx context.Context) error {
-	if b.opts.Store.Generation() <= 1 && !b.expiryClock.recovered.Load() {
+	if b.opts.Store.Ownership().Generation() <= 1 && !b.expiryClock.recovered.Load() {
 		return nil
 	}
 	return job.Periodic{

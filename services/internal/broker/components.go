@@ -91,7 +91,7 @@ func (c *components) build(b *Broker) {
 		Brokers: c.registry.All, Now: o.Now, StoreTime: o.StoreTime,
 	})
 	c.expiryClock.Guard = c.wallClock
-	c.expiryClock.held.Store(o.Store.Generation() > 1) // until the catalog has been read
+	c.expiryClock.held.Store(o.Store.Ownership().Generation() > 1) // until the catalog has been read
 	c.purges = feed.NewPurges(o.Catalog, c.wallClock.LikelyTime)
 	c.cursors = reader.New(reader.Options{
 		Host: readerHost{b}, Log: b.log, Catalog: o.Catalog, Store: o.Store, Buffers: &b.buffers, Logger: o.Logger, Metrics: b.events.metrics,

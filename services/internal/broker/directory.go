@@ -9,12 +9,12 @@ import (
 // ClusterName identifies the cluster to clients. It includes the generation, by which
 // clients tell that a cluster may have been restored from theirs.
 func (b *Broker) ClusterName() string {
-	return fmt.Sprintf("%s.%d", b.opts.Log.Cluster, b.opts.Store.Generation())
+	return fmt.Sprintf("%s.%d", b.opts.Log.Cluster, b.opts.Store.Ownership().Generation())
 }
 
 // Branch returns the cluster's [meta.BranchLineage].
 func (b *Broker) Branch() meta.Lineage {
-	return meta.BranchLineage(b.opts.Store.Generation(), b.opts.Log.Cluster)
+	return meta.BranchLineage(b.opts.Store.Ownership().Generation(), b.opts.Log.Cluster)
 }
 
 // KnownEnds returns a shard's ends as this broker's replica has them, without asking any

@@ -74,7 +74,7 @@ func (b *Broker) publishedRoot(ctx context.Context) (catalog.PackRoot, error) {
 			return root, err
 		}
 		id := pack.RootID{Generation: root.Generation, Number: root.Number}
-		if published, err := b.opts.Store.HasRoot(ctx, id); published || err != nil {
+		if published, err := b.opts.Store.PackIndex().HasRoot(ctx, id); published || err != nil {
 			return root, err
 		}
 		if waited >= publishWait {

@@ -42,7 +42,7 @@ func (r *rewindCheck) afterFullRead(ctx context.Context, rewound bool) error {
 	if !rewound || o.Twins.TrustRewound {
 		return nil
 	}
-	err := outdated.CheckBucket(ctx, o.Catalog, o.Store.Bucket(), o.Store.Generation())
+	err := outdated.CheckBucket(ctx, o.Catalog, o.Store.Bucket(), o.Store.Ownership().Generation())
 	if err == nil || errors.Is(err, outdated.ErrCatalog) {
 		return nil
 	}

@@ -198,7 +198,7 @@ func (s *server) recordHorizon(ctx context.Context, h horizonSurvey) (recorded b
 		}
 	}
 	store := s.node.Backend.Store
-	return owner.Archived{Before: h.before, Brokers: len(brokers)}.Put(ctx, store.Bucket(), store.Generation()) == nil
+	return owner.Archived{Before: h.before, Brokers: len(brokers)}.Put(ctx, store.Bucket(), store.Ownership().Generation()) == nil
 }
 
 // advanceHorizon runs on every broker, and the first by name does the work. It writes nothing once the

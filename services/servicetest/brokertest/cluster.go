@@ -127,7 +127,7 @@ func Restored(t *testing.T, b bucket.Bucket, id byte, sameLineage bool) servicet
 		t.Fatal(err)
 	}
 	defer func() { _ = s.Close() }()
-	claimed, err := s.Claim(ctx, tiering.ClaimOptions{Level: 1, Takeover: true})
+	claimed, err := s.Ownership().Claim(ctx, tiering.ClaimOptions{Level: 1, Takeover: true})
 	if err != nil {
 		t.Fatal(err)
 	}

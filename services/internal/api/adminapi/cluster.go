@@ -292,7 +292,7 @@ func (s Cluster) Inherit(ctx context.Context, by api.Caller) error {
 	}
 	err := s.catalog.Inherit(ctx)
 	if err == nil { // The controller finishes this if the call ends first.
-		err = planner.DeleteDiscarded(ctx, s.catalog, s.broker.Store().Generation())
+		err = planner.DeleteDiscarded(ctx, s.catalog, s.broker.Store().Ownership().Generation())
 		_ = s.catalog.RequestPackRound(ctx) // Otherwise the next scheduled round frees the old packs.
 	}
 	s.core.Save(ctx, &err, nil)

@@ -100,7 +100,7 @@ func (s Snapshots) Delete(ctx context.Context, by api.Caller, id string) error {
 	}
 	ctx, cancel := journal.WithSaveTimeout(ctx)
 	defer cancel()
-	if err := s.broker.Store().HideSnapshot(ctx, row.ID); err != nil { // The removal in the background repeats this.
+	if err := s.broker.Store().Snapshots().Hide(ctx, row.ID); err != nil { // The removal in the background repeats this.
 		return api.Unrecorded("snapshot " + row.ID.String() + " is deleted")
 	}
 	return nil

@@ -23,7 +23,7 @@ func (m *Monitor) surveyInherit(ctx context.Context, c *Cluster, e *evidence) er
 	if err != nil {
 		return err
 	}
-	if inherited.Generation() < m.opts.Broker.Store().Generation() {
+	if inherited.Generation() < m.opts.Broker.Store().Ownership().Generation() {
 		return nil
 	}
 	pending := problem.New(problem.CompactorBehind, "packs may still hold records of deleted streams; the compactor has not rewritten them yet")

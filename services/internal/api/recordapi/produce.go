@@ -205,7 +205,7 @@ func (s Records) findProducer(ctx context.Context, by api.Caller, r *ProduceRequ
 	if err != nil {
 		return t, producer, err
 	}
-	generation := uint32(s.broker.Store().Generation())
+	generation := uint32(s.broker.Store().Ownership().Generation())
 	if r.Producer == "" && len(r.Records) == 0 {
 		t, err = s.core.ResolveFresh(ctx, by, access.Append, name, want)
 		producer.producerHead = producerHead{t.Incarnation, rand.Int64(), generation, rand.Uint32()}

@@ -101,7 +101,7 @@ func (s Records) LocateSegments(ctx context.Context, by api.Caller, r LocateRequ
 func (s Records) mayHoldSecret(ctx context.Context, ref *meta.SegmentRef) bool {
 	holds, known := s.secretSegments.Keep(ref.Key)
 	if !known {
-		state, err := s.broker.Store().SegmentState(ctx, ref)
+		state, err := s.broker.Store().Auditor().SegmentState(ctx, ref)
 		if err != nil {
 			return true
 		}

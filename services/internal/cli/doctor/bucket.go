@@ -175,6 +175,6 @@ func readClaims(ctx context.Context, b bucket.Bucket) ([]tiering.Claim, error) {
 	if err != nil {
 		return nil, err
 	}
-	claims, err := store.Claims(ctx)
+	claims, err := store.Ownership().Claims(ctx)
 	return claims, errors.Join(err, store.Close())
 }

@@ -70,7 +70,7 @@ func (c *claim) adoptPacks(ctx context.Context, cat *catalog.Catalog) error {
 	if err != nil {
 		return err
 	}
-	roots, err := c.store.ListRoots(ctx)
+	roots, err := c.store.PackIndex().ListRoots(ctx)
 	if err != nil {
 		return err
 	}
@@ -83,7 +83,7 @@ func (c *claim) adoptPacks(ctx context.Context, cat *catalog.Catalog) error {
 			return err
 		}
 	}
-	return c.store.PutMarker(ctx)
+	return c.store.Ownership().PutMarker(ctx)
 }
 
 // replaceLostRoot commits an empty successor of the catalog's root, unless the bucket has any
@@ -94,22 +94,22 @@ func (c *claim) adoptPacks(ctx context.Context, cat *catalog.Catalog) error {
 // next round indexes them. The numbers of the roots continue, so a root that is put back afterwards
 // is not taken for the newest.
 func (c *claim) replaceLostRoot(ctx context.Context, cat *catalog.Catalog, state catalog.PackState) error {
-	refs, err := c.store.ListPacks(ctx, pack.Folder)
+	refs, err := c.store.PackIndex().ListPacks(ctx, pack.Folder)
 	if err != nil || slices.ContainsFunc(refs, func(r pack.Ref) bool { return r.Key.Kind == pack.Part || r.Key.Kind == pack.Rewritten }) {
 		return err
 	}
 	lost := state.Root
 	for _, number := range []uint64{lost.Number, lost.Number + 1} { // The listing may be stale.
-		if found, err := c.store.HasRoot(ctx, pack.RootID{Generation: lost.Generation, Number: number}); found || err != nil {
+		if found, err := c.store.PackIndex().HasRoot(ctx, pack.RootID{Generation: lost.Generation, Number: number}); found || err != nil {
 			return err
 		}
 	}
-	draft, err := c.store.NewPackKey(pack.Draft, lost.Number+1)
+	draft, err := c.store.PackIndex().NewKey(pack.Draft, lost.Number+1)
 	if err != nil {
 		return err
 	}
 	root := &pack.Root{Generation: draft.Generation, Number: draft.Number, ID: draft.ID, Time: meta.MicrosOf(time.Now())}
-	if err := c.store.PutDraft(ctx, root); err != nil {
+	if err := c.store.PackIndex().PutDraft(ctx, root); err != nil {
 		return err
 	}
 	named, err := cat.CommitPackRoot(ctx, state, draft.String())
@@ -117,7 +117,7 @@ func (c *claim) replaceLostRoot(ctx context.Context, cat *catalog.Catalog, state
 		return err
 	}
 	c.opts.Logger.Warn("the index of the packs is lost: starting an empty one", "root", root.Published().String())
-	return c.store.PublishRoot(ctx, root, func(ctx context.Context) error {
+	return c.store.PackIndex().PublishRoot(ctx, root, func(ctx context.Context) error {
 		now, err := cat.PackRoot(ctx)
 		if err == nil && now != named {
 			err = meta.Errorf(meta.ErrConflict, "another broker has committed a root")

@@ -39,12 +39,12 @@ type claim struct {
 
 // establish finds or writes the claim of a cluster that has never used its bucket.
 func (c *claim) establish(ctx context.Context, cat *catalog.Catalog, alone bool) error {
-	_, err := c.store.FindClaim(ctx, c.cluster.Generation)
+	_, err := c.store.Ownership().FindClaim(ctx, c.cluster.Generation)
 	if errors.Is(err, meta.ErrForeign) { // A released prefix has claims of other clusters.
-		if next, nextErr := c.store.NextGeneration(ctx, false); nextErr == nil && next == c.cluster.Generation {
+		if next, nextErr := c.store.Ownership().NextGeneration(ctx, false); nextErr == nil && next == c.cluster.Generation {
 			err = c.writeFirst(ctx, cat, alone)
 		} else { // Another broker of this cluster may have written the claim meanwhile.
-			_, err = c.store.FindClaim(ctx, c.cluster.Generation)
+			_, err = c.store.Ownership().FindClaim(ctx, c.cluster.Generation)
 		}
 	}
 	if err != nil {
@@ -67,7 +67,7 @@ func (c *claim) writeFirst(ctx context.Context, cat *catalog.Catalog, alone bool
 	}
 	err := c.write(ctx)
 	if errors.Is(err, bucket.ErrRefused) && !alone {
-		if _, found := c.store.FindClaim(ctx, c.cluster.Generation); errors.Is(found, tiering.ErrNoClaim) {
+		if _, found := c.store.Ownership().FindClaim(ctx, c.cluster.Generation); errors.Is(found, tiering.ErrNoClaim) {
 			_ = cat.ReleaseClaim(ctx, self) // Otherwise the other brokers wait for this one.
 		}
 	}
@@ -77,10 +77,10 @@ func (c *claim) writeFirst(ctx context.Context, cat *catalog.Catalog, alone bool
 func (c *claim) write(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, startWait)
 	defer cancel()
-	if _, err := c.store.Claim(ctx, tiering.ClaimOptions{Level: c.cluster.Level, Least: c.cluster.Generation}); err != nil {
+	if _, err := c.store.Ownership().Claim(ctx, tiering.ClaimOptions{Level: c.cluster.Level, Least: c.cluster.Generation}); err != nil {
 		return err
 	}
-	_, err := c.store.FindClaim(ctx, c.cluster.Generation)
+	_, err := c.store.Ownership().FindClaim(ctx, c.cluster.Generation)
 	return err
 }
 
@@ -123,7 +123,7 @@ func (c *claim) attach(ctx context.Context, cat *catalog.Catalog, state catalog.
 
 // verify opens the gate if the bucket holds the cluster's claim and, the first time, is neither newer nor older than the catalog.
 func (c *claim) verify(ctx context.Context) error {
-	_, err := c.store.FindClaim(ctx, c.cluster.Generation)
+	_, err := c.store.Ownership().FindClaim(ctx, c.cluster.Generation)
 	if err == nil && c.bucket.gate.unverified.Load() {
 		if err = c.compare(ctx); err != nil {
 			err = comparisonError{err}
@@ -206,7 +206,7 @@ func (c *claim) reopen(ctx context.Context) error {
 func (c *claim) probe(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, claimProbe)
 	defer cancel()
-	return c.store.ProbeClaim(ctx) // The store also reports a lost claim as an event.
+	return c.store.Ownership().ProbeClaim(ctx) // The store also reports a lost claim as an event.
 }
 
 // finalize ends the time in which the claim of a restored cluster can be taken back. Every broker calls it before it
@@ -219,7 +219,7 @@ func (c *claim) finalize(ctx context.Context, state catalog.BucketState) error {
 	defer cancel()
 	notes := owner.Notes{Bucket: c.bucket.meter, Generation: c.cluster.Generation, Cluster: c.cluster.ID}
 	// A start that is refused must leave the take-back possible.
-	if _, err := c.store.FindClaim(ctx, c.cluster.Generation); err != nil && !errors.Is(err, tiering.ErrNoClaim) {
+	if _, err := c.store.Ownership().FindClaim(ctx, c.cluster.Generation); err != nil && !errors.Is(err, tiering.ErrNoClaim) {
 		return cmp.Or(notes.Check(ctx), err)
 	}
 	return notes.Serve(ctx)

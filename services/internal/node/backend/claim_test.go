@@ -106,7 +106,7 @@ func TestBucketIsRecognizedByItsClaim(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			_, claimErr := store.Claim(t.Context(), tiering.ClaimOptions{Level: 1})
+			_, claimErr := store.Ownership().Claim(t.Context(), tiering.ClaimOptions{Level: 1})
 			cat, err := catalog.Open(t.Context(), kv, catalog.Options{})
 			if err := errors.Join(err, claimErr, store.Close()); err != nil {
 				t.Fatal(err)
@@ -130,7 +130,7 @@ func TestBucketIsRecognizedByItsClaim(t *testing.T) {
 				}
 				for _, right := range []bucket.Bucket{copyOf(t, own), listsNothing{own}} {
 					n := mustJoin(t, kv, right)
-					if err := errors.Join(n.Store.CheckClaim(t.Context()), write(t, n)); err != nil {
+					if err := errors.Join(n.Store.Ownership().CheckClaim(t.Context()), write(t, n)); err != nil {
 						t.Errorf("using %s: %v", right.Location(), err)
 					}
 				}
@@ -193,7 +193,7 @@ func TestEmptiedPrefixIsUsedAgainWhenItIsPutBack(t *testing.T) {
 		if err := b.Delete(t.Context(), keysOf(t, b)); err != nil {
 			t.Fatal(err)
 		}
-		if err := n.Store.CheckClaim(t.Context()); !errors.Is(err, meta.ErrForeign) {
+		if err := n.Store.Ownership().CheckClaim(t.Context()); !errors.Is(err, meta.ErrForeign) {
 			t.Errorf("check of the emptied prefix: got %v, want ErrForeign", err)
 		}
 		time.Sleep(3 * claimRetry)
@@ -253,9 +253,9 @@ func TestFirstStartEndsWithTheStoresRefusal(t *testing.T) {
 func TestGenerationIsKnownWithoutTheBucket(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		kv, b := memkv.New(memkv.Options{}), fault.New(mem.New("own"))
-		want := mustJoin(t, kv, b).Store.Generation()
+		want := mustJoin(t, kv, b).Store.Ownership().Generation()
 		b.Outage(bucket.ErrUnavailable)
-		if got := mustJoin(t, kv, b).Store.Generation(); got != want || got == 0 {
+		if got := mustJoin(t, kv, b).Store.Ownership().Generation(); got != want || got == 0 {
 			t.Errorf("generation of a broker that started during an outage = %d, want %d", got, want)
 		}
 	})

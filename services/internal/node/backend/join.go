@@ -156,7 +156,7 @@ func (b *Backend) createCluster(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	want.Generation, err = store.NextGeneration(ctx, false)
+	want.Generation, err = store.Ownership().NextGeneration(ctx, false)
 	switch {
 	case errors.Is(err, meta.ErrForeign):
 		err = meta.Errorf(errBucketInUse, "a new cluster must first claim its bucket: %w. If this is not meant to be a new cluster, correct --data or mount its volume; if the cluster's machines are lost, run `varve restore`", err)

@@ -81,7 +81,7 @@ func TestAnEmptiedBucketIsAdoptedRepairedAndRestored(t *testing.T) {
 				n.Delete(ids[2])
 				time.Sleep(time.Minute)
 				compact(t, n)
-				if waiting, err := n.Store.WaitingPacks(t.Context()); err != nil || waiting > 0 {
+				if waiting, err := n.Store.PackIndex().WaitingPacks(t.Context()); err != nil || waiting > 0 {
 					t.Errorf("packs that are not indexed = %d, %v, want none", waiting, err)
 				}
 				if problems := problem.Texts(n.Broker.Compactor().Problems()); len(problems) > 0 {

@@ -54,11 +54,11 @@ func (r *restorer) createCluster(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	want.Generation, err = store.NextGeneration(ctx, !r.Copy)
+	want.Generation, err = store.Ownership().NextGeneration(ctx, !r.Copy)
 	want.Generation = max(want.Generation, r.used+1)
 	if r.Copy && err == nil {
 		var least uint32 // The copied lineages must be lower than the new cluster's.
-		least, err = r.source.NextGeneration(ctx, true)
+		least, err = r.source.Ownership().NextGeneration(ctx, true)
 		want.Generation = max(want.Generation, least)
 	}
 	if err = errors.Join(err, store.Close()); err != nil {
@@ -114,5 +114,5 @@ func (r *restorer) publishCuts(ctx context.Context, plan *Plan, copied *planner.
 	if err := plan.PublishCuts(ctx, t.Store, copied); err != nil {
 		return err
 	}
-	return t.Catalog.InitPackRoot(ctx, t.Store.Generation(), tiering.FirstRoot)
+	return t.Catalog.InitPackRoot(ctx, t.Store.Ownership().Generation(), tiering.FirstRoot)
 }

@@ -50,7 +50,7 @@ func (r *restorer) ownerWarning(ctx context.Context) (string, error) {
 	case running.Brokers > 0:
 		return fmt.Sprintf("the cluster that owns %s has not shut down: it has failed, or runs without access to the bucket. %s", b.Location(), effect), nil
 	}
-	claims, err := r.source.Claims(ctx)
+	claims, err := r.source.Ownership().Claims(ctx)
 	if err != nil {
 		return "", err
 	}
@@ -80,14 +80,14 @@ func (r *restorer) claim(ctx context.Context, cluster catalog.Cluster) error {
 		}
 	}
 	overtaken := meta.Errorf(meta.ErrForeign, "another cluster claimed %s while this restore was interrupted: start again with an empty data directory", t.Bucket.Location())
-	claims, err := t.Store.Claims(ctx)
+	claims, err := t.Store.Ownership().Claims(ctx)
 	if err != nil {
 		return err
 	}
 	if slices.ContainsFunc(claims, func(c tiering.Claim) bool { return c.Cluster != cluster.ID && c.Generation >= cluster.Generation }) {
 		return overtaken // A new claim would take the bucket from that cluster.
 	}
-	claimed, err := t.Store.Claim(ctx, tiering.ClaimOptions{Level: cluster.Level, Takeover: !r.Copy, Least: cluster.Generation})
+	claimed, err := t.Store.Ownership().Claim(ctx, tiering.ClaimOptions{Level: cluster.Level, Takeover: !r.Copy, Least: cluster.Generation})
 	if err != nil {
 		return err
 	}

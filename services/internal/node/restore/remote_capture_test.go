@@ -12,11 +12,11 @@ import (
 func TestSnapshotHasTheLineageOfAnEmptyShardLedElsewhere(t *testing.T) {
 	nodetest.Run(t, nodetest.Options{Brokers: 3}, func(t *testing.T, c *nodetest.Cluster) {
 		id, n := emptyShardAndFollower(t, c)
-		snap, err := n.Store.LoadSnapshot(t.Context(), takeSnapshot(t, n))
+		snap, err := n.Store.Snapshots().Load(t.Context(), takeSnapshot(t, n))
 		if err != nil {
 			t.Fatal(err)
 		}
-		part, err := n.Store.PartAt(t.Context(), snap, catalog.Place(id.Stream))
+		part, err := n.Store.Snapshots().PartAt(t.Context(), snap, catalog.Place(id.Stream))
 		if err != nil {
 			t.Fatal(err)
 		}

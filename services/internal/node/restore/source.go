@@ -46,7 +46,7 @@ func (r *restorer) checkSource(ctx context.Context, store *tiering.Store, locati
 	if err != nil {
 		return err
 	}
-	packed, err := store.PackGeneration(ctx)
+	packed, err := store.PackIndex().NewestGeneration(ctx)
 	if err != nil {
 		return err
 	}

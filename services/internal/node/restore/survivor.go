@@ -27,7 +27,7 @@ func (r *restorer) openSurvivor(ctx context.Context) (done func(), _ error) {
 	if err != nil || !isCopy || r.Export {
 		return done, err
 	}
-	claims, err := r.source.Claims(ctx)
+	claims, err := r.source.Ownership().Claims(ctx)
 	if err != nil || len(claims) == 0 {
 		return done, err
 	}
@@ -114,7 +114,7 @@ func (r *restorer) reachSurvivor(ctx context.Context, location string, copyID me
 		_ = store.Close()
 		closeBucket()
 	}
-	claims, err := store.Claims(ctx)
+	claims, err := store.Ownership().Claims(ctx)
 	if err == nil && !slices.ContainsFunc(claims, func(c tiering.Claim) bool { return planner.CopyID(c.Cluster) == copyID }) {
 		err = errors.New("it no longer holds that cluster")
 	}

@@ -40,7 +40,7 @@ func (r *copyRun) commit(ctx context.Context, p *planner.Plan, copied *planner.C
 		})
 	}
 	snapshots, roots, shared := under(snapshotFolder), under(pack.RootFolder), under(pack.Folder)
-	root := &pack.Root{Generation: r.to.Generation()}
+	root := &pack.Root{Generation: r.to.Ownership().Generation()}
 	for _, key := range roots {
 		id, _ := pack.ParseRootID(key)
 		root.Number = max(root.Number, id.Number)
@@ -106,38 +106,38 @@ func (r *copyRun) publishRoot(ctx context.Context, root *pack.Root, copied *plan
 	if err := copied.Index(ctx, root, all); err != nil {
 		return err
 	}
-	if err := r.guarded(ctx, func(ctx context.Context) error { return r.to.PutRoot(ctx, root) }); err != nil {
+	if err := r.guarded(ctx, func(ctx context.Context) error { return r.to.PackIndex().PutRoot(ctx, root) }); err != nil {
 		return err
 	}
-	_, err = r.to.LoadRoot(ctx, root.Published())
+	_, err = r.to.PackIndex().LoadRoot(ctx, root.Published())
 	for i := 0; err == nil && i < len(root.Parts); i++ {
-		_, err = r.to.LoadPart(ctx, root.Parts[i])
+		_, err = r.to.PackIndex().LoadPart(ctx, root.Parts[i])
 	}
 	if err != nil {
 		return r.readBack(err)
 	}
-	return tiering.NewMender(r.to).Claims(ctx) // This writes the level marker.
+	return r.to.Mender().Claims(ctx) // This writes the level marker.
 }
 
 func (r *copyRun) publishSnapshot(ctx context.Context, original *tiering.Snapshot) error {
 	snap := *original
 	snap.Parts, snap.Scheduled = nil, true // A cluster that continues from the copy lets it expire.
 	for i, part := range original.Parts {
-		data, err := r.from.Part(ctx, original, i)
+		data, err := r.from.Snapshots().Part(ctx, original, i)
 		if err == nil {
-			err = r.to.PutPart(ctx, &snap, data, part.First)
+			err = r.to.Snapshots().PutPart(ctx, &snap, data, part.First)
 		}
 		if err != nil {
 			return err
 		}
-		if _, err := r.to.Part(ctx, &snap, i); err != nil {
+		if _, err := r.to.Snapshots().Part(ctx, &snap, i); err != nil {
 			return r.readBack(err)
 		}
 	}
-	if err := r.guarded(ctx, func(ctx context.Context) error { return r.to.PutSnapshot(ctx, &snap) }); err != nil {
+	if err := r.guarded(ctx, func(ctx context.Context) error { return r.to.Snapshots().Put(ctx, &snap) }); err != nil {
 		return err
 	}
-	_, err := r.to.LoadSnapshot(ctx, snap.ID)
+	_, err := r.to.Snapshots().Load(ctx, snap.ID)
 	return r.readBack(err)
 }
 

@@ -113,7 +113,7 @@ func (r *copyRun) identify(ctx context.Context) (owner tiering.Claim, _ error) {
 
 // claim takes an empty target, or finds that it holds a copy of the same cluster.
 func (r *copyRun) claim(ctx context.Context, owner tiering.Claim) error {
-	claims, err := r.to.Claims(ctx)
+	claims, err := r.to.Ownership().Claims(ctx)
 	if err != nil {
 		return err
 	}
@@ -129,7 +129,7 @@ func (r *copyRun) claim(ctx context.Context, owner tiering.Claim) error {
 			return cmp.Or(err, meta.Errorf(meta.ErrForeign, "bucket %s holds %q but no copy, and nothing was changed: give --to an empty prefix", r.To.Location(), info.Key))
 		}
 	}
-	_, err = r.to.Claim(ctx, tiering.ClaimOptions{Level: owner.Level, Least: owner.Generation})
+	_, err = r.to.Ownership().Claim(ctx, tiering.ClaimOptions{Level: owner.Level, Least: owner.Generation})
 	return err
 }
 

@@ -130,7 +130,7 @@ func (f *fence) guarded(ctx context.Context, change func(context.Context) error)
 	if err := f.checkNote(ctx); err != nil {
 		return err
 	}
-	if err := f.to.CheckClaim(ctx); err != nil {
+	if err := f.to.Ownership().CheckClaim(ctx); err != nil {
 		return err
 	}
 	return change(ctx)

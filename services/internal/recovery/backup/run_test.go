@@ -52,7 +52,7 @@ func TestOneOfTwoSimultaneousRunsChangesTheTarget(t *testing.T) {
 					target := &latePuts{Bucket: objects, mode: mode}
 					store, err := tiering.New(tiering.Options{Bucket: target, Cluster: meta.ClusterID{1}, CacheBytes: noCache})
 					if err == nil {
-						_, err = store.Claim(t.Context(), tiering.ClaimOptions{Level: 1})
+						_, err = store.Ownership().Claim(t.Context(), tiering.ClaimOptions{Level: 1})
 					}
 					if err != nil {
 						t.Fatal(err)

@@ -26,7 +26,7 @@ func write(ctx context.Context, cat *catalog.Catalog, store *tiering.Store, chec
 // putEntry returns a function that uploads an entry.
 func putEntry(ctx context.Context, store *tiering.Store) func(catalog.JournalEntry) error {
 	return func(e catalog.JournalEntry) error {
-		id := entryID{store.Generation(), e.Revision, e.After}
+		id := entryID{store.Ownership().Generation(), e.Revision, e.After}
 		var p part
 		n, size := 0, 0
 		for kv, err := range e.Rows {
@@ -61,7 +61,7 @@ func putPart(ctx context.Context, b bucket.Bucket, name string, p part) error {
 // trim deletes the entries before a checkpoint, except those of generations that are not inherited.
 // It reports false if the checkpoint cannot be read.
 func trim(ctx context.Context, store *tiering.Store, checkpoint catalog.Revision, inherited uint32) (bool, error) {
-	kept := stored{entryID: entryID{generation: store.Generation(), revision: checkpoint}}
+	kept := stored{entryID: entryID{generation: store.Ownership().Generation(), revision: checkpoint}}
 	var keys []string
 	for info, err := range store.Bucket().List(ctx, Folder, "") {
 		if err != nil {

@@ -36,7 +36,7 @@ func (c check) findLostStreams(marks map[meta.ShardID]mark, known map[meta.Strea
 	lost := map[meta.StreamName]lostStream{}
 	for id, m := range marks {
 		s := lost[id.Stream]
-		if m.Lineage.Generation() != c.Store.Generation() || !known[id.Stream].lacks(id) || id.Incarnation < s.incarnation {
+		if m.Lineage.Generation() != c.Store.Ownership().Generation() || !known[id.Stream].lacks(id) || id.Incarnation < s.incarnation {
 			continue
 		}
 		if id.Incarnation > s.incarnation {

@@ -103,15 +103,15 @@ func (c check) compareBucket(ctx context.Context) error {
 // findLostSnapshots gives rows to the snapshots that the catalog has missed. Otherwise their objects would be
 // collected, and their numbers used again.
 func (c check) findLostSnapshots(ctx context.Context) error {
-	ids, err := c.Store.SnapshotIDs(ctx)
+	ids, err := c.Store.Snapshots().IDs(ctx)
 	if err != nil {
 		return unlessUnreadable(err)
 	}
 	for _, id := range ids {
-		if id.Generation != c.Store.Generation() {
+		if id.Generation != c.Store.Ownership().Generation() {
 			continue
 		}
-		s, err := c.Store.LoadSnapshot(ctx, id)
+		s, err := c.Store.Snapshots().Load(ctx, id)
 		if unlessUnreadable(err) != nil {
 			return err
 		}
@@ -131,7 +131,7 @@ func (c check) findLostSnapshots(ctx context.Context) error {
 // dropLostEntries deletes the journal's entries from after the recovered revision. The catalog uses those
 // revisions again, and a restore would take the lost entries for the newest. A checkpoint replaces them.
 func (c check) dropLostEntries(ctx context.Context) error {
-	lost, err := journal.KeysAfter(ctx, c.Store.Bucket(), c.Store.Generation(), c.setback.Recovered)
+	lost, err := journal.KeysAfter(ctx, c.Store.Bucket(), c.Store.Ownership().Generation(), c.setback.Recovered)
 	if err != nil || len(lost) == 0 {
 		return unlessUnreadable(err)
 	}
@@ -176,7 +176,7 @@ func (c check) newestMarks(ctx context.Context) (map[meta.ShardID]mark, error) {
 
 // repeatDeletes deletes the streams whose tombstones are in the bucket, and removes the deleted ones from lost.
 func (c check) repeatDeletes(ctx context.Context, streams map[meta.StreamName]knownStream, lost map[meta.StreamName]lostStream) error {
-	for t, err := range c.Store.Tombstones(ctx) {
+	for t, err := range c.Store.Tombstones().All(ctx) {
 		if err != nil {
 			clear(lost) // Any of them may be deleted.
 			return unlessUnreadable(err)

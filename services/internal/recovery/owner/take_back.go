@@ -61,7 +61,7 @@ func laterClaims(ctx context.Context, b bucket.Bucket, cluster meta.ClusterID) (
 	if err != nil {
 		return nil, err
 	}
-	claims, err := store.Claims(ctx)
+	claims, err := store.Ownership().Claims(ctx)
 	if err = errors.Join(err, store.Close()); err != nil {
 		return nil, err
 	}

@@ -143,7 +143,7 @@ func (p *Plan) rewrite(ctx context.Context, to *tiering.Store, sh *Shard, old *t
 			return err
 		}
 	}
-	_, err := to.RebuildManifest(ctx, &m, new(tiering.Audit))
+	_, err := to.Mender().RebuildManifest(ctx, &m, new(tiering.Audit))
 	return err
 }
 

@@ -156,7 +156,7 @@ func (c *checker) describe(ctx context.Context, sh *Shard) (sound bool, _ error)
 		return true, nil
 	case was.ID() == sh.Chosen:
 		sh.PastShard = was.PastShard
-		entries, err := c.store.Slices(ctx, sh.Of)
+		entries, err := c.store.PackIndex().Slices(ctx, sh.Of)
 		return len(gapsIn(entries, sh.Packed)) == 0 && (!sh.Derived || plan.State(entries, pack.MarkID(sh.Chosen)) != nil), err
 	}
 	m, err := c.describeMark(ctx, sh, sh.Chosen)

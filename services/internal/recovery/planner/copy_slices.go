@@ -31,7 +31,7 @@ type wanted struct {
 
 // findSlices compares offsets, so it copies no record twice because the source has joined or moved its slice.
 func (c *copier) findSlices(ctx context.Context, from *tiering.Store, h *holding) error {
-	source, err := from.Slices(ctx, h.id)
+	source, err := from.PackIndex().Slices(ctx, h.id)
 	kept, _ := c.split(h)
 	for _, w := range c.lacking(h.planned, source, kept) {
 		c.wanted.Add(&w, len(w.Row))
@@ -138,11 +138,11 @@ func (c *copier) writePack(ctx context.Context, all []wanted) error {
 	if err != nil || len(content) == 0 {
 		return err
 	}
-	key, err := c.to.NewPackKey(pack.Rewritten, c.number)
+	key, err := c.to.PackIndex().NewKey(pack.Rewritten, c.number)
 	if err != nil {
 		return err
 	}
-	ref, directory, err := c.to.PutPack(ctx, key, content)
+	ref, directory, err := c.to.PackIndex().PutPack(ctx, key, content)
 	if err == nil {
 		c.addPack(ref, directory)
 	}

@@ -116,7 +116,7 @@ func (c *Copied) read(ctx context.Context) error {
 	if err != nil && !damaged(err) {
 		return err
 	}
-	listed, err := c.to.ListPacks(ctx, pack.Prefix(c.to.Generation(), pack.Rewritten))
+	listed, err := c.to.PackIndex().ListPacks(ctx, pack.Prefix(c.to.Ownership().Generation(), pack.Rewritten))
 	if err != nil {
 		return err
 	}
@@ -127,7 +127,7 @@ func (c *Copied) read(ctx context.Context) error {
 		return c.indexed[ref.Key]
 	})
 	return forEach(ctx, directoryReads, listed, func(ctx context.Context, ref pack.Ref) error {
-		directory, err := c.to.LoadDirectory(ctx, ref)
+		directory, err := c.to.PackIndex().LoadDirectory(ctx, ref)
 		if err == nil {
 			c.addPack(ref, directory)
 		} else if !damaged(err) {
@@ -139,16 +139,16 @@ func (c *Copied) read(ctx context.Context) error {
 
 // readIndex returns the packs of which the newest root indexes all slices.
 func (c *Copied) readIndex(ctx context.Context) (map[pack.Key]pack.Ref, error) {
-	ids, err := c.to.ListRoots(ctx)
+	ids, err := c.to.PackIndex().ListRoots(ctx)
 	if err != nil || len(ids) == 0 {
 		return nil, err
 	}
 	c.number = ids[len(ids)-1].Number + 1
-	root, err := c.to.LoadRoot(ctx, ids[len(ids)-1])
+	root, err := c.to.PackIndex().LoadRoot(ctx, ids[len(ids)-1])
 	counts, known := map[pack.Key]int{}, map[pack.Key]pack.Ref{}
 	for i := 0; err == nil && i < len(root.Parts); i++ {
 		var entries []pack.Entry
-		entries, err = c.to.LoadPart(ctx, root.Parts[i])
+		entries, err = c.to.PackIndex().LoadPart(ctx, root.Parts[i])
 		for _, e := range entries {
 			counts[e.Pack]++
 			c.items.Add(&item{Of: e.Shard, Indexed: &e}, len(e.Row))

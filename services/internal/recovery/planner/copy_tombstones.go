@@ -101,7 +101,7 @@ func (c *TombstoneCopy) putRecent(ctx context.Context, tombstones []meta.Tombsto
 		for _, t := range tombstones {
 			c.needed[tiering.TombstoneKey(t)] = true
 		}
-		return tiering.NewMender(c.to).Tombstones(ctx, tombstones, c.deep)
+		return c.to.Mender().Tombstones(ctx, tombstones, c.deep)
 	}
 	for some := range slices.Chunk(tombstones, tombstoneBatch) {
 		set := tiering.NewTombstoneSet(tiering.TombstoneFile{}, some)

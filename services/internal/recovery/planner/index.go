@@ -39,7 +39,7 @@ func (x index) put(ctx context.Context, to *tiering.Store, root *pack.Root) erro
 			entries[i] = *e
 		}
 		pack.Sort(entries)
-		parts, err := to.PutParts(ctx, root.Number, entries)
+		parts, err := to.PackIndex().PutParts(ctx, root.Number, entries)
 		root.Parts = append(root.Parts, parts...)
 		return err
 	})
@@ -67,8 +67,8 @@ func (p *Plan) PublishCuts(ctx context.Context, to *tiering.Store, copied *Copie
 	x := newIndex(p.opts.Scratch)
 	defer x.Close()
 	// The old root's objects to delete are left out. The compactor finds them by its listing of all packs.
-	root := &pack.Root{Generation: to.Generation(), Number: tiering.FirstRoot, ID: uuid.New(), Time: meta.MicrosOf(time.Now())}
-	published, err := to.HasRoot(ctx, root.Published())
+	root := &pack.Root{Generation: to.Ownership().Generation(), Number: tiering.FirstRoot, ID: uuid.New(), Time: meta.MicrosOf(time.Now())}
+	published, err := to.PackIndex().HasRoot(ctx, root.Published())
 	if published {
 		err = p.compareCuts(ctx, to, root.Published(), x)
 	} else if err == nil {
@@ -77,7 +77,7 @@ func (p *Plan) PublishCuts(ctx context.Context, to *tiering.Store, copied *Copie
 	if err != nil {
 		return err
 	}
-	return to.PutMarker(ctx)
+	return to.Ownership().PutMarker(ctx)
 }
 
 func (p *Plan) putRoot(ctx context.Context, to *tiering.Store, copied *Copied, root *pack.Root, x index) error {
@@ -106,11 +106,11 @@ func (p *Plan) putRoot(ctx context.Context, to *tiering.Store, copied *Copied, r
 	if err := x.put(ctx, to, root); err != nil {
 		return err
 	}
-	return to.PutRoot(ctx, root)
+	return to.PackIndex().PutRoot(ctx, root)
 }
 
 func putCuts(ctx context.Context, to *tiering.Store, cuts []pack.Entry) (pack.Ref, []pack.Entry, error) {
-	key, err := to.NewPackKey(pack.Rewritten, tiering.FirstRoot)
+	key, err := to.PackIndex().NewKey(pack.Rewritten, tiering.FirstRoot)
 	content := make([]*pack.Slice, len(cuts))
 	for i := 0; i < len(cuts) && err == nil; i++ {
 		content[i], err = pack.NewSlice(cuts[i].Header, nil, nil)
@@ -118,14 +118,14 @@ func putCuts(ctx context.Context, to *tiering.Store, cuts []pack.Entry) (pack.Re
 	if err != nil {
 		return pack.Ref{}, nil, err
 	}
-	return to.PutPack(ctx, key, content)
+	return to.PackIndex().PutPack(ctx, key, content)
 }
 
 func (p *Plan) compareCuts(ctx context.Context, to *tiering.Store, id pack.RootID, x index) error {
-	root, err := to.LoadRoot(ctx, id)
+	root, err := to.PackIndex().LoadRoot(ctx, id)
 	for i := 0; err == nil && i < len(root.Parts); i++ {
 		var entries []pack.Entry
-		entries, err = to.LoadPart(ctx, root.Parts[i])
+		entries, err = to.PackIndex().LoadPart(ctx, root.Parts[i])
 		x.add(slices.DeleteFunc(entries, func(e pack.Entry) bool { return e.Lineage != p.lineage() }))
 	}
 	err = cmp.Or(err, p.batches(func(streams []*Stream) error {

@@ -141,7 +141,7 @@ func (p *pastStates) state(ctx context.Context, id tiering.ManifestID) (*replica
 
 func (p *pastStates) load(ctx context.Context, id tiering.ManifestID) ([]byte, error) {
 	if e := p.slices[id]; e != nil {
-		slice, err := p.store.LoadSlice(ctx, e)
+		slice, err := p.store.PackIndex().LoadSlice(ctx, e)
 		if err != nil {
 			return nil, err
 		}
@@ -170,7 +170,7 @@ func (p *Plan) supersededSlices(ctx context.Context) (map[meta.ShardID][]pack.En
 	if p.superseded != nil || p.Packs == nil {
 		return p.superseded, nil
 	}
-	listed, err := p.source.ListPacks(ctx, pack.Folder)
+	listed, err := p.source.PackIndex().ListPacks(ctx, pack.Folder)
 	if err != nil {
 		return nil, err
 	}
@@ -181,7 +181,7 @@ func (p *Plan) supersededSlices(ctx context.Context) (map[meta.ShardID][]pack.En
 	listed = slices.DeleteFunc(listed, func(r pack.Ref) bool { return used[r.Key] || !r.Key.Kind.IsPack() || r.Key.Generation != p.served })
 
 	found := map[meta.ShardID][]pack.Entry{}
-	for entries, err := range tiering.Scan(ctx, p.source, slices.Values(listed), nil, p.source.LoadDirectory) {
+	for entries, err := range tiering.Scan(ctx, p.source, slices.Values(listed), nil, p.source.PackIndex().LoadDirectory) {
 		if err != nil && !unreadable(err) {
 			return nil, err
 		}

@@ -28,7 +28,7 @@ func (c *checker) examine(ctx context.Context, sh *Shard, history tiering.Histor
 	}
 	var audit *tiering.Audit
 	if m != nil {
-		if audit, err = c.store.AuditManifest(ctx, m, tiering.Inheritance{}); err != nil {
+		if audit, err = c.store.Auditor().CheckManifest(ctx, m, tiering.Inheritance{}); err != nil {
 			return nil, err
 		}
 	}

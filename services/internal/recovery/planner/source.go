@@ -57,7 +57,7 @@ func ReadSource(ctx context.Context, store *tiering.Store, below uint32) (Source
 
 func sourceWith(ctx context.Context, store *tiering.Store, j *journal.Contents) (s Source, err error) {
 	s.Journal = j
-	if s.Claims, err = store.Claims(ctx); err != nil {
+	if s.Claims, err = store.Ownership().Claims(ctx); err != nil {
 		return s, err
 	}
 	s.Level, s.Features = max(1, s.Journal.Cluster.Level), s.Journal.Features
@@ -82,7 +82,7 @@ func sourceWith(ctx context.Context, store *tiering.Store, j *journal.Contents) 
 
 // readSnapshots adds the snapshots that a listing shows to those that are known.
 func (s *Source) readSnapshots(ctx context.Context, store *tiering.Store) error {
-	ids, err := store.SnapshotIDs(ctx)
+	ids, err := store.Snapshots().IDs(ctx)
 	if err != nil {
 		return err
 	}
@@ -91,7 +91,7 @@ func (s *Source) readSnapshots(ctx context.Context, store *tiering.Store) error 
 		return slices.ContainsFunc(s.Snapshots, func(known *tiering.Snapshot) bool { return known.ID == id })
 	})
 	i := 0
-	for snap, err := range tiering.Scan(ctx, store, slices.Values(ids), nil, store.LoadSnapshot) {
+	for snap, err := range tiering.Scan(ctx, store, slices.Values(ids), nil, store.Snapshots().Load) {
 		switch {
 		case err == nil:
 			s.Snapshots, s.Level = append(s.Snapshots, snap), max(s.Level, snap.Level)
@@ -146,7 +146,7 @@ func errDamagedSnapshot(id meta.SnapshotID, cause error) error {
 func eachPart(ctx context.Context, store *tiering.Store, snap *tiering.Snapshot, visit func(catalog.Export)) error {
 	for i := range snap.Parts {
 		fresh := tiering.NewSalvager(store) // A cache would keep every part.
-		data, err := fresh.Store().Part(ctx, snap, i)
+		data, err := fresh.Store().Snapshots().Part(ctx, snap, i)
 		fresh.Close()
 		if err != nil {
 			return err

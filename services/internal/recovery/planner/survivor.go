@@ -58,7 +58,7 @@ func (in *inventory) knowsAllPurges(ctx context.Context, store *tiering.Store) b
 	if in.Snapshot == nil {
 		return false
 	}
-	snapshots, err := store.Snapshots(ctx)
+	snapshots, err := store.Snapshots().LoadAll(ctx)
 	if err != nil {
 		return false
 	}

@@ -16,7 +16,7 @@ import (
 // mendObjects checks the objects that belong to the whole cluster, writes the damaged ones again, and
 // answers the given notes.
 func (s *Scrubber) mendObjects(ctx context.Context, kept []catalog.SnapshotRow, notes []catalog.Damage) error {
-	cat, mender := s.opts.Catalog, tiering.NewMender(s.opts.Store)
+	cat, mender := s.opts.Catalog, s.opts.Store.Mender()
 	open := map[string]catalog.Damage{}
 	for _, d := range notes {
 		open[d.Object] = d
@@ -65,8 +65,8 @@ func (s *Scrubber) mendJournal(ctx context.Context) error {
 	if err != nil || head.Checkpoint == 0 {
 		return err
 	}
-	j, err := journal.Verify(ctx, journal.In(store.Bucket()), store.Generation()+1)
-	if err != nil || j.Doubt == "" && !j.Single && len(j.Damaged) == 0 && j.Generation == store.Generation() && j.Revision >= head.Revision {
+	j, err := journal.Verify(ctx, journal.In(store.Bucket()), store.Ownership().Generation()+1)
+	if err != nil || j.Doubt == "" && !j.Single && len(j.Damaged) == 0 && j.Generation == store.Ownership().Generation() && j.Revision >= head.Revision {
 		return err
 	}
 	return journal.Checkpoint(ctx, cat, store)

@@ -140,7 +140,7 @@ func (s *Scrubber) noteReports(ctx context.Context) error {
 		select {
 		case <-ctx.Done():
 			return nil
-		case report := <-tiering.NewMender(s.opts.Store).Reports():
+		case report := <-s.opts.Store.Mender().Reports():
 			if time.Since(since) > reportAgain {
 				seen, since = map[string]bool{}, time.Now()
 			}

@@ -48,7 +48,7 @@ func (s *Scrubber) checkCluster(ctx context.Context) error {
 	failed, failedErr := cat.FailedSnapshots(ctx)
 	notes, notesErr := cat.DamagedObjects(ctx)
 	shards, shardsErr := cat.DamagedShards(ctx)
-	err := cmp.Or(snapshotsErr, lastErr, failedErr, notesErr, shardsErr, planner.DeleteDiscarded(ctx, cat, s.opts.Store.Generation()))
+	err := cmp.Or(snapshotsErr, lastErr, failedErr, notesErr, shardsErr, planner.DeleteDiscarded(ctx, cat, s.opts.Store.Ownership().Generation()))
 	if err != nil {
 		return err
 	}

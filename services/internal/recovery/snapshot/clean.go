@@ -62,7 +62,7 @@ func (s *Service) Clean(ctx context.Context) error {
 // Other snapshots without a row stay, because the catalog may have been put back to an earlier state.
 func (s *Service) RemoveOrphans(ctx context.Context) error {
 	store := s.opts.Store
-	ids, listErr := store.SnapshotIDs(ctx) // This comes first, because a row is written before its objects.
+	ids, listErr := store.Snapshots().IDs(ctx) // This comes first, because a row is written before its objects.
 	rows, rowsErr := s.opts.Catalog.Snapshots(ctx)
 	failed, failedErr := s.opts.Catalog.FailedSnapshots(ctx)
 	if err := errors.Join(listErr, rowsErr, failedErr); err != nil {
@@ -73,10 +73,10 @@ func (s *Service) RemoveOrphans(ctx context.Context) error {
 		if !gaveUp || slices.ContainsFunc(rows, func(row catalog.SnapshotRow) bool { return row.ID == id }) {
 			continue
 		}
-		if err := store.HideSnapshot(ctx, id); err != nil {
+		if err := store.Snapshots().Hide(ctx, id); err != nil {
 			return err
 		}
-		if err := store.RemoveSnapshot(ctx, id); err != nil {
+		if err := store.Snapshots().Remove(ctx, id); err != nil {
 			return err
 		}
 	}
@@ -97,14 +97,14 @@ func (s *Service) inProgress(row catalog.SnapshotRow) bool {
 
 // remove takes a snapshot from "leaving" to "gone", or removes one that is gone.
 func (s *Service) remove(ctx context.Context, row catalog.SnapshotRow) error {
-	if err := s.opts.Store.HideSnapshot(ctx, row.ID); err != nil {
+	if err := s.opts.Store.Snapshots().Hide(ctx, row.ID); err != nil {
 		return err
 	}
 	if row.State == catalog.SnapshotLeaving {
 		defer s.opts.Host.CleanSoon()
 		return s.setState(ctx, row, catalog.SnapshotGone)
 	}
-	for part, err := range s.opts.Store.LooseParts(ctx, row.ID) {
+	for part, err := range s.opts.Store.Snapshots().LooseParts(ctx, row.ID) {
 		if err == nil || errors.Is(err, meta.ErrCorrupt) {
 			err = s.unpin(ctx, row.ID, part)
 		}
@@ -112,7 +112,7 @@ func (s *Service) remove(ctx context.Context, row catalog.SnapshotRow) error {
 			return err
 		}
 	}
-	if err := s.opts.Store.RemoveSnapshot(ctx, row.ID); err != nil {
+	if err := s.opts.Store.Snapshots().Remove(ctx, row.ID); err != nil {
 		return err
 	}
 	return s.opts.Catalog.WriteSnapshot(ctx, row, nil)
@@ -134,7 +134,7 @@ func (s *Service) unpin(ctx context.Context, id meta.SnapshotID, part []byte) er
 		now, err := s.opts.Catalog.Shard(ctx, was.ID)
 		switch {
 		case errors.Is(err, meta.ErrNotFound): // The stream is deleted, and its purge removes the objects.
-			if id.Generation < s.opts.Store.Generation() { // Or a restore has removed the shard.
+			if id.Generation < s.opts.Store.Ownership().Generation() { // Or a restore has removed the shard.
 				changed = append(changed, was.ID)
 			}
 		case err != nil:

@@ -13,18 +13,18 @@ import (
 // Check reads a kept snapshot's own objects through a store without a cache. It writes a lost descriptor
 // again from the parts. The error is a [*tiering.DamagedError] if that is not possible, or a part is lost.
 func (s *Service) Check(ctx context.Context, fresh *tiering.Store, row catalog.SnapshotRow) error {
-	snap, err := fresh.LoadSnapshot(ctx, row.ID)
+	snap, err := fresh.Snapshots().Load(ctx, row.ID)
 	if damaged(err) && s.stillKept(ctx, row.ID) {
 		if snap, err = describeParts(ctx, fresh, row, err); err == nil {
 			s.opts.Logger.Warn("the descriptor of a snapshot is lost, and is rebuilt from its parts", "snapshot", row.ID.String())
-			err = fresh.PutSnapshot(ctx, snap)
+			err = fresh.Snapshots().Put(ctx, snap)
 		}
 	}
 	for i := 0; err == nil && i < len(snap.Parts); i++ {
-		_, err = fresh.Part(ctx, snap, i)
+		_, err = fresh.Snapshots().Part(ctx, snap, i)
 	}
 	if !s.stillKept(ctx, row.ID) { // It was deleted meanwhile, perhaps before its descriptor was written again.
-		return s.opts.Store.HideSnapshot(ctx, row.ID)
+		return s.opts.Store.Snapshots().Hide(ctx, row.ID)
 	}
 	if damaged(err) {
 		return &tiering.DamagedError{Key: Folder(row.ID), Err: err}
@@ -39,7 +39,7 @@ func Folder(id meta.SnapshotID) string { return "snapshots/" + id.Key() + "/" }
 // shards a snapshot could not reach, so it must have none.
 func describeParts(ctx context.Context, store *tiering.Store, row catalog.SnapshotRow, cause error) (*tiering.Snapshot, error) {
 	snap := &tiering.Snapshot{ID: row.ID, Created: row.Created, Scheduled: row.Scheduled, NotAtomic: row.NotAtomic}
-	for data, err := range store.LooseParts(ctx, row.ID) {
+	for data, err := range store.Snapshots().LooseParts(ctx, row.ID) {
 		var e catalog.Export
 		if err == nil {
 			e, err = catalog.DecodeExport(data)

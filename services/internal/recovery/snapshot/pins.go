@@ -116,7 +116,7 @@ func (s *Service) eachPart(ctx context.Context, id meta.SnapshotID, wanted func(
 		if !wanted(snap.Parts, i) {
 			continue
 		}
-		part, err := s.opts.Store.Part(ctx, snap, i)
+		part, err := s.opts.Store.Snapshots().Part(ctx, snap, i)
 		if err != nil {
 			return s.suspect(ctx, id, err)
 		}
@@ -147,7 +147,7 @@ func (s *Service) findStream(ctx context.Context, id meta.SnapshotID, name meta.
 	if err != nil {
 		return found, err
 	}
-	part, err := s.opts.Store.PartAt(ctx, snap, catalog.Place(name))
+	part, err := s.opts.Store.Snapshots().PartAt(ctx, snap, catalog.Place(name))
 	if err == nil && part != nil {
 		found, _, err = catalog.FindInExport(part, name)
 	}
@@ -158,7 +158,7 @@ func (s *Service) descriptor(ctx context.Context, id meta.SnapshotID) (*tiering.
 	if snap := s.descriptors.get(id); snap != nil {
 		return snap, nil
 	}
-	snap, err := s.opts.Store.LoadSnapshot(ctx, id)
+	snap, err := s.opts.Store.Snapshots().Load(ctx, id)
 	if err == nil {
 		s.descriptors.put(id, snap)
 	}

@@ -132,8 +132,8 @@ func (s *Service) complete(ctx context.Context, row catalog.SnapshotRow) catalog
 	}
 	if errors.Is(s.opts.Catalog.FailSnapshot(ctx, row, err.Error()), meta.ErrConflict) {
 		// Another broker considered this one lost, and may have cleaned up before the last write.
-		_ = s.opts.Store.HideSnapshot(ctx, row.ID)
-		_ = s.opts.Store.RemoveSnapshot(ctx, row.ID)
+		_ = s.opts.Store.Snapshots().Hide(ctx, row.ID)
+		_ = s.opts.Store.Snapshots().Remove(ctx, row.ID)
 	}
 	row.State = catalog.SnapshotLeaving
 	return row
@@ -147,7 +147,7 @@ func (s *Service) setState(ctx context.Context, row catalog.SnapshotRow, state c
 
 // Missing lists the shards whose newest records a snapshot may lack.
 func (s *Service) Missing(ctx context.Context, id meta.SnapshotID) ([]tiering.MissingShard, error) {
-	snap, err := s.opts.Store.LoadSnapshot(ctx, id)
+	snap, err := s.opts.Store.Snapshots().Load(ctx, id)
 	if err != nil {
 		return nil, err
 	}

@@ -63,10 +63,10 @@ func (s *Service) write(ctx context.Context, row catalog.SnapshotRow) (_ catalog
 	if s.taken(ctx) != row.ID {
 		return row, meta.Errorf(meta.ErrUnavailable, "the catalog does not confirm that the snapshot is still being taken: take another")
 	}
-	if err := s.opts.Store.PutSnapshot(ctx, snap); err != nil {
+	if err := s.opts.Store.Snapshots().Put(ctx, snap); err != nil {
 		return row, err
 	}
-	if _, err := s.opts.Store.LoadSnapshot(ctx, snap.ID); err != nil {
+	if _, err := s.opts.Store.Snapshots().Load(ctx, snap.ID); err != nil {
 		return row, fmt.Errorf("reading back the descriptor: %w", err)
 	}
 	row.State, row.Streams, row.Shards, row.Missing = catalog.SnapshotKept, snap.Streams, snap.Shards, uint64(len(snap.Missing))
@@ -93,7 +93,7 @@ func (s *Service) eachBatch(ctx context.Context, at catalog.Revision, visit func
 
 // checkPart downloads a part and decodes it, as a restore does.
 func (s *Service) checkPart(ctx context.Context, snap *tiering.Snapshot, i int) error {
-	part, err := s.opts.Store.Part(ctx, snap, i)
+	part, err := s.opts.Store.Snapshots().Part(ctx, snap, i)
 	if err != nil {
 		return err
 	}
@@ -176,7 +176,7 @@ func (w *partWriter) flush(ctx context.Context) error {
 		return nil
 	}
 	w.size = 0
-	return w.store.PutPart(ctx, w.snap, w.part.Encode(), w.first)
+	return w.store.Snapshots().PutPart(ctx, w.snap, w.part.Encode(), w.first)
 }
 
 // addSettings writes all rows except those of streams and deleted names.

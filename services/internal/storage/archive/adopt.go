@@ -123,7 +123,7 @@ func (r *round) adoptBase(ctx context.Context) error {
 	}
 	renamed := *base
 	renamed.Lineage, renamed.Mark, renamed.Epoch, renamed.Parent = st.Lineage, head.LSN, head.Epoch, base.StoredID()
-	m, err := r.a.opts.Store.RebuildManifest(ctx, &renamed, &tiering.Audit{})
+	m, err := r.a.opts.Store.Mender().RebuildManifest(ctx, &renamed, &tiering.Audit{})
 	if err != nil {
 		return err
 	}

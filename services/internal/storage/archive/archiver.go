@@ -127,7 +127,7 @@ func (a *Archiver) checkClaim(ctx context.Context) error {
 		return nil
 	}
 	now := a.opts.Now().UnixNano()
-	if err := a.opts.Store.CheckClaim(ctx); err != nil {
+	if err := a.opts.Store.Ownership().CheckClaim(ctx); err != nil {
 		return err
 	}
 	a.claimedAt.Store(now)

@@ -80,7 +80,7 @@ func (p *repair) toRead(ctx context.Context, in *inspection, start meta.Offset) 
 	for i := range in.audit.Segments {
 		size += in.audit.Segments[i].Size
 	}
-	entries, _ := p.salvager.Store().Slices(ctx, p.id) // They are in memory.
+	entries, _ := p.salvager.Store().PackIndex().Slices(ctx, p.id) // They are in memory.
 	for i := range entries {
 		size += entries[i].BodyLen()
 	}
@@ -127,7 +127,7 @@ func (p *repair) inspect(ctx context.Context, row catalog.ShardRow, mark, end me
 		m = cached
 	}
 	if m != nil {
-		audit, err := store.AuditManifest(ctx, m, tiering.Inheritance{})
+		audit, err := store.Auditor().CheckManifest(ctx, m, tiering.Inheritance{})
 		return &inspection{manifest: m, audit: audit, cause: cause, interrupted: interrupted}, err
 	}
 	if v.Start <= mark && mark <= v.Commit {
@@ -155,7 +155,7 @@ func (p *repair) inspectMark(ctx context.Context, row catalog.ShardRow, head ent
 		m.Lineage = row.Base.Lineage
 	}
 	rebuild.SetState(m, state)
-	audit, err := p.salvager.Store().AuditSegments(ctx, m, tiering.Inheritance{})
+	audit, err := p.salvager.Store().Auditor().CheckSegments(ctx, m, tiering.Inheritance{})
 	return &inspection{manifest: m, audit: audit, cause: cause}, err
 }
 
@@ -168,7 +168,7 @@ func (p *repair) inspectBase(ctx context.Context, row catalog.ShardRow, current 
 	store, base := p.salvager.Store(), row.Base
 	m, cause := store.LoadManifest(ctx, row.ID, ManifestID(base))
 	if cause == nil {
-		audit, err := store.AuditManifest(ctx, m, tiering.Inheritance{})
+		audit, err := store.Auditor().CheckManifest(ctx, m, tiering.Inheritance{})
 		return &inspection{manifest: m, audit: audit}, err
 	} else if !lostObject(cause) {
 		return nil, cause

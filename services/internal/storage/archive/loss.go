@@ -191,7 +191,7 @@ func (l *Losses) lookForObject(ctx context.Context, id meta.ShardID, what suspic
 	key, offset := "", what.offset
 	if err == nil {
 		offset = max(offset, m.StartOffset)
-		key, err = store.MissingAt(ctx, m, offset)
+		key, err = store.Auditor().MissingAt(ctx, m, offset)
 	}
 	if key != "" && err == nil {
 		return &lossError{shard: id, key: key}, nil
@@ -227,13 +227,13 @@ func derivable(err error) bool {
 func (l *Losses) missingUnder(ctx context.Context, id meta.ShardID, mark tiering.ManifestID) (*lossError, error) {
 	store, lost := l.a.opts.Store, &lossError{shard: id}
 	var stored tiering.ManifestID
-	entries, err := store.Slices(ctx, id)
+	entries, err := store.PackIndex().Slices(ctx, id)
 	if err != nil {
 		return nil, err
 	}
 	if i := slices.IndexFunc(entries, func(e pack.Entry) bool { return e.ID() == pack.MarkID(mark) }); i >= 0 {
 		lost.key, stored = entries[i].Pack.String(), tiering.ManifestID(entries[i].Stored)
-	} else if !store.HasPacks() {
+	} else if !store.Ownership().HasPacks() {
 		stored = mark
 	} else if t := l.a.opts.Host.Tracker(id); t != nil {
 		if _, p, err := t.log().readMark(ctx, mark.Mark); err == nil && p.Slice == nil {

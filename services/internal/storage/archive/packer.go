@@ -289,10 +289,10 @@ func (u *packUpload) put(ctx context.Context, content []*pack.Slice) error {
 	if err := a.checkClaim(ctx); err != nil {
 		return err
 	}
-	if err := a.opts.Store.PreparePacks(ctx); err != nil {
+	if err := a.opts.Store.PackIndex().Prepare(ctx); err != nil {
 		return err
 	}
-	if _, err := a.opts.Store.UploadPack(ctx, content); err != nil {
+	if _, err := a.opts.Store.PackIndex().UploadPack(ctx, content); err != nil {
 		return err
 	}
 	u.p.noteOutcome(true)

@@ -92,7 +92,7 @@ func (a *Archiver) Repair(ctx context.Context, id meta.ShardID, apply bool) (Rep
 // RepairWith is [Archiver.Repair] with options. It records in the catalog what damage is left.
 func (a *Archiver) RepairWith(ctx context.Context, id meta.ShardID, o RepairOptions) (Repaired, error) {
 	// In the wrong bucket, or in a directory that is not mounted, everything looks missing.
-	if err := a.opts.Store.CheckClaim(ctx); errors.Is(err, meta.ErrForeign) {
+	if err := a.opts.Store.Ownership().CheckClaim(ctx); errors.Is(err, meta.ErrForeign) {
 		return Repaired{}, meta.Invalidf("nothing can be proven to be missing: %v; if the claim was removed too, restart a broker and follow its advice about --adopt-bucket", err)
 	} else if err != nil {
 		return Repaired{}, fmt.Errorf("nothing can be proven to be missing: %w", err)
@@ -110,7 +110,7 @@ func (a *Archiver) RepairWith(ctx context.Context, id meta.ShardID, o RepairOpti
 	if err == nil {
 		_ = a.updateNote(ctx, note, r) // Notes are also checked periodically.
 	}
-	if r.Applied && a.opts.Store.HasPacks() {
+	if r.Applied && a.opts.Store.Ownership().HasPacks() {
 		_ = a.opts.Catalog.RequestPackRound(ctx) // A scheduled round also drops the damaged slices.
 	}
 	r.why, r.at = "", 0
@@ -249,7 +249,7 @@ func (p *repair) run(ctx context.Context) (Repaired, error) {
 // rebuild writes an inspected manifest again, and keeps the shard's next mark from being a slice.
 func (p *repair) rebuild(ctx context.Context, in *inspection) (*tiering.Manifest, error) {
 	p.t.setFlags(flagOwesManifest, true)
-	return p.a.opts.Store.RebuildManifest(ctx, in.manifest, in.audit)
+	return p.a.opts.Store.Mender().RebuildManifest(ctx, in.manifest, in.audit)
 }
 
 // finish has a new manifest written and updates what the broker knows to be lost.

@@ -255,7 +255,7 @@ func (r *round) restoreMarked(ctx context.Context) error {
 		if p.Segment == nil || len(p.Inputs) > 0 {
 			continue
 		}
-		restored, err := r.a.opts.Store.RestoreSegment(ctx, &p, rep.Vector, func(ctx context.Context) iter.Seq2[entry.Entry, error] {
+		restored, err := r.a.opts.Store.Mender().RestoreSegment(ctx, &p, rep.Vector, func(ctx context.Context) iter.Seq2[entry.Entry, error] {
 			return log.entries(ctx, p.Start, p.End)
 		})
 		if err != nil {
@@ -276,7 +276,7 @@ func (r *round) checkOldest(ctx context.Context) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, lossTimeout)
 	defer cancel()
-	if key, _ := r.a.opts.Store.MissingAt(ctx, m, 0); key != "" {
+	if key, _ := r.a.opts.Store.Auditor().MissingAt(ctx, m, 0); key != "" {
 		_ = r.t.confirmLoss(ctx, 0) // New records are archived all the same.
 	}
 }

@@ -117,7 +117,7 @@ func (r *round) confirmSettings(ctx context.Context) bool {
 // suspended reports whether a restore or a recovery has suspended all retention until an operator confirms the settings.
 func (r *round) suspended(ctx context.Context) bool {
 	recovered := r.a.opts.Recovered != nil && r.a.opts.Recovered()
-	if r.a.opts.Store.Generation() <= 1 && !recovered {
+	if r.a.opts.Store.Ownership().Generation() <= 1 && !recovered {
 		return false
 	}
 	ctx, cancel := context.WithTimeout(ctx, settingsConfirmed)

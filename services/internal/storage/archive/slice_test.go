@@ -88,9 +88,9 @@ func TestTheManifestBeforeAJoinedBaseIsFound(t *testing.T) {
 	store, err := tiering.New(tiering.Options{Bucket: mem.New("test"), Cluster: meta.ClusterID{1}})
 	must(err)
 	defer func() { _ = store.Close() }()
-	_, err = store.Claim(ctx, tiering.ClaimOptions{Level: 1})
+	_, err = store.Ownership().Claim(ctx, tiering.ClaimOptions{Level: 1})
 	must(err)
-	must(store.PreparePacks(ctx))
+	must(store.PackIndex().Prepare(ctx))
 	w.opts.Store = store
 
 	id := w.shard().ID()
@@ -117,7 +117,7 @@ func TestTheManifestBeforeAJoinedBaseIsFound(t *testing.T) {
 	}
 	joined, err := pack.Join(parts, 0, true)
 	must(err)
-	_, err = store.UploadPack(ctx, []*pack.Slice{joined})
+	_, err = store.PackIndex().UploadPack(ctx, []*pack.Slice{joined})
 	must(err)
 
 	if m, err := w.ancestor(ctx, id, base.ID(), 20); err != nil || m.Mark != 20 || m.Derived {

@@ -99,7 +99,7 @@ func TestDeletesNeedLeadershipAndTheClaim(t *testing.T) {
 		l.amend = nil
 		other, err := tiering.New(tiering.Options{Bucket: l.bucket, Cluster: meta.ClusterID{2}})
 		must(t, err)
-		_, err = other.Claim(t.Context(), tiering.ClaimOptions{Takeover: true})
+		_, err = other.Ownership().Claim(t.Context(), tiering.ClaimOptions{Takeover: true})
 		must(t, errors.Join(err, other.Close()))
 		if deleted, err := l.tryCollect(); !errors.Is(err, meta.ErrForeign) || deleted != 0 {
 			t.Fatalf("%d objects deleted (error %v), want none and %q", deleted, err, meta.ErrForeign)
@@ -143,7 +143,7 @@ func TestPinsKeep(t *testing.T) {
 		}
 
 		id := l.row.ID
-		must(t, l.store.PutTombstone(t.Context(), meta.Tombstone{Stream: id.Stream, Through: id.Incarnation + 22}))
+		must(t, l.store.Tombstones().Put(t.Context(), meta.Tombstone{Stream: id.Stream, Through: id.Incarnation + 22}))
 		purge, err := l.store.SweepIncarnation(t.Context(), tiering.IncarnationRequest{
 			Stream: id.Stream, Incarnation: id.Incarnation,
 			Pins: func(ctx context.Context) ([]tiering.Pin, error) { return l.Pins(ctx, nil, id.Stream, id.Incarnation) },

@@ -114,7 +114,7 @@ func (l *leader) restart() {
 	store, err := tiering.New(l.options)
 	must(l.t, err)
 	l.t.Cleanup(func() { must(l.t, store.Close()) })
-	_, err = store.Claim(l.t.Context(), tiering.ClaimOptions{Level: 1})
+	_, err = store.Ownership().Claim(l.t.Context(), tiering.ClaimOptions{Level: 1})
 	must(l.t, err)
 	l.store = store
 	l.collector = New(Options{

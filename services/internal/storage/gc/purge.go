@@ -181,7 +181,7 @@ func (p *purger) take(ctx context.Context, s step) stepResult {
 	if s.state == needsTombstone {
 		writing, cancel := context.WithTimeout(ctx, bucketTimeout)
 		defer cancel()
-		op, r.err = opTombstone, p.opts.Store.SecureTombstone(writing, idOf(s.row).tombstone(), false)
+		op, r.err = opTombstone, p.opts.Store.Tombstones().Secure(writing, idOf(s.row).tombstone(), false)
 	} else {
 		r.keptBy, r.err = p.purge(ctx, s.row, s.batched)
 	}
@@ -253,7 +253,7 @@ func (p *purger) sweep(ctx context.Context, row catalog.PurgeRow, batched bool) 
 		r, err := p.opts.Store.SweepIncarnation(ctx, req)
 		if errors.Is(err, meta.ErrConflict) { // The tombstone has been folded, or removed from the bucket.
 			writing, cancel := context.WithTimeout(ctx, bucketTimeout)
-			err = p.opts.Store.PutTombstone(writing, idOf(row).tombstone())
+			err = p.opts.Store.Tombstones().Put(writing, idOf(row).tombstone())
 			cancel()
 			if err == nil {
 				r, err = p.opts.Store.SweepIncarnation(ctx, req)

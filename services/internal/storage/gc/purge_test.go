@@ -95,7 +95,7 @@ func startRigOn(t *testing.T, kv catalog.KV, perKey time.Duration) *rig {
 	must(t, err)
 	store, err := tiering.New(tiering.Options{Bucket: r.faults, Cluster: cluster.ID})
 	must(t, err)
-	_, err = store.Claim(t.Context(), tiering.ClaimOptions{Level: 1})
+	_, err = store.Ownership().Claim(t.Context(), tiering.ClaimOptions{Level: 1})
 	must(t, err)
 	c := New(Options{
 		Host: emptyHost{}, Catalog: r.catalog, Store: store, Broker: "a", Boot: 1, Interval: time.Minute,

@@ -85,7 +85,7 @@ func (c *Collector) scanDue(ctx context.Context) error {
 // listTogether finds out with one listing which of the shards have objects of their own, so that
 // those with only slices cost no request each. It returns nil if that would not save requests.
 func (c *Collector) listTogether(ctx context.Context, due []scanRequest) map[meta.ShardID]bool {
-	if len(due) < 2 || !c.opts.Store.HasPacks() {
+	if len(due) < 2 || !c.opts.Store.Ownership().HasPacks() {
 		return nil
 	}
 	shards := make([]meta.ShardID, len(due))
@@ -169,7 +169,7 @@ func (c *Collector) scanHibernating(ctx context.Context, r scanRequest, row cata
 // unused shard, with the revision 0.
 func (c *Collector) shardRow(ctx context.Context, id meta.ShardID) (catalog.ShardRow, error) {
 	row, absent := c.opts.Catalog.Shard(ctx, id)
-	generation := c.opts.Store.Generation()
+	generation := c.opts.Store.Ownership().Generation()
 	if !errors.Is(absent, meta.ErrNotFound) || generation <= 1 {
 		return row, absent
 	}

@@ -30,7 +30,7 @@ func Manifest(ctx context.Context, v *tiering.Salvager, r Request) (o *tiering.O
 	if !r.End.IsZero() {
 		o = r.stretch(cmp.Or(o, new(tiering.Outline)))
 		// The lists of an earlier manifest may name segments that a running cluster is about to delete.
-		if audit, err = v.Store().AuditSegments(ctx, &o.Manifest, tiering.Inheritance{}); err != nil {
+		if audit, err = v.Store().Auditor().CheckSegments(ctx, &o.Manifest, tiering.Inheritance{}); err != nil {
 			return nil, nil, err
 		}
 		if last := audit.LastIntact(); last != nil {

@@ -67,7 +67,7 @@ func (b *backlog) run(ctx context.Context) error {
 func (b *backlog) count(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
-	n, err := b.opts.Store.WaitingPacks(ctx)
+	n, err := b.opts.Store.PackIndex().WaitingPacks(ctx)
 	if err != nil {
 		return err
 	}

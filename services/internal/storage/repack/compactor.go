@@ -94,7 +94,7 @@ type memory struct {
 func New(opts Options) *Compactor {
 	c := &Compactor{opts: opts, wanted: make(chan struct{}, 1), look: make(chan struct{}, 1), turn: make(chan struct{}, 1)}
 	c.sizes, c.seed = defaultSizes(), maphash.MakeSeed()
-	c.hadPacks = opts.Store.HasPacks()
+	c.hadPacks = opts.Store.Ownership().HasPacks()
 	c.report = newReporter(opts)
 	c.backlog = newBacklog(opts, c.report)
 	return c
@@ -139,8 +139,8 @@ func (c *Compactor) step(ctx context.Context, s *schedule) (time.Time, error) {
 	asking, cancel := context.WithTimeout(ctx, catalogTimeout)
 	root, err := c.catalogRoot(asking)
 	elected := false
-	if err == nil && !root.IsZero() && !c.opts.Store.HasPacks() {
-		_ = c.opts.Store.PutMarker(asking) // It may be lost. The next step tries again.
+	if err == nil && !root.IsZero() && !c.opts.Store.Ownership().HasPacks() {
+		_ = c.opts.Store.Ownership().PutMarker(asking) // It may be lost. The next step tries again.
 	}
 	if err == nil && !root.IsZero() {
 		elected, err = c.opts.Elected(asking)
@@ -186,10 +186,10 @@ func (c *Compactor) step(ctx context.Context, s *schedule) (time.Time, error) {
 // the first broker that sees the level marker enters it there.
 func (c *Compactor) catalogRoot(ctx context.Context) (catalog.PackRoot, error) {
 	root, err := c.opts.Catalog.PackRoot(ctx)
-	if err != nil || !root.IsZero() || !c.opts.Store.HasPacks() {
+	if err != nil || !root.IsZero() || !c.opts.Store.Ownership().HasPacks() {
 		return root, err
 	}
-	if err := c.opts.Catalog.InitPackRoot(ctx, c.opts.Store.Generation(), 1); err != nil {
+	if err := c.opts.Catalog.InitPackRoot(ctx, c.opts.Store.Ownership().Generation(), 1); err != nil {
 		return root, err
 	}
 	return c.opts.Catalog.PackRoot(ctx)

@@ -127,7 +127,7 @@ func TestWaitingPacksStartARoundEarly(t *testing.T) {
 // Rows: S4
 func TestABacklogRaisesAnAlarmAndThenDivertsSmallTails(t *testing.T) {
 	inWorld(t, func(w *world) {
-		w.must(w.leader.PreparePacks(w.Context()))
+		w.must(w.leader.PackIndex().Prepare(w.Context()))
 		p := w.start()
 		p.opts.Elected = func(context.Context) (bool, error) { return false, nil }
 		p.run()
@@ -154,7 +154,7 @@ func TestABacklogRaisesAnAlarmAndThenDivertsSmallTails(t *testing.T) {
 			k, _ := pack.ParseKey(key)
 			root.Packs = append(root.Packs, pack.Ref{Key: k})
 		}
-		w.must(w.leader.PutRoot(w.Context(), root))
+		w.must(w.leader.PackIndex().PutRoot(w.Context(), root))
 		time.Sleep(interval / 5)
 		if p.wantProblem(""); p.Backlogged() {
 			w.Error("small tails are still diverted after the packs were indexed")
@@ -171,21 +171,21 @@ func TestTheRootAndTheMarkerPrecedeTheFirstPack(t *testing.T) {
 		for _, refused := range []string{root.String(), marker} {
 			allow := faults.Inject(fault.Fault{Op: fault.Put, Key: refused, Times: -1})
 			ctx, cancel := context.WithTimeout(w.Context(), time.Minute)
-			if err := first.PreparePacks(ctx); err == nil || first.HasPacks() || len(w.keys(marker)) > 0 {
+			if err := first.PackIndex().Prepare(ctx); err == nil || first.Ownership().HasPacks() || len(w.keys(marker)) > 0 {
 				w.Fatalf("without %s: error %v and markers %v, want an error and no marker", refused, err, w.keys(marker))
 			}
 			cancel()
 			allow()
 		}
-		w.must(first.PreparePacks(w.Context()))
+		w.must(first.PackIndex().Prepare(w.Context()))
 		w.archive(1, w.create("a"))
 		w.start().converge()
 		// A broker that has not seen the marker, and whose listing is stale, leaves root 1 deleted.
 		w.omit(pack.RootFolder)
-		w.must(late.PreparePacks(w.Context()))
+		w.must(late.PackIndex().Prepare(w.Context()))
 		w.wantTidy()
 		faults.ResetCounts()
-		if w.must(late.PreparePacks(w.Context())); faults.Count(fault.Any) > 0 {
+		if w.must(late.PackIndex().Prepare(w.Context())); faults.Count(fault.Any) > 0 {
 			w.Errorf("a repeated call sent %d requests, want none", faults.Count(fault.Any))
 		}
 	})
@@ -343,7 +343,7 @@ func TestAClusterThatLostItsClaimDeletesNothing(t *testing.T) {
 		other, err := tiering.New(tiering.Options{Bucket: w.bucket, Cluster: meta.ClusterID{2}})
 		w.must(err)
 		defer func() { _ = other.Close() }()
-		_, err = other.Claim(w.Context(), tiering.ClaimOptions{Level: 2, Takeover: true})
+		_, err = other.Ownership().Claim(w.Context(), tiering.ClaimOptions{Level: 2, Takeover: true})
 		w.must(err)
 		if err := p.cycle(w.Context()); !errors.Is(err, meta.ErrForeign) {
 			w.Errorf("a round after the takeover: error = %v, want a lost claim", err)

@@ -102,7 +102,7 @@ func TestAPausedCompactorResumesAtEachRequest(t *testing.T) {
 		defer running.Wait()
 		wake := sync.OnceFunc(func() { close(resume) })
 		defer wake()
-		time.Sleep(2 * p.opts.Store.RootGrace())
+		time.Sleep(2 * p.opts.Store.PackIndex().RootGrace())
 		successor := b.start()
 		for range 2 {
 			b.archive(1, b.plain)
@@ -200,7 +200,7 @@ func TestAnOldCatalogStopsTheCompactor(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			inWorld(t, func(w *world) {
 				a := w.create("a")
-				w.must(w.leader.PreparePacks(w.Context()))
+				w.must(w.leader.PackIndex().Prepare(w.Context()))
 				p := w.start()
 				rounds := func(n int) {
 					for range n {

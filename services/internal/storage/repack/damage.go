@@ -70,7 +70,7 @@ func (r *round) checkPacks(ctx context.Context) error {
 	refOf := func(i int) pack.Ref { return cmp.Or(r.listed[keys[i]], r.packs[keys[i]]) }
 	return forEachDownload(ctx, r.opts.Store, len(keys), func(i int) int64 { return refOf(i).Size }, func(i int) {
 		key, entries := keys[i], doubted[keys[i]]
-		data, err := r.opts.Store.LoadPack(ctx, refOf(i))
+		data, err := r.opts.Store.PackIndex().LoadPack(ctx, refOf(i))
 		mu.Lock()
 		defer mu.Unlock()
 		delete(r.damaged, key) // It may have been put back.
@@ -222,11 +222,11 @@ func (r *round) updateSuspects(ctx context.Context) error {
 func (r *round) rebuildRoot(ctx context.Context, cause error) error {
 	named := r.state.Root
 	id := pack.RootID{Generation: named.Generation, Number: named.Number}
-	roots, err := r.opts.Store.ListRoots(ctx)
+	roots, err := r.opts.Store.PackIndex().ListRoots(ctx)
 	if err != nil {
 		return err
 	}
-	again, err := r.opts.Store.ListPacks(ctx, pack.Folder) // A pack that both listings omit is lost.
+	again, err := r.opts.Store.PackIndex().ListPacks(ctx, pack.Folder) // A pack that both listings omit is lost.
 	if err != nil {
 		return err
 	}

@@ -260,9 +260,9 @@ func TestEarlierRootsAreDeletedOnlyIfTheNewestIsSound(t *testing.T) {
 						harm(w, root.Draft().String())
 						want.Number--
 					}
-					time.Sleep(p.opts.Store.RootGrace())
+					time.Sleep(p.opts.Store.PackIndex().RootGrace())
 					p.reclaim(w.Context())
-					if _, err := p.opts.Store.LoadRoot(w.Context(), want); err != nil {
+					if _, err := p.opts.Store.PackIndex().LoadRoot(w.Context(), want); err != nil {
 						w.Fatalf("reading root %s after the deletions: %v, want it sound", want, err)
 					}
 					w.must(w.read(w.store(w.bucket), a))
@@ -294,7 +294,7 @@ func TestARewrittenPackThatIsLostDuringTheGraceIsWrittenAgain(t *testing.T) {
 					p := w.start()
 					w.must(p.Round(w.Context()))
 					harm(w, w.root(), a)
-					time.Sleep(p.opts.Store.RootGrace())
+					time.Sleep(p.opts.Store.PackIndex().RootGrace())
 					p.reclaim(w.Context())
 					if restart {
 						p = w.start()
@@ -302,7 +302,7 @@ func TestARewrittenPackThatIsLostDuringTheGraceIsWrittenAgain(t *testing.T) {
 					w.must(p.Round(w.Context()))
 					packs := w.root().Packs
 					remove(w, packs[len(packs)-1].Key) // The second copy is lost too.
-					time.Sleep(p.opts.Store.RootGrace() / 2)
+					time.Sleep(p.opts.Store.PackIndex().RootGrace() / 2)
 					p.reclaim(w.Context())
 					p.converge()
 					w.checkAll()

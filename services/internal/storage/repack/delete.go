@@ -72,7 +72,7 @@ func (r *round) scheduleDeletes(audit bool) {
 	if !queued && (redo || d.done < r.root.Number) {
 		root := &pack.Root{Generation: r.root.Generation, Number: r.root.Number, Delete: r.root.Delete}
 		now := time.Now()
-		d.queue = append(d.queue, pending{root: root, due: now.Add(r.opts.Store.RootGrace()), queued: now})
+		d.queue = append(d.queue, pending{root: root, due: now.Add(r.opts.Store.PackIndex().RootGrace()), queued: now})
 	}
 }
 
@@ -139,11 +139,11 @@ func (c *Compactor) deleteUnder(ctx context.Context, root *pack.Root) error {
 	if err != nil {
 		return err
 	}
-	stages, err := plan.Deletions(&left, func(id pack.RootID) (bool, error) { return c.opts.Store.HasRoot(ctx, id) })
+	stages, err := plan.Deletions(&left, func(id pack.RootID) (bool, error) { return c.opts.Store.PackIndex().HasRoot(ctx, id) })
 	if err != nil {
 		return err
 	}
-	listed, err := c.opts.Store.ListRoots(ctx)
+	listed, err := c.opts.Store.PackIndex().ListRoots(ctx)
 	if err == nil {
 		err = c.ensureRoot(ctx) // Without it, a restore depends on an earlier root and its objects.
 	}

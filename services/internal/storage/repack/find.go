@@ -40,11 +40,11 @@ func (r *round) readDirectories(ctx context.Context, refs []pack.Ref, scan func(
 		if listed, ok := r.listed[ref.Key]; ok {
 			ref.Size = listed.Size
 		}
-		d.entries, d.err = r.opts.Store.LoadDirectory(ctx, ref)
+		d.entries, d.err = r.opts.Store.PackIndex().LoadDirectory(ctx, ref)
 		complete := true
 		if damage := d.err; errors.Is(damage, meta.ErrCorrupt) && scan(ref) {
 			scanning <- struct{}{}
-			d.entries, complete, d.err = r.opts.Store.ScanPack(ctx, ref)
+			d.entries, complete, d.err = r.opts.Store.PackIndex().ScanPack(ctx, ref)
 			<-scanning
 			if d.err == nil && complete {
 				r.report.repaired(ref.Key.String(), damage)
@@ -158,7 +158,7 @@ func (r *round) putPacks(ctx context.Context, contents [][]*pack.Slice) ([][]pac
 	refs, directories := make([]pack.Ref, len(contents)), make([][]pack.Entry, len(contents))
 	for i := range refs {
 		var err error
-		if refs[i].Key, err = r.opts.Store.NewPackKey(pack.Rewritten, r.root.Number+1); err != nil {
+		if refs[i].Key, err = r.opts.Store.PackIndex().NewKey(pack.Rewritten, r.root.Number+1); err != nil {
 			return nil, err
 		}
 	}
@@ -166,7 +166,7 @@ func (r *round) putPacks(ctx context.Context, contents [][]*pack.Slice) ([][]pac
 	puts.SetLimit(uploads)
 	for i, content := range contents {
 		puts.Go(func() (err error) {
-			refs[i], directories[i], err = r.opts.Store.PutPack(ctx, refs[i].Key, content)
+			refs[i], directories[i], err = r.opts.Store.PackIndex().PutPack(ctx, refs[i].Key, content)
 			r.report.written.Add(float64(refs[i].Size))
 			return err
 		})

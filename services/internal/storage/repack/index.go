@@ -72,7 +72,7 @@ func (r *round) readPart(ctx context.Context, ref pack.PartRef) error {
 		return nil
 	}
 	x.loaded, x.entries = pack.Key{}, nil
-	entries, err := r.opts.Store.LoadPart(ctx, ref)
+	entries, err := r.opts.Store.PackIndex().LoadPart(ctx, ref)
 	if err == nil {
 		x.loaded, x.entries = ref.Key, entries
 	}
@@ -258,7 +258,7 @@ func (w *partWriter) add(ctx context.Context, entries []*pack.Entry) error {
 func (w *partWriter) flush(ctx context.Context, except int) error {
 	runs, stored := pack.Split(w.waiting, w.sizes.part), 0
 	for i := range len(runs) - except {
-		parts, err := w.opts.Store.PutParts(ctx, w.root.Number+1, runs[i])
+		parts, err := w.opts.Store.PackIndex().PutParts(ctx, w.root.Number+1, runs[i])
 		if err != nil {
 			return err
 		}

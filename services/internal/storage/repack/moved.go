@@ -34,10 +34,10 @@ func (c *Compactor) holdMoved(ctx context.Context, root *pack.Root) (held, err e
 		var directory []pack.Entry
 		info, err := c.opts.Store.Bucket().Head(ctx, keys[i].String())
 		if err == nil {
-			directory, err = c.opts.Store.LoadDirectory(ctx, pack.Ref{Key: keys[i], Size: info.Size})
+			directory, err = c.opts.Store.PackIndex().LoadDirectory(ctx, pack.Ref{Key: keys[i], Size: info.Size})
 		}
 		if errors.Is(err, meta.ErrCorrupt) { // Its slices may be sound, and the last copy of their records.
-			directory, _, err = c.opts.Store.ScanPack(ctx, pack.Ref{Key: keys[i], Size: info.Size})
+			directory, _, err = c.opts.Store.PackIndex().ScanPack(ctx, pack.Ref{Key: keys[i], Size: info.Size})
 		}
 		failures[i] = err
 		for _, e := range directory {

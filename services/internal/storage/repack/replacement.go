@@ -43,7 +43,7 @@ func (c *Compactor) verifyReplacements(ctx context.Context, root pack.RootID, pu
 		return err
 	}
 	if err := forEach(reading, partsAtOnce, len(parts), func(i int) {
-		_, err := c.opts.Store.LoadPart(reading, parts[i])
+		_, err := c.opts.Store.PackIndex().LoadPart(reading, parts[i])
 		check(parts[i].Key, err)
 	}); err != nil {
 		return err
@@ -117,7 +117,7 @@ func (r *round) rescue(ctx context.Context) error {
 
 // readReplaced reads the directories of the packs that await deletion.
 func (r *round) readReplaced(ctx context.Context) ([]directory, error) {
-	again, err := r.opts.Store.ListPacks(ctx, pack.Folder) // The first listing may have omitted one.
+	again, err := r.opts.Store.PackIndex().ListPacks(ctx, pack.Folder) // The first listing may have omitted one.
 	if err != nil {
 		return nil, err
 	}

@@ -21,9 +21,9 @@ func TestDeletesWaitForLostReplacements(t *testing.T) {
 				sources := w.archive(8, w.create("a"), b)
 				p := w.start()
 				w.must(p.Round(w.Context()))
-				time.Sleep(p.opts.Store.RootGrace() / 2)
+				time.Sleep(p.opts.Store.PackIndex().RootGrace() / 2)
 				w.must(w.bucket.Delete(w.Context(), lose(w, p, b)))
-				time.Sleep(p.opts.Store.RootGrace() / 2)
+				time.Sleep(p.opts.Store.PackIndex().RootGrace() / 2)
 				if p.reclaim(w.Context()); !w.exists(sources[0].Key) {
 					w.Fatalf("pack %s is deleted, want it kept while its replacement is lost", sources[0].Key)
 				}

@@ -162,7 +162,7 @@ func (r *round) loadFromPack(ctx context.Context, key pack.Key, entries []*pack.
 	if first < end {
 		// The second attempt tells damage in the bucket from damage on the way.
 		for range 2 {
-			if data, failed = r.opts.Store.LoadPackRange(ctx, key, first, end-first); failed != nil || allSound(entries, data, first) {
+			if data, failed = r.opts.Store.PackIndex().LoadPackRange(ctx, key, first, end-first); failed != nil || allSound(entries, data, first) {
 				break
 			}
 		}

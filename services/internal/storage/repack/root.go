@@ -57,18 +57,18 @@ func (c *Compactor) ensureRoot(ctx context.Context) error {
 
 func (c *Compactor) loadRoot(ctx context.Context, named catalog.PackRoot) (*pack.Root, error) {
 	store, id := c.opts.Store, pack.RootID{Generation: named.Generation, Number: named.Number}
-	if id.Generation != store.Generation() {
-		return nil, halt("the catalog names root %s, but this cluster has generation %d", id, store.Generation())
+	if id.Generation != store.Ownership().Generation() {
+		return nil, halt("the catalog names root %s, but this cluster has generation %d", id, store.Ownership().Generation())
 	}
 	// Roots are deleted oldest first. So this one is the newest if its successor is absent and it
 	// is itself present after that.
 	next := pack.RootID{Generation: id.Generation, Number: id.Number + 1}
-	if ahead, err := store.HasRoot(ctx, next); err != nil {
+	if ahead, err := store.PackIndex().HasRoot(ctx, next); err != nil {
 		return nil, err
 	} else if ahead {
 		return nil, halt("the catalog names root %s, but the bucket has %s: %s", id, next, staleCatalog)
 	}
-	root, damage := store.LoadRoot(ctx, id)
+	root, damage := store.PackIndex().LoadRoot(ctx, id)
 	switch {
 	case damage == nil && named.Upload != "" && root.Draft().String() != named.Upload:
 		return nil, halt("the catalog names %s, but the bucket has published %s as %s: %s", named.Upload, root.Draft(), id, staleCatalog)
@@ -78,7 +78,7 @@ func (c *Compactor) loadRoot(ctx context.Context, named catalog.PackRoot) (*pack
 	// Drafts are deleted before the published roots, so one that exists has no published successor.
 	draft, err := pack.ParseKey(named.Upload)
 	if err == nil {
-		if root, err = store.LoadDraft(ctx, draft); err != nil && !lost(err) {
+		if root, err = store.PackIndex().LoadDraft(ctx, draft); err != nil && !lost(err) {
 			return nil, err
 		}
 	}
@@ -87,21 +87,21 @@ func (c *Compactor) loadRoot(ctx context.Context, named catalog.PackRoot) (*pack
 		return nil, halt("root %s, which the catalog names, %w; if the bucket has later ones, %s: %w", id, errRootLost, staleCatalog, damage)
 	case errors.Is(damage, meta.ErrCorrupt):
 		c.report.repaired(id.String(), damage)
-		return root, store.RepairRoot(ctx, root, c.stillNamed(named))
+		return root, store.PackIndex().RepairRoot(ctx, root, c.stillNamed(named))
 	}
-	return root, store.PublishRoot(ctx, root, c.stillNamed(named))
+	return root, store.PackIndex().PublishRoot(ctx, root, c.stillNamed(named))
 }
 
 // commitRoot stores, commits and publishes the successor of the compactor's root.
 func (c *Compactor) commitRoot(ctx context.Context, state catalog.PackState, next *pack.Root) error {
-	if err := c.opts.Store.PutDraft(ctx, next); err != nil {
+	if err := c.opts.Store.PackIndex().PutDraft(ctx, next); err != nil {
 		return err
 	}
 	named, err := c.opts.Catalog.CommitPackRoot(ctx, state, next.Draft().String())
 	if err != nil {
 		return err
 	}
-	if err := c.opts.Store.PublishRoot(ctx, next, c.stillNamed(named)); err != nil {
+	if err := c.opts.Store.PackIndex().PublishRoot(ctx, next, c.stillNamed(named)); err != nil {
 		return err
 	}
 	c.named, c.root = named, next

@@ -80,11 +80,11 @@ func (r *round) run(ctx context.Context) error {
 	}
 	if r.idle() {
 		// Readers, abandons and a restore all depend on the published copy.
-		if published, err := r.opts.Store.HasRoot(ctx, r.root.Published()); published || err != nil {
+		if published, err := r.opts.Store.PackIndex().HasRoot(ctx, r.root.Published()); published || err != nil {
 			return err
 		}
 	}
-	if err := r.opts.Store.CheckClaim(ctx); err != nil {
+	if err := r.opts.Store.Ownership().CheckClaim(ctx); err != nil {
 		return err
 	}
 	err := r.openRoot(ctx, r.state.Root)
@@ -180,7 +180,7 @@ func (r *round) read(ctx context.Context) (err error) {
 		return err
 	}
 	r.inherited = inherited.Generation()
-	refs, err := r.opts.Store.ListPacks(ctx, pack.Folder)
+	refs, err := r.opts.Store.PackIndex().ListPacks(ctx, pack.Folder)
 	r.listed = make(map[pack.Key]pack.Ref, len(refs))
 	for _, ref := range refs {
 		r.listed[ref.Key] = ref
@@ -274,7 +274,7 @@ func (r *round) advance(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	id, err := r.opts.Store.NewPackKey(pack.Draft, r.root.Number+1)
+	id, err := r.opts.Store.PackIndex().NewKey(pack.Draft, r.root.Number+1)
 	if err != nil {
 		return err
 	}

@@ -152,7 +152,7 @@ func (r *round) loadWindow(ctx context.Context, i int, written []writtenPack) (*
 			continue
 		}
 		if p.directory == nil {
-			if p.directory, err = r.opts.Store.LoadDirectory(ctx, r.packs[p.key]); err != nil {
+			if p.directory, err = r.opts.Store.PackIndex().LoadDirectory(ctx, r.packs[p.key]); err != nil {
 				return nil, err
 			}
 		}

@@ -14,7 +14,7 @@ func TestRoundsKeepWhatIsNeededWithAnyWindows(t *testing.T) {
 	for seed := range uint64(8) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			inWorld(t, func(w *world) {
-				w.must(w.leader.PreparePacks(w.Context()))
+				w.must(w.leader.PackIndex().Prepare(w.Context()))
 				random, p := rand.New(rand.NewPCG(seed, 0)), w.start()
 				p.sizes = sizes{part: 1 + random.IntN(4000), window: 1 + random.IntN(10), found: 1 + random.IntN(60)}
 				p.opts.Limits.BatchSlices, p.opts.Limits.Fanout = 1+random.IntN(40), 2
@@ -74,7 +74,7 @@ func TestPacksBeyondTheLimitOfARoundKeepAPurgeOpen(t *testing.T) {
 		w.must(err)
 		_, _, err = p.runRound(w.Context(), false)
 		w.must(err)
-		time.Sleep(p.opts.Store.RootGrace())
+		time.Sleep(p.opts.Store.PackIndex().RootGrace())
 		p.reclaim(w.Context())
 		if n := len(w.root().Packs); n != 1 {
 			w.Errorf("the first round indexed %d packs, want 1", n)

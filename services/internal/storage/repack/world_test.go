@@ -101,7 +101,7 @@ func (w *world) store(b bucket.Bucket) *tiering.Store {
 	s, err := tiering.New(tiering.Options{Bucket: b, Cluster: cluster, FetchFor: time.Second})
 	w.must(err)
 	w.Cleanup(func() { _ = s.Close() })
-	_, err = s.Claim(w.Context(), tiering.ClaimOptions{Level: 1})
+	_, err = s.Ownership().Claim(w.Context(), tiering.ClaimOptions{Level: 1})
 	w.must(err)
 	return s
 }
@@ -120,7 +120,7 @@ func (w *world) delete(s *shard, whole bool) {
 	w.Helper()
 	gone, err := w.catalog.Delete(w.Context(), s.id.Stream, s.id.Incarnation)
 	w.must(err)
-	w.must(w.leader.PutTombstone(w.Context(), gone.Tombstone))
+	w.must(w.leader.Tombstones().Put(w.Context(), gone.Tombstone))
 	w.must(w.catalog.NotePackPurge(w.Context(), catalog.Purge{Stream: s.id.Stream, Incarnation: s.id.Incarnation, Whole: whole}))
 	s.deleted = true
 }
@@ -175,8 +175,8 @@ func (w *world) slice(s *shard) *pack.Slice {
 func (w *world) upload(content ...*pack.Slice) pack.Ref {
 	w.Helper()
 	time.Sleep(time.Millisecond) // The keys of uploads are in the order of time.
-	w.must(w.leader.PreparePacks(w.Context()))
-	ref, err := w.leader.UploadPack(w.Context(), content)
+	w.must(w.leader.PackIndex().Prepare(w.Context()))
+	ref, err := w.leader.PackIndex().UploadPack(w.Context(), content)
 	w.must(err)
 	return ref
 }
@@ -428,7 +428,7 @@ func (p *process) run() {
 // cycle runs a round and, after the grace, its deletes.
 func (p *process) cycle(ctx context.Context) error {
 	err := p.Round(ctx)
-	time.Sleep(p.opts.Store.RootGrace())
+	time.Sleep(p.opts.Store.PackIndex().RootGrace())
 	if due := p.reclaim(ctx); !due.IsZero() {
 		err = errors.Join(err, errors.New("deletes are left"))
 	}

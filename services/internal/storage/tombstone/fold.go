@@ -72,7 +72,7 @@ func (f *fold) addObjects(ctx context.Context) error {
 // one, which would make every later restore drop the stream.
 func (f *fold) addObject(ctx context.Context, tombstones []meta.Tombstone, keys ...string) error {
 	for _, t := range tombstones {
-		if f.opts.Store.Generation() > 1 {
+		if f.opts.Store.Ownership().Generation() > 1 {
 			switch live, err := f.opts.Catalog.Stream(ctx, t.Stream); {
 			case err == nil && t.Covers(live.Incarnation):
 				f.opts.Logger.Warn("an earlier cluster deleted a stream after this one had restored it; the stream stays", "stream", t.Stream.String())
@@ -157,7 +157,7 @@ func (f *fold) flush(ctx context.Context, least int) error {
 func (f *fold) addNewestFile(ctx context.Context) (tiering.TombstoneFile, error) {
 	store := f.opts.Store
 	files, err := f.files(ctx)
-	fresh := tiering.TombstoneFile{Number: 1, Generation: store.Generation(), Version: 1}
+	fresh := tiering.TombstoneFile{Number: 1, Generation: store.Ownership().Generation(), Version: 1}
 	if err != nil || len(files) == 0 {
 		return fresh, err
 	}

@@ -55,7 +55,7 @@ func inWorld(t *testing.T, test func(*world)) {
 		w.store, err = tiering.New(tiering.Options{Bucket: w.faults, Cluster: id})
 		w.must(err)
 		defer func() { w.must(w.store.Close()) }()
-		_, err = w.store.Claim(t.Context(), tiering.ClaimOptions{Level: 4})
+		_, err = w.store.Ownership().Claim(t.Context(), tiering.ClaimOptions{Level: 4})
 		w.must(err)
 		w.restart()
 		test(w)
@@ -106,7 +106,7 @@ func (w *world) rows() []catalog.TombstoneRow {
 func (w *world) wantAllInBucket() {
 	w.Helper()
 	s := newSearch(w.deleted)
-	for t, err := range w.store.Tombstones(w.Context()) {
+	for t, err := range w.store.Tombstones().All(w.Context()) {
 		w.must(err)
 		s.found(t)
 	}

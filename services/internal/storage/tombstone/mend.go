@@ -23,7 +23,7 @@ const (
 func Mend(ctx context.Context, cat *catalog.Catalog, store *tiering.Store, thorough bool, suspected func(tiering.TombstoneFile) bool) ([]tiering.TombstoneFile, error) {
 	_, many, err := cat.AllTombstones(ctx, meta.StreamName{}, readSingles)
 	if err == nil {
-		err = tiering.NewMender(store).Tombstones(ctx, nil, thorough || !many)
+		err = store.Mender().Tombstones(ctx, nil, thorough || !many)
 	}
 	if err != nil {
 		return nil, err
@@ -93,7 +93,7 @@ func storeLacking(ctx context.Context, cat *catalog.Catalog, store *tiering.Stor
 	if len(lacking) == 0 || Batched(cat, len(lacking)) {
 		return Secure(ctx, cat, store, lacking, true)
 	}
-	return tiering.NewMender(store).Tombstones(ctx, lacking, false) // Secure may remember that it has stored them.
+	return store.Mender().Tombstones(ctx, lacking, false) // Secure may remember that it has stored them.
 }
 
 // GiveUp replaces a lost folded file by an empty one.

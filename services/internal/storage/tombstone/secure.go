@@ -44,7 +44,7 @@ func Secure(ctx context.Context, cat *catalog.Catalog, store *tiering.Store, tom
 	var puts errgroup.Group
 	puts.SetLimit(parallelPuts)
 	for _, t := range tombstones {
-		puts.Go(func() error { return store.SecureTombstone(ctx, t, fresh) })
+		puts.Go(func() error { return store.Tombstones().Secure(ctx, t, fresh) })
 	}
 	return puts.Wait()
 }
@@ -75,7 +75,7 @@ func (w *Writer) Write(ctx context.Context, t meta.Tombstone) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), writeTimeout)
 	defer cancel()
 	if !w.cat.Enabled(catalog.FeatureDeletedNames) {
-		return w.store.SecureTombstone(ctx, t, true)
+		return w.store.Tombstones().Secure(ctx, t, true)
 	}
 	b, first := w.join(t)
 	if !first {

@@ -91,7 +91,7 @@ func TestADeleteDoesNotShareTheFailureOfAnEarlierAttempt(t *testing.T) {
 		background, cancel := context.WithCancel(t.Context())
 		defer cancel()
 		go func() { // This is what a purge does, with pauses that grow to 30 seconds.
-			_ = n.Broker.Store().SecureTombstone(background, meta.Tombstone{Stream: id.Stream, Through: id.Incarnation}, false)
+			_ = n.Broker.Store().Tombstones().Secure(background, meta.Tombstone{Stream: id.Stream, Through: id.Incarnation}, false)
 		}()
 		c.Advance(2 * time.Minute)
 		end()

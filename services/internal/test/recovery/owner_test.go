@@ -96,7 +96,7 @@ func TestAnIdleOwnerNoticesATakeoverAndTakesItBack(t *testing.T) {
 		c.Append(c.shard, "b")
 		c.Must(c.takeBack(c.Bucket))
 		c.AwaitHealthy()
-		if !c.Any().Store.HasPacks() {
+		if !c.Any().Store.Ownership().HasPacks() {
 			t.Error("the owner has forgotten its level marker")
 		}
 		c.Archive(c.shard, "c")
@@ -106,7 +106,7 @@ func TestAnIdleOwnerNoticesATakeoverAndTakesItBack(t *testing.T) {
 		}
 		next, _ := c.Restored(c.Bucket, restore.Options{})
 		next.Holds(c.shard, "a", "b", "c")
-		if got := next.Any().Store.Generation(); got != 4 {
+		if got := next.Any().Store.Ownership().Generation(); got != 4 {
 			t.Errorf("the next restore has generation %d, want 4", got)
 		}
 		for _, undone := range []*nodetest.Cluster{first, second} {
@@ -181,7 +181,7 @@ func TestATakeBackBelowLevel4NeedsForce(t *testing.T) {
 		// A restore by release 0.3.0 writes a claim, and no notes.
 		old, err := tiering.New(tiering.Options{Bucket: c.Bucket, Cluster: meta.ClusterID{9}})
 		c.Must(err)
-		_, err = old.Claim(c.Context(), tiering.ClaimOptions{Level: 3, Takeover: true})
+		_, err = old.Ownership().Claim(c.Context(), tiering.ClaimOptions{Level: 3, Takeover: true})
 		c.Must(errors.Join(err, old.Close()))
 		if err := c.takeBack(c.Bucket); !strings.Contains(fmt.Sprint(err), "--force") {
 			t.Errorf("got %v, want advice about --force", err)

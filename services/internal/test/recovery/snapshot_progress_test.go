@@ -58,7 +58,7 @@ func TestASnapshotKeepsPositionsThatItCannotRead(t *testing.T) {
 		rows, err := c.Any().Catalog.Snapshots(c.Context())
 		c.Must(err)
 		store, row := c.Any().Store, rows[len(rows)-1]
-		c.Must(store.HideSnapshot(c.Context(), row.ID))
+		c.Must(store.Snapshots().Hide(c.Context(), row.ID))
 		c.Must(c.Any().Broker.Snapshots().Check(c.Context(), store, row)) // It writes the descriptor again.
 		c.Kill()
 		c, result := c.Restored(c.Bucket, restore.Options{Snapshot: snapshot})

@@ -142,7 +142,7 @@ func TestACompleteSnapshotWithoutARowStays(t *testing.T) {
 		c.Must(c.Any().Catalog.WriteSnapshot(c.Context(), rows[0], nil))
 		c.Snapshot()
 		c.Advance(time.Minute)
-		_, err = c.Any().Store.LoadSnapshot(c.Context(), rows[0].ID)
+		_, err = c.Any().Store.Snapshots().Load(c.Context(), rows[0].ID)
 		c.Must(err)
 	})
 }

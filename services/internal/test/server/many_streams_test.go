@@ -217,11 +217,11 @@ func TestASnapshotHoldsOnePartOfTheTombstones(t *testing.T) {
 		}
 		rows, err := c.Any().Catalog.Snapshots(t.Context())
 		c.Must(err)
-		snap, err := c.Any().Store.LoadSnapshot(t.Context(), rows[len(rows)-1].ID)
+		snap, err := c.Any().Store.Snapshots().Load(t.Context(), rows[len(rows)-1].ID)
 		c.Must(err)
 		stored := 0
 		for i := range snap.Parts {
-			data, err := c.Any().Store.Part(t.Context(), snap, i)
+			data, err := c.Any().Store.Snapshots().Part(t.Context(), snap, i)
 			c.Must(err)
 			part, err := catalog.DecodeExport(data)
 			c.Must(err)

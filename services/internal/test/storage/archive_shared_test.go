@@ -332,7 +332,7 @@ func TestS14_AShardWithoutAQuorumDelaysNoOther(t *testing.T) {
 		if v := brokertest.ViewOf(t, n, stuck); v.Last == v.Commit || v.Archived != 0 {
 			t.Fatalf("the shard without a quorum has the view %+v, want an uncommitted mark", v)
 		}
-		if entries, err := n.Store.Slices(t.Context(), stuck); err != nil || len(entries) > 0 {
+		if entries, err := n.Store.PackIndex().Slices(t.Context(), stuck); err != nil || len(entries) > 0 {
 			t.Errorf("the uncommitted mark has %d slices (%v), want none", len(entries), err)
 		}
 		time.Sleep(brokertest.SliceAge) // The waiting round loses its admission and its slice.

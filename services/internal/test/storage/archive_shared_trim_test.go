@@ -35,7 +35,7 @@ func wantTrimCarried(t *testing.T, n *servicetest.Node, id meta.ShardID, start m
 			t.Fatalf("the newest manifest object lists offsets up to %d, below the start offset %d", s[0].NextOffset, start)
 		}
 	}
-	entries, err := n.Store.Slices(t.Context(), id)
+	entries, err := n.Store.PackIndex().Slices(t.Context(), id)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -103,7 +103,7 @@ func TestTheNextControllerContinuesTheCompaction(t *testing.T) {
 			}
 			time.Sleep(2*compactorRound + compactorRound/2)
 			n := c.Nodes[0]
-			waiting, err := n.Store.WaitingPacks(t.Context())
+			waiting, err := n.Store.PackIndex().WaitingPacks(t.Context())
 			if roots := n.Keys(pack.RootFolder); err != nil || waiting > 0 || len(roots) != 1 {
 				t.Fatalf("%d packs wait for the index (%v) and the roots are %v; want none and one root", waiting, err, roots)
 			}

@@ -1,4 +1,4 @@
-package tiering
+package packindex
 
 import (
 	"context"
@@ -23,11 +23,11 @@ const (
 	skipRefused = 5 * time.Second
 )
 
-// errNoSlice says that no known slice has what a search wants.
-var errNoSlice = meta.Errorf(bucket.ErrNotExist, "no slice in the bucket holds it")
+// ErrNoSlice says that no known slice has what a search wants.
+var ErrNoSlice = meta.Errorf(bucket.ErrNotExist, "no slice in the bucket holds it")
 
-// errRefusedUpload says that a search failed, and that one of the unindexed packs was refused.
-var errRefusedUpload = errors.New("a pack that is not indexed yet cannot be searched")
+// ErrRefusedUpload says that a search failed, and that one of the unindexed packs was refused.
+var ErrRefusedUpload = errors.New("a pack that is not indexed yet cannot be searched")
 
 // uploadedPack is a pack that is not indexed yet. Its directory lives in the cache, which may
 // evict it. Only a filter of four bytes for each slice is always kept.
@@ -52,7 +52,7 @@ func (f *packFailure) hides(shard meta.ShardID) bool {
 	return f.err != nil && (n == 0 || f.entries[n-1].Shard.Compare(shard) <= 0)
 }
 
-// scannedPack is the result of [Store.ScanPack] in the cache.
+// scannedPack is the result of [Index.ScanPack] in the cache.
 type scannedPack struct {
 	entries  []pack.Entry
 	complete bool
@@ -84,12 +84,12 @@ func (u *uploadedPack) mayHold(hash uint32) bool {
 
 // directory returns the entries of an uploaded pack. If its directory is damaged they are those
 // that its slices' own headers yield. The failure is nil unless it is damaged or refused.
-func (s *Store) directory(ctx context.Context, u *uploadedPack) ([]pack.Entry, *packFailure, error) {
-	now := s.opt.Now()
+func (x *Index) directory(ctx context.Context, u *uploadedPack) ([]pack.Entry, *packFailure, error) {
+	now := x.opt.Now()
 	if f := u.failure.Load(); f != nil && now.Before(f.until) {
 		return f.entries, f, nil
 	}
-	entries, err := s.LoadDirectory(ctx, u.Ref)
+	entries, err := x.LoadDirectory(ctx, u.Ref)
 	if err == nil && u.shards.Load() == nil {
 		u.learn(entries)
 	}
@@ -100,8 +100,8 @@ func (s *Store) directory(ctx context.Context, u *uploadedPack) ([]pack.Entry, *
 	if errors.Is(err, meta.ErrCorrupt) {
 		// Concurrent searches share the download. The key changes so that a repair is noticed.
 		key := download.CacheKey{Object: u.Key.String(), At: -2 - now.UnixNano()/int64(skipDamaged)}
-		p, _, err := s.cache.Get(ctx, key, func(ctx context.Context) (download.Piece, error) {
-			entries, complete, err := s.ScanPack(ctx, u.Ref)
+		p, _, err := x.cache.Get(ctx, key, func(ctx context.Context) (download.Piece, error) {
+			entries, complete, err := x.ScanPack(ctx, u.Ref)
 			return download.Piece{Decoded: scannedPack{entries, complete}, Cost: entriesPiece(entries).Cost}, err
 		})
 		switch scanned, _ := p.Decoded.(scannedPack); {
@@ -116,7 +116,7 @@ func (s *Store) directory(ctx context.Context, u *uploadedPack) ([]pack.Entry, *
 		}
 	}
 	if errors.Is(f.err, bucket.ErrRefused) {
-		f.until = s.opt.Now().Add(skipRefused)
+		f.until = x.opt.Now().Add(skipRefused)
 	}
 	u.failure.Store(f)
 	return f.entries, f, nil
@@ -133,7 +133,7 @@ const (
 // uploadedEntries returns a shard's entries in the view's unindexed packs. Gone says that one of
 // those packs no longer exists. The entries of the readable packs are returned even with an error,
 // which is a [bucket.ErrRefused] only if nothing else has failed or all slices are wanted.
-func (s *Store) uploadedEntries(ctx context.Context, v *packView, shard meta.ShardID, want completeness) (_ []pack.Entry, gone bool, err error) {
+func (x *Index) uploadedEntries(ctx context.Context, v *View, shard meta.ShardID, want completeness) (_ []pack.Entry, gone bool, err error) {
 	hash := shardHash(shard)
 	var packs []*uploadedPack
 	for _, u := range v.uploads {
@@ -145,10 +145,10 @@ func (s *Store) uploadedEntries(ctx context.Context, v *packView, shard meta.Sha
 	var vanished atomic.Bool
 	var refusal atomic.Pointer[error]
 	var loads errgroup.Group
-	loads.SetLimit(s.opt.Downloads)
+	loads.SetLimit(x.opt.Parallel)
 	for i, u := range packs {
 		load := func() error {
-			entries, failure, err := s.directory(ctx, u)
+			entries, failure, err := x.directory(ctx, u)
 			found[i] = slices.Clone(pack.Of(entries, shard)) // A copy lets the cache evict the directory.
 			if u.gone.Store(missing(err)); missing(err) {
 				vanished.Store(true)
@@ -165,7 +165,7 @@ func (s *Store) uploadedEntries(ctx context.Context, v *packView, shard meta.Sha
 			}
 			return nil
 		}
-		if !s.cache.Has(directoryKey(u.Key)) {
+		if !x.cache.Has(directoryKey(u.Key)) {
 			loads.Go(load)
 		} else if failed := load(); err == nil {
 			err = failed
@@ -185,22 +185,28 @@ func (s *Store) uploadedEntries(ctx context.Context, v *packView, shard meta.Sha
 // refused is left out; an index part or root that is so is an error.
 //
 // Concurrent calls share their requests. A bucket without packs costs one request.
-func (s *Store) Slices(ctx context.Context, shard meta.ShardID) ([]pack.Entry, error) {
-	return s.findSlices(ctx, shard, readableSlices)
+func (x *Index) Slices(ctx context.Context, shard meta.ShardID) ([]pack.Entry, error) {
+	return x.findSlices(ctx, shard, readableSlices)
 }
 
-func (s *Store) findSlices(ctx context.Context, shard meta.ShardID, want completeness) ([]pack.Entry, error) {
-	if s.fixed != nil {
-		return slices.Clone(s.fixed.of(shard)), nil
+// CompleteSlices is [Index.Slices] for callers that give up whatever it does not return. It fails if
+// an unindexed pack that is refused or damaged may hold a slice of the shard.
+func (x *Index) CompleteSlices(ctx context.Context, shard meta.ShardID) ([]pack.Entry, error) {
+	return x.findSlices(ctx, shard, allSlices)
+}
+
+func (x *Index) findSlices(ctx context.Context, shard meta.ShardID, want completeness) ([]pack.Entry, error) {
+	if x.fixed != nil {
+		return slices.Clone(x.fixed(shard)), nil
 	}
-	var previous *packView
+	var previous *View
 	for attempt := 1; ; attempt++ {
-		v, err := s.freshView(ctx)
+		v, err := x.FreshView(ctx)
 		if err != nil {
 			return nil, err
 		}
-		indexed, indexErr := s.viewEntries(ctx, v, shard)
-		uploaded, gone, err := s.uploadedEntries(ctx, v, shard, want)
+		indexed, indexErr := x.IndexedEntries(ctx, v, shard)
+		uploaded, gone, err := x.uploadedEntries(ctx, v, shard, want)
 		if want == readableSlices && errors.Is(err, bucket.ErrRefused) {
 			err = nil
 		}
@@ -210,7 +216,7 @@ func (s *Store) findSlices(ctx context.Context, shard meta.ShardID, want complet
 			}
 			err = meta.Errorf(meta.ErrUnavailable, "the packs of %s are being rewritten; try again", shard)
 		}
-		if err = errors.Join(s.lostPart(v, shard, indexErr), err); err != nil {
+		if err = errors.Join(x.lostPart(v, shard, indexErr), err); err != nil {
 			return nil, err
 		}
 		entries := slices.Concat(indexed, uploaded)
@@ -219,59 +225,72 @@ func (s *Store) findSlices(ctx context.Context, shard meta.ShardID, want complet
 	}
 }
 
-func (s *Store) viewEntries(ctx context.Context, v *packView, shard meta.ShardID) ([]pack.Entry, error) {
+// IndexedEntries returns a shard's entries in the index of a view's root. They are read-only.
+func (x *Index) IndexedEntries(ctx context.Context, v *View, shard meta.ShardID) ([]pack.Entry, error) {
 	if v.rootErr != nil {
 		return nil, v.rootErr
 	}
-	return s.indexEntries(ctx, v.root, shard)
+	return x.indexEntries(ctx, v.root, shard)
 }
 
 // lostPart turns the absence of a current index part into a corruption. It must not look like the
 // absence of a slice, which callers take to mean that the slice was superseded.
-func (s *Store) lostPart(v *packView, shard meta.ShardID, err error) error {
+func (x *Index) lostPart(v *View, shard meta.ShardID, err error) error {
 	if !missing(err) {
 		return err
 	}
-	return s.damaged(&DamagedError{
-		Key: v.root.PartOf(shard).Key.String(),
-		Err: meta.Errorf(meta.ErrCorrupt, "it is missing from %s, although root %s references it", s.bucket.Location(), v.root.Published()),
-	})
+	cause := meta.Errorf(meta.ErrCorrupt, "it is missing from %s, although root %s references it", x.bucket.Location(), v.root.Published())
+	return x.objects.Damaged(v.root.PartOf(shard).Key.String(), 0, 0, cause)
 }
 
-// unusable reports whether other entries of the shard might succeed where these have failed.
-func unusable(err error) bool { return missing(err) || unreadableObject(err) }
+// Unusable reports whether other entries of the shard might succeed where these have failed.
+func Unusable(err error) bool { return missing(err) || unreadableObject(err) }
 
-// search calls use with more and more of a shard's entries, for as long as its error is unusable:
+// Search calls use with more and more of a shard's entries, for as long as its error is unusable:
 // with those of the index, with those of the unindexed packs too, and then with the same of a fresh
-// view. Use returns errNoSlice if the entries lack what it wants. It may keep and change the slice.
-func (s *Store) search(ctx context.Context, shard meta.ShardID, use func([]pack.Entry) error) (err error) {
-	if s.fixed != nil {
-		return use(slices.Clone(s.fixed.of(shard)))
+// view. Use returns ErrNoSlice if the entries lack what it wants. It may keep and change the slice.
+func (x *Index) Search(ctx context.Context, shard meta.ShardID, use func([]pack.Entry) error) (err error) {
+	if x.fixed != nil {
+		return use(slices.Clone(x.fixed(shard)))
 	}
-	if v := s.packs.current.Load(); v != nil {
-		if done, _, err := s.searchView(ctx, v, shard, use); done {
+	if v := x.current.Load(); v != nil {
+		if done, _, err := x.searchView(ctx, v, shard, use); done {
 			return err
 		}
 	}
-	var previous *packView
+	var previous *View
 	for range refreshAttempts {
-		v, err := s.freshView(ctx)
+		v, err := x.FreshView(ctx)
 		if err != nil {
 			return err
 		}
-		done, stale, err := s.searchView(ctx, v, shard, use)
+		done, stale, err := x.searchView(ctx, v, shard, use)
 		if done {
 			return err
 		}
 		if !stale || previous != nil && previous.id == v.id {
 			if part, ok := errors.AsType[*partError](err); ok {
-				return s.lostPart(v, shard, part.err)
+				return x.lostPart(v, shard, part.err)
 			}
 			return err
 		}
 		previous = v
 	}
 	return meta.Errorf(meta.ErrUnavailable, "the packs of %s are being rewritten; try again", shard)
+}
+
+// SearchKnown is [Index.Search] in the current view alone, however old that is. It finds nothing
+// after [Index.Restrict].
+func (x *Index) SearchKnown(ctx context.Context, shard meta.ShardID, use func([]pack.Entry) error) error {
+	if x.fixed != nil {
+		return ErrNoSlice
+	}
+	v, err := x.anyView(ctx)
+	if err != nil {
+		return err
+	}
+	_, _, err = x.searchView(ctx, v, shard, use)
+	return err
 }
 
 // partError says that a search failed, and that the index could not be read.
@@ -281,21 +300,21 @@ func (e *partError) Error() string { return e.err.Error() }
 
 // searchView is one round of search. Done says that no other view would help. Stale says that an
 // object of the view is missing, which a newer root would explain.
-func (s *Store) searchView(ctx context.Context, v *packView, shard meta.ShardID, use func([]pack.Entry) error) (done, stale bool, err error) {
-	indexed, indexErr := s.viewEntries(ctx, v, shard)
-	if indexErr != nil && !unusable(indexErr) {
+func (x *Index) searchView(ctx context.Context, v *View, shard meta.ShardID, use func([]pack.Entry) error) (done, stale bool, err error) {
+	indexed, indexErr := x.IndexedEntries(ctx, v, shard)
+	if indexErr != nil && !Unusable(indexErr) {
 		return true, false, indexErr
 	}
-	if err = use(slices.Clone(indexed)); !unusable(err) {
+	if err = use(slices.Clone(indexed)); !Unusable(err) {
 		return true, false, err
 	}
-	uploaded, gone, uploadErr := s.uploadedEntries(ctx, v, shard, readableSlices)
+	uploaded, gone, uploadErr := x.uploadedEntries(ctx, v, shard, readableSlices)
 	if len(uploaded) > 0 {
-		if err = use(slices.Concat(indexed, uploaded)); !unusable(err) {
+		if err = use(slices.Concat(indexed, uploaded)); !Unusable(err) {
 			return true, false, err
 		}
 	}
-	absent := errors.Is(err, errNoSlice)
+	absent := errors.Is(err, ErrNoSlice)
 	stale = gone || missing(indexErr) || missing(err) && !absent
 	switch {
 	case uploadErr != nil && !errors.Is(uploadErr, bucket.ErrRefused):
@@ -303,7 +322,7 @@ func (s *Store) searchView(ctx context.Context, v *packView, shard meta.ShardID,
 	case indexErr != nil && absent:
 		err = &partError{indexErr}
 	case uploadErr != nil && absent:
-		err = fmt.Errorf("%w: %w", errRefusedUpload, uploadErr)
+		err = fmt.Errorf("%w: %w", ErrRefusedUpload, uploadErr)
 	}
 	return false, stale, err
 }
