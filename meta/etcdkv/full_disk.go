@@ -20,8 +20,7 @@ import (
 
 const (
 	// fullDiskLease is the id of a lease that makes all stores refuse new keys. A full member holds it while the members
-	// that are neither full nor down are no majority. Members up to release 0.4.0 hold it whenever they are full.
-	// See [defragmentLease].
+	// that are neither full nor down are no majority. See [defragmentLease].
 	fullDiskLease, fullDiskSeconds = 2, 3
 	// diskCheckEvery is how often a member looks at its disk, and how long an answer about the lease is used.
 	diskCheckEvery = 500 * time.Millisecond

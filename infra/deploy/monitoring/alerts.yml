@@ -108,8 +108,7 @@ groups:
           summary: Broker {{ $labels.instance }} has records that have waited more than 30 minutes to be archived.
           runbook_url: https://github.com/varve-io/varve/blob/main/infra/docs/runbook.md#varvearchivelagging
       - alert: VarveLogAlmostFull
-        # Brokers up to 0.4.0 lack the ratio.
-        expr: (varve_wal_used_ratio or varve_wal_live_bytes / varve_wal_budget_bytes) > 0.75
+        expr: varve_wal_used_ratio > 0.75
         for: 30s
         labels: {severity: warning}
         annotations:

@@ -255,22 +255,7 @@ tests:
   - name: VarveLogAlmostFull fires
     interval: 1m
     input_series:
-      - {series: 'varve_wal_live_bytes{job="varve",instance="b1"}', values: 76x120}
-      - {series: 'varve_wal_budget_bytes{job="varve",instance="b1"}', values: 100x120}
-    alert_rule_test:
-      - alertname: VarveLogAlmostFull
-        eval_time: 6m
-        exp_alerts:
-          - exp_labels: {severity: warning, job: varve, instance: b1}
-            exp_annotations:
-              summary: The write-ahead log of b1 is more than 75% full.
-              runbook_url: https://github.com/varve-io/varve/blob/main/infra/docs/runbook.md#varvelogalmostfull
-  - name: VarveLogAlmostFull fires before appends stop
-    interval: 1m
-    input_series:
-      - {series: 'varve_wal_live_bytes{job="varve",instance="b1"}', values: 46x120}
       - {series: 'varve_wal_used_ratio{job="varve",instance="b1"}', values: 0.76x120}
-      - {series: 'varve_wal_budget_bytes{job="varve",instance="b1"}', values: 100x120}
     alert_rule_test:
       - alertname: VarveLogAlmostFull
         eval_time: 1m
@@ -282,8 +267,7 @@ tests:
   - name: VarveLogAlmostFull does not fire
     interval: 1m
     input_series:
-      - {series: 'varve_wal_live_bytes{job="varve",instance="b1"}', values: 74x120}
-      - {series: 'varve_wal_budget_bytes{job="varve",instance="b1"}', values: 100x120}
+      - {series: 'varve_wal_used_ratio{job="varve",instance="b1"}', values: 0.74x120}
     alert_rule_test:
       - alertname: VarveLogAlmostFull
         eval_time: 6m

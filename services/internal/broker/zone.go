@@ -8,9 +8,6 @@ import (
 // maxReadLag is how many entries a follower may lack for a reader to be sent to it.
 const maxReadLag = 4096
 
-// followerReadLevel is the format level of the first release whose followers serve reads.
-const followerReadLevel = 3
-
 // InZone reports whether this broker is in a client's zone.
 func (b *Broker) InZone(zone string) bool {
 	return zone != "" && b.opts.Cluster != nil && b.opts.Cluster.Zone == zone
@@ -23,7 +20,7 @@ func (b *Broker) Nearer(id meta.ShardID, zone string, archived bool) (_ meta.Bro
 		return "", false
 	}
 	usable := func(r catalog.BrokerRow) bool {
-		return r.Zone == zone && r.Level >= followerReadLevel && !r.Draining && b.network.Reaches(r.ID) && !b.Fitness().Of(r).Impaired()
+		return r.Zone == zone && !r.Draining && b.network.Reaches(r.ID) && !b.Fitness().Of(r).Impaired()
 	}
 	if archived {
 		var near []catalog.BrokerRow

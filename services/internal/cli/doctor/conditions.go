@@ -11,8 +11,7 @@ import (
 // checkConditions tries to overwrite the doctor's object on conditions that do not hold.
 func (e *examination) checkConditions(ctx context.Context, b *s3.Bucket, key string) {
 	const check = "bucket"
-	const advice = "Varve works without it: it looks for an object before it writes one, and varve backup copy to this store waits 10s for other copies. " +
-		"Never run a copy of release 0.3.0 at the same time as another one."
+	const advice = "Varve works without it: it looks for an object before it writes one, and varve backup copy to this store waits 10s for other copies."
 	switch _, err := b.Put(ctx, key, bucket.Bytes([]byte(key)), bucket.PutOptions{IfAbsent: true}); {
 	case err == nil:
 		e.add(check, Warning, advice, "the store ignores If-None-Match on conditional writes")
