@@ -6,6 +6,8 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/google/uuid"
+
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/entry"
 	"github.com/varve-io/varve/sdk/batch"
@@ -33,14 +35,19 @@ func TestASegmentIsRestoredWithOrWithoutCreateTimes(t *testing.T) {
 		true:  {{OffsetRange{0, 1}, 9}, {OffsetRange{1, 2}, 4}},
 	} {
 		objects, ctx := mem.New("test"), t.Context()
-		s, err := New(Options{Bucket: objects, Cluster: meta.ClusterID{1}, BlockSize: 1, IndexCreateTimes: func() bool { return indexed }})
+		s, err := New(Options{Bucket: objects, Cluster: meta.ClusterID{1}, BlockSize: 1})
 		if err != nil {
 			t.Fatal(err)
 		}
 		t.Cleanup(func() { _ = s.Close() })
 		id := meta.ShardID{Stream: meta.StreamName{Namespace: "a", Name: "b"}, Incarnation: 1}
 		vector := meta.Vector{{Epoch: 1, LSN: 1}}
+		var given uuid.UUID
+		if !indexed { // A segment with a given id is written as by the first release.
+			given = uuid.New()
+		}
 		ref, err := s.UploadSegment(ctx, Sealed{
+			ID:       given,
 			Identity: segment.Identity{Shard: id, Level: 1, Lineage: 1, Epoch: 1, FirstLSN: 1, NextLSN: 3}, Vector: vector, Entries: entries,
 		})
 		if err == nil {
@@ -49,7 +56,6 @@ func TestASegmentIsRestoredWithOrWithoutCreateTimes(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		indexed = true
 		if restored, err := s.Mender().RestoreSegment(ctx, &entry.MarkPayload{Segment: &ref, Level: 1}, vector, entries); !restored || err != nil {
 			t.Fatalf("RestoreSegment = %t, %v, want a restored segment", restored, err)
 		}

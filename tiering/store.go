@@ -32,9 +32,6 @@ type Options struct {
 	DiskFree  func() (uint64, error) // bytes still free on that disk
 
 	BlockSize int // of segments written; default segment.DefaultBlockSize
-	// IndexCreateTimes reports whether new segments may record their create times, which format
-	// level 1 cannot read. If it is nil, they do not.
-	IndexCreateTimes func() bool
 
 	// The next three limits do not end a transfer that is making progress.
 	GetTimeout    time.Duration // of one request that reads, or puts a small object; default 30 s

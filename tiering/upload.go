@@ -74,7 +74,7 @@ func (s *Store) UploadSegment(ctx context.Context, sealed Sealed) (meta.SegmentR
 	}()
 
 	if sealed.ID == uuid.Nil { // An object with a given id must get the same bytes before and after an upgrade.
-		sealed.createTimes = s.opt.IndexCreateTimes != nil && s.opt.IndexCreateTimes()
+		sealed.createTimes = true
 	}
 	var key string
 	var made meta.SegmentRef

@@ -125,7 +125,11 @@ func TestDeletingTheLargestStreamLeavesNothingAndSparesItsNeighbours(t *testing.
 		c, ctx := growingCatalog(t, kv), t.Context()
 		grant(t, c, create(t, c, "a/b"), "b0")
 		grant(t, c, create(t, c, "a0"), "b0")
-		neighbours := len(keysWith(t, kv, "logs/a"))
+		// The rows that wait for the journal are removed when it is written.
+		remaining := func() []string {
+			return slices.DeleteFunc(keysWith(t, kv, "logs/a"), func(key string) bool { return strings.HasPrefix(key, "journal/pending/") })
+		}
+		neighbours := len(remaining())
 		create(t, c, "a")
 		growTo(t, c, "a", meta.ShardLimit)
 		var members []meta.Member
@@ -148,7 +152,7 @@ func TestDeletingTheLargestStreamLeavesNothingAndSparesItsNeighbours(t *testing.
 		if d := remove(t, c, "a"); len(d.Shards) != meta.ShardLimit {
 			t.Errorf("the delete reports %d shards, want %d", len(d.Shards), meta.ShardLimit)
 		}
-		if keys := keysWith(t, kv, "logs/a"); len(keys) != neighbours+2 {
+		if keys := remaining(); len(keys) != neighbours+2 {
 			t.Errorf("%d keys remain, want the %d of the neighbours, the tombstone and the purge: %q", len(keys), neighbours, keys[:min(len(keys), 20)])
 		}
 	})

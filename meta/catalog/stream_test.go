@@ -221,8 +221,8 @@ func TestSixtyFourShards(t *testing.T) {
 		if p, _ := kv.Range(t.Context(), catalog.RangeRequest{Prefix: "by-broker/"}); len(p.Items) != 0 {
 			t.Errorf("%d assignments outlived the stream", len(p.Items))
 		}
-		if _, _, err := c.StreamsHandle().Create(t.Context(), catalog.CreateStream{Name: name("b"), Shards: meta.MaxShards + 1}); !errors.Is(err, meta.ErrInvalid) {
-			t.Errorf("65 shards: %v", err)
+		if _, _, err := c.StreamsHandle().Create(t.Context(), catalog.CreateStream{Name: name("b"), Shards: meta.ShardLimit + 1}); !errors.Is(err, meta.ErrInvalid) {
+			t.Errorf("%d shards: %v", meta.ShardLimit+1, err)
 		}
 	})
 }

@@ -60,7 +60,7 @@ func (c *Core) CurrentRow(ctx context.Context, n meta.StreamName) (catalog.Strea
 func (c *Core) createOverExpired(ctx context.Context, r catalog.CreateStream, written bool) (catalog.StreamRow, error) {
 	r.Deadline = c.Broker.Expiry().FirstDeadline(r.Config.TTL)
 	row, err := c.Broker.Streams().CreateFor(ctx, r, written)
-	if errors.Is(err, meta.ErrExists) && c.Catalog.Enabled(catalog.FeatureHTTP) {
+	if errors.Is(err, meta.ErrExists) {
 		if _, old := c.CurrentRow(ctx, r.Name); errors.Is(old, meta.ErrDeleted) {
 			row, err = c.Broker.Streams().CreateFor(ctx, r, written)
 		}

@@ -9,8 +9,7 @@ import (
 // KafkaBroker is the number and the address by which Kafka clients know a broker.
 type KafkaBroker = catalog.KafkaBroker
 
-// AnnounceKafka records that this start of the broker serves Kafka clients at an address. It fails
-// with [ClassInvalid] until the cluster has finalized the feature for that.
+// AnnounceKafka records that this start of the broker serves Kafka clients at an address.
 func (s Server) AnnounceKafka(ctx context.Context, host string, port uint16) (KafkaBroker, error) {
 	self, boot := s.core.Broker.Identity()
 	return s.core.Catalog.KafkaBrokers().Announce(ctx, KafkaBroker{Broker: self.Broker, Boot: boot, Host: host, Port: port})

@@ -5,7 +5,6 @@ import (
 	"errors"
 
 	"github.com/varve-io/varve/meta"
-	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/services/internal/broker"
 	"github.com/varve-io/varve/services/internal/security/access"
 )
@@ -177,7 +176,7 @@ func (c *Core) ResolveFresh(ctx context.Context, by Caller, verb access.Verb, na
 // Cover reads a stream again if its cached row lacks a shard, because the stream may have gained
 // it a moment ago. Without the catalog it cannot say that the shard does not exist, and fails.
 func (c *Core) Cover(ctx context.Context, t *Target, shard uint32) error {
-	if shard < t.Shards || shard >= meta.ShardLimit || t.Config.Table || !c.Catalog.Enabled(catalog.FeatureManyShards) {
+	if shard < t.Shards || shard >= meta.ShardLimit || t.Config.Table {
 		return nil
 	}
 	c.Broker.Streams().Forget(t.Name)

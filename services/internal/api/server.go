@@ -2,12 +2,10 @@ package api
 
 import (
 	"context"
-	"errors"
 	"time"
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
-	"github.com/varve-io/varve/sdk/batch"
 	"github.com/varve-io/varve/services/internal/base/limit/budget"
 	"github.com/varve-io/varve/services/internal/storage/reader"
 )
@@ -45,25 +43,11 @@ func (s Server) StreamDefaults() StreamConfig {
 	return s.core.Broker.Streams().Effective(catalog.StreamRow{}, catalog.NamespaceConfig{}).Effective
 }
 
-// MaxBatchLimit returns the highest batch limit that a stream can have with the finalized features.
-func (s Server) MaxBatchLimit(ctx context.Context) (int64, error) {
-	err := s.core.Catalog.Require(ctx, catalog.FeatureStreamOptions, "a large batch")
-	if _, early := errors.AsType[*catalog.NotFinalized](err); early {
-		return batch.MaxBatch, nil
-	}
-	return batch.MaxRaw, err
-}
-
 // ReplicationFactor returns the number of replicas that a new shard gets now.
 func (s Server) ReplicationFactor() int { return s.core.Broker.ReplicationFactor() }
 
 // ClusterSize returns the number of brokers. Those that are down count if the shards need them.
 func (s Server) ClusterSize() int { return s.core.Broker.Brokers() }
-
-// TransactionsEnabled reports whether the cluster has finalized the feature.
-func (s Server) TransactionsEnabled() bool {
-	return s.core.Catalog.Enabled(catalog.FeatureTransactions)
-}
 
 // BeginResponse returns the context in which operations charge what they load to a new response. The protocol
 // releases that once it has sent or copied the result.

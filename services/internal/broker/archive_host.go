@@ -24,16 +24,11 @@ func newArchiver(b *Broker) *archive.Archiver {
 		Host: archiveHost{b}, Log: archiveLog{b.log, b.upkeep}, Clock: &b.expiryClock, Collector: archiveCollector{b.gc, b},
 		Catalog: o.Catalog, Store: o.Store, Group: o.Group, Buffers: &b.buffers, Self: b.self, Boot: b.boot,
 		Concurrency: o.UploadConcurrency, Hibernate: o.Hibernate, KeyMemory: o.Memory.Account(memory.Compaction),
-		SharedBelow: func() int64 {
-			if o.SharedBelow == 0 || !o.Catalog.Enabled(catalog.FeatureSharedObjects) {
-				return 0
-			}
-			return o.SharedBelow
-		},
-		Chunks:     b.cursors.Chunks,
-		Purges:     b.purges,
-		Recovered:  b.expiryClock.recovered.Load,
-		Backlogged: b.compactor.Backlogged, Uploaded: b.compactor.Uploaded,
+		SharedBelow: o.SharedBelow,
+		Chunks:      b.cursors.Chunks,
+		Purges:      b.purges,
+		Recovered:   b.expiryClock.recovered.Load,
+		Backlogged:  b.compactor.Backlogged, Uploaded: b.compactor.Uploaded,
 		Now: o.Now, Logger: o.Logger, Metrics: b.events.metrics, MergeUnlisted: o.Twins.MergeGone,
 	})
 }

@@ -101,7 +101,7 @@ func (c *components) build(b *Broker) {
 		Host: snapshotHost{b}, Group: o.Group, Catalog: o.Catalog, Store: o.Store, Logger: o.Logger,
 		Broker: b.self.Broker, Boot: b.boot, CaptureOn: captureOn(cluster.Capture),
 	})
-	c.tombstones = tombstone.NewWriter(o.Catalog, o.Store)
+	c.tombstones = tombstone.NewWriter(o.Store)
 	c.census = catalog.NewCensus(o.Catalog)
 	c.expiry = newExpiry(b)
 	c.hibernated = newHibernatedStates()

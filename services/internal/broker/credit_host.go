@@ -19,9 +19,6 @@ func (h creditHost) Reaches(id meta.BrokerID) bool     { return h.b.network.Reac
 func (h creditHost) Space() (free, total, limit int64) { return h.b.log.Room() }
 
 func (h creditHost) LargestWrite() int64 {
-	if !h.b.opts.Catalog.Enabled(catalog.FeatureStreamOptions) {
-		return 0
-	}
 	return h.b.log.MaxReserve()
 }
 

@@ -12,7 +12,7 @@ import (
 // deleteDeadLetters deletes the dead-letter streams of a deleted incarnation. [Broker.Delete] calls
 // it. The purge of the incarnation calls it again, so a crash in between leaves nothing behind.
 func (b *Broker) deleteDeadLetters(ctx context.Context, source meta.StreamName, incarnation meta.Incarnation) error {
-	if source.Internal() || !b.opts.Catalog.Enabled(catalog.FeatureInternalStreams) {
+	if source.Internal() {
 		return nil
 	}
 	for after := ""; ; {
@@ -33,9 +33,6 @@ func (b *Broker) deleteDeadLetters(ctx context.Context, source meta.StreamName, 
 
 // purgeDeadLetters makes the purges of a name's dead-letter streams remove what snapshots keep.
 func (b *Broker) purgeDeadLetters(ctx context.Context, source meta.StreamName) error {
-	if !b.opts.Catalog.Enabled(catalog.FeatureInternalStreams) {
-		return nil
-	}
 	each := func(prefix string, visit func(catalog.PurgeRow) error) error {
 		for page, err := range b.opts.Catalog.PurgePages(ctx, prefix) {
 			for i := 0; i < len(page) && err == nil; i++ {

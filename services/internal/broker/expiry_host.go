@@ -11,7 +11,7 @@ func newExpiry(b *Broker) *expiry.Service {
 	return expiry.New(expiry.Options{
 		Catalog: b.opts.Catalog, Clock: &b.expiryClock, Logger: b.opts.Logger, Holder: b.holderOf,
 		Deleted: func(ctx context.Context, gone catalog.Deleted, awaited bool) {
-			if awaited || !b.opts.Catalog.Enabled(catalog.FeatureDeletedNames) {
+			if awaited {
 				b.completeDelete(ctx, gone)
 			} else {
 				b.watch.bury(gone.Tombstone) // Its purge does the rest, together with others.

@@ -19,7 +19,7 @@ type Commit struct {
 	Expected *meta.Offset // refuse unless this is the group's position; 0: it has none
 	Lineage  meta.Lineage // to which Offset belongs; 0: whichever it is
 
-	// The following fields need [catalog.FeatureGroupState]. See [replica.CommitDetail].
+	// See [replica.CommitDetail] for the following fields.
 	Stamp       entry.Stamp
 	Keep        bool
 	Metadata    string
@@ -27,7 +27,7 @@ type Commit struct {
 	Queue       entry.QueueSettings
 	// Checked, if not zero, is a result of [Broker.BeginCheck] from before the stamp was requested.
 	Checked uint64
-	// Sequence and Since need [catalog.FeatureKafka].
+	// Sequence and Since belong to the commits of Kafka clients.
 	Sequence, Since uint64
 
 	// Begin, unless it is nil, names the transaction with which the position takes effect.
@@ -63,21 +63,6 @@ type Positions struct {
 func (b *Broker) Commit(ctx context.Context, id meta.ShardID, c Commit) (Positions, error) {
 	proposal := c.proposal()
 	proposal.KeepCancelled = c.Rewind && b.opts.Catalog.Enabled(catalog.FeatureSafeDefaults)
-	if proposal.Detail != nil {
-		if err := b.opts.Catalog.Require(ctx, catalog.FeatureGroupState, "a consumer group with members, or a queue,"); err != nil {
-			return Positions{}, err
-		}
-	}
-	if c.Begin != nil {
-		if err := b.opts.Catalog.Require(ctx, catalog.FeatureTransactions, "a transaction"); err != nil {
-			return Positions{}, err
-		}
-	}
-	if c.Sequence != 0 {
-		if err := b.opts.Catalog.Require(ctx, catalog.FeatureKafka, "a commit of a Kafka client"); err != nil {
-			return Positions{}, err
-		}
-	}
 	bytes := 128 + len(c.Group) + len(c.Metadata)
 	if c.Begin != nil {
 		bytes += entry.HeaderSize + 2*participant.MarkerSize

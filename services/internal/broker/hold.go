@@ -125,9 +125,6 @@ func (b *Broker) adoptQueues(ctx context.Context, row *catalog.StreamRow, id met
 
 // queueStreams returns the internal streams of a stream's queues. Each queue has one.
 func (b *Broker) queueStreams(ctx context.Context, row *catalog.StreamRow) (names []meta.StreamName, _ error) {
-	if !b.opts.Catalog.Enabled(catalog.FeatureInternalStreams) {
-		return nil, nil
-	}
 	for after := ""; ; {
 		rows, next, err := b.opts.Catalog.StreamsHandle().List(ctx, meta.InternalNamespace, meta.DeadLetterPrefix(row.Name, row.Incarnation), after, 0)
 		if err != nil {

@@ -46,9 +46,6 @@ func (p *catalogPager) run(ctx context.Context) error {
 
 func (p *catalogPager) round(ctx context.Context) error {
 	cat := p.b.opts.Catalog
-	if !cat.Enabled(catalog.FeaturePagedCatalog) {
-		return nil
-	}
 	elected, unreachable := compactorHost{p.b}.elected(ctx)
 	if unreachable != nil {
 		return job.ErrAgain // The broker reports that elsewhere.

@@ -4,7 +4,6 @@ import (
 	"context"
 
 	"github.com/varve-io/varve/meta"
-	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/meta/entry"
 	"github.com/varve-io/varve/services/internal/feature/queue"
 	"github.com/varve-io/varve/services/internal/replica"
@@ -73,8 +72,7 @@ func (s *queueShard) State(group string) (queue.State, <-chan struct{}, error) {
 	v := s.durable.View()
 	st := queue.State{Term: queue.Term{Incarnation: s.id.Incarnation, Lineage: s.durable.Lineage(), Epoch: v.LastEpoch}, Start: v.StartOffset, Tail: max(s.durable.Transactions().Stable(v.Committed), v.StartOffset)}
 	st.Crowded = s.durable.GroupsCrowded() || s.b.archiver.StatesCrowded(s.id.Stream)
-	st.Schedules, st.Now = s.b.opts.Catalog.Enabled(catalog.FeatureQueueOptions), s.stamp(replica.ProposeBatch)
-	st.Jobs = s.b.opts.Catalog.Enabled(catalog.FeatureQueueJobs)
+	st.Now = s.stamp(replica.ProposeBatch)
 	for _, st.Position = range s.durable.Positions(group) {
 		if q := st.Position.Queue; q != nil {
 			st.Generation = q.Generation

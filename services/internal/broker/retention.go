@@ -105,27 +105,12 @@ func (b *Broker) ApplyRetention(ctx context.Context, st Stream) {
 		if row.State != catalog.ShardHibernating {
 			continue
 		}
-		if !b.opts.Catalog.Enabled(catalog.FeatureStreamOptions) { // The catalog has no note that would outlast a stop.
-			_ = b.opts.Catalog.Retentions().ExpireAt(ctx, row, archive.AtOnce) // After a failure, only the wake below applies it.
-		}
 		b.wakes.Add(wakeKey{row.ID, forRetention}, b.retentionWake(row.ID))
 	}
 }
 
-// RetentionChanged makes the hibernating shards of a namespace apply its new retention soon.
-func (b *Broker) RetentionChanged(namespace string) {
-	if b.opts.Catalog.Enabled(catalog.FeatureStreamOptions) {
-		job.Notify(b.retentionDue)
-		return
-	}
-	b.opts.Group.Go("retention", func(ctx context.Context) error { // The catalog has no note of the change.
-		if err := b.expireHibernating(ctx, meta.StreamName{Namespace: namespace}, b.retentionDue); err != nil && ctx.Err() == nil {
-			b.opts.Logger.Warn("hibernating shards apply the new retention only when they are next used", "namespace", namespace, "error", err)
-		}
-		job.Notify(b.retentionDue)
-		return nil
-	})
-}
+// RetentionChanged makes the hibernating shards apply the new retentions that the catalog has noted soon.
+func (b *Broker) RetentionChanged() { job.Notify(b.retentionDue) }
 
 // retentionHasChanged reports whether a change in a scope concerns one of its streams.
 func retentionHasChanged(scope meta.StreamName, st *Stream) bool {

@@ -110,7 +110,7 @@ func describeRepair(stream string, r *sdk.Repaired) string {
 	}
 	changes := text != ""
 	for _, gap := range gaps {
-		say("cannot read %s, whose objects are missing; older records are intact, so the gap stays until the feature recovery is finalized; to give up the older records too, run: varve trim %s %d --shard %d",
+		say("cannot read %s, whose objects are missing; older records are intact, so the gap stays; to give up the older records too, run: varve trim %s %d --shard %d",
 			describeOffsets(gap), escape(stream), gap.GetNext(), r.GetShard())
 	}
 	switch {

@@ -226,6 +226,6 @@ func (f *deleteFlags) warnOfRemains(w io.Writer, r remains) {
 	}
 	warnf(w, "earlier snapshots keep the bytes of those copies until they are deleted, but no undelete or restore shows them")
 	if r.GetDeadLettersPending() {
-		warnf(w, "their dead letters are hidden, and the server is still erasing them; that needs the bucket and the feature feed-sources, and a redriven letter waits until its queue runs")
+		warnf(w, "their dead letters are hidden, and the server is still erasing them; that needs the bucket, and a redriven letter waits until its queue runs")
 	}
 }

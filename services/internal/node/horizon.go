@@ -174,7 +174,7 @@ func (s *server) surveyHorizon(ctx context.Context, brokers []catalog.BrokerRow,
 func (s *server) recordHorizon(ctx context.Context, h horizonSurvey) (recorded bool) {
 	ctx, cancel := context.WithTimeout(ctx, horizonTimeout)
 	defer cancel()
-	if h.before <= 0 || !s.node.Backend.Catalog.Enabled(catalog.FeatureHistory) {
+	if h.before <= 0 {
 		return false
 	}
 	placements, err := s.node.Broker.Census().Placements(ctx)

@@ -1,14 +1,12 @@
 package groupapi
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"slices"
 	"time"
 
 	"github.com/varve-io/varve/meta"
-	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/services/internal/api"
 	"github.com/varve-io/varve/services/internal/feature/group"
 	"github.com/varve-io/varve/services/internal/security/access"
@@ -76,16 +74,6 @@ func (s Classic) authorizeClassic(ctx context.Context, by api.Caller, name Group
 	return s.core.AuthorizeGroup(ctx, by, name.Namespace, name.Group)
 }
 
-// requireFeatures must succeed before anything of a classic group is stored.
-func (s Classic) requireFeatures(ctx context.Context, name GroupName) error {
-	const operation = "a consumer group of Kafka clients"
-	return cmp.Or(
-		s.catalog.Require(ctx, catalog.FeatureKafka, operation),
-		s.catalog.Require(ctx, catalog.FeatureInternalStreams, operation),
-		s.catalog.Require(ctx, catalog.FeatureGroupState, operation),
-	)
-}
-
 // guard returns the check of a caller that has passed authorizeClassic. Its refusal names no
 // stream, because the streams may be those of other members.
 func (s Classic) guard(ctx context.Context, by api.Caller, name GroupName) group.Guard {
@@ -143,9 +131,6 @@ func (s Classic) Locate(ctx context.Context, by api.Caller, namespace string, gr
 	}
 	ctx, cancel := context.WithTimeout(ctx, api.CoordinatorTimeout)
 	defer cancel()
-	if err := s.catalog.Require(ctx, catalog.FeatureInternalStreams, "a consumer group"); err != nil {
-		return nil, err
-	}
 	var wanted [group.Partitions]bool
 	for _, name := range groups {
 		wanted[GroupName{Group: name}.Partition()] = true
@@ -172,9 +157,6 @@ func (s Classic) Join(ctx context.Context, by api.Caller, r ClassicJoin) (Joined
 	if err := s.authorizeClassic(ctx, by, r.Group); err != nil {
 		return Joined{}, err
 	}
-	if err := s.requireFeatures(ctx, r.Group); err != nil {
-		return Joined{}, err
-	}
 	for _, name := range r.Member.Streams {
 		if err := r.Group.Stream(name).Validate(); err != nil {
 			return Joined{}, err
@@ -187,7 +169,7 @@ func (s Classic) Join(ctx context.Context, by api.Caller, r ClassicJoin) (Joined
 	ctx, done := s.untilDrained(ctx)
 	defer done()
 	out, err := withGroupSpace(ctx, s, r.Group, func() (Joined, error) { return s.coordinator.JoinClassic(ctx, r) })
-	if errors.Is(err, group.ErrIncremental) && s.catalog.Enabled(catalog.FeatureMixedGroups) {
+	if errors.Is(err, group.ErrIncremental) {
 		return s.joinMixed(ctx, by, r)
 	}
 	return out, err

@@ -123,9 +123,6 @@ func (s Classic) CommitIn(ctx context.Context, by api.Caller, caller ClassicCall
 	if err := s.authorizeClassic(ctx, by, caller.Group); err != nil {
 		return err
 	}
-	if err := s.requireFeatures(ctx, caller.Group); err != nil {
-		return err
-	}
 	for i := range positions {
 		if at := &positions[i]; at.Err == nil && len(at.Metadata) > entry.MaxMetadata {
 			at.Err = meta.Errorf(ErrMetadataTooLarge, "the metadata for shard %d has %d bytes: the maximum is %d", at.Shard, len(at.Metadata), entry.MaxMetadata)
@@ -307,9 +304,6 @@ func (s Classic) allShards(ctx context.Context, by api.Caller, g *group.Group) (
 // of [api.ClassGroupInUse], and so does the operation if that is not known of all members.
 func (s Classic) DeletePositions(ctx context.Context, by api.Caller, name GroupName, positions []ClassicPosition) error {
 	if _, err := s.Describe(ctx, by, name); err != nil {
-		return err
-	}
-	if err := s.requireFeatures(ctx, name); err != nil {
 		return err
 	}
 	access.Changes(ctx, name.String())

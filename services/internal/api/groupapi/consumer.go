@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/varve-io/varve/meta"
-	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/meta/entry"
 	"github.com/varve-io/varve/services/internal/api"
 	"github.com/varve-io/varve/services/internal/feature/group"
@@ -148,13 +147,6 @@ func (s Consumers) Join(ctx context.Context, by api.Caller, r JoinRequest) (out 
 	}
 	if n := len(r.Incarnations); n != 0 && n != len(r.Streams) {
 		return out, meta.Invalidf("the request has %d incarnations for %d streams: give one for each stream, or none", n, len(r.Streams))
-	}
-	const operation = "joining a consumer group"
-	if err := cmp.Or(
-		s.catalog.Require(ctx, catalog.FeatureInternalStreams, operation),
-		s.catalog.Require(ctx, catalog.FeatureGroupState, operation),
-	); err != nil {
-		return out, err
 	}
 	join := group.Join{Group: caller.Group, Member: r.Member, Client: r.Client, SessionTimeout: r.SessionTimeout, ReleaseTimeout: r.ReleaseTimeout}
 	var targets []api.Target

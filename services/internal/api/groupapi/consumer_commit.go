@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/varve-io/varve/meta"
-	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/meta/entry"
 	"github.com/varve-io/varve/services/internal/api"
 	"github.com/varve-io/varve/services/internal/api/transactionapi"
@@ -248,9 +247,6 @@ func (s Consumers) StampCommits(ctx context.Context, by api.Caller, r StampReque
 // position that a member has stamped is worth a call to the coordinator, so a group that never
 // had members does not depend on one. After members, such a commit is a reset, which only an owner may make.
 func (c *state) admitOutsideCommit(ctx context.Context, by api.Caller, id meta.ShardID, commit *broker.Commit) error {
-	if !c.catalog.Enabled(catalog.FeatureGroupState) {
-		return nil
-	}
 	stored, err := c.broker.Positions(ctx, id, commit.Group)
 	if err != nil || len(stored.Groups) == 0 || stored.Groups[0].Stamp == (Stamp{}) {
 		return err

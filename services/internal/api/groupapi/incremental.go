@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/varve-io/varve/meta"
-	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/services/internal/api"
 	"github.com/varve-io/varve/services/internal/feature/group"
 	"github.com/varve-io/varve/services/internal/security/access"
@@ -50,22 +49,15 @@ func (s Classic) Beat(ctx context.Context, by api.Caller, r Beat) (BeatResult, e
 	if err := s.authorizeClassic(ctx, by, r.Group); err != nil {
 		return BeatResult{}, err
 	}
-	err := cmp.Or(s.catalog.Require(ctx, catalog.FeatureStreamOptions, "group.protocol=consumer"), s.requireFeatures(ctx, r.Group))
-	if err == nil && r.Epoch == group.EpochJoin {
-		err = s.requireConsumer(ctx, by, r.Group)
-	}
-	if err != nil {
-		return BeatResult{}, err
-	}
 	if r.Epoch == group.EpochJoin {
+		if err := s.requireConsumer(ctx, by, r.Group); err != nil {
+			return BeatResult{}, err
+		}
 		if err := s.authorizeJoin(ctx, by, r.Group); err != nil {
 			return BeatResult{}, err
 		}
 	}
 	r.Guard = s.memberGuard(ctx, by, r.Group)
-	if !s.catalog.Enabled(catalog.FeatureMixedGroups) {
-		r.Claims = nil
-	}
 	refresh, stop := context.WithTimeout(ctx, refreshTimeout)
 	defer stop()
 	lookup := func(changed bool) context.Context {

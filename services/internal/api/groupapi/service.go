@@ -56,8 +56,7 @@ func New(core *api.Core, o Options) Service {
 	s.coordinator = group.New(group.Options{
 		Log: s.groupLog, Catalog: s.groupLog, Logger: core.Logger,
 		Memory: core.SharedLimit(memory.Groups, o.Memory), Account: core.Memory.Account(memory.Groups),
-		StoresInitial: func() bool { return s.catalog.Enabled(catalog.FeatureStreamOptions) },
-		Time:          func() meta.Micros { return s.broker.Clock().LikelyTime() },
+		Time: func() meta.Micros { return s.broker.Clock().LikelyTime() },
 	})
 	return Service{s}
 }

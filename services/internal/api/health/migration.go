@@ -19,9 +19,6 @@ const (
 
 // surveyCopies adds the streams that are being copied from Kafka.
 func (m *Monitor) surveyCopies(ctx context.Context, c *Cluster) error {
-	if !m.opts.Catalog.Enabled(catalog.FeatureMigration) {
-		return nil
-	}
 	copying, named := 0, 0
 	for after := ""; ; {
 		rows, next, err := catalog.MigrationsOf(m.opts.Catalog).Unfinished(ctx, "", after, 0)

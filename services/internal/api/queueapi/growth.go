@@ -55,7 +55,7 @@ type shardGroup struct {
 // ExtendQueue precedes a commit. If the group is a queue from before the shard was added, it creates
 // the queue there. The commit would otherwise make it a consumer group in that shard.
 func (c Service) ExtendQueue(ctx context.Context, id meta.ShardID, group string) error {
-	if id.Shard == 0 || !c.catalog.Enabled(catalog.FeatureManyShards) {
+	if id.Shard == 0 {
 		return nil
 	}
 	if _, ok := c.positioned.Keep(shardGroup{id, group}); ok {
@@ -75,9 +75,6 @@ func (c Service) ExtendQueue(ctx context.Context, id meta.ShardID, group string)
 // RefuseOrderedQueues fails if a stream that is to gain shards has an ordered queue, and keys would move between its
 // old shards. Those go on delivering until they hear of the growth, whereas an added shard waits from the start.
 func (c Service) RefuseOrderedQueues(ctx context.Context, name meta.StreamName, shards uint32) error {
-	if !c.catalog.Enabled(catalog.FeatureQueueOptions) {
-		return nil
-	}
 	row, err := c.catalog.Stream(ctx, name)
 	if err != nil || shards <= row.Shards {
 		return err

@@ -6,7 +6,6 @@ import (
 	"fmt"
 
 	"github.com/varve-io/varve/meta"
-	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/services/internal/api"
 	"github.com/varve-io/varve/services/internal/feature/feed"
 	"github.com/varve-io/varve/services/internal/feature/queue"
@@ -60,9 +59,6 @@ func (s Queues) Job(ctx context.Context, by api.Caller, r JobRequest) (job JobSt
 
 // jobAt is [Queues.Job] for a position in the queue's own stream.
 func (s Queues) jobAt(ctx context.Context, by api.Caller, q queue.Ref, r JobRequest) (JobStatus, error) {
-	if err := s.catalog.Require(ctx, catalog.FeatureQueueJobs, "looking up, cancelling or retrying a job"); err != nil {
-		return JobStatus{}, err
-	}
 	t, id, err := s.core.FindShard(ctx, by.Unthrottled(), access.Consume, api.ShardRef{Stream: api.StreamRef{Name: q.Stream.String(), Incarnation: &q.Incarnation}, Shard: r.Shard})
 	if err == nil && r.Lineage != 0 {
 		_, err = s.core.RequireLineage(ctx, id, r.Lineage, r.Offset+1)
@@ -105,9 +101,6 @@ func (s Queues) ListJobs(ctx context.Context, by api.Caller, r ListJobsRequest) 
 		return validateCount("jobs", query.Limit)
 	}
 	err = s.onQueue(ctx, by.AsLookup(), r.QueueRef, validate, func(q queue.Ref) error {
-		if err := s.catalog.Require(ctx, catalog.FeatureQueueJobs, "listing jobs"); err != nil {
-			return err
-		}
 		st, err := s.broker.Streams().GetHeld(ctx, q.Stream, q.Incarnation)
 		if err != nil {
 			return err

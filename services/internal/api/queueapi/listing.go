@@ -96,9 +96,7 @@ func (l Listing) finder(ctx context.Context) (finder, error) {
 	if complete {
 		return l.index.Indexed, nil
 	}
-	if l.core.Catalog.Enabled(catalog.FeatureQueueIndex) {
-		job.Notify(l.build)
-	}
+	job.Notify(l.build)
 	return l.index.Search, nil
 }
 
@@ -117,9 +115,6 @@ func (l Listing) run(ctx context.Context) error {
 
 // prune takes a stream out of the index after its last queue. After a failure, lists only ask that stream in vain.
 func (l Listing) prune(ctx context.Context, stream meta.StreamName) {
-	if !l.core.Catalog.Enabled(catalog.FeatureQueueIndex) {
-		return
-	}
 	if err := l.index.Prune(ctx, stream); err != nil {
 		l.core.Logger.Debug("removing a stream from the index of queues failed", "stream", stream, "error", err)
 	}

@@ -38,7 +38,7 @@ func (c Service) PurgeCopies(ctx context.Context, purged []meta.Tombstone, feeds
 	defer cancel()
 	_, err := api.InParallel(len(feeds), func(i int) (struct{}, error) {
 		return struct{}{}, c.eachQueue(ctx, &feeds[i], func(q queue.Ref) error {
-			if _, err := c.eraseLetters(ctx, q); err != nil {
+			if _, err := c.queues.EraseLetters(ctx, q); err != nil {
 				return err
 			}
 			redriven, err := c.queues.HasPurgedRedriven(ctx, q)
@@ -112,16 +112,4 @@ func (c *state) eachQueue(ctx context.Context, row *catalog.StreamRow, visit fun
 		}
 	}
 	return err
-}
-
-// eraseLetters is [queue.Service.EraseLetters], which needs a feature.
-func (c *state) eraseLetters(ctx context.Context, q queue.Ref) (found bool, _ error) {
-	if c.catalog.Enabled(catalog.FeatureFeedSources) {
-		return c.queues.EraseLetters(ctx, q)
-	}
-	end, err := c.queues.LettersEnd(ctx, q)
-	if end == 0 {
-		return false, err
-	}
-	return false, &catalog.NotFinalized{Feature: catalog.FeatureFeedSources, Operation: "erasing dead letters"}
 }

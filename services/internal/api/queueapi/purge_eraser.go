@@ -68,7 +68,7 @@ func (e *eraser) run(ctx context.Context) error {
 
 func (e *eraser) pass(ctx context.Context) error {
 	first := !slices.ContainsFunc(e.broker.Registry().All(), func(b catalog.BrokerRow) bool { return b.ID < e.core.Self().Broker })
-	if !first && !e.more || !e.catalog.Enabled(catalog.FeatureFeedSources) {
+	if !first && !e.more {
 		return nil
 	}
 	rows, err := e.catalog.Feeds().Purges(ctx)
@@ -211,7 +211,7 @@ func (e *eraser) eraseAll(ctx context.Context, feeds []catalog.StreamRow, purges
 			}
 			now, found := cleanLetters{purges, end}, false
 			if e.clean[q] != now {
-				found, err = e.eraseLetters(ctx, q)
+				found, err = e.queues.EraseLetters(ctx, q)
 			}
 			if found {
 				none = false

@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/varve-io/varve/meta"
-	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/meta/entry"
 	"github.com/varve-io/varve/services/internal/api"
 	"github.com/varve-io/varve/services/internal/base/unit"
@@ -77,11 +76,6 @@ func (s Queues) onPush(ctx context.Context, by api.Caller, r QueueRef, invalid e
 	}
 	return s.onQueue(ctx, by, r, validate, func(q queue.Ref) error {
 		noteQueue(ctx, q)
-		for _, feature := range []string{catalog.FeaturePush, catalog.FeatureQueueJobs, catalog.FeatureQueueOptions} {
-			if err := s.catalog.Require(ctx, feature, "a push"); err != nil {
-				return err
-			}
-		}
 		return run(q)
 	})
 }
@@ -166,11 +160,6 @@ func (s Queues) checkPush(ctx context.Context, q queue.Ref, r *ConfigurePushRequ
 	isAnotherReceiver := r.Push.URL != "" && r.Push.URL != trial.URL
 	if err := r.edit(&trial); err != nil {
 		return err
-	}
-	if trial.Headers != "" || trial.ContentType != "" {
-		if err := s.catalog.Require(ctx, catalog.FeaturePushHeaders, "a push with headers or a content type"); err != nil {
-			return err
-		}
 	}
 	if err := s.checkExpireJobs(ctx, r.Settings); err != nil {
 		return err

@@ -86,8 +86,8 @@ func (h *pushHost) take(ctx context.Context, q queue.Ref, id meta.ShardID, limit
 }
 
 func (h *pushHost) Settle(ctx context.Context, q queue.Ref, how queue.Settlement) []error {
-	// A failure may be an outage, which the other shards see too. Brokers without the feature do not know the call.
-	if how.Action == queue.Nack && h.catalog.Enabled(catalog.FeatureJobIDs) {
+	// A failure may be an outage, which the other shards see too.
+	if how.Action == queue.Nack {
 		if st, err := h.broker.Streams().GetHeld(ctx, q.Stream, q.Incarnation); err == nil {
 			q.Shards = st.Shards
 			h.queues.ExchangeStreaks(ctx, q)

@@ -75,11 +75,6 @@ func (s Queues) onQueue(ctx context.Context, by api.Caller, r QueueRef, validate
 	if err := cmp.Or(validate(), meta.ValidateGroup(r.Group)); err != nil {
 		return err
 	}
-	for _, feature := range []string{catalog.FeatureGroupState, catalog.FeatureInternalStreams} {
-		if err := s.catalog.Require(ctx, feature, "a queue"); err != nil {
-			return err
-		}
-	}
 	for first := true; ; first = false {
 		t, err := s.core.Resolve(ctx, by, access.Consume, name, want)
 		if err != nil {
@@ -202,11 +197,6 @@ func (s Queues) Settle(ctx context.Context, by api.Caller, r SettleRequest) (out
 		return cmp.Or(validateCount("receipts", len(r.Receipts)), validateSettlement(r.Action, r.Duration, r.Reason), validateWorker(r.Worker))
 	}
 	err = s.onQueue(ctx, by, r.QueueRef, validate, func(q queue.Ref) (err error) {
-		if r.Action == QueuePostpone {
-			if err := s.catalog.Require(ctx, catalog.FeatureQueueJobs, "postponing a job"); err != nil {
-				return err
-			}
-		}
 		how := queue.Settlement{Action: r.Action, Duration: r.Duration, Reason: r.Reason, UseBackoff: r.UseBackoff, Strict: r.Strict}
 		how.Receipts = make([]queue.Receipt, len(r.Receipts))
 		for i, text := range r.Receipts {
@@ -266,16 +256,6 @@ func (s Queues) Configure(ctx context.Context, by api.Caller, r ConfigureQueueRe
 		if err := s.checkExpireJobs(ctx, r.Settings); err != nil {
 			return err
 		}
-		if r.Settings.HasPolicy() {
-			if err := s.catalog.Require(ctx, catalog.FeatureQueueJobs, "a queue's back-off, rate limit or outage grace period"); err != nil {
-				return err
-			}
-		}
-		if r.Settings.HasOptions() {
-			if err := s.catalog.Require(ctx, catalog.FeatureQueueOptions, "an ordered or paused queue, or a job timeout,"); err != nil {
-				return err
-			}
-		}
 		if r.Mode != ConfigureChange {
 			out, err = s.ensure(ctx, q, r.Settings, r.Mode == ConfigureCreate)
 			return err
@@ -324,13 +304,10 @@ func (s Queues) ensure(ctx context.Context, q queue.Ref, settings QueueSettings,
 	return held, err
 }
 
-// checkFilter refuses a valid filter that the cluster cannot store, or that cannot work on the queue's stream.
+// checkFilter refuses a valid filter that cannot work on the queue's stream.
 func (s Queues) checkFilter(ctx context.Context, q queue.Ref, settings QueueSettings) error {
 	if !settings.HasFilter() {
 		return nil
-	}
-	if err := s.catalog.Require(ctx, catalog.FeatureQueueFilters, "a queue's filter"); err != nil {
-		return err
 	}
 	st, err := s.broker.Streams().GetHeld(ctx, q.Stream, q.Incarnation)
 	if err != nil {
@@ -350,9 +327,7 @@ func (s Queues) Describe(ctx context.Context, by api.Caller, r QueueRef) (out Qu
 			out.Activity = s.activity(ctx, q, &out.Description)
 			out.Holds = s.holdsOf(ctx, q)
 		}
-		if s.catalog.Enabled(catalog.FeatureQueueJobs) {
-			out.OutageGrace = out.Settings.Grace()
-		}
+		out.OutageGrace = out.Settings.Grace()
 		return err
 	})
 	return out, err

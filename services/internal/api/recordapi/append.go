@@ -1,7 +1,6 @@
 package recordapi
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"math"
@@ -9,7 +8,6 @@ import (
 	"time"
 
 	"github.com/varve-io/varve/meta"
-	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/sdk/batch"
 	"github.com/varve-io/varve/services/internal/api"
 	"github.com/varve-io/varve/services/internal/broker"
@@ -65,7 +63,7 @@ type AppendRequest struct {
 	NotBefore      meta.Micros  // Likewise.
 	Transaction    string       // If set, Batch belongs to the transaction of this id.
 
-	// The following fields need catalog.FeatureHTTP and a quorum. They take effect if and only if
+	// The following fields need a quorum. They take effect if and only if
 	// the records are stored.
 	Writer    *Writer // If set, the request can be repeated safely.
 	StreamSeq string  // If set, the append fails unless this is greater than the shard's last one.
@@ -170,10 +168,6 @@ type preparedAppend struct {
 // appendTo appends to a resolved stream. It fills in prepared before it calls the broker.
 func (s Records) appendTo(ctx context.Context, by api.Caller, t *api.Target, r *AppendRequest, prepared *preparedAppend) (AppendResult, error) {
 	level, err := r.Ack.level()
-	if err == nil && r.Relaxed { // A leader without the second feature would ignore the field.
-		const what = "an append through Produce"
-		err = cmp.Or(s.catalog.Require(ctx, catalog.FeatureKafka, what), s.catalog.Require(ctx, catalog.FeatureStreamOptions, what))
-	}
 	if err != nil {
 		return AppendResult{}, err
 	}
@@ -192,7 +186,7 @@ func (s Records) appendTo(ctx context.Context, by api.Caller, t *api.Target, r *
 		return AppendResult{}, err
 	}
 	var data []byte
-	note, err := s.noteOf(ctx, r)
+	note, err := s.noteOf(r)
 	if err == nil && !r.onlyCloses() {
 		data, err = s.batchOf(t, r)
 	}

@@ -81,9 +81,6 @@ func (s Records) checkEach(ctx context.Context, st *api.Stream, shard uint32, da
 	}
 	var now meta.Micros
 	if info.Delayed {
-		if err := s.catalog.Require(ctx, catalog.FeatureQueueOptions, "a delayed record"); err != nil {
-			return err
-		}
 		now = s.broker.Clock().LikelyTime()
 	}
 	keys := table.Config{ID: st.Shard(shard), Shards: st.Shards}

@@ -80,7 +80,7 @@ func (s Records) noteClosed(ctx context.Context, t *api.Target) {
 }
 
 // noteOf returns the part of a request that is stored beside its records, or nil if there is none.
-func (s Records) noteOf(ctx context.Context, r *AppendRequest) (*entry.NotePayload, error) {
+func (s Records) noteOf(r *AppendRequest) (*entry.NotePayload, error) {
 	if r.Writer == nil && r.StreamSeq == "" && !r.Close {
 		return nil, nil
 	}
@@ -96,7 +96,7 @@ func (s Records) noteOf(ctx context.Context, r *AppendRequest) (*entry.NotePaylo
 		note.Writer = entry.Writer{ID: entry.NewWriterID(w.ID), Epoch: w.Epoch, Seq: w.Seq}
 		note.KeepDisplaced = s.catalog.Enabled(catalog.FeatureSafeDefaults)
 	}
-	return note, s.catalog.Require(ctx, catalog.FeatureHTTP, "closing a stream, or an append with a writer or a stream sequence")
+	return note, nil
 }
 
 // onlyCloses reports whether the request closes a shard without appending to it.

@@ -6,7 +6,6 @@ import (
 	"slices"
 
 	"github.com/varve-io/varve/meta"
-	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/services/internal/api"
 	"github.com/varve-io/varve/services/internal/security/access"
 	"github.com/varve-io/varve/services/internal/storage/reader"
@@ -143,7 +142,7 @@ func (c *state) epochEnd(ctx context.Context, shard *reader.Passive, head reader
 	// A restore that the timeline omits, although it reaches back that far, began another history at an unknown offset.
 	generation := lineage.Generation()
 	_, covered := timeline.Parent(meta.NewLineage(generation+1, 0))
-	if of > head.LeaderEpoch() || covered && generation > 1 && c.catalog.Enabled(catalog.FeatureHistory) {
+	if of > head.LeaderEpoch() || covered && generation > 1 {
 		return shard.Start(ctx)
 	}
 	// Before format level 4, a restore kept only the cut that it made itself. The records still show the earlier ones.

@@ -12,7 +12,6 @@ import (
 	"time"
 
 	"github.com/varve-io/varve/meta"
-	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/sdk/batch"
 	"github.com/varve-io/varve/services/internal/api"
 	"github.com/varve-io/varve/services/internal/base/limit/quota"
@@ -50,9 +49,9 @@ type Produced struct {
 type producerState struct {
 	producerHead
 	sequences []uint32 // The next one of each shard.
-	// branch tells restored clusters of the same generation apart. It is 0 in other clusters, and before format level 4.
+	// branch tells restored clusters of the same generation apart. It is 0 in other clusters, and in states from before format level 4.
 	branch meta.Lineage
-	// notBefore is a time before which no request with this state was sent. It is 0 without [catalog.FeatureSteadyLoad].
+	// notBefore is a time before which no request with this state was sent. It is 0 if that is not known.
 	notBefore meta.Micros
 }
 
@@ -165,11 +164,11 @@ func (s Records) Produce(ctx context.Context, by api.Caller, r ProduceRequest) (
 		return out, explainForgotten(t.Name, err)
 	}
 	// After a duplicate, the caller may go on to repeat the requests that followed the first answer.
-	if s.catalog.Enabled(catalog.FeatureSteadyLoad) && !slices.ContainsFunc(results, func(r AppendResult) bool { return r.Duplicate }) {
+	if !slices.ContainsFunc(results, func(r AppendResult) bool { return r.Duplicate }) {
 		clock := s.broker.Clock()
 		producer.notBefore = clock.AppendTime(nil) - meta.Micros(clock.Lead().Microseconds()) // By the slowest broker's clock.
 	}
-	if producer.Generation > 1 && s.catalog.Enabled(catalog.FeatureHistory) {
+	if producer.Generation > 1 {
 		producer.branch = s.broker.Branch()
 	}
 	producer.Turn++

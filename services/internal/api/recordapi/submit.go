@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/varve-io/varve/meta"
-	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/sdk/batch"
 	"github.com/varve-io/varve/services/internal/api"
 	"github.com/varve-io/varve/services/internal/base/limit/quota"
@@ -121,9 +120,6 @@ type submission struct {
 // locate finds the shard.
 func (s *submission) locate(ctx context.Context, n meta.StreamName, want meta.Incarnation) (err error) {
 	t, shard := &s.target, s.request.Shard
-	if err := s.records.catalog.Require(ctx, catalog.FeatureKafka, "an append under Kafka's rules"); err != nil {
-		return err
-	}
 	if t.Stream, err = s.records.broker.Streams().GetHeld(ctx, n, want); err != nil {
 		return err
 	}

@@ -98,7 +98,7 @@ func (s Namespaces) storeConfig(ctx context.Context, r UpdateNamespaceRequest) (
 		}
 	}
 	if !config.Defaults.SameRetention(row.Config.Defaults) {
-		defer s.broker.RetentionChanged(row.Name)
+		defer s.broker.RetentionChanged()
 	}
 	access.NoteSettings(ctx, row.Config, config)
 	defer s.broker.Streams().NamespaceChanged(row.Name)

@@ -112,9 +112,6 @@ func (s Transactions) CallPeer(ctx context.Context, by api.Caller, id meta.Shard
 	if call == nil || id.Stream.Validate() != nil {
 		return r, meta.Invalidf("the request needs a shard and a valid call")
 	}
-	if err := s.requireTransactions(ctx); err != nil {
-		return r, err
-	}
 	defer s.core.Complete(ctx, &err)
 	return call.run(ctx, s.state, id)
 }

@@ -6,7 +6,6 @@ import (
 	"slices"
 
 	"github.com/varve-io/varve/meta"
-	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/sdk/batch"
 	"github.com/varve-io/varve/services/internal/api"
 	"github.com/varve-io/varve/services/internal/broker"
@@ -55,15 +54,6 @@ type TransactionProducer struct {
 	ProducerEpoch
 }
 
-func (c *state) requireTransactions(ctx context.Context) error {
-	for _, feature := range []string{catalog.FeatureTransactions, catalog.FeatureKafka, catalog.FeatureInternalStreams} {
-		if err := c.catalog.Require(ctx, feature, "a transaction"); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
 // authorizeID lets a caller name a transactional id, and returns a test of its rights.
 func (s Transactions) authorizeID(ctx context.Context, by api.Caller, id string) (transaction.Name, func(access.Action) bool, error) {
 	name, err := transaction.ParseName(id)
@@ -90,7 +80,7 @@ func (s Transactions) authorizeProducer(ctx context.Context, by api.Caller, prod
 	if err := s.core.AuthorizeTransactionalID(ctx, by, name.Namespace, name.ID); err != nil {
 		return transaction.Caller{}, err
 	}
-	return transaction.Caller{Name: name, Producer: producer.ProducerEpoch, Guard: guardOf(may, access.Append, access.Consume)}, s.requireTransactions(ctx)
+	return transaction.Caller{Name: name, Producer: producer.ProducerEpoch, Guard: guardOf(may, access.Append, access.Consume)}, nil
 }
 
 // guardOf requires one verb on the streams to which a transaction appends, and one on those that it consumes.
@@ -113,9 +103,6 @@ func (s Transactions) Locate(ctx context.Context, by api.Caller, namespace strin
 	ctx, cancel := context.WithTimeout(ctx, api.CoordinatorTimeout)
 	defer cancel()
 	if err := s.core.AuthorizeNamespace(ctx, by, access.Describe, namespace); err != nil {
-		return "", err
-	}
-	if err := s.requireTransactions(ctx); err != nil {
 		return "", err
 	}
 	return s.transactionLog.Leader(ctx, transaction.PartitionOf(namespace), true)
@@ -237,9 +224,6 @@ func (c Service) JoinFor(ctx context.Context, by api.Caller, r JoinTransactionRe
 
 // JoinAsLeader makes this broker the leader of a shard, and adds the shard to a transaction.
 func (c Service) JoinAsLeader(ctx context.Context, by api.Caller, id meta.ShardID, r JoinTransactionRequest, appends bool) (*Marker, error) {
-	if err := c.requireTransactions(ctx); err != nil { // An older leader would take the request for a plain one.
-		return nil, err
-	}
 	lineage, err := c.broker.Lead(ctx, id)
 	if err != nil {
 		return nil, err

@@ -24,7 +24,7 @@ const noEffect = "It has no effect."
 // defaults of its namespace and its server are. Effective holds every config that DescribeConfigs reports
 // for the topic, including the defaults. The differences are ordered by name.
 //
-// It fails only if it cannot tell which records the topic keeps. The settings need [catalog.FeatureTopicSettings].
+// It fails only if it cannot tell which records the topic keeps.
 func FromKafka(effective map[string]string) (catalog.StreamConfig, []Difference, error) {
 	// A stream would inherit these, so they are set even at Kafka's default. A limit that is not reported keeps all records.
 	configs := Configs{KafkaRules: "true", "retention.ms": "-1", "retention.bytes": "-1", batchLimitKey: "1048588"}

@@ -56,7 +56,6 @@ type copies struct {
 	maxValue   int
 	name       []byte
 	origin     [3]batch.Header
-	identify   bool         // The cluster has the feature "job-ids".
 	written    batch.Header // For the records of the last batch.
 	recovered  meta.Offset  // An undelete has brought back the records below this offset.
 }
@@ -99,9 +98,7 @@ func (c *copies) addPage(codec *batch.Codec, page *reader.Page) {
 
 func (c *copies) addBatch(codec *batch.Codec, e *entry.Entry) (whole bool) {
 	c.last = e.Time
-	if c.identify {
-		c.written = writtenHeader(&e.Header)
-	}
+	c.written = writtenHeader(&e.Header)
 	at := e.Offset
 	for r, err := range codec.BoundedRecords(e.Payload) {
 		if err != nil && !errors.Is(err, batch.ErrTooManyHeaders) {
@@ -137,9 +134,7 @@ func (c *copies) add(at meta.Offset, r *batch.Record, tooLarge bool) bool {
 	}
 	out := batch.Record{Key: c.name, Time: min(max(r.Time, -maxTime), maxTime), Headers: make([]batch.Header, 0, 6)}
 	out.Headers = append(append(out.Headers, c.origin[:]...), numberHeader(headerOffset, uint64(at)))
-	if c.identify {
-		out.Headers = append(out.Headers, c.written)
-	}
+	out.Headers = append(out.Headers, c.written)
 	if at < c.recovered {
 		out.Headers = append(out.Headers, batch.Header{Key: headerRecovered, Value: []byte("true")})
 	}
@@ -187,7 +182,8 @@ func originOf(v *batch.View) (Source, meta.Offset) {
 	return Source{id, meta.Lineage(number(headerLineage))}, meta.Offset(number(headerOffset))
 }
 
-// HasIdentity reports whether a copy was made with the feature "job-ids".
+// HasIdentity reports whether a copy has the header from which its job gets the id of the original record.
+// Copies from before format level 5 lack it.
 func HasIdentity(r *batch.Record) bool { return headerOf(r, headerWritten) != nil }
 
 // AppendIdentity appends what identifies the original of such a copy, which is the same in every copy of it. The ids

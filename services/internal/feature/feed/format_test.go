@@ -37,7 +37,6 @@ func TestGoldenIdentity(t *testing.T) {
 	identity := func(written entry.Header, current meta.Lineage) string {
 		id := meta.ShardID{Stream: meta.StreamName{Namespace: "app", Name: "chat/1"}, Incarnation: 5, Shard: 2}
 		c := newCopies(Part{Source: Source{id, current}}, false, 100)
-		c.identify = true
 		c.written = writtenHeader(&written)
 		c.add(7, &batch.Record{Value: []byte("v")}, false)
 		return string(AppendIdentity(nil, &c.records[0]))

@@ -14,8 +14,8 @@ import (
 // an upgrade or after a rollback. Its retention does not wait for queues otherwise.
 
 // HoldPosition is the internal position in which a feed's shard stores the end of its hold, as a u64. Until then,
-// that release removes nothing by age that a queue has not finished. It is written from the feature "feed-sources"
-// until the feature "safe-defaults".
+// that release removes nothing by age that a queue has not finished. It is written until the feature
+// "safe-defaults" is finalized.
 const HoldPosition = entry.InternalGroup + "hold"
 
 // A hold lasts from one to two times holdMargin beyond a due time. The range saves a commit for most copies.
@@ -28,7 +28,7 @@ func HeldUntil(p replica.Position) meta.Micros {
 
 // extendHold commits a hold for copies that are about to be appended, if they need one. The caller has the turn.
 func (k *sink) extendHold(ctx context.Context, due meta.Micros, retention time.Duration) error {
-	if due == 0 || retention == 0 || !k.catalog.Enabled(catalog.FeatureFeedSources) {
+	if due == 0 || retention == 0 {
 		return nil
 	}
 	if k.catalog.Enabled(catalog.FeatureSafeDefaults) {

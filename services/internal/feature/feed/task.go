@@ -186,7 +186,6 @@ func (t *task) date(from meta.Offset) error {
 func (t *task) copy() (step, error) {
 	src, began := t.src, t.broker.Now()
 	c := newCopies(src.part(Source{src.id, t.st.Lineage}), t.row.Config.Feed.OmitValues, t.end.MaxValue)
-	c.identify = t.catalog.Enabled(catalog.FeatureJobIDs)
 	var o *outgoing
 	err := t.unlocked(readTimeout, func(ctx context.Context) (err error) {
 		if c.recovered, err = src.shard.Recovered(ctx); err != nil {

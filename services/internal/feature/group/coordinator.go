@@ -34,13 +34,12 @@ type Catalog interface {
 
 // Options configure a [Coordinator]. Log, Catalog and Logger are required.
 type Options struct {
-	Log           Log
-	Catalog       Catalog
-	Logger        *slog.Logger
-	Memory        int64              // Namespaces share it as a [share.Pool]. Zero means no limit.
-	Account       *memory.Account    // It is charged for that memory. It may be nil.
-	StoresInitial func() bool        // It reports whether the cluster can store [Stream.Initial] and [Group.Used].
-	Time          func() meta.Micros // The wall clock for [Group.Used]. It may be nil.
+	Log     Log
+	Catalog Catalog
+	Logger  *slog.Logger
+	Memory  int64              // Namespaces share it as a [share.Pool]. Zero means no limit.
+	Account *memory.Account    // It is charged for that memory. It may be nil.
+	Time    func() meta.Micros // The wall clock for [Group.Used]. It may be nil.
 }
 
 // Coordinator serves the groups whose shard of the log this broker leads. For any other group its

@@ -19,7 +19,7 @@ func (g *Group) occupied() bool { return g != nil && len(g.Members)+len(g.Classi
 
 // noteUse puts the time into a version that is about to be stored.
 func (m *machine) noteUse(g *Group) *Group {
-	if m.storesInitial && g.ofKafka() {
+	if g.ofKafka() {
 		g.Used = max(g.Used, m.time)
 	}
 	return g
@@ -27,7 +27,7 @@ func (m *machine) noteUse(g *Group) *Group {
 
 // useOutdated reports whether a commit must store a version only to record its time.
 func (m *machine) useOutdated(g *Group) bool {
-	return m.storesInitial && g.ofKafka() && !g.occupied() && m.time-g.Used > usePrecision
+	return g.ofKafka() && !g.occupied() && m.time-g.Used > usePrecision
 }
 
 // Unused returns the groups of a namespace in one partition that Kafka clients have used, but not since a time.

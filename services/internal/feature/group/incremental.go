@@ -93,7 +93,7 @@ type Beat struct {
 	Match func(pattern string, changed bool) ([]string, error)
 	// Resolve returns the streams that have some sorted names. Changed says that the subscription is new.
 	Resolve func(names []string, changed bool) ([]StreamState, error)
-	// Claims is nil unless the cluster can store a group with members of both protocols.
+	// Claims is used if the request turns a classic group into an incremental one.
 	Claims Claims
 
 	// The request of a classic member has offers and a session timeout if it joins.

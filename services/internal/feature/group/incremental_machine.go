@@ -40,8 +40,6 @@ func (b *Beat) identify(g *Group) (*Member, error) {
 	switch {
 	case b.classic && len(g.IncrementalMembers()) == 0: // The group has just changed its protocol.
 		return nil, ErrRebalancing
-	case joins && len(g.ClassicMembers()) > 0:
-		return nil, errOtherProtocol(b.Group, needsMixedGroups)
 	case joins && g.occupied() && g.Protocol != Incremental:
 		return nil, errOtherProtocol(b.Group, "are not Kafka clients: stop them all first")
 	}
@@ -76,8 +74,6 @@ func (b *Beat) identify(g *Group) (*Member, error) {
 	return nil, ErrFencedEpoch
 }
 
-const needsMixedGroups = "use group.protocol=classic: stop them all first, or run `varve feature finalize mixed-groups`"
-
 func errOtherProtocol(name Name, why string) error {
 	return meta.Errorf(ErrInconsistent, "the members of group %s %s", name, why)
 }
@@ -111,8 +107,6 @@ func (m *machine) beat(now time.Time, b *Beat) (next *Group, out BeatResult, err
 		err = ErrFencedEpoch // No answer was lost: this request was delayed.
 	case b.Epoch > 0:
 		err = m.renew(now, b.Group, member)
-	case m.classic[b.Group] != nil && next == nil:
-		err = errOtherProtocol(b.Group, needsMixedGroups)
 	default:
 		err = m.admitGroup(b.Group)
 	}

@@ -52,10 +52,9 @@ type machine struct {
 	sizes               map[Name]int // Of each group's newest record.
 	liveBytes, logBytes int          // The sum of sizes, and the size of all records.
 
-	storesInitial bool         // The cluster can store [Stream.Initial] and [Group.Used].
-	time          meta.Micros  // The wall clock at the current transition.
-	memory        *share.Pool  // Of all partitions.
-	counted       map[Name]int // What each group has added to it.
+	time    meta.Micros  // The wall clock at the current transition.
+	memory  *share.Pool  // Of all partitions.
+	counted map[Name]int // What each group has added to it.
 
 	mutation mutation
 }
@@ -288,7 +287,7 @@ func (m *machine) addStream(g *Group, s StreamState) error {
 	switch known := g.stream(s.Name); {
 	case known == nil:
 	case known.Incarnation == s.Incarnation:
-		m.grow(known, s.Shards)
+		known.grow(s.Shards)
 		return nil
 	case m.mutation == keepDeletedStreams:
 		return nil
@@ -303,13 +302,11 @@ func (m *machine) addStream(g *Group, s StreamState) error {
 }
 
 // grow adds the shards that a stream of an edited group has gained.
-func (m *machine) grow(s *Stream, shards uint32) {
+func (s *Stream) grow(shards uint32) {
 	if int(shards) <= len(s.Shards) {
 		return
 	}
-	if m.storesInitial {
-		s.Initial = cmp.Or(s.Initial, uint32(len(s.Shards)))
-	}
+	s.Initial = cmp.Or(s.Initial, uint32(len(s.Shards)))
 	s.Shards = append(s.Shards, make([]Slot, int(shards)-len(s.Shards))...)
 }
 
@@ -448,7 +445,7 @@ func (m *machine) observe(name Name, states []StreamState) *Group {
 	for _, state := range slices.SortedFunc(slices.Values(states), func(a, b StreamState) int { return cmp.Compare(a.Shards, b.Shards) }) {
 		if s := g.stream(state.Name); s != nil && s.Incarnation == state.Incarnation && int(state.Shards) > len(s.Shards) {
 			before := *s
-			m.grow(s, state.Shards)
+			s.grow(state.Shards)
 			if g.fits() {
 				changed = true
 			} else {

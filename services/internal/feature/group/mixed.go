@@ -155,7 +155,7 @@ func (m *machine) toClassic(name Name) *Group {
 var errUnsettled = meta.Errorf(meta.ErrConflict, "the classic members of the group are rebalancing: try again")
 
 // converts reports whether the request may turn a classic group into an incremental one.
-func (b *Beat) converts() bool { return b.Epoch == EpochJoin && !b.classic && b.Claims != nil }
+func (b *Beat) converts() bool { return b.Epoch == EpochJoin && !b.classic }
 
 // resolveClassic checks that a request can convert a classic group, and looks up the streams of its members.
 func (b *Beat) resolveClassic(g *Group) (err error) {

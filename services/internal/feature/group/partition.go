@@ -99,7 +99,6 @@ func (p *partition) step(ctx context.Context, name Name, use bool, transition fu
 		}
 	}
 	m := p.machine
-	m.storesInitial = p.c.opts.StoresInitial != nil && p.c.opts.StoresInitial()
 	if p.c.opts.Time != nil {
 		m.time = p.c.opts.Time()
 	}

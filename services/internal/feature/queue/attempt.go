@@ -65,7 +65,6 @@ func (m *machine) settle(now meta.Micros, r Receipt, settlement *Settlement) (ti
 	case Postpone:
 		s.reason = cmp.Or(settlement.Reason, s.reason)
 		s.noteReport()
-		m.enableJobs() // The caller has seen the feature, which this broker may not have yet.
 		m.postpone(s, now+micros(settlement.Duration), false)
 	default:
 		m.giveBack(now, s)
@@ -126,7 +125,7 @@ func (m *machine) shortenBackoffs(now meta.Micros) {
 // ackedBefore reports whether an earlier leader has finished the record of one of its leases. Its answer may be lost.
 func (m *machine) ackedBefore(r Receipt) bool {
 	fromEarlierLeader := r.Lineage == m.term.Lineage && r.Epoch < m.term.Epoch
-	if !m.jobs || !fromEarlierLeader {
+	if !fromEarlierLeader {
 		return false
 	}
 	finished := r.Offset >= m.initial.Start && m.initial.nextUnfinished(r.Offset) != r.Offset

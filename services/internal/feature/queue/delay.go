@@ -29,7 +29,6 @@ type delaySet struct {
 	postponed map[meta.Offset]entry.Hold // The records from the cursor on that earlier terms have postponed.
 
 	schedule     schedule
-	canSchedule  bool        // See [State.Schedules].
 	lastAddition ticket      // Of the last entry that has added records to the schedule.
 	skew         meta.Micros // How far the clock of due times is ahead of the machine's.
 
@@ -52,10 +51,9 @@ func (d *delaySet) configure(settings entry.QueueSettings) {
 	d.pushes = settings.Options.Push.URL != ""
 }
 
-// observe takes the clock of due times from the current state of the shard, and whether it can store a schedule.
+// observe takes the clock of due times from the current state of the shard.
 func (d *delaySet) observe(now meta.Micros, st *State) {
 	d.skew = st.Now - now
-	d.canSchedule = st.Schedules || st.Position.Queue.Schedule.Sequence > 0
 }
 
 // dueClock converts a time of the machine to the clock of due times.
@@ -147,7 +145,7 @@ func (d *delaySet) moveInherited(s *slot) {
 
 // add puts a record into the schedule. If it returns false, the record needs a slot.
 func (d *delaySet) add(record entry.Due, crowded bool) bool {
-	return d.canSchedule && d.schedule.add(record, crowded)
+	return d.schedule.add(record, crowded)
 }
 
 // rewindFor lets an empty schedule accept a record that is not due yet. A wrong clock may have left the place of
@@ -208,9 +206,6 @@ func (d *delaySet) advance(now meta.Micros) { d.schedule.advance(d.dueClock(now)
 
 // countRemoved counts records that no worker has finished. The count is stored with the schedule.
 func (d *delaySet) countRemoved(n uint64, crowded bool) {
-	if !d.canSchedule {
-		return
-	}
 	if crowded && d.schedule.stored.Sequence == 0 { // A full shard would refuse a first schedule.
 		return
 	}

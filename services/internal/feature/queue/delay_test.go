@@ -54,7 +54,7 @@ func TestDelaySetReleasesOnlyDueRecords(t *testing.T) {
 		{name: "not below the cursor", now: 100, dueBy: never, cursor: 5},
 	} {
 		d := newDelaySet(entry.Schedule{}, 0, mutations{})
-		st := State{Schedules: true, Now: c.now + c.skew}
+		st := State{Now: c.now + c.skew}
 		d.observe(c.now, &st)
 		d.add(record, false)
 		if got := d.untilNextDue(c.now); got != c.untilDue {
@@ -68,18 +68,16 @@ func TestDelaySetReleasesOnlyDueRecords(t *testing.T) {
 
 func TestDelaySetWritesOnlyWhatTheShardCanStore(t *testing.T) {
 	for _, c := range []struct {
-		name                 string
-		canSchedule, crowded bool
-		sequence             uint64
-		want                 bool
+		name     string
+		crowded  bool
+		sequence uint64
+		want     bool
 	}{
-		{name: "cluster without schedules"},
-		{name: "first schedule", canSchedule: true, want: true},
-		{name: "first schedule in a crowded shard", canSchedule: true, crowded: true},
-		{name: "later schedule in a crowded shard", canSchedule: true, crowded: true, sequence: 1, want: true},
+		{name: "first schedule", want: true},
+		{name: "first schedule in a crowded shard", crowded: true},
+		{name: "later schedule in a crowded shard", crowded: true, sequence: 1, want: true},
 	} {
 		d := newDelaySet(entry.Schedule{Sequence: c.sequence}, 0, mutations{})
-		d.canSchedule = c.canSchedule
 		d.countRemoved(1, c.crowded)
 		if got := d.dirty(); got != c.want {
 			t.Errorf("%s: the count of removed records is written: %t, want %t", c.name, got, c.want)

@@ -213,9 +213,6 @@ func (l *lane) leaseFromPages(b *gathering) (pageRequest, error) {
 			continue
 		}
 		if letter == nil || letter.Omitted {
-			if letter != nil && !m.delays.canSchedule { // Otherwise the machine counts it.
-				l.service.metrics.removed.Inc()
-			}
 			m.skip(next)
 			continue
 		}
@@ -267,12 +264,9 @@ func (l *lane) release(ctx context.Context, deliveries []Delivery) {
 	for i := range deliveries {
 		l.machine.settle(l.now(), deliveries[i].Receipt, &Settlement{Action: Release})
 	}
-	stored := l.machine.jobs
 	l.notify()
 	l.unlock()
-	if stored {
-		l.service.release(ctx, l.queue, deliveries)
-	}
+	l.service.release(ctx, l.queue, deliveries)
 }
 
 // wait implements [WaitRequest].

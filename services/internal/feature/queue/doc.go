@@ -34,7 +34,7 @@
 // held, and by which receipts. Extensions are not stored, so it starts each lease again; [Settlement.Strict]
 // is the exception. A restore and a reset end all leases.
 //
-// Without the feature "queue-jobs", and in a crowded shard, leases are only in memory. The lane then confirms
+// In a crowded shard, leases are only in memory. The lane then confirms
 // its term before it returns them: a deposed leader must not deliver a record that its successor has finished.
 //
 // A record that is due for a retry may be parked; see [outage].

@@ -45,7 +45,7 @@ func (m *machine) inherit(now meta.Micros, st *State) {
 }
 
 // storesLeases reports whether new leases go into the log. A shard without space would refuse them.
-func (m *machine) storesLeases() bool { return m.jobs && !m.crowded }
+func (m *machine) storesLeases() bool { return !m.crowded }
 
 // recordLease adds a lease to the next entry, unless it is stored with that length already.
 func (m *machine) recordLease(s *slot, length time.Duration) {

@@ -109,7 +109,6 @@ func (m *machine) changing(d entry.Due) bool {
 }
 
 func (m *machine) noteCancelled(d entry.Due) {
-	m.enableJobs()
 	m.next.needed = true
 	if !m.mutations.forgetCancelled {
 		m.next.cancelled = append(m.next.cancelled, d)
@@ -156,7 +155,6 @@ func (m *machine) isPostponed(offset meta.Offset) bool {
 // retryNow ends the wait of a record that awaits a retry and is not changing. The stored time of a retry cannot be
 // lowered, so the new one is stored as a postponement.
 func (m *machine) retryNow(now meta.Micros, offset meta.Offset) {
-	m.enableJobs() // The caller has seen the feature, which this broker may not have yet.
 	s := m.slots[offset]
 	if s == nil {
 		m.delays.inherit(offset, entry.Hold{Until: now, Failed: true})

@@ -18,7 +18,7 @@ type stepper struct {
 }
 
 func newStepper(settings Settings) *stepper {
-	s := &stepper{now: 1e15, state: State{Term: Term{Incarnation: 1}, Jobs: true}}
+	s := &stepper{now: 1e15, state: State{Term: Term{Incarnation: 1}}}
 	s.state.Position = replica.Position{Group: "g", Queue: &replica.Queue{Settings: settings.stored()}}
 	s.elect()
 	return s
@@ -26,7 +26,6 @@ func newStepper(settings Settings) *stepper {
 
 func (s *stepper) elect() {
 	s.machine = newMachine(s.now, s.state, 0, mutations{})
-	s.delays.canSchedule = true
 }
 
 func (s *stepper) commit() {

@@ -87,9 +87,6 @@ func (l *lane) refresh() (State, <-chan struct{}, error) {
 	l.machine.trim(st.Start)
 	l.machine.crowded = st.Crowded
 	l.machine.delays.observe(l.now(), &st)
-	if st.Jobs {
-		l.machine.enableJobs()
-	}
 	if removed := st.Position.Queue.Removed; removed > l.removed {
 		l.service.metrics.removed.Add(float64(removed - l.removed))
 		if time.Since(l.warned) >= warnEvery {

@@ -15,7 +15,7 @@ func TestStrictWorkerLosesALeaseWhoseExtensionStalls(t *testing.T) {
 		stall           int
 		commits, accept bool
 	}{{2, true, true}, {2, false, true}, {3, true, false}, {3, false, false}} {
-		now, st := meta.Micros(1e15), State{Jobs: true, Tail: 1}
+		now, st := meta.Micros(1e15), State{Tail: 1}
 		st.Position.Queue = &replica.Queue{Settings: Settings{Lease: 3 * time.Second}.stored()}
 		m := newMachine(now, st, 0, mutations{})
 		r := m.lease(now)

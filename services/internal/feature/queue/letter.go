@@ -31,7 +31,7 @@ type Letter struct {
 //
 //	u8 version = 1 | u8 omitted | u32 shard | u64 offset | u64 append time | u16 attempts | u16 length, reason
 //
-// A letter that was moved has version 2, and ends with its time as a u64. That needs the feature "feed-sources".
+// A letter that was moved has version 2, and ends with its time as a u64.
 const (
 	letterHeader                      = "varve-dead-letter"
 	letterVersion, movedLetterVersion = 1, 2

@@ -26,7 +26,7 @@ type keyLocks struct {
 func (m *machine) withholds(s *slot) bool {
 	_, locked := slices.BinarySearch(m.locks.Keys, s.key)
 	if m.internal {
-		return m.jobs && s.key != 0 && (!locked || s.offset >= m.locks.below)
+		return s.key != 0 && (!locked || s.offset >= m.locks.below)
 	}
 	return locked
 }
@@ -52,7 +52,6 @@ func (m *machine) lock(now meta.Micros, locks entry.KeyLocks) (granted []uint64)
 	case locks.Origin == held.Origin && locks.Version < held.Version:
 		return nil
 	case locks.Origin != held.Origin || locks.Version != held.Version || !slices.Equal(locks.Keys, held.Keys):
-		m.enableJobs()
 		m.next.needed = true
 		held.changed = true
 		m.setLocks(now, locks)

@@ -76,7 +76,6 @@ func (k *locker) run(ctx context.Context) {
 		}
 		k.mu.Lock()
 		st, committed, err := k.refresh()
-		enabled := k.machine.jobs
 		k.unlock()
 		if err != nil {
 			return
@@ -85,7 +84,7 @@ func (k *locker) run(ctx context.Context) {
 			k.locksOf(r.shard).known = false
 		}
 		pause := checkEvery
-		if enabled && !k.round(ctx, &st) {
+		if !k.round(ctx, &st) {
 			pause = lockRetry
 		}
 		for _, r := range asked {

@@ -48,7 +48,6 @@ type machine struct {
 	start    meta.Offset         // The shard's start offset.
 	crowded  bool                // See [State.Crowded].
 	tight    bool                // The queues of the namespace have used their part of the broker's memory.
-	jobs     bool                // See [State.Jobs]. Only enableJobs sets it.
 	internal bool                // The shard belongs to the queue's internal stream.
 	ordered  bool                // It is fixed, because the slots of an unordered queue do not know their keys.
 
@@ -106,9 +105,6 @@ func newMachine(now meta.Micros, st State, salt uint64, mutations mutations) *ma
 		mutations: mutations,
 	}
 	m.applySettings(q.Settings)
-	if st.Jobs || q.Jobs.Incarnation != 0 {
-		m.enableJobs()
-	}
 	m.inherit(now, &st)
 	for _, r := range m.ahead {
 		m.storedEnd = max(m.storedEnd, r.Next)
@@ -154,12 +150,6 @@ func (m *machine) applySettings(settings entry.QueueSettings) {
 	m.leases.configure(settings)
 	m.delays.configure(settings)
 	m.outage.configure(settings)
-}
-
-// enableJobs says that the cluster has the feature "queue-jobs".
-func (m *machine) enableJobs() {
-	m.jobs = true
-	m.outage.enable()
 }
 
 func isDying(r entry.Range, s entry.QueueSettings) bool {
@@ -318,12 +308,10 @@ func (m *machine) flush() *entry.QueuePayload {
 	m.next = change{}
 	m.issued++
 	p := &entry.QueuePayload{Settings: m.writing.settings, Schedule: m.delays.flush(m.issued), Ranges: joinRanges(m.writing.ranges)}
-	if m.jobs {
-		p.Jobs = &entry.JobsChange{Jobs: entry.Jobs{
-			Incarnation: m.term.Incarnation, Lineage: m.term.Lineage, Outage: m.outage.since, Holds: holdsOf(m.writing.held), Cancelled: m.writing.cancelled,
-		}}
-		m.locks.flush(p.Jobs, m.crowded)
-	}
+	p.Jobs = &entry.JobsChange{Jobs: entry.Jobs{
+		Incarnation: m.term.Incarnation, Lineage: m.term.Lineage, Outage: m.outage.since, Holds: holdsOf(m.writing.held), Cancelled: m.writing.cancelled,
+	}}
+	m.locks.flush(p.Jobs, m.crowded)
 	return p
 }
 

@@ -37,7 +37,6 @@ const (
 type outage struct {
 	grace       time.Duration
 	maxAttempts uint16
-	storable    bool // The cluster can store the start of an outage.
 
 	streak       Streak
 	since        meta.Micros // It is 0 if there is no outage.
@@ -64,12 +63,9 @@ func (o *outage) configure(settings entry.QueueSettings) {
 	o.maxAttempts = settings.MaxAttempts
 }
 
-// enable says that the cluster can store the start of an outage.
-func (o *outage) enable() { o.storable = true }
-
 func (o *outage) active() bool { return o.since != 0 }
 
-func (o *outage) canBegin() bool { return !o.active() && o.storable && o.grace > 0 }
+func (o *outage) canBegin() bool { return !o.active() && o.grace > 0 }
 
 // probing reports whether there is an outage whose grace period has not ended.
 func (o *outage) probing(now meta.Micros) bool {
@@ -189,7 +185,7 @@ func (o *outage) forgives(now meta.Micros, s *slot) bool {
 // forgivesUnreachable reports whether a call without a connection costs no attempt, although too few jobs have failed
 // for an outage. Beginning one would use up the grace period of a quiet queue, because only a success ends it.
 func (o *outage) forgivesUnreachable(now meta.Micros, s *slot) bool {
-	if !o.storable || o.active() && !o.probing(now) && s.failingSince < o.since+micros(o.grace) {
+	if o.active() && !o.probing(now) && s.failingSince < o.since+micros(o.grace) {
 		return false // The job has had the grace period of an outage.
 	}
 	return now-s.failingSince < micros(o.grace) && (s.failures > 0 || o.maxAttempts == 1)

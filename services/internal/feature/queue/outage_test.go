@@ -14,7 +14,6 @@ const testNow = meta.Micros(1e15)
 func testOutage(since meta.Micros) outage {
 	o := newOutage(testNow, since)
 	o.configure(Settings{MaxAttempts: 3, OutageGrace: time.Minute}.stored())
-	o.enable()
 	return o
 }
 
@@ -33,7 +32,6 @@ func TestOutageBeginsAfterEnoughFailures(t *testing.T) {
 		{name: "few keys, earlier attempt", failedJobs: outageKeys, failures: 1, keysBlocked: true},
 		{name: "last attempt, no key blocked", failedJobs: outageKeys, failures: 2},
 		{name: "no grace period", failedJobs: outageJobs, change: func(o *outage) { o.grace = 0 }},
-		{name: "cannot be stored", failedJobs: outageJobs, change: func(o *outage) { o.storable = false }},
 	} {
 		o := testOutage(0)
 		if c.change != nil {

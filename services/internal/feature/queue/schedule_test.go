@@ -27,7 +27,6 @@ func TestAMillionDelayedRecordsBetweenOthersTakeLittleSpace(t *testing.T) {
 	}
 	position := replica.Position{Queue: &replica.Queue{Settings: Settings{}.stored()}}
 	before, m := liveHeap(), newMachine(0, State{Position: position}, 0, mutations{})
-	m.delays.canSchedule = true
 	for tail := meta.Offset(1000); tail <= 2*count; tail += 1000 {
 		for offset, ok := m.peek(now, tail); ok; offset, ok = m.peek(now, tail) {
 			if due := meta.Micros(offset%2) * (now + 1 + meta.Micros(random.Int64N(1e13))); m.admit(now, 0, due, 0) {

@@ -45,7 +45,7 @@ func (s Settings) filterText() string {
 	return s.Filter
 }
 
-// HasFilter reports whether the settings need the feature "queue-filters".
+// HasFilter reports whether the settings have a filter.
 func (s Settings) HasFilter() bool { return s.filterText() != "" }
 
 // None turns a setting off.
@@ -69,12 +69,6 @@ func switchOf(on bool) Switch {
 	}
 	return 0
 }
-
-// HasOptions reports whether the settings need the feature "queue-options".
-func (s Settings) HasOptions() bool { return s.stored().Options != entry.QueueOptions{} }
-
-// HasPolicy reports whether the settings need the feature "queue-jobs".
-func (s Settings) HasPolicy() bool { return s.stored().Options.Policy != entry.QueuePolicy{} }
 
 // Grace returns for how long a queue with these complete settings probes.
 func (s Settings) Grace() time.Duration {

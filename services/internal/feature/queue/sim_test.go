@@ -78,7 +78,7 @@ func simulate(seed uint64, m mutations) (trace []string, broken violation) {
 	s := &simulation{random: rand.New(rand.NewPCG(seed, 0)), mutations: m, now: 1e9}
 	s.settings = entry.QueueSettings{LeaseMillis: 1000, MaxAttempts: uint16(1 + s.random.IntN(4)), MaxUnfinished: uint32(2 + s.random.IntN(12))}
 	s.settings.Options.Ordered, s.delays = seed%2 == 1, seed%3 > 0
-	s.state.Incarnation, s.state.Jobs, s.skewed = 1, seed%5 > 0, seed%4 > 1
+	s.state.Incarnation, s.skewed = 1, seed%4 > 1
 	if seed%7 > 3 {
 		s.settings.Options.Policy.OutageMillis = 4000
 	}
@@ -164,15 +164,12 @@ func (s *simulation) elect() {
 	s.entry, s.answers, s.scan = nil, nil, nil
 	s.machine = newMachine(s.now, s.state, uint64(s.state.Epoch)<<12, s.mutations)
 	for _, l := range s.granted {
-		if !s.state.Jobs {
-			l.until = 0
-		} else if l.waiting > 0 || l.settled == 0 && s.now >= l.until || l.Offset < s.state.Start {
+		if l.waiting > 0 || l.settled == 0 && s.now >= l.until || l.Offset < s.state.Start {
 			l.unsure = true
 		} else {
 			l.until = s.now + l.length
 		}
 	}
-	s.machine.delays.canSchedule = true
 	s.machine.delays.schedule.limits = scheduleLimits{spans: 4, known: 3}
 	if s.skewed {
 		s.machine.delays.skew = meta.Micros(s.random.IntN(3)-1) * 1e6
@@ -241,7 +238,7 @@ func (s *simulation) checkOrder(offset meta.Offset) {
 func (s *simulation) settle() {
 	if s.leases = s.leases[max(len(s.leases)-10, 0):]; len(s.leases) > 0 {
 		action := []Action{Ack, Ack, Ack, Nack, Nack, Extend, Extend, Reject, Release, Postpone}[s.random.IntN(10)]
-		if action == Postpone && !s.state.Jobs || action == Ack && s.settings.Options.Policy.OutageMillis != 0 && s.now/2e6%2 == 0 {
+		if action == Ack && s.settings.Options.Policy.OutageMillis != 0 && s.now/2e6%2 == 0 {
 			action = Nack
 		}
 		s.settleLease(s.leases[s.random.IntN(len(s.leases))], Settlement{Action: action, UseBackoff: Off, Duration: time.Duration(s.random.IntN(3)) * time.Second})
@@ -297,7 +294,7 @@ func (s *simulation) answer(l *simLease, t ticket, give func()) {
 
 // cancel looks up a record, and cancels it if that is possible.
 func (s *simulation) cancel() {
-	if !s.state.Jobs || s.state.Start == s.state.Tail {
+	if s.state.Start == s.state.Tail {
 		return
 	}
 	offset := s.state.Start + meta.Offset(s.random.Uint64N(uint64(s.state.Tail-s.state.Start)))

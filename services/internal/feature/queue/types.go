@@ -134,8 +134,6 @@ type State struct {
 	Hidden      meta.Offset // So many offsets before Tail hold only open or aborted records. Only [Host.Peek] sets it.
 	Unstable    meta.Offset // So many offsets before Tail cannot be read before a transaction ends. Likewise.
 	Crowded     bool        // The shard has little space left for the state of its groups.
-	Schedules   bool        // The cluster can store a schedule. Until then, delayed records count as unfinished.
-	Jobs        bool        // The cluster has the feature "queue-jobs".
 	Now         meta.Micros // The append time that a record would get.
 }
 

@@ -65,10 +65,10 @@ type Backend struct {
 	Store   *tiering.Store
 
 	opts Options
-	// joined is Catalog for the Store. It is allocated separately, so that a Store does not keep the
-	// whole server in memory.
-	joined *atomic.Pointer[catalog.Catalog]
-	// revision is the newest one that the catalog has answered with. It is allocated separately too.
+	// joined is Catalog for other goroutines.
+	joined atomic.Pointer[catalog.Catalog]
+	// revision is the newest one that the catalog has answered with. It is allocated separately, so that a Store
+	// does not keep the whole server in memory.
 	revision *atomic.Int64
 }
 
@@ -80,7 +80,7 @@ func New(o Options) *Backend {
 	if o.Step == nil {
 		o.Step = func(string) {}
 	}
-	return &Backend{joined: new(atomic.Pointer[catalog.Catalog]), revision: new(atomic.Int64), KV: o.KV, opts: o}
+	return &Backend{revision: new(atomic.Int64), KV: o.KV, opts: o}
 }
 
 // Open opens the catalog and the bucket and joins their cluster, or creates one if both are
@@ -188,7 +188,7 @@ func Features(cfg *run.Config) map[string]uint16 {
 // NewStore returns a store on the bucket for a cluster. The caller closes it, unless it
 // assigns it to the Store field.
 func (b *Backend) NewStore(id meta.ClusterID) (*tiering.Store, error) {
-	cfg, joined := b.opts.Config, b.joined
+	cfg := b.opts.Config
 	cache := filepath.Join(cfg.Data, "cache")
 	o := tiering.Options{
 		Bucket: b.Bucket.gate, Cluster: id, CacheBytes: int64(cfg.CacheMemory), Grace: cfg.SweepGrace,
@@ -200,10 +200,6 @@ func (b *Backend) NewStore(id meta.ClusterID) (*tiering.Store, error) {
 			return vfs.OS().Free(cfg.Data)
 		},
 		Events: b.Bucket.events(), Now: b.opts.Now,
-		IndexCreateTimes: func() bool {
-			cat := joined.Load()
-			return cat != nil && cat.Enabled(catalog.FeatureKafka)
-		},
 	}
 	if strings.HasPrefix(b.Bucket.Location(), "dir:") {
 		o.DiskBytes = 0 // The bucket is on a local disk already.

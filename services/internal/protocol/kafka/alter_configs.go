@@ -105,7 +105,7 @@ func (s *Server) editResource(ctx context.Context, c *call, e *configEdit, dryRu
 		if err != nil {
 			return config, err
 		}
-		return s.fitBatchLimit(ctx, config)
+		return fitBatchLimit(config), nil
 	}
 	// Kafka's clients cannot confirm, so a retention that they name applies as it does in Kafka.
 	_, err = s.api.Streams.Reconfigure(ctx, c.caller, streamapi.ReconfigureRequest{Stream: ref, Change: change, DryRun: dryRun, Confirm: e.namesRetention()})
@@ -116,13 +116,9 @@ func (s *Server) editResource(ctx context.Context, c *call, e *configEdit, dryRu
 }
 
 // fitBatchLimit lowers max.message.bytes to what the cluster can store.
-func (s *Server) fitBatchLimit(ctx context.Context, c api.StreamConfig) (api.StreamConfig, error) {
-	if c.MaxBatchBytes <= batch.MaxBatch {
-		return c, nil
-	}
-	limit, err := s.api.MaxBatchLimit(ctx)
-	c.MaxBatchBytes = min(c.MaxBatchBytes, limit)
-	return c, err
+func fitBatchLimit(c api.StreamConfig) api.StreamConfig {
+	c.MaxBatchBytes = min(c.MaxBatchBytes, batch.MaxRaw)
+	return c
 }
 
 // apply returns the settings of a topic's stream after the edit.

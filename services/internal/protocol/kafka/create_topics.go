@@ -55,10 +55,7 @@ func (s *Server) createTopic(ctx context.Context, c *call, t *kmsg.CreateTopicsR
 	if err := configs.CheckLags(); err != nil {
 		return api.Stream{}, err
 	}
-	config, err := s.fitBatchLimit(ctx, configs.ApplyTo(api.StreamConfig{}))
-	if err != nil {
-		return api.Stream{}, err
-	}
+	config := fitBatchLimit(configs.ApplyTo(api.StreamConfig{}))
 	// As in Kafka, a topic that exists is reported first, so that "create if missing" works with any factor.
 	tooMany := s.checkReplicas(t)
 	st, err := s.api.Streams.CreateConfigured(ctx, c.caller, streamapi.CreateConfiguredRequest{

@@ -10,7 +10,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/varve-io/varve/meta"
-	"github.com/varve-io/varve/services/internal/api"
 	"github.com/varve-io/varve/services/internal/api/groupapi"
 )
 
@@ -36,9 +35,6 @@ func (s *Server) consumerGroupHeartbeat(ctx context.Context, c *call, r *kmsg.Co
 	result, err := s.api.Classic.Beat(ctx, c.caller, beat)
 	out := &kmsg.ConsumerGroupHeartbeatResponse{ErrorCode: c.groupCode(err), ErrorMessage: message(err)}
 	if err != nil {
-		if api.Classify(err).Class == api.ClassFeatureLacking {
-			out.ErrorCode = CodeUnsupportedVersion // franz-go then uses the classic protocol.
-		}
 		return out
 	}
 	out.MemberID, out.MemberEpoch, out.HeartbeatIntervalMillis = &result.Member, result.Epoch, int32(result.Interval.Milliseconds())

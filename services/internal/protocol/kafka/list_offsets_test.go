@@ -45,10 +45,9 @@ func (c *client) wantListed(topic string, timestamp, offset, created int64) {
 
 // The answers are compared with a linear search, wherever the records are stored.
 func TestListOffsetsFindsTheFirstRecordByCreateTime(t *testing.T) {
-	indexed, older := inSegments(hibernating()), inSegments(hibernating())
+	indexed := inSegments(hibernating())
 	indexed.store = func(o *tiering.Options) { o.BlockSize = 400 }
-	older.store = func(o *tiering.Options) { o.BlockSize, o.IndexCreateTimes = 400, nil }
-	for name, s := range map[string]settings{"indexed segments": indexed, "older segments": older, "packs": hibernating()} {
+	for name, s := range map[string]settings{"indexed segments": indexed, "packs": hibernating()} {
 		t.Run(name, func(t *testing.T) {
 			bubble(t, s, func(t *testing.T, w *world) {
 				id, random := w.createTopic("orders", 1).Shard(0), rand.New(rand.NewPCG(1, 2))

@@ -189,7 +189,7 @@ func (c *conn) authenticate(ctx context.Context, text string) (answer string, er
 		return "", err
 	}
 	if err != nil {
-		return "", fmt.Errorf("%w (SCRAM needs the token's id as the user, and a token that is newer than the feature stream-options)", err)
+		return "", fmt.Errorf("%w (SCRAM needs the token's id as the user, and a token that was issued at format level 3 or above)", err)
 	}
 	return answer, nil
 }

@@ -10,7 +10,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/varve-io/varve/meta"
-	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/meta/crc"
 	"github.com/varve-io/varve/sdk/batch"
 	"github.com/varve-io/varve/services/internal/api"
@@ -32,11 +31,10 @@ func (c *call) producer(id string, producer int64, epoch int16) transactionapi.T
 // transactionCode returns the code of a coordinator's error, which may be nil. Only newer clients know PRODUCER_FENCED.
 func (c *call) transactionCode(err error, knowsFenced bool) int16 {
 	code := c.code(err, groupCodes)
-	_, disabled := errors.AsType[*catalog.NotFinalized](err)
 	switch {
 	case code == CodeInvalidProducerEpoch && knowsFenced:
 		return CodeProducerFenced
-	case code == CodeGroupAuthorizationFailed, disabled: // Clients give up at once after this code.
+	case code == CodeGroupAuthorizationFailed: // Clients give up at once after this code.
 		return CodeTransactionalIDAuthorizationFailed
 	case errors.Is(err, transactionapi.ErrTransactionState):
 		return CodeInvalidTxnState

@@ -21,11 +21,9 @@ func (s *Server) apiVersions(_ context.Context, _ *call, r *kmsg.ApiVersionsRequ
 		}
 		response.ApiKeys = append(response.ApiKeys, kmsg.ApiVersionsResponseApiKey{ApiKey: key.Int16(), MinVersion: s.routes[key].min, MaxVersion: s.routes[key].max})
 	}
-	if s.api.TransactionsEnabled() { // Clients then follow KIP-890.
-		const feature = "transaction.version"
-		response.SupportedFeatures = []kmsg.ApiVersionsResponseSupportedFeature{{Name: feature, MinVersion: 1, MaxVersion: 2}}
-		response.FinalizedFeatures = []kmsg.ApiVersionsResponseFinalizedFeature{{Name: feature, MinVersionLevel: 2, MaxVersionLevel: 2}}
-		response.FinalizedFeaturesEpoch = 1
-	}
+	const feature = "transaction.version" // With it, clients follow KIP-890.
+	response.SupportedFeatures = []kmsg.ApiVersionsResponseSupportedFeature{{Name: feature, MinVersion: 1, MaxVersion: 2}}
+	response.FinalizedFeatures = []kmsg.ApiVersionsResponseFinalizedFeature{{Name: feature, MinVersionLevel: 2, MaxVersionLevel: 2}}
+	response.FinalizedFeaturesEpoch = 1
 	return response
 }

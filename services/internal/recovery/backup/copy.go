@@ -106,7 +106,7 @@ func (r *copyRun) identify(ctx context.Context) (owner tiering.Claim, _ error) {
 	}
 	// The level keeps earlier releases from restoring the objects of an unfinished run.
 	if owner.Level = source.Level; owner.Level < catalog.KnownFeatures()[catalog.FeatureRecovery] {
-		return owner, &catalog.NotFinalized{Feature: catalog.FeatureRecovery, Operation: "a backup copy"}
+		return owner, meta.Invalidf("bucket %s has format level %d, which is too old for a backup copy: upgrade its cluster first", r.From.Location(), owner.Level)
 	}
 	return owner, nil
 }

@@ -83,9 +83,6 @@ func (w *Writer) addEntry(ctx context.Context) error {
 // extend writes an entry, unless another broker has written one that reaches a revision.
 func (w *Writer) extend(ctx context.Context, reach catalog.Revision) error {
 	defer job.Begin(ctx, job.Journal)()
-	if !w.opts.Catalog.Enabled(catalog.FeatureRecovery) {
-		return nil
-	}
 	return w.opts.Catalog.Journal().Extend(ctx, reach, putEntry(ctx, w.opts.Store))
 }
 

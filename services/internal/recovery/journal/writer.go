@@ -2,7 +2,6 @@ package journal
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"log/slog"
 	"sync/atomic"
@@ -11,7 +10,6 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"golang.org/x/time/rate"
 
-	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/services/internal/base/job"
 	"github.com/varve-io/varve/tiering"
@@ -85,12 +83,9 @@ func WithSaveTimeout(ctx context.Context) (context.Context, context.CancelFunc) 
 	return context.WithTimeout(ctx, limit)
 }
 
-// Save writes the changes that preceded the call, if the cluster has a journal. It reports false if
+// Save writes the changes that preceded the call. It reports false if
 // they have not reached the bucket in time. They are then written in the background.
 func (w *Writer) Save(ctx context.Context) bool {
-	if !w.opts.Catalog.Enabled(catalog.FeatureRecovery) {
-		return true
-	}
 	ctx, cancel := WithSaveTimeout(ctx)
 	defer cancel()
 	select {
@@ -159,11 +154,6 @@ func (w *Writer) gather(ctx context.Context, pace *rate.Limiter) {
 func (w *Writer) step(ctx context.Context) (again bool, err error) {
 	defer job.Begin(ctx, job.Journal)()
 	cat := w.opts.Catalog
-	if err := cat.Require(ctx, catalog.FeatureRecovery, "writing the journal"); errors.Is(err, meta.ErrInvalid) {
-		return false, nil
-	} else if err != nil {
-		return false, err
-	}
 	if err := w.countReplicas(ctx); err != nil {
 		return false, err
 	}

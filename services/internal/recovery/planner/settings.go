@@ -140,9 +140,6 @@ func (p *Plan) chooseRow(s *Stream) (doubt string) {
 	}
 	// The chosen settings replace all others, also if they are those of a snapshot.
 	s.Row.Updated = max(updated(s.recorded), updated(archived))
-	if !slices.Contains(p.Features, catalog.FeatureRecovery) {
-		s.Row.Updated = 0
-	}
 	if s.recorded != nil && !p.Exact {
 		shards = max(shards, s.recorded.Shards)
 	}

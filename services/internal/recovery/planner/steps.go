@@ -33,13 +33,8 @@ func Steps(ctx context.Context, cat *catalog.Catalog) (steps []string, _ error) 
 	inherited, inheritErr := cat.Restore().Inherited(ctx)
 	damage, damageErr := cat.Damage().Shards(ctx)
 	tokens, tokensErr := cat.Tokens().List(ctx)
-	features, featuresErr := cat.Features(ctx)
-	if err := cmp.Or(settingsErr, leftOutErr, inheritErr, damageErr, tokensErr, featuresErr); err != nil {
+	if err := cmp.Or(settingsErr, leftOutErr, inheritErr, damageErr, tokensErr); err != nil {
 		return nil, err
-	}
-	if (unconfirmed != "" || reserved) && !slices.Contains(features, catalog.FeatureRecovery) {
-		steps = append(steps, "run `varve feature finalize --all`, or start no broker of an earlier release: "+
-			"it would neither wait for the settings to be confirmed nor keep names reserved")
 	}
 	steps = append(steps, confirmStep(unconfirmed)...)
 	if len(damage) > 0 && cluster.Restoring { // The status of a running cluster names each shard.

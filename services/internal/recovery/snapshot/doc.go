@@ -12,7 +12,7 @@
 //	leaving  The descriptor is removed, so that the snapshot can no longer be restored.
 //	gone     The pins have ended. The snapshot's objects and then its row are removed.
 //
-// From format level 3 on, every shard is captured twice. Positions and queues are those of the first pass,
+// Every shard is captured twice. Positions and queues are those of the first pass,
 // and records those of the second, so no consumer is ahead of what it had written before it committed.
 // The snapshot fails if only the second pass reaches a shard whose positions have moved.
 //

@@ -71,7 +71,7 @@ func (s *Service) loadManifests(ctx context.Context, rows catalog.StreamShards, 
 		if err == nil {
 			m.State, err = replica.DetachEncoded(m.State)
 		}
-		if err == nil && s.opts.Catalog.Enabled(catalog.FeatureQueueOptions) {
+		if err == nil {
 			m.State, err = replica.PauseQueuesEncoded(m.State, s.opts.Catalog.Enabled(catalog.FeatureSafeDefaults))
 		}
 		if err != nil {

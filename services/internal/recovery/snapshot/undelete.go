@@ -176,9 +176,7 @@ func (s *Service) createTarget(ctx context.Context, u Undelete, load func() (*or
 	config := o.Stream.Config
 	config.Closed = o.closed()
 	config.Migration = catalog.MigrationConfig{}
-	if s.opts.Catalog.Enabled(catalog.FeatureFeedSources) {
-		config.Feed.Origins = o.Stream.OriginsIn(u.As.Namespace)
-	}
+	config.Feed.Origins = o.Stream.OriginsIn(u.As.Namespace)
 	if s.opts.Catalog.Enabled(catalog.FeatureSafeDefaults) {
 		now := meta.MicrosOf(time.Now())
 		config.Ancestors, err = o.ancestors(now)
@@ -196,7 +194,7 @@ func (s *Service) createTarget(ctx context.Context, u Undelete, load func() (*or
 
 // recoveredOffsets returns the ends of an original if a feed may copy its records, whose queues must not run them again.
 func (s *Service) recoveredOffsets(ctx context.Context, as meta.StreamName, o *original) (catalog.RecoveredOffsets, error) {
-	if o.Stream.Config.IsFeed() || !s.opts.Catalog.Enabled(catalog.FeatureFeedSources) {
+	if o.Stream.Config.IsFeed() {
 		return "", nil
 	}
 	feeds, err := s.opts.Catalog.Feeds().List(ctx, as.Namespace)

@@ -5,7 +5,6 @@ import (
 	"context"
 	"fmt"
 	"iter"
-	"slices"
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
@@ -17,16 +16,11 @@ const streamsPerBatch = 2000
 
 // write stores a snapshot in the bucket, reads it back, and returns the row that marks it as kept.
 func (s *Service) write(ctx context.Context, row catalog.SnapshotRow) (_ catalog.SnapshotRow, err error) {
-	var earlier *packedMarks
-	var atomic atomicity
-	stale := map[meta.ShardID]bool{}
-	if s.opts.Catalog.Enabled(catalog.FeatureRecovery) {
-		earlier = new(packedMarks)
-		if err := s.eachMarks(ctx, stale, earlier.add); err != nil {
-			return row, err
-		}
-		atomic = s.fixCuts(ctx, row.ID)
+	earlier, stale := new(packedMarks), map[meta.ShardID]bool{}
+	if err := s.eachMarks(ctx, stale, earlier.add); err != nil {
+		return row, err
 	}
+	atomic := s.fixCuts(ctx, row.ID)
 	settings, err := s.opts.Catalog.SettingsWithoutNames(ctx)
 	if err != nil {
 		return row, err
@@ -70,9 +64,7 @@ func (s *Service) write(ctx context.Context, row catalog.SnapshotRow) (_ catalog
 		return row, fmt.Errorf("reading back the descriptor: %w", err)
 	}
 	row.State, row.Streams, row.Shards, row.Missing = catalog.SnapshotKept, snap.Streams, snap.Shards, uint64(len(snap.Missing))
-	if earlier != nil {
-		row.Parts, row.NotAtomic = uint64(len(snap.Parts)), snap.NotAtomic
-	}
+	row.Parts, row.NotAtomic = uint64(len(snap.Parts)), snap.NotAtomic
 	return row, nil
 }
 
@@ -134,9 +126,6 @@ func (s *Service) writeStreams(ctx context.Context, w *partWriter, batch []catal
 		}
 		rows = append(rows, stream.Shards...)
 	}
-	if w.earlier == nil {
-		return ctx.Err()
-	}
 	return cmp.Or(s.findProgress(ctx, w, rows, missing, mayBeOpen), ctx.Err())
 }
 
@@ -146,7 +135,7 @@ type partWriter struct {
 	snap   *tiering.Snapshot
 	header catalog.Export // the fields that every part repeats
 
-	earlier  *packedMarks          // the marks of the first pass; nil if there was none
+	earlier  *packedMarks          // the marks of the first pass
 	stale    map[meta.ShardID]bool // The first pass did not reach these shards.
 	progress []progress
 	atomic   atomicity
@@ -212,10 +201,8 @@ func (w *partWriter) addNames(ctx context.Context, cat *catalog.Catalog) error {
 	if err := w.addEach(ctx, cat.EachTombstone(ctx, w.header.Revision), &w.part.Tombstones); err != nil {
 		return err
 	}
-	if slices.Contains(w.snap.Features, catalog.FeatureFeedSources) {
-		if err := w.addEach(ctx, cat.EachPurged(ctx, w.header.Revision), &w.part.Purged); err != nil {
-			return err
-		}
+	if err := w.addEach(ctx, cat.EachPurged(ctx, w.header.Revision), &w.part.Purged); err != nil {
+		return err
 	}
 	return w.flush(ctx)
 }
@@ -243,9 +230,7 @@ func (w *partWriter) addStream(ctx context.Context, s *catalog.StreamShards) err
 		w.first = catalog.Place(s.Stream.Name)
 	}
 	w.part.Streams, w.part.Shards = append(w.part.Streams, s.Stream), append(w.part.Shards, s.Shards...)
-	if slices.Contains(w.snap.Features, catalog.FeatureHistory) {
-		w.part.Timelines = append(w.part.Timelines, s.Timelines...)
-	}
+	w.part.Timelines = append(w.part.Timelines, s.Timelines...)
 	if !s.Stream.Name.Internal() {
 		w.snap.Streams++
 		w.snap.Shards += uint64(len(s.Shards))

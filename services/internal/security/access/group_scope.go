@@ -6,7 +6,6 @@ import (
 	"strings"
 
 	"github.com/varve-io/varve/meta"
-	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/services/internal/base/groupid"
 )
 
@@ -100,11 +99,10 @@ func (list scopes) lackingForGroups(t Target, extra verbSet) (scope, bool) {
 	return scope{Consume.bit() | extra, around}, true
 }
 
-// checkGroupScopes refuses a new token or JWT that would escape its issuer's restriction to some groups, or
-// whose own restriction some brokers would not enforce.
-func (a *Authority) checkGroupScopes(ctx context.Context, issuer *identity, wanted scopes) error {
+// checkGroupScopes refuses a new token or JWT that would escape its issuer's restriction to some groups.
+func (a *Authority) checkGroupScopes(issuer *identity, wanted scopes) error {
 	if wanted.limitGroups() {
-		return a.catalog.Require(ctx, catalog.FeatureGroupScopes, "a group scope")
+		return nil
 	}
 	consumes := slices.ContainsFunc(wanted, func(s scope) bool { return s.verbs&Consume.bit() != 0 })
 	if consumes && issuer.scopes.limitGroups() {

@@ -50,7 +50,7 @@ func (a *Authority) IssueJWT(ctx context.Context, p Principal, texts []string, l
 	if err != nil {
 		return JWT{}, err
 	}
-	if err := a.checkGroupScopes(ctx, who, wanted); err != nil {
+	if err := a.checkGroupScopes(who, wanted); err != nil {
 		return JWT{}, err
 	}
 	if lifetime != nil && *lifetime > MaxJWTLifetime {

@@ -26,7 +26,7 @@ func (a *Authority) planRoot(s *state, secret string) *catalog.TokenChange {
 	everything := Target{Extent: Everything}
 	row := catalog.TokenRow{
 		ID: rootID, Hash: digestOf(secret).String(), Scopes: scopes{{allVerbs(everything), everything}}.strings(), Created: meta.MicrosOf(a.opts.Now()),
-		SCRAM: a.scramKeys(rootID, secret),
+		SCRAM: scramKeys(rootID, secret),
 	}
 	if a.catalog.Enabled(catalog.FeatureSafeDefaults) {
 		row.Replaced = slices.DeleteFunc(s.rootHashes(), func(hash string) bool { return hash == row.Hash })

@@ -13,7 +13,6 @@ import (
 	"strings"
 
 	"github.com/varve-io/varve/meta"
-	"github.com/varve-io/varve/meta/catalog"
 )
 
 // This file has the server's side of SCRAM (RFC 5802). The user is a token's id, and the password its secret.
@@ -42,11 +41,8 @@ func macOf(h crypto.Hash, key []byte, text string) []byte {
 	return mac.Sum(nil)
 }
 
-// scramKeys returns the value of [catalog.TokenRow.SCRAM], or nil if the cluster cannot store it yet.
-func (a *Authority) scramKeys(id, secret string) (keys []byte) {
-	if !a.catalog.Enabled(catalog.FeatureStreamOptions) {
-		return nil
-	}
+// scramKeys returns the value of [catalog.TokenRow.SCRAM].
+func scramKeys(id, secret string) (keys []byte) {
 	for _, h := range []crypto.Hash{crypto.SHA256, crypto.SHA512} {
 		salted, err := pbkdf2.Key(h.New, secret, scramSalt(id), scramIterations, h.Size())
 		if err != nil {

@@ -2,13 +2,11 @@ package access
 
 import (
 	"context"
-	"errors"
 	"time"
 
 	"github.com/golang-jwt/jwt/v5"
 
 	"github.com/varve-io/varve/meta"
-	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/services/internal/security/oidc"
 )
 
@@ -37,19 +35,10 @@ func (s signIns) Admit(ctx context.Context, address string, header map[string][]
 	return err
 }
 
-func (s signIns) Sign(ctx context.Context, claims oidc.Claims, expires time.Time) (string, error) {
+func (s signIns) Sign(_ context.Context, claims oidc.Claims, expires time.Time) (string, error) {
 	a := s.authority
-	unavailable := meta.Errorf(meta.ErrUnavailable, "broker %s cannot use the catalog to complete the sign-in: try again, or use another broker", a.opts.Broker)
 	if state := a.state.Load(); state == nil || state.keys[a.key.ID] == nil {
-		return "", unavailable
-	}
-	ctx, cancel := context.WithTimeout(ctx, compareTimeout)
-	defer cancel()
-	// Brokers from before this feature refuse such tokens.
-	if err := a.catalog.Require(ctx, catalog.FeatureHistory, "a sign-in with claims from UserInfo"); errors.Is(err, meta.ErrInvalid) {
-		return "", err
-	} else if err != nil {
-		return "", unavailable
+		return "", meta.Errorf(meta.ErrUnavailable, "broker %s cannot use the catalog to complete the sign-in: try again, or use another broker", a.opts.Broker)
 	}
 	return a.sign(signInClaims{jwt.RegisteredClaims{Issuer: signInIssuer, Subject: claims.Text("sub"), ExpiresAt: jwt.NewNumericDate(expires)}, claims})
 }

@@ -90,13 +90,12 @@ func (a *Authority) Create(ctx context.Context, p Principal, r CreateRequest) (_
 	if err != nil {
 		return Token{}, "", err
 	}
-	_ = a.catalog.Require(ctx, catalog.FeatureStreamOptions, "SCRAM") // It only learns of a recent finalization.
 	secret = NewSecret()
 	row, err := a.newRow(issuer, r, secret)
 	if err != nil {
 		return Token{}, "", err
 	}
-	if err := a.checkGroupScopes(ctx, issuer, storedScopes(row.Scopes)); err != nil {
+	if err := a.checkGroupScopes(issuer, storedScopes(row.Scopes)); err != nil {
 		return Token{}, "", err
 	}
 	err = a.change(ctx, func(s *state) (*catalog.TokenChange, error) {
@@ -140,7 +139,7 @@ func (a *Authority) newRow(issuer *identity, r CreateRequest, secret string) (ro
 	}
 	now := a.opts.Now()
 	row = catalog.TokenRow{ID: issuer.id + "." + r.Name, Hash: digestOf(secret).String(), Scopes: wanted.strings(), Created: meta.MicrosOf(now)}
-	row.SCRAM = a.scramKeys(row.ID, secret)
+	row.SCRAM = scramKeys(row.ID, secret)
 	row.Expires, err = a.expiry(issuer, now, r.Lifetime)
 	return row, err
 }

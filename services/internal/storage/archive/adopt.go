@@ -4,7 +4,6 @@ import (
 	"context"
 
 	"github.com/varve-io/varve/meta"
-	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/meta/entry"
 	"github.com/varve-io/varve/services/internal/storage/gc"
 	"github.com/varve-io/varve/tiering"
@@ -17,7 +16,7 @@ import (
 //	read the base's records that the log will drop -> append a mark that ends where the base does
 //	  -> store the base's manifest under that mark -> confirm it, and with it all earlier marks
 //
-// The entries after the base stay in the log and are archived as usual. Format level 3 cannot settle such a mark.
+// The entries after the base stay in the log and are archived as usual.
 
 // adoptedKey is the key of the segment in a mark that adopts a base. It names no object and is in no
 // manifest. The mark needs a segment only to tell the log at which offset the base ends.
@@ -32,7 +31,7 @@ func atBase(st *Status) bool {
 // missedBase reports whether the log relies on a mark that the row's base has superseded.
 func (t *Tracker) missedBase(ctx context.Context, st *Status) bool {
 	switch base := st.Row.Base; {
-	case !atBase(st) || st.ArchivedEnd > base.Through+1 || !t.a.opts.Catalog.Enabled(catalog.FeatureHistory):
+	case !atBase(st) || st.ArchivedEnd > base.Through+1:
 		return false
 	case st.Droppable <= base.Through:
 		return true
@@ -143,9 +142,6 @@ func (t *Tracker) CheckFollowable() error {
 	gap := st.Start > base.Through+1 && st.ConfirmedMark < st.Start
 	if st.Row.Members > 1 || !missed && !gap {
 		return nil
-	}
-	if !t.a.opts.Catalog.Enabled(catalog.FeatureHistory) && t.snapshot().round.err != nil {
-		return nil // Without adoption the upload may never succeed, and only replicas protect the new records.
 	}
 	t.Request(st.Commit)
 	return meta.Errorf(meta.ErrUnavailable, "shard %s: it gets more replicas after its first upload in the new lineage: try again", t.shard.ID())

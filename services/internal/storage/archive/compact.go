@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/varve-io/varve/meta"
-	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/sdk/batch"
 	"github.com/varve-io/varve/services/internal/base/job"
 	"github.com/varve-io/varve/services/internal/base/recompress"
@@ -106,8 +105,7 @@ func (t *Tracker) planCompaction(ctx context.Context, ages clock.Ages) (*tiering
 	keyBytes := min(int64(compaction.KeyBytesFor(m, segments)), opts.KeyMemory.Max()/2)
 	job := &compaction.Job{
 		Store: opts.Store, Codec: &t.a.compactions.codec, Compressor: &t.a.compactions.compressor, Epoch: st.Row.Epoch, Now: t.a.wallTime,
-		KeyBytes:     int(keyBytes),
-		LargeBatches: opts.Catalog.Enabled(catalog.FeatureStreamOptions),
+		KeyBytes: int(keyBytes),
 		Aborted: func(ctx context.Context, first, next meta.Offset) (participant.Ranges, error) {
 			return transactions.Aborted(first, next, opts.Chunks(ctx, m.Shard))
 		},

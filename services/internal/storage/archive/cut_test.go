@@ -48,7 +48,7 @@ func TestARangeThatEndsAtACutContinuesTheLastMark(t *testing.T) {
 					t.Fatal(err)
 				}
 				defer func() { _ = store.Close() }()
-				w.opts.Store, w.opts.SharedBelow = store, func() int64 { return 1 << 20 }
+				w.opts.Store, w.opts.SharedBelow = store, 1<<20
 				s := &continued{lateMark: lateMark{fakeShard: w.shard()}, lineage: lineage}
 				s.tracker.shard, s.tracker.round = s, &roundState{}
 				s.tracker.cacheManifest(&tiering.Manifest{Shard: s.ID(), Lineage: lineage, Mark: 20, ArchivedEnd: 15})

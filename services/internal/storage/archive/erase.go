@@ -71,9 +71,7 @@ func (t *Tracker) erase(ctx context.Context, job *compaction.Job, began meta.Mic
 	if err := job.Erase(ctx, m, purged, began); err != nil {
 		return fmt.Errorf("erase the copies from purged streams: %w", err)
 	}
-	if t.a.opts.Catalog.Enabled(catalog.FeatureSharedObjects) {
-		_ = t.a.opts.Catalog.Packs().RequestRound(ctx) // Otherwise the compactor's next round removes the slices.
-	}
+	_ = t.a.opts.Catalog.Packs().RequestRound(ctx) // Otherwise the compactor's next round removes the slices.
 	return nil
 }
 

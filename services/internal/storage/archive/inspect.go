@@ -51,7 +51,6 @@ func (p *repair) judge(ctx context.Context, in *inspection, start, next meta.Off
 		}
 	}
 	all, err := p.findDamage(ctx, in, start)
-	mayReplace := p.a.opts.Catalog.Enabled(catalog.FeatureRecovery)
 	for i := range all {
 		d, gaps := &all[i], all[i].Lost
 		if len(r.Gaps) == 0 && !in.stateLost {
@@ -63,7 +62,7 @@ func (p *repair) judge(ctx context.Context, in *inspection, start, next meta.Off
 		if len(gaps) > 0 && gaps[0].First == start {
 			r.GivenUp, r.Start, gaps = gaps[0], gaps[0].Next, gaps[1:]
 		}
-		if mayReplace && d.Next > r.Start && (len(gaps) == 0 || p.GiveUpGaps) {
+		if d.Next > r.Start && (len(gaps) == 0 || p.GiveUpGaps) {
 			in.replace, r.GapsGivenUp = append(in.replace, d), r.GapsGivenUp || len(gaps) > 0
 			r.Rewritten += uint64(d.Next-d.First) - tiering.CountOffsets(d.Lost)
 		} else {

@@ -46,8 +46,8 @@ type Options struct {
 	Concurrency int           // how many large segments are uploaded at once
 	Hibernate   time.Duration // how long a shard is unused before it hibernates; 0 means never
 
-	// SharedBelow returns the size below which a tail goes into a pack, or 0 if none may.
-	SharedBelow func() int64
+	// SharedBelow is the size below which a tail goes into a pack. With 0, none does.
+	SharedBelow int64
 	// Backlogged reports whether so many packs wait to be indexed that small tails should get
 	// their own segments. Uploaded is called after each upload of a pack. Neither may block.
 	Backlogged func() bool

@@ -47,7 +47,7 @@ type repair struct {
 // RepairOptions say what a repair may do. The zero value only reports.
 type RepairOptions struct {
 	Apply bool
-	// GiveUpGaps also gives up lost records that follow intact ones. It needs [catalog.FeatureRecovery].
+	// GiveUpGaps also gives up lost records that follow intact ones.
 	GiveUpGaps bool
 	// Deep reads every record, however large the shard is.
 	Deep bool

@@ -5,7 +5,6 @@ import (
 	"iter"
 
 	"github.com/varve-io/varve/meta"
-	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/meta/entry"
 	"github.com/varve-io/varve/services/internal/replica"
 	"github.com/varve-io/varve/services/internal/storage/compaction"
@@ -28,7 +27,7 @@ func (p *repair) findDamage(ctx context.Context, in *inspection, start meta.Offs
 				return nil, err
 			}
 			return compaction.Deleter{
-				Codec: &p.a.compactions.codec, LargeBatches: opts.Catalog.Enabled(catalog.FeatureStreamOptions),
+				Codec:   &p.a.compactions.codec,
 				Aborted: aborted, Stable: transactions.Stable(m.NextOffset),
 			}.Apply(values, deletes)
 		}

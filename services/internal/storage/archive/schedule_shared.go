@@ -45,8 +45,8 @@ type sharedSchedule struct {
 
 // sharedBelow returns the size below which a tail goes into a pack now, or 0 if none does.
 func (a *Archiver) sharedBelow() int64 {
-	if o := &a.opts; o.SharedBelow != nil && (o.Backlogged == nil || !o.Backlogged()) {
-		return o.SharedBelow()
+	if o := &a.opts; o.Backlogged == nil || !o.Backlogged() {
+		return o.SharedBelow
 	}
 	return 0
 }

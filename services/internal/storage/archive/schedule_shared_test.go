@@ -11,7 +11,7 @@ import (
 // inSharingWorld is inWorld with packs turned on.
 func inSharingWorld(t *testing.T, test func(*testing.T, *world)) {
 	inWorld(t, func(t *testing.T, w *world) {
-		w.opts.SharedBelow = func() int64 { return testConfig.SegmentBytes / 2 }
+		w.opts.SharedBelow = testConfig.SegmentBytes / 2
 		test(t, w)
 	})
 }

@@ -64,7 +64,7 @@ func (lateMarkLog) Read(wal.ShardNumber, meta.LSN, int) ([]entry.Entry, error) {
 // Rows: S2
 func TestS2_NoSliceIsMarkedAfterAnUnconfirmedMark(t *testing.T) {
 	inWorld(t, func(t *testing.T, w *world) {
-		w.opts.Log, w.opts.SharedBelow = lateMarkLog{w.log}, func() int64 { return 1 << 20 }
+		w.opts.Log, w.opts.SharedBelow = lateMarkLog{w.log}, 1<<20
 		s := &lateMark{fakeShard: w.shard()}
 		s.tracker.shard, s.tracker.round = s, &roundState{}
 		r := newRound(&s.tracker)

@@ -32,7 +32,7 @@ func TestThePartOfAGzipBatchKeepsItsCodec(t *testing.T) {
 	binary.BigEndian.PutUint16(data[21:], uint16(batch.Gzip))
 
 	var part []byte
-	_, err = split(&codec, new(recompress.Compressor), false, entry.Entry{Payload: data}, func(r *batch.View) bool { return r.Offset == 1 }, func(e entry.Entry) bool {
+	_, err = split(&codec, new(recompress.Compressor), entry.Entry{Payload: data}, func(r *batch.View) bool { return r.Offset == 1 }, func(e entry.Entry) bool {
 		part = e.Payload
 		return true
 	})

@@ -13,9 +13,8 @@ import (
 
 // Deleter removes deleted values from the inputs of a compaction, for a repair that puts those back.
 type Deleter struct {
-	Codec        *batch.Codec
-	KeyBytes     int  // See [Job.KeyBytes].
-	LargeBatches bool // See [Job.LargeBatches].
+	Codec    *batch.Codec
+	KeyBytes int // See [Job.KeyBytes].
 
 	// A null value deletes nothing if it is aborted, or not below the first open record.
 	Aborted participant.Ranges
@@ -54,7 +53,7 @@ func (d Deleter) Apply(values, deletes iter.Seq2[entry.Entry, error]) (iter.Seq2
 		for e, err := range values {
 			more := false
 			if err == nil {
-				more, err = split(d.Codec, compressor, d.LargeBatches, e, keep, func(part entry.Entry) bool { return yield(part, nil) })
+				more, err = split(d.Codec, compressor, e, keep, func(part entry.Entry) bool { return yield(part, nil) })
 			}
 			if err != nil {
 				yield(entry.Entry{}, err)

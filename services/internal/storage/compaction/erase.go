@@ -73,5 +73,5 @@ func (j *Job) Erase(ctx context.Context, m *tiering.Manifest, purged func(*batch
 // Split yields the records of a feed's batch that keep accepts, as batches without gaps. It yields the batch itself
 // if keep accepts all. It may ask twice about a record, and reports whether yield wants more.
 func Split(codec *batch.Codec, e entry.Entry, keep func(*batch.View) bool, yield func(entry.Entry) bool) (more bool, err error) {
-	return split(codec, nil, false, e, keep, yield) // A feed's batches are not compressed.
+	return split(codec, nil, e, keep, yield) // A feed's batches are not compressed.
 }

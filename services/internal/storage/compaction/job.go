@@ -49,8 +49,6 @@ type Job struct {
 	KeyBytes int        // This is the memory for keys; 0 selects 64 MiB.
 	// Compressor writes the codecs that Codec only reads.
 	Compressor *recompress.Compressor
-	// LargeBatches allows the part of a split batch to exceed [batch.MaxBatch].
-	LargeBatches bool
 
 	// Decoding, unless it is nil, holds a token for each batch that is being read. Jobs share it.
 	Decoding chan struct{}

@@ -155,7 +155,7 @@ func (p *pass) filtered(ctx context.Context, inputs []meta.SegmentRef) iter.Seq2
 			for e, err := range entries {
 				more := false
 				if err == nil {
-					more, err = split(p.Codec, p.Compressor, p.LargeBatches, e, p.rule(aborted, &e), func(part entry.Entry) bool { return yield(part, nil) })
+					more, err = split(p.Codec, p.Compressor, e, p.rule(aborted, &e), func(part entry.Entry) bool { return yield(part, nil) })
 				}
 				if err != nil {
 					yield(entry.Entry{}, err)
@@ -170,7 +170,7 @@ func (p *pass) filtered(ctx context.Context, inputs []meta.SegmentRef) iter.Seq2
 
 // split yields the records of a batch that keep accepts, as batches without gaps. It yields the
 // batch itself if all of them survive. It reports whether yield wants more.
-func split(codec *batch.Codec, compressor *recompress.Compressor, large bool, e entry.Entry, keep func(*batch.View) bool, yield func(entry.Entry) bool) (more bool, err error) {
+func split(codec *batch.Codec, compressor *recompress.Compressor, e entry.Entry, keep func(*batch.View) bool, yield func(entry.Entry) bool) (more bool, err error) {
 	info, err := batch.Parse(e.Payload)
 	if err != nil {
 		return false, err
@@ -182,10 +182,7 @@ func split(codec *batch.Codec, compressor *recompress.Compressor, large bool, e 
 	if whole {
 		return yield(e), nil
 	}
-	s := splitter{codec: codec, compressor: compressor, seal: codec.Seal, source: e, info: info, yield: yield}
-	if large {
-		s.seal = codec.SealLarge
-	}
+	s := splitter{codec: codec, compressor: compressor, source: e, info: info, yield: yield}
 	if err := codec.Views(e.Payload, func(r *batch.View) bool {
 		if keep(r) {
 			s.add(r)
@@ -204,7 +201,6 @@ func split(codec *batch.Codec, compressor *recompress.Compressor, large bool, e 
 type splitter struct {
 	codec      *batch.Codec
 	compressor *recompress.Compressor
-	seal       func(*batch.Builder, batch.Compression, batch.Producer) ([]byte, error)
 	source     entry.Entry
 	info       batch.Info
 	yield      func(entry.Entry) bool
@@ -250,9 +246,9 @@ func (s *splitter) encode(producer batch.Producer) ([]byte, error) {
 		compression = batch.None
 	}
 	if compression == batch.None || compression == batch.Zstd {
-		return s.seal(&s.builder, compression, producer)
+		return s.codec.SealLarge(&s.builder, compression, producer)
 	}
-	plain, err := s.seal(&s.builder, batch.None, producer)
+	plain, err := s.codec.SealLarge(&s.builder, batch.None, producer)
 	if err != nil {
 		return nil, err
 	}

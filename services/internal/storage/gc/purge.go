@@ -18,8 +18,7 @@ import (
 )
 
 const (
-	tombstoneWorkers = 64
-	purgeWorkers     = 64
+	purgeWorkers = 64
 	// pollEvery is how often the catalog is read while purges are open, so that the share of a
 	// broker that has died is taken over soon.
 	pollEvery = 5 * time.Second

@@ -24,18 +24,15 @@ const (
 
 // nextBatch returns the purges whose tombstones are to be written together, if it is time for that.
 func (p *purger) nextBatch() (steps []step) {
-	size, limit := 1, tombstoneWorkers
-	if p.opts.Catalog.Enabled(catalog.FeatureDeletedNames) {
-		size, limit = batchSize, batchSize*parallelBatches
-		ready, running := p.plan.tombstones()
-		if ready == 0 || running+size > limit {
-			return nil
-		}
-		if ready < size && !p.allowPartialBatch() {
-			return nil
-		}
+	const limit = batchSize * parallelBatches
+	ready, running := p.plan.tombstones()
+	if ready == 0 || running+batchSize > limit {
+		return nil
 	}
-	for len(steps) < size {
+	if ready < batchSize && !p.allowPartialBatch() {
+		return nil
+	}
+	for len(steps) < batchSize {
 		s, ok := p.plan.next(needsTombstone, limit)
 		if !ok {
 			break
@@ -66,7 +63,7 @@ func (p *purger) takeBatch(ctx context.Context, steps []step) []stepResult {
 	writing, cancel := context.WithTimeout(ctx, bucketTimeout)
 	defer cancel()
 	var finished map[purgeID]bool
-	err := tombstone.Secure(writing, p.opts.Catalog, p.opts.Store, tombstonesOf(rows), true)
+	err := tombstone.Secure(writing, p.opts.Store, tombstonesOf(rows), true)
 	if err != nil {
 		_ = p.report.failed(ctx, opTombstone, fmt.Errorf("stream %s and %d others: %w", rows[0].Stream, len(rows)-1, err))
 	} else {

@@ -123,7 +123,7 @@ func (r *round) dropRepaired(ctx context.Context, in *plan.Input) error {
 			if err := r.opts.Catalog.NoteDamage(ctx, catalog.Damage{Shard: e.Shard, Offset: e.FirstOffset, State: catalog.DamageSuspected, Why: why}); err != nil {
 				return err
 			}
-		case needs[i] == notNeeded && r.opts.Catalog.Enabled(catalog.FeatureRecovery):
+		case needs[i] == notNeeded:
 			r.repaired[place{e.Pack, e.At}] = true
 			*e, r.retired[e.Pack] = e.HeaderOnly(), true
 			r.deletes.noteMoved(e.Shard)

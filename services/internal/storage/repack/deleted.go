@@ -84,7 +84,7 @@ func (r *round) findDeleted(ctx context.Context, shards []meta.ShardID, pins map
 	for _, note := range notes {
 		deleted[noted(note)] = deletion{noted: true, whole: note.Whole}
 	}
-	if tombstone.Batched(r.opts.Catalog, len(unknown)) { // A note is written only after its tombstone.
+	if tombstone.Batched(len(unknown)) { // A note is written only after its tombstone.
 		unknown = slices.DeleteFunc(unknown, func(id incarnation) bool { return deleted[id].noted })
 	}
 	unproven, err := r.proveTombstones(ctx, unknown)
@@ -124,7 +124,7 @@ func (r *round) deletedThrough(ctx context.Context, shards []meta.ShardID) (map[
 // which that failed. Without one, a restore would bring the stream back with whatever slices are left.
 func (r *round) proveTombstones(ctx context.Context, ids []incarnation) (unproven map[incarnation]bool, _ error) {
 	size := 1
-	if tombstone.Batched(r.opts.Catalog, len(ids)) {
+	if tombstone.Batched(len(ids)) {
 		size = len(ids)
 	}
 	batches := slices.Collect(slices.Chunk(ids, size))
@@ -136,7 +136,7 @@ func (r *round) proveTombstones(ctx context.Context, ids []incarnation) (unprove
 		for _, id := range batches[i] {
 			tombstones = append(tombstones, id.tombstone())
 		}
-		failures[i] = tombstone.Secure(ctx, r.opts.Catalog, r.opts.Store, tombstones, false)
+		failures[i] = tombstone.Secure(ctx, r.opts.Store, tombstones, false)
 	}); err != nil {
 		return nil, err
 	}

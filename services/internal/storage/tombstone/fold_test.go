@@ -85,7 +85,7 @@ func (w *world) delete(count int, created time.Time) []meta.Tombstone {
 		w.deleted = append(w.deleted, meta.Tombstone{Stream: name, Through: meta.Incarnation(meta.MicrosOf(created))})
 	}
 	w.must(w.cat.Import(w.Context(), catalog.Export{Tombstones: w.deleted[first:]}))
-	w.must(Secure(w.Context(), w.cat, w.store, w.deleted[first:], true))
+	w.must(Secure(w.Context(), w.store, w.deleted[first:], true))
 	return w.deleted[first:]
 }
 
@@ -157,7 +157,7 @@ func TestAFullFileStaysAndIsSearched(t *testing.T) {
 		for i := range fullFile {
 			w.deleted = append(w.deleted, meta.Tombstone{Stream: meta.StreamName{Namespace: "old", Name: fmt.Sprint(i)}, Through: 5})
 		}
-		w.must(Secure(w.Context(), w.cat, w.store, w.deleted, true))
+		w.must(Secure(w.Context(), w.store, w.deleted, true))
 		w.delete(1, time.Now())
 		w.days(3)
 		w.want(0, 4)

@@ -104,7 +104,7 @@ func (f *Folder) begin(ctx context.Context) (last catalog.FoldStart, now meta.Mi
 	ctx, cancel := context.WithTimeout(ctx, writeTimeout)
 	defer cancel()
 	cat := f.opts.Catalog
-	if elected, _ := f.opts.Elected(ctx); !elected || !cat.Enabled(catalog.FeatureDeletedNames) {
+	if elected, _ := f.opts.Elected(ctx); !elected {
 		return last, 0, false
 	}
 	rows, _, err := cat.TombstonesHandle().ListAll(ctx, meta.StreamName{}, busyRows)

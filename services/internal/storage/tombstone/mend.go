@@ -90,8 +90,8 @@ func storeLacking(ctx context.Context, cat *catalog.Catalog, store *tiering.Stor
 		return err
 	}
 	lacking := s.left()
-	if len(lacking) == 0 || Batched(cat, len(lacking)) {
-		return Secure(ctx, cat, store, lacking, true)
+	if len(lacking) == 0 || Batched(len(lacking)) {
+		return Secure(ctx, store, lacking, true)
 	}
 	return store.Mender().Tombstones(ctx, lacking, false) // Secure may remember that it has stored them.
 }

@@ -9,7 +9,6 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/varve-io/varve/meta"
-	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/tiering"
 )
 
@@ -27,13 +26,13 @@ const (
 )
 
 // Batched reports whether [Secure] stores so many tombstones together.
-func Batched(cat *catalog.Catalog, n int) bool {
-	return n >= MinBatch && cat.Enabled(catalog.FeatureDeletedNames)
+func Batched(n int) bool {
+	return n >= MinBatch
 }
 
 // Secure returns nil once the bucket has the given tombstones. Fresh says that it probably lacks them.
-func Secure(ctx context.Context, cat *catalog.Catalog, store *tiering.Store, tombstones []meta.Tombstone, fresh bool) error {
-	if Batched(cat, len(tombstones)) {
+func Secure(ctx context.Context, store *tiering.Store, tombstones []meta.Tombstone, fresh bool) error {
+	if Batched(len(tombstones)) {
 		for some := range slices.Chunk(tombstones, maxBatch) {
 			if err := tiering.NewTombstoneSet(tiering.TombstoneFile{}, some).Put(ctx, store); err != nil {
 				return err
@@ -51,7 +50,6 @@ func Secure(ctx context.Context, cat *catalog.Catalog, store *tiering.Store, tom
 
 // Writer lets concurrent deletes share their requests. It is safe for concurrent use.
 type Writer struct {
-	cat   *catalog.Catalog
 	store *tiering.Store
 	slots chan struct{}
 
@@ -66,17 +64,14 @@ type batch struct {
 }
 
 // NewWriter returns a writer.
-func NewWriter(cat *catalog.Catalog, store *tiering.Store) *Writer {
-	return &Writer{cat: cat, store: store, slots: make(chan struct{}, writerSlots)}
+func NewWriter(store *tiering.Store) *Writer {
+	return &Writer{store: store, slots: make(chan struct{}, writerSlots)}
 }
 
 // Write is [Secure] for the tombstone of a delete that has just happened. It has its own timeout, and goes on if ctx ends.
 func (w *Writer) Write(ctx context.Context, t meta.Tombstone) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), writeTimeout)
 	defer cancel()
-	if !w.cat.Enabled(catalog.FeatureDeletedNames) {
-		return w.store.Tombstones().Secure(ctx, t, true)
-	}
 	b, first := w.join(t)
 	if !first {
 		<-b.done
@@ -88,7 +83,7 @@ func (w *Writer) Write(ctx context.Context, t meta.Tombstone) error {
 	w.mu.Lock()
 	w.next = nil
 	w.mu.Unlock()
-	b.err = Secure(ctx, w.cat, w.store, b.tombstones, true)
+	b.err = Secure(ctx, w.store, b.tombstones, true)
 	return b.err
 }
 

@@ -26,7 +26,7 @@ type Host interface {
 	SendNotice(to meta.BrokerID, notice []byte)
 	// Space returns the free and the total bytes of the host's log, and the log's limit.
 	Space() (free, total, limit int64)
-	// LargestWrite returns the most bytes that the log takes at once, or 0 while other brokers may not read that field.
+	// LargestWrite returns the most bytes that the log takes at once.
 	LargestWrite() int64
 }
 

@@ -161,7 +161,7 @@ func TestOnlyChangesAreAnnounced(t *testing.T) {
 }
 
 func TestNoticeFormat(t *testing.T) {
-	notice := []byte{1, 2, 1, 0, 0, 0, 0, 0, 0, 4, 3, 0, 0, 0, 0, 0, 0}
+	notice := []byte{1, 2, 1, 0, 0, 0, 0, 0, 0, 4, 3, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0}
 	if got := noticeOf(0, 0x0304); !bytes.Equal(got, notice) {
 		t.Errorf("notice = %x, want %x", got, notice)
 	}

@@ -6,9 +6,9 @@ import (
 	"github.com/varve-io/varve/meta"
 )
 
-// A notice has three little-endian fields: u8 the log is full, u64 the sender's clock in
-// microseconds, and u64 the log's limit in bytes. A fourth, u64 [Host.LargestWrite], follows unless it is 0.
-// A later release may append fields.
+// A notice has four little-endian fields: u8 the log is full, u64 the sender's clock in microseconds,
+// u64 the log's limit in bytes, and u64 [Host.LargestWrite]. Release 0.5.0 leaves out the last one until
+// it has seen the upgrade to the baseline. A later release may append fields.
 
 // Full reports whether the host's own log is full, and returns the log's limit.
 func (l *Ledger) Full() (full bool, limit int64) {
@@ -72,8 +72,6 @@ func (l *Ledger) send(to meta.BrokerID, full bool, limit int64) {
 	}
 	notice = binary.LittleEndian.AppendUint64(notice, uint64(meta.MicrosOf(l.now())))
 	notice = binary.LittleEndian.AppendUint64(notice, uint64(limit))
-	if largest := l.host.LargestWrite(); largest > 0 {
-		notice = binary.LittleEndian.AppendUint64(notice, uint64(largest))
-	}
+	notice = binary.LittleEndian.AppendUint64(notice, uint64(l.host.LargestWrite()))
 	l.host.SendNotice(to, notice)
 }
