@@ -34,6 +34,10 @@ func (l Lineage) Counter() uint32 { return uint32(l) }
 // "no grant yet" and has no entry.
 type Epoch uint64
 
+// Revision is the version of the whole catalog: it goes up by one with every
+// transaction that changes something. Zero means "none".
+type Revision int64
+
 // LSN is an entry's position in its shard log, counted from 1. Zero means
 // "before the first entry".
 type LSN uint64

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/kvstore"
 )
 
 const (
@@ -72,7 +73,7 @@ func (a *Ancestors) UnmarshalJSON(data []byte) error {
 // NotePausedQueues records that an undelete has paused queues, so that the status looks for them.
 func (x Undeletes) NotePausedQueues(ctx context.Context) error {
 	now := meta.MicrosOf(x.c.opt.Now())
-	_, err := x.c.kv.Commit(ctx, Transaction{Essential: true, Then: []Op{{Key: keyQueuesPaused, Value: encodeNumber(uint64(now))}}})
+	_, err := x.c.kv.Commit(ctx, kvstore.Transaction{Essential: true, Then: []kvstore.Op{{Key: keyQueuesPaused, Value: encodeNumber(uint64(now))}}})
 	return err
 }
 

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/kvstore"
 )
 
 // BaselineLevel is the lowest format level at which this program serves. A new catalog has all features up to it,
@@ -64,25 +65,25 @@ func (b Baseline) Check(ctx context.Context) error {
 // Finalize finalizes the missing features in one transaction, which cannot be undone. From then on, a program that
 // lacks one can neither open the catalog nor register. Any number of brokers may call it at once.
 func (b Baseline) Finalize(ctx context.Context) error {
-	err := b.c.apply(ctx, "finalize the features of the baseline", func() (Transaction, error) {
+	err := b.c.apply(ctx, "finalize the features of the baseline", func() (kvstore.Transaction, error) {
 		// The counter is read before the brokers, so a registration that Check misses makes the comparison fail.
 		_, sameBrokers, _, err := b.c.counter(ctx, keyRegistrations)
 		if err != nil {
-			return Transaction{}, err
+			return kvstore.Transaction{}, err
 		}
 		if err := b.Check(ctx); err != nil {
-			return Transaction{}, err
+			return kvstore.Transaction{}, err
 		}
 		missing := b.Missing()
 		if len(missing) == 0 {
-			return Transaction{}, nil
+			return kvstore.Transaction{}, nil
 		}
 		level := max(b.c.Level(), BaselineLevel)
 		t := absent(featureRows(missing, level))
 		t.If = append(t.If, sameBrokers...)
 		// The level is written even if it stays the same, because that makes the journal begin a checkpoint.
-		t.Then = append(t.Then, Op{Key: keyLevel, Value: encodeNumber(uint64(level))})
-		t.Then = append(t.Then, Op{Key: keyBaselineSnapshot, Value: encodeNumber(uint64(level))})
+		t.Then = append(t.Then, kvstore.Op{Key: keyLevel, Value: encodeNumber(uint64(level))})
+		t.Then = append(t.Then, kvstore.Op{Key: keyBaselineSnapshot, Value: encodeNumber(uint64(level))})
 		return t, nil
 	})
 	if err != nil {
@@ -105,10 +106,10 @@ func featuresUpTo(level uint16) []string {
 }
 
 // featureRows returns the operations that record features as finalized in a cluster of a format level.
-func featureRows(names []string, level uint16) []Op {
-	ops := make([]Op, len(names))
+func featureRows(names []string, level uint16) []kvstore.Op {
+	ops := make([]kvstore.Op, len(names))
 	for i, name := range names {
-		ops[i] = Op{Key: featureKey(name), Value: encodeNumber(uint64(level))}
+		ops[i] = kvstore.Op{Key: featureKey(name), Value: encodeNumber(uint64(level))}
 	}
 	return ops
 }

@@ -3,17 +3,17 @@ package catalog_test
 import (
 	"context"
 
-	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/meta/kvstore"
 )
 
 // between does something once, just before the first transaction: after everything
 // that the transaction was computed from has been read.
 type between struct {
-	catalog.KV
+	kvstore.KV
 	do func()
 }
 
-func (b *between) Commit(ctx context.Context, t catalog.Transaction) (catalog.Result, error) {
+func (b *between) Commit(ctx context.Context, t kvstore.Transaction) (kvstore.Result, error) {
 	if do := b.do; do != nil {
 		b.do = nil
 		do()

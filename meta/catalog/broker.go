@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/kvstore"
 )
 
 // Brokers has the registrations of the running brokers, and the hints that they leave for each other.
@@ -18,7 +19,7 @@ type Brokers struct{ c *Catalog }
 type Session struct {
 	c     *Catalog
 	Row   BrokerRow
-	Lease LeaseID
+	Lease kvstore.LeaseID
 }
 
 // RegisterReplacing announces a running broker under a lease of ttl, at least 2 s, and
@@ -54,7 +55,7 @@ func (x Brokers) register(ctx context.Context, row BrokerRow, ttl time.Duration,
 	return &Session{c: x.c, Row: row, Lease: lease}, nil
 }
 
-func (x Brokers) registerOnce(ctx context.Context, row BrokerRow, lease LeaseID, exclusive bool) (BrokerRow, error) {
+func (x Brokers) registerOnce(ctx context.Context, row BrokerRow, lease kvstore.LeaseID, exclusive bool) (BrokerRow, error) {
 	if row.Level < x.c.Level() {
 		return row, meta.Errorf(meta.ErrFormatLevel, "broker %s supports format levels up to %d, but the cluster uses level %d: upgrade it", row.ID, row.Level, x.c.Level())
 	}
@@ -87,9 +88,9 @@ func (x Brokers) registerOnce(ctx context.Context, row BrokerRow, lease LeaseID,
 			return row, nil // an attempt of ours whose answer was lost
 		}
 	}
-	r, err := x.c.commit(ctx, Transaction{
-		If:   append(counted, unchanged(brokerKey(row.ID), kv.Mod, kv.Value)...),
-		Then: []Op{count, {Key: brokerKey(row.ID), Value: encodeBroker(row), Lease: lease}},
+	r, err := x.c.commit(ctx, kvstore.Transaction{
+		If:   append(counted, kvstore.Unchanged(brokerKey(row.ID), kv.Mod, kv.Value)...),
+		Then: []kvstore.Op{count, {Key: brokerKey(row.ID), Value: encodeBroker(row), Lease: lease}},
 	})
 	if err == nil && !r.Applied {
 		err = errRaced
@@ -99,7 +100,7 @@ func (x Brokers) registerOnce(ctx context.Context, row BrokerRow, lease LeaseID,
 }
 
 // Renew keeps the lease alive and checks that the registration is still this
-// one's. ErrLease: it is gone or somebody else's; register anew.
+// one's. kvstore.ErrLease: it is gone or somebody else's; register anew.
 func (s *Session) Renew(ctx context.Context) error {
 	if err := s.c.kv.KeepAlive(ctx, s.Lease); err != nil {
 		return err
@@ -109,7 +110,7 @@ func (s *Session) Renew(ctx context.Context) error {
 }
 
 // Update rewrites what the registration says. What others wrote into it meanwhile
-// (see [Brokers.Drain]) is lost. ErrLease as in Renew.
+// (see [Brokers.Drain]) is lost. kvstore.ErrLease as in Renew.
 func (s *Session) Update(ctx context.Context, row BrokerRow) error {
 	if row.ID != s.Row.ID || row.Storage != s.Row.Storage || row.Boot != s.Row.Boot || row.Start != s.Row.Start {
 		return meta.Invalidf("broker %s: an update cannot change the id, storage id or boot nonce of a registration", s.Row.ID)
@@ -128,17 +129,17 @@ func (s *Session) Update(ctx context.Context, row BrokerRow) error {
 }
 
 // registration reads what is stored, which must be this session's.
-func (s *Session) registration(ctx context.Context) (KeyValue, error) {
+func (s *Session) registration(ctx context.Context) (kvstore.KeyValue, error) {
 	kv, found, _, err := s.c.kv.Get(ctx, brokerKey(s.Row.ID))
 	if err == nil && (!found || kv.Lease != s.Lease) {
-		err = meta.Errorf(ErrLease, "broker %s: its registration was replaced or has ended", s.Row.ID)
+		err = meta.Errorf(kvstore.ErrLease, "broker %s: its registration was replaced or has ended", s.Row.ID)
 	}
 	return kv, err
 }
 
 // End takes the registration back, as a broker does that stops.
 func (s *Session) End(ctx context.Context) error {
-	if err := s.c.kv.Revoke(ctx, s.Lease); err != nil && !errors.Is(err, ErrLease) {
+	if err := s.c.kv.Revoke(ctx, s.Lease); err != nil && !errors.Is(err, kvstore.ErrLease) {
 		return err
 	}
 	return nil
@@ -163,19 +164,19 @@ func (x Brokers) List(ctx context.Context) ([]BrokerRow, error) {
 
 // readAll reads everything below a prefix at one revision, page by page; a
 // compaction between two pages starts it over.
-func readAll(ctx context.Context, kv KV, prefix string) ([]KeyValue, Revision, error) {
+func readAll(ctx context.Context, kv kvstore.KV, prefix string) ([]kvstore.KeyValue, meta.Revision, error) {
 	for {
 		items, at, err := readOnce(ctx, kv, prefix, 0)
-		if errors.Is(err, ErrCompacted) {
+		if errors.Is(err, kvstore.ErrCompacted) {
 			continue
 		}
 		return items, at, err
 	}
 }
 
-func readOnce(ctx context.Context, kv KV, prefix string, at Revision) ([]KeyValue, Revision, error) {
-	var all []KeyValue
-	r := RangeRequest{Prefix: prefix, Limit: 1000, Revision: at}
+func readOnce(ctx context.Context, kv kvstore.KV, prefix string, at meta.Revision) ([]kvstore.KeyValue, meta.Revision, error) {
+	var all []kvstore.KeyValue
+	r := kvstore.RangeRequest{Prefix: prefix, Limit: 1000, Revision: at}
 	for {
 		p, err := kv.Range(ctx, r)
 		if err != nil {

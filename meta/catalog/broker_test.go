@@ -10,6 +10,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/meta/kvstore"
 	"github.com/varve-io/varve/meta/memkv"
 )
 
@@ -112,7 +113,7 @@ func TestRegistration(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if err := first.Renew(ctx); !errors.Is(err, catalog.ErrLease) {
+		if err := first.Renew(ctx); !errors.Is(err, kvstore.ErrLease) {
 			t.Errorf("the replaced process was not told: %v", err)
 		}
 		if err := first.End(ctx); err != nil {
@@ -196,7 +197,7 @@ const nextLevel = catalog.LatestLevel + 1
 // two is a later release's feature, which needs the next format level.
 var two = map[string]uint16{"two": nextLevel}
 
-func finalize(t *testing.T, kv catalog.KV) error {
+func finalize(t *testing.T, kv kvstore.KV) error {
 	return reopen(t, kv, catalog.Options{Features: two}).FinalizeFeature(t.Context(), "two")
 }
 
@@ -243,7 +244,7 @@ func TestU2_WritersThatKnowTheLevelGoOn(t *testing.T) {
 // Rows: U2. An old writer goes on after the level was raised, in every transaction
 // it has.
 func TestU2_OutdatedWritersFail(t *testing.T) {
-	run := func(t *testing.T, kv catalog.KV, twins catalog.Twins) map[string]error {
+	run := func(t *testing.T, kv kvstore.KV, twins catalog.Twins) map[string]error {
 		ctx := t.Context()
 		old := setUp(t, kv, catalog.Options{Twins: twins})
 		row := grant(t, old, create(t, old, "a"), "b1")

@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/kvstore"
 )
 
 // These keys exist only in catalogs whose first broker knew them. The first release ignores them.
@@ -37,8 +38,8 @@ func (x BucketClaim) State(ctx context.Context) (state BucketState, err error) {
 	}
 	state.Location, state.Claimed = string(kv.Value), found || state.Registrations > 0
 	if !state.Claimed {
-		var page Page
-		page, err = x.c.kv.Range(ctx, RangeRequest{Prefix: dirNamespaces, Limit: 1})
+		var page kvstore.Page
+		page, err = x.c.kv.Range(ctx, kvstore.RangeRequest{Prefix: dirNamespaces, Limit: 1})
 		state.Claimed = len(page.Items) > 0
 	}
 	return state, err
@@ -54,9 +55,9 @@ func (x BucketClaim) Reserve(ctx context.Context, asking meta.BrokerID) (meta.Br
 
 // Release ends a broker's reservation. The broker must be sure that it wrote no claim.
 func (x BucketClaim) Release(ctx context.Context, claimant meta.BrokerID) error {
-	_, err := x.c.commit(ctx, Transaction{
-		If:   []Compare{{Kind: CompareValue, Key: keyClaimant, Value: []byte(claimant)}},
-		Then: []Op{{Key: keyClaimant, Delete: true}},
+	_, err := x.c.commit(ctx, kvstore.Transaction{
+		If:   []kvstore.Compare{{Kind: kvstore.CompareValue, Key: keyClaimant, Value: []byte(claimant)}},
+		Then: []kvstore.Op{{Key: keyClaimant, Delete: true}},
 	})
 	return err
 }
@@ -70,7 +71,7 @@ func (x BucketClaim) NoteWritten(ctx context.Context, location string) error {
 // putOnce writes a key unless it exists, and returns its value.
 func (c *Catalog) putOnce(ctx context.Context, key, value string) (string, error) {
 	return change(ctx, c, "write "+key, func() (string, error) {
-		r, err := c.commit(ctx, Transaction{If: unchanged(key, 0, nil), Then: []Op{{Key: key, Value: []byte(value)}}})
+		r, err := c.commit(ctx, kvstore.Transaction{If: kvstore.Unchanged(key, 0, nil), Then: []kvstore.Op{{Key: key, Value: []byte(value)}}})
 		if err != nil || r.Applied {
 			return value, err
 		}

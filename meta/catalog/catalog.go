@@ -15,6 +15,7 @@ import (
 	"github.com/cenkalti/backoff/v5"
 
 	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/kvstore"
 )
 
 // Level is the format level of the rows that no feature has changed. A cluster has at least
@@ -64,12 +65,12 @@ func (o Options) withDefaults() Options {
 
 // Catalog reads and changes the control plane's rows. Safe for concurrent use.
 type Catalog struct {
-	kv    KV
+	kv    kvstore.KV
 	pages *pagedKV // The same as kv.
 	opt   Options
-	level *atomic.Uint32 // format level transactions are written for; shared with Fenced copies
-	fence []Compare      // added to every transaction; ErrDeposed when they fail
-	given []Compare      // added to every transaction; an ordinary conflict when they fail
+	level *atomic.Uint32    // format level transactions are written for; shared with Fenced copies
+	fence []kvstore.Compare // added to every transaction; ErrDeposed when they fail
+	given []kvstore.Compare // added to every transaction; an ordinary conflict when they fail
 
 	enabled *sync.Map // names of the features seen finalized; shared with Fenced copies
 	space   *spaceByAccount
@@ -81,7 +82,7 @@ type Catalog struct {
 // Open returns the catalog of a store that [Initialize] has prepared. Errors:
 // meta.ErrNotFound when it was not, meta.ErrFormatLevel when it is written by a
 // higher level than this process knows.
-func Open(ctx context.Context, kv KV, opt Options) (*Catalog, error) {
+func Open(ctx context.Context, kv kvstore.KV, opt Options) (*Catalog, error) {
 	pages := newPagedKV(kv)
 	c := &Catalog{kv: pages, pages: pages, opt: opt.withDefaults(), level: new(atomic.Uint32), enabled: new(sync.Map), space: new(spaceByAccount), memos: new(memos)}
 	c.creations = &creationQueues{byNamespace: map[string]*creationQueue{}}
@@ -102,7 +103,7 @@ func (c *Catalog) Fenced(e Election) *Catalog {
 	if c.opt.Twins.ControlDeposed {
 		return &d
 	}
-	d.fence = append(d.fence[:len(d.fence):len(d.fence)], unchanged(keyController, e.Revision, []byte(e.Broker))...)
+	d.fence = append(d.fence[:len(d.fence):len(d.fence)], kvstore.Unchanged(keyController, e.Revision, []byte(e.Broker))...)
 	return &d
 }
 
@@ -111,7 +112,7 @@ func (c *Catalog) Fenced(e Election) *Catalog {
 // meanwhile is a meta.ErrConflict.
 func (c *Catalog) Given(b BrokerRow) *Catalog {
 	d := *c
-	d.given = append(d.given[:len(d.given):len(d.given)], unchanged(brokerKey(b.ID), b.Revision, encodeBroker(b))...)
+	d.given = append(d.given[:len(d.given):len(d.given)], kvstore.Unchanged(brokerKey(b.ID), b.Revision, encodeBroker(b))...)
 	return &d
 }
 
@@ -144,14 +145,14 @@ func (c *Catalog) ReloadLevel(ctx context.Context) error {
 // tells a level that moved beyond this program, or a lost election, from an ordinary
 // conflict. applied is false only for an ordinary conflict; one that the program knows is
 // such a conflict, too, as what was read has to be judged anew by it.
-func (c *Catalog) commit(ctx context.Context, t Transaction) (Result, error) {
+func (c *Catalog) commit(ctx context.Context, t kvstore.Transaction) (kvstore.Result, error) {
 	level, guarded := encodeNumber(uint64(c.Level())), !c.opt.Twins.NoLevelGuard
-	guards := make([]Compare, 0, len(t.If)+len(c.fence)+len(c.given)+1)
+	guards := make([]kvstore.Compare, 0, len(t.If)+len(c.fence)+len(c.given)+1)
 	if guarded {
-		guards = append(guards, Compare{Kind: CompareValue, Key: keyLevel, Value: level})
+		guards = append(guards, kvstore.Compare{Kind: kvstore.CompareValue, Key: keyLevel, Value: level})
 	}
 	guards = append(append(append(guards, c.fence...), c.given...), t.If...)
-	r, err := c.commitWithinQuota(ctx, Transaction{If: guards, Then: t.Then})
+	r, err := c.commitWithinQuota(ctx, kvstore.Transaction{If: guards, Then: t.Then})
 	if err != nil || r.Applied {
 		return r, err
 	}
@@ -167,23 +168,11 @@ func (c *Catalog) commit(ctx context.Context, t Transaction) (Result, error) {
 		return r, meta.Errorf(meta.ErrFormatLevel, "the cluster's format level is now %s, but the request was prepared for level %s: nothing was changed", clip(string(found.Value)), level)
 	}
 	for _, f := range c.fence {
-		if found := r.Found[f.Key]; f.Kind == CompareMod && found.Mod != f.Revision || f.Kind == CompareValue && !bytes.Equal(found.Value, f.Value) {
+		if found := r.Found[f.Key]; f.Kind == kvstore.CompareMod && found.Mod != f.Revision || f.Kind == kvstore.CompareValue && !bytes.Equal(found.Value, f.Value) {
 			return r, ErrDeposed
 		}
 	}
 	return r, nil
-}
-
-// unchanged is the comparison behind every "as it was read": the key's revision and
-// its bytes (none when it was absent, revision 0). The bytes are for a store that
-// was rewound: it counts the same revisions again, for other writes, and a
-// transaction computed before must not take one of those for the row it had read.
-func unchanged(key string, at Revision, value []byte) []Compare {
-	guards := []Compare{{Kind: CompareMod, Key: key, Revision: at}}
-	if at != 0 {
-		guards = append(guards, Compare{Kind: CompareValue, Key: key, Value: value})
-	}
-	return guards
 }
 
 // change runs attempt until it is done, lost for good, or the time is up. An
@@ -199,7 +188,7 @@ func change[T any](ctx context.Context, c *Catalog, what string, attempt func() 
 		switch {
 		case err == nil:
 			return v, nil
-		case errors.Is(err, ErrClosed): // No further attempt can learn the outcome of an earlier one.
+		case errors.Is(err, kvstore.ErrClosed): // No further attempt can learn the outcome of an earlier one.
 			return v, backoff.Permanent(err)
 		case errors.Is(err, meta.ErrUnknown):
 			unknown = true
@@ -253,7 +242,7 @@ var errRaced = errors.New("lost a compare-and-swap")
 
 func encodeNumber(n uint64) []byte { return strconv.AppendUint(nil, n, 10) }
 
-func decodeNumber(kv KeyValue) (uint64, error) {
+func decodeNumber(kv kvstore.KeyValue) (uint64, error) {
 	n, err := strconv.ParseUint(string(kv.Value), 10, 64)
 	if err != nil || !bytes.Equal(encodeNumber(n), kv.Value) {
 		return 0, meta.Errorf(meta.ErrCorrupt, "catalog key %q holds %q: want a decimal number", kv.Key, clip(string(kv.Value)))

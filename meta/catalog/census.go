@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/kvstore"
 )
 
 // censusWait is how long a census waits for its watch before it reads the rows again.
@@ -32,8 +33,8 @@ type Census struct {
 	seed   maphash.Seed
 	counts map[placementKey]*Placement
 	shards map[uint64]*Placement // By [Census.slot].
-	watch  Watch                 // It covers all keys, so that it reports every revision. It may be nil.
-	at     Revision              // The counts include all changes up to here.
+	watch  kvstore.Watch         // It covers all keys, so that it reports every revision. It may be nil.
+	at     meta.Revision         // The counts include all changes up to here.
 	unused int                   // The events since the last request.
 }
 
@@ -52,7 +53,7 @@ func (s *Census) Run(ctx context.Context) error {
 	defer close(s.stopped)
 	defer s.reset()
 	for {
-		var changes <-chan Changes
+		var changes <-chan kvstore.Changes
 		if s.watch != nil {
 			changes = s.watch.C()
 		}
@@ -124,7 +125,7 @@ func (s *Census) read(ctx context.Context, visit func()) error {
 	case s.requests <- request:
 		return <-done
 	case <-s.stopped:
-		err = ErrClosed
+		err = kvstore.ErrClosed
 	case <-ctx.Done():
 		err = ctx.Err()
 	}
@@ -132,7 +133,7 @@ func (s *Census) read(ctx context.Context, visit func()) error {
 }
 
 // catchUp applies the changes up to a revision, and reports whether that was possible.
-func (s *Census) catchUp(to Revision) bool {
+func (s *Census) catchUp(to meta.Revision) bool {
 	for timeout := time.After(censusWait); s.watch != nil && s.at < to; {
 		select {
 		case ch, ok := <-s.watch.C():
@@ -168,7 +169,7 @@ func (s *Census) count(ctx, running context.Context) (err error) {
 }
 
 // apply reports false if a row cannot be decoded.
-func (s *Census) apply(ch Changes) bool {
+func (s *Census) apply(ch kvstore.Changes) bool {
 	for _, e := range ch.Events {
 		if !strings.HasPrefix(e.KV.Key, dirShards) {
 			continue

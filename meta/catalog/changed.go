@@ -3,6 +3,9 @@ package catalog
 import (
 	"context"
 	"errors"
+
+	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/kvstore"
 )
 
 // Area is a part of the catalog that one can wait for.
@@ -38,7 +41,7 @@ func (a Area) prefix() string {
 
 // Revision is the catalog's revision now. Read it before the rows that [Catalog.Changed]
 // is to watch over, so that nothing falls between.
-func (c *Catalog) Revision(ctx context.Context) (Revision, error) {
+func (c *Catalog) Revision(ctx context.Context) (meta.Revision, error) {
 	_, _, at, err := c.kv.Get(ctx, keyCluster)
 	return at, err
 }
@@ -51,7 +54,7 @@ const maxWatchLag = 256
 // revision up to which the caller, who now reads the area, has been told: pass it
 // the next time. Revision 0 says that nothing was read yet: it returns at once. A gap (a compaction, a rewind, a dropped watch, many revisions) counts as a change,
 // so that the wait never sleeps through one.
-func (c *Catalog) Changed(ctx context.Context, a Area, after Revision) (Revision, error) {
+func (c *Catalog) Changed(ctx context.Context, a Area, after meta.Revision) (meta.Revision, error) {
 	now, err := c.Revision(ctx)
 	if err != nil {
 		return after, err
@@ -72,7 +75,7 @@ func (c *Catalog) Changed(ctx context.Context, a Area, after Revision) (Revision
 	if ctx.Err() != nil {
 		return after, ctx.Err()
 	}
-	if err := w.Err(); errors.Is(err, ErrClosed) {
+	if err := w.Err(); errors.Is(err, kvstore.ErrClosed) {
 		return after, err
 	}
 	return now, nil

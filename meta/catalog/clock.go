@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/kvstore"
 )
 
 // keyClock holds the time that a broker with a verified clock reported last. It is only a
@@ -26,12 +27,12 @@ func (x Clock) Verified(ctx context.Context) (meta.Micros, error) {
 // NoteVerified records a time that is known to have been reached. A broker that starts
 // compares its clock with it.
 func (x Clock) NoteVerified(ctx context.Context, t meta.Micros) error {
-	_, err := x.c.commit(ctx, Transaction{Then: []Op{{Key: keyClock, Value: encodeNumber(uint64(max(t, 1)))}}})
+	_, err := x.c.commit(ctx, kvstore.Transaction{Then: []kvstore.Op{{Key: keyClock, Value: encodeNumber(uint64(max(t, 1)))}}})
 	return err
 }
 
 // Any reports whether any stream exists.
 func (x Streams) Any(ctx context.Context) (bool, error) {
-	p, err := x.c.kv.Range(ctx, RangeRequest{Prefix: dirStreams, Limit: 1})
+	p, err := x.c.kv.Range(ctx, kvstore.RangeRequest{Prefix: dirStreams, Limit: 1})
 	return len(p.Items) > 0, err
 }

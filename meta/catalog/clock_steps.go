@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/kvstore"
 )
 
 // keyClockSteps holds the steps that an unverified clock has made. Like [keyClock] it is only a hint.
@@ -25,7 +26,7 @@ type clockSteps struct {
 
 // NoteSteps is [Clock.NoteVerified] for a broker whose wall clock is ahead of that time.
 func (x Clock) NoteSteps(ctx context.Context, reached meta.Micros, steps []ClockStep) error {
-	_, err := x.c.commit(ctx, Transaction{Then: []Op{
+	_, err := x.c.commit(ctx, kvstore.Transaction{Then: []kvstore.Op{
 		{Key: keyClock, Value: encodeNumber(uint64(reached))},
 		{Key: keyClockSteps, Value: encode(clockSteps{reached, steps})},
 	}})

@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/kvstore"
 )
 
 // Initialize writes the cluster's row into an empty store, once. With a cluster
@@ -11,14 +12,14 @@ import (
 // caller to compare ids. A store that holds other keys but no cluster is refused.
 //
 // The cluster has all features of want.Level, and at least those of [BaselineLevel].
-func Initialize(ctx context.Context, kv KV, want Cluster) (Cluster, error) {
+func Initialize(ctx context.Context, kv kvstore.KV, want Cluster) (Cluster, error) {
 	if want.ID.IsZero() {
 		return Cluster{}, meta.Invalidf("a cluster needs an id")
 	}
 	want.Level = max(want.Level, BaselineLevel)
-	t := Transaction{
-		If: []Compare{{Kind: CompareEmpty, Key: ""}},
-		Then: []Op{
+	t := kvstore.Transaction{
+		If: []kvstore.Compare{{Kind: kvstore.CompareEmpty, Key: ""}},
+		Then: []kvstore.Op{
 			{Key: keyCluster, Value: encodeCluster(want)},
 			{Key: keyLevel, Value: encodeNumber(uint64(want.Level))},
 			{Key: keyRegistrations, Value: encodeNumber(0)},
@@ -27,7 +28,7 @@ func Initialize(ctx context.Context, kv KV, want Cluster) (Cluster, error) {
 	}
 	t.Then = append(t.Then, featureRows(featuresUpTo(want.Level), want.Level)...)
 	if want.Restoring {
-		t.Then = append(t.Then, Op{Key: keyRestoring, Value: encodeNumber(1)})
+		t.Then = append(t.Then, kvstore.Op{Key: keyRestoring, Value: encodeNumber(1)})
 	}
 	if _, err := kv.Commit(ctx, t); err != nil {
 		return Cluster{}, err
@@ -38,7 +39,7 @@ func Initialize(ctx context.Context, kv KV, want Cluster) (Cluster, error) {
 // Cluster reads the cluster's row and level.
 func (c *Catalog) Cluster(ctx context.Context) (Cluster, error) { return readCluster(ctx, c.kv) }
 
-func readCluster(ctx context.Context, kv KV) (Cluster, error) {
+func readCluster(ctx context.Context, kv kvstore.KV) (Cluster, error) {
 	row, found, _, err := kv.Get(ctx, keyCluster)
 	if err != nil {
 		return Cluster{}, err
@@ -69,7 +70,7 @@ func readCluster(ctx context.Context, kv KV) (Cluster, error) {
 // Finish ends the state [Cluster.Restoring]. Again is harmless.
 func (x Restore) Finish(ctx context.Context) error {
 	_, err := change(ctx, x.c, "end the restore", func() (struct{}, error) {
-		_, err := x.c.commit(ctx, Transaction{Then: []Op{{Key: keyRestoring, Delete: true}}})
+		_, err := x.c.commit(ctx, kvstore.Transaction{Then: []kvstore.Op{{Key: keyRestoring, Delete: true}}})
 		return struct{}{}, err
 	})
 	return err
@@ -83,7 +84,7 @@ func (x Restore) Inherit(ctx context.Context) error {
 		if err != nil {
 			return struct{}{}, err
 		}
-		_, err = x.c.commit(ctx, Transaction{Then: []Op{{Key: keyInherited, Value: encodeNumber(uint64(meta.NewLineage(cl.Generation, 0)))}}})
+		_, err = x.c.commit(ctx, kvstore.Transaction{Then: []kvstore.Op{{Key: keyInherited, Value: encodeNumber(uint64(meta.NewLineage(cl.Generation, 0)))}}})
 		return struct{}{}, err
 	})
 	return err
@@ -115,9 +116,9 @@ func (x Restore) RaiseFloor(ctx context.Context, floor meta.Incarnation) error {
 			return struct{}{}, err
 		}
 		cl.Floor = floor
-		r, err := x.c.commit(ctx, Transaction{
-			If:   unchanged(keyCluster, kv.Mod, kv.Value),
-			Then: []Op{{Key: keyCluster, Value: encodeCluster(cl)}},
+		r, err := x.c.commit(ctx, kvstore.Transaction{
+			If:   kvstore.Unchanged(keyCluster, kv.Mod, kv.Value),
+			Then: []kvstore.Op{{Key: keyCluster, Value: encodeCluster(cl)}},
 		})
 		if err == nil && !r.Applied {
 			err = errRaced
@@ -128,7 +129,7 @@ func (x Restore) RaiseFloor(ctx context.Context, floor meta.Incarnation) error {
 }
 
 // counter reads a counter and prepares its increment.
-func (c *Catalog) counter(ctx context.Context, key string) (now uint64, guard []Compare, put Op, err error) {
+func (c *Catalog) counter(ctx context.Context, key string) (now uint64, guard []kvstore.Compare, put kvstore.Op, err error) {
 	kv, found, _, err := c.kv.Get(ctx, key)
 	if err != nil {
 		return 0, guard, put, err
@@ -138,5 +139,5 @@ func (c *Catalog) counter(ctx context.Context, key string) (now uint64, guard []
 			return 0, guard, put, err
 		}
 	}
-	return now, unchanged(key, kv.Mod, kv.Value), Op{Key: key, Value: encodeNumber(now + 1)}, nil
+	return now, kvstore.Unchanged(key, kv.Mod, kv.Value), kvstore.Op{Key: key, Value: encodeNumber(now + 1)}, nil
 }

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/kvstore"
 )
 
 // MaxRow bounds one row's bytes; it is checked before a row is decoded.
@@ -113,7 +114,7 @@ func encode(wire any) []byte {
 
 // decode reads a row strictly: bounded, no unknown fields, and only in the form
 // that encode writes. Errors are meta.ErrCorrupt and name the key.
-func decode[W any](kv KeyValue, most uint16, level func(*W) uint16) (W, error) {
+func decode[W any](kv kvstore.KeyValue, most uint16, level func(*W) uint16) (W, error) {
 	var w W
 	if len(kv.Value) > MaxRow {
 		return w, meta.Errorf(meta.ErrCorrupt, "catalog key %q has %d bytes: at most %d", kv.Key, len(kv.Value), MaxRow)
@@ -132,12 +133,12 @@ func decode[W any](kv KeyValue, most uint16, level func(*W) uint16) (W, error) {
 	return w, nil
 }
 
-func corrupt(kv KeyValue, err error) error {
+func corrupt(kv kvstore.KeyValue, err error) error {
 	return meta.Errorf(meta.ErrCorrupt, "catalog key %q: %w", kv.Key, err)
 }
 
 // misplaced says that a row names something else than its key.
-func misplaced(kv KeyValue, names string) error {
+func misplaced(kv kvstore.KeyValue, names string) error {
 	return meta.Errorf(meta.ErrCorrupt, "catalog key %q holds the row of %s", kv.Key, names)
 }
 
@@ -145,7 +146,7 @@ func encodeCluster(c Cluster) []byte {
 	return encode(clusterWire{Level: 1, ID: c.ID.String(), Generation: c.Generation, Floor: c.Floor})
 }
 
-func decodeCluster(kv KeyValue) (Cluster, error) {
+func decodeCluster(kv kvstore.KeyValue) (Cluster, error) {
 	w, err := decode(kv, Level, func(w *clusterWire) uint16 { return w.Level })
 	if err != nil {
 		return Cluster{}, err
@@ -161,7 +162,7 @@ func encodeNamespace(n NamespaceRow) []byte {
 	return encode(namespaceWire{Level: n.Config.level(), Name: n.Name, Config: n.Config, Created: n.Created, Request: n.Request})
 }
 
-func decodeNamespace(kv KeyValue) (NamespaceRow, error) {
+func decodeNamespace(kv kvstore.KeyValue) (NamespaceRow, error) {
 	w, err := decode(kv, migrationLevel, func(w *namespaceWire) uint16 { return w.Level })
 	if err != nil {
 		return NamespaceRow{}, err
@@ -190,10 +191,10 @@ func EncodeStream(s StreamRow) []byte {
 
 // DecodeStream is the inverse of [EncodeStream]; Revision stays zero.
 func DecodeStream(b []byte) (StreamRow, error) {
-	return decodeStream(KeyValue{Key: "(stream row)", Value: b})
+	return decodeStream(kvstore.KeyValue{Key: "(stream row)", Value: b})
 }
 
-func decodeStream(kv KeyValue) (StreamRow, error) {
+func decodeStream(kv kvstore.KeyValue) (StreamRow, error) {
 	w, err := decode(kv, safeDefaultsLevel, func(w *streamWire) uint16 { return w.Level })
 	if err != nil {
 		return StreamRow{}, err
@@ -218,7 +219,7 @@ func encodeTombstone(t meta.Tombstone) []byte {
 	return encode(tombstoneWire{Level: Level, Through: t.Through})
 }
 
-func decodeTombstone(kv KeyValue) (meta.Tombstone, error) {
+func decodeTombstone(kv kvstore.KeyValue) (meta.Tombstone, error) {
 	w, err := decode(kv, Level, func(w *tombstoneWire) uint16 { return w.Level })
 	if err != nil {
 		return meta.Tombstone{}, err
@@ -261,11 +262,13 @@ func encodeShard(s ShardRow) []byte {
 }
 
 // decodeShard reads a row stored under shards/ or by-broker/.
-func decodeShard(kv KeyValue) (ShardRow, error) { return decodeShardWith(kv, ShardRow.validate) }
+func decodeShard(kv kvstore.KeyValue) (ShardRow, error) {
+	return decodeShardWith(kv, ShardRow.validate)
+}
 
 // decodeExportedShard reads a row of an export. Releases 1d48396 and b829839a exported an empty
 // shard without its lineage if another broker led it. Such a row names no object, so it is accepted.
-func decodeExportedShard(kv KeyValue) (ShardRow, error) {
+func decodeExportedShard(kv kvstore.KeyValue) (ShardRow, error) {
 	return decodeShardWith(kv, func(s ShardRow) error {
 		if s.Lineage == 0 && bytes.Equal(kv.Value, encodeShard(ShardRow{ID: s.ID, State: ShardCreated})) {
 			return nil
@@ -274,7 +277,7 @@ func decodeExportedShard(kv KeyValue) (ShardRow, error) {
 	})
 }
 
-func decodeShardWith(kv KeyValue, validate func(ShardRow) error) (ShardRow, error) {
+func decodeShardWith(kv kvstore.KeyValue, validate func(ShardRow) error) (ShardRow, error) {
 	var err error
 	w, ok := scanShard(kv.Value)
 	if !ok {
@@ -333,7 +336,7 @@ func encodeBroker(b BrokerRow) []byte {
 	return encode(w)
 }
 
-func decodeBroker(kv KeyValue) (BrokerRow, error) {
+func decodeBroker(kv kvstore.KeyValue) (BrokerRow, error) {
 	w, err := decode(kv, Level, func(w *brokerWire) uint16 { return w.Level })
 	if err != nil {
 		return BrokerRow{}, err
@@ -355,7 +358,7 @@ func encodeCopy(c CopyRow) []byte {
 	return encode(copyWire{Level: Level, Storage: c.Storage.String(), Broker: c.Broker, Start: c.Start, Boot: c.Boot, Synced: c.Synced})
 }
 
-func decodeCopy(kv KeyValue) (CopyRow, error) {
+func decodeCopy(kv kvstore.KeyValue) (CopyRow, error) {
 	w, err := decode(kv, Level, func(w *copyWire) uint16 { return w.Level })
 	if err != nil {
 		return CopyRow{}, err

@@ -11,6 +11,7 @@ import (
 
 	"github.com/varve-io/varve/infra/testkit/golden"
 	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/kvstore"
 )
 
 var (
@@ -53,8 +54,8 @@ func sampleExport() Export {
 
 // Rows: U3. Rows of the first level.
 func TestU3_GoldenRows(t *testing.T) {
-	read := func(key, name string, written []byte) KeyValue {
-		return KeyValue{Key: key, Value: golden.File(t, 1, name, written)}
+	read := func(key, name string, written []byte) kvstore.KeyValue {
+		return kvstore.KeyValue{Key: key, Value: golden.File(t, 1, name, written)}
 	}
 	export := sampleExport()
 	if got, err := DecodeExport(read("", "export.txt", export.Encode()).Value); err != nil || !cmp.Equal(got, export) {
@@ -128,7 +129,7 @@ func TestRowsAreReadStrictly(t *testing.T) {
 		if bad == row {
 			t.Fatalf("%s: the row was not changed", name)
 		}
-		_, err := decodeShard(KeyValue{Key: key, Value: []byte(bad)})
+		_, err := decodeShard(kvstore.KeyValue{Key: key, Value: []byte(bad)})
 		if !errors.Is(err, meta.ErrCorrupt) && !errors.Is(err, meta.ErrFormatLevel) {
 			t.Errorf("%s: %v", name, err)
 		} else if name != "storage id" && !strings.Contains(err.Error(), key) {
@@ -136,7 +137,7 @@ func TestRowsAreReadStrictly(t *testing.T) {
 		}
 	}
 	higher := strings.Replace(row, `"level":1`, fmt.Sprintf(`"level":%d`, Level+1), 1)
-	if _, err := decodeShard(KeyValue{Key: key, Value: []byte(higher)}); !errors.Is(err, meta.ErrFormatLevel) {
+	if _, err := decodeShard(kvstore.KeyValue{Key: key, Value: []byte(higher)}); !errors.Is(err, meta.ErrFormatLevel) {
 		t.Errorf("a higher level: %v", err)
 	}
 }
@@ -156,17 +157,17 @@ func FuzzDecode(f *testing.F) {
 				t.Errorf("%s: encode(decode(x)) is not x", what)
 			}
 		}
-		s, err := decodeShard(KeyValue{Key: shardKey(shardA), Value: b})
+		s, err := decodeShard(kvstore.KeyValue{Key: shardKey(shardA), Value: b})
 		again("shard", err, func() []byte { return encodeShard(s) })
 		r, err := DecodeStream(b)
 		again("stream", err, func() []byte { return EncodeStream(r) })
 		x, err := DecodeExport(b)
 		again("export", err, x.Encode)
-		c, err := decodeCopy(KeyValue{Key: copyKey(memberA.Storage), Value: b})
+		c, err := decodeCopy(kvstore.KeyValue{Key: copyKey(memberA.Storage), Value: b})
 		again("copy", err, func() []byte { return encodeCopy(c) })
-		k, err := decodeBroker(KeyValue{Key: brokerKey("b1"), Value: b})
+		k, err := decodeBroker(kvstore.KeyValue{Key: brokerKey("b1"), Value: b})
 		again("broker", err, func() []byte { return encodeBroker(k) })
-		n, err := decodeNamespace(KeyValue{Key: namespaceKey("logs"), Value: b})
+		n, err := decodeNamespace(kvstore.KeyValue{Key: namespaceKey("logs"), Value: b})
 		again("namespace", err, func() []byte { return encodeNamespace(n) })
 	})
 }

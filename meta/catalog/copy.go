@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/kvstore"
 )
 
 // DataDirs remembers what each data directory has reported, by its storage id. That shows when a directory was
@@ -75,9 +76,9 @@ func (x DataDirs) Register(ctx context.Context, report CopyRow) (Verdict, string
 		if v == Stranger || was != nil && seen.saysAll(put) {
 			return answer{v, why}, nil
 		}
-		r, err := x.c.commit(ctx, Transaction{
-			If:   unchanged(copyKey(report.Storage), seen.Revision, encodeCopy(seen)),
-			Then: []Op{{Key: copyKey(report.Storage), Value: encodeCopy(put)}},
+		r, err := x.c.commit(ctx, kvstore.Transaction{
+			If:   kvstore.Unchanged(copyKey(report.Storage), seen.Revision, encodeCopy(seen)),
+			Then: []kvstore.Op{{Key: copyKey(report.Storage), Value: encodeCopy(put)}},
 		})
 		if err == nil && !r.Applied {
 			err = errRaced
@@ -130,6 +131,6 @@ func (x DataDirs) Get(ctx context.Context, id meta.StorageID) (CopyRow, error) {
 
 // Forget removes what is kept of a storage id that is gone for good.
 func (x DataDirs) Forget(ctx context.Context, id meta.StorageID) error {
-	_, err := x.c.commit(ctx, Transaction{Then: []Op{{Key: copyKey(id), Delete: true}}})
+	_, err := x.c.commit(ctx, kvstore.Transaction{Then: []kvstore.Op{{Key: copyKey(id), Delete: true}}})
 	return err
 }

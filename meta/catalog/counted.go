@@ -8,6 +8,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/internal/readscope"
+	"github.com/varve-io/varve/meta/kvstore"
 )
 
 // This file combines the creations of a namespace that has a quota on its rows. Each of them raises the same counts,
@@ -15,20 +16,20 @@ import (
 
 // A combined transaction has at most this many comparisons, operations and bytes, which leaves space for the guards of the
 // format level and of pages.
-const combinedSteps, combinedBytes = MaxOps * 5 / 8, MaxRequestBytes / 8
+const combinedSteps, combinedBytes = kvstore.MaxOps * 5 / 8, kvstore.MaxRequestBytes / 8
 
 // creation is a transaction that adds rows, without its changes of the counts.
 type creation struct {
 	ctx    context.Context
-	change Transaction
+	change kvstore.Transaction
 	added  Usage
 
 	done   chan struct{} // Closed after the next fields are set.
-	result Result
+	result kvstore.Result
 	err    error
 }
 
-func (c *creation) end(r Result, err error) {
+func (c *creation) end(r kvstore.Result, err error) {
 	c.result, c.err = r, err
 	close(c.done)
 }
@@ -110,13 +111,13 @@ type footprint struct {
 }
 
 // add reports false for a transaction that does not fit, or whose order among the others matters.
-func (f *footprint) add(t Transaction) bool {
+func (f *footprint) add(t kvstore.Transaction) bool {
 	if f.compares+len(t.If) > combinedSteps || f.ops+len(t.Then) > combinedSteps {
 		return false
 	}
 	size := f.bytes
 	for _, c := range t.If {
-		if c.Kind == CompareEmpty || f.written[c.Key] {
+		if c.Kind == kvstore.CompareEmpty || f.written[c.Key] {
 			return false
 		}
 		size += len(c.Key) + len(c.Value)
@@ -144,7 +145,7 @@ func (f *footprint) add(t Transaction) bool {
 
 // commitCounted is [Catalog.commit] for a transaction that adds rows to a namespace with limits. It raises the counts
 // too. If the limits do not allow the rows, the transaction is not applied, and [rowCounts.reserve] says why.
-func (x rowCounts) commitCounted(ctx context.Context, namespace string, added Usage, t Transaction) (Result, error) {
+func (x rowCounts) commitCounted(ctx context.Context, namespace string, added Usage, t kvstore.Transaction) (kvstore.Result, error) {
 	own := &creation{ctx: ctx, change: t, added: added, done: make(chan struct{})}
 	if len(x.c.fence)+len(x.c.given) > 0 { // These guards must not apply to other callers.
 		x.commitTogether(namespace, []*creation{own})
@@ -167,13 +168,13 @@ func (x rowCounts) commitCounted(ctx context.Context, namespace string, added Us
 	case <-ctx.Done():
 	}
 	if x.c.creations.leave(namespace, own) {
-		return Result{}, meta.Errorf(meta.ErrUnavailable, "catalog: %w", ctx.Err())
+		return kvstore.Result{}, meta.Errorf(meta.ErrUnavailable, "catalog: %w", ctx.Err())
 	}
 	select {
 	case <-own.done:
 		return own.result, own.err
 	default:
-		return Result{}, meta.Errorf(meta.ErrUnknown, "catalog: %w", ctx.Err())
+		return kvstore.Result{}, meta.Errorf(meta.ErrUnknown, "catalog: %w", ctx.Err())
 	}
 }
 
@@ -205,9 +206,9 @@ func (x rowCounts) commitTogether(namespace string, batch []*creation) {
 
 // withoutRefused returns the creations whose comparisons held. If all did, it returns none, because the conflict is then
 // one of the counts or the format level, and the callers wait before they try again.
-func withoutRefused(batch []*creation, r Result) []*creation {
+func withoutRefused(batch []*creation, r kvstore.Result) []*creation {
 	held := slices.DeleteFunc(slices.Clone(batch), func(c *creation) bool {
-		return slices.ContainsFunc(c.change.If, func(x Compare) bool { return !x.HoldsFor(r.Found[x.Key]) })
+		return slices.ContainsFunc(c.change.If, func(x kvstore.Compare) bool { return !x.HoldsFor(r.Found[x.Key]) })
 	})
 	if len(held) == len(batch) {
 		return nil
@@ -230,7 +231,7 @@ func whileAnyWaits(batch []*creation) (context.Context, context.CancelFunc) {
 	return ctx, cancel
 }
 
-func (x rowCounts) tryTogether(namespace string, batch []*creation) (Result, error) {
+func (x rowCounts) tryTogether(namespace string, batch []*creation) (kvstore.Result, error) {
 	ctx, cancel := whileAnyWaits(batch)
 	defer cancel()
 	var added Usage
@@ -242,12 +243,12 @@ func (x rowCounts) tryTogether(namespace string, batch []*creation) (Result, err
 	}
 	counts, err := x.reserve(ctx, namespace, added)
 	if err != nil {
-		return Result{}, err
+		return kvstore.Result{}, err
 	}
-	var all Transaction
+	var all kvstore.Transaction
 	for _, member := range batch {
 		all.If = append(all.If, member.change.If...)
 		all.Then = append(all.Then, member.change.Then...)
 	}
-	return x.c.commit(ctx, Transaction{If: append(all.If, counts.If...), Then: append(all.Then, counts.Then...)})
+	return x.c.commit(ctx, kvstore.Transaction{If: append(all.If, counts.If...), Then: append(all.Then, counts.Then...)})
 }

@@ -12,22 +12,23 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/meta/kvstore"
 	"github.com/varve-io/varve/meta/memkv"
 )
 
 // slowCommits counts commits, each of which takes a simulated millisecond.
 type slowCommits struct {
-	catalog.KV
+	kvstore.KV
 	commits   atomic.Int64
 	loseEvery int64 // The answers of these commits are lost.
 }
 
-func (s *slowCommits) Commit(ctx context.Context, t catalog.Transaction) (catalog.Result, error) {
+func (s *slowCommits) Commit(ctx context.Context, t kvstore.Transaction) (kvstore.Result, error) {
 	n := s.commits.Add(1)
 	time.Sleep(time.Millisecond)
 	r, err := s.KV.Commit(ctx, t)
 	if s.loseEvery > 0 && n%s.loseEvery == 0 {
-		return catalog.Result{}, meta.Errorf(meta.ErrUnknown, "the answer was lost")
+		return kvstore.Result{}, meta.Errorf(meta.ErrUnknown, "the answer was lost")
 	}
 	return r, err
 }

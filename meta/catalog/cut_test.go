@@ -6,6 +6,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/meta/kvstore"
 	"github.com/varve-io/varve/meta/memkv"
 )
 
@@ -61,7 +62,7 @@ func TestCuts(t *testing.T) {
 
 	_, err = c.StreamsHandle().Delete(ctx, stream.Name, 0)
 	must(err)
-	if page, err := kv.Range(ctx, catalog.RangeRequest{Prefix: "cuts/"}); err != nil || len(page.Items) > 0 {
+	if page, err := kv.Range(ctx, kvstore.RangeRequest{Prefix: "cuts/"}); err != nil || len(page.Items) > 0 {
 		t.Errorf("keys after the delete = %v, %v; want none", page.Items, err)
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/kvstore"
 )
 
 // Releases before format level 3 never read these folders.
@@ -35,7 +36,7 @@ type Damage struct {
 	State  DamageState  `json:"state"`
 	Why    string       `json:"why"`
 
-	Revision Revision `json:"-"` // of the last write; 0 for a new note
+	Revision meta.Revision `json:"-"` // of the last write; 0 for a new note
 }
 
 func (d *Damage) key() string {
@@ -45,7 +46,7 @@ func (d *Damage) key() string {
 	return dirDamagedShards + d.Shard.Key()
 }
 
-func decodeDamage(kv KeyValue) (Damage, error) {
+func decodeDamage(kv kvstore.KeyValue) (Damage, error) {
 	d, err := decodeRow[Damage](kv)
 	d.Revision = kv.Mod
 	return d, err
@@ -79,10 +80,10 @@ func (x DamageNotes) Note(ctx context.Context, d Damage) error {
 
 // Clear removes a note, unless the stored one has another revision.
 func (x DamageNotes) Clear(ctx context.Context, d Damage) error {
-	return x.change(ctx, d, Op{Key: d.key(), Delete: true})
+	return x.change(ctx, d, kvstore.Op{Key: d.key(), Delete: true})
 }
 
-func (x DamageNotes) change(ctx context.Context, d Damage, op Op) error {
-	_, err := x.c.commit(ctx, Transaction{If: []Compare{{Kind: CompareMod, Key: op.Key, Revision: d.Revision}}, Then: []Op{op}})
+func (x DamageNotes) change(ctx context.Context, d Damage, op kvstore.Op) error {
+	_, err := x.c.commit(ctx, kvstore.Transaction{If: []kvstore.Compare{{Kind: kvstore.CompareMod, Key: op.Key, Revision: d.Revision}}, Then: []kvstore.Op{op}})
 	return err
 }

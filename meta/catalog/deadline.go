@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/kvstore"
 )
 
 // A stream that expires has one key in each of these folders, written in one transaction. Neither
@@ -30,16 +31,16 @@ func (d Deadline) stream() string      { return d.Name.Escaped() + "/" + meta.He
 func (d Deadline) lifetimeKey() string { return dirLifetimes + d.stream() }
 func (d Deadline) indexKey() string    { return dirDeadlines + meta.Hex(uint64(d.At)) + "/" + d.stream() }
 
-func (d Deadline) put() []Op {
-	return []Op{{Key: d.lifetimeKey(), Value: encodeNumber(uint64(d.At))}, {Key: d.indexKey(), Value: encodeNumber(uint64(compactionLevel))}}
+func (d Deadline) put() []kvstore.Op {
+	return []kvstore.Op{{Key: d.lifetimeKey(), Value: encodeNumber(uint64(d.At))}, {Key: d.indexKey(), Value: encodeNumber(uint64(compactionLevel))}}
 }
 
-func (d Deadline) remove() []Op {
-	return []Op{{Key: d.lifetimeKey(), Delete: true}, {Key: d.indexKey(), Delete: true}}
+func (d Deadline) remove() []kvstore.Op {
+	return []kvstore.Op{{Key: d.lifetimeKey(), Delete: true}, {Key: d.indexKey(), Delete: true}}
 }
 
 // firstDeadline returns the operations that give a new or restored stream its deadline, if it expires.
-func firstDeadline(row StreamRow, ofTTL meta.Micros) []Op {
+func firstDeadline(row StreamRow, ofTTL meta.Micros) []kvstore.Op {
 	if !row.Config.Expires() {
 		return nil
 	}
@@ -66,7 +67,7 @@ func parseDeadline(key string) (d Deadline, err error) {
 }
 
 // read returns a stream's deadline and the comparisons that hold while it is unchanged.
-func (x Deadlines) read(ctx context.Context, row StreamRow) (Deadline, []Compare, error) {
+func (x Deadlines) read(ctx context.Context, row StreamRow) (Deadline, []kvstore.Compare, error) {
 	d := Deadline{Name: row.Name, Incarnation: row.Incarnation}
 	kv, found, _, err := x.c.kv.Get(ctx, d.lifetimeKey())
 	if err != nil {
@@ -77,7 +78,7 @@ func (x Deadlines) read(ctx context.Context, row StreamRow) (Deadline, []Compare
 	}
 	at, err := decodeNumber(kv)
 	d.At = meta.Micros(at)
-	return d, unchanged(kv.Key, kv.Mod, kv.Value), err
+	return d, kvstore.Unchanged(kv.Key, kv.Mod, kv.Value), err
 }
 
 // Get returns the deadline of a stream that expires. Errors: meta.ErrDeleted.
@@ -94,8 +95,8 @@ func (x Deadlines) Postpone(ctx context.Context, row StreamRow, to meta.Micros) 
 		if err != nil || old.At >= to {
 			return old.At, err
 		}
-		ops := append(Deadline{to, row.Name, row.Incarnation}.put(), Op{Key: old.indexKey(), Delete: true})
-		r, err := x.c.commit(ctx, Transaction{If: guards, Then: ops})
+		ops := append(Deadline{to, row.Name, row.Incarnation}.put(), kvstore.Op{Key: old.indexKey(), Delete: true})
+		r, err := x.c.commit(ctx, kvstore.Transaction{If: guards, Then: ops})
 		if err == nil && !r.Applied {
 			err = errRaced
 		}
@@ -105,8 +106,8 @@ func (x Deadlines) Postpone(ctx context.Context, row StreamRow, to meta.Micros) 
 
 // List returns up to limit deadlines in the order of time, and the revision at which it read
 // them. It starts after the given one, or at the earliest if that is the zero value.
-func (x Deadlines) List(ctx context.Context, after Deadline, limit int) ([]Deadline, Revision, error) {
-	r := RangeRequest{Prefix: dirDeadlines, Limit: limit}
+func (x Deadlines) List(ctx context.Context, after Deadline, limit int) ([]Deadline, meta.Revision, error) {
+	r := kvstore.RangeRequest{Prefix: dirDeadlines, Limit: limit}
 	if after != (Deadline{}) {
 		r.After = after.indexKey()
 	}
@@ -124,7 +125,7 @@ func (x Deadlines) List(ctx context.Context, after Deadline, limit int) ([]Deadl
 }
 
 // Await is [Catalog.Changed] for the result of [Deadlines.List].
-func (x Deadlines) Await(ctx context.Context, after Revision) error {
+func (x Deadlines) Await(ctx context.Context, after meta.Revision) error {
 	_, err := x.c.Changed(ctx, areaDeadlines, after)
 	return err
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/internal/readscope"
+	"github.com/varve-io/varve/meta/kvstore"
 )
 
 // Deleted says what a delete took away.
@@ -81,7 +82,7 @@ func (x Streams) deleteOnce(ctx context.Context, row StreamRow, check deleteChec
 		t.If = append(t.If, counts.If...)
 		t.Then = append(t.Then, counts.Then...)
 	}
-	if len(t.Then) >= MaxOps { // The journal adds one.
+	if len(t.Then) >= kvstore.MaxOps { // The journal adds one.
 		t.Then = deleteByPrefix(t.Then, row)
 	}
 	r, err := x.c.commitJournaled(ctx, t)
@@ -93,63 +94,63 @@ func (x Streams) deleteOnce(ctx context.Context, row StreamRow, check deleteChec
 
 // prepareDelete returns the transaction, whose first operation removes the stream's row. It compares every
 // shard row it removes, so that a grant under way cannot leave a member's by-broker copy behind.
-func (x Streams) prepareDelete(ctx context.Context, row StreamRow, check deleteCheck) (Deleted, Transaction, error) {
+func (x Streams) prepareDelete(ctx context.Context, row StreamRow, check deleteCheck) (Deleted, kvstore.Transaction, error) {
 	stone, stoneAt, _, err := x.c.TombstonesHandle().read(ctx, row.Name)
 	if err != nil {
-		return Deleted{}, Transaction{}, err
+		return Deleted{}, kvstore.Transaction{}, err
 	}
-	page, err := x.c.kv.Range(ctx, RangeRequest{Prefix: incarnationDir(row)})
+	page, err := x.c.kv.Range(ctx, kvstore.RangeRequest{Prefix: incarnationDir(row)})
 	if err != nil {
-		return Deleted{}, Transaction{}, err
+		return Deleted{}, kvstore.Transaction{}, err
 	}
 	d := Deleted{Stream: row, Tombstone: meta.Tombstone{Stream: row.Name, Through: max(stone.Through, row.Incarnation)}}
 	guards := append(
-		unchanged(streamKey(row.Name), row.Revision, EncodeStream(row)),
-		unchanged(tombstoneKey(row.Name), stoneAt, encodeTombstone(stone))...)
-	ops := []Op{
+		kvstore.Unchanged(streamKey(row.Name), row.Revision, EncodeStream(row)),
+		kvstore.Unchanged(tombstoneKey(row.Name), stoneAt, encodeTombstone(stone))...)
+	ops := []kvstore.Op{
 		{Key: streamKey(row.Name), Delete: true},
 		{Key: tombstoneKey(row.Name), Value: encodeTombstone(d.Tombstone)},
 		{Key: purgeKey(row.Name, row.Incarnation), Value: encodeNumber(uint64(Level))},
 		{Key: queueStreamKey(row.Name), Delete: true},
 	}
 	if row.Config.IsFeed() {
-		ops = append(ops, Op{Key: feedKey(row), Delete: true})
+		ops = append(ops, kvstore.Op{Key: feedKey(row), Delete: true})
 	}
 	if row.isUndeletedCopy() {
-		ops = append(ops, Op{Key: undeletedKey(row), Delete: true})
+		ops = append(ops, kvstore.Op{Key: undeletedKey(row), Delete: true})
 	}
 	if row.Config.Migration != (MigrationConfig{}) {
-		ops = append(ops, Op{Key: migrationKey(row), Delete: true})
+		ops = append(ops, kvstore.Op{Key: migrationKey(row), Delete: true})
 		ops = append(ops, x.c.noteDeletedCopy(row)...)
 	}
 	for _, kv := range page.Items {
 		s, err := decodeShard(kv)
 		if err != nil {
-			return Deleted{}, Transaction{}, err
+			return Deleted{}, kvstore.Transaction{}, err
 		}
 		d.Shards = append(d.Shards, s)
-		guards = append(guards, unchanged(kv.Key, kv.Mod, kv.Value)...)
+		guards = append(guards, kvstore.Unchanged(kv.Key, kv.Mod, kv.Value)...)
 		ops = append(ops, rewrite(&s, nil, x.c.opt.Twins.DropSilently)...)
 	}
 	var deadline Deadline
 	if row.Config.Expires() {
-		var same []Compare
+		var same []kvstore.Compare
 		if deadline, same, err = x.c.Deadlines().read(ctx, row); err == nil {
 			guards, ops = append(guards, same...), append(ops, deadline.remove()...)
-			ops = append(ops, Op{Key: expiryHoldKey(row.Shard(0)), Delete: true})
+			ops = append(ops, kvstore.Op{Key: expiryHoldKey(row.Shard(0)), Delete: true})
 		} else if !isNotFound(err) { // If the stream is gone, the comparison of its row fails.
-			return Deleted{}, Transaction{}, err
+			return Deleted{}, kvstore.Transaction{}, err
 		}
 	}
 	if err := check(&d, deadline.At); err != nil {
-		return Deleted{}, Transaction{}, err
+		return Deleted{}, kvstore.Transaction{}, err
 	}
-	return d, Transaction{If: guards, Then: ops}, nil
+	return d, kvstore.Transaction{If: guards, Then: ops}, nil
 }
 
 // deleteByPrefix shortens the operations that delete a large stream. Those in the stream's folders
 // under shards/, cuts/ and each by-broker/ID/ become one operation for each folder.
-func deleteByPrefix(ops []Op, row StreamRow) (short []Op) {
+func deleteByPrefix(ops []kvstore.Op, row StreamRow) (short []kvstore.Op) {
 	own := strings.TrimPrefix(incarnationDir(row), dirShards)
 	seen := map[string]bool{}
 	for _, op := range ops {
@@ -159,7 +160,7 @@ func deleteByPrefix(ops []Op, row StreamRow) (short []Op) {
 			short = append(short, op)
 		case !seen[folder]:
 			seen[folder] = true
-			short = append(short, Op{Key: folder, Delete: true, Prefix: true})
+			short = append(short, kvstore.Op{Key: folder, Delete: true, Prefix: true})
 		}
 	}
 	return short
@@ -167,19 +168,19 @@ func deleteByPrefix(ops []Op, row StreamRow) (short []Op) {
 
 // postponeCuts takes the delete of a replaced stream's timelines out of its operations, if the transaction could otherwise
 // be too large with some more. In a paged folder, the delete of a prefix takes one operation for each row.
-func postponeCuts(ops []Op, replaced StreamRow, more int) []Op {
+func postponeCuts(ops []kvstore.Op, replaced StreamRow, more int) []kvstore.Op {
 	const others = 64
-	if len(ops)+2*int(replaced.Shards)+more+others <= MaxOps {
+	if len(ops)+2*int(replaced.Shards)+more+others <= kvstore.MaxOps {
 		return ops
 	}
-	return slices.DeleteFunc(ops, func(op Op) bool { return strings.HasPrefix(op.Key, dirCuts) })
+	return slices.DeleteFunc(ops, func(op kvstore.Op) bool { return strings.HasPrefix(op.Key, dirCuts) })
 }
 
 // deletePostponedCuts follows postponeCuts. Nothing reads the rows of a deleted incarnation, so a failure costs only their space.
 func (x Streams) deletePostponedCuts(ctx context.Context, n meta.StreamName, replaced meta.Incarnation) {
 	prefix := dirCuts + n.Escaped() + "/" + meta.Hex(replaced) + "/"
-	if page, err := x.c.kv.Range(ctx, RangeRequest{Prefix: prefix, Limit: 1}); err == nil && len(page.Items) > 0 {
-		_, _ = x.c.commit(ctx, Transaction{Then: []Op{{Key: prefix, Delete: true, Prefix: true}}})
+	if page, err := x.c.kv.Range(ctx, kvstore.RangeRequest{Prefix: prefix, Limit: 1}); err == nil && len(page.Items) > 0 {
+		_, _ = x.c.commit(ctx, kvstore.Transaction{Then: []kvstore.Op{{Key: prefix, Delete: true, Prefix: true}}})
 	}
 }
 

@@ -1,6 +1,6 @@
 // Package catalog is the control plane's memory: typed rows, compare-and-swap
-// transitions, and watched views over a small key-value port ([KV]) that is
-// declared here and implemented by etcdkv (embedded etcd) and memkv (tests).
+// transitions, and watched views over a small key-value store ([kvstore.KV]) that is
+// implemented by etcdkv (embedded etcd) and memkv (tests).
 //
 // # What it owns
 //

@@ -5,6 +5,7 @@ import (
 	"errors"
 
 	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/kvstore"
 )
 
 // Drain writes into a broker's registration that it is about to go, or no longer is.
@@ -36,7 +37,7 @@ func (x Brokers) Drain(ctx context.Context, id meta.BrokerID, draining bool) (Br
 		}
 		row.Draining = draining
 		row, err = x.rewrite(ctx, kv, row)
-		if errors.Is(err, ErrLease) {
+		if errors.Is(err, kvstore.ErrLease) {
 			err = errRaced // it has just ended: the next look finds none, or another
 		}
 		return row, err
@@ -44,10 +45,10 @@ func (x Brokers) Drain(ctx context.Context, id meta.BrokerID, draining bool) (Br
 }
 
 // rewrite replaces what a registration says, on the lease that it hangs on.
-func (x Brokers) rewrite(ctx context.Context, was KeyValue, row BrokerRow) (BrokerRow, error) {
-	r, err := x.c.commit(ctx, Transaction{
-		If:   unchanged(was.Key, was.Mod, was.Value),
-		Then: []Op{{Key: was.Key, Value: encodeBroker(row), Lease: was.Lease}},
+func (x Brokers) rewrite(ctx context.Context, was kvstore.KeyValue, row BrokerRow) (BrokerRow, error) {
+	r, err := x.c.commit(ctx, kvstore.Transaction{
+		If:   kvstore.Unchanged(was.Key, was.Mod, was.Value),
+		Then: []kvstore.Op{{Key: was.Key, Value: encodeBroker(row), Lease: was.Lease}},
 	})
 	if err == nil && !r.Applied {
 		err = errRaced

@@ -6,6 +6,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/meta/kvstore"
 )
 
 // Another broker says that one is to go. It holds for that start alone: not for the next, also
@@ -48,7 +49,7 @@ func TestDrainHoldsForOneStart(t *testing.T) {
 		if _, err := reopen(t, hook, catalog.Options{}).BrokersHandle().Drain(t.Context(), "b1", true); !errors.Is(err, meta.ErrConflict) || stored().Start != 3 || stored().Draining {
 			t.Errorf("%v; stored %+v", err, stored())
 		}
-		if err := two.Renew(t.Context()); !errors.Is(err, catalog.ErrLease) {
+		if err := two.Renew(t.Context()); !errors.Is(err, kvstore.ErrLease) {
 			t.Errorf("the older registration stands: %v", err)
 		}
 	})

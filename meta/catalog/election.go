@@ -5,6 +5,7 @@ import (
 	"errors"
 
 	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/kvstore"
 )
 
 // ErrDeposed says that a transaction was refused as its election is over.
@@ -17,7 +18,7 @@ type Elections struct{ c *Catalog }
 // transaction of [Catalog.Fenced] compares.
 type Election struct {
 	Broker   meta.BrokerID
-	Revision Revision
+	Revision meta.Revision
 }
 
 // Campaign tries to become the one controller, on the broker's own lease. won is
@@ -32,9 +33,9 @@ func (x Elections) Campaign(ctx context.Context, s *Session) (e Election, holder
 			holder, won = meta.BrokerID(kv.Value), kv.Lease == s.Lease
 			return Election{Broker: holder, Revision: kv.Mod}, nil
 		}
-		r, err := x.c.commit(ctx, Transaction{
-			If:   []Compare{{Kind: CompareMod, Key: keyController}},
-			Then: []Op{{Key: keyController, Value: []byte(s.Row.ID), Lease: s.Lease}},
+		r, err := x.c.commit(ctx, kvstore.Transaction{
+			If:   []kvstore.Compare{{Kind: kvstore.CompareMod, Key: keyController}},
+			Then: []kvstore.Op{{Key: keyController, Value: []byte(s.Row.ID), Lease: s.Lease}},
 		})
 		if err == nil && !r.Applied {
 			err = errRaced
@@ -53,9 +54,9 @@ func (x Elections) Controller(ctx context.Context) (meta.BrokerID, error) {
 
 // Resign gives the election up, if it is still held.
 func (x Elections) Resign(ctx context.Context, e Election) error {
-	_, err := x.c.commit(ctx, Transaction{
-		If:   unchanged(keyController, e.Revision, []byte(e.Broker)),
-		Then: []Op{{Key: keyController, Delete: true}},
+	_, err := x.c.commit(ctx, kvstore.Transaction{
+		If:   kvstore.Unchanged(keyController, e.Revision, []byte(e.Broker)),
+		Then: []kvstore.Op{{Key: keyController, Delete: true}},
 	})
 	return err
 }

@@ -10,12 +10,13 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/crc"
+	"github.com/varve-io/varve/meta/kvstore"
 )
 
 // Export is the catalog at one revision, or a part of it: what a snapshot keeps. Leases,
 // and what hangs on them, are not in it, nor are copies.
 type Export struct {
-	Revision   Revision
+	Revision   meta.Revision
 	Cluster    Cluster
 	Features   []string
 	Tokens     []TokenRow
@@ -41,7 +42,7 @@ func (c *Catalog) Settings(ctx context.Context) (Export, error) { return c.setti
 func (c *Catalog) settings(ctx context.Context, withNames bool) (Export, error) {
 	for {
 		e, err := c.settingsOnce(ctx, withNames)
-		if errors.Is(err, ErrCompacted) {
+		if errors.Is(err, kvstore.ErrCompacted) {
 			continue
 		}
 		return e, err
@@ -49,7 +50,7 @@ func (c *Catalog) settings(ctx context.Context, withNames bool) (Export, error) 
 }
 
 func (c *Catalog) settingsOnce(ctx context.Context, withNames bool) (Export, error) {
-	page, err := c.kv.Range(ctx, RangeRequest{Prefix: keyCluster})
+	page, err := c.kv.Range(ctx, kvstore.RangeRequest{Prefix: keyCluster})
 	if err != nil {
 		return Export{}, err
 	}
@@ -82,7 +83,7 @@ func (c *Catalog) settingsOnce(ctx context.Context, withNames bool) (Export, err
 }
 
 // add decodes one row into the export.
-func (e *Export) add(dir string, kv KeyValue) (err error) {
+func (e *Export) add(dir string, kv kvstore.KeyValue) (err error) {
 	switch dir {
 	case dirFeatures:
 		e.Features = append(e.Features, kv.Key[len(dirFeatures):])
@@ -108,7 +109,7 @@ func (e *Export) add(dir string, kv KeyValue) (err error) {
 	return err
 }
 
-func push[T any](to *[]T, kv KeyValue, decode func(KeyValue) (T, error)) error {
+func push[T any](to *[]T, kv kvstore.KeyValue, decode func(kvstore.KeyValue) (T, error)) error {
 	v, err := decode(kv)
 	if err == nil {
 		*to = append(*to, v)
@@ -194,7 +195,7 @@ func DecodeExport(b []byte) (Export, error) {
 		if !ok {
 			return e, meta.Errorf(meta.ErrCorrupt, "catalog export: a line has no row")
 		}
-		if err := e.line(KeyValue{Key: string(key), Value: row}); err != nil {
+		if err := e.line(kvstore.KeyValue{Key: string(key), Value: row}); err != nil {
 			return e, err
 		}
 	}
@@ -215,7 +216,7 @@ func ShardsInExport(b []byte) (shards []ShardRow, err error) {
 			continue
 		}
 		key, row, _ := bytes.Cut(bytes.TrimSuffix(line, []byte("\n")), []byte("\t"))
-		if err := push(&shards, KeyValue{Key: string(key), Value: row}, decodeExportedShard); err != nil {
+		if err := push(&shards, kvstore.KeyValue{Key: string(key), Value: row}, decodeExportedShard); err != nil {
 			return nil, err
 		}
 	}
@@ -238,11 +239,11 @@ func exportRows(b []byte) ([]byte, error) {
 	return body[head:], nil
 }
 
-func (e *Export) line(kv KeyValue) error {
+func (e *Export) line(kv kvstore.KeyValue) error {
 	switch kv.Key {
 	case "revision":
 		n, err := decodeNumber(kv)
-		e.Revision = Revision(n)
+		e.Revision = meta.Revision(n)
 		return err
 	case keyLevel:
 		n, err := decodeNumber(kv)

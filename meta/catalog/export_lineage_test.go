@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/kvstore"
 )
 
 func TestOnlyAnEmptyShardOfAnExportMayLackItsLineage(t *testing.T) {
@@ -24,7 +25,7 @@ func TestOnlyAnEmptyShardOfAnExportMayLackItsLineage(t *testing.T) {
 		if _, err := DecodeExport(e.Encode()); !errors.Is(err, c.want) {
 			t.Errorf("%s, in an export: error = %v, want %v", name, err, c.want)
 		}
-		_, err := decodeShard(KeyValue{Key: shardKey(shardA), Value: encodeShard(c.row)})
+		_, err := decodeShard(kvstore.KeyValue{Key: shardKey(shardA), Value: encodeShard(c.row)})
 		if !errors.Is(err, meta.ErrCorrupt) {
 			t.Errorf("%s, in the catalog: error = %v, want %v", name, err, meta.ErrCorrupt)
 		}

@@ -5,6 +5,7 @@ import (
 	"iter"
 
 	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/kvstore"
 )
 
 // SettingsWithoutNames is [Catalog.Settings] without the tombstones and the purges, which can be as many as the
@@ -14,19 +15,19 @@ func (c *Catalog) SettingsWithoutNames(ctx context.Context) (Export, error) {
 }
 
 // Each goes through all tombstones as of a revision, as [Streams.Each] does through the streams.
-func (x Tombstones) Each(ctx context.Context, at Revision) iter.Seq2[meta.Tombstone, error] {
+func (x Tombstones) Each(ctx context.Context, at meta.Revision) iter.Seq2[meta.Tombstone, error] {
 	return eachDecoded(ctx, x.c.kv, dirTombstones, at, decodeTombstone)
 }
 
 // Each is [Tombstones.Each] for the recorded purges.
-func (x PurgedNames) Each(ctx context.Context, at Revision) iter.Seq2[meta.Tombstone, error] {
+func (x PurgedNames) Each(ctx context.Context, at meta.Revision) iter.Seq2[meta.Tombstone, error] {
 	return eachDecoded(ctx, x.c.kv, dirPurged, at, decodePurged)
 }
 
 // eachDecoded yields the rows of a folder, and holds a page at a time. A pair with an error is the last.
-func eachDecoded[Row any](ctx context.Context, kv KV, dir string, at Revision, decode func(KeyValue) (Row, error)) iter.Seq2[Row, error] {
+func eachDecoded[Row any](ctx context.Context, kv kvstore.KV, dir string, at meta.Revision, decode func(kvstore.KeyValue) (Row, error)) iter.Seq2[Row, error] {
 	return func(yield func(Row, error) bool) {
-		for r, more := (RangeRequest{Prefix: dir, Limit: lookupPage, Revision: at}), true; more; {
+		for r, more := (kvstore.RangeRequest{Prefix: dir, Limit: lookupPage, Revision: at}), true; more; {
 			page, err := kv.Range(ctx, r)
 			if err != nil {
 				yield(*new(Row), err)

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/kvstore"
 )
 
 // Implements says what this program can do: the names of its features, sorted, and the
@@ -80,12 +81,12 @@ func (c *Catalog) FinalizeFeature(ctx context.Context, name string) error {
 		level := max(c.Level(), c.opt.Features[name])
 		ops := featureRows([]string{name}, level)
 		if level > c.Level() {
-			ops = append(ops, Op{Key: keyLevel, Value: encodeNumber(uint64(level))})
+			ops = append(ops, kvstore.Op{Key: keyLevel, Value: encodeNumber(uint64(level))})
 		}
 		if name == FeatureSafeDefaults {
 			ops = append(ops, noteRetentionOfTables())
 		}
-		r, err := c.commitJournaled(ctx, Transaction{If: append(guard, unchanged(featureKey(name), 0, nil)...), Then: ops})
+		r, err := c.commitJournaled(ctx, kvstore.Transaction{If: append(guard, kvstore.Unchanged(featureKey(name), 0, nil)...), Then: ops})
 		if err == nil && !r.Applied {
 			err = errRaced
 		}

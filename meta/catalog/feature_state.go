@@ -50,7 +50,7 @@ func (e *NotFinalized) Is(kind error) bool { return kind == meta.ErrInvalid }
 // FollowFeatures keeps [Catalog.Enabled] and [Catalog.Level] current until ctx ends. It passes each
 // failure to read the catalog to failed, and tries again a second later.
 func (c *Catalog) FollowFeatures(ctx context.Context, failed func(error)) {
-	var seen Revision
+	var seen meta.Revision
 	for ctx.Err() == nil {
 		at, err := c.Changed(ctx, areaFeatures, seen)
 		if err == nil {

@@ -9,11 +9,12 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/meta/kvstore"
 	"github.com/varve-io/varve/meta/memkv"
 )
 
 // releasedStore returns a store at the baseline, as the previous release leaves it.
-func releasedStore(t *testing.T) catalog.KV {
+func releasedStore(t *testing.T) kvstore.KV {
 	t.Helper()
 	kv := memkv.New(memkv.Options{})
 	if _, err := catalog.Initialize(t.Context(), kv, clusterRow); err != nil {

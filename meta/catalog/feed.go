@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/kvstore"
 )
 
 const (
@@ -145,23 +146,23 @@ func (x Feeds) anyCopies(ctx context.Context, n meta.StreamName) (bool, error) {
 }
 
 // indexFeed returns the operations that list a stream if it is a feed. The sources of a restored one may be behind.
-func indexFeed(row StreamRow, restored bool) (ops []Op) {
+func indexFeed(row StreamRow, restored bool) (ops []kvstore.Op) {
 	if !row.Config.IsFeed() {
 		return nil
 	} else if restored {
 		ops = append(ops, FeedBacklog{Feed: row.Shard(0)}.put())
 	}
-	return append(ops, Op{Key: feedKey(row), Value: EncodeStream(row)})
+	return append(ops, kvstore.Op{Key: feedKey(row), Value: EncodeStream(row)})
 }
 
 // add returns the part of a creation that concerns a feed, and completes the row of an undeleted one.
-func (x Feeds) add(ctx context.Context, row *StreamRow, undeleted bool) (Transaction, error) {
+func (x Feeds) add(ctx context.Context, row *StreamRow, undeleted bool) (kvstore.Transaction, error) {
 	if !row.Config.IsFeed() {
-		return Transaction{}, nil
+		return kvstore.Transaction{}, nil
 	}
 	added, _, _, err := x.c.kv.Get(ctx, keyFeedAdded)
 	if err != nil {
-		return Transaction{}, err
+		return kvstore.Transaction{}, err
 	}
 	feeds, err := x.List(ctx, row.Name.Namespace)
 	others := 0
@@ -179,14 +180,14 @@ func (x Feeds) add(ctx context.Context, row *StreamRow, undeleted bool) (Transac
 			f.Since = max(f.Since, row.Created-meta.Micros(age.Microseconds())) // Older copies would have expired.
 		}
 	}
-	return Transaction{
-		If:   unchanged(keyFeedAdded, added.Mod, added.Value),
-		Then: append(indexFeed(*row, undeleted), Op{Key: keyFeedAdded, Value: encodeNumber(uint64(row.Incarnation))}),
+	return kvstore.Transaction{
+		If:   kvstore.Unchanged(keyFeedAdded, added.Mod, added.Value),
+		Then: append(indexFeed(*row, undeleted), kvstore.Op{Key: keyFeedAdded, Value: encodeNumber(uint64(row.Incarnation))}),
 	}, err
 }
 
 // adopt returns the operations for a stream that is adopted after a restore, as a feed or as a source.
-func (x Feeds) adopt(ctx context.Context, row StreamRow) (ops []Op, _ error) {
+func (x Feeds) adopt(ctx context.Context, row StreamRow) (ops []kvstore.Op, _ error) {
 	if row.Config.IsFeed() {
 		return indexFeed(row, true), nil
 	}

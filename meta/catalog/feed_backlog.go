@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/kvstore"
 )
 
 // dirFeedBacklog has a key FEED-SHARD/TIME/SOURCE-SHARD for each [FeedBacklog].
@@ -22,7 +23,7 @@ type FeedBacklog struct {
 	Lineage    meta.Lineage
 	Next, Tail meta.Offset
 	Floor      meta.Offset // An offset of the feed that precedes the copies from Next on.
-	Revision   Revision
+	Revision   meta.Revision
 }
 
 type feedBacklogWire struct {
@@ -38,17 +39,17 @@ type feedBacklogWire struct {
 
 func (b FeedBacklog) dir() string { return dirFeedBacklog + b.Feed.Key() + "/" }
 
-func (b FeedBacklog) put() Op {
+func (b FeedBacklog) put() kvstore.Op {
 	w := feedBacklogWire{Level: historyLevel, Feed: b.Feed.Key(), Oldest: b.Oldest, Lineage: b.Lineage, Next: b.Next, Tail: b.Tail, Floor: b.Floor}
 	key := b.dir() + meta.Hex(uint64(b.Oldest))
 	if b.Source != (meta.ShardID{}) {
 		w.Source = b.Source.Key()
 		key += "/" + w.Source
 	}
-	return Op{Key: key, Value: encode(w)}
+	return kvstore.Op{Key: key, Value: encode(w)}
 }
 
-func decodeFeedBacklog(kv KeyValue) (FeedBacklog, error) {
+func decodeFeedBacklog(kv kvstore.KeyValue) (FeedBacklog, error) {
 	w, err := decode(kv, historyLevel, func(w *feedBacklogWire) uint16 { return w.Level })
 	if err != nil {
 		return FeedBacklog{}, err
@@ -67,7 +68,7 @@ func decodeFeedBacklog(kv KeyValue) (FeedBacklog, error) {
 // yields only those of that feed.
 func (x FeedBacklogs) Oldest(ctx context.Context, feed *StreamRow, limit int) iter.Seq2[[]FeedBacklog, error] {
 	return func(yield func([]FeedBacklog, error) bool) {
-		r := RangeRequest{Prefix: dirFeedBacklog, Limit: limit}
+		r := kvstore.RangeRequest{Prefix: dirFeedBacklog, Limit: limit}
 		if feed != nil {
 			r.Prefix += strings.TrimPrefix(incarnationDir(*feed), dirShards)
 		}
@@ -94,13 +95,13 @@ func (x FeedBacklogs) Oldest(ctx context.Context, feed *StreamRow, limit int) it
 
 // Add stores a note.
 func (x FeedBacklogs) Add(ctx context.Context, b FeedBacklog) error {
-	_, err := x.c.commit(ctx, Transaction{Then: []Op{b.put()}})
+	_, err := x.c.commit(ctx, kvstore.Transaction{Then: []kvstore.Op{b.put()}})
 	return err
 }
 
 // After returns up to limit notes that follow one in its feed shard, oldest first.
 func (x FeedBacklogs) After(ctx context.Context, last FeedBacklog, limit int) ([]FeedBacklog, error) {
-	page, err := x.c.kv.Range(ctx, RangeRequest{Prefix: last.dir(), After: last.put().Key, Limit: limit})
+	page, err := x.c.kv.Range(ctx, kvstore.RangeRequest{Prefix: last.dir(), After: last.put().Key, Limit: limit})
 	if err != nil {
 		return nil, err
 	}
@@ -116,6 +117,6 @@ func (x FeedBacklogs) After(ctx context.Context, last FeedBacklog, limit int) ([
 // Remove removes a note, unless it was written again since it was read.
 func (x FeedBacklogs) Remove(ctx context.Context, b FeedBacklog) error {
 	row := b.put()
-	_, err := x.c.commit(ctx, Transaction{If: unchanged(row.Key, b.Revision, row.Value), Then: []Op{{Key: row.Key, Delete: true}}})
+	_, err := x.c.commit(ctx, kvstore.Transaction{If: kvstore.Unchanged(row.Key, b.Revision, row.Value), Then: []kvstore.Op{{Key: row.Key, Delete: true}}})
 	return err
 }

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/kvstore"
 )
 
 // This file changes the patterns of a feed. The feed remembers its earlier ones, because a source that has matched
@@ -119,12 +120,12 @@ func (x Feeds) change(ctx context.Context, action string, feed StreamRow, edit f
 		if changed == row.Config.Feed {
 			return row, nil
 		}
-		read := unchanged(streamKey(row.Name), row.Revision, EncodeStream(row))
+		read := kvstore.Unchanged(streamKey(row.Name), row.Revision, EncodeStream(row))
 		row.Config.Feed = changed
 		row.Updated = max(row.Updated+1, meta.MicrosOf(x.c.opt.Now()))
-		r, err := x.c.commitJournaled(ctx, Transaction{
+		r, err := x.c.commitJournaled(ctx, kvstore.Transaction{
 			If:   read,
-			Then: append(indexFeed(row, false), Op{Key: streamKey(row.Name), Value: EncodeStream(row)}),
+			Then: append(indexFeed(row, false), kvstore.Op{Key: streamKey(row.Name), Value: EncodeStream(row)}),
 		})
 		if err == nil && !r.Applied {
 			err = errRaced

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/kvstore"
 )
 
 // This file keeps the record of a purge for as long as a feed, or a snapshot of one, may have copies of the purged
@@ -18,23 +19,23 @@ const dirFeedPurges = "feed-purges/"
 // FeedPurges says which purges of a namespace its feeds no longer need.
 type FeedPurges struct {
 	// The purges up to the revision Pending happened before the time PendingAt.
-	Pending   Revision    `json:"pending"`
-	PendingAt meta.Micros `json:"pending_at"`
+	Pending   meta.Revision `json:"pending"`
+	PendingAt meta.Micros   `json:"pending_at"`
 	// Since the revision ClearedAt, no feed and no dead letter has had a copy for the purges up to Cleared.
-	Cleared   Revision `json:"cleared"`
-	ClearedAt Revision `json:"cleared_at"`
+	Cleared   meta.Revision `json:"cleared"`
+	ClearedAt meta.Revision `json:"cleared_at"`
 
-	Revision Revision `json:"-"` // Of the row, or 0 if there is none.
+	Revision meta.Revision `json:"-"` // Of the row, or 0 if there is none.
 }
 
-func decodeFeedPurges(kv KeyValue) (FeedPurges, error) {
+func decodeFeedPurges(kv kvstore.KeyValue) (FeedPurges, error) {
 	w, err := decode(kv, feedSourceLevel, func(w *recoveryWire[FeedPurges]) uint16 { return w.Level })
 	w.Row.Revision = kv.Mod
 	return w.Row, err
 }
 
-func (p FeedPurges) put(namespace string) Op {
-	return Op{Key: dirFeedPurges + namespace, Value: encode(recoveryWire[FeedPurges]{feedSourceLevel, p})}
+func (p FeedPurges) put(namespace string) kvstore.Op {
+	return kvstore.Op{Key: dirFeedPurges + namespace, Value: encode(recoveryWire[FeedPurges]{feedSourceLevel, p})}
 }
 
 // Purges returns the rows of all namespaces that have one.
@@ -61,16 +62,16 @@ func (x Feeds) SetPurges(ctx context.Context, namespace string, row FeedPurges) 
 		return err
 	}
 	if row == (FeedPurges{Revision: row.Revision}) {
-		op = Op{Key: op.Key, Delete: true}
+		op = kvstore.Op{Key: op.Key, Delete: true}
 	}
-	_, err = x.c.commit(ctx, Transaction{If: unchanged(op.Key, kv.Mod, kv.Value), Then: []Op{op}})
+	_, err = x.c.commit(ctx, kvstore.Transaction{If: kvstore.Unchanged(op.Key, kv.Mod, kv.Value), Then: []kvstore.Op{op}})
 	return err
 }
 
 // keepPurgesFor returns the part of a transaction that deletes one stream and undeletes another, either of which may be
 // zero. A deleted feed lives on in snapshots, so its namespaces need a row. An undeleted one brings old copies back,
 // so their rows begin again.
-func (x Feeds) keepPurgesFor(ctx context.Context, deleted, undeleted StreamRow) (t Transaction, _ error) {
+func (x Feeds) keepPurgesFor(ctx context.Context, deleted, undeleted StreamRow) (t kvstore.Transaction, _ error) {
 	reset := undeleted.SourceNamespaces()
 	for _, namespace := range reset {
 		t.Then = append(t.Then, FeedPurges{}.put(namespace))
@@ -84,7 +85,7 @@ func (x Feeds) keepPurgesFor(ctx context.Context, deleted, undeleted StreamRow) 
 		if err != nil {
 			return t, err
 		}
-		t.If = append(t.If, unchanged(op.Key, kv.Mod, kv.Value)...)
+		t.If = append(t.If, kvstore.Unchanged(op.Key, kv.Mod, kv.Value)...)
 		if !found {
 			t.Then = append(t.Then, op)
 		}
@@ -106,8 +107,8 @@ func (r StreamRow) OriginsIn(namespace string) string {
 }
 
 // Revisions returns the revisions of the oldest and the newest purge that are recorded in a namespace, or zeros.
-func (x PurgedNames) Revisions(ctx context.Context, namespace string) (first, last Revision, _ error) {
-	err := x.c.eachRow(ctx, []string{dirPurged}, []string{namespace + "/"}, func(_ string, kv KeyValue) {
+func (x PurgedNames) Revisions(ctx context.Context, namespace string) (first, last meta.Revision, _ error) {
+	err := x.c.eachRow(ctx, []string{dirPurged}, []string{namespace + "/"}, func(_ string, kv kvstore.KeyValue) {
 		first = min(cmp.Or(first, kv.Mod), kv.Mod)
 		last = max(last, kv.Mod)
 	})
@@ -116,7 +117,7 @@ func (x PurgedNames) Revisions(ctx context.Context, namespace string) (first, la
 
 // copiesGone returns a function that gives the revision from which the record of a purge is needed only for earlier
 // snapshots. That function returns false while feeds need the record.
-func (x Feeds) copiesGone(ctx context.Context) (func(record KeyValue) (Revision, bool), error) {
+func (x Feeds) copiesGone(ctx context.Context) (func(record kvstore.KeyValue) (meta.Revision, bool), error) {
 	// The feeds are read first, because the deletion or undeletion of one writes a row.
 	feeds, err := x.List(ctx, "")
 	if err != nil {
@@ -133,7 +134,7 @@ func (x Feeds) copiesGone(ctx context.Context) (func(record KeyValue) (Revision,
 			}
 		}
 	}
-	return func(record KeyValue) (Revision, bool) {
+	return func(record kvstore.KeyValue) (meta.Revision, bool) {
 		row, hasFeeds := rows[scopeOf(record.Key, dirPurged).Namespace]
 		if !hasFeeds {
 			return record.Mod, true
@@ -143,7 +144,7 @@ func (x Feeds) copiesGone(ctx context.Context) (func(record KeyValue) (Revision,
 }
 
 // List returns the recorded purges of a namespace, or with "" of all, and the revision of that list.
-func (x PurgedNames) List(ctx context.Context, namespace string) (purged []meta.Tombstone, at Revision, _ error) {
+func (x PurgedNames) List(ctx context.Context, namespace string) (purged []meta.Tombstone, at meta.Revision, _ error) {
 	dir := dirPurged
 	if namespace != "" {
 		dir += namespace + "/"
@@ -157,7 +158,7 @@ func (x PurgedNames) List(ctx context.Context, namespace string) (purged []meta.
 
 // Watch reports the purges that are recorded after a revision. Through is 0 for one that is forgotten. It returns
 // when ctx ends or the watch breaks, after which changes may have been missed.
-func (x PurgedNames) Watch(ctx context.Context, after Revision, changed func(meta.Tombstone)) error {
+func (x PurgedNames) Watch(ctx context.Context, after meta.Revision, changed func(meta.Tombstone)) error {
 	w := x.c.kv.Watch(ctx, dirPurged, after+1)
 	defer w.Close()
 	for {

@@ -6,6 +6,7 @@ import (
 
 	"github.com/varve-io/varve/infra/testkit/golden"
 	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/kvstore"
 )
 
 func TestFeedPatterns(t *testing.T) {
@@ -48,9 +49,9 @@ var sampleFeed = StreamRow{
 }
 
 // goldenFeedRow returns a row as a golden file has it, with its key on the first line.
-func goldenFeedRow(t *testing.T, name string, op Op) KeyValue {
+func goldenFeedRow(t *testing.T, name string, op kvstore.Op) kvstore.KeyValue {
 	key, value, _ := strings.Cut(string(golden.File(t, 4, name, append([]byte(op.Key+"\n"), op.Value...))), "\n")
-	return KeyValue{Key: key, Value: []byte(value)}
+	return kvstore.KeyValue{Key: key, Value: []byte(value)}
 }
 
 func TestGoldenFeed(t *testing.T) {

@@ -4,6 +4,8 @@ import (
 	"context"
 	"iter"
 	"strings"
+
+	"github.com/varve-io/varve/meta/kvstore"
 )
 
 // Flat yields the streams of a namespace that have no "/" in their names, in the order of
@@ -18,9 +20,9 @@ func (x Shards) Flat(ctx context.Context, namespace string) iter.Seq2[ShardRow, 
 }
 
 // flat yields the rows below dir whose keys have no escaped slash. Each page is read at the present.
-func flat[T any](ctx context.Context, kv KV, dir string, decode func(KeyValue) (T, error)) iter.Seq2[T, error] {
+func flat[T any](ctx context.Context, kv kvstore.KV, dir string, decode func(kvstore.KeyValue) (T, error)) iter.Seq2[T, error] {
 	return func(yield func(T, error) bool) {
-		for r := (RangeRequest{Prefix: dir, Limit: 2000}); ; {
+		for r := (kvstore.RangeRequest{Prefix: dir, Limit: 2000}); ; {
 			p, err := kv.Range(ctx, r)
 			if err != nil {
 				yield(*new(T), err)

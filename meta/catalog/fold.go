@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/kvstore"
 )
 
 // Old tombstones are folded into files in the bucket, and their rows are then removed. An absent row therefore does
@@ -19,7 +20,7 @@ const (
 // TombstoneRow is a tombstone as it is stored.
 type TombstoneRow struct {
 	meta.Tombstone
-	Revision Revision // Of the last write.
+	Revision meta.Revision // Of the last write.
 }
 
 // ListAll lists up to limit tombstones of all namespaces, after a name, which may be zero.
@@ -38,8 +39,8 @@ func (x Tombstones) ListAll(ctx context.Context, after meta.StreamName, limit in
 
 // FoldStart says when a fold began.
 type FoldStart struct {
-	Time     meta.Micros `json:"time"`
-	Revision Revision    `json:"revision"`
+	Time     meta.Micros   `json:"time"`
+	Revision meta.Revision `json:"revision"`
 }
 
 // LastFold returns the last argument of [Tombstones.BeginFold].
@@ -65,7 +66,7 @@ func (x Tombstones) Folded(ctx context.Context) (Folded, error) {
 	return f, err
 }
 
-func (x Tombstones) folded(ctx context.Context) (Folded, []Compare, error) {
+func (x Tombstones) folded(ctx context.Context) (Folded, []kvstore.Compare, error) {
 	file, sameFile, err := getRow[string](ctx, x.c, keyFoldedFile)
 	if err != nil {
 		return Folded{}, nil, err
@@ -74,20 +75,20 @@ func (x Tombstones) folded(ctx context.Context) (Folded, []Compare, error) {
 	return Folded{file, floor}, append(sameFile, sameFloor...), err
 }
 
-func (x Tombstones) foldedFloor(ctx context.Context) (meta.Incarnation, []Compare, error) {
+func (x Tombstones) foldedFloor(ctx context.Context) (meta.Incarnation, []kvstore.Compare, error) {
 	return getRow[meta.Incarnation](ctx, x.c, keyFoldedFloor)
 }
 
 // RaiseFolded raises the result of [Tombstones.Folded].
 func (x Tombstones) RaiseFolded(ctx context.Context, f Folded) error {
-	return x.c.apply(ctx, "record folded tombstones", func() (Transaction, error) {
+	return x.c.apply(ctx, "record folded tombstones", func() (kvstore.Transaction, error) {
 		was, same, err := x.folded(ctx)
-		return Transaction{If: same, Then: f.above(was)}, err
+		return kvstore.Transaction{If: same, Then: f.above(was)}, err
 	})
 }
 
 // above returns the writes of the fields that are higher than they were.
-func (f Folded) above(was Folded) (ops []Op) {
+func (f Folded) above(was Folded) (ops []kvstore.Op) {
 	if f.File > was.File {
 		ops = append(ops, putRow(keyFoldedFile, f.File))
 	}
@@ -138,7 +139,7 @@ func (x Tombstones) Foldable(ctx context.Context, page []TombstoneRow) ([]Tombst
 	}
 	for _, dir := range []string{dirPurges, dirPurgeChecks, dirPackPurges, dirPurged, dirReserved, dirDiscarded} {
 		for after, more := first[:len(first)-1], true; more && after < end; {
-			var items []KeyValue
+			var items []kvstore.KeyValue
 			var err error
 			if items, more, err = x.c.list(ctx, dir, "", after, 0); err != nil {
 				return nil, err
@@ -162,13 +163,13 @@ func (x Tombstones) Drop(ctx context.Context, file string, rows []TombstoneRow) 
 	if err := x.RaiseFolded(ctx, f); err != nil {
 		return 0, err
 	}
-	for some := range slices.Chunk(rows, MaxOps/32) { // With pages, each comparison of a prefix becomes several.
-		var t Transaction
+	for some := range slices.Chunk(rows, kvstore.MaxOps/32) { // With pages, each comparison of a prefix becomes several.
+		var t kvstore.Transaction
 		for _, row := range some {
 			key, name := tombstoneKey(row.Stream), row.Stream.Escaped()
-			t.If = append(append(t.If, unchanged(key, row.Revision, encodeTombstone(row.Tombstone))...), unchanged(dirPurged+name, 0, nil)...)
+			t.If = append(append(t.If, kvstore.Unchanged(key, row.Revision, encodeTombstone(row.Tombstone))...), kvstore.Unchanged(dirPurged+name, 0, nil)...)
 			t.If = append(t.If, withoutPurges(name)...)
-			t.Then = append(t.Then, Op{Key: key, Delete: true})
+			t.Then = append(t.Then, kvstore.Op{Key: key, Delete: true})
 		}
 		// The journal keeps the tombstone until its next checkpoint, as it does the deleted stream's row.
 		if r, err := x.c.commit(ctx, t); err != nil {
@@ -181,9 +182,9 @@ func (x Tombstones) Drop(ctx context.Context, file string, rows []TombstoneRow) 
 }
 
 // withoutPurges returns the condition that an escaped name has no purge, check or note.
-func withoutPurges(name string) (none []Compare) {
+func withoutPurges(name string) (none []kvstore.Compare) {
 	for _, dir := range []string{dirPurges, dirPurgeChecks, dirPackPurges} {
-		none = append(none, Compare{Kind: CompareEmpty, Key: dir + name + "/"})
+		none = append(none, kvstore.Compare{Kind: kvstore.CompareEmpty, Key: dir + name + "/"})
 	}
 	return none
 }

@@ -4,6 +4,8 @@ import (
 	"context"
 	"iter"
 	"strings"
+
+	"github.com/varve-io/varve/meta/kvstore"
 )
 
 // The bounds of one read of [Folder.Entries].
@@ -71,7 +73,7 @@ func (f Folder) lastKey(name string) string {
 }
 
 // entryOf returns the entry that is or contains a stream.
-func (f Folder) entryOf(row KeyValue) (FolderEntry, error) {
+func (f Folder) entryOf(row kvstore.KeyValue) (FolderEntry, error) {
 	stream, err := decodeStream(row)
 	if err != nil {
 		return FolderEntry{}, err

@@ -9,14 +9,15 @@ import (
 	"testing"
 
 	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/meta/kvstore"
 	"github.com/varve-io/varve/meta/memkv"
 )
 
 // observedKV counts the rows that ranges return, and lets a test act before a commit.
 type observedKV struct {
-	catalog.KV
+	kvstore.KV
 	rows         int
-	beforeCommit func(catalog.Transaction)
+	beforeCommit func(kvstore.Transaction)
 }
 
 func newObservedKV(t testing.TB) *observedKV {
@@ -25,13 +26,13 @@ func newObservedKV(t testing.TB) *observedKV {
 	return &observedKV{KV: store}
 }
 
-func (kv *observedKV) Range(ctx context.Context, r catalog.RangeRequest) (catalog.Page, error) {
+func (kv *observedKV) Range(ctx context.Context, r kvstore.RangeRequest) (kvstore.Page, error) {
 	page, err := kv.KV.Range(ctx, r)
 	kv.rows += len(page.Items)
 	return page, err
 }
 
-func (kv *observedKV) Commit(ctx context.Context, t catalog.Transaction) (catalog.Result, error) {
+func (kv *observedKV) Commit(ctx context.Context, t kvstore.Transaction) (kvstore.Result, error) {
 	if kv.beforeCommit != nil {
 		kv.beforeCommit(t)
 	}

@@ -7,19 +7,20 @@ import (
 	"time"
 
 	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/kvstore"
 )
 
 // RowChange says that the row of a stream or a namespace was written or deleted.
 type RowChange struct {
 	// Name has no stream for a namespace. It is zero if any changes may have been missed.
 	Name     meta.StreamName
-	Revision Revision
+	Revision meta.Revision
 	Updated  bool // The row existed before, and still does.
 }
 
 // FollowRows reports the changes in [AreaStreams] or [AreaNamespaces] after a revision, until ctx ends.
 // It passes each failure to read the catalog to failed, and tries again a second later.
-func (c *Catalog) FollowRows(ctx context.Context, a Area, after Revision, changed func(RowChange), failed func(error)) {
+func (c *Catalog) FollowRows(ctx context.Context, a Area, after meta.Revision, changed func(RowChange), failed func(error)) {
 	for {
 		err := c.watchRows(ctx, a, &after, changed)
 		if ctx.Err() != nil {
@@ -31,14 +32,14 @@ func (c *Catalog) FollowRows(ctx context.Context, a Area, after Revision, change
 		case <-ctx.Done():
 			return
 		}
-		if now, unread := c.Revision(ctx); unread == nil && (now < after || errors.Is(err, ErrCompacted)) {
+		if now, unread := c.Revision(ctx); unread == nil && (now < after || errors.Is(err, kvstore.ErrCompacted)) {
 			after = now
 			changed(RowChange{Revision: now, Updated: true})
 		}
 	}
 }
 
-func (c *Catalog) watchRows(ctx context.Context, a Area, after *Revision, changed func(RowChange)) error {
+func (c *Catalog) watchRows(ctx context.Context, a Area, after *meta.Revision, changed func(RowChange)) error {
 	w := c.kv.Watch(ctx, a.prefix(), *after+1)
 	defer w.Close()
 	for {

@@ -141,7 +141,7 @@ func (c *Catalog) Postpone(ctx context.Context, row StreamRow, to meta.Micros) (
 }
 
 // AwaitDeadlines is [Deadlines.Await].
-func (c *Catalog) AwaitDeadlines(ctx context.Context, after Revision) error {
+func (c *Catalog) AwaitDeadlines(ctx context.Context, after meta.Revision) error {
 	return c.Deadlines().Await(ctx, after)
 }
 
@@ -166,7 +166,7 @@ func (c *Catalog) Resign(ctx context.Context, e Election) error {
 }
 
 // EachPurged is [PurgedNames.Each].
-func (c *Catalog) EachPurged(ctx context.Context, at Revision) iter.Seq2[meta.Tombstone, error] {
+func (c *Catalog) EachPurged(ctx context.Context, at meta.Revision) iter.Seq2[meta.Tombstone, error] {
 	return c.PurgedNames().Each(ctx, at)
 }
 
@@ -206,17 +206,17 @@ func (c *Catalog) SetFeedPurges(ctx context.Context, namespace string, row FeedP
 }
 
 // PurgeRange is [PurgedNames.Revisions].
-func (c *Catalog) PurgeRange(ctx context.Context, namespace string) (first, last Revision, _ error) {
+func (c *Catalog) PurgeRange(ctx context.Context, namespace string) (first, last meta.Revision, _ error) {
 	return c.PurgedNames().Revisions(ctx, namespace)
 }
 
 // Purged is [PurgedNames.List].
-func (c *Catalog) Purged(ctx context.Context, namespace string) (purged []meta.Tombstone, at Revision, _ error) {
+func (c *Catalog) Purged(ctx context.Context, namespace string) (purged []meta.Tombstone, at meta.Revision, _ error) {
 	return c.PurgedNames().List(ctx, namespace)
 }
 
 // WatchPurged is [PurgedNames.Watch].
-func (c *Catalog) WatchPurged(ctx context.Context, after Revision, changed func(meta.Tombstone)) error {
+func (c *Catalog) WatchPurged(ctx context.Context, after meta.Revision, changed func(meta.Tombstone)) error {
 	return c.PurgedNames().Watch(ctx, after, changed)
 }
 
@@ -231,12 +231,12 @@ func (c *Catalog) NoteGarbage(ctx context.Context, shards []meta.ShardID) error 
 }
 
 // HoldGarbage is [Garbage.Hold].
-func (c *Catalog) HoldGarbage(ctx context.Context, id meta.ShardID, holder meta.BootNonce, known Revision) (Revision, error) {
+func (c *Catalog) HoldGarbage(ctx context.Context, id meta.ShardID, holder meta.BootNonce, known meta.Revision) (meta.Revision, error) {
 	return c.Garbage().Hold(ctx, id, holder, known)
 }
 
 // ClearGarbage is [Garbage.Clear].
-func (c *Catalog) ClearGarbage(ctx context.Context, id meta.ShardID, at Revision) error {
+func (c *Catalog) ClearGarbage(ctx context.Context, id meta.ShardID, at meta.Revision) error {
 	return c.Garbage().Clear(ctx, id, at)
 }
 
@@ -276,7 +276,7 @@ func (c *Catalog) WriteJournal(ctx context.Context, checkpoint bool, store func(
 }
 
 // ExtendJournal is [JournalWriter.Extend].
-func (c *Catalog) ExtendJournal(ctx context.Context, reach Revision, store func(JournalEntry) error) error {
+func (c *Catalog) ExtendJournal(ctx context.Context, reach meta.Revision, store func(JournalEntry) error) error {
 	return c.Journal().Extend(ctx, reach, store)
 }
 
@@ -361,7 +361,7 @@ func (c *Catalog) RequestPackRound(ctx context.Context) error {
 }
 
 // AwaitPackRequest is [Packs.AwaitRequest].
-func (c *Catalog) AwaitPackRequest(ctx context.Context, after Revision) (next Revision, requested bool, err error) {
+func (c *Catalog) AwaitPackRequest(ctx context.Context, after meta.Revision) (next meta.Revision, requested bool, err error) {
 	return c.Packs().AwaitRequest(ctx, after)
 }
 
@@ -391,7 +391,7 @@ func (c *Catalog) UpdateQuota(ctx context.Context, namespace string, update func
 }
 
 // AwaitQuotas is [Quotas.Await].
-func (c *Catalog) AwaitQuotas(ctx context.Context, after Revision) error {
+func (c *Catalog) AwaitQuotas(ctx context.Context, after meta.Revision) error {
 	return c.Quotas().Await(ctx, after)
 }
 
@@ -566,17 +566,17 @@ func (c *Catalog) Drain(ctx context.Context, id meta.BrokerID, draining bool) (B
 }
 
 // EachTombstone is [Tombstones.Each].
-func (c *Catalog) EachTombstone(ctx context.Context, at Revision) iter.Seq2[meta.Tombstone, error] {
+func (c *Catalog) EachTombstone(ctx context.Context, at meta.Revision) iter.Seq2[meta.Tombstone, error] {
 	return c.TombstonesHandle().Each(ctx, at)
 }
 
 // Fitness is [Brokers.Fitness].
-func (c *Catalog) Fitness(ctx context.Context) ([]byte, Revision, error) {
+func (c *Catalog) Fitness(ctx context.Context) ([]byte, meta.Revision, error) {
 	return c.BrokersHandle().Fitness(ctx)
 }
 
 // SetFitness is [Brokers.SetFitness].
-func (c *Catalog) SetFitness(ctx context.Context, verdict []byte, replaces Revision) error {
+func (c *Catalog) SetFitness(ctx context.Context, verdict []byte, replaces meta.Revision) error {
 	return c.BrokersHandle().SetFitness(ctx, verdict, replaces)
 }
 
@@ -631,7 +631,7 @@ func (c *Catalog) DropTombstones(ctx context.Context, file string, rows []Tombst
 }
 
 // AllShards is [Shards.List].
-func (c *Catalog) AllShards(ctx context.Context, after *meta.ShardID, at Revision, limit int) (rows []ShardRow, seen Revision, more bool, err error) {
+func (c *Catalog) AllShards(ctx context.Context, after *meta.ShardID, at meta.Revision, limit int) (rows []ShardRow, seen meta.Revision, more bool, err error) {
 	return c.Shards().List(ctx, after, at, limit)
 }
 
@@ -778,7 +778,7 @@ func (c *Catalog) CreateNamespace(ctx context.Context, name string, cfg Namespac
 }
 
 // UpdateNamespace is [Namespaces.Update].
-func (c *Catalog) UpdateNamespace(ctx context.Context, name string, cfg NamespaceConfig, at Revision) (NamespaceRow, error) {
+func (c *Catalog) UpdateNamespace(ctx context.Context, name string, cfg NamespaceConfig, at meta.Revision) (NamespaceRow, error) {
 	return c.NamespacesHandle().Update(ctx, name, cfg, at)
 }
 
@@ -813,12 +813,12 @@ func (c *Catalog) Purges(ctx context.Context, after Purge, limit int) ([]Purge, 
 }
 
 // OpenPurges is [Purges.Open].
-func (c *Catalog) OpenPurges(ctx context.Context) ([]PurgeRow, Revision, error) {
+func (c *Catalog) OpenPurges(ctx context.Context) ([]PurgeRow, meta.Revision, error) {
 	return c.PurgesHandle().Open(ctx)
 }
 
 // WatchPurges is [Purges.Watch].
-func (c *Catalog) WatchPurges(ctx context.Context, after Revision, opened func()) {
+func (c *Catalog) WatchPurges(ctx context.Context, after meta.Revision, opened func()) {
 	c.PurgesHandle().Watch(ctx, after, opened)
 }
 
@@ -938,7 +938,7 @@ func (c *Catalog) WriteSnapshot(ctx context.Context, row SnapshotRow, next *Snap
 }
 
 // RecoverSnapshot is [Snapshots.Recover].
-func (c *Catalog) RecoverSnapshot(ctx context.Context, row SnapshotRow, recovered Revision) error {
+func (c *Catalog) RecoverSnapshot(ctx context.Context, row SnapshotRow, recovered meta.Revision) error {
 	return c.SnapshotsHandle().Recover(ctx, row, recovered)
 }
 
@@ -988,7 +988,7 @@ func (c *Catalog) Tombstone(ctx context.Context, n meta.StreamName) (meta.Tombst
 }
 
 // UpdateStream is [Streams.Update].
-func (c *Catalog) UpdateStream(ctx context.Context, n meta.StreamName, cfg StreamConfig, at Revision) (StreamRow, error) {
+func (c *Catalog) UpdateStream(ctx context.Context, n meta.StreamName, cfg StreamConfig, at meta.Revision) (StreamRow, error) {
 	return c.StreamsHandle().Update(ctx, n, cfg, at)
 }
 
@@ -1003,6 +1003,6 @@ func (c *Catalog) AllStreams(ctx context.Context, prefix string, after meta.Stre
 }
 
 // EachStream is [Streams.Each].
-func (c *Catalog) EachStream(ctx context.Context, at Revision) iter.Seq2[StreamShards, error] {
+func (c *Catalog) EachStream(ctx context.Context, at meta.Revision) iter.Seq2[StreamShards, error] {
 	return c.StreamsHandle().Each(ctx, at)
 }

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/kvstore"
 )
 
 // These keys only schedule garbage collection and never prove that an object is garbage.
@@ -24,7 +25,7 @@ type GarbageNote struct {
 	// Holder is the boot of the broker that has the garbage queued in memory. If it is zero,
 	// or that boot has ended, the shard's objects have to be listed.
 	Holder   meta.BootNonce
-	Revision Revision
+	Revision meta.Revision
 }
 
 func garbageKey(id meta.ShardID) string { return dirGarbage + id.Key() }
@@ -52,9 +53,9 @@ func (x Garbage) Notes(ctx context.Context) ([]GarbageNote, error) {
 
 // Note writes a note without a holder for each shard, replacing any note that it has.
 func (x Garbage) Note(ctx context.Context, shards []meta.ShardID) error {
-	for some := range slices.Chunk(shards, MaxOps/2) {
+	for some := range slices.Chunk(shards, kvstore.MaxOps/2) {
 		_, err := change(ctx, x.c, "note garbage of "+some[0].String(), func() (struct{}, error) {
-			r, err := x.c.commit(ctx, Transaction{Then: noteOps(some)})
+			r, err := x.c.commit(ctx, kvstore.Transaction{Then: noteOps(some)})
 			if err == nil && !r.Applied {
 				err = errRaced
 			}
@@ -67,10 +68,10 @@ func (x Garbage) Note(ctx context.Context, shards []meta.ShardID) error {
 	return nil
 }
 
-func noteOps(shards []meta.ShardID) []Op {
-	ops := make([]Op, len(shards))
+func noteOps(shards []meta.ShardID) []kvstore.Op {
+	ops := make([]kvstore.Op, len(shards))
 	for i, id := range shards {
-		ops[i] = Op{Key: garbageKey(id), Value: encodeNumber(0)}
+		ops[i] = kvstore.Op{Key: garbageKey(id), Value: encodeNumber(0)}
 	}
 	return ops
 }
@@ -78,11 +79,11 @@ func noteOps(shards []meta.ShardID) []Op {
 // Hold writes a note with a holder and returns its revision. The shard must have no
 // note, or the one of revision known. Any other note asks for a listing, which the holder
 // has not done: that note is kept, and the result is 0.
-func (x Garbage) Hold(ctx context.Context, id meta.ShardID, holder meta.BootNonce, known Revision) (Revision, error) {
+func (x Garbage) Hold(ctx context.Context, id meta.ShardID, holder meta.BootNonce, known meta.Revision) (meta.Revision, error) {
 	key := garbageKey(id)
-	r, err := x.c.commit(ctx, Transaction{
-		If:   []Compare{{Kind: CompareMod, Key: key, Revision: known}},
-		Then: []Op{{Key: key, Value: encodeNumber(uint64(holder))}},
+	r, err := x.c.commit(ctx, kvstore.Transaction{
+		If:   []kvstore.Compare{{Kind: kvstore.CompareMod, Key: key, Revision: known}},
+		Then: []kvstore.Op{{Key: key, Value: encodeNumber(uint64(holder))}},
 	})
 	switch {
 	case err != nil:
@@ -94,19 +95,19 @@ func (x Garbage) Hold(ctx context.Context, id meta.ShardID, holder meta.BootNonc
 }
 
 // Clear removes a shard's note if it still has the given revision.
-func (x Garbage) Clear(ctx context.Context, id meta.ShardID, at Revision) error {
+func (x Garbage) Clear(ctx context.Context, id meta.ShardID, at meta.Revision) error {
 	key := garbageKey(id)
-	_, err := x.c.commit(ctx, Transaction{If: []Compare{{Kind: CompareMod, Key: key, Revision: at}}, Then: []Op{{Key: key, Delete: true}}})
+	_, err := x.c.commit(ctx, kvstore.Transaction{If: []kvstore.Compare{{Kind: kvstore.CompareMod, Key: key, Revision: at}}, Then: []kvstore.Op{{Key: key, Delete: true}}})
 	return err
 }
 
 // Audit is the progress of a pass that has the objects of every shard listed once. The zero
 // value says that no pass has begun.
 type Audit struct {
-	After     meta.ShardID // the last shard that was passed; zero at the start
-	Finished  meta.Micros  // when the pass ended; 0 while it runs
-	Inherited meta.Lineage // [Restore.Inherited] when the pass began
-	Revision  Revision     // of the last write; not stored
+	After     meta.ShardID  // the last shard that was passed; zero at the start
+	Finished  meta.Micros   // when the pass ended; 0 while it runs
+	Inherited meta.Lineage  // [Restore.Inherited] when the pass began
+	Revision  meta.Revision // of the last write; not stored
 }
 
 type auditWire struct {
@@ -118,7 +119,7 @@ type auditWire struct {
 
 // Audit returns the state of the latest pass.
 func (x Garbage) Audit(ctx context.Context) (Audit, error) {
-	p, err := x.c.kv.Range(ctx, RangeRequest{Prefix: keyAudit, Limit: 1})
+	p, err := x.c.kv.Range(ctx, kvstore.RangeRequest{Prefix: keyAudit, Limit: 1})
 	if err != nil || len(p.Items) == 0 {
 		return Audit{}, err
 	}
@@ -134,22 +135,22 @@ func (x Garbage) Audit(ctx context.Context) (Audit, error) {
 }
 
 // AdvanceAudit writes the state of the pass together with a note for each shard, of which
-// there must be fewer than [MaxOps]. It does nothing if the stored state is no longer at
+// there must be fewer than [kvstore.MaxOps]. It does nothing if the stored state is no longer at
 // a.Revision.
 func (x Garbage) AdvanceAudit(ctx context.Context, a Audit, shards []meta.ShardID) error {
 	w := auditWire{Level: Level, Finished: a.Finished, Inherited: a.Inherited}
 	if a.After != (meta.ShardID{}) {
 		w.After = a.After.Key()
 	}
-	_, err := x.c.commit(ctx, Transaction{
-		If:   []Compare{{Kind: CompareMod, Key: keyAudit, Revision: a.Revision}},
-		Then: append(noteOps(shards), Op{Key: keyAudit, Value: encode(w)}),
+	_, err := x.c.commit(ctx, kvstore.Transaction{
+		If:   []kvstore.Compare{{Kind: kvstore.CompareMod, Key: keyAudit, Revision: a.Revision}},
+		Then: append(noteOps(shards), kvstore.Op{Key: keyAudit, Value: encode(w)}),
 	})
 	return err
 }
 
 // RestartAudit makes a new pass begin.
 func (x Garbage) RestartAudit(ctx context.Context) error {
-	_, err := x.c.commit(ctx, Transaction{Then: []Op{{Key: keyAudit, Delete: true}}})
+	_, err := x.c.commit(ctx, kvstore.Transaction{Then: []kvstore.Op{{Key: keyAudit, Delete: true}}})
 	return err
 }

@@ -5,6 +5,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/meta/kvstore"
 	"github.com/varve-io/varve/meta/memkv"
 )
 
@@ -44,7 +45,7 @@ func TestHoldingGarbageKeepsARequestForAListing(t *testing.T) {
 func TestPurgeWholeCoversPurgesAndChecks(t *testing.T) {
 	c := garbageCatalog(t)
 	var deleted []meta.Tombstone
-	for i := range catalog.MaxOps {
+	for i := range kvstore.MaxOps {
 		deleted = append(deleted, meta.Tombstone{Stream: name("a"), Through: meta.Incarnation(i + 1)})
 	}
 	if err := c.PurgesHandle().Again(t.Context(), deleted); err != nil {

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/kvstore"
 )
 
 // Shard reads a shard's row; meta.ErrNotFound, or meta.ErrDeleted (a NotFound
@@ -30,14 +31,14 @@ func (c *Catalog) Shard(ctx context.Context, id meta.ShardID) (ShardRow, error) 
 
 // Of reads the rows of all shards of one creation of a stream.
 func (x Shards) Of(ctx context.Context, s StreamRow) ([]ShardRow, error) {
-	p, err := x.c.kv.Range(ctx, RangeRequest{Prefix: incarnationDir(s)})
+	p, err := x.c.kv.Range(ctx, kvstore.RangeRequest{Prefix: incarnationDir(s)})
 	if err != nil {
 		return nil, err
 	}
 	return decodeShards(p.Items)
 }
 
-func decodeShards(items []KeyValue) ([]ShardRow, error) {
+func decodeShards(items []kvstore.KeyValue) ([]ShardRow, error) {
 	rows := make([]ShardRow, 0, len(items))
 	for _, kv := range items {
 		s, err := decodeShard(kv)
@@ -52,8 +53,8 @@ func decodeShards(items []KeyValue) ([]ShardRow, error) {
 // List lists the rows of every shard, in key order, for the controller.
 // after is the last shard of the page before (nil for the first); at is its
 // revision, 0 for the present: pages of one listing show one moment.
-func (x Shards) List(ctx context.Context, after *meta.ShardID, at Revision, limit int) (rows []ShardRow, seen Revision, more bool, err error) {
-	r := RangeRequest{Prefix: dirShards, Limit: limit, Revision: at}
+func (x Shards) List(ctx context.Context, after *meta.ShardID, at meta.Revision, limit int) (rows []ShardRow, seen meta.Revision, more bool, err error) {
+	r := kvstore.RangeRequest{Prefix: dirShards, Limit: limit, Revision: at}
 	if after != nil {
 		r.After = shardKey(*after)
 	}
@@ -125,13 +126,13 @@ func (x Shards) membersFromRegistrations(ctx context.Context, row ShardRow) (Sha
 }
 
 // write replaces a row that was read by its successor.
-func (x Shards) write(ctx context.Context, row, next ShardRow, unguarded bool, also ...Op) (ShardRow, error) {
+func (x Shards) write(ctx context.Context, row, next ShardRow, unguarded bool, also ...kvstore.Op) (ShardRow, error) {
 	if err := next.validate(); err != nil {
 		return ShardRow{}, err
 	}
-	t := Transaction{Then: append(rewrite(&row, &next, false), also...)}
+	t := kvstore.Transaction{Then: append(rewrite(&row, &next, false), also...)}
 	if !unguarded {
-		t.If = unchanged(shardKey(row.ID), row.Revision, encodeShard(row))
+		t.If = kvstore.Unchanged(shardKey(row.ID), row.Revision, encodeShard(row))
 	}
 	r, err := x.c.commit(ctx, t)
 	if err != nil {
@@ -170,7 +171,7 @@ func (x Shards) Hibernate(ctx context.Context, row ShardRow, by meta.Member, boo
 func (x Shards) HibernateBehind(
 	ctx context.Context, row ShardRow, by meta.Member, boot meta.BootNonce, base Base, end meta.LSN, expiry meta.Micros, notes []FeedBacklog,
 ) (ShardRow, error) {
-	var also []Op
+	var also []kvstore.Op
 	for _, note := range notes {
 		also = append(also, note.put())
 	}

@@ -6,12 +6,13 @@ import (
 	"testing"
 
 	"github.com/varve-io/varve/infra/testkit/golden"
+	"github.com/varve-io/varve/meta/kvstore"
 )
 
 func TestGoldenTokenWithAGroupScope(t *testing.T) {
 	want := TokenRow{ID: "root.billing", Hash: "00", Scopes: []string{"read:shop/orders", "group:shop/billing-*"}, Created: 1e15}
 	stored := golden.File(t, 5, "token-group-scope.json", encodeToken(want))
-	got, err := decodeToken(KeyValue{Key: tokenKey(want.ID), Value: stored})
+	got, err := decodeToken(kvstore.KeyValue{Key: tokenKey(want.ID), Value: stored})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -26,7 +27,7 @@ func TestGoldenTokenWithAGroupScope(t *testing.T) {
 func TestGoldenNamespaceThatRequiresGroupScopes(t *testing.T) {
 	want := NamespaceRow{Name: "shop", Config: NamespaceConfig{RequireGroupScopes: true}, Created: 1e15}
 	stored := golden.File(t, 5, "namespace-group-scopes.json", encodeNamespace(want))
-	got, err := decodeNamespace(KeyValue{Key: namespaceKey(want.Name), Value: stored})
+	got, err := decodeNamespace(kvstore.KeyValue{Key: namespaceKey(want.Name), Value: stored})
 	if err != nil {
 		t.Fatal(err)
 	}

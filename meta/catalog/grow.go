@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/kvstore"
 )
 
 const (
@@ -104,7 +105,7 @@ func (x Streams) growOnce(ctx context.Context, row StreamRow, shards uint32) (St
 	for n := row.Shards; n < shards; n++ {
 		added = append(added, ShardRow{ID: row.Shard(n), State: ShardCreated, Lineage: cluster.FirstLineage()})
 	}
-	return x.addShards(ctx, row, added, x.c.Enabled(FeatureSafeDefaults), Transaction{If: counted.If, Then: counted.Then})
+	return x.addShards(ctx, row, added, x.c.Enabled(FeatureSafeDefaults), kvstore.Transaction{If: counted.If, Then: counted.Then})
 }
 
 // Regrow repeats a growth that the catalog has lost. Shards has a row for each shard of the grown stream, and
@@ -123,13 +124,13 @@ func (x Streams) Regrow(ctx context.Context, shards []ShardRow) error {
 		if int(row.Shards) >= len(shards) {
 			return row, nil
 		}
-		return x.addShards(ctx, row, shards[row.Shards:], false, Transaction{Then: forgetCounts(id.Stream.Namespace)})
+		return x.addShards(ctx, row, shards[row.Shards:], false, kvstore.Transaction{Then: forgetCounts(id.Stream.Namespace)})
 	})
 	return err
 }
 
 // addShards commits the rows of a stream's next shards, together with the change of its namespace's counts.
-func (x Streams) addShards(ctx context.Context, row StreamRow, added []ShardRow, safeDefaults bool, counted Transaction) (StreamRow, error) {
+func (x Streams) addShards(ctx context.Context, row StreamRow, added []ShardRow, safeDefaults bool, counted kvstore.Transaction) (StreamRow, error) {
 	next := row
 	next.Shards += uint32(len(added))
 	if safeDefaults {
@@ -140,13 +141,13 @@ func (x Streams) addShards(ctx context.Context, row StreamRow, added []ShardRow,
 	if row.Config.Compact {
 		next.Config.KeysMoved, next.Updated = true, max(row.Updated+1, meta.MicrosOf(x.c.opt.Now()))
 	}
-	ops := []Op{{Key: streamKey(row.Name), Value: EncodeStream(next)}, {Key: keyGrown, Value: EncodeStream(next)}}
+	ops := []kvstore.Op{{Key: streamKey(row.Name), Value: EncodeStream(next)}, {Key: keyGrown, Value: EncodeStream(next)}}
 	for _, s := range added {
 		ops = append(ops, rewrite(nil, &s, false)...)
 	}
-	absent := unchanged(shardKey(row.Shard(row.Shards)), 0, nil) // It shows a full store that keys are created.
-	r, err := x.c.commitJournaled(ctx, Transaction{
-		If:   slices.Concat(unchanged(streamKey(row.Name), row.Revision, EncodeStream(row)), absent, counted.If),
+	absent := kvstore.Unchanged(shardKey(row.Shard(row.Shards)), 0, nil) // It shows a full store that keys are created.
+	r, err := x.c.commitJournaled(ctx, kvstore.Transaction{
+		If:   slices.Concat(kvstore.Unchanged(streamKey(row.Name), row.Revision, EncodeStream(row)), absent, counted.If),
 		Then: append(ops, counted.Then...),
 	})
 	if err == nil && !r.Applied {
@@ -176,9 +177,9 @@ func (x Streams) NoteFenceInherited(ctx context.Context, fenced StreamRow) (Stre
 			next.Config.UnfencedFrom = fenced.Shards
 		}
 		next.Updated = max(row.Updated+1, meta.MicrosOf(x.c.opt.Now()))
-		r, err := x.c.commitJournaled(ctx, Transaction{
-			If:   unchanged(streamKey(row.Name), row.Revision, EncodeStream(row)),
-			Then: []Op{{Key: streamKey(row.Name), Value: EncodeStream(next)}},
+		r, err := x.c.commitJournaled(ctx, kvstore.Transaction{
+			If:   kvstore.Unchanged(streamKey(row.Name), row.Revision, EncodeStream(row)),
+			Then: []kvstore.Op{{Key: streamKey(row.Name), Value: EncodeStream(next)}},
 		})
 		if err != nil {
 			return row, err
@@ -195,7 +196,7 @@ func (x Streams) NoteFenceInherited(ctx context.Context, fenced StreamRow) (Stre
 // name stands for any streams whose growth it may have missed. It passes each failure to read the
 // catalog to failed, and tries again a second later.
 func (x Streams) FollowGrowth(ctx context.Context, grown func(meta.StreamName), failed func(error)) {
-	var reported Revision
+	var reported meta.Revision
 	for ctx.Err() == nil {
 		kv, _, at, err := x.c.kv.Get(ctx, keyGrown)
 		if err == nil {
@@ -203,7 +204,7 @@ func (x Streams) FollowGrowth(ctx context.Context, grown func(meta.StreamName), 
 				reported = kv.Mod
 				grown(meta.StreamName{})
 			}
-			err = x.watchGrowth(ctx, at+1, func(name meta.StreamName, at Revision) {
+			err = x.watchGrowth(ctx, at+1, func(name meta.StreamName, at meta.Revision) {
 				reported = at
 				grown(name)
 			})
@@ -220,7 +221,7 @@ func (x Streams) FollowGrowth(ctx context.Context, grown func(meta.StreamName), 
 
 // watchGrowth reports each growth from a revision on, until the watch or ctx ends. A row that
 // cannot be decoded is reported with the zero name.
-func (x Streams) watchGrowth(ctx context.Context, from Revision, grown func(meta.StreamName, Revision)) error {
+func (x Streams) watchGrowth(ctx context.Context, from meta.Revision, grown func(meta.StreamName, meta.Revision)) error {
 	w := x.c.kv.Watch(ctx, keyGrown, from)
 	defer w.Close()
 	for {

@@ -6,13 +6,14 @@ import (
 	"strings"
 
 	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/kvstore"
 )
 
 // Holders lists the brokers that some shard's row names as a member, by id,
 // registered or not.
 func (x Shards) Holders(ctx context.Context) ([]meta.BrokerID, error) {
 	var all []meta.BrokerID
-	r := RangeRequest{Prefix: dirByBroker, Limit: 1}
+	r := kvstore.RangeRequest{Prefix: dirByBroker, Limit: 1}
 	for {
 		p, err := x.c.kv.Range(ctx, r)
 		if err != nil || len(p.Items) == 0 {
@@ -28,7 +29,7 @@ func (x Shards) Holders(ctx context.Context) ([]meta.BrokerID, error) {
 // one after `after` (nil: from the start), at most limit. Every page shows the
 // present; more says that there is another.
 func (x Shards) Held(ctx context.Context, b meta.BrokerID, after *meta.ShardID, limit int) (rows []ShardRow, more bool, err error) {
-	r := RangeRequest{Prefix: byBrokerDir(b), Limit: limit}
+	r := kvstore.RangeRequest{Prefix: byBrokerDir(b), Limit: limit}
 	if after != nil {
 		r.After = byBrokerKey(b, *after)
 	}

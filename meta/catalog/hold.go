@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/kvstore"
 )
 
 const (
@@ -26,7 +27,7 @@ type Hold struct {
 	Until meta.Micros
 	// Retention names the limits that the records exceed. The note says nothing about other limits.
 	Retention string
-	Revision  Revision
+	Revision  meta.Revision
 }
 
 // Holder is a queue or a feed that still needs a stream's records. The zero value means none.
@@ -74,15 +75,15 @@ func holdDir(r StreamRow) string { return dirHolds + strings.TrimPrefix(incarnat
 
 func expiryHoldKey(first meta.ShardID) string { return dirHolds + first.Key() + expiryHoldSuffix }
 
-func (h Hold) put() Op {
+func (h Hold) put() kvstore.Op {
 	key := dirHolds + h.Shard.Key()
 	if h.Until != 0 {
 		key = expiryHoldKey(h.Shard)
 	}
-	return Op{Key: key, Value: encode(holdWire{safeDefaultsLevel, h.Queue, h.Feed, h.Until, h.Retention})}
+	return kvstore.Op{Key: key, Value: encode(holdWire{safeDefaultsLevel, h.Queue, h.Feed, h.Until, h.Retention})}
 }
 
-func decodeHold(kv KeyValue) (Hold, error) {
+func decodeHold(kv kvstore.KeyValue) (Hold, error) {
 	w, err := decode(kv, safeDefaultsLevel, func(w *holdWire) uint16 { return w.Level })
 	if err != nil {
 		return Hold{}, err
@@ -110,7 +111,7 @@ func (x Holds) Note(ctx context.Context, h Hold) error {
 	if bytes.Equal(stored.Value, row.Value) {
 		return nil
 	}
-	_, err = x.Catalog.commit(ctx, Transaction{If: []Compare{{Kind: ComparePresent, Key: streamKey(h.Shard.Stream)}}, Then: []Op{row}})
+	_, err = x.Catalog.commit(ctx, kvstore.Transaction{If: []kvstore.Compare{{Kind: kvstore.ComparePresent, Key: streamKey(h.Shard.Stream)}}, Then: []kvstore.Op{row}})
 	return err
 }
 
@@ -127,14 +128,14 @@ func (x Holds) Clear(ctx context.Context, id meta.ShardID) error {
 	if !found {
 		return nil
 	}
-	_, err = x.Catalog.commit(ctx, Transaction{Then: []Op{{Key: key, Delete: true}}})
+	_, err = x.Catalog.commit(ctx, kvstore.Transaction{Then: []kvstore.Op{{Key: key, Delete: true}}})
 	return err
 }
 
 // Remove removes a note, unless it was written again since it was read.
 func (x Holds) Remove(ctx context.Context, h Hold) error {
 	row := h.put()
-	_, err := x.Catalog.commit(ctx, Transaction{If: unchanged(row.Key, h.Revision, row.Value), Then: []Op{{Key: row.Key, Delete: true}}})
+	_, err := x.Catalog.commit(ctx, kvstore.Transaction{If: kvstore.Unchanged(row.Key, h.Revision, row.Value), Then: []kvstore.Op{{Key: row.Key, Delete: true}}})
 	return err
 }
 
@@ -143,7 +144,7 @@ func (x Holds) List(ctx context.Context, of *StreamRow, limit int) (holds []Hold
 	if !x.Catalog.Enabled(FeatureSafeDefaults) {
 		return nil, false, nil
 	}
-	r := RangeRequest{Prefix: dirHolds, Limit: limit}
+	r := kvstore.RangeRequest{Prefix: dirHolds, Limit: limit}
 	if of != nil {
 		r.Prefix = holdDir(*of)
 	}

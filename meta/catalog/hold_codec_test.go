@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/varve-io/varve/infra/testkit/golden"
+	"github.com/varve-io/varve/meta/kvstore"
 )
 
 func TestGoldenHolds(t *testing.T) {
@@ -13,7 +14,7 @@ func TestGoldenHolds(t *testing.T) {
 		"hold-expiry.json":    {Shard: shardA, Holder: Holder{Feed: "app/all"}, Until: 1_800_000_000_000_000},
 	} {
 		op := want.put()
-		got, err := decodeHold(KeyValue{Key: op.Key, Value: golden.File(t, 6, name, op.Value)})
+		got, err := decodeHold(kvstore.KeyValue{Key: op.Key, Value: golden.File(t, 6, name, op.Value)})
 		if err != nil || got != want {
 			t.Errorf("%s = %+v, %v; want %+v", name, got, err, want)
 		}

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/kvstore"
 )
 
 const (
@@ -73,9 +74,9 @@ func (x Streams) setClosed(ctx context.Context, seen StreamRow, closed bool) (St
 		if err != nil || row.Config.Closed == closed || row.Shards != seen.Shards {
 			return row, err
 		}
-		read := unchanged(streamKey(row.Name), row.Revision, EncodeStream(row))
+		read := kvstore.Unchanged(streamKey(row.Name), row.Revision, EncodeStream(row))
 		row.Config.Closed = closed
-		r, err := x.c.commitJournaled(ctx, Transaction{If: read, Then: []Op{{Key: streamKey(row.Name), Value: EncodeStream(row)}}})
+		r, err := x.c.commitJournaled(ctx, kvstore.Transaction{If: read, Then: []kvstore.Op{{Key: streamKey(row.Name), Value: EncodeStream(row)}}})
 		if err == nil && !r.Applied {
 			err = errRaced
 		}

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/kvstore"
 )
 
 // Import writes an export's features, tokens, namespaces, tombstones and streams into a
@@ -26,19 +27,19 @@ func (x Restore) Import(ctx context.Context, e Export) error {
 		rows = append(rows, importGroup{ops: featureRows(missing, x.c.Level())})
 	}
 	for _, t := range e.Tokens {
-		rows = append(rows, importGroup{ops: []Op{{Key: tokenKey(t.ID), Value: encodeToken(t)}}})
+		rows = append(rows, importGroup{ops: []kvstore.Op{{Key: tokenKey(t.ID), Value: encodeToken(t)}}})
 	}
 	for _, n := range e.Namespaces {
-		rows = append(rows, importGroup{ops: []Op{{Key: namespaceKey(n.Name), Value: encodeNamespace(n)}}})
+		rows = append(rows, importGroup{ops: []kvstore.Op{{Key: namespaceKey(n.Name), Value: encodeNamespace(n)}}})
 	}
 	for _, q := range e.Quotas {
-		rows = append(rows, importGroup{ops: []Op{{Key: quotaKey(q.Namespace), Value: encodeQuota(q)}}})
+		rows = append(rows, importGroup{ops: []kvstore.Op{{Key: quotaKey(q.Namespace), Value: encodeQuota(q)}}})
 	}
 	dead := make(map[meta.StreamName]meta.Incarnation, len(e.Tombstones))
 	for _, t := range e.Tombstones {
 		dead[t.Stream] = t.Through
 		rows = append(rows, importGroup{
-			ops: []Op{{Key: tombstoneKey(t.Stream), Value: encodeTombstone(t)}},
+			ops: []kvstore.Op{{Key: tombstoneKey(t.Stream), Value: encodeTombstone(t)}},
 			or:  func() error { return x.c.TombstonesHandle().Raise(ctx, t) },
 		})
 	}
@@ -66,7 +67,7 @@ func (x Restore) Import(ctx context.Context, e Export) error {
 		if dead[s.Name] >= s.Incarnation {
 			return meta.Errorf(meta.ErrDeleted, "stream %s, incarnation %s, was deleted and cannot be imported", s.Name, meta.Hex(s.Incarnation))
 		}
-		ops := append([]Op{{Key: streamKey(s.Name), Value: EncodeStream(s)}}, firstDeadline(s, 0)...)
+		ops := append([]kvstore.Op{{Key: streamKey(s.Name), Value: EncodeStream(s)}}, firstDeadline(s, 0)...)
 		for _, row := range shards[creation{s.Name, s.Incarnation}] {
 			ops = append(ops, rewrite(nil, &row, false)...)
 		}
@@ -86,20 +87,20 @@ func (x Purges) Again(ctx context.Context, deleted []meta.Tombstone) error {
 
 // importGroup is rows that are written together or not at all.
 type importGroup struct {
-	ops []Op
+	ops []kvstore.Op
 	or  func() error // what to do instead where not all of them are absent; nil: see importOps
 }
 
 const (
-	importOps   = MaxOps / 4          // The comparison of a paged row can become two.
-	importBytes = MaxRequestBytes / 8 // of values; a comparison repeats each key
+	importOps   = kvstore.MaxOps / 4          // The comparison of a paged row can become two.
+	importBytes = kvstore.MaxRequestBytes / 8 // of values; a comparison repeats each key
 )
 
 // importAll writes groups, many in one transaction: a store syncs once for each. Where one
 // of them meets something, all of its transaction go alone.
 func (x Restore) importAll(ctx context.Context, groups []importGroup) error {
 	for len(groups) > 0 {
-		var ops []Op
+		var ops []kvstore.Op
 		n, size := 0, 0
 		for n < len(groups) && (n == 0 || len(ops)+len(groups[n].ops) <= importOps && size < importBytes) {
 			for _, op := range groups[n].ops {
@@ -136,16 +137,16 @@ func (x Restore) importAll(ctx context.Context, groups []importGroup) error {
 }
 
 // absent writes rows where there are none.
-func absent(ops []Op) Transaction {
-	t := Transaction{Then: ops}
+func absent(ops []kvstore.Op) kvstore.Transaction {
+	t := kvstore.Transaction{Then: ops}
 	for _, op := range ops {
-		t.If = append(t.If, Compare{Kind: CompareMod, Key: op.Key})
+		t.If = append(t.If, kvstore.Compare{Kind: kvstore.CompareMod, Key: op.Key})
 	}
 	return t
 }
 
 // importGroup writes rows that must be absent, or there already with the same bytes.
-func (x Restore) importGroup(ctx context.Context, ops []Op) error {
+func (x Restore) importGroup(ctx context.Context, ops []kvstore.Op) error {
 	_, err := change(ctx, x.c, "import "+ops[0].Key, func() (struct{}, error) {
 		r, err := x.c.commit(ctx, absent(ops))
 		if err != nil || r.Applied {
@@ -176,11 +177,11 @@ func (x Tombstones) Raise(ctx context.Context, t meta.Tombstone) error {
 		case err == nil && t.Covers(now.Incarnation):
 			return struct{}{}, meta.Errorf(meta.ErrExists, "stream %s, incarnation %s, still exists: delete it instead", t.Stream, meta.Hex(now.Incarnation))
 		}
-		r, err := x.c.commit(ctx, Transaction{
+		r, err := x.c.commit(ctx, kvstore.Transaction{
 			If: append(
-				unchanged(tombstoneKey(t.Stream), mod, encodeTombstone(old)),
-				unchanged(streamKey(t.Stream), now.Revision, EncodeStream(now))...),
-			Then: []Op{{Key: tombstoneKey(t.Stream), Value: encodeTombstone(t)}},
+				kvstore.Unchanged(tombstoneKey(t.Stream), mod, encodeTombstone(old)),
+				kvstore.Unchanged(streamKey(t.Stream), now.Revision, EncodeStream(now))...),
+			Then: []kvstore.Op{{Key: tombstoneKey(t.Stream), Value: encodeTombstone(t)}},
 		})
 		if err == nil && !r.Applied {
 			err = errRaced

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/kvstore"
 )
 
 // The journal is a copy, in the bucket, of the rows that a restore needs. A transaction that changes
@@ -27,12 +28,12 @@ var journalDirs = [...]string{keyCluster, keyLevel, dirFeatures, dirNamespaces, 
 type JournalWriter struct{ c *Catalog }
 
 // commitJournaled is commit for a transaction whose changes must reach the journal.
-func (c *Catalog) commitJournaled(ctx context.Context, t Transaction) (Result, error) {
+func (c *Catalog) commitJournaled(ctx context.Context, t kvstore.Transaction) (kvstore.Result, error) {
 	return c.commit(ctx, withPending(t))
 }
 
 // withPending adds the pending rows for the journal to a transaction.
-func withPending(t Transaction) Transaction {
+func withPending(t kvstore.Transaction) kvstore.Transaction {
 	ops := slices.Clip(t.Then)
 	for _, op := range t.Then {
 		within := func(dir string) bool { return strings.HasPrefix(op.Key, dir) }
@@ -41,32 +42,32 @@ func withPending(t Transaction) Transaction {
 			ops = append(ops, pending(op))
 		}
 	}
-	return Transaction{If: t.If, Then: ops}
+	return kvstore.Transaction{If: t.If, Then: ops}
 }
 
 // commit is commitJournaled for a change of tokens.
-func (x Tokens) commit(ctx context.Context, t Transaction) (Result, error) {
-	var rows []Op
+func (x Tokens) commit(ctx context.Context, t kvstore.Transaction) (kvstore.Result, error) {
+	var rows []kvstore.Op
 	for _, op := range t.Then {
 		if strings.HasPrefix(op.Key, dirTokens) {
 			rows = append(rows, pending(op))
 		}
 	}
-	if len(rows) > MaxOps/8 { // The transaction may be too large with all of its rows twice.
-		rows = []Op{pending(Op{Key: keyLevel, Value: encodeNumber(uint64(x.c.Level()))})} // See needsCheckpoint.
+	if len(rows) > kvstore.MaxOps/8 { // The transaction may be too large with all of its rows twice.
+		rows = []kvstore.Op{pending(kvstore.Op{Key: keyLevel, Value: encodeNumber(uint64(x.c.Level()))})} // See needsCheckpoint.
 	}
-	return x.c.commit(ctx, Transaction{If: t.If, Then: slices.Concat(t.Then, rows)})
+	return x.c.commit(ctx, kvstore.Transaction{If: t.If, Then: slices.Concat(t.Then, rows)})
 }
 
 // needsCheckpoint reports whether a pending row is the format level. Only a checkpoint records that, so a journal
 // has all rows that its level calls for.
-func needsCheckpoint(kv KeyValue) bool { return kv.Key == dirPending+keyLevel }
+func needsCheckpoint(kv kvstore.KeyValue) bool { return kv.Key == dirPending+keyLevel }
 
-func pending(op Op) Op { return Op{Key: dirPending + op.Key, Value: op.Value} }
+func pending(op kvstore.Op) kvstore.Op { return kvstore.Op{Key: dirPending + op.Key, Value: op.Value} }
 
 // AddStream makes the rows of a finished undelete pending. It can be repeated.
 func (x JournalWriter) AddStream(ctx context.Context, n meta.StreamName) error {
-	return x.c.apply(ctx, "record stream "+n.String(), func() (t Transaction, err error) {
+	return x.c.apply(ctx, "record stream "+n.String(), func() (t kvstore.Transaction, err error) {
 		var s StreamShards
 		if s.Stream, err = x.c.Stream(ctx, n); err == nil {
 			s.Shards, err = x.c.Shards().Of(ctx, s.Stream)
@@ -74,9 +75,9 @@ func (x JournalWriter) AddStream(ctx context.Context, n meta.StreamName) error {
 		if isNotFound(err) {
 			return t, nil
 		}
-		t.If = unchanged(streamKey(n), s.Stream.Revision, EncodeStream(s.Stream))
+		t.If = kvstore.Unchanged(streamKey(n), s.Stream.Revision, EncodeStream(s.Stream))
 		for _, kv := range journalRows(s) {
-			t.Then = append(t.Then, pending(Op{Key: kv.Key, Value: kv.Value}))
+			t.Then = append(t.Then, pending(kvstore.Op{Key: kv.Key, Value: kv.Value}))
 		}
 		return t, err
 	})
@@ -84,23 +85,23 @@ func (x JournalWriter) AddStream(ctx context.Context, n meta.StreamName) error {
 
 // JournalHead says how far the journal in the bucket has got. It is zero before the first checkpoint.
 type JournalHead struct {
-	Revision   Revision `json:"revision"`   // of the newest entry
-	Checkpoint Revision `json:"checkpoint"` // of the newest checkpoint
-	Rows       uint64   `json:"rows"`       // how many rows it has
-	Entries    uint64   `json:"entries"`    // how many entries follow it
+	Revision   meta.Revision `json:"revision"`   // of the newest entry
+	Checkpoint meta.Revision `json:"checkpoint"` // of the newest checkpoint
+	Rows       uint64        `json:"rows"`       // how many rows it has
+	Entries    uint64        `json:"entries"`    // how many entries follow it
 }
 
 // JournalEntry is an entry that is to be stored.
 type JournalEntry struct {
 	// It has the changes after the revision After, up to Revision. After is 0 in a checkpoint.
-	After, Revision Revision
+	After, Revision meta.Revision
 	// Rows are for [Journal.Apply]. A pair with an error is the last.
-	Rows iter.Seq2[KeyValue, error]
+	Rows iter.Seq2[kvstore.KeyValue, error]
 }
 
 // Head returns the head, and reports whether any change is pending.
 func (x JournalWriter) Head(ctx context.Context) (head JournalHead, behind bool, err error) {
-	page, err := x.c.kv.Range(ctx, RangeRequest{Prefix: dirPending, Limit: 1})
+	page, err := x.c.kv.Range(ctx, kvstore.RangeRequest{Prefix: dirPending, Limit: 1})
 	if err == nil {
 		head, _, err = getRow[JournalHead](ctx, x.c, keyJournalHead)
 	}
@@ -115,11 +116,11 @@ func (x JournalWriter) Write(ctx context.Context, checkpoint bool, store func(Jo
 
 // Extend is [JournalWriter.Write] that also writes an entry without rows, unless the journal
 // already reaches a revision. Such an entry shows how far the catalog has got.
-func (x JournalWriter) Extend(ctx context.Context, reach Revision, store func(JournalEntry) error) error {
+func (x JournalWriter) Extend(ctx context.Context, reach meta.Revision, store func(JournalEntry) error) error {
 	return x.write(ctx, false, reach, store)
 }
 
-func (x JournalWriter) write(ctx context.Context, checkpoint bool, reach Revision, store func(JournalEntry) error) error {
+func (x JournalWriter) write(ctx context.Context, checkpoint bool, reach meta.Revision, store func(JournalEntry) error) error {
 	changes, at, err := readAll(ctx, x.c.kv, dirPending)
 	if err != nil {
 		return err
@@ -128,7 +129,7 @@ func (x JournalWriter) write(ctx context.Context, checkpoint bool, reach Revisio
 	if err != nil {
 		return err
 	}
-	unsaved := slices.DeleteFunc(slices.Clone(changes), func(kv KeyValue) bool { return kv.Mod <= head.Revision })
+	unsaved := slices.DeleteFunc(slices.Clone(changes), func(kv kvstore.KeyValue) bool { return kv.Mod <= head.Revision })
 	var rows uint64
 	switch {
 	case checkpoint || head.Checkpoint == 0 || slices.ContainsFunc(unsaved, needsCheckpoint):
@@ -147,10 +148,10 @@ func (x JournalWriter) write(ctx context.Context, checkpoint bool, reach Revisio
 	return x.clearPending(ctx, changes)
 }
 
-func pendingRows(changes []KeyValue) iter.Seq2[KeyValue, error] {
-	return func(yield func(KeyValue, error) bool) {
+func pendingRows(changes []kvstore.KeyValue) iter.Seq2[kvstore.KeyValue, error] {
+	return func(yield func(kvstore.KeyValue, error) bool) {
 		for _, kv := range changes {
-			if !yield(KeyValue{Key: kv.Key[len(dirPending):], Value: kv.Value}, nil) {
+			if !yield(kvstore.KeyValue{Key: kv.Key[len(dirPending):], Value: kv.Value}, nil) {
 				return
 			}
 		}
@@ -158,18 +159,18 @@ func pendingRows(changes []KeyValue) iter.Seq2[KeyValue, error] {
 }
 
 // checkpointRows yields and counts all rows at a revision.
-func (x JournalWriter) checkpointRows(ctx context.Context, at Revision, count *uint64) iter.Seq2[KeyValue, error] {
-	return func(yield func(KeyValue, error) bool) {
-		emit := func(rows []KeyValue, err error) bool {
+func (x JournalWriter) checkpointRows(ctx context.Context, at meta.Revision, count *uint64) iter.Seq2[kvstore.KeyValue, error] {
+	return func(yield func(kvstore.KeyValue, error) bool) {
+		emit := func(rows []kvstore.KeyValue, err error) bool {
 			if err != nil {
-				yield(KeyValue{}, err)
+				yield(kvstore.KeyValue{}, err)
 				return false
 			}
 			*count += uint64(len(rows))
-			return !slices.ContainsFunc(rows, func(kv KeyValue) bool { return !yield(kv, nil) })
+			return !slices.ContainsFunc(rows, func(kv kvstore.KeyValue) bool { return !yield(kv, nil) })
 		}
 		for _, dir := range append(journalDirs[:], dirTokens) {
-			for r := (RangeRequest{Prefix: dir, Revision: at}); ; {
+			for r := (kvstore.RangeRequest{Prefix: dir, Revision: at}); ; {
 				page, err := x.c.kv.Range(ctx, r)
 				if !emit(page.Items, err) {
 					return
@@ -189,32 +190,32 @@ func (x JournalWriter) checkpointRows(ctx context.Context, at Revision, count *u
 }
 
 // advance records a stored entry, which is a checkpoint if checkpointRows is not 0.
-func (x JournalWriter) advance(ctx context.Context, at Revision, checkpointRows uint64) error {
-	return x.c.apply(ctx, "advance the journal", func() (Transaction, error) {
+func (x JournalWriter) advance(ctx context.Context, at meta.Revision, checkpointRows uint64) error {
+	return x.c.apply(ctx, "advance the journal", func() (kvstore.Transaction, error) {
 		head, same, err := getRow[JournalHead](ctx, x.c, keyJournalHead)
 		head.Revision = max(head.Revision, at)
 		head.Entries++
 		if checkpointRows > 0 && at > head.Checkpoint {
 			head = JournalHead{Revision: head.Revision, Checkpoint: at, Rows: checkpointRows}
 		}
-		return Transaction{If: same, Then: []Op{putRow(keyJournalHead, head)}}, err
+		return kvstore.Transaction{If: same, Then: []kvstore.Op{putRow(keyJournalHead, head)}}, err
 	})
 }
 
 // clearPending deletes the pending rows that have not changed since they were read.
-func (x JournalWriter) clearPending(ctx context.Context, changes []KeyValue) error {
-	for some := range slices.Chunk(changes, MaxOps/2) {
+func (x JournalWriter) clearPending(ctx context.Context, changes []kvstore.KeyValue) error {
+	for some := range slices.Chunk(changes, kvstore.MaxOps/2) {
 		for range 3 { // Rows that stay are deleted after the next entry.
-			var t Transaction
+			var t kvstore.Transaction
 			for _, kv := range some {
-				t.If = append(t.If, Compare{Kind: CompareMod, Key: kv.Key, Revision: kv.Mod})
-				t.Then = append(t.Then, Op{Key: kv.Key, Delete: true})
+				t.If = append(t.If, kvstore.Compare{Kind: kvstore.CompareMod, Key: kv.Key, Revision: kv.Mod})
+				t.Then = append(t.Then, kvstore.Op{Key: kv.Key, Delete: true})
 			}
 			r, err := x.c.commit(ctx, t)
 			if err != nil {
 				return err
 			}
-			some = slices.DeleteFunc(some, func(kv KeyValue) bool { return r.Found[kv.Key].Mod != kv.Mod })
+			some = slices.DeleteFunc(some, func(kv kvstore.KeyValue) bool { return r.Found[kv.Key].Mod != kv.Mod })
 			if r.Applied || len(some) == 0 {
 				break
 			}

@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/kvstore"
 )
 
 // dirBases has the bases of each stream's shards under NS/NAME. It exists only in the journal.
@@ -30,27 +31,27 @@ func BasesOf(s StreamShards, generation uint32) Bases {
 }
 
 // journalRows returns the journal's rows for a stream, or nothing for an unfinished undelete.
-func journalRows(s StreamShards) []KeyValue {
+func journalRows(s StreamShards) []kvstore.KeyValue {
 	if slices.ContainsFunc(s.Shards, func(row ShardRow) bool { return row.State == ShardFilling && row.Copy == nil }) {
 		return nil
 	}
-	rows := append([]KeyValue{{Key: streamKey(s.Stream.Name), Value: EncodeStream(s.Stream)}}, basesOf(s)...)
+	rows := append([]kvstore.KeyValue{{Key: streamKey(s.Stream.Name), Value: EncodeStream(s.Stream)}}, basesOf(s)...)
 	for _, t := range s.Timelines {
 		op := t.put()
-		rows = append(rows, KeyValue{Key: op.Key, Value: op.Value})
+		rows = append(rows, kvstore.KeyValue{Key: op.Key, Value: op.Value})
 	}
 	return rows
 }
 
 // basesOf returns the journal's row for the bases of a stream, or nothing if it has none.
-func basesOf(s StreamShards) []KeyValue {
+func basesOf(s StreamShards) []kvstore.KeyValue {
 	b := BasesOf(s, 0)
 	if len(b.ByShard) == 0 {
 		return nil
 	}
 	b.Generation = s.Shards[0].Lineage.Generation()
 	op := putRow(dirBases+s.Stream.Name.Escaped(), b)
-	return []KeyValue{{Key: op.Key, Value: op.Value}}
+	return []kvstore.KeyValue{{Key: op.Key, Value: op.Value}}
 }
 
 // Journal is the part of a catalog that its journal records. Its Export has no shards. It may have streams
@@ -73,13 +74,13 @@ type Journal struct {
 func (j *Journal) HasTokens() bool { return slices.Contains(j.Features, FeatureHistory) }
 
 // OfOneStream reports whether a row of the journal describes a stream that is not deleted.
-func OfOneStream(kv KeyValue) bool {
+func OfOneStream(kv kvstore.KeyValue) bool {
 	dirs := []string{dirStreams, dirBases, dirCuts, dirLeftOut}
 	return slices.ContainsFunc(dirs, func(dir string) bool { return strings.HasPrefix(kv.Key, dir) })
 }
 
 // Apply adds the newest version of a row. Errors are meta.ErrCorrupt or meta.ErrFormatLevel.
-func (j *Journal) Apply(kv KeyValue) (err error) {
+func (j *Journal) Apply(kv kvstore.KeyValue) (err error) {
 	switch {
 	case len(kv.Value) == 0:
 	case kv.Key == keyUnconfirmed:
@@ -102,7 +103,7 @@ func (j *Journal) Apply(kv KeyValue) (err error) {
 	return err
 }
 
-func (j *Journal) addBases(kv KeyValue) error {
+func (j *Journal) addBases(kv kvstore.KeyValue) error {
 	name, err := meta.UnescapeStreamName(kv.Key[len(dirBases):])
 	if err != nil {
 		return corrupt(kv, err)

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/kvstore"
 )
 
 const (
@@ -36,7 +37,7 @@ func (b KafkaBroker) key() string { return dirKafkaBrokers + meta.Hex(uint64(b.N
 
 func encodeKafkaBroker(b KafkaBroker) []byte { return encode(kafkaBrokerWire{kafkaLevel, b}) }
 
-func decodeKafkaBroker(kv KeyValue) (KafkaBroker, error) {
+func decodeKafkaBroker(kv kvstore.KeyValue) (KafkaBroker, error) {
 	w, err := decode(kv, kafkaLevel, func(w *kafkaBrokerWire) uint16 { return w.Level })
 	if err == nil && (w.Level != kafkaLevel || w.Number < 0 || w.key() != kv.Key) {
 		err = misplaced(kv, "Kafka broker "+strconv.Itoa(int(w.Number)))
@@ -64,15 +65,15 @@ func (x KafkaBrokers) Announce(ctx context.Context, b KafkaBroker) (KafkaBroker,
 		if err != nil {
 			return b, err
 		}
-		var guard []Compare
+		var guard []kvstore.Compare
 		if i := slices.IndexFunc(rows, func(r KafkaBroker) bool { return r.Broker == b.Broker }); i >= 0 {
 			b.Number = rows[i].Number
-			guard = []Compare{{Kind: CompareValue, Key: b.key(), Value: encodeKafkaBroker(rows[i])}}
+			guard = []kvstore.Compare{{Kind: kvstore.CompareValue, Key: b.key(), Value: encodeKafkaBroker(rows[i])}}
 		} else {
 			b.Number = freeNumber(b.Broker, rows)
-			guard = unchanged(b.key(), 0, nil)
+			guard = kvstore.Unchanged(b.key(), 0, nil)
 		}
-		r, err := x.c.commit(ctx, Transaction{If: guard, Then: []Op{{Key: b.key(), Value: encodeKafkaBroker(b)}}})
+		r, err := x.c.commit(ctx, kvstore.Transaction{If: guard, Then: []kvstore.Op{{Key: b.key(), Value: encodeKafkaBroker(b)}}})
 		if err == nil && !r.Applied {
 			err = errRaced
 		}

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/kvstore"
 )
 
 // Both folders hold NS/NAME/INCARNATION.
@@ -41,7 +42,7 @@ func (l *LeftOut) key() string {
 	return dir + l.Name.Escaped() + "/" + meta.Hex(l.Incarnation)
 }
 
-func decodeLeftOut(kv KeyValue) (LeftOut, error) {
+func decodeLeftOut(kv kvstore.KeyValue) (LeftOut, error) {
 	l, err := decodeRow[LeftOut](kv)
 	if err == nil && l.key() != kv.Key {
 		err = misplaced(kv, "stream "+l.Name.String())
@@ -94,7 +95,7 @@ func (x LeftOutStreams) Any(ctx context.Context) (reserved, discarded bool, err 
 func (x LeftOutStreams) Import(ctx context.Context, streams []LeftOut) error {
 	earlier, _, err := readAll(ctx, x.c.kv, dirLeftOut)
 	for i := 0; i < len(earlier) && err == nil; i++ {
-		err = x.c.write(ctx, Op{Key: earlier[i].Key, Delete: true})
+		err = x.c.write(ctx, kvstore.Op{Key: earlier[i].Key, Delete: true})
 	}
 	if err != nil {
 		return err
@@ -109,7 +110,7 @@ func (x LeftOutStreams) Add(ctx context.Context, streams []LeftOut) error {
 		if len(encode(l)) > MaxRow/2 { // The bases still say where each shard continues.
 			l.Timelines = nil
 		}
-		groups[i].ops = []Op{putRow(l.key(), l)}
+		groups[i].ops = []kvstore.Op{putRow(l.key(), l)}
 	}
 	return x.c.Restore().importAll(ctx, groups)
 }
@@ -130,11 +131,11 @@ func (x LeftOutStreams) refuseReserved(ctx context.Context, cluster Cluster, n m
 // Adopt replaces a left-out stream by its rows. It can be repeated. Quotas do not apply, as in a
 // restore. Errors: meta.ErrExists if its name is taken, and meta.ErrNotFound.
 func (x LeftOutStreams) Adopt(ctx context.Context, l LeftOut, s StreamShards) error {
-	return x.c.apply(ctx, "adopt stream "+l.Name.String(), func() (Transaction, error) {
+	return x.c.apply(ctx, "adopt stream "+l.Name.String(), func() (kvstore.Transaction, error) {
 		t, live, stone, err := x.remove(ctx, l)
 		switch {
 		case err != nil, live == s.Stream.Incarnation:
-			return Transaction{}, err
+			return kvstore.Transaction{}, err
 		case live != 0:
 			return t, meta.Errorf(meta.ErrExists, "stream %s cannot be adopted, because a new stream has its name", l.Name)
 		case len(t.Then) == 0, stone.Covers(s.Stream.Incarnation):
@@ -152,12 +153,12 @@ func (x LeftOutStreams) Adopt(ctx context.Context, l LeftOut, s StreamShards) er
 // Errors: meta.ErrExists if its name is taken or it is left out, and meta.ErrNotFound if it was deleted.
 func (x Streams) Recreate(ctx context.Context, s StreamShards) error {
 	name := s.Stream.Name
-	return x.c.apply(ctx, "recreate stream "+name.String(), func() (Transaction, error) {
+	return x.c.apply(ctx, "recreate stream "+name.String(), func() (kvstore.Transaction, error) {
 		t, live, stone, err := x.c.LeftOutStreams().remove(ctx, LeftOut{Name: name, Incarnation: s.Stream.Incarnation})
 		leftOut := len(t.Then) > 0
 		switch {
 		case err != nil, live == s.Stream.Incarnation:
-			return Transaction{}, err
+			return kvstore.Transaction{}, err
 		case stone.Covers(s.Stream.Incarnation):
 			return t, meta.Errorf(meta.ErrNotFound, "stream %s cannot be recreated, because it was deleted", name)
 		case live != 0, leftOut:
@@ -168,11 +169,11 @@ func (x Streams) Recreate(ctx context.Context, s StreamShards) error {
 }
 
 // add extends a transaction by the rows of a stream, and by its namespace if that is missing.
-func (x Streams) add(ctx context.Context, t Transaction, s StreamShards) (Transaction, error) {
+func (x Streams) add(ctx context.Context, t kvstore.Transaction, s StreamShards) (kvstore.Transaction, error) {
 	ns, err := x.c.Namespace(ctx, s.Stream.Name.Namespace)
 	if isNotFound(err) {
 		ns, err = NamespaceRow{Name: s.Stream.Name.Namespace, Created: s.Stream.Created}, nil
-		t.Then = append(t.Then, Op{Key: namespaceKey(ns.Name), Value: encodeNamespace(ns)})
+		t.Then = append(t.Then, kvstore.Op{Key: namespaceKey(ns.Name), Value: encodeNamespace(ns)})
 	}
 	if err != nil {
 		return t, err
@@ -185,16 +186,16 @@ func (x Streams) add(ctx context.Context, t Transaction, s StreamShards) (Transa
 	feeds, err := x.c.Feeds().adopt(ctx, s.Stream)
 	t.Then = append(t.Then, feeds...)
 	t.Then = append(t.Then, indexUndeleted(s.Stream)...)
-	t.If = append(t.If, unchanged(namespaceKey(ns.Name), ns.Revision, encodeNamespace(ns))...)
-	t.Then = append(t.Then, Op{Key: streamKey(s.Stream.Name), Value: EncodeStream(s.Stream)})
+	t.If = append(t.If, kvstore.Unchanged(namespaceKey(ns.Name), ns.Revision, encodeNamespace(ns))...)
+	t.Then = append(t.Then, kvstore.Op{Key: streamKey(s.Stream.Name), Value: EncodeStream(s.Stream)})
 	t.Then = append(t.Then, forgetCounts(ns.Name)...)
-	t.Then = append(t.Then, Op{Key: keyQueueIndex, Delete: true}) // The stream may have queues; see [QueueIndex].
+	t.Then = append(t.Then, kvstore.Op{Key: keyQueueIndex, Delete: true}) // The stream may have queues; see [QueueIndex].
 	t.Then = append(t.Then, firstDeadline(s.Stream, 0)...)
 	for _, row := range s.Shards {
 		t.Then = append(t.Then, rewrite(nil, &row, false)...)
 	}
 	for _, kv := range basesOf(s) {
-		t.Then = append(t.Then, pending(Op{Key: kv.Key, Value: kv.Value}))
+		t.Then = append(t.Then, pending(kvstore.Op{Key: kv.Key, Value: kv.Value}))
 	}
 	return t, err
 }
@@ -202,7 +203,7 @@ func (x Streams) add(ctx context.Context, t Transaction, s StreamShards) (Transa
 // Delete deletes a left-out stream, and with whole also what snapshots keep of it. It can be
 // repeated. The error is meta.ErrExists if its tombstone would cover the stream that has its name.
 func (x LeftOutStreams) Delete(ctx context.Context, l LeftOut, whole bool) error {
-	return x.c.apply(ctx, "delete stream "+l.Name.String(), func() (Transaction, error) {
+	return x.c.apply(ctx, "delete stream "+l.Name.String(), func() (kvstore.Transaction, error) {
 		t, live, stone, err := x.remove(ctx, l)
 		if err != nil || len(t.Then) == 0 {
 			return t, err
@@ -212,14 +213,14 @@ func (x LeftOutStreams) Delete(ctx context.Context, l LeftOut, whole bool) error
 			return t, meta.Errorf(meta.ErrExists, "incarnation %d of stream %s cannot be deleted while an earlier one has the name", l.Incarnation, l.Name)
 		}
 		stone.Through = max(stone.Through, l.Incarnation)
-		t.Then = append(t.Then, Op{Key: tombstoneKey(l.Name), Value: encodeTombstone(stone)}, openPurge(Purge{l.Name, l.Incarnation, whole}))
+		t.Then = append(t.Then, kvstore.Op{Key: tombstoneKey(l.Name), Value: encodeTombstone(stone)}, openPurge(Purge{l.Name, l.Incarnation, whole}))
 		return t, err
 	})
 }
 
 // remove returns a transaction that removes the row of a left-out stream if it exists, provided
 // that the name's stream and tombstone stay as they are returned.
-func (x LeftOutStreams) remove(ctx context.Context, l LeftOut) (t Transaction, live meta.Incarnation, stone meta.Tombstone, err error) {
+func (x LeftOutStreams) remove(ctx context.Context, l LeftOut) (t kvstore.Transaction, live meta.Incarnation, stone meta.Tombstone, err error) {
 	kv, found, _, err := x.c.kv.Get(ctx, l.key())
 	if err != nil {
 		return t, 0, stone, err
@@ -230,12 +231,12 @@ func (x LeftOutStreams) remove(ctx context.Context, l LeftOut) (t Transaction, l
 	}
 	stone, stoneAt, _, err := x.c.TombstonesHandle().read(ctx, l.Name)
 	t.If = slices.Concat(
-		unchanged(l.key(), kv.Mod, kv.Value),
-		unchanged(streamKey(l.Name), row.Revision, EncodeStream(row)),
-		unchanged(tombstoneKey(l.Name), stoneAt, encodeTombstone(stone)),
+		kvstore.Unchanged(l.key(), kv.Mod, kv.Value),
+		kvstore.Unchanged(streamKey(l.Name), row.Revision, EncodeStream(row)),
+		kvstore.Unchanged(tombstoneKey(l.Name), stoneAt, encodeTombstone(stone)),
 	)
 	if found {
-		t.Then = []Op{{Key: l.key(), Delete: true}}
+		t.Then = []kvstore.Op{{Key: l.key(), Delete: true}}
 	}
 	return t, row.Incarnation, stone, err
 }

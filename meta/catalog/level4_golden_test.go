@@ -5,12 +5,13 @@ import (
 	"time"
 
 	"github.com/varve-io/varve/infra/testkit/golden"
+	"github.com/varve-io/varve/meta/kvstore"
 )
 
 func TestGoldenNamespaceWithADefaultTTL(t *testing.T) {
 	want := NamespaceRow{Name: "chats", Config: NamespaceConfig{DefaultTTL: time.Hour}, Created: 1e15}
 	stored := golden.File(t, 4, "namespace-default-ttl.json", encodeNamespace(want))
-	got, err := decodeNamespace(KeyValue{Key: namespaceKey(want.Name), Value: stored})
+	got, err := decodeNamespace(kvstore.KeyValue{Key: namespaceKey(want.Name), Value: stored})
 	if err != nil {
 		t.Fatal(err)
 	}

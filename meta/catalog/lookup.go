@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/kvstore"
 )
 
 // lookupPage is how many rows one request of a lookup reads.
@@ -14,7 +15,7 @@ const lookupPage = 1000
 
 // lookUp decodes those rows of a directory that have the keys of the given ids. Neighbouring keys share a
 // request, and the rows between distant ones are skipped. The requests may see different revisions.
-func lookUp[ID, Row any](ctx context.Context, kv KV, dir string, ids []ID, key func(ID) string, decode func(KeyValue) (Row, error)) (rows []Row, _ error) {
+func lookUp[ID, Row any](ctx context.Context, kv kvstore.KV, dir string, ids []ID, key func(ID) string, decode func(kvstore.KeyValue) (Row, error)) (rows []Row, _ error) {
 	keys := make([]string, len(ids))
 	for i, id := range ids {
 		keys[i] = key(id)
@@ -23,7 +24,7 @@ func lookUp[ID, Row any](ctx context.Context, kv KV, dir string, ids []ID, key f
 	for after := ""; len(keys) > 0; {
 		// A range begins after a key, and a key's prefix precedes it.
 		after = max(after, keys[0][:len(keys[0])-1])
-		page, err := kv.Range(ctx, RangeRequest{Prefix: dir, After: after, Limit: lookupPage})
+		page, err := kv.Range(ctx, kvstore.RangeRequest{Prefix: dir, After: after, Limit: lookupPage})
 		if errors.Is(err, ErrDamagedPage) { // That page may have none of the keys.
 			return lookUpSingly(ctx, kv, slices.Compact(keys), decode, rows)
 		}
@@ -49,7 +50,7 @@ func lookUp[ID, Row any](ctx context.Context, kv KV, dir string, ids []ID, key f
 }
 
 // lookUpSingly adds to rows with one request for each key.
-func lookUpSingly[Row any](ctx context.Context, kv KV, keys []string, decode func(KeyValue) (Row, error), rows []Row) ([]Row, error) {
+func lookUpSingly[Row any](ctx context.Context, kv kvstore.KV, keys []string, decode func(kvstore.KeyValue) (Row, error), rows []Row) ([]Row, error) {
 	for _, key := range keys {
 		item, found, _, err := kv.Get(ctx, key)
 		if found {
@@ -83,7 +84,7 @@ func (x PackPurges) Pages(ctx context.Context) iter.Seq2[[]PackPurge, error] {
 	return func(yield func([]PackPurge, error) bool) {
 		for after := ""; ; {
 			var notes []PackPurge
-			page, err := x.c.kv.Range(ctx, RangeRequest{Prefix: dirPackPurges, After: after})
+			page, err := x.c.kv.Range(ctx, kvstore.RangeRequest{Prefix: dirPackPurges, After: after})
 			for i := 0; i < len(page.Items) && err == nil; i++ {
 				after, err = page.Items[i].Key, push(&notes, page.Items[i], decodePackPurge)
 			}
@@ -96,12 +97,12 @@ func (x PackPurges) Pages(ctx context.Context) iter.Seq2[[]PackPurge, error] {
 
 // Add is [PackPurges.Note] for distinct incarnations that probably have no notes.
 func (x PackPurges) Add(ctx context.Context, purges []Purge) error {
-	for some := range slices.Chunk(purges, MaxOps/8) {
-		var t Transaction
+	for some := range slices.Chunk(purges, kvstore.MaxOps/8) {
+		var t kvstore.Transaction
 		for _, p := range some {
 			key := packPurgeKey(p)
-			t.If = append(t.If, unchanged(key, 0, nil)...)
-			t.Then = append(t.Then, Op{Key: key, Value: encodePackPurge(PackPurge{Purge: p, Since: meta.MicrosOf(x.c.opt.Now())})})
+			t.If = append(t.If, kvstore.Unchanged(key, 0, nil)...)
+			t.Then = append(t.Then, kvstore.Op{Key: key, Value: encodePackPurge(PackPurge{Purge: p, Since: meta.MicrosOf(x.c.opt.Now())})})
 		}
 		if slices.ContainsFunc(some, func(p Purge) bool { return p.Whole }) {
 			t.Then = append(t.Then, requestPackRound())

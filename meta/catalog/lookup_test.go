@@ -6,12 +6,13 @@ import (
 	"testing"
 
 	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/meta/kvstore"
 	"github.com/varve-io/varve/meta/memkv"
 )
 
 func TestNotesAreAddedFoundAndListedAcrossPages(t *testing.T) {
 	ctx, c := t.Context(), setUp(t, memkv.New(memkv.Options{}), catalog.Options{})
-	all := make([]catalog.Purge, catalog.MaxPage+10)
+	all := make([]catalog.Purge, kvstore.MaxPage+10)
 	for i := range all {
 		all[i] = catalog.Purge{Stream: name(fmt.Sprintf("s%c%d", "-/a"[i%3], i)), Incarnation: 5}
 	}

@@ -3,13 +3,15 @@ package catalog
 import (
 	"bytes"
 	"sync/atomic"
+
+	"github.com/varve-io/varve/meta/kvstore"
 )
 
 // memo remembers the last row of a kind that was decoded. T must not refer to memory that can change.
 type memo[T any] struct{ last atomic.Pointer[decoded[T]] }
 
 type decoded[T any] struct {
-	KeyValue
+	kvstore.KeyValue
 	row T
 }
 
@@ -19,7 +21,7 @@ type memos struct {
 	namespace memo[NamespaceRow]
 }
 
-func (m *memo[T]) decode(kv KeyValue, decode func(KeyValue) (T, error)) (T, error) {
+func (m *memo[T]) decode(kv kvstore.KeyValue, decode func(kvstore.KeyValue) (T, error)) (T, error) {
 	if d := m.last.Load(); d != nil && d.Mod == kv.Mod && d.Key == kv.Key && bytes.Equal(d.Value, kv.Value) {
 		return d.row, nil
 	}

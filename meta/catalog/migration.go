@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/kvstore"
 )
 
 // dirMigrations has the row of each copy whose shards are not open yet, under NS/NAME/INCARNATION. Only the row's
@@ -17,11 +18,11 @@ func migrationKey(row StreamRow) string {
 }
 
 // listMigration returns the operation that lists a new stream if it is a copy.
-func listMigration(row StreamRow) []Op {
+func listMigration(row StreamRow) []kvstore.Op {
 	if !row.Config.Migration.Copying() {
 		return nil
 	}
-	return []Op{{Key: migrationKey(row), Value: EncodeStream(row)}}
+	return []kvstore.Op{{Key: migrationKey(row), Value: EncodeStream(row)}}
 }
 
 // Migrations has the transitions of the streams that are copied from Kafka. [Streams.Create] makes such a stream.
@@ -79,20 +80,20 @@ func (m Migrations) Follow(ctx context.Context, row StreamRow, config StreamConf
 }
 
 // addShards returns the part of a transaction that adds the shards from a number on.
-func (m Migrations) addShards(ctx context.Context, row StreamRow, first uint32) (Transaction, error) {
+func (m Migrations) addShards(ctx context.Context, row StreamRow, first uint32) (kvstore.Transaction, error) {
 	if first == row.Shards {
-		return Transaction{}, nil
+		return kvstore.Transaction{}, nil
 	}
 	cluster, err := m.c.Cluster(ctx)
 	if err != nil {
-		return Transaction{}, err
+		return kvstore.Transaction{}, err
 	}
 	counted, err := m.c.rowCounts().reserve(ctx, row.Name.Namespace, Usage{Shards: uint64(row.Shards - first)})
 	if err != nil {
-		return Transaction{}, err
+		return kvstore.Transaction{}, err
 	}
-	absent := unchanged(shardKey(row.Shard(first)), 0, nil) // It shows a full store that keys are created.
-	t := Transaction{If: slices.Concat(counted.If, absent), Then: slices.Clone(counted.Then)}
+	absent := kvstore.Unchanged(shardKey(row.Shard(first)), 0, nil) // It shows a full store that keys are created.
+	t := kvstore.Transaction{If: slices.Concat(counted.If, absent), Then: slices.Clone(counted.Then)}
 	for n := first; n < row.Shards; n++ {
 		t.Then = append(t.Then, rewrite(nil, new(newShard(row, n, cluster.FirstLineage(), true)), false)...)
 	}
@@ -104,7 +105,7 @@ func (m Migrations) Stop(ctx context.Context, row StreamRow, why string) error {
 	const longest = 500 // Every entry of the journal for the stream repeats it.
 	next := m.touched(row)
 	next.Config.Migration.Stopped = storedText(why[:min(len(why), longest)])
-	return m.rewriteStream(ctx, row, next, Transaction{})
+	return m.rewriteStream(ctx, row, next, kvstore.Transaction{})
 }
 
 func (m Migrations) touched(row StreamRow) StreamRow {
@@ -113,15 +114,15 @@ func (m Migrations) touched(row StreamRow) StreamRow {
 }
 
 // rewriteStream commits a change of a copy's row together with t.
-func (m Migrations) rewriteStream(ctx context.Context, row, next StreamRow, t Transaction) error {
+func (m Migrations) rewriteStream(ctx context.Context, row, next StreamRow, t kvstore.Transaction) error {
 	value := EncodeStream(next)
-	t.If = append(t.If, unchanged(streamKey(row.Name), row.Revision, EncodeStream(row))...)
-	t.Then = append(t.Then, Op{Key: streamKey(row.Name), Value: value}, Op{Key: migrationKey(row), Value: value})
+	t.If = append(t.If, kvstore.Unchanged(streamKey(row.Name), row.Revision, EncodeStream(row))...)
+	t.Then = append(t.Then, kvstore.Op{Key: streamKey(row.Name), Value: value}, kvstore.Op{Key: migrationKey(row), Value: value})
 	_, err := m.commit(ctx, row.Name, withPending(t))
 	return err
 }
 
-func (m Migrations) commit(ctx context.Context, name meta.StreamName, t Transaction) (Revision, error) {
+func (m Migrations) commit(ctx context.Context, name meta.StreamName, t kvstore.Transaction) (meta.Revision, error) {
 	r, err := m.c.commit(ctx, t)
 	if err != nil {
 		return 0, err
@@ -133,12 +134,12 @@ func (m Migrations) commit(ctx context.Context, name meta.StreamName, t Transact
 }
 
 // rewriteShards returns the transaction that changes shards, and the rows that it writes.
-func rewriteShards(rows []ShardRow, change func(*ShardRow)) (t Transaction, changed []ShardRow) {
+func rewriteShards(rows []ShardRow, change func(*ShardRow)) (t kvstore.Transaction, changed []ShardRow) {
 	for _, row := range rows {
 		next := row
 		next.Copy = new(*row.Copy)
 		change(&next)
-		t.If = append(t.If, unchanged(shardKey(row.ID), row.Revision, encodeShard(row))...)
+		t.If = append(t.If, kvstore.Unchanged(shardKey(row.ID), row.Revision, encodeShard(row))...)
 		t.Then = append(t.Then, rewrite(&row, &next, false)...)
 		changed = append(changed, next)
 	}
@@ -156,7 +157,7 @@ func (m Migrations) Advance(ctx context.Context, row ShardRow, progress ShardCop
 func (m Migrations) ReserveMarks(ctx context.Context, s StreamShards) ([]ShardRow, error) {
 	const firstMark = 2 // The entry that opens the first epoch precedes it.
 	t, rows := rewriteShards(s.Shards, func(row *ShardRow) { row.Copy.Mark = max(row.Copy.Mark+1, firstMark) })
-	t.If = append(t.If, unchanged(streamKey(s.Stream.Name), s.Stream.Revision, EncodeStream(s.Stream))...)
+	t.If = append(t.If, kvstore.Unchanged(streamKey(s.Stream.Name), s.Stream.Revision, EncodeStream(s.Stream))...)
 	at, err := m.commit(ctx, s.Stream.Name, t)
 	for i := range rows {
 		rows[i].Revision = at
@@ -189,7 +190,7 @@ func (m Migrations) Promote(ctx context.Context, s StreamShards, promoted Stream
 		row.Base = Base{Through: row.Copy.Mark, Lineage: row.Lineage, Mark: row.Copy.Mark, Next: row.Copy.Next}
 	})
 	for _, kv := range basesOf(StreamShards{Stream: promoted, Shards: rows}) {
-		t.Then = append(t.Then, pending(Op{Key: kv.Key, Value: kv.Value}))
+		t.Then = append(t.Then, pending(kvstore.Op{Key: kv.Key, Value: kv.Value}))
 	}
 	return m.rewriteStream(ctx, s.Stream, promoted, t)
 }
@@ -201,7 +202,7 @@ func (m Migrations) Open(ctx context.Context, s StreamShards, epoch meta.Epoch) 
 		*row = Asleep(row.ID, row.Lineage, epoch, row.Base)
 		row.NextExpiry = 1
 	})
-	t.Then = append(t.Then, Op{Key: migrationKey(s.Stream), Delete: true})
+	t.Then = append(t.Then, kvstore.Op{Key: migrationKey(s.Stream), Delete: true})
 	_, err := m.commit(ctx, s.Stream.Name, t)
 	return err
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/kvstore"
 )
 
 // dirDeletedCopies has a [deletedCopy] for each name of which a copy from Kafka was deleted. Unlike a tombstone,
@@ -17,11 +18,11 @@ type deletedCopy struct {
 }
 
 // noteDeletedCopy returns the operations that record the deletion of a copy.
-func (c *Catalog) noteDeletedCopy(row StreamRow) []Op {
+func (c *Catalog) noteDeletedCopy(row StreamRow) []kvstore.Op {
 	if !c.Enabled(FeatureSafeDefaults) {
 		return nil
 	}
-	return []Op{putRow(dirDeletedCopies+row.Name.Escaped(), deletedCopy{row.Incarnation, row.Config.Migration.Promoted})}
+	return []kvstore.Op{putRow(dirDeletedCopies+row.Name.Escaped(), deletedCopy{row.Incarnation, row.Config.Migration.Promoted})}
 }
 
 // WasDeleted reports whether the last deleted stream of a name may have been a promoted copy. A tombstone does not say

@@ -7,6 +7,7 @@ import (
 
 	"github.com/varve-io/varve/infra/testkit/golden"
 	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/kvstore"
 )
 
 func TestGoldenRowsOfACopy(t *testing.T) {
@@ -29,7 +30,7 @@ func TestGoldenRowsOfACopy(t *testing.T) {
 		},
 	}}
 	value := encodeShard(shard)
-	if got, err := decodeShard(KeyValue{Key: shardKey(shard.ID), Value: value}); !reflect.DeepEqual(got, shard) || err != nil {
+	if got, err := decodeShard(kvstore.KeyValue{Key: shardKey(shard.ID), Value: value}); !reflect.DeepEqual(got, shard) || err != nil {
 		t.Errorf("the row is %+v (error %v), want %+v", got, err, shard)
 	}
 	golden.File(t, 5, "migration.txt", []byte(text+string(value)+"\n"))

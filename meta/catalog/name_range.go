@@ -3,6 +3,8 @@ package catalog
 import (
 	"context"
 	"strings"
+
+	"github.com/varve-io/varve/meta/kvstore"
 )
 
 // NameRange selects streams of one namespace.
@@ -35,11 +37,11 @@ func (r NameRange) Compare(o NameRange) int {
 func (r NameRange) key(dir string) string { return dir + r.Namespace + "/" + escape(r.Prefix) }
 
 // read returns up to limit rows of the range in such a folder. They follow the key after, which may lie outside the range.
-func (r NameRange) read(ctx context.Context, kv KV, dir, after string, limit int) (Page, error) {
-	request := RangeRequest{Prefix: r.key(dir), Limit: limit}
+func (r NameRange) read(ctx context.Context, kv kvstore.KV, dir, after string, limit int) (kvstore.Page, error) {
+	request := kvstore.RangeRequest{Prefix: r.key(dir), Limit: limit}
 	if after >= request.Prefix {
 		if r.Exact || !strings.HasPrefix(after, request.Prefix) {
-			return Page{}, nil
+			return kvstore.Page{}, nil
 		}
 		request.After = after
 	}
@@ -48,7 +50,7 @@ func (r NameRange) read(ctx context.Context, kv KV, dir, after string, limit int
 	}
 	row, found, _, err := kv.Get(ctx, request.Prefix)
 	if !found {
-		return Page{}, err
+		return kvstore.Page{}, err
 	}
-	return Page{Items: []KeyValue{row}}, err
+	return kvstore.Page{Items: []kvstore.KeyValue{row}}, err
 }

@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/kvstore"
 )
 
 // Namespaces creates, changes, deletes and lists namespaces. [Catalog.Namespace] reads a single one.
@@ -36,9 +37,9 @@ func (x Namespaces) Create(ctx context.Context, name string, cfg NamespaceConfig
 			}
 			return old, err
 		}
-		r, err := x.c.commitJournaled(ctx, Transaction{
-			If:   []Compare{{Kind: CompareMod, Key: key}},
-			Then: []Op{{Key: key, Value: encodeNamespace(row)}},
+		r, err := x.c.commitJournaled(ctx, kvstore.Transaction{
+			If:   []kvstore.Compare{{Kind: kvstore.CompareMod, Key: key}},
+			Then: []kvstore.Op{{Key: key, Value: encodeNamespace(row)}},
 		})
 		if err == nil && !r.Applied {
 			err = errRaced
@@ -79,7 +80,7 @@ func (c *Catalog) Namespace(ctx context.Context, name string) (NamespaceRow, err
 
 // Update replaces a namespace's settings. at is the revision the caller
 // read; 0 means whatever is there. Errors: meta.ErrNotFound, meta.ErrConflict.
-func (x Namespaces) Update(ctx context.Context, name string, cfg NamespaceConfig, at Revision) (NamespaceRow, error) {
+func (x Namespaces) Update(ctx context.Context, name string, cfg NamespaceConfig, at meta.Revision) (NamespaceRow, error) {
 	if err := cfg.Validate(); err != nil {
 		return NamespaceRow{}, err
 	}
@@ -91,12 +92,12 @@ func (x Namespaces) Update(ctx context.Context, name string, cfg NamespaceConfig
 		if at != 0 && row.Revision != at {
 			return row, meta.Errorf(meta.ErrConflict, "namespace %s was changed by another request: read it again", name)
 		}
-		read := unchanged(namespaceKey(name), row.Revision, encodeNamespace(row))
+		read := kvstore.Unchanged(namespaceKey(name), row.Revision, encodeNamespace(row))
 		noted := noteRetention(name, row.Config.Defaults, cfg.Defaults)
 		row.Config = cfg
-		r, err := x.c.commitJournaled(ctx, Transaction{
+		r, err := x.c.commitJournaled(ctx, kvstore.Transaction{
 			If:   read,
-			Then: append(noted, Op{Key: namespaceKey(name), Value: encodeNamespace(row)}),
+			Then: append(noted, kvstore.Op{Key: namespaceKey(name), Value: encodeNamespace(row)}),
 		})
 		if err == nil && !r.Applied {
 			err = errRaced
@@ -119,7 +120,7 @@ func (x Namespaces) Delete(ctx context.Context, name string) error {
 			}
 			return none, err
 		}
-		p, err := x.c.kv.Range(ctx, RangeRequest{Prefix: dirStreams + name + "/", Limit: 1})
+		p, err := x.c.kv.Range(ctx, kvstore.RangeRequest{Prefix: dirStreams + name + "/", Limit: 1})
 		if err != nil {
 			return none, err
 		}
@@ -127,11 +128,11 @@ func (x Namespaces) Delete(ctx context.Context, name string) error {
 			first := strings.ReplaceAll(strings.TrimPrefix(p.Items[0].Key, dirStreams), "~", "/")
 			return none, meta.Invalidf("namespace %s is not empty: it holds %s; delete its streams first", name, first)
 		}
-		guards := unchanged(namespaceKey(name), row.Revision, encodeNamespace(row))
+		guards := kvstore.Unchanged(namespaceKey(name), row.Revision, encodeNamespace(row))
 		if !x.c.opt.Twins.NamespaceDeleteUnguarded {
-			guards = append(guards, Compare{Kind: CompareEmpty, Key: dirStreams + name + "/"})
+			guards = append(guards, kvstore.Compare{Kind: kvstore.CompareEmpty, Key: dirStreams + name + "/"})
 		}
-		r, err := x.c.commitJournaled(ctx, Transaction{If: guards, Then: []Op{{Key: namespaceKey(name), Delete: true}}})
+		r, err := x.c.commitJournaled(ctx, kvstore.Transaction{If: guards, Then: []kvstore.Op{{Key: namespaceKey(name), Delete: true}}})
 		if err == nil && !r.Applied {
 			return none, errRaced
 		}
@@ -162,12 +163,12 @@ func (x Namespaces) List(ctx context.Context, prefix, after string, limit int) (
 }
 
 // list reads one page below dir.
-func (c *Catalog) list(ctx context.Context, dir, prefix, after string, limit int) ([]KeyValue, bool, error) {
+func (c *Catalog) list(ctx context.Context, dir, prefix, after string, limit int) ([]kvstore.KeyValue, bool, error) {
 	const usual = 1000
-	if limit <= 0 || limit > MaxPage {
+	if limit <= 0 || limit > kvstore.MaxPage {
 		limit = usual
 	}
-	r := RangeRequest{Prefix: dir + prefix, Limit: limit}
+	r := kvstore.RangeRequest{Prefix: dir + prefix, Limit: limit}
 	if after != "" {
 		r.After = dir + after
 	}

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/kvstore"
 )
 
 // Cuts have keys of their own, because a broker that restarts can abandon more shards between
@@ -36,7 +37,7 @@ func encodePackCut(c PackCut) []byte {
 	return encode(packCutWire{packLevel, c.Shard.Key(), c.Lineage, baseWire(c.Continues)})
 }
 
-func decodePackCut(kv KeyValue) (PackCut, error) {
+func decodePackCut(kv kvstore.KeyValue) (PackCut, error) {
 	w, err := decode(kv, packLevel, func(w *packCutWire) uint16 { return w.Level })
 	if err != nil {
 		return PackCut{}, err
@@ -65,10 +66,10 @@ func (x Packs) Cuts(ctx context.Context) (cuts []PackCut, err error) {
 
 // ClearCuts removes cuts that a published root holds, or does not need.
 func (x Packs) ClearCuts(ctx context.Context, cuts []PackCut) error {
-	for some := range slices.Chunk(cuts, MaxOps/2) {
-		var t Transaction
+	for some := range slices.Chunk(cuts, kvstore.MaxOps/2) {
+		var t kvstore.Transaction
 		for _, cut := range some {
-			t.Then = append(t.Then, Op{Key: cut.key(), Delete: true})
+			t.Then = append(t.Then, kvstore.Op{Key: cut.key(), Delete: true})
 		}
 		if _, err := x.c.commit(ctx, t); err != nil {
 			return err
@@ -79,7 +80,7 @@ func (x Packs) ClearCuts(ctx context.Context, cuts []PackCut) error {
 
 // withCut extends an abandon's transaction. It returns the catalog that also compares the
 // root, and the operations that add the cut.
-func (x Packs) withCut(next ShardRow, a Abandonment) (*Catalog, []Op, error) {
+func (x Packs) withCut(next ShardRow, a Abandonment) (*Catalog, []kvstore.Op, error) {
 	if a.Root == nil {
 		return x.c, nil, nil
 	}
@@ -89,5 +90,5 @@ func (x Packs) withCut(next ShardRow, a Abandonment) (*Catalog, []Op, error) {
 	guarded := *x.c
 	guarded.given = slices.Concat(x.c.given, a.Root.unchanged())
 	cut := PackCut{Shard: next.ID, Lineage: next.Lineage, Continues: a.Continues}
-	return &guarded, []Op{{Key: cut.key(), Value: encodePackCut(cut)}, {Key: keyPackCutAdded, Value: []byte(cut.key())}}, nil
+	return &guarded, []kvstore.Op{{Key: cut.key(), Value: encodePackCut(cut)}, {Key: keyPackCutAdded, Value: []byte(cut.key())}}, nil
 }

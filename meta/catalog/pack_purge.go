@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/kvstore"
 )
 
 // dirPackPurges holds packs/purges/NS/NAME/INCARNATION, a packPurgeWire.
@@ -20,8 +21,8 @@ type PackPurges struct{ c *Catalog }
 // uploaded late still finds Whole set.
 type PackPurge struct {
 	Purge
-	Since    meta.Micros // when it was noted, or when Whole was set
-	Revision Revision    // of the last write; not stored
+	Since    meta.Micros   // when it was noted, or when Whole was set
+	Revision meta.Revision // of the last write; not stored
 }
 
 type packPurgeWire struct {
@@ -36,7 +37,7 @@ func packPurgeKey(p Purge) string {
 
 func encodePackPurge(p PackPurge) []byte { return encode(packPurgeWire{packLevel, p.Whole, p.Since}) }
 
-func decodePackPurge(kv KeyValue) (PackPurge, error) {
+func decodePackPurge(kv kvstore.KeyValue) (PackPurge, error) {
 	w, err := decode(kv, packLevel, func(w *packPurgeWire) uint16 { return w.Level })
 	if err != nil {
 		return PackPurge{}, err
@@ -81,11 +82,11 @@ func (x PackPurges) Note(ctx context.Context, p Purge) error {
 				return struct{}{}, err
 			}
 		}
-		ops := []Op{{Key: key, Value: encodePackPurge(PackPurge{Purge: p, Since: meta.MicrosOf(x.c.opt.Now())})}}
+		ops := []kvstore.Op{{Key: key, Value: encodePackPurge(PackPurge{Purge: p, Since: meta.MicrosOf(x.c.opt.Now())})}}
 		if p.Whole {
 			ops = append(ops, requestPackRound())
 		}
-		r, err := x.c.commit(ctx, Transaction{If: unchanged(key, kv.Mod, kv.Value), Then: ops})
+		r, err := x.c.commit(ctx, kvstore.Transaction{If: kvstore.Unchanged(key, kv.Mod, kv.Value), Then: ops})
 		if err == nil && !r.Applied {
 			err = errRaced
 		}
@@ -97,12 +98,12 @@ func (x PackPurges) Note(ctx context.Context, p Purge) error {
 // End removes notes. It leaves a note that was changed since it was read, and may then
 // leave others too.
 func (x PackPurges) End(ctx context.Context, notes []PackPurge) error {
-	for some := range slices.Chunk(notes, MaxOps/8) {
-		var t Transaction
+	for some := range slices.Chunk(notes, kvstore.MaxOps/8) {
+		var t kvstore.Transaction
 		for _, p := range some {
 			key := packPurgeKey(p.Purge)
-			t.If = append(t.If, unchanged(key, p.Revision, encodePackPurge(p))...)
-			t.Then = append(t.Then, Op{Key: key, Delete: true})
+			t.If = append(t.If, kvstore.Unchanged(key, p.Revision, encodePackPurge(p))...)
+			t.Then = append(t.Then, kvstore.Op{Key: key, Delete: true})
 		}
 		if _, err := x.c.commit(ctx, t); err != nil {
 			return err

@@ -5,6 +5,7 @@ import (
 	"errors"
 
 	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/kvstore"
 )
 
 // These keys exist only once the cluster has written packs. Snapshots do not include them.
@@ -26,7 +27,7 @@ type PackRoot struct {
 	// Upload is the key under which the root was uploaded before its commit. It is empty for
 	// the first root of a generation, which is published directly.
 	Upload   string
-	Revision Revision // of the last write; not stored
+	Revision meta.Revision // of the last write; not stored
 }
 
 // IsZero reports whether no root is named.
@@ -43,7 +44,7 @@ func encodePackRoot(r PackRoot) []byte {
 	return encode(packRootWire{packLevel, r.Generation, r.Number, r.Upload})
 }
 
-func decodePackRoot(kv KeyValue) (PackRoot, error) {
+func decodePackRoot(kv kvstore.KeyValue) (PackRoot, error) {
 	w, err := decode(kv, packLevel, func(w *packRootWire) uint16 { return w.Level })
 	if err != nil {
 		return PackRoot{}, err
@@ -54,7 +55,9 @@ func decodePackRoot(kv KeyValue) (PackRoot, error) {
 	return PackRoot{w.Generation, w.Number, w.Upload, kv.Mod}, nil
 }
 
-func (r PackRoot) unchanged() []Compare { return unchanged(keyPackRoot, r.Revision, encodePackRoot(r)) }
+func (r PackRoot) unchanged() []kvstore.Compare {
+	return kvstore.Unchanged(keyPackRoot, r.Revision, encodePackRoot(r))
+}
 
 // Root reads the committed root. It is zero if there is none.
 func (x Packs) Root(ctx context.Context) (PackRoot, error) {
@@ -81,7 +84,7 @@ type PackState struct {
 	Cuts      []PackCut     // that no root is known to hold yet
 	Snapshots []SnapshotRow // all of them, in any state
 
-	guards []Compare // fail once a snapshot has begun or a cut has been added
+	guards []kvstore.Compare // fail once a snapshot has begun or a cut has been added
 }
 
 // State reads the state for a round. If the catalog names no root, it reads nothing else.
@@ -95,7 +98,7 @@ func (x Packs) State(ctx context.Context) (s PackState, err error) {
 		if err != nil {
 			return s, err
 		}
-		s.guards = append(s.guards, unchanged(key, kv.Mod, kv.Value)...)
+		s.guards = append(s.guards, kvstore.Unchanged(key, kv.Mod, kv.Value)...)
 	}
 	if s.Cuts, err = x.Cuts(ctx); err == nil {
 		s.Snapshots, err = x.c.SnapshotsHandle().List(ctx)
@@ -112,9 +115,9 @@ func (x Packs) CommitRoot(ctx context.Context, s PackState, upload string) (Pack
 		return PackRoot{}, meta.Invalidf("the commit of a root needs the state that it was computed from and the key of its upload")
 	}
 	next := PackRoot{Generation: s.Root.Generation, Number: s.Root.Number + 1, Upload: upload}
-	r, err := x.c.commit(ctx, Transaction{
+	r, err := x.c.commit(ctx, kvstore.Transaction{
 		If:   append(s.Root.unchanged(), s.guards...),
-		Then: []Op{{Key: keyPackRoot, Value: encodePackRoot(next)}},
+		Then: []kvstore.Op{{Key: keyPackRoot, Value: encodePackRoot(next)}},
 	})
 	if err != nil {
 		return PackRoot{}, err
@@ -128,15 +131,15 @@ func (x Packs) CommitRoot(ctx context.Context, s PackState, upload string) (Pack
 
 // RequestRound asks the compactor to start a round soon.
 func (x Packs) RequestRound(ctx context.Context) error {
-	_, err := x.c.commit(ctx, Transaction{Then: []Op{requestPackRound()}})
+	_, err := x.c.commit(ctx, kvstore.Transaction{Then: []kvstore.Op{requestPackRound()}})
 	return err
 }
 
-func requestPackRound() Op { return Op{Key: keyPackWanted, Value: encodeNumber(0)} }
+func requestPackRound() kvstore.Op { return kvstore.Op{Key: keyPackWanted, Value: encodeNumber(0)} }
 
 // AwaitRequest waits for a [Packs.RequestRound] after a revision, and returns the revision
 // to pass next. Like [Catalog.Changed] it may return without one, and does so at once for revision 0.
-func (x Packs) AwaitRequest(ctx context.Context, after Revision) (next Revision, requested bool, err error) {
+func (x Packs) AwaitRequest(ctx context.Context, after meta.Revision) (next meta.Revision, requested bool, err error) {
 	if _, err := x.c.Changed(ctx, areaPackRequests, after); err != nil {
 		return after, false, err
 	}

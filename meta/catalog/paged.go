@@ -10,6 +10,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/internal/rowpage"
+	"github.com/varve-io/varve/meta/kvstore"
 )
 
 // etcd needs about 230 bytes of memory for each key, whatever its value. The folders that grow with the number of streams
@@ -25,7 +26,7 @@ import (
 //   - All this begins with the transaction that creates keyPagesEnabled. Earlier rows are valid loose keys.
 //
 // It differs from a plain store in these ways. In a paged folder, it refuses leases, keys with a NUL byte and values that
-// begin with looseTag, and it reports [KeyValue.Created] only if the folder asks for it. Two concurrent deletes of one row
+// begin with looseTag, and it reports [kvstore.KeyValue.Created] only if the folder asks for it. Two concurrent deletes of one row
 // may both move the revision and reach a watch. A range or a prefix must not extend from outside into a paged folder.
 const (
 	keyPagesEnabled = rowpage.Dir + "enabled"
@@ -35,7 +36,7 @@ const (
 // pagedFolder is a folder whose rows are packed.
 type pagedFolder struct {
 	prefix string
-	// created keeps [KeyValue.Created], for which each put must read and guard the row that it replaces.
+	// created keeps [kvstore.KeyValue.Created], for which each put must read and guard the row that it replaces.
 	created bool
 	// byTime says that the keys begin with a time, and are mostly deleted from the front.
 	byTime bool
@@ -87,7 +88,7 @@ func (f *pagedFolder) pinned(value []byte) bool {
 
 // pagedKV is the store as the catalog sees it.
 type pagedKV struct {
-	KV // The store beneath.
+	kvstore.KV // The store beneath.
 
 	// enabled is the mode that was seen last. It only saves requests, because a store can be rewound: writes
 	// compare keyPagesEnabled, and reads judge it at their own revision.
@@ -99,32 +100,32 @@ type pagedKV struct {
 	imported atomic.Int64 // The rows that imports have written since they last packed.
 }
 
-func newPagedKV(kv KV) *pagedKV { return &pagedKV{KV: kv, codec: rowpage.NewCodec()} }
+func newPagedKV(kv kvstore.KV) *pagedKV { return &pagedKV{KV: kv, codec: rowpage.NewCodec()} }
 
 // The value of a loose key is the row's own, or looseTag alone for a marker, or looseTag, the revision of the row's
 // creation as a uvarint, and the row's value. That revision is 0 if it is the one of the write.
 const looseTag = 0xff
 
-func marker(key string) Op { return Op{Key: key, Value: []byte{looseTag}} }
+func marker(key string) kvstore.Op { return kvstore.Op{Key: key, Value: []byte{looseTag}} }
 
 func isMarker(value []byte) bool { return len(value) == 1 && value[0] == looseTag }
 
-func withCreated(value []byte, created Revision) []byte {
+func withCreated(value []byte, created meta.Revision) []byte {
 	return append(binary.AppendUvarint([]byte{looseTag}, uint64(created)), value...)
 }
 
 // looseRow returns the row that a loose key stands for. It reports false for a marker.
-func (f *pagedFolder) looseRow(kv KeyValue) (_ KeyValue, present bool, _ error) {
+func (f *pagedFolder) looseRow(kv kvstore.KeyValue) (_ kvstore.KeyValue, present bool, _ error) {
 	if isMarker(kv.Value) {
-		return KeyValue{}, false, nil
+		return kvstore.KeyValue{}, false, nil
 	}
 	if len(kv.Value) > 0 && kv.Value[0] == looseTag {
 		created, size := binary.Uvarint(kv.Value[1:])
 		if size <= 0 {
-			return KeyValue{}, false, corrupt(kv, errors.New("the revision of its creation is invalid"))
+			return kvstore.KeyValue{}, false, corrupt(kv, errors.New("the revision of its creation is invalid"))
 		}
 		kv.Value = kv.Value[1+size:]
-		kv.Created = Revision(created)
+		kv.Created = meta.Revision(created)
 		if created == 0 {
 			kv.Created = kv.Mod
 		}
@@ -136,9 +137,9 @@ func (f *pagedFolder) looseRow(kv KeyValue) (_ KeyValue, present bool, _ error) 
 }
 
 // packedRow returns a row of a page, with a value that belongs to the caller.
-func packedRow(p *rowpage.Page, i int) KeyValue {
+func packedRow(p *rowpage.Page, i int) kvstore.KeyValue {
 	r := p.Row(i)
-	return KeyValue{Key: r.Key, Value: bytes.Clone(r.Value), Created: Revision(r.Created), Mod: Revision(r.Mod)}
+	return kvstore.KeyValue{Key: r.Key, Value: bytes.Clone(r.Value), Created: meta.Revision(r.Created), Mod: meta.Revision(r.Mod)}
 }
 
 // ErrDamagedPage is a [meta.ErrCorrupt] that concerns a range of keys. Unlike a damaged row, it does not mean that the

@@ -9,6 +9,7 @@ import (
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/internal/readscope"
 	"github.com/varve-io/varve/meta/internal/rowpage"
+	"github.com/varve-io/varve/meta/kvstore"
 )
 
 // commitAttempts bounds how often a transaction is prepared. Each further attempt follows a write of someone else.
@@ -19,21 +20,21 @@ var (
 	errStaleGuard = errors.New("the rows have moved since they were read")
 )
 
-// Commit implements [KV].
-func (p *pagedKV) Commit(ctx context.Context, t Transaction) (Result, error) {
+// Commit implements [kvstore.KV].
+func (p *pagedKV) Commit(ctx context.Context, t kvstore.Transaction) (kvstore.Result, error) {
 	paged, err := touchesPages(t)
 	if err != nil {
-		return Result{}, err
+		return kvstore.Result{}, err
 	}
 	if !paged {
 		return p.KV.Commit(ctx, t)
 	}
 	if err := p.slowDown(ctx, t); err != nil {
-		return Result{}, err
+		return kvstore.Result{}, err
 	}
 	exact := false
 	for range commitAttempts {
-		var r Result
+		var r kvstore.Result
 		enabled := p.enabled.Load()
 		if enabled {
 			r, err = p.commitPaged(ctx, t, exact)
@@ -50,14 +51,14 @@ func (p *pagedKV) Commit(ctx context.Context, t Transaction) (Result, error) {
 			return r, err
 		}
 	}
-	return Result{}, meta.Errorf(meta.ErrUnavailable, "catalog: the rows of a transaction moved during each of %d attempts", commitAttempts)
+	return kvstore.Result{}, meta.Errorf(meta.ErrUnavailable, "catalog: the rows of a transaction moved during each of %d attempts", commitAttempts)
 }
 
 // touchesPages reports whether a transaction has a key in a paged folder, and refuses what those do not allow.
-func touchesPages(t Transaction) (paged bool, _ error) {
+func touchesPages(t kvstore.Transaction) (paged bool, _ error) {
 	for _, c := range t.If {
 		inside := folderOf(c.Key) != nil
-		if c.Kind == CompareEmpty && !inside && spansPages(c.Key) {
+		if c.Kind == kvstore.CompareEmpty && !inside && spansPages(c.Key) {
 			return false, errSpansPages(c.Key)
 		}
 		paged = paged || inside
@@ -79,7 +80,7 @@ func touchesPages(t Transaction) (paged bool, _ error) {
 }
 
 // commitPlain passes a transaction on, if pages are not enabled.
-func (p *pagedKV) commitPlain(ctx context.Context, t Transaction) (Result, error) {
+func (p *pagedKV) commitPlain(ctx context.Context, t kvstore.Transaction) (kvstore.Result, error) {
 	if !p.checked.Load() { // The comparison alone would also hold if the key had been lost.
 		err := p.readPresent(ctx, func(ctx context.Context, r *pagedReader) error {
 			enabled, err := r.pagesEnabled(ctx)
@@ -89,14 +90,14 @@ func (p *pagedKV) commitPlain(ctx context.Context, t Transaction) (Result, error
 			return err
 		})
 		if err != nil {
-			return Result{}, err
+			return kvstore.Result{}, err
 		}
 		p.checked.Store(true)
 	}
-	t.If = append(slices.Clip(t.If), Compare{Kind: CompareMod, Key: keyPagesEnabled})
+	t.If = append(slices.Clip(t.If), kvstore.Compare{Kind: kvstore.CompareMod, Key: keyPagesEnabled})
 	r, err := p.KV.Commit(ctx, t)
 	if _, enabled := r.Found[keyPagesEnabled]; enabled {
-		return Result{}, errOtherMode
+		return kvstore.Result{}, errOtherMode
 	}
 	for key, kv := range r.Found {
 		if f := folderOf(key); f != nil && !f.created {
@@ -109,9 +110,9 @@ func (p *pagedKV) commitPlain(ctx context.Context, t Transaction) (Result, error
 
 // commitPaged makes one attempt. The guards verify all that it has read, so the first one may use old or guessed rows.
 // Only an exact attempt, which reads all compared keys at one current revision, may report a refusal.
-func (p *pagedKV) commitPaged(ctx context.Context, t Transaction, exact bool) (Result, error) {
-	if err := CheckTransaction(t); err != nil {
-		return Result{}, err
+func (p *pagedKV) commitPaged(ctx context.Context, t kvstore.Transaction, exact bool) (kvstore.Result, error) {
+	if err := kvstore.CheckTransaction(t); err != nil {
+		return kvstore.Result{}, err
 	}
 	reading := readscope.AllowRecent(readscope.New(ctx))
 	if exact {
@@ -124,20 +125,20 @@ func (p *pagedKV) commitPaged(ctx context.Context, t Transaction, exact bool) (R
 	})
 	switch {
 	case err != nil:
-		return Result{}, err
+		return kvstore.Result{}, err
 	case plan.refused && exact:
-		return Result{Revision: plan.reader.at, Found: plan.found(t)}, nil
+		return kvstore.Result{Revision: plan.reader.at, Found: plan.found(t)}, nil
 	case plan.refused:
-		return Result{}, errStaleGuard
+		return kvstore.Result{}, errStaleGuard
 	}
 	r, err := p.KV.Commit(ctx, plan.physical)
 	if err != nil || r.Applied {
 		return r, err
 	}
 	if _, enabled := r.Found[keyPagesEnabled]; !enabled {
-		return Result{}, errOtherMode
+		return kvstore.Result{}, errOtherMode
 	}
-	return Result{}, errStaleGuard
+	return kvstore.Result{}, errStaleGuard
 }
 
 // commitPlan turns a transaction on rows into one on loose keys.
@@ -147,17 +148,17 @@ type commitPlan struct {
 	rows   map[string]storedRow
 
 	refused  bool // A comparison does not hold.
-	physical Transaction
+	physical kvstore.Transaction
 	guarded  map[string]bool // The loose keys and the pages that it has guards for.
 }
 
-func (c *commitPlan) prepare(ctx context.Context, t Transaction) error {
+func (c *commitPlan) prepare(ctx context.Context, t kvstore.Transaction) error {
 	if err := c.readRows(ctx, t); err != nil {
 		return err
 	}
 	// The quota judges the original transaction, because a marker or a guard looks like a creation.
-	c.physical = Transaction{Grows: t.CreatesKeys(), Essential: !t.CreatesKeys(), Reserve: t.Reserve}
-	c.require(Compare{Kind: ComparePresent, Key: keyPagesEnabled})
+	c.physical = kvstore.Transaction{Grows: t.CreatesKeys(), Essential: !t.CreatesKeys(), Reserve: t.Reserve}
+	c.require(kvstore.Compare{Kind: kvstore.ComparePresent, Key: keyPagesEnabled})
 	for _, x := range t.If {
 		if err := c.addCompare(ctx, x); err != nil {
 			return err
@@ -172,18 +173,18 @@ func (c *commitPlan) prepare(ctx context.Context, t Transaction) error {
 }
 
 // readRows reads the single rows that the plan depends on.
-func (c *commitPlan) readRows(ctx context.Context, t Transaction) error {
+func (c *commitPlan) readRows(ctx context.Context, t kvstore.Transaction) error {
 	keys, compared := map[*pagedFolder][]string{}, map[string]bool{}
 	for i, x := range t.If {
 		f := folderOf(x.Key)
-		if x.Kind == CompareEmpty || f == nil && !c.exact {
+		if x.Kind == kvstore.CompareEmpty || f == nil && !c.exact {
 			continue
 		}
 		compared[x.Key] = true
 		keys[f] = append(keys[f], x.Key)
 		// A pinned row is loose, so comparisons of its revision and its value describe it fully.
-		if !c.exact && i > 0 && x.Kind == CompareValue && t.If[i-1].Kind == CompareMod && t.If[i-1].Key == x.Key && f.pinned(x.Value) {
-			loose := KeyValue{Key: x.Key, Value: x.Value, Mod: t.If[i-1].Revision}
+		if !c.exact && i > 0 && x.Kind == kvstore.CompareValue && t.If[i-1].Kind == kvstore.CompareMod && t.If[i-1].Key == x.Key && f.pinned(x.Value) {
+			loose := kvstore.KeyValue{Key: x.Key, Value: x.Value, Mod: t.If[i-1].Revision}
 			c.rows[x.Key] = storedRow{KeyValue: loose, present: true, loose: loose}
 		}
 	}
@@ -232,12 +233,12 @@ func (c *commitPlan) readFolder(ctx context.Context, f *pagedFolder, keys []stri
 	return nil
 }
 
-func (c *commitPlan) addCompare(ctx context.Context, x Compare) error {
+func (c *commitPlan) addCompare(ctx context.Context, x kvstore.Compare) error {
 	f := folderOf(x.Key)
 	switch {
 	case f == nil && !c.exact:
 		c.require(x)
-	case f == nil && x.Kind == CompareEmpty:
+	case f == nil && x.Kind == kvstore.CompareEmpty:
 		page, err := c.reader.list(ctx, x.Key, "", 1)
 		c.refused = c.refused || len(page.Items) > 0
 		c.require(x)
@@ -245,7 +246,7 @@ func (c *commitPlan) addCompare(ctx context.Context, x Compare) error {
 	case f == nil:
 		c.refused = c.refused || !x.HoldsFor(c.rows[x.Key].KeyValue)
 		c.require(x)
-	case x.Kind == CompareEmpty:
+	case x.Kind == kvstore.CompareEmpty:
 		rows, err := c.guardPrefix(ctx, f, x.Key, 1)
 		c.refused = c.refused || len(rows) > 0
 		return err
@@ -256,13 +257,13 @@ func (c *commitPlan) addCompare(ctx context.Context, x Compare) error {
 	return nil
 }
 
-func (c *commitPlan) addOp(ctx context.Context, op Op) error {
+func (c *commitPlan) addOp(ctx context.Context, op kvstore.Op) error {
 	f, row := folderOf(op.Key), c.rows[op.Key]
 	switch {
 	case f == nil:
 		c.write(op)
 	case op.Prefix:
-		rows, err := c.guardPrefix(ctx, f, op.Key, MaxOps+1) // The store refuses a transaction with that many.
+		rows, err := c.guardPrefix(ctx, f, op.Key, kvstore.MaxOps+1) // The store refuses a transaction with that many.
 		for _, row := range rows {
 			c.write(marker(row.Key))
 		}
@@ -283,8 +284,10 @@ func (c *commitPlan) addOp(ctx context.Context, op Op) error {
 	return nil
 }
 
-func (c *commitPlan) require(guards ...Compare) { c.physical.If = append(c.physical.If, guards...) }
-func (c *commitPlan) write(op Op)               { c.physical.Then = append(c.physical.Then, op) }
+func (c *commitPlan) require(guards ...kvstore.Compare) {
+	c.physical.If = append(c.physical.If, guards...)
+}
+func (c *commitPlan) write(op kvstore.Op) { c.physical.Then = append(c.physical.Then, op) }
 
 // guardRow requires that a row is stored as it was read.
 func (c *commitPlan) guardRow(key string) {
@@ -293,7 +296,7 @@ func (c *commitPlan) guardRow(key string) {
 	}
 	c.guarded[key] = true
 	row := c.rows[key]
-	c.require(unchanged(key, row.loose.Mod, row.loose.Value)...)
+	c.require(kvstore.Unchanged(key, row.loose.Mod, row.loose.Value)...)
 	if row.page != "" {
 		c.guardPage(row.page)
 	}
@@ -302,16 +305,16 @@ func (c *commitPlan) guardRow(key string) {
 func (c *commitPlan) guardPage(key string) {
 	if !c.guarded[key] {
 		c.guarded[key] = true
-		c.require(Compare{Kind: ComparePresent, Key: key})
+		c.require(kvstore.Compare{Kind: kvstore.ComparePresent, Key: key})
 	}
 }
 
 // guardPrefix returns up to limit rows with a prefix. If they are fewer, it requires that there are no others.
-func (c *commitPlan) guardPrefix(ctx context.Context, f *pagedFolder, prefix string, limit int) ([]KeyValue, error) {
-	if !comparesRanges(c.reader.store.KV) {
+func (c *commitPlan) guardPrefix(ctx context.Context, f *pagedFolder, prefix string, limit int) ([]kvstore.KeyValue, error) {
+	if !kvstore.ComparesRanges(c.reader.store.KV) {
 		return nil, meta.Invalidf("the catalog has pages, but its store does not implement catalog.RangeComparer")
 	}
-	scan := c.reader.scan(f, RangeRequest{Prefix: prefix, Limit: limit})
+	scan := c.reader.scan(f, kvstore.RangeRequest{Prefix: prefix, Limit: limit})
 	page, err := scan.read(ctx)
 	if err != nil {
 		return nil, err
@@ -319,12 +322,12 @@ func (c *commitPlan) guardPrefix(ctx context.Context, f *pagedFolder, prefix str
 	if scan.plain {
 		return nil, errOtherMode
 	}
-	c.require(Compare{Kind: CompareNotAfter, Key: prefix, Revision: c.reader.at})
+	c.require(kvstore.Compare{Kind: kvstore.CompareNotAfter, Key: prefix, Revision: c.reader.at})
 	if scan.newest.Mod != 0 { // A store that was rewound counts the same revisions again, for other writes.
-		c.require(unchanged(scan.newest.Key, scan.newest.Mod, scan.newest.Value)...)
+		c.require(kvstore.Unchanged(scan.newest.Key, scan.newest.Mod, scan.newest.Value)...)
 	}
 	if n := len(scan.pages); n > 3 { // The upper bounds of all but the last have the prefix, and so have those of their successors.
-		c.require(Compare{Kind: CompareNotAfter, Key: rowpage.Dir + prefix, Revision: c.reader.at})
+		c.require(kvstore.Compare{Kind: kvstore.CompareNotAfter, Key: rowpage.Dir + prefix, Revision: c.reader.at})
 		scan.pages = []string{scan.pages[0], scan.pages[n-1]}
 	}
 	for _, key := range scan.pages {
@@ -333,11 +336,11 @@ func (c *commitPlan) guardPrefix(ctx context.Context, f *pagedFolder, prefix str
 	return page.Items, nil
 }
 
-// found returns [Result.Found] after an exact read.
-func (c *commitPlan) found(t Transaction) map[string]KeyValue {
-	found := map[string]KeyValue{}
+// found returns [kvstore.Result.Found] after an exact read.
+func (c *commitPlan) found(t kvstore.Transaction) map[string]kvstore.KeyValue {
+	found := map[string]kvstore.KeyValue{}
 	for _, x := range t.If {
-		if row := c.rows[x.Key]; row.present && x.Kind != CompareEmpty {
+		if row := c.rows[x.Key]; row.present && x.Kind != kvstore.CompareEmpty {
 			found[x.Key] = row.KeyValue
 		}
 	}

@@ -8,25 +8,26 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/meta/kvstore"
 	"github.com/varve-io/varve/meta/memkv"
 )
 
 // damage changes the store beneath a catalog, and returns the catalog of a process that starts afterwards.
-func damage(t *testing.T, kv catalog.KV, op catalog.Op) *catalog.Catalog {
+func damage(t *testing.T, kv kvstore.KV, op kvstore.Op) *catalog.Catalog {
 	t.Helper()
-	if _, err := kv.Commit(t.Context(), catalog.Transaction{Then: []catalog.Op{op}}); err != nil {
+	if _, err := kv.Commit(t.Context(), kvstore.Transaction{Then: []kvstore.Op{op}}); err != nil {
 		t.Fatal(err)
 	}
 	return reopen(t, kv, catalog.Options{})
 }
 
 func TestADamagedPageIsAnErrorAndNoAbsence(t *testing.T) {
-	damages := map[string]func(catalog.KeyValue) catalog.Op{
-		"missing": func(kv catalog.KeyValue) catalog.Op { return catalog.Op{Key: kv.Key, Delete: true} },
-		"cut":     func(kv catalog.KeyValue) catalog.Op { return catalog.Op{Key: kv.Key, Value: kv.Value[:2]} },
-		"flipped": func(kv catalog.KeyValue) catalog.Op {
+	damages := map[string]func(kvstore.KeyValue) kvstore.Op{
+		"missing": func(kv kvstore.KeyValue) kvstore.Op { return kvstore.Op{Key: kv.Key, Delete: true} },
+		"cut":     func(kv kvstore.KeyValue) kvstore.Op { return kvstore.Op{Key: kv.Key, Value: kv.Value[:2]} },
+		"flipped": func(kv kvstore.KeyValue) kvstore.Op {
 			kv.Value[len(kv.Value)/2] ^= 1
-			return catalog.Op{Key: kv.Key, Value: kv.Value}
+			return kvstore.Op{Key: kv.Key, Value: kv.Value}
 		},
 	}
 	for kind, change := range damages {
@@ -74,13 +75,13 @@ func TestLosingTheKeyThatEnablesPagesHidesNoRow(t *testing.T) {
 	running, packAll := withPages(t, kv, 0)
 	create(t, running, "live")
 	packAll()
-	started := damage(t, kv, catalog.Op{Key: "pages/enabled", Delete: true})
+	started := damage(t, kv, kvstore.Op{Key: "pages/enabled", Delete: true})
 	for which, c := range map[string]*catalog.Catalog{"running": running, "started": started} {
 		if _, err := c.Stream(t.Context(), name("live")); errors.Is(err, meta.ErrNotFound) {
 			t.Errorf("%s: %v", which, err)
 		}
 		key := "streams/logs/live"
-		again := catalog.Transaction{If: []catalog.Compare{{Kind: catalog.CompareMod, Key: "streams/logs/other"}}, Then: []catalog.Op{{Key: key}}}
+		again := kvstore.Transaction{If: []kvstore.Compare{{Kind: kvstore.CompareMod, Key: "streams/logs/other"}}, Then: []kvstore.Op{{Key: key}}}
 		if _, err := catalog.RowsOf(c).Commit(t.Context(), again); !errors.Is(err, catalog.ErrDamagedPage) {
 			t.Errorf("%s: a write ended with %v, want ErrDamagedPage", which, err)
 		}
@@ -99,7 +100,7 @@ func TestPackingGoesOnBehindADamagedPage(t *testing.T) {
 	}
 	packAll()
 	remove(t, c, "a0")
-	c = damage(t, kv, catalog.Op{Key: storedKeys(t, kv, "pages/streams")[0].Key})
+	c = damage(t, kv, kvstore.Op{Key: storedKeys(t, kv, "pages/streams")[0].Key})
 	create(t, c, "z")
 	err := catalog.NewPager(c, catalog.PagerOptions{Age: -1}).Round(t.Context())
 	if loose := storedKeys(t, kv, "streams/"); !errors.Is(err, catalog.ErrDamagedPage) || len(loose) != 1 {
@@ -118,7 +119,7 @@ func TestLookupsDoNotNeedOtherPages(t *testing.T) {
 	}
 	packAll()
 	pages := storedKeys(t, kv, "pages/tombstones")
-	c = damage(t, kv, catalog.Op{Key: pages[len(pages)-1].Key})
+	c = damage(t, kv, kvstore.Op{Key: pages[len(pages)-1].Key})
 	held := names[:20]
 	v := c.View("b", catalog.ViewOptions{Held: func() []meta.StreamName { return held }})
 	defer v.Close()

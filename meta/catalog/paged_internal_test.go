@@ -1,4 +1,6 @@
 package catalog
 
+import "github.com/varve-io/varve/meta/kvstore"
+
 // RowsOf returns the store as a catalog sees it.
-func RowsOf(c *Catalog) KV { return c.kv }
+func RowsOf(c *Catalog) kvstore.KV { return c.kv }

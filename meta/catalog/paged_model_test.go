@@ -15,6 +15,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/meta/kvstore"
 	"github.com/varve-io/varve/meta/memkv"
 )
 
@@ -28,11 +29,11 @@ type pagedModel struct {
 	t            *testing.T
 	random       *rand.Rand
 	plain        *memkv.Store
-	clients      []catalog.KV
+	clients      []kvstore.KV
 	pagers       []*catalog.Pager
 	busy         map[*catalog.Pager]bool
 	late         []lateCommit
-	compacted    catalog.Revision
+	compacted    meta.Revision
 	enableAt     int // The step from which the pagers run.
 	step, depth  int
 	values       int
@@ -40,8 +41,8 @@ type pagedModel struct {
 }
 
 type lateCommit struct {
-	stored catalog.Transaction
-	meant  *catalog.Transaction // It is nil for packing.
+	stored kvstore.Transaction
+	meant  *kvstore.Transaction // It is nil for packing.
 }
 
 type meantKey struct{}
@@ -70,7 +71,7 @@ func runPagedModel(t *testing.T, seed uint64, reached map[string]int) {
 	}
 	defer func() { _ = m.Close() }()
 	defer func() { _ = m.plain.Close() }()
-	for _, kv := range []catalog.KV{m.Store, m.plain} {
+	for _, kv := range []kvstore.KV{m.Store, m.plain} {
 		if _, err := catalog.Initialize(t.Context(), kv, latestCluster()); err != nil {
 			t.Fatal(err)
 		}
@@ -95,7 +96,7 @@ func runPagedModel(t *testing.T, seed uint64, reached map[string]int) {
 			m.Rewind(backups[0])
 			m.plain.Rewind(backups[1])
 			// Revisions are counted again, and only those of single keys are compared together with their bytes.
-			m.late = slices.DeleteFunc(m.late, func(l lateCommit) bool { return slices.ContainsFunc(l.stored.If, catalog.Compare.OfPrefix) })
+			m.late = slices.DeleteFunc(m.late, func(l lateCommit) bool { return slices.ContainsFunc(l.stored.If, kvstore.Compare.OfPrefix) })
 			m.reached["rewound"]++
 		}
 		if m.compacted < 0 && (m.step == rewindAt || rewindAt >= 250) {
@@ -118,29 +119,29 @@ func (m *pagedModel) interfere() {
 	}
 }
 
-func (m *pagedModel) Get(ctx context.Context, key string) (catalog.KeyValue, bool, catalog.Revision, error) {
+func (m *pagedModel) Get(ctx context.Context, key string) (kvstore.KeyValue, bool, meta.Revision, error) {
 	if ctx.Value(watchingKey{}) == nil {
 		m.interfere()
 	}
 	return m.Store.Get(ctx, key)
 }
 
-func (m *pagedModel) Range(ctx context.Context, r catalog.RangeRequest) (catalog.Page, error) {
+func (m *pagedModel) Range(ctx context.Context, r kvstore.RangeRequest) (kvstore.Page, error) {
 	m.interfere()
 	return m.Store.Range(ctx, r)
 }
 
-func (m *pagedModel) Commit(ctx context.Context, stored catalog.Transaction) (catalog.Result, error) {
+func (m *pagedModel) Commit(ctx context.Context, stored kvstore.Transaction) (kvstore.Result, error) {
 	m.interfere()
-	meant, _ := ctx.Value(meantKey{}).(*catalog.Transaction)
+	meant, _ := ctx.Value(meantKey{}).(*kvstore.Transaction)
 	if m.depth < 100 && m.random.IntN(15) == 0 {
 		m.late = append(m.late, lateCommit{stored, meant})
-		return catalog.Result{}, meta.ErrUnknown
+		return kvstore.Result{}, meta.ErrUnknown
 	}
 	return m.apply(lateCommit{stored, meant}), nil
 }
 
-func (m *pagedModel) apply(c lateCommit) catalog.Result {
+func (m *pagedModel) apply(c lateCommit) kvstore.Result {
 	r, err := m.Store.Commit(m.t.Context(), c.stored)
 	if err != nil {
 		m.t.Fatalf("the layer sent %+v: %v", c.stored, err)
@@ -156,12 +157,12 @@ func (m *pagedModel) apply(c lateCommit) catalog.Result {
 		if plain, err := m.plain.Commit(m.t.Context(), *c.meant); err != nil || !plain.Applied || plain.Revision > r.Revision {
 			m.t.Fatalf("%+v was applied at %d, but the plain store answers %+v, %v", *c.meant, r.Revision, plain, err)
 		}
-		if slices.ContainsFunc(c.stored.If, func(x catalog.Compare) bool { return x.Kind == catalog.CompareNotAfter }) {
+		if slices.ContainsFunc(c.stored.If, func(x kvstore.Compare) bool { return x.Kind == kvstore.CompareNotAfter }) {
 			m.reached["prefix applied"]++
 		}
 	}
 	if m.plain.Revision() < m.Revision() {
-		_, _ = m.plain.Commit(m.t.Context(), catalog.Transaction{Then: []catalog.Op{{Key: "padding"}}})
+		_, _ = m.plain.Commit(m.t.Context(), kvstore.Transaction{Then: []kvstore.Op{{Key: "padding"}}})
 	}
 	return r
 }
@@ -195,7 +196,7 @@ func (m *pagedModel) pack() {
 	}
 }
 
-func (m *pagedModel) client() catalog.KV { return m.clients[m.random.IntN(len(m.clients))] }
+func (m *pagedModel) client() kvstore.KV { return m.clients[m.random.IntN(len(m.clients))] }
 
 var modelFolders = []string{"streams/", "streams/", "streams/", "shards/", "shards/", "deadlines/", "other/"}
 
@@ -210,7 +211,7 @@ func (m *pagedModel) key(letters int) string {
 func (m *pagedModel) rowKey() string { return m.key(1 + m.random.IntN(3)) }
 
 // rowsAt returns what the layer must show of the plain store.
-func (m *pagedModel) rowsAt(r catalog.RangeRequest) catalog.Page {
+func (m *pagedModel) rowsAt(r kvstore.RangeRequest) kvstore.Page {
 	page, err := m.plain.Range(m.t.Context(), r)
 	if err != nil {
 		m.t.Fatal(err)
@@ -221,18 +222,18 @@ func (m *pagedModel) rowsAt(r catalog.RangeRequest) catalog.Page {
 	return page
 }
 
-func asPaged(kv catalog.KeyValue) catalog.KeyValue {
+func asPaged(kv kvstore.KeyValue) kvstore.KeyValue {
 	if strings.HasPrefix(kv.Key, "shards/") || strings.HasPrefix(kv.Key, "deadlines/") {
 		kv.Created = 0
 	}
 	return kv
 }
 
-func (m *pagedModel) rowAt(key string, at catalog.Revision) catalog.KeyValue {
-	if page := m.rowsAt(catalog.RangeRequest{Prefix: key, Limit: 1, Revision: at}); len(page.Items) > 0 && page.Items[0].Key == key {
+func (m *pagedModel) rowAt(key string, at meta.Revision) kvstore.KeyValue {
+	if page := m.rowsAt(kvstore.RangeRequest{Prefix: key, Limit: 1, Revision: at}); len(page.Items) > 0 && page.Items[0].Key == key {
 		return page.Items[0]
 	}
-	return catalog.KeyValue{}
+	return kvstore.KeyValue{}
 }
 
 func (m *pagedModel) same(what string, want, got any) {
@@ -242,31 +243,31 @@ func (m *pagedModel) same(what string, want, got any) {
 	}
 }
 
-func (m *pagedModel) transaction() (t catalog.Transaction) {
+func (m *pagedModel) transaction() (t kvstore.Transaction) {
 	for range m.random.IntN(3) {
 		key := m.rowKey()
-		row := m.rowAt(key, max(1, m.Revision()-catalog.Revision(m.random.IntN(2)*m.random.IntN(20))))
-		t.If = append(t.If, [][]catalog.Compare{
-			{{Kind: catalog.CompareMod, Key: key, Revision: row.Mod}},
-			{{Kind: catalog.CompareMod, Key: key, Revision: row.Mod}, {Kind: catalog.CompareValue, Key: key, Value: row.Value}},
-			{{Kind: catalog.ComparePresent, Key: key}},
-			{{Kind: catalog.CompareEmpty, Key: key}},
+		row := m.rowAt(key, max(1, m.Revision()-meta.Revision(m.random.IntN(2)*m.random.IntN(20))))
+		t.If = append(t.If, [][]kvstore.Compare{
+			{{Kind: kvstore.CompareMod, Key: key, Revision: row.Mod}},
+			{{Kind: kvstore.CompareMod, Key: key, Revision: row.Mod}, {Kind: kvstore.CompareValue, Key: key, Value: row.Value}},
+			{{Kind: kvstore.ComparePresent, Key: key}},
+			{{Kind: kvstore.CompareEmpty, Key: key}},
 		}[m.random.IntN(4)]...)
 	}
 	for range 1 + m.random.IntN([]int{4, 4, 4, 4, 40}[m.random.IntN(5)]) {
 		m.values++
-		op := catalog.Op{Key: m.rowKey(), Value: fmt.Append(nil, m.values)}
+		op := kvstore.Op{Key: m.rowKey(), Value: fmt.Append(nil, m.values)}
 		switch n := m.random.IntN(20); {
 		case n == 0:
-			op = catalog.Op{Key: m.key(m.random.IntN(3)), Delete: true, Prefix: true}
+			op = kvstore.Op{Key: m.key(m.random.IntN(3)), Delete: true, Prefix: true}
 		case n < 7:
-			op = catalog.Op{Key: op.Key, Delete: true}
+			op = kvstore.Op{Key: op.Key, Delete: true}
 		case n < 9:
 			op.Value = append(op.Value, `"state":"served"`...)
 		case n == 9:
 			op.Value = nil
 		}
-		if more := append(slices.Clip(t.Then), op); catalog.CheckTransaction(catalog.Transaction{Then: more}) == nil {
+		if more := append(slices.Clip(t.Then), op); kvstore.CheckTransaction(kvstore.Transaction{Then: more}) == nil {
 			t.Then = more
 		}
 	}
@@ -287,10 +288,10 @@ func (m *pagedModel) write() {
 		return
 	}
 	m.reached["refused"]++
-	holds, found := true, map[string]catalog.KeyValue{}
+	holds, found := true, map[string]kvstore.KeyValue{}
 	for _, x := range t.If {
-		if x.Kind == catalog.CompareEmpty {
-			holds = holds && len(m.rowsAt(catalog.RangeRequest{Prefix: x.Key, Revision: r.Revision}).Items) == 0
+		if x.Kind == kvstore.CompareEmpty {
+			holds = holds && len(m.rowsAt(kvstore.RangeRequest{Prefix: x.Key, Revision: r.Revision}).Items) == 0
 			continue
 		}
 		row := m.rowAt(x.Key, r.Revision)
@@ -315,14 +316,14 @@ func (m *pagedModel) get() {
 }
 
 // past returns a revision that has not been compacted.
-func (m *pagedModel) past() catalog.Revision {
+func (m *pagedModel) past() meta.Revision {
 	first := max(m.compacted, -m.compacted-1, 2)
-	return max(first, m.Revision()-catalog.Revision(m.random.IntN(80)))
+	return max(first, m.Revision()-meta.Revision(m.random.IntN(80)))
 }
 
 func (m *pagedModel) list() {
 	odd := []string{"", "", "", "", "\x00", "\xff", "\x00a"}
-	r := catalog.RangeRequest{Prefix: m.key(m.random.IntN(3)) + odd[m.random.IntN(len(odd))], Limit: m.random.IntN(6)}
+	r := kvstore.RangeRequest{Prefix: m.key(m.random.IntN(3)) + odd[m.random.IntN(len(odd))], Limit: m.random.IntN(6)}
 	if m.random.IntN(2) == 0 {
 		r.After = m.rowKey() + odd[m.random.IntN(len(odd))]
 	}
@@ -331,7 +332,7 @@ func (m *pagedModel) list() {
 	}
 	began := m.Revision()
 	page, err := m.client().Range(m.t.Context(), r)
-	if errors.Is(err, catalog.ErrCompacted) && r.Revision != 0 && r.Revision < m.compacted || errors.Is(err, meta.ErrUnavailable) {
+	if errors.Is(err, kvstore.ErrCompacted) && r.Revision != 0 && r.Revision < m.compacted || errors.Is(err, meta.ErrUnavailable) {
 		return
 	}
 	if err != nil || r.Revision == 0 && page.Revision < began {
@@ -350,12 +351,12 @@ func (m *pagedModel) watch() {
 	m.depth += 100
 	defer func() { m.depth -= 100 }()
 	from, prefix := m.past(), []string{"", "streams/", "shards/", "deadlines/"}[m.random.IntN(4)]
-	end := catalog.Transaction{Then: []catalog.Op{{Key: prefix + "z"}}}
+	end := kvstore.Transaction{Then: []kvstore.Op{{Key: prefix + "z"}}}
 	last, err := m.client().Commit(context.WithValue(m.t.Context(), meantKey{}, &end), end)
 	if err != nil {
 		m.t.Fatal(err)
 	}
-	events := func(kv catalog.KV, keep func(*catalog.Event) bool) (all []catalog.Event) {
+	events := func(kv kvstore.KV, keep func(*kvstore.Event) bool) (all []kvstore.Event) {
 		w := kv.Watch(context.WithValue(m.t.Context(), watchingKey{}, true), prefix, from)
 		defer w.Close()
 		for changes := range w.C() {
@@ -371,11 +372,11 @@ func (m *pagedModel) watch() {
 		m.t.Fatalf("the watch ended: %v", w.Err())
 		return nil
 	}
-	want := events(m.plain, func(e *catalog.Event) bool {
+	want := events(m.plain, func(e *kvstore.Event) bool {
 		e.KV = asPaged(e.KV)
 		return e.KV.Key != "padding"
 	})
-	got := events(m.client(), func(e *catalog.Event) bool { // A row may be deleted twice.
+	got := events(m.client(), func(e *kvstore.Event) bool { // A row may be deleted twice.
 		return !e.Deleted || m.rowAt(e.KV.Key, e.KV.Mod-1).Mod != 0
 	})
 	m.same(fmt.Sprintf("the events of %q from %d", prefix, from), want, got)
@@ -389,13 +390,13 @@ func (m *pagedModel) checkEnd() {
 		m.t.Fatal(err)
 	}
 	for _, folder := range []string{"streams/", "shards/", "deadlines/"} {
-		r := catalog.RangeRequest{Prefix: folder}
+		r := kvstore.RangeRequest{Prefix: folder}
 		page, err := m.client().Range(m.t.Context(), r)
 		if err != nil {
 			m.t.Fatal(err)
 		}
 		m.same("all of "+folder, m.rowsAt(r), page)
-		served := slices.DeleteFunc(page.Items, func(kv catalog.KeyValue) bool {
+		served := slices.DeleteFunc(page.Items, func(kv kvstore.KeyValue) bool {
 			return folder != "shards/" || !strings.Contains(string(kv.Value), "served")
 		})
 		if loose, err := m.Store.Range(m.t.Context(), r); err != nil || len(loose.Items) != len(served) {

@@ -3,10 +3,12 @@ package catalog
 import (
 	"context"
 
+	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/internal/rowpage"
+	"github.com/varve-io/varve/meta/kvstore"
 )
 
-// The limits of one packing. With the pages that it replaces and writes, it stays below [MaxOps].
+// The limits of one packing. With the pages that it replaces and writes, it stays below [kvstore.MaxOps].
 const (
 	packingKeys  = 400
 	packingPages = 64
@@ -14,20 +16,20 @@ const (
 )
 
 // enablePages creates an empty page for each folder, unless they exist, and returns the revision of their creation.
-func (p *pagedKV) enablePages(ctx context.Context) (Revision, error) {
+func (p *pagedKV) enablePages(ctx context.Context) (meta.Revision, error) {
 	kv, found, _, err := p.KV.Get(ctx, keyPagesEnabled)
 	if err != nil || found {
 		return kv.Created, err
 	}
-	t := absent([]Op{{Key: keyPagesEnabled, Value: encodeNumber(uint64(pagesLevel))}})
-	t.If = append(t.If, Compare{Kind: CompareEmpty, Key: rowpage.Dir})
+	t := absent([]kvstore.Op{{Key: keyPagesEnabled, Value: encodeNumber(uint64(pagesLevel))}})
+	t.If = append(t.If, kvstore.Compare{Kind: kvstore.CompareEmpty, Key: rowpage.Dir})
 	t.Essential = true
 	for _, f := range pagedFolders {
 		value, err := p.codec.Encode(f.prefix, nil)
 		if err != nil {
 			return 0, err
 		}
-		t.Then = append(t.Then, Op{Key: rowpage.NewRef(f.prefix, f.end()).Key, Value: value})
+		t.Then = append(t.Then, kvstore.Op{Key: rowpage.NewRef(f.prefix, f.end()).Key, Value: value})
 	}
 	r, err := p.KV.Commit(ctx, t)
 	if err != nil {
@@ -50,7 +52,7 @@ type packing struct {
 	folder    *pagedFolder
 	pageBytes int
 
-	transaction        Transaction // It lacks the new pages.
+	transaction        kvstore.Transaction // It lacks the new pages.
 	runs               []pageRun
 	lastPage           string
 	keys, pages, bytes int
@@ -77,7 +79,7 @@ func (k *packing) fullWith(keys, bytes int) bool {
 
 // add takes sorted loose keys into their page. Calls come in the order of the keys. After an [ErrDamagedPage], the
 // transaction is still valid.
-func (k *packing) add(ctx context.Context, page rowpage.Stored, loose []KeyValue) error {
+func (k *packing) add(ctx context.Context, page rowpage.Stored, loose []kvstore.KeyValue) error {
 	if page.Key != k.lastPage { // Otherwise it has been taken to be merged with the one before.
 		decoded, err := k.store.decode(page)
 		if err != nil {
@@ -129,15 +131,15 @@ func (k *packing) takePage(page *rowpage.Page, storedBytes int) {
 	}
 	run.upper = page.Upper
 	run.maxPieces++
-	k.transaction.If = append(k.transaction.If, Compare{Kind: ComparePresent, Key: page.Key})
-	k.transaction.Then = append(k.transaction.Then, Op{Key: page.Key, Delete: true})
+	k.transaction.If = append(k.transaction.If, kvstore.Compare{Kind: kvstore.ComparePresent, Key: page.Key})
+	k.transaction.Then = append(k.transaction.Then, kvstore.Op{Key: page.Key, Delete: true})
 	k.lastPage = page.Key
 	k.pages++
 	k.bytes += storedBytes
 }
 
 // takeKeys merges loose keys into a run. A marker vanishes with the row that it hides.
-func (k *packing) takeKeys(run *pageRun, loose []KeyValue) error {
+func (k *packing) takeKeys(run *pageRun, loose []kvstore.KeyValue) error {
 	old := run.rows
 	run.rows = make([]rowpage.Row, 0, len(old)+len(loose))
 	for _, kv := range loose {
@@ -153,8 +155,8 @@ func (k *packing) takeKeys(run *pageRun, loose []KeyValue) error {
 		if present {
 			run.rows = append(run.rows, rowpage.Row{Key: row.Key, Value: row.Value, Mod: int64(row.Mod), Created: int64(row.Created)})
 		}
-		k.transaction.If = append(k.transaction.If, unchanged(kv.Key, kv.Mod, kv.Value)...)
-		k.transaction.Then = append(k.transaction.Then, Op{Key: kv.Key, Delete: true})
+		k.transaction.If = append(k.transaction.If, kvstore.Unchanged(kv.Key, kv.Mod, kv.Value)...)
+		k.transaction.Then = append(k.transaction.Then, kvstore.Op{Key: kv.Key, Delete: true})
 		k.keys++
 		k.bytes += looseBytes(kv)
 	}
@@ -163,12 +165,12 @@ func (k *packing) takeKeys(run *pageRun, loose []KeyValue) error {
 	return nil
 }
 
-func looseBytes(kv KeyValue) int { return len(kv.Key) + len(kv.Value) }
+func looseBytes(kv kvstore.KeyValue) int { return len(kv.Key) + len(kv.Value) }
 
 // commit writes the new pages, and returns how many. That is 0 if a page or a loose key has changed meanwhile.
 func (k *packing) commit(ctx context.Context) (int, error) {
 	t := k.transaction
-	t.If = append(t.If, Compare{Kind: ComparePresent, Key: keyPagesEnabled}) // Watches rely on it.
+	t.If = append(t.If, kvstore.Compare{Kind: kvstore.ComparePresent, Key: keyPagesEnabled}) // Watches rely on it.
 	t.Essential = true
 	var written []rowpage.Ref
 	for _, run := range k.runs {
@@ -179,7 +181,7 @@ func (k *packing) commit(ctx context.Context) (int, error) {
 			}
 			ref := rowpage.NewRef(piece.lower, piece.upper)
 			written = append(written, ref)
-			t.Then = append(t.Then, Op{Key: ref.Key, Value: value})
+			t.Then = append(t.Then, kvstore.Op{Key: ref.Key, Value: value})
 		}
 	}
 	r, err := k.store.KV.Commit(ctx, t)

@@ -8,10 +8,11 @@ import (
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/internal/readscope"
 	"github.com/varve-io/varve/meta/internal/rowpage"
+	"github.com/varve-io/varve/meta/kvstore"
 )
 
-// Get implements [KV].
-func (p *pagedKV) Get(ctx context.Context, key string) (_ KeyValue, found bool, at Revision, _ error) {
+// Get implements [kvstore.KV].
+func (p *pagedKV) Get(ctx context.Context, key string) (_ kvstore.KeyValue, found bool, at meta.Revision, _ error) {
 	f := folderOf(key)
 	if f == nil {
 		return p.KV.Get(ctx, key)
@@ -27,22 +28,22 @@ func (p *pagedKV) Get(ctx context.Context, key string) (_ KeyValue, found bool, 
 		return err
 	})
 	if err != nil {
-		return KeyValue{}, false, 0, err
+		return kvstore.KeyValue{}, false, 0, err
 	}
 	return row.KeyValue, row.present, at, nil
 }
 
-// Range implements [KV].
-func (p *pagedKV) Range(ctx context.Context, q RangeRequest) (page Page, _ error) {
+// Range implements [kvstore.KV].
+func (p *pagedKV) Range(ctx context.Context, q kvstore.RangeRequest) (page kvstore.Page, _ error) {
 	f := folderOf(q.Prefix)
 	if f == nil && spansPages(q.Prefix) {
-		return Page{}, errSpansPages(q.Prefix)
+		return kvstore.Page{}, errSpansPages(q.Prefix)
 	}
 	if f == nil {
 		return p.KV.Range(ctx, q)
 	}
-	if q.Limit <= 0 || q.Limit > MaxPage {
-		q.Limit = MaxPage
+	if q.Limit <= 0 || q.Limit > kvstore.MaxPage {
+		q.Limit = kvstore.MaxPage
 	}
 	read := func(ctx context.Context, r *pagedReader) (err error) {
 		page, err = r.scan(f, q).read(ctx)
@@ -62,7 +63,7 @@ func (p *pagedKV) readPresent(ctx context.Context, read func(context.Context, *p
 	ctx = readscope.Ensure(ctx)
 	for range attempts {
 		err := read(ctx, &pagedReader{store: p})
-		if !errors.Is(err, ErrCompacted) && !errors.Is(err, ErrFuture) {
+		if !errors.Is(err, kvstore.ErrCompacted) && !errors.Is(err, kvstore.ErrFuture) {
 			return err
 		}
 	}
@@ -72,12 +73,12 @@ func (p *pagedKV) readPresent(ctx context.Context, read func(context.Context, *p
 // pagedReader reads the store beneath at one revision.
 type pagedReader struct {
 	store *pagedKV
-	at    Revision      // If it is 0, the first request sets it.
+	at    meta.Revision // If it is 0, the first request sets it.
 	last  *rowpage.Page // It exists at that revision.
 }
 
-func (r *pagedReader) list(ctx context.Context, prefix, after string, limit int) (Page, error) {
-	page, err := r.store.KV.Range(ctx, RangeRequest{Prefix: prefix, After: after, Limit: limit, Revision: r.at})
+func (r *pagedReader) list(ctx context.Context, prefix, after string, limit int) (kvstore.Page, error) {
+	page, err := r.store.KV.Range(ctx, kvstore.RangeRequest{Prefix: prefix, After: after, Limit: limit, Revision: r.at})
 	if err == nil {
 		r.at = page.Revision
 	}
@@ -85,36 +86,36 @@ func (r *pagedReader) list(ctx context.Context, prefix, after string, limit int)
 }
 
 // get returns a key of the store beneath. Its Mod is 0 if it is absent.
-func (r *pagedReader) get(ctx context.Context, key string) (KeyValue, error) {
+func (r *pagedReader) get(ctx context.Context, key string) (kvstore.KeyValue, error) {
 	if r.at == 0 {
 		kv, found, at, err := r.store.KV.Get(ctx, key)
 		if err != nil {
-			return KeyValue{}, err
+			return kvstore.KeyValue{}, err
 		}
 		r.at = at
 		if !found {
-			return KeyValue{}, nil
+			return kvstore.KeyValue{}, nil
 		}
 		return kv, nil
 	}
 	page, err := r.list(ctx, key, "", 1)
 	if err != nil || len(page.Items) == 0 || page.Items[0].Key != key {
-		return KeyValue{}, err
+		return kvstore.KeyValue{}, err
 	}
 	return page.Items[0], nil
 }
 
 // storedRow is a row, or its absence, and what that rests on: a loose key, a page, or neither if pages are not enabled.
 type storedRow struct {
-	KeyValue
+	kvstore.KeyValue
 	present bool
-	loose   KeyValue // Its Mod is 0 if there is none.
+	loose   kvstore.KeyValue // Its Mod is 0 if there is none.
 	page    string
 }
 
 // resolve completes the read of a row whose loose key has been read. With guess, a cached page may stand for the
 // current one. The result then holds only if its guards do.
-func (r *pagedReader) resolve(ctx context.Context, f *pagedFolder, key string, loose KeyValue, guess bool) (row storedRow, err error) {
+func (r *pagedReader) resolve(ctx context.Context, f *pagedFolder, key string, loose kvstore.KeyValue, guess bool) (row storedRow, err error) {
 	if loose.Mod != 0 {
 		row.loose = loose
 		row.KeyValue, row.present, err = f.looseRow(loose)
@@ -254,9 +255,9 @@ func errSwitchLost() error {
 
 // getAll is [pagedReader.get] for sorted, distinct keys of one folder. Neighbouring keys, such as those of one stream or
 // of an import, share a request. Each range that covers hardly any of the keys doubles the single reads that follow.
-func (r *pagedReader) getAll(ctx context.Context, keys []string) (map[string]KeyValue, error) {
+func (r *pagedReader) getAll(ctx context.Context, keys []string) (map[string]kvstore.KeyValue, error) {
 	const fewKeys, batch = 4, 16
-	found := make(map[string]KeyValue, len(keys))
+	found := make(map[string]kvstore.KeyValue, len(keys))
 	singles, nextSingles := 0, batch
 	for len(keys) > 0 {
 		first, last := keys[0], keys[len(keys)-1]

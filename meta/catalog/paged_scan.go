@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/varve-io/varve/meta/internal/rowpage"
+	"github.com/varve-io/varve/meta/kvstore"
 )
 
 // pagedScan merges the loose keys and the pages of one range.
@@ -14,7 +15,7 @@ type pagedScan struct {
 	prefix string
 	limit  int
 
-	loose      []KeyValue // Read, and not yet merged.
+	loose      []kvstore.KeyValue // Read, and not yet merged.
 	looseAfter string
 	looseBatch int
 	looseDone  bool
@@ -29,10 +30,10 @@ type pagedScan struct {
 
 	// What the result rests on.
 	pages  []string
-	newest KeyValue // The loose key that was written last.
+	newest kvstore.KeyValue // The loose key that was written last.
 }
 
-func (r *pagedReader) scan(f *pagedFolder, q RangeRequest) *pagedScan {
+func (r *pagedReader) scan(f *pagedFolder, q kvstore.RangeRequest) *pagedScan {
 	s := &pagedScan{reader: r, folder: f, prefix: q.Prefix, limit: q.Limit, looseAfter: q.After, looseBatch: q.Limit, from: q.Prefix}
 	if q.After != "" {
 		s.from = max(q.Prefix, q.After+"\x00")
@@ -45,18 +46,18 @@ func (r *pagedReader) scan(f *pagedFolder, q RangeRequest) *pagedScan {
 	return s
 }
 
-func (s *pagedScan) read(ctx context.Context) (Page, error) {
-	var items []KeyValue
+func (s *pagedScan) read(ctx context.Context) (kvstore.Page, error) {
+	var items []kvstore.KeyValue
 	for {
 		if len(items) == s.limit && s.plain { // There are no markers to look past.
-			return Page{Items: items, Revision: s.reader.at, More: len(s.loose) > 0 || !s.looseDone}, nil
+			return kvstore.Page{Items: items, Revision: s.reader.at, More: len(s.loose) > 0 || !s.looseDone}, nil
 		}
 		row, ok, err := s.next(ctx)
 		if err != nil {
-			return Page{}, err
+			return kvstore.Page{}, err
 		}
 		if !ok || len(items) == s.limit {
-			return Page{Items: items, Revision: s.reader.at, More: ok}, nil
+			return kvstore.Page{Items: items, Revision: s.reader.at, More: ok}, nil
 		}
 		items = append(items, row)
 		s.wanted--
@@ -64,20 +65,20 @@ func (s *pagedScan) read(ctx context.Context) (Page, error) {
 }
 
 // next returns the next row that is present.
-func (s *pagedScan) next(ctx context.Context) (KeyValue, bool, error) {
+func (s *pagedScan) next(ctx context.Context) (kvstore.KeyValue, bool, error) {
 	for {
 		if err := s.fillLoose(ctx); err != nil {
-			return KeyValue{}, false, err
+			return kvstore.KeyValue{}, false, err
 		}
 		if err := s.fillPage(ctx); err != nil {
-			return KeyValue{}, false, err
+			return kvstore.KeyValue{}, false, err
 		}
 		if !s.pageDone && (len(s.loose) == 0 || s.page.Before(s.position, s.loose[0].Key)) {
 			s.position++
 			return packedRow(s.page, s.position-1), true, nil
 		}
 		if len(s.loose) == 0 {
-			return KeyValue{}, false, nil
+			return kvstore.KeyValue{}, false, nil
 		}
 		loose := s.loose[0]
 		s.loose = s.loose[1:]

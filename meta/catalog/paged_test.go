@@ -12,12 +12,13 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
-	"github.com/varve-io/varve/meta/catalog/kvtest"
+	"github.com/varve-io/varve/meta/kvstore"
+	"github.com/varve-io/varve/meta/kvstore/kvtest"
 	"github.com/varve-io/varve/meta/memkv"
 )
 
 // withPages returns a catalog whose pages are enabled, and a function that packs all its rows.
-func withPages(t *testing.T, kv catalog.KV, pageBytes int) (c *catalog.Catalog, packAll func()) {
+func withPages(t *testing.T, kv kvstore.KV, pageBytes int) (c *catalog.Catalog, packAll func()) {
 	t.Helper()
 	if _, err := catalog.Initialize(t.Context(), kv, latestCluster()); err != nil {
 		t.Fatal(err)
@@ -38,9 +39,9 @@ func withPages(t *testing.T, kv catalog.KV, pageBytes int) (c *catalog.Catalog, 
 	return c, packAll
 }
 
-func storedKeys(t *testing.T, kv catalog.KV, prefix string) (all []catalog.KeyValue) {
+func storedKeys(t *testing.T, kv kvstore.KV, prefix string) (all []kvstore.KeyValue) {
 	t.Helper()
-	for r := (catalog.RangeRequest{Prefix: prefix}); ; r.After = all[len(all)-1].Key {
+	for r := (kvstore.RangeRequest{Prefix: prefix}); ; r.After = all[len(all)-1].Key {
 		page, err := kv.Range(t.Context(), r)
 		if err != nil {
 			t.Fatal(err)
@@ -54,7 +55,7 @@ func storedKeys(t *testing.T, kv catalog.KV, prefix string) (all []catalog.KeyVa
 
 // inFolder moves the keys of the conformance suite into a paged folder. Leases and transactions of the largest size are
 // not possible there, so their keys go to a plain one.
-type inFolder struct{ catalog.KV }
+type inFolder struct{ kvstore.KV }
 
 func inward(key string) string {
 	if strings.HasPrefix(key, "l/") || strings.HasPrefix(key, "big/") {
@@ -63,17 +64,17 @@ func inward(key string) string {
 	return "streams/" + key
 }
 
-func outward(kv catalog.KeyValue) catalog.KeyValue {
+func outward(kv kvstore.KeyValue) kvstore.KeyValue {
 	kv.Key = kv.Key[min(len("streams/"), len(kv.Key)):]
 	return kv
 }
 
-func (f inFolder) Get(ctx context.Context, key string) (catalog.KeyValue, bool, catalog.Revision, error) {
+func (f inFolder) Get(ctx context.Context, key string) (kvstore.KeyValue, bool, meta.Revision, error) {
 	kv, found, at, err := f.KV.Get(ctx, inward(key))
 	return outward(kv), found, at, err
 }
 
-func (f inFolder) Range(ctx context.Context, r catalog.RangeRequest) (catalog.Page, error) {
+func (f inFolder) Range(ctx context.Context, r kvstore.RangeRequest) (kvstore.Page, error) {
 	r.Prefix = inward(r.Prefix)
 	if r.After != "" {
 		r.After = inward(r.After)
@@ -85,7 +86,7 @@ func (f inFolder) Range(ctx context.Context, r catalog.RangeRequest) (catalog.Pa
 	return page, err
 }
 
-func (f inFolder) Commit(ctx context.Context, t catalog.Transaction) (catalog.Result, error) {
+func (f inFolder) Commit(ctx context.Context, t kvstore.Transaction) (kvstore.Result, error) {
 	t.If, t.Then = slices.Clone(t.If), slices.Clone(t.Then)
 	for i := range t.If {
 		t.If[i].Key = inward(t.If[i].Key)
@@ -96,7 +97,7 @@ func (f inFolder) Commit(ctx context.Context, t catalog.Transaction) (catalog.Re
 		}
 	}
 	r, err := f.KV.Commit(ctx, t)
-	found := map[string]catalog.KeyValue{}
+	found := map[string]kvstore.KeyValue{}
 	for _, kv := range r.Found {
 		found[outward(kv).Key] = outward(kv)
 	}
@@ -105,21 +106,21 @@ func (f inFolder) Commit(ctx context.Context, t catalog.Transaction) (catalog.Re
 }
 
 type folderWatch struct {
-	catalog.Watch
-	changes chan catalog.Changes
+	kvstore.Watch
+	changes chan kvstore.Changes
 	closed  context.CancelFunc
 }
 
-func (w folderWatch) C() <-chan catalog.Changes { return w.changes }
+func (w folderWatch) C() <-chan kvstore.Changes { return w.changes }
 
 func (w folderWatch) Close() {
 	w.closed()
 	w.Watch.Close()
 }
 
-func (f inFolder) Watch(ctx context.Context, prefix string, from catalog.Revision) catalog.Watch {
+func (f inFolder) Watch(ctx context.Context, prefix string, from meta.Revision) kvstore.Watch {
 	open, closed := context.WithCancel(context.Background())
-	w := folderWatch{f.KV.Watch(ctx, inward(prefix), from), make(chan catalog.Changes), closed}
+	w := folderWatch{f.KV.Watch(ctx, inward(prefix), from), make(chan kvstore.Changes), closed}
 	go func() {
 		defer close(w.changes)
 		for changes := range w.Watch.C() {
@@ -154,12 +155,12 @@ func largeStream(t *testing.T, c *catalog.Catalog, n string, incarnation meta.In
 	t.Helper()
 	row := catalog.StreamRow{Name: name(n), Incarnation: incarnation, Shards: meta.ShardLimit, Created: 1, Request: "r"}
 	e := catalog.Export{Streams: []catalog.StreamRow{row}}
-	var cuts catalog.Transaction
+	var cuts kvstore.Transaction
 	for i := range row.Shards {
 		shard := catalog.Asleep(row.Shard(i), meta.NewLineage(1, 0), 1, catalog.Base{})
 		shard.NextExpiry = meta.Micros(1 + i)
 		e.Shards = append(e.Shards, shard)
-		cuts.Then = append(cuts.Then, catalog.Op{Key: "cuts/" + shard.ID.Key()})
+		cuts.Then = append(cuts.Then, kvstore.Op{Key: "cuts/" + shard.ID.Key()})
 	}
 	if err := c.Restore().Import(t.Context(), e); err != nil {
 		t.Fatal(err)
@@ -192,7 +193,7 @@ func TestTheLargestStreamFitsItsTransactionsWithPages(t *testing.T) {
 					t.Errorf("%s still has %d rows, such as %s", folder, len(left), left[0].Key)
 				}
 			}
-			if _, err := catalog.RowsOf(c).Commit(t.Context(), catalog.Transaction{Then: []catalog.Op{{Key: "tombstones/", Delete: true, Prefix: true}}}); err != nil {
+			if _, err := catalog.RowsOf(c).Commit(t.Context(), kvstore.Transaction{Then: []kvstore.Op{{Key: "tombstones/", Delete: true, Prefix: true}}}); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -228,7 +229,7 @@ type beforeCommits struct {
 	do func()
 }
 
-func (s *beforeCommits) Commit(ctx context.Context, t catalog.Transaction) (catalog.Result, error) {
+func (s *beforeCommits) Commit(ctx context.Context, t kvstore.Transaction) (kvstore.Result, error) {
 	s.do()
 	return s.Store.Commit(ctx, t)
 }
@@ -237,10 +238,10 @@ func TestAPrefixGuardIgnoresThePagesOfOtherPrefixes(t *testing.T) {
 	kv := &beforeCommits{memkv.New(memkv.Options{}), func() {}}
 	defer func() { _ = kv.Close() }()
 	c, packAll := withPages(t, kv, 200)
-	var others catalog.Transaction
+	var others kvstore.Transaction
 	for i := range 40 {
 		create(t, c, fmt.Sprint("s", i))
-		others.Then = append(others.Then, catalog.Op{Key: fmt.Sprint("streams/other/", i)})
+		others.Then = append(others.Then, kvstore.Op{Key: fmt.Sprint("streams/other/", i)})
 	}
 	if _, err := catalog.RowsOf(c).Commit(t.Context(), others); err != nil {
 		t.Fatal(err)
@@ -252,7 +253,7 @@ func TestAPrefixGuardIgnoresThePagesOfOtherPrefixes(t *testing.T) {
 	kv.do = func() { // The folder's last page is replaced.
 		pages := storedKeys(t, kv, "pages/streams")
 		last := pages[len(pages)-1]
-		_, _ = kv.Store.Commit(t.Context(), catalog.Transaction{Then: []catalog.Op{{Key: last.Key, Delete: true}, {Key: last.Key + "0", Value: last.Value}}})
+		_, _ = kv.Store.Commit(t.Context(), kvstore.Transaction{Then: []kvstore.Op{{Key: last.Key, Delete: true}, {Key: last.Key + "0", Value: last.Value}}})
 	}
 	if err := c.NamespacesHandle().Delete(t.Context(), "logs"); err != nil {
 		t.Error(err)
@@ -308,7 +309,7 @@ func TestCreationsAreSlowedWhilePackingIsBehind(t *testing.T) {
 			}
 			return time.Since(began) > 0
 		}
-		if _, err := kv.Commit(t.Context(), catalog.Transaction{Then: []catalog.Op{{Key: "pages/behind"}}}); err != nil {
+		if _, err := kv.Commit(t.Context(), kvstore.Transaction{Then: []kvstore.Op{{Key: "pages/behind"}}}); err != nil {
 			t.Fatal(err)
 		}
 		if !slowed("a") {
@@ -343,7 +344,7 @@ func TestAnImportPacksItsRows(t *testing.T) {
 func TestAStoreWithoutRangeComparisonsGetsNoPages(t *testing.T) {
 	kv := memkv.New(memkv.Options{})
 	defer func() { _ = kv.Close() }()
-	c, packAll := withPages(t, struct{ catalog.KV }{kv}, 0)
+	c, packAll := withPages(t, struct{ kvstore.KV }{kv}, 0)
 	create(t, c, "a")
 	packAll()
 	if pages := storedKeys(t, kv, "pages/"); len(pages) > 0 {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/internal/readscope"
+	"github.com/varve-io/varve/meta/kvstore"
 )
 
 const (
@@ -25,8 +26,8 @@ type pagingThrottle struct {
 }
 
 // slowDown delays a transaction that adds to the backlog of the pager, while that is too large.
-func (p *pagedKV) slowDown(ctx context.Context, t Transaction) error {
-	deletesStream := func(op Op) bool { return op.Delete && strings.HasPrefix(op.Key, dirStreams) }
+func (p *pagedKV) slowDown(ctx context.Context, t kvstore.Transaction) error {
+	deletesStream := func(op kvstore.Op) bool { return op.Delete && strings.HasPrefix(op.Key, dirStreams) }
 	if !p.enabled.Load() || !t.Grows && !slices.ContainsFunc(t.Then, deletesStream) {
 		return nil
 	}

@@ -5,17 +5,19 @@ import (
 	"strings"
 	"sync"
 
+	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/internal/readscope"
 	"github.com/varve-io/varve/meta/internal/rowpage"
+	"github.com/varve-io/varve/meta/kvstore"
 )
 
-// Watch implements [KV]. It reports a marker as a delete, and nothing for packing. Only a watch of all keys gets those
+// Watch implements [kvstore.KV]. It reports a marker as a delete, and nothing for packing. Only a watch of all keys gets those
 // revisions, without events, so that its user can wait for any revision.
-func (p *pagedKV) Watch(ctx context.Context, prefix string, from Revision) Watch {
+func (p *pagedKV) Watch(ctx context.Context, prefix string, from meta.Revision) kvstore.Watch {
 	if folderOf(prefix) == nil && !spansPages(prefix) {
 		return p.KV.Watch(ctx, prefix, from)
 	}
-	w := &pagedWatch{store: p.KV, beneath: p.KV.Watch(ctx, prefix, from), changes: make(chan Changes), ended: make(chan struct{})}
+	w := &pagedWatch{store: p.KV, beneath: p.KV.Watch(ctx, prefix, from), changes: make(chan kvstore.Changes), ended: make(chan struct{})}
 	running, cancel := context.WithCancel(ctx)
 	w.cancel = cancel
 	go func() {
@@ -32,18 +34,18 @@ func (p *pagedKV) Watch(ctx context.Context, prefix string, from Revision) Watch
 }
 
 type pagedWatch struct {
-	store   KV
-	beneath Watch
-	changes chan Changes
+	store   kvstore.KV
+	beneath kvstore.Watch
+	changes chan kvstore.Changes
 	cancel  context.CancelFunc
 	ended   chan struct{}
-	enabled Revision // The revision that enabled pages, once it is known. A rewind ends the watch.
+	enabled meta.Revision // The revision that enabled pages, once it is known. A rewind ends the watch.
 
 	mu  sync.Mutex
 	err error
 }
 
-func (w *pagedWatch) C() <-chan Changes { return w.changes }
+func (w *pagedWatch) C() <-chan kvstore.Changes { return w.changes }
 
 func (w *pagedWatch) Err() error {
 	w.mu.Lock()
@@ -59,7 +61,7 @@ func (w *pagedWatch) Close() {
 // forward delivers changes until the watch ends, and says why it did.
 func (w *pagedWatch) forward(ctx context.Context, everyRevision bool) error {
 	for {
-		var changes Changes
+		var changes kvstore.Changes
 		var open bool
 		select {
 		case changes, open = <-w.beneath.C():
@@ -77,7 +79,7 @@ func (w *pagedWatch) forward(ctx context.Context, everyRevision bool) error {
 			continue
 		}
 		select {
-		case w.changes <- Changes{Revision: changes.Revision, Events: events}:
+		case w.changes <- kvstore.Changes{Revision: changes.Revision, Events: events}:
 		case <-ctx.Done():
 			return ctx.Err()
 		}
@@ -85,7 +87,7 @@ func (w *pagedWatch) forward(ctx context.Context, everyRevision bool) error {
 }
 
 // rowEvents turns the events of the store beneath into those of rows.
-func (w *pagedWatch) rowEvents(ctx context.Context, stored []Event) (events []Event, _ error) {
+func (w *pagedWatch) rowEvents(ctx context.Context, stored []kvstore.Event) (events []kvstore.Event, _ error) {
 	asked := false
 	for _, e := range stored {
 		f := folderOf(e.KV.Key)
@@ -99,9 +101,9 @@ func (w *pagedWatch) rowEvents(ctx context.Context, stored []Event) (events []Ev
 				return nil, err
 			}
 			if !present {
-				row = KeyValue{Key: e.KV.Key, Mod: e.KV.Mod}
+				row = kvstore.KeyValue{Key: e.KV.Key, Mod: e.KV.Mod}
 			}
-			events = append(events, Event{KV: row, Deleted: !present})
+			events = append(events, kvstore.Event{KV: row, Deleted: !present})
 		default: // Once pages are enabled, only packing deletes a key.
 			if w.enabled == 0 && !asked {
 				kv, _, _, err := w.store.Get(readscope.Strict(ctx), keyPagesEnabled)

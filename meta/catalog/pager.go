@@ -7,6 +7,9 @@ import (
 	"fmt"
 	"slices"
 	"time"
+
+	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/kvstore"
 )
 
 // PagerInterval is how often [Pager.Round] expects to be called.
@@ -48,7 +51,7 @@ type Pager struct {
 	c   *Catalog
 	opt PagerOptions
 
-	enabled Revision // At which pages were enabled, or 0 before the first round.
+	enabled meta.Revision // At which pages were enabled, or 0 before the first round.
 	seen    []revisionAt
 	folders [len(pagedFolders)]folderPace
 	share   int  // It is dueShare, or more while there is a backlog.
@@ -58,14 +61,14 @@ type Pager struct {
 
 type revisionAt struct {
 	time     time.Time
-	revision Revision
+	revision meta.Revision
 }
 
 // folderPace is the result of the last pass over a folder.
 type folderPace struct {
 	last, next time.Time
-	settled    Revision // If it is not 0, a pass at this revision left nothing to do.
-	busy       bool     // It had rows that were too young.
+	settled    meta.Revision // If it is not 0, a pass at this revision left nothing to do.
+	busy       bool          // It had rows that were too young.
 	backlog    int
 }
 
@@ -81,7 +84,7 @@ func (p *Pager) Backlog() int { return p.backlog }
 
 // Round enables pages if that has not been done, and packs what is due. It reports a damaged page after it has packed the others.
 func (p *Pager) Round(ctx context.Context) error {
-	if !comparesRanges(p.c.pages.KV) {
+	if !kvstore.ComparesRanges(p.c.pages.KV) {
 		return nil
 	}
 	if p.enabled == 0 {
@@ -112,7 +115,7 @@ func (p *Pager) Round(ctx context.Context) error {
 }
 
 // oldRevision notes the present revision, and returns the newest one that is old enough to be packed.
-func (p *Pager) oldRevision(at Revision) Revision {
+func (p *Pager) oldRevision(at meta.Revision) meta.Revision {
 	now := time.Now()
 	p.seen = append(p.seen, revisionAt{now, at})
 	young := slices.IndexFunc(p.seen, func(r revisionAt) bool { return now.Sub(r.time) < p.opt.Age })
@@ -127,7 +130,7 @@ func (p *Pager) oldRevision(at Revision) Revision {
 }
 
 // tend makes a pass over a folder if one is due.
-func (p *Pager) tend(ctx context.Context, f *pagedFolder, pace *folderPace, at, old Revision) error {
+func (p *Pager) tend(ctx context.Context, f *pagedFolder, pace *folderPace, at, old meta.Revision) error {
 	pass := folderPass{store: p.c.pages, folder: f, opt: p.opt, old: old, enabled: p.enabled, share: p.share}
 	began := time.Now()
 	resting := began.Before(pace.next) && !p.pressed && p.opt.Age > 0
@@ -170,8 +173,8 @@ func (p *Pager) adapt(ctx context.Context, behind bool) error {
 	if falling == behind {
 		return nil
 	}
-	op := Op{Key: keyPagesBehind, Delete: !falling}
-	_, err := p.c.pages.KV.Commit(ctx, Transaction{Then: []Op{op}, Essential: true})
+	op := kvstore.Op{Key: keyPagesBehind, Delete: !falling}
+	_, err := p.c.pages.KV.Commit(ctx, kvstore.Transaction{Then: []kvstore.Op{op}, Essential: true})
 	return err
 }
 

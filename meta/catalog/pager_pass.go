@@ -5,8 +5,10 @@ import (
 	"errors"
 	"slices"
 
+	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/internal/readscope"
 	"github.com/varve-io/varve/meta/internal/rowpage"
+	"github.com/varve-io/varve/meta/kvstore"
 )
 
 // folderPass reads the loose keys of one folder in order, and packs those whose pages are due.
@@ -14,15 +16,15 @@ type folderPass struct {
 	store      *pagedKV
 	folder     *pagedFolder
 	opt        PagerOptions
-	old        Revision // Rows that were written later stay loose.
-	enabled    Revision // Rows that were written earlier are no backlog, so that an upgrade slows nothing.
-	share      int      // See dueShare.
-	sparePages int      // How many pages that are not due may still be rewritten.
-	frontOnly  bool     // It takes only the markers that precede all other loose keys.
+	old        meta.Revision // Rows that were written later stay loose.
+	enabled    meta.Revision // Rows that were written earlier are no backlog, so that an upgrade slows nothing.
+	share      int           // See dueShare.
+	sparePages int           // How many pages that are not due may still be rewritten.
+	frontOnly  bool          // It takes only the markers that precede all other loose keys.
 
 	packing    *packing
 	page       rowpage.Stored // It covers the group.
-	group      []KeyValue
+	group      []kvstore.KeyValue
 	groupBytes int
 
 	young, pinned, skipped, backlog int
@@ -32,15 +34,15 @@ type folderPass struct {
 
 func (s *folderPass) run(ctx context.Context) error {
 	s.beginPacking()
-	for q := (RangeRequest{Prefix: s.folder.prefix, Limit: 1000}); ; {
+	for q := (kvstore.RangeRequest{Prefix: s.folder.prefix, Limit: 1000}); ; {
 		ctx := readscope.New(ctx)
 		page, err := s.store.KV.Range(ctx, q)
 		if err != nil {
 			return err
 		}
 		if s.frontOnly {
-			if i := slices.IndexFunc(page.Items, func(kv KeyValue) bool { return !isMarker(kv.Value) }); i >= 0 {
-				page = Page{Items: page.Items[:i]}
+			if i := slices.IndexFunc(page.Items, func(kv kvstore.KeyValue) bool { return !isMarker(kv.Value) }); i >= 0 {
+				page = kvstore.Page{Items: page.Items[:i]}
 			}
 		}
 		for _, kv := range page.Items {
@@ -59,7 +61,7 @@ func (s *folderPass) run(ctx context.Context) error {
 	return errors.Join(s.commit(ctx), s.damage)
 }
 
-func (s *folderPass) visit(ctx context.Context, kv KeyValue) (err error) {
+func (s *folderPass) visit(ctx context.Context, kv kvstore.KeyValue) (err error) {
 	switch {
 	case s.folder.pinned(kv.Value):
 		s.pinned++

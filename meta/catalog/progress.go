@@ -4,6 +4,7 @@ import (
 	"encoding/base64"
 
 	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/kvstore"
 )
 
 // dirProgress exists only in exports of format level 3.
@@ -19,7 +20,7 @@ type Progress struct {
 	State []byte // opaque
 }
 
-func decodeProgress(kv KeyValue) (p Progress, err error) {
+func decodeProgress(kv kvstore.KeyValue) (p Progress, err error) {
 	if p.Shard, err = parseShardKey(kv.Key[len(dirProgress):]); err == nil {
 		p.State, err = base64.StdEncoding.AppendDecode(nil, kv.Value)
 	}

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/kvstore"
 )
 
 // Purges tracks the removal of deleted streams from the bucket. A delete opens a [Purge], and finishing that leaves a
@@ -56,11 +57,11 @@ func (x Purges) List(ctx context.Context, after Purge, limit int) ([]Purge, erro
 // PurgeRow is a purge as it is stored.
 type PurgeRow struct {
 	Purge
-	Created  Revision // orders purges by age
-	Revision Revision // of the last write
+	Created  meta.Revision // orders purges by age
+	Revision meta.Revision // of the last write
 }
 
-func decodePurge(dir string, kv KeyValue) (row PurgeRow, err error) {
+func decodePurge(dir string, kv kvstore.KeyValue) (row PurgeRow, err error) {
 	row.Created, row.Revision = kv.Created, kv.Mod
 	rest := strings.TrimPrefix(kv.Key, dir)
 	at := strings.LastIndexByte(rest, '/')
@@ -79,11 +80,11 @@ func decodePurge(dir string, kv KeyValue) (row PurgeRow, err error) {
 }
 
 // Open returns every purge that is not finished, and the revision of that list.
-func (x Purges) Open(ctx context.Context) ([]PurgeRow, Revision, error) {
+func (x Purges) Open(ctx context.Context) ([]PurgeRow, meta.Revision, error) {
 	return x.rows(ctx, dirPurges)
 }
 
-func (x Purges) rows(ctx context.Context, dir string) ([]PurgeRow, Revision, error) {
+func (x Purges) rows(ctx context.Context, dir string) ([]PurgeRow, meta.Revision, error) {
 	items, at, err := readAll(ctx, x.c.kv, dir)
 	rows := make([]PurgeRow, len(items))
 	for i := 0; i < len(items) && err == nil; i++ {
@@ -97,7 +98,7 @@ func (x Purges) rows(ctx context.Context, dir string) ([]PurgeRow, Revision, err
 
 // Watch calls opened whenever a purge is opened or changed after a revision. It
 // returns when ctx ends or the watch breaks; changes may have been missed then.
-func (x Purges) Watch(ctx context.Context, after Revision, opened func()) {
+func (x Purges) Watch(ctx context.Context, after meta.Revision, opened func()) {
 	w := x.c.kv.Watch(ctx, dirPurges, after+1)
 	defer w.Close()
 	for {
@@ -106,7 +107,7 @@ func (x Purges) Watch(ctx context.Context, after Revision, opened func()) {
 			if !ok {
 				return
 			}
-			if slices.ContainsFunc(changes.Events, func(e Event) bool { return !e.Deleted }) {
+			if slices.ContainsFunc(changes.Events, func(e kvstore.Event) bool { return !e.Deleted }) {
 				opened()
 			}
 		case <-ctx.Done():
@@ -152,9 +153,9 @@ func (x Purges) move(ctx context.Context, row PurgeRow, from, to string) error {
 	if row.Whole {
 		value = encodeNumber(purgeWhole)
 	}
-	t := Transaction{If: []Compare{{Kind: CompareMod, Key: from, Revision: row.Revision}}, Then: []Op{{Key: from, Delete: true}}}
+	t := kvstore.Transaction{If: []kvstore.Compare{{Kind: kvstore.CompareMod, Key: from, Revision: row.Revision}}, Then: []kvstore.Op{{Key: from, Delete: true}}}
 	if to != "" {
-		t.Then = append(t.Then, Op{Key: to, Value: value})
+		t.Then = append(t.Then, kvstore.Op{Key: to, Value: value})
 	}
 	_, err := x.c.commit(ctx, t)
 	return err
@@ -178,12 +179,12 @@ func (x Purges) MakeWhole(ctx context.Context, n meta.StreamName) error {
 			return struct{}{}, err
 		}
 		whole := encodeNumber(purgeWhole)
-		items = slices.DeleteFunc(append(items, checks...), func(kv KeyValue) bool { return bytes.Equal(kv.Value, whole) })
-		for some := range slices.Chunk(items, MaxOps/4) {
-			var t Transaction
+		items = slices.DeleteFunc(append(items, checks...), func(kv kvstore.KeyValue) bool { return bytes.Equal(kv.Value, whole) })
+		for some := range slices.Chunk(items, kvstore.MaxOps/4) {
+			var t kvstore.Transaction
 			for _, kv := range some {
-				t.If = append(t.If, unchanged(kv.Key, kv.Mod, kv.Value)...)
-				t.Then = append(t.Then, Op{Key: kv.Key, Value: whole})
+				t.If = append(t.If, kvstore.Unchanged(kv.Key, kv.Mod, kv.Value)...)
+				t.Then = append(t.Then, kvstore.Op{Key: kv.Key, Value: whole})
 			}
 			r, err := x.c.commit(ctx, t)
 			if err == nil && !r.Applied {
@@ -206,7 +207,7 @@ func (x Purges) MakeWhole(ctx context.Context, n meta.StreamName) error {
 // snapshots. The latter is known for as long as the purge, its check or its note for the
 // compactor exists.
 func (x Purges) State(ctx context.Context, n meta.StreamName, i meta.Incarnation) (open, whole bool, err error) {
-	var at Revision // A purge moves between its two keys, so both are read at one revision.
+	var at meta.Revision // A purge moves between its two keys, so both are read at one revision.
 	for _, dir := range []string{dirPurges, dirPurgeChecks} {
 		items, read, err := readOnce(ctx, x.c.kv, dir+n.Escaped()+"/"+meta.Hex(i), at)
 		if err != nil {
@@ -229,7 +230,7 @@ func (x Purges) State(ctx context.Context, n meta.StreamName, i meta.Incarnation
 // that its tombstone object is there.
 func (x Purges) Done(ctx context.Context, p Purge) error {
 	_, err := change(ctx, x.c, "finish the purge of "+p.Stream.String(), func() (struct{}, error) {
-		_, err := x.c.commit(ctx, Transaction{Then: []Op{{Key: purgeKey(p.Stream, p.Incarnation), Delete: true}}})
+		_, err := x.c.commit(ctx, kvstore.Transaction{Then: []kvstore.Op{{Key: purgeKey(p.Stream, p.Incarnation), Delete: true}}})
 		return struct{}{}, err
 	})
 	return err

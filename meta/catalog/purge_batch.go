@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/kvstore"
 )
 
 // purgePageTimeout bounds the read of one page. The caller needs no deadline for a list of any length.
@@ -27,7 +28,7 @@ func (x Purges) pages(ctx context.Context, dir, prefix string) iter.Seq2[[]Purge
 	return func(yield func([]PurgeRow, error) bool) {
 		for after := ""; ; {
 			reading, cancel := context.WithTimeout(ctx, purgePageTimeout)
-			items, more, err := x.c.list(reading, dir, prefix, after, MaxPage/2)
+			items, more, err := x.c.list(reading, dir, prefix, after, kvstore.MaxPage/2)
 			cancel()
 			rows := make([]PurgeRow, len(items))
 			for i := 0; i < len(items) && err == nil; i++ {
@@ -49,12 +50,12 @@ func (x Purges) FinishAll(ctx context.Context, rows []PurgeRow) error {
 		return err
 	}
 	note := encodePackPurge(PackPurge{Since: meta.MicrosOf(x.c.opt.Now())})
-	return x.remove(ctx, dirPurges, rows, func(t *Transaction, row PurgeRow, found map[string]KeyValue) {
-		t.Then = append(t.Then, Op{Key: purgeCheckKey(row.Purge), Value: openPurge(row.Purge).Value})
+	return x.remove(ctx, dirPurges, rows, func(t *kvstore.Transaction, row PurgeRow, found map[string]kvstore.KeyValue) {
+		t.Then = append(t.Then, kvstore.Op{Key: purgeCheckKey(row.Purge), Value: openPurge(row.Purge).Value})
 		if key := packPurgeKey(row.Purge); !root.IsZero() {
-			t.If = append(t.If, Compare{Kind: CompareMod, Key: key, Revision: found[key].Mod})
+			t.If = append(t.If, kvstore.Compare{Kind: kvstore.CompareMod, Key: key, Revision: found[key].Mod})
 			if found[key].Mod == 0 {
-				t.Then = append(t.Then, Op{Key: key, Value: note})
+				t.Then = append(t.Then, kvstore.Op{Key: key, Value: note})
 			}
 		}
 	})
@@ -62,19 +63,19 @@ func (x Purges) FinishAll(ctx context.Context, rows []PurgeRow) error {
 
 // EndChecks is [Purges.EndCheck] for many rows.
 func (x Purges) EndChecks(ctx context.Context, checks []PurgeRow) error {
-	return x.remove(ctx, dirPurgeChecks, checks, func(*Transaction, PurgeRow, map[string]KeyValue) {})
+	return x.remove(ctx, dirPurgeChecks, checks, func(*kvstore.Transaction, PurgeRow, map[string]kvstore.KeyValue) {})
 }
 
 // remove deletes the rows that have not changed. Also adds to the transaction, given what the last attempt has found.
-func (x Purges) remove(ctx context.Context, dir string, rows []PurgeRow, also func(*Transaction, PurgeRow, map[string]KeyValue)) error {
+func (x Purges) remove(ctx context.Context, dir string, rows []PurgeRow, also func(*kvstore.Transaction, PurgeRow, map[string]kvstore.KeyValue)) error {
 	keyOf := func(row PurgeRow) string { return dir + row.Stream.Escaped() + "/" + meta.Hex(row.Incarnation) }
-	for some := range slices.Chunk(slices.Clone(rows), MaxOps/8) {
-		var found map[string]KeyValue
-		if _, err := change(ctx, x.c, "finish purges", func() (Result, error) {
-			var t Transaction
+	for some := range slices.Chunk(slices.Clone(rows), kvstore.MaxOps/8) {
+		var found map[string]kvstore.KeyValue
+		if _, err := change(ctx, x.c, "finish purges", func() (kvstore.Result, error) {
+			var t kvstore.Transaction
 			for _, row := range some {
-				t.If = append(t.If, Compare{Kind: CompareMod, Key: keyOf(row), Revision: row.Revision})
-				t.Then = append(t.Then, Op{Key: keyOf(row), Delete: true})
+				t.If = append(t.If, kvstore.Compare{Kind: kvstore.CompareMod, Key: keyOf(row), Revision: row.Revision})
+				t.Then = append(t.Then, kvstore.Op{Key: keyOf(row), Delete: true})
 				also(&t, row, found)
 			}
 			r, err := x.c.commit(ctx, t)

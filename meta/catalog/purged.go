@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/kvstore"
 )
 
 // dirPurged holds recovery/purged/NS/NAME, the last purged incarnation of a name. A row stays until the
@@ -14,7 +15,7 @@ const dirPurged = dirRecovery + "purged/"
 // PurgedNames records the incarnations that were purged on request, so that no snapshot and no feed brings their records back.
 type PurgedNames struct{ c *Catalog }
 
-func decodePurged(kv KeyValue) (t meta.Tombstone, err error) {
+func decodePurged(kv kvstore.KeyValue) (t meta.Tombstone, err error) {
 	if t.Stream, err = meta.UnescapeStreamName(kv.Key[len(dirPurged):]); err != nil {
 		return t, corrupt(kv, err)
 	}
@@ -31,12 +32,12 @@ func (x PurgedNames) Through(ctx context.Context, n meta.StreamName) (meta.Incar
 // Note raises the result of [PurgedNames.Through].
 func (x PurgedNames) Note(ctx context.Context, t meta.Tombstone) error {
 	key := dirPurged + t.Stream.Escaped()
-	return x.c.apply(ctx, "record the purge of "+t.Stream.String(), func() (Transaction, error) {
+	return x.c.apply(ctx, "record the purge of "+t.Stream.String(), func() (kvstore.Transaction, error) {
 		was, same, err := getRow[meta.Incarnation](ctx, x.c, key)
 		if was >= t.Through {
-			return Transaction{}, err
+			return kvstore.Transaction{}, err
 		}
-		return Transaction{If: same, Then: []Op{putRow(key, t.Through)}}, err
+		return kvstore.Transaction{If: same, Then: []kvstore.Op{putRow(key, t.Through)}}, err
 	})
 }
 
@@ -61,25 +62,25 @@ func (x Purges) Import(ctx context.Context, deleted, purged []meta.Tombstone) er
 	through := map[meta.StreamName]meta.Incarnation{}
 	for _, t := range purged {
 		through[t.Stream] = t.Through
-		rows = append(rows, importGroup{ops: []Op{putRow(dirPurged+t.Stream.Escaped(), t.Through)}})
+		rows = append(rows, importGroup{ops: []kvstore.Op{putRow(dirPurged+t.Stream.Escaped(), t.Through)}})
 	}
 	for _, t := range deleted {
-		rows = append(rows, importGroup{ops: []Op{openPurge(Purge{t.Stream, t.Through, t.Through <= through[t.Stream]})}})
+		rows = append(rows, importGroup{ops: []kvstore.Op{openPurge(Purge{t.Stream, t.Through, t.Through <= through[t.Stream]})}})
 	}
 	return x.c.Restore().importAll(ctx, rows)
 }
 
-func openPurge(p Purge) Op {
+func openPurge(p Purge) kvstore.Op {
 	value := uint64(Level)
 	if p.Whole {
 		value = purgeWhole
 	}
-	return Op{Key: purgeKey(p.Stream, p.Incarnation), Value: encodeNumber(value)}
+	return kvstore.Op{Key: purgeKey(p.Stream, p.Incarnation), Value: encodeNumber(value)}
 }
 
 // Forget removes the records of purges that no longer matter.
 func (x PurgedNames) Forget(ctx context.Context) error {
-	for r, more := (RangeRequest{Prefix: dirPurged}), true; more; {
+	for r, more := (kvstore.RangeRequest{Prefix: dirPurged}), true; more; {
 		page, err := x.c.kv.Range(ctx, r)
 		if err != nil || len(page.Items) == 0 {
 			return err
@@ -93,7 +94,7 @@ func (x PurgedNames) Forget(ctx context.Context) error {
 }
 
 // forget judges some records by the snapshots and feeds, which it reads after them.
-func (x PurgedNames) forget(ctx context.Context, records []KeyValue) error {
+func (x PurgedNames) forget(ctx context.Context, records []kvstore.KeyValue) error {
 	// A left-out stream may be a feed with copies. These are read first, because an adoption turns one into a feed.
 	reserved, discarded, err := x.c.LeftOutStreams().Any(ctx)
 	if err != nil {
@@ -124,10 +125,10 @@ func (x PurgedNames) forget(ctx context.Context, records []KeyValue) error {
 	own := snapshotKey(meta.SnapshotID{Generation: cluster.Generation})
 	for _, kv := range records {
 		since, gone := copiesGone(kv)
-		if !gone || slices.ContainsFunc(snapshots, func(s KeyValue) bool { return s.Created <= since || s.Key < own }) {
+		if !gone || slices.ContainsFunc(snapshots, func(s kvstore.KeyValue) bool { return s.Created <= since || s.Key < own }) {
 			continue
 		}
-		t := Transaction{If: unchanged(kv.Key, kv.Mod, kv.Value), Then: []Op{{Key: kv.Key, Delete: true}}}
+		t := kvstore.Transaction{If: kvstore.Unchanged(kv.Key, kv.Mod, kv.Value), Then: []kvstore.Op{{Key: kv.Key, Delete: true}}}
 		t.If = append(t.If, withoutPurges(kv.Key[len(dirPurged):])...)
 		if _, err := x.c.commit(ctx, t); err != nil {
 			return err

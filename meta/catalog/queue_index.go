@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/kvstore"
 )
 
 const (
@@ -37,7 +38,9 @@ type QueueCandidate struct {
 
 func queueStreamKey(n meta.StreamName) string { return dirQueueStreams + n.Escaped() }
 
-func queueStreamRow(n meta.StreamName) Op { return Op{Key: queueStreamKey(n), Value: encodeNumber(0)} }
+func queueStreamRow(n meta.StreamName) kvstore.Op {
+	return kvstore.Op{Key: queueStreamKey(n), Value: encodeNumber(0)}
+}
 
 // deadLettersOf returns the prefix of the keys of the dead-letter streams of all incarnations of a stream.
 func deadLettersOf(source meta.StreamName) string {
@@ -124,25 +127,25 @@ func (x QueueIndex) names(ctx context.Context, dir string, r NameRange, after st
 }
 
 // add returns the part of a dead-letter stream's creation that indexes its source. The source may be zero.
-func (x QueueIndex) add(ctx context.Context, source meta.StreamName) (Transaction, error) {
+func (x QueueIndex) add(ctx context.Context, source meta.StreamName) (kvstore.Transaction, error) {
 	if source == (meta.StreamName{}) {
-		return Transaction{}, nil
+		return kvstore.Transaction{}, nil
 	}
 	key := streamKey(source)
 	_, found, _, err := x.Catalog.kv.Get(ctx, key)
 	if err != nil {
-		return Transaction{}, err
+		return kvstore.Transaction{}, err
 	}
 	if !found {
-		return Transaction{If: unchanged(key, 0, nil)}, nil
+		return kvstore.Transaction{If: kvstore.Unchanged(key, 0, nil)}, nil
 	}
 	return addQueueStreams([]meta.StreamName{source}), nil
 }
 
 // addQueueStreams returns a transaction that indexes streams if all of them exist.
-func addQueueStreams(names []meta.StreamName) (t Transaction) {
+func addQueueStreams(names []meta.StreamName) (t kvstore.Transaction) {
 	for _, name := range names {
-		t.If = append(t.If, Compare{Kind: ComparePresent, Key: streamKey(name)})
+		t.If = append(t.If, kvstore.Compare{Kind: kvstore.ComparePresent, Key: streamKey(name)})
 		t.Then = append(t.Then, queueStreamRow(name))
 	}
 	return t
@@ -150,9 +153,9 @@ func addQueueStreams(names []meta.StreamName) (t Transaction) {
 
 // Prune removes a stream from the index unless it has a dead-letter stream.
 func (x QueueIndex) Prune(ctx context.Context, source meta.StreamName) error {
-	_, err := x.Catalog.commit(ctx, Transaction{
-		If:   []Compare{{Kind: CompareEmpty, Key: deadLettersOf(source)}},
-		Then: []Op{{Key: queueStreamKey(source), Delete: true}},
+	_, err := x.Catalog.commit(ctx, kvstore.Transaction{
+		If:   []kvstore.Compare{{Kind: kvstore.CompareEmpty, Key: deadLettersOf(source)}},
+		Then: []kvstore.Op{{Key: queueStreamKey(source), Delete: true}},
 	})
 	return err
 }

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/kvstore"
 )
 
 // queueIndexWrite is the number of rows in one transaction of a build.
@@ -41,30 +42,30 @@ func (x QueueIndex) Build(ctx context.Context) error {
 }
 
 // begin returns the state of the index, and writes it if there is none.
-func (x QueueIndex) begin(ctx context.Context) (KeyValue, error) {
+func (x QueueIndex) begin(ctx context.Context) (kvstore.KeyValue, error) {
 	state, found, _, err := x.Catalog.kv.Get(ctx, keyQueueIndex)
 	if err != nil {
-		return KeyValue{}, err
+		return kvstore.KeyValue{}, err
 	}
 	if found {
 		return state, nil
 	}
-	return x.changeState(ctx, KeyValue{}, queueIndexBuilding)
+	return x.changeState(ctx, kvstore.KeyValue{}, queueIndexBuilding)
 }
 
 // changeState replaces the state that was read. It refuses during a restore, which imports streams without indexing them.
-func (x QueueIndex) changeState(ctx context.Context, from KeyValue, to string) (KeyValue, error) {
-	r, err := x.Catalog.commit(ctx, Transaction{
-		If:   slices.Concat(unchanged(keyQueueIndex, from.Mod, from.Value), unchanged(keyRestoring, 0, nil)),
-		Then: []Op{{Key: keyQueueIndex, Value: []byte(to)}},
+func (x QueueIndex) changeState(ctx context.Context, from kvstore.KeyValue, to string) (kvstore.KeyValue, error) {
+	r, err := x.Catalog.commit(ctx, kvstore.Transaction{
+		If:   slices.Concat(kvstore.Unchanged(keyQueueIndex, from.Mod, from.Value), kvstore.Unchanged(keyRestoring, 0, nil)),
+		Then: []kvstore.Op{{Key: keyQueueIndex, Value: []byte(to)}},
 	})
 	if err != nil {
-		return KeyValue{}, err
+		return kvstore.KeyValue{}, err
 	}
 	if !r.Applied {
-		return KeyValue{}, meta.Errorf(meta.ErrConflict, "the index of queues was changed while it was being built")
+		return kvstore.KeyValue{}, meta.Errorf(meta.ErrConflict, "the index of queues was changed while it was being built")
 	}
-	return KeyValue{Key: keyQueueIndex, Value: []byte(to), Mod: r.Revision}, nil
+	return kvstore.KeyValue{Key: keyQueueIndex, Value: []byte(to), Mod: r.Revision}, nil
 }
 
 func (x QueueIndex) buildNamespace(ctx context.Context, namespace string) error {
@@ -87,12 +88,12 @@ func (x QueueIndex) buildNamespace(ctx context.Context, namespace string) error 
 
 // write indexes those of the streams that still exist.
 func (x QueueIndex) write(ctx context.Context, names []meta.StreamName) error {
-	return x.Catalog.apply(ctx, "index the streams with queues", func() (Transaction, error) {
+	return x.Catalog.apply(ctx, "index the streams with queues", func() (kvstore.Transaction, error) {
 		var existing []meta.StreamName
 		for _, name := range names {
 			_, found, _, err := x.Catalog.kv.Get(ctx, streamKey(name))
 			if err != nil {
-				return Transaction{}, err
+				return kvstore.Transaction{}, err
 			}
 			if found {
 				existing = append(existing, name)

@@ -9,6 +9,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/meta/kvstore"
 )
 
 // indexFixture is a catalog that can have queues, and that has not finalized the index.
@@ -40,8 +41,8 @@ func (f *indexFixture) must(err error) {
 
 // removeIndex leaves the queues as a release without the index has stored them.
 func (f *indexFixture) removeIndex() {
-	op := catalog.Op{Key: "queue-streams/", Delete: true, Prefix: true}
-	_, err := f.kv.Commit(f.t.Context(), catalog.Transaction{Then: []catalog.Op{op}})
+	op := kvstore.Op{Key: "queue-streams/", Delete: true, Prefix: true}
+	_, err := f.kv.Commit(f.t.Context(), kvstore.Transaction{Then: []kvstore.Op{op}})
 	f.must(err)
 }
 
@@ -54,8 +55,8 @@ func (f *indexFixture) addQueue(source catalog.StreamRow, group string) meta.Str
 
 // interrupt runs a step once, before the next transaction that writes a key with a prefix.
 func (f *indexFixture) interrupt(prefix string, step func()) {
-	f.kv.beforeCommit = func(t catalog.Transaction) {
-		if slices.ContainsFunc(t.Then, func(op catalog.Op) bool { return strings.HasPrefix(op.Key, prefix) }) {
+	f.kv.beforeCommit = func(t kvstore.Transaction) {
+		if slices.ContainsFunc(t.Then, func(op kvstore.Op) bool { return strings.HasPrefix(op.Key, prefix) }) {
 			f.kv.beforeCommit = nil
 			step()
 		}

@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/kvstore"
 )
 
 const (
@@ -60,7 +61,7 @@ func quotaKey(namespace string) string { return dirQuotas + namespace }
 
 func encodeQuota(q QuotaRow) []byte { return encode(quotaWire{q.Quota.level(), q}) }
 
-func decodeQuota(kv KeyValue) (QuotaRow, error) {
+func decodeQuota(kv kvstore.KeyValue) (QuotaRow, error) {
 	w, err := decode(kv, recoveryLevel, func(w *quotaWire) uint16 { return w.Level })
 	if err == nil && quotaKey(w.Namespace) != kv.Key {
 		err = misplaced(kv, "the quota of namespace "+w.Namespace)
@@ -91,13 +92,13 @@ func (x Quotas) Get(ctx context.Context, namespace string) (Quota, error) {
 }
 
 // read also returns the comparisons that hold while the quota is unchanged.
-func (x Quotas) read(ctx context.Context, namespace string) (Quota, []Compare, error) {
+func (x Quotas) read(ctx context.Context, namespace string) (Quota, []kvstore.Compare, error) {
 	kv, found, _, err := x.c.kv.Get(ctx, quotaKey(namespace))
 	if err != nil || !found {
-		return Quota{}, unchanged(quotaKey(namespace), 0, nil), err
+		return Quota{}, kvstore.Unchanged(quotaKey(namespace), 0, nil), err
 	}
 	row, err := decodeQuota(kv)
-	return row.Quota, unchanged(kv.Key, kv.Mod, kv.Value), err
+	return row.Quota, kvstore.Unchanged(kv.Key, kv.Mod, kv.Value), err
 }
 
 // Update applies update to the quota of a namespace and returns the result. It may call update
@@ -118,11 +119,11 @@ func (x Quotas) Update(ctx context.Context, namespace string, update func(*Quota
 		if most := max(q.Streams, q.StoredBytes, q.Connections, q.BytesIn, q.BytesOut, q.Requests, q.Creations, q.Shards, q.Queues, q.Names); most > MaxQuota {
 			return q, meta.Invalidf("limit %d is too large: the maximum is %d, and 0 removes a limit", most, uint64(MaxQuota))
 		}
-		write := Op{Key: quotaKey(namespace), Delete: true}
+		write := kvstore.Op{Key: quotaKey(namespace), Delete: true}
 		if q != (Quota{}) {
-			write = Op{Key: write.Key, Value: encodeQuota(QuotaRow{namespace, q})}
+			write = kvstore.Op{Key: write.Key, Value: encodeQuota(QuotaRow{namespace, q})}
 		}
-		r, err := x.c.commitJournaled(ctx, Transaction{If: guards, Then: append(forgetUnusedCounts(namespace, old, q), write)})
+		r, err := x.c.commitJournaled(ctx, kvstore.Transaction{If: guards, Then: append(forgetUnusedCounts(namespace, old, q), write)})
 		if err == nil && !r.Applied {
 			err = errRaced
 		}
@@ -132,7 +133,7 @@ func (x Quotas) Update(ctx context.Context, namespace string, update func(*Quota
 
 // List returns all quotas by namespace, and the revision at which it read them. A row that does
 // not decode is an error, but the other rows are returned with it.
-func (x Quotas) List(ctx context.Context) (rows []QuotaRow, at Revision, err error) {
+func (x Quotas) List(ctx context.Context) (rows []QuotaRow, at meta.Revision, err error) {
 	items, at, err := readAll(ctx, x.c.kv, dirQuotas)
 	for _, kv := range items {
 		err = errors.Join(err, push(&rows, kv, decodeQuota))
@@ -142,7 +143,7 @@ func (x Quotas) List(ctx context.Context) (rows []QuotaRow, at Revision, err err
 
 // Await returns when the quotas may have changed after a revision, or when ctx ends. An error
 // means that the watch broke, so a change may have been missed.
-func (x Quotas) Await(ctx context.Context, after Revision) error {
+func (x Quotas) Await(ctx context.Context, after meta.Revision) error {
 	w := x.c.kv.Watch(ctx, dirQuotas, after+1)
 	defer w.Close()
 	for {
@@ -163,7 +164,7 @@ func (x Quotas) Await(ctx context.Context, after Revision) error {
 // CountStreams returns the number of streams of a namespace. It reads all of their rows.
 func (x Quotas) CountStreams(ctx context.Context, namespace string) (uint64, error) {
 	var n uint64
-	for r := (RangeRequest{Prefix: dirStreams + namespace + "/", Limit: 1000}); ; {
+	for r := (kvstore.RangeRequest{Prefix: dirStreams + namespace + "/", Limit: 1000}); ; {
 		p, err := x.c.kv.Range(ctx, r)
 		if n += uint64(len(p.Items)); err != nil || !p.More {
 			return n, err

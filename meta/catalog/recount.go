@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/kvstore"
 )
 
 // This file counts the rows of large namespaces in the background, and corrects the counts that enforce their limits.
@@ -27,7 +28,7 @@ const (
 	shortRestFactor = 10
 	recountTimeout  = 30 * time.Minute
 	// releaseDistance is how close to its limit a count must be for a delete to lower it.
-	releaseDistance = MaxOps
+	releaseDistance = kvstore.MaxOps
 )
 
 // recount is what a process knows about the rows of a large namespace.
@@ -132,15 +133,15 @@ func (x rowCounts) runRecount(namespace string, last recount) recount {
 type countedRows struct {
 	namespace string
 	usage     Usage
-	quota     KeyValue
-	counts    map[string]KeyValue // By folder.
+	quota     kvstore.KeyValue
+	counts    map[string]kvstore.KeyValue // By folder.
 	// subtractable says that all of this is of one revision.
 	subtractable bool
 }
 
 func (x rowCounts) countWithCounts(ctx context.Context, namespace string) (r countedRows, err error) {
-	r = countedRows{namespace: namespace, counts: map[string]KeyValue{}, subtractable: true}
-	var at Revision
+	r = countedRows{namespace: namespace, counts: map[string]kvstore.KeyValue{}, subtractable: true}
+	var at meta.Revision
 	if r.quota, _, at, err = x.c.kv.Get(ctx, quotaKey(namespace)); err != nil {
 		return r, err
 	}
@@ -160,15 +161,15 @@ func (x rowCounts) countWithCounts(ctx context.Context, namespace string) (r cou
 		}
 	}
 	r.usage, err = rowCounter{kv: x.c.kv, at: at}.countAll(ctx, namespace)
-	if errors.Is(err, ErrCompacted) { // A full catalog keeps no history.
+	if errors.Is(err, kvstore.ErrCompacted) { // A full catalog keeps no history.
 		r.subtractable = false
 		r.usage, err = rowCounter{kv: x.c.kv}.countAll(ctx, namespace)
 	}
 	return r, err
 }
 
-func (x rowCounts) rowAt(ctx context.Context, key string, at Revision) (kv KeyValue, found bool, _ error) {
-	page, err := x.c.kv.Range(ctx, RangeRequest{Prefix: key, Limit: 1, Revision: at})
+func (x rowCounts) rowAt(ctx context.Context, key string, at meta.Revision) (kv kvstore.KeyValue, found bool, _ error) {
+	page, err := x.c.kv.Range(ctx, kvstore.RangeRequest{Prefix: key, Limit: 1, Revision: at})
 	if err != nil {
 		return kv, false, err
 	}
@@ -183,7 +184,7 @@ var errRecountOutdated = errors.New("the quota or its counts changed during the 
 
 // correct stores the result of a recount for each limit that is set.
 func (x rowCounts) correct(ctx context.Context, r countedRows) error {
-	return x.c.apply(ctx, "correct the counts of namespace "+r.namespace, func() (t Transaction, _ error) {
+	return x.c.apply(ctx, "correct the counts of namespace "+r.namespace, func() (t kvstore.Transaction, _ error) {
 		kv, found, _, err := x.c.kv.Get(ctx, quotaKey(r.namespace))
 		if err != nil {
 			return t, err
@@ -203,18 +204,18 @@ func (x rowCounts) correct(ctx context.Context, r countedRows) error {
 				continue
 			}
 			if err := x.addCorrection(ctx, &t, l, r); err != nil {
-				return Transaction{}, err
+				return kvstore.Transaction{}, err
 			}
 		}
 		if len(t.Then) > 0 {
-			t.If = append(t.If, unchanged(kv.Key, kv.Mod, kv.Value)...)
-			t.Then = append(t.Then, Op{Key: kv.Key, Value: kv.Value})
+			t.If = append(t.If, kvstore.Unchanged(kv.Key, kv.Mod, kv.Value)...)
+			t.Then = append(t.Then, kvstore.Op{Key: kv.Key, Value: kv.Value})
 		}
 		return t, nil
 	})
 }
 
-func (x rowCounts) addCorrection(ctx context.Context, t *Transaction, l countedLimit, r countedRows) error {
+func (x rowCounts) addCorrection(ctx context.Context, t *kvstore.Transaction, l countedLimit, r countedRows) error {
 	key, before, rows := l.counterDir+r.namespace, r.counts[l.counterDir], l.of(r.usage)
 	now, found, _, err := x.c.kv.Get(ctx, key)
 	if err != nil {
@@ -241,8 +242,8 @@ func (x rowCounts) addCorrection(ctx context.Context, t *Transaction, l countedL
 		return errRecountOutdated
 	}
 	if !found || rows != was {
-		t.If = append(t.If, unchanged(key, now.Mod, now.Value)...)
-		t.Then = append(t.Then, Op{Key: key, Value: encodeNumber(count + rows - was)})
+		t.If = append(t.If, kvstore.Unchanged(key, now.Mod, now.Value)...)
+		t.Then = append(t.Then, kvstore.Op{Key: key, Value: encodeNumber(count + rows - was)})
 	}
 	return nil
 }
@@ -293,7 +294,7 @@ func (x Quotas) RecentUsage(ctx context.Context, namespace string) (Usage, error
 
 // release returns the part of a delete that lowers the large counts that are close to their limits, so that the
 // freed place can be used before the next recount. It is always safe to leave that part out.
-func (x rowCounts) release(ctx context.Context, row StreamRow) (t Transaction, _ error) {
+func (x rowCounts) release(ctx context.Context, row StreamRow) (t kvstore.Transaction, _ error) {
 	if row.Name.Internal() {
 		return t, nil
 	}
@@ -318,8 +319,8 @@ func (x rowCounts) release(ctx context.Context, row StreamRow) (t Transaction, _
 			continue
 		}
 		if count+releaseDistance > limit && count > inlineRows+freed {
-			t.If = append(t.If, unchanged(kv.Key, kv.Mod, kv.Value)...)
-			t.Then = append(t.Then, Op{Key: kv.Key, Value: encodeNumber(count - freed)})
+			t.If = append(t.If, kvstore.Unchanged(kv.Key, kv.Mod, kv.Value)...)
+			t.Then = append(t.Then, kvstore.Op{Key: kv.Key, Value: encodeNumber(count - freed)})
 		}
 	}
 	return t, nil

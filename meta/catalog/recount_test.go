@@ -13,22 +13,23 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/meta/kvstore"
 	"github.com/varve-io/varve/meta/memkv"
 )
 
 // manyStreams is more than a request counts.
-const manyStreams = catalog.MaxPage + 500
+const manyStreams = kvstore.MaxPage + 500
 
 type requestKey struct{}
 
 // scannedRows counts the rows that ranges return. A page of the streams takes a simulated second in the background.
 type scannedRows struct {
-	catalog.KV
+	kvstore.KV
 	inRequests, inBackground atomic.Int64
 	full                     atomic.Bool // It refuses new rows, except from the reserve.
 }
 
-func (s *scannedRows) Range(ctx context.Context, r catalog.RangeRequest) (catalog.Page, error) {
+func (s *scannedRows) Range(ctx context.Context, r kvstore.RangeRequest) (kvstore.Page, error) {
 	page, err := s.KV.Range(ctx, r)
 	if ctx.Value(requestKey{}) != nil {
 		s.inRequests.Add(int64(len(page.Items)))
@@ -41,9 +42,9 @@ func (s *scannedRows) Range(ctx context.Context, r catalog.RangeRequest) (catalo
 	return page, err
 }
 
-func (s *scannedRows) Commit(ctx context.Context, t catalog.Transaction) (catalog.Result, error) {
+func (s *scannedRows) Commit(ctx context.Context, t kvstore.Transaction) (kvstore.Result, error) {
 	if s.full.Load() && !t.Essential && t.Reserve == 0 {
-		return catalog.Result{}, meta.Errorf(meta.ErrExhausted, "the catalog is full")
+		return kvstore.Result{}, meta.Errorf(meta.ErrExhausted, "the catalog is full")
 	}
 	return s.KV.Commit(ctx, t)
 }
@@ -132,7 +133,7 @@ func TestRefusedCreationsCountNoLargeNamespace(t *testing.T) {
 		if got := n.fill(n.c); got != 5 {
 			n.Fatalf("created %d streams, want the 5 that the quota allows", got)
 		}
-		if got := n.kv.inRequests.Load(); got > catalog.MaxPage+100 {
+		if got := n.kv.inRequests.Load(); got > kvstore.MaxPage+100 {
 			n.Errorf("requests read %d rows for the first count, want one page", got)
 		}
 		n.kv.inRequests.Store(0)
@@ -283,7 +284,7 @@ func TestRecountRaisesASmallCount(t *testing.T) {
 
 func TestRefusalFollowsARecountAfterManyDeletes(t *testing.T) {
 	inLargeNamespace(t, func(n *largeNamespace) {
-		const added, deleted = 2000, catalog.MaxOps + 200 // Only the first MaxOps deletes lower the count.
+		const added, deleted = 2000, kvstore.MaxOps + 200 // Only the first MaxOps deletes lower the count.
 		n.limit(manyStreams + added)
 		if got := n.fill(n.c); got != added {
 			n.Fatalf("created %d streams, want the %d that the quota allows", got, added)

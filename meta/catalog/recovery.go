@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/kvstore"
 )
 
 // Releases before format level 3 never read these keys. The journal has all of dirRecovery.
@@ -26,26 +27,26 @@ type recoveryWire[T any] struct {
 	Row   T      `json:"row"`
 }
 
-func putRow[T any](key string, row T) Op {
-	return Op{Key: key, Value: encode(recoveryWire[T]{recoveryLevel, row})}
+func putRow[T any](key string, row T) kvstore.Op {
+	return kvstore.Op{Key: key, Value: encode(recoveryWire[T]{recoveryLevel, row})}
 }
 
-func decodeRow[T any](kv KeyValue) (T, error) {
+func decodeRow[T any](kv kvstore.KeyValue) (T, error) {
 	w, err := decode(kv, recoveryLevel, func(w *recoveryWire[T]) uint16 { return w.Level })
 	return w.Row, err
 }
 
 // getRow returns a row, which is zero if it is absent, and the condition that it has not changed.
-func getRow[T any](ctx context.Context, c *Catalog, key string) (row T, same []Compare, err error) {
+func getRow[T any](ctx context.Context, c *Catalog, key string) (row T, same []kvstore.Compare, err error) {
 	kv, found, _, err := c.kv.Get(ctx, key)
 	if err == nil && found {
 		row, err = decodeRow[T](kv)
 	}
-	return row, unchanged(key, kv.Mod, kv.Value), err
+	return row, kvstore.Unchanged(key, kv.Mod, kv.Value), err
 }
 
 // listRows decodes all rows under a prefix.
-func listRows[T any](ctx context.Context, c *Catalog, prefix string, decode func(KeyValue) (T, error)) (rows []T, err error) {
+func listRows[T any](ctx context.Context, c *Catalog, prefix string, decode func(kvstore.KeyValue) (T, error)) (rows []T, err error) {
 	items, _, err := readAll(ctx, c.kv, prefix)
 	for i := 0; i < len(items) && err == nil; i++ {
 		err = push(&rows, items[i], decode)
@@ -55,11 +56,11 @@ func listRows[T any](ctx context.Context, c *Catalog, prefix string, decode func
 
 // apply commits the transaction that prepare returns, unless that has no operations. It prepares
 // it again after a conflict or an unknown outcome.
-func (c *Catalog) apply(ctx context.Context, what string, prepare func() (Transaction, error)) error {
-	_, err := change(ctx, c, what, func() (Result, error) {
+func (c *Catalog) apply(ctx context.Context, what string, prepare func() (kvstore.Transaction, error)) error {
+	_, err := change(ctx, c, what, func() (kvstore.Result, error) {
 		t, err := prepare()
 		if err != nil || len(t.Then) == 0 {
-			return Result{}, err
+			return kvstore.Result{}, err
 		}
 		r, err := c.commitJournaled(ctx, t)
 		if err == nil && !r.Applied {
@@ -70,8 +71,8 @@ func (c *Catalog) apply(ctx context.Context, what string, prepare func() (Transa
 	return err
 }
 
-func (c *Catalog) write(ctx context.Context, op Op) error {
-	return c.apply(ctx, "write "+op.Key, func() (Transaction, error) { return Transaction{Then: []Op{op}}, nil })
+func (c *Catalog) write(ctx context.Context, op kvstore.Op) error {
+	return c.apply(ctx, "write "+op.Key, func() (kvstore.Transaction, error) { return kvstore.Transaction{Then: []kvstore.Op{op}}, nil })
 }
 
 // Unconfirmed returns why a restore could not prove that it has the newest settings. Nothing may
@@ -84,7 +85,7 @@ func (x Restore) Unconfirmed(ctx context.Context) (string, error) {
 // SetUnconfirmed sets the result of [Restore.Unconfirmed].
 func (x Restore) SetUnconfirmed(ctx context.Context, why string) error {
 	if why == "" {
-		return x.c.write(ctx, Op{Key: keyUnconfirmed, Delete: true})
+		return x.c.write(ctx, kvstore.Op{Key: keyUnconfirmed, Delete: true})
 	}
 	return x.c.write(ctx, putRow(keyUnconfirmed, storedText(why)))
 }
@@ -92,12 +93,12 @@ func (x Restore) SetUnconfirmed(ctx context.Context, why string) error {
 // RaiseReplicas records that shards may have so many replicas. A restore from surviving logs derives
 // the quorum from it.
 func (x Restore) RaiseReplicas(ctx context.Context, n uint64) error {
-	return x.c.apply(ctx, "record the number of replicas", func() (Transaction, error) {
+	return x.c.apply(ctx, "record the number of replicas", func() (kvstore.Transaction, error) {
 		was, same, err := getRow[uint64](ctx, x.c, keyReplicas)
 		if was >= n {
-			return Transaction{}, err
+			return kvstore.Transaction{}, err
 		}
-		return Transaction{If: same, Then: []Op{putRow(keyReplicas, n)}}, err
+		return kvstore.Transaction{If: same, Then: []kvstore.Op{putRow(keyReplicas, n)}}, err
 	})
 }
 

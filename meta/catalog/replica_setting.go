@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 
 	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/kvstore"
 )
 
 // dirReplicaSettings holds the number of replicas with which each broker was last started. Like [keyClock] it is only a hint.
@@ -18,7 +19,7 @@ type ReplicaSetting struct {
 
 // NoteReplicaSetting records the setting of a broker that is about to register.
 func (x Brokers) NoteReplicaSetting(ctx context.Context, id meta.BrokerID, s ReplicaSetting) error {
-	_, err := x.c.commit(ctx, Transaction{Then: []Op{{Key: dirReplicaSettings + string(id), Value: encode(s)}}})
+	_, err := x.c.commit(ctx, kvstore.Transaction{Then: []kvstore.Op{{Key: dirReplicaSettings + string(id), Value: encode(s)}}})
 	return err
 }
 

@@ -5,6 +5,7 @@ import (
 	"errors"
 
 	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/kvstore"
 )
 
 // dirRetentions has a key for each stream or namespace whose hibernating shards have yet to be woken
@@ -24,17 +25,17 @@ func (c StreamConfig) SameRetention(o StreamConfig) bool {
 }
 
 // noteRetention returns the operations that record a new retention of a namespace or an escaped stream name.
-func noteRetention(scope string, before, after StreamConfig) []Op {
+func noteRetention(scope string, before, after StreamConfig) []kvstore.Op {
 	if before.SameRetention(after) {
 		return nil
 	}
-	return []Op{{Key: dirRetentions + scope, Value: encodeNumber(uint64(recoveryLevel))}}
+	return []kvstore.Op{{Key: dirRetentions + scope, Value: encodeNumber(uint64(recoveryLevel))}}
 }
 
 // noteRetentionOfTables returns the operation that has all tables woken. Those that went into hibernation
 // without a maximum compaction lag have no time to wake for it.
-func noteRetentionOfTables() Op {
-	return Op{Key: dirRetentions, Value: encodeNumber(uint64(safeDefaultsLevel))}
+func noteRetentionOfTables() kvstore.Op {
+	return kvstore.Op{Key: dirRetentions, Value: encodeNumber(uint64(safeDefaultsLevel))}
 }
 
 // Apply calls apply for streams whose retention has changed, and forgets each change for
@@ -44,7 +45,7 @@ func (x Retentions) Apply(ctx context.Context, apply func(context.Context, meta.
 	for _, kv := range items {
 		err := apply(ctx, scopeOf(kv.Key, dirRetentions))
 		if err == nil {
-			_, err = x.c.commit(ctx, Transaction{If: unchanged(kv.Key, kv.Mod, kv.Value), Then: []Op{{Key: kv.Key, Delete: true}}})
+			_, err = x.c.commit(ctx, kvstore.Transaction{If: kvstore.Unchanged(kv.Key, kv.Mod, kv.Value), Then: []kvstore.Op{{Key: kv.Key, Delete: true}}})
 		}
 		if err != nil {
 			failed = err

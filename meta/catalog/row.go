@@ -22,8 +22,8 @@ type NamespaceRow struct {
 	Name     string
 	Config   NamespaceConfig
 	Created  meta.Micros
-	Request  string   // id of the request that created it
-	Revision Revision // of the last write; not stored
+	Request  string        // id of the request that created it
+	Revision meta.Revision // of the last write; not stored
 }
 
 // StreamRow is one creation of a stream.
@@ -33,8 +33,8 @@ type StreamRow struct {
 	Shards      uint32 // 1 to meta.ShardLimit
 	Config      StreamConfig
 	Created     meta.Micros
-	Request     string   // id of the request that created it
-	Revision    Revision // of the last write; not stored
+	Request     string        // id of the request that created it
+	Revision    meta.Revision // of the last write; not stored
 	// Updated is when the settings were last changed at format level 3 or above, or 0. It grows with each change.
 	Updated meta.Micros
 }
@@ -89,8 +89,8 @@ type ShardRow struct {
 	// Copy is set while the shard is filled from Kafka. It is shared and read-only.
 	Copy *ShardCopy
 
-	Moves    uint64   // how often the row was rewritten only to settle an unknown outcome
-	Revision Revision // of the last write; not stored
+	Moves    uint64        // how often the row was rewritten only to settle an unknown outcome
+	Revision meta.Revision // of the last write; not stored
 }
 
 // BrokerRow is a running broker's registration.
@@ -106,7 +106,7 @@ type BrokerRow struct {
 	Features  []string // that it implements, sorted
 	Capacity  int64    // bytes it offers; 0 means unknown
 	Draining  bool
-	Revision  Revision // of the last write; not stored
+	Revision  meta.Revision // of the last write; not stored
 }
 
 // CopyRow is what was last heard of a data directory; it outlives leases.
@@ -116,5 +116,5 @@ type CopyRow struct {
 	Start    uint64
 	Boot     meta.BootNonce
 	Synced   uint64 // WAL position in bytes
-	Revision Revision
+	Revision meta.Revision
 }

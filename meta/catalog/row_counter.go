@@ -6,19 +6,20 @@ import (
 	"slices"
 
 	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/kvstore"
 )
 
 // inlineRows is how many rows of one folder a request may count.
-const inlineRows = MaxPage
+const inlineRows = kvstore.MaxPage
 
 // errManyRows says that a folder has more than inlineRows rows of a namespace.
 var errManyRows = errors.New("the namespace has too many rows to count them in a request")
 
 // rowCounter adds up rows of a namespace. It holds a page at a time.
 type rowCounter struct {
-	kv     KV
-	at     Revision // With 0, each page is read at the newest revision.
-	inline bool     // It fails with errManyRows instead of reading a second page.
+	kv     kvstore.KV
+	at     meta.Revision // With 0, each page is read at the newest revision.
+	inline bool          // It fails with errManyRows instead of reading a second page.
 	usage  Usage
 }
 
@@ -51,8 +52,8 @@ func (n rowCounter) count(ctx context.Context, dirs []string, prefixes ...string
 }
 
 // page reads the rows of a folder that follow a name, which is empty for the first.
-func (n *rowCounter) page(ctx context.Context, dir, prefix, after string) (Page, error) {
-	r := RangeRequest{Prefix: dir + prefix, Limit: inlineRows, Revision: n.at}
+func (n *rowCounter) page(ctx context.Context, dir, prefix, after string) (kvstore.Page, error) {
+	r := kvstore.RangeRequest{Prefix: dir + prefix, Limit: inlineRows, Revision: n.at}
 	if after != "" {
 		r.After = dir + after
 	}
@@ -87,7 +88,7 @@ func (n *rowCounter) addFolder(ctx context.Context, dir, prefix string, withTomb
 	return nil
 }
 
-func (n *rowCounter) add(dir string, kv KeyValue) {
+func (n *rowCounter) add(dir string, kv kvstore.KeyValue) {
 	n.usage.Bytes += rowBytes(kv)
 	switch internal := scopeOf(kv.Key, dir).Internal(); {
 	case dir == dirStreams && internal:
@@ -101,7 +102,7 @@ func (n *rowCounter) add(dir string, kv KeyValue) {
 
 // addDeletedNames counts the tombstones in the range of names that a page of streams covers. They are read after that
 // page, so a stream that is deleted in between is found in one of the two.
-func (n *rowCounter) addDeletedNames(ctx context.Context, prefix, after string, streams Page) error {
+func (n *rowCounter) addDeletedNames(ctx context.Context, prefix, after string, streams kvstore.Page) error {
 	rest := streams.Items
 	for more := true; more; {
 		page, err := n.page(ctx, dirTombstones, prefix, after)

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/kvstore"
 )
 
 // Shards lists the rows of shards, and makes the transitions between their states. [Catalog.Shard] reads a single row.
@@ -140,17 +141,17 @@ func (s ShardRow) Route() Route {
 
 // rewrite is the operations that turn one shard row into the next: the row, the copy for
 // each member's broker, and when it has to be woken. from is nil for a new row, to for a removal.
-func rewrite(from, to *ShardRow, keepIndex bool) []Op {
+func rewrite(from, to *ShardRow, keepIndex bool) []kvstore.Op {
 	ops := expiry(from, to)
 	var value []byte
 	if to != nil {
 		value = encodeShard(*to)
-		ops = append(ops, Op{Key: shardKey(to.ID), Value: value})
+		ops = append(ops, kvstore.Op{Key: shardKey(to.ID), Value: value})
 		for _, m := range to.Members {
-			ops = append(ops, Op{Key: byBrokerKey(m.Broker, to.ID), Value: value})
+			ops = append(ops, kvstore.Op{Key: byBrokerKey(m.Broker, to.ID), Value: value})
 		}
 	} else {
-		ops = append(ops, Op{Key: shardKey(from.ID), Delete: true}, Op{Key: cutsKey(from.ID), Delete: true})
+		ops = append(ops, kvstore.Op{Key: shardKey(from.ID), Delete: true}, kvstore.Op{Key: cutsKey(from.ID), Delete: true})
 	}
 	if from == nil || keepIndex {
 		return ops
@@ -161,13 +162,13 @@ func rewrite(from, to *ShardRow, keepIndex bool) []Op {
 				continue
 			}
 		}
-		ops = append(ops, Op{Key: byBrokerKey(m.Broker, from.ID), Delete: true})
+		ops = append(ops, kvstore.Op{Key: byBrokerKey(m.Broker, from.ID), Delete: true})
 	}
 	return ops
 }
 
 // expiry moves a shard in the index of those that must be woken.
-func expiry(from, to *ShardRow) (ops []Op) {
+func expiry(from, to *ShardRow) (ops []kvstore.Op) {
 	was, is := "", ""
 	if from != nil && from.NextExpiry > 0 {
 		was = expiryKey(from.NextExpiry, from.ID)
@@ -179,10 +180,10 @@ func expiry(from, to *ShardRow) (ops []Op) {
 		return nil
 	}
 	if was != "" {
-		ops = append(ops, Op{Key: was, Delete: true})
+		ops = append(ops, kvstore.Op{Key: was, Delete: true})
 	}
 	if is != "" {
-		ops = append(ops, Op{Key: is, Value: encodeNumber(0)})
+		ops = append(ops, kvstore.Op{Key: is, Value: encodeNumber(0)})
 	}
 	return ops
 }
@@ -197,7 +198,7 @@ func (x Retentions) Expired(ctx context.Context, now meta.Micros, limit int) ([]
 // ExpiredAfter is [Retentions.Expired] for a list of any length. After is "" for the first page, and then the next of the
 // previous call. That is "" once the list has ended.
 func (x Retentions) ExpiredAfter(ctx context.Context, now meta.Micros, after string, limit int) (due []meta.ShardID, next string, _ error) {
-	p, err := x.c.kv.Range(ctx, RangeRequest{Prefix: dirExpiries, After: after, Limit: limit})
+	p, err := x.c.kv.Range(ctx, kvstore.RangeRequest{Prefix: dirExpiries, After: after, Limit: limit})
 	if err != nil {
 		return nil, "", err
 	}

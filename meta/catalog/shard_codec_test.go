@@ -5,12 +5,14 @@ import (
 	"reflect"
 	"slices"
 	"testing"
+
+	"github.com/varve-io/varve/meta/kvstore"
 )
 
 func FuzzScanShardAgreesWithTheGeneralDecoder(f *testing.F) {
 	check := func(t testing.TB, value []byte) bool {
 		got, ok := scanShard(value)
-		want, err := decode(KeyValue{Value: value}, Level, func(w *shardWire) uint16 { return w.Level })
+		want, err := decode(kvstore.KeyValue{Value: value}, Level, func(w *shardWire) uint16 { return w.Level })
 		if ok && (err != nil || !reflect.DeepEqual(got, want)) {
 			t.Fatalf("%s: scanned %+v, want %+v (%v)", value, got, want, err)
 		}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/meta/kvstore"
 	"github.com/varve-io/varve/meta/memkv"
 )
 
@@ -66,7 +67,7 @@ func TestN4_OnlyALaterRowLetsACopyBeForgotten(t *testing.T) {
 // Rows: E25
 func TestE25_GrantCopiesMembersVerbatim(t *testing.T) {
 	// A broker registered anew under another storage id while it is a member.
-	run := func(t *testing.T, kv catalog.KV, twins catalog.Twins) (catalog.ShardRow, catalog.ShardRow) {
+	run := func(t *testing.T, kv kvstore.KV, twins catalog.Twins) (catalog.ShardRow, catalog.ShardRow) {
 		c := setUp(t, kv, catalog.Options{})
 		before := grant(t, c, create(t, c, "a"), "b1", "b2", "b3")
 		other := member("other")
@@ -99,7 +100,7 @@ func TestE25_GrantCopiesMembersVerbatim(t *testing.T) {
 
 // Rows: E25. A controller that acts on an old reading.
 func TestE25_GrantComparesTheRevision(t *testing.T) {
-	run := func(t *testing.T, kv catalog.KV, twins catalog.Twins) (error, catalog.ShardRow) {
+	run := func(t *testing.T, kv kvstore.KV, twins catalog.Twins) (error, catalog.ShardRow) {
 		c := setUp(t, kv, catalog.Options{Twins: twins})
 		s := create(t, c, "a")
 		old := grant(t, c, s, "b1", "b2", "b3")
@@ -263,7 +264,7 @@ func TestHibernateAndActivate(t *testing.T) {
 		if err != nil || asleep.State != catalog.ShardHibernating || asleep.End != 42 || asleep.Epoch != row.Epoch || asleep.NextExpiry != 99 {
 			t.Fatalf("%+v, %v", asleep, err)
 		}
-		if p, _ := kv.Range(t.Context(), catalog.RangeRequest{Prefix: "by-broker/"}); len(p.Items) != 0 {
+		if p, _ := kv.Range(t.Context(), kvstore.RangeRequest{Prefix: "by-broker/"}); len(p.Items) != 0 {
 			t.Errorf("%d brokers are still assigned a hibernating shard", len(p.Items))
 		}
 		if d := cmp.Diff(asleep, shardOf(t, c, s)); d != "" {
@@ -294,7 +295,7 @@ func TestAbandon(t *testing.T) {
 		if _, err := c.Shards().Abandon(t.Context(), row, a); !errors.Is(err, meta.ErrConflict) {
 			t.Errorf("on an old reading: %v", err)
 		}
-		if p, _ := kv.Range(t.Context(), catalog.RangeRequest{Prefix: "by-broker/"}); len(p.Items) != 1 {
+		if p, _ := kv.Range(t.Context(), kvstore.RangeRequest{Prefix: "by-broker/"}); len(p.Items) != 1 {
 			t.Errorf("%d assignments, want 1", len(p.Items))
 		}
 	})

@@ -5,6 +5,7 @@ import (
 	"math/rand/v2"
 
 	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/kvstore"
 )
 
 // Snapshots numbers the snapshots, and records their states and the results of their verification.
@@ -34,10 +35,10 @@ type SnapshotRow struct {
 	Created   meta.Micros
 	Streams   uint64 // once it is kept
 	Shards    uint64
-	Missing   uint64   // of these, shards that were not captured in full
-	Revision  Revision // of the last write; not stored
-	Parts     uint64   // how many it has; 0 if it was taken below format level 3
-	NotAtomic bool     // it may hold only a part of some transactions
+	Missing   uint64        // of these, shards that were not captured in full
+	Revision  meta.Revision // of the last write; not stored
+	Parts     uint64        // how many it has; 0 if it was taken below format level 3
+	NotAtomic bool          // it may hold only a part of some transactions
 }
 
 type snapshotWire struct {
@@ -59,7 +60,7 @@ func encodeSnapshot(s SnapshotRow) []byte {
 	return encode(snapshotWire{Level, s.ID.Key(), s.State, s.By, s.Boot, s.Scheduled, s.Created, s.Streams, s.Shards, s.Missing, s.Parts, s.NotAtomic})
 }
 
-func decodeSnapshot(kv KeyValue) (SnapshotRow, error) {
+func decodeSnapshot(kv kvstore.KeyValue) (SnapshotRow, error) {
 	w, err := decode(kv, Level, func(w *snapshotWire) uint16 { return w.Level })
 	if err != nil {
 		return SnapshotRow{}, err
@@ -114,7 +115,7 @@ func (x Snapshots) Begin(ctx context.Context, by meta.BrokerID, boot meta.BootNo
 			return row, err
 		}
 		row.ID.Generation, row.ID.Number = cluster.Generation, n+1
-		r, err := x.c.commit(ctx, Transaction{If: guard, Then: []Op{put, {Key: snapshotKey(row.ID), Value: encodeSnapshot(row)}}})
+		r, err := x.c.commit(ctx, kvstore.Transaction{If: guard, Then: []kvstore.Op{put, {Key: snapshotKey(row.ID), Value: encodeSnapshot(row)}}})
 		if err == nil && !r.Applied {
 			err = errRaced
 		}
@@ -129,19 +130,19 @@ func (x Snapshots) Write(ctx context.Context, row SnapshotRow, next *SnapshotRow
 	also := outdatedResults(row, next)
 	if row.State == SnapshotTaking && next != nil && next.State == SnapshotKept {
 		// This program begins no snapshot below the baseline, so this one records it.
-		also = append(also, Op{Key: keyBaselineSnapshot, Delete: true})
+		also = append(also, kvstore.Op{Key: keyBaselineSnapshot, Delete: true})
 	}
 	return x.write(ctx, row, next, also...)
 }
 
-func (x Snapshots) write(ctx context.Context, row SnapshotRow, next *SnapshotRow, also ...Op) error {
+func (x Snapshots) write(ctx context.Context, row SnapshotRow, next *SnapshotRow, also ...kvstore.Op) error {
 	key := snapshotKey(row.ID)
-	op := Op{Key: key, Delete: next == nil}
+	op := kvstore.Op{Key: key, Delete: next == nil}
 	if next != nil {
 		op.Value = encodeSnapshot(*next)
 	}
 	_, err := change(ctx, x.c, "change snapshot "+row.ID.String(), func() (struct{}, error) {
-		r, err := x.c.commit(ctx, Transaction{If: unchanged(key, row.Revision, encodeSnapshot(row)), Then: append([]Op{op}, also...)})
+		r, err := x.c.commit(ctx, kvstore.Transaction{If: kvstore.Unchanged(key, row.Revision, encodeSnapshot(row)), Then: append([]kvstore.Op{op}, also...)})
 		if err != nil || r.Applied {
 			return struct{}{}, err
 		}
@@ -157,25 +158,25 @@ func (x Snapshots) write(ctx context.Context, row SnapshotRow, next *SnapshotRow
 // Recover notes a snapshot of this generation that the catalog has lost, and continues after its number.
 // Pass the oldest snapshot first. If the catalog has used the number, it only replaces a row that was
 // being taken at the revision of the recovery.
-func (x Snapshots) Recover(ctx context.Context, row SnapshotRow, recovered Revision) error {
-	put := Op{Key: snapshotKey(row.ID), Value: encodeSnapshot(row)}
-	return x.c.apply(ctx, "recover snapshot "+row.ID.String(), func() (Transaction, error) {
+func (x Snapshots) Recover(ctx context.Context, row SnapshotRow, recovered meta.Revision) error {
+	put := kvstore.Op{Key: snapshotKey(row.ID), Value: encodeSnapshot(row)}
+	return x.c.apply(ctx, "recover snapshot "+row.ID.String(), func() (kvstore.Transaction, error) {
 		used, guard, _, err := x.c.counter(ctx, keySnapshots)
 		if err != nil {
-			return Transaction{}, err
+			return kvstore.Transaction{}, err
 		}
 		if used < row.ID.Number {
-			return Transaction{If: guard, Then: []Op{put, {Key: keySnapshots, Value: encodeNumber(row.ID.Number)}}}, nil
+			return kvstore.Transaction{If: guard, Then: []kvstore.Op{put, {Key: keySnapshots, Value: encodeNumber(row.ID.Number)}}}, nil
 		}
 		kv, found, _, err := x.c.kv.Get(ctx, put.Key)
 		if err != nil || !found || kv.Mod > recovered {
-			return Transaction{}, err
+			return kvstore.Transaction{}, err
 		}
 		known, err := decodeSnapshot(kv)
 		if err != nil || known.State != SnapshotTaking {
-			return Transaction{}, err
+			return kvstore.Transaction{}, err
 		}
-		return Transaction{If: unchanged(put.Key, kv.Mod, kv.Value), Then: []Op{put}}, nil
+		return kvstore.Transaction{If: kvstore.Unchanged(put.Key, kv.Mod, kv.Value), Then: []kvstore.Op{put}}, nil
 	})
 }
 
@@ -184,7 +185,7 @@ func (x Snapshots) Recover(ctx context.Context, row SnapshotRow, recovered Revis
 func (x Snapshots) Import(ctx context.Context, rows []SnapshotRow) error {
 	var groups []importGroup
 	for _, row := range rows {
-		groups = append(groups, importGroup{ops: []Op{{Key: snapshotKey(row.ID), Value: encodeSnapshot(row)}}})
+		groups = append(groups, importGroup{ops: []kvstore.Op{{Key: snapshotKey(row.ID), Value: encodeSnapshot(row)}}})
 	}
 	return x.c.Restore().importAll(ctx, groups)
 }

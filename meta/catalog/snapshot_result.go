@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/kvstore"
 )
 
 // Earlier releases never read these keys, so they need no feature.
@@ -17,12 +18,12 @@ const (
 )
 
 // outdatedResults deletes what no longer holds when a snapshot's row is replaced by next.
-func outdatedResults(row SnapshotRow, next *SnapshotRow) []Op {
+func outdatedResults(row SnapshotRow, next *SnapshotRow) []kvstore.Op {
 	switch {
 	case next == nil:
-		return []Op{{Key: dirChecks + row.ID.Key(), Delete: true}}
+		return []kvstore.Op{{Key: dirChecks + row.ID.Key(), Delete: true}}
 	case row.State == SnapshotTaking && next.State == SnapshotKept:
-		return []Op{{Key: keyFailedManual, Delete: true}, {Key: keyFailedScheduled, Delete: true}}
+		return []kvstore.Op{{Key: keyFailedManual, Delete: true}, {Key: keyFailedScheduled, Delete: true}}
 	}
 	return nil
 }
@@ -93,9 +94,9 @@ func (x Snapshots) Checked(ctx context.Context) (all []CheckedSnapshot, summary 
 
 // NoteChecked records the result of a verification. It reports false if the row has changed since it was read.
 func (x Snapshots) NoteChecked(ctx context.Context, row SnapshotRow, loss string) (bool, error) {
-	r, err := x.c.commit(ctx, Transaction{
-		If:   unchanged(snapshotKey(row.ID), row.Revision, encodeSnapshot(row)),
-		Then: []Op{putRow(dirChecks+row.ID.Key(), snapshotCheck{row.ID, storedText(loss)})},
+	r, err := x.c.commit(ctx, kvstore.Transaction{
+		If:   kvstore.Unchanged(snapshotKey(row.ID), row.Revision, encodeSnapshot(row)),
+		Then: []kvstore.Op{putRow(dirChecks+row.ID.Key(), snapshotCheck{row.ID, storedText(loss)})},
 	})
 	return r.Applied, err
 }

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/kvstore"
 )
 
 // This file decides who may write to a catalog that has used its quota:
@@ -27,14 +28,16 @@ var tenantDirs = [...]string{dirStreams, dirShards, dirTombstones, dirPurges, di
 const freeGrowth = 128
 
 // newRow returns the key of a row that a transaction creates or enlarges for a client, or "".
-func newRow(t Transaction) string {
+func newRow(t kvstore.Transaction) string {
 	for _, c := range t.If {
 		dir := c.Key[:strings.IndexByte(c.Key, '/')+1]
-		creates := c.Kind == CompareMod && c.Revision == 0 && (dir == dirStreams || dir == dirShards || dir == dirNamespaces)
-		if !creates && (c.Kind != CompareValue || dir != dirStreams) {
+		creates := c.Kind == kvstore.CompareMod && c.Revision == 0 && (dir == dirStreams || dir == dirShards || dir == dirNamespaces)
+		if !creates && (c.Kind != kvstore.CompareValue || dir != dirStreams) {
 			continue
 		}
-		grows := func(op Op) bool { return op.Key == c.Key && (creates || len(op.Value) > len(c.Value)+freeGrowth) }
+		grows := func(op kvstore.Op) bool {
+			return op.Key == c.Key && (creates || len(op.Value) > len(c.Value)+freeGrowth)
+		}
 		if slices.ContainsFunc(t.Then, grows) && scopeOf(c.Key, dir).Account() != "" {
 			return c.Key
 		}
@@ -43,7 +46,7 @@ func newRow(t Transaction) string {
 }
 
 // commitWithinQuota commits a transaction by the rules of this file.
-func (c *Catalog) commitWithinQuota(ctx context.Context, t Transaction) (Result, error) {
+func (c *Catalog) commitWithinQuota(ctx context.Context, t kvstore.Transaction) (kvstore.Result, error) {
 	key := newRow(t)
 	t.Essential, t.Grows = key == "", key != ""
 	r, err := c.kv.Commit(ctx, t)
@@ -113,7 +116,7 @@ func (s *spaceByAccount) measure(c *Catalog) {
 	ctx, cancel := context.WithTimeout(context.Background(), recountTimeout)
 	defer cancel()
 	bytes, most, rows := map[string]uint64{}, uint64(0), 0
-	err := c.eachRow(ctx, tenantDirs[:], []string{""}, func(dir string, kv KeyValue) {
+	err := c.eachRow(ctx, tenantDirs[:], []string{""}, func(dir string, kv kvstore.KeyValue) {
 		account := scopeOf(kv.Key, dir).Account()
 		bytes[account] += rowBytes(kv)
 		most = max(most, bytes[account])
@@ -133,14 +136,14 @@ func (s *spaceByAccount) measure(c *Catalog) {
 	s.measuring = nil
 }
 
-func rowBytes(kv KeyValue) uint64 { return uint64(rowOverhead + len(kv.Key) + len(kv.Value)) }
+func rowBytes(kv kvstore.KeyValue) uint64 { return uint64(rowOverhead + len(kv.Key) + len(kv.Value)) }
 
 // eachRow visits the rows with one of the prefixes in some folders. It reads each page at the newest
 // revision, because a full catalog keeps no history.
-func (c *Catalog) eachRow(ctx context.Context, dirs, prefixes []string, visit func(dir string, kv KeyValue)) error {
+func (c *Catalog) eachRow(ctx context.Context, dirs, prefixes []string, visit func(dir string, kv kvstore.KeyValue)) error {
 	for _, dir := range dirs {
 		for _, prefix := range prefixes {
-			for r, more := (RangeRequest{Prefix: dir + prefix}), true; more; {
+			for r, more := (kvstore.RangeRequest{Prefix: dir + prefix}), true; more; {
 				page, err := c.kv.Range(ctx, r)
 				if err != nil {
 					return err

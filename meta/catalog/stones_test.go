@@ -9,15 +9,16 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/meta/kvstore"
 )
 
 // rangeCounter counts listings.
 type rangeCounter struct {
-	catalog.KV
+	kvstore.KV
 	calls int
 }
 
-func (r *rangeCounter) Range(ctx context.Context, q catalog.RangeRequest) (catalog.Page, error) {
+func (r *rangeCounter) Range(ctx context.Context, q kvstore.RangeRequest) (kvstore.Page, error) {
 	r.calls++
 	return r.KV.Range(ctx, q)
 }

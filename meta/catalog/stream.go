@@ -10,6 +10,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/internal/readscope"
+	"github.com/varve-io/varve/meta/kvstore"
 )
 
 // Streams creates, changes, deletes and lists streams. [Catalog.Stream] reads a single one.
@@ -169,7 +170,7 @@ func (x Streams) createOnce(ctx context.Context, want CreateStream, request stri
 	if err != nil {
 		return StreamRow{}, err
 	}
-	ops := slices.Concat([]Op{{Key: streamKey(row.Name), Value: EncodeStream(row)}}, firstDeadline(row, want.Deadline), listMigration(row), indexUndeleted(row))
+	ops := slices.Concat([]kvstore.Op{{Key: streamKey(row.Name), Value: EncodeStream(row)}}, firstDeadline(row, want.Deadline), listMigration(row), indexUndeleted(row))
 	for n := range shards {
 		s := newShard(row, n, cluster.FirstLineage(), want.Filling)
 		if place != nil && shards == 1 {
@@ -184,11 +185,11 @@ func (x Streams) createOnce(ctx context.Context, want CreateStream, request stri
 		return StreamRow{}, err
 	}
 	reserved.Then = postponeCuts(reserved.Then, replaced, len(ops))
-	r, err := x.c.rowCounts().commitReserved(ctx, counted, Transaction{
+	r, err := x.c.rowCounts().commitReserved(ctx, counted, kvstore.Transaction{
 		If: slices.Concat(
-			unchanged(tombstoneKey(row.Name), stoneAt, encodeTombstone(stone)),
-			unchanged(namespaceKey(ns.Name), ns.Revision, encodeNamespace(ns)),
-			unchanged(keyCluster, ckv.Mod, ckv.Value),
+			kvstore.Unchanged(tombstoneKey(row.Name), stoneAt, encodeTombstone(stone)),
+			kvstore.Unchanged(namespaceKey(ns.Name), ns.Revision, encodeNamespace(ns)),
+			kvstore.Unchanged(keyCluster, ckv.Mod, ckv.Value),
 			sameFolded, reserved.If, feed.If, purges.If, indexed.If,
 		),
 		Then: slices.Concat(ops, reserved.Then, feed.Then, purges.Then, indexed.Then),
@@ -213,7 +214,7 @@ func (x Streams) needsJournal(ctx context.Context, want CreateStream, row Stream
 }
 
 // claimName returns the part of a creation that checks that the name is free, or frees it.
-func (x Streams) claimName(ctx context.Context, cluster Cluster, want CreateStream, replaced StreamRow) (Transaction, error) {
+func (x Streams) claimName(ctx context.Context, cluster Cluster, want CreateStream, replaced StreamRow) (kvstore.Transaction, error) {
 	n := want.Name
 	if replaced.Incarnation != 0 {
 		_, t, err := x.prepareDelete(ctx, replaced, func(d *Deleted, _ meta.Micros) error {
@@ -227,12 +228,12 @@ func (x Streams) claimName(ctx context.Context, cluster Cluster, want CreateStre
 		}
 		return t, err
 	}
-	return Transaction{If: unchanged(streamKey(n), 0, nil)}, x.c.LeftOutStreams().refuseReserved(ctx, cluster, n)
+	return kvstore.Transaction{If: kvstore.Unchanged(streamKey(n), 0, nil)}, x.c.LeftOutStreams().refuseReserved(ctx, cluster, n)
 }
 
 // incarnation is the next number for a name: never one that was handed out
 // before, whatever the clock does and even if the store was rewound.
-func (x Streams) incarnation(clock meta.Micros, now Revision, dead, floor meta.Incarnation) meta.Incarnation {
+func (x Streams) incarnation(clock meta.Micros, now meta.Revision, dead, floor meta.Incarnation) meta.Incarnation {
 	if x.c.opt.Twins.RevisionNotClock {
 		return meta.Incarnation(now)
 	}
@@ -241,7 +242,7 @@ func (x Streams) incarnation(clock meta.Micros, now Revision, dead, floor meta.I
 
 // read reads a name's tombstone; without one, Through and the revision it
 // stands at are 0.
-func (x Tombstones) read(ctx context.Context, n meta.StreamName) (t meta.Tombstone, mod, now Revision, err error) {
+func (x Tombstones) read(ctx context.Context, n meta.StreamName) (t meta.Tombstone, mod, now meta.Revision, err error) {
 	kv, found, now, err := x.c.kv.Get(ctx, tombstoneKey(n))
 	if err != nil || !found {
 		return meta.Tombstone{Stream: n}, 0, now, err
@@ -296,7 +297,7 @@ func (c *Catalog) StreamWithNamespace(ctx context.Context, n meta.StreamName) (S
 
 // Update replaces a stream's settings. at is the revision the caller read;
 // 0 means whatever is there. Errors: meta.ErrNotFound, meta.ErrConflict, meta.ErrInvalid.
-func (x Streams) Update(ctx context.Context, n meta.StreamName, cfg StreamConfig, at Revision) (StreamRow, error) {
+func (x Streams) Update(ctx context.Context, n meta.StreamName, cfg StreamConfig, at meta.Revision) (StreamRow, error) {
 	if err := cfg.Validate(); err != nil {
 		return StreamRow{}, err
 	}
@@ -330,13 +331,13 @@ func (x Streams) Update(ctx context.Context, n meta.StreamName, cfg StreamConfig
 		if at != 0 && row.Revision != at {
 			return row, meta.Errorf(meta.ErrConflict, "stream %s was changed by another request: read it again", n)
 		}
-		read := unchanged(streamKey(n), row.Revision, EncodeStream(row))
+		read := kvstore.Unchanged(streamKey(n), row.Revision, EncodeStream(row))
 		noted := noteRetention(n.Escaped(), row.Config, cfg)
 		row.Config = cfg
 		row.Updated = max(row.Updated+1, meta.MicrosOf(x.c.opt.Now()))
-		r, err := x.c.commitJournaled(ctx, Transaction{
+		r, err := x.c.commitJournaled(ctx, kvstore.Transaction{
 			If:   read,
-			Then: append(noted, Op{Key: streamKey(n), Value: EncodeStream(row)}),
+			Then: append(noted, kvstore.Op{Key: streamKey(n), Value: EncodeStream(row)}),
 		})
 		if err == nil && !r.Applied {
 			err = errRaced

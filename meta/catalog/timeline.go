@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/kvstore"
 )
 
 // historyLevel is the format level of [FeatureHistory]. From it on, timelines have their marks and their discarded
@@ -62,7 +63,7 @@ func (s ShardRow) timeline(t meta.Timeline) meta.Timeline {
 }
 
 // put returns the operation that stores a timeline.
-func (t ShardTimeline) put() Op {
+func (t ShardTimeline) put() kvstore.Op {
 	w := cutsWire{Level: Level, Lineage: t.Lineage}
 	if len(t.Forks) > 0 {
 		w.Level = historyLevel
@@ -72,16 +73,16 @@ func (t ShardTimeline) put() Op {
 		i := max(0, slices.IndexFunc(w.Cuts, func(f meta.Fork) bool { return f.Discarded }))
 		w.Cuts = slices.Delete(w.Cuts, i, i+1)
 	}
-	return Op{Key: cutsKey(t.Shard), Value: encode(w)}
+	return kvstore.Op{Key: cutsKey(t.Shard), Value: encode(w)}
 }
 
 // record is put for a new timeline, which must reach the journal.
-func (t ShardTimeline) record() []Op {
+func (t ShardTimeline) record() []kvstore.Op {
 	op := t.put()
-	return []Op{op, pending(op)}
+	return []kvstore.Op{op, pending(op)}
 }
 
-func decodeTimeline(kv KeyValue) (ShardTimeline, error) {
+func decodeTimeline(kv kvstore.KeyValue) (ShardTimeline, error) {
 	w, err := decode(kv, historyLevel, func(w *cutsWire) uint16 { return w.Level })
 	if err != nil {
 		return ShardTimeline{}, err
@@ -96,7 +97,7 @@ func decodeTimeline(kv KeyValue) (ShardTimeline, error) {
 // Import stores the timelines of streams that are about to be restored or adopted. Those of an adoption
 // become pending for the journal. It can be repeated.
 func (x Timelines) Import(ctx context.Context, streams []StreamShards, adopted bool) error {
-	var ops []Op
+	var ops []kvstore.Op
 	for _, s := range streams {
 		for _, t := range s.Timelines {
 			if adopted {
@@ -111,7 +112,7 @@ func (x Timelines) Import(ctx context.Context, streams []StreamShards, adopted b
 		for size := 0; n < min(len(ops), importOps) && size < importBytes; n++ {
 			size += len(ops[n].Key) + len(ops[n].Value)
 		}
-		if err := x.c.apply(ctx, "record timelines", func() (Transaction, error) { return Transaction{Then: ops[:n]}, nil }); err != nil {
+		if err := x.c.apply(ctx, "record timelines", func() (kvstore.Transaction, error) { return kvstore.Transaction{Then: ops[:n]}, nil }); err != nil {
 			return err
 		}
 		ops = ops[n:]
@@ -143,7 +144,7 @@ func (w *streamWalk) timeline(ctx context.Context, row ShardRow) (_ ShardTimelin
 			w.cutsAfter, w.cuts = w.cuts[0].Key, w.cuts[1:]
 			continue
 		}
-		page, err := w.c.kv.Range(ctx, RangeRequest{Prefix: dirCuts, After: w.cutsAfter, Limit: 1000, Revision: w.at})
+		page, err := w.c.kv.Range(ctx, kvstore.RangeRequest{Prefix: dirCuts, After: w.cutsAfter, Limit: 1000, Revision: w.at})
 		if err != nil {
 			return ShardTimeline{}, err
 		}

@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/kvstore"
 )
 
 // Tokens has what brokers need to check credentials: the hashes of the clients' tokens, and the brokers' public keys.
@@ -42,7 +43,7 @@ func encodeToken(t TokenRow) []byte {
 	return encode(tokenWire{Level, t})
 }
 
-func decodeToken(kv KeyValue) (TokenRow, error) {
+func decodeToken(kv kvstore.KeyValue) (TokenRow, error) {
 	w, err := decode(kv, safeDefaultsLevel, func(w *tokenWire) uint16 { return w.Level })
 	if err == nil && tokenKey(w.ID) != kv.Key {
 		err = misplaced(kv, "token "+w.ID)
@@ -56,7 +57,7 @@ func (x Tokens) Put(ctx context.Context, t TokenRow) error {
 		return meta.Invalidf("token id: %w", err)
 	}
 	_, err := change(ctx, x.c, "write token "+t.ID, func() (struct{}, error) {
-		_, err := x.commit(ctx, Transaction{Then: []Op{{Key: tokenKey(t.ID), Value: encodeToken(t)}}})
+		_, err := x.commit(ctx, kvstore.Transaction{Then: []kvstore.Op{{Key: tokenKey(t.ID), Value: encodeToken(t)}}})
 		return struct{}{}, err
 	})
 	return err

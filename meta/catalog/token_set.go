@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/kvstore"
 )
 
 // These keys are in no snapshot, and format level 1 never reads them. They hold no secret.
@@ -30,7 +31,7 @@ type brokerKeyWire struct {
 	BrokerKey
 }
 
-func decodeBrokerKey(kv KeyValue) (BrokerKey, error) {
+func decodeBrokerKey(kv kvstore.KeyValue) (BrokerKey, error) {
 	w, err := decode(kv, Level, func(w *brokerKeyWire) uint16 { return w.Level })
 	return w.BrokerKey, err
 }
@@ -59,10 +60,10 @@ func (x Tokens) Load(ctx context.Context) (set TokenSet, err error) {
 		return set, err
 	}
 	set.Version = string(version.Value)
-	for dir, add := range map[string]func(KeyValue) error{
-		dirTokens:     func(kv KeyValue) error { return push(&set.Tokens, kv, decodeToken) },
-		dirBrokerKeys: func(kv KeyValue) error { return push(&set.Keys, kv, decodeBrokerKey) },
-		dirSupplied: func(kv KeyValue) error {
+	for dir, add := range map[string]func(kvstore.KeyValue) error{
+		dirTokens:     func(kv kvstore.KeyValue) error { return push(&set.Tokens, kv, decodeToken) },
+		dirBrokerKeys: func(kv kvstore.KeyValue) error { return push(&set.Keys, kv, decodeBrokerKey) },
+		dirSupplied: func(kv kvstore.KeyValue) error {
 			set.Supplied = append(set.Supplied, strings.TrimPrefix(kv.Key, dirSupplied))
 			return nil
 		},
@@ -78,7 +79,7 @@ func (x Tokens) Load(ctx context.Context) (set TokenSet, err error) {
 	return set, nil
 }
 
-// TokenChange is one atomic change of the tokens. It holds fewer than [MaxOps]-1 rows.
+// TokenChange is one atomic change of the tokens. It holds fewer than [kvstore.MaxOps]-1 rows.
 type TokenChange struct {
 	Put    []TokenRow
 	Delete []string
@@ -91,21 +92,21 @@ type TokenChange struct {
 // version. It fails with meta.ErrConflict if the set has changed. It makes one attempt.
 func (x Tokens) Change(ctx context.Context, version string, change TokenChange) (string, error) {
 	next := token()
-	t := Transaction{
-		If:   []Compare{{Kind: CompareValue, Key: keyTokenVersion, Value: []byte(version)}},
-		Then: []Op{{Key: keyTokenVersion, Value: []byte(next)}},
+	t := kvstore.Transaction{
+		If:   []kvstore.Compare{{Kind: kvstore.CompareValue, Key: keyTokenVersion, Value: []byte(version)}},
+		Then: []kvstore.Op{{Key: keyTokenVersion, Value: []byte(next)}},
 	}
 	if version == "" {
-		t.If = unchanged(keyTokenVersion, 0, nil)
+		t.If = kvstore.Unchanged(keyTokenVersion, 0, nil)
 	}
 	for _, row := range change.Put {
-		t.Then = append(t.Then, Op{Key: tokenKey(row.ID), Value: encodeToken(row)})
+		t.Then = append(t.Then, kvstore.Op{Key: tokenKey(row.ID), Value: encodeToken(row)})
 	}
 	for _, id := range change.Delete {
-		t.Then = append(t.Then, Op{Key: tokenKey(id), Delete: true})
+		t.Then = append(t.Then, kvstore.Op{Key: tokenKey(id), Delete: true})
 	}
 	if change.Supplied != "" {
-		t.Then = append(t.Then, Op{Key: dirSupplied + change.Supplied, Value: encodeNumber(uint64(Level))})
+		t.Then = append(t.Then, kvstore.Op{Key: dirSupplied + change.Supplied, Value: encodeNumber(uint64(Level))})
 	}
 	r, err := x.commit(ctx, t)
 	if err == nil && !r.Applied {
@@ -122,7 +123,7 @@ func (x Tokens) PublishBrokerKey(ctx context.Context, key BrokerKey, ttl time.Du
 		return nil, err
 	}
 	_, err = change(ctx, x.c, "publish the key of broker "+string(key.Broker), func() (struct{}, error) {
-		r, err := x.c.commit(ctx, Transaction{Then: []Op{
+		r, err := x.c.commit(ctx, kvstore.Transaction{Then: []kvstore.Op{
 			{Key: dirBrokerKeys + key.ID, Value: encode(brokerKeyWire{Level, key}), Lease: lease},
 			{Key: keyTokenVersion, Value: []byte(token())},
 		}})

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/kvstore"
 )
 
 // dirUndeleted has the row of each stream that was undeleted from one with another name, as it was at its creation.
@@ -18,11 +19,11 @@ func undeletedKey(row StreamRow) string {
 }
 
 // indexUndeleted returns the operations that list a stream if it is a copy of one with another name.
-func indexUndeleted(row StreamRow) []Op {
+func indexUndeleted(row StreamRow) []kvstore.Op {
 	if !row.isUndeletedCopy() {
 		return nil
 	}
-	return []Op{{Key: undeletedKey(row), Value: EncodeStream(row)}}
+	return []kvstore.Op{{Key: undeletedKey(row), Value: EncodeStream(row)}}
 }
 
 // isUndeletedCopy reports whether a stream has records that it got from a stream with another name.

@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+
+	"github.com/varve-io/varve/meta/kvstore"
 )
 
 // rowCounts keeps each namespace within its limits on rows, by counts that creations raise and recounts correct.
@@ -58,18 +60,18 @@ func countedLimits() []countedLimit {
 }
 
 // forgetCounts returns the operations after which the rows of a namespace are counted again.
-func forgetCounts(namespace string) (ops []Op) {
+func forgetCounts(namespace string) (ops []kvstore.Op) {
 	for _, l := range countedLimits() {
-		ops = append(ops, Op{Key: l.counterDir + namespace, Delete: true})
+		ops = append(ops, kvstore.Op{Key: l.counterDir + namespace, Delete: true})
 	}
 	return ops
 }
 
 // forgetUnusedCounts is forgetCounts for a change of a quota. Creations do not raise a count while there is no limit.
-func forgetUnusedCounts(namespace string, before, after Quota) (ops []Op) {
+func forgetUnusedCounts(namespace string, before, after Quota) (ops []kvstore.Op) {
 	for _, l := range countedLimits() {
 		if l.in(before) == 0 || l.in(after) == 0 {
-			ops = append(ops, Op{Key: l.counterDir + namespace, Delete: true})
+			ops = append(ops, kvstore.Op{Key: l.counterDir + namespace, Delete: true})
 		}
 	}
 	return ops
@@ -87,7 +89,7 @@ func (x rowCounts) countInline(ctx context.Context, namespace string, l countedL
 
 // reserve returns what a transaction that adds rows needs to keep a namespace within its limits.
 // Concurrent ones conflict on the counts, so the limits are exact.
-func (x rowCounts) reserve(ctx context.Context, namespace string, added Usage) (t Transaction, err error) {
+func (x rowCounts) reserve(ctx context.Context, namespace string, added Usage) (t kvstore.Transaction, err error) {
 	var q Quota
 	if q, t.If, err = x.c.Quotas().read(ctx, namespace); err != nil {
 		return t, err
@@ -126,15 +128,15 @@ func (x rowCounts) reserve(ctx context.Context, namespace string, added Usage) (
 		if count+n > limit {
 			return t, &QuotaExceeded{namespace, fmt.Sprintf("%d %s", limit, l.noun), l.remedy}
 		}
-		t.If = append(t.If, unchanged(key, kv.Mod, kv.Value)...)
-		t.Then = append(t.Then, Op{Key: key, Value: encodeNumber(count + n)})
+		t.If = append(t.If, kvstore.Unchanged(key, kv.Mod, kv.Value)...)
+		t.Then = append(t.Then, kvstore.Op{Key: key, Value: encodeNumber(count + n)})
 	}
 	return t, nil
 }
 
 // reservation is the part of a stream's creation that concerns the limits of a namespace.
 type reservation struct {
-	Transaction
+	kvstore.Transaction
 	namespace string
 	added     Usage
 }
@@ -145,7 +147,7 @@ func (r *reservation) raisesCounts() bool { return r.added != Usage{} && len(r.T
 // reserveStream is reserve for the creation of a stream, which may replace another.
 func (x rowCounts) reserveStream(ctx context.Context, want CreateStream, replaced StreamRow, newName bool) (r reservation, err error) {
 	if want.Owner != "" && want.Filling { // The undelete of its stream has been admitted, and must be able to finish.
-		return reservation{Transaction: Transaction{Then: forgetCounts(want.Owner)}}, nil
+		return reservation{Transaction: kvstore.Transaction{Then: forgetCounts(want.Owner)}}, nil
 	}
 	r = reservation{namespace: want.Name.Namespace, added: Usage{Streams: 1, Shards: uint64(want.Shards)}}
 	if want.Owner != "" {
@@ -169,12 +171,12 @@ func (x rowCounts) reserveStream(ctx context.Context, want CreateStream, replace
 }
 
 // commitReserved is [Catalog.commit] for the creation of a stream.
-func (x rowCounts) commitReserved(ctx context.Context, r reservation, t Transaction, journaled bool) (Result, error) {
+func (x rowCounts) commitReserved(ctx context.Context, r reservation, t kvstore.Transaction, journaled bool) (kvstore.Result, error) {
 	if journaled {
 		t = withPending(t)
 	}
 	if r.raisesCounts() {
 		return x.commitCounted(ctx, r.namespace, r.added, t)
 	}
-	return x.c.commit(ctx, Transaction{If: slices.Concat(t.If, r.If), Then: slices.Concat(t.Then, r.Then)})
+	return x.c.commit(ctx, kvstore.Transaction{If: slices.Concat(t.If, r.If), Then: slices.Concat(t.Then, r.Then)})
 }

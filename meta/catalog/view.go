@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/kvstore"
 )
 
 // ViewOptions configure a view. The zero value is useful.
@@ -24,7 +25,7 @@ type ViewOptions struct {
 
 // Update is what changed for a broker since the update before.
 type Update struct {
-	Revision Revision
+	Revision meta.Revision
 	// Full says that a gap was bridged by a full read (the first update always
 	// is). Assigned then lists everything, and Removed what went meanwhile.
 	Full bool
@@ -52,9 +53,9 @@ type View struct {
 	opt    ViewOptions
 
 	rows    map[meta.ShardID]struct{} // what is assigned
-	at      Revision                  // up to which everything was told
-	assign  Watch                     // nil: a full read is due
-	stones  Watch
+	at      meta.Revision             // up to which everything was told
+	assign  kvstore.Watch             // nil: a full read is due
+	stones  kvstore.Watch
 	audit   *time.Timer
 	skipped bool // the twin's: was there a first full read
 }
@@ -157,7 +158,7 @@ func (v *View) read(ctx context.Context) (Update, error) {
 	}
 	slices.SortFunc(u.Removed, meta.ShardID.Compare)
 	if u.Deleted, err = v.readStones(ctx, names, at); err != nil {
-		if errors.Is(err, ErrCompacted) {
+		if errors.Is(err, kvstore.ErrCompacted) {
 			err = meta.Errorf(meta.ErrUnavailable, "the catalog was compacted while it was read: %w", err)
 		}
 		return Update{}, err
@@ -167,7 +168,7 @@ func (v *View) read(ctx context.Context) (Update, error) {
 	return u, nil
 }
 
-func (v *View) follow(ctx context.Context, at Revision) {
+func (v *View) follow(ctx context.Context, at meta.Revision) {
 	// The watches outlive this call's context; Close ends them.
 	ctx = context.WithoutCancel(ctx)
 	v.assign = v.c.kv.Watch(ctx, byBrokerDir(v.broker), at+1)
@@ -180,7 +181,7 @@ func (v *View) follow(ctx context.Context, at Revision) {
 }
 
 // readStones reads the tombstones of names, as of a revision (0: now).
-func (v *View) readStones(ctx context.Context, names []meta.StreamName, at Revision) ([]meta.Tombstone, error) {
+func (v *View) readStones(ctx context.Context, names []meta.StreamName, at meta.Revision) ([]meta.Tombstone, error) {
 	keys := make([]string, len(names))
 	for i, n := range names {
 		keys[i] = tombstoneKey(n)
@@ -196,7 +197,7 @@ func (v *View) readStones(ctx context.Context, names []meta.StreamName, at Revis
 	var stones []meta.Tombstone
 	for _, key := range keys {
 		// A range that can hold only this name's key, as Range alone reads the past.
-		p, err := v.c.kv.Range(ctx, RangeRequest{Prefix: key, Limit: 1, Revision: at})
+		p, err := v.c.kv.Range(ctx, kvstore.RangeRequest{Prefix: key, Limit: 1, Revision: at})
 		if err != nil {
 			return nil, err
 		}
@@ -218,11 +219,11 @@ const fewNames = 16
 // joinStones walks names and tombstones side by side, so that a broker that holds
 // many streams asks once for each page of tombstones, not once for each name, and
 // skips pages without a name of its own. Keys are sorted.
-func (v *View) joinStones(ctx context.Context, keys []string, at Revision) (stones []meta.Tombstone, err error) {
+func (v *View) joinStones(ctx context.Context, keys []string, at meta.Revision) (stones []meta.Tombstone, err error) {
 	after := ""
 	for len(keys) > 0 {
 		after = max(after, keys[0][:len(keys[0])-1]) // just before the next name's place
-		p, err := v.c.kv.Range(ctx, RangeRequest{Prefix: dirTombstones, After: after, Revision: at})
+		p, err := v.c.kv.Range(ctx, kvstore.RangeRequest{Prefix: dirTombstones, After: after, Revision: at})
 		if err != nil {
 			return nil, err
 		}
@@ -249,7 +250,7 @@ func (v *View) joinStones(ctx context.Context, keys []string, at Revision) (ston
 
 // applyRows takes a change of the broker's assignments. A removal is told together
 // with the name's tombstone, so that nobody has to guess why a shard went.
-func (v *View) applyRows(ctx context.Context, ch Changes) (Update, error) {
+func (v *View) applyRows(ctx context.Context, ch kvstore.Changes) (Update, error) {
 	u := Update{Revision: ch.Revision}
 	put := make(map[meta.ShardID]ShardRow)
 	gone := make(map[meta.ShardID]bool)
@@ -298,7 +299,7 @@ func (v *View) applyRows(ctx context.Context, ch Changes) (Update, error) {
 }
 
 // applyStones takes changes of tombstones, of names the broker holds.
-func (v *View) applyStones(ch Changes) (Update, error) {
+func (v *View) applyStones(ch kvstore.Changes) (Update, error) {
 	u := Update{Revision: ch.Revision}
 	for _, e := range ch.Events {
 		if e.Deleted {

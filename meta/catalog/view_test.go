@@ -13,6 +13,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/meta/kvstore"
 	"github.com/varve-io/varve/meta/memkv"
 )
 
@@ -264,13 +265,13 @@ func TestViewAudit(t *testing.T) {
 }
 
 // deafKV's watches never deliver.
-type deafKV struct{ catalog.KV }
+type deafKV struct{ kvstore.KV }
 
-func (k deafKV) Watch(context.Context, string, catalog.Revision) catalog.Watch { return deafWatch{} }
+func (k deafKV) Watch(context.Context, string, meta.Revision) kvstore.Watch { return deafWatch{} }
 
 type deafWatch struct{}
 
-func (deafWatch) C() <-chan catalog.Changes { return nil }
+func (deafWatch) C() <-chan kvstore.Changes { return nil }
 func (deafWatch) Err() error                { return nil }
 func (deafWatch) Close()                    {}
 

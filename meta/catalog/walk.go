@@ -6,6 +6,7 @@ import (
 	"iter"
 
 	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/kvstore"
 )
 
 // StreamShards is a stream and the rows of its shards, by number.
@@ -31,8 +32,8 @@ func (s *StreamShards) Size() int {
 
 // Each goes through all streams as of a revision, in the order of their shards'
 // keys: by [Place]. It holds a page at a time. A pair with an error is the last;
-// ErrCompacted says that the revision is no longer kept.
-func (x Streams) Each(ctx context.Context, at Revision) iter.Seq2[StreamShards, error] {
+// kvstore.ErrCompacted says that the revision is no longer kept.
+func (x Streams) Each(ctx context.Context, at meta.Revision) iter.Seq2[StreamShards, error] {
 	return func(yield func(StreamShards, error) bool) {
 		w := streamWalk{c: x.c, at: at, known: map[meta.StreamName]StreamRow{}}
 		var now StreamShards
@@ -69,18 +70,18 @@ func Place(n meta.StreamName) string { return n.Escaped() + "/" }
 // streamWalk reads streams/ and shards/ side by side.
 type streamWalk struct {
 	c     *Catalog
-	at    Revision
+	at    meta.Revision
 	after string                        // last key of streams/ that was read
 	known map[meta.StreamName]StreamRow // read, and their shards not reached: names that begin others'
 
-	cuts      []KeyValue // the rest of a page of cuts/
-	cutsAfter string     // the last key of cuts/ that was passed
-	cutsRead  bool       // that page is the last
+	cuts      []kvstore.KeyValue // the rest of a page of cuts/
+	cutsAfter string             // the last key of cuts/ that was passed
+	cutsRead  bool               // that page is the last
 }
 
 func (w *streamWalk) shards(ctx context.Context) iter.Seq2[ShardRow, error] {
 	return func(yield func(ShardRow, error) bool) {
-		r := RangeRequest{Prefix: dirShards, Limit: 1000, Revision: w.at}
+		r := kvstore.RangeRequest{Prefix: dirShards, Limit: 1000, Revision: w.at}
 		for {
 			p, err := w.c.kv.Range(ctx, r)
 			for i := 0; err == nil && i < len(p.Items); i++ {
@@ -111,7 +112,7 @@ func (w *streamWalk) stream(ctx context.Context, id meta.ShardID) (StreamRow, er
 			}
 			return row, nil
 		}
-		p, err := w.c.kv.Range(ctx, RangeRequest{Prefix: dirStreams, After: w.after, Limit: 1000, Revision: w.at})
+		p, err := w.c.kv.Range(ctx, kvstore.RangeRequest{Prefix: dirStreams, After: w.after, Limit: 1000, Revision: w.at})
 		if err != nil {
 			return StreamRow{}, err
 		}
@@ -149,7 +150,7 @@ func FindInExport(b []byte, n meta.StreamName) (found StreamShards, ok bool, err
 }
 
 // lines finds the neighbouring lines of an encoded export that begin so.
-func lines(b []byte, prefix string) (found []KeyValue) {
+func lines(b []byte, prefix string) (found []kvstore.KeyValue) {
 	first := bytes.Index(b, []byte("\n"+prefix))
 	if first < 0 {
 		return nil
@@ -159,7 +160,7 @@ func lines(b []byte, prefix string) (found []KeyValue) {
 			break
 		}
 		key, row, _ := bytes.Cut(bytes.TrimSuffix(line, []byte("\n")), []byte("\t"))
-		found = append(found, KeyValue{Key: string(key), Value: row})
+		found = append(found, kvstore.KeyValue{Key: string(key), Value: row})
 	}
 	return found
 }

@@ -8,7 +8,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"github.com/varve-io/varve/meta"
-	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/meta/kvstore"
 )
 
 // etcd's own alarm makes it read-only until somebody clears it: maintenance does.
@@ -22,7 +22,7 @@ func TestNoSpaceAlarmIsCleared(t *testing.T) {
 	}
 	defer s.Close()
 	ctx := t.Context()
-	put := catalog.Transaction{Then: []catalog.Op{{Key: "k", Value: []byte("v")}}}
+	put := kvstore.Transaction{Then: []kvstore.Op{{Key: "k", Value: []byte("v")}}}
 	if _, err := s.server.Alarm(ctx, &pb.AlarmRequest{MemberID: uint64(s.server.MemberID()), Action: pb.AlarmRequest_ACTIVATE, Alarm: pb.AlarmType_NOSPACE}); err != nil {
 		t.Fatal(err)
 	}

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/varve-io/varve/meta"
-	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/meta/kvstore"
 )
 
 const (
@@ -18,7 +18,7 @@ const (
 	batchWait = 50 * time.Millisecond
 	// A transaction with more comparisons and operations, or with more bytes, is committed alone.
 	smallSteps, smallBytes = 64, 16 << 10
-	// batchSize keeps a batch of small transactions below [catalog.MaxRequestBytes].
+	// batchSize keeps a batch of small transactions below [kvstore.MaxRequestBytes].
 	batchSize = 128
 )
 
@@ -26,7 +26,7 @@ const (
 // that another compares or writes, so the result is that of any order, except that they share a revision.
 // If a comparison fails, nothing is applied, and those whose own comparisons held are combined again.
 type batcher struct {
-	commit func(ctx context.Context, t catalog.Transaction) (catalog.Result, error)
+	commit func(ctx context.Context, t kvstore.Transaction) (kvstore.Result, error)
 	start  func(func()) bool // runs a goroutine, unless the store is closed
 
 	mu      sync.Mutex
@@ -36,22 +36,22 @@ type batcher struct {
 
 // call is one transaction that waits for a batch or is part of one.
 type call struct {
-	catalog.Transaction
+	kvstore.Transaction
 	ctx    context.Context
 	done   chan struct{} // closed after the next fields are set
-	result catalog.Result
+	result kvstore.Result
 	err    error
 }
 
 // errAlone tells a caller that its transaction was not applied, and that it must commit it itself.
 var errAlone = errors.New("the transaction must be committed alone")
 
-func (c *call) end(r catalog.Result, err error) {
+func (c *call) end(r kvstore.Result, err error) {
 	c.result, c.err = r, err
 	close(c.done)
 }
 
-func batchable(t catalog.Transaction) bool {
+func batchable(t kvstore.Transaction) bool {
 	size := 0
 	for _, c := range t.If {
 		if size += len(c.Key) + len(c.Value); c.OfPrefix() {
@@ -66,7 +66,7 @@ func batchable(t catalog.Transaction) bool {
 	return len(t.Then) > 0 && len(t.If)+len(t.Then) <= smallSteps && size <= smallBytes
 }
 
-func (b *batcher) do(ctx context.Context, t catalog.Transaction) (catalog.Result, error) {
+func (b *batcher) do(ctx context.Context, t kvstore.Transaction) (kvstore.Result, error) {
 	c := &call{Transaction: t, ctx: ctx, done: make(chan struct{})}
 	if !batchable(t) || !b.add(c) {
 		return b.commit(ctx, t)
@@ -75,9 +75,9 @@ func (b *batcher) do(ctx context.Context, t catalog.Transaction) (catalog.Result
 	case <-c.done:
 	case <-ctx.Done():
 		if b.withdraw(c) {
-			return catalog.Result{}, meta.Errorf(meta.ErrUnavailable, "catalog: %w", ctx.Err())
+			return kvstore.Result{}, meta.Errorf(meta.ErrUnavailable, "catalog: %w", ctx.Err())
 		}
-		return catalog.Result{}, meta.Errorf(meta.ErrUnknown, "catalog: %w", ctx.Err())
+		return kvstore.Result{}, meta.Errorf(meta.ErrUnknown, "catalog: %w", ctx.Err())
 	}
 	if errors.Is(c.err, errAlone) {
 		return b.commit(ctx, t)
@@ -123,9 +123,9 @@ func (b *batcher) take() *batch {
 		return nil
 	}
 	next, n := newBatch(), 0
-	for ; n < min(len(b.waiting), batchSize) && max(len(next.If), len(next.Then))+smallSteps <= catalog.MaxOps; n++ {
+	for ; n < min(len(b.waiting), batchSize) && max(len(next.If), len(next.Then))+smallSteps <= kvstore.MaxOps; n++ {
 		if c := b.waiting[n]; !next.add(c) {
-			c.end(catalog.Result{}, errAlone)
+			c.end(kvstore.Result{}, errAlone)
 		}
 	}
 	b.waiting = slices.Delete(b.waiting, 0, n)
@@ -172,14 +172,14 @@ func (b *batcher) attempt(all *batch) (rest *batch) {
 }
 
 // withoutRefused ends the calls whose comparisons have failed, and returns a batch of the others, or nil.
-func (b *batch) withoutRefused(r catalog.Result) *batch {
+func (b *batch) withoutRefused(r kvstore.Result) *batch {
 	rest := newBatch()
 	for _, c := range b.calls {
-		if !slices.ContainsFunc(c.If, func(x catalog.Compare) bool { return !x.HoldsFor(r.Found[x.Key]) }) {
+		if !slices.ContainsFunc(c.If, func(x kvstore.Compare) bool { return !x.HoldsFor(r.Found[x.Key]) }) {
 			rest.add(c)
 			continue
 		}
-		own := catalog.Result{Revision: r.Revision, Found: map[string]catalog.KeyValue{}}
+		own := kvstore.Result{Revision: r.Revision, Found: map[string]kvstore.KeyValue{}}
 		for _, x := range c.If {
 			if kv, found := r.Found[x.Key]; found {
 				kv.Value = bytes.Clone(kv.Value)
@@ -190,7 +190,7 @@ func (b *batch) withoutRefused(r catalog.Result) *batch {
 	}
 	if len(rest.calls) == len(b.calls) { // The answer does not explain the refusal.
 		for _, c := range b.calls {
-			c.end(catalog.Result{}, errAlone)
+			c.end(kvstore.Result{}, errAlone)
 		}
 		return nil
 	}
@@ -202,24 +202,24 @@ func (b *batch) withoutRefused(r catalog.Result) *batch {
 
 // batch is the union of independent transactions.
 type batch struct {
-	catalog.Transaction
+	kvstore.Transaction
 	calls    []*call
 	written  map[string]bool
-	compared map[string][]catalog.Compare
+	compared map[string][]kvstore.Compare
 }
 
 func newBatch() *batch {
-	return &batch{written: map[string]bool{}, compared: map[string][]catalog.Compare{}}
+	return &batch{written: map[string]bool{}, compared: map[string][]kvstore.Compare{}}
 }
 
 // add reports false for a transaction that depends on the others, or that they depend on.
 func (b *batch) add(c *call) bool {
-	if slices.ContainsFunc(c.If, func(x catalog.Compare) bool { return b.written[x.Key] }) ||
-		slices.ContainsFunc(c.Then, func(op catalog.Op) bool { return b.written[op.Key] || b.compared[op.Key] != nil }) {
+	if slices.ContainsFunc(c.If, func(x kvstore.Compare) bool { return b.written[x.Key] }) ||
+		slices.ContainsFunc(c.Then, func(op kvstore.Op) bool { return b.written[op.Key] || b.compared[op.Key] != nil }) {
 		return false
 	}
 	for _, x := range c.If {
-		same := func(y catalog.Compare) bool {
+		same := func(y kvstore.Compare) bool {
 			return x.Kind == y.Kind && x.Revision == y.Revision && string(x.Value) == string(y.Value)
 		}
 		if !slices.ContainsFunc(b.compared[x.Key], same) {

@@ -10,40 +10,40 @@ import (
 	"time"
 
 	"github.com/varve-io/varve/meta"
-	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/meta/kvstore"
 )
 
 // putIfAbsent writes a key if another one is absent.
-func putIfAbsent(put, absent string) catalog.Transaction {
-	return catalog.Transaction{If: []catalog.Compare{{Kind: catalog.CompareMod, Key: absent}}, Then: []catalog.Op{{Key: put}}}
+func putIfAbsent(put, absent string) kvstore.Transaction {
+	return kvstore.Transaction{If: []kvstore.Compare{{Kind: kvstore.CompareMod, Key: absent}}, Then: []kvstore.Op{{Key: put}}}
 }
 
 // stalledBatcher returns a batcher over a set of keys. Its first commit hangs until the test ends.
 func stalledBatcher(t *testing.T) (_ *batcher, keys map[string]bool) {
 	var mu sync.Mutex
-	var revision catalog.Revision
+	var revision meta.Revision
 	keys = map[string]bool{"present": true}
 	b := &batcher{start: func(f func()) bool { go f(); return true }}
-	b.commit = func(ctx context.Context, x catalog.Transaction) (catalog.Result, error) {
-		if err := catalog.CheckTransaction(x); err != nil {
+	b.commit = func(ctx context.Context, x kvstore.Transaction) (kvstore.Result, error) {
+		if err := kvstore.CheckTransaction(x); err != nil {
 			t.Errorf("invalid batch: %v", err)
 		}
 		if x.Then[0].Key == "hangs" {
 			<-ctx.Done()
-			return catalog.Result{}, meta.ErrUnknown
+			return kvstore.Result{}, meta.ErrUnknown
 		}
 		mu.Lock()
 		defer mu.Unlock()
 		for _, c := range x.If {
 			if keys[c.Key] {
-				return catalog.Result{Found: map[string]catalog.KeyValue{c.Key: {Key: c.Key, Mod: 1}}}, nil
+				return kvstore.Result{Found: map[string]kvstore.KeyValue{c.Key: {Key: c.Key, Mod: 1}}}, nil
 			}
 		}
 		for _, op := range x.Then {
 			keys[op.Key] = true
 		}
 		revision++
-		return catalog.Result{Applied: true, Revision: revision}, nil
+		return kvstore.Result{Applied: true, Revision: revision}, nil
 	}
 	go func() { _, _ = b.do(t.Context(), putIfAbsent("hangs", "hangs")) }()
 	synctest.Wait()
@@ -51,23 +51,23 @@ func stalledBatcher(t *testing.T) (_ *batcher, keys map[string]bool) {
 }
 
 func TestBatchedTransactionsHaveTheOutcomesOfSomeOrder(t *testing.T) {
-	var many []catalog.Transaction
+	var many []kvstore.Transaction
 	for i := range 2 * batchSize {
 		many = append(many, putIfAbsent(fmt.Sprint(i), "common"))
 	}
 	for name, test := range map[string]struct {
-		list               []catalog.Transaction
+		list               []kvstore.Transaction
 		applied, revisions int
 	}{
 		"independent":   {many, 2 * batchSize, 2},
-		"the same key":  {[]catalog.Transaction{putIfAbsent("a", "a"), putIfAbsent("a", "a")}, 1, 1},
-		"write skew":    {[]catalog.Transaction{putIfAbsent("a", "b"), putIfAbsent("b", "a")}, 1, 1},
-		"blind writes":  {[]catalog.Transaction{putIfAbsent("a", "b"), putIfAbsent("a", "c")}, 2, 2},
-		"one is denied": {[]catalog.Transaction{putIfAbsent("a", "a"), putIfAbsent("b", "present"), putIfAbsent("c", "c")}, 2, 1},
+		"the same key":  {[]kvstore.Transaction{putIfAbsent("a", "a"), putIfAbsent("a", "a")}, 1, 1},
+		"write skew":    {[]kvstore.Transaction{putIfAbsent("a", "b"), putIfAbsent("b", "a")}, 1, 1},
+		"blind writes":  {[]kvstore.Transaction{putIfAbsent("a", "b"), putIfAbsent("a", "c")}, 2, 2},
+		"one is denied": {[]kvstore.Transaction{putIfAbsent("a", "a"), putIfAbsent("b", "present"), putIfAbsent("c", "c")}, 2, 1},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			b, _ := stalledBatcher(t)
-			results := make(chan catalog.Result)
+			results := make(chan kvstore.Result)
 			for _, x := range test.list {
 				go func() {
 					r, err := b.do(t.Context(), x)
@@ -77,7 +77,7 @@ func TestBatchedTransactionsHaveTheOutcomesOfSomeOrder(t *testing.T) {
 					results <- r
 				}()
 			}
-			applied, revisions := 0, map[catalog.Revision]bool{}
+			applied, revisions := 0, map[meta.Revision]bool{}
 			for range test.list {
 				if r := <-results; r.Applied {
 					applied, revisions[r.Revision] = applied+1, true

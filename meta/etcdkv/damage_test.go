@@ -13,8 +13,8 @@ import (
 	"testing"
 
 	"github.com/varve-io/varve/meta"
-	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/meta/etcdkv"
+	"github.com/varve-io/varve/meta/kvstore"
 )
 
 const (
@@ -30,17 +30,17 @@ func fill(t *testing.T, dir string) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	var last catalog.Revision
+	var last meta.Revision
 	for i := range keysWritten {
 		key := fmt.Sprintf("k/%04d", i)
 		for _, v := range []string{"old", value(i)} {
-			r, err := s.Commit(t.Context(), catalog.Transaction{Then: []catalog.Op{{Key: key, Value: []byte(v)}, {Key: "gone", Value: []byte(v)}}})
+			r, err := s.Commit(t.Context(), kvstore.Transaction{Then: []kvstore.Op{{Key: key, Value: []byte(v)}, {Key: "gone", Value: []byte(v)}}})
 			if err != nil {
 				t.Fatal(err)
 			}
 			last = r.Revision
 		}
-		if _, err := s.Commit(t.Context(), catalog.Transaction{Then: []catalog.Op{{Key: "gone", Delete: true}}}); err != nil {
+		if _, err := s.Commit(t.Context(), kvstore.Transaction{Then: []kvstore.Op{{Key: "gone", Delete: true}}}); err != nil {
 			t.Fatal(err)
 		}
 		if i == keysWritten/2 {
@@ -110,7 +110,7 @@ func readBack(opt etcdkv.Options) (int, error) {
 	if _, found, _, err := s.Get(ctx, "gone"); found || err != nil {
 		return exitSilent, fmt.Errorf("a deleted key is back: %v, %v", found, err)
 	}
-	if _, err := s.Commit(ctx, catalog.Transaction{Then: []catalog.Op{{Key: "after", Value: []byte("x")}}}); err != nil {
+	if _, err := s.Commit(ctx, kvstore.Transaction{Then: []kvstore.Op{{Key: "after", Value: []byte("x")}}}); err != nil {
 		return exitOther, err
 	}
 	return exitWhole, nil

@@ -13,8 +13,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/varve-io/varve/meta"
-	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/meta/etcdkv"
+	"github.com/varve-io/varve/meta/kvstore"
 )
 
 // smallDisk is a real file system with a file that can take all of its free space.
@@ -58,7 +58,7 @@ func (d smallDisk) empty(t *testing.T) {
 func awaitCreation(t *testing.T, s *etcdkv.Store, want error) {
 	t.Helper()
 	for end := time.Now().Add(time.Minute); ; time.Sleep(50 * time.Millisecond) {
-		_, err := s.Commit(t.Context(), catalog.Transaction{Grows: true, Then: []catalog.Op{{Key: "new"}}})
+		_, err := s.Commit(t.Context(), kvstore.Transaction{Grows: true, Then: []kvstore.Op{{Key: "new"}}})
 		if errors.Is(err, want) {
 			return
 		}
@@ -69,7 +69,7 @@ func awaitCreation(t *testing.T, s *etcdkv.Store, want error) {
 }
 
 func rewrite(ctx context.Context, s *etcdkv.Store, bytes int) error {
-	_, err := s.Commit(ctx, catalog.Transaction{Then: []catalog.Op{{Key: "row", Value: make([]byte, bytes)}, {Key: "new", Delete: true}}})
+	_, err := s.Commit(ctx, kvstore.Transaction{Then: []kvstore.Op{{Key: "row", Value: make([]byte, bytes)}, {Key: "new", Delete: true}}})
 	return err
 }
 
@@ -155,7 +155,7 @@ func TestALeaderWhoseReserveIsUsedUpLetsTheOthersGoOn(t *testing.T) {
 		create := func(s *etcdkv.Store, bytes int) {
 			t.Helper()
 			if err := acrossElections(func() error {
-				_, err := s.Commit(t.Context(), catalog.Transaction{Grows: true, Then: []catalog.Op{{Key: "new", Value: make([]byte, bytes)}}})
+				_, err := s.Commit(t.Context(), kvstore.Transaction{Grows: true, Then: []kvstore.Op{{Key: "new", Value: make([]byte, bytes)}}})
 				return err
 			}); err != nil {
 				t.Fatalf("creating a key while one disk of three is full: %v", err)

@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/meta"
 )
 
 const (
@@ -21,18 +21,18 @@ const (
 // history decides when to drop revisions before [Options.KeepRevisions] would. One revision may be a batch
 // of a hundred transactions, and every key that it wrote or deleted stays in memory until it is dropped.
 type history struct {
-	size     int64            // The size in use at the last observation.
-	grown    int64            // The sum of its increases since the last selection.
-	last     catalog.Revision // That selection.
-	relaxed  bool             // It was made without such growth.
-	selected catalog.Revision
+	size     int64         // The size in use at the last observation.
+	grown    int64         // The sum of its increases since the last selection.
+	last     meta.Revision // That selection.
+	relaxed  bool          // It was made without such growth.
+	selected meta.Revision
 	since    time.Time
 }
 
 // observe selects the revision below which history should go. A compaction visits every key, so it waits
 // until the catalog has grown by an eighth. Deletes add little, and a compaction hides the growth beside it, so
 // other history goes too, but less often.
-func (h *history) observe(at catalog.Revision, size int64, now time.Time) {
+func (h *history) observe(at meta.Revision, size int64, now time.Time) {
 	h.grown += max(size-h.size, 0)
 	h.size = size
 	grown := h.grown >= max(minHistoryGrowth, size/8)
@@ -64,9 +64,9 @@ func (s *Store) noteListing(revision int64) {
 
 // shortenHistory does what h decides, on the leader.
 func (s *Store) shortenHistory(ctx context.Context, h *history) error {
-	observe := func() { h.observe(catalog.Revision(s.server.KV().Rev()), s.server.Backend().SizeInUse(), time.Now()) }
+	observe := func() { h.observe(meta.Revision(s.server.KV().Rev()), s.server.Backend().SizeInUse(), time.Now()) }
 	observe()
-	at, listed := h.selected, catalog.Revision(s.listed.Swap(0))
+	at, listed := h.selected, meta.Revision(s.listed.Swap(0))
 	// Only a member without a network sees every listing.
 	unread := s.opt.Network == nil && s.opt.MaintainEvery >= listingPause && (listed == 0 || listed >= at)
 	if !h.due(time.Now(), unread) || s.server.Leader() != s.server.MemberID() {

@@ -6,7 +6,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/kvstore"
 )
 
 func TestHistoryGoesAfterGrowthAndAWait(t *testing.T) {
@@ -14,14 +15,14 @@ func TestHistoryGoesAfterGrowthAndAWait(t *testing.T) {
 	for i, step := range []struct {
 		mib, minute int64
 		unread      bool
-		want        catalog.Revision
+		want        meta.Revision
 	}{
 		{800, 1, false, 0}, {899, 2, false, 0}, {899, 10, true, 0}, {920, 11, true, 0}, {2400, 20, false, 0}, {2400, 21, false, 4},
 		{2400, 22, true, 0}, {2400, 23, true, 7}, // The growth during the wait counts.
 		{2400, 60, true, 0}, {2400, 62, true, 0}, {2400, 100, false, 0}, {2400, 112, false, 10}, // Without growth, it goes later.
 	} {
-		now, got := began.Add(time.Duration(step.minute)*time.Minute), catalog.Revision(0)
-		if h.observe(catalog.Revision(i+1), step.mib<<20, now); h.due(now, step.unread) {
+		now, got := began.Add(time.Duration(step.minute)*time.Minute), meta.Revision(0)
+		if h.observe(meta.Revision(i+1), step.mib<<20, now); h.due(now, step.unread) {
 			got, h.selected = h.selected, 0
 		}
 		if got != step.want {
@@ -36,9 +37,9 @@ func TestALoneMemberKeepsHistoryOnlyWhileAListingReadsIt(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer func() { _ = s.Close() }()
-	var r catalog.Result
+	var r kvstore.Result
 	for range 3 {
-		if r, err = s.Commit(t.Context(), catalog.Transaction{Then: []catalog.Op{{Key: "k", Value: []byte("v")}}}); err != nil {
+		if r, err = s.Commit(t.Context(), kvstore.Transaction{Then: []kvstore.Op{{Key: "k", Value: []byte("v")}}}); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -49,7 +50,7 @@ func TestALoneMemberKeepsHistoryOnlyWhileAListingReadsIt(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		if _, err := s.Range(t.Context(), catalog.RangeRequest{Prefix: "k", Revision: r.Revision - 1}); errors.Is(err, catalog.ErrCompacted) != (rounds == 2) {
+		if _, err := s.Range(t.Context(), kvstore.RangeRequest{Prefix: "k", Revision: r.Revision - 1}); errors.Is(err, kvstore.ErrCompacted) != (rounds == 2) {
 			t.Errorf("a page after %d rounds of maintenance returned %v, want a compaction only after a whole round without a page", rounds, err)
 		}
 	}
@@ -64,9 +65,9 @@ func TestHistoryStaysWhileItIsNeeded(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer func() { _ = s.Close() }()
-	var r catalog.Result
+	var r kvstore.Result
 	for range 3 {
-		if r, err = s.Commit(t.Context(), catalog.Transaction{Then: []catalog.Op{{Key: "k", Value: []byte("v")}}}); err != nil {
+		if r, err = s.Commit(t.Context(), kvstore.Transaction{Then: []kvstore.Op{{Key: "k", Value: []byte("v")}}}); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -75,7 +76,7 @@ func TestHistoryStaysWhileItIsNeeded(t *testing.T) {
 		if err := s.shortenHistory(t.Context(), h); err != nil {
 			t.Fatal(err)
 		}
-		if _, err := s.Range(t.Context(), catalog.RangeRequest{Prefix: "k", Revision: r.Revision - 1}); errors.Is(err, catalog.ErrCompacted) == needed {
+		if _, err := s.Range(t.Context(), kvstore.RangeRequest{Prefix: "k", Revision: r.Revision - 1}); errors.Is(err, kvstore.ErrCompacted) == needed {
 			t.Errorf("needed %t: reading an old revision returned %v, want it to work only while it is needed", needed, err)
 		}
 	}

@@ -9,8 +9,8 @@ import (
 	"os/exec"
 	"testing"
 
-	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/meta/etcdkv"
+	"github.com/varve-io/varve/meta/kvstore"
 )
 
 // writeForEver is the child that is killed: it counts up one key, compacts now and
@@ -29,8 +29,8 @@ func writeForEver(opt etcdkv.Options) int {
 	}
 	for err == nil {
 		n++
-		var r catalog.Result
-		r, err = s.Commit(ctx, catalog.Transaction{Then: []catalog.Op{
+		var r kvstore.Result
+		r, err = s.Commit(ctx, kvstore.Transaction{Then: []kvstore.Op{
 			{Key: "n", Value: fmt.Append(nil, n)}, {Key: fmt.Sprint("k", n%7), Delete: n%2 == 0},
 		}})
 		if err == nil && n%50 == 0 {

@@ -9,7 +9,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/varve-io/varve/meta"
-	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/meta/kvstore"
 )
 
 // ceiling is the file size at which etcd itself refuses every write: the quota,
@@ -85,7 +85,7 @@ func (s *Store) Maintain(ctx context.Context) error {
 }
 
 // Compact drops the history below a revision.
-func (s *Store) Compact(ctx context.Context, at catalog.Revision) error {
+func (s *Store) Compact(ctx context.Context, at meta.Revision) error {
 	ctx, done, err := s.call(ctx)
 	if err != nil {
 		return err
@@ -99,5 +99,5 @@ func (s *Store) Compact(ctx context.Context, at catalog.Revision) error {
 }
 
 func isCompacted(err error) bool {
-	return err != nil && translate(err, meta.ErrUnavailable) == catalog.ErrCompacted
+	return err != nil && translate(err, meta.ErrUnavailable) == kvstore.ErrCompacted
 }

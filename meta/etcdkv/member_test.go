@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/varve-io/varve/meta"
-	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/meta/etcdkv"
+	"github.com/varve-io/varve/meta/kvstore"
 )
 
 // ring is members that come and go.
@@ -68,7 +68,7 @@ func TestMembersComeAndGo(t *testing.T) {
 	peer := func(i int) string { return r.urls[2*i+1] }
 	dirs := []string{t.TempDir(), t.TempDir(), t.TempDir()}
 	alone := open(t, options(dirs[0]))
-	if _, err := alone.Commit(t.Context(), catalog.Transaction{Then: []catalog.Op{{Key: "k", Value: []byte("v")}}}); err != nil {
+	if _, err := alone.Commit(t.Context(), kvstore.Transaction{Then: []kvstore.Op{{Key: "k", Value: []byte("v")}}}); err != nil {
 		t.Fatal(err)
 	}
 	r.are(alone, "varve")

@@ -8,8 +8,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/meta/etcdkv"
+	"github.com/varve-io/varve/meta/kvstore"
 )
 
 // synced is what a power cut would leave of a tree of names: those that a folder
@@ -49,7 +49,7 @@ func TestE10_NamesOfTheCatalogAreSynced(t *testing.T) {
 	names := synced{}
 	opt.OnSyncDir(names.sync)
 	s := open(t, opt)
-	if _, err := s.Commit(t.Context(), catalog.Transaction{Then: []catalog.Op{{Key: "k", Value: []byte("v")}}}); err != nil {
+	if _, err := s.Commit(t.Context(), kvstore.Transaction{Then: []kvstore.Op{{Key: "k", Value: []byte("v")}}}); err != nil {
 		t.Fatal(err)
 	}
 	found := 0

@@ -19,7 +19,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/varve-io/varve/meta"
-	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/meta/kvstore"
 )
 
 // Network makes a member one of several, and lets brokers without a member of
@@ -128,7 +128,7 @@ func startEtcd(opt Options, log *zap.Logger, how beginning, clients, peers url.U
 	c.TickMs, c.ElectionMs = uint(opt.Heartbeat/time.Millisecond), uint(opt.ElectionTimeout/time.Millisecond)
 	c.AutoCompactionMode, c.AutoCompactionRetention = embed.CompactorModeRevision, fmt.Sprint(opt.KeepRevisions)
 	c.QuotaBackendBytes = opt.ceiling()
-	c.MaxTxnOps, c.MaxRequestBytes = catalog.MaxOps, maxRequest
+	c.MaxTxnOps, c.MaxRequestBytes = kvstore.MaxOps, maxRequest
 	c.UnsafeNoFsync = opt.NoSync
 	c.WatchProgressNotifyInterval = progress
 	c.ZapLoggerBuilder = embed.NewZapLoggerBuilder(log)
@@ -160,8 +160,8 @@ type ConnectOptions struct {
 }
 
 // Connect opens the catalog's store on members in other processes, or on an etcd
-// that somebody else runs; that one must allow transactions of catalog.MaxOps
-// operations and catalog.MaxRequestBytes. meta.ErrUnavailable when none answers.
+// that somebody else runs; that one must allow transactions of kvstore.MaxOps
+// operations and kvstore.MaxRequestBytes. meta.ErrUnavailable when none answers.
 func Connect(ctx context.Context, opt ConnectOptions) (*Store, error) {
 	set(&opt.Timeout, 10*time.Second)
 	s := newStore(Options{Prefix: opt.Prefix}.withDefaults(), nil, &failure{done: make(chan struct{})})

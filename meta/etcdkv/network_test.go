@@ -10,9 +10,9 @@ import (
 
 	"github.com/varve-io/varve/infra/testkit/loopback"
 	"github.com/varve-io/varve/meta"
-	"github.com/varve-io/varve/meta/catalog"
-	"github.com/varve-io/varve/meta/catalog/kvtest"
 	"github.com/varve-io/varve/meta/etcdkv"
+	"github.com/varve-io/varve/meta/kvstore"
+	"github.com/varve-io/varve/meta/kvstore/kvtest"
 )
 
 // free holds ports on which nobody else will listen.
@@ -60,7 +60,7 @@ func TestThreeMembersAndAClient(t *testing.T) {
 		t.Fatal(err)
 	}
 	w := remote.Watch(t.Context(), "k", 1)
-	r, err := stores[0].Commit(t.Context(), catalog.Transaction{Then: []catalog.Op{{Key: "k", Value: []byte("v")}}})
+	r, err := stores[0].Commit(t.Context(), kvstore.Transaction{Then: []kvstore.Op{{Key: "k", Value: []byte("v")}}})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -93,7 +93,7 @@ func TestConformanceOverTheNetwork(t *testing.T) {
 		t.Cleanup(func() { s.Close() })
 		return kvtest.Harness{
 			KV:      s,
-			Compact: func(r catalog.Revision) { _ = server.Compact(t.Context(), r) },
+			Compact: func(r meta.Revision) { _ = server.Compact(t.Context(), r) },
 			Lapse:   func(time.Duration) {},
 		}
 	})

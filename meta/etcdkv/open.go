@@ -26,7 +26,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/varve-io/varve/meta"
-	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/meta/kvstore"
 )
 
 // segmentSize guards etcd's global wal.SegmentSizeBytes while members of one process start together.
@@ -234,7 +234,7 @@ func serverConfig(opt Options, log *zap.Logger) config.ServerConfig {
 		AutoCompactionRetention:     time.Duration(opt.KeepRevisions),
 		BackendFreelistType:         bbolt.FreelistMapType, // etcd's default. An array is copied in every commit.
 		QuotaBackendBytes:           opt.ceiling(),
-		MaxTxnOps:                   catalog.MaxOps,
+		MaxTxnOps:                   kvstore.MaxOps,
 		MaxRequestBytes:             maxRequest,
 		MaxConcurrentStreams:        d.MaxConcurrentStreams,
 		StrictReconfigCheck:         true,
@@ -274,7 +274,7 @@ func (s *Store) Close() error {
 	}
 	s.closed = true
 	s.mu.Unlock()
-	s.cancel(catalog.ErrClosed)
+	s.cancel(kvstore.ErrClosed)
 	removed := errors.Is(s.Err(), ErrRemoved)
 	stopped := make(chan struct{})
 	go func() {

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/varve-io/varve/meta"
-	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/meta/kvstore"
 )
 
 // Options configure an embedded member. Only Dir is needed.
@@ -81,7 +81,7 @@ func (o Options) withDefaults() Options {
 }
 
 // maxRequest leaves room around a transaction's keys and values.
-const maxRequest = catalog.MaxRequestBytes + 1<<20
+const maxRequest = kvstore.MaxRequestBytes + 1<<20
 
 func set[T comparable](field *T, usual T) {
 	var zero T
@@ -108,4 +108,4 @@ func (o Options) validate() error {
 	return nil
 }
 
-var _ catalog.KV = (*Store)(nil)
+var _ kvstore.KV = (*Store)(nil)

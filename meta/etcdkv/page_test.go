@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/meta/kvstore"
 )
 
 // dataFile is a small data file of etcd's, with branches and several buckets.
@@ -20,8 +20,8 @@ func dataFile(tb testing.TB) []byte {
 		tb.Fatal(err)
 	}
 	for i := range 60 {
-		op := catalog.Op{Key: fmt.Sprint("k", i), Value: bytes.Repeat([]byte("v"), 300)}
-		if _, err := s.Commit(tb.Context(), catalog.Transaction{Then: []catalog.Op{op}}); err != nil {
+		op := kvstore.Op{Key: fmt.Sprint("k", i), Value: bytes.Repeat([]byte("v"), 300)}
+		if _, err := s.Commit(tb.Context(), kvstore.Transaction{Then: []kvstore.Op{op}}); err != nil {
 			tb.Fatal(err)
 		}
 	}

@@ -7,8 +7,8 @@ import (
 	"testing"
 
 	"github.com/varve-io/varve/meta"
-	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/meta/etcdkv"
+	"github.com/varve-io/varve/meta/kvstore"
 )
 
 func TestAWriteToADeadLeaderEndsWithTheElection(t *testing.T) {
@@ -30,7 +30,7 @@ func TestAWriteToADeadLeaderEndsWithTheElection(t *testing.T) {
 	var writers sync.WaitGroup
 	for name, s := range map[string]*etcdkv.Store{"member": members[follower], "client": client} {
 		writers.Go(func() {
-			_, err := s.Commit(t.Context(), catalog.Transaction{Then: []catalog.Op{{Key: name, Value: []byte("v")}}})
+			_, err := s.Commit(t.Context(), kvstore.Transaction{Then: []kvstore.Op{{Key: name, Value: []byte("v")}}})
 			if err == nil { // On a busy machine, the election may come first.
 				return
 			}

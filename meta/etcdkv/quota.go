@@ -9,11 +9,11 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/varve-io/varve/meta"
-	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/meta/kvstore"
 )
 
 // checkQuota refuses a transaction that creates keys once the quota, and its part of the reserve, are in use, or too many disks are full.
-func (s *Store) checkQuota(ctx context.Context, t catalog.Transaction) error {
+func (s *Store) checkQuota(ctx context.Context, t kvstore.Transaction) error {
 	if t.CreatesKeys() {
 		if err := s.checkDisks(ctx); err != nil {
 			return err
@@ -34,7 +34,7 @@ func (s *Store) checkQuota(ctx context.Context, t catalog.Transaction) error {
 }
 
 // usedAfter estimates the bytes in use after a transaction, and starts maintenance if they reach the quota.
-func (s *Store) usedAfter(t catalog.Transaction) int64 {
+func (s *Store) usedAfter(t kvstore.Transaction) int64 {
 	var growth int64
 	for _, op := range t.Then {
 		growth += int64(len(op.Key) + len(op.Value))

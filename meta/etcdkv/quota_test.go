@@ -9,6 +9,7 @@ import (
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/meta/etcdkv"
+	"github.com/varve-io/varve/meta/kvstore"
 )
 
 func TestAFullCatalogRefusesOnlyItsLargestNamespace(t *testing.T) {
@@ -35,12 +36,12 @@ func TestAFullCatalogRefusesOnlyItsLargestNamespace(t *testing.T) {
 	}
 	large, err := create("large", "first")
 	must(nil, err)
-	fill := catalog.Transaction{Essential: true}
+	fill := kvstore.Transaction{Essential: true}
 	for i := range 20 {
-		fill.Then = append(fill.Then, catalog.Op{Key: fmt.Sprint("tombstones/large/", i), Value: make([]byte, 60<<10)})
+		fill.Then = append(fill.Then, kvstore.Op{Key: fmt.Sprint("tombstones/large/", i), Value: make([]byte, 60<<10)})
 	}
 	must(member.Commit(ctx, fill))
-	for i, kv := range []catalog.KV{member, client} {
+	for i, kv := range []kvstore.KV{member, client} {
 		c, err = catalog.Open(ctx, kv, catalog.Options{})
 		must(nil, err)
 		_, created := create("large", "second")

@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/meta/kvstore"
 )
 
 func TestAPageDoesNotVisitTheRestOfItsRange(t *testing.T) {
@@ -14,9 +14,9 @@ func TestAPageDoesNotVisitTheRestOfItsRange(t *testing.T) {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = s.Close() })
-	var fill catalog.Transaction
+	var fill kvstore.Transaction
 	for i := range 100 {
-		fill.Then = append(fill.Then, catalog.Op{Key: fmt.Sprint("a/", i)})
+		fill.Then = append(fill.Then, kvstore.Op{Key: fmt.Sprint("a/", i)})
 	}
 	if _, err := s.Commit(t.Context(), fill); err != nil {
 		t.Fatal(err)

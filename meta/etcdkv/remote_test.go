@@ -6,8 +6,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/etcdkv"
+	"github.com/varve-io/varve/meta/kvstore"
 )
 
 // keepsServing checks that a store keeps a lease, reads, writes and watches after a fault has begun.
@@ -15,8 +16,8 @@ func keepsServing(t *testing.T, s *etcdkv.Store, fault func()) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
-	var lease catalog.LeaseID
-	var from catalog.Revision
+	var lease kvstore.LeaseID
+	var from meta.Revision
 	must := func(what string, call func() error) {
 		t.Helper()
 		if err := acrossElections(call); err != nil {
@@ -32,7 +33,7 @@ func keepsServing(t *testing.T, s *etcdkv.Store, fault func()) {
 		lease, err = s.Lease(ctx, 4*time.Second)
 		return err
 	})
-	watches := make([]catalog.Watch, 20) // Every member gets some.
+	watches := make([]kvstore.Watch, 20) // Every member gets some.
 	for i := range watches {
 		watches[i] = s.Watch(ctx, "served/", from+1)
 		defer watches[i].Close()
@@ -47,7 +48,7 @@ func keepsServing(t *testing.T, s *etcdkv.Store, fault func()) {
 		must("renewing the lease", func() error { return s.KeepAlive(ctx, lease) })
 		must("reading", read)
 		must("creating a key", func() error {
-			_, err := s.Commit(ctx, catalog.Transaction{If: []catalog.Compare{{Key: key, Kind: catalog.CompareMod}}, Then: []catalog.Op{{Key: key}}})
+			_, err := s.Commit(ctx, kvstore.Transaction{If: []kvstore.Compare{{Key: key, Kind: kvstore.CompareMod}}, Then: []kvstore.Op{{Key: key}}})
 			return err
 		})
 		for _, w := range watches {
@@ -189,7 +190,7 @@ func TestAWatchOutlastsALongElection(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	watches := make([]catalog.Watch, 20) // Every member gets some.
+	watches := make([]kvstore.Watch, 20) // Every member gets some.
 	for i := range watches {
 		watches[i] = client.Watch(t.Context(), "k", revision)
 		defer watches[i].Close()

@@ -9,6 +9,7 @@ import (
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/meta/etcdkv"
+	"github.com/varve-io/varve/meta/kvstore"
 )
 
 // An older copy of the catalog's directory is put in place while a broker watches
@@ -23,7 +24,7 @@ func TestRewindUnderARunningBroker(t *testing.T) {
 	if _, err := catalog.Initialize(ctx, server, catalog.Cluster{ID: meta.ClusterID{1}, Generation: 1, Level: 1}); err != nil {
 		t.Fatal(err)
 	}
-	assign := func(kv catalog.KV, stream string) meta.ShardID {
+	assign := func(kv kvstore.KV, stream string) meta.ShardID {
 		c, err := catalog.Open(ctx, kv, catalog.Options{})
 		if err != nil {
 			t.Fatal(err)

@@ -13,6 +13,7 @@ import (
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/meta/etcdkv"
 	"github.com/varve-io/varve/meta/internal/readscope"
+	"github.com/varve-io/varve/meta/kvstore"
 )
 
 func TestOnlyTheFirstReadOfAScopeAndOneAfterAWriteNeedAMajority(t *testing.T) {
@@ -32,7 +33,7 @@ func TestOnlyTheFirstReadOfAScopeAndOneAfterAWriteNeedAMajority(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer func() { _ = errors.Join(stores[0].Close(), stores[1].Close()) }()
-	write := catalog.Transaction{Then: []catalog.Op{{Key: "k", Value: []byte("v")}}}
+	write := kvstore.Transaction{Then: []kvstore.Op{{Key: "k", Value: []byte("v")}}}
 	if _, err := stores[1].Commit(t.Context(), write); err != nil {
 		t.Fatal(err)
 	}

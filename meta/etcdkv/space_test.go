@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/varve-io/varve/meta"
-	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/meta/kvstore"
 )
 
 // Rewrites far more than the quota holds: history makes room, at the latest with one
@@ -18,7 +18,7 @@ func TestHistoryNeverFillsTheQuota(t *testing.T) {
 	opt.Quota, opt.MaintainEvery = 4<<20, time.Hour
 	s := open(t, opt)
 	ctx := t.Context()
-	overwrite := catalog.Transaction{Then: []catalog.Op{{Key: "history", Value: bytes.Repeat([]byte("x"), 1<<20)}}}
+	overwrite := kvstore.Transaction{Then: []kvstore.Op{{Key: "history", Value: bytes.Repeat([]byte("x"), 1<<20)}}}
 	for range 60 {
 		_, err := s.Commit(ctx, overwrite)
 		if errors.Is(err, meta.ErrExhausted) {
@@ -43,9 +43,9 @@ func TestNearlyFullStillDeletes(t *testing.T) {
 	big := bytes.Repeat([]byte("x"), 100<<10)
 	make1 := func(i int) error {
 		key := fmt.Sprint("k", i)
-		_, err := s.Commit(ctx, catalog.Transaction{
-			If:   []catalog.Compare{{Kind: catalog.CompareMod, Key: key}},
-			Then: []catalog.Op{{Key: key, Value: big}},
+		_, err := s.Commit(ctx, kvstore.Transaction{
+			If:   []kvstore.Compare{{Kind: kvstore.CompareMod, Key: key}},
+			Then: []kvstore.Op{{Key: key, Value: big}},
 		})
 		return err
 	}
@@ -61,11 +61,11 @@ func TestNearlyFullStillDeletes(t *testing.T) {
 	if n < 10 || n == 1000 {
 		t.Fatalf("%d keys fit", n)
 	}
-	if _, err := s.Commit(ctx, catalog.Transaction{Then: []catalog.Op{{Key: "k0", Value: []byte("small")}}}); err != nil {
+	if _, err := s.Commit(ctx, kvstore.Transaction{Then: []kvstore.Op{{Key: "k0", Value: []byte("small")}}}); err != nil {
 		t.Errorf("rewriting: %v", err)
 	}
 	for i := range n {
-		if _, err := s.Commit(ctx, catalog.Transaction{Then: []catalog.Op{{Key: fmt.Sprint("k", i), Delete: true}, {Key: "tombstone", Value: []byte("x")}}}); err != nil {
+		if _, err := s.Commit(ctx, kvstore.Transaction{Then: []kvstore.Op{{Key: fmt.Sprint("k", i), Delete: true}, {Key: "tombstone", Value: []byte("x")}}}); err != nil {
 			t.Fatalf("delete %d of %d: %v", i, n, err)
 		}
 	}
@@ -89,7 +89,7 @@ func TestNearlyFullStillDeletes(t *testing.T) {
 func TestReopen(t *testing.T) {
 	opt := options(t.TempDir())
 	s := open(t, opt)
-	r, err := s.Commit(t.Context(), catalog.Transaction{Then: []catalog.Op{{Key: "k", Value: []byte("v")}}})
+	r, err := s.Commit(t.Context(), kvstore.Transaction{Then: []kvstore.Op{{Key: "k", Value: []byte("v")}}})
 	if err != nil {
 		t.Fatal(err)
 	}

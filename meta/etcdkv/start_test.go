@@ -15,8 +15,8 @@ import (
 	"time"
 
 	"github.com/varve-io/varve/meta"
-	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/meta/etcdkv"
+	"github.com/varve-io/varve/meta/kvstore"
 )
 
 // founder returns the options of member i of a catalog with two URLs per member.
@@ -61,7 +61,7 @@ func acrossElections(call func() error) error {
 func store(t *testing.T, s *etcdkv.Store, value string) {
 	t.Helper()
 	if err := acrossElections(func() error {
-		_, err := s.Commit(t.Context(), catalog.Transaction{Then: []catalog.Op{{Key: "k", Value: []byte(value)}}})
+		_, err := s.Commit(t.Context(), kvstore.Transaction{Then: []kvstore.Op{{Key: "k", Value: []byte(value)}}})
 		return err
 	}); err != nil {
 		t.Fatal(err)
@@ -70,7 +70,7 @@ func store(t *testing.T, s *etcdkv.Store, value string) {
 
 func wantStored(t *testing.T, s *etcdkv.Store, want string) {
 	t.Helper()
-	var kv catalog.KeyValue
+	var kv kvstore.KeyValue
 	err := acrossElections(func() (err error) {
 		kv, _, _, err = s.Get(t.Context(), "k")
 		return err

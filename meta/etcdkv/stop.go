@@ -11,7 +11,7 @@ import (
 	"go.etcd.io/etcd/server/v3/etcdserver/api/membership"
 	"go.etcd.io/raft/v3"
 
-	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/meta/kvstore"
 )
 
 // This file keeps a process that stops from waiting for members that have stopped before it.
@@ -22,10 +22,10 @@ const stopCheck = 10 * time.Millisecond
 // reconnectGrace is how long it waits for a lost majority to connect again.
 const reconnectGrace = 200 * time.Millisecond
 
-var errNoMajority = fmt.Errorf("%w: this broker is stopping and has no connection to a majority of the catalog's members", catalog.ErrClosed)
+var errNoMajority = fmt.Errorf("%w: this broker is stopping and has no connection to a majority of the catalog's members", kvstore.ErrClosed)
 
 // PrepareClose tells the store that its process is stopping. Calls work as before while a majority of the
-// members is connected. Once it is not, calls in progress end, and later ones fail with [catalog.ErrClosed]:
+// members is connected. Once it is not, calls in progress end, and later ones fail with [kvstore.ErrClosed]:
 // the other members are probably stopping too, so no answer would come. The caller must still call Close.
 func (s *Store) PrepareClose() {
 	s.spawn(func() {

@@ -9,8 +9,8 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/meta/etcdkv"
+	"github.com/varve-io/varve/meta/kvstore"
 )
 
 func closeStores(t *testing.T, stores ...*etcdkv.Store) {
@@ -95,7 +95,7 @@ func TestAfterPrepareCloseCallsFailOnlyWithoutAMajority(t *testing.T) {
 	refuses := func(s *etcdkv.Store) func() bool {
 		return func() bool {
 			_, _, _, err := s.Get(t.Context(), "k")
-			return errors.Is(err, catalog.ErrClosed)
+			return errors.Is(err, kvstore.ErrClosed)
 		}
 	}
 

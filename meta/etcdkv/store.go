@@ -14,8 +14,8 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/varve-io/varve/meta"
-	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/meta/internal/readscope"
+	"github.com/varve-io/varve/meta/kvstore"
 )
 
 // sum is the checksum that stands before a value.
@@ -38,11 +38,11 @@ func unseal(key, b []byte) ([]byte, error) {
 	return b[4:], nil
 }
 
-func (s *Store) keyValue(kv *mvccpb.KeyValue) (catalog.KeyValue, error) {
+func (s *Store) keyValue(kv *mvccpb.KeyValue) (kvstore.KeyValue, error) {
 	v, err := unseal(kv.Key, kv.Value)
-	return catalog.KeyValue{
+	return kvstore.KeyValue{
 		Key: strings.TrimPrefix(string(kv.Key), s.opt.Prefix), Value: bytes.Clone(v),
-		Created: catalog.Revision(kv.CreateRevision), Mod: catalog.Revision(kv.ModRevision), Lease: catalog.LeaseID(kv.Lease),
+		Created: meta.Revision(kv.CreateRevision), Mod: meta.Revision(kv.ModRevision), Lease: kvstore.LeaseID(kv.Lease),
 	}, err
 }
 
@@ -59,30 +59,30 @@ func (s *Store) call(ctx context.Context) (context.Context, context.CancelFunc, 
 	return ctx, func() { stop(); cancel() }, nil
 }
 
-// Get implements catalog.KV.
-func (s *Store) Get(ctx context.Context, key string) (catalog.KeyValue, bool, catalog.Revision, error) {
+// Get implements kvstore.KV.
+func (s *Store) Get(ctx context.Context, key string) (kvstore.KeyValue, bool, meta.Revision, error) {
 	ctx, done, err := s.call(ctx)
 	if err != nil {
-		return catalog.KeyValue{}, false, 0, err
+		return kvstore.KeyValue{}, false, 0, err
 	}
 	defer done()
 	r, err := s.firstKeys(ctx, s.opt.Prefix+key, "", 0, 0)
 	if err != nil {
-		return catalog.KeyValue{}, false, 0, translate(err, meta.ErrUnavailable)
+		return kvstore.KeyValue{}, false, 0, translate(err, meta.ErrUnavailable)
 	}
-	at := catalog.Revision(r.Header.Revision)
+	at := meta.Revision(r.Header.Revision)
 	if len(r.Kvs) == 0 {
-		return catalog.KeyValue{}, false, at, nil
+		return kvstore.KeyValue{}, false, at, nil
 	}
 	kv, err := s.keyValue(r.Kvs[0])
 	return kv, err == nil, at, err
 }
 
-// Range implements catalog.KV.
-func (s *Store) Range(ctx context.Context, q catalog.RangeRequest) (catalog.Page, error) {
+// Range implements kvstore.KV.
+func (s *Store) Range(ctx context.Context, q kvstore.RangeRequest) (kvstore.Page, error) {
 	ctx, done, err := s.call(ctx)
 	if err != nil {
-		return catalog.Page{}, err
+		return kvstore.Page{}, err
 	}
 	defer done()
 	from := s.opt.Prefix + q.Prefix
@@ -91,46 +91,46 @@ func (s *Store) Range(ctx context.Context, q catalog.RangeRequest) (catalog.Page
 		from = max(from, s.opt.Prefix+q.After+"\x00")
 	}
 	limit := q.Limit
-	if limit <= 0 || limit > catalog.MaxPage {
-		limit = catalog.MaxPage
+	if limit <= 0 || limit > kvstore.MaxPage {
+		limit = kvstore.MaxPage
 	}
 	r, err := s.firstKeys(ctx, from, end, int64(limit), int64(q.Revision))
 	if err != nil {
-		return catalog.Page{}, translate(err, meta.ErrUnavailable)
+		return kvstore.Page{}, translate(err, meta.ErrUnavailable)
 	}
-	p := catalog.Page{Revision: q.Revision, More: r.More, Items: make([]catalog.KeyValue, 0, len(r.Kvs))}
+	p := kvstore.Page{Revision: q.Revision, More: r.More, Items: make([]kvstore.KeyValue, 0, len(r.Kvs))}
 	if p.Revision == 0 {
-		p.Revision = catalog.Revision(r.Header.Revision)
+		p.Revision = meta.Revision(r.Header.Revision)
 	}
 	for _, kv := range r.Kvs {
 		item, err := s.keyValue(kv)
 		if err != nil {
-			return catalog.Page{}, err
+			return kvstore.Page{}, err
 		}
 		p.Items = append(p.Items, item)
 	}
 	return p, nil
 }
 
-// Commit implements catalog.KV.
-func (s *Store) Commit(ctx context.Context, t catalog.Transaction) (catalog.Result, error) {
+// Commit implements kvstore.KV.
+func (s *Store) Commit(ctx context.Context, t kvstore.Transaction) (kvstore.Result, error) {
 	defer readscope.Of(ctx).SetCurrent(false)
-	if err := catalog.CheckTransaction(t); err != nil {
-		return catalog.Result{}, err
+	if err := kvstore.CheckTransaction(t); err != nil {
+		return kvstore.Result{}, err
 	}
 	if err := s.checkQuota(ctx, t); err != nil {
-		return catalog.Result{}, err
+		return kvstore.Result{}, err
 	}
 	ctx, done, err := s.call(ctx)
 	if err != nil {
-		return catalog.Result{}, err
+		return kvstore.Result{}, err
 	}
 	defer done()
 	return s.batches.do(ctx, t)
 }
 
 // commit sends one transaction. If it is refused, the compared keys are read.
-func (s *Store) commit(ctx context.Context, t catalog.Transaction) (catalog.Result, error) {
+func (s *Store) commit(ctx context.Context, t kvstore.Transaction) (kvstore.Result, error) {
 	began := time.Now()
 	r, err := propose(ctx, s, func(ctx context.Context, c *clientv3.Client) (*clientv3.TxnResponse, error) {
 		return c.Txn(ctx).If(s.compares(t.If)...).Then(s.ops(t.Then)...).Else(s.reads(t.If)...).Commit()
@@ -140,20 +140,20 @@ func (s *Store) commit(ctx context.Context, t catalog.Transaction) (catalog.Resu
 		if errors.Is(err, meta.ErrExhausted) {
 			s.askMaintenance()
 		}
-		return catalog.Result{}, err
+		return kvstore.Result{}, err
 	}
 	s.noteWatched(r.Header.Revision) // On a detour, the member in this process may not have it yet.
 	s.current.Store(&began)
-	res := catalog.Result{Applied: r.Succeeded, Revision: catalog.Revision(r.Header.Revision)}
+	res := kvstore.Result{Applied: r.Succeeded, Revision: meta.Revision(r.Header.Revision)}
 	if r.Succeeded {
 		return res, nil
 	}
-	res.Found = make(map[string]catalog.KeyValue)
+	res.Found = make(map[string]kvstore.KeyValue)
 	for _, one := range r.Responses {
 		for _, kv := range one.GetResponseRange().GetKvs() {
 			item, err := s.keyValue(kv)
 			if err != nil {
-				return catalog.Result{}, err
+				return kvstore.Result{}, err
 			}
 			res.Found[item.Key] = item
 		}
@@ -161,30 +161,30 @@ func (s *Store) commit(ctx context.Context, t catalog.Transaction) (catalog.Resu
 	return res, nil
 }
 
-// ComparesRanges implements [catalog.RangeComparer].
+// ComparesRanges implements [kvstore.RangeComparer].
 func (s *Store) ComparesRanges() bool { return true }
 
-func (s *Store) compares(cs []catalog.Compare) []clientv3.Cmp {
+func (s *Store) compares(cs []kvstore.Compare) []clientv3.Cmp {
 	out := make([]clientv3.Cmp, 0, len(cs))
 	for _, c := range cs {
 		key := s.opt.Prefix + c.Key
 		switch c.Kind {
-		case catalog.CompareMod:
+		case kvstore.CompareMod:
 			out = append(out, clientv3.Compare(clientv3.ModRevision(key), "=", int64(c.Revision)))
-		case catalog.CompareValue:
+		case kvstore.CompareValue:
 			out = append(out, clientv3.Compare(clientv3.Value(key), "=", string(s.seal(c.Key, c.Value))))
-		case catalog.ComparePresent:
+		case kvstore.ComparePresent:
 			out = append(out, clientv3.Compare(clientv3.CreateRevision(key), ">", 0))
-		case catalog.CompareEmpty:
+		case kvstore.CompareEmpty:
 			out = append(out, clientv3.Compare(clientv3.CreateRevision(key), "=", 0).WithPrefix())
-		case catalog.CompareNotAfter:
+		case kvstore.CompareNotAfter:
 			out = append(out, clientv3.Compare(clientv3.ModRevision(key), "<", int64(c.Revision)+1).WithPrefix())
 		}
 	}
 	return out
 }
 
-func (s *Store) ops(ops []catalog.Op) []clientv3.Op {
+func (s *Store) ops(ops []kvstore.Op) []clientv3.Op {
 	out := make([]clientv3.Op, 0, len(ops))
 	for _, op := range ops {
 		key := s.opt.Prefix + op.Key
@@ -201,7 +201,7 @@ func (s *Store) ops(ops []catalog.Op) []clientv3.Op {
 	return out
 }
 
-func (s *Store) reads(cs []catalog.Compare) []clientv3.Op {
+func (s *Store) reads(cs []kvstore.Compare) []clientv3.Op {
 	out := make([]clientv3.Op, 0, len(cs))
 	seen := make(map[string]bool, len(cs))
 	for _, c := range cs {
@@ -213,8 +213,8 @@ func (s *Store) reads(cs []catalog.Compare) []clientv3.Op {
 	return out
 }
 
-// Lease implements catalog.KV. etcd counts whole seconds, and at least 1.5 elections.
-func (s *Store) Lease(ctx context.Context, ttl time.Duration) (catalog.LeaseID, error) {
+// Lease implements kvstore.KV. etcd counts whole seconds, and at least 1.5 elections.
+func (s *Store) Lease(ctx context.Context, ttl time.Duration) (kvstore.LeaseID, error) {
 	if ttl < time.Second {
 		return 0, meta.Invalidf("lease of %s: at least 1s", ttl)
 	}
@@ -230,11 +230,11 @@ func (s *Store) Lease(ctx context.Context, ttl time.Duration) (catalog.LeaseID, 
 		// A lease that was made all the same ends by itself.
 		return 0, translate(err, meta.ErrUnavailable)
 	}
-	return catalog.LeaseID(r.ID), nil
+	return kvstore.LeaseID(r.ID), nil
 }
 
-// KeepAlive implements catalog.KV.
-func (s *Store) KeepAlive(ctx context.Context, id catalog.LeaseID) error {
+// KeepAlive implements kvstore.KV.
+func (s *Store) KeepAlive(ctx context.Context, id kvstore.LeaseID) error {
 	ctx, done, err := s.call(ctx)
 	if err != nil {
 		return err
@@ -244,13 +244,13 @@ func (s *Store) KeepAlive(ctx context.Context, id catalog.LeaseID) error {
 		return c.KeepAliveOnce(ctx, clientv3.LeaseID(id))
 	})
 	if err == nil && r.TTL <= 0 {
-		return catalog.ErrLease
+		return kvstore.ErrLease
 	}
 	return translate(err, meta.ErrUnavailable)
 }
 
-// Revoke implements catalog.KV.
-func (s *Store) Revoke(ctx context.Context, id catalog.LeaseID) error {
+// Revoke implements kvstore.KV.
+func (s *Store) Revoke(ctx context.Context, id kvstore.LeaseID) error {
 	ctx, done, err := s.call(ctx)
 	if err != nil {
 		return err
@@ -271,11 +271,11 @@ func translate(err, other error) error {
 	known := rpctypes.Error(err)
 	switch {
 	case errors.Is(known, rpctypes.ErrCompacted):
-		return catalog.ErrCompacted
+		return kvstore.ErrCompacted
 	case errors.Is(known, rpctypes.ErrFutureRev):
-		return catalog.ErrFuture
+		return kvstore.ErrFuture
 	case errors.Is(known, rpctypes.ErrLeaseNotFound):
-		return catalog.ErrLease
+		return kvstore.ErrLease
 	case errors.Is(known, rpctypes.ErrNoSpace):
 		return meta.Errorf(meta.ErrExhausted, "the catalog has reached its space quota: raise --catalog-quota on every member, or delete streams that are not needed")
 	case errors.Is(known, rpctypes.ErrTooManyOps), errors.Is(known, rpctypes.ErrRequestTooLarge), errors.Is(known, rpctypes.ErrDuplicateKey):

@@ -4,9 +4,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/varve-io/varve/meta/catalog"
-	"github.com/varve-io/varve/meta/catalog/kvtest"
+	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/etcdkv"
+	"github.com/varve-io/varve/meta/kvstore/kvtest"
 )
 
 func options(dir string) etcdkv.Options {
@@ -28,7 +28,7 @@ func TestConformance(t *testing.T) {
 		s := open(t, options(t.TempDir()))
 		return kvtest.Harness{
 			KV: s,
-			Compact: func(r catalog.Revision) {
+			Compact: func(r meta.Revision) {
 				if err := s.Compact(t.Context(), r); err != nil {
 					t.Fatal(err)
 				}

@@ -10,23 +10,23 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/varve-io/varve/meta"
-	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/meta/kvstore"
 )
 
 var errWatchLostLeader = errors.New("the member that served the watch has no leader")
 
 // watch forwards etcd's events of one prefix.
 type watch struct {
-	c      chan catalog.Changes
+	c      chan kvstore.Changes
 	cancel context.CancelFunc
 	ended  chan struct{}
-	next   catalog.Revision // where it goes on after a move to another member
+	next   meta.Revision // where it goes on after a move to another member
 
 	mu  sync.Mutex
 	err error
 }
 
-func (w *watch) C() <-chan catalog.Changes { return w.c }
+func (w *watch) C() <-chan kvstore.Changes { return w.c }
 
 func (w *watch) Err() error {
 	w.mu.Lock()
@@ -48,13 +48,13 @@ func (w *watch) fail(err error) {
 	}
 }
 
-// Watch implements catalog.KV.
-func (s *Store) Watch(ctx context.Context, prefix string, from catalog.Revision) catalog.Watch {
-	w := &watch{c: make(chan catalog.Changes), ended: make(chan struct{}), cancel: func() {}}
+// Watch implements kvstore.KV.
+func (s *Store) Watch(ctx context.Context, prefix string, from meta.Revision) kvstore.Watch {
+	w := &watch{c: make(chan kvstore.Changes), ended: make(chan struct{}), cancel: func() {}}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.closed {
-		w.err = meta.Errorf(meta.ErrUnavailable, "%w", catalog.ErrClosed)
+		w.err = meta.Errorf(meta.ErrUnavailable, "%w", kvstore.ErrClosed)
 		close(w.c)
 		close(w.ended)
 		return w
@@ -101,11 +101,11 @@ func (s *Store) pump(ctx context.Context, c *clientv3.Client, w *watch, prefix s
 	if err != nil {
 		return translate(err, meta.ErrUnavailable)
 	}
-	if catalog.Revision(now.Header.Revision) < seen {
-		return catalog.ErrFuture
+	if meta.Revision(now.Header.Revision) < seen {
+		return kvstore.ErrFuture
 	}
 	if w.next == 0 {
-		w.next = catalog.Revision(now.Header.Revision) + 1
+		w.next = meta.Revision(now.Header.Revision) + 1
 	}
 	if s.server == nil {
 		ctx = clientv3.WithRequireLeader(ctx) // a member cut off from the others ends the watch
@@ -127,7 +127,7 @@ func (s *Store) pump(ctx context.Context, c *clientv3.Client, w *watch, prefix s
 		case r, ok = <-events:
 		case <-look:
 			if s.rewound(ctx, seen) {
-				return catalog.ErrFuture
+				return kvstore.ErrFuture
 			}
 			continue
 		case <-ctx.Done(): // etcd may be in no state to say so
@@ -139,25 +139,25 @@ func (s *Store) pump(ctx context.Context, c *clientv3.Client, w *watch, prefix s
 		case !ok:
 			return meta.Errorf(meta.ErrUnavailable, "the watch was dropped")
 		case r.CompactRevision != 0:
-			return catalog.ErrCompacted
+			return kvstore.ErrCompacted
 		case errors.Is(r.Err(), rpctypes.ErrNoLeader):
 			return errWatchLostLeader
 		case r.Err() != nil:
 			return translate(r.Err(), meta.ErrUnavailable)
-		case catalog.Revision(r.Header.Revision) < seen:
-			return catalog.ErrFuture
+		case meta.Revision(r.Header.Revision) < seen:
+			return kvstore.ErrFuture
 		}
 		if r.IsProgressNotify() {
-			w.next = max(w.next, catalog.Revision(r.Header.Revision)+1)
+			w.next = max(w.next, meta.Revision(r.Header.Revision)+1)
 		}
 		if len(r.Events) == 0 {
 			continue
 		}
-		ch := catalog.Changes{Revision: catalog.Revision(r.Header.Revision)}
+		ch := kvstore.Changes{Revision: meta.Revision(r.Header.Revision)}
 		for _, e := range r.Events {
-			ev := catalog.Event{Deleted: e.Type == clientv3.EventTypeDelete}
+			ev := kvstore.Event{Deleted: e.Type == clientv3.EventTypeDelete}
 			if ev.Deleted {
-				ev.KV = catalog.KeyValue{Key: string(e.Kv.Key[len(s.opt.Prefix):]), Mod: catalog.Revision(e.Kv.ModRevision)}
+				ev.KV = kvstore.KeyValue{Key: string(e.Kv.Key[len(s.opt.Prefix):]), Mod: meta.Revision(e.Kv.ModRevision)}
 			} else if ev.KV, err = s.keyValue(e.Kv); err != nil {
 				return err
 			}
@@ -182,9 +182,9 @@ const rewindEvery = 5 * time.Second
 
 // rewound reports whether the store is at a revision below one that was seen. A
 // store that can't be asked is not rewound.
-func (s *Store) rewound(ctx context.Context, seen catalog.Revision) bool {
+func (s *Store) rewound(ctx context.Context, seen meta.Revision) bool {
 	ctx, cancel := context.WithTimeout(ctx, rewindEvery)
 	defer cancel()
 	now, err := s.get(ctx, s.opt.Prefix, clientv3.WithKeysOnly())
-	return err == nil && catalog.Revision(now.Header.Revision) < seen
+	return err == nil && meta.Revision(now.Header.Revision) < seen
 }

@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"github.com/varve-io/varve/meta"
-	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/meta/kvstore"
 )
 
 // Fault is one scripted mishap.
@@ -58,7 +58,7 @@ func (s *Store) readFault() error {
 	return nil
 }
 
-func (s *Store) commitFaulty(t catalog.Transaction) (catalog.Result, error) {
+func (s *Store) commitFaulty(t kvstore.Transaction) (kvstore.Result, error) {
 	if len(s.faults) == 0 || s.faults[0] == FailRead {
 		return s.apply(t)
 	}
@@ -68,26 +68,26 @@ func (s *Store) commitFaulty(t catalog.Transaction) (catalog.Result, error) {
 	switch f {
 	case LoseAnswer:
 		if _, err := s.apply(t); err != nil {
-			return catalog.Result{}, err
+			return kvstore.Result{}, err
 		}
-		return catalog.Result{}, lost
+		return kvstore.Result{}, lost
 	case LandLate:
 		s.late = append(s.late, t)
-		return catalog.Result{}, lost
+		return kvstore.Result{}, lost
 	case LoseRequest:
-		return catalog.Result{}, lost
+		return kvstore.Result{}, lost
 	case FailCommit:
-		return catalog.Result{}, meta.Errorf(meta.ErrUnavailable, "scripted fault: the commit failed")
+		return kvstore.Result{}, meta.Errorf(meta.ErrUnavailable, "scripted fault: the commit failed")
 	}
 	return s.apply(t)
 }
 
 // Backup is a state to go back to.
 type Backup struct {
-	leases   map[catalog.LeaseID]*lease
-	revision catalog.Revision
+	leases   map[kvstore.LeaseID]*lease
+	revision meta.Revision
 	keys     map[string][]version
-	log      []catalog.Event
+	log      []kvstore.Event
 }
 
 // Backup takes a copy of the state.

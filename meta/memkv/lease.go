@@ -6,11 +6,11 @@ import (
 	"time"
 
 	"github.com/varve-io/varve/meta"
-	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/meta/kvstore"
 )
 
-// Lease implements catalog.KV.
-func (s *Store) Lease(ctx context.Context, ttl time.Duration) (catalog.LeaseID, error) {
+// Lease implements kvstore.KV.
+func (s *Store) Lease(ctx context.Context, ttl time.Duration) (kvstore.LeaseID, error) {
 	if ttl < time.Second {
 		return 0, meta.Invalidf("lease of %s: at least 1s", ttl)
 	}
@@ -23,28 +23,28 @@ func (s *Store) Lease(ctx context.Context, ttl time.Duration) (catalog.LeaseID, 
 	return s.lastLease, nil
 }
 
-// KeepAlive implements catalog.KV.
-func (s *Store) KeepAlive(ctx context.Context, id catalog.LeaseID) error {
+// KeepAlive implements kvstore.KV.
+func (s *Store) KeepAlive(ctx context.Context, id kvstore.LeaseID) error {
 	if err := s.enter(ctx); err != nil {
 		return err
 	}
 	defer s.mu.Unlock()
 	l, ok := s.leases[id]
 	if !ok {
-		return catalog.ErrLease
+		return kvstore.ErrLease
 	}
 	l.ends = s.now().Add(l.ttl)
 	return nil
 }
 
-// Revoke implements catalog.KV.
-func (s *Store) Revoke(ctx context.Context, id catalog.LeaseID) error {
+// Revoke implements kvstore.KV.
+func (s *Store) Revoke(ctx context.Context, id kvstore.LeaseID) error {
 	if err := s.enter(ctx); err != nil {
 		return err
 	}
 	defer s.mu.Unlock()
 	if _, ok := s.leases[id]; !ok {
-		return catalog.ErrLease
+		return kvstore.ErrLease
 	}
 	s.endLease(id)
 	return nil
@@ -58,7 +58,7 @@ func (s *Store) Expire() {
 }
 
 func (s *Store) expire() {
-	var over []catalog.LeaseID
+	var over []kvstore.LeaseID
 	for id, l := range s.leases {
 		if s.now().After(l.ends) {
 			over = append(over, id)
@@ -70,12 +70,12 @@ func (s *Store) expire() {
 	}
 }
 
-func (s *Store) endLease(id catalog.LeaseID) {
+func (s *Store) endLease(id kvstore.LeaseID) {
 	delete(s.leases, id)
-	var ops []catalog.Op
+	var ops []kvstore.Op
 	for key := range s.order.keys("", "") {
 		if kv, found := s.at(key, s.revision); found && kv.Lease == id {
-			ops = append(ops, catalog.Op{Key: key, Delete: true})
+			ops = append(ops, kvstore.Op{Key: key, Delete: true})
 		}
 	}
 	s.write(ops)

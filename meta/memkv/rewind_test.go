@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/meta/kvstore"
 	"github.com/varve-io/varve/meta/memkv"
 )
 
@@ -15,7 +15,7 @@ func TestKeyOfARevokedLeaseExpiresAfterARewind(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := s.Commit(ctx, catalog.Transaction{Then: []catalog.Op{{Key: "k", Value: []byte("v"), Lease: lease}}}); err != nil {
+	if _, err := s.Commit(ctx, kvstore.Transaction{Then: []kvstore.Op{{Key: "k", Value: []byte("v"), Lease: lease}}}); err != nil {
 		t.Fatal(err)
 	}
 	backup := s.Backup()

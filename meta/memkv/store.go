@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/varve-io/varve/meta"
-	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/meta/kvstore"
 )
 
 // Options configure a store; the zero value is useful.
@@ -24,21 +24,21 @@ type Store struct {
 
 	mu        sync.Mutex
 	closed    bool
-	revision  catalog.Revision
-	compacted catalog.Revision // reads and watches below it are refused
+	revision  meta.Revision
+	compacted meta.Revision // reads and watches below it are refused
 	keys      map[string][]version
 	order     order
-	log       []catalog.Event // in order of revision
-	leases    map[catalog.LeaseID]*lease
-	lastLease catalog.LeaseID
+	log       []kvstore.Event // in order of revision
+	leases    map[kvstore.LeaseID]*lease
+	lastLease kvstore.LeaseID
 	watches   map[*watch]struct{}
 	faults    []Fault
-	late      []catalog.Transaction
+	late      []kvstore.Transaction
 }
 
 // version is what a key was from a revision on.
 type version struct {
-	kv   catalog.KeyValue
+	kv   kvstore.KeyValue
 	gone bool
 }
 
@@ -47,7 +47,7 @@ type lease struct {
 	ends time.Time
 }
 
-var _ catalog.KV = (*Store)(nil)
+var _ kvstore.KV = (*Store)(nil)
 
 // New returns an empty store at revision 1.
 func New(opt Options) *Store {
@@ -56,7 +56,7 @@ func New(opt Options) *Store {
 	}
 	return &Store{
 		now: opt.Now, revision: 1,
-		keys: make(map[string][]version), leases: make(map[catalog.LeaseID]*lease), watches: make(map[*watch]struct{}),
+		keys: make(map[string][]version), leases: make(map[kvstore.LeaseID]*lease), watches: make(map[*watch]struct{}),
 	}
 }
 
@@ -68,67 +68,67 @@ func (s *Store) enter(ctx context.Context) error {
 	s.mu.Lock()
 	if s.closed {
 		s.mu.Unlock()
-		return meta.Errorf(meta.ErrUnavailable, "%w", catalog.ErrClosed)
+		return meta.Errorf(meta.ErrUnavailable, "%w", kvstore.ErrClosed)
 	}
 	s.expire()
 	return nil
 }
 
 // at is the key as of a revision.
-func (s *Store) at(key string, r catalog.Revision) (catalog.KeyValue, bool) {
+func (s *Store) at(key string, r meta.Revision) (kvstore.KeyValue, bool) {
 	vs := s.keys[key]
 	for i := len(vs) - 1; i >= 0; i-- {
 		if vs[i].kv.Mod <= r {
 			return vs[i].kv, !vs[i].gone
 		}
 	}
-	return catalog.KeyValue{}, false
+	return kvstore.KeyValue{}, false
 }
 
-func clone(kv catalog.KeyValue) catalog.KeyValue {
+func clone(kv kvstore.KeyValue) kvstore.KeyValue {
 	kv.Value = bytes.Clone(kv.Value)
 	return kv
 }
 
-// Get implements catalog.KV.
-func (s *Store) Get(ctx context.Context, key string) (catalog.KeyValue, bool, catalog.Revision, error) {
+// Get implements kvstore.KV.
+func (s *Store) Get(ctx context.Context, key string) (kvstore.KeyValue, bool, meta.Revision, error) {
 	if err := s.enter(ctx); err != nil {
-		return catalog.KeyValue{}, false, 0, err
+		return kvstore.KeyValue{}, false, 0, err
 	}
 	defer s.mu.Unlock()
 	if err := s.readFault(); err != nil {
-		return catalog.KeyValue{}, false, 0, err
+		return kvstore.KeyValue{}, false, 0, err
 	}
 	kv, found := s.at(key, s.revision)
 	if !found {
-		return catalog.KeyValue{}, false, s.revision, nil
+		return kvstore.KeyValue{}, false, s.revision, nil
 	}
 	return clone(kv), true, s.revision, nil
 }
 
-// Range implements catalog.KV.
-func (s *Store) Range(ctx context.Context, r catalog.RangeRequest) (catalog.Page, error) {
+// Range implements kvstore.KV.
+func (s *Store) Range(ctx context.Context, r kvstore.RangeRequest) (kvstore.Page, error) {
 	if err := s.enter(ctx); err != nil {
-		return catalog.Page{}, err
+		return kvstore.Page{}, err
 	}
 	defer s.mu.Unlock()
 	if err := s.readFault(); err != nil {
-		return catalog.Page{}, err
+		return kvstore.Page{}, err
 	}
 	at := r.Revision
 	switch {
 	case at == 0:
 		at = s.revision
 	case at < s.compacted:
-		return catalog.Page{}, catalog.ErrCompacted
+		return kvstore.Page{}, kvstore.ErrCompacted
 	case at > s.revision:
-		return catalog.Page{}, catalog.ErrFuture
+		return kvstore.Page{}, kvstore.ErrFuture
 	}
 	limit := r.Limit
-	if limit <= 0 || limit > catalog.MaxPage {
-		limit = catalog.MaxPage
+	if limit <= 0 || limit > kvstore.MaxPage {
+		limit = kvstore.MaxPage
 	}
-	page := catalog.Page{Revision: at}
+	page := kvstore.Page{Revision: at}
 	for key := range s.order.keys(r.Prefix, r.After) {
 		if r.After != "" && key <= r.After {
 			continue
@@ -146,70 +146,70 @@ func (s *Store) Range(ctx context.Context, r catalog.RangeRequest) (catalog.Page
 	return page, nil
 }
 
-// Commit implements catalog.KV.
-func (s *Store) Commit(ctx context.Context, t catalog.Transaction) (catalog.Result, error) {
-	if err := catalog.CheckTransaction(t); err != nil {
-		return catalog.Result{}, err
+// Commit implements kvstore.KV.
+func (s *Store) Commit(ctx context.Context, t kvstore.Transaction) (kvstore.Result, error) {
+	if err := kvstore.CheckTransaction(t); err != nil {
+		return kvstore.Result{}, err
 	}
 	if err := s.enter(ctx); err != nil {
-		return catalog.Result{}, err
+		return kvstore.Result{}, err
 	}
 	defer s.mu.Unlock()
 	return s.commitFaulty(t)
 }
 
 // apply decides and applies a transaction. Called with the lock held.
-func (s *Store) apply(t catalog.Transaction) (catalog.Result, error) {
+func (s *Store) apply(t kvstore.Transaction) (kvstore.Result, error) {
 	if !s.holds(t.If) {
-		found := make(map[string]catalog.KeyValue)
+		found := make(map[string]kvstore.KeyValue)
 		for _, c := range t.If {
 			if kv, ok := s.at(c.Key, s.revision); ok && !c.OfPrefix() {
 				found[c.Key] = clone(kv)
 			}
 		}
-		return catalog.Result{Revision: s.revision, Found: found}, nil
+		return kvstore.Result{Revision: s.revision, Found: found}, nil
 	}
 	for _, op := range t.Then {
 		if _, ok := s.leases[op.Lease]; op.Lease != 0 && !op.Delete && !ok {
-			return catalog.Result{}, catalog.ErrLease
+			return kvstore.Result{}, kvstore.ErrLease
 		}
 	}
 	s.write(s.expand(t.Then))
-	return catalog.Result{Applied: true, Revision: s.revision}, nil
+	return kvstore.Result{Applied: true, Revision: s.revision}, nil
 }
 
 // expand replaces each delete of a prefix with the deletes of its keys.
-func (s *Store) expand(ops []catalog.Op) []catalog.Op {
-	out := make([]catalog.Op, 0, len(ops))
+func (s *Store) expand(ops []kvstore.Op) []kvstore.Op {
+	out := make([]kvstore.Op, 0, len(ops))
 	for _, op := range ops {
 		if !op.Prefix {
 			out = append(out, op)
 			continue
 		}
 		for key := range s.order.keys(op.Key, "") {
-			out = append(out, catalog.Op{Key: key, Delete: true})
+			out = append(out, kvstore.Op{Key: key, Delete: true})
 		}
 	}
 	return out
 }
 
-func (s *Store) holds(cs []catalog.Compare) bool {
+func (s *Store) holds(cs []kvstore.Compare) bool {
 	for _, c := range cs {
 		kv, found := s.at(c.Key, s.revision)
 		ok := false
 		switch c.Kind {
-		case catalog.CompareMod:
+		case kvstore.CompareMod:
 			ok = found && kv.Mod == c.Revision || !found && c.Revision == 0
-		case catalog.CompareValue:
+		case kvstore.CompareValue:
 			ok = found && bytes.Equal(kv.Value, c.Value)
-		case catalog.ComparePresent:
+		case kvstore.ComparePresent:
 			ok = found
-		case catalog.CompareEmpty:
+		case kvstore.CompareEmpty:
 			ok = !slices.ContainsFunc(slices.Collect(s.order.keys(c.Key, "")), func(k string) bool {
 				_, there := s.at(k, s.revision)
 				return there
 			})
-		case catalog.CompareNotAfter:
+		case kvstore.CompareNotAfter:
 			ok = !slices.ContainsFunc(slices.Collect(s.order.keys(c.Key, "")), func(k string) bool {
 				kv, there := s.at(k, s.revision)
 				return there && kv.Mod > c.Revision
@@ -223,7 +223,7 @@ func (s *Store) holds(cs []catalog.Compare) bool {
 }
 
 // write applies operations at one new revision, if they change anything.
-func (s *Store) write(ops []catalog.Op) {
+func (s *Store) write(ops []kvstore.Op) {
 	rev := s.revision + 1
 	changed := false
 	for _, op := range ops {
@@ -232,13 +232,13 @@ func (s *Store) write(ops []catalog.Op) {
 			if !found {
 				continue
 			}
-			v := version{kv: catalog.KeyValue{Key: op.Key, Mod: rev}, gone: true}
+			v := version{kv: kvstore.KeyValue{Key: op.Key, Mod: rev}, gone: true}
 			s.keys[op.Key] = append(s.keys[op.Key], v)
-			s.log = append(s.log, catalog.Event{KV: v.kv, Deleted: true})
+			s.log = append(s.log, kvstore.Event{KV: v.kv, Deleted: true})
 			changed = true
 			continue
 		}
-		kv := catalog.KeyValue{Key: op.Key, Value: bytes.Clone(op.Value), Created: rev, Mod: rev, Lease: op.Lease}
+		kv := kvstore.KeyValue{Key: op.Key, Value: bytes.Clone(op.Value), Created: rev, Mod: rev, Lease: op.Lease}
 		if found {
 			kv.Created = old.Created
 		}
@@ -246,7 +246,7 @@ func (s *Store) write(ops []catalog.Op) {
 			s.order.add(op.Key)
 		}
 		s.keys[op.Key] = append(s.keys[op.Key], version{kv: kv})
-		s.log = append(s.log, catalog.Event{KV: kv})
+		s.log = append(s.log, kvstore.Event{KV: kv})
 		changed = true
 	}
 	if changed {
@@ -256,7 +256,7 @@ func (s *Store) write(ops []catalog.Op) {
 }
 
 // Compact forgets the history below a revision.
-func (s *Store) Compact(at catalog.Revision) {
+func (s *Store) Compact(at meta.Revision) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	at = min(at, s.revision)
@@ -275,21 +275,21 @@ func (s *Store) Compact(at catalog.Revision) {
 		s.keys[key] = vs
 	}
 	s.order = orderOf(s.keys)
-	s.log = slices.DeleteFunc(s.log, func(e catalog.Event) bool { return e.KV.Mod < at })
+	s.log = slices.DeleteFunc(s.log, func(e kvstore.Event) bool { return e.KV.Mod < at })
 	s.wake()
 }
 
-// ComparesRanges implements [catalog.RangeComparer].
+// ComparesRanges implements [kvstore.RangeComparer].
 func (s *Store) ComparesRanges() bool { return true }
 
 // Revision is the store's revision now.
-func (s *Store) Revision() catalog.Revision {
+func (s *Store) Revision() meta.Revision {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.revision
 }
 
-// Close implements catalog.KV: every watch ends, and later calls fail.
+// Close implements kvstore.KV: every watch ends, and later calls fail.
 func (s *Store) Close() error {
 	s.mu.Lock()
 	s.closed = true
@@ -299,7 +299,7 @@ func (s *Store) Close() error {
 	}
 	s.mu.Unlock()
 	for _, w := range open {
-		w.end(meta.Errorf(meta.ErrUnavailable, "%w", catalog.ErrClosed))
+		w.end(meta.Errorf(meta.ErrUnavailable, "%w", kvstore.ErrClosed))
 	}
 	return nil
 }

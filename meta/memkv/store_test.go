@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/varve-io/varve/meta/catalog/kvtest"
+	"github.com/varve-io/varve/meta/kvstore/kvtest"
 	"github.com/varve-io/varve/meta/memkv"
 )
 

@@ -7,16 +7,16 @@ import (
 	"sync"
 
 	"github.com/varve-io/varve/meta"
-	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/meta/kvstore"
 )
 
 // watch pumps one prefix's events from the store's log into a channel.
 type watch struct {
 	s      *Store
 	prefix string
-	next   catalog.Revision // first revision not delivered yet; owned by the pump
-	quiet  catalog.Revision // the revisions from next up to this one have no event of the prefix
-	c      chan catalog.Changes
+	next   meta.Revision // first revision not delivered yet; owned by the pump
+	quiet  meta.Revision // the revisions from next up to this one have no event of the prefix
+	c      chan kvstore.Changes
 	woken  chan struct{}
 	done   chan struct{}
 	ended  chan struct{}
@@ -26,16 +26,16 @@ type watch struct {
 	err error
 }
 
-// Watch implements catalog.KV.
-func (s *Store) Watch(ctx context.Context, prefix string, from catalog.Revision) catalog.Watch {
+// Watch implements kvstore.KV.
+func (s *Store) Watch(ctx context.Context, prefix string, from meta.Revision) kvstore.Watch {
 	w := &watch{
 		s: s, prefix: prefix, next: from,
-		c: make(chan catalog.Changes), woken: make(chan struct{}, 1), done: make(chan struct{}), ended: make(chan struct{}),
+		c: make(chan kvstore.Changes), woken: make(chan struct{}, 1), done: make(chan struct{}), ended: make(chan struct{}),
 	}
 	s.mu.Lock()
 	if s.closed {
 		s.mu.Unlock()
-		w.err = meta.Errorf(meta.ErrUnavailable, "%w", catalog.ErrClosed)
+		w.err = meta.Errorf(meta.ErrUnavailable, "%w", kvstore.ErrClosed)
 		close(w.c)
 		close(w.ended)
 		return w
@@ -55,7 +55,7 @@ func (s *Store) wake() {
 	}
 }
 
-func (w *watch) C() <-chan catalog.Changes { return w.c }
+func (w *watch) C() <-chan kvstore.Changes { return w.c }
 
 func (w *watch) Err() error {
 	w.mu.Lock()
@@ -95,7 +95,7 @@ func (w *watch) pump(ctx context.Context) {
 			w.fail(err)
 			return
 		}
-		var out chan catalog.Changes
+		var out chan kvstore.Changes
 		if len(ch.Events) > 0 {
 			out = w.c
 		}
@@ -116,16 +116,16 @@ func (w *watch) pump(ctx context.Context) {
 }
 
 // collect gathers the prefix's events that were not delivered yet.
-func (w *watch) collect() (catalog.Changes, error) {
+func (w *watch) collect() (kvstore.Changes, error) {
 	w.s.mu.Lock()
 	defer w.s.mu.Unlock()
 	if w.next < w.s.compacted {
-		return catalog.Changes{}, catalog.ErrCompacted
+		return kvstore.Changes{}, kvstore.ErrCompacted
 	}
 	if w.next > w.s.revision+1 {
-		return catalog.Changes{}, catalog.ErrFuture
+		return kvstore.Changes{}, kvstore.ErrFuture
 	}
-	ch := catalog.Changes{Revision: w.s.revision}
+	ch := kvstore.Changes{Revision: w.s.revision}
 	from := max(w.next, w.quiet+1)
 	first := sort.Search(len(w.s.log), func(i int) bool { return w.s.log[i].KV.Mod >= from })
 	for _, e := range w.s.log[first:] {

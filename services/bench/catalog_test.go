@@ -19,6 +19,7 @@ import (
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/meta/etcdkv"
+	"github.com/varve-io/varve/meta/kvstore"
 )
 
 var filledStreams = flag.Int("filled", 10_000_000, "number of streams in BenchmarkFilledCatalog")
@@ -158,7 +159,7 @@ func (r *millionRun) openCatalog() *etcdkv.Store {
 func (r *millionRun) countKeys() (n int) {
 	store := r.openCatalog()
 	defer func() { r.must(store.Close()) }()
-	for q := (catalog.RangeRequest{}); ; {
+	for q := (kvstore.RangeRequest{}); ; {
 		page, err := store.Range(r.b.Context(), q)
 		r.must(err)
 		n += len(page.Items)

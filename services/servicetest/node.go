@@ -12,6 +12,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/meta/kvstore"
 	"github.com/varve-io/varve/meta/memkv"
 	"github.com/varve-io/varve/services/internal/base/run"
 	"github.com/varve-io/varve/services/internal/broker"
@@ -30,7 +31,7 @@ import (
 
 // World is what outlives a node's process. Zero fields are made anew.
 type World struct {
-	KV     catalog.KV    // default an in-memory store
+	KV     kvstore.KV    // default an in-memory store
 	Bucket bucket.Bucket // default one in memory; [Node.Faults] wraps it
 	FS     vfs.FS        // default an in-memory disk
 	Dir    string        // the data directory; default "data/varve"

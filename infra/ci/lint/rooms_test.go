@@ -39,14 +39,15 @@ var rooms = []room{
 	{path: "wal", may: []string{"meta", "meta/entry", "wal/frame", "wal/vfs/..."}, tests: []string{"sdk/batch"}},
 	{path: "meta/internal/readscope"},
 	{path: "meta/internal/rowpage", may: []string{"meta", "meta/crc"}},
-	{path: "meta/catalog", may: []string{"meta", "meta/entry", "meta/internal/..."}, tests: []string{"meta/memkv", "meta/etcdkv"}},
+	{path: "meta/kvstore", may: []string{"meta"}},
+	{path: "meta/catalog", may: []string{"meta/kvstore/...", "meta", "meta/entry", "meta/internal/..."}, tests: []string{"meta/memkv", "meta/etcdkv"}},
 	{path: "tiering/segment", may: []string{"meta", "meta/entry", "sdk/batch"}},
 	{path: "tiering/pack", may: []string{"meta", "meta/entry", "tiering/segment"}, tests: []string{"sdk/batch"}},
 	{path: "sdk", may: []string{"sdk/proto/...", "sdk/batch", "sdk/link"}, tests: []string{"infra/testkit/server"}},
 	{path: "sdk/example", tests: []string{"sdk/..."}},
 
-	{path: "meta/etcdkv", may: []string{"meta", "meta/catalog/...", "meta/internal/readscope"}, tests: []string{"infra/testkit/disk"}},
-	{path: "meta/memkv", may: []string{"meta", "meta/catalog/..."}},
+	{path: "meta/etcdkv", may: []string{"meta", "meta/kvstore/...", "meta/internal/readscope"}, tests: []string{"meta/catalog", "infra/testkit/disk"}},
+	{path: "meta/memkv", may: []string{"meta", "meta/kvstore/..."}},
 	{path: "tiering/diskcache"},
 	{path: "tiering/internal/download", may: []string{"tiering/internal/stall", "meta", "sdk/batch", "tiering/bucket", "tiering/diskcache"}},
 	{path: "tiering/packindex", may: []string{"tiering/internal/download", "tiering/internal/stall", "meta", "tiering/bucket", "tiering/pack"}},
@@ -208,6 +209,9 @@ var serviceTools = []string{"services/internal/base/problem", "services/internal
 // tools are what the tests of every room may use.
 var tools = []string{"infra/testkit/middlebox", "infra/testkit/loopback", "infra/testkit/leak", "infra/testkit/golden", "loadtest/cluster"}
 
+// catalogTypes declare types and errors of the catalog's API. A package that may import the catalog may import them too.
+var catalogTypes = []string{"meta/kvstore"}
+
 // fakes are the stand-ins and real servers that tests of the upper rooms use.
 var fakes = []string{"wal/vfs/...", "meta/memkv", "meta/etcdkv", "tiering/bucket/...", "infra/store/minio", "services/servicetest", "services/internal/node", "services/internal/test/nodetest", "services/servicetest/brokertest"}
 
@@ -302,6 +306,9 @@ func allowed(from, to string, test bool) bool {
 	}
 	if to == textFiles && (within(from, "sdk") || within(from, "services") || within(from, "loadtest")) {
 		return true
+	}
+	if slices.Contains(catalogTypes, to) && within(from, "services") {
+		to = "meta/catalog"
 	}
 	if roomOf(to) == r {
 		return sameRoom(r, from, to, test)

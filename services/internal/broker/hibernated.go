@@ -18,7 +18,7 @@ type hibernatedStates = *ttlcache.Cache[rowRevision, *replica.State]
 
 type rowRevision struct {
 	id       meta.ShardID
-	revision catalog.Revision
+	revision meta.Revision
 }
 
 func newHibernatedStates() hibernatedStates {

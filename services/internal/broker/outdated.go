@@ -15,7 +15,7 @@ import (
 const compareTimeout = 10 * time.Second
 
 // compareWithCatalog makes sure that the catalog is not older than the log, before any replica is used.
-func (b *Broker) compareWithCatalog(ctx context.Context, found *replay, assigned []catalog.ShardRow) (recovered catalog.Revision, _ error) {
+func (b *Broker) compareWithCatalog(ctx context.Context, found *replay, assigned []catalog.ShardRow) (recovered meta.Revision, _ error) {
 	log := outdated.Log{Self: b.self, Replicas: make(map[meta.ShardID]outdated.Position, len(found.shards)), Assigned: assigned}
 	for _, r := range found.shards {
 		log.Replicas[r.id] = outdated.Position{Lineage: r.state.Lineage(), Epoch: r.state.Promise()}
@@ -26,7 +26,7 @@ func (b *Broker) compareWithCatalog(ctx context.Context, found *replay, assigned
 // rewindCheck notices an external etcd that is restored while the broker runs. It belongs to the catalog's watch.
 type rewindCheck struct {
 	b    *Broker
-	head catalog.Revision // The journal's head at the last full read. A restore may raise the revision, but not this.
+	head meta.Revision // The journal's head at the last full read. A restore may raise the revision, but not this.
 }
 
 // afterFullRead compares the catalog with the bucket if it has gone back. A proof is stored in the catalog, and so

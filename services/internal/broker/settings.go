@@ -25,7 +25,7 @@ type settingsWatch struct {
 }
 
 // followSettings starts the watch after a revision at which no stream had been read yet.
-func (b *Broker) followSettings(after catalog.Revision) {
+func (b *Broker) followSettings(after meta.Revision) {
 	w := &settingsWatch{b: b, reloads: job.NewQueue(job.QueueOptions{
 		Name: job.Settings, Workers: 4, Retry: job.Backoff{First: time.Second, Max: 5 * time.Second}, Patience: 2 * time.Hour,
 	})}

@@ -44,7 +44,7 @@ type shard struct {
 	gone     error             // why the shard is no more; nil while it is
 	row      placing           // of the newest row that was read
 	settings streamFacts       // as last read; zero before the first leadership
-	streamAt catalog.Revision  // of the row that they come from; 0 at rest
+	streamAt meta.Revision     // of the row that they come from; 0 at rest
 	alarm    error             // the last alarm
 
 	corruption *corruption // nil unless entries in the log are unreadable

@@ -13,6 +13,7 @@ import (
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/meta/etcdkv"
+	"github.com/varve-io/varve/meta/kvstore"
 	"github.com/varve-io/varve/services/internal/base/job"
 	"github.com/varve-io/varve/services/internal/base/limit/memory"
 	"github.com/varve-io/varve/services/internal/base/run"
@@ -41,7 +42,7 @@ type Options struct {
 
 	// KV, Bucket, FS and Now replace the catalog's store, the bucket, the log's file system and
 	// the wall clock. Nil means the one that Config names. The caller closes KV and Bucket.
-	KV     catalog.KV
+	KV     kvstore.KV
 	Bucket bucket.Bucket
 	FS     vfs.FS
 	Now    func() time.Time

@@ -4,8 +4,8 @@ import (
 	"context"
 	"net/http"
 
-	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/meta/etcdkv"
+	"github.com/varve-io/varve/meta/kvstore"
 	"github.com/varve-io/varve/services/internal/api/adminapi"
 	"github.com/varve-io/varve/services/internal/api/facade"
 	"github.com/varve-io/varve/services/internal/base/job"
@@ -16,8 +16,8 @@ import (
 
 // CatalogStore is what [Serve] needs of the catalog's store. [etcdkv.Store] documents the methods.
 type CatalogStore interface {
-	catalog.KV
-	catalog.RangeComparer
+	kvstore.KV
+	kvstore.RangeComparer
 	adminapi.CatalogMembers
 	Stats() (etcdkv.Stats, bool)
 	Failed() <-chan struct{}

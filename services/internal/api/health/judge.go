@@ -42,7 +42,7 @@ func (e *evidence) unchangedSince(before *evidence) bool {
 // witness is a registered broker, with its report or the error of asking for it.
 type witness struct {
 	storage    meta.StorageID
-	registered catalog.Revision // of the broker's row, which is written again after every absence
+	registered meta.Revision // of the broker's row, which is written again after every absence
 	report     Report
 	err        error
 }

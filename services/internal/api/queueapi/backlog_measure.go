@@ -52,7 +52,7 @@ func (v *backlogView) selects(stream meta.StreamName) (best meta.BrokerID) {
 type streamBacklog struct {
 	shards    []catalog.ShardRow
 	internal  map[meta.StreamName][]catalog.ShardRow // One entry for each queue.
-	queueSet  catalog.Revision                       // It changes when a queue is created or deleted.
+	queueSet  meta.Revision                          // It changes when a queue is created or deleted.
 	compacted bool
 
 	readings map[meta.ShardID]shardReading
@@ -66,7 +66,7 @@ type shardReading struct {
 	queues map[string]queue.ShardStatus
 
 	epoch              meta.Epoch
-	revision, queueSet catalog.Revision
+	revision, queueSet meta.Revision
 	until              meta.Micros // It holds until then, unless those revisions change.
 	estimates          int         // How many readings in a row were estimates.
 }

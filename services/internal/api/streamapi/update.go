@@ -75,7 +75,7 @@ func (s Streams) Reconfigure(ctx context.Context, by api.Caller, r ReconfigureRe
 
 // storeConfig changes and writes the row of a stream, unless another request has changed it.
 func (s Streams) storeConfig(ctx context.Context, by api.Caller, row catalog.StreamRow, r ReconfigureRequest) (catalog.StreamRow, error) {
-	if r.Revision != nil && catalog.Revision(*r.Revision) != row.Revision {
+	if r.Revision != nil && meta.Revision(*r.Revision) != row.Revision {
 		return row, meta.Errorf(meta.ErrConflict, "stream %s is at revision %d, not %d: read it again", row.Name, row.Revision, *r.Revision)
 	}
 	config, err := r.Change(row.Config)

@@ -113,7 +113,7 @@ func (b *balancer) inService(here []catalog.BrokerRow) []catalog.BrokerRow {
 
 // awaitChange waits until a shard's row, a registration or a broker's fitness changes. Nothing
 // else can end the wait for an absent broker, so there is no need to poll.
-func (b *balancer) awaitChange(ctx, verdict context.Context, after catalog.Revision) {
+func (b *balancer) awaitChange(ctx, verdict context.Context, after meta.Revision) {
 	ctx, cancel := context.WithCancel(ctx)
 	var watching sync.WaitGroup
 	watching.Go(func() {

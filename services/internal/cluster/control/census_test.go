@@ -9,18 +9,19 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/meta/kvstore"
 	"github.com/varve-io/varve/services/internal/cluster/control"
 	"github.com/varve-io/varve/services/internal/cluster/load"
 )
 
 // listedRows counts the rows of long listings, which are those of shards.
 type listedRows struct {
-	catalog.KV
+	kvstore.KV
 	atomic.Int64
 	listings atomic.Int64 // Of any length.
 }
 
-func (l *listedRows) Range(ctx context.Context, r catalog.RangeRequest) (catalog.Page, error) {
+func (l *listedRows) Range(ctx context.Context, r kvstore.RangeRequest) (kvstore.Page, error) {
 	l.listings.Add(1)
 	p, err := l.KV.Range(ctx, r)
 	if len(p.Items) > 10 {

@@ -115,7 +115,7 @@ func New(opt Options) *Controller {
 }
 
 // Run campaigns, and controls while elected, until ctx ends (nil) or the session's
-// lease does (catalog.ErrLease: register anew, and run a new controller). With a
+// lease does (kvstore.ErrLease: register anew, and run a new controller). With a
 // format level that this program can't write it returns meta.ErrFormatLevel.
 func (c *Controller) Run(ctx context.Context) error {
 	log := c.opt.Logger

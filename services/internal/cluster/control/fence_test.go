@@ -11,18 +11,19 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/meta/kvstore"
 	"github.com/varve-io/varve/meta/memkv"
 	"github.com/varve-io/varve/services/internal/cluster/control"
 )
 
 // grants hooks into the transactions that write shards' rows.
 type grants struct {
-	catalog.KV
+	kvstore.KV
 	before func()
 }
 
-func (g *grants) Commit(ctx context.Context, t catalog.Transaction) (catalog.Result, error) {
-	if slices.ContainsFunc(t.Then, func(op catalog.Op) bool { return strings.HasPrefix(op.Key, "shards/") }) {
+func (g *grants) Commit(ctx context.Context, t kvstore.Transaction) (kvstore.Result, error) {
+	if slices.ContainsFunc(t.Then, func(op kvstore.Op) bool { return strings.HasPrefix(op.Key, "shards/") }) {
 		g.before()
 		ctx = context.WithoutCancel(ctx) // it is on its way, whatever the sender learns meanwhile
 	}

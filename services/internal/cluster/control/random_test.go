@@ -13,12 +13,13 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/meta/kvstore"
 	"github.com/varve-io/varve/services/internal/cluster/control"
 )
 
 // flaky loses requests and answers of transactions, and delivers some much later.
 type flaky struct {
-	catalog.KV
+	kvstore.KV
 	mu     sync.Mutex
 	chance *rand.Rand
 	late   *sync.WaitGroup // of the world
@@ -30,23 +31,23 @@ func (f *flaky) draw(n int) int {
 	return f.chance.IntN(n)
 }
 
-func (f *flaky) Commit(ctx context.Context, t catalog.Transaction) (catalog.Result, error) {
+func (f *flaky) Commit(ctx context.Context, t kvstore.Transaction) (kvstore.Result, error) {
 	lost := meta.Errorf(meta.ErrUnknown, "the answer was lost")
 	switch f.draw(30) {
 	case 0:
-		return catalog.Result{}, lost
+		return kvstore.Result{}, lost
 	case 1:
 		_, _ = f.KV.Commit(ctx, t)
-		return catalog.Result{}, lost
+		return kvstore.Result{}, lost
 	case 2:
 		delay := time.Duration(f.draw(20_000)) * time.Millisecond
 		f.late.Go(func() {
 			time.Sleep(delay)
 			_, _ = f.KV.Commit(context.WithoutCancel(ctx), t)
 		})
-		return catalog.Result{}, lost
+		return kvstore.Result{}, lost
 	case 3:
-		return catalog.Result{}, meta.Errorf(meta.ErrUnavailable, "no connection")
+		return kvstore.Result{}, meta.Errorf(meta.ErrUnavailable, "no connection")
 	}
 	return f.KV.Commit(ctx, t)
 }

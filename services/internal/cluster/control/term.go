@@ -8,6 +8,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/meta/kvstore"
 	"github.com/varve-io/varve/services/internal/base/job"
 )
 
@@ -53,7 +54,7 @@ func (t *term) follow(ctx context.Context, name string, step func(context.Contex
 }
 
 // untilRegistered returns an await that ends like [term.registered], or nil if there is no time to wait.
-func (t *term) untilRegistered(verdict context.Context, at catalog.Revision, most time.Duration) await {
+func (t *term) untilRegistered(verdict context.Context, at meta.Revision, most time.Duration) await {
 	if most <= 0 {
 		return nil
 	}
@@ -62,7 +63,7 @@ func (t *term) untilRegistered(verdict context.Context, at catalog.Revision, mos
 
 // registered waits for registrations to change after a revision, at most so long, and
 // only until verdict ends.
-func (t *term) registered(ctx, verdict context.Context, at catalog.Revision, most time.Duration) error {
+func (t *term) registered(ctx, verdict context.Context, at meta.Revision, most time.Duration) error {
 	wait, cancel := context.WithTimeout(ctx, most)
 	defer cancel()
 	defer context.AfterFunc(verdict, cancel)()
@@ -89,7 +90,7 @@ func (t *term) grant(ctx context.Context, row catalog.ShardRow, to catalog.Broke
 
 // final errors end a controller, or its election.
 func final(err error) bool {
-	return is(err, catalog.ErrDeposed, catalog.ErrLease, catalog.ErrClosed, meta.ErrFormatLevel)
+	return is(err, catalog.ErrDeposed, kvstore.ErrLease, kvstore.ErrClosed, meta.ErrFormatLevel)
 }
 
 // holdsUp reports errors that concern more than the shard they came with.

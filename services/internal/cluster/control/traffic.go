@@ -85,7 +85,7 @@ func (d *skewDetector) noteMoves(now time.Time) {
 
 // awaitSkew samples the traffic until it calls for a plan, or until a registration or a broker's
 // fitness changes. It reads no row of the catalog.
-func (b *balancer) awaitSkew(ctx, verdict context.Context, after catalog.Revision, brokers []catalog.BrokerRow) error {
+func (b *balancer) awaitSkew(ctx, verdict context.Context, after meta.Revision, brokers []catalog.BrokerRow) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	watched := make(chan error, 1)

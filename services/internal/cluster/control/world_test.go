@@ -12,6 +12,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/meta/kvstore"
 	"github.com/varve-io/varve/meta/memkv"
 	"github.com/varve-io/varve/services/internal/cluster/control"
 )
@@ -56,7 +57,7 @@ func newWorld(t *testing.T, opt control.Options) *world {
 	return w
 }
 
-func (w *world) open(kv catalog.KV, twins catalog.Twins) *catalog.Catalog {
+func (w *world) open(kv kvstore.KV, twins catalog.Twins) *catalog.Catalog {
 	cat, err := catalog.Open(w.t.Context(), kv, catalog.Options{Twins: twins})
 	if err != nil {
 		w.t.Fatal(err)
@@ -119,7 +120,7 @@ func (n *node) control(cat *catalog.Catalog) {
 	n.w.t.Cleanup(cancel)
 	controller := control.New(opt) // It copies the session, which drain changes.
 	n.w.tasks.Go(func() {
-		if err := controller.Run(ctx); err != nil && !errors.Is(err, catalog.ErrLease) {
+		if err := controller.Run(ctx); err != nil && !errors.Is(err, kvstore.ErrLease) {
 			n.w.t.Errorf("controller on %s: %v", n.row.ID, err)
 		}
 	})
@@ -189,21 +190,21 @@ func led(rows []catalog.ShardRow, by *node) (all []catalog.ShardRow) {
 
 // counted counts what is asked of a store.
 type counted struct {
-	catalog.KV
+	kvstore.KV
 	commits, reads atomic.Int64
 }
 
-func (c *counted) Get(ctx context.Context, key string) (catalog.KeyValue, bool, catalog.Revision, error) {
+func (c *counted) Get(ctx context.Context, key string) (kvstore.KeyValue, bool, meta.Revision, error) {
 	c.reads.Add(1)
 	return c.KV.Get(ctx, key)
 }
 
-func (c *counted) Range(ctx context.Context, r catalog.RangeRequest) (catalog.Page, error) {
+func (c *counted) Range(ctx context.Context, r kvstore.RangeRequest) (kvstore.Page, error) {
 	c.reads.Add(1)
 	return c.KV.Range(ctx, r)
 }
 
-func (c *counted) Commit(ctx context.Context, t catalog.Transaction) (catalog.Result, error) {
+func (c *counted) Commit(ctx context.Context, t kvstore.Transaction) (kvstore.Result, error) {
 	c.commits.Add(1)
 	return c.KV.Commit(ctx, t)
 }

@@ -33,7 +33,7 @@ type stored struct {
 }
 
 // readVerdict takes a value that it cannot decode for an empty verdict, which the next one replaces.
-func readVerdict(ctx context.Context, c *catalog.Catalog) (Verdict, catalog.Revision, error) {
+func readVerdict(ctx context.Context, c *catalog.Catalog) (Verdict, meta.Revision, error) {
 	value, revision, err := c.BrokersHandle().Fitness(ctx)
 	if err != nil {
 		return nil, 0, err

@@ -9,6 +9,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/meta/kvstore"
 	"github.com/varve-io/varve/services/internal/base/job"
 	"github.com/varve-io/varve/services/internal/base/run"
 )
@@ -109,7 +110,7 @@ func (r *Registry) holdLease(ctx context.Context, session *catalog.Session) erro
 			return ctx.Err()
 		case err = <-results:
 			inFlight--
-			if errors.Is(err, catalog.ErrLease) {
+			if errors.Is(err, kvstore.ErrLease) {
 				r.opts.Host.LeaseLost()
 				return err
 			}

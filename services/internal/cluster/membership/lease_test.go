@@ -10,6 +10,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/meta/kvstore"
 	"github.com/varve-io/varve/meta/memkv"
 	"github.com/varve-io/varve/services/internal/base/job"
 	"github.com/varve-io/varve/services/internal/base/run"
@@ -18,11 +19,11 @@ import (
 
 // slowRenewals delays the answer to each renewal.
 type slowRenewals struct {
-	catalog.KV
+	kvstore.KV
 	delay time.Duration
 }
 
-func (k slowRenewals) KeepAlive(ctx context.Context, id catalog.LeaseID) error {
+func (k slowRenewals) KeepAlive(ctx context.Context, id kvstore.LeaseID) error {
 	if err := k.KV.KeepAlive(ctx, id); err != nil {
 		return err
 	}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/meta/kvstore"
 	"github.com/varve-io/varve/services/internal/base/job"
 	"github.com/varve-io/varve/services/internal/base/run"
 )
@@ -98,7 +99,7 @@ func (r *Registry) Join(ctx context.Context, group *run.Group) error {
 	err := run.RetryAtStart(ctx, func() (err error) {
 		session, err = r.register(ctx)
 		return err
-	}, catalog.ErrLease, meta.ErrConflict)
+	}, kvstore.ErrLease, meta.ErrConflict)
 	if err == nil {
 		err = r.readAbsent(ctx)
 	}

@@ -9,17 +9,18 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/meta/kvstore"
 	"github.com/varve-io/varve/meta/memkv"
 	"github.com/varve-io/varve/services/internal/cluster/membership"
 )
 
 // slowKV delays the answer to one listing by a second.
 type slowKV struct {
-	catalog.KV
+	kvstore.KV
 	armed atomic.Bool
 }
 
-func (k *slowKV) Range(ctx context.Context, r catalog.RangeRequest) (catalog.Page, error) {
+func (k *slowKV) Range(ctx context.Context, r kvstore.RangeRequest) (kvstore.Page, error) {
 	if k.armed.Swap(false) {
 		defer time.Sleep(time.Second)
 	}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/meta/kvstore"
 	"github.com/varve-io/varve/meta/memkv"
 )
 
@@ -26,11 +27,11 @@ type fixture struct {
 
 // hookedKV calls afterGet between a read and its answer.
 type hookedKV struct {
-	catalog.KV
+	kvstore.KV
 	afterGet func()
 }
 
-func (kv *hookedKV) Get(ctx context.Context, key string) (catalog.KeyValue, bool, catalog.Revision, error) {
+func (kv *hookedKV) Get(ctx context.Context, key string) (kvstore.KeyValue, bool, meta.Revision, error) {
 	defer kv.afterGet()
 	return kv.KV.Get(ctx, key)
 }

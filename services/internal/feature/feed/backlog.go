@@ -292,14 +292,14 @@ func isGone(err error) bool {
 
 // sweep is how far the sources of a restored feed have been examined. Another broker would begin again.
 type sweep struct {
-	note    catalog.Revision
+	note    meta.Revision
 	config  *catalog.FeedConfig
 	pattern int
 	after   string
 }
 
 // sweepPage adds notes for some hibernating sources that are behind, and reports whether it has seen the last.
-func (f *feed) sweepPage(ctx context.Context, note catalog.Revision) (finished bool, _ error) {
+func (f *feed) sweepPage(ctx context.Context, note meta.Revision) (finished bool, _ error) {
 	at, config := &f.sweep, f.config.Load()
 	patterns := config.List()
 	if at.note != note || at.config != config {

@@ -72,7 +72,7 @@ func (p *Purges) Run(ctx context.Context) error {
 	if !p.AwaitUse(ctx) {
 		return nil
 	}
-	var at catalog.Revision
+	var at meta.Revision
 	markLoaded := sync.OnceFunc(func() { close(p.loaded) })
 	return job.Periodic{
 		Name: job.Feeds, Spacing: time.Second, Retry: job.Constant(time.Second),

@@ -13,6 +13,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/meta/kvstore"
 	"github.com/varve-io/varve/meta/memkv"
 	"github.com/varve-io/varve/tiering"
 	"github.com/varve-io/varve/tiering/bucket"
@@ -21,7 +22,7 @@ import (
 )
 
 // joined returns a backend that has tried to join a cluster. It is stopped when the test ends.
-func joined(t *testing.T, kv catalog.KV, b bucket.Bucket, change ...func(*Backend)) (*Backend, error) {
+func joined(t *testing.T, kv kvstore.KV, b bucket.Bucket, change ...func(*Backend)) (*Backend, error) {
 	n := joining(t, b)
 	t.Cleanup(func() { _ = n.stop(t) })
 	for _, f := range change {
@@ -30,7 +31,7 @@ func joined(t *testing.T, kv catalog.KV, b bucket.Bucket, change ...func(*Backen
 	return n, n.joinWith(t.Context(), kv)
 }
 
-func mustJoin(t *testing.T, kv catalog.KV, b bucket.Bucket, change ...func(*Backend)) *Backend {
+func mustJoin(t *testing.T, kv kvstore.KV, b bucket.Bucket, change ...func(*Backend)) *Backend {
 	t.Helper()
 	n, err := joined(t, kv, b, change...)
 	if err != nil {
@@ -95,9 +96,9 @@ func (listsNothing) List(context.Context, string, string) iter.Seq2[bucket.Info,
 }
 
 func TestBucketIsRecognizedByItsClaim(t *testing.T) {
-	for name, create := range map[string]func(*testing.T, catalog.KV, bucket.Bucket){
-		"created by this release": func(t *testing.T, kv catalog.KV, b bucket.Bucket) { mustJoin(t, kv, b) },
-		"created by the first release": func(t *testing.T, kv catalog.KV, b bucket.Bucket) {
+	for name, create := range map[string]func(*testing.T, kvstore.KV, bucket.Bucket){
+		"created by this release": func(t *testing.T, kv kvstore.KV, b bucket.Bucket) { mustJoin(t, kv, b) },
+		"created by the first release": func(t *testing.T, kv kvstore.KV, b bucket.Bucket) {
 			cluster, err := catalog.Initialize(t.Context(), kv, catalog.Cluster{ID: meta.ClusterID{1}, Generation: 1, Level: 1})
 			if err != nil {
 				t.Fatal(err)

@@ -11,7 +11,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/varve-io/varve/meta"
-	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/meta/kvstore"
 	"github.com/varve-io/varve/meta/memkv"
 	"github.com/varve-io/varve/services/internal/base/run"
 	"github.com/varve-io/varve/tiering/bucket"
@@ -29,7 +29,7 @@ func joining(t *testing.T, b bucket.Bucket) *Backend {
 	return n
 }
 
-func (b *Backend) joinWith(ctx context.Context, kv catalog.KV) error {
+func (b *Backend) joinWith(ctx context.Context, kv kvstore.KV) error {
 	b.KV = kv
 	return b.join(ctx)
 }

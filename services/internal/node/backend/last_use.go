@@ -9,7 +9,6 @@ import (
 	"sync/atomic"
 
 	"github.com/varve-io/varve/meta"
-	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/services/internal/recovery/outdated"
 	"github.com/varve-io/varve/tiering/bucket"
 	"github.com/varve-io/varve/tiering/pack"
@@ -73,7 +72,7 @@ func (r *useRecorder) accept() {
 }
 
 func (r *useRecorder) Put(ctx context.Context, key string, body bucket.Body, o bucket.PutOptions) (bucket.Info, error) {
-	before := catalog.Revision(r.revision.Load())
+	before := meta.Revision(r.revision.Load())
 	info, err := r.Bucket.Put(ctx, key, body, o)
 	if err != nil {
 		return info, err

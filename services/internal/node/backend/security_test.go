@@ -15,8 +15,8 @@ import (
 
 	"github.com/varve-io/varve/infra/testkit/loopback"
 	"github.com/varve-io/varve/meta"
-	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/meta/etcdkv"
+	"github.com/varve-io/varve/meta/kvstore"
 	"github.com/varve-io/varve/services/internal/base/run"
 	"github.com/varve-io/varve/services/internal/security/certs"
 )
@@ -60,7 +60,7 @@ func TestCatalogWithTLS(t *testing.T) {
 		t.Helper()
 		b := prepare(name, mode)
 		check(b.OpenKV(t.Context()))
-		_, err := b.KV.Commit(t.Context(), catalog.Transaction{Then: []catalog.Op{{Key: "k", Value: []byte(name)}}})
+		_, err := b.KV.Commit(t.Context(), kvstore.Transaction{Then: []kvstore.Op{{Key: "k", Value: []byte(name)}}})
 		check(err)
 	}
 	wantMembers := func(asked, scheme string, n int) {

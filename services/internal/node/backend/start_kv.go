@@ -9,7 +9,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/varve-io/varve/meta"
-	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/meta/kvstore"
 	"github.com/varve-io/varve/services/internal/base/run"
 )
 
@@ -28,17 +28,17 @@ func (b *Backend) Starting(ctx context.Context, open func(context.Context) error
 
 // startKV repeats the calls that have the context of [Backend.Starting], and passes all others on.
 type startKV struct {
-	catalog.KV
+	kvstore.KV
 	seen *atomic.Int64 // the newest revision in any answer
 }
 
-func (k startKV) see(revision catalog.Revision) {
+func (k startKV) see(revision meta.Revision) {
 	if seen := k.seen.Load(); int64(revision) > seen {
 		k.seen.CompareAndSwap(seen, int64(revision)) // After a race it is lower than it could be, which is safe.
 	}
 }
 
-func (k startKV) Get(ctx context.Context, key string) (kv catalog.KeyValue, found bool, at catalog.Revision, err error) {
+func (k startKV) Get(ctx context.Context, key string) (kv kvstore.KeyValue, found bool, at meta.Revision, err error) {
 	err = run.RetryAtStart(ctx, func() error {
 		kv, found, at, err = k.KV.Get(ctx, key)
 		return err
@@ -47,7 +47,7 @@ func (k startKV) Get(ctx context.Context, key string) (kv catalog.KeyValue, foun
 	return kv, found, at, err
 }
 
-func (k startKV) Range(ctx context.Context, r catalog.RangeRequest) (page catalog.Page, err error) {
+func (k startKV) Range(ctx context.Context, r kvstore.RangeRequest) (page kvstore.Page, err error) {
 	err = run.RetryAtStart(ctx, func() error {
 		page, err = k.KV.Range(ctx, r)
 		return err
@@ -57,12 +57,12 @@ func (k startKV) Range(ctx context.Context, r catalog.RangeRequest) (page catalo
 }
 
 func (k startKV) ComparesRanges() bool {
-	r, ok := k.KV.(catalog.RangeComparer)
+	r, ok := k.KV.(kvstore.RangeComparer)
 	return ok && r.ComparesRanges()
 }
 
 // Lease may leave unused leases behind, which expire.
-func (k startKV) Lease(ctx context.Context, ttl time.Duration) (id catalog.LeaseID, err error) {
+func (k startKV) Lease(ctx context.Context, ttl time.Duration) (id kvstore.LeaseID, err error) {
 	err = run.RetryAtStart(ctx, func() error {
 		id, err = k.KV.Lease(ctx, ttl)
 		return err
@@ -72,7 +72,7 @@ func (k startKV) Lease(ctx context.Context, ttl time.Duration) (id catalog.Lease
 
 // Commit also repeats a transaction whose answer was lost. If that was applied, the repetition looks like a lost
 // race. Every write of a start then reads again and accepts its own result, as it must after a crash.
-func (k startKV) Commit(ctx context.Context, t catalog.Transaction) (result catalog.Result, err error) {
+func (k startKV) Commit(ctx context.Context, t kvstore.Transaction) (result kvstore.Result, err error) {
 	var unknown error
 	err = run.RetryAtStart(ctx, func() error {
 		if result, err = k.KV.Commit(ctx, t); errors.Is(err, meta.ErrUnknown) {

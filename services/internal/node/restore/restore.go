@@ -10,7 +10,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/varve-io/varve/meta"
-	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/meta/kvstore"
 	"github.com/varve-io/varve/services/internal/base/run"
 	"github.com/varve-io/varve/services/internal/node/backend"
 	"github.com/varve-io/varve/services/internal/recovery/planner"
@@ -49,7 +49,7 @@ type Options struct {
 
 	// KV, Bucket and SourceBucket, if set, replace the catalog and the bucket that Config names,
 	// and the bucket that From names. The caller closes them.
-	KV                   catalog.KV
+	KV                   kvstore.KV
 	Bucket, SourceBucket bucket.Bucket
 	// SurvivingBucket, if set, replaces the bucket from which a backup copy says that it was made.
 	SurvivingBucket bucket.Bucket

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/varve-io/varve/meta"
-	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/meta/kvstore"
 	"github.com/varve-io/varve/sdk"
 	"github.com/varve-io/varve/sdk/batch"
 	"github.com/varve-io/varve/services/internal/api"
@@ -121,7 +121,7 @@ func TestACorruptShardRowDoesNotKeepAnotherTopicsReplacedValues(t *testing.T) {
 		}
 		w.Advance(time.Minute)
 		w.AwaitHibernation(ids...)
-		_, err := w.KV.Commit(t.Context(), catalog.Transaction{Then: []catalog.Op{{Key: "shards/" + ids[1].Key(), Value: []byte("corrupt")}}})
+		_, err := w.KV.Commit(t.Context(), kvstore.Transaction{Then: []kvstore.Op{{Key: "shards/" + ids[1].Key(), Value: []byte("corrupt")}}})
 		w.Must(err)
 		resume()
 		w.Within(5*time.Minute, "the replaced value is gone", func() bool { return !w.bucketHas("t-replaced") })

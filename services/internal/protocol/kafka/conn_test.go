@@ -11,7 +11,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/kvstore"
 	"github.com/varve-io/varve/services/internal/api/adminapi"
 	"github.com/varve-io/varve/services/internal/base/limit/quota"
 	"github.com/varve-io/varve/services/internal/node"
@@ -246,7 +247,7 @@ type panickingKV struct {
 	armed *atomic.Bool
 }
 
-func (kv panickingKV) Get(ctx context.Context, key string) (catalog.KeyValue, bool, catalog.Revision, error) {
+func (kv panickingKV) Get(ctx context.Context, key string) (kvstore.KeyValue, bool, meta.Revision, error) {
 	if kv.armed.Load() && strings.Contains(key, "defect") {
 		panic("injected")
 	}

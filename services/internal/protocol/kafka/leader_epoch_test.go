@@ -6,7 +6,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/varve-io/varve/meta"
-	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/meta/kvstore"
 	"github.com/varve-io/varve/sdk/batch"
 	"github.com/varve-io/varve/services/internal/node/restore"
 	"github.com/varve-io/varve/services/internal/protocol/kafka"
@@ -166,7 +166,7 @@ func TestTheCutsOfEarlierRestoresAreFoundInTheRecords(t *testing.T) {
 			w.Append(id, "lost")
 			epochs = append(epochs, w.dial(w.Nodes[0]).epochAfterReading(kept))
 			w = w.restoredFromBucket("")
-			_, err := w.KV.Commit(t.Context(), catalog.Transaction{Then: []catalog.Op{{Key: "cuts/" + id.Key(), Value: []byte(`{"level":1,"lineage":1,"cuts":[]}`)}}})
+			_, err := w.KV.Commit(t.Context(), kvstore.Transaction{Then: []kvstore.Op{{Key: "cuts/" + id.Key(), Value: []byte(`{"level":1,"lineage":1,"cuts":[]}`)}}})
 			w.Must(err)
 			c := w.dial(w.Nodes[0])
 			c.epochAbove(epochs[len(epochs)-1])

@@ -12,6 +12,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/meta/kvstore"
 	"github.com/varve-io/varve/services/internal/api"
 	"github.com/varve-io/varve/services/internal/api/streamapi"
 	"github.com/varve-io/varve/services/internal/node"
@@ -184,7 +185,7 @@ func TestARestoreKeepsTopicIDsAndAZoneIsARack(t *testing.T) {
 // smallPages makes every listing of a catalog take many pages.
 type smallPages struct{ node.CatalogStore }
 
-func (s smallPages) Range(ctx context.Context, r catalog.RangeRequest) (catalog.Page, error) {
+func (s smallPages) Range(ctx context.Context, r kvstore.RangeRequest) (kvstore.Page, error) {
 	if r.Limit > 0 {
 		r.Limit = min(r.Limit, 3)
 	}
@@ -231,16 +232,16 @@ func (s *severable) wrap(kv node.CatalogStore) node.CatalogStore {
 
 var errSevered = meta.Errorf(meta.ErrUnavailable, "the catalog is unreachable")
 
-func (s *severable) KeepAlive(ctx context.Context, id catalog.LeaseID) error {
+func (s *severable) KeepAlive(ctx context.Context, id kvstore.LeaseID) error {
 	if s.cut.Load() {
 		return errSevered
 	}
 	return s.CatalogStore.KeepAlive(ctx, id)
 }
 
-func (s *severable) Range(ctx context.Context, r catalog.RangeRequest) (catalog.Page, error) {
+func (s *severable) Range(ctx context.Context, r kvstore.RangeRequest) (kvstore.Page, error) {
 	if s.cut.Load() {
-		return catalog.Page{}, errSevered
+		return kvstore.Page{}, errSevered
 	}
 	return s.CatalogStore.Range(ctx, r)
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/meta/kvstore"
 	"github.com/varve-io/varve/sdk/batch"
 	"github.com/varve-io/varve/services/internal/api/recordapi"
 	"github.com/varve-io/varve/services/internal/node"
@@ -29,10 +30,10 @@ func (s *stalling) wrap(kv node.CatalogStore) node.CatalogStore {
 	return s
 }
 
-func (s *stalling) Get(ctx context.Context, key string) (catalog.KeyValue, bool, catalog.Revision, error) {
+func (s *stalling) Get(ctx context.Context, key string) (kvstore.KeyValue, bool, meta.Revision, error) {
 	if s.stalled.Load() && strings.HasPrefix(key, "streams/") && strings.Contains(key, "slow") {
 		<-ctx.Done()
-		return catalog.KeyValue{}, false, 0, ctx.Err()
+		return kvstore.KeyValue{}, false, 0, ctx.Err()
 	}
 	return s.CatalogStore.Get(ctx, key)
 }
@@ -220,7 +221,7 @@ func TestARestartedBrokerReportsNoOldEnd(t *testing.T) {
 // delaying is a catalog that takes a second to read a shard of a topic whose name has "slow" in it.
 type delaying struct{ node.CatalogStore }
 
-func (d delaying) Get(ctx context.Context, key string) (catalog.KeyValue, bool, catalog.Revision, error) {
+func (d delaying) Get(ctx context.Context, key string) (kvstore.KeyValue, bool, meta.Revision, error) {
 	if strings.HasPrefix(key, "shards/") && strings.Contains(key, "slow") {
 		time.Sleep(time.Second)
 	}

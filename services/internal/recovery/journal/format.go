@@ -7,8 +7,8 @@ import (
 	"strings"
 
 	"github.com/varve-io/varve/meta"
-	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/meta/crc"
+	"github.com/varve-io/varve/meta/kvstore"
 )
 
 // Folder holds the journal's objects.
@@ -28,7 +28,7 @@ func copies() [2]string { return [...]string{".a", ".b"} }
 
 type entryID struct {
 	generation      uint32
-	revision, after catalog.Revision
+	revision, after meta.Revision
 }
 
 // compare puts a checkpoint after the other entries of its revision.
@@ -49,7 +49,7 @@ func parseKey(key string) (id entryID, ok bool) {
 }
 
 type part struct {
-	rows []catalog.KeyValue
+	rows []kvstore.KeyValue
 	last bool
 }
 
@@ -73,7 +73,7 @@ func decodePart(name string, data []byte) (p part, err error) {
 		p.last = bytes.HasPrefix(body[end:], []byte("last"))
 		for line := range bytes.Lines(body[:end]) {
 			key, row, _ := bytes.Cut(bytes.TrimSuffix(line, []byte("\n")), []byte("\t"))
-			p.rows = append(p.rows, catalog.KeyValue{Key: string(key), Value: row})
+			p.rows = append(p.rows, kvstore.KeyValue{Key: string(key), Value: row})
 		}
 	}
 	if !bytes.Equal(p.encode(name), data) {

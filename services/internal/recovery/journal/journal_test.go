@@ -9,18 +9,19 @@ import (
 	"testing"
 
 	"github.com/varve-io/varve/infra/testkit/golden"
-	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/kvstore"
 	"github.com/varve-io/varve/tiering/bucket"
 	"github.com/varve-io/varve/tiering/bucket/mem"
 )
 
-func replicas(n catalog.Revision) []catalog.KeyValue {
-	return []catalog.KeyValue{{Key: "recovery/replicas", Value: fmt.Appendf(nil, `{"level":3,"row":%d}`, n)}}
+func replicas(n meta.Revision) []kvstore.KeyValue {
+	return []kvstore.KeyValue{{Key: "recovery/replicas", Value: fmt.Appendf(nil, `{"level":3,"row":%d}`, n)}}
 }
 
 func TestFormatOfAPart(t *testing.T) {
 	name := entryID{1, 9, 5}.partName(0)
-	want := part{rows: append(replicas(3), catalog.KeyValue{Key: "recovery/unconfirmed"}), last: true}
+	want := part{rows: append(replicas(3), kvstore.KeyValue{Key: "recovery/unconfirmed"}), last: true}
 	data := golden.File(t, 3, "part.txt", want.encode(name))
 	if got, err := decodePart(name, data); err != nil || fmt.Sprint(got) != fmt.Sprint(want) {
 		t.Errorf("decoded %v with the error %v, want %v", got, err, want)

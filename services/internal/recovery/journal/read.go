@@ -15,6 +15,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/meta/kvstore"
 	"github.com/varve-io/varve/services/internal/base/spool"
 	"github.com/varve-io/varve/tiering"
 	"github.com/varve-io/varve/tiering/bucket"
@@ -43,13 +44,13 @@ const (
 
 // Read reads the journal of the newest generation below the given one. Damage is not an error.
 func Read(ctx context.Context, source tiering.Source, below uint32) (*Contents, error) {
-	return read(ctx, source, below, "", func(c *Contents, kv catalog.KeyValue) error { return c.Apply(kv) })
+	return read(ctx, source, below, "", func(c *Contents, kv kvstore.KeyValue) error { return c.Apply(kv) })
 }
 
 // Scan is [Read] that does not keep the rows of single streams, and passes each to visit as a journal of its own.
 // It sorts them in dir.
 func Scan(ctx context.Context, source tiering.Source, below uint32, dir string, visit func(*catalog.Journal)) (*Contents, error) {
-	return read(ctx, source, below, dir, func(_ *Contents, kv catalog.KeyValue) error {
+	return read(ctx, source, below, dir, func(_ *Contents, kv kvstore.KeyValue) error {
 		var row catalog.Journal
 		err := row.Apply(kv)
 		if err == nil {
@@ -66,7 +67,7 @@ func Verify(ctx context.Context, source tiering.Source, below uint32) (*Contents
 
 // version is a row of one entry.
 type version struct {
-	catalog.KeyValue
+	kvstore.KeyValue
 	Entry int // its index in the listing
 }
 
@@ -78,7 +79,7 @@ type reader struct {
 	entries  []stored
 }
 
-func read(ctx context.Context, source tiering.Source, below uint32, dir string, ofStream func(*Contents, catalog.KeyValue) error) (c *Contents, _ error) {
+func read(ctx context.Context, source tiering.Source, below uint32, dir string, ofStream func(*Contents, kvstore.KeyValue) error) (c *Contents, _ error) {
 	var before []entryID
 	var r *reader
 	for range readAttempts { // A running cluster may delete what the listing has shown.
@@ -150,9 +151,9 @@ func (r *reader) readEntries(ctx context.Context, ids []entryID) (*Contents, err
 		for i := first; i < end; i++ {
 			entries[i].entryID = ids[i]
 			loads.Go(func() error {
-				return entries[i].load(each, r.source, func(kv catalog.KeyValue) {
+				return entries[i].load(each, r.source, func(kv kvstore.KeyValue) {
 					if r.streams || !catalog.OfOneStream(kv) {
-						r.versions.Add(&version{catalog.KeyValue{Key: kv.Key, Value: slices.Clone(kv.Value)}, i}, len(kv.Value))
+						r.versions.Add(&version{kvstore.KeyValue{Key: kv.Key, Value: slices.Clone(kv.Value)}, i}, len(kv.Value))
 					}
 				})
 			})
@@ -196,7 +197,7 @@ func fold(entries []stored) *Contents {
 }
 
 // load reads the parts by name, until the last one or one of which no copy is readable.
-func (e *stored) load(ctx context.Context, source tiering.Source, visit func(catalog.KeyValue)) error {
+func (e *stored) load(ctx context.Context, source tiering.Source, visit func(kvstore.KeyValue)) error {
 	for n := 0; !e.complete; n++ {
 		var sound *part
 		for _, suffix := range copies() {

@@ -40,7 +40,7 @@ func AcceptBucket(ctx context.Context, cat *catalog.Catalog, store *tiering.Stor
 type Upload struct {
 	Key string `json:"key"`
 	// After is a revision that the catalog had reached before the upload.
-	After catalog.Revision `json:"after"`
+	After meta.Revision `json:"after"`
 }
 
 // CheckMoved returns an [ErrBucket] if a bucket at a new location lacks the journal, the catalog's root of the packs,

@@ -53,7 +53,7 @@ type check struct {
 // CheckLog returns an [ErrCatalog] if the log or another broker proves that the catalog is outdated.
 // If the catalog was recovered from one member, it stops the affected shards instead, and returns the
 // revision of that recovery.
-func CheckLog(ctx context.Context, o Options, log Log) (recovered catalog.Revision, _ error) {
+func CheckLog(ctx context.Context, o Options, log Log) (recovered meta.Revision, _ error) {
 	setback, err := readSetback(ctx, o.Catalog)
 	if err != nil {
 		return 0, err

@@ -47,7 +47,7 @@ func readSetback(ctx context.Context, cat *catalog.Catalog) (catalog.Setback, er
 
 // Watch returns an [ErrCatalog] once any broker has found a proof, and nil when ctx ends. It also fails
 // after a later recovery than the one that [CheckLog] has returned.
-func Watch(ctx context.Context, cat *catalog.Catalog, recovered catalog.Revision) error {
+func Watch(ctx context.Context, cat *catalog.Catalog, recovered meta.Revision) error {
 	return job.Periodic{
 		Name: job.Recovery, Delay: job.UntilWoken, Await: job.Changes(cat.Changed, catalog.AreaSetback), Retry: job.Constant(watchRetry),
 		Pass: func(ctx context.Context) error {

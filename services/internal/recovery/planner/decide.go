@@ -164,7 +164,7 @@ func (b *basis) SupersedesLogs() bool { return b.logs != 0 && b.logs < b.served 
 // snapshotIsNewer reports whether the plan's snapshot has later settings than the journal.
 func (b *basis) snapshotIsNewer() bool {
 	s, j := b.Snapshot, b.Journal
-	return s != nil && cmp.Or(cmp.Compare(s.ID.Generation, j.Generation), cmp.Compare(catalog.Revision(s.Revision), j.Revision)) > 0
+	return s != nil && cmp.Or(cmp.Compare(s.ID.Generation, j.Generation), cmp.Compare(meta.Revision(s.Revision), j.Revision)) > 0
 }
 
 // IsCopy reports whether a backup copy has written the plan's snapshot, and no cluster has continued from it.

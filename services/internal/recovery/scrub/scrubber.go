@@ -91,7 +91,7 @@ func (s *Scrubber) Run(ctx context.Context) error {
 
 // repeat returns a job that runs a pass at every interval, and whenever any of the areas changes.
 func (s *Scrubber) repeat(pass job.Task, areas ...catalog.Area) func(context.Context) error {
-	var read catalog.Revision
+	var read meta.Revision
 	var rest time.Duration // After a long pass that has failed, a busy catalog must not begin the next one at once.
 	return job.Periodic{
 		Name: job.Scrub, Retry: job.Backoff{First: firstRetry, Max: s.opts.Interval}, Patience: patience,
@@ -120,7 +120,7 @@ func (s *Scrubber) repeat(pass job.Task, areas ...catalog.Area) func(context.Con
 	}.Run
 }
 
-func (s *Scrubber) await(ctx context.Context, after catalog.Revision, areas []catalog.Area) {
+func (s *Scrubber) await(ctx context.Context, after meta.Revision, areas []catalog.Area) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	var watches sync.WaitGroup

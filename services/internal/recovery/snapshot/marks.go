@@ -34,7 +34,7 @@ func (s *Service) Marks(ctx context.Context) (map[meta.ShardID]catalog.Base, err
 // marks may lack committed entries to stale.
 func (s *Service) eachMarks(ctx context.Context, stale map[meta.ShardID]bool, visit func([]catalog.ShardRow) error) error {
 	var after *meta.ShardID
-	for at := catalog.Revision(0); ; {
+	for at := meta.Revision(0); ; {
 		rows, seen, more, err := s.opts.Catalog.Shards().List(ctx, after, at, streamsPerBatch)
 		if err != nil || len(rows) == 0 {
 			return err

@@ -20,28 +20,29 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/meta/kvstore"
 	"github.com/varve-io/varve/meta/memkv"
 	"github.com/varve-io/varve/services/internal/security/oidc"
 )
 
 // faultyKV is one broker's connection to the catalog.
 type faultyKV struct {
-	catalog.KV
+	kvstore.KV
 	cutOff     atomic.Bool // Reads hang.
 	loseAnswer atomic.Bool // The next transaction is applied, but its outcome is unknown.
 }
 
-func (kv *faultyKV) Get(ctx context.Context, key string) (catalog.KeyValue, bool, catalog.Revision, error) {
+func (kv *faultyKV) Get(ctx context.Context, key string) (kvstore.KeyValue, bool, meta.Revision, error) {
 	if kv.cutOff.Load() {
 		<-ctx.Done()
 	}
 	return kv.KV.Get(ctx, key)
 }
 
-func (kv *faultyKV) Commit(ctx context.Context, t catalog.Transaction) (catalog.Result, error) {
+func (kv *faultyKV) Commit(ctx context.Context, t kvstore.Transaction) (kvstore.Result, error) {
 	r, err := kv.KV.Commit(ctx, t)
 	if kv.loseAnswer.Swap(false) {
-		return catalog.Result{}, meta.ErrUnknown
+		return kvstore.Result{}, meta.ErrUnknown
 	}
 	return r, err
 }
@@ -62,9 +63,9 @@ func newStore(t testing.TB) *memkv.Store {
 	return store
 }
 
-func openBroker(t testing.TB, store catalog.KV) *testBroker { return openBrokerWith(t, store, nil) }
+func openBroker(t testing.TB, store kvstore.KV) *testBroker { return openBrokerWith(t, store, nil) }
 
-func openBrokerWith(t testing.TB, store catalog.KV, providers *oidc.Verifier) *testBroker {
+func openBrokerWith(t testing.TB, store kvstore.KV, providers *oidc.Verifier) *testBroker {
 	b := &testBroker{Authority: New(Options{Broker: "b", Providers: providers, Logger: slog.New(slog.DiscardHandler)}), t: t, kv: &faultyKV{KV: store}, dir: t.TempDir()}
 	c, err := catalog.Open(t.Context(), b.kv, catalog.Options{})
 	succeeds(t, err)

@@ -23,7 +23,7 @@ import (
 	"github.com/go-jose/go-jose/v4"
 	"github.com/golang-jwt/jwt/v5"
 
-	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/meta/kvstore"
 	"github.com/varve-io/varve/services/internal/base/problem"
 	"github.com/varve-io/varve/services/internal/security/oidc"
 )
@@ -41,7 +41,7 @@ type fields = map[string]any
 type fakeProvider struct {
 	t     *testing.T
 	dir   string
-	store catalog.KV
+	store kvstore.KV
 
 	mu              sync.Mutex
 	key             ed25519.PrivateKey

@@ -32,7 +32,7 @@ const (
 // Run deletes expired streams, and records the uses that the catalog has missed, until ctx ends.
 func (s *Service) Run(ctx context.Context) error {
 	var wait time.Duration
-	var read catalog.Revision
+	var read meta.Revision
 	rounds := job.Periodic{
 		Name: job.Expiry, Spacing: minPause, Retry: job.Constant(recoveryPause), Patience: time.Hour,
 		Pass: func(ctx context.Context) (err error) {
@@ -47,7 +47,7 @@ func (s *Service) Run(ctx context.Context) error {
 	return job.RunAll(ctx, rounds.Run, renewals.Run)
 }
 
-func (s *Service) page(ctx context.Context, after catalog.Deadline) ([]catalog.Deadline, catalog.Revision, error) {
+func (s *Service) page(ctx context.Context, after catalog.Deadline) ([]catalog.Deadline, meta.Revision, error) {
 	ctx, cancel := context.WithTimeout(ctx, catalogTimeout)
 	defer cancel()
 	size := pageSize
@@ -61,7 +61,7 @@ func (s *Service) page(ctx context.Context, after catalog.Deadline) ([]catalog.D
 
 // round settles every deadline that is due. It returns how long to wait for the next one, which
 // is 0 if there is none, and the revision of its first read.
-func (s *Service) round(ctx context.Context) (wait time.Duration, first catalog.Revision, failed error) {
+func (s *Service) round(ctx context.Context) (wait time.Duration, first meta.Revision, failed error) {
 	defer job.Begin(ctx, job.Expiry)()
 	for after := (catalog.Deadline{}); ; {
 		page, revision, err := s.page(ctx, after)

@@ -13,12 +13,13 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/meta/kvstore"
 	"github.com/varve-io/varve/meta/memkv"
 )
 
 // world is a catalog whose calls are counted and can fail, and a clock that can be in doubt.
 type world struct {
-	catalog.KV
+	kvstore.KV
 	t       *testing.T
 	catalog *catalog.Catalog
 
@@ -37,23 +38,23 @@ func (w *world) count(n *atomic.Int64) error {
 	return nil
 }
 
-func (w *world) Get(ctx context.Context, key string) (catalog.KeyValue, bool, catalog.Revision, error) {
+func (w *world) Get(ctx context.Context, key string) (kvstore.KeyValue, bool, meta.Revision, error) {
 	if err := w.count(&w.reads); err != nil {
-		return catalog.KeyValue{}, false, 0, err
+		return kvstore.KeyValue{}, false, 0, err
 	}
 	return w.KV.Get(ctx, key)
 }
 
-func (w *world) Range(ctx context.Context, r catalog.RangeRequest) (catalog.Page, error) {
+func (w *world) Range(ctx context.Context, r kvstore.RangeRequest) (kvstore.Page, error) {
 	if err := w.count(&w.reads); err != nil {
-		return catalog.Page{}, err
+		return kvstore.Page{}, err
 	}
 	return w.KV.Range(ctx, r)
 }
 
-func (w *world) Commit(ctx context.Context, t catalog.Transaction) (catalog.Result, error) {
+func (w *world) Commit(ctx context.Context, t kvstore.Transaction) (kvstore.Result, error) {
 	if err := w.count(&w.writes); err != nil {
-		return catalog.Result{}, err
+		return kvstore.Result{}, err
 	}
 	return w.KV.Commit(ctx, t)
 }

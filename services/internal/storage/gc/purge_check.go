@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/services/internal/base/job"
 	"github.com/varve-io/varve/tiering"
@@ -18,9 +19,9 @@ const checkTimeout = 5 * time.Minute
 // so on rounds, and for the last time when the grace is over. These listings find objects that
 // an earlier listing omitted, and uploads that another broker finished late.
 type checkSchedule struct {
-	revision catalog.Revision // The purges finished at this revision or earlier.
-	age      int              // in rounds
-	next     int              // the age of the next check
+	revision meta.Revision // The purges finished at this revision or earlier.
+	age      int           // in rounds
+	next     int           // the age of the next check
 }
 
 // advance counts a round. It reports whether a check is due and whether that is the last one.
@@ -52,7 +53,7 @@ func (p *purger) runChecks(ctx context.Context) error {
 
 // checkRound makes the checks that are due, and returns the schedules that are still needed.
 func (p *purger) checkRound(ctx context.Context, schedules []checkSchedule) (left []checkSchedule, failure error) {
-	due, used, ending := make([]bool, len(schedules)+1), make([]bool, len(schedules)+1), catalog.Revision(0)
+	due, used, ending := make([]bool, len(schedules)+1), make([]bool, len(schedules)+1), meta.Revision(0)
 	for i := range schedules {
 		var last bool
 		if due[i], last = schedules[i].advance(p.opts.Interval, p.opts.Store.Grace()); last {
@@ -64,7 +65,7 @@ func (p *purger) checkRound(ctx context.Context, schedules []checkSchedule) (lef
 			return slices.DeleteFunc(schedules, func(s checkSchedule) bool { return s.revision < ending }), err
 		}
 		page = slices.DeleteFunc(page, func(row catalog.PurgeRow) bool {
-			i, _ := slices.BinarySearchFunc(schedules, row.Revision, func(s checkSchedule, at catalog.Revision) int { return cmp.Compare(s.revision, at) })
+			i, _ := slices.BinarySearchFunc(schedules, row.Revision, func(s checkSchedule, at meta.Revision) int { return cmp.Compare(s.revision, at) })
 			used[i] = true
 			return !due[i]
 		})
@@ -85,7 +86,7 @@ func (p *purger) checkRound(ctx context.Context, schedules []checkSchedule) (lef
 
 // check lists this broker's share of some purged incarnations again, and opens the purge of each that has an object.
 // It ends the other checks that were written up to a revision.
-func (p *purger) check(ctx context.Context, rows []catalog.PurgeRow, ending catalog.Revision) error {
+func (p *purger) check(ctx context.Context, rows []catalog.PurgeRow, ending meta.Revision) error {
 	defer job.Begin(ctx, job.Collector)()
 	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
 	defer cancel()

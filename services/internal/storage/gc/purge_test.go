@@ -15,6 +15,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/meta/kvstore"
 	"github.com/varve-io/varve/meta/memkv"
 	"github.com/varve-io/varve/tiering"
 	"github.com/varve-io/varve/tiering/bucket"
@@ -49,14 +50,14 @@ func (b slowBucket) Delete(ctx context.Context, keys []string) error {
 }
 
 // slowChecks is a catalog in which the list of finished purges takes long to read.
-type slowChecks struct{ catalog.KV }
+type slowChecks struct{ kvstore.KV }
 
-func (kv slowChecks) Range(ctx context.Context, r catalog.RangeRequest) (catalog.Page, error) {
+func (kv slowChecks) Range(ctx context.Context, r kvstore.RangeRequest) (kvstore.Page, error) {
 	if r.Prefix == "purge-checks/" {
 		select {
 		case <-time.After(2 * stepTimeout):
 		case <-ctx.Done():
-			return catalog.Page{}, ctx.Err()
+			return kvstore.Page{}, ctx.Err()
 		}
 	}
 	return kv.KV.Range(ctx, r)
@@ -84,7 +85,7 @@ func startRig(t *testing.T, perKey time.Duration) *rig {
 	return startRigOn(t, memkv.New(memkv.Options{}), perKey)
 }
 
-func startRigOn(t *testing.T, kv catalog.KV, perKey time.Duration) *rig {
+func startRigOn(t *testing.T, kv kvstore.KV, perKey time.Duration) *rig {
 	r := &rig{t: t, objects: mem.New("test"), metrics: prometheus.NewRegistry()}
 	r.faults = fault.New(slowBucket{r.objects, perKey})
 	cluster, err := catalog.Initialize(t.Context(), kv, catalog.Cluster{ID: meta.ClusterID{1}, Level: catalog.Level, Generation: 1})

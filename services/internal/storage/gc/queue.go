@@ -41,7 +41,7 @@ type work struct {
 	manifests tiering.Findings // the newest two; its Garbage is not used
 	retry     time.Time        // before which nothing is due, after a failed verification
 	scan      scanRequest      // zero if none is wanted
-	note      catalog.Revision // of the catalog's note that this work answers, or 0
+	note      meta.Revision    // of the catalog's note that this work answers, or 0
 	noteDone  bool             // the note can be cleared although work is outstanding
 	alarmed   bool
 	suspended int    // repairs that are running; nothing is queued meanwhile
@@ -358,7 +358,7 @@ func (q *queue) firstAlarm(id meta.ShardID) bool {
 
 // outstanding reports whether a shard that is about to hibernate has work, and returns the
 // revision of the note that the work answers. From now on that note stays until the work is done.
-func (q *queue) outstanding(id meta.ShardID) (note catalog.Revision, busy bool) {
+func (q *queue) outstanding(id meta.ShardID) (note meta.Revision, busy bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.admitEpochs()
@@ -371,7 +371,7 @@ func (q *queue) outstanding(id meta.ShardID) (note catalog.Revision, busy bool) 
 }
 
 // holdNote records the note that this broker wrote for a shard's outstanding work.
-func (q *queue) holdNote(id meta.ShardID, at catalog.Revision) {
+func (q *queue) holdNote(id meta.ShardID, at meta.Revision) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if w := q.of(id); at > w.note {

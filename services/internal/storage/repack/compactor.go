@@ -197,7 +197,7 @@ func (c *Compactor) catalogRoot(ctx context.Context) (catalog.PackRoot, error) {
 
 // watch passes on the requests for a round that any broker writes to the catalog.
 func (c *Compactor) watch(ctx context.Context) error {
-	var seen catalog.Revision
+	var seen meta.Revision
 	for ctx.Err() == nil {
 		at, requested, err := c.opts.Catalog.AwaitPackRequest(ctx, seen)
 		if requested {

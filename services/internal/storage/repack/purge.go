@@ -35,7 +35,7 @@ type purges struct {
 // noteSummary changes whenever the catalog's notes do.
 type noteSummary struct {
 	count  int
-	newest catalog.Revision
+	newest meta.Revision
 	whole  bool // One of them overrides snapshots.
 }
 

@@ -19,6 +19,7 @@ import (
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/meta/entry"
+	"github.com/varve-io/varve/meta/kvstore"
 	"github.com/varve-io/varve/meta/memkv"
 	"github.com/varve-io/varve/sdk/batch"
 	"github.com/varve-io/varve/services/internal/base/problem"
@@ -453,21 +454,21 @@ func (p *process) wantProblem(text string) {
 
 // watchedKV tells of each request before it is sent.
 type watchedKV struct {
-	catalog.KV
+	kvstore.KV
 	request func()
 }
 
-func (k watchedKV) Get(ctx context.Context, key string) (catalog.KeyValue, bool, catalog.Revision, error) {
+func (k watchedKV) Get(ctx context.Context, key string) (kvstore.KeyValue, bool, meta.Revision, error) {
 	k.request()
 	return k.KV.Get(ctx, key)
 }
 
-func (k watchedKV) Range(ctx context.Context, r catalog.RangeRequest) (catalog.Page, error) {
+func (k watchedKV) Range(ctx context.Context, r kvstore.RangeRequest) (kvstore.Page, error) {
 	k.request()
 	return k.KV.Range(ctx, r)
 }
 
-func (k watchedKV) Commit(ctx context.Context, t catalog.Transaction) (catalog.Result, error) {
+func (k watchedKV) Commit(ctx context.Context, t kvstore.Transaction) (kvstore.Result, error) {
 	k.request()
 	return k.KV.Commit(ctx, t)
 }

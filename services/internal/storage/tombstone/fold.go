@@ -11,6 +11,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/meta/kvstore"
 	"github.com/varve-io/varve/tiering"
 	"github.com/varve-io/varve/tiering/bucket"
 )
@@ -31,7 +32,7 @@ type fold struct {
 	rows       []catalog.TombstoneRow
 }
 
-func (f *fold) run(ctx context.Context, oldRows catalog.Revision, now meta.Micros) error {
+func (f *fold) run(ctx context.Context, oldRows meta.Revision, now meta.Micros) error {
 	unmerged := f.addObjects(ctx) // That must not keep the catalog from shrinking.
 	if err := f.addRows(ctx, oldRows, now); err != nil {
 		return err
@@ -87,7 +88,7 @@ func (f *fold) addObject(ctx context.Context, tombstones []meta.Tombstone, keys 
 	return nil
 }
 
-func (f *fold) addRows(ctx context.Context, old catalog.Revision, now meta.Micros) error {
+func (f *fold) addRows(ctx context.Context, old meta.Revision, now meta.Micros) error {
 	cat := f.opts.Catalog
 	cluster, err := cat.Cluster(ctx)
 	if err != nil {
@@ -116,7 +117,7 @@ func (f *fold) addRows(ctx context.Context, old catalog.Revision, now meta.Micro
 // eachPage passes on all tombstones of the catalog.
 func eachPage(ctx context.Context, cat *catalog.Catalog, visit func([]catalog.TombstoneRow) error) error {
 	for after := (meta.StreamName{}); ; {
-		page, more, err := cat.AllTombstones(ctx, after, catalog.MaxPage)
+		page, more, err := cat.AllTombstones(ctx, after, kvstore.MaxPage)
 		if err != nil || len(page) == 0 {
 			return err
 		}

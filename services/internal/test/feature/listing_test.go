@@ -5,7 +5,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/meta/kvstore"
 	"github.com/varve-io/varve/sdk"
 	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
 	"github.com/varve-io/varve/services/internal/base/job"
@@ -197,7 +197,7 @@ func TestQueuesOfAnEarlierReleaseAreListed(t *testing.T) {
 		createWithQueue(c, "n/old")
 		c.Kill()
 		c.Downgrade(4)
-		_, err := c.KV.Commit(c.Context(), catalog.Transaction{Then: []catalog.Op{{Key: "queue-", Delete: true, Prefix: true}}})
+		_, err := c.KV.Commit(c.Context(), kvstore.Transaction{Then: []kvstore.Op{{Key: "queue-", Delete: true, Prefix: true}}})
 		c.Must(err)
 		c.Start()
 		createWithQueue(c, "n/new")

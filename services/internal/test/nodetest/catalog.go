@@ -10,6 +10,7 @@ import (
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/meta/etcdkv"
+	"github.com/varve-io/varve/meta/kvstore"
 	"github.com/varve-io/varve/meta/memkv"
 )
 
@@ -87,44 +88,44 @@ func (l *catalogLink) pass(ctx context.Context) bool {
 	return l.node.paused.pass(ctx, l.process) && l.node.noCatalog.pass(ctx, l.process)
 }
 
-func (l *catalogLink) Get(ctx context.Context, key string) (catalog.KeyValue, bool, catalog.Revision, error) {
+func (l *catalogLink) Get(ctx context.Context, key string) (kvstore.KeyValue, bool, meta.Revision, error) {
 	if err := l.reach(ctx, meta.ErrUnavailable); err != nil {
-		return catalog.KeyValue{}, false, 0, err
+		return kvstore.KeyValue{}, false, 0, err
 	}
 	return l.node.cluster.KV.Get(ctx, key)
 }
 
-func (l *catalogLink) Range(ctx context.Context, r catalog.RangeRequest) (catalog.Page, error) {
+func (l *catalogLink) Range(ctx context.Context, r kvstore.RangeRequest) (kvstore.Page, error) {
 	if err := l.reach(ctx, meta.ErrUnavailable); err != nil {
-		return catalog.Page{}, err
+		return kvstore.Page{}, err
 	}
 	return l.node.cluster.KV.Range(ctx, r)
 }
 
-func (l *catalogLink) Commit(ctx context.Context, t catalog.Transaction) (catalog.Result, error) {
+func (l *catalogLink) Commit(ctx context.Context, t kvstore.Transaction) (kvstore.Result, error) {
 	if err := l.reach(ctx, meta.ErrUnknown); err != nil {
-		return catalog.Result{}, err
+		return kvstore.Result{}, err
 	}
 	return l.node.cluster.KV.Commit(ctx, t)
 }
 
 func (l *catalogLink) ComparesRanges() bool { return l.node.cluster.KV.ComparesRanges() }
 
-func (l *catalogLink) Lease(ctx context.Context, ttl time.Duration) (catalog.LeaseID, error) {
+func (l *catalogLink) Lease(ctx context.Context, ttl time.Duration) (kvstore.LeaseID, error) {
 	if err := l.reach(ctx, meta.ErrUnavailable); err != nil {
 		return 0, err
 	}
 	return l.node.cluster.KV.Lease(ctx, ttl)
 }
 
-func (l *catalogLink) KeepAlive(ctx context.Context, id catalog.LeaseID) error {
+func (l *catalogLink) KeepAlive(ctx context.Context, id kvstore.LeaseID) error {
 	if err := l.reachLeader(ctx, meta.ErrUnavailable); err != nil {
 		return err
 	}
 	return l.node.cluster.KV.KeepAlive(ctx, id)
 }
 
-func (l *catalogLink) Revoke(ctx context.Context, id catalog.LeaseID) error {
+func (l *catalogLink) Revoke(ctx context.Context, id kvstore.LeaseID) error {
 	if err := l.reach(ctx, meta.ErrUnavailable); err != nil {
 		return err
 	}
@@ -132,8 +133,8 @@ func (l *catalogLink) Revoke(ctx context.Context, id catalog.LeaseID) error {
 }
 
 // Watch delivers changes only while the catalog can be reached.
-func (l *catalogLink) Watch(ctx context.Context, prefix string, from catalog.Revision) catalog.Watch {
-	w := &delayedWatch{Watch: l.node.cluster.KV.Watch(ctx, prefix, from), changes: make(chan catalog.Changes)}
+func (l *catalogLink) Watch(ctx context.Context, prefix string, from meta.Revision) kvstore.Watch {
+	w := &delayedWatch{Watch: l.node.cluster.KV.Watch(ctx, prefix, from), changes: make(chan kvstore.Changes)}
 	ctx, w.cancel = context.WithCancel(ctx)
 	w.pump.Go(func() {
 		defer close(w.changes)
@@ -150,13 +151,13 @@ func (l *catalogLink) Watch(ctx context.Context, prefix string, from catalog.Rev
 }
 
 type delayedWatch struct {
-	catalog.Watch
-	changes chan catalog.Changes
+	kvstore.Watch
+	changes chan kvstore.Changes
 	cancel  context.CancelFunc
 	pump    sync.WaitGroup
 }
 
-func (w *delayedWatch) C() <-chan catalog.Changes { return w.changes }
+func (w *delayedWatch) C() <-chan kvstore.Changes { return w.changes }
 
 func (w *delayedWatch) Close() {
 	w.cancel()

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/meta/kvstore"
 	"github.com/varve-io/varve/services/internal/base/run"
 	"github.com/varve-io/varve/services/internal/broker"
 	"github.com/varve-io/varve/services/internal/node"
@@ -90,15 +91,15 @@ func chain[T any](first, second func(*T)) func(*T) {
 
 // WrapCatalog puts a store of the test between each broker and the catalog. The argument of wrap is
 // the connection of one process, which ends with that process.
-func WrapCatalog(wrap func(*Node, catalog.KV) catalog.KV) Tune {
+func WrapCatalog(wrap func(*Node, kvstore.KV) kvstore.KV) Tune {
 	return func(n *Node, o *node.Options) {
 		o.KV = wrappedCatalog{wrap(n, o.KV), membersOnly{o.KV.(node.CatalogStore)}}
 	}
 }
 
-// wrappedCatalog takes the methods of catalog.KV from the test's store, and the others from the connection.
+// wrappedCatalog takes the methods of kvstore.KV from the test's store, and the others from the connection.
 type wrappedCatalog struct {
-	catalog.KV
+	kvstore.KV
 	membersOnly
 }
 

@@ -5,7 +5,8 @@ import (
 	"strings"
 	"sync"
 
-	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/kvstore"
 )
 
 // rowMeter counts the rows that were read from each folder of the catalog.
@@ -35,14 +36,14 @@ func (kv *KV) RowsRead(folders ...string) (rows int) {
 	return rows
 }
 
-// Get implements catalog.KV.
-func (kv *KV) Get(ctx context.Context, key string) (catalog.KeyValue, bool, catalog.Revision, error) {
+// Get implements kvstore.KV.
+func (kv *KV) Get(ctx context.Context, key string) (kvstore.KeyValue, bool, meta.Revision, error) {
 	kv.reads.add(key, 1)
 	return kv.Store.Get(ctx, key)
 }
 
-// Range implements catalog.KV.
-func (kv *KV) Range(ctx context.Context, r catalog.RangeRequest) (catalog.Page, error) {
+// Range implements kvstore.KV.
+func (kv *KV) Range(ctx context.Context, r kvstore.RangeRequest) (kvstore.Page, error) {
 	page, err := kv.Store.Range(ctx, r)
 	kv.reads.add(r.Prefix, len(page.Items))
 	return page, err

@@ -7,6 +7,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/services/internal/base/job"
 )
@@ -106,7 +107,7 @@ func (c *Cluster) sleep(d time.Duration) {
 
 // progress counts the changes to everything that a cluster stores.
 type progress struct {
-	CatalogRevision          catalog.Revision
+	CatalogRevision          meta.Revision
 	DiskWrites, BucketWrites int64
 }
 

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/varve-io/varve/meta"
-	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/meta/kvstore"
 	"github.com/varve-io/varve/services/internal/node"
 	"github.com/varve-io/varve/tiering/bucket"
 )
@@ -63,12 +63,12 @@ type lateCatalog struct {
 	delay  time.Duration
 }
 
-func (l lateCatalog) Watch(ctx context.Context, prefix string, from catalog.Revision) catalog.Watch {
+func (l lateCatalog) Watch(ctx context.Context, prefix string, from meta.Revision) kvstore.Watch {
 	prompt := l.CatalogStore.Watch(ctx, prefix, from)
 	if !strings.HasPrefix(prefix, l.prefix) {
 		return prompt
 	}
-	w := &delayedWatch{Watch: prompt, changes: make(chan catalog.Changes)}
+	w := &delayedWatch{Watch: prompt, changes: make(chan kvstore.Changes)}
 	ctx, w.cancel = context.WithCancel(ctx)
 	w.pump.Go(func() {
 		defer close(w.changes)

@@ -5,6 +5,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/meta/kvstore"
 	"github.com/varve-io/varve/services/internal/node"
 	"github.com/varve-io/varve/services/internal/recovery/journal"
 )
@@ -21,19 +22,19 @@ func AtBaseline(n *Node, _ *node.Options) {
 // are named. Below level 3 it also removes the journal. Other rows and objects keep their formats.
 func (c *Cluster) Downgrade(level uint16, without ...string) {
 	c.T.Helper()
-	ops := []catalog.Op{{Key: "level", Value: fmt.Append(nil, level)}}
+	ops := []kvstore.Op{{Key: "level", Value: fmt.Append(nil, level)}}
 	for name, needed := range catalog.KnownFeatures() {
 		if needed > level {
 			without = append(without, name)
 		}
 	}
 	for _, name := range without {
-		ops = append(ops, catalog.Op{Key: "features/" + name, Delete: true})
+		ops = append(ops, kvstore.Op{Key: "features/" + name, Delete: true})
 	}
 	if level < catalog.KnownFeatures()[catalog.FeatureRecovery] {
-		ops = append(ops, catalog.Op{Key: "journal/", Delete: true, Prefix: true})
+		ops = append(ops, kvstore.Op{Key: "journal/", Delete: true, Prefix: true})
 		c.Must(c.Bucket.Delete(c.Context(), c.Keys(journal.Folder)))
 	}
-	_, err := c.KV.Commit(c.Context(), catalog.Transaction{Then: ops})
+	_, err := c.KV.Commit(c.Context(), kvstore.Transaction{Then: ops})
 	c.Must(err)
 }

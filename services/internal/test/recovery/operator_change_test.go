@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/meta/kvstore"
 	"github.com/varve-io/varve/services/internal/base/job"
 	"github.com/varve-io/varve/services/internal/node/restore"
 	"github.com/varve-io/varve/services/internal/recovery/journal"
@@ -194,7 +195,7 @@ func TestTheJournalHasAllTokensAfterTheLargestChange(t *testing.T) {
 		check("after a token was created", 2)
 
 		cat, largest := c.Any().Catalog, catalog.TokenChange{Delete: []string{"root.x"}}
-		for i := range catalog.MaxOps - 3 {
+		for i := range kvstore.MaxOps - 3 {
 			largest.Delete = append(largest.Delete, fmt.Sprint("x.", i))
 		}
 		version, err := cat.Tokens().Version(c.Context())

@@ -13,6 +13,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/meta/kvstore"
 	"github.com/varve-io/varve/meta/memkv"
 	"github.com/varve-io/varve/services/internal/base/job"
 	"github.com/varve-io/varve/services/internal/node/restore"
@@ -266,7 +267,7 @@ func TestACatalogThatIsSetBackStopsRunningBrokers(t *testing.T) {
 				restored := memkv.New(memkv.Options{})
 				restored.Rewind(c.KV.Backup())
 				for range raise {
-					_, err := restored.Commit(c.Context(), catalog.Transaction{Then: []catalog.Op{{Key: "raised", Value: []byte("x")}}})
+					_, err := restored.Commit(c.Context(), kvstore.Transaction{Then: []kvstore.Op{{Key: "raised", Value: []byte("x")}}})
 					c.Must(err)
 				}
 				c.Archive(id, "a")
@@ -349,7 +350,7 @@ func TestAnUnrecordedJournalEntryProvesNothing(t *testing.T) {
 		c.Must(err)
 		c.Create("app/later", 1)
 		c.Kill()
-		_, err = c.KV.Commit(c.Context(), catalog.Transaction{Then: []catalog.Op{{Key: head.Key, Value: head.Value}}})
+		_, err = c.KV.Commit(c.Context(), kvstore.Transaction{Then: []kvstore.Op{{Key: head.Key, Value: head.Value}}})
 		c.Must(err)
 		c.Start()
 		c.Holds(id, "a")

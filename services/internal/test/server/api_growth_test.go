@@ -16,6 +16,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/meta/kvstore"
 	"github.com/varve-io/varve/sdk"
 	"github.com/varve-io/varve/sdk/batch"
 	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
@@ -240,7 +241,7 @@ type growsOnRange struct {
 	grow *atomic.Pointer[func()]
 }
 
-func (g growsOnRange) Range(ctx context.Context, r catalog.RangeRequest) (catalog.Page, error) {
+func (g growsOnRange) Range(ctx context.Context, r kvstore.RangeRequest) (kvstore.Page, error) {
 	if strings.HasPrefix(r.Prefix, "shards/n/s/") {
 		if grow := g.grow.Swap(nil); grow != nil {
 			(*grow)()

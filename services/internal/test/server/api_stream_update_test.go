@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/varve-io/varve/meta"
-	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/meta/kvstore"
 	"github.com/varve-io/varve/meta/memkv"
 	"github.com/varve-io/varve/services/internal/api"
 	"github.com/varve-io/varve/services/internal/api/facade"
@@ -36,7 +36,7 @@ func aroundWrite(ctx context.Context, f func(write func())) context.Context {
 	return context.WithValue(ctx, aroundWriteKey{}, next)
 }
 
-func (kv interrupted) Commit(ctx context.Context, t catalog.Transaction) (r catalog.Result, err error) {
+func (kv interrupted) Commit(ctx context.Context, t kvstore.Transaction) (r kvstore.Result, err error) {
 	write := func() { r, err = kv.CatalogStore.Commit(ctx, t) }
 	next, _ := ctx.Value(aroundWriteKey{}).(chan func(func()))
 	select {

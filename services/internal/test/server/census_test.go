@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/varve-io/varve/meta"
-	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/meta/kvstore"
 	"github.com/varve-io/varve/services/internal/node"
 	"github.com/varve-io/varve/services/internal/test/nodetest"
 )
@@ -20,7 +20,7 @@ type listedRows struct {
 	count *atomic.Int64
 }
 
-func (l listedRows) Range(ctx context.Context, r catalog.RangeRequest) (catalog.Page, error) {
+func (l listedRows) Range(ctx context.Context, r kvstore.RangeRequest) (kvstore.Page, error) {
 	page, err := l.CatalogStore.Range(ctx, r)
 	if r.Prefix == "shards/" || strings.HasPrefix(r.Prefix, "by-broker/") {
 		l.count.Add(int64(len(page.Items)))

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/varve-io/varve/meta"
-	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/meta/kvstore"
 	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
 	"github.com/varve-io/varve/services/internal/cluster/peerpb"
 	"github.com/varve-io/varve/services/internal/node"
@@ -146,7 +146,7 @@ func TestBusyShardsAreSpreadOnce(t *testing.T) {
 		expectEvenShares(c, "under lasting load", all, busy)
 
 		// One broker still leads two of the four, so the next controller finds the traffic uneven too.
-		endElection := catalog.Transaction{Then: []catalog.Op{{Key: "controller", Delete: true}}}
+		endElection := kvstore.Transaction{Then: []kvstore.Op{{Key: "controller", Delete: true}}}
 		if _, err := c.KV.Commit(c.Context(), endElection); err != nil {
 			t.Fatal(err)
 		}

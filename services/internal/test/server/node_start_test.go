@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/varve-io/varve/meta"
-	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/meta/kvstore"
 	"github.com/varve-io/varve/services/internal/node"
 	"github.com/varve-io/varve/services/internal/security/access"
 	"github.com/varve-io/varve/services/internal/test/nodetest"
@@ -24,35 +24,35 @@ type aroundKV struct {
 	around func(ctx context.Context, kind error, send func() error) error
 }
 
-func (k aroundKV) Get(ctx context.Context, key string) (kv catalog.KeyValue, found bool, at catalog.Revision, err error) {
+func (k aroundKV) Get(ctx context.Context, key string) (kv kvstore.KeyValue, found bool, at meta.Revision, err error) {
 	if err := k.around(ctx, meta.ErrUnavailable, func() error { kv, found, at, err = k.CatalogStore.Get(ctx, key); return err }); err != nil {
-		return catalog.KeyValue{}, false, 0, err
+		return kvstore.KeyValue{}, false, 0, err
 	}
 	return kv, found, at, nil
 }
 
-func (k aroundKV) Range(ctx context.Context, r catalog.RangeRequest) (page catalog.Page, err error) {
+func (k aroundKV) Range(ctx context.Context, r kvstore.RangeRequest) (page kvstore.Page, err error) {
 	if err := k.around(ctx, meta.ErrUnavailable, func() error { page, err = k.CatalogStore.Range(ctx, r); return err }); err != nil {
-		return catalog.Page{}, err
+		return kvstore.Page{}, err
 	}
 	return page, nil
 }
 
-func (k aroundKV) Commit(ctx context.Context, t catalog.Transaction) (result catalog.Result, err error) {
+func (k aroundKV) Commit(ctx context.Context, t kvstore.Transaction) (result kvstore.Result, err error) {
 	if err := k.around(ctx, meta.ErrUnknown, func() error { result, err = k.CatalogStore.Commit(ctx, t); return err }); err != nil {
-		return catalog.Result{}, err
+		return kvstore.Result{}, err
 	}
 	return result, nil
 }
 
-func (k aroundKV) Lease(ctx context.Context, ttl time.Duration) (id catalog.LeaseID, err error) {
+func (k aroundKV) Lease(ctx context.Context, ttl time.Duration) (id kvstore.LeaseID, err error) {
 	if err := k.around(ctx, meta.ErrUnavailable, func() error { id, err = k.CatalogStore.Lease(ctx, ttl); return err }); err != nil {
 		return 0, err
 	}
 	return id, nil
 }
 
-func (k aroundKV) KeepAlive(ctx context.Context, id catalog.LeaseID) error {
+func (k aroundKV) KeepAlive(ctx context.Context, id kvstore.LeaseID) error {
 	return k.around(ctx, meta.ErrUnavailable, func() error { return k.CatalogStore.KeepAlive(ctx, id) })
 }
 

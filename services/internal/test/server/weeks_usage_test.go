@@ -9,6 +9,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/meta/kvstore"
 	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
 	"github.com/varve-io/varve/services/internal/feature/group"
 	"github.com/varve-io/varve/services/internal/feature/transaction"
@@ -35,7 +36,7 @@ func measureCluster(c *nodetest.Cluster) figures {
 func (f figures) addCatalog(c *nodetest.Cluster) {
 	c.KV.Compact(c.KV.Revision()) // Unlike etcd, this store would keep its history in the heap.
 	for after, more := "", true; more; {
-		page, err := c.KV.Range(c.T.Context(), catalog.RangeRequest{After: after})
+		page, err := c.KV.Range(c.T.Context(), kvstore.RangeRequest{After: after})
 		c.Must(err)
 		for _, row := range page.Items {
 			prefix, _, _ := strings.Cut(row.Key, "/")

@@ -14,6 +14,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/meta/kvstore"
 	"github.com/varve-io/varve/meta/memkv"
 	"github.com/varve-io/varve/sdk/batch"
 	"github.com/varve-io/varve/services/internal/broker"
@@ -168,14 +169,14 @@ func TestAppendsThatWaitForTheBucketShareTenPacksASecond(t *testing.T) {
 
 // unreachableKV is a catalog whose reads of streams hang while it is down.
 type unreachableKV struct {
-	catalog.KV
+	kvstore.KV
 	down atomic.Bool
 }
 
-func (k *unreachableKV) Get(ctx context.Context, key string) (catalog.KeyValue, bool, catalog.Revision, error) {
+func (k *unreachableKV) Get(ctx context.Context, key string) (kvstore.KeyValue, bool, meta.Revision, error) {
 	if k.down.Load() && strings.Contains(key, "users") {
 		<-ctx.Done()
-		return catalog.KeyValue{}, false, 0, ctx.Err()
+		return kvstore.KeyValue{}, false, 0, ctx.Err()
 	}
 	return k.KV.Get(ctx, key)
 }

@@ -12,7 +12,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/varve-io/varve/meta"
-	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/meta/kvstore"
 	"github.com/varve-io/varve/sdk"
 	"github.com/varve-io/varve/sdk/batch"
 	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
@@ -285,16 +285,16 @@ type lostKV struct {
 	lost *atomic.Bool
 }
 
-func (k lostKV) KeepAlive(ctx context.Context, lease catalog.LeaseID) error {
+func (k lostKV) KeepAlive(ctx context.Context, lease kvstore.LeaseID) error {
 	if k.lost.Load() {
 		return meta.ErrUnavailable
 	}
 	return k.CatalogStore.KeepAlive(ctx, lease)
 }
 
-func (k lostKV) Commit(ctx context.Context, t catalog.Transaction) (catalog.Result, error) {
+func (k lostKV) Commit(ctx context.Context, t kvstore.Transaction) (kvstore.Result, error) {
 	if k.lost.Load() {
-		return catalog.Result{}, meta.ErrUnavailable
+		return kvstore.Result{}, meta.ErrUnavailable
 	}
 	return k.CatalogStore.Commit(ctx, t)
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/meta/kvstore"
 	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
 	"github.com/varve-io/varve/services/internal/test/nodetest"
 )
@@ -79,15 +80,15 @@ func TestInterruptedWakeIsNotAssumedOfAnOlderCatalog(t *testing.T) {
 	nodetest.Run(t, nodetest.Options{Flags: []string{"--hibernate-after=5s"}}, func(t *testing.T, c *nodetest.Cluster) {
 		id, n := c.Create("n/s", 1)[0], c.Any()
 		c.Archive(id, "kept")
-		older, err := c.KV.Range(c.Context(), catalog.RangeRequest{})
+		older, err := c.KV.Range(c.Context(), kvstore.RangeRequest{})
 		c.Must(err)
 		was, err := n.Catalog.Shard(c.Context(), id)
 		c.Must(err)
 		c.AwaitHibernation(id)
-		var putBack catalog.Transaction
+		var putBack kvstore.Transaction
 		for _, item := range older.Items {
 			if strings.Contains(item.Key, meta.Hex(id.Incarnation)) {
-				putBack.Then = append(putBack.Then, catalog.Op{Key: item.Key, Value: item.Value})
+				putBack.Then = append(putBack.Then, kvstore.Op{Key: item.Key, Value: item.Value})
 			}
 		}
 		c.Advance(5 * time.Second)

@@ -17,7 +17,7 @@ const measureWorkers = 4
 type Registry struct {
 	catalog      *catalog.Catalog
 	sizes        Sizes
-	followFrom   chan catalog.Revision // Its first element starts the watch of the shards.
+	followFrom   chan meta.Revision // Its first element starts the watch of the shards.
 	measurements *job.Queue
 	errors       atomic.Uint64
 	metrics      descriptions
@@ -29,7 +29,7 @@ type Registry struct {
 
 // NewRegistry returns a registry without tenants. It starts no goroutine.
 func NewRegistry(c *catalog.Catalog, sizes Sizes) *Registry {
-	r := &Registry{catalog: c, sizes: sizes, followFrom: make(chan catalog.Revision, 1), turn: make(chan struct{}, 1), metrics: describe()}
+	r := &Registry{catalog: c, sizes: sizes, followFrom: make(chan meta.Revision, 1), turn: make(chan struct{}, 1), metrics: describe()}
 	r.measurements = job.NewQueue(job.QueueOptions{Name: job.Quotas, Workers: measureWorkers})
 	r.tenants.Store(new(map[string]*Tenant))
 	r.accounts.Store(new(map[string]*Tenant))
@@ -42,7 +42,7 @@ func (r *Registry) Tenant(namespace string) *Tenant { return (*r.tenants.Load())
 // Run follows the catalog and makes measurements until ctx ends. While the catalog cannot be read,
 // the last known quotas apply.
 func (r *Registry) Run(ctx context.Context) error {
-	var read catalog.Revision
+	var read meta.Revision
 	count := func(ctx context.Context, err error) error {
 		if err != nil && ctx.Err() == nil {
 			r.errors.Add(1)
@@ -79,7 +79,7 @@ func (r *Registry) queueMeasurement(t *Tenant) {
 }
 
 // Reload reads the quotas from the catalog and applies them. It returns the revision that it read.
-func (r *Registry) Reload(ctx context.Context) (catalog.Revision, error) {
+func (r *Registry) Reload(ctx context.Context) (meta.Revision, error) {
 	select {
 	case r.turn <- struct{}{}:
 		defer func() { <-r.turn }()

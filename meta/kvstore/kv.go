@@ -1,4 +1,4 @@
-package catalog
+package kvstore
 
 import (
 	"bytes"
@@ -10,10 +10,6 @@ import (
 
 	"github.com/varve-io/varve/meta"
 )
-
-// Revision is the store's global version: it goes up by one with every
-// transaction that changes something. Zero means "none".
-type Revision int64
 
 // LeaseID names a lease; zero means "none".
 type LeaseID int64
@@ -45,7 +41,7 @@ const (
 type KV interface {
 	// Get reads one key, linearizably. found is false when it is absent. The
 	// revision is the store's at the time of the read.
-	Get(ctx context.Context, key string) (kv KeyValue, found bool, at Revision, err error)
+	Get(ctx context.Context, key string) (kv KeyValue, found bool, at meta.Revision, err error)
 	// Range reads keys with a prefix in byte order, linearizably, or as of
 	// r.Revision. Errors: ErrCompacted, ErrFuture.
 	Range(ctx context.Context, r RangeRequest) (Page, error)
@@ -54,7 +50,7 @@ type KV interface {
 	// meta.ErrUnknown means that nothing was applied and nothing will be.
 	Commit(ctx context.Context, t Transaction) (Result, error)
 	// Watch streams the changes of a prefix from a revision on (inclusive).
-	Watch(ctx context.Context, prefix string, from Revision) Watch
+	Watch(ctx context.Context, prefix string, from meta.Revision) Watch
 	// Lease makes a lease that ends when it is not kept alive for ttl (at least
 	// one second); its keys are deleted then.
 	Lease(ctx context.Context, ttl time.Duration) (LeaseID, error)
@@ -70,24 +66,24 @@ type KV interface {
 type KeyValue struct {
 	Key     string
 	Value   []byte
-	Created Revision // of this life of the key
-	Mod     Revision // of its last write
+	Created meta.Revision // of this life of the key
+	Mod     meta.Revision // of its last write
 	Lease   LeaseID
 }
 
 // RangeRequest asks for keys with Prefix that lie strictly after After.
 type RangeRequest struct {
 	Prefix   string
-	After    string   // empty: from the first; otherwise a full key with that prefix
-	Limit    int      // 1 to MaxPage; 0 means MaxPage
-	Revision Revision // 0 means now; pages of one listing name the first page's
+	After    string        // empty: from the first; otherwise a full key with that prefix
+	Limit    int           // 1 to MaxPage; 0 means MaxPage
+	Revision meta.Revision // 0 means now; pages of one listing name the first page's
 }
 
 // Page is one part of a listing.
 type Page struct {
 	Items    []KeyValue
-	Revision Revision // the state that was read
-	More     bool     // ask again with After = the last key and this Revision
+	Revision meta.Revision // the state that was read
+	More     bool          // ask again with After = the last key and this Revision
 }
 
 // CompareKind says what a comparison looks at.
@@ -95,7 +91,7 @@ type CompareKind uint8
 
 // The comparisons.
 const (
-	CompareMod     CompareKind = iota + 1 // Key's last write is at Revision; 0 means absent
+	CompareMod     CompareKind = iota + 1 // Key's last write is at meta.Revision; 0 means absent
 	CompareValue                          // Key is present with exactly Value
 	ComparePresent                        // Key is present
 	CompareEmpty                          // no key has the prefix Key
@@ -109,7 +105,8 @@ type RangeComparer interface {
 	ComparesRanges() bool
 }
 
-func comparesRanges(kv KV) bool {
+// ComparesRanges reports whether a store knows [CompareNotAfter].
+func ComparesRanges(kv KV) bool {
 	r, ok := kv.(RangeComparer)
 	return ok && r.ComparesRanges()
 }
@@ -118,7 +115,7 @@ func comparesRanges(kv KV) bool {
 type Compare struct {
 	Kind     CompareKind
 	Key      string
-	Revision Revision
+	Revision meta.Revision
 	Value    []byte
 }
 
@@ -135,6 +132,18 @@ func (c Compare) HoldsFor(kv KeyValue) bool {
 	default:
 		return kv.Mod != 0
 	}
+}
+
+// Unchanged is the comparison behind every "as it was read": the key's revision and
+// its bytes (none when it was absent, revision 0). The bytes are for a store that
+// was rewound: it counts the same revisions again, for other writes, and a
+// transaction computed before must not take one of those for the row it had read.
+func Unchanged(key string, at meta.Revision, value []byte) []Compare {
+	guards := []Compare{{Kind: CompareMod, Key: key, Revision: at}}
+	if at != 0 {
+		guards = append(guards, Compare{Kind: CompareValue, Key: key, Value: value})
+	}
+	return guards
 }
 
 // Op writes or deletes one key. Deleting an absent key is no error and, alone,
@@ -175,7 +184,7 @@ func (t Transaction) CreatesKeys() bool {
 // Result is a transaction's outcome.
 type Result struct {
 	Applied  bool
-	Revision Revision            // of the write, or of the state that refused it
+	Revision meta.Revision       // of the write, or of the state that refused it
 	Found    map[string]KeyValue // when refused: the compared keys that are present (not for CompareEmpty)
 }
 
@@ -192,7 +201,7 @@ type Watch interface {
 // Changes is what happened up to a revision. No events means: nothing happened
 // to this prefix up to Revision.
 type Changes struct {
-	Revision Revision
+	Revision meta.Revision
 	Events   []Event
 }
 

@@ -8,14 +8,14 @@ import (
 	"time"
 
 	"github.com/varve-io/varve/meta"
-	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/meta/kvstore"
 )
 
 // collect reads n events and checks that revisions arrive in order and whole.
-func collect(t *testing.T, w catalog.Watch, n int) []catalog.Event {
+func collect(t *testing.T, w kvstore.Watch, n int) []kvstore.Event {
 	t.Helper()
-	var got []catalog.Event
-	last := catalog.Revision(0)
+	var got []kvstore.Event
+	last := meta.Revision(0)
 	for len(got) < n {
 		ch, open := <-w.C()
 		if !open {
@@ -79,7 +79,7 @@ func watchCompacted(t *testing.T, h Harness) {
 	if ch, open := <-w.C(); open {
 		t.Fatalf("got %+v from a compacted revision", ch)
 	}
-	if !errors.Is(w.Err(), catalog.ErrCompacted) {
+	if !errors.Is(w.Err(), kvstore.ErrCompacted) {
 		t.Errorf("ended with %v", w.Err())
 	}
 }
@@ -91,7 +91,7 @@ func watchFuture(t *testing.T, h Harness) {
 	if ch, open := <-w.C(); open {
 		t.Fatalf("got %+v from a revision not reached", ch)
 	}
-	if !errors.Is(w.Err(), catalog.ErrFuture) {
+	if !errors.Is(w.Err(), kvstore.ErrFuture) {
 		t.Errorf("ended with %v", w.Err())
 	}
 }
@@ -128,10 +128,10 @@ func leases(t *testing.T, h Harness) {
 		t.Fatal(err)
 	}
 	r := commit(t, h,
-		catalog.Op{Key: "l/short", Value: []byte("x"), Lease: short},
-		catalog.Op{Key: "l/taken", Value: []byte("x"), Lease: short},
-		catalog.Op{Key: "l/long", Value: []byte("x"), Lease: long})
-	commit(t, h, catalog.Op{Key: "l/taken", Value: []byte("y"), Lease: long})
+		kvstore.Op{Key: "l/short", Value: []byte("x"), Lease: short},
+		kvstore.Op{Key: "l/taken", Value: []byte("x"), Lease: short},
+		kvstore.Op{Key: "l/long", Value: []byte("x"), Lease: long})
+	commit(t, h, kvstore.Op{Key: "l/taken", Value: []byte("y"), Lease: long})
 	if kv, _, _, _ := h.KV.Get(ctx, "l/short"); kv.Lease != short {
 		t.Errorf("key says lease %d, want %d", kv.Lease, short)
 	}
@@ -144,19 +144,19 @@ func leases(t *testing.T, h Harness) {
 	if e := collect(t, w, 1)[0]; !e.Deleted || e.KV.Key != "l/short" {
 		t.Errorf("at the lease's end: %+v", e)
 	}
-	if err := h.KV.KeepAlive(ctx, short); !errors.Is(err, catalog.ErrLease) {
+	if err := h.KV.KeepAlive(ctx, short); !errors.Is(err, kvstore.ErrLease) {
 		t.Errorf("keeping a dead lease alive: %v", err)
 	}
-	if err := h.KV.Revoke(ctx, short); !errors.Is(err, catalog.ErrLease) {
+	if err := h.KV.Revoke(ctx, short); !errors.Is(err, kvstore.ErrLease) {
 		t.Errorf("revoking a dead lease: %v", err)
 	}
-	if _, err := h.KV.Commit(ctx, catalog.Transaction{Then: []catalog.Op{{Key: "l/late", Lease: short}}}); !errors.Is(err, catalog.ErrLease) {
+	if _, err := h.KV.Commit(ctx, kvstore.Transaction{Then: []kvstore.Op{{Key: "l/late", Lease: short}}}); !errors.Is(err, kvstore.ErrLease) {
 		t.Errorf("a key on a dead lease: %v", err)
 	}
 	if err := h.KV.Revoke(ctx, long); err != nil {
 		t.Errorf("revoke: %v", err)
 	}
-	if p, _ := h.KV.Range(ctx, catalog.RangeRequest{Prefix: "l/"}); len(p.Items) != 0 {
+	if p, _ := h.KV.Range(ctx, kvstore.RangeRequest{Prefix: "l/"}); len(p.Items) != 0 {
 		t.Errorf("%d keys outlived their lease", len(p.Items))
 	}
 }

@@ -10,14 +10,14 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/varve-io/varve/meta"
-	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/meta/kvstore"
 )
 
 // Harness is one implementation under test.
 type Harness struct {
-	KV catalog.KV
+	KV kvstore.KV
 	// Compact drops the history below a revision.
-	Compact func(catalog.Revision)
+	Compact func(meta.Revision)
 	// Lapse lets at least d pass for leases.
 	Lapse func(d time.Duration)
 }
@@ -53,15 +53,15 @@ func Run(t *testing.T, open func(t *testing.T) Harness) {
 	}
 }
 
-func put(key, value string) catalog.Op { return catalog.Op{Key: key, Value: []byte(value)} }
-func del(key string) catalog.Op        { return catalog.Op{Key: key, Delete: true} }
-func mod(key string, at catalog.Revision) catalog.Compare {
-	return catalog.Compare{Kind: catalog.CompareMod, Key: key, Revision: at}
+func put(key, value string) kvstore.Op { return kvstore.Op{Key: key, Value: []byte(value)} }
+func del(key string) kvstore.Op        { return kvstore.Op{Key: key, Delete: true} }
+func mod(key string, at meta.Revision) kvstore.Compare {
+	return kvstore.Compare{Kind: kvstore.CompareMod, Key: key, Revision: at}
 }
 
-func commit(t *testing.T, h Harness, ops ...catalog.Op) catalog.Revision {
+func commit(t *testing.T, h Harness, ops ...kvstore.Op) meta.Revision {
 	t.Helper()
-	r, err := h.KV.Commit(t.Context(), catalog.Transaction{Then: ops})
+	r, err := h.KV.Commit(t.Context(), kvstore.Transaction{Then: ops})
 	if err != nil || !r.Applied {
 		t.Fatalf("commit: applied %v, error %v", r.Applied, err)
 	}
@@ -80,7 +80,7 @@ func getPut(t *testing.T, h Harness) {
 	}
 	r2 := commit(t, h, put("a", "2"))
 	kv, found, now, err := h.KV.Get(ctx, "a")
-	want := catalog.KeyValue{Key: "a", Value: []byte("2"), Created: r1, Mod: r2}
+	want := kvstore.KeyValue{Key: "a", Value: []byte("2"), Created: r1, Mod: r2}
 	if err != nil || !found || now != r2 || cmp.Diff(want, kv) != "" {
 		t.Errorf("get a: %+v at %d (%v), want %+v", kv, now, err, want)
 	}
@@ -105,7 +105,7 @@ func compares(t *testing.T, h Harness) {
 	r := commit(t, h, put("k", "v"), put("dir/x", "1"))
 	for _, c := range []struct {
 		name string
-		c    catalog.Compare
+		c    kvstore.Compare
 		want bool
 	}{
 		{"mod equal", mod("k", r), true},
@@ -113,17 +113,17 @@ func compares(t *testing.T, h Harness) {
 		{"absent, but there", mod("k", 0), false},
 		{"absent", mod("none", 0), true},
 		{"mod of an absent key", mod("none", r), false},
-		{"value equal", catalog.Compare{Kind: catalog.CompareValue, Key: "k", Value: []byte("v")}, true},
-		{"value differs", catalog.Compare{Kind: catalog.CompareValue, Key: "k", Value: []byte("w")}, false},
-		{"value of an absent key", catalog.Compare{Kind: catalog.CompareValue, Key: "none", Value: nil}, false},
-		{"present", catalog.Compare{Kind: catalog.ComparePresent, Key: "k"}, true},
-		{"not present", catalog.Compare{Kind: catalog.ComparePresent, Key: "none"}, false},
-		{"empty", catalog.Compare{Kind: catalog.CompareEmpty, Key: "di/"}, true},
-		{"not empty", catalog.Compare{Kind: catalog.CompareEmpty, Key: "dir/"}, false},
+		{"value equal", kvstore.Compare{Kind: kvstore.CompareValue, Key: "k", Value: []byte("v")}, true},
+		{"value differs", kvstore.Compare{Kind: kvstore.CompareValue, Key: "k", Value: []byte("w")}, false},
+		{"value of an absent key", kvstore.Compare{Kind: kvstore.CompareValue, Key: "none", Value: nil}, false},
+		{"present", kvstore.Compare{Kind: kvstore.ComparePresent, Key: "k"}, true},
+		{"not present", kvstore.Compare{Kind: kvstore.ComparePresent, Key: "none"}, false},
+		{"empty", kvstore.Compare{Kind: kvstore.CompareEmpty, Key: "di/"}, true},
+		{"not empty", kvstore.Compare{Kind: kvstore.CompareEmpty, Key: "dir/"}, false},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			_, _, before, _ := h.KV.Get(t.Context(), "k")
-			res, err := h.KV.Commit(t.Context(), catalog.Transaction{If: []catalog.Compare{c.c}, Then: []catalog.Op{put("out", c.name)}})
+			res, err := h.KV.Commit(t.Context(), kvstore.Transaction{If: []kvstore.Compare{c.c}, Then: []kvstore.Op{put("out", c.name)}})
 			if err != nil || res.Applied != c.want {
 				t.Fatalf("applied %v, error %v; want %v", res.Applied, err, c.want)
 			}
@@ -139,7 +139,7 @@ func compares(t *testing.T, h Harness) {
 }
 
 func notAfter(t *testing.T, h Harness) {
-	if r, ok := h.KV.(catalog.RangeComparer); !ok || !r.ComparesRanges() {
+	if r, ok := h.KV.(kvstore.RangeComparer); !ok || !r.ComparesRanges() {
 		return
 	}
 	first := commit(t, h, put("dir/a", ""), put("dir/gone", ""))
@@ -147,11 +147,11 @@ func notAfter(t *testing.T, h Harness) {
 	commit(t, h, del("dir/gone"), put("dis", ""))
 	for _, c := range []struct {
 		prefix string
-		at     catalog.Revision
+		at     meta.Revision
 		want   bool
 	}{{"dir/", first, false}, {"dir/", second, true}, {"dir/a", first, true}, {"none/", 1, true}} {
-		guard := catalog.Compare{Kind: catalog.CompareNotAfter, Key: c.prefix, Revision: c.at}
-		r, err := h.KV.Commit(t.Context(), catalog.Transaction{If: []catalog.Compare{guard}, Then: []catalog.Op{put("out", "")}})
+		guard := kvstore.Compare{Kind: kvstore.CompareNotAfter, Key: c.prefix, Revision: c.at}
+		r, err := h.KV.Commit(t.Context(), kvstore.Transaction{If: []kvstore.Compare{guard}, Then: []kvstore.Op{put("out", "")}})
 		if err != nil || r.Applied != c.want {
 			t.Errorf("%+v: applied %v, error %v; want %v", guard, r.Applied, err, c.want)
 		}
@@ -159,19 +159,19 @@ func notAfter(t *testing.T, h Harness) {
 }
 
 func refusals(t *testing.T, h Harness) {
-	many := make([]catalog.Op, catalog.MaxOps+1)
+	many := make([]kvstore.Op, kvstore.MaxOps+1)
 	for i := range many {
 		many[i] = put(fmt.Sprint("k", i), "")
 	}
-	for name, ops := range map[string][]catalog.Op{
+	for name, ops := range map[string][]kvstore.Op{
 		"too many":                  many,
-		"too big":                   {{Key: "k", Value: make([]byte, catalog.MaxRequestBytes+1)}},
+		"too big":                   {{Key: "k", Value: make([]byte, kvstore.MaxRequestBytes+1)}},
 		"twice":                     {put("k", "1"), del("k")},
 		"empty key":                 {put("", "1")},
 		"put into a deleted prefix": {put("k", "1"), {Key: "p/", Delete: true, Prefix: true}, put("p/1", "1")},
 		"put of a prefix":           {{Key: "k", Prefix: true}},
 	} {
-		if _, err := h.KV.Commit(t.Context(), catalog.Transaction{Then: ops}); !errors.Is(err, meta.ErrInvalid) {
+		if _, err := h.KV.Commit(t.Context(), kvstore.Transaction{Then: ops}); !errors.Is(err, meta.ErrInvalid) {
 			t.Errorf("%s: %v, want ErrInvalid", name, err)
 		}
 	}
@@ -188,7 +188,7 @@ func pages(t *testing.T, h Harness) {
 		want = append(want, key)
 	}
 	var got []string
-	req := catalog.RangeRequest{Prefix: "p/", Limit: 10}
+	req := kvstore.RangeRequest{Prefix: "p/", Limit: 10}
 	for {
 		p, err := h.KV.Range(t.Context(), req)
 		if err != nil {
@@ -215,12 +215,12 @@ func pages(t *testing.T, h Harness) {
 func prefixes(t *testing.T, h Harness) {
 	commit(t, h, put("s/a", ""), put("s/a~b", ""), put("s/a/", ""), put("s/a/1", ""), put("s/a0", ""), put("t", ""))
 	for prefix, want := range map[string]int{"s/a/": 2, "s/a": 5, "s/a~": 1, "s/": 5, "": 6, "s/b": 0} {
-		p, err := h.KV.Range(t.Context(), catalog.RangeRequest{Prefix: prefix})
+		p, err := h.KV.Range(t.Context(), kvstore.RangeRequest{Prefix: prefix})
 		if err != nil || len(p.Items) != want {
 			t.Errorf("prefix %q: %d keys, want %d (%v)", prefix, len(p.Items), want, err)
 		}
 	}
-	p, err := h.KV.Range(t.Context(), catalog.RangeRequest{Prefix: "s/a~", After: "s/a"})
+	p, err := h.KV.Range(t.Context(), kvstore.RangeRequest{Prefix: "s/a~", After: "s/a"})
 	if err != nil || len(p.Items) != 1 {
 		t.Errorf("a cursor before the prefix: %d keys, want 1 (%v)", len(p.Items), err)
 	}
@@ -229,34 +229,34 @@ func prefixes(t *testing.T, h Harness) {
 func pastAndFuture(t *testing.T, h Harness) {
 	r1 := commit(t, h, put("k", "1"))
 	r2 := commit(t, h, put("k", "2"))
-	p, err := h.KV.Range(t.Context(), catalog.RangeRequest{Prefix: "k", Revision: r1})
+	p, err := h.KV.Range(t.Context(), kvstore.RangeRequest{Prefix: "k", Revision: r1})
 	if err != nil || string(p.Items[0].Value) != "1" || p.Revision != r1 {
 		t.Fatalf("the past: %+v, %v", p, err)
 	}
 	h.Compact(r2)
-	if _, err := h.KV.Range(t.Context(), catalog.RangeRequest{Prefix: "k", Revision: r1}); !errors.Is(err, catalog.ErrCompacted) {
+	if _, err := h.KV.Range(t.Context(), kvstore.RangeRequest{Prefix: "k", Revision: r1}); !errors.Is(err, kvstore.ErrCompacted) {
 		t.Errorf("a compacted revision: %v", err)
 	}
-	if p, err := h.KV.Range(t.Context(), catalog.RangeRequest{Prefix: "k", Revision: r2}); err != nil || string(p.Items[0].Value) != "2" {
+	if p, err := h.KV.Range(t.Context(), kvstore.RangeRequest{Prefix: "k", Revision: r2}); err != nil || string(p.Items[0].Value) != "2" {
 		t.Errorf("the compaction's own revision: %+v, %v", p, err)
 	}
-	if _, err := h.KV.Range(t.Context(), catalog.RangeRequest{Prefix: "k", Revision: r2 + 10}); !errors.Is(err, catalog.ErrFuture) {
+	if _, err := h.KV.Range(t.Context(), kvstore.RangeRequest{Prefix: "k", Revision: r2 + 10}); !errors.Is(err, kvstore.ErrFuture) {
 		t.Errorf("a revision not reached: %v", err)
 	}
 }
 
 func bigTransaction(t *testing.T, h Harness) {
-	var tx catalog.Transaction
-	for i := range catalog.MaxOps {
+	var tx kvstore.Transaction
+	for i := range kvstore.MaxOps {
 		key := fmt.Sprintf("big/%04d", i)
 		tx.If = append(tx.If, mod(key, 0))
 		tx.Then = append(tx.Then, put(key, "x"))
 	}
 	res, err := h.KV.Commit(t.Context(), tx)
 	if err != nil || !res.Applied {
-		t.Fatalf("%d operations: %v, %v", catalog.MaxOps, res.Applied, err)
+		t.Fatalf("%d operations: %v, %v", kvstore.MaxOps, res.Applied, err)
 	}
-	if res, err = h.KV.Commit(t.Context(), tx); err != nil || res.Applied || len(res.Found) != catalog.MaxOps {
+	if res, err = h.KV.Commit(t.Context(), tx); err != nil || res.Applied || len(res.Found) != kvstore.MaxOps {
 		t.Errorf("the same again: applied %v, found %d, %v", res.Applied, len(res.Found), err)
 	}
 }
@@ -265,8 +265,8 @@ func deletePrefix(t *testing.T, h Harness) {
 	before := commit(t, h, put("s/a", ""), put("s/a/1", ""), put("s/a/2", ""), put("s/a0", ""))
 	w := h.KV.Watch(t.Context(), "s/", before+1)
 	defer w.Close()
-	commit(t, h, catalog.Op{Key: "s/a/", Delete: true, Prefix: true})
-	p, err := h.KV.Range(t.Context(), catalog.RangeRequest{Prefix: "s/"})
+	commit(t, h, kvstore.Op{Key: "s/a/", Delete: true, Prefix: true})
+	p, err := h.KV.Range(t.Context(), kvstore.RangeRequest{Prefix: "s/"})
 	if err != nil || len(p.Items) != 2 || p.Items[0].Key != "s/a" || p.Items[1].Key != "s/a0" {
 		t.Errorf("keys after the delete = %+v, %v, want s/a and s/a0", p.Items, err)
 	}
@@ -280,8 +280,8 @@ func races(t *testing.T, h Harness) {
 	wins := make(chan bool, writers)
 	for i := range writers {
 		go func() {
-			r, err := h.KV.Commit(context.WithoutCancel(t.Context()), catalog.Transaction{
-				If: []catalog.Compare{mod("one", 0)}, Then: []catalog.Op{put("one", fmt.Sprint(i))},
+			r, err := h.KV.Commit(context.WithoutCancel(t.Context()), kvstore.Transaction{
+				If: []kvstore.Compare{mod("one", 0)}, Then: []kvstore.Op{put("one", fmt.Sprint(i))},
 			})
 			if err != nil {
 				t.Error(err)
@@ -308,13 +308,13 @@ func closed(t *testing.T, h Harness) {
 	if _, open := <-w.C(); open {
 		t.Error("a watch outlived the store")
 	}
-	if err := w.Err(); !errors.Is(err, catalog.ErrClosed) {
+	if err := w.Err(); !errors.Is(err, kvstore.ErrClosed) {
 		t.Errorf("the watch ended with %v", err)
 	}
-	if _, _, _, err := h.KV.Get(t.Context(), "k"); !errors.Is(err, catalog.ErrClosed) || !errors.Is(err, meta.ErrUnavailable) {
+	if _, _, _, err := h.KV.Get(t.Context(), "k"); !errors.Is(err, kvstore.ErrClosed) || !errors.Is(err, meta.ErrUnavailable) {
 		t.Errorf("get: %v", err)
 	}
-	if _, err := h.KV.Commit(t.Context(), catalog.Transaction{Then: []catalog.Op{put("k", "")}}); !errors.Is(err, catalog.ErrClosed) {
+	if _, err := h.KV.Commit(t.Context(), kvstore.Transaction{Then: []kvstore.Op{put("k", "")}}); !errors.Is(err, kvstore.ErrClosed) {
 		t.Errorf("commit: %v", err)
 	}
 	if err := h.KV.Close(); err != nil {
