@@ -2,6 +2,7 @@ package catalog
 
 import (
 	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/catalog/paged"
 	"github.com/varve-io/varve/meta/kvstore"
 )
 
@@ -40,4 +41,16 @@ var (
 	ErrFuture    = kvstore.ErrFuture
 	ErrLease     = kvstore.ErrLease
 	ErrClosed    = kvstore.ErrClosed
+)
+
+// PagerInterval remains like the names above.
+const PagerInterval = paged.PagerInterval
+
+// ErrDamagedPage remains like the names above.
+var ErrDamagedPage = paged.ErrDamagedPage
+
+// So do these.
+type (
+	Pager        = paged.Pager
+	PagerOptions = paged.PagerOptions
 )

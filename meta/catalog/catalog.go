@@ -15,6 +15,7 @@ import (
 	"github.com/cenkalti/backoff/v5"
 
 	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/catalog/paged"
 	"github.com/varve-io/varve/meta/kvstore"
 )
 
@@ -65,8 +66,7 @@ func (o Options) withDefaults() Options {
 
 // Catalog reads and changes the control plane's rows. Safe for concurrent use.
 type Catalog struct {
-	kv    kvstore.KV
-	pages *pagedKV // The same as kv.
+	kv    *paged.Store
 	opt   Options
 	level *atomic.Uint32    // format level transactions are written for; shared with Fenced copies
 	fence []kvstore.Compare // added to every transaction; ErrDeposed when they fail
@@ -83,8 +83,7 @@ type Catalog struct {
 // meta.ErrNotFound when it was not, meta.ErrFormatLevel when it is written by a
 // higher level than this process knows.
 func Open(ctx context.Context, kv kvstore.KV, opt Options) (*Catalog, error) {
-	pages := newPagedKV(kv)
-	c := &Catalog{kv: pages, pages: pages, opt: opt.withDefaults(), level: new(atomic.Uint32), enabled: new(sync.Map), space: new(spaceByAccount), memos: new(memos)}
+	c := &Catalog{kv: paged.New(kv, pagedFolders()), opt: opt.withDefaults(), level: new(atomic.Uint32), enabled: new(sync.Map), space: new(spaceByAccount), memos: new(memos)}
 	c.creations = &creationQueues{byNamespace: map[string]*creationQueue{}}
 	if err := c.ReloadLevel(ctx); err != nil {
 		return nil, err

@@ -57,7 +57,7 @@
 //	recovery/...                     purged names, streams that a restore left out, its hold on expiry, the folded floor
 //	damage/shards/, damage/objects/  damage that brokers have met in the bucket, see Damage
 //	backup/...                       the schedule, checks and failures of snapshots, and whether the restore has written objects
-//	pages/BOUND NUL ID               cold rows of the folders that grow with the streams, see Pager
+//	pages/BOUND NUL ID               cold rows of the folders that grow with the streams, see package paged
 //	pages/enabled, pages/behind      whether there are pages, and whether packing keeps up
 //
 // NAME is escaped ('/' becomes '~') and numbers are 16 hex digits, so that no

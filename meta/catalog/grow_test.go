@@ -13,11 +13,12 @@ import (
 	"github.com/varve-io/varve/infra/testkit/golden"
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/meta/kvstore"
 	"github.com/varve-io/varve/meta/memkv"
 )
 
 // growingCatalog sets up a catalog in which streams can gain shards.
-func growingCatalog(t *testing.T, kv catalog.KV) *catalog.Catalog {
+func growingCatalog(t *testing.T, kv kvstore.KV) *catalog.Catalog {
 	t.Helper()
 	c := setUp(t, kv, catalog.Options{})
 	return c
@@ -52,9 +53,9 @@ func wantShardRows(t *testing.T, c *catalog.Catalog, n string, want uint32) []ca
 }
 
 // keysWith returns the keys that contain a text.
-func keysWith(t *testing.T, kv catalog.KV, text string) (keys []string) {
+func keysWith(t *testing.T, kv kvstore.KV, text string) (keys []string) {
 	t.Helper()
-	p, err := kv.Range(t.Context(), catalog.RangeRequest{})
+	p, err := kv.Range(t.Context(), kvstore.RangeRequest{})
 	if err != nil {
 		t.Fatal(err)
 	}

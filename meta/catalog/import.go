@@ -128,7 +128,7 @@ func (x Restore) importAll(ctx context.Context, groups []importGroup) error {
 				return err
 			}
 		}
-		if err := x.c.packImported(ctx, len(ops)); err != nil {
+		if err := x.c.kv.NoteImported(ctx, len(ops)); err != nil {
 			return err
 		}
 		groups = groups[n:]

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/catalog/paged"
 	"github.com/varve-io/varve/meta/kvstore"
 )
 
@@ -25,7 +26,7 @@ func lookUp[ID, Row any](ctx context.Context, kv kvstore.KV, dir string, ids []I
 		// A range begins after a key, and a key's prefix precedes it.
 		after = max(after, keys[0][:len(keys[0])-1])
 		page, err := kv.Range(ctx, kvstore.RangeRequest{Prefix: dir, After: after, Limit: lookupPage})
-		if errors.Is(err, ErrDamagedPage) { // That page may have none of the keys.
+		if errors.Is(err, paged.ErrDamagedPage) { // That page may have none of the keys.
 			return lookUpSingly(ctx, kv, slices.Compact(keys), decode, rows)
 		}
 		if err != nil {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/meta/catalog/paged"
 	"github.com/varve-io/varve/meta/kvstore"
 	"github.com/varve-io/varve/meta/memkv"
 )
@@ -82,10 +83,10 @@ func TestLosingTheKeyThatEnablesPagesHidesNoRow(t *testing.T) {
 		}
 		key := "streams/logs/live"
 		again := kvstore.Transaction{If: []kvstore.Compare{{Kind: kvstore.CompareMod, Key: "streams/logs/other"}}, Then: []kvstore.Op{{Key: key}}}
-		if _, err := catalog.RowsOf(c).Commit(t.Context(), again); !errors.Is(err, catalog.ErrDamagedPage) {
+		if _, err := catalog.RowsOf(c).Commit(t.Context(), again); !errors.Is(err, paged.ErrDamagedPage) {
 			t.Errorf("%s: a write ended with %v, want ErrDamagedPage", which, err)
 		}
-		if err := catalog.NewPager(c, catalog.PagerOptions{}).Round(t.Context()); !errors.Is(err, catalog.ErrDamagedPage) {
+		if err := catalog.NewPager(c, paged.PagerOptions{}).Round(t.Context()); !errors.Is(err, paged.ErrDamagedPage) {
 			t.Errorf("%s: the pager ended with %v, want ErrDamagedPage", which, err)
 		}
 	}
@@ -102,8 +103,8 @@ func TestPackingGoesOnBehindADamagedPage(t *testing.T) {
 	remove(t, c, "a0")
 	c = damage(t, kv, kvstore.Op{Key: storedKeys(t, kv, "pages/streams")[0].Key})
 	create(t, c, "z")
-	err := catalog.NewPager(c, catalog.PagerOptions{Age: -1}).Round(t.Context())
-	if loose := storedKeys(t, kv, "streams/"); !errors.Is(err, catalog.ErrDamagedPage) || len(loose) != 1 {
+	err := catalog.NewPager(c, paged.PagerOptions{Age: -1}).Round(t.Context())
+	if loose := storedKeys(t, kv, "streams/"); !errors.Is(err, paged.ErrDamagedPage) || len(loose) != 1 {
 		t.Errorf("the pager ended with %v and left %d keys, want ErrDamagedPage and the one marker", err, len(loose))
 	}
 }

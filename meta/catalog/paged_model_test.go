@@ -15,6 +15,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/meta/catalog/paged"
 	"github.com/varve-io/varve/meta/kvstore"
 	"github.com/varve-io/varve/meta/memkv"
 )
@@ -30,8 +31,8 @@ type pagedModel struct {
 	random       *rand.Rand
 	plain        *memkv.Store
 	clients      []kvstore.KV
-	pagers       []*catalog.Pager
-	busy         map[*catalog.Pager]bool
+	pagers       []*paged.Pager
+	busy         map[*paged.Pager]bool
 	late         []lateCommit
 	compacted    meta.Revision
 	enableAt     int // The step from which the pagers run.
@@ -67,7 +68,7 @@ func TestPagesBehaveAsThePlainStore(t *testing.T) {
 func runPagedModel(t *testing.T, seed uint64, reached map[string]int) {
 	m := &pagedModel{
 		Store: memkv.New(memkv.Options{}), plain: memkv.New(memkv.Options{}), t: t, random: rand.New(rand.NewPCG(seed, 0)),
-		busy: map[*catalog.Pager]bool{}, reached: reached, depth: 100,
+		busy: map[*paged.Pager]bool{}, reached: reached, depth: 100,
 	}
 	defer func() { _ = m.Close() }()
 	defer func() { _ = m.plain.Close() }()
@@ -80,7 +81,7 @@ func runPagedModel(t *testing.T, seed uint64, reached map[string]int) {
 	for range 2 {
 		c := reopen(t, m, catalog.Options{})
 		m.clients = append(m.clients, catalog.RowsOf(c))
-		m.pagers = append(m.pagers, catalog.NewPager(c, catalog.PagerOptions{PageBytes: pageBytes, Age: -1}))
+		m.pagers = append(m.pagers, catalog.NewPager(c, paged.PagerOptions{PageBytes: pageBytes, Age: -1}))
 	}
 	m.clients = append(m.clients, catalog.RowsOf(reopen(t, m, catalog.Options{})))
 	m.enableAt = m.random.IntN(60)
@@ -386,7 +387,7 @@ func (m *pagedModel) watch() {
 func (m *pagedModel) checkEnd() {
 	m.depth = 100
 	c := reopen(m.t, m, catalog.Options{})
-	if err := catalog.NewPager(c, catalog.PagerOptions{Age: -1}).Round(m.t.Context()); err != nil {
+	if err := catalog.NewPager(c, paged.PagerOptions{Age: -1}).Round(m.t.Context()); err != nil {
 		m.t.Fatal(err)
 	}
 	for _, folder := range []string{"streams/", "shards/", "deadlines/"} {

@@ -12,6 +12,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/meta/catalog/paged"
 	"github.com/varve-io/varve/meta/kvstore"
 	"github.com/varve-io/varve/meta/kvstore/kvtest"
 	"github.com/varve-io/varve/meta/memkv"
@@ -27,7 +28,7 @@ func withPages(t *testing.T, kv kvstore.KV, pageBytes int) (c *catalog.Catalog, 
 	packAll = func() {
 		t.Helper()
 		packed := true
-		pager := catalog.NewPager(c, catalog.PagerOptions{PageBytes: pageBytes, Age: -1, Packed: func(int) { packed = true }})
+		pager := catalog.NewPager(c, paged.PagerOptions{PageBytes: pageBytes, Age: -1, Packed: func(int) { packed = true }})
 		for packed {
 			packed = false
 			if err := pager.Round(t.Context()); err != nil {
@@ -265,13 +266,13 @@ func TestThePagerPacksOldRowsAndThenRests(t *testing.T) {
 		kv := memkv.New(memkv.Options{})
 		defer func() { _ = kv.Close() }()
 		c, _ := withPages(t, kv, 0)
-		pager := catalog.NewPager(c, catalog.PagerOptions{})
+		pager := catalog.NewPager(c, paged.PagerOptions{})
 		rounds := func(d time.Duration) {
-			for range d / catalog.PagerInterval {
+			for range d / paged.PagerInterval {
 				if err := pager.Round(t.Context()); err != nil {
 					t.Fatal(err)
 				}
-				time.Sleep(catalog.PagerInterval)
+				time.Sleep(paged.PagerInterval)
 			}
 		}
 		for i := range 2000 {

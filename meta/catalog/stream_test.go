@@ -12,6 +12,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/meta/kvstore"
 	"github.com/varve-io/varve/meta/memkv"
 )
 
@@ -119,7 +120,7 @@ func TestN2_RacingCreatesAndDeletes(t *testing.T) {
 			}
 		}
 		for _, dir := range []string{"shards/", "by-broker/", "streams/"} {
-			if p, err := kv.Range(t.Context(), catalog.RangeRequest{Prefix: dir}); err != nil || len(p.Items) != 0 {
+			if p, err := kv.Range(t.Context(), kvstore.RangeRequest{Prefix: dir}); err != nil || len(p.Items) != 0 {
 				t.Errorf("%d keys left under %s, %v", len(p.Items), dir, err)
 			}
 		}
@@ -218,7 +219,7 @@ func TestSixtyFourShards(t *testing.T) {
 		if len(d.Shards) != meta.MaxShards || len(d.Shards[63].Members) != catalog.MaxMembers {
 			t.Errorf("deleted %d shards", len(d.Shards))
 		}
-		if p, _ := kv.Range(t.Context(), catalog.RangeRequest{Prefix: "by-broker/"}); len(p.Items) != 0 {
+		if p, _ := kv.Range(t.Context(), kvstore.RangeRequest{Prefix: "by-broker/"}); len(p.Items) != 0 {
 			t.Errorf("%d assignments outlived the stream", len(p.Items))
 		}
 		if _, _, err := c.StreamsHandle().Create(t.Context(), catalog.CreateStream{Name: name("b"), Shards: meta.ShardLimit + 1}); !errors.Is(err, meta.ErrInvalid) {

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/catalog/paged"
 	"github.com/varve-io/varve/meta/kvstore"
 )
 
@@ -190,7 +191,7 @@ func (v *View) readStones(ctx context.Context, names []meta.StreamName, at meta.
 	keys = slices.Compact(keys)
 	if len(keys) > fewNames {
 		// The join also reads pages that have none of the names.
-		if stones, err := v.joinStones(ctx, keys, at); !errors.Is(err, ErrDamagedPage) {
+		if stones, err := v.joinStones(ctx, keys, at); !errors.Is(err, paged.ErrDamagedPage) {
 			return stones, err
 		}
 	}

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/catalog/paged"
 	"github.com/varve-io/varve/meta/kvstore"
 )
 
@@ -24,7 +25,7 @@ func TestAViewReportsTheEndOfARowThatItNeverReported(t *testing.T) {
 		ids = append(ids, id)
 		changes.Events = append(changes.Events, kvstore.Event{Deleted: true, KV: kvstore.KeyValue{Key: byBrokerKey("b", id)}})
 	}
-	view := (&Catalog{kv: emptyKV{}}).View("b", ViewOptions{Holds: func(n meta.StreamName) bool { return n.Name == "held" }})
+	view := (&Catalog{kv: paged.New(emptyKV{}, nil)}).View("b", ViewOptions{Holds: func(n meta.StreamName) bool { return n.Name == "held" }})
 	if u, err := view.applyRows(t.Context(), changes); err != nil || !slices.Equal(u.Removed, ids[:1]) {
 		t.Errorf("removed %v with the error %v, want %v", u.Removed, err, ids[:1])
 	}

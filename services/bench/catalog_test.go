@@ -18,6 +18,7 @@ import (
 	launcher "github.com/varve-io/varve/loadtest/cluster"
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/meta/catalog/paged"
 	"github.com/varve-io/varve/meta/etcdkv"
 	"github.com/varve-io/varve/meta/kvstore"
 )
@@ -134,7 +135,7 @@ func newFilled(b *testing.B, binary string, streams int, expiring bool) *million
 		if len(part.Streams) == 50_000 || i == streams-1 {
 			r.must(c.Restore().Import(b.Context(), part))
 			part = catalog.Export{}
-			r.must(catalog.NewPager(c, catalog.PagerOptions{Age: -1}).Round(b.Context()))
+			r.must(catalog.NewPager(c, paged.PagerOptions{Age: -1}).Round(b.Context()))
 			dropHistory()
 		}
 	}
@@ -187,7 +188,7 @@ func BenchmarkQuotaProposals(b *testing.B) {
 	if err != nil {
 		b.Fatal(err)
 	}
-	must(nil, catalog.NewPager(c, catalog.PagerOptions{}).Round(b.Context()))
+	must(nil, catalog.NewPager(c, paged.PagerOptions{}).Round(b.Context()))
 	proposals := func(quota catalog.Quota) float64 {
 		namespace := "n" + randomHex(8)
 		must(c.NamespacesHandle().Create(b.Context(), namespace, catalog.NamespaceConfig{}, ""))

@@ -40,13 +40,14 @@ var rooms = []room{
 	{path: "meta/internal/readscope"},
 	{path: "meta/internal/rowpage", may: []string{"meta", "meta/crc"}},
 	{path: "meta/kvstore", may: []string{"meta"}},
-	{path: "meta/catalog", may: []string{"meta/kvstore/...", "meta", "meta/entry", "meta/internal/..."}, tests: []string{"meta/memkv", "meta/etcdkv"}},
+	{path: "meta/catalog/paged", may: []string{"meta", "meta/kvstore/...", "meta/internal/..."}, tests: []string{"meta/memkv"}},
+	{path: "meta/catalog", may: []string{"meta/catalog/paged", "meta/kvstore/...", "meta", "meta/entry", "meta/internal/..."}, tests: []string{"meta/memkv", "meta/etcdkv"}},
 	{path: "tiering/segment", may: []string{"meta", "meta/entry", "sdk/batch"}},
 	{path: "tiering/pack", may: []string{"meta", "meta/entry", "tiering/segment"}, tests: []string{"sdk/batch"}},
 	{path: "sdk", may: []string{"sdk/proto/...", "sdk/batch", "sdk/link"}, tests: []string{"infra/testkit/server"}},
 	{path: "sdk/example", tests: []string{"sdk/..."}},
 
-	{path: "meta/etcdkv", may: []string{"meta", "meta/kvstore/...", "meta/internal/readscope"}, tests: []string{"meta/catalog", "infra/testkit/disk"}},
+	{path: "meta/etcdkv", may: []string{"meta", "meta/kvstore/...", "meta/catalog", "meta/internal/readscope"}, tests: []string{"infra/testkit/disk"}},
 	{path: "meta/memkv", may: []string{"meta", "meta/kvstore/..."}},
 	{path: "tiering/diskcache"},
 	{path: "tiering/internal/download", may: []string{"tiering/internal/stall", "meta", "sdk/batch", "tiering/bucket", "tiering/diskcache"}},
@@ -210,7 +211,7 @@ var serviceTools = []string{"services/internal/base/problem", "services/internal
 var tools = []string{"infra/testkit/middlebox", "infra/testkit/loopback", "infra/testkit/leak", "infra/testkit/golden", "loadtest/cluster"}
 
 // catalogTypes declare types and errors of the catalog's API. A package that may import the catalog may import them too.
-var catalogTypes = []string{"meta/kvstore"}
+var catalogTypes = []string{"meta/kvstore", "meta/catalog/paged"}
 
 // fakes are the stand-ins and real servers that tests of the upper rooms use.
 var fakes = []string{"wal/vfs/...", "meta/memkv", "meta/etcdkv", "tiering/bucket/...", "infra/store/minio", "services/servicetest", "services/internal/node", "services/internal/test/nodetest", "services/servicetest/brokertest"}

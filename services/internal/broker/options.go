@@ -9,6 +9,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/meta/catalog/paged"
 	"github.com/varve-io/varve/services/internal/base/limit/memory"
 	"github.com/varve-io/varve/services/internal/base/run"
 	"github.com/varve-io/varve/services/internal/feature/feed"
@@ -31,7 +32,7 @@ type Options struct {
 	AutoCreate bool                  // a namespace comes into being with its first stream, and streams in it by appending
 	Purge      time.Duration         // between two looks for deleted streams and garbage; default 1 min
 	FoldEvery  time.Duration         // between two folds of tombstones; by default it depends on their number
-	Paging     catalog.PagerOptions  // the size of the catalog's pages, and how soon rows go into them
+	Paging     paged.PagerOptions    // the size of the catalog's pages, and how soon rows go into them
 	Hibernate  time.Duration         // after which a shard that nobody uses is put to sleep; 0: never
 	Now        func() time.Time      // wall clock; default time.Now
 	Logger     *slog.Logger          // default slog.Default

@@ -7,13 +7,14 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/meta/catalog/paged"
 	"github.com/varve-io/varve/services/internal/base/job"
 )
 
 // catalogPager packs the catalog's cold rows into pages while this broker is the controller.
 type catalogPager struct {
 	b     *Broker
-	pager *catalog.Pager // It is nil on other brokers.
+	pager *paged.Pager // It is nil on other brokers.
 
 	backlog          prometheus.Gauge
 	pages, conflicts prometheus.Counter
@@ -37,7 +38,7 @@ func newCatalogPager(b *Broker) *catalogPager {
 }
 
 func (p *catalogPager) run(ctx context.Context) error {
-	every := catalog.PagerInterval
+	every := paged.PagerInterval
 	if p.b.opts.Paging.Age < 0 {
 		every = time.Second
 	}

@@ -32,18 +32,18 @@ type eraser struct {
 	wake  chan struct{}
 	clean map[queue.Ref]cleanLetters // As of the last pass.
 	// woken has the hibernating shards of feeds that were woken for the purges up to a revision.
-	woken map[meta.ShardID]catalog.Revision
+	woken map[meta.ShardID]meta.Revision
 	more  bool // The last pass has left something to do.
 }
 
 // cleanLetters says that the letters of a queue up to an offset had none of the purges up to a revision.
 type cleanLetters struct {
-	purges catalog.Revision
+	purges meta.Revision
 	end    meta.Offset
 }
 
 func newEraser(c *state) *eraser {
-	return &eraser{state: c, wake: make(chan struct{}, 1), woken: map[meta.ShardID]catalog.Revision{}}
+	return &eraser{state: c, wake: make(chan struct{}, 1), woken: map[meta.ShardID]meta.Revision{}}
 }
 
 func (e *eraser) run(ctx context.Context) error {
@@ -88,7 +88,7 @@ func (e *eraser) pass(ctx context.Context) error {
 			feeds[namespace] = append(feeds[namespace], row)
 		}
 	}
-	maps.DeleteFunc(e.woken, func(id meta.ShardID, _ catalog.Revision) bool {
+	maps.DeleteFunc(e.woken, func(id meta.ShardID, _ meta.Revision) bool {
 		return !slices.ContainsFunc(all, func(row catalog.StreamRow) bool { return row.Shard(id.Shard) == id })
 	})
 	e.more = false
@@ -141,7 +141,7 @@ func (e *eraser) finish(ctx context.Context, namespace string, feeds []catalog.S
 
 // wakeFeeds wakes each hibernating shard of some feeds once for the purges up to a revision, so that it plans the
 // erasure of their copies. A shard that is awake does so by itself.
-func (e *eraser) wakeFeeds(ctx context.Context, feeds []catalog.StreamRow, purges catalog.Revision) error {
+func (e *eraser) wakeFeeds(ctx context.Context, feeds []catalog.StreamRow, purges meta.Revision) error {
 	if !e.catalog.Enabled(catalog.FeatureSafeDefaults) {
 		return nil
 	}
@@ -201,7 +201,7 @@ func (e *eraser) copiesGone(ctx context.Context, feeds []catalog.StreamRow, row 
 }
 
 // eraseAll erases the dead letters of purged sources. It reports true if it has found nothing of them.
-func (e *eraser) eraseAll(ctx context.Context, feeds []catalog.StreamRow, purges catalog.Revision, clean map[queue.Ref]cleanLetters) (none bool, err error) {
+func (e *eraser) eraseAll(ctx context.Context, feeds []catalog.StreamRow, purges meta.Revision, clean map[queue.Ref]cleanLetters) (none bool, err error) {
 	none = true
 	for i := range feeds {
 		err = errors.Join(err, e.eachQueue(ctx, &feeds[i], func(q queue.Ref) error {

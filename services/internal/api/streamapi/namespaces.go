@@ -85,7 +85,7 @@ func (s Namespaces) storeConfig(ctx context.Context, r UpdateNamespaceRequest) (
 	if err != nil {
 		return Namespace{}, err
 	}
-	if r.Revision != nil && catalog.Revision(*r.Revision) != row.Revision {
+	if r.Revision != nil && meta.Revision(*r.Revision) != row.Revision {
 		return Namespace{}, meta.Errorf(meta.ErrConflict, "namespace %s is at revision %d, not %d: read it again", row.Name, row.Revision, *r.Revision)
 	}
 	config, err := r.Settings.Apply(row.Config)

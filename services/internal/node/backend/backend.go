@@ -17,6 +17,7 @@ import (
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/meta/etcdkv"
+	"github.com/varve-io/varve/meta/kvstore"
 	"github.com/varve-io/varve/services/internal/base/run"
 	"github.com/varve-io/varve/services/internal/cluster/fitness"
 	"github.com/varve-io/varve/services/internal/security/certs"
@@ -37,7 +38,7 @@ type Options struct {
 	// Certs secure the catalog's connections. If nil, those that Config names are loaded once.
 	Certs *certs.Source
 	// KV and Bucket replace those that Config names. The caller closes them.
-	KV     catalog.KV
+	KV     kvstore.KV
 	Bucket bucket.Bucket
 	// FS holds the write-ahead log. Nil means the operating system's file system.
 	FS vfs.FS
@@ -58,7 +59,7 @@ type Options struct {
 // Backend is the catalog and the bucket of one process. Its fields are nil until the step that
 // opens them has succeeded. It is opened and closed by one goroutine.
 type Backend struct {
-	KV      catalog.KV
+	KV      kvstore.KV
 	Etcd    *etcdkv.Store // the same as KV, or nil if the caller supplied KV
 	Bucket  *Bucket
 	Catalog *catalog.Catalog

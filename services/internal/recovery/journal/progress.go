@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/services/internal/base/job"
 	"github.com/varve-io/varve/tiering/bucket"
@@ -32,7 +33,7 @@ func (w *Writer) NoteProgress() {
 // about one entry in each interval.
 func (w *Writer) RunProgress(ctx context.Context) error {
 	var last time.Time
-	var noted catalog.Revision
+	var noted meta.Revision
 	var unread error
 	return job.Periodic{
 		Name: job.Journal, Delay: job.UntilWoken, Quiet: true, Patience: job.DefaultPatience + w.opts.Interval,
@@ -81,7 +82,7 @@ func (w *Writer) addEntry(ctx context.Context) error {
 }
 
 // extend writes an entry, unless another broker has written one that reaches a revision.
-func (w *Writer) extend(ctx context.Context, reach catalog.Revision) error {
+func (w *Writer) extend(ctx context.Context, reach meta.Revision) error {
 	defer job.Begin(ctx, job.Journal)()
 	return w.opts.Catalog.Journal().Extend(ctx, reach, putEntry(ctx, w.opts.Store))
 }
@@ -153,7 +154,7 @@ func ahead(ctx context.Context, cat *catalog.Catalog, b bucket.Bucket, later []e
 }
 
 // KeysAfter lists the objects of a generation's entries that end after a revision.
-func KeysAfter(ctx context.Context, b bucket.Bucket, generation uint32, revision catalog.Revision) (keys []string, _ error) {
+func KeysAfter(ctx context.Context, b bucket.Bucket, generation uint32, revision meta.Revision) (keys []string, _ error) {
 	prefix := fmt.Sprintf("%s%016x-", Folder, generation)
 	for info, err := range b.List(ctx, prefix, fmt.Sprintf("%s%016x", prefix, revision)) {
 		if err != nil {
@@ -167,7 +168,7 @@ func KeysAfter(ctx context.Context, b bucket.Bucket, generation uint32, revision
 }
 
 // entriesAfter is [KeysAfter] that returns the entries, oldest first.
-func entriesAfter(ctx context.Context, b bucket.Bucket, generation uint32, revision catalog.Revision) (ids []entryID, _ error) {
+func entriesAfter(ctx context.Context, b bucket.Bucket, generation uint32, revision meta.Revision) (ids []entryID, _ error) {
 	keys, err := KeysAfter(ctx, b, generation, revision)
 	for _, key := range keys {
 		id, _ := parseKey(key)

@@ -61,7 +61,7 @@ type failure struct {
 }
 
 type trimPoint struct {
-	checkpoint catalog.Revision
+	checkpoint meta.Revision
 	inherited  uint32
 }
 
@@ -110,7 +110,7 @@ func (w *Writer) Problem() string {
 // Run writes pending changes and checkpoints, and deletes old entries, until ctx ends.
 func (w *Writer) Run(ctx context.Context) error {
 	pace := rate.NewLimiter(rate.Every(entryEvery), entryBurst)
-	var read catalog.Revision
+	var read meta.Revision
 	var awaited, again bool
 	return job.Periodic{
 		Name: job.Journal, Retry: job.Constant(retryAfter), Quiet: true,
@@ -216,7 +216,7 @@ func (w *Writer) countReplicas(ctx context.Context) error {
 }
 
 // trim deletes old entries once it has known the checkpoint for the grace.
-func (w *Writer) trim(ctx context.Context, checkpoint catalog.Revision) error {
+func (w *Writer) trim(ctx context.Context, checkpoint meta.Revision) error {
 	inherited, err := w.opts.Catalog.Restore().Inherited(ctx)
 	if err != nil {
 		return err

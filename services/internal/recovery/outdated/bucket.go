@@ -9,6 +9,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/meta/catalog/paged"
 	"github.com/varve-io/varve/services/internal/recovery/journal"
 	"github.com/varve-io/varve/tiering"
 	"github.com/varve-io/varve/tiering/bucket"
@@ -68,7 +69,7 @@ func isGone(ctx context.Context, b bucket.Bucket, key string) bool {
 // unlessUnreadable drops an error that says that an object or a row is missing, damaged or refused. Another
 // attempt would not help, and a bucket's policy may exclude the folders that the cluster does not use yet.
 func unlessUnreadable(err error) error {
-	if errors.Is(err, catalog.ErrDamagedPage) { // The rows in other pages would be served without this check.
+	if errors.Is(err, paged.ErrDamagedPage) { // The rows in other pages would be served without this check.
 		return err
 	}
 	for _, kind := range []error{bucket.ErrNotExist, bucket.ErrTooLarge, bucket.ErrRefused, meta.ErrCorrupt} {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/meta/catalog/paged"
 	"github.com/varve-io/varve/tiering"
 )
 
@@ -119,7 +120,7 @@ func (c check) stopShard(ctx context.Context, id meta.ShardID, reached Position,
 
 // unlessUnknown drops an error that says that a shard has no readable row. No broker can serve such a shard.
 func unlessUnknown(err error) error {
-	if errors.Is(err, catalog.ErrDamagedPage) {
+	if errors.Is(err, paged.ErrDamagedPage) {
 		return err
 	}
 	if errors.Is(err, meta.ErrNotFound) || errors.Is(err, meta.ErrDeleted) || errors.Is(err, meta.ErrCorrupt) {

@@ -69,7 +69,7 @@ func (s *Service) write(ctx context.Context, row catalog.SnapshotRow) (_ catalog
 }
 
 // eachBatch passes on all streams of a revision, a batch at a time.
-func (s *Service) eachBatch(ctx context.Context, at catalog.Revision, visit func([]catalog.StreamShards) error) error {
+func (s *Service) eachBatch(ctx context.Context, at meta.Revision, visit func([]catalog.StreamShards) error) error {
 	var batch []catalog.StreamShards
 	for stream, err := range s.opts.Catalog.EachStream(ctx, at) {
 		if err == nil && len(batch) == streamsPerBatch {

@@ -61,7 +61,7 @@ func (p *purger) run(ctx context.Context) error {
 		case <-ctx.Done():
 		}
 	}
-	watchFrom := make(chan catalog.Revision, 1)
+	watchFrom := make(chan meta.Revision, 1)
 	workers.Go(func() { p.watch(ctx, watchFrom) })
 	timer := time.NewTimer(0)
 	defer timer.Stop()
@@ -112,7 +112,7 @@ func (p *purger) run(ctx context.Context) error {
 }
 
 // refresh reads the open purges, and returns when to do so again at the latest.
-func (p *purger) refresh(ctx context.Context, watchFrom chan catalog.Revision) time.Duration {
+func (p *purger) refresh(ctx context.Context, watchFrom chan meta.Revision) time.Duration {
 	reading, cancel := context.WithTimeout(ctx, stepTimeout)
 	defer cancel()
 	rows, brokers, at, err := p.readOpen(reading)
@@ -138,7 +138,7 @@ func (p *purger) refresh(ctx context.Context, watchFrom chan catalog.Revision) t
 }
 
 // readOpen returns the first open purges, and a revision from before it read them.
-func (p *purger) readOpen(ctx context.Context) (rows []catalog.PurgeRow, brokers roster, at catalog.Revision, err error) {
+func (p *purger) readOpen(ctx context.Context) (rows []catalog.PurgeRow, brokers roster, at meta.Revision, err error) {
 	if at, err = p.opts.Catalog.Revision(ctx); err != nil {
 		return nil, brokers, 0, err
 	}
@@ -160,7 +160,7 @@ func (p *purger) readOpen(ctx context.Context) (rows []catalog.PurgeRow, brokers
 
 // watch wakes the purger when any broker opens a purge. A watch that breaks is resumed from the
 // revision of a new refresh.
-func (p *purger) watch(ctx context.Context, from chan catalog.Revision) {
+func (p *purger) watch(ctx context.Context, from chan meta.Revision) {
 	for {
 		select {
 		case at := <-from:

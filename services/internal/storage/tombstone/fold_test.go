@@ -12,6 +12,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/meta/kvstore"
 	"github.com/varve-io/varve/meta/memkv"
 	"github.com/varve-io/varve/tiering"
 	"github.com/varve-io/varve/tiering/bucket"
@@ -31,11 +32,11 @@ type world struct {
 }
 
 type hookedKV struct {
-	catalog.KV
+	kvstore.KV
 	w *world
 }
 
-func (kv hookedKV) Commit(ctx context.Context, t catalog.Transaction) (catalog.Result, error) {
+func (kv hookedKV) Commit(ctx context.Context, t kvstore.Transaction) (kvstore.Result, error) {
 	if hook := kv.w.beforeCommit; hook != nil {
 		kv.w.beforeCommit = nil
 		hook()

@@ -5,7 +5,7 @@ import (
 	"math/rand/v2"
 	"time"
 
-	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/meta/catalog/paged"
 	"github.com/varve-io/varve/services/internal/test/nodetest"
 )
 
@@ -16,7 +16,7 @@ type conditions struct {
 	latency     *nodetest.Latency // Of the bucket. Nil means that of S3.
 	chunkRanges int               // So many aborted ranges are spilled at a time. Zero means the default.
 	foldEvery   time.Duration     // Of tombstones. Zero means the default.
-	paging      catalog.PagerOptions
+	paging      paged.PagerOptions
 	tokens      bool // Clients may present tokens.
 	pushes      bool // Brokers may call the receiver.
 
@@ -52,8 +52,8 @@ func conditionsFor(seed uint64, realTime bool) conditions {
 	}
 	c.chunkRanges, c.tokens = oneOf(r, 0, 1, 3), r.oneIn(3)
 	c.foldEvery = oneOf(r, 2*time.Second, 10*time.Second)
-	c.paging = catalog.PagerOptions{PageBytes: oneOf(r, 200, 600), Age: -1} // Pages of about two rows, and constant packing.
-	c.pushes = seed%2 == 1                                                  // The flag makes brokers look for pushes, so the default needs histories too.
+	c.paging = paged.PagerOptions{PageBytes: oneOf(r, 200, 600), Age: -1} // Pages of about two rows, and constant packing.
+	c.pushes = seed%2 == 1                                                // The flag makes brokers look for pushes, so the default needs histories too.
 	if c.pushes {
 		c.flags = append(c.flags, "--push-allow="+receiverAddress)
 	}

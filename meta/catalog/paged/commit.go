@@ -1,4 +1,4 @@
-package catalog
+package paged
 
 import (
 	"context"
@@ -21,8 +21,8 @@ var (
 )
 
 // Commit implements [kvstore.KV].
-func (p *pagedKV) Commit(ctx context.Context, t kvstore.Transaction) (kvstore.Result, error) {
-	paged, err := touchesPages(t)
+func (p *Store) Commit(ctx context.Context, t kvstore.Transaction) (kvstore.Result, error) {
+	paged, err := p.touchesPages(t)
 	if err != nil {
 		return kvstore.Result{}, err
 	}
@@ -55,17 +55,17 @@ func (p *pagedKV) Commit(ctx context.Context, t kvstore.Transaction) (kvstore.Re
 }
 
 // touchesPages reports whether a transaction has a key in a paged folder, and refuses what those do not allow.
-func touchesPages(t kvstore.Transaction) (paged bool, _ error) {
+func (p *Store) touchesPages(t kvstore.Transaction) (paged bool, _ error) {
 	for _, c := range t.If {
-		inside := folderOf(c.Key) != nil
-		if c.Kind == kvstore.CompareEmpty && !inside && spansPages(c.Key) {
+		inside := p.folders.find(c.Key) != nil
+		if c.Kind == kvstore.CompareEmpty && !inside && p.folders.spannedBy(c.Key) {
 			return false, errSpansPages(c.Key)
 		}
 		paged = paged || inside
 	}
 	for _, op := range t.Then {
-		inside := folderOf(op.Key) != nil
-		if op.Prefix && !inside && spansPages(op.Key) {
+		inside := p.folders.find(op.Key) != nil
+		if op.Prefix && !inside && p.folders.spannedBy(op.Key) {
 			return false, errSpansPages(op.Key)
 		}
 		paged = paged || inside
@@ -80,9 +80,9 @@ func touchesPages(t kvstore.Transaction) (paged bool, _ error) {
 }
 
 // commitPlain passes a transaction on, if pages are not enabled.
-func (p *pagedKV) commitPlain(ctx context.Context, t kvstore.Transaction) (kvstore.Result, error) {
+func (p *Store) commitPlain(ctx context.Context, t kvstore.Transaction) (kvstore.Result, error) {
 	if !p.checked.Load() { // The comparison alone would also hold if the key had been lost.
-		err := p.readPresent(ctx, func(ctx context.Context, r *pagedReader) error {
+		err := p.readPresent(ctx, func(ctx context.Context, r *reader) error {
 			enabled, err := r.pagesEnabled(ctx)
 			if enabled && err == nil {
 				return errOtherMode
@@ -100,7 +100,7 @@ func (p *pagedKV) commitPlain(ctx context.Context, t kvstore.Transaction) (kvsto
 		return kvstore.Result{}, errOtherMode
 	}
 	for key, kv := range r.Found {
-		if f := folderOf(key); f != nil && !f.created {
+		if f := p.folders.find(key); f != nil && !f.KeepsCreated {
 			kv.Created = 0
 			r.Found[key] = kv
 		}
@@ -110,7 +110,7 @@ func (p *pagedKV) commitPlain(ctx context.Context, t kvstore.Transaction) (kvsto
 
 // commitPaged makes one attempt. The guards verify all that it has read, so the first one may use old or guessed rows.
 // Only an exact attempt, which reads all compared keys at one current revision, may report a refusal.
-func (p *pagedKV) commitPaged(ctx context.Context, t kvstore.Transaction, exact bool) (kvstore.Result, error) {
+func (p *Store) commitPaged(ctx context.Context, t kvstore.Transaction, exact bool) (kvstore.Result, error) {
 	if err := kvstore.CheckTransaction(t); err != nil {
 		return kvstore.Result{}, err
 	}
@@ -119,8 +119,8 @@ func (p *pagedKV) commitPaged(ctx context.Context, t kvstore.Transaction, exact 
 		reading = readscope.Strict(ctx)
 	}
 	var plan *commitPlan
-	err := p.readPresent(reading, func(ctx context.Context, r *pagedReader) error {
-		plan = &commitPlan{reader: r, exact: exact, rows: map[string]storedRow{}, guarded: map[string]bool{}}
+	err := p.readPresent(reading, func(ctx context.Context, r *reader) error {
+		plan = &commitPlan{folders: p.folders, reader: r, exact: exact, rows: map[string]storedRow{}, guarded: map[string]bool{}}
 		return plan.prepare(ctx, t)
 	})
 	switch {
@@ -143,9 +143,10 @@ func (p *pagedKV) commitPaged(ctx context.Context, t kvstore.Transaction, exact 
 
 // commitPlan turns a transaction on rows into one on loose keys.
 type commitPlan struct {
-	reader *pagedReader
-	exact  bool
-	rows   map[string]storedRow
+	folders layout
+	reader  *reader
+	exact   bool
+	rows    map[string]storedRow
 
 	refused  bool // A comparison does not hold.
 	physical kvstore.Transaction
@@ -174,9 +175,9 @@ func (c *commitPlan) prepare(ctx context.Context, t kvstore.Transaction) error {
 
 // readRows reads the single rows that the plan depends on.
 func (c *commitPlan) readRows(ctx context.Context, t kvstore.Transaction) error {
-	keys, compared := map[*pagedFolder][]string{}, map[string]bool{}
+	keys, compared := map[*Folder][]string{}, map[string]bool{}
 	for i, x := range t.If {
-		f := folderOf(x.Key)
+		f := c.folders.find(x.Key)
 		if x.Kind == kvstore.CompareEmpty || f == nil && !c.exact {
 			continue
 		}
@@ -189,7 +190,7 @@ func (c *commitPlan) readRows(ctx context.Context, t kvstore.Transaction) error 
 		}
 	}
 	for _, op := range t.Then {
-		if f := folderOf(op.Key); f != nil && !op.Prefix && (op.Delete || f.created) {
+		if f := c.folders.find(op.Key); f != nil && !op.Prefix && (op.Delete || f.KeepsCreated) {
 			keys[f] = append(keys[f], op.Key)
 		}
 	}
@@ -204,7 +205,7 @@ func (c *commitPlan) readRows(ctx context.Context, t kvstore.Transaction) error 
 }
 
 // readFolder reads sorted keys. The folder is nil for those that are not paged.
-func (c *commitPlan) readFolder(ctx context.Context, f *pagedFolder, keys []string, compared map[string]bool) error {
+func (c *commitPlan) readFolder(ctx context.Context, f *Folder, keys []string, compared map[string]bool) error {
 	if f == nil {
 		for _, key := range keys {
 			kv, err := c.reader.get(ctx, key)
@@ -234,7 +235,7 @@ func (c *commitPlan) readFolder(ctx context.Context, f *pagedFolder, keys []stri
 }
 
 func (c *commitPlan) addCompare(ctx context.Context, x kvstore.Compare) error {
-	f := folderOf(x.Key)
+	f := c.folders.find(x.Key)
 	switch {
 	case f == nil && !c.exact:
 		c.require(x)
@@ -258,7 +259,7 @@ func (c *commitPlan) addCompare(ctx context.Context, x kvstore.Compare) error {
 }
 
 func (c *commitPlan) addOp(ctx context.Context, op kvstore.Op) error {
-	f, row := folderOf(op.Key), c.rows[op.Key]
+	f, row := c.folders.find(op.Key), c.rows[op.Key]
 	switch {
 	case f == nil:
 		c.write(op)
@@ -272,7 +273,7 @@ func (c *commitPlan) addOp(ctx context.Context, op kvstore.Op) error {
 		c.write(marker(op.Key))
 	case op.Delete:
 		c.guardRow(op.Key)
-	case f.created:
+	case f.KeepsCreated:
 		c.guardRow(op.Key)
 		if row.present || row.loose.Mod != 0 { // Otherwise the loose key and the row are created together.
 			op.Value = withCreated(op.Value, row.Created)
@@ -310,9 +311,9 @@ func (c *commitPlan) guardPage(key string) {
 }
 
 // guardPrefix returns up to limit rows with a prefix. If they are fewer, it requires that there are no others.
-func (c *commitPlan) guardPrefix(ctx context.Context, f *pagedFolder, prefix string, limit int) ([]kvstore.KeyValue, error) {
+func (c *commitPlan) guardPrefix(ctx context.Context, f *Folder, prefix string, limit int) ([]kvstore.KeyValue, error) {
 	if !kvstore.ComparesRanges(c.reader.store.KV) {
-		return nil, meta.Invalidf("the catalog has pages, but its store does not implement catalog.RangeComparer")
+		return nil, meta.Invalidf("the catalog has pages, but its store does not implement kvstore.RangeComparer")
 	}
 	scan := c.reader.scan(f, kvstore.RangeRequest{Prefix: prefix, Limit: limit})
 	page, err := scan.read(ctx)

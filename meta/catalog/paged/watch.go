@@ -1,4 +1,4 @@
-package catalog
+package paged
 
 import (
 	"context"
@@ -13,11 +13,11 @@ import (
 
 // Watch implements [kvstore.KV]. It reports a marker as a delete, and nothing for packing. Only a watch of all keys gets those
 // revisions, without events, so that its user can wait for any revision.
-func (p *pagedKV) Watch(ctx context.Context, prefix string, from meta.Revision) kvstore.Watch {
-	if folderOf(prefix) == nil && !spansPages(prefix) {
+func (p *Store) Watch(ctx context.Context, prefix string, from meta.Revision) kvstore.Watch {
+	if p.folders.find(prefix) == nil && !p.folders.spannedBy(prefix) {
 		return p.KV.Watch(ctx, prefix, from)
 	}
-	w := &pagedWatch{store: p.KV, beneath: p.KV.Watch(ctx, prefix, from), changes: make(chan kvstore.Changes), ended: make(chan struct{})}
+	w := &rowWatch{store: p.KV, folders: p.folders, beneath: p.KV.Watch(ctx, prefix, from), changes: make(chan kvstore.Changes), ended: make(chan struct{})}
 	running, cancel := context.WithCancel(ctx)
 	w.cancel = cancel
 	go func() {
@@ -33,7 +33,8 @@ func (p *pagedKV) Watch(ctx context.Context, prefix string, from meta.Revision) 
 	return w
 }
 
-type pagedWatch struct {
+type rowWatch struct {
+	folders layout
 	store   kvstore.KV
 	beneath kvstore.Watch
 	changes chan kvstore.Changes
@@ -45,21 +46,21 @@ type pagedWatch struct {
 	err error
 }
 
-func (w *pagedWatch) C() <-chan kvstore.Changes { return w.changes }
+func (w *rowWatch) C() <-chan kvstore.Changes { return w.changes }
 
-func (w *pagedWatch) Err() error {
+func (w *rowWatch) Err() error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return w.err
 }
 
-func (w *pagedWatch) Close() {
+func (w *rowWatch) Close() {
 	w.cancel()
 	<-w.ended
 }
 
 // forward delivers changes until the watch ends, and says why it did.
-func (w *pagedWatch) forward(ctx context.Context, everyRevision bool) error {
+func (w *rowWatch) forward(ctx context.Context, everyRevision bool) error {
 	for {
 		var changes kvstore.Changes
 		var open bool
@@ -87,10 +88,10 @@ func (w *pagedWatch) forward(ctx context.Context, everyRevision bool) error {
 }
 
 // rowEvents turns the events of the store beneath into those of rows.
-func (w *pagedWatch) rowEvents(ctx context.Context, stored []kvstore.Event) (events []kvstore.Event, _ error) {
+func (w *rowWatch) rowEvents(ctx context.Context, stored []kvstore.Event) (events []kvstore.Event, _ error) {
 	asked := false
 	for _, e := range stored {
-		f := folderOf(e.KV.Key)
+		f := w.folders.find(e.KV.Key)
 		switch {
 		case f == nil && strings.HasPrefix(e.KV.Key, rowpage.Dir):
 		case f == nil:

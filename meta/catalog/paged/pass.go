@@ -1,4 +1,4 @@
-package catalog
+package paged
 
 import (
 	"context"
@@ -13,8 +13,8 @@ import (
 
 // folderPass reads the loose keys of one folder in order, and packs those whose pages are due.
 type folderPass struct {
-	store      *pagedKV
-	folder     *pagedFolder
+	store      *Store
+	folder     *Folder
 	opt        PagerOptions
 	old        meta.Revision // Rows that were written later stay loose.
 	enabled    meta.Revision // Rows that were written earlier are no backlog, so that an upgrade slows nothing.
@@ -34,7 +34,7 @@ type folderPass struct {
 
 func (s *folderPass) run(ctx context.Context) error {
 	s.beginPacking()
-	for q := (kvstore.RangeRequest{Prefix: s.folder.prefix, Limit: 1000}); ; {
+	for q := (kvstore.RangeRequest{Prefix: s.folder.Prefix, Limit: 1000}); ; {
 		ctx := readscope.New(ctx)
 		page, err := s.store.KV.Range(ctx, q)
 		if err != nil {

@@ -1,4 +1,4 @@
-package catalog
+package paged
 
 import (
 	"context"
@@ -16,20 +16,23 @@ const (
 )
 
 // enablePages creates an empty page for each folder, unless they exist, and returns the revision of their creation.
-func (p *pagedKV) enablePages(ctx context.Context) (meta.Revision, error) {
+func (p *Store) enablePages(ctx context.Context) (meta.Revision, error) {
 	kv, found, _, err := p.KV.Get(ctx, keyPagesEnabled)
 	if err != nil || found {
 		return kv.Created, err
 	}
-	t := absent([]kvstore.Op{{Key: keyPagesEnabled, Value: encodeNumber(uint64(pagesLevel))}})
+	t := kvstore.Transaction{
+		If:   kvstore.Unchanged(keyPagesEnabled, 0, nil),
+		Then: []kvstore.Op{{Key: keyPagesEnabled, Value: []byte(pagesLevel)}},
+	}
 	t.If = append(t.If, kvstore.Compare{Kind: kvstore.CompareEmpty, Key: rowpage.Dir})
 	t.Essential = true
-	for _, f := range pagedFolders {
-		value, err := p.codec.Encode(f.prefix, nil)
+	for _, f := range p.folders {
+		value, err := p.codec.Encode(f.Prefix, nil)
 		if err != nil {
 			return 0, err
 		}
-		t.Then = append(t.Then, kvstore.Op{Key: rowpage.NewRef(f.prefix, f.end()).Key, Value: value})
+		t.Then = append(t.Then, kvstore.Op{Key: rowpage.NewRef(f.Prefix, f.end()).Key, Value: value})
 	}
 	r, err := p.KV.Commit(ctx, t)
 	if err != nil {
@@ -48,8 +51,8 @@ func (p *pagedKV) enablePages(ctx context.Context) (meta.Revision, error) {
 // packing is one transaction that moves loose keys of a folder into pages. It compares every page that it replaces and
 // every loose key that it takes, so these may have been read at any time, and any number of packers are safe.
 type packing struct {
-	store     *pagedKV
-	folder    *pagedFolder
+	store     *Store
+	folder    *Folder
 	pageBytes int
 
 	transaction        kvstore.Transaction // It lacks the new pages.
@@ -111,8 +114,8 @@ func (k *packing) add(ctx context.Context, page rowpage.Stored, loose []kvstore.
 }
 
 // currentPage returns the page that covers a key now.
-func (p *pagedKV) currentPage(ctx context.Context, f *pagedFolder, key string) (page rowpage.Stored, _ error) {
-	err := p.readPresent(ctx, func(ctx context.Context, r *pagedReader) error {
+func (p *Store) currentPage(ctx context.Context, f *Folder, key string) (page rowpage.Stored, _ error) {
+	err := p.readPresent(ctx, func(ctx context.Context, r *reader) error {
 		var enabled bool
 		var err error
 		if page, enabled, err = r.findPage(ctx, f, key); err == nil && !enabled {

@@ -1,4 +1,4 @@
-package catalog
+package paged
 
 import (
 	"cmp"
@@ -48,14 +48,14 @@ type PagerOptions struct {
 // It changes nothing that a user of the catalog can see. The controller runs one,
 // but several are safe. It is not for concurrent use.
 type Pager struct {
-	c   *Catalog
-	opt PagerOptions
+	store *Store
+	opt   PagerOptions
 
 	enabled meta.Revision // At which pages were enabled, or 0 before the first round.
 	seen    []revisionAt
-	folders [len(pagedFolders)]folderPace
-	share   int  // It is dueShare, or more while there is a backlog.
-	pressed bool // The last round left too large a backlog.
+	folders []folderPace // One for each folder of the store.
+	share   int          // It is dueShare, or more while there is a backlog.
+	pressed bool         // The last round left too large a backlog.
 	backlog int
 }
 
@@ -73,10 +73,10 @@ type folderPace struct {
 }
 
 // NewPager returns a pager, which works only within [Pager.Round].
-func NewPager(c *Catalog, opt PagerOptions) *Pager {
+func NewPager(store *Store, opt PagerOptions) *Pager {
 	opt.PageBytes = cmp.Or(opt.PageBytes, defaultPageBytes)
 	opt.Age = cmp.Or(opt.Age, defaultPagerAge)
-	return &Pager{c: c, opt: opt, share: dueShare}
+	return &Pager{store: store, opt: opt, folders: make([]folderPace, len(store.folders)), share: dueShare}
 }
 
 // Backlog returns the number of keys that could be packed when their folders were last read.
@@ -84,32 +84,32 @@ func (p *Pager) Backlog() int { return p.backlog }
 
 // Round enables pages if that has not been done, and packs what is due. It reports a damaged page after it has packed the others.
 func (p *Pager) Round(ctx context.Context) error {
-	if !kvstore.ComparesRanges(p.c.pages.KV) {
+	if !kvstore.ComparesRanges(p.store.KV) {
 		return nil
 	}
 	if p.enabled == 0 {
-		enabled, err := p.c.pages.enablePages(ctx)
+		enabled, err := p.store.enablePages(ctx)
 		if err != nil {
 			return fmt.Errorf("enabling the catalog's pages: %w", err)
 		}
 		p.enabled = enabled
 	}
-	_, behind, at, err := p.c.pages.KV.Get(ctx, keyPagesBehind)
+	_, behind, at, err := p.store.KV.Get(ctx, keyPagesBehind)
 	if err != nil {
 		return err
 	}
 	old := p.oldRevision(at)
 	var failures []error
 	p.backlog = 0
-	for i := range pagedFolders {
-		if err := p.tend(ctx, &pagedFolders[i], &p.folders[i], at, old); err != nil {
-			failures = append(failures, fmt.Errorf("packing the catalog's folder %s: %w", pagedFolders[i].prefix, err))
+	for i := range p.store.folders {
+		if err := p.tend(ctx, &p.store.folders[i], &p.folders[i], at, old); err != nil {
+			failures = append(failures, fmt.Errorf("packing the catalog's folder %s: %w", p.store.folders[i].Prefix, err))
 		}
 		p.backlog += p.folders[i].backlog
 	}
 	err = errors.Join(append(failures, p.adapt(ctx, behind))...)
 	if errors.Is(err, errOtherMode) { // The store has been rewound.
-		*p = Pager{c: p.c, opt: p.opt, share: dueShare}
+		*p = *NewPager(p.store, p.opt)
 	}
 	return err
 }
@@ -130,12 +130,12 @@ func (p *Pager) oldRevision(at meta.Revision) meta.Revision {
 }
 
 // tend makes a pass over a folder if one is due.
-func (p *Pager) tend(ctx context.Context, f *pagedFolder, pace *folderPace, at, old meta.Revision) error {
-	pass := folderPass{store: p.c.pages, folder: f, opt: p.opt, old: old, enabled: p.enabled, share: p.share}
+func (p *Pager) tend(ctx context.Context, f *Folder, pace *folderPace, at, old meta.Revision) error {
+	pass := folderPass{store: p.store, folder: f, opt: p.opt, old: old, enabled: p.enabled, share: p.share}
 	began := time.Now()
 	resting := began.Before(pace.next) && !p.pressed && p.opt.Age > 0
 	switch {
-	case pace.settled == at, resting && !f.byTime:
+	case pace.settled == at, resting && !f.ByTime:
 		return nil
 	case resting: // Each search for what is due has to pass the markers at the front.
 		pass.frontOnly = true
@@ -174,18 +174,19 @@ func (p *Pager) adapt(ctx context.Context, behind bool) error {
 		return nil
 	}
 	op := kvstore.Op{Key: keyPagesBehind, Delete: !falling}
-	_, err := p.c.pages.KV.Commit(ctx, kvstore.Transaction{Then: []kvstore.Op{op}, Essential: true})
+	_, err := p.store.KV.Commit(ctx, kvstore.Transaction{Then: []kvstore.Op{op}, Essential: true})
 	return err
 }
 
-// packImported packs the rows of an import whatever their age, once there are many. A restore has no controller.
-func (c *Catalog) packImported(ctx context.Context, rows int) error {
-	if c.pages.imported.Add(int64(rows)) < importPacking {
+// NoteImported counts the rows of an import, and packs them whatever their age once there are many. A restore has
+// no controller that would run a [Pager].
+func (p *Store) NoteImported(ctx context.Context, rows int) error {
+	if p.imported.Add(int64(rows)) < importPacking {
 		return nil
 	}
-	c.pages.imported.Store(0)
-	err := NewPager(c, PagerOptions{Age: -1}).Round(ctx)
-	if isUnknown(err) { // The rows are the same whether they are packed or not.
+	p.imported.Store(0)
+	err := NewPager(p, PagerOptions{Age: -1}).Round(ctx)
+	if errors.Is(err, meta.ErrUnknown) { // The rows are the same whether they are packed or not.
 		return nil
 	}
 	return err

@@ -1,9 +1,8 @@
-package catalog
+package paged
 
 import (
 	"context"
 	"slices"
-	"strings"
 	"sync/atomic"
 	"time"
 
@@ -19,20 +18,19 @@ const (
 	throttleAfter = 256
 )
 
-// pagingThrottle is this process's knowledge of keyPagesBehind.
-type pagingThrottle struct {
+// throttle is this process's knowledge of keyPagesBehind.
+type throttle struct {
 	writes atomic.Uint64
 	behind atomic.Bool
 }
 
 // slowDown delays a transaction that adds to the backlog of the pager, while that is too large.
-func (p *pagedKV) slowDown(ctx context.Context, t kvstore.Transaction) error {
-	deletesStream := func(op kvstore.Op) bool { return op.Delete && strings.HasPrefix(op.Key, dirStreams) }
-	if !p.enabled.Load() || !t.Grows && !slices.ContainsFunc(t.Then, deletesStream) {
+func (p *Store) slowDown(ctx context.Context, t kvstore.Transaction) error {
+	if !p.enabled.Load() || !t.Grows && !slices.ContainsFunc(t.Then, p.isSlowedDelete) {
 		return nil
 	}
 	if p.throttle.writes.Add(1)%throttleAfter == 0 || p.throttle.behind.Load() {
-		_, behind, _, err := p.KV.Get(Recent(readscope.New(ctx)), keyPagesBehind)
+		_, behind, _, err := p.KV.Get(readscope.AllowRecent(readscope.New(ctx)), keyPagesBehind)
 		if err != nil {
 			return err
 		}
@@ -47,4 +45,13 @@ func (p *pagedKV) slowDown(ctx context.Context, t kvstore.Transaction) error {
 	case <-ctx.Done():
 		return meta.Errorf(meta.ErrUnavailable, "catalog: %w", ctx.Err())
 	}
+}
+
+// isSlowedDelete reports whether an operation deletes from a folder with [Folder.SlowsDeletes].
+func (p *Store) isSlowedDelete(op kvstore.Op) bool {
+	if !op.Delete {
+		return false
+	}
+	f := p.folders.find(op.Key)
+	return f != nil && f.SlowsDeletes
 }

@@ -1,4 +1,4 @@
-package catalog
+package paged
 
 import (
 	"context"
@@ -8,10 +8,10 @@ import (
 	"github.com/varve-io/varve/meta/kvstore"
 )
 
-// pagedScan merges the loose keys and the pages of one range.
-type pagedScan struct {
-	reader *pagedReader
-	folder *pagedFolder
+// rangeScan merges the loose keys and the pages of one range.
+type rangeScan struct {
+	reader *reader
+	folder *Folder
 	prefix string
 	limit  int
 
@@ -33,8 +33,8 @@ type pagedScan struct {
 	newest kvstore.KeyValue // The loose key that was written last.
 }
 
-func (r *pagedReader) scan(f *pagedFolder, q kvstore.RangeRequest) *pagedScan {
-	s := &pagedScan{reader: r, folder: f, prefix: q.Prefix, limit: q.Limit, looseAfter: q.After, looseBatch: q.Limit, from: q.Prefix}
+func (r *reader) scan(f *Folder, q kvstore.RangeRequest) *rangeScan {
+	s := &rangeScan{reader: r, folder: f, prefix: q.Prefix, limit: q.Limit, looseAfter: q.After, looseBatch: q.Limit, from: q.Prefix}
 	if q.After != "" {
 		s.from = max(q.Prefix, q.After+"\x00")
 	}
@@ -46,7 +46,7 @@ func (r *pagedReader) scan(f *pagedFolder, q kvstore.RangeRequest) *pagedScan {
 	return s
 }
 
-func (s *pagedScan) read(ctx context.Context) (kvstore.Page, error) {
+func (s *rangeScan) read(ctx context.Context) (kvstore.Page, error) {
 	var items []kvstore.KeyValue
 	for {
 		if len(items) == s.limit && s.plain { // There are no markers to look past.
@@ -65,7 +65,7 @@ func (s *pagedScan) read(ctx context.Context) (kvstore.Page, error) {
 }
 
 // next returns the next row that is present.
-func (s *pagedScan) next(ctx context.Context) (kvstore.KeyValue, bool, error) {
+func (s *rangeScan) next(ctx context.Context) (kvstore.KeyValue, bool, error) {
 	for {
 		if err := s.fillLoose(ctx); err != nil {
 			return kvstore.KeyValue{}, false, err
@@ -96,7 +96,7 @@ func (s *pagedScan) next(ctx context.Context) (kvstore.KeyValue, bool, error) {
 }
 
 // fillLoose reads more loose keys if none is left.
-func (s *pagedScan) fillLoose(ctx context.Context) error {
+func (s *rangeScan) fillLoose(ctx context.Context) error {
 	if len(s.loose) > 0 || s.looseDone {
 		return nil
 	}
@@ -114,7 +114,7 @@ func (s *pagedScan) fillLoose(ctx context.Context) error {
 }
 
 // fillPage moves on until the position is that of a row in the range, or there is no further one.
-func (s *pagedScan) fillPage(ctx context.Context) error {
+func (s *rangeScan) fillPage(ctx context.Context) error {
 	for !s.pageDone {
 		if s.page != nil && s.position < s.page.Len() {
 			s.pageDone = !s.page.HasPrefix(s.position, s.prefix)
@@ -143,7 +143,7 @@ func (s *pagedScan) fillPage(ctx context.Context) error {
 
 // nextPage returns the page that covers from, or nil if pages are not enabled. Only the first is cached, so that a long
 // listing does not push all others out.
-func (s *pagedScan) nextPage(ctx context.Context) (*rowpage.Page, error) {
+func (s *rangeScan) nextPage(ctx context.Context) (*rowpage.Page, error) {
 	if s.page == nil {
 		return s.reader.page(ctx, s.folder, s.from)
 	}

@@ -1,4 +1,4 @@
-package catalog
+package paged
 
 import (
 	"context"
@@ -12,13 +12,13 @@ import (
 )
 
 // Get implements [kvstore.KV].
-func (p *pagedKV) Get(ctx context.Context, key string) (_ kvstore.KeyValue, found bool, at meta.Revision, _ error) {
-	f := folderOf(key)
+func (p *Store) Get(ctx context.Context, key string) (_ kvstore.KeyValue, found bool, at meta.Revision, _ error) {
+	f := p.folders.find(key)
 	if f == nil {
 		return p.KV.Get(ctx, key)
 	}
 	var row storedRow
-	err := p.readPresent(ctx, func(ctx context.Context, r *pagedReader) error {
+	err := p.readPresent(ctx, func(ctx context.Context, r *reader) error {
 		loose, err := r.get(ctx, key)
 		if err != nil {
 			return err
@@ -34,9 +34,9 @@ func (p *pagedKV) Get(ctx context.Context, key string) (_ kvstore.KeyValue, foun
 }
 
 // Range implements [kvstore.KV].
-func (p *pagedKV) Range(ctx context.Context, q kvstore.RangeRequest) (page kvstore.Page, _ error) {
-	f := folderOf(q.Prefix)
-	if f == nil && spansPages(q.Prefix) {
+func (p *Store) Range(ctx context.Context, q kvstore.RangeRequest) (page kvstore.Page, _ error) {
+	f := p.folders.find(q.Prefix)
+	if f == nil && p.folders.spannedBy(q.Prefix) {
 		return kvstore.Page{}, errSpansPages(q.Prefix)
 	}
 	if f == nil {
@@ -45,12 +45,12 @@ func (p *pagedKV) Range(ctx context.Context, q kvstore.RangeRequest) (page kvsto
 	if q.Limit <= 0 || q.Limit > kvstore.MaxPage {
 		q.Limit = kvstore.MaxPage
 	}
-	read := func(ctx context.Context, r *pagedReader) (err error) {
+	read := func(ctx context.Context, r *reader) (err error) {
 		page, err = r.scan(f, q).read(ctx)
 		return err
 	}
 	if q.Revision != 0 {
-		err := read(readscope.Ensure(ctx), &pagedReader{store: p, at: q.Revision})
+		err := read(readscope.Ensure(ctx), &reader{store: p, at: q.Revision})
 		return page, err
 	}
 	err := p.readPresent(ctx, read)
@@ -58,11 +58,11 @@ func (p *pagedKV) Range(ctx context.Context, q kvstore.RangeRequest) (page kvsto
 }
 
 // readPresent calls read with a reader of the present, and again if the revision of its first request is no longer kept.
-func (p *pagedKV) readPresent(ctx context.Context, read func(context.Context, *pagedReader) error) error {
+func (p *Store) readPresent(ctx context.Context, read func(context.Context, *reader) error) error {
 	const attempts = 8
 	ctx = readscope.Ensure(ctx)
 	for range attempts {
-		err := read(ctx, &pagedReader{store: p})
+		err := read(ctx, &reader{store: p})
 		if !errors.Is(err, kvstore.ErrCompacted) && !errors.Is(err, kvstore.ErrFuture) {
 			return err
 		}
@@ -70,14 +70,14 @@ func (p *pagedKV) readPresent(ctx context.Context, read func(context.Context, *p
 	return meta.Errorf(meta.ErrUnavailable, "the catalog was compacted during each of %d attempts to read it", attempts)
 }
 
-// pagedReader reads the store beneath at one revision.
-type pagedReader struct {
-	store *pagedKV
+// reader reads the store beneath at one revision.
+type reader struct {
+	store *Store
 	at    meta.Revision // If it is 0, the first request sets it.
 	last  *rowpage.Page // It exists at that revision.
 }
 
-func (r *pagedReader) list(ctx context.Context, prefix, after string, limit int) (kvstore.Page, error) {
+func (r *reader) list(ctx context.Context, prefix, after string, limit int) (kvstore.Page, error) {
 	page, err := r.store.KV.Range(ctx, kvstore.RangeRequest{Prefix: prefix, After: after, Limit: limit, Revision: r.at})
 	if err == nil {
 		r.at = page.Revision
@@ -86,7 +86,7 @@ func (r *pagedReader) list(ctx context.Context, prefix, after string, limit int)
 }
 
 // get returns a key of the store beneath. Its Mod is 0 if it is absent.
-func (r *pagedReader) get(ctx context.Context, key string) (kvstore.KeyValue, error) {
+func (r *reader) get(ctx context.Context, key string) (kvstore.KeyValue, error) {
 	if r.at == 0 {
 		kv, found, at, err := r.store.KV.Get(ctx, key)
 		if err != nil {
@@ -115,7 +115,7 @@ type storedRow struct {
 
 // resolve completes the read of a row whose loose key has been read. With guess, a cached page may stand for the
 // current one. The result then holds only if its guards do.
-func (r *pagedReader) resolve(ctx context.Context, f *pagedFolder, key string, loose kvstore.KeyValue, guess bool) (row storedRow, err error) {
+func (r *reader) resolve(ctx context.Context, f *Folder, key string, loose kvstore.KeyValue, guess bool) (row storedRow, err error) {
 	if loose.Mod != 0 {
 		row.loose = loose
 		row.KeyValue, row.present, err = f.looseRow(loose)
@@ -141,7 +141,7 @@ func (r *pagedReader) resolve(ctx context.Context, f *pagedFolder, key string, l
 }
 
 // page returns the decoded page that covers a key, or nil if pages are not enabled.
-func (r *pagedReader) page(ctx context.Context, f *pagedFolder, key string) (*rowpage.Page, error) {
+func (r *reader) page(ctx context.Context, f *Folder, key string) (*rowpage.Page, error) {
 	if r.last != nil && r.last.Covers(key) {
 		return r.last, nil
 	}
@@ -158,7 +158,7 @@ func (r *pagedReader) page(ctx context.Context, f *pagedFolder, key string) (*ro
 	return page, nil
 }
 
-func (p *pagedKV) decode(stored rowpage.Stored) (*rowpage.Page, error) {
+func (p *Store) decode(stored rowpage.Stored) (*rowpage.Page, error) {
 	if page := p.cache.Get(stored.Key); page != nil {
 		return page, nil
 	}
@@ -170,7 +170,7 @@ func (p *pagedKV) decode(stored rowpage.Stored) (*rowpage.Page, error) {
 }
 
 // findPage returns the page that covers a key, unless pages are not enabled.
-func (r *pagedReader) findPage(ctx context.Context, f *pagedFolder, key string) (_ rowpage.Stored, enabled bool, _ error) {
+func (r *reader) findPage(ctx context.Context, f *Folder, key string) (_ rowpage.Stored, enabled bool, _ error) {
 	if !r.store.enabled.Load() {
 		if enabled, err := r.pagesEnabled(ctx); err != nil || !enabled {
 			return rowpage.Stored{}, false, err
@@ -204,7 +204,7 @@ func (r *pagedReader) findPage(ctx context.Context, f *pagedFolder, key string) 
 var errPageMissing = errors.New("it is missing")
 
 // listPages returns up to limit adjoining pages whose keys have a prefix. The first one covers the row's key from.
-func (r *pagedReader) listPages(ctx context.Context, f *pagedFolder, prefix, from string, limit int) ([]rowpage.Stored, error) {
+func (r *reader) listPages(ctx context.Context, f *Folder, prefix, from string, limit int) ([]rowpage.Stored, error) {
 	listed, err := r.list(ctx, prefix, rowpage.Before(from), limit)
 	if errors.Is(err, meta.ErrCorrupt) { // The store's own checksum has failed, and its error names the page's key.
 		return nil, damagedPage(from, "the bound in the page's key", err)
@@ -234,7 +234,7 @@ func (r *pagedReader) listPages(ctx context.Context, f *pagedFolder, prefix, fro
 }
 
 // pagesEnabled looks for pages, so that the loss of keyPagesEnabled does not hide their rows.
-func (r *pagedReader) pagesEnabled(ctx context.Context) (bool, error) {
+func (r *reader) pagesEnabled(ctx context.Context) (bool, error) {
 	pages, err := r.list(ctx, rowpage.Dir, keyPagesBehind, 1) // That key precedes all others.
 	if err != nil && !errors.Is(err, meta.ErrCorrupt) {       // A damaged page is a page too.
 		return false, err
@@ -253,9 +253,9 @@ func errSwitchLost() error {
 	return damagedPage("", "the last", errors.New("the key "+keyPagesEnabled+" is missing"))
 }
 
-// getAll is [pagedReader.get] for sorted, distinct keys of one folder. Neighbouring keys, such as those of one stream or
+// getAll is [reader.get] for sorted, distinct keys of one folder. Neighbouring keys, such as those of one stream or
 // of an import, share a request. Each range that covers hardly any of the keys doubles the single reads that follow.
-func (r *pagedReader) getAll(ctx context.Context, keys []string) (map[string]kvstore.KeyValue, error) {
+func (r *reader) getAll(ctx context.Context, keys []string) (map[string]kvstore.KeyValue, error) {
 	const fewKeys, batch = 4, 16
 	found := make(map[string]kvstore.KeyValue, len(keys))
 	singles, nextSingles := 0, batch
