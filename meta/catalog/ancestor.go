@@ -2,7 +2,7 @@ package catalog
 
 import (
 	"context"
-	"encoding/json"
+	"slices"
 	"time"
 
 	"github.com/varve-io/varve/meta"
@@ -31,43 +31,13 @@ func (a Ancestor) Stream() meta.StreamName {
 	return meta.StreamName{Namespace: a.Namespace, Name: a.Name}
 }
 
-// Ancestors are the streams from which a stream was undeleted, oldest first. The value holds the JSON of that
-// list, because settings must be comparable.
-type Ancestors string
+// Ancestors are the streams from which a stream was undeleted, oldest first.
+type Ancestors []Ancestor
 
-// List returns the ancestors, oldest first.
-func (a Ancestors) List() (list []Ancestor) {
-	if a != "" {
-		_ = json.Unmarshal([]byte(a), &list) // Only ancestorsOf has written it.
-	}
-	return list
-}
-
-// With adds the stream that is being undeleted. It drops the oldest ancestor if there are too many.
+// With returns a new list that also has the stream that is being undeleted. It drops the oldest ancestor if there are too many.
 func (a Ancestors) With(stream StreamRow, until meta.Micros) Ancestors {
-	list := append(a.List(), Ancestor{stream.Name.Namespace, stream.Name.Name, stream.Incarnation, until})
-	return ancestorsOf(list[max(len(list)-maxAncestors, 0):])
-}
-
-func ancestorsOf(list []Ancestor) Ancestors {
-	if len(list) == 0 {
-		return ""
-	}
-	encoded, _ := json.Marshal(list) // The type has only strings and numbers.
-	return Ancestors(encoded)
-}
-
-// MarshalJSON implements [json.Marshaler].
-func (a Ancestors) MarshalJSON() ([]byte, error) { return json.Marshal(a.List()) }
-
-// UnmarshalJSON implements [json.Unmarshaler].
-func (a *Ancestors) UnmarshalJSON(data []byte) error {
-	var list []Ancestor
-	if err := json.Unmarshal(data, &list); err != nil {
-		return err
-	}
-	*a = ancestorsOf(list)
-	return nil
+	list := append(slices.Clip(a), Ancestor{stream.Name.Namespace, stream.Name.Name, stream.Incarnation, until})
+	return list[max(len(list)-maxAncestors, 0):]
 }
 
 // NotePausedQueues records that an undelete has paused queues, so that the status looks for them.

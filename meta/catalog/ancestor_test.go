@@ -1,6 +1,7 @@
 package catalog
 
 import (
+	"reflect"
 	"slices"
 	"testing"
 
@@ -13,11 +14,11 @@ func TestGoldenRowWithAncestors(t *testing.T) {
 	row.Config.Ancestors = row.Config.Ancestors.With(row, 1000)
 	row.Incarnation = 6
 	got, err := DecodeStream(golden.File(t, 6, "ancestors.json", EncodeStream(row)))
-	if err != nil || got != row {
+	if err != nil || !reflect.DeepEqual(got, row) {
 		t.Fatalf("the row is %+v (error %v), want %+v", got, err, row)
 	}
 	want := []Ancestor{{Namespace: "app", Name: "s", Incarnation: 5, Until: 1000}}
-	if list := got.Config.Ancestors.List(); !slices.Equal(list, want) {
+	if list := got.Config.Ancestors; !slices.Equal(list, want) {
 		t.Errorf("ancestors = %+v, want %+v", list, want)
 	}
 }
@@ -27,7 +28,7 @@ func TestAncestorsAreBounded(t *testing.T) {
 	for n := range meta.Incarnation(maxAncestors + 1) {
 		ancestors = ancestors.With(StreamRow{Incarnation: n + 1}, 0)
 	}
-	if list := ancestors.List(); len(list) != maxAncestors || list[0].Incarnation != 2 {
-		t.Errorf("ancestors = %+v, want the newest %d", list, maxAncestors)
+	if len(ancestors) != maxAncestors || ancestors[0].Incarnation != 2 {
+		t.Errorf("ancestors = %+v, want the newest %d", ancestors, maxAncestors)
 	}
 }

@@ -65,19 +65,19 @@ func (c StreamConfig) level() uint16 {
 	if c.Feed.Creator != "" || c.Feed.Paused {
 		return safeDefaultsLevel
 	}
-	if c.Ancestors != "" {
+	if len(c.Ancestors) > 0 {
 		return safeDefaultsLevel
 	}
-	if c.UnfencedFrom != 0 || c.Growths != "" {
+	if c.UnfencedFrom != 0 || len(c.Growths) > 0 {
 		return safeDefaultsLevel
 	}
-	if c.Migration != (MigrationConfig{}) {
+	if !c.Migration.IsZero() {
 		return migrationLevel
 	}
 	if c.followsKafka() {
 		return migrationLevel
 	}
-	if c.Recovered != "" || c.Feed.Earlier != "" || c.Feed.Origins != "" {
+	if len(c.Recovered) > 0 || len(c.Feed.Earlier) > 0 || len(c.Feed.Origins) > 0 {
 		return feedSourceLevel
 	}
 	if c.IsFeed() {

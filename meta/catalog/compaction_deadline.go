@@ -2,7 +2,6 @@ package catalog
 
 import (
 	"strconv"
-	"strings"
 	"time"
 )
 
@@ -12,10 +11,11 @@ const MaxCompactionLagProperty = "max.compaction.lag.ms"
 
 // MaxCompactionLag returns for how long a value stays readable after a newer record of its key, or 0 for no limit.
 func (c StreamConfig) MaxCompactionLag() time.Duration {
-	if !c.Compact || !strings.Contains(string(c.Properties), MaxCompactionLagProperty) {
+	text, set := c.Properties[MaxCompactionLagProperty]
+	if !c.Compact || !set {
 		return 0
 	}
-	ms, err := strconv.ParseInt(c.Properties.Map()[MaxCompactionLagProperty], 10, 64)
+	ms, err := strconv.ParseInt(text, 10, 64)
 	if err != nil || ms <= 0 || ms > (100*365*day).Milliseconds() {
 		return 0
 	}
@@ -29,9 +29,7 @@ func (c StreamConfig) withTableLag() StreamConfig {
 		return c
 	}
 	limit := min(max(day, 2*c.CompactionLag), 100*365*day)
-	properties := c.Properties.Map()
-	properties[MaxCompactionLagProperty] = strconv.FormatInt(limit.Milliseconds(), 10)
-	c.Properties = NewProperties(properties)
+	c.Properties = c.Properties.With(MaxCompactionLagProperty, strconv.FormatInt(limit.Milliseconds(), 10))
 	return c
 }
 
@@ -48,7 +46,5 @@ func (c StreamConfig) CompactionWindow() time.Duration {
 
 // ConfiguredByKafka reports whether a compacted stream has a property that only a Kafka client can set.
 func (c StreamConfig) ConfiguredByKafka() bool {
-	properties := c.Properties.Map()
-	delete(properties, MaxCompactionLagProperty)
-	return len(properties) > 0
+	return len(c.Properties.Without(MaxCompactionLagProperty)) > 0
 }

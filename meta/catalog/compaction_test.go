@@ -20,7 +20,7 @@ func TestACompactedStreamInheritsNoRetention(t *testing.T) {
 			Compact: true, RetentionAge: own, SegmentAge: time.Minute,
 			CompactionLag: 10 * time.Minute, DeleteRetention: 24 * time.Hour, IndexBytes: 256 << 20,
 		}
-		if got != want {
+		if !got.Equal(want) {
 			t.Errorf("effective settings = %+v, want %+v", got, want)
 		}
 	}
@@ -57,7 +57,7 @@ func TestImportingTheGoldenCompactedStream(t *testing.T) {
 	text := strings.TrimSpace(string(golden))
 	row, err := catalog.DecodeStream([]byte(text))
 	want := catalog.StreamConfig{Compact: true, CompactionLag: time.Minute, DeleteRetention: time.Hour, IndexBytes: 1 << 20}
-	if err != nil || row.Config != want || string(catalog.EncodeStream(row)) != text {
+	if err != nil || !row.Config.Equal(want) || string(catalog.EncodeStream(row)) != text {
 		t.Fatalf("golden row = %s (error %v), want %s", catalog.EncodeStream(row), err, text)
 	}
 	kv := releasedStore(t)

@@ -11,6 +11,9 @@ import (
 
 // StreamConfig is a stream's settings. A zero field means "as the namespace
 // says", there "as the server says". Changing it never touches stored data.
+//
+// Copies of the settings share their slices and their map, and caches hand them to many goroutines. So those are
+// replaced, and never changed in place.
 type StreamConfig struct {
 	SegmentBytes   int64         `json:"segment_bytes,omitempty"`    // seal at this size: 1 MiB to 4 GiB
 	SegmentAge     time.Duration `json:"segment_age,omitempty"`      // seal at this age, in nanoseconds: 1 s to 30 days
@@ -73,9 +76,9 @@ type StreamConfig struct {
 	// ones. They take no append until then. [Streams.Grow] sets it, and [Streams.NoteFenceInherited] removes it.
 	UnfencedFrom uint32 `json:"unfenced_from,omitempty"`
 	// Growths is set by [Streams.Grow]. Read it with [StreamRow.Growths].
-	Growths EncodedGrowths `json:"growths,omitempty"`
+	Growths GrowthRecords `json:"growths,omitempty"`
 	// Ancestors are set by an undelete. The ids of jobs depend on them.
-	Ancestors Ancestors `json:"ancestors,omitzero"`
+	Ancestors Ancestors `json:"ancestors,omitempty"`
 }
 
 // NamespaceConfig is a namespace's settings.

@@ -2,6 +2,7 @@ package catalog_test
 
 import (
 	"errors"
+	"reflect"
 	"slices"
 	"testing"
 	"time"
@@ -95,7 +96,7 @@ func TestAClosedStreamCannotGrowOrBeReopenedByAnUpdate(t *testing.T) {
 		t.Fatal(err)
 	}
 	config.Closed, config.RetentionRecords = true, 5
-	if row, err = c.StreamsHandle().Update(ctx, row.Name, catalog.StreamConfig{RetentionRecords: 5}, 0); err != nil || row.Config != config {
+	if row, err = c.StreamsHandle().Update(ctx, row.Name, catalog.StreamConfig{RetentionRecords: 5}, 0); err != nil || !row.Config.Equal(config) {
 		t.Errorf("settings after an update = %+v, %v, want %+v", row.Config, err, config)
 	}
 	if _, err := c.StreamsHandle().Grow(ctx, catalog.GrowStream{Name: row.Name, Shards: 3}); !errors.Is(err, meta.ErrInvalid) {
@@ -124,7 +125,7 @@ func TestImportingTheGoldenHTTPStreamsRestoresTheirDeadlines(t *testing.T) {
 	} {
 		want := catalog.StreamRow{Name: meta.StreamName{Namespace: "n", Name: name}, Incarnation: 7, Shards: 1, Created: 7, Request: "r", Config: config}
 		row, err := catalog.DecodeStream(golden.File(t, 2, name+"_stream.json", catalog.EncodeStream(want)))
-		if err != nil || row != want {
+		if err != nil || !reflect.DeepEqual(row, want) {
 			t.Fatalf("golden row = %+v (error %v), want %+v", row, err, want)
 		}
 		export.Streams = append(export.Streams, row)

@@ -119,7 +119,7 @@ func (x Streams) prepareDelete(ctx context.Context, row StreamRow, check deleteC
 	if row.isUndeletedCopy() {
 		ops = append(ops, kvstore.Op{Key: undeletedKey(row), Delete: true})
 	}
-	if row.Config.Migration != (MigrationConfig{}) {
+	if !row.Config.Migration.IsZero() {
 		ops = append(ops, kvstore.Op{Key: migrationKey(row), Delete: true})
 		ops = append(ops, x.c.noteDeletedCopy(row)...)
 	}

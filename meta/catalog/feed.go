@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/varve-io/varve/meta"
@@ -28,20 +27,18 @@ type Feeds struct{ c *Catalog }
 
 // FeedConfig says what a feed copies. [Streams.Update] keeps it.
 type FeedConfig struct {
-	// Patterns are names without the namespace, separated by commas. A "*" matches any characters.
-	Patterns   string      `json:"patterns"`
-	OmitValues bool        `json:"omit_values,omitempty"`
-	Since      meta.Micros `json:"since"` // Records with an earlier append time are not copied.
+	Patterns   FeedPatterns `json:"patterns"`
+	OmitValues bool         `json:"omit_values,omitempty"`
+	Since      meta.Micros  `json:"since"` // Records with an earlier append time are not copied.
 	// Undeleted says that the stream began with the copies of an earlier feed.
 	Undeleted bool `json:"undeleted,omitempty"`
 
-	// Earlier has the patterns that the feed had before, newest first. Each entry is the time until which they applied,
-	// a space and the patterns, and ends with a semicolon.
-	Earlier string `json:"earlier,omitempty"`
+	// Earlier has the patterns that the feed had before, newest first.
+	Earlier EarlierPatterns `json:"earlier,omitempty"`
 	// Truncated says that the oldest entries of Earlier were dropped. Since is the time of the last of those.
 	Truncated bool `json:"truncated,omitempty"`
-	// Origins has the other namespaces that an undeleted feed has been in, separated by spaces.
-	Origins string `json:"origins,omitempty"`
+	// Origins has the other namespaces that an undeleted feed has been in.
+	Origins FeedOrigins `json:"origins,omitempty"`
 
 	// Creator is the token that last set the patterns, if that is known. It needs [FeatureSafeDefaults].
 	Creator string `json:"creator,omitempty"`
@@ -50,60 +47,34 @@ type FeedConfig struct {
 }
 
 // IsFeed reports whether a stream with these settings is a feed.
-func (c StreamConfig) IsFeed() bool { return c.Feed.Patterns != "" }
+func (c StreamConfig) IsFeed() bool { return len(c.Feed.Patterns) > 0 }
 
 // MayHaveGaps reports whether compaction or a purge can have removed records from the middle of the stream.
 func (c StreamConfig) MayHaveGaps() bool { return c.EverCompacted() || c.IsFeed() }
 
-// JoinFeedPatterns validates patterns, and returns them as [FeedConfig.Patterns].
-func JoinFeedPatterns(patterns []string) (string, error) {
-	if len(patterns) == 0 || len(patterns) > maxFeedPatterns {
-		return "", meta.Invalidf("a feed needs 1 to %d patterns, such as \"chat/*\", and this one has %d", maxFeedPatterns, len(patterns))
-	}
-	for _, p := range patterns {
-		if (meta.StreamName{Namespace: "any", Name: strings.ReplaceAll(p, "*", "x")}).Validate() != nil {
-			return "", meta.Invalidf("feed pattern %q can match no stream: use a name without its namespace, with * for any characters, as in \"chat/*\"", clip(p))
-		}
-	}
-	return strings.Join(patterns, ","), nil
+// Equal reports whether two feeds have the same settings.
+func (f FeedConfig) Equal(o FeedConfig) bool {
+	sameSources := slices.Equal(f.Patterns, o.Patterns) && slices.Equal(f.Origins, o.Origins)
+	sameHistory := slices.EqualFunc(f.Earlier, o.Earlier, PatternPeriod.equal) && f.Truncated == o.Truncated
+	sameStart := f.Since == o.Since && f.Undeleted == o.Undeleted
+	sameOptions := f.OmitValues == o.OmitValues && f.Creator == o.Creator && f.Paused == o.Paused
+	return sameSources && sameHistory && sameStart && sameOptions
 }
 
-// List returns the patterns.
-func (f FeedConfig) List() []string { return strings.Split(f.Patterns, ",") }
+// IsZero reports whether nothing is set. Such settings are left out of a stored row.
+func (f FeedConfig) IsZero() bool { return f.Equal(FeedConfig{}) }
 
 // Matches reports whether a pattern matches a name without its namespace.
-func (f FeedConfig) Matches(name string) bool { return matchAny(f.Patterns, name) }
-
-func matchAny(patterns, name string) bool {
-	for pattern := range strings.SplitSeq(patterns, ",") {
-		if matchStars(pattern, name) {
-			return true
-		}
-	}
-	return false
-}
-
-func matchStars(pattern, name string) bool {
-	literal, pattern, more := strings.Cut(pattern, "*")
-	name, ok := strings.CutPrefix(name, literal)
-	for ok && more {
-		if literal, pattern, more = strings.Cut(pattern, "*"); !more {
-			return strings.HasSuffix(name, literal)
-		}
-		_, name, ok = strings.Cut(name, literal)
-	}
-	return ok && name == ""
-}
+func (f FeedConfig) Matches(name string) bool { return f.Patterns.Match(name) }
 
 func (c StreamConfig) validateFeed() error {
-	if c.Feed == (FeedConfig{}) {
+	if c.Feed.IsZero() {
 		return nil
 	}
 	if c.Compact {
 		return meta.Invalidf("a feed cannot be compacted, because all copies of a source have the same key: give it a retention instead")
 	}
-	_, err := JoinFeedPatterns(c.Feed.List())
-	return err
+	return c.Feed.Patterns.Validate()
 }
 
 // feedDefaults returns what a feed inherits. Copies outlive their sources, so it always inherits a retention by

@@ -2,9 +2,7 @@ package catalog
 
 import (
 	"context"
-	"iter"
-	"strconv"
-	"strings"
+	"slices"
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/kvstore"
@@ -13,29 +11,14 @@ import (
 // This file changes the patterns of a feed. The feed remembers its earlier ones, because a source that has matched
 // all along may still have old records to copy, and one that begins to match must not have its history copied.
 
-// maxEarlier bounds the length of [FeedConfig.Earlier]. It fits the longest patterns twice.
+// maxEarlier bounds the stored length of [FeedConfig.Earlier]. It fits the longest patterns twice.
 const maxEarlier = 8 << 10
-
-// earlier yields the entries of [FeedConfig.Earlier].
-func (f FeedConfig) earlier() iter.Seq2[meta.Micros, string] {
-	return func(yield func(until meta.Micros, patterns string) bool) {
-		for rest := f.Earlier; rest != ""; {
-			var entry string
-			entry, rest, _ = strings.Cut(rest, ";")
-			number, patterns, _ := strings.Cut(entry, " ")
-			until, _ := strconv.ParseInt(number, 10, 64) // Only withPatterns writes it.
-			if !yield(meta.Micros(until), patterns) {
-				return
-			}
-		}
-	}
-}
 
 // SinceFor returns the append time from which the records of a matching name are copied.
 func (f FeedConfig) SinceFor(name string) meta.Micros {
-	for until, patterns := range f.earlier() {
-		if !matchAny(patterns, name) {
-			return max(until, f.Since)
+	for _, period := range f.Earlier {
+		if !period.Patterns.Match(name) {
+			return max(period.Until, f.Since)
 		}
 	}
 	return f.Since
@@ -43,8 +26,8 @@ func (f FeedConfig) SinceFor(name string) meta.Micros {
 
 // MayHave reports whether the feed may hold copies of a name, which need not match any more.
 func (f FeedConfig) MayHave(name string) bool {
-	for _, patterns := range f.earlier() {
-		if matchAny(patterns, name) {
+	for _, period := range f.Earlier {
+		if period.Patterns.Match(name) {
 			return true
 		}
 	}
@@ -53,32 +36,32 @@ func (f FeedConfig) MayHave(name string) bool {
 
 // PatternChange describes a change of a feed's patterns.
 type PatternChange struct {
-	Patterns []string
+	Patterns FeedPatterns
 	Since    meta.Micros // A stream that begins to match is copied from this append time on.
 	Creator  string      // It replaces [FeedConfig.Creator] if the patterns change.
 	CopiedTo meta.Micros // The feed is known to have all records that were appended before this time.
 }
 
+// withPatterns returns the settings after a change. It fails if it would have to forget patterns whose records the
+// feed may not have copied yet.
 func (f FeedConfig) withPatterns(change PatternChange) (FeedConfig, error) {
-	patterns, err := JoinFeedPatterns(change.Patterns)
-	if err != nil {
+	if err := change.Patterns.Validate(); err != nil {
 		return f, err
 	}
-	if patterns == f.Patterns {
+	if slices.Equal(change.Patterns, f.Patterns) {
 		return f, nil
 	}
-	f.Earlier = strconv.FormatInt(int64(change.Since), 10) + " " + f.Patterns + ";" + f.Earlier
-	f.Patterns = patterns
+	f.Earlier = append(EarlierPatterns{{change.Since, f.Patterns}}, f.Earlier...)
+	f.Patterns = slices.Clone(change.Patterns)
 	f.Creator = change.Creator
-	for len(f.Earlier) > maxEarlier {
-		cut := strings.LastIndexByte(f.Earlier[:len(f.Earlier)-1], ';') + 1
-		for until := range (FeedConfig{Earlier: f.Earlier[cut:]}).earlier() {
-			if until > change.CopiedTo {
-				return f, meta.Errorf(meta.ErrUnavailable, "the patterns were changed too often while the feed was behind: try again when it has caught up")
-			}
-			f.Since = max(f.Since, until)
+	for len(f.Earlier.String()) > maxEarlier {
+		oldest := len(f.Earlier) - 1
+		until := f.Earlier[oldest].Until
+		if until > change.CopiedTo {
+			return f, meta.Errorf(meta.ErrUnavailable, "the patterns were changed too often while the feed was behind: try again when it has caught up")
 		}
-		f.Earlier = f.Earlier[:cut]
+		f.Since = max(f.Since, until)
+		f.Earlier = f.Earlier[:oldest]
 		f.Truncated = true
 	}
 	return f, nil
@@ -117,7 +100,7 @@ func (x Feeds) change(ctx context.Context, action string, feed StreamRow, edit f
 		if err != nil {
 			return row, err
 		}
-		if changed == row.Config.Feed {
+		if changed.Equal(row.Config.Feed) {
 			return row, nil
 		}
 		read := kvstore.Unchanged(streamKey(row.Name), row.Revision, EncodeStream(row))

@@ -3,6 +3,7 @@ package catalog
 import (
 	"errors"
 	"fmt"
+	"reflect"
 	"slices"
 	"strings"
 	"testing"
@@ -21,7 +22,7 @@ func changed(t *testing.T, f FeedConfig, at meta.Micros, patterns ...string) Fee
 }
 
 func TestNameIsCopiedSinceItLastBeganToMatch(t *testing.T) {
-	f := FeedConfig{Patterns: "chat/*,mail/*,old/*", Since: 10}
+	f := FeedConfig{Patterns: FeedPatterns{"chat/*", "mail/*", "old/*"}, Since: 10}
 	f = changed(t, changed(t, f, 20, "c*"), 30, "c*", "mail/*")
 	for name, want := range map[string]meta.Micros{"chat/a": 10, "call/a": 20, "mail/a": 30} {
 		if got := f.SinceFor(name); got != want {
@@ -34,7 +35,7 @@ func TestNameIsCopiedSinceItLastBeganToMatch(t *testing.T) {
 }
 
 func TestOldestPatternsAreDroppedOnceTheirRecordsAreCopied(t *testing.T) {
-	f, long := FeedConfig{Patterns: "first", Since: 1}, strings.Repeat("x", 240)
+	f, long := FeedConfig{Patterns: FeedPatterns{"first"}, Since: 1}, strings.Repeat("x", 240)
 	for at := meta.Micros(2); !f.Truncated; at++ {
 		patterns := []string{fmt.Sprint(long, at)}
 		_, behind := f.withPatterns(PatternChange{Patterns: patterns, Since: at, CopiedTo: 1})
@@ -42,8 +43,8 @@ func TestOldestPatternsAreDroppedOnceTheirRecordsAreCopied(t *testing.T) {
 			t.Fatalf("change %d of a feed that is behind returns %v; one that is not drops patterns: %t", at, behind, f.Truncated)
 		}
 	}
-	if len(f.Earlier) > maxEarlier || f.Since < 2 || !f.MayHave("first") {
-		t.Errorf("the feed has %d bytes of patterns and copies since %d, and may have its first source: %t", len(f.Earlier), f.Since, f.MayHave("first"))
+	if len(f.Earlier.String()) > maxEarlier || f.Since < 2 || !f.MayHave("first") {
+		t.Errorf("the feed has %d bytes of patterns and copies since %d, and may have its first source: %t", len(f.Earlier.String()), f.Since, f.MayHave("first"))
 	}
 }
 
@@ -51,11 +52,11 @@ func TestGoldenRowsOfFeedSources(t *testing.T) {
 	row := StreamRow{Name: meta.StreamName{Namespace: "app", Name: "s"}, Incarnation: 5, Shards: 2}
 	text := ""
 	for _, row.Config = range []StreamConfig{
-		{Feed: FeedConfig{Patterns: "c*", Since: 10, Earlier: "20 chat/*,mail/*;", Truncated: true}},
-		{Feed: FeedConfig{Patterns: "c*", Since: 10, Undeleted: true, Origins: "first second"}},
-		{Recovered: JoinRecovered([]meta.Offset{7, 9})},
+		{Feed: FeedConfig{Patterns: FeedPatterns{"c*"}, Since: 10, Earlier: EarlierPatterns{{20, FeedPatterns{"chat/*", "mail/*"}}}, Truncated: true}},
+		{Feed: FeedConfig{Patterns: FeedPatterns{"c*"}, Since: 10, Undeleted: true, Origins: FeedOrigins{"first", "second"}}},
+		{Recovered: RecoveredOffsets{7, 9}},
 	} {
-		if got, err := DecodeStream(EncodeStream(row)); got != row || err != nil {
+		if got, err := DecodeStream(EncodeStream(row)); !reflect.DeepEqual(got, row) || err != nil {
 			t.Errorf("the row is %+v (error %v), want %+v", got, err, row)
 		}
 		text += string(EncodeStream(row)) + "\n"

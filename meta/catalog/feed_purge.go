@@ -98,12 +98,12 @@ func (r StreamRow) SourceNamespaces() []string {
 	if !r.Config.IsFeed() {
 		return nil
 	}
-	return append(strings.Fields(r.Config.Feed.Origins), r.Name.Namespace)
+	return append(slices.Clone(r.Config.Feed.Origins), r.Name.Namespace)
 }
 
 // OriginsIn returns [FeedConfig.Origins] for a copy of the stream in a namespace.
-func (r StreamRow) OriginsIn(namespace string) string {
-	return strings.Join(slices.DeleteFunc(r.SourceNamespaces(), func(n string) bool { return n == namespace }), " ")
+func (r StreamRow) OriginsIn(namespace string) FeedOrigins {
+	return slices.DeleteFunc(r.SourceNamespaces(), func(n string) bool { return n == namespace })
 }
 
 // Revisions returns the revisions of the oldest and the newest purge that are recorded in a namespace, or zeros.

@@ -1,6 +1,7 @@
 package catalog
 
 import (
+	"reflect"
 	"strings"
 	"testing"
 
@@ -26,7 +27,7 @@ func TestFeedPatterns(t *testing.T) {
 	} {
 		for want, names := range map[bool]string{true: c.matched, false: c.others} {
 			for name := range strings.FieldsSeq(names) {
-				if got := (FeedConfig{Patterns: c.patterns}).Matches(name); got != want {
+				if got := (FeedConfig{Patterns: strings.Split(c.patterns, ",")}).Matches(name); got != want {
 					t.Errorf("%q matches %q = %v, want %v", c.patterns, name, got, want)
 				}
 			}
@@ -37,7 +38,7 @@ func TestFeedPatterns(t *testing.T) {
 // A comma would add a pattern for which no right was checked.
 func TestFeedPatternsThatAreRefused(t *testing.T) {
 	for _, pattern := range []string{"", "chat/a,*", "chat/?", "chat/../*", "/*", "a b"} {
-		if _, err := JoinFeedPatterns([]string{pattern}); err == nil {
+		if err := (FeedPatterns{pattern}).Validate(); err == nil {
 			t.Errorf("the pattern %q is accepted, want an error", pattern)
 		}
 	}
@@ -45,7 +46,7 @@ func TestFeedPatternsThatAreRefused(t *testing.T) {
 
 var sampleFeed = StreamRow{
 	Name: meta.StreamName{Namespace: "app", Name: "feeds/all"}, Incarnation: 5, Shards: 4, Created: 1_800_000_120_000_000, Request: "r",
-	Config: StreamConfig{Feed: FeedConfig{Patterns: "chat/*,log", OmitValues: true, Since: 1_800_000_000_000_000, Undeleted: true}},
+	Config: StreamConfig{Feed: FeedConfig{Patterns: FeedPatterns{"chat/*", "log"}, OmitValues: true, Since: 1_800_000_000_000_000, Undeleted: true}},
 }
 
 // goldenFeedRow returns a row as a golden file has it, with its key on the first line.
@@ -55,7 +56,7 @@ func goldenFeedRow(t *testing.T, name string, op kvstore.Op) kvstore.KeyValue {
 }
 
 func TestGoldenFeed(t *testing.T) {
-	if got, err := DecodeStream(goldenFeedRow(t, "feed.txt", indexFeed(sampleFeed, false)[0]).Value); err != nil || got != sampleFeed {
+	if got, err := DecodeStream(goldenFeedRow(t, "feed.txt", indexFeed(sampleFeed, false)[0]).Value); err != nil || !reflect.DeepEqual(got, sampleFeed) {
 		t.Errorf("feed = %+v, %v; want %+v", got, err, sampleFeed)
 	}
 }

@@ -31,7 +31,7 @@ func TestGoldenNamespaceThatRequiresGroupScopes(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if got != want {
+	if !reflect.DeepEqual(got, want) {
 		t.Errorf("namespace = %+v, want %+v", got, want)
 	}
 }

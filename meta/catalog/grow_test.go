@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"reflect"
 	"slices"
 	"strings"
 	"testing"
@@ -76,7 +77,7 @@ func TestGrowKeepsTheOldShards(t *testing.T) {
 	}
 	wantShardRows(t, c, "a", 1)
 	after := growTo(t, c, "a", 3)
-	if again := growTo(t, c, "a", 3); again != after || after.Incarnation != before.Incarnation {
+	if again := growTo(t, c, "a", 3); !reflect.DeepEqual(again, after) || after.Incarnation != before.Incarnation {
 		t.Errorf("rows = %+v, then %+v, want one change of incarnation %d", after, again, before.Incarnation)
 	}
 	if rows := wantShardRows(t, c, "a", 3); rows[0].Revision != served.Revision || rows[2].State != catalog.ShardCreated {
@@ -232,7 +233,7 @@ func TestFollowGrowthNamesTheStreamUnlessItMissedTheChange(t *testing.T) {
 func TestImportingTheGoldenLargeStream(t *testing.T) {
 	want := catalog.StreamRow{Name: name("a"), Incarnation: 7, Shards: meta.ShardLimit, Created: 7, Request: "r"}
 	row, err := catalog.DecodeStream(golden.File(t, 2, "large_stream.json", catalog.EncodeStream(want)))
-	if err != nil || row != want {
+	if err != nil || !reflect.DeepEqual(row, want) {
 		t.Fatalf("golden row = %+v, %v, want %+v", row, err, want)
 	}
 	e := catalog.Export{Streams: []catalog.StreamRow{row}}

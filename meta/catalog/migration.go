@@ -63,7 +63,7 @@ func (m Migrations) Follow(ctx context.Context, row StreamRow, config StreamConf
 	config.Migration = row.Config.Migration
 	config.Migration.Earlier = config.Migration.Earlier.after(row.Config, config, meta.MicrosOf(m.c.opt.Now()))
 	config.KeysMoved = config.Compact && (row.Config.KeysMoved || shards > row.Shards)
-	if config == row.Config && shards <= row.Shards {
+	if config.Equal(row.Config) && shards <= row.Shards {
 		return nil
 	}
 	if err := (CreateStream{Name: row.Name, Shards: shards, Config: config}).Validate(); err != nil {
@@ -175,7 +175,7 @@ func (m Migrations) PromotedRow(s StreamShards) StreamRow {
 	}
 	next := m.touched(s.Stream)
 	next.Config.Migration.Promoted = true
-	next.Config.Migration.Ends = JoinRecovered(ends)
+	next.Config.Migration.Ends = ends
 	if next.Config.TimestampTypes().AppendTime { // The copied records carry the source's timestamps as their create times.
 		next.Config.TimestampChanges = next.Config.TimestampChanges.With(max(next.Updated, newest) + 1)
 	}

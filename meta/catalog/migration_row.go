@@ -36,6 +36,13 @@ func (e EarlierCompaction) after(old, next StreamConfig, now meta.Micros) Earlie
 	return EarlierCompaction{DeleteRetention: min(cmp.Or(e.DeleteRetention, was), was), Until: now}
 }
 
+// IsZero reports whether nothing is set, as in a stream that was never a copy. Such settings are left out of a stored row.
+func (m MigrationConfig) IsZero() bool {
+	hasSource := m.Source != "" || m.TopicID != ""
+	hasEnded := m.Stopped != "" || m.Promoted || len(m.Ends) > 0
+	return !hasSource && !hasEnded && m.Earlier == EarlierCompaction{}
+}
+
 // Copying reports whether the stream is a copy that has not been promoted.
 func (m MigrationConfig) Copying() bool { return m.Source != "" && !m.Promoted }
 

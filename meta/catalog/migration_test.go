@@ -15,9 +15,9 @@ func TestGoldenRowsOfACopy(t *testing.T) {
 	text := ""
 	for _, stream.Config.Migration = range []MigrationConfig{
 		{Source: "cluster", TopicID: "topic", Stopped: "truncated", Earlier: EarlierCompaction{DeleteRetention: time.Minute, Until: 9}},
-		{Source: "cluster", Promoted: true, Ends: JoinRecovered([]meta.Offset{12})},
+		{Source: "cluster", Promoted: true, Ends: RecoveredOffsets{12}},
 	} {
-		if got, err := DecodeStream(EncodeStream(stream)); got != stream || err != nil {
+		if got, err := DecodeStream(EncodeStream(stream)); !reflect.DeepEqual(got, stream) || err != nil {
 			t.Errorf("the row is %+v (error %v), want %+v", got, err, stream)
 		}
 		text += string(EncodeStream(stream)) + "\n"

@@ -86,7 +86,7 @@ func (x Namespaces) Update(ctx context.Context, name string, cfg NamespaceConfig
 	}
 	return update(ctx, x.c, "update namespace "+name, func() (NamespaceRow, error) {
 		row, err := x.c.Namespace(ctx, name)
-		if err != nil || row.Config == cfg {
+		if err != nil || row.Config.Equal(cfg) {
 			return row, err
 		}
 		if at != 0 && row.Revision != at {

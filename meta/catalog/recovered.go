@@ -3,33 +3,39 @@ package catalog
 import (
 	"context"
 	"strconv"
-	"strings"
 
 	"github.com/varve-io/varve/meta"
 )
 
 // RecoveredOffsets has, for each shard of an undeleted or adopted stream, the offset after the last record that was
-// brought back. The numbers are separated by commas, because settings must be comparable.
-type RecoveredOffsets string
+// brought back. They are stored as one string, separated by commas.
+type RecoveredOffsets []meta.Offset
 
-// JoinRecovered encodes the offsets of all shards.
-func JoinRecovered(next []meta.Offset) RecoveredOffsets {
-	numbers := make([]string, len(next))
-	for i, offset := range next {
-		numbers[i] = strconv.FormatUint(uint64(offset), 10)
-	}
-	return RecoveredOffsets(strings.Join(numbers, ","))
+// String returns the stored form.
+func (r RecoveredOffsets) String() string { return joinList(r, ",", formatOffset) }
+
+// MarshalText implements [encoding.TextMarshaler].
+func (r RecoveredOffsets) MarshalText() ([]byte, error) { return []byte(r.String()), nil }
+
+// UnmarshalText implements [encoding.TextUnmarshaler].
+func (r *RecoveredOffsets) UnmarshalText(text []byte) (err error) {
+	*r, err = splitList(string(text), ",", parseOffset)
+	return err
+}
+
+func formatOffset(offset meta.Offset) string { return strconv.FormatUint(uint64(offset), 10) }
+
+func parseOffset(text string) (meta.Offset, error) {
+	n, err := strconv.ParseUint(text, 10, 64)
+	return meta.Offset(n), err
 }
 
 // Of returns the offset of a shard, or 0 if none of its records were recovered.
 func (r RecoveredOffsets) Of(shard uint32) meta.Offset {
-	rest := string(r)
-	for range shard {
-		_, rest, _ = strings.Cut(rest, ",")
+	if int(shard) >= len(r) { // The shard was added later.
+		return 0
 	}
-	number, _, _ := strings.Cut(rest, ",")
-	offset, _ := strconv.ParseUint(number, 10, 64) // A shard that was added later has none.
-	return meta.Offset(offset)
+	return r[shard]
 }
 
 // markRecovered sets [StreamConfig.Recovered] of an adopted stream that a feed copies.
@@ -45,7 +51,7 @@ func (x Feeds) markRecovered(ctx context.Context, s StreamShards) (StreamShards,
 	for _, shard := range s.Shards {
 		next[shard.ID.Shard] = shard.Base.Next
 	}
-	row.Config.Recovered = JoinRecovered(next)
+	row.Config.Recovered = next
 	row.Updated = max(row.Updated+1, meta.MicrosOf(x.c.opt.Now()))
 	return s, nil
 }

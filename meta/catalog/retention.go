@@ -3,6 +3,7 @@ package catalog
 import (
 	"context"
 	"errors"
+	"maps"
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/kvstore"
@@ -21,7 +22,7 @@ func (c StreamConfig) SameRetention(o StreamConfig) bool {
 	return c.RetentionAge == o.RetentionAge && c.RetentionBytes == o.RetentionBytes && c.RetentionRecords == o.RetentionRecords &&
 		c.UnlimitedAge == o.UnlimitedAge && c.UnlimitedBytes == o.UnlimitedBytes && c.KafkaRules == o.KafkaRules &&
 		c.Compact == o.Compact && c.Table == o.Table && c.CompactionLag == o.CompactionLag && c.DeleteRetention == o.DeleteRetention &&
-		(!c.Compact || c.Properties == o.Properties)
+		(!c.Compact || maps.Equal(c.Properties, o.Properties))
 }
 
 // noteRetention returns the operations that record a new retention of a namespace or an escaped stream name.

@@ -206,7 +206,7 @@ func (x Streams) needsJournal(ctx context.Context, want CreateStream, row Stream
 	if want.Filling && !row.Config.Migration.Copying() { // The manifests of an undelete have its row.
 		return false, nil
 	}
-	if want.Journaled || row.Shards > 1 || row.Config != (StreamConfig{}) {
+	if want.Journaled || row.Shards > 1 || !row.Config.Equal(StreamConfig{}) {
 		return true, nil
 	}
 	// A plain stream has no settings to lose. But its copies reach the bucket before it does, and a purge needs its name.
@@ -319,7 +319,7 @@ func (x Streams) Update(ctx context.Context, n meta.StreamName, cfg StreamConfig
 		if err == nil {
 			cfg.TimestampChanges = x.timestampChangesAfter(row.Config, cfg)
 		}
-		if err != nil || row.Config == cfg {
+		if err != nil || row.Config.Equal(cfg) {
 			return row, err
 		}
 		if row.Config.Compact != cfg.Compact && !mayChange {

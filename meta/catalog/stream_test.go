@@ -307,7 +307,7 @@ func TestListAndUpdate(t *testing.T) {
 		row, _ := c.Stream(t.Context(), name("zoo"))
 		cfg := catalog.StreamConfig{SegmentBytes: 2 << 20, SegmentAge: time.Minute}
 		next, err := c.StreamsHandle().Update(t.Context(), name("zoo"), cfg, row.Revision)
-		if err != nil || next.Config != cfg || next.Incarnation != row.Incarnation {
+		if err != nil || !next.Config.Equal(cfg) || next.Incarnation != row.Incarnation {
 			t.Errorf("update: %+v, %v", next, err)
 		}
 		if _, err := c.StreamsHandle().Update(t.Context(), name("zoo"), catalog.StreamConfig{}, row.Revision); !errors.Is(err, meta.ErrConflict) {

@@ -2,8 +2,6 @@ package catalog
 
 import (
 	"slices"
-	"strconv"
-	"strings"
 
 	"github.com/varve-io/varve/meta"
 )
@@ -11,27 +9,36 @@ import (
 // maxTimestampChanges is small because every archive mark and manifest repeats the stream's row.
 const maxTimestampChanges = 32
 
-// TimestampChanges has the times at which a topic's message.timestamp.type has changed. They are in
-// microseconds, in ascending order, and separated by spaces.
-type TimestampChanges string
+// timestampTypeProperty is the config of a topic that selects the type of its timestamps.
+const timestampTypeProperty = "message.timestamp.type"
 
-// With adds a change. If there are too many, it forgets the oldest two, so that the records between
-// those get the type of their neighbours.
-func (c TimestampChanges) With(at meta.Micros) TimestampChanges {
-	times := strings.Fields(string(c))
-	if len(times) > 0 {
-		at = max(at, parseMicros(times[len(times)-1]))
-	}
-	times = append(times, strconv.FormatInt(int64(at), 10))
-	if len(times) > maxTimestampChanges {
-		times = times[2:]
-	}
-	return TimestampChanges(strings.Join(times, " "))
+// TimestampChanges has the times at which a topic's message.timestamp.type has changed, in ascending order.
+// They are stored as one string, separated by spaces.
+type TimestampChanges []meta.Micros
+
+// String returns the stored form.
+func (c TimestampChanges) String() string { return joinList(c, " ", formatMicros) }
+
+// MarshalText implements [encoding.TextMarshaler].
+func (c TimestampChanges) MarshalText() ([]byte, error) { return []byte(c.String()), nil }
+
+// UnmarshalText implements [encoding.TextUnmarshaler].
+func (c *TimestampChanges) UnmarshalText(text []byte) (err error) {
+	*c, err = splitList(string(text), " ", parseMicros)
+	return err
 }
 
-func parseMicros(text string) meta.Micros {
-	n, _ := strconv.ParseInt(text, 10, 64) // Only With writes the text.
-	return meta.Micros(n)
+// With returns a new list that has a further change. If there are too many, it forgets the oldest two, so that the
+// records between those get the type of their neighbours.
+func (c TimestampChanges) With(at meta.Micros) TimestampChanges {
+	if len(c) > 0 {
+		at = max(at, c[len(c)-1])
+	}
+	times := append(slices.Clip(c), at)
+	if len(times) > maxTimestampChanges {
+		return times[2:]
+	}
+	return times
 }
 
 // TimestampTypes says which time of a record Kafka's clients see. Every batch is stored with its create times and
@@ -43,14 +50,17 @@ type TimestampTypes struct {
 
 // TimestampTypes returns the types of the stream's timestamps.
 func (c StreamConfig) TimestampTypes() TimestampTypes {
-	return TimestampTypes{strings.Contains(string(c.Properties), "message.timestamp.type=LogAppendTime"), c.TimestampChanges}
+	return TimestampTypes{
+		AppendTime: c.Properties[timestampTypeProperty] == "LogAppendTime",
+		Changes:    c.TimestampChanges,
+	}
 }
 
 // ShowsAppendTime reports whether a record that was appended at a time shows that time.
 func (t TimestampTypes) ShowsAppendTime(appended meta.Micros) bool {
 	shows := t.AppendTime
-	for change := range strings.FieldsSeq(string(t.Changes)) {
-		if parseMicros(change) > appended {
+	for _, change := range t.Changes {
+		if change > appended {
 			shows = !shows
 		}
 	}
@@ -66,8 +76,7 @@ type TimestampPeriod struct {
 // Periods returns all periods in order. The first begins at 0.
 func (t TimestampTypes) Periods() []TimestampPeriod {
 	periods := []TimestampPeriod{{0, t.ShowsAppendTime(0)}}
-	for change := range strings.FieldsSeq(string(t.Changes)) {
-		from := parseMicros(change)
+	for _, from := range t.Changes {
 		periods = append(periods, TimestampPeriod{from, t.ShowsAppendTime(from)})
 	}
 	return slices.Compact(periods) // Two changes may have the same time.

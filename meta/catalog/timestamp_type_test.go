@@ -1,7 +1,8 @@
 package catalog
 
 import (
-	"strings"
+	"reflect"
+	"slices"
 	"testing"
 
 	"github.com/varve-io/varve/infra/testkit/golden"
@@ -14,7 +15,7 @@ func TestTimestampTypesKeepTheNewestChanges(t *testing.T) {
 	for i := range meta.Micros(changes) {
 		types = TimestampTypes{!types.AppendTime, types.Changes.With(10 * (i + 1))}
 	}
-	kept := len(strings.Fields(string(types.Changes)))
+	kept := len(types.Changes)
 	if kept > maxTimestampChanges || len(types.Periods()) != kept+1 {
 		t.Fatalf("%d changes and %d periods are kept, want at most %d and one more", kept, len(types.Periods()), maxTimestampChanges)
 	}
@@ -23,7 +24,7 @@ func TestTimestampTypesKeepTheNewestChanges(t *testing.T) {
 			t.Errorf("a record of time %d shows its append time: %t, want %t", at, got, want)
 		}
 	}
-	if got := TimestampChanges("20").With(10); got != "20 20" {
+	if got := (TimestampChanges{20}).With(10); !slices.Equal(got, TimestampChanges{20, 20}) {
 		t.Errorf("changes after the clock has gone back = %q, want them in order", got)
 	}
 }
@@ -31,8 +32,8 @@ func TestTimestampTypesKeepTheNewestChanges(t *testing.T) {
 func TestGoldenRowsOfTopicSettings(t *testing.T) {
 	row := StreamRow{Name: meta.StreamName{Namespace: "app", Name: "orders"}, Incarnation: 7, Shards: 1}
 	text := ""
-	for _, row.Config = range []StreamConfig{{KafkaRules: true}, {TimestampChanges: "1000 2000"}} {
-		if got, err := DecodeStream(EncodeStream(row)); got != row || err != nil {
+	for _, row.Config = range []StreamConfig{{KafkaRules: true}, {TimestampChanges: TimestampChanges{1000, 2000}}} {
+		if got, err := DecodeStream(EncodeStream(row)); !reflect.DeepEqual(got, row) || err != nil {
 			t.Errorf("the row is %+v (error %v), want %+v", got, err, row)
 		}
 		text += string(EncodeStream(row)) + "\n"

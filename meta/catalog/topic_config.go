@@ -1,10 +1,6 @@
 package catalog
 
-import (
-	"net/url"
-
-	"github.com/varve-io/varve/meta"
-)
+import "github.com/varve-io/varve/meta"
 
 const (
 	// defaultBatchLimit is Kafka's default for max.message.bytes: 1 MiB and the 12 bytes that
@@ -15,31 +11,6 @@ const (
 	// maxProperties is small because every archive mark and manifest repeats the stream's row.
 	maxProperties = 4 << 10
 )
-
-// Properties holds the configs of a Kafka topic as its clients have set them. Where a [StreamConfig]
-// has another field for a config, that field says what is in effect.
-//
-// The text is a URL query with sorted, distinct names, so that equal sets compare as equal.
-type Properties string
-
-// NewProperties encodes a set of names and values.
-func NewProperties(m map[string]string) Properties {
-	values := make(url.Values, len(m))
-	for name, value := range m {
-		values.Set(name, value)
-	}
-	return Properties(values.Encode())
-}
-
-// Map returns the names and values in a new map. It omits pairs that are malformed.
-func (p Properties) Map() map[string]string {
-	values, _ := url.ParseQuery(string(p)) // StreamConfig.Validate refuses malformed pairs.
-	m := make(map[string]string, len(values))
-	for name := range values {
-		m[name] = values.Get(name)
-	}
-	return m
-}
 
 // BatchLimit returns the size of the largest batch that a Kafka client may append to a stream with
 // these effective settings. Without MaxBatchBytes it is Kafka's default, or more if the stream
@@ -73,11 +44,11 @@ func (c StreamConfig) inheritable(below StreamConfig) StreamConfig {
 
 // hasTopicSettings reports whether c has a setting that only Kafka topics have.
 func (c StreamConfig) hasTopicSettings() bool {
-	return c.UnlimitedAge || c.UnlimitedBytes || c.MaxBatchBytes != 0 || c.Properties != "" || c.CompactionChanged || c.followsKafka()
+	return c.UnlimitedAge || c.UnlimitedBytes || c.MaxBatchBytes != 0 || len(c.Properties) > 0 || c.CompactionChanged || c.followsKafka()
 }
 
 // followsKafka reports whether c has a setting that makes it treat its records as Kafka does.
-func (c StreamConfig) followsKafka() bool { return c.KafkaRules || c.TimestampChanges != "" }
+func (c StreamConfig) followsKafka() bool { return c.KafkaRules || len(c.TimestampChanges) > 0 }
 
 func (c StreamConfig) validateTopic() error {
 	switch {
@@ -85,10 +56,9 @@ func (c StreamConfig) validateTopic() error {
 		return invalidSetting("retention_age", "cannot be both set and unlimited")
 	case c.UnlimitedBytes && c.RetentionBytes != 0:
 		return invalidSetting("retention_bytes", "cannot be both set and unlimited")
-	case len(c.Properties) > maxProperties:
-		return meta.Invalidf("the topic's configs have %d bytes: the maximum is %d", len(c.Properties), maxProperties)
-	case NewProperties(c.Properties.Map()) != c.Properties:
-		return meta.Invalidf("properties are not a URL query with sorted, distinct names")
+	}
+	if size := len(c.Properties.String()); size > maxProperties {
+		return meta.Invalidf("the topic's configs have %d bytes: the maximum is %d", size, maxProperties)
 	}
 	return nil
 }

@@ -3,6 +3,7 @@ package catalog_test
 import (
 	"errors"
 	"maps"
+	"reflect"
 	"strings"
 	"testing"
 	"time"
@@ -22,7 +23,7 @@ func TestNoDefaultOverridesAnUnlimitedRetention(t *testing.T) {
 		{config{UnlimitedAge: true, UnlimitedBytes: true}, config{UnlimitedAge: true, UnlimitedBytes: true}},
 		{config{UnlimitedAge: true, RetentionRecords: 9}, config{UnlimitedAge: true, RetentionBytes: 1 << 30, RetentionRecords: 9}},
 	} {
-		if got := tc.own.Over(limits).Over(limits); got != tc.want {
+		if got := tc.own.Over(limits).Over(limits); !got.Equal(tc.want) {
 			t.Errorf("effective settings of %+v = %+v, want %+v", tc.own, got, tc.want)
 		}
 	}
@@ -55,10 +56,7 @@ func TestInvalidTopicSettingsAreRefused(t *testing.T) {
 		{UnlimitedBytes: true, RetentionBytes: 1 << 20},
 		{MaxBatchBytes: -1},
 		{MaxBatchBytes: 16<<20 + 1},
-		{Properties: "b=1&a=2"},
-		{Properties: "a=1&a=2"},
-		{Properties: "a=%zz"},
-		{Properties: catalog.NewProperties(map[string]string{"a": strings.Repeat("x", 4096)})},
+		{Properties: catalog.Properties{"a": strings.Repeat("x", 4096)}},
 	} {
 		if err := c.Validate(); !errors.Is(err, meta.ErrInvalid) {
 			t.Errorf("validating %+v: error = %v, want invalid", c, err)
@@ -67,7 +65,7 @@ func TestInvalidTopicSettingsAreRefused(t *testing.T) {
 }
 
 func TestTopicSettingsAreStoredAtLevel2(t *testing.T) {
-	for _, config := range []catalog.StreamConfig{{UnlimitedAge: true}, {UnlimitedBytes: true}, {MaxBatchBytes: 100}, {Properties: "a=b"}} {
+	for _, config := range []catalog.StreamConfig{{UnlimitedAge: true}, {UnlimitedBytes: true}, {MaxBatchBytes: 100}, {Properties: catalog.Properties{"a": "b"}}} {
 		ctx, c := t.Context(), reopen(t, releasedStore(t), catalog.Options{})
 		plain, topic := meta.StreamName{Namespace: "n", Name: "s"}, meta.StreamName{Namespace: "n", Name: "t"}
 		if _, err := c.NamespacesHandle().Create(ctx, "n", catalog.NamespaceConfig{}, ""); err != nil {
@@ -84,7 +82,7 @@ func TestTopicSettingsAreStoredAtLevel2(t *testing.T) {
 		if err := errors.Join(store()); err != nil {
 			t.Fatal(err)
 		}
-		if row, err := c.Stream(ctx, topic); err != nil || row.Config != config || !strings.HasPrefix(string(catalog.EncodeStream(row)), `{"level":2,`) {
+		if row, err := c.Stream(ctx, topic); err != nil || !row.Config.Equal(config) || !strings.HasPrefix(string(catalog.EncodeStream(row)), `{"level":2,`) {
 			t.Errorf("stored row = %s (error %v), want %+v at level 2", catalog.EncodeStream(row), err, config)
 		}
 		if _, err := c.NamespacesHandle().Create(ctx, "m", catalog.NamespaceConfig{Defaults: config}, ""); !errors.Is(err, meta.ErrInvalid) {
@@ -98,11 +96,11 @@ func TestImportingTheGoldenTopic(t *testing.T) {
 		Name: meta.StreamName{Namespace: "n", Name: "t"}, Incarnation: 7, Shards: 1, Created: 7, Request: "r",
 		Config: catalog.StreamConfig{
 			UnlimitedAge: true, UnlimitedBytes: true, MaxBatchBytes: 2 << 20,
-			Properties: catalog.NewProperties(map[string]string{"retention.ms": "-1", "leader.replication.throttled.replicas": "0:1,1:2"}),
+			Properties: catalog.Properties{"retention.ms": "-1", "leader.replication.throttled.replicas": "0:1,1:2"},
 		},
 	}
 	row, err := catalog.DecodeStream(golden.File(t, 2, "topic_stream.json", catalog.EncodeStream(want)))
-	if err != nil || row != want {
+	if err != nil || !reflect.DeepEqual(row, want) {
 		t.Fatalf("golden row = %+v (error %v), want %+v", row, err, want)
 	}
 	kv := releasedStore(t)
@@ -111,13 +109,33 @@ func TestImportingTheGoldenTopic(t *testing.T) {
 	}
 }
 
+func TestStoredPropertiesMustBeCanonical(t *testing.T) {
+	row := catalog.StreamRow{Name: name("a"), Incarnation: 1, Shards: 1}
+	row.Config.Properties = catalog.Properties{"a": "2", "b": "1"}
+	const canonical = "a=2&b=1"
+	for _, text := range []string{canonical, "b=1&a=2", "a=1&a=2", "a=%zz"} {
+		stored := strings.Replace(string(catalog.EncodeStream(row)), canonical, text, 1)
+		_, err := catalog.DecodeStream([]byte(stored))
+		if refused := errors.Is(err, meta.ErrCorrupt); refused != (text != canonical) {
+			t.Errorf("decoding the properties %q: error = %v, want one only if they are not %q", text, err, canonical)
+		}
+	}
+}
+
 func FuzzProperties(f *testing.F) {
 	f.Add("retention.ms=-1&cleanup.policy=compact%2Cdelete")
 	f.Add("a=%zz&=&b;c=%ff+")
+	f.Add("a=%ff+&=&b")
 	f.Fuzz(func(t *testing.T, text string) {
-		m := catalog.Properties(text).Map()
-		if again := catalog.NewProperties(m).Map(); !maps.Equal(again, m) {
-			t.Errorf("properties %q after encoding = %q", m, again)
+		var first, again catalog.Properties
+		if first.UnmarshalText([]byte(text)) != nil {
+			return
+		}
+		if err := again.UnmarshalText([]byte(first.String())); err != nil {
+			t.Fatal(err)
+		}
+		if !maps.Equal(again, first) {
+			t.Errorf("properties %q after encoding = %q", first, again)
 		}
 	})
 }

@@ -28,7 +28,7 @@ func indexUndeleted(row StreamRow) []kvstore.Op {
 
 // isUndeletedCopy reports whether a stream has records that it got from a stream with another name.
 func (r StreamRow) isUndeletedCopy() bool {
-	return slices.ContainsFunc(r.Config.Ancestors.List(), func(a Ancestor) bool { return a.Stream() != r.Name })
+	return slices.ContainsFunc(r.Config.Ancestors, func(a Ancestor) bool { return a.Stream() != r.Name })
 }
 
 // Copies returns the streams that undeletes have made of streams with any of some names, under other names.
@@ -44,7 +44,7 @@ func (x Undeletes) Copies(ctx context.Context, originals []meta.StreamName) ([]m
 			return nil, corrupt(kv, err)
 		}
 		isOriginal := func(a Ancestor) bool { return a.Stream() != row.Name && slices.Contains(originals, a.Stream()) }
-		if slices.ContainsFunc(row.Config.Ancestors.List(), isOriginal) {
+		if slices.ContainsFunc(row.Config.Ancestors, isOriginal) {
 			copies = append(copies, row.Name)
 		}
 	}

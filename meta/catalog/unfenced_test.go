@@ -1,6 +1,7 @@
 package catalog
 
 import (
+	"reflect"
 	"testing"
 
 	"github.com/varve-io/varve/infra/testkit/golden"
@@ -9,7 +10,7 @@ import (
 
 func TestGoldenRowWithUnfencedShards(t *testing.T) {
 	row := StreamRow{Name: meta.StreamName{Namespace: "app", Name: "s"}, Incarnation: 5, Shards: 4, Config: StreamConfig{UnfencedFrom: 2}}
-	if got, err := DecodeStream(EncodeStream(row)); got != row || err != nil {
+	if got, err := DecodeStream(EncodeStream(row)); !reflect.DeepEqual(got, row) || err != nil {
 		t.Errorf("the row is %+v (error %v), want %+v", got, err, row)
 	}
 	if !needsSafeDefaults(row) {

@@ -46,7 +46,7 @@ func TestAFullCatalogRefusesOnlyItsLargestNamespace(t *testing.T) {
 		must(nil, err)
 		_, created := create("large", "second")
 		_, grown := c.StreamsHandle().Grow(ctx, catalog.GrowStream{Name: large.Name, Shards: 17})
-		_, updated := c.StreamsHandle().Update(ctx, large.Name, catalog.StreamConfig{Properties: "a=" + catalog.Properties(strings.Repeat("b", 1000))}, 0)
+		_, updated := c.StreamsHandle().Update(ctx, large.Name, catalog.StreamConfig{Properties: catalog.Properties{"a": strings.Repeat("b", 1000)}}, 0)
 		for _, err := range []error{created, grown, updated} {
 			if !errors.Is(err, meta.ErrExhausted) {
 				t.Errorf("store %d: the largest namespace got %v, want a full catalog", i, err)

@@ -18,18 +18,17 @@ func invalidMaxCompactionLag(format string, args ...any) error {
 // because earlier releases have stored any value.
 func (s *StreamSettings) applyMaxCompactionLag(c *StreamConfig) error {
 	if s.MaxCompactionLag != nil {
-		properties := c.Properties.Map()
 		switch limit := *s.MaxCompactionLag; {
 		case limit == 0:
-			delete(properties, catalog.MaxCompactionLagProperty)
+			c.Properties = c.Properties.Without(catalog.MaxCompactionLagProperty)
 		case !c.Compact:
 			return invalidMaxCompactionLag("applies only to a compacted stream: create one with `varve stream create --compact`")
 		case limit < time.Second || limit > 100*365*24*time.Hour:
 			return invalidMaxCompactionLag("%s is out of range: use 1s to 100 years", limit)
 		default:
-			properties[catalog.MaxCompactionLagProperty] = strconv.FormatInt(limit.Milliseconds(), 10)
+			millis := strconv.FormatInt(limit.Milliseconds(), 10)
+			c.Properties = c.Properties.With(catalog.MaxCompactionLagProperty, millis)
 		}
-		c.Properties = catalog.NewProperties(properties)
 	}
 	if limit := c.MaxCompactionLag(); limit != 0 && limit < c.CompactionLag && (s.MaxCompactionLag != nil || s.CompactionLag != nil) {
 		return invalidMaxCompactionLag("%s is shorter than the compaction lag of %s: change one of them",

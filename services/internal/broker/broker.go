@@ -38,6 +38,7 @@ type Broker struct {
 	began    time.Time // the origin of every moment
 
 	shards      shardTable
+	facts       factsTable
 	busy        busy
 	watch       catalogWatch
 	inbox       inbox

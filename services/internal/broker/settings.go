@@ -97,7 +97,7 @@ func (w *settingsWatch) reloadStream(ctx context.Context, name meta.StreamName) 
 func (s *shard) compareSettings(st *Stream) (outdated, unopened bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.settings.known() && s.settings != factsOf(st), s.awake == nil && s.asleep == nil && s.number != 0
+	return s.settings.known() && s.settings != s.b.facts.of(st), s.awake == nil && s.asleep == nil && s.number != 0
 }
 
 // KnownConfig returns the own settings of a shard's stream without asking the catalog. It reports false

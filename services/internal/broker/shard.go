@@ -83,7 +83,7 @@ func (s *shard) heed(st *Stream) {
 	}
 	s.archive.Configured(s.config(), st.Effective)
 	marked := st.Effective.Table && !s.config().Table
-	s.settings = factsOf(st)
+	s.settings = s.b.facts.of(st)
 	if marked && s.serving.Load() {
 		s.announce()
 	}
@@ -97,7 +97,7 @@ func (s *shard) config() catalog.StreamConfig {
 	if !s.settings.known() {
 		return s.b.opts.Defaults
 	}
-	return s.settings.common.Value().effective
+	return s.settings.common.effective
 }
 
 func newShard(b *Broker, id meta.ShardID, number wal.ShardNumber, d *replica.Durable) *shard {

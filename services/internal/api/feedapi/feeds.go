@@ -45,7 +45,8 @@ func (s Feeds) Create(ctx context.Context, by api.Caller, r CreateFeedRequest) (
 	}
 	config, err := r.Settings.Apply(api.StreamConfig{})
 	if err == nil {
-		config.Feed.Patterns, err = s.authorizePatterns(ctx, by, n.Namespace, r.Patterns)
+		config.Feed.Patterns = slices.Clone(r.Patterns)
+		err = s.authorizePatterns(ctx, by, n.Namespace, r.Patterns)
 	}
 	if err == nil {
 		err = api.ValidateRequestID(r.RequestID)
@@ -58,7 +59,7 @@ func (s Feeds) Create(ctx context.Context, by api.Caller, r CreateFeedRequest) (
 		return api.Stream{}, err
 	}
 	access.Changes(ctx, n.String())
-	access.Note(ctx, "patterns", config.Feed.Patterns)
+	access.Note(ctx, "patterns", config.Feed.Patterns.String())
 	access.Note(ctx, "omit_values", r.OmitValues)
 	config.Feed.OmitValues, config.Feed.Since = r.OmitValues, s.startTime(ctx, n)
 	row, err := s.core.CreateStream(ctx, catalog.CreateStream{Name: n, Shards: r.Shards, Config: config, Request: r.RequestID, Journaled: true, NoTTL: true}, false)

@@ -17,14 +17,18 @@ import (
 // lagPoll is the time between two looks at a feed that is catching up.
 const lagPoll = 100 * time.Millisecond
 
-// authorizePatterns validates patterns, checks that the caller may read all that they match, and joins them.
-func (s Feeds) authorizePatterns(ctx context.Context, by api.Caller, namespace string, patterns []string) (string, error) {
-	joined, err := catalog.JoinFeedPatterns(patterns)
-	// No name has a "*", so a scope covers a pattern only if it covers all names that begin like it.
-	for i := 0; i < len(patterns) && err == nil; i++ {
-		err = s.core.Authorize(ctx, by, access.Action{Verb: access.Read, Namespace: namespace, Stream: patterns[i]})
+// authorizePatterns validates patterns, and checks that the caller may read all that they match.
+func (s Feeds) authorizePatterns(ctx context.Context, by api.Caller, namespace string, patterns catalog.FeedPatterns) error {
+	if err := patterns.Validate(); err != nil {
+		return err
 	}
-	return joined, err
+	// No name has a "*", so a scope covers a pattern only if it covers all names that begin like it.
+	for _, pattern := range patterns {
+		if err := s.core.Authorize(ctx, by, access.Action{Verb: access.Read, Namespace: namespace, Stream: pattern}); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // earliestNow returns the earliest append time of a new record. A leader that has not heard of a pattern yet dates
@@ -48,9 +52,9 @@ func (s Feeds) SetPatterns(ctx context.Context, by api.Caller, r SetPatternsRequ
 	if err != nil {
 		return api.Stream{}, err
 	}
-	var patterns string
+	patterns := catalog.FeedPatterns(r.Patterns)
 	if r.Paused == nil {
-		patterns, err = s.authorizePatterns(ctx, by, n.Namespace, r.Patterns)
+		err = s.authorizePatterns(ctx, by, n.Namespace, patterns)
 	} else if len(r.Patterns) > 0 {
 		err = meta.Invalidf("one request cannot both set the patterns of feed %s and pause or resume it: make two", n)
 	}
@@ -68,7 +72,7 @@ func (s Feeds) SetPatterns(ctx context.Context, by api.Caller, r SetPatternsRequ
 	if r.Paused != nil {
 		return s.setPaused(ctx, by, row, *r.Paused)
 	}
-	access.Note(ctx, "patterns", patterns)
+	access.Note(ctx, "patterns", patterns.String())
 	change := catalog.PatternChange{Patterns: r.Patterns}
 	change.Creator, err = s.core.Creator(ctx, by)
 	if err != nil {
@@ -92,10 +96,9 @@ func (s Feeds) SetPatterns(ctx context.Context, by api.Caller, r SetPatternsRequ
 // awaitRemovedSources fails unless new patterns keep all sources, or the feed soon has all records from before the
 // call. It would otherwise neither copy nor count the last records of the sources that it loses. A caller who has
 // confirmed that loss waits too, so that the feed copies what it can.
-func (c *state) awaitRemovedSources(ctx context.Context, row *catalog.StreamRow, patterns string, confirmed bool) error {
+func (c *state) awaitRemovedSources(ctx context.Context, row *catalog.StreamRow, next catalog.FeedPatterns, confirmed bool) error {
 	// A "*" of an old pattern can only be matched by a "*" of a new one, which then matches all the same names.
-	next := catalog.FeedConfig{Patterns: patterns}
-	if !slices.ContainsFunc(row.Config.Feed.List(), func(old string) bool { return !next.Matches(old) }) {
+	if !slices.ContainsFunc(row.Config.Feed.Patterns, func(old string) bool { return !next.Match(old) }) {
 		return nil
 	}
 	lag, caughtUp := c.catchesUp(ctx, row)

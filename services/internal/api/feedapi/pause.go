@@ -12,7 +12,7 @@ import (
 func (s Feeds) setPaused(ctx context.Context, by api.Caller, feed catalog.StreamRow, paused bool) (api.Stream, error) {
 	access.Note(ctx, "paused", paused)
 	if !paused && feed.Config.IsFeed() {
-		if _, err := s.authorizePatterns(ctx, by, feed.Name.Namespace, feed.Config.Feed.List()); err != nil {
+		if err := s.authorizePatterns(ctx, by, feed.Name.Namespace, feed.Config.Feed.Patterns); err != nil {
 			return api.Stream{}, err
 		}
 	}

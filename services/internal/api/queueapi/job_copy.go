@@ -99,7 +99,7 @@ func (s Queues) sourceOf(ctx context.Context, row *catalog.StreamRow, name strin
 func (s Queues) findSource(ctx context.Context, row *catalog.StreamRow, incarnation meta.Incarnation) (source meta.StreamName, _ error) {
 	unclear := meta.Invalidf("stream %s is a feed, and the position does not tell which of its sources is meant: name the source too", row.Name)
 	seen := 0
-	for _, pattern := range row.Config.Feed.List() {
+	for _, pattern := range row.Config.Feed.Patterns {
 		prefix, _, _ := strings.Cut(pattern, "*")
 		for after, more := "", true; more; more = after != "" {
 			streams, next, err := s.catalog.StreamsHandle().List(ctx, row.Name.Namespace, prefix, after, 0)

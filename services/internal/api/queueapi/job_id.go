@@ -24,7 +24,6 @@ const (
 
 // setIDs sets the ids of jobs in a stream with the given settings.
 func setIDs(q queue.Ref, config *catalog.StreamConfig, jobs []Delivery) {
-	ancestors := config.Ancestors.List()
 	buffer := make([]byte, 0, 256)
 	var ids strings.Builder // All ids share its memory.
 	ids.Grow(len(jobs) * idLength)
@@ -32,7 +31,7 @@ func setIDs(q queue.Ref, config *catalog.StreamConfig, jobs []Delivery) {
 		r := &jobs[i].Record
 		// Only a feed's records are known to be copies, because any producer can set their headers.
 		isCopy := config.IsFeed() && feed.HasIdentity(&r.Record)
-		sum := sha256.Sum256(appendIdentity(buffer, firstQueue(q, ancestors, isCopy, r), isCopy, r))
+		sum := sha256.Sum256(appendIdentity(buffer, firstQueue(q, config.Ancestors, isCopy, r), isCopy, r))
 		var text [2 * idBytes]byte
 		hex.Encode(text[:], sum[:idBytes])
 		ids.WriteString(idPrefix)

@@ -34,7 +34,7 @@ func TestJobIDsNeverChange(t *testing.T) {
 		}
 		var config catalog.StreamConfig
 		if isFeed {
-			config.Feed.Patterns = "chat/*"
+			config.Feed.Patterns = []string{"chat/*"}
 		}
 		setIDs(q, &config, jobs)
 		for i, job := range jobs {

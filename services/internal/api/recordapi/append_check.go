@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"math"
 	"strconv"
-	"strings"
 	"time"
 
 	"github.com/varve-io/varve/meta"
@@ -55,17 +54,27 @@ type timeRange struct{ first, last int64 }
 
 // allowedTimes returns the create times that a topic accepts now, or nil for all.
 func (s Records) allowedTimes(c *api.StreamConfig) *timeRange {
-	if !strings.Contains(string(c.Properties), ".max.ms=") || c.TimestampTypes().AppendTime {
+	both := c.Properties["message.timestamp.difference.max.ms"]
+	before := cmp.Or(c.Properties["message.timestamp.before.max.ms"], both)
+	after := cmp.Or(c.Properties["message.timestamp.after.max.ms"], both)
+	limited := before != "" || after != ""
+	if !limited || c.TimestampTypes().AppendTime {
 		return nil
 	}
-	configs, now := c.Properties.Map(), int64(s.broker.Clock().LikelyTime()/1000)
-	limit := func(name string) int64 {
-		if ms, err := strconv.ParseInt(cmp.Or(configs[name], configs["message.timestamp.difference.max.ms"]), 10, 64); err == nil {
-			return ms
-		}
+	now := int64(s.broker.Clock().LikelyTime() / 1000)
+	return &timeRange{now - timeLimit(before), now + min(timeLimit(after), math.MaxInt64-now)}
+}
+
+// timeLimit parses a limit in milliseconds. One that is not set allows every time.
+func timeLimit(text string) int64 {
+	if text == "" {
 		return math.MaxInt64
 	}
-	return &timeRange{now - limit("message.timestamp.before.max.ms"), now + min(limit("message.timestamp.after.max.ms"), math.MaxInt64-now)}
+	ms, err := strconv.ParseInt(text, 10, 64)
+	if err != nil {
+		return math.MaxInt64
+	}
+	return ms
 }
 
 // checkRecords is checkEach for the batch of a Kafka client.

@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"strconv"
-	"strings"
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/sdk/batch"
@@ -19,17 +18,16 @@ import (
 // topicCompression returns the compression that a topic gives a batch which was sent with a codec.
 // It reports false if the batch stays as it is. As in Kafka, a level alone is no reason to compress again.
 func topicCompression(c *api.StreamConfig, sent batch.Compression) (recompress.Target, bool) {
-	if !strings.Contains(string(c.Properties), "compression.type=") {
+	name, set := c.Properties["compression.type"]
+	if !set {
 		return recompress.Target{}, false
 	}
-	configs := c.Properties.Map()
-	name := configs["compression.type"]
 	if name == "uncompressed" {
 		return recompress.Target{}, c.KafkaRules && sent != batch.None
 	}
 	for _, compression := range [...]batch.Compression{batch.Gzip, batch.Snappy, batch.LZ4, batch.Zstd} {
 		if name == compression.String() {
-			level, _ := strconv.Atoi(configs["compression."+name+".level"]) // A missing level is 0, which selects the default.
+			level, _ := strconv.Atoi(c.Properties["compression."+name+".level"]) // A missing level is 0, which selects the default.
 			return recompress.Target{Compression: compression, Level: level}, compression != sent
 		}
 	}

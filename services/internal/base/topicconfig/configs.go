@@ -47,7 +47,8 @@ func (t Configs) CheckLags() error {
 
 // Of returns the configs that are set on a stream, through whichever protocol.
 func Of(c catalog.StreamConfig) Configs {
-	configs := Configs(c.Properties.Map())
+	configs := Configs{}
+	maps.Copy(configs, c.Properties)
 	stored := configs.policy()
 	actual := cleanupPolicy{compact: c.Compact, delete: c.RetentionAge != 0 || c.RetentionBytes != 0 || c.RetentionRecords != 0}
 	if c.Compact {
@@ -62,7 +63,7 @@ func Of(c catalog.StreamConfig) Configs {
 		if !k.setting.inEffect(actual) {
 			continue
 		}
-		if text, ok := configs[k.Name]; ok && k.setting.with(c, text) == c {
+		if text, ok := configs[k.Name]; ok && k.setting.with(c, text).Equal(c) {
 			continue
 		}
 		delete(configs, k.Name)
@@ -97,9 +98,6 @@ func (t Configs) ApplyTo(c catalog.StreamConfig) catalog.StreamConfig {
 		c.UnlimitedAge, c.UnlimitedBytes = !policy.compact, !policy.compact // A compacted stream inherits no retention.
 	}
 	// A limit that is lower than the requested one is reported as it is, because producers meet it.
-	stored := maps.Clone(t)
-	delete(stored, batchLimitKey)
-	delete(stored, KafkaRules)
-	c.Properties = catalog.NewProperties(stored)
+	c.Properties = catalog.Properties(t).Without(batchLimitKey, KafkaRules)
 	return c
 }

@@ -113,7 +113,7 @@ func TestFromKafkaStoresOnlyWhatHasAnEffect(t *testing.T) {
 		t.Fatal(err)
 	}
 	const want = "compression.type=lz4&message.timestamp.after.max.ms=3600000&retention.bytes=-1&retention.ms=604800000"
-	if config.Properties != want {
+	if config.Properties.String() != want {
 		t.Errorf("properties = %q, want %q", config.Properties, want)
 	}
 }

@@ -138,7 +138,7 @@ func TestSettingsComeFromTheStreamThenItsNamespaceThenTheServer(t *testing.T) {
 	f.must(f.catalog.NamespacesHandle().Create(t.Context(), app.Namespace, namespace, ""))
 	f.create(catalog.StreamConfig{RetentionRecords: 3})
 	want := catalog.StreamConfig{RetentionRecords: 3, ProducersMax: 2, SegmentAge: time.Hour}
-	if got := f.get(0).Effective; got != want {
+	if got := f.get(0).Effective; !got.Equal(want) {
 		t.Errorf("effective settings = %+v, want %+v", got, want)
 	}
 }

@@ -301,7 +301,7 @@ type sweep struct {
 // sweepPage adds notes for some hibernating sources that are behind, and reports whether it has seen the last.
 func (f *feed) sweepPage(ctx context.Context, note meta.Revision) (finished bool, _ error) {
 	at, config := &f.sweep, f.config.Load()
-	patterns := config.List()
+	patterns := config.Patterns
 	if at.note != note || at.config != config {
 		*at = sweep{note: note, config: config}
 	} else if at.pattern == len(patterns) {

@@ -60,7 +60,7 @@ func (s *Service) Backlog(ctx context.Context, rows []catalog.StreamRow, id meta
 			continue
 		}
 		f, err := s.findFresh(ctx, row.Shard(0))
-		if err == nil && *f.config.Load() != row.Config.Feed {
+		if err == nil && !f.config.Load().Equal(row.Config.Feed) {
 			err = s.Refresh(ctx)
 		}
 		if err != nil {

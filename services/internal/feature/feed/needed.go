@@ -12,7 +12,7 @@ import (
 // Learn makes sure that the service knows some feeds, with the patterns that their rows have or with later ones.
 func (s *Service) Learn(ctx context.Context, rows []catalog.StreamRow) error {
 	for _, row := range rows {
-		if f := s.find(row.Shard(0)); f == nil || *f.config.Load() != row.Config.Feed {
+		if f := s.find(row.Shard(0)); f == nil || !f.config.Load().Equal(row.Config.Feed) {
 			return s.Refresh(ctx)
 		}
 	}

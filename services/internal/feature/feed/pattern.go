@@ -18,7 +18,7 @@ func (f *feed) since(source meta.StreamName) meta.Micros {
 }
 
 // hadOtherPatterns reports whether a source may have records from a time in which it did not match.
-func (f *feed) hadOtherPatterns() bool { return f.config.Load().Earlier != "" }
+func (f *feed) hadOtherPatterns() bool { return len(f.config.Load().Earlier) > 0 }
 
 // reconfigure applies new patterns, and drops the sources that no longer match.
 func (f *feed) reconfigure(config catalog.FeedConfig) {

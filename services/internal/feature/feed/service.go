@@ -100,7 +100,7 @@ func (s *Service) Refresh(ctx context.Context) error {
 		f, namespace := s.find(row.Shard(0)), row.Name.Namespace
 		if f == nil {
 			f, added[namespace] = s.newFeed(row), true
-		} else if *f.config.Load() != row.Config.Feed {
+		} else if !f.config.Load().Equal(row.Config.Feed) {
 			f.reconfigure(row.Config.Feed)
 			added[namespace] = true
 		}

@@ -48,8 +48,8 @@ func TestRestoreAndUndeleteKeepWritersClosingAndTheTTL(t *testing.T) {
 				t.Errorf("%s: an append = %v, want the stream closed", when, err)
 			}
 			row, err := n.Catalog.Stream(t.Context(), open.Stream)
-			row.Config.Ancestors = "" // An undelete adds them.
-			if err != nil || row.Config != config {
+			row.Config.Ancestors = nil // An undelete adds them.
+			if err != nil || !row.Config.Equal(config) {
 				t.Errorf("%s: settings = %+v, %v, want %+v", when, row.Config, err, config)
 			}
 		}

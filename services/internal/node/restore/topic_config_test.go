@@ -11,7 +11,7 @@ import (
 
 func TestARestoreKeepsTheConfigsOfTopics(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		want := catalog.StreamConfig{UnlimitedAge: true, MaxBatchBytes: 5000, Properties: "flush.ms=1&retention.ms=-1"}
+		want := catalog.StreamConfig{UnlimitedAge: true, MaxBatchBytes: 5000, Properties: catalog.Properties{"flush.ms": "1", "retention.ms": "-1"}}
 		old := start(t, nodetest.Options{})
 		changed := old.CreateWith("logs/changed", catalog.StreamConfig{RetentionAge: time.Hour})
 		old.Archive(changed, "a")
@@ -29,7 +29,7 @@ func TestARestoreKeepsTheConfigsOfTopics(t *testing.T) {
 			t.Fatalf("restored %d streams (error %v), want 2", len(rows), err)
 		}
 		for _, row := range rows {
-			if row.Config != want {
+			if !row.Config.Equal(want) {
 				t.Errorf("settings of %s = %+v, want %+v", row.Name, row.Config, want)
 			}
 		}

@@ -157,7 +157,7 @@ func streamOut(s api.Stream) *varvev1.Stream {
 	}
 	out.Ttl, out.ExpireTime = expiryOut(s)
 	out.Copying = s.Config.Migration.Copying()
-	out.Grown = s.Config.Growths != ""
+	out.Grown = len(s.Config.Growths) > 0
 	return out
 }
 

@@ -2,6 +2,7 @@ package connect
 
 import (
 	"context"
+	"slices"
 
 	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
 	"github.com/varve-io/varve/services/internal/api"
@@ -41,7 +42,7 @@ func feedOut(c *api.StreamConfig) *varvev1.Feed {
 	if !c.IsFeed() {
 		return nil
 	}
-	return &varvev1.Feed{Patterns: c.Feed.List(), OmitValues: c.Feed.OmitValues}
+	return &varvev1.Feed{Patterns: slices.Clone(c.Feed.Patterns), OmitValues: c.Feed.OmitValues}
 }
 
 func feedLagOut(l feedapi.FeedLag) *varvev1.FeedLag {

@@ -180,7 +180,7 @@ func TestDeleteTopicsByNameAndByID(t *testing.T) {
 			t.Fatalf("codes by name = %v, want %v", got, want)
 		}
 		id := adminCreate(c, adminTopic("a", 1)).TopicID
-		if st := adminMustStream(w, "a"); id == old || st.Config != (api.StreamConfig{}) || len(w.Read(st.Shard(0), 0)) != 0 {
+		if st := adminMustStream(w, "a"); id == old || !st.Config.Equal(api.StreamConfig{}) || len(w.Read(st.Shard(0), 0)) != 0 {
 			t.Errorf("the recreated topic has id %x and settings %+v, want a new id, no settings and no records", id, st.Config)
 		}
 		for _, tc := range []struct {
@@ -230,8 +230,8 @@ func TestCreatePartitions(t *testing.T) {
 			}
 		}
 		got := adminMustStream(w, "t").Config
-		got.Growths = ""
-		if got != config {
+		got.Growths = nil
+		if !got.Equal(config) {
 			t.Errorf("settings after growing = %+v, want %+v", got, config)
 		}
 	})

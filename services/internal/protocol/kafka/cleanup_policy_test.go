@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/meta/kvstore"
 	"github.com/varve-io/varve/sdk"
 	"github.com/varve-io/varve/sdk/batch"
@@ -131,7 +132,7 @@ func TestACorruptShardRowDoesNotKeepAnotherTopicsReplacedValues(t *testing.T) {
 func TestTablesKeepTheirCompaction(t *testing.T) {
 	bubble(t, settings{}, func(t *testing.T, w *world) {
 		for name, config := range map[string]api.StreamConfig{
-			"marked": {Compact: true, Table: true, Properties: "cleanup.policy=compact"}, "released": {Compact: true},
+			"marked": {Compact: true, Table: true, Properties: catalog.Properties{"cleanup.policy": "compact"}}, "released": {Compact: true},
 		} {
 			w.createWith(name, config)
 			if code := adminReplace(w.dial(w.Any()), name, "cleanup.policy=delete"); code != kafka.CodeInvalidConfig {

@@ -193,7 +193,7 @@ func TestTopicConfigsBecomeSettings(t *testing.T) {
 			adminCreate(c, adminTopic(name, 1, configs...))
 			adminWantConfigs(c, name, configs...)
 			got := adminMustStream(w, name).Config
-			if got.Properties = ""; got != tc.want {
+			if got.Properties = nil; !got.Equal(tc.want) {
 				t.Errorf("settings for %s = %+v, want %+v", tc.configs, got, tc.want)
 			}
 		}

@@ -145,7 +145,7 @@ func (o *original) ancestors(now meta.Micros) (catalog.Ancestors, error) {
 		}
 		state, err := replica.DecodeState(m.State)
 		if err != nil {
-			return "", err
+			return nil, err
 		}
 		until = max(until, state.LastTime()+1)
 	}

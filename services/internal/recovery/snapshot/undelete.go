@@ -195,11 +195,11 @@ func (s *Service) createTarget(ctx context.Context, u Undelete, load func() (*or
 // recoveredOffsets returns the ends of an original if a feed may copy its records, whose queues must not run them again.
 func (s *Service) recoveredOffsets(ctx context.Context, as meta.StreamName, o *original) (catalog.RecoveredOffsets, error) {
 	if o.Stream.Config.IsFeed() {
-		return "", nil
+		return nil, nil
 	}
 	feeds, err := s.opts.Catalog.Feeds().List(ctx, as.Namespace)
 	if len(feeds) == 0 {
-		return "", err
+		return nil, err
 	}
 	next := make([]meta.Offset, len(o.manifests))
 	for i, m := range o.manifests {
@@ -207,7 +207,7 @@ func (s *Service) recoveredOffsets(ctx context.Context, as meta.StreamName, o *o
 			next[i] = m.NextOffset
 		}
 	}
-	return catalog.JoinRecovered(next), nil
+	return next, nil
 }
 
 // copyLetters copies the dead letters of a stream's queues. They must exist before the queues do.

@@ -117,7 +117,7 @@ func (t *Tracker) planCompaction(ctx context.Context, ages clock.Ages) (*tiering
 			DropKeyless: st.Config.KafkaRules, Held: new(t.shard.Held().From),
 		},
 	}
-	if ratio, err := strconv.ParseFloat(st.Config.Properties.Map()["min.cleanable.dirty.ratio"], 64); err == nil {
+	if ratio, err := strconv.ParseFloat(st.Config.Properties["min.cleanable.dirty.ratio"], 64); err == nil {
 		job.Policy.DirtyRatio = &ratio
 	}
 	t.mu.Lock()

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"math"
-	"strings"
 	"time"
 
 	"github.com/varve-io/varve/meta"
@@ -55,7 +54,8 @@ func (r *round) retained(ctx context.Context, m *tiering.Manifest, c *catalog.St
 // countsBatchBytes reports whether a retention by size counts only the batches, and not the headers and indexes
 // that the bucket has with them. Those take almost half of the space if the batches are small.
 func countsBatchBytes(c *catalog.StreamConfig) bool {
-	return c.KafkaRules || strings.Contains(string(c.Properties), "&retention.bytes=") || strings.HasPrefix(string(c.Properties), "retention.bytes=")
+	_, setByKafka := c.Properties["retention.bytes"]
+	return c.KafkaRules || setByKafka
 }
 
 // batchBytes estimates the size of a run's batches. It does not know their number, and assumes the

@@ -152,7 +152,7 @@ func TestSourceHibernatesBeforeItsLeaderHearsOfAFeed(t *testing.T) {
 		c.CreateNamespace("n")
 		w := &feedWorld{Cluster: c}
 		w.Advance(time.Second)
-		config := catalog.StreamConfig{Feed: catalog.FeedConfig{Patterns: "chat/*"}}
+		config := catalog.StreamConfig{Feed: catalog.FeedConfig{Patterns: []string{"chat/*"}}}
 		row, _, err := w.Any().Catalog.StreamsHandle().Create(w.Context(), catalog.CreateStream{Name: meta.StreamName{Namespace: "n", Name: "all"}, Config: config})
 		w.Must(err)
 		w.feed = row.Shard(0)

@@ -225,7 +225,7 @@ func TestChangedSettingsReachTheSlicesOfAllStreams(t *testing.T) {
 			}
 		}
 		brokertest.AwaitArchived(n, changed.SegmentAge+time.Second, ids...)
-		if row, err := catalog.DecodeStream(newestInBucket(t, n, ids[99]).Row); err != nil || row.Config != changed {
+		if row, err := catalog.DecodeStream(newestInBucket(t, n, ids[99]).Row); err != nil || !row.Config.Equal(changed) {
 			t.Errorf("the slice has the settings %+v (%v), want %+v", row.Config, err, changed)
 		}
 	})
