@@ -12,8 +12,8 @@ import (
 // namespace may give its streams by default.
 const MaxShards = 64
 
-// ShardLimit is the most shards that a stream may have once the feature "many-shards" is
-// finalized. Its creation, growth and deletion each stay one catalog transaction.
+// ShardLimit is the most shards that a stream may have.
+// Its creation, growth and deletion each stay one catalog transaction.
 const ShardLimit = 256
 
 // ShardID is a shard's whole identity: comparable, usable as a map key.

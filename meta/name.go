@@ -76,8 +76,7 @@ func (n StreamName) Compare(o StreamName) int {
 }
 
 // Wide reports whether the stream's name is outside the rule of format level 1: it has more than
-// [MaxNameLen] characters, an upper-case letter, or one of : @ = +. A cluster accepts such a name
-// only after it has finalized the feature "wide-names".
+// [MaxNameLen] characters, an upper-case letter, or one of : @ = +.
 func (n StreamName) Wide() bool { return IsWideName(n.Name) }
 
 // IsWideName is [StreamName.Wide] for a valid stream or group name.

@@ -38,7 +38,7 @@ type CreateOptions struct {
 	RequestID string
 
 	// ContentType is the media type that HTTP clients see. It and the following options of a stream
-	// need the feature "http-streams", and cannot be changed later.
+	// cannot be changed later.
 	ContentType string
 	// TTL, unless 0, deletes the stream when it has not been read or appended to for so long.
 	TTL time.Duration

@@ -15,7 +15,7 @@ import (
 )
 
 // ErrStaleReceipt says that a job's lease has ended: it expired, the job was settled before, or the
-// queue was reset. A change of leader ends no lease once the feature "queue-jobs" is finalized.
+// queue was reset. A change of leader ends no lease.
 // The record is delivered again unless it is done.
 var ErrStaleReceipt = errors.New("the lease has ended")
 

@@ -12,8 +12,7 @@ const MaxDeletes = 16
 // compactionFollows is the value of a mark's "what follows" byte for a compaction mark.
 const compactionFollows = 3
 
-// Compaction says how far a shard's archive is compacted. It is of format level 2, and is written
-// only after the feature "compaction" is finalized.
+// Compaction says how far a shard's archive is compacted. It is of format level 2.
 //
 // A compaction mark archives nothing new, like a merge. It replaces the Compaction of the
 // manifest. If it has a segment, that holds the surviving records of its 1 to [MaxInputs] inputs.

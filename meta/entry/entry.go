@@ -40,22 +40,20 @@ const (
 	Position Kind = 8 // commits how far a group has read
 )
 
-// The kinds of level 2. They are written only after the feature "group-state" is finalized.
+// The kinds of level 2.
 const (
 	Group Kind = 9  // replaces the state of a group: position, stamp, metadata and mode
 	Queue Kind = 10 // adds acknowledgements and failed attempts to a queue
 )
 
-// Evict makes a shard forget its longest silent producers. It belongs to level 2, and is written only
-// after the feature "kafka" is finalized.
+// Evict makes a shard forget its longest silent producers. It belongs to level 2.
 const Evict Kind = 11
 
 // Note records a writer's request, a stream sequence or the final close of a shard; see [NotePayload].
-// It belongs to level 2, and is written only after the feature "http-streams" is finalized.
+// It belongs to level 2.
 const Note Kind = 12
 
-// Transaction begins or ends a transaction, or changes what the shard keeps of it. It belongs to level 3,
-// and is written only after the feature "transactions" is finalized.
+// Transaction begins or ends a transaction, or changes what the shard keeps of it. It belongs to level 3.
 const Transaction Kind = 13
 
 var kindNames = [...]string{

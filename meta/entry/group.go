@@ -36,13 +36,13 @@ type QueueSettings struct {
 	Options       QueueOptions
 }
 
-// QueueOptions are the settings that need the feature "queue-options".
+// QueueOptions are the settings of format level 3 and above.
 type QueueOptions struct {
 	TimeoutMillis   uint32      // The longest time for one attempt, or 0.
 	Ordered, Paused bool        // They are the flags 1 and 2.
-	Policy          QueuePolicy // It needs the feature "queue-jobs".
+	Policy          QueuePolicy // It is of format level 4.
 	Push            QueuePush
-	Filter          string // It needs the feature "queue-filters".
+	Filter          string // It is of format level 5.
 	ExpireJobs      bool   // The queue does not hold back retention. It is flag 32, and needs the feature "safe-defaults".
 	// PausedByUndelete gives the reason for Paused. It is flag 64, and needs the feature "safe-defaults".
 	PausedByUndelete bool
@@ -121,7 +121,7 @@ func (d *Decoder) QueueSettings() QueueSettings {
 //	u16 length, group | u8 flags | u64 offset | u64 time | u64 x 2 stamp | u32 leader epoch |
 //	u16 length, metadata | queue settings | with flag 2: u64 sequence | with flag 4: u64 ahead
 //
-// Flag 1 is Unset. Flags 2 and 4 need the feature "kafka", and are set if their field is not zero.
+// Flag 1 is Unset. Flags 2 and 4 are set if their field is not zero.
 type GroupPayload struct {
 	Group       string
 	Unset       bool // The group has a stamp but no position.
@@ -136,7 +136,7 @@ type GroupPayload struct {
 	// Ahead is the offset that was committed, if that was beyond the tail. Offset is then the tail.
 	Ahead meta.Offset
 	// Transacted is the offset up to which transactions have moved the position. It follows Ahead with flag 8,
-	// and needs the feature "transactions".
+	// and is of format level 3.
 	Transacted meta.Offset
 	// KeepsCancelled says that the reset of a queue leaves its cancelled jobs done. It is flag 16, and needs the
 	// feature "safe-defaults".

@@ -7,7 +7,7 @@ import (
 )
 
 // InternalGroup begins the name of a position that the brokers keep for themselves. No client can use such a
-// name. It needs the feature "feeds".
+// name. It is of format level 4.
 const InternalGroup = "~"
 
 // ValidateStoredGroup checks the name of a stored position, which may be an internal one.

@@ -7,7 +7,7 @@ import (
 	"github.com/varve-io/varve/meta"
 )
 
-// This file holds what a queue stores with the feature "queue-jobs".
+// This file holds what a queue stores about its jobs from format level 4 on.
 
 // jobsMark takes the place of a count of ranges, which it exceeds, if [Jobs] come first.
 const jobsMark = scheduleMark - 1

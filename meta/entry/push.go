@@ -8,7 +8,7 @@ import (
 	"github.com/varve-io/varve/meta"
 )
 
-// QueuePush says where a queue sends its jobs. It needs the feature "push". A push that was removed keeps only its version.
+// QueuePush says where a queue sends its jobs. It is of format level 4. A push that was removed keeps only its version.
 //
 //	with headers or a content type: 0x80 0x00 | u16 length, headers | u16 length, content type
 //	version | created | overlap end | concurrency | timeout | cluster | incarnation |
@@ -27,7 +27,7 @@ type QueuePush struct {
 	URL, Secret string
 	Previous    string // This secret also signs until OverlapEnd.
 
-	// The following fields need the feature "push-headers".
+	// The following fields are of format level 5.
 	Headers     string // A line "Name: value\n" for each. The values are secrets.
 	ContentType string
 
@@ -37,7 +37,7 @@ type QueuePush struct {
 // pushHasCreator begins a push that has a creator. Like pushHasHeaders, it is no valid start of a version.
 const pushHasCreator = "\x81\x00"
 
-// pushHasHeaders begins a push that has the fields of the feature "push-headers".
+// pushHasHeaders begins a push that has the fields of format level 5.
 const pushHasHeaders = "\x80\x00"
 
 // String leaves out the URL and the secrets.

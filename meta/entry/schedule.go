@@ -8,7 +8,7 @@ import (
 	"github.com/varve-io/varve/meta"
 )
 
-// This file holds what a queue stores about delayed records. It needs the feature "queue-options".
+// This file holds what a queue stores about delayed records. It is of format level 3.
 
 // MaxSpans is the most spans of a [Schedule].
 const MaxSpans = 256

@@ -10,7 +10,7 @@ import (
 const sliceFollows = 4
 
 // Slice says that a mark's range goes into a pack, an object that many shards share. It is of
-// format level 2, and is written only after the feature "shared-objects" is finalized.
+// format level 2.
 //
 // A slice mark is committed before its records are uploaded, and names no object. Its confirmation
 // says that the slice is in the bucket. The mark has no manifest of its own, so it names the newest

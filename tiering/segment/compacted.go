@@ -7,7 +7,7 @@ import (
 	"github.com/varve-io/varve/meta/entry"
 )
 
-// compactedVersion is the layout of a compacted segment. It belongs to the feature "compaction".
+// compactedVersion is the layout of a compacted segment. It belongs to format level 2.
 const compactedVersion = 2
 
 // Compaction describes a compacted segment. Such a segment covers the ranges of the segments that

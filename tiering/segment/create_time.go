@@ -7,7 +7,7 @@ import (
 )
 
 // withCreateTimes is added to the version in the footer if the index has [Index.CreateTimes].
-// These layouts belong to the feature "kafka".
+// These layouts belong to format level 2.
 const withCreateTimes = 2
 
 // kafkaMaxTimeAt is the position of the largest create time in the header of a batch.

@@ -119,10 +119,10 @@ type NamespaceSettings struct {
 	// What streams have that say nothing else.
 	Streams *StreamSettings `protobuf:"bytes,4,opt,name=streams,proto3" json:"streams,omitempty"`
 	// The ttl of streams that are created without ttl, expire_time, compact and unlimited_age: 1 ms to 100 years.
-	// 0: none. A change affects no existing stream. It needs the feature "steady-load".
+	// 0: none. A change affects no existing stream.
 	DefaultTtl *durationpb.Duration `protobuf:"bytes,5,opt,name=default_ttl,json=defaultTtl,proto3" json:"default_ttl,omitempty"`
 	// Whether a token needs a scope "group:NAMESPACE/PATTERN" to use a group or a queue, unless it may manage
-	// the whole namespace. It needs the feature "group-scopes".
+	// the whole namespace.
 	RequireGroupScopes *bool `protobuf:"varint,6,opt,name=require_group_scopes,json=requireGroupScopes,proto3,oneof" json:"require_group_scopes,omitempty"`
 	unknownFields      protoimpl.UnknownFields
 	sizeCache          protoimpl.SizeCache
@@ -449,7 +449,7 @@ type StreamSettings struct {
 	RetentionRecords *uint64 `protobuf:"varint,7,opt,name=retention_records,json=retentionRecords,proto3,oneof" json:"retention_records,omitempty"`
 	// Keeps only the newest record of each key, and makes the stream usable as a table. Records
 	// without a key are refused, and no retention is inherited. It cannot be changed later, or be
-	// set on a namespace. It needs the feature "compaction".
+	// set on a namespace.
 	Compact *bool `protobuf:"varint,8,opt,name=compact,proto3,oneof" json:"compact,omitempty"`
 	// Compaction removes no record that is younger than this: 1 s to 100 years. Default: 10 min.
 	CompactionLag *durationpb.Duration `protobuf:"bytes,9,opt,name=compaction_lag,json=compactionLag,proto3" json:"compaction_lag,omitempty"`
@@ -459,7 +459,7 @@ type StreamSettings struct {
 	// Memory for the keys of each shard of a table: 1 KiB to 1 GiB. Default: 256 MiB.
 	IndexBytes *uint64 `protobuf:"varint,11,opt,name=index_bytes,json=indexBytes,proto3,oneof" json:"index_bytes,omitempty"`
 	// The stream has no retention_age, and inherits neither that nor retention_records. Setting
-	// retention_age ends this. It cannot be set on a namespace, and needs the feature "kafka".
+	// retention_age ends this. It cannot be set on a namespace.
 	UnlimitedAge *bool `protobuf:"varint,12,opt,name=unlimited_age,json=unlimitedAge,proto3,oneof" json:"unlimited_age,omitempty"`
 	// The same for retention_bytes.
 	UnlimitedBytes *bool `protobuf:"varint,13,opt,name=unlimited_bytes,json=unlimitedBytes,proto3,oneof" json:"unlimited_bytes,omitempty"`
@@ -467,16 +467,15 @@ type StreamSettings struct {
 	// limit is max_record_bytes, and at least Kafka's default. It cannot be set on a namespace.
 	MaxBatchBytes *uint64 `protobuf:"varint,14,opt,name=max_batch_bytes,json=maxBatchBytes,proto3,oneof" json:"max_batch_bytes,omitempty"`
 	// Marks a compacted stream as a table. It then refuses the records that a table would ignore, such
-	// as one in another shard than its key selects. A creation ignores it until the feature
-	// "stream-options" is finalized.
+	// as one in another shard than its key selects.
 	Table *bool `protobuf:"varint,15,opt,name=table,proto3,oneof" json:"table,omitempty"`
 	// Acknowledges an append of any protocol only once it is in the bucket, as ACK_ARCHIVE does. An append
-	// that asks for no acknowledgement stays as it is. It needs the feature "stream-options", and cannot be
+	// that asks for no acknowledgement stays as it is. It cannot be
 	// set on a namespace.
 	AckArchive *bool `protobuf:"varint,16,opt,name=ack_archive,json=ackArchive,proto3,oneof" json:"ack_archive,omitempty"`
 	// A value of a compacted stream stops being readable this long after a newer record of its key: 1 s to
 	// 100 years, in whole milliseconds, and at least compaction_lag. It lowers the default of compaction_lag
-	// to half of it. Default: no limit. It needs the feature "kafka".
+	// to half of it. Default: no limit.
 	MaxCompactionLag *durationpb.Duration `protobuf:"bytes,17,opt,name=max_compaction_lag,json=maxCompactionLag,proto3" json:"max_compaction_lag,omitempty"`
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
@@ -1157,17 +1156,16 @@ func (*DeleteNamespaceResponse) Descriptor() ([]byte, []int) {
 // Makes a stream.
 type CreateStreamRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// "namespace/name". The name has 1 to 249 characters of A-Z a-z 0-9 . _ - : @ = + /, or
-	// 1 to 200 of a-z 0-9 . _ - / until the feature "wide-names" is finalized.
+	// "namespace/name". The name has 1 to 249 characters of A-Z a-z 0-9 . _ - : @ = + /.
 	Stream string `protobuf:"bytes,1,opt,name=stream,proto3" json:"stream,omitempty"`
 	// Chosen by the caller, at most 128 bytes; makes repeating safe. Empty: none.
 	RequestId string `protobuf:"bytes,2,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
-	// 1 to 256; more than 64 need the feature "many-shards". 0: the namespace's default.
+	// 1 to 256. 0: the namespace's default.
 	Shards uint32 `protobuf:"varint,3,opt,name=shards,proto3" json:"shards,omitempty"`
 	// Its settings.
 	Settings *StreamSettings `protobuf:"bytes,4,opt,name=settings,proto3" json:"settings,omitempty"`
 	// The media type of the records, for HTTP clients. At most 256 bytes. This field and the next two
-	// need the feature "http-streams", and cannot be changed later.
+	// cannot be changed later.
 	ContentType string `protobuf:"bytes,5,opt,name=content_type,json=contentType,proto3" json:"content_type,omitempty"`
 	// Deletes the stream when it has not been read or appended to for this long: 1 ms to 100 years.
 	// Absent: the namespace's default_ttl. 0: none.

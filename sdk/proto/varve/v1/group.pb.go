@@ -29,8 +29,7 @@ type CommitPositionsRequest struct {
 	Stream string `protobuf:"bytes,1,opt,name=stream,proto3" json:"stream,omitempty"`
 	// Only this incarnation.
 	Incarnation *uint64 `protobuf:"varint,2,opt,name=incarnation,proto3,oneof" json:"incarnation,omitempty"`
-	// The group: 1 to 249 characters of A-Z a-z 0-9 . _ - : @ = +, or 1 to 200 of
-	// a-z 0-9 . _ - until the feature "wide-names" is finalized. Its first commit creates it.
+	// The group: 1 to 249 characters of A-Z a-z 0-9 . _ - : @ = +. Its first commit creates it.
 	Group string `protobuf:"bytes,3,opt,name=group,proto3" json:"group,omitempty"`
 	// At least one, at most one for each shard.
 	Commits []*PositionCommit `protobuf:"bytes,4,rep,name=commits,proto3" json:"commits,omitempty"`

@@ -33,7 +33,6 @@ type PushSettings struct {
 	// The longest time for one call, 100 ms to 15 minutes. The default is 30 s.
 	Timeout *durationpb.Duration `protobuf:"bytes,3,opt,name=timeout,proto3" json:"timeout,omitempty"`
 	// The Content-Type of every call. "" restores the default, which is to choose one from each value.
-	// It needs the feature "push-headers".
 	ContentType *string `protobuf:"bytes,4,opt,name=content_type,json=contentType,proto3,oneof" json:"content_type,omitempty"`
 	// The names of the push's own headers, in order. It is ignored in a request; see ConfigurePushRequest.headers.
 	HeaderNames   []string `protobuf:"bytes,5,rep,name=header_names,json=headerNames,proto3" json:"header_names,omitempty"`
@@ -169,7 +168,7 @@ type ConfigurePushRequest struct {
 	// A client that sends one can repeat the request safely.
 	Secret string `protobuf:"bytes,6,opt,name=secret,proto3" json:"secret,omitempty"`
 	// If it is present, it replaces all of the push's own headers. A push that has some needs it again when its URL
-	// gets another scheme, host or port. It needs the feature "push-headers".
+	// gets another scheme, host or port.
 	Headers *PushHeaders `protobuf:"bytes,7,opt,name=headers,proto3" json:"headers,omitempty"`
 	// As in ConfigureQueueRequest.
 	Confirm       bool `protobuf:"varint,8,opt,name=confirm,proto3" json:"confirm,omitempty"`

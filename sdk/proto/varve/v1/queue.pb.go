@@ -932,7 +932,7 @@ func (x *RejectResponse) GetRefused() []*RefusedReceipt {
 }
 
 // The settings of a queue. In a request, a field that is absent keeps its value, and so does 0 in the
-// first three. The next three need the feature "queue-options", and the four after those "queue-jobs".
+// first three.
 type QueueSettings struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// How long a worker may hold a record without extending the lease, 100 ms to 12 h. The default is 30 s.
@@ -964,7 +964,6 @@ type QueueSettings struct {
 	// Only records whose headers match are delivered, and the others count as done. It has up to 16 conditions,
 	// separated by commas, that must all hold: NAME=VALUE, NAME!=VALUE, NAME (present) and !NAME (absent). A|B means
 	// either value. Characters other than letters, digits and -_.:/@+ are percent-encoded. "" removes the filter.
-	// It needs the feature "queue-filters".
 	Filter *string `protobuf:"bytes,11,opt,name=filter,proto3,oneof" json:"filter,omitempty"`
 	// Lets retention, compaction and the expiry of the stream remove unfinished jobs, dead letters and the push.
 	// By default they wait for the queue. It needs the feature "safe-defaults".

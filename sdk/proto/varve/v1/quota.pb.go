@@ -39,7 +39,7 @@ type Quota struct {
 	RequestsPerSecond *uint64 `protobuf:"varint,6,opt,name=requests_per_second,json=requestsPerSecond,proto3,oneof" json:"requests_per_second,omitempty"`
 	// Stream creations per second, on each broker.
 	CreationsPerSecond *uint64 `protobuf:"varint,7,opt,name=creations_per_second,json=creationsPerSecond,proto3,oneof" json:"creations_per_second,omitempty"`
-	// Shards of all streams. This and the following need the feature "stream-options".
+	// Shards of all streams.
 	Shards *uint64 `protobuf:"varint,8,opt,name=shards,proto3,oneof" json:"shards,omitempty"`
 	// Queues on all streams.
 	Queues *uint64 `protobuf:"varint,9,opt,name=queues,proto3,oneof" json:"queues,omitempty"`

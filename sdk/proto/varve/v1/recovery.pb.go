@@ -33,8 +33,7 @@ type RepairShardRequest struct {
 	Shard uint32 `protobuf:"varint,3,opt,name=shard,proto3" json:"shard,omitempty"`
 	// Carry the repair out. Without it, the response only says what a repair would do.
 	Apply bool `protobuf:"varint,4,opt,name=apply,proto3" json:"apply,omitempty"`
-	// Also give up lost records that follow intact ones, so that readers skip them. It has no effect
-	// until the feature "recovery" is finalized.
+	// Also give up lost records that follow intact ones, so that readers skip them.
 	GiveUpGaps bool `protobuf:"varint,5,opt,name=give_up_gaps,json=giveUpGaps,proto3" json:"give_up_gaps,omitempty"`
 	// Read every record. Otherwise that is done only for a shard of at most 64 MiB, and of a larger one
 	// only the objects are read in which a broker has met damage.

@@ -48,7 +48,7 @@ type AppendRequest struct {
 	// What to wait for.
 	Ack Ack `protobuf:"varint,8,opt,name=ack,proto3,enum=varve.v1.Ack" json:"ack,omitempty"`
 	// Closes the shard together with this append, which may then have no records. This field and the
-	// next two need the feature "http-streams" and ACK_QUORUM or ACK_ARCHIVE. Sessions do not have them.
+	// next two need ACK_QUORUM or ACK_ARCHIVE. Sessions do not have them.
 	Close bool `protobuf:"varint,9,opt,name=close,proto3" json:"close,omitempty"`
 	// Makes it safe to repeat the request.
 	Writer *Writer `protobuf:"bytes,10,opt,name=writer,proto3" json:"writer,omitempty"`
@@ -56,12 +56,12 @@ type AppendRequest struct {
 	// 256 bytes. Empty: no such condition.
 	StreamSeq []byte `protobuf:"bytes,11,opt,name=stream_seq,json=streamSeq,proto3" json:"stream_seq,omitempty"`
 	// Apply Kafka's rules to the batch's producer: an unknown one may begin at any sequence, and replaces
-	// the longest silent one in a full shard. It needs the features "kafka" and "stream-options".
+	// the longest silent one in a full shard.
 	Relaxed bool `protobuf:"varint,12,opt,name=relaxed,proto3" json:"relaxed,omitempty"`
 	// Add the batch to the transaction of this id, "namespace/id". The batch has the producer from TransactionService.
 	TransactionId string `protobuf:"bytes,13,opt,name=transaction_id,json=transactionId,proto3" json:"transaction_id,omitempty"`
 	// The batch was never sent before this time, by the brokers' clocks. If the shard does not know its producer, and has
-	// forgotten one that appended since then, the append fails with REASON_UNKNOWN_PRODUCER. It needs the feature "steady-load".
+	// forgotten one that appended since then, the append fails with REASON_UNKNOWN_PRODUCER.
 	NotBefore     *timestamppb.Timestamp `protobuf:"bytes,14,opt,name=not_before,json=notBefore,proto3" json:"not_before,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -259,7 +259,7 @@ func TestTheUpgradeSurvivesAKillAtEachStep(t *testing.T) {
 		},
 		"during the snapshot": func(c oldCluster) {
 			defer c.Nodes[0].Faults.Hold(fault.Fault{Op: fault.Put, Key: "snapshots/"}).Release()
-			c.Start()
+			c.Nodes[0].Start()
 			c.Eventually("the snapshot has begun", func() bool {
 				rows, err := c.catalog().SnapshotsHandle().List(c.Context())
 				return err == nil && len(rows) > 0

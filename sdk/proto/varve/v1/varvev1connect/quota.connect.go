@@ -44,7 +44,7 @@ const (
 // QuotaServiceClient is a client for the varve.v1.QuotaService service.
 type QuotaServiceClient interface {
 	// SetQuota changes the limits that the request sets, and keeps the others. It needs the verb
-	// "cluster" and the finalized feature "quotas".
+	// "cluster".
 	SetQuota(context.Context, *v1.SetQuotaRequest) (*v1.SetQuotaResponse, error)
 	// GetQuota returns the quota of a namespace and its use, also if it has no quota.
 	GetQuota(context.Context, *v1.GetQuotaRequest) (*v1.GetQuotaResponse, error)
@@ -121,7 +121,7 @@ func (c *quotaServiceClient) ListQuotas(ctx context.Context, req *v1.ListQuotasR
 // QuotaServiceHandler is an implementation of the varve.v1.QuotaService service.
 type QuotaServiceHandler interface {
 	// SetQuota changes the limits that the request sets, and keeps the others. It needs the verb
-	// "cluster" and the finalized feature "quotas".
+	// "cluster".
 	SetQuota(context.Context, *v1.SetQuotaRequest) (*v1.SetQuotaResponse, error)
 	// GetQuota returns the quota of a namespace and its use, also if it has no quota.
 	GetQuota(context.Context, *v1.GetQuotaRequest) (*v1.GetQuotaResponse, error)

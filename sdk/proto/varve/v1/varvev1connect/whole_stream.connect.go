@@ -51,7 +51,7 @@ type WholeStreamServiceClient interface {
 	// but a call that fails with APPLIED_UNKNOWN may have stored those of some shards.
 	//
 	// A shard forgets a producer after 7 days, or after thousands of newer ones. A call that may be a retry then
-	// fails with REASON_UNKNOWN_PRODUCER and APPLIED_UNKNOWN. Without the feature "steady-load", it is stored again.
+	// fails with REASON_UNKNOWN_PRODUCER and APPLIED_UNKNOWN.
 	Produce(context.Context, *v1.ProduceRequest) (*v1.ProduceResponse, error)
 	// Fetch returns the next records of all shards, including shards that are added later. A call with a
 	// time or before_tail returns only the cursor.
@@ -118,7 +118,7 @@ type WholeStreamServiceHandler interface {
 	// but a call that fails with APPLIED_UNKNOWN may have stored those of some shards.
 	//
 	// A shard forgets a producer after 7 days, or after thousands of newer ones. A call that may be a retry then
-	// fails with REASON_UNKNOWN_PRODUCER and APPLIED_UNKNOWN. Without the feature "steady-load", it is stored again.
+	// fails with REASON_UNKNOWN_PRODUCER and APPLIED_UNKNOWN.
 	Produce(context.Context, *v1.ProduceRequest) (*v1.ProduceResponse, error)
 	// Fetch returns the next records of all shards, including shards that are added later. A call with a
 	// time or before_tail returns only the cursor.

@@ -101,7 +101,7 @@ export type NamespaceSettings = Message<"varve.v1.NamespaceSettings"> & {
 
   /**
    * The ttl of streams that are created without ttl, expire_time, compact and unlimited_age: 1 ms to 100 years.
-   * 0: none. A change affects no existing stream. It needs the feature "steady-load".
+   * 0: none. A change affects no existing stream.
    *
    * @generated from field: google.protobuf.Duration default_ttl = 5;
    */
@@ -109,7 +109,7 @@ export type NamespaceSettings = Message<"varve.v1.NamespaceSettings"> & {
 
   /**
    * Whether a token needs a scope "group:NAMESPACE/PATTERN" to use a group or a queue, unless it may manage
-   * the whole namespace. It needs the feature "group-scopes".
+   * the whole namespace.
    *
    * @generated from field: optional bool require_group_scopes = 6;
    */
@@ -331,7 +331,7 @@ export type StreamSettings = Message<"varve.v1.StreamSettings"> & {
   /**
    * Keeps only the newest record of each key, and makes the stream usable as a table. Records
    * without a key are refused, and no retention is inherited. It cannot be changed later, or be
-   * set on a namespace. It needs the feature "compaction".
+   * set on a namespace.
    *
    * @generated from field: optional bool compact = 8;
    */
@@ -361,7 +361,7 @@ export type StreamSettings = Message<"varve.v1.StreamSettings"> & {
 
   /**
    * The stream has no retention_age, and inherits neither that nor retention_records. Setting
-   * retention_age ends this. It cannot be set on a namespace, and needs the feature "kafka".
+   * retention_age ends this. It cannot be set on a namespace.
    *
    * @generated from field: optional bool unlimited_age = 12;
    */
@@ -384,8 +384,7 @@ export type StreamSettings = Message<"varve.v1.StreamSettings"> & {
 
   /**
    * Marks a compacted stream as a table. It then refuses the records that a table would ignore, such
-   * as one in another shard than its key selects. A creation ignores it until the feature
-   * "stream-options" is finalized.
+   * as one in another shard than its key selects.
    *
    * @generated from field: optional bool table = 15;
    */
@@ -393,7 +392,7 @@ export type StreamSettings = Message<"varve.v1.StreamSettings"> & {
 
   /**
    * Acknowledges an append of any protocol only once it is in the bucket, as ACK_ARCHIVE does. An append
-   * that asks for no acknowledgement stays as it is. It needs the feature "stream-options", and cannot be
+   * that asks for no acknowledgement stays as it is. It cannot be
    * set on a namespace.
    *
    * @generated from field: optional bool ack_archive = 16;
@@ -403,7 +402,7 @@ export type StreamSettings = Message<"varve.v1.StreamSettings"> & {
   /**
    * A value of a compacted stream stops being readable this long after a newer record of its key: 1 s to
    * 100 years, in whole milliseconds, and at least compaction_lag. It lowers the default of compaction_lag
-   * to half of it. Default: no limit. It needs the feature "kafka".
+   * to half of it. Default: no limit.
    *
    * @generated from field: google.protobuf.Duration max_compaction_lag = 17;
    */
@@ -684,8 +683,7 @@ export const DeleteNamespaceResponseSchema: GenMessage<DeleteNamespaceResponse> 
  */
 export type CreateStreamRequest = Message<"varve.v1.CreateStreamRequest"> & {
   /**
-   * "namespace/name". The name has 1 to 249 characters of A-Z a-z 0-9 . _ - : @ = + /, or
-   * 1 to 200 of a-z 0-9 . _ - / until the feature "wide-names" is finalized.
+   * "namespace/name". The name has 1 to 249 characters of A-Z a-z 0-9 . _ - : @ = + /.
    *
    * @generated from field: string stream = 1;
    */
@@ -699,7 +697,7 @@ export type CreateStreamRequest = Message<"varve.v1.CreateStreamRequest"> & {
   requestId: string;
 
   /**
-   * 1 to 256; more than 64 need the feature "many-shards". 0: the namespace's default.
+   * 1 to 256. 0: the namespace's default.
    *
    * @generated from field: uint32 shards = 3;
    */
@@ -714,7 +712,7 @@ export type CreateStreamRequest = Message<"varve.v1.CreateStreamRequest"> & {
 
   /**
    * The media type of the records, for HTTP clients. At most 256 bytes. This field and the next two
-   * need the feature "http-streams", and cannot be changed later.
+   * cannot be changed later.
    *
    * @generated from field: string content_type = 5;
    */

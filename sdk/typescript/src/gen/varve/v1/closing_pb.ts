@@ -71,7 +71,7 @@ export const CloseStreamResponseSchema: GenMessage<CloseStreamResponse> = /*@__P
   messageDesc(file_varve_v1_closing, 1);
 
 /**
- * ClosingService ends streams. It needs the feature "http-streams". Errors carry an ErrorDetail.
+ * ClosingService ends streams. Errors carry an ErrorDetail.
  *
  * @generated from service varve.v1.ClosingService
  */

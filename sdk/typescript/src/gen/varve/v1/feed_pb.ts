@@ -321,12 +321,12 @@ export const FeedMissedSchema: GenMessage<FeedMissed> = /*@__PURE__*/
 
 /**
  * Feeds. A feed is a stream into which the brokers copy the records of the streams that match its patterns, the
- * sources. It is read, changed and deleted like any stream. Feeds need the feature "feeds".
+ * sources. It is read, changed and deleted like any stream.
  *
  * The key of a copy is its source's name, "namespace/name". The headers varve-source-incarnation, -shard, -lineage
  * and -offset give its position there as decimal numbers, and varve-source-key has its original key, if any. A copy
- * without its value and its own headers has varve-source-omitted, which is "setting" or "size". With the feature
- * "job-ids", varve-source-written tells apart the records that a source has had at one offset. With "feed-sources",
+ * without its value and its own headers has varve-source-omitted, which is "setting" or "size". The header
+ * varve-source-written tells apart the records that a source has had at one offset. The header
  * varve-source-recovered marks the copy of a record that an undelete has brought back.
  *
  * @generated from service varve.v1.FeedService
@@ -356,7 +356,7 @@ export const FeedService: GenService<{
   serviceDesc(file_varve_v1_feed, 0);
 
 /**
- * Changes what a feed copies. It needs the feature "feed-sources".
+ * Changes what a feed copies.
  *
  * @generated from service varve.v1.FeedPatternService
  */

@@ -71,7 +71,7 @@ export const GrowStreamResponseSchema: GenMessage<GrowStreamResponse> = /*@__PUR
   messageDesc(file_varve_v1_growth, 1);
 
 /**
- * GrowthService adds shards to streams. It needs the feature "many-shards". Errors carry an
+ * GrowthService adds shards to streams. Errors carry an
  * ErrorDetail.
  *
  * @generated from service varve.v1.GrowthService

@@ -564,7 +564,7 @@ export const JobStateSchema: GenEnum<JobState> = /*@__PURE__*/
 
 /**
  * Single jobs of a queue, by the position that their append returned. Any broker serves every call.
- * Every call needs the verb "consume" on the stream, and the feature "queue-jobs".
+ * Every call needs the verb "consume" on the stream.
  *
  * In the queue of a feed, a position with an incarnation may also be that of the original record in its source.
  *

@@ -45,7 +45,6 @@ export type PushSettings = Message<"varve.v1.PushSettings"> & {
 
   /**
    * The Content-Type of every call. "" restores the default, which is to choose one from each value.
-   * It needs the feature "push-headers".
    *
    * @generated from field: optional string content_type = 4;
    */
@@ -138,7 +137,7 @@ export type ConfigurePushRequest = Message<"varve.v1.ConfigurePushRequest"> & {
 
   /**
    * If it is present, it replaces all of the push's own headers. A push that has some needs it again when its URL
-   * gets another scheme, host or port. It needs the feature "push-headers".
+   * gets another scheme, host or port.
    *
    * @generated from field: varve.v1.PushHeaders headers = 7;
    */
@@ -421,7 +420,7 @@ export const DeletePushResponseSchema: GenMessage<DeletePushResponse> = /*@__PUR
 
 /**
  * Queues that send their jobs to a URL, in place of workers. Each job is one POST that is signed by the Standard
- * Webhooks specification. Push needs the feature "push". Changes need the verbs "manage" and "consume" on the stream.
+ * Webhooks specification. Changes need the verbs "manage" and "consume" on the stream.
  *
  * @generated from service varve.v1.PushService
  */

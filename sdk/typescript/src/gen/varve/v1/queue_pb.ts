@@ -509,7 +509,7 @@ export const RejectResponseSchema: GenMessage<RejectResponse> = /*@__PURE__*/
 
 /**
  * The settings of a queue. In a request, a field that is absent keeps its value, and so does 0 in the
- * first three. The next three need the feature "queue-options", and the four after those "queue-jobs".
+ * first three.
  *
  * @generated from message varve.v1.QueueSettings
  */
@@ -594,7 +594,6 @@ export type QueueSettings = Message<"varve.v1.QueueSettings"> & {
    * Only records whose headers match are delivered, and the others count as done. It has up to 16 conditions,
    * separated by commas, that must all hold: NAME=VALUE, NAME!=VALUE, NAME (present) and !NAME (absent). A|B means
    * either value. Characters other than letters, digits and -_.:/@+ are percent-encoded. "" removes the filter.
-   * It needs the feature "queue-filters".
    *
    * @generated from field: optional string filter = 11;
    */

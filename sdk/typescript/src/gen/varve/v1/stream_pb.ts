@@ -87,7 +87,7 @@ export type AppendRequest = Message<"varve.v1.AppendRequest"> & {
 
   /**
    * Closes the shard together with this append, which may then have no records. This field and the
-   * next two need the feature "http-streams" and ACK_QUORUM or ACK_ARCHIVE. Sessions do not have them.
+   * next two need ACK_QUORUM or ACK_ARCHIVE. Sessions do not have them.
    *
    * @generated from field: bool close = 9;
    */
@@ -110,7 +110,7 @@ export type AppendRequest = Message<"varve.v1.AppendRequest"> & {
 
   /**
    * Apply Kafka's rules to the batch's producer: an unknown one may begin at any sequence, and replaces
-   * the longest silent one in a full shard. It needs the features "kafka" and "stream-options".
+   * the longest silent one in a full shard.
    *
    * @generated from field: bool relaxed = 12;
    */
@@ -125,7 +125,7 @@ export type AppendRequest = Message<"varve.v1.AppendRequest"> & {
 
   /**
    * The batch was never sent before this time, by the brokers' clocks. If the shard does not know its producer, and has
-   * forgotten one that appended since then, the append fails with REASON_UNKNOWN_PRODUCER. It needs the feature "steady-load".
+   * forgotten one that appended since then, the append fails with REASON_UNKNOWN_PRODUCER.
    *
    * @generated from field: google.protobuf.Timestamp not_before = 14;
    */

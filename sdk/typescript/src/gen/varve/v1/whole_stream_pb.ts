@@ -355,7 +355,7 @@ export const WholeStreamService: GenService<{
    * but a call that fails with APPLIED_UNKNOWN may have stored those of some shards.
    *
    * A shard forgets a producer after 7 days, or after thousands of newer ones. A call that may be a retry then
-   * fails with REASON_UNKNOWN_PRODUCER and APPLIED_UNKNOWN. Without the feature "steady-load", it is stored again.
+   * fails with REASON_UNKNOWN_PRODUCER and APPLIED_UNKNOWN.
    *
    * @generated from rpc varve.v1.WholeStreamService.Produce
    */
