@@ -86,6 +86,9 @@ const (
 	// FeatureTransactions allows transactions. Format level 2 cannot read the log or the manifests of a
 	// shard that has taken part in one.
 	FeatureTransactions = "transactions"
+	// FeatureTypedQueueCalls makes brokers call the shards of queues with a message for each operation.
+	// Release 0.5.0 does not serve that call.
+	FeatureTypedQueueCalls = "typed-queue-calls"
 	// FeatureVersionedPeers makes brokers refuse peers that speak only the first, unversioned
 	// peer protocol.
 	FeatureVersionedPeers = "versioned-peers"
@@ -103,7 +106,7 @@ const migrationLevel uint16 = 5
 // pagesLevel is the format level of [FeaturePagedCatalog].
 const pagesLevel uint16 = 5
 
-// safeDefaultsLevel is the format level of [FeatureSafeDefaults].
+// safeDefaultsLevel is the format level of [FeatureSafeDefaults] and [FeatureTypedQueueCalls].
 const safeDefaultsLevel uint16 = 6
 
 // LatestLevel is the format level of a cluster that has all features of this program.
@@ -144,5 +147,6 @@ func KnownFeatures() map[string]uint16 {
 		FeatureQueueFilters:    feedSourceLevel,
 		FeatureQueueIndex:      feedSourceLevel,
 		FeatureSafeDefaults:    safeDefaultsLevel,
+		FeatureTypedQueueCalls: safeDefaultsLevel,
 	}
 }

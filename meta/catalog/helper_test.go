@@ -46,7 +46,7 @@ func latestCluster() catalog.Cluster {
 // baselineFeatures returns the features that every broker of clusterRow has.
 func baselineFeatures() []string {
 	features := catalog.KnownFeatures()
-	delete(features, catalog.FeatureSafeDefaults)
+	maps.DeleteFunc(features, func(_ string, level uint16) bool { return level > catalog.BaselineLevel })
 	return slices.Sorted(maps.Keys(features))
 }
 

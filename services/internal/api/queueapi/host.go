@@ -276,7 +276,10 @@ func (h *queueHost) forward(ctx context.Context, to *meta.NotLeader, c queue.Cal
 	hop := h.core.HopTo(h.core.BrokerCaller(), to.Leader)
 	hop.Address = cmp.Or(hop.Address, to.Address)
 	return api.CallBroker(h.core, hop, func(leader Forwarder) (queue.Reply[any], error) {
-		return leader.CallQueueShard(ctx, c)
+		if !h.catalog.Enabled(catalog.FeatureTypedQueueCalls) { // The leader may run release 0.5.0.
+			return leader.CallQueueShard(ctx, c)
+		}
+		return leader.RunQueueOperation(ctx, c)
 	})
 }
 
