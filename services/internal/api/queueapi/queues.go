@@ -165,7 +165,6 @@ type SettleRequest struct {
 	Duration   time.Duration // The delay of QueueNack or QueuePostpone, or the lease of QueueExtend.
 	Reason     string
 	UseBackoff QueueSwitch // See [queue.Settlement].
-	Strict     bool        // Likewise.
 	Worker     string      // For QueueExtend, as in [ReceiveRequest].
 }
 
@@ -197,7 +196,7 @@ func (s Queues) Settle(ctx context.Context, by api.Caller, r SettleRequest) (out
 		return cmp.Or(validateCount("receipts", len(r.Receipts)), validateSettlement(r.Action, r.Duration, r.Reason), validateWorker(r.Worker))
 	}
 	err = s.onQueue(ctx, by, r.QueueRef, validate, func(q queue.Ref) (err error) {
-		how := queue.Settlement{Action: r.Action, Duration: r.Duration, Reason: r.Reason, UseBackoff: r.UseBackoff, Strict: r.Strict}
+		how := queue.Settlement{Action: r.Action, Duration: r.Duration, Reason: r.Reason, UseBackoff: r.UseBackoff}
 		how.Receipts = make([]queue.Receipt, len(r.Receipts))
 		for i, text := range r.Receipts {
 			if how.Receipts[i], err = queue.ParseReceipt(text, q.Stream, q.Group); err != nil {

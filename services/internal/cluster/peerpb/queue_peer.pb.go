@@ -1846,9 +1846,7 @@ type QueueSettleCall struct {
 	// As in NackRequest.
 	UseBackoff *bool `protobuf:"varint,5,opt,name=use_backoff,json=useBackoff,proto3,oneof" json:"use_backoff,omitempty"`
 	// What the sender's broker knows of the queue's newest results.
-	Streak *QueueStreak `protobuf:"bytes,6,opt,name=streak,proto3" json:"streak,omitempty"`
-	// The worker cannot continue a lease that has lapsed while its shard had no leader.
-	Strict        bool `protobuf:"varint,7,opt,name=strict,proto3" json:"strict,omitempty"`
+	Streak        *QueueStreak `protobuf:"bytes,6,opt,name=streak,proto3" json:"streak,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1923,13 +1921,6 @@ func (x *QueueSettleCall) GetStreak() *QueueStreak {
 		return x.Streak
 	}
 	return nil
-}
-
-func (x *QueueSettleCall) GetStrict() bool {
-	if x != nil {
-		return x.Strict
-	}
-	return false
 }
 
 // The result of a QueueSettleCall.
@@ -3545,8 +3536,6 @@ type CallQueueShardRequest struct {
 	Locks *QueueKeyLocks `protobuf:"bytes,20,opt,name=locks,proto3" json:"locks,omitempty"`
 	// For an operation on an internal shard, the shard of the queue's stream that it concerns.
 	SourceShard uint32 `protobuf:"varint,21,opt,name=source_shard,json=sourceShard,proto3" json:"source_shard,omitempty"`
-	// The worker cannot continue a lease that has lapsed while its shard had no leader.
-	Strict bool `protobuf:"varint,22,opt,name=strict,proto3" json:"strict,omitempty"`
 	// The push to store, encoded as in the log.
 	Push []byte `protobuf:"bytes,23,opt,name=push,proto3" json:"push,omitempty"`
 	// The records or jobs to look for.
@@ -3730,13 +3719,6 @@ func (x *CallQueueShardRequest) GetSourceShard() uint32 {
 		return x.SourceShard
 	}
 	return 0
-}
-
-func (x *CallQueueShardRequest) GetStrict() bool {
-	if x != nil {
-		return x.Strict
-	}
-	return false
 }
 
 func (x *CallQueueShardRequest) GetPush() []byte {
@@ -4062,7 +4044,7 @@ const file_peerpb_queue_peer_proto_rawDesc = "" +
 	"\x0fQueueTakeResult\x122\n" +
 	"\n" +
 	"deliveries\x18\x01 \x03(\v2\x12.varve.v1.DeliveryR\n" +
-	"deliveries\"\xae\x02\n" +
+	"deliveries\"\x96\x02\n" +
 	"\x0fQueueSettleCall\x123\n" +
 	"\x06action\x18\x01 \x01(\x0e2\x1b.varve.v1.QueueSettleActionR\x06action\x12\x1a\n" +
 	"\breceipts\x18\x02 \x03(\tR\breceipts\x125\n" +
@@ -4070,8 +4052,7 @@ const file_peerpb_queue_peer_proto_rawDesc = "" +
 	"\x06reason\x18\x04 \x01(\tR\x06reason\x12$\n" +
 	"\vuse_backoff\x18\x05 \x01(\bH\x00R\n" +
 	"useBackoff\x88\x01\x01\x12-\n" +
-	"\x06streak\x18\x06 \x01(\v2\x15.varve.v1.QueueStreakR\x06streak\x12\x16\n" +
-	"\x06strict\x18\a \x01(\bR\x06strictB\x0e\n" +
+	"\x06streak\x18\x06 \x01(\v2\x15.varve.v1.QueueStreakR\x06streakB\x0e\n" +
 	"\f_use_backoff\"X\n" +
 	"\x11QueueSettleResult\x12\x14\n" +
 	"\x05stale\x18\x01 \x03(\rR\x05stale\x12-\n" +
@@ -4158,7 +4139,7 @@ const file_peerpb_queue_peer_proto_rawDesc = "" +
 	"\rQueueKeyLocks\x12\x16\n" +
 	"\x06origin\x18\x01 \x01(\x04R\x06origin\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\x04R\aversion\x12\x12\n" +
-	"\x04keys\x18\x03 \x03(\x06R\x04keys\"\xa1\x06\n" +
+	"\x04keys\x18\x03 \x03(\x06R\x04keys\"\x8f\x06\n" +
 	"\x15CallQueueShardRequest\x12\x0e\n" +
 	"\x02op\x18\x01 \x01(\rR\x02op\x12\x16\n" +
 	"\x06stream\x18\x02 \x01(\tR\x06stream\x12 \n" +
@@ -4182,11 +4163,10 @@ const file_peerpb_queue_peer_proto_rawDesc = "" +
 	"useBackoff\x88\x01\x01\x12-\n" +
 	"\x06streak\x18\x13 \x01(\v2\x15.varve.v1.QueueStreakR\x06streak\x12-\n" +
 	"\x05locks\x18\x14 \x01(\v2\x17.varve.v1.QueueKeyLocksR\x05locks\x12!\n" +
-	"\fsource_shard\x18\x15 \x01(\rR\vsourceShard\x12\x16\n" +
-	"\x06strict\x18\x16 \x01(\bR\x06strict\x12\x12\n" +
+	"\fsource_shard\x18\x15 \x01(\rR\vsourceShard\x12\x12\n" +
 	"\x04push\x18\x17 \x01(\fR\x04push\x12-\n" +
 	"\x06search\x18\x18 \x01(\v2\x15.varve.v1.QueueSearchR\x06searchB\x0e\n" +
-	"\f_use_backoff\"\xb3\x05\n" +
+	"\f_use_backoffJ\x04\b\x16\x10\x17\"\xb3\x05\n" +
 	"\x16CallQueueShardResponse\x12\x18\n" +
 	"\amissing\x18\x01 \x01(\bR\amissing\x12%\n" +
 	"\x0econsumer_group\x18\x02 \x01(\bR\rconsumerGroup\x12\x14\n" +

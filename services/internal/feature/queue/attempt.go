@@ -37,18 +37,9 @@ func (m *machine) settle(now meta.Micros, r Receipt, settlement *Settlement) (ti
 	if !m.leases.accepts(now, s, r) {
 		return 0, false
 	}
-	extensionPending := s.lease.isAssured() && s.recorded > m.stored
-	if !s.lease.claim(now, settlement.Strict, extensionPending) {
-		if action == Ack { // The handler has returned, so the job can run again.
-			m.expire(now, s)
-		}
-		return 0, false
-	}
+	s.lease.claim()
 	if action == Extend {
 		length := m.leases.extend(now, s, settlement.Duration)
-		if settlement.Strict && m.storesLeases() && !extensionPending {
-			s.lease.assure(now, length)
-		}
 		m.recordLease(s, length)
 		return s.recorded, true
 	}
@@ -58,7 +49,7 @@ func (m *machine) settle(now meta.Micros, r Receipt, settlement *Settlement) (ti
 		m.learn(now, Streak{Succeeded: Result{Serial: s.lease.serial, Time: now}})
 		m.store(s, entry.Done, 0)
 	case Nack:
-		m.nack(now, s, r, settlement)
+		m.nack(now, s, settlement)
 	case Reject:
 		s.reason = settlement.Reason
 		m.store(s, (s.failures+1)|rejected, 0)
@@ -74,17 +65,10 @@ func (m *machine) settle(now meta.Micros, r Receipt, settlement *Settlement) (ti
 }
 
 // nack ends an attempt whose worker has reported a failure.
-func (m *machine) nack(now meta.Micros, s *slot, r Receipt, settlement *Settlement) {
+func (m *machine) nack(now meta.Micros, s *slot, settlement *Settlement) {
 	s.reason = settlement.Reason
 	s.noteReport()
 	delay := m.delays.retryDelay(s, settlement)
-	// A worker of an earlier release, which sets no UseBackoff, also reports a failure when an outage of the
-	// cluster has made it stop the job.
-	earlierRelease := settlement.UseBackoff == 0
-	if earlierRelease && m.leases.outlastedLeader(now, s, r) {
-		m.postpone(s, now+micros(delay), true)
-		return
-	}
 	m.noteFailure(now, s)
 	if settlement.UseBackoff == On {
 		m.backOff(now, s, delay, settlement)

@@ -331,7 +331,7 @@ func (l *lane) settle(ctx context.Context, how *Settlement, streak Streak) (_ Se
 		}
 	}
 	streak = m.outage.streak
-	if how.Action == Release || how.Strict && len(stale) > 0 {
+	if how.Action == Release {
 		l.notify()
 	}
 	l.unlock()

@@ -31,8 +31,8 @@
 //
 // A lane belongs to one [Term] and ends with it. The leases of a receive go into the next entry too, as
 // ranges, and the worker gets them when that is committed. The next lane thus knows exactly which records are
-// held, and by which receipts. Extensions are not stored, so it starts each lease again; [Settlement.Strict]
-// is the exception. A restore and a reset end all leases.
+// held, and by which receipts. Extensions are not stored, so it starts each lease again. A restore and a reset
+// end all leases.
 //
 // In a crowded shard, leases are only in memory. The lane then confirms
 // its term before it returns them: a deposed leader must not deliver a record that its successor has finished.

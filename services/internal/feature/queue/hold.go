@@ -72,7 +72,6 @@ func holdsOf(slots []*slot) (holds []entry.Hold) {
 		if s.state == leased && s.lease.isStored() {
 			h.Serial = s.lease.serial
 			h.Millis = s.lease.storedMillis
-			h.Until = s.lease.assured
 		} else if s.postponed && s.failures != entry.Done {
 			h.Until = s.until
 			h.Failed = s.forgiven

@@ -178,19 +178,3 @@ func TestPostponedJobNoLongerRunsAlone(t *testing.T) {
 		t.Error("the job must still run alone, although its last worker has survived it")
 	}
 }
-
-func TestAnOutageCostsAnEarlierReleasesWorkerNoAttempt(t *testing.T) {
-	for backoff, want := range map[Switch]JobState{0: JobWaiting, On: JobDead} {
-		s := newStepper(Settings{MaxAttempts: 1})
-		d := s.add(0)
-		r := s.lease(s.now)
-		s.commit()
-		s.now, s.state.Epoch = s.now+micros(time.Minute), 1
-		s.elect()
-		s.settle(s.now, r, &Settlement{Action: Nack, UseBackoff: backoff})
-		s.commit()
-		if got := s.describe(s.now, &s.state, d).State; got != want {
-			t.Errorf("with UseBackoff %q the job has the state %d, want %d", backoff, got, want)
-		}
-	}
-}

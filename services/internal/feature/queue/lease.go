@@ -32,14 +32,11 @@ type settledLease struct {
 type lease struct {
 	serial       uint64
 	limit        meta.Micros // The lease cannot be extended beyond this time.
-	assured      meta.Micros // A strict worker that has extended the lease does not give it up before this time.
 	storedMillis uint32      // The stored length of the lease, or 0 if the lease is not stored.
-	unclaimed    bool        // No worker may hold the lease: it is inherited and was not used since, or its extension came late.
+	unclaimed    bool        // No worker may hold the lease: it is inherited and was not used since.
 }
 
 func (l *lease) isStored() bool { return l.storedMillis != 0 }
-
-func (l *lease) isAssured() bool { return l.assured != 0 }
 
 // setStoredLength notes the length with which the lease is to be stored, and reports whether that needs an entry.
 func (l *lease) setStoredLength(length time.Duration) (changed bool) {
@@ -48,28 +45,8 @@ func (l *lease) setStoredLength(length time.Duration) (changed bool) {
 	return l.storedMillis != previous
 }
 
-// assure notes the extension of a strict worker. The lease must then be stored again, also with the same length.
-func (l *lease) assure(now meta.Micros, length time.Duration) {
-	// If the answer is lost, the worker counts from when it sent the request.
-	l.assured = now + micros(length-length/10)
-	l.storedMillis = 0
-}
-
-// committed says that an entry with the lease is committed.
-func (l *lease) committed(now meta.Micros) {
-	if l.isAssured() && now >= l.assured { // The extension took so long that its worker may have stopped the job.
-		l.unclaimed = true
-	}
-}
-
-// claim notes a request with a valid receipt. It returns false if the worker is strict and may have stopped the job,
-// because it has had no answer to an extension in time. extensionPending says that it still waits for one.
-func (l *lease) claim(now meta.Micros, strict, extensionPending bool) bool {
-	inDoubt := l.unclaimed || extensionPending
-	mayHaveStopped := strict && inDoubt && now >= l.assured
-	l.unclaimed = mayHaveStopped
-	return !mayHaveStopped
-}
+// claim notes a request with a valid receipt, which shows that a worker holds the lease.
+func (l *lease) claim() { l.unclaimed = false }
 
 // leaseSet grants, extends and ends the leases of one term, and decides which receipts are valid. It does not decide
 // what becomes of a record after its lease, or which entry stores a lease.
@@ -160,7 +137,6 @@ func (ls *leaseSet) inherit(now meta.Micros, s *slot, hold entry.Hold) {
 	s.lease = lease{
 		serial:       serial,
 		limit:        max(originalLimit, now+micros(ls.firstLength())),
-		assured:      cmp.Or(hold.Until, granted+length),
 		storedMillis: hold.Millis,
 		unclaimed:    true,
 	}
@@ -191,13 +167,6 @@ func (ls *leaseSet) accepts(now meta.Micros, s *slot, r Receipt) bool {
 	}
 	sameLease := r.Lineage == ls.term.Lineage && r.Serial == s.lease.serial && r.Attempt == s.failures+1
 	return sameLease && now < s.until
-}
-
-// outlastedLeader reports whether a lease is from an earlier leader, and is older than its stored length. Its worker
-// may then have been unable to extend it.
-func (ls *leaseSet) outlastedLeader(now meta.Micros, s *slot, r Receipt) bool {
-	age := now - grantTime(s.lease.serial)
-	return r.Epoch < ls.term.Epoch && age >= micros(millis(s.lease.storedMillis))
 }
 
 // extend moves the end of a lease, at most to its limit. It returns the requested length, or for 0 that of the queue.

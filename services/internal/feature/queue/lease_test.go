@@ -4,36 +4,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/entry"
-	"github.com/varve-io/varve/services/internal/replica"
 )
-
-// A strict worker stops a job when an extension has had no answer for a whole lease, also if the leader stays.
-func TestStrictWorkerLosesALeaseWhoseExtensionStalls(t *testing.T) {
-	for _, c := range []struct {
-		stall           int
-		commits, accept bool
-	}{{2, true, true}, {2, false, true}, {3, true, false}, {3, false, false}} {
-		now, st := meta.Micros(1e15), State{Tail: 1}
-		st.Position.Queue = &replica.Queue{Settings: Settings{Lease: 3 * time.Second}.stored()}
-		m := newMachine(now, st, 0, mutations{})
-		r := m.lease(now)
-		m.flush()
-		m.committed(now)
-		for range c.stall {
-			m.settle(now, r, &Settlement{Action: Extend, Strict: true})
-			m.flush()
-			now += micros(time.Second)
-		}
-		if c.commits {
-			m.committed(now)
-		}
-		if _, ok := m.settle(now, r, &Settlement{Action: Ack, Strict: true}); ok != c.accept {
-			t.Errorf("%+v: the acknowledgement was accepted: %v", c, ok)
-		}
-	}
-}
 
 func testLeaseSet(settings Settings) leaseSet {
 	ls := newLeaseSet(Term{Lineage: 1, Epoch: 2}, 0, mutations{})
@@ -120,15 +92,14 @@ func TestLeaseSetRecognizesARepeatedRequest(t *testing.T) {
 
 func TestInheritedLeaseIsUnclaimedUntilItsWorkerUsesIt(t *testing.T) {
 	for _, c := range []struct {
-		name            string
-		age             time.Duration // Of a lease of one second.
-		request, strict bool
-		want            expiry
+		name    string
+		age     time.Duration // Of a lease of one second.
+		request bool
+		want    expiry
 	}{
 		{name: "no request", want: expiredUnclaimed},
 		{name: "late request", age: time.Minute, request: true, want: expiredUnextended},
-		{name: "strict request in time", request: true, strict: true, want: expiredUnextended},
-		{name: "late strict request", age: time.Minute, request: true, strict: true, want: expiredUnclaimed},
+		{name: "request in time", request: true, want: expiredUnextended},
 	} {
 		ls := testLeaseSet(Settings{})
 		s := &slot{}
@@ -138,7 +109,7 @@ func TestInheritedLeaseIsUnclaimedUntilItsWorkerUsesIt(t *testing.T) {
 			t.Errorf("%s: deadline = %d, want %d", c.name, ls.deadline, want)
 		}
 		if c.request {
-			s.lease.claim(now, c.strict, false)
+			s.lease.claim()
 		}
 		if got := ls.expire(s); got != c.want {
 			t.Errorf("%s: expiry = %d, want %d", c.name, got, c.want)

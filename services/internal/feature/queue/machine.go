@@ -340,10 +340,5 @@ func (m *machine) committed(now meta.Micros) {
 	for _, s := range m.writing.slots {
 		m.place(now, s)
 	}
-	for _, s := range m.writing.held { // holdsOf has replaced repeated slots with nil.
-		if s != nil {
-			s.lease.committed(now)
-		}
-	}
 	m.writing = change{}
 }

@@ -107,10 +107,6 @@ type Settlement struct {
 	Reason     string // For Nack and Reject.
 	Receipts   []Receipt
 	UseBackoff Switch // For Nack, whether the queue's back-off replaces the duration. If it is 0, the longer one applies.
-	// Strict is set for an Ack or Extend of a Go SDK before 0.4.0. Its worker stops a handler when it cannot extend
-	// the lease in time, and still acknowledges the job if the handler then returns nil. For such a worker,
-	// extensions are stored, and a lease does not start again with a new leader.
-	Strict bool
 	// Unavailable says that a push's receiver has probably not run the job of a Nack, so the job is hardly the
 	// cause of the failure. It is not sent between brokers.
 	Unavailable bool

@@ -44,9 +44,6 @@ func (s *queueService) settle(ctx context.Context, r interface {
 }, request queueapi.SettleRequest,
 ) (refused []*varvev1.RefusedReceipt, err error) {
 	request.QueueRef, request.Receipts = queueRefIn(r, nil), r.GetReceipts()
-	if request.Action == queueapi.QueueAck || request.Action == queueapi.QueueExtend {
-		request.Strict = request.Worker == "" && followsRedirects(ctx) // Only the Go SDK follows them.
-	}
 	outcomes, err := s.api.Queues.Settle(ctx, callerOf(ctx), request)
 	for i, outcome := range outcomes {
 		if outcome != nil && err == nil {

@@ -220,7 +220,6 @@ func settleCallOut(r *queueapi.ShardSettleRequest, q queueapi.QueueName) *peerpb
 		Duration: durationpb.New(how.Duration),
 		Reason:   how.Reason,
 		Streak:   streakOut(r.Streak),
-		Strict:   how.Strict,
 	}
 	for i, receipt := range how.Receipts {
 		m.Receipts[i] = receipt.Encode(q.Stream, q.Group)
@@ -237,7 +236,6 @@ func settleCallIn(m *peerpb.QueueSettleCall, q queueapi.QueueName) queueapi.Shar
 		Duration:   m.GetDuration().AsDuration(),
 		Reason:     m.GetReason(),
 		UseBackoff: switchIn(m.UseBackoff),
-		Strict:     m.GetStrict(),
 	}
 	how.Receipts = slices.Grow(how.Receipts, len(m.GetReceipts()))
 	for _, text := range m.GetReceipts() {

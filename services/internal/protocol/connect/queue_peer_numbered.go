@@ -110,7 +110,6 @@ func numberedQueueRequest(typed *peerpb.RunQueueOperationRequest) *peerpb.CallQu
 		m.Reason = call.Settle.GetReason()
 		m.UseBackoff = call.Settle.UseBackoff
 		m.Streak = call.Settle.GetStreak()
-		m.Strict = call.Settle.GetStrict()
 	case *peerpb.RunQueueOperationRequest_ShareStreak:
 		m.Op = opShareStreak
 		m.Streak = call.ShareStreak.GetStreak()
@@ -208,7 +207,6 @@ func typedQueueRequest(m *peerpb.CallQueueShardRequest) *peerpb.RunQueueOperatio
 			Reason:     m.GetReason(),
 			UseBackoff: m.UseBackoff,
 			Streak:     m.GetStreak(),
-			Strict:     m.GetStrict(),
 		}
 		typed.Call = &peerpb.RunQueueOperationRequest_Settle{Settle: call}
 	case opShareStreak:

@@ -48,7 +48,7 @@ func queueExchanges() []queueExchange {
 	const jobText = `{state: JOB_STATE_DEAD failures: 2}`
 	status := queue.ShardStatus{Shard: 1, Tail: 9, Settings: settings, Push: push, PausedByRestore: true}
 	settlement := queue.Settlement{
-		Action: queue.Nack, Duration: time.Second, Reason: "no", Receipts: []queue.Receipt{receipt}, UseBackoff: queue.Off, Strict: true,
+		Action: queue.Nack, Duration: time.Second, Reason: "no", Receipts: []queue.Receipt{receipt}, UseBackoff: queue.Off,
 	}
 	search := queue.Search{Key: []byte("k"), Filter: "a=b", Since: 1e6, Until: 2e6}
 
@@ -72,7 +72,7 @@ func queueExchanges() []queueExchange {
 		`op: 6 limit: 3`, `deliveries: {attempt: 1 lease: {seconds: 1} job_timeout: {seconds: 60} alone: true receipt: ` + receiptText + recordText + `}`,
 	}, {
 		queue.SettleRequest{Settlement: settlement, Streak: streak}, queue.SettleResult{Stale: []int{0}, Streak: streak},
-		`op: 7 action: 2 duration: {seconds: 1} reason: "no" use_backoff: false strict: true receipts: ` + receiptText + streakText, `stale: 0` + streakText,
+		`op: 7 action: 2 duration: {seconds: 1} reason: "no" use_backoff: false receipts: ` + receiptText + streakText, `stale: 0` + streakText,
 	}, {
 		queue.FetchRequest{Offset: 9}, &letter,
 		`op: 8 from: 9`, letterText,
