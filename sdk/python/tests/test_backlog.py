@@ -12,7 +12,7 @@ from support import until
 
 import varve
 from varve._transport import Connection
-from varve.v1 import job_pb2, queue_pb2
+from varve.v1 import job_pb2
 
 
 def work_until(queue: varve.Queue, handler: Callable[[varve.Job], object], holds: Callable[[], object]) -> None:
@@ -136,13 +136,3 @@ def test_a_worker_ends_when_its_queue_is_deleted(client: varve.Client, name: str
     with pytest.raises(varve.NotFound):
         client.queue(name, "w").work(delete_queue)
     assert handled == ["job"]
-
-
-def test_an_ignored_filter_is_an_error(
-    client: varve.Client, name: str, stream: varve.Stream, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    post, without_filter = Connection.post, queue_pb2.ConfigureQueueRequest(stream=name, group="w").SerializeToString()
-    monkeypatch.setattr(Connection, "post", lambda self, method, _, *args: post(self, method, without_filter, *args))
-    with pytest.raises(varve.Error, match="ignored filter"):
-        client.queue(name, "w").configure(filter="role=user")
-    client.queue(name, "w").configure(filter="")

@@ -18,7 +18,6 @@ import varve
 from varve._progress import Limit
 from varve._transport import Connection
 from varve.v1 import queue_pb2 as pb
-from varve.v1.whole_stream_pb2 import ProduceRequest
 
 Faults = dict[str, Callable[[bytes], bytes | None]]
 

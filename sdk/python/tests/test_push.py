@@ -11,7 +11,6 @@ from support import until
 
 import varve
 from varve._transport import Connection
-from varve.v1.push_pb2 import ConfigurePushRequest
 
 
 class Handler(BaseHTTPRequestHandler):

@@ -1,4 +1,3 @@
-import { VarveError } from "./errors.js";
 import { type FolderEntry, listFolder } from "./folder.js";
 import { CatalogService } from "./gen/varve/v1/catalog_pb.js";
 import { TokenService } from "./gen/varve/v1/token_pb.js";

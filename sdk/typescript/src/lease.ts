@@ -1,5 +1,5 @@
 import { create, toBinary } from "@bufbuild/protobuf";
-import { hasCode, ignoring, shareClass } from "./errors.js";
+import { ignoring, shareClass } from "./errors.js";
 import { type Delivery, QueueService } from "./gen/varve/v1/queue_pb.js";
 import { StoredRecord, tagOf, toDuration, toMs, toText } from "./records.js";
 import { scope, sleep } from "./signals.js";

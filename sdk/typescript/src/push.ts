@@ -2,7 +2,7 @@
 
 import { base64Encode } from "@bufbuild/protobuf/wire";
 import { timestampDate } from "@bufbuild/protobuf/wkt";
-import type { ConfigurePushResponse, DescribePushResponse } from "./gen/varve/v1/push_pb.js";
+import type { DescribePushResponse } from "./gen/varve/v1/push_pb.js";
 import { tagOf, toMs } from "./records.js";
 
 export interface PushSettings {

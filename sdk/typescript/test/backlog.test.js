@@ -4,7 +4,6 @@ import { test } from "node:test";
 import { create, fromBinary, toBinary } from "@bufbuild/protobuf";
 import { RetryAfter } from "varve";
 import { BacklogService } from "../dist/gen/varve/v1/job_pb.js";
-import { QueueService } from "../dist/gen/varve/v1/queue_pb.js";
 import { all, feedFixture, fixture, numbered, range, until, work } from "./setup.js";
 
 const fail = () => Promise.reject(new RetryAfter(3_600_000, "busy"));
@@ -103,14 +102,4 @@ test("ensure never changes a queue", async () => {
   await queue.ensure({ filter: "role=user", outageGraceMs: 900_000 });
   await assert.rejects(queue.ensure({ filter: "role=bot" }), { code: "already_exists", message: /varve queue configure/ });
   assert.equal((await queue.info()).filter, "role=user");
-});
-
-test("an ignored filter is an error", async () => {
-  const { input } = QueueService.method.configureQueue;
-  const withoutSettings = (body) => toBinary(input, { ...fromBinary(input, body), settings: undefined });
-  const fetch = (url, request) => globalThis.fetch(url, url.endsWith("/ConfigureQueue") ? { ...request, body: withoutSettings(request.body) } : request);
-  const { stream, queue } = fixture({ fetch });
-  await stream.create();
-  await assert.rejects(queue.configure({ filter: "role=user" }), /ignored filter/);
-  await queue.configure({ filter: "" });
 });

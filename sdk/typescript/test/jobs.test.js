@@ -7,7 +7,6 @@ import { test } from "node:test";
 import { fromBinary, toBinary } from "@bufbuild/protobuf";
 import { Postpone } from "varve";
 import { QueueService } from "../dist/gen/varve/v1/queue_pb.js";
-import { ProduceRequestSchema } from "../dist/gen/varve/v1/whole_stream_pb.js";
 import { fixture, until, work } from "./setup.js";
 
 const { fetch } = globalThis;

@@ -5,10 +5,8 @@ import { createServer } from "node:http";
 import { buffer } from "node:stream/consumers";
 import { test } from "node:test";
 import { inspect } from "node:util";
-import { fromBinary, toBinary } from "@bufbuild/protobuf";
 import { Webhook, WebhookVerificationError } from "standardwebhooks";
 import { sourceOf } from "varve";
-import { ConfigurePushRequestSchema } from "../dist/gen/varve/v1/push_pb.js";
 import { feedFixture, until } from "./setup.js";
 
 const verify = (secret, { body, headers }, options) => new Webhook(secret).verify(body, headers, options);
@@ -138,20 +136,4 @@ test("the server's warnings are reported", async (t) => {
   const [warning] = (await queue.pushInfo()).warnings;
   assert.match(warning, /expires/);
   assert.deepEqual(warnings, [`queue function of ${source.name}: ${warning}`]);
-});
-
-test("ignored settings are an error", async (t) => {
-  const fetch = (url, request) => {
-    if (!url.endsWith("/ConfigurePush")) return globalThis.fetch(url, request);
-    const message = fromBinary(ConfigurePushRequestSchema, request.body);
-    delete message.headers;
-    delete message.settings.filter;
-    delete message.push.contentType;
-    return globalThis.fetch(url, { ...request, body: toBinary(ConfigurePushRequestSchema, message) });
-  };
-  const { queue, url } = await pushFixture(t, { fetch });
-  await assert.rejects(queue.configurePush({ url, filter: "a", headers: { "X-Key": "hidden" }, contentType: "text/csv" }), {
-    message: /ignored filter, headers, contentType: .*rotatePushSecret/, mayHaveApplied: true,
-  });
-  await queue.configurePush({ filter: "", headers: {}, contentType: "" });
 });

@@ -12,7 +12,6 @@ from varve.aio.producer import finish_producers, leave_loop, raise_unreported
 from varve.aio.queue import Queue
 from varve.aio.stream import Stream, StreamInfo
 from varve.aio.table import Table
-from varve.errors import InvalidArgument
 from varve.records import Seconds, Serializer, to_duration
 from varve.v1 import catalog_pb2 as pb
 from varve.v1.token_pb2 import CreateJwtRequest, CreateJwtResponse

@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 from datetime import datetime, timedelta
 
 from varve.records import to_datetime
-from varve.v1.push_pb2 import ConfigurePushRequest, ConfigurePushResponse, DescribePushResponse, PushHeaders
+from varve.v1.push_pb2 import DescribePushResponse, PushHeaders
 
 
 @dataclass(frozen=True)
